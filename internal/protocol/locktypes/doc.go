@@ -1,3 +1,5 @@
-// Package locktypes names what clients, the protocol and the lock table say of locks: how one is held, how a hold ended, and what a token is worth.
-// The numbers are part of the protocol and of the stored state, and never change their meaning.
+// Package locktypes defines the lock modes, end reasons, token check results, event kinds and
+// limits that the client, the protocol and the lock table share.
+//
+// The numeric values are part of the protocol and of the stored state, so they must never change.
 package locktypes

@@ -2,23 +2,25 @@ package locktypes
 
 import "strconv"
 
-// EventKind says what happened to a lock, for those who watch it.
+// EventKind identifies the type of a watch event.
 type EventKind uint8
 
-// The events. What an older client does not know it shows as a number.
+// Event kinds.
 const (
-	AllTold    EventKind = 0   // nothing: everything up to here was told
-	HoldBegan  EventKind = 1   // it was granted
-	HoldEnded  EventKind = 2   // a hold has ended
-	WaitBegan  EventKind = 3   // a request waits
-	WaitFailed EventKind = 4   // a request left the queue without a grant
-	ValueSet   EventKind = 5   // the holder has replaced its value
-	BreakBegan EventKind = 6   // an operator breaks the hold, which has until then to end
-	SlotsSet   EventKind = 7   // an operator has set the number of slots
-	Resync     EventKind = 255 // what was told before is void. Clients make it of the message Resync
+	AllTold    EventKind = 0 // all events up to this revision were delivered
+	HoldBegan  EventKind = 1 // the lock was granted
+	HoldEnded  EventKind = 2 // a hold ended
+	WaitBegan  EventKind = 3 // a request joined the queue
+	WaitFailed EventKind = 4 // a request left the queue without a grant
+	ValueSet   EventKind = 5 // the holder replaced its value
+	BreakBegan EventKind = 6 // an operator set a deadline for a hold to end
+	SlotsSet   EventKind = 7 // an operator set the number of slots
+	// Resync means that earlier events are invalid. Clients derive it from the Resync message.
+	Resync EventKind = 255
 )
 
-// String returns the event in a word.
+// String returns the name of the event kind. An unknown kind, such as one from a newer server, is
+// formatted as "event-N".
 func (k EventKind) String() string {
 	switch k {
 	case AllTold:

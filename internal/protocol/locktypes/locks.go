@@ -5,87 +5,89 @@ import (
 	"time"
 )
 
-// Forever is the wait of a request that waits without limit.
+// Forever is the wait timeout of a request that waits indefinitely.
 const Forever time.Duration = 1<<63 - 1
 
-// Mode is how a lock is asked for, and held. Exclusive and Shared make a read-write lock, Slot makes a lock of so many slots.
+// Mode is the mode in which a lock is requested and held. Exclusive and Shared apply to read-write
+// locks. Slot applies to semaphores.
 type Mode uint8
 
-// The modes.
+// Lock modes.
 const (
 	Exclusive Mode = 1
 	Shared    Mode = 2
 	Slot      Mode = 3
 )
 
-// String returns the mode in a word.
-func (m Mode) String() string { return nameAt(int(m), "", "exclusive", "shared", "slot") }
+// String returns the name of the mode.
+func (m Mode) String() string { return enumName(int(m), "", "exclusive", "shared", "slot") }
 
-// How tells how a hold or a session ended.
+// EndReason is the reason that a hold or session ended.
 type How uint8
 
-// How it ended.
+// End reasons.
 const (
-	NotEnded  How = 0 // no hold before this one is known
-	Released  How = 1 // by its holder, or cancelled
-	Closed    How = 2 // its session was closed
-	Expired   How = 3 // its session's or its lease's time ran out
-	Broken    How = 4 // by an operator
-	HandedOn  How = 5 // a lease taken over
-	Forgotten How = 6 // the cluster's incarnation ended, and its session with it
+	NotEnded  How = 0 // not ended, or no previous hold is recorded
+	Released  How = 1 // released by the holder, or canceled
+	Closed    How = 2 // the session was closed
+	Expired   How = 3 // the session or lease expired
+	Broken    How = 4 // broken by an operator
+	HandedOn  How = 5 // the lease was taken over by a successor
+	Forgotten How = 6 // the session was discarded with its cluster incarnation
 )
 
-// String returns how it ended, in words.
+// String returns the name of the end reason.
 func (h How) String() string {
-	return nameAt(int(h), "unknown", "released", "closed", "expired", "broken", "handed on", "forgotten")
+	return enumName(int(h), "unknown", "released", "closed", "expired", "broken", "handed on", "forgotten")
 }
 
-// Ending tells how the hold before a grant ended.
+// Ending describes how the previous hold of a lock ended.
 type Ending struct {
-	How   How    // 0: none known, 1: released, 2: closed, 3: expired, 4: broken, 5: handed on, 6: forgotten
-	Token uint64 // of that hold
+	How   How    // end reason; 0 if no previous hold is recorded
+	Token uint64 // fencing token of the previous hold
 }
 
-// Validity says what a token is worth.
+// Validity is the status of a fencing token.
 type Validity uint8
 
-// What a token may be worth.
+// Token statuses.
 const (
-	Valid Validity = 1 // a living holder has it
-	Stale Validity = 2 // others hold the lock
-	Free  Validity = 3 // nobody holds the lock
+	Valid Validity = 1 // the token belongs to a current holder
+	Stale Validity = 2 // the lock is held with a different token
+	Free  Validity = 3 // the lock is not held
 )
 
-// String returns what the token is worth, in a word.
-func (v Validity) String() string { return nameAt(int(v), "", "valid", "stale", "free") }
+// String returns the name of the status.
+func (v Validity) String() string { return enumName(int(v), "", "valid", "stale", "free") }
 
-// Check is the answer about one token.
+// Check is the result of checking one fencing token.
 type Check struct {
-	Validity Validity // 1: valid, a living holder has it; 2: stale, others hold the lock; 3: free, nobody holds it
-	Newest   uint64   // newest token granted of the name, as far as it is known; 0 if there is no such lock
-	Floor    uint64   // lowest token held at the last grant
+	Validity Validity // 1: valid, 2: stale, 3: free
+	Newest   uint64   // newest recorded token of the lock; 0 if the lock does not exist
+	Floor    uint64   // lowest token held at the time of the last grant
 }
 
-// Obstacle is what keeps a request for a lock from being granted.
+// Obstacle is the reason that a lock request cannot be granted immediately.
 type Obstacle uint8
 
-// The obstacles, in the order in which they are looked for.
+// Obstacles, in the order in which the lock table checks for them.
 const (
-	NothingTold   Obstacle = 0 // the node runs a release that does not tell
-	NoObstacle    Obstacle = 1 // it would be granted now
-	NoGrants      Obstacle = 2 // the cluster was restored, and grants nothing yet
-	OtherKind     Obstacle = 3 // the name is in use as another kind of lock
-	HeldByOthers  Obstacle = 4 // holders
-	DelayedByLoss Obstacle = 5 // the lock-delay of a hold that was lost
-	OthersFirst   Obstacle = 6 // requests that came before
+	NothingTold   Obstacle = 0 // the node's release does not report obstacles
+	NoObstacle    Obstacle = 1 // the request would be granted immediately
+	NoGrants      Obstacle = 2 // the cluster was restored and grants no locks yet
+	OtherKind     Obstacle = 3 // the name is in use as a different kind of lock
+	HeldByOthers  Obstacle = 4 // the lock has conflicting holders
+	DelayedByLoss Obstacle = 5 // the lock-delay of a lost hold is in effect
+	OthersFirst   Obstacle = 6 // earlier requests are queued
 )
 
-// String returns the obstacle in words.
+// String returns the name of the obstacle.
 func (o Obstacle) String() string {
-	return nameAt(int(o), "unknown", "none", "no grants yet", "other kind", "held", "lock-delay", "queue")
+	return enumName(int(o), "unknown", "none", "no grants yet", "other kind", "held", "lock-delay", "queue")
 }
 
-func nameAt(i int, names ...string) string {
+// enumName returns names[i], or i in decimal if the value has no name.
+func enumName(i int, names ...string) string {
 	if i < len(names) && names[i] != "" {
 		return names[i]
 	}

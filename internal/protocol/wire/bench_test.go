@@ -8,11 +8,11 @@ import (
 	"github.com/lockd/lockd/internal/test/frames"
 )
 
-// BenchmarkEncode appends the frame of a hot message to a buffer, its check included.
+// BenchmarkEncode measures encoding and validating common messages.
 func BenchmarkEncode(b *testing.B) {
-	for _, m := range hot() {
+	for _, m := range commonMessages() {
 		b.Run(m.Type().String(), func(b *testing.B) {
-			size := len(frame(b, m))
+			size := len(encodeFrame(b, m))
 			buf := make([]byte, 0, 4096)
 			b.SetBytes(int64(size))
 			b.ReportAllocs()
@@ -25,11 +25,11 @@ func BenchmarkEncode(b *testing.B) {
 	}
 }
 
-// BenchmarkDecode reads the body of a hot message, its check included.
+// BenchmarkDecode measures validating and decoding common messages.
 func BenchmarkDecode(b *testing.B) {
-	for _, m := range hot() {
+	for _, m := range commonMessages() {
 		b.Run(m.Type().String(), func(b *testing.B) {
-			buf := frame(b, m)
+			buf := encodeFrame(b, m)
 			b.SetBytes(int64(len(buf)))
 			b.ReportAllocs()
 			for b.Loop() {
@@ -41,10 +41,11 @@ func BenchmarkDecode(b *testing.B) {
 	}
 }
 
-// BenchmarkStream writes a hot message to a stream and reads it from there, a hundred at a time.
+// BenchmarkStream measures writing common messages to a stream and reading them back, in batches of
+// 100.
 func BenchmarkStream(b *testing.B) {
 	const batch = 100
-	for _, m := range hot() {
+	for _, m := range commonMessages() {
 		b.Run(m.Type().String(), func(b *testing.B) {
 			var stream bytes.Buffer
 			w, r := frames.NewWriter(&stream), wire.NewReader(&stream, wire.FrameMax)
@@ -69,14 +70,14 @@ func BenchmarkStream(b *testing.B) {
 	}
 }
 
-// hot returns the messages that most of the traffic is made of.
-func hot() (all []wire.Message) {
+// commonMessages returns the messages that make up most of the traffic.
+func commonMessages() (messages []wire.Message) {
 	for _, m := range examples() {
 		switch m.Type() {
 		case wire.TypeAcquire, wire.TypeRelease, wire.TypeReply, wire.TypeKeepAlive, wire.TypeKeepAliveAnswer:
-			all = append(all, m)
+			messages = append(messages, m)
 		default:
 		}
 	}
-	return all
+	return messages
 }

@@ -8,32 +8,35 @@ import (
 	"reflect"
 )
 
-// FrameMax is the largest length of a frame: its type and its body.
+// MaxFrameSize is the maximum size of a frame in bytes. It includes the type byte but not the
+// length prefix.
 const FrameMax = 1 << 20
 
-// headerSize is the length of a frame and its type.
+// headerSize is the size of the length prefix and the type byte.
 const headerSize = 4 + 1
 
-// ErrFrameTooLarge is what writing returns for a message that does not fit a frame.
-var ErrFrameTooLarge = errors.New("wire: the message does not fit a frame")
+// ErrFrameTooLarge is wrapped by the error that [Append] returns if a message exceeds
+// [MaxFrameSize].
+var ErrFrameTooLarge = errors.New("wire: frame too large")
 
-// Append appends the frame of a message to b. If the message breaks a limit of its fields it returns b and a *[FormatError]: what
-// Append takes, every reader of this version takes. It is safe for concurrent use.
+// Append appends the frame for m to b and returns the extended buffer. If a field exceeds its
+// limit, Append returns b and a *[FormatError]. Any message that Append accepts can be decoded by
+// the same version of this package. Append is safe for concurrent use.
 func Append(b []byte, m Message) ([]byte, error) {
 	e := registry[m.Type()]
-	if e == nil || e.goal != reflect.TypeOf(m) {
-		return b, fmt.Errorf("wire: a %T cannot be written", m)
+	if e == nil || e.goType != reflect.TypeOf(m) {
+		return b, fmt.Errorf("wire: cannot encode %T", m)
 	}
 	start := len(b)
-	w := pen{b: append(b, 0, 0, 0, 0, byte(frameType(m)))}
-	e.shape.put(&w, reflect.ValueOf(m).UnsafePointer())
+	w := encoder{b: append(b, 0, 0, 0, 0, byte(frameType(m)))}
+	e.schema.encode(&w, reflect.ValueOf(m).UnsafePointer())
 	framed := w.b
 	body := framed[start+headerSize:]
 	if len(body)+1 > FrameMax {
-		return b, fmt.Errorf("%w: %s has %d bytes, a frame at most %d", ErrFrameTooLarge, e.name, len(body)+1, FrameMax)
+		return b, fmt.Errorf("%w: %s has %d bytes, maximum is %d", ErrFrameTooLarge, e.name, len(body)+1, FrameMax)
 	}
-	if w.wrong { // verify tells what, and where
-		if err := e.shape.verify(body, e.name); err != nil {
+	if w.invalid { // validate locates the invalid field
+		if err := e.schema.validate(body, e.name); err != nil {
 			return b, err
 		}
 	}
@@ -41,9 +44,11 @@ func Append(b []byte, m Message) ([]byte, error) {
 	return framed, nil
 }
 
-// Decode reads the body of a frame. What is wrong with it is told by a *[FormatError]; a type that is not known gives an *[Unknown].
-// Nothing in the message is a part of body. It allocates at most 32 times the length of the body and a constant. It is safe for
-// concurrent use.
+// Decode decodes the body of a frame of type t. It returns a *[FormatError] if the body is invalid,
+// and an *[Unknown] message if the type is unknown.
+//
+// The message does not alias body. Decode allocates at most 32 times len(body) plus a constant, and
+// is safe for concurrent use.
 func Decode(t Type, body []byte) (Message, error) {
 	e := registry[messageType(t)]
 	if e == nil {
@@ -51,25 +56,30 @@ func Decode(t Type, body []byte) (Message, error) {
 		if u.IsRequest() {
 			id, ok := RequestID(body)
 			if !ok {
-				return nil, &FormatError{Message: t.String(), Path: ".id", Problem: "a request of a later version without an id"}
+				return nil, &FormatError{
+					Message: t.String(),
+					Path:    ".id",
+					Problem: "unknown request type without an ID",
+				}
 			}
 			u.ID = id
 		}
 		return u, nil
 	}
-	if err := e.shape.verify(body, e.name); err != nil {
+	if err := e.schema.validate(body, e.name); err != nil {
 		return nil, err
 	}
-	m := e.fresh()
-	e.shape.get(&cursor{body: body}, reflect.ValueOf(m).UnsafePointer())
+	m := e.newMessage()
+	e.schema.decode(&cursor{body: body}, reflect.ValueOf(m).UnsafePointer())
 	return m, nil
 }
 
-// RequestID returns the first field of a body, which in every request is its id, however wrong the rest is.
+// RequestID returns the request ID, which is the first field of every request body. It ignores the
+// rest of the body, which may be invalid.
 func RequestID(body []byte) (id uint64, ok bool) {
 	c := cursor{body: body}
-	if n, ok := c.length(arrayFormats); !ok || n == 0 {
+	if n, ok := c.readLength(arrayFormats); !ok || n == 0 {
 		return 0, false
 	}
-	return c.uint(math.MaxUint64)
+	return c.readUint(math.MaxUint64)
 }

@@ -1,30 +1,40 @@
-// Package wire is the client protocol of lockd: its frames, its messages, and the bytes of both. What they mean to each side is written in
-// client/README.md. The tables and byte examples there and in client/messages.md are made from this package.
+// Package wire implements the framing and message encoding of the lockd client protocol.
+//
+// The protocol is specified in client/README.md and client/messages.md. The tables and examples in
+// those files are generated from this package, including the comments on messages and their fields.
 //
 // # Usage
 //
-// Each side of a connection has a [Reader], and a buffer of its own for what it sends:
+// Each side of a connection uses a [Reader] to receive messages and [Append] to encode them:
 //
-//	r := wire.NewReader(conn, wire.HelloMax)
-//	m, err := r.Read()                     // a message, an Unknown, or an error that says what is wrong and where
-//	buf, err = wire.Append(buf, &wire.Reply{…})
+//	r := wire.NewReader(conn, wire.MaxHelloSize)
+//	m, err := r.Read()
+//	...
+//	buf, err = wire.Append(buf, &wire.Reply{ID: id})
 //
-// Deadlines are the caller's: it sets them on the connection. A Read whose deadline passed can be repeated and goes on where it was.
+// The caller sets deadlines on the connection. A Read that times out can be retried without losing
+// data.
 //
-// # Untrusted bytes
+// # Untrusted input
 //
-// Any bytes give a message or an error, never a panic. A body is checked against the shape of its type before anything is allocated for
-// it: kinds, ranges, lengths, UTF-8, the number of elements, the depth, the end. So decoding allocates at most 32 times the body and
-// a constant, and a Reader keeps at most twice what has arrived, or 512 bytes. Writing makes the same check: what is written can be read.
-// Nothing here checks the rules of the service (a name without control characters, a TTL within its bounds): they are the lock table's.
+// Decoding never panics. Before it allocates a message, the decoder validates the body against the
+// schema of its type: value types, ranges, lengths, UTF-8, element counts, nesting depth and
+// trailing bytes. Decoding therefore allocates at most 32 times the size of the body plus a
+// constant. A Reader buffers at most twice the data it has received, or 512 bytes if that is more.
+// The encoder applies the same checks, so every encoded message can be decoded.
 //
-// # Versions
+// The package does not enforce service rules, such as TTL bounds or the ban on control characters
+// in lock names. The lock table does.
 //
-// A struct is an array of its fields. A later version appends fields and never changes or removes one; a reader passes over what it does
-// not know, and demands all it does. A later version adds types and never changes one; what to do with a type that is not known follows
-// from its number (see [Unknown]). What a side needs of the other beyond that needs a new version number in Hello and Welcome.
+// # Compatibility
+//
+// A struct is encoded as an array of its fields. Later versions may append fields, but never change
+// or remove them. The decoder skips unknown fields and requires all known fields that are not
+// tagged as optional. Later versions may also add message types, but never change existing ones.
+// The number of an unknown type determines how it is handled; see [Unknown]. Any other change
+// requires a new protocol version in [Hello] and [Welcome].
 //
 // # Concurrency
 //
-// A Reader has one owner. Everything else is safe for concurrent use.
+// A Reader must be used by one goroutine at a time. Everything else is safe for concurrent use.
 package wire

@@ -8,99 +8,193 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// examples returns one message of every type: what the golden bytes and the specification show.
+// examples returns one message of each type. The golden file and the specification are generated
+// from these messages, so changing a value changes both.
 func examples() []wire.Message {
-	life := wire.Life{ID: idOf(0xa1), Index: 1201}
+	ref := wire.Life{ID: filledID(0xa1), Index: 1201}
 	request := func(seq, acked uint64, seen ...uint64) wire.Request {
-		return wire.Request{Life: life, Seq: seq, Acked: acked, Seen: seen}
+		return wire.Request{Life: ref, Seq: seq, Acked: acked, Seen: seen}
 	}
 	trace := wire.TraceContext(bytes.Join([][]byte{
 		bytes.Repeat([]byte{0x4b}, 16), bytes.Repeat([]byte{0x00, 0xf0}, 4), {1},
 	}, nil))
 	const token, clock, lease = 897648164864, 86_400 * time.Second, 0xb2
 	granted := wire.Outcome{
-		Code: wire.Granted, Token: token, Floor: token, Behind: 2, Previous: locktypes.Ending{How: locktypes.Expired, Token: token - 1},
+		Code:     wire.Granted,
+		Token:    token,
+		Floor:    token,
+		Behind:   2,
+		Previous: locktypes.Ending{How: locktypes.Expired, Token: token - 1},
 	}
 	nodes := []wire.Node{
 		{ID: 7, Name: "a", Address: "127.0.0.1:7400", Voter: true},
 		{ID: 8, Name: "b", Address: "127.0.0.1:7410"},
 	}
 	holder := wire.Holder{
-		Token: token, Life: life, Owner: 3, Mode: locktypes.Exclusive, Since: clock, Levels: 1, Names: []string{"jobs/nightly"},
-		Value: []byte("v"), Metadata: []byte{0x90},
+		Token:    token,
+		Life:     ref,
+		Owner:    3,
+		Mode:     locktypes.Exclusive,
+		Since:    clock,
+		Levels:   1,
+		Names:    []string{"jobs/nightly"},
+		Value:    []byte("v"),
+		Metadata: []byte{0x90},
 	}
 	waiter := wire.Waiter{
-		Life: wire.Life{ID: idOf(0xa2), Index: 1202}, Seq: 4, Owner: 1, Mode: locktypes.Exclusive, Since: clock + time.Second, Until: wire.Forever,
+		Life: wire.Life{
+			ID:    filledID(0xa2),
+			Index: 1202,
+		},
+		Seq:   4,
+		Owner: 1,
+		Mode:  locktypes.Exclusive,
+		Since: clock + time.Second,
+		Until: wire.Forever,
 		Names: []string{"jobs/nightly"},
 	}
 	return []wire.Message{
 		&wire.Hello{
-			Magic: wire.Magic, VersionMin: 1, VersionMax: 1, Role: wire.RoleClient, Agent: "example/1.0", Credential: []byte("secret"),
+			Magic:      wire.Magic,
+			VersionMin: 1,
+			VersionMax: 1,
+			Role:       wire.RoleClient,
+			Agent:      "example/1.0",
+			Credential: []byte("secret"),
 		},
 		&wire.Welcome{
-			Version: 1, Cluster: idOf(0xc1), Incarnation: idOf(0xc2), Node: 7, Boot: 99, Clock: clock, Leader: 8, Nodes: nodes,
+			Version:     1,
+			Cluster:     filledID(0xc1),
+			Incarnation: filledID(0xc2),
+			Node:        7,
+			Boot:        99,
+			Clock:       clock,
+			Leader:      8,
+			Nodes:       nodes,
 			Limits: wire.Limits{
-				Frame: wire.FrameMax, InFlight: 1024, Name: 512, Names: 64, Value: 65536, Metadata: 4096, Window: 1024,
-				TTLMin: time.Second, TTLMax: 10 * time.Minute, LeaseMin: time.Second, LeaseMax: 720 * time.Hour, WaitMax: 720 * time.Hour,
+				Frame:    wire.FrameMax,
+				InFlight: 1024,
+				Name:     512,
+				Names:    64,
+				Value:    65536,
+				Metadata: 4096,
+				Window:   1024,
+				TTLMin:   time.Second,
+				TTLMax:   10 * time.Minute,
+				LeaseMin: time.Second,
+				LeaseMax: 720 * time.Hour,
+				WaitMax:  720 * time.Hour,
 				DelayMax: time.Minute,
 			},
 		},
 		&wire.Goodbye{Code: wire.WrongCluster, Text: "this node belongs to another cluster"},
-		&wire.KeepAlive{Life: life, Number: 12},
-		&wire.KeepAliveAnswer{Life: life, Number: 12, Verdict: wire.Renewed, Index: 1310, Clock: clock},
+		&wire.KeepAlive{Life: ref, Number: 12},
+		&wire.KeepAliveAnswer{Life: ref, Number: 12, Verdict: wire.Renewed, Index: 1310, Clock: clock},
 
-		&wire.Open{ID: 1, Session: life.ID, TTL: 15 * time.Second},
-		&wire.Close{ID: 9, Life: life},
+		&wire.Open{ID: 1, Session: ref.ID, TTL: 15 * time.Second},
+		&wire.Close{ID: 9, Life: ref},
 		&wire.Acquire{
-			ID: 2, Trace: trace, Request: request(1, 0), Names: []string{"jobs/nightly"}, Mode: locktypes.Exclusive, Wait: wire.Forever, Owner: 3,
+			ID: 2, Trace: trace, Request: request(1,
+				0), Names: []string{"jobs/nightly"}, Mode: locktypes.Exclusive, Wait: wire.Forever, Owner: 3,
 			Delay: 5 * time.Second, Value: []byte("v"),
 		},
 		&wire.Release{ID: 4, Request: request(2, 1, 1), Name: "jobs/nightly", Token: token},
 		&wire.Cancel{ID: 5, Request: request(4, 2), Target: 3, Name: "jobs/nightly"},
-		&wire.SetValue{ID: 6, Request: request(5, 4), Name: "jobs/nightly", Token: token, Value: []byte("127.0.0.1:80")},
-		&wire.RenewLease{ID: 1, Name: "jobs/nightly", Lease: idOf(lease), Token: token, TTL: time.Hour},
-		&wire.ReleaseLease{ID: 2, Name: "jobs/nightly", Lease: idOf(lease), Token: token},
-		&wire.TakeLease{ID: 3, Name: "jobs/nightly", Lease: idOf(lease), Token: token, NewLease: idOf(lease + 1), TTL: time.Hour},
-		&wire.Break{ID: 13, Name: "jobs/nightly", Token: token, By: "ann@ops", Reason: "it hangs", Grace: 30 * time.Second},
+		&wire.SetValue{
+			ID:      6,
+			Request: request(5, 4),
+			Name:    "jobs/nightly",
+			Token:   token,
+			Value:   []byte("127.0.0.1:80"),
+		},
+		&wire.RenewLease{ID: 1, Name: "jobs/nightly", Lease: filledID(lease), Token: token, TTL: time.Hour},
+		&wire.ReleaseLease{ID: 2, Name: "jobs/nightly", Lease: filledID(lease), Token: token},
+		&wire.TakeLease{
+			ID:       3,
+			Name:     "jobs/nightly",
+			Lease:    filledID(lease),
+			Token:    token,
+			NewLease: filledID(lease + 1),
+			TTL:      time.Hour,
+		},
+		&wire.Break{
+			ID:     13,
+			Name:   "jobs/nightly",
+			Token:  token,
+			By:     "ann@ops",
+			Reason: "it hangs",
+			Grace:  30 * time.Second,
+		},
 		&wire.SetSlots{ID: 14, Name: "jobs/pool", Limit: 5},
 		&wire.Nominate{ID: 15, Request: request(6, 5), Name: "jobs/nightly", Token: token, Successor: 1202, Waiter: 4},
 		&wire.Ready{ID: 16, Request: request(7, 6), Target: 1},
 		&wire.CheckTokens{ID: 7, Tokens: []wire.Token{{Name: "jobs/nightly", Token: token}}},
 		&wire.Get{ID: 8, Name: "jobs/nightly", Most: 10},
 		&wire.List{ID: 9, Stale: true, Prefix: "jobs/", After: "jobs/daily", Most: 100},
-		&wire.GetSession{ID: 10, Life: wire.Life{ID: life.ID}},
+		&wire.GetSession{ID: 10, Life: wire.Life{ID: ref.ID}},
 		&wire.ListSessions{ID: 11, After: 1200, Most: 100},
 		&wire.Status{ID: 12},
 		&wire.History{ID: 13, Name: "jobs/nightly"},
 		&wire.Top{ID: 14, Most: 20},
-		&wire.Watch{ID: 13, Name: "jobs/", Prefix: true, Incarnation: idOf(0xc2), Index: 1309, Place: 1},
+		&wire.Watch{ID: 13, Name: "jobs/", Prefix: true, Incarnation: filledID(0xc2), Index: 1309, Place: 1},
 
-		&wire.WaitOver{Life: life, Seq: 1, Index: 1311, Clock: clock, Outcome: granted},
-		&wire.Revoked{Life: life, Name: "jobs/nightly", Token: token, How: locktypes.Broken, Index: 1312, Clock: clock},
-		&wire.SessionEnded{Life: life, How: locktypes.Expired, Index: 1313, Clock: clock},
+		&wire.WaitOver{Life: ref, Seq: 1, Index: 1311, Clock: clock, Outcome: granted},
+		&wire.Revoked{Life: ref, Name: "jobs/nightly", Token: token, How: locktypes.Broken, Index: 1312, Clock: clock},
+		&wire.SessionEnded{Life: ref, How: locktypes.Expired, Index: 1313, Clock: clock},
 		&wire.Changed{
-			Kind: locktypes.HoldEnded, Index: 1313, Place: 1, Clock: clock, Name: "jobs/nightly", Life: life, Owner: 3, Mode: locktypes.Exclusive,
-			Since: clock - time.Minute, Token: token, How: locktypes.Expired, Value: []byte("v"), Metadata: []byte{0x90},
+			Kind:     locktypes.HoldEnded,
+			Index:    1313,
+			Place:    1,
+			Clock:    clock,
+			Name:     "jobs/nightly",
+			Life:     ref,
+			Owner:    3,
+			Mode:     locktypes.Exclusive,
+			Since:    clock - time.Minute,
+			Token:    token,
+			How:      locktypes.Expired,
+			Value:    []byte("v"),
+			Metadata: []byte{0x90},
 		},
 		&wire.Resync{Reason: wire.Behind, Index: 1313},
 		&wire.Nodes{Leader: 7, Nodes: nodes},
 		&wire.NoQuorum{Since: 1500 * time.Millisecond},
-		&wire.Nominated{Life: life, Seq: 1, Name: "jobs/nightly", Index: 1315, Clock: clock},
-		&wire.SuccessorReady{Life: life, Name: "jobs/nightly", Token: token, Index: 1316, Clock: clock},
+		&wire.Nominated{Life: ref, Seq: 1, Name: "jobs/nightly", Index: 1315, Clock: clock},
+		&wire.SuccessorReady{Life: ref, Name: "jobs/nightly", Token: token, Index: 1316, Clock: clock},
 
-		&wire.Digest{Batch: 31, KeepAlives: []wire.KeepAlive{{Life: life, Number: 12, Age: 40 * time.Millisecond}}},
+		&wire.Digest{Batch: 31, KeepAlives: []wire.KeepAlive{{Life: ref, Number: 12, Age: 40 * time.Millisecond}}},
 		&wire.DigestAnswer{
-			Batch: 31, Index: 1310, Clock: clock, Confirmations: []wire.Confirmation{{Life: life, Number: 12, Verdict: wire.Renewed}},
+			Batch:         31,
+			Index:         1310,
+			Clock:         clock,
+			Confirmations: []wire.Confirmation{{Life: ref, Number: 12, Verdict: wire.Renewed}},
 		},
-		&wire.Disconnected{Lives: []wire.Life{life}},
+		&wire.Disconnected{Lives: []wire.Life{ref}},
 		&wire.Forward{Batch: 32, Commands: []wire.Command{{Data: []byte{1, 4, 0, 0, 0, 0, 0, 0, 0, 0, 3}}}},
 		&wire.Forwarded{Batch: 32, Clock: clock, Results: []wire.Result{
-			{Place: 0, Index: 1311, Known: true, Outcome: granted}, {Place: 1, Outcome: wire.Outcome{Code: wire.Interrupted}},
+			{
+				Place:   0,
+				Index:   1311,
+				Known:   true,
+				Outcome: granted,
+			},
+			{Place: 1, Outcome: wire.Outcome{Code: wire.Interrupted}},
 		}},
 
 		&wire.Reply{ID: 2, Index: 1309, Clock: clock, Outcome: wire.Outcome{Code: wire.Queued, Ahead: 1}},
-		&wire.Failure{ID: 2, Code: wire.Overloaded, Known: true, Wait: 50 * time.Millisecond, Text: "too many requests wait"},
-		&wire.TokensReply{ID: 7, Index: 1314, Clock: clock, Checks: []locktypes.Check{{Validity: locktypes.Valid, Newest: token, Floor: token}}},
+		&wire.Failure{
+			ID:    2,
+			Code:  wire.Overloaded,
+			Known: true,
+			Wait:  50 * time.Millisecond,
+			Text:  "too many requests wait",
+		},
+		&wire.TokensReply{
+			ID:     7,
+			Index:  1314,
+			Clock:  clock,
+			Checks: []locktypes.Check{{Validity: locktypes.Valid, Newest: token, Floor: token}},
+		},
 		&wire.LockReply{ID: 8, Index: 1314, Clock: clock, Found: true, Lock: wire.Lock{
 			Name: "jobs/nightly", Held: 1, Queue: 1, Floor: token, Newest: token, Last: granted.Previous,
 			Holders: []wire.Holder{holder}, Waiters: []wire.Waiter{waiter},
@@ -108,27 +202,61 @@ func examples() []wire.Message {
 		&wire.ListReply{ID: 9, Index: 1300, Clock: clock, Age: 80 * time.Millisecond, More: true, Locks: []wire.Summary{
 			{Name: "jobs/nightly", Held: 1, Queue: 1, Newest: token},
 		}},
-		&wire.SessionReply{ID: 10, Index: 1314, Clock: clock, Sessions: []wire.Session{{Life: life, TTL: 15 * time.Second}}},
+		&wire.SessionReply{
+			ID:       10,
+			Index:    1314,
+			Clock:    clock,
+			Sessions: []wire.Session{{Life: ref, TTL: 15 * time.Second}},
+		},
 		&wire.StatusReply{
-			ID: 12, Index: 1314, Clock: clock, Node: 7, Leader: 8, Term: 3, Commit: 1314, Locks: 1, Sessions: 2, Agent: "lockd/0.1",
-			HTTP: "127.0.0.1:7403", GrantsIn: time.Minute, Removed: true,
-			ClusterVersion: 1, HeldBackBy: []string{"n3: lockd/0.1 applies version 1"},
+			ID:             12,
+			Index:          1314,
+			Clock:          clock,
+			Node:           7,
+			Leader:         8,
+			Term:           3,
+			Commit:         1314,
+			Locks:          1,
+			Sessions:       2,
+			Agent:          "lockd/0.1",
+			HTTP:           "127.0.0.1:7403",
+			GrantsIn:       time.Minute,
+			Removed:        true,
+			ClusterVersion: 1,
+			HeldBackBy:     []string{"n3: lockd/0.1 applies version 1"},
 			Budgets: []wire.Budget{{Name: "state", Used: 800, Limit: 1000, Users: []wire.BudgetUser{
-				{Used: 600, Life: life, Metadata: []byte("m")}, {Used: 700, Prefix: "jobs/"},
+				{Used: 600, Life: ref, Metadata: []byte("m")}, {Used: 700, Prefix: "jobs/"},
 			}}},
 		},
 		&wire.HistoryReply{ID: 13, Index: 1314, Reach: time.Hour, Holds: []wire.PastHold{
-			{Token: token - 1, Life: life, Mode: locktypes.Exclusive, Began: time.Minute, Over: time.Second, Ended: locktypes.Expired, Metadata: []byte("m")},
-			{Token: token, Life: life, Mode: locktypes.Exclusive, Began: time.Second},
+			{
+				Token:    token - 1,
+				Life:     ref,
+				Mode:     locktypes.Exclusive,
+				Began:    time.Minute,
+				Over:     time.Second,
+				Ended:    locktypes.Expired,
+				Metadata: []byte("m"),
+			},
+			{Token: token, Life: ref, Mode: locktypes.Exclusive, Began: time.Second},
 		}},
 		&wire.TopReply{ID: 14, Index: 1314, Window: 5 * time.Minute, Locks: []wire.Contention{
-			{Name: "jobs/nightly", Waited: time.Hour, Longest: 4 * time.Minute, Granted: 3, Queue: 12, Held: 1, Since: time.Minute, Metadata: []byte("m")},
+			{
+				Name:     "jobs/nightly",
+				Waited:   time.Hour,
+				Longest:  4 * time.Minute,
+				Granted:  3,
+				Queue:    12,
+				Held:     1,
+				Since:    time.Minute,
+				Metadata: []byte("m"),
+			},
 		}},
 	}
 }
 
-// idOf returns an id of one byte over and over.
-func idOf(b byte) (id wire.ID) {
+// filledID returns an ID in which every byte is b.
+func filledID(b byte) (id wire.ID) {
 	for i := range id {
 		id[i] = b
 	}

@@ -13,16 +13,17 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// The bound of what decoding allocates: so many bytes for each byte of the input, and a constant for what the codec keeps for itself.
+// Decoding may allocate maxAllocPerByte bytes per input byte, plus allocOverhead.
 const (
-	allocatedPerByte = 32
-	allocatedOnce    = 64 << 10
+	maxAllocPerByte = 32
+	allocOverhead   = 64 << 10
 )
 
-// FuzzStream reads any bytes as a stream. Every message that comes out can be written, and reads as the same again.
+// FuzzStream reads arbitrary bytes as a stream. It checks that allocation is bounded and that every
+// decoded message survives a round trip.
 func FuzzStream(f *testing.F) {
 	var all []byte
-	for line := range strings.Lines(string(golden(f))) {
+	for line := range strings.Lines(string(readGolden(f))) {
 		_, text, _ := strings.Cut(strings.TrimSpace(line), " ")
 		b, err := hex.DecodeString(text)
 		if err != nil {
@@ -32,40 +33,40 @@ func FuzzStream(f *testing.F) {
 		f.Add(b)
 	}
 	f.Add(all)
-	f.Add(frame(f, &wire.Acquire{Names: []string{"a"}, MinHold: 1}))
+	f.Add(encodeFrame(f, &wire.Acquire{Names: []string{"a"}, MinHold: 1}))
 	f.Fuzz(func(t *testing.T, stream []byte) {
 		var messages []wire.Message
-		used := allocated(func() { messages = readAll(t, stream) })
-		if most := uint64(allocatedPerByte*len(stream) + allocatedOnce); used > most {
-			t.Errorf("%d bytes of a stream took %d bytes of memory, not at most %d", len(stream), used, most)
+		used := bytesAllocated(func() { messages = readAll(t, stream) })
+		if limit := uint64(maxAllocPerByte*len(stream) + allocOverhead); used > limit {
+			t.Errorf("reading %d bytes allocated %d bytes, want at most %d", len(stream), used, limit)
 		}
 		for _, m := range messages {
-			again, err := wire.Append(nil, m)
+			encoded, err := wire.Append(nil, m)
 			if err != nil {
-				t.Fatalf("%+v was read and cannot be written: %v", m, err)
+				t.Fatalf("re-encode %+v: %v", m, err)
 			}
-			back, err := wire.Decode(m.Type(), again[5:])
+			got, err := wire.Decode(m.Type(), encoded[5:])
 			if err != nil {
-				t.Fatalf("%+v was written and cannot be read: %v", m, err)
+				t.Fatalf("decode re-encoded %+v: %v", m, err)
 			}
-			if diff := same(m, back); diff != "" {
-				t.Fatalf("read differently (-first +again):\n%s", diff)
+			if diff := diffMessages(m, got); diff != "" {
+				t.Fatalf("round trip mismatch (-want +got):\n%s", diff)
 			}
 		}
 	})
 }
 
-// readAll returns the messages of a stream that this version knows.
+// readAll returns the valid messages of known types in stream.
 func readAll(t *testing.T, stream []byte) (messages []wire.Message) {
 	r := wire.NewReader(bytes.NewReader(stream), wire.FrameMax)
 	for {
 		m, err := r.Read()
-		var body *wire.BodyError
-		var format *wire.FormatError
+		var bodyErr *wire.BodyError
+		var formatErr *wire.FormatError
 		switch {
-		case errors.As(err, &body):
-			if !errors.As(err, &format) || format.Problem == "" || format.Message == "" {
-				t.Fatalf("an error that does not say what and where: %v", err)
+		case errors.As(err, &bodyErr):
+			if !errors.As(err, &formatErr) || formatErr.Problem == "" || formatErr.Message == "" {
+				t.Fatalf("got error %v, want a FormatError with a message name and a problem", err)
 			}
 		case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, wire.ErrOutOfStep):
 			return messages
@@ -79,10 +80,10 @@ func readAll(t *testing.T, stream []byte) (messages []wire.Message) {
 	}
 }
 
-// FuzzMetadata reads any bytes as metadata.
+// FuzzMetadata checks that any input accepted by DecodeMetadata survives a round trip.
 func FuzzMetadata(f *testing.F) {
-	known := wire.Metadata{Identity: "billing", Host: "h1", PID: 4711, Trace: bytes.Repeat([]byte{1}, 25)}
-	b, err := known.Encode()
+	seed := wire.Metadata{Identity: "billing", Host: "h1", PID: 4711, Trace: bytes.Repeat([]byte{1}, 25)}
+	b, err := seed.Encode()
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -92,49 +93,49 @@ func FuzzMetadata(f *testing.F) {
 		if err != nil {
 			return
 		}
-		again, err := m.Encode()
+		encoded, err := m.Encode()
 		if err != nil {
-			t.Fatalf("%+v was read and cannot be written: %v", m, err)
+			t.Fatalf("re-encode %+v: %v", m, err)
 		}
-		if back, err := wire.DecodeMetadata(again); err != nil || same(m, back) != "" {
-			t.Fatalf("%+v was read again as %+v, %v", m, back, err)
+		if got, err := wire.DecodeMetadata(encoded); err != nil || diffMessages(m, got) != "" {
+			t.Fatalf("round trip of %+v: got %+v, %v", m, got, err)
 		}
 	})
 }
 
-// TestSmallestElements decodes messages whose lists are as long as they may be and whose elements are as small as they can be: what
-// costs most memory for each byte.
-func TestSmallestElements(t *testing.T) {
+// TestWorstCaseAllocation decodes messages with maximum-length lists of minimum-size elements,
+// which allocate the most memory per input byte.
+func TestWorstCaseAllocation(t *testing.T) {
 	worst, worstType := 0.0, wire.Type(0)
 	for _, example := range examples() {
 		m := reflect.New(reflect.TypeOf(example).Elem())
-		crowd(m.Elem(), "", 1<<30)
-		b, err := wire.Append(nil, message(t, m))
-		for most := 1000; errors.Is(err, wire.ErrFrameTooLarge); most = most * 3 / 4 {
-			crowd(m.Elem(), "", most)
-			b, err = wire.Append(nil, message(t, m))
+		fillLists(m.Elem(), "", 1<<30)
+		b, err := wire.Append(nil, asMessage(t, m))
+		for limit := 1000; errors.Is(err, wire.ErrFrameTooLarge); limit = limit * 3 / 4 {
+			fillLists(m.Elem(), "", limit)
+			b, err = wire.Append(nil, asMessage(t, m))
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
-		var back wire.Message
-		used := allocated(func() { back, err = wire.Decode(example.Type(), b[5:]) })
+		var got wire.Message
+		used := bytesAllocated(func() { got, err = wire.Decode(example.Type(), b[5:]) })
 		if err != nil {
 			t.Fatal(err)
 		}
-		if most := uint64(allocatedPerByte*len(b) + allocatedOnce); used > most {
-			t.Errorf("%v of %d bytes took %d bytes of memory, not at most %d", back.Type(), len(b), used, most)
+		if limit := uint64(maxAllocPerByte*len(b) + allocOverhead); used > limit {
+			t.Errorf("decoding %v of %d bytes allocated %d bytes, want at most %d", got.Type(), len(b), used, limit)
 		}
 		if ratio := float64(used) / float64(len(b)); len(b) > 10_000 && ratio > worst {
 			worst, worstType = ratio, example.Type()
 		}
 	}
-	t.Logf("at worst %.1f bytes for each byte of the frame, by %v", worst, worstType)
+	t.Logf("worst case: %.1f bytes allocated per input byte, for %v", worst, worstType)
 }
 
-// TestUnknownFieldsCostNothing decodes messages that are mostly fields of a later version.
-func TestUnknownFieldsCostNothing(t *testing.T) {
-	for what, filling := range map[string][]byte{
+// TestUnknownFieldsDoNotAllocate decodes messages that consist mostly of unknown fields.
+func TestUnknownFieldsDoNotAllocate(t *testing.T) {
+	for name, element := range map[string][]byte{
 		"nils":       {0xc0},
 		"numbers":    {0xcd, 1, 2},
 		"strings":    {0xa1, 'x'},
@@ -146,40 +147,42 @@ func TestUnknownFieldsCostNothing(t *testing.T) {
 		"longer":     {0xc7, 3, 7, 1, 2, 3},
 		"floats":     {0xca, 0, 0, 0, 0},
 	} {
-		n := wire.FrameMax / 2 / len(filling)
+		n := wire.FrameMax / 2 / len(element)
 		body := binary.BigEndian.AppendUint32([]byte{0x93, 5, 0xc0, 0xdd}, uint32(n))
-		body = append(body, bytes.Repeat(filling, n)...)
+		body = append(body, bytes.Repeat(element, n)...)
 		var m wire.Message
 		var err error
-		used := allocated(func() { m, err = wire.Decode(wire.TypeStatus, body) })
-		if err != nil || same(&wire.Status{ID: 5}, m) != "" {
-			t.Fatalf("%s: %+v, %v", what, m, err)
+		used := bytesAllocated(func() { m, err = wire.Decode(wire.TypeStatus, body) })
+		if err != nil || diffMessages(&wire.Status{ID: 5}, m) != "" {
+			t.Fatalf("%s: %+v, %v", name, m, err)
 		}
-		if used > allocatedOnce {
-			t.Errorf("%d bytes of %s took %d bytes of memory", len(body), what, used)
+		if used > allocOverhead {
+			t.Errorf("decoding %d bytes of %s allocated %d bytes, want only the constant overhead",
+				len(body), name, used)
 		}
 	}
 }
 
-// crowd fills the lists of a value with empty elements, at most so many.
-func crowd(v reflect.Value, tag string, most int) {
+// fillLists fills every list in v with zero elements, up to the field's limit or maxLen, whichever
+// is less.
+func fillLists(v reflect.Value, tag string, maxLen int) {
 	switch v.Kind() {
 	case reflect.Struct:
 		for i := range v.NumField() {
-			crowd(v.Field(i), v.Type().Field(i).Tag.Get("wire"), most)
+			fillLists(v.Field(i), v.Type().Field(i).Tag.Get("wire"), maxLen)
 		}
 	case reflect.String:
 		if strings.HasPrefix(tag, "=") {
-			v.SetString(strings.Repeat("=", limits(tag)[0]))
+			v.SetString(strings.Repeat("=", parseLimits(tag)[0]))
 		}
 	case reflect.Slice:
 		if v.Type().Elem().Kind() == reflect.Uint8 {
 			return
 		}
-		n := min(limits(tag)[0], most)
+		n := min(parseLimits(tag)[0], maxLen)
 		v.Set(reflect.MakeSlice(v.Type(), n, n))
 		for i := range n {
-			crowd(v.Index(i), "", most)
+			fillLists(v.Index(i), "", maxLen)
 		}
 	default:
 	}

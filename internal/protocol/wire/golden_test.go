@@ -18,40 +18,42 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write the golden bytes anew")
+var rewrite = flag.Bool("rewrite", false, "regenerate the golden file")
 
 const goldenFile = "testdata/golden.txt"
 
-// same reports whether two messages are the same to whoever gets them: an empty list and none are.
-func same(a, b any) string { return cmp.Diff(a, b, cmpopts.EquateEmpty()) }
+// diffMessages returns the difference between two messages, or "" if they are equal. It treats nil
+// and empty slices as equal.
+func diffMessages(a, b any) string { return cmp.Diff(a, b, cmpopts.EquateEmpty()) }
 
-// TestGoldenBytes pins the bytes of every message. What stands in the file was sent by somebody and must be read for ever.
+// TestGoldenBytes pins the encoding of every message. Released versions send these bytes, so they
+// must remain decodable.
 func TestGoldenBytes(t *testing.T) {
-	var now strings.Builder
+	var encoded strings.Builder
 	for _, m := range examples() {
-		fmt.Fprintf(&now, "%v %x\n", m.Type(), frame(t, m))
+		fmt.Fprintf(&encoded, "%v %x\n", m.Type(), encodeFrame(t, m))
 	}
 	if *rewrite {
-		if err := os.WriteFile(goldenFile, []byte(now.String()), 0o644); err != nil {
+		if err := os.WriteFile(goldenFile, []byte(encoded.String()), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if diff := cmp.Diff(string(golden(t)), now.String()); diff != "" {
-		t.Fatalf("the bytes of messages have changed (-golden +now); if that is meant, run with -rewrite:\n%s", diff)
+	if diff := cmp.Diff(string(readGolden(t)), encoded.String()); diff != "" {
+		t.Fatalf("encoding changed (-golden +got); if this is intended, run with -rewrite:\n%s", diff)
 	}
-	all := strings.Split(strings.TrimSpace(now.String()), "\n")
+	lines := strings.Split(strings.TrimSpace(encoded.String()), "\n")
 	for i, m := range examples() {
-		_, text, _ := strings.Cut(all[i], " ")
+		_, text, _ := strings.Cut(lines[i], " ")
 		raw, err := hex.DecodeString(text)
 		if err != nil {
 			t.Fatal(err)
 		}
-		back, err := wire.Decode(wire.Type(raw[4]), raw[5:])
+		got, err := wire.Decode(wire.Type(raw[4]), raw[5:])
 		if err != nil {
 			t.Fatal(err)
 		}
-		if diff := same(m, back); diff != "" {
-			t.Errorf("decoded differently (-want +got):\n%s", diff)
+		if diff := diffMessages(m, got); diff != "" {
+			t.Errorf("decoded message mismatch (-want +got):\n%s", diff)
 		}
 	}
 }
@@ -59,7 +61,7 @@ func TestGoldenBytes(t *testing.T) {
 // TestMinHoldHasItsOwnFrameType pins the frame that nodes without minimum hold times reject.
 func TestMinHoldHasItsOwnFrameType(t *testing.T) {
 	want := &wire.Acquire{ID: 7, Names: []string{"a"}, Mode: locktypes.Exclusive, MinHold: time.Second}
-	raw := frame(t, want)
+	raw := encodeFrame(t, want)
 	if got := hex.EncodeToString(raw); got != minHoldFrame {
 		t.Errorf("got frame %s, want %s", got, minHoldFrame)
 	}
@@ -67,7 +69,7 @@ func TestMinHoldHasItsOwnFrameType(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if diff := same(want, got); diff != "" || got.Type() != wire.TypeAcquire {
+	if diff := diffMessages(want, got); diff != "" || got.Type() != wire.TypeAcquire {
 		t.Errorf("decoded as %v (-want +got):\n%s", got.Type(), diff)
 	}
 }
@@ -75,49 +77,51 @@ func TestMinHoldHasItsOwnFrameType(t *testing.T) {
 const minHoldFrame = "000000441ddc001207c09492c41000000000000000000000000000000000000000c091a16101000000c200" +
 	"c4100000000000000000000000000000000000c0c0000000ce3b9aca00"
 
-// TestExamplesOfAll wants an example of every type there is, and of every type once.
-func TestExamplesOfAll(t *testing.T) {
+// TestEveryTypeHasExample checks that examples returns exactly one message of each type.
+func TestEveryTypeHasExample(t *testing.T) {
 	seen := make(map[wire.Type]bool)
 	for _, m := range examples() {
 		if seen[m.Type()] {
-			t.Errorf("two examples of %v", m.Type())
+			t.Errorf("duplicate example for %v", m.Type())
 		}
 		seen[m.Type()] = true
 	}
 	for i := range 256 {
 		if typ := wire.Type(i); typ.String() != fmt.Sprintf("type 0x%02x", i) && !seen[typ] {
-			t.Errorf("no example of %v", typ)
+			t.Errorf("missing example for %v", typ)
 		}
 	}
 }
 
-// TestCodesOfTheTable compares what is told on the wire with what the machines mean.
-func TestCodesOfTheTable(t *testing.T) {
+// TestConstantsMatchLockTable checks that the protocol uses the same codes and enumeration values
+// as the lock table and the session package.
+func TestConstantsMatchLockTable(t *testing.T) {
 	for c := locktable.OK; c < locktable.Ignored; c++ {
 		if got := wire.Code(c).String(); got != c.String() {
-			t.Errorf("code %d is %q on the wire and %q in the table", c, got, c)
+			t.Errorf("code %d is %q in the protocol and %q in the lock table", c, got, c)
 		}
 	}
-	numbers := []struct{ what, wire, table any }{
+	numbers := []struct{ name, wire, table any }{
 		{"renewed", wire.Renewed, session.Renewed},
 		{"not renewed", wire.NotRenewed, session.NotRenewed},
 		{"ended", wire.Ended, session.Unknown},
-		{"hold began", locktypes.HoldBegan, locktable.HoldBegan},
+		{"hold started", locktypes.HoldBegan, locktable.HoldBegan},
 		{"hold ended", locktypes.HoldEnded, locktable.HoldEnded},
-		{"wait began", locktypes.WaitBegan, locktable.WaitBegan},
+		{"wait started", locktypes.WaitBegan, locktable.WaitBegan},
 		{"wait failed", locktypes.WaitFailed, locktable.WaitFailed},
 		{"value set", locktypes.ValueSet, locktable.ValueSet},
-		{"break began", locktypes.BreakBegan, locktable.BreakBegan},
+		{"break started", locktypes.BreakBegan, locktable.BreakBegan},
 		{"slots set", locktypes.SlotsSet, locktable.SlotsSet},
 	}
 	for _, n := range numbers {
 		if fmt.Sprintf("%d", n.wire) != fmt.Sprintf("%d", n.table) {
-			t.Errorf("%v is %d on the wire and %d in the table", n.what, n.wire, n.table)
+			t.Errorf("%v is %d in the protocol and %d in the lock table", n.name, n.wire, n.table)
 		}
 	}
 }
 
-// TestLargestCommandFits wants room for every command that the lock table accepts: in its message, and in a Forward.
+// TestLargestCommandFits checks that the largest command the lock table accepts fits in both an
+// Acquire and a Forward.
 func TestLargestCommandFits(t *testing.T) {
 	names := make([]string, locktable.NamesMax)
 	seen := make([]uint64, locktable.SeenMax)
@@ -126,14 +130,14 @@ func TestLargestCommandFits(t *testing.T) {
 		seen[i] = 1<<64 - 1
 	}
 	value, metadata := make([]byte, locktable.ValueMax), make([]byte, session.MetadataMax)
-	frame(t, &wire.Acquire{Request: wire.Request{Seen: seen}, Names: names, Value: value, Metadata: metadata})
+	encodeFrame(t, &wire.Acquire{Request: wire.Request{Seen: seen}, Names: names, Value: value, Metadata: metadata})
 	data := locktable.Encode(&locktable.Acquire{
 		Request: locktable.Request{Seen: seen}, Names: names, Value: value, Metadata: metadata, Wait: locktable.Forever,
 	})
-	frame(t, &wire.Forward{Commands: []wire.Command{{Data: data}}})
+	encodeFrame(t, &wire.Forward{Commands: []wire.Command{{Data: data}}})
 }
 
-func golden(t testing.TB) []byte {
+func readGolden(t testing.TB) []byte {
 	t.Helper()
 	text, err := os.ReadFile(goldenFile)
 	if err != nil {
@@ -142,8 +146,8 @@ func golden(t testing.TB) []byte {
 	return text
 }
 
-// frame returns the bytes of a message.
-func frame(t testing.TB, m wire.Message) []byte {
+// encodeFrame returns the frame for m.
+func encodeFrame(t testing.TB, m wire.Message) []byte {
 	t.Helper()
 	b, err := wire.Append(nil, m)
 	if err != nil {

@@ -17,7 +17,7 @@ func hasLegacyOutcome(t Type, body []byte) bool {
 		return false
 	}
 	c := cursor{body: body}
-	if _, ok := c.length(arrayFormats); !ok {
+	if _, ok := c.readLength(arrayFormats); !ok {
 		return false
 	}
 	for range before {
@@ -25,10 +25,10 @@ func hasLegacyOutcome(t Type, body []byte) bool {
 			return false
 		}
 	}
-	fields, ok := c.length(arrayFormats)
+	fields, ok := c.readLength(arrayFormats)
 	return ok && fields <= legacyOutcomeFields
 }
 
-// LegacyOutcome reports whether the message that Read returned last is a [Reply] or [WaitOver]
-// from a 0.1.0 node.
+// LegacyOutcome reports whether the last message returned by Read is a [Reply] or [WaitOver] from a
+// 0.1.0 node.
 func (r *Reader) LegacyOutcome() bool { return r.legacy }

@@ -7,38 +7,39 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// MetadataMax is how many bytes metadata may have.
+// MaxMetadata is the maximum size of encoded metadata in bytes.
 const MetadataMax = session.MetadataMax
 
-// Metadata is the form that the metadata of sessions, holds and waits should have, so that every tool can show who holds a lock and
-// link to its trace. The cluster does not look into it.
+// Metadata is the recommended format for the metadata of sessions, holds and waits. It lets tools
+// show the holder of a lock and link to its trace. The cluster treats metadata as opaque bytes.
 type Metadata struct {
-	Identity string       `wire:"1024"` // who, in the user's words
-	Host     string       `wire:"256"`  // name of the machine
-	PID      uint64       // of the process, 0 if there is none
-	Trace    TraceContext // of the span that asked
+	Identity string       `wire:"1024"` // user-supplied description of the client
+	Host     string       `wire:"256"`  // host name
+	PID      uint64       // process ID; 0 if none
+	Trace    TraceContext // trace context of the requesting span
 }
 
-var metadataShape = shapeFor[Metadata]()
+var metadataSchema = schemaFor[Metadata]()
 
-// Encode returns the bytes of the metadata, or an error that names the field that is too long.
+// Encode returns the encoding of m. If a field is too long, the error names that field.
 func (m *Metadata) Encode() ([]byte, error) {
-	var w pen
-	metadataShape.put(&w, unsafe.Pointer(m))
-	if w.wrong {
-		return nil, metadataShape.verify(w.b, "Metadata")
+	var w encoder
+	metadataSchema.encode(&w, unsafe.Pointer(m))
+	if w.invalid {
+		return nil, metadataSchema.validate(w.b, "Metadata")
 	}
 	return w.b, nil
 }
 
-// DecodeMetadata reads metadata. An error means that somebody used another form, which is allowed.
+// DecodeMetadata decodes b. Clients may use other metadata formats, so callers should tolerate an
+// error.
 func DecodeMetadata(b []byte) (m Metadata, err error) {
 	if len(b) > MetadataMax {
-		return m, errors.New("wire: metadata is too long")
+		return m, errors.New("wire: metadata too large")
 	}
-	if err := metadataShape.verify(b, "Metadata"); err != nil {
+	if err := metadataSchema.validate(b, "Metadata"); err != nil {
 		return m, err
 	}
-	metadataShape.get(&cursor{body: b}, unsafe.Pointer(&m))
+	metadataSchema.decode(&cursor{body: b}, unsafe.Pointer(&m))
 	return m, nil
 }

@@ -2,79 +2,84 @@ package wire
 
 import "time"
 
-// Limits of what nodes send each other in one piece.
+// Limits on messages between nodes.
 const (
-	DigestMax  = 16_384    // KeepAlives of one Digest
-	ForwardMax = 4096      // commands of one Forward
-	CommandMax = 128 << 10 // bytes of one command
+	DigestMax  = 16_384    // keepalives per Digest
+	ForwardMax = 4096      // commands per Forward
+	CommandMax = 128 << 10 // bytes per command
 )
 
-// Digest carries the KeepAlives that a node has received for the leader since the last one: of each session the one with the highest
-// number.
+// Digest carries a batch of keepalives from a node to the leader. For each session, it contains the
+// highest-numbered keepalive received since the previous Digest.
 type Digest struct {
-	Batch      uint64      // names the batch in its answers; rises on a connection
-	KeepAlives []KeepAlive `wire:"16384"` // age: 0, as the node's clock may have leapt
+	Batch uint64 // batch number; increases within a connection
+	// KeepAlives is the batch. Age is always 0, because the node's clock may have jumped.
+	KeepAlives []KeepAlive `wire:"16384"`
 }
 
 // Type returns [TypeDigest].
 func (*Digest) Type() Type { return TypeDigest }
 
-// Confirmation is the verdict on one KeepAlive.
+// Confirmation is the leader's result for one keepalive.
 type Confirmation struct {
-	Life    Life    // of the session
-	Number  uint64  // of the KeepAlive
+	Life    Life    // session ref
+	Number  uint64  // keepalive number
 	Verdict Verdict // 1: renewed, 2: not renewed, 3: ended
 }
 
-// DigestAnswer answers KeepAlives of a Digest. There may be several, each with the read index of its round; what cannot be answered is
-// not. The node answers its client when it has applied that index, after the session's own events, and only KeepAlives of the batch.
+// DigestResponse confirms keepalives from one Digest. A Digest may have several responses, each
+// with the read index of its quorum round. Keepalives whose result cannot be determined get no
+// response. The receiving node responds to a client after it has applied the read index and sent
+// the session's events, and only for keepalives in this batch.
 type DigestAnswer struct {
-	Batch         uint64         // of the Digest
-	Index         uint64         // read index of the round
+	Batch         uint64         // batch number of the Digest
+	Index         uint64         // read index of the quorum round
 	Clock         time.Duration  // cluster time
-	Confirmations []Confirmation `wire:"16384"` // of KeepAlives of that batch, in any order
+	Confirmations []Confirmation `wire:"16384"` // results, in any order
 }
 
-// Type returns [TypeDigestAnswer].
+// Type returns [TypeDigestResponse].
 func (*DigestAnswer) Type() Type { return TypeDigestAnswer }
 
-// Disconnected reports that a node saw the connection of sessions with a grace close, after the Digest with the KeepAlives that it
-// still had of them.
+// Disconnected reports to the leader that the connections of some sessions have closed. The node
+// first sends any pending keepalives of those sessions in a Digest.
 type Disconnected struct {
-	Lives []Life `wire:"16384"` // of the sessions
+	Lives []Life `wire:"16384"` // refs of the disconnected sessions
 }
 
 // Type returns [TypeDisconnected].
 func (*Disconnected) Type() Type { return TypeDisconnected }
 
-// Forward carries commands of clients to the leader. A node sends each one on at most once.
+// Forward carries a batch of client commands to the leader. A node forwards each command at most
+// once.
 type Forward struct {
-	Batch    uint64    // names the batch in its answers; rises on a connection
-	Commands []Command `wire:"4096"` // in the order in which the node received them
+	Batch    uint64    // batch number; increases within a connection
+	Commands []Command `wire:"4096"` // commands, in order of arrival
 }
 
 // Type returns [TypeForward].
 func (*Forward) Type() Type { return TypeForward }
 
-// Command is one command as it will stand in the log.
+// Command is one command in a Forward.
 type Command struct {
-	Trace TraceContext // of the request
-	Data  []byte       `wire:"131072"` // as the lock table encodes it
+	Trace TraceContext // trace context of the request
+	Data  []byte       `wire:"131072"` // command in the lock table's log encoding
 }
 
-// Result is the answer to one command of a Forward.
+// Result is the result of one command in a Forward.
 type Result struct {
-	Place   uint64  // of the command in the batch, from 0
-	Index   uint64  // log index at which it took effect, 0 if it did not
-	Known   bool    // of a failure: true if it had no effect and will have none
-	Outcome Outcome // what was decided; a code from 100 on is a failure
+	Place   uint64  // zero-based position of the command in the batch
+	Index   uint64  // log index at which the command was applied; 0 if it was not
+	Known   bool    // true if a failed command is guaranteed to have no effect
+	Outcome Outcome // outcome, or a failure if the code is 100 or higher
 }
 
-// Forwarded answers commands of a Forward. There may be several; each command is answered once, or not at all when the connection breaks.
+// Forwarded returns results for the commands of one Forward. A Forward may have several responses.
+// Each command gets exactly one result, unless the connection fails.
 type Forwarded struct {
-	Batch   uint64        // of the Forward
+	Batch   uint64        // batch number of the Forward
 	Clock   time.Duration // cluster time
-	Results []Result      `wire:"4096"` // in any order
+	Results []Result      `wire:"4096"` // results, in any order
 }
 
 // Type returns [TypeForwarded].

@@ -6,356 +6,415 @@ import (
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 )
 
-// Limits of what is read in one piece.
+// Limits on queries.
 const (
-	TokensMax = 1000 // tokens of one CheckTokens
-	MostMax   = 1000 // entries of one reply
+	TokensMax = 1000 // tokens per CheckTokens
+	MostMax   = 1000 // list entries per response
 )
 
-// CheckTokens asks what tokens are worth, always linearizably.
+// CheckTokens requests the status of fencing tokens. It is always linearizable.
 type CheckTokens struct {
-	ID     uint64       // of the request
-	Trace  TraceContext // of the caller
-	Tokens []Token      `wire:"1000"` // what to check, all at one moment
+	ID     uint64       // request ID
+	Trace  TraceContext // trace context of the caller
+	Tokens []Token      `wire:"1000"` // tokens to check atomically
 }
 
 // Type returns [TypeCheckTokens].
 func (*CheckTokens) Type() Type { return TypeCheckTokens }
 
-// Token is a token and the name it was granted for.
+// Token is a fencing token and the lock for which it was granted.
 type Token struct {
-	Name  string `wire:"512"` // of the lock
-	Token uint64 // its token
+	Name  string `wire:"512"` // lock name
+	Token uint64 // fencing token
 }
 
-// TokensReply answers CheckTokens.
+// TokensReply is the response to CheckTokens.
 type TokensReply struct {
-	ID     uint64            // of the request
+	ID     uint64            // request ID
 	Index  uint64            // read index
 	Clock  time.Duration     // cluster time
-	Checks []locktypes.Check `wire:"1000"` // in the order of the request
+	Checks []locktypes.Check `wire:"1000"` // results, in request order
 }
 
 // Type returns [TypeTokensReply].
 func (*TokensReply) Type() Type { return TypeTokensReply }
 
-// Get asks for one lock.
+// Get requests the state of one lock.
 type Get struct {
-	ID    uint64         // of the request
-	Trace TraceContext   // of the caller
-	Stale bool           // true: as the node knows it, at once; false: linearizable
-	Name  string         `wire:"512"` // of the lock
-	Most  uint64         // how many holders, and how many waiters, to tell
-	Mode  locktypes.Mode `optional:"true"` // not 0: tell too what would keep a request of this mode from being granted now
-	Limit uint32         `optional:"true"` // slots of that request; 0: a read-write lock
-	Life  Life           `optional:"true"` // of a session, with its public id: if it waits for the lock, that is the request that is meant
-	Lease ID             `optional:"true"` // not zero: return only the holders with this lease ID. Older nodes ignore it
+	ID    uint64       // request ID
+	Trace TraceContext // trace context of the caller
+	Stale bool         // true for a stale read; false for a linearizable read
+	Name  string       `wire:"512"` // lock name
+	// MaxEntries is the maximum number of holders, and separately of waiters, to return.
+	Most uint64
+	// Mode is the mode of a hypothetical request. If it is nonzero, the response explains why that
+	// request would have to wait.
+	Mode locktypes.Mode `optional:"true"`
+	// Limit is the slot limit of the hypothetical request, or 0 for a read-write lock.
+	Limit uint32 `optional:"true"`
+	// Session is the public ref of a session. If that session is waiting for the lock, the forecast
+	// applies to its request.
+	Life Life `optional:"true"`
+	// Lease is a lease ID. If it is nonzero, only holders with that ID are returned. Older nodes
+	// ignore this field.
+	Lease ID `optional:"true"`
 }
 
 // Type returns [TypeGet].
 func (*Get) Type() Type { return TypeGet }
 
-// Why tells what would keep a request that came now from being granted.
+// Explanation describes why a new request would not be granted immediately.
 type Why struct {
-	Obstacle  locktypes.Obstacle // 0: not told, 1: nothing, 2: no grants after a restore, 3: another kind of lock, 4: holders, 5: a lock-delay, 6: waiters before it
-	Until     time.Duration      // cluster time at which it ends at the latest; 0: not known
-	Elsewhere []string           `wire:"64,512"` // other names that the first of those waiters waits for
+	Obstacle locktypes.Obstacle // reason that the request would wait
+	// Until is the cluster time by which the obstacle will be gone, or 0 if unknown.
+	Until time.Duration
+	// Elsewhere is the list of other locks that the first blocking waiter is waiting for.
+	Elsewhere []string `wire:"64,512"`
 }
 
-// Forecast tells how long that request will wait, if holds take as long as they did lately.
+// Forecast estimates the wait time of a request from the durations of recent holds.
 type Forecast struct {
-	Ahead uint64        // how many requests stand before it, each counted as often as the slots that it wants
-	Wait  time.Duration // 0: nobody can tell
-	Holds uint64        // how many there were lately; 0: too few. Without a wait: the lock is held for longer than any of them took
+	// Ahead is the number of requests ahead in the queue. A request for several slots counts once
+	// per slot.
+	Ahead uint64
+	// Wait is the estimated wait time, or 0 if there is no estimate.
+	Wait time.Duration
+	// Samples is the number of recent holds used for the estimate, or 0 if there are too few. If it
+	// is nonzero and the wait is 0, the lock has been held for longer than any of them.
+	Holds uint64
 }
 
-// Holder is a hold as readers see it.
+// Holder describes a hold in a query response.
 type Holder struct {
-	Token    uint64         // of the hold
-	Life     Life           // of the session, with its public id; zero for a lease, and for nobody's hold
-	Owner    uint64         // within the session
-	Mode     locktypes.Mode // 1: exclusive, 2: shared, 3: slot
-	Since    time.Duration  // cluster time of the grant
-	Levels   uint64         // how often it was entered
-	Names    []string       `wire:"64,512"` // all it holds
-	Lease    ID             // id of the lease, or zero. The token with it is what renews and releases the lease
-	Until    time.Duration  // cluster time at which the lease, or the lock-delay, ends; 0: with the session
-	Ended    locktypes.How  // not 0: it has ended, only its lock-delay keeps the lock taken
-	Value    []byte         `wire:"65536"` // as it was set
-	Metadata []byte         `wire:"4096"`  // as it was set
+	Token uint64 // fencing token of the hold
+	// Session is the public ref of the session. It is zero for a lease, and for a hold that only
+	// enforces a lock-delay.
+	Life   Life
+	Owner  uint64         // owner within the session
+	Mode   locktypes.Mode // 1: exclusive, 2: shared, 3: slot
+	Since  time.Duration  // cluster time of the grant
+	Levels uint64         // number of times the hold was entered
+	Names  []string       `wire:"64,512"` // all locks of the hold
+	// Lease is the lease ID, or zero. The ID and the token together authorize renewing and
+	// releasing the lease.
+	Lease ID
+	// Until is the cluster time at which the lease or lock-delay ends, or 0 if the hold lasts as
+	// long as its session.
+	Until time.Duration
+	// EndReason is nonzero if the hold has ended and only its lock-delay keeps the lock
+	// unavailable.
+	Ended    locktypes.How
+	Value    []byte `wire:"65536"` // value of the hold
+	Metadata []byte `wire:"4096"`  // metadata of the holder
 
-	Slots    []uint32      `wire:"1024" optional:"true"` // numbers of its slots, from 1; the first of them
-	BrokenBy string        `wire:"256" optional:"true"`  // somebody breaks the hold
-	Reason   string        `wire:"1024" optional:"true"` // why
-	Ends     time.Duration `optional:"true"`             // cluster time at which its grace is over; 0: nobody breaks it
+	Slots    []uint32 `wire:"1024" optional:"true"` // slot numbers, from 1; may be truncated
+	BrokenBy string   `wire:"256" optional:"true"`  // operator name, for a break
+	Reason   string   `wire:"1024" optional:"true"` // reason for the break
+	// BreakDeadline is the cluster time at which the grace period ends, or 0 if the hold is not
+	// being broken.
+	Ends time.Duration `optional:"true"`
 }
 
-// Waiter is a wait as readers see it.
+// Waiter describes a queued request in a query response.
 type Waiter struct {
-	Life     Life           // of the session, with its public id
-	Seq      uint64         // of its Acquire
-	Owner    uint64         // within the session
+	Life     Life           // public session ref
+	Seq      uint64         // seq of the Acquire
+	Owner    uint64         // owner within the session
 	Mode     locktypes.Mode // 1: exclusive, 2: shared, 3: slot
-	Since    time.Duration  // cluster time since which it waits
-	Until    time.Duration  // cluster time until which it waits; 2^63-1: forever
-	Names    []string       `wire:"64,512"`   // all it waits for
-	Value    []byte         `wire:"65536"`    // as it will be set
-	Metadata []byte         `wire:"4096"`     // as it was set
-	Priority uint8          `optional:"true"` // see Acquire
-	Count    uint32         `optional:"true"` // of the slots that it wants
+	Since    time.Duration  // cluster time at which the wait started
+	Until    time.Duration  // cluster time of the timeout; 2^63-1 if none
+	Names    []string       `wire:"64,512"`   // all requested locks
+	Value    []byte         `wire:"65536"`    // value to set when granted
+	Metadata []byte         `wire:"4096"`     // metadata of the waiter
+	Priority uint8          `optional:"true"` // queue priority
+	Count    uint32         `optional:"true"` // number of requested slots
 }
 
-// Lock is a lock as readers see it.
+// Lock describes a lock in a query response.
 type Lock struct {
-	Name    string           `wire:"512"` // of the lock
-	Limit   uint32           // its slots; 0: a read-write lock
-	Held    uint64           // how many holds keep others out
-	Queue   uint64           // how many wait
-	Floor   uint64           // lowest token held at the last grant
-	Newest  uint64           // newest token
-	Last    locktypes.Ending // how the last hold that ended did so
-	Holders []Holder         `wire:"1000"`     // the first of them, by token
-	Waiters []Waiter         `wire:"1000"`     // the first of them, in their order
-	Fixed   bool             `optional:"true"` // limit was set by SetSlots
+	Name    string           `wire:"512"` // lock name
+	Limit   uint32           // number of slots; 0 for a read-write lock
+	Held    uint64           // number of holds that occupy the lock
+	Queue   uint64           // number of waiters
+	Floor   uint64           // lowest token held at the time of the last grant
+	Newest  uint64           // newest fencing token
+	Last    locktypes.Ending // how the last hold ended
+	Holders []Holder         `wire:"1000"`     // first holders, in token order
+	Waiters []Waiter         `wire:"1000"`     // first waiters, in queue order
+	Fixed   bool             `optional:"true"` // true if SetSlots set the limit
 }
 
-// LockReply answers Get. Holders and waiters that would not fit into a frame are left out; held and queue count them.
+// LockReply is the response to Get. Holders and waiters that do not fit in a frame are omitted, but
+// are included in the counts.
 type LockReply struct {
-	ID    uint64        // of the request
-	Index uint64        // read index; of a stale read: what the node has applied
+	ID    uint64        // request ID
+	Index uint64        // read index, or the applied index for a stale read
 	Clock time.Duration // cluster time
-	Age   time.Duration // of a stale read: the state may be this old
-	Found bool          // false: nobody holds it, nobody waits for it, no lock-delay runs
-	Lock  Lock          // empty if not found
-	Why   Why           `optional:"true"` // if Get asked for it
+	Age   time.Duration // maximum age of the data in a stale read
+	Found bool          // false if the lock has no holder, waiter or lock-delay
+	Lock  Lock          // the lock; zero if not found
+	Why   Why           `optional:"true"` // set if Get specified a mode
 
-	Forecast Forecast `optional:"true"` // the same
+	Forecast Forecast `optional:"true"` // set if Get specified a mode
 }
 
 // Type returns [TypeLockReply].
 func (*LockReply) Type() Type { return TypeLockReply }
 
-// List asks for the locks whose names begin with a prefix, in the order of their names (by bytes).
+// List requests the locks whose names start with a prefix, in bytewise order of name.
 type List struct {
-	ID     uint64       // of the request
-	Trace  TraceContext // of the caller
-	Stale  bool         // true: as the node knows it, at once; false: linearizable
-	Prefix string       `wire:"512"` // of the names; empty: all
-	After  string       `wire:"512"` // begin behind this name: the last one of the reply before, or its next
-	Most   uint64       // how many to tell
+	ID     uint64       // request ID
+	Trace  TraceContext // trace context of the caller
+	Stale  bool         // true for a stale read; false for a linearizable read
+	Prefix string       `wire:"512"` // name prefix; empty matches all locks
+	// After is the name after which the listing starts. To get the next page, use the last name of
+	// the previous response, or its next field.
+	After string `wire:"512"`
+	Most  uint64 // maximum number of locks; 0 means 1000
 
-	Select  bool          `optional:"true"`             // only locks with a holder to whom all of what follows applies, and tell of him
-	Host    string        `wire:"256" optional:"true"`  // he named this machine, with or without its domain; empty: any
-	Holder  string        `wire:"1024" optional:"true"` // is part of how he names himself
-	HeldFor time.Duration `optional:"true"`             // at least so long
+	// Select is true to return only locks with a holder that matches all of the following filters.
+	// Each summary then describes that holder.
+	Select bool `optional:"true"`
+	// Host is the holder's host name, with or without the domain. An empty string matches any host.
+	Host    string        `wire:"256" optional:"true"`
+	Holder  string        `wire:"1024" optional:"true"` // substring of the holder's identity
+	HeldFor time.Duration `optional:"true"`             // minimum duration of the hold
 }
 
 // Type returns [TypeList].
 func (*List) Type() Type { return TypeList }
 
-// Summary is one line of a list.
+// Summary describes one lock in a ListReply.
 type Summary struct {
-	Name   string `wire:"512"` // of the lock
-	Limit  uint32 // its slots; 0: a read-write lock
-	Held   uint64 // how many holds keep others out
-	Queue  uint64 // how many wait
-	Newest uint64 // newest token
+	Name   string `wire:"512"` // lock name
+	Limit  uint32 // number of slots; 0 for a read-write lock
+	Held   uint64 // number of holds that occupy the lock
+	Queue  uint64 // number of waiters
+	Newest uint64 // newest fencing token
 
-	HeldFor  time.Duration `optional:"true"`             // by the first holder that was selected
-	Metadata []byte        `wire:"4096" optional:"true"` // his
+	HeldFor  time.Duration `optional:"true"`             // hold duration of the first match
+	Metadata []byte        `wire:"4096" optional:"true"` // metadata of the first match
 }
 
-// ListReply answers List.
+// ListReply is the response to List.
 type ListReply struct {
-	ID    uint64        // of the request
-	Index uint64        // read index; of a stale read: what the node has applied
+	ID    uint64        // request ID
+	Index uint64        // read index, or the applied index for a stale read
 	Clock time.Duration // cluster time
-	Age   time.Duration // of a stale read: the state may be this old
-	More  bool          // there are more behind the last one
-	Locks []Summary     `wire:"1000"` // in the order of their names
+	Age   time.Duration // maximum age of the data in a stale read
+	More  bool          // true if more locks follow
+	Locks []Summary     `wire:"1000"` // locks, ordered by name
 
-	Next     string `wire:"512" optional:"true"` // go on behind this name if it comes after that of the last lock: others were looked at
-	Selected bool   `optional:"true"`            // the node knows what Select means
+	// Next is the last name that the node scanned. If it sorts after the last returned lock, the
+	// next page starts after it.
+	Next     string `wire:"512" optional:"true"`
+	Selected bool   `optional:"true"` // true if the node applied the holder filters
 }
 
 // Type returns [TypeListReply].
 func (*ListReply) Type() Type { return TypeListReply }
 
-// GetSession asks for one session.
+// GetSession requests one session.
 type GetSession struct {
-	ID    uint64       // of the request
-	Trace TraceContext // of the caller
-	Stale bool         // true: as the node knows it, at once; false: linearizable
-	Life  Life         // which one; with index 0: the living one with this id, or this public id
+	ID    uint64       // request ID
+	Trace TraceContext // trace context of the caller
+	Stale bool         // true for a stale read; false for a linearizable read
+	// Session is the ref of the session. If its index is 0, it matches the live session with that
+	// ID or public ID.
+	Life Life
 }
 
 // Type returns [TypeGetSession].
 func (*GetSession) Type() Type { return TypeGetSession }
 
-// ListSessions asks for the living sessions, in the order in which they were opened.
+// ListSessions requests the live sessions, in the order in which they were opened.
 type ListSessions struct {
-	ID    uint64       // of the request
-	Trace TraceContext // of the caller
-	Stale bool         // true: as the node knows it, at once; false: linearizable
-	After uint64       // begin behind the life of this index: the last one of the reply before
-	Most  uint64       // how many to tell
+	ID    uint64       // request ID
+	Trace TraceContext // trace context of the caller
+	Stale bool         // true for a stale read; false for a linearizable read
+	After uint64       // index of the last session of the previous page
+	Most  uint64       // maximum number of sessions; 0 means 1000
 }
 
 // Type returns [TypeListSessions].
 func (*ListSessions) Type() Type { return TypeListSessions }
 
-// Session is a session as readers see it.
+// Session describes a session in a query response.
 type Session struct {
-	Life     Life          // its name, with its public id
-	TTL      time.Duration // as it was opened
-	Grace    time.Duration // as it was opened
-	Metadata []byte        `wire:"4096"` // as it was opened
+	Life     Life          // public session ref
+	TTL      time.Duration // session TTL
+	Grace    time.Duration // disconnect grace period
+	Metadata []byte        `wire:"4096"` // metadata passed to Open
 }
 
-// SessionReply answers GetSession, with one session or none, and ListSessions.
+// SessionReply is the response to GetSession and ListSessions. For GetSession, it contains at most
+// one session.
 type SessionReply struct {
-	ID       uint64        // of the request
-	Index    uint64        // read index; of a stale read: what the node has applied
+	ID       uint64        // request ID
+	Index    uint64        // read index, or the applied index for a stale read
 	Clock    time.Duration // cluster time
-	Age      time.Duration // of a stale read: the state may be this old
-	More     bool          // there are more behind the last one
-	Sessions []Session     `wire:"1000"` // in the order in which they were opened
+	Age      time.Duration // maximum age of the data in a stale read
+	More     bool          // true if more sessions follow
+	Sessions []Session     `wire:"1000"` // sessions, oldest first
 }
 
 // Type returns [TypeSessionReply].
 func (*SessionReply) Type() Type { return TypeSessionReply }
 
-// Status asks a node how it is, by its own knowledge.
+// Status requests a node's local view of its status.
 type Status struct {
-	ID    uint64       // of the request
-	Trace TraceContext // of the caller
+	ID    uint64       // request ID
+	Trace TraceContext // trace context of the caller
 }
 
 // Type returns [TypeStatus].
 func (*Status) Type() Type { return TypeStatus }
 
-// History asks a node who held a lock before, by its own knowledge.
+// History requests the recent holds of a lock, as recorded by the responding node.
 type History struct {
-	ID    uint64       // of the request
-	Trace TraceContext // of the caller
-	Name  string       `wire:"512"` // of the lock
+	ID    uint64       // request ID
+	Trace TraceContext // trace context of the caller
+	Name  string       `wire:"512"` // lock name
 }
 
 // Type returns [TypeHistory].
 func (*History) Type() Type { return TypeHistory }
 
-// HistoryReply answers History.
+// HistoryReply is the response to History.
 type HistoryReply struct {
-	ID    uint64        // of the request
-	Index uint64        // what the node has applied
-	Reach time.Duration // how far back all holds are told: those that ended earlier may be missing
-	Holds []PastHold    `wire:"1000"` // in the order in which they ended, and then those that have not, by token
+	ID    uint64 // request ID
+	Index uint64 // the node's applied index
+	// Window is the period for which the history is complete. Holds that ended earlier may be
+	// missing.
+	Reach time.Duration
+	// Holds is the list of ended holds in the order in which they ended, followed by the current
+	// holds in token order.
+	Holds []PastHold `wire:"1000"`
 }
 
 // Type returns [TypeHistoryReply].
 func (*HistoryReply) Type() Type { return TypeHistoryReply }
 
-// PastHold is a hold with its times, counted back from the answer: clocks need not agree.
+// HoldRecord describes a past or current hold. Its times are relative to the response, so clocks do
+// not need to be synchronized.
 type PastHold struct {
-	Token    uint64         // of the hold
-	Life     Life           // of the session, with its public id; zero for a lease
+	Token    uint64         // fencing token of the hold
+	Life     Life           // public session ref; zero for a lease
 	Mode     locktypes.Mode // 1: exclusive, 2: shared, 3: slot
-	Began    time.Duration  // so long ago
-	Over     time.Duration  // ended so long ago
-	Ended    locktypes.How  // 0: it has not ended
-	Metadata []byte         `wire:"4096"` // as it was set
+	Began    time.Duration  // time since the grant
+	Over     time.Duration  // time since the hold ended
+	Ended    locktypes.How  // end reason; 0 for a current hold
+	Metadata []byte         `wire:"4096"` // metadata of the holder
 }
 
-// Top asks a node for the locks that cost the most waiting lately, by its own knowledge.
+// Top requests the locks with the highest recent total wait time, as recorded by the responding
+// node.
 type Top struct {
-	ID    uint64       // of the request
-	Trace TraceContext // of the caller
-	Most  uint64       // how many to tell
+	ID    uint64       // request ID
+	Trace TraceContext // trace context of the caller
+	Most  uint64       // maximum number of locks to return
 }
 
 // Type returns [TypeTop].
 func (*Top) Type() Type { return TypeTop }
 
-// TopReply answers Top.
+// TopReply is the response to Top.
 type TopReply struct {
-	ID     uint64        // of the request
-	Index  uint64        // what the node has applied
-	Window time.Duration // how far back waits are counted
-	Locks  []Contention  `wire:"1000"` // the one that cost most first
+	ID     uint64        // request ID
+	Index  uint64        // the node's applied index
+	Window time.Duration // period that the statistics cover
+	Locks  []Contention  `wire:"1000"` // locks, highest total wait first
 }
 
 // Type returns [TypeTopReply].
 func (*TopReply) Type() Type { return TypeTopReply }
 
-// Contention is what waiting for a lock has cost.
+// Contention holds the wait statistics of one lock.
 type Contention struct {
-	Name     string        `wire:"512"` // of the lock
-	Waited   time.Duration // of all requests together, also of those that still wait
-	Longest  time.Duration // wait of one of them
-	Granted  uint64        // how often the lock was granted
-	Queue    uint64        // how many wait now
-	Held     uint64        // how many hold it now
-	Since    time.Duration // how long the first of them has held it
-	Metadata []byte        `wire:"4096"` // his
+	Name     string        `wire:"512"` // lock name
+	Waited   time.Duration // total wait time, including current waiters
+	Longest  time.Duration // longest single wait
+	Granted  uint64        // number of grants
+	Queue    uint64        // current number of waiters
+	Held     uint64        // current number of holders
+	Since    time.Duration // hold duration of the first holder
+	Metadata []byte        `wire:"4096"` // metadata of the first holder
 }
 
-// StatusReply answers Status.
+// StatusReply is the response to Status.
 type StatusReply struct {
-	ID       uint64        // of the request
-	Index    uint64        // what the node has applied
+	ID       uint64        // request ID
+	Index    uint64        // the node's applied index
 	Clock    time.Duration // cluster time
-	Node     uint64        // its id
-	Leader   uint64        // id of the leader, 0 if not known
-	Term     uint64        // of Raft
-	Commit   uint64        // what the node knows to be committed
-	Locks    uint64        // how many there are
-	Sessions uint64        // how many live
-	Agent    string        `wire:"128"` // name and version of the program
+	Node     uint64        // ID of the responding node
+	Leader   uint64        // node ID of the leader; 0 if unknown
+	Term     uint64        // Raft term
+	Commit   uint64        // the node's commit index
+	Locks    uint64        // number of locks
+	Sessions uint64        // number of live sessions
+	Agent    string        `wire:"128"` // name and version of the server software
 
-	ClusterVersion uint64     `optional:"true"`               // by which the nodes apply entries
-	HeldBackBy     []string   `wire:"64,256" optional:"true"` // nodes for which the cluster version is not raised, and why
-	Budgets        []Budget   `wire:"32" optional:"true"`     // how full the node is
-	Identities     []Identity `wire:"1000" optional:"true"`   // what the client has of what access rules allow it; who may see all locks is told of everybody
+	// ClusterVersion is the version of the rules by which nodes apply commands.
+	ClusterVersion uint64 `optional:"true"`
+	// UpgradeBlockers is the list of nodes that prevent a cluster version upgrade, each with a
+	// reason.
+	HeldBackBy []string `wire:"64,256" optional:"true"`
+	// Budgets is the node's resource usage.
+	Budgets []Budget `wire:"32" optional:"true"`
+	// Identities is the caller's usage and quotas. A caller that may see all locks gets the entries
+	// of all identities.
+	Identities []Identity `wire:"1000" optional:"true"`
 
-	HTTP string `wire:"256" optional:"true"` // HTTP listen address, after "https://" if it requires TLS; or "off"; or empty
+	// HTTP is the HTTP listen address, prefixed with "https://" if it requires TLS. It may also be
+	// "off" or empty.
+	HTTP string `wire:"256" optional:"true"`
 
-	GrantsIn time.Duration `optional:"true"` // time until a restored cluster grants locks; 0: it does now
-	Removed  bool          `optional:"true"` // the node was removed from its cluster; its state is outdated
+	// GrantsIn is the time until the embargo of a restored cluster ends, or 0 if the cluster is
+	// granting locks.
+	GrantsIn time.Duration `optional:"true"`
+	// Removed is true if the node was removed from its cluster, so that its state is outdated.
+	Removed bool `optional:"true"`
 }
 
 // Type returns [TypeStatusReply].
 func (*StatusReply) Type() Type { return TypeStatusReply }
 
-// Identity is somebody whom the access rules of a node name.
+// IdentityUsage reports the usage and quotas of an identity in the node's access rules.
 type Identity struct {
-	Name string `wire:"64"` // as in the access rules
-	Has  Quota  // now
-	May  Quota  // at a time; 0: without limit
+	Name string `wire:"64"` // identity name
+	Has  Quota  // current usage
+	May  Quota  // quotas; 0 means unlimited
 }
 
-// Quota is how much somebody has, or may have.
+// Quota holds the resource counts or limits of an identity.
 type Quota struct {
-	Sessions uint32 // that are open
-	Holds    uint32 // of his sessions, and leases; of what he may have, waits are a part
-	Waits    uint32 // requests that wait
-	Requests uint32 // in a second: commands over all nodes, reads on the node that answers
+	Sessions uint32 // open sessions
+	Holds    uint32 // session holds and leases; waits also count toward this limit
+	Waits    uint32 // queued requests
+	Requests uint32 // per second; commands count cluster-wide, reads on the responding node
 
-	Connections uint32 // to the node that answers
+	Connections uint32 // connections to the responding node
 }
 
-// Budget is how much a node has of something that it may have only so much of.
+// Budget reports a node's usage of one limited resource.
 type Budget struct {
-	Name  string       `wire:"64"` // state, connections, handshakes, buffers, commands, keepalives, or a later one
-	Used  uint64       // how much, in bytes or by number
-	Limit uint64       // how much it may have
-	Users []BudgetUser `wire:"16"` // who takes most, if that is known: sessions, then hosts, then groups of locks; of each the largest first. They overlap
+	// Name is the resource: state, connections, handshakes, buffers, commands or keepalives. Later
+	// versions may add others.
+	Name  string `wire:"64"`
+	Used  uint64 // current usage, in bytes or as a count
+	Limit uint64 // limit, in the same unit
+	// Consumers is the list of top consumers, if available: sessions, then hosts, then lock name
+	// prefixes, each in descending order of usage. The three groups overlap.
+	Users []BudgetUser `wire:"16"`
 }
 
-// BudgetUser is a session, a host or a group of locks that takes a part of a budget.
+// BudgetConsumer reports the part of a budget that one session, host or lock name prefix uses.
 type BudgetUser struct {
-	Used     uint64 // its part
-	Life     Life   // the session, with its public id; zero: it is none
-	Metadata []byte `wire:"4096"` // of the session, as it was opened
-	Host     string `wire:"256"`  // of connections: the address they come from; else the host that clients have named
-	Prefix   string `wire:"512"`  // of locks: what their names begin with
+	Used     uint64 // amount used
+	Life     Life   // public session ref; zero if the consumer is not a session
+	Metadata []byte `wire:"4096"` // metadata of the session
+	// Host is the remote address for the connections budget. Otherwise it is the host name reported
+	// by clients.
+	Host   string `wire:"256"`
+	Prefix string `wire:"512"` // lock name prefix
 }

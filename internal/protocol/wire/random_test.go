@@ -17,21 +17,21 @@ import (
 	"github.com/lockd/lockd/internal/test/frames"
 )
 
-// TestRoundTripOfRandomMessages sends random messages of all types, up to their limits, through a Writer and a Reader that gets them in
-// random pieces.
-func TestRoundTripOfRandomMessages(t *testing.T) {
+// TestRandomMessagesRoundTrip writes random messages of every type to a stream and reads them back,
+// sometimes with short reads.
+func TestRandomMessagesRoundTrip(t *testing.T) {
 	types := examples()
 	rapid.Check(t, func(t *rapid.T) {
 		var stream bytes.Buffer
 		w := frames.NewWriter(&stream)
 		var sent []wire.Message
 		for range rapid.IntRange(1, 4).Draw(t, "messages") {
-			m := draw(t, reflect.TypeOf(rapid.SampledFrom(types).Draw(t, "type")).Elem())
+			m := drawMessage(t, reflect.TypeOf(rapid.SampledFrom(types).Draw(t, "type")).Elem())
 			switch err := w.Write(m); {
 			case err == nil:
 				sent = append(sent, m)
 			case !errors.Is(err, wire.ErrFrameTooLarge):
-				t.Fatalf("%v was refused: %v", m.Type(), err)
+				t.Fatalf("write %v: %v", m.Type(), err)
 			}
 		}
 		if err := w.Flush(); err != nil {
@@ -43,112 +43,117 @@ func TestRoundTripOfRandomMessages(t *testing.T) {
 		}
 		r := wire.NewReader(src, wire.FrameMax)
 		for _, m := range sent {
-			back, err := r.Read()
+			got, err := r.Read()
 			if err != nil {
 				t.Fatal(err)
 			}
-			if diff := same(m, back); diff != "" {
-				t.Fatalf("read differently (-want +got):\n%s", diff)
+			if diff := diffMessages(m, got); diff != "" {
+				t.Fatalf("round trip mismatch (-want +got):\n%s", diff)
 			}
 		}
 		if _, err := r.Read(); !errors.Is(err, io.EOF) {
-			t.Fatalf("after the last message: %v", err)
+			t.Fatalf("read after the last message: got %v, want io.EOF", err)
 		}
 	})
 }
 
-// TestBeyondALimit sets one field of a random message beyond its limit: it is refused where it is written, by name.
-func TestBeyondALimit(t *testing.T) {
-	var tried int
+// TestAppendEnforcesLimits makes each field of each example invalid in turn, and checks that Append
+// returns an error that names the field.
+func TestAppendEnforcesLimits(t *testing.T) {
+	var tested int
 	for _, m := range examples() {
-		beyond(reflect.ValueOf(m).Elem(), "", func(path string) {
-			tried++
+		forEachViolation(reflect.ValueOf(m).Elem(), "", func(path string) {
+			tested++
 			_, err := wire.Append(nil, m)
-			var wrong *wire.FormatError
-			if !errors.As(err, &wrong) || wrong.Message != m.Type().String() || wrong.Path != path {
-				t.Errorf("%v%s is beyond its limit: %v", m.Type(), path, err)
+			var formatErr *wire.FormatError
+			if !errors.As(err, &formatErr) || formatErr.Message != m.Type().String() || formatErr.Path != path {
+				t.Errorf("invalid %v%s: got %v, want a FormatError for that field", m.Type(), path, err)
 			}
 		})
 	}
-	if tried < 60 {
-		t.Errorf("only %d limits were tried", tried)
+	if tested < 60 {
+		t.Errorf("tested %d limits, want at least 60", tested)
 	}
 }
 
-// beyond sets each limited value of a message beyond its limit, calls try, and sets it back.
-func beyond(v reflect.Value, path string, try func(path string)) {
+// forEachViolation makes each constrained field of v invalid in turn, calls check with the path of
+// the field, and restores the field.
+func forEachViolation(v reflect.Value, path string, check func(path string)) {
 	switch v.Kind() {
 	case reflect.Struct:
 		for i := range v.NumField() {
 			f := v.Field(i)
-			at := path + "." + snake(v.Type().Field(i).Name)
+			fieldPath := path + "." + snakeCase(v.Type().Field(i).Name)
 			if f.Kind() != reflect.String && f.Kind() != reflect.Slice && f.Kind() != reflect.Int64 {
-				beyond(f, at, try)
+				forEachViolation(f, fieldPath, check)
 				continue
 			}
-			before := reflect.ValueOf(f.Interface())
-			f.Set(tooMuch(f.Type(), v.Type().Field(i).Tag.Get("wire")))
-			try(at)
+			saved := reflect.ValueOf(f.Interface())
+			f.Set(outOfRange(f.Type(), v.Type().Field(i).Tag.Get("wire")))
+			check(fieldPath)
 			if f.Kind() == reflect.String {
-				f.SetString("\xff") // not UTF-8
-				try(at)
+				f.SetString("\xff") // invalid UTF-8
+				check(fieldPath)
 			}
-			f.Set(before)
+			f.Set(saved)
 			if f.Kind() == reflect.Slice {
-				beyond(f, at, try)
+				forEachViolation(f, fieldPath, check)
 			}
 		}
 	case reflect.Slice:
 		switch {
 		case v.Len() == 0:
 		case v.Index(0).Kind() == reflect.Struct:
-			beyond(v.Index(0), path+"[0]", try)
+			forEachViolation(v.Index(0), path+"[0]", check)
 		case v.Index(0).Kind() == reflect.String:
-			before := v.Index(0).String()
+			saved := v.Index(0).String()
 			v.Index(0).SetString("\xff")
-			try(path + "[0]")
-			v.Index(0).SetString(before)
+			check(path + "[0]")
+			v.Index(0).SetString(saved)
 		}
 	default:
 	}
 }
 
-func tooMuch(t reflect.Type, tag string) reflect.Value {
+// outOfRange returns a value of type t that violates the limit in tag.
+func outOfRange(t reflect.Type, tag string) reflect.Value {
 	switch {
 	case t.Kind() == reflect.Int64:
 		return reflect.ValueOf(int64(-1)).Convert(t)
 	case t == reflect.TypeFor[wire.TraceContext]():
 		return reflect.ValueOf(wire.TraceContext(make([]byte, 24)))
 	case t.Kind() == reflect.String:
-		return reflect.ValueOf(strings.Repeat("x", limits(tag)[0]+1))
+		return reflect.ValueOf(strings.Repeat("x", parseLimits(tag)[0]+1))
 	default:
-		return reflect.MakeSlice(t, limits(tag)[0]+1, limits(tag)[0]+1)
+		return reflect.MakeSlice(t, parseLimits(tag)[0]+1, parseLimits(tag)[0]+1)
 	}
 }
 
-func limits(tag string) (all []int) {
+// parseLimits returns the numbers in a wire struct tag.
+func parseLimits(tag string) (numbers []int) {
 	for part := range strings.SplitSeq(strings.TrimPrefix(tag, "="), ",") {
 		n, err := strconv.Atoi(part)
 		if err != nil {
 			panic(fmt.Sprintf("tag %q: %v", tag, err))
 		}
-		all = append(all, n)
+		numbers = append(numbers, n)
 	}
-	return all
+	return numbers
 }
 
-// draw returns a random message of a type, mostly small and sometimes at the limits of its fields.
-func draw(t *rapid.T, of reflect.Type) wire.Message {
-	v := reflect.New(of)
+// drawMessage generates a random message of type typ. Fields are usually small, but occasionally
+// reach their limits.
+func drawMessage(t *rapid.T, typ reflect.Type) wire.Message {
+	v := reflect.New(typ)
 	drawInto(t, v.Elem(), "")
-	return message(t, v)
+	return asMessage(t, v)
 }
 
-// message returns what a reflected pointer points to as a message.
-func message(t interface{ Fatalf(string, ...any) }, v reflect.Value) wire.Message {
+// asMessage converts the pointer v to a Message.
+func asMessage(t interface{ Fatalf(string, ...any) }, v reflect.Value) wire.Message {
 	m, ok := reflect.TypeAssert[wire.Message](v)
 	if !ok {
-		t.Fatalf("%v is no message", v.Type())
+		t.Fatalf("%v does not implement Message", v.Type())
 	}
 	return m
 }
@@ -176,15 +181,15 @@ func drawInto(t *rapid.T, v reflect.Value, tag string) {
 			}
 			return
 		}
-		own, elem, _ := strings.Cut(tag, ",")
+		outerTag, elemTag, _ := strings.Cut(tag, ",")
 		if v.Type().Elem().Kind() == reflect.Uint8 {
-			v.SetBytes([]byte(drawString(t, own)))
+			v.SetBytes([]byte(drawString(t, outerTag)))
 			return
 		}
-		n := rapid.IntRange(0, min(3, limits(own)[0])).Draw(t, "elements")
+		n := rapid.IntRange(0, min(3, parseLimits(outerTag)[0])).Draw(t, "elements")
 		v.Set(reflect.MakeSlice(v.Type(), n, n))
 		for i := range n {
-			drawInto(t, v.Index(i), elem)
+			drawInto(t, v.Index(i), elemTag)
 		}
 	default:
 		panic(v.Type().String())
@@ -192,13 +197,13 @@ func drawInto(t *rapid.T, v reflect.Value, tag string) {
 }
 
 func drawString(t *rapid.T, tag string) string {
-	most := limits(tag)[0]
+	maxLen := parseLimits(tag)[0]
 	switch {
 	case strings.HasPrefix(tag, "="):
-		return strings.Repeat("=", most)
+		return strings.Repeat("=", maxLen)
 	case rapid.IntRange(0, 20).Draw(t, "rare") == 0:
-		return strings.Repeat("m", most)
+		return strings.Repeat("m", maxLen)
 	default:
-		return rapid.StringN(-1, -1, min(most, 40)).Draw(t, "string")
+		return rapid.StringN(-1, -1, min(maxLen, 40)).Draw(t, "string")
 	}
 }

@@ -7,49 +7,59 @@ import (
 	"io"
 )
 
-// Sizes of buffers.
+// Buffer and frame sizes, in bytes.
 const (
-	bufferMin  = 512      // what an idle connection keeps
-	bufferKept = 64 << 10 // what a connection keeps after a large frame
-	HelloMax   = 16 << 10 // length of a frame before Hello has been accepted
+	minBufferSize     = 512      // initial size of the read buffer
+	maxIdleBufferSize = 64 << 10 // larger buffers are freed once they are empty
+	HelloMax          = 16 << 10 // maximum frame size until Hello is accepted
 )
 
-// ErrOutOfStep is wrapped by the errors after which a stream cannot be trusted: it is to be closed. All other errors of [Reader.Read] but
-// those of the stream itself concern one frame.
-var ErrOutOfStep = errors.New("wire: the stream is out of step")
+// ErrFraming is wrapped by the error that [Reader.Read] returns when a frame has an invalid length.
+// The next frame cannot be located, so the caller must close the connection.
+var ErrOutOfStep = errors.New("wire: framing error")
 
-// Reader reads frames from a stream. It reads ahead, so nobody else may read from the stream. It is not safe for concurrent use.
+// A Reader reads messages from a stream. It reads ahead, so it must be the only reader of the
+// stream. It is not safe for concurrent use.
 //
-// It keeps at most twice what has arrived of the present frame and what it read ahead, whatever the frame says of its length.
+// The buffer grows to at most twice the amount of data received, regardless of the length that a
+// frame declares.
 type Reader struct {
-	src      io.Reader
-	max      int
-	buf      []byte
-	from, to int   // buf[from:to] has arrived and was not taken yet
-	awaited  int   // bytes without which there is nothing to take
-	err      error // after which the stream cannot be trusted
-	legacy   bool  // see LegacyOutcome
+	src        io.Reader
+	limit      int
+	buf        []byte
+	start, end int   // buf[start:end] is the unconsumed data
+	needed     int   // see Needed
+	err        error // sticky framing error
+	legacy     bool  // see LegacyOutcome
 }
 
-// NewReader returns a Reader of frames of at most that many bytes, type and body: [HelloMax] before the other side is known.
-func NewReader(src io.Reader, most int) *Reader { return &Reader{src: src, max: min(most, FrameMax)} }
+// NewReader returns a Reader that accepts frames of up to limit bytes, counting the type byte and
+// the body. Use [MaxHelloSize] until the handshake is complete.
+func NewReader(src io.Reader, limit int) *Reader {
+	return &Reader{src: src, limit: min(limit, FrameMax)}
+}
 
-// Limit sets the length of the frames from here on.
-func (r *Reader) Limit(most int) { r.max = min(most, FrameMax) }
+// SetLimit sets the maximum size of subsequent frames.
+func (r *Reader) Limit(limit int) { r.limit = min(limit, FrameMax) }
 
-// Buffered returns how many bytes have arrived and were not taken yet.
-func (r *Reader) Buffered() int { return r.to - r.from }
+// Buffered returns the number of bytes that have been received but not consumed.
+func (r *Reader) Buffered() int { return r.end - r.start }
 
-// Awaited returns how many bytes have to arrive before Read goes on: a whole frame, once its length is known.
-func (r *Reader) Awaited() int { return r.awaited }
+// Needed returns the number of bytes that must be buffered before Read can proceed. This is the
+// size of the header until the header has arrived, and then the size of the whole frame.
+func (r *Reader) Awaited() int { return r.needed }
 
-// Read returns the next message. It blocks until one has arrived or the stream fails; a deadline is the stream's affair, and after one
-// has passed Read goes on where it was. Errors:
+// Read returns the next message. It blocks until a frame arrives or the stream returns an error.
+// After a timeout on the stream, the next call resumes without losing data.
 //
-//   - *[BodyError]: this frame is wrong, the stream is not. The next Read goes on behind it.
-//   - [ErrOutOfStep], wrapped: where the next frame begins is not known. It stays.
-//   - io.EOF: the stream ended between two frames; io.ErrUnexpectedEOF: within one.
-//   - what the stream returned.
+// Read returns the following errors:
+//
+//   - A *[BodyError] if the frame has an invalid body. The next call reads the next frame.
+//   - An error that wraps [ErrFraming] if the frame has an invalid length. All later calls return
+//     the same error.
+//   - [io.EOF] if the stream ends between frames, or [io.ErrUnexpectedEOF] if it ends within a
+//     frame.
+//   - Any other error from the stream.
 func (r *Reader) Read() (Message, error) {
 	if r.err != nil {
 		return nil, r.err
@@ -57,53 +67,55 @@ func (r *Reader) Read() (Message, error) {
 	if err := r.fill(headerSize); err != nil {
 		return nil, err
 	}
-	header := r.buf[r.from:r.to]
+	header := r.buf[r.start:r.end]
 	length := binary.BigEndian.Uint32(header)
-	if length < 2 || uint64(length) > uint64(r.max) {
-		r.err = fmt.Errorf("%w: a frame of %d bytes, not of 2 to %d%s", ErrOutOfStep, length, r.max, guess(header[:headerSize]))
+	if length < 2 || uint64(length) > uint64(r.limit) {
+		r.err = fmt.Errorf("%w: frame length %d is not between 2 and %d%s",
+			ErrOutOfStep, length, r.limit, protocolHint(header[:headerSize]))
 		return nil, r.err
 	}
 	size := 4 + int(length)
 	if err := r.fill(size); err != nil {
 		return nil, err
 	}
-	frame := r.buf[r.from : r.from+size]
+	frame := r.buf[r.start : r.start+size]
 	m, err := Decode(Type(frame[4]), frame[headerSize:])
 	if err != nil {
 		id, _ := RequestID(frame[headerSize:])
 		err = &BodyError{Type: Type(frame[4]), ID: id, Err: err}
 	}
 	r.legacy = err == nil && hasLegacyOutcome(Type(frame[4]), frame[headerSize:])
-	r.taken(size)
+	r.consume(size)
 	return m, err
 }
 
-// BodyError says that the body of a frame is wrong. The stream goes on behind it.
+// A BodyError reports a frame with an invalid body. The stream remains usable.
 type BodyError struct {
 	Type Type
-	ID   uint64 // of the request, if it has one
-	Err  error  // a *FormatError
+	ID   uint64 // request ID, if the body has one
+	Err  error  // always a *FormatError
 }
 
-// Error returns what is wrong.
+// Error implements the error interface.
 func (e *BodyError) Error() string { return e.Err.Error() }
 
-// Unwrap returns what is wrong.
+// Unwrap returns the underlying error.
 func (e *BodyError) Unwrap() error { return e.Err }
 
-// IsRequest reports whether the frame wants an answer: a [Failure] with the code Malformed.
-func (e *BodyError) IsRequest() bool { return firstRequest <= e.Type && e.Type < firstPush }
+// IsRequest reports whether the frame is a request. The receiver must respond to a request with a
+// [Failure] that has the code [Malformed].
+func (e *BodyError) IsRequest() bool { return firstRequest <= e.Type && e.Type < firstEvent }
 
-// fill waits until n bytes have arrived.
+// fill reads until at least n bytes are buffered.
 func (r *Reader) fill(n int) error {
-	r.awaited = n
-	for r.to-r.from < n {
-		r.makeRoom(n)
-		k, err := r.src.Read(r.buf[r.to:])
-		r.to += max(k, 0)
+	r.needed = n
+	for r.end-r.start < n {
+		r.grow(n)
+		k, err := r.src.Read(r.buf[r.end:])
+		r.end += max(k, 0)
 		switch {
-		case r.to-r.from >= n:
-		case errors.Is(err, io.EOF) && r.to > r.from:
+		case r.end-r.start >= n:
+		case errors.Is(err, io.EOF) && r.end > r.start:
 			return io.ErrUnexpectedEOF
 		case err != nil:
 			return err
@@ -114,43 +126,44 @@ func (r *Reader) fill(n int) error {
 	return nil
 }
 
-// makeRoom makes room for another read: by moving what is there to the front, and by doubling what is full, up to the n bytes that are awaited.
-func (r *Reader) makeRoom(n int) {
+// grow ensures that the buffer has free space. It moves unconsumed data to the front if possible,
+// and otherwise doubles the buffer, up to n bytes.
+func (r *Reader) grow(n int) {
 	switch {
-	case r.to < len(r.buf):
-	case r.from > 0:
-		r.to = copy(r.buf, r.buf[r.from:r.to])
-		r.from = 0
+	case r.end < len(r.buf):
+	case r.start > 0:
+		r.end = copy(r.buf, r.buf[r.start:r.end])
+		r.start = 0
 	default:
-		grown := make([]byte, max(min(2*len(r.buf), n), bufferMin))
-		r.to = copy(grown, r.buf[:r.to])
+		grown := make([]byte, max(min(2*len(r.buf), n), minBufferSize))
+		r.end = copy(grown, r.buf[:r.end])
 		r.buf = grown
 	}
 }
 
-// taken gives up a frame, and the memory of a large one.
-func (r *Reader) taken(size int) {
-	r.from += size
-	if r.from == r.to {
-		r.from, r.to = 0, 0
-		if len(r.buf) > bufferKept {
+// consume discards size bytes, and frees the buffer if it is large and empty.
+func (r *Reader) consume(size int) {
+	r.start += size
+	if r.start == r.end {
+		r.start, r.end = 0, 0
+		if len(r.buf) > maxIdleBufferSize {
 			r.buf = nil
 		}
 	}
 }
 
-// guess says what the first bytes of a stream look like if it is not of this protocol.
-func guess(header []byte) string {
+// protocolHint returns an error message suffix if header looks like TLS or HTTP, or "" otherwise.
+func protocolHint(header []byte) string {
 	switch {
 	case header[0] == 0x16 && header[1] == 0x03:
-		return " (it looks like TLS)"
+		return " (looks like TLS)"
 	case string(header) == "HTTP/":
-		return " (it looks like an answer of HTTP)"
+		return " (looks like an HTTP response)"
 	}
 	for _, b := range header[:4] {
 		if b != ' ' && b != '/' && (b < 'A' || b > 'Z') {
 			return ""
 		}
 	}
-	return " (it looks like HTTP)"
+	return " (looks like an HTTP request)"
 }

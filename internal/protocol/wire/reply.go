@@ -7,37 +7,60 @@ import (
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 )
 
-// Outcome is what the log decided about a command. A repeat of the command has the same, but for ahead and behind.
+// Outcome is the result of applying a command. A retry of the command returns the same outcome,
+// except for the ahead and behind counts.
 type Outcome struct {
-	Code     Code             // see the codes below 100
-	Token    uint64           // of the hold
-	Floor    uint64           // lowest token held at the last grant; of several names the highest floor. A gate rejects lower tokens
-	Deadline time.Duration    // of a lease: its end, in cluster time
-	Ahead    uint64           // Queued: waiters before this one, in the longest of its queues. Held: waiters of the first name
-	Behind   uint64           // Granted: waiters behind it, in all its queues
-	Previous locktypes.Ending // Granted: how the hold before ended; of several names the worst
-	Slot     uint32           `optional:"true"`           // Granted: number of its slot, from 1; of several the lowest. 0: it has none, or the cluster numbers none yet
-	Cycle    []Waits          `wire:"64" optional:"true"` // Deadlock: the first ones who wait for each other
+	Code  Code   // outcome code, below 100
+	Token uint64 // fencing token of the hold
+	// Floor is the lowest token held at the time of the last grant. For several locks, it is the
+	// highest of their floors. A protected resource rejects lower tokens.
+	Floor    uint64
+	Deadline time.Duration // cluster time at which the lease expires
+	// Ahead is the number of waiters ahead of a queued request, in its longest queue. For the code
+	// Held, it is the number of waiters for the first lock.
+	Ahead  uint64
+	Behind uint64 // number of waiters behind a grant, in all of its queues
+	// Previous is how the hold before this grant ended. For several locks, it is the most
+	// severe one.
+	Previous locktypes.Ending
+	// Slot is the granted slot number, counted from 1, or the lowest if there are several. It is 0
+	// if the hold has no slots or the cluster does not number slots yet.
+	Slot uint32 `optional:"true"`
+	// Cycle is the wait cycle of a deadlock, limited to its first steps.
+	Cycle []Waits `wire:"64" optional:"true"`
 }
 
-// Reply answers a command, Open to TakeLease, and Watch.
+// DeadlockStep is one waiter in a deadlock cycle. The next entry in the cycle holds the lock or is
+// ahead in its queue. The last entry waits for the first.
+type Waits struct {
+	Life     Life   // public session ref
+	Owner    uint64 // owner within the session
+	Name     string `wire:"512"`  // name of the awaited lock
+	Metadata []byte `wire:"4096"` // metadata of the waiter
+}
+
+// Reply is the response to a command or a Watch.
 type Reply struct {
-	ID      uint64        // of the request
-	Index   uint64        // log index at which it took effect; of a repeat: that of the first. For Open: the index of the life
+	ID uint64 // request ID
+	// Index is the log index at which the command was applied. A retry returns the original index.
+	// For Open, it is the index of the session ref.
+	Index   uint64
 	Clock   time.Duration // cluster time
-	Outcome Outcome       // what was decided
+	Outcome Outcome       // result of the command
 }
 
 // Type returns [TypeReply].
 func (*Reply) Type() Type { return TypeReply }
 
-// Failure answers a request that the log did not decide.
+// Failure is the response to a request that failed without an outcome from the log.
 type Failure struct {
-	ID    uint64        // of the request
-	Code  Code          // see the codes from 100 on
-	Known bool          // true: it had no effect and will have none. False: nobody knows; repeat it under the same seq
-	Wait  time.Duration // repeat it no sooner than this
-	Text  string        `wire:"1024"` // the same for people, and what may help
+	ID   uint64 // request ID
+	Code Code   // failure code (100 or higher), or 15 (invalid)
+	// Known is true if the request is guaranteed to have no effect. If it is false, the
+	// outcome is unknown and the client must retry with the same seq.
+	Known bool
+	Wait  time.Duration // minimum delay before a retry
+	Text  string        `wire:"1024"` // human-readable cause and remedy
 }
 
 // Type returns [TypeFailure].

@@ -6,68 +6,78 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// ID is 16 bytes: drawn at random for a session or a lease, the name of a cluster or of an incarnation.
+// ID is a 16-byte identifier of a session, lease, cluster or incarnation.
 type ID = session.ID
 
-// Life names one life of a session.
+// Ref identifies a session by its ID and the index of the log entry that opened it.
 type Life = session.Life
 
-// TraceContext is nil, or 25 bytes of W3C trace context: trace id (16), span id (8), flags (1).
+// TraceContext is a W3C trace context: a 16-byte trace ID, an 8-byte span ID and a flags byte. It
+// is nil for an untraced request.
 type TraceContext []byte
 
-// Open opens a session. Opening an id that lives tells the index of its life and renews nothing.
+// Open opens a session. If a live session has the same ID, the response carries its index, and the
+// session is not renewed.
 type Open struct {
-	ID       uint64        // of the request
-	Trace    TraceContext  // of the caller
-	Session  ID            // drawn at random by the client, for this life only; private if it begins with "priv"
-	TTL      time.Duration // how long the session lives without a KeepAlive
-	Grace    time.Duration // end it this long after its connection closed; 0: only the TTL counts
-	Metadata []byte        `wire:"4096"` // who the client is; see Metadata
+	ID    uint64       // request ID
+	Trace TraceContext // trace context of the caller
+	// Session is a random ID that the client generates for this session only. It is private if it
+	// starts with "priv".
+	Session  ID
+	TTL      time.Duration // time after which the session expires without a keepalive
+	Grace    time.Duration // disconnect grace period; 0 if only the TTL applies
+	Metadata []byte        `wire:"4096"` // client description; see Metadata
 }
 
 // Type returns [TypeOpen].
 func (*Open) Type() Type { return TypeOpen }
 
-// Close ends a session and all it holds. It may be repeated.
+// Close ends a session and releases its holds. It is safe to retry.
 type Close struct {
-	ID    uint64       // of the request
-	Trace TraceContext // of the caller
-	Life  Life         // the session's
+	ID    uint64       // request ID
+	Trace TraceContext // trace context of the caller
+	Life  Life         // session ref
 }
 
 // Type returns [TypeClose].
 func (*Close) Type() Type { return TypeClose }
 
-// KeepAlive renews a session. It is no request: the number takes the place of an id.
+// KeepAlive renews a session. It is not a request and has no request ID. The response is matched by
+// keepalive number.
 type KeepAlive struct {
-	Life   Life          // the session's
-	Number uint64        // rises with every KeepAlive of the life, over all connections
-	Age    time.Duration // how long ago the sender had it ready, never more than it is true; 0 is always right
+	Life   Life   // session ref
+	Number uint64 // increases with each keepalive of the session, across connections
+	// Age is the time that the keepalive spent at the sender before it was sent. It must not be
+	// overstated, and 0 is always valid.
+	Age time.Duration
 }
 
 // Type returns [TypeKeepAlive].
 func (*KeepAlive) Type() Type { return TypeKeepAlive }
 
-// Verdict is what became of a KeepAlive.
+// KeepAliveResult is the result of a keepalive.
 type Verdict uint8
 
-// The verdicts.
+// Keepalive results.
 const (
-	Renewed    Verdict = 1 // the session has its TTL again, from when the leader received this KeepAlive
-	NotRenewed Verdict = 2 // it has not, and will probably expire; this is no proof that it has ended
-	Ended      Verdict = 3 // there is no such life (any more)
+	Renewed    Verdict = 1 // the TTL restarted when the leader received the keepalive
+	NotRenewed Verdict = 2 // the session will probably expire, but may still be live
+	Ended      Verdict = 3 // the session does not exist or has ended
 )
 
-// KeepAliveAnswer answers the KeepAlive it names. A later KeepAlive that it overtook is not answered by it.
+// KeepAliveResponse is the response to the KeepAlive with the same number. It does not confirm any
+// later KeepAlive.
 type KeepAliveAnswer struct {
-	Life    Life          // the session's
-	Number  uint64        // of the KeepAlive that was confirmed
+	Life    Life          // session ref
+	Number  uint64        // number of the confirmed keepalive
 	Verdict Verdict       // 1: renewed, 2: not renewed, 3: ended
-	Index   uint64        // read index of the round that confirmed it
+	Index   uint64        // read index of the confirming quorum round
 	Clock   time.Duration // cluster time
 
-	Cycle time.Duration `optional:"true"` // advice: send the next KeepAlive a whole number of cycles and a half after this answer; 0: none
+	// Cycle is a scheduling hint, or 0. The client may send its next keepalive n + 0.5 cycles after
+	// this response, for any integer n.
+	Cycle time.Duration `optional:"true"`
 }
 
-// Type returns [TypeKeepAliveAnswer].
+// Type returns [TypeKeepAliveResponse].
 func (*KeepAliveAnswer) Type() Type { return TypeKeepAliveAnswer }

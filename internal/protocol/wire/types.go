@@ -5,18 +5,19 @@ import (
 	"reflect"
 )
 
-// Type is the byte that says what the body of a frame is. The numbers never change their meaning.
+// Type is the message type of a frame. The numeric values must never change.
 type Type uint8
 
-// Ranges of types. They tell what to do with a type that is not known: see [Unknown].
+// Message types are grouped into ranges, which determine how an unknown type is handled; see
+// [Unknown]. Types below firstRequest are for the handshake and keepalives.
 const (
-	firstRequest Type = 0x10 // below: the connection and its sessions
-	firstPush    Type = 0x40 // below: requests, each with exactly one answer
-	firstPeer    Type = 0x60 // below: what a node tells unasked
-	firstReply   Type = 0x80 // below: between nodes; from here on: answers to requests
+	firstRequest Type = 0x10 // requests, which get exactly one response
+	firstEvent   Type = 0x40 // events, which a node sends without a request
+	firstPeer    Type = 0x60 // messages between nodes
+	firstReply   Type = 0x80 // responses
 )
 
-// The types. 0x29 is kept free for Observe.
+// Message types. 0x29 is reserved for Observe.
 const (
 	TypeHello           Type = 0x01
 	TypeWelcome         Type = 0x02
@@ -95,102 +96,109 @@ func messageType(t Type) Type {
 	return t
 }
 
-// Message is a pointer to one of the structs of this package that have a Type: the body of one frame.
+// A Message is the decoded body of a frame. It is implemented by pointers to the message structs in
+// this package.
 type Message interface{ Type() Type }
 
-// Unknown stands for a frame of a type that this version does not know. It cannot be written.
+// Unknown represents a frame whose type this version does not support. It cannot be encoded.
 type Unknown struct {
 	Kind Type
-	ID   uint64 // of a request: what Failure must name
+	ID   uint64 // request ID, if the frame is a request
 }
 
-// Type returns the type that is not known.
+// Type returns the type of the frame.
 func (u *Unknown) Type() Type { return u.Kind }
 
-// IsRequest reports whether the frame wants an answer: a [Failure] with the code Unsupported. All others are to be ignored.
-func (u *Unknown) IsRequest() bool { return firstRequest <= u.Kind && u.Kind < firstPush }
+// IsRequest reports whether the frame is a request. The receiver must respond to an unknown request
+// with a [Failure] that has the code [Unsupported], and ignore all other unknown frames.
+func (u *Unknown) IsRequest() bool { return firstRequest <= u.Kind && u.Kind < firstEvent }
 
-// entry is what the codec knows of a type.
+// entry holds the codec's information about one message type.
 type entry struct {
-	name  string
-	goal  reflect.Type
-	fresh func() Message
-	shape *shape
+	name       string
+	goType     reflect.Type
+	newMessage func() Message
+	schema     *schema
 }
 
 // registry holds the codec entry of every message, indexed by type. It is read-only.
 var registry = register(
-	fresh[Hello],
-	fresh[Welcome],
-	fresh[Goodbye],
-	fresh[KeepAlive],
-	fresh[KeepAliveAnswer],
+	newMessage[Hello],
+	newMessage[Welcome],
+	newMessage[Goodbye],
+	newMessage[KeepAlive],
+	newMessage[KeepAliveAnswer],
 
-	fresh[Open],
-	fresh[Close],
-	fresh[Acquire],
-	fresh[Release],
-	fresh[Cancel],
-	fresh[SetValue],
-	fresh[RenewLease],
-	fresh[ReleaseLease],
-	fresh[TakeLease],
-	fresh[Break],
-	fresh[SetSlots],
-	fresh[Nominate],
-	fresh[Ready],
-	fresh[CheckTokens],
-	fresh[Get],
-	fresh[List],
-	fresh[GetSession],
-	fresh[ListSessions],
-	fresh[Status],
-	fresh[History],
-	fresh[Top],
-	fresh[Watch],
+	newMessage[Open],
+	newMessage[Close],
+	newMessage[Acquire],
+	newMessage[Release],
+	newMessage[Cancel],
+	newMessage[SetValue],
+	newMessage[RenewLease],
+	newMessage[ReleaseLease],
+	newMessage[TakeLease],
+	newMessage[Break],
+	newMessage[SetSlots],
+	newMessage[Nominate],
+	newMessage[Ready],
+	newMessage[CheckTokens],
+	newMessage[Get],
+	newMessage[List],
+	newMessage[GetSession],
+	newMessage[ListSessions],
+	newMessage[Status],
+	newMessage[History],
+	newMessage[Top],
+	newMessage[Watch],
 
-	fresh[WaitOver],
-	fresh[Revoked],
-	fresh[SessionEnded],
-	fresh[Changed],
-	fresh[Resync],
-	fresh[Nodes],
-	fresh[NoQuorum],
-	fresh[Nominated],
-	fresh[SuccessorReady],
+	newMessage[WaitOver],
+	newMessage[Revoked],
+	newMessage[SessionEnded],
+	newMessage[Changed],
+	newMessage[Resync],
+	newMessage[Nodes],
+	newMessage[NoQuorum],
+	newMessage[Nominated],
+	newMessage[SuccessorReady],
 
-	fresh[Digest],
-	fresh[DigestAnswer],
-	fresh[Disconnected],
-	fresh[Forward],
-	fresh[Forwarded],
+	newMessage[Digest],
+	newMessage[DigestAnswer],
+	newMessage[Disconnected],
+	newMessage[Forward],
+	newMessage[Forwarded],
 
-	fresh[Reply],
-	fresh[Failure],
-	fresh[TokensReply],
-	fresh[LockReply],
-	fresh[ListReply],
-	fresh[SessionReply],
-	fresh[StatusReply],
-	fresh[HistoryReply],
-	fresh[TopReply],
+	newMessage[Reply],
+	newMessage[Failure],
+	newMessage[TokensReply],
+	newMessage[LockReply],
+	newMessage[ListReply],
+	newMessage[SessionReply],
+	newMessage[StatusReply],
+	newMessage[HistoryReply],
+	newMessage[TopReply],
 )
 
-func fresh[T any, M interface {
+func newMessage[T any, M interface {
 	*T
 	Message
 }]() Message {
 	return M(new(T))
 }
 
-func register(all ...func() Message) (r [256]*entry) {
-	for _, fresh := range all {
-		m := fresh()
-		goal := reflect.TypeOf(m)
+func register(constructors ...func() Message) (r [256]*entry) {
+	for _, construct := range constructors {
+		m := construct()
+		goType := reflect.TypeOf(m)
 		if r[m.Type()] != nil {
-			panic(fmt.Sprintf("two messages of type %#02x", uint8(m.Type())))
+			panic(fmt.Sprintf("wire: duplicate message type %#02x", uint8(m.Type())))
 		}
-		r[m.Type()] = &entry{name: goal.Elem().Name(), goal: goal, fresh: fresh, shape: shapeOf(goal.Elem(), "")}
+		r[m.Type()] = &entry{
+			name:       goType.Elem().Name(),
+			goType:     goType,
+			newMessage: construct,
+			schema:     newSchema(goType.Elem(), ""),
+		}
 	}
 	return r
 }
@@ -198,12 +206,13 @@ func register(all ...func() Message) (r [256]*entry) {
 // New returns a zero message of type t, or nil if t is unknown.
 func New(t Type) Message {
 	if e := registry[t]; e != nil {
-		return e.fresh()
+		return e.newMessage()
 	}
 	return nil
 }
 
-// String returns the name of the message of this type, or its number.
+// String returns the name of the message, or the type number if the type is unknown. The names of
+// requests appear in audit records and must not change.
 func (t Type) String() string {
 	if e := registry[t]; e != nil {
 		return e.name

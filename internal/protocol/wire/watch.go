@@ -7,76 +7,85 @@ import (
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 )
 
-// EventKind says what happened to a lock.
+// EventKind identifies the type of a watch event.
 type EventKind = locktypes.EventKind
 
-// AllTold is the kind of a Changed that tells of no event.
+// Progress is the kind of a [Changed] message that reports progress instead of an event.
 const AllTold = locktypes.AllTold
 
-// Watch asks to be told what happens to a lock, or to all whose names begin with a prefix. A connection has one watch at most, which ends with
-// it. Reply says that it has begun; what happens behind its index follows as Changed.
+// Watch subscribes to the events of one lock, or of all locks with a name prefix. A connection has
+// at most one watch, which lasts until the connection closes. The node confirms the watch with a
+// Reply, and then sends each event after the index of that Reply as a Changed message.
 type Watch struct {
-	ID          uint64       // of the request
-	Trace       TraceContext // of the caller
-	Name        string       `wire:"512"` // of the lock, or the prefix
-	Prefix      bool         // true: all locks whose names begin with it; an empty one means all
-	State       bool         // true: first tell how these locks are
-	Incarnation ID           // to which index and place belong
-	Index       uint64       // of the last Changed that the client knows, to go on behind it; 0: from now on
-	Place       uint64       // the same
+	ID          uint64       // request ID
+	Trace       TraceContext // trace context of the caller
+	Name        string       `wire:"512"` // lock name or prefix
+	Prefix      bool         // true if name is a prefix; an empty prefix matches all locks
+	State       bool         // true to receive the current state first
+	Incarnation ID           // cluster incarnation of index and position
+	Index       uint64       // index of the last event received; 0 starts at the present
+	Place       uint64       // position of the last event received
 }
 
 // Type returns [TypeWatch].
 func (*Watch) Type() Type { return TypeWatch }
 
-// Changed tells what happened to a lock. Index and place order all events, and are the same on every node.
+// Changed reports an event on a watched lock. Index and position define a total order of events
+// that is the same on every node. A hold or wait on several locks produces one message per lock.
 type Changed struct {
-	Kind     EventKind      // 0: nothing happened, everything up to index was told; it comes every 3 s, and once all of the state was told
-	Index    uint64         // of the log
-	Place    uint64         // among the events of this index, from 1. 0: no event, but how the lock is
-	Clock    time.Duration  // cluster time at which it happened; of kind 0: now
-	Name     string         `wire:"512"` // of the lock. A hold or a wait of several has a message for each
-	Life     Life           // of the session, with its public id; zero for a lease
-	Owner    uint64         // within the session
-	Mode     locktypes.Mode // 1: exclusive, 2: shared, 3: slot
-	Since    time.Duration  // cluster time at which the hold or the wait began
-	Token    uint64         // of the hold
-	Seq      uint64         // of a wait: that of its Acquire
-	How      locktypes.How  // how the hold ended
-	Code     Code           // why a wait failed: timed out, cancelled, already held or session unknown
-	Value    []byte         `wire:"65536"` // of the hold, as it is or was last, or of the wait
-	Metadata []byte         `wire:"4096"`  // of the hold or the wait, or else of its session
-	Slots    uint32         // of kind 7: how many there are
-	By       string         `wire:"256"`  // who breaks the hold, or has
-	Reason   string         `wire:"1024"` // in the words of that one
-	Until    time.Duration  // of kind 6: cluster time at which the hold ends at the latest
-	More     uint64         // of how the lock is: so many more hold it or wait for it than are told
+	// Kind is the event kind. Kind 0 (progress) means that all events up to the index were sent. It
+	// is sent every 3 s and at the end of a resync.
+	Kind  EventKind
+	Index uint64 // log index
+	// Position is the position among the events with this index, starting at 1. It is 0 in messages
+	// that describe the current state.
+	Place uint64
+	Clock time.Duration  // cluster time of the event; for kind 0, the current time
+	Name  string         `wire:"512"` // lock name
+	Life  Life           // public session ref; zero for a lease
+	Owner uint64         // owner within the session
+	Mode  locktypes.Mode // 1: exclusive, 2: shared, 3: slot
+	Since time.Duration  // cluster time at which the hold or wait started
+	Token uint64         // fencing token of the hold
+	Seq   uint64         // seq of the Acquire, for a wait
+	How   locktypes.How  // reason that the hold ended
+	// Code is the reason that a wait failed: timed out, canceled, already held or session unknown.
+	Code  Code
+	Value []byte `wire:"65536"` // latest value of the hold or wait
+	// Metadata is the metadata of the hold or wait, or of its session if it has none.
+	Metadata []byte        `wire:"4096"`
+	Slots    uint32        // new number of slots (kind 7)
+	By       string        `wire:"256"`  // operator name, for a break
+	Reason   string        `wire:"1024"` // reason for the break
+	Until    time.Duration // cluster time by which the hold will end (kind 6)
+	More     uint64        // number of holders and waiters omitted from a resync
 }
 
 // Type returns [TypeChanged].
 func (*Changed) Type() Type { return TypeChanged }
 
-// Resync tells that what was told before is void, and why. How the locks are follows as Changed with place 0, between events of locks that were
-// told already, and then a Changed of kind 0.
+// Resync notifies a watcher that it must discard its state. The current state follows as Changed
+// messages with position 0, interleaved with events for locks whose state was already sent. A
+// Changed of kind 0 ends the resync.
 type Resync struct {
-	Reason ResyncReason // 1: asked for, 2: behind, 3: other incarnation
-	Index  uint64       // of the log, as of which this is told
+	Reason ResyncReason // 1: requested, 2: behind, 3: restored
+	Index  uint64       // log index of the state that follows
 }
 
 // Type returns [TypeResync].
 func (*Resync) Type() Type { return TypeResync }
 
-// ResyncReason says why what was told before is void.
+// ResyncReason is the reason for a [Resync].
 type ResyncReason uint8
 
-// The reasons.
+// Resync reasons.
 const (
-	AskedFor         ResyncReason = 1 // Watch has asked for the state
-	Behind           ResyncReason = 2 // the node does not know any more what has happened since
-	OtherIncarnation ResyncReason = 3 // the cluster was restored since
+	AskedFor         ResyncReason = 1 // the Watch requested the current state
+	Behind           ResyncReason = 2 // the node no longer has the missed events
+	OtherIncarnation ResyncReason = 3 // the cluster incarnation has changed
 )
 
-// String returns the reason in words.
+// String returns a description of the reason.
 func (r ResyncReason) String() string {
 	switch r {
 	case AskedFor:

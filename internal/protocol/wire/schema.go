@@ -1,0 +1,154 @@
+package wire
+
+import (
+	"fmt"
+	"math"
+	"math/bits"
+	"reflect"
+	"strconv"
+	"strings"
+	"unicode"
+)
+
+// kind is the type of a value on the wire.
+type kind uint8
+
+const (
+	kindBool kind = iota
+	kindUint
+	kindString
+	kindBytes
+	kindList
+	kindStruct
+)
+
+// A schema describes the encoding and limits of a Go type. It is built once by reflection and is
+// then immutable.
+//
+// Messages are encoded, validated and decoded with schemas instead of a MessagePack library,
+// because reflection in go-msgpack took a fifth of the leader's time. Tests compare the two codecs.
+//
+// The limits depend on the kind:
+//
+//	uint                   value from 0 to max
+//	string, bytes, list    length from min to max, or 0 if optional is set
+//	struct                 array with at least required elements
+type schema struct {
+	kind     kind
+	min, max uint64
+	optional bool
+	elem     *schema // element schema of a list
+	fields   []field // fields of a struct
+	required int     // number of fields that every release sends
+
+	// In-memory representation.
+	goType  reflect.Type
+	number  numberKind // integer type of a kindUint
+	isArray bool       // a kindBytes is a Go array, not a slice
+}
+
+type field struct {
+	name   string
+	offset uintptr // byte offset within the struct
+	*schema
+}
+
+// numberKind is the Go representation of an integer field.
+type numberKind uint8
+
+const (
+	number8 numberKind = iota
+	number16
+	number32
+	number64
+	numberSigned // time.Duration
+)
+
+var traceContextType = reflect.TypeFor[TraceContext]()
+
+func schemaFor[T any]() *schema { return newSchema(reflect.TypeFor[T](), "") }
+
+// newSchema builds the schema for t. Struct tags specify the limits:
+//
+//	wire:"n"           maximum length of a string, byte slice or list
+//	wire:"n,m"         maximum length of a list, and of each of its elements
+//	wire:"=n"          exact length
+//	optional:"true"    trailing field that older releases omit; it decodes as zero
+//
+// newSchema panics if a type is unsupported or a tag is invalid. It runs during package
+// initialization, so any test detects such a mistake.
+func newSchema(t reflect.Type, tag string) *schema {
+	s := &schema{goType: t}
+	switch t.Kind() {
+	case reflect.Bool:
+		s.kind = kindBool
+	case reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
+		s.kind, s.max = kindUint, math.MaxUint64>>(64-t.Bits())
+		s.number = numberKind(bits.TrailingZeros(uint(t.Bits() / 8)))
+	case reflect.Int64: // a non-negative time.Duration
+		s.kind, s.max, s.number = kindUint, math.MaxInt64, numberSigned
+	case reflect.String:
+		s.kind = kindString
+		s.parseLimit(t, tag)
+	case reflect.Array:
+		s.kind, s.min, s.max, s.isArray = kindBytes, uint64(t.Len()), uint64(t.Len()), true
+	case reflect.Slice:
+		s.initSlice(t, tag)
+	case reflect.Struct:
+		s.kind = kindStruct
+		for f := range t.Fields() {
+			s.fields = append(s.fields,
+				field{name: snakeCase(f.Name), offset: f.Offset, schema: newSchema(f.Type, f.Tag.Get("wire"))})
+			switch {
+			case f.Tag.Get("optional") != "":
+			case s.required == len(s.fields)-1:
+				s.required++
+			default:
+				panic(fmt.Sprintf("wire: required field %s.%s follows an optional field", t.Name(), f.Name))
+			}
+		}
+	default:
+		panic(fmt.Sprintf("wire: unsupported field type %v", t))
+	}
+	return s
+}
+
+func (s *schema) initSlice(t reflect.Type, tag string) {
+	if t == traceContextType {
+		s.kind, s.min, s.max, s.optional = kindBytes, 25, 25, true
+		return
+	}
+	outerTag, elemTag, _ := strings.Cut(tag, ",")
+	s.kind = kindBytes
+	s.parseLimit(t, outerTag)
+	if t.Elem().Kind() != reflect.Uint8 {
+		s.kind, s.elem = kindList, newSchema(t.Elem(), elemTag)
+	}
+}
+
+func (s *schema) parseLimit(t reflect.Type, tag string) {
+	n, err := strconv.ParseUint(strings.TrimPrefix(tag, "="), 10, 31)
+	if err != nil {
+		panic(fmt.Sprintf("wire: missing or invalid limit for field of type %v: %v", t, err))
+	}
+	s.max = n
+	if strings.HasPrefix(tag, "=") {
+		s.min = n
+	}
+}
+
+// snakeCase converts a Go field name to the form used in the specification and in errors. For
+// example, LeaseTTL becomes lease_ttl.
+func snakeCase(name string) string {
+	var b strings.Builder
+	runes := []rune(name)
+	for i, r := range runes {
+		startsWord := unicode.IsUpper(r) && i > 0 &&
+			(!unicode.IsUpper(runes[i-1]) || i+1 < len(runes) && unicode.IsLower(runes[i+1]))
+		if startsWord {
+			b.WriteByte('_')
+		}
+		b.WriteRune(unicode.ToLower(r))
+	}
+	return b.String()
+}
