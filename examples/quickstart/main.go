@@ -1,0 +1,37 @@
+// Quickstart is the Go example in the README. It needs a local node: lockd serve --dev.
+package main
+
+import (
+	"context"
+	"fmt"
+	"log"
+	"os"
+	"os/signal"
+	"syscall"
+
+	"github.com/lockd/lockd/client/go"
+)
+
+func main() {
+	if err := run("127.0.0.1:7400"); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func run(endpoint string) error {
+	// Cancel the context on SIGINT or SIGTERM, so that the lock is released on shutdown.
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+
+	c, err := client.New(client.Config{Endpoints: []string{endpoint}})
+	if err != nil {
+		return err
+	}
+	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
+
+	return c.WithLock(ctx, "jobs/nightly", func(ctx context.Context, l *client.Lock) error {
+		// Do the work here. ctx is canceled as soon as the lock may be lost.
+		fmt.Println("token", l.Token())
+		return context.Cause(ctx)
+	})
+}
