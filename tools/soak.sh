@@ -45,12 +45,12 @@ suite_properties() { # the lock table against its reference model, with new case
 
 suite_chaos() { # random network faults and restarts on fake time: RUNS=30
 	LOCKD_RUNS=${RUNS:-30} LOCKD_SEEDS=${SEEDS:-} \
-		run_tests '^Test(Havoc|RollingRestart|RestartStorm|UnreliableNodes)$' ./internal/test/acceptance/ ./client/go/
+		run_tests '^Test(Chaos|RollingRestart|RestartStorm|UnreliableNodes)$' ./internal/test/acceptance/ ./client/go/
 }
 
 suite_acceptance() { # failures known from other lock services: RUNS=300 SESSIONS=1000 PAUSE=10
 	LOCKD_RUNS=${RUNS:-300} LOCKD_SESSIONS=${SESSIONS:-1000} LOCKD_PAUSE=${PAUSE:-10} \
-		run_tests '^TestField' ./internal/test/acceptance/
+		run_tests '^TestPitfall' ./internal/test/acceptance/
 }
 
 suite_mutants() { # every planted bug must fail its test: PART=0/4 for a quarter
@@ -96,7 +96,7 @@ suite_endurance() { # kill all nodes under load, and cut their power: KILLS=5 CU
 }
 
 suite_leaks() { # a new leader every minute of cluster time; no resource may grow: HOURS=4
-	LOCKD_HOURS=${HOURS:-4} run_tests '^TestDayOfLeaders' ./internal/test/endurance/
+	LOCKD_HOURS=${HOURS:-4} run_tests '^TestNoLeaks' ./internal/test/endurance/
 }
 
 suite_starvation() { # CPU-starved nodes must keep their leader: TIME=30s
@@ -125,7 +125,7 @@ suite_bootstrap() { # five nodes form a cluster amid crashes and partitions: RUN
 }
 
 suite_snapshot() { # send a 1 GiB snapshot to a new learner under load
-	LOCKD_SNAPSHOT_BYTES=1073741824 run_tests '^TestL10LearnerCatchesUpUnderLoad' ./raft/
+	LOCKD_SNAPSHOT_BYTES=1073741824 run_tests '^TestLearnerCatchesUpUnderLoad' ./raft/
 }
 
 suite_integrations() { # Kubernetes manifests, alerts and the fencing examples
