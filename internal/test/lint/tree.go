@@ -29,7 +29,7 @@ func (f Finding) String() string {
 	return fmt.Sprintf("%s:%d: %s", f.File, f.Line, f.Text)
 }
 
-// A File is one text file of the tree.
+// A File is a file in a Tree. Data is nil for a binary file.
 type File struct {
 	Path   string // slash-separated, relative to the root of the tree
 	Data   []byte
@@ -58,7 +58,7 @@ var ignored = []string{
 	"internal/test/lint/testdata", "internal/test/mutants/testdata",
 }
 
-// Load reads every text file below root. A Go file that does not parse is an error.
+// Load reads every file below root. A Go file that does not parse is an error.
 func Load(root string) (*Tree, error) {
 	t := &Tree{Root: root, fset: token.NewFileSet()}
 	err := filepath.WalkDir(root, func(name string, entry fs.DirEntry, err error) error {
@@ -93,8 +93,8 @@ func (t *Tree) read(rel string) error {
 	if err != nil {
 		return fmt.Errorf("load the tree: %w", err)
 	}
-	if bytes.IndexByte(data, 0) >= 0 { // binary file
-		return nil
+	if bytes.IndexByte(data, 0) >= 0 { // record a binary file only as a link target
+		data = nil
 	}
 	f := &File{Path: rel, Data: data}
 	if strings.HasSuffix(rel, ".go") {
