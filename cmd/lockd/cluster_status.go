@@ -42,16 +42,18 @@ type clusterView struct {
 	Via      string             `json:"asked"`   // name of the responding node
 	Leader   string             `json:"leader"`  // empty if unknown
 	Term     uint64             `json:"term"`
-	Quorum   string             `json:"quorum"`
+	Quorum   string             `json:"quorum"` // see jsonQuorum
 	Margin   *int               `json:"margin"` // voter failures tolerated; nil if unknown
 	Nodes    []memberHealthView `json:"nodes"`
 	Findings []doctor.Finding   `json:"wrong"`
+
+	quorumText string // Quorum as worded in the table
 }
 
 // memberHealthView is a member together with the leader's view of its health.
 type memberHealthView struct {
 	memberView
-	// State is the result of healthState. It is empty if there is no leader.
+	// State is the result of jsonNodeState. It is empty if there is no leader.
 	State string `json:"state"`
 	// Contact is the time since the leader's last contact with the member. It is negative if there
 	// has been no contact or there is no leader.
@@ -61,6 +63,8 @@ type memberHealthView struct {
 	// Relay is the node via which the leader reaches the member. It is empty for a direct
 	// connection.
 	Relay string `json:"relay,omitempty"`
+
+	stateText string // State as worded in the table
 }
 
 func runClusterStatus(ctx context.Context, c *cmdContext) error {
@@ -109,26 +113,26 @@ func newClusterView(
 	healthErr error,
 ) clusterView {
 	view := clusterView{
-		Cluster:  s.Cluster,
-		Via:      s.Node,
-		Leader:   s.Leader,
-		Term:     s.Term,
-		Nodes:    []memberHealthView{},
-		Findings: []doctor.Finding{},
+		Cluster:    s.Cluster,
+		Via:        s.Node,
+		Leader:     s.Leader,
+		Term:       s.Term,
+		Quorum:     jsonQuorum(nil),
+		Nodes:      []memberHealthView{},
+		Findings:   []doctor.Finding{},
+		quorumText: "unknown",
 	}
 	report := &doctor.Report{}
 	report.CheckOtherClusters(s, gossip)
 	switch {
 	case s.Cluster == "":
-		view.Quorum = "unknown"
 		report.AddProblem("cluster", s.Node, doctor.JoinAdvice(s, gossip), "not in a cluster yet: %s",
 			output.OrDash(s.Waits))
 	case h != nil:
 		view.Leader, view.Term, view.Margin = h.Leader, h.Term, &h.Margin
-		view.Quorum = doctor.FormatQuorum(h)
+		view.Quorum, view.quorumText = jsonQuorum(h), doctor.FormatQuorum(h)
 		report.CheckQuorum(h, nil)
 	default:
-		view.Quorum = "unknown"
 		report.CheckQuorum(nil, healthErr)
 	}
 	for _, m := range mergeMembers(s, gossip) {
@@ -170,7 +174,7 @@ func newMemberHealthView(m memberView, h *lockd.ClusterHealth) memberHealthView 
 	}
 	for _, s := range h.Servers {
 		if s.ID == m.ID {
-			view.Role, view.State = s.Role, healthState(s)
+			view.Role, view.State, view.stateText = s.Role, jsonNodeState(s), healthState(s)
 			view.Contact, view.Behind, view.Relay = s.Contact, s.Behind, s.Relay
 		}
 	}
@@ -199,7 +203,7 @@ func (c *cmdContext) printCluster(s clusterView) error {
 		leader += ", term " + strconv.FormatUint(s.Term, 10)
 	}
 	const header = "cluster  %s\nleader   %s\nquorum   %s\nvia      %s (%s)\n\n"
-	_, err := fmt.Fprintf(c.Stdout, header, output.OrDash(s.Cluster), leader, s.Quorum,
+	_, err := fmt.Fprintf(c.Stdout, header, output.OrDash(s.Cluster), leader, s.quorumText,
 		output.Sanitize(s.Via), c.admin.Target.Address)
 	if err != nil {
 		return err
@@ -216,7 +220,7 @@ func (c *cmdContext) printCluster(s clusterView) error {
 		if n.Relay != "" {
 			contact += " via " + n.Relay
 		}
-		if err := l.Add(n, n.Name, n.Role, output.OrDash(n.State), contact, behind, output.OrDash(n.Gossip),
+		if err := l.Add(n, n.Name, n.Role, output.OrDash(n.stateText), contact, behind, output.OrDash(n.Gossip),
 			output.OrDash(n.Build)); err != nil {
 			return err
 		}
