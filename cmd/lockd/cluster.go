@@ -241,7 +241,7 @@ func runClusterJoin(ctx context.Context, c *cmdContext) error {
 	}
 	result, err := c.admin.Change(ctx, adminclient.ToJoin, "join "+args[0], "/cluster/join",
 		lockd.JoinOrder{Seed: args[0]})
-	if err != nil && strings.Contains(err.Error(), lockd.NobodyMet) {
+	if adminclient.ErrorCode(err) == lockd.CodeSeedUnreachable {
 		err = &exit.Error{
 			Code: exit.Failure,
 			Err:  err,

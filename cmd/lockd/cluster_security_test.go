@@ -4,13 +4,13 @@ package main
 
 import (
 	"encoding/pem"
-	"errors"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
 	"github.com/lockd/lockd/cmd/lockd/internal/doctor"
 	"github.com/lockd/lockd/internal/security/tlsmux"
 	"github.com/lockd/lockd/lockd"
@@ -43,7 +43,8 @@ func TestTLSMismatchReplacesTheAdviceToRecover(t *testing.T) {
 	t.Parallel()
 	const mismatch = "TLS mismatch with n2:7401: the peer requires TLS"
 	status := lockd.NodeStatus{Cluster: "1", Mismatches: []string{mismatch}}
-	got := newClusterView(status, nil, nil, errors.New("no leader is known: "+mismatch)).Findings
+	err := &adminclient.ResponseError{Code: lockd.CodeTLSMismatch, Body: "no leader is known: " + mismatch}
+	got := newClusterView(status, nil, nil, err).Findings
 	if len(got) != 1 || got[0].Severity != doctor.Problem || !strings.Contains(got[0].Advice, "enable-tls.md") {
 		t.Errorf("findings = %+v, want one problem with advice about TLS", got)
 	}
@@ -71,6 +72,38 @@ func TestAdminCommandsUseOptionalTLS(t *testing.T) {
 	for want, flags := range map[string][]string{"TLS Bearer key": {"--cacert", ca}, "plaintext Bearer key": nil} {
 		if _, errs, _ := runHere(t, append(flags, args...)...); !strings.Contains(errs, want) {
 			t.Errorf("with %v: %s, want %q", flags, errs, want)
+		}
+	}
+}
+
+// TestClusterJoinHintDependsOnErrorCode checks that the hint is independent of the error message.
+// Releases up to 0.2.0 send no code, so their message is still recognized.
+func TestClusterJoinHintDependsOnErrorCode(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		errorCode lockd.ErrorCode
+		message   string
+		wantHint  bool
+	}{
+		{lockd.CodeSeedUnreachable, "reworded", true},
+		{"", lockd.NobodyMet, true},
+		{lockd.CodeNoLeader, lockd.NobodyMet, false},
+		{"", "reworded", false},
+	} {
+		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.Method != http.MethodPost {
+				_, _ = w.Write([]byte(`{"node": "n1"}`))
+				return
+			}
+			if test.errorCode != "" {
+				w.Header().Set(lockd.ErrorCodeHeader, string(test.errorCode))
+			}
+			http.Error(w, test.message, http.StatusConflict)
+		}))
+		t.Cleanup(node.Close)
+		_, errs, _ := runHere(t, "cluster", "join", "n2:7402", "--http", node.Listener.Addr().String())
+		if !strings.Contains(errs, test.message) || strings.Contains(errs, "--listen-gossip") != test.wantHint {
+			t.Errorf("%+v: unexpected stderr: %s", test, errs)
 		}
 	}
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -82,7 +81,10 @@ func runClusterStatus(ctx context.Context, c *cmdContext) error {
 	}
 	var healthErr error
 	if s.Removed != "" {
-		healthErr = errors.New(s.Removed)
+		// A removed node would reject the health request with this error.
+		healthErr = &adminclient.ResponseError{
+			StatusCode: http.StatusServiceUnavailable, Code: lockd.CodeRemoved, Body: s.Removed,
+		}
 	} else if s.Cluster != "" {
 		healthErr = c.admin.DoJSON(ctx, http.MethodGet, "/cluster/health", nil, &h)
 	}

@@ -43,7 +43,7 @@ func TestClusterStatus(t *testing.T) {
 		t.Errorf("whole: %+v", s)
 	}
 	for _, n := range s.Nodes {
-		if !strings.HasPrefix(n.State, "healthy") || n.Role == "learner" || (n.Role == "leader") != (n.Name == s.Leader) {
+		if !strings.HasPrefix(n.State, "well, ") || n.Role == "learner" || (n.Role == "leader") != (n.Name == s.Leader) {
 			t.Errorf("whole: %+v", n)
 		}
 	}

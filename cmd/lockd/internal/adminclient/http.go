@@ -33,10 +33,19 @@ const MaxErrorBody = 1 << 10
 // A ResponseError is an HTTP response with a status other than 200.
 type ResponseError struct {
 	StatusCode int
+	Code       lockd.ErrorCode // empty if the error has none
 	Body       string
 }
 
 func (e *ResponseError) Error() string { return e.Body }
+
+// ErrorCode returns the code of the [ResponseError] in err's chain, or "" if there is none.
+func ErrorCode(err error) lockd.ErrorCode {
+	if e, ok := errors.AsType[*ResponseError](err); ok {
+		return e.Code
+	}
+	return ""
+}
 
 // Change selects a node and sends it an admin command. It first prints the action, the cluster and
 // the node.
@@ -98,7 +107,12 @@ func (c *Client) fetchFrom(ctx context.Context, t *Target, method, path string, 
 	const maxBody = 4 << 20
 	text, err := io.ReadAll(io.LimitReader(response.Body, maxBody))
 	if err == nil && response.StatusCode != http.StatusOK {
-		err = &ResponseError{response.StatusCode, strings.TrimSpace(string(text))}
+		message := strings.TrimSpace(string(text))
+		err = &ResponseError{
+			StatusCode: response.StatusCode,
+			Code:       lockd.ResponseErrorCode(response.Header, message),
+			Body:       message,
+		}
 	}
 	return text, err
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
 	"github.com/lockd/lockd/lockd"
 )
@@ -251,6 +252,36 @@ func TestCheckQuorum(t *testing.T) {
 		r := &Report{}
 		r.CheckQuorum(&test.health, test.err)
 		checkFinding(t, "quorum", r, "quorum", test.severity, test.want)
+	}
+}
+
+// TestAdviceDependsOnErrorCode checks that the advice is independent of the error message.
+func TestAdviceDependsOnErrorCode(t *testing.T) {
+	for _, message := range []string{"no leader is known: TLS mismatch with n2", lockd.Removed, "reworded"} {
+		for code, want := range map[lockd.ErrorCode]string{
+			lockd.CodeNoLeader:    noQuorumAdvice,
+			lockd.CodeRemoved:     "",
+			lockd.CodeTLSMismatch: mismatchAdvice,
+		} {
+			r := &Report{}
+			r.CheckQuorum(nil, &adminclient.ResponseError{Code: code, Body: message})
+			r.CheckSecurity(lockd.NodeStatus{Mismatches: []string{message}})
+			if len(r.Findings) != 1 || r.Findings[0].Advice != want {
+				t.Errorf("health error %q (%s): got %+v, want one finding with advice %q", message, code, r.Findings, want)
+			}
+
+			wantMismatch := code == lockd.CodeTLSMismatch
+			advice := JoinAdvice(lockd.NodeStatus{Waits: message, WaitsCode: code}, nil)
+			if (advice == mismatchAdvice) != wantMismatch {
+				t.Errorf("join error %q (%s): got advice %q, want TLS advice: %t", message, code, advice, wantMismatch)
+			}
+
+			r = &Report{}
+			r.CheckPeers(&lockd.Checkup{Peers: []lockd.PeerCheck{{RaftError: message, RaftErrorCode: code}}})
+			if advice := r.Findings[0].Advice; (advice == mismatchAdvice) != wantMismatch {
+				t.Errorf("peer error %q (%s): got advice %q, want TLS advice: %t", message, code, advice, wantMismatch)
+			}
+		}
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
 	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
@@ -28,10 +29,12 @@ const (
 func (r *Report) CheckQuorum(h *lockd.ClusterHealth, err error) {
 	if err != nil {
 		advice := "check the logs and run lockd doctor on the other nodes; never recover a cluster that has a leader"
-		switch {
-		case strings.Contains(err.Error(), lockd.Removed):
+		switch adminclient.ErrorCode(err) {
+		case lockd.CodeRemoved:
 			advice = "" // the error includes the advice
-		case strings.Contains(err.Error(), "no leader is known"):
+		case lockd.CodeTLSMismatch:
+			advice = mismatchAdvice
+		case lockd.CodeNoLeader:
 			advice = noQuorumAdvice
 		}
 		r.AddProblem("quorum", "cluster", advice, "%v", err)
@@ -99,6 +102,8 @@ func (r *Report) CheckDuplicateNames(members []lockd.NodeState) {
 // list.
 func JoinAdvice(s lockd.NodeStatus, gossip []lockd.GossipMember) string {
 	switch {
+	case s.WaitsCode == lockd.CodeTLSMismatch:
+		return mismatchAdvice
 	case s.RestoreBlocked:
 		return "keep one restored node, and start all other nodes with empty data directories"
 	case slices.ContainsFunc(gossip, func(g lockd.GossipMember) bool { return g.Status == "alive" && g.Cluster != "" }):

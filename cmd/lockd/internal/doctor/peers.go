@@ -26,14 +26,12 @@ func (r *Report) CheckPeers(c *lockd.Checkup) {
 		}
 	}
 	for _, p := range c.Peers {
-		r.checkPeerPort(
-			p.Name,
-			"Raft",
-			p.Raft,
-			p.RaftError,
-			"check that the node is running and that the firewall allows TCP to this port; "+
-				"Raft replication requires it",
-		)
+		raftAdvice := "check that the node is running and that the firewall allows TCP to this port; " +
+			"Raft replication requires it"
+		if p.RaftErrorCode == lockd.CodeTLSMismatch {
+			raftAdvice = mismatchAdvice
+		}
+		r.checkPeerPort(p.Name, "Raft", p.Raft, p.RaftError, raftAdvice)
 		if p.Client != "" {
 			r.checkPeerPort(p.Name, "client", p.Client, p.ClientError,
 				"allow TCP to this port; nodes forward client requests to it")

@@ -17,18 +17,15 @@ import (
 // MaxInsecureClients is the maximum number of insecure clients in a finding. /status lists more.
 const MaxInsecureClients = 5
 
+// mismatchAdvice is the advice for peers with incompatible security settings. It takes precedence
+// over the advice to recover or create a cluster, because those peers are running.
+const mismatchAdvice = "compare the TLS settings, gossip keys and cluster names; see docs/enable-tls.md"
+
 // CheckSecurity reports a transitional TLS mode and peers with incompatible security settings.
 func (r *Report) CheckSecurity(s lockd.NodeStatus) {
-	const advice = "compare the TLS settings, gossip keys and cluster names; see docs/enable-tls.md"
-	// A node that is isolated by TLS must not be advised to recover or create a cluster.
-	for i, earlier := range r.Findings {
-		if strings.Contains(earlier.Detail, "TLS mismatch with ") {
-			r.Findings[i].Advice = advice
-		}
-	}
 	for _, m := range s.Mismatches {
 		if !slices.ContainsFunc(r.Findings, func(earlier Finding) bool { return strings.Contains(earlier.Detail, m) }) {
-			r.AddWarning("security", s.Node, advice, "%s", m)
+			r.AddWarning("security", s.Node, mismatchAdvice, "%s", m)
 		}
 	}
 	if s.TLS == nil {
