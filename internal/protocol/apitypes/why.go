@@ -59,7 +59,7 @@ func Obstacle(w client.Why, queue string) string {
 		return "the cluster was restored and will not grant locks for another " + About(w.Left)
 	case client.ObstacleKind:
 		return fmt.Sprintf(
-			"%s is in use as %s; all requests must use the same kind and number of slots",
+			"%s is in use as %s; the kind and number of slots must match",
 			name,
 			describeKind(w.Lock.Slots),
 		)
