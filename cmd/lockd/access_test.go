@@ -12,59 +12,71 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 )
 
-// TestAccessCommands: a credential is made once, and its hash in a file of rules lets its owner in.
+// TestAccessCommands checks that "access credential" is idempotent, that "access check" evaluates a
+// rules file, and that a node enforces and audits those rules.
 func TestAccessCommands(t *testing.T) {
-	runsManyCommands(t)
+	skipIfShort(t)
 	t.Parallel()
 	credential := filepath.Join(t.TempDir(), "team.credential")
-	hash, _, code := runProcess(t, "", "access", "credential", credential)
-	if again, _, _ := runProcess(t, "", "access", "credential", credential); code != 0 || again != hash || !strings.HasPrefix(hash, "sha256:") {
-		t.Fatalf("%d, %q, then %q", code, hash, again)
+	hash, _, code := runSubprocess(t, "", "access", "credential", credential)
+	again, _, _ := runSubprocess(t, "", "access", "credential", credential)
+	if code != 0 || again != hash || !strings.HasPrefix(hash, "sha256:") {
+		t.Fatalf("access credential: got exit code %d and hashes %q and %q, want 0 and the same SHA-256 hash twice",
+			code, hash, again)
 	}
 	if info, err := os.Stat(credential); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("the credential: %v, %v", info, err)
+		t.Errorf("stat credential file: got %v, %v; want mode 0600", info, err)
 	}
-	rules := writeFile(t, "access.yaml", "identities:\n  team: { credentials: ['"+strings.TrimSpace(hash)+"'], may: [{ hold: jobs/ }] }\n")
+	rules := writeFile(t, "access.yaml",
+		"identities:\n  team: { credentials: ['"+strings.TrimSpace(hash)+"'], may: [{ hold: jobs/ }] }\n")
 	for _, test := range []struct {
-		args string
-		code int
-		says string
+		args     string
+		code     int
+		wantText string
 	}{
 		{"team hold jobs/a", 0, "yes: allowed by line 2"},
 		{"team HOLD other", exit.Failure, `no: team may hold only locks whose names begin with "jobs/", not "other"`},
 		{"team admin", exit.Failure, "no: team may not administer the cluster"},
-		{"nobody see a", exit.Usage, "available: anonymous, team"},
+		{"unknown see a", exit.Usage, "available: anonymous, team"},
 		{"team kill a", exit.Usage, "use see, watch, hold, break or admin"},
 	} {
-		out, errs, code := runProcess(t, "", append([]string{"access", "check", "--access-file", rules}, strings.Fields(test.args)...)...)
-		if code != test.code || !strings.Contains(out+errs, test.says) {
-			t.Errorf("%s: %d, %s%s; want %d, %s", test.args, code, out, errs, test.code, test.says)
+		stdout, stderr, code := runSubprocess(t, "",
+			append([]string{"access", "check", "--access-file", rules}, strings.Fields(test.args)...)...)
+		if code != test.code || !strings.Contains(stdout+stderr, test.wantText) {
+			t.Errorf("access check %s: got exit code %d, output: %s%s; want %d and %q",
+				test.args, code, stdout, stderr, test.code, test.wantText)
 		}
 	}
-	if _, errs, code := runProcess(t, "", "access", "check", "team", "admin"); code != exit.Usage || !strings.Contains(errs, "missing --access-file") {
-		t.Errorf("without a file: %d, %s", code, errs)
+	_, stderr, code := runSubprocess(t, "", "access", "check", "team", "admin")
+	if code != exit.Usage || !strings.Contains(stderr, "missing --access-file") {
+		t.Errorf("without --access-file: got exit code %d (want %d), stderr: %s", code, exit.Usage, stderr)
 	}
 	audit := filepath.Join(t.TempDir(), "audit.log")
-	p, log := serving(t, "--dev", "--access-file", rules, "--audit", audit)
+	p, log := newServeProcess(t, "--dev", "--access-file", rules, "--audit", audit)
 	p.start()
-	endpoint, _ := logged(t, log, "serving")["client"].(string)
-	if _, errs, code := runProcess(t, endpoint, "lock", "jobs/a", "--", "true"); code != exit.Denied || !strings.Contains(errs, "add --credential-file") {
-		t.Errorf("without a credential: %d, %s", code, errs)
+	endpoint, _ := waitForLog(t, log, "serving")["client"].(string)
+	_, stderr, code = runSubprocess(t, endpoint, "lock", "jobs/a", "--", "true")
+	if code != exit.Denied || !strings.Contains(stderr, "add --credential-file") {
+		t.Errorf("without a credential: %d, %s", code, stderr)
 	}
-	if _, errs, code := runProcess(t, endpoint, "--credential-file", credential, "lock", "jobs/a", "--", "true"); code != 0 {
-		t.Errorf("with the credential: %d, %s", code, errs)
+	_, stderr, code = runSubprocess(t, endpoint, "--credential-file", credential, "lock", "jobs/a", "--", "true")
+	if code != 0 {
+		t.Errorf("with the credential: %d, %s", code, stderr)
 	}
 	p.signal(syscall.SIGTERM)
-	if code := p.code(); code != 0 {
-		t.Errorf("the node ends with %d", code)
+	if code := p.exitCode(); code != 0 {
+		t.Errorf("serve: got exit code %d, want 0", code)
 	}
 	text, err := os.ReadFile(audit)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{`"identity":"team"`, `"request":"Acquire","lock":"jobs/a","token":`, `"identity":"anonymous"`, `"outcome":"unauthenticated"`} {
+	for _, want := range []string{
+		`"identity":"team"`, `"request":"Acquire","lock":"jobs/a","token":`, `"identity":"anonymous"`,
+		`"outcome":"unauthenticated"`,
+	} {
 		if !strings.Contains(string(text), want) {
-			t.Errorf("the audit log lacks %s:\n%s", want, text)
+			t.Errorf("audit log does not contain %s:\n%s", want, text)
 		}
 	}
 }

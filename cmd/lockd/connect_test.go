@@ -9,15 +9,16 @@ import (
 	"time"
 )
 
-// TestLongListsAreNotCutOff: the time limit is for each answer, neither for the whole list nor for whoever reads it.
-func TestLongListsAreNotCutOff(t *testing.T) {
-	const limit = 5 * time.Second
-	pages := func(takes ...time.Duration) func(context.Context) iter.Seq2[int, error] {
+// TestListTimeoutAppliesPerPage checks that the timeout limits each response, not the whole list or
+// the time that the callback takes.
+func TestListTimeoutAppliesPerPage(t *testing.T) {
+	const timeout = 5 * time.Second
+	pages := func(delays ...time.Duration) func(context.Context) iter.Seq2[int, error] {
 		return func(ctx context.Context) iter.Seq2[int, error] {
 			return func(yield func(int, error) bool) {
-				for i, long := range takes {
+				for i, delay := range delays {
 					select {
-					case <-time.After(long):
+					case <-time.After(delay):
 					case <-ctx.Done():
 						yield(0, context.Cause(ctx))
 						return
@@ -32,12 +33,15 @@ func TestLongListsAreNotCutOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := 0
 		read := func(int) error { n++; time.Sleep(time.Minute); return nil }
-		if err := forEach(t.Context(), limit, pages(4*time.Second, 4*time.Second, 4*time.Second), read); err != nil || n != 3 {
-			t.Errorf("%d of 3, %v", n, err)
+		if err := forEach(t.Context(), timeout, pages(4*time.Second, 4*time.Second, 4*time.Second), read); err != nil ||
+			n != 3 {
+			t.Errorf("got %d items and error %v, want 3 and nil", n, err)
 		}
 		n = 0
-		if err := forEach(t.Context(), limit, pages(time.Second, 6*time.Second), read); !errors.Is(err, context.DeadlineExceeded) || n != 1 {
-			t.Errorf("an answer that is late: %d, %v", n, err)
+		if err := forEach(t.Context(), timeout, pages(time.Second, 6*time.Second), read); !errors.Is(err,
+			context.DeadlineExceeded) ||
+			n != 1 {
+			t.Errorf("slow page: got %d items and error %v, want 1 and a deadline error", n, err)
 		}
 	})
 }

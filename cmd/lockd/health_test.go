@@ -4,6 +4,8 @@ package main
 
 import (
 	"context"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -12,80 +14,87 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// TestClusterHealth tells the same through every node, and fails when a node is not well.
-func TestClusterHealth(t *testing.T) {
-	runsManyCommands(t)
-	t.Parallel()
-	c := testcluster.Start(t, 3)
-	for i := range 3 {
-		var out, errs string
-		until(t, "the leader has looked after the others", func() bool {
-			var code int
-			out, errs, code = runProcess(t, "", "cluster", "health", "--http", c.Addresses(i).HTTP)
-			return code == 0
-		})
-		if strings.Count(out, "healthy, ") != 3 || !strings.Contains(errs, "3 of 3 voters healthy, 2 needed: 1 more may fail") {
-			t.Errorf("node %d: %s%s", i, out, errs)
-		}
-		fits(t, out)
-	}
-	c.Crash(2)
-	until(t, "the loss of a node is told", func() bool {
-		_, errs, code := runProcess(t, "", "cluster", "health", "--http", c.Addresses(0).HTTP)
-		return code == exit.Failure && strings.Contains(errs, "2 of 3 voters healthy, 2 needed: 0 more may fail") && strings.Contains(errs, "some nodes are unhealthy")
-	})
-}
-
-// waitingNode runs a node whose cluster is not complete.
-func waitingNode(t *testing.T) lockd.Addresses {
+// startWaitingNode starts a node whose initial peers never start.
+func startWaitingNode(t *testing.T) lockd.Addresses {
 	t.Helper()
 	server, err := lockd.New(lockd.Config{
-		Name: "n1", Memory: true, ListenClient: "127.0.0.1:0", ListenRaft: "127.0.0.1:0", ListenHTTP: "127.0.0.1:0", ListenGossip: lockd.Off,
-		InitialCluster: []lockd.Member{{Name: "n1", Raft: "127.0.0.1:1"}, {Name: "n2", Raft: "127.0.0.1:2"}, {Name: "n3", Raft: "127.0.0.1:3"}},
+		Name:         "n1",
+		Memory:       true,
+		ListenClient: "127.0.0.1:0",
+		ListenRaft:   "127.0.0.1:0",
+		ListenHTTP:   "127.0.0.1:0",
+		ListenGossip: lockd.Off,
+		InitialCluster: []lockd.Member{
+			{Name: "n1", Raft: "127.0.0.1:1"},
+			{Name: "n2", Raft: "127.0.0.1:2"},
+			{Name: "n3", Raft: "127.0.0.1:3"},
+		},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	ctx, stop := context.WithCancel(context.Background())
-	ended := make(chan error)
-	go func() { ended <- server.Run(ctx) }()
+	runErr := make(chan error)
+	go func() { runErr <- server.Run(ctx) }()
 	t.Cleanup(func() {
 		stop()
-		if err := <-ended; err != nil {
+		if err := <-runErr; err != nil {
 			t.Error(err)
 		}
 	})
-	until(t, "the node looks for the others", func() bool {
+	waitFor(t, "the node to wait for its peers", func() bool {
 		s, err := server.Status(ctx)
 		return err == nil && s.Waits != ""
 	})
 	return server.Addresses()
 }
 
-// TestHealth speaks of one node: it lives while it waits for others, and is ready when it serves. It finds the port by the settings.
+// TestHealth checks that a node is live while it waits for its peers, and ready once it serves
+// requests. The HTTP address can also come from the node's settings.
 func TestHealth(t *testing.T) {
-	runsManyCommands(t)
+	skipIfShort(t)
 	t.Parallel()
-	at := testcluster.Start(t, 1).Addresses(0).HTTP
-	file := writeFile(t, "lockd.yaml", "listen_http: "+at+"\n")
-	waiting := waitingNode(t)
+	address := testcluster.Start(t, 1).Addresses(0).HTTP
+	file := writeFile(t, "lockd.yaml", "listen_http: "+address+"\n")
+	waiting := startWaitingNode(t)
 	for _, test := range []struct {
-		args string
-		code int
-		says string
+		args     string
+		code     int
+		wantText string
 	}{
-		{"health --http " + at, 0, "ok\n"},
-		{"health --ready --http " + at, 0, "ready\n"},
+		{"health --http " + address, 0, "ok\n"},
+		{"health --ready --http " + address, 0, "ready\n"},
 		{"health --ready --config " + file, 0, "ready\n"},
-		{"health --listen-http " + at, 0, "ok\n"},
+		{"health --listen-http " + address, 0, "ok\n"},
 		{"health --http " + waiting.HTTP, 0, "ok\n"},
 		{"health --ready --http " + waiting.HTTP, 1, "waiting for n2, n3"},
 		{"health --listen-http off", 1, "has no HTTP port: listen_http is off"},
 		{"health --http 127.0.0.1:1", 1, "no node is listening"},
 	} {
-		out, errs, code := runProcess(t, "", strings.Fields(test.args)...)
-		if code != test.code || !strings.Contains(out+errs, test.says) {
-			t.Errorf("%s: code %d, %s%s", test.args, code, out, errs)
+		stdout, stderr, code := runSubprocess(t, "", strings.Fields(test.args)...)
+		if code != test.code || !strings.Contains(stdout+stderr, test.wantText) {
+			t.Errorf("%s: got exit code %d (want %d), output:\n%s%s", test.args, code, test.code, stdout, stderr)
 		}
+	}
+}
+
+// TestLocalNodeWithTLS checks that a local health check needs neither a CA nor a credential, and
+// that doctor reports the missing CA instead of treating the node as another process.
+func TestLocalNodeWithTLS(t *testing.T) {
+	t.Parallel()
+	node := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, _ = w.Write([]byte(r.URL.Path + r.Header.Get("Authorization")))
+	}))
+	t.Cleanup(node.Close)
+	address := node.Listener.Addr().String()
+	stdout, stderr, code := runInProcess(t, "health", "--ready", "--listen-http", address,
+		"--credential-file", writeFile(t, "credential", "secret"))
+	if code != 0 || stdout != "/ready" {
+		t.Errorf("health: got exit code %d (want 0), output:\n%s%s", code, stdout, stderr)
+	}
+	_, stderr, code = runInProcess(t, "doctor", "--listen-http", address, "--listen-client",
+		"127.0.0.1:0", "--listen-raft", "127.0.0.1:0", "--data-dir", t.TempDir())
+	if code != exit.Unavailable || !strings.Contains(stderr, "pass the CA that signed the node certificates") {
+		t.Errorf("doctor: got exit code %d (want %d), stderr: %s", code, exit.Unavailable, stderr)
 	}
 }

@@ -9,41 +9,42 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
 )
 
-// runExample starts a shell script that consists of a help text's example, from the line that
-// contains from to the end, followed by more.
-func runExample(t *testing.T, endpoint, helpText, from, more string) (*process, <-chan string) {
+// runExample starts a shell script that consists of helpText from the first occurrence of marker,
+// followed by suffix.
+func runExample(t *testing.T, endpoint, helpText, marker, suffix string) (*process, <-chan string) {
 	t.Helper()
-	start := strings.Index(helpText, from)
+	start := strings.Index(helpText, marker)
 	if start < 0 {
-		t.Fatalf("the help has no example with %q", from)
+		t.Fatalf("help text has no example that contains %q", marker)
 	}
-	p := command(t, endpoint)
-	script := opened + `lockd() { ` + asProgram + `=1 "$0" "$@"; }; ` + helpText[start:] + "\n" + more
+	p := newProcess(t, endpoint)
+	script := openPipe + `lockd() { ` + envRunMain + `=1 "$0" "$@"; }; ` + helpText[start:] + "\n" + suffix
 	p.Path, p.Args = "/bin/sh", []string{"sh", "-c", script, os.Args[0]}
 	lines := p.withPipe()
 	return p.start(), lines
 }
 
-// TestForExampleCoversChildren: if the script is killed, the lock is held until its child has
-// exited.
+// TestForExampleCoversChildren checks that if the script is killed, the lock is held until its
+// child has exited.
 func TestForExampleCoversChildren(t *testing.T) {
-	endpoint := server(t)
+	endpoint := startServer(t)
 	gate := pipetest.Mkfifo(t)
 	p, lines := runExample(t, endpoint, lockHelp, "LOCKD_TOKEN=$(", `sh -c 'echo ready >&3; read go <"`+gate+`"'; :`)
 	expectLine(t, lines, "ready")
 	p.signal(syscall.SIGKILL)
 	defer openGate(t, gate)
-	until(t, "the keeper waits for the child", func() bool {
-		return strings.Contains(p.err.String(), "holding the lock until these processes exit")
+	waitFor(t, "the keeper to report the remaining child", func() bool {
+		return strings.Contains(p.stderr.String(), "holding the lock until these processes exit")
 	})
 }
 
-// TestLeaseExampleReleasesOnTerm instead of leaving the lease to expire.
+// TestLeaseExampleReleasesOnTerm checks that the example releases the lease on SIGTERM instead of
+// letting it expire.
 func TestLeaseExampleReleasesOnTerm(t *testing.T) {
-	endpoint := server(t)
-	p, lines := runExample(t, endpoint, leaseHelp, "ref=$(", forever)
+	endpoint := startServer(t)
+	p, lines := runExample(t, endpoint, leaseHelp, "ref=$(", loopForever)
 	expectLine(t, lines, "ready")
 	p.signal(syscall.SIGTERM)
-	p.code()
-	mustLock(t, holder(t, endpoint), "backups/db")
+	p.exitCode()
+	mustLock(t, newTestClient(t, endpoint), "backups/db")
 }

@@ -20,10 +20,10 @@ import (
 	"github.com/lockd/lockd/internal/test/docgen"
 )
 
-var rewrite = flag.Bool("rewrite", docgen.Rewrite(), "write the golden files anew")
+var rewrite = flag.Bool("rewrite", docgen.Rewrite(), "update the golden files")
 
-// golden compares what was said with a file in testdata.
-func golden(t *testing.T, name, got string) {
+// checkGolden compares got with a golden file in testdata.
+func checkGolden(t *testing.T, name, got string) {
 	t.Helper()
 	file := filepath.Join("testdata", name)
 	if *rewrite {
@@ -39,56 +39,57 @@ func golden(t *testing.T, name, got string) {
 		t.Fatal(err)
 	}
 	if diff := cmp.Diff(string(want), got); diff != "" {
-		t.Errorf("%s (go test -rewrite takes what is new):\n%s", file, diff)
+		t.Errorf("%s differs (-want +got); run go test -rewrite to update it:\n%s", file, diff)
 	}
 }
 
-// paths returns every command.
-func paths(commands []*cli.Command, before ...string) [][]string {
+// commandPaths returns the full path of every command and subcommand.
+func commandPaths(commands []*cli.Command, parents ...string) [][]string {
 	var all [][]string
 	for _, c := range commands {
-		path := append(append([]string{}, before...), c.Name)
+		path := append(append([]string{}, parents...), c.Name)
 		all = append(all, path)
-		all = append(all, paths(c.Subcommands, path...)...)
+		all = append(all, commandPaths(c.Subcommands, path...)...)
 	}
 	return all
 }
 
-// TestHelp of every command fits a terminal of 80 columns, and has an example. docs/cli.md shows what it says.
+// TestHelp checks that the help of every command fits in 80 columns and has an example. The texts
+// are published in docs/cli.md.
 func TestHelp(t *testing.T) {
 	app := newProgram(nil, io.Discard, io.Discard).app()
-	for _, path := range append(paths(app.Commands), nil) {
-		out, errs, code := runHere(t, append([]string{"help"}, path...)...)
-		if code != 0 || errs != "" {
-			t.Errorf("help %v: code %d, %s", path, code, errs)
+	for _, path := range append(commandPaths(app.Commands), nil) {
+		stdout, stderr, code := runInProcess(t, append([]string{"help"}, path...)...)
+		if code != 0 || stderr != "" {
+			t.Errorf("help %v: got exit code %d (want 0), stderr: %s", path, code, stderr)
 		}
-		for line := range strings.Lines(out) {
+		for line := range strings.Lines(stdout) {
 			if n := utf8.RuneCountInString(strings.TrimSuffix(line, "\n")); n > 80 {
-				t.Errorf("help %v: %d columns: %s", path, n, line)
+				t.Errorf("help %v: line has %d columns, want at most 80: %s", path, n, line)
 			}
 		}
 		if len(path) == 1 && path[0] == "complete" {
-			continue // for scripts
+			continue // used only by completion scripts
 		}
-		if !strings.Contains(out, "\nExamples:\n  ") {
+		if !strings.Contains(stdout, "\nExamples:\n  ") {
 			t.Errorf("help %v has no example", path)
 		}
 		if len(path) == 0 {
 			continue
 		}
-		if flagged, _, _ := runHere(t, append(append([]string{}, path...), "--help")...); flagged != out {
+		if viaFlag, _, _ := runInProcess(t, append(append([]string{}, path...), "--help")...); viaFlag != stdout {
 			t.Errorf("%v --help differs from help %v", path, path)
 		}
 	}
 }
 
-// TestExamplesAreCommands: every example of every help names commands and flags that exist.
-func TestExamplesAreCommands(t *testing.T) {
+// TestHelpExamplesParse checks that the examples in the help use only existing commands and flags.
+func TestHelpExamplesParse(t *testing.T) {
 	app := newProgram(nil, io.Discard, io.Discard).app()
 	var examples int
-	for _, path := range append(paths(app.Commands), nil) {
-		out, _, _ := runHere(t, append([]string{"help"}, path...)...)
-		_, text, _ := strings.Cut(out, "\nExamples:\n")
+	for _, path := range append(commandPaths(app.Commands), nil) {
+		stdout, _, _ := runInProcess(t, append([]string{"help"}, path...)...)
+		_, text, _ := strings.Cut(stdout, "\nExamples:\n")
 		text, _, _ = strings.Cut(text, help.Footer)
 		n, err := readExamples(app, text)
 		if examples += n; err != nil {
@@ -96,20 +97,20 @@ func TestExamplesAreCommands(t *testing.T) {
 		}
 	}
 	if examples < 25 {
-		t.Errorf("%d examples were found", examples)
+		t.Errorf("found %d examples, want at least 25", examples)
 	}
 }
 
-// readExamples reads each command of lockd in a shell script as the program does, and returns how many there are.
+// readExamples parses each lockd command line in a shell script and returns their number.
 func readExamples(app *cli.App, script string) (n int, err error) {
 	for line := range strings.Lines(strings.ReplaceAll(script, "\\\n", " ")) {
 		m := lockdCommand.FindStringSubmatch(line)
-		if m == nil || strings.HasPrefix(line, "helm ") { // there "lockd" names a release
+		if m == nil || strings.HasPrefix(line, "helm ") { // "lockd" is a Helm release name here
 			continue
 		}
 		n++
-		if _, wrong := cmdline.Parse(app, strings.Fields(m[1])); wrong != nil {
-			err = errors.Join(err, fmt.Errorf("%s: %w", strings.TrimSpace(line), wrong))
+		if _, parseErr := cmdline.Parse(app, strings.Fields(m[1])); parseErr != nil {
+			err = errors.Join(err, fmt.Errorf("%s: %w", strings.TrimSpace(line), parseErr))
 		}
 	}
 	return n, err
@@ -117,10 +118,11 @@ func readExamples(app *cli.App, script string) (n int, err error) {
 
 var lockdCommand = regexp.MustCompile(`(?:^|[\s(])lockd +([^#)&|;<>]*)`)
 
-func TestBareProgramHelps(t *testing.T) {
-	out, errs, code := runHere(t)
-	want, _, _ := runHere(t, "help")
-	if code != 0 || errs != "" || out != want {
-		t.Errorf("code %d, %s%s", code, errs, cmp.Diff(want, out))
+func TestNoArgumentsPrintsHelp(t *testing.T) {
+	stdout, stderr, code := runInProcess(t)
+	want, _, _ := runInProcess(t, "help")
+	if code != 0 || stderr != "" || stdout != want {
+		t.Errorf("got exit code %d, stderr %q; want 0 and the help text (-want +got):\n%s",
+			code, stderr, cmp.Diff(want, stdout))
 	}
 }

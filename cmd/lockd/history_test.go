@@ -12,13 +12,14 @@ import (
 	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
-// TestHistoryAfterARestart asks all nodes: the one that is asked first has been started again since.
-func TestHistoryAfterARestart(t *testing.T) {
-	runsManyCommands(t)
+// TestHistoryAfterRestart checks that the history is collected from all nodes. The endpoint has
+// lost its own history in a restart.
+func TestHistoryAfterRestart(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	c := testcluster.Start(t, 3)
-	holds := holder(t, c.Endpoints()[1])
-	l := mustLock(t, holds, "jobs/a")
+	holder := newTestClient(t, c.Endpoints()[1])
+	l := mustLock(t, holder, "jobs/a")
 	held := time.Now()
 	if err := l.Unlock(t.Context()); err != nil {
 		t.Fatal(err)
@@ -27,22 +28,24 @@ func TestHistoryAfterARestart(t *testing.T) {
 	c.Run(0)
 	c.WaitReady()
 	endpoint := c.Endpoints()[0]
-	out, errs, code := runProcess(t, endpoint, "history", "jobs/a", "--at", held.Format("15:04"))
-	if code != 0 || errs != "" || !strings.Contains(out, "the-test") || !strings.Contains(out, "released") {
-		t.Errorf("code %d, %s%s", code, out, errs)
+	stdout, stderr, code := runSubprocess(t, endpoint, "history", "jobs/a", "--at", held.Format("15:04"))
+	if code != 0 || stderr != "" || !strings.Contains(stdout, "the-test") || !strings.Contains(stdout, "released") {
+		t.Errorf("got exit code %d (want 0), output:\n%s%s", code, stdout, stderr)
 	}
-	for at, says := range map[string]string{
+	for at, wantText := range map[string]string{
 		time.Now().Add(time.Second).Format(time.DateTime): `lockd: "jobs/a" was not held at `,
 		"2020-01-01 02:00": `lockd: no record of "jobs/a" at that time; the history starts at `,
 	} {
-		if out, errs, code := runProcess(t, endpoint, "history", "jobs/a", "--at", at); code != exit.Failure || out != "" || !strings.HasPrefix(errs, says) {
-			t.Errorf("at %s: code %d, %s%s", at, code, out, errs)
+		stdout, stderr, code := runSubprocess(t, endpoint, "history", "jobs/a", "--at", at)
+		if code != exit.Failure || stdout != "" || !strings.HasPrefix(stderr, wantText) {
+			t.Errorf("--at %s: got exit code %d (want %d), output:\n%s%s", at, code, exit.Failure, stdout, stderr)
 		}
 	}
 }
 
-// TestTimesOfPeople: a time without a day is the last one, and what names no second lasts a minute.
-func TestTimesOfPeople(t *testing.T) {
+// TestParseTime checks that a time without a date refers to its most recent occurrence, and that a
+// time without seconds covers a whole minute.
+func TestParseTime(t *testing.T) {
 	now := time.Date(2026, 3, 1, 1, 30, 0, 0, time.UTC)
 	for text, want := range map[string]string{
 		"01:30":                "2026-03-01 01:30:00 1m0s",
@@ -58,26 +61,29 @@ func TestTimesOfPeople(t *testing.T) {
 			got = s.from.Format(time.DateTime) + " " + s.to.Sub(s.from).String()
 		}
 		if got != want {
-			t.Errorf("%s: %s, want %s", text, got, want)
+			t.Errorf("parseTime(%q) = %q, want %q", text, got, want)
 		}
 	}
-	hour, err := parseTime("01:00", now)
+	span, err := parseTime("01:00", now)
 	if err != nil {
 		t.Fatal(err)
 	}
 	at := func(minute int) time.Time { return now.Add(time.Duration(minute-30) * time.Minute) }
 	for _, test := range []struct {
 		hold client.PastHold
-		met  bool
+		want bool
 	}{
 		{client.PastHold{Began: at(-1), Ended: at(5), How: client.HowReleased}, true},
-		{client.PastHold{Began: at(0).Add(time.Second), Ended: at(0).Add(2 * time.Second), How: client.HowReleased}, true},
+		{
+			client.PastHold{Began: at(0).Add(time.Second), Ended: at(0).Add(2 * time.Second), How: client.HowReleased},
+			true,
+		},
 		{client.PastHold{Began: at(-2), Ended: at(-1), How: client.HowReleased}, false},
 		{client.PastHold{Began: at(1)}, false},
 		{client.PastHold{Began: at(-60)}, true},
 	} {
-		if hour.overlaps(test.hold) != test.met {
-			t.Errorf("%+v", test)
+		if span.overlaps(test.hold) != test.want {
+			t.Errorf("overlaps(%+v) = %t, want %t", test.hold, !test.want, test.want)
 		}
 	}
 }

@@ -16,17 +16,18 @@ import (
 // selfDeadlock is part of the error for a request that would deadlock with its own command.
 const selfDeadlock = "waiting would deadlock"
 
-// nestedScript prepares "lockd lock" with a script in which $0 is lockd.
+// nestedScript returns an unstarted "lockd lock" process that runs a script in which $0 is lockd.
 func nestedScript(t *testing.T, endpoint, script string, args ...string) *process {
 	t.Helper()
-	script = opened + "export " + asProgram + "=1; " + script
-	return command(t, endpoint, slices.Concat([]string{"lock"}, args, []string{"--", "sh", "-c", script, os.Args[0]})...)
+	script = openPipe + "export " + envRunMain + "=1; " + script
+	return newProcess(t, endpoint,
+		slices.Concat([]string{"lock"}, args, []string{"--", "sh", "-c", script, os.Args[0]})...)
 }
 
-// openGate writes a line to a named pipe once a script reads from it.
+// openGate waits until a script has opened the named pipe for reading, and writes a line to it.
 func openGate(t *testing.T, gate string) {
 	t.Helper()
-	until(t, "a script reads from the gate", func() bool {
+	waitFor(t, "the script to open the named pipe", func() bool {
 		f, err := os.OpenFile(gate, os.O_WRONLY|syscall.O_NONBLOCK, 0) // fails without a reader
 		if err != nil {
 			return false
@@ -36,40 +37,41 @@ func openGate(t *testing.T, gate string) {
 	})
 }
 
-// TestJobQueuesItsOwnFollowUp in the background, whatever the job does in the meantime.
-func TestJobQueuesItsOwnFollowUp(t *testing.T) {
-	runsManyCommands(t)
+// TestNestedBackgroundRequestQueues checks that a command can request its own lock in the
+// background without a deadlock error, regardless of how it blocks in the meantime.
+func TestNestedBackgroundRequestQueues(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
-	endpoint := server(t)
-	c := holder(t, endpoint)
-	const followUp = `"$0" lock a -- echo second >&3 2>/dev/null`
+	endpoint := startServer(t)
+	c := newTestClient(t, endpoint)
+	const request = `"$0" lock a -- echo second >&3 2>/dev/null`
 	for _, script := range []string{
-		followUp + ` & read go <"$GO"`,
-		`(` + followUp + `; :) & cat "$GO"; :`,
-		`(setsid ` + followUp + ` &); cat "$GO" | cat`,
-		followUp + ` & cat "$GO" & wait $!`,
-		`(timeout 100 ` + followUp + ` &); read go <"$GO"`, // an orphan that leads a process group
+		request + ` & read go <"$GO"`,
+		`(` + request + `; :) & cat "$GO"; :`,
+		`(setsid ` + request + ` &); cat "$GO" | cat`,
+		request + ` & cat "$GO" & wait $!`,
+		`(timeout 100 ` + request + ` &); read go <"$GO"`, // orphaned process group leader
 	} {
 		gate := pipetest.Mkfifo(t)
 		p := nestedScript(t, endpoint, script, "a")
 		p.Env = append(p.Env, "GO="+gate)
 		lines := p.withPipe()
 		p.start()
-		until(t, script+": the follow-up is queued", func() bool { w, _ := waiting(t, c, "a"); return w == 1 })
+		waitFor(t, "the background request of "+script, func() bool { w, _ := lockCounts(t, c, "a"); return w == 1 })
 		openGate(t, gate)
 		expectLine(t, lines, "second")
 		pipetest.WaitClosed(t, lines)
-		if code := p.code(); code != 0 {
-			t.Errorf("%s: code %d, %s", script, code, p.err.String())
+		if code := p.exitCode(); code != 0 {
+			t.Errorf("%s: got exit code %d (want 0), stderr: %s", script, code, p.stderr.String())
 		}
 	}
 }
 
-// TestSelfDeadlockIsReported however the command waits for the inner lockd.
+// TestSelfDeadlockIsReported covers the ways in which a command can wait for a nested lockd.
 func TestSelfDeadlockIsReported(t *testing.T) {
-	runsManyCommands(t)
+	skipIfShort(t)
 	t.Parallel()
-	endpoint, _ := currentServer(t)
+	endpoint, _ := startServerAndClient(t)
 	var running []*process
 	for i, test := range []struct{ script, flag string }{
 		{script: `exec "$0" lock $LOCKD_LOCK -- true`},
@@ -85,23 +87,23 @@ func TestSelfDeadlockIsReported(t *testing.T) {
 		running = append(running, p.start())
 	}
 	for _, p := range running {
-		if p.code(); !strings.Contains(p.err.String(), selfDeadlock) {
-			t.Errorf("%q: %s", p.Args[1:], p.err.String())
+		if p.exitCode(); !strings.Contains(p.stderr.String(), selfDeadlock) {
+			t.Errorf("%q: got stderr %q, want a deadlock error", p.Args[1:], p.stderr.String())
 		}
 	}
 }
 
-// TestSelfDeadlockIsReportedToPython, whose subprocess.run polls if it has a timeout.
+// TestSelfDeadlockIsReportedToPython covers subprocess.run, which polls if it has a timeout.
 func TestSelfDeadlockIsReportedToPython(t *testing.T) {
-	runsManyCommands(t)
+	skipIfShort(t)
 	if _, err := exec.LookPath("python3"); err != nil {
 		if os.Getenv("CI") == "true" {
 			t.Fatal(err)
 		}
-		t.Skipf("this test needs Python: %v", err)
+		t.Skipf("skipping without Python: %v", err)
 	}
 	t.Parallel()
-	endpoint, _ := currentServer(t)
+	endpoint, _ := startServerAndClient(t)
 	var running []*process
 	for i, options := range []string{"timeout=100", "timeout=100, stderr=subprocess.PIPE"} {
 		program := `import subprocess, sys
@@ -113,21 +115,22 @@ print("inner code", result.returncode)`
 		running = append(running, p.start())
 	}
 	for _, p := range running {
-		if p.code(); p.out.String() != "inner code 1\n" || !strings.Contains(p.err.String(), selfDeadlock) {
-			t.Errorf("%q: %s%s", p.Args[1:], p.out.String(), p.err.String())
+		if p.exitCode(); p.stdout.String() != "inner code 1\n" || !strings.Contains(p.stderr.String(), selfDeadlock) {
+			t.Errorf("%q: got stdout %q and stderr %q, want a deadlock error",
+				p.Args[1:], p.stdout.String(), p.stderr.String())
 		}
 	}
 }
 
-// TestBackgroundRequestIsNoPartOfADeadlock: job a queues for b in the background, and then job b
-// waits for a. That is no cycle, because a does not wait.
-func TestBackgroundRequestIsNoPartOfADeadlock(t *testing.T) {
-	runsManyCommands(t)
+// TestBackgroundRequestIsNotDeadlock lets job a request lock b in the background, and then job b
+// request lock a. There is no cycle, because job a is not blocked.
+func TestBackgroundRequestIsNotDeadlock(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
-	endpoint, c := currentServer(t)
+	endpoint, c := startServerAndClient(t)
 	gateA, gateB := pipetest.Mkfifo(t), pipetest.Mkfifo(t)
 	queued := func(name string) {
-		until(t, "a request waits for "+name, func() bool { w, _ := waiting(t, c, name); return w == 1 })
+		waitFor(t, "a request to be queued for "+name, func() bool { w, _ := lockCounts(t, c, name); return w == 1 })
 	}
 	b := nestedScript(t, endpoint, `echo ready >&3; read go <"`+gateB+`"; "$0" lock a -- true`, "b")
 	ready := b.withPipe()
@@ -140,22 +143,22 @@ func TestBackgroundRequestIsNoPartOfADeadlock(t *testing.T) {
 		queued(step[0])
 		openGate(t, step[1])
 	}
-	if code := b.code(); code != 0 {
-		t.Errorf("code %d, %s", code, b.err.String())
+	if code := b.exitCode(); code != 0 {
+		t.Errorf("got exit code %d (want 0), stderr: %s", code, b.stderr.String())
 	}
 	expectLine(t, lines, "done")
 }
 
-// TestSignalToTheParentOnATerminal reaches the command, and a signal to its group reaches it once.
-// The command exits on a further relayed signal, because a shell runs a pending INT trap before the
-// trap of a duplicate TERM.
-func TestSignalToTheParentOnATerminal(t *testing.T) {
-	runsManyCommands(t)
-	_, _, said := onTerminal(t, server(t), `"$0" lock a -- sh -c '`+guarded+`
+// TestSignalToParentOnTerminal checks that a signal to the command's parent is forwarded, and that
+// a signal to the process group is delivered only once. The command exits on a further forwarded
+// signal, because a shell runs a pending INT trap before the trap of a duplicate TERM.
+func TestSignalToParentOnTerminal(t *testing.T) {
+	skipIfShort(t)
+	_, _, screen := startOnTerminal(t, startServer(t), `"$0" lock a -- sh -c '`+awaitListener+`
 		n=0; trap "n=\$((n+1))" TERM; trap "kill -USR1 \$PPID" INT; trap "exit \$n" USR1
 		kill -TERM 0; kill -INT $PPID; while :; do sleep 0.05; done'; echo "code $?"`)
-	if line := expect(t, said, "code"); !strings.HasSuffix(line, "code 1") {
-		t.Errorf("the shell printed %q", line)
+	if line := waitForLine(t, screen, "code"); !strings.HasSuffix(line, "code 1") {
+		t.Errorf("got line %q, want exit code 1 (one SIGTERM)", line)
 	}
 }
 
@@ -166,6 +169,6 @@ func TestTokenListIsBounded(t *testing.T) {
 	}
 	tokens := enclosingTokens()
 	if got, want := fmt.Sprint(len(tokens), tokens[0]), fmt.Sprint(maxEnclosing, 2*maxEnclosing); got != want {
-		t.Errorf("count and innermost token are %s, want %s", got, want)
+		t.Errorf("got count and innermost token %s, want %s", got, want)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
@@ -18,59 +19,67 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// The tests TestLock… go through what flock(1), consul lock and etcdctl lock do with a command, point by point.
+// The TestLock tests check how lockd runs a command, with flock(1), consul lock and etcdctl lock as
+// the reference for expected behavior.
 
-// TestLockTellsTheCommandItsToken, and replaces what it inherits: in a command under a command the inner one counts.
-func TestLockTellsTheCommandItsToken(t *testing.T) {
-	endpoint := server(t)
-	p := command(t, endpoint, "lock", "jobs/a", "--ttl", "20s", "--", "sh", "-c", `echo "$LOCKD_LOCK|$LOCKD_TOKEN|$LOCKD_SESSION|$LOCKD_ENDPOINTS|$LOCKD_TTL_MS|$TRACEPARENT"`)
-	p.Env = append(p.Env, "LOCKD_TOKEN=1", "LOCKD_LOCK=outer", "LOCKD_SESSION=x", "LOCKD_TTL_MS=1", "TRACEPARENT=00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01")
-	if code := p.start().code(); code != 0 {
-		t.Fatal(code, p.err.String())
+// TestLockSetsEnvironment checks the variables that the command receives. They replace inherited
+// values, so that the innermost of nested locks takes precedence.
+func TestLockSetsEnvironment(t *testing.T) {
+	endpoint := startServer(t)
+	p := newProcess(t, endpoint, "lock", "jobs/a", "--ttl", "20s", "--", "sh", "-c",
+		`echo "$LOCKD_LOCK|$LOCKD_TOKEN|$LOCKD_SESSION|$LOCKD_ENDPOINTS|$LOCKD_TTL_MS|$TRACEPARENT"`)
+	p.Env = append(p.Env, "LOCKD_TOKEN=1", "LOCKD_LOCK=outer", "LOCKD_SESSION=x",
+		"LOCKD_TTL_MS=1", "TRACEPARENT=00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01")
+	if code := p.start().exitCode(); code != 0 {
+		t.Fatalf("got exit code %d (want 0), stderr: %s", code, p.stderr.String())
 	}
-	want := regexp.MustCompile(`^jobs/a\|(\d{15,16})\|[0-9a-f]{32}\|` + regexp.QuoteMeta(endpoint) + `\|20000\|00-0af7651916cd43dd8448eb211c80319c-[0-9a-f]{16}-01\n$`)
-	m := want.FindStringSubmatch(p.out.String())
+	want := regexp.MustCompile(`^jobs/a\|(\d{15,16})\|[0-9a-f]{32}\|` + regexp.QuoteMeta(endpoint) +
+		`\|20000\|00-0af7651916cd43dd8448eb211c80319c-[0-9a-f]{16}-01\n$`)
+	m := want.FindStringSubmatch(p.stdout.String())
 	if m == nil {
-		t.Fatalf("the command finds %s", p.out.String())
+		t.Fatalf("got environment %q, want a match for %s", p.stdout.String(), want)
 	}
 	if token, err := strconv.ParseUint(m[1], 10, 53); err != nil || token < 1<<49 {
-		t.Errorf("token %d, %v", token, err)
+		t.Errorf("got token %d, error %v; want a 53-bit token of at least 2^49", token, err)
 	}
 }
 
-// TestLockUsesNoShell unless it is told to: the words reach the command as they are.
+// TestLockUsesNoShell checks that arguments are passed verbatim, and that only -c uses a shell.
 func TestLockUsesNoShell(t *testing.T) {
-	runsManyCommands(t)
-	endpoint := server(t)
-	out, errs, code := runProcess(t, endpoint, "lock", "a", "--", "printf", "%s|", "$HOME", "a b", "*", "--ttl")
-	if out != "$HOME|a b|*|--ttl|" || code != 0 {
-		t.Errorf("%q, code %d, %s", out, code, errs)
+	skipIfShort(t)
+	endpoint := startServer(t)
+	stdout, stderr, code := runSubprocess(t, endpoint, "lock", "a", "--", "printf", "%s|", "$HOME", "a b", "*", "--ttl")
+	if stdout != "$HOME|a b|*|--ttl|" || code != 0 {
+		t.Errorf("got stdout %q, exit code %d, stderr: %s; want the arguments verbatim", stdout, code, stderr)
 	}
-	out, errs, code = runProcess(t, endpoint, "lock", "a", "-c", `echo $((40 + 2)) | cat`)
-	if out != "42\n" || code != 0 {
-		t.Errorf("-c: %q, code %d, %s", out, code, errs)
+	stdout, stderr, code = runSubprocess(t, endpoint, "lock", "a", "-c", `echo $((40 + 2)) | cat`)
+	if stdout != "42\n" || code != 0 {
+		t.Errorf("-c: got stdout %q, exit code %d, stderr: %s; want 42", stdout, code, stderr)
 	}
 }
 
-// TestLockInheritsStdin, as flock does and consul and etcdctl do not.
+// TestLockInheritsStdin checks that the command inherits standard input, as it does with flock but
+// not with consul or etcdctl.
 func TestLockInheritsStdin(t *testing.T) {
-	p := command(t, server(t), "lock", "a", "--", "tr", "a-z", "A-Z")
+	p := newProcess(t, startServer(t), "lock", "a", "--", "tr", "a-z", "A-Z")
 	p.Stdin = strings.NewReader("through the lock\n")
-	if code := p.start().code(); code != 0 || p.out.String() != "THROUGH THE LOCK\n" {
-		t.Errorf("code %d, %q, %s", code, p.out.String(), p.err.String())
+	if code := p.start().exitCode(); code != 0 || p.stdout.String() != "THROUGH THE LOCK\n" {
+		t.Errorf("got exit code %d, stdout %q, stderr: %s; want 0 and the input in upper case",
+			code, p.stdout.String(), p.stderr.String())
 	}
 }
 
-// TestLockExitCodes, beside those of flock(1) where both can be asked.
+// TestLockExitCodes checks the exit codes, and compares them with flock(1) where it has an
+// equivalent.
 func TestLockExitCodes(t *testing.T) {
-	runsManyCommands(t)
+	skipIfShort(t)
 	t.Parallel()
-	endpoint := server(t)
-	c := holder(t, endpoint)
+	endpoint := startServer(t)
+	c := newTestClient(t, endpoint)
 	mustLock(t, c, "taken")
 	flock, flockErr := exec.LookPath("flock")
 	if flockErr != nil {
-		t.Log("flock(1) is not installed: its exit codes are taken from its manual")
+		t.Log("flock(1) is not installed; skipping the comparison")
 	}
 	file := writeFile(t, "lock", "")
 	f, err := os.Open(file)
@@ -79,7 +88,7 @@ func TestLockExitCodes(t *testing.T) {
 	}
 	defer func() { _ = f.Close() }()
 	for _, test := range []struct {
-		lockd, flock string // arguments; FREE and TAKEN stand for locks
+		lockd, flock string // arguments; FREE and TAKEN are placeholders for locks
 		code         int
 	}{
 		{"FREE -- true", "FREE true", 0},
@@ -98,8 +107,8 @@ func TestLockExitCodes(t *testing.T) {
 		{"FREE extra -- true", "", exit.Usage},
 	} {
 		args := strings.Fields(strings.NewReplacer("FREE", "free", "TAKEN", "taken").Replace(test.lockd))
-		if _, errs, code := runProcess(t, endpoint, append([]string{"lock"}, args...)...); code != test.code {
-			t.Errorf("lockd lock %s: code %d, want %d; %s", test.lockd, code, test.code, errs)
+		if _, stderr, code := runSubprocess(t, endpoint, append([]string{"lock"}, args...)...); code != test.code {
+			t.Errorf("lockd lock %s: got exit code %d, want %d; stderr: %s", test.lockd, code, test.code, stderr)
 		}
 		if flockErr != nil || test.flock == "" {
 			continue
@@ -109,82 +118,93 @@ func TestLockExitCodes(t *testing.T) {
 		}
 		args = strings.Fields(strings.NewReplacer("FREE", writeFile(t, "free", ""), "TAKEN", file).Replace(test.flock))
 		other := exec.CommandContext(t.Context(), flock, args...)
-		_ = other.Run() // ProcessState tells
+		_ = other.Run() // the exit code is checked below
 		if code := other.ProcessState.ExitCode(); code != test.code {
-			t.Errorf("flock %s: code %d, and here %d", test.flock, code, test.code)
+			t.Errorf("flock %s: got exit code %d, want %d", test.flock, code, test.code)
 		}
 	}
 }
 
-// TestLockTellsWhatIsWrong: what happened, who is in the way, and what to do next.
-func TestLockTellsWhatIsWrong(t *testing.T) {
-	endpoint := server(t)
-	mustLock(t, holder(t, endpoint), "taken")
-	_, errs, _ := runProcess(t, endpoint, "lock", "taken", "--try", "--", "true")
-	if want := "lockd: \"taken\" not acquired: held by another client\n       list the holders with: lockd show taken\n"; errs != want {
-		t.Errorf("%s, want %s", errs, want)
+// TestLockErrorMessages checks that errors state the cause and suggest a next step.
+func TestLockErrorMessages(t *testing.T) {
+	endpoint := startServer(t)
+	mustLock(t, newTestClient(t, endpoint), "taken")
+	_, stderr, _ := runSubprocess(t, endpoint, "lock", "taken", "--try", "--", "true")
+	want := "lockd: \"taken\" not acquired: held by another client\n       list the holders with: lockd show taken\n"
+	if stderr != want {
+		t.Errorf("got stderr %q, want %q", stderr, want)
 	}
-	_, errs, code := runProcess(t, "127.0.0.1:1", "lock", "a", "--timeout", "100ms", "--", "true")
-	if code != exit.Unavailable || !strings.Contains(errs, "connection refused") || !strings.Contains(errs, "lockd serve --dev") {
-		t.Errorf("no node: code %d, %s", code, errs)
+	_, stderr, code := runSubprocess(t, "127.0.0.1:1", "lock", "a", "--timeout", "100ms", "--", "true")
+	if code != exit.Unavailable || !strings.Contains(stderr, "connection refused") ||
+		!strings.Contains(stderr, "lockd serve --dev") {
+		t.Errorf("no node: got exit code %d (want %d), stderr: %s", code, exit.Unavailable, stderr)
 	}
-	_, errs, code = runProcess(t, endpoint, "lock", "taken", "--slots", "3", "--try", "--", "true")
-	if code != exit.Failure || !strings.Contains(errs, "different kind") || !strings.Contains(errs, "lockd show") {
-		t.Errorf("another kind: code %d, %s", code, errs)
+	_, stderr, code = runSubprocess(t, endpoint, "lock", "taken", "--slots", "3", "--try", "--", "true")
+	if code != exit.Failure || !strings.Contains(stderr, "different kind") || !strings.Contains(stderr, "lockd show") {
+		t.Errorf("different lock kind: got exit code %d (want %d), stderr: %s", code, exit.Failure, stderr)
 	}
 }
 
-// TestLockForwardsSignals to the command, and ends as it does.
+// TestLockForwardsSignals checks that signals reach the command and that lockd returns its exit
+// code.
 func TestLockForwardsSignals(t *testing.T) {
 	t.Parallel()
-	endpoint := server(t)
-	for _, sig := range []syscall.Signal{syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGWINCH} {
-		p := command(t, endpoint, "lock", "a", "--", "sh", "-c", fmt.Sprintf(opened+`trap 'echo got >&3; exit 42' %d; `+forever, int(sig)))
+	endpoint := startServer(t)
+	for _, sig := range []syscall.Signal{
+		syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2,
+		syscall.SIGWINCH,
+	} {
+		p := newProcess(t, endpoint, "lock", "a", "--", "sh", "-c",
+			fmt.Sprintf(openPipe+`trap 'echo got >&3; exit 42' %d; `+loopForever, int(sig)))
 		lines := p.withPipe()
 		p.start()
 		pipetest.ReadLine(t, lines)
 		p.signal(sig)
 		if line := pipetest.ReadLine(t, lines); line != "got" {
-			t.Errorf("%v: the command says %q", sig, line)
+			t.Errorf("%v: command printed %q, want \"got\"", sig, line)
 		}
-		if code := p.code(); code != 42 {
-			t.Errorf("%v: code %d, %s", sig, code, p.err.String())
+		if code := p.exitCode(); code != 42 {
+			t.Errorf("%v: got exit code %d (want 42), stderr: %s", sig, code, p.stderr.String())
 		}
 	}
 }
 
-// TestLockSecondInterruptKillsTheCommand that does not heed the first.
-func TestLockSecondInterruptKillsTheCommand(t *testing.T) {
-	p := command(t, server(t), "lock", "a", "--", "sh", "-c", opened+`trap 'echo first >&3' INT; `+forever)
+// TestLockSecondInterruptKillsCommand checks that a second SIGINT kills a command that survives the
+// first.
+func TestLockSecondInterruptKillsCommand(t *testing.T) {
+	p := newProcess(t, startServer(t), "lock", "a", "--", "sh", "-c",
+		openPipe+`trap 'echo first >&3' INT; `+loopForever)
 	lines := p.withPipe()
 	p.start()
 	pipetest.ReadLine(t, lines)
 	p.signal(os.Interrupt)
 	if line := pipetest.ReadLine(t, lines); line != "first" {
-		t.Errorf("the command says %q", line)
+		t.Errorf("command printed %q, want \"first\"", line)
 	}
 	p.signal(os.Interrupt)
-	if code := p.code(); code != 128+9 {
-		t.Errorf("code %d", code)
+	if code := p.exitCode(); code != 128+9 {
+		t.Errorf("got exit code %d, want %d", code, 128+9)
 	}
 	pipetest.WaitClosed(t, lines)
 }
 
-// TestLockSignalWhileWaiting ends the wait at once, gives the place in the queue back and starts nothing.
+// TestLockSignalWhileWaiting checks that a signal cancels the queued request immediately and that
+// the command is not started.
 func TestLockSignalWhileWaiting(t *testing.T) {
-	endpoint := server(t)
-	c := holder(t, endpoint)
+	endpoint := startServer(t)
+	c := newTestClient(t, endpoint)
 	l := mustLock(t, c, "a")
 	for _, sig := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP} {
-		p := command(t, endpoint, "lock", "a", "--", "echo", "started").start()
-		until(t, "it waits", func() bool { w, _ := waiting(t, c, "a"); return w == 1 })
-		p.signal(syscall.SIGUSR1) // not for a program that has no command yet
+		p := newProcess(t, endpoint, "lock", "a", "--", "echo", "started").start()
+		waitFor(t, "the request to be queued", func() bool { w, _ := lockCounts(t, c, "a"); return w == 1 })
+		p.signal(syscall.SIGUSR1) // ignored until the command has started
 		p.signal(sig)
-		if code := p.code(); code != 128+int(sig) || p.out.String() != "" {
-			t.Errorf("%v: code %d, %q", sig, code, p.out.String())
+		if code := p.exitCode(); code != 128+int(sig) || p.stdout.String() != "" {
+			t.Errorf("%v: got exit code %d and stdout %q, want 128 plus the signal and no output",
+				sig, code, p.stdout.String())
 		}
-		if w, _ := waiting(t, c, "a"); w != 0 {
-			t.Errorf("%v: %d still wait", sig, w)
+		if w, _ := lockCounts(t, c, "a"); w != 0 {
+			t.Errorf("%v: got %d waiters, want 0", sig, w)
 		}
 	}
 	if err := l.Unlock(t.Context()); err != nil {
@@ -192,65 +212,71 @@ func TestLockSignalWhileWaiting(t *testing.T) {
 	}
 }
 
-// TestLockLostKillsBeforeTheNextHolder: the network of the holder goes silent. Its command heeds no TERM, and is dead before the next one
-// in the queue is granted the lock, in spite of nobody telling it anything.
-func TestLockLostKillsBeforeTheNextHolder(t *testing.T) {
+// TestLockLossKillsBeforeNextGrant partitions the holder from the node. Its command ignores SIGTERM
+// and must be killed before the next waiter is granted the lock, although the holder receives no
+// notification.
+func TestLockLossKillsBeforeNextGrant(t *testing.T) {
 	t.Parallel()
-	wire := newCable(t)
-	endpoint := server(t, func(_ int, c *lockd.Config) { c.AdvertiseClient = wire.Addr().String() })
-	wire.plug(t, endpoint)
-	p := command(t, wire.Addr().String(), "lock", "a", "--ttl", "2s", "--", "sh", "-c",
-		opened+`trap 'echo TERM >&3' TERM; (trap '' TERM; while :; do sleep 0.05; done) & echo $$ >&3; while :; do sleep 0.05; done`)
+	proxy := newPartitionProxy(t)
+	endpoint := startServer(t, func(_ int, c *lockd.Config) { c.AdvertiseClient = proxy.Addr().String() })
+	proxy.start(t, endpoint)
+	p := newProcess(t, proxy.Addr().String(), "lock", "a", "--ttl", "2s", "--", "sh", "-c",
+		openPipe+`trap 'echo TERM >&3' TERM; (trap '' TERM; while :; do sleep 0.05; done) & `+
+			`echo $$ >&3; while :; do sleep 0.05; done`)
 	lines := p.withPipe()
 	p.start()
 	pid := pipetest.ReadLine(t, lines)
-	other := command(t, endpoint, "lock", "a", "--", "sh", "-c", "kill -0 "+pid+" && echo alive || echo dead")
+	other := newProcess(t, endpoint, "lock", "a", "--", "sh", "-c", "kill -0 "+pid+" && echo alive || echo dead")
 	other.start()
-	c := holder(t, endpoint)
-	until(t, "the next one waits", func() bool { w, _ := waiting(t, c, "a"); return w == 1 })
-	wire.pull()
+	c := newTestClient(t, endpoint)
+	waitFor(t, "the second request to be queued", func() bool { w, _ := lockCounts(t, c, "a"); return w == 1 })
+	proxy.partition()
 	if line := pipetest.ReadLine(t, lines); line != "TERM" {
-		t.Errorf("the command says %q", line)
+		t.Errorf("command printed %q, want \"TERM\"", line)
 	}
-	if code := p.code(); code != exit.LockLost || !strings.Contains(p.err.String(), `lost "a" while sh was running`) {
-		t.Errorf("code %d, %s", code, p.err.String())
+	if code := p.exitCode(); code != exit.LockLost ||
+		!strings.Contains(p.stderr.String(), `lost "a" while sh was running`) {
+		t.Errorf("got exit code %d (want %d), stderr: %s", code, exit.LockLost, p.stderr.String())
 	}
 	pipetest.WaitClosed(t, lines)
-	if code := other.code(); code != 0 || other.out.String() != "dead\n" {
-		t.Errorf("when the next one holds the lock, the command before is %s (code %d, %s)", other.out.String(), code, other.err.String())
+	if code := other.exitCode(); code != 0 || other.stdout.String() != "dead\n" {
+		t.Errorf("next holder found the previous command %q (exit code %d, stderr: %s), want dead",
+			other.stdout.String(), code, other.stderr.String())
 	}
 }
 
-// TestField14CommandAliveAtTheEndOfTheValidityIsKilled is test 14 of the field: the whole group of the command is killed, and the exit
-// code says that the lock was lost, whatever the command made of its TERM.
-func TestField14CommandAliveAtTheEndOfTheValidityIsKilled(t *testing.T) {
+// TestLockKillsCommandAtValidityDeadline checks that the whole process group is killed, and that
+// lockd exits with exit.LockLost regardless of how the command handles SIGTERM.
+func TestLockKillsCommandAtValidityDeadline(t *testing.T) {
 	t.Parallel()
-	wire := newCable(t)
-	endpoint := server(t, func(_ int, c *lockd.Config) { c.AdvertiseClient = wire.Addr().String() })
-	wire.plug(t, endpoint)
+	proxy := newPartitionProxy(t)
+	endpoint := startServer(t, func(_ int, c *lockd.Config) { c.AdvertiseClient = proxy.Addr().String() })
+	proxy.start(t, endpoint)
 	for _, script := range []string{
-		`trap '' TERM; sh -c 'while :; do sleep 0.05; done' & ` + forever, // heeds nothing
-		`trap 'exit 0' TERM; ` + forever,                                  // ends, and says that all went well
+		`trap '' TERM; sh -c 'while :; do sleep 0.05; done' & ` + loopForever, // ignores SIGTERM
+		// Exits successfully on SIGTERM.
+		`trap 'exit 0' TERM; ` + loopForever,
 	} {
-		p := command(t, wire.Addr().String(), "lock", "a", "--ttl", "2s", "--", "sh", "-c", opened+script)
+		p := newProcess(t, proxy.Addr().String(), "lock", "a", "--ttl", "2s", "--", "sh", "-c", openPipe+script)
 		lines := p.withPipe()
 		p.start()
 		pipetest.ReadLine(t, lines)
-		wire.pull()
-		if code := p.code(); code != exit.LockLost {
-			t.Errorf("code %d, %s", code, p.err.String())
+		proxy.partition()
+		if code := p.exitCode(); code != exit.LockLost {
+			t.Errorf("got exit code %d (want %d), stderr: %s", code, exit.LockLost, p.stderr.String())
 		}
 		pipetest.WaitClosed(t, lines)
-		wire.mend()
+		proxy.heal()
 	}
 }
 
-// TestField18LockIsNotFreeBeforeTheCommandHasEnded is test 18 of the field: a command that takes its time after TERM keeps the lock for
-// as long.
-func TestField18LockIsNotFreeBeforeTheCommandHasEnded(t *testing.T) {
-	endpoint := server(t)
+// TestLockHeldUntilCommandExits checks that the lock stays held while the command shuts down after
+// SIGTERM.
+func TestLockHeldUntilCommandExits(t *testing.T) {
+	endpoint := startServer(t)
 	for _, args := range [][]string{{"lock", "a"}, {"elect", "a"}} {
-		p := command(t, endpoint, append(args, "--", "sh", "-c", opened+`trap 'echo stopping >&3; read go <"$GO"; echo stopped >&3; exit 0' TERM; `+forever)...)
+		p := newProcess(t, endpoint, append(args, "--", "sh", "-c",
+			openPipe+`trap 'echo stopping >&3; read go <"$GO"; echo stopped >&3; exit 0' TERM; `+loopForever)...)
 		lines := p.withPipe()
 		gate := pipetest.Mkfifo(t)
 		p.Env = append(p.Env, "GO="+gate)
@@ -258,73 +284,77 @@ func TestField18LockIsNotFreeBeforeTheCommandHasEnded(t *testing.T) {
 		pipetest.ReadLine(t, lines)
 		p.signal(syscall.SIGTERM)
 		pipetest.ReadLine(t, lines)
-		if _, _, code := runProcess(t, endpoint, "lock", "a", "--try", "--", "true"); code != exit.NotAcquired {
-			t.Errorf("%v: while the command stops, another one acquires the lock: code %d", args, code)
+		if _, _, code := runSubprocess(t, endpoint, "lock", "a", "--try", "--", "true"); code != exit.NotAcquired {
+			t.Errorf("%v: --try during shutdown: got exit code %d, want %d", args, code, exit.NotAcquired)
 		}
 		if err := os.WriteFile(gate, []byte("go\n"), 0); err != nil {
 			t.Fatal(err)
 		}
 		pipetest.ReadLine(t, lines)
-		if code := p.code(); code != 0 {
-			t.Errorf("%v: code %d, %s", args, code, p.err.String())
+		if code := p.exitCode(); code != 0 {
+			t.Errorf("%v: got exit code %d (want 0), stderr: %s", args, code, p.stderr.String())
 		}
-		if _, _, code := runProcess(t, endpoint, "lock", "a", "--try", "--", "true"); code != 0 {
-			t.Errorf("%v: the command has ended, and the lock is not free: code %d", args, code)
+		if _, _, code := runSubprocess(t, endpoint, "lock", "a", "--try", "--", "true"); code != 0 {
+			t.Errorf("%v: --try after the command exited: got exit code %d, want 0", args, code)
 		}
 	}
 }
 
-// TestLockWaitsForItsTurn, in order, and says with -v who stands before it.
-func TestLockWaitsForItsTurn(t *testing.T) {
-	endpoint := server(t)
-	c := holder(t, endpoint)
+// TestLockQueueOrder checks that waiters are granted the lock in order of arrival, and that -v
+// prints the holder and the queue position.
+func TestLockQueueOrder(t *testing.T) {
+	endpoint := startServer(t)
+	c := newTestClient(t, endpoint)
 	l := mustLock(t, c, "a")
 	var all []*process
 	name, lines := pipetest.Listen(t)
 	for i := range 3 {
-		p := command(t, endpoint, "lock", "a", "-v", "--", "sh", "-c", fmt.Sprintf(`echo %d >"$PIPE"`, i))
+		p := newProcess(t, endpoint, "lock", "a", "-v", "--", "sh", "-c", fmt.Sprintf(`echo %d >"$PIPE"`, i))
 		p.Env = append(p.Env, "PIPE="+name)
 		all = append(all, p.start())
-		until(t, "it says that it waits", func() bool { return strings.Contains(p.err.String(), "in the queue") })
+		waitFor(t, "lockd to print its queue position",
+			func() bool { return strings.Contains(p.stderr.String(), "in the queue") })
 	}
-	keep, err := os.OpenFile(name, os.O_RDWR, 0) // so that the pipe does not end with the first of them
+	// Keep the pipe open after the first command exits.
+	pipe, err := os.OpenFile(name, os.O_RDWR, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = keep.Close() }()
+	defer func() { _ = pipe.Close() }()
 	if err := l.Unlock(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	for i, p := range all {
 		if line := pipetest.ReadLine(t, lines); line != strconv.Itoa(i) {
-			t.Errorf("%s comes as number %d", line, i)
+			t.Errorf("got waiter %s, want waiter %d", line, i)
 		}
-		if code := p.code(); code != 0 {
-			t.Errorf("code %d, %s", code, p.err.String())
+		if code := p.exitCode(); code != 0 {
+			t.Errorf("got exit code %d (want 0), stderr: %s", code, p.stderr.String())
 		}
-		place := []string{"next", "1 ahead", "2 ahead"}[i]
-		if want := "waiting: held by the-test for [0-9.]+m?s, " + place + " in the queue"; !regexp.MustCompile(want).MatchString(p.err.String()) {
-			t.Errorf("it says %s, not %s", p.err.String(), want)
+		position := []string{"next", "1 ahead", "2 ahead"}[i]
+		if want := "waiting: held by the-test for [0-9.]+m?s, " + position + " in the queue"; !regexp.MustCompile(want).
+			MatchString(p.stderr.String()) {
+			t.Errorf("got stderr %q, want a match for %q", p.stderr.String(), want)
 		}
 	}
 }
 
-// TestLockKilledWaiterIsPassedOver checks that the next waiter is granted the lock before the killed
+// TestLockSkipsKilledWaiter checks that the next waiter is granted the lock before the killed
 // waiter's session expires, which would take ten minutes.
-func TestLockKilledWaiterIsPassedOver(t *testing.T) {
+func TestLockSkipsKilledWaiter(t *testing.T) {
 	t.Parallel()
-	endpoint, c := currentServer(t)
+	endpoint, c := startServerAndClient(t)
 	l := mustLock(t, c, "a")
 	waiters := func(n int) {
 		t.Helper()
-		until(t, fmt.Sprintf("%d wait", n), func() bool {
+		waitFor(t, fmt.Sprintf("a queue length of %d", n), func() bool {
 			info, err := c.Get(t.Context(), "a")
 			return err == nil && info.Waiting == n
 		})
 	}
-	dead := command(t, endpoint, "lock", "a", "--ttl", "10m", "--", "true").start()
+	dead := newProcess(t, endpoint, "lock", "a", "--ttl", "10m", "--", "true").start()
 	waiters(1)
-	after := command(t, endpoint, "lock", "a", "--", "true").start()
+	after := newProcess(t, endpoint, "lock", "a", "--", "true").start()
 	waiters(2)
 	if err := dead.Process.Kill(); err != nil {
 		t.Fatal(err)
@@ -333,16 +363,16 @@ func TestLockKilledWaiterIsPassedOver(t *testing.T) {
 	if err := l.Unlock(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if code := after.code(); code != 0 {
-		t.Errorf("the next one: code %d, %s", code, after.err.String())
+	if code := after.exitCode(); code != 0 {
+		t.Errorf("next waiter: got exit code %d (want 0), stderr: %s", code, after.stderr.String())
 	}
 }
 
-// TestLockModes takes a lock as a reader, as one of several holders, and together with others.
+// TestLockModes covers shared locks, semaphores and multi-name locks.
 func TestLockModes(t *testing.T) {
-	runsManyCommands(t)
-	endpoint := server(t)
-	c := holder(t, endpoint)
+	skipIfShort(t)
+	endpoint := startServer(t)
+	c := newTestClient(t, endpoint)
 	mustLock(t, c, "shared", client.Shared())
 	mustLock(t, c, "slots", client.Slots(2))
 	mustLock(t, c, "b")
@@ -361,72 +391,153 @@ func TestLockModes(t *testing.T) {
 		if !strings.Contains(test.args, "--wait") {
 			args = append(args, "--try")
 		}
-		if _, errs, code := runProcess(t, endpoint, append(args, "--", "true")...); code != test.code {
-			t.Errorf("%s: code %d, want %d; %s", test.args, code, test.code, errs)
+		if _, stderr, code := runSubprocess(t, endpoint, append(args, "--", "true")...); code != test.code {
+			t.Errorf("%s: got exit code %d, want %d; stderr: %s", test.args, code, test.code, stderr)
 		}
 	}
-	out, _, code := runProcess(t, endpoint, "lock", "--all", "x", "y", "-c", `echo "$LOCKD_LOCK"`)
-	if code != 0 || out != "x\ny\n" {
-		t.Errorf("code %d, %q", code, out)
+	stdout, _, code := runSubprocess(t, endpoint, "lock", "--all", "x", "y", "-c", `echo "$LOCKD_LOCK"`)
+	if code != 0 || stdout != "x\ny\n" {
+		t.Errorf("--all: got exit code %d and LOCKD_LOCK %q, want 0 and both names", code, stdout)
 	}
-	mustLock(t, holder(t, endpoint), "slots", client.Slots(2))
-	if _, _, code := runProcess(t, endpoint, "lock", "slots", "--slots", "2", "--try", "--", "true"); code != exit.NotAcquired {
-		t.Errorf("a third of two slots: code %d", code)
+	mustLock(t, newTestClient(t, endpoint), "slots", client.Slots(2))
+	_, _, code = runSubprocess(t, endpoint, "lock", "slots", "--slots", "2", "--try", "--", "true")
+	if code != exit.NotAcquired {
+		t.Errorf("all slots held: got exit code %d, want %d", code, exit.NotAcquired)
 	}
 }
 
-// TestLockWithoutCommandHolds until a signal, and prints the grant.
-func TestLockWithoutCommandHolds(t *testing.T) {
-	endpoint := server(t)
-	c := holder(t, endpoint)
-	p := command(t, endpoint, "lock", "a", "-o", "json")
+// TestLockWithoutCommand checks that lockd prints the grant and holds the lock until it receives a
+// signal.
+func TestLockWithoutCommand(t *testing.T) {
+	endpoint := startServer(t)
+	c := newTestClient(t, endpoint)
+	p := newProcess(t, endpoint, "lock", "a", "-o", "json")
 	p.start()
-	until(t, "it holds", func() bool { return p.out.String() != "" })
-	if _, held := waiting(t, c, "a"); held != 1 {
-		t.Error("it is not held")
+	waitFor(t, "lockd to print the grant", func() bool { return p.stdout.String() != "" })
+	if _, held := lockCounts(t, c, "a"); held != 1 {
+		t.Error("lock is not held after the grant")
 	}
 	p.signal(syscall.SIGTERM)
-	if code := p.code(); code != 0 {
-		t.Errorf("code %d, %s", code, p.err.String())
+	if code := p.exitCode(); code != 0 {
+		t.Errorf("got exit code %d (want 0), stderr: %s", code, p.stderr.String())
 	}
-	if _, held := waiting(t, c, "a"); held != 0 {
-		t.Error("it is still held")
+	if _, held := lockCounts(t, c, "a"); held != 0 {
+		t.Error("lock is still held after SIGTERM")
 	}
-	shape(t, p.out.String(), "behind", "names", "previous", "session", "token", "valid_until")
+	checkJSONKeys(t, p.stdout.String(), "behind", "names", "previous", "session", "token", "valid_until")
 }
 
-// TestLockIsReleasedWhenTheCommandEnds, not when the session expires.
-func TestLockIsReleasedWhenTheCommandEnds(t *testing.T) {
-	endpoint := server(t)
-	c := holder(t, endpoint)
-	if _, errs, code := runProcess(t, endpoint, "lock", "a", "--", "false"); code != 1 {
-		t.Fatal(code, errs)
+// TestLockReleasedWhenCommandExits checks that lockd releases the lock and closes its session
+// instead of letting it expire.
+func TestLockReleasedWhenCommandExits(t *testing.T) {
+	endpoint := startServer(t)
+	c := newTestClient(t, endpoint)
+	if _, stderr, code := runSubprocess(t, endpoint, "lock", "a", "--", "false"); code != 1 {
+		t.Fatalf("got exit code %d (want 1), stderr: %s", code, stderr)
 	}
 	l := mustLock(t, c, "a")
 	for s, err := range c.Sessions(t.Context()) {
 		if err != nil || s.ID != l.Session().ID() {
-			t.Errorf("there is still a session: %+v, %v", s, err)
+			t.Errorf("unexpected session %+v, error %v", s, err)
 		}
 	}
 }
 
-// TestLockOutlivesASilentServer for as long as it is valid: a command that ends in that time keeps its exit code, and lockd does not hang.
-func TestLockOutlivesASilentServer(t *testing.T) {
+// TestLockWithUnresponsiveServer checks that if the command exits before the validity deadline,
+// lockd returns its exit code and does not block on the release.
+func TestLockWithUnresponsiveServer(t *testing.T) {
 	t.Parallel()
-	wire := newCable(t)
-	endpoint := server(t, func(_ int, c *lockd.Config) { c.AdvertiseClient = wire.Addr().String() })
-	wire.plug(t, endpoint)
-	p := command(t, wire.Addr().String(), "lock", "a", "--ttl", "1m", "--", "sh", "-c", opened+`echo ready >&3; read go <"$GO"; exit 9`)
+	proxy := newPartitionProxy(t)
+	endpoint := startServer(t, func(_ int, c *lockd.Config) { c.AdvertiseClient = proxy.Addr().String() })
+	proxy.start(t, endpoint)
+	p := newProcess(t, proxy.Addr().String(), "lock", "a", "--ttl", "1m", "--", "sh", "-c",
+		openPipe+`echo ready >&3; read go <"$GO"; exit 9`)
 	lines := p.withPipe()
 	gate := pipetest.Mkfifo(t)
 	p.Env = append(p.Env, "GO="+gate)
 	p.start()
 	pipetest.ReadLine(t, lines)
-	wire.pull()
+	proxy.partition()
 	if err := os.WriteFile(gate, []byte("go\n"), 0); err != nil {
 		t.Fatal(err)
 	}
-	if code := p.code(); code != 9 || !strings.Contains(p.err.String(), "did not confirm the release") {
-		t.Errorf("code %d, %s", code, p.err.String())
+	if code := p.exitCode(); code != 9 || !strings.Contains(p.stderr.String(), "did not confirm the release") {
+		t.Errorf("got exit code %d (want 9), stderr: %s", code, p.stderr.String())
+	}
+}
+
+// TestQuietSuppressesConflictMessage checks that -q prints nothing if the lock is held. Cron mails
+// any output, and a job that runs on another host is not an error.
+func TestQuietSuppressesConflictMessage(t *testing.T) {
+	skipIfShort(t)
+	endpoint := startServer(t)
+	mustLock(t, newTestClient(t, endpoint), "taken")
+	for _, args := range []string{
+		"lock taken -n -E 0 -- true", "lock taken -w 0.1 -E 0 -- true", "elect taken -n -E 0 -- true",
+		"lease acquire taken -n -E 0",
+	} {
+		stdout, stderr, code := runSubprocess(t, endpoint, append([]string{"-q"}, strings.Fields(args)...)...)
+		if stdout != "" || stderr != "" || code != 0 {
+			t.Errorf("%s: got exit code %d, stdout %q, stderr %q; want 0 and no output", args, code, stdout, stderr)
+		}
+	}
+}
+
+// TestCommandInheritsSecuritySettings checks that the command receives lockd's TLS and credential
+// settings, so that it can connect to the same cluster.
+func TestCommandInheritsSecuritySettings(t *testing.T) {
+	p := newProcess(t, startServer(t), "--tls=false", "--server-name", "n1", "--credential-file",
+		"credential", "lock", "a",
+		"-c", `echo "$LOCKD_TLS|$LOCKD_SERVER_NAME|$LOCKD_CREDENTIAL_FILE|${LOCKD_CACERT-unset}"`)
+	file := writeFile(t, "credential", "secret")
+	p.Dir = filepath.Dir(file)
+	if code := p.start().exitCode(); code != 0 || p.stdout.String() != "false|n1|"+file+"|unset\n" {
+		t.Errorf("got exit code %d (want 0), output:\n%s%s", code, p.stdout.String(), p.stderr.String())
+	}
+}
+
+// TestNestedLockOnSameName checks that a nested request that conflicts with an enclosing lock fails
+// instead of blocking forever, even if another lock is nested between them.
+func TestNestedLockOnSameName(t *testing.T) {
+	skipIfShort(t)
+	endpoint := startServer(t)
+	for _, inner := range []string{
+		`"$0" lock a -- true`, `"$0" lock b -- env ` + envRunMain + `=1 "$0" lock a --shared -- true`,
+		`"$0" lease acquire a`,
+	} {
+		p := newProcess(t, endpoint, "lock", "a", "--", "sh", "-c",
+			envRunMain+"=1; export "+envRunMain+"; "+inner, os.Args[0])
+		if code := p.start().exitCode(); code != exit.Failure ||
+			!strings.Contains(p.stderr.String(), "waiting would deadlock") {
+			t.Errorf("%s: got exit code %d (want %d), stderr: %s", inner, code, exit.Failure, p.stderr.String())
+		}
+	}
+	for _, inner := range []string{`"$0" lock b -- true`, `"$0" lock a --shared -- true`} {
+		p := newProcess(t, endpoint, "lock", "a", "--shared", "--", "sh", "-c",
+			envRunMain+"=1; export "+envRunMain+"; "+inner, os.Args[0])
+		if code := p.start().exitCode(); code != 0 {
+			t.Errorf("%s: got exit code %d (want 0), stderr: %s", inner, code, p.stderr.String())
+		}
+	}
+}
+
+// TestSessionVariableIsPublicID checks that LOCKD_SESSION contains the public ID of the session
+// that holds the lock.
+func TestSessionVariableIsPublicID(t *testing.T) {
+	endpoint := startServer(t)
+	c := newTestClient(t, endpoint)
+	for _, verb := range []string{"lock", "elect"} {
+		p := newProcess(t, endpoint, verb, verb, "-c", openPipe+`echo "$LOCKD_SESSION" >&3; `+loopForever)
+		lines := p.withPipe()
+		p.start()
+		id := pipetest.ReadLine(t, lines)
+		info, err := c.Get(t.Context(), verb)
+		if err != nil || info.Holders[0].Session.String() != id {
+			t.Errorf("%s: LOCKD_SESSION=%s does not match the holder in %+v (error %v)", verb, id, info, err)
+		}
+		stdout, stderr, code := runInProcess(t, "-e", endpoint, "session", "show", id)
+		if code != 0 || !strings.Contains(stdout, id) {
+			t.Errorf("%s: session show: got exit code %d (want 0), output:\n%s%s", verb, code, stdout, stderr)
+		}
 	}
 }

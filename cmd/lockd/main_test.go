@@ -4,30 +4,34 @@ import (
 	"bytes"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
 	"testing"
 )
 
-// asProgram, in the environment, makes the test binary be the program itself, so that tests run it as a process.
-const asProgram = "LOCKD_TEST_AS_PROGRAM"
+// envRunMain is the environment variable that makes the test binary run main, so that tests can
+// start lockd as a subprocess.
+const envRunMain = "LOCKD_TEST_AS_PROGRAM"
 
-// ours are variables of the tests themselves.
-var ours = []string{"LOCKD_SEEDS", "LOCKD_SEED", "LOCKD_FORMING"}
+// testEnvVars are the LOCKD_ variables that configure the tests themselves.
+var testEnvVars = []string{"LOCKD_SEEDS", "LOCKD_SEED", "LOCKD_FORMING"}
 
 func TestMain(m *testing.M) {
-	if os.Getenv(asProgram) != "" || os.Getenv("LOCKD_KEEPER") != "" {
-		_ = os.Unsetenv(asProgram) // not for the children
+	if os.Getenv(envRunMain) != "" || os.Getenv("LOCKD_KEEPER") != "" {
+		_ = os.Unsetenv(envRunMain) // child processes must not inherit it
 		main()
 		return
 	}
-	for _, v := range os.Environ() { // what the tester's own cluster needs is not for the tests
-		if name, _, _ := strings.Cut(v, "="); strings.HasPrefix(name, "LOCKD_") && !slices.Contains(ours, name) {
+	// Isolate the tests from the developer's own lockd settings.
+	for _, v := range os.Environ() {
+		if name, _, _ := strings.Cut(v, "="); strings.HasPrefix(name, "LOCKD_") && !slices.Contains(testEnvVars, name) {
 			_ = os.Unsetenv(name)
 		}
 	}
-	// Under nohup, or behind & in a script, the tests' commands would inherit these signals as ignored. Caught ones are not inherited.
+	// Under nohup or in the background of a script, these signals are ignored, and subprocesses
+	// would inherit that. Installing a handler makes subprocesses start with the default action.
 	for _, s := range []os.Signal{os.Interrupt, syscall.SIGHUP} {
 		if signal.Ignored(s) {
 			signal.Notify(make(chan os.Signal, 1), s)
@@ -36,11 +40,20 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// runHere runs the program in this process.
-func runHere(t *testing.T, args ...string) (stdout, stderr string, code int) {
+// runInProcess runs lockd in the test process.
+func runInProcess(t *testing.T, args ...string) (stdout, stderr string, code int) {
 	t.Helper()
-	var out, errs bytes.Buffer
-	p := newProgram(os.Stdin, &out, &errs)
+	var outBuf, errBuf bytes.Buffer
+	p := newProgram(os.Stdin, &outBuf, &errBuf)
 	code = p.run(t.Context(), args)
-	return out.String(), errs.String(), code
+	return outBuf.String(), errBuf.String(), code
+}
+
+func writeFile(t *testing.T, name, text string) string {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), name)
+	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return file
 }

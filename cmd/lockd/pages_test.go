@@ -20,65 +20,69 @@ import (
 	"github.com/lockd/lockd/internal/test/docgen"
 )
 
-func docs(name string) string { return filepath.Join("..", "..", "docs", name) }
+func docPath(name string) string { return filepath.Join("..", "..", "docs", name) }
 
-// TestConfigurationPage: the page lists every setting as lockd serve knows it.
+// TestConfigurationPage checks that docs/configuration.md lists every setting of "lockd serve".
 func TestConfigurationPage(t *testing.T) {
 	var text strings.Builder
 	defaults, category := config.Defaults(), "-"
 	for _, s := range config.Settings() {
 		if s.Category != category {
 			category = s.Category
-			fmt.Fprintf(&text, "\n### %s\n\n| Setting | Default | Description |\n|---|---|---|\n", cmp.Or(category, "General"))
+			fmt.Fprintf(&text, "\n### %s\n\n| Setting | Default | Description |\n|---|---|---|\n",
+				cmp.Or(category, "General"))
 		}
-		usual := ""
+		defaultValue := ""
 		if f, ok := s.Flag(defaults).(cli.DocGenerationFlag); ok && help.FlagDefault(f) != "" {
-			usual = "`" + help.FlagDefault(f) + "`"
+			defaultValue = "`" + help.FlagDefault(f) + "`"
 		}
-		fmt.Fprintf(&text, "| `--%s` | %s | %s |\n", s.Name, usual, asCode(s.Usage))
+		fmt.Fprintf(&text, "| `--%s` | %s | %s |\n", s.Name, defaultValue, asCode(s.Usage))
 	}
-	docgen.Check(t, docs("configuration.md"), "settings", text.String()[1:])
+	docgen.Check(t, docPath("configuration.md"), "settings", text.String()[1:])
 }
 
-// TestCommandPage: the page shows the help of every command. Settings of a node are named there, and explained on their own page.
+// TestCommandPage checks that docs/cli.md contains the help of every command. Node settings are
+// only named there, because they have their own page.
 func TestCommandPage(t *testing.T) {
 	app := newProgram(nil, io.Discard, io.Discard).app()
 	var text strings.Builder
-	show := func(path []string, settings string) {
+	writeHelp := func(path []string, settings string) {
 		var helpText strings.Builder
 		help.Print(&helpText, app, path)
 		fmt.Fprintf(&text, "\n## %s\n\n```text\n%s```\n%s", strings.Join(append([]string{"lockd"}, path...), " "),
 			strings.TrimSuffix(helpText.String(), "\n"+help.Footer+"\n"), settings)
 	}
-	show(nil, "")
-	var below func(commands []*cli.Command, before []string)
-	below = func(commands []*cli.Command, before []string) {
+	writeHelp(nil, "")
+	var walk func(commands []*cli.Command, parents []string)
+	walk = func(commands []*cli.Command, parents []string) {
 		for _, c := range commands {
 			if c.Hidden {
 				continue
 			}
-			path := append(slices.Clone(before), c.Name)
-			show(path, withoutSettings(c))
-			below(c.Subcommands, path)
+			path := append(slices.Clone(parents), c.Name)
+			writeHelp(path, removeSettingFlags(c))
+			walk(c.Subcommands, path)
 		}
 	}
-	below(app.Commands, nil)
-	docgen.Check(t, docs("cli.md"), "commands", text.String()[1:])
+	walk(app.Commands, nil)
+	docgen.Check(t, docPath("cli.md"), "commands", text.String()[1:])
 }
 
-// withoutSettings takes the settings of a node from the flags of a command, and returns a sentence that names them.
-func withoutSettings(c *cli.Command) string {
+// removeSettingFlags removes the node settings from the flags of c, and returns a sentence that
+// lists them.
+func removeSettingFlags(c *cli.Command) string {
 	all, names := config.Settings(), []string{}
 	c.Flags = slices.DeleteFunc(c.Flags, func(f cli.Flag) bool {
-		// Some commands have a flag of their own with the name of a setting, such as break --no-wait.
+		// Compare the usage too, because some flags only share the name of a setting, such as break
+		// --no-wait.
 		doc, ok := f.(cli.DocGenerationFlag)
-		is := ok && slices.ContainsFunc(all, func(s config.Setting) bool {
+		isSetting := ok && slices.ContainsFunc(all, func(s config.Setting) bool {
 			return s.Name == f.Names()[0] && s.Usage == doc.GetUsage()
 		})
-		if is {
+		if isSetting {
 			names = append(names, "`--"+f.Names()[0]+"`")
 		}
-		return is
+		return isSetting
 	})
 	switch len(names) {
 	case 0:
@@ -89,23 +93,24 @@ func withoutSettings(c *cli.Command) string {
 	return "\nThe command also accepts these [node settings](configuration.md): " + strings.Join(names, ", ") + ".\n"
 }
 
-// shown finds commands in a page: in scripts, but for lines that install files named lockd, and in sentences.
-var shown = regexp.MustCompile("(?s)\n *```(?:sh|cron)\n(?:install[^\n]*\n)*(.*?)```|`(lockd [^`\n]*)`")
+// commandPattern matches shell blocks and inline lockd commands in a page. It skips the install
+// lines at the start of a block, in which "lockd" is a file name.
+var commandPattern = regexp.MustCompile("(?s)\n *```(?:sh|cron)\n(?:install[^\n]*\n)*(.*?)```|`(lockd [^`\n]*)`")
 
-// TestManualHasCommands: every command that a page names is one, with flags that exist.
+// TestManualHasCommands checks that the docs use only existing commands and flags.
 func TestManualHasCommands(t *testing.T) {
-	pages, err := filepath.Glob(docs("*.md"))
+	pages, err := filepath.Glob(docPath("*.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	pages = append(pages, docs("../README.md"))
+	pages = append(pages, docPath("../README.md"))
 	var examples int
 	for _, name := range pages {
 		text, err := os.ReadFile(name)
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, m := range shown.FindAllStringSubmatch(string(text), -1) {
+		for _, m := range commandPattern.FindAllStringSubmatch(string(text), -1) {
 			n, err := readExamples(newProgram(nil, io.Discard, io.Discard).app(), m[1]+m[2])
 			if examples += n; err != nil {
 				t.Errorf("%s: %v", name, err)
@@ -113,18 +118,19 @@ func TestManualHasCommands(t *testing.T) {
 		}
 	}
 	if examples < 80 {
-		t.Errorf("%d commands were found", examples)
+		t.Errorf("found %d commands, want at least 80", examples)
 	}
 }
 
-// TestTroublesPage: the page says what the program says.
-func TestTroublesPage(t *testing.T) {
+// TestTroubleshootingPage checks that docs/troubleshooting.md matches the errors and hints in the
+// code.
+func TestTroubleshootingPage(t *testing.T) {
 	var text strings.Builder
 	heading := func(title string) {
 		fmt.Fprintf(&text, "\n## %s\n\n| Message | Cause | Remedy | Exit code |\n|---|---|---|---|\n", title)
 	}
 	row := func(message, cause, remedy string, code int) {
-		// A placeholder that directly follows a word stands for optional details, and is omitted.
+		// A placeholder that directly follows a word represents optional details, and is omitted.
 		message = strings.ReplaceAll(strings.ReplaceAll(" "+message, " %s", " …"), "%s", "")[1:]
 		remedy = asCode(strings.ReplaceAll(remedy, "\n", "; "))
 		fmt.Fprintf(&text, "| %s | %s | %s | %d |\n", message, cause, remedy, code)
@@ -137,16 +143,18 @@ func TestTroublesPage(t *testing.T) {
 	for _, e := range apitypes.Troubles {
 		row(e.Err.Error(), e.Cause, e.Remedy, e.Exit)
 	}
-	docgen.Check(t, docs("troubleshooting.md"), "messages", text.String()[1:])
+	docgen.Check(t, docPath("troubleshooting.md"), "messages", text.String()[1:])
 }
 
-var code = regexp.MustCompile(`LOCKD_\w+|lockd (cluster |session |snapshot )?(status|health|doctor|ls|list|show|version|serve|keyring|members|remove|restore|end-wait)( --?\w+)*( json| NAME)?|\B--?[a-z]+(-[a-z]+)*( [A-Z]+\b(:[A-Z0-9]+)?)?`)
+var codePattern = regexp.MustCompile(`LOCKD_\w+|lockd (cluster |session |snapshot )?` +
+	`(status|health|doctor|ls|list|show|version|serve|keyring|members|remove|restore|end-wait)` +
+	`( --?\w+)*( json| NAME)?|\B--?[a-z]+(-[a-z]+)*( [A-Z]+\b(:[A-Z0-9]+)?)?`)
 
-// asCode marks the flags, variables and commands in a text that are not marked yet.
+// asCode wraps flags, variables and commands in backticks, unless they already have them.
 func asCode(text string) string {
 	parts := strings.Split(text, "`")
 	for i := 0; i < len(parts); i += 2 {
-		parts[i] = code.ReplaceAllString(parts[i], "`$0`")
+		parts[i] = codePattern.ReplaceAllString(parts[i], "`$0`")
 	}
 	return strings.Join(parts, "`")
 }

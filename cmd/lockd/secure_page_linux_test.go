@@ -28,10 +28,10 @@ import (
 
 const securePage = "secure-cluster.md"
 
-// TestSecurePageHasEightCommands allows no shell syntax that could hide a command, so that every
-// line counts as exactly one.
+// TestSecurePageHasEightCommands checks that the setup takes at most eight commands. It rejects
+// shell syntax that could hide a command, so that each line counts as one.
 func TestSecurePageHasEightCommands(t *testing.T) {
-	script := docgen.Blocks(t, docs(securePage), "sh")[0]
+	script := docgen.Blocks(t, docPath(securePage), "sh")[0]
 	commands := slices.DeleteFunc(strings.Split(script, "\n"), func(line string) bool { return line == "" })
 	if len(commands) > 8 {
 		t.Errorf("the page has %d commands, want at most 8", len(commands))
@@ -46,7 +46,7 @@ func TestSecurePageHasEightCommands(t *testing.T) {
 
 func TestSetupArchiveFitsPackagedLayout(t *testing.T) {
 	dir := t.TempDir()
-	generate(t, dir, "setup n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3")
+	generateFiles(t, dir, "setup n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3")
 	archive := tar.NewReader(strings.NewReader(dirContents(t, dir)["n1.tar"]))
 	got := make(map[string]string)
 	for {
@@ -60,7 +60,7 @@ func TestSetupArchiveFitsPackagedLayout(t *testing.T) {
 		}
 		got[header.Name] = fmt.Sprintf("%s:%s %o", header.Uname, header.Gname, header.Mode)
 		if header.Name == "lockd.yaml" {
-			if diff := cmp.Diff(docgen.Blocks(t, docs(securePage), "yaml")[0], string(data)); diff != "" {
+			if diff := cmp.Diff(docgen.Blocks(t, docPath(securePage), "yaml")[0], string(data)); diff != "" {
 				t.Errorf("lockd.yaml (-page +generated):\n%s", diff)
 			}
 		}
@@ -80,54 +80,54 @@ func TestSetupArchiveFitsPackagedLayout(t *testing.T) {
 	}
 }
 
-// pageCluster is the cluster that results from running the page.
+// pageCluster is the cluster that the commands on the page create.
 type pageCluster struct {
-	dir      string // the workstation's directory
+	dir      string // working directory of the operator
 	machines string // contains one directory per node, named by its IP address
 	network  string // the loopback prefix that replaces "10.0.0."
 }
 
 // TestSecurePage runs every command of the page and then checks each protection.
 func TestSecurePage(t *testing.T) {
-	runsManyCommands(t)
+	skipIfShort(t)
 	t.Parallel()
 	c := &pageCluster{
 		dir: filepath.Join(t.TempDir(), "an admin's files"), machines: t.TempDir(), network: loopbackNet(t) + ".",
 	}
-	out := c.runScript(t, strings.Join(docgen.Blocks(t, docs(securePage), "sh"), ""))
+	out := c.runScript(t, strings.Join(docgen.Blocks(t, docPath(securePage), "sh"), ""))
 	if !strings.Contains(out, "\nlocked\n") || !strings.Contains(out, "\nbilled\n") {
 		t.Fatalf("a locked command did not run:\n%s", out)
 	}
-	until(t, "lockd cluster status reports no problem", func() bool {
+	waitFor(t, "lockd cluster status to succeed", func() bool {
 		_, code := c.run(t, "admin", "cluster status")
 		return code == 0
 	})
-	generate(t, c.dir, "tls client stranger")
-	generate(t, filepath.Join(c.dir, "other"), "setup n1=10.0.0.1")
+	generateFiles(t, c.dir, "tls client stranger")
+	generateFiles(t, filepath.Join(c.dir, "other"), "setup n1=10.0.0.1")
 	t.Run("mTLS", c.checkTLS)
 	t.Run("gossip key", c.checkGossipKey)
 	t.Run("ACLs", c.checkAccess)
 	t.Run("audit log", c.checkAudit)
 }
 
-// runScript runs commands with the stand-ins of testdata/machines.sh. The nodes that the script
-// starts run until the test ends.
+// runScript runs a script with the fake commands from testdata/machines.sh. The nodes that the
+// script starts run until the test ends.
 func (c *pageCluster) runScript(t *testing.T, script string) string {
 	t.Helper()
-	standIns, errRead := os.ReadFile(filepath.Join("testdata", "machines.sh"))
+	fakes, errRead := os.ReadFile(filepath.Join("testdata", "machines.sh"))
 	unit, errUnit := filepath.Abs(filepath.Join("..", "..", "packaging", "systemd", "lockd.service"))
 	program, errProgram := os.Executable()
 	if err := errors.Join(errRead, errUnit, errProgram, os.Mkdir(c.dir, 0o700)); err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*testTimeout)
 	defer cancel()
 	// Every node inherits the write end of this pipe, so EOF means that all nodes have exited.
 	exited, running, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
 	}
-	sh := exec.CommandContext(ctx, "sh", "-ec", string(standIns)+strings.ReplaceAll(script, "10.0.0.", c.network))
+	sh := exec.CommandContext(ctx, "sh", "-ec", string(fakes)+strings.ReplaceAll(script, "10.0.0.", c.network))
 	sh.Dir, sh.ExtraFiles, sh.SysProcAttr = c.dir, []*os.File{running}, &syscall.SysProcAttr{Setpgid: true}
 	sh.Env = append(os.Environ(), "PROGRAM="+program, "UNIT="+unit, "MACHINES="+c.machines)
 	kill := func() error { return syscall.Kill(-sh.Process.Pid, syscall.SIGKILL) }
@@ -147,7 +147,7 @@ func (c *pageCluster) runScript(t *testing.T, script string) string {
 	return string(out)
 }
 
-// readAll concatenates a file from every machine.
+// readAll returns the concatenated contents of the named file on every machine.
 func (c *pageCluster) readAll(t *testing.T, name string) string {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(c.machines, "*", name))
@@ -170,8 +170,8 @@ func (c *pageCluster) run(t *testing.T, cert, args string) (output string, code 
 	t.Helper()
 	base := filepath.Join(c.dir, cert)
 	flags := []string{"--cacert", filepath.Join(c.dir, "ca.pem"), "--cert", base + ".pem", "--key", base + ".key"}
-	out, errs, code := runProcess(t, c.network+"1", append(strings.Fields(args), flags...)...)
-	return out + errs, code
+	stdout, stderr, code := runSubprocess(t, c.network+"1", append(strings.Fields(args), flags...)...)
+	return stdout + stderr, code
 }
 
 // tlsConfig returns a client configuration with the named certificate; "" selects none.
@@ -227,11 +227,11 @@ func (c *pageCluster) checkTLS(t *testing.T) {
 	}
 	s, err := cl.Status(t.Context(), c.network+"1:7400")
 	if err = errors.Join(err, cl.Close(t.Context())); err != nil || s.HTTP != "https://"+c.network+"1:7403" {
-		t.Errorf("reported HTTP address: %q, %v; want one that requires TLS", s.HTTP, err)
+		t.Errorf("got HTTP address %q, error %v; want an https URL", s.HTTP, err)
 	}
 	plaintext := []string{"lease", "acquire", "jobs/plaintext", "--timeout", "200ms"}
-	if _, errs, code := runProcess(t, c.network+"1", plaintext...); code != exit.Unavailable {
-		t.Errorf("plaintext client: exit code %d, want %d: %s", code, exit.Unavailable, errs)
+	if _, stderr, code := runSubprocess(t, c.network+"1", plaintext...); code != exit.Unavailable {
+		t.Errorf("plaintext client: got exit code %d, want %d: %s", code, exit.Unavailable, stderr)
 	}
 }
 
@@ -240,7 +240,7 @@ func (c *pageCluster) checkGossipKey(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	until(t, "all four nodes encrypt gossip with the generated key", func() bool {
+	waitFor(t, "all four nodes to use the generated gossip key", func() bool {
 		out, _ := c.run(t, "admin", "keyring list -o json")
 		return strings.Count(out, fmt.Sprintf(`"primary":"%s"`, key.ID())) == 4
 	})
@@ -253,7 +253,7 @@ func (c *pageCluster) checkAccess(t *testing.T) {
 		{"billing", "snapshot save -"},
 	} {
 		if out, code := c.run(t, test.cert, test.args); code != exit.Denied {
-			t.Errorf("lockd %s as %s: exit code %d, want %d: %s", test.args, test.cert, code, exit.Denied, out)
+			t.Errorf("lockd %s as %s: got exit code %d, want %d: %s", test.args, test.cert, code, exit.Denied, out)
 		}
 	}
 }
@@ -269,7 +269,7 @@ func (c *pageCluster) checkAudit(t *testing.T) {
 		{"billing", "Acquire", "jobs/forbidden", "forbidden"},
 		{"admin", "GET /snapshot", "", "OK"},
 	} {
-		until(t, fmt.Sprintf("the audit log contains %v", want), func() bool {
+		waitFor(t, fmt.Sprintf("audit record %v", want), func() bool {
 			for line := range strings.Lines(c.readAll(t, "var/log/lockd/audit.log")) {
 				var got record
 				if json.Unmarshal([]byte(line), &got) == nil && got == want {

@@ -8,23 +8,24 @@ import (
 	"testing"
 )
 
-// TestServeRelaxesTimers: the threads that Go's runtime starts before main have the slack too: one of them is its monitor.
-func TestServeRelaxesTimers(t *testing.T) {
+// TestServeSetsTimerSlack checks that the timer slack also applies to the threads that the Go
+// runtime starts before main, which include its system monitor.
+func TestServeSetsTimerSlack(t *testing.T) {
 	if err := setTimerSlack(); err != nil {
-		t.Skipf("the kernel does not let us: %v", err)
+		t.Skipf("cannot set the timer slack: %v", err)
 	}
-	p, log := serving(t, "--dev")
+	p, log := newServeProcess(t, "--dev")
 	p.start()
-	logged(t, log, "serving")
+	waitForLog(t, log, "serving")
 	pid := strconv.Itoa(p.Process.Pid)
-	threads, err := os.ReadDir(filepath.Join("/proc", pid, "task")) // in the order they were started
+	threads, err := os.ReadDir(filepath.Join("/proc", pid, "task")) // in order of creation
 	if err != nil || len(threads) < 2 {
-		t.Fatalf("%d threads, %v", len(threads), err)
+		t.Fatalf("got %d threads, error %v; want at least 2", len(threads), err)
 	}
 	for _, thread := range threads[:2] {
 		slack, err := os.ReadFile(filepath.Join("/proc", thread.Name(), "timerslack_ns"))
 		if err != nil || strings.TrimSpace(string(slack)) != timerSlack {
-			t.Errorf("thread %s of %s: slack %q, %v", thread.Name(), pid, slack, err)
+			t.Errorf("thread %s of process %s: unexpected timer slack %q, error %v", thread.Name(), pid, slack, err)
 		}
 	}
 }

@@ -20,54 +20,56 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 )
 
-// record is a line of a node's log.
-type record map[string]any
+// A logRecord is one decoded line of a node's JSON log.
+type logRecord map[string]any
 
-// serving starts lockd serve and returns it with its log.
-func serving(t *testing.T, args ...string) (*process, <-chan record) {
+// newServeProcess returns an unstarted "lockd serve" process and a channel of its log records.
+func newServeProcess(t *testing.T, args ...string) (*process, <-chan logRecord) {
 	t.Helper()
-	p := command(t, "", append([]string{
-		"serve", "--log-format", "json", "--listen-client", "127.0.0.1:0", "--listen-raft", "127.0.0.1:0", "--listen-http", "127.0.0.1:0",
+	p := newProcess(t, "", append([]string{
+		"serve", "--log-format", "json", "--listen-client", "127.0.0.1:0",
+		"--listen-raft", "127.0.0.1:0", "--listen-http", "127.0.0.1:0",
 	}, args...)...)
 	r, w := io.Pipe()
 	p.Stderr = w
-	records := make(chan record, 1000)
+	records := make(chan logRecord, 1000)
 	go func() {
 		defer close(records)
 		for lines := bufio.NewScanner(r); lines.Scan(); {
-			var one record
-			if err := json.Unmarshal(lines.Bytes(), &one); err != nil {
-				one = record{"msg": "not JSON: " + lines.Text()}
+			var record logRecord
+			if err := json.Unmarshal(lines.Bytes(), &record); err != nil {
+				record = logRecord{"msg": "not JSON: " + lines.Text()}
 			}
-			records <- one
+			records <- record
 		}
 	}()
 	t.Cleanup(func() { _ = w.Close() })
 	return p, records
 }
 
-// logged waits for a message in a log.
-func logged(t *testing.T, records <-chan record, message string) record {
+// waitForLog returns the next record with the given message, and discards the records before it.
+func waitForLog(t *testing.T, records <-chan logRecord, message string) logRecord {
 	t.Helper()
-	var all []any
-	limit := time.After(patience)
+	var seen []any
+	timeout := time.After(testTimeout)
 	for {
 		select {
 		case r, ok := <-records:
 			if !ok {
-				t.Fatalf("the log ends without %q: %v", message, all)
+				t.Fatalf("log ended without %q; got %v", message, seen)
 			}
 			if r["msg"] == message {
 				return r
 			}
-			all = append(all, r["msg"])
-		case <-limit:
-			t.Fatalf("%q is not logged, only %v", message, all)
+			seen = append(seen, r["msg"])
+		case <-timeout:
+			t.Fatalf("timed out waiting for log message %q; got %v", message, seen)
 		}
 	}
 }
 
-// TestServe: a node starts, tells where it serves and the service manager that it does, takes settings in again, and stops gracefully.
+// TestServe checks that a node logs its addresses, notifies the service manager, reloads its
+// settings on SIGHUP and shuts down gracefully.
 func TestServe(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "notify")
 	manager, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: socket, Net: "unixgram"})
@@ -75,7 +77,7 @@ func TestServe(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = manager.Close() }()
-	told := func() string {
+	readNotification := func() string {
 		b := make([]byte, 100)
 		n, err := manager.Read(b)
 		if err != nil {
@@ -84,21 +86,21 @@ func TestServe(t *testing.T) {
 		return string(b[:n])
 	}
 	file := writeFile(t, "lockd.yaml", "log_level: info\nheartbeat: 50ms\n")
-	p, log := serving(t, "--data-dir", filepath.Join(t.TempDir(), "data"), "--config", file)
+	p, log := newServeProcess(t, "--data-dir", filepath.Join(t.TempDir(), "data"), "--config", file)
 	p.Env = append(p.Env, "NOTIFY_SOCKET="+socket)
 	p.start()
-	where := logged(t, log, "serving")
-	for got := told(); !strings.HasPrefix(got, "READY=1\nSTATUS=started"); got = told() {
+	serving := waitForLog(t, log, "serving")
+	for got := readNotification(); !strings.HasPrefix(got, "READY=1\nSTATUS=started"); got = readNotification() {
 		if !strings.HasPrefix(got, "EXTEND_TIMEOUT_USEC=") {
-			t.Fatalf("the service manager is told %q", got)
+			t.Fatalf("got notification %q, want a timeout extension or READY=1", got)
 		}
 	}
-	client, ok := where["client"].(string)
+	client, ok := serving["client"].(string)
 	if !ok {
-		t.Fatalf("the log says %v", where)
+		t.Fatalf("log record has no client address: %v", serving)
 	}
-	if _, errs, code := runProcess(t, client, "lock", "a", "--", "true"); code != 0 {
-		t.Errorf("code %d, %s", code, errs)
+	if _, stderr, code := runSubprocess(t, client, "lock", "a", "--", "true"); code != 0 {
+		t.Errorf("got exit code %d (want 0), stderr: %s", code, stderr)
 	}
 
 	rewriteFile := func(text string) {
@@ -109,22 +111,22 @@ func TestServe(t *testing.T) {
 		p.signal(syscall.SIGHUP)
 	}
 	rewriteFile("log_level: debug\nheartbeat: 40ms\n")
-	r := logged(t, log, "reloaded settings")
+	r := waitForLog(t, log, "reloaded settings")
 	if got := []any{r["changed"], r["after_restart"]}; !equalJSON(got, `[["log_level"],["heartbeat"]]`) {
-		t.Errorf("%v", r)
+		t.Errorf("got record %v, want log_level applied and heartbeat deferred to a restart", r)
 	}
 	rewriteFile("log_lvel: debug\n")
-	r = logged(t, log, "reload failed; keeping the current settings")
+	r = waitForLog(t, log, "reload failed; keeping the current settings")
 	if text, ok := r["error"].(string); !ok || !strings.Contains(text, ":1: unknown key") {
-		t.Errorf("%v", r)
+		t.Errorf("got record %v, want an error about the unknown key", r)
 	}
 
 	p.signal(syscall.SIGTERM)
-	if got := told(); got != "STOPPING=1\nEXTEND_TIMEOUT_USEC=16000000" {
-		t.Errorf("the service manager is told %q", got)
+	if got := readNotification(); got != "STOPPING=1\nEXTEND_TIMEOUT_USEC=16000000" {
+		t.Errorf("got notification %q, want STOPPING=1 with a timeout extension", got)
 	}
-	if code := p.code(); code != 0 {
-		t.Errorf("code %d", code)
+	if code := p.exitCode(); code != 0 {
+		t.Errorf("got exit code %d, want 0", code)
 	}
 }
 
@@ -133,89 +135,116 @@ func equalJSON(v any, want string) bool {
 	return err == nil && string(b) == want
 }
 
-// TestServeDev: one flag, a node in memory, and nothing left behind.
+// TestServeDev checks that --dev runs an in-memory node that creates no files.
 func TestServeDev(t *testing.T) {
-	p, log := serving(t, "--dev")
+	p, log := newServeProcess(t, "--dev")
 	p.Dir = t.TempDir()
 	p.start()
-	client, ok := logged(t, log, "serving")["client"].(string)
+	client, ok := waitForLog(t, log, "serving")["client"].(string)
 	if !ok {
-		t.Fatal("no address")
+		t.Fatal("log record has no client address")
 	}
-	out, errs, code := runProcess(t, client, "status")
-	if code != 0 || !strings.Contains(out, "leader") {
-		t.Errorf("code %d, %s%s", code, out, errs)
+	stdout, stderr, code := runSubprocess(t, client, "status")
+	if code != 0 || !strings.Contains(stdout, "leader") {
+		t.Errorf("got exit code %d (want 0), output:\n%s%s", code, stdout, stderr)
 	}
 	p.signal(os.Interrupt)
-	if code := p.code(); code != 0 {
-		t.Errorf("code %d", code)
+	if code := p.exitCode(); code != 0 {
+		t.Errorf("got exit code %d, want 0", code)
 	}
-	if left, err := os.ReadDir(p.Dir); err != nil || len(left) > 0 {
-		t.Errorf("left behind: %v, %v", left, err)
+	if entries, err := os.ReadDir(p.Dir); err != nil || len(entries) > 0 {
+		t.Errorf("working directory contains %v (error %v), want no files", entries, err)
 	}
 }
 
-// TestServeRefusesASecondDaemon on the same directory, and says which.
-func TestServeRefusesASecondDaemon(t *testing.T) {
+// TestServeRejectsDataDirInUse checks that a second node on the same data directory fails with an
+// error that names the directory.
+func TestServeRejectsDataDirInUse(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
-	first, log := serving(t, "--data-dir", dir)
+	first, log := newServeProcess(t, "--data-dir", dir)
 	first.start()
-	logged(t, log, "serving")
-	second := command(t, "", "serve", "--data-dir", dir, "--listen-client", "127.0.0.1:0", "--listen-raft", "127.0.0.1:0", "--listen-http", "off").start()
-	if code := second.code(); code != exit.Failure || !strings.Contains(second.err.String(), dir) {
-		t.Errorf("code %d, %s", code, second.err.String())
+	waitForLog(t, log, "serving")
+	second := newProcess(t, "", "serve", "--data-dir", dir, "--listen-client", "127.0.0.1:0",
+		"--listen-raft", "127.0.0.1:0", "--listen-http", "off").start()
+	if code := second.exitCode(); code != exit.Failure || !strings.Contains(second.stderr.String(), dir) {
+		t.Errorf("got exit code %d (want %d), stderr: %s", code, exit.Failure, second.stderr.String())
 	}
 }
 
-// TestServeSaysWhatTakesItsPort: the number alone does not help.
-func TestServeSaysWhatTakesItsPort(t *testing.T) {
+// TestServeReportsPortInUse checks that the error explains the port conflict.
+func TestServeReportsPortInUse(t *testing.T) {
 	l, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = l.Close() }()
-	p := command(t, "", "serve", "--dev", "--listen-client", l.Addr().String(), "--listen-raft", "127.0.0.1:0", "--listen-http", "off").start()
-	if code := p.code(); code != exit.Failure || !strings.Contains(p.err.String(), "is using the port") {
-		t.Errorf("code %d, %s", code, p.err.String())
+	p := newProcess(t, "", "serve", "--dev", "--listen-client", l.Addr().String(),
+		"--listen-raft", "127.0.0.1:0", "--listen-http", "off").start()
+	if code := p.exitCode(); code != exit.Failure || !strings.Contains(p.stderr.String(), "is using the port") {
+		t.Errorf("got exit code %d (want %d), stderr: %s", code, exit.Failure, p.stderr.String())
 	}
 }
 
-// TestServeSecondSignal stops at once; the first one only asks.
+// TestServeSecondSignal checks that the first signal starts a graceful shutdown and the second
+// stops the node immediately.
 func TestServeSecondSignal(t *testing.T) {
-	d := &daemon{settings: &config.Config{}, cmdContext: &cmdContext{program: newProgram(nil, io.Discard, io.Discard)}, log: slog.New(slog.DiscardHandler)}
-	caught, stopped := make(chan os.Signal), make(chan struct{})
-	asked, crashed := make(chan struct{}), make(chan struct{})
+	d := &daemon{
+		settings:   &config.Config{},
+		cmdContext: &cmdContext{program: newProgram(nil, io.Discard, io.Discard)},
+		log:        slog.New(slog.DiscardHandler),
+	}
+	signals, stopped := make(chan os.Signal), make(chan struct{})
+	shutdown, aborted := make(chan struct{}), make(chan struct{})
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		d.handleSignals(t.Context(), caught, func() { close(asked) }, func() error { close(crashed); return nil }, stopped)
+		d.handleSignals(t.Context(), signals, func() { close(shutdown) },
+			func() error { close(aborted); return nil }, stopped)
 	}()
-	caught <- syscall.SIGTERM
-	<-asked
+	signals <- syscall.SIGTERM
+	<-shutdown
 	select {
-	case <-crashed:
-		t.Fatal("the first signal stops at once")
+	case <-aborted:
+		t.Fatal("first signal stopped the node immediately, want a graceful shutdown")
 	default:
 	}
-	caught <- syscall.SIGINT
-	<-crashed
+	signals <- syscall.SIGINT
+	<-aborted
 	close(stopped)
 	<-done
 }
 
-// TestProcessorsFollowTheRuntime, which knows the quota of a container, and not the number that the machine has.
-func TestProcessorsFollowTheRuntime(t *testing.T) {
+// TestRaiseGOMAXPROCS checks that the increase is based on the runtime's value, which reflects a
+// container's CPU quota, rather than on the number of CPUs. An explicit GOMAXPROCS is kept.
+func TestRaiseGOMAXPROCS(t *testing.T) {
 	t.Setenv("GOMAXPROCS", "")
 	before := runtime.GOMAXPROCS(0)
 	defer runtime.GOMAXPROCS(before)
-	granted := runtime.NumCPU() + 5
-	runtime.GOMAXPROCS(granted)
-	if raiseGOMAXPROCS(); runtime.GOMAXPROCS(0) != granted+config.DiskThreads {
-		t.Errorf("%d threads run at once, want %d", runtime.GOMAXPROCS(0), granted+config.DiskThreads)
+	procs := runtime.NumCPU() + 5
+	runtime.GOMAXPROCS(procs)
+	if raiseGOMAXPROCS(); runtime.GOMAXPROCS(0) != procs+config.DiskThreads {
+		t.Errorf("GOMAXPROCS = %d, want %d", runtime.GOMAXPROCS(0), procs+config.DiskThreads)
 	}
 	t.Setenv("GOMAXPROCS", "3")
 	runtime.GOMAXPROCS(3)
 	if raiseGOMAXPROCS(); runtime.GOMAXPROCS(0) != 3 {
-		t.Errorf("%d threads run at once, the environment says 3", runtime.GOMAXPROCS(0))
+		t.Errorf("GOMAXPROCS = %d, want 3 from the environment", runtime.GOMAXPROCS(0))
+	}
+}
+
+// TestServeToleratesTelemetryErrors checks that neither an unknown exporter nor an unreachable
+// collector at shutdown makes the node fail.
+func TestServeToleratesTelemetryErrors(t *testing.T) {
+	t.Parallel()
+	p, log := newServeProcess(t, "--data-dir", filepath.Join(t.TempDir(), "data"))
+	p.Env = append(p.Env, "OTEL_TRACES_EXPORTER=zipkin", "OTEL_METRICS_EXPORTER=otlp",
+		"OTEL_EXPORTER_OTLP_ENDPOINT=http://127.0.0.1:1")
+	p.start()
+	waitForLog(t, log, "ignoring invalid telemetry configuration")
+	waitForLog(t, log, "serving")
+	p.signal(syscall.SIGTERM)
+	waitForLog(t, log, "failed to flush traces and metrics")
+	if code := p.exitCode(); code != 0 {
+		t.Errorf("got exit code %d, want 0", code)
 	}
 }

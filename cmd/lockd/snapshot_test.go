@@ -12,14 +12,16 @@ import (
 	"strings"
 	"testing"
 
+	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/storage/checkpoint"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
 
-// releasedNode imitates the HTTP port of release 0.2.0, which sends its state unchecked.
-func releasedNode(t *testing.T, ready bool, commit uint64, snapshot []byte) string {
+// startLegacyNode simulates the HTTP port of release 0.2.0, which serves a snapshot without
+// checking that it is current.
+func startLegacyNode(t *testing.T, ready bool, commit uint64, snapshot []byte) string {
 	t.Helper()
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
@@ -38,13 +40,13 @@ func releasedNode(t *testing.T, ready bool, commit uint64, snapshot []byte) stri
 	return s.Listener.Addr().String()
 }
 
-func TestSnapshotSaveChecksReleasedNode(t *testing.T) {
+func TestSnapshotSaveChecksLegacyNode(t *testing.T) {
 	t.Parallel()
 	var b bytes.Buffer
 	if err := testcluster.Start(t, 1).Server(0).SaveSnapshot(t.Context(), &b); err != nil {
 		t.Fatal(err)
 	}
-	whole := bytes.Clone(b.Bytes())
+	snapshot := bytes.Clone(b.Bytes())
 	head, err := checkpoint.Verify(&b)
 	if err != nil {
 		t.Fatal(err)
@@ -55,11 +57,14 @@ func TestSnapshotSaveChecksReleasedNode(t *testing.T) {
 		code             int
 		message          string
 	}{
-		{"current", releasedNode(t, true, index, whole), "--stale=false", 0, "from node n1 of cluster c0ffee"},
-		{"no leader", releasedNode(t, false, index, whole), "--stale=false", exit.Failure, "--stale"},
-		{"no leader, opted out", releasedNode(t, false, index, whole), "--stale", 0, "may lack"},
-		{"older state", releasedNode(t, true, index+1, whole), "--stale=false", exit.Failure, "was committed"},
-		{"truncated", releasedNode(t, true, index, whole[:len(whole)-1]), "--stale", exit.Failure, "incomplete"},
+		{"current", startLegacyNode(t, true, index, snapshot), "--stale=false", 0, "from node n1 of cluster c0ffee"},
+		{"no leader", startLegacyNode(t, false, index, snapshot), "--stale=false", exit.Failure, "--stale"},
+		{"no leader, opted out", startLegacyNode(t, false, index, snapshot), "--stale", 0, "may lack"},
+		{"older state", startLegacyNode(t, true, index+1, snapshot), "--stale=false", exit.Failure, "was committed"},
+		{
+			"truncated", startLegacyNode(t, true, index, snapshot[:len(snapshot)-1]), "--stale", exit.Failure,
+			"incomplete",
+		},
 	} {
 		dir := t.TempDir()
 		file := filepath.Join(dir, "lockd.snap")
@@ -67,16 +72,103 @@ func TestSnapshotSaveChecksReleasedNode(t *testing.T) {
 		if err := os.WriteFile(file, want, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		_, errs, code := runProcess(t, "", "snapshot", "save", file, "--http", test.node, test.flag)
-		if code != test.code || !strings.Contains(errs, test.message) {
-			t.Errorf("%s: exit code %d, %s; want %d and %q", test.name, code, errs, test.code, test.message)
+		_, stderr, code := runSubprocess(t, "", "snapshot", "save", file, "--http", test.node, test.flag)
+		if code != test.code || !strings.Contains(stderr, test.message) {
+			t.Errorf("%s: got exit code %d, stderr: %s; want %d and %q",
+				test.name, code, stderr, test.code, test.message)
 		}
 		if test.code == 0 {
-			want = whole
+			want = snapshot
 		}
 		got, _ := os.ReadFile(file)
 		if files, _ := os.ReadDir(dir); !bytes.Equal(got, want) || len(files) != 1 {
-			t.Errorf("%s: the directory contains %v, and the backup is %q", test.name, files, got)
+			t.Errorf("%s: got files %v and content %q, want one file that is replaced only on success",
+				test.name, files, got)
 		}
+	}
+}
+
+// TestSnapshotRoundTrip saves a snapshot of a running node, inspects it, and restores it into a new
+// node, which must keep the leases and issue higher tokens.
+func TestSnapshotRoundTrip(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	c := testcluster.Start(t, 1)
+	endpoint, http := c.Addresses(0).Client, c.Addresses(0).HTTP
+	ref, stderr, code := runSubprocess(t, endpoint, "lease", "acquire", "kept", "--ttl", "5h", "-q")
+	if code != 0 {
+		t.Fatalf("command failed: %s", stderr)
+	}
+	before, err := client.ParseLeaseRef(strings.TrimSpace(ref))
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
+	file := filepath.Join(dir, "state.snap")
+	_, stderr, code = runSubprocess(t, endpoint, "snapshot", "save", file, "--http", http)
+	if code != 0 || !strings.Contains(stderr, "saved") {
+		t.Fatalf("got exit code %d (want 0), stderr: %s", code, stderr)
+	}
+	stdout, stderr, code := runSubprocess(t, "", "snapshot", "inspect", file, "-o", "json")
+	if code != 0 {
+		t.Fatalf("command failed: %s", stderr)
+	}
+	checkJSONKeys(t, stdout, "bytes", "cluster_time_ms", "file", "incarnation", "index",
+		"locks", "newest_token", "records", "saved_at", "sessions", "term", "voters")
+	stdout, stderr, code = runSubprocess(t, "", "snapshot", "inspect", file)
+	if code != 0 || !strings.Contains(stdout, "locks         1\n") {
+		t.Errorf("inspect: got exit code %d (want 0), output:\n%s%s", code, stdout, stderr)
+	}
+	checkWidth(t, strings.ReplaceAll(stdout, dir, "")) // the path of the temporary directory is long
+
+	data := filepath.Join(dir, "restored")
+	for _, test := range []struct{ wait, wantText string }{
+		{"--wait=10m", "every session of the old cluster expires first"}, {
+			"--wait=1m", "a session of the old cluster with a longer TTL may",
+		},
+	} {
+		_, stderr, code = runSubprocess(t, "", "snapshot", "restore", file, "--data-dir", data+test.wait, test.wait)
+		if code != 0 || !strings.Contains(stderr, test.wantText) ||
+			!strings.Contains(stderr, "leases acquired or renewed after the snapshot are lost") {
+			t.Errorf("restore %s: unexpected exit code or stderr: %s", test.wait, stderr)
+		}
+	}
+	_, stderr, code = runSubprocess(t, "", "snapshot", "restore", file, "--data-dir", data, "--no-wait", "--wait", "1m")
+	if code != exit.Usage {
+		t.Errorf("--no-wait with --wait: got exit code %d (want %d), stderr: %s", code, exit.Usage, stderr)
+	}
+	_, stderr, code = runSubprocess(t, "", "snapshot", "restore", file, "--data-dir", data, "--name", "n1", "--no-wait")
+	if code != 0 {
+		t.Fatalf("command failed: %s", stderr)
+	}
+	_, stderr, code = runSubprocess(t, "", "snapshot", "restore", file, "--data-dir", data, "--name", "n1")
+	if code != exit.Failure {
+		t.Errorf("restore into a non-empty directory: got exit code %d (want %d), stderr: %s",
+			code, exit.Failure, stderr)
+	}
+	restored := testcluster.Start(t, 1, func(_ int, c *lockd.Config) { c.DataDir = data })
+	endpoint = restored.Addresses(0).Client
+	if _, stderr, code := runSubprocess(t, endpoint, "lease", "renew", strings.TrimSpace(ref)); code != 0 {
+		t.Errorf("renew the lease after the restore: %s", stderr)
+	}
+	if l := mustLock(t, newTestClient(t, endpoint), "new"); l.Token() <= before.Token {
+		t.Errorf("got token %d after the restore, want more than %d", l.Token(), before.Token)
+	}
+
+	truncated := filepath.Join(dir, "damaged.snap")
+	content, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(truncated, content[:len(content)-3], 0o600); err != nil {
+		t.Fatal(err)
+	}
+	_, stderr, code = runSubprocess(t, "", "snapshot", "inspect", truncated)
+	if code != exit.Failure || !strings.Contains(stderr, truncated) {
+		t.Errorf("truncated snapshot: got exit code %d (want %d), stderr: %s", code, exit.Failure, stderr)
+	}
+	_, stderr, code = runSubprocess(t, "", "snapshot", "save", filepath.Join(dir, "x"), "--http", "127.0.0.1:1")
+	if code != exit.Unavailable || !strings.Contains(stderr, "address with --http") {
+		t.Errorf("no node: got exit code %d (want %d), stderr: %s", code, exit.Unavailable, stderr)
 	}
 }

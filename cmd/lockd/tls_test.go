@@ -3,88 +3,194 @@
 package main
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
-	"crypto/x509"
-	"crypto/x509/pkix"
-	"encoding/pem"
-	"math/big"
-	"net"
+	"crypto/tls"
+	"encoding/json"
+	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/certfile"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 )
 
-// certify makes a certificate that signs itself, for 127.0.0.1 and the names, and returns the files of it and its key.
-func certify(t *testing.T, names ...string) (cert, key string) {
+// generateFiles runs a command with --dir and returns the files that it reports as written.
+func generateFiles(t *testing.T, dir, command string) []certfile.File {
 	t.Helper()
-	own, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
+	stdout, stderr, code := runInProcess(t, append(strings.Fields(command), "--dir", dir, "-o", "json")...)
+	var files []certfile.File
+	if err := json.Unmarshal([]byte(stdout), &files); code != 0 || err != nil {
+		t.Fatalf("lockd %s: exit code %d, %v: %s", command, code, err, stderr)
 	}
-	template := &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "test"}, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
-		DNSNames: names, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, IsCA: true, BasicConstraintsValid: true,
-		KeyUsage: x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
-	}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, &own.PublicKey, own)
-	if err != nil {
-		t.Fatal(err)
-	}
-	secret, err := x509.MarshalPKCS8PrivateKey(own)
-	if err != nil {
-		t.Fatal(err)
-	}
-	dir := t.TempDir()
-	cert, key = filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem")
-	for file, block := range map[string]*pem.Block{cert: {Type: "CERTIFICATE", Bytes: der}, key: {Type: "PRIVATE KEY", Bytes: secret}} {
-		if err := os.WriteFile(file, pem.EncodeToMemory(block), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	return cert, key
+	return files
 }
 
-// TestTLS: a node that wants certificates, and who gets in with which flags.
-func TestTLS(t *testing.T) {
-	runsManyCommands(t)
-	t.Parallel()
-	cert, key := certify(t)
-	strange, strangeKey := certify(t)
-	p, log := serving(t, "--dev", "--tls-cert", cert, "--tls-key", key, "--tls-client-ca", cert)
-	p.start()
-	where := logged(t, log, "serving")
-	endpoint, ok := where["client"].(string)
-	if !ok {
-		t.Fatal("no address")
+// dirContents returns the content of every regular file in a directory.
+func dirContents(t *testing.T, dir string) map[string]string {
+	t.Helper()
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		t.Fatal(err)
 	}
-	http, _ := where["http"].(string)
-	if out, _, _ := runProcess(t, endpoint, "doctor", "--http", http); !strings.Contains(out, "the certificate is valid for another 1h") && !strings.Contains(out, "the certificate is valid for another 59m") {
-		t.Errorf("the doctor says nothing of the certificate:\n%s", out)
+	contents := make(map[string]string)
+	for _, entry := range slices.DeleteFunc(entries, func(e fs.DirEntry) bool { return !e.Type().IsRegular() }) {
+		data, err := os.ReadFile(filepath.Join(dir, entry.Name()))
+		if err != nil {
+			t.Fatal(err)
+		}
+		contents[entry.Name()] = string(data)
 	}
-	for _, test := range []struct {
-		flags []string
-		code  int
-		says  string
-	}{
-		{[]string{"--cacert", cert, "--cert", cert, "--key", key}, 0, ""},
-		{[]string{"--cacert", cert}, exit.Unavailable, "certificate required"},
-		{[]string{"--cacert", cert, "--cert", strange, "--key", strangeKey}, exit.Unavailable, "tls: "},
-		{[]string{"--cacert", strange, "--cert", cert, "--key", key}, exit.Unavailable, "signed by unknown authority"},
-		{[]string{"--cacert", cert, "--cert", cert, "--key", key, "--server-name", "elsewhere"}, exit.Unavailable, "elsewhere"},
-		{[]string{"--cert", cert}, exit.Usage, "--cert and --key must be used together"},
-		{[]string{"--cacert", key}, exit.Failure, "contains no PEM certificate"},
-		{[]string{"--cacert", "no.pem"}, exit.Failure, "no.pem"},
-		{nil, exit.Unavailable, "requires TLS"},
+	return contents
+}
+
+func validDays(f certfile.File) int {
+	return int(time.Until(f.NotAfter).Round(24*time.Hour).Hours()) / 24
+}
+
+func TestTLSCommandsWriteCertificates(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "new", "prod")
+	ca := generateFiles(t, dir, "tls ca --cluster-name prod")
+	nodes := generateFiles(t, dir, "tls node n1=10.0.0.1,n1.example.com n2 --host locks.example.com")
+	clients := generateFiles(t, dir, "tls client billing --days 30")
+	want := []string{
+		"node.prod.lockd", "n1", "n1.example.com", "locks.example.com", "localhost", "10.0.0.1", "127.0.0.1", "::1",
+	}
+	if diff := cmp.Diff(want, nodes[0].Hosts); diff != "" {
+		t.Errorf("hosts of n1 (-want +got):\n%s", diff)
+	}
+	days := []int{validDays(ca[0]), validDays(nodes[2]), validDays(clients[0])}
+	if diff := cmp.Diff([]int{1825, 365, 30}, days); diff != "" {
+		t.Errorf("validity in days (-want +got):\n%s", diff)
+	}
+	for pair := range slices.Chunk(slices.Concat(ca, nodes, clients), 2) {
+		if _, err := tls.LoadX509KeyPair(pair[0].Path, pair[1].Path); err != nil {
+			t.Error(err)
+		}
+		if info, err := os.Stat(pair[1].Path); err != nil || info.Mode() != 0o600 {
+			t.Errorf("%s: %v, %v; want mode 0600", pair[1].Path, info, err)
+		}
+	}
+}
+
+func TestTLSCommandsReplaceOnlyRequestedFiles(t *testing.T) {
+	dir := t.TempDir()
+	t.Chdir(dir)
+	generateFiles(t, dir, "setup n1=10.0.0.1")
+	for command, want := range map[string][]string{
+		"tls renew n1.pem ca.pem":                   {"ca.pem", "n1.pem"},
+		"tls client admin --force":                  {"admin.key", "admin.pem"},
+		"setup --join 10.0.0.2 --force n1=10.0.0.1": {"n1.key", "n1.pem", "n1.tar"},
 	} {
-		args := append(test.flags, "lock", "a", "--timeout", "2s", "--", "true")
-		if _, errs, code := runProcess(t, endpoint, args...); code != test.code || !strings.Contains(errs, test.says) {
-			t.Errorf("%v: code %d, want %d; %s", test.flags, code, test.code, errs)
+		before := dirContents(t, dir)
+		generateFiles(t, dir, command)
+		var changed []string
+		for name, content := range dirContents(t, dir) {
+			if content != before[name] {
+				changed = append(changed, name)
+			}
+		}
+		slices.Sort(changed)
+		if diff := cmp.Diff(want, changed); diff != "" {
+			t.Errorf("lockd %s: changed files (-want +got):\n%s", command, diff)
+		}
+	}
+}
+
+func TestTLSRenewKeepsKeyInSameFile(t *testing.T) {
+	dir := t.TempDir()
+	generateFiles(t, dir, "tls ca")
+	generateFiles(t, dir, "tls client ci --days 1")
+	files := dirContents(t, dir)
+	combined := writeFile(t, "combined.pem", files["ci.key"]+files["ci.pem"])
+	generateFiles(t, dir, "tls renew "+combined)
+	if pair, err := tls.LoadX509KeyPair(combined, combined); err != nil || time.Until(pair.Leaf.NotAfter).Hours() < 48 {
+		t.Errorf("the file was not renewed, or lost its key: %v", err)
+	}
+	if info, err := os.Stat(combined); err != nil || info.Mode() != 0o600 {
+		t.Errorf("got %v, %v; want mode 0600", info, err)
+	}
+}
+
+func TestTLSCommandErrorsChangeNoFiles(t *testing.T) {
+	dir := t.TempDir()
+	t.Chdir(dir)
+	generateFiles(t, dir, "setup n1=10.0.0.1")
+	if err := os.Symlink("ca.pem", "link.key"); err != nil {
+		t.Fatal(err)
+	}
+	before := dirContents(t, dir)
+	for _, test := range []struct {
+		command, message string
+		code             int
+	}{
+		{"tls ca", "ca.pem: file already exists", exit.Failure},
+		{"tls ca extra", "unexpected argument", exit.Usage},
+		{"tls ca --cluster-name a/b", "invalid cluster name", exit.Usage},
+		{"tls node", "missing NAME", exit.Usage},
+		{"tls node n2 n1", "use --force", exit.Failure},
+		{"tls node n2 N2", "written twice", exit.Usage},
+		{"tls node n2 n3=10.0.0.3:7400", "without a port", exit.Usage},
+		{"tls node n2=", `invalid host ""`, exit.Usage},
+		{"tls node n2 --days 0", "invalid --days", exit.Usage},
+		{"tls node n2 --days 1y", "invalid --days", exit.Usage},
+		{"tls node n2 --days 36501", "invalid --days", exit.Usage},
+		{"tls node n2 —days", "typographic dash", exit.Usage},
+		{"tls node n2 --dir missing", "lockd tls ca", exit.Failure},
+		{"tls node n2 --ca n1.pem --ca-key n1.key", "not a CA", exit.Failure},
+		{"tls node n2 --key ca.key", "no effect", exit.Usage},
+		{"tls node admin --force", "is a client certificate", exit.Usage},
+		{"tls client n1 --force", "is a node certificate", exit.Usage},
+		{"tls client a node.lockd.lockd", "reserved", exit.Usage},
+		{"tls client CA --force", "reserved", exit.Usage},
+		{"tls client gossip --force", "reserved", exit.Usage},
+		{"tls client link --force", "not a regular file", exit.Failure},
+		{"tls client ../a", "invalid name", exit.Usage},
+		{"tls renew n1.pem n1.key", "no PEM certificate", exit.Failure},
+		{"setup n2=10.0.0.2", "already exists", exit.Failure},
+		{"setup n2=10.0.0.2", "written; to add nodes to the existing cluster, pass --join", exit.Failure},
+		{"tls ca", "written; use another --dir", exit.Failure},
+		{"setup n2=10.0.0.2 --force", "--force requires --join", exit.Usage},
+		{"setup n2", "use NAME=IP", exit.Usage},
+		{"setup n2=n2.example.com", "use NAME=IP", exit.Usage},
+		{"setup n2=0.0.0.0", "invalid host", exit.Usage},
+		{"setup n2=10.0.0.2 n3=10.0.0.2", "same address", exit.Usage},
+		{"setup n2=10.0.0.2 --join n1:0", "invalid --join", exit.Usage},
+		{"setup n1=10.0.0.1 --join n2", "use --force", exit.Failure},
+	} {
+		stdout, stderr, code := runInProcess(t, strings.Fields(test.command)...)
+		if code != test.code || stdout != "" || !strings.Contains(stderr, test.message) {
+			t.Errorf("lockd %s: got exit code %d, output: %s%s; want %d and %q",
+				test.command, code, stdout, stderr, test.code, test.message)
+		}
+		if diff := cmp.Diff(before, dirContents(t, dir)); diff != "" {
+			t.Fatalf("lockd %s changed files:\n%s", test.command, diff)
+		}
+	}
+}
+
+// TestTLSCertificatesPassStrictVerification uses the strict checks of OpenSSL, which Python 3.13
+// enables by default.
+func TestTLSCertificatesPassStrictVerification(t *testing.T) {
+	if _, err := exec.LookPath("openssl"); err != nil {
+		t.Skip("openssl is not installed")
+	}
+	t.Chdir(t.TempDir())
+	generateFiles(t, ".", "setup n1=10.0.0.1")
+	for _, renewed := range []bool{false, true} {
+		if renewed {
+			generateFiles(t, ".", "tls renew ca.pem n1.pem admin.pem")
+		}
+		for _, args := range []string{"sslserver -verify_ip 10.0.0.1 n1.pem", "sslclient n1.pem admin.pem"} {
+			args := strings.Fields("verify -x509_strict -CAfile ca.pem -purpose " + args)
+			if out, err := exec.CommandContext(t.Context(), "openssl", args...).CombinedOutput(); err != nil {
+				t.Errorf("openssl %s (renewed: %t): %v: %s", args, renewed, err, out)
+			}
 		}
 	}
 }

@@ -17,17 +17,20 @@ func TestDescribeBuild(t *testing.T) {
 		{"", "", "devel", ""},
 	} {
 		got := describeBuild(&debug.BuildInfo{
-			Main: debug.Module{Version: c.module}, Settings: []debug.BuildSetting{{Key: "vcs.revision", Value: c.revision}},
+			Main: debug.Module{
+				Version: c.module,
+			},
+			Settings: []debug.BuildSetting{{Key: "vcs.revision", Value: c.revision}},
 		})
 		if got.Version != c.version || got.Commit != c.commit {
-			t.Errorf("%+v: version %q, commit %q", c, got.Version, got.Commit)
+			t.Errorf("%+v: got version %q and commit %q", c, got.Version, got.Commit)
 		}
 	}
 }
 
 func TestVersionText(t *testing.T) {
 	want := regexp.MustCompile(`^lockd \S+ \(.+\) commit \w+, formats 1\S*/1-\d+/1\S*\n$`)
-	if out, errs, _ := runHere(t, "--version"); !want.MatchString(out) {
-		t.Errorf("got %q, %s", out, errs)
+	if stdout, stderr, _ := runInProcess(t, "--version"); !want.MatchString(stdout) {
+		t.Errorf("got %q, want a match for %s; stderr: %s", stdout, want, stderr)
 	}
 }

@@ -12,61 +12,72 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 )
 
-// TestWatchCommand: what three watches say of the same events: for people, for programs, and by a command.
+// TestWatchCommand checks the same events as text, as JSON, and in the environment of a command.
 func TestWatchCommand(t *testing.T) {
-	endpoint := server(t)
-	c := holder(t, endpoint)
+	endpoint := startServer(t)
+	c := newTestClient(t, endpoint)
 	before := mustLock(t, c, "jobs/old")
-	people := command(t, endpoint, "watch", "--prefix", "jobs/", "--current").start()
-	programs := command(t, endpoint, "watch", "jobs/new", "--current", "-o", "json").start()
-	runs := command(t, endpoint, "watch", "jobs/new", "--current", "--", "sh", "-c",
-		`echo "$LOCKD_EVENT $LOCKD_EVENT_NAME $LOCKD_EVENT_TOKEN $LOCKD_EVENT_IDENTITY $LOCKD_EVENT_HOW $LOCKD_EVENT_VALUE"; test "$LOCKD_EVENT" != ended`).start()
-	until(t, "they watch", func() bool {
-		return strings.Contains(people.out.String(), "jobs/old") && strings.Contains(programs.out.String(), "current") && strings.Contains(runs.out.String(), "current")
+	textWatch := newProcess(t, endpoint, "watch", "--prefix", "jobs/", "--current").start()
+	jsonWatch := newProcess(t, endpoint, "watch", "jobs/new", "--current", "-o", "json").start()
+	commandWatch := newProcess(t, endpoint, "watch", "jobs/new", "--current", "--", "sh", "-c",
+		`echo "$LOCKD_EVENT $LOCKD_EVENT_NAME $LOCKD_EVENT_TOKEN $LOCKD_EVENT_IDENTITY `+
+			`$LOCKD_EVENT_HOW $LOCKD_EVENT_VALUE"; test "$LOCKD_EVENT" != ended`).start()
+	waitFor(t, "the watches to start", func() bool {
+		return strings.Contains(textWatch.stdout.String(), "jobs/old") &&
+			strings.Contains(jsonWatch.stdout.String(), "current") &&
+			strings.Contains(commandWatch.stdout.String(), "current")
 	})
 	l := mustLock(t, c, "jobs/new", client.Value([]byte("a\x1b[31mb")))
 	if err := l.Unlock(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	old, token := strconv.FormatUint(before.Token(), 10), strconv.FormatUint(l.Token(), 10)
-	until(t, "all is told", func() bool {
-		return strings.Contains(people.out.String(), "released") && strings.Contains(programs.out.String(), "released") && strings.Contains(runs.err.String(), "failed")
+	waitFor(t, "the watches to report the release", func() bool {
+		return strings.Contains(textWatch.stdout.String(), "released") &&
+			strings.Contains(jsonWatch.stdout.String(), "released") &&
+			strings.Contains(commandWatch.stderr.String(), "failed")
 	})
-	for what, lines := range map[string][2][]string{
-		"people": {strings.Split(people.out.String(), "\n"), {
+	for name, lines := range map[string][2][]string{
+		"text": {strings.Split(textWatch.stdout.String(), "\n"), {
 			"jobs/old  held by the-test on ", ", token " + old, "jobs/new  granted to the-test on ", ", token " + token,
 			"jobs/new  released: the-test on ", ", held for ",
 		}},
-		"programs": {strings.Split(programs.out.String(), "\n"), {
-			`"event":"resync"`, `"event":"current"`, `"event":"granted","name":"jobs/new"`, `"identity":"the-test"`, `"token":` + token, `"event":"ended"`,
+		"JSON": {strings.Split(jsonWatch.stdout.String(), "\n"), {
+			`"event":"resync"`, `"event":"current"`, `"event":"granted","name":"jobs/new"`, `"identity":"the-test"`,
+			`"token":` + token, `"event":"ended"`,
 			`"how":"released"`,
 		}},
-		"a command": {strings.Split(runs.out.String(), "\n"), {"resync ", "current ", "granted jobs/new " + token + " the-test  a\x1b[31mb", "ended jobs/new " + token + " the-test released"}},
+		"command": {
+			strings.Split(commandWatch.stdout.String(), "\n"), {"resync ", "current ", "granted jobs/new " + token +
+				" the-test  a\x1b[31mb", "ended jobs/new " + token + " the-test released"},
+		},
 	} {
 		rest := strings.Join(lines[0], "\n")
 		for _, want := range lines[1] {
 			_, after, ok := strings.Cut(rest, want)
 			if !ok {
-				t.Errorf("%s: %q is missing, or not in its place, in\n%s", what, want, strings.Join(lines[0], "\n"))
+				t.Errorf("%s: %q is missing or out of order in:\n%s", name, want, strings.Join(lines[0], "\n"))
 				break
 			}
 			rest = after
 		}
 	}
-	if says := `lockd: the command failed for event "ended" of jobs/new: exit status 1`; !strings.Contains(runs.err.String(), says) {
-		t.Errorf("%s, want %s", runs.err.String(), says)
+	wantText := `lockd: the command failed for event "ended" of jobs/new: exit status 1`
+	if !strings.Contains(commandWatch.stderr.String(), wantText) {
+		t.Errorf("got stderr %q, want it to contain %q", commandWatch.stderr.String(), wantText)
 	}
-	people.signal(syscall.SIGTERM)
-	if code := people.code(); code != exit.SignalBase+int(syscall.SIGTERM) || people.err.String() != "" {
-		t.Errorf("code %d after TERM; it says %s", code, people.err.String())
+	textWatch.signal(syscall.SIGTERM)
+	if code := textWatch.exitCode(); code != exit.SignalBase+int(syscall.SIGTERM) || textWatch.stderr.String() != "" {
+		t.Errorf("after SIGTERM: got exit code %d and stderr %q, want 143 and no output",
+			code, textWatch.stderr.String())
 	}
 }
 
 func TestFollowLeader(t *testing.T) {
-	endpoint := server(t)
-	c := holder(t, endpoint)
-	follows := command(t, endpoint, "leader", "scheduler", "--follow").start()
-	until(t, "nobody leads", func() bool { return follows.out.String() == "\n" })
+	endpoint := startServer(t)
+	c := newTestClient(t, endpoint)
+	follower := newProcess(t, endpoint, "leader", "scheduler", "--follow").start()
+	waitFor(t, "the initial empty line", func() bool { return follower.stdout.String() == "\n" })
 	for _, value := range []string{"", "b:80"} {
 		l, err := c.Campaign(t.Context(), "scheduler", []byte(value))
 		if err == nil {
@@ -77,15 +88,16 @@ func TestFollowLeader(t *testing.T) {
 		}
 	}
 	const want = "\nthe-test\n\nb:80\n\n"
-	until(t, "all is told", func() bool { return len(follows.out.String()) >= len(want) })
-	if got := follows.out.String(); got != want {
-		t.Errorf("%q, want %q", got, want)
+	waitFor(t, "all leader changes", func() bool { return len(follower.stdout.String()) >= len(want) })
+	if got := follower.stdout.String(); got != want {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
 
-// TestWatchRefuses what makes no sense, and to wait for ever for a node that does not answer.
-func TestWatchRefuses(t *testing.T) {
-	silent := newCable(t) // it listens, and nobody accepts
+// TestWatchErrors checks that watch rejects invalid arguments and does not wait forever for an
+// unresponsive node.
+func TestWatchErrors(t *testing.T) {
+	silent := newPartitionProxy(t) // listens but never accepts
 	defer func() { _ = silent.Close() }()
 	for args, want := range map[string]string{
 		"watch a b":                       `unexpected argument "b"`,
@@ -94,8 +106,8 @@ func TestWatchRefuses(t *testing.T) {
 		"watch a":                         "accepts connections but does not respond",
 	} {
 		words := append([]string{"-e", silent.Addr().String(), "--timeout", "100ms"}, strings.Fields(args)...)
-		if _, errs, code := runHere(t, words...); code == 0 || !strings.Contains(errs, want) {
-			t.Errorf("%s: code %d, %s", args, code, errs)
+		if _, stderr, code := runInProcess(t, words...); code == 0 || !strings.Contains(stderr, want) {
+			t.Errorf("%s: got exit code %d, stderr: %s; want an error with %q", args, code, stderr, want)
 		}
 	}
 }

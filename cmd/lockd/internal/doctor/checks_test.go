@@ -267,7 +267,8 @@ func TestAdviceDependsOnErrorCode(t *testing.T) {
 			r.CheckQuorum(nil, &adminclient.ResponseError{Code: code, Body: message})
 			r.CheckSecurity(lockd.NodeStatus{Mismatches: []string{message}})
 			if len(r.Findings) != 1 || r.Findings[0].Advice != want {
-				t.Errorf("health error %q (%s): got %+v, want one finding with advice %q", message, code, r.Findings, want)
+				t.Errorf("health error %q (%s): got %+v, want one finding with advice %q",
+					message, code, r.Findings, want)
 			}
 
 			wantMismatch := code == lockd.CodeTLSMismatch

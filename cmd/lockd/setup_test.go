@@ -22,7 +22,7 @@ import (
 func extractSetup(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
-	generate(t, dir, "setup n1=127.0.0.1 n2=127.0.0.2 n3=127.0.0.3")
+	generateFiles(t, dir, "setup n1=127.0.0.1 n2=127.0.0.2 n3=127.0.0.3")
 	paths := strings.NewReplacer(configDir, dir, unitDataDir, filepath.Join(dir, "data"))
 	archive := tar.NewReader(strings.NewReader(dirContents(t, dir)["n1.tar"]))
 	for header, err := archive.Next(); err == nil; header, err = archive.Next() {
@@ -43,25 +43,26 @@ func TestRestoreAndRecoverAcceptSetupConfig(t *testing.T) {
 	node := testcluster.Start(t, 1, testcluster.OpenHTTP, func(_ int, c *lockd.Config) {
 		c.DataDir, c.Memory = "", true
 	})
-	if _, errs, code := runHere(t, "snapshot", "save", "s.snap", "--http", node.Addresses(0).HTTP); code != 0 {
-		t.Fatal(errs)
+	if _, stderr, code := runInProcess(t, "snapshot", "save", "s.snap", "--http", node.Addresses(0).HTTP); code != 0 {
+		t.Fatalf("command failed: %s", stderr)
 	}
 	t.Setenv("LOCKD_TLS_MODE", "prefer")
-	if _, errs, code := runHere(t, "snapshot", "restore", "s.snap", "--config", "lockd.yaml", "--replace"); code != 0 {
-		t.Fatalf("restore: exit code %d: %s", code, errs)
+	_, stderr, code := runInProcess(t, "snapshot", "restore", "s.snap", "--config", "lockd.yaml", "--replace")
+	if code != 0 {
+		t.Fatalf("restore: got exit code %d (want 0), stderr: %s", code, stderr)
 	}
 	if _, err := os.Stat(filepath.Join("data", "node.json")); err != nil {
 		t.Errorf("the node is not in the unit's data directory: %v", err)
 	}
-	_, errs, _ := runHere(t, "cluster", "recover", "--config", "lockd.yaml")
-	if !strings.Contains(errs, "already been recovered or restored") {
-		t.Errorf("recover did not read the restored node: %s", errs)
+	_, stderr, _ = runInProcess(t, "cluster", "recover", "--config", "lockd.yaml")
+	if !strings.Contains(stderr, "already been recovered or restored") {
+		t.Errorf("recover did not read the restored node: %s", stderr)
 	}
 }
 
 func TestHintNamesUnknownIdentity(t *testing.T) {
 	t.Chdir(extractSetup(t))
-	generate(t, ".", "tls client stranger")
+	generateFiles(t, ".", "tls client stranger")
 	node := testcluster.Start(t, 1, testcluster.OpenHTTP, func(_ int, c *lockd.Config) {
 		c.DataDir, c.Memory, c.AccessFile, c.NoLoopbackTrust = "", true, accessFile, true
 		files := &config.Values{TLSCert: "node.pem", TLSKey: "node.key", TLSClientCA: "ca.pem"}
@@ -79,9 +80,9 @@ func TestHintNamesUnknownIdentity(t *testing.T) {
 		"--credential-file " + writeFile(t, "credential", "wrong"): diagnose.UnknownCredentialHint,
 	} {
 		for _, command := range []string{"lock a --try ", "snapshot save s.snap "} {
-			_, errs, code := runHere(t, strings.Fields(command+flags)...)
-			if code != exit.Denied || !strings.Contains(errs, want) {
-				t.Errorf("lockd %s: exit code %d, %s; want %q", command+flags, code, errs, want)
+			_, stderr, code := runInProcess(t, strings.Fields(command+flags)...)
+			if code != exit.Denied || !strings.Contains(stderr, want) {
+				t.Errorf("lockd %s: got exit code %d, stderr: %s; want %q", command+flags, code, stderr, want)
 			}
 		}
 	}

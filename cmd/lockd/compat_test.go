@@ -14,12 +14,12 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// surface returns every command, and with each its flags and variables, a line for each.
-func surface(path string, flags []cli.Flag, commands []*cli.Command) (lines []string) {
+// describeCLI returns one line for each command, flag and environment variable.
+func describeCLI(path string, flags []cli.Flag, commands []*cli.Command) (lines []string) {
 	lines = append(lines, path)
 	for _, f := range flags {
 		for _, name := range f.Names() {
-			lines = append(lines, path+" "+dashed(name))
+			lines = append(lines, path+" "+withDashes(name))
 		}
 		if f, ok := f.(cli.DocGenerationFlag); ok {
 			for _, v := range f.GetEnvVars() {
@@ -28,35 +28,46 @@ func surface(path string, flags []cli.Flag, commands []*cli.Command) (lines []st
 		}
 	}
 	for _, c := range commands {
-		lines = append(lines, surface(path+" "+c.Name, c.Flags, c.Subcommands)...)
+		lines = append(lines, describeCLI(path+" "+c.Name, c.Flags, c.Subcommands)...)
 	}
 	return lines
 }
 
-func dashed(name string) string {
+func withDashes(name string) string {
 	if len(name) == 1 {
 		return "-" + name
 	}
 	return "--" + name
 }
 
-// TestReleased requires every command, flag, variable and exit code of the released commit: scripts are written against them.
-func TestReleased(t *testing.T) {
+// TestReleasedInterface checks that every released command, flag, environment variable and exit
+// code still exists, because scripts depend on them.
+func TestReleasedInterface(t *testing.T) {
 	released, err := os.ReadFile("testdata/released.txt")
 	if err != nil {
 		t.Fatal(err)
 	}
 	app := newProgram(nil, io.Discard, io.Discard).app()
-	now := map[string]bool{}
-	for _, line := range surface("lockd", app.Flags, app.Commands) {
-		now[line] = true
+	current := map[string]bool{}
+	for _, line := range describeCLI("lockd", app.Flags, app.Commands) {
+		current[line] = true
 	}
 	for line := range strings.Lines(string(released)) {
-		if line = strings.TrimSpace(line); !strings.HasPrefix(line, "#") && !now[line] {
-			t.Errorf("%s is gone", line)
+		if line = strings.TrimSpace(line); !strings.HasPrefix(line, "#") && !current[line] {
+			t.Errorf("%s was released but no longer exists", line)
 		}
 	}
-	codes := [...]int{exit.Failure, exit.Usage, exit.Unavailable, exit.NotAcquired, exit.LockLost, exit.Denied, exit.NotExecutable, exit.NotFound, exit.SignalBase}
+	codes := [...]int{
+		exit.Failure,
+		exit.Usage,
+		exit.Unavailable,
+		exit.NotAcquired,
+		exit.LockLost,
+		exit.Denied,
+		exit.NotExecutable,
+		exit.NotFound,
+		exit.SignalBase,
+	}
 	if codes != [...]int{1, 2, 69, 75, 76, 77, 126, 127, 128} {
 		t.Errorf("exit codes have changed: %v", codes)
 	}
@@ -82,8 +93,10 @@ func TestClusterStatusJSONValues(t *testing.T) {
 			wantTable: []string{" healthy, 2s ", "quorum   3 of 3 voters healthy, 2 needed: 1 more may fail\n"},
 		},
 		{
-			health:    health(2, 0, lockd.ServerHealth{Silent: 3000}),
-			wantJSON:  []string{`"state": "silent, 3s"`, `"quorum": "2 of 3 voters healthy, 2 needed: 0 more may fail"`},
+			health: health(2, 0, lockd.ServerHealth{Silent: 3000}),
+			wantJSON: []string{
+				`"state": "silent, 3s"`, `"quorum": "2 of 3 voters healthy, 2 needed: 0 more may fail"`,
+			},
 			wantTable: []string{" unreachable, 3s "},
 		},
 		{
@@ -97,7 +110,7 @@ func TestClusterStatusJSONValues(t *testing.T) {
 	} {
 		view := newClusterView(status, nil, test.health, errors.New("no leader"))
 		for asJSON, wants := range map[bool][]string{true: test.wantJSON, false: test.wantTable} {
-			got, err := capture(asJSON, func(c *cmdContext) error {
+			got, err := captureOutput(asJSON, func(c *cmdContext) error {
 				c.admin = &adminclient.Client{Target: adminclient.ParseTarget("n1:7403")}
 				return c.printCluster(view)
 			})

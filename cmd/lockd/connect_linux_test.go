@@ -25,23 +25,26 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
+	"github.com/lockd/lockd/membership"
 )
 
 // mockCluster is the ID of the cluster of a mockNode.
 const mockCluster = "0a000000000000000000000000000000"
 
-// A mockNode has a client port that answers status requests, and an HTTP port that accepts every
-// admin request.
+// A mockNode has a client port that responds to status requests, and an HTTP port that accepts
+// every admin command.
 type mockNode struct {
 	id          uint64
 	incarnation byte
 	leaderless  bool
 	removed     string
-	localOnly   bool                     // reject POST requests with 403
-	host        string                   // default 127.0.0.1
-	httpPort    string                   // default: a free one
-	reports     func(http string) string // HTTP address on the client port; default: the real one
-	members     []*mockNode
+	localOnly   bool   // reject POST requests with 403
+	host        string // defaults to 127.0.0.1
+	httpPort    string // defaults to a free port
+	// advertiseHTTP maps the real HTTP address to the address in status responses. If it is nil,
+	// the real address is used.
+	advertiseHTTP func(http string) string
+	members       []*mockNode
 
 	client, http string // set by start
 }
@@ -75,12 +78,12 @@ func (m *mockNode) start(t *testing.T) *mockNode {
 
 func (m *mockNode) serve(conn net.Conn) {
 	defer func() { _ = conn.Close() }()
-	leader, reported := m.id, m.http
+	leader, advertised := m.id, m.http
 	if m.leaderless {
 		leader = 0
 	}
-	if m.reports != nil {
-		reported = m.reports(m.http)
+	if m.advertiseHTTP != nil {
+		advertised = m.advertiseHTTP(m.http)
 	}
 	welcome := &wire.Welcome{
 		Version: 1, Cluster: wire.ID{0x0a}, Incarnation: wire.ID{m.incarnation + 1}, Node: m.id, Leader: leader,
@@ -92,7 +95,13 @@ func (m *mockNode) serve(conn net.Conn) {
 	for request, err := r.Read(); err == nil; request, err = r.Read() {
 		var response wire.Message = welcome
 		if s, ok := request.(*wire.Status); ok {
-			response = &wire.StatusReply{ID: s.ID, Node: m.id, Leader: leader, HTTP: reported, Removed: m.removed != ""}
+			response = &wire.StatusReply{
+				ID:      s.ID,
+				Node:    m.id,
+				Leader:  leader,
+				HTTP:    advertised,
+				Removed: m.removed != "",
+			}
 		}
 		frame, _ := wire.Append(nil, response) // the messages are valid
 		_, _ = conn.Write(frame)
@@ -121,15 +130,16 @@ func (m *mockNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // An invocation is a command line with its environment, and the expected result.
 type invocation struct {
-	name       string
-	env        []string // NAME=VALUE
-	args       string
-	code       int
-	want, omit []string // in standard output and standard error
+	name string
+	env  []string // NAME=VALUE
+	args string
+	code int
+	// want and omit list substrings that the combined output must and must not contain.
+	want, omit []string
 }
 
-// checkInvocations runs the invocations in this process. local is the HTTP address of this
-// machine's node, which keeps the commands away from the default port.
+// checkInvocations runs the invocations in this process. The local argument is the HTTP address of
+// the local node, which keeps the commands from using the default port.
 func checkInvocations(t *testing.T, local string, invocations ...invocation) {
 	t.Helper()
 	for _, in := range invocations {
@@ -138,19 +148,19 @@ func checkInvocations(t *testing.T, local string, invocations ...invocation) {
 				name, value, _ := strings.Cut(v, "=")
 				t.Setenv(name, value)
 			}
-			out, errs, code := runHere(t, strings.Fields(in.args)...)
-			text := strings.Join(strings.Fields(out+errs), " ")
+			stdout, stderr, code := runInProcess(t, strings.Fields(in.args)...)
+			text := strings.Join(strings.Fields(stdout+stderr), " ")
 			if code != in.code {
-				t.Errorf("lockd %s: exit code %d, want %d\n%s%s", in.args, code, in.code, out, errs)
+				t.Errorf("lockd %s: got exit code %d, want %d\n%s%s", in.args, code, in.code, stdout, stderr)
 			}
 			for _, want := range in.want {
 				if !strings.Contains(text, want) {
-					t.Errorf("lockd %s: missing %q\n%s%s", in.args, want, out, errs)
+					t.Errorf("lockd %s: output does not contain %q\n%s%s", in.args, want, stdout, stderr)
 				}
 			}
 			for _, omit := range in.omit {
 				if strings.Contains(text, omit) {
-					t.Errorf("lockd %s: unexpected %q\n%s%s", in.args, omit, out, errs)
+					t.Errorf("lockd %s: output unexpectedly contains %q\n%s%s", in.args, omit, stdout, stderr)
 				}
 			}
 		})
@@ -159,11 +169,12 @@ func checkInvocations(t *testing.T, local string, invocations ...invocation) {
 
 func texts(list ...string) []string { return list }
 
-// soloNode starts a cluster of one node in memory, and returns its addresses and cluster ID.
-func soloNode(t *testing.T, name string, with ...func(int, *lockd.Config)) (lockd.Addresses, string) {
+// startSingleNode starts an in-memory cluster of one node, and returns its addresses and cluster
+// ID.
+func startSingleNode(t *testing.T, name string, options ...func(int, *lockd.Config)) (lockd.Addresses, string) {
 	t.Helper()
 	inMemory := func(_ int, c *lockd.Config) { c.Name, c.DataDir, c.Memory = name, "", true }
-	c := testcluster.Start(t, 1, append(with, inMemory)...)
+	c := testcluster.Start(t, 1, append(options, inMemory)...)
 	s, err := c.Server(0).Status(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -179,10 +190,10 @@ func closedPort(t *testing.T) string {
 	return l.Addr().String()
 }
 
-func TestEndpointsSelectTheCluster(t *testing.T) {
-	prod, prodID := soloNode(t, "prod")
-	dev, devID := soloNode(t, "dev")
-	noHTTP, _ := soloNode(t, "hidden", func(_ int, c *lockd.Config) { c.ListenHTTP = lockd.Off })
+func TestEndpointsSelectCluster(t *testing.T) {
+	prod, prodID := startSingleNode(t, "prod")
+	dev, devID := startSingleNode(t, "dev")
+	noHTTP, _ := startSingleNode(t, "hidden", func(_ int, c *lockd.Config) { c.ListenHTTP = lockd.Off })
 	down, file := closedPort(t), filepath.Join(t.TempDir(), "state.snap")
 	var all []invocation
 	for command, code := range map[string]int{
@@ -197,30 +208,36 @@ func TestEndpointsSelectTheCluster(t *testing.T) {
 				texts(prodID), texts(devID),
 			},
 			invocation{
-				name + "/down", nil, "-e " + down + " " + command, exit.Unavailable, texts("no node is listening on " + down),
+				name + "/down",
+				nil,
+				"-e " + down + " " + command,
+				exit.Unavailable,
+				texts("no node is listening on " + down),
 				texts(devID),
 			},
 		)
 	}
 	inherited := texts("LOCKD_HTTP=" + dev.HTTP)
-	checkInvocations(t, dev.HTTP, append(all,
-		invocation{"cluster status", nil, "-e " + prod.Client + " cluster status", 0, texts(prodID, "via prod"), nil},
+	checkInvocations(t, dev.HTTP, append(all, invocation{
+		"cluster status", nil, "-e " + prod.Client + " cluster status",
+		0, texts(prodID, "via prod"), nil,
+	}, invocation{
+		"health", nil, "-e " + prod.Client + " health --ready", 0,
+		texts("node prod of cluster " + prodID), nil,
+	},
 		invocation{
-			"health", nil, "-e " + prod.Client + " health --ready", 0, texts("node prod of cluster " + prodID),
+			"health down", nil, "-e " + down + " health", exit.Failure, texts("no node is listening on " + down),
 			nil,
-		},
-		invocation{"health down", nil, "-e " + down + " health", exit.Failure, texts("no node is listening on " + down), nil},
-		invocation{
-			"doctor down", nil, "-e " + down + " doctor", exit.Unavailable, texts("no node is listening on " + down),
-			texts(devID),
+		}, invocation{
+			"doctor down", nil, "-e " + down + " doctor", exit.Unavailable,
+			texts("no node is listening on " + down), texts(devID),
 		},
 		invocation{
 			"no HTTP port", nil, "-e " + noHTTP.Client + " cluster members", exit.Unavailable,
 			texts("has no HTTP port"), nil,
-		},
-		invocation{
-			"--http overrides", nil, "-e " + prod.Client + " cluster members --http " + dev.HTTP, 0,
-			texts(devID), nil,
+		}, invocation{
+			"--http overrides", nil,
+			"-e " + prod.Client + " cluster members --http " + dev.HTTP, 0, texts(devID), nil,
 		},
 		invocation{
 			"--http is empty", nil, "-e " + prod.Client + " cluster remove x --http=", exit.Usage,
@@ -228,8 +245,7 @@ func TestEndpointsSelectTheCluster(t *testing.T) {
 		},
 		invocation{
 			"LOCKD_HTTP overrides with a warning", append(inherited, "LOCKD_ENDPOINTS="+prod.Client),
-			"cluster members", 0,
-			texts("warning: using node dev", prodID), nil,
+			"cluster members", 0, texts("warning: using node dev", prodID), nil,
 		},
 		invocation{
 			"-e contradicts LOCKD_HTTP", inherited, "-e " + prod.Client + " cluster remove dev", exit.Usage,
@@ -238,25 +254,19 @@ func TestEndpointsSelectTheCluster(t *testing.T) {
 		invocation{
 			"-e is down, LOCKD_HTTP is not", inherited, "-e " + down + " cluster remove dev", exit.Usage, nil,
 			texts("sending"),
-		},
-		invocation{
-			"-e agrees with LOCKD_HTTP", inherited, "-e " + dev.Client + " cluster members", 0, texts(devID),
-			texts("warning"),
-		},
-		invocation{
+		}, invocation{
+			"-e agrees with LOCKD_HTTP", inherited, "-e " + dev.Client + " cluster members",
+			0, texts(devID), texts("warning"),
+		}, invocation{
 			"the client port is unusable, and the node is local",
-			texts("LOCKD_ENDPOINTS="+dev.Client, "LOCKD_CACERT=/missing"),
-			"cluster members", 0, texts(devID), nil,
+			texts("LOCKD_ENDPOINTS="+dev.Client, "LOCKD_CACERT=/missing"), "cluster members", 0, texts(devID), nil,
 		},
-		invocation{
-			"a probe checks the local node", texts("LOCKD_ENDPOINTS=" + down), "health", 0, texts("ok"), nil,
-		},
+		invocation{"a probe checks the local node", texts("LOCKD_ENDPOINTS=" + down), "health", 0, texts("ok"), nil},
 		invocation{
 			"a probe fails while only other nodes run",
-			texts("LOCKD_ENDPOINTS="+prod.Client, "LOCKD_LISTEN_HTTP="+down),
-			"health", exit.Failure, texts("no node is listening for HTTP on " + down), nil,
-		},
-	)...)
+			texts("LOCKD_ENDPOINTS="+prod.Client, "LOCKD_LISTEN_HTTP="+down), "health", exit.Failure,
+			texts("no node is listening for HTTP on " + down), nil,
+		})...)
 }
 
 func TestHealthWithInheritedEndpoints(t *testing.T) {
@@ -287,47 +297,52 @@ func TestHealthWithInheritedEndpoints(t *testing.T) {
 	}
 }
 
-func TestDoctorFollowsTheEndpoints(t *testing.T) {
-	prod, prodID := soloNode(t, "prod")
-	dev, _ := soloNode(t, "dev")
+func TestDoctorUsesEndpoints(t *testing.T) {
+	prod, prodID := startSingleNode(t, "prod")
+	dev, _ := startSingleNode(t, "dev")
 	down := closedPort(t)
-	firstStart := " --listen-client 127.0.0.1:0 --listen-raft 127.0.0.1:0 --min-free 1B --data-dir " + t.TempDir()
+	preflightFlags := " --listen-client 127.0.0.1:0 --listen-raft 127.0.0.1:0 --min-free 1B --data-dir " + t.TempDir()
 	for _, test := range []struct{ endpoints, local, flags, want string }{
 		{prod.Client, dev.HTTP, "", "checking node prod of cluster " + prodID},
-		{prod.Client, down, firstStart, "running preflight checks"},
-		{down, down, firstStart, "no response from " + down},
+		{prod.Client, down, preflightFlags, "running preflight checks"},
+		{down, down, preflightFlags, "no response from " + down},
 		{prod.Client + "," + dev.Client, dev.HTTP, "", "the endpoints belong to different clusters"},
 	} {
 		t.Setenv("LOCKD_ENDPOINTS", test.endpoints)
 		t.Setenv("LOCKD_LISTEN_HTTP", test.local)
-		out, errs, code := runHere(t, strings.Fields("doctor -o json"+test.flags)...)
-		if !strings.Contains(out+errs, test.want) || (code != 0) != (findingsOf(t, out).Count(doctor.Problem) > 0) {
-			t.Errorf("%+v: exit code %d\n%s%s", test, code, out, errs)
+		stdout, stderr, code := runInProcess(t, strings.Fields("doctor -o json"+test.flags)...)
+		if !strings.Contains(stdout+stderr, test.want) ||
+			(code != 0) != (parseFindings(t, stdout).Count(doctor.Problem) > 0) {
+			t.Errorf("%+v: unexpected result with exit code %d\n%s%s", test, code, stdout, stderr)
 		}
 	}
 }
 
 func TestEndpointsOfDifferentClusters(t *testing.T) {
-	one, oneID := soloNode(t, "one")
-	two, twoID := soloNode(t, "two")
+	one, oneID := startSingleNode(t, "one")
+	two, twoID := startSingleNode(t, "two")
 	stale := (&mockNode{id: 1, leaderless: true}).start(t)
 	restored := (&mockNode{id: 2, incarnation: 1}).start(t)
 	original := (&mockNode{id: 3, members: []*mockNode{restored}}).start(t)
 	both, file := "-e "+one.Client+","+two.Client+" ", filepath.Join(t.TempDir(), "state.snap")
-	named := texts("different clusters", one.Client+": cluster "+oneID, two.Client+": cluster "+twoID)
+	wantClusters := texts("different clusters", one.Client+": cluster "+oneID, two.Client+": cluster "+twoID)
 	withStale := "-e " + stale.client + "," + one.Client + " "
 	checkInvocations(t, one.HTTP,
-		invocation{"status", nil, both + "status", exit.Failure, named, nil},
-		invocation{"cluster status", nil, both + "cluster status", exit.Failure, named, nil},
-		invocation{"remove", nil, both + "cluster remove x", exit.Failure, named, texts("sending")},
-		invocation{"snapshot", nil, both + "snapshot save " + file, exit.Failure, named, nil},
+		invocation{"status", nil, both + "status", exit.Failure, wantClusters, nil},
+		invocation{"cluster status", nil, both + "cluster status", exit.Failure, wantClusters, nil},
+		invocation{"remove", nil, both + "cluster remove x", exit.Failure, wantClusters, texts("sending")},
+		invocation{"snapshot", nil, both + "snapshot save " + file, exit.Failure, wantClusters, nil},
 		invocation{
 			"remove with LOCKD_HTTP", texts("LOCKD_HTTP="+one.HTTP, "LOCKD_ENDPOINTS="+one.Client+","+two.Client),
-			"cluster remove x", exit.Failure, named, texts("sending"),
+			"cluster remove x", exit.Failure, wantClusters, texts("sending"),
 		},
 		invocation{
-			"two incarnations", nil, "-e " + original.client + "," + restored.client + " cluster remove x", exit.Failure,
-			texts("incarnation 01", "incarnation 02"), texts("done by"),
+			"two incarnations",
+			nil,
+			"-e " + original.client + "," + restored.client + " cluster remove x",
+			exit.Failure,
+			texts("incarnation 01", "incarnation 02"),
+			texts("done by"),
 		},
 		invocation{
 			"a member's address is in another cluster", nil, "-e " + original.client + " status", exit.Failure,
@@ -347,23 +362,30 @@ func TestEndpointsOfDifferentClusters(t *testing.T) {
 		},
 	)
 	if _, err := os.Stat(file); err == nil {
-		t.Error("a snapshot was saved")
+		t.Error("snapshot was saved although the endpoints belong to different clusters")
 	}
 }
 
 func TestHTTPPortIsVerified(t *testing.T) {
-	dev, devID := soloNode(t, "dev")
-	reporting := func(address string) func(string) string { return func(string) string { return address } }
+	dev, devID := startSingleNode(t, "dev")
+	fixedAddress := func(address string) func(string) string { return func(string) string { return address } }
 	healthy := (&mockNode{id: 1}).start(t)
-	remote := (&mockNode{id: 2, reports: reporting(dev.HTTP)}).start(t) // its loopback is not this machine's
-	cutOff := (&mockNode{id: 3, leaderless: true}).start(t)
-	former := (&mockNode{id: 9, removed: lockd.Removed}).start(t)
+	// This node simulates a remote host that advertises a loopback address.
+	remote := (&mockNode{id: 2, advertiseHTTP: fixedAddress(dev.HTTP)}).start(t)
+	leaderless := (&mockNode{id: 3, leaderless: true}).start(t)
+	removed := (&mockNode{id: 9, removed: lockd.Removed}).start(t)
 	readOnly := (&mockNode{id: 4, localOnly: true}).start(t)
-	withMember := (&mockNode{id: 5, reports: reporting(lockd.Off), members: []*mockNode{healthy}}).start(t)
-	wildcard := (&mockNode{id: 6, reports: func(http string) string { return "[::]:" + netaddr.Port(http) }}).start(t)
+	withMember := (&mockNode{id: 5, advertiseHTTP: fixedAddress(lockd.Off), members: []*mockNode{healthy}}).start(t)
+	wildcard := (&mockNode{
+		id:            6,
+		advertiseHTTP: func(http string) string { return "[::]:" + netaddr.Port(http) },
+	}).start(t)
 	network := loopbackNet(t)
-	released := (&mockNode{id: 7, host: network + ".1", httpPort: adminclient.DefaultHTTPPort, reports: reporting("")}).start(t)
-	releasedElsewhere := (&mockNode{id: 8, host: network + ".2", reports: reporting("")}).start(t)
+	legacy := (&mockNode{
+		id: 7, host: network + ".1", httpPort: adminclient.DefaultHTTPPort,
+		advertiseHTTP: fixedAddress(""),
+	}).start(t)
+	legacyOtherPort := (&mockNode{id: 8, host: network + ".2", advertiseHTTP: fixedAddress("")}).start(t)
 	remove := func(nodes ...*mockNode) string {
 		var endpoints []string
 		for _, n := range nodes {
@@ -381,38 +403,39 @@ func TestHTTPPortIsVerified(t *testing.T) {
 			texts("only from its own host", "--access-file"), texts("sending"),
 		},
 		invocation{"skips an unreachable port", nil, remove(remote, healthy), 0, texts("done by m1"), texts(devID)},
-		invocation{"skips a node without a leader", nil, remove(cutOff, healthy), 0, texts("done by m1"), nil},
+		invocation{"skips a node without a leader", nil, remove(leaderless, healthy), 0, texts("done by m1"), nil},
 		invocation{
-			"status of a removed node", nil, "-e " + former.client + " status", exit.Unavailable,
+			"status of a removed node", nil, "-e " + removed.client + " status", exit.Unavailable,
 			texts("m9 was removed"), nil,
 		},
-		invocation{"skips a removed node", nil, remove(former, healthy), 0, texts("done by m1"), nil},
+		invocation{"skips a removed node", nil, remove(removed, healthy), 0, texts("done by m1"), nil},
 		invocation{
-			"members of a removed node", nil, "-e " + former.client + " cluster members", exit.Unavailable,
+			"members of a removed node", nil, "-e " + removed.client + " cluster members", exit.Unavailable,
 			texts(lockd.Removed), nil,
 		},
-		invocation{"skips a node that forbids it", nil, remove(readOnly, healthy), 0, texts("done by m1"), nil},
+		invocation{"skips a node that returns 403", nil, remove(readOnly, healthy), 0, texts("done by m1"), nil},
 		invocation{
-			"every node forbids it", nil, remove(readOnly), exit.Failure,
+			"every node returns 403", nil, remove(readOnly), exit.Failure,
 			texts("local requests only", "--access-file"), nil,
 		},
 		invocation{"uses another member", nil, remove(withMember), 0, texts("done by m1"), nil},
 		invocation{"wildcard address", nil, remove(wildcard), 0, texts("done by m6"), nil},
-		invocation{"released node", nil, remove(released), 0, texts("done by m7"), nil},
+		invocation{"legacy node", nil, remove(legacy), 0, texts("done by m7"), nil},
 		invocation{
-			"released node with another port", nil, remove(releasedElsewhere), exit.Unavailable,
+			"legacy node with a non-default port", nil, remove(legacyOtherPort), exit.Unavailable,
 			texts("--http HOST:PORT"), texts("sending"),
 		},
 		invocation{
-			"released node on this machine", texts("LOCKD_LISTEN_HTTP=" + releasedElsewhere.http),
-			remove(releasedElsewhere), 0,
+			"legacy node on the local host", texts("LOCKD_LISTEN_HTTP=" + legacyOtherPort.http),
+			remove(legacyOtherPort), 0,
 			texts("done by m8"), nil,
 		},
 	)
 }
 
-// nodeWithoutCluster runs a node on its own host that waits for "cluster init" or "cluster join".
-func nodeWithoutCluster(t *testing.T, name, host string) lockd.Addresses {
+// startNodeWithoutCluster starts a node on the given host that waits for "cluster init" or "cluster
+// join".
+func startNodeWithoutCluster(t *testing.T, name, host string) lockd.Addresses {
 	t.Helper()
 	s, err := lockd.New(lockd.Config{
 		Name: name, Memory: true, Logger: slog.New(slog.DiscardHandler), Join: []string{host + ":7402"},
@@ -422,21 +445,21 @@ func nodeWithoutCluster(t *testing.T, name, host string) lockd.Addresses {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ended := make(chan error, 1)
-	go func() { ended <- s.Run(context.WithoutCancel(t.Context())) }()
+	runErr := make(chan error, 1)
+	go func() { runErr <- s.Run(context.WithoutCancel(t.Context())) }()
 	t.Cleanup(func() {
 		_ = s.Close()
-		if err := <-ended; err != nil && !errors.Is(err, lockd.ErrClosed) {
+		if err := <-runErr; err != nil && !errors.Is(err, lockd.ErrClosed) {
 			t.Error(err)
 		}
 	})
-	until(t, name+" listens", func() bool { return s.Addresses().HTTP != "" })
+	waitFor(t, name+" to listen", func() bool { return s.Addresses().HTTP != "" })
 	return s.Addresses()
 }
 
-func TestEndpointsOfNodesWithoutACluster(t *testing.T) {
+func TestEndpointsWithoutCluster(t *testing.T) {
 	network := loopbackNet(t)
-	first, second := nodeWithoutCluster(t, "n1", network+".1"), nodeWithoutCluster(t, "n2", network+".2")
+	first, second := startNodeWithoutCluster(t, "n1", network+".1"), startNodeWithoutCluster(t, "n2", network+".2")
 	endpoints := texts("LOCKD_ENDPOINTS=" + first.Client)
 	checkInvocations(t, second.HTTP, invocation{
 		"init ignores another local node", endpoints, "--timeout 200ms cluster init", exit.Unavailable,
@@ -452,7 +475,7 @@ func TestEndpointsOfNodesWithoutACluster(t *testing.T) {
 			texts("sending"),
 		},
 		invocation{
-			"join goes to the new node", endpoints, "cluster join " + closedPort(t), exit.Failure,
+			"join is sent to the new node", endpoints, "cluster join " + closedPort(t), exit.Failure,
 			texts("to node n2", lockd.NobodyMet), nil,
 		},
 	)
@@ -461,25 +484,26 @@ func TestEndpointsOfNodesWithoutACluster(t *testing.T) {
 	})
 }
 
-func TestAdviceForANodeWithoutACluster(t *testing.T) {
+func TestClusterStatusJoinAdvice(t *testing.T) {
 	self := lockd.GossipMember{Name: "n1", ID: "1", Status: "alive"}
 	member := lockd.GossipMember{Name: "n2", ID: "2", Status: "alive", Cluster: "aa"}
 	for _, test := range []struct {
-		list     []string
-		gossip   []lockd.GossipMember
-		want     string
-		commands bool // cluster init and cluster join work
+		list         []string
+		gossip       []lockd.GossipMember
+		want         string
+		wantCommands bool // advice suggests "cluster init" or "cluster join"
 	}{
 		{nil, nil, "--initial-cluster", false},
 		{texts("n1", "n2"), []lockd.GossipMember{self}, "--initial-cluster", false},
 		{nil, []lockd.GossipMember{self, member}, "automatically", false},
 		{nil, []lockd.GossipMember{self}, "--bootstrap-expect", true},
 	} {
-		wrong := newClusterView(lockd.NodeStatus{Node: "n1", InitialCluster: test.list}, test.gossip, nil, nil).Findings
-		if !strings.Contains(wrong[0].Advice, test.want) ||
-			strings.Contains(wrong[0].Advice, "lockd cluster") != test.commands ||
-			strings.Contains(fmt.Sprint(wrong), "removed") {
-			t.Errorf("%+v: got %+v", test, wrong)
+		findings := newClusterView(lockd.NodeStatus{Node: "n1", InitialCluster: test.list},
+			test.gossip, nil, nil).Findings
+		if !strings.Contains(findings[0].Advice, test.want) ||
+			strings.Contains(findings[0].Advice, "lockd cluster") != test.wantCommands ||
+			strings.Contains(fmt.Sprint(findings), "removed") {
+			t.Errorf("%+v: unexpected findings %+v", test, findings)
 		}
 	}
 }
@@ -488,9 +512,17 @@ func TestClusterStatusReportsOtherClusters(t *testing.T) {
 	s := lockd.NodeStatus{Node: "n1", Cluster: "aa", Conflict: "cluster cc expects a member here"}
 	gossip := []lockd.GossipMember{{Name: "n2", ID: "2", Status: "alive", Cluster: "bb"}}
 	f := &doctor.Report{Findings: newClusterView(s, gossip, &lockd.ClusterHealth{Margin: 1}, nil).Findings}
-	judged(t, "conflict", f, "clusters", doctor.Problem, s.Conflict)
-	judged(t, "gossip", f, "clusters", doctor.Problem, "belongs to cluster bb")
+	checkFinding(t, "conflict", f, "clusters", doctor.Problem, s.Conflict)
+	checkFinding(t, "gossip", f, "clusters", doctor.Problem, "belongs to cluster bb")
 	if len(f.Findings) != 2 {
 		t.Errorf("got %+v, want two findings", f.Findings)
 	}
+}
+
+func TestReportedTLSIsNotDowngraded(t *testing.T) {
+	m := (&mockNode{id: 1, advertiseHTTP: func(http string) string { return "https://" + http }}).start(t)
+	checkInvocations(t, closedPort(t), invocation{
+		args: "-e " + m.client + " keyring use " + membership.NewKey().ID().String(), code: exit.Unavailable,
+		want: texts("does not support TLS"), omit: texts("sending"),
+	})
 }

@@ -22,12 +22,12 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// pairNode is the node that all cases of TestOptionPairs share. It is reached through a proxy that
-// records lock requests, for options whose effect would take seconds to observe.
+// pairNode is the node that all cases of TestOptionPairs share. A proxy in front of it records
+// acquire requests, for options whose effect would take seconds to observe.
 type pairNode struct {
 	endpoint string
 	client   *client.Client
-	requests sync.Map // the last wire.Acquire, by its first name
+	requests sync.Map // latest wire.Acquire, keyed by first lock name
 	names    atomic.Int64
 }
 
@@ -38,42 +38,42 @@ func newPairNode(t *testing.T) *pairNode {
 		t.Fatal(err)
 	}
 	n := &pairNode{endpoint: proxy.Addr().String()}
-	node := server(t, func(_ int, c *lockd.Config) { c.AdvertiseClient = n.endpoint })
-	var all sync.WaitGroup
-	all.Go(func() {
+	node := startServer(t, func(_ int, c *lockd.Config) { c.AdvertiseClient = n.endpoint })
+	var wg sync.WaitGroup
+	wg.Go(func() {
 		for conn, err := proxy.Accept(); err == nil; conn, err = proxy.Accept() {
-			all.Go(func() { n.record(conn, node) })
+			wg.Go(func() { n.record(conn, node) })
 		}
 	})
 	t.Cleanup(func() {
 		_ = proxy.Close()
-		all.Wait()
+		wg.Wait()
 	})
-	n.client = holder(t, n.endpoint)
-	awaitNewestVersion(t, n.client, node)
+	n.client = newTestClient(t, n.endpoint)
+	waitForLatestVersion(t, n.client, node)
 	return n
 }
 
-// record proxies one connection until either side closes it.
-func (n *pairNode) record(near net.Conn, node string) {
-	defer func() { _ = near.Close() }()
-	far, err := new(net.Dialer).DialContext(context.Background(), "tcp", node)
+// record proxies one connection and stores its acquire requests, until either side closes it.
+func (n *pairNode) record(clientConn net.Conn, node string) {
+	defer func() { _ = clientConn.Close() }()
+	nodeConn, err := new(net.Dialer).DialContext(context.Background(), "tcp", node)
 	if err != nil {
 		return
 	}
 	var responses sync.WaitGroup
 	responses.Go(func() {
-		_, _ = io.Copy(near, far)
-		_ = near.Close()
+		_, _ = io.Copy(clientConn, nodeConn)
+		_ = clientConn.Close()
 	})
-	for r := wire.NewReader(io.TeeReader(near, far), wire.FrameMax); err == nil; {
+	for r := wire.NewReader(io.TeeReader(clientConn, nodeConn), wire.FrameMax); err == nil; {
 		var m wire.Message
 		m, err = r.Read()
 		if a, ok := m.(*wire.Acquire); ok {
 			n.requests.Store(a.Names[0], *a)
 		}
 	}
-	_ = far.Close()
+	_ = nodeConn.Close()
 	responses.Wait()
 }
 
@@ -86,12 +86,12 @@ type pairCase struct {
 	command bool // the arguments end with -- COMMAND
 }
 
-// options returns the pair and the options that it needs.
+// options returns the pair and the options that it depends on.
 func (c *pairCase) options() []string {
 	all := slices.Clone(c.pair)
 	for _, option := range c.pair {
-		if needs := optionRows()[option].needs; needs != "" && !slices.Contains(all, needs) {
-			all = append(all, needs)
+		if required := optionRows()[option].requires; required != "" && !slices.Contains(all, required) {
+			all = append(all, required)
 		}
 	}
 	return all
@@ -112,7 +112,7 @@ func (c *pairCase) newName() string { return fmt.Sprint("pair/", c.node.names.Ad
 
 // arguments returns the command line. The extra flags take precedence.
 func (c *pairCase) arguments(name, script string, pid int, extra ...string) []string {
-	args := []string{"-e", c.node.endpoint, "--timeout", patience.String(), c.verb, name}
+	args := []string{"-e", c.node.endpoint, "--timeout", testTimeout.String(), c.verb, name}
 	for _, option := range c.options() {
 		args = append(args, strings.Fields(optionRows()[option].args)...)
 		switch option {
@@ -130,24 +130,25 @@ func (c *pairCase) arguments(name, script string, pid int, extra ...string) []st
 	return args
 }
 
-// pairScript records that it has started, and runs until the gate opens.
+// pairScript writes a marker file and then blocks until a line is written to the named pipe.
 const pairScript = `echo "slot $LOCKD_SLOT" >"$dir/started"; read go <"$dir/pipe"`
 
 // pairRun is one run of lockd.
 type pairRun struct {
 	*pairCase
-	name, dir string
-	out, err  *said
-	token     io.Writer // with --for: the process reads its token from here
-	wait      func() int
-	finish    func() // lets the script exit and waits for lockd
+	name, dir      string
+	stdout, stderr *syncBuffer
+	token          io.Writer // with --for, the script's standard input
+	wait           func() int
+	finish         func() // lets the script exit and waits for lockd
 }
 
-// start runs lockd in this process, except with --for, which has to start the program again.
+// start runs lockd in this process. With --for it uses a subprocess, because lockd re-executes
+// itself.
 func (c *pairCase) start(name, script string, extra ...string) *pairRun {
 	t := c.t
 	path := pipetest.Mkfifo(t)
-	r := &pairRun{pairCase: c, name: name, dir: filepath.Dir(path), out: &said{}, err: &said{}}
+	r := &pairRun{pairCase: c, name: name, dir: filepath.Dir(path), stdout: &syncBuffer{}, stderr: &syncBuffer{}}
 	gate, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
 		t.Fatal(err)
@@ -161,13 +162,13 @@ func (c *pairCase) start(name, script string, extra ...string) *pairRun {
 		var code int
 		go func() {
 			defer close(exited)
-			code = newProgram(os.Stdin, r.out, r.err).run(ctx, c.arguments(name, script, 0, extra...))
+			code = newProgram(os.Stdin, r.stdout, r.stderr).run(ctx, c.arguments(name, script, 0, extra...))
 		}()
-		r.wait = func() int { closed(t, exited); return code }
+		r.wait = func() int { waitForExit(t, exited); return code }
 	}
 	r.finish = sync.OnceFunc(func() {
 		cancel()
-		_, _ = gate.WriteString("go\ngo\ngo\n") // elect may have started the command again
+		_, _ = gate.WriteString("go\ngo\ngo\n") // elect may have restarted the command
 		r.wait()
 		_ = gate.Close()
 	})
@@ -175,35 +176,36 @@ func (c *pairCase) start(name, script string, extra ...string) *pairRun {
 	return r
 }
 
-// startFor starts the script as an independent process and lockd with --for.
+// startFor starts the script as an independent process, and then lockd with --for and its PID.
 func (r *pairRun) startFor(script string, extra []string) {
-	target := &process{t: r.t, ended: make(chan struct{})}
+	target := &process{t: r.t, exited: make(chan struct{})}
 	script = "read LOCKD_TOKEN; export LOCKD_TOKEN; " + script
 	target.Cmd = exec.CommandContext(context.Background(), "/bin/sh", "-c", script)
 	var err error
 	if r.token, err = target.StdinPipe(); err != nil {
 		r.t.Fatal(err)
 	}
-	p := command(r.t, r.node.endpoint, r.arguments(r.name, "", target.start().Process.Pid, extra...)...).start()
-	r.out, r.err, r.wait = &p.out, &p.err, p.code // it returns when the keeper has closed standard error
+	p := newProcess(r.t, r.node.endpoint, r.arguments(r.name, "", target.start().Process.Pid, extra...)...).start()
+	// The wait returns once the keeper has closed standard error.
+	r.stdout, r.stderr, r.wait = &p.stdout, &p.stderr, p.exitCode
 }
 
-// closed waits until a channel is closed.
-func closed(t *testing.T, c <-chan struct{}) {
+// waitForExit waits until the channel is closed.
+func waitForExit(t *testing.T, c <-chan struct{}) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	select {
 	case <-c:
 	case <-ctx.Done():
-		t.Fatal("lockd does not exit")
+		t.Fatal("timed out waiting for lockd to exit")
 	}
 }
 
 // expect waits for a message on standard error.
 func (r *pairRun) expect(message string) {
 	r.t.Helper()
-	until(r.t, "lockd prints "+message, func() bool { return strings.Contains(r.err.String(), message) })
+	waitFor(r.t, "lockd to print "+message, func() bool { return strings.Contains(r.stderr.String(), message) })
 }
 
 // started returns the line that the script wrote, or "" if it has not started.
@@ -212,41 +214,41 @@ func (r *pairRun) started() string {
 	return string(text)
 }
 
-// granted waits until lockd holds the lock and the script, if any, has started.
-func (r *pairRun) granted() client.Holder {
+// waitForGrant waits until lockd holds the lock and the script, if any, has started.
+func (r *pairRun) waitForGrant() client.Holder {
 	r.t.Helper()
 	if r.has(withoutCommand) || r.has("for") {
-		until(r.t, "lockd prints the grant", func() bool { return r.out.String() != "" })
+		waitFor(r.t, "lockd to print the grant", func() bool { return r.stdout.String() != "" })
 	}
 	if r.has("for") {
-		fmt.Fprint(r.token, r.out.String())
+		fmt.Fprint(r.token, r.stdout.String())
 	}
 	if !r.has(withoutCommand) {
-		until(r.t, "the script has started", func() bool { return r.started() != "" })
+		waitFor(r.t, "the script to start", func() bool { return r.started() != "" })
 	}
 	info, err := r.node.client.Get(r.t.Context(), r.name)
 	if err != nil || len(info.Holders) != 1 {
-		r.t.Fatalf("%+v, %v; lockd printed %s", info, err, r.err.String())
+		r.t.Fatalf("Get() = %+v, %v; want one holder; stderr: %s", info, err, r.stderr.String())
 	}
 	return info.Holders[0]
 }
 
-// pairHold is everything observable about an uncontended run.
+// pairHold contains the observations from an uncontended run.
 type pairHold struct {
-	lock           client.LockInfo
-	holder         client.Holder
-	session        client.SessionInfo
-	request        wire.Acquire
-	started        string // what the command recorded, "" if lockd started none
-	stdout         string
-	takenAfterExit bool
+	lock          client.LockInfo
+	holder        client.Holder
+	session       client.SessionInfo
+	request       wire.Acquire
+	started       string // content of the marker file; empty without a command
+	stdout        string
+	heldAfterExit bool
 }
 
-// hold acquires a free lock, observes it and lets lockd exit.
+// hold acquires a free lock, records its state and lets lockd exit.
 func (c *pairCase) hold() *pairHold {
 	t, cl := c.t, c.node.client
 	r := c.start(c.newName(), pairScript)
-	h := &pairHold{holder: r.granted(), stdout: r.out.String()}
+	h := &pairHold{holder: r.waitForGrant(), stdout: r.stdout.String()}
 	if !c.has("for") {
 		h.started = strings.TrimSpace(r.started())
 	}
@@ -256,18 +258,18 @@ func (c *pairCase) hold() *pairHold {
 	if err := errors.Join(lockErr, sessionErr); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "the request is recorded", func() bool {
+	waitFor(t, "the proxy to record the request", func() bool {
 		request, ok := c.node.requests.Load(r.name)
 		h.request, _ = request.(wire.Acquire)
 		return ok
 	})
 	r.finish()
 	if code := r.wait(); code != 0 {
-		t.Errorf("code %d, %s", code, r.err.String())
+		t.Errorf("got exit code %d (want 0), stderr: %s", code, r.stderr.String())
 	}
-	_, err := cl.TryLock(t.Context(), r.name, c.everySlot()...)
-	if h.takenAfterExit = errors.Is(err, client.ErrNotAcquired); h.takenAfterExit && !c.has("at-least") {
-		t.Error("the lock is still taken after lockd has exited")
+	_, err := cl.TryLock(t.Context(), r.name, c.conflictingOptions()...)
+	if h.heldAfterExit = errors.Is(err, client.ErrNotAcquired); h.heldAfterExit && !c.has("at-least") {
+		t.Error("lock is still held after lockd exited")
 	}
 	return h
 }

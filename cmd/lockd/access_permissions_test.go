@@ -1,0 +1,188 @@
+//go:build unix
+
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	gocmp "github.com/google/go-cmp/cmp"
+	"github.com/urfave/cli/v2"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/security/access"
+	"github.com/lockd/lockd/internal/test/docgen"
+	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/lockd"
+	"github.com/lockd/lockd/membership"
+)
+
+// TestPermissionTableListsAllCommands checks that the permission table in docs/security.md lists
+// exactly the existing commands.
+func TestPermissionTableListsAllCommands(t *testing.T) {
+	var documented, existing []string
+	for command := range docgen.Rights(t, docPath("security.md"), "Commands") {
+		command, _, _ = strings.Cut(command, " --")
+		documented = append(documented, command)
+	}
+	var walk func(commands []*cli.Command, prefix string)
+	walk = func(commands []*cli.Command, prefix string) {
+		for _, c := range commands {
+			if len(c.Subcommands) == 0 && !c.Hidden {
+				existing = append(existing, prefix+c.Name)
+			}
+			walk(c.Subcommands, prefix+c.Name+" ")
+		}
+	}
+	walk(newProgram(nil, io.Discard, io.Discard).app().Commands, "")
+	slices.Sort(documented)
+	slices.Sort(existing)
+	if diff := gocmp.Diff(existing, slices.Compact(documented)); diff != "" {
+		t.Errorf("commands in docs/security.md (-existing +documented):\n%s", diff)
+	}
+}
+
+// TestCommandPermissions checks that each command that contacts a cluster is allowed with its
+// documented permission and denied without it.
+func TestCommandPermissions(t *testing.T) {
+	skipIfShort(t)
+	permissions := docgen.Rights(t, docPath("security.md"), "Commands")
+	maps.DeleteFunc(permissions, func(_ string, need docgen.Need) bool { return need.About == "without a cluster" })
+	with, without := func(command string) string { return "with:" + command },
+		func(command string) string { return "without:" + command }
+	rules := "identities:\n" + identityYAML("holder", "hold: ''")
+	for command, need := range permissions {
+		required, others := grantsFor(need)
+		rules += identityYAML(with(command), required) + identityYAML(without(command), others)
+	}
+	file := writeFile(t, "access.yaml", rules)
+	node := testcluster.Start(t, 1, testcluster.OpenHTTP,
+		func(_ int, c *lockd.Config) { c.DataDir, c.Memory, c.AccessFile = "", true, file })
+	t.Setenv("LOCKD_ENDPOINTS", node.Addresses(0).Client)
+	t.Setenv("LOCKD_HTTP", node.Addresses(0).HTTP)
+	examples := exampleCommands(t, node.Addresses(0).Client)
+	for command, need := range permissions {
+		args := cmp.Or(examples[command], command)
+		if need.Right != "none" {
+			stderr, code := runAs(t, without(command), args)
+			if code != exit.Denied || !strings.Contains(stderr, " "+need.Right) {
+				t.Errorf("lockd %s without the %s permission: got exit code %d, stderr: %s; want it to be denied",
+					args, need.Right, code, stderr)
+			}
+		}
+		stderr, code := runAs(t, with(command), args)
+		if code == exit.Denied || code == exit.Usage || code == exit.Unavailable {
+			t.Errorf("lockd %s with the %s permission: unexpected exit code %d, stderr: %s",
+				args, need.Right, code, stderr)
+		}
+	}
+}
+
+// grantsFor returns two lists of grants in access rule syntax: the required permission, and all
+// permissions that do not imply it.
+func grantsFor(need docgen.Need) (required, others string) {
+	list := []string{"watch: ''", "hold: ''", "break: ''", "admin: true"}
+	others = strings.Join(slices.DeleteFunc(list, func(g string) bool {
+		return strings.HasPrefix(g, need.Right) || need.Right == "see" && g != "admin: true"
+	}), ", ")
+	switch scope, _ := strings.CutPrefix(need.About, "for "); {
+	case need.Right == "none":
+		return "", others
+	case need.Right == "admin":
+		return "admin: true", others
+	case scope == "all locks":
+		return need.Right + ": ''", need.Right + ": a/, " + others
+	default:
+		return fmt.Sprintf("%s: '%s'", need.Right, cmp.Or(scope, "a/")), others
+	}
+}
+
+// identityYAML returns the access rules entry for an identity whose credential is its name.
+func identityYAML(name, grants string) string {
+	return fmt.Sprintf("  '%s': { credentials: ['%v'], may: { %s } }\n",
+		strings.ReplaceAll(name, " ", "_"), access.HashOf([]byte(name)), grants)
+}
+
+// exampleCommands returns a command line for each command that requires arguments. It acquires the
+// locks that they refer to, so that each request reaches the permission check.
+func exampleCommands(t *testing.T, endpoint string) map[string]string {
+	t.Helper()
+	c, err := client.New(client.Config{Endpoints: []string{endpoint}, Credential: []byte("holder")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	// Close may fail because a test case breaks one of the locks.
+	t.Cleanup(func() { _ = c.Close(context.WithoutCancel(t.Context())) })
+	held := mustLock(t, c, "a/held")
+	mustLock(t, c, "a/broken")
+	examples := map[string]string{
+		"lock":          "lock a/free",
+		"elect":         "elect a/free -- true",
+		"bench":         "bench --clients 1 --time 1ms",
+		"bench --lock":  "bench --lock a/hot --clients 9 --time 1ms",
+		"lease acquire": "lease acquire a/new",
+		"break":         "break a/broken --now",
+		"slots":         "slots a/gpu 2",
+		"ls":            "ls a/",
+		"watch":         "watch a/ --prefix --current -o json",
+		"check-token": fmt.Sprintf("check-token a/held %d",
+			held.Token()),
+		"session show":    "session show " + held.Session().ID().String(),
+		"cluster join":    "cluster join " + endpoint,
+		"keyring use":     "keyring use 1f2e3d4c5b6a7988",
+		"keyring remove":  "keyring remove 1f2e3d4c5b6a7988",
+		"snapshot save":   "snapshot save -",
+		"leader --follow": "leader a/held --follow",
+	}
+	for _, command := range []string{"show", "why", "history", "leader"} {
+		examples[command] = command + " a/held"
+	}
+	for _, command := range []string{"cluster remove", "cluster promote", "cluster demote"} {
+		examples[command] = command + " n1"
+	}
+	for _, command := range []string{"lease renew", "lease take", "lease release", "lease show"} {
+		l, err := c.TryLease(t.Context(), "a/"+strings.Fields(command)[1], time.Hour)
+		if err != nil {
+			t.Fatal(err)
+		}
+		examples[command] = command + " " + l.Ref().String()
+	}
+	return examples
+}
+
+// runAs runs a command in this process with the given credential, until it exits or writes to
+// standard output. It returns standard error and the exit code.
+func runAs(t *testing.T, credential, args string) (stderr string, code int) {
+	t.Helper()
+	t.Setenv("LOCKD_CREDENTIAL_FILE", writeFile(t, "credential", credential))
+	// Standard input of "keyring install".
+	key, err := os.Open(writeFile(t, "key", membership.NewKey().String()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = key.Close() }()
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+	defer cancel()
+	var buf bytes.Buffer
+	p := newProgram(key, callbackWriter(cancel), &buf)
+	code = p.run(ctx, strings.Fields(args))
+	return buf.String(), code
+}
+
+// A callbackWriter calls itself on every write and discards the data.
+type callbackWriter func()
+
+func (w callbackWriter) Write(b []byte) (int, error) {
+	w()
+	return len(b), nil
+}

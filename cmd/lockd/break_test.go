@@ -1,0 +1,64 @@
+//go:build unix
+
+package main
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
+)
+
+// TestBreakNowKillsCommandIgnoringTerm checks that an immediate break kills the command after its
+// stop time, even if a break with a long grace period is in progress.
+func TestBreakNowKillsCommandIgnoringTerm(t *testing.T) {
+	t.Parallel()
+	endpoint, c := startServerAndClient(t)
+	for _, test := range []struct {
+		args     string
+		graceful bool
+	}{
+		{"lock a", false},
+		{"lock b", true},
+		{"elect c --once", false},
+	} {
+		args := strings.Fields(test.args)
+		args = append(args, "--ttl", "10m", "--stop-time", "200ms", "-c", openPipe+`trap '' TERM; `+loopForever)
+		p := newProcess(t, endpoint, args...)
+		lines := p.withPipe()
+		p.start()
+		expectLine(t, lines, "ready")
+		if test.graceful {
+			breakHolder(t, c, args[1], client.BreakOptions{Grace: time.Hour})
+			waitFor(t, "lockd to start stopping the command",
+				func() bool { return strings.Contains(p.stderr.String(), "stopping the command") })
+		}
+		breakHolder(t, c, args[1], client.BreakOptions{Now: true})
+		if code := p.exitCode(); code != exit.LockLost || !strings.Contains(p.stderr.String(), "was killed") {
+			t.Errorf("%s: got exit code %d (want %d), stderr: %s", test.args, code, exit.LockLost, p.stderr.String())
+		}
+		pipetest.WaitClosed(t, lines)
+	}
+}
+
+// TestBreakAllowsCleanup checks that the command may run for its stop time after an immediate
+// break, and for the whole grace period after a graceful break.
+func TestBreakAllowsCleanup(t *testing.T) {
+	t.Parallel()
+	endpoint, c := startServerAndClient(t)
+	for stopTime, o := range map[string]client.BreakOptions{"1m": {Now: true}, "1ms": {Grace: time.Hour}} {
+		p := newProcess(t, endpoint, "lock", "a", "--ttl", "10m", "--stop-time", stopTime,
+			"-c", openPipe+`trap 'sleep 0.2; echo clean >&3; exit' TERM; `+loopForever)
+		lines := p.withPipe()
+		p.start()
+		expectLine(t, lines, "ready")
+		breakHolder(t, c, "a", o)
+		expectLine(t, lines, "clean")
+		if code := p.exitCode(); code != exit.LockLost || strings.Contains(p.stderr.String(), "killed") {
+			t.Errorf("%+v: got exit code %d (want %d), stderr: %s", o, code, exit.LockLost, p.stderr.String())
+		}
+	}
+}

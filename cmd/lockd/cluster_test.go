@@ -1,0 +1,115 @@
+//go:build unix
+
+package main
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/doctor"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/lockd"
+)
+
+// enableGossip configures a free gossip port. The node's seeds are the given seeds and its own
+// address.
+func enableGossip(t *testing.T, c *lockd.Config, seeds ...string) {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = l.Close() }()
+	c.ListenGossip, c.Join = l.Addr().String(), append(seeds, l.Addr().String())
+}
+
+// TestClusterJoin checks that a node without a cluster suggests "cluster join", and that the
+// command adds the node and is idempotent.
+func TestClusterJoin(t *testing.T) {
+	t.Parallel()
+	startNode := func(name string, cfg *lockd.Config) string {
+		enableGossip(t, cfg)
+		cfg.Name, cfg.Memory, cfg.Logger = name, true, slog.New(slog.DiscardHandler)
+		cfg.ListenClient, cfg.ListenRaft, cfg.ListenHTTP = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
+		s, err := lockd.New(*cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		runErr := make(chan error, 1)
+		go func() { runErr <- s.Run(context.WithoutCancel(t.Context())) }()
+		t.Cleanup(func() {
+			_ = s.Close() // Run returns the error
+			if err := <-runErr; err != nil && !errors.Is(err, lockd.ErrClosed) {
+				t.Error(err)
+			}
+		})
+		waitFor(t, name+" to listen", func() bool { return s.Addresses().HTTP != "" })
+		return s.Addresses().HTTP
+	}
+	var firstConfig, secondConfig lockd.Config
+	first, second := startNode("n1", &firstConfig), startNode("n2", &secondConfig)
+	s, code := runClusterStatusJSON(t, second)
+	if code != exit.Unavailable || s.Cluster != "" || len(s.Findings) == 0 ||
+		!strings.Contains(s.Findings[0].Advice, "lockd cluster join") {
+		t.Errorf("before the join: got exit code %d and status %+v, want 69 and advice to join", code, s)
+	}
+	_, stderr, code := runSubprocess(t, "", "cluster", "join", "--http", second, "127.0.0.1:1")
+	if code != exit.Failure || !strings.Contains(stderr, "127.0.0.1:1") || !strings.Contains(stderr, "gossip address") {
+		t.Errorf("unreachable seed: got exit code %d (want %d), stderr: %s", code, exit.Failure, stderr)
+	}
+	if _, stderr, code := runSubprocess(t, "", "cluster", "join", "--http", second); code != exit.Usage {
+		t.Errorf("missing address: got exit code %d (want %d), stderr: %s", code, exit.Usage, stderr)
+	}
+	if _, stderr, code := runSubprocess(t, "", "cluster", "init", "--http", first); code != 0 {
+		t.Fatalf("init: got exit code %d (want 0), stderr: %s", code, stderr)
+	}
+	for _, wantText := range []string{"now a member of cluster ", "already a member of cluster "} {
+		_, stderr, code := runSubprocess(t, "", "cluster", "join", "--http", second, firstConfig.ListenGossip)
+		if code != 0 || !strings.Contains(stderr, wantText) {
+			t.Errorf("join: got exit code %d, stderr: %s; want 0 and %q", code, stderr, wantText)
+		}
+	}
+	s, code = runClusterStatusJSON(t, second)
+	checkFinding(t, "unencrypted gossip", &doctor.Report{Findings: s.Findings}, "keys", doctor.Warning, "not encrypted")
+	if code != 0 || len(s.Nodes) != 2 || s.Leader != "n1" {
+		t.Errorf("after the join: got exit code %d and status %+v, want 0 and two nodes with leader n1", code, s)
+	}
+}
+
+// TestClusterJoinHintDependsOnErrorCode checks that the hint is independent of the error message.
+// Releases up to 0.2.0 send no code, so their message is still recognized.
+func TestClusterJoinHintDependsOnErrorCode(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		errorCode lockd.ErrorCode
+		message   string
+		wantHint  bool
+	}{
+		{lockd.CodeSeedUnreachable, "reworded", true},
+		{"", lockd.NobodyMet, true},
+		{lockd.CodeNoLeader, lockd.NobodyMet, false},
+		{"", "reworded", false},
+	} {
+		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.Method != http.MethodPost {
+				_, _ = w.Write([]byte(`{"node": "n1"}`))
+				return
+			}
+			if test.errorCode != "" {
+				w.Header().Set(lockd.ErrorCodeHeader, string(test.errorCode))
+			}
+			http.Error(w, test.message, http.StatusConflict)
+		}))
+		t.Cleanup(node.Close)
+		_, stderr, _ := runInProcess(t, "cluster", "join", "n2:7402", "--http", node.Listener.Addr().String())
+		if !strings.Contains(stderr, test.message) || strings.Contains(stderr, "--listen-gossip") != test.wantHint {
+			t.Errorf("%+v: unexpected stderr: %s", test, stderr)
+		}
+	}
+}

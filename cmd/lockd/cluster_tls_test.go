@@ -1,0 +1,92 @@
+//go:build unix
+
+package main
+
+import (
+	"encoding/pem"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/security/tlsmux"
+)
+
+// TestHTTPPortWithTLS checks that the credential is sent to the HTTP port, but never in plaintext
+// if TLS is configured, and that each misconfiguration has its own error.
+func TestHTTPPortWithTLS(t *testing.T) {
+	t.Parallel()
+	reject := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("WWW-Authenticate", "Bearer")
+		http.Error(w, "received: "+r.Header.Get("Authorization"), http.StatusUnauthorized)
+	})
+	secured, plain := httptest.NewTLSServer(reject), httptest.NewServer(reject)
+	t.Cleanup(secured.Close)
+	t.Cleanup(plain.Close)
+	ca := writeFile(t, "ca.pem",
+		string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: secured.Certificate().Raw})))
+	credential := writeFile(t, "credential", "secret\n")
+	for _, test := range []struct {
+		http     string
+		flags    []string
+		code     int
+		wantText string
+	}{
+		{
+			secured.URL,
+			[]string{"--cacert", ca, "--credential-file", credential},
+			exit.Denied,
+			"received: Bearer secret\n       the credential is not in",
+		},
+		{plain.URL, []string{"--credential-file", credential}, exit.Denied, "received: Bearer secret\n"},
+		{plain.URL, []string{"--cacert", ca, "--credential-file", credential}, exit.Denied, "received:\n"},
+		{plain.URL, []string{"--credential-file", "missing"}, exit.Failure, "credential: open missing"},
+		{secured.URL, nil, exit.Unavailable, "an untrusted CA"},
+		{
+			strings.TrimPrefix(secured.URL, "https://"),
+			[]string{"--cacert", ca, "--credential-file", credential},
+			exit.Denied, "received: Bearer secret\n",
+		},
+		{
+			strings.TrimPrefix(secured.URL, "https://"),
+			[]string{"--credential-file", credential},
+			exit.Unavailable,
+			"an untrusted CA",
+		},
+		{strings.Replace(plain.URL, "http:", "https:", 1), nil, exit.Unavailable, "without https://"},
+	} {
+		_, stderr, code := runSubprocess(t, "", append(test.flags, "cluster", "status", "--http", test.http)...)
+		if code != test.code || !strings.Contains(stderr, test.wantText) {
+			t.Errorf("%s %v: got exit code %d, stderr: %s; want %d and %q",
+				test.http, test.flags, code, stderr, test.code, test.wantText)
+		}
+	}
+}
+
+// TestAdminCommandsUseOptionalTLS checks that if TLS is configured, a credential is sent over TLS
+// even if the port also accepts plaintext.
+func TestAdminCommandsUseOptionalTLS(t *testing.T) {
+	t.Parallel()
+	tlsServer := httptest.NewTLSServer(nil)
+	tlsServer.Close()
+	node := httptest.NewUnstartedServer(tlsmux.Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("WWW-Authenticate", "Bearer")
+		protocol := map[bool]string{true: "TLS", false: "plaintext"}[r.TLS != nil]
+		http.Error(w, protocol+" "+r.Header.Get("Authorization"), http.StatusUnauthorized)
+	})))
+	node.Listener = &tlsmux.Listener{
+		Listener: node.Listener, TLS: tlsServer.TLS, AcceptPlaintext: true, Clients: new(tlsmux.Clients),
+	}
+	node.Start()
+	t.Cleanup(node.Close)
+	block := &pem.Block{Type: "CERTIFICATE", Bytes: tlsServer.Certificate().Raw}
+	ca := writeFile(t, "ca.pem", string(pem.EncodeToMemory(block)))
+	credential := writeFile(t, "credential", "key")
+	args := []string{"--credential-file", credential, "cluster", "status", "--http", node.Listener.Addr().String()}
+	for want, flags := range map[string][]string{"TLS Bearer key": {"--cacert", ca}, "plaintext Bearer key": nil} {
+		if _, stderr, _ := runInProcess(t, append(flags, args...)...); !strings.Contains(stderr, want) {
+			t.Errorf("flags %v: got stderr %q, want it to contain %q", flags, stderr, want)
+		}
+	}
+}

@@ -1,0 +1,63 @@
+//go:build unix
+
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/test/testcluster"
+)
+
+// TestUnusableEndpoints checks that the error names the specific cause instead of reporting only
+// that no node responded.
+func TestUnusableEndpoints(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	c := testcluster.Start(t, 1)
+	addrs, waiting := c.Addresses(0), startWaitingNode(t)
+	cert, _ := newSelfSignedCert(t)
+	for _, test := range []struct{ args, wantText, wantHint string }{
+		{"-e " + addrs.HTTP, "is an HTTP port", "use the client port"},
+		{"-e " + addrs.Raft, "is not the client port of a node", "use the client port"},
+		{"-e 127.0.0.1:1", "no node is listening on 127.0.0.1:1", "is lockd running?"},
+		{
+			"-e 127.0.0.1:1,127.0.0.1:2",
+			"no node is listening on 127.0.0.1:1: connection refused\n       no node is listening on 127.0.0.1:2",
+			"is lockd running?",
+		},
+		{"-e " + waiting.Client, "accepts connections but does not respond", "run lockd health --ready"},
+		{"--cacert " + cert + " -e " + addrs.Client, "does not support TLS", "omit --tls"},
+	} {
+		args := append(strings.Fields(test.args), "--timeout", "300ms", "show", "a")
+		_, stderr, code := runSubprocess(t, "", args...)
+		if code != exit.Unavailable || !strings.Contains(stderr, test.wantText) ||
+			strings.Count(stderr, test.wantHint) != 1 {
+			t.Errorf("%s: got exit code %d (want %d), stderr: %s", test.args, code, exit.Unavailable, stderr)
+		}
+	}
+	_, stderr, code := runSubprocess(t, "", "-e", "http://n1/", "ls")
+	if code != exit.Usage || !strings.Contains(stderr, "use host:port without http://, such as n1") {
+		t.Errorf("URL as endpoint: got exit code %d (want %d), stderr: %s", code, exit.Usage, stderr)
+	}
+	_, stderr, code = runSubprocess(t, "", "cluster", "members", "--http", addrs.Client)
+	if code != exit.Unavailable || !strings.Contains(stderr, "is not the HTTP port") {
+		t.Errorf("client port as --http: got exit code %d (want %d), stderr: %s", code, exit.Unavailable, stderr)
+	}
+}
+
+// TestNoLeaderErrorNamesUnreachableNodes stops two of three nodes and checks that the error lists
+// exactly those two.
+func TestNoLeaderErrorNamesUnreachableNodes(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	c := testcluster.Start(t, 3)
+	c.Crash(1)
+	c.Crash(2)
+	waitFor(t, "the error to name the unreachable nodes", func() bool {
+		_, stderr, code := runSubprocess(t, c.Addresses(0).Client, "--timeout", "300ms", "lock", "a", "--", "true")
+		return code == exit.Unavailable &&
+			strings.Contains(stderr, "the cluster has no leader: "+c.Name(1)+", "+c.Name(2)+" unreachable")
+	})
+}

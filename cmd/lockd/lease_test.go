@@ -1,0 +1,61 @@
+//go:build unix
+
+package main
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+)
+
+// TestLeaseCommands checks that separate processes can renew, show, take over and release a lease
+// with only its reference.
+func TestLeaseCommands(t *testing.T) {
+	skipIfShort(t)
+	endpoint := startServer(t)
+	lease := func(code int, args ...string) (stdout, stderr string) {
+		t.Helper()
+		stdout, stderr, got := runSubprocess(t, endpoint, append([]string{"lease"}, args...)...)
+		if got != code {
+			t.Fatalf("%v: got exit code %d, want %d; stderr: %s", args, got, code, stderr)
+		}
+		return strings.TrimSuffix(stdout, "\n"), stderr
+	}
+	ref, stderr := lease(0, "acquire", "backups/db", "--ttl", "2h", "--value", "step 1")
+	if parsed, err := client.ParseLeaseRef(ref); err != nil || parsed.Name != "backups/db" ||
+		!strings.Contains(stderr, "leased \"backups/db\" until ") {
+		t.Fatalf("acquire: got reference %q (parse error %v), stderr: %s", ref, err, stderr)
+	}
+	lease(exit.NotAcquired, "acquire", "backups/db", "--try")
+	lease(9, "acquire", "backups/db", "--wait", "100ms", "-E", "9")
+	lease(0, "renew", ref, "--ttl", "3h")
+	stdout, _ := lease(0, "show", ref)
+	if !strings.Contains(stdout, "step 1") ||
+		!strings.Contains(stdout, "lease, in 3h") && !strings.Contains(stdout, "lease, in 2h59m") {
+		t.Errorf("show: got %s, want the value and a TTL of 3h", stdout)
+	}
+	taken, _ := lease(0, "take", ref, "--ttl", "1h", "-o", "json")
+	checkJSONKeys(t, taken, "lease", "name", "reference", "token", "ttl_ms", "valid_until", "previous")
+	lease(exit.Failure, "renew", ref)
+	_, stderr = lease(exit.Failure, "release", ref)
+	if !strings.Contains(stderr, "hold not found or already ended") || !strings.Contains(stderr, "lockd show") {
+		t.Errorf("release with an outdated reference: unexpected stderr: %s", stderr)
+	}
+	stdout, _ = lease(0, "acquire", "other", "-o", "json", "-q")
+	checkJSONKeys(t, stdout, "lease", "name", "reference", "token", "ttl_ms", "valid_until")
+}
+
+// TestLeasePrintsExpiry checks that the printed expiry is the current time plus the TTL, not the
+// earlier validity deadline.
+func TestLeasePrintsExpiry(t *testing.T) {
+	const minute = "2006-01-02 15:04"
+	earliest := time.Now().Add(48 * time.Hour).Format(minute)
+	_, stderr, code := runSubprocess(t, startServer(t), "lease", "acquire", "--ttl", "48h", "--", "-name")
+	if latest := time.Now().Add(48 * time.Hour).Format(minute); code != 0 ||
+		!strings.Contains(stderr, earliest) && !strings.Contains(stderr, latest) {
+		t.Errorf("got exit code %d, stderr: %s; want 0 and expiry %s", code, stderr, latest)
+	}
+}

@@ -1,0 +1,81 @@
+//go:build unix
+
+package main
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
+)
+
+// TestBreakEndsMinimumHold checks that both an immediate and a graceful break stop the command and
+// end the minimum hold.
+func TestBreakEndsMinimumHold(t *testing.T) {
+	t.Parallel()
+	endpoint, c := startServerAndClient(t)
+	for name, o := range map[string]client.BreakOptions{"now": {Now: true}, "graceful": {Grace: testTimeout}} {
+		p := newProcess(t, endpoint, "lock", name, "--at-least", "1h", "--ttl", "10m", "-c", openPipe+loopForever)
+		lines := p.withPipe()
+		p.start()
+		expectLine(t, lines, "ready")
+		breakHolder(t, c, name, o)
+		if code := p.exitCode(); code != exit.LockLost {
+			t.Errorf("%s: got exit code %d (want %d), stderr: %s", name, code, exit.LockLost, p.stderr.String())
+		}
+		mustLock(t, c, name)
+	}
+}
+
+// TestMinimumHoldEndsAsRelease checks that after a clean exit, the hold is recorded as released, so
+// that no lock-delay follows.
+func TestMinimumHoldEndsAsRelease(t *testing.T) {
+	t.Parallel()
+	endpoint, c := startServerAndClient(t)
+	gate := pipetest.Mkfifo(t)
+	script := openPipe + `echo ready >&3; read go <"` + gate + `"`
+	p := newProcess(t, endpoint, "lock", "a", "--at-least", "2s", "--lock-delay", "1m", "-c", script)
+	lines := p.withPipe()
+	p.start()
+	expectLine(t, lines, "ready")
+	// Only a request that is already queued is notified of a release.
+	l, err := c.Lock(t.Context(), "a", client.MaxWait(testTimeout), client.OnQueued(func(client.Queued) {
+		if err := os.WriteFile(gate, []byte("go\n"), 0); err != nil {
+			t.Error(err)
+		}
+	}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if how := l.Previous().How; how != client.HowReleased {
+		t.Errorf("got end reason %v for the previous hold, want released", how)
+	}
+	if code := p.exitCode(); code != 0 {
+		t.Errorf("got exit code %d (want 0), stderr: %s", code, p.stderr.String())
+	}
+}
+
+func TestInvalidTakeIsRejected(t *testing.T) {
+	for _, args := range []string{"--take 2", "--slots 2 --take 3", "--slots 2 --take -1"} {
+		_, stderr, code := runInProcess(t, append([]string{"lock", "a"}, strings.Fields(args)...)...)
+		if code != exit.Usage || !strings.Contains(stderr, "--take") || !strings.Contains(stderr, "--slots") {
+			t.Errorf("%s: got exit code %d (want %d), stderr: %s", args, code, exit.Usage, stderr)
+		}
+	}
+}
+
+// TestLockOncePerPeriod checks that with --at-least, a second host on the same schedule cannot
+// acquire the lock even though the job has finished.
+func TestLockOncePerPeriod(t *testing.T) {
+	endpoint := startServer(t)
+	for _, want := range []int{7, exit.NotAcquired} {
+		_, stderr, code := runSubprocess(t, endpoint, "lock", "jobs/mail", "--at-least", "50s", "--try", "-c",
+			`[ "$LOCKD_TOKEN" -gt 0 ] && exit 7`)
+		if code != want {
+			t.Errorf("got exit code %d, want %d; stderr: %s", code, want, stderr)
+		}
+	}
+}

@@ -1,0 +1,162 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
+)
+
+// detachedWorker is a script that starts a worker in a new session. The worker ignores termination
+// signals and prints its PID to the pipe.
+const detachedWorker = `setsid sh -c 'trap "" TERM HUP INT; echo $$ >&3; ` +
+	`i=0; while [ $((i+=1)) -lt 2000 ]; do sleep 0.05; done' & wait`
+
+// awaitListener is a script prefix that waits until lockd's signal listener has joined the
+// command's process group.
+const awaitListener = `until grep -qs "(lock-listener) . $PPID $$ " /proc/[0-9]*/stat; do sleep 0.01; done; `
+
+// TestLockHolderKilledOrStopped checks that if lockd itself is killed or stopped, all processes of
+// its command are dead before the lock is granted again.
+func TestLockHolderKilledOrStopped(t *testing.T) {
+	t.Parallel()
+	endpoint := startServer(t)
+	for _, sig := range []syscall.Signal{syscall.SIGKILL, syscall.SIGSTOP} {
+		p := newProcess(t, endpoint, "lock", "a", "--ttl", "2s", "--", "sh", "-c", openPipe+detachedWorker)
+		lines := p.withPipe()
+		p.start()
+		worker := pipetest.ReadLine(t, lines)
+		p.signal(sig)
+		stdout, stderr, code := runSubprocess(t, endpoint, "lock", "a", "--", "sh", "-c",
+			"grep -qs '^State:.[^ZX]' /proc/"+worker+"/status && echo alive || echo dead")
+		if code != 0 || stdout != "dead\n" {
+			t.Errorf("%v: next holder found the worker %q (exit code %d, stderr: %s), want dead",
+				sig, stdout, code, stderr)
+		}
+		pipetest.WaitClosed(t, lines)
+	}
+}
+
+// TestLockDeliversSignalOnce checks that the command receives a signal exactly once, whether it is
+// sent to lockd, to its process group as well, or to every process.
+func TestLockDeliversSignalOnce(t *testing.T) {
+	endpoint := startServer(t)
+	for name, send := range map[string]func(lockd int, pids []int){
+		"lockd only": func(lockd int, _ []int) { _ = syscall.Kill(lockd, syscall.SIGINT) },
+		"process group, like timeout(1)": func(lockd int, _ []int) {
+			_ = syscall.Kill(lockd, syscall.SIGINT)
+			_ = syscall.Kill(-lockd, syscall.SIGINT)
+		},
+		"every process, like systemd": func(_ int, pids []int) {
+			for _, pid := range pids {
+				_ = syscall.Kill(pid, syscall.SIGINT)
+			}
+		},
+	} {
+		p := newProcess(t, endpoint, "lock", "a", "--", "sh", "-c",
+			openPipe+`trap 'echo got >&3' INT; trap 'echo end >&3; exit 7' TERM; `+
+				`echo $$ $PPID >&3; while :; do sleep 0.05; done`)
+		p.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+		lines := p.withPipe()
+		p.start()
+		pids := []int{p.Process.Pid}
+		for pid := range strings.FieldsSeq(pipetest.ReadLine(t, lines)) {
+			n, err := strconv.Atoi(pid)
+			if err != nil {
+				t.Fatal(err)
+			}
+			pids = append(pids, n)
+		}
+		send(p.Process.Pid, pids)
+		got := pipetest.ReadLine(t, lines)
+		p.signal(syscall.SIGTERM) // forwarded after any duplicate SIGINT
+		if end := pipetest.ReadLine(t, lines); got != "got" || end != "end" {
+			t.Errorf("%s: command printed %q and %q, want \"got\" and \"end\"", name, got, end)
+		}
+		if code := p.exitCode(); code != 7 {
+			t.Errorf("%s: got exit code %d (want 7), stderr: %s", name, code, p.stderr.String())
+		}
+	}
+}
+
+// TestLockSecondCtrlC checks that a second Ctrl-C kills a command that ignores the first, unless
+// the command has disabled canonical mode, as an interactive shell does.
+func TestLockSecondCtrlC(t *testing.T) {
+	_, master, screen := startOnTerminal(t, startServer(t),
+		`"$0" lock a -- sh -c '`+awaitListener+`trap "sleep 0.2; echo continuing" INT
+		echo running; while :; do sleep 0.05; done'
+		echo "code $?"; "$0" lock a -- sh -c '`+awaitListener+`trap "echo again" INT; stty -icanon
+		echo editing; while :; do sleep 0.05; done'`)
+	waitForLine(t, screen, "running")
+	fmt.Fprint(master, "\x03")
+	waitForLine(t, screen, "continuing")
+	fmt.Fprint(master, "\x03")
+	if line := waitForLine(t, screen, "code"); !strings.HasSuffix(line, "code 137") {
+		t.Errorf("got line %q, want exit code 137", line)
+	}
+	waitForLine(t, screen, "editing")
+	for range 3 {
+		fmt.Fprint(master, "\x03")
+		waitForLine(t, screen, "again")
+	}
+}
+
+// TestLockReportsRemainingProcesses checks that lockd lists the processes that outlive the command,
+// and that --until-last holds the lock until they exit.
+func TestLockReportsRemainingProcesses(t *testing.T) {
+	endpoint := startServer(t)
+	for _, test := range []struct {
+		flag, wantText string
+		wantTryCode    int
+	}{
+		{"--shared=false", "still running without the lock: sh (", 0},
+		{"--until-last", "holding the lock until these processes exit: sh (", exit.NotAcquired},
+	} {
+		gate := pipetest.Mkfifo(t)
+		p := newProcess(t, endpoint, "lock", "a", test.flag, "--", "sh", "-c",
+			openPipe+`sh -c 'read go <"$GO"' >/dev/null 2>&1 & exit 3`)
+		p.Env = append(p.Env, "GO="+gate)
+		lines := p.withPipe()
+		p.start()
+		waitFor(t, "lockd to list the remaining processes",
+			func() bool { return strings.Contains(p.stderr.String(), test.wantText) })
+		if test.wantTryCode == 0 {
+			<-p.exited
+		}
+		if _, stderr, code := runSubprocess(t, endpoint, "lock", "a", "--try", "--", "true"); code != test.wantTryCode {
+			t.Errorf("%s: --try: got exit code %d (want %d), stderr: %s", test.flag, code, test.wantTryCode, stderr)
+		}
+		if err := os.WriteFile(gate, []byte("go\n"), 0); err != nil {
+			t.Fatal(err)
+		}
+		pipetest.WaitClosed(t, lines)
+		if code := p.exitCode(); code != 3 {
+			t.Errorf("%s: got exit code %d (want 3), stderr: %s", test.flag, code, p.stderr.String())
+		}
+	}
+}
+
+// TestLockAsContainerInit checks that lockd reaps orphaned processes when it runs as PID 1. They
+// would otherwise remain zombies.
+func TestLockAsContainerInit(t *testing.T) {
+	unshare, err := exec.LookPath("unshare")
+	if err != nil || exec.CommandContext(t.Context(), unshare, "--pid", "--fork", "--mount-proc", "true").Run() != nil {
+		t.Skip("cannot create a PID namespace")
+	}
+	const script = `while grep -qs "(sleep) [^Z]" /proc/[0-9]*/stat; do :; done; ` +
+		`grep -s "(sleep) Z" /proc/[0-9]*/stat; exit 5`
+	p := newProcess(t, startServer(t))
+	p.Path, p.Args = unshare, []string{
+		"unshare", "--pid", "--fork", "--mount-proc", "sh", "-c",
+		`(sleep 0 &); (sleep 0.3 &); exec "$0" lock a -- sh -c '` + script + `'`, os.Args[0],
+	}
+	if code := p.start().exitCode(); code != 5 || p.stdout.String() != "" {
+		t.Errorf("got exit code %d (want 5), output:\n%s%s", code, p.stdout.String(), p.stderr.String())
+	}
+}
