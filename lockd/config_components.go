@@ -12,6 +12,7 @@ import (
 	"go.opentelemetry.io/otel/trace/noop"
 
 	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/frontend/server/admission"
 	"github.com/lockd/lockd/internal/observability/metrics"
 	"github.com/lockd/lockd/internal/storage/nodestore"
 	"github.com/lockd/lockd/membership"
@@ -73,7 +74,7 @@ func (c *Config) limits(maxFiles uint64) Limits {
 		return l
 	}
 	maxFiles = min(maxFiles, 1<<30)
-	if maxClients := server.ClientsWithin(int(maxFiles - min(reservedFiles, maxFiles/2))); maxClients < l.Connections {
+	if maxClients := admission.MaxClients(int(maxFiles - min(reservedFiles, maxFiles/2))); maxClients < l.Connections {
 		c.Logger.Info("connection limit reduced to fit the open file limit",
 			slog.Int("clients", maxClients), slog.Int("allowed", l.Connections))
 		l.Connections = maxClients

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
@@ -77,7 +78,7 @@ func acquireRequest(ref wire.Life, seq uint64, name string) func(id uint64) wire
 			ID:      id,
 			Request: wire.Request{Life: ref, Seq: seq, Acked: seq - 1},
 			Names:   []string{name},
-			Mode:    wire.Exclusive,
+			Mode:    locktypes.Exclusive,
 			Owner:   seq,
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/test/frames"
 )
@@ -148,7 +149,7 @@ func (c *rawClient) acquire(ref wire.Life, seq uint64, name string, wait time.Du
 			ID:      i,
 			Request: wire.Request{Life: ref, Seq: seq, Acked: seq - 1},
 			Names:   []string{name},
-			Mode:    wire.Exclusive,
+			Mode:    locktypes.Exclusive,
 			Wait:    wait,
 			Owner:   seq,
 		}

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
@@ -218,7 +219,7 @@ func TestSessionExpiresWithoutKeepalives(t *testing.T) {
 		if elapsed := time.Since(opened); elapsed < ttl-100*time.Millisecond || elapsed > ttl+300*time.Millisecond {
 			t.Errorf("lock was granted after %v, want the TTL of %v plus at most 300ms", elapsed, ttl)
 		}
-		if waitOver.Outcome.Code != wire.Granted || waitOver.Outcome.Previous.How != wire.Expired {
+		if waitOver.Outcome.Code != wire.Granted || waitOver.Outcome.Previous.How != locktypes.Expired {
 			t.Errorf("got wait outcome %+v, want a grant after an expired hold", waitOver.Outcome)
 		}
 	})

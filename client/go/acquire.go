@@ -13,19 +13,12 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/lockd/lockd/internal/clientcore"
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// Limits that the client checks before it sends a request. The cluster may enforce lower ones.
-const (
-	maxNameLen     = 512
-	maxNames       = 64
-	maxValueLen    = 64 << 10
-	maxIdentityLen = 1024
-	maxPriority    = 100
-	minLeaseTTL    = time.Second
-	maxLeaseTTL    = 30 * 24 * time.Hour
-)
+// maxIdentityLen is the maximum length of Config.Identity in bytes.
+const maxIdentityLen = 1024
 
 // Lock acquires the named lock, blocking until it is granted or ctx is canceled. The lock is
 // exclusive unless [Shared] or [Slots] is set. Requests of equal priority are granted in order of
@@ -115,8 +108,8 @@ func newAcquireRequest(
 
 func (req *acquireRequest) validate(c *Client) error {
 	names := req.msg.Names
-	if len(names) == 0 || len(names) > maxNames {
-		return fmt.Errorf("%w: got %d lock names, want 1 to %d", ErrInvalid, len(names), maxNames)
+	if len(names) == 0 || len(names) > locktypes.MaxNames {
+		return fmt.Errorf("%w: got %d lock names, want 1 to %d", ErrInvalid, len(names), locktypes.MaxNames)
 	}
 	for i, name := range names {
 		if err := validateName(name); err != nil {
@@ -131,18 +124,18 @@ func (req *acquireRequest) validate(c *Client) error {
 		return fmt.Errorf("%w: slot limit %d is out of range", ErrInvalid, req.slots)
 	case req.count < 0 || req.count > req.slots:
 		return fmt.Errorf("%w: SlotCount %d is not between 0 and the slot limit %d", ErrInvalid, req.count, req.slots)
-	case req.priority < 0 || req.priority > maxPriority:
-		return fmt.Errorf("%w: priority %d is not between 0 and %d", ErrInvalid, req.priority, maxPriority)
+	case req.priority < 0 || req.priority > locktypes.MaxPriority:
+		return fmt.Errorf("%w: priority %d is not between 0 and %d", ErrInvalid, req.priority, locktypes.MaxPriority)
 	case req.msg.Wait < 0:
 		return fmt.Errorf("%w: MaxWait %v is negative", ErrInvalid, req.msg.Wait)
 	case req.msg.Delay < 0:
 		return fmt.Errorf("%w: LockDelay %v is negative", ErrInvalid, req.msg.Delay)
 	case req.atLeast && req.op == opLease:
 		return fmt.Errorf("%w: AtLeast does not apply to a lease", ErrInvalid)
-	case req.atLeast && (req.msg.MinHold <= 0 || req.msg.MinHold > maxLeaseTTL):
-		return fmt.Errorf("%w: AtLeast(%v) must be positive and at most %v", ErrInvalid, req.msg.MinHold, maxLeaseTTL)
-	case len(req.msg.Value) > maxValueLen:
-		return tooLongError("value", len(req.msg.Value), maxValueLen)
+	case req.atLeast && (req.msg.MinHold <= 0 || req.msg.MinHold > locktypes.MaxMinHold):
+		return fmt.Errorf("%w: AtLeast(%v) must be positive and at most %v", ErrInvalid, req.msg.MinHold, locktypes.MaxMinHold)
+	case len(req.msg.Value) > locktypes.MaxValueLen:
+		return tooLongError("value", len(req.msg.Value), locktypes.MaxValueLen)
 	case req.session != nil && req.session.c != c:
 		return fmt.Errorf("%w: the session passed to InSession belongs to another client", ErrInvalid)
 	}
@@ -157,8 +150,8 @@ func validateName(name string) error {
 	switch {
 	case name == "":
 		return fmt.Errorf("%w: name is empty", ErrInvalid)
-	case len(name) > maxNameLen:
-		return tooLongError("name", len(name), maxNameLen)
+	case len(name) > locktypes.MaxNameLen:
+		return tooLongError("name", len(name), locktypes.MaxNameLen)
 	case !utf8.ValidString(name):
 		return fmt.Errorf("%w: name %q is not valid UTF-8", ErrInvalid, name)
 	}

@@ -214,6 +214,7 @@ func orphanLease(t *testing.T, env *testEnv, c, other *client.Client) <-chan err
 	env.partition("a")
 	must(t, holder.Unlock(t.Context()))
 	time.Sleep(2 * client.DefaultTTL)
+	synctest.Wait()
 	return acquired
 }
 

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
@@ -407,7 +408,7 @@ func (l *Lease) end(cause error) {
 // error and the release continues in the background.
 func (l *Lease) Release(ctx context.Context) error {
 	alreadyDone := ctx.Err() != nil
-	timeout := l.attemptTimeout(maxLeaseTTL)
+	timeout := l.attemptTimeout(locktypes.MaxLeaseTTL)
 	defer l.c.leases.beginRelease(l.ref)()
 	ctx, cancel := l.c.releaseContext(ctx, alreadyDone)
 	defer cancel()
@@ -452,8 +453,8 @@ func (l *Lease) HandOn(ctx context.Context, ttl time.Duration) (*Lease, error) {
 	if err := context.Cause(ctx); err != nil {
 		return nil, &Error{Op: opTakeOver, Name: l.ref.Name, Known: true, Err: err}
 	}
-	if ttl < minLeaseTTL || ttl > maxLeaseTTL {
-		err := fmt.Errorf("%w: TTL %v is not between %v and %v", ErrInvalid, ttl, minLeaseTTL, maxLeaseTTL)
+	if ttl < locktypes.MinLeaseTTL || ttl > locktypes.MaxLeaseTTL {
+		err := fmt.Errorf("%w: TTL %v is not between %v and %v", ErrInvalid, ttl, locktypes.MinLeaseTTL, locktypes.MaxLeaseTTL)
 		return nil, &Error{Code: uint16(wire.Invalid), Op: opTakeOver, Name: l.ref.Name, Known: true, Err: err}
 	}
 	timeout := l.attemptTimeout(ttl)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
@@ -161,7 +162,7 @@ func (h *leasedLock) releaseAfterMinHold(ctx context.Context) error {
 		return nil // no renewal has extended the lease
 	}
 	// A renewal cannot shorten a lease, but a takeover can.
-	_, err := h.lease.HandOn(ctx, max(remaining, minLeaseTTL))
+	_, err := h.lease.HandOn(ctx, max(remaining, locktypes.MinLeaseTTL))
 	if errors.Is(err, ErrBroken) {
 		return h.lease.Release(ctx)
 	}

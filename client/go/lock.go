@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/clientcore"
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
@@ -23,7 +24,7 @@ type Lock struct {
 	seq      uint64 // sequence number of the acquire request
 
 	names     []string
-	mode      wire.Mode
+	mode      locktypes.Mode
 	token     uint64
 	floor     uint64
 	previous  Previous
@@ -372,8 +373,8 @@ func (l *Lock) releaseCall() (call *pendingCall, created bool) {
 // The maximum size is 64 KiB.
 func (l *Lock) SetValue(ctx context.Context, value []byte) error {
 	call := newCall(opSetValue, l.Name())
-	if len(value) > maxValueLen {
-		call.fail(&Error{Known: true, Err: tooLongError("value", len(value), maxValueLen)})
+	if len(value) > locktypes.MaxValueLen {
+		call.fail(&Error{Known: true, Err: tooLongError("value", len(value), locktypes.MaxValueLen)})
 		return call.result.err
 	}
 	if err := l.Err(); err != nil {

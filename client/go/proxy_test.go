@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/test/frames"
 )
@@ -264,7 +265,7 @@ func TestRevocation(t *testing.T) {
 				if m.Type() != wire.TypeKeepAliveAnswer {
 					return []wire.Message{m}
 				}
-				return []wire.Message{&wire.Revoked{Life: sessionRef, Name: "a", Token: l.Token(), How: wire.Broken}, m}
+				return []wire.Message{&wire.Revoked{Life: sessionRef, Name: "a", Token: l.Token(), How: locktypes.Broken}, m}
 			}
 		})
 		<-l.Context().Done()
@@ -295,7 +296,7 @@ func TestSessionEnded(t *testing.T) {
 					return []wire.Message{m}
 				}
 				ended = true
-				return []wire.Message{&wire.SessionEnded{Life: k.Life, How: wire.Broken, Index: 1, Clock: k.Clock}}
+				return []wire.Message{&wire.SessionEnded{Life: k.Life, How: locktypes.Broken, Index: 1, Clock: k.Clock}}
 			}
 		})
 		confirmed := l.ValidUntil()

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/test/frames"
 	"github.com/lockd/lockd/internal/test/testcluster"
@@ -95,7 +96,7 @@ func (c *rawClient) acquire(ref wire.Life, seq uint64, want wire.Code) wire.Outc
 		ID:      c.lastID,
 		Request: wire.Request{Life: ref, Seq: seq},
 		Names:   []string{"hot"},
-		Mode:    wire.Exclusive,
+		Mode:    locktypes.Exclusive,
 		Wait:    wire.Forever,
 		Owner:   seq,
 	})

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/lockd/locktable"
 )
@@ -500,7 +501,7 @@ func (s *sample) reportEndEarly(r *rand.Rand) bool {
 		Process: "c1",
 		Conn:    1,
 		At:      s.h.Frames[len(s.h.Frames)-1].At,
-		Message: &wire.SessionEnded{Life: wireRef(x.Lives[0]), How: wire.Expired, Index: index - 1},
+		Message: &wire.SessionEnded{Life: wireRef(x.Lives[0]), How: locktypes.Expired, Index: index - 1},
 	})
 	return true
 }

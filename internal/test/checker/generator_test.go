@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/lockd/locktable"
@@ -140,7 +141,7 @@ func outcomeOf(r locktable.Reply) wire.Outcome {
 		Deadline: r.Deadline,
 		Ahead:    uint64(r.Ahead),
 		Behind:   uint64(r.Behind),
-		Previous: wire.Ending{How: r.Previous.How, Token: r.Previous.Token},
+		Previous: locktypes.Ending{How: r.Previous.How, Token: r.Previous.Token},
 	}
 }
 
@@ -285,7 +286,7 @@ func (g *generator) newOperation(c *simClient, call int64, o Operation) Operatio
 	return o
 }
 
-func modeOf(m wire.Mode) Mode { return []Mode{"", Exclusive, Shared, Slot}[m] }
+func modeOf(m locktypes.Mode) Mode { return []Mode{"", Exclusive, Shared, Slot}[m] }
 
 func commandOf(a *wire.Acquire) *locktable.Acquire {
 	return &locktable.Acquire{
@@ -303,16 +304,16 @@ func (g *generator) randomAcquire(c *simClient) *wire.Acquire {
 	a := &wire.Acquire{
 		ID:      g.nextID(),
 		Request: wire.Request{Life: wireRef(c.ref), Seq: c.seq, Acked: c.seq - 1, Seen: []uint64{c.seq - 1}},
-		Mode:    wire.Exclusive,
+		Mode:    locktypes.Exclusive,
 		Wait:    []time.Duration{0, wire.Forever}[g.rng.IntN(2)],
 		Owner:   c.seq,
 		Names:   []string{fmt.Sprint("x", g.rng.IntN(g.keys))},
 	}
 	switch g.rng.IntN(8) {
 	case 0, 1:
-		a.Names, a.Mode = []string{"shared"}, wire.Mode(1+g.rng.IntN(2))
+		a.Names, a.Mode = []string{"shared"}, locktypes.Mode(1+g.rng.IntN(2))
 	case 2, 3:
-		a.Names, a.Mode, a.Limit = []string{"slots"}, wire.Slot, 2
+		a.Names, a.Mode, a.Limit = []string{"slots"}, locktypes.Slot, 2
 	case 4:
 		a.Names = []string{"x0", "x1"}
 	case 5:

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/lockd/locktable"
 )
@@ -35,7 +36,7 @@ func TestKeepAliveMustFollowRevocation(t *testing.T) {
 			Request: locktable.Request{Session: c.ref, Seq: 1}, Names: []string{"a"}, Mode: locktable.Exclusive,
 		}).Token
 		g.apply(g.now, &locktable.Break{Name: "a", Token: token, Now: true})
-		revoked := &wire.Revoked{Life: c.ref, Name: "a", Token: token, How: wire.Broken, Index: g.index}
+		revoked := &wire.Revoked{Life: c.ref, Name: "a", Token: token, How: locktypes.Broken, Index: g.index}
 		if c.idleAt = g.now + 1; order == "before" {
 			g.addFrame(c, false, c.idleAt, revoked)
 		}

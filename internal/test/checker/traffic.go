@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/session"
@@ -76,7 +77,7 @@ type endEvent struct {
 	process  string
 	received int64
 	ref      session.Life
-	reason   wire.How
+	reason   locktypes.How
 	index    uint64
 }
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/clientcore"
-	port "github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/frontend/server/admission"
 	"github.com/lockd/lockd/internal/replication/replica"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/raft"
@@ -30,7 +30,7 @@ type clientPort struct {
 	lastForwardID  uint64
 	waiting        []*command // commands that are waiting for a leader
 	retryScheduled bool       // a retry timer is pending
-	admission      *port.Admission[connID]
+	admission      *admission.Controller[connID]
 	peerConns      map[connID]bool // admitted connections from other nodes
 	keepAliveBatcher
 }
@@ -84,7 +84,7 @@ type commandResult struct {
 
 func newClientPort(n *server) clientPort {
 	return clientPort{
-		admission: port.NewAdmission[connID](maxClients), peerConns: map[connID]bool{},
+		admission: admission.NewController[connID](maxClients), peerConns: map[connID]bool{},
 		byConn: map[*conn]*clientConn{}, subscribers: map[session.ID][]*clientConn{}, pending: map[uint64]*command{},
 		keepAliveBatcher: keepAliveBatcher{batches: map[uint64]*batch{}, lastFlush: n.now - digestInterval},
 	}
