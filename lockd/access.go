@@ -32,7 +32,7 @@ func (s *Server) ReloadAccess() error {
 	if n.hasJoined() {
 		n.clients.AccessChanged()
 	}
-	n.log.Info("access rules reloaded", slog.String("rules", n.access.Rules().Sum()))
+	n.log.Info("access rules reloaded", slog.String("rules", n.access.Rules().Checksum()))
 	return nil
 }
 
@@ -41,16 +41,16 @@ func (s *Server) ReloadAccess() error {
 func (n *node) handler() http.Handler {
 	h := n.adminHandler()
 	if n.access != nil {
-		unguarded, guarded, trustLoopback := h, admin.Guard(h, n.authorize), n.trustsLoopback()
+		unguarded, guarded, trustLoopback := h, admin.Authorize(h, n.authorize), n.trustsLoopback()
 		h = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if trustLoopback && admin.FromHere(r) {
+			if trustLoopback && admin.IsLocal(r) {
 				unguarded.ServeHTTP(w, r)
 			} else {
 				guarded.ServeHTTP(w, r)
 			}
 		})
 	}
-	h = n.trackInsecureHTTP(n.auditHTTP(admin.Browsers(n.withAPI(h), n.isOwnHost)))
+	h = n.trackInsecureHTTP(n.auditHTTP(admin.ProtectFromBrowsers(n.withAPI(h), n.isOwnHost)))
 	if n.config.NoLoopbackTrust {
 		h = admin.DistrustLoopback(h)
 	}
@@ -71,7 +71,7 @@ func (n *node) rulesChecksum() string {
 	if n.access == nil {
 		return "none"
 	}
-	return n.access.Rules().Sum()
+	return n.access.Rules().Checksum()
 }
 
 // openAccess loads the access rules if Config.AccessFile is set.
@@ -160,7 +160,7 @@ func (n *node) checkNode(conn net.Conn) error {
 
 // identify authenticates an HTTP request by its bearer credential or client certificate.
 func (n *node) identify(r *http.Request) (*access.Identity, error) {
-	var p access.Proof
+	var p access.AuthInfo
 	if credential, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer "); ok {
 		hash := access.HashOf([]byte(credential))
 		p.Credential = &hash
@@ -174,7 +174,7 @@ func certificateNames(r *http.Request) []string {
 	if r.TLS == nil {
 		return nil
 	}
-	return server.NamesOf(r.TLS.VerifiedChains)
+	return server.CertNames(r.TLS.VerifiedChains)
 }
 
 // authorize returns an error if the caller may not use the requested admin endpoint. The result
@@ -187,9 +187,9 @@ func (n *node) authorize(r *http.Request) (authenticated bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	_, canSeeAll := identity.May(access.See, "")
-	if _, ok := identity.May(access.Admin, ""); ok || canSeeAll && r.URL.Path == "/metrics" {
+	_, canSeeAll := identity.Allows(access.See, "")
+	if _, ok := identity.Allows(access.Admin, ""); ok || canSeeAll && r.URL.Path == "/metrics" {
 		return true, nil
 	}
-	return identity.Name != access.Anonymous, errors.New(identity.Refusal(access.Admin, ""))
+	return identity.Name != access.Anonymous, errors.New(identity.DenialMessage(access.Admin, ""))
 }

@@ -30,7 +30,7 @@ var routePattern = regexp.MustCompile(`(?:Handle|HandleFunc|Report)\((?:mux, )?"
 // TestAllRoutesAreInPermissionTable checks that docs/security.md lists the required permission for
 // every path of the HTTP port.
 func TestAllRoutesAreInPermissionTable(t *testing.T) {
-	permissions := docgen.Rights(t, "../docs/security.md", "Paths")
+	permissions := docgen.Permissions(t, "../docs/security.md", "Paths")
 	localFiles, err := filepath.Glob("*.go")
 	if err != nil {
 		t.Fatal(err)
@@ -114,11 +114,11 @@ func TestHTTPPortWithRules(t *testing.T) {
 		}
 		return resp.StatusCode, string(body)
 	}
-	for path, permission := range docgen.Rights(t, "../docs/security.md", "Paths") {
+	for path, permission := range docgen.Permissions(t, "../docs/security.md", "Paths") {
 		if strings.HasPrefix(path, "/v1/") { // the API is checked below
 			continue
 		}
-		if permission.Right == "none" {
+		if permission.Permission == "none" {
 			if strings.HasSuffix(path, "/") {
 				path += "index.html"
 			}
@@ -132,7 +132,7 @@ func TestHTTPPortWithRules(t *testing.T) {
 		// Each path supports only one of these methods.
 		for _, method := range []string{http.MethodGet, http.MethodPost} {
 			team := http.StatusForbidden
-			if permission.Right == "see" && method == http.MethodGet {
+			if permission.Permission == "see" && method == http.MethodGet {
 				team = http.StatusOK
 			}
 			for credential, want := range map[string]int{
@@ -140,7 +140,7 @@ func TestHTTPPortWithRules(t *testing.T) {
 				"team": team, "other": http.StatusForbidden,
 			} {
 				if status, _ := request(method, path, credential); status != want &&
-					(permission.Right != "see" || method == http.MethodGet) {
+					(permission.Permission != "see" || method == http.MethodGet) {
 					t.Errorf("%s %s with credential %q: got status %d, want %d", method, path, credential, status, want)
 				}
 			}
@@ -270,7 +270,7 @@ func TestAccessRulesApplyToDeadlocksAndWaiters(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		upgraded = status.ClusterVersion >= locktable.VersionMax
+		upgraded = status.ClusterVersion >= locktable.MaxVersion
 	}
 	first, second, third := lock(a, "both/1"), lock(other, "secret"), lock(b, "both/2")
 	wait(second.Context(), other, "both/2")
@@ -372,9 +372,9 @@ func TestClientCannotImpersonateNode(t *testing.T) {
 			t.Fatal(err)
 		}
 		c := newRawClient(t, conn)
-		hello := &wire.Hello{Magic: wire.Magic, VersionMin: 1, VersionMax: 1, Role: wire.RoleNode, Cluster: cluster}
+		hello := &wire.Hello{Magic: wire.Magic, MinVersion: 1, MaxVersion: 1, Role: wire.RoleNode, Cluster: cluster}
 		member := statusOf(t, node).ID // any other ID is rejected even without rules
-		if _, err := fmt.Sscanf(member, "%d.%x", &hello.Node, &hello.Directory); err != nil {
+		if _, err := fmt.Sscanf(member, "%d.%x", &hello.Node, &hello.NodeIncarnation); err != nil {
 			t.Fatal(err)
 		}
 		if err := c.send(hello); err != nil {

@@ -8,30 +8,30 @@ import (
 )
 
 // A KeyCommand is one step of a gossip key rotation. See [Server.RotateKeys].
-type KeyOrder struct {
-	Kind KeyOrderKind `json:"kind"`
+type KeyCommand struct {
+	Kind KeyCommandKind `json:"kind"`
 	// Key is the base64-encoded key for KeyInstall, and the key ID for the other kinds.
 	Key string `json:"key"`
 }
 
 // KeyCommandKind selects the step that a KeyCommand performs.
-type KeyOrderKind string
+type KeyCommandKind string
 
 // The steps of a key rotation, in order.
 const (
-	KeyInstall KeyOrderKind = "install"
-	KeyUse     KeyOrderKind = "use"
-	KeyRemove  KeyOrderKind = "remove"
+	KeyInstall KeyCommandKind = "install"
+	KeyUse     KeyCommandKind = "use"
+	KeyRemove  KeyCommandKind = "remove"
 )
 
 // JoinRequest is the body of POST /cluster/join. See [Server.Join].
-type JoinOrder struct {
+type JoinRequest struct {
 	Seed string `json:"seed"`
 }
 
 // CommandResult is the response to a successful admin command. Done is a human-readable description
 // of the change.
-type OrderDone struct {
+type CommandResult struct {
 	Done string `json:"done"`
 }
 
@@ -43,31 +43,31 @@ func (n *node) adminHandler() http.Handler {
 		Ready:  func(ctx context.Context) error { return setErrorCode(ctx, n.checkReady(ctx)) },
 		Status: func(ctx context.Context) (any, error) { return n.status(ctx) },
 	})
-	admin.Report(mux, "/gossip", func(context.Context) ([]GossipMember, error) { return n.gossipMembers(), nil })
-	admin.Report(mux, "/cluster/health", func(ctx context.Context) (*ClusterHealth, error) {
+	admin.HandleReport(mux, "/gossip", func(context.Context) ([]GossipMember, error) { return n.gossipMembers(), nil })
+	admin.HandleReport(mux, "/cluster/health", func(ctx context.Context) (*ClusterHealth, error) {
 		health, err := n.health(ctx)
 		return health, setErrorCode(ctx, err)
 	})
-	admin.Handle(mux, "/cluster/init", func(ctx context.Context, _ struct{}) (OrderDone, error) {
-		return OrderDone{"cluster created"}, setErrorCode(ctx, n.initCluster(ctx))
+	admin.HandleCommand(mux, "/cluster/init", func(ctx context.Context, _ struct{}) (CommandResult, error) {
+		return CommandResult{"cluster created"}, setErrorCode(ctx, n.initCluster(ctx))
 	})
-	admin.Handle(mux, "/cluster/join", func(ctx context.Context, req JoinOrder) (OrderDone, error) {
+	admin.HandleCommand(mux, "/cluster/join", func(ctx context.Context, req JoinRequest) (CommandResult, error) {
 		auditAdmin(ctx, AuditDetails{Node: req.Seed})
 		result, err := n.joinSeed(ctx, req.Seed)
-		return OrderDone{result}, setErrorCode(ctx, err)
+		return CommandResult{result}, setErrorCode(ctx, err)
 	})
-	admin.Handle(mux, "/cluster/order", func(ctx context.Context, req Order) (OrderDone, error) {
+	admin.HandleCommand(mux, "/cluster/order", func(ctx context.Context, req ClusterCommand) (CommandResult, error) {
 		auditAdmin(ctx, AuditDetails{Action: string(req.Kind), Node: req.Node, Force: req.Force})
 		result, err := n.execute(ctx, req)
-		return OrderDone{result}, setErrorCode(ctx, err)
+		return CommandResult{result}, setErrorCode(ctx, err)
 	})
-	admin.Handle(mux, "/cluster/end-wait", n.serveEndWait)
-	admin.Handle(mux, "/keyring", func(ctx context.Context, req KeyOrder) (OrderDone, error) {
+	admin.HandleCommand(mux, "/cluster/end-wait", n.serveEndWait)
+	admin.HandleCommand(mux, "/keyring", func(ctx context.Context, req KeyCommand) (CommandResult, error) {
 		auditAdmin(ctx, AuditDetails{Action: string(req.Kind)}) // omit the key, which is a secret
-		return OrderDone{"keyring updated on all nodes"}, setErrorCode(ctx, n.rotateKeys(ctx, req))
+		return CommandResult{"keyring updated on all nodes"}, setErrorCode(ctx, n.rotateKeys(ctx, req))
 	})
 	// Diagnostics change no state, but they use POST because they put load on the disk and on
 	// peers.
-	admin.Handle(mux, "/doctor", func(ctx context.Context, _ struct{}) (*Checkup, error) { return n.diagnose(ctx) })
+	admin.HandleCommand(mux, "/doctor", func(ctx context.Context, _ struct{}) (*Diagnostics, error) { return n.diagnose(ctx) })
 	return withResponseHeader(mux)
 }

@@ -27,10 +27,10 @@ func (n *node) openAPI() {
 		},
 		Address: n.advertisedClient,
 		Connect: func(ctx context.Context, from net.Addr, names []string) (net.Conn, error) {
-			return n.clients.Connect(ctx, from, names)
+			return n.clients.DialInProcess(ctx, from, names)
 		},
-		Timeline:  func(name string) ([]history.Minute, time.Duration) { return n.clients.Timeline(name) },
-		MayChange: admin.FromHere, Proof: n.apiCertNames, Cluster: n.clusterReport, Leases: n.leases,
+		Timeline:   func(name string) ([]history.Minute, time.Duration) { return n.clients.Timeline(name) },
+		AllowWrite: admin.IsLocal, CertNames: n.apiCertNames, Cluster: n.clusterReport, Leases: n.leases,
 		TracerProvider: n.config.TracerProvider,
 	}
 	if n.access != nil {

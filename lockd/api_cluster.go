@@ -47,7 +47,7 @@ func (n *node) clusterReport(ctx context.Context, identity *access.Identity) (an
 		return nil, err
 	}
 	report := clusterReport{Status: status, Gossip: []GossipMember{}}
-	if identity != nil && !identity.Somewhere(access.Admin) {
+	if identity != nil && !identity.AllowsAny(access.Admin) {
 		report.Status, report.Restricted = newPublicStatus(&status, identity), true
 		return report, nil
 	}
@@ -63,7 +63,7 @@ func newPublicStatus(s *NodeStatus, identity *access.Identity) publicStatus {
 		Node: s.Node, Version: s.Version, Role: s.Role, Term: s.Term, Leader: s.Leader, Nodes: []publicNode{},
 		GrantsIn: s.GrantsIn, Locks: s.Locks, Sessions: s.Sessions, ClusterVersion: s.ClusterVersion,
 	}
-	if _, canSeeAll := identity.May(access.See, ""); canSeeAll {
+	if _, canSeeAll := identity.Allows(access.See, ""); canSeeAll {
 		p.Holds, p.Waiters = &s.Holds, &s.Waiters
 	}
 	for _, n := range s.Nodes {

@@ -109,7 +109,7 @@ func TestLeakLeavesCapacityForOtherClients(t *testing.T) {
 				if !errors.Is(err, client.ErrStateFull) {
 					t.Fatalf("leaking client: got %v, want ErrStateFull", err)
 				}
-				if _, err := early.HandOn(t.Context(), time.Hour); err != nil {
+				if _, err := early.TakeOver(t.Context(), time.Hour); err != nil {
 					t.Errorf("taking over an existing lease: %v", err)
 				}
 				other := connect()

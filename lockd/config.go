@@ -43,7 +43,7 @@ const (
 	DefaultElection     = time.Second
 	// DefaultWaitFor is the default embargo after a restore or recovery. It is long enough for
 	// every session of the old cluster to expire.
-	DefaultWaitFor = session.TTLMax
+	DefaultWaitFor = session.MaxTTL
 )
 
 // Off disables a port when it is used as Config.ListenHTTP or Config.ListenGossip.
@@ -54,7 +54,7 @@ const (
 	maxNameBytes      = 64 // bytes in a node or cluster name
 	maxAddressBytes   = raft.MaxAddressBytes
 	maxInitialMembers = raft.MaxVoters
-	maxTokenFloor     = locktable.SeedMax
+	maxTokenFloor     = locktable.MaxSeed
 )
 
 // A Member is an entry of Config.InitialCluster.

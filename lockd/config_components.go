@@ -19,8 +19,8 @@ import (
 )
 
 // identityConfig returns the configured identity of the node.
-func (c *Config) identityConfig() nodestore.Wanted {
-	return nodestore.Wanted{
+func (c *Config) identityConfig() nodestore.IdentityConfig {
+	return nodestore.IdentityConfig{
 		ClusterName: c.ClusterName,
 		Name:        c.Name,
 		Members:     c.InitialCluster,

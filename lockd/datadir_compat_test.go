@@ -251,7 +251,7 @@ func checkSnapshot(t *testing.T, dir string, version uint64) {
 	if diff := cmp.Diff(stored, encoded); diff != "" {
 		t.Errorf("records differ (-stored +encoded):\n%s", diff)
 	}
-	if version >= locktable.VersionSteering {
+	if version >= locktable.VersionBreak {
 		checkHandover(t, table, "checkpoint/handover")
 	}
 }
@@ -342,7 +342,7 @@ func checkParent(t *testing.T, c *client.Client, prefix string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = c.Lock(ctx, prefix+"parent", client.Under(blocker.Newest))
+	_, err = c.Lock(ctx, prefix+"parent", client.Parent(blocker.Newest))
 	if _, ok := errors.AsType[*client.DeadlockError](err); !ok {
 		t.Errorf("lock %sparent: %v, want a deadlock", prefix, err)
 	}

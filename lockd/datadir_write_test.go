@@ -90,7 +90,7 @@ func (w *dirWriter) start(config lockd.Config, identity string) (server *lockd.S
 	for range tick.C {
 		status, err := server.Status(w.t.Context())
 		w.must(err)
-		if status.ClusterVersion == locktable.VersionMax {
+		if status.ClusterVersion == locktable.MaxVersion {
 			break
 		}
 	}
@@ -145,7 +145,7 @@ func (w *dirWriter) queue(request func(context.Context, []client.Option), opts .
 	w.t.Helper()
 	queued := make(chan struct{})
 	signal := sync.OnceFunc(func() { close(queued) })
-	opts = append(opts, w.newSession(), client.OnQueued(func(client.Queued) { signal() }))
+	opts = append(opts, w.newSession(), client.OnQueued(func(client.QueueInfo) { signal() }))
 	go request(context.WithoutCancel(w.t.Context()), opts)
 	<-queued
 }
@@ -179,7 +179,7 @@ func (w *dirWriter) fillHolds() {
 	w.queue(func(ctx context.Context, opts []client.Option) {
 		_, _ = c.AcquireLease(ctx, "lease", time.Hour, opts...)
 	})
-	taken, err := w.lease("lease/taken").HandOn(ctx, 30*24*time.Hour)
+	taken, err := w.lease("lease/taken").TakeOver(ctx, 30*24*time.Hour)
 	w.must(err)
 	w.leases[len(w.leases)-1] = taken.Ref()
 }
@@ -209,7 +209,7 @@ func (w *dirWriter) fillQueues(prefix string) {
 	}
 	w.must(c.SetSlots(ctx, prefix+"reset", 0))
 
-	parent := client.Under(w.lock(prefix+"parent", w.newSession()).Token())
+	parent := client.Parent(w.lock(prefix+"parent", w.newSession()).Token())
 	w.lock(prefix+"child", parent, w.newSession())
 	w.lock(prefix+"blocker", w.newSession())
 	w.wait(prefix+"blocker", parent)

@@ -18,7 +18,7 @@ import (
 
 // Diagnostics describes a node's host and its connectivity to the other nodes. It is the input of
 // "lockd doctor".
-type Checkup struct {
+type Diagnostics struct {
 	Node     string        `json:"node"`
 	Version  string        `json:"version"`
 	Listens  Addresses     `json:"listens"`
@@ -56,7 +56,7 @@ type DiskCheck = host.DiskCheck
 // depends on the disk. It returns early if ctx is done.
 func CheckHost(ctx context.Context, dir string) Host {
 	h := host.Check(ctx, dir)
-	if _, err := locktable.TokenSeed(h.Time, incarnation.BuiltAt(), time.Time{}, 0); err != nil {
+	if _, err := locktable.TokenSeed(h.Time, incarnation.CommitTime(), time.Time{}, 0); err != nil {
 		h.ClockError = err.Error()
 	}
 	return h
@@ -67,24 +67,24 @@ func CheckHost(ctx context.Context, dir string) Host {
 func MemoryLimit() uint64 { return host.MemoryLimit() }
 
 // nodeInfo returns the clock readings and versions that this node reports to its peers.
-func (n *node) nodeInfo() *peers.Reading {
+func (n *node) nodeInfo() *peers.NodeInfo {
 	now := time.Now()
-	r := &peers.Reading{
-		Wall:    now,
-		Up:      now.Sub(n.started),
-		Version: version(),
-		Peer:    n.self,
-		Applies: locktable.VersionMax,
-		Hold:    n.config.MaxClusterVersion,
-		Rules:   n.rulesChecksum(),
+	r := &peers.NodeInfo{
+		Wall:                now,
+		Uptime:              now.Sub(n.started),
+		Version:             version(),
+		Peer:                n.self,
+		MaxSupportedVersion: locktable.MaxVersion,
+		MaxAllowedVersion:   n.config.MaxClusterVersion,
+		Rules:               n.rulesChecksum(),
 	}
-	n.state.View(func(t *locktable.Table) { r.Cluster = t.Version() })
+	n.state.View(func(t *locktable.Table) { r.ClusterVersion = t.Version() })
 	return r
 }
 
 // Diagnose inspects the host and probes every other node, which takes a few seconds. It writes a
 // small temporary file to the data directory and changes no state.
-func (s *Server) Check(ctx context.Context) (*Checkup, error) {
+func (s *Server) Diagnose(ctx context.Context) (*Diagnostics, error) {
 	n, err := s.openedNode()
 	if err != nil {
 		return nil, err
@@ -94,10 +94,10 @@ func (s *Server) Check(ctx context.Context) (*Checkup, error) {
 
 const diagnosticsTimeout = 20 * time.Second
 
-func (n *node) diagnose(ctx context.Context) (*Checkup, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, diagnosticsTimeout, admin.ErrNoAnswer)
+func (n *node) diagnose(ctx context.Context) (*Diagnostics, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, diagnosticsTimeout, admin.ErrTimeout)
 	defer cancel()
-	c := &Checkup{
+	c := &Diagnostics{
 		Node:     n.config.Name,
 		Version:  version(),
 		Listens:  n.listenAddresses(),

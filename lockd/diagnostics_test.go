@@ -16,7 +16,7 @@ import (
 func TestDiagnose(t *testing.T) {
 	dirs := []string{}
 	c := testcluster.Start(t, 3, func(_ int, c *lockd.Config) { dirs = append(dirs, c.DataDir) })
-	got, err := c.Server(0).Check(t.Context())
+	got, err := c.Server(0).Diagnose(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,7 +41,7 @@ func TestDiagnose(t *testing.T) {
 		t.Errorf("got leftover files %v, %v; want none", leftovers, err)
 	}
 	c.Crash(2)
-	if got, err = c.Server(0).Check(t.Context()); err != nil || got.Peers[0].RaftError != "" ||
+	if got, err = c.Server(0).Diagnose(t.Context()); err != nil || got.Peers[0].RaftError != "" ||
 		got.Peers[1].RaftError == "" || got.Peers[1].ClientError == "" {
 		t.Errorf("after crashing n3: got %+v, %v; want errors only for n3", got, err)
 	}
@@ -55,9 +55,9 @@ func TestDiagnoseProbesGossipPorts(t *testing.T) {
 			sim.run(sim.add(bootstrapExpect(3)))
 		}
 		sim.await("n1 n2 n3", sim.nodes...)
-		diagnose := func() *lockd.Checkup {
+		diagnose := func() *lockd.Diagnostics {
 			t.Helper()
-			c, err := sim.nodes[0].server.Check(t.Context())
+			c, err := sim.nodes[0].server.Diagnose(t.Context())
 			if err != nil || len(c.Peers) != 2 || c.Host.Disk.Path != "" {
 				t.Fatalf("got %+v, %v; want two peers and no disk check", c, err)
 			}
@@ -84,7 +84,7 @@ func TestDiagnoseBeforeJoin(t *testing.T) {
 		sim.run(sim.add())
 		time.Sleep(5 * time.Second)
 		synctest.Wait()
-		c, err := sim.nodes[0].server.Check(t.Context())
+		c, err := sim.nodes[0].server.Diagnose(t.Context())
 		if err != nil || c.Joined || len(c.Peers) != 1 || c.Peers[0].Name != "n2" ||
 			c.Peers[0].RaftError+c.Peers[0].UDPError != "" || c.Peers[0].Clock.Known {
 			t.Errorf("got %+v, %v; want n2 reachable, without a clock check", c, err)

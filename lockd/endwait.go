@@ -36,16 +36,16 @@ func (n *node) endWait(ctx context.Context) (string, error) {
 	case err != nil:
 		return "", err
 	case remaining == 0:
-		return cluster.NoWait, nil
+		return cluster.NoWaitResult, nil
 	}
-	return n.execute(ctx, Order{Kind: OrderEndWait})
+	return n.execute(ctx, ClusterCommand{Kind: CommandEndWait})
 }
 
 // serveEndWait handles POST /cluster/end-wait.
-func (n *node) serveEndWait(ctx context.Context, _ struct{}) (OrderDone, error) {
-	auditAdmin(ctx, AuditDetails{Action: string(OrderEndWait)})
+func (n *node) serveEndWait(ctx context.Context, _ struct{}) (CommandResult, error) {
+	auditAdmin(ctx, AuditDetails{Action: string(CommandEndWait)})
 	result, err := n.endWait(ctx)
-	return OrderDone{result}, setErrorCode(ctx, err)
+	return CommandResult{result}, setErrorCode(ctx, err)
 }
 
 // applyRestoreSettings handles Config.NoWait and Config.TokenFloor on a node of an existing
@@ -99,7 +99,7 @@ func (n *node) endWaitAtStart(ctx context.Context) {
 			if n.config.Audit != nil {
 				n.config.Audit(AuditRecord{
 					Time: time.Now(), Address: n.raftAddress, Request: "serve --no-wait", Outcome: "OK",
-					AuditDetails: &AuditDetails{Action: string(OrderEndWait)},
+					AuditDetails: &AuditDetails{Action: string(CommandEndWait)},
 				})
 			}
 			return

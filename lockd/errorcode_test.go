@@ -32,12 +32,12 @@ func checkErrorCode(t *testing.T, c *testcluster.Cluster, path string, want lock
 func TestErrorCodeOfRemovedNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.StartBubble(t, 3, testcluster.BubbleHTTP)
-		mustExecute(t, c.Server(0), lockd.OrderTransfer, "n1")
-		mustExecute(t, c.Server(0), lockd.OrderDemote, "n3")
-		mustExecute(t, c.Server(0), lockd.OrderRemove, "n3")
+		mustExecute(t, c.Server(0), lockd.CommandTransfer, "n1")
+		mustExecute(t, c.Server(0), lockd.CommandDemote, "n3")
+		mustExecute(t, c.Server(0), lockd.CommandRemove, "n3")
 
 		// The node has not detected its removal yet, so the code comes from the leader.
-		_, err := c.Server(2).Order(t.Context(), lockd.Order{Kind: lockd.OrderRemove, Node: "n2"})
+		_, err := c.Server(2).Execute(t.Context(), lockd.ClusterCommand{Kind: lockd.CommandRemove, Node: "n2"})
 		if got := lockd.ErrorCodeOf(err); got != lockd.CodeRemoved {
 			t.Errorf("ErrorCodeOf(%v) = %q, want %q", err, got, lockd.CodeRemoved)
 		}

@@ -126,7 +126,7 @@ func TestRestoredNodeWaitsForARunningCluster(t *testing.T) {
 // A member that has just stopped still appears responsive to the leader.
 func TestImmediateReplacementAtAnotherAddress(t *testing.T) {
 	withThreeNodes(t, bootstrapExpect(3), func(_ *testing.T, sim *simCluster) {
-		sim.execute(sim.nodes[0], lockd.OrderTransfer, "n1")
+		sim.execute(sim.nodes[0], lockd.CommandTransfer, "n1")
 		sim.nodes[2].crash()
 		replacement := sim.add(func(c *lockd.Config) { c.Name, c.Join = "n3", []string{hostIP(0)} })
 		sim.run(replacement)

@@ -94,7 +94,7 @@ func lostLogAdvice(c *Config, hasPeers bool) string {
 	}
 	return fmt.Sprintf("restore its last checkpoint, which may lack the most recent changes: "+
 		`"lockd snapshot restore %s --replace --name %s --cluster-name %s --data-dir %[1]s", and start the node again.`,
-		recovery.Quote(c.DataDir), recovery.Quote(c.Name), recovery.Quote(c.ClusterName))
+		recovery.ShellQuote(c.DataDir), recovery.ShellQuote(c.Name), recovery.ShellQuote(c.ClusterName))
 }
 
 // replacementAdvice returns the instructions for replacing this node while the cluster is running.

@@ -72,11 +72,11 @@ func (c *rawClient) expectFailure(request func(id uint64) wire.Message) *wire.Fa
 	return f
 }
 
-func acquireRequest(ref wire.Life, seq uint64, name string) func(id uint64) wire.Message {
+func acquireRequest(ref wire.Ref, seq uint64, name string) func(id uint64) wire.Message {
 	return func(id uint64) wire.Message {
 		return &wire.Acquire{
 			ID:      id,
-			Request: wire.Request{Life: ref, Seq: seq, Acked: seq - 1},
+			Request: wire.Request{Session: ref, Seq: seq, Acked: seq - 1},
 			Names:   []string{name},
 			Mode:    locktypes.Exclusive,
 			Owner:   seq,
@@ -100,8 +100,8 @@ func TestFullDiskRejectsOnlyGrowth(t *testing.T) {
 	if failure.Code != wire.DiskFull || !failure.Known || !strings.Contains(failure.Text, "lockd-1") {
 		t.Errorf("Acquire on a full disk: got %+v, want a definite DiskFull that names the node", failure)
 	}
-	if resp := c.keepAlive(ref); resp.Verdict != 1 {
-		t.Errorf("KeepAlive: got status %d, want renewed", resp.Verdict)
+	if resp := c.keepAlive(ref); resp.Result != 1 {
+		t.Errorf("KeepAlive: got status %d, want renewed", resp.Result)
 	}
 	if got := c.get("a"); !got.Found || got.Lock.Holders[0].Token != held.Token {
 		t.Errorf("Get: got %+v, want a holder with token %d", got, held.Token)
@@ -147,7 +147,7 @@ func TestOneFullDiskIsTolerated(t *testing.T) {
 			c.MinFree = hugeMinFree
 		}
 	})
-	if _, err := c.Server(1).Order(t.Context(), lockd.Order{Kind: lockd.OrderTransfer, Node: c.Name(0)}); err != nil {
+	if _, err := c.Server(1).Execute(t.Context(), lockd.ClusterCommand{Kind: lockd.CommandTransfer, Node: c.Name(0)}); err != nil {
 		t.Fatal(err)
 	}
 	tick := time.NewTicker(10 * time.Millisecond)

@@ -263,48 +263,48 @@ func TestClusterCommands(t *testing.T) {
 			sim.run(sim.add(bootstrapExpect(3)))
 		}
 		sim.await("n1 n2 n3", sim.nodes...)
-		execute := func(i int, kind lockd.OrderKind, node string) error {
-			result, err := sim.nodes[i].server.Order(t.Context(), lockd.Order{Kind: kind, Node: node})
+		execute := func(i int, kind lockd.CommandKind, node string) error {
+			result, err := sim.nodes[i].server.Execute(t.Context(), lockd.ClusterCommand{Kind: kind, Node: node})
 			if err == nil && result == "" {
 				t.Errorf("%s %s: got an empty result", kind, node)
 			}
 			return err
 		}
 		for i := range 3 { // includes commands sent via followers
-			if err := execute(i, lockd.OrderTransfer, fmt.Sprintf("n%d", (i+1)%3+1)); err != nil {
+			if err := execute(i, lockd.CommandTransfer, fmt.Sprintf("n%d", (i+1)%3+1)); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if err := execute(0, lockd.OrderRemove, "n9"); !errors.Is(err, lockd.ErrNode) &&
+		if err := execute(0, lockd.CommandRemove, "n9"); !errors.Is(err, lockd.ErrNode) &&
 			!strings.Contains(fmt.Sprint(err), "members are n1, n2, n3") {
 			t.Errorf("removing an unknown node: got %v, want ErrNode", err)
 		}
 		sim.run(sim.add())
 		sim.await("n1 n2 n3 n4", sim.nodes...)
-		if err := execute(0, lockd.OrderDemote, "n2"); err != nil {
+		if err := execute(0, lockd.CommandDemote, "n2"); err != nil {
 			t.Fatal(err)
 		}
-		if err := execute(1, lockd.OrderPromote, "n2"); err != nil {
+		if err := execute(1, lockd.CommandPromote, "n2"); err != nil {
 			t.Fatal(err)
 		}
-		if err := execute(3, lockd.OrderRemove, "n1"); err != nil {
+		if err := execute(3, lockd.CommandRemove, "n1"); err != nil {
 			t.Fatal(err)
 		}
 		sim.await("n2 n3 n4", sim.nodes[1:]...)
 		time.Sleep(time.Minute) // the removed node must not rejoin
 		sim.await("n2 n3 n4", sim.nodes[1:]...)
 		if _, err := sim.nodes[0].server.Health(t.Context()); err == nil ||
-			!strings.Contains(err.Error(), lockd.Removed) {
+			!strings.Contains(err.Error(), lockd.RemovedText) {
 			t.Errorf("Health on the removed node: got %v, want a removal error", err)
 		}
 		sim.nodes[0].crash()
 		sim.nodes[1].crash()
 		time.Sleep(5 * time.Second)
-		if err := execute(2, lockd.OrderRemove, "n3"); err == nil ||
+		if err := execute(2, lockd.CommandRemove, "n3"); err == nil ||
 			!strings.Contains(err.Error(), "2 of 3 voters are healthy, 2 required") {
 			t.Errorf("removal that would lose the quorum: got %v, want a quorum error", err)
 		}
-		if err := execute(2, lockd.OrderRemove, "n2"); err != nil {
+		if err := execute(2, lockd.CommandRemove, "n2"); err != nil {
 			t.Error(err)
 		}
 		sim.await("n3 n4", sim.nodes[2:]...)

@@ -45,7 +45,7 @@ func (n *node) openGossip(ctx context.Context) error {
 			Zone:      c.Zone,
 			Build:     shortVersion(),
 			FormatMin: locktable.CommandVersion,
-			FormatMax: locktable.VersionMax,
+			FormatMax: locktable.MaxVersion,
 			NonVoter:  c.NonVoter,
 			Expect:    uint8(c.BootstrapExpect),
 		},
@@ -130,7 +130,7 @@ func (c *Config) keyring() (*membership.Keyring, error) {
 // node is behind on its own probes, because an overloaded node suspects healthy members too.
 func (n *node) onSuspect(m membership.Member) {
 	if n.hasJoined() && n.gossip.Health() == 0 {
-		n.raft.Suspect(peers.IDOf(m.Peer))
+		n.raft.Suspect(peers.RaftID(m.Peer))
 	}
 }
 
@@ -157,7 +157,7 @@ var errNoGossip = errors.New("gossip is disabled on this node; start it with a g
 
 // rotateKeys executes a key rotation step. Every member of the Raft configuration must be
 // reachable.
-func (n *node) rotateKeys(ctx context.Context, cmd KeyOrder) error {
+func (n *node) rotateKeys(ctx context.Context, cmd KeyCommand) error {
 	if n.gossip == nil {
 		return errNoGossip
 	}

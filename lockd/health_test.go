@@ -83,11 +83,11 @@ func TestNewLeaderProtectsQuorum(t *testing.T) {
 		old := slices.IndexFunc(h.Servers, func(s lockd.ServerHealth) bool { return s.Name == h.Leader })
 		next := (old + 1) % 3
 		c.Crash((old + 2) % 3)
-		if _, err := c.Server(old).Order(t.Context(),
-			lockd.Order{Kind: lockd.OrderTransfer, Node: c.Name(next)}); err != nil {
+		if _, err := c.Server(old).Execute(t.Context(),
+			lockd.ClusterCommand{Kind: lockd.CommandTransfer, Node: c.Name(next)}); err != nil {
 			t.Fatal(err)
 		}
-		_, err = c.Server(old).Order(t.Context(), lockd.Order{Kind: lockd.OrderRemove, Node: c.Name(old)})
+		_, err = c.Server(old).Execute(t.Context(), lockd.ClusterCommand{Kind: lockd.CommandRemove, Node: c.Name(old)})
 		if err == nil || !strings.Contains(err.Error(), "use --force") {
 			t.Errorf("removing one of the two live nodes: got %v, want a quorum error", err)
 		}

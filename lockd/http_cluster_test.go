@@ -54,7 +54,7 @@ func TestHTTPEndpointsReflectLockActivity(t *testing.T) {
 	}
 	queued, granted := make(chan struct{}), make(chan error, 1)
 	go func() {
-		l, err := c.Lock(t.Context(), "jobs/nightly", client.OnQueued(func(client.Queued) { close(queued) }))
+		l, err := c.Lock(t.Context(), "jobs/nightly", client.OnQueued(func(client.QueueInfo) { close(queued) }))
 		if err == nil {
 			err = l.Unlock(t.Context())
 		}

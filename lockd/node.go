@@ -70,7 +70,7 @@ type node struct {
 	insecureClients tlsmux.Clients
 	tlsMismatches   tcp.MismatchLog
 
-	initRequests bootstrap.Requests
+	initRequests bootstrap.InitRequests
 	finder       *bootstrap.Finder
 	monitor      *bootstrap.Monitor     // nil until the node has joined
 	participant  *bootstrap.Participant // set at the start of join
@@ -85,7 +85,7 @@ type node struct {
 	raft        raftHandle
 	relays      *relay.Transport // wraps transport
 	relayPolicy relayPolicy
-	role        *cluster.Role
+	role        *cluster.RoleTracker
 	cluster     *cluster.Node
 	joined      chan struct{} // closed when all fields above are set
 
@@ -95,8 +95,8 @@ type node struct {
 
 func newNode(c *Config, fail context.CancelCauseFunc) *node {
 	return &node{
-		config: c, log: c.Logger, bootID: rand.Uint64(), started: time.Now(), fail: fail, role: cluster.NewRole(),
-		initRequests: make(bootstrap.Requests), opened: make(chan struct{}), joined: make(chan struct{}),
+		config: c, log: c.Logger, bootID: rand.Uint64(), started: time.Now(), fail: fail, role: cluster.NewRoleTracker(),
+		initRequests: make(bootstrap.InitRequests), opened: make(chan struct{}), joined: make(chan struct{}),
 	}
 }
 
@@ -109,7 +109,7 @@ func (n *node) open(ctx context.Context) (err error) {
 	if n.nodeStore, err = openNodeStore(n.config); err != nil {
 		return err
 	}
-	if n.id, err = nodestore.Identify(n.nodeStore, n.config.identityConfig()); err != nil {
+	if n.id, err = nodestore.LoadOrCreateIdentity(n.nodeStore, n.config.identityConfig()); err != nil {
 		return err
 	}
 	n.self = n.id.Peer()
@@ -130,7 +130,7 @@ func (n *node) open(ctx context.Context) (err error) {
 		Events:      n.metrics.ReplicaEvents(),
 		Applied:     n.onApplied,
 		Installed:   n.onSnapshotInstalled,
-		BackupBytes: n.config.volumeLimits().LogPerCopy,
+		BackupBytes: n.config.volumeLimits().LogPerBackup,
 	})
 	if err != nil {
 		return err
@@ -184,7 +184,7 @@ func openNodeStore(c *Config) (nodestore.Store, error) {
 	if c.Memory {
 		return cmp.Or(c.Disk, &MemoryDisk{}).store.Open()
 	}
-	if err := recovery.Unplaced(c.DataDir); err != nil {
+	if err := recovery.CheckInterrupted(c.DataDir); err != nil {
 		return nil, err
 	}
 	dir, err := nodestore.OpenDir(c.DataDir)
@@ -192,15 +192,15 @@ func openNodeStore(c *Config) (nodestore.Store, error) {
 		return nil, err
 	}
 	// Check again under the lock; it may have been moved.
-	if err := recovery.Unplaced(c.DataDir); err != nil {
+	if err := recovery.CheckInterrupted(c.DataDir); err != nil {
 		return nil, errors.Join(err, dir.Close())
 	}
 	if err := recovery.DiscardStaged(c.DataDir); err != nil {
 		return nil, errors.Join(err, dir.Close())
 	}
-	if dir.Wide != 0 {
+	if dir.InsecurePerm != 0 {
 		c.Logger.Warn("data directory is owned by another user and is accessible to other users",
-			slog.String("path", dir.Path), slog.String("mode", dir.Wide.String()))
+			slog.String("path", dir.Path), slog.String("mode", dir.InsecurePerm.String()))
 	}
 	return dir, nil
 }
@@ -255,7 +255,7 @@ func (n *node) join(ctx context.Context) error {
 		Expect:     n.config.BootstrapExpect,
 		TokenFloor: n.config.TokenFloor,
 		NoWait:     n.config.NoWait,
-		Waits:      n.bootstrapErr.set,
+		OnWait:     n.bootstrapErr.set,
 	})
 	if err != nil {
 		return err
@@ -278,7 +278,7 @@ func (n *node) join(ctx context.Context) error {
 		},
 		Engine: raft.EngineOptions{
 			KeepEntries: max(n.config.LogRetention, 0),
-			KeepBytes:   n.config.volumeLimits().LogKept,
+			KeepBytes:   n.config.volumeLimits().LogRetained,
 		},
 		Storage:   n.metrics.Storage(result.Log),
 		Transport: n.relays,
@@ -304,9 +304,9 @@ func (n *node) join(ctx context.Context) error {
 		Directory:       n.directory,
 		Role:            n.role,
 		Relay:           n.relays.Relay,
-		Reading:         n.nodeInfo,
+		NodeInfo:        n.nodeInfo,
 		Policy:          n.config.autopilotPolicy(),
-		NoAdmission:     n.config.checkAdmitsNodes(),
+		AdmissionErr:    n.config.checkAdmitsNodes(),
 		ElectionTimeout: n.config.ElectionTimeout,
 		Logger:          n.log,
 	})
@@ -321,11 +321,11 @@ func (n *node) join(ctx context.Context) error {
 func (n *node) assemble(result *bootstrap.Result) (err error) {
 	n.leader = leader.New(leader.Options{
 		Raft: &n.raft, State: n.state, Logger: n.log, Events: n.metrics.LeaderEvents(),
-		Answer: func(clock time.Duration, responses []session.Answer) { n.clients.Answers(clock, responses) },
+		Respond: func(clock time.Duration, responses []session.Response) { n.clients.DeliverKeepAlives(clock, responses) },
 	})
 	n.directory.SetConfig(raft.Config{Voters: result.Voters})
 	n.disk = budget.NewDisk(budget.DiskOptions{
-		Dir: n.config.DataDir, Mark: n.config.MinFree, Self: n.id.Peer(), Leads: n.isLeader, Directory: n.directory,
+		Dir: n.config.DataDir, MinFree: n.config.MinFree, Self: n.id.Peer(), IsLeader: n.isLeader, Directory: n.directory,
 		Transport: result.Transport, Detail: result.Detail, Logger: n.log,
 	})
 	events := n.metrics.ServerEvents()
@@ -333,29 +333,29 @@ func (n *node) assemble(result *bootstrap.Result) (err error) {
 		events.Audit = n.auditClientRequest
 	}
 	n.clients, err = server.New(server.Options{
-		Listener:      n.clientListener,
-		TLS:           n.clientTLS,
-		Dial:          n.config.dialPeer,
-		Cluster:       n.clusterIDs,
-		Self:          n.directory.Self,
-		Peer:          n.id.Peer(),
-		Boot:          n.bootID,
-		Agent:         userAgent(),
-		HTTP:          n.reportedHTTP(),
-		State:         n.state,
-		Raft:          &n.raft,
-		LocalLeader:   n.leader,
-		Nodes:         n.directory.Nodes,
-		Grow:          n.checkGrowth,
-		CheckNode:     n.checkNode,
-		Access:        n.rules(),
-		Budgets:       n.budgets,
-		HeldBackBy:    func() []string { return n.cluster.HeldByBuilds() },
-		VersionHeldBy: func() []string { return n.cluster.HeldBackBy() },
-		Limits:        n.config.limits(host.FilesMax()),
-		Logger:        n.log,
-		Tracer:        n.config.tracer(),
-		Events:        events,
+		Listener:            n.clientListener,
+		TLS:                 n.clientTLS,
+		Dial:                n.config.dialPeer,
+		Cluster:             n.clusterIDs,
+		Self:                n.directory.Self,
+		Peer:                n.id.Peer(),
+		BootID:              n.bootID,
+		Agent:               userAgent(),
+		HTTP:                n.reportedHTTP(),
+		State:               n.state,
+		Raft:                &n.raft,
+		LocalLeader:         n.leader,
+		Nodes:               n.directory.Nodes,
+		CheckGrowth:         n.checkGrowth,
+		CheckNode:           n.checkNode,
+		Access:              n.rules(),
+		Budgets:             n.budgets,
+		UpgradeBlockers:     func() []string { return n.cluster.IncompatibleMembers() },
+		IncompatibleMembers: func() []string { return n.cluster.UpgradeBlockers() },
+		Limits:              n.config.limits(host.MaxOpenFiles()),
+		Logger:              n.log,
+		Tracer:              n.config.tracer(),
+		Events:              events,
 	})
 	return err
 }
@@ -364,7 +364,7 @@ func (n *node) assemble(result *bootstrap.Result) (err error) {
 // so all components exist. The same is true of onSnapshotInstalled.
 func (n *node) onApplied(a replica.Applied) {
 	n.relayPolicy.updateVersion(a.Table)
-	n.budget.Note(uint64(a.Table.Size()))
+	n.budget.SetUsed(uint64(a.Table.Size()))
 	n.leader.Applied(a)
 	n.clients.Applied(a)
 	n.metrics.Applied(a)
@@ -373,14 +373,14 @@ func (n *node) onApplied(a replica.Applied) {
 	}
 }
 
-func (n *node) isLeader() bool { return n.role.Now().Role == raft.Leader }
+func (n *node) isLeader() bool { return n.role.Current().Role == raft.Leader }
 
 // checkGrowth returns an error if the memory or disk budget has no capacity for command.
 func (n *node) checkGrowth(command []byte) error {
 	if !n.isLeader() {
 		return nil // only the leader enforces the budgets
 	}
-	return cmp.Or(n.budget.Grow(command), n.disk.Grow())
+	return cmp.Or(n.budget.CheckGrowth(command), n.disk.CheckGrowth())
 }
 
 func newEntry(a replica.Applied) Entry {
@@ -393,16 +393,16 @@ func newEntry(a replica.Applied) Entry {
 
 func (n *node) onSnapshotInstalled() {
 	n.state.View(n.relayPolicy.updateVersion)
-	n.budget.Weigh()
+	n.budget.Refresh()
 	n.clients.Installed()
 }
 
 // onRoleChange propagates a change of the Raft role. The components that may have to stop serving
 // are notified first.
-func (n *node) onRoleChange(s raft.Standing) {
-	n.leader.Standing(s)
-	n.clients.Standing(s)
-	n.metrics.Standing(s)
+func (n *node) onRoleChange(s raft.SoftState) {
+	n.leader.SetSoftState(s)
+	n.clients.SetSoftState(s)
+	n.metrics.RoleChanged(s)
 	n.role.Set(s)
 }
 

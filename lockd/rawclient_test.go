@@ -27,15 +27,15 @@ type rawClient struct {
 }
 
 func newRawClient(t testing.TB, conn net.Conn) *rawClient {
-	return &rawClient{t: t, conn: conn, r: wire.NewReader(conn, wire.FrameMax), w: frames.NewWriter(conn)}
+	return &rawClient{t: t, conn: conn, r: wire.NewReader(conn, wire.MaxFrameSize), w: frames.NewWriter(conn)}
 }
 
 // hello performs the protocol handshake.
 func (c *rawClient) hello() error {
 	hello := &wire.Hello{
 		Magic:      wire.Magic,
-		VersionMin: wire.VersionMin,
-		VersionMax: wire.VersionMax,
+		MinVersion: wire.MinVersion,
+		MaxVersion: wire.MaxVersion,
 		Role:       wire.RoleClient,
 		Agent:      "test",
 	}
@@ -131,7 +131,7 @@ func (c *rawClient) command(request func(id uint64) wire.Message) *wire.Reply {
 	return reply
 }
 
-func (c *rawClient) open(n uint64, ttl time.Duration) wire.Life {
+func (c *rawClient) open(n uint64, ttl time.Duration) wire.Ref {
 	c.t.Helper()
 	var id wire.ID
 	binary.BigEndian.PutUint64(id[:], n)
@@ -139,15 +139,15 @@ func (c *rawClient) open(n uint64, ttl time.Duration) wire.Life {
 	if reply.Outcome.Code != wire.OK {
 		c.t.Fatalf("Open: got %v, want OK", reply.Outcome.Code)
 	}
-	return wire.Life{ID: id, Index: reply.Index}
+	return wire.Ref{ID: id, Index: reply.Index}
 }
 
-func (c *rawClient) acquire(ref wire.Life, seq uint64, name string, wait time.Duration) wire.Outcome {
+func (c *rawClient) acquire(ref wire.Ref, seq uint64, name string, wait time.Duration) wire.Outcome {
 	c.t.Helper()
 	return c.command(func(i uint64) wire.Message {
 		return &wire.Acquire{
 			ID:      i,
-			Request: wire.Request{Life: ref, Seq: seq, Acked: seq - 1},
+			Request: wire.Request{Session: ref, Seq: seq, Acked: seq - 1},
 			Names:   []string{name},
 			Mode:    locktypes.Exclusive,
 			Wait:    wait,
@@ -156,12 +156,12 @@ func (c *rawClient) acquire(ref wire.Life, seq uint64, name string, wait time.Du
 	}).Outcome
 }
 
-func (c *rawClient) release(ref wire.Life, seq uint64, name string, token uint64) wire.Code {
+func (c *rawClient) release(ref wire.Ref, seq uint64, name string, token uint64) wire.Code {
 	c.t.Helper()
 	return c.command(func(i uint64) wire.Message {
 		return &wire.Release{
 			ID:      i,
-			Request: wire.Request{Life: ref, Seq: seq, Acked: seq - 1},
+			Request: wire.Request{Session: ref, Seq: seq, Acked: seq - 1},
 			Name:    name,
 			Token:   token,
 		}
@@ -170,7 +170,7 @@ func (c *rawClient) release(ref wire.Life, seq uint64, name string, token uint64
 
 func (c *rawClient) get(name string) *wire.LockReply {
 	c.t.Helper()
-	m, err := c.roundTrip(func(i uint64) wire.Message { return &wire.Get{ID: i, Name: name, Most: 10} })
+	m, err := c.roundTrip(func(i uint64) wire.Message { return &wire.Get{ID: i, Name: name, MaxEntries: 10} })
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -204,31 +204,31 @@ func (c *rawClient) awaitEvent(timeout time.Duration, match func(wire.Message) b
 }
 
 // keepAlive sends the first keepalive for a session on this connection and returns the response.
-func (c *rawClient) keepAlive(ref wire.Life) *wire.KeepAliveAnswer {
+func (c *rawClient) keepAlive(ref wire.Ref) *wire.KeepAliveResponse {
 	c.t.Helper()
 	const number = 1
-	if err := c.send(&wire.KeepAlive{Life: ref, Number: number}); err != nil {
+	if err := c.send(&wire.KeepAlive{Session: ref, Number: number}); err != nil {
 		c.t.Fatal(err)
 	}
 	m := c.awaitEvent(10*time.Second, func(m wire.Message) bool {
-		a, ok := m.(*wire.KeepAliveAnswer)
-		return ok && a.Life == ref && a.Number == number
+		a, ok := m.(*wire.KeepAliveResponse)
+		return ok && a.Session == ref && a.Number == number
 	})
-	resp, _ := m.(*wire.KeepAliveAnswer)
+	resp, _ := m.(*wire.KeepAliveResponse)
 	return resp
 }
 
 // renewWithRetry sends keepalives until one succeeds. Retries are needed because a keepalive that
 // was forwarded to a failed leader is lost.
-func (c *rawClient) renewWithRetry(ref wire.Life, interval time.Duration) {
+func (c *rawClient) renewWithRetry(ref wire.Ref, interval time.Duration) {
 	c.t.Helper()
 	for number := uint64(1); number < 100; number++ {
-		if err := c.send(&wire.KeepAlive{Life: ref, Number: number}); err != nil {
+		if err := c.send(&wire.KeepAlive{Session: ref, Number: number}); err != nil {
 			c.t.Fatal(err)
 		}
 		for deadline := time.Now().Add(interval); time.Now().Before(deadline); {
 			m, err := c.read(time.Until(deadline))
-			if resp, ok := m.(*wire.KeepAliveAnswer); ok && resp.Verdict == 1 {
+			if resp, ok := m.(*wire.KeepAliveResponse); ok && resp.Result == 1 {
 				return
 			}
 			if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {

@@ -38,7 +38,7 @@ func Restore(ctx context.Context, o RestoreOptions) (_ Restored, err error) {
 		TokenFloor:     o.TokenFloor,
 		Logger:         o.Logger,
 	}
-	if err := errors.Join(c.Validate(), recovery.CheckWait(o.WaitFor)); err != nil {
+	if err := errors.Join(c.Validate(), recovery.ValidateWait(o.WaitFor)); err != nil {
 		return Restored{}, err
 	}
 	c = c.withDefaults()
@@ -59,7 +59,7 @@ var (
 	ErrNoRecovery = recovery.ErrNoRecovery
 	// ErrInterrupted is wrapped by the error of [Server.Run] if a restore or recovery of the data
 	// directory was interrupted.
-	ErrUnplaced = recovery.ErrUnplaced
+	ErrInterrupted = recovery.ErrInterrupted
 )
 
 // Recover turns the data directory of one surviving node into the first node of a new cluster,

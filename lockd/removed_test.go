@@ -20,9 +20,9 @@ import (
 )
 
 // mustExecute executes a cluster command via a node and returns its result.
-func mustExecute(t *testing.T, s *lockd.Server, kind lockd.OrderKind, node string) string {
+func mustExecute(t *testing.T, s *lockd.Server, kind lockd.CommandKind, node string) string {
 	t.Helper()
-	result, err := s.Order(t.Context(), lockd.Order{Kind: kind, Node: node})
+	result, err := s.Execute(t.Context(), lockd.ClusterCommand{Kind: kind, Node: node})
 	if err != nil {
 		t.Fatalf("%s %s: %v", kind, node, err)
 	}
@@ -74,22 +74,22 @@ func wantRemovedResponse(t *testing.T, c *testcluster.Cluster, method, path, bod
 	}
 	defer func() { _ = response.Body.Close() }()
 	text, _ := io.ReadAll(response.Body)
-	if response.StatusCode != http.StatusServiceUnavailable || !strings.Contains(string(text), lockd.Removed) {
+	if response.StatusCode != http.StatusServiceUnavailable || !strings.Contains(string(text), lockd.RemovedText) {
 		t.Errorf("%s %s = %d %s, want 503 and the removal", method, path, response.StatusCode, text)
 	}
 }
 
 func TestRemovedNodeServesNothing(t *testing.T) {
 	type cluster = *testcluster.Cluster
-	remove := func(t *testing.T, c cluster) { t.Helper(); mustExecute(t, c.Server(0), lockd.OrderRemove, "n3") }
+	remove := func(t *testing.T, c cluster) { t.Helper(); mustExecute(t, c.Server(0), lockd.CommandRemove, "n3") }
 	for name, removeN3 := range map[string]func(*testing.T, cluster){
 		"voter": remove,
 		"learner": func(t *testing.T, c cluster) {
-			mustExecute(t, c.Server(0), lockd.OrderDemote, "n3")
+			mustExecute(t, c.Server(0), lockd.CommandDemote, "n3")
 			remove(t, c)
 		},
 		"leader": func(t *testing.T, c cluster) {
-			mustExecute(t, c.Server(0), lockd.OrderTransfer, "n3")
+			mustExecute(t, c.Server(0), lockd.CommandTransfer, "n3")
 			remove(t, c)
 		},
 		"down": func(t *testing.T, c cluster) {
@@ -109,7 +109,7 @@ func TestRemovedNodeServesNothing(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := testcluster.StartBubble(t, 3, testcluster.BubbleHTTP)
-				mustExecute(t, c.Server(0), lockd.OrderTransfer, "n1")
+				mustExecute(t, c.Server(0), lockd.CommandTransfer, "n1")
 				removeN3(t, c)
 				time.Sleep(4 * time.Second)
 				term := statusOf(t, c.Server(0)).Term
@@ -126,13 +126,13 @@ func TestRemovedNodeServesNothing(t *testing.T) {
 // checkRemoved checks every interface of n3, which was removed.
 func checkRemoved(t *testing.T, c *testcluster.Cluster) {
 	t.Helper()
-	if s := statusOf(t, c.Server(2)); !strings.HasPrefix(s.Removed, lockd.Removed) {
+	if s := statusOf(t, c.Server(2)); !strings.HasPrefix(s.Removed, lockd.RemovedText) {
 		t.Errorf("Status.Removed = %q", s.Removed)
 	}
-	_, err := c.Server(2).Order(t.Context(), lockd.Order{Kind: lockd.OrderRemove, Node: "n2"})
-	wantError(t, "a cluster command", err, lockd.Removed)
+	_, err := c.Server(2).Execute(t.Context(), lockd.ClusterCommand{Kind: lockd.CommandRemove, Node: "n2"})
+	wantError(t, "a cluster command", err, lockd.RemovedText)
 	_, err = c.Server(2).Health(t.Context())
-	wantError(t, "a health request", err, lockd.Removed)
+	wantError(t, "a health request", err, lockd.RemovedText)
 	for _, path := range []string{"/ready", "/v1/cluster", "/v1/locks", "/v1/top"} {
 		wantRemovedResponse(t, c, http.MethodGet, path, "")
 	}
@@ -154,16 +154,16 @@ func checkRemoved(t *testing.T, c *testcluster.Cluster) {
 func TestLeaderRejectsCommandsOfRemovedNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.StartBubble(t, 3)
-		mustExecute(t, c.Server(0), lockd.OrderTransfer, "n1")
-		mustExecute(t, c.Server(0), lockd.OrderDemote, "n3")
-		mustExecute(t, c.Server(0), lockd.OrderRemove, "n3")
+		mustExecute(t, c.Server(0), lockd.CommandTransfer, "n1")
+		mustExecute(t, c.Server(0), lockd.CommandDemote, "n3")
+		mustExecute(t, c.Server(0), lockd.CommandRemove, "n3")
 		if leader := statusOf(t, c.Server(2)).Leader; leader != "n1" {
 			t.Fatalf("the leader of n3 is %q, want n1", leader)
 		}
-		_, err := c.Server(2).Order(t.Context(), lockd.Order{Kind: lockd.OrderRemove, Node: "n2"})
-		wantError(t, "a cluster command", err, lockd.Removed)
+		_, err := c.Server(2).Execute(t.Context(), lockd.ClusterCommand{Kind: lockd.CommandRemove, Node: "n2"})
+		wantError(t, "a cluster command", err, lockd.RemovedText)
 		_, err = c.Server(2).Health(t.Context())
-		wantError(t, "a health request", err, lockd.Removed)
+		wantError(t, "a health request", err, lockd.RemovedText)
 		if nodes := statusOf(t, c.Server(0)).Nodes; len(nodes) != 2 {
 			t.Errorf("members = %+v, want n1 and n2", nodes)
 		}
@@ -193,7 +193,7 @@ func TestRemovalEndsHTTPWaitsAndWatches(t *testing.T) {
 			ended <- struct{}{}
 		}()
 		time.Sleep(time.Second)
-		mustExecute(t, c.Server(0), lockd.OrderRemove, "n3")
+		mustExecute(t, c.Server(0), lockd.CommandRemove, "n3")
 		time.Sleep(3 * time.Second)
 		if len(ended) != 2 {
 			t.Errorf("%d of 2 requests have ended", len(ended))
@@ -223,11 +223,11 @@ func TestKeyRotationExcludesRemovedNode(t *testing.T) {
 			sim.run(sim.add(bootstrapExpect(3), func(c *lockd.Config) { c.GossipKey = strings.Repeat("A", 43) + "=" }))
 		}
 		sim.await("n1 n2 n3", sim.nodes...)
-		mustExecute(t, sim.nodes[0].server, lockd.OrderRemove, "n3")
+		mustExecute(t, sim.nodes[0].server, lockd.CommandRemove, "n3")
 		time.Sleep(4 * time.Second)
-		install := lockd.KeyOrder{Kind: lockd.KeyInstall, Key: strings.Repeat("B", 42) + "A="}
+		install := lockd.KeyCommand{Kind: lockd.KeyInstall, Key: strings.Repeat("B", 42) + "A="}
 		wantError(t, "a rotation on the removed node", sim.nodes[2].server.RotateKeys(t.Context(), install),
-			lockd.Removed)
+			lockd.RemovedText)
 		if err := sim.nodes[0].server.RotateKeys(t.Context(), install); err != nil {
 			t.Fatal(err)
 		}
@@ -253,11 +253,11 @@ func TestOldDirectoryReturnsAfterItsReplacement(t *testing.T) {
 		sim.run(old)
 		sim.await("n1 (n2)", first, old)
 		old.crash()
-		mustExecute(t, first.server, lockd.OrderRemove, "n2")
+		mustExecute(t, first.server, lockd.CommandRemove, "n2")
 		replacement := sim.add(func(c *lockd.Config) { c.Name = "n2" })
 		sim.run(replacement)
 		sim.await("n1 n2", first, replacement)
-		mustExecute(t, first.server, lockd.OrderRemove, "n1")
+		mustExecute(t, first.server, lockd.CommandRemove, "n1")
 		sim.await("n2", replacement)
 		first.crash()
 
@@ -280,7 +280,7 @@ func withSpare(t *testing.T, sim *simCluster) (dead string) {
 		sim.run(sim.add(bootstrapExpect(3)))
 	}
 	sim.await("n1 n2 n3", sim.nodes...)
-	mustExecute(t, sim.nodes[0].server, lockd.OrderTransfer, "n1")
+	mustExecute(t, sim.nodes[0].server, lockd.CommandTransfer, "n1")
 	dead = sim.status(sim.nodes[2]).ID
 	sim.run(sim.add(func(c *lockd.Config) { c.NonVoter = true }))
 	sim.await("n1 n2 n3 (n4)", sim.nodes[0])
@@ -292,17 +292,17 @@ func TestPromotionDemotesDeadVoter(t *testing.T) {
 		dead := withSpare(t, sim)
 		sim.nodes[2].crash()
 		time.Sleep(2 * time.Second)
-		if result := mustExecute(t, sim.nodes[1].server, lockd.OrderPromote,
+		if result := mustExecute(t, sim.nodes[1].server, lockd.CommandPromote,
 			"n4"); !strings.Contains(result, "remove "+dead) {
 			t.Errorf("result = %q, want the command that removes n3", result)
 		}
 		if members := sim.members(sim.nodes[0]); members != "n1 n2 (n3) n4" {
 			t.Errorf("members = %s, want n3 demoted", members)
 		}
-		if result := mustExecute(t, sim.nodes[0].server, lockd.OrderRemove, "n3"); strings.Contains(result, "Warning") {
+		if result := mustExecute(t, sim.nodes[0].server, lockd.CommandRemove, "n3"); strings.Contains(result, "Warning") {
 			t.Errorf("removing the dead learner: %q", result)
 		}
-		if result := mustExecute(t, sim.nodes[0].server, lockd.OrderDemote,
+		if result := mustExecute(t, sim.nodes[0].server, lockd.CommandDemote,
 			"n4"); !strings.Contains(result, "from 1 to 0") {
 			t.Errorf("demoting one of three voters: %q, want a warning", result)
 		}
@@ -314,7 +314,7 @@ func TestDeadLearnerIsNotPromoted(t *testing.T) {
 		withSpare(t, sim)
 		sim.nodes[3].crash()
 		time.Sleep(2 * time.Second)
-		_, err := sim.nodes[0].server.Order(t.Context(), lockd.Order{Kind: lockd.OrderPromote, Node: "n4"})
+		_, err := sim.nodes[0].server.Execute(t.Context(), lockd.ClusterCommand{Kind: lockd.CommandPromote, Node: "n4"})
 		wantError(t, "promoting a dead learner", err, membership.ErrQuorum.Error(), "n4 is unreachable")
 	})
 }
@@ -324,7 +324,7 @@ func TestDeadLearnerIsNotPromoted(t *testing.T) {
 func TestClientThatStartsAtRemovedNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.StartBubble(t, 3)
-		mustExecute(t, c.Server(0), lockd.OrderRemove, "n3")
+		mustExecute(t, c.Server(0), lockd.CommandRemove, "n3")
 		time.Sleep(4 * time.Second)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
@@ -340,9 +340,9 @@ func TestClientThatStartsAtRemovedNode(t *testing.T) {
 func TestUncommittedRemovalIsOverwrittenAtSameIndex(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.StartBubble(t, 5)
-		mustExecute(t, c.Server(0), lockd.OrderTransfer, "n1")
-		mustExecute(t, c.Server(0), lockd.OrderDemote, "n4")
-		mustExecute(t, c.Server(0), lockd.OrderDemote, "n5")
+		mustExecute(t, c.Server(0), lockd.CommandTransfer, "n1")
+		mustExecute(t, c.Server(0), lockd.CommandDemote, "n4")
+		mustExecute(t, c.Server(0), lockd.CommandDemote, "n5")
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		clientAt := func(node int) *client.Client {
@@ -379,16 +379,16 @@ func TestUncommittedRemovalIsOverwrittenAtSameIndex(t *testing.T) {
 			go func() { _ = appendEntry(shortCtx, first) }()
 		}
 		time.Sleep(50 * time.Millisecond)
-		_, _ = c.Server(0).Order(shortCtx, lockd.Order{Kind: lockd.OrderRemove, Node: "n4"})
+		_, _ = c.Server(0).Execute(shortCtx, lockd.ClusterCommand{Kind: lockd.CommandRemove, Node: "n4"})
 
 		// The next leader appends as many entries and the removal of n5.
 		time.Sleep(3 * time.Second)
-		mustExecute(t, c.Server(1), lockd.OrderTransfer, "n2")
+		mustExecute(t, c.Server(1), lockd.CommandTransfer, "n2")
 		time.Sleep(100 * time.Millisecond)
 		for statusOf(t, c.Server(1)).Commit < last && ctx.Err() == nil {
 			_ = appendEntry(ctx, second)
 		}
-		mustExecute(t, c.Server(1), lockd.OrderRemove, "n5")
+		mustExecute(t, c.Server(1), lockd.CommandRemove, "n5")
 		if index := statusOf(t, c.Server(1)).Commit; index != last+1 {
 			t.Fatalf("the second removal has index %d, want %d", index, last+1)
 		}
@@ -398,7 +398,7 @@ func TestUncommittedRemovalIsOverwrittenAtSameIndex(t *testing.T) {
 			c.Net.Heal("n1", other)
 		}
 		time.Sleep(3 * time.Second)
-		mustExecute(t, c.Server(1), lockd.OrderTransfer, "n1")
+		mustExecute(t, c.Server(1), lockd.CommandTransfer, "n1")
 		if err := appendEntry(ctx, clientAt(3)); !errors.Is(err, client.ErrNotHeld) {
 			t.Errorf("a request through n4 = %v, want ErrNotHeld from the leader", err)
 		}

@@ -52,9 +52,9 @@ func (sim *simCluster) wipe(n *simNode) {
 	sim.run(n)
 }
 
-func (sim *simCluster) execute(via *simNode, kind lockd.OrderKind, node string) {
+func (sim *simCluster) execute(via *simNode, kind lockd.CommandKind, node string) {
 	sim.t.Helper()
-	if _, err := via.server.Order(sim.t.Context(), lockd.Order{Kind: kind, Node: node}); err != nil {
+	if _, err := via.server.Execute(sim.t.Context(), lockd.ClusterCommand{Kind: kind, Node: node}); err != nil {
 		sim.t.Fatal(err)
 	}
 }
@@ -122,7 +122,7 @@ func TestNewNodeReplacesDeadVoter(t *testing.T) {
 				added := sim.add(test.added)
 				sim.run(added)
 				sim.await("n1 n2 (n3) n4", sim.nodes[:2]...)
-				sim.execute(added, lockd.OrderRemove, "n3")
+				sim.execute(added, lockd.CommandRemove, "n3")
 				sim.await("n1 n2 n4", sim.nodes[0], sim.nodes[1], added)
 			})
 		})
@@ -169,9 +169,9 @@ func TestEmptyListedNodesFindTheMovedCluster(t *testing.T) {
 		moved := sim.add()
 		sim.run(moved)
 		sim.await("n1 n2 n3 n4", sim.nodes...)
-		sim.execute(moved, lockd.OrderTransfer, "n4")
+		sim.execute(moved, lockd.CommandTransfer, "n4")
 		for _, n := range sim.nodes[:3] {
-			sim.execute(moved, lockd.OrderRemove, n.config.Name)
+			sim.execute(moved, lockd.CommandRemove, n.config.Name)
 			n.crash()
 		}
 		for _, n := range sim.nodes[:3] {
@@ -227,7 +227,7 @@ func TestUnconfiguredNodeCreatesNoSecondCluster(t *testing.T) {
 				if err := sim.wantExit(n, "add --join"); !errors.Is(err, lockd.ErrWiped) {
 					t.Errorf("error = %v, want ErrWiped", err)
 				}
-				sim.execute(sim.nodes[0], lockd.OrderRemove, "n3")
+				sim.execute(sim.nodes[0], lockd.CommandRemove, "n3")
 				sim.run(n)
 				_ = sim.wantExit(n, "waiting to join")
 				n.config.Ready = nil
@@ -262,7 +262,7 @@ func TestOlderSingleNodeReportsAConflict(t *testing.T) {
 		if got := sim.status(n).Conflict; !strings.Contains(got, cluster) {
 			t.Errorf("conflict = %q, want cluster %s", got, cluster)
 		}
-		sim.execute(sim.nodes[0], lockd.OrderRemove, "n3")
+		sim.execute(sim.nodes[0], lockd.CommandRemove, "n3")
 		time.Sleep(20 * time.Second)
 		if got := sim.status(n).Conflict; got != "" {
 			t.Errorf("conflict after the removal = %q", got)
@@ -291,7 +291,7 @@ func TestRaftPortAdmissionRequiresTheGossipKey(t *testing.T) {
 func TestIntroducingAGossipKeyEvictsNoVoter(t *testing.T) {
 	sized := func(c *lockd.Config) { c.BootstrapExpect, c.DeclaredSize, c.ReplaceAfter = 3, 3, 10*time.Second }
 	withThreeNodes(t, sized, func(t *testing.T, sim *simCluster) {
-		sim.execute(sim.nodes[0], lockd.OrderTransfer, "n1")
+		sim.execute(sim.nodes[0], lockd.CommandTransfer, "n1")
 		sim.run(sim.add(sized))
 		sim.await("n1 n2 n3 (n4)", sim.nodes...)
 		n := sim.nodes[2]

@@ -13,8 +13,8 @@ import (
 
 // handlePeerRequest handles a peer RPC. It can be called as soon as the Raft port is open, before
 // the node has joined a cluster.
-func (n *node) handlePeerRequest(ctx context.Context, from tcp.Asker, b []byte) ([]byte, error) {
-	var req peers.Question
+func (n *node) handlePeerRequest(ctx context.Context, from tcp.Caller, b []byte) ([]byte, error) {
+	var req peers.Request
 	if err := json.Unmarshal(b, &req); err != nil {
 		return nil, fmt.Errorf("decode peer request: %w", err)
 	}
@@ -25,29 +25,29 @@ func (n *node) handlePeerRequest(ctx context.Context, from tcp.Asker, b []byte) 
 // dispatchPeerRequest passes a peer RPC to the component that handles it.
 func (n *node) dispatchPeerRequest(
 	ctx context.Context,
-	from tcp.Asker,
-	req *peers.Question,
-) (resp peers.Reply, err error) {
+	from tcp.Caller,
+	req *peers.Request,
+) (resp peers.Response, err error) {
 	switch {
 	case req.Prepare != nil, !req.Active.IsZero():
-		resp, err = n.participant.Answer(from, req)
-	case req.Order != nil, req.Health, req.Moved != "":
+		resp, err = n.participant.HandleRequest(from, req)
+	case req.Command != nil, req.Health, req.NewAddress != "":
 		if !n.hasJoined() && req.Health {
 			return resp, cluster.ErrNotLeader
 		}
 		if !n.hasJoined() {
 			return resp, errJoining
 		}
-		resp, err = n.cluster.Answer(ctx, from, req)
+		resp, err = n.cluster.HandleRequest(ctx, from, req)
 	case (req.Locate || req.Join) && !n.hasJoined():
 		err = errJoining
 	case req.Locate:
-		resp.Clock = n.nodeInfo()
+		resp.Info = n.nodeInfo()
 		resp.Location, err = n.cluster.Locate(ctx, n.config.ClusterName)
 	case req.Join:
-		err = n.cluster.Join(ctx, from)
-	case req.Clock:
-		resp.Clock = n.nodeInfo()
+		err = n.cluster.HandleJoin(ctx, from)
+	case req.Info:
+		resp.Info = n.nodeInfo()
 	default:
 		err = errors.New("unsupported peer request; the sender may run a different version of lockd")
 	}

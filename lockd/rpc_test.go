@@ -12,7 +12,7 @@ import (
 
 func TestAddressChangeIsRejectedBeforeJoin(t *testing.T) {
 	n := newNode(&Config{}, nil)
-	if _, err := n.handlePeerRequest(t.Context(), tcp.Asker{}, []byte(`{"moved": "a:1"}`)); err == nil {
+	if _, err := n.handlePeerRequest(t.Context(), tcp.Caller{}, []byte(`{"moved": "a:1"}`)); err == nil {
 		t.Error("a node without a cluster accepted an address change")
 	}
 }

@@ -93,7 +93,7 @@ func (n *node) serve(ctx, nodeCtx, serveCtx context.Context, tasks *taskGroup, s
 	tasks.start(serveCtx, "budget monitor",
 		func(ctx context.Context) error { return n.budget.Watch(ctx, n.clients, n.log) })
 	tasks.start(serveCtx, "role monitor", n.followRole)
-	tasks.start(serveCtx, "leader monitor", n.cluster.TellNoLeader)
+	tasks.start(serveCtx, "leader monitor", n.cluster.LogLeaderLoss)
 	tasks.start(serveCtx, "removal monitor", func(ctx context.Context) error {
 		return n.cluster.WatchRemoval(ctx, n.onRemovalChange)
 	})
@@ -103,7 +103,7 @@ func (n *node) serve(ctx, nodeCtx, serveCtx context.Context, tasks *taskGroup, s
 	if n.gossip != nil {
 		tasks.start(serveCtx, "gossip monitor", n.cluster.JoinLeaderGossip)
 	}
-	tasks.start(serveCtx, "autopilot", n.cluster.Autopilot)
+	tasks.start(serveCtx, "autopilot", n.cluster.RunAutopilot)
 	tasks.start(serveCtx, "membership", n.monitor.Run)
 	tasks.start(serveCtx, "cluster version upgrade", n.cluster.RaiseVersion)
 	tasks.wg.Go(func() { n.awaitReady(serveCtx) })
@@ -132,12 +132,12 @@ func (n *node) serve(ctx, nodeCtx, serveCtx context.Context, tasks *taskGroup, s
 
 // registerGauges exports the node's gauges until stop is called.
 func (n *node) registerGauges() (stop func() error, err error) {
-	o := metrics.Observed{
-		Table:  n.state.View,
-		Status: n.raft.Status,
-		Name:   n.directory.Name,
-		Gossip: n.gossip,
-		Most:   n.budget.Most(),
+	o := metrics.Sources{
+		Table:    n.state.View,
+		Status:   n.raft.Status,
+		Name:     n.directory.Name,
+		Gossip:   n.gossip,
+		MaxState: n.budget.Limit(),
 	}
 	o.Relays = func() (relayed, missed uint64) {
 		s := n.relays.Stats()
@@ -150,7 +150,7 @@ func (n *node) registerGauges() (stop func() error, err error) {
 	}
 	o.Identities, o.Removal = n.clients.Identities, n.cluster.Removal
 	if !n.config.Memory {
-		o.Free, o.MinFree, o.DiskFull = n.disk.Free, n.config.MinFree, n.disk.Grow
+		o.Free, o.MinFree, o.DiskFull = n.disk.Free, n.config.MinFree, n.disk.CheckGrowth
 		o.Volume, _ = checkpoint.VolumeSize(n.config.DataDir) // 0 omits the gauge
 	}
 	return n.metrics.Observe(o)
@@ -173,11 +173,11 @@ func (n *node) onRemovalChange(removal error) {
 // configuration is therefore also compared in each new term, which happens before this node can
 // become the leader.
 func (n *node) followRole(ctx context.Context) error {
-	var last, logged raft.Standing
+	var last, logged raft.SoftState
 	var config raft.Config
 	for {
 		state, changed := n.role.Get()
-		current := raft.Standing{Role: state.Role, Term: state.Term, Leader: state.Leader}
+		current := raft.SoftState{Role: state.Role, Term: state.Term, Leader: state.Leader}
 		if current != logged && state.Role != raft.PreCandidate {
 			logged = current
 			n.log.Info("role changed", slog.String("role", state.Role.String()),
@@ -193,7 +193,7 @@ func (n *node) followRole(ctx context.Context) error {
 				n.clients.Announce() // clients stop dialing a removed node
 				n.relayPolicy.config.Store(&s.Config)
 				n.skipRaftSeeds(s.Config)
-				if err := n.participant.Admit(s.Config); err != nil {
+				if err := n.participant.RecordAdmission(s.Config); err != nil {
 					return err
 				}
 			}
@@ -231,7 +231,7 @@ func (n *node) leave(ctx context.Context) {
 			n.log.Warn("leadership transfer did not complete", slog.Any("error", err))
 		}
 	}
-	result, err := n.cluster.Order(ctx, peers.Order{Kind: peers.OrderRemove, Node: n.id.Peer().String()})
+	result, err := n.cluster.Execute(ctx, peers.ClusterCommand{Kind: peers.CommandRemove, Node: n.id.Peer().String()})
 	if err != nil {
 		n.log.Warn("failed to leave the cluster; this node remains a member", slog.Any("error", err))
 		return
@@ -250,10 +250,10 @@ func (n *node) transferLeadership(ctx context.Context) error {
 	}
 	err := n.raft.Transfer(ctx, raft.PeerID{})
 	if err == nil {
-		err = n.role.Await(ctx, n.config.ElectionTimeout, func(s raft.Standing) bool { return s.Role != raft.Leader })
+		err = n.role.WaitTimeout(ctx, n.config.ElectionTimeout, func(s raft.SoftState) bool { return s.Role != raft.Leader })
 	}
 	if err == nil {
-		err = n.role.Await(ctx, 5*n.config.Heartbeat, func(s raft.Standing) bool { return !s.Leader.IsZero() })
+		err = n.role.WaitTimeout(ctx, 5*n.config.Heartbeat, func(s raft.SoftState) bool { return !s.Leader.IsZero() })
 	}
 	return err
 }
@@ -271,7 +271,7 @@ func (n *node) awaitReady(ctx context.Context) {
 		return // awaitFailure reports the error
 	}
 	// Wait for the role update, so that /ready succeeds by the time that the callback runs.
-	_ = n.role.Await(ctx, n.config.ElectionTimeout, func(s raft.Standing) bool { return !s.Leader.IsZero() })
+	_ = n.role.WaitTimeout(ctx, n.config.ElectionTimeout, func(s raft.SoftState) bool { return !s.Leader.IsZero() })
 	if n.config.Ready != nil {
 		n.config.Ready(n.listenAddresses())
 	}

@@ -138,7 +138,7 @@ func (s *Server) Status(ctx context.Context) (NodeStatus, error) {
 //
 // An error, such as the cause of ctx, means that the transfer has not completed. This node may then
 // still be the leader.
-func (s *Server) HandOver(ctx context.Context) error {
+func (s *Server) TransferLeadership(ctx context.Context) error {
 	n, err := s.runningNode()
 	if err != nil {
 		return err

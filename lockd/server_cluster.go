@@ -34,7 +34,7 @@ func (n *node) initCluster(ctx context.Context) error {
 
 // SeedUnreachableText is a substring of the error that [Server.Join] returns if no node responds at
 // the address. New code should compare [ErrorCodeOf] with [CodeSeedUnreachable] instead.
-const NobodyMet = peers.LegacySeedUnreachable
+const SeedUnreachableText = peers.LegacySeedUnreachable
 
 // Join searches for a cluster at a gossip or Raft address, in the format of membership.ParseSeed.
 // It blocks until this node has been admitted and returns a description of the result.
@@ -65,10 +65,10 @@ func (n *node) joinSeed(ctx context.Context, text string) (string, error) {
 	n.finder.AddSeed(seed)
 	gossipErr := n.gossip.Join(ctx, seed)
 	if gossipErr != nil && (wasJoined || !n.joinsWithin(ctx, raftSeedTimeout)) {
-		return "", peers.WithCode(CodeSeedUnreachable, fmt.Errorf(NobodyMet+": %w", gossipErr))
+		return "", peers.WithCode(CodeSeedUnreachable, fmt.Errorf(SeedUnreachableText+": %w", gossipErr))
 	}
 	if wasJoined {
-		return n.cluster.Admission(ctx, "already a member of cluster %x")
+		return n.cluster.ConfirmMembership(ctx, "already a member of cluster %x")
 	}
 	if clusters, _ := bootstrap.ClustersOf(n.gossip.Members()); len(clusters) == 0 && gossipErr == nil {
 		return "", errors.New("the node at that address has no cluster either; the nodes are now connected, " +
@@ -79,11 +79,11 @@ func (n *node) joinSeed(ctx context.Context, text string) (string, error) {
 	case <-ctx.Done():
 		return "", errors.Join(context.Cause(ctx), n.bootstrapErr.get())
 	}
-	if err := n.role.Wait(ctx, func(state raft.Standing) bool { return state.Config > 0 }); err != nil {
+	if err := n.role.Wait(ctx, func(state raft.SoftState) bool { return state.Config > 0 }); err != nil {
 		return "", fmt.Errorf("found cluster %x, but its leader has not admitted this node yet: %w",
 			n.id.Cluster(), err)
 	}
-	return n.cluster.Admission(ctx, "now a member of cluster %x")
+	return n.cluster.ConfirmMembership(ctx, "now a member of cluster %x")
 }
 
 // raftSeedTimeout is how long Join waits for a cluster to be found at an address that is not a
@@ -104,18 +104,18 @@ func (n *node) joinsWithin(ctx context.Context, timeout time.Duration) bool {
 
 // A ClusterCommand is an admin command that changes cluster membership or leadership. See
 // [Server.Execute].
-type Order = peers.Order
+type ClusterCommand = peers.ClusterCommand
 
 // CommandKind selects the operation of a ClusterCommand.
-type OrderKind = peers.OrderKind
+type CommandKind = peers.CommandKind
 
 // Kinds of cluster commands.
 const (
-	OrderRemove   = peers.OrderRemove   // remove a node from the cluster
-	OrderPromote  = peers.OrderPromote  // promote a learner to voter
-	OrderDemote   = peers.OrderDemote   // demote a voter to learner
-	OrderTransfer = peers.OrderTransfer // transfer leadership to the named voter, or to any voter
-	OrderEndWait  = peers.OrderEndWait  // end the wait after a restore; see [Server.EndWait]
+	CommandRemove   = peers.CommandRemove   // remove a node from the cluster
+	CommandPromote  = peers.CommandPromote  // promote a learner to voter
+	CommandDemote   = peers.CommandDemote   // demote a voter to learner
+	CommandTransfer = peers.CommandTransfer // transfer leadership to the named voter, or to any voter
+	CommandEndWait  = peers.CommandEndWait  // end the wait after a restore; see [Server.EndWait]
 )
 
 // ErrNode is wrapped by the error of a cluster command whose node name is unknown or ambiguous.
@@ -124,7 +124,7 @@ var ErrNode = peers.ErrNode
 // Execute runs a cluster command on the leader and returns a description of the result. The error
 // wraps membership.ErrQuorum if the change would leave too few healthy voters, or [ErrNode] if the
 // node does not exist. After a network or context error, the command may still have been applied.
-func (s *Server) Order(ctx context.Context, cmd Order) (string, error) {
+func (s *Server) Execute(ctx context.Context, cmd ClusterCommand) (string, error) {
 	n, err := s.runningNode()
 	if err != nil {
 		return "", err
@@ -134,7 +134,7 @@ func (s *Server) Order(ctx context.Context, cmd Order) (string, error) {
 
 // RemovedText is the prefix of the error message of a node that was removed from its cluster. New
 // code should compare [ErrorCodeOf] with [CodeRemoved] instead.
-const Removed = peers.LegacyRemoved
+const RemovedText = peers.LegacyRemoved
 
 // ClusterHealth is the leader's report on the health of all members.
 type ClusterHealth = peers.ClusterHealth
@@ -152,11 +152,11 @@ func (s *Server) Health(ctx context.Context) (*ClusterHealth, error) {
 	return n.health(ctx)
 }
 
-func (n *node) execute(ctx context.Context, cmd Order) (string, error) {
+func (n *node) execute(ctx context.Context, cmd ClusterCommand) (string, error) {
 	if !n.hasJoined() {
 		return "", errJoining
 	}
-	return n.cluster.Order(ctx, cmd)
+	return n.cluster.Execute(ctx, cmd)
 }
 
 func (n *node) health(ctx context.Context) (*ClusterHealth, error) {
@@ -200,7 +200,7 @@ func (s *Server) GossipMembers() ([]GossipMember, error) {
 // The error wraps membership.ErrMembersMissing if a member is unreachable or fails during the step.
 // It wraps membership.ErrKeyOrder if an earlier step was skipped, in which case nothing has
 // changed. The command is safe to retry after any error.
-func (s *Server) RotateKeys(ctx context.Context, cmd KeyOrder) error {
+func (s *Server) RotateKeys(ctx context.Context, cmd KeyCommand) error {
 	n, err := s.openedNode()
 	if err != nil {
 		return err
@@ -216,7 +216,7 @@ func (n *node) gossipMembers() []GossipMember {
 	for _, m := range n.gossip.Members() {
 		g := GossipMember{
 			Name:     m.Name,
-			ID:       peers.IDOf(m.Peer).String(),
+			ID:       peers.RaftID(m.Peer).String(),
 			Gossip:   m.Address.String(),
 			Raft:     m.Raft,
 			Client:   m.Client,

@@ -46,11 +46,11 @@ func checkLockHandoff(t *testing.T, dial func(context.Context, string) (net.Conn
 			t.Errorf("Get via node %d: got %+v, want one holder with token %d and one waiter", i, got.Lock, held.Token)
 		}
 	}
-	if resp := first.keepAlive(a); resp.Verdict != 1 {
-		t.Errorf("KeepAlive via the first node: got status %d, want renewed", resp.Verdict)
+	if resp := first.keepAlive(a); resp.Result != 1 {
+		t.Errorf("KeepAlive via the first node: got status %d, want renewed", resp.Result)
 	}
-	if resp := last.keepAlive(b); resp.Verdict != 1 {
-		t.Errorf("KeepAlive via the last node: got status %d, want renewed", resp.Verdict)
+	if resp := last.keepAlive(b); resp.Result != 1 {
+		t.Errorf("KeepAlive via the last node: got status %d, want renewed", resp.Result)
 	}
 	if code := first.release(a, 2, "jobs/nightly", held.Token); code != wire.OK {
 		t.Fatalf("Release: got %v, want OK", code)
@@ -118,7 +118,7 @@ func TestRemovalIsLoggedOnce(t *testing.T) {
 			}
 		})
 		time.Sleep(time.Second)
-		if _, err := c.Server(0).Order(t.Context(), lockd.Order{Kind: lockd.OrderRemove, Node: "n3"}); err != nil {
+		if _, err := c.Server(0).Execute(t.Context(), lockd.ClusterCommand{Kind: lockd.CommandRemove, Node: "n3"}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(5 * time.Minute)
@@ -192,8 +192,8 @@ func TestGrantsSurviveACrashOfAllNodes(t *testing.T) {
 		if got := reconnected.get("a"); !got.Found || got.Lock.Holders[0].Token != held.Token {
 			t.Fatalf("after the crash: got lock %+v, want a holder with token %d", got, held.Token)
 		}
-		if resp := reconnected.keepAlive(ref); resp.Verdict != 1 {
-			t.Errorf("KeepAlive: got status %d, want renewed, because a new leader restarts the TTL", resp.Verdict)
+		if resp := reconnected.keepAlive(ref); resp.Result != 1 {
+			t.Errorf("KeepAlive: got status %d, want renewed, because a new leader restarts the TTL", resp.Result)
 		}
 		if reconnected.welcome.Cluster != client.welcome.Cluster ||
 			reconnected.welcome.Incarnation != client.welcome.Incarnation {
@@ -252,7 +252,7 @@ func TestTransferLeadership(t *testing.T) {
 		before := time.Now()
 		for i := range 3 {
 			if i != leader {
-				if err := c.Server(i).HandOver(t.Context()); err != nil {
+				if err := c.Server(i).TransferLeadership(t.Context()); err != nil {
 					t.Errorf("transfer on follower %s: %v", c.Name(i), err)
 				}
 			}
@@ -260,7 +260,7 @@ func TestTransferLeadership(t *testing.T) {
 		if got := leaderOf(t, c); got != leader {
 			t.Fatalf("leader changed to %s after calls on followers", c.Name(got))
 		}
-		if err := c.Server(leader).HandOver(t.Context()); err != nil {
+		if err := c.Server(leader).TransferLeadership(t.Context()); err != nil {
 			t.Error(err)
 		}
 		if got := leaderOf(t, c); got == leader {
@@ -270,14 +270,14 @@ func TestTransferLeadership(t *testing.T) {
 			t.Errorf("transfer took %v, want at most 300ms", elapsed)
 		}
 		single := testcluster.StartBubble(t, 1)
-		if err := single.Server(0).HandOver(t.Context()); err != nil {
+		if err := single.Server(0).TransferLeadership(t.Context()); err != nil {
 			t.Errorf("transfer on a single node: %v", err)
 		}
 		server, err := lockd.New(lockd.Config{Memory: true})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := server.HandOver(t.Context()); !errors.Is(err, lockd.ErrNotRunning) {
+		if err := server.TransferLeadership(t.Context()); !errors.Is(err, lockd.ErrNotRunning) {
 			t.Errorf("transfer before Run: got %v, want ErrNotRunning", err)
 		}
 	})
@@ -406,7 +406,7 @@ func TestUnresponsiveLeaderIsReplaced(t *testing.T) {
 		leader := leaderOf(t, c)
 		dial := c.Net.Host("client").Dial
 		var clients []*rawClient
-		var refs []wire.Life
+		var refs []wire.Ref
 		for i := range 3 {
 			if i != leader {
 				client := connect(t, dial, c.Endpoints()[i])

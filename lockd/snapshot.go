@@ -64,10 +64,10 @@ func (n *node) catchUp(ctx context.Context) error {
 		return context.Cause(ctx)
 	case waitCtx.Err() == nil:
 		return err
-	case !n.role.Now().Leader.IsZero():
+	case !n.role.Current().Leader.IsZero():
 		return fmt.Errorf("%w: it has not caught up with a confirmed leader within %v", ErrStale, catchUpTimeout)
 	}
 	ctx, cancel = context.WithTimeout(ctx, diagnosisTimeout)
 	defer cancel()
-	return fmt.Errorf("%w: %w", ErrStale, n.cluster.NoLeader(ctx))
+	return fmt.Errorf("%w: %w", ErrStale, n.cluster.NoLeaderError(ctx))
 }

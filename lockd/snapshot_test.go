@@ -47,7 +47,7 @@ func snapshotIndex(t *testing.T, snapshot *bytes.Buffer) uint64 {
 func startWithLeaderN1(t *testing.T) *testcluster.Cluster {
 	t.Helper()
 	c := testcluster.StartBubble(t, 3)
-	if _, err := c.Server(0).Order(t.Context(), lockd.Order{Kind: lockd.OrderTransfer, Node: "n1"}); err != nil {
+	if _, err := c.Server(0).Execute(t.Context(), lockd.ClusterCommand{Kind: lockd.CommandTransfer, Node: "n1"}); err != nil {
 		t.Fatal(err)
 	}
 	time.Sleep(time.Second)
@@ -66,8 +66,8 @@ func TestSaveSnapshotFailsOnStaleNode(t *testing.T) {
 				c := startWithLeaderN1(t)
 				name := c.Name(test.node)
 				if test.removed {
-					remove := lockd.Order{Kind: lockd.OrderRemove, Node: name}
-					if _, err := c.Server(0).Order(t.Context(), remove); err != nil {
+					remove := lockd.ClusterCommand{Kind: lockd.CommandRemove, Node: name}
+					if _, err := c.Server(0).Execute(t.Context(), remove); err != nil {
 						t.Fatal(err)
 					}
 				} else {

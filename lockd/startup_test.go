@@ -36,9 +36,9 @@ func TestGossipMethodsFailDuringStartup(t *testing.T) {
 			Listen: func(ctx context.Context, address string) (net.Listener, error) {
 				if address == "10.0.0.1:7400" {
 					_, membersErr := server.GossipMembers()
-					_, diagnoseErr := server.Check(ctx)
+					_, diagnoseErr := server.Diagnose(ctx)
 					startupErrs = append(startupErrs, membersErr,
-						server.RotateKeys(ctx, lockd.KeyOrder{Kind: lockd.KeyUse}), diagnoseErr)
+						server.RotateKeys(ctx, lockd.KeyCommand{Kind: lockd.KeyUse}), diagnoseErr)
 				}
 				return host.Listen(address)
 			},

@@ -58,11 +58,11 @@ func (n *node) checkReady(ctx context.Context) error {
 	if !n.hasJoined() {
 		return errors.Join(errJoining, n.joinError())
 	}
-	if n.role.Now().Leader.IsZero() {
+	if n.role.Current().Leader.IsZero() {
 		if err := n.monitor.Rejection(); err != nil {
 			return fmt.Errorf("the leader has not admitted this node: %w", err)
 		}
-		return n.cluster.NoLeader(ctx)
+		return n.cluster.NoLeaderError(ctx)
 	}
 	if _, err := n.raft.Read(ctx); err != nil {
 		return fmt.Errorf("leader did not confirm its leadership: %w", err)
@@ -197,11 +197,11 @@ func (n *node) status(ctx context.Context) (NodeStatus, error) {
 	if err := n.cluster.Removal(); err != nil {
 		s.Removed = err.Error()
 	}
-	s.HeldBackBy, s.Budgets = n.cluster.HeldBackBy(), n.budget.All(n.clients)
+	s.HeldBackBy, s.Budgets = n.cluster.UpgradeBlockers(), n.budget.All(n.clients)
 	n.state.View(func(t *locktable.Table) {
 		incarnation, embargo := t.Incarnation()
 		s.GrantsIn = max(embargo-t.Clock(), 0).Milliseconds()
-		s.State = StateSize{Bytes: uint64(t.Size()), Max: n.budget.Most()}
+		s.State = StateSize{Bytes: uint64(t.Size()), Max: n.budget.Limit()}
 		s.ClusterVersion = t.Version()
 		s.Incarnation, s.Clock = fmt.Sprintf("%x", incarnation), t.Clock().String()
 		s.Locks, s.Sessions, _ = t.Len()
@@ -214,7 +214,7 @@ func (n *node) diskState() DiskState {
 	if n.config.Memory {
 		return DiskState{}
 	}
-	return DiskState{Free: n.disk.Left(), Mark: n.config.MinFree, Full: n.disk.Grow() != nil}
+	return DiskState{Free: n.disk.LastFree(), Mark: n.config.MinFree, Full: n.disk.CheckGrowth() != nil}
 }
 
 func roleName(s raft.Status) string {

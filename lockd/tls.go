@@ -131,7 +131,7 @@ func requiresCertificates(c *tls.Config) bool {
 // credential.
 func (n *node) isAuthenticated(r *http.Request) bool {
 	credential := n.access != nil && strings.HasPrefix(r.Header.Get("Authorization"), "Bearer ")
-	return len(certificateNames(r)) > 0 || credential || admin.FromHere(r)
+	return len(certificateNames(r)) > 0 || credential || admin.IsLocal(r)
 }
 
 // tlsStatus returns nil unless the node is in a transitional mode.

@@ -156,8 +156,8 @@ func (sim *simCluster) acceptsHello(n *simNode, role wire.Role, config *tls.Conf
 	defer func() { _ = conn.Close() }()
 	c := newRawClient(sim.t, conn)
 	member := sim.status(sim.nodes[1]).ID // a node must name a member of the cluster
-	hello := &wire.Hello{Magic: wire.Magic, VersionMin: 1, VersionMax: 1, Role: role, Cluster: cluster}
-	if _, err := fmt.Sscanf(member, "%d.%x", &hello.Node, &hello.Directory); err != nil {
+	hello := &wire.Hello{Magic: wire.Magic, MinVersion: 1, MaxVersion: 1, Role: role, Cluster: cluster}
+	if _, err := fmt.Sscanf(member, "%d.%x", &hello.Node, &hello.NodeIncarnation); err != nil {
 		sim.t.Fatal(err)
 	}
 	if c.send(hello) != nil {

@@ -61,7 +61,7 @@ func TestClusterVersionIsRaisedWhenAllSupportIt(t *testing.T) {
 		wantBlockedBy("n3: not responding", sim.nodes[:2]...)
 		pinned.config.MaxClusterVersion = 0
 		sim.run(pinned)
-		sim.awaitVersion(locktable.VersionMax, sim.nodes...)
+		sim.awaitVersion(locktable.MaxVersion, sim.nodes...)
 		for _, n := range sim.nodes {
 			if s := sim.status(n); len(s.HeldBackBy) > 0 {
 				t.Errorf("%s: got HeldBackBy %q, want none", n.config.Name, s.HeldBackBy)
@@ -72,6 +72,6 @@ func TestClusterVersionIsRaisedWhenAllSupportIt(t *testing.T) {
 		late := sim.add(func(c *lockd.Config) { c.MaxClusterVersion = locktable.VersionFirst })
 		sim.run(late)
 		sim.await("n1 n2 n3 n4", sim.nodes...)
-		sim.awaitVersion(locktable.VersionMax, sim.nodes...)
+		sim.awaitVersion(locktable.MaxVersion, sim.nodes...)
 	})
 }

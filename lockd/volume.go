@@ -24,5 +24,5 @@ func (c *Config) maxState() uint64 {
 
 // budgets returns the budgets for a status response.
 func (n *node) budgets(ctx context.Context) []wire.Budget {
-	return append(n.budget.Tell(ctx, n.clients), n.disk.Exhausted()...)
+	return append(n.budget.Report(ctx, n.clients), n.disk.Exhausted()...)
 }

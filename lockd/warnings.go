@@ -10,7 +10,7 @@ import (
 
 // warning returns the problems that /ready reports with status 200. A full disk is one of them: an
 // unready node would be taken out of service, and clients could no longer release their locks.
-func (n *node) warning() error { return errors.Join(n.disk.Grow(), n.mismatchError()) }
+func (n *node) warning() error { return errors.Join(n.disk.CheckGrowth(), n.mismatchError()) }
 
 // mismatches describes the peers whose security settings are incompatible with this node's.
 func (n *node) mismatches() []string {

@@ -12,7 +12,7 @@ const maxPings = 3
 // CheckConnectivity tests a member's gossip port with a UDP ping and with a full state sync over
 // TCP, as in a join. It blocks for at most a few of the profile's probe timeouts plus one stream
 // timeout.
-func (g *Gossip) Reach(m Member) (udpErr, tcpErr error) {
+func (g *Gossip) CheckConnectivity(m Member) (udpErr, tcpErr error) {
 	g.mu.Lock()
 	list := g.list
 	g.mu.Unlock()

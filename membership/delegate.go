@@ -143,7 +143,7 @@ func (g *Gossip) recordRejection(address, name string, reason error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if _, ok := errors.AsType[mismatchError](reason); ok {
-		g.recordMismatch(Refusal{Address: address, Name: name, Reason: reason, At: time.Now()})
+		g.recordMismatch(Rejection{Address: address, Name: name, Reason: reason, At: time.Now()})
 	}
 	reported := g.reported[address]
 	if slices.Contains(reported, reason.Error()) || len(g.rejections) >= maxPending {
@@ -153,7 +153,7 @@ func (g *Gossip) recordRejection(address, name string, reason error) {
 		clear(g.reported)
 	}
 	g.reported[address] = append(reported, reason.Error())
-	g.rejections = append(g.rejections, Refusal{Address: address, Name: name, Reason: reason, At: time.Now()})
+	g.rejections = append(g.rejections, Rejection{Address: address, Name: name, Reason: reason, At: time.Now()})
 	g.wakeEventLoop()
 }
 

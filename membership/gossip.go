@@ -51,7 +51,7 @@ type Events struct {
 	// member may still be running.
 	Suspect func(Member)
 	// Refused is called when this node rejects another node or is rejected by it.
-	Refused func(Refusal)
+	Refused func(Rejection)
 }
 
 // Status is the liveness of a member according to gossip.
@@ -85,7 +85,7 @@ type Member struct {
 }
 
 // A Rejection describes why another node could not become a member.
-type Refusal struct {
+type Rejection struct {
 	Address string // address of the other node
 	Name    string // name of the other node, if known
 	Reason  error
@@ -111,7 +111,7 @@ type Gossip struct {
 	members        map[string]Member
 	changed        bool
 	suspects       []Member
-	rejections     []Refusal           // not yet reported by Run
+	rejections     []Rejection         // not yet reported by Run
 	reported       map[string][]string // reasons already reported, by address
 	leaving        map[string]struct{} // live members that have sent a leave message
 	membersChanged chan struct{}       // closed and replaced when members changes
@@ -120,7 +120,7 @@ type Gossip struct {
 	raftAddresses []string         // see SetRaftAddresses
 	counts        Counts
 
-	mismatches map[string]Refusal // by address; see Mismatches
+	mismatches map[string]Rejection // by address; see Mismatches
 }
 
 // maxPending is the capacity of each queue that Run drains. Further items are dropped.
@@ -162,7 +162,7 @@ func New(o Options) (*Gossip, error) {
 		wake:           make(chan struct{}, 1),
 		keyCommands:    make(chan keyCommand, 16),
 		membersChanged: make(chan struct{}),
-		mismatches:     map[string]Refusal{},
+		mismatches:     map[string]Rejection{},
 	}
 	g.syncKeyMeta()
 	if err := g.self.Validate(); err != nil {

@@ -34,7 +34,7 @@ type testNode struct {
 
 	mu         sync.Mutex // guards the fields below
 	suspects   []string
-	rejections []membership.Refusal
+	rejections []membership.Rejection
 	failures   []string // names of members that were reported as failed
 }
 
@@ -76,7 +76,7 @@ func (c *testCluster) start(i int, options ...func(*membership.Options)) *testNo
 	}
 	o.Events = membership.Events{
 		Suspect: func(s membership.Member) { m.withLock(func() { m.suspects = append(m.suspects, s.Name) }) },
-		Refused: func(r membership.Refusal) { m.withLock(func() { m.rejections = append(m.rejections, r) }) },
+		Refused: func(r membership.Rejection) { m.withLock(func() { m.rejections = append(m.rejections, r) }) },
 		Changed: func() {
 			for _, other := range m.Members() {
 				if other.Status == membership.Failed {

@@ -18,10 +18,10 @@ const (
 // mismatchError marks a rejection that is caused by different gossip keys or cluster names.
 type mismatchError struct{ error }
 
-func isExpired(_ string, r Refusal) bool { return time.Since(r.At) > mismatchTTL }
+func isExpired(_ string, r Rejection) bool { return time.Since(r.At) > mismatchTTL }
 
 // recordMismatch records a rejection for Mismatches. The caller must hold mu.
-func (g *Gossip) recordMismatch(r Refusal) {
+func (g *Gossip) recordMismatch(r Rejection) {
 	if r.Address == "" { // memberlist also logs a failed join without the address
 		return
 	}
@@ -33,7 +33,7 @@ func (g *Gossip) recordMismatch(r Refusal) {
 
 // Mismatches returns the nodes that recently failed to gossip with this one because they have a
 // different gossip key or cluster name, sorted by address.
-func (g *Gossip) Mismatches() []Refusal {
+func (g *Gossip) Mismatches() []Rejection {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	maps.DeleteFunc(g.mismatches, isExpired)
@@ -44,7 +44,7 @@ func (g *Gossip) Mismatches() []Refusal {
 			}
 		}
 	}
-	return slices.SortedFunc(maps.Values(g.mismatches), func(a, b Refusal) int {
+	return slices.SortedFunc(maps.Values(g.mismatches), func(a, b Rejection) int {
 		return cmp.Compare(a.Address, b.Address)
 	})
 }

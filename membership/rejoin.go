@@ -63,7 +63,7 @@ func (g *Gossip) countLivePeers() int {
 
 // SeedsTried reports whether every seed has been tried at least once since Run started,
 // successfully or not. Until then, an empty member list does not imply that the node is alone.
-func (g *Gossip) Asked() bool {
+func (g *Gossip) SeedsTried() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.seedsTried

@@ -11,7 +11,7 @@ const (
 	CauseConnection              // the leader's connection closed or was refused; see Handler.Hint
 	CauseSuspicion               // a failure detector suspects the leader; see Node.Suspect
 	CauseTransfer                // the leader requested a leadership transfer
-	Causes                       // the number of causes
+	NumCauses                    // the number of causes
 )
 
 // String returns "timeout", "silence", "connection", "suspicion" or "transfer".
@@ -46,11 +46,11 @@ func (c Cause) onRetry() Cause {
 type Elections struct {
 	// Hints counts the hints that scheduled an early election, including those that the leader
 	// refuted in time.
-	Hints [Causes]uint64
+	Hints [NumCauses]uint64
 	// Campaigns counts the campaigns that the node started.
-	Campaigns [Causes]uint64
+	Campaigns [NumCauses]uint64
 	// Won counts the elections that the node won.
-	Won [Causes]uint64
+	Won [NumCauses]uint64
 	// EarlyVotes counts the PreVotes that the node granted only because of a hint.
 	EarlyVotes uint64
 }

@@ -11,7 +11,7 @@ import (
 func (g *group) elections() (sum raft.Elections) {
 	for _, n := range g.nodes {
 		e := n.core.Status().Elections
-		for c := range raft.Causes {
+		for c := range raft.NumCauses {
 			sum.Hints[c] += e.Hints[c]
 			sum.Campaigns[c] += e.Campaigns[c]
 			sum.Won[c] += e.Won[c]

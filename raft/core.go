@@ -66,7 +66,7 @@ type role interface {
 //
 // NewCore returns an error if opt is invalid, if a stored configuration is corrupt, or if the log
 // does not match meta. In the last case, the error wraps ErrLogLost or ErrInconsistent.
-func NewCore(now time.Duration, opt Options, s State, meta Mark) (*Core, error) {
+func NewCore(now time.Duration, opt Options, s State, meta SnapshotMeta) (*Core, error) {
 	opt, err := opt.withDefaults()
 	if err != nil {
 		return nil, err
@@ -87,7 +87,7 @@ func NewCore(now time.Duration, opt Options, s State, meta Mark) (*Core, error) 
 
 // reconcile initializes the commit index and the configurations from the log and the position of
 // the state machine. It returns an error if the two do not match.
-func (c *Core) reconcile(s State, meta Mark) error {
+func (c *Core) reconcile(s State, meta SnapshotMeta) error {
 	c.configs = []Config{meta.Config}
 	switch {
 	case meta.Index > s.Last && meta.Installed,
@@ -185,7 +185,7 @@ func (c *Core) Suspect(now time.Duration, peer PeerID, cause Cause) {
 // PeerDown reports that the process of peer has definitely exited. Unlike a hint, this cannot be
 // refuted by a heartbeat. If peer is the leader, this node waits only long enough for the other
 // voters to detect the failure too.
-func (c *Core) Gone(now time.Duration, peer PeerID) {
+func (c *Core) PeerDown(now time.Duration, peer PeerID) {
 	c.Suspect(now, peer, CauseConnection)
 	if f, ok := c.role.(*follower); ok && f.leader == peer && f.cause == CauseConnection {
 		f.electAt = min(f.electAt, c.now+c.opt.heartbeats(peerDownGraceHeartbeats)+c.opt.rankDelay(f.rank(c)))

@@ -55,7 +55,7 @@ func newGroup(t testing.TB, states ...initialState) *group {
 func newGroupWithOptions(t testing.TB, opt raft.Options, states ...initialState) *group {
 	t.Helper()
 	g := &group{t: t, leaders: make(map[raft.Term]raft.PeerID)}
-	base := raft.Mark{
+	base := raft.SnapshotMeta{
 		Position: raft.Position{Index: 1, Term: 1},
 		Config:   raft.Config{Index: 1, Voters: makePeers(len(states))},
 	}
@@ -117,7 +117,7 @@ func (n *groupNode) write(w raft.Write) {
 
 // checkLeader fails the test if a term has two leaders. It also counts campaigns.
 func (g *group) checkLeader(n *groupNode) {
-	s := n.core.Standing()
+	s := n.core.SoftState()
 	if s.Role == raft.Leader {
 		if other, ok := g.leaders[s.Term]; ok && other != n.id {
 			g.t.Fatalf("%v and %v are both leaders of term %d", other, n.id, s.Term)

@@ -35,7 +35,7 @@ var (
 		Outgoing: []raft.Peer{{ID: raft.PeerID{Node: 3}}},
 		Learners: []raft.Peer{{ID: raft.PeerID{Node: 4}}},
 	}
-	testSnapshotMeta = raft.Mark{Position: raft.Position{Index: 9, Term: 3}, Config: testConfig}
+	testSnapshotMeta = raft.SnapshotMeta{Position: raft.Position{Index: 9, Term: 3}, Config: testConfig}
 )
 
 func unhex(t testing.TB, s string) []byte {
@@ -71,7 +71,7 @@ func TestSnapshotMetaGoldenBytes(t *testing.T) {
 	if got := hex.EncodeToString(testSnapshotMeta.AppendBinary(nil)); got != goldenSnapshotMeta {
 		t.Errorf("encoded snapshot metadata:\ngot  %s\nwant %s", got, goldenSnapshotMeta)
 	}
-	m, err := raft.DecodeMark(unhex(t, goldenSnapshotMeta))
+	m, err := raft.DecodeSnapshotMeta(unhex(t, goldenSnapshotMeta))
 	if diff := cmp.Diff(testSnapshotMeta, m); diff != "" || err != nil {
 		t.Errorf("DecodeSnapshotMeta: error %v, diff (-want +got):\n%s", err, diff)
 	}
@@ -228,7 +228,7 @@ func TestDecodeRejectsWrongLength(t *testing.T) {
 		}
 	}
 	for n := range len(meta) {
-		if _, err := raft.DecodeMark(meta[:n]); !errors.Is(err, raft.ErrBadMark) {
+		if _, err := raft.DecodeSnapshotMeta(meta[:n]); !errors.Is(err, raft.ErrBadSnapshotMeta) {
 			t.Errorf("metadata truncated to %d bytes: got %v, want ErrBadSnapshotMeta", n, err)
 		}
 	}
@@ -281,14 +281,14 @@ func FuzzDecodeSnapshotMeta(f *testing.F) {
 	f.Add(unhex(f, goldenSnapshotMeta))
 	f.Add([]byte{1})
 	f.Fuzz(func(t *testing.T, b []byte) {
-		m, err := raft.DecodeMark(b)
+		m, err := raft.DecodeSnapshotMeta(b)
 		if err != nil {
-			if !errors.Is(err, raft.ErrBadMark) {
+			if !errors.Is(err, raft.ErrBadSnapshotMeta) {
 				t.Fatalf("got error %v, want ErrBadSnapshotMeta", err)
 			}
 			return
 		}
-		roundTrip, err := raft.DecodeMark(m.AppendBinary(nil))
+		roundTrip, err := raft.DecodeSnapshotMeta(m.AppendBinary(nil))
 		if diff := cmp.Diff(m, roundTrip); diff != "" || err != nil {
 			t.Fatalf("%v:\n%s", err, diff)
 		}

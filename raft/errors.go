@@ -15,7 +15,7 @@ var (
 	// shortly with the new leader.
 	ErrTransferring = errors.New("raft: leadership is being transferred")
 	// ErrTermMismatch means that this node is not currently the leader of Proposal.Term.
-	ErrTermOver = errors.New("raft: not the leader of the proposal's term")
+	ErrTermMismatch = errors.New("raft: not the leader of the proposal's term")
 	// ErrNoState means that the leader's state machine is waiting for a snapshot. The leader will
 	// transfer leadership to another voter.
 	ErrNoState = errors.New("raft: leader is waiting for a snapshot")

@@ -33,11 +33,11 @@ func (s *kvStore) Apply(b raft.Batch) {
 
 // Mark returns zero because no state is durable without the log. The log is therefore never
 // compacted, and the store does not need to support snapshots.
-func (*kvStore) Mark() raft.Mark { return raft.Mark{} }
+func (*kvStore) Mark() raft.SnapshotMeta { return raft.SnapshotMeta{} }
 
 func (*kvStore) Snapshot() (raft.Snapshot, error) { return nil, errors.ErrUnsupported }
 
-func (*kvStore) Restore(raft.Mark, io.Reader) (raft.Installation, error) {
+func (*kvStore) Restore(raft.SnapshotMeta, io.Reader) (raft.Installation, error) {
 	return nil, errors.ErrUnsupported
 }
 

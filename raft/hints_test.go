@@ -44,7 +44,7 @@ func (g *group) awaitFailover(t *testing.T, old *groupNode) time.Duration {
 	start := g.now
 	done := g.run(10*time.Second, func() bool {
 		for _, n := range g.nodes {
-			if n != old && n.core.Standing().Role == raft.Leader {
+			if n != old && n.core.SoftState().Role == raft.Leader {
 				return true
 			}
 		}
@@ -96,7 +96,7 @@ func TestHintsSpeedUpFailover(t *testing.T) {
 			if c.hinted == peerDown {
 				for _, f := range followers {
 					f.core.Suspect(g.now, leader.id, raft.CauseConnection)
-					f.core.Gone(g.now, leader.id)
+					f.core.PeerDown(g.now, leader.id)
 				}
 			}
 			if elapsed := g.awaitFailover(t, leader); elapsed < c.minTime || elapsed > c.maxTime {
@@ -110,14 +110,14 @@ func TestHintsSpeedUpFailover(t *testing.T) {
 // heartbeats.
 func TestFalseHintsStartNoElection(t *testing.T) {
 	g, leader, followers := newElectedGroup(t, raft.Options{})
-	term, campaigns := leader.core.Standing().Term, g.campaigns
+	term, campaigns := leader.core.SoftState().Term, g.campaigns
 	for range 200 {
 		for _, f := range followers {
 			f.core.Suspect(g.now, leader.id, raft.CauseConnection)
 		}
 		g.run(heartbeat/3, func() bool { return false })
 	}
-	if s := leader.core.Standing(); s.Role != raft.Leader || s.Term != term || g.campaigns != campaigns {
+	if s := leader.core.SoftState(); s.Role != raft.Leader || s.Term != term || g.campaigns != campaigns {
 		t.Errorf("after false hints: got %v in term %d, want leader in term %d; %d campaigns started, want 0",
 			s.Role, s.Term, term, g.campaigns-campaigns)
 	}
@@ -134,7 +134,7 @@ func TestFollowersStaggerCampaigns(t *testing.T) {
 	g.run(2*electionTimeout, func() bool {
 		n := 0
 		for _, f := range followers {
-			if f.core.Standing().Role == raft.PreCandidate {
+			if f.core.SoftState().Role == raft.PreCandidate {
 				n++
 			}
 		}
@@ -186,7 +186,7 @@ func TestPausedLeaderGetsLongerGrace(t *testing.T) {
 		t.Helper()
 		before := g.elections().Won
 		g.pauseFor(leader, pause)
-		if won := g.elections().Won; won != before || leader.core.Standing().Role != raft.Leader {
+		if won := g.elections().Won; won != before || leader.core.SoftState().Role != raft.Leader {
 			t.Errorf("leader was replaced after a pause of %v", pause)
 		}
 	}
@@ -207,8 +207,8 @@ func TestPausedLeaderGetsLongerGrace(t *testing.T) {
 		g, leader, followers := newElectedGroup(t, raft.Options{})
 		for _, f := range followers {
 			g.drop = func(m raft.Message) bool { return m.From == leader.id && m.To == f.id }
-			g.run(8*heartbeat, func() bool { return f.core.Standing().Role == raft.PreCandidate })
-			if f.core.Standing().Role != raft.PreCandidate {
+			g.run(8*heartbeat, func() bool { return f.core.SoftState().Role == raft.PreCandidate })
+			if f.core.SoftState().Role != raft.PreCandidate {
 				t.Fatal("follower did not become a pre-candidate")
 			}
 			g.drop = nil
@@ -277,7 +277,7 @@ func TestSuspicionRequiresSilence(t *testing.T) {
 	g, leader, followers := newElectedGroup(t, raft.Options{})
 	g.suspect(leader.id, raft.CauseSuspicion, followers...)
 	g.pauseFor(leader, 2*heartbeat)
-	if e := g.elections(); e.Hints != [raft.Causes]uint64{} || leader.core.Standing().Role != raft.Leader {
+	if e := g.elections(); e.Hints != [raft.NumCauses]uint64{} || leader.core.SoftState().Role != raft.Leader {
 		t.Errorf("suspicion of a live leader: got %+v, want no hints and the same leader", e)
 	}
 	g.stop(leader)

@@ -72,7 +72,7 @@ func TestLogAgainstModel(t *testing.T) {
 		if base.Index == 0 {
 			base.Term = 0
 		}
-		l := newLog(State{Base: Mark{Position: base}, Last: base.Index})
+		l := newLog(State{Base: SnapshotMeta{Position: base}, Last: base.Index})
 		m := &logModel{base: base, disks: []diskModel{{base: base}}}
 		d := &logDriver{l: &l, m: m}
 		t.Repeat(map[string]func(*rapid.T){
@@ -125,7 +125,7 @@ func (d *logDriver) write(t *rapid.T) {
 	d.seq++
 	w := Write{Seq: d.seq}
 	if d.m.reset {
-		w.Reset = Mark{Position: d.l.base}
+		w.Reset = SnapshotMeta{Position: d.l.base}
 	}
 	d.l.issueWrite(&w, 0)
 	disk := d.m.disks[len(d.m.disks)-1]

@@ -89,7 +89,7 @@ type VoteReply struct {
 // receiving node creates this message when the stream ends. It is never sent over the network.
 type Install struct {
 	Session Index
-	Mark    Mark
+	Mark    SnapshotMeta
 }
 
 // TimeoutNow makes a follower campaign immediately, to transfer leadership (thesis, section 3.10).
@@ -121,14 +121,14 @@ type Relayed struct {
 func NewRelayed(ms ...Message) Relayed {
 	b := Relayed{Messages: ms, Sums: make([]uint32, len(ms))}
 	for i, m := range ms {
-		b.Sums[i] = m.Sum()
+		b.Sums[i] = m.Checksum()
 	}
 	return b
 }
 
 // Checksum returns the checksum of a message that can be relayed. It covers the log positions of
 // the entries but not their contents, which have their own checksums.
-func (m Message) Sum() uint32 {
+func (m Message) Checksum() uint32 {
 	flags := func(list ...bool) (f uint64) {
 		for i, set := range list {
 			if set {

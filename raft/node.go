@@ -29,7 +29,7 @@ type NodeOptions struct {
 type Events struct {
 	// Standing is called when the role, term, leader or configuration changes. Changes in quick
 	// succession are coalesced.
-	Standing func(Standing)
+	Standing func(SoftState)
 	// Slow is called when a log write has taken unusually long.
 	Slow func(time.Duration)
 	// Refused is called when the storage starts to reject writes, with an error that wraps
@@ -335,7 +335,7 @@ func (h handler) Receive(ms []Message) { h.n.inbox.receive(ms) }
 
 func (h handler) Hint(hint Hint) {
 	if hint.Refused {
-		h.n.post(func(e *Engine, now time.Duration) { e.Gone(now, hint.Peer) })
+		h.n.post(func(e *Engine, now time.Duration) { e.PeerDown(now, hint.Peer) })
 		return
 	}
 	h.n.suspect(hint.Peer, CauseConnection)
@@ -346,7 +346,7 @@ func (h handler) ReceiveSnapshot(_ context.Context, header SnapshotHeader, r io.
 	staged, err := h.n.opt.Machine.Restore(header.Mark, r)
 	if err == nil {
 		err = h.n.inbox.call(call{
-			run:  func(e *Engine, now time.Duration) { e.Offer(now, header, staged) },
+			run:  func(e *Engine, now time.Duration) { e.OfferSnapshot(now, header, staged) },
 			drop: func(error) { staged.Discard() },
 		})
 		if err != nil {

@@ -17,7 +17,7 @@ import (
 type Engine struct {
 	core      *Core
 	opt       EngineOptions
-	softState Standing
+	softState SoftState
 
 	// Disk worker state.
 	writeQueue []Write
@@ -72,11 +72,11 @@ type Work struct {
 	// Fetches holds entries to read from the Storage. Pass each result to FetchDone.
 	Fetches []Fetch
 	// Snapshots holds snapshots to send. Pass each result to SnapshotDone.
-	Snapshots []SnapshotOrder
+	Snapshots []SnapshotRequest
 	// Done holds the requests that have completed.
 	Done []*Request
 	// Standing is not nil if the role, term, leader or configuration has changed.
-	Standing *Standing
+	Standing *SoftState
 	// Fatal, if not nil, is the error with which the node must stop.
 	Fatal error
 }
@@ -103,13 +103,13 @@ func (j ApplyJob) Config(i Index) Config {
 
 // pendingInstall is a staged snapshot that has not been installed yet.
 type pendingInstall struct {
-	meta   Mark
+	meta   SnapshotMeta
 	staged Installation // nil once it has been passed to the apply worker
 }
 
 // NewEngine returns an Engine that resumes from the stored state s. See NewCore for the arguments
 // and errors.
-func NewEngine(now time.Duration, opt Options, engineOpt EngineOptions, s State, meta Mark) (*Engine, error) {
+func NewEngine(now time.Duration, opt Options, engineOpt EngineOptions, s State, meta SnapshotMeta) (*Engine, error) {
 	core, err := NewCore(now, opt, s, meta)
 	if err != nil {
 		return nil, err
@@ -149,7 +149,7 @@ func (e *Engine) Suspect(now time.Duration, peer PeerID, cause Cause) {
 }
 
 // PeerDown reports that the process of peer has exited; see Core.PeerDown.
-func (e *Engine) Gone(now time.Duration, peer PeerID) { e.core.Gone(now, peer) }
+func (e *Engine) PeerDown(now time.Duration, peer PeerID) { e.core.PeerDown(now, peer) }
 
 // Transfer starts a leadership transfer; see Core.Transfer.
 func (e *Engine) Transfer(now time.Duration, to PeerID) error { return e.core.Transfer(now, to) }
@@ -158,14 +158,14 @@ func (e *Engine) Transfer(now time.Duration, to PeerID) error { return e.core.Tr
 func (e *Engine) Status() (s Status, applied Index) { return e.core.Status(), e.applied }
 
 // SoftState returns the node's role, term, leader and configuration index.
-func (e *Engine) Standing() Standing { return e.core.Standing() }
+func (e *Engine) SoftState() SoftState { return e.core.SoftState() }
 
 // Config returns the current configuration.
 func (e *Engine) Config() Config { return e.core.Config() }
 
 // OfferSnapshot passes a snapshot that has been fully received and staged. The Engine schedules it
 // to be either installed or discarded.
-func (e *Engine) Offer(now time.Duration, header SnapshotHeader, staged Installation) {
+func (e *Engine) OfferSnapshot(now time.Duration, header SnapshotHeader, staged Installation) {
 	if e.install != nil {
 		e.work.Discard = append(e.work.Discard, staged)
 		return
@@ -252,7 +252,7 @@ func (e *Engine) InstallDone(err error) {
 // FetchDone passes the result of a Fetch. An error is ignored if this node is no longer the leader
 // of f.Term, because the entries may have been truncated before they were read.
 func (e *Engine) FetchDone(now time.Duration, f Fetch, entries []Entry, err error) {
-	s := e.core.Standing()
+	s := e.core.SoftState()
 	if err != nil && !errors.Is(err, ErrCompacted) && s.Role == Leader && s.Term == f.Term {
 		e.fail(fmt.Errorf("raft: read log: %w", err))
 		return
@@ -261,7 +261,7 @@ func (e *Engine) FetchDone(now time.Duration, f Fetch, entries []Entry, err erro
 }
 
 // SnapshotDone reports the result of a SnapshotRequest; see Core.SnapshotSent.
-func (e *Engine) SnapshotDone(now time.Duration, req SnapshotOrder, index Index, err error) {
+func (e *Engine) SnapshotDone(now time.Duration, req SnapshotRequest, index Index, err error) {
 	e.core.SnapshotSent(now, req, index, err)
 }
 
@@ -280,7 +280,7 @@ func (e *Engine) fail(err error) {
 
 // NextWork returns the work that has accumulated since the previous call. Once it has returned a
 // Fatal error, there is no further work.
-func (e *Engine) Turn(now time.Duration) Work {
+func (e *Engine) NextWork(now time.Duration) Work {
 	e.collectOutput(now)
 	e.scheduleDisk(now)
 	e.scheduleApply()
@@ -313,7 +313,7 @@ func (e *Engine) collectOutput(now time.Duration) {
 	if e.applyErr != nil {
 		e.work.Done = e.reads.failUnapplied(e.applyErr, e.work.Done)
 	}
-	if s := e.core.Standing(); s != e.softState {
+	if s := e.core.SoftState(); s != e.softState {
 		e.updateSoftState(now, s)
 	}
 }
@@ -327,7 +327,7 @@ func appendOrTake[T any](a, b []T) []T {
 }
 
 // updateSoftState handles a change of role, term, leader or configuration.
-func (e *Engine) updateSoftState(now time.Duration, s Standing) {
+func (e *Engine) updateSoftState(now time.Duration, s SoftState) {
 	if s.Role != Leader || s.Term != e.softState.Term {
 		e.work.Done = e.waiters.failUncommitted(e.core.commit, e.work.Done)
 	}

@@ -27,7 +27,7 @@ type singleVoter struct {
 func newSingleVoter(t *testing.T, o raft.EngineOptions, learners ...raft.Peer) *singleVoter {
 	t.Helper()
 	v := &singleVoter{t: t, id: raft.PeerID{Node: 1}}
-	base := raft.Mark{
+	base := raft.SnapshotMeta{
 		Position: raft.Position{Index: 1, Term: 1},
 		Config:   raft.Config{Index: 1, Voters: makePeers(1), Learners: learners},
 	}
@@ -57,7 +57,7 @@ func (v *singleVoter) step(prev raft.Work) raft.Work {
 	if v.now >= v.Deadline() {
 		v.Wake(v.now)
 	}
-	w := v.Turn(v.now)
+	w := v.NextWork(v.now)
 	if w.Fatal != nil {
 		v.t.Fatal(w.Fatal)
 	}
@@ -110,20 +110,20 @@ func TestCompactionWaitsForDurable(t *testing.T) {
 		Hard: raft.HardState{
 			Term: 1,
 		},
-		Base: raft.Mark{Position: raft.Position{Index: 1, Term: 1}, Config: config},
+		Base: raft.SnapshotMeta{Position: raft.Position{Index: 1, Term: 1}, Config: config},
 		Last: 1000,
 		Runs: []raft.TermRun{{First: 2, Term: 1}},
 	}
-	meta := raft.Mark{Position: raft.Position{Index: 1000, Term: 1}, Config: config}
+	meta := raft.SnapshotMeta{Position: raft.Position{Index: 1000, Term: 1}, Config: config}
 	e, err := raft.NewEngine(0, raft.Options{ID: id}, raft.EngineOptions{KeepEntries: 8}, state, meta)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if w := e.Turn(1); w.Compact != 0 {
+	if w := e.NextWork(1); w.Compact != 0 {
 		t.Errorf("before Durable: Compact = %d, want 0", w.Compact)
 	}
 	e.Durable(500)
-	if w := e.Turn(2); w.Compact != 500 {
+	if w := e.NextWork(2); w.Compact != 500 {
 		t.Errorf("after Durable(500): Compact = %d, want 500", w.Compact)
 	}
 }
@@ -168,8 +168,10 @@ type installCounter struct {
 	committed, discarded atomic.Int32
 }
 
-func (s *installCounter) Restore(raft.Mark, io.Reader) (raft.Installation, error) { return s, nil }
-func (s *installCounter) Commit() error                                           { s.committed.Add(1); return nil }
+func (s *installCounter) Restore(raft.SnapshotMeta, io.Reader) (raft.Installation, error) {
+	return s, nil
+}
+func (s *installCounter) Commit() error { s.committed.Add(1); return nil }
 
 func (s *installCounter) Discard() { s.discarded.Add(1) }
 
@@ -206,7 +208,7 @@ func TestCloseDiscardsStagedSnapshot(t *testing.T) {
 		}}})
 		synctest.Wait() // the state machine is blocked in Apply
 		config.Index = 1
-		header := raft.SnapshotHeader{From: leader, To: m.id, Term: 1, Session: 1, Mark: raft.Mark{
+		header := raft.SnapshotHeader{From: leader, To: m.id, Term: 1, Session: 1, Mark: raft.SnapshotMeta{
 			Position: raft.Position{Index: 9, Term: 1}, Config: config,
 		}}
 		if err := w.ReceiveSnapshot(t.Context(), header, strings.NewReader("")); err != nil {
@@ -273,7 +275,7 @@ func TestFollowerReadWithHighLatency(t *testing.T) {
 // never completes.
 func TestStalledDiskDoesNotAccumulateReplies(t *testing.T) {
 	peers := makePeers(2)
-	base := raft.Mark{Position: raft.Position{Index: 1, Term: 1}, Config: raft.Config{Index: 1, Voters: peers}}
+	base := raft.SnapshotMeta{Position: raft.Position{Index: 1, Term: 1}, Config: raft.Config{Index: 1, Voters: peers}}
 	core, err := raft.NewCore(
 		0,
 		raft.Options{ID: peers[1].ID},

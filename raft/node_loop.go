@@ -90,7 +90,7 @@ func (n *Node) iterate(ctx context.Context, state *loopState) {
 	if now >= n.engine.Deadline() {
 		n.engine.Wake(now)
 	}
-	n.dispatch(ctx, n.engine.Turn(now))
+	n.dispatch(ctx, n.engine.NextWork(now))
 	n.busy.Store(n.engine.pendingProposals() > 0)
 	if due := min(n.engine.Deadline(), n.batchFlushTime(state, now)); due < state.timerAt || now >= state.timerAt {
 		state.timerAt = min(due, now+time.Hour)
@@ -277,13 +277,13 @@ func (n *Node) fetch(f Fetch) {
 	n.post(func(e *Engine, now time.Duration) { e.FetchDone(now, f, entries, err) })
 }
 
-func (n *Node) sendSnapshot(ctx context.Context, req SnapshotOrder) {
+func (n *Node) sendSnapshot(ctx context.Context, req SnapshotRequest) {
 	index, err := n.streamSnapshot(ctx, req)
 	n.events.snapshotDone(req.To, true, err)
 	n.post(func(e *Engine, now time.Duration) { e.SnapshotDone(now, req, index, err) })
 }
 
-func (n *Node) streamSnapshot(ctx context.Context, req SnapshotOrder) (Index, error) {
+func (n *Node) streamSnapshot(ctx context.Context, req SnapshotRequest) (Index, error) {
 	s, err := n.opt.Machine.Snapshot()
 	if err != nil {
 		return 0, fmt.Errorf("take snapshot: %w", err)

@@ -14,7 +14,7 @@ type StateMachine interface {
 	Apply(b Batch)
 	// Mark returns the position up to which the state is durable without the log. At startup, it
 	// must describe the current state. Afterward, it limits log compaction. It must be fast.
-	Mark() Mark
+	Mark() SnapshotMeta
 	// Snapshot returns a consistent view of the state. The view must be no newer than the last
 	// applied entry and no older than any position that Mark has returned. Creating it must be
 	// fast, and it may be read concurrently with Apply.
@@ -22,7 +22,7 @@ type StateMachine interface {
 	// Restore reads a snapshot and stages it durably, while the current state remains in use. It
 	// must read until io.EOF, because only that confirms that the snapshot is intact. If it fails,
 	// it must remove any partial data.
-	Restore(meta Mark, r io.Reader) (Installation, error)
+	Restore(meta SnapshotMeta, r io.Reader) (Installation, error)
 }
 
 // Batch is a sequence of committed entries for a StateMachine to apply.
@@ -46,7 +46,7 @@ type Batch struct {
 // Snapshot is a serialized state that can be streamed to another node.
 type Snapshot interface {
 	io.ReadCloser
-	Mark() Mark
+	Mark() SnapshotMeta
 }
 
 // Installation is a snapshot that has been staged alongside the current state.

@@ -29,7 +29,7 @@ type largeMachine struct {
 	paddingSize int64
 
 	mu     sync.Mutex // guards the fields below
-	meta   raft.Mark
+	meta   raft.SnapshotMeta
 	digest uint64
 }
 
@@ -42,10 +42,10 @@ func (b *largeMachine) Apply(batch raft.Batch) {
 		_, _ = h.Write(e.Bytes())
 		b.digest = h.Sum64()
 	}
-	b.meta = raft.Mark{Position: batch.Entries[len(batch.Entries)-1].Position(), Config: batch.Config}
+	b.meta = raft.SnapshotMeta{Position: batch.Entries[len(batch.Entries)-1].Position(), Config: batch.Config}
 }
 
-func (b *largeMachine) Mark() raft.Mark {
+func (b *largeMachine) Mark() raft.SnapshotMeta {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.meta
@@ -59,11 +59,11 @@ func (b *largeMachine) state() (raft.Index, uint64) {
 
 type largeSnapshot struct {
 	io.Reader
-	meta raft.Mark
+	meta raft.SnapshotMeta
 }
 
-func (s largeSnapshot) Mark() raft.Mark { return s.meta }
-func (largeSnapshot) Close() error      { return nil }
+func (s largeSnapshot) Mark() raft.SnapshotMeta { return s.meta }
+func (largeSnapshot) Close() error              { return nil }
 
 func padding(i raft.Index) io.Reader {
 	return rand.NewChaCha8([32]byte{byte(i), byte(i >> 8), byte(i >> 16)})
@@ -77,7 +77,7 @@ func (b *largeMachine) Snapshot() (raft.Snapshot, error) {
 }
 
 // Restore writes the padding to a file and verifies its contents.
-func (b *largeMachine) Restore(meta raft.Mark, r io.Reader) (raft.Installation, error) {
+func (b *largeMachine) Restore(meta raft.SnapshotMeta, r io.Reader) (raft.Installation, error) {
 	header := make([]byte, 20)
 	if _, err := io.ReadFull(r, header); err != nil {
 		return nil, err
@@ -106,7 +106,7 @@ func (b *largeMachine) Restore(meta raft.Mark, r io.Reader) (raft.Installation, 
 
 type largeInstallation struct {
 	b      *largeMachine
-	meta   raft.Mark
+	meta   raft.SnapshotMeta
 	digest uint64
 }
 

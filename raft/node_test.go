@@ -27,9 +27,9 @@ type testMachine struct {
 
 	mu       sync.Mutex // guards the fields below
 	commands []string
-	meta     raft.Mark // position of the last applied entry
-	durable  raft.Mark // returned by Mark
-	persist  bool      // advance durable after every batch
+	meta     raft.SnapshotMeta // position of the last applied entry
+	durable  raft.SnapshotMeta // returned by Mark
+	persist  bool              // advance durable after every batch
 }
 
 func (m *testMachine) Apply(b raft.Batch) {
@@ -48,13 +48,13 @@ func (m *testMachine) Apply(b raft.Batch) {
 			b.Results[i] = len(m.commands)
 		}
 	}
-	m.meta = raft.Mark{Position: b.Entries[len(b.Entries)-1].Position(), Config: b.Config}
+	m.meta = raft.SnapshotMeta{Position: b.Entries[len(b.Entries)-1].Position(), Config: b.Config}
 	if m.persist {
 		m.durable = m.meta
 	}
 }
 
-func (m *testMachine) Mark() raft.Mark {
+func (m *testMachine) Mark() raft.SnapshotMeta {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.durable
@@ -68,11 +68,11 @@ func (m *testMachine) applied() []string {
 
 type testSnapshot struct {
 	io.Reader
-	meta raft.Mark
+	meta raft.SnapshotMeta
 }
 
-func (s testSnapshot) Mark() raft.Mark { return s.meta }
-func (testSnapshot) Close() error      { return nil }
+func (s testSnapshot) Mark() raft.SnapshotMeta { return s.meta }
+func (testSnapshot) Close() error              { return nil }
 
 func (m *testMachine) Snapshot() (raft.Snapshot, error) {
 	m.mu.Lock()
@@ -84,7 +84,7 @@ func (m *testMachine) Snapshot() (raft.Snapshot, error) {
 	return testSnapshot{bytes.NewReader(b), m.meta}, nil
 }
 
-func (m *testMachine) Restore(meta raft.Mark, r io.Reader) (raft.Installation, error) {
+func (m *testMachine) Restore(meta raft.SnapshotMeta, r io.Reader) (raft.Installation, error) {
 	b, err := io.ReadAll(r)
 	if err != nil {
 		return nil, err
@@ -101,7 +101,7 @@ func (m *testMachine) Restore(meta raft.Mark, r io.Reader) (raft.Installation, e
 type testInstallation struct {
 	machine  *testMachine
 	commands []string
-	meta     raft.Mark
+	meta     raft.SnapshotMeta
 }
 
 func (i testInstallation) Commit() error {
@@ -304,7 +304,7 @@ func TestBlockedCallbacksDoNotDelayHeartbeats(t *testing.T) {
 		release := make(chan struct{})
 		for _, m := range c.members {
 			m.machine.gate = func() { <-release }
-			m.events.Standing = func(raft.Standing) { <-release }
+			m.events.Standing = func(raft.SoftState) { <-release }
 		}
 		c.startAll()
 		defer c.close()
@@ -364,7 +364,7 @@ func TestRestartAppliesOnlyMissingEntries(t *testing.T) {
 			t.Errorf("applied %q, want the commands 0 to 10", got)
 		}
 		c.close()
-		m.machine.durable = raft.Mark{Position: raft.Position{Index: 1000, Term: 2}}
+		m.machine.durable = raft.SnapshotMeta{Position: raft.Position{Index: 1000, Term: 2}}
 		if err := c.tryStart(m); !errors.Is(err, raft.ErrLogLost) {
 			t.Errorf("start with the state ahead of the log: got %v, want ErrLogLost", err)
 		}
@@ -485,12 +485,12 @@ func TestRejectedWritesAreRetried(t *testing.T) {
 		{
 			"disk full",
 			raft.ErrDiskFull,
-			func(d *rafttest.Disk) { d.SetFull(d.Used()) },
-			func(d *rafttest.Disk) { d.SetFull(0) },
+			func(d *rafttest.Disk) { d.SetCapacity(d.Used()) },
+			func(d *rafttest.Disk) { d.SetCapacity(0) },
 		},
 		{
 			"out of file descriptors", raft.ErrShortage,
-			func(d *rafttest.Disk) { d.Starve(1, 1<<30, syscall.EMFILE) }, func(d *rafttest.Disk) { d.Starve(0, 0, 0) },
+			func(d *rafttest.Disk) { d.FailCalls(1, 1<<30, syscall.EMFILE) }, func(d *rafttest.Disk) { d.FailCalls(0, 0, 0) },
 		},
 	}
 	for _, test := range tests {
@@ -580,7 +580,7 @@ func TestOverloadedLeaderRejectsProposals(t *testing.T) {
 			t.Errorf("%d of 100 proposals got ErrBusy, want 90 to 99", busy)
 		}
 		wrongTerm := raft.Proposal{Term: leader.term(t) + 1, Data: []byte("x")}
-		if _, err := leader.node.Propose(t.Context(), wrongTerm); !errors.Is(err, raft.ErrTermOver) {
+		if _, err := leader.node.Propose(t.Context(), wrongTerm); !errors.Is(err, raft.ErrTermMismatch) {
 			t.Errorf("Propose for another term: got %v, want ErrTermMismatch", err)
 		}
 	})

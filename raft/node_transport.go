@@ -64,5 +64,5 @@ type SnapshotHeader struct {
 	To      PeerID
 	Term    Term
 	Session Index
-	Mark    Mark
+	Mark    SnapshotMeta
 }

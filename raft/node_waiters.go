@@ -170,7 +170,7 @@ type readWaiters struct {
 	awaitingLeader []*Request          // waiting for a leader
 }
 
-func (w *readWaiters) handleResults(reads []ReadDone, applied Index, done []*Request) []*Request {
+func (w *readWaiters) handleResults(reads []ReadResult, applied Index, done []*Request) []*Request {
 	for _, result := range reads {
 		r := w.awaitingIndex[result.Read]
 		delete(w.awaitingIndex, result.Read)

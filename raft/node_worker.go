@@ -66,7 +66,7 @@ type eventQueue struct {
 
 	mu     sync.Mutex // guards the fields below
 	events []func(Events)
-	last   *Standing // undelivered state change at the end of events, or nil
+	last   *SoftState // undelivered state change at the end of events, or nil
 }
 
 const maxEvents = 1024
@@ -83,7 +83,7 @@ func (q *eventQueue) enqueue(f func(Events)) {
 
 // softStateChanged queues a state change. If the last queued event is also a state change, the new
 // state replaces it.
-func (q *eventQueue) softStateChanged(s Standing) {
+func (q *eventQueue) softStateChanged(s SoftState) {
 	q.mu.Lock()
 	if q.last != nil {
 		*q.last = s

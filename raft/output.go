@@ -12,16 +12,16 @@ type Output struct {
 	Writes []Write
 	// Install identifies a snapshot to install, if its Index is not zero. The state machine must
 	// install it before the caller performs the Writes of this or any later Output.
-	Install Mark
+	Install SnapshotMeta
 	// Commit is the commit index.
 	Commit Index
 	// Reads holds the results of calls to Core.Read.
-	Reads []ReadDone
+	Reads []ReadResult
 	// Fetches lists entries that are no longer cached. The caller reads them from the Storage and
 	// passes them to Core.Fetched.
 	Fetches []Fetch
 	// Snapshots lists the snapshots to send. The caller reports each result to Core.SnapshotSent.
-	Snapshots []SnapshotOrder
+	Snapshots []SnapshotRequest
 	// Fatal, if not nil, is the error with which the node must stop.
 	Fatal error
 
@@ -30,7 +30,7 @@ type Output struct {
 
 // ReadResult is the result of Core.Read. A state machine that has applied Index reflects all
 // entries that were committed when the read started. If Err is not nil, the read must be retried.
-type ReadDone struct {
+type ReadResult struct {
 	Read  uint64
 	Index Index
 	Err   error
@@ -47,7 +47,7 @@ type Fetch struct {
 
 // SnapshotRequest is a request to stream a snapshot to a peer. The snapshot must not be older than
 // the log's base.
-type SnapshotOrder struct {
+type SnapshotRequest struct {
 	To      PeerID
 	Term    Term
 	Session Index
@@ -66,7 +66,7 @@ func (c *Core) Output() Output {
 			w.Hard, c.hardDirty, c.hardSeq = c.hard, false, c.seq
 		}
 		if c.log.reset {
-			w.Reset = Mark{Position: c.log.base, Config: c.configs[0]}
+			w.Reset = SnapshotMeta{Position: c.log.base, Config: c.configs[0]}
 		}
 		c.log.issueWrite(&w, c.now)
 		out.Writes = append(out.Writes, w)
@@ -182,7 +182,7 @@ func (c *Core) roleAndLeader() (Role, PeerID) {
 
 // SoftState summarizes a node's role and its view of the cluster. It is cheap enough to compare
 // after every input.
-type Standing struct {
+type SoftState struct {
 	Role   Role
 	Term   Term
 	Leader PeerID
@@ -190,8 +190,8 @@ type Standing struct {
 }
 
 // SoftState returns the Core's role, term, leader and configuration index.
-func (c *Core) Standing() Standing {
-	s := Standing{Term: c.hard.Term, Config: c.config().Index}
+func (c *Core) SoftState() SoftState {
+	s := SoftState{Term: c.hard.Term, Config: c.config().Index}
 	s.Role, s.Leader = c.roleAndLeader()
 	return s
 }

@@ -66,7 +66,7 @@ func (g *group) becomeCandidate(grants int) []raft.Message {
 
 func (g *group) checkRole(role raft.Role, term raft.Term) {
 	g.t.Helper()
-	if s := g.nodes[0].core.Standing(); s.Role != role || s.Term != term {
+	if s := g.nodes[0].core.SoftState(); s.Role != role || s.Term != term {
 		g.t.Fatalf("node 1 is %v in term %d, want %v in term %d", s.Role, s.Term, role, term)
 	}
 }
@@ -297,8 +297,8 @@ func TestPaperCandidateRecognizesLeader(t *testing.T) {
 		g, n := newSoloGroup(t, 3, 2)
 		g.becomeCandidate(1)
 		g.step(3, term, raft.Heartbeat{})
-		if g.checkRole(raft.Follower, term); n.core.Standing().Leader != id(3) {
-			t.Errorf("leader = %v, want 3", n.core.Standing().Leader)
+		if g.checkRole(raft.Follower, term); n.core.SoftState().Leader != id(3) {
+			t.Errorf("leader = %v, want 3", n.core.SoftState().Leader)
 		}
 	}
 }
@@ -328,7 +328,7 @@ func TestPaperLeaderReplicates(t *testing.T) {
 
 // acknowledge delivers a successful AppendReply from a peer to node 1.
 func (g *group) acknowledge(from int, match raft.Index) {
-	g.step(from, g.nodes[0].core.Standing().Term, raft.AppendReply{Session: 1, OK: true, Match: match})
+	g.step(from, g.nodes[0].core.SoftState().Term, raft.AppendReply{Session: 1, OK: true, Match: match})
 }
 
 // TestPaperCommit checks sections 5.3 and 5.4.2 of the paper: "A log entry is committed once the

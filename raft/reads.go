@@ -21,7 +21,7 @@ func (c *Core) Read(now time.Duration, id uint64) {
 }
 
 func (c *Core) failRead(id uint64) {
-	c.out.Reads = append(c.out.Reads, ReadDone{Read: id, Err: c.notLeader()})
+	c.out.Reads = append(c.out.Reads, ReadResult{Read: id, Err: c.notLeader()})
 }
 
 // readRequest is a read that is pending on the leader.
@@ -103,7 +103,7 @@ func (c *Core) completeRead(r readRequest, ok bool) {
 	case r.from != c.opt.ID:
 		c.send(Message{To: r.from, Term: c.hard.Term, Body: ReadIndexReply{Read: r.id, OK: ok, Index: r.index}})
 	case ok:
-		c.out.Reads = append(c.out.Reads, ReadDone{Read: r.id, Index: r.index})
+		c.out.Reads = append(c.out.Reads, ReadResult{Read: r.id, Index: r.index})
 	default:
 		c.failRead(r.id)
 	}
@@ -147,7 +147,7 @@ func (q *readForwarder) handleReply(c *Core, from, leader PeerID, r ReadIndexRep
 	}
 	for len(q.inflight) > 0 && q.inflight[0].request <= r.Read {
 		if r.OK {
-			c.out.Reads = append(c.out.Reads, ReadDone{Read: q.inflight[0].id, Index: r.Index})
+			c.out.Reads = append(c.out.Reads, ReadResult{Read: q.inflight[0].id, Index: r.Index})
 		} else {
 			c.failRead(q.inflight[0].id)
 		}

@@ -24,11 +24,11 @@ func (c *Core) Propose(now time.Duration, p Proposal) (Position, error) {
 	l, ok := c.role.(*leader)
 	switch {
 	case !ok && p.Term != 0:
-		return Position{}, ErrTermOver
+		return Position{}, ErrTermMismatch
 	case !ok:
 		return Position{}, c.notLeader()
 	case p.Term != 0 && p.Term != c.hard.Term:
-		return Position{}, ErrTermOver
+		return Position{}, ErrTermMismatch
 	case len(p.Data) > MaxDataBytes:
 		return Position{}, ErrTooLarge
 	case c.stateless:
@@ -78,7 +78,7 @@ func (l *leader) replicate(c *Core, p *progress) {
 	if (p.state == installing || p.stateless) && !p.snapshot.requested && c.now >= p.snapshot.retryAt && !c.stateless {
 		p.snapshot = snapshotProgress{requested: true, index: c.log.base.Index}
 		p.retainLog = true
-		c.out.Snapshots = append(c.out.Snapshots, SnapshotOrder{To: p.id, Term: c.hard.Term, Session: p.session})
+		c.out.Snapshots = append(c.out.Snapshots, SnapshotRequest{To: p.id, Term: c.hard.Term, Session: p.session})
 	}
 }
 
@@ -164,7 +164,7 @@ func (c *Core) Fetched(now time.Duration, f Fetch, entries []Entry) {
 // SnapshotSent reports the result of a SnapshotRequest. If err is nil, the peer has accepted the
 // snapshot at index and will acknowledge it once it is installed. Otherwise the snapshot is retried
 // after a delay.
-func (c *Core) SnapshotSent(now time.Duration, req SnapshotOrder, index Index, err error) {
+func (c *Core) SnapshotSent(now time.Duration, req SnapshotRequest, index Index, err error) {
 	c.advanceClock(now)
 	l, ok := c.role.(*leader)
 	if !ok || req.Term != c.hard.Term {

@@ -8,7 +8,7 @@ import (
 
 // SnapshotMeta describes a state of the state machine: the last entry applied to it, and the
 // configuration in effect at that entry.
-type Mark struct {
+type SnapshotMeta struct {
 	Position
 	Config Config
 	// Installed reports that the state was installed from a snapshot and no entry has been applied
@@ -19,10 +19,10 @@ type Mark struct {
 const snapshotMetaVersion = 1
 
 // ErrBadSnapshotMeta is wrapped by errors from DecodeSnapshotMeta.
-var ErrBadMark = errors.New("raft: bad snapshot metadata")
+var ErrBadSnapshotMeta = errors.New("raft: bad snapshot metadata")
 
 // AppendBinary appends the encoding of m to b.
-func (m Mark) AppendBinary(b []byte) []byte {
+func (m SnapshotMeta) AppendBinary(b []byte) []byte {
 	b = append(b, snapshotMetaVersion)
 	b = binary.LittleEndian.AppendUint64(b, uint64(m.Index))
 	b = binary.LittleEndian.AppendUint64(b, uint64(m.Term))
@@ -32,15 +32,15 @@ func (m Mark) AppendBinary(b []byte) []byte {
 
 // DecodeSnapshotMeta decodes the output of SnapshotMeta.AppendBinary. It rejects trailing bytes.
 // Errors wrap ErrBadSnapshotMeta.
-func DecodeMark(b []byte) (Mark, error) {
+func DecodeSnapshotMeta(b []byte) (SnapshotMeta, error) {
 	const headerSize = 1 + 8 + 8 + 8
 	if len(b) < headerSize || b[0] != snapshotMetaVersion {
-		return Mark{}, fmt.Errorf("%w: truncated (%d bytes) or not version %d", ErrBadMark, len(b), snapshotMetaVersion)
+		return SnapshotMeta{}, fmt.Errorf("%w: truncated (%d bytes) or not version %d", ErrBadSnapshotMeta, len(b), snapshotMetaVersion)
 	}
 	config, err := DecodeConfig(Index(binary.LittleEndian.Uint64(b[17:])), b[headerSize:])
 	if err != nil {
-		return Mark{}, fmt.Errorf("%w: %w", ErrBadMark, err)
+		return SnapshotMeta{}, fmt.Errorf("%w: %w", ErrBadSnapshotMeta, err)
 	}
 	pos := Position{Index(binary.LittleEndian.Uint64(b[1:])), Term(binary.LittleEndian.Uint64(b[9:]))}
-	return Mark{Position: pos, Config: config}, nil
+	return SnapshotMeta{Position: pos, Config: config}, nil
 }

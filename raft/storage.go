@@ -55,7 +55,7 @@ type State struct {
 	//
 	// A node that has lost its state machine uses Base.Config to find the voters. It can then win
 	// an election if it has the longest log, and transfer leadership afterward.
-	Base Mark
+	Base SnapshotMeta
 	// Last is the index of the last entry, or Base.Index if the log is empty.
 	Last Index
 	// Runs holds the terms of the entries after Base. A new run starts wherever the term changes.
@@ -78,7 +78,7 @@ type Write struct {
 	Seq uint64
 	// Reset, if its Index is not zero, discards the whole log after a snapshot has been installed.
 	// The new log starts after this position.
-	Reset Mark
+	Reset SnapshotMeta
 	// Hard, if not zero, is the new hard state.
 	Hard HardState
 	// TruncateFrom, if not zero, removes the entries from this index onward.

@@ -13,9 +13,9 @@ import (
 // 1,000 keepalives with one quorum round. One operation is one keepalive and its response.
 func BenchmarkKeepAlive(b *testing.B) {
 	const sessions, batch = 100_000, 1000
-	params := make([]session.Terms, sessions)
+	params := make([]session.Params, sessions)
 	for i := range params {
-		params[i] = session.Terms{Life: session.Life{Index: uint64(i + 1)}, TTL: 15 * time.Second}
+		params[i] = session.Params{Life: session.Ref{Index: uint64(i + 1)}, TTL: 15 * time.Second}
 		binary.BigEndian.PutUint64(params[i].Life.ID[:], uint64(i)*0x9e3779b97f4a7c15)
 	}
 	k := session.NewKeeper(1, 0)
@@ -29,7 +29,7 @@ func BenchmarkKeepAlive(b *testing.B) {
 			continue
 		}
 		now += 100 * time.Millisecond
-		k.Turn(now)
+		k.Step(now)
 		k.RoundDone(round, 1)
 		out := k.Output(now, 1, session.Work{})
 		if responses += len(out.Answers); len(out.Expire) > 0 {

@@ -14,15 +14,15 @@ import (
 func TestBurstIsSpreadOverIterations(t *testing.T) {
 	const sessions, limit = 100_000, 5000
 	const ttl = 10 * time.Second
-	params := make([]session.Terms, sessions)
+	params := make([]session.Params, sessions)
 	for i := range params {
-		params[i] = session.Terms{Life: session.Life{ID: session.ID{1}, Index: uint64(i + 1)}, TTL: ttl}
+		params[i] = session.Params{Life: session.Ref{ID: session.ID{1}, Index: uint64(i + 1)}, TTL: ttl}
 	}
 	k := session.NewKeeper(1, 0)
 	k.Start(0, 0, slices.Values(params))
 	now := time.Duration(0)
 	step := func() session.Output {
-		k.Turn(now)
+		k.Step(now)
 		out := k.Output(now, 1, session.Work{})
 		if len(out.Answers) > limit || len(out.Expire) > limit {
 			t.Fatalf(
@@ -36,7 +36,7 @@ func TestBurstIsSpreadOverIterations(t *testing.T) {
 			k.RoundDone(out.Round, 1)
 		}
 		if more := len(out.Answers)+len(out.Expire) > 0 && out.Wake == now; !more {
-			now += session.TurnMax
+			now += session.MaxLoopInterval
 		}
 		return out
 	}
@@ -50,7 +50,7 @@ func TestBurstIsSpreadOverIterations(t *testing.T) {
 	if responses != sessions || now > time.Second {
 		t.Errorf("got responses to %d of %d keepalives after %v, want all within 1s", responses, sessions, now)
 	}
-	expired := make(map[session.Life]bool)
+	expired := make(map[session.Ref]bool)
 	for now < ttl+time.Second && len(expired) < sessions {
 		for _, ref := range step().Expire {
 			expired[ref] = true

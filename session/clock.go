@@ -5,16 +5,16 @@ import "time"
 // Timing of the leader's loop.
 const (
 	// MaxLoopInterval is the maximum time that the loop may sleep between two iterations.
-	TurnMax = 20 * time.Millisecond
+	MaxLoopInterval = 20 * time.Millisecond
 	// StallThreshold is the interval between two iterations above which the loop is considered
 	// stalled.
-	StallMax = 250 * time.Millisecond
+	StallThreshold = 250 * time.Millisecond
 
 	// MaxCountedInterval is the longest interval between two iterations that counts as elapsed
 	// time. A longer interval is discarded, because a pause of the loop cannot be distinguished
 	// from a clock jump. One clock jump therefore adds at most MaxCountedInterval, which is half of
 	// a client's minimum safety margin.
-	StallCount = 50 * time.Millisecond
+	MaxCountedInterval = 50 * time.Millisecond
 
 	// After maxSlowIterations consecutive intervals longer than MaxCountedInterval, the machine is
 	// considered slow. Each further interval then counts for up to maxCountedWhenSlow. Otherwise
@@ -46,7 +46,7 @@ type clock struct {
 // at returns the counted time at the monotonic time now. The time since the last iteration may
 // still be discarded, so at includes at most MaxLoopInterval of it. The result never decreases.
 func (c *clock) at(now time.Duration) time.Duration {
-	c.highWater = max(c.highWater, c.counted+min(max(now-c.lastStep, 0), TurnMax))
+	c.highWater = max(c.highWater, c.counted+min(max(now-c.lastStep, 0), MaxLoopInterval))
 	return c.highWater
 }
 
@@ -60,20 +60,20 @@ func (c *clock) intervalLimit() time.Duration {
 	if c.slowStreak >= maxSlowIterations {
 		return maxCountedWhenSlow
 	}
-	return StallCount
+	return MaxCountedInterval
 }
 
 // step advances the clock at the start of an iteration.
 func (c *clock) step(now time.Duration) {
 	elapsed := now - c.lastStep
-	if elapsed < 0 && elapsed > -StallMax {
+	if elapsed < 0 && elapsed > -StallThreshold {
 		return // after a small backward jump, wait for the monotonic clock to catch up
 	}
 	c.lastStep = now
-	if elapsed <= StallCount || c.slowStreak >= maxSlowIterations {
+	if elapsed <= MaxCountedInterval || c.slowStreak >= maxSlowIterations {
 		c.counted += min(max(elapsed, 0), c.intervalLimit())
 	}
-	if c.slowStreak++; elapsed <= StallCount {
+	if c.slowStreak++; elapsed <= MaxCountedInterval {
 		c.slowStreak = 0
 	}
 }
@@ -99,7 +99,7 @@ type stallDetector struct {
 }
 
 func (d *stallDetector) step(now time.Duration) {
-	if elapsed := now - d.lastStep; elapsed > StallMax {
+	if elapsed := now - d.lastStep; elapsed > StallThreshold {
 		d.stalled += elapsed
 		d.stalls++
 	}

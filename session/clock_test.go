@@ -60,9 +60,9 @@ func TestClockJumpsDoNotExpireSessionEarly(t *testing.T) {
 // checkExpiry simulates a client that sends keepalives for a while and then stops. It returns an
 // error if the session expires before the client's validity deadline.
 func checkExpiry(r *rand.Rand, clock jumpyClock, ttl time.Duration) error {
-	s := session.Terms{Life: session.Life{ID: session.ID{1}, Index: 1}, TTL: ttl}
+	s := session.Params{Life: session.Ref{ID: session.ID{1}, Index: 1}, TTL: ttl}
 	k := session.NewKeeper(1, clock.at(r, 0))
-	k.Start(clock.at(r, 0), 0, func(yield func(session.Terms) bool) { yield(s) })
+	k.Start(clock.at(r, 0), 0, func(yield func(session.Params) bool) { yield(s) })
 	lastSent := ttl + time.Duration(r.Int64N(int64(ttl/ms)))*ms
 	// minAhead is the minimum of cluster time minus real time in the current second.
 	wake, minAhead := time.Duration(0), time.Duration(0)
@@ -71,7 +71,7 @@ func checkExpiry(r *rand.Rand, clock jumpyClock, ttl time.Duration) error {
 		if realTime <= lastSent && (lastSent-realTime)%(ttl/5).Truncate(ms) == 0 {
 			number++
 			// The forwarding node's clock is arbitrary.
-			age := time.Duration(r.Int64N(int64(session.TTLMax)))
+			age := time.Duration(r.Int64N(int64(session.MaxTTL)))
 			k.KeepAlive(now, session.KeepAlive{Life: s.Life, Number: number, Age: age})
 		}
 		ahead := k.Stamp(now) - realTime
@@ -84,7 +84,7 @@ func checkExpiry(r *rand.Rand, clock jumpyClock, ttl time.Duration) error {
 		if now < wake && r.IntN(40) > 0 {
 			continue
 		}
-		k.Turn(now)
+		k.Step(now)
 		out := k.Output(now, 1, session.Work{})
 		wake = out.Wake
 		if out.Round > 0 {

@@ -92,7 +92,7 @@ func (c *Cursor) Fixed(v []byte) {
 }
 
 // Ref reads a session ref.
-func (c *Cursor) Life() (ref Life) {
+func (c *Cursor) Ref() (ref Ref) {
 	c.Fixed(ref.ID[:])
 	ref.Index = c.Uint64()
 	return ref
@@ -126,7 +126,7 @@ func AppendBytes[T ~string | ~[]byte](b []byte, v T) []byte {
 }
 
 // AppendRef appends ref in the format of [Cursor.Ref].
-func AppendLife(b []byte, ref Life) []byte {
+func AppendRef(b []byte, ref Ref) []byte {
 	return binary.AppendUvarint(append(b, ref.ID[:]...), ref.Index)
 }
 

@@ -8,7 +8,7 @@ import (
 const (
 	// tickInterval ensures that cluster time advances at least once a second while a deadline is
 	// pending.
-	tickInterval = time.Second - TurnMax
+	tickInterval = time.Second - MaxLoopInterval
 	// proposalRetry is how long the Keeper waits for a proposal to be applied before it proposes
 	// again.
 	proposalRetry = 500 * time.Millisecond
@@ -17,7 +17,7 @@ const (
 
 	// leeway is added to every TTL and grace period. It absorbs two jumps of the leader's clock
 	// that are too small to detect, so that they do not use up the client's safety margin.
-	leeway = 2 * StallCount
+	leeway = 2 * MaxCountedInterval
 )
 
 // abandonTimeout is the time after a disconnect at which a session that has sent no keepalive is
@@ -52,7 +52,7 @@ const never = time.Duration(1<<63 - 1)
 
 // KeepAlive is a client's keepalive, as forwarded to the leader by a node.
 type KeepAlive struct {
-	Life Life
+	Life Ref
 	// Number increases with each keepalive of the session. The response repeats it.
 	Number uint64
 	// Age is the time since the forwarding node received the keepalive. The Keeper ignores it,
@@ -81,7 +81,7 @@ type Confirmation uint8
 // Response is the leader's response to a keepalive. A node forwards it to the client only after it
 // has applied ReadIndex and sent the session's own events, and only for keepalives that were part
 // of the batch.
-type Answer struct {
+type Response struct {
 	KeepAlive
 	Verdict Confirmation
 	// ReadIndex is the read index of the quorum round that confirmed the keepalive. It may be
@@ -103,15 +103,15 @@ type Output struct {
 	// Round is the number of a quorum round to start after Keeper.Output returns, or 0 for none.
 	Round uint64
 	// Answers are the keepalive responses to send.
-	Answers []Answer
+	Answers []Response
 	// Expire lists the expired sessions. The caller proposes to end them, in the Keeper's term
 	// only, using as many entries as the limit per entry requires.
-	Expire []Life
+	Expire []Ref
 	// Deserted lists the abandoned sessions: those that were disconnected and have sent no
 	// keepalive since. Each is reported once. The caller proposes, in the Keeper's term only, to
 	// end those that wait for a lock and hold none. This spares the waiters behind them a delay of
 	// a full TTL.
-	Deserted []Life
+	Deserted []Ref
 	// Tick requests a Tick command, to be proposed in the Keeper's term only.
 	Tick bool
 	// Unfit requests a leadership transfer, because the loop was stalled for more than half of a
@@ -131,7 +131,7 @@ type Keeper struct {
 	stalls  stallDetector
 	started bool // the first entry of the term has been applied
 
-	sessions    map[Life]*sessionState
+	sessions    map[Ref]*sessionState
 	timers      timerHeap
 	staleTimers int // upper bound on the number of timers of ended sessions
 	// overdue holds the sessions that are past their deadline and wait for a quorum round that
@@ -153,9 +153,9 @@ type Keeper struct {
 	tickAt    time.Duration // counted time at which the last tick was proposed
 	tickStamp time.Duration // cluster time of the last tick
 
-	responses []Answer
-	expire    []Life
-	abandoned []Life
+	responses []Response
+	expire    []Ref
+	abandoned []Ref
 }
 
 // disconnect records that a session's connection closed.
@@ -166,7 +166,7 @@ type disconnect struct {
 
 // sessionState is the Keeper's state for one live session.
 type sessionState struct {
-	params Terms
+	params Params
 	// deadline is the time of the last keepalive plus TTL plus leeway. It never decreases.
 	deadline time.Duration
 	// graceDeadline is the time of the disconnect plus the grace period plus leeway. It equals the
@@ -235,7 +235,7 @@ type rounds struct {
 // NewKeeper returns a Keeper for the leader of the given term. It queues keepalives until Start is
 // called.
 func NewKeeper(term uint64, now time.Duration) *Keeper {
-	k := &Keeper{term: term, sessions: make(map[Life]*sessionState)}
+	k := &Keeper{term: term, sessions: make(map[Ref]*sessionState)}
 	k.clock.lastStep, k.stalls.lastStep, k.stalls.windowStart = now, now, now
 	return k
 }
@@ -248,7 +248,7 @@ func (k *Keeper) Term() uint64 { return k.term }
 // Call Start once the first entry of the leader's term is committed and applied, with the cluster
 // time and the live sessions of that state. Before that point, an entry from an earlier term can
 // still end a session.
-func (k *Keeper) Start(now, clusterTime time.Duration, sessions iter.Seq[Terms]) {
+func (k *Keeper) Start(now, clusterTime time.Duration, sessions iter.Seq[Params]) {
 	at := k.clock.at(now)
 	k.clock.offset = clusterTime - at
 	k.started = true
@@ -259,7 +259,7 @@ func (k *Keeper) Start(now, clusterTime time.Duration, sessions iter.Seq[Terms])
 }
 
 // Step starts an iteration of the leader's loop. It must precede all other calls in the iteration.
-func (k *Keeper) Turn(now time.Duration) {
+func (k *Keeper) Step(now time.Duration) {
 	k.clock.step(now)
 	k.stalls.step(now)
 }
@@ -299,14 +299,14 @@ func (k *Keeper) KeepAlive(now time.Duration, ka KeepAlive) {
 }
 
 // Disconnected is like [Keeper.DisconnectedFrom] with an unknown node.
-func (k *Keeper) Disconnected(now time.Duration, ref Life) { k.DisconnectedFrom(now, ref, 0) }
+func (k *Keeper) Disconnected(now time.Duration, ref Ref) { k.DisconnectedFrom(now, ref, 0) }
 
 // DisconnectedFrom records that the session's connection to node has closed. The node must first
 // forward any keepalives that it still has for the session.
 //
 // A session with a grace period expires when that period ends. A session with no connection to
 // another node is reported as abandoned after one second. A keepalive from any node cancels both.
-func (k *Keeper) DisconnectedFrom(now time.Duration, ref Life, node uint64) {
+func (k *Keeper) DisconnectedFrom(now time.Duration, ref Ref, node uint64) {
 	s := k.sessions[ref]
 	if s == nil {
 		return
@@ -326,14 +326,14 @@ func (k *Keeper) DisconnectedFrom(now time.Duration, ref Life, node uint64) {
 }
 
 // Opened records that an applied entry opened a session.
-func (k *Keeper) Opened(now time.Duration, params Terms) {
+func (k *Keeper) Opened(now time.Duration, params Params) {
 	if k.started {
 		k.add(k.clock.at(now), params)
 	}
 }
 
 // Ended records that an applied entry ended a session.
-func (k *Keeper) Ended(ref Life) {
+func (k *Keeper) Ended(ref Ref) {
 	if s := k.sessions[ref]; s != nil {
 		s.ended = true
 		delete(k.sessions, ref)
@@ -350,7 +350,7 @@ func (k *Keeper) RoundDone(round, readIndex uint64) {
 	}
 }
 
-func (k *Keeper) add(at time.Duration, params Terms) {
+func (k *Keeper) add(at time.Duration, params Params) {
 	if k.sessions[params.Life] != nil {
 		return
 	}

@@ -6,7 +6,7 @@ import "time"
 // input to the Keeper, including the events that occurred between iterations. The applied argument
 // is the leader's applied index, and work is the pending work of its state.
 func (k *Keeper) Output(now time.Duration, applied uint64, work Work) Output {
-	out := Output{Unfit: k.stalls.unfit, Wake: now + TurnMax}
+	out := Output{Unfit: k.stalls.unfit, Wake: now + MaxLoopInterval}
 	k.stalls.unfit = false
 	if !k.started {
 		return out
@@ -58,7 +58,7 @@ func (k *Keeper) findOverdue(at time.Duration) {
 
 // findAbandoned returns the sessions that were disconnected at least abandonTimeout ago and have
 // sent no keepalive since.
-func (k *Keeper) findAbandoned(at time.Duration) []Life {
+func (k *Keeper) findAbandoned(at time.Duration) []Ref {
 	k.abandoned = k.abandoned[:0]
 	n := 0
 	for n < len(k.disconnects) && n < maxPerIteration && k.disconnects[n].at+abandonTimeout+leeway <= at {
@@ -79,7 +79,7 @@ func (k *Keeper) schedule(s *sessionState) {
 }
 
 // collectResponses returns the responses to the keepalives whose round has been acknowledged.
-func (k *Keeper) collectResponses(applied uint64) []Answer {
+func (k *Keeper) collectResponses(applied uint64) []Response {
 	k.responses = k.responses[:0]
 	if applied >= k.rounds.readIndex {
 		n := min(len(k.deferred), maxPerIteration)
@@ -104,7 +104,7 @@ func (k *Keeper) collectResponses(applied uint64) []Answer {
 // also have been alive at the read index and ended since, so an Unknown response carries the
 // applied index instead.
 func (k *Keeper) respond(p pendingKeepAlive, applied uint64) {
-	resp := Answer{KeepAlive: p.KeepAlive, Verdict: Renewed, ReadIndex: k.rounds.readIndex}
+	resp := Response{KeepAlive: p.KeepAlive, Verdict: Renewed, ReadIndex: k.rounds.readIndex}
 	switch s := k.sessions[p.Life]; {
 	case s == nil && applied < k.rounds.readIndex:
 		k.deferred = append(k.deferred, p)
@@ -122,7 +122,7 @@ func (k *Keeper) acknowledged(round uint64) bool { return round != 0 && round <=
 
 // collectExpired returns the overdue sessions whose round was acknowledged before any keepalive
 // extended their deadline. It also returns the sessions whose Expire proposal is due for a retry.
-func (k *Keeper) collectExpired(at time.Duration) []Life {
+func (k *Keeper) collectExpired(at time.Duration) []Ref {
 	k.expire = k.expire[:0]
 	n := 0
 	for ; n < len(k.overdue) && n < maxPerIteration; n++ {

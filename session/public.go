@@ -39,7 +39,7 @@ func (id ID) hasPrefix(prefix string) bool { return bytes.HasPrefix(id[:], []byt
 
 // Public returns the ID under which other clients see the session. This is a derived ID if the
 // session's ID is private, and the ID itself otherwise.
-func (r Life) Public() ID {
+func (r Ref) Public() ID {
 	if r.ID.hasPrefix(privatePrefix) {
 		return r.derivePublicID()
 	}
@@ -48,17 +48,17 @@ func (r Life) Public() ID {
 
 // PublicRef returns the ref that queries report for the session. An ID that already has the public
 // prefix is replaced too, because a client could choose such an ID to impersonate another session.
-func (r Life) Shown() Life {
+func (r Ref) PublicRef() Ref {
 	if r.ID.hasPrefix(publicPrefix) {
-		return Life{ID: r.derivePublicID(), Index: r.Index}
+		return Ref{ID: r.derivePublicID(), Index: r.Index}
 	}
-	return Life{ID: r.Public(), Index: r.Index}
+	return Ref{ID: r.Public(), Index: r.Index}
 }
 
 // derivePublicID builds a public ID from the opening index and part of a hash of the ID. The index
 // locates the session. The hash distinguishes it from another session that has the same index after
 // a restore.
-func (r Life) derivePublicID() (id ID) {
+func (r Ref) derivePublicID() (id ID) {
 	copy(id[:], publicPrefix)
 	binary.BigEndian.PutUint64(id[4:], r.Index)
 	sum := sha256.Sum256(r.ID[:])

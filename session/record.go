@@ -36,7 +36,7 @@ func (s *Session[H]) AppendRecord(b []byte) []byte {
 
 // RecordSize returns an upper bound on the size of the session's record in bytes.
 func (s *Session[H]) RecordSize() int {
-	return 96 + len(s.metadata) + len(s.window.results)*(ResultMax+4)
+	return 96 + len(s.metadata) + len(s.window.results)*(MaxResult+4)
 }
 
 // LoadRecord decodes the record of the session with the given opening index and adds the session to
@@ -50,19 +50,19 @@ func (t *Table[H]) LoadRecord(index uint64, record []byte) (*Session[H], error) 
 	s.params.Life.Index = index
 	c.Fixed(s.params.Life.ID[:])
 	s.params.TTL, s.params.Grace = c.Duration(), c.Duration()
-	s.metadata = slices.Clone(c.Bytes(MetadataMax))
+	s.metadata = slices.Clone(c.Bytes(MaxMetadata))
 	s.end = End{How: c.Byte(), Index: c.Uint64(), Clock: c.Duration()}
 	s.window.acked = c.Uint64()
 	last := uint64(0)
-	for range c.Uint(WindowMax) {
-		offset := c.Uint(WindowMax)
+	for range c.Uint(MaxWindow) {
+		offset := c.Uint(MaxWindow)
 		if c.Failed() || offset <= last {
 			break
 		}
 		last = offset
 		s.window.results = append(
 			s.window.results,
-			storedResult{s.window.acked + offset, NewResult(c.Bytes(ResultMax))},
+			storedResult{s.window.acked + offset, NewResult(c.Bytes(MaxResult))},
 		)
 	}
 	if err := c.Close(); err != nil {

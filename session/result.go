@@ -6,7 +6,7 @@ import "slices"
 // defined by the owner of the Table.
 type Result struct {
 	n     uint8
-	bytes [ResultMax]byte
+	bytes [MaxResult]byte
 }
 
 // NewResult returns a Result that holds the first MaxResult bytes of b.
@@ -19,20 +19,20 @@ func NewResult(b []byte) (r Result) {
 func (r *Result) Bytes() []byte { return r.bytes[:r.n] }
 
 // RequestStatus classifies a request's sequence number relative to the session's request window.
-type Verdict uint8
+type RequestStatus uint8
 
 // Values returned by [Session.CheckSeq].
 const (
 	// Fresh means that the request is new. Execute it and call StoreResult.
-	Fresh Verdict = iota
+	Fresh RequestStatus = iota
 	// Duplicate means that the request was already executed. Return the stored result.
-	Repeat
+	Duplicate
 	// Stale means that the request is a delayed duplicate whose response the client has already
 	// acknowledged.
 	Stale
 	// OutOfWindow means that the sequence number is more than MaxWindow above the highest
 	// acknowledged one.
-	TooFar
+	OutOfWindow
 )
 
 // window stores the results of the requests with sequence numbers above acked.
@@ -71,22 +71,22 @@ func (s *Session[H]) Acknowledge(acked uint64) bool {
 
 // CheckSeq classifies the request with the given sequence number. For a Duplicate, it also returns
 // the stored result.
-func (s *Session[H]) Judge(seq uint64) (Result, Verdict) {
+func (s *Session[H]) CheckSeq(seq uint64) (Result, RequestStatus) {
 	w := &s.window
 	if seq <= w.acked {
 		return Result{}, Stale
 	}
-	if seq-w.acked > WindowMax {
-		return Result{}, TooFar
+	if seq-w.acked > MaxWindow {
+		return Result{}, OutOfWindow
 	}
 	if i, found := w.find(seq); found {
-		return w.results[i].result, Repeat
+		return w.results[i].result, Duplicate
 	}
 	return Result{}, Fresh
 }
 
 // StoreResult stores the result of a request that CheckSeq reported as Fresh.
-func (s *Session[H]) Keep(seq uint64, r Result) {
+func (s *Session[H]) StoreResult(seq uint64, r Result) {
 	w := &s.window
 	i, _ := w.find(seq)
 	w.results = slices.Insert(w.results, i, storedResult{seq: seq, result: r})

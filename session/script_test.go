@@ -38,7 +38,7 @@ import (
 //	stamp                    print the cluster time
 func TestScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata/scripts", func(t *testing.T, path string) {
-		h := &harness{t: t, sessions: make(map[string]session.Terms), quorum: true}
+		h := &harness{t: t, sessions: make(map[string]session.Params), quorum: true}
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			h.t = t
 			h.out.Reset()
@@ -57,7 +57,7 @@ type harness struct {
 	out       strings.Builder
 	now       time.Duration
 	keeper    *session.Keeper
-	sessions  map[string]session.Terms
+	sessions  map[string]session.Params
 	quorum    bool
 	autoApply bool
 	round     uint64
@@ -66,11 +66,11 @@ type harness struct {
 	work      session.Work
 }
 
-func (h *harness) params(name string) session.Terms {
+func (h *harness) params(name string) session.Params {
 	h.t.Helper()
 	s, ok := h.sessions[name]
 	if !ok {
-		s = session.Terms{Life: session.Life{Index: uint64(len(h.sessions) + 1)}, TTL: 15 * time.Second}
+		s = session.Params{Life: session.Ref{Index: uint64(len(h.sessions) + 1)}, TTL: 15 * time.Second}
 		copy(s.Life.ID[:], name)
 		h.sessions[name] = s
 	}
@@ -111,7 +111,7 @@ func (h *harness) execute(a []string) {
 		h.keeper = session.NewKeeper(h.parseUint(argValue(a, "term")), h.now)
 		h.round = 0
 	case "start":
-		var live []session.Terms
+		var live []session.Params
 		for name := range strings.SplitSeq(strings.Join(a[1:], ""), ",") {
 			if name != "" {
 				live = append(live, h.params(name))
@@ -198,7 +198,7 @@ func (h *harness) executeSessionCommand(a []string) {
 // step runs one iteration of the loop. If a quorum is available, it acknowledges the round that
 // started in the previous iteration.
 func (h *harness) step() {
-	h.keeper.Turn(h.now)
+	h.keeper.Step(h.now)
 	if h.quorum {
 		h.keeper.RoundDone(h.round, h.readIndex)
 	}
@@ -234,12 +234,12 @@ func (h *harness) step() {
 	if out.Unfit {
 		logf("unfit to lead")
 	}
-	if out.Wake < h.now || out.Wake > h.now+session.TurnMax {
+	if out.Wake < h.now || out.Wake > h.now+session.MaxLoopInterval {
 		h.t.Fatalf("at %s: Wake = %s, want a time within MaxLoopInterval", h.now, out.Wake)
 	}
 }
 
-func (h *harness) name(ref session.Life) string {
+func (h *harness) name(ref session.Ref) string {
 	for name, s := range h.sessions {
 		if s.Life == ref {
 			return name

@@ -9,8 +9,8 @@ import (
 )
 
 // Params holds the session parameters that the Keeper needs.
-type Terms struct {
-	Life Life
+type Params struct {
+	Life Ref
 	TTL  time.Duration
 	// Grace is the disconnect grace period. If it is 0, a disconnect does not expire the session.
 	Grace time.Duration
@@ -21,7 +21,7 @@ type Terms struct {
 type Session[H any] struct {
 	Held H
 
-	params        Terms
+	params        Params
 	metadata      []byte
 	end           End
 	endedByEndAll bool // ended by EndAll, which is not stored in the session's record
@@ -36,10 +36,10 @@ type End struct {
 }
 
 // Params returns the session's ref, TTL and grace period.
-func (s *Session[H]) Terms() Terms { return s.params }
+func (s *Session[H]) Params() Params { return s.params }
 
 // Ref returns the session's ref.
-func (s *Session[H]) Life() Life { return s.params.Life }
+func (s *Session[H]) Ref() Ref { return s.params.Life }
 
 // Metadata returns the metadata that the client supplied. The caller must not modify it.
 func (s *Session[H]) Metadata() []byte { return s.metadata }
@@ -70,13 +70,13 @@ func (t *Table[H]) Open(index uint64, id ID, ttl, grace time.Duration, metadata 
 	if s := t.live[id]; s != nil {
 		return s, false
 	}
-	s = &Session[H]{params: Terms{Life: Life{ID: id, Index: index}, TTL: ttl, Grace: grace}, metadata: metadata}
+	s = &Session[H]{params: Params{Life: Ref{ID: id, Index: index}, TTL: ttl, Grace: grace}, metadata: metadata}
 	t.live[id], t.byIndex[index] = s, s
 	return s, true
 }
 
 // Find returns the live session that matches both the ID and the index of ref, or nil.
-func (t *Table[H]) Find(ref Life) *Session[H] {
+func (t *Table[H]) Find(ref Ref) *Session[H] {
 	s := t.byIndex[ref.Index]
 	if s == nil || s.params.Life != ref || !s.Alive() {
 		return nil
@@ -85,7 +85,7 @@ func (t *Table[H]) Find(ref Life) *Session[H] {
 }
 
 // FindByID returns the live session with the given ID, or nil.
-func (t *Table[H]) Named(id ID) *Session[H] { return t.live[id] }
+func (t *Table[H]) FindByID(id ID) *Session[H] { return t.live[id] }
 
 // End ends a live session. The session remains in the table until Forget removes it.
 func (t *Table[H]) End(s *Session[H], end End) {
@@ -120,7 +120,7 @@ func (t *Table[H]) EndAll(end End) {
 			s.end = end
 		}
 	}
-	for s := range t.Living() {
+	for s := range t.Live() {
 		s.end, s.endedByEndAll = end, true
 		t.ended = append(t.ended, s)
 	}
@@ -129,7 +129,7 @@ func (t *Table[H]) EndAll(end End) {
 }
 
 // OldestEnded returns the session that ended first among those still in the table, or nil.
-func (t *Table[H]) Dead() *Session[H] {
+func (t *Table[H]) OldestEnded() *Session[H] {
 	if len(t.ended) == 0 {
 		return nil
 	}
@@ -149,7 +149,7 @@ func (t *Table[H]) Len() (live, ended int) { return len(t.live), len(t.ended) }
 
 // Live returns an iterator over the live sessions in the order in which they were opened. The table
 // may be modified during iteration.
-func (t *Table[H]) Living() iter.Seq[*Session[H]] {
+func (t *Table[H]) Live() iter.Seq[*Session[H]] {
 	ordered := slices.SortedFunc(maps.Values(t.live), func(a, b *Session[H]) int {
 		return cmp.Compare(a.params.Life.Index, b.params.Life.Index)
 	})
@@ -157,9 +157,9 @@ func (t *Table[H]) Living() iter.Seq[*Session[H]] {
 }
 
 // LiveParams is like [Table.Live], but yields the parameters of each session for [Keeper.Start].
-func (t *Table[H]) Lives() iter.Seq[Terms] {
-	return func(yield func(Terms) bool) {
-		for s := range t.Living() {
+func (t *Table[H]) LiveParams() iter.Seq[Params] {
+	return func(yield func(Params) bool) {
+		for s := range t.Live() {
 			if !yield(s.params) {
 				return
 			}

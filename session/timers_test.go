@@ -11,9 +11,9 @@ import (
 func TestTimersOfEndedSessionsAreDropped(t *testing.T) {
 	const ttl = 10 * time.Minute
 	k := NewKeeper(1, 0)
-	k.Start(0, 0, slices.Values([]Terms{{Life: Life{Index: 1}, TTL: ttl}}))
+	k.Start(0, 0, slices.Values([]Params{{Life: Ref{Index: 1}, TTL: ttl}}))
 	for i := range uint64(100_000) {
-		params := Terms{Life: Life{Index: 2 + i}, TTL: ttl - time.Second}
+		params := Params{Life: Ref{Index: 2 + i}, TTL: ttl - time.Second}
 		k.Opened(0, params)
 		k.Ended(params.Life)
 		if len(k.timers) > 2*maxStaleTimers {

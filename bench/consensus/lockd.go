@@ -113,7 +113,7 @@ func (c *lockdCluster) close() error {
 // immediately, so that the log is compacted and its segments are reused as on a long-running node.
 type lockdMachine struct {
 	*machine
-	meta raft.Mark // guarded by machine.mu
+	meta raft.SnapshotMeta // guarded by machine.mu
 }
 
 func (m *lockdMachine) Apply(b raft.Batch) {
@@ -124,10 +124,10 @@ func (m *lockdMachine) Apply(b raft.Batch) {
 			m.add(e.Data())
 		}
 	}
-	m.meta = raft.Mark{Position: b.Entries[len(b.Entries)-1].Position(), Config: b.Config}
+	m.meta = raft.SnapshotMeta{Position: b.Entries[len(b.Entries)-1].Position(), Config: b.Config}
 }
 
-func (m *lockdMachine) Mark() raft.Mark {
+func (m *lockdMachine) Mark() raft.SnapshotMeta {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.meta
@@ -135,6 +135,6 @@ func (m *lockdMachine) Mark() raft.Mark {
 
 func (*lockdMachine) Snapshot() (raft.Snapshot, error) { return nil, errNoSnapshots }
 
-func (*lockdMachine) Restore(raft.Mark, io.Reader) (raft.Installation, error) {
+func (*lockdMachine) Restore(raft.SnapshotMeta, io.Reader) (raft.Installation, error) {
 	return nil, errNoSnapshots
 }

@@ -64,7 +64,7 @@ func partition(c *cluster, n *node) error {
 func heal(_ context.Context, c *cluster, n *node) error {
 	c.setLinks(n, netlab.Link{})
 	for _, other := range c.nodes {
-		if other != n && c.lab.Between(n.host, other.host).Cut+c.lab.Between(other.host, n.host).Cut == 0 {
+		if other != n && c.lab.LinkStats(n.host, other.host).Cut+c.lab.LinkStats(other.host, n.host).Cut == 0 {
 			return errors.New("partition dropped no packets between " + n.name + " and " + other.name)
 		}
 	}

@@ -199,22 +199,22 @@ func (w *connTracker) bytesSent() (bytes uint64) {
 // compacted.
 type nopMachine struct {
 	mu   sync.Mutex // guards meta
-	meta raft.Mark
+	meta raft.SnapshotMeta
 }
 
 func (m *nopMachine) Apply(b raft.Batch) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.meta = raft.Mark{Position: b.Entries[len(b.Entries)-1].Position(), Config: b.Config}
+	m.meta = raft.SnapshotMeta{Position: b.Entries[len(b.Entries)-1].Position(), Config: b.Config}
 }
 
-func (m *nopMachine) Mark() raft.Mark {
+func (m *nopMachine) Mark() raft.SnapshotMeta {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.meta
 }
 
 func (*nopMachine) Snapshot() (raft.Snapshot, error) { return nil, errors.ErrUnsupported }
-func (*nopMachine) Restore(raft.Mark, io.Reader) (raft.Installation, error) {
+func (*nopMachine) Restore(raft.SnapshotMeta, io.Reader) (raft.Installation, error) {
 	return nil, errors.ErrUnsupported
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// maxIdentityLen is the maximum length of Config.Identity in bytes.
+// maxIdentityLen is the maximum length of SessionConfig.Identity in bytes.
 const maxIdentityLen = 1024
 
 // Lock acquires the named lock, blocking until it is granted or ctx is canceled. The lock is
@@ -217,13 +217,13 @@ func (c *Client) observeQueue(
 			return
 		}
 		// A stale read could miss the hold that blocks this request.
-		info, err := c.Get(ctx, req.msg.Names[0], Most(10))
+		info, err := c.Get(ctx, req.msg.Names[0], Limit(10))
 		if err != nil {
 			info = LockInfo{} // report the position without the holders
 		}
 		linkToHolders(span, int(ahead), info.Holders)
 		if req.onQueued != nil && ctx.Err() == nil {
-			req.onQueued(Queued{Ahead: int(ahead), Holders: info.Holders})
+			req.onQueued(QueueInfo{Ahead: int(ahead), Holders: info.Holders})
 		}
 	})
 	return func() {

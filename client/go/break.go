@@ -90,7 +90,7 @@ func (c *Client) Break(ctx context.Context, name string, token uint64, opts Brea
 		return &m
 	})
 	if opts.Now && (err == nil || !asError(err).Known) { // this client may own the lease
-		c.leases.handleRevoked(&wire.Revoked{Token: token, How: HowBroken, By: opts.By, Reason: opts.Reason})
+		c.leases.handleRevoked(&wire.Revoked{Token: token, EndReason: EndBroken, By: opts.By, Reason: opts.Reason})
 	}
 	return err
 }
@@ -183,12 +183,12 @@ func revocationCause(body any) error {
 type DeadlockError struct {
 	// Cycle lists the waits that form the deadlock, starting with the rejected request. The last
 	// step is blocked by the first.
-	Cycle []Waiting
+	Cycle []DeadlockStep
 }
 
 // A DeadlockStep is one wait in a deadlock cycle. The client of the next step holds the named lock
 // or is ahead in its queue.
-type Waiting struct {
+type DeadlockStep struct {
 	Person
 	Session SessionID
 
@@ -220,12 +220,12 @@ func (e *DeadlockError) Is(target error) bool {
 	return target == ErrDeadlock || target == ErrNotAcquired
 }
 
-func newDeadlockError(cycle []wire.Waits) *DeadlockError {
+func newDeadlockError(cycle []wire.DeadlockStep) *DeadlockError {
 	e := &DeadlockError{}
 	for _, w := range cycle {
 		e.Cycle = append(
 			e.Cycle,
-			Waiting{Person: decodePerson(w.Metadata), Session: SessionID(w.Life.Public()), Name: w.Name},
+			DeadlockStep{Person: decodePerson(w.Metadata), Session: SessionID(w.Session.Public()), Name: w.Name},
 		)
 	}
 	return e

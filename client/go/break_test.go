@@ -58,7 +58,7 @@ func TestBreak(t *testing.T) {
 		if elapsed := time.Since(
 			start,
 		); elapsed < 40*time.Second || elapsed > 42*time.Second ||
-			nextLock.Previous().How != client.HowBroken {
+			nextLock.Previous().How != client.EndBroken {
 			t.Errorf(
 				"next grant came after %v with previous hold %v, want 40s to 42s and broken",
 				elapsed,
@@ -81,7 +81,7 @@ func TestUnlockEndsGracePeriodEarly(t *testing.T) {
 		}
 		start := time.Now()
 		nextLock := mustLock(t, b, "x")
-		if elapsed := time.Since(start); elapsed > time.Second || nextLock.Previous().How != client.HowBroken {
+		if elapsed := time.Since(start); elapsed > time.Second || nextLock.Previous().How != client.EndBroken {
 			t.Errorf(
 				"next grant came after %v with previous hold %v, want at most 1s and broken",
 				elapsed,
@@ -129,7 +129,7 @@ func TestBreakOfPartitionedHolder(t *testing.T) {
 			b,
 			"x",
 		); l.Err() == nil ||
-			nextLock.Previous().How != client.HowBroken && nextLock.Previous().How != client.HowExpired {
+			nextLock.Previous().How != client.EndBroken && nextLock.Previous().How != client.EndExpired {
 			t.Errorf(
 				"after the next grant: old holder's Err() = %v, previous hold %v; want an error and broken or expired",
 				l.Err(),
@@ -146,7 +146,7 @@ func TestBreakNow(t *testing.T) {
 		l := mustLock(t, a, "x", client.LockDelay(time.Minute))
 		must(t, b.Break(ctx, "x", l.Token(), client.BreakOptions{Now: true}))
 		nextLock := mustGet[*client.Lock](t)(b.TryLock(ctx, "x"))
-		if nextLock.Previous().How != client.HowBroken {
+		if nextLock.Previous().How != client.EndBroken {
 			t.Errorf("previous hold ended as %v, want broken", nextLock.Previous().How)
 		}
 		<-l.Context().Done()
@@ -213,7 +213,7 @@ func TestHandOver(t *testing.T) {
 		}
 		nextLock := <-next
 		if holder := mustGet[client.LockInfo](t)(a.Get(ctx, "x")).Holders[0]; holder.Identity != "d" ||
-			nextLock.Previous().How != client.HowHandedOn {
+			nextLock.Previous().How != client.EndHandedOver {
 			t.Errorf(
 				"holder = %s with previous hold %v, want d and a handover",
 				holder.Identity,
@@ -312,8 +312,8 @@ func TestUnknownParentTokenIsIgnored(t *testing.T) {
 		// Waits until the cluster version supports parents.
 		must(t, env.newClient("first").SetSlots(t.Context(), "t", 1))
 		c := env.newClient("a")
-		must(t, mustLock(t, c, "x", client.Under(1<<52)).Err())
-		_, err := c.Lock(t.Context(), "x", client.Under(1<<52), client.MaxWait(time.Second))
+		must(t, mustLock(t, c, "x", client.Parent(1<<52)).Err())
+		_, err := c.Lock(t.Context(), "x", client.Parent(1<<52), client.MaxWait(time.Second))
 		if !errors.Is(err, client.ErrNotAcquired) {
 			t.Error(err)
 		}

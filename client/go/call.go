@@ -69,7 +69,7 @@ type result struct {
 	waited bool
 
 	// lostSession is set if the outcome of a lease request is unknown because its session was lost.
-	lostSession wire.Life
+	lostSession wire.Ref
 
 	err error
 

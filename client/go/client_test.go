@@ -262,9 +262,9 @@ func TestQueue(t *testing.T) {
 		order := make(chan int, waiters)
 		for i := range waiters {
 			c := env.newClient(fmt.Sprint("waiter-", i))
-			queued := make(chan client.Queued, 1)
+			queued := make(chan client.QueueInfo, 1)
 			go func() {
-				l, err := c.Lock(t.Context(), "a", client.OnQueued(func(q client.Queued) { queued <- q }))
+				l, err := c.Lock(t.Context(), "a", client.OnQueued(func(q client.QueueInfo) { queued <- q }))
 				if err != nil {
 					t.Error(err)
 				}

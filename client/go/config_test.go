@@ -159,7 +159,7 @@ func TestTLS(t *testing.T) {
 // serveStatus acts as a minimal node that responds to Hello and Status.
 func serveStatus(conn net.Conn, credentials chan<- string) {
 	defer func() { _ = conn.Close() }()
-	r, w := wire.NewReader(conn, wire.HelloMax), frames.NewWriter(conn)
+	r, w := wire.NewReader(conn, wire.MaxHelloSize), frames.NewWriter(conn)
 	for m, err := r.Read(); err == nil; m, err = r.Read() {
 		switch m := m.(type) {
 		case *wire.Hello:

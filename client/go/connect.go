@@ -244,7 +244,7 @@ func (s *search) error() error {
 	connErr := &connectError{rejected: true}
 	for _, cand := range s.candidates {
 		e, ok := errors.AsType[*Error](cand.err)
-		connErr.rejected = connErr.rejected && ok && wire.Code(e.Code).Advice() == wire.Final
+		connErr.rejected = connErr.rejected && ok && wire.Code(e.Code).RetryPolicy() == wire.Final
 		connErr.errs = append(connErr.errs, cand.err)
 	}
 	if slices.ContainsFunc(s.candidates, (*candidate).inOtherCluster) { // the cluster was restored or replaced

@@ -149,7 +149,7 @@ func (d *driver) handleConnect(now time.Duration, slot *connSlot, l *link) {
 	slot.link, slot.pending, slot.lastRequestID, slot.migrateAt = l, make(map[uint64]clientcore.Message), 0, 0
 	d.scheduleLearnerProbe(now, slot)
 	d.core.Connected(now, slot.id)
-	d.core.Receive(now, slot.id, clientcore.Leads{Itself: l.welcome.Leader == l.welcome.Node})
+	d.core.Receive(now, slot.id, clientcore.LeaderStatus{IsLeader: l.welcome.Leader == l.welcome.Node})
 }
 
 func (d *driver) handleDisconnect(now time.Duration, slot *connSlot, l *link) {
@@ -208,7 +208,7 @@ func (d *driver) recordAttempt(now time.Duration, r clientcore.Request) {
 // rejectUnencodable fails a request that cannot be encoded.
 func (d *driver) rejectUnencodable(slotID clientcore.ConnID, msg clientcore.Message, err *wire.FormatError) {
 	e := &Error{Code: uint16(wire.Invalid), Known: true, Err: wrapBoth(ErrInvalid, err)}
-	if response := coreResponse(msg, clientcore.Refused, e, &wire.Reply{}, 0); response != nil {
+	if response := coreResponse(msg, clientcore.Rejected, e, &wire.Reply{}, 0); response != nil {
 		d.deferred = append(d.deferred, func(d *driver, now time.Duration) { d.core.Receive(now, slotID, response) })
 	}
 }
@@ -224,10 +224,10 @@ func (d *driver) receive(now time.Duration, slot *connSlot, l *link, m wire.Mess
 	if n, ok := m.(*wire.Nodes); ok {
 		d.c.dir.updateNodes(l, n)
 		d.scheduleLeaderMigration(now, slot, n)
-		d.core.Receive(now, slot.id, clientcore.Leads{Itself: n.Leader == l.welcome.Node})
+		d.core.Receive(now, slot.id, clientcore.LeaderStatus{IsLeader: n.Leader == l.welcome.Node})
 	} else if msg := d.fromWire(slot, m); msg != nil {
-		if a, ok := msg.(clientcore.OpenAnswer); ok && a.Code == clientcore.Refused {
-			d.rejection = callError(clientcore.Refused, a.Body)
+		if a, ok := msg.(clientcore.OpenResponse); ok && a.Code == clientcore.Rejected {
+			d.rejection = callError(clientcore.Rejected, a.Body)
 			d.s.unusable.Store(true) // must be visible before the callers get the error
 		}
 		d.core.Receive(now, slot.id, msg)
@@ -297,13 +297,13 @@ func (d *driver) scheduleLeaderMigration(now time.Duration, slot *connSlot, n *w
 // message.
 func (d *driver) fromWire(slot *connSlot, m wire.Message) clientcore.Message {
 	switch m := m.(type) {
-	case *wire.KeepAliveAnswer:
-		return clientcore.KeepAliveAnswer{
-			Life:    m.Life,
-			Number:  m.Number,
-			Code:    keepAliveCodes[m.Verdict],
-			Cluster: m.Clock,
-			Cycle:   m.Cycle,
+	case *wire.KeepAliveResponse:
+		return clientcore.KeepAliveResponse{
+			Ref:         m.Session,
+			Number:      m.Number,
+			Code:        keepAliveCodes[m.Result],
+			ClusterTime: m.Clock,
+			Cycle:       m.Cycle,
 		}
 	case *wire.Reply:
 		request := slot.pending[m.ID]
@@ -326,28 +326,28 @@ func (d *driver) fromWire(slot *connSlot, m wire.Message) clientcore.Message {
 				)
 			}
 		}
-		return coreResponse(request, code, err, &wire.Reply{}, m.Wait)
+		return coreResponse(request, code, err, &wire.Reply{}, m.RetryAfter)
 	case *wire.WaitOver:
 		code, body := translateOutcome(&m.Outcome, slot.link.endpoint)
-		return clientcore.Answer{
-			Life: m.Life, Seq: m.Seq, Code: code, Token: m.Outcome.Token, Cluster: m.Clock, Body: body,
+		return clientcore.Response{
+			Ref: m.Session, Seq: m.Seq, Code: code, Token: m.Outcome.Token, ClusterTime: m.Clock, Body: body,
 		}
 	case *wire.Revoked:
 		d.c.leases.handleRevoked(m)
 		return clientcore.Revoked{
-			Life:    m.Life,
-			Token:   m.Token,
-			Pending: m.Pending,
-			Grace:   m.Grace,
-			Cluster: m.Clock,
-			Body:    m,
+			Ref:         m.Session,
+			Token:       m.Token,
+			Pending:     m.Pending,
+			Grace:       m.Grace,
+			ClusterTime: m.Clock,
+			Body:        m,
 		}
 	case *wire.Nominated:
 		d.handleNominated(m)
 	case *wire.SuccessorReady:
 		d.handleSuccessorReady(m)
 	case *wire.SessionEnded:
-		return clientcore.Answer{Life: m.Life, Code: clientcore.SessionUnknown, Cluster: m.Clock}
+		return clientcore.Response{Ref: m.Session, Code: clientcore.SessionUnknown, ClusterTime: m.Clock}
 	case *wire.NoQuorum:
 		return clientcore.NoQuorum{}
 	}
@@ -363,7 +363,7 @@ func (d *driver) fromWire(slot *connSlot, m wire.Message) clientcore.Message {
 func (d *driver) resolveFailure(request clientcore.Message, code clientcore.Code, e *Error) clientcore.Code {
 	r, ok := request.(clientcore.Request)
 	if !ok || r.Op.Kind == clientcore.OpRelease || r.Op.Kind == clientcore.OpCancel ||
-		publicID(r.Life) != d.instance.id {
+		publicID(r.Ref) != d.instance.id {
 		return code
 	}
 	call := requestCall(r)
@@ -371,7 +371,7 @@ func (d *driver) resolveFailure(request clientcore.Message, code clientcore.Code
 		call.liveAttempts--
 	}
 	switch queued := call.waited && e.isClusterFull(); {
-	case code != clientcore.Refused || call.liveAttempts == 0:
+	case code != clientcore.Rejected || call.liveAttempts == 0:
 		return code
 	case queued:
 		return clientcore.Retry

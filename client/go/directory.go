@@ -98,12 +98,12 @@ func (d *directory) helloIDs(mayReplace bool) (cluster, incarnation wire.ID) {
 // close them, because a session must never use both clusters.
 func (d *directory) addLink(l *link, mayReplace bool) (outdated []*link, err error) {
 	w := l.welcome
-	if w.Version < wire.VersionMin || w.Version > wire.VersionMax {
+	if w.Version < wire.MinVersion || w.Version > wire.MaxVersion {
 		text := fmt.Sprintf(
 			"node uses protocol version %d, client supports %d to %d",
 			w.Version,
-			wire.VersionMin,
-			wire.VersionMax,
+			wire.MinVersion,
+			wire.MaxVersion,
 		)
 		return nil, goodbyeError(&wire.Goodbye{Code: wire.VersionMismatch, Text: text}, l.endpoint)
 	}

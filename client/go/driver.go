@@ -224,10 +224,10 @@ func (d *driver) applyEffect(now time.Duration, e clientcore.Effect) {
 		d.send(now, e.Slot, e.Message)
 	case clientcore.Dial:
 		d.openSlot(e.Slot)
-	case clientcore.Hang:
+	case clientcore.HangUp:
 		d.closeSlot(e.Slot)
 	case clientcore.Opened:
-		d.handleOpened(e.Life)
+		d.handleOpened(e.Ref)
 	case clientcore.Jeopardy:
 		d.emit(SessionJeopardy, nil)
 	case clientcore.Safe:
@@ -313,7 +313,7 @@ func (d *driver) awaitOpen(call *pendingCall) {
 	d.openers = append(d.openers, call)
 }
 
-func (d *driver) handleOpened(ref clientcore.Life) {
+func (d *driver) handleOpened(ref clientcore.Ref) {
 	d.instance.id, d.instance.ref = publicID(ref), ref
 	close(d.instance.opened)
 	d.connectErr = nil
@@ -346,7 +346,7 @@ func (d *driver) handleLost(e clientcore.Lost) {
 		"session lost; its locks are no longer held",
 		slog.String(
 			"session",
-			publicID(e.Life).String(),
+			publicID(e.Ref).String(),
 		),
 		slog.String("cause", e.Cause.String()),
 		slog.Int("holds", len(e.Holds)),
@@ -386,7 +386,7 @@ func (d *driver) handleAcquired(now time.Duration, e clientcore.Acquired) {
 		switch {
 		case hasExternalLeaseID(call.callerCtx):
 		case call.finished:
-			d.c.releaseInBackground(ref, wire.Life{}, call.acquire.LeaseTTL)
+			d.c.releaseInBackground(ref, wire.Ref{}, call.acquire.LeaseTTL)
 		default:
 			d.c.unclaimed.add(unclaimedLease{ref: ref, ttl: call.acquire.LeaseTTL})
 		}

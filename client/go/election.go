@@ -75,7 +75,7 @@ func (c *Client) Leader(ctx context.Context, name string, opts ...ReadOption) (L
 		return Leader{}, err
 	}
 	for _, h := range info.Holders {
-		if h.Mode == ModeExclusive && h.Ended == HowUnknown {
+		if h.Mode == ModeExclusive && h.Ended == EndUnknown {
 			return Leader{
 				Identity: h.Identity, Host: h.Host, Session: h.Session, Token: h.Token, Value: h.Value, Since: h.Since,
 			}, nil

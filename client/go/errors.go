@@ -180,7 +180,7 @@ func codeSentinel(code wire.Code) error {
 		return ErrBroken
 	case wire.SessionUnknown:
 		return ErrSessionExpired
-	case wire.Invalid, wire.Malformed, wire.TooLarge, wire.TooManyHolds, wire.TooManyWaits, wire.TooManyHere:
+	case wire.Invalid, wire.Malformed, wire.TooLarge, wire.TooManyHolds, wire.TooManyWaits, wire.TooManyPerLock:
 		return ErrInvalid
 	case wire.TooManyWaiters, wire.Overloaded:
 		return ErrOverloaded
@@ -234,7 +234,7 @@ func codeDetail(code wire.Code) string {
 		return "the cluster was restored and grants no locks until all previous sessions have expired"
 	case wire.TooManyHolds, wire.TooManyWaits:
 		return code.String() + " in this session; open another one with NewSession"
-	case wire.TooManyHere:
+	case wire.TooManyPerLock:
 		return code.String() + "; spread the requests over several sessions"
 	case wire.TooManyWaiters:
 		return code.String() + " for this lock"
@@ -264,7 +264,7 @@ func failureError(f *wire.Failure, endpoint string) *Error {
 		Code:       uint16(f.Code),
 		Endpoint:   endpoint,
 		Known:      f.Known,
-		RetryAfter: f.Wait,
+		RetryAfter: f.RetryAfter,
 		Err:        codeError(f.Code, f.Text),
 	}
 }

@@ -15,30 +15,30 @@ type Obstacle = locktypes.Obstacle
 // Obstacles to a grant.
 const (
 	// ObstacleUnknown means that the node's release does not report obstacles.
-	ObstacleUnknown = locktypes.NothingTold
+	ObstacleUnknown = locktypes.ObstacleUnknown
 
 	// ObstacleNone means that the request would be granted immediately.
 	ObstacleNone = locktypes.NoObstacle
 
 	// ObstacleRestore means that the cluster was restored and does not grant locks yet.
-	ObstacleRestore = locktypes.NoGrants
+	ObstacleRestore = locktypes.Embargoed
 
 	// ObstacleKind means that the name is in use as a different kind of lock or with a different
 	// number of slots.
-	ObstacleKind = locktypes.OtherKind
+	ObstacleKind = locktypes.KindMismatch
 
 	// ObstacleHeld means that the request conflicts with the current holders.
 	ObstacleHeld = locktypes.HeldByOthers
 
 	// ObstacleDelay means that the lock-delay of a lost hold has not expired.
-	ObstacleDelay = locktypes.DelayedByLoss
+	ObstacleDelay = locktypes.LockDelay
 
 	// ObstacleQueue means that other requests are ahead in the queue.
-	ObstacleQueue = locktypes.OthersFirst
+	ObstacleQueue = locktypes.WaitersAhead
 )
 
 // An Explanation describes why a request would have to wait, and for how long.
-type Why struct {
+type Explanation struct {
 	Obstacle Obstacle
 
 	// Left is the maximum time until the obstacle clears, or 0 if it is unknown.
@@ -69,39 +69,39 @@ const opExplain = "explain"
 // Explain reports why a request for the named lock with the given options would have to wait.
 // It does not request the lock. With [InSession], it describes that session's queued request, if
 // there is one.
-func (c *Client) Why(ctx context.Context, name string, opts ...Option) (Why, error) {
+func (c *Client) Explain(ctx context.Context, name string, opts ...Option) (Explanation, error) {
 	req := &acquireRequest{op: opExplain, msg: wire.Acquire{Names: []string{name}, Mode: ModeExclusive}}
 	for _, o := range opts {
 		o(req)
 	}
 	if err := req.validate(c); err != nil {
-		return Why{}, &Error{Code: uint16(wire.Invalid), Op: opExplain, Name: name, Known: true, Err: err}
+		return Explanation{}, &Error{Code: uint16(wire.Invalid), Op: opExplain, Name: name, Known: true, Err: err}
 	}
-	trace, sessionRef := encodeTrace(ctx), wire.Life{}
+	trace, sessionRef := encodeTrace(ctx), wire.Ref{}
 	if req.session != nil {
 		sessionRef.ID = wire.ID(req.session.ID())
 	}
 	m, err := c.invoke(ctx, &rpc{op: opExplain, name: name, request: func(id uint64) wire.Message {
 		return &wire.Get{
-			ID:    id,
-			Trace: trace,
-			Name:  name,
-			Most:  uint64(newReadOptions(nil).limit),
-			Mode:  req.msg.Mode,
-			Limit: uint32(req.slots),
-			Life:  sessionRef,
+			ID:         id,
+			Trace:      trace,
+			Name:       name,
+			MaxEntries: uint64(newReadOptions(nil).limit),
+			Mode:       req.msg.Mode,
+			Limit:      uint32(req.slots),
+			Session:    sessionRef,
 		}
 	}})
 	if err != nil {
-		return Why{}, err
+		return Explanation{}, err
 	}
 	r, ok := m.(*wire.LockReply)
 	if !ok {
-		return Why{}, unexpectedResponse(m, opExplain, name)
+		return Explanation{}, unexpectedResponse(m, opExplain, name)
 	}
-	explanation := Why{
-		Obstacle: r.Why.Obstacle, Elsewhere: r.Why.Elsewhere, Lock: LockInfo{Name: name, Index: r.Index},
-		Ahead: int(r.Forecast.Ahead), Expected: r.Forecast.Wait, Holds: int(r.Forecast.Holds),
+	explanation := Explanation{
+		Obstacle: r.Explanation.Obstacle, Elsewhere: r.Explanation.Elsewhere, Lock: LockInfo{Name: name, Index: r.Index},
+		Ahead: int(r.Forecast.Ahead), Expected: r.Forecast.Wait, Holds: int(r.Forecast.Samples),
 	}
 	if r.Found {
 		explanation.Lock = newLockInfo(r)
@@ -112,8 +112,8 @@ func (c *Client) Why(ctx context.Context, name string, opts ...Option) (Why, err
 	} else if i := slices.IndexFunc(explanation.Lock.Waiters, inSession); i >= 0 {
 		explanation.Ahead = i // also works with nodes that do not report the position
 	}
-	if r.Why.Until != 0 {
-		explanation.Left = max(r.Why.Until-r.Clock, 0)
+	if r.Explanation.Until != 0 {
+		explanation.Left = max(r.Explanation.Until-r.Clock, 0)
 	}
 	return explanation, nil
 }

@@ -13,9 +13,9 @@ import (
 func TestExplain(t *testing.T) {
 	withCluster(t, 3, func(t *testing.T, env *testEnv) {
 		a, b := env.newClient("a"), env.newClient("b")
-		expect := func(name string, want client.Obstacle, opts ...client.Option) client.Why {
+		expect := func(name string, want client.Obstacle, opts ...client.Option) client.Explanation {
 			t.Helper()
-			explanation, err := b.Why(t.Context(), name, opts...)
+			explanation, err := b.Explain(t.Context(), name, opts...)
 			if err != nil || explanation.Obstacle != want || explanation.Lock.Name != name {
 				t.Errorf("%s: got %+v, %v, want obstacle %v", name, explanation, err, want)
 			}
@@ -52,7 +52,7 @@ func TestExplain(t *testing.T) {
 			t.Errorf("one-minute lease: got %+v, want 50s to 1m left", explanation)
 		}
 		must(t, lease.Release(t.Context()))
-		if _, err := b.Why(t.Context(), ""); err == nil {
+		if _, err := b.Explain(t.Context(), ""); err == nil {
 			t.Error("an empty name was accepted, want an error")
 		}
 	})

@@ -34,7 +34,7 @@ func TestPartitionedHolder(t *testing.T) {
 				return
 			}
 			next <- time.Now()
-			if l.Previous().How != client.HowExpired {
+			if l.Previous().How != client.EndExpired {
 				t.Errorf("Previous() = %+v, want an expired hold", l.Previous())
 			}
 		}()
@@ -98,7 +98,7 @@ func TestReconnectKeepsQueuePosition(t *testing.T) {
 			c := env.newClient(name)
 			queued := make(chan struct{})
 			wg.Go(func() {
-				l, err := c.Lock(t.Context(), "a", client.OnQueued(func(client.Queued) { close(queued) }))
+				l, err := c.Lock(t.Context(), "a", client.OnQueued(func(client.QueueInfo) { close(queued) }))
 				if err != nil {
 					t.Error(err)
 					return
@@ -535,7 +535,7 @@ func startFakeNode(t *testing.T, h *fakenet.Host, address string, response wire.
 			}
 			wg.Go(func() {
 				defer func() { _ = conn.Close() }()
-				if m, err := wire.NewReader(conn, wire.HelloMax).Read(); err != nil || m.Type() != wire.TypeHello {
+				if m, err := wire.NewReader(conn, wire.MaxHelloSize).Read(); err != nil || m.Type() != wire.TypeHello {
 					return
 				}
 				if response == nil {
@@ -586,7 +586,7 @@ func TestBadEndpointsAreSkipped(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
 		startFakeNode(t, env.Net.Host("silent"), "silent:1", nil)
 		startFakeNode(t, env.Net.Host("stopping"), "stopping:1", &wire.Goodbye{Code: wire.ShuttingDown})
-		startFakeNode(t, env.Net.Host("garbled"), "garbled:1", &wire.KeepAliveAnswer{})
+		startFakeNode(t, env.Net.Host("garbled"), "garbled:1", &wire.KeepAliveResponse{})
 		env.Net.Cut("a", "lost")
 		a := env.newClient("a", func(c *client.Config) {
 			c.Endpoints = append([]string{"silent:1", "stopping:1", "garbled:1", "lost:1", "unknown:1"}, c.Endpoints...)

@@ -68,7 +68,7 @@ func (l *Lock) HandOver(ctx context.Context, to Waiter, timeout time.Duration) e
 func (d *driver) handleNominated(m *wire.Nominated) {
 	for _, call := range d.calls {
 		if call.seq != m.Seq || call.acquire == nil || call.instance != d.instance ||
-			publicID(m.Life) != d.instance.id {
+			publicID(m.Session) != d.instance.id {
 			continue
 		}
 		if m.Index <= call.nominationIndex {

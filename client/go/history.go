@@ -24,7 +24,7 @@ type History struct {
 	Since time.Time
 
 	// Holds lists the holds in the order in which they were granted.
-	Holds []PastHold
+	Holds []HoldRecord
 
 	// Silent lists the names of the nodes that did not respond. They may have records of earlier
 	// holds.
@@ -32,14 +32,14 @@ type History struct {
 }
 
 // A HoldRecord is one hold in a [History]. Its times are converted to the local clock.
-type PastHold struct {
+type HoldRecord struct {
 	Person
 	Token   uint64
 	Session SessionID // zero for a lease
 	Mode    Mode
 	Began   time.Time
 	Ended   time.Time // zero if the hold has not ended
-	How     How       // why the hold ended
+	How     EndReason // why the hold ended
 }
 
 // History returns the recent holds of the named lock. Each node keeps its history in memory and
@@ -96,36 +96,36 @@ type historyResponse struct {
 func (h *History) merge(responses []historyResponse) {
 	slices.SortStableFunc(
 		responses,
-		func(resp, b historyResponse) int { return cmp.Compare(b.reply.Reach, resp.reply.Reach) },
+		func(resp, b historyResponse) int { return cmp.Compare(b.reply.Window, resp.reply.Window) },
 	)
-	h.Since = responses[0].receivedAt.Add(-responses[0].reply.Reach)
+	h.Since = responses[0].receivedAt.Add(-responses[0].reply.Window)
 	indexByToken := make(map[uint64]int)
 	for _, resp := range responses {
 		for _, p := range resp.reply.Holds {
-			hold := PastHold{
+			hold := HoldRecord{
 				Person: decodePerson(
 					p.Metadata,
 				),
 				Token:   p.Token,
-				Session: SessionID(p.Life.Public()),
+				Session: SessionID(p.Session.Public()),
 				Mode:    p.Mode,
-				Began:   resp.receivedAt.Add(-p.Began),
-				How:     p.Ended,
+				Began:   resp.receivedAt.Add(-p.StartedAgo),
+				How:     p.EndReason,
 			}
-			if p.Ended != HowUnknown {
-				hold.Ended = resp.receivedAt.Add(-p.Over)
+			if p.EndReason != EndUnknown {
+				hold.Ended = resp.receivedAt.Add(-p.EndedAgo)
 			}
 			i, ok := indexByToken[p.Token]
 			switch {
 			case !ok:
 				indexByToken[p.Token] = len(h.Holds)
 				h.Holds = append(h.Holds, hold)
-			case h.Holds[i].How == HowUnknown:
+			case h.Holds[i].How == EndUnknown:
 				h.Holds[i] = hold
 			}
 		}
 	}
-	slices.SortFunc(h.Holds, func(resp, b PastHold) int { return cmp.Compare(resp.Token, b.Token) })
+	slices.SortFunc(h.Holds, func(resp, b HoldRecord) int { return cmp.Compare(resp.Token, b.Token) })
 }
 
 // Top lists the most contended locks, as recorded by one node.
@@ -155,7 +155,7 @@ type Contention struct {
 func (c *Client) Top(ctx context.Context, limit int) (Top, error) {
 	trace := encodeTrace(ctx)
 	m, err := c.invoke(ctx, &rpc{op: opTop, request: func(id uint64) wire.Message {
-		return &wire.Top{ID: id, Trace: trace, Most: uint64(min(max(limit, 1), wire.MostMax))}
+		return &wire.Top{ID: id, Trace: trace, Limit: uint64(min(max(limit, 1), wire.MaxEntries))}
 	}})
 	if err != nil {
 		return Top{}, err

@@ -43,14 +43,14 @@ func TestHistory(t *testing.T) {
 		if len(h.Holds) != 3 || len(h.Silent) != 0 || h.Since.After(start.Add(time.Second)) {
 			t.Fatalf("History = %+v, want all three holds and a response from every node", h)
 		}
-		for i, want := range []client.PastHold{
+		for i, want := range []client.HoldRecord{
 			{
 				Person: client.Person{Identity: "a"},
-				Began:  start, Ended: start.Add(time.Minute), How: client.HowReleased,
+				Began:  start, Ended: start.Add(time.Minute), How: client.EndReleased,
 			},
 			{
 				Person: client.Person{Identity: "b"},
-				Began:  second, Ended: second.Add(time.Minute), How: client.HowReleased,
+				Began:  second, Ended: second.Add(time.Minute), How: client.EndReleased,
 			},
 			{Person: client.Person{Identity: "a"}, Began: third, Token: held.Token()},
 		} {
@@ -93,7 +93,7 @@ func TestTopAndExplain(t *testing.T) {
 			{[]client.Option{client.InSession(b.Session())}, 1, 16 * time.Second},
 			{[]client.Option{client.Shared()}, 2, 0},
 		} {
-			explanation, err := b.Why(t.Context(), "x", test.options...)
+			explanation, err := b.Explain(t.Context(), "x", test.options...)
 			must(t, err)
 			if explanation.Ahead != test.ahead || (explanation.Expected-test.wait).Abs() > time.Second ||
 				test.wait > 0 && explanation.Holds != 5 {

@@ -121,7 +121,7 @@ func TestWithLockReportsClose(t *testing.T) {
 func TestLeaseHandlesEndBeforeRequestIsSent(t *testing.T) {
 	for name, end := range map[string]func(context.Context, *client.Lease) error{
 		"release":   func(ctx context.Context, l *client.Lease) error { return l.Release(ctx) },
-		"take over": func(ctx context.Context, l *client.Lease) error { return errOf(l.HandOn(ctx, time.Second)) },
+		"take over": func(ctx context.Context, l *client.Lease) error { return errOf(l.TakeOver(ctx, time.Second)) },
 	} {
 		withCluster(t, 1, func(t *testing.T, env *testEnv) {
 			c, p := env.newProxiedClient("a")
@@ -157,14 +157,14 @@ func TestLeaseStaysEndedWhileTakeOverIsPending(t *testing.T) {
 		p.drop(wire.TypeReply)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if _, err := old.HandOn(ctx, time.Minute); !errors.Is(err, context.DeadlineExceeded) {
+		if _, err := old.TakeOver(ctx, time.Minute); !errors.Is(err, context.DeadlineExceeded) {
 			t.Fatalf("takeover without a response: got %v, want DeadlineExceeded", err)
 		}
 		if c.Lease(old.Ref()).Err() == nil || old.Err() == nil {
 			t.Error("a handle to the old lease is still valid")
 		}
 		p.locked(func() { p.onResponse = nil })
-		must(t, mustGet[*client.Lease](t)(old.HandOn(t.Context(), time.Minute)).Err())
+		must(t, mustGet[*client.Lease](t)(old.TakeOver(t.Context(), time.Minute)).Err())
 	})
 }
 
@@ -173,10 +173,10 @@ func TestUnsentTakeOverKeepsLease(t *testing.T) {
 		lease := mustGet[*client.Lease](t)(env.newClient("a").AcquireLease(t.Context(), "x", time.Hour))
 		canceled, cancel := context.WithCancel(t.Context())
 		cancel()
-		if _, err := lease.HandOn(canceled, time.Minute); !errors.Is(err, context.Canceled) {
+		if _, err := lease.TakeOver(canceled, time.Minute); !errors.Is(err, context.Canceled) {
 			t.Errorf("takeover with a canceled context: got %v, want Canceled", err)
 		}
-		if _, err := lease.HandOn(t.Context(), 0); !errors.Is(err, client.ErrInvalid) {
+		if _, err := lease.TakeOver(t.Context(), 0); !errors.Is(err, client.ErrInvalid) {
 			t.Errorf("takeover with a zero TTL: got %v, want ErrInvalid", err)
 		}
 		must(t, lease.Err())
@@ -190,7 +190,7 @@ func TestLeaseEndsOnRevocation(t *testing.T) {
 		taken := a.Lease(mustGet[*client.Lease](t)(b.AcquireLease(ctx, "y", time.Hour)).Ref())
 		must(t, taken.Renew(ctx, time.Hour))
 		must(t, b.Break(ctx, "x", broken.Token(), client.BreakOptions{Now: true}))
-		must(t, errOf(b.Lease(taken.Ref()).HandOn(ctx, time.Hour)))
+		must(t, errOf(b.Lease(taken.Ref()).TakeOver(ctx, time.Hour)))
 		time.Sleep(time.Second)
 		if !errors.Is(broken.Err(), client.ErrBroken) || !errors.Is(taken.Err(), client.ErrBroken) {
 			t.Errorf(

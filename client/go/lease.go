@@ -159,12 +159,12 @@ func (c *Client) requestLease(ctx context.Context, req *acquireRequest, ttl time
 		case r.err == nil:
 			return c.newGrantedLease(ctx, LeaseRef{Name: name, ID: id, Token: r.outcome.Token}, ttl, r)
 		case !errors.Is(r.err, ErrSessionExpired) || ctx.Err() != nil || hasExternalLeaseID(ctx):
-			if r.lostSession != (wire.Life{}) { // the lease may have been granted in a lost session
+			if r.lostSession != (wire.Ref{}) { // the lease may have been granted in a lost session
 				c.releaseInBackground(LeaseRef{Name: name, ID: id}, r.lostSession, ttl)
 			}
 			return nil, r.err
 		}
-		if r.lostSession == (wire.Life{}) { // the request was not sent
+		if r.lostSession == (wire.Ref{}) { // the request was not sent
 			continue
 		}
 		ref := LeaseRef{Name: name, ID: id}
@@ -190,7 +190,7 @@ func (c *Client) newGrantedLease(ctx context.Context, ref LeaseRef, ttl time.Dur
 	}
 	if err := l.Renew(ctx, ttl); err != nil {
 		if !hasExternalLeaseID(ctx) {
-			c.releaseInBackground(ref, wire.Life{}, ttl)
+			c.releaseInBackground(ref, wire.Ref{}, ttl)
 		}
 		return nil, err
 	}
@@ -417,7 +417,7 @@ func (l *Lease) Release(ctx context.Context) error {
 	m, err := l.c.invoke(ctx, req)
 	if err != nil {
 		if ctx.Err() != nil {
-			l.c.releaseInBackground(l.ref, wire.Life{}, backgroundReleaseTimeout)
+			l.c.releaseInBackground(l.ref, wire.Ref{}, backgroundReleaseTimeout)
 		}
 		return err
 	}
@@ -449,7 +449,7 @@ func newReleaseRPC(ref LeaseRef) *rpc {
 // All of this client's handles to the old lease end before the request is sent, because the new
 // lease may expire sooner. If the cluster rejects the request, call [Client.Lease] to get a new
 // handle to the old lease.
-func (l *Lease) HandOn(ctx context.Context, ttl time.Duration) (*Lease, error) {
+func (l *Lease) TakeOver(ctx context.Context, ttl time.Duration) (*Lease, error) {
 	if err := context.Cause(ctx); err != nil {
 		return nil, &Error{Op: opTakeOver, Name: l.ref.Name, Known: true, Err: err}
 	}

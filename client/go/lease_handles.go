@@ -109,14 +109,14 @@ func (h *leaseHandles) beginRelease(ref LeaseRef) (done func()) {
 // handleRevoked applies a revocation to the handles of a lease. Nodes send lease revocations on a
 // best-effort basis.
 func (h *leaseHandles) handleRevoked(m *wire.Revoked) {
-	if m.Life != (wire.Life{}) {
+	if m.Session != (wire.Ref{}) {
 		return // the hold belongs to a session
 	}
 	for _, l := range h.withToken(m.Token) {
 		switch {
 		case m.Pending:
 			l.notifyBreak(newBrokenError(m), m.Grace)
-		case m.How == HowExpired:
+		case m.EndReason == EndExpired:
 			l.end(errLeaseExpired)
 		default:
 			l.end(revocationCause(m))

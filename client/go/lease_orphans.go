@@ -14,14 +14,14 @@ import (
 // the session, because no grant can occur after that.
 func (c *Client) findOrphanedLease(
 	ctx context.Context,
-	sessionRef wire.Life,
+	sessionRef wire.Ref,
 	ref *LeaseRef,
 ) (out wire.Outcome, err error) {
 	if err := c.awaitSessionEnd(ctx, sessionRef, ref.Name); err != nil {
 		return out, err
 	}
 	// Older nodes ignore the lease ID and return all holders.
-	info, err := c.Get(ctx, ref.Name, Most(wire.MostMax), func(r *readOptions) { r.lease = ref.ID })
+	info, err := c.Get(ctx, ref.Name, Limit(wire.MaxEntries), func(r *readOptions) { r.lease = ref.ID })
 	if err != nil && !errors.Is(err, ErrNotFound) {
 		return out, err
 	}
@@ -43,7 +43,7 @@ func (id LeaseID) matches(reported LeaseID) bool {
 }
 
 // awaitSessionEnd blocks until the cluster has ended a session that this client has lost.
-func (c *Client) awaitSessionEnd(ctx context.Context, sessionRef wire.Life, name string) error {
+func (c *Client) awaitSessionEnd(ctx context.Context, sessionRef wire.Ref, name string) error {
 	for attempt := 0; ; attempt++ {
 		_, err := c.SessionInfo(ctx, publicID(sessionRef))
 		switch {
@@ -52,7 +52,7 @@ func (c *Client) awaitSessionEnd(ctx context.Context, sessionRef wire.Life, name
 		case errors.Is(err, ErrForbidden):
 			// Reading sessions requires permission to see all locks. Closing a session requires
 			// only its private ID, and any reply means that the session has ended.
-			request := func(id uint64) wire.Message { return &wire.Close{ID: id, Life: sessionRef} }
+			request := func(id uint64) wire.Message { return &wire.Close{ID: id, Session: sessionRef} }
 			_, err = c.invoke(ctx, &rpc{op: opLease, name: name, mutates: true, freesResources: true, request: request})
 			return err
 		case err != nil:
@@ -66,7 +66,7 @@ func (c *Client) awaitSessionEnd(ctx context.Context, sessionRef wire.Life, name
 // Its fields are the arguments for releaseInBackground.
 type unclaimedLease struct {
 	ref        LeaseRef
-	sessionRef wire.Life
+	sessionRef wire.Ref
 	ttl        time.Duration
 }
 
@@ -106,7 +106,7 @@ func (u *unclaimedLeases) fail(id LeaseID, op, name string, err error) error {
 }
 
 // close empties the set and calls release for each lease. A concurrent call waits for those calls.
-func (u *unclaimedLeases) close(release func(LeaseRef, wire.Life, time.Duration)) {
+func (u *unclaimedLeases) close(release func(LeaseRef, wire.Ref, time.Duration)) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for _, lease := range u.byID {
@@ -121,7 +121,7 @@ const backgroundReleaseTimeout = time.Minute
 
 // releaseInBackground releases an abandoned lease, retrying for up to ttl. A zero token means that
 // the lease was requested in the given lost session and must be looked up first.
-func (c *Client) releaseInBackground(ref LeaseRef, sessionRef wire.Life, ttl time.Duration) {
+func (c *Client) releaseInBackground(ref LeaseRef, sessionRef wire.Ref, ttl time.Duration) {
 	c.startCleanup(ttl, func(ctx context.Context) {
 		if ref.Token == 0 {
 			_, _ = c.findOrphanedLease(ctx, sessionRef, &ref)

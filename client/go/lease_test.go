@@ -53,8 +53,8 @@ func TestLease(t *testing.T) {
 		if !errors.Is(l.Err(), client.ErrLockLost) || !errors.Is(context.Cause(l.Context()), client.ErrLockLost) {
 			t.Errorf("expired handle: Err() = %v, want ErrLockLost", l.Err())
 		}
-		next := mustGet[*client.Lease](t)(other.HandOn(ctx, 30*time.Second))
-		if next.Token() <= other.Token() || next.Ref().ID == ref.ID || next.Previous().How != client.HowHandedOn {
+		next := mustGet[*client.Lease](t)(other.TakeOver(ctx, 30*time.Second))
+		if next.Token() <= other.Token() || next.Ref().ID == ref.ID || next.Previous().How != client.EndHandedOver {
 			t.Errorf(
 				"after the takeover: Ref() = %v, Previous() = %v, want a new ID, a higher token and a handover",
 				next.Ref(),
@@ -71,7 +71,7 @@ func TestLease(t *testing.T) {
 		if err := next.Release(ctx); !errors.Is(err, client.ErrNotHeld) {
 			t.Errorf("second Release: got %v, want ErrNotHeld", err)
 		}
-		if _, err := next.HandOn(ctx, time.Minute); !errors.Is(err, client.ErrNotHeld) {
+		if _, err := next.TakeOver(ctx, time.Minute); !errors.Is(err, client.ErrNotHeld) {
 			t.Errorf("takeover of a released lease: got %v, want ErrNotHeld", err)
 		}
 		mustLock(t, b, "a")
@@ -114,7 +114,7 @@ func TestQueuedLeaseIsRenewed(t *testing.T) {
 			t.Errorf("lease is valid for %v, want 8s to 9s", remaining)
 		}
 		next := mustLock(t, a, "a")
-		if next.Previous().How != client.HowExpired || lease.Err() == nil {
+		if next.Previous().How != client.EndExpired || lease.Err() == nil {
 			t.Errorf(
 				"next grant: Previous() = %v, lease error = %v, want an expired lease",
 				next.Previous(),
@@ -253,13 +253,13 @@ func TestTakeOverIsIdempotent(t *testing.T) {
 		l := b.Lease(old.Ref())
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
-		_, err := l.HandOn(ctx, time.Minute)
+		_, err := l.TakeOver(ctx, time.Minute)
 		if e, ok := errors.AsType[*client.Error](err); !ok || e.Known {
 			t.Fatalf("takeover without a response: got %v, want an unknown outcome", err)
 		}
 		env.heal("b")
 		time.Sleep(30 * time.Second)
-		taken := mustGet[*client.Lease](t)(l.HandOn(t.Context(), time.Minute))
+		taken := mustGet[*client.Lease](t)(l.TakeOver(t.Context(), time.Minute))
 		if remaining := time.Until(taken.ValidUntil()); remaining < 50*time.Second || taken.Token() <= old.Token() {
 			t.Errorf(
 				"new lease is valid for %v with token %d, want at least 50s and a token above %d",
@@ -268,7 +268,7 @@ func TestTakeOverIsIdempotent(t *testing.T) {
 				old.Token(),
 			)
 		}
-		if _, err := l.HandOn(t.Context(), time.Minute); !errors.Is(err, client.ErrNotHeld) {
+		if _, err := l.TakeOver(t.Context(), time.Minute); !errors.Is(err, client.ErrNotHeld) {
 			t.Errorf("takeover after a confirmed takeover: got %v, want ErrNotHeld", err)
 		}
 		must(t, taken.Release(t.Context()))

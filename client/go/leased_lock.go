@@ -44,7 +44,7 @@ func (c *Client) lockWithLease(ctx context.Context, req *acquireRequest) (*Lock,
 		return nil, err
 	}
 	abandon := func(err error) error {
-		c.releaseInBackground(lease.ref, wire.Life{}, initialTTL)
+		c.releaseInBackground(lease.ref, wire.Ref{}, initialTTL)
 		return c.unclaimed.fail(lease.ref.ID, req.op, lease.ref.Name, err)
 	}
 	if err := lease.shortenValidity(ctx, initialTTL, ttl); err != nil {
@@ -162,7 +162,7 @@ func (h *leasedLock) releaseAfterMinHold(ctx context.Context) error {
 		return nil // no renewal has extended the lease
 	}
 	// A renewal cannot shorten a lease, but a takeover can.
-	_, err := h.lease.HandOn(ctx, max(remaining, locktypes.MinLeaseTTL))
+	_, err := h.lease.TakeOver(ctx, max(remaining, locktypes.MinLeaseTTL))
 	if errors.Is(err, ErrBroken) {
 		return h.lease.Release(ctx)
 	}

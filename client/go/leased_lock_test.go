@@ -215,7 +215,7 @@ func TestAtLeastIsAnOrdinaryHold(t *testing.T) {
 		l := mustLock(t, a, "x", client.AtLeast(2*time.Second), client.LockDelay(time.Minute))
 		must(t, l.Unlock(ctx))
 		next := mustLock(t, b, "x", client.AtLeast(time.Hour), client.MaxWait(10*time.Second))
-		if next.Previous().How != client.HowReleased {
+		if next.Previous().How != client.EndReleased {
 			t.Errorf("previous hold ended as %v, want released", next.Previous().How)
 		}
 
@@ -266,7 +266,7 @@ func (env *testEnv) newClientWithLateLease(host string) (*client.Client, *proxy)
 		p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
 			if a, ok := m.(*wire.Acquire); ok && a.LeaseTTL != 0 && overloaded {
 				overloaded = false
-				busy := &wire.Failure{ID: a.ID, Code: wire.Overloaded, Known: true, Wait: client.DefaultTTL}
+				busy := &wire.Failure{ID: a.ID, Code: wire.Overloaded, Known: true, RetryAfter: client.DefaultTTL}
 				return nil, []wire.Message{busy}
 			}
 			return next(m)

@@ -46,7 +46,7 @@ func (d *driver) callForResponse(slot *connSlot, m wire.Message) (*pendingCall, 
 		}
 	case *wire.WaitOver:
 		for _, call := range d.calls {
-			if call.seq == m.Seq && call.instance == d.instance && publicID(m.Life) == d.instance.id {
+			if call.seq == m.Seq && call.instance == d.instance && publicID(m.Session) == d.instance.id {
 				return call, m.Outcome.Code
 			}
 		}

@@ -55,7 +55,7 @@ func legacyOutcomes(cfg *client.Config) {
 		if err != nil {
 			return nil, err
 		}
-		return &legacyConn{Conn: conn, messages: wire.NewReader(conn, wire.FrameMax)}, nil
+		return &legacyConn{Conn: conn, messages: wire.NewReader(conn, wire.MaxFrameSize)}, nil
 	}
 }
 

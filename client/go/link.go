@@ -148,14 +148,14 @@ func (l *link) handshake(ctx context.Context, d *directory, mayReplace bool) err
 	cluster, incarnation := d.helloIDs(mayReplace)
 	hello, err := wire.Append(nil, &wire.Hello{
 		Magic:       wire.Magic,
-		VersionMin:  wire.VersionMin,
-		VersionMax:  wire.VersionMax,
+		MinVersion:  wire.MinVersion,
+		MaxVersion:  wire.MaxVersion,
 		Role:        wire.RoleClient,
 		Cluster:     cluster,
 		Incarnation: incarnation,
 		Agent:       userAgent,
 		Credential:  d.credential,
-		Visitor:     ctx.Value(sessionlessKey{}) != nil,
+		Sessionless: ctx.Value(sessionlessKey{}) != nil,
 	})
 	if err != nil {
 		return err
@@ -164,7 +164,7 @@ func (l *link) handshake(ctx context.Context, d *directory, mayReplace bool) err
 		return err
 	}
 	// A Welcome can be large if the cluster has many nodes.
-	l.reader = wire.NewReader(socket.NewReader(l.conn), wire.FrameMax)
+	l.reader = wire.NewReader(socket.NewReader(l.conn), wire.MaxFrameSize)
 	m, err := l.reader.Read()
 	if err != nil {
 		return err

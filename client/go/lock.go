@@ -52,7 +52,7 @@ type Lock struct {
 // Previous describes the hold that preceded a grant. If it ended with [EndExpired] or [EndBroken],
 // its holder may have left the protected resource in an inconsistent state.
 type Previous struct {
-	How   How
+	How   EndReason
 	Token uint64
 }
 

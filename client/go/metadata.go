@@ -17,7 +17,7 @@ func (c *Client) metadata(identity string, trace wire.TraceContext) []byte {
 
 // callerMetadata is like metadata, but describes the impersonated caller if ctx carries one.
 func (c *Client) callerMetadata(ctx context.Context, identity string, trace wire.TraceContext) []byte {
-	if caller, ok := impersonate.Of(ctx); ok {
+	if caller, ok := impersonate.FromContext(ctx); ok {
 		return encodeMetadata(&wire.Metadata{Identity: caller.Identity, Host: caller.Host, Trace: trace})
 	}
 	return c.metadata(identity, trace)
@@ -34,7 +34,7 @@ func encodeMetadata(m *wire.Metadata) []byte {
 // hasExternalLeaseID reports whether ctx supplies the lease ID. Other requests may use the same ID,
 // so the client must never release such a lease on its own. See package impersonate.
 func hasExternalLeaseID(ctx context.Context) bool {
-	caller, _ := impersonate.Of(ctx)
+	caller, _ := impersonate.FromContext(ctx)
 	return caller.Lease != (LeaseID{})
 }
 
@@ -51,7 +51,7 @@ func (d *driver) abandon(now time.Duration, call *pendingCall) {
 
 // newLeaseID returns the lease ID supplied in ctx, or a random one if there is none.
 func newLeaseID(ctx context.Context) LeaseID {
-	if caller, _ := impersonate.Of(ctx); caller.Lease != (LeaseID{}) {
+	if caller, _ := impersonate.FromContext(ctx); caller.Lease != (LeaseID{}) {
 		return caller.Lease
 	}
 	var id LeaseID

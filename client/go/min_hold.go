@@ -106,11 +106,11 @@ func (d *driver) failMinHoldCall(call *pendingCall) {
 // releaseRetained releases the minimum holds on name that the cluster retained for a lost session.
 // It skips tokens up to lastReceived, because a caller may have started work under them. Errors are
 // ignored because the holds eventually expire.
-func (c *Client) releaseRetained(ctx context.Context, sessionRef wire.Life, name string, lastReceived uint64) {
+func (c *Client) releaseRetained(ctx context.Context, sessionRef wire.Ref, name string, lastReceived uint64) {
 	if c.awaitSessionEnd(ctx, sessionRef, name) != nil {
 		return
 	}
-	info, _ := c.Get(ctx, name, Most(wire.MostMax))
+	info, _ := c.Get(ctx, name, Limit(wire.MaxEntries))
 	for _, h := range info.Holders {
 		if id := LeaseID(sessionRef.ID.RetainedLease(h.Token)); h.Token > lastReceived && id.matches(h.Lease) {
 			_, _ = c.invoke(ctx, newReleaseRPC(LeaseRef{Name: name, ID: id, Token: h.Token}))

@@ -55,7 +55,7 @@ func Priority(p int) Option { return func(req *acquireRequest) { req.priority = 
 // token in the LOCKD_TOKEN environment variable.
 //
 // The parent is set automatically if the request's context derives from [Lock.Context].
-func Under(token uint64) Option { return func(req *acquireRequest) { req.msg.Parent = token } }
+func Parent(token uint64) Option { return func(req *acquireRequest) { req.msg.Parent = token } }
 
 // OnBreak registers f to be called in a new goroutine when an operator starts a graceful break of
 // the hold. The hold stays valid until it is unlocked or the error's Until time passes.
@@ -84,7 +84,7 @@ func InSession(s *Session) Option { return func(req *acquireRequest) { req.sessi
 
 // OnQueued registers f to be called once, in a new goroutine, if the request is queued. The
 // acquiring call does not return until f has returned.
-func OnQueued(f func(Queued)) Option { return func(req *acquireRequest) { req.onQueued = f } }
+func OnQueued(f func(QueueInfo)) Option { return func(req *acquireRequest) { req.onQueued = f } }
 
 // Stale reads from the connected node's local state without consulting the leader. It is faster
 // than the default linearizable read, but the result may be out of date.
@@ -92,7 +92,7 @@ func Stale() ReadOption { return func(r *readOptions) { r.stale = true } }
 
 // Limit sets the maximum number of holders, and of waiters, that [Client.Get] returns. The range is
 // 1 to 1000, and the default is 100.
-func Most(n int) ReadOption { return func(r *readOptions) { r.limit = n } }
+func Limit(n int) ReadOption { return func(r *readOptions) { r.limit = n } }
 
 // HeldBy restricts [Client.List] to locks with a holder whose identity contains text.
 //
@@ -121,7 +121,7 @@ func AfterName(name string) ReadOption { return func(r *readOptions) { r.afterNa
 func AfterIndex(index uint64) ReadOption { return func(r *readOptions) { r.afterIndex = index } }
 
 // QueueInfo describes the position of a queued request. See [OnQueued].
-type Queued struct {
+type QueueInfo struct {
 	// Ahead is the number of waiters ahead of the request. For a semaphore, it is the number of
 	// slots that they requested. For several names, it refers to the longest queue.
 	Ahead int
@@ -139,7 +139,7 @@ type acquireRequest struct {
 	priority int  // copied to msg after validation
 	atLeast  bool // AtLeast was given
 	session  *Session
-	onQueued func(Queued)
+	onQueued func(QueueInfo)
 	hooks    *holdHooks
 }
 

@@ -66,7 +66,7 @@ func (p *proxy) run(toClient, toNode net.Conn) {
 	closeBoth := func() { _, _ = toClient.Close(), toNode.Close() }
 	go func() {
 		defer closeBoth()
-		r, writer := wire.NewReader(toClient, wire.FrameMax), frames.NewWriter(toNode)
+		r, writer := wire.NewReader(toClient, wire.MaxFrameSize), frames.NewWriter(toNode)
 		for m, err := r.Read(); err == nil; m, err = r.Read() {
 			forward, responses := []wire.Message{m}, []wire.Message(nil)
 			p.locked(func() {
@@ -82,7 +82,7 @@ func (p *proxy) run(toClient, toNode net.Conn) {
 	}()
 	go func() {
 		defer closeBoth()
-		r := wire.NewReader(toNode, wire.FrameMax)
+		r := wire.NewReader(toNode, wire.MaxFrameSize)
 		for m, err := r.Read(); err == nil; m, err = r.Read() {
 			msgs := []wire.Message{m}
 			p.locked(func() {
@@ -131,13 +131,13 @@ func TestFailureResponses(t *testing.T) {
 	}
 	for _, test := range []testCase{
 		{"forbidden", wire.Failure{Code: wire.Forbidden, Known: true, Text: "access denied"}, client.ErrForbidden, 0},
-		{"disk full", wire.Failure{Code: wire.DiskFull, Known: true, Wait: time.Minute}, client.ErrDiskFull, 0},
+		{"disk full", wire.Failure{Code: wire.DiskFull, Known: true, RetryAfter: time.Minute}, client.ErrDiskFull, 0},
 		{"state full", wire.Failure{Code: wire.StateFull, Known: true}, client.ErrStateFull, 0},
 		{"too large", wire.Failure{Code: wire.TooLarge, Known: true}, client.ErrInvalid, 0},
 		{"unsupported", wire.Failure{Code: wire.Unsupported, Known: true}, client.ErrVersion, 0},
 		{"unrecognized code with known outcome", wire.Failure{Code: 199, Known: true}, client.ErrUnavailable, 0},
 		{"unrecognized code with unknown outcome", wire.Failure{Code: 199}, nil, 0},
-		{"overloaded", wire.Failure{Code: wire.Overloaded, Known: true, Wait: 3 * time.Second}, nil, 3 * time.Second},
+		{"overloaded", wire.Failure{Code: wire.Overloaded, Known: true, RetryAfter: 3 * time.Second}, nil, 3 * time.Second},
 		{"no leader", wire.Failure{Code: wire.NoLeader, Known: true}, nil, 0},
 		{"interrupted", wire.Failure{Code: wire.Interrupted}, nil, 0},
 	} {
@@ -160,7 +160,7 @@ func TestFailureResponses(t *testing.T) {
 						err,
 					); ok &&
 						(!e.Known || e.Code != uint16(test.failure.Code) || e.Endpoint == "" ||
-							e.RetryAfter != test.failure.Wait) {
+							e.RetryAfter != test.failure.RetryAfter) {
 						t.Errorf("%v: got %+v, want an endpoint and the fields of %+v", msgType, e, test.failure)
 					}
 					if elapsed := time.Since(start); elapsed < test.wait || elapsed > test.wait+2*time.Second {
@@ -248,11 +248,11 @@ func TestSessionReopensAfterClusterWasFull(t *testing.T) {
 func TestRevocation(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
 		c, p := env.newProxiedClient("a")
-		var sessionRef wire.Life
+		var sessionRef wire.Ref
 		p.locked(func() {
 			p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
 				if k, ok := m.(*wire.KeepAlive); ok {
-					sessionRef = k.Life
+					sessionRef = k.Session
 				}
 				return []wire.Message{m}, nil
 			}
@@ -262,10 +262,10 @@ func TestRevocation(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		p.locked(func() {
 			p.onResponse = func(m wire.Message) []wire.Message {
-				if m.Type() != wire.TypeKeepAliveAnswer {
+				if m.Type() != wire.TypeKeepAliveResponse {
 					return []wire.Message{m}
 				}
-				return []wire.Message{&wire.Revoked{Life: sessionRef, Name: "a", Token: l.Token(), How: locktypes.Broken}, m}
+				return []wire.Message{&wire.Revoked{Session: sessionRef, Name: "a", Token: l.Token(), EndReason: locktypes.Broken}, m}
 			}
 		})
 		<-l.Context().Done()
@@ -291,12 +291,12 @@ func TestSessionEnded(t *testing.T) {
 		ended := false
 		p.locked(func() {
 			p.onResponse = func(m wire.Message) []wire.Message {
-				k, ok := m.(*wire.KeepAliveAnswer)
+				k, ok := m.(*wire.KeepAliveResponse)
 				if !ok || ended {
 					return []wire.Message{m}
 				}
 				ended = true
-				return []wire.Message{&wire.SessionEnded{Life: k.Life, How: locktypes.Broken, Index: 1, Clock: k.Clock}}
+				return []wire.Message{&wire.SessionEnded{Session: k.Session, EndReason: locktypes.Broken, Index: 1, Clock: k.Clock}}
 			}
 		})
 		confirmed := l.ValidUntil()
@@ -332,7 +332,7 @@ func TestStoppedClockIsDetected(t *testing.T) {
 		must(t, l.Err())
 		p.locked(func() {
 			p.onResponse = func(m wire.Message) []wire.Message {
-				if k, ok := m.(*wire.KeepAliveAnswer); ok {
+				if k, ok := m.(*wire.KeepAliveResponse); ok {
 					k.Clock += 20 * time.Second
 				}
 				return []wire.Message{m}

@@ -23,14 +23,14 @@ const (
 )
 
 // pageSize is the number of entries requested per page of a list.
-const pageSize = wire.MostMax
+const pageSize = wire.MaxEntries
 
 func newReadOptions(opts []ReadOption) readOptions {
 	r := readOptions{limit: 100}
 	for _, o := range opts {
 		o(&r)
 	}
-	r.limit = min(max(r.limit, 0), wire.MostMax)
+	r.limit = min(max(r.limit, 0), wire.MaxEntries)
 	return r
 }
 
@@ -76,7 +76,7 @@ func (c *Client) CheckTokens(ctx context.Context, tokens []NamedToken) ([]Check,
 // the Valid function of a guard.Holders.
 func (c *Client) ValidTokens(ctx context.Context, name string, tokens []uint64) ([]uint64, error) {
 	var valid []uint64
-	for chunk := range slices.Chunk(tokens, wire.TokensMax) {
+	for chunk := range slices.Chunk(tokens, wire.MaxTokens) {
 		batch := make([]NamedToken, len(chunk))
 		for i, token := range chunk {
 			batch[i] = NamedToken{Name: name, Token: token}
@@ -100,12 +100,12 @@ func (c *Client) Get(ctx context.Context, name string, opts ...ReadOption) (Lock
 	o, trace := newReadOptions(opts), encodeTrace(ctx)
 	m, err := c.invoke(ctx, &rpc{op: opGet, name: name, request: func(id uint64) wire.Message {
 		return &wire.Get{
-			ID:    id,
-			Trace: trace,
-			Stale: o.stale,
-			Name:  name,
-			Most:  uint64(o.limit),
-			Lease: wire.ID(o.lease),
+			ID:         id,
+			Trace:      trace,
+			Stale:      o.stale,
+			Name:       name,
+			MaxEntries: uint64(o.limit),
+			Lease:      wire.ID(o.lease),
 		}
 	}})
 	if err != nil {
@@ -130,7 +130,7 @@ func (c *Client) List(ctx context.Context, prefix string, opts ...ReadOption) it
 		for {
 			m, err := c.invoke(ctx, &rpc{op: opList, name: prefix, request: func(id uint64) wire.Message {
 				return &wire.List{
-					ID: id, Trace: trace, Stale: o.stale, Prefix: prefix, After: after, Most: pageSize,
+					ID: id, Trace: trace, Stale: o.stale, Prefix: prefix, After: after, Limit: pageSize,
 					Select: o.filtered, Host: o.host, Holder: o.holder, HeldFor: o.heldFor,
 				}
 			}})
@@ -177,7 +177,7 @@ func (c *Client) Sessions(ctx context.Context, opts ...ReadOption) iter.Seq2[Ses
 		after := o.afterIndex
 		for {
 			m, err := c.invoke(ctx, &rpc{op: opSessions, request: func(id uint64) wire.Message {
-				return &wire.ListSessions{ID: id, Trace: trace, Stale: o.stale, After: after, Most: pageSize}
+				return &wire.ListSessions{ID: id, Trace: trace, Stale: o.stale, After: after, Limit: pageSize}
 			}})
 			r, ok := m.(*wire.SessionReply)
 			if err == nil && !ok {
@@ -191,7 +191,7 @@ func (c *Client) Sessions(ctx context.Context, opts ...ReadOption) iter.Seq2[Ses
 				if !yield(newSessionInfo(&r.Sessions[i]), nil) {
 					return
 				}
-				after = r.Sessions[i].Life.Index
+				after = r.Sessions[i].Ref.Index
 			}
 			if !r.More || len(r.Sessions) == 0 {
 				return
@@ -207,9 +207,9 @@ func (c *Client) SessionInfo(ctx context.Context, id SessionID, opts ...ReadOpti
 	index, public := wire.ID(id).PublicIndex()
 	m, err := c.invoke(ctx, &rpc{op: opSession, name: id.String(), request: func(request uint64) wire.Message {
 		if public { // older nodes cannot look up a public ID
-			return &wire.ListSessions{ID: request, Trace: trace, Stale: o.stale, After: index - 1, Most: 1}
+			return &wire.ListSessions{ID: request, Trace: trace, Stale: o.stale, After: index - 1, Limit: 1}
 		}
-		return &wire.GetSession{ID: request, Trace: trace, Stale: o.stale, Life: wire.Life{ID: wire.ID(id)}}
+		return &wire.GetSession{ID: request, Trace: trace, Stale: o.stale, Session: wire.Ref{ID: wire.ID(id)}}
 	}})
 	if err != nil {
 		return SessionInfo{}, err
@@ -218,7 +218,7 @@ func (c *Client) SessionInfo(ctx context.Context, id SessionID, opts ...ReadOpti
 	switch {
 	case !ok:
 		return SessionInfo{}, unexpectedResponse(m, opSession, id.String())
-	case len(r.Sessions) == 0 || public && SessionID(r.Sessions[0].Life.Public()) != id:
+	case len(r.Sessions) == 0 || public && SessionID(r.Sessions[0].Ref.Public()) != id:
 		return SessionInfo{}, &Error{Op: opSession, Name: id.String(), Known: true, Err: ErrNotFound}
 	}
 	return newSessionInfo(&r.Sessions[0]), nil
@@ -254,7 +254,7 @@ func (c *Client) Status(ctx context.Context, endpoint string) (Status, error) {
 		Sessions:       r.Sessions,
 		Clock:          r.Clock,
 		ClusterVersion: r.ClusterVersion,
-		HeldBackBy:     strings.Join(r.HeldBackBy, "; "),
+		HeldBackBy:     strings.Join(r.UpgradeBlockers, "; "),
 		Usage:          newUsage(r),
 		HTTP:           r.HTTP,
 		GrantsIn:       r.GrantsIn,

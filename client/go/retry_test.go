@@ -76,7 +76,7 @@ func testQueuedRequestSurvives(t *testing.T, code wire.Code) {
 		c, p := env.newProxiedClient("a")
 		queued, granted := make(chan struct{}), make(chan *client.Lock, 1)
 		go func() {
-			l, err := c.Lock(t.Context(), "a", client.OnQueued(func(client.Queued) { close(queued) }))
+			l, err := c.Lock(t.Context(), "a", client.OnQueued(func(client.QueueInfo) { close(queued) }))
 			if err != nil {
 				t.Error(err)
 			}
@@ -117,7 +117,7 @@ func TestTakeOverRetryRejectedAfterLostResponse(t *testing.T) {
 				return []wire.Message{m}
 			}
 		})
-		_, err := l.HandOn(t.Context(), time.Minute)
+		_, err := l.TakeOver(t.Context(), time.Minute)
 		if e, ok := errors.AsType[*client.Error](err); !ok || e.Known || !errors.Is(err, client.ErrDiskFull) {
 			t.Errorf("got %+v, want ErrDiskFull with an unknown outcome", err)
 		}
@@ -130,7 +130,7 @@ func TestLeaseReleaseIsRetriedOnFullDisk(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
 		c, p := env.newProxiedClient("a")
 		l := mustGet[*client.Lease](t)(c.TryLease(t.Context(), "a", time.Hour))
-		p.reject(wire.TypeReleaseLease, 3, wire.Failure{Code: wire.DiskFull, Known: true, Wait: time.Second})
+		p.reject(wire.TypeReleaseLease, 3, wire.Failure{Code: wire.DiskFull, Known: true, RetryAfter: time.Second})
 		must(t, l.Release(t.Context()))
 		must(t, mustLock(t, c, "a").Err())
 	})

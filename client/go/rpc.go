@@ -305,10 +305,10 @@ func (c *Client) attempt(ctx context.Context, req *rpc) (m wire.Message, wait ti
 	}
 	req.nodeErr = failureError(f, rc.endpoint)
 	req.err, req.outcomeUnknown = req.nodeErr, req.outcomeUnknown || !f.Known
-	if f.Code.Advice() == wire.Elsewhere {
+	if f.Code.RetryPolicy() == wire.RetryElsewhere {
 		c.pool.retire(rc)
 	}
-	return nil, f.Wait
+	return nil, f.RetryAfter
 }
 
 // isPermanent reports whether the last attempt was rejected permanently or could not be encoded.
@@ -321,7 +321,7 @@ func (req *rpc) isPermanent() bool {
 
 // isPermanent reports whether a retry would fail in the same way.
 func (e *Error) isPermanent() bool {
-	return e.Known && e.Code != 0 && !e.isClusterFull() && wire.Code(e.Code).Advice() == wire.Final
+	return e.Known && e.Code != 0 && !e.isClusterFull() && wire.Code(e.Code).RetryPolicy() == wire.Final
 }
 
 // isClusterFull reports whether the request was rejected for lack of disk space or memory.

@@ -88,7 +88,7 @@ func TestSendQueuePartialWrite(t *testing.T) {
 		}
 		q.flush(false)
 		wg.Go(func() { _ = q.writeLoop(local, done) })
-		reader := wire.NewReader(io.MultiReader(bytes.NewReader(conn.sent.Bytes()), remote), wire.FrameMax)
+		reader := wire.NewReader(io.MultiReader(bytes.NewReader(conn.sent.Bytes()), remote), wire.MaxFrameSize)
 		for _, want := range []wire.Type{wire.TypeStatus, wire.TypeKeepAlive} {
 			m, err := reader.Read()
 			if err != nil || m.Type() != want {

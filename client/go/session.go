@@ -105,7 +105,7 @@ type Session struct {
 // outside the driver.
 type sessionInstance struct {
 	id     SessionID     // set before opened is closed
-	ref    wire.Life     // contains the private ID; set with id
+	ref    wire.Ref      // contains the private ID; set with id
 	opened chan struct{} // closed when the cluster has opened the session
 	until  atomic.Int64  // validity deadline, in client time
 	ctx    context.Context

@@ -13,9 +13,9 @@ func (d *driver) toWire(msg clientcore.Message, id uint64) wire.Message {
 	case clientcore.OpenRequest:
 		return &wire.Open{ID: id, Session: msg.ID, TTL: msg.TTL, Grace: msg.Grace, Metadata: d.metadata}
 	case clientcore.CloseRequest:
-		return &wire.Close{ID: id, Life: msg.Life}
+		return &wire.Close{ID: id, Session: msg.Ref}
 	case clientcore.KeepAlive:
-		return &wire.KeepAlive{Life: msg.Life, Number: msg.Number}
+		return &wire.KeepAlive{Session: msg.Ref, Number: msg.Number}
 	case clientcore.Request:
 		return d.command(msg, id)
 	default:
@@ -27,7 +27,7 @@ func (d *driver) toWire(msg clientcore.Message, id uint64) wire.Message {
 // encoded before the next call.
 func (d *driver) command(r clientcore.Request, id uint64) wire.Message {
 	call := requestCall(r)
-	header := wire.Request{Life: r.Life, Seq: r.Seq, Acked: r.Acked, Seen: r.Seen}
+	header := wire.Request{Session: r.Ref, Seq: r.Seq, Acked: r.Acked, Seen: r.Seen}
 	switch r.Op.Kind {
 	case clientcore.OpAcquire, clientcore.OpTry:
 		call.acquire.ID, call.acquire.Request, call.acquire.Wait = id, header, wireWait(r.Op)
@@ -61,7 +61,7 @@ func wireWait(op clientcore.Op) time.Duration {
 
 // publicID returns the public ID of a session. The private ID is known only to the client and the
 // cluster.
-func publicID(ref clientcore.Life) SessionID { return SessionID(ref.Public()) }
+func publicID(ref clientcore.Ref) SessionID { return SessionID(ref.Public()) }
 
 // outcomeCodes maps outcome codes to core codes. Any other code is a rejection.
 var outcomeCodes = map[wire.Code]clientcore.Code{
@@ -89,7 +89,7 @@ func translateOutcome(out *wire.Outcome, endpoint string) (clientcore.Code, any)
 	if out.Code == wire.Deadlock {
 		e.Err = newDeadlockError(out.Cycle)
 	}
-	return clientcore.Refused, e
+	return clientcore.Rejected, e
 }
 
 // translateFailure returns the core code for a failure response. A request is rejected only if it
@@ -103,13 +103,13 @@ func translateFailure(request clientcore.Message, f *wire.Failure, endpoint stri
 	addsState := ok &&
 		(r.Op.Kind == clientcore.OpAcquire || r.Op.Kind == clientcore.OpTry || r.Op.Kind == clientcore.OpOther)
 	if e.isPermanent() || addsState && e.isClusterFull() {
-		return clientcore.Refused, e
+		return clientcore.Rejected, e
 	}
 	return clientcore.Retry, e
 }
 
 // keepAliveCodes maps keepalive results to core codes.
-var keepAliveCodes = map[wire.Verdict]clientcore.Code{
+var keepAliveCodes = map[wire.KeepAliveResult]clientcore.Code{
 	wire.Renewed: clientcore.Done, wire.NotRenewed: clientcore.Retry, wire.Ended: clientcore.SessionUnknown,
 }
 
@@ -123,25 +123,25 @@ func coreResponse(
 ) clientcore.Message {
 	switch request := request.(type) {
 	case clientcore.OpenRequest:
-		response := clientcore.OpenAnswer{ID: request.ID, Code: code, Index: r.Index, Cluster: r.Clock, Wait: wait}
+		response := clientcore.OpenResponse{ID: request.ID, Code: code, Index: r.Index, ClusterTime: r.Clock, Wait: wait}
 		if code != clientcore.Done && code != clientcore.Retry {
-			response.Code, response.Body = clientcore.Refused, body
+			response.Code, response.Body = clientcore.Rejected, body
 		}
 		return response
 	case clientcore.CloseRequest:
 		if code == clientcore.Done || code == clientcore.SessionUnknown {
-			return clientcore.CloseAnswer{Life: request.Life}
+			return clientcore.CloseResponse{Ref: request.Ref}
 		}
 		return nil // the core retries the request
 	case clientcore.Request:
-		return clientcore.Answer{
-			Life:    request.Life,
-			Seq:     request.Seq,
-			Code:    code,
-			Token:   r.Outcome.Token,
-			Cluster: r.Clock,
-			Wait:    wait,
-			Body:    body,
+		return clientcore.Response{
+			Ref:         request.Ref,
+			Seq:         request.Seq,
+			Code:        code,
+			Token:       r.Outcome.Token,
+			ClusterTime: r.Clock,
+			Wait:        wait,
+			Body:        body,
 		}
 	default:
 		return nil

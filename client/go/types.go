@@ -18,17 +18,17 @@ const (
 )
 
 // An EndReason is the reason a hold ended.
-type How = locktypes.How
+type EndReason = locktypes.EndReason
 
 // Reasons for the end of a hold.
 const (
-	HowUnknown   = locktypes.NotEnded  // not ended, or no previous hold is known
-	HowReleased  = locktypes.Released  // the holder released it
-	HowClosed    = locktypes.Closed    // its session was closed
-	HowExpired   = locktypes.Expired   // its session or lease expired
-	HowBroken    = locktypes.Broken    // an operator broke it
-	HowHandedOn  = locktypes.HandedOn  // it was handed over, or its lease was taken over
-	HowForgotten = locktypes.Forgotten // a restore from a snapshot discarded its session
+	EndUnknown    = locktypes.NotEnded   // not ended, or no previous hold is known
+	EndReleased   = locktypes.Released   // the holder released it
+	EndClosed     = locktypes.Closed     // its session was closed
+	EndExpired    = locktypes.Expired    // its session or lease expired
+	EndBroken     = locktypes.Broken     // an operator broke it
+	EndHandedOver = locktypes.HandedOver // it was handed over, or its lease was taken over
+	EndForgotten  = locktypes.Forgotten  // a restore from a snapshot discarded its session
 )
 
 // Validity is the status of a fencing token, as reported by [Client.CheckToken].
@@ -83,7 +83,7 @@ type Holder struct {
 
 	// Ended is [EndUnknown] for an active hold. Any other value means that the hold has ended and
 	// only its lock-delay keeps the lock unavailable.
-	Ended How
+	Ended EndReason
 
 	Value    []byte
 	Metadata []byte       // encoded form of Person, as sent by the holder
@@ -239,7 +239,7 @@ func newLockInfo(r *wire.LockReply) LockInfo {
 				h.Metadata,
 			),
 			Token:   h.Token,
-			Session: SessionID(h.Life.Public()),
+			Session: SessionID(h.Session.Public()),
 			Owner:   h.Owner,
 			Mode:    h.Mode,
 			Since: max(
@@ -249,7 +249,7 @@ func newLockInfo(r *wire.LockReply) LockInfo {
 			Levels:   int(h.Levels),
 			Names:    h.Names,
 			Lease:    LeaseID(h.Lease),
-			Ended:    h.Ended,
+			Ended:    h.EndReason,
 			Value:    h.Value,
 			Metadata: h.Metadata,
 		}
@@ -259,11 +259,11 @@ func newLockInfo(r *wire.LockReply) LockInfo {
 		for _, n := range h.Slots {
 			holder.Slots = append(holder.Slots, int(n)-1)
 		}
-		if h.Ends != 0 {
+		if h.BreakDeadline != 0 {
 			holder.Broken = &BrokenError{
 				By:     h.BrokenBy,
 				Reason: h.Reason,
-				Until:  time.Now().Add(max(h.Ends-r.Clock, 0)),
+				Until:  time.Now().Add(max(h.BreakDeadline-r.Clock, 0)),
 			}
 		}
 		info.Holders = append(info.Holders, holder)
@@ -273,7 +273,7 @@ func newLockInfo(r *wire.LockReply) LockInfo {
 			Person: decodePerson(
 				w.Metadata,
 			),
-			Session:      SessionID(w.Life.Public()),
+			Session:      SessionID(w.Session.Public()),
 			Owner:        w.Owner,
 			Mode:         w.Mode,
 			Since:        max(r.Clock-w.Since, 0),
@@ -282,7 +282,7 @@ func newLockInfo(r *wire.LockReply) LockInfo {
 			Metadata:     w.Metadata,
 			Priority:     int(w.Priority),
 			Count:        int(w.Count),
-			SessionIndex: w.Life.Index,
+			SessionIndex: w.Session.Index,
 			Seq:          w.Seq,
 		}
 		if w.Until != wire.Forever {
@@ -298,8 +298,8 @@ func newSessionInfo(s *wire.Session) SessionInfo {
 		Person: decodePerson(
 			s.Metadata,
 		),
-		ID:       SessionID(s.Life.Public()),
-		Index:    s.Life.Index,
+		ID:       SessionID(s.Ref.Public()),
+		Index:    s.Ref.Index,
 		TTL:      s.TTL,
 		Grace:    s.Grace,
 		Metadata: s.Metadata,

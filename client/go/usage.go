@@ -64,7 +64,7 @@ type Quota struct {
 
 func newIdentityUsages(r *wire.StatusReply) (usages []IdentityUsage) {
 	for _, i := range r.Identities {
-		usages = append(usages, IdentityUsage{Name: i.Name, Has: Quota(i.Has), May: Quota(i.May)})
+		usages = append(usages, IdentityUsage{Name: i.Name, Has: Quota(i.Used), May: Quota(i.Limit)})
 	}
 	return usages
 }
@@ -76,11 +76,11 @@ func newUsage(r *wire.StatusReply) *Usage {
 	usage := &Usage{Identities: newIdentityUsages(r)}
 	for _, b := range r.Budgets {
 		budget := Budget{Name: b.Name, Used: b.Used, Limit: b.Limit}
-		for i := range b.Users {
-			u := &b.Users[i]
+		for i := range b.Consumers {
+			u := &b.Consumers[i]
 			user := BudgetUser{
 				Person:  decodePerson(u.Metadata),
-				Session: SessionID(u.Life.Public()),
+				Session: SessionID(u.Session.Public()),
 				Prefix:  u.Prefix,
 				Used:    u.Used,
 			}

@@ -23,13 +23,13 @@ type EventKind = locktypes.EventKind
 // Event kinds. Later releases may add more, so ignore kinds that you do not recognize.
 const (
 	// EventGranted reports that the lock was granted.
-	EventGranted = locktypes.HoldBegan
+	EventGranted = locktypes.HoldStarted
 
 	// EventEnded reports that a hold ended. The How field contains the reason.
 	EventEnded = locktypes.HoldEnded
 
 	// EventWaiting reports that a request was queued.
-	EventWaiting = locktypes.WaitBegan
+	EventWaiting = locktypes.WaitStarted
 
 	// EventGaveUp reports that a request left the queue without a grant. The Reason field contains
 	// the cause.
@@ -40,7 +40,7 @@ const (
 
 	// EventBreaking reports that an operator started to break a hold. The hold ends no later than
 	// the time in the Until field.
-	EventBreaking = locktypes.BreakBegan
+	EventBreaking = locktypes.BreakStarted
 
 	// EventSlotsSet reports that an operator changed the number of slots.
 	EventSlotsSet = locktypes.SlotsSet
@@ -51,7 +51,7 @@ const (
 	EventResync = locktypes.Resync
 
 	// EventCurrent ends the snapshot that EventResync started.
-	EventCurrent = locktypes.AllTold
+	EventCurrent = locktypes.Progress
 )
 
 // A Revision is a position in the event stream. It is valid on every node of the cluster.
@@ -120,8 +120,8 @@ type Event struct {
 	// fields of [Holder], [Waiter] and [Leader], it is a timestamp.
 	Since time.Time
 
-	Token uint64 // fencing token; 0 for a queued request
-	How   How    // why the hold ended, for EventEnded
+	Token uint64    // fencing token; 0 for a queued request
+	How   EndReason // why the hold ended, for EventEnded
 
 	// Reason explains a resync, a break, or the end of a wait, such as "timed out" or "already
 	// held".
@@ -154,7 +154,7 @@ func After(r Revision) WatchOption { return func(w *watcher) { w.revision = r } 
 // OnStart registers f to be called once, when the watch is established. The watch delivers every
 // change that follows a read made during or after that call. No events are delivered until f
 // returns.
-func OnBegun(f func()) WatchOption { return func(w *watcher) { w.onStart = f } }
+func OnStart(f func()) WatchOption { return func(w *watcher) { w.onStart = f } }
 
 // OnStartRevision is like [OnStart] but passes f the revision at which the watch starts. A process
 // that exits before its first event can resume from that revision with [After].
@@ -256,7 +256,7 @@ func (w *watcher) stream(ctx context.Context, l *link) error {
 	defer l.close()
 	stop := context.AfterFunc(ctx, l.close)
 	defer stop()
-	w.request.Incarnation, w.request.Index, w.request.Place = w.revision.Incarnation, w.revision.Index, w.revision.Place
+	w.request.Incarnation, w.request.Index, w.request.Position = w.revision.Incarnation, w.revision.Index, w.revision.Place
 	frame, err := wire.Append(nil, &w.request)
 	if err != nil {
 		return &Error{Code: uint16(wire.Invalid), Known: true, Err: wrapBoth(ErrInvalid, err)}
@@ -298,7 +298,7 @@ func (w *watcher) handleMessage(m wire.Message, l *link) error {
 		w.syncing, w.request.State = true, true
 		w.revision = Revision{Index: m.Index, Place: math.MaxUint64}
 		e := Event{Kind: EventResync, Revision: w.revision, At: time.Now()}
-		if m.Reason != wire.AskedFor {
+		if m.Reason != wire.ResyncRequested {
 			e.Reason = m.Reason.String()
 		}
 		w.send(e)
@@ -328,14 +328,14 @@ func (w *watcher) handleAccepted(m *wire.Reply, incarnation wire.ID) {
 
 // handleChanged handles an event or a progress notification.
 func (w *watcher) handleChanged(m *wire.Changed, incarnation wire.ID) {
-	revision := Revision{incarnation, m.Index, m.Place}
-	if m.Place == 0 {
+	revision := Revision{incarnation, m.Index, m.Position}
+	if m.Position == 0 {
 		revision.Place = math.MaxUint64
 	}
-	if m.Kind != wire.AllTold || m.Index >= w.revision.Index || w.revision.Incarnation != incarnation {
+	if m.Kind != wire.Progress || m.Index >= w.revision.Index || w.revision.Incarnation != incarnation {
 		w.revision = revision
 	}
-	if m.Kind == wire.AllTold {
+	if m.Kind == wire.Progress {
 		w.syncClock(m.Clock)
 		if w.syncing {
 			w.syncing, w.request.State = false, false
@@ -345,7 +345,7 @@ func (w *watcher) handleChanged(m *wire.Changed, incarnation wire.ID) {
 	}
 	// An event in the future means that the node's earlier report of the cluster time was out of
 	// date.
-	if m.Place != 0 && w.epoch.Add(m.Clock).After(time.Now()) {
+	if m.Position != 0 && w.epoch.Add(m.Clock).After(time.Now()) {
 		w.syncClock(m.Clock)
 	}
 	if w.syncing {
@@ -356,19 +356,19 @@ func (w *watcher) handleChanged(m *wire.Changed, incarnation wire.ID) {
 		Name:     m.Name,
 		Revision: revision,
 		At:       w.epoch.Add(m.Clock),
-		Current:  m.Place == 0,
+		Current:  m.Position == 0,
 		Person:   decodePerson(m.Metadata),
 		Session: SessionID(
-			m.Life.Public(),
+			m.Session.Public(),
 		),
 		Owner:    m.Owner,
 		Mode:     m.Mode,
 		Since:    w.epoch.Add(m.Since),
 		Token:    m.Token,
-		How:      m.How,
+		How:      m.EndReason,
 		Value:    m.Value,
 		Metadata: m.Metadata,
-		More:     int(m.More),
+		More:     int(m.Omitted),
 		Reason:   m.Reason,
 		By:       m.By,
 		Slots:    int(m.Slots),

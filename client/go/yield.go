@@ -40,7 +40,7 @@ func (l *Lock) Yield(ctx context.Context, after time.Duration) error {
 		if ctx.Err() != nil {
 			return errors.Join(l.Err(), ctx.Err())
 		}
-		info, err := l.session.c.Get(ctx, l.Name(), Stale(), Most(1))
+		info, err := l.session.c.Get(ctx, l.Name(), Stale(), Limit(1))
 		if err != nil || len(info.Waiters) == 0 || info.Waiters[0].Priority <= l.priority {
 			continue
 		}

@@ -200,10 +200,10 @@ func runAccessCheck(_ context.Context, c *cmdContext) error {
 	case identity == nil:
 		return c.usageErrorf("%s has no identity %q (available: %s)",
 			file, args[0], strings.Join(rules.Rules().Identities(), ", "))
-	case !verb.Known():
+	case !verb.Valid():
 		return c.usageErrorf("invalid verb %q (use see, watch, hold, break or admin)", args[1])
 	}
-	grant, ok := identity.May(verb, name)
+	grant, ok := identity.Allows(verb, name)
 	if c.JSON {
 		view := accessCheckView{Identity: identity.Name, Verb: string(verb), Name: name, Allowed: ok}
 		if ok {
@@ -213,7 +213,7 @@ func runAccessCheck(_ context.Context, c *cmdContext) error {
 	} else if ok {
 		fmt.Fprintf(c.Stdout, "yes: allowed by line %d of %s: %s\n", grant.Line, file, grant)
 	} else {
-		fmt.Fprintln(c.Stdout, "no:", identity.Refusal(verb, name))
+		fmt.Fprintln(c.Stdout, "no:", identity.DenialMessage(verb, name))
 	}
 	if err == nil && !ok {
 		err = &exit.Error{Code: exit.Failure}

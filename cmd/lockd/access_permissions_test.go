@@ -31,7 +31,7 @@ import (
 // exactly the existing commands.
 func TestPermissionTableListsAllCommands(t *testing.T) {
 	var documented, existing []string
-	for command := range docgen.Rights(t, docPath("security.md"), "Commands") {
+	for command := range docgen.Permissions(t, docPath("security.md"), "Commands") {
 		command, _, _ = strings.Cut(command, " --")
 		documented = append(documented, command)
 	}
@@ -56,8 +56,8 @@ func TestPermissionTableListsAllCommands(t *testing.T) {
 // documented permission and denied without it.
 func TestCommandPermissions(t *testing.T) {
 	skipIfShort(t)
-	permissions := docgen.Rights(t, docPath("security.md"), "Commands")
-	maps.DeleteFunc(permissions, func(_ string, need docgen.Need) bool { return need.About == "without a cluster" })
+	permissions := docgen.Permissions(t, docPath("security.md"), "Commands")
+	maps.DeleteFunc(permissions, func(_ string, need docgen.Requirement) bool { return need.About == "without a cluster" })
 	with, without := func(command string) string { return "with:" + command },
 		func(command string) string { return "without:" + command }
 	rules := "identities:\n" + identityYAML("holder", "hold: ''")
@@ -73,37 +73,37 @@ func TestCommandPermissions(t *testing.T) {
 	examples := exampleCommands(t, node.Addresses(0).Client)
 	for command, need := range permissions {
 		args := cmp.Or(examples[command], command)
-		if need.Right != "none" {
+		if need.Permission != "none" {
 			stderr, code := runAs(t, without(command), args)
-			if code != exit.Denied || !strings.Contains(stderr, " "+need.Right) {
+			if code != exit.Denied || !strings.Contains(stderr, " "+need.Permission) {
 				t.Errorf("lockd %s without the %s permission: got exit code %d, stderr: %s; want it to be denied",
-					args, need.Right, code, stderr)
+					args, need.Permission, code, stderr)
 			}
 		}
 		stderr, code := runAs(t, with(command), args)
 		if code == exit.Denied || code == exit.Usage || code == exit.Unavailable {
 			t.Errorf("lockd %s with the %s permission: unexpected exit code %d, stderr: %s",
-				args, need.Right, code, stderr)
+				args, need.Permission, code, stderr)
 		}
 	}
 }
 
 // grantsFor returns two lists of grants in access rule syntax: the required permission, and all
 // permissions that do not imply it.
-func grantsFor(need docgen.Need) (required, others string) {
+func grantsFor(need docgen.Requirement) (required, others string) {
 	list := []string{"watch: ''", "hold: ''", "break: ''", "admin: true"}
 	others = strings.Join(slices.DeleteFunc(list, func(g string) bool {
-		return strings.HasPrefix(g, need.Right) || need.Right == "see" && g != "admin: true"
+		return strings.HasPrefix(g, need.Permission) || need.Permission == "see" && g != "admin: true"
 	}), ", ")
 	switch scope, _ := strings.CutPrefix(need.About, "for "); {
-	case need.Right == "none":
+	case need.Permission == "none":
 		return "", others
-	case need.Right == "admin":
+	case need.Permission == "admin":
 		return "admin: true", others
 	case scope == "all locks":
-		return need.Right + ": ''", need.Right + ": a/, " + others
+		return need.Permission + ": ''", need.Permission + ": a/, " + others
 	default:
-		return fmt.Sprintf("%s: '%s'", need.Right, cmp.Or(scope, "a/")), others
+		return fmt.Sprintf("%s: '%s'", need.Permission, cmp.Or(scope, "a/")), others
 	}
 }
 

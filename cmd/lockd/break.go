@@ -90,7 +90,7 @@ func runBreak(ctx context.Context, c *cmdContext) error {
 				name, h.Identity, h.Token)
 			return nil
 		}
-		c.Infof("notified %s to release %q (held for %s)", h.Identity, name, apitypes.About(h.Since))
+		c.Infof("notified %s to release %q (held for %s)", h.Identity, name, apitypes.ApproxDuration(h.Since))
 		if f.Bool("no-wait") {
 			return nil
 		}
@@ -113,12 +113,12 @@ func operatorName() string {
 func (c *cmdContext) holderToBreak(ctx context.Context, cl *client.Client, name string) (client.Holder, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout())
 	defer cancel()
-	info, err := cl.Get(ctx, name, client.Most(maxListed))
+	info, err := cl.Get(ctx, name, client.Limit(maxListed))
 	if err != nil && !errors.Is(err, client.ErrNotFound) {
 		return client.Holder{}, err
 	}
 	holders := slices.DeleteFunc(info.Holders, func(h client.Holder) bool {
-		return h.Ended != client.HowUnknown || c.flags.IsSet("token") && h.Token != c.flags.Uint64("token")
+		return h.Ended != client.EndUnknown || c.flags.IsSet("token") && h.Token != c.flags.Uint64("token")
 	})
 	switch {
 	case len(holders) == 1:
@@ -149,7 +149,7 @@ func (c *cmdContext) waitForBreak(ctx context.Context, cl *client.Client, name s
 			return err
 		}
 		if check.Validity != client.TokenValid {
-			c.Infof("revoked %q from %s after %s", name, h.Identity, apitypes.About(time.Since(start)))
+			c.Infof("revoked %q from %s after %s", name, h.Identity, apitypes.ApproxDuration(time.Since(start)))
 			return nil
 		}
 		select {

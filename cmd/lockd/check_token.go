@@ -44,7 +44,7 @@ func runCheckToken(ctx context.Context, c *cmdContext) error {
 			return err
 		}
 		if c.JSON {
-			err = c.PrintJSON(apitypes.CheckOf(client.NamedToken{Name: args[0], Token: token}, check))
+			err = c.PrintJSON(apitypes.NewCheck(client.NamedToken{Name: args[0], Token: token}, check))
 		} else {
 			_, err = fmt.Fprintln(c.Stdout, check.Validity)
 		}

@@ -61,7 +61,7 @@ func (c *cmdContext) printHealth(h lockd.ClusterHealth) error {
 	for _, s := range h.Servers {
 		contact := "-"
 		if s.Contact >= 0 && s.Role != "leader" {
-			contact = apitypes.About(time.Duration(s.Contact) * time.Millisecond)
+			contact = apitypes.ApproxDuration(time.Duration(s.Contact) * time.Millisecond)
 		}
 		if err := l.Add(s, s.Name, s.Role, healthState(s), contact, strconv.FormatUint(s.Behind, 10),
 			output.OrDash(s.Gossip)); err != nil {
@@ -82,9 +82,9 @@ func (c *cmdContext) printHealth(h lockd.ClusterHealth) error {
 func healthState(s lockd.ServerHealth) string {
 	switch {
 	case s.Fit:
-		return "healthy, " + apitypes.About(time.Duration(s.Healthy)*time.Millisecond)
+		return "healthy, " + apitypes.ApproxDuration(time.Duration(s.Healthy)*time.Millisecond)
 	case s.Silent > 0:
-		return "unreachable, " + apitypes.About(time.Duration(s.Silent)*time.Millisecond)
+		return "unreachable, " + apitypes.ApproxDuration(time.Duration(s.Silent)*time.Millisecond)
 	}
 	return "unhealthy"
 }

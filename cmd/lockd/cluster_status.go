@@ -217,7 +217,7 @@ func (c *cmdContext) printCluster(s clusterView) error {
 			behind = strconv.FormatUint(n.Behind, 10)
 		}
 		if n.Contact >= 0 && n.Role != "leader" {
-			contact = apitypes.About(time.Duration(n.Contact) * time.Millisecond)
+			contact = apitypes.ApproxDuration(time.Duration(n.Contact) * time.Millisecond)
 		}
 		if n.Relay != "" {
 			contact += " via " + n.Relay

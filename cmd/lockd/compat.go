@@ -16,9 +16,9 @@ import (
 func jsonNodeState(s lockd.ServerHealth) string {
 	switch {
 	case s.Fit:
-		return "well, " + apitypes.About(time.Duration(s.Healthy)*time.Millisecond)
+		return "well, " + apitypes.ApproxDuration(time.Duration(s.Healthy)*time.Millisecond)
 	case s.Silent > 0:
-		return "silent, " + apitypes.About(time.Duration(s.Silent)*time.Millisecond)
+		return "silent, " + apitypes.ApproxDuration(time.Duration(s.Silent)*time.Millisecond)
 	}
 	return "unwell"
 }

@@ -91,7 +91,7 @@ func (m *mockNode) serve(conn net.Conn) {
 	for _, n := range append([]*mockNode{m}, m.members...) {
 		welcome.Nodes = append(welcome.Nodes, wire.Node{ID: n.id, Name: n.name(), Address: n.client, Voter: true})
 	}
-	r := wire.NewReader(conn, wire.FrameMax)
+	r := wire.NewReader(conn, wire.MaxFrameSize)
 	for request, err := r.Read(); err == nil; request, err = r.Read() {
 		var response wire.Message = welcome
 		if s, ok := request.(*wire.Status); ok {

@@ -89,7 +89,7 @@ func runDoctor(ctx context.Context, c *cmdContext) error {
 
 // checkRunningNode runs the diagnostics of the selected node and adds the findings to report.
 func (c *cmdContext) checkRunningNode(ctx context.Context, report *doctor.Report, settings *config.Config) error {
-	node := &lockd.Checkup{}
+	node := &lockd.Diagnostics{}
 	err := c.admin.Post(ctx, "/doctor", struct{}{}, node, func() {
 		location := "remotely"
 		if netaddr.IsLocal(ctx, c.admin.Target.Address) {

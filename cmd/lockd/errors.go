@@ -30,10 +30,10 @@ func (c *cmdContext) withIdentityHint(err error) error {
 		return err
 	}
 	code, hint := exit.Status(err)
-	if !strings.Contains(hint, apitypes.AddIdentity) {
+	if !strings.Contains(hint, apitypes.AuthHint) {
 		return err
 	}
-	return &exit.Error{Code: code, Err: err, Hint: strings.Replace(hint, apitypes.AddIdentity, specific, 1)}
+	return &exit.Error{Code: code, Err: err, Hint: strings.Replace(hint, apitypes.AuthHint, specific, 1)}
 }
 
 // diagnoseError replaces a generic client error with a specific one. If no node was available, it
@@ -82,7 +82,7 @@ func checkStillHeld(ctx context.Context, cl *client.Client, req *lockRequest, er
 	}
 	return &exit.Error{
 		Code: req.conflictCode,
-		Err:  fmt.Errorf(diagnose.NoLongerHeld.Format, apitypes.Quoted(req.names)),
+		Err:  fmt.Errorf(diagnose.NoLongerHeld.Format, apitypes.QuoteList(req.names)),
 		Hint: diagnose.NoLongerHeld.Remedy,
 	}
 }

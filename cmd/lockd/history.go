@@ -59,7 +59,7 @@ func runHistory(ctx context.Context, c *cmdContext) error {
 			c.Infof("no response from %s; the history may be incomplete", strings.Join(h.Silent, ", "))
 		}
 		if at != (timeSpan{}) {
-			h.Holds = slices.DeleteFunc(h.Holds, func(p client.PastHold) bool { return !at.overlaps(p) })
+			h.Holds = slices.DeleteFunc(h.Holds, func(p client.HoldRecord) bool { return !at.overlaps(p) })
 		}
 		if err := c.printHistory(h); err != nil || at == (timeSpan{}) || len(h.Holds) > 0 {
 			return err
@@ -83,13 +83,13 @@ func runHistory(ctx context.Context, c *cmdContext) error {
 
 func (c *cmdContext) printHistory(h client.History) error {
 	if c.JSON {
-		return c.PrintJSON(apitypes.HistoryOf(h))
+		return c.PrintJSON(apitypes.NewHistory(h))
 	}
 	l := c.NewList("holder", "FROM", "TO", "ENDED", "TOKEN")
 	l.EmptyMessage = fmt.Sprintf("no history for %q", h.Name)
 	for _, p := range h.Holds {
 		to, reason := "now", "-"
-		if p.How != client.HowUnknown {
+		if p.How != client.EndUnknown {
 			to, reason = p.Ended.Format(time.DateTime), p.How.String()
 			if day := p.Began.Format(time.DateOnly); strings.HasPrefix(to, day) {
 				to = strings.TrimSpace(strings.TrimPrefix(to, day))
@@ -120,8 +120,8 @@ func formatClient(p client.Person) string {
 type timeSpan struct{ from, to time.Time }
 
 // overlaps reports whether the hold was active at any time during s.
-func (s timeSpan) overlaps(p client.PastHold) bool {
-	return p.Began.Before(s.to) && (p.How == client.HowUnknown || !p.Ended.Before(s.from))
+func (s timeSpan) overlaps(p client.HoldRecord) bool {
+	return p.Began.Before(s.to) && (p.How == client.EndUnknown || !p.Ended.Before(s.from))
 }
 
 // parseTime parses a local time. A time without a date refers to its most recent occurrence.

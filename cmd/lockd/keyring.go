@@ -29,7 +29,7 @@ lockd keyring use 1f2e3d4c5b6a7988
 lockd keyring remove 8897a6b5c4d3e2f1`
 
 func (p *program) keyringCommand() *cli.Command {
-	keyCommand := func(name, usage string, kind lockd.KeyOrderKind) *cli.Command {
+	keyCommand := func(name, usage string, kind lockd.KeyCommandKind) *cli.Command {
 		return &cli.Command{
 			Name:      name,
 			Usage:     usage,
@@ -45,7 +45,7 @@ func (p *program) keyringCommand() *cli.Command {
 				if _, err := membership.ParseKeyID(args[0]); err != nil {
 					return c.usageErrorf("%v", err)
 				}
-				request := lockd.KeyOrder{Kind: kind, Key: args[0]}
+				request := lockd.KeyCommand{Kind: kind, Key: args[0]}
 				action := name + " key " + args[0]
 				return c.printResult(c.admin.Change(ctx, adminclient.ToChange, action, "/keyring", request))
 			}),
@@ -109,7 +109,7 @@ func runKeyringInstall(ctx context.Context, c *cmdContext) error {
 	if err != nil {
 		return c.usageErrorf("standard input: %v", err)
 	}
-	request := lockd.KeyOrder{Kind: lockd.KeyInstall, Key: k.String()}
+	request := lockd.KeyCommand{Kind: lockd.KeyInstall, Key: k.String()}
 	c.admin.Secret = true
 	result, err := c.admin.Change(ctx, adminclient.ToChange, "install key "+k.ID().String(), "/keyring", request)
 	result.Done += "; next: lockd keyring use " + k.ID().String()

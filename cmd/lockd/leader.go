@@ -56,7 +56,7 @@ func runLeader(ctx context.Context, c *cmdContext) error {
 		if c.JSON {
 			return c.PrintJSON(newLeaderView(l))
 		}
-		c.Verbosef("%s has been the leader for %s, token %d", l.Identity, apitypes.About(l.Since), l.Token)
+		c.Verbosef("%s has been the leader for %s, token %d", l.Identity, apitypes.ApproxDuration(l.Since), l.Token)
 		_, err = fmt.Fprintln(c.Stdout, cmp.Or(output.FormatValue(l.Value), output.Sanitize(l.Identity)))
 		return err
 	})
@@ -102,6 +102,6 @@ func newLeaderView(l client.Leader) leaderView {
 		l.Session.String(),
 		l.Token,
 		apitypes.Milliseconds(l.Since),
-		apitypes.ValueOf(l.Value),
+		apitypes.NewValue(l.Value),
 	}
 }

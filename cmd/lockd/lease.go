@@ -95,7 +95,7 @@ type leaseView struct {
 // printLease prints the reference to standard output and the details to standard error.
 func (c *cmdContext) printLease(l *client.Lease, ttl time.Duration) error {
 	ref, previous := l.Ref(), ""
-	if p := l.Previous(); p.How != client.HowUnknown {
+	if p := l.Previous(); p.How != client.EndUnknown {
 		previous = p.How.String()
 	}
 	if c.JSON {
@@ -106,7 +106,7 @@ func (c *cmdContext) printLease(l *client.Lease, ttl time.Duration) error {
 				ref.ID.String(),
 				ref.Token,
 				apitypes.Milliseconds(ttl),
-				apitypes.Moment(l.ValidUntil()),
+				apitypes.FormatTime(l.ValidUntil()),
 				previous,
 			},
 		)
@@ -207,7 +207,7 @@ func runLeaseTake(ctx context.Context, c *cmdContext) error {
 	}
 	ttl := c.flags.Duration("ttl")
 	return c.query(ctx, func(ctx context.Context, cl *client.Client) error {
-		l, err := cl.Lease(ref).HandOn(ctx, ttl)
+		l, err := cl.Lease(ref).TakeOver(ctx, ttl)
 		if err != nil {
 			return err
 		}
@@ -221,7 +221,7 @@ func runLeaseShow(ctx context.Context, c *cmdContext) error {
 		return err
 	}
 	return c.query(ctx, func(ctx context.Context, cl *client.Client) error {
-		info, err := cl.Get(ctx, ref.Name, client.Most(maxListed))
+		info, err := cl.Get(ctx, ref.Name, client.Limit(maxListed))
 		if err != nil {
 			return err
 		}

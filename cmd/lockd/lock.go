@@ -160,7 +160,7 @@ func (c *cmdContext) holdOnce(
 	if err != nil {
 		return err // includes a signal that arrived together with the grant
 	}
-	c.Verbosef("acquired %s, token %d%s", apitypes.Quoted(req.names), l.Token(), previousHoldWarning(l.Previous()))
+	c.Verbosef("acquired %s, token %d%s", apitypes.QuoteList(req.names), l.Token(), previousHoldWarning(l.Previous()))
 	if req.yieldAfter > 0 {
 		defer stops.OnYield(ctx, l, req.yieldAfter, req.stopTime)()
 	}
@@ -192,8 +192,8 @@ func (c *cmdContext) withSession(
 	}
 	s, err := c.openSession(ctx, sigs, cl)
 	c.startWaitReport = func() (stop func()) {
-		return c.reportWait(ctx, func(ctx context.Context) (client.Why, error) {
-			return cl.Why(ctx, req.names[0], append(slices.Clone(req.options), client.InSession(s))...)
+		return c.reportWait(ctx, func(ctx context.Context) (client.Explanation, error) {
+			return cl.Explain(ctx, req.names[0], append(slices.Clone(req.options), client.InSession(s))...)
 		})
 	}
 	if err == nil {
@@ -279,7 +279,7 @@ func (c *cmdContext) notAcquired(req *lockRequest) error {
 		reason = fmt.Sprintf("timed out after %v", req.wait)
 	}
 	return &exit.Error{
-		Code: req.conflictCode, Err: heldError(apitypes.Quoted(req.names) + " not acquired: " + reason),
+		Code: req.conflictCode, Err: heldError(apitypes.QuoteList(req.names) + " not acquired: " + reason),
 		Hint: "list the holders with: lockd show " + req.names[0],
 	}
 }
@@ -311,7 +311,7 @@ func (c *cmdContext) holdUntilStopped(
 	return &exit.Error{
 		Code:     exit.LockLost,
 		LockLost: true,
-		Err:      fmt.Errorf("%s: %w", apitypes.Quoted(l.Names()), cause),
+		Err:      fmt.Errorf("%s: %w", apitypes.QuoteList(l.Names()), cause),
 	}
 }
 
@@ -324,7 +324,7 @@ func (c *cmdContext) unlock(ctx context.Context, req *lockRequest, l *client.Loc
 	c.releaseTimedOut = ctx.Err() != nil
 	if err != nil && !lost && !errors.Is(err, client.ErrLockLost) {
 		c.Infof("the cluster did not confirm the release; %s stays locked until the session expires",
-			apitypes.Quoted(req.names))
+			apitypes.QuoteList(req.names))
 	}
 }
 
@@ -344,7 +344,7 @@ func (c *cmdContext) printGrant(l *client.Lock) error {
 		Names:      l.Names(),
 		Token:      l.Token(),
 		Session:    l.Session().ID().String(),
-		ValidUntil: apitypes.Moment(l.ValidUntil()),
+		ValidUntil: apitypes.FormatTime(l.ValidUntil()),
 		Behind:     l.Behind(),
 		Previous:   l.Previous().How.String(),
 	}
@@ -365,7 +365,7 @@ func (c *cmdContext) printGrant(l *client.Lock) error {
 // previousHoldWarning returns a message suffix if the previous hold expired or was broken, and ""
 // otherwise.
 func previousHoldWarning(p client.Previous) string {
-	if p.How == client.HowExpired || p.How == client.HowBroken {
+	if p.How == client.EndExpired || p.How == client.EndBroken {
 		return fmt.Sprintf("; the previous hold (token %d, %s) may have left work unfinished", p.Token, p.How)
 	}
 	return ""
@@ -404,6 +404,6 @@ func (c *cmdContext) superviseCommand(
 			Err:      fmt.Errorf("lost leadership of %q: %w", req.names[0], result.Lost),
 		}
 	}
-	err = fmt.Errorf("lost %s while %s was running: %w", apitypes.Quoted(req.names), req.argv[0], result.Lost)
+	err = fmt.Errorf("lost %s while %s was running: %w", apitypes.QuoteList(req.names), req.argv[0], result.Lost)
 	return &exit.Error{Code: exit.LockLost, LockLost: true, Err: err}
 }

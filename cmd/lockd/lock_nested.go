@@ -85,14 +85,14 @@ func (c *cmdContext) requestLock(
 	ancestors := new(proctree.Ancestors)
 	for blocked := blockedTokens(ancestors, enclosing); ; {
 		attempt, cancel := context.WithCancelCause(ctx)
-		options := append(slices.Clone(req.options), client.InSession(s), client.OnQueued(func(q client.Queued) {
+		options := append(slices.Clone(req.options), client.InSession(s), client.OnQueued(func(q client.QueueInfo) {
 			if c.heldBy(blocked, q.Holders) {
 				cancel(errNested)
 				return
 			}
 			if c.heldBy(enclosing, q.Holders) {
 				c.Infof("waiting until the enclosing command releases %s; it must not wait for this process",
-					apitypes.Quoted(req.names))
+					apitypes.QuoteList(req.names))
 			}
 			c.handleQueued(q)
 		}))
@@ -100,7 +100,7 @@ func (c *cmdContext) requestLock(
 			options = append(options, client.MaxWait(req.wait))
 		}
 		if len(blocked) > 0 {
-			options = append(options, client.Under(blocked[0]))
+			options = append(options, client.Parent(blocked[0]))
 		}
 		var monitor sync.WaitGroup
 		var nowBlocked []uint64
@@ -169,7 +169,7 @@ func deadlockError(names []string, err error) error {
 func nestedLockError(names []string) error {
 	return &exit.Error{
 		Code: exit.Failure, Err: fmt.Errorf("%s: already held by the enclosing command; waiting would deadlock",
-			apitypes.Quoted(names)),
+			apitypes.QuoteList(names)),
 		Hint: "remove the inner lockd, or use --wait if the outer command does not wait for this one",
 	}
 }

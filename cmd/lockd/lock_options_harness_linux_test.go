@@ -66,7 +66,7 @@ func (n *pairNode) record(clientConn net.Conn, node string) {
 		_, _ = io.Copy(clientConn, nodeConn)
 		_ = clientConn.Close()
 	})
-	for r := wire.NewReader(io.TeeReader(clientConn, nodeConn), wire.FrameMax); err == nil; {
+	for r := wire.NewReader(io.TeeReader(clientConn, nodeConn), wire.MaxFrameSize); err == nil; {
 		var m wire.Message
 		m, err = r.Read()
 		if a, ok := m.(*wire.Acquire); ok {

@@ -104,7 +104,7 @@ func (c *cmdContext) validateLockFlags(req *lockRequest) error {
 		return c.usageErrorf("invalid --conflict-exit-code %d: must be between 0 and 255", req.conflictCode)
 	case req.ttl < time.Second || req.ttl > maxSessionTTL:
 		return c.usageErrorf("invalid --ttl %s: must be between 1s and 10m (the TTL is renewed while lockd runs)",
-			apitypes.Short(req.ttl))
+			apitypes.FormatDuration(req.ttl))
 	case req.stopTime < 0 || req.stopTime > req.minExpiry()/2:
 		return c.usageErrorf("invalid --stop-time %v: must be at most half of --ttl or --grace (%v)",
 			req.stopTime, req.minExpiry())
@@ -128,7 +128,7 @@ func (c *cmdContext) validateCommandFlags(req *lockRequest) error {
 	case len(req.argv) == 0 && slices.Contains(f.Args().Slice(), "--"):
 		return c.usageErrorf("missing command after --")
 	case f.IsSet("at-least") && (req.atLeast < time.Second || req.atLeast > maxAtLeast):
-		return c.usageErrorf("invalid --at-least %s: must be between 1s and 720h", apitypes.Short(req.atLeast))
+		return c.usageErrorf("invalid --at-least %s: must be between 1s and 720h", apitypes.FormatDuration(req.atLeast))
 	case f.IsSet("at-least") && !hasCommand:
 		return c.usageErrorf("--at-least requires a COMMAND; to hold a lock for a fixed time, use lockd lease acquire")
 	}

@@ -21,8 +21,8 @@ type tracing struct{ *telemetry.Telemetry }
 // intended for the child command.
 func (c *cmdContext) startTracing(ctx context.Context) (*tracing, context.Context) {
 	t := telemetry.Setup(ctx, telemetry.Options{Service: "lockd-command", Version: version(), Command: true})
-	if t.Problem != nil {
-		c.Infof("ignoring invalid telemetry configuration: %v", t.Problem)
+	if t.Err != nil {
+		c.Infof("ignoring invalid telemetry configuration: %v", t.Err)
 	}
 	carrier := propagation.MapCarrier{"traceparent": os.Getenv(traceParentVariable)}
 	return &tracing{t}, propagation.TraceContext{}.Extract(ctx, carrier)

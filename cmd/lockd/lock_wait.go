@@ -19,10 +19,10 @@ const (
 )
 
 // handleQueued reports the holders and the queue position of a waiting request.
-func (c *cmdContext) handleQueued(q client.Queued) {
+func (c *cmdContext) handleQueued(q client.QueueInfo) {
 	holders := "held"
 	if len(q.Holders) > 0 {
-		holders = "held by " + apitypes.HoldersOf(q.Holders, len(q.Holders))
+		holders = "held by " + apitypes.DescribeHolders(q.Holders, len(q.Holders))
 	}
 	position := "next in the queue"
 	if q.Ahead > 0 {
@@ -44,7 +44,7 @@ func (c *cmdContext) endWaitReport() {
 }
 
 // reportWait reports why a request is waiting, until stop is called.
-func (c *cmdContext) reportWait(ctx context.Context, explain func(context.Context) (client.Why, error)) (stop func()) {
+func (c *cmdContext) reportWait(ctx context.Context, explain func(context.Context) (client.Explanation, error)) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
 	go func() {
@@ -76,7 +76,7 @@ func (c *cmdContext) reportWait(ctx context.Context, explain func(context.Contex
 // waitReason describes why a queued request is waiting.
 func (c *cmdContext) waitReason(
 	ctx context.Context,
-	explain func(context.Context) (client.Why, error),
+	explain func(context.Context) (client.Explanation, error),
 ) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout())
 	defer cancel()
@@ -88,13 +88,13 @@ func (c *cmdContext) waitReason(
 	if w.Ahead > 0 {
 		position = fmt.Sprintf("; %d ahead in the queue", w.Ahead)
 	}
-	text := apitypes.Obstacle(w, position)
+	text := apitypes.ExplainObstacle(w, position)
 	switch {
 	// This request is first in the queue.
 	case w.Obstacle == client.ObstacleQueue && w.Ahead == 0 && len(w.Elsewhere) > 0:
-		text = apitypes.Quoted(w.Elsewhere) + " must also be free"
+		text = apitypes.QuoteList(w.Elsewhere) + " must also be free"
 	case w.Obstacle == client.ObstacleUnknown: // older releases report no obstacle
-		text = fmt.Sprintf("%q is held by %s%s", w.Lock.Name, apitypes.HoldersOf(w.Lock.Holders, w.Lock.Held), position)
+		text = fmt.Sprintf("%q is held by %s%s", w.Lock.Name, apitypes.DescribeHolders(w.Lock.Holders, w.Lock.Held), position)
 	case w.Obstacle == client.ObstacleQueue && w.Ahead == 0, w.Obstacle == client.ObstacleNone:
 		text = "the lock is being granted"
 	}

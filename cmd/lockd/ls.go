@@ -89,10 +89,10 @@ func runLs(ctx context.Context, c *cmdContext) error {
 		}
 		err := forEach(ctx, c.timeout(), locks, func(s client.Summary) error {
 			if len(filters) > 0 {
-				return l.Add(apitypes.HeldOf(s),
-					s.Name, s.Holder.Identity, s.Holder.Host, apitypes.About(s.HeldFor), strconv.Itoa(s.Waiting))
+				return l.Add(apitypes.NewHeldSummary(s),
+					s.Name, s.Holder.Identity, s.Holder.Host, apitypes.ApproxDuration(s.HeldFor), strconv.Itoa(s.Waiting))
 			}
-			return l.Add(apitypes.SummaryOf(s),
+			return l.Add(apitypes.NewSummary(s),
 				s.Name, formatKind(s.Slots), strconv.Itoa(s.Held), strconv.Itoa(s.Waiting),
 				strconv.FormatUint(s.Newest, 10))
 		})

@@ -40,7 +40,7 @@ func TestDurationFormat(t *testing.T) {
 		"1h30m": 90 * time.Minute,
 		"2h":    2 * time.Hour, "3d4h": 76*time.Hour + 59*time.Minute,
 	} {
-		if got := apitypes.About(d); got != want {
+		if got := apitypes.ApproxDuration(d); got != want {
 			t.Errorf("formatting %v: got %q, want %q", d, got, want)
 		}
 	}

@@ -140,7 +140,7 @@ func TestTroubleshootingPage(t *testing.T) {
 		row(p.Format, p.Cause, p.Remedy, p.Code)
 	}
 	heading("Rejected requests")
-	for _, e := range apitypes.Troubles {
+	for _, e := range apitypes.KnownErrors {
 		row(e.Err.Error(), e.Cause, e.Remedy, e.Exit)
 	}
 	docgen.Check(t, docPath("troubleshooting.md"), "messages", text.String()[1:])

@@ -197,8 +197,8 @@ func (d *daemon) setUpTelemetry(ctx context.Context) *telemetry.Telemetry {
 	t := telemetry.Setup(ctx,
 		telemetry.Options{Service: "lockd", Version: version(), Instance: d.settings.Name, Logs: d.logHandler()})
 	d.log = t.Logger
-	if t.Problem != nil {
-		d.log.Warn("ignoring invalid telemetry configuration", "error", t.Problem)
+	if t.Err != nil {
+		d.log.Warn("ignoring invalid telemetry configuration", "error", t.Err)
 	}
 	return t
 }
@@ -243,7 +243,7 @@ func (d *daemon) notifyStartup(ctx context.Context, server *lockd.Server, servin
 
 // notifyStopping asks systemd to allow enough time for a graceful shutdown.
 func (d *daemon) notifyStopping(ctx context.Context) {
-	timeout := d.settings.DrainTimeout + telemetry.ShutdownMax + closeTimeout
+	timeout := d.settings.DrainTimeout + telemetry.ShutdownTimeout + closeTimeout
 	if err := systemd.Notify(ctx,
 		fmt.Sprintf("STOPPING=1\nEXTEND_TIMEOUT_USEC=%d", timeout.Microseconds())); err != nil {
 		d.log.Warn("failed to notify systemd", "error", err)
@@ -332,7 +332,7 @@ func (d *daemon) openAudit(cfg *lockd.Config, t *telemetry.Telemetry) (err error
 		return fmt.Errorf("open audit log: %w", err)
 	}
 	cfg.Audit = func(r lockd.AuditRecord) { d.audit.Write(r) }
-	return d.audit.Observe(t.MeterProvider)
+	return d.audit.RegisterMetrics(t.MeterProvider)
 }
 
 // runAudit writes the audit log in the background until stop is called. It ignores the cancellation

@@ -64,7 +64,7 @@ func runSessionList(ctx context.Context, c *cmdContext) error {
 			return cl.Sessions(ctx, c.readOptions()...)
 		}
 		err := forEach(ctx, c.timeout(), sessions, func(s client.SessionInfo) error {
-			return l.Add(apitypes.SessionOf(s), s.ID.String(), s.Identity, apitypes.About(s.TTL),
+			return l.Add(apitypes.NewSession(s), s.ID.String(), s.Identity, apitypes.ApproxDuration(s.TTL),
 				strconv.FormatUint(s.Index, 10))
 		})
 		if err != nil {
@@ -92,12 +92,12 @@ func runSessionShow(ctx context.Context, c *cmdContext) error {
 			return err
 		}
 		if c.JSON {
-			return c.PrintJSON(apitypes.SessionOf(s))
+			return c.PrintJSON(apitypes.NewSession(s))
 		}
 		fmt.Fprintf(c.Stdout, "session  %s\nclient   %s\nhost     %s\npid      %d\nttl      %s\nopened   at index %d\n",
-			s.ID, output.Sanitize(s.Identity), output.Sanitize(s.Host), s.PID, apitypes.About(s.TTL), s.Index)
+			s.ID, output.Sanitize(s.Identity), output.Sanitize(s.Host), s.PID, apitypes.ApproxDuration(s.TTL), s.Index)
 		if s.Grace > 0 {
-			fmt.Fprintf(c.Stdout, "grace    %s after a disconnect\n", apitypes.About(s.Grace))
+			fmt.Fprintf(c.Stdout, "grace    %s after a disconnect\n", apitypes.ApproxDuration(s.Grace))
 		}
 		return nil
 	})

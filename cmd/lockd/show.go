@@ -32,7 +32,7 @@ func (p *program) showCommand() *cli.Command {
 				return err
 			}
 			return c.query(ctx, func(ctx context.Context, cl *client.Client) error {
-				info, err := cl.Get(ctx, args[0], append(c.readOptions(), client.Most(maxListed))...)
+				info, err := cl.Get(ctx, args[0], append(c.readOptions(), client.Limit(maxListed))...)
 				if errors.Is(err, client.ErrNotFound) {
 					return &exit.Error{Code: exit.Failure, Err: fmt.Errorf("%q has no holders or waiters", args[0])}
 				}
@@ -47,11 +47,11 @@ func (p *program) showCommand() *cli.Command {
 
 func (c *cmdContext) printLock(info client.LockInfo) error {
 	if c.JSON {
-		return c.PrintJSON(apitypes.LockOf(info))
+		return c.PrintJSON(apitypes.NewLock(info))
 	}
 	fmt.Fprintf(c.Stdout, "%s: %s, %d held, %d waiting\nnewest token %d",
 		output.FormatValue([]byte(info.Name)), formatKind(info.Slots), info.Held, info.Waiting, info.Newest)
-	if info.Last.How != client.HowUnknown {
+	if info.Last.How != client.EndUnknown {
 		fmt.Fprintf(c.Stdout, "; last end reason: %s", info.Last.How)
 	}
 	fmt.Fprintln(c.Stdout)
@@ -59,7 +59,7 @@ func (c *cmdContext) printLock(info client.LockInfo) error {
 		l := c.NewList("holder", "MODE", "TOKEN", "HELD", "ends", "value")
 		for _, h := range info.Holders {
 			if err := l.Add(nil, h.Identity, h.Mode.String(), strconv.FormatUint(h.Token, 10),
-				apitypes.About(h.Since), formatHoldEnd(h), output.FormatValue(h.Value)); err != nil {
+				apitypes.ApproxDuration(h.Since), formatHoldEnd(h), output.FormatValue(h.Value)); err != nil {
 				return err
 			}
 		}
@@ -73,7 +73,7 @@ func (c *cmdContext) printLock(info client.LockInfo) error {
 	}
 	l := c.NewList("#", "waiter", "MODE", "WAITED", "TIMEOUT")
 	for n, w := range info.Waiters {
-		if err := l.Add(nil, strconv.Itoa(n+1), w.Identity, w.Mode.String(), apitypes.About(w.Since),
+		if err := l.Add(nil, strconv.Itoa(n+1), w.Identity, w.Mode.String(), apitypes.ApproxDuration(w.Since),
 			formatRemaining(w.Left, "never")); err != nil {
 			return err
 		}
@@ -85,10 +85,10 @@ func (c *cmdContext) printLock(info client.LockInfo) error {
 // formatHoldEnd describes when a hold ends.
 func formatHoldEnd(h client.Holder) string {
 	switch {
-	case h.Ended != client.HowUnknown:
-		return fmt.Sprintf("%s; lock-delay for %s", h.Ended, apitypes.About(h.Left))
+	case h.Ended != client.EndUnknown:
+		return fmt.Sprintf("%s; lock-delay for %s", h.Ended, apitypes.ApproxDuration(h.Left))
 	case h.Lease != client.LeaseID{}:
-		return "lease, in " + apitypes.About(h.Left)
+		return "lease, in " + apitypes.ApproxDuration(h.Left)
 	default:
 		return "with its session"
 	}
@@ -98,5 +98,5 @@ func formatRemaining(d time.Duration, ifZero string) string {
 	if d == 0 {
 		return ifZero
 	}
-	return "in " + apitypes.About(d)
+	return "in " + apitypes.ApproxDuration(d)
 }

@@ -52,7 +52,7 @@ func newSnapshotView(file string, info lockd.SnapshotInfo) snapshotView {
 	return snapshotView{
 		file,
 		info.Bytes,
-		apitypes.Moment(info.Saved),
+		apitypes.FormatTime(info.Saved),
 		info.Index,
 		info.Term,
 		info.Records,
@@ -93,7 +93,7 @@ func runSnapshotInspect(_ context.Context, c *cmdContext) error {
 		{"locks", strconv.Itoa(info.Locks)},
 		{"sessions", strconv.Itoa(info.Sessions)},
 		{"newest token", strconv.FormatUint(info.Token, 10)},
-		{"cluster time", apitypes.About(info.Clock)},
+		{"cluster time", apitypes.ApproxDuration(info.Clock)},
 		{"incarnation", hex.EncodeToString(info.Incarnation[:])},
 		{"embargo", formatEmbargo(info.GrantsIn)},
 	} {
@@ -113,7 +113,7 @@ func formatEmbargo(d time.Duration) string {
 	if d == 0 {
 		return "none"
 	}
-	return apitypes.About(d)
+	return apitypes.ApproxDuration(d)
 }
 
 func formatSaveTime(t time.Time) string {

@@ -87,19 +87,19 @@ func (c *cmdContext) printEmbargo(wait, earlier time.Duration) {
 		)
 	case wait == earlier:
 		c.Infof("no locks will be granted for %v after the start: the wait of an earlier restore or recovery continues",
-			apitypes.About(wait))
+			apitypes.ApproxDuration(wait))
 	case wait < lockd.DefaultWaitFor:
 		c.Infof("no locks will be granted for %v after the start; a session of the old cluster with a longer TTL may "+
-			"still rely on its locks then", apitypes.About(wait))
+			"still rely on its locks then", apitypes.ApproxDuration(wait))
 	default:
 		c.Infof(
 			"no locks will be granted for %v after the start, so that every session of the old cluster expires first",
-			apitypes.About(wait),
+			apitypes.ApproxDuration(wait),
 		)
 	}
 	if wait < earlier {
 		c.Infof("warning: this replaces the remaining %v of the wait from an earlier restore or recovery",
-			apitypes.About(earlier))
+			apitypes.ApproxDuration(earlier))
 	}
 	if wait > 0 {
 		c.Infof("to end the wait early once the cluster is running: lockd cluster end-wait")
@@ -171,7 +171,7 @@ func (c *cmdContext) printRestored(opts *lockd.RestoreOptions, result *lockd.Res
 		opts.Snapshot, opts.DataDir, opts.Name, opts.ClusterName, output.Plural(result.Locks, "lock", "locks"),
 		result.Seed)
 	c.printEmbargo(result.WaitFor, result.GrantsIn)
-	if result.WaitFor < locktable.LeaseMax {
+	if result.WaitFor < locktable.MaxLeaseTTL {
 		c.Infof("leases acquired or renewed after the snapshot are lost: their locks can be granted after " +
 			"the wait, and only fencing tokens protect their resources")
 	}

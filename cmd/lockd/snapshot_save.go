@@ -86,7 +86,7 @@ func runSnapshotSave(ctx context.Context, c *cmdContext) error {
 		return c.PrintJSON(result)
 	}
 	c.Infof("saved %s from %s: index %d, %s in %s",
-		result.File, c.admin.Target, result.Index, output.FormatBytes(result.Bytes), apitypes.About(elapsed))
+		result.File, c.admin.Target, result.Index, output.FormatBytes(result.Bytes), apitypes.ApproxDuration(elapsed))
 	return nil
 }
 

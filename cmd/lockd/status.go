@@ -204,7 +204,7 @@ func newNodeView(n client.Node, s client.Status, err error) nodeView {
 		view.foreign = ok && rejection.Code == uint16(wire.WrongCluster)
 		return view
 	case s.Removed:
-		view.Role, view.Error = "removed", lockd.Removed
+		view.Role, view.Error = "removed", lockd.RemovedText
 		return view
 	case s.Leader == n.ID:
 		view.Role = "leader"

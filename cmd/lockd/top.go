@@ -50,7 +50,7 @@ func runTop(ctx context.Context, c *cmdContext) error {
 			return err
 		}
 		if c.JSON {
-			return c.PrintJSON(apitypes.TopOf(t))
+			return c.PrintJSON(apitypes.NewTop(t))
 		}
 		if c.flags.Bool("once") || !terminal.IsTerminal(c.Stdout) {
 			_, err := fmt.Fprint(c.Stdout, formatTop(t, terminal.Width(c.Stdout)))
@@ -112,7 +112,7 @@ func waitForQuit(ctx context.Context, keys *terminal.Keyboard, wait time.Duratio
 
 // formatTop formats the report as a table of at most width columns.
 func formatTop(t client.Top, width int) string {
-	window := apitypes.About(t.Window.Round(time.Second))
+	window := apitypes.ApproxDuration(t.Window.Round(time.Second))
 	if len(t.Locks) == 0 {
 		return "no lock contention in the last " + window + "\n"
 	}
@@ -122,14 +122,14 @@ func formatTop(t client.Top, width int) string {
 	for _, l := range t.Locks {
 		holder := "-"
 		if l.Held > 0 {
-			holder = apitypes.HoldersOf([]client.Holder{{Person: l.Holder, Since: l.HeldFor}}, l.Held)
+			holder = apitypes.DescribeHolders([]client.Holder{{Person: l.Holder, Since: l.HeldFor}}, l.Held)
 		}
 		tbl.Rows = append(tbl.Rows, []string{
 			l.Name,
-			apitypes.About(l.Waited),
+			apitypes.ApproxDuration(l.Waited),
 			strconv.Itoa(l.Waiting),
 			strconv.Itoa(l.Granted),
-			apitypes.About(l.Longest),
+			apitypes.ApproxDuration(l.Longest),
 			holder,
 		})
 	}

@@ -85,8 +85,8 @@ func describeBuild(info *debug.BuildInfo) buildView {
 			b.Version = fmt.Sprintf("devel-%.12s", b.Commit)
 		}
 	}
-	b.Formats.Protocol = versionRange{wire.VersionMin, wire.VersionMax}
-	b.Formats.Cluster = versionRange{locktable.VersionFirst, locktable.VersionMax}
+	b.Formats.Protocol = versionRange{wire.MinVersion, wire.MaxVersion}
+	b.Formats.Cluster = versionRange{locktable.VersionFirst, locktable.MaxVersion}
 	b.Formats.DataDir = versionRange{1, nodestore.IdentityFormat}
 	return b
 }

@@ -114,7 +114,7 @@ func (c *cmdContext) checkReachable(ctx context.Context, cl *client.Client) erro
 
 func (c *cmdContext) printEvent(e client.Event) error {
 	if c.JSON {
-		line, err := json.Marshal(apitypes.EventOf(e))
+		line, err := json.Marshal(apitypes.NewEvent(e))
 		if err == nil {
 			_, err = fmt.Fprintf(c.Stdout, "%s\n", line)
 		}
@@ -134,7 +134,7 @@ func (c *cmdContext) printEvent(e client.Event) error {
 
 // formatEvent returns a one-line description of e, or "" if the event is not shown in text output.
 func formatEvent(e client.Event) string {
-	name, elapsed := cmp.Or(formatClient(e.Person), "unknown client"), apitypes.About(max(e.At.Sub(e.Since), 0))
+	name, elapsed := cmp.Or(formatClient(e.Person), "unknown client"), apitypes.ApproxDuration(max(e.At.Sub(e.Since), 0))
 	hold := fmt.Sprintf("%s, token %d", name, e.Token)
 	if e.Mode != client.ModeExclusive {
 		hold += ", " + e.Mode.String()
@@ -175,9 +175,9 @@ func formatEvent(e client.Event) string {
 
 // runEventCommand runs the command for one event and waits for it to exit.
 func (c *cmdContext) runEventCommand(ctx context.Context, e client.Event, path string, argv []string) error {
-	view, person := apitypes.EventOf(e), apitypes.Person{}
-	if view.Person != nil {
-		person = *view.Person
+	view, person := apitypes.NewEvent(e), apitypes.ClientInfo{}
+	if view.ClientInfo != nil {
+		person = *view.ClientInfo
 	}
 	vars := append(c.securityEnv(), "LOCKD_ENDPOINTS="+strings.Join(c.endpoints(), ","), "LOCKD_EVENT="+view.Event)
 	for _, v := range [][2]string{
@@ -187,7 +187,7 @@ func (c *cmdContext) runEventCommand(ctx context.Context, e client.Event, path s
 		{"HOST", person.Host},
 		{"PID", fmt.Sprint(person.PID)},
 		{"SESSION", person.Session},
-		{"HOW", view.How},
+		{"HOW", view.EndReason},
 		{"REASON", view.Reason},
 		{"VALUE", string(e.Value)},
 		{"TIME", view.Time},

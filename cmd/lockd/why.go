@@ -45,17 +45,17 @@ func runWhy(ctx context.Context, c *cmdContext) error {
 		return err
 	}
 	return c.query(ctx, func(ctx context.Context, cl *client.Client) error {
-		w, err := cl.Why(ctx, args[0], c.lockOptions()...)
+		w, err := cl.Explain(ctx, args[0], c.lockOptions()...)
 		if err == nil && w.Obstacle == client.ObstacleKind && !c.flags.IsSet("slots") && !c.flags.IsSet("shared") {
-			w, err = cl.Why(ctx, args[0], client.Slots(w.Lock.Slots))
+			w, err = cl.Explain(ctx, args[0], client.Slots(w.Lock.Slots))
 		}
 		if err != nil {
 			return err
 		}
 		if c.JSON {
-			return c.PrintJSON(apitypes.WhyOf(args[0], w))
+			return c.PrintJSON(apitypes.NewWhy(args[0], w))
 		}
-		_, err = fmt.Fprintln(c.Stdout, output.Sanitize(apitypes.Reason(w)))
+		_, err = fmt.Fprintln(c.Stdout, output.Sanitize(apitypes.Explain(w)))
 		if w.Holds > 0 {
 			_, err = fmt.Fprintln(c.Stdout, "expected wait: "+formatEstimate(w))
 		}
@@ -67,9 +67,9 @@ func runWhy(ctx context.Context, c *cmdContext) error {
 }
 
 // formatEstimate describes the expected wait and the basis of the estimate.
-func formatEstimate(w client.Why) string {
+func formatEstimate(w client.Explanation) string {
 	if w.Expected == 0 {
 		return fmt.Sprintf("unknown; the current hold is longer than any of the last %d", w.Holds)
 	}
-	return fmt.Sprintf("about %s, based on the last %d holds", apitypes.About(w.Expected.Round(time.Second)), w.Holds)
+	return fmt.Sprintf("about %s, based on the last %d holds", apitypes.ApproxDuration(w.Expected.Round(time.Second)), w.Holds)
 }

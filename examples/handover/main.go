@@ -53,7 +53,7 @@ func run(ctx context.Context, endpoints []string, release int, out io.Writer) er
 	fmt.Fprintf(out, "release %d is working with token %d\n", release, l.Token())
 
 	for ctx.Err() == nil && l.Err() == nil {
-		info, err := c.Get(ctx, "worker", client.Most(1))
+		info, err := c.Get(ctx, "worker", client.Limit(1))
 		if err == nil && len(info.Waiters) > 0 && info.Waiters[0].Priority > release {
 			fmt.Fprintf(out, "release %d is handing over to %s\n", release, info.Waiters[0].Identity)
 			return l.HandOver(ctx, info.Waiters[0], handoverTimeout)

@@ -64,7 +64,7 @@ func finishJob(ctx context.Context, c *client.Client, reference string, out io.W
 	if err != nil {
 		return err
 	}
-	lease, err := c.Lease(ref).HandOn(ctx, time.Minute)
+	lease, err := c.Lease(ref).TakeOver(ctx, time.Minute)
 	if err != nil {
 		return err
 	}

@@ -42,7 +42,7 @@ func run(
 
 	return c.WithLock(ctx, "orders/settle", func(ctx context.Context, l *client.Lock) error {
 		fmt.Fprintf(out, "holding %s with token %d\n", l.Name(), l.Token())
-		if reason := l.Previous().How; reason == client.HowExpired {
+		if reason := l.Previous().How; reason == client.EndExpired {
 			fmt.Fprintln(out, "the previous holder expired; its work may be incomplete")
 		}
 		return work(ctx, l.Token()) // ctx is canceled as soon as the lock may be lost

@@ -54,7 +54,7 @@ func newKubelet(t *testing.T, images map[string]string) *kubelet {
 		claims: map[string]string{}, pods: map[string]*pod{}, stdout: logFile(t, "standard output"),
 	}
 	var conn net.PacketConn
-	check.OK(t, k.lab.In(0, func() (err error) {
+	check.OK(t, k.lab.RunIn(0, func() (err error) {
 		conn, err = net.ListenPacket("udp4", k.lab.Addr(0).String()+":53")
 		return err
 	}))
@@ -110,7 +110,7 @@ func (k *kubelet) run(name string, spec core.PodSpec) {
 	}
 	p.cmd = p.container.command(k.t.Context(), args...)
 	p.cmd.Stdout, p.cmd.Stderr = k.stdout, logFile(k.t, name+" at "+address.String())
-	check.OK(k.t, k.lab.In(p.host, p.cmd.Start))
+	check.OK(k.t, k.lab.RunIn(p.host, p.cmd.Start))
 	go func() {
 		_ = p.cmd.Wait() // the exit status is in ProcessState
 		close(p.exited)
@@ -199,7 +199,7 @@ func (k *kubelet) exec(name, stdin string, args ...string) (out string, err erro
 	p := k.pods[name]
 	cmd := p.container.command(k.t.Context(), args...)
 	cmd.Stdin = strings.NewReader(stdin)
-	err = k.lab.In(p.host, func() (err error) {
+	err = k.lab.RunIn(p.host, func() (err error) {
 		out, err = check.Output(cmd)
 		return err
 	})

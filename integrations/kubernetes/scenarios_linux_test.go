@@ -20,7 +20,7 @@ import (
 )
 
 func TestScenarios(t *testing.T) {
-	netlab.Need(t)
+	netlab.RequireRoot(t)
 	// A fork blocks a Go processor, and this process must keep forwarding all packets.
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(runtime.NumCPU() + 5))
 	binDir := t.TempDir()

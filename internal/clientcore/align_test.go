@@ -27,14 +27,14 @@ func TestAlignmentNeverDelaysKeepAlive(t *testing.T) {
 			t.Fatal(err)
 		}
 		core.Connected(0, 0)
-		core.Receive(0, 0, clientcore.OpenAnswer{Code: clientcore.Done, Index: 1})
-		ref, _ := core.Life()
+		core.Receive(0, 0, clientcore.OpenResponse{Code: clientcore.Done, Index: 1})
+		ref, _ := core.Ref()
 		sent, _ := core.Deadline()
 		core.Wake(sent)
 		core.Receive(
 			sent+c.latency,
 			0,
-			clientcore.KeepAliveAnswer{Life: ref, Number: 1, Code: clientcore.Done, Cycle: c.cycle},
+			clientcore.KeepAliveResponse{Ref: ref, Number: 1, Code: clientcore.Done, Cycle: c.cycle},
 		)
 		if next, _ := core.Deadline(); next-sent != c.want {
 			t.Errorf(

@@ -140,7 +140,7 @@ func (t *callTable) drop(c *call) {
 }
 
 // handleResponse processes the response to a request of the current session.
-func (t *callTable) handleResponse(core *Core, slot ConnID, resp Answer) {
+func (t *callTable) handleResponse(core *Core, slot ConnID, resp Response) {
 	c := t.bySeq[resp.Seq]
 	if c == nil {
 		return
@@ -186,7 +186,7 @@ func (t *callTable) releaseAbandoned(core *Core, c *call) {
 // the stored result until the cancellation arrives. If none has been sent, the grant must be
 // acknowledged, because a cancellation may be waiting for this sequence number to leave a full
 // window.
-func (t *callTable) handleGrant(core *Core, c *call, resp Answer) {
+func (t *callTable) handleGrant(core *Core, c *call, resp Response) {
 	if c.state == held || c.cancel != nil {
 		return
 	}
@@ -211,12 +211,12 @@ func (t *callTable) handleGrant(core *Core, c *call, resp Answer) {
 }
 
 // handleFinal processes a final outcome that leaves no hold.
-func (t *callTable) handleFinal(core *Core, c *call, resp Answer) {
+func (t *callTable) handleFinal(core *Core, c *call, resp Response) {
 	if c.state == held {
 		return // a duplicate response from before the grant
 	}
 	// The request may not have reached the log, so a later one must repeat its Seen list.
-	if resp.Code == Refused {
+	if resp.Code == Rejected {
 		t.seen = append(t.seen, c.seen...)
 	}
 	t.resolve(c)

@@ -91,7 +91,7 @@ func (c *Core) hangUp(s ConnID) {
 		return
 	}
 	c.conns.slots[s] = conn{}
-	c.emit(Hang{Slot: s})
+	c.emit(HangUp{Slot: s})
 	c.calls.failOver(c, s)
 }
 
@@ -199,7 +199,7 @@ func (c *Core) sendKeepAlive(s ConnID) {
 	if p := &c.conns.slots[s]; p.oldestKeepAlive == 0 {
 		p.oldestKeepAlive, p.oldestSentAt = number, c.now
 	}
-	c.emit(Send{Slot: s, Message: KeepAlive{Life: c.ref, Number: number}})
+	c.emit(Send{Slot: s, Message: KeepAlive{Ref: c.ref, Number: number}})
 }
 
 // sendOpen sends or retries the OpenRequest on every connection that is up.
@@ -231,7 +231,7 @@ func (c *Core) sendCloses() {
 		}
 		if best := c.conns.best(); best != noSlot && (!old.retry.started || c.now >= old.retry.retryAt) {
 			old.retry = retryState{started: true, retryAt: c.now + c.retryInterval()}
-			c.emit(Send{Slot: best, Message: CloseRequest{Life: old.ref}})
+			c.emit(Send{Slot: best, Message: CloseRequest{Ref: old.ref}})
 		}
 		kept = append(kept, old)
 	}

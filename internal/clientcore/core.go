@@ -11,11 +11,11 @@ import (
 
 // Session limits.
 const (
-	MinTTL = session.TTLMin
-	MaxTTL = session.TTLMax
+	MinTTL = session.MinTTL
+	MaxTTL = session.MaxTTL
 
 	// Window is the number of sequence numbers that may be in use above the acknowledged one.
-	Window = session.WindowMax
+	Window = session.MaxWindow
 
 	// MaxBacklog is the maximum number of calls that may wait for a sequence number or a
 	// connection.
@@ -96,7 +96,7 @@ type Core struct {
 
 	phase          phase
 	generation     uint32
-	ref            Life
+	ref            Ref
 	validity       validity
 	jeopardy       bool
 	keepAliveAt    time.Duration    // when the next keepalive is due
@@ -121,7 +121,7 @@ type retryState struct {
 // closingSession is a session that the client has given up. Closing it frees its locks before its
 // TTL expires.
 type closingSession struct {
-	ref       Life
+	ref       Ref
 	retry     retryState
 	expiresAt time.Duration // stop retrying at this time, one TTL after the session was given up
 }
@@ -141,7 +141,7 @@ func New(cfg Config) (*Core, error) {
 // newSession starts opening a session with the next ID.
 func (c *Core) newSession() {
 	c.phase = opening
-	c.ref = Life{ID: c.cfg.ID}
+	c.ref = Ref{ID: c.cfg.ID}
 	suffix := c.ref.ID[len(c.ref.ID)-4:]
 	binary.BigEndian.PutUint32(suffix, binary.BigEndian.Uint32(suffix)^c.generation)
 	c.generation++
@@ -170,7 +170,7 @@ func (c *Core) ValidUntil() (time.Duration, bool) {
 }
 
 // Ref returns the ref of the current session. It returns false if the session is not open.
-func (c *Core) Life() (Life, bool) { return c.ref, c.phase == open }
+func (c *Core) Ref() (Ref, bool) { return c.ref, c.phase == open }
 
 // Deadline returns the time at which the driver must call Wake. It returns false if no timer is
 // pending.
@@ -291,7 +291,7 @@ func (c *Core) updateJeopardy() {
 // loseSession permanently ends the current session and starts opening a new one. The callers are
 // notified to stop using their locks, so the old session is closed to free them.
 func (c *Core) loseSession(cause LossCause) {
-	c.emit(Lost{Life: c.ref, Cause: cause, Holds: c.calls.holds()})
+	c.emit(Lost{Ref: c.ref, Cause: cause, Holds: c.calls.holds()})
 	c.calls.reset(c)
 	if cause != LossUnknown {
 		c.retire()

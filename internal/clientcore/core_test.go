@@ -50,7 +50,7 @@ func TestValidityPeriod(t *testing.T) {
 			t.Fatal(err)
 		}
 		core.Connected(time.Hour, 0)
-		core.Receive(time.Hour, 0, clientcore.OpenAnswer{Code: clientcore.Done, Index: 1})
+		core.Receive(time.Hour, 0, clientcore.OpenResponse{Code: clientcore.Done, Index: 1})
 		if until, ok := core.ValidUntil(); !ok || until != time.Hour+want {
 			t.Errorf("TTL %v: ValidUntil() = %v, %t; want %v", ttl, until, ok, time.Hour+want)
 		}
@@ -96,18 +96,18 @@ type checker struct {
 	now    time.Duration
 	period time.Duration
 	// ref is the latest session. The maps keepAlives, sent, resolved and cancels refer to it.
-	ref        clientcore.Life
+	ref        clientcore.Ref
 	opens      map[session.ID]time.Duration
 	keepAlives map[uint64]time.Duration // send time of each keepalive
 	sent       map[uint64]string        // operation sent under each sequence number
 	resolved   map[uint64]bool          // requests that got an outcome or a confirmed cancellation
 	cancels    map[uint64]uint64        // target of each cancellation, by sequence number
-	lost       map[clientcore.Life]bool
+	lost       map[clientcore.Ref]bool
 	valid      time.Duration
 	calls      []clientcore.CallID
 }
 
-func (c *checker) reset(ref clientcore.Life) {
+func (c *checker) reset(ref clientcore.Ref) {
 	c.ref, c.valid = ref, 0
 	c.keepAlives, c.sent = map[uint64]time.Duration{}, map[uint64]string{}
 	c.resolved, c.cancels = map[uint64]bool{}, map[uint64]uint64{}
@@ -117,9 +117,9 @@ func (c *checker) check() {
 	for _, e := range c.core.Output() {
 		switch e := e.(type) {
 		case clientcore.Opened:
-			c.reset(e.Life)
+			c.reset(e.Ref)
 		case clientcore.Lost:
-			c.lost[e.Life] = true
+			c.lost[e.Ref] = true
 		case clientcore.Send:
 			c.checkMessage(e.Message)
 		}
@@ -152,8 +152,8 @@ func (c *checker) checkMessage(msg clientcore.Message) {
 			c.opens[msg.ID] = c.now
 		}
 	case clientcore.KeepAlive:
-		if c.lost[msg.Life] {
-			c.t.Fatalf("keepalive sent for lost session %v", msg.Life)
+		if c.lost[msg.Ref] {
+			c.t.Fatalf("keepalive sent for lost session %v", msg.Ref)
 		}
 		if _, ok := c.keepAlives[msg.Number]; ok {
 			c.t.Fatalf("keepalive %d was sent twice", msg.Number)
@@ -167,8 +167,8 @@ func (c *checker) checkMessage(msg clientcore.Message) {
 func (c *checker) checkRequest(r clientcore.Request) {
 	op := fmt.Sprint(r.Op.Kind, r.Op.Token, r.Op.Target, r.Op.Body)
 	switch previous, ok := c.sent[r.Seq]; {
-	case c.lost[r.Life]:
-		c.t.Fatalf("request sent for lost session %v", r.Life)
+	case c.lost[r.Ref]:
+		c.t.Fatalf("request sent for lost session %v", r.Ref)
 	case ok && previous != op:
 		c.t.Fatalf("seq %d was used for both %q and %q", r.Seq, previous, op)
 	case r.Seq > r.Acked+clientcore.Window:
@@ -191,10 +191,10 @@ func (c *checker) checkRequest(r clientcore.Request) {
 }
 
 // deliver passes a response to the core and records the requests that it resolves.
-func (c *checker) deliver(s clientcore.ConnID, resp clientcore.Answer) {
+func (c *checker) deliver(s clientcore.ConnID, resp clientcore.Response) {
 	_, wasSent := c.sent[resp.Seq]
 	c.core.Receive(c.now, s, resp)
-	if !wasSent || resp.Code == clientcore.Retry || resp.Life != c.ref {
+	if !wasSent || resp.Code == clientcore.Retry || resp.Ref != c.ref {
 		return
 	}
 	c.resolved[resp.Seq] = true
@@ -223,24 +223,24 @@ func (c *checker) step(t *rapid.T) {
 		for other := range c.opens {
 			id[15] = max(id[15], other[15])
 		}
-		c.core.Receive(c.now, slot, clientcore.OpenAnswer{
+		c.core.Receive(c.now, slot, clientcore.OpenResponse{
 			ID: id,
 			Code: rapid.SampledFrom([]clientcore.Code{clientcore.Done, clientcore.Done, clientcore.Retry}).
 				Draw(t, "open"),
 			Index: rapid.Uint64Range(0, 9).Draw(t, "index"),
 		})
 	case 3, 4:
-		c.core.Receive(c.now, slot, clientcore.KeepAliveAnswer{
-			Life:   ref,
+		c.core.Receive(c.now, slot, clientcore.KeepAliveResponse{
+			Ref:    ref,
 			Number: rapid.Uint64Range(0, uint64(len(c.keepAlives))+1).Draw(t, "number"),
 			Code: rapid.SampledFrom([]clientcore.Code{
 				clientcore.Done, clientcore.Done, clientcore.Done, clientcore.Retry,
 			}).Draw(t, "kept"),
 		})
 	case 5, 6:
-		c.deliver(slot, clientcore.Answer{
-			Life: ref,
-			Seq:  rapid.Uint64Range(0, uint64(len(c.sent))+1).Draw(t, "seq"),
+		c.deliver(slot, clientcore.Response{
+			Ref: ref,
+			Seq: rapid.Uint64Range(0, uint64(len(c.sent))+1).Draw(t, "seq"),
 			Code: clientcore.Code(
 				rapid.IntRange(int(clientcore.Done), int(clientcore.Retry)).Draw(t, "code"),
 			),
@@ -291,9 +291,9 @@ func TestRandomInputs(t *testing.T) {
 		}
 		c := &checker{
 			t: t, core: core, period: ttl/100*99 - ttl/10,
-			opens: map[session.ID]time.Duration{}, lost: map[clientcore.Life]bool{},
+			opens: map[session.ID]time.Duration{}, lost: map[clientcore.Ref]bool{},
 		}
-		c.reset(clientcore.Life{})
+		c.reset(clientcore.Ref{})
 		core.Connected(0, 0)
 		c.check()
 		for range rapid.IntRange(1, 120).Draw(t, "steps") {
@@ -310,14 +310,14 @@ func TestDrift(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ref := clientcore.Life{Index: 1}
+	ref := clientcore.Ref{Index: 1}
 	core.Connected(0, 0)
-	core.Receive(0, 0, clientcore.OpenAnswer{Code: clientcore.Done, Index: 1, Cluster: time.Hour})
+	core.Receive(0, 0, clientcore.OpenResponse{Code: clientcore.Done, Index: 1, ClusterTime: time.Hour})
 	for now := time.Duration(0); now < 590*time.Second; now += time.Second {
 		core.Receive(
 			now,
 			0,
-			clientcore.Answer{Life: ref, Seq: 1, Code: clientcore.Done, Cluster: time.Hour + now + now/100},
+			clientcore.Response{Ref: ref, Seq: 1, Code: clientcore.Done, ClusterTime: time.Hour + now + now/100},
 		)
 		if _, ok := core.ValidUntil(); !ok {
 			t.Fatalf("session lost at %v, want it valid", now)
@@ -333,7 +333,7 @@ func TestWaitOutcomesAreAcknowledgedOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	core.Connected(0, 0)
-	core.Receive(0, 0, clientcore.OpenAnswer{Code: clientcore.Done, Index: 1})
+	core.Receive(0, 0, clientcore.OpenResponse{Code: clientcore.Done, Index: 1})
 	const rounds, perRound = 20, 500
 	for range rounds * perRound {
 		if _, err := core.Do(0, clientcore.Op{Kind: clientcore.OpAcquire}); err != nil {
@@ -358,7 +358,7 @@ func TestWaitOutcomesAreAcknowledgedOnce(t *testing.T) {
 				seen[seq]++
 			}
 			granted++
-			core.Receive(0, 0, clientcore.Answer{Life: r.Life, Seq: r.Seq, Code: clientcore.Granted, Token: r.Seq})
+			core.Receive(0, 0, clientcore.Response{Ref: r.Ref, Seq: r.Seq, Code: clientcore.Granted, Token: r.Seq})
 		}
 	}
 	for seq, n := range seen {

@@ -31,10 +31,10 @@ type (
 
 	// HangUp closes a slot's connection and stops dialing. The driver does not call Disconnected
 	// for it.
-	Hang struct{ Slot ConnID }
+	HangUp struct{ Slot ConnID }
 
 	// Opened reports that a new session is open.
-	Opened struct{ Life Life }
+	Opened struct{ Ref Ref }
 
 	// Jeopardy reports that more than half of the validity period has passed without a confirmed
 	// keepalive.
@@ -46,7 +46,7 @@ type (
 	// Lost reports that the session has ended, along with all holds listed in Holds. Waiting calls
 	// continue in the next session, at the end of their queues.
 	Lost struct {
-		Life  Life
+		Ref   Ref
 		Cause LossCause
 		Holds []CallID
 	}
@@ -93,7 +93,7 @@ type (
 
 func (Send) effect()     {}
 func (Dial) effect()     {}
-func (Hang) effect()     {}
+func (HangUp) effect()   {}
 func (Opened) effect()   {}
 func (Jeopardy) effect() {}
 func (Safe) effect()     {}

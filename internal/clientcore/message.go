@@ -8,7 +8,7 @@ import (
 
 // Ref identifies one instance of a session. Every message after OpenResponse that concerns the
 // session carries it, so that a message for an ended session cannot affect a later one.
-type Life = session.Life
+type Ref = session.Ref
 
 // A Message is exchanged between the core and a node. Only the types in this package implement it.
 // The driver converts them to and from the wire format.
@@ -22,18 +22,18 @@ type OpenRequest struct {
 }
 
 // OpenResponse is the response to an OpenRequest. Index is the opening index of the session.
-type OpenAnswer struct {
-	ID      session.ID
-	Code    Code // Done, Retry or Rejected
-	Index   uint64
-	Cluster time.Duration // cluster time of the response; 0 if unknown
-	Wait    time.Duration // for Retry, the minimum delay before retrying
-	Body    any           // for Rejected, the reason
+type OpenResponse struct {
+	ID          session.ID
+	Code        Code // Done, Retry or Rejected
+	Index       uint64
+	ClusterTime time.Duration // cluster time of the response; 0 if unknown
+	Wait        time.Duration // for Retry, the minimum delay before retrying
+	Body        any           // for Rejected, the reason
 }
 
 // KeepAlive renews a session. Number increases with each keepalive.
 type KeepAlive struct {
-	Life   Life
+	Ref    Ref
 	Number uint64
 }
 
@@ -42,17 +42,17 @@ type KeepAlive struct {
 // ClusterTime must be read by the leader after it received that keepalive. The clock of a node's
 // applied state may be older, and the next response would then suggest that the local clock had
 // paused.
-type KeepAliveAnswer struct {
-	Life    Life
-	Number  uint64
-	Code    Code // Done, Retry (not renewed, but not expired either) or SessionUnknown
-	Cluster time.Duration
-	Cycle   time.Duration // the node's keepalive batching period; 0 if not given
+type KeepAliveResponse struct {
+	Ref         Ref
+	Number      uint64
+	Code        Code // Done, Retry (not renewed, but not expired either) or SessionUnknown
+	ClusterTime time.Duration
+	Cycle       time.Duration // the node's keepalive batching period; 0 if not given
 }
 
 // Request is a request that changes state. A retry is identical, except that Acked may be higher.
 type Request struct {
-	Life  Life
+	Ref   Ref
 	Seq   uint64
 	Acked uint64   // the client has the outcomes of all requests up to this number
 	Seen  []uint64 // waits whose outcome the client has received
@@ -60,50 +60,50 @@ type Request struct {
 }
 
 // Response is the response to request Seq, or the later outcome of a queued request.
-type Answer struct {
-	Life    Life
-	Seq     uint64
-	Code    Code
-	Token   uint64 // for Granted, the fencing token
-	Cluster time.Duration
-	Wait    time.Duration // for Retry, the minimum delay before retrying
-	Body    any           // passed to the caller
+type Response struct {
+	Ref         Ref
+	Seq         uint64
+	Code        Code
+	Token       uint64 // for Granted, the fencing token
+	ClusterTime time.Duration
+	Wait        time.Duration // for Retry, the minimum delay before retrying
+	Body        any           // passed to the caller
 }
 
 // Revoked reports that another client has ended a hold, or is about to.
 type Revoked struct {
-	Life    Life
-	Token   uint64
-	Pending bool          // the hold is being broken, and the holder has Grace to release it
-	Grace   time.Duration // measured from the time at which the cluster decided the break
-	Cluster time.Duration
-	Body    any // passed to the caller
+	Ref         Ref
+	Token       uint64
+	Pending     bool          // the hold is being broken, and the holder has Grace to release it
+	Grace       time.Duration // measured from the time at which the cluster decided the break
+	ClusterTime time.Duration
+	Body        any // passed to the caller
 }
 
 // CloseRequest ends a session and releases all of its holds.
-type CloseRequest struct{ Life Life }
+type CloseRequest struct{ Ref Ref }
 
 // CloseResponse confirms that the session has ended, now or earlier.
-type CloseAnswer struct{ Life Life }
+type CloseResponse struct{ Ref Ref }
 
 // NoQuorum reports that a node has had no confirmed quorum round for a while, so the client should
 // try another node.
 type NoQuorum struct{}
 
 // LeaderStatus reports whether a node is the leader.
-type Leads struct{ Itself bool }
+type LeaderStatus struct{ IsLeader bool }
 
-func (OpenRequest) message()     {}
-func (OpenAnswer) message()      {}
-func (KeepAlive) message()       {}
-func (KeepAliveAnswer) message() {}
-func (Request) message()         {}
-func (Answer) message()          {}
-func (Revoked) message()         {}
-func (CloseRequest) message()    {}
-func (CloseAnswer) message()     {}
-func (NoQuorum) message()        {}
-func (Leads) message()           {}
+func (OpenRequest) message()       {}
+func (OpenResponse) message()      {}
+func (KeepAlive) message()         {}
+func (KeepAliveResponse) message() {}
+func (Request) message()           {}
+func (Response) message()          {}
+func (Revoked) message()           {}
+func (CloseRequest) message()      {}
+func (CloseResponse) message()     {}
+func (NoQuorum) message()          {}
+func (LeaderStatus) message()      {}
 
 // Code is the status of a response.
 type Code uint8
@@ -118,7 +118,7 @@ const (
 	TimedOut         // the wait timed out
 	Cancelled        // the request was canceled, and any grant was released
 	NotHeld          // the hold to release had already ended
-	Refused          // the request must not be retried; Body has the reason
+	Rejected         // the request must not be retried; Body has the reason
 	Retry            // the outcome is unknown; retry on any node
 	// SessionUnknown means that the session has ended. Only an applied entry, or the leader at the
 	// read index of a quorum round, can report this.

@@ -12,30 +12,30 @@ func (c *Core) Receive(now time.Duration, s ConnID, msg Message) {
 	c.advance(now)
 	c.recordActivity(s)
 	switch msg := msg.(type) {
-	case OpenAnswer:
+	case OpenResponse:
 		c.handleOpenResponse(s, msg)
-	case KeepAliveAnswer:
-		if c.accept(msg.Life, msg.Cluster) {
+	case KeepAliveResponse:
+		if c.accept(msg.Ref, msg.ClusterTime) {
 			c.handleKeepAliveResponse(s, msg)
 		}
-	case Answer:
-		if c.accept(msg.Life, msg.Cluster) {
+	case Response:
+		if c.accept(msg.Ref, msg.ClusterTime) {
 			c.handleResponse(s, msg)
 		}
 	case Revoked:
-		if c.accept(msg.Life, msg.Cluster) {
+		if c.accept(msg.Ref, msg.ClusterTime) {
 			c.calls.handleRevoked(c, msg)
 		}
-	case CloseAnswer:
-		c.handleCloseResponse(msg.Life)
+	case CloseResponse:
+		c.handleCloseResponse(msg.Ref)
 	// Do not react immediately: when the leader fails, every node sends this to all of its clients.
 	// The first keepalive that is due one retry interval later dials another node.
 	case NoQuorum:
 		if s < slotCount && !c.conns.slots[s].noQuorum {
 			c.conns.slots[s].noQuorum, c.conns.slots[s].noQuorumAt = c.conns.slots[s].up, c.now
 		}
-	case Leads:
-		c.conns.setLeader(s, msg.Itself)
+	case LeaderStatus:
+		c.conns.setLeader(s, msg.IsLeader)
 	case OpenRequest, KeepAlive, Request, CloseRequest:
 	}
 	c.step()
@@ -43,7 +43,7 @@ func (c *Core) Receive(now time.Duration, s ConnID, msg Message) {
 
 // accept reports whether a message is for the current, open session. If the message's cluster time
 // shows that the local clock has paused, accept ends the session and returns false.
-func (c *Core) accept(ref Life, clusterTime time.Duration) bool {
+func (c *Core) accept(ref Ref, clusterTime time.Duration) bool {
 	if c.phase != open || ref != c.ref {
 		return false
 	}
@@ -54,7 +54,7 @@ func (c *Core) accept(ref Life, clusterTime time.Duration) bool {
 	return true
 }
 
-func (c *Core) handleOpenResponse(s ConnID, resp OpenAnswer) {
+func (c *Core) handleOpenResponse(s ConnID, resp OpenResponse) {
 	if c.phase != opening || !c.openRetry.started || resp.ID != c.ref.ID || s >= slotCount {
 		return
 	}
@@ -67,11 +67,11 @@ func (c *Core) handleOpenResponse(s ConnID, resp OpenAnswer) {
 		c.conns.markHealthy(s)
 		c.observeLatency(c.now - c.openRetry.firstSent)
 		c.ref.Index = resp.Index
-		c.validity.extend(c.openRetry.firstSent, resp.Cluster)
-		c.emit(Opened{Life: c.ref})
+		c.validity.extend(c.openRetry.firstSent, resp.ClusterTime)
+		c.emit(Opened{Ref: c.ref})
 		c.keepAliveAt = c.openRetry.firstSent + c.firstKeepAliveDelay()
 		c.selectPrimary(s)
-	case Refused:
+	case Rejected:
 		c.calls.closeAll(c)
 		c.stop(resp.Body)
 	default:
@@ -110,14 +110,14 @@ func (c *Core) jitter() float64 {
 	return float64(bits) / math.MaxUint16
 }
 
-func (c *Core) handleKeepAliveResponse(s ConnID, resp KeepAliveAnswer) {
+func (c *Core) handleKeepAliveResponse(s ConnID, resp KeepAliveResponse) {
 	switch resp.Code {
 	case SessionUnknown:
 		c.loseSession(LossUnknown)
 	case Done:
 		unhealthy := c.primaryUnhealthy()
 		c.conns.markHealthy(s)
-		sent, ok := c.validity.confirm(resp.Number, resp.Cluster)
+		sent, ok := c.validity.confirm(resp.Number, resp.ClusterTime)
 		if s < slotCount && resp.Number >= c.conns.slots[s].oldestKeepAlive {
 			c.conns.slots[s].oldestKeepAlive, c.conns.slots[s].oldestSentAt = c.validity.next(s, resp.Number)
 		}
@@ -147,7 +147,7 @@ func (c *Core) align(cycle time.Duration) {
 	}
 }
 
-func (c *Core) handleResponse(s ConnID, resp Answer) {
+func (c *Core) handleResponse(s ConnID, resp Response) {
 	if resp.Code == SessionUnknown {
 		c.loseSession(LossUnknown)
 		return
@@ -161,7 +161,7 @@ func (c *Core) handleResponse(s ConnID, resp Answer) {
 	}
 }
 
-func (c *Core) handleCloseResponse(ref Life) {
+func (c *Core) handleCloseResponse(ref Ref) {
 	for i := range c.closing {
 		if c.closing[i].ref == ref {
 			c.closing = append(c.closing[:i], c.closing[i+1:]...)

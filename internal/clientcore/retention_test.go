@@ -19,7 +19,7 @@ func newRevocationFixture(t *testing.T) revocationFixture {
 		t.Fatal(err)
 	}
 	core.Connected(0, 0)
-	core.Receive(0, 0, OpenAnswer{Code: Done, Index: 1})
+	core.Receive(0, 0, OpenResponse{Code: Done, Index: 1})
 	return revocationFixture{core, t}
 }
 
@@ -33,11 +33,11 @@ func (f revocationFixture) request(kind OpKind) uint64 {
 }
 
 func (f revocationFixture) respond(seq uint64, code Code, token uint64) {
-	f.Receive(0, 0, Answer{Life: f.ref, Seq: seq, Code: code, Token: token})
+	f.Receive(0, 0, Response{Ref: f.ref, Seq: seq, Code: code, Token: token})
 }
 
 func (f revocationFixture) revoke(token uint64, pending bool) {
-	f.Receive(0, 0, Revoked{Life: f.ref, Token: token, Pending: pending, Grace: time.Second})
+	f.Receive(0, 0, Revoked{Ref: f.ref, Token: token, Pending: pending, Grace: time.Second})
 }
 
 // revokedGrants counts the grants that were reported as broken or ended.

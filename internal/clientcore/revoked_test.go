@@ -26,7 +26,7 @@ func TestManyBrokenHolds(t *testing.T) {
 					defer core.Receive(
 						now,
 						0,
-						clientcore.KeepAliveAnswer{Life: ka.Life, Number: ka.Number, Code: clientcore.Done},
+						clientcore.KeepAliveResponse{Ref: ka.Ref, Number: ka.Number, Code: clientcore.Done},
 					)
 				}
 			case clientcore.Breaking:
@@ -35,23 +35,23 @@ func TestManyBrokenHolds(t *testing.T) {
 		}
 	}
 	core.Connected(now, 0)
-	receive(clientcore.OpenAnswer{Code: clientcore.Done, Index: 1})
-	ref, _ := core.Life()
+	receive(clientcore.OpenResponse{Code: clientcore.Done, Index: 1})
+	ref, _ := core.Ref()
 	for i := range uint64(holds) {
 		if _, err := core.Do(now, clientcore.Op{Kind: clientcore.OpTry}); err != nil {
 			t.Fatal(err)
 		}
-		receive(clientcore.Answer{Life: ref, Seq: i + 1, Code: clientcore.Granted, Token: i + 1})
+		receive(clientcore.Response{Ref: ref, Seq: i + 1, Code: clientcore.Granted, Token: i + 1})
 	}
 	revokeAll := func() {
 		for i := range uint64(holds) {
-			receive(clientcore.Revoked{Life: ref, Token: i + 1, Pending: true, Grace: grace})
+			receive(clientcore.Revoked{Ref: ref, Token: i + 1, Pending: true, Grace: grace})
 		}
 	}
 	revokeAll()
 	for now < 6*time.Second {
 		now += 500 * time.Millisecond
-		receive(clientcore.Leads{})
+		receive(clientcore.LeaderStatus{})
 	}
 	revokeAll()
 	for token, at := range until {
@@ -75,14 +75,14 @@ func TestGraceStartsAtBreak(t *testing.T) {
 		t.Fatal(err)
 	}
 	core.Connected(0, 0)
-	core.Receive(0, 0, clientcore.OpenAnswer{Code: clientcore.Done, Index: 1})
-	ref, _ := core.Life()
+	core.Receive(0, 0, clientcore.OpenResponse{Code: clientcore.Done, Index: 1})
+	ref, _ := core.Ref()
 	if _, err := core.Do(0, clientcore.Op{Kind: clientcore.OpTry}); err != nil {
 		t.Fatal(err)
 	}
-	core.Receive(0, 0, clientcore.Answer{Life: ref, Seq: 1, Code: clientcore.Granted, Token: 1})
+	core.Receive(0, 0, clientcore.Response{Ref: ref, Seq: 1, Code: clientcore.Granted, Token: 1})
 	core.Output()
-	core.Receive(late, 0, clientcore.Revoked{Life: ref, Token: 1, Pending: true, Grace: grace})
+	core.Receive(late, 0, clientcore.Revoked{Ref: ref, Token: 1, Pending: true, Grace: grace})
 	var deadlines []time.Duration
 	for _, e := range core.Output() {
 		if b, ok := e.(clientcore.Breaking); ok {

@@ -51,7 +51,7 @@ func TestScripts(t *testing.T) {
 type script struct {
 	core  *clientcore.Core
 	names map[clientcore.CallID]string // call names used in the script
-	refs  []clientcore.Life            // all opened sessions, oldest first
+	refs  []clientcore.Ref             // all opened sessions, oldest first
 	id    session.ID                   // ID in the last OpenRequest
 	valid string
 }
@@ -228,7 +228,7 @@ func (s *script) call(a *arguments) clientcore.CallID {
 }
 
 // ref returns the newest session, or the previous one if the line has session=old.
-func (s *script) ref(a *arguments) clientcore.Life {
+func (s *script) ref(a *arguments) clientcore.Ref {
 	back := 1
 	if a.pairs["session"] == "old" {
 		back = 2
@@ -243,45 +243,45 @@ func (s *script) parseMessage(verb string, a *arguments) clientcore.Message {
 	cluster := a.duration(a.pairs["cluster"])
 	switch verb {
 	case "open-response":
-		return clientcore.OpenAnswer{
-			ID:      s.id,
-			Code:    a.code(a.pairs["code"], clientcore.Done),
-			Index:   a.uint(a.pairs["index"]),
-			Cluster: cluster,
-			Body:    a.pairs["reason"],
-			Wait:    a.duration(a.pairs["wait"]),
+		return clientcore.OpenResponse{
+			ID:          s.id,
+			Code:        a.code(a.pairs["code"], clientcore.Done),
+			Index:       a.uint(a.pairs["index"]),
+			ClusterTime: cluster,
+			Body:        a.pairs["reason"],
+			Wait:        a.duration(a.pairs["wait"]),
 		}
 	case "keepalive-response":
-		return clientcore.KeepAliveAnswer{
-			Life: s.ref(a), Number: a.uint(a.word(0)), Code: a.code(a.pairs["code"], clientcore.Done), Cluster: cluster,
+		return clientcore.KeepAliveResponse{
+			Ref: s.ref(a), Number: a.uint(a.word(0)), Code: a.code(a.pairs["code"], clientcore.Done), ClusterTime: cluster,
 		}
 	case "response":
-		return clientcore.Answer{
-			Life: s.ref(
+		return clientcore.Response{
+			Ref: s.ref(
 				a,
 			),
-			Seq:     a.uint(a.word(0)),
-			Code:    a.code(a.word(1), 0),
-			Token:   a.uint(a.pairs["token"]),
-			Cluster: cluster,
-			Wait:    a.duration(a.pairs["wait"]),
+			Seq:         a.uint(a.word(0)),
+			Code:        a.code(a.word(1), 0),
+			Token:       a.uint(a.pairs["token"]),
+			ClusterTime: cluster,
+			Wait:        a.duration(a.pairs["wait"]),
 		}
 	case "revoked", "broken":
 		return clientcore.Revoked{
-			Life: s.ref(
+			Ref: s.ref(
 				a,
 			),
-			Token:   a.uint(a.word(0)),
-			Pending: verb == "broken",
-			Grace:   a.duration(a.pairs["grace"]),
-			Cluster: cluster,
+			Token:       a.uint(a.word(0)),
+			Pending:     verb == "broken",
+			Grace:       a.duration(a.pairs["grace"]),
+			ClusterTime: cluster,
 		}
 	case "close-response":
-		return clientcore.CloseAnswer{Life: s.ref(a)}
+		return clientcore.CloseResponse{Ref: s.ref(a)}
 	case "no-quorum":
 		return clientcore.NoQuorum{}
 	case "leader", "follower":
-		return clientcore.Leads{Itself: verb == "leader"}
+		return clientcore.LeaderStatus{IsLeader: verb == "leader"}
 	default:
 		a.fail("unknown verb %q", verb)
 		return nil
@@ -314,11 +314,11 @@ func (s *script) formatEffect(e clientcore.Effect) string {
 		return fmt.Sprintf("send on %d: %s", e.Slot, s.formatMessage(e.Message))
 	case clientcore.Dial:
 		return fmt.Sprint("dial ", e.Slot)
-	case clientcore.Hang:
+	case clientcore.HangUp:
 		return fmt.Sprint("hang up ", e.Slot)
 	case clientcore.Opened:
-		s.refs = append(s.refs, e.Life)
-		return "OPENED " + formatRef(e.Life)
+		s.refs = append(s.refs, e.Ref)
+		return "OPENED " + formatRef(e.Ref)
 	case clientcore.Jeopardy:
 		return fmt.Sprint("JEOPARDY until ", e.ValidUntil)
 	case clientcore.Safe:
@@ -328,7 +328,7 @@ func (s *script) formatEffect(e clientcore.Effect) string {
 		for _, id := range e.Holds {
 			holds = append(holds, s.name(id))
 		}
-		return fmt.Sprintf("LOST %s by %s, holds [%s]", formatRef(e.Life), e.Cause, strings.Join(holds, " "))
+		return fmt.Sprintf("LOST %s by %s, holds [%s]", formatRef(e.Ref), e.Cause, strings.Join(holds, " "))
 	case clientcore.Acquired:
 		return fmt.Sprintf("ACQUIRED %s token %d", s.name(e.Call), e.Token)
 	case clientcore.Finished:
@@ -354,7 +354,7 @@ func (s *script) name(id clientcore.CallID) string {
 	return cmp.Or(s.names[id], fmt.Sprint("call ", id))
 }
 
-func formatRef(ref clientcore.Life) string {
+func formatRef(ref clientcore.Ref) string {
 	return fmt.Sprintf("%x/%d@%d", ref.ID[:3], ref.ID[15], ref.Index)
 }
 
@@ -364,15 +364,15 @@ func (s *script) formatMessage(msg clientcore.Message) string {
 		s.id = msg.ID
 		return fmt.Sprintf("open %x/%d ttl %v grace %v", msg.ID[:3], msg.ID[15], msg.TTL, msg.Grace)
 	case clientcore.KeepAlive:
-		return fmt.Sprintf("keepalive %d of %s", msg.Number, formatRef(msg.Life))
+		return fmt.Sprintf("keepalive %d of %s", msg.Number, formatRef(msg.Ref))
 	case clientcore.Request:
 		out := fmt.Sprintf("%s seq %d acked %d", formatOp(msg.Op), msg.Seq, msg.Acked)
 		if len(msg.Seen) > 0 {
 			out += fmt.Sprint(" seen ", msg.Seen)
 		}
-		return out + " of " + formatRef(msg.Life)
+		return out + " of " + formatRef(msg.Ref)
 	case clientcore.CloseRequest:
-		return "close " + formatRef(msg.Life)
+		return "close " + formatRef(msg.Ref)
 	default:
 		return fmt.Sprintf("%T", msg)
 	}

@@ -59,7 +59,7 @@ func (a *addressChanges) next(c raft.Config) (raft.Peer, bool) {
 }
 
 // receiveAddress handles an address announcement. It fails unless this node is the leader.
-func (n *Node) receiveAddress(ctx context.Context, from tcp.Asker, address string) error {
+func (n *Node) receiveAddress(ctx context.Context, from tcp.Caller, address string) error {
 	if from.Cluster != n.Cluster || !isValidAddress(address) {
 		return errors.New("address announcement is malformed or comes from another cluster")
 	}
@@ -112,12 +112,12 @@ func (n *Node) sendAddress(ctx context.Context, s raft.Status) {
 		n.addressChanges.record(s.Config, n.Self, n.Address)
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, peers.AskTime)
+	ctx, cancel := context.WithTimeout(ctx, peers.RequestTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
 	for _, p := range s.Config.Peers() {
 		if p.ID != n.Self {
-			wg.Go(func() { _, _ = peers.Ask(ctx, n.Transport, p.Address, peers.Question{Moved: n.Address}) })
+			wg.Go(func() { _, _ = peers.Call(ctx, n.Transport, p.Address, peers.Request{NewAddress: n.Address}) })
 		}
 	}
 	wg.Wait()

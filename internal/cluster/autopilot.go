@@ -33,7 +33,7 @@ type autopilot struct {
 type observation struct{ healthySince, silentSince time.Time }
 
 // RunAutopilot runs autopilot until ctx is done. It is idle while this node is not the leader.
-func (n *Node) Autopilot(ctx context.Context) error {
+func (n *Node) RunAutopilot(ctx context.Context) error {
 	a := &autopilot{n: n, observations: map[raft.PeerID]*observation{}}
 	ticker := time.NewTicker(autopilotInterval)
 	defer ticker.Stop()
@@ -43,7 +43,7 @@ func (n *Node) Autopilot(ctx context.Context) error {
 			return nil
 		case <-ticker.C:
 		}
-		if a.n.Role.Now().Role != raft.Leader {
+		if a.n.Role.Current().Role != raft.Leader {
 			continue
 		}
 		if err := a.step(ctx, time.Now()); err != nil && ctx.Err() == nil && !isTransient(err) {
@@ -103,14 +103,14 @@ func (n *Node) relays(c raft.Config) map[string]string {
 func (a *autopilot) nextApplicant(s raft.Status, members []membership.Member) (raft.Peer, bool) {
 	applicants := slices.DeleteFunc(slices.Clone(members), func(m membership.Member) bool {
 		return m.Status != membership.Alive || !m.Joining || m.Cluster != membership.ClusterID(a.n.Cluster) ||
-			s.Config.Contains(peers.IDOf(m.Peer))
+			s.Config.Contains(peers.RaftID(m.Peer))
 	})
 	if len(applicants) == 0 {
 		return raft.Peer{}, false
 	}
 	m := applicants[a.applicantCursor%len(applicants)]
 	a.applicantCursor++
-	return raft.Peer{ID: peers.IDOf(m.Peer), Address: m.Raft}, true
+	return raft.Peer{ID: peers.RaftID(m.Peer), Address: m.Raft}, true
 }
 
 // admit attempts to admit p and reports whether it succeeded. It logs each new reason for a
@@ -166,7 +166,7 @@ func (a *autopilot) observe(now time.Time, s raft.Status, members []membership.M
 		}
 		// Without gossip, only the contact with the leader counts.
 		absentFromGossip := true
-		hasID := func(m membership.Member) bool { return peers.IDOf(m.Peer) == p.ID }
+		hasID := func(m membership.Member) bool { return peers.RaftID(m.Peer) == p.ID }
 		if i := slices.IndexFunc(members, hasID); i >= 0 {
 			server.Gossip = members[i].Status
 			absentFromGossip = members[i].Status != membership.Alive

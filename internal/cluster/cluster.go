@@ -25,16 +25,16 @@ type Options struct {
 	Transport *tcp.Transport
 	Gossip    *membership.Gossip // nil if gossip is disabled
 	Directory *peers.Directory
-	Role      *Role
+	Role      *RoleTracker
 	// Relay returns the relay via which the leader reaches a member, or the zero ID if there is
 	// none.
 	Relay func(raft.PeerID) raft.PeerID
 	// NodeInfo returns this node's clock readings and versions.
-	Reading func() *peers.Reading
-	Policy  membership.Policy // autopilot policy
+	NodeInfo func() *peers.NodeInfo
+	Policy   membership.Policy // autopilot policy
 
 	// AdmissionErr, if not nil, is the error with which this node rejects every new member.
-	NoAdmission error
+	AdmissionErr error
 
 	ElectionTimeout time.Duration
 	Logger          *slog.Logger
@@ -59,23 +59,23 @@ func New(o Options) *Node {
 // HandleRequest handles a cluster command, a health request or an address announcement from another
 // node. Only the leader executes them, and only for members. Requests are never forwarded, because
 // two nodes may each consider the other the leader.
-func (n *Node) Answer(ctx context.Context, from tcp.Asker, req *peers.Question) (resp peers.Reply, err error) {
+func (n *Node) HandleRequest(ctx context.Context, from tcp.Caller, req *peers.Request) (resp peers.Response, err error) {
 	isMember, err := n.isMember(ctx, from)
-	isLeader := n.Role.Now().Role == raft.Leader
+	isLeader := n.Role.Current().Role == raft.Leader
 	switch {
 	case err != nil:
-	case req.Order == nil && req.Moved == "" && !isMember:
+	case req.Command == nil && req.NewAddress == "" && !isMember:
 		resp.Health, err = n.healthForNonMember(ctx, from)
-	case req.Order != nil && from.Cluster != n.Cluster:
+	case req.Command != nil && from.Cluster != n.Cluster:
 		err = errors.New("commands are accepted only from nodes of the same cluster")
 	case isLeader && !isMember && from.Cluster == n.Cluster:
 		err = errNotMember
-	case req.Moved != "":
-		err = n.receiveAddress(ctx, from, req.Moved)
-	case req.Order != nil && !isLeader:
+	case req.NewAddress != "":
+		err = n.receiveAddress(ctx, from, req.NewAddress)
+	case req.Command != nil && !isLeader:
 		err = fmt.Errorf("%w; it is safe to retry the command", ErrNotLeader)
-	case req.Order != nil:
-		resp.Done, err = n.executeAsLeader(ctx, *req.Order)
+	case req.Command != nil:
+		resp.Result, err = n.executeAsLeader(ctx, *req.Command)
 	case !isLeader:
 		err = ErrNotLeader
 	default:
@@ -95,7 +95,7 @@ func (n *Node) gossipMembers() []membership.Member {
 // gossipMember returns the gossip record of a node, if there is one.
 func (n *Node) gossipMember(id raft.PeerID) (membership.Member, bool) {
 	for _, m := range n.gossipMembers() {
-		if peers.IDOf(m.Peer) == id {
+		if peers.RaftID(m.Peer) == id {
 			return m, true
 		}
 	}

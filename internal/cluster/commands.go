@@ -18,14 +18,14 @@ var ErrNotLeader = peers.WithCode(peers.CodeNotLeader, errors.New("this node is 
 // Execute runs an admin command on the leader, forwarding it if necessary, and returns a
 // description of the result. It retries if the command reaches a former leader, because news of an
 // election takes time to spread.
-func (n *Node) Order(ctx context.Context, cmd peers.Order) (string, error) {
+func (n *Node) Execute(ctx context.Context, cmd peers.ClusterCommand) (string, error) {
 	return retry(ctx, commandTimeout, commandRetryInterval, func() (result string, retryable bool, err error) {
 		result, err = n.executeOnce(ctx, cmd)
 		return result, peers.CodeOf(err) == peers.CodeNotLeader, err
 	})
 }
 
-func (n *Node) executeOnce(ctx context.Context, cmd peers.Order) (string, error) {
+func (n *Node) executeOnce(ctx context.Context, cmd peers.ClusterCommand) (string, error) {
 	if err := n.Removal(); err != nil {
 		return "", err
 	}
@@ -38,10 +38,10 @@ func (n *Node) executeOnce(ctx context.Context, cmd peers.Order) (string, error)
 	}
 	i := slices.IndexFunc(s.Config.Peers(), func(p raft.Peer) bool { return p.ID == s.Leader })
 	if i < 0 {
-		return "", n.NoLeader(ctx)
+		return "", n.NoLeaderError(ctx)
 	}
-	resp, err := peers.Ask(ctx, n.Transport, s.Config.Peers()[i].Address, peers.Question{Order: &cmd})
-	return resp.Done, err
+	resp, err := peers.Call(ctx, n.Transport, s.Config.Peers()[i].Address, peers.Request{Command: &cmd})
+	return resp.Result, err
 }
 
 // Retry interval and timeout of a command that is blocked by an election or by another
@@ -53,7 +53,7 @@ const (
 
 // executeAsLeader runs a command on the leader. It waits for any configuration change in progress
 // before it starts, and returns when its own change has completed.
-func (n *Node) executeAsLeader(ctx context.Context, cmd peers.Order) (result string, err error) {
+func (n *Node) executeAsLeader(ctx context.Context, cmd peers.ClusterCommand) (result string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	ticker := time.NewTicker(commandRetryInterval)
@@ -70,7 +70,7 @@ func (n *Node) executeAsLeader(ctx context.Context, cmd peers.Order) (result str
 			!errors.Is(err, errVoterPending) {
 			return "", err
 		}
-		if result != "" && n.Role.Now().Role != raft.Leader {
+		if result != "" && n.Role.Current().Role != raft.Leader {
 			return result, nil // the command removed, demoted or replaced this leader
 		}
 		select {
@@ -83,18 +83,18 @@ func (n *Node) executeAsLeader(ctx context.Context, cmd peers.Order) (result str
 
 // attemptCommand makes one attempt to execute a command on the leader and returns a description of
 // the result.
-func (n *Node) attemptCommand(ctx context.Context, s raft.Status, cmd peers.Order) (string, error) {
-	if cmd.Kind == peers.OrderEndWait {
+func (n *Node) attemptCommand(ctx context.Context, s raft.Status, cmd peers.ClusterCommand) (string, error) {
+	if cmd.Kind == peers.CommandEndWait {
 		return n.endWait(ctx, s, cmd)
 	}
-	if cmd.Kind == peers.OrderTransfer && cmd.Node == "" {
+	if cmd.Kind == peers.CommandTransfer && cmd.Node == "" {
 		return n.transfer(ctx, s, raft.Peer{})
 	}
 	p, err := n.resolveTarget(s, cmd)
 	if err != nil {
 		return "", err
 	}
-	if cmd.Kind == peers.OrderTransfer {
+	if cmd.Kind == peers.CommandTransfer {
 		return n.transfer(ctx, s, p)
 	}
 	name := n.displayName(p.ID)
@@ -109,13 +109,13 @@ func (n *Node) attemptCommand(ctx context.Context, s raft.Status, cmd peers.Orde
 		return name + " is already a learner", nil
 	}
 	var displaced raft.Peer
-	if cmd.Kind == peers.OrderPromote && !cmd.Force {
+	if cmd.Kind == peers.CommandPromote && !cmd.Force {
 		if displaced, err = n.voterToDisplace(s, p); err != nil {
 			return "", err
 		}
 	}
 	if !displaced.ID.IsZero() {
-		next, _ = nextConfig(next, displaced, peers.OrderDemote) // fails only for an unknown kind
+		next, _ = nextConfig(next, displaced, peers.CommandDemote) // fails only for an unknown kind
 	}
 	if err := n.checkQuorum(s, next, cmd.Force); err != nil {
 		return "", err
@@ -129,22 +129,22 @@ func (n *Node) attemptCommand(ctx context.Context, s raft.Status, cmd peers.Orde
 			"if it is lost, run: lockd cluster remove %v", n.displayName(displaced.ID), displaced.ID)
 	}
 	result += n.toleranceWarning(s, next)
-	if cmd.Kind == peers.OrderDemote && n.wantsVote(p.ID) {
+	if cmd.Kind == peers.CommandDemote && n.wantsVote(p.ID) {
 		result += ". The node still requests promotion and will be promoted again unless it is restarted as a non-voter"
 	}
 	return result, nil
 }
 
 // describeChange returns the message for a completed promotion, demotion or removal.
-func describeChange(kind peers.OrderKind, name string, voters int) string {
+func describeChange(kind peers.CommandKind, name string, voters int) string {
 	count := fmt.Sprintf("%d voters", voters)
 	if voters == 1 {
 		count = "1 voter"
 	}
 	switch kind {
-	case peers.OrderPromote:
+	case peers.CommandPromote:
 		return fmt.Sprintf("promoted %s to voter (%s)", name, count)
-	case peers.OrderDemote:
+	case peers.CommandDemote:
 		return fmt.Sprintf("demoted %s to learner (%s)", name, count)
 	default:
 		return fmt.Sprintf("removed %s (%s)", name, count)
@@ -152,24 +152,24 @@ func describeChange(kind peers.OrderKind, name string, voters int) string {
 }
 
 // nextConfig returns the configuration that results from applying a command of the given kind to p.
-func nextConfig(c raft.Config, p raft.Peer, kind peers.OrderKind) (raft.Config, error) {
+func nextConfig(c raft.Config, p raft.Peer, kind peers.CommandKind) (raft.Config, error) {
 	without := func(list []raft.Peer) []raft.Peer {
 		return slices.DeleteFunc(slices.Clone(list), func(q raft.Peer) bool { return q.ID == p.ID })
 	}
 	switch voter := c.IsVoter(p.ID); kind {
-	case peers.OrderPromote:
+	case peers.CommandPromote:
 		if voter {
 			return c, nil
 		}
 		return raft.Config{Voters: append(without(c.Voters), p), Learners: without(c.Learners)}, nil
-	case peers.OrderDemote:
+	case peers.CommandDemote:
 		if !voter {
 			return c, nil
 		}
 		return raft.Config{Voters: without(c.Voters), Learners: append(without(c.Learners), p)}, nil
-	case peers.OrderRemove:
+	case peers.CommandRemove:
 		return raft.Config{Voters: without(c.Voters), Learners: without(c.Learners)}, nil
-	case peers.OrderTransfer, peers.OrderEndWait:
+	case peers.CommandTransfer, peers.CommandEndWait:
 	}
 	return raft.Config{}, fmt.Errorf("unknown command %q", kind)
 }
@@ -226,9 +226,9 @@ func (n *Node) transfer(ctx context.Context, s raft.Status, target raft.Peer) (s
 	if err := n.Raft.Transfer(ctx, target.ID); err != nil {
 		return "", err
 	}
-	if err := n.Role.Await(ctx, n.ElectionTimeout,
-		func(state raft.Standing) bool { return state.Role != raft.Leader && !state.Leader.IsZero() }); err != nil {
+	if err := n.Role.WaitTimeout(ctx, n.ElectionTimeout,
+		func(state raft.SoftState) bool { return state.Role != raft.Leader && !state.Leader.IsZero() }); err != nil {
 		return "", fmt.Errorf("no other node became the leader: %w", err)
 	}
-	return "transferred leadership to " + n.Directory.Name(n.Role.Now().Leader), nil
+	return "transferred leadership to " + n.Directory.Name(n.Role.Current().Leader), nil
 }

@@ -12,10 +12,10 @@ import (
 )
 
 // NoWaitResult is the result of [peers.CommandEndWait] if there is no wait to end.
-const NoWait = "there is no wait to end; the cluster grants locks"
+const NoWaitResult = "there is no wait to end; the cluster grants locks"
 
 // endWait executes [peers.CommandEndWait] on the leader.
-func (n *Node) endWait(ctx context.Context, s raft.Status, cmd peers.Order) (string, error) {
+func (n *Node) endWait(ctx context.Context, s raft.Status, cmd peers.ClusterCommand) (string, error) {
 	if cmd.Node != "" || cmd.Force {
 		return "", fmt.Errorf("the %s command does not accept a node or the force option", cmd.Kind)
 	}
@@ -27,7 +27,7 @@ func (n *Node) endWait(ctx context.Context, s raft.Status, cmd peers.Order) (str
 	case err != nil:
 		return "", err
 	case remaining == 0:
-		return NoWait, nil
+		return NoWaitResult, nil
 	}
 	n.Logger.Warn("ended the post-restore wait early", slog.Duration("remaining", remaining))
 	return fmt.Sprintf("ended the wait %v early; the cluster grants locks", remaining.Round(time.Second)), nil

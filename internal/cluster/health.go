@@ -76,7 +76,7 @@ func (c *healthCache) serverHealth(s membership.Server, p membership.Policy) pee
 	case s.Voter:
 		server.Role = "voter"
 	}
-	hasID := func(m membership.Member) bool { return peers.IDOf(m.Peer).String() == s.ID }
+	hasID := func(m membership.Member) bool { return peers.RaftID(m.Peer).String() == s.ID }
 	if i := slices.IndexFunc(c.members, hasID); i >= 0 {
 		server.Gossip = c.members[i].Status.String()
 	}
@@ -106,9 +106,9 @@ func (n *Node) healthOnce(ctx context.Context) (*peers.ClusterHealth, error) {
 	}
 	i := slices.IndexFunc(s.Config.Peers(), func(p raft.Peer) bool { return p.ID == s.Leader })
 	if i < 0 {
-		return nil, n.NoLeader(ctx)
+		return nil, n.NoLeaderError(ctx)
 	}
-	resp, err := peers.Ask(ctx, n.Transport, s.Config.Peers()[i].Address, peers.Question{Health: true})
+	resp, err := peers.Call(ctx, n.Transport, s.Config.Peers()[i].Address, peers.Request{Health: true})
 	if err == nil && resp.Health == nil {
 		err = errors.New("the leader's response contains no health report")
 	}
@@ -120,7 +120,7 @@ func (n *Node) healthOnce(ctx context.Context) (*peers.ClusterHealth, error) {
 
 // NoLeaderError returns an error that explains why this node has no leader. It queries the other
 // members, because a removed node cannot detect its removal from its own log.
-func (n *Node) NoLeader(ctx context.Context) error {
+func (n *Node) NoLeaderError(ctx context.Context) error {
 	if err := n.Removal(); err != nil {
 		return err
 	}
@@ -136,7 +136,7 @@ func (n *Node) NoLeader(ctx context.Context) error {
 		)
 		return n.withMismatches(err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, peers.AskTime)
+	ctx, cancel := context.WithTimeout(ctx, peers.RequestTimeout)
 	defer cancel()
 	reports := make(chan *peers.ClusterHealth, len(members))
 	for _, p := range members {
@@ -162,7 +162,7 @@ func (n *Node) NoLeader(ctx context.Context) error {
 // fetchHealth requests a health report from the node at address. It returns nil if the request
 // fails or if the node belongs to another cluster, which may have taken over a member's address.
 func (n *Node) fetchHealth(ctx context.Context, address string) *peers.ClusterHealth {
-	resp, err := peers.Ask(ctx, n.Transport, address, peers.Question{Health: true})
+	resp, err := peers.Call(ctx, n.Transport, address, peers.Request{Health: true})
 	if err != nil || resp.Health == nil {
 		return nil
 	}
@@ -180,7 +180,7 @@ func (n *Node) isListed(h *peers.ClusterHealth) bool {
 
 // LogLeaderLoss runs until ctx is done. It logs why this node has no leader once the same reason
 // has been found twice in a row, and logs again when the node has a leader.
-func (n *Node) TellNoLeader(ctx context.Context) error {
+func (n *Node) LogLeaderLoss(ctx context.Context) error {
 	const interval = 10 * time.Second
 	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
@@ -194,7 +194,7 @@ func (n *Node) TellNoLeader(ctx context.Context) error {
 		if n.Removal() != nil {
 			continue // already logged
 		}
-		if leader := n.Role.Now().Leader; !leader.IsZero() {
+		if leader := n.Role.Current().Leader; !leader.IsZero() {
 			if logged != "" {
 				n.Logger.Info("this node has a leader again", slog.String("leader", n.Directory.Name(leader)))
 			}
@@ -202,8 +202,8 @@ func (n *Node) TellNoLeader(ctx context.Context) error {
 			continue
 		}
 		// NoLeaderError can take seconds, so the leader is checked again afterward.
-		reason := n.NoLeader(ctx).Error()
-		if reason == previous && reason != logged && n.Role.Now().Leader.IsZero() && ctx.Err() == nil {
+		reason := n.NoLeaderError(ctx).Error()
+		if reason == previous && reason != logged && n.Role.Current().Leader.IsZero() && ctx.Err() == nil {
 			n.Logger.Warn("this node has no leader", slog.String("why", reason))
 			logged = reason
 		}
@@ -217,7 +217,7 @@ func (n *Node) TellNoLeader(ctx context.Context) error {
 //
 // On success it returns "NAME is " followed by format, which must contain one verb for the cluster
 // ID.
-func (n *Node) Admission(ctx context.Context, format string) (string, error) {
+func (n *Node) ConfirmMembership(ctx context.Context, format string) (string, error) {
 	ticker := time.NewTicker(autopilotInterval)
 	defer ticker.Stop()
 	const maxAttempts = 4

@@ -31,7 +31,7 @@ func (n *Node) Locate(ctx context.Context, clusterName string) (*peers.Location,
 	if err != nil {
 		return nil, err
 	}
-	l := &peers.Location{ClusterName: clusterName, Leads: s.Role == raft.Leader}
+	l := &peers.Location{ClusterName: clusterName, IsLeader: s.Role == raft.Leader}
 	for _, p := range s.Config.Peers() {
 		l.Members = append(l.Members, p.ID)
 		if p.ID == s.Leader {
@@ -63,17 +63,17 @@ func (n *Node) JoinLeaderGossip(ctx context.Context) error {
 
 // joinLeaderGossip makes one attempt, unless gossip already reports the leader as alive.
 func (n *Node) joinLeaderGossip(ctx context.Context) error {
-	if m, ok := n.gossipMember(n.Role.Now().Leader); ok && m.Status == membership.Alive {
+	if m, ok := n.gossipMember(n.Role.Current().Leader); ok && m.Status == membership.Alive {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, peers.AskTime)
+	ctx, cancel := context.WithTimeout(ctx, peers.RequestTimeout)
 	defer cancel()
 	s, _, err := n.Raft.Status(ctx)
 	i := slices.IndexFunc(s.Config.Peers(), func(p raft.Peer) bool { return p.ID == s.Leader })
 	if err != nil || i < 0 {
 		return err
 	}
-	resp, err := peers.Ask(ctx, n.Transport, s.Config.Peers()[i].Address, peers.Question{Locate: true})
+	resp, err := peers.Call(ctx, n.Transport, s.Config.Peers()[i].Address, peers.Request{Locate: true})
 	if err != nil || resp.Location == nil || resp.Location.Gossip == "" {
 		return err
 	}
@@ -82,7 +82,7 @@ func (n *Node) joinLeaderGossip(ctx context.Context) error {
 
 // HandleJoin handles a request for admission that arrives on the Raft port. The sender retries the
 // request until it receives a configuration that includes it.
-func (n *Node) Join(ctx context.Context, from tcp.Asker) error {
+func (n *Node) HandleJoin(ctx context.Context, from tcp.Caller) error {
 	s, _, err := n.Raft.Status(ctx)
 	switch {
 	case err != nil:
@@ -111,8 +111,8 @@ func (n *Node) Join(ctx context.Context, from tcp.Asker) error {
 // If p replaces a member, admit first removes that member. Removing a silent member never lowers
 // fault tolerance, whereas a dead voter next to its replacement enlarges the quorum.
 func (n *Node) admit(ctx context.Context, s raft.Status, p raft.Peer) error {
-	if n.NoAdmission != nil {
-		return n.NoAdmission
+	if n.AdmissionErr != nil {
+		return n.AdmissionErr
 	}
 	if s.Config.Joint() || !n.upgrader.admissionMu.TryLock() {
 		return errAdmissionPending
@@ -195,7 +195,7 @@ func (n *Node) isReplaced(ctx context.Context, s raft.Status, member, p raft.Pee
 // removePredecessor removes a replaced member. It returns errAdmissionPending on success, because
 // the replacement is added by a separate configuration change.
 func (n *Node) removePredecessor(ctx context.Context, s raft.Status, old raft.Peer, name string) error {
-	next, err := nextConfig(s.Config, old, peers.OrderRemove)
+	next, err := nextConfig(s.Config, old, peers.CommandRemove)
 	if err == nil {
 		_, err = n.Raft.Reconfigure(ctx, s.Config.Index, next)
 	}

@@ -24,10 +24,10 @@ func (n *Node) KeyRecipients(ctx context.Context) ([]membership.Peer, error) {
 	}
 	isFormerMember := func(m membership.Member) bool {
 		return m.Status == membership.Alive && m.Cluster == n.Cluster && !m.Joining &&
-			!s.Config.Contains(peers.IDOf(m.Peer))
+			!s.Config.Contains(peers.RaftID(m.Peer))
 	}
 	if len(s.Config.Peers()) > 0 && slices.ContainsFunc(n.gossipMembers(), isFormerMember) {
-		ctx, cancel := context.WithTimeout(ctx, peers.AskTime)
+		ctx, cancel := context.WithTimeout(ctx, peers.RequestTimeout)
 		defer cancel()
 		if _, err := n.Raft.Read(ctx); err != nil {
 			return nil, fmt.Errorf("confirm the members with the leader: %w", err)

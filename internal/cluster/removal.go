@@ -48,9 +48,9 @@ func (n *Node) Removal() error {
 // follower does not contain it. A node without a leader therefore queries the other nodes. Contact
 // from a leader clears the removal, because a new leader may discard an uncommitted configuration.
 func (n *Node) WatchRemoval(ctx context.Context, onChange func(removal error)) error {
-	hasLeader := func(s raft.Standing) bool { return !s.Leader.IsZero() }
+	hasLeader := func(s raft.SoftState) bool { return !s.Leader.IsZero() }
 	for round := 0; ctx.Err() == nil; round++ {
-		if removal := n.checkRemoval(ctx, round); removal != nil && !hasLeader(n.Role.Now()) {
+		if removal := n.checkRemoval(ctx, round); removal != nil && !hasLeader(n.Role.Current()) {
 			n.removal.Store(&removal)
 			onChange(removal)
 			if n.Role.Wait(ctx, hasLeader) != nil {
@@ -60,11 +60,11 @@ func (n *Node) WatchRemoval(ctx context.Context, onChange func(removal error)) e
 			onChange(nil)
 			n.Logger.Info("this node is a member again and accepts clients")
 		}
-		if n.Role.Await(ctx, removalInterval, hasLeader) != nil {
+		if n.Role.WaitTimeout(ctx, removalInterval, hasLeader) != nil {
 			continue
 		}
-		for n.Role.Wait(ctx, func(s raft.Standing) bool { return !hasLeader(s) }) == nil {
-			if n.Role.Await(ctx, removalDelay, hasLeader) != nil {
+		for n.Role.Wait(ctx, func(s raft.SoftState) bool { return !hasLeader(s) }) == nil {
+			if n.Role.WaitTimeout(ctx, removalDelay, hasLeader) != nil {
 				break
 			}
 		}
@@ -113,7 +113,7 @@ func (n *Node) addressesToQuery(c raft.Config, round int) []string {
 		}
 	}
 	for _, m := range n.gossipMembers() {
-		id := peers.IDOf(m.Peer)
+		id := peers.RaftID(m.Peer)
 		if m.Status == membership.Alive && m.Cluster == n.Cluster && id != n.Self && !c.Contains(id) {
 			others = append(others, m.Raft)
 		}
@@ -125,7 +125,7 @@ func (n *Node) addressesToQuery(c raft.Config, round int) []string {
 }
 
 // isMember reports whether the sender of a request is in this node's latest configuration.
-func (n *Node) isMember(ctx context.Context, from tcp.Asker) (bool, error) {
+func (n *Node) isMember(ctx context.Context, from tcp.Caller) (bool, error) {
 	s, _, err := n.Raft.Status(ctx)
 	return err == nil && from.Cluster == n.Cluster && s.Config.Contains(from.ID), err
 }
@@ -135,8 +135,8 @@ func (n *Node) isMember(ctx context.Context, from tcp.Asker) (bool, error) {
 //
 // Followers respond too, because the removed node may not have the current leader's address. The
 // linearizable read ensures that a lagging node does not report a new member as removed.
-func (n *Node) healthForNonMember(ctx context.Context, from tcp.Asker) (*peers.ClusterHealth, error) {
-	state := n.Role.Now()
+func (n *Node) healthForNonMember(ctx context.Context, from tcp.Caller) (*peers.ClusterHealth, error) {
+	state := n.Role.Current()
 	if state.Leader.IsZero() || from.Cluster != n.Cluster && state.Role != raft.Leader {
 		return nil, ErrNotLeader
 	}

@@ -10,17 +10,17 @@ import (
 
 // A RoleTracker holds the node's current Raft state, and lets goroutines wait for it to change. It
 // is safe for concurrent use.
-type Role struct {
+type RoleTracker struct {
 	mu      sync.Mutex // guards the fields below
-	state   raft.Standing
+	state   raft.SoftState
 	changed chan struct{} // closed and replaced by Set
 }
 
 // NewRoleTracker returns a RoleTracker for a node that has no leader yet.
-func NewRole() *Role { return &Role{changed: make(chan struct{})} }
+func NewRoleTracker() *RoleTracker { return &RoleTracker{changed: make(chan struct{})} }
 
 // Set stores a new state and wakes all waiters.
-func (r *Role) Set(state raft.Standing) {
+func (r *RoleTracker) Set(state raft.SoftState) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.state = state
@@ -29,20 +29,20 @@ func (r *Role) Set(state raft.Standing) {
 }
 
 // Get returns the current state and a channel that is closed on the next change.
-func (r *Role) Get() (state raft.Standing, changed <-chan struct{}) {
+func (r *RoleTracker) Get() (state raft.SoftState, changed <-chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.state, r.changed
 }
 
 // Current returns the current state.
-func (r *Role) Now() raft.Standing {
+func (r *RoleTracker) Current() raft.SoftState {
 	state, _ := r.Get()
 	return state
 }
 
 // Wait blocks until the state satisfies cond. If ctx is done first, it returns the context's cause.
-func (r *Role) Wait(ctx context.Context, cond func(raft.Standing) bool) error {
+func (r *RoleTracker) Wait(ctx context.Context, cond func(raft.SoftState) bool) error {
 	for {
 		state, changed := r.Get()
 		if cond(state) {
@@ -57,7 +57,7 @@ func (r *Role) Wait(ctx context.Context, cond func(raft.Standing) bool) error {
 }
 
 // WaitTimeout is like Wait, with a timeout.
-func (r *Role) Await(ctx context.Context, timeout time.Duration, cond func(raft.Standing) bool) error {
+func (r *RoleTracker) WaitTimeout(ctx context.Context, timeout time.Duration, cond func(raft.SoftState) bool) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return r.Wait(ctx, cond)

@@ -14,7 +14,7 @@ import (
 // A dead node and its replacement may have the same name. Only a reachable node can be promoted or
 // become the leader, so those commands select the reachable one. A removal or demotion requires the
 // ID, because a retry of a command that selected the dead node would affect the replacement.
-func (n *Node) resolveTarget(s raft.Status, cmd peers.Order) (raft.Peer, error) {
+func (n *Node) resolveTarget(s raft.Status, cmd peers.ClusterCommand) (raft.Peer, error) {
 	var matches, unnamed []raft.Peer
 	var names []string
 	for _, p := range s.Config.Peers() {
@@ -36,7 +36,7 @@ func (n *Node) resolveTarget(s raft.Status, cmd peers.Order) (raft.Peer, error) 
 	live := slices.DeleteFunc(slices.Clone(matches), func(p raft.Peer) bool { return !n.isReachable(s, p.ID) })
 	switch {
 	case len(live) != 1:
-	case cmd.Kind == peers.OrderPromote || cmd.Kind == peers.OrderTransfer:
+	case cmd.Kind == peers.CommandPromote || cmd.Kind == peers.CommandTransfer:
 		matches = live
 	case !cmd.Force:
 		// A node that died before this process started has no known name, so it may be the intended

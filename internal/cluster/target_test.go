@@ -15,7 +15,7 @@ import (
 // namedPeer returns a peer whose node ID is derived from name, in the cluster that
 // leaderWithReplacement creates.
 func namedPeer(name string, incarnation uint64, address string) raft.Peer {
-	return raft.Peer{ID: raft.PeerID{Node: nodestore.NodeIDOf("c", name), Incarnation: incarnation}, Address: address}
+	return raft.Peer{ID: raft.PeerID{Node: nodestore.DeriveNodeID("c", name), Incarnation: incarnation}, Address: address}
 }
 
 // leaderWithReplacement returns the leader n1 of a cluster with the voters n1, n2 and dead, and a
@@ -39,18 +39,18 @@ func TestResolveNameSharedByDeadNodeAndReplacement(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			n, s, learner := leaderWithReplacement(dead)
-			for _, kind := range []peers.OrderKind{peers.OrderRemove, peers.OrderDemote} {
-				p, err := n.resolveTarget(s, peers.Order{Kind: kind, Node: "n3"})
+			for _, kind := range []peers.CommandKind{peers.CommandRemove, peers.CommandDemote} {
+				p, err := n.resolveTarget(s, peers.ClusterCommand{Kind: kind, Node: "n3"})
 				want := dead.ID.String() + " (unreachable voter"
 				if !errors.Is(err, peers.ErrNode) || !strings.Contains(err.Error(), want) {
 					t.Errorf("%s n3 = %v, %v; want an error with the ID of the dead node", kind, p, err)
 				}
-				if p, err := n.resolveTarget(s, peers.Order{Kind: kind, Node: dead.ID.String()}); err != nil ||
+				if p, err := n.resolveTarget(s, peers.ClusterCommand{Kind: kind, Node: dead.ID.String()}); err != nil ||
 					p != dead {
 					t.Errorf("%s by ID = %v, %v; want %v", kind, p, err, dead)
 				}
 			}
-			if p, err := n.resolveTarget(s, peers.Order{Kind: peers.OrderPromote, Node: "n3"}); err != nil ||
+			if p, err := n.resolveTarget(s, peers.ClusterCommand{Kind: peers.CommandPromote, Node: "n3"}); err != nil ||
 				p != learner {
 				t.Errorf("promote n3 = %v, %v; want %v", p, err, learner)
 			}

@@ -47,14 +47,14 @@ var errNotResponding = errors.New("not responding")
 
 // UpgradeBlockers describes the members that prevent the cluster version from being raised, with
 // the reason for each. It reads the replicated state.
-func (n *Node) HeldBackBy() []string { return n.upgrader.describeBlockers(nil) }
+func (n *Node) UpgradeBlockers() []string { return n.upgrader.describeBlockers(nil) }
 
 // IncompatibleMembers is like UpgradeBlockers, but omits unresponsive members. It is intended for
 // callers that check the reachability of all nodes separately.
-func (n *Node) HeldByBuilds() []string { return n.upgrader.describeBlockers(errNotResponding) }
+func (n *Node) IncompatibleMembers() []string { return n.upgrader.describeBlockers(errNotResponding) }
 
 func (u *upgrader) describeBlockers(except error) (blockers []string) {
-	if u.n.Reading().Cluster >= locktable.VersionMax {
+	if u.n.NodeInfo().ClusterVersion >= locktable.MaxVersion {
 		return nil
 	}
 	u.mu.Lock()
@@ -78,15 +78,15 @@ func (n *Node) RaiseVersion(ctx context.Context) error {
 			return nil
 		case <-timer.C:
 		}
-		if u.n.Reading().Cluster >= locktable.VersionMax {
+		if u.n.NodeInfo().ClusterVersion >= locktable.MaxVersion {
 			timer.Reset(maxUpgradeBackoff)
 			continue
 		}
-		before := u.n.Reading().Cluster
+		before := u.n.NodeInfo().ClusterVersion
 		if err := u.step(ctx); err != nil && ctx.Err() == nil && !isTransient(err) {
 			u.n.Logger.Warn("failed to raise the cluster version; retrying", slog.Any("error", err))
 		}
-		if u.n.Reading().Cluster > before {
+		if u.n.NodeInfo().ClusterVersion > before {
 			timer.Reset(0) // try the next version immediately
 		} else {
 			timer.Reset(backoff)
@@ -105,7 +105,7 @@ func (u *upgrader) step(ctx context.Context) error {
 	if err != nil || len(s.Config.Peers()) == 0 {
 		return err
 	}
-	next := u.n.Reading().Cluster + 1
+	next := u.n.NodeInfo().ClusterVersion + 1
 	blockers := u.findBlockers(ctx, s.Config.Peers(), next)
 	u.setBlockers(blockers)
 	if len(blockers) > 0 || s.Role != raft.Leader || !s.Ready || s.Config.Joint() {
@@ -117,7 +117,7 @@ func (u *upgrader) step(ctx context.Context) error {
 	if err := u.n.Leader.Upgrade(ctx, s.Term, next); err != nil {
 		return err
 	}
-	if u.n.Reading().Cluster < next { // the lock table had pending work and did not upgrade
+	if u.n.NodeInfo().ClusterVersion < next { // the lock table had pending work and did not upgrade
 		return nil
 	}
 	u.n.Logger.Info("raised the cluster version; builds that do not support it can no longer join",
@@ -145,19 +145,19 @@ func (u *upgrader) findBlockers(ctx context.Context, members []raft.Peer, versio
 
 // checkMember returns an error if member p does not support version or is configured not to use it.
 func (u *upgrader) checkMember(ctx context.Context, p raft.Peer, version uint64) error {
-	info := u.n.Reading()
+	info := u.n.NodeInfo()
 	if p.ID != u.n.Self {
-		resp, err := peers.Ask(ctx, u.n.Transport, p.Address, peers.Question{Clock: true})
-		if err != nil || resp.Clock == nil || !resp.Clock.Peer.IsZero() && resp.Clock.Peer != p.ID {
+		resp, err := peers.Call(ctx, u.n.Transport, p.Address, peers.Request{Info: true})
+		if err != nil || resp.Info == nil || !resp.Info.Peer.IsZero() && resp.Info.Peer != p.ID {
 			return errNotResponding
 		}
-		info = resp.Clock
+		info = resp.Info
 	}
-	switch supported := max(info.Applies, locktable.VersionFirst); {
+	switch supported := max(info.MaxSupportedVersion, locktable.VersionFirst); {
 	case supported < version:
 		return fmt.Errorf("build %s supports cluster versions up to %d", info.Version, supported)
-	case info.Hold != 0 && info.Hold < version:
-		return fmt.Errorf("configured to stay at cluster version %d", info.Hold)
+	case info.MaxAllowedVersion != 0 && info.MaxAllowedVersion < version:
+		return fmt.Errorf("configured to stay at cluster version %d", info.MaxAllowedVersion)
 	}
 	return nil
 }
@@ -175,15 +175,15 @@ func (u *upgrader) checkJoin(ctx context.Context, p raft.Peer) error {
 	if _, err := u.n.Raft.Read(ctx); err != nil {
 		return err
 	}
-	version := max(u.n.Reading().Cluster, u.proposed)
+	version := max(u.n.NodeInfo().ClusterVersion, u.proposed)
 	if version == locktable.VersionFirst {
 		return nil
 	}
-	resp, err := peers.Ask(ctx, u.n.Transport, p.Address, peers.Question{Clock: true})
+	resp, err := peers.Call(ctx, u.n.Transport, p.Address, peers.Request{Info: true})
 	switch {
 	case err != nil:
 		return err
-	case resp.Clock == nil || max(resp.Clock.Applies, locktable.VersionFirst) < version:
+	case resp.Info == nil || max(resp.Info.MaxSupportedVersion, locktable.VersionFirst) < version:
 		return fmt.Errorf(
 			"the new node's build does not support cluster version %d: run the same release as the other nodes",
 			version,

@@ -131,7 +131,7 @@ func appendAccount(b []byte, a *Account) []byte {
 // account decodes the output of appendAccount into a. Consecutive commands often have the same
 // account, so it reuses a.Name if possible to avoid an allocation.
 func (r *reader) account(a *Account) {
-	if name := r.Bytes(AccountMax); string(name) != a.Name {
+	if name := r.Bytes(MaxAccountLen); string(name) != a.Name {
 		a.Name = string(name)
 	}
 	a.Sessions, a.Holds, a.Waits = uint32(r.Uint(1<<32-1)), uint32(r.Uint(1<<32-1)), uint32(r.Uint(1<<32-1))

@@ -58,8 +58,8 @@ func (t *Table) startRequest(req *Request, fingerprint uint32) (c *clientSession
 // queued request returns the outcome or the current queue position of the wait. A reused sequence
 // number is treated as a retry unless both requests have fingerprints and these differ.
 func (t *Table) checkSeq(c *clientSession, seq uint64, fingerprint uint32) (reply Reply, run bool) {
-	stored, status := c.Judge(seq)
-	if status == session.Repeat {
+	stored, status := c.CheckSeq(seq)
+	if status == session.Duplicate {
 		var original uint32
 		if reply, original = decodeResult(stored); fingerprint != 0 && original != 0 && fingerprint != original {
 			return Reply{Code: Invalid}, false
@@ -71,12 +71,12 @@ func (t *Table) checkSeq(c *clientSession, seq uint64, fingerprint uint32) (repl
 	switch status {
 	case session.Fresh:
 		return Reply{}, true
-	case session.Repeat:
+	case session.Duplicate:
 		// If a queued request has no wait record, the client has acknowledged its outcome.
 		if reply.Code != Queued {
 			return reply, false
 		}
-	case session.TooFar:
+	case session.OutOfWindow:
 		return Reply{Code: WindowFull}, false
 	case session.Stale:
 	}
@@ -98,8 +98,8 @@ func (t *Table) waitStatus(w *wait) Reply {
 // it.
 func (t *Table) saveReply(c *clientSession, seq uint64, r Reply) Reply {
 	r.Index = t.index
-	c.Keep(seq, encodeResult(&r, t.fingerprint))
-	t.addDirtyBytes(session.ResultMax + 4)
+	c.StoreResult(seq, encodeResult(&r, t.fingerprint))
+	t.addDirtyBytes(session.MaxResult + 4)
 	t.touch(&c.Held)
 	return r
 }
@@ -200,11 +200,11 @@ func (t *Table) checkAcquire(c *clientSession, a *Acquire) (Reply, bool) {
 		if a.Mode != Slot && w != nil {
 			return Reply{Code: AlreadyHeld}, true
 		}
-		if n >= RecordsPerNameMax {
+		if n >= MaxRecordsPerName {
 			return Reply{Code: TooManyHere}, true
 		}
 	}
-	if c.Held.holds+c.Held.waits+c.Held.leases >= HoldsMax {
+	if c.Held.holds+c.Held.waits+c.Held.leases >= MaxSessionHolds {
 		return Reply{Code: TooManyHolds}, true
 	}
 	if c.Held.account.atHoldQuota(a.For) {
@@ -247,14 +247,14 @@ func (t *Table) checkWait(c *clientSession, a *Acquire) (Reply, bool) {
 		}
 		return r, true
 	}
-	if c.Held.waits >= WaitsMax {
+	if c.Held.waits >= MaxSessionWaits {
 		return Reply{Code: TooManyWaits}, true
 	}
 	if a.For != nil && a.For.Waits > 0 && c.Held.account.Waits >= int(a.For.Waits) {
 		return Reply{Code: WaitQuota}, true
 	}
 	for _, l := range t.found {
-		if l != nil && l.shared != nil && l.shared.queue.len() >= WaitersMax {
+		if l != nil && l.shared != nil && l.shared.queue.len() >= MaxWaiters {
 			return Reply{Code: TooManyWaiters}, true
 		}
 	}

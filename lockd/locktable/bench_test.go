@@ -15,15 +15,15 @@ type pairBench struct {
 	b     *testing.B
 	table *locktable.Table
 	index uint64
-	ref   session.Life
+	ref   session.Ref
 	seq   uint64
 }
 
 func newPairBench(b *testing.B, held int) *pairBench {
 	b.Helper()
 	p := &pairBench{b: b, table: locktable.NewTable()}
-	p.apply(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.VersionMax}))
-	p.ref = session.Life{
+	p.apply(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.MaxVersion}))
+	p.ref = session.Ref{
 		ID:    session.ID{1},
 		Index: p.apply(locktable.Encode(&locktable.Open{ID: session.ID{1}, TTL: time.Minute})).Index,
 	}
@@ -126,7 +126,7 @@ func BenchmarkApplyPairHashedEach(b *testing.B) {
 // lock, grants it to the next waiter and queues the previous holder again.
 func BenchmarkHandOver(b *testing.B) {
 	fx := newFixture(b)
-	var sessions []session.Life
+	var sessions []session.Ref
 	for range 101 {
 		ref := fx.open()
 		sessions = append(sessions, ref)

@@ -26,18 +26,18 @@ func TestExpiredMultiLockWaitsAreRemovedIncrementally(t *testing.T) {
 	holder, expired := fx.open(), fx.open()
 	const waits = 600
 	for i := range waits {
-		held := fmt.Sprint("held/", i/locktable.RecordsPerNameMax)
-		if i%locktable.RecordsPerNameMax == 0 {
+		held := fmt.Sprint("held/", i/locktable.MaxRecordsPerName)
+		if i%locktable.MaxRecordsPerName == 0 {
 			fx.expect(fx.acquire(holder, locktable.Exclusive, 0, held).Code, locktable.Granted)
 		}
-		requested := append(names("free/", i*locktable.NamesMax, locktable.NamesMax-1), held)
+		requested := append(names("free/", i*locktable.MaxNames, locktable.MaxNames-1), held)
 		fx.expect(fx.acquire(expired, locktable.Exclusive, locktable.Forever, requested...).Code, locktable.Queued)
 		fx.table.Cut()
 	}
-	fx.apply(&locktable.Expire{Term: 1, Lives: []session.Life{expired}})
+	fx.apply(&locktable.Expire{Term: 1, Lives: []session.Ref{expired}})
 	fx.checkEntryLimits()
 	fx.tickAll()
-	if locks, _, _ := fx.table.Len(); locks != (waits+locktable.RecordsPerNameMax-1)/locktable.RecordsPerNameMax {
+	if locks, _, _ := fx.table.Len(); locks != (waits+locktable.MaxRecordsPerName-1)/locktable.MaxRecordsPerName {
 		t.Fatalf("got %d locks, want only the holder's", locks)
 	}
 }
@@ -49,16 +49,16 @@ func TestExpiredWaitersAheadOfBlockedWaiters(t *testing.T) {
 	holder, expired, next := fx.open(), fx.open(), fx.open()
 	const waits = 200
 	for i := range waits {
-		held := fmt.Sprint("held/", i/locktable.RecordsPerNameMax)
-		if i%locktable.RecordsPerNameMax == 0 {
+		held := fmt.Sprint("held/", i/locktable.MaxRecordsPerName)
+		if i%locktable.MaxRecordsPerName == 0 {
 			fx.expect(fx.acquire(holder, locktable.Exclusive, 0, held).Code, locktable.Granted)
 		}
-		requested := append(names("free/", i*locktable.NamesMax, locktable.NamesMax-1), held)
+		requested := append(names("free/", i*locktable.MaxNames, locktable.MaxNames-1), held)
 		fx.expect(fx.acquire(expired, locktable.Exclusive, locktable.Forever, requested...).Code, locktable.Queued)
 		fx.expect(fx.acquire(next, locktable.Exclusive, locktable.Forever, requested...).Code, locktable.Queued)
 		fx.table.Cut()
 	}
-	fx.apply(&locktable.Expire{Term: 1, Lives: []session.Life{expired}})
+	fx.apply(&locktable.Expire{Term: 1, Lives: []session.Ref{expired}})
 	fx.checkEntryLimits()
 	fx.tickAll()
 	if _, got := fx.table.Totals(); got != waits {
@@ -71,33 +71,33 @@ func TestExpiredWaitersAheadOfBlockedWaiters(t *testing.T) {
 func TestAcquireOverManyExpiredMultiLockHolds(t *testing.T) {
 	fx := newV1Fixture(t)
 	expired, next := fx.open(), fx.open()
-	for i := range 1 << 16 / locktable.NamesMax { // Fill the table with tombstones.
-		batch := names("old/", i*locktable.NamesMax, locktable.NamesMax)
+	for i := range 1 << 16 / locktable.MaxNames { // Fill the table with tombstones.
+		batch := names("old/", i*locktable.MaxNames, locktable.MaxNames)
 		fx.expect(fx.acquire(expired, locktable.Exclusive, 0, batch...).Code, locktable.Granted)
 		fx.table.Cut()
 	}
-	fx.apply(&locktable.Expire{Term: 1, Lives: []session.Life{expired}})
+	fx.apply(&locktable.Expire{Term: 1, Lives: []session.Ref{expired}})
 	fx.checkEntryLimits()
 	fx.tickAll()
 
 	expired = fx.open()
 	var requested []string
 	for i := range 600 {
-		all := names("new/", i*locktable.NamesMax, locktable.NamesMax)
+		all := names("new/", i*locktable.MaxNames, locktable.MaxNames)
 		fx.expect(fx.acquire(expired, locktable.Exclusive, 0, all...).Code, locktable.Granted)
-		if i >= 600-locktable.NamesMax {
+		if i >= 600-locktable.MaxNames {
 			requested = append(requested, all[0])
 		}
 		fx.table.Cut()
 	}
-	fx.apply(&locktable.Expire{Term: 1, Lives: []session.Life{expired}})
+	fx.apply(&locktable.Expire{Term: 1, Lives: []session.Ref{expired}})
 	fx.checkEntryLimits()
 	reply := fx.acquire(next, locktable.Exclusive, 0, requested...)
 	fx.expect(reply.Code, locktable.Granted)
 	fx.checkEntryLimits()
 	fx.tickAll()
-	if locks, _, _ := fx.table.Len(); locks != locktable.NamesMax {
-		t.Fatalf("got %d locks, want %d", locks, locktable.NamesMax)
+	if locks, _, _ := fx.table.Len(); locks != locktable.MaxNames {
+		t.Fatalf("got %d locks, want %d", locks, locktable.MaxNames)
 	}
 }
 
@@ -107,12 +107,12 @@ func TestExpiredMultiLockReadersAreRemovedIncrementally(t *testing.T) {
 	fx := newFixture(t)
 	for range 3 {
 		expired := fx.open()
-		for i := range 1 << 16 / locktable.NamesMax {
-			batch := names("old/", i*locktable.NamesMax, locktable.NamesMax)
+		for i := range 1 << 16 / locktable.MaxNames {
+			batch := names("old/", i*locktable.MaxNames, locktable.MaxNames)
 			fx.expect(fx.acquire(expired, locktable.Shared, 0, batch...).Code, locktable.Granted)
 			fx.table.Cut()
 		}
-		fx.apply(&locktable.Expire{Term: 1, Lives: []session.Life{expired}})
+		fx.apply(&locktable.Expire{Term: 1, Lives: []session.Ref{expired}})
 		fx.checkEntryLimits()
 		fx.tickAll()
 	}
@@ -134,10 +134,10 @@ func TestLargestRequestAfterLargeGrants(t *testing.T) {
 			LeaseID:  session.ID{1},
 			LeaseTTL: time.Second,
 			Value:    make([]byte, value),
-			Metadata: make([]byte, session.MetadataMax),
+			Metadata: make([]byte, session.MaxMetadata),
 		}
 	}
-	long := names(strings.Repeat("n", locktable.NameMax-3), 100, locktable.NamesMax)
+	long := names(strings.Repeat("n", locktable.MaxNameLen-3), 100, locktable.MaxNames)
 	for _, name := range long {
 		fx.expect(fx.apply(lease(locktable.Exclusive, 0, 0, name)).Reply.Code, locktable.Granted)
 	}
@@ -145,12 +145,12 @@ func TestLargestRequestAfterLargeGrants(t *testing.T) {
 	fx.tickAll() // The expired leases leave tombstones.
 	fx.expect(fx.apply(lease(locktable.Exclusive, 0, 0, "x")).Reply.Code, locktable.Granted)
 	for range 10 {
-		fx.expect(fx.apply(lease(locktable.Shared, locktable.Forever, locktable.ValueMax, "x")).Reply.Code,
+		fx.expect(fx.apply(lease(locktable.Shared, locktable.Forever, locktable.MaxValueLen, "x")).Reply.Code,
 			locktable.Queued)
 	}
 	fx.table.Cut()
 	fx.clock = 2 * time.Second
-	applied := fx.apply(lease(locktable.Exclusive, 0, locktable.ValueMax, long...))
+	applied := fx.apply(lease(locktable.Exclusive, 0, locktable.MaxValueLen, long...))
 	fx.expect(applied.Reply.Code, locktable.Granted)
 	if len(finishedWaits(applied.Effects)) == 0 {
 		t.Fatal("no waiter was granted before the command")
@@ -174,8 +174,8 @@ func TestGrantAfterObsoleteHoldKeepsQueueOrder(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			fx := newFixture(t)
 			holder, expired := fx.open(), fx.open()
-			waiters := []session.Life{1: fx.open(), 2: fx.open()}
-			for _, name := range names("dead/", 0, 2*locktable.EntryRecordsMax) {
+			waiters := []session.Ref{1: fx.open(), 2: fx.open()}
+			for _, name := range names("dead/", 0, 2*locktable.MaxEntryRecords) {
 				fx.expect(fx.acquire(expired, locktable.Exclusive, 0, name).Code, locktable.Granted)
 				fx.table.Cut()
 			}
@@ -187,7 +187,7 @@ func TestGrantAfterObsoleteHoldKeepsQueueOrder(t *testing.T) {
 				fx.expect(fx.acquire(waiters[1], test.mode, locktable.Forever, "y").Code, locktable.Queued)
 			}
 			fx.expect(fx.acquire(waiters[2], test.mode, locktable.Forever, "x", "y").Code, locktable.Queued)
-			finished := finishedWaits(fx.apply(&locktable.Expire{Term: 1, Lives: []session.Life{expired}}).Effects)
+			finished := finishedWaits(fx.apply(&locktable.Expire{Term: 1, Lives: []session.Ref{expired}}).Effects)
 			release := &locktable.Release{Request: fx.request(holder), Name: "x", Token: x}
 			finished = append(finished, finishedWaits(fx.apply(release).Effects)...)
 			for fx.table.Work().Left {
@@ -243,11 +243,11 @@ func TestLeasesCountAgainstSession(t *testing.T) {
 	fx.apply(&locktable.TakeLease{Name: "b", ID: session.ID{1}, Token: b, NewID: session.ID{2}, TTL: time.Minute})
 	checkCount(2)
 
-	fx.table.AddLeaseCount(ref, locktable.HoldsMax-4) // The finished wait counts too.
+	fx.table.AddLeaseCount(ref, locktable.MaxSessionHolds-4) // The finished wait counts too.
 	fx.expect(fx.acquire(ref, locktable.Exclusive, 0, "d").Code, locktable.Granted)
 	fx.expect(lease("e", 0).Code, locktable.TooManyHolds)
 	fx.expect(fx.acquire(ref, locktable.Exclusive, 0, "e").Code, locktable.TooManyHolds)
-	fx.table.AddLeaseCount(ref, 4-locktable.HoldsMax)
+	fx.table.AddLeaseCount(ref, 4-locktable.MaxSessionHolds)
 	fx.clock = time.Minute
 	fx.apply(&locktable.Tick{Term: 1})
 	checkCount(0)

@@ -83,7 +83,7 @@ type BreakMark struct {
 type BrokenHold struct {
 	Name    string // first name of the hold
 	Token   uint64
-	Session session.Life
+	Session session.Ref
 	TTL     time.Duration // TTL of the session
 	BreakMark
 }
@@ -103,8 +103,8 @@ func (h *hold) brokenView() BrokenHold {
 	return BrokenHold{
 		Name:      h.lock.name,
 		Token:     h.token,
-		Session:   h.session.Life(),
-		TTL:       h.session.Terms().TTL,
+		Session:   h.session.Ref(),
+		TTL:       h.session.Params().TTL,
 		BreakMark: *h.details().broken,
 	}
 }
@@ -137,13 +137,13 @@ func (t *Table) BreakOf(name string, token uint64) (b BreakMark, ok bool) {
 // fewer.
 func (t *Table) BrokenOf(id session.ID) iter.Seq[BrokenHold] {
 	return func(yield func(BrokenHold) bool) {
-		c := t.sessions.Named(id)
+		c := t.sessions.FindByID(id)
 		if c == nil || len(t.broken) == 0 {
 			return
 		}
 		if c.Held.holds > len(t.broken) {
 			for b := range t.Breaking() {
-				if b.Session == c.Life() && !yield(b) {
+				if b.Session == c.Ref() && !yield(b) {
 					return
 				}
 			}
@@ -188,7 +188,7 @@ func (t *Table) breakHold(cmd *Break) Reply {
 	for l := range h.locks {
 		t.addEffect(Effect{Kind: Breaking, Session: h.sessionRef(), Name: l.name, Token: h.token})
 	}
-	t.emitHoldEvent(BreakBegan, h, NotEnded, t.now)
+	t.emitHoldEvent(BreakStarted, h, NotEnded, t.now)
 	return Reply{Code: OK, Token: cmd.Token}
 }
 

@@ -14,8 +14,8 @@ import (
 func TestBrokenOf(t *testing.T) {
 	fx := newFixture(t)
 	few, many := fx.open(), fx.open()
-	want := map[session.Life][]uint64{}
-	hold := func(ref session.Life, n, broken int) {
+	want := map[session.Ref][]uint64{}
+	hold := func(ref session.Ref, n, broken int) {
 		for i := range n {
 			name := fmt.Sprint(ref.Index, "/", i)
 			token := fx.acquire(ref, locktable.Exclusive, 0, name).Token
@@ -27,7 +27,7 @@ func TestBrokenOf(t *testing.T) {
 	}
 	hold(many, 50, 20)
 	hold(few, 3, 2)
-	for _, ref := range []session.Life{few, many} {
+	for _, ref := range []session.Ref{few, many} {
 		var got []uint64
 		for b := range fx.table.BrokenOf(ref.ID) {
 			got = append(got, b.Token)

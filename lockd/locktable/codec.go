@@ -122,15 +122,15 @@ func (r *reader) bytes() []byte { return r.Bytes(maxFieldLen) }
 func (r *reader) name() string { return r.intern(r.bytes()) }
 
 func (r *reader) request(req *Request) {
-	req.Session, req.Seq, req.Acked = r.Life(), r.Uint64(), r.Uint64()
+	req.Session, req.Seq, req.Acked = r.Ref(), r.Uint64(), r.Uint64()
 	req.Seen = req.Seen[:0]
-	for range r.Uint(SeenMax) {
+	for range r.Uint(MaxSeen) {
 		req.Seen = append(req.Seen, r.Uint64())
 	}
 }
 
 func appendRequest(b []byte, req *Request) []byte {
-	b = session.AppendLife(b, req.Session)
+	b = session.AppendRef(b, req.Session)
 	b = binary.AppendUvarint(b, req.Seq)
 	b = binary.AppendUvarint(b, req.Acked)
 	b = binary.AppendUvarint(b, uint64(len(req.Seen)))

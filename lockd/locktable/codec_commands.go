@@ -29,8 +29,8 @@ const kindClose kind = 2
 func (*Close) kind() kind             { return kindClose }
 func (c *Close) apply(t *Table) Reply { return t.closeSession(c) }
 
-func (c *Close) appendTo(b []byte) []byte { return session.AppendLife(b, c.Session) }
-func (c *Close) read(r *reader)           { c.Session = r.Life() }
+func (c *Close) appendTo(b []byte) []byte { return session.AppendRef(b, c.Session) }
+func (c *Close) read(r *reader)           { c.Session = r.Ref() }
 
 const (
 	kindExpire        kind = 3
@@ -50,15 +50,15 @@ func (c *Expire) appendTo(b []byte) []byte {
 	b = binary.AppendUvarint(b, c.Term)
 	b = binary.AppendUvarint(b, uint64(len(c.Lives)))
 	for _, ref := range c.Lives {
-		b = session.AppendLife(b, ref)
+		b = session.AppendRef(b, ref)
 	}
 	return b
 }
 
 func (c *Expire) read(r *reader) {
 	c.Term = r.Uint64()
-	for range r.Uint(ExpireMax) {
-		ref := r.Life()
+	for range r.Uint(MaxExpireSessions) {
+		ref := r.Ref()
 		if r.Failed() {
 			return
 		}
@@ -165,7 +165,7 @@ type acquireWithOptions struct{ *Acquire }
 
 func (c acquireWithOptions) read(r *reader) {
 	c.Acquire.read(r)
-	c.Priority, c.Count, c.Parent = r.Byte(), uint32(r.Uint(SlotsMax)), r.Uint64()
+	c.Priority, c.Count, c.Parent = r.Byte(), uint32(r.Uint(MaxSlots)), r.Uint64()
 }
 
 // acquireWithMinHold decodes an Acquire with a minimum hold time.
@@ -180,7 +180,7 @@ func (c *Acquire) read(r *reader) {
 	c.Priority, c.Count, c.Parent, c.MinHold = 0, 0, 0, 0
 	r.request(&c.Request)
 	c.Names = c.Names[:0]
-	for range r.Uint(NamesMax) {
+	for range r.Uint(MaxNames) {
 		name := r.name()
 		if r.Failed() {
 			return

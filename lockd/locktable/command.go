@@ -35,7 +35,7 @@ func (h *Header) header() *Header { return h }
 // if it is retried.
 type Request struct {
 	// Session is the session that sent the request.
-	Session session.Life
+	Session session.Ref
 	// Seq is the sequence number of the request within the session, starting at 1.
 	Seq uint64
 	// Acked acknowledges the replies to all requests up to and including this sequence number.
@@ -76,7 +76,7 @@ type Open struct {
 // returns SessionUnknown and has no effect.
 type Close struct {
 	Header
-	Session session.Life
+	Session session.Ref
 }
 
 // Expire ends the sessions that the leader's [session.Keeper] has reported as expired. It skips
@@ -85,7 +85,7 @@ type Expire struct {
 	Header
 	Term uint64
 	// Lives lists the sessions to end, at most MaxExpireSessions.
-	Lives []session.Life
+	Lives []session.Ref
 	// Waiters restricts the command to sessions that have waits but no holds, and ends them as
 	// Closed. It may be set from cluster version 2 on.
 	Waiters bool

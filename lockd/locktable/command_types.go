@@ -30,12 +30,12 @@ var commandTypes = [...]commandType{
 	kindTakeLease:          {VersionFirst, newCommand[TakeLease]},
 	kindUpgrade:            {VersionFirst, newCommand[Upgrade]},
 	kindExpireWaiters:      {VersionFirst, func(*decoder) decodable { return &Expire{Waiters: true} }},
-	kindAcquireWithOptions: {VersionSteering, func(d *decoder) decodable { return acquireWithOptions{&d.acquire} }},
-	kindBreak:              {VersionSteering, newCommand[Break]},
-	kindEndBroken:          {VersionSteering, newCommand[EndBroken]},
-	kindNominate:           {VersionSteering, newCommand[Nominate]},
-	kindReady:              {VersionSteering, newCommand[Ready]},
-	kindSetSlots:           {VersionSteering, newCommand[SetSlots]},
+	kindAcquireWithOptions: {VersionBreak, func(d *decoder) decodable { return acquireWithOptions{&d.acquire} }},
+	kindBreak:              {VersionBreak, newCommand[Break]},
+	kindEndBroken:          {VersionBreak, newCommand[EndBroken]},
+	kindNominate:           {VersionBreak, newCommand[Nominate]},
+	kindReady:              {VersionBreak, newCommand[Ready]},
+	kindSetSlots:           {VersionBreak, newCommand[SetSlots]},
 	kindWithAccount:        {}, // a prefix, not a command
 	kindAcquireWithMinHold: {VersionMinHold, func(d *decoder) decodable { return acquireWithMinHold{&d.acquire} }},
 	kindEndEmbargo:         {VersionMinHold, newCommand[EndEmbargo]},
@@ -50,7 +50,7 @@ func newCommand[T any, P interface {
 }
 
 // RequiredVersion returns the cluster version that cmd requires.
-func Needs(cmd Command) uint64 {
+func RequiredVersion(cmd Command) uint64 {
 	version := commandTypes[cmd.kind()].version
 	if cmd.header().For != nil {
 		return max(version, VersionAccounts)

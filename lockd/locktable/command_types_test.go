@@ -38,8 +38,8 @@ func TestEveryCommandIsRegistered(t *testing.T) {
 		case k == kindWithAccount:
 		case int(k) >= len(commandTypes) || commandTypes[k].target == nil:
 			t.Errorf("%s has no row in commandTypes", name)
-		case commandTypes[k].version < VersionFirst || commandTypes[k].version > VersionMax:
-			t.Errorf("%s requires version %d, want %d to %d", name, commandTypes[k].version, VersionFirst, VersionMax)
+		case commandTypes[k].version < VersionFirst || commandTypes[k].version > MaxVersion:
+			t.Errorf("%s requires version %d, want %d to %d", name, commandTypes[k].version, VersionFirst, MaxVersion)
 		}
 	}
 }

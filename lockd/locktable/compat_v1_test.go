@@ -73,9 +73,9 @@ type history struct {
 	numSessions int
 	bursts      bool
 
-	live     []session.Life // live sessions
-	ended    session.Life   // most recently ended session
-	seqs     map[session.Life]uint64
+	live     []session.Ref // live sessions
+	ended    session.Ref   // most recently ended session
+	seqs     map[session.Ref]uint64
 	acquires map[requestID]*locktable.Acquire
 	grants   []grantInfo // most recent grants
 	recent   [][]byte
@@ -84,7 +84,7 @@ type history struct {
 }
 
 type requestID struct {
-	session session.Life
+	session session.Ref
 	seq     uint64
 }
 
@@ -98,7 +98,7 @@ func newHistory(t *testing.T, seed uint64) *history {
 	t.Helper()
 	return &history{
 		t: t, rng: rand.New(rand.NewPCG(seed,
-			41)), table: locktable.NewTable(), term: 1, seqs: map[session.Life]uint64{},
+			41)), table: locktable.NewTable(), term: 1, seqs: map[session.Ref]uint64{},
 		acquires: map[requestID]*locktable.Acquire{},
 	}
 }
@@ -154,7 +154,7 @@ func (h *history) entry(data []byte, cmd locktable.Command) locktable.Applied {
 	return applied
 }
 
-func formatRef(l session.Life) string { return fmt.Sprintf("%x/%d", l.ID, l.Index) }
+func formatRef(l session.Ref) string { return fmt.Sprintf("%x/%d", l.ID, l.Index) }
 
 func appendReply(b []byte, r locktable.Reply) []byte {
 	return fmt.Appendf(b, "%d %d %d %d %d %d %d %d %d",
@@ -173,10 +173,10 @@ func (h *history) track(cmd locktable.Command, applied locktable.Applied) {
 		switch e.Kind {
 		case locktable.Opened:
 			h.live = append(h.live, e.Session)
-		case locktable.WaitOver:
+		case locktable.WaitEnded:
 			addGrant(requestID{e.Session, e.Seq}, e.Reply)
 		case locktable.Ended:
-			h.live = slices.DeleteFunc(h.live, func(l session.Life) bool { return l == e.Session })
+			h.live = slices.DeleteFunc(h.live, func(l session.Ref) bool { return l == e.Session })
 			h.grants = slices.DeleteFunc(h.grants, func(g grantInfo) bool { return g.session == e.Session })
 			h.ended = e.Session
 		case locktable.Revoked, locktable.Changed, locktable.Breaking, locktable.Nominated, locktable.SuccessorReady:
@@ -261,7 +261,7 @@ func (h *history) burst() {
 		}
 	case 2:
 		e := &locktable.Expire{Term: h.term}
-		for range 1 + h.rng.IntN(locktable.ExpireMax) {
+		for range 1 + h.rng.IntN(locktable.MaxExpireSessions) {
 			e.Lives = append(e.Lives, h.randomSession())
 		}
 		h.apply(e)
@@ -288,7 +288,7 @@ func (h *history) burst() {
 				Wait:    locktable.Forever,
 				Delay:   h.seconds(2),
 			}
-			for k := range 1 + h.rng.IntN(locktable.NamesMax) {
+			for k := range 1 + h.rng.IntN(locktable.MaxNames) {
 				a.Names = append(a.Names, fmt.Sprint("many/", i*32+k))
 			}
 			h.apply(a)
@@ -297,7 +297,7 @@ func (h *history) burst() {
 		for range 10 {
 			a := h.acquire()
 			a.Request, a.Wait, a.Value = h.nextRequest(h.randomSession()), locktable.Forever, make([]byte,
-				locktable.ValueMax-h.rng.IntN(9000))
+				locktable.MaxValueLen-h.rng.IntN(9000))
 			h.apply(a)
 		}
 	default:
@@ -310,7 +310,7 @@ func (h *history) burst() {
 // expireAll expires all sessions and then acquires their locks again, some as a different kind of
 // lock.
 func (h *history) expireAll() {
-	for refs := range slices.Chunk(slices.Clone(h.live), locktable.ExpireMax) {
+	for refs := range slices.Chunk(slices.Clone(h.live), locktable.MaxExpireSessions) {
 		h.apply(&locktable.Expire{Term: h.term, Lives: refs})
 	}
 	h.apply(h.open())
@@ -335,19 +335,19 @@ func (h *history) overflowTombstones() {
 		ref := h.apply(h.open()).Effects[0].Session
 		for i := range 600 {
 			a := &locktable.Acquire{Request: h.nextRequest(ref), Mode: locktable.Exclusive}
-			for k := range locktable.NamesMax {
-				a.Names = append(a.Names, fmt.Sprintf("bad/%d/%d", ref.Index, i*locktable.NamesMax+k))
+			for k := range locktable.MaxNames {
+				a.Names = append(a.Names, fmt.Sprintf("bad/%d/%d", ref.Index, i*locktable.MaxNames+k))
 			}
 			h.apply(a)
 		}
-		h.apply(&locktable.Expire{Term: h.term, Lives: []session.Life{ref}})
+		h.apply(&locktable.Expire{Term: h.term, Lives: []session.Ref{ref}})
 		for h.table.Work().Left {
 			h.apply(&locktable.Tick{Term: h.term})
 		}
 	}
 }
 
-func (h *history) randomSession() session.Life {
+func (h *history) randomSession() session.Ref {
 	if len(h.live) == 0 || h.oneIn(60) {
 		return h.ended
 	}
@@ -355,14 +355,14 @@ func (h *history) randomSession() session.Life {
 }
 
 // nextRequest returns the session's next request, which acknowledges all earlier replies.
-func (h *history) nextRequest(ref session.Life) locktable.Request {
+func (h *history) nextRequest(ref session.Ref) locktable.Request {
 	h.seqs[ref]++
 	return locktable.Request{Session: ref, Seq: h.seqs[ref], Acked: h.seqs[ref] - 1}
 }
 
 // request returns a random request header. It is usually the session's next request, but can be an
 // older one or one outside the request window.
-func (h *history) request(ref session.Life) locktable.Request {
+func (h *history) request(ref session.Ref) locktable.Request {
 	req := h.nextRequest(ref)
 	if h.oneIn(3) {
 		req.Acked -= min(req.Acked, h.rng.Uint64N(6))
@@ -372,7 +372,7 @@ func (h *history) request(ref session.Life) locktable.Request {
 	}
 	switch h.rng.IntN(60) {
 	case 0:
-		req.Seq += session.WindowMax
+		req.Seq += session.MaxWindow
 	case 1, 2, 3:
 		req.Seq -= min(req.Seq, h.rng.Uint64N(6))
 	}
@@ -455,9 +455,9 @@ func (h *history) maybeInvalidate(a *locktable.Acquire) {
 	case 4:
 		a.Names = []string{"\x01"}
 	case 5:
-		a.Wait = locktable.WaitMax + 1
+		a.Wait = locktable.MaxWait + 1
 	case 6:
-		a.Delay = locktable.DelayMax + 1
+		a.Delay = locktable.MaxLockDelay + 1
 	case 7:
 		a.Reentrant = true
 	case 8:
@@ -520,7 +520,7 @@ func (h *history) command() locktable.Command {
 			Value:   make([]byte, h.rng.IntN(50)),
 		}
 		if h.oneIn(30) {
-			v.Value = make([]byte, locktable.ValueMax+1)
+			v.Value = make([]byte, locktable.MaxValueLen+1)
 		}
 		return v
 	case k < 83:
@@ -532,7 +532,7 @@ func (h *history) command() locktable.Command {
 	case k < 92:
 		return &locktable.Expire{
 			Term:  h.term - uint64(h.rng.IntN(8)/7),
-			Lives: []session.Life{h.randomSession(), h.randomSession()},
+			Lives: []session.Ref{h.randomSession(), h.randomSession()},
 		}
 	case k < 93:
 		return &locktable.Close{Session: h.randomSession()}
@@ -541,7 +541,7 @@ func (h *history) command() locktable.Command {
 	}
 	return &locktable.Incarnate{
 		Incarnation: [16]byte{byte(h.rng.IntN(5))},
-		Seed:        h.rng.Uint64N(8) * (locktable.SeedMax / 6),
+		Seed:        h.rng.Uint64N(8) * (locktable.MaxSeed / 6),
 		Wait:        h.seconds(8) - time.Second,
 	}
 }

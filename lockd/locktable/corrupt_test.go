@@ -65,7 +65,7 @@ func load(records []locktable.Record, meta []byte) *locktable.Table {
 func exerciseTable(t *testing.T, table *locktable.Table) {
 	t.Helper()
 	index, _ := table.Index()
-	fx := &fixture{t: t, table: table, index: index, seqs: make(map[session.Life]uint64)}
+	fx := &fixture{t: t, table: table, index: index, seqs: make(map[session.Ref]uint64)}
 	for _, clock := range []time.Duration{0, 2 * time.Minute, 48 * time.Hour} {
 		fx.clock = clock
 		s := fx.open()

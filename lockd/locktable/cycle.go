@@ -20,7 +20,7 @@ import (
 const (
 	// maxSearchSteps is the step count of the entry at which a search stops. The rest of
 	// MaxEntrySteps is reserved for the command.
-	maxSearchSteps = EntryStepsMax - 4*NamesMax
+	maxSearchSteps = MaxEntrySteps - 4*MaxNames
 
 	// maxParentScan is how many of a session's newest holds are checked to avoid a search.
 	maxParentScan = 16
@@ -55,7 +55,7 @@ type cycleSearch struct {
 // findLimitCycle returns a deadlock cycle that includes one of the lock's waiters with the current
 // number of slots, or nil. A cycle can enter the queue only at a waiter with a parent or with other
 // locks.
-func (t *Table) findLimitCycle(l *lock) []Waits {
+func (t *Table) findLimitCycle(l *lock) []DeadlockStep {
 	if len(t.children) == 0 {
 		return nil
 	}
@@ -85,7 +85,7 @@ func (s *cycleSearch) spend(n int) bool {
 }
 
 // find returns the cycle through the request, or nil.
-func (s *cycleSearch) find() []Waits {
+func (s *cycleSearch) find() []DeadlockStep {
 	for s.scope = scopeHolders; s.scope <= scopeWide && !s.exhausted; s.scope++ {
 		s.stuck = nil
 		last := s.search()

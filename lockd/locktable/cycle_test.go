@@ -14,7 +14,7 @@ func (fx *fixture) waitFor(a locktable.Acquire, want locktable.Code) locktable.R
 	a.Request, a.Wait = fx.request(fx.open()), locktable.Forever
 	reply := fx.apply(&a).Reply
 	fx.expect(reply.Code, want)
-	if steps := fx.table.Cost().Steps; steps > locktable.EntryStepsMax {
+	if steps := fx.table.Cost().Steps; steps > locktable.MaxEntrySteps {
 		fx.t.Fatalf("entry %d took %d steps, more than the maximum", fx.index, steps)
 	}
 	return reply
@@ -78,7 +78,7 @@ func TestDeadlockIsFoundBehindAnyQueue(t *testing.T) {
 // counts no steps, and it misses a deadlock on slots behind a long queue.
 func TestOldVersionsKeepTheirDeadlockSearch(t *testing.T) {
 	slot := slotsOn(1, 1, "a")
-	for _, version := range []uint64{locktable.VersionSteering, locktable.VersionAccounts} {
+	for _, version := range []uint64{locktable.VersionBreak, locktable.VersionAccounts} {
 		for n, want := range map[int]locktable.Code{100: locktable.Deadlock, 320: locktable.Queued} {
 			if cost := newFixtureAtVersion(t, version).closeCycle(slot, slot, n, want); cost.Steps != 0 {
 				t.Errorf("version %d, %d waiters: %d steps, want 0", version, n, cost.Steps)
@@ -109,7 +109,7 @@ func TestDeadlockThroughOtherWaiters(t *testing.T) {
 			slotsOn(2, 1, "a"), requests{slotsOn(2, 1, "a")}, slotsOn(2, 1, "a"), locktable.Queued,
 		},
 	} {
-		for _, version := range []uint64{locktable.VersionAccounts, locktable.VersionMax} {
+		for _, version := range []uint64{locktable.VersionAccounts, locktable.MaxVersion} {
 			t.Run(fmt.Sprint(name, "/", version), func(t *testing.T) {
 				fx := newFixtureAtVersion(t, version)
 				a, b := fx.waitFor(c.holder, locktable.Granted), fx.waitFor(exclusiveOn("b"), locktable.Granted)
@@ -132,12 +132,12 @@ func TestDeadlockSearchStopsAtItsBudget(t *testing.T) {
 	fx.waitFor(exclusiveOn("a"), locktable.Granted)
 	parent := fx.waitFor(exclusiveOn("b"), locktable.Granted)
 	fx.waitFor(exclusiveOn("b"), locktable.Queued)
-	wide := exclusiveOn(append(names("n/", 0, locktable.NamesMax-1), "a")...)
+	wide := exclusiveOn(append(names("n/", 0, locktable.MaxNames-1), "a")...)
 	for range 300 {
 		fx.waitFor(wide, locktable.Queued)
 	}
 	fx.waitFor(childOf(parent, exclusiveOn("a")), locktable.Queued)
-	if steps := fx.table.Cost().Steps; steps < locktable.EntryStepsMax/2 {
+	if steps := fx.table.Cost().Steps; steps < locktable.MaxEntrySteps/2 {
 		t.Errorf("the search took %d steps, too few to reach its budget", steps)
 	}
 }

@@ -142,7 +142,7 @@ func (t *Table) dropObsoleteWait(w *wait) {
 // grants, as far as the entry's budget allows.
 func (t *Table) cleanUp(l *lock) {
 	first := t.deadlines.first()
-	due, ended := first != nil && first.at <= t.clock, t.sessions.Dead() != nil
+	due, ended := first != nil && first.at <= t.clock, t.sessions.OldestEnded() != nil
 	switch {
 	case t.version == VersionFirst:
 		t.removeObsoleteV1(l, due, ended)

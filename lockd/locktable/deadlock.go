@@ -55,7 +55,7 @@ type dependency struct {
 
 // findCycle returns the cycle that queuing the request would close, or nil. Other requests can
 // depend on a new one only if it has a parent or overtakes them.
-func (t *Table) findCycle(c *clientSession, a *Acquire) []Waits {
+func (t *Table) findCycle(c *clientSession, a *Acquire) []DeadlockStep {
 	if a.Parent == 0 && len(t.children) == 0 {
 		// Waits depend only on earlier waits and on holds, so a cycle requires a parent.
 		return nil
@@ -80,7 +80,7 @@ func (t *Table) overtakes(priority uint8) bool {
 // cluster version.
 func (t *Table) parentUncontended(c *clientSession, parent uint64) bool {
 	if t.version < VersionMinHold {
-		uncontended, _ := t.ancestorsUncontended(c, parent, EntryRecordsMax)
+		uncontended, _ := t.ancestorsUncontended(c, parent, MaxEntryRecords)
 		return uncontended
 	}
 	uncontended, steps := t.ancestorsUncontended(c, parent, maxParentScan)
@@ -120,7 +120,7 @@ func (t *Table) ancestorsUncontended(c *clientSession, token uint64, limit int) 
 }
 
 // find returns the cycle through the request, or nil.
-func (d *legacySearch) find() []Waits {
+func (d *legacySearch) find() []DeadlockStep {
 	last := d.search()
 	if last >= 0 && d.sawSlots {
 		if !d.findStuck() {
@@ -308,7 +308,7 @@ func (d *legacySearch) remainsStuck(n node) bool {
 }
 
 // cycleThrough returns the waits on the path from the request to order[last], in that order.
-func cycleThrough(request *wait, order []dependency, last int) (steps []Waits) {
+func cycleThrough(request *wait, order []dependency, last int) (steps []DeadlockStep) {
 	for i := last; i >= 0; i = order[i].from {
 		dep := order[i]
 		if dep.lock == nil {
@@ -318,8 +318,8 @@ func cycleThrough(request *wait, order []dependency, last int) (steps []Waits) {
 		if dep.from >= 0 {
 			w = order[dep.from].wait
 		}
-		steps = append(steps, Waits{
-			Session:  w.session.Life(),
+		steps = append(steps, DeadlockStep{
+			Session:  w.session.Ref(),
 			Owner:    w.owner,
 			Name:     dep.lock.name,
 			Metadata: effectiveMetadata(w.metadata, w.session),
@@ -331,7 +331,7 @@ func cycleThrough(request *wait, order []dependency, last int) (steps []Waits) {
 
 // findCycleAfterResize returns a deadlock cycle that includes one of the lock's waiters with the
 // current number of slots, or nil. It selects the search by cluster version.
-func (t *Table) findCycleAfterResize(l *lock) []Waits {
+func (t *Table) findCycleAfterResize(l *lock) []DeadlockStep {
 	if t.version >= VersionMinHold {
 		return t.findLimitCycle(l)
 	}
@@ -350,8 +350,8 @@ func (t *Table) findCycleAfterResize(l *lock) []Waits {
 
 // DeadlockStep describes one waiter in a deadlock cycle. The waiter in the next step holds the lock
 // Name or is ahead in its queue. The last step is followed by the first.
-type Waits struct {
-	Session  session.Life
+type DeadlockStep struct {
+	Session  session.Ref
 	Owner    uint64
 	Name     string
 	Metadata []byte

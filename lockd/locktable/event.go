@@ -12,12 +12,12 @@ type EventKind uint8
 // Event kinds.
 const (
 	// HoldStarted reports a grant.
-	HoldBegan EventKind = 1
+	HoldStarted EventKind = 1
 	// HoldEnded reports the end of a hold. The lock may remain unavailable during the hold's
 	// lock-delay.
 	HoldEnded EventKind = 2
 	// WaitStarted reports that a request was queued.
-	WaitBegan EventKind = 3
+	WaitStarted EventKind = 3
 	// WaitFailed reports that a request left the queue without a grant. Event.Code is TimedOut,
 	// Cancelled, AlreadyHeld or SessionUnknown.
 	WaitFailed EventKind = 4
@@ -25,7 +25,7 @@ const (
 	ValueSet EventKind = 5
 	// BreakStarted reports that an operator is breaking the hold and that its grace period has
 	// started.
-	BreakBegan EventKind = 6
+	BreakStarted EventKind = 6
 	// SlotsSet reports a change in the number of slots.
 	SlotsSet EventKind = 7
 )
@@ -36,14 +36,14 @@ type Event struct {
 	Kind     EventKind
 	Name     string
 	At       time.Duration // cluster time of the event
-	Session  session.Life  // zero for a lease
+	Session  session.Ref   // zero for a lease
 	Owner    uint64
 	Mode     Mode
 	Since    time.Duration // cluster time at which the hold or wait started
 	Waited   time.Duration // time spent in the queue; set for HoldStarted
 	Token    uint64        // token of the hold; 0 for a wait
 	Seq      uint64        // sequence number of the queued Acquire; 0 for a hold
-	How      How           // end reason; set for HoldEnded
+	How      EndReason     // end reason; set for HoldEnded
 	Code     Code          // outcome of the wait; set for WaitFailed
 	Value    []byte
 	Metadata []byte     // metadata of the request, or of its session if it has none
@@ -52,7 +52,7 @@ type Event struct {
 }
 
 // emitHoldEvent emits an event for each lock of a hold.
-func (t *Table) emitHoldEvent(kind EventKind, h *hold, reason How, at time.Duration) {
+func (t *Table) emitHoldEvent(kind EventKind, h *hold, reason EndReason, at time.Duration) {
 	x := h.extras()
 	e := Event{
 		Kind:     kind,
@@ -67,7 +67,7 @@ func (t *Table) emitHoldEvent(kind EventKind, h *hold, reason How, at time.Durat
 		Broken:   h.details().broken,
 	}
 	if h.session != nil {
-		e.Session, e.Metadata = h.session.Life(), effectiveMetadata(x.metadata, h.session)
+		e.Session, e.Metadata = h.session.Ref(), effectiveMetadata(x.metadata, h.session)
 	}
 	for l := range h.locks {
 		e.Name = l.name
@@ -84,7 +84,7 @@ func (t *Table) emitWaitEvent(kind EventKind, w *wait, code Code) {
 	e := Event{
 		Kind:     kind,
 		At:       t.now,
-		Session:  w.session.Life(),
+		Session:  w.session.Ref(),
 		Owner:    w.owner,
 		Mode:     w.mode,
 		Since:    w.since,

@@ -16,7 +16,7 @@ type watcher struct {
 }
 
 type request struct {
-	session session.Life
+	session session.Ref
 	seq     uint64
 }
 
@@ -34,7 +34,7 @@ func (w watcher) applyEvents(t *testing.T, events []locktable.Event) {
 		_, held := holders[e.Token]
 		ok := true
 		switch e.Kind {
-		case locktable.HoldBegan:
+		case locktable.HoldStarted:
 			ok = !held
 			holders[e.Token] = string(e.Value)
 		case locktable.ValueSet:
@@ -43,13 +43,13 @@ func (w watcher) applyEvents(t *testing.T, events []locktable.Event) {
 		case locktable.HoldEnded:
 			ok = held && e.How != locktable.NotEnded
 			delete(holders, e.Token)
-		case locktable.WaitBegan:
+		case locktable.WaitStarted:
 			ok = !waiters[req]
 			waiters[req] = true
 		case locktable.WaitFailed:
 			ok = waiters[req] && e.Code != 0
 			delete(waiters, req)
-		case locktable.BreakBegan, locktable.SlotsSet:
+		case locktable.BreakStarted, locktable.SlotsSet:
 		}
 		if !ok {
 			t.Errorf("event %+v is inconsistent with the earlier events", e)
@@ -89,7 +89,7 @@ func (w watcher) compare(t *testing.T, table *locktable.Table, last []locktable.
 // hold but none for the end of the wait.
 func (w watcher) removeGranted(effects []locktable.Effect) {
 	for _, e := range effects {
-		if e.Kind == locktable.WaitOver && e.Reply.Code == locktable.Granted {
+		if e.Kind == locktable.WaitEnded && e.Reply.Code == locktable.Granted {
 			for name := range w.waiters {
 				delete(w.waiters[name], request{e.Session, e.Seq})
 			}
@@ -115,7 +115,7 @@ func TestEventsOnSessionExpiry(t *testing.T) {
 	for _, e := range applied.Events {
 		kinds = append(kinds, e.Kind)
 	}
-	want := []locktable.EventKind{locktable.HoldEnded, locktable.HoldEnded, locktable.HoldBegan, locktable.HoldBegan}
+	want := []locktable.EventKind{locktable.HoldEnded, locktable.HoldEnded, locktable.HoldStarted, locktable.HoldStarted}
 	if !slices.Equal(kinds, want) {
 		t.Errorf("event kinds = %v, want %v; events: %+v", kinds, want, applied.Events)
 	}

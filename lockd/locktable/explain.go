@@ -11,16 +11,16 @@ type Obstacle = locktypes.Obstacle
 
 // Obstacles. See [Table.Explain].
 const (
-	NoObstacle    = locktypes.NoObstacle
-	NoGrants      = locktypes.NoGrants
-	OtherKind     = locktypes.OtherKind
-	HeldByOthers  = locktypes.HeldByOthers
-	DelayedByLoss = locktypes.DelayedByLoss
-	OthersFirst   = locktypes.OthersFirst
+	NoObstacle   = locktypes.NoObstacle
+	Embargoed    = locktypes.Embargoed
+	KindMismatch = locktypes.KindMismatch
+	HeldByOthers = locktypes.HeldByOthers
+	LockDelay    = locktypes.LockDelay
+	WaitersAhead = locktypes.WaitersAhead
 )
 
 // Explanation describes why a new request cannot be granted immediately.
-type Why struct {
+type Explanation struct {
 	Obstacle Obstacle
 	// Until is the cluster time by which the obstacle will end, or 0 if that is unknown.
 	Until time.Duration
@@ -31,28 +31,28 @@ type Why struct {
 
 // Explain reports what would prevent the request from being granted its first name now. It does not
 // modify the table.
-func (t *Table) Why(a *Acquire) Why {
+func (t *Table) Explain(a *Acquire) Explanation {
 	l := t.locks[a.Names[0]]
 	pos := makePosition(a.Priority, t.index+1)
 	switch {
 	case t.clock < t.embargo:
-		return Why{Obstacle: NoGrants, Until: t.embargo}
+		return Explanation{Obstacle: Embargoed, Until: t.embargo}
 	case l == nil || !t.inUse(l):
-		return Why{Obstacle: NoObstacle}
+		return Explanation{Obstacle: NoObstacle}
 	case !l.matchesKind(a.Limit):
-		return Why{Obstacle: OtherKind}
+		return Explanation{Obstacle: KindMismatch}
 	case t.admits(l, a, pos):
-		return Why{Obstacle: NoObstacle}
+		return Explanation{Obstacle: NoObstacle}
 	case !t.tallyHolders(l).admits(a.Mode, l.limit, int(max(a.Count, 1))):
 		return t.explainHolders(l)
 	}
-	return Why{Obstacle: OthersFirst, Elsewhere: t.otherBlockingLocks(l, a.Mode, pos)}
+	return Explanation{Obstacle: WaitersAhead, Elsewhere: t.otherBlockingLocks(l, a.Mode, pos)}
 }
 
 // explainHolders reports whether the lock is blocked by a valid hold or only by the lock-delay of a
 // lost hold, and until when.
-func (t *Table) explainHolders(l *lock) Why {
-	result := Why{Obstacle: DelayedByLoss}
+func (t *Table) explainHolders(l *lock) Explanation {
+	result := Explanation{Obstacle: LockDelay}
 	visit := func(h *hold) {
 		if !t.blocks(h) {
 			return

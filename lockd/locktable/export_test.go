@@ -3,10 +3,10 @@ package locktable
 import "github.com/lockd/lockd/session"
 
 // LeaseCount returns the number of leases that count against a session.
-func (t *Table) LeaseCount(ref session.Life) int { return t.sessions.Find(ref).Held.leases }
+func (t *Table) LeaseCount(ref session.Ref) int { return t.sessions.Find(ref).Held.leases }
 
 // AddLeaseCount adds n to the number of leases that count against a session.
-func (t *Table) AddLeaseCount(ref session.Life, n int) { t.sessions.Find(ref).Held.leases += n }
+func (t *Table) AddLeaseCount(ref session.Ref, n int) { t.sessions.Find(ref).Held.leases += n }
 
 // StrandedWaiter returns a waiter that would never be granted, because all its locks admit it and
 // none of them has a deferred scan that includes it. It returns nil if there is no such waiter.

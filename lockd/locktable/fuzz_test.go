@@ -77,7 +77,7 @@ func FuzzApply(f *testing.F) {
 	for _, data := range goldenBytes(f, "commands.txt") {
 		f.Add(data, data)
 	}
-	f.Add(locktable.Encode(&locktable.Upgrade{Version: locktable.VersionMax + 1}), []byte(nil))
+	f.Add(locktable.Encode(&locktable.Upgrade{Version: locktable.MaxVersion + 1}), []byte(nil))
 	f.Fuzz(func(t *testing.T, first, second []byte) {
 		fx := newFixture(t)
 		s := fx.open()
@@ -136,7 +136,7 @@ func FuzzLoad(f *testing.F) {
 			_, err = l.Done(hash, count)
 		}
 		checkAllocated(t, len(meta)+len(first)+len(second), allocated(load))
-		if err != nil && !errors.Is(err, locktable.ErrDamaged) && !errors.Is(err, locktable.ErrVersion) {
+		if err != nil && !errors.Is(err, locktable.ErrCorrupt) && !errors.Is(err, locktable.ErrVersion) {
 			t.Fatal(err)
 		}
 	})
@@ -194,7 +194,7 @@ func sampleState(t testing.TB) locktable.Changes {
 	})
 	fx.acquire(d, locktable.Exclusive, 0, "tombstone")
 	fx.clock = time.Second
-	fx.apply(&locktable.Expire{Term: 1, Lives: []session.Life{d}})
+	fx.apply(&locktable.Expire{Term: 1, Lives: []session.Ref{d}})
 	return fx.table.All()
 }
 

@@ -27,7 +27,9 @@ func (t *Table) blocks(h *hold) bool {
 }
 
 // isAbnormal reports whether a hold that ended for this reason may have left unfinished work.
-func isAbnormal(reason How) bool { return reason == Expired || reason == Forgotten || reason == Broken }
+func isAbnormal(reason EndReason) bool {
+	return reason == Expired || reason == Forgotten || reason == Broken
+}
 
 // isWaiting reports whether the wait has no outcome, belongs to a live session and has not timed
 // out.
@@ -38,7 +40,7 @@ func (t *Table) isWaiting(w *wait) bool {
 // hasObsolete reports whether the table may contain obsolete records.
 func (t *Table) hasObsolete() bool {
 	first := t.deadlines.first()
-	return t.sessions.Dead() != nil || first != nil && first.at <= t.now
+	return t.sessions.OldestEnded() != nil || first != nil && first.at <= t.now
 }
 
 // tally summarizes the holders of one lock and the waiters ahead of a request.

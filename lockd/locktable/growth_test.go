@@ -61,9 +61,9 @@ func costExceeds(a, b locktable.Cost, factor int) bool {
 type busyTable struct {
 	*fixture
 	n       int
-	names   int            // number of names in each measured request
-	largest session.Life   // session with n holds and many waits
-	hot     []session.Life // the n sessions that wait for "hot", in queue order
+	names   int           // number of names in each measured request
+	largest session.Ref   // session with n holds and many waits
+	hot     []session.Ref // the n sessions that wait for "hot", in queue order
 	results []measurement
 }
 
@@ -88,7 +88,7 @@ func newBusyTable(t *testing.T, n int) *busyTable {
 		b.expect(b.acquire(b.largest, locktable.Exclusive, time.Hour, fmt.Sprint("held/", i), "hot").Code,
 			map[bool]locktable.Code{
 				true: locktable.Queued, false: locktable.TooManyHere,
-			}[i < locktable.RecordsPerNameMax-1])
+			}[i < locktable.MaxRecordsPerName-1])
 	}
 	return b
 }
@@ -108,7 +108,7 @@ func (b *busyTable) costs() []measurement {
 	b.t.Helper()
 	free := names("free/", 100, b.names)
 	leaseID := session.ID{7}
-	ref := session.Life{ID: session.ID{9}}
+	ref := session.Ref{ID: session.ID{9}}
 	ref.Index = b.measure("open", &locktable.Open{ID: ref.ID, TTL: time.Minute}, locktable.OK).Index
 	newAcquire := func(mode locktable.Mode, wait time.Duration, names ...string) *locktable.Acquire {
 		req := b.request(ref)
@@ -147,7 +147,7 @@ func (b *busyTable) costs() []measurement {
 
 	b.measure("hand over", &locktable.Release{Request: b.request(b.largest), Name: "hot", Token: 1}, locktable.OK)
 	b.expect(b.apply(newAcquire(locktable.Exclusive, 0, free...)).Reply.Code, locktable.Granted)
-	b.measure("expire the holder", &locktable.Expire{Term: 1, Lives: []session.Life{b.hot[0]}}, locktable.OK)
+	b.measure("expire the holder", &locktable.Expire{Term: 1, Lives: []session.Ref{b.hot[0]}}, locktable.OK)
 	b.measure("close a session", &locktable.Close{Session: ref}, locktable.OK)
 	return b.results
 }

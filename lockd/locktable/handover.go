@@ -76,9 +76,9 @@ func (t *Table) nominate(cmd *Nominate) Reply {
 		return t.saveReply(c, cmd.Seq, Reply{Code: Gone})
 	}
 	s := h.mutableDetails()
-	s.successor, s.successorSeq = w.session.Life().Index, w.seq
+	s.successor, s.successorSeq = w.session.Ref().Index, w.seq
 	t.touch(h)
-	t.addEffect(Effect{Kind: Nominated, Session: w.session.Life(), Seq: w.seq, Name: cmd.Name})
+	t.addEffect(Effect{Kind: Nominated, Session: w.session.Ref(), Seq: w.seq, Name: cmd.Name})
 	return t.saveReply(c, cmd.Seq, Reply{Code: OK, Token: h.token})
 }
 
@@ -118,14 +118,14 @@ func (t *Table) ready(cmd *Ready) Reply {
 	if !run {
 		return reply
 	}
-	w := t.findWait(c.Life().Index, cmd.Target)
+	w := t.findWait(c.Ref().Index, cmd.Target)
 	if w == nil {
 		return t.saveReply(c, cmd.Seq, Reply{Code: Gone})
 	}
 	for _, l := range w.locks {
 		h := l.shared.holders.first()
 		if h != nil && h.session != nil && h.session.Alive() && t.successorOf(h) == w {
-			t.addEffect(Effect{Kind: SuccessorReady, Session: h.session.Life(), Name: l.name, Token: h.token})
+			t.addEffect(Effect{Kind: SuccessorReady, Session: h.session.Ref(), Name: l.name, Token: h.token})
 			return t.saveReply(c, cmd.Seq, Reply{Code: OK, Token: h.token})
 		}
 	}
@@ -162,7 +162,7 @@ func (t *Table) handOver(h *hold) bool {
 	if !overlaps || t.leaseIDInUse(w.locks, w.extras().lease) {
 		return false
 	}
-	t.endHold(h, HandedOn, t.clock)
+	t.endHold(h, HandedOver, t.clock)
 	t.grantWait(w)
 	t.promoteFreed()
 	return true

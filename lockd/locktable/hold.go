@@ -77,7 +77,7 @@ func (t *Table) grant(c *clientSession, owner uint64, mode Mode, locks []*lock, 
 	if x != nil && x.ttl > 0 {
 		h.session = nil
 		if c != nil && t.version > VersionFirst {
-			x.acquirer = c.Life().Index
+			x.acquirer = c.Ref().Index
 			c.Held.leases++
 			x.account = c.Held.account
 		}
@@ -91,7 +91,7 @@ func (t *Table) grant(c *clientSession, owner uint64, mode Mode, locks []*lock, 
 		t.addSessionUsage(c, 1, 0)
 		t.children.add(h.details().parent, node{hold: h})
 	}
-	if mode == Slot && t.version >= VersionSteering {
+	if mode == Slot && t.version >= VersionBreak {
 		t.numberSlots(h)
 		r.Slot = h.slot
 	}
@@ -117,7 +117,7 @@ func (t *Table) grant(c *clientSession, owner uint64, mode Mode, locks []*lock, 
 	}
 	r.Floor = t.floorOf(h, locks[0])
 	t.touch(h)
-	t.emitHoldEvent(HoldBegan, h, NotEnded, t.now)
+	t.emitHoldEvent(HoldStarted, h, NotEnded, t.now)
 	t.notifyChanged(h)
 	return r
 }
@@ -165,8 +165,8 @@ func (t *Table) floorOf(h *hold, l *lock) uint64 {
 }
 
 // moreSevere reports whether end reason a poses a greater risk to the next holder than b.
-func moreSevere(a, b How) bool {
-	severity := [...]uint8{NotEnded: 0, Released: 1, HandedOn: 2, Closed: 3, Broken: 4, Expired: 5, Forgotten: 6}
+func moreSevere(a, b EndReason) bool {
+	severity := [...]uint8{NotEnded: 0, Released: 1, HandedOver: 2, Closed: 3, Broken: 4, Expired: 5, Forgotten: 6}
 	return severity[a] > severity[b]
 }
 
@@ -189,7 +189,7 @@ func (t *Table) queueLen(l *lock) (n int) {
 // endHold ends a hold as of the cluster time at. A hold whose minimum has not passed is retained
 // instead. A hold that ended abnormally keeps its names, in the same mode, until its lock-delay has
 // passed.
-func (t *Table) endHold(h *hold, reason How, at time.Duration) {
+func (t *Table) endHold(h *hold, reason EndReason, at time.Duration) {
 	if t.mustRetain(h, reason, at) {
 		t.retain(h, reason)
 		return
@@ -218,7 +218,7 @@ func (t *Table) endHold(h *hold, reason How, at time.Duration) {
 	}
 }
 
-func (t *Table) startLockDelay(h *hold, reason How, until time.Duration) {
+func (t *Table) startLockDelay(h *hold, reason EndReason, until time.Duration) {
 	for l := range h.locks {
 		if s := l.shared; s != nil {
 			s.unindexHold(h)
@@ -282,14 +282,14 @@ func (t *Table) removeHold(h *hold, ending Ending) {
 }
 
 // sessionRef returns the session of a hold, or the zero value for a lease.
-func (h *hold) sessionRef() session.Life {
+func (h *hold) sessionRef() session.Ref {
 	if h.session == nil {
-		return session.Life{}
+		return session.Ref{}
 	}
-	return h.session.Life()
+	return h.session.Ref()
 }
 
-func (t *Table) notifyRevoked(h *hold, reason How) {
+func (t *Table) notifyRevoked(h *hold, reason EndReason) {
 	for l := range h.locks {
 		t.addEffect(Effect{Kind: Revoked, Session: h.sessionRef(), Name: l.name, Token: h.token, How: reason})
 	}

@@ -19,7 +19,7 @@ type holdDetails struct {
 	successorSeq uint64     // sequence number of the nominated waiter's Acquire
 
 	minUntil   time.Duration // cluster time at which a session hold's minimum passes, or 0
-	retainedAs How           // end reason of a retained hold; NotEnded for other holds
+	retainedAs EndReason     // end reason of a retained hold; NotEnded for other holds
 }
 
 var emptyHoldDetails holdDetails

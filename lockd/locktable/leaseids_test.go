@@ -12,8 +12,8 @@ import (
 // by later entries, and must not strand the waiter behind them.
 func TestManyDuplicateLeasesAreRejectedInSteps(t *testing.T) {
 	for _, test := range []struct{ copies, extraNames int }{
-		{2 * locktable.EntryRecordsMax, 0},
-		{100, locktable.NamesMax - 1},
+		{2 * locktable.MaxEntryRecords, 0},
+		{100, locktable.MaxNames - 1},
 	} {
 		fx := newFixture(t)
 		writer := fx.open()

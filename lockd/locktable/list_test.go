@@ -24,7 +24,7 @@ func TestNamesPagination(t *testing.T) {
 		}
 		return applied.Reply
 	}
-	ref := session.Life{ID: session.ID{1}, Index: 1}
+	ref := session.Ref{ID: session.ID{1}, Index: 1}
 	apply(&locktable.Open{ID: ref.ID, TTL: time.Minute})
 	request := func() locktable.Request { return locktable.Request{Session: ref, Seq: index, Acked: index - 1} }
 	var want []string
@@ -66,7 +66,7 @@ func TestNamesPagination(t *testing.T) {
 func TestSessionsPagination(t *testing.T) {
 	page := func(n int) float64 {
 		fx := newFixture(t)
-		var want, got []session.Life
+		var want, got []session.Ref
 		for range n {
 			want = append(want, fx.open())
 		}
@@ -74,8 +74,8 @@ func TestSessionsPagination(t *testing.T) {
 			fx.apply(&locktable.Close{Session: ref})
 		}
 		want = slices.Delete(want, n/4, n/2)
-		next := func(after uint64) (refs []session.Life) {
-			for params := range fx.table.LivesAfter(after) {
+		next := func(after uint64) (refs []session.Ref) {
+			for params := range fx.table.LiveSessionsAfter(after) {
 				if refs = append(refs, params.Life); len(refs) == 7 {
 					break
 				}
@@ -91,7 +91,7 @@ func TestSessionsPagination(t *testing.T) {
 		if refs := next(math.MaxUint64); len(refs) > 0 {
 			t.Fatalf("got %d sessions after the maximum index, want 0", len(refs))
 		}
-		if ref, ok := fx.table.LifeOf(want[0].ID); !ok || ref != want[0] {
+		if ref, ok := fx.table.SessionByID(want[0].ID); !ok || ref != want[0] {
 			t.Errorf("lookup of session %v by ID returned %v", want[0], ref)
 		}
 		return testing.AllocsPerRun(10, func() { next(want[n/3].Index) })
@@ -105,7 +105,7 @@ func TestSessionsPagination(t *testing.T) {
 func TestMetadataDefaultsToSession(t *testing.T) {
 	fx := newFixture(t)
 	id := session.ID{7}
-	ref := session.Life{
+	ref := session.Ref{
 		ID:    id,
 		Index: fx.apply(&locktable.Open{ID: id, TTL: time.Minute, Metadata: []byte("session")}).Reply.Index,
 	}

@@ -14,7 +14,7 @@ import (
 )
 
 // ErrCorrupt is returned by a [Loader] if the records do not form a valid state.
-var ErrDamaged = errors.New("corrupt lock table")
+var ErrCorrupt = errors.New("corrupt lock table")
 
 // Loader builds a Table from the records of a checkpoint or snapshot. The records can be added in
 // any order.
@@ -66,7 +66,7 @@ func (l *Loader) Expect(records int) {
 func (l *Loader) Add(r Record) error {
 	row, err := l.read(r)
 	if err != nil {
-		return fmt.Errorf("%w: record %q: %w", ErrDamaged, r.Key, err)
+		return fmt.Errorf("%w: record %q: %w", ErrCorrupt, r.Key, err)
 	}
 	t := l.table
 	t.changes.scratch = append(append(t.changes.scratch[:0], r.Key...), r.Value...)
@@ -128,7 +128,7 @@ func (l *Loader) readSession(key, value []byte) (row, error) {
 	name := ""
 	if len(value) > 0 && value[0] == sessionWithAccount {
 		c := session.NewCursor(value[1:])
-		if name = string(c.Bytes(AccountMax)); name == "" {
+		if name = string(c.Bytes(MaxAccountLen)); name == "" {
 			return nil, session.ErrRange
 		}
 		value = value[1+len(session.AppendBytes(nil, name)):]
@@ -143,7 +143,7 @@ func (l *Loader) readSession(key, value []byte) (row, error) {
 			l.table.addUsage(s.Held.account, 1, 0, 0)
 		}
 	}
-	if How(s.End().How) > Forgotten {
+	if EndReason(s.End().How) > Forgotten {
 		return nil, session.ErrRange
 	}
 	s.Held.session = s
@@ -151,13 +151,13 @@ func (l *Loader) readSession(key, value []byte) (row, error) {
 }
 
 // readEndReason decodes an end reason that was encoded as one byte.
-func readEndReason(c *session.Cursor) How { return How(c.Uint(uint64(Forgotten))) }
+func readEndReason(c *session.Cursor) EndReason { return EndReason(c.Uint(uint64(Forgotten))) }
 
 func readNames(c *session.Cursor) []string {
-	n := int(c.Uint(NamesMax))
+	n := int(c.Uint(MaxNames))
 	names := make([]string, 0, n)
 	for range n {
-		names = append(names, string(c.Bytes(NameMax)))
+		names = append(names, string(c.Bytes(MaxNameLen)))
 	}
 	return names
 }
@@ -180,7 +180,7 @@ func (l *Loader) readHold(key []byte, c session.Cursor) (row, error) {
 		x := &holdExtra{delay: c.Duration()}
 		c.Fixed(x.lease[:])
 		x.ttl, x.until, x.takenFrom, x.endReason = c.Duration(), c.Duration(), c.Uint64(), readEndReason(&c)
-		x.value, x.metadata = bytes.Clone(c.Bytes(ValueMax)), bytes.Clone(c.Bytes(session.MetadataMax))
+		x.value, x.metadata = bytes.Clone(c.Bytes(MaxValueLen)), bytes.Clone(c.Bytes(session.MaxMetadata))
 		if v >= holdWithAcquirer {
 			x.acquirer = c.Uint64()
 		}
@@ -219,7 +219,7 @@ func (l *Loader) readHoldTail(h *hold, v byte, c *session.Cursor) error {
 		return session.ErrRange
 	}
 	lease := h.extra.ttl != 0
-	if name := string(c.Bytes(AccountMax)); name != "" || v == holdWithAccount {
+	if name := string(c.Bytes(MaxAccountLen)); name != "" || v == holdWithAccount {
 		if name == "" || !lease {
 			return session.ErrRange
 		}
@@ -238,11 +238,11 @@ func (l *Loader) readHoldTail(h *hold, v byte, c *session.Cursor) error {
 
 // maxSlotNumber is the highest possible slot number. It exceeds MaxSlots because a request for more
 // slots than the limit can still be granted.
-const maxSlotNumber = SlotsMax + CountMax
+const maxSlotNumber = MaxSlots + MaxCount
 
 func readHoldDetails(c *session.Cursor) *holdDetails {
-	s := &holdDetails{count: uint32(c.Uint(SlotsMax))}
-	for range c.Uint(SlotsMax * NamesMax) {
+	s := &holdDetails{count: uint32(c.Uint(MaxSlots))}
+	for range c.Uint(MaxSlots * MaxNames) {
 		if c.Failed() {
 			break
 		}
@@ -251,8 +251,8 @@ func readHoldDetails(c *session.Cursor) *holdDetails {
 	s.parent, s.successor, s.successorSeq = c.Uint64(), c.Uint64(), c.Uint64()
 	if c.Bool() {
 		s.broken = &BreakMark{
-			By:     string(c.Bytes(ByMax)),
-			Reason: string(c.Bytes(ReasonMax)),
+			By:     string(c.Bytes(MaxByLen)),
+			Reason: string(c.Bytes(MaxReasonLen)),
 			Grace:  c.Duration(),
 			At:     c.Duration(),
 		}
@@ -278,12 +278,12 @@ func (l *Loader) readWait(key []byte, c session.Cursor) (row, error) {
 		w.since, w.until, w.delay = c.Duration(), c.Duration(), c.Duration()
 		c.Fixed(x.lease[:])
 		x.ttl = c.Duration()
-		w.value, w.metadata = bytes.Clone(c.Bytes(ValueMax)), bytes.Clone(c.Bytes(session.MetadataMax))
+		w.value, w.metadata = bytes.Clone(c.Bytes(MaxValueLen)), bytes.Clone(c.Bytes(session.MaxMetadata))
 		if loaded.names = readNames(&c); len(loaded.names) == 0 && !c.Failed() {
 			return nil, session.ErrRange
 		}
 		if v >= waitWithOptions {
-			priority, w.count, x.parent = uint8(c.Uint(PriorityMax)), uint32(c.Uint(SlotsMax)), c.Uint64()
+			priority, w.count, x.parent = uint8(c.Uint(MaxPriority)), uint32(c.Uint(MaxSlots)), c.Uint64()
 		}
 		if v == waitWithMinimum {
 			if x.minHold = c.Duration(); x.ttl != 0 {
@@ -311,7 +311,7 @@ func (l *Loader) readLock(name string, c session.Cursor) (row, error) {
 	}
 	k := &lock{
 		name:           name,
-		limit:          uint32(c.Uint(SlotsMax)),
+		limit:          uint32(c.Uint(MaxSlots)),
 		fixed:          v == sharedFixed,
 		fixedUntilIdle: v == sharedFixedUntilIdle,
 	}
@@ -354,18 +354,18 @@ func (l *Loader) Done(hash session.Hash, count int) (*Table, error) {
 	t := l.table
 	t.sessions.LoadDone()
 	if got, n := t.Hash(); got != hash || n != count {
-		return nil, fmt.Errorf("%w: got hash %s with %d records, expected %s with %d", ErrDamaged, got, n, hash, count)
+		return nil, fmt.Errorf("%w: got hash %s with %d records, expected %s with %d", ErrCorrupt, got, n, hash, count)
 	}
 	slices.SortFunc(l.holds, func(a, b loadedHold) int { return cmp.Compare(a.token, b.token) })
 	for _, h := range l.holds {
 		if err := l.attachHold(h); err != nil {
-			return nil, fmt.Errorf("%w: hold %d: %w", ErrDamaged, h.token, err)
+			return nil, fmt.Errorf("%w: hold %d: %w", ErrCorrupt, h.token, err)
 		}
 	}
 	slices.SortFunc(l.waits, func(a, b loadedWait) int { return cmp.Compare(a.index(), b.index()) })
 	for _, w := range l.waits {
 		if err := l.attachWait(w); err != nil {
-			return nil, fmt.Errorf("%w: wait %d of session %d: %w", ErrDamaged, w.seq, w.sessionIndex, err)
+			return nil, fmt.Errorf("%w: wait %d of session %d: %w", ErrCorrupt, w.seq, w.sessionIndex, err)
 		}
 	}
 	if err := l.attachRevocations(); err != nil {
@@ -452,7 +452,7 @@ func (l *Loader) attachWait(loaded loadedWait) error {
 func (l *Loader) finish() error {
 	t := l.table
 	for c := range t.sessions.All() {
-		t.opened.push(c.Life().Index, &c.Held)
+		t.opened.push(c.Ref().Index, &c.Held)
 	}
 	all := make([]*lock, 0, len(t.locks))
 	for _, k := range t.locks {
@@ -471,7 +471,7 @@ func (l *Loader) finish() error {
 	})
 	for _, s := range deferred {
 		if s.lock.empty() {
-			return fmt.Errorf("%w: lock %q has no holders or waiters", ErrDamaged, s.lock.name)
+			return fmt.Errorf("%w: lock %q has no holders or waiters", ErrCorrupt, s.lock.name)
 		}
 		t.deferred.push(s.deferredKey, s)
 	}

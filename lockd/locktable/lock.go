@@ -63,7 +63,7 @@ type member struct {
 
 // memberIndexThreshold is the number of holders and waiters at which a lock starts to index them by
 // session. Below it, no session can have reached MaxRecordsPerName.
-const memberIndexThreshold = RecordsPerNameMax
+const memberIndexThreshold = MaxRecordsPerName
 
 // holdings is the lock table's state for one session. Its holds and waits form two doubly linked
 // lists in the order of creation.
@@ -112,7 +112,7 @@ type holdExtra struct {
 	takenFrom uint64        // token of the lease that this lease took over
 	acquirer  uint64        // index of the session that the lease counts against, or 0
 	account   *account      // account that the lease counts against
-	endReason How           // end reason if only the lock-delay remains, otherwise NotEnded
+	endReason EndReason     // end reason if only the lock-delay remains, otherwise NotEnded
 	value     []byte
 	metadata  []byte
 	deadline  *deadline

@@ -41,9 +41,9 @@ func (h *hold) retained() bool { return h.details().retainedAs != NotEnded }
 
 // mustRetain reports whether a hold that ended at the given time has a minimum that outlasts both
 // the present and its lock-delay.
-func (t *Table) mustRetain(h *hold, reason How, at time.Duration) bool {
+func (t *Table) mustRetain(h *hold, reason EndReason, at time.Duration) bool {
 	until := h.minimum()
-	if until <= t.now || reason == Broken || reason == HandedOn {
+	if until <= t.now || reason == Broken || reason == HandedOver {
 		return false
 	}
 	return !isAbnormal(reason) || addSaturating(at, h.extra.delay) < until
@@ -51,7 +51,7 @@ func (t *Table) mustRetain(h *hold, reason How, at time.Duration) bool {
 
 // retain converts a session hold into a lease that expires when its minimum passes. The lease
 // counts against the quotas of the session and its account, like any lease the session acquired.
-func (t *Table) retain(h *hold, reason How) {
+func (t *Table) retain(h *hold, reason EndReason) {
 	c, x, until := h.session, h.extra, h.minimum()
 	for l := range h.locks {
 		if l.shared != nil {
@@ -63,11 +63,11 @@ func (t *Table) retain(h *hold, reason How) {
 	t.clearHolderState(h)
 	h.session, h.levels = nil, 1
 	x.details.retainedAs = reason
-	x.lease, x.ttl = c.Life().ID.RetainedLease(h.token), until-h.since
+	x.lease, x.ttl = c.Ref().ID.RetainedLease(h.token), until-h.since
 	if !isAbnormal(reason) {
 		x.delay = 0
 	}
-	x.acquirer = c.Life().Index
+	x.acquirer = c.Ref().Index
 	c.Held.leases++
 	if a := c.Held.account; a != nil {
 		// The account of an ended session may have been replaced.

@@ -14,8 +14,8 @@ func TestMinHoldMetadataIsChargedWhenQueued(t *testing.T) {
 	fx := newFixture(t)
 	writer := fx.open()
 	token := fx.acquire(writer, locktable.Exclusive, 0, "a").Token
-	open := &locktable.Open{ID: session.ID{1}, TTL: time.Minute, Metadata: make([]byte, session.MetadataMax)}
-	reader := session.Life{ID: open.ID, Index: fx.apply(open).Reply.Index}
+	open := &locktable.Open{ID: session.ID{1}, TTL: time.Minute, Metadata: make([]byte, session.MaxMetadata)}
+	reader := session.Ref{ID: open.ID, Index: fx.apply(open).Reply.Index}
 	for owner := range uint64(10) {
 		fx.expect(fx.apply(&locktable.Acquire{
 			Request: fx.request(reader), Names: []string{"a"}, Mode: locktable.Shared, Owner: owner,
@@ -28,7 +28,7 @@ func TestMinHoldMetadataIsChargedWhenQueued(t *testing.T) {
 	if holds, _ := fx.table.Totals(); holds != 10 {
 		t.Fatalf("%d holds after the release, want 10", holds)
 	}
-	if growth := fx.table.Size() - before; growth >= session.MetadataMax {
+	if growth := fx.table.Size() - before; growth >= session.MaxMetadata {
 		t.Errorf("the release added %d bytes to the state", growth)
 	}
 }

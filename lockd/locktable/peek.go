@@ -11,7 +11,7 @@ func IsGracefulBreak(data []byte) bool {
 	k := kind(data[1])
 	if k == kindWithAccount {
 		c := session.NewCursor(data[bodyOffset:])
-		c.Bytes(AccountMax)
+		c.Bytes(MaxAccountLen)
 		for range 3 { // Skip the quotas. See appendAccount.
 			c.Uint64()
 		}

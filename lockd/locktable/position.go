@@ -12,7 +12,7 @@ const maxPosition position = 1<<64 - 1
 // priority 0, the only priority before cluster version 3.
 const (
 	indexBits   = 56
-	lowestLevel = PriorityMax + 1
+	lowestLevel = MaxPriority + 1
 )
 
 func makePosition(priority uint8, index uint64) position {

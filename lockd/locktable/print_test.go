@@ -36,13 +36,13 @@ func formatReply(r locktable.Reply) string {
 	return out + fmt.Sprintf(" @%d", r.Index)
 }
 
-func (env *scriptEnv) sessionName(ref session.Life) string {
+func (env *scriptEnv) sessionName(ref session.Ref) string {
 	for name, other := range env.sessions {
 		if other == ref {
 			return name
 		}
 	}
-	if ref == (session.Life{}) {
+	if ref == (session.Ref{}) {
 		return "-"
 	}
 	return strings.TrimRight(string(ref.ID[:]), "\x00")
@@ -54,7 +54,7 @@ func (env *scriptEnv) formatEffect(e locktable.Effect) string {
 		return "opened " + env.sessionName(e.Session)
 	case locktable.Ended:
 		return fmt.Sprintf("ended %s: %s", env.sessionName(e.Session), e.How)
-	case locktable.WaitOver:
+	case locktable.WaitEnded:
 		return fmt.Sprintf("wait %s %d ended: %s", env.sessionName(e.Session), e.Seq, formatReply(e.Reply))
 	case locktable.Revoked:
 		return fmt.Sprintf("revoked %s token=%d: %s", e.Name, e.Token, e.How)
@@ -139,7 +139,7 @@ func (s *memStore) save(t *testing.T, table *locktable.Table) {
 func (s *memStore) cut(t *testing.T, table *locktable.Table) {
 	t.Helper()
 	c := table.Cut()
-	if c.Index == s.last.Index+1 && len(c.Records) > locktable.EntryRecordsMax {
+	if c.Index == s.last.Index+1 && len(c.Records) > locktable.MaxEntryRecords {
 		t.Fatalf("entry %d changed %d records, more than the maximum", c.Index, len(c.Records))
 	}
 	for _, r := range c.Records {

@@ -35,7 +35,7 @@ func (t *Table) Queues() iter.Seq2[string, int] {
 // Ahead returns the number of requests that are ahead of the session's request in a lock's queue. A
 // request for several slots counts once per slot. If the session is not waiting for the lock, Ahead
 // counts the whole queue.
-func (t *Table) Ahead(name string, ref session.Life) int {
+func (t *Table) Ahead(name string, ref session.Ref) int {
 	l := t.locks[name]
 	if l == nil || l.shared == nil {
 		return 0

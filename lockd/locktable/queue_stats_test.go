@@ -28,14 +28,14 @@ func TestQueues(t *testing.T) {
 	}
 	for _, test := range []struct {
 		name string
-		ref  session.Life
+		ref  session.Ref
 		want int
 	}{
 		{"x", env.sessions["B"], 0},
 		{"x", env.sessions["C"], 1},
 		{"x", env.sessions["A"], 2},
 		{"y", env.sessions["C"], 1},
-		{"x", session.Life{}, 2},
+		{"x", session.Ref{}, 2},
 		{"free", env.sessions["A"], 0},
 		{"nothing", env.sessions["A"], 0},
 	} {

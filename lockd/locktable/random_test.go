@@ -20,14 +20,14 @@ import (
 type commandGen struct {
 	rng      *rand.Rand
 	clock    time.Duration
-	sessions []session.Life
-	seqs     map[session.Life]uint64
+	sessions []session.Ref
+	seqs     map[session.Ref]uint64
 	token    func() uint64
 	upgraded bool // also use features of cluster version 3 and later
 }
 
 func newCommandGen(seed uint64, table func() *locktable.Table) *commandGen {
-	gen := &commandGen{rng: rand.New(rand.NewPCG(seed, 1)), seqs: make(map[session.Life]uint64)}
+	gen := &commandGen{rng: rand.New(rand.NewPCG(seed, 1)), seqs: make(map[session.Ref]uint64)}
 	gen.token = func() uint64 { return table().Counter() - min(table().Counter(), gen.rng.Uint64N(12)) }
 	return gen
 }
@@ -180,7 +180,7 @@ func (gen *commandGen) command() locktable.Command {
 			TTL:   time.Duration(1+gen.pick(9)) * time.Second,
 		}
 	case k < 94:
-		return &locktable.Expire{Term: 1, Lives: []session.Life{gen.request().Session, gen.request().Session}}
+		return &locktable.Expire{Term: 1, Lives: []session.Ref{gen.request().Session, gen.request().Session}}
 	case k < 95:
 		return &locktable.Close{Session: gen.request().Session}
 	case k < 99 || gen.pick(20) > 0:
@@ -223,7 +223,7 @@ func TestRebuiltTableMatchesOriginal(t *testing.T) {
 		for index := uint64(1); index <= 200; index++ {
 			data := gen.next()
 			if seed%4 > 0 && index == 1+20*(seed%3) {
-				data, gen.upgraded = locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.VersionMax}), true
+				data, gen.upgraded = locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.MaxVersion}), true
 			}
 			want, err := live.Apply(index, 1, data)
 			if err != nil {
@@ -295,7 +295,7 @@ func TestRebuiltTableDefersSameWork(t *testing.T) {
 				t.Fatalf("seed %d, entry %d: accounts are %v, but %v after rebuilding", seed, h.index, want, got)
 			}
 			if cost := h.table.Cost(); h.table.Version() > locktable.VersionFirst &&
-				cost.Steps > locktable.EntryStepsMax {
+				cost.Steps > locktable.MaxEntrySteps {
 				t.Fatalf("seed %d, entry %d: cost %+v exceeds the maximum number of steps", seed, h.index, cost)
 			}
 			if store.cut(t, rebuilt); h.table.Work().Left {
@@ -310,9 +310,9 @@ func TestRebuiltTableDefersSameWork(t *testing.T) {
 		}
 		for h.index < 3000 {
 			if h.table.Version() == locktable.VersionFirst && h.index >= 500*(seed%3) {
-				h.apply(&locktable.Upgrade{Term: h.term, Version: locktable.VersionMax})
+				h.apply(&locktable.Upgrade{Term: h.term, Version: locktable.MaxVersion})
 			}
-			if h.table.Version() >= locktable.VersionSteering && h.oneIn(3) {
+			if h.table.Version() >= locktable.VersionBreak && h.oneIn(3) {
 				h.apply(h.v3Command())
 			} else {
 				h.step()

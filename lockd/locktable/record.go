@@ -14,7 +14,7 @@ func (h *holdings) state() *rowState { return &h.row }
 func (h *holdings) exists() bool     { return !h.removed }
 
 func (h *holdings) appendKey(b []byte) []byte {
-	return appendKey64(b, keySession, h.session.Life().Index)
+	return appendKey64(b, keySession, h.session.Ref().Index)
 }
 
 // sessionWithAccount is the version of a session record that consists of the account name followed
@@ -121,14 +121,14 @@ func sessionIndex(c *clientSession) uint64 {
 	if c == nil {
 		return 0
 	}
-	return c.Life().Index
+	return c.Ref().Index
 }
 
 func (w *wait) state() *rowState { return &w.row }
 func (w *wait) exists() bool     { return !w.removed }
 
 func (w *wait) appendKey(b []byte) []byte {
-	return binary.BigEndian.AppendUint64(appendKey64(b, keyWait, w.session.Life().Index), w.seq)
+	return binary.BigEndian.AppendUint64(appendKey64(b, keyWait, w.session.Ref().Index), w.seq)
 }
 
 // waitWithOptions is the version of a wait record that adds the priority, count and parent of
@@ -240,7 +240,7 @@ func appendOutcome(b []byte, r *Reply) []byte {
 }
 
 func readOutcome(c *session.Cursor) (r Reply) {
-	r.Code, r.Previous.How = Code(c.Byte()), How(c.Byte())
+	r.Code, r.Previous.How = Code(c.Byte()), EndReason(c.Byte())
 	r.Index, r.Token, r.Floor = c.Uint64(), c.Uint64(), c.Uint64()
 	r.Deadline, r.Previous.Token = c.Duration(), c.Uint64()
 	return r
@@ -249,7 +249,7 @@ func readOutcome(c *session.Cursor) (r Reply) {
 // encodeResult returns the stored form of a reply, including the request's fingerprint if that is
 // nonzero.
 func encodeResult(r *Reply, fingerprint uint32) session.Result {
-	var b [session.ResultMax]byte
+	var b [session.MaxResult]byte
 	data := appendOutcome(b[:0], r)
 	if fingerprint != 0 {
 		data = binary.BigEndian.AppendUint32(data, fingerprint)

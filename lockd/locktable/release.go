@@ -108,7 +108,7 @@ func containsName(name string, locks iter.Seq[*lock]) bool {
 // name. It searches only the newest holds, and counts them as steps from cluster version 5 on.
 func (t *Table) nameMismatch(c *clientSession, name string, token uint64) bool {
 	held, n := c.Held.lastHold, 0
-	for ; held != nil && held.token > token && n < EntryRecordsMax; n++ {
+	for ; held != nil && held.token > token && n < MaxEntryRecords; n++ {
 		held = held.prev
 	}
 	if t.version >= VersionMinHold {
@@ -238,20 +238,20 @@ func (t *Table) takeLease(cmd *TakeLease) Reply {
 	if x.account = oldAccount; cmd.For != nil {
 		x.account = t.accountByName(cmd.For.Name)
 	}
-	t.notifyRevoked(old, HandedOn)
-	t.recordHoldTime(old, t.clock, HandedOn)
-	t.emitHoldEvent(HoldEnded, old, HandedOn, t.clock)
+	t.notifyRevoked(old, HandedOver)
+	t.recordHoldTime(old, t.clock, HandedOver)
+	t.emitHoldEvent(HoldEnded, old, HandedOver, t.clock)
 	old.removed = true
 	t.holds--
 	t.touch(old)
 	for _, l := range locks {
 		l.remove(old)
 		if l.shared != nil {
-			l.shared.last = Ending{How: HandedOn, Token: old.token}
+			l.shared.last = Ending{How: HandedOver, Token: old.token}
 		}
 	}
 	r := t.grant(nil, old.owner, old.mode, locks, x)
-	r.Previous = Ending{How: HandedOn, Token: old.token}
+	r.Previous = Ending{How: HandedOver, Token: old.token}
 	return r
 }
 
@@ -274,6 +274,6 @@ func (t *Table) replayTakeover(cmd *TakeLease) Reply {
 	}
 	return Reply{
 		Code: Granted, Index: h.index, Token: h.token, Floor: t.floorOf(h, l), Deadline: h.extra.until, Slot: h.slot,
-		Previous: Ending{How: HandedOn, Token: cmd.Token},
+		Previous: Ending{How: HandedOver, Token: cmd.Token},
 	}
 }

@@ -73,17 +73,17 @@ const (
 )
 
 // EndReason is the reason that a hold or session ended.
-type How = locktypes.How
+type EndReason = locktypes.EndReason
 
 // End reasons. Broken means that an operator broke the hold.
 const (
-	NotEnded  = locktypes.NotEnded
-	Released  = locktypes.Released
-	Closed    = locktypes.Closed
-	Expired   = locktypes.Expired
-	Broken    = locktypes.Broken
-	HandedOn  = locktypes.HandedOn
-	Forgotten = locktypes.Forgotten
+	NotEnded   = locktypes.NotEnded
+	Released   = locktypes.Released
+	Closed     = locktypes.Closed
+	Expired    = locktypes.Expired
+	Broken     = locktypes.Broken
+	HandedOver = locktypes.HandedOver
+	Forgotten  = locktypes.Forgotten
 )
 
 // Ending describes how an earlier hold of a lock ended.
@@ -129,7 +129,7 @@ const (
 	// Ended reports that a session ended. The Keeper and the client must be notified.
 	Ended EffectKind = 2
 	// WaitEnded reports the outcome of a queued request. See Timing.Code for the possible codes.
-	WaitOver EffectKind = 3
+	WaitEnded EffectKind = 3
 	// Revoked reports that a lease ended, or that a session hold was ended by a break. The holder
 	// may still be connected and should be notified.
 	Revoked EffectKind = 4
@@ -150,7 +150,7 @@ const (
 type Effect struct {
 	Kind EffectKind
 	// Session is the session concerned. It is zero for Changed and for a lease.
-	Session session.Life
+	Session session.Ref
 	// Seq is the sequence number of the queued request. It is set for WaitEnded and Nominated.
 	Seq uint64
 	// Name is the lock name. It is set for Nominated and SuccessorReady, and for Changed, Revoked
@@ -160,7 +160,7 @@ type Effect struct {
 	// the token of the newest holder, or 0 if there is none.
 	Token uint64
 	// How is the end reason. It is set for Ended and Revoked.
-	How How
+	How EndReason
 	// Reply is the outcome of the wait. It is set for WaitEnded.
 	Reply Reply
 }
@@ -173,8 +173,8 @@ type Effect struct {
 type Timing struct {
 	Name string // first name of the wait or hold
 	Took time.Duration
-	Code Code // outcome of a wait: Granted, TimedOut, Cancelled or AlreadyHeld
-	How  How  // end reason of a hold
+	Code Code      // outcome of a wait: Granted, TimedOut, Cancelled or AlreadyHeld
+	How  EndReason // end reason of a hold
 }
 
 // Applied is the result of applying one entry. Its slices are valid until the next call to
@@ -184,6 +184,6 @@ type Applied struct {
 	Effects []Effect
 	Timings []Timing
 	Events  []Event
-	Cycle   []Waits // the cycle if the reply is Deadlock
-	Account string  // name of the command's account; empty if it has none
+	Cycle   []DeadlockStep // the cycle if the reply is Deadlock
+	Account string         // name of the command's account; empty if it has none
 }

@@ -18,7 +18,7 @@ import (
 // was committed, the client has therefore either received it or lost its session. The retention is
 // much longer than the maximum TTL because it counts from the entry's timestamp, and keepalives are
 // still confirmed between the timestamp and the commit.
-const RevocationRetention = 3 * session.TTLMax
+const RevocationRetention = 3 * session.MaxTTL
 
 // revocationsPerEntry is the maximum number of expired revocations that one entry removes. An entry
 // adds at most one.
@@ -26,7 +26,7 @@ const revocationsPerEntry = 8
 
 // Revocation records that a break ended a hold of a session that is still alive.
 type Revocation struct {
-	Session session.Life
+	Session session.Ref
 	Name    string // first name of the hold
 	Token   uint64
 	Index   uint64        // index of the entry that ended the hold
@@ -47,7 +47,7 @@ type revocation struct {
 // recorded from cluster version 5 on.
 func (t *Table) Revocations(id session.ID) iter.Seq[Revocation] {
 	return func(yield func(Revocation) bool) {
-		c := t.sessions.Named(id)
+		c := t.sessions.FindByID(id)
 		if c == nil {
 			return
 		}
@@ -65,7 +65,7 @@ func (t *Table) recordRevocation(h *hold) {
 		return
 	}
 	r := &revocation{Revocation: Revocation{
-		Session: h.session.Life(), Name: h.lock.name, Token: h.token, Index: t.index, At: t.clock,
+		Session: h.session.Ref(), Name: h.lock.name, Token: h.token, Index: t.index, At: t.clock,
 	}}
 	t.addRevocation(h.session, r)
 	t.touch(r)
@@ -126,7 +126,7 @@ func (l *Loader) readRevocation(key []byte, c session.Cursor) (row, error) {
 	if err := readRecordVersion(&c); err != nil {
 		return nil, err
 	}
-	r.Session.Index, r.Token, r.At, r.Name = c.Uint64(), c.Uint64(), c.Duration(), string(c.Bytes(NameMax))
+	r.Session.Index, r.Token, r.At, r.Name = c.Uint64(), c.Uint64(), c.Duration(), string(c.Bytes(MaxNameLen))
 	if err := c.Close(); err != nil {
 		return nil, err
 	}
@@ -142,11 +142,11 @@ func (l *Loader) attachRevocations() error {
 		c := l.table.sessions.At(r.Session.Index)
 		switch {
 		case c == nil:
-			return fmt.Errorf("%w: revocation %d: %w", ErrDamaged, r.Index, errNoSession)
+			return fmt.Errorf("%w: revocation %d: %w", ErrCorrupt, r.Index, errNoSession)
 		case r.Index <= previous || r.Index > l.table.index:
-			return fmt.Errorf("%w: revocation %d: %w", ErrDamaged, r.Index, session.ErrRange)
+			return fmt.Errorf("%w: revocation %d: %w", ErrCorrupt, r.Index, session.ErrRange)
 		}
-		previous, r.Session = r.Index, c.Life()
+		previous, r.Session = r.Index, c.Ref()
 		l.table.addRevocation(c, r)
 	}
 	return nil

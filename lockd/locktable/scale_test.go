@@ -17,21 +17,21 @@ type fixture struct {
 	table *locktable.Table
 	index uint64
 	clock time.Duration
-	seqs  map[session.Life]uint64
+	seqs  map[session.Ref]uint64
 }
 
 // newFixture returns a fixture at the newest cluster version.
 func newFixture(t testing.TB) *fixture {
 	t.Helper()
 	fx := newV1Fixture(t)
-	fx.apply(&locktable.Upgrade{Term: 1, Version: locktable.VersionMax})
+	fx.apply(&locktable.Upgrade{Term: 1, Version: locktable.MaxVersion})
 	return fx
 }
 
 // newV1Fixture returns a fixture at cluster version 1.
 func newV1Fixture(t testing.TB) *fixture {
 	t.Helper()
-	return &fixture{t: t, table: locktable.NewTable(), seqs: make(map[session.Life]uint64)}
+	return &fixture{t: t, table: locktable.NewTable(), seqs: make(map[session.Ref]uint64)}
 }
 
 func (fx *fixture) apply(cmd locktable.Command) locktable.Applied {
@@ -46,20 +46,20 @@ func (fx *fixture) apply(cmd locktable.Command) locktable.Applied {
 	return applied
 }
 
-func (fx *fixture) open() session.Life {
+func (fx *fixture) open() session.Ref {
 	fx.t.Helper()
 	var id session.ID
 	copy(id[:], fmt.Sprintf("%016d", fx.index))
 	reply := fx.apply(&locktable.Open{ID: id, TTL: 15 * time.Second}).Reply
-	return session.Life{ID: id, Index: reply.Index}
+	return session.Ref{ID: id, Index: reply.Index}
 }
 
-func (fx *fixture) request(ref session.Life) locktable.Request {
+func (fx *fixture) request(ref session.Ref) locktable.Request {
 	fx.seqs[ref]++
 	return locktable.Request{Session: ref, Seq: fx.seqs[ref], Acked: fx.seqs[ref] - 1}
 }
 
-func (fx *fixture) acquire(ref session.Life, mode locktable.Mode, wait time.Duration, names ...string) locktable.Reply {
+func (fx *fixture) acquire(ref session.Ref, mode locktable.Mode, wait time.Duration, names ...string) locktable.Reply {
 	fx.t.Helper()
 	req := fx.request(ref)
 	return fx.apply(&locktable.Acquire{Request: req, Names: names, Mode: mode, Wait: wait, Owner: req.Seq}).Reply
@@ -81,8 +81,8 @@ func (fx *fixture) checkEntryLimits() int {
 		bytes += len(record.Key) + len(record.Value)
 	}
 	cost := fx.table.Cost()
-	if len(records) > locktable.EntryRecordsMax || bytes > locktable.EntryBytesMax ||
-		fx.table.Version() > 1 && cost.Steps > locktable.EntryStepsMax {
+	if len(records) > locktable.MaxEntryRecords || bytes > locktable.MaxEntryBytes ||
+		fx.table.Version() > 1 && cost.Steps > locktable.MaxEntrySteps {
 		fx.t.Fatalf("entry %d exceeds the limits: %d records, %d bytes, cost %+v", fx.index, len(records), bytes, cost)
 	}
 	return len(records)
@@ -100,7 +100,7 @@ func (fx *fixture) tickAll() (n int) {
 
 func finishedWaits(effects []locktable.Effect) (finished []locktable.Effect) {
 	for _, e := range effects {
-		if e.Kind == locktable.WaitOver {
+		if e.Kind == locktable.WaitEnded {
 			finished = append(finished, e)
 		}
 	}
@@ -113,10 +113,10 @@ func TestReleaseGrantsOneOfManyWaiters(t *testing.T) {
 	fx := newFixture(t)
 	holder := fx.open()
 	fx.expect(fx.acquire(holder, locktable.Exclusive, 0, "x").Code, locktable.Granted)
-	var ref session.Life
-	var queue []session.Life
+	var ref session.Ref
+	var queue []session.Ref
 	for i := range waiters {
-		if i%locktable.RecordsPerNameMax == 0 {
+		if i%locktable.MaxRecordsPerName == 0 {
 			ref = fx.open()
 		}
 		fx.expect(fx.acquire(ref, locktable.Exclusive, locktable.Forever, "x").Code, locktable.Queued)
@@ -153,7 +153,7 @@ func TestHugeSessionExpiresIncrementally(t *testing.T) {
 		}
 	}
 	fx.table.Cut()
-	fx.apply(&locktable.Expire{Term: 1, Lives: []session.Life{big}})
+	fx.apply(&locktable.Expire{Term: 1, Lives: []session.Ref{big}})
 	fx.checkEntryLimits()
 	ticks := 0
 	for ; fx.table.Work().Left; ticks++ {
@@ -175,7 +175,7 @@ func TestHugeSessionExpiresIncrementally(t *testing.T) {
 		t.Fatalf("after %d ticks: got %d locks, %d live and %d ended sessions; want one lock per tick, 1 and 0",
 			ticks, locks, live, expired)
 	}
-	if ticks < holds/locktable.EntryRecordsMax {
+	if ticks < holds/locktable.MaxEntryRecords {
 		t.Fatalf("the expiry took only %d ticks, too few to respect the entry limits", ticks)
 	}
 }
@@ -186,10 +186,10 @@ func TestManyReadersAreGrantedIncrementallyInOrder(t *testing.T) {
 	fx := newFixture(t)
 	writer, late := fx.open(), fx.open()
 	fx.expect(fx.acquire(writer, locktable.Exclusive, 0, "x").Code, locktable.Granted)
-	var order []session.Life
-	var ref session.Life
+	var order []session.Ref
+	var ref session.Ref
 	for i := range readers {
-		if i%locktable.RecordsPerNameMax == 0 {
+		if i%locktable.MaxRecordsPerName == 0 {
 			ref = fx.open()
 		}
 		fx.expect(fx.acquire(ref, locktable.Shared, locktable.Forever, "x").Code, locktable.Queued)
@@ -202,7 +202,7 @@ func TestManyReadersAreGrantedIncrementallyInOrder(t *testing.T) {
 		store.records[string(record.Key)] = record.Value
 	}
 	store.last = all
-	var granted []session.Life
+	var granted []session.Ref
 	collect := func(effects []locktable.Effect) {
 		for _, e := range finishedWaits(effects) {
 			granted = append(granted, e.Session)
@@ -253,7 +253,7 @@ func TestManyLeasesExpireTogether(t *testing.T) {
 	}
 	fx.expect(fx.acquire(s, locktable.Exclusive, 0, "l/9999").Code, locktable.Granted)
 	fx.checkEntryLimits()
-	if n := fx.tickAll(); n < leases/locktable.EntryRecordsMax {
+	if n := fx.tickAll(); n < leases/locktable.MaxEntryRecords {
 		t.Fatalf("the expiry took only %d ticks, too few to respect the entry limits", n)
 	}
 	if locks, _, _ := fx.table.Len(); locks != 1 {
@@ -266,15 +266,15 @@ func TestManyNamesNeverDeadlock(t *testing.T) {
 	fx := newFixture(t)
 	rng := rand.New(rand.NewPCG(1, 2))
 	type holding struct {
-		ref  session.Life
+		ref  session.Ref
 		name string
 	}
 	held := make(map[uint64]holding)
-	first := make(map[session.Life]string)
+	first := make(map[session.Ref]string)
 	for range clients {
 		s := fx.open()
 		var requested []string
-		for _, n := range rng.Perm(names)[:locktable.NamesMax] {
+		for _, n := range rng.Perm(names)[:locktable.MaxNames] {
 			requested = append(requested, fmt.Sprint("n/", n))
 		}
 		first[s] = requested[0]
@@ -317,13 +317,13 @@ func TestManyNamesNeverDeadlock(t *testing.T) {
 func TestAcquireDuringSessionCleanup(t *testing.T) {
 	fx := newFixture(t)
 	expired, next, last := fx.open(), fx.open(), fx.open()
-	all := names("x/", 0, locktable.NamesMax)
+	all := names("x/", 0, locktable.MaxNames)
 	for i := range 20 {
-		batch := names("dead/", i*locktable.NamesMax, locktable.NamesMax)
+		batch := names("dead/", i*locktable.MaxNames, locktable.MaxNames)
 		fx.expect(fx.acquire(expired, locktable.Exclusive, 0, batch...).Code, locktable.Granted)
 	}
 	fx.expect(fx.acquire(expired, locktable.Exclusive, 0, all...).Code, locktable.Granted)
-	for range locktable.RecordsPerNameMax - 1 {
+	for range locktable.MaxRecordsPerName - 1 {
 		fx.expect(fx.acquire(expired, locktable.Exclusive, locktable.Forever, all...).Code, locktable.Queued)
 	}
 	fx.expect(fx.acquire(next, locktable.Shared, locktable.Forever, all...).Code, locktable.Queued)
@@ -333,7 +333,7 @@ func TestAcquireDuringSessionCleanup(t *testing.T) {
 		finished = append(finished, finishedWaits(fx.apply(cmd).Effects)...)
 		fx.checkEntryLimits()
 	}
-	apply(&locktable.Expire{Term: 1, Lives: []session.Life{expired}})
+	apply(&locktable.Expire{Term: 1, Lives: []session.Ref{expired}})
 	apply(&locktable.Acquire{Request: fx.request(last), Names: all, Mode: locktable.Exclusive, Wait: locktable.Forever})
 	for fx.table.Work().Left {
 		apply(&locktable.Tick{Term: 1})
@@ -354,15 +354,15 @@ func TestManyExpiredWaitersAreSkipped(t *testing.T) {
 	fx := newV1Fixture(t)
 	holder, next := fx.open(), fx.open()
 	fx.expect(fx.acquire(holder, locktable.Exclusive, 0, "x").Code, locktable.Granted)
-	var expired []session.Life
-	for range 4 * locktable.ExpireMax {
+	var expired []session.Ref
+	for range 4 * locktable.MaxExpireSessions {
 		s := fx.open()
 		fx.expect(fx.acquire(s, locktable.Exclusive, locktable.Forever, "x").Code, locktable.Queued)
 		expired = append(expired, s)
 	}
 	fx.expect(fx.acquire(next, locktable.Exclusive, locktable.Forever, "x").Code, locktable.Queued)
 	fx.table.Cut()
-	for part := range slices.Chunk(expired, locktable.ExpireMax) {
+	for part := range slices.Chunk(expired, locktable.MaxExpireSessions) {
 		fx.apply(&locktable.Expire{Term: 1, Lives: part})
 		fx.checkEntryLimits()
 	}
@@ -385,11 +385,11 @@ func TestManyExpiredWaitersAreSkipped(t *testing.T) {
 func TestObsoleteLockCanChangeKind(t *testing.T) {
 	fx := newV1Fixture(t)
 	next := fx.open()
-	var expired []session.Life
+	var expired []session.Ref
 	for range 20 {
 		s := fx.open()
 		expired = append(expired, s)
-		for range locktable.RecordsPerNameMax {
+		for range locktable.MaxRecordsPerName {
 			req := fx.request(s)
 			a := &locktable.Acquire{
 				Request: req,
@@ -439,7 +439,7 @@ func TestGrantsWithLargeValuesRespectByteLimit(t *testing.T) {
 		req := fx.request(reader)
 		a := &locktable.Acquire{
 			Request: req, Names: []string{"x"}, Mode: locktable.Shared, Wait: locktable.Forever, Owner: req.Seq,
-			Value: make([]byte, locktable.ValueMax),
+			Value: make([]byte, locktable.MaxValueLen),
 		}
 		fx.expect(fx.apply(a).Reply.Code, locktable.Queued)
 	}
@@ -451,7 +451,7 @@ func TestGrantsWithLargeValuesRespectByteLimit(t *testing.T) {
 		for _, record := range fx.table.Cut().Records {
 			bytes += len(record.Key) + len(record.Value)
 		}
-		if bytes > locktable.EntryBytesMax {
+		if bytes > locktable.MaxEntryBytes {
 			t.Fatalf("an entry wrote %d bytes, more than the maximum", bytes)
 		}
 		if !fx.table.Work().Left {
@@ -469,18 +469,18 @@ func TestFullSetFitsOneTransaction(t *testing.T) {
 	const transaction = 1_260_000
 	fx := newFixture(t)
 	rng := rand.New(rand.NewPCG(3, 3))
-	var sessions []session.Life
+	var sessions []session.Ref
 	for range 50 {
 		sessions = append(sessions, fx.open())
 	}
-	seqs := make(map[session.Life]uint64)
+	seqs := make(map[session.Ref]uint64)
 	cuts := 0
 	for cuts < 40 {
 		ref := sessions[rng.IntN(len(sessions))]
-		seqs[ref] = seqs[ref]%session.WindowMax + 1
+		seqs[ref] = seqs[ref]%session.MaxWindow + 1
 		// Acknowledge nothing, so that results accumulate and are later replayed.
 		req := locktable.Request{Session: ref, Seq: seqs[ref]}
-		value := make([]byte, rng.IntN(2)*rng.IntN(locktable.ValueMax))
+		value := make([]byte, rng.IntN(2)*rng.IntN(locktable.MaxValueLen))
 		name := fmt.Sprint("n/", rng.IntN(400))
 		if rng.IntN(3) > 0 {
 			fx.apply(&locktable.Acquire{

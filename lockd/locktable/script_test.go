@@ -91,7 +91,7 @@ type scriptEnv struct {
 	index    uint64
 	term     uint64
 	clock    time.Duration
-	sessions map[string]session.Life
+	sessions map[string]session.Ref
 	store    *memStore
 	watch    watcher
 }
@@ -102,7 +102,7 @@ func newScriptEnv(t *testing.T) *scriptEnv {
 		t:        t,
 		table:    locktable.NewTable(),
 		term:     1,
-		sessions: make(map[string]session.Life),
+		sessions: make(map[string]session.Ref),
 		store:    newMemStore(),
 		watch:    newWatcher(),
 	}
@@ -174,7 +174,7 @@ func (env *scriptEnv) runLine(line string) string {
 	case "explain":
 		c, _ := env.acquire(args{append([]string{"", "", ""}, a.words[1:]...), a.pairs},
 			locktable.Request{}).(*locktable.Acquire)
-		explanation := env.table.Why(c)
+		explanation := env.table.Explain(c)
 		return fmt.Sprintf("%s: %s until=%s elsewhere=%s",
 			line, explanation.Obstacle, explanation.Until, strings.Join(explanation.Elsewhere, ","))
 	case "revocations":
@@ -260,7 +260,7 @@ func (env *scriptEnv) apply(cmd locktable.Command) locktable.Applied {
 	a, isAcquire := cmd.(*locktable.Acquire)
 	var obstacle locktable.Obstacle
 	if isAcquire {
-		obstacle = env.table.Why(a).Obstacle
+		obstacle = env.table.Explain(a).Obstacle
 	}
 	applied, err := env.table.Apply(env.index, env.term, data)
 	if err != nil {
@@ -280,7 +280,7 @@ func (env *scriptEnv) apply(cmd locktable.Command) locktable.Applied {
 	return applied
 }
 
-func (env *scriptEnv) session(name string) session.Life {
+func (env *scriptEnv) session(name string) session.Ref {
 	env.t.Helper()
 	l, ok := env.sessions[name]
 	if !ok {

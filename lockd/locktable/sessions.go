@@ -8,7 +8,7 @@ import (
 )
 
 func (t *Table) open(cmd *Open) Reply {
-	if cmd.For != nil && cmd.For.Sessions > 0 && t.sessions.Named(cmd.ID) == nil &&
+	if cmd.For != nil && cmd.For.Sessions > 0 && t.sessions.FindByID(cmd.ID) == nil &&
 		t.accountByName(cmd.For.Name).Sessions >= int(cmd.For.Sessions) {
 		return Reply{Code: SessionQuota}
 	}
@@ -18,9 +18,9 @@ func (t *Table) open(cmd *Open) Reply {
 		t.opened.push(t.index, &c.Held)
 		t.assignAccount(c, cmd.For)
 		t.touch(&c.Held)
-		t.addEffect(Effect{Kind: Opened, Session: c.Life()})
+		t.addEffect(Effect{Kind: Opened, Session: c.Ref()})
 	}
-	return Reply{Code: OK, Index: c.Life().Index}
+	return Reply{Code: OK, Index: c.Ref().Index}
 }
 
 func (t *Table) closeSession(cmd *Close) Reply {
@@ -52,18 +52,18 @@ func (t *Table) expire(cmd *Expire) Reply {
 func (h *holdings) onlyWaits() bool { return h.queued > 0 && h.holds == 0 }
 
 // OnlyWaits reports whether the session is live and has queued requests but no holds.
-func (t *Table) OnlyWaits(ref session.Life) bool {
+func (t *Table) OnlyWaits(ref session.Ref) bool {
 	c := t.sessions.Find(ref)
 	return c != nil && c.Held.onlyWaits()
 }
 
 // endSession marks a session as ended. Its holds and waits become obsolete immediately, and
 // collectEnded removes their records.
-func (t *Table) endSession(c *clientSession, reason How) {
+func (t *Table) endSession(c *clientSession, reason EndReason) {
 	t.leaveAccount(c)
 	t.sessions.End(c, session.End{How: uint8(reason), Index: t.index, Clock: t.clock})
 	t.touch(&c.Held)
-	t.addEffect(Effect{Kind: Ended, Session: c.Life(), How: reason})
+	t.addEffect(Effect{Kind: Ended, Session: c.Ref(), How: reason})
 }
 
 // collectEnded removes the records of ended sessions, as far as the entry's budget allows. It
@@ -71,7 +71,7 @@ func (t *Table) endSession(c *clientSession, reason How) {
 // their creation. Grants are batched, so that a lock is not scanned again for every removed record.
 func (t *Table) collectEnded() {
 	for t.hasBudget(cleanupBudget) {
-		c := t.sessions.Dead()
+		c := t.sessions.OldestEnded()
 		if c == nil {
 			break
 		}
@@ -86,7 +86,7 @@ func (t *Table) collectEnded() {
 		default:
 			c.Held.removed = true
 			t.touch(&c.Held)
-			t.opened.remove(c.Life().Index)
+			t.opened.remove(c.Ref().Index)
 			t.sessions.Forget()
 		}
 		t.promoteBatchV1()
@@ -95,10 +95,10 @@ func (t *Table) collectEnded() {
 }
 
 // endOf returns the end reason and end time of a hold that is no longer valid.
-func (t *Table) endOf(h *hold) (How, time.Duration) {
+func (t *Table) endOf(h *hold) (EndReason, time.Duration) {
 	if h.session != nil {
 		e := h.session.End()
-		return How(e.How), e.Clock
+		return EndReason(e.How), e.Clock
 	}
 	if h.retained() {
 		return h.details().retainedAs, h.extra.until
@@ -119,14 +119,14 @@ func (t *Table) incarnate(cmd *Incarnate) Reply {
 	if !first && !cmd.Exact {
 		seed = max(seed, t.counter+tokenGap)
 	}
-	if seed > SeedMax {
+	if seed > MaxSeed {
 		return Reply{Code: Invalid}
 	}
 	if !first {
 		wait := cmd.Wait
 		if wait < 0 {
-			wait = EmbargoMin
-			for params := range t.sessions.Lives() {
+			wait = MinEmbargo
+			for params := range t.sessions.LiveParams() {
 				wait = max(wait, params.TTL)
 			}
 		}
@@ -137,10 +137,10 @@ func (t *Table) incarnate(cmd *Incarnate) Reply {
 	}
 	t.counter, t.incarnation = seed, cmd.Incarnation
 	t.incarnationEnd = session.End{How: uint8(Forgotten), Index: t.index, Clock: t.clock}
-	for params := range t.sessions.Lives() {
+	for params := range t.sessions.LiveParams() {
 		t.addEffect(Effect{Kind: Ended, Session: params.Life, How: Forgotten})
 	}
-	for c := range t.sessions.Living() {
+	for c := range t.sessions.Live() {
 		t.leaveAccount(c)
 	}
 	t.sessions.EndAll(t.incarnationEnd)

@@ -49,7 +49,7 @@ func TestSizeMatchesHeap(t *testing.T) {
 				all[i] = name(i)
 			}
 			fx.acquire(fx.open(), locktable.Exclusive, 0, all...)
-			var ref session.Life
+			var ref session.Ref
 			for i := range n {
 				if i%(n/sessions) == 0 {
 					ref = fx.open()
@@ -117,8 +117,8 @@ func TestSizeMatchesHeap(t *testing.T) {
 		{"waiters for 32 names", 1000, waiters(1000, 32)},
 		{"tombstones", 20_000, func(fx *fixture, n int) {
 			locks(locktable.Exclusive, 50)(fx, n)
-			for params := range fx.table.Lives() {
-				fx.apply(&locktable.Expire{Term: 1, Lives: []session.Life{params.Life}})
+			for params := range fx.table.LiveSessions() {
+				fx.apply(&locktable.Expire{Term: 1, Lives: []session.Ref{params.Life}})
 			}
 			fx.table.Cut()
 			fx.tickAll()
@@ -187,7 +187,7 @@ func TestUsage(t *testing.T) {
 	if hosts, _ := u.Hosts(2); !slices.Equal(hosts, []string{"host"}) {
 		t.Errorf("got top hosts %v, want [host]", hosts)
 	}
-	if sessions, _ := u.Sessions(2); !slices.Equal(sessions, []session.Life{many, waits}) {
+	if sessions, _ := u.Sessions(2); !slices.Equal(sessions, []session.Ref{many, waits}) {
 		t.Errorf("got top sessions %v, want the large holder and then the waiter", sessions)
 	}
 }

@@ -29,7 +29,7 @@ func (c *SetSlots) appendTo(b []byte) []byte {
 	return binary.AppendUvarint(session.AppendBytes(b, c.Name), uint64(c.Limit))
 }
 
-func (c *SetSlots) read(r *reader) { c.Name, c.Limit = r.name(), uint32(r.Uint(SlotsMax)) }
+func (c *SetSlots) read(r *reader) { c.Name, c.Limit = r.name(), uint32(r.Uint(MaxSlots)) }
 
 // slotSet tracks the slots of a semaphore that are in use. Slots are numbered from 1.
 type slotSet struct {

@@ -13,7 +13,7 @@ import (
 // again too.
 func TestLoweringSlotsWithDeferredGrants(t *testing.T) {
 	fx := newFixture(t)
-	acquire := func(valueLen int, names ...string) (ref session.Life, reply locktable.Reply) {
+	acquire := func(valueLen int, names ...string) (ref session.Ref, reply locktable.Reply) {
 		ref = fx.open()
 		req := fx.request(ref)
 		return ref, fx.apply(&locktable.Acquire{
@@ -22,7 +22,7 @@ func TestLoweringSlotsWithDeferredGrants(t *testing.T) {
 		}).Reply
 	}
 	type held struct {
-		ref   session.Life
+		ref   session.Ref
 		name  string
 		token uint64
 	}
@@ -32,10 +32,10 @@ func TestLoweringSlotsWithDeferredGrants(t *testing.T) {
 	holds = append(holds, held{ref, "own/0", reply.Token})
 	other, busy := acquire(0, "b")
 	first, _ := acquire(0, "a", "b")
-	names := map[session.Life]string{}
+	names := map[session.Ref]string{}
 	for i := range 20 {
 		name := fmt.Sprint("own/", i+1)
-		ref, _ := acquire(locktable.ValueMax, "a", name)
+		ref, _ := acquire(locktable.MaxValueLen, "a", name)
 		names[ref] = name
 	}
 	for _, limit := range []uint32{20, 1} { // Neither entry can grant all waiters it admits.

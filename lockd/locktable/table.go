@@ -47,9 +47,9 @@ type Table struct {
 	effects     []Effect
 	timings     []Timing
 	events      []Event
-	found       []*lock // locks of the current Acquire; see findLocks
-	fingerprint uint32  // see requestFingerprint
-	cycle       []Waits // the cycle if the reply is Deadlock
+	found       []*lock        // locks of the current Acquire; see findLocks
+	fingerprint uint32         // see requestFingerprint
+	cycle       []DeadlockStep // the cycle if the reply is Deadlock
 	decoder     decoder
 	intern      func([]byte) string
 
@@ -74,14 +74,14 @@ func (t *Table) Cost() Cost { return t.cost }
 // command itself. The largest unit is the end of a hold with MaxNames names that leaves a tombstone
 // for each.
 const (
-	deadlineBudget = EntryRecordsMax * 4 / 10
-	cleanupBudget  = EntryRecordsMax * 5 / 10
-	grantBudget    = EntryRecordsMax * 6 / 10
-	byteBudget     = EntryBytesMax - 4*ValueMax
+	deadlineBudget = MaxEntryRecords * 4 / 10
+	cleanupBudget  = MaxEntryRecords * 5 / 10
+	grantBudget    = MaxEntryRecords * 6 / 10
+	byteBudget     = MaxEntryBytes - 4*MaxValueLen
 )
 
 // stepsPerRecord converts a budget of records into a budget of steps.
-const stepsPerRecord = EntryStepsMax / EntryRecordsMax
+const stepsPerRecord = MaxEntrySteps / MaxEntryRecords
 
 // NewTable returns an empty table to which no entry has been applied.
 func NewTable() *Table {
@@ -166,7 +166,7 @@ func (t *Table) Skip(index, term uint64) error {
 
 // maxRetainedEffects is the maximum capacity of an effect or event buffer that is reused. Only
 // Incarnate, which ends every session, can exceed it.
-const maxRetainedEffects = 8 * EntryRecordsMax
+const maxRetainedEffects = 8 * MaxEntryRecords
 
 // termOf returns the term in which the leader created one of its own commands, or 0 for a client's
 // command.
@@ -189,7 +189,7 @@ func termOf(cmd Command) uint64 {
 // execute applies cmd if it is valid at the current cluster version. Servers reject invalid
 // commands before they reach the log, but the table cannot rely on that.
 func (t *Table) execute(cmd Command) Reply {
-	if a := cmd.header().For; Needs(cmd) > t.version || a != nil && a.Name == "" || cmd.validate(t.version) != nil {
+	if a := cmd.header().For; RequiredVersion(cmd) > t.version || a != nil && a.Name == "" || cmd.validate(t.version) != nil {
 		return Reply{Code: Invalid}
 	}
 	return cmd.apply(t)
@@ -211,7 +211,7 @@ func (t *Table) tick() Reply {
 // Work returns the table's deferred work and next deadline, from which the leader's
 // [session.Keeper] schedules ticks.
 func (t *Table) Work() session.Work {
-	w := session.Work{Clock: t.clock, Left: t.sessions.Dead() != nil}
+	w := session.Work{Clock: t.clock, Left: t.sessions.OldestEnded() != nil}
 	if first := t.deadlines.first(); first != nil {
 		w.Pending, w.Next = true, first.at
 		w.Left = w.Left || first.at <= t.clock
@@ -254,7 +254,7 @@ func (t *Table) recordWaitTime(name string, took time.Duration, code Code) {
 }
 
 // recordHoldTime reports the duration of a hold that ended at the cluster time until.
-func (t *Table) recordHoldTime(h *hold, until time.Duration, reason How) {
+func (t *Table) recordHoldTime(h *hold, until time.Duration, reason EndReason) {
 	t.timings = append(t.timings, Timing{Name: h.lock.name, Took: max(until-h.since, 0), How: reason})
 }
 
@@ -274,7 +274,7 @@ func (t *Table) newestHolder(l *lock) uint64 {
 		return 0
 	}
 	h := l.shared.holders.last()
-	for n := 0; h != nil && !t.isValid(h) && (n < RecordsPerNameMax || t.version == VersionFirst); n++ {
+	for n := 0; h != nil && !t.isValid(h) && (n < MaxRecordsPerName || t.version == VersionFirst); n++ {
 		h = l.shared.holders.previous(h.token)
 	}
 	if h == nil || !t.isValid(h) {

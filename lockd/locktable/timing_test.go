@@ -26,10 +26,10 @@ func TestTimings(t *testing.T) {
 	waited := func(took int, code locktable.Code) locktable.Timing {
 		return locktable.Timing{Name: "x", Took: seconds(took), Code: code}
 	}
-	held := func(took int, reason locktable.How) locktable.Timing {
+	held := func(took int, reason locktable.EndReason) locktable.Timing {
 		return locktable.Timing{Name: "x", Took: seconds(took), How: reason}
 	}
-	acquire := func(ref session.Life, wait int) *locktable.Acquire {
+	acquire := func(ref session.Ref, wait int) *locktable.Acquire {
 		return &locktable.Acquire{
 			Request: fx.request(ref),
 			Names:   []string{"x"},
@@ -38,7 +38,7 @@ func TestTimings(t *testing.T) {
 			Owner:   1,
 		}
 	}
-	release := func(ref session.Life, token uint64) *locktable.Release {
+	release := func(ref session.Ref, token uint64) *locktable.Release {
 		return &locktable.Release{Request: fx.request(ref), Name: "x", Token: token}
 	}
 	a, b, c := fx.open(), fx.open(), fx.open()
@@ -55,7 +55,7 @@ func TestTimings(t *testing.T) {
 	step(13, &locktable.Cancel{Request: fx.request(c), Target: target, Name: "x"}, waited(3, locktable.Cancelled))
 
 	step(14, acquire(c, 100))
-	step(20, &locktable.Expire{Term: 1, Lives: []session.Life{b}}, held(11, locktable.Expired),
+	step(20, &locktable.Expire{Term: 1, Lives: []session.Ref{b}}, held(11, locktable.Expired),
 		waited(6, locktable.Granted))
 	step(21, &locktable.Close{Session: c}, held(1, locktable.Closed))
 
@@ -64,6 +64,6 @@ func TestTimings(t *testing.T) {
 	lease.LeaseID, lease.LeaseTTL = id, 10*time.Second
 	token := step(30, lease, waited(0, locktable.Granted)).Token
 	step(32, &locktable.TakeLease{Name: "x", ID: id, Token: token, NewID: next, TTL: 5 * time.Second},
-		held(2, locktable.HandedOn))
+		held(2, locktable.HandedOver))
 	step(40, &locktable.Tick{Term: 1}, held(5, locktable.Expired)) // The lease expired at 37s.
 }

@@ -27,7 +27,7 @@ type Usage struct {
 	interval, visited int // one in every interval visited records is sampled
 	hostOf            func(metadata []byte) string
 	prefixes          map[string]int
-	sessions          map[session.Life]int
+	sessions          map[session.Ref]int
 	hosts             map[string]int
 }
 
@@ -41,7 +41,7 @@ func NewUsage(hostOf func(metadata []byte) string) *Usage {
 	return &Usage{
 		hostOf:   hostOf,
 		prefixes: make(map[string]int),
-		sessions: make(map[session.Life]int),
+		sessions: make(map[session.Ref]int),
 		hosts:    make(map[string]int),
 	}
 }
@@ -146,7 +146,7 @@ func (u *Usage) addLockRecord(l *lock, row *rowState, c *clientSession, metadata
 func (u *Usage) add(row *rowState, c *clientSession, metadata []byte) {
 	bytes := int(row.memory) * u.interval
 	if c != nil {
-		u.sessions[c.Life()] += bytes
+		u.sessions[c.Ref()] += bytes
 	}
 	if host := u.hostOf(metadata); host != "" {
 		u.hosts[host] += bytes
@@ -170,7 +170,7 @@ func (u *Usage) Prefixes(limit int) ([]string, []int) {
 
 // Sessions is like [Usage.Prefixes] for sessions. The usage of a session includes the leases that
 // it acquired.
-func (u *Usage) Sessions(limit int) ([]session.Life, []int) {
+func (u *Usage) Sessions(limit int) ([]session.Ref, []int) {
 	return largest(u.sessions, limit, byIndex)
 }
 
@@ -180,7 +180,7 @@ func (u *Usage) Hosts(limit int) ([]string, []int) {
 	return largest(u.hosts, limit, strings.Compare)
 }
 
-func byIndex(a, b session.Life) int { return cmp.Compare(a.Index, b.Index) }
+func byIndex(a, b session.Ref) int { return cmp.Compare(a.Index, b.Index) }
 
 func largest[K comparable](usage map[K]int, limit int, compare func(a, b K) int) (keys []K, bytes []int) {
 	for k := range usage {

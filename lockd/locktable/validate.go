@@ -20,7 +20,7 @@ import (
 // and replies [Invalid] if one fails. It can also reply Invalid for reasons that depend on the
 // state, such as a reused sequence number. Validate does not check the cluster version (see
 // [RequiredVersion]), the command's [Account], or the limits of the encoding (see [Decode]).
-func Validate(cmd Command) error { return cmd.validate(VersionMax) }
+func Validate(cmd Command) error { return cmd.validate(MaxVersion) }
 
 // randomIDHint is the remedy for a session or lease ID that is zero or already in use.
 const randomIDHint = "generate 16 random bytes"
@@ -41,12 +41,12 @@ func (c *Open) validate(version uint64) error {
 	switch {
 	case version > VersionFirst && c.ID == session.ID{}:
 		return errors.New("session: must not be all zeros; " + randomIDHint)
-	case c.TTL < session.TTLMin || c.TTL > session.TTLMax:
-		return fmt.Errorf("ttl: %v is not between %v and %v", c.TTL, session.TTLMin, session.TTLMax)
-	case c.Grace != 0 && (c.Grace < session.TTLMin || c.Grace > c.TTL):
-		return fmt.Errorf("grace: %v must be 0 or between %v and the TTL (%v)", c.Grace, session.TTLMin, c.TTL)
+	case c.TTL < session.MinTTL || c.TTL > session.MaxTTL:
+		return fmt.Errorf("ttl: %v is not between %v and %v", c.TTL, session.MinTTL, session.MaxTTL)
+	case c.Grace != 0 && (c.Grace < session.MinTTL || c.Grace > c.TTL):
+		return fmt.Errorf("grace: %v must be 0 or between %v and the TTL (%v)", c.Grace, session.MinTTL, c.TTL)
 	}
-	return validateLen("metadata", len(c.Metadata), session.MetadataMax)
+	return validateLen("metadata", len(c.Metadata), session.MaxMetadata)
 }
 
 func (c *Incarnate) validate(uint64) error {
@@ -66,20 +66,20 @@ func (c *Acquire) validate(version uint64) error {
 		return errors.New("request.seq: must not be 0; sequence numbers start at 1")
 	case c.Mode < Exclusive || c.Mode > Slot:
 		return fmt.Errorf("mode: %d is not 1 (exclusive), 2 (shared) or 3 (slot)", c.Mode)
-	case slots && (c.Limit == 0 || c.Limit > SlotsMax):
-		return fmt.Errorf("limit: %d is not between 1 and %d", c.Limit, SlotsMax)
+	case slots && (c.Limit == 0 || c.Limit > MaxSlots):
+		return fmt.Errorf("limit: %d is not between 1 and %d", c.Limit, MaxSlots)
 	case !slots && c.Limit != 0:
 		return fmt.Errorf("limit: %d is not allowed; only slot mode has a limit", c.Limit)
-	case c.Wait > WaitMax && c.Wait != Forever:
-		return fmt.Errorf("wait: %v exceeds the maximum of %v; use 2^63-1 to wait indefinitely", c.Wait, WaitMax)
-	case c.Delay > DelayMax:
-		return fmt.Errorf("delay: %v exceeds the maximum of %v", c.Delay, DelayMax)
-	case c.Priority > PriorityMax:
-		return fmt.Errorf("priority: %d exceeds the maximum of %d", c.Priority, PriorityMax)
-	case c.Count > min(c.Limit, CountMax):
-		return fmt.Errorf("count: %d exceeds the limit (%d) or the maximum of %d", c.Count, c.Limit, CountMax)
-	case c.MinHold > MinHoldMax:
-		return fmt.Errorf("min_hold: %v exceeds the maximum of %v", c.MinHold, MinHoldMax)
+	case c.Wait > MaxWait && c.Wait != Forever:
+		return fmt.Errorf("wait: %v exceeds the maximum of %v; use 2^63-1 to wait indefinitely", c.Wait, MaxWait)
+	case c.Delay > MaxLockDelay:
+		return fmt.Errorf("delay: %v exceeds the maximum of %v", c.Delay, MaxLockDelay)
+	case c.Priority > MaxPriority:
+		return fmt.Errorf("priority: %d exceeds the maximum of %d", c.Priority, MaxPriority)
+	case c.Count > min(c.Limit, MaxCount):
+		return fmt.Errorf("count: %d exceeds the limit (%d) or the maximum of %d", c.Count, c.Limit, MaxCount)
+	case c.MinHold > MaxMinHold:
+		return fmt.Errorf("min_hold: %v exceeds the maximum of %v", c.MinHold, MaxMinHold)
 	case c.MinHold > 0 && lease:
 		return errors.New("min_hold: a lease cannot have a minimum hold time")
 	case c.Reentrant && (len(c.Names) > 1 || lease || slots):
@@ -93,10 +93,10 @@ func (c *Acquire) validate(version uint64) error {
 			return err
 		}
 	}
-	if err := validateLen("value", len(c.Value), ValueMax); err != nil {
+	if err := validateLen("value", len(c.Value), MaxValueLen); err != nil {
 		return err
 	}
-	return validateLen("metadata", len(c.Metadata), session.MetadataMax)
+	return validateLen("metadata", len(c.Metadata), session.MaxMetadata)
 }
 
 func (c *Cancel) validate(uint64) error {
@@ -106,7 +106,7 @@ func (c *Cancel) validate(uint64) error {
 	return nil
 }
 
-func (c *SetValue) validate(uint64) error { return validateLen("value", len(c.Value), ValueMax) }
+func (c *SetValue) validate(uint64) error { return validateLen("value", len(c.Value), MaxValueLen) }
 
 func (c *RenewLease) validate(uint64) error { return validateLeaseTTL("ttl", c.TTL) }
 
@@ -120,23 +120,23 @@ func (c *TakeLease) validate(uint64) error {
 	if err := validateLeaseTTL("ttl", c.TTL); err != nil {
 		return err
 	}
-	return validateLen("metadata", len(c.Metadata), session.MetadataMax)
+	return validateLen("metadata", len(c.Metadata), session.MaxMetadata)
 }
 
 func (c *Break) validate(uint64) error {
 	switch {
 	case c.Token == 0:
 		return errors.New("token: must not be 0; pass the token of the hold to break")
-	case c.Grace > GraceMax:
-		return fmt.Errorf("grace: %v exceeds the maximum of %v", c.Grace, GraceMax)
+	case c.Grace > MaxBreakGrace:
+		return fmt.Errorf("grace: %v exceeds the maximum of %v", c.Grace, MaxBreakGrace)
 	}
 	if err := validateName(c.Name); err != nil {
 		return fmt.Errorf("name: %w", err)
 	}
-	if err := validateText("by", c.By, ByMax); err != nil {
+	if err := validateText("by", c.By, MaxByLen); err != nil {
 		return err
 	}
-	return validateText("reason", c.Reason, ReasonMax)
+	return validateText("reason", c.Reason, MaxReasonLen)
 }
 
 func (c *Ready) validate(uint64) error {
@@ -147,8 +147,8 @@ func (c *Ready) validate(uint64) error {
 }
 
 func (c *SetSlots) validate(uint64) error {
-	if c.Limit > SlotsMax {
-		return fmt.Errorf("limit: %d exceeds the maximum of %d", c.Limit, SlotsMax)
+	if c.Limit > MaxSlots {
+		return fmt.Errorf("limit: %d exceeds the maximum of %d", c.Limit, MaxSlots)
 	}
 	if err := validateName(c.Name); err != nil {
 		return fmt.Errorf("name: %w", err)
@@ -177,8 +177,8 @@ func validateName(name string) error {
 	switch {
 	case name == "":
 		return errors.New("must not be empty")
-	case len(name) > NameMax:
-		return fmt.Errorf("%d bytes exceeds the maximum of %d", len(name), NameMax)
+	case len(name) > MaxNameLen:
+		return fmt.Errorf("%d bytes exceeds the maximum of %d", len(name), MaxNameLen)
 	case isPrintableASCII(name): // fast path
 		return nil
 	case !utf8.ValidString(name):
@@ -199,8 +199,8 @@ func isPrintableASCII(s string) bool {
 }
 
 func validateLeaseTTL(field string, ttl time.Duration) error {
-	if ttl < LeaseMin || ttl > LeaseMax {
-		return fmt.Errorf("%s: %v is not between %v and %v", field, ttl, LeaseMin, LeaseMax)
+	if ttl < MinLeaseTTL || ttl > MaxLeaseTTL {
+		return fmt.Errorf("%s: %v is not between %v and %v", field, ttl, MinLeaseTTL, MaxLeaseTTL)
 	}
 	return nil
 }

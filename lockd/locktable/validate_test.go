@@ -18,7 +18,7 @@ func TestValidate(t *testing.T) {
 		change(cmd)
 		return cmd
 	}
-	id, tooLarge := session.ID{1}, make([]byte, locktable.ValueMax+1)
+	id, tooLarge := session.ID{1}, make([]byte, locktable.MaxValueLen+1)
 	for _, tt := range []struct {
 		field string // empty if the command is valid
 		since uint64 // first cluster version that rejects the command
@@ -37,11 +37,11 @@ func TestValidate(t *testing.T) {
 		{"request.seq", 1, acquire(func(c *locktable.Acquire) { c.Seq = 0 })},
 		{"mode", 1, acquire(func(c *locktable.Acquire) { c.Mode = 4 })},
 		{"limit", 1, acquire(func(c *locktable.Acquire) { c.Mode = locktable.Slot })},
-		{"wait", 1, acquire(func(c *locktable.Acquire) { c.Wait = locktable.WaitMax + 1 })},
-		{"delay", 1, acquire(func(c *locktable.Acquire) { c.Delay = locktable.DelayMax + 1 })},
-		{"priority", 1, acquire(func(c *locktable.Acquire) { c.Priority = locktable.PriorityMax + 1 })},
+		{"wait", 1, acquire(func(c *locktable.Acquire) { c.Wait = locktable.MaxWait + 1 })},
+		{"delay", 1, acquire(func(c *locktable.Acquire) { c.Delay = locktable.MaxLockDelay + 1 })},
+		{"priority", 1, acquire(func(c *locktable.Acquire) { c.Priority = locktable.MaxPriority + 1 })},
 		{"count", 1, acquire(func(c *locktable.Acquire) { c.Count = 1 })},
-		{"min_hold", 1, acquire(func(c *locktable.Acquire) { c.MinHold = locktable.MinHoldMax + 1 })},
+		{"min_hold", 1, acquire(func(c *locktable.Acquire) { c.MinHold = locktable.MaxMinHold + 1 })},
 		{"reentrant", 1, acquire(func(c *locktable.Acquire) { c.Reentrant, c.Names = true, []string{"a", "b"} })},
 		{"lease", 1, acquire(func(c *locktable.Acquire) { c.LeaseTTL = time.Hour })},
 		{"lease_ttl", 2, acquire(func(c *locktable.Acquire) { c.LeaseID = id })},
@@ -63,7 +63,7 @@ func TestValidate(t *testing.T) {
 		if field != tt.field {
 			t.Errorf("Validate(%T) = %v, want invalid field %q", tt.cmd, err, tt.field)
 		}
-		for version := locktable.Needs(tt.cmd); version <= locktable.VersionMax; version++ {
+		for version := locktable.RequiredVersion(tt.cmd); version <= locktable.MaxVersion; version++ {
 			table := locktable.NewTable()
 			upgrade := locktable.Encode(&locktable.Upgrade{Term: 1, Version: version})
 			if _, err := table.Apply(1, 1, upgrade); err != nil {

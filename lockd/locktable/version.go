@@ -21,14 +21,14 @@ const (
 	VersionFirst = 1
 	// VersionBreak adds Break, EndBroken, Nominate, Ready, SetSlots, slot numbers, and the
 	// Priority, Count and Parent fields of Acquire.
-	VersionSteering = 3
+	VersionBreak = 3
 	// VersionAccounts adds accounts and quotas.
 	VersionAccounts = 4
 	// VersionMinHold adds minimum hold times, records of revoked holds, unique lease IDs and
 	// EndEmbargo.
 	VersionMinHold = 5
 	// MaxVersion is the newest version that this build supports.
-	VersionMax = 5
+	MaxVersion = 5
 )
 
 // ErrVersion is wrapped by the error for a cluster version above [MaxVersion].
@@ -68,8 +68,8 @@ func (t *Table) upgrade(c *Upgrade) Reply {
 }
 
 func checkVersion(v uint64) error {
-	if v > VersionMax {
-		return fmt.Errorf("cluster version %d exceeds the maximum supported version %d: %w", v, VersionMax, ErrVersion)
+	if v > MaxVersion {
+		return fmt.Errorf("cluster version %d exceeds the maximum supported version %d: %w", v, MaxVersion, ErrVersion)
 	}
 	return nil
 }
@@ -114,7 +114,7 @@ func (t *Table) readMeta(meta []byte) error {
 	t.embargo = c.Duration()
 	t.incarnationEnd = session.End{How: uint8(readEndReason(&c)), Index: c.Uint64(), Clock: c.Duration()}
 	if err := c.Close(); err != nil {
-		return fmt.Errorf("%w: meta: %w", ErrDamaged, err)
+		return fmt.Errorf("%w: meta: %w", ErrCorrupt, err)
 	}
 	return nil
 }

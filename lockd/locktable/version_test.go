@@ -12,7 +12,7 @@ import (
 func TestNewerClusterVersion(t *testing.T) {
 	table := locktable.NewTable()
 	if _, err := table.Apply(1, 1,
-		locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.VersionMax + 1})); !errors.Is(err,
+		locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.MaxVersion + 1})); !errors.Is(err,
 		locktable.ErrVersion) {
 		t.Errorf("Apply returned %v, want ErrVersion", err)
 	}
@@ -20,9 +20,9 @@ func TestNewerClusterVersion(t *testing.T) {
 		t.Errorf("index = %d after the failed upgrade, want 0", index)
 	}
 	// The trailing bytes have an unknown format.
-	meta := []byte{2, locktable.VersionMax + 1, 0xff, 0xff}
+	meta := []byte{2, locktable.MaxVersion + 1, 0xff, 0xff}
 	if _, err := locktable.NewLoader(1, 1, meta); !errors.Is(err, locktable.ErrVersion) ||
-		errors.Is(err, locktable.ErrDamaged) {
+		errors.Is(err, locktable.ErrCorrupt) {
 		t.Errorf("NewLoader returned %v, want only ErrVersion", err)
 	}
 }

@@ -16,9 +16,9 @@ type Validity = locktypes.Validity
 // Results of [Table.CheckToken]. A Valid token belongs to a current holder. StaleToken means that
 // the lock has other holders, and Free means that it has none.
 const (
-	Valid = locktypes.Valid
-	Past  = locktypes.Stale
-	Free  = locktypes.Free
+	Valid      = locktypes.Valid
+	StaleToken = locktypes.Stale
+	Free       = locktypes.Free
 )
 
 // Check is the result of [Table.CheckToken].
@@ -28,7 +28,7 @@ type Check = locktypes.Check
 type Holder struct {
 	Token uint64
 	// Session is the holder's session. It is zero for a lease and during a lock-delay.
-	Session session.Life
+	Session session.Ref
 	Owner   uint64
 	Mode    Mode
 	// Since is the cluster time of the grant. It is a timestamp, not an elapsed time.
@@ -40,7 +40,7 @@ type Holder struct {
 	// lasts as long as its session.
 	Until time.Duration
 	// Ended is the end reason if only the lock-delay of the hold remains, and NotEnded otherwise.
-	Ended How
+	Ended EndReason
 	Value []byte
 	// Metadata is the metadata of the hold, or that of its session if the hold has none.
 	Metadata []byte
@@ -53,7 +53,7 @@ type Holder struct {
 
 // Waiter is a read-only view of a queued request.
 type Waiter struct {
-	Session session.Life
+	Session session.Ref
 	Seq     uint64
 	Owner   uint64
 	Mode    Mode
@@ -102,17 +102,17 @@ func (t *Table) Incarnation() (incarnation [16]byte, embargo time.Duration) {
 
 // LiveSessions iterates over the live sessions in the order in which they were opened. It provides
 // the input for [session.Keeper.Start].
-func (t *Table) Lives() iter.Seq[session.Terms] { return t.LivesAfter(0) }
+func (t *Table) LiveSessions() iter.Seq[session.Params] { return t.LiveSessionsAfter(0) }
 
 // LiveSessionsAfter iterates over the live sessions that were opened after the given log index. It
 // does not scan earlier sessions.
-func (t *Table) LivesAfter(index uint64) iter.Seq[session.Terms] {
-	return func(yield func(session.Terms) bool) {
+func (t *Table) LiveSessionsAfter(index uint64) iter.Seq[session.Params] {
+	return func(yield func(session.Params) bool) {
 		if index == math.MaxUint64 {
 			return
 		}
-		for s := t.opened.atOrAfter(index + 1); s != nil; s = t.opened.after(s.session.Life().Index) {
-			if s.session.Alive() && !yield(s.session.Terms()) {
+		for s := t.opened.atOrAfter(index + 1); s != nil; s = t.opened.after(s.session.Ref().Index) {
+			if s.session.Alive() && !yield(s.session.Params()) {
 				return
 			}
 		}
@@ -120,35 +120,35 @@ func (t *Table) LivesAfter(index uint64) iter.Seq[session.Terms] {
 }
 
 // SessionByID returns the live session with the given ID. If there is none, ok is false.
-func (t *Table) LifeOf(id session.ID) (ref session.Life, ok bool) {
-	if c := t.sessions.Named(id); c != nil {
-		return c.Life(), true
+func (t *Table) SessionByID(id session.ID) (ref session.Ref, ok bool) {
+	if c := t.sessions.FindByID(id); c != nil {
+		return c.Ref(), true
 	}
-	return session.Life{}, false
+	return session.Ref{}, false
 }
 
 // SessionAt returns the live session that was opened at the given log index. If there is none, ok
 // is false.
-func (t *Table) LifeAt(index uint64) (ref session.Life, ok bool) {
+func (t *Table) SessionAt(index uint64) (ref session.Ref, ok bool) {
 	if c := t.sessions.At(index); c != nil && c.Alive() {
-		return c.Life(), true
+		return c.Ref(), true
 	}
-	return session.Life{}, false
+	return session.Ref{}, false
 }
 
 // Session returns the parameters and the metadata of a session. If the session is unknown or has
 // ended, ok is false.
-func (t *Table) Session(ref session.Life) (params session.Terms, metadata []byte, ok bool) {
+func (t *Table) Session(ref session.Ref) (params session.Params, metadata []byte, ok bool) {
 	c := t.sessions.Find(ref)
 	if c == nil {
-		return session.Terms{}, nil, false
+		return session.Params{}, nil, false
 	}
-	return c.Terms(), c.Metadata(), true
+	return c.Params(), c.Metadata(), true
 }
 
 // SessionTotal returns the total number of holds, waits and leases of a session, or 0 if the
 // session is unknown.
-func (t *Table) SessionTotal(ref session.Life) int {
+func (t *Table) SessionTotal(ref session.Ref) int {
 	c := t.sessions.Find(ref)
 	if c == nil {
 		return 0
@@ -159,11 +159,11 @@ func (t *Table) SessionTotal(ref session.Life) int {
 // IsDuplicate reports whether cmd is a retry of an Open, Acquire or SetValue that was already
 // applied. Such a retry returns the earlier result and does not grow the state. IsDuplicate returns
 // false for all other commands, including TakeLease.
-func (t *Table) Repeats(cmd Command) bool {
+func (t *Table) IsDuplicate(cmd Command) bool {
 	var req *Request
 	switch c := cmd.(type) {
 	case *Open:
-		return t.sessions.Named(c.ID) != nil
+		return t.sessions.FindByID(c.ID) != nil
 	case *Acquire:
 		req = &c.Request
 	case *SetValue:
@@ -175,8 +175,8 @@ func (t *Table) Repeats(cmd Command) bool {
 	if c == nil {
 		return false
 	}
-	_, status := c.Judge(req.Seq)
-	return status == session.Repeat || c.Held.bySeq[req.Seq] != nil
+	_, status := c.CheckSeq(req.Seq)
+	return status == session.Duplicate || c.Held.bySeq[req.Seq] != nil
 }
 
 // Len returns the numbers of locks, of live sessions, and of ended sessions that still have
@@ -205,7 +205,7 @@ func (t *Table) CheckToken(name string, token uint64) Check {
 	if h := l.holder(token); h != nil && t.isValid(h) {
 		check.Validity = Valid
 	} else if t.newestHolder(l) != 0 {
-		check.Validity = Past
+		check.Validity = StaleToken
 	}
 	return check
 }
@@ -270,11 +270,11 @@ func (t *Table) appendHolder(list []Holder, l *lock, h *hold) []Holder {
 		v.Slots = append(v.Slots, n-1)
 	}
 	if h.session != nil {
-		v.Session, v.Metadata = h.session.Life(), effectiveMetadata(x.metadata, h.session)
+		v.Session, v.Metadata = h.session.Ref(), effectiveMetadata(x.metadata, h.session)
 	}
 	if !t.isValid(h) && x.endReason == NotEnded {
 		reason, _ := t.endOf(h)
-		v.Session, v.Ended, v.Until, v.Value, v.Metadata = session.Life{}, reason, t.blockedUntil(h), nil, nil
+		v.Session, v.Ended, v.Until, v.Value, v.Metadata = session.Ref{}, reason, t.blockedUntil(h), nil, nil
 	}
 	for l := range h.locks {
 		v.Names = append(v.Names, l.name)
@@ -292,7 +292,7 @@ func effectiveMetadata(own []byte, c *clientSession) []byte {
 
 func waiterView(w *wait) Waiter {
 	v := Waiter{
-		Session:  w.session.Life(),
+		Session:  w.session.Ref(),
 		Seq:      w.seq,
 		Owner:    w.owner,
 		Mode:     w.mode,
@@ -346,7 +346,7 @@ func (t *Table) countHolders(l *lock) (n int) {
 
 // Wait returns the outcome of a live session's queued request, or a Queued reply if the request is
 // still waiting. If there is no such request, ok is false.
-func (t *Table) Wait(ref session.Life, seq uint64) (r Reply, ok bool) {
+func (t *Table) Wait(ref session.Ref, seq uint64) (r Reply, ok bool) {
 	c := t.sessions.Find(ref)
 	if c == nil {
 		return Reply{}, false

@@ -40,7 +40,7 @@ func (t *Table) enqueue(c *clientSession, a *Acquire, locks []*lock) Reply {
 	t.waits++
 	t.setWaitDeadline(w)
 	t.touch(w)
-	t.emitWaitEvent(WaitBegan, w, 0)
+	t.emitWaitEvent(WaitStarted, w, 0)
 	t.promoteFreed()
 	return r
 }
@@ -97,7 +97,7 @@ func (t *Table) leaveQueues(w *wait) {
 // finishWait stores the outcome of a wait in its record, where it remains until the client
 // acknowledges it in Request.Seen.
 func (t *Table) finishWait(w *wait, r Reply) {
-	t.addEffect(Effect{Kind: WaitOver, Session: w.session.Life(), Seq: w.seq, Reply: r})
+	t.addEffect(Effect{Kind: WaitEnded, Session: w.session.Ref(), Seq: w.seq, Reply: r})
 	t.recordWaitTime(w.locks[0].name, t.now-w.since, r.Code)
 	r.Behind, r.Slot = 0, 0 // These fields are not stored.
 	w.outcome, w.locks, w.value, w.metadata = r, nil, nil, nil
@@ -161,7 +161,7 @@ func (h *holdings) unlinkWait(w *wait) {
 // WaitsOf iterates over the names of the locks for which a live session is waiting.
 func (t *Table) WaitsOf(id session.ID) iter.Seq[string] {
 	return func(yield func(string) bool) {
-		c := t.sessions.Named(id)
+		c := t.sessions.FindByID(id)
 		if c == nil {
 			return
 		}

@@ -16,8 +16,8 @@ var ErrClosed = errors.New("memlog: log is closed")
 type Log struct {
 	mu      sync.Mutex // guards the fields below
 	hard    raft.HardState
-	base    raft.Mark    // position before entries[0]
-	entries []raft.Entry // never aliased by callers
+	base    raft.SnapshotMeta // position before entries[0]
+	entries []raft.Entry      // never aliased by callers
 	closed  bool
 }
 

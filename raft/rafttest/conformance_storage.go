@@ -61,9 +61,9 @@ type storageTest struct {
 	open OpenStorage
 
 	hard      raft.HardState
-	base      raft.Position // highest allowed base; the storage may retain more
-	lastReset raft.Mark     // from the last Reset
-	entries   []raft.Entry  // entries[i] has index i+1; zero up to lastReset
+	base      raft.Position     // highest allowed base; the storage may retain more
+	lastReset raft.SnapshotMeta // from the last Reset
+	entries   []raft.Entry      // entries[i] has index i+1; zero up to lastReset
 	seq       uint64
 }
 
@@ -301,10 +301,10 @@ func configEntry(i raft.Index, term raft.Term) raft.Entry {
 }
 
 // testMeta returns snapshot metadata whose configuration is derived from the index and term.
-func testMeta(i raft.Index, term raft.Term) raft.Mark {
+func testMeta(i raft.Index, term raft.Term) raft.SnapshotMeta {
 	id := raft.PeerID{Node: raft.NodeID(i), Incarnation: uint64(term)}
 	c := raft.Config{Index: i, Voters: []raft.Peer{{ID: id, Address: "somewhere"}}}
-	return raft.Mark{Position: raft.Position{Index: i, Term: term}, Config: c}
+	return raft.SnapshotMeta{Position: raft.Position{Index: i, Term: term}, Config: c}
 }
 
 func (s *storageTest) testReset() {

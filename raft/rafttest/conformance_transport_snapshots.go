@@ -20,7 +20,7 @@ func snapshotHeader(from, to *transportNode, peers []raft.Peer) raft.SnapshotHea
 		To:      to.id,
 		Term:    5,
 		Session: 6,
-		Mark: raft.Mark{
+		Mark: raft.SnapshotMeta{
 			Position: raft.Position{Index: 100, Term: 4},
 			Config:   raft.Config{Index: 6, Voters: peers[:1], Learners: peers[1:2]},
 		},

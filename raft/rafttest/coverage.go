@@ -39,7 +39,7 @@ const (
 	VoterReplaced   = "voter replaced"
 	EnteredJoint    = "joint configuration entered"
 	LeftJoint       = "joint configuration left"
-	LedStateless    = "leader without state"
+	StatelessLeader = "leader without state"
 	ReadOnLeader    = "read on a leader"
 	ReadOnFollower  = "read on another node"
 )
@@ -69,11 +69,11 @@ func Expected() []string {
 		PowerCut,
 		FatalStop,
 		Retired,
-		PlaceWritten,
-		PlaceApplied,
-		PlaceInstalled,
-		PlaceCompacted,
-		PlaceReceived,
+		CrashAfterWrite,
+		CrashAfterApply,
+		CrashAfterInstall,
+		CrashAfterCompact,
+		CrashAfterReceive,
 		Compacted,
 		Fetched,
 		AppliedFromDisk,
@@ -89,7 +89,7 @@ func Expected() []string {
 		VoterReplaced,
 		EnteredJoint,
 		LeftJoint,
-		LedStateless,
+		StatelessLeader,
 		ReadOnLeader,
 		ReadOnFollower,
 	}
@@ -143,6 +143,6 @@ func (c Coverage) String() string {
 
 func transitionEvent(from, to raft.Role) string { return from.String() + " to " + to.String() }
 
-func formatSoftState(s raft.Standing) string {
+func formatSoftState(s raft.SoftState) string {
 	return fmt.Sprintf("%v in term %d, leader %s, configuration %d", s.Role, s.Term, shortID(s.Leader), s.Config)
 }

@@ -123,7 +123,7 @@ func (d *Disk) FailSync(n int) {
 // FailCalls simulates a resource shortage. Starting with the nth call from now, the given number of
 // calls fail with err and have no effect. EMFILE and ENFILE affect only the calls that open a file.
 // The shortage ends when the process restarts.
-func (d *Disk) Starve(n, calls int, err syscall.Errno) {
+func (d *Disk) FailCalls(n, calls int, err syscall.Errno) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.shortage = shortage{d.calls + n, d.calls + n + calls, err, d.epoch}
@@ -142,7 +142,7 @@ func (d *Disk) countCall(op string, opensFile bool) error {
 
 // SetCapacity limits the size of the disk in bytes. Writes that exceed it fail with ENOSPC. Zero
 // means unlimited.
-func (d *Disk) SetFull(bytes int64) {
+func (d *Disk) SetCapacity(bytes int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.capacity = bytes

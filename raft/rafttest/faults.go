@@ -167,7 +167,7 @@ func (s *Sim) kill(n *Node, powerCut bool) {
 // reached get a higher probability.
 func (s *Sim) crashAt(n *Node, point string) bool {
 	p := s.Swarm.CrashAt
-	if point == PlaceInstalled || point == PlaceReceived {
+	if point == CrashAfterInstall || point == CrashAfterReceive {
 		p *= 20
 	}
 	if s.faultsStopped || !s.World.chance(p) {

@@ -54,7 +54,7 @@ func (c *checker) logHashAt(p raft.Position) uint64 {
 
 // setInitialState records the initial state of the cluster, which is committed and applied by
 // definition.
-func (c *checker) setInitialState(n *Node, meta raft.Mark) {
+func (c *checker) setInitialState(n *Node, meta raft.SnapshotMeta) {
 	c.logHashes[meta.Position] = 0
 	c.commit = meta.Position
 	c.applied = make([]appliedEntry, meta.Index)
@@ -137,7 +137,7 @@ func (c *checker) checkWrite(n *Node, w raft.Write) {
 }
 
 // checkStart checks the durable state with which a node starts.
-func (c *checker) checkStart(n *Node, s raft.State, meta raft.Mark) {
+func (c *checker) checkStart(n *Node, s raft.State, meta raft.SnapshotMeta) {
 	if s.Hard.Term < n.term {
 		c.world.Fail("%v restarted in term %d after persisting term %d", n, s.Hard.Term, n.term)
 	}
@@ -151,7 +151,7 @@ func (c *checker) checkStart(n *Node, s raft.State, meta raft.Mark) {
 // checkIteration checks a node after one iteration of its event loop.
 func (c *checker) checkIteration(n *Node) {
 	before := n.softState
-	n.softState = n.engine.Standing()
+	n.softState = n.engine.SoftState()
 	status, applied := n.engine.Status()
 	if n.softState != before {
 		c.checkSoftState(n, before, status)
@@ -179,7 +179,7 @@ func (c *checker) checkIteration(n *Node) {
 }
 
 // checkSoftState checks a change of role, term, leader or configuration.
-func (c *checker) checkSoftState(n *Node, before raft.Standing, s raft.Status) {
+func (c *checker) checkSoftState(n *Node, before raft.SoftState, s raft.Status) {
 	w := c.world
 	if n.softState.Term < before.Term {
 		w.Fail("term of %v decreased from %d to %d", n, before.Term, n.softState.Term)
@@ -199,7 +199,7 @@ func (c *checker) checkSoftState(n *Node, before raft.Standing, s raft.Status) {
 
 // checkReconfigure checks that a leader changes the configuration only after committing an entry in
 // its own term and the previous change.
-func (c *checker) checkReconfigure(n *Node, before raft.Standing, s raft.Status) {
+func (c *checker) checkReconfigure(n *Node, before raft.SoftState, s raft.Status) {
 	if n.softState.Role != raft.Leader || before.Role != raft.Leader || before.Term != n.softState.Term {
 		return
 	}
@@ -223,7 +223,7 @@ func (c *checker) checkElection(n *Node, s raft.Status) {
 	}
 	c.leaders[s.Term] = n.id
 	if s.Stateless {
-		w.coverage.hit(LedStateless)
+		w.coverage.hit(StatelessLeader)
 	}
 	before, err := n.store.mem.config()
 	if err != nil {
@@ -242,7 +242,7 @@ func (c *checker) checkElection(n *Node, s raft.Status) {
 
 // checkCommit checks that a newly committed entry is from the leader's term and is durable on a
 // quorum.
-func (c *checker) checkCommit(n *Node, before raft.Standing, s raft.Status) {
+func (c *checker) checkCommit(n *Node, before raft.SoftState, s raft.Status) {
 	if s.Commit <= c.commit.Index {
 		return
 	}

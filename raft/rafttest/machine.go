@@ -29,7 +29,7 @@ type Process interface {
 	// Started is called when the process starts.
 	Started()
 	// Standing is called when the node's role, term, leader or configuration changes.
-	Standing(s raft.Standing)
+	Standing(s raft.SoftState)
 	// Resumed is called when the process resumes, with the duration of the pause.
 	Resumed(paused time.Duration)
 	// Ended is called when the process exits, before any restart.
@@ -46,7 +46,7 @@ type Registers struct {
 }
 
 type registerState struct {
-	meta   raft.Mark
+	meta   raft.SnapshotMeta
 	hash   uint64 // hash of all applied commands
 	values [registerCount]uint64
 }
@@ -103,7 +103,7 @@ func (r *Registers) Apply(b raft.Batch) {
 }
 
 // Mark returns the metadata of the durable state.
-func (r *Registers) Mark() raft.Mark { return r.durable.meta }
+func (r *Registers) Mark() raft.SnapshotMeta { return r.durable.meta }
 
 // Value returns the current value of a register.
 func (r *Registers) Value(register int) uint64 { return r.state.values[register%registerCount] }
@@ -141,14 +141,14 @@ func (r *Registers) Snapshot() (raft.Snapshot, error) {
 
 type registersSnapshot struct {
 	io.Reader
-	meta raft.Mark
+	meta raft.SnapshotMeta
 }
 
-func (s *registersSnapshot) Mark() raft.Mark { return s.meta }
-func (s *registersSnapshot) Close() error    { return nil }
+func (s *registersSnapshot) Mark() raft.SnapshotMeta { return s.meta }
+func (s *registersSnapshot) Close() error            { return nil }
 
 // Restore implements raft.StateMachine.
-func (r *Registers) Restore(meta raft.Mark, src io.Reader) (raft.Installation, error) {
+func (r *Registers) Restore(meta raft.SnapshotMeta, src io.Reader) (raft.Installation, error) {
 	var b [8 * (1 + registerCount)]byte
 	if _, err := io.ReadFull(src, b[:]); err != nil {
 		return nil, fmt.Errorf("rafttest: restore: %w", err)

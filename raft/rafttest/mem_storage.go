@@ -10,9 +10,9 @@ import (
 
 // MemStorage is an in-memory raft.Storage whose writes are immediately durable. It serves as the
 // log of a simulated node, or as a model of the data that another Storage has made durable.
-type Ledger struct {
+type MemStorage struct {
 	hard      raft.HardState
-	base      raft.Mark
+	base      raft.SnapshotMeta
 	entries   []raft.Entry
 	logHashes []uint64 // hash of the log up to each entry
 	baseHash  uint64   // hash of the log up to base
@@ -23,12 +23,12 @@ type Ledger struct {
 	onWrite  func(raft.Write)
 }
 
-var _ raft.Storage = (*Ledger)(nil)
+var _ raft.Storage = (*MemStorage)(nil)
 
-func (l *Ledger) last() raft.Index { return l.base.Index + raft.Index(len(l.entries)) }
+func (l *MemStorage) last() raft.Index { return l.base.Index + raft.Index(len(l.entries)) }
 
 // term returns the term of the entry at index i, or false if that entry is not in the log.
-func (l *Ledger) term(i raft.Index) (raft.Term, bool) {
+func (l *MemStorage) term(i raft.Index) (raft.Term, bool) {
 	switch {
 	case i == l.base.Index:
 		return l.base.Term, true
@@ -38,19 +38,19 @@ func (l *Ledger) term(i raft.Index) (raft.Term, bool) {
 	return l.entries[i-l.base.Index-1].Term(), true
 }
 
-func (l *Ledger) lastPosition() raft.Position {
+func (l *MemStorage) lastPosition() raft.Position {
 	t, _ := l.term(l.last())
 	return raft.Position{Index: l.last(), Term: t}
 }
 
 // covers reports whether the log contains the entry at p or has been compacted past it.
-func (l *Ledger) covers(p raft.Position) bool {
+func (l *MemStorage) covers(p raft.Position) bool {
 	t, ok := l.term(p.Index)
 	return p.Index < l.base.Index || ok && t == p.Term
 }
 
 // Load implements raft.Storage.
-func (l *Ledger) Load() (raft.State, error) {
+func (l *MemStorage) Load() (raft.State, error) {
 	s := raft.State{Hard: l.hard, Base: l.base, Last: l.last()}
 	for _, e := range l.entries {
 		if n := len(s.Runs); n == 0 || s.Runs[n-1].Term != e.Term() {
@@ -64,7 +64,7 @@ func (l *Ledger) Load() (raft.State, error) {
 }
 
 // Write implements raft.Storage.
-func (l *Ledger) Write(ws []raft.Write) error {
+func (l *MemStorage) Write(ws []raft.Write) error {
 	for _, w := range ws {
 		if err := l.apply(w); err != nil {
 			return err
@@ -76,7 +76,7 @@ func (l *Ledger) Write(ws []raft.Write) error {
 	return nil
 }
 
-func (l *Ledger) apply(w raft.Write) error {
+func (l *MemStorage) apply(w raft.Write) error {
 	if w.Reset.Index > 0 {
 		l.base, l.entries, l.logHashes = w.Reset, nil, nil
 		l.base.Installed = false
@@ -109,7 +109,7 @@ func (l *Ledger) apply(w raft.Write) error {
 }
 
 // hashWith returns the hash of the log with e appended.
-func (l *Ledger) hashWith(e raft.Entry) uint64 {
+func (l *MemStorage) hashWith(e raft.Entry) uint64 {
 	prev := l.baseHash
 	if n := len(l.logHashes); n > 0 {
 		prev = l.logHashes[n-1]
@@ -121,7 +121,7 @@ func (l *Ledger) hashWith(e raft.Entry) uint64 {
 func entryChecksum(e raft.Entry) uint64 { return uint64(binary.LittleEndian.Uint32(e.Bytes()[4:])) }
 
 // Read implements raft.Storage.
-func (l *Ledger) Read(lo, hi raft.Index, maxBytes int) ([]raft.Entry, error) {
+func (l *MemStorage) Read(lo, hi raft.Index, maxBytes int) ([]raft.Entry, error) {
 	if lo <= l.base.Index {
 		return nil, fmt.Errorf("rafttest: read entry %d: first index is %d: %w", lo, l.base.Index+1, raft.ErrCompacted)
 	}
@@ -138,7 +138,7 @@ func (l *Ledger) Read(lo, hi raft.Index, maxBytes int) ([]raft.Entry, error) {
 }
 
 // Compact implements raft.Storage.
-func (l *Ledger) Compact(upTo raft.Index) (raft.Position, error) {
+func (l *MemStorage) Compact(upTo raft.Index) (raft.Position, error) {
 	upTo = min(upTo, l.last())
 	if upTo <= l.base.Index {
 		return l.base.Position, nil
@@ -161,13 +161,13 @@ func (l *Ledger) Compact(upTo raft.Index) (raft.Position, error) {
 }
 
 // Close implements raft.Storage. It does nothing.
-func (l *Ledger) Close() error { return nil }
+func (l *MemStorage) Close() error { return nil }
 
 // config returns the latest configuration in the log.
-func (l *Ledger) config() (raft.Config, error) { return l.configBefore(l.last() + 1) }
+func (l *MemStorage) config() (raft.Config, error) { return l.configBefore(l.last() + 1) }
 
 // configBefore returns the configuration in effect just before index i.
-func (l *Ledger) configBefore(i raft.Index) (raft.Config, error) {
+func (l *MemStorage) configBefore(i raft.Index) (raft.Config, error) {
 	for _, e := range slices.Backward(l.entries) {
 		if e.Kind() == raft.KindConfig && e.Index() < i {
 			return raft.DecodeConfig(e.Index(), e.Data())
@@ -177,7 +177,7 @@ func (l *Ledger) configBefore(i raft.Index) (raft.Config, error) {
 }
 
 // hash returns a hash of the whole log.
-func (l *Ledger) hash() uint64 {
+func (l *MemStorage) hash() uint64 {
 	if n := len(l.logHashes); n > 0 {
 		return l.logHashes[n-1]
 	}

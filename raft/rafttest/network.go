@@ -143,10 +143,10 @@ func (nw *Network) receive(l *linkState, header raft.SnapshotHeader, data []byte
 		return err
 	}
 	w.trace.record(w.now, n, "receives a snapshot", header.Mark.Position)
-	if n.maybeCrash(PlaceReceived) {
+	if n.maybeCrash(CrashAfterReceive) {
 		return errStreamBroken
 	}
-	n.call("offer", func(e *raft.Engine, now time.Duration) { e.Offer(now, header, staged) })
+	n.call("offer", func(e *raft.Engine, now time.Duration) { e.OfferSnapshot(now, header, staged) })
 	return nil
 }
 

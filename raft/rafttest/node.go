@@ -34,7 +34,7 @@ type Node struct {
 	callbacks     map[*raft.Request]func(*raft.Request)
 
 	// The checker tracks the following state for this node.
-	softState raft.Standing
+	softState raft.SoftState
 	term      raft.Term // durable term
 	commit    raft.Index
 	last      raft.Index // last index of the in-memory log
@@ -106,10 +106,10 @@ func (n *Node) Paused() bool { return n.paused }
 func (n *Node) Retired() bool { return n.retired }
 
 // IsLeader reports whether the node is in the leader role. It may be a stale leader.
-func (n *Node) Leads() bool { return n.engine != nil && n.softState.Role == raft.Leader }
+func (n *Node) IsLeader() bool { return n.engine != nil && n.softState.Role == raft.Leader }
 
 // SoftState returns the node's current role, term, leader and configuration index.
-func (n *Node) Standing() raft.Standing { return n.softState }
+func (n *Node) SoftState() raft.SoftState { return n.softState }
 
 func (n *Node) String() string { return "node " + shortID(n.id) }
 
@@ -131,7 +131,7 @@ func (n *Node) SetDrift(drift int64) { n.clock.drift = drift }
 func (n *Node) Bootstrap(c raft.Config) error { return n.store.bootstrap(c) }
 
 // bootstrapFromState creates the initial state with b and starts the log after it.
-func (n *Node) bootstrapFromState(b Founder, first raft.Config) error {
+func (n *Node) bootstrapFromState(b Bootstrapper, first raft.Config) error {
 	meta, err := b.Found(n, first)
 	if err != nil {
 		return err
@@ -222,7 +222,7 @@ func (n *Node) runIteration() {
 	if now >= n.engine.Deadline() {
 		n.engine.Wake(now)
 	}
-	work := n.engine.Turn(now)
+	work := n.engine.NextWork(now)
 	before := n.softState
 	w.checker.checkIteration(n)
 	if p, ok := n.machine.(Process); ok && n.softState != before {
@@ -391,7 +391,7 @@ func (n *Node) exit() {
 	n.store.failSync, n.store.stalledUntil = false, 0
 	clear(n.callbacks)
 	n.world.checker.resetVolatile(n)
-	n.softState, n.commit = raft.Standing{}, 0
+	n.softState, n.commit = raft.SoftState{}, 0
 }
 
 // fail stops the node after a fatal error. This is a violation unless a disk error was injected.

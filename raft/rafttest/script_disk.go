@@ -11,7 +11,7 @@ import (
 // scriptDisk holds a node's durable log and hard state.
 type scriptDisk struct {
 	hard    raft.HardState
-	base    raft.Mark
+	base    raft.SnapshotMeta
 	entries []raft.Entry
 	votes   map[raft.Term]raft.PeerID // every vote written, to detect double voting
 }
@@ -103,7 +103,7 @@ type scriptMachine struct {
 }
 
 type scriptState struct {
-	meta     raft.Mark
+	meta     raft.SnapshotMeta
 	commands []string
 }
 
@@ -122,7 +122,7 @@ func (m *scriptMachine) apply(entries []raft.Entry, config raft.Config) []any {
 			results[i] = len(m.state.commands)
 		}
 	}
-	m.state.meta = raft.Mark{Position: entries[len(entries)-1].Position(), Config: config}
+	m.state.meta = raft.SnapshotMeta{Position: entries[len(entries)-1].Position(), Config: config}
 	return results
 }
 

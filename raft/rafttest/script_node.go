@@ -27,10 +27,10 @@ type scriptNode struct {
 	writing    []raft.Write // pending writes
 	applying   raft.ApplyJob
 	installing raft.Installation
-	snapshots  []raft.SnapshotOrder
+	snapshots  []raft.SnapshotRequest
 	fetches    []raft.Fetch
 	commit     raft.Index
-	softState  raft.Standing
+	softState  raft.SoftState
 }
 
 func (n *scriptNode) now() time.Duration { return n.w.now + n.skew }
@@ -53,7 +53,7 @@ func (n *scriptNode) start() error {
 	if err != nil {
 		return fmt.Errorf("node %v: %w", n.id, err)
 	}
-	n.engine, n.commit, n.softState = e, 0, raft.Standing{}
+	n.engine, n.commit, n.softState = e, 0, raft.SoftState{}
 	n.runUntilIdle()
 	return nil
 }
@@ -71,7 +71,7 @@ func (n *scriptNode) wake() {
 // runUntilIdle runs the engine and completes automatic jobs until no work remains.
 func (n *scriptNode) runUntilIdle() {
 	for n.engine != nil {
-		n.dispatch(n.engine.Turn(n.now()))
+		n.dispatch(n.engine.NextWork(n.now()))
 		if n.engine == nil {
 			return
 		}
@@ -194,8 +194,8 @@ func (n *scriptNode) finishFetch() {
 
 // stream sends a snapshot of the current state. The mode is "fail", "lost", "keep", or "" for a
 // normal transfer.
-func (n *scriptNode) stream(req raft.SnapshotOrder, mode string) {
-	n.snapshots = slices.DeleteFunc(n.snapshots, func(p raft.SnapshotOrder) bool { return p == req })
+func (n *scriptNode) stream(req raft.SnapshotRequest, mode string) {
+	n.snapshots = slices.DeleteFunc(n.snapshots, func(p raft.SnapshotRequest) bool { return p == req })
 	snap := &scriptSnapshot{scriptState: n.machine.state.clone()}
 	snap.header = raft.SnapshotHeader{From: n.id, To: req.To, Term: req.Term, Session: req.Session, Mark: snap.meta}
 	arrived := false
@@ -224,7 +224,7 @@ func (n *scriptNode) receiveSnapshot(snap *scriptSnapshot) {
 	staged := *snap
 	staged.target = &n.machine
 	n.w.printf("%v has received a snapshot at %d from %v", n.id, snap.meta.Index, snap.header.From)
-	n.engine.Offer(n.now(), snap.header, &staged)
+	n.engine.OfferSnapshot(n.now(), snap.header, &staged)
 	n.runUntilIdle()
 }
 

@@ -22,7 +22,7 @@ func (n *scriptNode) verbosef(format string, args ...any) { n.w.verbosef(format,
 
 // printSoftState prints a change of role, term, leader or configuration. It also checks that each
 // term has at most one leader.
-func (n *scriptNode) printSoftState(s raft.Standing) {
+func (n *scriptNode) printSoftState(s raft.SoftState) {
 	before := n.softState
 	n.softState = s
 	if s.Role == raft.Leader {

@@ -226,7 +226,7 @@ func (w *scriptWorld) campaign(a scriptArgs) error {
 	}
 	const maxSteps = 100
 	for range maxSteps {
-		if role := n.engine.Standing().Role; role != raft.Follower {
+		if role := n.engine.SoftState().Role; role != raft.Follower {
 			return nil
 		}
 		if n.deadline() > w.now+time.Hour {
@@ -249,7 +249,7 @@ func (w *scriptWorld) elect(a scriptArgs) error {
 		return err
 	}
 	n, err := w.runningNode(a, a.word(0))
-	if err == nil && n.engine.Standing().Role != raft.Leader {
+	if err == nil && n.engine.SoftState().Role != raft.Leader {
 		err = fmt.Errorf("%v was not elected", n.id)
 	}
 	return err
@@ -270,7 +270,7 @@ func (w *scriptWorld) settleAll() error {
 		return err
 	}
 	for _, n := range w.nodes {
-		if n.engine != nil && n.engine.Standing().Role == raft.Leader {
+		if n.engine != nil && n.engine.SoftState().Role == raft.Leader {
 			n.skew += commitDelay
 			if n.deadline() <= w.now {
 				n.wake()

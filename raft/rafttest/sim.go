@@ -107,7 +107,7 @@ func (s *Sim) bootstrap() error {
 			first.Voters = append(first.Voters, raft.Peer{ID: n.id})
 		}
 	}
-	bootstrapper, fromState := s.workload.(Founder)
+	bootstrapper, fromState := s.workload.(Bootstrapper)
 	for i, n := range s.slots {
 		var err error
 		switch {
@@ -195,7 +195,7 @@ const maxDrainTime = 5 * time.Minute
 
 // Nodes returns the current incarnation of each NodeID, in order. The caller must not modify the
 // slice.
-func (s *Sim) Places() []*Node { return s.slots }
+func (s *Sim) Nodes() []*Node { return s.slots }
 
 // heal clears all faults of n, and resumes or restarts it.
 func (s *Sim) heal(n *Node) {
@@ -236,7 +236,7 @@ func (s *Sim) waitFor(desc string, timeout time.Duration, cond func() error) err
 
 // isReadyLeader reports whether the node is the leader and has committed an entry in its term.
 func (n *Node) isReadyLeader() bool {
-	if !n.Leads() {
+	if !n.IsLeader() {
 		return false
 	}
 	status, _ := n.engine.Status()

@@ -53,7 +53,7 @@ func TestSim(t *testing.T) {
 				if i >= seeds {
 					return
 				}
-				swarm := rafttest.DrawSwarm(first + i)
+				swarm := rafttest.NewSwarm(first + i)
 				swarm.TraceEvents = trace
 				start := time.Now()
 				r := rafttest.Run(swarm)
@@ -84,7 +84,7 @@ func TestSimIsDeterministic(t *testing.T) {
 	first := envUint(t, "LOCKD_SEED", 1)
 	hashes := map[uint64]uint64{}
 	for seed := first; seed < first+6; seed++ {
-		swarm := rafttest.DrawSwarm(seed)
+		swarm := rafttest.NewSwarm(seed)
 		swarm.Duration /= 4
 		a, b := rafttest.Run(swarm), rafttest.Run(swarm)
 		if a.Hash != b.Hash || a.Steps != b.Steps || a.Index != b.Index {

@@ -17,7 +17,7 @@ import (
 // the second case, the MemStorage records the writes that the WAL has acknowledged as durable.
 type store struct {
 	node  *Node
-	mem   *Ledger
+	mem   *MemStorage
 	disk  *Disk
 	files *writeTracker
 	log   *wal.Log
@@ -35,7 +35,7 @@ type store struct {
 
 func newStore(n *Node) store {
 	w := n.world
-	s := store{node: n, mem: &Ledger{logHashAt: w.checker.logHashAt}}
+	s := store{node: n, mem: &MemStorage{logHashAt: w.checker.logHashAt}}
 	s.mem.onAppend = func(e raft.Entry, logHash uint64) { w.checker.checkAppend(n, e, logHash) }
 	s.mem.onWrite = func(write raft.Write) { w.checker.checkWrite(n, write) }
 	if w.opt.WAL {
@@ -70,7 +70,7 @@ func (s *store) bootstrap(c raft.Config) error {
 }
 
 // bootstrapFromState writes an empty log that starts after meta.
-func (s *store) bootstrapFromState(meta raft.Mark) error {
+func (s *store) bootstrapFromState(meta raft.SnapshotMeta) error {
 	writes := []raft.Write{{Seq: 1, Reset: meta, Hard: raft.HardState{Term: meta.Term}}}
 	if s.disk != nil {
 		log, err := wal.Create(s.walOptions())
@@ -273,9 +273,9 @@ func (s *store) setFull(full bool) {
 	if s.disk == nil {
 		return
 	}
-	s.disk.SetFull(0)
+	s.disk.SetCapacity(0)
 	if full {
-		s.disk.SetFull(max(s.disk.Used(), 1))
+		s.disk.SetCapacity(max(s.disk.Used(), 1))
 	}
 }
 
@@ -285,9 +285,9 @@ func (s *store) setOutOfFDs(outOfFDs bool) {
 	if s.disk == nil {
 		return
 	}
-	s.disk.Starve(0, 0, 0)
+	s.disk.FailCalls(0, 0, 0)
 	if outOfFDs {
-		s.disk.Starve(1, math.MaxInt32, syscall.EMFILE)
+		s.disk.FailCalls(1, math.MaxInt32, syscall.EMFILE)
 	}
 }
 

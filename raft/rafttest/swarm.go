@@ -50,7 +50,7 @@ type Swarm struct {
 }
 
 // NewSwarm returns the parameters derived from seed.
-func DrawSwarm(seed uint64) Swarm {
+func NewSwarm(seed uint64) Swarm {
 	r := rand.New(rand.NewPCG(seed, 0))
 	s := Swarm{
 		Seed:   seed,

@@ -98,7 +98,7 @@ func (n *Node) finishWrite() {
 		err = n.store.write(job.writes)
 	}
 	n.world.trace.record(n.world.now, n, "finishes write", writeSummary{job.writes, err})
-	if err == nil && !job.idle && n.maybeCrash(PlaceWritten) {
+	if err == nil && !job.idle && n.maybeCrash(CrashAfterWrite) {
 		return
 	}
 	if err == nil {
@@ -115,7 +115,7 @@ func (n *Node) finishCompact() {
 	n.disk = diskJob{}
 	base, err := n.store.compact(job.compact)
 	n.world.coverage.hit(Compacted)
-	if n.maybeCrash(PlaceCompacted) {
+	if n.maybeCrash(CrashAfterCompact) {
 		return
 	}
 	n.call("finishes compaction", func(e *raft.Engine, _ time.Duration) { e.CompactDone(base, err) })
@@ -132,7 +132,7 @@ func (n *Node) finishApply() {
 	n.world.checker.checkApply(n, batch)
 	n.machine.Apply(batch)
 	n.world.checker.checkStateHash(n)
-	if n.maybeCrash(PlaceApplied) {
+	if n.maybeCrash(CrashAfterApply) {
 		return
 	}
 	durable := n.machine.Mark().Index
@@ -162,7 +162,7 @@ func (n *Node) finishInstall() {
 	err := staged.Commit()
 	n.world.checker.checkRestoredState(n)
 	n.world.coverage.hit(Installed)
-	if n.maybeCrash(PlaceInstalled) {
+	if n.maybeCrash(CrashAfterInstall) {
 		return
 	}
 	n.call("finishes snapshot install", func(e *raft.Engine, _ time.Duration) { e.InstallDone(err) })
@@ -199,7 +199,7 @@ func (n *Node) fetch(f raft.Fetch) {
 	n.call("finishes fetch", func(e *raft.Engine, now time.Duration) { e.FetchDone(now, f, entries, err) })
 }
 
-func (n *Node) sendSnapshot(req raft.SnapshotOrder) {
+func (n *Node) sendSnapshot(req raft.SnapshotRequest) {
 	w := n.world
 	s, err := n.machine.Snapshot()
 	if err != nil {
@@ -222,7 +222,7 @@ func (n *Node) sendSnapshot(req raft.SnapshotOrder) {
 	})
 }
 
-func (n *Node) snapshotDone(req raft.SnapshotOrder, index raft.Index, err error) {
+func (n *Node) snapshotDone(req raft.SnapshotRequest, index raft.Index, err error) {
 	n.call("finishes sending a snapshot",
 		func(e *raft.Engine, now time.Duration) { e.SnapshotDone(now, req, index, err) })
 }

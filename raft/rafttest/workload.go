@@ -24,10 +24,10 @@ type Workload interface {
 
 // Bootstrapper is implemented by a Workload that starts its cluster from an initial state on the
 // first node, instead of from a configuration entry in the log.
-type Founder interface {
+type Bootstrapper interface {
 	// Found durably stores the initial state of node n, including the configuration first. It
 	// returns the metadata of that state, after which the log starts.
-	Found(n *Node, first raft.Config) (raft.Mark, error)
+	Found(n *Node, first raft.Config) (raft.SnapshotMeta, error)
 }
 
 // registerWorkload is a Workload of clients that read and write Registers.
@@ -142,7 +142,7 @@ func (c *client) handleResponse(seq uint64, err error) {
 }
 
 func readEvent(n *Node) string {
-	if n.Leads() {
+	if n.IsLeader() {
 		return ReadOnLeader
 	}
 	return ReadOnFollower
@@ -151,7 +151,7 @@ func readEvent(n *Node) string {
 // expectedErrors lists the request errors that a large set of seeds must produce. A
 // *raft.NotLeaderError is not counted.
 var expectedErrors = []error{
-	raft.ErrUnknown, raft.ErrTransferring, raft.ErrTermOver, raft.ErrNoState, raft.ErrDiskFull, raft.ErrShortage,
+	raft.ErrUnknown, raft.ErrTransferring, raft.ErrTermMismatch, raft.ErrNoState, raft.ErrDiskFull, raft.ErrShortage,
 	raft.ErrConfigChanged, raft.ErrConfigPending, raft.ErrNotCaughtUp,
 }
 

@@ -56,11 +56,11 @@ type Timeline interface {
 // These are the crash points for WorldOptions.CrashAt. At each of them, the disk has changed, but
 // the engine has not been notified yet.
 const (
-	PlaceWritten   = "crash: after a write, before its messages"
-	PlaceApplied   = "crash: after applying"
-	PlaceInstalled = "crash: after installing a snapshot, before resetting the log"
-	PlaceCompacted = "crash: after compacting"
-	PlaceReceived  = "crash: after receiving a snapshot"
+	CrashAfterWrite   = "crash: after a write, before its messages"
+	CrashAfterApply   = "crash: after applying"
+	CrashAfterInstall = "crash: after installing a snapshot, before resetting the log"
+	CrashAfterCompact = "crash: after compacting"
+	CrashAfterReceive = "crash: after receiving a snapshot"
 )
 
 // Times holds the mean latencies of a node's local operations. Each actual latency is uniformly
@@ -146,7 +146,7 @@ func (w *World) Node(id raft.PeerID) *Node { return w.nodes[id] }
 func (w *World) Leader() *Node {
 	var best *Node
 	for _, n := range w.nodeList {
-		if n.Leads() && (best == nil || n.softState.Term > best.softState.Term) {
+		if n.IsLeader() && (best == nil || n.softState.Term > best.softState.Term) {
 			best = n
 		}
 	}

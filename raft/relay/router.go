@@ -128,7 +128,7 @@ func (r *Router) Send(now time.Duration, ms []raft.Message) []raft.Message {
 			out = append(out, m)
 		} else {
 			// The relay's own message is bundled too, because it shares the entries.
-			out = r.addToBundle(out, relay, m, m.Sum())
+			out = r.addToBundle(out, relay, m, m.Checksum())
 		}
 	}
 	for i := range out {
@@ -272,7 +272,7 @@ func (r *Router) Receive(now time.Duration, ms []raft.Message) (local, forward [
 		for i, inner := range relayed.Messages[:min(len(relayed.Messages), len(relayed.Sums))] {
 			checksum := relayed.Sums[i]
 			switch {
-			case inner.Sum() != checksum: // corrupted in transit
+			case inner.Checksum() != checksum: // corrupted in transit
 			case inner.To == r.opt.Self && (isRequest(inner) || isReply(inner)):
 				r.observe(inner, m.From)
 				local = append(local, inner)

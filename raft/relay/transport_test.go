@@ -62,9 +62,9 @@ func (r *recorder) Apply(b raft.Batch) {
 	}
 }
 
-func (*recorder) Mark() raft.Mark                  { return raft.Mark{} }
+func (*recorder) Mark() raft.SnapshotMeta          { return raft.SnapshotMeta{} }
 func (*recorder) Snapshot() (raft.Snapshot, error) { return nil, errors.ErrUnsupported }
-func (*recorder) Restore(raft.Mark, io.Reader) (raft.Installation, error) {
+func (*recorder) Restore(raft.SnapshotMeta, io.Reader) (raft.Installation, error) {
 	return nil, errors.ErrUnsupported
 }
 

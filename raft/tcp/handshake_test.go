@@ -102,10 +102,10 @@ func TestExpectedEventReportsMisdirectedDialer(t *testing.T) {
 	tests := []struct {
 		name  string
 		hello hello
-		want  []Asker
+		want  []Caller
 	}{
-		{"cluster", hello{connMessages, otherCluster, peerA, peerB, 1, "a:1"}, []Asker{{otherCluster, peerA, "a:1"}}},
-		{"peer", hello{connMessages, testCluster, peerA, predecessor, 1, "a:1"}, []Asker{{testCluster, peerA, "a:1"}}},
+		{"cluster", hello{connMessages, otherCluster, peerA, peerB, 1, "a:1"}, []Caller{{otherCluster, peerA, "a:1"}}},
+		{"peer", hello{connMessages, testCluster, peerA, predecessor, 1, "a:1"}, []Caller{{testCluster, peerA, "a:1"}}},
 		{"match", hello{connMessages, testCluster, peerA, peerB, 1, "a:1"}, nil},
 		{"snapshot", hello{connSnapshot, otherCluster, peerA, peerB, 1, "a:1"}, nil},
 		{"probe", hello{connProbe, otherCluster, peerA, peerB, 1, "a:1"}, nil},
@@ -115,8 +115,8 @@ func TestExpectedEventReportsMisdirectedDialer(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				net := newPipeNet()
-				var got []Asker
-				b := net.open(t, peerB, func(o *Options) { o.Events.Expected = func(a Asker) { got = append(got, a) } })
+				var got []Caller
+				b := net.open(t, peerB, func(o *Options) { o.Events.Expected = func(a Caller) { got = append(got, a) } })
 				conn, _ := rawHandshake(t, net, b.peer.Address, test.hello.encode())
 				_ = conn.Close()
 				closeAll(t, b)

@@ -210,7 +210,7 @@ func (t *Transport) checkHello(ctx context.Context, h hello, c *inboundConn) *Re
 // reportMisdirected reports a dialer that expects a different node at this address.
 func (t *Transport) reportMisdirected(h hello) {
 	if h.kind == connMessages && t.opts.Events.Expected != nil {
-		t.opts.Events.Expected(Asker{Cluster: h.cluster, ID: h.from, Address: h.address})
+		t.opts.Events.Expected(Caller{Cluster: h.cluster, ID: h.from, Address: h.address})
 	}
 }
 

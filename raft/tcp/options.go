@@ -49,7 +49,7 @@ type Options struct {
 	// Answer handles the requests that other nodes send with Transport.Call. The text of its error
 	// is returned to the caller. It may be called concurrently, and before Start. Its context is
 	// canceled after one minute or when the Transport closes. If nil, all RPCs are rejected.
-	Answer func(ctx context.Context, from Asker, req []byte) ([]byte, error)
+	Answer func(ctx context.Context, from Caller, req []byte) ([]byte, error)
 
 	// Logger logs established, rejected and lost connections. If nil, nothing is logged.
 	Logger *slog.Logger
@@ -99,7 +99,7 @@ type Events struct {
 	// Expected is called for each inbound message connection that is rejected because the dialer
 	// expects another cluster or another peer at this address. The argument identifies the dialer.
 	// It may be called before Start. Snapshots, probes and RPCs do not trigger it.
-	Expected func(Asker)
+	Expected func(Caller)
 }
 
 // Clone describes two processes that have the same PeerID.

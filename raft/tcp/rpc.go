@@ -11,7 +11,7 @@ import (
 
 const (
 	// MaxCallBytes is the maximum size of a request or response of [Transport.Call].
-	MaxAskBytes = 256 << 10
+	MaxCallBytes = 256 << 10
 	// maxRPCs is the maximum number of RPCs that a Transport handles concurrently.
 	maxRPCs = 32
 	// rpcTimeout is the time limit for handling one RPC.
@@ -26,7 +26,7 @@ const (
 
 // Caller identifies the node that opened a connection, as reported in its handshake. It is only as
 // trustworthy as the connection's TLS certificate.
-type Asker struct {
+type Caller struct {
 	Cluster [16]byte
 	ID      raft.PeerID
 	// Address is the caller's advertised address.
@@ -45,10 +45,10 @@ func (e *DeclinedError) Error() string { return e.Reason }
 // If no response arrives, the error wraps raft.ErrUnreachable, and the remote node may or may not
 // have handled the request. If the remote node rejects the connection or responds with an error,
 // the error wraps a [*RefusedError] or a [*DeclinedError].
-func (t *Transport) Ask(ctx context.Context, address string, req []byte) ([]byte, error) {
-	if len(req) > MaxAskBytes {
+func (t *Transport) Call(ctx context.Context, address string, req []byte) ([]byte, error) {
+	if len(req) > MaxCallBytes {
 		return nil, fmt.Errorf("call %s: request size %d exceeds the maximum of %d bytes",
-			address, len(req), MaxAskBytes)
+			address, len(req), MaxCallBytes)
 	}
 	pc, _, err := t.dial(ctx, address, hello{kind: connRPC})
 	if err != nil {
@@ -73,7 +73,7 @@ func roundTrip(pc *peerConn, req []byte) ([]byte, error) {
 	if _, err := pc.Write(append(appendFrameHeader(nil, frameRequest, len(req)), req...)); err != nil {
 		return nil, err
 	}
-	f, err := newFrameReader(pc, readBufferBytes, 1+MaxAskBytes).next()
+	f, err := newFrameReader(pc, readBufferBytes, 1+MaxCallBytes).next()
 	if err != nil {
 		return nil, noEOF(err)
 	}
@@ -92,22 +92,22 @@ func (t *Transport) serveRPC(ctx context.Context, pc *peerConn, h hello) error {
 	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
 	_ = pc.SetReadDeadline(time.Now().Add(t.opts.Limits.Handshake))
-	f, err := newFrameReader(pc, readBufferBytes, 1+MaxAskBytes).next()
+	f, err := newFrameReader(pc, readBufferBytes, 1+MaxCallBytes).next()
 	if err != nil {
 		return noEOF(err)
 	}
 	if f.kind != frameRequest {
 		return fmt.Errorf("%w: unexpected type %d for an RPC request", errFrame, f.kind)
 	}
-	resp, err := t.opts.Answer(ctx, Asker{Cluster: h.cluster, ID: h.from, Address: h.address},
+	resp, err := t.opts.Answer(ctx, Caller{Cluster: h.cluster, ID: h.from, Address: h.address},
 		append([]byte(nil), f.body...))
 	kind := frameResponse
-	if err == nil && len(resp) > MaxAskBytes {
-		err = fmt.Errorf("the answer has %d bytes, more than %d", len(resp), MaxAskBytes)
+	if err == nil && len(resp) > MaxCallBytes {
+		err = fmt.Errorf("the answer has %d bytes, more than %d", len(resp), MaxCallBytes)
 	}
 	if err != nil {
 		reason := err.Error()
-		kind, resp = frameError, []byte(reason[:min(len(reason), MaxAskBytes)])
+		kind, resp = frameError, []byte(reason[:min(len(reason), MaxCallBytes)])
 	}
 	_ = pc.SetWriteDeadline(time.Now().Add(t.opts.Limits.Write))
 	_, err = pc.Write(append(appendFrameHeader(nil, kind, len(resp)), resp...))

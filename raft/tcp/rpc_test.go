@@ -14,7 +14,7 @@ import (
 
 // newRPCPair opens two nodes in different clusters without starting them. Node b handles RPCs with
 // handler.
-func newRPCPair(t *testing.T, handler func(ctx context.Context, from Asker, req []byte) ([]byte, error)) (a, b *node) {
+func newRPCPair(t *testing.T, handler func(ctx context.Context, from Caller, req []byte) ([]byte, error)) (a, b *node) {
 	t.Helper()
 	net := newPipeNet()
 	b = net.open(t, peerB, func(o *Options) { o.Answer = handler })
@@ -23,7 +23,7 @@ func newRPCPair(t *testing.T, handler func(ctx context.Context, from Asker, req 
 
 func TestCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a, b := newRPCPair(t, func(_ context.Context, from Asker, req []byte) ([]byte, error) {
+		a, b := newRPCPair(t, func(_ context.Context, from Caller, req []byte) ([]byte, error) {
 			if from.ID != peerA || from.Cluster != otherCluster || from.Address != peerA.String() {
 				t.Errorf("got caller %+v, want peerA of otherCluster", from)
 			}
@@ -32,30 +32,30 @@ func TestCall(t *testing.T) {
 			}
 			return append(req, '!'), nil
 		})
-		large := strings.Repeat("x", MaxAskBytes-1)
+		large := strings.Repeat("x", MaxCallBytes-1)
 		for _, req := range []string{"", "ping", large} {
-			if got, err := a.Ask(t.Context(), b.peer.Address, []byte(req)); err != nil || string(got) != req+"!" {
+			if got, err := a.Call(t.Context(), b.peer.Address, []byte(req)); err != nil || string(got) != req+"!" {
 				t.Errorf("request of %d bytes: got %d bytes, error %v; want the request followed by '!'",
 					len(req), len(got), err)
 			}
 		}
-		_, err := a.Ask(t.Context(), b.peer.Address, []byte("no"))
+		_, err := a.Call(t.Context(), b.peer.Address, []byte("no"))
 		if declined, ok := errors.AsType[*DeclinedError](err); !ok || declined.Reason != "handler failed" ||
 			errors.Is(err, raft.ErrUnreachable) {
 			t.Errorf("handler error: got %v, want a DeclinedError with the handler's text", err)
 		}
-		if _, err := a.Ask(t.Context(), b.peer.Address, []byte(large+"x")); err == nil ||
+		if _, err := a.Call(t.Context(), b.peer.Address, []byte(large+"x")); err == nil ||
 			!strings.Contains(err.Error(), "more than") {
 			t.Errorf("oversized response: got error %v, want a size error", err)
 		}
-		if _, err := a.Ask(t.Context(), b.peer.Address, []byte(large+"xx")); err == nil ||
+		if _, err := a.Call(t.Context(), b.peer.Address, []byte(large+"xx")); err == nil ||
 			!strings.Contains(err.Error(), "request size") {
 			t.Errorf("oversized request: got error %v, want a size error", err)
 		}
-		if _, err := b.Ask(t.Context(), a.peer.Address, nil); !hasRefusalCode(err, CodeNotReady) {
+		if _, err := b.Call(t.Context(), a.peer.Address, nil); !hasRefusalCode(err, CodeNotReady) {
 			t.Errorf("node without an RPC handler: got error %v, want CodeNotReady", err)
 		}
-		if _, err := a.Ask(t.Context(), "unknown", nil); !errors.Is(err, raft.ErrUnreachable) {
+		if _, err := a.Call(t.Context(), "unknown", nil); !errors.Is(err, raft.ErrUnreachable) {
 			t.Errorf("unknown address: got error %v, want ErrUnreachable", err)
 		}
 	})
@@ -69,22 +69,22 @@ func hasRefusalCode(err error, code Code) bool {
 // A pending call fails when its context expires, the RPC times out, or the remote node closes.
 func TestCallCancellation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a, b := newRPCPair(t, func(ctx context.Context, _ Asker, _ []byte) ([]byte, error) {
+		a, b := newRPCPair(t, func(ctx context.Context, _ Caller, _ []byte) ([]byte, error) {
 			<-ctx.Done()
 			return nil, context.Cause(ctx)
 		})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if _, err := a.Ask(ctx, b.peer.Address, nil); !errors.Is(err, context.DeadlineExceeded) ||
+		if _, err := a.Call(ctx, b.peer.Address, nil); !errors.Is(err, context.DeadlineExceeded) ||
 			!errors.Is(err, raft.ErrUnreachable) {
 			t.Errorf("expired context: got error %v, want DeadlineExceeded and ErrUnreachable", err)
 		}
-		if _, err := a.Ask(t.Context(), b.peer.Address, nil); err == nil {
+		if _, err := a.Call(t.Context(), b.peer.Address, nil); err == nil {
 			t.Error("Call succeeded, want an error after the RPC timeout")
 		}
 		errc := make(chan error, 1)
 		go func() {
-			_, err := a.Ask(t.Context(), b.peer.Address, nil)
+			_, err := a.Call(t.Context(), b.peer.Address, nil)
 			errc <- err
 		}()
 		synctest.Wait()
@@ -99,14 +99,14 @@ func TestCallCancellation(t *testing.T) {
 func TestConcurrentCallLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
-		a, b := newRPCPair(t, func(_ context.Context, _ Asker, req []byte) ([]byte, error) {
+		a, b := newRPCPair(t, func(_ context.Context, _ Caller, req []byte) ([]byte, error) {
 			<-release
 			return req, nil
 		})
 		results := make(chan error, 2*maxRPCs)
 		for range cap(results) {
 			go func() {
-				_, err := a.Ask(t.Context(), b.peer.Address, []byte("?"))
+				_, err := a.Call(t.Context(), b.peer.Address, []byte("?"))
 				results <- err
 			}()
 		}
@@ -128,7 +128,7 @@ func TestConcurrentCallLimit(t *testing.T) {
 		}
 		for range 2 * maxRPCs {
 			synctest.Wait()
-			if _, err := a.Ask(t.Context(), b.peer.Address, []byte("?")); err != nil {
+			if _, err := a.Call(t.Context(), b.peer.Address, []byte("?")); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -140,7 +140,7 @@ func TestMalformedRPCRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newPipeNet()
 		b := net.open(t, peerB, func(o *Options) {
-			o.Answer = func(context.Context, Asker, []byte) ([]byte, error) {
+			o.Answer = func(context.Context, Caller, []byte) ([]byte, error) {
 				t.Error("handler was called with a malformed request")
 				return nil, nil
 			}

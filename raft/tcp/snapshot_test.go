@@ -24,7 +24,7 @@ var testHeader = raft.SnapshotHeader{
 	To:      peerB,
 	Term:    3,
 	Session: 2,
-	Mark: raft.Mark{
+	Mark: raft.SnapshotMeta{
 		Position: raft.Position{Index: 9, Term: 2},
 		Config:   raft.Config{Index: 2, Voters: []raft.Peer{{ID: peerA, Address: "a"}}},
 	},

@@ -92,7 +92,7 @@ func decodeHeader(body []byte) (raft.SnapshotHeader, error) {
 	}
 	c := cursor{b: body[4:]}
 	header := raft.SnapshotHeader{From: c.peer(), To: c.peer(), Term: raft.Term(c.u64()), Session: raft.Index(c.u64())}
-	meta, err := raft.DecodeMark(c.b)
+	meta, err := raft.DecodeSnapshotMeta(c.b)
 	if err != nil {
 		return raft.SnapshotHeader{}, fmt.Errorf("%w: snapshot header: %w", errFrame, err)
 	}

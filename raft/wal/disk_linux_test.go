@@ -200,7 +200,7 @@ func checkAcked(t *testing.T, l *wal.Log, acked acks) {
 // TestDiskFullFileSystem checks that the log survives a full file system: acknowledged writes are
 // intact, rejected writes have no effect, and writing resumes once space is freed.
 func TestDiskFullFileSystem(t *testing.T) {
-	testdisk.Need(t)
+	testdisk.RequireRoot(t)
 	for name, mount := range map[string]func(t *testing.T) string{
 		"tmpfs": func(t *testing.T) string { return testdisk.Tmpfs(t, "4m").Dir },
 		"ext4":  func(t *testing.T) string { return testdisk.Ext4(t, 16, "commit=1").Dir },

@@ -111,7 +111,7 @@ func writeUntilFull(t *testing.T, r *runner) (last raft.Index) {
 // that smaller batches still succeed, and that writing resumes once space is available.
 func TestWriteToFullDiskHasNoEffect(t *testing.T) {
 	r := mustRun(t, 1)
-	r.disk.SetFull(r.disk.Used())
+	r.disk.SetCapacity(r.disk.Used())
 	last := writeUntilFull(t, r)
 	before := r.disk.Contents(segments(t, r.disk)[0])
 	want := model{}.apply(write(raft.Write{Entries: rafttest.Entries(1, 1, int(last), 1000)}))
@@ -139,7 +139,7 @@ func TestWriteToFullDiskHasNoEffect(t *testing.T) {
 		t.Fatalf("small write to full disk: %v", err)
 	}
 	want = want.apply(small)
-	r.disk.SetFull(0)
+	r.disk.SetCapacity(0)
 	big := write(raft.Write{TruncateFrom: 2, Entries: rafttest.Entries(2, 5, 30, 1000)})
 	if _, err := r.execute([]step{big, {reopen: true}}); err != nil {
 		t.Fatalf("write after freeing space: %v", err)
@@ -153,7 +153,7 @@ func TestWriteToFullDiskHasNoEffect(t *testing.T) {
 // remains full.
 func TestCompactionFreesSpaceOnFullDisk(t *testing.T) {
 	r := mustRun(t, 1)
-	r.disk.SetFull(4 * smallSegment)
+	r.disk.SetCapacity(4 * smallSegment)
 	last := writeUntilFull(t, r)
 	if _, err := r.log.Compact(last); err != nil {
 		t.Fatal(err)
@@ -289,7 +289,7 @@ func TestInvalidWritesAreRejected(t *testing.T) {
 		"decreasing term":         {Entries: rafttest.Entries(4, 4, 1, 10)},
 		"zero entry":              {Entries: make([]raft.Entry, 1)},
 		"truncation past the end": {TruncateFrom: 9},
-		"invalid snapshot config": {Reset: raft.Mark{
+		"invalid snapshot config": {Reset: raft.SnapshotMeta{
 			Position: raft.Position{Index: 9, Term: 9},
 			Config:   raft.Config{Voters: make([]raft.Peer, 1)},
 		}},

@@ -83,8 +83,8 @@ func hardState(term raft.Term, vote raft.NodeID) raft.HardState {
 
 func write(ws ...raft.Write) step { return step{writes: ws} }
 
-func snapshotMeta(i raft.Index, term raft.Term) raft.Mark {
-	return raft.Mark{
+func snapshotMeta(i raft.Index, term raft.Term) raft.SnapshotMeta {
+	return raft.SnapshotMeta{
 		Position: raft.Position{Index: i, Term: term},
 		Config: raft.Config{
 			Index:  i,

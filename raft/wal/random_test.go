@@ -69,10 +69,10 @@ func (r *runner) reboot(rng *rand.Rand, err error) error {
 			r.disk.CutAt(1 + rng.IntN(10))
 		}
 		if rng.IntN(4) == 0 {
-			r.disk.Starve(1+rng.IntN(40), 1+rng.IntN(10), syscall.ENOMEM)
+			r.disk.FailCalls(1+rng.IntN(40), 1+rng.IntN(10), syscall.ENOMEM)
 		}
 		err = r.open()
-		r.disk.Starve(0, 0, 0)
+		r.disk.FailCalls(0, 0, 0)
 		if err == nil {
 			_, err = r.disk.List() // detects a power cut during preallocation
 		}
@@ -102,11 +102,11 @@ func TestRandomFaults(t *testing.T) {
 			case 2:
 				r.disk.FailSync(1 + rng.IntN(5))
 			case 3:
-				r.disk.SetFull(r.disk.Used() + rng.Int64N(2*smallSegment))
+				r.disk.SetCapacity(r.disk.Used() + rng.Int64N(2*smallSegment))
 			case 4, 5, 6:
-				r.disk.SetFull(0)
+				r.disk.SetCapacity(0)
 			case 7, 8:
-				r.disk.Starve(
+				r.disk.FailCalls(
 					1+rng.IntN(20),
 					1+rng.IntN(20),
 					[]syscall.Errno{syscall.EMFILE, syscall.ENOMEM}[rng.IntN(2)],

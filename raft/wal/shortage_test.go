@@ -26,7 +26,7 @@ func TestPreallocationShortageIsNotPermanent(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	disk.Starve(1, 1, syscall.EMFILE)
+	disk.FailCalls(1, 1, syscall.EMFILE)
 	tasks[0]()
 	if len(spareErrs) != 1 || !errors.Is(spareErrs[0], syscall.EMFILE) {
 		t.Fatalf("SpareFailed received %v, want one EMFILE", spareErrs)
@@ -48,7 +48,7 @@ func TestShortageAtEveryCall(t *testing.T) {
 		totalRetries, totalRestarts := 0, 0
 		for n := 1; ; n++ {
 			r := &runner{disk: rafttest.NewDisk(uint64(n))}
-			r.disk.Starve(n, 1+n%7, errno)
+			r.disk.FailCalls(n, 1+n%7, errno)
 			retries, restarts := r.executeWithRetries(t, steps, models)
 			if t.Failed() {
 				t.Fatalf("failed with %v starting at call %d", errno, n)

@@ -38,7 +38,7 @@ type boundary struct {
 func (m boundary) equal(n boundary) bool { return m.Position == n.Position && m.config.equal(n.config) }
 
 // newBoundary converts snapshot metadata to a boundary.
-func newBoundary(m raft.Mark) (boundary, error) {
+func newBoundary(m raft.SnapshotMeta) (boundary, error) {
 	if len(m.Config.Voters) == 0 {
 		return boundary{Position: m.Position}, nil
 	}
@@ -49,12 +49,12 @@ func newBoundary(m raft.Mark) (boundary, error) {
 }
 
 // snapshotMeta is the inverse of newBoundary.
-func (m boundary) snapshotMeta() (raft.Mark, error) {
+func (m boundary) snapshotMeta() (raft.SnapshotMeta, error) {
 	if len(m.config.data) == 0 {
-		return raft.Mark{Position: m.Position}, nil
+		return raft.SnapshotMeta{Position: m.Position}, nil
 	}
 	c, err := raft.DecodeConfig(m.config.index, m.config.data)
-	return raft.Mark{Position: m.Position, Config: c}, err
+	return raft.SnapshotMeta{Position: m.Position, Config: c}, err
 }
 
 func newLogState(hard raft.HardState, base boundary) logState {

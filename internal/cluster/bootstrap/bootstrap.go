@@ -74,7 +74,7 @@ type Options struct {
 	// NoWait makes a restored cluster grant locks immediately.
 	NoWait bool
 	// OnWait is called with the reason each time the node has to keep waiting for a cluster.
-	Waits func(error)
+	OnWait func(error)
 }
 
 // Run joins or creates the node's cluster. It blocks until all required nodes have responded, a
@@ -196,7 +196,7 @@ func (b *bootstrap) resolveCluster(ctx context.Context, p *raftPort) ([]raft.Pee
 		return nil, nil
 	case !b.id.Joins && len(b.id.Members) > 0:
 		return b.bootstrapStatic(ctx, p)
-	case b.id.Alone():
+	case b.id.BootstrapsAlone():
 		return []raft.Peer{{ID: b.id.Peer(), Address: p.advertise}}, b.waitToCreate(ctx, p)
 	case !b.id.ClusterID.IsZero():
 		return nil, nil
@@ -231,12 +231,12 @@ func (b *bootstrap) createCluster(log raft.Storage, voters []raft.Peer) error {
 	if r := b.id.Restored; r != nil && b.State.AppliedIndex() < r.Index {
 		return errors.Join(
 			errors.New("the restored state is missing: move the data directory aside and restore the snapshot again"),
-			b.State.Damaged(),
+			b.State.Corruption(),
 		)
 	}
 	var lastToken uint64
 	b.State.View(func(t *locktable.Table) { lastToken = t.Counter() })
-	initial, err := incarnation.Begin(b.id.Restored, max(b.TokenFloor, lastToken), time.Now())
+	initial, err := incarnation.NewCommand(b.id.Restored, max(b.TokenFloor, lastToken), time.Now())
 	if err != nil {
 		return fmt.Errorf("create the cluster: %w", err)
 	}
@@ -244,7 +244,7 @@ func (b *bootstrap) createCluster(log raft.Storage, voters []raft.Peer) error {
 	if b.NoWait {
 		initial.Wait = 0
 	}
-	meta, err := b.State.Found(raft.Config{Voters: voters}, initial)
+	meta, err := b.State.Bootstrap(raft.Config{Voters: voters}, initial)
 	if err != nil {
 		return err
 	}
@@ -287,7 +287,7 @@ func (b *bootstrap) loadConfig(log raft.Storage) (raft.Config, error) {
 	}
 	lost := b.State.Mark().Index < state.Base.Index
 	if lost && len(config.Voters) == 1 && config.IsVoter(b.id.Peer()) {
-		return raft.Config{}, errors.Join(ErrStateLost, b.State.Damaged())
+		return raft.Config{}, errors.Join(ErrStateLost, b.State.Corruption())
 	}
 	return config, nil
 }
@@ -310,7 +310,7 @@ func (b *bootstrap) poll(ctx context.Context, attempt func() (waitErr, fatalErr 
 		if waitErr == nil || fatalErr != nil {
 			return fatalErr
 		}
-		b.Waits(waitErr)
+		b.OnWait(waitErr)
 		if now := time.Now(); now.Sub(lastLog) >= waitLogInterval && !errors.Is(waitErr, errListening) {
 			b.Logger.Info("waiting for the cluster to form", slog.Any("wait", waitErr))
 			lastLog = now

@@ -26,7 +26,7 @@ func TestBootstrapInAnyStartOrder(t *testing.T) {
 			nodes := make([]*barenode.Node, 3)
 			started := make([]<-chan error, 3)
 			for n, i := range order {
-				nodes[i], started[i] = c.Node(t.Context(), t, i)
+				nodes[i], started[i] = c.StartNode(t.Context(), t, i)
 				time.Sleep(3 * time.Second)
 				synctest.Wait()
 				for j := range started {
@@ -36,7 +36,7 @@ func TestBootstrapInAnyStartOrder(t *testing.T) {
 				}
 			}
 			barenode.MustStart(t, started...)
-			if reply := barenode.Do(t, nodes,
+			if reply := barenode.Propose(t, nodes,
 				&locktable.Open{ID: session.ID{1}, TTL: time.Minute}); reply.Code != locktable.OK {
 				t.Fatalf("Open: got %+v, want OK", reply)
 			}
@@ -55,18 +55,18 @@ func TestBootstrapInAnyStartOrder(t *testing.T) {
 							table.Counter())
 					}
 				})
-				if n.Founded.Identity.Cluster() != nodes[0].Founded.Identity.Cluster() ||
-					len(n.Founded.Detail.Voters) != 3 && i == 0 {
+				if n.Bootstrap.Identity.Cluster() != nodes[0].Bootstrap.Identity.Cluster() ||
+					len(n.Bootstrap.Detail.Voters) != 3 && i == 0 {
 					t.Errorf("node %d: got cluster %x with voters %v, want the first node's cluster with 3 voters",
-						i, n.Founded.Identity.Cluster(), n.Founded.Detail.Voters)
+						i, n.Bootstrap.Identity.Cluster(), n.Bootstrap.Detail.Voters)
 				}
 			}
 			barenode.CloseAll(t, nodes...)
 			for i := range nodes {
-				nodes[i], started[i] = c.Node(t.Context(), t, i)
+				nodes[i], started[i] = c.StartNode(t.Context(), t, i)
 			}
 			barenode.MustStart(t, started...)
-			reopened := barenode.Do(t, nodes, &locktable.Open{ID: session.ID{1}, TTL: time.Minute})
+			reopened := barenode.Propose(t, nodes, &locktable.Open{ID: session.ID{1}, TTL: time.Minute})
 			if reopened.Code != locktable.OK || reopened.Index > 10 {
 				t.Errorf("Open after restarting all nodes: got %+v, want OK and the existing session", reopened)
 			}
@@ -83,11 +83,11 @@ func TestBootstrapWaitsForStartingNode(t *testing.T) {
 		nodes := make([]*barenode.Node, 3)
 		started := make([]<-chan error, 3)
 		config := c.Config(1)
-		store, err := c.Homes[1].Open()
+		store, err := c.Disks[1].Open()
 		if err != nil {
 			t.Fatal(err)
 		}
-		id, err := nodestore.Identify(store, config.Wanted)
+		id, err := nodestore.LoadOrCreateIdentity(store, config.IdentityConfig)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -108,7 +108,7 @@ func TestBootstrapWaitsForStartingNode(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, i := range []int{0, 2} {
-			nodes[i], started[i] = c.Node(t.Context(), t, i)
+			nodes[i], started[i] = c.StartNode(t.Context(), t, i)
 		}
 		time.Sleep(3 * time.Second)
 		synctest.Wait()
@@ -118,7 +118,7 @@ func TestBootstrapWaitsForStartingNode(t *testing.T) {
 		if err := errors.Join(starting.Close(), store.Close()); err != nil {
 			t.Fatal(err)
 		}
-		nodes[1], started[1] = c.Node(t.Context(), t, 1)
+		nodes[1], started[1] = c.StartNode(t.Context(), t, 1)
 		barenode.MustStart(t, started...)
 		barenode.CloseAll(t, nodes...)
 	})
@@ -131,20 +131,20 @@ func TestWipedNodesDoNotCreateCluster(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := barenode.NewTrio()
-				nodes := c.Found(t)
+				nodes := c.StartAll(t)
 				time.Sleep(5 * time.Second) // let the other nodes receive the initial state
 				nodes[wiped].Close(t)
-				c.Homes[wiped] = &nodestore.Memory{}
+				c.Disks[wiped] = &nodestore.Memory{}
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()
 				// Bare nodes admit no new members, like the nodes of release 0.2.0.
-				n, started := c.Node(ctx, t, wiped)
+				n, started := c.StartNode(ctx, t, wiped)
 				if err := <-started; !errors.Is(err, context.DeadlineExceeded) ||
 					!strings.Contains(err.Error(), "cannot admit") {
 					t.Errorf("wiped node: got error %v, want a timeout while waiting for admission", err)
 				}
 				others := []*barenode.Node{nodes[1-wiped], nodes[2]}
-				if reply := barenode.Do(t, others,
+				if reply := barenode.Propose(t, others,
 					&locktable.Open{ID: session.ID{1}, TTL: time.Minute}); reply.Code != locktable.OK {
 					t.Errorf("Open on the remaining nodes: got %+v, want OK", reply)
 				}
@@ -155,16 +155,16 @@ func TestWipedNodesDoNotCreateCluster(t *testing.T) {
 	t.Run("PartitionedMajority", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c := barenode.NewTrio()
-			nodes := c.Found(t)
+			nodes := c.StartAll(t)
 			nodes[0].Close(t)
 			nodes[1].Close(t)
-			c.Homes[0], c.Homes[1] = &nodestore.Memory{}, &nodestore.Memory{}
+			c.Disks[0], c.Disks[1] = &nodestore.Memory{}, &nodestore.Memory{}
 			for _, name := range []string{"n1", "n2"} {
 				c.Net.Cut(name, "n3")
 			}
 			ctx, cancel := context.WithCancel(t.Context())
-			first, started1 := c.Node(ctx, t, 0)
-			second, started2 := c.Node(ctx, t, 1)
+			first, started1 := c.StartNode(ctx, t, 0)
+			second, started2 := c.StartNode(ctx, t, 1)
 			time.Sleep(10 * time.Minute)
 			synctest.Wait()
 			if len(started1)+len(started2) > 0 {
@@ -191,7 +191,7 @@ func TestBootstrapResumesAfterCrash(t *testing.T) {
 			started := make([]<-chan error, 3)
 			failing := &failingStore{remaining: step}
 			config := c.Config(0)
-			store, err := c.Homes[0].Open()
+			store, err := c.Disks[0].Open()
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -199,7 +199,7 @@ func TestBootstrapResumesAfterCrash(t *testing.T) {
 			nodes[0] = &barenode.Node{}
 			startErr := nodes[0].Open(config, failing)
 			for i := 1; i < 3; i++ {
-				nodes[i], started[i] = c.Node(t.Context(), t, i)
+				nodes[i], started[i] = c.StartNode(t.Context(), t, i)
 			}
 			if startErr == nil {
 				startErr = nodes[0].Start(t.Context())
@@ -213,9 +213,9 @@ func TestBootstrapResumesAfterCrash(t *testing.T) {
 				t.Fatalf("crash at step %d: got error %v, want errInjectedCrash", step, startErr)
 			}
 			nodes[0].Close(t)
-			nodes[0], started[0] = c.Node(t.Context(), t, 0)
+			nodes[0], started[0] = c.StartNode(t.Context(), t, 0)
 			barenode.MustStart(t, started...)
-			if reply := barenode.Do(t, nodes,
+			if reply := barenode.Propose(t, nodes,
 				&locktable.Open{ID: session.ID{1}, TTL: time.Minute}); reply.Code != locktable.OK {
 				t.Errorf("crash at step %d: Open returned %+v, want OK", step, reply)
 			}
@@ -262,14 +262,14 @@ func TestBootstrapRejectsMismatchedConfig(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := barenode.NewTrio()
 		ctx, cancel := context.WithCancel(t.Context())
-		first, started1 := c.Node(ctx, t, 0)
-		withShortList := func(config *barenode.Config) { config.Members = c.List[:2] }
-		second, started2 := c.Node(ctx, t, 1, withShortList)
+		first, started1 := c.StartNode(ctx, t, 0)
+		withShortList := func(config *barenode.Config) { config.Members = c.Members[:2] }
+		second, started2 := c.StartNode(ctx, t, 1, withShortList)
 		if err := <-started2; err == nil || !strings.Contains(err.Error(), "different initial cluster") {
 			t.Errorf("different list: got error %v, want a list mismatch", err)
 		}
 		synctest.Wait() // otherwise the first node can probe the third and exit before it is probed
-		third, started3 := c.Node(ctx, t, 2, func(config *barenode.Config) { config.ClusterName = "other" })
+		third, started3 := c.StartNode(ctx, t, 2, func(config *barenode.Config) { config.ClusterName = "other" })
 		if err := <-started3; err == nil || !strings.Contains(err.Error(), "check the names and addresses") {
 			t.Errorf("different cluster name: got error %v, want a name mismatch", err)
 		}
@@ -285,7 +285,7 @@ func TestBootstrapRejectsMismatchedConfig(t *testing.T) {
 		} {
 			config := c.Config(0)
 			change(&config)
-			if _, err := nodestore.Identify(c.Homes[0], config.Wanted); !errors.Is(err, nodestore.ErrOtherNode) {
+			if _, err := nodestore.LoadOrCreateIdentity(c.Disks[0], config.IdentityConfig); !errors.Is(err, nodestore.ErrOtherNode) {
 				t.Errorf("%s: Identify returned %v, want ErrOtherNode", name, err)
 			}
 		}
@@ -297,7 +297,7 @@ func TestBootstrapRejectsMismatchedConfig(t *testing.T) {
 func TestBootstrapRejectsImplausibleClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // the fake clock starts in the year 2000
 		c := barenode.NewTrio()
-		n, started := c.Node(t.Context(), t, 0,
+		n, started := c.StartNode(t.Context(), t, 0,
 			func(config *barenode.Config) { config.Members, config.TokenFloor = nil, 0 })
 		if err := <-started; !errors.Is(err, locktable.ErrWallClock) || !strings.Contains(err.Error(), "token floor") {
 			t.Errorf("got error %v, want ErrWallClock with advice to set a token floor", err)

@@ -119,7 +119,7 @@ func ClustersOf(members []membership.Member) (ids []string, clustered []membersh
 // otherPeers returns the Raft peers of the joining members, excluding self.
 func otherPeers(joining []membership.Member, self raft.Peer) (list []raft.Peer) {
 	for _, m := range joining {
-		if p := peers.IDOf(m.Peer); p != self.ID {
+		if p := peers.RaftID(m.Peer); p != self.ID {
 			list = append(list, raft.Peer{ID: p, Address: m.Raft})
 		}
 	}
@@ -143,7 +143,7 @@ func (b *bootstrap) expectedVoters(joining []membership.Member) (all []raft.Peer
 			return nil, fmt.Errorf("two nodes are named %q", m.Name)
 		}
 		names = append(names, m.Name)
-		all = append(all, raft.Peer{ID: peers.IDOf(m.Peer), Address: m.Raft})
+		all = append(all, raft.Peer{ID: peers.RaftID(m.Peer), Address: m.Raft})
 	}
 	slices.Sort(names)
 	if len(all) != want {
@@ -168,7 +168,7 @@ func (b *bootstrap) coordinate(
 		Aborted:     slices.Clone(b.aborted),
 	}
 	_, _ = rand.Read(plan.Cluster[:]) // never fails
-	if err := b.Participant.prepare(tcp.Asker{ID: plan.Coordinator}, plan); err != nil {
+	if err := b.Participant.prepare(tcp.Caller{ID: plan.Coordinator}, plan); err != nil {
 		return err, nil
 	}
 	for _, peer := range participants {
@@ -177,7 +177,7 @@ func (b *bootstrap) coordinate(
 		}
 		if err := b.sendPrepare(ctx, p, peer, plan); err != nil {
 			waitErr = fmt.Errorf("bootstrap with %v requires every node, but %s failed to prepare: %w",
-				plan.Names(), peer.Address, err)
+				plan.VoterAddresses(), peer.Address, err)
 			return waitErr, b.abort(plan)
 		}
 	}
@@ -201,9 +201,9 @@ func (b *bootstrap) abort(plan *nodestore.Plan) error {
 }
 
 func (b *bootstrap) sendPrepare(ctx context.Context, p *raftPort, peer raft.Peer, plan *nodestore.Plan) error {
-	ctx, cancel := context.WithTimeout(ctx, peers.AskTime)
+	ctx, cancel := context.WithTimeout(ctx, peers.RequestTimeout)
 	defer cancel()
-	_, err := peers.Ask(ctx, p.transport, peer.Address, peers.Question{Prepare: plan, To: peer.ID})
+	_, err := peers.Call(ctx, p.transport, peer.Address, peers.Request{Prepare: plan, To: peer.ID})
 	return err
 }
 
@@ -212,14 +212,14 @@ func (b *bootstrap) sendPrepare(ctx context.Context, p *raftPort, peer raft.Peer
 func (b *bootstrap) checkCoordinator(ctx context.Context, p *raftPort, plan *nodestore.Plan) (waitErr, fatalErr error) {
 	address := plan.Address
 	for _, m := range b.gossip.Members() { // the coordinator's address may have changed
-		if peers.IDOf(m.Peer) == plan.Coordinator && m.Raft != "" {
+		if peers.RaftID(m.Peer) == plan.Coordinator && m.Raft != "" {
 			address = m.Raft
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, peers.AskTime)
+	ctx, cancel := context.WithTimeout(ctx, peers.RequestTimeout)
 	defer cancel()
-	req := peers.Question{Active: plan.Cluster, Coordinator: plan.Coordinator}
-	resp, err := peers.Ask(ctx, p.transport, address, req)
+	req := peers.Request{Active: plan.Cluster, Coordinator: plan.Coordinator}
+	resp, err := peers.Call(ctx, p.transport, address, req)
 	switch {
 	case err != nil:
 		return fmt.Errorf("this node is taking part in a bootstrap, but the coordinator at %s is not responding: %w",
@@ -246,7 +246,7 @@ func (b *bootstrap) joinCluster(ctx context.Context, p *raftPort, m membership.M
 	switch {
 	case err != nil:
 		return fmt.Errorf("%s (cluster %s) is not responding on its Raft port: %w", m.Name, m.Cluster, err), nil
-	case remote.ID != peers.IDOf(m.Peer) || remote.Cluster != m.Cluster || remote.Status.Empty:
+	case remote.ID != peers.RaftID(m.Peer) || remote.Cluster != m.Cluster || remote.Status.Empty:
 		return fmt.Errorf("the node at %s is not %s (cluster %s), which gossip advertises at that address",
 			m.Raft, m.Name, m.Cluster), nil
 	}
@@ -255,8 +255,8 @@ func (b *bootstrap) joinCluster(ctx context.Context, p *raftPort, m membership.M
 		return fmt.Errorf("searching for the leader of cluster %s", m.Cluster), nil
 	}
 	// An error can be ignored, because the leader also checks the version.
-	resp, _ := peers.Ask(ctx, p.transport, m.Raft, peers.Question{Clock: true})
-	if err := b.checkVersion(m.Cluster, resp.Clock); err != nil {
+	resp, _ := peers.Call(ctx, p.transport, m.Raft, peers.Request{Info: true})
+	if err := b.checkVersion(m.Cluster, resp.Info); err != nil {
 		return err, nil
 	}
 	return b.adoptCluster(ctx, p, nodestore.ClusterID(m.Cluster), m.Name)

@@ -30,7 +30,7 @@ var ErrRestoreBlocked = errors.New("only one node may be restored, and the other
 func (b *bootstrap) survey(ctx context.Context, p *raftPort) survey {
 	// Evaluate this before probing, so that a complete survey includes every caller and seed.
 	complete := b.gossip == nil && isLoopback(p.advertise) ||
-		time.Since(b.openedAt) >= listenTime && (b.gossip == nil || b.gossip.Asked())
+		time.Since(b.openedAt) >= listenTime && (b.gossip == nil || b.gossip.SeedsTried())
 	s := b.Finder.survey(ctx, p.transport, b.id.Peer())
 	s.complete = complete
 	return s
@@ -149,7 +149,7 @@ func (b *Finder) joinEncryptedGossip(ctx context.Context, leader probeResult) er
 			"set --join and --gossip-key-file", leader)
 	}
 	for _, m := range b.gossip.Members() {
-		if m.Status == membership.Alive && peers.IDOf(m.Peer) == leader.ID {
+		if m.Status == membership.Alive && peers.RaftID(m.Peer) == leader.ID {
 			return nil
 		}
 	}
@@ -161,12 +161,12 @@ func (b *Finder) joinEncryptedGossip(ctx context.Context, leader probeResult) er
 
 // checkVersion returns an error if this build does not support the cluster version in info, which
 // may be nil.
-func (b *bootstrap) checkVersion(cluster [16]byte, info *peers.Reading) error {
-	if info == nil || info.Cluster <= locktable.VersionMax {
+func (b *bootstrap) checkVersion(cluster [16]byte, info *peers.NodeInfo) error {
+	if info == nil || info.ClusterVersion <= locktable.MaxVersion {
 		return nil
 	}
 	return fmt.Errorf("cluster %x has version %d, but this build (%s) supports versions up to %d: "+
-		"run the same release as the other nodes", cluster, info.Cluster, b.Build, locktable.VersionMax)
+		"run the same release as the other nodes", cluster, info.ClusterVersion, b.Build, locktable.MaxVersion)
 }
 
 // adoptCluster stores the ID of a cluster that was found via the named node, and reopens the Raft

@@ -32,7 +32,7 @@ const (
 //
 // A Finder is safe for concurrent use.
 type Finder struct {
-	config nodestore.Wanted
+	config nodestore.IdentityConfig
 	gossip *membership.Gossip // nil if gossip is disabled
 
 	mu      sync.Mutex // guards the fields below
@@ -48,7 +48,7 @@ type caller struct {
 }
 
 // NewFinder returns a Finder for a node with the given configuration. gossip may be nil.
-func NewFinder(config nodestore.Wanted, gossip *membership.Gossip) *Finder {
+func NewFinder(config nodestore.IdentityConfig, gossip *membership.Gossip) *Finder {
 	return &Finder{config: config, gossip: gossip, callers: map[string]caller{}}
 }
 
@@ -70,7 +70,7 @@ func (b *Finder) setLeader(address string) {
 }
 
 // recordCaller implements tcp.Events.Expected.
-func (b *Finder) recordCaller(from tcp.Asker) {
+func (b *Finder) recordCaller(from tcp.Caller) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if _, ok := b.callers[from.Address]; ok || len(b.callers) < maxCallers {
@@ -100,7 +100,7 @@ func (b *Finder) candidates(ctx context.Context) (addresses, ambiguous []string)
 	if b.gossip == nil {
 		return addresses, nil
 	}
-	if !b.gossip.Asked() {
+	if !b.gossip.SeedsTried() {
 		seeds = nil // The first gossip attempt shows which seeds are gossip ports.
 	}
 	gossipPorts := map[netip.AddrPort]bool{b.gossip.Address(): true}
@@ -134,14 +134,14 @@ type probeResult struct {
 	// location is nil if the node is empty, is starting, or runs a release without Request.Locate.
 	location *peers.Location
 	// info is nil if location is nil.
-	info *peers.Reading
+	info *peers.NodeInfo
 }
 
 func (s probeResult) String() string { return fmt.Sprintf("%s at %s", s.detail.Name, s.address) }
 
 // probe returns the state of the node at address.
 func probe(ctx context.Context, t *tcp.Transport, address string) probeResult {
-	ctx, cancel := context.WithTimeout(ctx, peers.AskTime)
+	ctx, cancel := context.WithTimeout(ctx, peers.RequestTimeout)
 	defer cancel()
 	s := probeResult{address: address}
 	if s.Identity, s.err = t.Probe(ctx, address); s.err != nil {
@@ -153,8 +153,8 @@ func probe(ctx context.Context, t *tcp.Transport, address string) probeResult {
 	}
 	if !s.Status.Empty {
 		// On error, location stays nil.
-		resp, _ := peers.Ask(ctx, t, address, peers.Question{Locate: true})
-		s.location, s.info = resp.Location, resp.Clock
+		resp, _ := peers.Call(ctx, t, address, peers.Request{Locate: true})
+		s.location, s.info = resp.Location, resp.Info
 	}
 	return s
 }
@@ -240,7 +240,7 @@ func (b *Finder) findConflict(ctx context.Context, t *tcp.Transport, self raft.P
 	}
 	results := b.surveyAt(ctx, t, self, addresses).byAddress
 	for _, address := range slices.Sorted(maps.Keys(results)) {
-		if node := results[address]; node.location != nil && node.location.Leads && node.Cluster != cluster {
+		if node := results[address]; node.location != nil && node.location.IsLeader && node.Cluster != cluster {
 			return fmt.Errorf("cluster %x (%q), led by %v, expects a member at this node's Raft address",
 				node.Cluster, node.location.ClusterName, node)
 		}
@@ -252,7 +252,7 @@ func (b *Finder) findConflict(ctx context.Context, t *tcp.Transport, self raft.P
 func (s survey) leaders() (leaders []probeResult) {
 	for _, node := range s.members {
 		seen := slices.ContainsFunc(leaders, func(l probeResult) bool { return l.Cluster == node.Cluster })
-		if node.location != nil && node.location.Leads && !seen {
+		if node.location != nil && node.location.IsLeader && !seen {
 			leaders = append(leaders, node)
 		}
 	}

@@ -16,7 +16,7 @@ func TestSurveyDetectsLegacyLeader(t *testing.T) {
 		want   bool
 	}{
 		"old":             {probeResult{Identity: cluster}, true},
-		"current":         {probeResult{Identity: cluster, location: &peers.Location{Leads: true}}, false},
+		"current":         {probeResult{Identity: cluster, location: &peers.Location{IsLeader: true}}, false},
 		"unreachable":     {probeResult{Identity: cluster, err: raft.ErrUnreachable}, false},
 		"another cluster": {probeResult{}, false},
 	} {

@@ -97,9 +97,9 @@ func (m *Monitor) requestAdmission(ctx context.Context) error {
 		if err := m.finder.joinEncryptedGossip(ctx, leader); err != nil {
 			return err
 		}
-		ctx, cancel := context.WithTimeout(ctx, peers.AskTime)
+		ctx, cancel := context.WithTimeout(ctx, peers.RequestTimeout)
 		defer cancel()
-		_, err := peers.Ask(ctx, m.transport, leader.address, peers.Question{Join: true})
+		_, err := peers.Call(ctx, m.transport, leader.address, peers.Request{Join: true})
 		return err
 	}
 	return nil

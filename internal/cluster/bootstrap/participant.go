@@ -21,7 +21,7 @@ type Participant struct {
 	sem          chan struct{}
 	nodeStore    nodestore.Store
 	id           *nodestore.Identity
-	initRequests Requests
+	initRequests InitRequests
 	gossip       *membership.Gossip // nil if gossip is disabled
 }
 
@@ -30,14 +30,14 @@ type Participant struct {
 func NewParticipant(
 	store nodestore.Store,
 	id *nodestore.Identity,
-	requests Requests,
+	requests InitRequests,
 	gossip *membership.Gossip,
 ) *Participant {
 	return &Participant{sem: make(chan struct{}, 1), nodeStore: store, id: id, initRequests: requests, gossip: gossip}
 }
 
 // HandleRequest handles a Prepare or Active request from another node.
-func (p *Participant) Answer(from tcp.Asker, req *peers.Question) (resp peers.Reply, err error) {
+func (p *Participant) HandleRequest(from tcp.Caller, req *peers.Request) (resp peers.Response, err error) {
 	if req.Prepare == nil {
 		resp.Active, err = p.isActive(req.Coordinator, req.Active)
 		return resp, err
@@ -93,18 +93,18 @@ var ErrHasCluster = errors.New("this node already belongs to a cluster")
 
 // prepare durably records this node's participation in a bootstrap, which it may coordinate itself.
 // It fails if the node has a cluster or is prepared for another bootstrap that was not aborted.
-func (p *Participant) prepare(from tcp.Asker, plan *nodestore.Plan) error {
+func (p *Participant) prepare(from tcp.Caller, plan *nodestore.Plan) error {
 	if from.ID != plan.Coordinator {
 		return fmt.Errorf("%v sent a prepare request for a bootstrap coordinated by %v", from.ID, plan.Coordinator)
 	}
-	if err := plan.Check(); err != nil {
+	if err := plan.Validate(); err != nil {
 		return err
 	}
 	return p.withLock(func() error {
 		switch {
 		case p.id.Bootstrapped || !p.id.Joins || !p.id.ClusterID.IsZero():
 			return ErrHasCluster
-		case p.id.Prepared.Same(plan):
+		case p.id.Prepared.SameBootstrap(plan):
 			return nil
 		case p.id.Prepared != nil && !slices.Contains(plan.Aborted, p.id.Prepared.Cluster):
 			return fmt.Errorf("%q is taking part in a bootstrap coordinated by %s", p.id.Name, p.id.Prepared.Address)
@@ -182,7 +182,7 @@ func (p *Participant) setNonce(n nodestore.Nonce) error {
 // a restart does not create a cluster either. It returns the error that stops the node.
 func (p *Participant) requireJoin(cause error) error {
 	return p.withLock(func() error {
-		empty := nodestore.NewIdentity(nodestore.Wanted{ClusterName: p.id.ClusterName, Name: p.id.Name, Joins: true})
+		empty := nodestore.NewIdentity(nodestore.IdentityConfig{ClusterName: p.id.ClusterName, Name: p.id.Name, Joins: true})
 		return errors.Join(fmt.Errorf("%w, or has lost its configuration: %w", ErrWiped, cause),
 			p.nodeStore.Save(empty))
 	})
@@ -199,7 +199,7 @@ func (p *Participant) needsAdmission() (waiting bool) {
 
 // RecordAdmission durably records the first time that a configuration includes this node, so that
 // the node does not request admission again after it is removed.
-func (p *Participant) Admit(c raft.Config) error {
+func (p *Participant) RecordAdmission(c raft.Config) error {
 	return p.withLock(func() error {
 		if !p.id.Joins || p.id.Admitted || !c.Contains(p.id.Peer()) {
 			return nil

@@ -13,7 +13,7 @@ import (
 
 func newTestParticipant(t *testing.T) (*Participant, raft.PeerID) {
 	t.Helper()
-	id := nodestore.NewIdentity(nodestore.Wanted{Name: "n1", ClusterName: "c", Joins: true})
+	id := nodestore.NewIdentity(nodestore.IdentityConfig{Name: "n1", ClusterName: "c", Joins: true})
 	return NewParticipant(&nodestore.Memory{}, &id, nil, nil), id.Peer()
 }
 
@@ -31,7 +31,7 @@ func newPlan(coordinator raft.PeerID, c byte) *nodestore.Plan {
 func TestOnlyCoordinatorReportsOutcome(t *testing.T) {
 	p, self := newTestParticipant(t)
 	plan := newPlan(self, 1)
-	if err := p.prepare(tcp.Asker{ID: self}, plan); err != nil {
+	if err := p.prepare(tcp.Caller{ID: self}, plan); err != nil {
 		t.Fatal(err)
 	}
 	if active, err := p.isActive(self, plan.Cluster); err != nil || !active {
@@ -51,7 +51,7 @@ func TestPrepareChecksRecipient(t *testing.T) {
 	p, self := newTestParticipant(t)
 	coordinator := raft.PeerID{Node: 7, Incarnation: 7}
 	prepare := func(to raft.PeerID, cluster byte) error {
-		_, err := p.Answer(tcp.Asker{ID: coordinator}, &peers.Question{Prepare: newPlan(coordinator, cluster), To: to})
+		_, err := p.HandleRequest(tcp.Caller{ID: coordinator}, &peers.Request{Prepare: newPlan(coordinator, cluster), To: to})
 		return err
 	}
 	if err := prepare(raft.PeerID{Node: self.Node, Incarnation: self.Incarnation + 1}, 1); err == nil ||
@@ -85,7 +85,7 @@ func TestPrepareRejectsInvalidPlan(t *testing.T) {
 		p, _ := newTestParticipant(t)
 		plan := newPlan(coordinator, 1)
 		corrupt(plan)
-		if err := p.prepare(tcp.Asker{ID: coordinator}, plan); err == nil || p.preparedPlan() != nil {
+		if err := p.prepare(tcp.Caller{ID: coordinator}, plan); err == nil || p.preparedPlan() != nil {
 			t.Errorf("%s: got error %v, want an error and no plan", name, err)
 		}
 	}

@@ -82,7 +82,7 @@ func (b *bootstrap) checkListed(m nodestore.Member, node probeResult) (waitErr, 
 	switch {
 	case node.Status.Empty && node.detail.Joins:
 		return fmt.Errorf("%v was restored or started without --initial-cluster, and has no cluster yet", node), nil
-	case node.ID.Node != nodestore.NodeIDOf(b.id.ClusterName, m.Name):
+	case node.ID.Node != nodestore.DeriveNodeID(b.id.ClusterName, m.Name):
 		return nil, fmt.Errorf("the node at %s is not %q of cluster %q: "+
 			"check the names and addresses of the initial cluster", m.Raft, m.Name, b.id.ClusterName)
 	}
@@ -92,7 +92,7 @@ func (b *bootstrap) checkListed(m nodestore.Member, node probeResult) (waitErr, 
 // followFirstNode adopts the cluster ID of the first listed node, which is empty or unreachable,
 // and returns the reason to keep waiting.
 func (b *bootstrap) followFirstNode(ctx context.Context, p *raftPort, s survey) (waitErr, fatalErr error) {
-	first := b.id.First()
+	first := b.id.FirstMember()
 	node := s.byAddress[first.Raft]
 	if node.err != nil {
 		return fmt.Errorf("%s, which creates the cluster, is not responding: %w", first.Name, node.err), nil
@@ -102,7 +102,7 @@ func (b *bootstrap) followFirstNode(ctx context.Context, p *raftPort, s survey) 
 	}
 	waitErr = fmt.Errorf("%s has not created the cluster yet", first.Name)
 	switch nonce := node.detail.Nonce; {
-	case node.Cluster != nodestore.ClusterIDOf(b.id.ClusterName, b.id.Members, nonce):
+	case node.Cluster != nodestore.DeriveClusterID(b.id.ClusterName, b.id.Members, nonce):
 		if err := s.checkNoCluster(); err != nil {
 			// The lists may legitimately differ if an existing cluster has changed its members.
 			return err, nil

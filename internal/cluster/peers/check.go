@@ -57,10 +57,10 @@ type ClockCheck struct {
 }
 
 // NodeInfo contains a node's clock readings and version information.
-type Reading struct {
+type NodeInfo struct {
 	Wall time.Time `json:"wall"`
 	// Uptime is the monotonic time since an arbitrary starting point.
-	Up      time.Duration `json:"up"`
+	Uptime  time.Duration `json:"up"`
 	Version string        `json:"version"`
 
 	// Builds that predate cluster versions omit the following fields and support only the first
@@ -69,12 +69,12 @@ type Reading struct {
 	// Peer identifies the reporting node.
 	Peer raft.PeerID `json:"peer,omitzero"`
 	// ClusterVersion is the version by which the node currently applies log entries.
-	Cluster uint64 `json:"cluster_version,omitempty"`
+	ClusterVersion uint64 `json:"cluster_version,omitempty"`
 	// MaxSupportedVersion is the newest cluster version that the build supports.
-	Applies uint64 `json:"applies,omitempty"`
+	MaxSupportedVersion uint64 `json:"applies,omitempty"`
 	// MaxAllowedVersion is the newest cluster version that the configuration allows; 0 means no
 	// limit.
-	Hold uint64 `json:"max_cluster_version,omitempty"`
+	MaxAllowedVersion uint64 `json:"max_cluster_version,omitempty"`
 	// Rules has the same meaning as PeerCheck.Rules.
 	Rules string `json:"access_rules,omitempty"`
 }
@@ -125,7 +125,7 @@ func (c *Checker) targets(config raft.Config) (list []checkTarget) {
 		members = c.Gossip.Members()
 	}
 	for _, m := range members {
-		id := IDOf(m.Peer)
+		id := RaftID(m.Peer)
 		i := slices.IndexFunc(list, func(target checkTarget) bool { return target.id == id })
 		if i < 0 && m.Status != membership.Alive {
 			continue
@@ -147,7 +147,7 @@ func (c *Checker) check(ctx context.Context, target checkTarget) PeerCheck {
 	if target.member != nil {
 		result.Gossip = target.member.Address.String()
 		wg.Go(func() {
-			udpErr, tcpErr := c.Gossip.Reach(*target.member)
+			udpErr, tcpErr := c.Gossip.CheckConnectivity(*target.member)
 			result.UDPError, result.TCPError = errorText(udpErr), errorText(tcpErr)
 		})
 	}
@@ -171,7 +171,7 @@ func errorText(err error) string {
 
 // checkDial opens a connection to address and closes it.
 func (c *Checker) checkDial(ctx context.Context, address string) error {
-	ctx, cancel := context.WithTimeout(ctx, AskTime)
+	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
 	defer cancel()
 	conn, err := c.Dial(ctx, address)
 	if err != nil {
@@ -227,7 +227,7 @@ func (c *Checker) compareClocks(ctx context.Context, target checkTarget, result 
 // A clockSample is a reading of a remote node's clocks. The reading was taken at localTime, plus or
 // minus uncertainty.
 type clockSample struct {
-	info        *Reading
+	info        *NodeInfo
 	localTime   time.Time
 	uncertainty time.Duration
 }
@@ -235,17 +235,17 @@ type clockSample struct {
 func (c *Checker) sampleClock(ctx context.Context, address string) (best clockSample, err error) {
 	for range clockSampleAttempts {
 		start := time.Now()
-		ctx, cancel := context.WithTimeout(ctx, AskTime)
-		r, err := Ask(ctx, c.Transport, address, Question{Clock: true})
+		ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
+		r, err := Call(ctx, c.Transport, address, Request{Info: true})
 		cancel()
 		if err != nil {
 			return clockSample{}, err
 		}
-		if r.Clock == nil {
+		if r.Info == nil {
 			return clockSample{}, &tcp.DeclinedError{Reason: "response contains no clock reading"}
 		}
 		if uncertainty := time.Since(start) / 2; best.info == nil || uncertainty < best.uncertainty {
-			best = clockSample{r.Clock, start.Add(uncertainty), uncertainty}
+			best = clockSample{r.Info, start.Add(uncertainty), uncertainty}
 		}
 	}
 	return best, nil
@@ -257,7 +257,7 @@ func compareSamples(first, second clockSample) ClockCheck {
 		Ahead:       second.info.Wall.Sub(second.localTime.Round(0)),
 		Uncertainty: second.uncertainty,
 	}
-	localElapsed, remoteElapsed := second.localTime.Sub(first.localTime), second.info.Up-first.info.Up
+	localElapsed, remoteElapsed := second.localTime.Sub(first.localTime), second.info.Uptime-first.info.Uptime
 	// The remote uptime decreases if the node restarted between the samples.
 	if localElapsed > 0 && remoteElapsed > 0 {
 		result.Faster = float64(remoteElapsed)/float64(localElapsed) - 1

@@ -3,25 +3,25 @@ package peers
 import "errors"
 
 // CommandKind is the operation of a [ClusterCommand].
-type OrderKind string
+type CommandKind string
 
 // Kinds of cluster commands.
 const (
 	// CommandRemove removes a node from the cluster.
-	OrderRemove OrderKind = "remove"
+	CommandRemove CommandKind = "remove"
 	// CommandPromote makes a learner a voter.
-	OrderPromote OrderKind = "promote"
+	CommandPromote CommandKind = "promote"
 	// CommandDemote makes a voter a learner.
-	OrderDemote OrderKind = "demote"
+	CommandDemote CommandKind = "demote"
 	// CommandTransfer transfers leadership to the named voter, or to any voter if no node is named.
-	OrderTransfer OrderKind = "transfer"
+	CommandTransfer CommandKind = "transfer"
 	// CommandEndWait ends the wait after a restore or recovery. It takes no node.
-	OrderEndWait OrderKind = "end-wait"
+	CommandEndWait CommandKind = "end-wait"
 )
 
 // A ClusterCommand is an admin command, such as a change of membership or leadership.
-type Order struct {
-	Kind OrderKind `json:"kind"`
+type ClusterCommand struct {
+	Kind CommandKind `json:"kind"`
 	// Node is the name or ID of the target node. The ID is required if the name is ambiguous.
 	Node string `json:"node,omitempty"`
 	// Force allows a change that leaves fewer healthy voters than a quorum. It has no effect if the

@@ -26,22 +26,22 @@ var releasedTexts = map[peers.ErrorCode]string{
 	peers.CodeSeedUnreachable: "no node is met there",
 }
 
-type handlerFunc = func(context.Context, tcp.Asker, []byte) ([]byte, error)
+type handlerFunc = func(context.Context, tcp.Caller, []byte) ([]byte, error)
 
 // currentHandler returns a handler that fails with err, like a node of the current release.
 func currentHandler(err error) handlerFunc {
-	return func(_ context.Context, _ tcp.Asker, body []byte) ([]byte, error) {
-		var req peers.Question
+	return func(_ context.Context, _ tcp.Caller, body []byte) ([]byte, error) {
+		var req peers.Request
 		if err := json.Unmarshal(body, &req); err != nil {
 			return nil, err
 		}
-		return peers.EncodeResponse(&req, peers.Reply{}, err)
+		return peers.EncodeResponse(&req, peers.Response{}, err)
 	}
 }
 
 // legacyHandler returns a handler that fails with message, like a node of release 0.2.0.
 func legacyHandler(message string) handlerFunc {
-	return func(context.Context, tcp.Asker, []byte) ([]byte, error) { return nil, errors.New(message) }
+	return func(context.Context, tcp.Caller, []byte) ([]byte, error) { return nil, errors.New(message) }
 }
 
 // startServer serves handler at serverAddress and returns a transport that can connect to it.
@@ -72,7 +72,7 @@ func startServer(t *testing.T, handler handlerFunc) *tcp.Transport {
 func checkRejection(t *testing.T, handler handlerFunc, wantCode peers.ErrorCode, wantMessage string) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		_, err := peers.Ask(t.Context(), startServer(t, handler), serverAddress, peers.Question{Health: true})
+		_, err := peers.Call(t.Context(), startServer(t, handler), serverAddress, peers.Request{Health: true})
 		if got := peers.CodeOf(err); got != wantCode {
 			t.Errorf("CodeOf(%v) = %q, want %q", err, got, wantCode)
 		}
@@ -104,7 +104,7 @@ func TestOldNodeReceivesLegacyText(t *testing.T) {
 		for _, message := range []string{"new message", text + ": new message"} {
 			synctest.Test(t, func(t *testing.T) {
 				client := startServer(t, currentHandler(peers.WithCode(code, errors.New(message))))
-				_, err := client.Ask(t.Context(), serverAddress, []byte(`{"health":true}`))
+				_, err := client.Call(t.Context(), serverAddress, []byte(`{"health":true}`))
 				if want := text + ": new message"; err == nil || !strings.HasSuffix(err.Error(), "7401: "+want) {
 					t.Errorf("code %s: got error %v, want %q", code, err, want)
 				}

@@ -12,11 +12,11 @@ import (
 
 // Detail is the application-specific part of a node's response to a probe of its Raft port.
 type Detail struct {
-	Name   string
-	Client string          // address of the client port
-	Nonce  nodestore.Nonce // nonce from which the cluster ID is derived
-	Low    bool            // the disk is nearly full
-	Voters []raft.PeerID   // empty until the cluster is created
+	Name    string
+	Client  string          // address of the client port
+	Nonce   nodestore.Nonce // nonce from which the cluster ID is derived
+	LowDisk bool            // the disk is nearly full
+	Voters  []raft.PeerID   // empty until the cluster is created
 
 	// Releases up to 0.2.0 ignore the following fields and never set them.
 	Joins    bool // the node is not an original member of an initial cluster list
@@ -30,7 +30,7 @@ const (
 )
 
 // flags returns the Boolean fields in the order of their bits.
-func (d *Detail) flags() []*bool { return []*bool{&d.Low, &d.Joins, &d.NonVoter, &d.Restored} }
+func (d *Detail) flags() []*bool { return []*bool{&d.LowDisk, &d.Joins, &d.NonVoter, &d.Restored} }
 
 var errMalformedDetail = errors.New("malformed node status detail")
 

@@ -16,10 +16,10 @@ func TestDetailRoundTrip(t *testing.T) {
 	largest := Detail{
 		Name: strings.Repeat("n",
 			64),
-		Client: strings.Repeat("a", maxDetailString),
-		Nonce:  nodestore.Nonce{1, 2, 3},
-		Low:    true,
-		Voters: make([]raft.PeerID, raft.MaxVoters),
+		Client:  strings.Repeat("a", maxDetailString),
+		Nonce:   nodestore.Nonce{1, 2, 3},
+		LowDisk: true,
+		Voters:  make([]raft.PeerID, raft.MaxVoters),
 	}
 	for i := range largest.Voters {
 		largest.Voters[i] = raft.PeerID{Node: raft.NodeID(1<<63 + uint64(i)), Incarnation: ^uint64(i)}

@@ -44,7 +44,7 @@ func NewDirectory(self wire.Node, cluster string, listed []nodestore.Member) *Di
 		listedNames: make(map[raft.NodeID]string, len(listed)), wantsVote: map[raft.PeerID]bool{},
 	}
 	for _, m := range listed {
-		d.listedNames[nodestore.NodeIDOf(cluster, m.Name)] = m.Name
+		d.listedNames[nodestore.DeriveNodeID(cluster, m.Name)] = m.Name
 	}
 	return d
 }

@@ -20,19 +20,19 @@ import (
 func TestDirectoryFindsNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := barenode.NewTrio()
-		nodes := c.Found(t)
+		nodes := c.StartAll(t)
 		changed := make(chan struct{}, 100)
 		d := peers.NewDirectory(
-			wire.Node{ID: uint64(nodes[0].Founded.Identity.ID), Name: "n1", Address: "n1:7400", Voter: true},
+			wire.Node{ID: uint64(nodes[0].Bootstrap.Identity.ID), Name: "n1", Address: "n1:7400", Voter: true},
 			"",
 			nil,
 		)
 		nodes[2].Close(t)
-		d.SetConfig(raft.Config{Voters: nodes[0].Founded.Voters})
+		d.SetConfig(raft.Config{Voters: nodes[0].Bootstrap.Voters})
 		ctx, cancel := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
 		wg.Go(func() {
-			if err := d.Run(ctx, nodes[0].Founded.Transport, func() { changed <- struct{}{} }); err != nil {
+			if err := d.Run(ctx, nodes[0].Bootstrap.Transport, func() { changed <- struct{}{} }); err != nil {
 				t.Error(err)
 			}
 		})
@@ -47,13 +47,13 @@ func TestDirectoryFindsNodes(t *testing.T) {
 			t.Errorf("nodes (-want +got):\n%s", diff)
 		}
 		var started <-chan error
-		nodes[2], started = c.Node(t.Context(), t, 2)
+		nodes[2], started = c.StartNode(t.Context(), t, 2)
 		barenode.MustStart(t, started)
 		<-changed
-		if n, ok := d.Lookup(nodes[2].Founded.Identity.ID); !ok || n.Address != "n3:7400" || len(d.Nodes()) != 3 {
+		if n, ok := d.Lookup(nodes[2].Bootstrap.Identity.ID); !ok || n.Address != "n3:7400" || len(d.Nodes()) != 3 {
 			t.Errorf("got late node %+v in %v, want n3:7400 among 3 nodes", n, names())
 		}
-		d.SetConfig(raft.Config{Voters: nodes[0].Founded.Voters[:2]})
+		d.SetConfig(raft.Config{Voters: nodes[0].Bootstrap.Voters[:2]})
 		if len(d.Nodes()) != 2 {
 			t.Errorf("got nodes %v after removing n3, want 2 nodes", names())
 		}

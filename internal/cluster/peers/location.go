@@ -13,7 +13,7 @@ type Location struct {
 	// Leader is the Raft address of the leader, or empty if the member has no leader.
 	Leader string `json:"leader,omitempty"`
 	// IsLeader reports whether the member itself is the leader.
-	Leads bool `json:"leads,omitempty"`
+	IsLeader bool `json:"leads,omitempty"`
 	// Members lists the voters and learners in the member's configuration.
 	Members []raft.PeerID `json:"members,omitempty"`
 	// Gossip is the member's gossip address, or empty if it has none.

@@ -14,10 +14,10 @@ import (
 )
 
 // RequestTimeout is the default timeout of a peer RPC.
-const AskTime = 3 * time.Second
+const RequestTimeout = 3 * time.Second
 
 // A Request is a peer RPC, which one node sends to the Raft port of another.
-type Question struct {
+type Request struct {
 	// Prepare is the first phase of a bootstrap, addressed to the node To. Any other node at that
 	// address must reject it. Otherwise the coordinator would count To as prepared, although To may
 	// be prepared for another bootstrap. Coordinators of earlier builds omit To.
@@ -28,13 +28,13 @@ type Question struct {
 	Active      nodestore.ClusterID `json:"stands,omitzero"`
 	Coordinator raft.PeerID         `json:"founder,omitzero"`
 	// Command is an admin command for the leader to execute.
-	Order *Order `json:"order,omitempty"`
+	Command *ClusterCommand `json:"order,omitempty"`
 	// Health requests the leader's health report.
 	Health bool `json:"health,omitempty"`
 	// Info requests the node's clock readings and versions.
-	Clock bool `json:"clock,omitempty"`
+	Info bool `json:"clock,omitempty"`
 	// NewAddress notifies the leader of the sender's new Raft address.
-	Moved string `json:"moved,omitempty"`
+	NewAddress string `json:"moved,omitempty"`
 	// Locate requests a member's Location and NodeInfo. The sender need not be a member.
 	Locate bool `json:"locate,omitempty"`
 	// Join requests that the leader admit the sender as a learner.
@@ -46,11 +46,11 @@ type Question struct {
 }
 
 // A Response is the result of a [Request].
-type Reply struct {
+type Response struct {
 	Active   bool           `json:"stands,omitempty"`
-	Done     string         `json:"done,omitempty"` // description of a command's outcome
+	Result   string         `json:"done,omitempty"` // description of a command's outcome
 	Health   *ClusterHealth `json:"health,omitempty"`
-	Clock    *Reading       `json:"clock,omitempty"`
+	Info     *NodeInfo      `json:"clock,omitempty"`
 	Location *Location      `json:"location,omitempty"`
 
 	// Error is set, and all other fields are empty, if a request with ErrorCodes failed.
@@ -59,24 +59,24 @@ type Reply struct {
 
 // Call sends req to the node at address and returns its response. If the node rejects the request,
 // the error wraps a [tcp.DeclinedError], and [CodeOf] returns the code that the node reported.
-func Ask(ctx context.Context, transport *tcp.Transport, address string, req Question) (resp Reply, err error) {
+func Call(ctx context.Context, transport *tcp.Transport, address string, req Request) (resp Response, err error) {
 	req.ErrorCodes = true
 	b, err := json.Marshal(req)
 	if err != nil {
-		return Reply{}, err
+		return Response{}, err
 	}
-	if b, err = transport.Ask(ctx, address, b); err != nil {
+	if b, err = transport.Call(ctx, address, b); err != nil {
 		if rejected, ok := errors.AsType[*tcp.DeclinedError](err); ok {
 			err = WithCode(LegacyCode(rejected.Reason), err)
 		}
-		return Reply{}, err
+		return Response{}, err
 	}
 	if err := json.Unmarshal(b, &resp); err != nil {
-		return Reply{}, fmt.Errorf("decode response from %s: %w", address, err)
+		return Response{}, fmt.Errorf("decode response from %s: %w", address, err)
 	}
 	if resp.Error != nil {
 		rejected := &tcp.DeclinedError{Reason: resp.Error.Message}
-		return Reply{}, WithCode(resp.Error.Code, fmt.Errorf("request to %s: %w", address, rejected))
+		return Response{}, WithCode(resp.Error.Code, fmt.Errorf("request to %s: %w", address, rejected))
 	}
 	return resp, nil
 }
@@ -84,17 +84,17 @@ func Ask(ctx context.Context, transport *tcp.Transport, address string, req Ques
 // EncodeResponse converts the result of handling req into the return values of the transport's
 // request handler. If the sender does not support error codes, a failure is returned as an error
 // whose message the sender recognizes.
-func EncodeResponse(req *Question, resp Reply, err error) ([]byte, error) {
+func EncodeResponse(req *Request, resp Response, err error) ([]byte, error) {
 	if err != nil {
 		if !req.ErrorCodes {
 			return nil, withLegacyText(err)
 		}
-		resp = Reply{Error: &RemoteError{Code: CodeOf(err), Message: err.Error()}}
+		resp = Response{Error: &RemoteError{Code: CodeOf(err), Message: err.Error()}}
 	}
 	return json.Marshal(resp)
 }
 
 // RaftID returns the Raft peer ID of a gossip peer.
-func IDOf(p membership.Peer) raft.PeerID {
+func RaftID(p membership.Peer) raft.PeerID {
 	return raft.PeerID{Node: raft.NodeID(p.Node), Incarnation: p.Incarnation}
 }

@@ -68,8 +68,8 @@ Open this URL in a browser for the web UI.
 func New(opts Options) *http.ServeMux {
 	srv := &handler{opts: opts, snapshotSem: make(chan struct{}, 1)}
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /{$}", webui.Or(textHandler(func(context.Context) (string, error) { return indexText, nil })))
-	mux.HandleFunc("GET /ui/", withWriteTimeout(webui.Or(http.NotFoundHandler())))
+	mux.HandleFunc("GET /{$}", webui.Handler(textHandler(func(context.Context) (string, error) { return indexText, nil })))
+	mux.HandleFunc("GET /ui/", withWriteTimeout(webui.Handler(http.NotFoundHandler())))
 	mux.HandleFunc("GET /health", textHandler(func(context.Context) (string, error) { return "ok\n", nil }))
 	mux.HandleFunc("GET /ready", textHandler(srv.ready))
 	mux.HandleFunc("GET /status", withWriteTimeout(srv.status))
@@ -149,7 +149,7 @@ func extendDeadline(w http.ResponseWriter, timeout time.Duration) {
 // textHandler responds with the result of text, or with status 503 and the error.
 func textHandler(text func(ctx context.Context) (string, error)) http.HandlerFunc {
 	return withWriteTimeout(func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeoutCause(r.Context(), probeTimeout, ErrNoAnswer)
+		ctx, cancel := context.WithTimeoutCause(r.Context(), probeTimeout, ErrTimeout)
 		defer cancel()
 		body, err := text(ctx)
 		if err != nil {
@@ -162,7 +162,7 @@ func textHandler(text func(ctx context.Context) (string, error)) http.HandlerFun
 }
 
 // ErrTimeout is the cancellation cause when the node does not complete a request in time.
-var ErrNoAnswer = errors.New("the node did not respond in time: it is overloaded, or its disk is slow")
+var ErrTimeout = errors.New("the node did not respond in time: it is overloaded, or its disk is slow")
 
 func writeUnavailable(w http.ResponseWriter, err error) {
 	http.Error(w, err.Error(), http.StatusServiceUnavailable)
@@ -181,7 +181,7 @@ func (h *handler) ready(ctx context.Context) (string, error) {
 }
 
 func (h *handler) status(w http.ResponseWriter, r *http.Request) {
-	ctx, cancel := context.WithTimeoutCause(r.Context(), probeTimeout, ErrNoAnswer)
+	ctx, cancel := context.WithTimeoutCause(r.Context(), probeTimeout, ErrTimeout)
 	defer cancel()
 	status, err := h.opts.Status(ctx)
 	if err != nil {

@@ -130,7 +130,7 @@ func TestProbesTimeOut(t *testing.T) {
 		for _, path := range []string{"/ready", "/status"} {
 			start := time.Now()
 			w := doRequest(t, h, "GET", path)
-			if w.Code != 503 || !strings.Contains(w.Body.String(), ErrNoAnswer.Error()) ||
+			if w.Code != 503 || !strings.Contains(w.Body.String(), ErrTimeout.Error()) ||
 				time.Since(start) != probeTimeout {
 				t.Errorf("GET %s: got %d %q after %v, want 503 after probeTimeout", path, w.Code, w.Body,
 					time.Since(start))

@@ -14,10 +14,10 @@ type authorizedKey struct{}
 // UI reveal nothing sensitive and are always served.
 //
 // If authorize returns an error, the status is 403 for an authenticated caller and 401 otherwise.
-func Guard(h http.Handler, authorize func(r *http.Request) (authenticated bool, err error)) http.Handler {
+func Authorize(h http.Handler, authorize func(r *http.Request) (authenticated bool, err error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if (r.Method == http.MethodGet || r.Method == http.MethodHead) &&
-			(r.URL.Path == "/health" || r.URL.Path == "/ready" || webui.Wanted(r)) {
+			(r.URL.Path == "/health" || r.URL.Path == "/ready" || webui.IsAssetRequest(r)) {
 			h.ServeHTTP(w, r)
 			return
 		}
@@ -39,5 +39,5 @@ func Guard(h http.Handler, authorize func(r *http.Request) (authenticated bool, 
 // mayRunCommand reports whether a request may run an admin command. It must be local or have passed
 // [Authorize].
 func mayRunCommand(r *http.Request) bool {
-	return r.Context().Value(authorizedKey{}) != nil || FromHere(r)
+	return r.Context().Value(authorizedKey{}) != nil || IsLocal(r)
 }

@@ -19,7 +19,7 @@ import (
 //
 // IP addresses, localhost and the names that isOwnHost accepts are names of this node. Clients
 // other than browsers may use any name.
-func Browsers(h http.Handler, isOwnHost func(host string) bool) http.Handler {
+func ProtectFromBrowsers(h http.Handler, isOwnHost func(host string) bool) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Frame-Options", "DENY")
 		w.Header().Set("Cross-Origin-Resource-Policy", "same-origin")

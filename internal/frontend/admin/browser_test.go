@@ -8,7 +8,7 @@ import (
 )
 
 func TestProtectFromBrowsers(t *testing.T) {
-	h := Browsers(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}),
+	h := ProtectFromBrowsers(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}),
 		func(host string) bool { return host == "n1.example" })
 	const sameOrigin, crossOrigin = "http://127.0.0.1:7403", "http://evil.example"
 	for _, test := range []struct {

@@ -26,9 +26,9 @@ const untrustedMessage = "without access rules, admin commands are accepted from
 	"over loopback (no proxy, no --no-loopback-trust); start the node with --access-file"
 
 // HandleReport registers a GET endpoint that serves the result of get as JSON.
-func Report[T any](mux *http.ServeMux, path string, get func(ctx context.Context) (T, error)) {
+func HandleReport[T any](mux *http.ServeMux, path string, get func(ctx context.Context) (T, error)) {
 	mux.HandleFunc("GET "+path, withWriteTimeout(func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeoutCause(r.Context(), writeTimeout, ErrNoAnswer)
+		ctx, cancel := context.WithTimeoutCause(r.Context(), writeTimeout, ErrTimeout)
 		defer cancel()
 		report, err := get(ctx)
 		if err != nil {
@@ -44,7 +44,7 @@ func Report[T any](mux *http.ServeMux, path string, get func(ctx context.Context
 // Without [Authorize], callers are not authenticated, so only local requests may run commands. A
 // web page in a local browser cannot run them either: it cannot send JSON to another origin, and it
 // cannot forge a loopback Host header.
-func Handle[T, R any](mux *http.ServeMux, path string, run func(ctx context.Context, command T) (R, error)) {
+func HandleCommand[T, R any](mux *http.ServeMux, path string, run func(ctx context.Context, command T) (R, error)) {
 	mux.HandleFunc("POST "+path, withTimeout(commandTimeout+writeTimeout, func(w http.ResponseWriter, r *http.Request) {
 		if !mayRunCommand(r) {
 			http.Error(w, untrustedMessage, http.StatusForbidden)
@@ -62,7 +62,7 @@ func Handle[T, R any](mux *http.ServeMux, path string, run func(ctx context.Cont
 			http.Error(w, "invalid request body: "+err.Error(), http.StatusBadRequest)
 			return
 		}
-		ctx, cancel := context.WithTimeoutCause(r.Context(), commandTimeout, ErrNoAnswer)
+		ctx, cancel := context.WithTimeoutCause(r.Context(), commandTimeout, ErrTimeout)
 		defer cancel()
 		result, err := run(ctx, command)
 		switch {

@@ -32,12 +32,12 @@ type fakeResult struct {
 // runs to executed.
 func newClusterHandler(executed *[]string) http.Handler {
 	mux := newTestHandler(nil)
-	Report(mux, "/cluster/health",
+	HandleReport(mux, "/cluster/health",
 		func(context.Context) (map[string]int, error) { return map[string]int{"margin": -1}, nil })
-	Handle(mux, "/cluster/init", func(context.Context, struct{}) (fakeResult, error) {
+	HandleCommand(mux, "/cluster/init", func(context.Context, struct{}) (fakeResult, error) {
 		return fakeResult{}, errors.New("this node already belongs to a cluster")
 	})
-	Handle(mux, "/cluster/order", func(_ context.Context, cmd fakeCommand) (fakeResult, error) {
+	HandleCommand(mux, "/cluster/order", func(_ context.Context, cmd fakeCommand) (fakeResult, error) {
 		*executed = append(*executed, fmt.Sprint(cmd))
 		switch cmd.Node {
 		case "n9":
@@ -129,7 +129,7 @@ func TestTimedOutCommandSendsResponse(t *testing.T) {
 			t.Fatal(err)
 		}
 		handler := newTestHandler(nil)
-		Handle(handler, "/cluster/order", func(ctx context.Context, _ fakeCommand) (fakeResult, error) {
+		HandleCommand(handler, "/cluster/order", func(ctx context.Context, _ fakeCommand) (fakeResult, error) {
 			<-ctx.Done()
 			return fakeResult{}, fmt.Errorf("outcome unknown: %w", context.Cause(ctx))
 		})

@@ -20,7 +20,7 @@ func DistrustLoopback(h http.Handler) http.Handler {
 // is a loopback name, and it has no forwarding header.
 //
 // A reverse proxy that adds no header cannot be detected. Use [DistrustLoopback] behind a proxy.
-func FromHere(r *http.Request) bool {
+func IsLocal(r *http.Request) bool {
 	if r.Context().Value(distrustedKey{}) != nil {
 		return false
 	}

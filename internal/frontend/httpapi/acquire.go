@@ -95,7 +95,7 @@ type leaseValidity struct {
 // lease's. One percent of the wait is subtracted in case the caller's clock runs slow.
 func (req *request) validity(l *client.Lease) leaseValidity {
 	until, waited := l.ValidUntil(), time.Since(req.arrived)
-	return leaseValidity{apitypes.Milliseconds(until.Sub(req.arrived) - waited/100), apitypes.Exactly(until)}
+	return leaseValidity{apitypes.Milliseconds(until.Sub(req.arrived) - waited/100), apitypes.FormatTimeMillis(until)}
 }
 
 // acquire acquires a lock as a lease.
@@ -110,19 +110,19 @@ func (a *API) acquire(req *request) (*response, error) {
 	if params.Wait > 0 {
 		if !a.waits.tryAcquire(req.gateway) {
 			return nil, overloaded(
-				fmt.Sprintf("too many waiting requests on this node (maximum %d, half of that per caller)", WaitsMost),
+				fmt.Sprintf("too many waiting requests on this node (maximum %d, half of that per caller)", MaxWaits),
 			)
 		}
 		defer a.waits.release(req.gateway)
 	}
 	host := req.host[:min(len(req.host), maxHostLen)]
-	principal := impersonate.Asker{
+	principal := impersonate.Principal{
 		Identity: cmp.Or(params.Identity, req.defaultIdentity()),
 		Host:     host,
 		Lease:    params.id,
 	}
 	ctx, cancel := context.WithTimeout(
-		impersonate.With(req.traceCtx, principal),
+		impersonate.NewContext(req.traceCtx, principal),
 		time.Duration(params.Wait)+requestTimeout,
 	)
 	defer cancel()
@@ -150,7 +150,7 @@ func (req *request) defaultIdentity() string {
 // grant is a lease together with the details of how it was granted.
 type grant struct {
 	*client.Lease
-	previous client.How
+	previous client.EndReason
 	slot     int // -1 if the lock has no slots
 }
 
@@ -179,7 +179,7 @@ func (req *request) grantResponse(g *grant, releaseIfUnsent bool) *response {
 		URL:           Prefix + "leases/" + url.PathEscape(ref.String()),
 		leaseValidity: req.validity(g.Lease),
 	}
-	if g.previous != client.HowUnknown {
+	if g.previous != client.EndUnknown {
 		body.Previous = g.previous.String()
 	}
 	if g.slot >= 0 {
@@ -203,8 +203,8 @@ func (req *request) explainFailure(ctx context.Context, params *acquireParams, e
 		return err
 	}
 	p := *toProblem(err)
-	if w, err := req.gateway.Why(ctx, req.name, params.options()...); err == nil {
-		why := apitypes.WhyOf(req.name, w)
+	if w, err := req.gateway.Explain(ctx, req.name, params.options()...); err == nil {
+		why := apitypes.NewWhy(req.name, w)
 		p.Why = &why
 	}
 	return &p

@@ -25,9 +25,9 @@ const Prefix = "/v1/"
 // Limits of the API. The HTTP port accepts 256 connections, so MaxWaits and MaxWatches together
 // leave room for short requests.
 const (
-	WaitsMost   = 96  // concurrent requests that wait for a lock
-	WatchesMost = 64  // concurrent watches
-	maxCallers  = 256 // callers with a cached client
+	MaxWaits   = 96  // concurrent requests that wait for a lock
+	MaxWatches = 64  // concurrent watches
+	maxCallers = 256 // callers with a cached client
 
 	maxBodySize = 256 << 10
 	// requestTimeout limits the wait for the cluster and, separately, the time to write the
@@ -49,10 +49,10 @@ type Options struct {
 	Connect func(ctx context.Context, from net.Addr, names []string) (net.Conn, error)
 	// CertNames returns the names in the request's client certificate. It returns an error if the
 	// request does not meet the node's certificate requirements.
-	Proof func(r *http.Request) (names []string, err error)
+	CertNames func(r *http.Request) (names []string, err error)
 	// AllowWrite reports whether a request may modify locks. It applies only if there are no access
 	// rules.
-	MayChange func(r *http.Request) bool
+	AllowWrite func(r *http.Request) bool
 	// Identify returns the request's identity under the access rules. It is nil if there are no
 	// rules.
 	Identify func(r *http.Request) (*access.Identity, error)
@@ -83,7 +83,7 @@ func New(opts Options) *API {
 	if opts.TracerProvider == nil {
 		opts.TracerProvider = noop.TracerProvider{}
 	}
-	a := &API{opts: opts, waits: newLimiter(WaitsMost), watches: newLimiter(WatchesMost)}
+	a := &API{opts: opts, waits: newLimiter(MaxWaits), watches: newLimiter(MaxWatches)}
 	a.gateways.init(&a.opts)
 	return a
 }
@@ -156,7 +156,7 @@ func (a *API) authenticate(req *request) (err error) {
 	if err := a.opts.Ready(); err != nil {
 		return unavailable(err)
 	}
-	names, err := a.opts.Proof(req.httpReq)
+	names, err := a.opts.CertNames(req.httpReq)
 	if err != nil {
 		return &problem{Status: http.StatusUnauthorized, Code: "unauthenticated", Detail: err.Error()}
 	}

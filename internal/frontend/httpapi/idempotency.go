@@ -25,11 +25,11 @@ type Lease struct {
 	Token    uint64
 	Names    []string
 	Mode     client.Mode
-	Limit    int        // number of slots of the lock; 0 for a read-write lock
-	AnyLimit bool       // an operator has set Limit, so requests may specify any number of slots
-	Count    int        // number of slots held; 1 in the other modes
-	Slots    []uint32   // numbers of those slots, from 0
-	Previous client.How // end reason of the lock's most recently ended hold
+	Limit    int              // number of slots of the lock; 0 for a read-write lock
+	AnyLimit bool             // an operator has set Limit, so requests may specify any number of slots
+	Count    int              // number of slots held; 1 in the other modes
+	Slots    []uint32         // numbers of those slots, from 0
+	Previous client.EndReason // end reason of the lock's most recently ended hold
 }
 
 // acquireIdempotent acquires a lease whose ID is the caller's idempotency key. Duplicates of the

@@ -114,9 +114,9 @@ func (l *lister) scan(ctx context.Context, page *lockPage) (more bool, err error
 			l.group, l.last = group, group
 			page.Groups = append(page.Groups, group)
 		case len(l.options) > 0:
-			page.Locks = append(page.Locks, apitypes.HeldOf(s))
+			page.Locks = append(page.Locks, apitypes.NewHeldSummary(s))
 		default:
-			page.Locks = append(page.Locks, apitypes.SummaryOf(s))
+			page.Locks = append(page.Locks, apitypes.NewSummary(s))
 		}
 	}
 	return false, nil
@@ -153,7 +153,7 @@ func (a *API) getLock(req *request) (*response, error) {
 	ctx, cancel := req.timeoutContext()
 	defer cancel()
 	name := req.name
-	info, err := req.gateway.Get(ctx, name, client.Most(maxEntriesPerLock))
+	info, err := req.gateway.Get(ctx, name, client.Limit(maxEntriesPerLock))
 	if errors.Is(err, client.ErrNotFound) {
 		info, err = client.LockInfo{Name: name}, nil // an unused name is reported as a free lock
 	}
@@ -164,9 +164,9 @@ func (a *API) getLock(req *request) (*response, error) {
 	if info.Slots > 0 {
 		options = append(options, client.Slots(info.Slots))
 	}
-	why, err := req.gateway.Why(ctx, name, options...)
+	why, err := req.gateway.Explain(ctx, name, options...)
 	if err != nil {
 		return nil, err
 	}
-	return jsonResponse(lockResponse{apitypes.LockOf(info), apitypes.WhyOf(name, why)})
+	return jsonResponse(lockResponse{apitypes.NewLock(info), apitypes.NewWhy(name, why)})
 }

@@ -15,7 +15,7 @@ type permission struct {
 }
 
 func (a *API) getMe(req *request) (*response, error) {
-	if req.identity == nil && a.opts.MayChange(req.httpReq) {
+	if req.identity == nil && a.opts.AllowWrite(req.httpReq) {
 		return jsonResponse(meResponse{})
 	}
 	if req.identity == nil {

@@ -61,12 +61,12 @@ func toProblem(err error) *problem {
 		p.Detail, p.retryAfter = clientErr.Error(), e.RetryAfter
 	}
 	p.Detail = strings.TrimPrefix(p.Detail, "lockd: ")
-	info := apitypes.TroubleOf(err)
+	info := apitypes.LookupError(err)
 	if errors.Is(err, client.ErrDeadlock) { // a deadlock also matches ErrNotAcquired
-		info = apitypes.TroubleOf(client.ErrDeadlock)
+		info = apitypes.LookupError(client.ErrDeadlock)
 	}
 	if errors.Is(err, client.ErrClosed) {
-		info, p.Detail = apitypes.TroubleOf(client.ErrUnavailable), errShuttingDown.Error()
+		info, p.Detail = apitypes.LookupError(client.ErrUnavailable), errShuttingDown.Error()
 	}
 	p.Status, p.Code, p.Exit, p.Hint = info.Status, info.Code, info.Exit, info.Remedy
 	return p

@@ -22,7 +22,7 @@ func (a *API) getHistory(req *request) (*response, error) {
 	if err != nil {
 		return nil, err
 	}
-	return jsonResponse(apitypes.HistoryOf(h))
+	return jsonResponse(apitypes.NewHistory(h))
 }
 
 func (a *API) getTop(req *request) (*response, error) {
@@ -37,7 +37,7 @@ func (a *API) getTop(req *request) (*response, error) {
 	if err != nil {
 		return nil, err
 	}
-	return jsonResponse(apitypes.TopOf(t))
+	return jsonResponse(apitypes.NewTop(t))
 }
 
 // checkTokens validates several fencing tokens in one atomic read.
@@ -68,7 +68,7 @@ func (a *API) checkTokens(req *request) (*response, error) {
 		Tokens []apitypes.Check `json:"tokens"`
 	}{}
 	for i, c := range checks {
-		body.Tokens = append(body.Tokens, apitypes.CheckOf(tokens[i], c))
+		body.Tokens = append(body.Tokens, apitypes.NewCheck(tokens[i], c))
 	}
 	return jsonResponse(body)
 }
@@ -95,7 +95,7 @@ func (a *API) listSessions(req *request) (*response, error) {
 			body.Next = body.Sessions[limit-1].Index
 			break
 		}
-		body.Sessions = append(body.Sessions, apitypes.SessionOf(s))
+		body.Sessions = append(body.Sessions, apitypes.NewSession(s))
 	}
 	return jsonResponse(body)
 }
@@ -141,21 +141,21 @@ func (req *request) authorize(v access.Verb, name string) error {
 	if req.identity == nil {
 		return nil
 	}
-	if _, ok := req.identity.May(v, name); ok {
+	if _, ok := req.identity.Allows(v, name); ok {
 		return nil
 	}
 	status, code := http.StatusForbidden, "forbidden"
 	if req.identity.Name == access.Anonymous {
 		status, code = http.StatusUnauthorized, "unauthenticated"
 	}
-	return &problem{Status: status, Code: code, Detail: req.identity.Refusal(v, name), Exit: apitypes.ExitDenied}
+	return &problem{Status: status, Code: code, Detail: req.identity.DenialMessage(v, name), Exit: apitypes.ExitDenied}
 }
 
 func (a *API) getCluster(req *request) (*response, error) {
 	if err := req.query().err; err != nil {
 		return nil, err
 	}
-	if req.identity != nil && !req.identity.Somewhere(access.See) && !req.identity.Somewhere(access.Admin) {
+	if req.identity != nil && !req.identity.AllowsAny(access.See) && !req.identity.AllowsAny(access.Admin) {
 		return nil, req.authorize(access.See, "")
 	}
 	ctx, cancel := req.timeoutContext()

@@ -39,7 +39,7 @@ var routes = []route{
 // Options.AllowWrite does not allow.
 func requireWrite(handler func(a *API, req *request) (*response, error)) func(a *API, req *request) (*response, error) {
 	return func(a *API, req *request) (*response, error) {
-		if req.identity == nil && !a.opts.MayChange(req.httpReq) {
+		if req.identity == nil && !a.opts.AllowWrite(req.httpReq) {
 			return nil, &problem{
 				Status: http.StatusForbidden, Code: "forbidden", Exit: apitypes.ExitDenied,
 				Detail: "without access rules, only a trusted loopback request may change locks over HTTP " +

@@ -53,7 +53,7 @@ func (a *API) watch(req *request) (*response, error) {
 	}
 	if !a.watches.tryAcquire(req.gateway) {
 		return nil, overloaded(
-			fmt.Sprintf("too many watches on this node (maximum %d, half of that per caller)", WatchesMost),
+			fmt.Sprintf("too many watches on this node (maximum %d, half of that per caller)", MaxWatches),
 		)
 	}
 	defer a.watches.release(req.gateway)
@@ -132,7 +132,7 @@ func (req *request) stream(ctx context.Context, start client.Revision, events <-
 				send("event: problem\ndata: %s\n", encodeJSON(toProblem(item.err).complete(), ""))
 				return
 			}
-			open = send("id: %s\ndata: %s\n", item.event.Revision, encodeJSON(apitypes.EventOf(item.event), ""))
+			open = send("id: %s\ndata: %s\n", item.event.Revision, encodeJSON(apitypes.NewEvent(item.event), ""))
 		case <-heartbeat.C:
 			open = send(":\n\n")
 		case <-ctx.Done():

@@ -104,7 +104,7 @@ func (s *Server) serveConn(ctx context.Context, stream *conn.Stream) {
 	var closeErr *conn.CloseError
 	switch {
 	case errors.As(err, &closeErr):
-	case errors.Is(err, wire.ErrOutOfStep):
+	case errors.Is(err, wire.ErrFraming):
 		closeErr = conn.NewCloseError(wire.OutOfStep, err.Error())
 	}
 	switch {

@@ -16,7 +16,7 @@ import (
 
 // principal holds a client's credentials, and its identity under this node's access rules.
 type principal struct {
-	auth access.Proof // credentials from the handshake
+	auth access.AuthInfo // credentials from the handshake
 	// rules are the access rules under which the identity was resolved, or nil if access control is
 	// off. Only the connection's reader uses this field.
 	rules    *access.Rules
@@ -31,7 +31,7 @@ func (p *principal) setAuthInfo(stream *conn.Stream, hello *wire.Hello) {
 	}
 	switch c := stream.NetConn().(type) {
 	case interface{ ConnectionState() tls.ConnectionState }:
-		p.auth.Names = NamesOf(c.ConnectionState().VerifiedChains)
+		p.auth.Names = CertNames(c.ConnectionState().VerifiedChains)
 	case *inProcessConn:
 		p.auth.Names = c.certNames
 	}
@@ -39,7 +39,7 @@ func (p *principal) setAuthInfo(stream *conn.Stream, hello *wire.Hello) {
 
 // CertNames returns the names in the leaf certificate of the first verified chain, in order of
 // precedence: URIs, DNS names, email addresses and the common name.
-func NamesOf(verified [][]*x509.Certificate) (names []string) {
+func CertNames(verified [][]*x509.Certificate) (names []string) {
 	if len(verified) == 0 || len(verified[0]) == 0 {
 		return nil
 	}
@@ -99,13 +99,13 @@ func (c *client) checkAccess(m wire.Message, firstName string) *result {
 	identity := c.identity.Load()
 	names := requestNames(m, firstName)
 	if perm.scope == anyLock || len(names) == 0 {
-		if !identity.Somewhere(perm.verb) {
+		if !identity.AllowsAny(perm.verb) {
 			return accessDenied(identity, perm.verb, "")
 		}
 		names = nil
 	}
 	for _, name := range names {
-		if _, ok := identity.May(perm.verb, name); !ok {
+		if _, ok := identity.Allows(perm.verb, name); !ok {
 			return accessDenied(identity, perm.verb, name)
 		}
 	}
@@ -123,7 +123,7 @@ func accessDenied(identity *access.Identity, verb access.Verb, name string) *res
 	if identity.Name == access.Anonymous {
 		code = wire.Unauthenticated
 	}
-	return rejection(code, 0, identity.Refusal(verb, name))
+	return rejection(code, 0, identity.DenialMessage(verb, name))
 }
 
 // AccessChanged must be called when Options.Access starts to return new rules. The rules apply to
@@ -150,7 +150,7 @@ func (c *client) recheckAccess() {
 	c.identity.Store(identity)
 	c.server.quotas.Reassign(&c.quota, identity)
 	if w := c.watcher.Load(); w != nil {
-		if _, ok := identity.May(access.Watch, w.Name()); !ok {
+		if _, ok := identity.Allows(access.Watch, w.Name()); !ok {
 			c.Shutdown(conn.NewCloseError(wire.Forbidden,
 				fmt.Sprintf("%s is no longer allowed to watch %q", identity.Name, w.Name())))
 		}
@@ -168,7 +168,7 @@ func (c *client) forbiddenWait(identity *access.Identity) (lock string, found bo
 	c.server.opts.State.View(func(t *locktable.Table) {
 		for _, id := range sessions {
 			for name := range t.WaitsOf(id) {
-				if _, ok := identity.May(access.Hold, name); !ok {
+				if _, ok := identity.Allows(access.Hold, name); !ok {
 					lock, found = name, true
 					return
 				}
@@ -185,12 +185,12 @@ func (c *client) canSee(name string) bool {
 }
 
 func maySee(identity *access.Identity, name string) bool {
-	_, ok := identity.May(access.See, name)
+	_, ok := identity.Allows(access.See, name)
 	return ok
 }
 
 // redactCycle clears the name and metadata of each deadlock step whose lock the client may not see.
-func (c *client) redactCycle(cycle []wire.Waits) {
+func (c *client) redactCycle(cycle []wire.DeadlockStep) {
 	for i := range cycle {
 		if !c.canSee(cycle[i].Name) {
 			cycle[i].Name, cycle[i].Metadata = "", nil

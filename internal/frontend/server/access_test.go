@@ -51,21 +51,21 @@ func hashOf(credential string) string { return access.HashOf([]byte(credential))
 
 // sampleRequests returns one request of each type for the lock "a/x".
 func sampleRequests(id uint64) []wire.Message {
-	return requestsForHold(id, wire.Life{ID: wire.ID{1}.Private(), Index: 1}, 1, "a/x", 1)
+	return requestsForHold(id, wire.Ref{ID: wire.ID{1}.Private(), Index: 1}, 1, "a/x", 1)
 }
 
 // requestsForHold returns one request of each type for the given hold. Lease requests use the
 // session ID as the lease ID.
-func requestsForHold(id uint64, ref wire.Life, seq uint64, name string, token uint64) []wire.Message {
-	r := wire.Request{Life: ref, Seq: seq}
+func requestsForHold(id uint64, ref wire.Ref, seq uint64, name string, token uint64) []wire.Message {
+	r := wire.Request{Session: ref, Seq: seq}
 	return []wire.Message{
 		&wire.Open{
 			ID:      id,
 			Session: ref.ID,
 			TTL:     15 * time.Second,
 		},
-		&wire.Close{ID: id, Life: ref},
-		&wire.KeepAlive{Life: ref},
+		&wire.Close{ID: id, Session: ref},
+		&wire.KeepAlive{Session: ref},
 		&wire.Acquire{
 			ID:      id,
 			Request: r,
@@ -110,7 +110,7 @@ func requestsForHold(id uint64, ref wire.Life, seq uint64, name string, token ui
 			Name: name,
 		},
 		&wire.List{ID: id, Prefix: "a/"},
-		&wire.GetSession{ID: id, Life: ref},
+		&wire.GetSession{ID: id, Session: ref},
 		&wire.ListSessions{ID: id},
 		&wire.Status{ID: id},
 		&wire.History{ID: id, Name: name},
@@ -122,7 +122,7 @@ func requestsForHold(id uint64, ref wire.Life, seq uint64, name string, token ui
 // TestPermissionsMatchDocs checks that each request needs exactly the permission that the security
 // documentation lists for it.
 func TestPermissionsMatchDocs(t *testing.T) {
-	documented := docgen.Rights(t, "../../../docs/security.md", "Requests")
+	documented := docgen.Permissions(t, "../../../docs/security.md", "Requests")
 	var rules strings.Builder
 	rules.WriteString("identities:\n")
 	verbs := []string{"see", "watch", "hold", "break"}
@@ -140,10 +140,10 @@ func TestPermissionsMatchDocs(t *testing.T) {
 			t.Errorf("%s is missing from the documented table", name)
 		}
 		for _, verb := range verbs {
-			covers := perm.Right == "none" || perm.Right == verb || perm.Right == "see"
+			covers := perm.Permission == "none" || perm.Permission == verb || perm.Permission == "see"
 			for identity, want := range map[string]bool{
-				"some-" + verb: covers && perm.About != "for all locks", "every-" + verb: covers,
-				"other-" + verb: covers && (perm.Right == "none" || perm.About == "for any lock"),
+				"some-" + verb: covers && perm.Scope != "for all locks", "every-" + verb: covers,
+				"other-" + verb: covers && (perm.Permission == "none" || perm.Scope == "for any lock"),
 			} {
 				if got := cluster.isAllowed(identity, i); got != want {
 					t.Errorf("%s by %s: got allowed = %v, want %v", name, identity, got, want)
@@ -191,9 +191,9 @@ func withHashes(text string) string {
 }
 
 // openPrivate opens a session with a private ID, which queries do not reveal.
-func (c *testClient) openPrivate(id byte) wire.Life {
+func (c *testClient) openPrivate(id byte) wire.Ref {
 	c.t.Helper()
-	ref := wire.Life{ID: wire.ID{4: id}.Private()}
+	ref := wire.Ref{ID: wire.ID{4: id}.Private()}
 	c.send(&wire.Open{ID: c.nextID(), Session: ref.ID, TTL: 15 * time.Second})
 	r := expect[*wire.Reply](c)
 	if r.Outcome.Code != wire.OK {
@@ -214,18 +214,18 @@ func TestCannotEndHoldOfOtherIdentity(t *testing.T) {
 	lease.Lease, lease.LeaseTTL = wire.ID{9}, time.Minute
 	leased := a.call(lease, wire.Granted).Token
 
-	b.send(&wire.Get{ID: b.nextID(), Name: "both/session", Most: 9})
+	b.send(&wire.Get{ID: b.nextID(), Name: "both/session", MaxEntries: 9})
 	holder := expect[*wire.LockReply](b).Lock.Holders[0]
 	own := b.openPrivate(2)
-	b.call(b.newRelease(holder.Life, 3, "both/session", token), wire.SessionUnknown)
+	b.call(b.newRelease(holder.Session, 3, "both/session", token), wire.SessionUnknown)
 	b.call(b.newRelease(own, 1, "both/session", token), wire.NotHeld)
-	b.call(&wire.Close{ID: b.nextID(), Life: holder.Life}, wire.SessionUnknown)
+	b.call(&wire.Close{ID: b.nextID(), Session: holder.Session}, wire.SessionUnknown)
 	b.send(&wire.Break{ID: b.nextID(), Name: "both/session", Token: token})
 	if f := b.expectFailure(); f.Code != wire.Forbidden || !strings.Contains(f.Text, "b may not break any lock") {
 		t.Errorf("Break: got %+v, want Forbidden", f)
 	}
 
-	b.send(&wire.Get{ID: b.nextID(), Name: "both/lease", Most: 9})
+	b.send(&wire.Get{ID: b.nextID(), Name: "both/lease", MaxEntries: 9})
 	holder = expect[*wire.LockReply](b).Lock.Holders[0]
 	if holder.Lease == (wire.ID{}) || holder.Lease != lease.Lease.Fingerprint() {
 		t.Errorf("got lease ID %v, want the fingerprint", holder.Lease)
@@ -370,7 +370,7 @@ func TestForbiddenNamesAreHidden(t *testing.T) {
 	}, wire.Granted)
 
 	a.call(a.newAcquire(a.openPrivate(1), 1, 0, "a/secret", "both/1"), wire.Granted)
-	b.send(&wire.Get{ID: b.nextID(), Name: "both/1", Most: 9})
+	b.send(&wire.Get{ID: b.nextID(), Name: "both/1", MaxEntries: 9})
 	// The next message must be the response to Get, not an event for the lease.
 	if names := expect[*wire.LockReply](b).Lock.Holders[0].Names; !slices.Equal(names, []string{"both/1"}) {
 		t.Errorf("got holder names %q, want only both/1", names)
@@ -387,7 +387,7 @@ func TestExplanationHidesForbiddenNames(t *testing.T) {
 	a.call(a.newAcquire(a.openPrivate(3), 1, time.Minute, "both/1", "a/1"), wire.Queued)
 	for c, want := range map[*testClient][]string{a: {"a/1"}, b: {}} {
 		c.send(&wire.Get{ID: c.nextID(), Name: "both/1", Mode: locktypes.Exclusive})
-		if why := expect[*wire.LockReply](c).Why; why.Obstacle != locktable.OthersFirst ||
+		if why := expect[*wire.LockReply](c).Explanation; why.Obstacle != locktable.WaitersAhead ||
 			!slices.Equal(why.Elsewhere, want) {
 			t.Errorf("got %+v, want Elsewhere = %q", why, want)
 		}
@@ -404,13 +404,13 @@ func TestAuditRecordsChangesAndDenials(t *testing.T) {
 	var got []string
 	cluster := newTestCluster(t, 1, func(o *server.Options) {
 		o.Access = func() *access.Rules { return rules }
-		o.Events.Audit = func(a server.Audited) {
+		o.Events.Audit = func(a server.AuditRecord) {
 			mu.Lock()
 			defer mu.Unlock()
 			if a.Address == "" {
 				t.Error("audit record has no client address")
 			}
-			got = append(got, fmt.Sprintf("%s %s %s %v %s", a.Who, a.Type, a.Name, a.Token != 0, a.Code))
+			got = append(got, fmt.Sprintf("%s %s %s %v %s", a.Identity, a.Type, a.Name, a.Token != 0, a.Code))
 		}
 	})
 	a, b := cluster.connectAs("a"), cluster.connectAs("b")

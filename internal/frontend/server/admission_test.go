@@ -42,7 +42,7 @@ func TestFullLeaderAcceptsNodes(t *testing.T) {
 func (cluster *testCluster) connectReadOnly() *testClient {
 	cluster.t.Helper()
 	c, h := cluster.dial(0), hello()
-	h.Visitor = true
+	h.Sessionless = true
 	c.send(h)
 	expect[*wire.Welcome](c)
 	return c
@@ -59,7 +59,7 @@ func TestConnectionLimit(t *testing.T) {
 		clients[0].call(clients[0].newAcquire(ref, 1, 0, "a"), wire.Granted)
 
 		operator := cluster.connectReadOnly()
-		operator.send(&wire.List{ID: operator.nextID(), Most: 10})
+		operator.send(&wire.List{ID: operator.nextID(), Limit: 10})
 		if r := expect[*wire.ListReply](operator); len(r.Locks) != 1 {
 			t.Errorf("got locks %+v, want 1 lock", r.Locks)
 		}
@@ -70,7 +70,7 @@ func TestConnectionLimit(t *testing.T) {
 		}
 		other.expectGoodbye(wire.Overloaded)
 		late := cluster.connectReadOnly()
-		late.send(&wire.KeepAlive{Life: ref, Number: 1})
+		late.send(&wire.KeepAlive{Session: ref, Number: 1})
 		late.expectGoodbye(wire.Overloaded)
 
 		time.Sleep(2 * time.Second) // wait for the rejected connections to close
@@ -79,7 +79,7 @@ func TestConnectionLimit(t *testing.T) {
 		}
 		for _, readOnly := range []bool{true, false} {
 			rejected, h := cluster.dial(0), hello()
-			h.Visitor = readOnly
+			h.Sessionless = readOnly
 			rejected.send(h)
 			rejected.expectGoodbye(wire.Overloaded)
 		}
@@ -158,7 +158,7 @@ func TestSilentConnectionsDoNotDelayTLS(t *testing.T) {
 		for i := range 20 {
 			c := cluster.dial(0)
 			tlsConn := tls.Client(c.conn, &tls.Config{InsecureSkipVerify: true})
-			c.conn, c.in, c.out = tlsConn, wire.NewReader(tlsConn, wire.FrameMax), frames.NewWriter(tlsConn)
+			c.conn, c.in, c.out = tlsConn, wire.NewReader(tlsConn, wire.MaxFrameSize), frames.NewWriter(tlsConn)
 			c.send(hello())
 			expect[*wire.Welcome](c)
 			c.openSession(byte(i + 1))

@@ -10,23 +10,23 @@ import (
 
 // AuditRecord describes a change that a client requested, or a request that the access rules
 // rejected. It never contains a lease ID, a session ID or a credential.
-type Audited struct {
-	Who     string // name of the identity; empty without access rules
-	Address string // network address of the client
-	Type    wire.Type
-	Name    string   // first lock in the request; empty if there is none
-	Names   []string // all affected locks
-	Token   uint64   // token of the hold; 0 if there is none
-	Code    wire.Code
-	Text    string // reason for a rejection, or the operator's reason for a Break
-	Trace   wire.TraceContext
-	Options AuditOptions
+type AuditRecord struct {
+	Identity string // name of the identity; empty without access rules
+	Address  string // network address of the client
+	Type     wire.Type
+	Name     string   // first lock in the request; empty if there is none
+	Names    []string // all affected locks
+	Token    uint64   // token of the hold; 0 if there is none
+	Code     wire.Code
+	Text     string // reason for a rejection, or the operator's reason for a Break
+	Trace    wire.TraceContext
+	Options  AuditOptions
 }
 
 // audit adds the client's identity and address to a record and emits it.
-func (c *client) audit(a Audited) {
+func (c *client) audit(a AuditRecord) {
 	if identity := c.identity.Load(); identity != nil {
-		a.Who = identity.Name
+		a.Identity = identity.Name
 	}
 	a.Address = c.NetConn().RemoteAddr().String()
 	c.server.opts.Events.Audit(a)
@@ -34,11 +34,11 @@ func (c *client) audit(a Audited) {
 
 // newAuditRecord returns the record of a request, without its outcome. If the request refers to a
 // hold, holdNames lists the locks of that hold.
-func newAuditRecord(m wire.Message, firstName string, holdNames []string) *Audited {
-	a := &Audited{Type: m.Type(), Name: firstName, Names: holdNames, Options: auditOptions(m)}
+func newAuditRecord(m wire.Message, firstName string, holdNames []string) *AuditRecord {
+	a := &AuditRecord{Type: m.Type(), Name: firstName, Names: holdNames, Options: auditOptions(m)}
 	if holdNames == nil {
 		names := requestNames(m, firstName)
-		names = names[:min(len(names), locktable.NamesMax)] // a denied CheckTokens can have 500 KiB of names
+		names = names[:min(len(names), locktable.MaxNames)] // a denied CheckTokens can have 500 KiB of names
 		a.Names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == "" })
 		if len(a.Names) > 0 {
 			a.Name = a.Names[0]
@@ -53,7 +53,7 @@ func newAuditRecord(m wire.Message, firstName string, holdNames []string) *Audit
 }
 
 // auditOutcome completes a record and emits it. It does nothing if the record is nil.
-func (c *client) auditOutcome(record *Audited, res *result) {
+func (c *client) auditOutcome(record *AuditRecord, res *result) {
 	if record == nil {
 		return
 	}
@@ -99,11 +99,11 @@ func (c *client) rejectIfDenied(m wire.Message, id uint64, firstName string) boo
 // auditWait emits the outcome of a queued Acquire. A grant is matched by its token, because the
 // events of a lease have no session.
 func (c *client) auditWait(applied replica.Applied, e *locktable.Effect) {
-	a := Audited{Type: wire.TypeAcquire, Token: e.Reply.Token, Code: wire.Code(e.Reply.Code)}
+	a := AuditRecord{Type: wire.TypeAcquire, Token: e.Reply.Token, Code: wire.Code(e.Reply.Code)}
 	a.Options.Lease = e.Reply.Deadline != 0
 	for i := range applied.Events {
 		event := &applied.Events[i]
-		granted := event.Kind == locktable.HoldBegan && event.Token == a.Token
+		granted := event.Kind == locktable.HoldStarted && event.Token == a.Token
 		failed := event.Kind == locktable.WaitFailed && event.Session == e.Session && event.Seq == e.Seq
 		if granted || failed {
 			a.Names = append(a.Names, event.Name)

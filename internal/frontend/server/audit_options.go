@@ -47,7 +47,7 @@ func breakOptions(m *wire.Break) AuditOptions {
 
 func acquireOptions(m *wire.Acquire) AuditOptions {
 	o := AuditOptions{
-		Session: m.Request.Life.Index, Mode: m.Mode.String(), Slots: m.Limit, Count: m.Count, Priority: m.Priority,
+		Session: m.Request.Session.Index, Mode: m.Mode.String(), Slots: m.Limit, Count: m.Count, Priority: m.Priority,
 		Reentrant: m.Reentrant, Parent: m.Parent, Lease: m.LeaseTTL != 0, TTL: m.LeaseTTL.Milliseconds(),
 		Wait: m.Wait.Milliseconds(), LockDelay: m.Delay.Milliseconds(), MinHold: m.MinHold.Milliseconds(),
 	}

@@ -15,7 +15,7 @@ import (
 //
 // A command identifies a hold by its token and one of its names, but affects all of its names. If
 // this node has not applied the grant yet, authorize blocks until it has caught up with the leader.
-func (c *client) authorize(ctx context.Context, m wire.Message, info *commandInfo) (record *Audited, ok bool) {
+func (c *client) authorize(ctx context.Context, m wire.Message, info *commandInfo) (record *AuditRecord, ok bool) {
 	if c.rejectIfDenied(m, info.id, info.name) {
 		return nil, false
 	}
@@ -73,7 +73,7 @@ func (s *Server) lookupHold(name string, token uint64) (h holdLookup) {
 }
 
 // respondNoHold sends the response that the lock table would return for a nonexistent hold.
-func (c *client) respondNoHold(t wire.Type, id uint64, hold holdLookup, record *Audited) {
+func (c *client) respondNoHold(t wire.Type, id uint64, hold holdLookup, record *AuditRecord) {
 	outcome := wire.Outcome{Code: requestTypes[t].noHold}
 	c.auditOutcome(record, &result{outcome: outcome})
 	if t == wire.TypeBreak {
@@ -104,7 +104,7 @@ func checkHoldNames(identity *access.Identity, verb access.Verb, names []string)
 // mayAll reports whether the identity has the permission on all of the names.
 func mayAll(identity *access.Identity, verb access.Verb, names ...string) bool {
 	for _, name := range names {
-		if _, ok := identity.May(verb, name); !ok {
+		if _, ok := identity.Allows(verb, name); !ok {
 			return false
 		}
 	}

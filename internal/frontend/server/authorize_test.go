@@ -30,12 +30,12 @@ func newRestrictedCluster(t *testing.T, options ...func(*server.Options)) *testC
 	}
 	options = append(options, func(o *server.Options) { o.Access = func() *access.Rules { return rules } })
 	cluster := newTestCluster(t, 2, options...)
-	cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.VersionMax}))
+	cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.MaxVersion}))
 	return cluster
 }
 
 // acquireLease acquires a lease that reuses the session ID, as requestsForHold expects.
-func (c *testClient) acquireLease(ref wire.Life, seq uint64, names ...string) uint64 {
+func (c *testClient) acquireLease(ref wire.Ref, seq uint64, names ...string) uint64 {
 	c.t.Helper()
 	m := c.newAcquire(ref, seq, 0, names...)
 	m.Lease, m.LeaseTTL = ref.ID, time.Hour
@@ -94,7 +94,7 @@ func TestLeaseIDNeedsBreakOnAllNames(t *testing.T) {
 		a.acquireLease(ref, 1, "tmp/mixed", "public/x")
 		a.acquireLease(ref, 2, "tmp/own", "tmp/other")
 		for name, want := range map[string]wire.ID{"tmp/mixed": ref.ID.Fingerprint(), "tmp/own": ref.ID} {
-			b.send(&wire.Get{ID: b.nextID(), Name: name, Most: 1})
+			b.send(&wire.Get{ID: b.nextID(), Name: name, MaxEntries: 1})
 			if got := expect[*wire.LockReply](b).Lock.Holders[0].Lease; got != want {
 				t.Errorf("%s: got lease ID %v, want %v", name, got, want)
 			}
@@ -147,12 +147,12 @@ func TestFutureTokenIsNotForwarded(t *testing.T) {
 func TestAuditHasAllNamesAndOptions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex
-		records := map[string]server.Audited{}
+		records := map[string]server.AuditRecord{}
 		cluster := newRestrictedCluster(t, func(o *server.Options) {
-			o.Events.Audit = func(a server.Audited) {
+			o.Events.Audit = func(a server.AuditRecord) {
 				mu.Lock()
 				defer mu.Unlock()
-				records[a.Type.String()+" "+a.Code.String()] = server.Audited{
+				records[a.Type.String()+" "+a.Code.String()] = server.AuditRecord{
 					Name: a.Name, Names: a.Names, Token: a.Token, Options: a.Options,
 				}
 			}
@@ -171,7 +171,7 @@ func TestAuditHasAllNamesAndOptions(t *testing.T) {
 
 		mu.Lock()
 		defer mu.Unlock()
-		for key, want := range map[string]server.Audited{
+		for key, want := range map[string]server.AuditRecord{
 			"Acquire queued": {Name: names[0], Options: server.AuditOptions{
 				Session: ref.Index, Mode: "exclusive", Priority: 7, Lease: true, TTL: 60_000, Wait: -1,
 			}},
@@ -202,7 +202,7 @@ func TestGetFindsLeaseBeyondHolderLimit(t *testing.T) {
 			token = a.call(m, wire.Granted).Token
 		}
 		for id, want := range map[wire.ID][]uint64{{3}: {token}, {4}: nil} {
-			a.send(&wire.Get{ID: a.nextID(), Name: "x", Most: 1, Lease: id})
+			a.send(&wire.Get{ID: a.nextID(), Name: "x", MaxEntries: 1, Lease: id})
 			var got []uint64
 			for _, h := range expect[*wire.LockReply](a).Lock.Holders {
 				got = append(got, h.Token)
@@ -236,16 +236,16 @@ func TestLeaseLookupOutlastsLeaderTimeout(t *testing.T) {
 
 func TestAuditOfDeniedReadIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		records := make(chan server.Audited, 1)
+		records := make(chan server.AuditRecord, 1)
 		cluster := newRestrictedCluster(t, func(o *server.Options) {
-			o.Events.Audit = func(a server.Audited) { records <- a }
+			o.Events.Audit = func(a server.AuditRecord) { records <- a }
 		})
 		b := cluster.connectAs("b")
-		tokens := slices.Repeat([]wire.Token{{Name: "tmp/x", Token: 1}}, wire.TokensMax)
+		tokens := slices.Repeat([]wire.Token{{Name: "tmp/x", Token: 1}}, wire.MaxTokens)
 		tokens[len(tokens)-1].Name = "billing/ledger"
 		b.send(&wire.CheckTokens{ID: b.nextID(), Tokens: tokens})
 		b.expectFailure()
-		if a := <-records; len(a.Names) != locktable.NamesMax || !strings.Contains(a.Text, "billing/ledger") {
+		if a := <-records; len(a.Names) != locktable.MaxNames || !strings.Contains(a.Text, "billing/ledger") {
 			t.Errorf("got %d names and reason %q, want a truncated list and the forbidden name", len(a.Names), a.Text)
 		}
 	})

@@ -23,7 +23,9 @@ func (cluster *testCluster) createLargeLock(name string) {
 	}
 }
 
-func get1MB(c *testClient) *wire.Get { return &wire.Get{ID: c.nextID(), Name: "large", Most: 100} }
+func get1MB(c *testClient) *wire.Get {
+	return &wire.Get{ID: c.nextID(), Name: "large", MaxEntries: 100}
+}
 
 // TestUnreadResponsesAreEvicted checks that clients that do not read large responses are
 // disconnected when others need the memory. Large responses wait briefly, and small ones not at
@@ -44,7 +46,7 @@ func TestUnreadResponsesAreEvicted(t *testing.T) {
 		c := cluster.connect(0)
 		ref := c.openSession(1)
 		c.call(c.newAcquire(ref, 1, 0, "a"), wire.Granted)
-		c.send(&wire.Get{ID: c.nextID(), Name: "a", Most: 1})
+		c.send(&wire.Get{ID: c.nextID(), Name: "a", MaxEntries: 1})
 		expect[*wire.LockReply](c)
 		if took := time.Since(start); took > 0 {
 			t.Errorf("small requests took %v, want no delay", took)
@@ -69,7 +71,7 @@ func TestUnreadResponsesAreEvicted(t *testing.T) {
 func TestPartialFramesDoNotBlockCommands(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newTestCluster(t, 1, func(o *server.Options) { o.Limits.BufferBytes = 4 << 20 })
-		partial := frame(wire.TypeCheckTokens, make([]byte, wire.FrameMax-1)...)[:wire.FrameMax-100]
+		partial := frame(wire.TypeCheckTokens, make([]byte, wire.MaxFrameSize-1)...)[:wire.MaxFrameSize-100]
 		var stalled []*testClient
 		for range 40 {
 			c := cluster.connect(0)

@@ -57,15 +57,15 @@ func (s *Server) serveClient(ctx context.Context, stream *conn.Stream, hello *wi
 	c.setAuthInfo(stream, hello)
 	if _, err := c.identify(s); err != nil {
 		if s.opts.Events.Audit != nil {
-			c.audit(Audited{Type: hello.Type(), Code: wire.Unauthenticated, Text: err.Error()})
+			c.audit(AuditRecord{Type: hello.Type(), Code: wire.Unauthenticated, Text: err.Error()})
 		}
 		return conn.NewCloseError(wire.Unauthenticated, err.Error())
 	}
 	defer s.quotas.Disconnect(&c.quota)
 	if identity := c.identity.Load(); !s.quotas.Connect(&c.quota, identity) {
-		if c.readOnly = readOnly || hello.Visitor && s.admission.Demote(stream); !c.readOnly {
+		if c.readOnly = readOnly || hello.Sessionless && s.admission.Demote(stream); !c.readOnly {
 			text := fmt.Sprintf("%s has reached its quota of %d connections to this node",
-				identity.Name, identity.AtMost.Connections)
+				identity.Name, identity.Quota.Connections)
 			return conn.NewCloseError(wire.Overloaded, text)
 		}
 	}
@@ -158,7 +158,7 @@ func (c *client) handle(ctx context.Context, m wire.Message) error {
 	case *wire.KeepAlive:
 		switch {
 		case c.rejectIfDenied(m, 0, ""):
-		case !c.subscribe(topic{session: m.Life.ID}, m.Life.Index):
+		case !c.subscribe(topic{session: m.Session.ID}, m.Session.Index):
 			c.reject(m.Type(), 0, c.subscriptionLimitError())
 		case !c.server.keepAlives.add(c, m):
 			const text = "too many keepalives are waiting for the leader"
@@ -228,7 +228,7 @@ func (c *client) startRequest() *result {
 func (c *client) endRequest(r Request, arrived time.Time) {
 	c.inFlight.Add(-1)
 	if c.server.opts.Events.Request != nil {
-		r.Took = time.Since(arrived)
+		r.Duration = time.Since(arrived)
 		c.server.opts.Events.Request(r)
 	}
 }
@@ -308,7 +308,7 @@ func (c *client) respond(cmd *command, res *result) {
 		res = rejection(wire.Invalid, 0, "seq, target or name: conflicts with another request of the session")
 	}
 	// Only a Failure can carry a text.
-	if res.outcome.Code.Failed() || res.outcome.Code == wire.Invalid {
+	if res.outcome.Code.IsFailure() || res.outcome.Code == wire.Invalid {
 		c.send(res.failure(cmd.info.id))
 	} else {
 		c.updateSubscriptions(cmd, res)

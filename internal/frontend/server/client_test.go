@@ -33,8 +33,8 @@ func TestCommands(t *testing.T) {
 				}
 				c.call(c.newAcquire(ref, 2, 0, "a"), wire.Held)
 				c.call(c.newAcquire(ref, 3, wire.Forever, "a"), wire.Queued)
-				c.send(&wire.Cancel{ID: c.nextID(), Request: wire.Request{Life: ref, Seq: 4}, Target: 3, Name: "a"})
-				if event := expect[*wire.WaitOver](c); event.Life != ref || event.Seq != 3 ||
+				c.send(&wire.Cancel{ID: c.nextID(), Request: wire.Request{Session: ref, Seq: 4}, Target: 3, Name: "a"})
+				if event := expect[*wire.WaitOver](c); event.Session != ref || event.Seq != 3 ||
 					event.Outcome.Code != wire.Cancelled {
 					t.Errorf("got %+v, want the cancellation of wait 3", event)
 				}
@@ -43,7 +43,7 @@ func TestCommands(t *testing.T) {
 				}
 				c.call(&wire.SetValue{
 					ID:      c.nextID(),
-					Request: wire.Request{Life: ref, Seq: 5},
+					Request: wire.Request{Session: ref, Seq: 5},
 					Name:    "a",
 					Token:   granted.Token,
 				}, wire.OK)
@@ -64,7 +64,7 @@ func TestCommands(t *testing.T) {
 					TTL:      time.Hour,
 				})
 				if event := expect[*wire.Revoked](c); event.Token != held.Token ||
-					event.Name != "l" || event.Life != (wire.Life{}) || event.How != 5 {
+					event.Name != "l" || event.Session != (wire.Ref{}) || event.EndReason != 5 {
 					t.Errorf("got %+v, want the handover of the lease", event)
 				}
 				taken := c.expectReply()
@@ -75,8 +75,8 @@ func TestCommands(t *testing.T) {
 					ID: c.nextID(), Name: "l", Lease: wire.ID{7}, Token: held.Token, TTL: time.Hour,
 				}, wire.Gone)
 				c.call(&wire.ReleaseLease{ID: c.nextID(), Name: "l", Lease: wire.ID{8}, Token: taken.Token}, wire.OK)
-				c.send(&wire.Close{ID: c.nextID(), Life: ref})
-				if ended := expect[*wire.SessionEnded](c); ended.Life != ref || ended.How != 2 {
+				c.send(&wire.Close{ID: c.nextID(), Session: ref})
+				if ended := expect[*wire.SessionEnded](c); ended.Session != ref || ended.EndReason != 2 {
 					t.Errorf("got %+v, want the end of the closed session", ended)
 				}
 				if o := c.expectReply(); o.Code != wire.OK {
@@ -202,13 +202,13 @@ func TestInvalidCommands(t *testing.T) {
 			{"seq acknowledged", func() wire.Message { return c.newAcquire(otherRef, 1, 0, "b") }, wire.StaleSeq, ""},
 			{
 				"unknown session index",
-				func() wire.Message { return c.newAcquire(wire.Life{ID: wire.ID{1}, Index: 1 << 40}, 1, 0, "x") },
+				func() wire.Message { return c.newAcquire(wire.Ref{ID: wire.ID{1}, Index: 1 << 40}, 1, 0, "x") },
 				wire.SessionUnknown,
 				"",
 			},
 			{
 				"unknown session ID",
-				func() wire.Message { return &wire.Close{ID: c.nextID(), Life: wire.Life{ID: wire.ID{9}}} },
+				func() wire.Message { return &wire.Close{ID: c.nextID(), Session: wire.Ref{ID: wire.ID{9}}} },
 				wire.SessionUnknown,
 				"",
 			},
@@ -265,12 +265,12 @@ func TestExpiredSession(t *testing.T) {
 		c := cluster.connect(1)
 		ref := c.openSession(1)
 		cluster.expire(ref)
-		if e := expect[*wire.SessionEnded](c); e.Life != ref || e.How != locktypes.How(3) {
+		if e := expect[*wire.SessionEnded](c); e.Session != ref || e.EndReason != locktypes.EndReason(3) {
 			t.Errorf("got %+v, want the expiry of the session", e)
 		}
 		c.call(c.newAcquire(ref, 1, 0, "a"), wire.SessionUnknown)
-		c.send(&wire.KeepAlive{Life: ref, Number: 1})
-		if a := expect[*wire.KeepAliveAnswer](c); a.Verdict != wire.Ended || a.Number != 1 || a.Life != ref {
+		c.send(&wire.KeepAlive{Session: ref, Number: 1})
+		if a := expect[*wire.KeepAliveResponse](c); a.Result != wire.Ended || a.Number != 1 || a.Session != ref {
 			t.Errorf("got %+v, want Ended for keepalive 1", a)
 		}
 	})
@@ -286,7 +286,7 @@ func TestInFlightLimit(t *testing.T) {
 			c.send(c.newAcquire(ref, uint64(i+1), 0, fmt.Sprint("n", i)))
 		}
 		c.send(c.newAcquire(ref, 9, 0, "n9"))
-		if f := c.expectFailure(); f.Code != wire.Overloaded || !f.Known || f.Wait <= 0 || f.Text == "" {
+		if f := c.expectFailure(); f.Code != wire.Overloaded || !f.Known || f.RetryAfter <= 0 || f.Text == "" {
 			t.Errorf("got %+v, want a definite Overloaded with a retry delay", f)
 		}
 		cluster.update(func() { cluster.nodes[0].blockCommits = false })
@@ -312,7 +312,7 @@ func TestPendingBytesLimit(t *testing.T) {
 		retry := *m
 		other.id = retry.ID
 		other.send(&retry)
-		if f := other.expectFailure(); f.Code != wire.Overloaded || !f.Known || f.Wait <= 0 {
+		if f := other.expectFailure(); f.Code != wire.Overloaded || !f.Known || f.RetryAfter <= 0 {
 			t.Errorf("got %+v, want a definite Overloaded with a retry delay", f)
 		}
 		cluster.update(func() { cluster.nodes[0].blockCommits = false })
@@ -333,7 +333,7 @@ func TestSessionsPerConnectionLimit(t *testing.T) {
 		if f := c.expectFailure(); f.Code != wire.Overloaded || !f.Known {
 			t.Errorf("got %+v, want a definite Overloaded", f)
 		}
-		c.send(&wire.KeepAlive{Life: wire.Life{ID: wire.ID{3}, Index: 9}, Number: 1})
+		c.send(&wire.KeepAlive{Session: wire.Ref{ID: wire.ID{3}, Index: 9}, Number: 1})
 		if f := expect[*wire.Failure](c); f.Code != wire.Overloaded || f.ID != 0 {
 			t.Errorf("got %+v, want Overloaded with ID 0", f)
 		}
@@ -357,28 +357,28 @@ func TestDiskFull(t *testing.T) {
 				cluster.update(func() { cluster.nodes[fullNode].growthErr = errors.New("low disk space") })
 				for _, m := range []wire.Message{
 					&wire.Open{ID: 91, Session: wire.ID{3}, TTL: time.Second},
-					&wire.SetValue{ID: 91, Request: wire.Request{Life: ref, Seq: 9}, Name: "a"},
+					&wire.SetValue{ID: 91, Request: wire.Request{Session: ref, Seq: 9}, Name: "a"},
 					&wire.Acquire{
-						ID: 91, Request: wire.Request{Life: ref, Seq: 9}, Names: []string{"b"}, Mode: locktypes.Shared,
+						ID: 91, Request: wire.Request{Session: ref, Seq: 9}, Names: []string{"b"}, Mode: locktypes.Shared,
 					},
 					&wire.TakeLease{ID: 91, Name: "a", Token: 1, NewLease: wire.ID{1}, TTL: time.Hour},
 				} {
 					c.send(m)
 					c.id = 91
-					if f := c.expectFailure(); f.Code != wire.DiskFull || !f.Known || f.Wait <= 0 || f.Text == "" {
+					if f := c.expectFailure(); f.Code != wire.DiskFull || !f.Known || f.RetryAfter <= 0 || f.Text == "" {
 						t.Errorf("%s: got %+v, want a definite DiskFull with a retry delay", m.Type(), f)
 					}
 				}
 				if retry := c.call(c.newAcquire(ref, 1, 0, "a"), wire.Granted); retry.Token != granted.Token {
 					t.Errorf("got grant %+v, but the retry returned %+v", granted, retry)
 				}
-				c.send(&wire.Get{ID: c.nextID(), Name: "a", Most: 1})
+				c.send(&wire.Get{ID: c.nextID(), Name: "a", MaxEntries: 1})
 				if r := expect[*wire.LockReply](c); !r.Found {
 					t.Errorf("got %+v, want the lock", r)
 				}
 				c.call(&wire.RenewLease{ID: c.nextID(), Name: "a", TTL: time.Second}, wire.Gone)
 				c.call(c.newRelease(ref, 2, "a", granted.Token), wire.OK)
-				c.call(&wire.Cancel{ID: c.nextID(), Request: wire.Request{Life: ref, Seq: 4}, Target: 3, Name: "a"},
+				c.call(&wire.Cancel{ID: c.nextID(), Request: wire.Request{Session: ref, Seq: 4}, Target: 3, Name: "a"},
 					wire.Cancelled)
 				cluster.update(func() { cluster.nodes[fullNode].growthErr = nil })
 				c.call(c.newAcquire(ref, 5, 0, "b"), wire.Granted)
@@ -409,7 +409,7 @@ func TestClientThatNeverReadsIsClosed(t *testing.T) {
 		go func() {
 			n := 0
 			for ; ; n++ {
-				if c.out.Write(&wire.Get{ID: uint64(n), Stale: true, Name: "a", Most: 1}) != nil ||
+				if c.out.Write(&wire.Get{ID: uint64(n), Stale: true, Name: "a", MaxEntries: 1}) != nil ||
 					c.out.Flush() != nil {
 					break
 				}
@@ -443,7 +443,7 @@ func TestSlowReaderGetsAllResponses(t *testing.T) {
 		c.call(m, wire.Granted)
 		const numRequests = 100
 		for i := range numRequests {
-			c.send(&wire.Get{ID: uint64(i), Stale: true, Name: "a", Most: 1})
+			c.send(&wire.Get{ID: uint64(i), Stale: true, Name: "a", MaxEntries: 1})
 		}
 		time.Sleep(5 * time.Second)
 		for i := range numRequests {
@@ -460,10 +460,10 @@ func TestUnreadEventsCloseConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newTestCluster(t, 1, func(o *server.Options) { o.Limits.QueueBytes = 16 << 10 })
 		c := cluster.connect(0)
-		var refs []wire.Life
+		var refs []wire.Ref
 		for i := range 5000 {
 			c.send(&wire.Open{ID: c.nextID(), Session: wire.ID{byte(i), byte(i >> 8), 1}, TTL: time.Minute})
-			refs = append(refs, wire.Life{ID: wire.ID{byte(i), byte(i >> 8), 1}, Index: expect[*wire.Reply](c).Index})
+			refs = append(refs, wire.Ref{ID: wire.ID{byte(i), byte(i >> 8), 1}, Index: expect[*wire.Reply](c).Index})
 		}
 		cluster.expire(refs...)
 		synctest.Wait()

@@ -66,7 +66,7 @@ type testNode struct {
 	ignoreKeepAlives bool  // keepalives get no response
 	growthErr        error // returned by checkGrowth
 	keepAliveBatches [][]session.KeepAlive
-	disconnected     [][]session.Life
+	disconnected     [][]session.Ref
 	proposals        [][]byte // commands that were submitted to this node
 }
 
@@ -101,13 +101,13 @@ func (cluster *testCluster) newNode(i int, options []func(*server.Options)) *tes
 			Voter:   true,
 		},
 		Peer:        peerID(i),
-		Boot:        uint64(100 + i),
+		BootID:      uint64(100 + i),
 		Agent:       "test/1",
 		State:       n,
 		Raft:        n,
 		LocalLeader: n,
 		Nodes:       cluster.nodeList,
-		Grow:        n.checkGrowth,
+		CheckGrowth: n.checkGrowth,
 	}
 	for _, f := range options {
 		f(&o)
@@ -183,14 +183,14 @@ func (cluster *testCluster) waitUntil(ctx context.Context, cond func() bool) err
 func (cluster *testCluster) setLeader(node int) {
 	cluster.update(func() { cluster.leader = node; cluster.term++ })
 	for i, n := range cluster.nodes {
-		s := raft.Standing{Role: raft.Follower, Term: cluster.term}
+		s := raft.SoftState{Role: raft.Follower, Term: cluster.term}
 		if node >= 0 {
 			s.Leader = peerID(node)
 		}
 		if i == node {
 			s.Role = raft.Leader
 		}
-		n.srv.Standing(s)
+		n.srv.SetSoftState(s)
 	}
 }
 
@@ -337,7 +337,7 @@ func (n *testNode) commit(data []byte) (raft.Result, error) {
 	}
 	n.tableMu.RLock()
 	defer n.tableMu.RUnlock()
-	outcome := &replica.Outcome{Reply: n.replies[index], Began: proposed, Ended: time.Now()}
+	outcome := &replica.Outcome{Reply: n.replies[index], Started: proposed, Ended: time.Now()}
 	return raft.Result{At: raft.Position{Index: index, Term: 1}, Value: outcome}, nil
 }
 
@@ -355,19 +355,19 @@ func (n *testNode) KeepAlive(kas []session.KeepAlive) {
 // confirmKeepAlives responds to keepalives with the end of the log as the read index.
 func (n *testNode) confirmKeepAlives(kas []session.KeepAlive) {
 	index := withLock(n.cluster, func() int { return len(n.cluster.entries) })
-	responses := make([]session.Answer, len(kas))
+	responses := make([]session.Response, len(kas))
 	n.View(func(t *locktable.Table) {
 		for i, ka := range kas {
-			responses[i] = session.Answer{KeepAlive: ka, Verdict: session.Renewed, ReadIndex: uint64(index)}
+			responses[i] = session.Response{KeepAlive: ka, Verdict: session.Renewed, ReadIndex: uint64(index)}
 			if _, _, ok := t.Session(ka.Life); !ok {
 				responses[i].Verdict = session.Unknown
 			}
 		}
 	})
-	n.srv.Answers(n.cluster.clock(), responses)
+	n.srv.DeliverKeepAlives(n.cluster.clock(), responses)
 }
 
-func (n *testNode) Disconnected(_ uint64, refs []session.Life) {
+func (n *testNode) Disconnected(_ uint64, refs []session.Ref) {
 	n.cluster.update(func() { n.disconnected = append(n.disconnected, refs) })
 }
 
@@ -388,7 +388,7 @@ func (cluster *testCluster) dial(node int) *testClient {
 		cluster.t.Fatal(err)
 	}
 	cluster.t.Cleanup(func() { _ = conn.Close() })
-	return &testClient{t: cluster.t, conn: conn, in: wire.NewReader(conn, wire.FrameMax), out: frames.NewWriter(conn)}
+	return &testClient{t: cluster.t, conn: conn, in: wire.NewReader(conn, wire.MaxFrameSize), out: frames.NewWriter(conn)}
 }
 
 // connect connects to a node and completes the handshake.
@@ -401,7 +401,7 @@ func (cluster *testCluster) connect(node int) *testClient {
 }
 
 func hello() *wire.Hello {
-	return &wire.Hello{Magic: wire.Magic, VersionMin: 1, VersionMax: 1, Role: wire.RoleClient, Agent: "test/1"}
+	return &wire.Hello{Magic: wire.Magic, MinVersion: 1, MaxVersion: 1, Role: wire.RoleClient, Agent: "test/1"}
 }
 
 func (c *testClient) send(ms ...wire.Message) {
@@ -502,25 +502,25 @@ func (c *testClient) expectFailure() *wire.Failure {
 func (c *testClient) nextID() uint64 { c.id++; return c.id }
 
 // openSession opens a session with a TTL of 15 seconds.
-func (c *testClient) openSession(id byte) wire.Life {
+func (c *testClient) openSession(id byte) wire.Ref {
 	c.t.Helper()
 	return c.openSessionWith(id, 15*time.Second, 0)
 }
 
-func (c *testClient) openSessionWith(id byte, ttl, grace time.Duration) wire.Life {
+func (c *testClient) openSessionWith(id byte, ttl, grace time.Duration) wire.Ref {
 	c.t.Helper()
 	c.send(&wire.Open{ID: c.nextID(), Session: wire.ID{id}, TTL: ttl, Grace: grace})
 	r := expect[*wire.Reply](c)
 	if r.Outcome.Code != wire.OK || r.ID != c.id {
 		c.t.Fatalf("Open: got %+v, want OK", r)
 	}
-	return wire.Life{ID: wire.ID{id}, Index: r.Index}
+	return wire.Ref{ID: wire.ID{id}, Index: r.Index}
 }
 
-func (c *testClient) newAcquire(ref wire.Life, seq uint64, wait time.Duration, names ...string) *wire.Acquire {
+func (c *testClient) newAcquire(ref wire.Ref, seq uint64, wait time.Duration, names ...string) *wire.Acquire {
 	return &wire.Acquire{
 		ID:      c.nextID(),
-		Request: wire.Request{Life: ref, Seq: seq},
+		Request: wire.Request{Session: ref, Seq: seq},
 		Names:   names,
 		Mode:    locktypes.Exclusive,
 		Wait:    wait,
@@ -528,8 +528,8 @@ func (c *testClient) newAcquire(ref wire.Life, seq uint64, wait time.Duration, n
 	}
 }
 
-func (c *testClient) newRelease(ref wire.Life, seq uint64, name string, token uint64) *wire.Release {
-	return &wire.Release{ID: c.nextID(), Request: wire.Request{Life: ref, Seq: seq}, Name: name, Token: token}
+func (c *testClient) newRelease(ref wire.Ref, seq uint64, name string, token uint64) *wire.Release {
+	return &wire.Release{ID: c.nextID(), Request: wire.Request{Session: ref, Seq: seq}, Name: name, Token: token}
 }
 
 // call sends a request, checks the code of its reply, and returns the outcome.
@@ -544,12 +544,12 @@ func (c *testClient) call(m wire.Message, code wire.Code) wire.Outcome {
 }
 
 // expire ends sessions in the same way as the leader does when their TTL elapses.
-func (cluster *testCluster) expire(refs ...wire.Life) {
+func (cluster *testCluster) expire(refs ...wire.Ref) {
 	for len(refs) > 0 {
-		n := min(len(refs), locktable.ExpireMax)
+		n := min(len(refs), locktable.MaxExpireSessions)
 		cmd := &locktable.Expire{Term: 1}
 		for _, l := range refs[:n] {
-			cmd.Lives = append(cmd.Lives, session.Life{ID: l.ID, Index: l.Index})
+			cmd.Lives = append(cmd.Lives, session.Ref{ID: l.ID, Index: l.Index})
 		}
 		cluster.propose(locktable.Encode(cmd))
 		refs = refs[n:]

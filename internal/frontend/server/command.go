@@ -61,11 +61,11 @@ func rejection(code wire.Code, retryAfter time.Duration, text string) *result {
 
 func (res *result) failure(id uint64) *wire.Failure {
 	return &wire.Failure{
-		ID:    id,
-		Code:  res.outcome.Code,
-		Known: res.definite,
-		Wait:  res.retryAfter,
-		Text:  wire.TruncateText(res.text),
+		ID:         id,
+		Code:       res.outcome.Code,
+		Known:      res.definite,
+		RetryAfter: res.retryAfter,
+		Text:       wire.TruncateText(res.text),
 	}
 }
 
@@ -74,14 +74,14 @@ func (res *result) failure(id uint64) *wire.Failure {
 func (s *Server) admitCommand(cmd *command) *result {
 	pendingBytes := s.pendingBytes.Add(int64(len(cmd.proposal.Data)))
 	switch {
-	case len(cmd.proposal.Data) > wire.CommandMax:
-		text := fmt.Sprintf("command size %d exceeds the maximum of %d bytes", len(cmd.proposal.Data), wire.CommandMax)
+	case len(cmd.proposal.Data) > wire.MaxCommandSize:
+		text := fmt.Sprintf("command size %d exceeds the maximum of %d bytes", len(cmd.proposal.Data), wire.MaxCommandSize)
 		return rejection(wire.TooLarge, 0, text)
 	case pendingBytes > int64(s.opts.Limits.PendingBytes):
 		return rejection(wire.Overloaded, overloadRetryAfter,
 			fmt.Sprintf("too many commands in flight (%d bytes)", pendingBytes))
-	case cmd.info.grows && s.opts.Grow != nil:
-		err := s.opts.Grow(cmd.proposal.Data)
+	case cmd.info.grows && s.opts.CheckGrowth != nil:
+		err := s.opts.CheckGrowth(cmd.proposal.Data)
 		_, full := errors.AsType[StateFullError](err)
 		switch {
 		case err == nil || s.isDuplicate(cmd):
@@ -100,7 +100,7 @@ func (s *Server) admitCommand(cmd *command) *result {
 func (s *Server) isDuplicate(cmd *command) (duplicate bool) {
 	decoded, err := locktable.Decode(cmd.proposal.Data)
 	if err == nil {
-		s.opts.State.View(func(t *locktable.Table) { duplicate = t.Repeats(decoded) })
+		s.opts.State.View(func(t *locktable.Table) { duplicate = t.IsDuplicate(decoded) })
 	}
 	return duplicate
 }
@@ -120,7 +120,7 @@ func (s *Server) finish(cmd *command, res *result) {
 
 // propose submits a command to the local leader. It does not block.
 func (s *Server) propose(cmd *command) {
-	cmd.proposal.Then = cmd
+	cmd.proposal.Callback = cmd
 	if err := s.opts.LocalLeader.Submit(&cmd.proposal); err != nil {
 		s.handleProposeError(cmd, err)
 	}
@@ -165,7 +165,7 @@ func (s *Server) appliedResult(r leader.Result) *result {
 // isNotLeader reports whether err means that this node cannot currently act as the leader.
 func isNotLeader(err error) bool {
 	var notLeader *raft.NotLeaderError
-	return errors.As(err, &notLeader) || errors.Is(err, raft.ErrTermOver) || errors.Is(err, raft.ErrTransferring) ||
+	return errors.As(err, &notLeader) || errors.Is(err, raft.ErrTermMismatch) || errors.Is(err, raft.ErrTransferring) ||
 		errors.Is(err, raft.ErrNoState)
 }
 

@@ -12,20 +12,20 @@ type commandInfo struct {
 	trace wire.TraceContext // parent span of the command
 	// Topic to which the connection is subscribed before the command is sent.
 	topic  topic
-	index  uint64   // index of the session ref; 0 if it is not known yet
-	name   string   // first lock name in the request
-	token  uint64   // token of the hold that the request refers to
-	reason string   // operator's reason for a Break
-	audit  *Audited // audit record without the outcome; nil if auditing is off
-	grows  bool     // the command can grow the state, so a full node rejects it
+	index  uint64       // index of the session ref; 0 if it is not known yet
+	name   string       // first lock name in the request
+	token  uint64       // token of the hold that the request refers to
+	reason string       // operator's reason for a Break
+	audit  *AuditRecord // audit record without the outcome; nil if auditing is off
+	grows  bool         // the command can grow the state, so a full node rejects it
 }
 
 func sessionCommandInfo(id uint64, trace wire.TraceContext, r *wire.Request, name string) commandInfo {
-	return commandInfo{id: id, trace: trace, topic: topic{session: r.Life.ID}, index: r.Life.Index, name: name}
+	return commandInfo{id: id, trace: trace, topic: topic{session: r.Session.ID}, index: r.Session.Index, name: name}
 }
 
 func toTableRequest(r *wire.Request) locktable.Request {
-	return locktable.Request{Session: r.Life, Seq: r.Seq, Acked: r.Acked, Seen: r.Seen}
+	return locktable.Request{Session: r.Session, Seq: r.Seq, Acked: r.Acked, Seen: r.Seen}
 }
 
 // toWireOutcome converts a lock table reply. Both packages use the same numeric codes.
@@ -37,10 +37,10 @@ func toWireOutcome(r locktable.Reply) wire.Outcome {
 }
 
 // toWireCycle converts a deadlock cycle, truncating it to the limit of the protocol.
-func toWireCycle(steps []locktable.Waits) (cycle []wire.Waits) {
+func toWireCycle(steps []locktable.DeadlockStep) (cycle []wire.DeadlockStep) {
 	const maxSteps = 64
 	for _, s := range steps[:min(len(steps), maxSteps)] {
-		cycle = append(cycle, wire.Waits{Life: s.Session.Shown(), Owner: s.Owner, Name: s.Name, Metadata: s.Metadata})
+		cycle = append(cycle, wire.DeadlockStep{Session: s.Session.PublicRef(), Owner: s.Owner, Name: s.Name, Metadata: s.Metadata})
 	}
 	return cycle
 }
@@ -48,22 +48,22 @@ func toWireCycle(steps []locktable.Waits) (cycle []wire.Waits) {
 func toWireHolder(h locktable.Holder) wire.Holder {
 	const maxSlots = 1024
 	holder := wire.Holder{
-		Token: h.Token, Life: h.Session.Shown(), Owner: h.Owner, Mode: h.Mode, Since: h.Since,
-		Levels: uint64(max(h.Levels, 0)), Names: h.Names, Lease: h.Lease, Until: h.Until, Ended: h.Ended,
+		Token: h.Token, Session: h.Session.PublicRef(), Owner: h.Owner, Mode: h.Mode, Since: h.Since,
+		Levels: uint64(max(h.Levels, 0)), Names: h.Names, Lease: h.Lease, Until: h.Until, EndReason: h.Ended,
 		Value: h.Value, Metadata: h.Metadata,
 	}
 	for _, n := range h.Slots[:min(len(h.Slots), maxSlots)] {
 		holder.Slots = append(holder.Slots, n+1)
 	}
 	if b := h.Broken; b != nil {
-		holder.BrokenBy, holder.Reason, holder.Ends = b.By, b.Reason, b.At+b.Grace
+		holder.BrokenBy, holder.Reason, holder.BreakDeadline = b.By, b.Reason, b.At+b.Grace
 	}
 	return holder
 }
 
 func toWireWaiter(w locktable.Waiter) wire.Waiter {
 	return wire.Waiter{
-		Life: w.Session.Shown(), Seq: w.Seq, Owner: w.Owner, Mode: w.Mode, Since: w.Since, Until: w.Until,
+		Session: w.Session.PublicRef(), Seq: w.Seq, Owner: w.Owner, Mode: w.Mode, Since: w.Since, Until: w.Until,
 		Names: w.Names, Value: w.Value, Metadata: w.Metadata, Priority: w.Priority, Count: uint32(w.Count),
 	}
 }
@@ -74,16 +74,16 @@ func toWireSummary(v locktable.View) wire.Summary {
 	}
 }
 
-func toWireSession(p session.Terms, metadata []byte) wire.Session {
-	return wire.Session{Life: p.Life.Shown(), TTL: p.TTL, Grace: p.Grace, Metadata: metadata}
+func toWireSession(p session.Params, metadata []byte) wire.Session {
+	return wire.Session{Ref: p.Life.PublicRef(), TTL: p.TTL, Grace: p.Grace, Metadata: metadata}
 }
 
 // toWireLimits returns the limits that the server advertises to clients.
 func toWireLimits(l *Limits) wire.Limits {
 	return wire.Limits{
-		Frame: wire.FrameMax, InFlight: uint64(l.InFlight), Name: locktable.NameMax, Names: locktable.NamesMax,
-		Value: locktable.ValueMax, Metadata: session.MetadataMax, Window: session.WindowMax, TTLMin: session.TTLMin,
-		TTLMax: session.TTLMax, LeaseMin: locktable.LeaseMin, LeaseMax: locktable.LeaseMax, WaitMax: locktable.WaitMax,
-		DelayMax: locktable.DelayMax,
+		Frame: wire.MaxFrameSize, InFlight: uint64(l.InFlight), Name: locktable.MaxNameLen, Names: locktable.MaxNames,
+		Value: locktable.MaxValueLen, Metadata: session.MaxMetadata, Window: session.MaxWindow, MinTTL: session.MinTTL,
+		MaxTTL: session.MaxTTL, MinLeaseTTL: locktable.MinLeaseTTL, MaxLeaseTTL: locktable.MaxLeaseTTL, MaxWait: locktable.MaxWait,
+		MaxDelay: locktable.MaxLockDelay,
 	}
 }

@@ -23,7 +23,7 @@ func (cluster *testCluster) proposalIndex(name string) int {
 
 // commandsAhead sends an Acquire while commits are blocked, and then unblocks them. It returns the
 // number of other commands that the leader received before that Acquire.
-func (cluster *testCluster) commandsAhead(light *testClient, ref wire.Life) int {
+func (cluster *testCluster) commandsAhead(light *testClient, ref wire.Ref) int {
 	cluster.t.Helper()
 	synctest.Wait()
 	committed := withLock(cluster, func() int { return len(cluster.entries) })
@@ -76,7 +76,7 @@ func TestIdentitiesAreScheduledFairly(t *testing.T) {
 		light := cluster.connect(0)
 		other := light.openPrivate(99)
 		var greedy []*testClient
-		var refs []wire.Life
+		var refs []wire.Ref
 		for i := range byte(connections) {
 			greedy = append(greedy, cluster.connectToNodeAs(0, "greedy"))
 			refs = append(refs, greedy[i].openPrivate(i+1))

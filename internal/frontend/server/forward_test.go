@@ -93,7 +93,7 @@ func TestNoLeader(t *testing.T) {
 			took < 2*time.Second || took > 2100*time.Millisecond {
 			t.Errorf("after %v: got %+v, want NoLeader after 2s", took, f)
 		}
-		c.send(&wire.Get{ID: c.nextID(), Name: "a", Most: 1})
+		c.send(&wire.Get{ID: c.nextID(), Name: "a", MaxEntries: 1})
 		if f := c.expectFailure(); f.Code != wire.NoLeader || !f.Known || f.Text == "" {
 			t.Errorf("got %+v, want a definite NoLeader", f)
 		}
@@ -212,7 +212,7 @@ func TestForwardedCommandsAreValidated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newTestCluster(t, 2)
 		c := cluster.connectPeer()
-		ref := session.Life{ID: session.ID{1}, Index: 1}
+		ref := session.Ref{ID: session.ID{1}, Index: 1}
 		unknownFormat := locktable.Encode(&locktable.Close{Session: ref})
 		unknownFormat[0] = 99
 		c.send(&wire.Forward{Batch: 5, Commands: []wire.Command{
@@ -220,7 +220,7 @@ func TestForwardedCommandsAreValidated(t *testing.T) {
 			{Data: []byte{1, 2, 3}},
 			{Data: unknownFormat},
 			{Data: append(locktable.Encode(&locktable.Close{Session: ref}), 0)},
-			{Data: locktable.Encode(&locktable.Expire{Term: 1, Lives: []session.Life{ref}})},
+			{Data: locktable.Encode(&locktable.Expire{Term: 1, Lives: []session.Ref{ref}})},
 			{Data: locktable.Encode(&locktable.Tick{Term: 1})},
 			{Data: locktable.Encode(&locktable.Incarnate{Incarnation: [16]byte{1}})},
 			{Data: locktable.Encode(&locktable.Close{Session: ref})},
@@ -229,8 +229,8 @@ func TestForwardedCommandsAreValidated(t *testing.T) {
 		for len(codes) < 8 {
 			m := expect[*wire.Forwarded](c)
 			for _, r := range m.Results {
-				codes[r.Place] = r.Outcome.Code
-				if r.Outcome.Code.Failed() && !r.Known || m.Batch != 5 {
+				codes[r.Position] = r.Outcome.Code
+				if r.Outcome.Code.IsFailure() && !r.Known || m.Batch != 5 {
 					t.Errorf("got %+v, want batch 5 and only definite failures", r)
 				}
 			}

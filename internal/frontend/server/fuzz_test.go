@@ -27,16 +27,16 @@ func encodeFrames(t testing.TB, ms ...wire.Message) (b []byte) {
 // must not panic, must send only valid frames, must close the connection after the peer does, and
 // must continue to serve other clients.
 func FuzzConnection(f *testing.F) {
-	ref := wire.Life{ID: wire.ID{1}, Index: 2}
-	request := wire.Request{Life: ref, Seq: 1}
+	ref := wire.Ref{ID: wire.ID{1}, Index: 2}
+	request := wire.Request{Session: ref, Seq: 1}
 	f.Add(byte(0), encodeFrames(f, hello(), &wire.Open{ID: 1, Session: wire.ID{1}, TTL: time.Second}))
 	f.Add(
 		byte(1),
-		encodeFrames(f, &wire.Open{ID: 1, Session: wire.ID{1}, TTL: time.Second}, &wire.KeepAlive{Life: ref, Number: 1},
+		encodeFrames(f, &wire.Open{ID: 1, Session: wire.ID{1}, TTL: time.Second}, &wire.KeepAlive{Session: ref, Number: 1},
 			&wire.Acquire{ID: 2, Request: request, Names: []string{"a"}, Mode: locktypes.Exclusive, Wait: wire.Forever},
 			&wire.Release{ID: 3, Request: request, Name: "a", Token: 1001},
 			&wire.Cancel{ID: 4, Request: request, Target: 1, Name: "a"},
-			&wire.SetValue{ID: 5, Request: request, Name: "a"}, &wire.Close{ID: 6, Life: ref}),
+			&wire.SetValue{ID: 5, Request: request, Name: "a"}, &wire.Close{ID: 6, Session: ref}),
 	)
 	f.Add(
 		byte(1),
@@ -46,7 +46,7 @@ func FuzzConnection(f *testing.F) {
 			&wire.ReleaseLease{ID: 2, Name: "a"},
 			&wire.TakeLease{ID: 3, Name: "a"},
 			&wire.CheckTokens{ID: 4, Tokens: []wire.Token{{Name: "a", Token: 1}}},
-			&wire.Get{ID: 5, Name: "a", Most: 3},
+			&wire.Get{ID: 5, Name: "a", MaxEntries: 3},
 			&wire.List{ID: 6, Stale: true},
 			&wire.GetSession{ID: 7},
 			&wire.ListSessions{ID: 8},
@@ -54,8 +54,8 @@ func FuzzConnection(f *testing.F) {
 			&wire.Goodbye{Code: 1},
 		),
 	)
-	f.Add(byte(2), encodeFrames(f, &wire.Digest{Batch: 1, KeepAlives: []wire.KeepAlive{{Life: ref, Number: 1}}},
-		&wire.Disconnected{Lives: []wire.Life{ref}},
+	f.Add(byte(2), encodeFrames(f, &wire.Digest{Batch: 1, KeepAlives: []wire.KeepAlive{{Session: ref, Number: 1}}},
+		&wire.Disconnected{Sessions: []wire.Ref{ref}},
 		&wire.Forward{Batch: 2, Commands: []wire.Command{{Data: []byte{1, 9}}}}))
 	f.Add(byte(1), frame(0x3f, 0x91, 7))
 	f.Add(byte(1), []byte{0xff, 0xff, 0xff, 0xff})
@@ -77,7 +77,7 @@ func FuzzConnection(f *testing.F) {
 					_ = cw.CloseWrite()
 				}
 			}()
-			in := wire.NewReader(c.conn, wire.FrameMax)
+			in := wire.NewReader(c.conn, wire.MaxFrameSize)
 			for {
 				m, err := in.Read()
 				if err == io.EOF || err == io.ErrUnexpectedEOF ||

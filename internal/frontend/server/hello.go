@@ -21,7 +21,7 @@ func (s *Server) handleConn(ctx context.Context, stream *conn.Stream) error {
 	}
 	switch hello.Role {
 	case wire.RoleClient:
-		readOnly, ok := s.admission.Client(stream, hello.Visitor)
+		readOnly, ok := s.admission.Client(stream, hello.Sessionless)
 		if !ok {
 			return conn.NewCloseError(wire.Overloaded, connLimitText)
 		}
@@ -79,7 +79,7 @@ func (s *Server) readHello(ctx context.Context, stream *conn.Stream) (*wire.Hell
 		return nil, err
 	}
 	_ = stream.NetConn().SetDeadline(time.Time{})
-	stream.SetMaxFrameSize(wire.FrameMax)
+	stream.SetMaxFrameSize(wire.MaxFrameSize)
 	stream.EndHandshake()
 	return hello, nil
 }
@@ -110,7 +110,7 @@ func (s *Server) newWelcomeLocked(hello *wire.Hello, clock time.Duration) *wire.
 	cluster, incarnation := s.opts.Cluster()
 	version, _ := hello.Version() // already checked by readHello
 	return &wire.Welcome{
-		Version: version, Cluster: cluster, Incarnation: incarnation, Node: s.nodeID(), Boot: s.opts.Boot,
+		Version: version, Cluster: cluster, Incarnation: incarnation, Node: s.nodeID(), BootID: s.opts.BootID,
 		Clock: clock, Limits: toWireLimits(&s.opts.Limits), Leader: uint64(s.leader.Node), Nodes: s.opts.nodes(),
 	}
 }

@@ -17,12 +17,12 @@ func TestWelcome(t *testing.T) {
 		cluster := newTestCluster(t, 2)
 		c := cluster.dial(1)
 		h := hello()
-		h.Cluster, h.Incarnation, h.VersionMax = clusterID, incarnationID, 9
+		h.Cluster, h.Incarnation, h.MaxVersion = clusterID, incarnationID, 9
 		c.send(h)
 		got := expect[*wire.Welcome](c)
 		if got.Version != 1 || got.Cluster != clusterID || got.Incarnation != incarnationID ||
-			got.Node != 2 || got.Boot != 101 ||
-			got.Leader != 1 || len(got.Nodes) != 3 || got.Limits.InFlight != 1024 || got.Limits.TTLMin != time.Second {
+			got.Node != 2 || got.BootID != 101 ||
+			got.Leader != 1 || len(got.Nodes) != 3 || got.Limits.InFlight != 1024 || got.Limits.MinTTL != time.Second {
 			t.Errorf("got %+v, want a Welcome from node 2 with the default limits", got)
 		}
 	})
@@ -45,7 +45,7 @@ func TestInvalidHello(t *testing.T) {
 		{"wrong magic", func(c *testClient) { h := hello(); h.Magic = "locks"; c.send(h) }, wire.OutOfStep},
 		{
 			"newer versions only",
-			func(c *testClient) { h := hello(); h.VersionMin, h.VersionMax = 2, 3; c.send(h) },
+			func(c *testClient) { h := hello(); h.MinVersion, h.MaxVersion = 2, 3; c.send(h) },
 			wire.VersionMismatch,
 		},
 		{"wrong cluster", func(c *testClient) { h := hello(); h.Cluster = wire.ID{9}; c.send(h) }, wire.WrongCluster},
@@ -144,7 +144,7 @@ func TestBodyTimeoutCoversWholeFrame(t *testing.T) {
 // TestRecoverableProtocolErrors checks that the server rejects or ignores an invalid frame, and
 // keeps the connection open.
 func TestRecoverableProtocolErrors(t *testing.T) {
-	big := bytes.Repeat([]byte{0xc0}, wire.FrameMax-64)
+	big := bytes.Repeat([]byte{0xc0}, wire.MaxFrameSize-64)
 	nils := append([]byte{0x93, 0x07, 0xc0, 0xdd, 0, 0xf, 0xff, 0xb0}, big...)
 	status := []byte{0x92, 0x07, 0xc0}
 	tests := []struct {

@@ -48,7 +48,7 @@ func (lh *lockHistory) reset() {
 // ageLocked returns the wall-clock time that has elapsed since the given cluster time, or 0 if it
 // is unknown.
 func (lh *lockHistory) ageLocked(now time.Time, clusterTime time.Duration) time.Duration {
-	if !lh.log.Begun() {
+	if !lh.log.Started() {
 		return 0
 	}
 	return max(now.Sub(lh.log.TimeOf(clusterTime)), 0)
@@ -61,32 +61,32 @@ func (lh *lockHistory) holds(t *locktable.Table, req *wire.History) *wire.Histor
 	now := time.Now()
 	r := &wire.HistoryReply{ID: req.ID}
 	r.Index, _ = t.Index()
-	if !lh.log.Begun() {
+	if !lh.log.Started() {
 		return r
 	}
 	ended, from := lh.log.Holds(req.Name)
-	r.Reach = lh.ageLocked(now, from)
+	r.Window = lh.ageLocked(now, from)
 	for _, h := range ended {
-		r.Holds = append(r.Holds, wire.PastHold{
-			Token:    h.Token,
-			Life:     h.Session.Shown(),
-			Mode:     h.Mode,
-			Began:    lh.ageLocked(now, h.Since),
-			Over:     lh.ageLocked(now, h.Ended),
-			Ended:    h.How,
-			Metadata: h.Metadata,
+		r.Holds = append(r.Holds, wire.HoldRecord{
+			Token:      h.Token,
+			Session:    h.Session.PublicRef(),
+			Mode:       h.Mode,
+			StartedAgo: lh.ageLocked(now, h.Since),
+			EndedAgo:   lh.ageLocked(now, h.Ended),
+			EndReason:  h.EndReason,
+			Metadata:   h.Metadata,
 		})
 	}
-	budget := sizeBudget(maxResponseBytes - history.HoldsMost*(structOverhead+wire.MetadataMax))
-	v, _ := t.Lock(req.Name, wire.MostMax-history.HoldsMost)
+	budget := sizeBudget(maxResponseBytes - history.MaxHolds*(structOverhead+wire.MaxMetadata))
+	v, _ := t.Lock(req.Name, wire.MaxEntries-history.MaxHolds)
 	for _, h := range v.Holders {
 		if h.Ended == locktable.NotEnded && budget.reserve(len(h.Metadata)) {
-			r.Holds = append(r.Holds, wire.PastHold{
-				Token:    h.Token,
-				Life:     h.Session.Shown(),
-				Mode:     h.Mode,
-				Began:    lh.ageLocked(now, h.Since),
-				Metadata: h.Metadata,
+			r.Holds = append(r.Holds, wire.HoldRecord{
+				Token:      h.Token,
+				Session:    h.Session.PublicRef(),
+				Mode:       h.Mode,
+				StartedAgo: lh.ageLocked(now, h.Since),
+				Metadata:   h.Metadata,
 			})
 		}
 	}
@@ -100,10 +100,10 @@ func (lh *lockHistory) top(t *locktable.Table, req *wire.Top) *wire.TopReply {
 	now := time.Now()
 	r := &wire.TopReply{ID: req.ID}
 	r.Index, _ = t.Index()
-	if !lh.log.Begun() {
+	if !lh.log.Started() {
 		return r
 	}
-	top, window := lh.log.Top(now, pageLimit(req.Most))
+	top, window := lh.log.Top(now, pageLimit(req.Limit))
 	r.Window = window
 	budget := sizeBudget(maxResponseBytes)
 	for _, w := range top {
@@ -140,7 +140,7 @@ func (s *Server) Timeline(name string) (minutes []history.Minute, last time.Dura
 		}
 		s.history.mu.Lock()
 		defer s.history.mu.Unlock()
-		if s.history.log.Begun() {
+		if s.history.log.Started() {
 			minutes, last = s.history.log.Timeline(time.Now(), name, holders)
 		}
 	})
@@ -153,7 +153,7 @@ const maxForecastHolders = 100
 // forecast estimates the wait of the acquire request that req describes. It returns only the queue
 // position for a shared lock, because shared holds overlap and their future number is unknown.
 func (lh *lockHistory) forecast(t *locktable.Table, req *wire.Get) (f wire.Forecast) {
-	ahead := t.Ahead(req.Name, resolveSession(t, req.Life))
+	ahead := t.Ahead(req.Name, resolveSession(t, req.Session))
 	f.Ahead = uint64(ahead)
 	v, _ := t.Lock(req.Name, maxForecastHolders)
 	if req.Mode == locktable.Shared || (v.Limit == 0) != (req.Limit == 0) {
@@ -161,7 +161,7 @@ func (lh *lockHistory) forecast(t *locktable.Table, req *wire.Get) (f wire.Forec
 	}
 	lh.mu.Lock()
 	defer lh.mu.Unlock()
-	if !lh.log.Begun() {
+	if !lh.log.Started() {
 		return f
 	}
 	now := time.Now()
@@ -185,9 +185,9 @@ func (lh *lockHistory) forecast(t *locktable.Table, req *wire.Get) (f wire.Forec
 			return f
 		}
 	}
-	if slots := max(int(v.Limit), 1); len(recent) >= history.ExpectLeast && len(held) == slots {
-		f.Wait, _ = history.Expect(recent, held, slots, ahead)
-		f.Holds = uint64(len(recent))
+	if slots := max(int(v.Limit), 1); len(recent) >= history.MinSamples && len(held) == slots {
+		f.Wait, _ = history.EstimateWait(recent, held, slots, ahead)
+		f.Samples = uint64(len(recent))
 	}
 	return f
 }

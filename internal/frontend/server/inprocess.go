@@ -19,7 +19,7 @@ func (c *inProcessConn) RemoteAddr() net.Addr { return c.remoteAddr }
 // DialInProcess connects to the server without using the network or TLS. It acts on behalf of a
 // client of another port, which has the given address and verified certificate names. It blocks
 // until the server accepts the connection or ctx is done.
-func (s *Server) Connect(ctx context.Context, remoteAddr net.Addr, certNames []string) (net.Conn, error) {
+func (s *Server) DialInProcess(ctx context.Context, remoteAddr net.Addr, certNames []string) (net.Conn, error) {
 	clientSide, serverSide := net.Pipe()
 	select {
 	case s.inProcess <- &inProcessConn{serverSide, remoteAddr, certNames}:

@@ -31,10 +31,10 @@ func TestObservedIDsGrantNoAccess(t *testing.T) {
 	}
 	synctest.Test(t, func(t *testing.T) {
 		seen := &collector{ids: map[wire.ID]bool{{}: true}, numbers: map[uint64]bool{}}
-		audited := make(chan server.Audited, 1000)
+		audited := make(chan server.AuditRecord, 1000)
 		cluster := newTestCluster(t, 1, func(o *server.Options) {
 			o.Access = func() *access.Rules { return rules }
-			o.Events.Audit = func(a server.Audited) {
+			o.Events.Audit = func(a server.AuditRecord) {
 				select {
 				case audited <- a:
 				default: // later records describe only the intruder's own attempts
@@ -42,7 +42,7 @@ func TestObservedIDsGrantNoAccess(t *testing.T) {
 			}
 		})
 		// Deadlock detection needs a newer cluster version.
-		cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.VersionMax}))
+		cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.MaxVersion}))
 		owner, intruder := cluster.connectAs("owner"), cluster.connectAs("intruder")
 		ref, waiterRef := owner.openPrivate(1), owner.openPrivate(2)
 		held := map[string]uint64{
@@ -82,7 +82,7 @@ func TestObservedIDsGrantNoAccess(t *testing.T) {
 		// Also try the owner's token from the intruder's own session.
 		newRequest := func() (uint64, wire.Request) {
 			seq++
-			return intruder.nextID(), wire.Request{Life: intruderRef, Seq: seq}
+			return intruder.nextID(), wire.Request{Session: intruderRef, Seq: seq}
 		}
 		id, r := newRequest()
 		intruder.call(&wire.Release{ID: id, Request: r, Name: "session", Token: token}, wire.NotHeld)
@@ -104,7 +104,7 @@ func getLocks(c *testClient, held map[string]uint64) []wire.Lock {
 	c.t.Helper()
 	var locks []wire.Lock
 	for _, name := range slices.Sorted(maps.Keys(held)) {
-		c.send(&wire.Get{ID: c.nextID(), Name: name, Most: 99})
+		c.send(&wire.Get{ID: c.nextID(), Name: name, MaxEntries: 99})
 		locks = append(locks, expect[*wire.LockReply](c).Lock)
 	}
 	return locks
@@ -145,18 +145,18 @@ func (seen *collector) queryAll(c *testClient, names []string) {
 		c.send(m)
 		seen.collect(reflect.ValueOf(c.readResponse()))
 	}
-	query(&wire.List{ID: c.nextID(), Most: 99})
-	query(&wire.List{ID: c.nextID(), Most: 99, Select: true})
-	query(&wire.ListSessions{ID: c.nextID(), Most: 99})
-	query(&wire.Top{ID: c.nextID(), Most: 99})
+	query(&wire.List{ID: c.nextID(), Limit: 99})
+	query(&wire.List{ID: c.nextID(), Limit: 99, Select: true})
+	query(&wire.ListSessions{ID: c.nextID(), Limit: 99})
+	query(&wire.Top{ID: c.nextID(), Limit: 99})
 	query(&wire.Status{ID: c.nextID()})
 	for _, name := range names {
-		query(&wire.Get{ID: c.nextID(), Name: name, Most: 99, Mode: locktypes.Exclusive})
+		query(&wire.Get{ID: c.nextID(), Name: name, MaxEntries: 99, Mode: locktypes.Exclusive})
 		query(&wire.History{ID: c.nextID(), Name: name})
 		query(&wire.CheckTokens{ID: c.nextID(), Tokens: []wire.Token{{Name: name, Token: 1}}})
 	}
 	for id := range maps.Clone(seen.ids) {
-		query(&wire.GetSession{ID: c.nextID(), Life: wire.Life{ID: id}})
+		query(&wire.GetSession{ID: c.nextID(), Session: wire.Ref{ID: id}})
 	}
 }
 
@@ -168,7 +168,7 @@ func (seen *collector) watch(c *testClient, req *wire.Watch) {
 	for {
 		m := c.readResponse()
 		seen.collect(reflect.ValueOf(m))
-		if changed, ok := m.(*wire.Changed); ok && changed.Kind == wire.AllTold {
+		if changed, ok := m.(*wire.Changed); ok && changed.Kind == wire.Progress {
 			return
 		}
 	}
@@ -178,15 +178,15 @@ func (seen *collector) watch(c *testClient, req *wire.Watch) {
 // none succeeds.
 func (seen *collector) tryAll(c *testClient, held map[string]uint64) {
 	c.t.Helper()
-	documented := docgen.Rights(c.t, "../../../docs/security.md", "Requests")
+	documented := docgen.Permissions(c.t, "../../../docs/security.md", "Requests")
 	for id := range seen.ids {
 		for index := range seen.numbers {
 			if index > 100 { // too high to be the log index of a session in this test
 				continue
 			}
 			for name, token := range held {
-				for _, m := range requestsForHold(c.nextID(), wire.Life{ID: id, Index: index}, 99, name, token) {
-					if right := documented[m.Type().String()].Right; right == "see" || right == "watch" {
+				for _, m := range requestsForHold(c.nextID(), wire.Ref{ID: id, Index: index}, 99, name, token) {
+					if right := documented[m.Type().String()].Permission; right == "see" || right == "watch" {
 						continue
 					}
 					c.send(m)
@@ -196,9 +196,9 @@ func (seen *collector) tryAll(c *testClient, held map[string]uint64) {
 							a.Outcome.Code == wire.Queued {
 							c.t.Errorf("%+v: got %v, want a rejection", m, a.Outcome.Code)
 						}
-					case *wire.KeepAliveAnswer:
-						if a.Verdict != wire.Ended {
-							c.t.Errorf("%+v: got %v, want Ended", m, a.Verdict)
+					case *wire.KeepAliveResponse:
+						if a.Result != wire.Ended {
+							c.t.Errorf("%+v: got %v, want Ended", m, a.Result)
 						}
 					case *wire.Failure, *wire.StatusReply:
 					default: // events of other sessions must not be delivered

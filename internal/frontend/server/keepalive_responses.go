@@ -23,29 +23,29 @@ type responseBatch struct {
 // keepAliveResponse is a keepalive response together with its recipient.
 type keepAliveResponse struct {
 	client *client
-	wire.KeepAliveAnswer
+	wire.KeepAliveResponse
 }
 
 // DeliverKeepAlives accepts the keepalive responses of the local leader. Responses for other nodes
 // are sent immediately. Responses for local clients are sent once their read index is applied.
-func (s *Server) Answers(clock time.Duration, responses []session.Answer) {
+func (s *Server) DeliverKeepAlives(clock time.Duration, responses []session.Response) {
 	for len(responses) > 0 {
 		from, index := responses[0].From, responses[0].ReadIndex
 		var confirmed []wire.Confirmation
 		for len(responses) > 0 && responses[0].From == from && responses[0].ReadIndex == index &&
-			len(confirmed) < wire.DigestMax {
+			len(confirmed) < wire.MaxDigestKeepAlives {
 			a := &responses[0]
 			confirmed = append(confirmed,
-				wire.Confirmation{Life: a.Life, Number: a.Number, Verdict: wire.Verdict(a.Verdict)})
+				wire.Confirmation{Session: a.Life, Number: a.Number, Result: wire.KeepAliveResult(a.Verdict)})
 			responses = responses[1:]
 		}
-		m := &wire.DigestAnswer{Batch: from, Index: index, Clock: clock, Confirmations: confirmed}
+		m := &wire.DigestResponse{Batch: from, Index: index, Clock: clock, Confirmations: confirmed}
 		s.keepAlives.handleLocalResponse(m)
 	}
 }
 
 // handleLocalResponse routes a response of the local leader to the origin of its batch.
-func (k *keepAliveBatcher) handleLocalResponse(m *wire.DigestAnswer) {
+func (k *keepAliveBatcher) handleLocalResponse(m *wire.DigestResponse) {
 	k.mu.Lock()
 	sent := k.batches[m.Batch]
 	if sent == nil || sent.peer == nil {
@@ -70,7 +70,7 @@ func (k *keepAliveBatcher) handleLocalResponse(m *wire.DigestAnswer) {
 // handleResponse handles the response to a batch of keepalives from local clients. The link is nil
 // if the response is from the local leader. Only the keepalives in that batch are confirmed, not
 // later keepalives of the same sessions.
-func (k *keepAliveBatcher) handleResponse(via *link, m *wire.DigestAnswer) {
+func (k *keepAliveBatcher) handleResponse(via *link, m *wire.DigestResponse) {
 	k.mu.Lock()
 	sent := k.batches[m.Batch]
 	if sent == nil || sent.peer != nil || sent.link != via {
@@ -87,11 +87,11 @@ func (k *keepAliveBatcher) handleResponse(via *link, m *wire.DigestAnswer) {
 		cycle = keepAliveBatchInterval
 	}
 	for _, c := range m.Confirmations {
-		if ka, ok := sent.keepAlives[c.Life]; ok && ka.number == c.Number {
-			delete(sent.keepAlives, c.Life)
+		if ka, ok := sent.keepAlives[c.Session]; ok && ka.number == c.Number {
+			delete(sent.keepAlives, c.Session)
 			k.inFlight--
-			ready.responses = append(ready.responses, keepAliveResponse{ka.client, wire.KeepAliveAnswer{
-				Life: c.Life, Number: c.Number, Verdict: c.Verdict, Index: m.Index, Clock: m.Clock, Cycle: cycle,
+			ready.responses = append(ready.responses, keepAliveResponse{ka.client, wire.KeepAliveResponse{
+				Session: c.Session, Number: c.Number, Result: c.Result, Index: m.Index, Clock: m.Clock, Cycle: cycle,
 			}})
 		}
 	}
@@ -159,12 +159,12 @@ func (k *keepAliveBatcher) deliver(ready responseBatch) {
 	k.server.freshness.advance(ready.sentAt)
 	for i := range ready.responses {
 		a := &ready.responses[i]
-		if a.Verdict == wire.Renewed && !k.server.subscriptions.synced(a.client, a.Life.ID) {
+		if a.Result == wire.Renewed && !k.server.subscriptions.synced(a.client, a.Session.ID) {
 			continue
 		}
-		a.client.sendUrgent(&a.KeepAliveAnswer)
-		if a.Verdict == wire.Ended {
-			k.server.subscriptions.unsubscribe(a.client, topic{session: a.Life.ID})
+		a.client.sendUrgent(&a.KeepAliveResponse)
+		if a.Result == wire.Ended {
+			k.server.subscriptions.unsubscribe(a.client, topic{session: a.Session.ID})
 		}
 	}
 }

@@ -11,13 +11,13 @@ import (
 
 // Limits on the keepalive state. Excess keepalives are dropped, and clients send new ones.
 const (
-	maxPendingKeepAlives  = 1 << 16        // sessions with an unsent keepalive
-	maxKeepAliveRepeats   = 20             // per session and batch, before the client is throttled
-	maxInFlightKeepAlives = 1 << 17        // keepalives that await a response
-	maxKeepAliveBatches   = 4096           // batches that await a response
-	maxKeepAliveBatchAge  = session.TTLMax // a later response could not renew a session
-	maxDisconnected       = wire.DigestMax // disconnected sessions not yet reported
-	maxDelayedResponses   = 1 << 17        // responses waiting for their read index
+	maxPendingKeepAlives  = 1 << 16                  // sessions with an unsent keepalive
+	maxKeepAliveRepeats   = 20                       // per session and batch, before the client is throttled
+	maxInFlightKeepAlives = 1 << 17                  // keepalives that await a response
+	maxKeepAliveBatches   = 4096                     // batches that await a response
+	maxKeepAliveBatchAge  = session.MaxTTL           // a later response could not renew a session
+	maxDisconnected       = wire.MaxDigestKeepAlives // disconnected sessions not yet reported
+	maxDelayedResponses   = 1 << 17                  // responses waiting for their read index
 )
 
 // keepAliveBatcher sends the keepalives of clients to the leader in batches, and delivers the
@@ -35,9 +35,9 @@ type keepAliveBatcher struct {
 	flushMu sync.Mutex
 
 	mu             sync.Mutex // guards the fields below
-	pending        map[wire.Life]pendingKeepAlive
-	pendingSince   time.Time      // arrival time of the oldest pending keepalive
-	disconnected   []session.Life // sessions to report as disconnected
+	pending        map[wire.Ref]pendingKeepAlive
+	pendingSince   time.Time     // arrival time of the oldest pending keepalive
+	disconnected   []session.Ref // sessions to report as disconnected
 	lastFlush      time.Time
 	flushScheduled bool // flushTimer is running
 
@@ -65,7 +65,7 @@ type pendingKeepAlive struct {
 type keepAliveBatch struct {
 	link                 *link // nil if this node was the leader
 	firstArrival, sentAt time.Time
-	keepAlives           map[wire.Life]pendingKeepAlive
+	keepAlives           map[wire.Ref]pendingKeepAlive
 
 	// The remaining fields are set only for a Digest of another node.
 	peer      *peer
@@ -75,7 +75,7 @@ type keepAliveBatch struct {
 
 func (k *keepAliveBatcher) init(s *Server) {
 	k.server, k.wake = s, make(chan struct{}, 1)
-	k.pending, k.batches = make(map[wire.Life]pendingKeepAlive), make(map[uint64]*keepAliveBatch)
+	k.pending, k.batches = make(map[wire.Ref]pendingKeepAlive), make(map[uint64]*keepAliveBatch)
 	k.flushTimer, k.quorumTimer = time.AfterFunc(time.Hour, k.flush), time.AfterFunc(time.Hour, k.checkQuorum)
 	k.flushTimer.Stop()
 	k.quorumTimer.Stop()
@@ -94,10 +94,10 @@ func (k *keepAliveBatcher) stop() {
 func (k *keepAliveBatcher) add(c *client, ka *wire.KeepAlive) bool {
 	now := time.Now()
 	k.mu.Lock()
-	prev, exists := k.pending[ka.Life]
+	prev, exists := k.pending[ka.Session]
 	if exists {
 		prev.repeats++
-		k.pending[ka.Life] = prev
+		k.pending[ka.Session] = prev
 	}
 	if prev.repeats > maxKeepAliveRepeats {
 		defer time.Sleep(time.Millisecond) // throttles the reader, after mu is released
@@ -108,12 +108,12 @@ func (k *keepAliveBatcher) add(c *client, ka *wire.KeepAlive) bool {
 		return !full
 	}
 	if len(k.disconnected) > 0 {
-		k.disconnected = slices.DeleteFunc(k.disconnected, func(l session.Life) bool { return l == ka.Life })
+		k.disconnected = slices.DeleteFunc(k.disconnected, func(l session.Ref) bool { return l == ka.Session })
 	}
 	if len(k.pending) == 0 {
 		k.pendingSince = now
 	}
-	k.pending[ka.Life] = pendingKeepAlive{number: ka.Number, client: c, repeats: prev.repeats}
+	k.pending[ka.Session] = pendingKeepAlive{number: ka.Number, client: c, repeats: prev.repeats}
 	if k.unconfirmedSince.IsZero() {
 		k.unconfirmedSince = now
 		k.quorumTimer.Reset(noQuorumTimeout)
@@ -128,7 +128,7 @@ func (k *keepAliveBatcher) add(c *client, ka *wire.KeepAlive) bool {
 
 // reportDisconnected queues a report that the connections of sessions have closed. The report is
 // sent after the pending keepalives of those sessions.
-func (k *keepAliveBatcher) reportDisconnected(refs []session.Life) {
+func (k *keepAliveBatcher) reportDisconnected(refs []session.Ref) {
 	k.mu.Lock()
 	k.disconnected = append(k.disconnected, refs[:min(len(refs), maxDisconnected-len(k.disconnected))]...)
 	flushNow := len(k.disconnected) > 0 && !k.stopped && k.scheduleLocked(time.Now())
@@ -191,7 +191,7 @@ func (k *keepAliveBatcher) flush() {
 	case local:
 		k.server.opts.LocalLeader.Disconnected(k.server.nodeID(), disconnected)
 	default:
-		k.sendToLeader(l, &wire.Disconnected{Lives: disconnected})
+		k.sendToLeader(l, &wire.Disconnected{Sessions: disconnected})
 	}
 }
 
@@ -211,7 +211,7 @@ func (k *keepAliveBatcher) sendToLeader(l *link, m wire.Message) {
 func toSessionKeepAlives(list []wire.KeepAlive, batch, node uint64) []session.KeepAlive {
 	kas := make([]session.KeepAlive, len(list))
 	for i := range list {
-		kas[i] = session.KeepAlive{Life: list[i].Life, Number: list[i].Number, From: batch, Node: node}
+		kas[i] = session.KeepAlive{Life: list[i].Session, Number: list[i].Number, From: batch, Node: node}
 	}
 	return kas
 }
@@ -221,7 +221,7 @@ func toSessionKeepAlives(list []wire.KeepAlive, batch, node uint64) []session.Ke
 //
 // It leaves the Age of each keepalive zero. The local clock may have jumped while the keepalive was
 // pending, and older leaders subtract the age from the session's TTL.
-func (k *keepAliveBatcher) takePendingLocked(now time.Time, l *link) (digests []*wire.Digest, refs []session.Life) {
+func (k *keepAliveBatcher) takePendingLocked(now time.Time, l *link) (digests []*wire.Digest, refs []session.Ref) {
 	if len(k.pending)+len(k.disconnected) == 0 {
 		return nil, nil
 	}
@@ -229,20 +229,20 @@ func (k *keepAliveBatcher) takePendingLocked(now time.Time, l *link) (digests []
 	var m *wire.Digest
 	var batch *keepAliveBatch
 	for ref, newest := range k.pending {
-		if m == nil || len(m.KeepAlives) == wire.DigestMax {
-			size := min(len(k.pending), wire.DigestMax)
+		if m == nil || len(m.KeepAlives) == wire.MaxDigestKeepAlives {
+			size := min(len(k.pending), wire.MaxDigestKeepAlives)
 			batch = &keepAliveBatch{
 				link:         l,
 				firstArrival: k.pendingSince,
 				sentAt:       now,
-				keepAlives:   make(map[wire.Life]pendingKeepAlive, size),
+				keepAlives:   make(map[wire.Ref]pendingKeepAlive, size),
 			}
 			m = &wire.Digest{Batch: k.addBatchLocked(batch), KeepAlives: make([]wire.KeepAlive, 0, size)}
 			digests = append(digests, m)
 		}
 		batch.keepAlives[ref] = newest
 		k.inFlight++
-		m.KeepAlives = append(m.KeepAlives, wire.KeepAlive{Life: ref, Number: newest.number})
+		m.KeepAlives = append(m.KeepAlives, wire.KeepAlive{Session: ref, Number: newest.number})
 	}
 	clear(k.pending)
 	return digests, refs

@@ -19,8 +19,8 @@ func (cluster *testCluster) leaderBatches() [][]session.KeepAlive {
 }
 
 // disconnectReports returns the reports of disconnected sessions that the first node received.
-func (cluster *testCluster) disconnectReports() [][]session.Life {
-	return withLock(cluster, func() [][]session.Life { return cluster.nodes[0].disconnected })
+func (cluster *testCluster) disconnectReports() [][]session.Ref {
+	return withLock(cluster, func() [][]session.Ref { return cluster.nodes[0].disconnected })
 }
 
 // TestResponseConfirmsOnlyItsKeepAlive checks that a keepalive that arrives while a batch is in
@@ -33,16 +33,16 @@ func TestResponseConfirmsOnlyItsKeepAlive(t *testing.T) {
 				c := cluster.connect(node)
 				ref := c.openSession(1)
 				cluster.update(func() { cluster.nodes[0].ignoreKeepAlives = true })
-				c.send(&wire.KeepAlive{Life: ref, Number: 1})
+				c.send(&wire.KeepAlive{Session: ref, Number: 1})
 				synctest.Wait()
-				c.send(&wire.KeepAlive{Life: ref, Number: 2})
+				c.send(&wire.KeepAlive{Session: ref, Number: 2})
 				synctest.Wait()
 				first := cluster.leaderBatches()
 				if len(first) != 1 || len(first[0]) != 1 || first[0][0].Number != 1 {
 					t.Fatalf("leader received %+v, want one batch with keepalive 1", first)
 				}
 				cluster.nodes[0].confirmKeepAlives(first[0])
-				if a := expect[*wire.KeepAliveAnswer](c); a.Number != 1 || a.Verdict != wire.Renewed {
+				if a := expect[*wire.KeepAliveResponse](c); a.Number != 1 || a.Result != wire.Renewed {
 					t.Errorf("got %+v, want Renewed for keepalive 1", a)
 				}
 				c.expectSilence(500 * time.Millisecond)
@@ -53,7 +53,7 @@ func TestResponseConfirmsOnlyItsKeepAlive(t *testing.T) {
 				wrong := all[1][0]
 				wrong.Number = 3 // never sent by the client
 				cluster.nodes[0].confirmKeepAlives([]session.KeepAlive{wrong, all[1][0]})
-				if a := expect[*wire.KeepAliveAnswer](c); a.Number != 2 {
+				if a := expect[*wire.KeepAliveResponse](c); a.Number != 2 {
 					t.Errorf("got %+v, want the response to keepalive 2", a)
 				}
 				cluster.nodes[0].confirmKeepAlives(all[1]) // duplicate response
@@ -75,20 +75,20 @@ func TestKeepAliveBatching(t *testing.T) {
 					o.Events.KeepAlives = func(n int) { sizes = append(sizes, n) }
 				})
 				c := cluster.connect(node)
-				var refs []wire.Life
+				var refs []wire.Ref
 				for i := range 50 {
 					refs = append(refs, c.openSession(byte(i+1)))
 				}
 				for number := range uint64(2) {
 					for _, ref := range refs {
-						c.send(&wire.KeepAlive{Life: ref, Number: number + 1, Age: 30 * time.Millisecond})
+						c.send(&wire.KeepAlive{Session: ref, Number: number + 1, Age: 30 * time.Millisecond})
 						time.Sleep(time.Millisecond / 2)
 					}
 				}
-				confirmed := map[wire.Life]uint64{}
+				confirmed := map[wire.Ref]uint64{}
 				for range 51 {
-					a := expect[*wire.KeepAliveAnswer](c)
-					confirmed[a.Life] = a.Number
+					a := expect[*wire.KeepAliveResponse](c)
+					confirmed[a.Session] = a.Number
 					// Only for the batch of 50.
 					if want := time.Duration(a.Number-1) * 100 * time.Millisecond; a.Cycle != want {
 						t.Errorf("keepalive %d: got cycle %v, want %v", a.Number, a.Cycle, want)
@@ -132,7 +132,7 @@ func TestNodesSendKeepAlivesTogether(t *testing.T) {
 		for node := range send {
 			c := cluster.connect(node)
 			ref := c.openSession(byte(node + 1))
-			send[node] = func(number uint64) { c.send(&wire.KeepAlive{Life: ref, Number: number}) }
+			send[node] = func(number uint64) { c.send(&wire.KeepAlive{Session: ref, Number: number}) }
 		}
 		for number := range uint64(50) { // about one second
 			for _, f := range send {
@@ -160,12 +160,12 @@ func TestKeepAlivesWaitForLeader(t *testing.T) {
 		c := cluster.connect(1)
 		ref := c.openSession(1)
 		cluster.setLeader(-1)
-		c.send(&wire.KeepAlive{Life: ref, Number: 1})
+		c.send(&wire.KeepAlive{Session: ref, Number: 1})
 		time.Sleep(300 * time.Millisecond)
-		c.send(&wire.KeepAlive{Life: ref, Number: 2})
+		c.send(&wire.KeepAlive{Session: ref, Number: 2})
 		time.Sleep(300 * time.Millisecond)
 		cluster.setLeader(0)
-		if a := expect[*wire.KeepAliveAnswer](c); a.Number != 2 {
+		if a := expect[*wire.KeepAliveResponse](c); a.Number != 2 {
 			t.Errorf("got %+v, want the response to keepalive 2", a)
 		}
 		c.expectSilence(time.Second)
@@ -184,7 +184,7 @@ func TestNoQuorum(t *testing.T) {
 		ref := c.openSession(1)
 		cluster.update(func() { cluster.nodes[0].ignoreKeepAlives = true })
 		start := time.Now()
-		c.send(&wire.KeepAlive{Life: ref, Number: 1})
+		c.send(&wire.KeepAlive{Session: ref, Number: 1})
 		for i := range 2 {
 			m := expect[*wire.NoQuorum](c)
 			if took := time.Since(start); took != time.Duration(i+1)*time.Second || m.Since != took {
@@ -192,8 +192,8 @@ func TestNoQuorum(t *testing.T) {
 			}
 		}
 		cluster.update(func() { cluster.nodes[0].ignoreKeepAlives = false })
-		c.send(&wire.KeepAlive{Life: ref, Number: 2})
-		expect[*wire.KeepAliveAnswer](c)
+		c.send(&wire.KeepAlive{Session: ref, Number: 2})
+		expect[*wire.KeepAliveResponse](c)
 		c.expectSilence(3 * time.Second)
 		sessionless.expectSilence(time.Second)
 	})
@@ -210,9 +210,9 @@ func TestDisconnectIsReportedAfterKeepAlives(t *testing.T) {
 				noGrace := c.openSession(1)
 				withGrace := c.openSessionWith(2, 10*time.Second, 2*time.Second)
 				// Starts the batch interval.
-				other.send(&wire.KeepAlive{Life: other.openSession(3), Number: 1})
-				expect[*wire.KeepAliveAnswer](other)
-				c.send(&wire.KeepAlive{Life: withGrace, Number: 1})
+				other.send(&wire.KeepAlive{Session: other.openSession(3), Number: 1})
+				expect[*wire.KeepAliveResponse](other)
+				c.send(&wire.KeepAlive{Session: withGrace, Number: 1})
 				synctest.Wait()
 				if err := c.conn.Close(); err != nil {
 					t.Fatal(err)
@@ -259,8 +259,8 @@ func TestDisconnectIsReportedAfterLastConnection(t *testing.T) {
 		cluster := newTestCluster(t, 2)
 		first, second := cluster.connect(1), cluster.connect(1)
 		ref := first.openSession(1)
-		second.send(&wire.KeepAlive{Life: ref, Number: 1})
-		expect[*wire.KeepAliveAnswer](second)
+		second.send(&wire.KeepAlive{Session: ref, Number: 1})
+		expect[*wire.KeepAliveResponse](second)
 		for closed, c := range []*testClient{first, second} {
 			if p := cluster.disconnectReports(); len(p) != 0 {
 				t.Errorf("got disconnect reports %+v after closing %d of 2 connections, want none", p, closed)
@@ -282,14 +282,14 @@ func TestReconnectCancelsDisconnectReport(t *testing.T) {
 		cluster := newTestCluster(t, 2)
 		c, reconnected := cluster.connect(1), cluster.connect(1)
 		ref := c.openSessionWith(1, 10*time.Second, 2*time.Second)
-		c.send(&wire.KeepAlive{Life: ref, Number: 1})
-		expect[*wire.KeepAliveAnswer](c)
+		c.send(&wire.KeepAlive{Session: ref, Number: 1})
+		expect[*wire.KeepAliveResponse](c)
 		if err := c.conn.Close(); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
-		reconnected.send(&wire.KeepAlive{Life: ref, Number: 2})
-		expect[*wire.KeepAliveAnswer](reconnected)
+		reconnected.send(&wire.KeepAlive{Session: ref, Number: 2})
+		expect[*wire.KeepAliveResponse](reconnected)
 		time.Sleep(time.Second)
 		if p := cluster.disconnectReports(); len(p) != 0 {
 			t.Errorf("got disconnect reports %+v, want none", p)

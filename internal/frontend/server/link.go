@@ -87,16 +87,16 @@ func (l *link) handshake() error {
 	_ = l.NetConn().SetDeadline(time.Now().Add(linkTimeout))
 	cluster, incarnation := l.server.opts.Cluster()
 	hello, err := wire.Append(nil, &wire.Hello{
-		Magic:       wire.Magic,
-		VersionMin:  wire.VersionMin,
-		VersionMax:  wire.VersionMax,
-		Role:        wire.RoleNode,
-		Cluster:     cluster,
-		Incarnation: incarnation,
-		Agent:       l.server.opts.Agent,
-		Node:        uint64(l.server.opts.Peer.Node),
-		Directory:   l.server.opts.Peer.Incarnation,
-		Boot:        l.server.opts.Boot,
+		Magic:           wire.Magic,
+		MinVersion:      wire.MinVersion,
+		MaxVersion:      wire.MaxVersion,
+		Role:            wire.RoleNode,
+		Cluster:         cluster,
+		Incarnation:     incarnation,
+		Agent:           l.server.opts.Agent,
+		Node:            uint64(l.server.opts.Peer.Node),
+		NodeIncarnation: l.server.opts.Peer.Incarnation,
+		BootID:          l.server.opts.BootID,
 	})
 	if err != nil {
 		return err
@@ -104,7 +104,7 @@ func (l *link) handshake() error {
 	if _, err := l.NetConn().Write(hello); err != nil {
 		return err
 	}
-	l.SetMaxFrameSize(wire.FrameMax)
+	l.SetMaxFrameSize(wire.MaxFrameSize)
 	m, err := l.ReadHandshake()
 	if err != nil {
 		return err
@@ -141,7 +141,7 @@ func (l *link) appendForward(b []byte) []byte {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	n, size := 0, 0
-	for n < len(l.queue) && n < wire.ForwardMax && size < maxForwardBytes {
+	for n < len(l.queue) && n < wire.MaxForwardCommands && size < maxForwardBytes {
 		size += len(l.queue[n].proposal.Data)
 		n++
 	}
@@ -187,7 +187,7 @@ func (l *link) serve() error {
 		switch m := m.(type) {
 		case *wire.Forwarded:
 			l.handleForwarded(m)
-		case *wire.DigestAnswer:
+		case *wire.DigestResponse:
 			l.server.keepAlives.handleResponse(l, m)
 		case *wire.Goodbye:
 			return conn.NewCloseError(m.Code, m.Text)
@@ -199,7 +199,7 @@ func (l *link) serve() error {
 // results.
 func (l *link) handleForwarded(m *wire.Forwarded) {
 	for i := range m.Results {
-		if cmd := l.takeCommand(m.Batch, m.Results[i].Place); cmd != nil {
+		if cmd := l.takeCommand(m.Batch, m.Results[i].Position); cmd != nil {
 			l.server.finish(cmd, fromWireResult(&m.Results[i], m.Clock))
 		}
 	}
@@ -208,7 +208,7 @@ func (l *link) handleForwarded(m *wire.Forwarded) {
 func fromWireResult(r *wire.Result, clock time.Duration) *result {
 	res := &result{index: r.Index, clock: clock, outcome: r.Outcome, definite: r.Known}
 	switch code := r.Outcome.Code; {
-	case !code.Failed():
+	case !code.IsFailure():
 	case code == wire.DiskFull:
 		res.retryAfter, res.text = diskFullRetryAfter, "the leader's disk is nearly full"
 	case code == wire.StateFull:

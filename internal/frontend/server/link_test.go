@@ -93,12 +93,12 @@ func TestBlackholedLinkIsReplaced(t *testing.T) {
 		c.call(m, wire.Granted)
 
 		links.blackhole()
-		c.send(&wire.KeepAlive{Life: ref, Number: 1})
+		c.send(&wire.KeepAlive{Session: ref, Number: 1})
 		time.Sleep(1100 * time.Millisecond)
-		c.send(&wire.KeepAlive{Life: ref, Number: 2})
+		c.send(&wire.KeepAlive{Session: ref, Number: 2})
 		for {
 			switch m := c.read().(type) {
-			case *wire.KeepAliveAnswer:
+			case *wire.KeepAliveResponse:
 				if m.Number != 2 {
 					t.Errorf("got %+v, want the response to keepalive 2", m)
 				}

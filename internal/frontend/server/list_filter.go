@@ -23,11 +23,11 @@ func (lh *lockHistory) listFiltered(t *locktable.Table, clock time.Duration, req
 	now, budget, holdersLeft := time.Now(), sizeBudget(maxResponseBytes), maxScannedHolders
 	names := t.NamesAfter(req.Prefix, req.After, maxScannedNames+1)
 	for i, name := range names {
-		if i == maxScannedNames || holdersLeft <= 0 || len(r.Locks) == pageLimit(req.Most) {
+		if i == maxScannedNames || holdersLeft <= 0 || len(r.Locks) == pageLimit(req.Limit) {
 			r.More = true
 			return
 		}
-		v, _ := t.Lock(name, wire.MostMax)
+		v, _ := t.Lock(name, wire.MaxEntries)
 		holdersLeft -= len(v.Holders)
 		for _, h := range v.Holders {
 			heldFor := max(clock-h.Since, lh.ageLocked(now, h.Since))

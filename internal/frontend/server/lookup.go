@@ -8,10 +8,10 @@ import (
 
 // Sizes for estimating whether a response fits in a frame.
 const (
-	maxResponseBytes = wire.FrameMax - 8<<10 // maximum size of the entries in a response
-	structOverhead   = 160                   // maximum encoded size of a struct, excluding its strings
-	stringOverhead   = 5                     // maximum size of a string header
-	slotNumberSize   = 5                     // maximum encoded size of a slot number
+	maxResponseBytes = wire.MaxFrameSize - 8<<10 // maximum size of the entries in a response
+	structOverhead   = 160                       // maximum encoded size of a struct, excluding its strings
+	stringOverhead   = 5                         // maximum size of a string header
+	slotNumberSize   = 5                         // maximum encoded size of a slot number
 )
 
 // sizeBudget is the number of bytes that remain available in a response.
@@ -49,7 +49,7 @@ func checkTokens(t *locktable.Table, req *wire.CheckTokens) []locktypes.Check {
 // getLock returns a lock with as many of its holders, and then of its waiters, as fit in a
 // response. If the request has a lease ID, the holders are only the valid leases with that ID.
 func getLock(t *locktable.Table, req *wire.Get) (lock wire.Lock, found bool) {
-	v, found := t.Lock(req.Name, int(min(req.Most, wire.MostMax)))
+	v, found := t.Lock(req.Name, int(min(req.MaxEntries, wire.MaxEntries)))
 	if !found {
 		return wire.Lock{}, false
 	}
@@ -65,7 +65,7 @@ func getLock(t *locktable.Table, req *wire.Get) (lock wire.Lock, found bool) {
 	}
 	budget := sizeBudget(maxResponseBytes)
 	// The table returns a sole holder even if the limit is 0.
-	v.Holders = v.Holders[:min(len(v.Holders), int(min(req.Most, wire.MostMax)))]
+	v.Holders = v.Holders[:min(len(v.Holders), int(min(req.MaxEntries, wire.MaxEntries)))]
 	for _, h := range v.Holders {
 		holder := toWireHolder(h)
 		if !budget.reserve(namesSize(h.Names), len(h.Value), len(h.Metadata), len(holder.BrokenBy),
@@ -86,8 +86,8 @@ func getLock(t *locktable.Table, req *wire.Get) (lock wire.Lock, found bool) {
 // listLocks returns a page of locks sorted by name, starting after req.After.
 func listLocks(t *locktable.Table, req *wire.List) (locks []wire.Summary, more bool) {
 	budget := sizeBudget(maxResponseBytes)
-	for _, name := range t.NamesAfter(req.Prefix, req.After, pageLimit(req.Most)+1) {
-		if len(locks) >= pageLimit(req.Most) || !budget.reserve(len(name)) {
+	for _, name := range t.NamesAfter(req.Prefix, req.After, pageLimit(req.Limit)+1) {
+		if len(locks) >= pageLimit(req.Limit) || !budget.reserve(len(name)) {
 			return locks, true
 		}
 		if v, ok := t.Lock(name, 0); ok {
@@ -99,20 +99,20 @@ func listLocks(t *locktable.Table, req *wire.List) (locks []wire.Summary, more b
 
 // resolveSession returns the ref of the session that a query refers to. The query may use the
 // session's private or public ID, and may omit the index.
-func resolveSession(t *locktable.Table, ref wire.Life) wire.Life {
+func resolveSession(t *locktable.Table, ref wire.Ref) wire.Ref {
 	if index, public := ref.ID.PublicIndex(); public {
-		if found, ok := t.LifeAt(index); ok && found.Shown().ID == ref.ID {
+		if found, ok := t.SessionAt(index); ok && found.PublicRef().ID == ref.ID {
 			return found
 		}
 	} else if ref.Index == 0 {
-		ref, _ = t.LifeOf(ref.ID)
+		ref, _ = t.SessionByID(ref.ID)
 	}
 	return ref
 }
 
 // getSession returns a slice with the requested session, or nil if the session does not exist.
 func getSession(t *locktable.Table, req *wire.GetSession) []wire.Session {
-	params, metadata, ok := t.Session(resolveSession(t, req.Life))
+	params, metadata, ok := t.Session(resolveSession(t, req.Session))
 	if !ok {
 		return nil
 	}
@@ -122,12 +122,12 @@ func getSession(t *locktable.Table, req *wire.GetSession) []wire.Session {
 // listSessions returns a page of the sessions that were opened after log index req.After.
 func listSessions(t *locktable.Table, req *wire.ListSessions) (sessions []wire.Session, more bool) {
 	budget := sizeBudget(maxResponseBytes)
-	for params := range t.LivesAfter(req.After) {
+	for params := range t.LiveSessionsAfter(req.After) {
 		_, metadata, ok := t.Session(params.Life)
 		if !ok {
 			continue
 		}
-		if len(sessions) >= pageLimit(req.Most) || !budget.reserve(len(metadata)) {
+		if len(sessions) >= pageLimit(req.Limit) || !budget.reserve(len(metadata)) {
 			return sessions, true
 		}
 		sessions = append(sessions, toWireSession(params, metadata))
@@ -138,8 +138,8 @@ func listSessions(t *locktable.Table, req *wire.ListSessions) (sessions []wire.S
 // pageLimit returns the page size for a requested limit. Zero selects the maximum, because a client
 // could never finish paging through empty pages.
 func pageLimit(requested uint64) int {
-	if requested == 0 || requested > wire.MostMax {
-		return wire.MostMax
+	if requested == 0 || requested > wire.MaxEntries {
+		return wire.MaxEntries
 	}
 	return int(requested)
 }

@@ -22,27 +22,27 @@ func TestLockResponseFitsInFrame(t *testing.T) {
 		}
 		return applied.Reply
 	}
-	apply(&locktable.Upgrade{Term: 1, Version: locktable.VersionMax})
-	for i := range uint64(wire.MostMax) {
+	apply(&locktable.Upgrade{Term: 1, Version: locktable.MaxVersion})
+	for i := range uint64(wire.MaxEntries) {
 		id := session.ID{1: byte(i >> 8), 2: byte(i), 3: 1}
-		ref := session.Life{ID: id, Index: apply(&locktable.Open{ID: id, TTL: time.Minute}).Index}
+		ref := session.Ref{ID: id, Index: apply(&locktable.Open{ID: id, TTL: time.Minute}).Index}
 		for seq, a := range []locktable.Acquire{
 			{Names: []string{"broken"}, Mode: locktable.Shared},
-			{Names: []string{"slots"}, Mode: locktable.Slot, Limit: locktable.SlotsMax, Count: locktable.CountMax},
+			{Names: []string{"slots"}, Mode: locktable.Slot, Limit: locktable.MaxSlots, Count: locktable.MaxCount},
 		} {
 			a.Request = locktable.Request{Session: ref, Seq: uint64(seq + 1)}
 			if token := apply(&a).Token; a.Mode == locktable.Shared {
 				apply(&locktable.Break{
 					Name:   "broken",
 					Token:  token,
-					By:     strings.Repeat("b", locktable.ByMax),
-					Reason: strings.Repeat("r", locktable.ReasonMax),
+					By:     strings.Repeat("b", locktable.MaxByLen),
+					Reason: strings.Repeat("r", locktable.MaxReasonLen),
 				})
 			}
 		}
 	}
 	for _, name := range []string{"broken", "slots"} {
-		lock, _ := getLock(table, &wire.Get{Name: name, Most: wire.MostMax})
+		lock, _ := getLock(table, &wire.Get{Name: name, MaxEntries: wire.MaxEntries})
 		if _, err := wire.Append(nil, &wire.LockReply{Lock: lock}); err != nil || len(lock.Holders) < 100 {
 			t.Errorf("%s: got %d of %d holders and encoding error %v, want at least 100 and no error",
 				name, len(lock.Holders), lock.Held, err)

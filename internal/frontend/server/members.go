@@ -35,7 +35,7 @@ func notMemberError() *conn.CloseError {
 
 // add registers the link of another node, or returns an error if that node is not a member.
 func (m *members) add(stream *conn.Stream, hello *wire.Hello) error {
-	id := raft.PeerID{Node: raft.NodeID(hello.Node), Incarnation: hello.Directory}
+	id := raft.PeerID{Node: raft.NodeID(hello.Node), Incarnation: hello.NodeIncarnation}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if !m.includesLocked(id) {

@@ -16,8 +16,8 @@ func TestOnlyMembersHaveLinks(t *testing.T) {
 		link := func(id raft.PeerID) *testClient {
 			c := cluster.dial(0)
 			c.send(&wire.Hello{
-				Magic: wire.Magic, VersionMin: wire.VersionMin, VersionMax: wire.VersionMax, Role: wire.RoleNode,
-				Cluster: clusterID, Node: uint64(id.Node), Directory: id.Incarnation,
+				Magic: wire.Magic, MinVersion: wire.MinVersion, MaxVersion: wire.MaxVersion, Role: wire.RoleNode,
+				Cluster: clusterID, Node: uint64(id.Node), NodeIncarnation: id.Incarnation,
 			})
 			return c
 		}
@@ -64,8 +64,8 @@ func TestRemovedServerHandlesOnlyStatus(t *testing.T) {
 		dial := func(readOnly bool) *testClient {
 			c := cluster.dial(0)
 			c.send(&wire.Hello{
-				Magic: wire.Magic, VersionMin: wire.VersionMin, VersionMax: wire.VersionMax, Role: wire.RoleClient,
-				Visitor: readOnly,
+				Magic: wire.Magic, MinVersion: wire.MinVersion, MaxVersion: wire.MaxVersion, Role: wire.RoleClient,
+				Sessionless: readOnly,
 			})
 			return c
 		}

@@ -39,7 +39,7 @@ type Raft interface {
 type LocalLeader interface {
 	Submit(p *leader.Proposal) error
 	KeepAlive(kas []session.KeepAlive)
-	Disconnected(node uint64, refs []session.Life)
+	Disconnected(node uint64, refs []session.Ref)
 	// Clock returns the current cluster time. If this node is not the leader, isLeader is false.
 	Clock() (clock time.Duration, isLeader bool)
 }
@@ -57,7 +57,7 @@ type Options struct {
 	Cluster func() (cluster, incarnation [16]byte)
 	Self    wire.Node
 	Peer    raft.PeerID
-	Boot    uint64 // random ID generated when the node starts
+	BootID  uint64 // random ID generated when the node starts
 	Agent   string // name and version of the binary
 	HTTP    string // see wire.StatusReply.HTTP
 
@@ -70,16 +70,16 @@ type Options struct {
 	Nodes func() []wire.Node
 	// UpgradeBlockers optionally describes the nodes that prevent a cluster version upgrade, with
 	// the reason for each. It omits unreachable nodes.
-	HeldBackBy func() []string
+	UpgradeBlockers func() []string
 	// IncompatibleMembers optionally describes all nodes that prevent a cluster version upgrade. An
 	// empty result means that the upgrade is imminent.
-	VersionHeldBy func() []string
+	IncompatibleMembers func() []string
 	// Budgets optionally returns the usage and the top consumers of the node's budgets. It must not
 	// block for more than a second.
 	Budgets func(ctx context.Context) []wire.Budget
 	// CheckGrowth is called with each encoded command that can grow the state, and returns an error
 	// to reject it. If nil, all such commands are accepted.
-	Grow func(command []byte) error
+	CheckGrowth func(command []byte) error
 
 	// Access returns the current access rules. If nil, access control is off. Call
 	// [Server.AccessChanged] when the rules change.
@@ -141,7 +141,7 @@ func DefaultLimits() Limits { return Limits{}.withDefaults() }
 
 func (l Limits) withDefaults() Limits {
 	l.Connections = cmp.Or(l.Connections, DefaultConnections)
-	l.InFlight = cmp.Or(l.InFlight, wire.WindowMax)
+	l.InFlight = cmp.Or(l.InFlight, wire.MaxWindow)
 	l.Lives = cmp.Or(l.Lives, 1<<16)
 	l.Watchers = cmp.Or(l.Watchers, 1<<14)
 	l.QueueBytes = cmp.Or(l.QueueBytes, 4<<20)
@@ -195,7 +195,7 @@ type Events struct {
 	// Request is called when a client request completes.
 	Request func(Request)
 	// Audit is called when a client requests a change or is denied access.
-	Audit func(Audited)
+	Audit func(AuditRecord)
 	// Malformed is called when the body of a frame does not match its type.
 	Malformed func(wire.Type)
 	// KeepAlives is called with the size of each keepalive batch that is sent to the leader.
@@ -208,11 +208,11 @@ type Events struct {
 
 // Request describes a completed client request.
 type Request struct {
-	Type wire.Type
-	Code wire.Code     // outcome or failure code; OK for a successful read
-	Name string        // first lock name in the request, if any
-	Took time.Duration // time from arrival to response, excluding the write
-	Span trace.Span    // nil if tracing is off
+	Type     wire.Type
+	Code     wire.Code     // outcome or failure code; OK for a successful read
+	Name     string        // first lock name in the request, if any
+	Duration time.Duration // time from arrival to response, excluding the write
+	Span     trace.Span    // nil if tracing is off
 }
 
 func (o *Options) validate() error {
@@ -233,7 +233,7 @@ func (o *Options) validate() error {
 func (o *Options) nodes() []wire.Node {
 	if o.Nodes != nil {
 		if nodes := o.Nodes(); len(nodes) > 0 {
-			return nodes[:min(len(nodes), wire.MostMax)]
+			return nodes[:min(len(nodes), wire.MaxEntries)]
 		}
 	}
 	return []wire.Node{o.Self}

@@ -25,16 +25,16 @@ func TestEventsPrecedeKeepAliveResponse(t *testing.T) {
 
 		cluster.update(func() { cluster.nodes[1].paused = true })
 		other.call(other.newRelease(otherRef, 2, "a", grant.Token), wire.OK) // grants the lock to c
-		c.send(&wire.KeepAlive{Life: ref, Number: 1})
+		c.send(&wire.KeepAlive{Session: ref, Number: 1})
 		c.expectSilence(time.Second)
 		cluster.update(func() { cluster.nodes[1].paused = false })
 		event := expect[*wire.WaitOver](c)
-		if event.Life != ref || event.Seq != 1 || event.Outcome.Code != wire.Granted ||
+		if event.Session != ref || event.Seq != 1 || event.Outcome.Code != wire.Granted ||
 			event.Outcome.Token <= grant.Token {
 			t.Errorf("got %+v, want the grant of wait 1", event)
 		}
-		a := expect[*wire.KeepAliveAnswer](c)
-		if a.Life != ref || a.Number != 1 || a.Verdict != wire.Renewed || a.Index < event.Index {
+		a := expect[*wire.KeepAliveResponse](c)
+		if a.Session != ref || a.Number != 1 || a.Result != wire.Renewed || a.Index < event.Index {
 			t.Errorf("got %+v, want Renewed at or after the index of the grant", a)
 		}
 	})
@@ -48,12 +48,12 @@ func TestEventsGoToSubscribedConnections(t *testing.T) {
 		viaOpen, viaKeepAlive := cluster.connect(0), cluster.connect(1)
 		viaCommand, unrelated := cluster.connect(1), cluster.connect(1)
 		ref := viaOpen.openSession(1)
-		viaKeepAlive.send(&wire.KeepAlive{Life: ref, Number: 1})
-		expect[*wire.KeepAliveAnswer](viaKeepAlive)
+		viaKeepAlive.send(&wire.KeepAlive{Session: ref, Number: 1})
+		expect[*wire.KeepAliveResponse](viaKeepAlive)
 		viaCommand.call(viaCommand.newAcquire(ref, 1, 0, "a"), wire.Granted)
 		cluster.expire(ref)
 		for i, c := range []*testClient{viaOpen, viaKeepAlive, viaCommand} {
-			if e := expect[*wire.SessionEnded](c); e.Life != ref || e.How != 3 || e.Index == 0 {
+			if e := expect[*wire.SessionEnded](c); e.Session != ref || e.EndReason != 3 || e.Index == 0 {
 				t.Errorf("connection %d: got %+v, want the session's expiry", i, e)
 			}
 		}
@@ -94,11 +94,11 @@ func TestUrgentOvertakesBulk(t *testing.T) {
 		m.Value = make([]byte, 60<<10)
 		c.call(m, wire.Granted)
 		cluster.update(func() { cluster.nodes[0].ignoreKeepAlives = true })
-		c.send(&wire.KeepAlive{Life: ref, Number: 1})
+		c.send(&wire.KeepAlive{Session: ref, Number: 1})
 		synctest.Wait()
 		const numRequests = 8
 		for range numRequests {
-			c.send(&wire.Get{ID: c.nextID(), Stale: true, Name: "a", Most: 1})
+			c.send(&wire.Get{ID: c.nextID(), Stale: true, Name: "a", MaxEntries: 1})
 		}
 		// One response is in the network, one is being written, and the rest are queued.
 		synctest.Wait()
@@ -110,9 +110,9 @@ func TestUrgentOvertakesBulk(t *testing.T) {
 		for range numRequests + 2 {
 			got = append(got, c.read().Type().String())
 		}
-		i := slices.Index(got, "KeepAliveAnswer")
+		i := slices.Index(got, "KeepAliveResponse")
 		if i < 0 || i > 2 || got[i+1] != "SessionEnded" {
-			t.Errorf("got messages %v, want KeepAliveAnswer among the first three, followed by SessionEnded", got)
+			t.Errorf("got messages %v, want KeepAliveResponse among the first three, followed by SessionEnded", got)
 		}
 	})
 }
@@ -132,13 +132,13 @@ func TestSnapshotClosesSubscribedConnections(t *testing.T) {
 		c.expectGoodbye(wire.OutOfStep)
 
 		c = cluster.connect(1)
-		c.send(&wire.KeepAlive{Life: ref, Number: 1})
-		if a := expect[*wire.KeepAliveAnswer](c); a.Verdict != wire.Renewed {
+		c.send(&wire.KeepAlive{Session: ref, Number: 1})
+		if a := expect[*wire.KeepAliveResponse](c); a.Result != wire.Renewed {
 			t.Errorf("got %+v, want Renewed", a)
 		}
 		cluster.update(func() { cluster.nodes[1].paused = false })
 		c.call(c.newAcquire(ref, 1, wire.Forever, "a"), wire.Granted)
-		sessionless.send(&wire.Get{ID: sessionless.nextID(), Name: "a", Most: 1})
+		sessionless.send(&wire.Get{ID: sessionless.nextID(), Name: "a", MaxEntries: 1})
 		if r := expect[*wire.LockReply](sessionless); !r.Found || r.Lock.Held != 1 {
 			t.Errorf("got %+v, want the lock with 1 holder", r)
 		}
@@ -261,7 +261,7 @@ func TestStopLeavesNoGoroutines(t *testing.T) {
 		c, silent := cluster.connect(1), cluster.dial(1)
 		ref := c.openSession(1)
 		cluster.update(func() { cluster.nodes[0].blockCommits = true })
-		c.send(c.newAcquire(ref, 1, 0, "a"), &wire.KeepAlive{Life: ref, Number: 1})
+		c.send(c.newAcquire(ref, 1, 0, "a"), &wire.KeepAlive{Session: ref, Number: 1})
 		synctest.Wait()
 		if err := cluster.nodes[1].stop(); err != nil {
 			t.Error(err)

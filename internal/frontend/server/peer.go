@@ -65,7 +65,7 @@ func (p *peer) handle(m wire.Message) error {
 	case *wire.Digest:
 		p.server.keepAlives.relay(p, m)
 	case *wire.Disconnected:
-		p.server.opts.LocalLeader.Disconnected(p.node, m.Lives)
+		p.server.opts.LocalLeader.Disconnected(p.node, m.Sessions)
 	case *wire.Forward:
 		p.handleForward(m)
 	case *wire.Goodbye:
@@ -127,7 +127,7 @@ func (p *peer) owner() *Server { return p.server }
 
 // respond implements commandOrigin.
 func (p *peer) respond(cmd *command, res *result) {
-	r := wire.Result{Place: cmd.batchIndex, Index: res.index, Known: res.definite, Outcome: res.outcome}
+	r := wire.Result{Position: cmd.batchIndex, Index: res.index, Known: res.definite, Outcome: res.outcome}
 	p.mu.Lock()
 	p.results = append(p.results, forwardedResult{cmd.batch, r})
 	p.mu.Unlock()
@@ -163,7 +163,7 @@ func (p *peer) appendResults(b []byte) []byte {
 func nextForwarded(results []forwardedResult) (m *wire.Forwarded, rest []forwardedResult) {
 	m = &wire.Forwarded{Batch: results[0].batch}
 	budget, n := sizeBudget(maxResponseBytes), 0
-	for ; n < len(results) && n < wire.ForwardMax && results[n].batch == m.Batch; n++ {
+	for ; n < len(results) && n < wire.MaxForwardCommands && results[n].batch == m.Batch; n++ {
 		cycleSize := 0
 		for _, step := range results[n].Outcome.Cycle {
 			cycleSize += structOverhead + len(step.Name) + len(step.Metadata)

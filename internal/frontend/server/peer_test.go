@@ -10,8 +10,8 @@ import (
 // TestForwardedResultsFitInFrames checks that results with the largest deadlock cycles are split
 // across frames, and that a full batch of ordinary results fits in one.
 func TestForwardedResultsFitInFrames(t *testing.T) {
-	step := wire.Waits{Name: strings.Repeat("n", 512), Metadata: make([]byte, wire.MetadataMax)}
-	cycle := make([]wire.Waits, 64)
+	step := wire.DeadlockStep{Name: strings.Repeat("n", 512), Metadata: make([]byte, wire.MaxMetadata)}
+	cycle := make([]wire.DeadlockStep, 64)
 	for i := range cycle {
 		cycle[i] = step
 	}
@@ -20,14 +20,14 @@ func TestForwardedResultsFitInFrames(t *testing.T) {
 		outcome         wire.Outcome
 	}{
 		{10, 4, wire.Outcome{Code: wire.Deadlock, Cycle: cycle}},
-		{wire.ForwardMax, 1, wire.Outcome{
+		{wire.MaxForwardCommands, 1, wire.Outcome{
 			Code: wire.Granted, Token: 1 << 52, Floor: 1 << 52, Deadline: wire.Forever,
 			Ahead: 1 << 40, Behind: 1 << 40, Slot: 1 << 20,
 		}},
 	} {
 		results := make([]forwardedResult, test.results)
 		for i := range results {
-			results[i].Outcome, results[i].Place, results[i].Index = test.outcome, uint64(i), 1<<60
+			results[i].Outcome, results[i].Position, results[i].Index = test.outcome, uint64(i), 1<<60
 		}
 		frames, total := 0, 0
 		for ; len(results) > 0; frames++ {

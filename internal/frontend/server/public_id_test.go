@@ -14,34 +14,34 @@ func TestPublicIDIsNotCredential(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newTestCluster(t, 2)
 		holder, other := cluster.connect(0), cluster.connect(1)
-		open := func(id wire.ID) wire.Life {
+		open := func(id wire.ID) wire.Ref {
 			holder.send(&wire.Open{ID: holder.nextID(), Session: id, TTL: time.Minute})
-			return wire.Life{ID: id, Index: expect[*wire.Reply](holder).Index}
+			return wire.Ref{ID: id, Index: expect[*wire.Reply](holder).Index}
 		}
 		ref, waiter := open(wire.ID{15: 1}.Private()), open(wire.ID{15: 2}.Private())
 		grant := holder.call(holder.newAcquire(ref, 1, 0, "a"), wire.Granted)
 		holder.call(holder.newAcquire(waiter, 1, wire.Forever, "a"), wire.Queued)
 
-		other.send(&wire.Get{ID: other.nextID(), Name: "a", Most: 10})
+		other.send(&wire.Get{ID: other.nextID(), Name: "a", MaxEntries: 10})
 		lock := expect[*wire.LockReply](other).Lock
-		other.send(&wire.ListSessions{ID: other.nextID(), Most: 10})
+		other.send(&wire.ListSessions{ID: other.nextID(), Limit: 10})
 		list := expect[*wire.SessionReply](other).Sessions
-		reported := []wire.Life{lock.Holders[0].Life, lock.Waiters[0].Life, list[0].Life, list[1].Life}
-		for i, private := range []wire.Life{ref, waiter, ref, waiter} {
+		reported := []wire.Ref{lock.Holders[0].Session, lock.Waiters[0].Session, list[0].Ref, list[1].Ref}
+		for i, private := range []wire.Ref{ref, waiter, ref, waiter} {
 			public := reported[i]
-			if public != (wire.Life{ID: private.Public(), Index: private.Index}) || public == private {
+			if public != (wire.Ref{ID: private.Public(), Index: private.Index}) || public == private {
 				t.Fatalf("session %v is reported as %v, want its public ID", private, public)
 			}
-			other.call(&wire.Close{ID: other.nextID(), Life: public}, wire.SessionUnknown)
+			other.call(&wire.Close{ID: other.nextID(), Session: public}, wire.SessionUnknown)
 			other.call(other.newRelease(public, 9, "a", grant.Token), wire.SessionUnknown)
 			other.call(other.newAcquire(public, 10, 0, "b"), wire.SessionUnknown)
-			other.send(&wire.KeepAlive{Life: public, Number: 9})
-			if a := expect[*wire.KeepAliveAnswer](other); a.Verdict != wire.Ended {
+			other.send(&wire.KeepAlive{Session: public, Number: 9})
+			if a := expect[*wire.KeepAliveResponse](other); a.Result != wire.Ended {
 				t.Errorf("got %+v, want Ended", a)
 			}
-			for _, lookup := range []wire.Life{{ID: public.ID}, public, private, {ID: private.ID}} {
-				other.send(&wire.GetSession{ID: other.nextID(), Life: lookup})
-				if r := expect[*wire.SessionReply](other); len(r.Sessions) != 1 || r.Sessions[0].Life != public {
+			for _, lookup := range []wire.Ref{{ID: public.ID}, public, private, {ID: private.ID}} {
+				other.send(&wire.GetSession{ID: other.nextID(), Session: lookup})
+				if r := expect[*wire.SessionReply](other); len(r.Sessions) != 1 || r.Sessions[0].Ref != public {
 					t.Errorf("GetSession(%v) = %+v, want the session with its public ID", lookup, r.Sessions)
 				}
 			}
@@ -56,8 +56,8 @@ func TestPublicIDIsNotCredential(t *testing.T) {
 		c := cluster.connect(0)
 		c.send(&wire.Open{ID: c.nextID(), Session: reported[0].ID, TTL: time.Minute})
 		expect[*wire.Reply](c)
-		c.send(&wire.ListSessions{ID: c.nextID(), After: waiter.Index, Most: 1})
-		if r := expect[*wire.SessionReply](c); len(r.Sessions) != 1 || r.Sessions[0].Life.ID == reported[0].ID {
+		c.send(&wire.ListSessions{ID: c.nextID(), After: waiter.Index, Limit: 1})
+		if r := expect[*wire.SessionReply](c); len(r.Sessions) != 1 || r.Sessions[0].Ref.ID == reported[0].ID {
 			t.Errorf("got %+v, want one session with a different public ID", r.Sessions)
 		}
 	})

@@ -197,8 +197,8 @@ func (s *Server) execute(ctx context.Context, q *query) (m wire.Message, res *re
 			reply := &wire.LockReply{ID: q.id, Index: index, Clock: clock, Age: age, Found: found, Lock: lock}
 			if req.Mode != 0 {
 				acquire := &locktable.Acquire{Names: []string{req.Name}, Mode: req.Mode, Limit: req.Limit}
-				reply.Why = wire.Why(t.Why(acquire))
-				reply.Why.Elsewhere = q.visibleNames(reply.Why.Elsewhere)
+				reply.Explanation = wire.Explanation(t.Explain(acquire))
+				reply.Explanation.Elsewhere = q.visibleNames(reply.Explanation.Elsewhere)
 				reply.Forecast = s.history.forecast(t, req)
 			}
 			m = reply
@@ -243,17 +243,17 @@ func (s *Server) status(ctx context.Context, req *wire.Status, withConsumers boo
 		HTTP:    s.opts.HTTP,
 		Removed: s.removed.Load() != nil,
 	}
-	if s.opts.HeldBackBy != nil {
+	if s.opts.UpgradeBlockers != nil {
 		const maxBlockers = 64 // limit of the protocol
-		m.HeldBackBy = s.opts.HeldBackBy()
-		m.HeldBackBy = m.HeldBackBy[:min(len(m.HeldBackBy), maxBlockers)]
+		m.UpgradeBlockers = s.opts.UpgradeBlockers()
+		m.UpgradeBlockers = m.UpgradeBlockers[:min(len(m.UpgradeBlockers), maxBlockers)]
 	}
 	if s.opts.Budgets != nil {
 		m.Budgets = s.opts.Budgets(ctx)
 	}
 	if !withConsumers {
 		for i := range m.Budgets {
-			m.Budgets[i].Users = nil
+			m.Budgets[i].Consumers = nil
 		}
 	}
 	s.opts.State.View(func(t *locktable.Table) {

@@ -43,11 +43,11 @@ func TestReads(t *testing.T) {
 					t.Errorf("got %+v, want %v", checks, want)
 				}
 
-				c.send(&wire.Get{ID: c.nextID(), Name: "jobs/a", Most: 10})
+				c.send(&wire.Get{ID: c.nextID(), Name: "jobs/a", MaxEntries: 10})
 				lock := expect[*wire.LockReply](c)
 				if !lock.Found || lock.Lock.Held != 1 || lock.Lock.Queue != 1 ||
 					len(lock.Lock.Holders) != 1 || len(lock.Lock.Waiters) != 1 ||
-					lock.Lock.Holders[0].Life != ref || string(lock.Lock.Holders[0].Value) != "v" ||
+					lock.Lock.Holders[0].Session != ref || string(lock.Lock.Holders[0].Value) != "v" ||
 					lock.Lock.Waiters[0].Seq != 2 || lock.Age != 0 {
 					t.Errorf("got %+v, want the lock with its holder and waiter", lock)
 				}
@@ -56,14 +56,14 @@ func TestReads(t *testing.T) {
 					lock.Lock.Held != 1 {
 					t.Errorf("got %+v, want counts without holders or waiters", lock)
 				}
-				c.send(&wire.Get{ID: c.nextID(), Name: "nothing", Most: 10})
+				c.send(&wire.Get{ID: c.nextID(), Name: "nothing", MaxEntries: 10})
 				if lock := expect[*wire.LockReply](c); lock.Found {
 					t.Errorf("got %+v, want no lock", lock)
 				}
 
-				c.send(&wire.List{ID: c.nextID(), Prefix: "jobs/", Most: 1})
+				c.send(&wire.List{ID: c.nextID(), Prefix: "jobs/", Limit: 1})
 				first := expect[*wire.ListReply](c)
-				c.send(&wire.List{ID: c.nextID(), Prefix: "jobs/", After: "jobs/a", Most: 1})
+				c.send(&wire.List{ID: c.nextID(), Prefix: "jobs/", After: "jobs/a", Limit: 1})
 				second := expect[*wire.ListReply](c)
 				if len(first.Locks) != 1 || first.Locks[0].Name != "jobs/a" || !first.More ||
 					first.Locks[0].Queue != 1 ||
@@ -71,21 +71,21 @@ func TestReads(t *testing.T) {
 					t.Errorf("got pages %+v and %+v, want jobs/a and jobs/b", first, second)
 				}
 
-				c.send(&wire.GetSession{ID: c.nextID(), Life: wire.Life{ID: ref.ID}})
+				c.send(&wire.GetSession{ID: c.nextID(), Session: wire.Ref{ID: ref.ID}})
 				found := expect[*wire.SessionReply](c)
-				if len(found.Sessions) != 1 || found.Sessions[0].Life != ref ||
+				if len(found.Sessions) != 1 || found.Sessions[0].Ref != ref ||
 					found.Sessions[0].Grace != 3*time.Second {
 					t.Errorf("got %+v, want the first session", found)
 				}
-				c.send(&wire.GetSession{ID: c.nextID(), Life: wire.Life{ID: ref.ID, Index: 1 << 50}})
+				c.send(&wire.GetSession{ID: c.nextID(), Session: wire.Ref{ID: ref.ID, Index: 1 << 50}})
 				if missing := expect[*wire.SessionReply](c); len(missing.Sessions) != 0 {
 					t.Errorf("got %+v, want no session", missing)
 				}
-				c.send(&wire.ListSessions{ID: c.nextID(), Most: 1})
+				c.send(&wire.ListSessions{ID: c.nextID(), Limit: 1})
 				firstPage := expect[*wire.SessionReply](c)
-				c.send(&wire.ListSessions{ID: c.nextID(), After: ref.Index, Most: 5})
+				c.send(&wire.ListSessions{ID: c.nextID(), After: ref.Index, Limit: 5})
 				secondPage := expect[*wire.SessionReply](c)
-				if len(firstPage.Sessions) != 1 || firstPage.Sessions[0].Life != ref ||
+				if len(firstPage.Sessions) != 1 || firstPage.Sessions[0].Ref != ref ||
 					!firstPage.More || len(secondPage.Sessions) != 1 || secondPage.More {
 					t.Errorf("got pages %+v and %+v, want one session each", firstPage, secondPage)
 				}
@@ -110,7 +110,7 @@ func TestStaleReads(t *testing.T) {
 		ref := other.openSession(1)
 		stale := func() *wire.LockReply {
 			t.Helper()
-			c.send(&wire.Get{ID: c.nextID(), Stale: true, Name: "a", Most: 1})
+			c.send(&wire.Get{ID: c.nextID(), Stale: true, Name: "a", MaxEntries: 1})
 			return expect[*wire.LockReply](c)
 		}
 		if r := stale(); r.Age != wire.Forever || r.Found {
@@ -126,14 +126,14 @@ func TestStaleReads(t *testing.T) {
 		if r := stale(); r.Found {
 			t.Errorf("got %+v, want no lock on the lagging node", r)
 		}
-		c.send(&wire.Get{ID: c.nextID(), Name: "a", Most: 1})
+		c.send(&wire.Get{ID: c.nextID(), Name: "a", MaxEntries: 1})
 		c.expectSilence(time.Second)
 		cluster.update(func() { cluster.nodes[1].paused = false })
 		if r := expect[*wire.LockReply](c); !r.Found || r.Age != 0 {
 			t.Errorf("got %+v, want the lock with age 0", r)
 		}
 		cluster.setLeader(-1)
-		c.send(&wire.Get{ID: c.nextID(), Name: "a", Most: 1})
+		c.send(&wire.Get{ID: c.nextID(), Name: "a", MaxEntries: 1})
 		// The last confirmed read started 1s ago.
 		if r := stale(); !r.Found || r.Age != time.Second {
 			t.Errorf("without a leader: got %+v, want the lock with age 1s", r)
@@ -155,7 +155,7 @@ func TestReadsWaitForAppliedIndex(t *testing.T) {
 		ref := other.openSession(1)
 		cluster.update(func() { cluster.nodes[1].paused, cluster.nodes[1].readsEarly = true, true })
 		other.call(other.newAcquire(ref, 1, 0, "a"), wire.Granted)
-		c.send(&wire.Get{ID: c.nextID(), Name: "a", Most: 1})
+		c.send(&wire.Get{ID: c.nextID(), Name: "a", MaxEntries: 1})
 		c.expectSilence(time.Second)
 		cluster.update(func() { cluster.nodes[1].paused = false })
 		if r := expect[*wire.LockReply](c); !r.Found {
@@ -163,7 +163,7 @@ func TestReadsWaitForAppliedIndex(t *testing.T) {
 		}
 		cluster.update(func() { cluster.nodes[1].paused = true })
 		other.call(other.newAcquire(ref, 2, 0, "b"), wire.Granted)
-		c.send(&wire.Get{ID: c.nextID(), Name: "b", Most: 1})
+		c.send(&wire.Get{ID: c.nextID(), Name: "b", MaxEntries: 1})
 		if f := c.expectFailure(); f.Code != wire.NoLeader || !f.Known {
 			t.Errorf("got %+v, want a definite NoLeader", f)
 		}
@@ -176,7 +176,7 @@ func TestResponsesAreTruncatedToFrame(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newTestCluster(t, 1)
 		c := cluster.connect(0)
-		var refs []wire.Life
+		var refs []wire.Ref
 		for i := range 300 {
 			c.send(&wire.Open{
 				ID:       c.nextID(),
@@ -184,7 +184,7 @@ func TestResponsesAreTruncatedToFrame(t *testing.T) {
 				TTL:      time.Minute,
 				Metadata: make([]byte, 4096),
 			})
-			refs = append(refs, wire.Life{ID: wire.ID{byte(i), byte(i >> 8), 1}, Index: expect[*wire.Reply](c).Index})
+			refs = append(refs, wire.Ref{ID: wire.ID{byte(i), byte(i >> 8), 1}, Index: expect[*wire.Reply](c).Index})
 		}
 		for i := range 20 {
 			m := c.newAcquire(refs[i], 1, 0, "a")
@@ -192,7 +192,7 @@ func TestResponsesAreTruncatedToFrame(t *testing.T) {
 			c.call(m, wire.Granted)
 		}
 		c.call(c.newAcquire(refs[50], 1, wire.Forever, "a"), wire.Queued)
-		c.send(&wire.Get{ID: c.nextID(), Name: "a", Most: 1000})
+		c.send(&wire.Get{ID: c.nextID(), Name: "a", MaxEntries: 1000})
 		r := expect[*wire.LockReply](c)
 		if r.Lock.Held != 20 || r.Lock.Queue != 1 || len(r.Lock.Holders) < 14 || len(r.Lock.Holders) == 20 {
 			t.Errorf("got %d of %d holders and %d waiters, want 14 to 19 of 20, and 1",
@@ -200,10 +200,10 @@ func TestResponsesAreTruncatedToFrame(t *testing.T) {
 		}
 		total, after := 0, uint64(0)
 		for more := true; more; {
-			c.send(&wire.ListSessions{ID: c.nextID(), After: after, Most: 1000})
+			c.send(&wire.ListSessions{ID: c.nextID(), After: after, Limit: 1000})
 			list := expect[*wire.SessionReply](c)
 			total += len(list.Sessions)
-			after, more = list.Sessions[len(list.Sessions)-1].Life.Index, list.More
+			after, more = list.Sessions[len(list.Sessions)-1].Ref.Index, list.More
 		}
 		if total != len(refs) {
 			t.Errorf("listed %d sessions, want %d", total, len(refs))

@@ -24,7 +24,7 @@ func (c *client) checkRate(t wire.Type) (name string, res *result) {
 	}
 	if retryAfter := c.server.quotas.Admit(identity, requestTypes[t].urgent); retryAfter > 0 {
 		return "", rejection(wire.Overloaded, retryAfter,
-			fmt.Sprintf("%s has reached its quota of %d requests per second", identity.Name, identity.AtMost.Requests))
+			fmt.Sprintf("%s has reached its quota of %d requests per second", identity.Name, identity.Quota.Requests))
 	}
 	return identity.Name, nil
 }
@@ -33,7 +33,7 @@ func (c *client) checkRate(t wire.Type) (name string, res *result) {
 // supports them.
 func (c *client) setAccount(cmd locktable.Command) {
 	if identity := c.identity.Load(); identity != nil && c.server.version.Load() >= locktable.VersionAccounts {
-		limit := identity.AtMost
+		limit := identity.Quota
 		locktable.SetAccount(cmd,
 			&locktable.Account{Name: identity.Name, Sessions: limit.Sessions, Holds: limit.Holds, Waits: limit.Waits})
 	}
@@ -55,7 +55,7 @@ func (c *client) translateQuotaCode(cmd *command, res *result) *result {
 	// was rejected via another node.
 	name, limit := "the identity", access.Quota{}
 	if identity := c.identity.Load(); identity != nil {
-		name, limit = identity.Name, identity.AtMost
+		name, limit = identity.Name, identity.Quota
 	}
 	text := func(resource string, limit uint32) string {
 		if limit == 0 {
@@ -75,15 +75,15 @@ func (c *client) translateQuotaCode(cmd *command, res *result) *result {
 
 // IdentityUsage holds the current usage and the quotas of an identity. A zero quota means
 // unlimited.
-type Identity struct {
-	Name string
-	Has  access.Quota
-	May  access.Quota
+type IdentityUsage struct {
+	Name  string
+	Used  access.Quota
+	Limit access.Quota
 }
 
 // Identities returns the usage of every identity in the access rules, and of removed identities
 // that still have an account in the lock table. It returns nil if access control is off.
-func (s *Server) Identities() (all []Identity) {
+func (s *Server) Identities() (all []IdentityUsage) {
 	if s.opts.Access == nil {
 		return nil
 	}
@@ -98,10 +98,10 @@ func (s *Server) Identities() (all []Identity) {
 		}
 	})
 	for _, name := range slices.Sorted(maps.Keys(used)) {
-		usage := Identity{Name: name, Has: used[name]}
-		usage.Has.Requests, usage.Has.Connections = s.quotas.Usage(name)
+		usage := IdentityUsage{Name: name, Used: used[name]}
+		usage.Used.Requests, usage.Used.Connections = s.quotas.Usage(name)
 		if identity := rules.Identity(name); identity != nil {
-			usage.May = identity.AtMost
+			usage.Limit = identity.Quota
 		}
 		all = append(all, usage)
 	}
@@ -110,12 +110,12 @@ func (s *Server) Identities() (all []Identity) {
 
 // visibleIdentities returns the usage that the caller may see: that of all identities if seeAll is
 // true, and otherwise only its own.
-func (q *query) visibleIdentities(all []Identity, seeAll bool) (visible []wire.Identity) {
+func (q *query) visibleIdentities(all []IdentityUsage, seeAll bool) (visible []wire.IdentityUsage) {
 	for _, usage := range all {
 		if seeAll || q.identity != nil && usage.Name == q.identity.Name {
 			visible = append(visible,
-				wire.Identity{Name: usage.Name, Has: wire.Quota(usage.Has), May: wire.Quota(usage.May)})
+				wire.IdentityUsage{Name: usage.Name, Used: wire.Quota(usage.Used), Limit: wire.Quota(usage.Limit)})
 		}
 	}
-	return visible[:min(len(visible), wire.MostMax)]
+	return visible[:min(len(visible), wire.MaxEntries)]
 }

@@ -27,7 +27,7 @@ func newQuotaCluster(t *testing.T, text string) *testCluster {
 		t.Fatal(err)
 	}
 	cluster := newTestCluster(t, 2, func(o *server.Options) { o.Access = func() *access.Rules { return rules } })
-	cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.VersionMax}))
+	cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.MaxVersion}))
 	return cluster
 }
 
@@ -70,14 +70,14 @@ func TestQuotas(t *testing.T) {
     at_most: { sessions: 2, holds: 3, waits: 1 }
   mail: { credentials: ['`+hashOf("mail")+`'], may: [{ see: '', hold: '' }] }
 `)
-	refs := map[*testClient]wire.Life{}
+	refs := map[*testClient]wire.Ref{}
 	open := func(c *testClient, id byte) string {
 		m := &wire.Open{ID: c.nextID(), Session: wire.ID{15: id}.Private(), TTL: time.Minute}
 		c.send(m)
 		for {
 			switch r := c.read().(type) {
 			case *wire.Reply:
-				refs[c] = wire.Life{ID: m.Session, Index: r.Index}
+				refs[c] = wire.Ref{ID: m.Session, Index: r.Index}
 				return r.Outcome.Code.String()
 			case *wire.Failure:
 				return r.Text
@@ -91,7 +91,7 @@ func TestQuotas(t *testing.T) {
 		seqs[c]++
 		return c.outcomeText(&wire.Acquire{
 			ID:      c.nextID(),
-			Request: wire.Request{Life: refs[c], Seq: seqs[c]},
+			Request: wire.Request{Session: refs[c], Seq: seqs[c]},
 			Names:   []string{name},
 			Mode:    locktypes.Exclusive,
 			Wait:    wire.Forever,
@@ -122,8 +122,8 @@ func TestQuotas(t *testing.T) {
 		for _, i := range expect[*wire.StatusReply](c).Identities {
 			all = append(all, i.Name)
 			if i.Name == "billing" &&
-				(i.Has.Sessions != 2 || i.Has.Holds != 2 || i.Has.Waits != 1 || i.May.Holds != 3) {
-				t.Errorf("billing: got usage %+v and quota %+v, want 2 sessions, 2 of 3 holds and 1 wait", i.Has, i.May)
+				(i.Used.Sessions != 2 || i.Used.Holds != 2 || i.Used.Waits != 1 || i.Limit.Holds != 3) {
+				t.Errorf("billing: got usage %+v and quota %+v, want 2 sessions, 2 of 3 holds and 1 wait", i.Used, i.Limit)
 			}
 		}
 		return all
@@ -162,7 +162,7 @@ func TestConnectionQuotaAdmitsReadOnlyClients(t *testing.T) {
 		connectReadOnly := func() *testClient {
 			c := cluster.dial(0)
 			h := hello()
-			h.Visitor = true
+			h.Sessionless = true
 			c.send(h)
 			expect[*wire.Welcome](c)
 			return c
@@ -237,11 +237,11 @@ func TestRateLimit(t *testing.T) {
 						case *wire.Reply:
 							n++
 						case *wire.Failure:
-							if m.Code != wire.Overloaded || m.Wait <= 0 ||
+							if m.Code != wire.Overloaded || m.RetryAfter <= 0 ||
 								!strings.Contains(m.Text, "50 requests per second") {
 								t.Errorf("got %+v, want Overloaded with a retry delay", m)
 							}
-							time.Sleep(m.Wait)
+							time.Sleep(m.RetryAfter)
 						}
 					}
 					admitted <- n
@@ -284,7 +284,7 @@ func TestQuotaCodesAreTranslated(t *testing.T) {
 			o.Access = func() *access.Rules { return rules }
 		}
 	})
-	cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.VersionMax}))
+	cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.MaxVersion}))
 	withRules, withoutRules := cluster.connect(0), cluster.connect(1)
 	ref := withRules.openPrivate(1)
 	withRules.call(withRules.newAcquire(ref, 1, 0, "a"), wire.Granted)
@@ -295,7 +295,7 @@ func TestQuotaCodesAreTranslated(t *testing.T) {
 			t.Errorf("got %+v, want a definite Forbidden because of the quota", f)
 		}
 	}
-	withRules.call(&wire.Cancel{ID: withRules.nextID(), Request: wire.Request{Life: ref, Seq: 3}, Target: 2, Name: "b"},
+	withRules.call(&wire.Cancel{ID: withRules.nextID(), Request: wire.Request{Session: ref, Seq: 3}, Target: 2, Name: "b"},
 		wire.Cancelled)
 	for _, s := range exporter.GetSpans() {
 		for _, a := range s.Attributes {
@@ -321,7 +321,7 @@ func TestRateLimitSetWithRequestsInFlight(t *testing.T) {
 		var rules atomic.Pointer[access.Rules]
 		rules.Store(parse("anonymous: { may: { hold: '' } }"))
 		cluster := newTestCluster(t, 2, func(o *server.Options) { o.Access = rules.Load })
-		cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.VersionMax}))
+		cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.MaxVersion}))
 		c := cluster.connect(0)
 		cluster.update(func() { cluster.nodes[0].blockCommits = true })
 		for range 500 {
@@ -330,7 +330,7 @@ func TestRateLimitSetWithRequestsInFlight(t *testing.T) {
 		synctest.Wait()
 		rules.Store(parse("anonymous: { may: { hold: '' }, at_most: { requests_per_second: 10 } }"))
 		c.send(&wire.Release{ID: c.nextID(), Name: "a", Token: 1})
-		if f := c.expectFailure(); f.Code != wire.Overloaded || f.Wait > 4*time.Second {
+		if f := c.expectFailure(); f.Code != wire.Overloaded || f.RetryAfter > 4*time.Second {
 			t.Errorf("got %+v, want Overloaded with a retry delay of at most 4s", f)
 		}
 		if got := cluster.connect(1).outcomeText(&wire.Status{ID: 1}); got != "" {
@@ -348,17 +348,17 @@ func TestFloodsAreThrottled(t *testing.T) {
 	for _, test := range []struct {
 		name        string
 		rules       string
-		send        func(ref wire.Life, n uint64) wire.Message
+		send        func(ref wire.Ref, n uint64) wire.Message
 		minDuration time.Duration
 	}{
-		{"rate-limited requests", rateLimited, func(ref wire.Life, n uint64) wire.Message {
-			return &wire.SetValue{ID: 1000 + n, Request: wire.Request{Life: ref, Seq: n}, Name: "a", Token: 1}
+		{"rate-limited requests", rateLimited, func(ref wire.Ref, n uint64) wire.Message {
+			return &wire.SetValue{ID: 1000 + n, Request: wire.Request{Session: ref, Seq: n}, Name: "a", Token: 1}
 		}, 8 * time.Second},
-		{"forbidden requests", "anonymous: { may: { hold: b } }", func(_ wire.Life, n uint64) wire.Message {
+		{"forbidden requests", "anonymous: { may: { hold: b } }", func(_ wire.Ref, n uint64) wire.Message {
 			return &wire.Get{ID: 1000 + n, Name: "a"}
 		}, 8 * time.Second},
-		{"KeepAlives", "anonymous: { may: { hold: '' } }", func(ref wire.Life, n uint64) wire.Message {
-			return &wire.KeepAlive{Life: ref, Number: n}
+		{"KeepAlives", "anonymous: { may: { hold: '' } }", func(ref wire.Ref, n uint64) wire.Message {
+			return &wire.KeepAlive{Session: ref, Number: n}
 		}, 5 * time.Second},
 	} {
 		t.Run(test.name, func(t *testing.T) {

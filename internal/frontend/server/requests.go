@@ -81,10 +81,10 @@ var requestTypes = [256]requestType{
 		permission: permission{scope: noLocks},
 		urgent:     true,
 		command: newCommandType(neverGrows, func(m *wire.Close) (commandInfo, *locktable.Close) {
-			return commandInfo{id: m.ID, trace: m.Trace, topic: topic{session: m.Life.ID}, index: m.Life.Index},
-				&locktable.Close{Session: m.Life}
+			return commandInfo{id: m.ID, trace: m.Trace, topic: topic{session: m.Session.ID}, index: m.Session.Index},
+				&locktable.Close{Session: m.Session}
 		}),
-		audit: adapt(func(m *wire.Close) AuditOptions { return AuditOptions{Session: m.Life.Index} }),
+		audit: adapt(func(m *wire.Close) AuditOptions { return AuditOptions{Session: m.Session.Index} }),
 	},
 	wire.TypeAcquire: {
 		method:     "lockd.v1.Lock/Acquire",
@@ -113,7 +113,7 @@ var requestTypes = [256]requestType{
 			info.token = m.Token
 			return info, &locktable.Release{Request: toTableRequest(&m.Request), Name: m.Name, Token: m.Token}
 		}),
-		audit: adapt(func(m *wire.Release) AuditOptions { return AuditOptions{Session: m.Request.Life.Index} }),
+		audit: adapt(func(m *wire.Release) AuditOptions { return AuditOptions{Session: m.Request.Session.Index} }),
 	},
 	wire.TypeCancel: {
 		method:     "lockd.v1.Lock/Cancel",
@@ -123,7 +123,7 @@ var requestTypes = [256]requestType{
 			return sessionCommandInfo(m.ID, m.Trace, &m.Request, m.Name),
 				&locktable.Cancel{Request: toTableRequest(&m.Request), Target: m.Target, Name: m.Name}
 		}),
-		audit: adapt(func(m *wire.Cancel) AuditOptions { return AuditOptions{Session: m.Request.Life.Index} }),
+		audit: adapt(func(m *wire.Cancel) AuditOptions { return AuditOptions{Session: m.Request.Session.Index} }),
 	},
 	wire.TypeSetValue: {
 		method:     "lockd.v1.Lock/SetValue",
@@ -137,7 +137,7 @@ var requestTypes = [256]requestType{
 			}
 		}),
 		audit: adapt(func(m *wire.SetValue) AuditOptions {
-			return AuditOptions{Session: m.Request.Life.Index, Lease: m.Lease != wire.ID{}}
+			return AuditOptions{Session: m.Request.Session.Index, Lease: m.Lease != wire.ID{}}
 		}),
 	},
 	wire.TypeRenewLease: {
@@ -211,7 +211,7 @@ var requestTypes = [256]requestType{
 			}
 		}),
 		audit: adapt(func(m *wire.Nominate) AuditOptions {
-			return AuditOptions{Session: m.Request.Life.Index, Successor: m.Successor}
+			return AuditOptions{Session: m.Request.Session.Index, Successor: m.Successor}
 		}),
 	},
 	wire.TypeReady: {
@@ -221,7 +221,7 @@ var requestTypes = [256]requestType{
 			return sessionCommandInfo(m.ID, m.Trace, &m.Request, ""),
 				&locktable.Ready{Request: toTableRequest(&m.Request), Target: m.Target}
 		}),
-		audit: adapt(func(m *wire.Ready) AuditOptions { return AuditOptions{Session: m.Request.Life.Index} }),
+		audit: adapt(func(m *wire.Ready) AuditOptions { return AuditOptions{Session: m.Request.Session.Index} }),
 	},
 
 	wire.TypeCheckTokens: {

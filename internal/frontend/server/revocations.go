@@ -19,8 +19,8 @@ import (
 // localRevocations replaces the revocation records of the lock table below cluster version 5.
 // It is lost in a restart and lacks the entries that a snapshot skipped. The zero value is empty.
 type localRevocations struct {
-	bySession map[wire.Life][]locktable.Revocation // oldest first
-	order     []wire.Life                          // the session of each revocation, oldest first
+	bySession map[wire.Ref][]locktable.Revocation // oldest first
+	order     []wire.Ref                          // the session of each revocation, oldest first
 }
 
 // record adds the session hold that an entry revoked, if any.
@@ -30,13 +30,13 @@ func (l *localRevocations) record(a replica.Applied) {
 	}
 	l.prune(a.Table)
 	i := slices.IndexFunc(a.Effects, func(e locktable.Effect) bool {
-		return e.Kind == locktable.Revoked && e.Session != wire.Life{}
+		return e.Kind == locktable.Revoked && e.Session != wire.Ref{}
 	})
 	if i < 0 || a.Table.Version() >= locktable.VersionMinHold {
 		return
 	}
 	if l.bySession == nil {
-		l.bySession = make(map[wire.Life][]locktable.Revocation)
+		l.bySession = make(map[wire.Ref][]locktable.Revocation)
 	}
 	e := &a.Effects[i]
 	l.order = append(l.order, e.Session)
@@ -66,11 +66,11 @@ func (s *subscriptions) breaksLocked(t *locktable.Table, id wire.ID, token uint6
 	addRevocation := func(r locktable.Revocation) {
 		if token == 0 || r.Token == token {
 			messages = append(messages, &wire.Revoked{
-				Life: r.Session, Name: r.Name, Token: r.Token, How: locktable.Broken, Index: r.Index, Clock: t.Clock(),
+				Session: r.Session, Name: r.Name, Token: r.Token, EndReason: locktable.Broken, Index: r.Index, Clock: t.Clock(),
 			})
 		}
 	}
-	if ref, ok := t.LifeOf(id); ok {
+	if ref, ok := t.SessionByID(id); ok {
 		for _, r := range s.local.bySession[ref] {
 			addRevocation(r)
 		}

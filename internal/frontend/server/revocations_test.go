@@ -16,7 +16,7 @@ import (
 type revocableHold struct {
 	cluster *testCluster
 	holder  *testClient
-	ref     wire.Life
+	ref     wire.Ref
 	request *wire.Acquire
 	token   uint64
 }
@@ -49,14 +49,14 @@ func (h *revocableHold) breakAndEnd() {
 func (h *revocableHold) expectRevoked(c *testClient, pending bool) {
 	c.t.Helper()
 	r := expect[*wire.Revoked](c)
-	if r.Life != h.ref || r.Token != h.token || r.How != locktypes.Broken || r.Pending != pending {
+	if r.Session != h.ref || r.Token != h.token || r.EndReason != locktypes.Broken || r.Pending != pending {
 		c.t.Fatalf("got %+v, want a revocation of token %d with pending %t", r, h.token, pending)
 	}
 }
 
 func (h *revocableHold) expectRenewed(c *testClient) {
 	c.t.Helper()
-	if a := expect[*wire.KeepAliveAnswer](c); a.Verdict != wire.Renewed {
+	if a := expect[*wire.KeepAliveResponse](c); a.Result != wire.Renewed {
 		c.t.Fatalf("got %+v, want a renewal", a)
 	}
 }
@@ -66,15 +66,15 @@ func TestRevocationPrecedesKeepAliveOnNewConnection(t *testing.T) {
 		"now": (*revocableHold).breakNow, "graceful": (*revocableHold).breakAndEnd,
 	}
 	for name, end := range ends {
-		for version := uint64(locktable.VersionSteering); version <= locktable.VersionMax; version++ {
+		for version := uint64(locktable.VersionBreak); version <= locktable.MaxVersion; version++ {
 			t.Run(fmt.Sprintf("%s/version %d", name, version), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					h := newRevocableHold(t, version)
 					end(h)
-					h.cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.VersionMax}))
+					h.cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.MaxVersion}))
 					for node := range 2 {
 						c := h.cluster.connect(node)
-						c.send(&wire.KeepAlive{Life: h.ref, Number: uint64(1 + node)})
+						c.send(&wire.KeepAlive{Session: h.ref, Number: uint64(1 + node)})
 						h.expectRevoked(c, false)
 						h.expectRenewed(c)
 					}
@@ -92,7 +92,7 @@ func TestRevocationSurvivesSnapshot(t *testing.T) {
 		h.breakNow()
 		follower.installSnapshot(h.cluster.nodes[0])
 		c := h.cluster.connect(1)
-		c.send(&wire.KeepAlive{Life: h.ref, Number: 1})
+		c.send(&wire.KeepAlive{Session: h.ref, Number: 1})
 		h.expectRevoked(c, false)
 		h.expectRenewed(c)
 	})
@@ -106,7 +106,7 @@ func TestExpiredRevocationIsNotSent(t *testing.T) {
 			time.Sleep(locktable.RevocationRetention)
 			c := h.cluster.connect(1)
 			c.openSession(2) // any entry advances the cluster time
-			c.send(&wire.KeepAlive{Life: h.ref, Number: 1})
+			c.send(&wire.KeepAlive{Session: h.ref, Number: 1})
 			h.expectRenewed(c)
 		})
 	}
@@ -162,14 +162,14 @@ func TestKeepAliveIsNotConfirmedWithoutSubscription(t *testing.T) {
 		h := newRevocableHold(t, locktable.VersionMinHold)
 		leader, c := h.cluster.nodes[0], h.holder
 		h.cluster.update(func() { leader.ignoreKeepAlives = true })
-		c.send(&wire.KeepAlive{Life: h.ref, Number: 1})
-		c.call(c.newRelease(wire.Life{ID: h.ref.ID, Index: h.ref.Index + 100}, 1, "a", 1), wire.SessionUnknown)
+		c.send(&wire.KeepAlive{Session: h.ref, Number: 1})
+		c.call(c.newRelease(wire.Ref{ID: h.ref.ID, Index: h.ref.Index + 100}, 1, "a", 1), wire.SessionUnknown)
 		h.breakNow()
 		h.cluster.update(func() { leader.ignoreKeepAlives = false })
 		leader.confirmKeepAlives(withLock(h.cluster, func() []session.KeepAlive { return leader.keepAliveBatches[0] }))
 		c.expectSilence(time.Second)
 
-		c.send(&wire.KeepAlive{Life: h.ref, Number: 2})
+		c.send(&wire.KeepAlive{Session: h.ref, Number: 2})
 		h.expectRevoked(c, false)
 		h.expectRenewed(c)
 	})

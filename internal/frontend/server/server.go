@@ -87,7 +87,7 @@ func New(opts Options) (*Server, error) {
 		streams:       make(map[*conn.Stream]struct{}),
 		clients:       make(map[*client]struct{}),
 	}
-	s.nodeLimits.IdleTimeout, s.nodeLimits.QueueBytes = 0, max(opts.Limits.QueueBytes, 16*wire.FrameMax)
+	s.nodeLimits.IdleTimeout, s.nodeLimits.QueueBytes = 0, max(opts.Limits.QueueBytes, 16*wire.MaxFrameSize)
 	s.watches = watch.NewHub(opts.Limits.Watchers, opts.State.View, s.clock)
 	s.commands = fairqueue.New(s.forwarder.submit)
 	s.forwarder.init(s)
@@ -233,7 +233,7 @@ func (s *Server) loadVersion() {
 }
 
 // SetSoftState reports the current Raft role and leader. It must not be called concurrently.
-func (s *Server) Standing(state raft.Standing) {
+func (s *Server) SetSoftState(state raft.SoftState) {
 	leader := state.Leader
 	if state.Role == raft.Leader {
 		leader = s.opts.Peer

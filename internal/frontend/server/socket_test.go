@@ -26,7 +26,7 @@ func startTCPNode(t *testing.T) (connect func() *testClient) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = conn.Close() })
-		c := &testClient{t: t, conn: conn, in: wire.NewReader(conn, wire.FrameMax), out: frames.NewWriter(conn)}
+		c := &testClient{t: t, conn: conn, in: wire.NewReader(conn, wire.MaxFrameSize), out: frames.NewWriter(conn)}
 		c.send(hello())
 		expect[*wire.Welcome](c)
 		return c
@@ -50,7 +50,7 @@ func TestFullSocketsDoNotBlockOtherClients(t *testing.T) {
 		stalled[i] = c
 		sending.Go(func() {
 			for id := range uint64(numRequests) {
-				c.send(&wire.Get{ID: id, Stale: true, Name: "large", Most: 1})
+				c.send(&wire.Get{ID: id, Stale: true, Name: "large", MaxEntries: 1})
 			}
 		})
 	}

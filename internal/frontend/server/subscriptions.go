@@ -145,12 +145,12 @@ func (s *subscriptions) removeSubscriberLocked(c *client, t topic) {
 
 // unsubscribeAll ends all subscriptions of a closed connection, and returns its sessions. They are
 // split by whether another connection is still subscribed to them.
-func (s *subscriptions) unsubscribeAll(c *client) (exclusive, shared []session.Life) {
+func (s *subscriptions) unsubscribeAll(c *client) (exclusive, shared []session.Ref) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for t, sub := range c.topics {
 		s.removeSubscriberLocked(c, t)
-		ref := session.Life{ID: t.session, Index: sub.index}
+		ref := session.Ref{ID: t.session, Index: sub.index}
 		switch _, hasOthers := s.clients[t]; {
 		case sub.index == 0:
 		case hasOthers:
@@ -210,7 +210,7 @@ func (s *subscriptions) publish(applied replica.Applied) {
 				}
 			})
 		}
-		if e.Kind == locktable.WaitOver && subs.first.server.opts.Events.Audit != nil {
+		if e.Kind == locktable.WaitEnded && subs.first.server.opts.Events.Audit != nil {
 			subs.first.auditWait(applied, e)
 		}
 		if e.Kind == locktable.Ended {
@@ -229,10 +229,10 @@ func (s *subscriptions) publish(applied replica.Applied) {
 // pendingBreakEvent returns the message for a pending break. A client that does not support grace
 // periods treats it as the end of the hold.
 func pendingBreakEvent(
-	ref session.Life, name string, token uint64, b locktable.BreakMark, index uint64, clock time.Duration,
+	ref session.Ref, name string, token uint64, b locktable.BreakMark, index uint64, clock time.Duration,
 ) *wire.Revoked {
 	return &wire.Revoked{
-		Life: ref, Name: name, Token: token, How: locktable.Broken, Index: index, Clock: clock,
+		Session: ref, Name: name, Token: token, EndReason: locktable.Broken, Index: index, Clock: clock,
 		Pending: true, Grace: max(b.At+b.Grace-clock, 0), By: b.By, Reason: b.Reason,
 	}
 }
@@ -251,10 +251,10 @@ func (s *subscriptions) endSessionLocked(c *client, t topic, index uint64) {
 func effectTopic(e *locktable.Effect) (t topic, ok bool) {
 	switch e.Kind {
 	case locktable.Revoked, locktable.Breaking:
-		if e.Session == (session.Life{}) {
+		if e.Session == (session.Ref{}) {
 			return topic{token: e.Token}, true
 		}
-	case locktable.Ended, locktable.WaitOver, locktable.Nominated, locktable.SuccessorReady:
+	case locktable.Ended, locktable.WaitEnded, locktable.Nominated, locktable.SuccessorReady:
 	default:
 		return topic{}, false
 	}
@@ -265,18 +265,18 @@ func effectTopic(e *locktable.Effect) (t topic, ok bool) {
 func effectEvent(applied replica.Applied, e *locktable.Effect) wire.Message {
 	ref, index, clock := e.Session, uint64(applied.Index), applied.Table.Clock()
 	switch e.Kind {
-	case locktable.WaitOver:
-		return &wire.WaitOver{Life: ref, Seq: e.Seq, Index: index, Clock: clock, Outcome: toWireOutcome(e.Reply)}
+	case locktable.WaitEnded:
+		return &wire.WaitOver{Session: ref, Seq: e.Seq, Index: index, Clock: clock, Outcome: toWireOutcome(e.Reply)}
 	case locktable.Revoked:
-		return &wire.Revoked{Life: ref, Name: e.Name, Token: e.Token, How: e.How, Index: index, Clock: clock}
+		return &wire.Revoked{Session: ref, Name: e.Name, Token: e.Token, EndReason: e.How, Index: index, Clock: clock}
 	case locktable.Breaking:
 		b, _ := applied.Table.BreakOf(e.Name, e.Token)
 		return pendingBreakEvent(ref, e.Name, e.Token, b, index, clock)
 	case locktable.Nominated:
-		return &wire.Nominated{Life: ref, Seq: e.Seq, Name: e.Name, Index: index, Clock: clock}
+		return &wire.Nominated{Session: ref, Seq: e.Seq, Name: e.Name, Index: index, Clock: clock}
 	case locktable.SuccessorReady:
-		return &wire.SuccessorReady{Life: ref, Name: e.Name, Token: e.Token, Index: index, Clock: clock}
+		return &wire.SuccessorReady{Session: ref, Name: e.Name, Token: e.Token, Index: index, Clock: clock}
 	default:
-		return &wire.SessionEnded{Life: ref, How: e.How, Index: index, Clock: clock}
+		return &wire.SessionEnded{Session: ref, EndReason: e.How, Index: index, Clock: clock}
 	}
 }

@@ -82,7 +82,7 @@ func endSpan(span trace.Span, res *result) {
 		if code == wire.Granted {
 			span.SetAttributes(attribute.Int64("lockd.token", int64(res.outcome.Token)))
 		}
-		if code.Failed() {
+		if code.IsFailure() {
 			span.SetStatus(codes.Error, res.text)
 		}
 	}
@@ -109,6 +109,6 @@ func (s *Server) traceResult(ctx context.Context, cmd *command, r leader.Result)
 		_, span := s.opts.Tracer.Start(ctx, name, trace.WithTimestamp(from))
 		span.End(trace.WithTimestamp(to))
 	}
-	addSpan("raft.replicate", cmd.proposal.Stamped, r.Outcome.Began)
-	addSpan("fsm.apply", r.Outcome.Began, r.Outcome.Ended)
+	addSpan("raft.replicate", cmd.proposal.Stamped, r.Outcome.Started)
+	addSpan("fsm.apply", r.Outcome.Started, r.Outcome.Ended)
 }

@@ -9,24 +9,26 @@ import (
 )
 
 // ResourceUsage is the current usage and the limit of a resource.
-type Fill struct{ Used, Limit uint64 }
+type ResourceUsage struct{ Used, Limit uint64 }
 
 // Usage describes the resource usage of a [Server]. Work that exceeds a limit waits or is rejected.
-type Fills struct {
-	Connections Fill // client connections
-	Handshakes  Fill // TLS handshakes in progress
-	Buffers     Fill // bytes of partially received frames and unread responses
-	Commands    Fill // bytes of commands in flight
-	KeepAlives  Fill // keepalives waiting to be sent to the leader
+type Usage struct {
+	Connections ResourceUsage // client connections
+	Handshakes  ResourceUsage // TLS handshakes in progress
+	Buffers     ResourceUsage // bytes of partially received frames and unread responses
+	Commands    ResourceUsage // bytes of commands in flight
+	KeepAlives  ResourceUsage // keepalives waiting to be sent to the leader
 }
 
 // Usage returns the current resource usage.
-func (s *Server) Fills() Fills {
-	usage := func(used, limit int64) Fill { return Fill{Used: uint64(max(used, 0)), Limit: uint64(limit)} }
+func (s *Server) Usage() Usage {
+	usage := func(used, limit int64) ResourceUsage {
+		return ResourceUsage{Used: uint64(max(used, 0)), Limit: uint64(limit)}
+	}
 	s.keepAlives.mu.Lock()
 	keepAlives := len(s.keepAlives.pending)
 	s.keepAlives.mu.Unlock()
-	return Fills{
+	return Usage{
 		Connections: usage(int64(s.admission.Clients()), int64(s.opts.Limits.Connections)),
 		Handshakes:  usage(int64(len(s.handshakes)), int64(cap(s.handshakes))),
 		Buffers:     usage(s.buffers.Usage()),
@@ -37,7 +39,7 @@ func (s *Server) Fills() Fills {
 
 // TopHosts returns up to limit hosts with the most client connections, and the number of
 // connections from each.
-func (s *Server) Hosts(limit int) (hosts []string, connections []int) {
+func (s *Server) TopHosts(limit int) (hosts []string, connections []int) {
 	s.mu.Lock()
 	clients := slices.Collect(maps.Keys(s.clients))
 	s.mu.Unlock()

@@ -27,7 +27,7 @@ func TestMissingFieldsAreRejected(t *testing.T) {
 		for field, m := range map[string]wire.Message{
 			"session": &wire.Open{ID: 50, TTL: time.Second}, "lease_ttl": lease,
 			"new_lease": &wire.TakeLease{ID: 52, Name: "a", Lease: wire.ID{7}, Token: 1, TTL: time.Hour},
-			"target":    &wire.Cancel{ID: 53, Request: wire.Request{Life: ref, Seq: 2}, Name: "a"},
+			"target":    &wire.Cancel{ID: 53, Request: wire.Request{Session: ref, Seq: 2}, Name: "a"},
 		} {
 			c.send(m)
 			if f := expect[*wire.Failure](c); f.Code != wire.Invalid || !f.Known ||
@@ -59,7 +59,7 @@ func TestValidationMatchesLockTable(t *testing.T) {
 		c := cluster.connect(0)
 		ref := c.openSession(1)
 		table := locktable.NewTable()
-		tableRef := session.Life{ID: session.ID{1}, Index: 1}
+		tableRef := session.Ref{ID: session.ID{1}, Index: 1}
 		apply := func(index uint64, cmd locktable.Command) locktable.Code {
 			applied, err := table.Apply(index, 1, locktable.Encode(cmd))
 			if err != nil {
@@ -69,18 +69,18 @@ func TestValidationMatchesLockTable(t *testing.T) {
 		}
 		apply(1, &locktable.Open{ID: tableRef.ID, TTL: time.Minute})
 		for i := range uint64(2000) {
-			m := c.newAcquire(ref, i+1, pick(0, time.Hour, locktable.WaitMax, locktable.WaitMax+1, wire.Forever), "x")
+			m := c.newAcquire(ref, i+1, pick(0, time.Hour, locktable.MaxWait, locktable.MaxWait+1, wire.Forever), "x")
 			m.Request.Acked = i
 			m.Names = [][]string{{"a"}, {"a"}, {"a", "b"}, {"a", "a"}, {}, {""}, {"\x7f"}, {"ä\u0085"}}[r.IntN(8)]
 			if r.IntN(4) == 0 {
 				m.Reentrant = true
 			}
 			m.Mode = locktypes.Mode(r.IntN(5))
-			m.Limit = [...]uint32{0, 0, 0, 1, locktable.SlotsMax, locktable.SlotsMax + 1}[r.IntN(6)]
-			m.Delay = pick(0, 0, locktable.DelayMax, locktable.DelayMax+1)
+			m.Limit = [...]uint32{0, 0, 0, 1, locktable.MaxSlots, locktable.MaxSlots + 1}[r.IntN(6)]
+			m.Delay = pick(0, 0, locktable.MaxLockDelay, locktable.MaxLockDelay+1)
 			if r.IntN(4) == 0 {
-				m.Lease, m.LeaseTTL = wire.ID{byte(r.IntN(2))}, pick(1, locktable.LeaseMin,
-					locktable.LeaseMax, locktable.LeaseMax+1)
+				m.Lease, m.LeaseTTL = wire.ID{byte(r.IntN(2))}, pick(1, locktable.MinLeaseTTL,
+					locktable.MaxLeaseTTL, locktable.MaxLeaseTTL+1)
 			}
 			code := apply(i+2, &locktable.Acquire{
 				Request: locktable.Request{

@@ -12,7 +12,7 @@ import (
 // apply it. It first removes optional fields from an Acquire if that makes the command compatible.
 func (s *Server) checkVersion(cmd locktable.Command) *result {
 	version := s.version.Load()
-	if locktable.Needs(cmd) <= version {
+	if locktable.RequiredVersion(cmd) <= version {
 		return nil
 	}
 	if a, ok := cmd.(*locktable.Acquire); ok {
@@ -20,16 +20,16 @@ func (s *Server) checkVersion(cmd locktable.Command) *result {
 		if a.Count == 1 {
 			a.Count = 0
 		}
-		if locktable.Needs(a) <= version {
+		if locktable.RequiredVersion(a) <= version {
 			return nil
 		}
 	}
 	text := fmt.Sprintf("request requires cluster version %d, but the cluster is at version %d",
-		locktable.Needs(cmd), version)
-	if s.opts.VersionHeldBy == nil {
+		locktable.RequiredVersion(cmd), version)
+	if s.opts.IncompatibleMembers == nil {
 		return rejection(wire.Unsupported, 0, text)
 	}
-	blockers := s.opts.VersionHeldBy()
+	blockers := s.opts.IncompatibleMembers()
 	if len(blockers) == 0 { // the upgrade is imminent, so the client should retry
 		return rejection(wire.Overloaded, overloadRetryAfter, text)
 	}

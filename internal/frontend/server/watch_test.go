@@ -62,7 +62,7 @@ func TestWatchProgressNeedsLeader(t *testing.T) {
 		time.Sleep(7 * time.Second)
 		// The clock advances without entries.
 		for _, wantClock := range []time.Duration{lastEvent + 3*time.Second, lastEvent + 6*time.Second} {
-			if m := expect[*wire.Changed](c); m.Kind != wire.AllTold || m.Index != startIndex ||
+			if m := expect[*wire.Changed](c); m.Kind != wire.Progress || m.Index != startIndex ||
 				(m.Clock-wantClock).Abs() > time.Second {
 				t.Errorf("got %+v, want a progress notification at time %v", m, wantClock)
 			}
@@ -85,19 +85,19 @@ func TestWatchResyncsAfterSnapshot(t *testing.T) {
 		granted := holder.call(holder.newAcquire(ref, 1, 0, "jobs/a"), wire.Granted)
 		cluster.nodes[1].installSnapshot(cluster.nodes[0])
 		cluster.update(func() { cluster.nodes[1].paused = false })
-		if m := expect[*wire.Resync](watcher); m.Reason != wire.Behind {
+		if m := expect[*wire.Resync](watcher); m.Reason != wire.ResyncBehind {
 			t.Errorf("got %+v, want reason Behind", m)
 		}
-		if m := expect[*wire.Changed](watcher); m.Kind != locktypes.HoldBegan || m.Place != 0 ||
-			m.Token != granted.Token || m.Life != ref {
+		if m := expect[*wire.Changed](watcher); m.Kind != locktypes.HoldStarted || m.Position != 0 ||
+			m.Token != granted.Token || m.Session != ref {
 			t.Errorf("got %+v, want the hold as part of the state", m)
 		}
-		if m := expect[*wire.Changed](watcher); m.Kind != wire.AllTold {
+		if m := expect[*wire.Changed](watcher); m.Kind != wire.Progress {
 			t.Errorf("got %+v, want the end of the state", m)
 		}
 		holder.call(holder.newRelease(ref, 2, "jobs/a", granted.Token), wire.OK)
 		if m := expect[*wire.Changed](watcher); m.Kind != locktypes.HoldEnded ||
-			m.How != locktypes.Released || m.Place != 1 {
+			m.EndReason != locktypes.Released || m.Position != 1 {
 			t.Errorf("got %+v, want the release event", m)
 		}
 	})
@@ -128,7 +128,7 @@ func TestSlowWatcherResyncs(t *testing.T) {
 				reasons = append(reasons, m.Reason.String())
 				continue
 			case *wire.Changed:
-				if m.Kind != wire.AllTold {
+				if m.Kind != wire.Progress {
 					continue
 				}
 			default:
@@ -161,7 +161,7 @@ func TestUnreadWatchStateIsEvicted(t *testing.T) {
 		served := 0
 		for _, c := range stalled {
 			for m := c.read(); m != nil; m = c.read() {
-				if changed, ok := m.(*wire.Changed); ok && changed.Kind == wire.AllTold {
+				if changed, ok := m.(*wire.Changed); ok && changed.Kind == wire.Progress {
 					served++
 					break
 				}
@@ -193,7 +193,7 @@ func TestWatchResyncsToSnapshotIndex(t *testing.T) {
 		follower.srv.Installed()
 		cluster.update(func() { follower.applied = index })
 
-		resumed.watch(&wire.Watch{Name: "a", Index: before, Place: math.MaxUint64})
+		resumed.watch(&wire.Watch{Name: "a", Index: before, Position: math.MaxUint64})
 		for _, c := range []*testClient{watcher, resumed} {
 			if m := expect[*wire.Resync](c); m.Index != uint64(index) {
 				t.Errorf("resync at index %d, want %d", m.Index, index)
@@ -201,7 +201,7 @@ func TestWatchResyncsToSnapshotIndex(t *testing.T) {
 			if m := expect[*wire.Changed](c); m.Token != granted.Token {
 				t.Errorf("state = %+v, want token %d", m, granted.Token)
 			}
-			if m := expect[*wire.Changed](c); m.Kind != wire.AllTold || m.Index != uint64(index) {
+			if m := expect[*wire.Changed](c); m.Kind != wire.Progress || m.Index != uint64(index) {
 				t.Errorf("end of state = %+v, want index %d", m, index)
 			}
 		}

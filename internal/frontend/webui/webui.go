@@ -32,7 +32,7 @@ var contentTypes = map[string]string{
 
 // IsAssetRequest reports whether r requests a file of the web UI. A request for / counts only if it
 // accepts HTML.
-func Wanted(r *http.Request) bool { return readAsset(r) != nil }
+func IsAssetRequest(r *http.Request) bool { return readAsset(r) != nil }
 
 // readAsset returns the content of the requested file, or nil if r is not for a file of the web UI.
 func readAsset(r *http.Request) []byte {
@@ -52,7 +52,7 @@ func readAsset(r *http.Request) []byte {
 
 // Handler returns a handler that serves the files of the web UI and passes all other requests to
 // fallback.
-func Or(fallback http.Handler) http.HandlerFunc {
+func Handler(fallback http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		content := readAsset(r)
 		if r.URL.Path == "/" {

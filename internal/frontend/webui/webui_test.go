@@ -19,7 +19,7 @@ func get(t *testing.T, path string, headers ...string) *httptest.ResponseRecorde
 		r.Header.Set(headers[i], headers[i+1])
 	}
 	w := httptest.NewRecorder()
-	webui.Or(fallback)(w, r)
+	webui.Handler(fallback)(w, r)
 	return w
 }
 

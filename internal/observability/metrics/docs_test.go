@@ -37,15 +37,15 @@ func recordAll(t *testing.T, m *Metrics) {
 	t.Helper()
 	failed := errors.New("failed")
 	serverEvents, leaderEvents, replicaEvents := m.ServerEvents(), m.LeaderEvents(), m.ReplicaEvents()
-	leaderEvents.Began(1, 0)
+	leaderEvents.Started(1, 0)
 	m.Applied(replica.Applied{Timings: []locktable.Timing{{Code: locktable.Granted}, {How: locktable.Expired}}})
-	m.Standing(raft.Standing{Term: 1, Leader: raft.PeerID{Node: 1}})
+	m.RoleChanged(raft.SoftState{Term: 1, Leader: raft.PeerID{Node: 1}})
 	m.SlowWrite()
 	m.Snapshot(true, failed)
 	_ = m.Storage(fullStorage{}).Write(nil)
 	leaderEvents.Expired(1)
 	leaderEvents.Round(1, failed)
-	leaderEvents.Late(1)
+	leaderEvents.Stalled(1)
 	leaderEvents.Unfit()
 	leaderEvents.Command(1, 1)
 	replicaEvents.Flushed(1, 1)
@@ -58,7 +58,7 @@ func recordAll(t *testing.T, m *Metrics) {
 	serverEvents.KeepAlives(1)
 	serverEvents.Forwarded(1)
 	serverEvents.NoQuorum(time.Second)
-	stop, err := m.Observe(Observed{
+	stop, err := m.Observe(Sources{
 		Table: func(serverEvents func(*locktable.Table)) { serverEvents(locktable.NewTable()) },
 		Status: func(context.Context) (raft.Status, raft.Index, error) {
 			return raft.Status{Peers: []raft.PeerStatus{{ID: raft.PeerID{Node: 2}}}}, 0, nil
@@ -70,7 +70,7 @@ func recordAll(t *testing.T, m *Metrics) {
 		Relays: func() (uint64, uint64) { return 0, 0 },
 
 		Budgets:    func(observe func(string, uint64, uint64)) { observe("state", 0, 0) },
-		Identities: func() []server.Identity { return []server.Identity{{May: access.Quota{Holds: 1}}} },
+		Identities: func() []server.IdentityUsage { return []server.IdentityUsage{{Limit: access.Quota{Holds: 1}}} },
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -101,8 +101,8 @@ func observeOptional(t *testing.T, provider metric.MeterProvider) {
 		t.Fatal(err)
 	}
 	store, err := certs.Open(certs.Options{Cert: file, Key: file})
-	if err := errors.Join(err, certs.Observe(provider, map[string]*certs.Store{"client": store}),
-		new(audit.Log).Observe(provider)); err != nil {
+	if err := errors.Join(err, certs.RegisterMetrics(provider, map[string]*certs.Store{"client": store}),
+		new(audit.Log).RegisterMetrics(provider)); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -11,11 +11,11 @@ import (
 // electionCounters counts elections by cause.
 type electionCounters struct {
 	hints, campaigns, won, earlyVotes metric.Int64ObservableCounter
-	causes                            [raft.Causes]metric.MeasurementOption
+	causes                            [raft.NumCauses]metric.MeasurementOption
 }
 
 func (e *electionCounters) create(b *observableBuilder) {
-	for c := range raft.Causes {
+	for c := range raft.NumCauses {
 		e.causes[c] = metric.WithAttributeSet(attribute.NewSet(attribute.String("lockd.cause", c.String())))
 	}
 	e.hints = b.counter(
@@ -30,7 +30,7 @@ func (e *electionCounters) create(b *observableBuilder) {
 }
 
 func (e *electionCounters) observe(observer metric.Observer, n raft.Elections) {
-	for c := range raft.Causes {
+	for c := range raft.NumCauses {
 		if c.IsHint() {
 			observer.ObserveInt64(e.hints, int64(n.Hints[c]), e.causes[c])
 		}

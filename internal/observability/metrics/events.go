@@ -46,7 +46,7 @@ func callAttributes(method string, code wire.Code) []metric.RecordOption {
 		attribute.String("rpc.system.name", "lockd"), attribute.String("rpc.method",
 			method), attribute.String("rpc.response.status_code", status),
 	}
-	if code.Failed() {
+	if code.IsFailure() {
 		attributes = append(attributes, attribute.String("error.type", status))
 	}
 	return []metric.RecordOption{withAttrs(attributes...)}
@@ -78,7 +78,7 @@ func (m *Metrics) ServerEvents() server.Events {
 			if r.Span != nil && r.Span.SpanContext().IsSampled() {
 				ctx = trace.ContextWithSpan(ctx, r.Span)
 			}
-			m.calls.Record(ctx, r.Took.Seconds(), m.callAttrs[callKey{r.Type, r.Code}]...)
+			m.calls.Record(ctx, r.Duration.Seconds(), m.callAttrs[callKey{r.Type, r.Code}]...)
 			if r.Code == wire.Overloaded {
 				m.overloaded.Add(noSpan(), 1, requests)
 			}
@@ -94,7 +94,7 @@ func (m *Metrics) ServerEvents() server.Events {
 func (m *Metrics) LeaderEvents() leader.Events {
 	failed := withAttrs(attribute.Bool("error", true))
 	return leader.Events{
-		Began:   func(raft.Term, int) { m.isLeader.Store(true) },
+		Started: func(raft.Term, int) { m.isLeader.Store(true) },
 		Ended:   func(raft.Term) { m.isLeader.Store(false) },
 		Expired: func(sessions int) { m.expired.Add(noSpan(), int64(sessions)) },
 		Round: func(elapsed time.Duration, err error) {
@@ -104,8 +104,8 @@ func (m *Metrics) LeaderEvents() leader.Events {
 			}
 			recordSeconds(m.round, elapsed)
 		},
-		Late:  func(stall time.Duration) { recordSeconds(m.stall, stall) },
-		Unfit: func() { m.unfit.Add(noSpan(), 1) },
+		Stalled: func(stall time.Duration) { recordSeconds(m.stall, stall) },
+		Unfit:   func() { m.unfit.Add(noSpan(), 1) },
 		Command: func(commit, apply time.Duration) {
 			recordSeconds(m.commit, commit)
 			recordSeconds(m.apply, apply)
@@ -134,7 +134,7 @@ func (m *Metrics) ReplicaEvents() replica.Events {
 
 // RoleChanged counts leader changes. Call it, SlowWrite and Snapshot from the corresponding
 // callbacks of raft.Events.
-func (m *Metrics) Standing(s raft.Standing) {
+func (m *Metrics) RoleChanged(s raft.SoftState) {
 	if s.Leader.IsZero() {
 		return
 	}

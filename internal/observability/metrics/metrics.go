@@ -69,8 +69,8 @@ type callKey struct {
 // classAttrs holds the precomputed attributes for one lock class.
 type classAttrs struct {
 	waits map[locktable.Code][]metric.RecordOption
-	holds map[locktable.How][]metric.RecordOption
-	lost  map[locktable.How][]metric.AddOption
+	holds map[locktable.EndReason][]metric.RecordOption
+	lost  map[locktable.EndReason][]metric.AddOption
 }
 
 // New creates the instruments. If provider is nil, they record nothing.
@@ -103,8 +103,8 @@ func CheckClasses(classes []string) error {
 		switch {
 		case c == "" || c == otherClass:
 			return fmt.Errorf("LockClasses: %q is reserved for unmatched names and cannot be a prefix", c)
-		case len(c) > locktable.NameMax:
-			return fmt.Errorf("LockClasses: a prefix has %d bytes; the maximum is %d", len(c), locktable.NameMax)
+		case len(c) > locktable.MaxNameLen:
+			return fmt.Errorf("LockClasses: a prefix has %d bytes; the maximum is %d", len(c), locktable.MaxNameLen)
 		case slices.Contains(classes[:i], c):
 			return fmt.Errorf("LockClasses lists %q twice", c)
 		}
@@ -182,16 +182,16 @@ func (m *Metrics) initAttrs() {
 		classAttr := attribute.String("lockd.lock.class", class)
 		c := classAttrs{
 			waits: make(map[locktable.Code][]metric.RecordOption),
-			holds: make(map[locktable.How][]metric.RecordOption), lost: make(map[locktable.How][]metric.AddOption),
+			holds: make(map[locktable.EndReason][]metric.RecordOption), lost: make(map[locktable.EndReason][]metric.AddOption),
 		}
 		ends := []locktable.Code{locktable.Granted, locktable.TimedOut, locktable.Cancelled, locktable.AlreadyHeld}
 		for _, end := range ends {
 			c.waits[end] = []metric.RecordOption{withAttrs(classAttr, attribute.String("lockd.wait.end", end.String()))}
 		}
-		for _, end := range []locktable.How{locktable.Released, locktable.Closed, locktable.HandedOn} {
+		for _, end := range []locktable.EndReason{locktable.Released, locktable.Closed, locktable.HandedOver} {
 			c.holds[end] = []metric.RecordOption{withAttrs(classAttr, attribute.String("lockd.hold.end", end.String()))}
 		}
-		for _, end := range []locktable.How{locktable.Expired, locktable.Broken, locktable.Forgotten} {
+		for _, end := range []locktable.EndReason{locktable.Expired, locktable.Broken, locktable.Forgotten} {
 			c.holds[end] = []metric.RecordOption{withAttrs(classAttr, attribute.String("lockd.hold.end", end.String()))}
 			c.lost[end] = []metric.AddOption{withAttrs(classAttr, attribute.String("lockd.hold.end", end.String()))}
 		}

@@ -69,7 +69,7 @@ func TestLockMetricsByClass(t *testing.T) {
 	if text := scrape(); strings.Contains(text, "lockd_lock_wait") {
 		t.Errorf("follower recorded waits:\n%s", text)
 	}
-	m.LeaderEvents().Began(3, 0)
+	m.LeaderEvents().Started(3, 0)
 	m.Applied(replica.Applied{Timings: timings})
 	text := scrape()
 	wantLines(
@@ -95,7 +95,7 @@ func TestLockMetricsByClass(t *testing.T) {
 // lock names.
 func TestMetricsCardinalityIsBounded(t *testing.T) {
 	m, scrape := newTestMetrics(t, "jobs/")
-	m.LeaderEvents().Began(1, 0)
+	m.LeaderEvents().Started(1, 0)
 	for i := range 10_000 {
 		m.Applied(
 			replica.Applied{
@@ -103,7 +103,7 @@ func TestMetricsCardinalityIsBounded(t *testing.T) {
 			},
 		)
 		m.ServerEvents().Request(server.Request{
-			Type: wire.TypeAcquire, Code: wire.Granted, Name: fmt.Sprintf("user/%d", i), Took: 1,
+			Type: wire.TypeAcquire, Code: wire.Granted, Name: fmt.Sprintf("user/%d", i), Duration: 1,
 		})
 	}
 	text := scrape()
@@ -147,13 +147,13 @@ func TestRequestMetrics(t *testing.T) {
 		if server.Method(kind) == "" {
 			continue
 		}
-		e.Request(server.Request{Type: kind, Code: wire.OK, Took: time.Millisecond})
+		e.Request(server.Request{Type: kind, Code: wire.OK, Duration: time.Millisecond})
 		if m.callAttrs[callKey{kind, wire.NoLeader}] == nil {
 			t.Errorf("no attributes for request %v with code %v", kind, wire.NoLeader)
 		}
 	}
 	e.Request(server.Request{Type: wire.TypeAcquire, Code: wire.Overloaded})
-	e.Request(server.Request{Type: wire.TypeAcquire, Code: wire.Held, Took: time.Millisecond})
+	e.Request(server.Request{Type: wire.TypeAcquire, Code: wire.Held, Duration: time.Millisecond})
 	e.Connections(12, 2)
 	e.Goodbye(wire.OutOfStep)
 	e.Goodbye(wire.Overloaded)
@@ -192,17 +192,17 @@ func TestRaftMetrics(t *testing.T) {
 		t.Errorf("Write = %v, want ErrDiskFull", err)
 	}
 	leader := raft.PeerID{Node: 1, Incarnation: 1}
-	m.Standing(raft.Standing{Term: 1})
-	m.Standing(raft.Standing{Term: 1, Leader: leader})
-	m.Standing(raft.Standing{Term: 1, Leader: leader, Config: 9})
-	m.Standing(raft.Standing{Term: 2})
-	m.Standing(raft.Standing{Term: 3, Leader: leader})
+	m.RoleChanged(raft.SoftState{Term: 1})
+	m.RoleChanged(raft.SoftState{Term: 1, Leader: leader})
+	m.RoleChanged(raft.SoftState{Term: 1, Leader: leader, Config: 9})
+	m.RoleChanged(raft.SoftState{Term: 2})
+	m.RoleChanged(raft.SoftState{Term: 3, Leader: leader})
 	e := m.LeaderEvents()
 	e.Command(2*time.Millisecond, 30*time.Microsecond)
 	e.Expired(5)
 	e.Round(time.Millisecond, nil)
 	e.Round(time.Second, errors.New("deposed"))
-	e.Late(time.Second)
+	e.Stalled(time.Second)
 	e.Unfit()
 	m.SlowWrite()
 	m.Snapshot(true, nil)
@@ -239,7 +239,7 @@ func TestStateGauges(t *testing.T) {
 		}
 		return applied.Reply
 	}
-	ref := session.Life{ID: session.ID{1}, Index: apply(&locktable.Open{ID: session.ID{1}, TTL: time.Minute}).Index}
+	ref := session.Ref{ID: session.ID{1}, Index: apply(&locktable.Open{ID: session.ID{1}, TTL: time.Minute}).Index}
 	for seq := range uint64(2) {
 		apply(&locktable.Acquire{
 			Request: locktable.Request{
@@ -254,7 +254,7 @@ func TestStateGauges(t *testing.T) {
 	}
 	self, other := raft.PeerID{Node: 1, Incarnation: 1}, raft.PeerID{Node: 2, Incarnation: 1}
 	var statusErr error
-	stop, err := m.Observe(Observed{
+	stop, err := m.Observe(Sources{
 		Table: func(f func(*locktable.Table)) { f(table) },
 		Status: func(context.Context) (raft.Status, raft.Index, error) {
 			return raft.Status{
@@ -267,8 +267,8 @@ func TestStateGauges(t *testing.T) {
 
 		Relays:  func() (uint64, uint64) { return 7, 1 },
 		Budgets: func(observe func(string, uint64, uint64)) { observe("state", 3, 4) },
-		Identities: func() []server.Identity {
-			return []server.Identity{{Name: "billing", Has: access.Quota{Holds: 5}, May: access.Quota{Holds: 9}}}
+		Identities: func() []server.IdentityUsage {
+			return []server.IdentityUsage{{Name: "billing", Used: access.Quota{Holds: 5}, Limit: access.Quota{Holds: 9}}}
 		},
 	})
 	if err != nil {
@@ -323,6 +323,6 @@ func BenchmarkMetrics(b *testing.B) {
 	for b.Loop() {
 		m.Applied(applied)
 		leaderEvents.Command(time.Millisecond, time.Microsecond)
-		serverEvents.Request(server.Request{Type: wire.TypeAcquire, Code: wire.Granted, Took: time.Millisecond})
+		serverEvents.Request(server.Request{Type: wire.TypeAcquire, Code: wire.Granted, Duration: time.Millisecond})
 	}
 }

@@ -20,14 +20,14 @@ const observeTimeout = time.Second
 
 // Sources provides the values of a node's gauges. Its functions are called only during a
 // collection.
-type Observed struct {
-	Table  func(f func(t *locktable.Table))
-	Status func(ctx context.Context) (raft.Status, raft.Index, error)
-	Name   func(raft.PeerID) string
-	Free   func() (uint64, error) // free disk space in bytes; nil for an in-memory node
-	Most   uint64                 // state budget in bytes
-	Gossip *membership.Gossip     // nil if gossip is disabled
-	Relays func() (relayed, missed uint64)
+type Sources struct {
+	Table    func(f func(t *locktable.Table))
+	Status   func(ctx context.Context) (raft.Status, raft.Index, error)
+	Name     func(raft.PeerID) string
+	Free     func() (uint64, error) // free disk space in bytes; nil for an in-memory node
+	MaxState uint64                 // state budget in bytes
+	Gossip   *membership.Gossip     // nil if gossip is disabled
+	Relays   func() (relayed, missed uint64)
 
 	Volume   uint64       // size of the data volume in bytes; 0 if unavailable
 	MinFree  uint64       // free bytes below which the node rejects requests that add state
@@ -36,7 +36,7 @@ type Observed struct {
 
 	Budgets func(observe func(name string, used, limit uint64))
 	// Identities returns the usage and quotas of the identities in the access rules.
-	Identities func() []server.Identity
+	Identities func() []server.IdentityUsage
 }
 
 // gauges holds the observable instruments that report a node's state.
@@ -53,7 +53,7 @@ type gauges struct {
 }
 
 // Observe exports the state of a node until stop is called.
-func (m *Metrics) Observe(o Observed) (stop func() error, err error) {
+func (m *Metrics) Observe(o Sources) (stop func() error, err error) {
 	var g gauges
 	b := &observableBuilder{meter: m.meter}
 	gauge := func(to *metric.Int64ObservableGauge, name, unit, description string) {
@@ -97,7 +97,7 @@ func (m *Metrics) Observe(o Observed) (stop func() error, err error) {
 	}
 	registration, err := m.meter.RegisterCallback(func(ctx context.Context, to metric.Observer) error {
 		g.observeTable(to, o)
-		to.ObserveInt64(g.maxSize, int64(o.Most))
+		to.ObserveInt64(g.maxSize, int64(o.MaxState))
 		relayed, missed := o.Relays()
 		to.ObserveInt64(g.relayed, int64(relayed))
 		to.ObserveInt64(g.missed, int64(missed))
@@ -127,7 +127,7 @@ func (g *gauges) createDiskGauges(b *observableBuilder) {
 	g.diskFull = b.gauge("lockd.disk.full", "", "1 while the node rejects new locks for lack of disk space.")
 }
 
-func (g *gauges) observeDisk(to metric.Observer, o Observed) {
+func (g *gauges) observeDisk(to metric.Observer, o Sources) {
 	if o.Free == nil {
 		return
 	}
@@ -141,7 +141,7 @@ func (g *gauges) observeDisk(to metric.Observer, o Observed) {
 	to.ObserveInt64(g.diskFull, boolToInt(o.DiskFull != nil && o.DiskFull() != nil))
 }
 
-func (g *gauges) observeTable(to metric.Observer, o Observed) {
+func (g *gauges) observeTable(to metric.Observer, o Sources) {
 	removed := o.Removal != nil && o.Removal() != nil
 	to.ObserveInt64(g.removed, boolToInt(removed))
 	if removed {
@@ -159,17 +159,17 @@ func (g *gauges) observeTable(to metric.Observer, o Observed) {
 	})
 }
 
-func (g *gauges) observeIdentities(to metric.Observer, identities []server.Identity) {
+func (g *gauges) observeIdentities(to metric.Observer, identities []server.IdentityUsage) {
 	for _, i := range identities {
 		for _, q := range []struct {
 			of          string
 			used, limit uint32
 		}{
-			{"sessions", i.Has.Sessions, i.May.Sessions},
-			{"holds", i.Has.Holds, i.May.Holds},
-			{"waits", i.Has.Waits, i.May.Waits},
-			{"requests", i.Has.Requests, i.May.Requests},
-			{"connections", i.Has.Connections, i.May.Connections},
+			{"sessions", i.Used.Sessions, i.Limit.Sessions},
+			{"holds", i.Used.Holds, i.Limit.Holds},
+			{"waits", i.Used.Waits, i.Limit.Waits},
+			{"requests", i.Used.Requests, i.Limit.Requests},
+			{"connections", i.Used.Connections, i.Limit.Connections},
 		} {
 			of := metric.WithAttributes(attribute.String("lockd.identity", i.Name),
 				attribute.String("lockd.quota", q.of))
@@ -188,7 +188,7 @@ func (m *Metrics) observeConnections(to metric.Observer, gauge metric.Int64Obser
 
 // observeRaft queries the Raft loop. If the loop does not respond, the Raft gauges are omitted,
 // which itself signals a problem.
-func (g *gauges) observeRaft(ctx context.Context, to metric.Observer, o Observed) error {
+func (g *gauges) observeRaft(ctx context.Context, to metric.Observer, o Sources) error {
 	ctx, cancel := context.WithTimeout(ctx, observeTimeout)
 	defer cancel()
 	status, applied, err := o.Status(ctx)

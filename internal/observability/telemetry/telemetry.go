@@ -23,7 +23,7 @@ import (
 )
 
 // ShutdownTimeout is the maximum duration of Shutdown.
-const ShutdownMax = 3 * time.Second
+const ShutdownTimeout = 3 * time.Second
 
 // Options configures Setup.
 type Options struct {
@@ -46,7 +46,7 @@ type Telemetry struct {
 
 	// Err describes the settings in the environment that were invalid or could not be applied. The
 	// process should report it once and continue.
-	Problem error
+	Err error
 
 	stop []func(context.Context) error
 }
@@ -83,8 +83,8 @@ func Setup(ctx context.Context, o Options) *Telemetry {
 // addError appends err to t.Err. It skips duplicates, because one invalid setting can affect
 // several signals.
 func (t *Telemetry) addError(err error) {
-	if err != nil && (t.Problem == nil || !strings.Contains(t.Problem.Error(), err.Error())) {
-		t.Problem = errors.Join(t.Problem, err)
+	if err != nil && (t.Err == nil || !strings.Contains(t.Err.Error(), err.Error())) {
+		t.Err = errors.Join(t.Err, err)
 	}
 }
 
@@ -92,7 +92,7 @@ func (t *Telemetry) addError(err error) {
 // or ctx is done at the latest, so do not pass a context that is already canceled. Data that was
 // not sent by then is lost, and the error reports the cause.
 func (t *Telemetry) Shutdown(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, ShutdownMax)
+	ctx, cancel := context.WithTimeout(ctx, ShutdownTimeout)
 	defer cancel()
 	errs := make([]error, len(t.stop))
 	var wg sync.WaitGroup

@@ -39,8 +39,8 @@ func setEnv(t *testing.T, vars map[string]string) {
 func setup(t *testing.T, o telemetry.Options) *telemetry.Telemetry {
 	t.Helper()
 	got := telemetry.Setup(t.Context(), o)
-	if got.Problem != nil {
-		t.Fatal(got.Problem)
+	if got.Err != nil {
+		t.Fatal(got.Err)
 	}
 	t.Cleanup(func() { _ = got.Shutdown(context.Background()) })
 	return got
@@ -236,9 +236,9 @@ func TestInvalidEnvironmentIsReported(t *testing.T) {
 			canceled, cancel := context.WithCancel(t.Context())
 			cancel() // there is no collector to wait for
 			defer func() { _ = got.Shutdown(canceled) }()
-			if got.Problem == nil || !strings.HasPrefix(got.Problem.Error(), test.want) ||
-				strings.Contains(got.Problem.Error(), "\n") {
-				t.Errorf("got error %v, want a single line starting with %s", got.Problem, test.want)
+			if got.Err == nil || !strings.HasPrefix(got.Err.Error(), test.want) ||
+				strings.Contains(got.Err.Error(), "\n") {
+				t.Errorf("got error %v, want a single line starting with %s", got.Err, test.want)
 			}
 			count, err := got.MeterProvider.Meter("test").Int64Counter("lockd.test.count")
 			if err != nil {
@@ -273,7 +273,7 @@ func TestCommandOpensNoPrometheusPort(t *testing.T) {
 		},
 	)
 	setup(t, telemetry.Options{Service: "lockd", Command: true})
-	if got := telemetry.Setup(t.Context(), telemetry.Options{Service: "lockd"}); got.Problem == nil {
+	if got := telemetry.Setup(t.Context(), telemetry.Options{Service: "lockd"}); got.Err == nil {
 		t.Error("Setup for a service did not report that the port is in use")
 	}
 }

@@ -65,7 +65,7 @@ func TestAcquireIsTracedAcrossNodes(t *testing.T) {
 	queued, granted := make(chan struct{}), make(chan *client.Lock, 1)
 	reportCtx, reportSpan := b.tracer.Start(t.Context(), "write report")
 	go func() {
-		l, err := b.Lock(reportCtx, "jobs/nightly", client.OnQueued(func(client.Queued) { close(queued) }))
+		l, err := b.Lock(reportCtx, "jobs/nightly", client.OnQueued(func(client.QueueInfo) { close(queued) }))
 		if err != nil {
 			t.Error(err)
 		}

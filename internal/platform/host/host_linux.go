@@ -12,7 +12,7 @@ import (
 
 // readSystemInfo fills in the file limits, clock state and CPU quota.
 func (h *Host) readSystemInfo() {
-	h.Files = FilesMax()
+	h.Files = MaxOpenFiles()
 	if entries, err := os.ReadDir("/proc/self/fd"); err == nil {
 		h.FilesOpen = uint64(len(entries))
 	}
@@ -24,7 +24,7 @@ func (h *Host) readSystemInfo() {
 }
 
 // MaxOpenFiles returns the process's limit on open files, or 0 if it is unknown.
-func FilesMax() uint64 {
+func MaxOpenFiles() uint64 {
 	var limit syscall.Rlimit
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) != nil {
 		return 0

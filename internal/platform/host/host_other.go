@@ -10,7 +10,7 @@ import (
 func (*Host) readSystemInfo() {}
 
 // MaxOpenFiles returns 0, because the limit on open files is unknown on this system.
-func FilesMax() uint64 { return 0 }
+func MaxOpenFiles() uint64 { return 0 }
 
 func processLimit() uint64 { return math.MaxInt64 }
 

@@ -26,31 +26,31 @@ type Command struct {
 }
 
 // EventKind identifies the type of an Event.
-type What string
+type EventKind string
 
 // The event kinds. Their values are sent over the connection to the guardian.
 const (
 	// Stopped means that a signal suspended the command.
-	Stopped What = "stopped"
+	Stopped EventKind = "stopped"
 	// ParentSignaled means that the command's parent received a signal. See Tree.Relay.
-	Heard What = "heard"
+	ParentSignaled EventKind = "heard"
 	// GroupSignaled means that the terminal's foreground process group received a signal.
-	Broadcast What = "broadcast"
+	GroupSignaled EventKind = "broadcast"
 	// KillDenied means that the guardian lacks permission to signal a process.
-	Forbidden What = "forbidden"
+	KillDenied EventKind = "forbidden"
 	// Exited means that the command exited. Its descendants may run until the event channel is
 	// closed.
-	Ended What = "ended"
+	Exited EventKind = "ended"
 )
 
 // Event reports a change in the state of a command.
 type Event struct {
-	What   What
-	Code   int            // Exited: exit code, as a shell reports it
-	Signal syscall.Signal // ParentSignaled and GroupSignaled: the signal
-	Left   int            // Exited: number of descendants still running
-	PID    int            // Exited: one such descendant; KillDenied: the process
-	Name   string         // name of the process PID
+	Kind      EventKind
+	Code      int            // Exited: exit code, as a shell reports it
+	Signal    syscall.Signal // ParentSignaled and GroupSignaled: the signal
+	Remaining int            // Exited: number of descendants still running
+	PID       int            // Exited: one such descendant; KillDenied: the process
+	Name      string         // name of the process PID
 }
 
 // signalExitBase is added to a signal's number to form the exit code of a command that the signal

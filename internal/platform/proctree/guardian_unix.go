@@ -293,7 +293,7 @@ func (g *guardian) signal(p process, s syscall.Signal) {
 			p.pid, p.name)
 		return
 	}
-	g.sendEvent(Event{What: Forbidden, PID: p.pid, Name: p.name})
+	g.sendEvent(Event{Kind: KillDenied, PID: p.pid, Name: p.name})
 }
 
 // killAll kills the tree and schedules a retry with backoff. It first kills the process group with
@@ -327,9 +327,9 @@ func (g *guardian) reportSignal(s syscall.Signal, broadcast bool) {
 	}
 	g.receivedAt[s] = time.Now()
 	if broadcast {
-		g.sendEvent(Event{What: Broadcast, Signal: s})
+		g.sendEvent(Event{Kind: GroupSignaled, Signal: s})
 	} else {
-		g.sendEvent(Event{What: Heard, Signal: s})
+		g.sendEvent(Event{Kind: ParentSignaled, Signal: s})
 	}
 }
 
@@ -348,7 +348,7 @@ func (g *guardian) reap() (done bool) {
 			g.listener = 0
 		case pid != g.command:
 		case status.Stopped():
-			g.sendEvent(Event{What: Stopped})
+			g.sendEvent(Event{Kind: Stopped})
 		default:
 			g.handleCommandExit(status)
 		}
@@ -358,7 +358,7 @@ func (g *guardian) reap() (done bool) {
 func (g *guardian) handleCommandExit(status syscall.WaitStatus) {
 	g.running = false
 	g.replaceListener()
-	g.exitEvent = &Event{What: Ended, Code: status.ExitStatus()}
+	g.exitEvent = &Event{Kind: Exited, Code: status.ExitStatus()}
 	if status.Signaled() {
 		g.exitEvent.Code = signalExitBase + int(status.Signal())
 	}
@@ -374,7 +374,7 @@ func (g *guardian) reportExit(remaining []process) {
 		return
 	}
 	if len(remaining) > 0 {
-		g.exitEvent.Left, g.exitEvent.PID, g.exitEvent.Name = len(remaining), remaining[0].pid, remaining[0].name
+		g.exitEvent.Remaining, g.exitEvent.PID, g.exitEvent.Name = len(remaining), remaining[0].pid, remaining[0].name
 	}
 	g.sendEvent(*g.exitEvent)
 	g.exitEvent = nil
@@ -383,5 +383,5 @@ func (g *guardian) reportExit(remaining []process) {
 // sendEvent sends an event to the supervisor. It ignores errors, because the supervisor may have
 // been killed.
 func (g *guardian) sendEvent(e Event) {
-	fmt.Fprintf(g.supervisor, eventFormat, e.What, e.Code, e.Signal, e.Left, e.PID, e.Name)
+	fmt.Fprintf(g.supervisor, eventFormat, e.Kind, e.Code, e.Signal, e.Remaining, e.PID, e.Name)
 }

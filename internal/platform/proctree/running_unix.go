@@ -41,7 +41,7 @@ func Watch(pid int, variable string, exited <-chan struct{}) *Running {
 		<-exited
 		r.pid.Store(0)
 		remaining := r.processes()
-		e := Event{What: Ended, Left: len(remaining)}
+		e := Event{Kind: Exited, Remaining: len(remaining)}
 		if len(remaining) > 0 {
 			e.PID, e.Name = remaining[0].pid, remaining[0].name
 		}

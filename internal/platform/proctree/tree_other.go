@@ -33,7 +33,7 @@ func Start(c Command) (*Tree, error) {
 	}
 	go func() {
 		defer close(events)
-		e := Event{What: Ended, Code: 1}
+		e := Event{Kind: Exited, Code: 1}
 		if state, err := process.Wait(); err == nil {
 			e.Code = state.ExitCode()
 		}

@@ -45,8 +45,8 @@ func TestMain(m *testing.M) {
 	for {
 		select {
 		case e := <-tree.Events:
-			fmt.Fprintln(os.Stderr, e.What, e.Name)
-			if e.What == proctree.Ended {
+			fmt.Fprintln(os.Stderr, e.Kind, e.Name)
+			if e.Kind == proctree.Exited {
 				os.Exit(e.Code)
 			}
 		case <-stop:
@@ -194,7 +194,7 @@ func TestGuardianKilled(t *testing.T) {
 		t.Fatal(err)
 	}
 	waitForExit(t, lines)
-	if e := receive(t, tree.Events); e.What != proctree.Ended || e.Code != 128+9 {
+	if e := receive(t, tree.Events); e.Kind != proctree.Exited || e.Code != 128+9 {
 		t.Errorf("got event %+v, want an exit by SIGKILL", e)
 	}
 }
@@ -244,7 +244,7 @@ func TestStop(t *testing.T) {
 		t.Fatal(err)
 	}
 	waitForExit(t, lines)
-	if e := receive(t, tree.Events); e.What != proctree.Ended || e.Code != 4 {
+	if e := receive(t, tree.Events); e.Kind != proctree.Exited || e.Code != 4 {
 		t.Errorf("got event %+v, want exit code 4", e)
 	}
 }
@@ -267,13 +267,13 @@ func TestSignals(t *testing.T) {
 	if err := syscall.Kill(guardian, syscall.SIGUSR2); err != nil { // systemd signals every process
 		t.Fatal(err)
 	}
-	if e := receive(t, tree.Events); e.What != proctree.Heard || e.Signal != syscall.SIGUSR2 {
+	if e := receive(t, tree.Events); e.Kind != proctree.ParentSignaled || e.Signal != syscall.SIGUSR2 {
 		t.Errorf("got event %+v, want ParentSignaled with SIGUSR2", e)
 	}
 	if err := syscall.Kill(-tree.PID, syscall.SIGUSR2); err != nil {
 		t.Fatal(err)
 	}
-	if e := receive(t, tree.Events); e.What != proctree.Ended || e.Code != 6 {
+	if e := receive(t, tree.Events); e.Kind != proctree.Exited || e.Code != 6 {
 		t.Errorf("got event %+v, want exit code 6", e)
 	}
 	waitForExit(t, lines)
@@ -290,7 +290,7 @@ func TestRemainingProcesses(t *testing.T) {
 		tree, lines := startScript(t, `sh -c 'read line <"$0"; echo "$line" >&3' "`+gate+`" & echo ready >&3`)
 		receive(t, lines)
 		e := receive(t, tree.Events)
-		if diff := cmp.Diff(proctree.Event{What: proctree.Ended, Left: 1, PID: e.PID, Name: "sh"}, e); diff != "" {
+		if diff := cmp.Diff(proctree.Event{Kind: proctree.Exited, Remaining: 1, PID: e.PID, Name: "sh"}, e); diff != "" {
 			t.Error(diff)
 		}
 		if leave {
@@ -399,7 +399,7 @@ func TestWatch(t *testing.T) {
 		if err := script.Process.Kill(); err != nil {
 			t.Fatal(err)
 		}
-		if e := receive(t, running.Events); e.What != proctree.Ended || e.Left == 0 {
+		if e := receive(t, running.Events); e.Kind != proctree.Exited || e.Remaining == 0 {
 			t.Errorf("got event %+v, want an exit with remaining processes", e)
 		}
 		if err := os.WriteFile(name+".gate", []byte("go\n"), 0); err != nil {

@@ -126,10 +126,10 @@ func (t *Tree) readEvents(r *bufio.Reader, events chan<- Event) {
 	var exited bool
 	for {
 		var e Event
-		if _, err := fmt.Fscanf(r, eventFormat, &e.What, &e.Code, &e.Signal, &e.Left, &e.PID, &e.Name); err != nil {
+		if _, err := fmt.Fscanf(r, eventFormat, &e.Kind, &e.Code, &e.Signal, &e.Remaining, &e.PID, &e.Name); err != nil {
 			break
 		}
-		exited = exited || e.What == Ended
+		exited = exited || e.Kind == Exited
 		events <- e
 	}
 	_, _ = t.guardian.Wait()
@@ -137,7 +137,7 @@ func (t *Tree) readEvents(r *bufio.Reader, events chan<- Event) {
 	// descendants.
 	if !exited {
 		killOrphans(t.PID)
-		events <- Event{What: Ended, Code: signalExitBase + int(syscall.SIGKILL)}
+		events <- Event{Kind: Exited, Code: signalExitBase + int(syscall.SIGKILL)}
 	}
 	_ = t.conn.Close()
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // MaxSize is the maximum file size in bytes.
-const Max = 1 << 20
+const MaxSize = 1 << 20
 
 // Read returns the content of a file. If the file starts with a byte order mark, as some editors
 // and shells write, Read removes the mark and converts UTF-16 to UTF-8. Other files are returned
@@ -21,12 +21,12 @@ func Read(path string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	text, err := io.ReadAll(io.LimitReader(f, Max+1))
+	text, err := io.ReadAll(io.LimitReader(f, MaxSize+1))
 	if err = errors.Join(err, f.Close()); err != nil {
 		return nil, err
 	}
-	if len(text) > Max {
-		return nil, fmt.Errorf("%s is larger than %d bytes", path, Max)
+	if len(text) > MaxSize {
+		return nil, fmt.Errorf("%s is larger than %d bytes", path, MaxSize)
 	}
 	text, _, err = transform.Bytes(unicode.BOMOverride(transform.Nop), text)
 	return text, err

@@ -26,7 +26,7 @@ func TestRead(t *testing.T) {
 			t.Errorf("%s: Read() = %q, %v; want %q", test.name, got, err, test.want)
 		}
 	}
-	if err := os.WriteFile(file, make([]byte, textfile.Max+1), 0o600); err != nil {
+	if err := os.WriteFile(file, make([]byte, textfile.MaxSize+1), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := textfile.Read(file); err == nil || !strings.Contains(err.Error(), "larger than") {

@@ -19,7 +19,7 @@ const (
 )
 
 // ErrorInfo describes how the CLI and the HTTP API report a client error.
-type Trouble struct {
+type ErrorInfo struct {
 	Exit   int    // exit code of the CLI
 	Status int    // HTTP status code
 	Code   string // machine-readable error code
@@ -29,10 +29,10 @@ type Trouble struct {
 }
 
 // AuthHint is the remedy for a client that is not authenticated.
-const AddIdentity = "add --credential-file, or --cert and --key"
+const AuthHint = "add --credential-file, or --cert and --key"
 
 // KnownErrors lists the errors that have their own code. The first matching entry applies.
-var Troubles = []Trouble{
+var KnownErrors = []ErrorInfo{
 	{
 		Err: client.ErrNotAcquired, Code: "not-acquired", Status: http.StatusConflict, Exit: ExitNotAcquired,
 		Cause:  "Another client held the lock, and `--try` was set or `--wait` expired.",
@@ -41,7 +41,7 @@ var Troubles = []Trouble{
 	{
 		Err: client.ErrUnauthenticated, Code: "unauthenticated", Status: http.StatusUnauthorized, Exit: ExitDenied,
 		Cause:  "The cluster requires authentication.",
-		Remedy: AddIdentity,
+		Remedy: AuthHint,
 	},
 	{
 		Err: client.ErrForbidden, Code: "forbidden", Status: http.StatusForbidden, Exit: ExitDenied,
@@ -127,11 +127,11 @@ var Troubles = []Trouble{
 
 // LookupError returns the first entry of [KnownErrors] that matches err, or a generic failure if
 // none does.
-func TroubleOf(err error) Trouble {
-	for _, info := range Troubles {
+func LookupError(err error) ErrorInfo {
+	for _, info := range KnownErrors {
 		if errors.Is(err, info.Err) {
 			return info
 		}
 	}
-	return Trouble{Exit: ExitFailure, Status: http.StatusInternalServerError, Code: "failure"}
+	return ErrorInfo{Exit: ExitFailure, Status: http.StatusInternalServerError, Code: "failure"}
 }

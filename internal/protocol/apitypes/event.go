@@ -10,31 +10,31 @@ type Event struct {
 	Revision string `json:"revision"`
 	// Current is true if the event describes existing state rather than a change.
 	Current bool `json:"current,omitempty"`
-	*Person
-	Token  uint64 `json:"token,omitempty"`
-	Since  string `json:"since,omitempty"` // start of the hold or wait
-	How    string `json:"how,omitempty"`
-	Reason string `json:"reason,omitempty"`
-	By     string `json:"by,omitempty"`
-	Until  string `json:"until,omitempty"`
-	Slots  int    `json:"slots,omitempty"`
-	More   int    `json:"more,omitempty"`
+	*ClientInfo
+	Token     uint64 `json:"token,omitempty"`
+	Since     string `json:"since,omitempty"` // start of the hold or wait
+	EndReason string `json:"how,omitempty"`
+	Reason    string `json:"reason,omitempty"`
+	By        string `json:"by,omitempty"`
+	Until     string `json:"until,omitempty"`
+	Slots     int    `json:"slots,omitempty"`
+	More      int    `json:"more,omitempty"`
 	Value
 }
 
 // NewEvent converts a watch event to its JSON type.
-func EventOf(e client.Event) Event {
+func NewEvent(e client.Event) Event {
 	out := Event{
-		Time: Exactly(e.At), Event: e.Kind.String(), Name: e.Name, Revision: e.Revision.String(), Current: e.Current,
-		Token: e.Token, Reason: e.Reason, By: e.By, Until: Exactly(e.Until), Slots: e.Slots,
-		More: e.More, Value: ValueOf(e.Value),
+		Time: FormatTimeMillis(e.At), Event: e.Kind.String(), Name: e.Name, Revision: e.Revision.String(), Current: e.Current,
+		Token: e.Token, Reason: e.Reason, By: e.By, Until: FormatTimeMillis(e.Until), Slots: e.Slots,
+		More: e.More, Value: NewValue(e.Value),
 	}
 	if e.Name != "" && e.Kind != client.EventSlotsSet {
-		info := PersonOf(e.Person, e.Session, e.Mode)
-		out.Person, out.Since = &info, Exactly(e.Since)
+		info := NewClientInfo(e.Person, e.Session, e.Mode)
+		out.ClientInfo, out.Since = &info, FormatTimeMillis(e.Since)
 	}
-	if e.How != client.HowUnknown {
-		out.How = e.How.String()
+	if e.How != client.EndUnknown {
+		out.EndReason = e.How.String()
 	}
 	return out
 }

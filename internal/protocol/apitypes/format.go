@@ -10,11 +10,11 @@ import (
 func Milliseconds(d time.Duration) int64 { return d.Milliseconds() }
 
 // FormatTime formats t as RFC 3339 in UTC, with a precision of one second.
-func Moment(t time.Time) string { return t.UTC().Format(time.RFC3339) }
+func FormatTime(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
 // FormatTimeMillis is like [FormatTime], with a precision of one millisecond. It returns "" for the
 // zero time.
-func Exactly(t time.Time) string {
+func FormatTimeMillis(t time.Time) string {
 	if t.IsZero() {
 		return ""
 	}
@@ -22,16 +22,16 @@ func Exactly(t time.Time) string {
 }
 
 // ApproxDuration formats d for display, rounded to at most two units, such as "3h5m".
-func About(d time.Duration) string {
+func ApproxDuration(d time.Duration) string {
 	switch {
 	case d < time.Second:
 		return d.Round(time.Millisecond).String()
 	case d < time.Minute:
 		return d.Round(100 * time.Millisecond).String()
 	case d < time.Hour:
-		return Short(d.Round(time.Second))
+		return FormatDuration(d.Round(time.Second))
 	case d < 48*time.Hour:
-		return Short(d.Round(time.Minute))
+		return FormatDuration(d.Round(time.Minute))
 	default:
 		hours := int64(d / time.Hour)
 		return fmt.Sprintf("%dd%dh", hours/24, hours%24)
@@ -40,7 +40,7 @@ func About(d time.Duration) string {
 
 // FormatDuration is like [time.Duration.String], but omits trailing zero units: "1h" instead of
 // "1h0m0s".
-func Short(d time.Duration) string {
+func FormatDuration(d time.Duration) string {
 	s := d.String()
 	if strings.HasSuffix(s, "m0s") {
 		s = strings.TrimSuffix(s, "0s")
@@ -52,7 +52,7 @@ func Short(d time.Duration) string {
 }
 
 // QuoteList returns the quoted names, separated by commas.
-func Quoted(names []string) string {
+func QuoteList(names []string) string {
 	quoted := make([]string, len(names))
 	for i, n := range names {
 		quoted[i] = fmt.Sprintf("%q", n)

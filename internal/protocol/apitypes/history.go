@@ -23,7 +23,7 @@ type Contention struct {
 }
 
 // NewTop converts a contention report to its JSON type.
-func TopOf(t client.Top) Top {
+func NewTop(t client.Top) Top {
 	out := Top{Window: Milliseconds(t.Window), Locks: []Contention{}}
 	for _, l := range t.Locks {
 		out.Locks = append(out.Locks, Contention{
@@ -53,7 +53,7 @@ type History struct {
 
 // PastHold is an entry in a [History].
 type PastHold struct {
-	Person
+	ClientInfo
 	Token     uint64 `json:"token"`
 	StartedAt string `json:"began"`
 	EndedAt   string `json:"ended,omitempty"` // empty if the hold is active
@@ -61,12 +61,12 @@ type PastHold struct {
 }
 
 // NewHistory converts a lock's history to its JSON type.
-func HistoryOf(h client.History) History {
-	out := History{Name: h.Name, Since: Moment(h.Since), Silent: append([]string{}, h.Silent...), Holds: []PastHold{}}
+func NewHistory(h client.History) History {
+	out := History{Name: h.Name, Since: FormatTime(h.Since), Silent: append([]string{}, h.Silent...), Holds: []PastHold{}}
 	for _, p := range h.Holds {
-		hold := PastHold{Person: PersonOf(p.Person, p.Session, p.Mode), Token: p.Token, StartedAt: Moment(p.Began)}
-		if p.How != client.HowUnknown {
-			hold.EndedAt, hold.EndReason = Moment(p.Ended), p.How.String()
+		hold := PastHold{ClientInfo: NewClientInfo(p.Person, p.Session, p.Mode), Token: p.Token, StartedAt: FormatTime(p.Began)}
+		if p.How != client.EndUnknown {
+			hold.EndedAt, hold.EndReason = FormatTime(p.Ended), p.How.String()
 		}
 		out.Holds = append(out.Holds, hold)
 	}

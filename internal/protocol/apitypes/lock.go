@@ -19,7 +19,7 @@ type Summary struct {
 
 // HeldSummary describes a lock in a listing that is filtered by holder. It includes the first
 // matching holder.
-type Held struct {
+type HeldSummary struct {
 	Summary
 	Identity string `json:"identity"`
 	Host     string `json:"host"`
@@ -39,7 +39,7 @@ type Lock struct {
 }
 
 // ClientInfo identifies the client that holds or waits for a lock, and the mode of its request.
-type Person struct {
+type ClientInfo struct {
 	Identity string `json:"identity"`
 	Host     string `json:"host"`
 	PID      int    `json:"pid"`
@@ -49,7 +49,7 @@ type Person struct {
 
 // Holder is the JSON form of [client.Holder]. It omits some fields; TestHolderFields lists them.
 type Holder struct {
-	Person
+	ClientInfo
 	Token     uint64   `json:"token"`
 	HeldFor   int64    `json:"held_ms"`
 	EndsIn    int64    `json:"left_ms,omitempty"` // remaining time of the lease or lock-delay
@@ -61,7 +61,7 @@ type Holder struct {
 
 // Waiter is the JSON form of [client.Waiter]. It omits some fields; TestWaiterFields lists them.
 type Waiter struct {
-	Person
+	ClientInfo
 	WaitedFor  int64    `json:"waited_ms"`
 	TimesOutIn int64    `json:"left_ms,omitempty"` // 0 if the wait has no timeout
 	Names      []string `json:"names"`
@@ -76,7 +76,7 @@ type Value struct {
 }
 
 // NewValue converts a value to its JSON type.
-func ValueOf(v []byte) Value {
+func NewValue(v []byte) Value {
 	if utf8.Valid(v) {
 		return Value{Text: string(v)}
 	}
@@ -84,8 +84,8 @@ func ValueOf(v []byte) Value {
 }
 
 // NewClientInfo returns the description of a holder or waiter. The session ID is zero for a lease.
-func PersonOf(p client.Person, s client.SessionID, m client.Mode) Person {
-	info := Person{Identity: p.Identity, Host: p.Host, PID: p.PID, Mode: m.String()}
+func NewClientInfo(p client.Person, s client.SessionID, m client.Mode) ClientInfo {
+	info := ClientInfo{Identity: p.Identity, Host: p.Host, PID: p.PID, Mode: m.String()}
 	if s != (client.SessionID{}) {
 		info.Session = s.String()
 	}
@@ -93,13 +93,13 @@ func PersonOf(p client.Person, s client.SessionID, m client.Mode) Person {
 }
 
 // NewSummary converts a listed lock to its JSON type.
-func SummaryOf(s client.Summary) Summary {
+func NewSummary(s client.Summary) Summary {
 	return Summary{s.Name, kindName(s.Slots), s.Slots, s.Held, s.Waiting, s.Newest}
 }
 
 // NewHeldSummary is like [NewSummary], but includes the holder that matched the filter.
-func HeldOf(s client.Summary) Held {
-	return Held{SummaryOf(s), s.Holder.Identity, s.Holder.Host, s.Holder.PID, Milliseconds(s.HeldFor)}
+func NewHeldSummary(s client.Summary) HeldSummary {
+	return HeldSummary{NewSummary(s), s.Holder.Identity, s.Holder.Host, s.Holder.PID, Milliseconds(s.HeldFor)}
 }
 
 func kindName(slots int) string {
@@ -110,7 +110,7 @@ func kindName(slots int) string {
 }
 
 // NewLock converts a lock to its JSON type.
-func LockOf(info client.LockInfo) Lock {
+func NewLock(info client.LockInfo) Lock {
 	lock := Lock{
 		Summary: Summary{info.Name, kindName(info.Slots), info.Slots, info.Held, info.Waiting, info.Newest},
 		Floor:   info.Floor, Previous: info.Last.How.String(), Index: info.Index, Age: Milliseconds(info.Age),
@@ -118,10 +118,10 @@ func LockOf(info client.LockInfo) Lock {
 	}
 	for _, h := range info.Holders {
 		holder := Holder{
-			Person: PersonOf(h.Person, h.Session, h.Mode), Token: h.Token, HeldFor: Milliseconds(h.Since),
-			EndsIn: Milliseconds(h.Left), Names: h.Names, Value: ValueOf(h.Value),
+			ClientInfo: NewClientInfo(h.Person, h.Session, h.Mode), Token: h.Token, HeldFor: Milliseconds(h.Since),
+			EndsIn: Milliseconds(h.Left), Names: h.Names, Value: NewValue(h.Value),
 		}
-		if h.Ended != client.HowUnknown {
+		if h.Ended != client.EndUnknown {
 			holder.EndReason = h.Ended.String()
 		}
 		if h.Lease != (client.LeaseID{}) {
@@ -131,7 +131,7 @@ func LockOf(info client.LockInfo) Lock {
 	}
 	for _, w := range info.Waiters {
 		lock.Waiters = append(lock.Waiters, Waiter{
-			Person: PersonOf(
+			ClientInfo: NewClientInfo(
 				w.Person,
 				w.Session,
 				w.Mode,
@@ -139,7 +139,7 @@ func LockOf(info client.LockInfo) Lock {
 			WaitedFor:  Milliseconds(w.Since),
 			TimesOutIn: Milliseconds(w.Left),
 			Names:      w.Names,
-			Value:      ValueOf(w.Value),
+			Value:      NewValue(w.Value),
 		})
 	}
 	return lock
@@ -155,7 +155,7 @@ type Check struct {
 }
 
 // NewCheck converts a token and the result of its check to their JSON type.
-func CheckOf(t client.NamedToken, c client.Check) Check {
+func NewCheck(t client.NamedToken, c client.Check) Check {
 	return Check{t.Name, t.Token, c.Validity.String(), c.Newest, c.Floor}
 }
 
@@ -171,6 +171,6 @@ type Session struct {
 }
 
 // NewSession converts a session to its JSON type.
-func SessionOf(s client.SessionInfo) Session {
+func NewSession(s client.SessionInfo) Session {
 	return Session{s.ID.String(), s.Identity, s.Host, s.PID, Milliseconds(s.TTL), Milliseconds(s.Grace), s.Index}
 }

@@ -46,7 +46,7 @@ func TestWaiterFields(t *testing.T) {
 func checkFields[T any](t *testing.T, omitted map[string]string, lockWith func(T) client.LockInfo) {
 	t.Helper()
 	encode := func(v T) string {
-		b, err := json.Marshal(apitypes.LockOf(lockWith(v)))
+		b, err := json.Marshal(apitypes.NewLock(lockWith(v)))
 		if err != nil {
 			t.Fatal(err)
 		}

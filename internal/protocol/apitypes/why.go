@@ -21,23 +21,23 @@ type Why struct {
 }
 
 // NewWhy converts an explanation to its JSON type.
-func WhyOf(name string, w client.Why) Why {
+func NewWhy(name string, w client.Explanation) Why {
 	return Why{
 		Name:      name,
 		Obstacle:  w.Obstacle.String(),
-		Text:      Reason(w),
+		Text:      Explain(w),
 		ClearsIn:  Milliseconds(w.Left),
 		Elsewhere: append([]string{}, w.Elsewhere...),
 		Ahead:     w.Ahead,
 		Expected:  Milliseconds(w.Expected),
 		Holds:     w.Holds,
-		Lock:      LockOf(w.Lock),
+		Lock:      NewLock(w.Lock),
 	}
 }
 
 // Explain returns a sentence that explains why a request cannot be granted, including the length of
 // the queue.
-func Reason(w client.Why) string {
+func Explain(w client.Explanation) string {
 	queue := ""
 	if w.Lock.Waiting > 0 {
 		queue = fmt.Sprintf("; %d in the queue", w.Lock.Waiting)
@@ -45,18 +45,18 @@ func Reason(w client.Why) string {
 	if len(w.Lock.Waiters) > 0 && w.Obstacle != client.ObstacleQueue {
 		queue += ", first " + w.Lock.Waiters[0].Identity
 	}
-	return Obstacle(w, queue)
+	return ExplainObstacle(w, queue)
 }
 
 // ExplainObstacle is like [Explain], but the caller supplies the description of the queue. It is
 // appended unless the obstacle is unrelated to the queue.
-func Obstacle(w client.Why, queue string) string {
+func ExplainObstacle(w client.Explanation, queue string) string {
 	name := fmt.Sprintf("%q", w.Lock.Name)
 	switch w.Obstacle {
 	case client.ObstacleNone:
 		return name + " is free: a request would be granted now"
 	case client.ObstacleRestore:
-		return "the cluster was restored and will not grant locks for another " + About(w.Left)
+		return "the cluster was restored and will not grant locks for another " + ApproxDuration(w.Left)
 	case client.ObstacleKind:
 		return fmt.Sprintf(
 			"%s is in use as %s; the kind and number of slots must match",
@@ -64,24 +64,24 @@ func Obstacle(w client.Why, queue string) string {
 			describeKind(w.Lock.Slots),
 		)
 	case client.ObstacleHeld:
-		text := name + " is held by " + HoldersOf(w.Lock.Holders, w.Lock.Held)
+		text := name + " is held by " + DescribeHolders(w.Lock.Holders, w.Lock.Held)
 		if w.Lock.Slots > 0 {
 			text = fmt.Sprintf(
 				"all %d slots of %s are held by %s",
 				w.Lock.Slots,
 				name,
-				HoldersOf(w.Lock.Holders, w.Lock.Held),
+				DescribeHolders(w.Lock.Holders, w.Lock.Held),
 			)
 		}
 		if w.Left > 0 {
-			text += ", for at most another " + About(w.Left)
+			text += ", for at most another " + ApproxDuration(w.Left)
 		}
 		return text + queue
 	case client.ObstacleDelay:
 		return fmt.Sprintf(
 			"the previous hold was lost, so %s is in lock-delay for another %s%s",
 			name,
-			About(w.Left),
+			ApproxDuration(w.Left),
 			queue,
 		)
 	case client.ObstacleQueue:
@@ -94,7 +94,7 @@ func Obstacle(w client.Why, queue string) string {
 				"%s is first in the queue for %s and is also waiting for %s%s",
 				first,
 				name,
-				Quoted(w.Elsewhere),
+				QuoteList(w.Elsewhere),
 				queue,
 			)
 		}
@@ -112,11 +112,11 @@ func describeKind(slots int) string {
 }
 
 // DescribeHolders names the first holder and counts the rest. The total may exceed len(holders).
-func HoldersOf(holders []client.Holder, total int) string {
+func DescribeHolders(holders []client.Holder, total int) string {
 	if len(holders) == 0 {
 		return "other clients"
 	}
-	text := fmt.Sprintf("%s for %s", holders[0].Identity, About(holders[0].Since))
+	text := fmt.Sprintf("%s for %s", holders[0].Identity, ApproxDuration(holders[0].Since))
 	if more := total - 1; more > 0 {
 		text += fmt.Sprintf(" and %d more", more)
 	}

@@ -7,14 +7,14 @@ type EventKind uint8
 
 // Event kinds.
 const (
-	AllTold    EventKind = 0 // all events up to this revision were delivered
-	HoldBegan  EventKind = 1 // the lock was granted
-	HoldEnded  EventKind = 2 // a hold ended
-	WaitBegan  EventKind = 3 // a request joined the queue
-	WaitFailed EventKind = 4 // a request left the queue without a grant
-	ValueSet   EventKind = 5 // the holder replaced its value
-	BreakBegan EventKind = 6 // an operator set a deadline for a hold to end
-	SlotsSet   EventKind = 7 // an operator set the number of slots
+	Progress     EventKind = 0 // all events up to this revision were delivered
+	HoldStarted  EventKind = 1 // the lock was granted
+	HoldEnded    EventKind = 2 // a hold ended
+	WaitStarted  EventKind = 3 // a request joined the queue
+	WaitFailed   EventKind = 4 // a request left the queue without a grant
+	ValueSet     EventKind = 5 // the holder replaced its value
+	BreakStarted EventKind = 6 // an operator set a deadline for a hold to end
+	SlotsSet     EventKind = 7 // an operator set the number of slots
 	// Resync means that earlier events are invalid. Clients derive it from the Resync message.
 	Resync EventKind = 255
 )
@@ -23,19 +23,19 @@ const (
 // formatted as "event-N".
 func (k EventKind) String() string {
 	switch k {
-	case AllTold:
+	case Progress:
 		return "current"
-	case HoldBegan:
+	case HoldStarted:
 		return "granted"
 	case HoldEnded:
 		return "ended"
-	case WaitBegan:
+	case WaitStarted:
 		return "waiting"
 	case WaitFailed:
 		return "gave-up"
 	case ValueSet:
 		return "value"
-	case BreakBegan:
+	case BreakStarted:
 		return "breaking"
 	case SlotsSet:
 		return "slots"

@@ -23,28 +23,28 @@ const (
 func (m Mode) String() string { return enumName(int(m), "", "exclusive", "shared", "slot") }
 
 // EndReason is the reason that a hold or session ended.
-type How uint8
+type EndReason uint8
 
 // End reasons.
 const (
-	NotEnded  How = 0 // not ended, or no previous hold is recorded
-	Released  How = 1 // released by the holder, or canceled
-	Closed    How = 2 // the session was closed
-	Expired   How = 3 // the session or lease expired
-	Broken    How = 4 // broken by an operator
-	HandedOn  How = 5 // the lease was taken over by a successor
-	Forgotten How = 6 // the session was discarded with its cluster incarnation
+	NotEnded   EndReason = 0 // not ended, or no previous hold is recorded
+	Released   EndReason = 1 // released by the holder, or canceled
+	Closed     EndReason = 2 // the session was closed
+	Expired    EndReason = 3 // the session or lease expired
+	Broken     EndReason = 4 // broken by an operator
+	HandedOver EndReason = 5 // the lease was taken over by a successor
+	Forgotten  EndReason = 6 // the session was discarded with its cluster incarnation
 )
 
 // String returns the name of the end reason.
-func (h How) String() string {
+func (h EndReason) String() string {
 	return enumName(int(h), "unknown", "released", "closed", "expired", "broken", "handed on", "forgotten")
 }
 
 // Ending describes how the previous hold of a lock ended.
 type Ending struct {
-	How   How    // end reason; 0 if no previous hold is recorded
-	Token uint64 // fencing token of the previous hold
+	How   EndReason // end reason; 0 if no previous hold is recorded
+	Token uint64    // fencing token of the previous hold
 }
 
 // Validity is the status of a fencing token.
@@ -72,13 +72,13 @@ type Obstacle uint8
 
 // Obstacles, in the order in which the lock table checks for them.
 const (
-	NothingTold   Obstacle = 0 // the node's release does not report obstacles
-	NoObstacle    Obstacle = 1 // the request would be granted immediately
-	NoGrants      Obstacle = 2 // the cluster was restored and grants no locks yet
-	OtherKind     Obstacle = 3 // the name is in use as a different kind of lock
-	HeldByOthers  Obstacle = 4 // the lock has conflicting holders
-	DelayedByLoss Obstacle = 5 // the lock-delay of a lost hold is in effect
-	OthersFirst   Obstacle = 6 // earlier requests are queued
+	ObstacleUnknown Obstacle = 0 // the node's release does not report obstacles
+	NoObstacle      Obstacle = 1 // the request would be granted immediately
+	Embargoed       Obstacle = 2 // the cluster was restored and grants no locks yet
+	KindMismatch    Obstacle = 3 // the name is in use as a different kind of lock
+	HeldByOthers    Obstacle = 4 // the lock has conflicting holders
+	LockDelay       Obstacle = 5 // the lock-delay of a lost hold is in effect
+	WaitersAhead    Obstacle = 6 // earlier requests are queued
 )
 
 // String returns the name of the obstacle.

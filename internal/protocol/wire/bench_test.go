@@ -48,7 +48,7 @@ func BenchmarkStream(b *testing.B) {
 	for _, m := range commonMessages() {
 		b.Run(m.Type().String(), func(b *testing.B) {
 			var stream bytes.Buffer
-			w, r := frames.NewWriter(&stream), wire.NewReader(&stream, wire.FrameMax)
+			w, r := frames.NewWriter(&stream), wire.NewReader(&stream, wire.MaxFrameSize)
 			b.ReportAllocs()
 			for n := 0; b.Loop(); n++ {
 				if err := w.Write(m); err != nil {
@@ -74,7 +74,7 @@ func BenchmarkStream(b *testing.B) {
 func commonMessages() (messages []wire.Message) {
 	for _, m := range examples() {
 		switch m.Type() {
-		case wire.TypeAcquire, wire.TypeRelease, wire.TypeReply, wire.TypeKeepAlive, wire.TypeKeepAliveAnswer:
+		case wire.TypeAcquire, wire.TypeRelease, wire.TypeReply, wire.TypeKeepAlive, wire.TypeKeepAliveResponse:
 			messages = append(messages, m)
 		default:
 		}

@@ -28,7 +28,7 @@ const (
 	TooManyHolds   Code = 17 // the session has the maximum number of holds
 	TooManyWaits   Code = 18 // the session has the maximum number of waits
 	TooManyWaiters Code = 19 // the lock has the maximum number of waiters
-	TooManyHere    Code = 20 // the session has too many holds and waits on this lock
+	TooManyPerLock Code = 20 // the session has too many holds and waits on this lock
 	Deadlock       Code = 22 // the request would wait for itself; see cycle
 	BeingBroken    Code = 23 // a broken lease cannot be taken over or renewed past its grace
 )
@@ -53,26 +53,26 @@ const (
 )
 
 // RetryPolicy specifies how a client reacts to a [Code].
-type Advice uint8
+type RetryPolicy uint8
 
 // Retry policies.
 const (
-	Final     Advice = 1 // the result is final, and a retry would not change it
-	Again     Advice = 2 // retry with the same seq after Failure.RetryAfter
-	Elsewhere Advice = 3 // retry with the same seq on another node
-	Follows   Advice = 4 // the final outcome arrives later
+	Final          RetryPolicy = 1 // the result is final, and a retry would not change it
+	RetryLater     RetryPolicy = 2 // retry with the same seq after Failure.RetryAfter
+	RetryElsewhere RetryPolicy = 3 // retry with the same seq on another node
+	Pending        RetryPolicy = 4 // the final outcome arrives later
 )
 
 // codes holds the name and retry policy of each code. The names appear in metrics and must not
 // change.
 var codes = map[Code]struct {
 	name   string
-	policy Advice
+	policy RetryPolicy
 }{
 	OK:             {"ok", Final},
 	Granted:        {"granted", Final},
 	Reentered:      {"reentered", Final},
-	Queued:         {"queued", Follows},
+	Queued:         {"queued", Pending},
 	Held:           {"held", Final},
 	TimedOut:       {"timed out", Final},
 	Cancelled:      {"cancelled", Final},
@@ -88,7 +88,7 @@ var codes = map[Code]struct {
 	TooManyHolds:   {"too many holds", Final},
 	TooManyWaits:   {"too many waits", Final},
 	TooManyWaiters: {"too many waiters", Final},
-	TooManyHere:    {"too many of the session here", Final},
+	TooManyPerLock: {"too many of the session here", Final},
 	Deadlock:       {"deadlock", Final},
 	BeingBroken:    {"being broken", Final},
 
@@ -99,18 +99,18 @@ var codes = map[Code]struct {
 	WrongCluster:    {"wrong cluster", Final},
 	Unauthenticated: {"unauthenticated", Final},
 	Forbidden:       {"forbidden", Final},
-	Overloaded:      {"overloaded", Again},
-	DiskFull:        {"disk full", Again},
-	NoLeader:        {"no leader", Elsewhere},
-	Interrupted:     {"interrupted", Elsewhere},
-	ShuttingDown:    {"shutting down", Elsewhere},
-	OutOfStep:       {"out of step", Elsewhere},
-	TooSlow:         {"too slow", Elsewhere},
+	Overloaded:      {"overloaded", RetryLater},
+	DiskFull:        {"disk full", RetryLater},
+	NoLeader:        {"no leader", RetryElsewhere},
+	Interrupted:     {"interrupted", RetryElsewhere},
+	ShuttingDown:    {"shutting down", RetryElsewhere},
+	OutOfStep:       {"out of step", RetryElsewhere},
+	TooSlow:         {"too slow", RetryElsewhere},
 	StateFull:       {"state full", Final},
 }
 
 // RetryPolicy returns the retry policy for c. Unknown codes are final.
-func (c Code) Advice() Advice {
+func (c Code) RetryPolicy() RetryPolicy {
 	if info, ok := codes[c]; ok {
 		return info.policy
 	}
@@ -119,7 +119,7 @@ func (c Code) Advice() Advice {
 
 // IsFailure reports whether c is a failure reported by a node, as opposed to an outcome from the
 // log.
-func (c Code) Failed() bool { return c >= Malformed }
+func (c Code) IsFailure() bool { return c >= Malformed }
 
 // String returns the name of the code.
 func (c Code) String() string {
@@ -129,12 +129,12 @@ func (c Code) String() string {
 	return "code " + strconv.Itoa(int(c))
 }
 
-var policyNames = map[Advice]string{
-	Final:     "final",
-	Again:     "retry later",
-	Elsewhere: "retry on another node",
-	Follows:   "wait for the outcome",
+var policyNames = map[RetryPolicy]string{
+	Final:          "final",
+	RetryLater:     "retry later",
+	RetryElsewhere: "retry on another node",
+	Pending:        "wait for the outcome",
 }
 
 // String returns a description of the policy.
-func (a Advice) String() string { return policyNames[a] }
+func (a RetryPolicy) String() string { return policyNames[a] }

@@ -10,7 +10,7 @@ import (
 
 // MaxFrameSize is the maximum size of a frame in bytes. It includes the type byte but not the
 // length prefix.
-const FrameMax = 1 << 20
+const MaxFrameSize = 1 << 20
 
 // headerSize is the size of the length prefix and the type byte.
 const headerSize = 4 + 1
@@ -32,8 +32,8 @@ func Append(b []byte, m Message) ([]byte, error) {
 	e.schema.encode(&w, reflect.ValueOf(m).UnsafePointer())
 	framed := w.b
 	body := framed[start+headerSize:]
-	if len(body)+1 > FrameMax {
-		return b, fmt.Errorf("%w: %s has %d bytes, maximum is %d", ErrFrameTooLarge, e.name, len(body)+1, FrameMax)
+	if len(body)+1 > MaxFrameSize {
+		return b, fmt.Errorf("%w: %s has %d bytes, maximum is %d", ErrFrameTooLarge, e.name, len(body)+1, MaxFrameSize)
 	}
 	if w.invalid { // validate locates the invalid field
 		if err := e.schema.validate(body, e.name); err != nil {

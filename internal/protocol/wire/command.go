@@ -11,15 +11,15 @@ import (
 const Forever = locktypes.Forever
 
 // MaxWindow is the maximum difference between Request.Seq and Request.Acked.
-const WindowMax = session.WindowMax
+const MaxWindow = session.MaxWindow
 
 // Request identifies a command within its session. It makes the command idempotent, so that it can
 // be retried on any node.
 type Request struct {
-	Life  Life     // session ref
-	Seq   uint64   // sequence number, starting at 1; unchanged in retries
-	Acked uint64   // the client has the result of every seq up to this one
-	Seen  []uint64 `wire:"64"` // seqs of waits whose final outcome was received
+	Session Ref      // session ref
+	Seq     uint64   // sequence number, starting at 1; unchanged in retries
+	Acked   uint64   // the client has the result of every seq up to this one
+	Seen    []uint64 `wire:"64"` // seqs of waits whose final outcome was received
 }
 
 // Acquire requests one or more locks. Several locks are granted atomically.

@@ -10,8 +10,8 @@ const Magic = "lockd"
 
 // The range of protocol versions that this package supports.
 const (
-	VersionMin = 1
-	VersionMax = 1
+	MinVersion = 1
+	MaxVersion = 1
 )
 
 // Role identifies the kind of peer that opened a connection.
@@ -26,21 +26,21 @@ const (
 // Hello is the first message on a connection. The side that opened the connection sends it, and
 // must send nothing else until it receives Welcome or Goodbye.
 type Hello struct {
-	Magic       string `wire:"=5"` // always "lockd"
-	VersionMin  uint64 // oldest protocol version that the sender supports
-	VersionMax  uint64 // newest protocol version that the sender supports
-	Role        Role   // 1: client, 2: node
-	Cluster     ID     // expected cluster ID; zero accepts any cluster
-	Incarnation ID     // expected cluster incarnation; zero accepts any
-	Agent       string `wire:"128"`  // name and version of the sending software
-	Credential  []byte `wire:"8192"` // authentication credential; nil if none
-	Node        uint64 // node ID; 0 for clients
-	Directory   uint64 // incarnation of the node's data directory; 0 for clients
-	Boot        uint64 // random ID generated at node startup; 0 for clients
+	Magic           string `wire:"=5"` // always "lockd"
+	MinVersion      uint64 // oldest protocol version that the sender supports
+	MaxVersion      uint64 // newest protocol version that the sender supports
+	Role            Role   // 1: client, 2: node
+	Cluster         ID     // expected cluster ID; zero accepts any cluster
+	Incarnation     ID     // expected cluster incarnation; zero accepts any
+	Agent           string `wire:"128"`  // name and version of the sending software
+	Credential      []byte `wire:"8192"` // authentication credential; nil if none
+	Node            uint64 // node ID; 0 for clients
+	NodeIncarnation uint64 // incarnation of the node's data directory; 0 for clients
+	BootID          uint64 // random ID generated at node startup; 0 for clients
 
 	// Sessionless is true if the client will not use a session on this connection. A node at its
 	// connection limit still admits a few such connections, so that reads remain possible.
-	Visitor bool `optional:"true"`
+	Sessionless bool `optional:"true"`
 }
 
 // Type returns [TypeHello].
@@ -52,10 +52,10 @@ func (h *Hello) Version() (uint64, error) {
 	if h.Magic != Magic {
 		return 0, fmt.Errorf("wire: invalid magic %q in Hello, expected %q", h.Magic, Magic)
 	}
-	v := min(h.VersionMax, VersionMax)
-	if v < max(h.VersionMin, VersionMin) {
+	v := min(h.MaxVersion, MaxVersion)
+	if v < max(h.MinVersion, MinVersion) {
 		return 0, fmt.Errorf("wire: no common protocol version: peer supports %d to %d, this side supports %d to %d",
-			h.VersionMin, h.VersionMax, VersionMin, VersionMax)
+			h.MinVersion, h.MaxVersion, MinVersion, MaxVersion)
 	}
 	return v, nil
 }
@@ -68,7 +68,7 @@ type Welcome struct {
 	// entries may have been lost. A change ends all sessions.
 	Incarnation ID
 	Node        uint64        // ID of the responding node
-	Boot        uint64        // random ID generated at node startup
+	BootID      uint64        // random ID generated at node startup
 	Clock       time.Duration // the node's view of cluster time
 	Limits      Limits        // limits of the cluster
 	Leader      uint64        // node ID of the leader; 0 if unknown
@@ -88,19 +88,19 @@ type Node struct {
 
 // Limits holds the limits of a cluster. Requests that exceed a limit are rejected.
 type Limits struct {
-	Frame    uint64        // maximum frame size in bytes
-	InFlight uint64        // maximum number of in-flight requests per connection
-	Name     uint64        // maximum length of a lock name in bytes
-	Names    uint64        // maximum number of names in one Acquire
-	Value    uint64        // maximum length of a value in bytes
-	Metadata uint64        // maximum length of metadata in bytes
-	Window   uint64        // maximum difference between seq and acked
-	TTLMin   time.Duration // minimum session TTL
-	TTLMax   time.Duration // maximum session TTL
-	LeaseMin time.Duration // minimum lease TTL
-	LeaseMax time.Duration // maximum lease TTL
-	WaitMax  time.Duration // maximum finite wait timeout
-	DelayMax time.Duration // maximum lock-delay
+	Frame       uint64        // maximum frame size in bytes
+	InFlight    uint64        // maximum number of in-flight requests per connection
+	Name        uint64        // maximum length of a lock name in bytes
+	Names       uint64        // maximum number of names in one Acquire
+	Value       uint64        // maximum length of a value in bytes
+	Metadata    uint64        // maximum length of metadata in bytes
+	Window      uint64        // maximum difference between seq and acked
+	MinTTL      time.Duration // minimum session TTL
+	MaxTTL      time.Duration // maximum session TTL
+	MinLeaseTTL time.Duration // minimum lease TTL
+	MaxLeaseTTL time.Duration // maximum lease TTL
+	MaxWait     time.Duration // maximum finite wait timeout
+	MaxDelay    time.Duration // maximum lock-delay
 }
 
 // Goodbye is the last message on a connection. It reports why the sender is closing the connection.

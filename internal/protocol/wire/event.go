@@ -9,7 +9,7 @@ import (
 // WaitOver reports the final outcome of a queued Acquire: granted, timed out, canceled or already
 // held. A retry of the Acquire returns the same outcome.
 type WaitOver struct {
-	Life    Life          // session ref
+	Session Ref           // session ref
 	Seq     uint64        // seq of the Acquire
 	Index   uint64        // log index at which the wait ended
 	Clock   time.Duration // cluster time
@@ -22,12 +22,12 @@ func (*WaitOver) Type() Type { return TypeWaitOver }
 // Revoked notifies a holder that its hold ended without being released. If Pending is set, the hold
 // is being broken but has not ended yet. A hold of several locks produces one message per lock.
 type Revoked struct {
-	Life  Life          // session ref; zero for a lease
-	Name  string        `wire:"512"` // lock name
-	Token uint64        // fencing token of the hold
-	How   locktypes.How // 3: expired (lease), 4: broken, 5: handed over (lease)
-	Index uint64        // log index at which the hold ended
-	Clock time.Duration // cluster time
+	Session   Ref                 // session ref; zero for a lease
+	Name      string              `wire:"512"` // lock name
+	Token     uint64              // fencing token of the hold
+	EndReason locktypes.EndReason // 3: expired (lease), 4: broken, 5: handed over (lease)
+	Index     uint64              // log index at which the hold ended
+	Clock     time.Duration       // cluster time
 
 	// Pending is true if the hold is still valid and the holder must release it within the grace
 	// period. A client that does not support this field must stop using the lock immediately.
@@ -42,10 +42,10 @@ func (*Revoked) Type() Type { return TypeRevoked }
 
 // SessionEnded notifies a client that its session has ended, along with its holds and waits.
 type SessionEnded struct {
-	Life  Life          // session ref
-	How   locktypes.How // 2: closed, 3: expired, 4: broken, 6: forgotten
-	Index uint64        // log index at which the session ended
-	Clock time.Duration // cluster time
+	Session   Ref                 // session ref
+	EndReason locktypes.EndReason // 2: closed, 3: expired, 4: broken, 6: forgotten
+	Index     uint64              // log index at which the session ended
+	Clock     time.Duration       // cluster time
 }
 
 // Type returns [TypeSessionEnded].
@@ -54,11 +54,11 @@ func (*SessionEnded) Type() Type { return TypeSessionEnded }
 // Nominated notifies a waiter that it will receive a lock when the holder releases it. The waiter
 // prepares and then sends Ready.
 type Nominated struct {
-	Life  Life          // session ref
-	Seq   uint64        // seq of the Acquire
-	Name  string        `wire:"512"` // lock name
-	Index uint64        // log index of the nomination
-	Clock time.Duration // cluster time
+	Session Ref           // session ref
+	Seq     uint64        // seq of the Acquire
+	Name    string        `wire:"512"` // lock name
+	Index   uint64        // log index of the nomination
+	Clock   time.Duration // cluster time
 }
 
 // Type returns [TypeNominated].
@@ -66,11 +66,11 @@ func (*Nominated) Type() Type { return TypeNominated }
 
 // SuccessorReady notifies a holder that the waiter it nominated is prepared to take over.
 type SuccessorReady struct {
-	Life  Life          // session ref
-	Name  string        `wire:"512"` // lock name
-	Token uint64        // fencing token of the hold
-	Index uint64        // log index of the Ready command
-	Clock time.Duration // cluster time
+	Session Ref           // session ref
+	Name    string        `wire:"512"` // lock name
+	Token   uint64        // fencing token of the hold
+	Index   uint64        // log index of the Ready command
+	Clock   time.Duration // cluster time
 }
 
 // Type returns [TypeSuccessorReady].

@@ -58,7 +58,7 @@ func FuzzStream(f *testing.F) {
 
 // readAll returns the valid messages of known types in stream.
 func readAll(t *testing.T, stream []byte) (messages []wire.Message) {
-	r := wire.NewReader(bytes.NewReader(stream), wire.FrameMax)
+	r := wire.NewReader(bytes.NewReader(stream), wire.MaxFrameSize)
 	for {
 		m, err := r.Read()
 		var bodyErr *wire.BodyError
@@ -68,7 +68,7 @@ func readAll(t *testing.T, stream []byte) (messages []wire.Message) {
 			if !errors.As(err, &formatErr) || formatErr.Problem == "" || formatErr.Message == "" {
 				t.Fatalf("got error %v, want a FormatError with a message name and a problem", err)
 			}
-		case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, wire.ErrOutOfStep):
+		case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, wire.ErrFraming):
 			return messages
 		case err != nil:
 			t.Fatal(err)
@@ -147,7 +147,7 @@ func TestUnknownFieldsDoNotAllocate(t *testing.T) {
 		"longer":     {0xc7, 3, 7, 1, 2, 3},
 		"floats":     {0xca, 0, 0, 0, 0},
 	} {
-		n := wire.FrameMax / 2 / len(element)
+		n := wire.MaxFrameSize / 2 / len(element)
 		body := binary.BigEndian.AppendUint32([]byte{0x93, 5, 0xc0, 0xdd}, uint32(n))
 		body = append(body, bytes.Repeat(element, n)...)
 		var m wire.Message

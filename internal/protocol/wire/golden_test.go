@@ -105,12 +105,12 @@ func TestConstantsMatchLockTable(t *testing.T) {
 		{"renewed", wire.Renewed, session.Renewed},
 		{"not renewed", wire.NotRenewed, session.NotRenewed},
 		{"ended", wire.Ended, session.Unknown},
-		{"hold started", locktypes.HoldBegan, locktable.HoldBegan},
+		{"hold started", locktypes.HoldStarted, locktable.HoldStarted},
 		{"hold ended", locktypes.HoldEnded, locktable.HoldEnded},
-		{"wait started", locktypes.WaitBegan, locktable.WaitBegan},
+		{"wait started", locktypes.WaitStarted, locktable.WaitStarted},
 		{"wait failed", locktypes.WaitFailed, locktable.WaitFailed},
 		{"value set", locktypes.ValueSet, locktable.ValueSet},
-		{"break started", locktypes.BreakBegan, locktable.BreakBegan},
+		{"break started", locktypes.BreakStarted, locktable.BreakStarted},
 		{"slots set", locktypes.SlotsSet, locktable.SlotsSet},
 	}
 	for _, n := range numbers {
@@ -123,13 +123,13 @@ func TestConstantsMatchLockTable(t *testing.T) {
 // TestLargestCommandFits checks that the largest command the lock table accepts fits in both an
 // Acquire and a Forward.
 func TestLargestCommandFits(t *testing.T) {
-	names := make([]string, locktable.NamesMax)
-	seen := make([]uint64, locktable.SeenMax)
+	names := make([]string, locktable.MaxNames)
+	seen := make([]uint64, locktable.MaxSeen)
 	for i := range names {
-		names[i] = fmt.Sprintf("%02d%s", i, strings.Repeat("n", locktable.NameMax-2))
+		names[i] = fmt.Sprintf("%02d%s", i, strings.Repeat("n", locktable.MaxNameLen-2))
 		seen[i] = 1<<64 - 1
 	}
-	value, metadata := make([]byte, locktable.ValueMax), make([]byte, session.MetadataMax)
+	value, metadata := make([]byte, locktable.MaxValueLen), make([]byte, session.MaxMetadata)
 	encodeFrame(t, &wire.Acquire{Request: wire.Request{Seen: seen}, Names: names, Value: value, Metadata: metadata})
 	data := locktable.Encode(&locktable.Acquire{
 		Request: locktable.Request{Seen: seen}, Names: names, Value: value, Metadata: metadata, Wait: locktable.Forever,

@@ -8,7 +8,7 @@ import (
 )
 
 // MaxMetadata is the maximum size of encoded metadata in bytes.
-const MetadataMax = session.MetadataMax
+const MaxMetadata = session.MaxMetadata
 
 // Metadata is the recommended format for the metadata of sessions, holds and waits. It lets tools
 // show the holder of a lock and link to its trace. The cluster treats metadata as opaque bytes.
@@ -34,7 +34,7 @@ func (m *Metadata) Encode() ([]byte, error) {
 // DecodeMetadata decodes b. Clients may use other metadata formats, so callers should tolerate an
 // error.
 func DecodeMetadata(b []byte) (m Metadata, err error) {
-	if len(b) > MetadataMax {
+	if len(b) > MaxMetadata {
 		return m, errors.New("wire: metadata too large")
 	}
 	if err := metadataSchema.validate(b, "Metadata"); err != nil {

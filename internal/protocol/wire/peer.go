@@ -4,9 +4,9 @@ import "time"
 
 // Limits on messages between nodes.
 const (
-	DigestMax  = 16_384    // keepalives per Digest
-	ForwardMax = 4096      // commands per Forward
-	CommandMax = 128 << 10 // bytes per command
+	MaxDigestKeepAlives = 16_384    // keepalives per Digest
+	MaxForwardCommands  = 4096      // commands per Forward
+	MaxCommandSize      = 128 << 10 // bytes per command
 )
 
 // Digest carries a batch of keepalives from a node to the leader. For each session, it contains the
@@ -22,16 +22,16 @@ func (*Digest) Type() Type { return TypeDigest }
 
 // Confirmation is the leader's result for one keepalive.
 type Confirmation struct {
-	Life    Life    // session ref
-	Number  uint64  // keepalive number
-	Verdict Verdict // 1: renewed, 2: not renewed, 3: ended
+	Session Ref             // session ref
+	Number  uint64          // keepalive number
+	Result  KeepAliveResult // 1: renewed, 2: not renewed, 3: ended
 }
 
 // DigestResponse confirms keepalives from one Digest. A Digest may have several responses, each
 // with the read index of its quorum round. Keepalives whose result cannot be determined get no
 // response. The receiving node responds to a client after it has applied the read index and sent
 // the session's events, and only for keepalives in this batch.
-type DigestAnswer struct {
+type DigestResponse struct {
 	Batch         uint64         // batch number of the Digest
 	Index         uint64         // read index of the quorum round
 	Clock         time.Duration  // cluster time
@@ -39,12 +39,12 @@ type DigestAnswer struct {
 }
 
 // Type returns [TypeDigestResponse].
-func (*DigestAnswer) Type() Type { return TypeDigestAnswer }
+func (*DigestResponse) Type() Type { return TypeDigestResponse }
 
 // Disconnected reports to the leader that the connections of some sessions have closed. The node
 // first sends any pending keepalives of those sessions in a Digest.
 type Disconnected struct {
-	Lives []Life `wire:"16384"` // refs of the disconnected sessions
+	Sessions []Ref `wire:"16384"` // refs of the disconnected sessions
 }
 
 // Type returns [TypeDisconnected].
@@ -68,10 +68,10 @@ type Command struct {
 
 // Result is the result of one command in a Forward.
 type Result struct {
-	Place   uint64  // zero-based position of the command in the batch
-	Index   uint64  // log index at which the command was applied; 0 if it was not
-	Known   bool    // true if a failed command is guaranteed to have no effect
-	Outcome Outcome // outcome, or a failure if the code is 100 or higher
+	Position uint64  // zero-based position of the command in the batch
+	Index    uint64  // log index at which the command was applied; 0 if it was not
+	Known    bool    // true if a failed command is guaranteed to have no effect
+	Outcome  Outcome // outcome, or a failure if the code is 100 or higher
 }
 
 // Forwarded returns results for the commands of one Forward. A Forward may have several responses.

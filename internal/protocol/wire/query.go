@@ -8,8 +8,8 @@ import (
 
 // Limits on queries.
 const (
-	TokensMax = 1000 // tokens per CheckTokens
-	MostMax   = 1000 // list entries per response
+	MaxTokens  = 1000 // tokens per CheckTokens
+	MaxEntries = 1000 // list entries per response
 )
 
 // CheckTokens requests the status of fencing tokens. It is always linearizable.
@@ -46,7 +46,7 @@ type Get struct {
 	Stale bool         // true for a stale read; false for a linearizable read
 	Name  string       `wire:"512"` // lock name
 	// MaxEntries is the maximum number of holders, and separately of waiters, to return.
-	Most uint64
+	MaxEntries uint64
 	// Mode is the mode of a hypothetical request. If it is nonzero, the response explains why that
 	// request would have to wait.
 	Mode locktypes.Mode `optional:"true"`
@@ -54,7 +54,7 @@ type Get struct {
 	Limit uint32 `optional:"true"`
 	// Session is the public ref of a session. If that session is waiting for the lock, the forecast
 	// applies to its request.
-	Life Life `optional:"true"`
+	Session Ref `optional:"true"`
 	// Lease is a lease ID. If it is nonzero, only holders with that ID are returned. Older nodes
 	// ignore this field.
 	Lease ID `optional:"true"`
@@ -64,7 +64,7 @@ type Get struct {
 func (*Get) Type() Type { return TypeGet }
 
 // Explanation describes why a new request would not be granted immediately.
-type Why struct {
+type Explanation struct {
 	Obstacle locktypes.Obstacle // reason that the request would wait
 	// Until is the cluster time by which the obstacle will be gone, or 0 if unknown.
 	Until time.Duration
@@ -81,7 +81,7 @@ type Forecast struct {
 	Wait time.Duration
 	// Samples is the number of recent holds used for the estimate, or 0 if there are too few. If it
 	// is nonzero and the wait is 0, the lock has been held for longer than any of them.
-	Holds uint64
+	Samples uint64
 }
 
 // Holder describes a hold in a query response.
@@ -89,12 +89,12 @@ type Holder struct {
 	Token uint64 // fencing token of the hold
 	// Session is the public ref of the session. It is zero for a lease, and for a hold that only
 	// enforces a lock-delay.
-	Life   Life
-	Owner  uint64         // owner within the session
-	Mode   locktypes.Mode // 1: exclusive, 2: shared, 3: slot
-	Since  time.Duration  // cluster time of the grant
-	Levels uint64         // number of times the hold was entered
-	Names  []string       `wire:"64,512"` // all locks of the hold
+	Session Ref
+	Owner   uint64         // owner within the session
+	Mode    locktypes.Mode // 1: exclusive, 2: shared, 3: slot
+	Since   time.Duration  // cluster time of the grant
+	Levels  uint64         // number of times the hold was entered
+	Names   []string       `wire:"64,512"` // all locks of the hold
 	// Lease is the lease ID, or zero. The ID and the token together authorize renewing and
 	// releasing the lease.
 	Lease ID
@@ -103,21 +103,21 @@ type Holder struct {
 	Until time.Duration
 	// EndReason is nonzero if the hold has ended and only its lock-delay keeps the lock
 	// unavailable.
-	Ended    locktypes.How
-	Value    []byte `wire:"65536"` // value of the hold
-	Metadata []byte `wire:"4096"`  // metadata of the holder
+	EndReason locktypes.EndReason
+	Value     []byte `wire:"65536"` // value of the hold
+	Metadata  []byte `wire:"4096"`  // metadata of the holder
 
 	Slots    []uint32 `wire:"1024" optional:"true"` // slot numbers, from 1; may be truncated
 	BrokenBy string   `wire:"256" optional:"true"`  // operator name, for a break
 	Reason   string   `wire:"1024" optional:"true"` // reason for the break
 	// BreakDeadline is the cluster time at which the grace period ends, or 0 if the hold is not
 	// being broken.
-	Ends time.Duration `optional:"true"`
+	BreakDeadline time.Duration `optional:"true"`
 }
 
 // Waiter describes a queued request in a query response.
 type Waiter struct {
-	Life     Life           // public session ref
+	Session  Ref            // public session ref
 	Seq      uint64         // seq of the Acquire
 	Owner    uint64         // owner within the session
 	Mode     locktypes.Mode // 1: exclusive, 2: shared, 3: slot
@@ -147,13 +147,13 @@ type Lock struct {
 // LockReply is the response to Get. Holders and waiters that do not fit in a frame are omitted, but
 // are included in the counts.
 type LockReply struct {
-	ID    uint64        // request ID
-	Index uint64        // read index, or the applied index for a stale read
-	Clock time.Duration // cluster time
-	Age   time.Duration // maximum age of the data in a stale read
-	Found bool          // false if the lock has no holder, waiter or lock-delay
-	Lock  Lock          // the lock; zero if not found
-	Why   Why           `optional:"true"` // set if Get specified a mode
+	ID          uint64        // request ID
+	Index       uint64        // read index, or the applied index for a stale read
+	Clock       time.Duration // cluster time
+	Age         time.Duration // maximum age of the data in a stale read
+	Found       bool          // false if the lock has no holder, waiter or lock-delay
+	Lock        Lock          // the lock; zero if not found
+	Explanation Explanation   `optional:"true"` // set if Get specified a mode
 
 	Forecast Forecast `optional:"true"` // set if Get specified a mode
 }
@@ -170,7 +170,7 @@ type List struct {
 	// After is the name after which the listing starts. To get the next page, use the last name of
 	// the previous response, or its next field.
 	After string `wire:"512"`
-	Most  uint64 // maximum number of locks; 0 means 1000
+	Limit uint64 // maximum number of locks; 0 means 1000
 
 	// Select is true to return only locks with a holder that matches all of the following filters.
 	// Each summary then describes that holder.
@@ -221,7 +221,7 @@ type GetSession struct {
 	Stale bool         // true for a stale read; false for a linearizable read
 	// Session is the ref of the session. If its index is 0, it matches the live session with that
 	// ID or public ID.
-	Life Life
+	Session Ref
 }
 
 // Type returns [TypeGetSession].
@@ -233,7 +233,7 @@ type ListSessions struct {
 	Trace TraceContext // trace context of the caller
 	Stale bool         // true for a stale read; false for a linearizable read
 	After uint64       // index of the last session of the previous page
-	Most  uint64       // maximum number of sessions; 0 means 1000
+	Limit uint64       // maximum number of sessions; 0 means 1000
 }
 
 // Type returns [TypeListSessions].
@@ -241,7 +241,7 @@ func (*ListSessions) Type() Type { return TypeListSessions }
 
 // Session describes a session in a query response.
 type Session struct {
-	Life     Life          // public session ref
+	Ref      Ref           // public session ref
 	TTL      time.Duration // session TTL
 	Grace    time.Duration // disconnect grace period
 	Metadata []byte        `wire:"4096"` // metadata passed to Open
@@ -286,10 +286,10 @@ type HistoryReply struct {
 	Index uint64 // the node's applied index
 	// Window is the period for which the history is complete. Holds that ended earlier may be
 	// missing.
-	Reach time.Duration
+	Window time.Duration
 	// Holds is the list of ended holds in the order in which they ended, followed by the current
 	// holds in token order.
-	Holds []PastHold `wire:"1000"`
+	Holds []HoldRecord `wire:"1000"`
 }
 
 // Type returns [TypeHistoryReply].
@@ -297,14 +297,14 @@ func (*HistoryReply) Type() Type { return TypeHistoryReply }
 
 // HoldRecord describes a past or current hold. Its times are relative to the response, so clocks do
 // not need to be synchronized.
-type PastHold struct {
-	Token    uint64         // fencing token of the hold
-	Life     Life           // public session ref; zero for a lease
-	Mode     locktypes.Mode // 1: exclusive, 2: shared, 3: slot
-	Began    time.Duration  // time since the grant
-	Over     time.Duration  // time since the hold ended
-	Ended    locktypes.How  // end reason; 0 for a current hold
-	Metadata []byte         `wire:"4096"` // metadata of the holder
+type HoldRecord struct {
+	Token      uint64              // fencing token of the hold
+	Session    Ref                 // public session ref; zero for a lease
+	Mode       locktypes.Mode      // 1: exclusive, 2: shared, 3: slot
+	StartedAgo time.Duration       // time since the grant
+	EndedAgo   time.Duration       // time since the hold ended
+	EndReason  locktypes.EndReason // end reason; 0 for a current hold
+	Metadata   []byte              `wire:"4096"` // metadata of the holder
 }
 
 // Top requests the locks with the highest recent total wait time, as recorded by the responding
@@ -312,7 +312,7 @@ type PastHold struct {
 type Top struct {
 	ID    uint64       // request ID
 	Trace TraceContext // trace context of the caller
-	Most  uint64       // maximum number of locks to return
+	Limit uint64       // maximum number of locks to return
 }
 
 // Type returns [TypeTop].
@@ -358,12 +358,12 @@ type StatusReply struct {
 	ClusterVersion uint64 `optional:"true"`
 	// UpgradeBlockers is the list of nodes that prevent a cluster version upgrade, each with a
 	// reason.
-	HeldBackBy []string `wire:"64,256" optional:"true"`
+	UpgradeBlockers []string `wire:"64,256" optional:"true"`
 	// Budgets is the node's resource usage.
 	Budgets []Budget `wire:"32" optional:"true"`
 	// Identities is the caller's usage and quotas. A caller that may see all locks gets the entries
 	// of all identities.
-	Identities []Identity `wire:"1000" optional:"true"`
+	Identities []IdentityUsage `wire:"1000" optional:"true"`
 
 	// HTTP is the HTTP listen address, prefixed with "https://" if it requires TLS. It may also be
 	// "off" or empty.
@@ -380,10 +380,10 @@ type StatusReply struct {
 func (*StatusReply) Type() Type { return TypeStatusReply }
 
 // IdentityUsage reports the usage and quotas of an identity in the node's access rules.
-type Identity struct {
-	Name string `wire:"64"` // identity name
-	Has  Quota  // current usage
-	May  Quota  // quotas; 0 means unlimited
+type IdentityUsage struct {
+	Name  string `wire:"64"` // identity name
+	Used  Quota  // current usage
+	Limit Quota  // quotas; 0 means unlimited
 }
 
 // Quota holds the resource counts or limits of an identity.
@@ -405,13 +405,13 @@ type Budget struct {
 	Limit uint64 // limit, in the same unit
 	// Consumers is the list of top consumers, if available: sessions, then hosts, then lock name
 	// prefixes, each in descending order of usage. The three groups overlap.
-	Users []BudgetUser `wire:"16"`
+	Consumers []BudgetConsumer `wire:"16"`
 }
 
 // BudgetConsumer reports the part of a budget that one session, host or lock name prefix uses.
-type BudgetUser struct {
+type BudgetConsumer struct {
 	Used     uint64 // amount used
-	Life     Life   // public session ref; zero if the consumer is not a session
+	Session  Ref    // public session ref; zero if the consumer is not a session
 	Metadata []byte `wire:"4096"` // metadata of the session
 	// Host is the remote address for the connections budget. Otherwise it is the host name reported
 	// by clients.

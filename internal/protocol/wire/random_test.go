@@ -41,7 +41,7 @@ func TestRandomMessagesRoundTrip(t *testing.T) {
 		if rapid.Bool().Draw(t, "pieces") {
 			src = iotest.HalfReader(src)
 		}
-		r := wire.NewReader(src, wire.FrameMax)
+		r := wire.NewReader(src, wire.MaxFrameSize)
 		for _, m := range sent {
 			got, err := r.Read()
 			if err != nil {

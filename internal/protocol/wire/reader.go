@@ -11,12 +11,12 @@ import (
 const (
 	minBufferSize     = 512      // initial size of the read buffer
 	maxIdleBufferSize = 64 << 10 // larger buffers are freed once they are empty
-	HelloMax          = 16 << 10 // maximum frame size until Hello is accepted
+	MaxHelloSize      = 16 << 10 // maximum frame size until Hello is accepted
 )
 
 // ErrFraming is wrapped by the error that [Reader.Read] returns when a frame has an invalid length.
 // The next frame cannot be located, so the caller must close the connection.
-var ErrOutOfStep = errors.New("wire: framing error")
+var ErrFraming = errors.New("wire: framing error")
 
 // A Reader reads messages from a stream. It reads ahead, so it must be the only reader of the
 // stream. It is not safe for concurrent use.
@@ -36,18 +36,18 @@ type Reader struct {
 // NewReader returns a Reader that accepts frames of up to limit bytes, counting the type byte and
 // the body. Use [MaxHelloSize] until the handshake is complete.
 func NewReader(src io.Reader, limit int) *Reader {
-	return &Reader{src: src, limit: min(limit, FrameMax)}
+	return &Reader{src: src, limit: min(limit, MaxFrameSize)}
 }
 
 // SetLimit sets the maximum size of subsequent frames.
-func (r *Reader) Limit(limit int) { r.limit = min(limit, FrameMax) }
+func (r *Reader) SetLimit(limit int) { r.limit = min(limit, MaxFrameSize) }
 
 // Buffered returns the number of bytes that have been received but not consumed.
 func (r *Reader) Buffered() int { return r.end - r.start }
 
 // Needed returns the number of bytes that must be buffered before Read can proceed. This is the
 // size of the header until the header has arrived, and then the size of the whole frame.
-func (r *Reader) Awaited() int { return r.needed }
+func (r *Reader) Needed() int { return r.needed }
 
 // Read returns the next message. It blocks until a frame arrives or the stream returns an error.
 // After a timeout on the stream, the next call resumes without losing data.
@@ -71,7 +71,7 @@ func (r *Reader) Read() (Message, error) {
 	length := binary.BigEndian.Uint32(header)
 	if length < 2 || uint64(length) > uint64(r.limit) {
 		r.err = fmt.Errorf("%w: frame length %d is not between 2 and %d%s",
-			ErrOutOfStep, length, r.limit, protocolHint(header[:headerSize]))
+			ErrFraming, length, r.limit, protocolHint(header[:headerSize]))
 		return nil, r.err
 	}
 	size := 4 + int(length)

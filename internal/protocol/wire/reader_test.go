@@ -35,7 +35,7 @@ func TestReadContinuesAfterInvalidBody(t *testing.T) {
 		rawFrame(0x5f, 0x91, 0xc1, 0xc1), // unknown event, whose body is not validated
 		encodeFrame(t, want),
 	}, nil)
-	r := wire.NewReader(iotest.OneByteReader(bytes.NewReader(stream)), wire.FrameMax)
+	r := wire.NewReader(iotest.OneByteReader(bytes.NewReader(stream)), wire.MaxFrameSize)
 
 	expectBodyError := func(typ wire.Type, id uint64, text string) {
 		t.Helper()
@@ -83,19 +83,19 @@ func TestFramingErrors(t *testing.T) {
 	} {
 		r := wire.NewReader(strings.NewReader(stream), 1024)
 		for range 2 {
-			if _, err := r.Read(); !errors.Is(err, wire.ErrOutOfStep) || !strings.Contains(err.Error(), text) {
+			if _, err := r.Read(); !errors.Is(err, wire.ErrFraming) || !strings.Contains(err.Error(), text) {
 				t.Errorf("read %q: got %v, want ErrFraming containing %q", stream, err, text)
 			}
 		}
 	}
 	frame := encodeFrame(t, examples()[0])
 	for n := 1; n < len(frame); n++ {
-		if _, err := wire.NewReader(bytes.NewReader(frame[:n]), wire.HelloMax).Read(); !errors.Is(err,
+		if _, err := wire.NewReader(bytes.NewReader(frame[:n]), wire.MaxHelloSize).Read(); !errors.Is(err,
 			io.ErrUnexpectedEOF) {
 			t.Errorf("frame truncated to %d of %d bytes: got %v, want io.ErrUnexpectedEOF", n, len(frame), err)
 		}
 	}
-	if _, err := wire.NewReader(bytes.NewReader(frame), 16).Read(); !errors.Is(err, wire.ErrOutOfStep) {
+	if _, err := wire.NewReader(bytes.NewReader(frame), 16).Read(); !errors.Is(err, wire.ErrFraming) {
 		t.Errorf("oversized frame: got %v, want ErrFraming", err)
 	}
 }
@@ -103,7 +103,7 @@ func TestFramingErrors(t *testing.T) {
 // TestReadResumesAfterTimeout injects a timeout before every byte of a frame.
 func TestReadResumesAfterTimeout(t *testing.T) {
 	want := examples()[7]
-	r := wire.NewReader(&timeoutReader{data: encodeFrame(t, want)}, wire.FrameMax)
+	r := wire.NewReader(&timeoutReader{data: encodeFrame(t, want)}, wire.MaxFrameSize)
 	for timeouts := 0; ; timeouts++ {
 		m, err := r.Read()
 		if errors.Is(err, os.ErrDeadlineExceeded) {
@@ -136,11 +136,11 @@ func (s *timeoutReader) Read(b []byte) (int, error) {
 // received, even if the header declares a large frame.
 func TestReaderIgnoresDeclaredLength(t *testing.T) {
 	const streams, sent = 1000, 600
-	partial := append(rawFrame(wire.TypeAcquire, make([]byte, wire.FrameMax-1)...)[:5], make([]byte, sent-5)...)
+	partial := append(rawFrame(wire.TypeAcquire, make([]byte, wire.MaxFrameSize-1)...)[:5], make([]byte, sent-5)...)
 	readers := make([]*wire.Reader, streams)
 	used := bytesAllocated(func() {
 		for i := range readers {
-			readers[i] = wire.NewReader(bytes.NewReader(partial), wire.FrameMax)
+			readers[i] = wire.NewReader(bytes.NewReader(partial), wire.MaxFrameSize)
 			if _, err := readers[i].Read(); !errors.Is(err, io.ErrUnexpectedEOF) {
 				t.Fatal(err)
 			}
@@ -208,7 +208,7 @@ func TestUnknownFields(t *testing.T) {
 	body = append(body, 3, 0)
 	body = append(body, extraField...)
 	m, err := wire.Decode(wire.TypeKeepAlive, body)
-	want := &wire.KeepAlive{Life: wire.Life{ID: filledID(7), Index: 9}, Number: 3}
+	want := &wire.KeepAlive{Session: wire.Ref{ID: filledID(7), Index: 9}, Number: 3}
 	if err != nil || diffMessages(want, m) != "" {
 		t.Errorf("got %+v, %v, want the KeepAlive without the extra fields", m, err)
 	}
@@ -326,7 +326,7 @@ func TestVersionNegotiation(t *testing.T) {
 		{"lockd", 1, 0, false},
 		{"locke", 1, 1, false},
 	} {
-		v, err := (&wire.Hello{Magic: c.magic, VersionMin: c.minVersion, VersionMax: c.maxVersion}).Version()
+		v, err := (&wire.Hello{Magic: c.magic, MinVersion: c.minVersion, MaxVersion: c.maxVersion}).Version()
 		if c.ok != (err == nil && v == 1) {
 			t.Errorf("%+v: got version %d, error %v", c, v, err)
 		}
@@ -347,7 +347,7 @@ func TestMetadata(t *testing.T) {
 	if _, err := long.Encode(); err == nil || !strings.Contains(err.Error(), "Metadata.host") {
 		t.Errorf("oversized host: got %v, want an error for Metadata.host", err)
 	}
-	for _, b := range [][]byte{nil, []byte("plain text"), {0x90}, make([]byte, wire.MetadataMax+1)} {
+	for _, b := range [][]byte{nil, []byte("plain text"), {0x90}, make([]byte, wire.MaxMetadata+1)} {
 		if _, err := wire.DecodeMetadata(b); err == nil {
 			t.Errorf("DecodeMetadata(% x) succeeded, want an error", b[:min(len(b), 8)])
 		}
@@ -357,7 +357,7 @@ func TestMetadata(t *testing.T) {
 // TestMalformedBodies checks that Decode rejects invalid bodies with the right error, and without
 // large allocations even if a body declares a huge length.
 func TestMalformedBodies(t *testing.T) {
-	nils := bytes.Repeat([]byte{0xc0}, wire.FrameMax-16)
+	nils := bytes.Repeat([]byte{0xc0}, wire.MaxFrameSize-16)
 	for _, tt := range []struct {
 		name string
 		typ  wire.Type
@@ -367,7 +367,7 @@ func TestMalformedBodies(t *testing.T) {
 		{
 			"huge array", wire.TypeDisconnected,
 			[]byte{0x91, 0xdd, 0xff, 0xff, 0xff, 0xff},
-			".lives at offset 1: array has 4294967295 elements",
+			".sessions at offset 1: array has 4294967295 elements",
 		},
 		{
 			"huge string", wire.TypeGoodbye,
@@ -378,12 +378,12 @@ func TestMalformedBodies(t *testing.T) {
 		{
 			"nil instead of struct", wire.TypeDisconnected,
 			append([]byte{0x91, 0xdc, 0x40, 0x00}, nils...),
-			".lives[0] at offset 4: expected an array",
+			".sessions[0] at offset 4: expected an array",
 		},
 		{
 			"empty structs", wire.TypeDisconnected,
 			append([]byte{0x91, 0xdc, 0x40, 0x00}, bytes.Repeat([]byte{0x90}, 1<<14)...),
-			".lives[0] at offset 4: array has 0 elements",
+			".sessions[0] at offset 4: array has 0 elements",
 		},
 		{
 			"huge array in unknown field", wire.TypeStatus,

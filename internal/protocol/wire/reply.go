@@ -27,13 +27,13 @@ type Outcome struct {
 	// if the hold has no slots or the cluster does not number slots yet.
 	Slot uint32 `optional:"true"`
 	// Cycle is the wait cycle of a deadlock, limited to its first steps.
-	Cycle []Waits `wire:"64" optional:"true"`
+	Cycle []DeadlockStep `wire:"64" optional:"true"`
 }
 
 // DeadlockStep is one waiter in a deadlock cycle. The next entry in the cycle holds the lock or is
 // ahead in its queue. The last entry waits for the first.
-type Waits struct {
-	Life     Life   // public session ref
+type DeadlockStep struct {
+	Session  Ref    // public session ref
 	Owner    uint64 // owner within the session
 	Name     string `wire:"512"`  // name of the awaited lock
 	Metadata []byte `wire:"4096"` // metadata of the waiter
@@ -58,9 +58,9 @@ type Failure struct {
 	Code Code   // failure code (100 or higher), or 15 (invalid)
 	// Known is true if the request is guaranteed to have no effect. If it is false, the
 	// outcome is unknown and the client must retry with the same seq.
-	Known bool
-	Wait  time.Duration // minimum delay before a retry
-	Text  string        `wire:"1024"` // human-readable cause and remedy
+	Known      bool
+	RetryAfter time.Duration // minimum delay before a retry
+	Text       string        `wire:"1024"` // human-readable cause and remedy
 }
 
 // Type returns [TypeFailure].

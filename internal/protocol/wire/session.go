@@ -10,7 +10,7 @@ import (
 type ID = session.ID
 
 // Ref identifies a session by its ID and the index of the log entry that opened it.
-type Life = session.Life
+type Ref = session.Ref
 
 // TraceContext is a W3C trace context: a 16-byte trace ID, an 8-byte span ID and a flags byte. It
 // is nil for an untraced request.
@@ -34,9 +34,9 @@ func (*Open) Type() Type { return TypeOpen }
 
 // Close ends a session and releases its holds. It is safe to retry.
 type Close struct {
-	ID    uint64       // request ID
-	Trace TraceContext // trace context of the caller
-	Life  Life         // session ref
+	ID      uint64       // request ID
+	Trace   TraceContext // trace context of the caller
+	Session Ref          // session ref
 }
 
 // Type returns [TypeClose].
@@ -45,8 +45,8 @@ func (*Close) Type() Type { return TypeClose }
 // KeepAlive renews a session. It is not a request and has no request ID. The response is matched by
 // keepalive number.
 type KeepAlive struct {
-	Life   Life   // session ref
-	Number uint64 // increases with each keepalive of the session, across connections
+	Session Ref    // session ref
+	Number  uint64 // increases with each keepalive of the session, across connections
 	// Age is the time that the keepalive spent at the sender before it was sent. It must not be
 	// overstated, and 0 is always valid.
 	Age time.Duration
@@ -56,23 +56,23 @@ type KeepAlive struct {
 func (*KeepAlive) Type() Type { return TypeKeepAlive }
 
 // KeepAliveResult is the result of a keepalive.
-type Verdict uint8
+type KeepAliveResult uint8
 
 // Keepalive results.
 const (
-	Renewed    Verdict = 1 // the TTL restarted when the leader received the keepalive
-	NotRenewed Verdict = 2 // the session will probably expire, but may still be live
-	Ended      Verdict = 3 // the session does not exist or has ended
+	Renewed    KeepAliveResult = 1 // the TTL restarted when the leader received the keepalive
+	NotRenewed KeepAliveResult = 2 // the session will probably expire, but may still be live
+	Ended      KeepAliveResult = 3 // the session does not exist or has ended
 )
 
 // KeepAliveResponse is the response to the KeepAlive with the same number. It does not confirm any
 // later KeepAlive.
-type KeepAliveAnswer struct {
-	Life    Life          // session ref
-	Number  uint64        // number of the confirmed keepalive
-	Verdict Verdict       // 1: renewed, 2: not renewed, 3: ended
-	Index   uint64        // read index of the confirming quorum round
-	Clock   time.Duration // cluster time
+type KeepAliveResponse struct {
+	Session Ref             // session ref
+	Number  uint64          // number of the confirmed keepalive
+	Result  KeepAliveResult // 1: renewed, 2: not renewed, 3: ended
+	Index   uint64          // read index of the confirming quorum round
+	Clock   time.Duration   // cluster time
 
 	// Cycle is a scheduling hint, or 0. The client may send its next keepalive n + 0.5 cycles after
 	// this response, for any integer n.
@@ -80,4 +80,4 @@ type KeepAliveAnswer struct {
 }
 
 // Type returns [TypeKeepAliveResponse].
-func (*KeepAliveAnswer) Type() Type { return TypeKeepAliveAnswer }
+func (*KeepAliveResponse) Type() Type { return TypeKeepAliveResponse }

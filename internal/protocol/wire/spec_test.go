@@ -66,9 +66,9 @@ func writeListing(t *testing.T, b *strings.Builder, file string) {
 // bytes.
 func writeExchange(t *testing.T, b *strings.Builder) {
 	const token, clock = 897648164864, 86_400 * time.Second
-	ref := wire.Life{ID: filledID(0xa1).Private(), Index: 1201}
+	ref := wire.Ref{ID: filledID(0xa1).Private(), Index: 1201}
 	request := func(seq uint64) wire.Request {
-		return wire.Request{Life: ref, Seq: seq, Acked: seq - 1, Seen: []uint64{seq - 1}}
+		return wire.Request{Session: ref, Seq: seq, Acked: seq - 1, Seen: []uint64{seq - 1}}
 	}
 	granted := wire.Outcome{
 		Code:     wire.Granted,
@@ -78,30 +78,30 @@ func writeExchange(t *testing.T, b *strings.Builder) {
 	}
 	b.WriteString("```\n")
 	for i, m := range []wire.Message{
-		&wire.Hello{Magic: wire.Magic, VersionMin: 1, VersionMax: 1, Role: wire.RoleClient, Agent: "small/1"},
+		&wire.Hello{Magic: wire.Magic, MinVersion: 1, MaxVersion: 1, Role: wire.RoleClient, Agent: "small/1"},
 		examples()[1], // Welcome
 		&wire.Open{ID: 1, Session: ref.ID, TTL: 15 * time.Second},
 		&wire.Reply{ID: 1, Index: ref.Index, Clock: clock, Outcome: wire.Outcome{Code: wire.OK}},
-		&wire.KeepAlive{Life: ref, Number: 1},
-		&wire.KeepAliveAnswer{Life: ref, Number: 1, Verdict: wire.Renewed, Index: 1201, Clock: clock},
+		&wire.KeepAlive{Session: ref, Number: 1},
+		&wire.KeepAliveResponse{Session: ref, Number: 1, Result: wire.Renewed, Index: 1201, Clock: clock},
 		&wire.Acquire{
 			ID: 2, Request: request(1), Names: []string{"jobs/nightly"}, Mode: locktypes.Exclusive, Wait: wire.Forever,
 		},
 		&wire.Reply{ID: 2, Index: 1202, Clock: clock, Outcome: wire.Outcome{Code: wire.Queued}},
-		&wire.WaitOver{Life: ref, Seq: 1, Index: 1203, Clock: clock + time.Second, Outcome: granted},
+		&wire.WaitOver{Session: ref, Seq: 1, Index: 1203, Clock: clock + time.Second, Outcome: granted},
 		&wire.Release{ID: 3, Request: request(2), Name: "jobs/nightly", Token: token},
 		&wire.Reply{
 			ID: 3, Index: 1204, Clock: clock + 2*time.Second, Outcome: wire.Outcome{Code: wire.OK, Token: token},
 		},
-		&wire.Close{ID: 4, Life: ref},
-		&wire.SessionEnded{Life: ref, How: locktypes.Closed, Index: 1205, Clock: clock + 2*time.Second},
+		&wire.Close{ID: 4, Session: ref},
+		&wire.SessionEnded{Session: ref, EndReason: locktypes.Closed, Index: 1205, Clock: clock + 2*time.Second},
 		&wire.Reply{ID: 4, Index: 1205, Clock: clock + 2*time.Second, Outcome: wire.Outcome{Code: wire.OK}},
 	} {
 		if i > 0 {
 			b.WriteString("\n")
 		}
 		arrow := "→"
-		if m.Type() == wire.TypeWelcome || m.Type() == wire.TypeKeepAliveAnswer || m.Type() >= wire.TypeWaitOver {
+		if m.Type() == wire.TypeWelcome || m.Type() == wire.TypeKeepAliveResponse || m.Type() >= wire.TypeWaitOver {
 			arrow = "←"
 		}
 		typ := reflect.ValueOf(m).Elem()
@@ -338,7 +338,7 @@ func (s *source) writeCodes(b *strings.Builder, from, to int) {
 		if _, err := fmt.Sscan(c.value, &n); c.typ != "Code" || err != nil || n < from || n > to {
 			continue
 		}
-		fmt.Fprintf(b, "| %d | %v | %s | %v |\n", n, wire.Code(n), c.comment, wire.Code(n).Advice())
+		fmt.Fprintf(b, "| %d | %v | %s | %v |\n", n, wire.Code(n), c.comment, wire.Code(n).RetryPolicy())
 	}
 }
 
@@ -351,9 +351,9 @@ func (s *source) writeEnums(b *strings.Builder) {
 	}{
 		{reflect.TypeFor[wire.Role](), "Role"},
 		{reflect.TypeFor[locktypes.Mode](), ""},
-		{reflect.TypeFor[wire.Verdict](), ""},
+		{reflect.TypeFor[wire.KeepAliveResult](), ""},
 		{reflect.TypeFor[locktypes.Validity](), ""},
-		{reflect.TypeFor[locktypes.How](), ""},
+		{reflect.TypeFor[locktypes.EndReason](), ""},
 		{reflect.TypeFor[locktypes.Obstacle](), "Obstacle"},
 		{reflect.TypeFor[locktypes.EventKind](), ""},
 		{reflect.TypeFor[wire.ResyncReason](), "Resync"},
@@ -377,17 +377,17 @@ func writeLimits(b *strings.Builder) {
 		name  string
 		value int
 	}{
-		{"frame length", wire.FrameMax},
-		{"frame length before Welcome", wire.HelloMax},
-		{"difference between seq and acked", wire.WindowMax},
+		{"frame length", wire.MaxFrameSize},
+		{"frame length before Welcome", wire.MaxHelloSize},
+		{"difference between seq and acked", wire.MaxWindow},
 		{"entries in seen", fieldLimit[wire.Request]("Seen")},
 		{"names per Acquire", fieldLimit[wire.Acquire]("Names")},
-		{"tokens per CheckTokens", wire.TokensMax},
-		{"list entries per response", wire.MostMax},
-		{"metadata size in bytes", wire.MetadataMax},
-		{"keepalives per Digest", wire.DigestMax},
-		{"commands per Forward", wire.ForwardMax},
-		{"command size in bytes", wire.CommandMax},
+		{"tokens per CheckTokens", wire.MaxTokens},
+		{"list entries per response", wire.MaxEntries},
+		{"metadata size in bytes", wire.MaxMetadata},
+		{"keepalives per Digest", wire.MaxDigestKeepAlives},
+		{"commands per Forward", wire.MaxForwardCommands},
+		{"command size in bytes", wire.MaxCommandSize},
 	} {
 		fmt.Fprintf(b, "| %s | %d |\n", c.name, c.value)
 	}
@@ -404,18 +404,18 @@ func fieldLimit[T any](field string) int {
 // TestConstantsMatchFieldLimits checks that the exported limits agree with the struct tags.
 func TestConstantsMatchFieldLimits(t *testing.T) {
 	for _, c := range []struct{ constant, field int }{
-		{wire.TokensMax, fieldLimit[wire.CheckTokens]("Tokens")},
-		{wire.TokensMax, fieldLimit[wire.TokensReply]("Checks")},
-		{wire.MostMax, fieldLimit[wire.ListReply]("Locks")},
-		{wire.MostMax, fieldLimit[wire.SessionReply]("Sessions")},
-		{wire.MostMax, fieldLimit[wire.Lock]("Holders")},
-		{wire.MostMax, fieldLimit[wire.Lock]("Waiters")},
-		{wire.MetadataMax, fieldLimit[wire.Acquire]("Metadata")},
-		{wire.DigestMax, fieldLimit[wire.Digest]("KeepAlives")},
-		{wire.DigestMax, fieldLimit[wire.DigestAnswer]("Confirmations")},
-		{wire.ForwardMax, fieldLimit[wire.Forward]("Commands")},
-		{wire.ForwardMax, fieldLimit[wire.Forwarded]("Results")},
-		{wire.CommandMax, fieldLimit[wire.Command]("Data")},
+		{wire.MaxTokens, fieldLimit[wire.CheckTokens]("Tokens")},
+		{wire.MaxTokens, fieldLimit[wire.TokensReply]("Checks")},
+		{wire.MaxEntries, fieldLimit[wire.ListReply]("Locks")},
+		{wire.MaxEntries, fieldLimit[wire.SessionReply]("Sessions")},
+		{wire.MaxEntries, fieldLimit[wire.Lock]("Holders")},
+		{wire.MaxEntries, fieldLimit[wire.Lock]("Waiters")},
+		{wire.MaxMetadata, fieldLimit[wire.Acquire]("Metadata")},
+		{wire.MaxDigestKeepAlives, fieldLimit[wire.Digest]("KeepAlives")},
+		{wire.MaxDigestKeepAlives, fieldLimit[wire.DigestResponse]("Confirmations")},
+		{wire.MaxForwardCommands, fieldLimit[wire.Forward]("Commands")},
+		{wire.MaxForwardCommands, fieldLimit[wire.Forwarded]("Results")},
+		{wire.MaxCommandSize, fieldLimit[wire.Command]("Data")},
 	} {
 		if c.constant != c.field {
 			t.Errorf("constant is %d, but the field limit is %d", c.constant, c.field)

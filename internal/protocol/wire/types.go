@@ -19,11 +19,11 @@ const (
 
 // Message types. 0x29 is reserved for Observe.
 const (
-	TypeHello           Type = 0x01
-	TypeWelcome         Type = 0x02
-	TypeGoodbye         Type = 0x03
-	TypeKeepAlive       Type = 0x04
-	TypeKeepAliveAnswer Type = 0x05
+	TypeHello             Type = 0x01
+	TypeWelcome           Type = 0x02
+	TypeGoodbye           Type = 0x03
+	TypeKeepAlive         Type = 0x04
+	TypeKeepAliveResponse Type = 0x05
 
 	TypeOpen         Type = 0x10
 	TypeClose        Type = 0x11
@@ -58,11 +58,11 @@ const (
 	TypeNominated      Type = 0x47
 	TypeSuccessorReady Type = 0x48
 
-	TypeDigest       Type = 0x60
-	TypeDigestAnswer Type = 0x61
-	TypeDisconnected Type = 0x62
-	TypeForward      Type = 0x63
-	TypeForwarded    Type = 0x64
+	TypeDigest         Type = 0x60
+	TypeDigestResponse Type = 0x61
+	TypeDisconnected   Type = 0x62
+	TypeForward        Type = 0x63
+	TypeForwarded      Type = 0x64
 
 	TypeReply        Type = 0x80
 	TypeFailure      Type = 0x81
@@ -127,7 +127,7 @@ var registry = register(
 	newMessage[Welcome],
 	newMessage[Goodbye],
 	newMessage[KeepAlive],
-	newMessage[KeepAliveAnswer],
+	newMessage[KeepAliveResponse],
 
 	newMessage[Open],
 	newMessage[Close],
@@ -163,7 +163,7 @@ var registry = register(
 	newMessage[SuccessorReady],
 
 	newMessage[Digest],
-	newMessage[DigestAnswer],
+	newMessage[DigestResponse],
 	newMessage[Disconnected],
 	newMessage[Forward],
 	newMessage[Forwarded],

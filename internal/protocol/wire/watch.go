@@ -11,7 +11,7 @@ import (
 type EventKind = locktypes.EventKind
 
 // Progress is the kind of a [Changed] message that reports progress instead of an event.
-const AllTold = locktypes.AllTold
+const Progress = locktypes.Progress
 
 // Watch subscribes to the events of one lock, or of all locks with a name prefix. A connection has
 // at most one watch, which lasts until the connection closes. The node confirms the watch with a
@@ -24,7 +24,7 @@ type Watch struct {
 	State       bool         // true to receive the current state first
 	Incarnation ID           // cluster incarnation of index and position
 	Index       uint64       // index of the last event received; 0 starts at the present
-	Place       uint64       // position of the last event received
+	Position    uint64       // position of the last event received
 }
 
 // Type returns [TypeWatch].
@@ -39,16 +39,16 @@ type Changed struct {
 	Index uint64 // log index
 	// Position is the position among the events with this index, starting at 1. It is 0 in messages
 	// that describe the current state.
-	Place uint64
-	Clock time.Duration  // cluster time of the event; for kind 0, the current time
-	Name  string         `wire:"512"` // lock name
-	Life  Life           // public session ref; zero for a lease
-	Owner uint64         // owner within the session
-	Mode  locktypes.Mode // 1: exclusive, 2: shared, 3: slot
-	Since time.Duration  // cluster time at which the hold or wait started
-	Token uint64         // fencing token of the hold
-	Seq   uint64         // seq of the Acquire, for a wait
-	How   locktypes.How  // reason that the hold ended
+	Position  uint64
+	Clock     time.Duration       // cluster time of the event; for kind 0, the current time
+	Name      string              `wire:"512"` // lock name
+	Session   Ref                 // public session ref; zero for a lease
+	Owner     uint64              // owner within the session
+	Mode      locktypes.Mode      // 1: exclusive, 2: shared, 3: slot
+	Since     time.Duration       // cluster time at which the hold or wait started
+	Token     uint64              // fencing token of the hold
+	Seq       uint64              // seq of the Acquire, for a wait
+	EndReason locktypes.EndReason // reason that the hold ended
 	// Code is the reason that a wait failed: timed out, canceled, already held or session unknown.
 	Code  Code
 	Value []byte `wire:"65536"` // latest value of the hold or wait
@@ -58,7 +58,7 @@ type Changed struct {
 	By       string        `wire:"256"`  // operator name, for a break
 	Reason   string        `wire:"1024"` // reason for the break
 	Until    time.Duration // cluster time by which the hold will end (kind 6)
-	More     uint64        // number of holders and waiters omitted from a resync
+	Omitted  uint64        // number of holders and waiters omitted from a resync
 }
 
 // Type returns [TypeChanged].
@@ -80,19 +80,19 @@ type ResyncReason uint8
 
 // Resync reasons.
 const (
-	AskedFor         ResyncReason = 1 // the Watch requested the current state
-	Behind           ResyncReason = 2 // the node no longer has the missed events
-	OtherIncarnation ResyncReason = 3 // the cluster incarnation has changed
+	ResyncRequested ResyncReason = 1 // the Watch requested the current state
+	ResyncBehind    ResyncReason = 2 // the node no longer has the missed events
+	ResyncRestored  ResyncReason = 3 // the cluster incarnation has changed
 )
 
 // String returns a description of the reason.
 func (r ResyncReason) String() string {
 	switch r {
-	case AskedFor:
+	case ResyncRequested:
 		return "asked for"
-	case Behind:
+	case ResyncBehind:
 		return "too far behind"
-	case OtherIncarnation:
+	case ResyncRestored:
 		return "the cluster was restored"
 	}
 	return strconv.Itoa(int(r))

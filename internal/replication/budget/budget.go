@@ -57,7 +57,7 @@ func NewState(limit uint64, view func(func(*locktable.Table))) *State {
 		limit:     cmp.Or(limit, defaultLimit()),
 		consumers: consumerScanner{sem: make(chan struct{}, 1)},
 	}
-	s.Weigh()
+	s.Refresh()
 	return s
 }
 
@@ -68,8 +68,8 @@ func NewState(limit uint64, view func(func(*locktable.Table))) *State {
 // space to accept any lock. Any other node may have stored a larger state under an earlier release,
 // and would reject all new locks after an upgrade.
 func DefaultFor(volume, minFree uint64) uint64 {
-	limits := checkpoint.LimitsOf(volume)
-	if volume == 0 || volume > checkpoint.LimitsOf(checkpoint.LargeVolume).MinFree || minFree != limits.MinFree {
+	limits := checkpoint.LimitsForSize(volume)
+	if volume == 0 || volume > checkpoint.LimitsForSize(checkpoint.LargeVolume).MinFree || minFree != limits.MinFree {
 		return defaultLimit()
 	}
 	return min(defaultLimit(), limits.State)
@@ -79,18 +79,20 @@ func DefaultFor(volume, minFree uint64) uint64 {
 func defaultLimit() uint64 { return max(host.MemoryLimit()/100*defaultStatePercent, minDefaultLimit) }
 
 // Limit returns the maximum size of the state in bytes.
-func (s *State) Most() uint64 { return s.limit }
+func (s *State) Limit() uint64 { return s.limit }
 
 // SetUsed records the size of the state after an entry has been applied.
-func (s *State) Note(size uint64) { s.used.Store(size) }
+func (s *State) SetUsed(size uint64) { s.used.Store(size) }
 
 // Refresh reads the current size of the state from the lock table.
-func (s *State) Weigh() { s.view(func(t *locktable.Table) { s.Note(uint64(t.Size())) }) }
+func (s *State) Refresh() { s.view(func(t *locktable.Table) { s.SetUsed(uint64(t.Size())) }) }
 
 // All returns the budgets of the node's state and of its client server.
 func (s *State) All(srv *server.Server) []Budget {
-	usage := srv.Fills()
-	toBudget := func(name string, b server.Fill) Budget { return Budget{Name: name, Used: b.Used, Limit: b.Limit} }
+	usage := srv.Usage()
+	toBudget := func(name string, b server.ResourceUsage) Budget {
+		return Budget{Name: name, Used: b.Used, Limit: b.Limit}
+	}
 	return []Budget{
 		{Name: "state", Used: s.used.Load(), Limit: s.limit},
 		toBudget(

@@ -22,16 +22,16 @@ const (
 )
 
 // Report returns the node's budgets, including the top consumers of state and of connections.
-func (s *State) Tell(ctx context.Context, srv *server.Server) (budgets []wire.Budget) {
+func (s *State) Report(ctx context.Context, srv *server.Server) (budgets []wire.Budget) {
 	for _, b := range s.All(srv) {
 		budget := wire.Budget{Name: b.Name, Used: b.Used, Limit: b.Limit}
 		switch b.Name {
 		case "state":
-			budget.Users = s.consumers.top(ctx, s.view)
+			budget.Consumers = s.consumers.top(ctx, s.view)
 		case "connections":
-			hosts, connections := srv.Hosts(maxConsumers)
+			hosts, connections := srv.TopHosts(maxConsumers)
 			for i, h := range hosts {
-				budget.Users = append(budget.Users, wire.BudgetUser{Used: uint64(connections[i]), Host: h})
+				budget.Consumers = append(budget.Consumers, wire.BudgetConsumer{Used: uint64(connections[i]), Host: h})
 			}
 		}
 		budgets = append(budgets, budget)
@@ -47,13 +47,13 @@ type consumerScanner struct {
 
 	usage   *locktable.Usage // unfinished scan, or nil
 	elapsed time.Duration    // time spent on the scan so far
-	cached  []wire.BudgetUser
+	cached  []wire.BudgetConsumer
 	expires time.Time // cached is fresh until this time
 }
 
 // top returns the largest sessions, then hosts, then name prefixes, as of the last complete scan.
 // It blocks for at most scanTimeout.
-func (c *consumerScanner) top(ctx context.Context, view func(func(*locktable.Table))) []wire.BudgetUser {
+func (c *consumerScanner) top(ctx context.Context, view func(func(*locktable.Table))) []wire.BudgetConsumer {
 	ctx, cancel := context.WithTimeout(ctx, scanTimeout)
 	defer cancel()
 	select {
@@ -93,23 +93,23 @@ func hostOf(metadata []byte) string {
 
 // topConsumers returns the top consumers found by a scan. The totals per host reveal clients with
 // many small sessions, and leases whose sessions have ended.
-func topConsumers(view func(func(*locktable.Table)), u *locktable.Usage) (users []wire.BudgetUser) {
+func topConsumers(view func(func(*locktable.Table)), u *locktable.Usage) (users []wire.BudgetConsumer) {
 	refs, bytes := u.Sessions(10 * maxConsumers) // some sessions may have ended since the scan
 	view(func(t *locktable.Table) {
 		for i, ref := range refs {
 			if _, metadata, ok := t.Session(ref); ok && len(users) < maxConsumers {
-				public := ref.Shown()
-				users = append(users, wire.BudgetUser{Used: uint64(bytes[i]), Life: public, Metadata: metadata})
+				public := ref.PublicRef()
+				users = append(users, wire.BudgetConsumer{Used: uint64(bytes[i]), Session: public, Metadata: metadata})
 			}
 		}
 	})
 	hosts, bytes := u.Hosts(maxConsumers)
 	for i, host := range hosts {
-		users = append(users, wire.BudgetUser{Used: uint64(bytes[i]), Host: host})
+		users = append(users, wire.BudgetConsumer{Used: uint64(bytes[i]), Host: host})
 	}
 	prefixes, bytes := u.Prefixes(maxConsumers)
 	for i, prefix := range prefixes {
-		users = append(users, wire.BudgetUser{Used: uint64(bytes[i]), Prefix: prefix})
+		users = append(users, wire.BudgetConsumer{Used: uint64(bytes[i]), Prefix: prefix})
 	}
 	return users
 }

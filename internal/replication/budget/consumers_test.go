@@ -33,7 +33,7 @@ func TestTopConsumers(t *testing.T) {
 			t.Fatal(err)
 		}
 		id := session.ID{'p', 'r', 'i', 'v', 1}
-		ref := session.Life{ID: id, Index: apply(&locktable.Open{ID: id, TTL: time.Minute, Metadata: metadata}).Index}
+		ref := session.Ref{ID: id, Index: apply(&locktable.Open{ID: id, TTL: time.Minute, Metadata: metadata}).Index}
 		for seq := range uint64(10 * scanBatch) {
 			apply(&locktable.Acquire{
 				Request: locktable.Request{
@@ -60,7 +60,7 @@ func TestTopConsumers(t *testing.T) {
 		}
 		users := scanner.cached
 		if len(users) != 3 || !bytes.Equal(users[0].Metadata, metadata) ||
-			!strings.HasPrefix(string(users[0].Life.ID[:]), "publ") ||
+			!strings.HasPrefix(string(users[0].Session.ID[:]), "publ") ||
 			users[1].Host != "web1" || users[2].Prefix != "jobs/" ||
 			users[0].Used > uint64(table.Size()) ||
 			users[0].Used < uint64(table.Size())*9/10 {

@@ -44,9 +44,9 @@ type Disk struct {
 // DiskOptions configures a Disk.
 type DiskOptions struct {
 	Dir       string // data directory; empty if the node stores nothing on disk
-	Mark      uint64 // free space threshold, in bytes
+	MinFree   uint64 // free space threshold, in bytes
 	Self      raft.PeerID
-	Leads     func() bool // reports whether this node is the leader
+	IsLeader  func() bool // reports whether this node is the leader
 	Directory *peers.Directory
 	Transport *tcp.Transport
 	Detail    peers.Detail // status to send in response to probes
@@ -58,7 +58,7 @@ type DiskOptions struct {
 var ErrDiskFull = errors.New("the disk is nearly full")
 
 // CheckGrowth returns an error if commands that add state are currently rejected.
-func (d *Disk) Grow() error {
+func (d *Disk) CheckGrowth() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.growthErr
@@ -76,11 +76,11 @@ func NewDisk(opts DiskOptions) *Disk {
 // lack of space, and nil otherwise. Other programs may share the volume, so its usage is not
 // reported before then.
 func (d *Disk) Exhausted() []wire.Budget {
-	if d.Grow() == nil {
+	if d.CheckGrowth() == nil {
 		return nil
 	}
 	size, _ := checkpoint.VolumeSize(d.Dir) // 0 if it is unavailable
-	used := max(size-min(size, d.Left()), 1)
+	used := max(size-min(size, d.LastFree()), 1)
 	return []wire.Budget{{Name: "disk", Used: used, Limit: used}}
 }
 
@@ -88,7 +88,7 @@ func (d *Disk) Exhausted() []wire.Budget {
 func (d *Disk) Free() (uint64, error) { return checkpoint.FreeSpace(d.Dir) }
 
 // LastFree returns the free space in bytes at the last check.
-func (d *Disk) Left() uint64 { return d.lastFree.Load() }
+func (d *Disk) LastFree() uint64 { return d.lastFree.Load() }
 
 // Run checks the disk periodically until ctx is done.
 func (d *Disk) Run(ctx context.Context, n *raft.Node) error {
@@ -121,7 +121,7 @@ func (d *Disk) checkLocal() (low bool) {
 	if d.Dir == "" {
 		return false
 	}
-	threshold := d.Mark
+	threshold := d.MinFree
 	free, err := d.Free()
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -133,10 +133,10 @@ func (d *Disk) checkLocal() (low bool) {
 		threshold += threshold / 100 * hysteresisPercent
 	}
 	if low = free < threshold; low != d.low {
-		d.low, d.Detail.Low = low, low
+		d.low, d.Detail.LowDisk = low, low
 		d.Transport.SetStatus(tcp.Status{Detail: d.Detail.Encode()})
 		d.Logger.Warn("free disk space crossed the threshold", slog.Bool("below", low), slog.Uint64("free_bytes", free),
-			slog.Uint64("mark_bytes", d.Mark))
+			slog.Uint64("mark_bytes", d.MinFree))
 	}
 	return low
 }
@@ -144,7 +144,7 @@ func (d *Disk) checkLocal() (low bool) {
 // checkVoters probes the other voters if this node is the leader. It returns a voter with enough
 // free space, if there is one, and an error if the voters with enough space do not form a quorum.
 func (d *Disk) checkVoters(ctx context.Context, n *raft.Node, low bool) (candidate raft.PeerID, quorumErr error) {
-	if !d.Leads() {
+	if !d.IsLeader() {
 		return candidate, nil
 	}
 	status, _, _ := n.Status(ctx)
@@ -192,14 +192,14 @@ func (d *Disk) probeVoter(ctx context.Context, v raft.Peer) (low, known bool) {
 		return false, false
 	}
 	detail, err := peers.DecodeDetail(peer.Status.Detail)
-	return err == nil && detail.Low, err == nil
+	return err == nil && detail.LowDisk, err == nil
 }
 
 func (d *Disk) updateGrowthErr(low bool, quorumErr error) {
 	err := quorumErr
 	if low {
 		err = fmt.Errorf("%w: %d MiB free on node %s, but adding state requires %d MiB; free some space on that node",
-			ErrDiskFull, d.lastFree.Load()>>20, d.Directory.Self.Name, d.Mark>>20)
+			ErrDiskFull, d.lastFree.Load()>>20, d.Directory.Self.Name, d.MinFree>>20)
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -20,7 +20,7 @@ const (
 )
 
 // CheckGrowth returns an error if the budget does not allow the encoded command to add state.
-func (s *State) Grow(command []byte) error {
+func (s *State) CheckGrowth(command []byte) error {
 	used := s.used.Load()
 	percent := Budget{Used: used, Limit: s.limit}.Percent()
 	if percent < largePercent {

@@ -21,8 +21,8 @@ func TestReserveRejectsHoldsThatOutliveTheirSession(t *testing.T) {
 	} {
 		c.request.Names, c.request.Mode = []string{"a"}, locktable.Exclusive
 		for _, used := range []uint64{leasePercent - 1, leasePercent} {
-			state.Note(used)
-			err := state.Grow(locktable.Encode(&c.request))
+			state.SetUsed(used)
+			err := state.CheckGrowth(locktable.Encode(&c.request))
 			if want := c.outlives && used == leasePercent; (err != nil) != want {
 				t.Errorf("%s at %d%%: got %v, want rejected: %t", name, used, err, want)
 			}

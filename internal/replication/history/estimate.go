@@ -6,7 +6,7 @@ import (
 )
 
 // MinSamples is the number of recent holds that EstimateWait requires.
-const ExpectLeast = 5
+const MinSamples = 5
 
 // EstimateWait estimates how long a request will wait for a lock, assuming that future holds last
 // as long as the recent ones. The held argument lists the time for which each current holder has
@@ -15,8 +15,8 @@ const ExpectLeast = 5
 //
 // It returns false if there are too few recent holds, if a slot is not held, or if all current
 // holds are already longer than any recent one.
-func Expect(recent, held []time.Duration, slots, ahead int) (wait time.Duration, ok bool) {
-	if len(recent) < ExpectLeast || len(held) != slots || slots == 0 {
+func EstimateWait(recent, held []time.Duration, slots, ahead int) (wait time.Duration, ok bool) {
+	if len(recent) < MinSamples || len(held) != slots || slots == 0 {
 		return 0, false
 	}
 	remaining := make([]time.Duration, 0, slots)

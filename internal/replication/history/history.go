@@ -26,13 +26,13 @@ type Log struct {
 }
 
 // Started reports whether Apply has been called.
-func (l *Log) Begun() bool { return l.started }
+func (l *Log) Started() bool { return l.started }
 
 // Needs reports whether an entry with these events must be passed to Apply. About half of all
 // entries need not be, and this check is cheaper than reading the wall clock.
 func (l *Log) Needs(events []locktable.Event) bool {
 	for i := range events {
-		if e := &events[i]; e.Kind != locktable.HoldBegan || l.contended(e) {
+		if e := &events[i]; e.Kind != locktable.HoldStarted || l.contended(e) {
 			return true
 		}
 	}
@@ -60,13 +60,13 @@ func (l *Log) Apply(now time.Time, t Table, events []locktable.Event) {
 				entry.value.advance(clock)
 				entry.value.addHold(e.Since, e.At)
 			}
-		case locktable.HoldBegan:
+		case locktable.HoldStarted:
 			if l.contended(e) {
 				stats := l.setWaiting(e.Name, clock, t.Queued(e.Name))
 				stats.current().Granted++
 				stats.addWait(e.Waited)
 			}
-		case locktable.WaitBegan:
+		case locktable.WaitStarted:
 			l.setWaiting(e.Name, clock, t.Queued(e.Name))
 		case locktable.WaitFailed:
 			l.setWaiting(e.Name, clock, t.Queued(e.Name)).addWait(e.At - e.Since)

@@ -74,7 +74,7 @@ func (m *model) step(rng *rand.Rand, name string, metadata []byte) []locktable.E
 	}
 	switch op := rng.IntN(4); {
 	case op == 0:
-		e.Kind = locktable.WaitBegan
+		e.Kind = locktable.WaitStarted
 		m.waiting[name] = append(m.waiting[name], m.clock)
 	case op == 1 && len(m.waiting[name]) > 0:
 		e.Kind, e.Since = locktable.WaitFailed, dequeue()
@@ -84,9 +84,9 @@ func (m *model) step(rng *rand.Rand, name string, metadata []byte) []locktable.E
 		e.Since, e.How = m.clock-time.Duration(rng.Int64N(int64(time.Minute))), locktable.Released
 		m.ended[name] = append(
 			m.ended[name],
-			history.Hold{Token: e.Token, Since: e.Since, Ended: e.At, How: e.How, Metadata: metadata},
+			history.Hold{Token: e.Token, Since: e.Since, Ended: e.At, EndReason: e.How, Metadata: metadata},
 		)
-		next := locktable.Event{Kind: locktable.HoldBegan, Name: name, At: m.clock, Since: m.clock}
+		next := locktable.Event{Kind: locktable.HoldStarted, Name: name, At: m.clock, Since: m.clock}
 		if len(m.waiting[name]) > 0 {
 			next.Waited = m.clock - dequeue()
 		}
@@ -163,7 +163,7 @@ func TestLogMatchesModel(t *testing.T) {
 					missing[len(missing)-1],
 				)
 			}
-			if len(metadata) == 0 && len(got) != min(len(all), history.HoldsMost) {
+			if len(metadata) == 0 && len(got) != min(len(all), history.MaxHolds) {
 				t.Fatalf(
 					"seed %d, step %d: %s: got %d of %d holds, want all up to MaxHolds",
 					seed,
@@ -195,10 +195,10 @@ func TestStuckLockStaysInTop(t *testing.T) {
 			[]locktable.Event{{Kind: kind, Name: name, At: m.clock, Since: m.clock}},
 		)
 	}
-	apply(locktable.WaitBegan, "stuck", 3)
+	apply(locktable.WaitStarted, "stuck", 3)
 	for i := range 20_000 {
 		name := fmt.Sprint("other", i)
-		apply(locktable.WaitBegan, name, 1)
+		apply(locktable.WaitStarted, name, 1)
 		m.clock += time.Millisecond
 		apply(locktable.WaitFailed, name, 0)
 	}
@@ -228,7 +228,7 @@ func TestMemory(t *testing.T) {
 		m.waiting = map[string][]time.Duration{name: {0}}
 		l.Apply(time.Unix(0, int64(m.clock)), m, []locktable.Event{
 			{
-				Kind:  locktable.WaitBegan,
+				Kind:  locktable.WaitStarted,
 				Name:  name,
 				At:    m.clock,
 				Since: m.clock,
@@ -252,7 +252,7 @@ func TestMemory(t *testing.T) {
 	apply := func() {
 		name := names[i%len(names)]
 		i++
-		events[0] = locktable.Event{Kind: locktable.HoldBegan, Name: name}
+		events[0] = locktable.Event{Kind: locktable.HoldStarted, Name: name}
 		events[1] = locktable.Event{Kind: locktable.HoldEnded, Name: name, At: m.clock}
 		l.Apply(time.Unix(0, int64(m.clock)), m, events)
 	}
@@ -306,7 +306,7 @@ func TestEstimateWait(t *testing.T) {
 		{typical, []time.Duration{0, 6 * s}, 2, 3, 24 * s},
 		{typical, []time.Duration{0}, 2, 0, -1},
 	} {
-		got, ok := history.Expect(test.recent, test.held, test.slots, test.ahead)
+		got, ok := history.EstimateWait(test.recent, test.held, test.slots, test.ahead)
 		if !ok {
 			got = -1
 		}

@@ -9,7 +9,7 @@ import (
 )
 
 // MaxHolds is the number of holds that are kept for each lock.
-const HoldsMost = 20
+const MaxHolds = 20
 
 // Memory accounting for the recorded holds, in bytes: the total limit, the overhead per lock, and
 // the size of a hold without its metadata.
@@ -21,11 +21,11 @@ const (
 
 // Hold is a hold that has ended.
 type Hold struct {
-	Session      session.Life // zero for a lease
+	Session      session.Ref // zero for a lease
 	Token        uint64
 	Since, Ended time.Duration // cluster time
 	Mode         locktable.Mode
-	How          locktable.How
+	EndReason    locktable.EndReason
 	Metadata     []byte
 }
 
@@ -59,7 +59,7 @@ func (h *holdStore) add(e *locktable.Event) {
 	}
 	ring := &lock.value
 	var node *holdNode
-	if ring.count == HoldsMost {
+	if ring.count == MaxHolds {
 		node = ring.last.next
 		ring.from = max(ring.from, node.Ended)
 		h.bytes -= len(node.Metadata)
@@ -75,13 +75,13 @@ func (h *holdStore) add(e *locktable.Event) {
 	}
 	ring.last = node
 	node.Hold = Hold{
-		Session:  e.Session,
-		Token:    e.Token,
-		Since:    e.Since,
-		Ended:    e.At,
-		Mode:     e.Mode,
-		How:      e.How,
-		Metadata: e.Metadata,
+		Session:   e.Session,
+		Token:     e.Token,
+		Since:     e.Since,
+		Ended:     e.At,
+		Mode:      e.Mode,
+		EndReason: e.How,
+		Metadata:  e.Metadata,
 	}
 	for h.bytes += len(e.Metadata); h.bytes > maxHoldBytes; {
 		h.evict(h.oldest())

@@ -86,7 +86,7 @@ func (l *Log) Count(t Table, events []locktable.Event) {
 	l.all.holding, l.all.waiting = t.Totals()
 	for i := range events {
 		switch e := &events[i]; e.Kind {
-		case locktable.HoldBegan:
+		case locktable.HoldStarted:
 			l.all.addWait(e.Waited)
 		case locktable.WaitFailed:
 			l.all.addWait(e.At - e.Since)

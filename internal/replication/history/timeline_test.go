@@ -24,11 +24,11 @@ func (c *cluster) apply(events ...locktable.Event) {
 	for i := range events {
 		events[i].At = c.clock
 		switch e := &events[i]; e.Kind {
-		case locktable.HoldBegan:
+		case locktable.HoldStarted:
 			c.held++
 		case locktable.HoldEnded:
 			c.held--
-		case locktable.WaitBegan:
+		case locktable.WaitStarted:
 			c.waiting[e.Name] = append(c.waiting[e.Name], c.clock)
 		default:
 		}
@@ -61,18 +61,18 @@ func TestTimeline(t *testing.T) {
 	start := func() *cluster {
 		c := &cluster{model: *newModel()}
 		c.apply()
-		c.apply(locktable.Event{Kind: locktable.HoldBegan, Name: "x"})
+		c.apply(locktable.Event{Kind: locktable.HoldStarted, Name: "x"})
 		c.clock = a + 50*time.Second
-		c.apply(locktable.Event{Kind: locktable.HoldBegan, Name: "other"})
+		c.apply(locktable.Event{Kind: locktable.HoldStarted, Name: "other"})
 		c.clock = a + time.Minute
 		c.apply(
 			locktable.Event{Kind: locktable.HoldEnded, Name: "other", Since: a + 50*time.Second},
-			locktable.Event{Kind: locktable.WaitBegan, Name: "x"},
+			locktable.Event{Kind: locktable.WaitStarted, Name: "x"},
 		)
 		c.clock = b
 		c.apply(
 			locktable.Event{Kind: locktable.HoldEnded, Name: "x", Since: a},
-			locktable.Event{Kind: locktable.HoldBegan, Name: "x", Waited: 30 * time.Second},
+			locktable.Event{Kind: locktable.HoldStarted, Name: "x", Waited: 30 * time.Second},
 		)
 		c.clock += time.Minute
 		return c
@@ -97,7 +97,7 @@ func TestTimeline(t *testing.T) {
 `},
 		{desc: "cluster time paused", setup: func(c *cluster) {
 			c.offset = 10 * time.Minute
-			c.apply(locktable.Event{Kind: locktable.WaitBegan, Name: "y"})
+			c.apply(locktable.Event{Kind: locktable.WaitStarted, Name: "y"})
 			c.clock += 20 * time.Second
 		}, minutes: 13, want: `12: held 1m10s, waited 0s, longest 0s
 11: held 1m0s, waited 30s, longest 30s

@@ -75,7 +75,7 @@ func remainingGrace(table *locktable.Table, b locktable.BrokenHold) time.Duratio
 func (c *Core) work(table *locktable.Table) session.Work {
 	w := table.Work()
 	if !w.Pending && len(c.broken) > 0 && table.Version() >= locktable.VersionMinHold {
-		w.Pending, w.Next = true, w.Clock+locktable.GraceMax
+		w.Pending, w.Next = true, w.Clock+locktable.MaxBreakGrace
 	}
 	return w
 }
@@ -126,7 +126,7 @@ func (c *Core) dueBrokenHolds(now time.Duration, table *locktable.Table) (ends [
 
 // EndBrokenDone records that an EndBroken command was applied or rejected. If the hold still
 // exists, the command is retried.
-func (c *Core) EndBrokenOver(now time.Duration, token uint64) {
+func (c *Core) EndBrokenDone(now time.Duration, token uint64) {
 	c.endsInFlight--
 	if i, found := c.findBroken(token); found {
 		c.broken[i].proposed, c.broken[i].due = false, c.keeper.After(now, breakRetry)

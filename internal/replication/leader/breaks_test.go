@@ -27,7 +27,7 @@ func TestBrokenHoldEnds(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := newFakeNode(t)
 				n.lead(1)
-				for version := uint64(2); version <= locktable.VersionMax; version++ {
+				for version := uint64(2); version <= locktable.MaxVersion; version++ {
 					if err := n.leader.Upgrade(t.Context(), 1, version); err != nil {
 						t.Fatal(err)
 					}
@@ -86,7 +86,7 @@ func TestEndBrokenProposalsAreLimited(t *testing.T) {
 		}
 		return applied
 	}
-	apply(&locktable.Upgrade{Term: 1, Version: locktable.VersionMax})
+	apply(&locktable.Upgrade{Term: 1, Version: locktable.MaxVersion})
 	ref := apply(&locktable.Open{ID: session.ID{1}, TTL: ttl}).Effects[0].Session
 	for i := range uint64(holds) {
 		name := fmt.Sprint(i)
@@ -113,7 +113,7 @@ func TestEndBrokenProposalsAreLimited(t *testing.T) {
 			if apply(end).Reply.Code == locktable.OK {
 				ended++
 			}
-			core.EndBrokenOver(now, end.Token)
+			core.EndBrokenDone(now, end.Token)
 		}
 		inFlight = inFlight[:len(inFlight)/2]
 	}

@@ -21,15 +21,15 @@ type Core struct {
 	started bool // the first entry of the term has been applied
 	ended   bool
 
-	lastStep      time.Duration             // time of the last call to Decide
-	rounds        int                       // number of quorum rounds in flight
-	ticking       bool                      // a tick is in flight
-	draining      bool                      // the caller is draining expireQueue
-	expireQueue   []session.Life            // sessions waiting for an Expire proposal
-	expirePending map[session.Life]struct{} // sessions in expireQueue or in flight
-	broken        []brokenHold              // sorted by token
-	endsInFlight  int                       // number of EndBroken commands in flight
-	lastPrune     time.Duration             // when ended holds were last removed from broken
+	lastStep      time.Duration            // time of the last call to Decide
+	rounds        int                      // number of quorum rounds in flight
+	ticking       bool                     // a tick is in flight
+	draining      bool                     // the caller is draining expireQueue
+	expireQueue   []session.Ref            // sessions waiting for an Expire proposal
+	expirePending map[session.Ref]struct{} // sessions in expireQueue or in flight
+	broken        []brokenHold             // sorted by token
+	endsInFlight  int                      // number of EndBroken commands in flight
+	lastPrune     time.Duration            // when ended holds were last removed from broken
 
 	proposedBreaks []time.Duration // when each graceful Break in flight was stamped, oldest first
 }
@@ -38,7 +38,7 @@ type Core struct {
 func NewCore(term raft.Term, now time.Duration) *Core {
 	return &Core{
 		term: term, keeper: session.NewKeeper(uint64(term), now), lastStep: now,
-		expirePending: make(map[session.Life]struct{}),
+		expirePending: make(map[session.Ref]struct{}),
 	}
 }
 
@@ -59,7 +59,7 @@ func (c *Core) End() {
 
 // serve starts the Keeper. The table must have applied an entry of the Core's term.
 func (c *Core) serve(now time.Duration, table *locktable.Table) {
-	c.keeper.Start(now, table.Clock(), table.Lives())
+	c.keeper.Start(now, table.Clock(), table.LiveSessions())
 	for b := range table.Breaking() {
 		c.scheduleEnd(now, b, remainingGrace(table, b))
 	}
@@ -95,7 +95,7 @@ func (c *Core) KeepAlive(now time.Duration, keepAlives []session.KeepAlive) {
 }
 
 // Disconnected records that the connections of the given sessions to node have closed.
-func (c *Core) Disconnected(now time.Duration, node uint64, refs []session.Life) {
+func (c *Core) Disconnected(now time.Duration, node uint64, refs []session.Ref) {
 	for _, ref := range refs {
 		c.keeper.DisconnectedFrom(now, ref, node)
 	}
@@ -104,15 +104,15 @@ func (c *Core) Disconnected(now time.Duration, node uint64, refs []session.Life)
 // Decision lists the actions that result from one iteration of the leader's loop.
 type Decision struct {
 	session.Output
-	Over  bool          // the term has ended; no other field is set
+	Ended bool          // the term has ended; no other field is set
 	Clock time.Duration // cluster time
 	Wait  time.Duration // time until the next iteration
 	// Stall is the time since the last iteration if the loop stalled, and 0 otherwise.
-	Late     time.Duration
-	Began    bool                   // the Keeper started in this iteration
-	Sessions int                    // number of live sessions, if Started is set
-	Expiring bool                   // the caller must start draining NextExpireBatch
-	Broken   []*locktable.EndBroken // commands to propose; call EndBrokenDone for each
+	Stall       time.Duration
+	Started     bool                   // the Keeper started in this iteration
+	Sessions    int                    // number of live sessions, if Started is set
+	StartExpiry bool                   // the caller must start draining NextExpireBatch
+	Broken      []*locktable.EndBroken // commands to propose; call EndBrokenDone for each
 }
 
 // Decide runs one iteration. The applied argument is the last entry that this node has applied, and
@@ -122,24 +122,24 @@ type Decision struct {
 // RoundDone, ExpireDone, TickDone or EndBrokenDone.
 func (c *Core) Decide(now time.Duration, applied raft.Position, table *locktable.Table) (d Decision) {
 	if c.ended {
-		d.Over = true
+		d.Ended = true
 		return d
 	}
-	if elapsed := now - c.lastStep; elapsed > session.StallMax {
-		d.Late = elapsed
+	if elapsed := now - c.lastStep; elapsed > session.StallThreshold {
+		d.Stall = elapsed
 	}
-	c.keeper.Turn(now)
+	c.keeper.Step(now)
 	c.lastStep = now
 	if !c.started && applied.Term == c.term {
 		c.serve(now, table)
-		d.Began = true
+		d.Started = true
 		_, d.Sessions, _ = table.Len()
 	}
 	d.Output = c.keeper.Output(now, uint64(applied.Index), c.work(table))
 	if c.breakOverdue(now) {
 		d.Round = 0 // the Keeper requests it again
 	}
-	d.Deserted = slices.DeleteFunc(slices.Clone(d.Deserted), func(ref session.Life) bool {
+	d.Deserted = slices.DeleteFunc(slices.Clone(d.Deserted), func(ref session.Ref) bool {
 		return table.Version() == locktable.VersionFirst || !table.OnlyWaits(ref)
 	})
 	if c.Serving() {
@@ -162,13 +162,13 @@ func (c *Core) track(d *Decision) {
 	d.Tick = d.Tick && !c.ticking
 	c.ticking = c.ticking || d.Tick
 	c.enqueueExpired(d.Expire)
-	d.Expiring = len(c.expireQueue) > 0 && !c.draining
-	c.draining = c.draining || d.Expiring
+	d.StartExpiry = len(c.expireQueue) > 0 && !c.draining
+	c.draining = c.draining || d.StartExpiry
 }
 
 // RoundDone records the completion of a quorum round. If err is nil, a quorum acknowledged the
 // round in this term, and index is its read index.
-func (c *Core) RoundOver(number uint64, index raft.Index, err error) {
+func (c *Core) RoundDone(number uint64, index raft.Index, err error) {
 	c.rounds--
 	if err == nil && !c.ended {
 		c.keeper.RoundDone(number, uint64(index))
@@ -176,10 +176,10 @@ func (c *Core) RoundOver(number uint64, index raft.Index, err error) {
 }
 
 // TickDone records that the Tick command was applied or rejected.
-func (c *Core) TickOver() { c.ticking = false }
+func (c *Core) TickDone() { c.ticking = false }
 
 // enqueueExpired adds sessions to the expiry queue, unless they are already queued or in flight.
-func (c *Core) enqueueExpired(refs []session.Life) {
+func (c *Core) enqueueExpired(refs []session.Ref) {
 	for _, ref := range refs {
 		if _, pending := c.expirePending[ref]; !pending {
 			c.expirePending[ref] = struct{}{}
@@ -191,8 +191,8 @@ func (c *Core) enqueueExpired(refs []session.Life) {
 // NextExpireBatch returns the sessions for the next Expire command. The caller proposes the command
 // and then calls ExpireDone. After an empty batch, the caller must stop until a Decision has
 // StartExpiry set again.
-func (c *Core) Due() []session.Life {
-	n := min(len(c.expireQueue), locktable.ExpireMax)
+func (c *Core) NextExpireBatch() []session.Ref {
+	n := min(len(c.expireQueue), locktable.MaxExpireSessions)
 	batch := c.expireQueue[:n:n]
 	c.expireQueue = c.expireQueue[n:]
 	c.draining = len(batch) > 0
@@ -201,7 +201,7 @@ func (c *Core) Due() []session.Life {
 
 // ExpireDone records that an Expire command was applied or rejected. The Keeper reports a session
 // again if it needs a retry.
-func (c *Core) Settle(refs []session.Life) {
+func (c *Core) ExpireDone(refs []session.Ref) {
 	for _, ref := range refs {
 		delete(c.expirePending, ref)
 	}

@@ -33,7 +33,7 @@ func (l *Leader) EndWait(ctx context.Context, term raft.Term) (ended time.Durati
 // CheckEndWait returns an error if there is a wait that the cluster version cannot end. Older
 // releases cannot decode the command, so it must not enter their log.
 func CheckEndWait(t *locktable.Table) error {
-	if needs := locktable.Needs(&locktable.EndEmbargo{}); t.EmbargoLeft() > 0 && t.Version() < needs {
+	if needs := locktable.RequiredVersion(&locktable.EndEmbargo{}); t.EmbargoLeft() > 0 && t.Version() < needs {
 		return fmt.Errorf("ending the wait requires cluster version %d, and the cluster has version %d: "+
 			"upgrade all nodes, or restore a snapshot with --no-wait", needs, t.Version())
 	}

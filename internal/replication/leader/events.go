@@ -10,7 +10,7 @@ import (
 type Events struct {
 	// Started is called when the first entry of the term has been applied and the leader starts
 	// serving.
-	Began func(term raft.Term, sessions int)
+	Started func(term raft.Term, sessions int)
 	// Ended is called when the node stops being the leader of term.
 	Ended func(term raft.Term)
 	// Expired is called with the number of sessions that one entry expired.
@@ -19,7 +19,7 @@ type Events struct {
 	Round func(elapsed time.Duration, err error)
 	// Stalled is called after a late iteration of the loop, with the time since the previous one.
 	// That time does not count toward deadlines.
-	Late func(elapsed time.Duration)
+	Stalled func(elapsed time.Duration)
 	// Unfit is called when the node transfers leadership because its loop stalls repeatedly.
 	Unfit func()
 	// Command is called when a client's command has been applied. The commit latency runs from
@@ -29,8 +29,8 @@ type Events struct {
 }
 
 func (e *Events) started(term raft.Term, sessions int) {
-	if e.Began != nil {
-		e.Began(term, sessions)
+	if e.Started != nil {
+		e.Started(term, sessions)
 	}
 }
 
@@ -53,8 +53,8 @@ func (e *Events) round(elapsed time.Duration, err error) {
 }
 
 func (e *Events) stalled(elapsed time.Duration) {
-	if e.Late != nil {
-		e.Late(elapsed)
+	if e.Stalled != nil {
+		e.Stalled(elapsed)
 	}
 }
 

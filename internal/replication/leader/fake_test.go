@@ -36,14 +36,14 @@ type fakeNode struct {
 	proposedAt  []time.Duration
 	reads       int
 	transfers   int
-	responses   []session.Answer
+	responses   []session.Response
 	clocks      []time.Duration
 	start       time.Time
 }
 
 func newFakeNode(t *testing.T) *fakeNode {
 	n := &fakeNode{t: t, table: locktable.NewTable(), role: raft.Follower, start: time.Now()}
-	n.leader = leader.New(leader.Options{Raft: n, State: n, Answer: n.respond})
+	n.leader = leader.New(leader.Options{Raft: n, State: n, Respond: n.respond})
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- n.leader.Run(ctx) }()
@@ -75,12 +75,12 @@ func get[T any](n *fakeNode, f func() T) T {
 // elect makes the node the leader of term, without applying an entry of that term.
 func (n *fakeNode) elect(term raft.Term) {
 	n.set(func() { n.role, n.term = raft.Leader, term })
-	n.leader.Standing(raft.Standing{Role: raft.Leader, Term: term})
+	n.leader.SetSoftState(raft.SoftState{Role: raft.Leader, Term: term})
 }
 
 func (n *fakeNode) depose(term raft.Term) {
 	n.set(func() { n.role, n.term = raft.Follower, term })
-	n.leader.Standing(raft.Standing{Role: raft.Follower, Term: term})
+	n.leader.SetSoftState(raft.SoftState{Role: raft.Follower, Term: term})
 }
 
 // lead elects the node and applies its first entry.
@@ -114,7 +114,7 @@ func (n *fakeNode) Propose(ctx context.Context, p raft.Proposal) (raft.Result, e
 	err, term := n.proposeErr, n.term
 	switch {
 	case err == nil && p.Term != 0 && (p.Term != n.term || n.role != raft.Leader):
-		err = raft.ErrTermOver
+		err = raft.ErrTermMismatch
 	case err == nil && n.role != raft.Leader:
 		err = &raft.NotLeaderError{}
 	}
@@ -143,7 +143,7 @@ func (d doneChan) Decided() { close(d) }
 // propose submits a command and waits for its result.
 func propose(l *leader.Leader, data []byte) (leader.Result, error) {
 	done := make(doneChan)
-	p := &leader.Proposal{Data: data, Then: done}
+	p := &leader.Proposal{Data: data, Callback: done}
 	if err := l.Submit(p); err != nil {
 		return leader.Result{}, err
 	}
@@ -191,7 +191,7 @@ func (n *fakeNode) View(f func(*locktable.Table)) {
 	f(n.table)
 }
 
-func (n *fakeNode) respond(clock time.Duration, responses []session.Answer) {
+func (n *fakeNode) respond(clock time.Duration, responses []session.Response) {
 	n.set(func() {
 		n.responses = append(n.responses, responses...)
 		n.clocks = append(n.clocks, clock)
@@ -199,7 +199,7 @@ func (n *fakeNode) respond(clock time.Duration, responses []session.Answer) {
 }
 
 // open opens a session with the default TTL through the Leader.
-func (n *fakeNode) open(serial uint64, grace time.Duration) session.Life {
+func (n *fakeNode) open(serial uint64, grace time.Duration) session.Ref {
 	n.t.Helper()
 	var id session.ID
 	binary.BigEndian.PutUint64(id[:], serial)
@@ -207,10 +207,10 @@ func (n *fakeNode) open(serial uint64, grace time.Duration) session.Life {
 	if err != nil || res.Outcome.Reply.Code != locktable.OK {
 		n.t.Fatalf("open: %+v, %v", res, err)
 	}
-	return session.Life{ID: id, Index: res.Outcome.Reply.Index}
+	return session.Ref{ID: id, Index: res.Outcome.Reply.Index}
 }
 
-func (n *fakeNode) alive(ref session.Life) bool {
+func (n *fakeNode) alive(ref session.Ref) bool {
 	n.tableMu.RLock()
 	defer n.tableMu.RUnlock()
 	_, _, ok := n.table.Session(ref)
@@ -218,7 +218,7 @@ func (n *fakeNode) alive(ref session.Life) bool {
 }
 
 // waitForEnd waits until a session has ended and returns the time since the start of the test.
-func (n *fakeNode) waitForEnd(ref session.Life, deadline time.Duration) time.Duration {
+func (n *fakeNode) waitForEnd(ref session.Ref, deadline time.Duration) time.Duration {
 	n.t.Helper()
 	for n.alive(ref) {
 		if n.elapsed() > deadline {
@@ -231,7 +231,7 @@ func (n *fakeNode) waitForEnd(ref session.Life, deadline time.Duration) time.Dur
 }
 
 // expireProposals returns the proposed Expire commands, and the sessions in each.
-func (n *fakeNode) expireProposals() (lists [][]session.Life, proposals []raft.Proposal) {
+func (n *fakeNode) expireProposals() (lists [][]session.Ref, proposals []raft.Proposal) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, p := range n.proposals {

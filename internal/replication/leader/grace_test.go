@@ -14,7 +14,7 @@ import (
 // holder is a session that holds the lock "a" and sends keepalives.
 type holder struct {
 	*fakeNode
-	ref    session.Life
+	ref    session.Ref
 	token  uint64
 	number uint64
 }
@@ -59,8 +59,8 @@ func TestNewLeaderWaitsForRemainingGrace(t *testing.T) {
 		elections []time.Duration
 		want      time.Duration
 	}{
-		"grace remains":       {locktable.VersionMax, []time.Duration{2 * ttl, 4 * ttl}, grace},
-		"less than a TTL":     {locktable.VersionMax, []time.Duration{grace - ttl/2}, grace + ttl/2},
+		"grace remains":       {locktable.MaxVersion, []time.Duration{2 * ttl, 4 * ttl}, grace},
+		"less than a TTL":     {locktable.MaxVersion, []time.Duration{grace - ttl/2}, grace + ttl/2},
 		"old cluster version": {locktable.VersionAccounts, []time.Duration{2 * ttl}, 2*ttl + grace},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -88,7 +88,7 @@ func TestNewLeaderWaitsForRemainingGrace(t *testing.T) {
 func TestSlowBreakDoesNotShortenGrace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const grace, delay = 6 * ttl, ttl / 2
-		h := newHolder(t, locktable.VersionMax)
+		h := newHolder(t, locktable.MaxVersion)
 		h.set(func() { h.submitDelay = delay })
 		go h.submit(&locktable.Break{Name: "a", Token: h.token, Grace: grace})
 		h.keepAliveUntil(delay - 100*time.Millisecond)
@@ -118,7 +118,7 @@ func (h *holder) lastConfirmed() uint64 {
 func TestSlowBreaksDoNotStarveKeepAlives(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const delay, interval = time.Second, 100 * time.Millisecond
-		h := newHolder(t, locktable.VersionMax)
+		h := newHolder(t, locktable.MaxVersion)
 		h.set(func() { h.submitDelay = delay })
 		for h.elapsed() < 10*delay {
 			data := locktable.Encode(&locktable.Break{Name: "other", Token: 1, Grace: time.Minute})
@@ -140,7 +140,7 @@ func TestSlowBreaksDoNotStarveKeepAlives(t *testing.T) {
 func TestSlowImmediateBreakDoesNotPauseKeepAlives(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const delay = 2 * time.Second
-		h := newHolder(t, locktable.VersionMax)
+		h := newHolder(t, locktable.MaxVersion)
 		h.set(func() { h.submitDelay = delay })
 		go h.submit(&locktable.Break{Name: "other", Token: 1, Now: true})
 		h.keepAliveUntil(delay - 200*time.Millisecond)

@@ -33,9 +33,9 @@ type Options struct {
 	State State
 	// Respond is called with keepalive responses and the cluster time at which they were produced.
 	// It must not block or retain the slice.
-	Answer func(clock time.Duration, responses []session.Answer)
-	Logger *slog.Logger // nil disables logging
-	Events Events
+	Respond func(clock time.Duration, responses []session.Response)
+	Logger  *slog.Logger // nil disables logging
+	Events  Events
 }
 
 // Leader runs the leader's loop whenever the node is the Raft leader.
@@ -66,7 +66,7 @@ func New(opts Options) *Leader {
 func (l *Leader) now() time.Duration { return time.Since(l.start) }
 
 // SetSoftState records a change of the node's Raft role or term. Calls must not be concurrent.
-func (l *Leader) Standing(s raft.Standing) {
+func (l *Leader) SetSoftState(s raft.SoftState) {
 	for _, p := range l.setRole(s) {
 		p.Proposed(raft.Result{}, &raft.NotLeaderError{Leader: s.Leader})
 	}
@@ -74,7 +74,7 @@ func (l *Leader) Standing(s raft.Standing) {
 
 // setRole updates the role. If a term has ended, it returns the proposals that were queued in that
 // term.
-func (l *Leader) setRole(s raft.Standing) (queued []*Proposal) {
+func (l *Leader) setRole(s raft.SoftState) (queued []*Proposal) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.leaderID = s.Leader
@@ -119,7 +119,7 @@ func (l *Leader) KeepAlive(keepAlives []session.KeepAlive) {
 
 // Disconnected records that the connections of the given sessions to node have closed. That node
 // must first forward any keepalives that it has for them.
-func (l *Leader) Disconnected(node uint64, refs []session.Life) {
+func (l *Leader) Disconnected(node uint64, refs []session.Ref) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.core == nil {

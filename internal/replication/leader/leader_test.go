@@ -27,11 +27,11 @@ func TestNewLeaderServesNothingBeforeItsFirstEntryIsApplied(t *testing.T) {
 		node.leader.KeepAlive([]session.KeepAlive{{Life: ref, Number: 1}})
 		proposed := make(chan error, 1)
 		go func() {
-			_, err := propose(node.leader, locktable.Encode(&locktable.Close{Session: session.Life{Index: 99}}))
+			_, err := propose(node.leader, locktable.Encode(&locktable.Close{Session: session.Ref{Index: 99}}))
 			proposed <- err
 		}()
 		// Apply an entry from the previous term.
-		node.apply(1, locktable.Encode(&locktable.Close{Session: session.Life{Index: 98}}))
+		node.apply(1, locktable.Encode(&locktable.Close{Session: session.Ref{Index: 98}}))
 		time.Sleep(time.Second)
 		if got := get(node, func() int { return len(node.responses) }); got != 0 {
 			t.Errorf("got %d keepalive responses before the first entry was applied, want 0", got)
@@ -47,7 +47,7 @@ func TestNewLeaderServesNothingBeforeItsFirstEntryIsApplied(t *testing.T) {
 		if err := <-proposed; err != nil {
 			t.Errorf("queued command failed: %v", err)
 		}
-		responses := get(node, func() []session.Answer { return node.responses })
+		responses := get(node, func() []session.Response { return node.responses })
 		if len(responses) != 1 || responses[0].Verdict != session.Renewed || responses[0].Number != 1 {
 			t.Errorf("responses to the queued keepalive = %+v, want one Renewed", responses)
 		}
@@ -72,7 +72,7 @@ func TestRoundConfirmedByAnotherLeaderIsIgnored(t *testing.T) {
 				node.set(func() { node.role, node.term = state.role, state.term })
 				node.leader.KeepAlive([]session.KeepAlive{{Life: ref, Number: 1}})
 				time.Sleep(2 * ttl)
-				if responses := get(node, func() []session.Answer { return node.responses }); len(responses) > 0 {
+				if responses := get(node, func() []session.Response { return node.responses }); len(responses) > 0 {
 					t.Errorf("got responses %+v from another leader's round, want none", responses)
 				}
 				if lists, _ := node.expireProposals(); len(lists) > 0 {
@@ -96,7 +96,7 @@ func TestExpireIsRetriedUntilApplied(t *testing.T) {
 		if len(lists) < 3 {
 			t.Errorf("Expire was proposed %d times during 3s of rejections, want at least 3", len(lists))
 		}
-		responses := get(node, func() []session.Answer { return node.responses })
+		responses := get(node, func() []session.Response { return node.responses })
 		if len(responses) != 1 || responses[0].Verdict != session.NotRenewed {
 			t.Errorf("responses to a keepalive after the first Expire = %+v, want one NotRenewed", responses)
 		}
@@ -122,7 +122,7 @@ func TestStallIsNotCounted(t *testing.T) {
 		ref := node.open(1, 0)
 		const stall = 30 * time.Second
 		node.set(func() { node.viewDelay = stall })
-		time.Sleep(session.TurnMax + time.Millisecond) // let the next iteration start
+		time.Sleep(session.MaxLoopInterval + time.Millisecond) // let the next iteration start
 		node.set(func() { node.viewDelay = 0 })
 		ended := node.waitForEnd(ref, stall+2*ttl)
 		if earliest := stall + ttl; ended < earliest {
@@ -149,7 +149,7 @@ func TestTTLStartsWhenKeepAliveIsReceived(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		// The deadline is extended on receipt, not when the round completes.
 		node.set(func() { node.readDelay = 3 * time.Second })
-		node.leader.KeepAlive([]session.KeepAlive{{Life: ref, Number: 1, Age: session.TTLMax}})
+		node.leader.KeepAlive([]session.KeepAlive{{Life: ref, Number: 1, Age: session.MaxTTL}})
 		due := node.elapsed() + ttl
 		if at := node.waitForEnd(ref, 3*ttl); at < due || at > due+3*time.Second+time.Second {
 			t.Errorf("the session ended after %v, want %v plus at most one 3s round", at, due)
@@ -189,13 +189,13 @@ func TestDeposedLeaderIsInactive(t *testing.T) {
 		ref := node.open(1, 0)
 		node.depose(2)
 		node.leader.KeepAlive([]session.KeepAlive{{Life: ref, Number: 1}})
-		node.leader.Disconnected(0, []session.Life{ref})
+		node.leader.Disconnected(0, []session.Ref{ref})
 		before := get(node, func() int { return len(node.proposals) })
 		time.Sleep(3 * ttl)
 		if got := get(node, func() int { return len(node.proposals) }); got != before {
 			t.Errorf("follower proposed %d commands, want 0", got-before)
 		}
-		if responses := get(node, func() []session.Answer { return node.responses }); len(responses) > 0 {
+		if responses := get(node, func() []session.Response { return node.responses }); len(responses) > 0 {
 			t.Errorf("follower sent responses %+v, want none", responses)
 		}
 		var notLeader *raft.NotLeaderError
@@ -218,16 +218,16 @@ func TestMassExpiryIsBatchedWithoutDuplicates(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newFakeNode(t)
 		node.lead(1)
-		const sessions = 3*locktable.ExpireMax + 1
+		const sessions = 3*locktable.MaxExpireSessions + 1
 		for got := range uint64(sessions) {
 			node.open(got+1, 0)
 		}
 		time.Sleep(ttl + 2*time.Second)
 		lists, _ := node.expireProposals()
-		seen := make(map[session.Life]bool)
+		seen := make(map[session.Ref]bool)
 		for _, refs := range lists {
-			if len(refs) > locktable.ExpireMax {
-				t.Errorf("Expire command has %d sessions, want at most %d", len(refs), locktable.ExpireMax)
+			if len(refs) > locktable.MaxExpireSessions {
+				t.Errorf("Expire command has %d sessions, want at most %d", len(refs), locktable.MaxExpireSessions)
 			}
 			for _, ref := range refs {
 				if seen[ref] {
@@ -248,10 +248,10 @@ func TestAbandonedWaiterEndsEarly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newFakeNode(t)
 		node.lead(1)
-		if err := node.leader.Upgrade(t.Context(), 1, locktable.VersionMax); err != nil {
+		if err := node.leader.Upgrade(t.Context(), 1, locktable.MaxVersion); err != nil {
 			t.Fatal(err)
 		}
-		acquire := func(ref session.Life, seq uint64, name string, want locktable.Code) {
+		acquire := func(ref session.Ref, seq uint64, name string, want locktable.Code) {
 			t.Helper()
 			res, err := propose(node.leader, locktable.Encode(&locktable.Acquire{
 				Request: locktable.Request{
@@ -272,7 +272,7 @@ func TestAbandonedWaiterEndsEarly(t *testing.T) {
 		acquire(reconnected, 1, "a", locktable.Queued)
 		acquire(reconnected, 2, "b", locktable.Granted)
 		acquire(holder, 2, "b", locktable.Queued)
-		node.leader.Disconnected(0, []session.Life{holder, abandoned, reconnected, idle})
+		node.leader.Disconnected(0, []session.Ref{holder, abandoned, reconnected, idle})
 		closed := node.elapsed()
 		time.Sleep(500 * time.Millisecond)
 		node.leader.KeepAlive([]session.KeepAlive{{Life: reconnected, Number: 1}})
@@ -280,7 +280,7 @@ func TestAbandonedWaiterEndsEarly(t *testing.T) {
 			t.Errorf("the abandoned session ended %v after its disconnect, want 1s", at-closed)
 		}
 		time.Sleep(time.Second)
-		for name, ref := range map[string]session.Life{
+		for name, ref := range map[string]session.Ref{
 			"holds a lock": holder, "sent a keepalive": reconnected, "is not waiting": idle,
 		} {
 			if !node.alive(ref) {
@@ -296,7 +296,7 @@ func TestDisconnectedSessionEndsAfterGrace(t *testing.T) {
 		node.lead(1)
 		disconnected, moved := node.open(1, 2*time.Second), node.open(2, 2*time.Second)
 		time.Sleep(time.Second)
-		node.leader.Disconnected(0, []session.Life{disconnected, moved})
+		node.leader.Disconnected(0, []session.Ref{disconnected, moved})
 		closed := node.elapsed()
 		time.Sleep(time.Second)
 		node.leader.KeepAlive([]session.KeepAlive{{Life: moved, Number: 1}}) // via another node
@@ -391,7 +391,7 @@ func TestTicksCompleteUnfinishedWork(t *testing.T) {
 		if _, err := propose(node.leader, locktable.Encode(&locktable.Close{Session: ref})); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(2 * session.TurnMax)
+		time.Sleep(2 * session.MaxLoopInterval)
 		var work session.Work
 		node.View(func(table *locktable.Table) { work = table.Work() })
 		if work.Left {
@@ -404,7 +404,7 @@ func TestUnfitLeaderTransfersLeadership(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newFakeNode(t)
 		node.lead(1)
-		node.set(func() { node.viewDelay = 2 * session.StallMax })
+		node.set(func() { node.viewDelay = 2 * session.StallThreshold })
 		time.Sleep(20 * time.Second)
 		if got := get(node, func() int { return node.transfers }); got == 0 {
 			t.Error("a leader whose loop always stalls did not transfer leadership")
@@ -435,7 +435,7 @@ func TestQueuedCommandIsRejectedWhenTermEnds(t *testing.T) {
 		node.elect(1)
 		errc := make(chan error, 1)
 		go func() {
-			_, err := propose(node.leader, locktable.Encode(&locktable.Close{Session: session.Life{Index: 1}}))
+			_, err := propose(node.leader, locktable.Encode(&locktable.Close{Session: session.Ref{Index: 1}}))
 			errc <- err
 		}()
 		synctest.Wait()
@@ -467,7 +467,7 @@ func (i instantRaft) Submit(_ raft.Proposal, node raft.Waiter) error {
 func newInstantLeader(tb testing.TB) *leader.Leader {
 	node := &fakeNode{table: locktable.NewTable()}
 	fake := instantRaft{node, raft.Result{Value: &replica.Outcome{}}}
-	l := leader.New(leader.Options{Raft: fake, State: node, Answer: func(time.Duration, []session.Answer) {}})
+	l := leader.New(leader.Options{Raft: fake, State: node, Respond: func(time.Duration, []session.Response) {}})
 	ctx, cancel := context.WithCancel(tb.Context())
 	done := make(chan error, 1)
 	go func() { done <- l.Run(ctx) }()
@@ -478,7 +478,7 @@ func newInstantLeader(tb testing.TB) *leader.Leader {
 		}
 	})
 	node.leader = l
-	l.Standing(raft.Standing{Role: raft.Leader, Term: 1})
+	l.SetSoftState(raft.SoftState{Role: raft.Leader, Term: 1})
 	node.apply(1, nil)
 	// A proposal blocks until the leader is serving.
 	if _, err := propose(l, locktable.Encode(&locktable.Tick{})); err != nil {
@@ -495,7 +495,7 @@ func (c *counter) Decided() { c.got++ }
 func TestSubmitAllocatesNothing(t *testing.T) {
 	l := newInstantLeader(t)
 	callback := &counter{}
-	p := &leader.Proposal{Data: locktable.Encode(&locktable.Tick{}), Then: callback}
+	p := &leader.Proposal{Data: locktable.Encode(&locktable.Tick{}), Callback: callback}
 	allocs := testing.AllocsPerRun(100, func() {
 		if err := l.Submit(p); err != nil {
 			t.Fatal(err)
@@ -517,7 +517,7 @@ func BenchmarkSubmit(b *testing.B) {
 	l := newInstantLeader(b)
 	b.ReportAllocs()
 	b.RunParallel(func(pb *testing.PB) {
-		p := &leader.Proposal{Data: locktable.Encode(&locktable.Tick{}), Then: &counter{}}
+		p := &leader.Proposal{Data: locktable.Encode(&locktable.Tick{}), Callback: &counter{}}
 		for pb.Next() {
 			if err := l.Submit(p); err != nil {
 				b.Error(err)

@@ -80,7 +80,7 @@ func (l *Leader) lead(ctx context.Context, core *Core) {
 		}
 		last = time.Now()
 		d := term.decide()
-		if d.Over {
+		if d.Ended {
 			return
 		}
 		term.execute(ctx, d)
@@ -101,22 +101,22 @@ func (l *leadership) decide() (d Decision) {
 
 // execute performs the actions in d.
 func (l *leadership) execute(ctx context.Context, d Decision) {
-	if d.Began {
+	if d.Started {
 		l.opts.Logger.Info("serving as leader", "term", l.core.term, "sessions", d.Sessions)
 		l.opts.Events.started(l.core.term, d.Sessions)
 		l.submitQueued()
 	}
-	if d.Late > 0 {
-		l.opts.Logger.Warn("leader loop stalled; extending session deadlines", "term", l.core.term, "by", d.Late)
-		l.opts.Events.stalled(d.Late)
+	if d.Stall > 0 {
+		l.opts.Logger.Warn("leader loop stalled; extending session deadlines", "term", l.core.term, "by", d.Stall)
+		l.opts.Events.stalled(d.Stall)
 	}
 	if d.Round != 0 {
 		l.wg.Go(func() { l.round(ctx, d.Round) })
 	}
 	if len(d.Answers) > 0 {
-		l.opts.Answer(d.Clock, d.Answers)
+		l.opts.Respond(d.Clock, d.Answers)
 	}
-	if d.Expiring {
+	if d.StartExpiry {
 		l.wg.Go(func() { l.expire(ctx) })
 	}
 	if len(d.Deserted) > 0 {

@@ -25,7 +25,7 @@ type Proposal struct {
 	Data []byte // the encoded command
 	// Callback is notified when Result can be called. Decided runs on the Raft goroutine and must
 	// not block.
-	Then interface{ Decided() }
+	Callback interface{ Decided() }
 	// Stamped is the time at which Submit stamped the command.
 	Stamped time.Time
 
@@ -91,7 +91,7 @@ func (p *Proposal) untrackBreak() {
 func (p *Proposal) Proposed(result raft.Result, err error) {
 	p.untrackBreak()
 	p.result, p.err = result, err
-	p.Then.Decided()
+	p.Callback.Decided()
 }
 
 // Result returns the outcome of the command. Call it once, after the callback has run.
@@ -101,7 +101,7 @@ func (p *Proposal) Proposed(result raft.Result, err error) {
 // raft.Node.Propose.
 func (p *Proposal) Result() (Result, error) {
 	switch {
-	case errors.Is(p.err, raft.ErrTermOver) && p.leader != nil:
+	case errors.Is(p.err, raft.ErrTermMismatch) && p.leader != nil:
 		return Result{}, &raft.NotLeaderError{Leader: p.leader.otherLeader()}
 	case p.err != nil:
 		return Result{}, p.err
@@ -111,7 +111,7 @@ func (p *Proposal) Result() (Result, error) {
 		return Result{}, fmt.Errorf("%w: entry %d was applied without a result", raft.ErrUnknown, p.result.At.Index)
 	}
 	if p.leader != nil {
-		p.leader.opts.Events.command(outcome.Began.Sub(p.Stamped), outcome.Ended.Sub(outcome.Began))
+		p.leader.opts.Events.command(outcome.Started.Sub(p.Stamped), outcome.Ended.Sub(outcome.Started))
 	}
 	return Result{Outcome: outcome, At: p.result.At}, nil
 }
@@ -170,14 +170,14 @@ func (l *leadership) propose(ctx context.Context, cmd locktable.Command) error {
 func (l *leadership) expire(ctx context.Context) {
 	for {
 		l.mu.Lock()
-		refs := l.core.Due()
+		refs := l.core.NextExpireBatch()
 		l.mu.Unlock()
 		if len(refs) == 0 {
 			return
 		}
 		err := l.propose(ctx, &locktable.Expire{Term: uint64(l.core.term), Lives: refs})
 		l.mu.Lock()
-		l.core.Settle(refs)
+		l.core.ExpireDone(refs)
 		l.mu.Unlock()
 		switch {
 		case err == nil:
@@ -190,8 +190,8 @@ func (l *leadership) expire(ctx context.Context) {
 
 // expireWaiters ends abandoned sessions that wait for a lock and hold none. It does not retry after
 // an error, because the sessions still expire when their TTL ends.
-func (l *leadership) expireWaiters(ctx context.Context, refs []session.Life) {
-	for batch := range slices.Chunk(refs, locktable.ExpireMax) {
+func (l *leadership) expireWaiters(ctx context.Context, refs []session.Ref) {
+	for batch := range slices.Chunk(refs, locktable.MaxExpireSessions) {
 		if err := l.propose(
 			ctx,
 			&locktable.Expire{Term: uint64(l.core.term), Lives: batch, Waiters: true},
@@ -205,7 +205,7 @@ func (l *leadership) expireWaiters(ctx context.Context, refs []session.Life) {
 func (l *leadership) endBroken(ctx context.Context, end *locktable.EndBroken) {
 	err := l.propose(ctx, end)
 	l.mu.Lock()
-	l.core.EndBrokenOver(l.now(), end.Token)
+	l.core.EndBrokenDone(l.now(), end.Token)
 	l.mu.Unlock()
 	signal(l.wakeSoon) // more holds may be due
 	if err != nil && ctx.Err() == nil {
@@ -225,7 +225,7 @@ func (l *leadership) endBroken(ctx context.Context, end *locktable.EndBroken) {
 func (l *leadership) tick(ctx context.Context) {
 	err := l.propose(ctx, &locktable.Tick{Term: uint64(l.core.term)})
 	l.mu.Lock()
-	l.core.TickOver()
+	l.core.TickDone()
 	l.mu.Unlock()
 	if err == nil {
 		signal(l.wake)
@@ -241,7 +241,7 @@ func (l *leadership) round(ctx context.Context, number uint64) {
 		err = l.checkLeadership(ctx)
 	}
 	l.mu.Lock()
-	l.core.RoundOver(number, index, err)
+	l.core.RoundDone(number, index, err)
 	l.mu.Unlock()
 	if ctx.Err() == nil {
 		l.opts.Events.round(time.Since(start), err)

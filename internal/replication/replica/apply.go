@@ -39,7 +39,7 @@ func (r *Replica) Apply(b raft.Batch) {
 	ended := time.Now()
 	for i := range outcomes {
 		if o := &outcomes[i]; b.Entries[i].Kind() == raft.KindCommand {
-			o.Began, o.Ended = start, ended
+			o.Started, o.Ended = start, ended
 			b.Results[i] = o
 		}
 	}

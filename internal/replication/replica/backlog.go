@@ -17,15 +17,15 @@ const (
 
 // changeSet holds the changes up to a log entry. It is written in one transaction.
 type changeSet struct {
-	mark    raft.Mark
+	mark    raft.SnapshotMeta
 	changes locktable.Changes
 	bytes   int
 }
 
-func (s changeSet) encode() checkpoint.Set {
+func (s changeSet) encode() checkpoint.ChangeSet {
 	c := s.changes
-	out := checkpoint.Set{
-		Head:    checkpoint.Head{Mark: s.mark, Meta: c.Meta, Hash: c.Hash, Count: c.Count},
+	out := checkpoint.ChangeSet{
+		Head:    checkpoint.Head{SnapshotMeta: s.mark, Meta: c.Meta, Hash: c.Hash, Count: c.Count},
 		Records: make([]checkpoint.Record, len(c.Records)),
 	}
 	for i, record := range c.Records {

@@ -94,7 +94,7 @@ func (r *Replica) backUp(stop <-chan struct{}) time.Duration {
 	return r.backupInterval()
 }
 
-func (r *Replica) recordBackup(meta raft.Mark) {
+func (r *Replica) recordBackup(meta raft.SnapshotMeta) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.backedUp, r.logBytes = meta, 0

@@ -27,7 +27,7 @@ type backupMedia struct {
 
 	mu     sync.Mutex // guards the fields below
 	stream []byte
-	meta   raft.Mark
+	meta   raft.SnapshotMeta
 	at     []time.Time
 	fail   error
 	gate   chan struct{} // if not nil, Backup blocks until it is closed
@@ -50,22 +50,22 @@ func (c *backupMedia) open() *memBackupStore {
 	return &memBackupStore{checkpoint.OpenMemory(&c.Media), c}
 }
 
-func (s *memBackupStore) Backup(<-chan struct{}) (raft.Mark, error) {
+func (s *memBackupStore) Backup(<-chan struct{}) (raft.SnapshotMeta, error) {
 	if s.media.gate != nil {
 		<-s.media.gate
 	}
 	s.media.mu.Lock()
 	defer s.media.mu.Unlock()
 	if s.media.fail != nil {
-		return raft.Mark{}, s.media.fail
+		return raft.SnapshotMeta{}, s.media.fail
 	}
 	snapshot, err := s.Snapshot()
 	if err != nil {
-		return raft.Mark{}, err
+		return raft.SnapshotMeta{}, err
 	}
 	var b bytes.Buffer
 	if _, err := b.ReadFrom(snapshot); err != nil {
-		return raft.Mark{}, err
+		return raft.SnapshotMeta{}, err
 	}
 	s.media.stream, s.media.meta = b.Bytes(), snapshot.Mark()
 	s.media.at = append(s.media.at, time.Now())
@@ -86,11 +86,11 @@ func (s *memBackupStore) OpenBackup() (raft.Snapshot, error) {
 
 type memBackup struct {
 	*bytes.Reader
-	meta raft.Mark
+	meta raft.SnapshotMeta
 }
 
-func (b memBackup) Mark() raft.Mark { return b.meta }
-func (memBackup) Close() error      { return nil }
+func (b memBackup) Mark() raft.SnapshotMeta { return b.meta }
+func (memBackup) Close() error              { return nil }
 
 // newSoleVoterHistory is like newHistory for a cluster with a single node.
 func newSoleVoterHistory(seed uint64, n int) *history {
@@ -225,7 +225,7 @@ func TestCorruptCheckpointIsRebuilt(t *testing.T) {
 		media := &backupMedia{}
 		store := media.open()
 		r := mustOpen(t, replica.Options{Store: store})
-		if err := r.Damaged(); err != nil {
+		if err := r.Corruption(); err != nil {
 			t.Fatal(err)
 		}
 		h.apply(t, r, 1, 200)
@@ -239,7 +239,7 @@ func TestCorruptCheckpointIsRebuilt(t *testing.T) {
 		if err := r.FlushAll(); err != nil {
 			t.Fatal(err)
 		}
-		media.Damage()
+		media.Corrupt()
 		return media
 	}
 	for name, c := range map[string]struct {
@@ -254,7 +254,7 @@ func TestCorruptCheckpointIsRebuilt(t *testing.T) {
 			media := corruptMedia(t)
 			c.modify(media)
 			r := mustOpen(t, replica.Options{Store: media.open()})
-			if err := r.Damaged(); !errors.Is(err, checkpoint.ErrDamaged) {
+			if err := r.Corruption(); !errors.Is(err, checkpoint.ErrCorrupt) {
 				t.Errorf("Corruption() = %v, want a corruption error", err)
 			}
 			if at := r.AppliedIndex(); at != c.from || r.Mark().Index != c.from {
@@ -267,7 +267,7 @@ func TestCorruptCheckpointIsRebuilt(t *testing.T) {
 				t.Fatal(err)
 			}
 			r = mustOpen(t, replica.Options{Store: media.open()})
-			if err := r.Damaged(); err != nil || r.AppliedIndex() != h.last() {
+			if err := r.Corruption(); err != nil || r.AppliedIndex() != h.last() {
 				t.Errorf(
 					"after another restart: at entry %d with corruption %v, want the last entry and nil",
 					r.AppliedIndex(),
@@ -320,7 +320,7 @@ type failingStore struct {
 	fail error
 }
 
-func (s *failingStore) Flush(set checkpoint.Set) error {
+func (s *failingStore) Flush(set checkpoint.ChangeSet) error {
 	if s.fail != nil {
 		return s.fail
 	}

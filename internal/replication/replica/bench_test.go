@@ -34,7 +34,7 @@ func openDisk(b testing.TB, dir string) *checkpoint.Disk {
 
 // benchEntries generates entries in which 10 sessions acquire 1,000,000 locks with 16-byte names.
 type benchEntries struct {
-	ref  session.Life
+	ref  session.Ref
 	next raft.Index
 }
 
@@ -54,7 +54,7 @@ func (e *benchEntries) batch(n int) raft.Batch {
 func (e *benchEntries) command() locktable.Command {
 	const perSession = benchLocks/benchSessions + 1 // the first entry opens the session
 	if (e.next-2)%perSession == 0 {
-		e.ref = session.Life{ID: session.ID{byte(e.next / perSession)}, Index: uint64(e.next)}
+		e.ref = session.Ref{ID: session.ID{byte(e.next / perSession)}, Index: uint64(e.next)}
 		return &locktable.Open{ID: e.ref.ID, TTL: time.Minute}
 	}
 	req := locktable.Request{Session: e.ref, Seq: uint64(e.next), Acked: uint64(e.next) - 1}

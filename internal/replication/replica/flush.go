@@ -47,7 +47,7 @@ func (r *Replica) Run(ctx context.Context) error {
 		err = nil
 	}
 	if err == nil {
-		err = checkpoint.Within(backupStopTimeout, "stop the backup", func() error {
+		err = checkpoint.RunWithTimeout(backupStopTimeout, "stop the backup", func() error {
 			<-backupsDone
 			return nil
 		})
@@ -114,8 +114,8 @@ func isTemporary(err error) bool {
 
 // interval returns the time until the next flush, given the duration of the last one.
 func (r *Replica) interval(lastDuration time.Duration) time.Duration {
-	if r.opts.FlushEvery > 0 {
-		return r.opts.FlushEvery
+	if r.opts.FlushInterval > 0 {
+		return r.opts.FlushInterval
 	}
 	return min(max(flushIntervalFactor*lastDuration, minFlushInterval), maxFlushInterval)
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-func install(t *testing.T, r *replica.Replica, meta raft.Mark, stream []byte) {
+func install(t *testing.T, r *replica.Replica, meta raft.SnapshotMeta, stream []byte) {
 	t.Helper()
 	installation, err := r.Restore(meta, bytes.NewReader(stream))
 	if err != nil {
@@ -41,7 +41,7 @@ type slowStore struct {
 	flushed []raft.Index
 }
 
-func (s *slowStore) Flush(set checkpoint.Set) error {
+func (s *slowStore) Flush(set checkpoint.ChangeSet) error {
 	<-s.gate
 	timer := time.NewTimer(s.delay)
 	<-timer.C
@@ -63,7 +63,7 @@ func newSlowStore() *slowStore {
 // workload generates entries that each acquire one lock, so that change sets fill quickly.
 type workload struct {
 	next raft.Index
-	ref  session.Life
+	ref  session.Ref
 }
 
 func (l *workload) batch(n int) raft.Batch {
@@ -75,7 +75,7 @@ func (l *workload) batch(n int) raft.Batch {
 		e := raft.NewEntry(at, raft.KindConfig, b.Config.AppendBinary(nil))
 		switch {
 		case l.next == 2:
-			l.ref = session.Life{ID: session.ID{1}, Index: 2}
+			l.ref = session.Ref{ID: session.ID{1}, Index: 2}
 			e = raft.NewEntry(at, raft.KindCommand, locktable.Encode(&locktable.Open{ID: l.ref.ID, TTL: time.Minute}))
 		case l.next > 2:
 			req := locktable.Request{Session: l.ref, Seq: uint64(l.next), Acked: uint64(l.next) - 1}
@@ -306,7 +306,7 @@ func TestSave(t *testing.T) {
 		t.Errorf("snapshot index = %d, want 299", head.Index)
 	}
 	other := mustOpen(t, replica.Options{Store: checkpoint.OpenMemory(&checkpoint.Media{})})
-	install(t, other, head.Mark, b.Bytes())
+	install(t, other, head.SnapshotMeta, b.Bytes())
 	h.check(t, other)
 
 	errBroken := errors.New("broken pipe")

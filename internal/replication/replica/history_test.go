@@ -43,8 +43,8 @@ func configOf(addresses ...string) raft.Config {
 func newHistory(seed uint64, n int) *history {
 	h := &history{states: map[raft.Index]stateDigest{}, configs: map[raft.Index][]string{}, table: locktable.NewTable()}
 	rng := rand.New(rand.NewPCG(seed, 7))
-	refs := map[int]session.Life{}
-	seqs := map[session.Life]uint64{}
+	refs := map[int]session.Ref{}
+	seqs := map[session.Ref]uint64{}
 	voters := []string{"a", "b", "c"}
 	h.add(raft.KindConfig, configOf(voters...).AppendBinary(nil), voters)
 	h.add(raft.KindNoop, nil, voters)
@@ -61,7 +61,7 @@ func newHistory(seed uint64, n int) *history {
 				TTL:    time.Minute,
 			}
 			h.add(raft.KindCommand, locktable.Encode(open), voters)
-			refs[client] = session.Life{ID: open.ID, Index: index}
+			refs[client] = session.Ref{ID: open.ID, Index: index}
 		case op == 0:
 			h.add(raft.KindCommand, locktable.Encode(&locktable.Close{Header: header, Session: ref}), voters)
 			delete(refs, client)
@@ -148,11 +148,11 @@ func (h *history) apply(t testing.TB, r *replica.Replica, lo, hi raft.Index) {
 		if diff := cmp.Diff(h.replies[int(lo)+i-1], outcome.Reply); diff != "" {
 			t.Fatalf("reply to entry %d (-want +got):\n%s", b.Entries[i].Index(), diff)
 		}
-		if outcome.Began.IsZero() || outcome.Ended.Before(outcome.Began) {
+		if outcome.Started.IsZero() || outcome.Ended.Before(outcome.Started) {
 			t.Fatalf(
 				"entry %d: invalid apply interval from %v to %v",
 				b.Entries[i].Index(),
-				outcome.Began,
+				outcome.Started,
 				outcome.Ended,
 			)
 		}
@@ -210,7 +210,7 @@ func mustOpen(t testing.TB, o replica.Options) *replica.Replica {
 }
 
 // snapshotOf flushes the replica and returns its snapshot.
-func snapshotOf(t testing.TB, r *replica.Replica) (raft.Mark, []byte) {
+func snapshotOf(t testing.TB, r *replica.Replica) (raft.SnapshotMeta, []byte) {
 	t.Helper()
 	if err := r.FlushAll(); err != nil {
 		t.Fatal(err)

@@ -18,7 +18,7 @@ type installation struct {
 }
 
 // Restore implements raft.StateMachine.
-func (r *Replica) Restore(meta raft.Mark, src io.Reader) (raft.Installation, error) {
+func (r *Replica) Restore(meta raft.SnapshotMeta, src io.Reader) (raft.Installation, error) {
 	staged, err := r.store.Restore(meta, src)
 	if err != nil {
 		return nil, fmt.Errorf("replica: %w", err)
@@ -42,7 +42,7 @@ func (i *installation) Commit() error {
 		return fmt.Errorf("replica: %w", err)
 	}
 	r.mu.Lock()
-	r.table, r.meta, r.cutAt, r.started = i.table, i.head.Mark, i.head.Index, true
+	r.table, r.meta, r.cutAt, r.started = i.table, i.head.SnapshotMeta, i.head.Index, true
 	r.mu.Unlock()
 	if r.opts.Installed != nil {
 		r.opts.Installed()
@@ -65,10 +65,10 @@ func (i *installation) Discard() { i.staged.Discard() }
 //
 // Call Bootstrap immediately after Open. After an error, either the state is unchanged or the
 // Replica is unusable.
-func (r *Replica) Found(config raft.Config, cmd *locktable.Incarnate) (raft.Mark, error) {
+func (r *Replica) Bootstrap(config raft.Config, cmd *locktable.Incarnate) (raft.SnapshotMeta, error) {
 	meta, err := r.bootstrap(config, cmd)
 	if err != nil {
-		return raft.Mark{}, fmt.Errorf("replica: bootstrap: %w", err)
+		return raft.SnapshotMeta{}, fmt.Errorf("replica: bootstrap: %w", err)
 	}
 	r.waiters.advance(meta.Index)
 	if r.backups == nil {
@@ -76,16 +76,16 @@ func (r *Replica) Found(config raft.Config, cmd *locktable.Incarnate) (raft.Mark
 	}
 	backup, err := r.backups.Backup(nil)
 	if err != nil {
-		return raft.Mark{}, fmt.Errorf("replica: bootstrap: %w", err)
+		return raft.SnapshotMeta{}, fmt.Errorf("replica: bootstrap: %w", err)
 	}
 	r.recordBackup(backup)
 	return meta, nil
 }
 
-func (r *Replica) bootstrap(config raft.Config, cmd *locktable.Incarnate) (raft.Mark, error) {
+func (r *Replica) bootstrap(config raft.Config, cmd *locktable.Incarnate) (raft.SnapshotMeta, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	meta := raft.Mark{
+	meta := raft.SnapshotMeta{
 		Position: raft.Position{Index: r.meta.Index + 1, Term: r.meta.Term + 1},
 		Config:   cloneConfig(config),
 	}
@@ -93,12 +93,12 @@ func (r *Replica) bootstrap(config raft.Config, cmd *locktable.Incarnate) (raft.
 	applied, err := r.table.Apply(uint64(meta.Index), uint64(meta.Term), locktable.Encode(cmd))
 	switch {
 	case err != nil:
-		return raft.Mark{}, err
+		return raft.SnapshotMeta{}, err
 	case applied.Reply.Code != locktable.OK:
-		return raft.Mark{}, fmt.Errorf("start incarnation with token %d: %v", cmd.Seed, applied.Reply.Code)
+		return raft.SnapshotMeta{}, fmt.Errorf("start incarnation with token %d: %v", cmd.Seed, applied.Reply.Code)
 	}
 	if err := r.write(changeSet{mark: meta, changes: r.table.Cut()}); err != nil {
-		return raft.Mark{}, err
+		return raft.SnapshotMeta{}, err
 	}
 	r.meta, r.cutAt = meta, meta.Index
 	return meta, nil

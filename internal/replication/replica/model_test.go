@@ -26,7 +26,7 @@ func runUntilCrash(t *testing.T, h *history, media *checkpoint.Media, rng *rand.
 		crashed = crashed || steps == crashAt
 		return crashed
 	}
-	r := mustOpen(t, replica.Options{Store: checkpoint.OpenMemory(media), FlushEvery: time.Millisecond})
+	r := mustOpen(t, replica.Options{Store: checkpoint.OpenMemory(media), FlushInterval: time.Millisecond})
 	h.check(t, r)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)

@@ -21,7 +21,7 @@ func TestConcurrentReadersAndApply(t *testing.T) {
 	h.apply(t, source, 1, 2000)
 	meta, stream := snapshotOf(t, source)
 
-	r := mustOpen(t, replica.Options{Store: checkpoint.OpenMemory(&checkpoint.Media{}), FlushEvery: 1})
+	r := mustOpen(t, replica.Options{Store: checkpoint.OpenMemory(&checkpoint.Media{}), FlushInterval: 1})
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- r.Run(ctx) }()

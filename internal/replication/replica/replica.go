@@ -23,7 +23,7 @@ type Options struct {
 	Events Events
 	// FlushInterval is how long changes accumulate before they are written. If it is zero, the
 	// interval varies from 0.1 s to 1 s, and is longer when flushes are slow.
-	FlushEvery time.Duration
+	FlushInterval time.Duration
 	// BackupBytes is how much log a sole voter writes between backups. Zero means 256 MiB.
 	BackupBytes int64
 	// Applied is called after every entry, on the goroutine of Apply and with the table locked. It
@@ -66,14 +66,14 @@ type Applied struct {
 // Outcome is the result of applying a command, which Raft returns to the proposer.
 type Outcome struct {
 	Reply locktable.Reply
-	Cycle []locktable.Waits // the cycle, if the reply is Deadlock
+	Cycle []locktable.DeadlockStep // the cycle, if the reply is Deadlock
 	// Started and Ended are the start and end times of the batch that contained the command.
-	Began, Ended time.Time
+	Started, Ended time.Time
 }
 
 // backupStore is a Store that can write a backup of its state.
 type backupStore interface {
-	Backup(stop <-chan struct{}) (raft.Mark, error)
+	Backup(stop <-chan struct{}) (raft.SnapshotMeta, error)
 	OpenBackup() (raft.Snapshot, error)
 }
 
@@ -96,11 +96,11 @@ type Replica struct {
 
 	mu       sync.RWMutex // guards the fields below
 	table    *locktable.Table
-	meta     raft.Mark  // position and configuration of table
-	cutAt    raft.Index // index of the last cut, or of the loaded checkpoint
-	started  bool       // Apply or Commit has been called
-	backedUp raft.Mark  // latest verified backup; zero if there is none
-	logBytes int64      // bytes of log applied since that backup
+	meta     raft.SnapshotMeta // position and configuration of table
+	cutAt    raft.Index        // index of the last cut, or of the loaded checkpoint
+	started  bool              // Apply or Commit has been called
+	backedUp raft.SnapshotMeta // latest verified backup; zero if there is none
+	logBytes int64             // bytes of log applied since that backup
 	failure  error
 }
 
@@ -127,14 +127,14 @@ func Open(opts Options) (*Replica, error) {
 	}
 	r.backups, _ = opts.Store.(backupStore)
 	table, head, err := load(opts.Store)
-	if errors.Is(err, checkpoint.ErrDamaged) {
+	if errors.Is(err, checkpoint.ErrCorrupt) {
 		r.corruption = err
 		table, head, err = r.rebuild()
 	}
 	if err != nil {
 		return nil, fmt.Errorf("replica: load state: %w", err)
 	}
-	r.table, r.meta, r.cutAt = table, head.Mark, head.Index
+	r.table, r.meta, r.cutAt = table, head.SnapshotMeta, head.Index
 	r.waiters.advance(head.Index)
 	return r, nil
 }
@@ -143,7 +143,7 @@ func Open(opts Options) (*Replica, error) {
 func load(s checkpoint.State) (*locktable.Table, checkpoint.Head, error) {
 	head := s.Head()
 	if head.Index == 0 {
-		return locktable.NewTable(), head, s.Load(func(checkpoint.Record) error { return locktable.ErrDamaged })
+		return locktable.NewTable(), head, s.Load(func(checkpoint.Record) error { return locktable.ErrCorrupt })
 	}
 	loader, err := locktable.NewLoader(uint64(head.Index), uint64(head.Term), head.Meta)
 	if err != nil {
@@ -227,14 +227,14 @@ func (r *Replica) Recover() (bool, error) {
 	}
 	r.log.Warn("checkpoint is older than the log; restored the backup", slog.Uint64("copy", uint64(head.Index)))
 	r.mu.Lock()
-	r.table, r.meta, r.cutAt = table, head.Mark, head.Index
+	r.table, r.meta, r.cutAt = table, head.SnapshotMeta, head.Index
 	r.mu.Unlock()
 	r.waiters.advance(head.Index)
 	return true, nil
 }
 
 // Corruption returns the corruption that Open found in the checkpoint, or nil.
-func (r *Replica) Damaged() error { return r.corruption }
+func (r *Replica) Corruption() error { return r.corruption }
 
 // View calls f with read access to the table. Calls to View may run concurrently. They block Apply,
 // so f must be fast and must not block. It may retain the values that the table's methods return.
@@ -246,8 +246,8 @@ func (r *Replica) View(f func(t *locktable.Table)) {
 
 // Mark implements raft.StateMachine. On a running sole voter, the result is never later than the
 // backup, so that Raft retains the log from there.
-func (r *Replica) Mark() raft.Mark {
-	durable := r.store.Head().Mark
+func (r *Replica) Mark() raft.SnapshotMeta {
+	durable := r.store.Head().SnapshotMeta
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	if r.started && r.backups != nil && isSoleVoter(r.meta.Config) && r.backedUp.Index < durable.Index {

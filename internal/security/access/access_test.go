@@ -57,7 +57,7 @@ func TestAllows(t *testing.T) {
 		{access.Anonymous, access.See, "public/a", 10},
 		{access.Anonymous, access.See, "a", 0},
 	} {
-		grant, ok := rules.Identity(test.identity).May(test.verb, test.name)
+		grant, ok := rules.Identity(test.identity).Allows(test.verb, test.name)
 		if ok != (test.line > 0) || grant.Line != test.line {
 			t.Errorf("%s, %s %q: got %v, line %d; want line %d", test.identity, test.verb, test.name, ok, grant.Line,
 				test.line)
@@ -71,10 +71,10 @@ func TestQuota(t *testing.T) {
 		"identities: { a: { at_most: { Holds: 10_000, requests_per_second: 5 } } }\n"+
 			"anonymous: { at_most: { sessions: 1 } }",
 	)
-	if got, want := rules.Identity("a").AtMost, (access.Quota{Holds: 10_000, Requests: 5}); got != want {
+	if got, want := rules.Identity("a").Quota, (access.Quota{Holds: 10_000, Requests: 5}); got != want {
 		t.Errorf("got quota %+v, want %+v", got, want)
 	}
-	if got := rules.Identity(access.Anonymous).AtMost.Sessions; got != 1 {
+	if got := rules.Identity(access.Anonymous).Quota.Sessions; got != 1 {
 		t.Errorf("got anonymous session quota %d, want 1", got)
 	}
 }
@@ -84,16 +84,16 @@ func TestIdentify(t *testing.T) {
 	padded, other := access.HashOf([]byte("  billing's secret\r\n")), access.HashOf([]byte("other"))
 	for _, test := range []struct {
 		name string
-		auth access.Proof
+		auth access.AuthInfo
 		want string // empty if Identify must fail
 	}{
-		{"no authentication", access.Proof{}, access.Anonymous},
-		{"a credential", access.Proof{Credential: &padded}, "billing"},
-		{"a wrong credential", access.Proof{Credential: &other}, ""},
-		{"a wrong credential with a certificate", access.Proof{Credential: &other, Names: []string{"oncall"}}, ""},
-		{"a certificate", access.Proof{Names: []string{"x", "BILLING.internal"}}, "billing"},
-		{"an unknown certificate", access.Proof{Names: []string{"x"}}, access.Anonymous},
-		{"both", access.Proof{Credential: &padded, Names: []string{"oncall"}}, "billing"},
+		{"no authentication", access.AuthInfo{}, access.Anonymous},
+		{"a credential", access.AuthInfo{Credential: &padded}, "billing"},
+		{"a wrong credential", access.AuthInfo{Credential: &other}, ""},
+		{"a wrong credential with a certificate", access.AuthInfo{Credential: &other, Names: []string{"oncall"}}, ""},
+		{"a certificate", access.AuthInfo{Names: []string{"x", "BILLING.internal"}}, "billing"},
+		{"an unknown certificate", access.AuthInfo{Names: []string{"x"}}, access.Anonymous},
+		{"both", access.AuthInfo{Credential: &padded, Names: []string{"oncall"}}, "billing"},
 	} {
 		identity, err := rules.Identify(test.auth)
 		if (err != nil) != (test.want == "") || err == nil && identity.Name != test.want {
@@ -171,18 +171,18 @@ func TestShorthand(t *testing.T) {
 `)
 	hash := access.HashOf([]byte("billing's secret"))
 	for _, test := range []struct {
-		auth access.Proof
+		auth access.AuthInfo
 		want string
 	}{
-		{access.Proof{Credential: &hash}, "a"}, {access.Proof{Names: []string{"web.internal"}}, "a"},
-		{access.Proof{Names: []string{"db.internal"}}, "b"},
+		{access.AuthInfo{Credential: &hash}, "a"}, {access.AuthInfo{Names: []string{"web.internal"}}, "a"},
+		{access.AuthInfo{Names: []string{"db.internal"}}, "b"},
 	} {
 		if identity, err := rules.Identify(test.auth); err != nil || identity.Name != test.want {
 			t.Errorf("got %v, %v; want identity %s", identity, err, test.want)
 		}
 	}
 	for _, verb := range []access.Verb{access.Hold, access.Watch} {
-		if _, ok := rules.Identity("b").May(verb, "jobs/a"); !ok {
+		if _, ok := rules.Identity("b").Allows(verb, "jobs/a"); !ok {
 			t.Errorf("identity b lacks the %s permission for jobs/a", verb)
 		}
 	}
@@ -208,7 +208,7 @@ func TestReload(t *testing.T) {
 		t.Fatal(err)
 	}
 	before := f.Rules()
-	if before.Sum() != parse(t, example).Sum() {
+	if before.Checksum() != parse(t, example).Checksum() {
 		t.Error("the checksum depends on line endings")
 	}
 	write("identities: 5")
@@ -223,8 +223,8 @@ func TestReload(t *testing.T) {
 	if err := f.Reload(); err != nil {
 		t.Fatal(err)
 	}
-	if f.Rules().Sum() == before.Sum() || f.Rules().Identity("billing") != nil ||
-		f.Rules().Identity(access.Anonymous).Somewhere(access.See) {
+	if f.Rules().Checksum() == before.Checksum() || f.Rules().Identity("billing") != nil ||
+		f.Rules().Identity(access.Anonymous).AllowsAny(access.See) {
 		t.Errorf("after loading an empty file: got identities %v, want a new checksum and no permissions",
 			f.Rules().Identities())
 	}

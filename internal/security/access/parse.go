@@ -161,7 +161,7 @@ func (p *parser) addIdentity(name string, spec identitySpec) {
 	}
 	for _, key := range slices.Sorted(maps.Keys(spec.AtMost)) {
 		value := spec.AtMost[key]
-		p.setQuota(&identity.AtMost, key, resolveAlias(&value))
+		p.setQuota(&identity.Quota, key, resolveAlias(&value))
 	}
 }
 
@@ -186,7 +186,7 @@ func (p *parser) setQuota(q *Quota, key string, value *yaml.Node) {
 // for admin.
 func (p *parser) addGrants(identity *Identity, verb Verb, value *yaml.Node) {
 	switch {
-	case !verb.Known():
+	case !verb.Valid():
 		p.errorf(value.Line, "unknown permission %q (use see, watch, hold, break or admin)", string(verb))
 	case verb == Admin:
 		enabled := false

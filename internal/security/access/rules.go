@@ -25,13 +25,13 @@ const (
 )
 
 // Valid reports whether v is one of the defined verbs.
-func (v Verb) Known() bool { return slices.Contains([]Verb{See, Watch, Hold, Break, Admin}, v) }
+func (v Verb) Valid() bool { return slices.Contains([]Verb{See, Watch, Hold, Break, Admin}, v) }
 
 // Anonymous is the name of the identity of unauthenticated clients.
 const Anonymous = "anonymous"
 
 // ErrUnknownCredential is returned for a credential that does not belong to any identity.
-var ErrUnknown = errors.New("unknown credential")
+var ErrUnknownCredential = errors.New("unknown credential")
 
 // Rules is a parsed rules file.
 type Rules struct {
@@ -73,14 +73,14 @@ func parseHash(text string) (h Hash, err error) {
 }
 
 // AuthInfo holds the credential and the certificate names that a client has presented.
-type Proof struct {
+type AuthInfo struct {
 	Credential *Hash    // nil if the client sent none
 	Names      []string // names in the client's verified certificate
 }
 
 // Identify returns the identity of a client. A credential takes precedence over a certificate. An
 // unknown credential is an error, whereas an unknown certificate is anonymous.
-func (r *Rules) Identify(auth Proof) (*Identity, error) {
+func (r *Rules) Identify(auth AuthInfo) (*Identity, error) {
 	if auth.Credential != nil {
 		var found *Identity
 		for _, h := range r.hashes { // compare every hash, to avoid a timing side channel
@@ -89,7 +89,7 @@ func (r *Rules) Identify(auth Proof) (*Identity, error) {
 			}
 		}
 		if found == nil {
-			return nil, ErrUnknown
+			return nil, ErrUnknownCredential
 		}
 		return found, nil
 	}
@@ -108,13 +108,13 @@ func (r *Rules) Identity(name string) *Identity { return r.identities[name] }
 func (r *Rules) Identities() []string { return slices.Sorted(maps.Keys(r.identities)) }
 
 // Checksum returns a short checksum of the rules file. Nodes compare it to detect differing rules.
-func (r *Rules) Sum() string { return r.checksum }
+func (r *Rules) Checksum() string { return r.checksum }
 
 // Identity is a named set of permissions and quotas. It applies to all clients that authenticate as
 // that name.
 type Identity struct {
 	Name   string
-	AtMost Quota
+	Quota  Quota
 	grants []Grant
 }
 
@@ -151,7 +151,7 @@ func (i *Identity) Grants() []Grant { return slices.Clone(i.grants) }
 
 // Allows reports whether the identity may perform v on a lock, and returns the matching grant. The
 // name may also be a prefix, which stands for all locks that start with it.
-func (i *Identity) May(v Verb, name string) (Grant, bool) {
+func (i *Identity) Allows(v Verb, name string) (Grant, bool) {
 	for _, g := range i.grants {
 		if g.covers(v) && strings.HasPrefix(name, g.Prefix) {
 			return g, true
@@ -161,13 +161,13 @@ func (i *Identity) May(v Verb, name string) (Grant, bool) {
 }
 
 // AllowsAny reports whether the identity may perform v on at least one lock.
-func (i *Identity) Somewhere(v Verb) bool {
+func (i *Identity) AllowsAny(v Verb) bool {
 	return slices.ContainsFunc(i.grants, func(g Grant) bool { return g.covers(v) })
 }
 
 // DenialMessage returns the error text for a denied operation. It lists the prefixes for which the
 // operation is allowed.
-func (i *Identity) Refusal(v Verb, name string) string {
+func (i *Identity) DenialMessage(v Verb, name string) string {
 	var prefixes []string
 	for _, g := range i.grants {
 		if g.covers(v) {

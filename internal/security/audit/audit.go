@@ -60,7 +60,7 @@ func (l *Log) Write(record any) {
 func (l *Log) Lost() int64 { return l.lost.Load() }
 
 // RegisterMetrics registers a counter of dropped records.
-func (l *Log) Observe(provider metric.MeterProvider) error {
+func (l *Log) RegisterMetrics(provider metric.MeterProvider) error {
 	_, err := provider.Meter("github.com/lockd/lockd").
 		Int64ObservableCounter("lockd.audit.lost", metric.WithUnit("{record}"),
 			metric.WithDescription("Audit records that were dropped because they could not be written."),

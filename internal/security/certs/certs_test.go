@@ -632,7 +632,7 @@ func TestExpiryMetric(t *testing.T) {
 	metrics := telemetry.Setup(t.Context(), telemetry.Options{Service: "test"})
 	defer func() { _ = metrics.Shutdown(t.Context()) }()
 	caOnly := openStore(t, certs.Options{CA: cert})
-	err := certs.Observe(metrics.MeterProvider,
+	err := certs.RegisterMetrics(metrics.MeterProvider,
 		map[string]*certs.Store{"client": store, "raft": store, "none": nil, "bare": caOnly})
 	if err != nil {
 		t.Fatal(err)

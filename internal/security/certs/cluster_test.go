@@ -117,7 +117,7 @@ func TestClientCannotClaimNodeRole(t *testing.T) {
 	cert, key := ca.issue(s.dir, "client", nil, "client.example")
 	store := openStore(t, certs.Options{Cert: cert, Key: key, CA: s.ca})
 
-	hello := &wire.Hello{Magic: wire.Magic, VersionMin: wire.VersionMin, VersionMax: wire.VersionMax, Agent: "test"}
+	hello := &wire.Hello{Magic: wire.Magic, MinVersion: wire.MinVersion, MaxVersion: wire.MaxVersion, Agent: "test"}
 	handshake := func(dial dialFunc, role wire.Role) wire.Message {
 		t.Helper()
 		conn, err := dial(t.Context(), address)
@@ -133,7 +133,7 @@ func TestClientCannotClaimNodeRole(t *testing.T) {
 		if _, err := conn.Write(frame); err != nil {
 			t.Fatal(err)
 		}
-		m, err := wire.NewReader(conn, wire.FrameMax).Read()
+		m, err := wire.NewReader(conn, wire.MaxFrameSize).Read()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -151,7 +151,7 @@ func TestClientCannotClaimNodeRole(t *testing.T) {
 	nodeDial := dialWith(must(s.stores[0].Peer())(t))
 	status := must(cluster.Server(0).Status(t.Context()))(t)
 	// Use a member's ID.
-	if _, err := fmt.Sscanf(status.ID, "%d.%x", &hello.Node, &hello.Directory); err != nil {
+	if _, err := fmt.Sscanf(status.ID, "%d.%x", &hello.Node, &hello.NodeIncarnation); err != nil {
 		t.Fatalf("parse the node ID %q: %v", status.ID, err)
 	}
 	if m, ok := handshake(nodeDial, wire.RoleNode).(*wire.Welcome); !ok {

@@ -12,7 +12,7 @@ import (
 // RegisterMetrics registers the gauge lockd.tls.cert.expiry, which reports the seconds until the
 // certificate of each port expires. The gauge remains registered until the provider is shut down.
 // Stores that are nil or have no certificate are skipped.
-func Observe(provider metric.MeterProvider, ports map[string]*Store) error {
+func RegisterMetrics(provider metric.MeterProvider, ports map[string]*Store) error {
 	attrs := make(map[string]metric.ObserveOption, len(ports))
 	for port := range ports {
 		attrs[port] = metric.WithAttributeSet(attribute.NewSet(attribute.String("lockd.port", port)))

@@ -34,7 +34,7 @@ type Options struct {
 	Node string
 	// PollInterval is how often [Store.Run] checks the files for changes. The default is ten
 	// seconds.
-	Every time.Duration
+	PollInterval time.Duration
 }
 
 // Store holds the certificate and CAs from the last successful load.
@@ -69,8 +69,8 @@ func Open(opts Options) (*Store, error) {
 	if opts.Node != "" && (opts.Cert == "" || opts.CA == "") {
 		return nil, errors.New("a node needs a certificate, a key and a CA file")
 	}
-	if opts.Every <= 0 {
-		opts.Every = defaultPollInterval
+	if opts.PollInterval <= 0 {
+		opts.PollInterval = defaultPollInterval
 	}
 	s := &Store{opts: opts}
 	if err := s.Reload(); err != nil {
@@ -94,7 +94,7 @@ func (s *Store) Reload() error {
 // Run polls the files until ctx is done and reloads them when they change. It logs each reload and
 // each failure.
 func (s *Store) Run(ctx context.Context, log *slog.Logger) {
-	ticker := time.NewTicker(s.opts.Every)
+	ticker := time.NewTicker(s.opts.PollInterval)
 	defer ticker.Stop()
 	var failed fileStamps // files that failed to load, so that the failure is logged once
 	for {
@@ -137,7 +137,7 @@ const maxExpiryWarning = 14 * 24 * time.Hour
 // ExpiresSoon reports whether less than a sixth of a certificate's lifetime, and less than two
 // weeks, remain. Automatic renewal tools renew earlier than that, so the certificate needs
 // attention.
-func Due(notBefore, notAfter, now time.Time) bool {
+func ExpiresSoon(notBefore, notAfter, now time.Time) bool {
 	return notAfter.Sub(now) < min(notAfter.Sub(notBefore)/6, maxExpiryWarning)
 }
 

@@ -3,7 +3,7 @@ package impersonate
 import "context"
 
 // Principal is the party on whose behalf a client acquires a lock.
-type Asker struct {
+type Principal struct {
 	Identity string // display name
 	Host     string // host from which the request came
 
@@ -18,12 +18,12 @@ type Asker struct {
 type contextKey struct{}
 
 // NewContext returns a context in which locks are acquired on behalf of p.
-func With(ctx context.Context, p Asker) context.Context {
+func NewContext(ctx context.Context, p Principal) context.Context {
 	return context.WithValue(ctx, contextKey{}, p)
 }
 
 // FromContext returns the principal stored in ctx, if any.
-func Of(ctx context.Context) (p Asker, ok bool) {
-	p, ok = ctx.Value(contextKey{}).(Asker)
+func FromContext(ctx context.Context) (p Principal, ok bool) {
+	p, ok = ctx.Value(contextKey{}).(Principal)
 	return p, ok
 }

@@ -24,12 +24,12 @@ const (
 //
 // Backup takes about one second per million records. If it fails, the previous backup is unchanged.
 // Closing stop cancels it with [ErrClosed].
-func (d *Disk) Backup(stop <-chan struct{}) (raft.Mark, error) {
+func (d *Disk) Backup(stop <-chan struct{}) (raft.SnapshotMeta, error) {
 	d.backupSem <- struct{}{}
 	defer func() { <-d.backupSem }()
 	s, err := d.Snapshot()
 	if err != nil {
-		return raft.Mark{}, err
+		return raft.SnapshotMeta{}, err
 	}
 	write := func(w *os.File) error {
 		for {
@@ -48,7 +48,7 @@ func (d *Disk) Backup(stop <-chan struct{}) (raft.Mark, error) {
 		return err
 	}
 	if err = errors.Join(d.files.replace(BackupName, write, verify), s.Close()); err != nil {
-		return raft.Mark{}, fmt.Errorf("checkpoint: write backup copy: %w", err)
+		return raft.SnapshotMeta{}, fmt.Errorf("checkpoint: write backup copy: %w", err)
 	}
 	return s.Mark(), nil
 }
@@ -87,18 +87,18 @@ func (d *Disk) OpenBackup() (raft.Snapshot, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("%s: %w", f.Name(), err), f.Close())
 	}
-	return &backupStream{Reader: bufio.NewReaderSize(f, backupReadSize), file: f, mark: head.Mark}, nil
+	return &backupStream{Reader: bufio.NewReaderSize(f, backupReadSize), file: f, mark: head.SnapshotMeta}, nil
 }
 
 // backupStream is a raft.Snapshot that reads from a backup file.
 type backupStream struct {
 	io.Reader
 	file *os.File
-	mark raft.Mark
+	mark raft.SnapshotMeta
 }
 
 // Mark implements raft.Snapshot.
-func (b *backupStream) Mark() raft.Mark { return b.mark }
+func (b *backupStream) Mark() raft.SnapshotMeta { return b.mark }
 
 // Close implements io.Closer.
 func (b *backupStream) Close() error { return b.file.Close() }

@@ -154,7 +154,7 @@ func (s *scan) close() {
 // RunWithTimeout calls f in a new goroutine and returns its result, or an error that names op if f
 // does not finish within timeout. In that case f keeps running. A timeout is needed because Badger
 // retries some failures forever and a disk may hang.
-func Within(timeout time.Duration, op string, f func() error) error {
+func RunWithTimeout(timeout time.Duration, op string, f func() error) error {
 	done := make(chan error, 1)
 	go func() { done <- catchPanic(f) }()
 	budget := newWaitBudget(timeout)

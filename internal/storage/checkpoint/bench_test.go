@@ -36,7 +36,7 @@ func BenchmarkFlush(b *testing.B) {
 }
 
 // largeSnapshot returns a snapshot with benchRecords records.
-func largeSnapshot(b *testing.B) (raft.Mark, []byte) {
+func largeSnapshot(b *testing.B) (raft.SnapshotMeta, []byte) {
 	b.Helper()
 	s := mustLoad(b, checkpoint.OpenMemory(&checkpoint.Media{}))
 	m := newModel()

@@ -29,7 +29,7 @@ const MetaKey byte = 'm'
 
 var (
 	// ErrCorrupt is wrapped by every [CorruptError].
-	ErrDamaged = errors.New("checkpoint: state is corrupt")
+	ErrCorrupt = errors.New("checkpoint: state is corrupt")
 	// ErrVersion is wrapped by the error that Open returns if the state has an unsupported format
 	// version. The state is left unchanged.
 	ErrVersion = errors.New("checkpoint: unknown format version")
@@ -38,7 +38,7 @@ var (
 	ErrTooLarge = errors.New("checkpoint: size limit exceeded")
 	// ErrOutOfOrder is wrapped by the error of a call that would move the state backward or is made
 	// in the wrong order, such as Flush before Load. Nothing is written.
-	ErrOrder = errors.New("checkpoint: operation out of order")
+	ErrOutOfOrder = errors.New("checkpoint: operation out of order")
 	// ErrInvalid is wrapped by the error that Flush returns for an invalid record or head. Nothing
 	// is written.
 	ErrInvalid = errors.New("checkpoint: invalid data")
@@ -48,25 +48,25 @@ var (
 
 // CorruptError reports that the stored state failed validation. When Store.Load returns it, the
 // state has been quarantined and the store is empty.
-type DamagedError struct {
+type CorruptError struct {
 	// QuarantinePath is the directory to which the corrupt state was moved for inspection. It is
 	// removed once another state replaces it.
-	Aside string
-	Err   error
+	QuarantinePath string
+	Err            error
 }
 
-func (e *DamagedError) Error() string {
+func (e *CorruptError) Error() string {
 	return fmt.Sprintf(
 		"%v: %v; moved to %s. A node with peers restores its state from the leader; a single node needs "+
 			"its local backup copy and the log after it, or a saved snapshot",
-		ErrDamaged,
+		ErrCorrupt,
 		e.Err,
-		e.Aside,
+		e.QuarantinePath,
 	)
 }
 
 // Unwrap returns ErrCorrupt and the underlying cause.
-func (e *DamagedError) Unwrap() []error { return []error{ErrDamaged, e.Err} }
+func (e *CorruptError) Unwrap() []error { return []error{ErrCorrupt, e.Err} }
 
 // Record is a key-value pair in the state. The key must not be empty, start with a zero byte or
 // equal [MetaKey].
@@ -78,7 +78,7 @@ type Record struct {
 // Head is the header of a state. It contains the log position, the Raft configuration and the
 // values that are needed to verify the records.
 type Head struct {
-	raft.Mark
+	raft.SnapshotMeta
 	Meta  []byte       // counters and clock of the lock table
 	Hash  session.Hash // sum of the digests of all records and of Meta, if not empty
 	Count int          // number of records, excluding Meta
@@ -86,7 +86,7 @@ type Head struct {
 
 // ChangeSet contains the records that changed between two log entries. Flush does not retain its
 // slices, except for those of the Raft configuration, which must not be modified.
-type Set struct {
+type ChangeSet struct {
 	Head    // head at the later entry; Installed is ignored
 	Records []Record
 }
@@ -111,13 +111,13 @@ type Store interface {
 	// If the error wraps ErrTooLarge, ErrOutOfOrder, ErrInvalid, raft.ErrDiskFull or
 	// raft.ErrShortage, the store is unchanged. After any other error the store is unusable and the
 	// process should exit.
-	Flush(s Set) error
+	Flush(s ChangeSet) error
 	// Snapshot returns a stream of the durable state. It does not block Flush. The stream is not
 	// safe for concurrent use.
 	Snapshot() (raft.Snapshot, error)
 	// Restore reads a complete snapshot from r and stages it durably, without changing the current
 	// state. meta must match the snapshot's metadata. If Restore fails, it leaves no files behind.
-	Restore(meta raft.Mark, r io.Reader) (Staged, error)
+	Restore(meta raft.SnapshotMeta, r io.Reader) (Staged, error)
 	// Close waits for calls in progress and releases all resources.
 	Close() error
 }
@@ -141,9 +141,9 @@ var (
 )
 
 // validate returns an error if s cannot be applied to the state at prev.
-func (s *Set) validate(prev raft.Mark) error {
+func (s *ChangeSet) validate(prev raft.SnapshotMeta) error {
 	if s.Index <= prev.Index {
-		return fmt.Errorf("%w: change set at index %d is not after the current index %d", ErrOrder, s.Index, prev.Index)
+		return fmt.Errorf("%w: change set at index %d is not after the current index %d", ErrOutOfOrder, s.Index, prev.Index)
 	}
 	if err := s.Head.validate(); err != nil {
 		return err

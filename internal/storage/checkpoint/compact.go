@@ -20,7 +20,7 @@ const maxTables = 256 // each table is an open file
 
 // maybeCompact counts the bytes that s has written, periodically checks whether a compaction is
 // due, and starts it in the background. The caller must hold writeSem.
-func (d *Disk) maybeCompact(s Set) {
+func (d *Disk) maybeCompact(s ChangeSet) {
 	for _, r := range s.Records {
 		d.written += len(r.Key) + len(r.Value)
 	}
@@ -108,7 +108,7 @@ func (d *Disk) switchToCopy(g, dst *generation, since uint64) (keep bool, err er
 	}
 	defer d.finishWrite()
 	if d.current != g {
-		return false, fmt.Errorf("%w: a snapshot was installed during compaction", ErrOrder)
+		return false, fmt.Errorf("%w: a snapshot was installed during compaction", ErrOutOfOrder)
 	}
 	if _, err := copyChanges(dst.db, g.db, since); err != nil {
 		return false, err

@@ -34,7 +34,7 @@ func TestBadgerCompactionIsDisabled(t *testing.T) {
 const compactThreshold = 1 << 20
 
 // churnSet returns a change set that updates, adds and deletes records in a state of about 7 MB.
-func churnSet(m *model, i raft.Index) checkpoint.Set {
+func churnSet(m *model, i raft.Index) checkpoint.ChangeSet {
 	records := bulkRecords(i % 7)
 	for k := range records {
 		if k%11 == int(i)%11 {

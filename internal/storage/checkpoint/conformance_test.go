@@ -35,7 +35,7 @@ func memoryFixture(testing.TB) fixture {
 	media := &checkpoint.Media{}
 	return fixture{
 		open:       func(testing.TB) checkpoint.Store { return checkpoint.OpenMemory(media) },
-		corrupt:    func(testing.TB) { media.Damage() },
+		corrupt:    func(testing.TB) { media.Corrupt() },
 		checkClean: func(testing.TB) {},
 	}
 }
@@ -128,14 +128,14 @@ func TestConformance(t *testing.T) {
 
 func testEmpty(t *testing.T, f fixture) {
 	s := f.open(t)
-	if err := s.Flush(modelAt(0).step(1)); !errors.Is(err, checkpoint.ErrOrder) {
+	if err := s.Flush(modelAt(0).step(1)); !errors.Is(err, checkpoint.ErrOutOfOrder) {
 		t.Errorf("Flush before Load: got error %v, want ErrOutOfOrder", err)
 	}
 	newModel().check(t, s, false)
-	if _, err := s.Snapshot(); !errors.Is(err, checkpoint.ErrOrder) {
+	if _, err := s.Snapshot(); !errors.Is(err, checkpoint.ErrOutOfOrder) {
 		t.Errorf("Snapshot of empty store: got error %v, want ErrOutOfOrder", err)
 	}
-	if err := s.Load(func(checkpoint.Record) error { return nil }); !errors.Is(err, checkpoint.ErrOrder) {
+	if err := s.Load(func(checkpoint.Record) error { return nil }); !errors.Is(err, checkpoint.ErrOutOfOrder) {
 		t.Errorf("second Load: got error %v, want ErrOutOfOrder", err)
 	}
 	mustClose(t, s)
@@ -179,12 +179,12 @@ func testInvalidSets(t *testing.T, f fixture) {
 	longMeta.Meta = make([]byte, checkpoint.MaxMetaBytes+1)
 	for _, c := range []struct {
 		name     string
-		set      checkpoint.Set
+		set      checkpoint.ChangeSet
 		want     error
 		wantText string
 	}{
-		{"same index", m.clone().apply(5), checkpoint.ErrOrder, "index 5"},
-		{"earlier index", m.clone().apply(4), checkpoint.ErrOrder, "index 4 is not after the current index 5"},
+		{"same index", m.clone().apply(5), checkpoint.ErrOutOfOrder, "index 5"},
+		{"earlier index", m.clone().apply(4), checkpoint.ErrOutOfOrder, "index 4 is not after the current index 5"},
 		{
 			"too many records", m.clone().apply(6, many...),
 			checkpoint.ErrTooLarge, "change set at index 6 has 12001 records",
@@ -262,7 +262,7 @@ func testSnapshot(t *testing.T, f fixture) {
 
 func testRestore(t *testing.T, f fixture) {
 	remote := modelAt(40)
-	meta, stream := sampleStream(t, checkpoint.Set{Head: remote.head, Records: allRecords(remote)})
+	meta, stream := sampleStream(t, checkpoint.ChangeSet{Head: remote.head, Records: allRecords(remote)})
 	s, local := mustLoad(t, f.open(t)), newModel()
 	mustFlush(t, s, local.step(1), local.step(2))
 	snapshot, err := s.Snapshot()
@@ -311,10 +311,10 @@ func testDiscard(t *testing.T, f fixture) {
 	staged.Discard()
 	staged.Discard()
 	f.checkClean(t)
-	if err := staged.Commit(); !errors.Is(err, checkpoint.ErrOrder) {
+	if err := staged.Commit(); !errors.Is(err, checkpoint.ErrOutOfOrder) {
 		t.Errorf("Commit after Discard: got error %v, want ErrOutOfOrder", err)
 	}
-	if _, err := load(staged); !errors.Is(err, checkpoint.ErrOrder) {
+	if _, err := load(staged); !errors.Is(err, checkpoint.ErrOutOfOrder) {
 		t.Errorf("Load after Discard: got error %v, want ErrOutOfOrder", err)
 	}
 	pending := mustRestore(t, s, meta, stream) // left for Close to remove
@@ -333,7 +333,7 @@ func testBadStream(t *testing.T, f fixture) {
 	flipped := bytes.Clone(stream)
 	flipped[len(flipped)/2] ^= 1
 	for name, bad := range map[string]struct {
-		meta   raft.Mark
+		meta   raft.SnapshotMeta
 		stream []byte
 	}{
 		"wrong metadata":       {other, stream},
@@ -358,14 +358,14 @@ func testCommitRejected(t *testing.T, f fixture) {
 	s, local := mustLoad(t, f.open(t)), newModel()
 	mustFlush(t, s, local.step(1))
 	staged := mustRestore(t, s, meta, stream)
-	if err := staged.Commit(); !errors.Is(err, checkpoint.ErrOrder) {
+	if err := staged.Commit(); !errors.Is(err, checkpoint.ErrOutOfOrder) {
 		t.Errorf("Commit before Load: got error %v, want ErrOutOfOrder", err)
 	}
 	if _, err := load(staged); err != nil {
 		t.Fatal(err)
 	}
 	mustFlush(t, s, local.step(11))
-	if err := staged.Commit(); !errors.Is(err, checkpoint.ErrOrder) ||
+	if err := staged.Commit(); !errors.Is(err, checkpoint.ErrOutOfOrder) ||
 		!strings.Contains(err.Error(), "index 10 is older than the current state at index 11") {
 		t.Errorf("Commit of older state: got error %v, want ErrOutOfOrder with both indexes", err)
 	}
@@ -382,15 +382,15 @@ func testCorruption(t *testing.T, f fixture) {
 	f.corrupt(t)
 	for range 2 { // the error persists across restarts
 		s = f.open(t)
-		var corrupt *checkpoint.DamagedError
-		if records, err := load(s); !errors.As(err, &corrupt) || !errors.Is(err, checkpoint.ErrDamaged) {
+		var corrupt *checkpoint.CorruptError
+		if records, err := load(s); !errors.As(err, &corrupt) || !errors.Is(err, checkpoint.ErrCorrupt) {
 			t.Fatalf("Load: got %d records and error %v, want CorruptError", len(records), err)
 		}
 		newModel().checkHead(t, s, false)
 		mustClose(t, s)
 	}
 	s = f.open(t)
-	if _, err := load(s); !errors.Is(err, checkpoint.ErrDamaged) {
+	if _, err := load(s); !errors.Is(err, checkpoint.ErrCorrupt) {
 		t.Fatal(err)
 	}
 	remote := newModel()
@@ -413,7 +413,7 @@ func testHash(t *testing.T, f fixture) {
 	mustFlush(t, s, set)
 	mustClose(t, s)
 	s = f.open(t)
-	if _, err := load(s); !errors.Is(err, checkpoint.ErrDamaged) || !strings.Contains(err.Error(), "hash") {
+	if _, err := load(s); !errors.Is(err, checkpoint.ErrCorrupt) || !strings.Contains(err.Error(), "hash") {
 		t.Fatalf("Load: got error %v, want a hash mismatch", err)
 	}
 	m = newModel()
@@ -430,7 +430,7 @@ func testAddFails(t *testing.T, f fixture) {
 	s = f.open(t)
 	unknown := errors.New("unknown version")
 	err := s.Load(func(checkpoint.Record) error { return unknown })
-	if !errors.Is(err, unknown) || errors.Is(err, checkpoint.ErrDamaged) {
+	if !errors.Is(err, unknown) || errors.Is(err, checkpoint.ErrCorrupt) {
 		t.Fatalf("Load: got error %v, want the callback's error and no corruption", err)
 	}
 	m.check(t, s, false)

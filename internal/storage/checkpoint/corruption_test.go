@@ -151,7 +151,7 @@ func loadsAsCorrupt(t *testing.T, dir string) bool {
 	defer mustClose(t, d)
 	head := d.Head()
 	records, err := load(d)
-	if errors.Is(err, checkpoint.ErrDamaged) {
+	if errors.Is(err, checkpoint.ErrCorrupt) {
 		return true
 	}
 	if err != nil || head.Index > 60 {
@@ -259,7 +259,7 @@ func TestRebuildFromBackup(t *testing.T) {
 		t.Errorf("OpenBackup without a backup: got error %v, want ErrNotExist", err)
 	}
 	mustLoad(t, d)
-	if _, err := d.Backup(nil); !errors.Is(err, checkpoint.ErrOrder) {
+	if _, err := d.Backup(nil); !errors.Is(err, checkpoint.ErrOutOfOrder) {
 		t.Errorf("Backup of empty store: got error %v, want ErrOutOfOrder", err)
 	}
 	m := newModel()
@@ -275,7 +275,7 @@ func TestRebuildFromBackup(t *testing.T) {
 	corruptFile(t, filepath.Join(currentDir(t, dir), "MANIFEST"))
 
 	d = openDisk(t, dir)
-	if _, err := load(d); !errors.Is(err, checkpoint.ErrDamaged) {
+	if _, err := load(d); !errors.Is(err, checkpoint.ErrCorrupt) {
 		t.Fatal(err)
 	}
 	backup, err := d.OpenBackup()
@@ -373,7 +373,7 @@ func TestTimeoutExcludesSuspension(t *testing.T) {
 // contents of the disk are then unknown.
 func TestCommitTimeout(t *testing.T) {
 	o := options(t.TempDir())
-	o.Deadline = time.Nanosecond
+	o.Timeout = time.Nanosecond
 	d, err := checkpoint.Open(o)
 	if err != nil {
 		t.Fatal(err)
@@ -391,7 +391,7 @@ func TestCommitTimeout(t *testing.T) {
 	if _, err := d.Snapshot(); !errors.Is(err, first) {
 		t.Errorf("Snapshot after timeout: got error %v, want the original error", err)
 	}
-	d.SetTimeout(checkpoint.DefaultDeadline)
+	d.SetTimeout(checkpoint.DefaultTimeout)
 	mustClose(t, d)
 }
 

@@ -111,12 +111,12 @@ const (
 )
 
 // restoredState returns the state that the lifecycle and rebuild scenarios install as a snapshot.
-func restoredState() (*model, checkpoint.Set) {
+func restoredState() (*model, checkpoint.ChangeSet) {
 	m := modelAt(restoredIndex)
-	return m, checkpoint.Set{Head: m.head, Records: allRecords(m)}
+	return m, checkpoint.ChangeSet{Head: m.head, Records: allRecords(m)}
 }
 
-func restoredSnapshot() (raft.Mark, *bytes.Reader, error) {
+func restoredSnapshot() (raft.SnapshotMeta, *bytes.Reader, error) {
 	_, set := restoredState()
 	s := checkpoint.OpenMemory(&checkpoint.Media{})
 	var b bytes.Buffer
@@ -125,13 +125,13 @@ func restoredSnapshot() (raft.Mark, *bytes.Reader, error) {
 		err = s.Flush(set)
 	}
 	if err != nil {
-		return raft.Mark{}, nil, err
+		return raft.SnapshotMeta{}, nil, err
 	}
 	snapshot, err := s.Snapshot()
 	if err == nil {
 		_, err = b.ReadFrom(snapshot)
 	}
-	return set.Mark, bytes.NewReader(b.Bytes()), err
+	return set.SnapshotMeta, bytes.NewReader(b.Bytes()), err
 }
 
 // lifecycle is a child scenario that flushes change sets, writes a backup, installs a snapshot and
@@ -248,7 +248,7 @@ func checkBackup(t *testing.T, d *checkpoint.Disk, index raft.Index) {
 
 // rebuild is a child scenario that detects corruption and then installs a snapshot.
 func rebuild(d *checkpoint.Disk) error {
-	if _, err := load(d); !errors.Is(err, checkpoint.ErrDamaged) {
+	if _, err := load(d); !errors.Is(err, checkpoint.ErrCorrupt) {
 		return fmt.Errorf("load: got error %w, want corruption", err)
 	}
 	return installSnapshot(d, os.Stdout)
@@ -281,13 +281,13 @@ func TestQuarantineSurvivesCrash(t *testing.T) {
 			m.check(t, d, true)
 			checkNoLeftovers(t, dir)
 		} else {
-			var corrupt *checkpoint.DamagedError
+			var corrupt *checkpoint.CorruptError
 			if _, err := load(d); !errors.As(err, &corrupt) {
 				t.Fatalf("step %d: got error %v, want CorruptError; child output:\n%s", step, err, out)
 			}
-			found, err := os.ReadFile(filepath.Join(corrupt.Aside, "MANIFEST"))
+			found, err := os.ReadFile(filepath.Join(corrupt.QuarantinePath, "MANIFEST"))
 			if err != nil || !bytes.Equal(found, manifest) {
-				t.Fatalf("step %d: %s does not contain the corrupt manifest: %v", step, corrupt.Aside, err)
+				t.Fatalf("step %d: %s does not contain the corrupt manifest: %v", step, corrupt.QuarantinePath, err)
 			}
 			if lastReported(out, "durable") > 0 {
 				t.Fatalf("step %d: got %v after the child acknowledged the replacement:\n%s", step, corrupt, out)

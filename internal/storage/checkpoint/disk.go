@@ -17,7 +17,7 @@ import (
 
 // Default values for [Options].
 const (
-	DefaultDeadline = 10 * time.Second
+	DefaultTimeout = 10 * time.Second
 	// DefaultReserve is the most disk space that Badger may need at one time, for its memtables,
 	// their flush and two compactions.
 	DefaultReserve = 128 << 20
@@ -35,7 +35,7 @@ type Options struct {
 	Logger *slog.Logger
 	// Timeout limits each Badger commit and close. A commit that times out makes the store
 	// unusable. If zero, DefaultTimeout is used.
-	Deadline time.Duration
+	Timeout time.Duration
 	// Reserve is the number of free bytes that Flush and Restore require on the file system. With
 	// less, they return raft.ErrDiskFull. The check is necessary because Badger memory-maps its
 	// files, so a full disk would crash the process. Open requires the smaller of Reserve and 32
@@ -70,7 +70,7 @@ type Disk struct {
 	// compacting is true while a compaction is running.
 	compacting bool
 	failed     error              // first permanent failure
-	corruption *DamagedError      // found by Open, to be reported by Load
+	corruption *CorruptError      // found by Open, to be reported by Load
 	dependents map[dependent]bool // snapshots and staged states that Close must shut down
 }
 
@@ -92,8 +92,8 @@ func Open(o Options) (_ *Disk, err error) {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	if o.Deadline == 0 {
-		o.Deadline = DefaultDeadline
+	if o.Timeout == 0 {
+		o.Timeout = DefaultTimeout
 	}
 	limits := LimitsFor(o.Dir)
 	if o.Reserve == 0 {
@@ -191,7 +191,7 @@ func (d *Disk) Head() Head {
 }
 
 // Flush implements Store.
-func (d *Disk) Flush(s Set) error {
+func (d *Disk) Flush(s ChangeSet) error {
 	if err := d.startWrite(); err != nil {
 		return err
 	}
@@ -217,7 +217,7 @@ func (d *Disk) Flush(s Set) error {
 		return d.fail(err)
 	}
 	// Do not discard txn after a timeout. Commit may still be using it, and discards it when done.
-	if err := Within(d.opt.Deadline, "commit", txn.Commit); err != nil {
+	if err := RunWithTimeout(d.opt.Timeout, "commit", txn.Commit); err != nil {
 		return d.fail(fmt.Errorf("checkpoint: write change set at index %d: %w", s.Index, err))
 	}
 	s.Installed = false
@@ -230,14 +230,14 @@ func (d *Disk) Flush(s Set) error {
 	return nil
 }
 
-func (d *Disk) prepareFlush(s Set) error {
+func (d *Disk) prepareFlush(s ChangeSet) error {
 	d.mu.Lock()
 	head, loaded := d.head, d.loaded
 	d.mu.Unlock()
 	if !loaded {
-		return fmt.Errorf("%w: Flush called before Load", ErrOrder)
+		return fmt.Errorf("%w: Flush called before Load", ErrOutOfOrder)
 	}
-	if err := s.validate(head.Mark); err != nil {
+	if err := s.validate(head.SnapshotMeta); err != nil {
 		return err
 	}
 	if err := d.checkReserve(); err != nil {
@@ -259,7 +259,7 @@ func (d *Disk) Snapshot() (raft.Snapshot, error) {
 	txn := g.db.NewTransaction(false)
 	head, err := readHead(txn)
 	if err == nil && (!loaded || head.Index == 0) {
-		err = fmt.Errorf("%w: cannot take a snapshot: state is empty or not loaded", ErrOrder)
+		err = fmt.Errorf("%w: cannot take a snapshot: state is empty or not loaded", ErrOutOfOrder)
 	}
 	if err != nil {
 		txn.Discard()
@@ -280,7 +280,7 @@ type diskSnapshot struct {
 }
 
 // Mark implements raft.Snapshot.
-func (r *diskSnapshot) Mark() raft.Mark { return r.records.Mark() }
+func (r *diskSnapshot) Mark() raft.SnapshotMeta { return r.records.Mark() }
 
 // Read implements io.Reader.
 func (r *diskSnapshot) Read(p []byte) (int, error) {
@@ -325,7 +325,7 @@ func (d *Disk) release(g *generation) {
 
 // drop closes and removes an unused generation. If that fails, the next Open removes its files.
 func (d *Disk) drop(g *generation) {
-	err := Within(d.opt.Deadline, "close", g.db.Close)
+	err := RunWithTimeout(d.opt.Timeout, "close", g.db.Close)
 	if err = errors.Join(err, d.files.remove(g.name)); err != nil {
 		d.opt.Logger.Warn("checkpoint: failed to remove old state; it will be removed at the next start",
 			slog.String("dir", g.name), slog.Any("error", err))
@@ -342,7 +342,7 @@ func (d *Disk) Close() error {
 	d.closed = true
 	close(d.closing)
 	d.mu.Unlock()
-	err := Within(d.opt.Deadline, "close", func() error {
+	err := RunWithTimeout(d.opt.Timeout, "close", func() error {
 		d.calls.Wait()
 		d.mu.Lock()
 		remaining := slices.Collect(maps.Keys(d.dependents))

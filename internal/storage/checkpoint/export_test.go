@@ -32,7 +32,7 @@ func (o Options) WithTrace(trace func(step string)) Options {
 
 // SetTimeout changes the timeout of an open store, so that Close can succeed after a forced
 // timeout.
-func (d *Disk) SetTimeout(timeout time.Duration) { d.opt.Deadline = timeout }
+func (d *Disk) SetTimeout(timeout time.Duration) { d.opt.Timeout = timeout }
 
 // LockFile returns the file that holds the directory lock.
 func (d *Disk) LockFile() *os.File { return d.lock }

@@ -31,7 +31,7 @@ func checkStream(t *testing.T, stream []byte) {
 		return
 	}
 	s := mustLoad(t, checkpoint.OpenMemory(&checkpoint.Media{}))
-	staged := mustRestore(t, s, head.Mark, stream)
+	staged := mustRestore(t, s, head.SnapshotMeta, stream)
 	if records, err := load(staged); err != nil || len(records) != head.Count {
 		t.Fatalf("loaded %d records, want %d; error: %v", len(records), head.Count, err)
 	}

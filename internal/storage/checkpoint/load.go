@@ -19,7 +19,7 @@ func readAll(src recordSource, head Head, add func(Record) error) error {
 			return err
 		}
 		if err != nil {
-			return &DamagedError{Err: err}
+			return &CorruptError{Err: err}
 		}
 		if !ok {
 			break
@@ -30,7 +30,7 @@ func readAll(src recordSource, head Head, add func(Record) error) error {
 		}
 	}
 	if err := hasher.verify(head); err != nil {
-		return &DamagedError{Err: err}
+		return &CorruptError{Err: err}
 	}
 	return addErr
 }
@@ -44,7 +44,7 @@ func (g *generation) load(stop <-chan struct{}, head Head, add func(Record) erro
 			return // do not recover from a panic in add
 		}
 		if p := recover(); p != nil {
-			err = &DamagedError{Err: fmt.Errorf("read: panic: %v", p)}
+			err = &CorruptError{Err: fmt.Errorf("read: panic: %v", p)}
 		}
 	}()
 	g.liveBytes = 0
@@ -67,7 +67,7 @@ func (d *Disk) Load(add func(Record) error) error {
 	g, head, loaded := d.current, d.head, d.loaded
 	d.mu.Unlock()
 	if loaded {
-		return fmt.Errorf("%w: Load called twice", ErrOrder)
+		return fmt.Errorf("%w: Load called twice", ErrOutOfOrder)
 	}
 	corruption := d.corruption
 	if corruption == nil {
@@ -96,7 +96,7 @@ func (d *Disk) Load(add func(Record) error) error {
 
 // abandonCorrupt closes and quarantines the current store g, and replaces it with an empty one.
 func (d *Disk) abandonCorrupt(g *generation, cause error) error {
-	if err := Within(d.opt.Deadline, "close", g.db.Close); err != nil {
+	if err := RunWithTimeout(d.opt.Timeout, "close", g.db.Close); err != nil {
 		// Continue anyway. The directory can be renamed even if the store is still open.
 		d.opt.Logger.Warn("checkpoint: failed to close corrupt store", slog.Any("error", err))
 	}
@@ -106,12 +106,12 @@ func (d *Disk) abandonCorrupt(g *generation, cause error) error {
 // checkQuarantine handles stores that were quarantined before the last restart. If the current
 // state is empty, the corruption is unresolved and checkQuarantine reports it. Otherwise it removes
 // the quarantined stores.
-func (d *Disk) checkQuarantine(head Head) *DamagedError {
+func (d *Disk) checkQuarantine(head Head) *CorruptError {
 	paths := d.quarantinedPaths()
 	switch {
 	case len(paths) == 0:
 	case head.Index == 0:
-		return &DamagedError{Aside: paths[0], Err: errors.New("corruption was detected before the last restart")}
+		return &CorruptError{QuarantinePath: paths[0], Err: errors.New("corruption was detected before the last restart")}
 	default:
 		if err := d.removeQuarantined(); err != nil {
 			d.opt.Logger.Warn("checkpoint: failed to remove quarantined store", slog.Any("error", err))

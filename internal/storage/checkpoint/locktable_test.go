@@ -12,14 +12,14 @@ import (
 )
 
 // toChangeSet converts lock table changes to a change set, as a server does.
-func toChangeSet(c locktable.Changes) checkpoint.Set {
+func toChangeSet(c locktable.Changes) checkpoint.ChangeSet {
 	position := raft.Position{Index: raft.Index(c.Index), Term: raft.Term(c.Term)}
-	s := checkpoint.Set{
+	s := checkpoint.ChangeSet{
 		Head: checkpoint.Head{
-			Mark:  raft.Mark{Position: position, Config: config(1)},
-			Meta:  c.Meta,
-			Hash:  c.Hash,
-			Count: c.Count,
+			SnapshotMeta: raft.SnapshotMeta{Position: position, Config: config(1)},
+			Meta:         c.Meta,
+			Hash:         c.Hash,
+			Count:        c.Count,
 		},
 	}
 	for _, r := range c.Records {
@@ -58,7 +58,7 @@ func TestLockTableRoundTrip(t *testing.T) {
 		}
 	}
 	apply(locktable.Encode(&locktable.Open{ID: session.ID{1}, TTL: time.Minute}))
-	ref := session.Life{ID: session.ID{1}, Index: 1}
+	ref := session.Ref{ID: session.ID{1}, Index: 1}
 	for seq := uint64(1); seq <= 3000; seq++ {
 		request := locktable.Request{Session: ref, Seq: seq, Acked: seq - 1}
 		if seq%3 == 0 {

@@ -49,7 +49,7 @@ type contents struct {
 }
 
 // Corrupt marks the stored state as corrupt, so that the next Load reports a [CorruptError].
-func (m *Media) Damage() {
+func (m *Media) Corrupt() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.corrupt = true
@@ -104,7 +104,7 @@ func (s *Memory) Load(add func(Record) error) error {
 	var corrupt bool
 	err := s.withLock(func(m *Media) error {
 		if s.loaded {
-			return fmt.Errorf("%w: Load called twice", ErrOrder)
+			return fmt.Errorf("%w: Load called twice", ErrOutOfOrder)
 		}
 		current, corrupt = m.current, m.corrupt
 		return nil
@@ -113,11 +113,11 @@ func (s *Memory) Load(add func(Record) error) error {
 		return err
 	}
 	if corrupt {
-		err = &DamagedError{Aside: "(memory)", Err: errors.New("simulated corruption")}
+		err = &CorruptError{QuarantinePath: "(memory)", Err: errors.New("simulated corruption")}
 	} else {
 		err = readAll(current.iterate(), current.head, add)
 	}
-	if err != nil && !errors.Is(err, ErrDamaged) {
+	if err != nil && !errors.Is(err, ErrCorrupt) {
 		return err
 	}
 	return s.withLock(func(m *Media) error {
@@ -128,19 +128,19 @@ func (s *Memory) Load(add func(Record) error) error {
 		case m.current.head.Index > 0:
 			m.quarantined = false
 		case m.quarantined:
-			return &DamagedError{Aside: "(memory)", Err: errors.New("corruption was detected before the last restart")}
+			return &CorruptError{QuarantinePath: "(memory)", Err: errors.New("corruption was detected before the last restart")}
 		}
 		return err
 	})
 }
 
 // Flush implements Store.
-func (s *Memory) Flush(set Set) error {
+func (s *Memory) Flush(set ChangeSet) error {
 	return s.withLock(func(m *Media) error {
 		if !s.loaded {
-			return fmt.Errorf("%w: Flush called before Load", ErrOrder)
+			return fmt.Errorf("%w: Flush called before Load", ErrOutOfOrder)
 		}
-		if err := set.validate(m.current.head.Mark); err != nil {
+		if err := set.validate(m.current.head.SnapshotMeta); err != nil {
 			return err
 		}
 		if err := s.crashPoint(BeforeFlush); err != nil {
@@ -167,7 +167,7 @@ func (s *Memory) Snapshot() (raft.Snapshot, error) {
 	var snapshot *memorySnapshot
 	err := s.withLock(func(m *Media) error {
 		if !s.loaded || m.current.head.Index == 0 {
-			return fmt.Errorf("%w: cannot take a snapshot: state is empty or not loaded", ErrOrder)
+			return fmt.Errorf("%w: cannot take a snapshot: state is empty or not loaded", ErrOutOfOrder)
 		}
 		snapshot = &memorySnapshot{stream: newStream(m.current.head, m.current.iterate()), store: s}
 		return nil
@@ -198,7 +198,7 @@ func (r *memorySnapshot) Close() error {
 }
 
 // Restore implements Store.
-func (s *Memory) Restore(meta raft.Mark, r io.Reader) (Staged, error) {
+func (s *Memory) Restore(meta raft.SnapshotMeta, r io.Reader) (Staged, error) {
 	if err := s.withLock(func(*Media) error { return nil }); err != nil {
 		return nil, err
 	}
@@ -245,7 +245,7 @@ func (s *memoryStaged) Head() Head { return s.state.head }
 func (s *memoryStaged) Load(add func(Record) error) error {
 	err := s.store.withLock(func(*Media) error {
 		if s.finished {
-			return fmt.Errorf("%w: Load called after Commit or Discard", ErrOrder)
+			return fmt.Errorf("%w: Load called after Commit or Discard", ErrOutOfOrder)
 		}
 		return nil
 	})
@@ -266,10 +266,10 @@ func (s *memoryStaged) Commit() error {
 	return s.store.withLock(func(m *Media) error {
 		switch {
 		case !s.loaded, s.finished:
-			return fmt.Errorf("%w: Commit called before Load, or after Commit or Discard", ErrOrder)
+			return fmt.Errorf("%w: Commit called before Load, or after Commit or Discard", ErrOutOfOrder)
 		case s.state.head.Index < m.current.head.Index:
 			return fmt.Errorf("%w: staged state at index %d is older than the current state at index %d",
-				ErrOrder, s.state.head.Index, m.current.head.Index)
+				ErrOutOfOrder, s.state.head.Index, m.current.head.Index)
 		}
 		if err := s.store.crashPoint(BeforeCommit); err != nil {
 			return err

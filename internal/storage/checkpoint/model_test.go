@@ -41,7 +41,7 @@ func put(key, value string) checkpoint.Record {
 func del(key string) checkpoint.Record { return checkpoint.Record{Key: []byte(key)} }
 
 // apply applies records to the model and returns the corresponding change set.
-func (m *model) apply(index raft.Index, records ...checkpoint.Record) checkpoint.Set {
+func (m *model) apply(index raft.Index, records ...checkpoint.Record) checkpoint.ChangeSet {
 	for _, r := range records {
 		key := string(r.Key)
 		if old, ok := m.records[key]; ok {
@@ -55,7 +55,7 @@ func (m *model) apply(index raft.Index, records ...checkpoint.Record) checkpoint
 	}
 	meta := fmt.Sprintf("meta of %d", index)
 	m.head = checkpoint.Head{
-		Mark: raft.Mark{
+		SnapshotMeta: raft.SnapshotMeta{
 			Position: raft.Position{Index: index, Term: raft.Term(1 + index/10)},
 			Config:   config(1 + index/7),
 		},
@@ -63,7 +63,7 @@ func (m *model) apply(index raft.Index, records ...checkpoint.Record) checkpoint
 		Hash:  m.sum.Plus(digest(string(checkpoint.MetaKey), meta)),
 		Count: len(m.records),
 	}
-	return checkpoint.Set{Head: m.head, Records: records}
+	return checkpoint.ChangeSet{Head: m.head, Records: records}
 }
 
 func (m *model) clone() *model {
@@ -72,7 +72,7 @@ func (m *model) clone() *model {
 
 // step applies and returns the change set for index. It is deterministic, so parent and child
 // processes agree.
-func (m *model) step(index raft.Index) checkpoint.Set {
+func (m *model) step(index raft.Index) checkpoint.ChangeSet {
 	records := make([]checkpoint.Record, 0, 60)
 	for i := range 50 {
 		key := fmt.Sprintf("l/%04d", (int(index)*37+i*11)%700)
@@ -139,7 +139,7 @@ func mustLoad(t testing.TB, s checkpoint.Store) checkpoint.Store {
 	return s
 }
 
-func mustFlush(t testing.TB, s checkpoint.Store, sets ...checkpoint.Set) {
+func mustFlush(t testing.TB, s checkpoint.Store, sets ...checkpoint.ChangeSet) {
 	t.Helper()
 	for _, set := range sets {
 		if err := s.Flush(set); err != nil {
@@ -156,7 +156,7 @@ func mustClose(t testing.TB, c io.Closer) {
 }
 
 // readSnapshot returns the metadata and the contents of a snapshot of s.
-func readSnapshot(t testing.TB, s checkpoint.Store) (raft.Mark, []byte) {
+func readSnapshot(t testing.TB, s checkpoint.Store) (raft.SnapshotMeta, []byte) {
 	t.Helper()
 	snapshot, err := s.Snapshot()
 	if err != nil {
@@ -170,14 +170,14 @@ func readSnapshot(t testing.TB, s checkpoint.Store) (raft.Mark, []byte) {
 }
 
 // sampleStream returns a snapshot of a new store to which sets have been applied.
-func sampleStream(t testing.TB, sets ...checkpoint.Set) (raft.Mark, []byte) {
+func sampleStream(t testing.TB, sets ...checkpoint.ChangeSet) (raft.SnapshotMeta, []byte) {
 	t.Helper()
 	s := mustLoad(t, checkpoint.OpenMemory(&checkpoint.Media{}))
 	mustFlush(t, s, sets...)
 	return readSnapshot(t, s)
 }
 
-func mustRestore(t testing.TB, s checkpoint.Store, meta raft.Mark, stream []byte) checkpoint.Staged {
+func mustRestore(t testing.TB, s checkpoint.Store, meta raft.SnapshotMeta, stream []byte) checkpoint.Staged {
 	t.Helper()
 	staged, err := s.Restore(meta, bytes.NewReader(stream))
 	if err != nil {

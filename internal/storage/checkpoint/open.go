@@ -139,7 +139,7 @@ func (d *Disk) openStore(name string) error {
 		err = fmt.Errorf("store %s is at index %d, before its initial index %d", name, head.Index, initial)
 	}
 	if err != nil {
-		return errors.Join(err, Within(d.opt.Deadline, "close", db.Close))
+		return errors.Join(err, RunWithTimeout(d.opt.Timeout, "close", db.Close))
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -160,7 +160,7 @@ func (d *Disk) replaceCorrupt(name string, cause error) error {
 
 // resetAfterCorruption records the corruption for Load to report, and creates an empty store.
 func (d *Disk) resetAfterCorruption(name string, cause error) error {
-	d.corruption = &DamagedError{Aside: d.files.path(quarantinePrefix + name), Err: cause}
+	d.corruption = &CorruptError{QuarantinePath: d.files.path(quarantinePrefix + name), Err: cause}
 	return d.createEmpty()
 }
 

@@ -60,7 +60,7 @@ func (p *storePair) callBoth(op string, call func(s checkpoint.Store) error) (fa
 	for i, s := range p.stores {
 		errs[i] = call(s)
 		for k, kind := range []error{
-			checkpoint.ErrOrder, checkpoint.ErrDamaged, checkpoint.ErrTooLarge,
+			checkpoint.ErrOutOfOrder, checkpoint.ErrCorrupt, checkpoint.ErrTooLarge,
 			checkpoint.ErrInvalid, checkpoint.ErrBadStream,
 		} {
 			if errors.Is(errs[i], kind) {

@@ -17,7 +17,7 @@ import (
 const shortageRetryInterval = 100 * time.Millisecond
 
 // openStream reads the head of a snapshot stream and checks that it matches meta.
-func openStream(meta raft.Mark, r io.Reader) (*streamReader, error) {
+func openStream(meta raft.SnapshotMeta, r io.Reader) (*streamReader, error) {
 	in, err := newStreamReader(r)
 	if err == nil && !bytes.Equal(meta.AppendBinary(nil), in.head.AppendBinary(nil)) {
 		err = fmt.Errorf(
@@ -34,7 +34,7 @@ func openStream(meta raft.Mark, r io.Reader) (*streamReader, error) {
 }
 
 // Restore implements Store.
-func (d *Disk) Restore(meta raft.Mark, r io.Reader) (_ Staged, err error) {
+func (d *Disk) Restore(meta raft.SnapshotMeta, r io.Reader) (_ Staged, err error) {
 	if err := d.startCall(); err != nil {
 		return nil, err
 	}
@@ -107,7 +107,7 @@ func (s *staged) Load(add func(Record) error) error {
 	}
 	s.mu.Unlock()
 	if finished {
-		return fmt.Errorf("%w: Load called after Commit or Discard", ErrOrder)
+		return fmt.Errorf("%w: Load called after Commit or Discard", ErrOutOfOrder)
 	}
 	defer s.users.Done()
 	if err := s.gen.load(nil, s.head, add); err != nil {
@@ -166,12 +166,12 @@ func (s *staged) claimForCommit() error {
 	defer s.mu.Unlock()
 	switch {
 	case s.finished:
-		return fmt.Errorf("%w: Commit called after Commit or Discard", ErrOrder)
+		return fmt.Errorf("%w: Commit called after Commit or Discard", ErrOutOfOrder)
 	case !s.loaded:
-		return fmt.Errorf("%w: Commit called before Load", ErrOrder)
+		return fmt.Errorf("%w: Commit called before Load", ErrOutOfOrder)
 	case s.head.Index < head.Index:
 		return fmt.Errorf("%w: staged state at index %d is older than the current state at index %d",
-			ErrOrder, s.head.Index, head.Index)
+			ErrOutOfOrder, s.head.Index, head.Index)
 	}
 	s.finished = true
 	return nil

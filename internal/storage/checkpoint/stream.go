@@ -52,8 +52,8 @@ func newStream(head Head, src recordSource) *stream {
 }
 
 // Mark implements raft.Snapshot.
-func (s *stream) Mark() raft.Mark {
-	m := s.head.Mark
+func (s *stream) Mark() raft.SnapshotMeta {
+	m := s.head.SnapshotMeta
 	m.Installed = false
 	return m
 }

@@ -20,10 +20,10 @@ type VolumeLimits struct {
 	Reserve uint64 // free space that a checkpoint write requires; less than MinFree
 	State   uint64 // largest state that can always be compacted; 0 on a large volume
 
-	Garbage    int   // size of obsolete checkpoint data that triggers a compaction
-	Segment    int64 // size of a WAL segment
-	LogKept    int   // amount of log retained for lagging followers
-	LogPerCopy int64 // amount of log that a sole voter writes between checkpoint backups
+	Garbage      int   // size of obsolete checkpoint data that triggers a compaction
+	Segment      int64 // size of a WAL segment
+	LogRetained  int   // amount of log retained for lagging followers
+	LogPerBackup int64 // amount of log that a sole voter writes between checkpoint backups
 }
 
 // LimitsFor returns the limits for the volume that contains dir, which need not exist yet. It
@@ -33,11 +33,11 @@ func LimitsFor(dir string) VolumeLimits {
 	if err != nil || size == 0 { // some virtual file systems report no size
 		size = LargeVolume
 	}
-	return LimitsOf(size)
+	return LimitsForSize(size)
 }
 
 // LimitsForSize returns the limits for a volume of the given size in bytes.
-func LimitsOf(volume uint64) VolumeLimits {
+func LimitsForSize(volume uint64) VolumeLimits {
 	const (
 		mib = 1 << 20
 		// Badger's memtable has a fixed size, and one write may create both a log and a table.
@@ -48,18 +48,18 @@ func LimitsOf(volume uint64) VolumeLimits {
 	)
 	size := min(volume, LargeVolume)
 	l := VolumeLimits{
-		MinFree:    max(size/4, minReserve+4*mib),
-		Reserve:    max(size/16, minReserve),
-		Garbage:    int(max(size/64, mib)),
-		Segment:    int64(max(size/128/mib, 1) * mib),
-		LogKept:    int(max(size/32, mib)),
-		LogPerCopy: 256 * mib,
+		MinFree:      max(size/4, minReserve+4*mib),
+		Reserve:      max(size/16, minReserve),
+		Garbage:      int(max(size/64, mib)),
+		Segment:      int64(max(size/128/mib, 1) * mib),
+		LogRetained:  int(max(size/32, mib)),
+		LogPerBackup: 256 * mib,
 	}
 	if size < LargeVolume {
 		// Up to five copies of the state can be on disk: the store with its garbage, a compaction's
 		// output and two backups. A larger state could leave too little space for compaction.
 		l.State = (max(size, overhead+8*mib) - overhead) / 8
-		l.LogPerCopy = int64(l.State)
+		l.LogPerBackup = int64(l.State)
 	}
 	return l
 }

@@ -13,10 +13,10 @@ import (
 func TestLargeVolumesHaveFixedLimits(t *testing.T) {
 	want := checkpoint.VolumeLimits{
 		MinFree: 512 << 20, Reserve: checkpoint.DefaultReserve,
-		Garbage: 32 << 20, Segment: 16 << 20, LogKept: 64 << 20, LogPerCopy: 256 << 20,
+		Garbage: 32 << 20, Segment: 16 << 20, LogRetained: 64 << 20, LogPerBackup: 256 << 20,
 	}
 	for _, got := range []checkpoint.VolumeLimits{
-		checkpoint.LimitsOf(checkpoint.LargeVolume), checkpoint.LimitsOf(1 << 50), checkpoint.LimitsFor(""),
+		checkpoint.LimitsForSize(checkpoint.LargeVolume), checkpoint.LimitsForSize(1 << 50), checkpoint.LimitsFor(""),
 	} {
 		if diff := cmp.Diff(want, got); diff != "" {
 			t.Errorf("limits (-want +got):\n%s", diff)
@@ -27,8 +27,8 @@ func TestLargeVolumesHaveFixedLimits(t *testing.T) {
 func TestLimitsFitSmallVolumes(t *testing.T) {
 	const memtable = 18 << 20 // the memtable's log and one table
 	for size := uint64(64 << 20); size < checkpoint.LargeVolume; size += 7 << 20 {
-		l := checkpoint.LimitsOf(size)
-		log := uint64(max(int64(l.LogKept), l.LogPerCopy) + 3*l.Segment)
+		l := checkpoint.LimitsForSize(size)
+		log := uint64(max(int64(l.LogRetained), l.LogPerBackup) + 3*l.Segment)
 		if peak := memtable + log + uint64(l.Garbage) + 5*l.State; l.State == 0 || peak+l.Reserve > size {
 			t.Errorf("%d MiB: a full state leaves less than the reserve: %+v", size>>20, l)
 		}

@@ -19,7 +19,7 @@ import (
 // lastWrite is the time at which the cluster's data was last written, and lastToken is the highest
 // token in that data. floor is the highest token known to the operator, or 0.
 func Seed(wall, lastWrite time.Time, lastToken, floor uint64) (uint64, error) {
-	seed, err := locktable.TokenSeed(wall, BuiltAt(), lastWrite, lastToken)
+	seed, err := locktable.TokenSeed(wall, CommitTime(), lastWrite, lastToken)
 	switch {
 	case err == nil:
 		return max(seed, floor), nil
@@ -42,7 +42,7 @@ func Seed(wall, lastWrite time.Time, lastToken, floor uint64) (uint64, error) {
 //
 // The seed is chosen at startup rather than at restore time, because restored directories may be
 // started in a different order than they were prepared.
-func Begin(r *nodestore.Restored, floor uint64, wall time.Time) (_ *locktable.Incarnate, err error) {
+func NewCommand(r *nodestore.RestoreInfo, floor uint64, wall time.Time) (_ *locktable.Incarnate, err error) {
 	cmd := &locktable.Incarnate{Exact: true}
 	_, _ = rand.Read(cmd.Incarnation[:]) // never fails
 	var lastWrite time.Time
@@ -50,7 +50,7 @@ func Begin(r *nodestore.Restored, floor uint64, wall time.Time) (_ *locktable.In
 		floor, lastWrite = max(floor, r.Seed), r.Saved
 		// Version 0.1.0 stored the default as a negative value.
 		if cmd.Wait = r.Wait; cmd.Wait < 0 {
-			cmd.Wait = session.TTLMax
+			cmd.Wait = session.MaxTTL
 		}
 	}
 	cmd.Seed, err = Seed(wall, lastWrite, 0, floor)
@@ -76,7 +76,7 @@ func CreatedBy(t *locktable.Table, node *nodestore.Identity) bool {
 
 // CommitTime returns the time of the commit from which this binary was built, or the zero time if
 // the build information does not include it.
-func BuiltAt() (committed time.Time) {
+func CommitTime() (committed time.Time) {
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
 		return time.Time{}

@@ -39,7 +39,7 @@ type history struct {
 // restoredNode is a node that has been restored or recovered but not yet started.
 type restoredNode struct {
 	history
-	restored *nodestore.Restored
+	restored *nodestore.RestoreInfo
 	machine  int
 }
 
@@ -72,7 +72,7 @@ func (s *simulation) restore(t *testing.T, from history) {
 	if err == nil {
 		s.pending = append(
 			s.pending,
-			restoredNode{from, &nodestore.Restored{Saved: from.savedAt, Seed: seed, Wait: s.embargo}, machine},
+			restoredNode{from, &nodestore.RestoreInfo{Saved: from.savedAt, Seed: seed, Wait: s.embargo}, machine},
 		)
 		return
 	}
@@ -82,13 +82,13 @@ func (s *simulation) restore(t *testing.T, from history) {
 		t.Fatalf("Seed with a token floor: %v\n%v", err, &s.trace)
 	}
 	// Start immediately, before a higher token invalidates the floor.
-	s.start(t, restoredNode{from, &nodestore.Restored{Saved: from.savedAt, Seed: seed, Wait: s.embargo}, machine})
+	s.start(t, restoredNode{from, &nodestore.RestoreInfo{Saved: from.savedAt, Seed: seed, Wait: s.embargo}, machine})
 }
 
 // start replaces the running cluster with one created from p. For a new cluster, p.restored is nil.
 func (s *simulation) start(t *testing.T, p restoredNode) {
 	t.Helper()
-	cmd, err := Begin(p.restored, p.table(t).Counter(), s.now.Add(s.clockOffsets[p.machine]))
+	cmd, err := NewCommand(p.restored, p.table(t).Counter(), s.now.Add(s.clockOffsets[p.machine]))
 	if err != nil {
 		t.Fatalf("%v\n%v", err, &s.trace)
 	}
@@ -116,7 +116,7 @@ func (s *simulation) grant(t *testing.T) {
 		return applied.Reply
 	}
 	id := session.ID{1: 1}
-	ref := session.Life{ID: id, Index: apply(&locktable.Open{ID: id, TTL: time.Minute}).Index}
+	ref := session.Ref{ID: id, Index: apply(&locktable.Open{ID: id, TTL: time.Minute}).Index}
 	for i := range 1 + s.rng.Uint64N(9) {
 		s.now = s.now.Add(time.Microsecond)
 		req := locktable.Request{Session: ref, Seq: i + 1, Acked: i}
@@ -175,7 +175,7 @@ func TestTokensIncreaseAcrossRestores(t *testing.T) {
 			clockOffsets: []time.Duration{0},
 		}
 		if seed%2 == 0 { // odd seeds use accurate clocks and no embargo
-			s.embargo = session.TTLMax
+			s.embargo = session.MaxTTL
 			for range 3 {
 				s.clockOffsets = append(s.clockOffsets, time.Duration(s.rng.Int64N(int64(s.embargo))))
 			}

@@ -29,7 +29,7 @@ const (
 	// StagingDir is the subdirectory in which a restore or recovery builds the new node.
 	StagingDir = "lockd-staging"
 	// ArchivePrefix is the name prefix of subdirectories that contain the files of a replaced node.
-	KeptPrefix = "before-"
+	ArchivePrefix = "before-"
 )
 
 // ErrDataDirInUse is wrapped by the error for a data directory that another process has locked.
@@ -42,7 +42,7 @@ type Dir struct {
 	dir  *wal.Dir
 	// InsecurePerm is the directory's mode if it gives other users access and this process cannot
 	// change it. Otherwise it is 0.
-	Wide fs.FileMode
+	InsecurePerm fs.FileMode
 }
 
 var _ Store = (*Dir)(nil)
@@ -86,7 +86,7 @@ func (d *Dir) claim() error {
 	const lostAndFound = "lost+found"
 	foreign := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 		return name == lostAndFound || name == IdentityFile+tempSuffix || name == StagingDir ||
-			strings.HasPrefix(name, KeptPrefix)
+			strings.HasPrefix(name, ArchivePrefix)
 	})
 	_, stagedErr := os.Lstat(filepath.Join(d.Path, StagingDir, IdentityFile))
 	if !slices.Contains(names, IdentityFile) && stagedErr != nil && len(foreign) > 0 {
@@ -100,7 +100,7 @@ func (d *Dir) claim() error {
 	}
 	err = os.Chmod(d.Path, 0o700) //nolint:gosec // directories need the execute bit
 	if errors.Is(err, fs.ErrPermission) {
-		d.Wide = info.Mode().Perm()
+		d.InsecurePerm = info.Mode().Perm()
 		return nil
 	}
 	return err
@@ -160,7 +160,7 @@ func decodeIdentity(b []byte) (id Identity, err error) {
 		return Identity{}, err
 	}
 	listed := slices.ContainsFunc(id.Members, func(m Member) bool { return m.Name == id.Name })
-	if id.ID != NodeIDOf(id.ClusterName, id.Name) && !id.Joins || len(id.Members) > 0 && (!listed || id.Joins) {
+	if id.ID != DeriveNodeID(id.ClusterName, id.Name) && !id.Joins || len(id.Members) > 0 && (!listed || id.Joins) {
 		return Identity{}, errors.New("node ID, name and member list are inconsistent")
 	}
 	return id, nil

@@ -36,13 +36,13 @@ func TestDataDirOwnedByAnotherUser(t *testing.T) {
 	defer func() { _ = syscall.Setfsuid(0) }() // needed to remove the directory
 	d, err := OpenDir(volume)
 	if err == nil {
-		err = d.Save(NewIdentity(Wanted{Name: "n1", ClusterName: "lockd"}))
+		err = d.Save(NewIdentity(IdentityConfig{Name: "n1", ClusterName: "lockd"}))
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	if d.Wide != 0o777 {
-		t.Errorf("reported insecure permissions = %v, want 0777", d.Wide)
+	if d.InsecurePerm != 0o777 {
+		t.Errorf("reported insecure permissions = %v, want 0777", d.InsecurePerm)
 	}
 	if err := d.Close(); err != nil {
 		t.Error(err)
@@ -119,7 +119,7 @@ func TestDocumentedCommandEmptiesDataDirectory(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if archived, err := filepath.Glob(filepath.Join(dir, KeptPrefix+"*", IdentityFile)); len(archived) != 3 {
+	if archived, err := filepath.Glob(filepath.Join(dir, ArchivePrefix+"*", IdentityFile)); len(archived) != 3 {
 		t.Errorf("archived identities = %q, %v; want 3", archived, err)
 	}
 }

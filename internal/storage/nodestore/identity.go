@@ -57,8 +57,8 @@ type Identity struct {
 	// Nonce distinguishes clusters with the same name and member list.
 	Nonce Nonce `json:"nonce"`
 	// Bootstrapped reports whether the node has a log and may have voted.
-	Bootstrapped bool      `json:"founded"`
-	Restored     *Restored `json:"restored,omitempty"`
+	Bootstrapped bool         `json:"founded"`
+	Restored     *RestoreInfo `json:"restored,omitempty"`
 
 	// The following fields apply to nodes that are not in the initial member list.
 	// Joins reports whether the node finds its cluster by discovery.
@@ -88,7 +88,7 @@ func (c ClusterID) IsZero() bool { return c == ClusterID{} }
 func (c ClusterID) String() string { return hex.EncodeToString(c[:]) }
 
 // RestoreInfo contains the parameters with which a restored or recovered node creates its cluster.
-type Restored struct {
+type RestoreInfo struct {
 	Index raft.Index    `json:"index"` // last log index in the snapshot
 	Saved time.Time     `json:"saved"`
 	Seed  uint64        `json:"seed"`
@@ -128,15 +128,15 @@ func (id *Identity) Cluster() [16]byte {
 	if !id.ClusterID.IsZero() {
 		return id.ClusterID
 	}
-	return ClusterIDOf(id.ClusterName, id.Members, id.Nonce)
+	return DeriveClusterID(id.ClusterName, id.Members, id.Nonce)
 }
 
 // FirstMember returns the first listed member, which creates the cluster. The member list must not
 // be empty.
-func (id *Identity) First() Member { return id.Members[0] }
+func (id *Identity) FirstMember() Member { return id.Members[0] }
 
 // BootstrapsAlone reports whether this node creates a cluster in which it is the only member.
-func (id *Identity) Alone() bool {
+func (id *Identity) BootstrapsAlone() bool {
 	if id.Joins {
 		return id.Restored != nil
 	}
@@ -145,18 +145,18 @@ func (id *Identity) Alone() bool {
 
 // Bootstraps reports whether this node creates its cluster.
 func (id *Identity) Bootstraps() bool {
-	return id.Alone() || !id.Joins && id.First().Name == id.Name ||
+	return id.BootstrapsAlone() || !id.Joins && id.FirstMember().Name == id.Name ||
 		id.Prepared != nil && id.Prepared.Coordinator == id.Peer()
 }
 
 // DeriveNodeID returns a stable, nonzero node ID for the given cluster name and node name.
-func NodeIDOf(cluster, node string) raft.NodeID {
+func DeriveNodeID(cluster, node string) raft.NodeID {
 	sum := sha256.Sum256(fmt.Appendf(nil, "lockd node %q %q", cluster, node))
 	return raft.NodeID(binary.LittleEndian.Uint64(sum[:]) | 1)
 }
 
 // DeriveClusterID returns the cluster ID for the given cluster name, member list and nonce.
-func ClusterIDOf(name string, members []Member, n Nonce) (id [16]byte) {
+func DeriveClusterID(name string, members []Member, n Nonce) (id [16]byte) {
 	b := fmt.Appendf(nil, "lockd cluster %q %x\n", name, n[:])
 	for _, m := range members {
 		b = fmt.Appendf(b, "%q %q\n", m.Name, m.Raft)
@@ -167,7 +167,7 @@ func ClusterIDOf(name string, members []Member, n Nonce) (id [16]byte) {
 }
 
 // IdentityConfig contains the settings that determine a node's identity.
-type Wanted struct {
+type IdentityConfig struct {
 	ClusterName, Name string
 	Members           []Member // sorted; empty if there is no initial member list
 	Joins             bool     // a new node joins a cluster instead of creating one
@@ -175,12 +175,12 @@ type Wanted struct {
 
 // NewIdentity returns the identity of a new node. The first listed node generates the nonce, and
 // the other listed nodes adopt it.
-func NewIdentity(cfg Wanted) Identity {
+func NewIdentity(cfg IdentityConfig) Identity {
 	id := Identity{
 		Format: IdentityFormat, ClusterName: cfg.ClusterName, Name: cfg.Name, Members: slices.Clone(cfg.Members),
-		ID: NodeIDOf(cfg.ClusterName, cfg.Name), Incarnation: random64(),
+		ID: DeriveNodeID(cfg.ClusterName, cfg.Name), Incarnation: random64(),
 	}
-	if len(id.Members) == 0 || id.First().Name == id.Name {
+	if len(id.Members) == 0 || id.FirstMember().Name == id.Name {
 		_, _ = rand.Read(id.Nonce[:]) // never fails
 	}
 	if cfg.Joins {
@@ -191,7 +191,7 @@ func NewIdentity(cfg Wanted) Identity {
 
 // NewRecoveredIdentity returns the identity for the first node of a cluster that is recovered from
 // the data of node old.
-func Recovered(old Identity, r Restored) Identity {
+func NewRecoveredIdentity(old Identity, r RestoreInfo) Identity {
 	id := Identity{
 		Format: IdentityFormat, ClusterName: old.ClusterName, Name: old.Name, Joins: true,
 		ID: raft.NodeID(random64() | 1), Incarnation: random64(), Restored: &r,

@@ -13,7 +13,7 @@ var ErrOtherNode = errors.New("the data directory belongs to another node")
 // LoadOrCreateIdentity returns the identity in store, creating one from cfg if there is none. If
 // the settings have changed, it updates the stored identity, provided that this cannot result in a
 // second cluster. Otherwise it returns an error.
-func Identify(store Store, cfg Wanted) (Identity, error) {
+func LoadOrCreateIdentity(store Store, cfg IdentityConfig) (Identity, error) {
 	id, err := store.Load()
 	switch {
 	case err != nil:
@@ -40,7 +40,7 @@ func Identify(store Store, cfg Wanted) (Identity, error) {
 
 // reconcile returns the identity to use when the member list or the join setting has changed since
 // the node's first start.
-func reconcile(id Identity, cfg Wanted) (Identity, error) {
+func reconcile(id Identity, cfg IdentityConfig) (Identity, error) {
 	hasPeers := cfg.Joins || len(cfg.Members) > 0
 	switch {
 	case !id.ClusterID.IsZero():

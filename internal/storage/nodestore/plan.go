@@ -26,13 +26,13 @@ type Plan struct {
 }
 
 // SameBootstrap reports whether p and q are both non-nil and describe the same bootstrap.
-func (p *Plan) Same(q *Plan) bool {
+func (p *Plan) SameBootstrap(q *Plan) bool {
 	return p != nil && q != nil && p.Cluster == q.Cluster && p.Coordinator == q.Coordinator &&
 		slices.Equal(p.Voters, q.Voters)
 }
 
 // Validate returns an error if p is malformed. Call it before saving a plan from another node.
-func (p *Plan) Check() error {
+func (p *Plan) Validate() error {
 	addressTooLong := func(v raft.Peer) bool { return len(v.Address) > raft.MaxAddressBytes }
 	if p.Cluster.IsZero() || p.Coordinator.IsZero() || len(p.Address) > raft.MaxAddressBytes || len(p.Voters) == 0 ||
 		len(p.Voters) > raft.MaxVoters || slices.ContainsFunc(p.Voters, addressTooLong) || len(p.Aborted) > MaxAborted {
@@ -42,7 +42,7 @@ func (p *Plan) Check() error {
 }
 
 // VoterAddresses returns the sorted addresses of the voters, for use in messages.
-func (p *Plan) Names() []string {
+func (p *Plan) VoterAddresses() []string {
 	var addrs []string
 	for _, v := range p.Voters {
 		addrs = append(addrs, v.Address)

@@ -31,8 +31,8 @@ func TestOpenDir(t *testing.T) {
 	if _, err := OpenDir(dir); !errors.Is(err, ErrDataDirInUse) || !strings.Contains(err.Error(), dir) {
 		t.Errorf("second OpenDir: got error %v, want ErrDataDirInUse with the path", err)
 	}
-	cfg := Wanted{Name: "n1", ClusterName: "lockd"}
-	id, err := Identify(d, cfg)
+	cfg := IdentityConfig{Name: "n1", ClusterName: "lockd"}
+	id, err := LoadOrCreateIdentity(d, cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -42,7 +42,7 @@ func TestOpenDir(t *testing.T) {
 	if d, err = OpenDir(dir); err != nil {
 		t.Fatal(err)
 	}
-	reloaded, err := Identify(d, cfg)
+	reloaded, err := LoadOrCreateIdentity(d, cfg)
 	if diff := cmp.Diff(id, reloaded); diff != "" || err != nil {
 		t.Errorf("identity after reopening: error %v (-before +after):\n%s", err, diff)
 	}
@@ -75,7 +75,7 @@ func TestOpenDir(t *testing.T) {
 // TestInvalidIdentityIsRejected checks that a malformed identity file, or one with a newer format,
 // results in an error.
 func TestInvalidIdentityIsRejected(t *testing.T) {
-	good := NewIdentity(Wanted{Name: "n1", ClusterName: "lockd", Members: []Member{{"n1", "h:1"}, {"n2", "h:2"}}})
+	good := NewIdentity(IdentityConfig{Name: "n1", ClusterName: "lockd", Members: []Member{{"n1", "h:1"}, {"n2", "h:2"}}})
 	dir := t.TempDir()
 	d, err := OpenDir(dir)
 	if err != nil {
@@ -114,7 +114,7 @@ func TestInvalidIdentityIsRejected(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, IdentityFile), []byte(newer), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	_, err = Identify(d, Wanted{Name: "n1", ClusterName: "lockd"})
+	_, err = LoadOrCreateIdentity(d, IdentityConfig{Name: "n1", ClusterName: "lockd"})
 	if err == nil || !strings.Contains(err.Error(), "format 2") {
 		t.Errorf("newer format: got error %v, want it to name format 2", err)
 	}
@@ -125,7 +125,7 @@ func TestInvalidIdentityIsRejected(t *testing.T) {
 // may join another cluster.
 func TestInterruptedBootstrapStateIsDiscarded(t *testing.T) {
 	logger := slog.New(slog.DiscardHandler)
-	cfg := Wanted{Name: "n1", ClusterName: "c", Joins: true}
+	cfg := IdentityConfig{Name: "n1", ClusterName: "c", Joins: true}
 	for name, newStore := range map[string]func() Store{
 		"memory": func() Store { return &Memory{} },
 		"disk": func() Store {
@@ -139,7 +139,7 @@ func TestInterruptedBootstrapStateIsDiscarded(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			nodeStore := newStore()
 			defer func() { _ = nodeStore.Close() }()
-			id, err := Identify(nodeStore, cfg)
+			id, err := LoadOrCreateIdentity(nodeStore, cfg)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -157,7 +157,7 @@ func TestInterruptedBootstrapStateIsDiscarded(t *testing.T) {
 			cmd := &locktable.Incarnate{Seed: 1 << 30}
 			copy(cmd.Incarnation[:], bytes.Repeat([]byte{1}, len(cmd.Incarnation)))
 			store, state := open()
-			_, err = state.Found(raft.Config{Voters: []raft.Peer{{ID: id.Peer(), Address: "a:1"}}}, cmd)
+			_, err = state.Bootstrap(raft.Config{Voters: []raft.Peer{{ID: id.Peer(), Address: "a:1"}}}, cmd)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -21,11 +21,11 @@ func requestedEmbargo(noWait bool, waitFor time.Duration) time.Duration {
 	if noWait {
 		return 0
 	}
-	return cmp.Or(waitFor, session.TTLMax)
+	return cmp.Or(waitFor, session.MaxTTL)
 }
 
 // ValidateWait returns an error if waitFor is negative.
-func CheckWait(waitFor time.Duration) error {
+func ValidateWait(waitFor time.Duration) error {
 	if waitFor < 0 {
 		return fmt.Errorf("WaitFor %v is negative", waitFor)
 	}
@@ -49,7 +49,7 @@ func resolveEmbargo(d nodestore.Store, earlier time.Duration, noWait bool, waitF
 	reset := &locktable.Incarnate{Exact: true, ResetEmbargo: true}
 	_, _ = rand.Read(reset.Incarnation[:]) // never fails
 	return wait, withState(d, log, func(state *replica.Replica, store checkpoint.Store) error {
-		_, err := state.Found(store.Head().Config, reset)
+		_, err := state.Bootstrap(store.Head().Config, reset)
 		return err
 	})
 }
@@ -65,7 +65,7 @@ func withState(d nodestore.Store, log *slog.Logger, f func(*replica.Replica, che
 	if err != nil {
 		return err
 	}
-	if err := state.Damaged(); err != nil {
+	if err := state.Corruption(); err != nil {
 		return err
 	}
 	return f(state, store)

@@ -96,7 +96,7 @@ func TestEndWaitViaFollower(t *testing.T) {
 		t.Fatalf("joining node with NoWait logged %s, want a notice that the option does not apply", line)
 	}
 	follower := 0
-	s := awaitStatus(t, c.Server(0), func(s lockd.NodeStatus) bool { return s.ClusterVersion == locktable.VersionMax })
+	s := awaitStatus(t, c.Server(0), func(s lockd.NodeStatus) bool { return s.ClusterVersion == locktable.MaxVersion })
 	if s.Role == "leader" {
 		follower = 1
 	}

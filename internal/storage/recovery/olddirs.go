@@ -116,7 +116,7 @@ func (s *tokenSearch) visitAll(ctx context.Context, dirs []string) {
 func archivesIn(dir string) (archives []string) {
 	entries, _ := os.ReadDir(dir) // ReadIdentity reports an inaccessible directory
 	for _, e := range entries {
-		if strings.HasPrefix(e.Name(), nodestore.KeptPrefix) {
+		if strings.HasPrefix(e.Name(), nodestore.ArchivePrefix) {
 			archives = append(archives, filepath.Join(dir, e.Name()))
 		}
 	}

@@ -29,7 +29,7 @@ func must(t *testing.T, err error) {
 func newRestoreOptions(t *testing.T) RestoreOptions {
 	t.Helper()
 	node, started := barenode.NewTrio().
-		Node(t.Context(), t, 0, func(c *barenode.Config) { c.Members = nil })
+		StartNode(t.Context(), t, 0, func(c *barenode.Config) { c.Members = nil })
 		// in memory
 	barenode.MustStart(t, started)
 	defer node.Close(t)
@@ -152,7 +152,7 @@ func TestRestoreCrashes(t *testing.T) {
 		if _, err := Restore(t.Context(), o); !errors.Is(err, crashed) {
 			t.Fatalf("step %d: got error %v, want the simulated crash", crashStep, err)
 		}
-		if err := Unplaced(o.DataDir); !errors.Is(err, ErrUnplaced) {
+		if err := CheckInterrupted(o.DataDir); !errors.Is(err, ErrInterrupted) {
 			t.Errorf("step %d: got error %v, want ErrInterrupted", crashStep, err)
 		}
 		o.crash = nil

@@ -73,7 +73,7 @@ func resolveLinks(path string) string {
 }
 
 // ShellQuote quotes s as a single shell word, for use in messages that suggest a command.
-func Quote(s string) string {
+func ShellQuote(s string) string {
 	const safe = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-+=:,./@%"
 	if s != "" && strings.Trim(s, safe) == "" {
 		return s

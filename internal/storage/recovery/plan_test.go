@@ -8,9 +8,9 @@ import (
 )
 
 func TestPlanReportsRoleDuringMembershipChange(t *testing.T) {
-	id := nodestore.Identity{Name: "n4", ID: nodestore.NodeIDOf("lockd", "n4")}
+	id := nodestore.Identity{Name: "n4", ID: nodestore.DeriveNodeID("lockd", "n4")}
 	self := []raft.Peer{{ID: id.Peer()}}
-	other := []raft.Peer{{ID: (&nodestore.Identity{ID: nodestore.NodeIDOf("lockd", "n1")}).Peer()}}
+	other := []raft.Peer{{ID: (&nodestore.Identity{ID: nodestore.DeriveNodeID("lockd", "n1")}).Peer()}}
 	both := []raft.Peer{other[0], self[0]}
 	for name, test := range map[string]struct {
 		config         raft.Config

@@ -71,12 +71,12 @@ func Recover(ctx context.Context, o RecoverOptions) (_ Recovery, err error) {
 	if o.DataDir == "" {
 		return Recovery{}, errors.New("DataDir is required")
 	}
-	if err := CheckWait(o.WaitFor); err != nil {
+	if err := ValidateWait(o.WaitFor); err != nil {
 		return Recovery{}, err
 	}
-	if o.TokenFloor > locktable.SeedMax {
+	if o.TokenFloor > locktable.MaxSeed {
 		return Recovery{}, fmt.Errorf("token floor %d exceeds the maximum of %d",
-			o.TokenFloor, uint64(locktable.SeedMax))
+			o.TokenFloor, uint64(locktable.MaxSeed))
 	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
@@ -132,7 +132,7 @@ func (r *recovery) run(ctx context.Context) (err error) {
 	if err = r.plan(src, id); err == nil {
 		err = r.build(func(staged *nodestore.Dir) (nodestore.Identity, error) {
 			restored, err := r.stageState(ctx, src, staged, lastWrite)
-			return nodestore.Recovered(id, restored), err
+			return nodestore.NewRecoveredIdentity(id, restored), err
 		})
 	}
 	if err = errors.Join(err, src.close()); err != nil {
@@ -166,7 +166,7 @@ func (r *recovery) checkIdentity(id nodestore.Identity) error {
 // stageState applies the whole log to a copy of the checkpoint in the staging directory, and
 // chooses the token seed and the embargo. lastWrite is the time of the last write to the log.
 func (r *recovery) stageState(ctx context.Context, src *source, staged *nodestore.Dir, lastWrite time.Time) (
-	zero nodestore.Restored, err error,
+	zero nodestore.RestoreInfo, err error,
 ) {
 	if err := src.copyTo(ctx, staged, r.opts.Logger); err != nil {
 		return zero, err
@@ -191,7 +191,7 @@ func (r *recovery) stageState(ctx context.Context, src *source, staged *nodestor
 	wait, err := resolveEmbargo(staged, info.GrantsIn, r.opts.NoWait, r.opts.WaitFor, r.opts.Logger)
 	r.setResult(info, wait)
 	r.result.Warnings = search.warnings
-	return nodestore.Restored{
+	return nodestore.RestoreInfo{
 		Index: raft.Index(r.result.Index), Saved: search.lastWrite, Seed: r.result.Seed, Wait: wait,
 	}, err
 }
@@ -249,7 +249,7 @@ func (r *recovery) finishResumed(d *nodestore.Dir) error {
 		return err
 	}
 	if id.Restored.Wait < 0 { // version 0.1.0 stored the default as a negative value
-		id.Restored.Wait = session.TTLMax
+		id.Restored.Wait = session.MaxTTL
 	}
 	wait := max(id.Restored.Wait, info.GrantsIn)
 	if r.opts.NoWait || r.opts.WaitFor > 0 {

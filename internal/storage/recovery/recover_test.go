@@ -127,7 +127,7 @@ func TestRecoverAfterQuorumLoss(t *testing.T) {
 	c := lost.checkRecovered(t, lost.dirs[2])
 	cl := dialClient(t, c.Endpoints()...)
 	l, err := cl.TryLock(t.Context(), "lock")
-	if err != nil || l.Token() <= result.Seed || l.Previous().How != client.HowForgotten {
+	if err != nil || l.Token() <= result.Seed || l.Previous().How != client.EndForgotten {
 		t.Errorf("TryLock of a lock held in the old cluster = %+v, %v; want a new token and a forgotten previous hold",
 			l, err)
 	}
@@ -270,7 +270,7 @@ func TestStartDuringRecovery(t *testing.T) {
 				}
 				ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 				err = server.Run(ctx)
-				if !errors.Is(err, lockd.ErrUnplaced) ||
+				if !errors.Is(err, lockd.ErrInterrupted) ||
 					!strings.Contains(err.Error(), "lockd cluster recover --data-dir "+path) {
 					t.Errorf("Run in %s: got error %v, want ErrUnplaced with the recovery command", path, err)
 				}

@@ -184,7 +184,7 @@ func (r *Restored) stageState(ctx context.Context, staged *nodestore.Dir, s *sna
 	}
 	r.Wait, r.Warnings = r.WaitFor > 0, search.warnings
 	id = restoredIdentity(o)
-	id.Restored = &nodestore.Restored{
+	id.Restored = &nodestore.RestoreInfo{
 		Index: raft.Index(r.Index), Saved: search.lastWrite, Seed: r.Seed, Wait: r.WaitFor,
 	}
 	if o.Confirm != nil {
@@ -197,7 +197,7 @@ func (r *Restored) stageState(ctx context.Context, staged *nodestore.Dir, s *sna
 // in the member list, it creates the cluster together with the other members. Otherwise it starts
 // alone and the other members join it.
 func restoredIdentity(o *RestoreOptions) nodestore.Identity {
-	cfg := nodestore.Wanted{ClusterName: o.ClusterName, Name: o.Name}
+	cfg := nodestore.IdentityConfig{ClusterName: o.ClusterName, Name: o.Name}
 	if len(o.InitialCluster) > 0 && o.InitialCluster[0].Name == o.Name {
 		cfg.Members = o.InitialCluster
 	}
@@ -214,7 +214,7 @@ func (s *snapshot) stage(dst nodestore.Store, log *slog.Logger) (info SnapshotIn
 	if err := store.Load(func(checkpoint.Record) error { return nil }); err != nil {
 		return info, err
 	}
-	staged, err := store.Restore(s.head.Mark, s.stream)
+	staged, err := store.Restore(s.head.SnapshotMeta, s.stream)
 	if err != nil {
 		return info, s.explain(err)
 	}

@@ -43,7 +43,7 @@ func saveSnapshot(t *testing.T, node *barenode.Node) string {
 // restoreToMemory is the equivalent of Restore for an in-memory node store.
 func restoreToMemory(t *testing.T, store *nodestore.Memory, c barenode.Config, path string, noWait bool) {
 	t.Helper()
-	id := nodestore.NewIdentity(c.Wanted)
+	id := nodestore.NewIdentity(c.IdentityConfig)
 	id.Nonce[0] = 42
 	f, err := os.Open(path)
 	if err != nil {
@@ -59,7 +59,7 @@ func restoreToMemory(t *testing.T, store *nodestore.Memory, c barenode.Config, p
 		t.Fatal(err)
 	}
 	// The seed is explicit because the synctest clock starts in the year 2000.
-	id.Restored = &nodestore.Restored{Index: raft.Index(info.Index), Seed: 1 << 40, Wait: requestedEmbargo(noWait, 0)}
+	id.Restored = &nodestore.RestoreInfo{Index: raft.Index(info.Index), Seed: 1 << 40, Wait: requestedEmbargo(noWait, 0)}
 	if err := store.Save(id); err != nil {
 		t.Fatal(err)
 	}
@@ -68,11 +68,11 @@ func restoreToMemory(t *testing.T, store *nodestore.Memory, c barenode.Config, p
 const leaseTTL = time.Hour
 
 // populate opens a session and acquires a lock and a lease.
-func populate(t *testing.T, nodes []*barenode.Node) (ref session.Life, lock, lease uint64) {
+func populate(t *testing.T, nodes []*barenode.Node) (ref session.Ref, lock, lease uint64) {
 	t.Helper()
-	opened := barenode.Do(t, nodes, &locktable.Open{ID: session.ID{7}, TTL: 2 * time.Minute})
-	ref = session.Life{ID: session.ID{7}, Index: opened.Index}
-	held := barenode.Do(
+	opened := barenode.Propose(t, nodes, &locktable.Open{ID: session.ID{7}, TTL: 2 * time.Minute})
+	ref = session.Ref{ID: session.ID{7}, Index: opened.Index}
+	held := barenode.Propose(
 		t,
 		nodes,
 		&locktable.Acquire{
@@ -81,7 +81,7 @@ func populate(t *testing.T, nodes []*barenode.Node) (ref session.Life, lock, lea
 			Mode:    locktable.Exclusive,
 		},
 	)
-	leased := barenode.Do(t, nodes, &locktable.Acquire{
+	leased := barenode.Propose(t, nodes, &locktable.Acquire{
 		Request: locktable.Request{Session: ref, Seq: 2}, Names: []string{"lease"}, Mode: locktable.Exclusive,
 		LeaseID: session.ID{9}, LeaseTTL: leaseTTL,
 	})
@@ -95,10 +95,10 @@ func populate(t *testing.T, nodes []*barenode.Node) (ref session.Life, lock, lea
 func tryAcquire(t *testing.T, nodes []*barenode.Node, id byte, clusterTime time.Duration, name string) locktable.Reply {
 	t.Helper()
 	header := locktable.Header{Stamp: clusterTime}
-	opened := barenode.Do(t, nodes, &locktable.Open{Header: header, ID: session.ID{id}, TTL: time.Minute})
+	opened := barenode.Propose(t, nodes, &locktable.Open{Header: header, ID: session.ID{id}, TTL: time.Minute})
 	seq := uint64(clusterTime / time.Second)
-	req := locktable.Request{Session: session.Life{ID: session.ID{id}, Index: opened.Index}, Seq: seq + 1, Acked: seq}
-	return barenode.Do(
+	req := locktable.Request{Session: session.Ref{ID: session.ID{id}, Index: opened.Index}, Seq: seq + 1, Acked: seq}
+	return barenode.Propose(
 		t,
 		nodes,
 		&locktable.Acquire{Header: header, Request: req, Names: []string{name}, Mode: locktable.Exclusive},
@@ -112,14 +112,14 @@ func tryAcquire(t *testing.T, nodes []*barenode.Node, id byte, clusterTime time.
 func TestRestoreCreatesNewCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := barenode.NewTrio()
-		nodes := c.Found(t)
+		nodes := c.StartAll(t)
 		ref, lock, lease := populate(t, nodes)
 		path := saveSnapshot(t, nodes[0])
-		lateSession := session.Life{
+		lateSession := session.Ref{
 			ID:    session.ID{8},
-			Index: barenode.Do(t, nodes, &locktable.Open{ID: session.ID{8}, TTL: session.TTLMax}).Index,
+			Index: barenode.Propose(t, nodes, &locktable.Open{ID: session.ID{8}, TTL: session.MaxTTL}).Index,
 		}
-		lastGrant := barenode.Do(
+		lastGrant := barenode.Propose(
 			t,
 			nodes,
 			&locktable.Acquire{
@@ -128,27 +128,27 @@ func TestRestoreCreatesNewCluster(t *testing.T) {
 				Mode:    locktable.Exclusive,
 			},
 		)
-		oldID := nodes[0].Founded.Identity.Cluster()
+		oldID := nodes[0].Bootstrap.Identity.Cluster()
 		barenode.CloseAll(t, nodes...)
 
-		for i := range c.Homes {
-			c.Homes[i] = &nodestore.Memory{}
+		for i := range c.Disks {
+			c.Disks[i] = &nodestore.Memory{}
 		}
-		restoreToMemory(t, c.Homes[0], c.Config(0), path, false)
+		restoreToMemory(t, c.Disks[0], c.Config(0), path, false)
 		for i := range nodes { // start the restored node last
-			nodes[2-i], _ = c.Node(t.Context(), t, 2-i)
+			nodes[2-i], _ = c.StartNode(t.Context(), t, 2-i)
 			time.Sleep(2 * time.Second)
 		}
 		synctest.Wait()
-		newID := nodes[0].Founded.Identity.Cluster()
+		newID := nodes[0].Bootstrap.Identity.Cluster()
 		for i, n := range nodes {
-			if n.Raft == nil || n.Founded.Identity.Cluster() != newID || newID == oldID {
+			if n.Raft == nil || n.Bootstrap.Identity.Cluster() != newID || newID == oldID {
 				t.Fatalf(
 					"node %d has cluster ID %x, want the restored node's ID %x, which must differ from the old ID %x",
-					i, n.Founded.Identity.Cluster(), newID, oldID)
+					i, n.Bootstrap.Identity.Cluster(), newID, oldID)
 			}
 		}
-		reply := barenode.Do(
+		reply := barenode.Propose(
 			t,
 			nodes,
 			&locktable.Release{Request: locktable.Request{Session: ref, Seq: 3}, Name: "lock", Token: lock},
@@ -156,7 +156,7 @@ func TestRestoreCreatesNewCluster(t *testing.T) {
 		if reply.Code != locktable.SessionUnknown {
 			t.Errorf("release by a session of the old cluster = %v, want SessionUnknown", reply.Code)
 		}
-		renewed := barenode.Do(
+		renewed := barenode.Propose(
 			t,
 			nodes,
 			&locktable.RenewLease{Name: "lease", ID: session.ID{9}, Token: lease, TTL: leaseTTL},
@@ -164,15 +164,15 @@ func TestRestoreCreatesNewCluster(t *testing.T) {
 		if renewed.Code != locktable.OK {
 			t.Errorf("lease renewal = %v, want OK", renewed.Code)
 		}
-		if reply := tryAcquire(t, nodes, 1, session.TTLMax-time.Second, "later"); reply.Code != locktable.Embargo {
+		if reply := tryAcquire(t, nodes, 1, session.MaxTTL-time.Second, "later"); reply.Code != locktable.Embargo {
 			t.Errorf("acquire while an old session may still be valid = %+v, want Embargo", reply)
 		}
-		granted := tryAcquire(t, nodes, 2, session.TTLMax+time.Second, "lock")
+		granted := tryAcquire(t, nodes, 2, session.MaxTTL+time.Second, "lock")
 		if granted.Code != locktable.Granted || granted.Token <= lastGrant.Token ||
 			granted.Previous.How != locktable.Forgotten {
 			t.Errorf("acquire after the embargo = %+v, want a grant with a token above %d", granted, lastGrant.Token)
 		}
-		if reply := tryAcquire(t, nodes, 3, session.TTLMax+2*time.Second, "lease"); reply.Code != locktable.Held {
+		if reply := tryAcquire(t, nodes, 3, session.MaxTTL+2*time.Second, "lease"); reply.Code != locktable.Held {
 			t.Errorf("acquire of the leased lock = %+v, want Held", reply)
 		}
 		checkConverged(t, nodes)
@@ -203,16 +203,16 @@ func checkConverged(t *testing.T, nodes []*barenode.Node) {
 func TestRestoredNodeWaitsForEmptyPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := barenode.NewTrio()
-		nodes := c.Found(t)
+		nodes := c.StartAll(t)
 		populate(t, nodes)
 		path := saveSnapshot(t, nodes[0])
 		nodes[0].Close(t)
 		nodes[2].Close(t)
-		c.Homes[0], c.Homes[2] = &nodestore.Memory{}, &nodestore.Memory{}
-		restoreToMemory(t, c.Homes[0], c.Config(0), path, false)
+		c.Disks[0], c.Disks[2] = &nodestore.Memory{}, &nodestore.Memory{}
+		restoreToMemory(t, c.Disks[0], c.Config(0), path, false)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		first, started := c.Node(ctx, t, 0)
+		first, started := c.StartNode(ctx, t, 0)
 		if err := <-started; !errors.Is(err, context.DeadlineExceeded) ||
 			!strings.Contains(err.Error(), "must be empty") {
 			t.Errorf("start with a peer of the old cluster: got error %v, want a timeout with the reason", err)
@@ -225,15 +225,15 @@ func TestRestoredNodeWaitsForEmptyPeers(t *testing.T) {
 func TestRestoreWithoutWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := barenode.NewTrio()
-		nodes := c.Found(t)
+		nodes := c.StartAll(t)
 		populate(t, nodes)
 		path := saveSnapshot(t, nodes[0])
 		barenode.CloseAll(t, nodes...)
-		for i := range c.Homes {
-			c.Homes[i] = &nodestore.Memory{}
+		for i := range c.Disks {
+			c.Disks[i] = &nodestore.Memory{}
 		}
-		restoreToMemory(t, c.Homes[0], c.Config(0), path, true)
-		nodes = c.Found(t)
+		restoreToMemory(t, c.Disks[0], c.Config(0), path, true)
+		nodes = c.StartAll(t)
 		if reply := tryAcquire(t, nodes, 1, 0, "lock"); reply.Code != locktable.Granted {
 			t.Errorf("acquire = %+v, want Granted", reply)
 		}
@@ -262,7 +262,7 @@ func TestRestoreEndToEnd(t *testing.T) {
 	var read, total int64
 	o.Progress = func(r, size int64) { read, total = r, size }
 	result, err := Restore(t.Context(), o)
-	if err != nil || result.Seed <= info.Token || result.WaitFor != session.TTLMax || !result.Wait ||
+	if err != nil || result.Seed <= info.Token || result.WaitFor != session.MaxTTL || !result.Wait ||
 		result.Index != info.Index ||
 		read != total ||
 		total != info.Bytes {
@@ -450,11 +450,11 @@ func TestSingleNodeRebuildsCorruptCheckpoint(t *testing.T) {
 	node.Close(t)
 	corruptCheckpoint(t, dir)
 	node = barenode.OnDisk(t, dir)
-	if err := node.State.Damaged(); !errors.Is(err, checkpoint.ErrDamaged) {
+	if err := node.State.Corruption(); !errors.Is(err, checkpoint.ErrCorrupt) {
 		t.Fatalf("got corruption error %v, want ErrCorrupt", err)
 	}
 	node.MustStart(t)
-	reply := barenode.Do(
+	reply := barenode.Propose(
 		t,
 		[]*barenode.Node{node},
 		&locktable.Release{Request: locktable.Request{Session: ref, Seq: 3}, Name: "lock", Token: lock},
@@ -477,7 +477,7 @@ func TestSingleNodeRebuildsCorruptCheckpoint(t *testing.T) {
 	for range 2 {
 		node = barenode.OnDisk(t, dir)
 		err := node.Start(t.Context())
-		if !errors.Is(err, bootstrap.ErrStateLost) || !errors.Is(err, checkpoint.ErrDamaged) ||
+		if !errors.Is(err, bootstrap.ErrStateLost) || !errors.Is(err, checkpoint.ErrCorrupt) ||
 			!strings.Contains(err.Error(), "snapshot restore") {
 			t.Fatalf("Start without the backup copy: got error %v, want ErrStateLost with restore instructions", err)
 		}

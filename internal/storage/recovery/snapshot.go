@@ -139,7 +139,7 @@ func openSnapshot(ctx context.Context, f *os.File, locked *nodestore.Dir, progre
 // openDirectory provides the state of a stopped node as a stream. The checkpoint lags behind the
 // acknowledged changes, so it applies the log to a copy in memory, unless the log is corrupt.
 func (s *snapshot) openDirectory(ctx context.Context, d *nodestore.Dir) (err error) {
-	if err := Unplaced(s.name); err != nil {
+	if err := CheckInterrupted(s.name); err != nil {
 		return err
 	}
 	if !hasIdentity(s.name) {
@@ -276,7 +276,7 @@ func (s *snapshot) explain(err error) error {
 	for magic, command := range decompressors {
 		if bytes.HasPrefix(s.prefix, []byte(magic)) {
 			return fmt.Errorf("read %s: %w\nThe file is compressed. Decompress it: %s %s >unpacked.snap",
-				s.name, err, command, Quote(s.name))
+				s.name, err, command, ShellQuote(s.name))
 		}
 	}
 	help := "The file is corrupt or is not a lockd snapshot. Copy it again from its source, or use another snapshot."
@@ -288,11 +288,11 @@ func (s *snapshot) explain(err error) error {
 	case s.input.n == 0:
 		help = "The file is empty. Use another snapshot."
 	case len(s.prefix) == tarMagicOffset+len(tarMagic) && string(s.prefix[tarMagicOffset:]) == tarMagic:
-		help = fmt.Sprintf("The file is a tar archive. Extract it: tar -xOf %s >unpacked.snap", Quote(s.name))
+		help = fmt.Sprintf("The file is a tar archive. Extract it: tar -xOf %s >unpacked.snap", ShellQuote(s.name))
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		help = fmt.Sprintf("The file is truncated after %d bytes. "+
 			"Copy it again from its source, or use another snapshot.", s.input.n)
-	case !errors.Is(err, checkpoint.ErrBadStream) && !errors.Is(err, locktable.ErrDamaged):
+	case !errors.Is(err, checkpoint.ErrBadStream) && !errors.Is(err, locktable.ErrCorrupt):
 		return err // unrelated to the file, such as a full disk
 	}
 	return fmt.Errorf("read %s: %w\n%s", s.name, err, help)

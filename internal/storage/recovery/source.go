@@ -16,8 +16,8 @@ import (
 type source struct {
 	store       checkpoint.Store
 	log         raft.Storage
-	meta        raft.Mark     // position and configuration of the checkpoint
-	end         raft.Position // position of the last log entry
+	meta        raft.SnapshotMeta // position and configuration of the checkpoint
+	end         raft.Position     // position of the last log entry
 	highestTerm raft.Term
 	config      raft.Config // configuration in effect at end
 }
@@ -44,7 +44,7 @@ func openSource(nodeStore nodestore.Store, id nodestore.Identity, log *slog.Logg
 	if err != nil {
 		return nil, err
 	}
-	s.meta, s.highestTerm = s.store.Head().Mark, state.Hard.Term
+	s.meta, s.highestTerm = s.store.Head().SnapshotMeta, state.Hard.Term
 	return s, s.findEnd(state)
 }
 

@@ -47,21 +47,21 @@ const (
 
 // ErrInterrupted is wrapped by the error for a data directory in which a recovery or restore was
 // interrupted.
-var ErrUnplaced = errors.New("a recovery or restore of this data directory was interrupted")
+var ErrInterrupted = errors.New("a recovery or restore of this data directory was interrupted")
 
 // CheckInterrupted returns an error wrapping [ErrInterrupted] if dir contains no node because a
 // recovery or restore was interrupted. Without this check, a node that a supervisor starts there
 // would create an empty cluster.
-func Unplaced(dir string) error {
+func CheckInterrupted(dir string) error {
 	path := resolveLinks(dir)
 	staged := filepath.Join(path, nodestore.StagingDir)
 	switch {
 	case hasIdentity(path):
 		return nil
 	case hasIdentity(staged) || hasIdentity(path+legacySuffix):
-		return fmt.Errorf("%w; to complete it, run: lockd cluster recover --data-dir %s", ErrUnplaced, Quote(dir))
+		return fmt.Errorf("%w; to complete it, run: lockd cluster recover --data-dir %s", ErrInterrupted, ShellQuote(dir))
 	case exists(staged):
-		return fmt.Errorf("%w: restore the snapshot into %s again", ErrUnplaced, dir)
+		return fmt.Errorf("%w: restore the snapshot into %s again", ErrInterrupted, dir)
 	}
 	return nil
 }
@@ -186,7 +186,7 @@ func (s *staging) archiveOld() (archive string, err error) {
 	if !exists(previous) {
 		return "", nil
 	}
-	prefix := nodestore.KeptPrefix + s.purpose + "-"
+	prefix := nodestore.ArchivePrefix + s.purpose + "-"
 	archive = unusedPath(s.dataDir + "." + prefix)
 	if err = renameSync(previous, archive); err != nil && exists(previous) {
 		archive = unusedPath(filepath.Join(s.dataDir, prefix))

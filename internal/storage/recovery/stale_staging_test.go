@@ -22,7 +22,7 @@ func TestStartDiscardsAbandonedStaging(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		id := nodestore.NewIdentity(nodestore.Wanted{ClusterName: "lockd", Name: "n1"})
+		id := nodestore.NewIdentity(nodestore.IdentityConfig{ClusterName: "lockd", Name: "n1"})
 		if err := errors.Join(d.Save(id), d.Close()); err != nil {
 			t.Fatal(err)
 		}
@@ -31,7 +31,7 @@ func TestStartDiscardsAbandonedStaging(t *testing.T) {
 	if err := os.Remove(filepath.Join(dir, nodestore.IdentityFile)); err != nil {
 		t.Fatal(err)
 	}
-	if err := recovery.Unplaced(dir); err != nil {
+	if err := recovery.CheckInterrupted(dir); err != nil {
 		t.Error(err)
 	}
 }

@@ -47,7 +47,7 @@ func TestFullLeaderServesFollowers(t *testing.T) {
 		leader := leaderIndex(t, c)
 		follower := (leader + 1) % 3
 		c.Crash(follower)
-		hello := &wire.Hello{Magic: wire.Magic, VersionMin: 1, VersionMax: 1, Role: wire.RoleClient, Agent: "test/1"}
+		hello := &wire.Hello{Magic: wire.Magic, MinVersion: 1, MaxVersion: 1, Role: wire.RoleClient, Agent: "test/1"}
 		for i := range 2 * maxConns {
 			conn, err := c.Net.Host(fmt.Sprint("client", i)).Dial(t.Context(), c.Addresses(leader).Client)
 			if err != nil {

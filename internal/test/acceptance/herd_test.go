@@ -80,21 +80,21 @@ func (c *rawClient) readReply() *wire.Reply {
 	}
 }
 
-func (c *rawClient) openSession(n int) wire.Life {
+func (c *rawClient) openSession(n int) wire.Ref {
 	c.t.Helper()
 	var id wire.ID
 	binary.BigEndian.PutUint64(id[:], uint64(n)+1)
 	c.lastID++
 	c.send(&wire.Open{ID: c.lastID, Session: id, TTL: 10 * time.Minute})
-	return wire.Life{ID: id, Index: c.readReply().Index}
+	return wire.Ref{ID: id, Index: c.readReply().Index}
 }
 
-func (c *rawClient) acquire(ref wire.Life, seq uint64, want wire.Code) wire.Outcome {
+func (c *rawClient) acquire(ref wire.Ref, seq uint64, want wire.Code) wire.Outcome {
 	c.t.Helper()
 	c.lastID++
 	c.send(&wire.Acquire{
 		ID:      c.lastID,
-		Request: wire.Request{Life: ref, Seq: seq},
+		Request: wire.Request{Session: ref, Seq: seq},
 		Names:   []string{"hot"},
 		Mode:    locktypes.Exclusive,
 		Wait:    wire.Forever,
@@ -117,12 +117,12 @@ func measureRelease(t *testing.T, cluster *testcluster.Cluster, waiters int) int
 	}
 	defer func() { _ = raw.Close() }()
 	conn := &countingConn{Conn: raw}
-	c := &rawClient{t: t, conn: conn, r: wire.NewReader(conn, wire.FrameMax), w: frames.NewWriter(raw)}
+	c := &rawClient{t: t, conn: conn, r: wire.NewReader(conn, wire.MaxFrameSize), w: frames.NewWriter(raw)}
 	c.send(
 		&wire.Hello{
 			Magic:      wire.Magic,
-			VersionMin: wire.VersionMin,
-			VersionMax: wire.VersionMax,
+			MinVersion: wire.MinVersion,
+			MaxVersion: wire.MaxVersion,
 			Role:       wire.RoleClient,
 			Agent:      "raw-client",
 		},
@@ -145,7 +145,7 @@ func measureRelease(t *testing.T, cluster *testcluster.Cluster, waiters int) int
 	c.send(
 		&wire.Release{
 			ID:      c.lastID,
-			Request: wire.Request{Life: holder, Seq: 2, Acked: 1},
+			Request: wire.Request{Session: holder, Seq: 2, Acked: 1},
 			Name:    "hot",
 			Token:   grant.Token,
 		},

@@ -36,7 +36,7 @@ func TestPitfallPartitionedHolderDetectsLoss(t *testing.T) {
 					lostAt, l.Err(), validUntil, waiter.returnedAt)
 			}
 			minMargin = min(minMargin, waiter.returnedAt.Sub(lostAt))
-			if granted.Previous().How != client.HowExpired || granted.Token() <= l.Token() {
+			if granted.Previous().How != client.EndExpired || granted.Token() <= l.Token() {
 				t.Fatalf("got token %d after %d, previous hold %v; want a higher token and an expired hold",
 					granted.Token(), l.Token(), granted.Previous().How)
 			}

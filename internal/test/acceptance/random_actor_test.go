@@ -179,7 +179,7 @@ func (a *actor) options(q request) []client.Option {
 	add(a.chance("lock-delay"), client.LockDelay(upTo(a.rand, 500*time.Millisecond)))
 	add(a.chance("stop on break"), client.StopOnBreak())
 	add(a.chance("on break"), client.OnBreak(func(*client.BrokenError) { a.count("break callback") }))
-	add(a.chance("on queued"), client.OnQueued(func(client.Queued) { a.count("queued callback") }))
+	add(a.chance("on queued"), client.OnQueued(func(client.QueueInfo) { a.count("queued callback") }))
 	preparation := upTo(a.rand, 100*time.Millisecond)
 	add(a.rand.IntN(2) == 0, client.Prepare(func(ctx context.Context) {
 		a.count("successor prepared")
@@ -195,7 +195,7 @@ func (a *actor) acquire(ctx context.Context, q request, f func(context.Context, 
 	options := a.options(q)
 	if a.parent != nil && a.chance("parent by token") {
 		// A child process has only its parent's token, not its context.
-		ctx, options = context.Background(), append(options, client.Under(a.parent.token))
+		ctx, options = context.Background(), append(options, client.Parent(a.parent.token))
 	}
 	err := a.do(ctx, "acquire", access.Hold, q.names, func(ctx context.Context) error { return f(ctx, options...) })
 	if deadlock, ok := errors.AsType[*client.DeadlockError](err); ok {

@@ -68,7 +68,7 @@ var nodeFaults = []choice[nodeFault]{
 	{"leadership transfer", 1, func(ctx context.Context, w *workload, _ int) func() {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
-		_ = w.cluster.Server(w.leaderOr(ctx, 0)).HandOver(ctx) // It fails if the followers lag.
+		_ = w.cluster.Server(w.leaderOr(ctx, 0)).TransferLeadership(ctx) // It fails if the followers lag.
 		return func() {}
 	}},
 	{"power failure", 1, func(_ context.Context, w *workload, _ int) func() {

@@ -97,7 +97,7 @@ func (a *actor) takeOver(ctx context.Context, q request, old *client.Lease) {
 	q.tokenFloor = a.oracle.newestToken()
 	var next *client.Lease
 	takeOver := func(ctx context.Context) (err error) {
-		next, err = old.HandOn(ctx, a.leaseTTL())
+		next, err = old.TakeOver(ctx, a.leaseTTL())
 		return err
 	}
 	err := a.do(ctx, "take over", access.Hold, q.names, takeOver)
@@ -211,7 +211,7 @@ func (a *actor) rawAcquire(ctx context.Context, acquire *wire.Acquire) (token ui
 	if err := conn.SetDeadline(deadline); err != nil {
 		return 0, err
 	}
-	reader := wire.NewReader(conn, wire.FrameMax)
+	reader := wire.NewReader(conn, wire.MaxFrameSize)
 	exchange := func(messages ...wire.Message) (*wire.Reply, error) {
 		var frames []byte
 		var err error
@@ -233,13 +233,13 @@ func (a *actor) rawAcquire(ctx context.Context, acquire *wire.Acquire) (token ui
 	}
 	session := wire.ID(a.newID()).Private()
 	opened, err := exchange(&wire.Hello{
-		Magic: wire.Magic, VersionMin: wire.VersionMin, VersionMax: wire.VersionMax, Role: wire.RoleClient,
+		Magic: wire.Magic, MinVersion: wire.MinVersion, MaxVersion: wire.MaxVersion, Role: wire.RoleClient,
 		Credential: a.credential(a.role),
 	}, &wire.Open{ID: 1, Session: session, TTL: time.Second})
 	if err != nil {
 		return 0, err
 	}
-	acquire.Request = wire.Request{Life: wire.Life{ID: session, Index: opened.Index}, Seq: 1}
+	acquire.Request = wire.Request{Session: wire.Ref{ID: session, Index: opened.Index}, Seq: 1}
 	reply, err := exchange(acquire)
 	if err != nil {
 		return 0, err

@@ -53,7 +53,7 @@ type grant struct {
 	clock     time.Duration  // Cluster time of the grant.
 	startTime time.Time
 	ended     time.Time // Zero while it is held.
-	endReason client.How
+	endReason client.EndReason
 	broken    bool // A break of either kind was applied.
 	brokenNow bool
 	successor uint64 // Token of the lease that took this one over.
@@ -156,12 +156,12 @@ func (o *oracle) recordEvent(e *locktable.Event, rev client.Revision) {
 	host := metadata.Identity
 	o.w.trace("log %d.%d: %s %v token %d, %v, %s", rev.Index, rev.Place, e.Name, kind, e.Token, e.Mode, host)
 	switch e.Kind {
-	case locktable.HoldBegan:
+	case locktable.HoldStarted:
 		o.w.requirePermission(roleOf(host), access.Hold, "a grant", e.Name)
 		o.recordGrant(e, host)
 	case locktable.HoldEnded:
 		o.recordEnd(e)
-	case locktable.WaitBegan:
+	case locktable.WaitStarted:
 		o.w.requirePermission(roleOf(host), access.Hold, "a wait", e.Name)
 	case locktable.WaitFailed:
 		o.w.countIf(e.Code == locktable.TimedOut, "wait timed out")
@@ -193,7 +193,7 @@ func (o *oracle) recordGrant(e *locktable.Event, host string) {
 	}
 	g.limits[e.Name] = int(view.Limit)
 	o.maxSlots[e.Name] = max(o.maxSlots[e.Name], int(view.Limit))
-	if view.Last.How == client.HowHandedOn {
+	if view.Last.How == client.EndHandedOver {
 		// A takeover keeps its slots even if the limit has been lowered since the original grant.
 		g.limits[e.Name] = o.maxSlots[e.Name]
 	}
@@ -202,7 +202,7 @@ func (o *oracle) recordGrant(e *locktable.Event, host string) {
 // recordEnd notes the end of a hold. Its holder must have stopped first, except after break --now.
 func (o *oracle) recordEnd(e *locktable.Event) {
 	if view, _ := o.table.Lock(e.Name, 1); len(view.Holders) > 0 {
-		o.w.countIf(view.Holders[0].Ended == client.HowExpired, "lock-delay")
+		o.w.countIf(view.Holders[0].Ended == client.EndExpired, "lock-delay")
 	}
 	g := o.grants[e.Token]
 	if !g.ended.IsZero() {

@@ -23,7 +23,7 @@ var readOperations = []readOperation{
 	{"get", false, (*actor).get},
 	{"check tokens", false, (*actor).checkTokens},
 	{"why", false, func(a *actor, ctx context.Context, name string) error {
-		why, err := a.client.Why(ctx, name)
+		why, err := a.client.Explain(ctx, name)
 		a.requirePermission(a.role, access.See, "why", why.Elsewhere...)
 		a.checkVisible(why.Lock)
 		return err
@@ -124,14 +124,14 @@ func (r readWindow) check(action, name string, held []uint64) {
 
 func (a *actor) get(ctx context.Context, name string) error {
 	window := a.oracle.startRead(name)
-	info, err := a.client.Get(ctx, name, client.Most(1000))
+	info, err := a.client.Get(ctx, name, client.Limit(1000))
 	if err != nil {
 		return err
 	}
 	a.checkVisible(info)
 	var held []uint64
 	for _, h := range info.Holders {
-		if h.Ended == client.HowUnknown {
+		if h.Ended == client.EndUnknown {
 			held = append(held, h.Token)
 		}
 	}

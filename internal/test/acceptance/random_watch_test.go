@@ -60,7 +60,7 @@ func (a *actor) watchFailed(ctx context.Context, c *watchCheck, err error) {
 
 // watch follows a Go watch. It sometimes stops and resumes after the last revision.
 func (a *actor) watch(ctx context.Context, c *watchCheck) {
-	common := []client.WatchOption{client.OnBegun(func() {
+	common := []client.WatchOption{client.OnStart(func() {
 		a.requirePermission(a.role, access.Watch, "watch", c.name)
 		c.markStarted()
 	})}

@@ -21,7 +21,7 @@ import (
 
 // Config describes a node's identity and network.
 type Config struct {
-	nodestore.Wanted
+	nodestore.IdentityConfig
 	TokenFloor uint64
 	ListenRaft string
 	Listen     func(ctx context.Context, address string) (net.Listener, error)
@@ -39,35 +39,35 @@ func (c *Config) advertiseAddr(listenAddr net.Addr) string {
 
 // Node is a node that consists only of storage, the replicated state and Raft.
 type Node struct {
-	config  Config
-	storage nodestore.Store
-	Store   checkpoint.Store
-	State   *replica.Replica
-	Founded *bootstrap.Result
-	Raft    *raft.Node
-	stop    context.CancelFunc
-	runErr  chan error
+	config    Config
+	storage   nodestore.Store
+	Store     checkpoint.Store
+	State     *replica.Replica
+	Bootstrap *bootstrap.Result
+	Raft      *raft.Node
+	stop      context.CancelFunc
+	runErr    chan error
 }
 
 // Open loads or creates the node's identity and opens its state in storage.
 func (n *Node) Open(c Config, storage nodestore.Store) (err error) {
 	n.config, n.storage = c, storage
-	id, err := nodestore.Identify(storage, n.config.Wanted)
+	id, err := nodestore.LoadOrCreateIdentity(storage, n.config.IdentityConfig)
 	if err != nil {
 		return err
 	}
 	if n.Store, err = storage.OpenCheckpoint(id, slog.New(slog.DiscardHandler)); err != nil {
 		return err
 	}
-	n.State, err = replica.Open(replica.Options{Store: n.Store, FlushEvery: 10 * time.Millisecond})
-	n.Founded = &bootstrap.Result{Identity: id}
+	n.State, err = replica.Open(replica.Options{Store: n.Store, FlushInterval: 10 * time.Millisecond})
+	n.Bootstrap = &bootstrap.Result{Identity: id}
 	return err
 }
 
 // Start creates or joins the cluster, and then starts Raft.
 func (n *Node) Start(ctx context.Context) (err error) {
-	id := n.Founded.Identity
-	n.Founded, err = bootstrap.Run(ctx, bootstrap.Options{
+	id := n.Bootstrap.Identity
+	n.Bootstrap, err = bootstrap.Run(ctx, bootstrap.Options{
 		Participant: bootstrap.NewParticipant(n.storage, &id, nil,
 			nil),
 		State:      n.State,
@@ -77,19 +77,19 @@ func (n *Node) Start(ctx context.Context) (err error) {
 		ListenRaft: n.config.ListenRaft,
 		Advertise:  n.config.advertiseAddr,
 		Client:     n.config.Name + ":7400",
-		Finder:     bootstrap.NewFinder(n.config.Wanted, nil),
+		Finder:     bootstrap.NewFinder(n.config.IdentityConfig, nil),
 		TokenFloor: n.config.TokenFloor,
-		Waits:      func(error) {},
+		OnWait:     func(error) {},
 	})
 	if err != nil {
 		return err
 	}
 	n.Raft, err = raft.Start(raft.NodeOptions{
-		Core:    raft.Options{ID: n.Founded.Identity.Peer(), Seed: n.Founded.Identity.Incarnation},
-		Storage: n.Founded.Log, Transport: n.Founded.Transport, Machine: n.State,
+		Core:    raft.Options{ID: n.Bootstrap.Identity.Peer(), Seed: n.Bootstrap.Identity.Incarnation},
+		Storage: n.Bootstrap.Log, Transport: n.Bootstrap.Transport, Machine: n.State,
 	})
 	if err != nil {
-		return errors.Join(err, n.Founded.Close())
+		return errors.Join(err, n.Bootstrap.Close())
 	}
 	var runCtx context.Context
 	runCtx, n.stop = context.WithCancel(context.WithoutCancel(ctx))
@@ -122,7 +122,7 @@ func (n *Node) Close(t testing.TB) {
 
 // Propose proposes cmd on each node in turn until a leader applies it, and returns the reply. The
 // command may be applied more than once.
-func Do(t testing.TB, nodes []*Node, cmd locktable.Command) locktable.Reply {
+func Propose(t testing.TB, nodes []*Node, cmd locktable.Command) locktable.Reply {
 	t.Helper()
 	ticker := time.NewTicker(20 * time.Millisecond)
 	defer ticker.Stop()
@@ -146,41 +146,41 @@ func Do(t testing.TB, nodes []*Node, cmd locktable.Command) locktable.Reply {
 
 // Trio is a three-node cluster for a synctest bubble. Its in-memory disks survive node restarts.
 type Trio struct {
-	Net   *fakenet.Network
-	Homes [3]*nodestore.Memory
-	List  []nodestore.Member
+	Net     *fakenet.Network
+	Disks   [3]*nodestore.Memory
+	Members []nodestore.Member
 }
 
 // NewTrio returns a Trio whose nodes are not started.
 func NewTrio() *Trio {
 	c := &Trio{Net: fakenet.New()}
-	for i := range c.Homes {
-		c.Homes[i] = &nodestore.Memory{}
+	for i := range c.Disks {
+		c.Disks[i] = &nodestore.Memory{}
 		name := fmt.Sprintf("n%d", i+1)
-		c.List = append(c.List, nodestore.Member{Name: name, Raft: name + ":7401"})
+		c.Members = append(c.Members, nodestore.Member{Name: name, Raft: name + ":7401"})
 	}
 	return c
 }
 
 // Config returns the configuration of node i.
 func (c *Trio) Config(i int) Config {
-	host := c.Net.Host(c.List[i].Name)
+	host := c.Net.Host(c.Members[i].Name)
 	return Config{
-		Wanted:     nodestore.Wanted{Name: c.List[i].Name, ClusterName: "lockd", Members: c.List},
-		ListenRaft: c.List[i].Raft, Dial: host.Dial, TokenFloor: 1 << 30,
+		IdentityConfig: nodestore.IdentityConfig{Name: c.Members[i].Name, ClusterName: "lockd", Members: c.Members},
+		ListenRaft:     c.Members[i].Raft, Dial: host.Dial, TokenFloor: 1 << 30,
 		Listen: func(_ context.Context, address string) (net.Listener, error) { return host.Listen(address) },
 	}
 }
 
 // StartNode opens node i and starts it in the background. The channel receives the result of
 // Node.Start.
-func (c *Trio) Node(ctx context.Context, t *testing.T, i int, options ...func(*Config)) (*Node, <-chan error) {
+func (c *Trio) StartNode(ctx context.Context, t *testing.T, i int, options ...func(*Config)) (*Node, <-chan error) {
 	t.Helper()
 	config := c.Config(i)
 	for _, f := range options {
 		f(&config)
 	}
-	h, err := c.Homes[i].Open()
+	h, err := c.Disks[i].Open()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -212,12 +212,12 @@ func CloseAll(t *testing.T, nodes ...*Node) {
 }
 
 // StartAll starts all three nodes and waits until they have formed a cluster.
-func (c *Trio) Found(t *testing.T) []*Node {
+func (c *Trio) StartAll(t *testing.T) []*Node {
 	t.Helper()
 	nodes := make([]*Node, 3)
 	started := make([]<-chan error, 3)
 	for i := range nodes {
-		nodes[i], started[i] = c.Node(t.Context(), t, i)
+		nodes[i], started[i] = c.StartNode(t.Context(), t, i)
 	}
 	MustStart(t, started...)
 	return nodes
@@ -233,7 +233,7 @@ func OnDisk(t *testing.T, dir string) *Node {
 	}
 	n := &Node{}
 	if err := n.Open(Config{
-		Wanted: nodestore.Wanted{Name: "n1", ClusterName: "lockd"}, ListenRaft: "127.0.0.1:0",
+		IdentityConfig: nodestore.IdentityConfig{Name: "n1", ClusterName: "lockd"}, ListenRaft: "127.0.0.1:0",
 		Dial: func(ctx context.Context, address string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "tcp", address)
 		},

@@ -147,7 +147,7 @@ func (s *sample) reply(o *Operation) *wire.Reply {
 // current holder's token. Otherwise it receives a new token.
 func (s *sample) grantRejectedTry(r *rand.Rand, mode Mode, above uint64) bool {
 	i := randomIndex(r, s.h.Operations, func(o *Operation) bool {
-		return o.Kind == Acquire && o.Outcome == Refused && o.Mode == mode && len(o.Keys) == 1 &&
+		return o.Kind == Acquire && o.Outcome == Rejected && o.Mode == mode && len(o.Keys) == 1 &&
 			!o.Lease && o.Keys[0] != "shared" && s.holder(o) != nil
 	})
 	if i < 0 {
@@ -291,7 +291,7 @@ func (s *sample) swapGrants(a, b *request) {
 	var events []*wire.WaitOver
 	for i := range s.h.Frames {
 		m, ok := s.h.Frames[i].Message.(*wire.WaitOver)
-		if ok && (sessionRef(m.Life).ID == a.id && m.Seq == a.seq || sessionRef(m.Life).ID == b.id && m.Seq == b.seq) {
+		if ok && (sessionRef(m.Session).ID == a.id && m.Seq == a.seq || sessionRef(m.Session).ID == b.id && m.Seq == b.seq) {
 			events = append(events, m)
 		}
 	}
@@ -331,7 +331,7 @@ func (s *sample) overlap(r *rand.Rand) bool {
 		switch o.Kind {
 		case Release:
 			ends[o.Token] = o.Call
-		case HandOn:
+		case HandOver:
 			ends[o.Before] = o.Call
 		default:
 		}
@@ -461,7 +461,7 @@ func (s *sample) rejectAppliedRequest(r *rand.Rand) bool {
 func (s *sample) renewEndedSession(r *rand.Rand) bool {
 	index, last := s.expiryEntry(r)
 	for i := range s.h.Frames {
-		if m, ok := s.h.Frames[i].Message.(*wire.KeepAliveAnswer); ok && s.h.Frames[i].At == last.received {
+		if m, ok := s.h.Frames[i].Message.(*wire.KeepAliveResponse); ok && s.h.Frames[i].At == last.received {
 			m.Index = index
 		}
 	}
@@ -501,7 +501,7 @@ func (s *sample) reportEndEarly(r *rand.Rand) bool {
 		Process: "c1",
 		Conn:    1,
 		At:      s.h.Frames[len(s.h.Frames)-1].At,
-		Message: &wire.SessionEnded{Life: wireRef(x.Lives[0]), How: locktypes.Expired, Index: index - 1},
+		Message: &wire.SessionEnded{Session: wireRef(x.Lives[0]), EndReason: locktypes.Expired, Index: index - 1},
 	})
 	return true
 }

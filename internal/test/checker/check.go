@@ -27,13 +27,13 @@ type Options struct {
 	Unfenced []string
 	// ExpirySlack is how much later than guaranteed a session may expire, to allow for paused
 	// leaders and machines. If it is 0, late expiry is not checked.
-	Late time.Duration
+	ExpirySlack time.Duration
 	// Partitions lists the network partitions of a run that had no other faults. Processes that
 	// were never partitioned must not lose any hold or session during the run.
 	Partitions []Partition
 	// RecoveryTimeout is the time after each partition heals within which every process must be
 	// granted a lock.
-	Served time.Duration
+	RecoveryTimeout time.Duration
 	// SearchLimit is the timeout for the linearizability search of one lock's history. The default
 	// is 10 seconds.
 	SearchLimit time.Duration
@@ -50,24 +50,24 @@ type Minimum struct {
 }
 
 // Result holds the statistics and violations that [Check] found.
-type Verdict struct {
-	Operations int64 // recorded operations, excluding Held and Lost
-	Unknown    int64 // operations with an unknown outcome
-	Happened   int64 // requests without a response that are in the log
-	Never      int64 // requests without a response that are not in the log
-	Grants     int64 // grants that clients received
-	Writes     int64 // that resources accepted
-	Lost       int64 // lost updates at unfenced resources
+type Result struct {
+	Operations     int64 // recorded operations, excluding Held and Lost
+	Unknown        int64 // operations with an unknown outcome
+	UnackedApplied int64 // requests without a response that are in the log
+	UnackedDropped int64 // requests without a response that are not in the log
+	Grants         int64 // grants that clients received
+	Writes         int64 // that resources accepted
+	Lost           int64 // lost updates at unfenced resources
 
-	Entries  int64 // log entries
-	Answers  int64 // responses compared with the model
-	Reads    int64 // responses to linearizable reads
-	Renewals int64 // confirmed keepalives
-	Expiries int64 // expired sessions whose TTL is known
-	Searched int64 // locks checked by the linearizability search
-	TooLong  int64 // locks whose histories were too long to search
+	Entries   int64 // log entries
+	Responses int64 // responses compared with the model
+	Reads     int64 // responses to linearizable reads
+	Renewals  int64 // confirmed keepalives
+	Expiries  int64 // expired sessions whose TTL is known
+	Searched  int64 // locks checked by the linearizability search
+	TooLong   int64 // locks whose histories were too long to search
 
-	Partitions []Parted // one per element of Options.Partitions
+	Partitions []PartitionResult // one per element of Options.Partitions
 
 	Violations []Violation // the first few violations of each check
 	Count      int64       // total number of violations
@@ -75,18 +75,18 @@ type Verdict struct {
 
 // Violation describes a failed check.
 type Violation struct {
-	Check string   // name of the check
-	Text  string   // description of the problem
-	Shown []string // the operations, responses or entries involved
+	Check   string   // name of the check
+	Text    string   // description of the problem
+	Details []string // the operations, responses or entries involved
 }
 
 // String formats the violation, with one line per detail.
 func (v Violation) String() string {
-	return strings.Join(append([]string{v.Check + ": " + v.Text}, v.Shown...), "\n    ")
+	return strings.Join(append([]string{v.Check + ": " + v.Text}, v.Details...), "\n    ")
 }
 
 // Err returns an error that lists the retained violations, or nil if there are none.
-func (v *Verdict) Err() error {
+func (v *Result) Err() error {
 	if v.Count == 0 {
 		return nil
 	}
@@ -102,7 +102,7 @@ const maxViolationsPerCheck = 10
 
 // report accumulates the results of the checks.
 type report struct {
-	Verdict
+	Result
 
 	countByCheck map[string]int
 	countByKind  map[Kind]int64
@@ -116,7 +116,7 @@ func (r *report) add(check, text string, details ...any) {
 	}
 	v := Violation{Check: check, Text: text}
 	for _, x := range details {
-		v.Shown = append(v.Shown, fmt.Sprint(x))
+		v.Details = append(v.Details, fmt.Sprint(x))
 	}
 	r.Violations = append(r.Violations, v)
 }
@@ -124,7 +124,7 @@ func (r *report) add(check, text string, details ...any) {
 // Check verifies that the client history and the audits of all nodes are consistent with each other
 // and with lockd's guarantees, and that the run meets o.Minimum. An error means that the check
 // could not be completed; callers must treat it as a failure.
-func Check(h *History, audits []*Audit, o Options) (*Verdict, error) {
+func Check(h *History, audits []*Audit, o Options) (*Result, error) {
 	r := &report{countByCheck: map[string]int{}}
 	log := mergeAudits(audits, r)
 	r.Entries = int64(len(log))
@@ -150,7 +150,7 @@ func Check(h *History, audits []*Audit, o Options) (*Verdict, error) {
 		return nil, err
 	}
 	checkMinimum(o, r)
-	return &r.Verdict, nil
+	return &r.Result, nil
 }
 
 // countOperations adds the operation counts of h to r.
@@ -166,7 +166,7 @@ func countOperations(h *History, r *report) {
 		switch {
 		case o.Outcome == Unknown:
 			r.Unknown++
-		case o.Outcome == OK && (o.Kind == Acquire || o.Kind == HandOn):
+		case o.Outcome == OK && (o.Kind == Acquire || o.Kind == HandOver):
 			r.Grants++
 		case o.Outcome == OK && o.Kind == Write:
 			r.Writes++

@@ -15,7 +15,7 @@ func numHistories(n int) int {
 
 // TestCleanHistories checks that correct histories produce no violations.
 func TestCleanHistories(t *testing.T) {
-	var total Verdict
+	var total Result
 	n := numHistories(200)
 	for seed := range uint64(n) {
 		s := newGenerator(t, seed, 6, 3).run(numOperations)
@@ -29,9 +29,9 @@ func TestCleanHistories(t *testing.T) {
 		total.Grants += v.Grants
 		total.Writes += v.Writes
 		total.Unknown += v.Unknown
-		total.Happened += v.Happened
-		total.Never += v.Never
-		total.Answers += v.Answers
+		total.UnackedApplied += v.UnackedApplied
+		total.UnackedDropped += v.UnackedDropped
+		total.Responses += v.Responses
 		total.Reads += v.Reads
 		total.Renewals += v.Renewals
 		total.Expiries += v.Expiries
@@ -40,7 +40,7 @@ func TestCleanHistories(t *testing.T) {
 	}
 	for category, count := range map[string]int64{
 		"grants": total.Grants, "writes": total.Writes, "unknown": total.Unknown, "reads": total.Reads,
-		"unacked applied": total.Happened, "unacked dropped": total.Never,
+		"unacked applied": total.UnackedApplied, "unacked dropped": total.UnackedDropped,
 		"renewals": total.Renewals, "expiries": total.Expiries, "searched": total.Searched,
 	} {
 		if count < int64(n/4) {

@@ -42,7 +42,7 @@ func TestCluster(t *testing.T) {
 		if err := v.Err(); err != nil {
 			t.Error(err)
 		}
-		if v.Expiries < 1 || v.Reads < 20 || v.Renewals < 50 || v.Answers < 500 {
+		if v.Expiries < 1 || v.Reads < 20 || v.Renewals < 50 || v.Responses < 500 {
 			t.Errorf("too little activity in the run: %+v", *v)
 		}
 		t.Logf("%+v", *v)
@@ -220,7 +220,7 @@ func (c *clusterRun) lock(
 			}
 		}
 	}
-	r.Believes(l, o.Keys...)
+	r.NoteHeld(l, o.Keys...)
 	q := r.Begin(Operation{Kind: Release, Keys: o.Keys, Token: l.Token()})
 	q.Done(l.Unlock(ctx))
 }
@@ -231,12 +231,12 @@ func (c *clusterRun) write(r *Recorder, l *client.Lock, rng *rand.Rand) {
 		p := r.Begin(Operation{Kind: Write, Keys: []string{"resource"}, Token: l.Token()})
 		c.sleep(time.Duration(rng.IntN(10)) * time.Millisecond)
 		if l.Err() != nil {
-			p.End(Refused, "lost", nil)
+			p.End(Rejected, "lost", nil)
 			return
 		}
 		order, ok := c.resource.write(l.Token(), value+1)
 		if !ok {
-			p.End(Refused, "stale", nil)
+			p.End(Rejected, "stale", nil)
 			return
 		}
 		p.End(OK, "", func(o *Operation) { o.Before, o.Order = value, order })
@@ -256,8 +256,8 @@ func (c *clusterRun) lease(ctx context.Context, cl *client.Client, r *Recorder, 
 		p.Granted(l, l.Renew(ctx, 2*time.Second))
 	}
 	if rng.IntN(2) == 0 {
-		p = r.Begin(Operation{Kind: HandOn, Keys: keys, Before: l.Token(), Mode: Exclusive, Lease: true})
-		next, err := l.HandOn(ctx, time.Second)
+		p = r.Begin(Operation{Kind: HandOver, Keys: keys, Before: l.Token(), Mode: Exclusive, Lease: true})
+		next, err := l.TakeOver(ctx, time.Second)
 		p.Granted(next, err)
 		if err != nil {
 			return
@@ -269,7 +269,7 @@ func (c *clusterRun) lease(ctx context.Context, cl *client.Client, r *Recorder, 
 }
 
 // stopAndCheck stops the clients and checks the recorded history.
-func (c *clusterRun) stopAndCheck() *Verdict {
+func (c *clusterRun) stopAndCheck() *Result {
 	c.stop()
 	c.workers.Wait()
 	time.Sleep(3 * time.Second) // let the remaining sessions and leases expire
@@ -297,11 +297,11 @@ func (c *clusterRun) stopAndCheck() *Verdict {
 			Grants:     200,
 			Writes:     50,
 			Searched:   20,
-			Kinds:      map[Kind]int64{Renew: 5, HandOn: 5, Query: 30},
+			Kinds:      map[Kind]int64{Renew: 5, HandOver: 5, Query: 30},
 		},
-		Faults: map[string]int64{"leader crashes": 4},
-		Late:   2 * time.Second,
-		Dir:    c.dir,
+		Faults:      map[string]int64{"leader crashes": 4},
+		ExpirySlack: 2 * time.Second,
+		Dir:         c.dir,
 	})
 	if err != nil {
 		c.t.Fatal(err)

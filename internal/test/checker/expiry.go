@@ -42,8 +42,8 @@ func (rp *replayer) checkExpiry(o Options) {
 				time.Duration(e.At-confirmed.sent))
 			rp.report.add("expiry", text, sessionRenewal{ref, confirmed}, nodeEntry{"log", e})
 		}
-		if o.Late > 0 && lastSent != nil {
-			rp.checkLateExpiry(sessionRenewal{ref, lastSent}, e, termStart[e.Term], ttl+time.Second+o.Late)
+		if o.ExpirySlack > 0 && lastSent != nil {
+			rp.checkLateExpiry(sessionRenewal{ref, lastSent}, e, termStart[e.Term], ttl+time.Second+o.ExpirySlack)
 		}
 	}
 }

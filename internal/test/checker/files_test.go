@@ -133,9 +133,9 @@ func TestTap(t *testing.T) {
 	var stream []byte
 	for _, m := range []wire.Message{
 		&wire.Hello{
-			Magic: wire.Magic, VersionMin: 1, VersionMax: 1, Role: wire.RoleClient, Credential: []byte("secret"),
+			Magic: wire.Magic, MinVersion: 1, MaxVersion: 1, Role: wire.RoleClient, Credential: []byte("secret"),
 		},
-		&wire.KeepAlive{Life: wire.Life{Index: 3}, Number: 1}, &wire.Get{ID: 5, Name: "x"},
+		&wire.KeepAlive{Session: wire.Ref{Index: 3}, Number: 1}, &wire.Get{ID: 5, Name: "x"},
 	} {
 		var err error
 		if stream, err = wire.Append(stream, m); err != nil {
@@ -198,7 +198,7 @@ func TestDoneMapsErrorToOutcome(t *testing.T) {
 		want Outcome
 	}{
 		{nil, OK},
-		{&client.Error{Known: true, Err: client.ErrNotAcquired}, Refused},
+		{&client.Error{Known: true, Err: client.ErrNotAcquired}, Rejected},
 		{&client.Error{Err: client.ErrUnavailable}, Unknown},
 		{errors.New("?"), Unknown},
 	} {
@@ -289,7 +289,7 @@ func TestLateExpiry(t *testing.T) {
 		}
 	}
 	for slack, want := range map[time.Duration]bool{0: false, 10 * time.Second: true} {
-		v, err := Check(s.h, s.audits, Options{Late: slack})
+		v, err := Check(s.h, s.audits, Options{ExpirySlack: slack})
 		if err != nil {
 			t.Fatal(err)
 		}

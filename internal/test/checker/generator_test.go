@@ -49,7 +49,7 @@ type resource struct{ highest, value, order uint64 }
 // simClient is a simulated client. After a crash it is reused for a new process.
 type simClient struct {
 	process         string
-	ref             session.Life
+	ref             session.Ref
 	idleAt          int64 // when its current operation ends
 	seq             uint64
 	lastKeepAlive   int64 // send time of the last keepalive
@@ -122,7 +122,7 @@ func (g *generator) apply(call int64, cmd locktable.Command) locktable.Reply {
 	effects := slices.Clone(applied.Effects)
 	g.recordEntry(data)
 	for _, e := range effects {
-		if e.Kind == locktable.WaitOver {
+		if e.Kind == locktable.WaitEnded {
 			g.finishWait(&e)
 		}
 	}
@@ -155,7 +155,7 @@ func (g *generator) finishWait(e *locktable.Effect) {
 	delete(g.blocked, id)
 	at := g.now + g.randomDelay(2*time.Millisecond)
 	g.addFrame(c, false, at,
-		&wire.WaitOver{Life: wireRef(c.ref), Seq: e.Seq, Index: e.Reply.Index, Outcome: outcomeOf(e.Reply)})
+		&wire.WaitOver{Session: wireRef(c.ref), Seq: e.Seq, Index: e.Reply.Index, Outcome: outcomeOf(e.Reply)})
 	g.recordGrant(c, c.wait.op, at, c.wait.req, e.Reply.Token)
 	c.wait, c.idleAt = nil, at
 }
@@ -168,7 +168,7 @@ func (g *generator) recordGrant(c *simClient, op int, at int64, req *wire.Acquir
 	}
 }
 
-func wireRef(ref session.Life) wire.Life { return wire.Life{ID: ref.ID, Index: ref.Index} }
+func wireRef(ref session.Ref) wire.Ref { return wire.Ref{ID: ref.ID, Index: ref.Index} }
 
 func (g *generator) nextID() uint64 { g.requests++; return g.requests }
 
@@ -231,7 +231,7 @@ func (g *generator) audits() []*Audit {
 // session.
 func (g *generator) startClient(c *simClient) {
 	if c.ref.Index > 0 {
-		g.apply(c.idleAt, &locktable.Expire{Term: 1, Lives: []session.Life{c.ref}})
+		g.apply(c.idleAt, &locktable.Expire{Term: 1, Lives: []session.Ref{c.ref}})
 	}
 	g.processes++
 	*c = simClient{process: fmt.Sprint("c", g.processes), idleAt: max(c.idleAt, g.now)}
@@ -241,7 +241,7 @@ func (g *generator) startClient(c *simClient) {
 	reply := g.apply(call, &locktable.Open{ID: open.Session, TTL: simTTL})
 	at := g.now + g.randomDelay(time.Millisecond)
 	g.addFrame(c, false, at, &wire.Reply{ID: open.ID, Index: reply.Index, Outcome: outcomeOf(reply)})
-	c.ref = session.Life{ID: open.Session, Index: reply.Index}
+	c.ref = session.Ref{ID: open.Session, Index: reply.Index}
 	c.idleAt, c.lastKeepAlive, c.until = at, call, call+int64(simValidity)
 }
 
@@ -251,11 +251,11 @@ func (g *generator) keepAlive(c *simClient) {
 	}
 	c.keepAliveNumber++
 	sent := c.idleAt + g.randomDelay(time.Millisecond)
-	g.addFrame(c, true, sent, &wire.KeepAlive{Life: wireRef(c.ref), Number: c.keepAliveNumber})
+	g.addFrame(c, true, sent, &wire.KeepAlive{Session: wireRef(c.ref), Number: c.keepAliveNumber})
 	c.lastKeepAlive, c.idleAt = sent, max(sent, g.now)+g.randomDelay(3*time.Millisecond)
 	g.now = max(g.now, c.idleAt-1)
 	g.addFrame(c, false, c.idleAt,
-		&wire.KeepAliveAnswer{Life: wireRef(c.ref), Number: c.keepAliveNumber, Verdict: wire.Renewed, Index: g.index})
+		&wire.KeepAliveResponse{Session: wireRef(c.ref), Number: c.keepAliveNumber, Result: wire.Renewed, Index: g.index})
 	c.until = sent + int64(simValidity)
 }
 
@@ -296,14 +296,14 @@ func commandOf(a *wire.Acquire) *locktable.Acquire {
 }
 
 func requestOf(q wire.Request) locktable.Request {
-	return locktable.Request{Session: sessionRef(q.Life), Seq: q.Seq, Acked: q.Acked, Seen: q.Seen}
+	return locktable.Request{Session: sessionRef(q.Session), Seq: q.Seq, Acked: q.Acked, Seen: q.Seen}
 }
 
 // randomAcquire returns a random acquire request.
 func (g *generator) randomAcquire(c *simClient) *wire.Acquire {
 	a := &wire.Acquire{
 		ID:      g.nextID(),
-		Request: wire.Request{Life: wireRef(c.ref), Seq: c.seq, Acked: c.seq - 1, Seen: []uint64{c.seq - 1}},
+		Request: wire.Request{Session: wireRef(c.ref), Seq: c.seq, Acked: c.seq - 1, Seen: []uint64{c.seq - 1}},
 		Mode:    locktypes.Exclusive,
 		Wait:    []time.Duration{0, wire.Forever}[g.rng.IntN(2)],
 		Owner:   c.seq,
@@ -350,7 +350,7 @@ func (g *generator) acquire(c *simClient) {
 		c.wait = &pendingWait{opIndex, req}
 		g.blocked[commandKey{kind: wire.TypeAcquire, id: c.ref.ID, index: c.ref.Index, seq: c.seq}] = c
 	case locktable.Held:
-		g.ops[opIndex].Return, g.ops[opIndex].Outcome, g.ops[opIndex].Reason = at, Refused, "not acquired"
+		g.ops[opIndex].Return, g.ops[opIndex].Outcome, g.ops[opIndex].Reason = at, Rejected, "not acquired"
 	default:
 		g.t.Fatalf("acquire: unexpected result %v", reply.Code)
 	}
@@ -361,7 +361,7 @@ func (g *generator) release(c *simClient) {
 	call := c.idleAt + g.randomDelay(time.Millisecond)
 	q := &wire.Release{
 		ID:      g.nextID(),
-		Request: wire.Request{Life: wireRef(c.ref), Seq: c.seq, Acked: c.seq - 1, Seen: []uint64{c.seq - 1}},
+		Request: wire.Request{Session: wireRef(c.ref), Seq: c.seq, Acked: c.seq - 1, Seen: []uint64{c.seq - 1}},
 		Name:    c.hold.keys[0],
 		Token:   c.hold.token,
 	}
@@ -397,7 +397,7 @@ func (g *generator) stepLease(c *simClient) {
 		next := session.ID{2, byte(requestID >> 8), byte(requestID)}
 		m = &wire.TakeLease{ID: requestID, Name: name, Lease: id, Token: token, NewLease: next, TTL: simTTL}
 		cmd = &locktable.TakeLease{Name: name, ID: id, Token: token, NewID: next, TTL: simTTL}
-		o.Kind, o.Before = HandOn, token
+		o.Kind, o.Before = HandOver, token
 		c.hold.lease = next
 	default:
 		m = &wire.ReleaseLease{ID: requestID, Name: name, Lease: id, Token: token}
@@ -410,7 +410,7 @@ func (g *generator) stepLease(c *simClient) {
 	g.addFrame(c, false, at, &wire.Reply{ID: requestID, Index: reply.Index, Outcome: outcomeOf(reply)})
 	switch o.Return, o.Outcome = at, OK; {
 	case reply.Code == locktable.Gone:
-		o.Outcome, o.Reason, c.hold = Refused, "gone", nil
+		o.Outcome, o.Reason, c.hold = Rejected, "gone", nil
 	case o.Kind == Release:
 		c.hold = nil
 	default:
@@ -422,7 +422,7 @@ func (g *generator) stepLease(c *simClient) {
 
 func (g *generator) query(c *simClient) {
 	call := c.idleAt + g.randomDelay(time.Millisecond)
-	q := &wire.Get{ID: g.nextID(), Name: fmt.Sprint("x", g.rng.IntN(g.keys)), Most: 10}
+	q := &wire.Get{ID: g.nextID(), Name: fmt.Sprint("x", g.rng.IntN(g.keys)), MaxEntries: 10}
 	g.addFrame(c, true, call, q)
 	g.now = max(g.now, call)
 	at := g.now + g.randomDelay(time.Millisecond)
@@ -453,7 +453,7 @@ func (g *generator) write(c *simClient) {
 		Keys:    []string{key},
 		Token:   c.hold.token,
 		Before:  r.value,
-		Outcome: Refused,
+		Outcome: Rejected,
 		Return:  call + g.randomDelay(time.Millisecond),
 	})
 	g.now = max(g.now, o.Return)

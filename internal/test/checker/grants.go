@@ -24,7 +24,7 @@ func grantsFromOperations(operations []Operation) []observedGrant {
 	var grants []observedGrant
 	for i := range operations {
 		o := &operations[i]
-		if o.Outcome == OK && (o.Kind == Acquire || o.Kind == HandOn) {
+		if o.Outcome == OK && (o.Kind == Acquire || o.Kind == HandOver) {
 			grants = append(grants, observedGrant{o.Process, o.Keys, o.Token, o.Call, o.Return, o.Reentrant, o})
 		}
 	}
@@ -184,7 +184,7 @@ func (rp *replayer) checkOperations(operations []Operation) {
 			continue
 		}
 		switch o.Kind { //nolint:exhaustive // other kinds are not compared with the log
-		case Acquire, HandOn:
+		case Acquire, HandOver:
 			g, ok := rp.grants[o.Token]
 			if !ok {
 				g = &grant{} // has no names, so the check below fails

@@ -11,8 +11,8 @@ import (
 // A delayed duplicate of an Open may reopen its session ID, but only after the first session has
 // ended.
 func TestDelayedDuplicateOpen(t *testing.T) {
-	ref, ok := session.Life{ID: session.ID{1}, Index: 10}, wire.Outcome{Code: wire.OK}
-	rp := &replayer{log: []Entry{{Entry: lockd.Entry{Index: 20}}}, ended: map[session.Life]sessionEnd{ref: {offset: 0}}}
+	ref, ok := session.Ref{ID: session.ID{1}, Index: 10}, wire.Outcome{Code: wire.OK}
+	rp := &replayer{log: []Entry{{Entry: lockd.Entry{Index: 20}}}, ended: map[session.Ref]sessionEnd{ref: {offset: 0}}}
 	for secondIndex, allowed := range map[uint64]bool{10: true, 15: false, 25: true} {
 		open := &request{
 			commandKey: commandKey{kind: wire.TypeOpen, id: ref.ID}, message: &wire.Open{Session: ref.ID},

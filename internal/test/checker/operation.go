@@ -16,7 +16,7 @@ const (
 	Acquire  Kind = "acquire"   // acquire locks, slots, a lease or a leadership
 	Release  Kind = "release"   // release the hold with Token
 	Renew    Kind = "renew"     // renew a lease
-	HandOn   Kind = "hand-on"   // replace lease token Before with the new Token
+	HandOver Kind = "hand-on"   // replace lease token Before with the new Token
 	SetValue Kind = "set-value" // publish a value as the leader of an election
 	Query    Kind = "query"     // read the current holder
 	Held     Kind = "held"      // at time Call, Token is valid until Until
@@ -39,9 +39,9 @@ type Outcome string
 
 // Operation outcomes.
 const (
-	Unknown Outcome = ""        // may have taken effect, or may still do so
-	OK      Outcome = "ok"      // took effect
-	Refused Outcome = "refused" // had no effect and never will
+	Unknown  Outcome = ""        // may have taken effect, or may still do so
+	OK       Outcome = "ok"      // took effect
+	Rejected Outcome = "refused" // had no effect and never will
 )
 
 // Operation is one action of a process, together with its result. The Kind determines which fields

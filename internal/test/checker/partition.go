@@ -19,19 +19,19 @@ type Partition struct {
 	Processes []string // client processes on the minority side
 	// OneWay is set if messages from the majority still reached the minority, whose clients may
 	// then observe the majority's decisions.
-	Heard bool
+	OneWay bool
 }
 
 // PartitionResult holds the statistics of one [Partition].
-type Parted struct {
+type PartitionResult struct {
 	// Attempts counts the acquires of minority clients that were in flight during the partition.
-	Tried int64
+	Attempts int64
 	// LateGrants counts the grants that minority clients received just after the cut and that were
 	// decided before it.
-	Late int64
+	LateGrants int64
 	// ObservedGrants counts the majority's grants that reached minority clients in a one-way
 	// partition.
-	News int64
+	ObservedGrants int64
 	// Lost counts the holds of minority clients that ended because their validity deadline passed.
 	Lost int64
 	// HandOvers counts the lost holds whose locks were granted to majority clients before the
@@ -39,11 +39,11 @@ type Parted struct {
 	HandOvers int64
 	// MinHandOverGap is the shortest time from the validity deadline of a lost hold to the next
 	// grant.
-	Soonest time.Duration
+	MinHandOverGap time.Duration
 	// Grants counts the grants to majority clients during the partition.
 	Grants int64
 	// RecoveryTime is the time from healing until every process had been granted a lock.
-	Served time.Duration
+	RecoveryTime time.Duration
 }
 
 // partitionSlack is the maximum time after a cut at which a response to an earlier decision may
@@ -54,7 +54,7 @@ const partitionSlack = int64(time.Second)
 // partitionCheck holds the state for checking one partition.
 type partitionCheck struct {
 	Partition
-	Parted
+	PartitionResult
 
 	*replayer
 
@@ -105,9 +105,9 @@ func (rp *replayer) checkPartitions(h *History, audits []*Audit, o Options) {
 		p.checkGrants(h.Operations)
 		p.checkRenewals()
 		p.checkHandOvers()
-		p.checkRecovery(h.Operations, o.Served)
+		p.checkRecovery(h.Operations, o.RecoveryTimeout)
 		p.checkActivity()
-		rp.report.Partitions = append(rp.report.Partitions, p.Parted)
+		rp.report.Partitions = append(rp.report.Partitions, p.PartitionResult)
 	}
 	rp.checkUnpartitionedClients(h.Operations, o.Partitions)
 }
@@ -171,7 +171,7 @@ func (p *partitionCheck) checkCommits(audits []*Audit) {
 func (p *partitionCheck) checkGrants(ops []Operation) {
 	for i := range ops {
 		o := &ops[i]
-		if o.Kind != Acquire && o.Kind != HandOn {
+		if o.Kind != Acquire && o.Kind != HandOver {
 			continue
 		}
 		granted := o.Outcome == OK
@@ -182,17 +182,17 @@ func (p *partitionCheck) checkGrants(ops []Operation) {
 			continue
 		}
 		if o.Call < p.To && (o.Return == 0 || o.Return > p.From+partitionSlack) {
-			p.Tried++
+			p.Attempts++
 		}
 		switch {
 		case granted && o.Return > p.From && o.Return <= p.From+partitionSlack:
-			p.Late++
+			p.LateGrants++
 		case granted && p.isDuring(o.Return):
-			if index, _ := p.grantEntry(o.Token); !p.Heard || !p.appliedByMajority(index, o.Return) {
+			if index, _ := p.grantEntry(o.Token); !p.OneWay || !p.appliedByMajority(index, o.Return) {
 				p.fail("minority client received a grant", o)
 				continue
 			}
-			p.News++
+			p.ObservedGrants++
 		}
 	}
 }
@@ -203,7 +203,7 @@ func (p *partitionCheck) checkRenewals() {
 		for i := range keepAlives {
 			ka := &keepAlives[i]
 			if p.isMinority(ka.process) && p.isDuring(ka.received) && ka.status == wire.Renewed &&
-				(!p.Heard || ka.sent > p.From) {
+				(!p.OneWay || ka.sent > p.From) {
 				p.fail("minority session was renewed", sessionRenewal{ref, ka})
 			}
 		}
@@ -235,8 +235,8 @@ func (p *partitionCheck) checkHandOvers() {
 				continue
 			}
 			if owner := p.owner[tokens[next]]; expired && at <= p.To && owner != "" && !p.isMinority(owner) {
-				if gap := time.Duration(at - iv.to); p.HandOvers == 0 || gap < p.Soonest {
-					p.Soonest = gap
+				if gap := time.Duration(at - iv.to); p.HandOvers == 0 || gap < p.MinHandOverGap {
+					p.MinHandOverGap = gap
 				}
 				p.HandOvers++
 			}
@@ -261,13 +261,13 @@ func (p *partitionCheck) checkRecovery(ops []Operation, limit time.Duration) {
 			p.fail(fmt.Sprintf("%s received no grant within %v after healing", process, limit))
 			continue
 		}
-		p.Served = max(p.Served, time.Duration(first[process]-p.To))
+		p.RecoveryTime = max(p.RecoveryTime, time.Duration(first[process]-p.To))
 	}
 }
 
 // checkActivity checks that both sides were active during the partition.
 func (p *partitionCheck) checkActivity() {
-	if p.Tried == 0 {
+	if p.Attempts == 0 {
 		p.fail("no minority client attempted an acquire")
 	}
 	if p.Grants == 0 {
@@ -291,7 +291,7 @@ func (rp *replayer) checkUnpartitionedClients(ops []Operation, partitions []Part
 		if !ok || len(req.responses) == 0 || wasPartitioned(req.process) {
 			continue
 		}
-		ref := session.Life{ID: m.Session, Index: req.responses[0].index}
+		ref := session.Ref{ID: m.Session, Index: req.responses[0].index}
 		if ended, hasEnded := rp.ended[ref]; hasEnded && ended.reason == locktable.Expired {
 			rp.report.add("partition", fmt.Sprintf("session %v of unpartitioned client %s expired", ref, req.process),
 				nodeEntry{"log", &rp.log[ended.offset]})

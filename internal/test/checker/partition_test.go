@@ -27,7 +27,7 @@ const second = int64(time.Second)
 // 10,000 to 20,000.
 func at(ms int64) int64 { return second + ms*int64(time.Millisecond) }
 
-var majorityRef, minorityRef = session.Life{ID: session.ID{1}, Index: 1}, session.Life{ID: session.ID{2}, Index: 1}
+var majorityRef, minorityRef = session.Ref{ID: session.ID{1}, Index: 1}, session.Ref{ID: session.ID{2}, Index: 1}
 
 // newPartitionRun returns a correct run. The client "minority" holds lock a when the partition
 // starts. After its validity deadline passes, the lock is granted to the client "majority".
@@ -36,12 +36,12 @@ func newPartitionRun() *partitionRun {
 		history: &History{},
 		rp: &replayer{
 			report: &report{countByCheck: map[string]int{}},
-			ended:  map[session.Life]sessionEnd{},
+			ended:  map[session.Ref]sessionEnd{},
 			grants: map[uint64]*grant{},
 		},
 	}
 	p.opts = Options{
-		Served: 5 * time.Second,
+		RecoveryTimeout: 5 * time.Second,
 		Partitions: []Partition{
 			{From: at(10_000), To: at(20_000), Nodes: []string{"n1", "n2"}, Processes: []string{"minority"}},
 		},
@@ -68,7 +68,7 @@ func newPartitionRun() *partitionRun {
 		commands: []*request{
 			{process: "majority", message: &wire.Open{Session: majorityRef.ID}, responses: []response{{index: 1}}},
 		},
-		renewals: map[session.Life][]renewal{
+		renewals: map[session.Ref][]renewal{
 			minorityRef: {{process: "minority", sent: at(9900), received: at(9950), status: wire.Renewed}},
 		},
 	}
@@ -109,11 +109,11 @@ func (p *partitionRun) addGrant(key, process string, call, ret, until int64) {
 	})
 }
 
-func (p *partitionRun) check() *Verdict {
+func (p *partitionRun) check() *Result {
 	p.history.sort()
 	p.rp.checkPartitions(p.history, p.audits, p.opts)
 	checkMinimum(p.opts, p.rp.report)
-	return &p.rp.report.Verdict
+	return &p.rp.report.Result
 }
 
 // acquire returns the Acquire operation that was granted token.
@@ -133,7 +133,7 @@ func TestPartition(t *testing.T) {
 	if err := v.Err(); err != nil {
 		t.Fatal(err)
 	}
-	want := Parted{Tried: 1, Lost: 1, HandOvers: 1, Soonest: 2 * time.Second, Grants: 1, Served: time.Second}
+	want := PartitionResult{Attempts: 1, Lost: 1, HandOvers: 1, MinHandOverGap: 2 * time.Second, Grants: 1, RecoveryTime: time.Second}
 	if got := v.Partitions[0]; got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
@@ -143,7 +143,7 @@ func TestPartition(t *testing.T) {
 // receive, just after the cut, a grant that was decided before it.
 func TestPartitionAllowedGrants(t *testing.T) {
 	p := newPartitionRun()
-	p.opts.Partitions[0].Heard = true
+	p.opts.Partitions[0].OneWay = true
 	p.addEntry(15_000, 15_010, 15_020)
 	p.addGrant("d", "minority", 9000, 15_030, 16_000)
 	p.addEntry(10_200, 13_000, 10_200)
@@ -152,7 +152,7 @@ func TestPartitionAllowedGrants(t *testing.T) {
 	if err := v.Err(); err != nil {
 		t.Fatal(err)
 	}
-	if got := v.Partitions[0]; got.News != 1 || got.Late != 1 {
+	if got := v.Partitions[0]; got.ObservedGrants != 1 || got.LateGrants != 1 {
 		t.Errorf("got %+v, want one observed grant and one late grant", got)
 	}
 }
@@ -180,7 +180,7 @@ func TestPartitionAnomalies(t *testing.T) {
 			p.addGrant("d", "minority", 9000, 15_030, 16_000)
 		}},
 		{"minority grants a lock in a one-way partition", "minority client received a grant", func(p *partitionRun) {
-			p.opts.Partitions[0].Heard = true
+			p.opts.Partitions[0].OneWay = true
 			p.acquire(3).Return = at(15_000)
 		}},
 		{"minority confirms a keepalive", "was renewed", func(p *partitionRun) {
@@ -188,7 +188,7 @@ func TestPartitionAnomalies(t *testing.T) {
 				renewal{process: "minority", sent: at(9900), received: at(15_000), status: wire.Renewed})
 		}},
 		{"minority confirms a keepalive sent after a one-way cut", "was renewed", func(p *partitionRun) {
-			p.opts.Partitions[0].Heard = true
+			p.opts.Partitions[0].OneWay = true
 			p.rp.traffic.renewals[minorityRef] = append(p.rp.traffic.renewals[minorityRef],
 				renewal{process: "minority", sent: at(10_500), received: at(15_000), status: wire.Renewed})
 		}},
@@ -205,7 +205,7 @@ func TestPartitionAnomalies(t *testing.T) {
 		}},
 		{"handover within the minority", "got 0 handovers", func(p *partitionRun) {
 			p.acquire(2).Process = "minority"
-			p.opts.Partitions[0].Heard = true
+			p.opts.Partitions[0].OneWay = true
 		}},
 		{"handover after a release", "got 0 handovers", func(p *partitionRun) {
 			p.addOperation(Operation{Process: "minority", Kind: Release, Token: 1, Call: at(11_000)})

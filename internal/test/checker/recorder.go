@@ -103,7 +103,7 @@ func (r *Recorder) Note(o Operation) {
 }
 
 // NoteHeld records the current validity deadline of h. It does nothing if the deadline has passed.
-func (r *Recorder) Believes(h Hold, keys ...string) {
+func (r *Recorder) NoteHeld(h Hold, keys ...string) {
 	if remaining := time.Until(h.ValidUntil()); remaining > 0 {
 		r.Note(Operation{Kind: Held, Keys: keys, Token: h.Token(), Until: r.clock() + int64(remaining)})
 	}
@@ -153,7 +153,7 @@ func (p *Pending) Done(err error) {
 	}
 	outcome := Unknown
 	if e := (*client.Error)(nil); errors.As(err, &e) && e.Known {
-		outcome = Refused
+		outcome = Rejected
 	}
 	p.End(outcome, err.Error(), nil)
 }

@@ -26,7 +26,7 @@ type replayer struct {
 	model        *model.Model
 	firstIndex   map[commandKey]uint64 // index at which each command first appears
 	outcomes     map[commandKey][]locktable.Reply
-	ended        map[session.Life]sessionEnd
+	ended        map[session.Ref]sessionEnd
 	grants       map[uint64]*grant // by token
 	points       []point
 	revoked      []locktable.Revocation // revocations of session holds
@@ -42,7 +42,7 @@ type grant struct {
 // sessionEnd is the end of a session found in the log.
 type sessionEnd struct {
 	offset int // offset in replayer.log
-	reason locktable.How
+	reason locktable.EndReason
 }
 
 // point is the linearization point of a client operation: its position in the log, together with
@@ -72,7 +72,7 @@ func replay(log []Entry, t *traffic, r *report) *replayer {
 		log:        log,
 		firstIndex: map[commandKey]uint64{},
 		outcomes:   map[commandKey][]locktable.Reply{},
-		ended:      map[session.Life]sessionEnd{},
+		ended:      map[session.Ref]sessionEnd{},
 		grants:     map[uint64]*grant{},
 	}
 	if len(log) == 0 {
@@ -109,7 +109,7 @@ func (rp *replayer) isComplete() bool { return rp.lastReplayed == rp.log[len(rp.
 // endedBetween reports whether the session opened at the lower of two indexes had ended by the
 // higher one.
 func (rp *replayer) endedBetween(id session.ID, a, b uint64) bool {
-	e, ok := rp.ended[session.Life{ID: id, Index: min(a, b)}]
+	e, ok := rp.ended[session.Ref{ID: id, Index: min(a, b)}]
 	return ok && rp.log[e.offset].Index <= max(a, b)
 }
 
@@ -165,7 +165,7 @@ func (rp *replayer) applyEntry(i int) bool {
 	}
 	for _, x := range effects {
 		switch x.Kind { //nolint:exhaustive // other effects are not checked
-		case locktable.WaitOver:
+		case locktable.WaitEnded:
 			key := commandKey{kind: wire.TypeAcquire, id: x.Session.ID, index: x.Session.Index, seq: x.Seq}
 			rp.outcomes[key] = append(rp.outcomes[key], x.Reply)
 		case locktable.Revoked:
@@ -195,7 +195,7 @@ func stampOf(command []byte) time.Duration {
 
 // checkRead compares the result of a read with the model, which must be at the read's index.
 func (rp *replayer) checkRead(op *readOp) {
-	rp.report.Answers++
+	rp.report.Responses++
 	if !op.stale {
 		rp.report.Reads++
 		rp.points = append(rp.points,
@@ -250,7 +250,7 @@ func (rp *replayer) checkResponses() {
 				func(a, b locktable.Reply) int { return cmp.Compare(a.Index, b.Index) })
 		}
 		for i, resp := range req.responses {
-			rp.report.Answers++
+			rp.report.Responses++
 			switch {
 			case resp.index > last:
 				rp.report.add("lost", fmt.Sprintf("response has index %d, but the log ends at %d", resp.index, last),
@@ -281,10 +281,10 @@ func (e exchange) String() string { return fmt.Sprint(e.req, "; ", e.resp) }
 // every attempt was rejected.
 func (rp *replayer) checkUnacked(req *request, index uint64, inLog bool) {
 	if !inLog {
-		rp.report.Never++
+		rp.report.UnackedDropped++
 		return
 	}
-	rp.report.Happened++
+	rp.report.UnackedApplied++
 	rp.points = append(rp.points, point{index: index, call: req.call, received: forever, detail: req})
 	if req.rejections == req.attempts {
 		rp.report.add("rejected", "request is in the log, but every attempt was rejected as having no effect",
@@ -324,7 +324,7 @@ func (rp *replayer) checkSessions() {
 			if ka.received == 0 {
 				continue
 			}
-			rp.report.Answers++
+			rp.report.Responses++
 			rp.points = append(rp.points, point{
 				index:    ka.index,
 				rank:     rankRead,
@@ -346,7 +346,7 @@ func (rp *replayer) checkSessions() {
 		}
 	}
 	for _, x := range rp.traffic.endEvents {
-		rp.report.Answers++
+		rp.report.Responses++
 		ended, hasEnded := rp.ended[x.ref]
 		if x.index <= rp.lastReplayed && !hasEnded ||
 			hasEnded && (rp.log[ended.offset].Index != x.index || uint8(ended.reason) != uint8(x.reason)) {
@@ -360,7 +360,7 @@ func (rp *replayer) checkSessions() {
 
 // sessionRenewal is a keepalive together with its session. It appears in violation details.
 type sessionRenewal struct {
-	ref session.Life
+	ref session.Ref
 	ka  *renewal
 }
 

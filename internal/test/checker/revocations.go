@@ -28,7 +28,7 @@ func (rp *replayer) checkRevocations() {
 // recordRevocation records the revocation of a session hold. It does nothing below cluster version
 // 5, where a restarted node may fail to send the revocation.
 func (rp *replayer) recordRevocation(index uint64, e *locktable.Effect) {
-	if e.Session != (wire.Life{}) && rp.model.Version() >= locktable.VersionMinHold {
+	if e.Session != (wire.Ref{}) && rp.model.Version() >= locktable.VersionMinHold {
 		rp.revoked = append(rp.revoked, locktable.Revocation{Session: e.Session, Token: e.Token, Index: index})
 	}
 }

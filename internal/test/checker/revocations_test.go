@@ -14,11 +14,11 @@ import (
 func newUpgradedGenerator(t *testing.T, seed uint64, clients int) *generator {
 	t.Helper()
 	g := newGenerator(t, seed, clients, 3)
-	g.apply(g.now, &locktable.Upgrade{Term: 1, Version: locktable.VersionMax})
+	g.apply(g.now, &locktable.Upgrade{Term: 1, Version: locktable.MaxVersion})
 	return g
 }
 
-func checkSample(t *testing.T, s *sample) *Verdict {
+func checkSample(t *testing.T, s *sample) *Result {
 	t.Helper()
 	v, err := Check(s.h, s.audits, Options{SearchLimit: 5 * time.Second})
 	if err != nil {
@@ -36,7 +36,7 @@ func TestKeepAliveMustFollowRevocation(t *testing.T) {
 			Request: locktable.Request{Session: c.ref, Seq: 1}, Names: []string{"a"}, Mode: locktable.Exclusive,
 		}).Token
 		g.apply(g.now, &locktable.Break{Name: "a", Token: token, Now: true})
-		revoked := &wire.Revoked{Life: c.ref, Name: "a", Token: token, How: locktypes.Broken, Index: g.index}
+		revoked := &wire.Revoked{Session: c.ref, Name: "a", Token: token, EndReason: locktypes.Broken, Index: g.index}
 		if c.idleAt = g.now + 1; order == "before" {
 			g.addFrame(c, false, c.idleAt, revoked)
 		}

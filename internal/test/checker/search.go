@@ -61,7 +61,7 @@ func checkLinearizability(h *History, minHoldTokens map[uint64]bool, o Options, 
 	byKey := map[string][]*Operation{}
 	for i := range h.Operations {
 		switch op := &h.Operations[i]; op.Kind {
-		case Acquire, Release, HandOn, Query, Held:
+		case Acquire, Release, HandOver, Query, Held:
 			for _, key := range op.Keys {
 				byKey[key] = append(byKey[key], op)
 			}
@@ -172,7 +172,7 @@ func buildSteps(operations []*Operation, skewed []string) ([]porcupine.Operation
 func (s *stepBuilder) addUnconfirmed(o *Operation) {
 	token := o.Token
 	switch o.Kind {
-	case HandOn:
+	case HandOver:
 		token = o.Before
 	case Release:
 	default:
@@ -194,7 +194,7 @@ func (s *stepBuilder) addSuccessful(o *Operation) {
 		}
 		x.kind = stepGrant
 		s.known[o.Token], s.earliestEnd[o.Token] = true, o.Call
-	case HandOn:
+	case HandOver:
 		x.kind, x.oldToken = stepHandOver, o.Before
 		s.known[o.Token], s.earliestEnd[o.Token], s.released[o.Before] = true, o.Call, true
 	case Release:

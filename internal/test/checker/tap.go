@@ -69,7 +69,7 @@ func (s *frameSplitter) add(b []byte, onFrame func(frame []byte)) {
 	offset := 0
 	for len(s.buf)-offset >= frameHeaderSize {
 		size := int(binary.BigEndian.Uint32(s.buf[offset:]))
-		if size < 1 || size > wire.FrameMax {
+		if size < 1 || size > wire.MaxFrameSize {
 			s.invalid = true
 			return
 		}

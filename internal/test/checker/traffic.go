@@ -17,7 +17,7 @@ type traffic struct {
 	commands  []*request // sorted by first send time
 	byKey     map[commandKey]*request
 	reads     []*readOp // sorted by log index
-	renewals  map[session.Life][]renewal
+	renewals  map[session.Ref][]renewal
 	endEvents []endEvent // SessionEnded events
 	ttls      map[session.ID]time.Duration
 	// revoked maps the token of a session hold to the time at which its revocation was first
@@ -67,7 +67,7 @@ type readOp struct {
 type renewal struct {
 	number         uint64
 	sent, received int64 // received is 0 if there was no response
-	status         wire.Verdict
+	status         wire.KeepAliveResult
 	index          uint64
 	process        string
 }
@@ -76,8 +76,8 @@ type renewal struct {
 type endEvent struct {
 	process  string
 	received int64
-	ref      session.Life
-	reason   locktypes.How
+	ref      session.Ref
+	reason   locktypes.EndReason
 	index    uint64
 }
 
@@ -91,7 +91,7 @@ type callID struct {
 func buildTraffic(frames []Frame) *traffic {
 	t := &traffic{
 		byKey:    map[commandKey]*request{},
-		renewals: map[session.Life][]renewal{},
+		renewals: map[session.Ref][]renewal{},
 		ttls:     map[session.ID]time.Duration{},
 	}
 	t.revoked = map[uint64]int64{}
@@ -112,7 +112,7 @@ func buildTraffic(frames []Frame) *traffic {
 func (t *traffic) addRequest(f *Frame, inFlight map[callID]*request, reads map[callID]*readOp) {
 	switch m := f.Message.(type) {
 	case *wire.KeepAlive:
-		ref := sessionRef(m.Life)
+		ref := sessionRef(m.Session)
 		t.renewals[ref] = append(t.renewals[ref], renewal{number: m.Number, sent: f.At, process: f.Process})
 		return
 	case *wire.Get:
@@ -151,7 +151,7 @@ func (t *traffic) addResponse(f *Frame, inFlight map[callID]*request, reads map[
 			req.rejections++
 		}
 	case *wire.WaitOver:
-		key := commandKey{kind: wire.TypeAcquire, id: m.Life.ID, index: m.Life.Index, seq: m.Seq}
+		key := commandKey{kind: wire.TypeAcquire, id: m.Session.ID, index: m.Session.Index, seq: m.Seq}
 		if req := t.byKey[key]; req != nil {
 			req.responses = append(req.responses, response{f.At, m.Index, m.Outcome})
 		}
@@ -164,12 +164,12 @@ func (t *traffic) addResponse(f *Frame, inFlight map[callID]*request, reads map[
 			t.revoked[m.Token] = f.At
 		}
 	case *wire.SessionEnded:
-		t.endEvents = append(t.endEvents, endEvent{f.Process, f.At, sessionRef(m.Life), m.How, m.Index})
-	case *wire.KeepAliveAnswer:
-		list := t.renewals[sessionRef(m.Life)]
+		t.endEvents = append(t.endEvents, endEvent{f.Process, f.At, sessionRef(m.Session), m.EndReason, m.Index})
+	case *wire.KeepAliveResponse:
+		list := t.renewals[sessionRef(m.Session)]
 		for i := len(list) - 1; i >= 0; i-- { // search backward: the match is usually recent
 			if list[i].number == m.Number {
-				list[i].received, list[i].status, list[i].index = f.At, m.Verdict, m.Index
+				list[i].received, list[i].status, list[i].index = f.At, m.Result, m.Index
 				break
 			}
 		}
@@ -199,18 +199,18 @@ func (t *traffic) minHoldTokens() map[uint64]bool {
 	return tokens
 }
 
-func sessionRef(ref wire.Life) session.Life { return session.Life{ID: ref.ID, Index: ref.Index} }
+func sessionRef(ref wire.Ref) session.Ref { return session.Ref{ID: ref.ID, Index: ref.Index} }
 
 // messageKey returns the key of the command in m and the request ID of m on its connection. It
 // reports false if m is not a command.
 func messageKey(m wire.Message) (key commandKey, requestID uint64, ok bool) {
 	key.kind = m.Type()
-	setSession := func(req *wire.Request) { key.id, key.index, key.seq = req.Life.ID, req.Life.Index, req.Seq }
+	setSession := func(req *wire.Request) { key.id, key.index, key.seq = req.Session.ID, req.Session.Index, req.Seq }
 	switch m := m.(type) {
 	case *wire.Open:
 		key.id, requestID = m.Session, m.ID
 	case *wire.Close:
-		key.id, key.index, requestID = m.Life.ID, m.Life.Index, m.ID
+		key.id, key.index, requestID = m.Session.ID, m.Session.Index, m.ID
 	case *wire.Acquire:
 		setSession(&m.Request)
 		requestID = m.ID

@@ -48,18 +48,18 @@ func checkValidity(h *History, t *traffic, skewed []string, r *report) {
 // sessionDeadlines maps the token of each session hold to the session's final validity deadline,
 // computed from the confirmed keepalives in the same way as the client does.
 func sessionDeadlines(t *traffic) map[uint64]int64 {
-	sessions := map[session.Life]int64{}
+	sessions := map[session.Ref]int64{}
 	byToken := map[uint64]int64{}
 	for _, req := range t.commands {
 		switch m := req.message.(type) {
 		case *wire.Open:
 			if len(req.responses) > 0 {
-				ref := session.Life{ID: m.Session, Index: req.responses[0].index}
+				ref := session.Ref{ID: m.Session, Index: req.responses[0].index}
 				sessions[ref] = t.sessionDeadline(ref, req.call, req.responses[0].received)
 			}
 		case *wire.Acquire:
 			for _, resp := range req.responses {
-				if until, ok := sessions[sessionRef(m.Request.Life)]; ok && m.LeaseTTL == 0 &&
+				if until, ok := sessions[sessionRef(m.Request.Session)]; ok && m.LeaseTTL == 0 &&
 					resp.outcome.Code == wire.Granted {
 					byToken[resp.outcome.Token] = until
 				}
@@ -71,7 +71,7 @@ func sessionDeadlines(t *traffic) map[uint64]int64 {
 
 // sessionDeadline returns the final validity deadline of a session whose Open was sent and
 // confirmed at the given times. It returns 0 if the confirmation arrived too late.
-func (t *traffic) sessionDeadline(ref session.Life, sent, opened int64) int64 {
+func (t *traffic) sessionDeadline(ref session.Ref, sent, opened int64) int64 {
 	ttl := t.ttls[ref.ID]
 	validFor := int64(ttl/100*99 - min(ttl/10, time.Second))
 	until := sent + validFor
@@ -103,7 +103,7 @@ func holdIntervals(operations []Operation, deadlines map[uint64]int64) []*holdIn
 		switch o.Kind {
 		case Release, Lost:
 			end(o.Token, o.Call)
-		case HandOn:
+		case HandOver:
 			end(o.Before, o.Call)
 		default:
 		}
@@ -112,7 +112,7 @@ func holdIntervals(operations []Operation, deadlines map[uint64]int64) []*holdIn
 		}
 		iv := byToken[o.Token]
 		switch o.Kind {
-		case Acquire, HandOn:
+		case Acquire, HandOver:
 			if iv == nil {
 				iv = &holdInterval{
 					token:   o.Token,
@@ -123,7 +123,7 @@ func holdIntervals(operations []Operation, deadlines map[uint64]int64) []*holdIn
 					from:    o.Return,
 					to:      deadlines[o.Token],
 				}
-				if prev := byToken[o.Before]; o.Kind == HandOn && prev != nil {
+				if prev := byToken[o.Before]; o.Kind == HandOver && prev != nil {
 					iv.keys, iv.mode, iv.limit = prev.keys, prev.mode, prev.limit
 				}
 				byToken[o.Token] = iv

@@ -88,7 +88,7 @@ func (d *goDriver) parentContext(r clients.Request) context.Context {
 func write(r clients.Request, resp clients.Response, err error) {
 	resp.ID = r.ID
 	if err != nil {
-		resp.Error, resp.Message = apitypes.TroubleOf(err).Code, err.Error()
+		resp.Error, resp.Message = apitypes.LookupError(err).Code, err.Error()
 	}
 	if errors.Is(err, client.ErrClosed) {
 		resp.Error = "closed"
@@ -201,7 +201,7 @@ func (d *goDriver) handleHoldOp(ctx context.Context, r clients.Request) (zero cl
 		case "renew":
 			return zero, l.Renew(ctx, ttl(r))
 		case "take":
-			next, err := l.HandOn(ctx, ttl(r))
+			next, err := l.TakeOver(ctx, ttl(r))
 			return d.trackLease(r, next, err)
 		case "release":
 			return zero, l.Release(ctx)

@@ -80,7 +80,7 @@ func (p *proxy) serve(ctx context.Context, toClient net.Conn, node int) {
 
 func (p *proxy) forward(ctx context.Context, c *proxyConn, from, to net.Conn) {
 	defer c.cancel()
-	for r := wire.NewReader(from, wire.FrameMax); ; {
+	for r := wire.NewReader(from, wire.MaxFrameSize); ; {
 		m, err := r.Read()
 		if err != nil {
 			return

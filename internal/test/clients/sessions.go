@@ -67,7 +67,7 @@ func lossIsSignaled(s *fixture) {
 func lateConfirmation(s *fixture) {
 	d := s.connect(shortTTL)
 	hold := d.call(lock("a"))
-	d.proxy.once(wire.TypeKeepAliveAnswer, func(_ *proxyConn, m wire.Message) wire.Message {
+	d.proxy.once(wire.TypeKeepAliveResponse, func(_ *proxyConn, m wire.Message) wire.Message {
 		d.proxy.setFilter(dropAll)
 		time.Sleep(shortTTL / 2)
 		return m
@@ -95,7 +95,7 @@ func pausedClock(s *fixture) {
 	d := s.connect(shortTTL)
 	hold := d.call(lock("a"))
 	d.proxy.setFilter(func(_ *proxyConn, m wire.Message) wire.Message {
-		if resp, ok := m.(*wire.KeepAliveAnswer); ok {
+		if resp, ok := m.(*wire.KeepAliveResponse); ok {
 			resp.Clock += time.Hour
 		}
 		return m

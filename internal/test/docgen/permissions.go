@@ -8,23 +8,23 @@ import (
 )
 
 // Requirement is the permission that an operation needs.
-type Need struct {
-	Right string // a verb of the access rules, or "none"
+type Requirement struct {
+	Permission string // a verb of the access rules, or "none"
 	// Scope describes the locks that the permission must cover, such as "for all locks". It is
 	// empty for the locks that the request names.
-	About string
+	Scope string
 }
 
 // Permissions parses one column of the permissions table in file, and returns the requirement of
 // each operation that the column lists. The first column of a row names the permission. A cell has
 // the form "A, B; for all locks: C".
-func Rights(t testing.TB, file, column string) map[string]Need {
+func Permissions(t testing.TB, file, column string) map[string]Requirement {
 	t.Helper()
 	text, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	required, columnIndex := make(map[string]Need), -1
+	required, columnIndex := make(map[string]Requirement), -1
 	for line := range strings.Lines(string(text)) {
 		cells := strings.Split(strings.Trim(strings.TrimSpace(line), "|"), "|")
 		for i := range cells {
@@ -43,7 +43,7 @@ func Rights(t testing.TB, file, column string) map[string]Need {
 				}
 				for op := range strings.SplitSeq(list, ", ") {
 					if op != "" {
-						required[op] = Need{cells[0], scope}
+						required[op] = Requirement{cells[0], scope}
 					}
 				}
 			}

@@ -37,7 +37,7 @@ func configureAudit(c *lockd.Config) error {
 // startAudited starts one node for each of the hosts. The nodes record the entries that they apply.
 // checkAgreement verifies that all nodes applied the same entry at each index and reached the same
 // state.
-func startAudited(t *testing.T, hosts ...testcluster.Place) (c *testcluster.Processes, checkAgreement func()) {
+func startAudited(t *testing.T, hosts ...testcluster.Placement) (c *testcluster.Processes, checkAgreement func()) {
 	t.Helper()
 	dir := t.TempDir()
 	for i := range hosts {

@@ -104,9 +104,9 @@ func copyTree(t *testing.T, from, to string) {
 // the other nodes. No acknowledged grant may be lost. LOCKD_DAMAGES=6 applies every corruption to
 // every kind of file.
 func TestDiskCorruptFiles(t *testing.T) {
-	testdisk.Need(t)
+	testdisk.RequireRoot(t)
 	home := t.TempDir()
-	cluster, checkAgreement := startAudited(t, testcluster.Place{}, testcluster.Place{}, testcluster.Place{Dir: home})
+	cluster, checkAgreement := startAudited(t, testcluster.Placement{}, testcluster.Placement{}, testcluster.Placement{Dir: home})
 	l := newGrantLog()
 	reader := newClient(t, cluster.Endpoints())
 	stop := l.startWorkers(t, cluster.Endpoints(), 2)

@@ -25,7 +25,7 @@ func TestRestartsDoNotLeakDescriptors(t *testing.T) {
 	round := func() {
 		for i := range 3 {
 			exerciseCluster(t, c)
-			if err := c.Server(i).HandOver(t.Context()); err != nil {
+			if err := c.Server(i).TransferLeadership(t.Context()); err != nil {
 				t.Logf("transfer leadership from %s: %v", c.Name(i), err) // it can time out on a busy machine
 			}
 			if i%2 == 0 {

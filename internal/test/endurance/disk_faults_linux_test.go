@@ -22,7 +22,7 @@ const (
 // without retrying, while the other nodes keep serving. After a restart, no acknowledged grant may
 // be missing.
 func TestDiskIOErrorStopsNode(t *testing.T) {
-	testdisk.Need(t)
+	testdisk.RequireRoot(t)
 	for name, fault := range map[string]faultfs.Fault{
 		"log fsync":             {Call: faultfs.Sync, File: logFiles, Error: syscall.EIO},
 		"log fsync with ENOSPC": {Call: faultfs.Sync, File: logFiles, Error: syscall.ENOSPC},
@@ -34,10 +34,10 @@ func TestDiskIOErrorStopsNode(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var disks []*faultfs.FS
-			var hosts []testcluster.Place
+			var hosts []testcluster.Placement
 			for range 3 {
 				f := faultfs.Mount(t, t.TempDir())
-				disks, hosts = append(disks, f), append(hosts, testcluster.Place{Dir: f.Dir})
+				disks, hosts = append(disks, f), append(hosts, testcluster.Placement{Dir: f.Dir})
 			}
 			cluster, checkAgreement := startAudited(t, hosts...)
 			l := newGrantLog()
@@ -83,10 +83,10 @@ func awaitDiskErrorExit(t *testing.T, c *testcluster.Processes, i int) {
 	timer := time.NewTimer(time.Minute)
 	defer timer.Stop()
 	select {
-	case <-c.Ended(i):
+	case <-c.Exited(i):
 	case <-timer.C:
 		c.Signal(i, syscall.SIGQUIT) // dump the goroutine stacks
-		<-c.Ended(i)
+		<-c.Exited(i)
 		t.Fatalf("timed out waiting for the node to exit:\n%s", c.Log(i))
 	}
 	if err := c.Stop(i); err == nil {
@@ -108,8 +108,8 @@ func awaitDiskErrorExit(t *testing.T, c *testcluster.Processes, i int) {
 func TestDiskTransientFsyncErrorStopsNode(t *testing.T) {
 	t.Parallel()
 	disk, backing := testdisk.Thin(t, 700, "400m")
-	cluster, checkAgreement := startAudited(t, testcluster.Place{Dir: disk.Dir},
-		testcluster.Place{}, testcluster.Place{})
+	cluster, checkAgreement := startAudited(t, testcluster.Placement{Dir: disk.Dir},
+		testcluster.Placement{}, testcluster.Placement{})
 	l := newGrantLog()
 	reader := newClient(t, cluster.Endpoints())
 	stop := l.startWorkers(t, cluster.Endpoints(), workers)
@@ -143,8 +143,8 @@ func restartAndVerify(t *testing.T, cluster *testcluster.Processes, l *grantLog,
 func TestDiskPermanentErrorStopsNode(t *testing.T) {
 	t.Parallel()
 	disk := testdisk.Ext4(t, 700)
-	cluster, checkAgreement := startAudited(t, testcluster.Place{Dir: disk.Dir},
-		testcluster.Place{}, testcluster.Place{})
+	cluster, checkAgreement := startAudited(t, testcluster.Placement{Dir: disk.Dir},
+		testcluster.Placement{}, testcluster.Placement{})
 	l := newGrantLog()
 	reader := newClient(t, cluster.Endpoints())
 	stop := l.startWorkers(t, cluster.Endpoints(), workers)
@@ -161,9 +161,9 @@ func TestDiskPermanentErrorStopsNode(t *testing.T) {
 // TestDiskBitFlipOnReadStopsNode flips a bit whenever a node reads its log. The node must report
 // the corruption and exit, and no acknowledged grant may be lost.
 func TestDiskBitFlipOnReadStopsNode(t *testing.T) {
-	testdisk.Need(t)
+	testdisk.RequireRoot(t)
 	f := faultfs.Mount(t, t.TempDir())
-	cluster, _ := startAudited(t, testcluster.Place{Dir: f.Dir}, testcluster.Place{}, testcluster.Place{})
+	cluster, _ := startAudited(t, testcluster.Placement{Dir: f.Dir}, testcluster.Placement{}, testcluster.Placement{})
 	l := newGrantLog()
 	reader := newClient(t, cluster.Endpoints())
 	stop := l.startWorkers(t, cluster.Endpoints(), workers)
@@ -173,7 +173,7 @@ func TestDiskBitFlipOnReadStopsNode(t *testing.T) {
 	injected := f.Inject(faultfs.Fault{Call: faultfs.Read, File: logFiles, Flip: 4096 + 100})
 	cluster.Run(0)
 	<-injected.Hit()
-	<-cluster.Ended(0)
+	<-cluster.Exited(0)
 	if err, log := cluster.Stop(0), cluster.Log(0); err == nil || !strings.Contains(log, "is corrupt at byte") {
 		t.Errorf("the node exited with %v, want a corruption error; log:\n%s", err, log)
 	}
@@ -186,7 +186,7 @@ func TestDiskBitFlipOnReadStopsNode(t *testing.T) {
 // then to 200 ms per fsync. Sessions with a TTL of three seconds must not expire, and the cluster
 // must keep granting locks.
 func TestDiskSlowLeaderKeepsSessions(t *testing.T) {
-	testdisk.Need(t)
+	testdisk.RequireRoot(t)
 	var disks []*testdisk.Disk
 	var faultFSs []*faultfs.FS
 	var dirs []string
@@ -248,10 +248,10 @@ func TestDiskSlowLeaderKeepsSessions(t *testing.T) {
 // again.
 func TestDiskFullOnEachNode(t *testing.T) {
 	var disks []*testdisk.Disk
-	var hosts []testcluster.Place
+	var hosts []testcluster.Placement
 	for range 3 {
 		d := testdisk.Ext4(t, 700)
-		disks, hosts = append(disks, d), append(hosts, testcluster.Place{Dir: d.Dir})
+		disks, hosts = append(disks, d), append(hosts, testcluster.Placement{Dir: d.Dir})
 	}
 	cluster, checkAgreement := startAudited(t, hosts...)
 	l := newGrantLog()

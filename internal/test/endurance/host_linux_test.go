@@ -55,17 +55,17 @@ func newCgroup(
 // TestHostSlowCPU limits one node to 5% of a CPU. That node may fall behind, but it must not block
 // the other nodes.
 func TestHostSlowCPU(t *testing.T) {
-	testdisk.Need(t)
+	testdisk.RequireRoot(t)
 	dir, slow := newCgroup(t, "cpu", map[string]string{"cpu.cfs_period_us": "100000", "cpu.cfs_quota_us": "5000"})
-	testConstrainedHost(t, testcluster.Place{Command: slow},
+	testConstrainedHost(t, testcluster.Placement{Command: slow},
 		func() bool { return !strings.Contains(readCgroupFile(t, dir, "cpu.stat"), "nr_throttled 0\n") })
 }
 
 // TestHostSmallMemory limits one node to 48 MiB of memory, including its page cache.
 func TestHostSmallMemory(t *testing.T) {
-	testdisk.Need(t)
+	testdisk.RequireRoot(t)
 	dir, small := newCgroup(t, "memory", map[string]string{"memory.limit_in_bytes": "48M"})
-	testConstrainedHost(t, testcluster.Place{Command: small},
+	testConstrainedHost(t, testcluster.Placement{Command: small},
 		func() bool { return readCgroupFile(t, dir, "memory.failcnt") != "0\n" })
 }
 
@@ -80,9 +80,9 @@ func readCgroupFile(t *testing.T, dir, name string) string {
 
 // testConstrainedHost runs three nodes under load, with the last one on a resource-limited host.
 // Once limitHit returns true, it kills and restarts that node.
-func testConstrainedHost(t *testing.T, constrained testcluster.Place, limitHit func() bool) {
+func testConstrainedHost(t *testing.T, constrained testcluster.Placement, limitHit func() bool) {
 	t.Helper()
-	cluster, checkAgreement := startAudited(t, testcluster.Place{}, testcluster.Place{}, constrained)
+	cluster, checkAgreement := startAudited(t, testcluster.Placement{}, testcluster.Placement{}, constrained)
 	l := newGrantLog()
 	reader := newClient(t, cluster.Endpoints())
 	stop := l.startWorkers(t, cluster.Endpoints(), workers)
@@ -113,7 +113,7 @@ func testConstrainedHost(t *testing.T, constrained testcluster.Place, limitHit f
 // shifted by hours or days in either direction. No stored value may depend on these clocks, so
 // leases with a TTL of one hour must still be held.
 func TestHostUptimeChangesAcrossRestarts(t *testing.T) {
-	testdisk.Need(t)
+	testdisk.RequireRoot(t)
 	starts := 0
 	command := func(ctx context.Context, name string, args ...string) *exec.Cmd {
 		starts++
@@ -132,7 +132,7 @@ func TestHostUptimeChangesAcrossRestarts(t *testing.T) {
 	if first-second < 900_000 {
 		t.Fatalf("got uptimes of %.0fs and %.0fs, want a difference of at least 900,000s", first, second)
 	}
-	host := testcluster.Place{Command: command}
+	host := testcluster.Placement{Command: command}
 	cluster, checkAgreement := startAudited(t, host, host, host)
 	l := newGrantLog()
 	reader := newClient(t, cluster.Endpoints())

@@ -251,7 +251,7 @@ func (w *worker) useLease(ctx context.Context) error {
 		err = l.Renew(ctx, time.Minute)
 	}
 	if err == nil && w.rng.IntN(3) == 0 {
-		l, err = l.HandOn(ctx, 20*time.Second)
+		l, err = l.TakeOver(ctx, 20*time.Second)
 	}
 	if err == nil && w.rng.IntN(2) == 0 {
 		err = l.Release(ctx)

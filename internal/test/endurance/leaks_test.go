@@ -130,7 +130,7 @@ func (lt *leakTest) changeLeader(kind string) {
 
 func (lt *leakTest) transferLeadership(i int) {
 	lt.t.Helper()
-	if err := lt.cluster.Server(i).HandOver(lt.t.Context()); err != nil {
+	if err := lt.cluster.Server(i).TransferLeadership(lt.t.Context()); err != nil {
 		lt.t.Fatalf("transfer leadership from %s: %v", lt.cluster.Name(i), err)
 	}
 }
@@ -264,11 +264,11 @@ var bounded = map[string]int{
 	historyLocks:             3 * 10 << 20 / historyLockOverhead,
 	"history.wallClock.eras": 3 * 64,
 
-	"server.keepAlives.order": 3 * 4096, // ten minutes' worth, if the oldest gets no response
+	"server.keepAliveBatcher.batchOrder": 3 * 4096, // ten minutes' worth, if the oldest gets no response
 
 	// The load leaves tombstones for five names. The list is compacted when it has more than 32
 	// gaps.
-	"locktable.line[github.com/lockd/lockd/lockd/locktable.tombstone].items": 3 * (5 + 33),
+	"locktable.orderedList[github.com/lockd/lockd/lockd/locktable.tombstone].items": 3 * (5 + 33),
 }
 
 // checkGrowth fails the test if any series has grown. It ignores the samples before number first,

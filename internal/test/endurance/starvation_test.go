@@ -81,7 +81,7 @@ func TestBusyNodesKeepLeader(t *testing.T) {
 		t.Fatalf("LOCKD_BUSY = %q, want a positive duration", text)
 	}
 	dir, key := t.TempDir(), membership.NewKey().String()
-	hosts := make([]testcluster.Place, busyNodes)
+	hosts := make([]testcluster.Placement, busyNodes)
 	for i := range hosts {
 		hosts[i].Command = func(ctx context.Context, name string, args ...string) *exec.Cmd {
 			cmd := exec.CommandContext(ctx, name, args...)
@@ -314,7 +314,7 @@ func (mon *monitor) report(baseline map[string]float64, stalls []stall) {
 	end := mon.totals()
 	for _, name := range []string{metricElectionsWon, metricCampaigns, metricHints} {
 		text := name
-		for c := range raft.Causes {
+		for c := range raft.NumCauses {
 			key := fmt.Sprintf("%s{lockd_cause=%q}", name, c)
 			text += fmt.Sprintf(" %v: %v", c, end[key]-baseline[key])
 		}

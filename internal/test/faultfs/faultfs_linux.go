@@ -68,7 +68,7 @@ type FS struct {
 // exit before then.
 func Mount(t testing.TB, backingDir string) *FS {
 	t.Helper()
-	testdisk.Need(t)
+	testdisk.RequireRoot(t)
 	var s syscall.Stat_t
 	if err := syscall.Stat(backingDir, &s); err != nil {
 		t.Fatal(err)

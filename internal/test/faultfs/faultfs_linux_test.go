@@ -20,7 +20,7 @@ import (
 
 func mount(t *testing.T) (f *faultfs.FS, backingDir string) {
 	t.Helper()
-	testdisk.Need(t)
+	testdisk.RequireRoot(t)
 	backingDir = t.TempDir()
 	return faultfs.Mount(t, backingDir), backingDir
 }

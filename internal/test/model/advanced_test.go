@@ -13,7 +13,7 @@ import (
 // advancedOneIn returns n such that one in n commands is an advanced command. These are rare before
 // cluster version 3, where they are rejected.
 func (h *history) advancedOneIn() int {
-	if h.model.Version() < locktable.VersionSteering {
+	if h.model.Version() < locktable.VersionBreak {
 		return 60
 	}
 	return 2
@@ -22,7 +22,7 @@ func (h *history) advancedOneIn() int {
 // addAdvancedOptions adds the options of cluster version 3 to a: a priority, a slot count and a
 // parent hold. A few of the values are invalid.
 func (h *history) addAdvancedOptions(t *rapid.T, a *locktable.Acquire) {
-	a.Priority = pick(t, "priority", []uint8{0, 0, 0, 0, 1, 1, 2, locktable.PriorityMax})
+	a.Priority = pick(t, "priority", []uint8{0, 0, 0, 0, 1, 1, 2, locktable.MaxPriority})
 	if a.Mode == locktable.Slot {
 		a.Limit += uint32(roll(t, "more slots", 2))
 		a.Count = uint32(roll(t, "count", int(a.Limit)+1))
@@ -32,7 +32,7 @@ func (h *history) addAdvancedOptions(t *rapid.T, a *locktable.Acquire) {
 	}
 	switch roll(t, "wrong", 60) {
 	case 58:
-		a.Priority = locktable.PriorityMax + 1
+		a.Priority = locktable.MaxPriority + 1
 	case 59:
 		a.Count = a.Limit + 1
 	}
@@ -48,7 +48,7 @@ func (h *history) addMinHold(t *rapid.T, a *locktable.Acquire) {
 	if roll(t, "minimum", oneIn) == 1 {
 		a.MinHold = pick(t, "min hold", []time.Duration{time.Second, 3 * time.Second, 10 * time.Second, time.Minute})
 		if roll(t, "too long", 40) == 39 {
-			a.MinHold = locktable.MinHoldMax + 1
+			a.MinHold = locktable.MaxMinHold + 1
 		}
 	}
 }
@@ -120,7 +120,7 @@ func (h *history) advancedCommand(t *rapid.T) locktable.Command {
 	switch n := roll(t, "action", 16); {
 	case n < 3:
 		return h.breakHold(t, name, holder.Token)
-	case n < 5 && h.model.Version() >= locktable.VersionSteering:
+	case n < 5 && h.model.Version() >= locktable.VersionBreak:
 		return &locktable.EndBroken{Term: h.randomTerm(t), Name: name, Token: holder.Token}
 	case n < 8:
 		return &locktable.Release{Request: h.requestFor(t, holder.Session), Name: name, Token: holder.Token}
@@ -148,9 +148,9 @@ func (h *history) breakHold(t *rapid.T, name string, token uint64) locktable.Com
 	}
 	switch roll(t, "wrong", 40) {
 	case 37:
-		c.Grace = locktable.GraceMax + 1
+		c.Grace = locktable.MaxBreakGrace + 1
 	case 38:
-		c.Reason = string(make([]byte, locktable.ReasonMax+1))
+		c.Reason = string(make([]byte, locktable.MaxReasonLen+1))
 	case 39:
 		c.By = "\xff"
 	}
@@ -198,7 +198,7 @@ var requiredScenarios = map[string]scenario{
 	"SetSlots admits a waiter": func(s appliedEntry) bool {
 		_, ok := s.cmd.(*locktable.SetSlots)
 		return ok && slices.ContainsFunc(s.effects,
-			func(e locktable.Effect) bool { return e.Kind == locktable.WaitOver })
+			func(e locktable.Effect) bool { return e.Kind == locktable.WaitEnded })
 	},
 	"SetSlots succeeds":               withReply[*locktable.SetSlots](locktable.OK),
 	"SetSlots has no limit to remove": withReply[*locktable.SetSlots](locktable.Gone),
@@ -218,7 +218,7 @@ var requiredScenarios = map[string]scenario{
 	"broken lease ends": func(s appliedEntry) bool {
 		_, ok := s.cmd.(*locktable.Break)
 		return !ok && slices.ContainsFunc(s.effects,
-			func(e locktable.Effect) bool { return e.How == locktable.Broken && e.Session == session.Life{} })
+			func(e locktable.Effect) bool { return e.How == locktable.Broken && e.Session == session.Ref{} })
 	},
 	"broken hold is released": func(s appliedEntry) bool {
 		_, ok := s.cmd.(*locktable.Release)
@@ -262,7 +262,7 @@ var requiredScenarios = map[string]scenario{
 	"lock is handed over to the successor": func(s appliedEntry) bool {
 		_, ok := s.cmd.(*locktable.Release)
 		return ok && slices.ContainsFunc(s.effects,
-			func(e locktable.Effect) bool { return e.Reply.Previous.How == locktable.HandedOn })
+			func(e locktable.Effect) bool { return e.Reply.Previous.How == locktable.HandedOver })
 	},
 }
 

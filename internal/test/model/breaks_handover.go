@@ -38,16 +38,16 @@ func (m *Model) executeAdvanced(cmd locktable.Command) locktable.Reply {
 	}
 }
 
-func (h *hold) sessionRef() session.Life {
+func (h *hold) sessionRef() session.Ref {
 	if h.session == nil {
-		return session.Life{}
+		return session.Ref{}
 	}
 	return h.session.Life
 }
 
 func (m *Model) breakHold(cmd *locktable.Break) locktable.Reply {
-	if !validName(cmd.Name) || cmd.Token == 0 || len(cmd.By) > locktable.ByMax ||
-		len(cmd.Reason) > locktable.ReasonMax || cmd.Grace > locktable.GraceMax ||
+	if !validName(cmd.Name) || cmd.Token == 0 || len(cmd.By) > locktable.MaxByLen ||
+		len(cmd.Reason) > locktable.MaxReasonLen || cmd.Grace > locktable.MaxBreakGrace ||
 		!utf8.ValidString(cmd.By) || !utf8.ValidString(cmd.Reason) {
 		return locktable.Reply{Code: locktable.Invalid}
 	}
@@ -162,7 +162,7 @@ func (m *Model) handOver(h *hold) bool {
 	if m.isDuplicateLease(w.req.Names, w.req.LeaseID) {
 		return false
 	}
-	m.endHold(h, locktable.HandedOn, m.clock)
+	m.endHold(h, locktable.HandedOver, m.clock)
 	m.grantWaiter(w)
 	m.promoteFreed()
 	return true

@@ -40,7 +40,7 @@ func TestDeadlocks(t *testing.T) {
 type nestedWorkload struct {
 	table    *locktable.Table
 	index    uint64
-	sessions []session.Life
+	sessions []session.Ref
 	seq      uint64
 	limits   map[string]uint32 // slot limit by lock name; 0 for a read-write lock
 	claims   []*claim
@@ -55,13 +55,13 @@ type claim struct {
 
 func newNestedWorkload(t *rapid.T) *nestedWorkload {
 	w := &nestedWorkload{table: locktable.NewTable(), limits: map[string]uint32{"a": 0, "b": 0, "c": 1, "d": 2, "e": 3}}
-	w.apply(t, &locktable.Upgrade{Term: 1, Version: locktable.VersionMax})
+	w.apply(t, &locktable.Upgrade{Term: 1, Version: locktable.MaxVersion})
 	for _, name := range []string{"c", "d", "e"} {
 		w.apply(t, &locktable.SetSlots{Name: name, Limit: w.limits[name]})
 	}
 	for id := range byte(2) {
-		reply := w.apply(t, &locktable.Open{ID: session.ID{id + 1}, TTL: session.TTLMax})
-		w.sessions = append(w.sessions, session.Life{ID: session.ID{id + 1}, Index: reply.Index})
+		reply := w.apply(t, &locktable.Open{ID: session.ID{id + 1}, TTL: session.MaxTTL})
+		w.sessions = append(w.sessions, session.Ref{ID: session.ID{id + 1}, Index: reply.Index})
 	}
 	return w
 }
@@ -74,7 +74,7 @@ func (w *nestedWorkload) apply(t *rapid.T, cmd locktable.Command) locktable.Repl
 	}
 	t.Logf("%d: %T %+v → %v", w.index, cmd, cmd, applied.Reply.Code)
 	for _, e := range applied.Effects {
-		if e.Kind == locktable.WaitOver {
+		if e.Kind == locktable.WaitEnded {
 			i := slices.IndexFunc(w.claims, func(x *claim) bool { return x.req.Seq == e.Seq })
 			w.claims[i].token = e.Reply.Token
 		}
@@ -104,12 +104,12 @@ func (w *nestedWorkload) step(t *rapid.T) string {
 		a.Parent = pick(t, "parent", held).token
 	}
 	if roll(t, "lease", 8) == 7 {
-		a.LeaseID, a.LeaseTTL = session.ID{9, byte(w.seq), byte(w.seq >> 8)}, locktable.LeaseMax
+		a.LeaseID, a.LeaseTTL = session.ID{9, byte(w.seq), byte(w.seq >> 8)}, locktable.MaxLeaseTTL
 	}
 	return w.acquire(t, &claim{req: a, index: w.index + 1})
 }
 
-func (w *nestedWorkload) request(ref session.Life) locktable.Request {
+func (w *nestedWorkload) request(ref session.Ref) locktable.Request {
 	w.seq++
 	return locktable.Request{Session: ref, Seq: w.seq, Acked: w.seq - 1}
 }

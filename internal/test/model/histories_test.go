@@ -66,8 +66,8 @@ type history struct {
 
 	index, term uint64
 	clock       time.Duration
-	sessions    []session.Life
-	seqs        map[session.Life]uint64
+	sessions    []session.Ref
+	seqs        map[session.Ref]uint64
 	tokens      []uint64 // granted tokens, preceded by 0
 	commands    []locktable.Command
 	counts      map[string]int // occurrences of each result code, effect and scenario
@@ -78,10 +78,10 @@ var names = []string{"a", "b", "c"}
 func newHistory(t *rapid.T) *history {
 	h := &history{
 		table: locktable.NewTable(), model: model.New(), term: 1,
-		sessions: []session.Life{{}}, seqs: map[session.Life]uint64{}, tokens: []uint64{0},
+		sessions: []session.Ref{{}}, seqs: map[session.Ref]uint64{}, tokens: []uint64{0},
 	}
 	h.apply(t, &locktable.Incarnate{Incarnation: [16]byte{1}, Seed: 1000})
-	const newest = locktable.VersionMax
+	const newest = locktable.MaxVersion
 	if v := pick(t, "version", []uint64{1, 1, locktable.VersionAccounts, newest, newest, newest, newest}); v > 1 {
 		h.apply(t, &locktable.Upgrade{Term: h.term, Version: v})
 	}
@@ -144,7 +144,7 @@ func (h *history) randomCommand(t *rapid.T) locktable.Command {
 	case n < 15:
 		return &locktable.Tick{Term: h.randomTerm(t)}
 	case n < 16 && roll(t, "upgrade", 4) == 0:
-		return &locktable.Upgrade{Term: h.randomTerm(t), Version: 1 + uint64(roll(t, "version", locktable.VersionMax))}
+		return &locktable.Upgrade{Term: h.randomTerm(t), Version: 1 + uint64(roll(t, "version", locktable.MaxVersion))}
 	case n < 16:
 		embargo := pick(t, "pause", []time.Duration{-1, 0, time.Second})
 		return &locktable.Incarnate{
@@ -206,7 +206,7 @@ func (h *history) maybeSetAccount(t *rapid.T, cmd locktable.Command) {
 func (h *history) open(t *rapid.T) locktable.Command {
 	return &locktable.Open{
 		ID:    session.ID{15: byte((1 + roll(t, "id", 31)) % 4)}, // includes the zero ID
-		TTL:   pick(t, "ttl", []time.Duration{time.Second, 15 * time.Second, session.TTLMax}),
+		TTL:   pick(t, "ttl", []time.Duration{time.Second, 15 * time.Second, session.MaxTTL}),
 		Grace: pick(t, "grace", []time.Duration{0, 0, time.Second}),
 	}
 }
@@ -246,7 +246,7 @@ func (h *history) acquire(t *rapid.T, req locktable.Request) *locktable.Acquire 
 	case 4:
 		a.Value = []byte{1, 2}
 	}
-	if roll(t, "advanced options", 30) > 0 == (h.model.Version() >= locktable.VersionSteering) {
+	if roll(t, "advanced options", 30) > 0 == (h.model.Version() >= locktable.VersionBreak) {
 		h.addAdvancedOptions(t, a)
 	}
 	h.addMinHold(t, a)
@@ -258,7 +258,7 @@ func (h *history) acquire(t *rapid.T, req locktable.Request) *locktable.Acquire 
 // but some repeat or skip numbers.
 func (h *history) request(t *rapid.T) locktable.Request { return h.requestFor(t, h.randomSession(t)) }
 
-func (h *history) requestFor(t *rapid.T, ref session.Life) locktable.Request {
+func (h *history) requestFor(t *rapid.T, ref session.Ref) locktable.Request {
 	seq := h.seqs[ref] + 1
 	if roll(t, "jump", 8) == 0 {
 		seq = rapid.Uint64Range(max(seq, 4)-3, seq+2).Draw(t, "seq")
@@ -271,7 +271,7 @@ func (h *history) requestFor(t *rapid.T, ref session.Life) locktable.Request {
 		req.Seen = append(req.Seen, seq-min(seq, rapid.Uint64Range(0, 6).Draw(t, "seen offset")))
 	}
 	if roll(t, "far", 61) == 60 {
-		req.Seq += session.WindowMax
+		req.Seq += session.MaxWindow
 	} else {
 		h.seqs[ref] = max(h.seqs[ref], seq)
 	}
@@ -279,8 +279,8 @@ func (h *history) requestFor(t *rapid.T, ref session.Life) locktable.Request {
 }
 
 // randomSession returns a random session, usually a live one.
-func (h *history) randomSession(t *rapid.T) session.Life {
-	live := slices.Collect(h.model.Lives())
+func (h *history) randomSession(t *rapid.T) session.Ref {
+	live := slices.Collect(h.model.LiveParams())
 	if len(live) == 0 || roll(t, "any session", 12) == 11 {
 		return pick(t, "session", h.sessions)
 	}
@@ -361,7 +361,7 @@ func (h *history) record(reply locktable.Reply, effects []locktable.Effect) {
 var effectNames = map[locktable.EffectKind]string{
 	locktable.Opened:         "opened",
 	locktable.Ended:          "ended",
-	locktable.WaitOver:       "wait ended",
+	locktable.WaitEnded:      "wait ended",
 	locktable.Revoked:        "revoked",
 	locktable.Changed:        "changed",
 	locktable.Breaking:       "breaking",
@@ -394,10 +394,10 @@ func (h *history) compare(t *rapid.T, desc entry) {
 		t.Fatalf("%v: got clock %v and counter %d, want %v and %d",
 			desc, h.table.Clock(), h.table.Counter(), h.model.Clock(), h.model.Counter())
 	}
-	if got, want := slices.Collect(h.table.Lives()), slices.Collect(h.model.Lives()); !slices.Equal(got, want) {
+	if got, want := slices.Collect(h.table.LiveSessions()), slices.Collect(h.model.LiveParams()); !slices.Equal(got, want) {
 		t.Fatalf("%v: sessions differ (-model +table):\n%s", desc, diff(want, got))
 	}
-	for s := range h.model.Lives() {
+	for s := range h.model.LiveParams() {
 		got, want := slices.Collect(h.table.Revocations(s.Life.ID)), h.model.Revocations(s.Life.ID)
 		if !slices.Equal(got, want) {
 			t.Fatalf("%v: revocations differ (-model +table):\n%s", desc, diff(want, got))

@@ -9,10 +9,10 @@ import (
 
 // endSeverity lists the end reasons from least to most severe. A grant of several locks reports the
 // most severe reason among their previous holds.
-var endSeverity = []locktable.How{
+var endSeverity = []locktable.EndReason{
 	locktable.NotEnded,
 	locktable.Released,
-	locktable.HandedOn,
+	locktable.HandedOver,
 	locktable.Closed,
 	locktable.Broken,
 	locktable.Expired,
@@ -92,7 +92,7 @@ func (m *Model) newHold(s *sessionState, a *locktable.Acquire) *hold {
 // resolveWaiter ends a wait with the outcome r. The Behind and Slot fields appear in the effect but
 // are not stored.
 func (m *Model) resolveWaiter(w *waiter, r locktable.Reply) {
-	m.emit(locktable.Effect{Kind: locktable.WaitOver, Session: w.session.Life, Seq: w.seq, Reply: r})
+	m.emit(locktable.Effect{Kind: locktable.WaitEnded, Session: w.session.Life, Seq: w.seq, Reply: r})
 	r.Behind, r.Slot = 0, 0
 	w.outcome = r
 }
@@ -116,7 +116,7 @@ func (m *Model) newestToken(l *lock) uint64 {
 
 // endHold ends h as of the cluster time at. After an abnormal end, the hold stays in place without
 // a holder until its lock-delay has passed.
-func (m *Model) endHold(h *hold, reason locktable.How, at time.Duration) {
+func (m *Model) endHold(h *hold, reason locktable.EndReason, at time.Duration) {
 	if m.retain(h, reason, at) {
 		return
 	}
@@ -156,7 +156,7 @@ func (m *Model) removeHold(h *hold) {
 	}
 }
 
-func (m *Model) emitRevoked(h *hold, reason locktable.How) {
+func (m *Model) emitRevoked(h *hold, reason locktable.EndReason) {
 	for _, name := range h.names {
 		m.emit(locktable.Effect{
 			Kind: locktable.Revoked, Session: h.sessionRef(), Name: name, Token: h.token, How: reason,

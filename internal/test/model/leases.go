@@ -9,7 +9,7 @@ import (
 )
 
 func validLeaseTTL(ttl time.Duration) bool {
-	return ttl >= locktable.LeaseMin && ttl <= locktable.LeaseMax
+	return ttl >= locktable.MinLeaseTTL && ttl <= locktable.MaxLeaseTTL
 }
 
 // findLease returns the valid lease with the given name, ID and token, or nil.
@@ -62,11 +62,11 @@ func (m *Model) releaseLease(cmd *locktable.ReleaseLease) locktable.Reply {
 }
 
 func (m *Model) takeLease(cmd *locktable.TakeLease) locktable.Reply {
-	if !validLeaseTTL(cmd.TTL) || len(cmd.Metadata) > session.MetadataMax || cmd.NewID == cmd.ID ||
+	if !validLeaseTTL(cmd.TTL) || len(cmd.Metadata) > session.MaxMetadata || cmd.NewID == cmd.ID ||
 		cmd.NewID == (session.ID{}) || cmd.Token == 0 {
 		return locktable.Reply{Code: locktable.Invalid}
 	}
-	previous := locktable.Ending{How: locktable.HandedOn, Token: cmd.Token}
+	previous := locktable.Ending{How: locktable.HandedOver, Token: cmd.Token}
 	old := m.findLease(cmd.Name, cmd.ID, cmd.Token)
 	switch {
 	case old == nil:
@@ -84,7 +84,7 @@ func (m *Model) takeLease(cmd *locktable.TakeLease) locktable.Reply {
 			return locktable.Reply{Code: locktable.HoldQuota}
 		}
 	}
-	m.emitRevoked(old, locktable.HandedOn)
+	m.emitRevoked(old, locktable.HandedOver)
 	m.removeHold(old)
 	for _, name := range old.names {
 		m.locks[name].lastEnd = previous

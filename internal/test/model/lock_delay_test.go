@@ -25,11 +25,11 @@ func TestLockDelaysEndingTogether(t *testing.T) {
 		}
 		return applied
 	}
-	open := func(id byte) session.Life {
+	open := func(id byte) session.Ref {
 		reply := apply(0, &locktable.Open{ID: session.ID{id}, TTL: time.Second}).Reply
-		return session.Life{ID: session.ID{id}, Index: reply.Index}
+		return session.Ref{ID: session.ID{id}, Index: reply.Index}
 	}
-	acquire := func(ref session.Life, wait, delay time.Duration, names ...string) locktable.Command {
+	acquire := func(ref session.Ref, wait, delay time.Duration, names ...string) locktable.Command {
 		return &locktable.Acquire{
 			Request: locktable.Request{
 				Session: ref,
@@ -44,7 +44,7 @@ func TestLockDelaysEndingTogether(t *testing.T) {
 	first, second, third := open(1), open(2), open(3)
 	apply(0, acquire(first, 0, time.Second, "a"))
 	last := apply(0, acquire(second, 0, time.Second, "b")).Reply.Token
-	apply(10*time.Second, &locktable.Expire{Term: 1, Lives: []session.Life{first, second}})
+	apply(10*time.Second, &locktable.Expire{Term: 1, Lives: []session.Ref{first, second}})
 	apply(10*time.Second, acquire(third, locktable.Forever, 0, "b", "a"))
 	effects := apply(20*time.Second, &locktable.Tick{Term: 1}).Effects
 	granted := effects[len(effects)-1].Reply

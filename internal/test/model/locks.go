@@ -29,7 +29,7 @@ func (m *Model) blocks(h *hold) bool {
 	}
 }
 
-func isAbnormal(reason locktable.How) bool {
+func isAbnormal(reason locktable.EndReason) bool {
 	return reason == locktable.Expired || reason == locktable.Forgotten || reason == locktable.Broken
 }
 

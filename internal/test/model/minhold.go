@@ -35,12 +35,12 @@ func (h *hold) blockedUntil() time.Duration {
 
 // retain converts an ending session hold into a lease if its minimum hold time outlasts its
 // lock-delay. It reports whether the hold was converted.
-func (m *Model) retain(h *hold, reason locktable.How, at time.Duration) bool {
+func (m *Model) retain(h *hold, reason locktable.EndReason, at time.Duration) bool {
 	switch {
 	case h.session == nil,
 		h.broken != nil,
 		reason == locktable.Broken,
-		reason == locktable.HandedOn,
+		reason == locktable.HandedOver,
 		h.minUntil <= m.now:
 		return false
 	case !isAbnormal(reason):

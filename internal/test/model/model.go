@@ -33,16 +33,16 @@ type Model struct {
 
 // sessionState is the state of a session.
 type sessionState struct {
-	session.Terms
+	session.Params
 	acked       uint64
 	results     map[uint64]result
 	holds       map[uint64]*hold   // by token
 	waiters     map[uint64]*waiter // by sequence number; kept until acknowledged
 	revocations []locktable.Revocation
 	account     string
-	endReason   locktable.How // NotEnded while the session is live
-	endedAt     time.Duration // cluster time of the end
-	endIndex    uint64        // log index of the end
+	endReason   locktable.EndReason // NotEnded while the session is live
+	endedAt     time.Duration       // cluster time of the end
+	endIndex    uint64              // log index of the end
 }
 
 // result is the stored reply to a request.
@@ -78,7 +78,7 @@ type hold struct {
 	account      string        // set for leases only
 	until        time.Duration // end of the lease or lock-delay
 	takenFrom    uint64
-	delayReason  locktable.How // end reason, if only the lock-delay remains
+	delayReason  locktable.EndReason // end reason, if only the lock-delay remains
 	value        []byte
 	count        int // number of slots
 	// slots lists the slot numbers in each lock. Holds granted before cluster version 3 have none.
@@ -89,7 +89,7 @@ type hold struct {
 	minUntil  time.Duration // end of a session hold's minimum hold time
 	// retainedAs is the end reason of the original session hold if this lease only enforces its
 	// minimum hold time.
-	retainedAs locktable.How
+	retainedAs locktable.EndReason
 }
 
 // waiter is a queued acquire request.
@@ -151,11 +151,11 @@ func (m *Model) Apply(
 	m.clock = max(m.clock, stamp)
 	m.fireDue()
 	reply := locktable.Reply{Code: locktable.Invalid}
-	supported := m.version >= locktable.VersionSteering || !needsVersion3(cmd)
+	supported := m.version >= locktable.VersionBreak || !needsVersion3(cmd)
 	if a, ok := cmd.(*locktable.Acquire); ok && a.MinHold > 0 && m.version < locktable.VersionMinHold {
 		supported = false
 	}
-	if supported && (m.version >= locktable.VersionAccounts || locktable.Needs(cmd) < locktable.VersionAccounts) {
+	if supported && (m.version >= locktable.VersionAccounts || locktable.RequiredVersion(cmd) < locktable.VersionAccounts) {
 		reply = m.execute(cmd)
 	}
 	if reply.Index == 0 {

@@ -21,7 +21,7 @@ func (m *Model) startRequest(cmd *locktable.Request, key ...any) (s *sessionStat
 	if s = m.findSession(cmd.Session); s == nil {
 		return nil, locktable.Reply{Code: locktable.SessionUnknown}, false
 	}
-	for seq := s.acked + 1; seq <= min(cmd.Acked, s.acked+session.WindowMax); seq++ {
+	for seq := s.acked + 1; seq <= min(cmd.Acked, s.acked+session.MaxWindow); seq++ {
 		delete(s.results, seq)
 	}
 	s.acked = max(s.acked, cmd.Acked)
@@ -47,7 +47,7 @@ func (m *Model) checkSeq(s *sessionState, seq uint64) (reply locktable.Reply, ru
 	// A stored Queued reply without a waiter means that the outcome was acknowledged.
 	case seq <= s.acked, result.reply.Code == locktable.Queued:
 		return locktable.Reply{Code: locktable.Stale}, false
-	case seq-s.acked > session.WindowMax:
+	case seq-s.acked > session.MaxWindow:
 		return locktable.Reply{Code: locktable.WindowFull}, false
 	}
 	return result.reply, !duplicate
@@ -139,7 +139,7 @@ func (m *Model) acquire(a *locktable.Acquire) locktable.Reply {
 }
 
 func validName(name string) bool {
-	return name != "" && len(name) <= locktable.NameMax && utf8.ValidString(name) &&
+	return name != "" && len(name) <= locktable.MaxNameLen && utf8.ValidString(name) &&
 		!strings.ContainsFunc(name, unicode.IsControl)
 }
 
@@ -151,20 +151,20 @@ func wellFormed(a *locktable.Acquire) bool {
 	}
 	slots, lease := a.Mode == locktable.Slot, a.LeaseTTL != 0
 	switch {
-	case len(a.Names) == 0, a.Seq == 0, a.Delay > locktable.DelayMax,
-		a.Wait > locktable.WaitMax && a.Wait != locktable.Forever:
+	case len(a.Names) == 0, a.Seq == 0, a.Delay > locktable.MaxLockDelay,
+		a.Wait > locktable.MaxWait && a.Wait != locktable.Forever:
 		return false
 	case a.Mode < locktable.Exclusive || a.Mode > locktable.Slot, slots != (a.Limit > 0),
-		a.Limit > locktable.SlotsMax, a.Count > min(a.Limit, locktable.CountMax):
+		a.Limit > locktable.MaxSlots, a.Count > min(a.Limit, locktable.MaxCount):
 		return false
-	case a.MinHold > locktable.MinHoldMax, lease && a.MinHold > 0:
+	case a.MinHold > locktable.MaxMinHold, lease && a.MinHold > 0:
 		return false
 	case lease && (!validLeaseTTL(a.LeaseTTL) || a.LeaseID == session.ID{}),
 		a.Reentrant && (len(a.Names) > 1 || lease || slots):
 		return false
 	}
-	return len(a.Value) <= locktable.ValueMax && len(a.Metadata) <= session.MetadataMax &&
-		a.Priority <= locktable.PriorityMax
+	return len(a.Value) <= locktable.MaxValueLen && len(a.Metadata) <= session.MaxMetadata &&
+		a.Priority <= locktable.MaxPriority
 }
 
 // immediateReply returns the reply to an acquire request that needs neither a new grant nor a wait:
@@ -201,7 +201,7 @@ func (m *Model) immediateReply(s *sessionState, a *locktable.Acquire) (locktable
 				return locktable.Reply{Code: locktable.AlreadyHeld}, true
 			}
 		}
-		if records >= locktable.RecordsPerNameMax {
+		if records >= locktable.MaxRecordsPerName {
 			return locktable.Reply{Code: locktable.TooManyHere}, true
 		}
 	}
@@ -332,7 +332,7 @@ func (m *Model) storeCanceled(s *sessionState, seq, token uint64) locktable.Repl
 }
 
 func (m *Model) setValue(cmd *locktable.SetValue) locktable.Reply {
-	if len(cmd.Value) > locktable.ValueMax {
+	if len(cmd.Value) > locktable.MaxValueLen {
 		return locktable.Reply{Code: locktable.Invalid}
 	}
 	s, reply, run := m.startRequest(&cmd.Request, "set value", cmd.Token, cmd.Name)

@@ -8,7 +8,7 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-func (m *Model) findSession(ref session.Life) *sessionState {
+func (m *Model) findSession(ref session.Ref) *sessionState {
 	if s := m.sessions[ref.ID]; s != nil && s.Life == ref {
 		return s
 	}
@@ -44,9 +44,9 @@ func (s *sessionState) onlyWaits() bool {
 }
 
 func (m *Model) open(c *locktable.Open) locktable.Reply {
-	if c.TTL < session.TTLMin || c.TTL > session.TTLMax ||
-		c.Grace != 0 && (c.Grace < session.TTLMin || c.Grace > c.TTL) ||
-		len(c.Metadata) > session.MetadataMax || m.version > 1 && c.ID == (session.ID{}) {
+	if c.TTL < session.MinTTL || c.TTL > session.MaxTTL ||
+		c.Grace != 0 && (c.Grace < session.MinTTL || c.Grace > c.TTL) ||
+		len(c.Metadata) > session.MaxMetadata || m.version > 1 && c.ID == (session.ID{}) {
 		return locktable.Reply{Code: locktable.Invalid}
 	}
 	s := m.sessions[c.ID]
@@ -57,7 +57,7 @@ func (m *Model) open(c *locktable.Open) locktable.Reply {
 			}
 		}
 		s = &sessionState{
-			Terms:   session.Terms{Life: session.Life{ID: c.ID, Index: m.index}, TTL: c.TTL, Grace: c.Grace},
+			Params:  session.Params{Life: session.Ref{ID: c.ID, Index: m.index}, TTL: c.TTL, Grace: c.Grace},
 			results: map[uint64]result{}, holds: map[uint64]*hold{}, waiters: map[uint64]*waiter{},
 		}
 		m.assignAccount(s, c.For)
@@ -69,7 +69,7 @@ func (m *Model) open(c *locktable.Open) locktable.Reply {
 
 // endSession marks s as ended. Its holds and waiters become invalid immediately, but remain in
 // place until they are cleaned up.
-func (m *Model) endSession(s *sessionState, reason locktable.How) {
+func (m *Model) endSession(s *sessionState, reason locktable.EndReason) {
 	s.endReason, s.endedAt, s.endIndex = reason, m.clock, m.index
 	delete(m.sessions, s.Life.ID)
 	m.endedSessions = append(m.endedSessions, s)
@@ -135,13 +135,13 @@ func (m *Model) incarnate(c *locktable.Incarnate) locktable.Reply {
 	if !first && !c.Exact {
 		seed = max(seed, m.counter+1<<42)
 	}
-	if seed > locktable.SeedMax {
+	if seed > locktable.MaxSeed {
 		return locktable.Reply{Code: locktable.Invalid}
 	}
 	if !first {
 		embargo := c.Wait
 		if embargo < 0 {
-			embargo = locktable.EmbargoMin
+			embargo = locktable.MinEmbargo
 			for _, s := range m.sessions {
 				embargo = max(embargo, s.TTL)
 			}
@@ -157,7 +157,7 @@ func (m *Model) incarnate(c *locktable.Incarnate) locktable.Reply {
 	for _, s := range m.endedSessions {
 		s.endedAt, s.endIndex = m.clock, m.index
 	}
-	for params := range m.Lives() {
+	for params := range m.LiveParams() {
 		m.endSession(m.sessions[params.Life.ID], locktable.Forgotten)
 	}
 	return locktable.Reply{Code: locktable.OK, Token: m.counter}

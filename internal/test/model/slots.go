@@ -9,7 +9,7 @@ import (
 // assignSlots assigns the lowest free slot numbers of l to h. The hold keeps them until it is
 // removed.
 func (m *Model) assignSlots(h *hold, l *lock) {
-	if m.version < locktable.VersionSteering || h.mode != locktable.Slot {
+	if m.version < locktable.VersionBreak || h.mode != locktable.Slot {
 		return
 	}
 	if h.slots == nil {
@@ -31,7 +31,7 @@ func (h *hold) slot() uint32 {
 }
 
 func (m *Model) setSlots(cmd *locktable.SetSlots) locktable.Reply {
-	if !validName(cmd.Name) || cmd.Limit > locktable.SlotsMax {
+	if !validName(cmd.Name) || cmd.Limit > locktable.MaxSlots {
 		return locktable.Reply{Code: locktable.Invalid}
 	}
 	m.cleanUp(cmd.Name)

@@ -22,12 +22,12 @@ func (m *Model) Counter() uint64 { return m.counter }
 
 // LiveParams returns an iterator over the parameters of the live sessions, in the order in which
 // they were opened.
-func (m *Model) Lives() iter.Seq[session.Terms] {
+func (m *Model) LiveParams() iter.Seq[session.Params] {
 	live := slices.SortedFunc(maps.Values(m.sessions),
 		func(a, b *sessionState) int { return cmp.Compare(a.Life.Index, b.Life.Index) })
-	return func(yield func(session.Terms) bool) {
+	return func(yield func(session.Params) bool) {
 		for _, s := range live {
-			if !yield(s.Terms) {
+			if !yield(s.Params) {
 				return
 			}
 		}
@@ -129,7 +129,7 @@ func (m *Model) CheckToken(name string, token uint64) locktable.Validity {
 	case h != nil && m.valid(h):
 		return locktable.Valid
 	case m.locks[name] != nil && m.newestToken(m.locks[name]) != 0:
-		return locktable.Past
+		return locktable.StaleToken
 	default:
 		return locktable.Free
 	}

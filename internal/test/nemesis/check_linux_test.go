@@ -26,7 +26,7 @@ func minOperationsByKind() map[checker.Kind]int64 {
 		checker.Acquire:  800,
 		checker.Release:  600,
 		checker.Renew:    10,
-		checker.HandOn:   10,
+		checker.HandOver: 10,
 		checker.SetValue: 20,
 		checker.Query:    50,
 		checker.Write:    minWrites,
@@ -35,7 +35,7 @@ func minOperationsByKind() map[checker.Kind]int64 {
 
 // checkHistory runs the checker on the histories and audit files in dir. The options function
 // receives the names of the recording processes and returns the checker's options.
-func checkHistory(dir string, options func(processes []string) checker.Options) (*checker.Verdict, error) {
+func checkHistory(dir string, options func(processes []string) checker.Options) (*checker.Result, error) {
 	files, err := filepath.Glob(filepath.Join(dir, "history-*"))
 	if err != nil {
 		return nil, err
@@ -93,7 +93,7 @@ func (p plan) checkerOptions(processes []string, hits map[faultKind]int64) check
 }
 
 // checkScenario runs the checker on the recorded files of a scenario.
-func checkScenario(dir string, p plan, hits map[faultKind]int64) (*checker.Verdict, error) {
+func checkScenario(dir string, p plan, hits map[faultKind]int64) (*checker.Result, error) {
 	return checkHistory(dir, func(processes []string) checker.Options { return p.checkerOptions(processes, hits) })
 }
 

@@ -61,7 +61,7 @@ func (a *actor) recordValidity(h *hold) {
 	a.clockMu.RLock()
 	defer a.clockMu.RUnlock()
 	if h.ctx.Err() == nil {
-		a.recorder.Believes(h, h.keys...)
+		a.recorder.NoteHeld(h, h.keys...)
 	}
 }
 

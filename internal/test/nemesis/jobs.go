@@ -172,7 +172,7 @@ func (a *actor) query(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, a.randomTimeout())
 	defer cancel()
 	pending := a.recorder.Begin(checker.Operation{Kind: checker.Query, Keys: []string{key}})
-	info, err := a.client.Get(ctx, key, client.Most(1000))
+	info, err := a.client.Get(ctx, key, client.Limit(1000))
 	switch {
 	case errors.Is(err, client.ErrNotFound):
 		pending.End(checker.OK, "", nil)
@@ -182,7 +182,7 @@ func (a *actor) query(ctx context.Context) {
 		pending.End(checker.OK, "", func(op *checker.Operation) {
 			op.Index = info.Index
 			for _, h := range info.Holders {
-				if h.Ended == client.HowUnknown {
+				if h.Ended == client.EndUnknown {
 					op.Token = max(op.Token, h.Token)
 				}
 			}
@@ -230,7 +230,7 @@ func (a *actor) increment(ctx context.Context, h *hold, key string) {
 	pending := a.recorder.Begin(checker.Operation{Kind: checker.Write, Keys: []string{key}, Token: h.token})
 	read, err := a.register.do(ctx, req)
 	if err != nil || read.Stale {
-		pending.End(checker.Refused, fmt.Sprintf("read failed: %v, stale %t", err, read.Stale), nil)
+		pending.End(checker.Rejected, fmt.Sprintf("read failed: %v, stale %t", err, read.Stale), nil)
 		return
 	}
 	thinkTime := a.config.ThinkTime
@@ -239,7 +239,7 @@ func (a *actor) increment(ctx context.Context, h *hold, key string) {
 	}
 	sleep(ctx, thinkTime)
 	if skipCheck := a.config.SkipLockCheck || a.rng.IntN(2) == 0; !skipCheck && h.ctx.Err() != nil {
-		pending.End(checker.Refused, "lock lost", nil)
+		pending.End(checker.Rejected, "lock lost", nil)
 		return
 	}
 	req.Write, req.Value = true, read.Value+1
@@ -249,7 +249,7 @@ func (a *actor) increment(ctx context.Context, h *hold, key string) {
 	case err != nil:
 		outcome, reason = checker.Unknown, err.Error()
 	case written.Stale:
-		outcome, reason = checker.Refused, "stale"
+		outcome, reason = checker.Rejected, "stale"
 	}
 	pending.End(outcome, reason, func(op *checker.Operation) { op.Before, op.Order = read.Value, written.Order })
 }

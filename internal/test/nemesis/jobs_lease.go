@@ -82,9 +82,9 @@ func (a *actor) takeOver(ctx context.Context, l *client.Lease, h *hold) *hold {
 	defer cancel()
 	defer a.holds.Delete(h)
 	pending := a.recorder.Begin(checker.Operation{
-		Kind: checker.HandOn, Keys: h.keys, Mode: checker.Exclusive, Lease: true, Before: h.token,
+		Kind: checker.HandOver, Keys: h.keys, Mode: checker.Exclusive, Lease: true, Before: h.token,
 	})
-	next, err := l.HandOn(ctx, leaseTTL)
+	next, err := l.TakeOver(ctx, leaseTTL)
 	if err != nil {
 		pending.Done(err)
 		return nil

@@ -30,7 +30,7 @@ func requireNemesis(t *testing.T) {
 	if os.Getenv("LOCKD_NEMESIS") == "" {
 		t.Skip("LOCKD_NEMESIS is not set: run make soak SUITE=nemesis")
 	}
-	netlab.Need(t)
+	netlab.RequireRoot(t)
 	if !clockskew.Enabled {
 		t.Fatal("clock faults need the clockskew tag and overlay: run make soak SUITE=nemesis")
 	}
@@ -164,7 +164,7 @@ func TestNemesisRecheck(t *testing.T) {
 }
 
 // report checks for lost updates, logs the scenario's statistics and adds them to the totals.
-func (tb *testbed) report(result *checker.Verdict, run *planRunner, total *totals) {
+func (tb *testbed) report(result *checker.Result, run *planRunner, total *totals) {
 	tb.t.Helper()
 	writes, lost, stale := tb.registers.stats()
 	if lost != 0 {
@@ -180,6 +180,6 @@ func (tb *testbed) report(result *checker.Verdict, run *planRunner, total *total
 	tb.t.Logf("%v: %d operations, %d unknown (%d applied), %d grants, %d writes, %d stale requests rejected; "+
 		"%d entries, %d responses compared, %d expiries, %d locks searched, %d searches too long; fault hits: %v",
 		time.Since(tb.startTime).Round(time.Second), result.Operations, result.Unknown,
-		result.Happened, result.Grants, writes, stale, result.Entries, result.Answers, result.Expiries,
+		result.UnackedApplied, result.Grants, writes, stale, result.Entries, result.Responses, result.Expiries,
 		result.Searched, result.TooLong, run.hits)
 }

@@ -38,7 +38,7 @@ func (n *network) addFault(
 	nf := &networkFault{links, change}
 	total := func() (packets int64) {
 		for _, l := range links {
-			packets += count(n.lab.Between(l.from, l.to))
+			packets += count(n.lab.LinkStats(l.from, l.to))
 		}
 		return packets
 	}
@@ -135,7 +135,7 @@ func (tb *testbed) degradeLinks(f fault) (func() int64, error) {
 			config.Jitter = config.Delay / 2
 		})
 	case duplicate:
-		return inject(func(s netlab.Stats) int64 { return s.Doubled },
+		return inject(func(s netlab.Stats) int64 { return s.Duplicated },
 			func(config *netlab.Link) { config.Duplicate = scale(0.05, 0.5) })
 	case reorder:
 		return inject(func(s netlab.Stats) int64 { return s.Reordered },

@@ -61,7 +61,7 @@ type partitionTest struct {
 // clients must abandon their holds before the locks are granted again. The majority must make
 // progress, and the minority must rejoin without intervention.
 func TestHostPartition(t *testing.T) {
-	netlab.Need(t)
+	netlab.RequireRoot(t)
 	duration := minPartitionTime
 	if text := os.Getenv("LOCKD_PARTITION"); text != "" {
 		var err error
@@ -159,7 +159,7 @@ func (p *partitionTest) runCase(tc partitionCase) error {
 		outbound := slices.Contains(isolated, l.from)
 		return outbound && !tc.cutOutbound || !outbound && !tc.cutInbound
 	})
-	part := checker.Partition{Processes: []string{p.workers[0].config.Name}, Heard: !tc.cutInbound}
+	part := checker.Partition{Processes: []string{p.workers[0].config.Name}, OneWay: !tc.cutInbound}
 	for _, i := range nodes {
 		part.Nodes = append(part.Nodes, fmt.Sprintf("n%d", i+1))
 	}
@@ -190,7 +190,7 @@ func (p *partitionTest) isContended() bool {
 		if err != nil {
 			return false
 		}
-		info, err := p.reader.Get(ctx, l.Name, client.Most(1000))
+		info, err := p.reader.Get(ctx, l.Name, client.Limit(1000))
 		if err != nil {
 			continue // the lock is no longer in use
 		}
@@ -217,7 +217,7 @@ func (p *partitionTest) checkResults() {
 				Operations: 40 * rounds, Grants: 12 * rounds, Writes: 12 * rounds, Searched: 1, HandOvers: rounds / 2,
 				Kinds: map[checker.Kind]int64{checker.Acquire: 20 * rounds, checker.Release: 12 * rounds},
 			},
-			Faults: p.hits, Partitions: p.completed, Served: finalLockTimeout,
+			Faults: p.hits, Partitions: p.completed, RecoveryTimeout: finalLockTimeout,
 		}
 	})
 	if err != nil {
@@ -234,8 +234,8 @@ func (p *partitionTest) checkResults() {
 		tc := partitionCases()[i]
 		t.Logf("%s: minority: %d acquires, %d late grants, %d grants by the majority, %d expired holds "+
 			"(%d granted again, the first after %v); majority: %d grants; all served %v after healing",
-			tc.name, part.Tried, part.Late, part.News, part.Lost,
-			part.HandOvers, part.Soonest.Round(time.Millisecond), part.Grants, part.Served.Round(time.Millisecond))
+			tc.name, part.Attempts, part.LateGrants, part.ObservedGrants, part.Lost,
+			part.HandOvers, part.MinHandOverGap.Round(time.Millisecond), part.Grants, part.RecoveryTime.Round(time.Millisecond))
 	}
 	t.Logf("%d operations, %d unknown, %d grants, %d writes, %d stale requests rejected; "+
 		"%d entries, %d expiries, %d locks searched, %d searches too long",

@@ -101,11 +101,11 @@ func newTestbed(t testing.TB, dir string, seed uint64, fenced bool, configure fu
 // startNodes starts the nodes. If relays is true, the leader replicates via relays.
 func (tb *testbed) startNodes(relays bool) {
 	tb.t.Helper()
-	var placements []testcluster.Place
+	var placements []testcluster.Placement
 	for i := range clusterSize {
 		disk := testdisk.Ext4(tb.t, diskSizeMB)
 		tb.disks = append(tb.disks, disk)
-		placements = append(placements, testcluster.Place{
+		placements = append(placements, testcluster.Placement{
 			Dir: disk.Dir, Host: tb.lab.Addr(i).String(), Log: filepath.Join(tb.dir, fmt.Sprintf("n%d.log", i+1)),
 			Command: func(ctx context.Context, name string, args ...string) *exec.Cmd {
 				cmd := tb.lab.Command(ctx, i, name, args...)

@@ -31,7 +31,7 @@ type Lab struct {
 }
 
 // RequireRoot skips the test unless LOCKD_ROOT=1 or CI=true is set.
-func Need(t testing.TB) {
+func RequireRoot(t testing.TB) {
 	t.Helper()
 	if os.Getenv("LOCKD_ROOT") != "1" && os.Getenv("CI") != "true" {
 		t.Skip("creating network namespaces requires root; set LOCKD_ROOT=1")
@@ -42,7 +42,7 @@ func Need(t testing.TB) {
 // created or its switch fails.
 func New(t testing.TB, n int, seed uint64) *Lab {
 	t.Helper()
-	Need(t)
+	RequireRoot(t)
 	l, err := Open(n, seed)
 	if err != nil {
 		t.Fatal(err)
@@ -152,7 +152,7 @@ func (l *Lab) Addr(i int) netip.Addr { return l.hosts[i].address }
 
 // RunIn calls f on a thread in host i and returns its error. Sockets and processes that f creates
 // belong to the host.
-func (l *Lab) In(i int, f func() error) error { return l.hosts[i].runIn(f) }
+func (l *Lab) RunIn(i int, f func() error) error { return l.hosts[i].runIn(f) }
 
 // Command is like exec.CommandContext, but runs the program in host i. The command's PID is that of
 // the named program. Closing the lab kills the command. To exit when the test process is killed,
@@ -172,7 +172,7 @@ func (l *Lab) Dial(i int) func(ctx context.Context, address string) (net.Conn, e
 		if _, err := netip.ParseAddrPort(address); err != nil {
 			return nil, fmt.Errorf("dial from host %d: %w", i, err)
 		}
-		dialErr := l.In(i, func() error {
+		dialErr := l.RunIn(i, func() error {
 			conn, err = new(net.Dialer).DialContext(ctx, "tcp4", address)
 			return err
 		})
@@ -182,7 +182,7 @@ func (l *Lab) Dial(i int) func(ctx context.Context, address string) (net.Conn, e
 
 // Listen listens for TCP connections in host i.
 func (l *Lab) Listen(i int, address string) (listener net.Listener, err error) {
-	err = l.In(i, func() (err error) {
+	err = l.RunIn(i, func() (err error) {
 		ctx := context.Background() //nolint:forbidigo // the caller closes the listener
 		listener, err = new(net.ListenConfig).Listen(ctx, "tcp4", address)
 		return err
@@ -225,7 +225,7 @@ func (l *Lab) Heal() {
 }
 
 // LinkStats returns the counters of one direction between two hosts.
-func (l *Lab) Between(from, to int) Stats { return l.links[from][to].readStats() }
+func (l *Lab) LinkStats(from, to int) Stats { return l.links[from][to].readStats() }
 
 // Stats returns the sum of the counters of all links. Tests use it to verify that a fault had an
 // effect.
@@ -234,7 +234,7 @@ func (l *Lab) Stats() Stats {
 	for from := range l.hosts {
 		for to := range l.hosts {
 			if from != to {
-				total.add(l.Between(from, to))
+				total.add(l.LinkStats(from, to))
 			}
 		}
 	}

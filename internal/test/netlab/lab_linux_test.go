@@ -65,7 +65,7 @@ func connect(t testing.TB, lab *netlab.Lab) (client, server net.Conn) {
 func listenUDP(t *testing.T, lab *netlab.Lab, i int) *net.UDPConn {
 	t.Helper()
 	var c *net.UDPConn
-	err := lab.In(i, func() (err error) {
+	err := lab.RunIn(i, func() (err error) {
 		c, err = net.ListenUDP("udp4", &net.UDPAddr{IP: lab.Addr(i).AsSlice(), Port: port})
 		return err
 	})
@@ -228,13 +228,13 @@ func TestCutOneWay(t *testing.T) {
 			t.Fatalf("open direction: got datagram %d, want %d", got, i)
 		}
 	}
-	eventually(t, "the cut link did not drop 50 packets", func() bool { return lab.Between(1, 0).Cut == 50 })
+	eventually(t, "the cut link did not drop 50 packets", func() bool { return lab.LinkStats(1, 0).Cut == 50 })
 	lab.Heal()
 	send(t, lab, conn1, 0, 99)
 	if i := receive(t, conn0); i != 99 {
 		t.Errorf("after Heal: got datagram %d, want 99", i)
 	}
-	if s := lab.Between(1, 0); s.Passed != 1 {
+	if s := lab.LinkStats(1, 0); s.Passed != 1 {
 		t.Errorf("got stats %+v, want 1 delivered packet", s)
 	}
 }
@@ -283,7 +283,7 @@ func TestLoss(t *testing.T) {
 	if received := exchange(t, lab, 1000); len(received) < 600 || len(received) > 800 || !slices.IsSorted(received) {
 		t.Errorf("received %d of 1000 datagrams, want 600 to 800 in order: %v", len(received), received)
 	}
-	if s := lab.Between(0, 1); s.Lost < 200 {
+	if s := lab.LinkStats(0, 1); s.Lost < 200 {
 		t.Errorf("got stats %+v, want at least 200 lost packets", s)
 	}
 }
@@ -323,7 +323,7 @@ func TestDelayAffectsOneLink(t *testing.T) {
 	lab.Set(0, 2, netlab.Link{Delay: 300 * time.Millisecond})
 	slow, fast, target := listenUDP(t, lab, 0), listenUDP(t, lab, 1), listenUDP(t, lab, 2)
 	send(t, lab, slow, 2, 1)
-	eventually(t, "the first datagram was not delayed", func() bool { return lab.Between(0, 2).Delayed == 1 })
+	eventually(t, "the first datagram was not delayed", func() bool { return lab.LinkStats(0, 2).Delayed == 1 })
 	send(t, lab, slow, 1, 2)
 	if receive(t, fast) != 2 {
 		t.Error("host 1 did not receive datagram 2")
@@ -373,7 +373,7 @@ func TestTransferOverFaultyLink(t *testing.T) {
 	if sent, received := transfer(t, client, server, 2<<20); !bytes.Equal(sent, received) {
 		t.Error("received data differs from sent data")
 	}
-	if s := lab.Between(0, 1); s.Corrupted == 0 || s.Doubled == 0 || s.Reordered == 0 || s.Lost == 0 {
+	if s := lab.LinkStats(0, 1); s.Corrupted == 0 || s.Duplicated == 0 || s.Reordered == 0 || s.Lost == 0 {
 		t.Errorf("got stats %+v, want every fault to affect a packet", s)
 	}
 	lab.Heal()
@@ -411,7 +411,7 @@ func TestRate(t *testing.T) {
 	if elapsed := time.Since(start); elapsed < 240*time.Millisecond {
 		t.Errorf("1 MiB at 4 MiB/s took %v, want at least 240ms", elapsed)
 	}
-	if s := lab.Between(0, 1); s.Delayed == 0 {
+	if s := lab.LinkStats(0, 1); s.Delayed == 0 {
 		t.Errorf("got stats %+v, want delayed packets", s)
 	}
 }
@@ -466,7 +466,7 @@ func TestHalfOpen(t *testing.T) {
 	lab.Split([]int{0}, []int{1})
 	kill()
 	_ = cmd.Wait() // the error only reports the signal
-	eventually(t, "the cut link did not drop the closing segment", func() bool { return lab.Between(1, 0).Cut > 0 })
+	eventually(t, "the cut link did not drop the closing segment", func() bool { return lab.LinkStats(1, 0).Cut > 0 })
 	if err := c.SetReadDeadline(time.Now().Add(50 * time.Millisecond)); err != nil {
 		t.Fatal(err)
 	}
@@ -510,7 +510,7 @@ func openLabFiles(t *testing.T) []string {
 }
 
 func TestCloseReleasesResources(t *testing.T) {
-	netlab.Need(t)
+	netlab.RequireRoot(t)
 	var cmd *exec.Cmd
 	t.Run("lab", func(t *testing.T) {
 		lab := netlab.New(t, 3, 1)

@@ -40,8 +40,8 @@ type Stats struct {
 	Cut           int64 // dropped because the link was cut
 	Lost          int64 // dropped because of Link.Loss
 	Overflowed    int64 // dropped because the queue was full
-	Refused       int64 // rejected by the destination's device
-	Doubled       int64
+	WriteErrors   int64 // rejected by the destination's device
+	Duplicated    int64
 	Reordered     int64
 	Corrupted     int64
 	Delayed       int64 // queued before delivery
@@ -54,8 +54,8 @@ func (s *Stats) add(o Stats) {
 	s.Cut += o.Cut
 	s.Lost += o.Lost
 	s.Overflowed += o.Overflowed
-	s.Refused += o.Refused
-	s.Doubled += o.Doubled
+	s.WriteErrors += o.WriteErrors
+	s.Duplicated += o.Duplicated
 	s.Reordered += o.Reordered
 	s.Corrupted += o.Corrupted
 	s.Delayed += o.Delayed
@@ -127,7 +127,7 @@ func (l *link) applyFaults(packet []byte, now time.Time) (immediate int) {
 	}
 	copies := 1
 	if l.chance(l.config.Duplicate) {
-		l.stats.Doubled++
+		l.stats.Duplicated++
 		copies++
 	}
 	for range copies {
@@ -214,7 +214,7 @@ func (l *link) countDelivered(packet []byte) {
 func (l *link) send(packet []byte) {
 	if err := l.write(packet); err != nil {
 		l.mu.Lock()
-		l.stats.Refused++
+		l.stats.WriteErrors++
 		l.mu.Unlock()
 	}
 }

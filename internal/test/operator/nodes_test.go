@@ -38,7 +38,7 @@ func (h *harness) transfer() bool {
 	}
 	wasSettled := h.settled
 	h.settled = false
-	if err := h.command(lockd.OrderTransfer, ""); err != nil && wasSettled {
+	if err := h.command(lockd.CommandTransfer, ""); err != nil && wasSettled {
 		h.abort("procedure incomplete", "transfer: %v", err)
 	}
 	return true

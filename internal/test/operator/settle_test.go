@@ -106,16 +106,16 @@ func (h *harness) removeLeftovers(wantVoters int) (pending string) {
 
 func (h *harness) removeMember(id string) error {
 	h.removed[id] = true
-	return h.command(lockd.OrderRemove, id)
+	return h.command(lockd.CommandRemove, id)
 }
 
 // command runs a "lockd cluster" command on a random member.
-func (h *harness) command(kind lockd.OrderKind, id string) (err error) {
+func (h *harness) command(kind lockd.CommandKind, id string) (err error) {
 	via := oneOf(h.rand, filter(h.machines, func(m *machine) bool { return m.reachable() && h.isMember(m) })...)
 	node := via.node
 	ctx, cancel := context.WithTimeout(h.t.Context(), 15*time.Second)
 	defer cancel()
-	h.await(func() { _, err = node.Order(ctx, lockd.Order{Kind: kind, Node: id}) })
+	h.await(func() { _, err = node.Execute(ctx, lockd.ClusterCommand{Kind: kind, Node: id}) })
 	h.trace("cluster %s %s on %s: error %v", kind, shortID(id), via, err)
 	h.observe()
 	return err

@@ -143,7 +143,7 @@ func TestReleasedCLI(t *testing.T) {
 // compare runs the scenario in every pairing and reports differences from the releases. It returns
 // the transcript of each release.
 func (sc scenario) compare(t *testing.T, released []binary) map[string]transcript {
-	current := binary{releases.Release{Version: "current", ClusterVersion: locktable.VersionMax}, currentBinary}
+	current := binary{releases.Release{Version: "current", ClusterVersion: locktable.MaxVersion}, currentBinary}
 	if sc.since != "" {
 		released = released[slices.IndexFunc(released, func(b binary) bool { return b.Version == sc.since }):]
 	}

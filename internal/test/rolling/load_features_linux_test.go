@@ -85,7 +85,7 @@ func (l *load) takeOver(ctx context.Context, c *client.Client) {
 		if err != nil {
 			return err
 		}
-		second, err := first.HandOn(ctx, time.Minute)
+		second, err := first.TakeOver(ctx, time.Minute)
 		if err != nil {
 			return err
 		}

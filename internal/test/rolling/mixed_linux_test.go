@@ -60,7 +60,7 @@ func testUpgradeFrom(t *testing.T, release releases.Release) {
 		mf.awaitReady(m)
 	}
 	mf.load = startLoad(t, clientAddrs(mf.machines))
-	if release.ClusterVersion >= locktable.VersionSteering {
+	if release.ClusterVersion >= locktable.VersionBreak {
 		mf.awaitVersion(mf.leader(mf.machines), release.ClusterVersion)
 		mf.load.addVersion3Clients()
 	}
@@ -94,7 +94,7 @@ func testUpgradeFrom(t *testing.T, release releases.Release) {
 		mf.restartWith(mf.machinesRunning(old)[0], currentBinary)
 	}
 	for _, m := range mf.machines {
-		mf.awaitVersion(m, locktable.VersionMax)
+		mf.awaitVersion(m, locktable.MaxVersion)
 	}
 	mf.checkLateRollbackFails()
 	for _, m := range mf.machines {

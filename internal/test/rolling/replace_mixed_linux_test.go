@@ -54,7 +54,7 @@ func TestReplaceDeadNodeAfterUpgrade(t *testing.T) {
 			mf.restartWith(m, currentBinary)
 		}
 		for _, m := range mf.machines {
-			mf.awaitVersion(m, locktable.VersionMax)
+			mf.awaitVersion(m, locktable.MaxVersion)
 		}
 		mf.awaitHealthyVoters()
 		t.Logf("%d requests", mf.load.finish())

@@ -149,7 +149,7 @@ func lossScenario(s *shell) {
 	killed.readLine()
 	killed.stop(syscall.SIGKILL)
 	s.awaitLock("delayed", "is in its lock-delay", func(l client.LockInfo) bool {
-		return len(l.Holders) == 1 && l.Holders[0].Ended != client.HowUnknown
+		return len(l.Holders) == 1 && l.Holders[0].Ended != client.EndUnknown
 	})
 	s.run("lockd show delayed -o json", "left_ms")
 	s.recordExitCodes("lockd lock delayed -n -- true")

@@ -24,7 +24,7 @@ func (s *simulation) isSaturated(nodeIndex int) bool {
 // simulated membership changes have removed all other nodes.
 func (s *simulation) isOnlyMember(nodeIndex int) bool {
 	l := s.cluster.World.Leader()
-	return l != nil && l == s.cluster.Places()[nodeIndex] && len(l.Engine().Config().Peers()) == 1
+	return l != nil && l == s.cluster.Nodes()[nodeIndex] && len(l.Engine().Config().Peers()) == 1
 }
 
 // fillWithIdleConns exhausts the client limit of a saturated node at startup, before any peer

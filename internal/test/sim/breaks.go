@@ -84,12 +84,12 @@ func (n *server) sendRevocations(c *clientConn, id session.ID) {
 	n.replica.View(func(t *locktable.Table) {
 		for r := range t.Revocations(id) {
 			n.hit("revocation sent on a new connection")
-			c.sendToClient(clientcore.Revoked{Life: clientRef(r.Session), Token: r.Token})
+			c.sendToClient(clientcore.Revoked{Ref: clientRef(r.Session), Token: r.Token})
 		}
 		for b := range t.BrokenOf(id) {
 			n.hit("break notification sent on a new connection")
 			c.sendToClient(clientcore.Revoked{
-				Life: clientRef(b.Session), Token: b.Token, Pending: true, Grace: b.Grace,
+				Ref: clientRef(b.Session), Token: b.Token, Pending: true, Grace: b.Grace,
 			})
 		}
 	})
@@ -98,7 +98,7 @@ func (n *server) sendRevocations(c *clientConn, id session.ID) {
 // notifyRevoked notifies the subscribers of a session that one of its holds is being broken or has
 // been revoked.
 func (n *server) notifyRevoked(e locktable.Effect, table *locktable.Table) {
-	m := clientcore.Revoked{Life: clientRef(e.Session), Token: e.Token, Cluster: table.Clock()}
+	m := clientcore.Revoked{Ref: clientRef(e.Session), Token: e.Token, ClusterTime: table.Clock()}
 	if e.Kind == locktable.Breaking {
 		b, _ := table.BreakOf(e.Name, e.Token)
 		m.Pending, m.Grace = true, b.Grace
@@ -112,7 +112,7 @@ func (n *server) notifyRevoked(e locktable.Effect, table *locktable.Table) {
 func (n *server) endBroken(ends []*locktable.EndBroken) {
 	core := n.core
 	for _, end := range ends {
-		n.proposeInternal(core, end, func(error) { core.EndBrokenOver(n.node.Clock(), end.Token) })
+		n.proposeInternal(core, end, func(error) { core.EndBrokenDone(n.node.Clock(), end.Token) })
 	}
 }
 
@@ -134,11 +134,11 @@ func (o *oracle) checkRevoked(p *clientProcess, hold *localHold) {
 func (n *server) downgrade(cmd locktable.Command) bool {
 	var version uint64
 	n.replica.View(func(t *locktable.Table) { version = t.Version() })
-	if a, ok := cmd.(*locktable.Acquire); ok && locktable.Needs(a) > version {
+	if a, ok := cmd.(*locktable.Acquire); ok && locktable.RequiredVersion(a) > version {
 		a.MinHold = 0 // a real client would fall back to a lease
-		if locktable.Needs(a) > version {
+		if locktable.RequiredVersion(a) > version {
 			a.Priority, a.Parent = 0, 0
 		}
 	}
-	return locktable.Needs(cmd) <= version
+	return locktable.RequiredVersion(cmd) <= version
 }

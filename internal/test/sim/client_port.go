@@ -39,7 +39,7 @@ type clientPort struct {
 type clientConn struct {
 	*conn
 	// sessions lists the sessions used on this connection. Index is zero until it is known.
-	sessions []session.Life
+	sessions []session.Ref
 }
 
 // command is a lock table command in flight, together with the destination of its result.
@@ -101,16 +101,16 @@ func (n *server) handleClientMessage(m clientMessage) {
 	case nil:
 		n.handleDisconnect(c)
 	case clientcore.KeepAlive:
-		n.subscribe(c, sessionRef(msg.Life))
+		n.subscribe(c, sessionRef(msg.Ref))
 		n.queueKeepAlive(c, msg)
 	case clientcore.OpenRequest:
-		n.subscribe(c, session.Life{ID: msg.ID})
+		n.subscribe(c, session.Ref{ID: msg.ID})
 		n.submit(c, msg, &locktable.Open{ID: msg.ID, TTL: msg.TTL, Grace: msg.Grace})
 	case clientcore.CloseRequest:
-		n.subscribe(c, sessionRef(msg.Life))
-		n.submit(c, msg, &locktable.Close{Session: sessionRef(msg.Life)})
+		n.subscribe(c, sessionRef(msg.Ref))
+		n.submit(c, msg, &locktable.Close{Session: sessionRef(msg.Ref)})
 	case clientcore.Request:
-		n.subscribe(c, sessionRef(msg.Life))
+		n.subscribe(c, sessionRef(msg.Ref))
 		n.submit(c, msg, commandOf(msg))
 	case *sessionlessRequest:
 		n.handleSessionless(c, msg)
@@ -144,7 +144,7 @@ func (n *server) handleSessionless(c *clientConn, m *sessionlessRequest) {
 
 // subscribe registers c for the events of a session. It must be called before the session's command
 // is submitted, so that no event is missed.
-func (n *server) subscribe(c *clientConn, ref session.Life) {
+func (n *server) subscribe(c *clientConn, ref session.Ref) {
 	for i := range c.sessions {
 		if c.sessions[i].ID == ref.ID {
 			if ref.Index != 0 {
@@ -292,7 +292,7 @@ func (n *server) onProposalDone(cmd *command, req *raft.Request) {
 // no longer, the leader.
 func isNotLeader(err error) bool {
 	var notLeader *raft.NotLeaderError
-	return !errors.Is(err, raft.ErrUnknown) && (errors.As(err, &notLeader) || errors.Is(err, raft.ErrTermOver) ||
+	return !errors.Is(err, raft.ErrUnknown) && (errors.As(err, &notLeader) || errors.Is(err, raft.ErrTermMismatch) ||
 		errors.Is(err, raft.ErrTransferring) || errors.Is(err, raft.ErrNoState))
 }
 
@@ -343,30 +343,30 @@ func (n *server) respond(cmd *command, result commandResult) {
 	c := cmd.client
 	switch msg := cmd.msg.(type) {
 	case clientcore.OpenRequest:
-		resp := clientcore.OpenAnswer{ID: msg.ID, Code: clientcore.Retry}
+		resp := clientcore.OpenResponse{ID: msg.ID, Code: clientcore.Retry}
 		if !result.retry {
-			resp = clientcore.OpenAnswer{
-				ID:      msg.ID,
-				Code:    clientcore.Done,
-				Index:   result.reply.Index,
-				Cluster: result.clock,
+			resp = clientcore.OpenResponse{
+				ID:          msg.ID,
+				Code:        clientcore.Done,
+				Index:       result.reply.Index,
+				ClusterTime: result.clock,
 			}
-			n.subscribe(c, session.Life{ID: msg.ID, Index: result.reply.Index})
+			n.subscribe(c, session.Ref{ID: msg.ID, Index: result.reply.Index})
 		}
 		c.sendToClient(resp)
 	case clientcore.CloseRequest:
 		if !result.retry {
-			c.sendToClient(clientcore.CloseAnswer{Life: msg.Life})
+			c.sendToClient(clientcore.CloseResponse{Ref: msg.Ref})
 		}
 	case clientcore.Request:
 		if result.retry {
-			c.sendToClient(clientcore.Answer{Life: msg.Life, Seq: msg.Seq, Code: clientcore.Retry})
+			c.sendToClient(clientcore.Response{Ref: msg.Ref, Seq: msg.Seq, Code: clientcore.Retry})
 			return
 		}
 		n.simulation.responses++
-		n.oracle.checkResponse(sessionRef(msg.Life), msg.Seq, result.reply)
-		resp := n.toResponse(sessionRef(msg.Life), msg.Seq, result.reply)
-		resp.Cluster = result.clock
+		n.oracle.checkResponse(sessionRef(msg.Ref), msg.Seq, result.reply)
+		resp := n.toResponse(sessionRef(msg.Ref), msg.Seq, result.reply)
+		resp.ClusterTime = result.clock
 		c.sendToClient(resp)
 	case *sessionlessRequest:
 		c.sendToClient(&sessionlessResponse{number: msg.number, retry: result.retry, reply: result.reply})
@@ -378,19 +378,19 @@ func (n *server) respond(cmd *command, result commandResult) {
 func (n *server) notifySubscribers(a replica.Applied) {
 	for _, e := range a.Effects {
 		switch e.Kind { //nolint:exhaustive // other effects are not sent to sessions
-		case locktable.WaitOver:
+		case locktable.WaitEnded:
 			for _, c := range n.subscribers[e.Session.ID] {
 				resp := n.toResponse(e.Session, e.Seq, e.Reply)
-				resp.Cluster = a.Table.Clock()
+				resp.ClusterTime = a.Table.Clock()
 				c.sendToClient(resp)
 			}
 		case locktable.Breaking, locktable.Revoked:
-			if e.Session != (session.Life{}) {
+			if e.Session != (session.Ref{}) {
 				n.notifyRevoked(e, a.Table)
 			}
 		case locktable.Ended:
 			for _, c := range n.subscribers[e.Session.ID] {
-				c.sendToClient(clientcore.Answer{Life: clientRef(e.Session), Code: clientcore.SessionUnknown})
+				c.sendToClient(clientcore.Response{Ref: clientRef(e.Session), Code: clientcore.SessionUnknown})
 			}
 			n.dropSubscribers(e.Session.ID)
 		}
@@ -399,7 +399,7 @@ func (n *server) notifySubscribers(a replica.Applied) {
 
 func (n *server) dropSubscribers(id session.ID) {
 	for _, c := range n.subscribers[id] {
-		c.sessions = slices.DeleteFunc(c.sessions, func(ref session.Life) bool { return ref.ID == id })
+		c.sessions = slices.DeleteFunc(c.sessions, func(ref session.Ref) bool { return ref.ID == id })
 	}
 	delete(n.subscribers, id)
 }
@@ -408,7 +408,7 @@ func (n *server) dropSubscribers(id session.ID) {
 // that arrived on the connection are sent first.
 func (n *server) handleDisconnect(c *clientConn) {
 	n.removeConn(c)
-	refs := slices.DeleteFunc(c.sessions, func(ref session.Life) bool { return ref.Index == 0 })
+	refs := slices.DeleteFunc(c.sessions, func(ref session.Ref) bool { return ref.Index == 0 })
 	if len(refs) > 0 {
 		n.queueDisconnects(refs)
 	}
@@ -436,10 +436,10 @@ func (n *server) closeSessionConns() {
 	}
 }
 
-func clientRef(ref session.Life) clientcore.Life {
-	return clientcore.Life{ID: ref.ID, Index: ref.Index}
+func clientRef(ref session.Ref) clientcore.Ref {
+	return clientcore.Ref{ID: ref.ID, Index: ref.Index}
 }
 
-func sessionRef(ref clientcore.Life) session.Life {
-	return session.Life{ID: ref.ID, Index: ref.Index}
+func sessionRef(ref clientcore.Ref) session.Ref {
+	return session.Ref{ID: ref.ID, Index: ref.Index}
 }

@@ -29,7 +29,7 @@ type clientProcess struct {
 	calls   map[clientcore.CallID]*worker
 	holds   []*localHold
 	// keepAliveSent records the virtual send time of each keepalive, by session and number.
-	keepAliveSent    map[clientcore.Life]map[uint64]time.Duration
+	keepAliveSent    map[clientcore.Ref]map[uint64]time.Duration
 	sessionlessCalls map[uint64]*sessionlessCall // calls in flight, by attempt number
 	lastAttempt      uint64
 	leases           []*lease
@@ -38,7 +38,7 @@ type clientProcess struct {
 // localHold is the holder's view of a hold.
 type localHold struct {
 	call  clientcore.CallID
-	ref   clientcore.Life
+	ref   clientcore.Ref
 	job   job
 	token uint64
 	// until is the time on the client's clock at which a break ends the hold, or 0 if the hold is
@@ -70,7 +70,7 @@ func (p *clientProcess) start() {
 	p.slotEnabled, p.conns, p.inbox = [2]bool{}, [2]*conn{}, nil
 	p.calls = map[clientcore.CallID]*worker{}
 	p.holds = nil
-	p.keepAliveSent = map[clientcore.Life]map[uint64]time.Duration{}
+	p.keepAliveSent = map[clientcore.Ref]map[uint64]time.Duration{}
 	p.sessionlessCalls, p.leases = map[uint64]*sessionlessCall{}, nil
 	p.workers = nil
 	for i := range p.env.opts.workers {
@@ -257,20 +257,20 @@ func (p *clientProcess) handleEffect(e clientcore.Effect) {
 	case clientcore.Dial:
 		p.slotEnabled[e.Slot] = true
 		p.dial(e.Slot)
-	case clientcore.Hang:
+	case clientcore.HangUp:
 		p.slotEnabled[e.Slot] = false
 		if c := p.conns[e.Slot]; c != nil {
 			p.conns[e.Slot] = nil
 			c.sever()
 		}
 	case clientcore.Opened:
-		env.tracef("client %d opened session %x@%d", p.id, e.Life.ID[8:], e.Life.Index)
+		env.tracef("client %d opened session %x@%d", p.id, e.Ref.ID[8:], e.Ref.Index)
 	case clientcore.Lost:
-		env.tracef("client %d lost session %x@%d: %v", p.id, e.Life.ID[8:], e.Life.Index, e.Cause)
+		env.tracef("client %d lost session %x@%d: %v", p.id, e.Ref.ID[8:], e.Ref.Index, e.Cause)
 		env.hit("session lost")
 		if env.healed && env.now > env.oracle.settledAt {
 			env.fail("client %d lost session %x@%d after the faults ended: %v",
-				p.id, e.Life.ID[8:], e.Life.Index, e.Cause)
+				p.id, e.Ref.ID[8:], e.Ref.Index, e.Cause)
 		}
 		for _, id := range e.Holds {
 			p.removeHold(id)
@@ -302,10 +302,10 @@ func (p *clientProcess) send(slot clientcore.ConnID, msg clientcore.Message) {
 		return
 	}
 	if msg, ok := msg.(clientcore.KeepAlive); ok {
-		if p.keepAliveSent[msg.Life] == nil {
-			p.keepAliveSent[msg.Life] = map[uint64]time.Duration{}
+		if p.keepAliveSent[msg.Ref] == nil {
+			p.keepAliveSent[msg.Ref] = map[uint64]time.Duration{}
 		}
-		p.keepAliveSent[msg.Life][msg.Number] = p.env.now
+		p.keepAliveSent[msg.Ref][msg.Number] = p.env.now
 		if !p.env.healed && p.env.opts.pauseInterval > 0 && p.env.chance(2) {
 			p.env.hit("client pause")
 			p.pause(p.env.between(0, 2*p.env.opts.ttl), false)
@@ -361,7 +361,7 @@ func (p *clientProcess) onAcquired(e clientcore.Acquired) {
 		wk.onLeaseGranted(e)
 		return
 	}
-	ref, _ := p.core.Life()
+	ref, _ := p.core.Ref()
 	hold := &localHold{call: e.Call, ref: ref, job: wk.job, token: e.Token}
 	p.holds = append(p.holds, hold)
 	p.env.tracef("client %d holds %v with token %d", p.id, hold.job.names, hold.token)

@@ -11,8 +11,8 @@ import (
 type expiryMonitor struct {
 	oracle   *oracle
 	node     int
-	lastSeen map[session.Life]time.Duration
-	expiring map[session.Life]struct{}
+	lastSeen map[session.Ref]time.Duration
+	expiring map[session.Ref]struct{}
 }
 
 // newExpiryMonitor returns the monitor for a new leadership of the given node.
@@ -20,13 +20,13 @@ func (o *oracle) newExpiryMonitor(node int) *expiryMonitor {
 	return &expiryMonitor{
 		oracle:   o,
 		node:     node,
-		lastSeen: map[session.Life]time.Duration{},
-		expiring: map[session.Life]struct{}{},
+		lastSeen: map[session.Ref]time.Duration{},
+		expiring: map[session.Ref]struct{}{},
 	}
 }
 
 // startSession records that the leader has started tracking a session, which receives its full TTL.
-func (m *expiryMonitor) startSession(ref session.Life, now time.Duration) { m.lastSeen[ref] = now }
+func (m *expiryMonitor) startSession(ref session.Ref, now time.Duration) { m.lastSeen[ref] = now }
 
 // recordKeepAlive records that the leader has received ka.
 func (m *expiryMonitor) recordKeepAlive(ka session.KeepAlive, now time.Duration) {
@@ -37,7 +37,7 @@ func (m *expiryMonitor) recordKeepAlive(ka session.KeepAlive, now time.Duration)
 
 // checkExpiry checks that the leader was active for the session's full TTL without receiving a
 // keepalive.
-func (m *expiryMonitor) checkExpiry(ref session.Life, now time.Duration) {
+func (m *expiryMonitor) checkExpiry(ref session.Ref, now time.Duration) {
 	if _, ok := m.expiring[ref]; ok {
 		return // the expiry was proposed earlier and is not yet applied
 	}

@@ -69,7 +69,7 @@ func (o *oracle) checkEffect(e locktable.Effect) {
 	switch e.Kind {
 	case locktable.Ended:
 		o.checkSessionEnd(e)
-	case locktable.WaitOver:
+	case locktable.WaitEnded:
 		id := requestID{e.Session, e.Seq}
 		if prev, ok := o.outcomes[id]; ok && (prev.Code != e.Reply.Code || prev.Token != e.Reply.Token) {
 			o.env.fail("waiting request %d of %v: got code %d, want the earlier outcome %d",
@@ -104,10 +104,10 @@ func (o *oracle) checkEffect(e locktable.Effect) {
 
 // checkRevocation records when a session hold is revoked, and checks that no lease expires early.
 func (o *oracle) checkRevocation(e locktable.Effect) {
-	if e.Session != (session.Life{}) && o.table.Version() >= locktable.VersionMinHold {
+	if e.Session != (session.Ref{}) && o.table.Version() >= locktable.VersionMinHold {
 		o.revokedAt[e.Token] = o.env.now
 	}
-	if e.Session != (session.Life{}) || e.How != locktable.Expired {
+	if e.Session != (session.Ref{}) || e.How != locktable.Expired {
 		return
 	}
 	o.env.hit("lease expired")
@@ -146,7 +146,7 @@ func (o *oracle) checkSessionEnd(e locktable.Effect) {
 
 // sessionOwner returns the client process that opened the session, or nil if that process has
 // terminated.
-func (env *environment) sessionOwner(ref session.Life) *clientProcess {
+func (env *environment) sessionOwner(ref session.Ref) *clientProcess {
 	p := env.processes[int(ref.ID[8])]
 	if !p.alive || byte(p.boot) != ref.ID[9] {
 		return nil
@@ -244,7 +244,7 @@ func (o *oracle) checkClientHolds() {
 }
 
 // checkResponse checks that a node's response to a request matches the request's committed outcome.
-func (o *oracle) checkResponse(ref session.Life, seq uint64, r locktable.Reply) {
+func (o *oracle) checkResponse(ref session.Ref, seq uint64, r locktable.Reply) {
 	id := requestID{ref, seq}
 	switch r.Code { //nolint:exhaustive // all other codes are final outcomes
 	case locktable.SessionUnknown:
@@ -269,7 +269,7 @@ func (o *oracle) checkResponse(ref session.Life, seq uint64, r locktable.Reply) 
 // checkSession checks that the client's session has not ended while the client considers it valid.
 // A session without holds may be closed before its client is notified.
 func (p *clientProcess) checkSession() {
-	ref, ok := p.core.Life()
+	ref, ok := p.core.Ref()
 	if !ok || !p.isSessionValid() {
 		return
 	}
@@ -285,7 +285,7 @@ func (p *clientProcess) checkSession() {
 }
 
 // checkKeepAliveResponse checks a leader's response to a keepalive and records a confirmed renewal.
-func (o *oracle) checkKeepAliveResponse(resp session.Answer) {
+func (o *oracle) checkKeepAliveResponse(resp session.Response) {
 	if _, opened := o.renewalPeriods[resp.Life]; resp.Verdict == session.Unknown && opened &&
 		o.ended[resp.Life] == locktable.NotEnded {
 		o.env.fail("leader reported live session %v as unknown", resp.Life)

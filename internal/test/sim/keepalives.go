@@ -22,7 +22,7 @@ const (
 // which depends on timers and mutexes and therefore cannot run in the simulator.
 type keepAliveBatcher struct {
 	unsent         []pendingKeepAlive // latest unsent keepalive of each session
-	unreported     []session.Life     // sessions whose disconnect is not yet reported
+	unreported     []session.Ref      // sessions whose disconnect is not yet reported
 	lastFlush      time.Duration
 	flushScheduled bool
 	lastBatchID    uint64
@@ -37,7 +37,7 @@ type keepAliveBatcher struct {
 
 // pendingKeepAlive is a keepalive that a node has received and not yet responded to.
 type pendingKeepAlive struct {
-	ref      session.Life
+	ref      session.Ref
 	number   uint64
 	received time.Duration // on the node's clock
 	client   *clientConn
@@ -77,19 +77,19 @@ type (
 		batch     uint64
 		index     uint64
 		clock     time.Duration
-		responses []session.Answer
+		responses []session.Response
 	}
 	disconnectReport struct {
 		nodeIndex int
-		refs      []session.Life
+		refs      []session.Ref
 	}
 )
 
 // queueKeepAlive adds a client's keepalive to the next digest. Only the keepalive with the highest
 // number is kept for each session.
 func (n *server) queueKeepAlive(c *clientConn, ka clientcore.KeepAlive) {
-	ref := sessionRef(ka.Life)
-	n.unreported = slices.DeleteFunc(n.unreported, func(r session.Life) bool { return r == ref })
+	ref := sessionRef(ka.Ref)
+	n.unreported = slices.DeleteFunc(n.unreported, func(r session.Ref) bool { return r == ref })
 	if n.unconfirmedSince == 0 {
 		n.unconfirmedSince = n.now
 	}
@@ -104,7 +104,7 @@ func (n *server) queueKeepAlive(c *clientConn, ka clientcore.KeepAlive) {
 
 // queueDisconnects queues a report that the connection of the given sessions has closed. The report
 // is sent after the keepalives that arrived on that connection.
-func (n *server) queueDisconnects(refs []session.Life) {
+func (n *server) queueDisconnects(refs []session.Ref) {
 	n.unreported = append(n.unreported, refs...)
 	n.scheduleFlush()
 }
@@ -210,7 +210,7 @@ func (n *server) handleDisconnectReport(m disconnectReport) {
 
 // routeKeepAliveResponses groups the responses of the local Keeper by batch and read index, and
 // sends each group to the node that created the batch.
-func (n *server) routeKeepAliveResponses(clock time.Duration, responses []session.Answer) {
+func (n *server) routeKeepAliveResponses(clock time.Duration, responses []session.Response) {
 	for len(responses) > 0 {
 		batchID, index := responses[0].From, responses[0].ReadIndex
 		k := 1
@@ -279,11 +279,11 @@ func (n *server) deliver(h heldBatch) {
 	// embargo.
 	n.simulation.responses += len(h.responses)
 	for _, resp := range h.responses {
-		resp.client.sendToClient(clientcore.KeepAliveAnswer{
-			Life:    clientRef(resp.ref),
-			Number:  resp.number,
-			Code:    keepAliveCodes[resp.status],
-			Cluster: h.clock,
+		resp.client.sendToClient(clientcore.KeepAliveResponse{
+			Ref:         clientRef(resp.ref),
+			Number:      resp.number,
+			Code:        keepAliveCodes[resp.status],
+			ClusterTime: h.clock,
 		})
 		if resp.status == session.Unknown {
 			n.dropSubscribers(resp.ref.ID)

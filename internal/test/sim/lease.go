@@ -183,7 +183,7 @@ func (p *clientProcess) stepLease(l *lease) {
 	default:
 		// Sometimes renew with a shorter TTL, which must not move the deadline back.
 		if n == 3 {
-			l.ttl = max(locktable.LeaseMin, l.ttl/2)
+			l.ttl = max(locktable.MinLeaseTTL, l.ttl/2)
 		}
 		p.renew(l)
 	}

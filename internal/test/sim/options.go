@@ -61,7 +61,7 @@ type clientOptions struct {
 }
 
 // maxLeaseTTL returns the maximum TTL of a lease.
-func (o *clientOptions) maxLeaseTTL() time.Duration { return locktable.LeaseMin + o.ttl }
+func (o *clientOptions) maxLeaseTTL() time.Duration { return locktable.MinLeaseTTL + o.ttl }
 
 // String formats the client options for a failure report.
 func (o *clientOptions) String() string {
@@ -88,7 +88,7 @@ func randomOptions(seed uint64, rng *rand.Rand) options {
 			clients:        2 + rng.IntN(4),
 			workers:        1 + rng.IntN(3),
 			names:          1 + rng.IntN(3),
-			ttl:            pickDuration(session.TTLMin, session.TTLMin, 1500*ms, 3*s, 6*s),
+			ttl:            pickDuration(session.MinTTL, session.MinTTL, 1500*ms, 3*s, 6*s),
 			graceRate:      pickInt(0, 0, 300, 1000),
 			maxDrift:       pickInt(0, 500, 4_900),
 			maxLatency:     pickDuration(ms, 20*ms),
@@ -103,7 +103,7 @@ func randomOptions(seed uint64, rng *rand.Rand) options {
 			checkRate:      pickInt(0, 100, 500),
 			advancedRate:   pickInt(0, 100, 500),
 		},
-		raft:            rafttest.DrawSwarm(seed),
+		raft:            rafttest.NewSwarm(seed),
 		dropRate:        pickInt(0, 10, 100, 300),
 		duplicateRate:   pickInt(0, 50, 300),
 		lateRate:        pickInt(0, 5, 50),

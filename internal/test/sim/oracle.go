@@ -22,15 +22,15 @@ type oracle struct {
 	hashes   []session.Hash // state hash after each entry of log
 
 	lastToken uint64 // most recently granted token
-	ended     map[session.Life]locktable.How
+	ended     map[session.Ref]locktable.EndReason
 	// renewalPeriods records how long one confirmed keepalive keeps each session alive.
-	renewalPeriods map[session.Life]time.Duration
+	renewalPeriods map[session.Ref]time.Duration
 	// outcomes records the final outcome of each request.
 	outcomes map[requestID]locktable.Reply
 	queued   map[requestID]*locktable.Acquire
 	// renewed records, for each session, the virtual time at which its latest confirmed keepalive
 	// was sent.
-	renewed map[session.Life]time.Duration
+	renewed map[session.Ref]time.Duration
 	// leaseDeadlines maps a lease's token to the earliest virtual time at which it may expire.
 	leaseDeadlines map[uint64]time.Duration
 	// broken is the set of tokens for which a break was requested.
@@ -48,7 +48,7 @@ type oracle struct {
 
 // requestID identifies a request by its session and sequence number.
 type requestID struct {
-	ref session.Life
+	ref session.Ref
 	seq uint64
 }
 
@@ -62,11 +62,11 @@ func newOracle(env *environment) *oracle {
 		env:            env,
 		table:          locktable.NewTable(),
 		model:          model.New(),
-		ended:          map[session.Life]locktable.How{},
-		renewalPeriods: map[session.Life]time.Duration{},
+		ended:          map[session.Ref]locktable.EndReason{},
+		renewalPeriods: map[session.Ref]time.Duration{},
 		outcomes:       map[requestID]locktable.Reply{},
 		queued:         map[requestID]*locktable.Acquire{},
-		renewed:        map[session.Life]time.Duration{},
+		renewed:        map[session.Ref]time.Duration{},
 		leaseDeadlines: map[uint64]time.Duration{},
 		broken:         map[uint64]bool{},
 		forceBroken:    map[uint64]bool{},
@@ -79,7 +79,7 @@ func newOracle(env *environment) *oracle {
 func (o *oracle) index() uint64 { return uint64(len(o.log)) }
 
 // hasEnded reports whether the session has ended.
-func (o *oracle) hasEnded(ref session.Life) bool { return o.ended[ref] != locktable.NotEnded }
+func (o *oracle) hasEnded(ref session.Ref) bool { return o.ended[ref] != locktable.NotEnded }
 
 // commit appends and applies the next entry. Entries that are not commands have nil data.
 func (o *oracle) commit(term uint64, data []byte) {
@@ -132,7 +132,7 @@ func (o *oracle) rollBack(index uint64) {
 		o.model.Apply(entryIndex, e.term, cmd, o.table.Clock())
 	}
 	o.log, o.hashes = slices.Clip(log), o.hashes[:len(log):len(log)]
-	for params := range o.table.Lives() {
+	for params := range o.table.LiveSessions() {
 		delete(o.ended, params.Life) // the restore revives the session and ends it again
 	}
 	for ref := range o.renewalPeriods {
@@ -171,8 +171,8 @@ func (o *oracle) apply(index, term uint64, data []byte) {
 	}
 	o.checkAgainstModel(index, term, cmd, applied)
 	if c := o.table.Cost(); o.table.Version() > 1 &&
-		(c.Records > locktable.EntryRecordsMax || c.Bytes > locktable.EntryBytesMax ||
-			c.Steps > locktable.EntryStepsMax) {
+		(c.Records > locktable.MaxEntryRecords || c.Bytes > locktable.MaxEntryBytes ||
+			c.Steps > locktable.MaxEntrySteps) {
 		o.env.fail("entry %d, %s: cost %+v exceeds the limit per entry", index, describe(cmd), c)
 	}
 	o.env.tracef("%d (%d) %s → %d token %d", index, term, describe(cmd), applied.Reply.Code, applied.Reply.Token)

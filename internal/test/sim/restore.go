@@ -13,7 +13,7 @@ import (
 
 // backup is a saved snapshot of a node's checkpoint.
 type backup struct {
-	meta    raft.Mark
+	meta    raft.SnapshotMeta
 	stream  []byte
 	savedAt time.Duration
 }
@@ -25,7 +25,7 @@ func (s *simulation) wallTime(at time.Duration) time.Time { return epoch.Add(at)
 
 // Found implements rafttest.Founder. It bootstraps a new cluster incarnation, starting from the
 // backup if there is one.
-func (s *simulation) Found(n *rafttest.Node, first raft.Config) (raft.Mark, error) {
+func (s *simulation) Found(n *rafttest.Node, first raft.Config) (raft.SnapshotMeta, error) {
 	m := s.machines[n.ID()]
 	cmd := &locktable.Incarnate{Exact: true}
 	for i := range cmd.Incarnation {
@@ -35,18 +35,18 @@ func (s *simulation) Found(n *rafttest.Node, first raft.Config) (raft.Mark, erro
 	var counter uint64
 	if s.backup != nil {
 		if err := m.loadBackup(s.backup); err != nil {
-			return raft.Mark{}, err
+			return raft.SnapshotMeta{}, err
 		}
 		saved, cmd.Wait = s.wallTime(s.backup.savedAt), s.embargo
 		m.replica.View(func(t *locktable.Table) { counter = t.Counter() })
 	}
 	var err error
 	if cmd.Seed, err = locktable.TokenSeed(s.wallTime(s.now), epoch, saved, counter); err != nil {
-		return raft.Mark{}, err
+		return raft.SnapshotMeta{}, err
 	}
-	meta, err := m.replica.Found(first, cmd)
+	meta, err := m.replica.Bootstrap(first, cmd)
 	if err != nil {
-		return raft.Mark{}, err
+		return raft.SnapshotMeta{}, err
 	}
 	s.oracle.bootstrap(uint64(meta.Index), uint64(meta.Term), locktable.Encode(cmd))
 	m.replica.View(func(t *locktable.Table) { s.oracle.checkState(m.server.nodeIndex, t) })
@@ -77,7 +77,7 @@ func (m *stateMachine) loadBackup(b *backup) error {
 // saveBackup takes a backup from a random node. It does nothing if that node is down or has no
 // state.
 func (s *simulation) saveBackup() {
-	n := s.cluster.Places()[s.rand.IntN(len(s.cluster.Places()))]
+	n := s.cluster.Nodes()[s.rand.IntN(len(s.cluster.Nodes()))]
 	snapshot, err := n.Machine().Snapshot()
 	if !n.Running() || err != nil {
 		return

@@ -23,7 +23,7 @@ type server struct {
 	inbox          []any
 	drainScheduled bool // a call to drain is scheduled
 
-	softState     raft.Standing
+	softState     raft.SoftState
 	core          *leader.Core
 	expiryMonitor *expiryMonitor
 	lastApplied   raft.Position
@@ -49,7 +49,7 @@ func (n *server) onStart() {
 	n.boots++
 	n.boot = n.boots
 	n.up, n.nextStep, n.skipped = true, never, 0
-	n.softState = raft.Standing{}
+	n.softState = raft.SoftState{}
 	n.lastApplied = raft.Position{Index: n.replica.Mark().Index, Term: n.replica.Mark().Term}
 	n.tracef("node %d starts at index %d", n.nodeIndex, n.lastApplied.Index)
 	n.fillWithIdleConns()
@@ -68,7 +68,7 @@ func (n *server) onStop() {
 }
 
 func (n *server) onResume(paused time.Duration) {
-	n.skipped += max(0, paused-session.StallMax)
+	n.skipped += max(0, paused-session.StallThreshold)
 }
 
 // activeTime returns the virtual time minus the pauses that a leader must not count toward TTLs.
@@ -99,7 +99,7 @@ func (n *server) drain() {
 
 func (n *server) handle(msg any) {
 	switch m := msg.(type) {
-	case raft.Standing:
+	case raft.SoftState:
 		n.handleSoftState(m)
 	case clientMessage:
 		n.handleClientMessage(m)
@@ -121,7 +121,7 @@ func (n *server) handle(msg any) {
 }
 
 // handleSoftState starts or ends a leadership in response to a change of Raft's state.
-func (n *server) handleSoftState(s raft.Standing) {
+func (n *server) handleSoftState(s raft.SoftState) {
 	n.softState = s
 	isLeader := s.Role == raft.Leader
 	if n.core != nil && (!isLeader || n.core.Term() != s.Term) {
@@ -202,19 +202,19 @@ func (n *server) stepLeader() {
 	var canUpgrade bool
 	now := n.node.Clock()
 	n.replica.View(func(t *locktable.Table) {
-		canUpgrade = t.Version() < locktable.VersionMax
+		canUpgrade = t.Version() < locktable.MaxVersion
 		d = core.Decide(now, n.lastApplied, t)
-		if d.Began {
-			for params := range t.Lives() {
+		if d.Started {
+			for params := range t.LiveSessions() {
 				n.expiryMonitor.startSession(params.Life, n.activeTime())
 			}
 		}
 	})
-	if d.Began {
+	if d.Started {
 		n.tracef("node %d starts serving term %d at index %d", n.nodeIndex, core.Term(), n.lastApplied.Index)
 		n.startServing()
 	}
-	if d.Late > 0 {
+	if d.Stall > 0 {
 		n.hit("leader loop stalled")
 	}
 	if d.Round != 0 {
@@ -224,7 +224,7 @@ func (n *server) stepLeader() {
 	for _, ref := range d.Expire {
 		n.expiryMonitor.checkExpiry(ref, n.activeTime())
 	}
-	if d.Expiring {
+	if d.StartExpiry {
 		n.expire(core)
 	}
 	if len(d.Deserted) > 0 {
@@ -236,7 +236,7 @@ func (n *server) stepLeader() {
 	if d.Tick {
 		n.hit("tick")
 		n.proposeInternal(core, &locktable.Tick{Term: uint64(core.Term())}, func(err error) {
-			core.TickOver()
+			core.TickDone()
 			if err == nil {
 				n.scheduleStep(n.now)
 			}
@@ -245,7 +245,7 @@ func (n *server) stepLeader() {
 	if canUpgrade && n.chance(5) {
 		n.hit("upgrade")
 		n.proposeInternal(core,
-			&locktable.Upgrade{Term: uint64(core.Term()), Version: 1 + uint64(n.rand.IntN(locktable.VersionMax))},
+			&locktable.Upgrade{Term: uint64(core.Term()), Version: 1 + uint64(n.rand.IntN(locktable.MaxVersion))},
 			func(error) {})
 	}
 	if d.Unfit {
@@ -265,7 +265,7 @@ type roundResult struct {
 
 func (n *server) startRound(core *leader.Core, number uint64) {
 	n.stats.Rounds++
-	for nodeIndex := range n.cluster.Places() {
+	for nodeIndex := range n.cluster.Nodes() {
 		if n.simulation.isUp(nodeIndex) && n.serverAt(nodeIndex).core != nil &&
 			n.serverAt(nodeIndex).core.Term() > core.Term() {
 			n.hit("round started by a stale leader")
@@ -280,11 +280,11 @@ func (n *server) startRound(core *leader.Core, number uint64) {
 // failed if the node is no longer the leader of that term, because another leader may have
 // confirmed the read.
 func (n *server) handleRoundResult(m roundResult) {
-	if s := n.node.Standing(); m.err == nil && (s.Role != raft.Leader || s.Term != m.core.Term()) {
+	if s := n.node.SoftState(); m.err == nil && (s.Role != raft.Leader || s.Term != m.core.Term()) {
 		n.hit("round finished after leadership ended")
 		m.err = errDeposed
 	}
-	m.core.RoundOver(m.number, m.index, m.err)
+	m.core.RoundDone(m.number, m.index, m.err)
 	if m.err == nil && n.core == m.core {
 		n.scheduleNextStep()
 	}
@@ -292,7 +292,7 @@ func (n *server) handleRoundResult(m roundResult) {
 
 // expire proposes the expiry of the sessions that are due, one log entry at a time.
 func (n *server) expire(core *leader.Core) {
-	refs := core.Due()
+	refs := core.NextExpireBatch()
 	if len(refs) == 0 {
 		return
 	}
@@ -300,7 +300,7 @@ func (n *server) expire(core *leader.Core) {
 		if err != nil {
 			n.hit("expiry proposal failed")
 		}
-		core.Settle(refs)
+		core.ExpireDone(refs)
 		n.expire(core)
 	})
 }

@@ -36,9 +36,9 @@ func (env *environment) outstandingWork() string {
 }
 
 // killHalf kills the first half of the client processes and returns their sessions.
-func (env *environment) killHalf() (dead []session.Life) {
+func (env *environment) killHalf() (dead []session.Ref) {
 	for _, p := range env.processes[:(len(env.processes)+1)/2] {
-		if ref, ok := p.core.Life(); ok && p.alive {
+		if ref, ok := p.core.Ref(); ok && p.alive {
 			dead = append(dead, sessionRef(ref))
 		}
 		p.kill()

@@ -30,13 +30,13 @@ type simulation struct {
 
 	phase          int           // current phase of the final checks
 	phaseStart     time.Duration // when that phase started
-	killedSessions []session.Life
+	killedSessions []session.Ref
 }
 
 var (
-	_ rafttest.Workload = (*simulation)(nil)
-	_ rafttest.Timeline = (*simulation)(nil)
-	_ rafttest.Founder  = (*simulation)(nil)
+	_ rafttest.Workload     = (*simulation)(nil)
+	_ rafttest.Timeline     = (*simulation)(nil)
+	_ rafttest.Bootstrapper = (*simulation)(nil)
 )
 
 // Machine implements rafttest.Workload.
@@ -52,7 +52,7 @@ func (s *simulation) Begin(cluster *rafttest.Sim) {
 	if s.generation > 0 {
 		return
 	}
-	for i := range cluster.Places() {
+	for i := range cluster.Nodes() {
 		s.endpoints = append(s.endpoints, &endpoint{s, i})
 	}
 	s.startClients()
@@ -80,13 +80,13 @@ func (s *simulation) Step() error {
 
 // serverAt returns the current server of the given node.
 func (s *simulation) serverAt(nodeIndex int) *server {
-	return s.machines[s.cluster.Places()[nodeIndex].ID()].server
+	return s.machines[s.cluster.Nodes()[nodeIndex].ID()].server
 }
 
 // isUp reports whether the given node is running. No node runs between the loss of a cluster and
 // its restore.
 func (s *simulation) isUp(nodeIndex int) bool {
-	m := s.machines[s.cluster.Places()[nodeIndex].ID()]
+	m := s.machines[s.cluster.Nodes()[nodeIndex].ID()]
 	return m != nil && m.server.up
 }
 

@@ -52,7 +52,7 @@ func (m *stateMachine) open() {
 		return
 	}
 	m.replica, m.unflushed = r, 0
-	if r.Damaged() != nil {
+	if r.Corruption() != nil {
 		m.sim.hit("checkpoint corrupt")
 	}
 }
@@ -115,13 +115,13 @@ func (m *stateMachine) flush() {
 }
 
 // Mark implements raft.StateMachine.
-func (m *stateMachine) Mark() raft.Mark { return m.replica.Mark() }
+func (m *stateMachine) Mark() raft.SnapshotMeta { return m.replica.Mark() }
 
 // Snapshot implements raft.StateMachine.
 func (m *stateMachine) Snapshot() (raft.Snapshot, error) { return m.replica.Snapshot() }
 
 // Restore implements raft.StateMachine.
-func (m *stateMachine) Restore(meta raft.Mark, r io.Reader) (raft.Installation, error) {
+func (m *stateMachine) Restore(meta raft.SnapshotMeta, r io.Reader) (raft.Installation, error) {
 	return m.replica.Restore(meta, r)
 }
 
@@ -130,7 +130,7 @@ func (m *stateMachine) Crash() { m.open() }
 
 // Lose implements rafttest.Machine.
 func (m *stateMachine) Lose() {
-	m.media.Damage()
+	m.media.Corrupt()
 	m.open()
 }
 
@@ -148,7 +148,7 @@ func (m *stateMachine) Applied() (pos raft.Position, checksum uint64) {
 func (m *stateMachine) Started() { m.server.onStart() }
 
 // Standing implements rafttest.Process.
-func (m *stateMachine) Standing(s raft.Standing) { m.server.receive(s) }
+func (m *stateMachine) Standing(s raft.SoftState) { m.server.receive(s) }
 
 // Resumed implements rafttest.Process.
 func (m *stateMachine) Resumed(paused time.Duration) { m.server.onResume(paused) }

@@ -8,7 +8,7 @@ import (
 
 // commandOf converts a session request to a lock table command, as a node's client port does.
 func commandOf(r clientcore.Request) locktable.Command {
-	header := locktable.Request{Session: sessionRef(r.Life), Seq: r.Seq, Acked: r.Acked, Seen: r.Seen}
+	header := locktable.Request{Session: sessionRef(r.Ref), Seq: r.Seq, Acked: r.Acked, Seen: r.Seen}
 	job, _ := r.Op.Body.(job)
 	switch r.Op.Kind {
 	case clientcore.OpAcquire, clientcore.OpTry:
@@ -46,8 +46,8 @@ func commandOf(r clientcore.Request) locktable.Command {
 }
 
 // toResponse converts the lock table's reply to a client response, as the Go client does.
-func (env *environment) toResponse(ref session.Life, seq uint64, r locktable.Reply) clientcore.Answer {
-	return clientcore.Answer{Life: clientRef(ref), Seq: seq, Code: env.toClientCode(r.Code), Token: r.Token}
+func (env *environment) toResponse(ref session.Ref, seq uint64, r locktable.Reply) clientcore.Response {
+	return clientcore.Response{Ref: clientRef(ref), Seq: seq, Code: env.toClientCode(r.Code), Token: r.Token}
 }
 
 // toClientCode converts a lock table result code to a client code. It fails the run for WindowFull
@@ -75,5 +75,5 @@ func (env *environment) toClientCode(c locktable.Code) clientcore.Code {
 	case locktable.WindowFull, locktable.Invalid:
 		env.fail("unexpected result code %v", c)
 	}
-	return clientcore.Refused
+	return clientcore.Rejected
 }

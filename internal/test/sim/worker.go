@@ -134,7 +134,7 @@ func (env *environment) randomJob() job {
 		env.hit("campaign")
 		return job{names: []string{"election"}, mode: locktable.Exclusive, value: []byte{byte(first)}, election: true}
 	case env.opts.leaseRate > 0 && env.chance(env.opts.leaseRate):
-		j.leaseTTL = env.between(locktable.LeaseMin, env.opts.maxLeaseTTL())
+		j.leaseTTL = env.between(locktable.MinLeaseTTL, env.opts.maxLeaseTTL())
 		j.leaseID = env.randomID()
 		if env.rand.IntN(2) == 0 {
 			j.names = []string{"lease"}

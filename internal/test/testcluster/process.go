@@ -98,7 +98,7 @@ type Processes struct {
 
 type process struct {
 	config    processConfig
-	placement Place
+	placement Placement
 	cmd       *exec.Cmd // nil while the node is down
 	stdin     io.Closer
 	ready     chan struct{} // closed when the child is ready or has exited
@@ -111,7 +111,7 @@ type process struct {
 
 // Placement describes where a node process runs. The zero value uses loopback and a temporary
 // directory.
-type Place struct {
+type Placement struct {
 	// Dir is the parent of the data directory.
 	Dir string
 	// Host is the node's IP address, on which ports 7400, 7401 and 7403 must be free. The default
@@ -124,7 +124,7 @@ type Place struct {
 	Command func(ctx context.Context, name string, args ...string) *exec.Cmd
 }
 
-func (p Place) withDefaults(t testing.TB) Place {
+func (p Placement) withDefaults(t testing.TB) Placement {
 	t.Helper()
 	if p.Dir == "" {
 		p.Dir = t.TempDir()
@@ -141,14 +141,14 @@ func (p Place) withDefaults(t testing.TB) Place {
 	return p
 }
 
-func (p Place) address(port string) string { return net.JoinHostPort(p.Host, port) }
+func (p Placement) address(port string) string { return net.JoinHostPort(p.Host, port) }
 
 // StartProcesses runs n node processes on loopback and waits until all are ready. Node i stores its
 // data under dirs[i] if that is given, and otherwise in a temporary directory. The package's
 // TestMain must call Main.
 func StartProcesses(t testing.TB, n int, dirs ...string) *Processes {
 	t.Helper()
-	placements := make([]Place, n)
+	placements := make([]Placement, n)
 	for i, dir := range dirs {
 		placements[i].Dir = dir
 	}
@@ -157,7 +157,7 @@ func StartProcesses(t testing.TB, n int, dirs ...string) *Processes {
 
 // StartAt runs one node process per placement and waits until all are ready. The package's TestMain
 // must call Main.
-func StartAt(t testing.TB, placements []Place) *Processes {
+func StartAt(t testing.TB, placements []Placement) *Processes {
 	t.Helper()
 	c := &Processes{t: t}
 	var members []lockd.Member
@@ -309,7 +309,7 @@ func (c *Processes) Ready(i int) <-chan struct{} { return c.nodes[i].ready }
 
 // Exited returns a channel that is closed when node i exits for any reason. Stop then returns its
 // exit error. The node must have been started.
-func (c *Processes) Ended(i int) <-chan struct{} { return c.nodes[i].exited }
+func (c *Processes) Exited(i int) <-chan struct{} { return c.nodes[i].exited }
 
 // PID returns the process ID of node i, which must be running.
 func (c *Processes) PID(i int) int { return c.nodes[i].cmd.Process.Pid }

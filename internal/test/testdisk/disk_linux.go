@@ -32,7 +32,7 @@ type Disk struct {
 }
 
 // RequireRoot skips the test unless LOCKD_ROOT=1 is set.
-func Need(t testing.TB) {
+func RequireRoot(t testing.TB) {
 	t.Helper()
 	if os.Getenv("LOCKD_ROOT") != "1" {
 		t.Skip("mounting file systems requires root; set LOCKD_ROOT=1")
@@ -43,7 +43,7 @@ func Need(t testing.TB) {
 // options.
 func Ext4(t testing.TB, megabytes int64, options ...string) *Disk {
 	t.Helper()
-	Need(t)
+	RequireRoot(t)
 	return newExt4(t, t.TempDir(), megabytes, 0, options)
 }
 
@@ -87,7 +87,7 @@ func newExt4(t testing.TB, dir string, megabytes, preallocMB int64, options []st
 // Tmpfs mounts an in-memory file system. size uses the syntax of mount(8), such as "4m".
 func Tmpfs(t testing.TB, size string) *Disk {
 	t.Helper()
-	Need(t)
+	RequireRoot(t)
 	d := &Disk{Dir: t.TempDir()}
 	mustRun(t, "mount", "-t", "tmpfs", "-o", "size="+size, "tmpfs", d.Dir)
 	d.unmountOnCleanup(t)

@@ -31,7 +31,7 @@ func create(t *testing.T, d *testdisk.Disk) *os.File {
 }
 
 func TestDiskFillAndFree(t *testing.T) {
-	testdisk.Need(t)
+	testdisk.RequireRoot(t)
 	for name, d := range map[string]*testdisk.Disk{"ext4": testdisk.Ext4(t, 16), "tmpfs": testdisk.Tmpfs(t, "4m")} {
 		f := create(t, d)
 		d.Fill(t)

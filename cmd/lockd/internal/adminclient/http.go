@@ -49,8 +49,8 @@ func ErrorCode(err error) lockd.ErrorCode {
 
 // Change selects a node and sends it an admin command. It first prints the action, the cluster and
 // the node.
-func (c *Client) Change(ctx context.Context, p Purpose, action, path string, request any) (lockd.OrderDone, error) {
-	var result lockd.OrderDone
+func (c *Client) Change(ctx context.Context, p Purpose, action, path string, request any) (lockd.CommandResult, error) {
+	var result lockd.CommandResult
 	if err := c.Select(ctx, p); err != nil {
 		return result, err
 	}

@@ -92,10 +92,10 @@ func warnBeforeExpiry(ctx context.Context, log *slog.Logger, validity func() (no
 	var warnedAt, warnedExpiry time.Time
 	for {
 		notBefore, notAfter := validity()
-		if now := time.Now(); certs.Due(notBefore, notAfter, now) &&
+		if now := time.Now(); certs.ExpiresSoon(notBefore, notAfter, now) &&
 			(warnedExpiry != notAfter || now.Sub(warnedAt) >= expiryWarnInterval) {
 			log.WarnContext(ctx, "certificate expires soon; replace the file and the node will reload it",
-				"not_after", notAfter, "left", apitypes.About(notAfter.Sub(now)))
+				"not_after", notAfter, "left", apitypes.ApproxDuration(notAfter.Sub(now)))
 			warnedAt, warnedExpiry = now, notAfter
 		}
 		select {
@@ -108,7 +108,7 @@ func warnBeforeExpiry(ctx context.Context, log *slog.Logger, validity func() (no
 
 // Observe exports the expiry times of the certificates as metrics.
 func (t *TLS) Observe(tel *telemetry.Telemetry) error {
-	return certs.Observe(tel.MeterProvider, map[string]*certs.Store{"client": t.clients, "raft": t.nodes})
+	return certs.RegisterMetrics(tel.MeterProvider, map[string]*certs.Store{"client": t.clients, "raft": t.nodes})
 }
 
 // Reload rereads the TLS files. It fails if s names different files, which requires a restart.

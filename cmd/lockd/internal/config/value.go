@@ -82,7 +82,7 @@ func formatValue(field any) string {
 		}
 		return strconv.FormatUint(*p, 10)
 	case *time.Duration:
-		return apitypes.Short(*p)
+		return apitypes.FormatDuration(*p)
 	case *Size:
 		return p.String()
 	case *[]string:

@@ -219,7 +219,7 @@ var (
 	}
 	Removed = &Problem{
 		Code:   exit.Unavailable,
-		Format: lockd.Removed,
+		Format: lockd.RemovedText,
 		Cause: "The node was removed with `lockd cluster remove` or replaced by autopilot. " +
 			"Recovering it would create a second cluster that grants the same locks.",
 		Remedy: "stop the node and do not recover it; it can rejoin as a new node with an empty data directory",

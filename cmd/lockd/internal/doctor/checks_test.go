@@ -112,7 +112,7 @@ func TestCheckHost(t *testing.T) {
 func TestCheckBudgets(t *testing.T) {
 	r := &Report{}
 	r.CheckBudgets(
-		&lockd.Checkup{
+		&lockd.Diagnostics{
 			Node:    "n1",
 			Budgets: []lockd.Budget{{Name: "state", Used: 80, Limit: 100}, {Name: "connections", Used: 79, Limit: 100}},
 		},
@@ -120,7 +120,7 @@ func TestCheckBudgets(t *testing.T) {
 	checkFinding(t, "at the threshold", r, "budgets", Warning, "state 80% full")
 	checkFinding(t, "below the threshold", r, "budgets", OK, "connections 79%")
 	r = &Report{}
-	if r.CheckBudgets(&lockd.Checkup{}); len(r.Findings) > 0 {
+	if r.CheckBudgets(&lockd.Diagnostics{}); len(r.Findings) > 0 {
 		t.Errorf("node without budgets: got %+v, want no findings", r.Findings)
 	}
 }
@@ -191,7 +191,7 @@ func TestCheckPeersAndVersions(t *testing.T) {
 	} {
 		p, r := healthy, &Report{}
 		test.modify(&p)
-		c := &lockd.Checkup{
+		c := &lockd.Diagnostics{
 			Node:    "n1",
 			Version: "v1.2.0",
 			Listens: lockd.Addresses{Client: "a:2", Raft: "a:1"},
@@ -217,7 +217,7 @@ func TestCheckAccessRules(t *testing.T) {
 	} {
 		r := &Report{}
 		r.CheckAccessRules(
-			&lockd.Checkup{Node: "n1", Rules: test.local, Peers: []lockd.PeerCheck{{Name: "n2", Rules: test.peer}}},
+			&lockd.Diagnostics{Node: "n1", Rules: test.local, Peers: []lockd.PeerCheck{{Name: "n2", Rules: test.peer}}},
 		)
 		if test.severity == "" {
 			if len(r.Findings) > 0 {

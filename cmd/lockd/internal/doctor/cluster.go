@@ -125,7 +125,7 @@ const EmbargoAdvice = "wait until the locks of the old cluster have expired; " +
 // FormatEmbargo describes an embargo that lasts for another ms milliseconds.
 func FormatEmbargo(ms int64) string {
 	remaining := time.Duration(ms) * time.Millisecond
-	return "the cluster was restored and grants no locks for another " + apitypes.About(remaining)
+	return "the cluster was restored and grants no locks for another " + apitypes.ApproxDuration(remaining)
 }
 
 // CheckEmbargo reports the embargo that follows a restore or recovery.

@@ -54,7 +54,7 @@ func (r *Report) CheckHost(h lockd.Host, settings *config.Config) {
 }
 
 // CheckBudgets warns about each budget of a node that is nearly exhausted.
-func (r *Report) CheckBudgets(c *lockd.Checkup) {
+func (r *Report) CheckBudgets(c *lockd.Diagnostics) {
 	var parts []string
 	for _, b := range c.Budgets {
 		if percent := b.Percent(); percent >= BudgetWarningPercent {
@@ -146,9 +146,9 @@ func (r *Report) checkClock(h lockd.Host) {
 		r.AddWarning("clock", "this node", ntpAdvice, "the kernel reports that the clock is not synchronized")
 	case h.Sync.Known:
 		r.AddOK("clock", "this node", "synchronized by NTP, maximum error %s",
-			apitypes.About(time.Duration(h.Sync.Error)*time.Millisecond))
+			apitypes.ApproxDuration(time.Duration(h.Sync.Error)*time.Millisecond))
 	default:
-		r.AddOK("clock", "this node", "%s; synchronization status unknown", apitypes.Moment(h.Time))
+		r.AddOK("clock", "this node", "%s; synchronization status unknown", apitypes.FormatTime(h.Time))
 	}
 }
 
@@ -160,7 +160,7 @@ func formatLatency(d time.Duration) string {
 	case d < time.Second:
 		return d.Round(10 * time.Microsecond).String()
 	}
-	return apitypes.About(d)
+	return apitypes.ApproxDuration(d)
 }
 
 // BudgetWarningPercent is the usage of a budget at which lockd starts to warn.

@@ -14,7 +14,7 @@ import (
 )
 
 // CheckPeers checks the ports and clocks of a node's peers.
-func (r *Report) CheckPeers(c *lockd.Checkup) {
+func (r *Report) CheckPeers(c *lockd.Diagnostics) {
 	for _, listener := range []struct{ port, addr string }{
 		{"client", c.Listens.Client},
 		{"raft", c.Listens.Raft},
@@ -106,7 +106,7 @@ func formatDrift(check lockd.ClockCheck) string {
 }
 
 // CheckAccessRules checks that all nodes have the same access rules.
-func (r *Report) CheckAccessRules(c *lockd.Checkup) {
+func (r *Report) CheckAccessRules(c *lockd.Diagnostics) {
 	if c.Rules == "" { // older releases do not report their rules
 		return
 	}
@@ -134,7 +134,7 @@ func (r *Report) CheckAccessRules(c *lockd.Checkup) {
 
 // groupNodes groups the node names by a property. The local node has the value own. Peers for which
 // value returns "" are omitted.
-func groupNodes(c *lockd.Checkup, own string, value func(lockd.PeerCheck) string) map[string][]string {
+func groupNodes(c *lockd.Diagnostics, own string, value func(lockd.PeerCheck) string) map[string][]string {
 	groups := map[string][]string{own: {c.Node}}
 	for _, p := range c.Peers {
 		if t := value(p); t != "" {
@@ -145,7 +145,7 @@ func groupNodes(c *lockd.Checkup, own string, value func(lockd.PeerCheck) string
 }
 
 // CheckVersions checks that all nodes run the same release.
-func (r *Report) CheckVersions(c *lockd.Checkup) {
+func (r *Report) CheckVersions(c *lockd.Diagnostics) {
 	groups := groupNodes(c, c.Version, func(p lockd.PeerCheck) string { return p.Version })
 	if len(groups) == 1 {
 		r.AddOK("versions", "cluster", "%s on %s", c.Version, output.Plural(len(groups[c.Version]), "node", "nodes"))

@@ -47,7 +47,7 @@ func describeInsecure(clients []lockd.InsecureClient, now time.Time) string {
 			missing = "no " + c.Lacks
 		}
 		if c.Connections == 0 {
-			activity = "last seen " + apitypes.About(max(now.Sub(c.LastSeen), 0)) + " ago"
+			activity = "last seen " + apitypes.ApproxDuration(max(now.Sub(c.LastSeen), 0)) + " ago"
 		}
 		parts = append(parts, fmt.Sprintf("%s (%s port, %s, %s)", c.Host, c.Port, missing, activity))
 	}
@@ -67,11 +67,11 @@ func (r *Report) CheckCertificate(notBefore, notAfter, now time.Time) {
 	switch remaining := notAfter.Sub(now); {
 	case remaining <= 0:
 		r.AddProblem("tls", "this node", renewAdvice, "the certificate expired %s ago; new connections fail",
-			apitypes.About(-remaining))
-	case certs.Due(notBefore, notAfter, now):
-		r.AddWarning("tls", "this node", renewAdvice, "the certificate expires in %s", apitypes.About(remaining))
+			apitypes.ApproxDuration(-remaining))
+	case certs.ExpiresSoon(notBefore, notAfter, now):
+		r.AddWarning("tls", "this node", renewAdvice, "the certificate expires in %s", apitypes.ApproxDuration(remaining))
 	default:
-		r.AddOK("tls", "this node", "the certificate is valid for another %s", apitypes.About(remaining))
+		r.AddOK("tls", "this node", "the certificate is valid for another %s", apitypes.ApproxDuration(remaining))
 	}
 }
 

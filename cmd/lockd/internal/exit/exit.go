@@ -68,7 +68,7 @@ func Status(err error) (code int, hint string) {
 	if s, ok := errors.AsType[*SignalError](err); ok {
 		return SignalBase + int(s.Signal), ""
 	}
-	known := apitypes.TroubleOf(err)
+	known := apitypes.LookupError(err)
 	code, hint = known.Exit, known.Remedy
 	// The code may be 0, from a command or from -E.
 	if e, ok := errors.AsType[*Error](err); ok {

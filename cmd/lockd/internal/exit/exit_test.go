@@ -20,7 +20,7 @@ func TestStatus(t *testing.T) {
 		{io.EOF, Failure, ""},
 		{&UsageError{Command: []string{"lease", "renew"}}, Usage, "see: lockd help lease renew"},
 		{&SignalError{syscall.SIGTERM}, 143, ""},
-		{client.ErrForbidden, Denied, apitypes.TroubleOf(client.ErrForbidden).Remedy},
+		{client.ErrForbidden, Denied, apitypes.LookupError(client.ErrForbidden).Remedy},
 		{&Error{Code: 0, Err: client.ErrNotAcquired, Hint: "retry"}, 0, "retry"},
 	} {
 		if code, hint := Status(test.err); code != test.code || hint != test.hint {

@@ -151,7 +151,7 @@ func FlagDefault(f cli.DocGenerationFlag) string {
 		return ""
 	case *cli.DurationFlag:
 		if f.DefaultText == "" && f.Value != 0 {
-			return apitypes.Short(f.Value)
+			return apitypes.FormatDuration(f.Value)
 		}
 		return f.DefaultText
 	case *cli.StringFlag:

@@ -230,19 +230,19 @@ func (s *Supervisor) detach() {
 // handleEvent processes an event from the process tree, and reports whether supervision is
 // complete.
 func (s *Supervisor) handleEvent(e proctree.Event) (done bool) {
-	switch e.What {
+	switch e.Kind {
 	case proctree.Stopped:
 		s.handleSuspend()
-	case proctree.Heard:
+	case proctree.ParentSignaled:
 		s.scheduleRelay(e.Signal)
-	case proctree.Broadcast:
+	case proctree.GroupSignaled:
 		if e.Signal == syscall.SIGINT {
 			s.handleCtrlC()
 		}
-	case proctree.Forbidden:
+	case proctree.KillDenied:
 		s.forbidden = true
 		s.Logf("process %d (%s) belongs to another user; lockd cannot stop it if the lock is lost", e.PID, e.Name)
-	case proctree.Ended:
+	case proctree.Exited:
 		s.handleExit(e)
 	}
 	return s.result != nil && s.lost != nil && s.forbidden
@@ -260,12 +260,12 @@ func (s *Supervisor) handleExit(e proctree.Event) {
 		!time.Now().Add(coalesceWindow).Before(s.killAt) {
 		s.Logf("the command did not exit in time and was killed")
 	}
-	if e.Left == 0 || s.lost != nil {
+	if e.Remaining == 0 || s.lost != nil {
 		return
 	}
 	survivors := fmt.Sprintf("%s (%d)", e.Name, e.PID)
-	if e.Left > 1 {
-		survivors += fmt.Sprintf(" and %d more", e.Left-1)
+	if e.Remaining > 1 {
+		survivors += fmt.Sprintf(" and %d more", e.Remaining-1)
 	}
 	if s.UntilLast {
 		s.Logf("the command exited; holding the lock until these processes exit: %s", survivors)

@@ -26,7 +26,7 @@ type source struct {
 func (r *source) Read(p []byte) (int, error) {
 	s := r.stream
 	// Only the reader writes reservedBytes and budget, so it can read them without the mutex.
-	if size := s.in.Awaited(); size > allowanceBytes && s.reservedBytes == 0 && s.budget != nil {
+	if size := s.in.Needed(); size > allowanceBytes && s.reservedBytes == 0 && s.budget != nil {
 		r.reserve(size)
 	}
 	if r.handshakeDone {
@@ -80,7 +80,7 @@ func (r *source) endFrame() {
 // frames cannot starve them.
 func (r *source) reserve(size int) {
 	s := r.stream
-	if size <= wire.CommandMax+allowanceBytes && s.budget.used.Load() < 2*s.budget.limit {
+	if size <= wire.MaxCommandSize+allowanceBytes && s.budget.used.Load() < 2*s.budget.limit {
 		r.setReserved(size)
 		return
 	}

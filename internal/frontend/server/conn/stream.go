@@ -94,7 +94,7 @@ func NewStream(c net.Conn, workers *Workers, limits *Limits, budget *Budget) *St
 		done: make(chan struct{}),
 	}
 	s.source = source{stream: s, reader: socket.NewReader(c), idleTimeout: limits.IdleTimeout}
-	s.in = wire.NewReader(&s.source, wire.HelloMax)
+	s.in = wire.NewReader(&s.source, wire.MaxHelloSize)
 	s.flushFunc = s.flush
 	return s
 }
@@ -116,7 +116,7 @@ func (s *Stream) Reconfigure(limits *Limits, budget *Budget) {
 func (s *Stream) SetIdleTimeout(d time.Duration) { s.source.idleTimeout = d }
 
 // SetMaxFrameSize sets the maximum size of incoming frames. Only the reader may call it.
-func (s *Stream) SetMaxFrameSize(n int) { s.in.Limit(n) }
+func (s *Stream) SetMaxFrameSize(n int) { s.in.SetLimit(n) }
 
 // DisableBackpressure makes the stream read regardless of its unwritten output. The requesting side
 // of a connection between nodes needs this: if both sides waited for the other to read, they would

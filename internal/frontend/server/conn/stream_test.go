@@ -21,7 +21,7 @@ func newStream(t *testing.T, workers *conn.Workers, budget *conn.Budget) (*conn.
 	limits := &conn.Limits{QueueBytes: 1 << 20, WriteTimeout: time.Hour, IdleTimeout: time.Minute}
 	s := conn.NewStream(local, workers, limits, budget)
 	s.EndHandshake()
-	return s, wire.NewReader(remote, wire.FrameMax)
+	return s, wire.NewReader(remote, wire.MaxFrameSize)
 }
 
 func send(t *testing.T, s *conn.Stream, m wire.Message, urgent bool) {

@@ -63,7 +63,7 @@ func (t *Tracker) Admit(id *access.Identity, urgent bool) (retryAfter time.Durat
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	u := t.usageLocked(id.Name)
-	if rate := float64(id.AtMost.Requests); rate > 0 {
+	if rate := float64(id.Quota.Requests); rate > 0 {
 		now := time.Now()
 		drained := rate * now.Sub(u.drainedAt).Seconds()
 		u.level = min(max(u.level-drained, 0), 2*rate)
@@ -130,7 +130,7 @@ func (u *usage) rotate(now time.Time) {
 func (t *Tracker) RecordRejection(id *access.Identity) (pause time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	u, rate, now := t.usageLocked(id.Name), max(float64(id.AtMost.Requests), minRejectionRate), time.Now()
+	u, rate, now := t.usageLocked(id.Name), max(float64(id.Quota.Requests), minRejectionRate), time.Now()
 	u.rejections, u.rejectedAt = max(u.rejections-rate*now.Sub(u.rejectedAt).Seconds(), 0)+1, now
 	return time.Duration(max(u.rejections-rate, 0) / rate * float64(time.Second))
 }
@@ -144,7 +144,7 @@ func (t *Tracker) Connect(c *Conn, id *access.Identity) bool {
 		return true
 	}
 	u := t.usageLocked(id.Name)
-	if limit := id.AtMost.Connections; limit > 0 && u.connections >= int(limit) {
+	if limit := id.Quota.Connections; limit > 0 && u.connections >= int(limit) {
 		return false
 	}
 	u.connections++

@@ -13,7 +13,7 @@ func TestRateLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const rate = 10
 		var tracker quota.Tracker
-		id := &access.Identity{Name: "app", AtMost: access.Quota{Requests: rate}}
+		id := &access.Identity{Name: "app", Quota: access.Quota{Requests: rate}}
 		for i := range rate {
 			if retryAfter := tracker.Admit(id, false); retryAfter != 0 {
 				t.Fatalf("request %d: Admit = %v, want 0", i, retryAfter)
@@ -39,7 +39,7 @@ func TestRateLimit(t *testing.T) {
 func TestConnectionLimit(t *testing.T) {
 	var tracker quota.Tracker
 	var first, second quota.Conn
-	id := &access.Identity{Name: "app", AtMost: access.Quota{Connections: 1}}
+	id := &access.Identity{Name: "app", Quota: access.Quota{Connections: 1}}
 	if !tracker.Connect(&first, id) {
 		t.Fatal("first connection was rejected")
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 var testEvents = []locktable.Event{{
-	Kind: locktable.HoldBegan, Name: "jobs/nightly", At: time.Hour, Mode: locktable.Exclusive, Since: time.Hour,
+	Kind: locktable.HoldStarted, Name: "jobs/nightly", At: time.Hour, Mode: locktable.Exclusive, Since: time.Hour,
 	Token: 5, Metadata: make([]byte, 60),
 }}
 
@@ -73,14 +73,14 @@ func TestPublishToFullLogDoesNotAllocate(t *testing.T) {
 func TestLargeEventsAreLimitedBySize(t *testing.T) {
 	h := NewHub(1, nil, nil)
 	large := testEvents[0]
-	large.Value = make([]byte, locktable.ValueMax)
+	large.Value = make([]byte, locktable.MaxValueLen)
 	for i := range uint64(1000) {
 		h.Publish(i+1, 0, []locktable.Event{large})
 	}
 	if h.log.bytes > maxLogBytes {
 		t.Errorf("log has %d bytes, want at most %d", h.log.bytes, maxLogBytes)
 	}
-	if got, want := h.log.next-h.log.first, maxLogBytes/uint64(locktable.ValueMax+300); got != want {
+	if got, want := h.log.next-h.log.first, maxLogBytes/uint64(locktable.MaxValueLen+300); got != want {
 		t.Errorf("log has %d events, want %d", got, want)
 	}
 }

@@ -93,18 +93,18 @@ func (h *Hub) Add(req *wire.Watch, incarnation wire.ID, wake func()) (w *Watcher
 	start := endOfEntry(h.log.appliedIndex())
 	switch {
 	case req.State:
-		w.resyncReason = wire.AskedFor
+		w.resyncReason = wire.ResyncRequested
 	case req.Index == 0:
 	case req.Incarnation != incarnation && req.Incarnation == wire.ID{}:
-		w.resyncReason = wire.AskedFor // clients mark the revisions of an unfinished resync this way
+		w.resyncReason = wire.ResyncRequested // clients mark the revisions of an unfinished resync this way
 	case req.Incarnation != incarnation:
-		w.resyncReason = wire.OtherIncarnation
+		w.resyncReason = wire.ResyncRestored
 	default:
-		start = revision{req.Index, req.Place}
+		start = revision{req.Index, req.Position}
 	}
 	next, ok := h.log.seek(start)
 	if !ok && w.resyncReason == 0 {
-		w.resyncReason = wire.Behind
+		w.resyncReason = wire.ResyncBehind
 	}
 	w.next = next
 	if !h.register(w) {

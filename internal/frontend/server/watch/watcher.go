@@ -91,14 +91,14 @@ func (w *Watcher) AppendFrames(b []byte) (_ []byte, more bool) {
 		var result scanResult
 		switch b, result = w.appendEvents(b, h.batchBytes); {
 		case result == scanCompacted:
-			w.resyncReason = wire.Behind
+			w.resyncReason = wire.ResyncBehind
 		case result == scanBufferFull:
 			return b, true
 		case w.resyncing:
 			b = w.loadPage(b)
 		default:
 			if w.progressDue {
-				b = appendFrame(b, &wire.Changed{Kind: wire.AllTold, Index: index, Clock: h.Clock()})
+				b = appendFrame(b, &wire.Changed{Kind: wire.Progress, Index: index, Clock: h.Clock()})
 			}
 			w.progressDue, w.backlogged = false, false
 			return b, false
@@ -214,23 +214,23 @@ func lockState(t *locktable.Table, name string) (state []*wire.Changed) {
 			continue
 		}
 		e := locktable.Event{
-			Kind: locktable.HoldBegan, At: h.Since, Session: h.Session, Owner: h.Owner, Mode: h.Mode,
+			Kind: locktable.HoldStarted, At: h.Since, Session: h.Session, Owner: h.Owner, Mode: h.Mode,
 			Since: h.Since, Token: h.Token, Value: h.Value, Metadata: h.Metadata,
 		}
 		add(e)
 		if h.Broken != nil {
-			e.Kind, e.At, e.Broken = locktable.BreakBegan, h.Broken.At, h.Broken
+			e.Kind, e.At, e.Broken = locktable.BreakStarted, h.Broken.At, h.Broken
 			add(e)
 		}
 	}
 	for _, w := range lock.Waiters {
 		add(locktable.Event{
-			Kind: locktable.WaitBegan, At: w.Since, Session: w.Session, Owner: w.Owner, Mode: w.Mode,
+			Kind: locktable.WaitStarted, At: w.Since, Session: w.Session, Owner: w.Owner, Mode: w.Mode,
 			Since: w.Since, Seq: w.Seq, Value: w.Value, Metadata: w.Metadata,
 		})
 	}
 	if omitted := lock.Held - len(lock.Holders) + lock.Queue - len(lock.Waiters); omitted > 0 && len(state) > 0 {
-		state[len(state)-1].More = uint64(omitted)
+		state[len(state)-1].Omitted = uint64(omitted)
 	}
 	return state
 }
