@@ -68,6 +68,7 @@ func (n *node) adminHandler() http.Handler {
 	})
 	// Diagnostics change no state, but they use POST because they put load on the disk and on
 	// peers.
-	admin.HandleCommand(mux, "/doctor", func(ctx context.Context, _ struct{}) (*Diagnostics, error) { return n.diagnose(ctx) })
+	admin.HandleCommand(mux, "/doctor",
+		func(ctx context.Context, _ struct{}) (*Diagnostics, error) { return n.diagnose(ctx) })
 	return withResponseHeader(mux)
 }

@@ -46,8 +46,15 @@ type AuditOptions = server.AuditOptions
 // auditClientRequest passes a record from the client port to Config.Audit.
 func (n *node) auditClientRequest(a server.AuditRecord) {
 	r := AuditRecord{
-		Time: time.Now(), Identity: a.Identity, Address: a.Address, Request: a.Type.String(), Lock: a.Name, Token: a.Token,
-		Outcome: a.Code.String(), Reason: a.Text, AuditDetails: &AuditDetails{Locks: a.Names, AuditOptions: a.Options},
+		Time:         time.Now(),
+		Identity:     a.Identity,
+		Address:      a.Address,
+		Request:      a.Type.String(),
+		Lock:         a.Name,
+		Token:        a.Token,
+		Outcome:      a.Code.String(),
+		Reason:       a.Text,
+		AuditDetails: &AuditDetails{Locks: a.Names, AuditOptions: a.Options},
 	}
 	if len(a.Trace) >= len(trace.TraceID{}) {
 		r.Trace = trace.TraceID(a.Trace[:len(trace.TraceID{})]).String()

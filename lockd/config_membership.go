@@ -67,12 +67,8 @@ func (c *Config) checkMembership() error {
 	if c.DeclaredSize < 0 || c.DeclaredSize > raft.MaxVoters || c.ReplaceAfter < 0 {
 		errs = append(
 			errs,
-			fmt.Errorf(
-				"DeclaredSize %d must be between 0 and %d, and ReplaceAfter %v must not be negative",
-				c.DeclaredSize,
-				raft.MaxVoters,
-				c.ReplaceAfter,
-			),
+			fmt.Errorf("DeclaredSize %d must be between 0 and %d, and ReplaceAfter %v must not be negative",
+				c.DeclaredSize, raft.MaxVoters, c.ReplaceAfter),
 		)
 	}
 	errs = append(errs, c.checkGossip())

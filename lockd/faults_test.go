@@ -147,7 +147,8 @@ func TestOneFullDiskIsTolerated(t *testing.T) {
 			c.MinFree = hugeMinFree
 		}
 	})
-	if _, err := c.Server(1).Execute(t.Context(), lockd.ClusterCommand{Kind: lockd.CommandTransfer, Node: c.Name(0)}); err != nil {
+	if _, err := c.Server(1).Execute(t.Context(),
+		lockd.ClusterCommand{Kind: lockd.CommandTransfer, Node: c.Name(0)}); err != nil {
 		t.Fatal(err)
 	}
 	tick := time.NewTicker(10 * time.Millisecond)

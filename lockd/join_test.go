@@ -75,7 +75,8 @@ func TestJoin(t *testing.T) {
 		_, err = sim.joinAt(idle, 3)
 		wantError(t, "seed in another cluster", err, "belongs to cluster", sim.status(first).Cluster,
 			sim.status(other).Cluster)
-		if _, err := first.server.Execute(t.Context(), lockd.ClusterCommand{Kind: lockd.CommandRemove, Node: "n3"}); err != nil {
+		if _, err := first.server.Execute(t.Context(),
+			lockd.ClusterCommand{Kind: lockd.CommandRemove, Node: "n3"}); err != nil {
 			t.Fatal(err)
 		}
 		sim.await("n1 n2", first, second)

@@ -95,8 +95,15 @@ type node struct {
 
 func newNode(c *Config, fail context.CancelCauseFunc) *node {
 	return &node{
-		config: c, log: c.Logger, bootID: rand.Uint64(), started: time.Now(), fail: fail, role: cluster.NewRoleTracker(),
-		initRequests: make(bootstrap.InitRequests), opened: make(chan struct{}), joined: make(chan struct{}),
+		config:       c,
+		log:          c.Logger,
+		bootID:       rand.Uint64(),
+		started:      time.Now(),
+		fail:         fail,
+		role:         cluster.NewRoleTracker(),
+		initRequests: make(bootstrap.InitRequests),
+		opened:       make(chan struct{}),
+		joined:       make(chan struct{}),
 	}
 }
 
@@ -320,13 +327,22 @@ func (n *node) join(ctx context.Context) error {
 // assemble creates the components that Raft drives.
 func (n *node) assemble(result *bootstrap.Result) (err error) {
 	n.leader = leader.New(leader.Options{
-		Raft: &n.raft, State: n.state, Logger: n.log, Events: n.metrics.LeaderEvents(),
+		Raft:    &n.raft,
+		State:   n.state,
+		Logger:  n.log,
+		Events:  n.metrics.LeaderEvents(),
 		Respond: func(clock time.Duration, responses []session.Response) { n.clients.DeliverKeepAlives(clock, responses) },
 	})
 	n.directory.SetConfig(raft.Config{Voters: result.Voters})
 	n.disk = budget.NewDisk(budget.DiskOptions{
-		Dir: n.config.DataDir, MinFree: n.config.MinFree, Self: n.id.Peer(), IsLeader: n.isLeader, Directory: n.directory,
-		Transport: result.Transport, Detail: result.Detail, Logger: n.log,
+		Dir:       n.config.DataDir,
+		MinFree:   n.config.MinFree,
+		Self:      n.id.Peer(),
+		IsLeader:  n.isLeader,
+		Directory: n.directory,
+		Transport: result.Transport,
+		Detail:    result.Detail,
+		Logger:    n.log,
 	})
 	events := n.metrics.ServerEvents()
 	if n.config.Audit != nil {

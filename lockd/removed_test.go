@@ -299,7 +299,8 @@ func TestPromotionDemotesDeadVoter(t *testing.T) {
 		if members := sim.members(sim.nodes[0]); members != "n1 n2 (n3) n4" {
 			t.Errorf("members = %s, want n3 demoted", members)
 		}
-		if result := mustExecute(t, sim.nodes[0].server, lockd.CommandRemove, "n3"); strings.Contains(result, "Warning") {
+		if result := mustExecute(t, sim.nodes[0].server, lockd.CommandRemove,
+			"n3"); strings.Contains(result, "Warning") {
 			t.Errorf("removing the dead learner: %q", result)
 		}
 		if result := mustExecute(t, sim.nodes[0].server, lockd.CommandDemote,

@@ -250,7 +250,8 @@ func (n *node) transferLeadership(ctx context.Context) error {
 	}
 	err := n.raft.Transfer(ctx, raft.PeerID{})
 	if err == nil {
-		err = n.role.WaitTimeout(ctx, n.config.ElectionTimeout, func(s raft.SoftState) bool { return s.Role != raft.Leader })
+		err = n.role.WaitTimeout(ctx, n.config.ElectionTimeout,
+			func(s raft.SoftState) bool { return s.Role != raft.Leader })
 	}
 	if err == nil {
 		err = n.role.WaitTimeout(ctx, 5*n.config.Heartbeat, func(s raft.SoftState) bool { return !s.Leader.IsZero() })

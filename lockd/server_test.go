@@ -118,7 +118,8 @@ func TestRemovalIsLoggedOnce(t *testing.T) {
 			}
 		})
 		time.Sleep(time.Second)
-		if _, err := c.Server(0).Execute(t.Context(), lockd.ClusterCommand{Kind: lockd.CommandRemove, Node: "n3"}); err != nil {
+		if _, err := c.Server(0).Execute(t.Context(),
+			lockd.ClusterCommand{Kind: lockd.CommandRemove, Node: "n3"}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(5 * time.Minute)

@@ -47,7 +47,8 @@ func snapshotIndex(t *testing.T, snapshot *bytes.Buffer) uint64 {
 func startWithLeaderN1(t *testing.T) *testcluster.Cluster {
 	t.Helper()
 	c := testcluster.StartBubble(t, 3)
-	if _, err := c.Server(0).Execute(t.Context(), lockd.ClusterCommand{Kind: lockd.CommandTransfer, Node: "n1"}); err != nil {
+	if _, err := c.Server(0).Execute(t.Context(),
+		lockd.ClusterCommand{Kind: lockd.CommandTransfer, Node: "n1"}); err != nil {
 		t.Fatal(err)
 	}
 	time.Sleep(time.Second)

@@ -136,7 +136,10 @@ func countElections(t *testing.T, states []initialState) int {
 // campaignIntervals returns the intervals between the first n campaigns of an isolated node.
 func campaignIntervals(t *testing.T, seed uint64, n int) (waits []time.Duration) {
 	t.Helper()
-	base := raft.SnapshotMeta{Position: raft.Position{Index: 1, Term: 1}, Config: raft.Config{Index: 1, Voters: makePeers(3)}}
+	base := raft.SnapshotMeta{
+		Position: raft.Position{Index: 1, Term: 1},
+		Config:   raft.Config{Index: 1, Voters: makePeers(3)},
+	}
 	core, err := raft.NewCore(0, raft.Options{ID: raft.PeerID{Node: 1}, Seed: seed}, raft.State{
 		Hard: raft.HardState{Term: 1}, Base: base, Last: 1,
 	}, base)

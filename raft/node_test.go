@@ -489,8 +489,10 @@ func TestRejectedWritesAreRetried(t *testing.T) {
 			func(d *rafttest.Disk) { d.SetCapacity(0) },
 		},
 		{
-			"out of file descriptors", raft.ErrShortage,
-			func(d *rafttest.Disk) { d.FailCalls(1, 1<<30, syscall.EMFILE) }, func(d *rafttest.Disk) { d.FailCalls(0, 0, 0) },
+			"out of file descriptors",
+			raft.ErrShortage,
+			func(d *rafttest.Disk) { d.FailCalls(1, 1<<30, syscall.EMFILE) },
+			func(d *rafttest.Disk) { d.FailCalls(0, 0, 0) },
 		},
 	}
 	for _, test := range tests {

@@ -35,7 +35,8 @@ func (m SnapshotMeta) AppendBinary(b []byte) []byte {
 func DecodeSnapshotMeta(b []byte) (SnapshotMeta, error) {
 	const headerSize = 1 + 8 + 8 + 8
 	if len(b) < headerSize || b[0] != snapshotMetaVersion {
-		return SnapshotMeta{}, fmt.Errorf("%w: truncated (%d bytes) or not version %d", ErrBadSnapshotMeta, len(b), snapshotMetaVersion)
+		return SnapshotMeta{}, fmt.Errorf("%w: truncated (%d bytes) or not version %d",
+			ErrBadSnapshotMeta, len(b), snapshotMetaVersion)
 	}
 	config, err := DecodeConfig(Index(binary.LittleEndian.Uint64(b[17:])), b[headerSize:])
 	if err != nil {

@@ -25,12 +25,8 @@ func TestBurstIsSpreadOverIterations(t *testing.T) {
 		k.Step(now)
 		out := k.Output(now, 1, session.Work{})
 		if len(out.Answers) > limit || len(out.Expire) > limit {
-			t.Fatalf(
-				"one iteration returned %d responses and %d expirations, want at most %d of each",
-				len(out.Answers),
-				len(out.Expire),
-				limit,
-			)
+			t.Fatalf("one iteration returned %d responses and %d expirations, want at most %d of each",
+				len(out.Answers), len(out.Expire), limit)
 		}
 		if out.Round > 0 {
 			k.RoundDone(out.Round, 1)

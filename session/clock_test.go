@@ -94,11 +94,8 @@ func checkExpiry(r *rand.Rand, clock jumpyClock, ttl time.Duration) error {
 			continue
 		}
 		if deadline := validityDeadline(lastSent, ttl); realTime < deadline {
-			return fmt.Errorf(
-				"TTL %v: session expired %v before the client's validity deadline",
-				ttl,
-				deadline-realTime,
-			)
+			return fmt.Errorf("TTL %v: session expired %v before the client's validity deadline", ttl,
+				deadline-realTime)
 		}
 		return nil
 	}

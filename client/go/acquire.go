@@ -133,7 +133,8 @@ func (req *acquireRequest) validate(c *Client) error {
 	case req.atLeast && req.op == opLease:
 		return fmt.Errorf("%w: AtLeast does not apply to a lease", ErrInvalid)
 	case req.atLeast && (req.msg.MinHold <= 0 || req.msg.MinHold > locktypes.MaxMinHold):
-		return fmt.Errorf("%w: AtLeast(%v) must be positive and at most %v", ErrInvalid, req.msg.MinHold, locktypes.MaxMinHold)
+		return fmt.Errorf("%w: AtLeast(%v) must be positive and at most %v",
+			ErrInvalid, req.msg.MinHold, locktypes.MaxMinHold)
 	case len(req.msg.Value) > locktypes.MaxValueLen:
 		return tooLongError("value", len(req.msg.Value), locktypes.MaxValueLen)
 	case req.session != nil && req.session.c != c:

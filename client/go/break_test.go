@@ -31,9 +31,7 @@ func TestBreak(t *testing.T) {
 		start := time.Now()
 		must(t, ops.Break(ctx, "x", l.Token(), client.BreakOptions{Reason: "stuck job", Grace: 40 * time.Second}))
 		e := <-notified
-		if remaining := e.Until.Sub(
-			start,
-		); e.By != "ops" || e.Reason != "stuck job" || remaining < 35*time.Second ||
+		if remaining := e.Until.Sub(start); e.By != "ops" || e.Reason != "stuck job" || remaining < 35*time.Second ||
 			remaining > 40*time.Second {
 			t.Errorf("OnBreak got %+v with %v left, want the operator, the reason and 35s to 40s", e, remaining)
 		}
@@ -55,15 +53,10 @@ func TestBreak(t *testing.T) {
 			t.Errorf("lock ended after %v with cause %v, want 35s to 41s and ErrBroken", elapsed, cause)
 		}
 		nextLock := <-next
-		if elapsed := time.Since(
-			start,
-		); elapsed < 40*time.Second || elapsed > 42*time.Second ||
+		if elapsed := time.Since(start); elapsed < 40*time.Second || elapsed > 42*time.Second ||
 			nextLock.Previous().How != client.EndBroken {
-			t.Errorf(
-				"next grant came after %v with previous hold %v, want 40s to 42s and broken",
-				elapsed,
-				nextLock.Previous().How,
-			)
+			t.Errorf("next grant came after %v with previous hold %v, want 40s to 42s and broken", elapsed,
+				nextLock.Previous().How)
 		}
 	})
 }
@@ -82,11 +75,8 @@ func TestUnlockEndsGracePeriodEarly(t *testing.T) {
 		start := time.Now()
 		nextLock := mustLock(t, b, "x")
 		if elapsed := time.Since(start); elapsed > time.Second || nextLock.Previous().How != client.EndBroken {
-			t.Errorf(
-				"next grant came after %v with previous hold %v, want at most 1s and broken",
-				elapsed,
-				nextLock.Previous().How,
-			)
+			t.Errorf("next grant came after %v with previous hold %v, want at most 1s and broken", elapsed,
+				nextLock.Previous().How)
 		}
 	})
 }
@@ -124,11 +114,7 @@ func TestBreakOfPartitionedHolder(t *testing.T) {
 		must(t, b.Break(ctx, "x", l.Token(), client.BreakOptions{Grace: time.Second}))
 		time.Sleep(5 * time.Second)
 		must(t, l.Err()) // the notification cannot arrive
-		if nextLock := mustLock(
-			t,
-			b,
-			"x",
-		); l.Err() == nil ||
+		if nextLock := mustLock(t, b, "x"); l.Err() == nil ||
 			nextLock.Previous().How != client.EndBroken && nextLock.Previous().How != client.EndExpired {
 			t.Errorf(
 				"after the next grant: old holder's Err() = %v, previous hold %v; want an error and broken or expired",
@@ -173,12 +159,7 @@ func TestBreakRetryAfterLostResponse(t *testing.T) {
 			}
 		})
 		must(t, ops.Break(t.Context(), "x", l.Token(), client.BreakOptions{Now: true}))
-		if err := ops.Break(
-			t.Context(),
-			"x",
-			l.Token(),
-			client.BreakOptions{Now: true},
-		); !lost ||
+		if err := ops.Break(t.Context(), "x", l.Token(), client.BreakOptions{Now: true}); !lost ||
 			!errors.Is(err, client.ErrNotHeld) {
 			t.Errorf("second Break: got %v, want ErrNotHeld", err)
 		}
@@ -214,20 +195,13 @@ func TestHandOver(t *testing.T) {
 		nextLock := <-next
 		if holder := mustGet[client.LockInfo](t)(a.Get(ctx, "x")).Holders[0]; holder.Identity != "d" ||
 			nextLock.Previous().How != client.EndHandedOver {
-			t.Errorf(
-				"holder = %s with previous hold %v, want d and a handover",
-				holder.Identity,
-				nextLock.Previous().How,
-			)
+			t.Errorf("holder = %s with previous hold %v, want d and a handover", holder.Identity,
+				nextLock.Previous().How)
 		}
 		must(t, nextLock.Unlock(ctx))
 		must(t, (<-next).Unlock(ctx))
 		last := <-next
-		if err := last.HandOver(
-			ctx,
-			client.Waiter{},
-			time.Second,
-		); !errors.Is(err, client.ErrNotHeld) ||
+		if err := last.HandOver(ctx, client.Waiter{}, time.Second); !errors.Is(err, client.ErrNotHeld) ||
 			last.Err() != nil {
 			t.Errorf("HandOver without waiters = %v, Err() = %v, want ErrNotHeld and nil", err, last.Err())
 		}
@@ -367,24 +341,13 @@ func TestSlotCountIgnoredByOlderNode(t *testing.T) {
 				return []wire.Message{m}
 			}
 		})
-		if _, err := c.TryLock(
-			t.Context(),
-			"s",
-			client.Slots(3),
-			client.SlotCount(2),
-		); !errors.Is(
+		if _, err := c.TryLock(t.Context(), "s", client.Slots(3), client.SlotCount(2)); !errors.Is(
 			err,
 			client.ErrUnsupported,
 		) {
 			t.Errorf("TryLock: got %v, want ErrUnsupported", err)
 		}
-		if _, err := c.TryLease(
-			t.Context(),
-			"s",
-			time.Minute,
-			client.Slots(3),
-			client.SlotCount(2),
-		); !errors.Is(
+		if _, err := c.TryLease(t.Context(), "s", time.Minute, client.Slots(3), client.SlotCount(2)); !errors.Is(
 			err,
 			client.ErrUnsupported,
 		) {
@@ -420,9 +383,7 @@ func TestElectionByPriority(t *testing.T) {
 		first := <-elected
 		go run("high", 7)
 		second := <-elected
-		if elapsed := second.at.Sub(
-			first.at,
-		); second.candidate != "high" || elapsed < 30*time.Second ||
+		if elapsed := second.at.Sub(first.at); second.candidate != "high" || elapsed < 30*time.Second ||
 			elapsed > 45*time.Second {
 			t.Errorf("%s was elected after %v, want high after 30s to 45s", second.candidate, elapsed)
 		}

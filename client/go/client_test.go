@@ -139,9 +139,7 @@ func TestLock(t *testing.T) {
 		}
 		must(t, l.Unlock(t.Context()))
 		must(t, l.Unlock(t.Context()))
-		if cause := context.Cause(
-			l.Context(),
-		); !errors.Is(cause, client.ErrReleased) ||
+		if cause := context.Cause(l.Context()); !errors.Is(cause, client.ErrReleased) ||
 			!errors.Is(l.Err(), client.ErrReleased) {
 			t.Errorf("after Unlock: context cause = %v, Err() = %v, want ErrReleased for both", cause, l.Err())
 		}
@@ -279,11 +277,7 @@ func TestQueue(t *testing.T) {
 		}
 		late := env.newClient("late")
 		start := time.Now()
-		if _, err := late.Lock(
-			t.Context(),
-			"a",
-			client.MaxWait(3*time.Second),
-		); !errors.Is(
+		if _, err := late.Lock(t.Context(), "a", client.MaxWait(3*time.Second)); !errors.Is(
 			err,
 			client.ErrNotAcquired,
 		) {
@@ -307,11 +301,8 @@ func TestWithLock(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
 		c := env.newClient("a")
 		errTest := errors.New("test error")
-		if err := c.WithLock(
-			t.Context(),
-			"a",
-			func(_ context.Context, l *client.Lock) error { return errors.Join(errTest, l.Err()) },
-		); !errors.Is(
+		if err := c.WithLock(t.Context(), "a",
+			func(_ context.Context, l *client.Lock) error { return errors.Join(errTest, l.Err()) }); !errors.Is(
 			err,
 			errTest,
 		) {

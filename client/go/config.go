@@ -100,11 +100,8 @@ func (c *Config) Validate() error {
 	if len(c.Credential) > maxCredentialLen {
 		errs = append(
 			errs,
-			fmt.Errorf(
-				"client: Config.Credential is too long (%d bytes, maximum %d)",
-				len(c.Credential),
-				maxCredentialLen,
-			),
+			fmt.Errorf("client: Config.Credential is too long (%d bytes, maximum %d)", len(c.Credential),
+				maxCredentialLen),
 		)
 	}
 	s := SessionConfig{TTL: c.TTL, Grace: c.Grace, Identity: c.Identity}

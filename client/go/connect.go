@@ -223,10 +223,8 @@ func (s *search) handleUpdate(update attemptUpdate) *link {
 	}
 	if update.link.welcome.Node == s.avoid && !s.dir.isSingleNode() {
 		update.link.close()
-		cand.err, cand.retryAt = fmt.Errorf(
-			"skipped %s: the node is already in use or did not respond",
-			cand.address,
-		), now.Add(
+		cand.err, cand.retryAt = fmt.Errorf("skipped %s: the node is already in use or did not respond",
+			cand.address), now.Add(
 			maxDialBackoff,
 		)
 		return nil

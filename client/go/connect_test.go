@@ -122,13 +122,8 @@ func TestManyClientsFailOver(t *testing.T) {
 				wg.Wait()
 				ideal, elapsed := numClients/2*test.perHandshake, time.Since(start)
 				if dials := nodes.reset(0); elapsed > ideal+ideal/2 || dials > test.maxDials {
-					t.Errorf(
-						"%d clients dialed %d times in %v, want about one dial each in %v",
-						numClients,
-						dials,
-						elapsed,
-						ideal,
-					)
+					t.Errorf("%d clients dialed %d times in %v, want about one dial each in %v", numClients, dials,
+						elapsed, ideal)
 				}
 			})
 		})

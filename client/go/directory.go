@@ -99,12 +99,8 @@ func (d *directory) helloIDs(mayReplace bool) (cluster, incarnation wire.ID) {
 func (d *directory) addLink(l *link, mayReplace bool) (outdated []*link, err error) {
 	w := l.welcome
 	if w.Version < wire.MinVersion || w.Version > wire.MaxVersion {
-		text := fmt.Sprintf(
-			"node uses protocol version %d, client supports %d to %d",
-			w.Version,
-			wire.MinVersion,
-			wire.MaxVersion,
-		)
+		text := fmt.Sprintf("node uses protocol version %d, client supports %d to %d", w.Version, wire.MinVersion,
+			wire.MaxVersion)
 		return nil, goodbyeError(&wire.Goodbye{Code: wire.VersionMismatch, Text: text}, l.endpoint)
 	}
 	d.mu.Lock()

@@ -100,8 +100,12 @@ func (c *Client) Explain(ctx context.Context, name string, opts ...Option) (Expl
 		return Explanation{}, unexpectedResponse(m, opExplain, name)
 	}
 	explanation := Explanation{
-		Obstacle: r.Explanation.Obstacle, Elsewhere: r.Explanation.Elsewhere, Lock: LockInfo{Name: name, Index: r.Index},
-		Ahead: int(r.Forecast.Ahead), Expected: r.Forecast.Wait, Holds: int(r.Forecast.Samples),
+		Obstacle:  r.Explanation.Obstacle,
+		Elsewhere: r.Explanation.Elsewhere,
+		Lock:      LockInfo{Name: name, Index: r.Index},
+		Ahead:     int(r.Forecast.Ahead),
+		Expected:  r.Forecast.Wait,
+		Holds:     int(r.Forecast.Samples),
 	}
 	if r.Found {
 		explanation.Lock = newLockInfo(r)

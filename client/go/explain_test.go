@@ -23,31 +23,22 @@ func TestExplain(t *testing.T) {
 		}
 		expect("x", client.ObstacleNone)
 		l := mustLock(t, a, "x")
-		if explanation := expect(
-			"x",
-			client.ObstacleHeld,
-		); len(explanation.Lock.Holders) != 1 || explanation.Lock.Holders[0].Identity != "a" ||
+		if explanation := expect("x",
+			client.ObstacleHeld); len(explanation.Lock.Holders) != 1 || explanation.Lock.Holders[0].Identity != "a" ||
 			explanation.Left != 0 {
 			t.Errorf("held lock: got %+v, want holder a and no time limit", explanation)
 		}
 		expect("x", client.ObstacleKind, client.Slots(3))
 		go func() { _, _ = a.LockAll(t.Context(), []string{"y", "x"}) }()
 		time.Sleep(time.Second)
-		if explanation := expect(
-			"y",
-			client.ObstacleQueue,
-			client.Shared(),
-		); len(explanation.Elsewhere) != 1 ||
+		if explanation := expect("y", client.ObstacleQueue, client.Shared()); len(explanation.Elsewhere) != 1 ||
 			explanation.Elsewhere[0] != "x" {
 			t.Errorf("behind a multi-name request: got %+v, want Elsewhere = [x]", explanation)
 		}
 		must(t, l.Unlock(t.Context()))
 		lease, err := a.AcquireLease(t.Context(), "l", time.Minute)
 		must(t, err)
-		if explanation := expect(
-			"l",
-			client.ObstacleHeld,
-		); explanation.Left < 50*time.Second ||
+		if explanation := expect("l", client.ObstacleHeld); explanation.Left < 50*time.Second ||
 			explanation.Left > time.Minute {
 			t.Errorf("one-minute lease: got %+v, want 50s to 1m left", explanation)
 		}

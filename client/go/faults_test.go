@@ -57,9 +57,7 @@ func TestPartitionedHolder(t *testing.T) {
 		} {
 			ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 			start := time.Now()
-			if err := f(
-				ctx,
-			); !errors.Is(err, context.DeadlineExceeded) ||
+			if err := f(ctx); !errors.Is(err, context.DeadlineExceeded) ||
 				!errors.Is(err, client.ErrUnavailable) && name != "lock" && name != "try" && name != "set value" {
 				t.Errorf("%s: got %v, want DeadlineExceeded, and ErrUnavailable outside a session", name, err)
 			}
@@ -72,9 +70,7 @@ func TestPartitionedHolder(t *testing.T) {
 		if now := time.Now(); now.Before(until) || now.Sub(until) > time.Millisecond {
 			t.Errorf("context was canceled %v after the validity deadline, want 0 to 1ms", now.Sub(until))
 		}
-		if cause := context.Cause(
-			l.Context(),
-		); !errors.Is(cause, client.ErrSessionExpired) ||
+		if cause := context.Cause(l.Context()); !errors.Is(cause, client.ErrSessionExpired) ||
 			!errors.Is(cause, client.ErrLockLost) {
 			t.Errorf("context cause = %v, want ErrSessionExpired and ErrLockLost", cause)
 		}
@@ -300,11 +296,8 @@ func TestSuspend(t *testing.T) {
 		must(t, l.Err())
 		suspended.Add(int64(20 * time.Second))
 		if !errors.Is(ctx.Err(), context.Canceled) || !errors.Is(l.Err(), client.ErrSessionExpired) {
-			t.Errorf(
-				"after a long suspend: context error = %v, Err() = %v; want Canceled and ErrSessionExpired",
-				ctx.Err(),
-				l.Err(),
-			)
+			t.Errorf("after a long suspend: context error = %v, Err() = %v; want Canceled and ErrSessionExpired",
+				ctx.Err(), l.Err())
 		}
 		other := mustLock(t, a, "b")
 		suspended.Add(int64(20 * time.Second))
@@ -416,11 +409,8 @@ func TestSessionReopensAfterLoss(t *testing.T) {
 		<-sessionCtx.Done()
 		if !errors.Is(context.Cause(sessionCtx), client.ErrSessionExpired) ||
 			!errors.Is(l.Err(), client.ErrSessionExpired) {
-			t.Errorf(
-				"session context cause = %v, lock error = %v; want ErrSessionExpired for both",
-				context.Cause(sessionCtx),
-				l.Err(),
-			)
+			t.Errorf("session context cause = %v, lock error = %v; want ErrSessionExpired for both",
+				context.Cause(sessionCtx), l.Err())
 		}
 		if s.ID() != (client.SessionID{}) || !s.ValidUntil().IsZero() {
 			t.Errorf("lost session has ID %v and deadline %v, want zero values", s.ID(), s.ValidUntil())

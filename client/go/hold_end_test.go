@@ -61,11 +61,8 @@ func TestValidUntilStopsWhenTheHoldEnds(t *testing.T) {
 		must(t, breakWith(client.BreakOptions{Grace: time.Hour})(l))
 		time.Sleep(time.Minute)
 		if l.Err() == nil || !l.ValidUntil().After(time.Now()) {
-			t.Errorf(
-				"during the grace period: Err() = %v, valid for %v; want an error and a future deadline",
-				l.Err(),
-				time.Until(l.ValidUntil()),
-			)
+			t.Errorf("during the grace period: Err() = %v, valid for %v; want an error and a future deadline", l.Err(),
+				time.Until(l.ValidUntil()))
 		}
 		must(t, breakWith(client.BreakOptions{Now: true})(l))
 		time.Sleep(time.Second)
@@ -193,11 +190,8 @@ func TestLeaseEndsOnRevocation(t *testing.T) {
 		must(t, errOf(b.Lease(taken.Ref()).TakeOver(ctx, time.Hour)))
 		time.Sleep(time.Second)
 		if !errors.Is(broken.Err(), client.ErrBroken) || !errors.Is(taken.Err(), client.ErrBroken) {
-			t.Errorf(
-				"broken lease: Err() = %v; lease that was taken over: Err() = %v; want ErrBroken for both",
-				broken.Err(),
-				taken.Err(),
-			)
+			t.Errorf("broken lease: Err() = %v; lease that was taken over: Err() = %v; want ErrBroken for both",
+				broken.Err(), taken.Err())
 		}
 	})
 }

@@ -454,7 +454,8 @@ func (l *Lease) TakeOver(ctx context.Context, ttl time.Duration) (*Lease, error)
 		return nil, &Error{Op: opTakeOver, Name: l.ref.Name, Known: true, Err: err}
 	}
 	if ttl < locktypes.MinLeaseTTL || ttl > locktypes.MaxLeaseTTL {
-		err := fmt.Errorf("%w: TTL %v is not between %v and %v", ErrInvalid, ttl, locktypes.MinLeaseTTL, locktypes.MaxLeaseTTL)
+		err := fmt.Errorf("%w: TTL %v is not between %v and %v",
+			ErrInvalid, ttl, locktypes.MinLeaseTTL, locktypes.MaxLeaseTTL)
 		return nil, &Error{Code: uint16(wire.Invalid), Op: opTakeOver, Name: l.ref.Name, Known: true, Err: err}
 	}
 	timeout := l.attemptTimeout(ttl)

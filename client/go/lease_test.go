@@ -55,11 +55,8 @@ func TestLease(t *testing.T) {
 		}
 		next := mustGet[*client.Lease](t)(other.TakeOver(ctx, 30*time.Second))
 		if next.Token() <= other.Token() || next.Ref().ID == ref.ID || next.Previous().How != client.EndHandedOver {
-			t.Errorf(
-				"after the takeover: Ref() = %v, Previous() = %v, want a new ID, a higher token and a handover",
-				next.Ref(),
-				next.Previous(),
-			)
+			t.Errorf("after the takeover: Ref() = %v, Previous() = %v, want a new ID, a higher token and a handover",
+				next.Ref(), next.Previous())
 		}
 		if !errors.Is(other.Err(), client.ErrReleased) {
 			t.Errorf("old handle after the takeover: Err() = %v, want ErrReleased", other.Err())
@@ -115,11 +112,8 @@ func TestQueuedLeaseIsRenewed(t *testing.T) {
 		}
 		next := mustLock(t, a, "a")
 		if next.Previous().How != client.EndExpired || lease.Err() == nil {
-			t.Errorf(
-				"next grant: Previous() = %v, lease error = %v, want an expired lease",
-				next.Previous(),
-				lease.Err(),
-			)
+			t.Errorf("next grant: Previous() = %v, lease error = %v, want an expired lease", next.Previous(),
+				lease.Err())
 		}
 	})
 }
@@ -192,11 +186,8 @@ func TestLeaseMaxWaitSpansSessions(t *testing.T) {
 		start := time.Now()
 		_, err := a.AcquireLease(t.Context(), "a", time.Hour, client.MaxWait(12*time.Second))
 		if elapsed := time.Since(start); !errors.Is(err, client.ErrNotAcquired) || elapsed > 14*time.Second {
-			t.Errorf(
-				"AcquireLease with MaxWait(12s) took %v and returned %v, want ErrNotAcquired within 14s",
-				elapsed,
-				err,
-			)
+			t.Errorf("AcquireLease with MaxWait(12s) took %v and returned %v, want ErrNotAcquired within 14s", elapsed,
+				err)
 		}
 	})
 }
@@ -261,12 +252,8 @@ func TestTakeOverIsIdempotent(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		taken := mustGet[*client.Lease](t)(l.TakeOver(t.Context(), time.Minute))
 		if remaining := time.Until(taken.ValidUntil()); remaining < 50*time.Second || taken.Token() <= old.Token() {
-			t.Errorf(
-				"new lease is valid for %v with token %d, want at least 50s and a token above %d",
-				remaining,
-				taken.Token(),
-				old.Token(),
-			)
+			t.Errorf("new lease is valid for %v with token %d, want at least 50s and a token above %d", remaining,
+				taken.Token(), old.Token())
 		}
 		if _, err := l.TakeOver(t.Context(), time.Minute); !errors.Is(err, client.ErrNotHeld) {
 			t.Errorf("takeover after a confirmed takeover: got %v, want ErrNotHeld", err)

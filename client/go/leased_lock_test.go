@@ -182,12 +182,7 @@ func TestLeasedLockDetectsABreakWithoutNotification(t *testing.T) {
 		if _, err := c.Lock(l.Context(), "x"); !errors.Is(err, client.ErrAlreadyHeld) {
 			t.Errorf("nested request: got %v, want ErrAlreadyHeld", err)
 		}
-		if _, err := c.LockAtLeast(
-			l.Context(),
-			"x",
-			time.Hour,
-			client.Reentrant(),
-		); !errors.Is(
+		if _, err := c.LockAtLeast(l.Context(), "x", time.Hour, client.Reentrant()); !errors.Is(
 			err,
 			client.ErrUnsupported,
 		) {
@@ -225,12 +220,7 @@ func TestAtLeastIsAnOrdinaryHold(t *testing.T) {
 		must(t, next.HandOver(ctx, client.Waiter{}, time.Second))
 		must(t, <-successor)
 
-		if _, err := a.TryLease(
-			ctx,
-			"y",
-			time.Minute,
-			client.AtLeast(time.Minute),
-		); !errors.Is(
+		if _, err := a.TryLease(ctx, "y", time.Minute, client.AtLeast(time.Minute)); !errors.Is(
 			err,
 			client.ErrInvalid,
 		) {

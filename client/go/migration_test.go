@@ -97,20 +97,13 @@ func TestMigrateToLeader(t *testing.T) {
 		synctest.Wait()
 		for name, addresses := range dialed {
 			if !slices.Equal(addresses, []string{follower.Address, leader.Address}) {
-				t.Errorf(
-					"%s dialed %v, want the follower %s and then the leader %s",
-					name,
-					addresses,
-					follower.Address,
-					leader.Address,
-				)
+				t.Errorf("%s dialed %v, want the follower %s and then the leader %s", name, addresses, follower.Address,
+					leader.Address)
 			}
 		}
 		if len(migratedAt) == clients && migratedAt[clients-1].Sub(migratedAt[0]) < 2*time.Second {
-			t.Errorf(
-				"all clients migrated within %v, want a spread of at least 2s",
-				migratedAt[clients-1].Sub(migratedAt[0]),
-			)
+			t.Errorf("all clients migrated within %v, want a spread of at least 2s",
+				migratedAt[clients-1].Sub(migratedAt[0]))
 		}
 		for _, l := range locks {
 			must(t, l.Err())

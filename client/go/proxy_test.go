@@ -156,9 +156,7 @@ func TestFailureResponses(t *testing.T) {
 					if !errors.Is(err, test.want) || test.want == nil && err != nil {
 						t.Errorf("%v: got %v, want %v", msgType, err, test.want)
 					}
-					if e, ok := errors.AsType[*client.Error](
-						err,
-					); ok &&
+					if e, ok := errors.AsType[*client.Error](err); ok &&
 						(!e.Known || e.Code != uint16(test.failure.Code) || e.Endpoint == "" ||
 							e.RetryAfter != test.failure.RetryAfter) {
 						t.Errorf("%v: got %+v, want an endpoint and the fields of %+v", msgType, e, test.failure)
@@ -265,7 +263,10 @@ func TestRevocation(t *testing.T) {
 				if m.Type() != wire.TypeKeepAliveResponse {
 					return []wire.Message{m}
 				}
-				return []wire.Message{&wire.Revoked{Session: sessionRef, Name: "a", Token: l.Token(), EndReason: locktypes.Broken}, m}
+				return []wire.Message{
+					&wire.Revoked{Session: sessionRef, Name: "a", Token: l.Token(), EndReason: locktypes.Broken},
+					m,
+				}
 			}
 		})
 		<-l.Context().Done()
@@ -296,27 +297,21 @@ func TestSessionEnded(t *testing.T) {
 					return []wire.Message{m}
 				}
 				ended = true
-				return []wire.Message{&wire.SessionEnded{Session: k.Session, EndReason: locktypes.Broken, Index: 1, Clock: k.Clock}}
+				return []wire.Message{
+					&wire.SessionEnded{Session: k.Session, EndReason: locktypes.Broken, Index: 1, Clock: k.Clock},
+				}
 			}
 		})
 		confirmed := l.ValidUntil()
 		<-l.Context().Done()
-		if remaining := time.Until(
-			confirmed,
-		); remaining < time.Second ||
+		if remaining := time.Until(confirmed); remaining < time.Second ||
 			!errors.Is(l.Err(), client.ErrSessionExpired) {
-			t.Errorf(
-				"lock ended %v before its deadline with %v, want at least 1s and ErrSessionExpired",
-				remaining,
-				l.Err(),
-			)
+			t.Errorf("lock ended %v before its deadline with %v, want at least 1s and ErrSessionExpired", remaining,
+				l.Err())
 		}
 		if remaining := time.Until(l.ValidUntil()); remaining > 0 || !errors.Is(l.Err(), client.ErrSessionEnded) {
-			t.Errorf(
-				"ended lock is valid for %v with Err() = %v, want a past deadline and ErrSessionEnded",
-				remaining,
-				l.Err(),
-			)
+			t.Errorf("ended lock is valid for %v with Err() = %v, want a past deadline and ErrSessionEnded", remaining,
+				l.Err())
 		}
 		must(t, mustLock(t, c, "b").Err())
 	})

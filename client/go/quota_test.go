@@ -43,10 +43,7 @@ func TestSessionQuota(t *testing.T) {
 		b := env.newClient("b")
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if _, err := b.Lock(
-			ctx,
-			"b",
-		); !errors.Is(err, context.DeadlineExceeded) ||
+		if _, err := b.Lock(ctx, "b"); !errors.Is(err, context.DeadlineExceeded) ||
 			!strings.Contains(err.Error(), "anonymous has") {
 			t.Errorf("Lock over the session quota: got %v, want DeadlineExceeded with the quota message", err)
 		}

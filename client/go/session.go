@@ -39,36 +39,22 @@ func (c *SessionConfig) validate(typeName string) error {
 	if ttl < clientcore.MinTTL || ttl > clientcore.MaxTTL {
 		errs = append(
 			errs,
-			fmt.Errorf(
-				"client: %s.TTL %v is not between %v and %v",
-				typeName,
-				ttl,
-				clientcore.MinTTL,
-				clientcore.MaxTTL,
-			),
+			fmt.Errorf("client: %s.TTL %v is not between %v and %v", typeName, ttl, clientcore.MinTTL,
+				clientcore.MaxTTL),
 		)
 	}
 	if c.Grace != 0 && (c.Grace < clientcore.MinTTL || c.Grace > ttl) {
 		errs = append(
 			errs,
-			fmt.Errorf(
-				"client: %s.Grace %v must be 0 or between %v and the TTL (%v)",
-				typeName,
-				c.Grace,
-				clientcore.MinTTL,
-				ttl,
-			),
+			fmt.Errorf("client: %s.Grace %v must be 0 or between %v and the TTL (%v)", typeName, c.Grace,
+				clientcore.MinTTL, ttl),
 		)
 	}
 	if len(c.Identity) > maxIdentityLen {
 		errs = append(
 			errs,
-			fmt.Errorf(
-				"client: %s.Identity is too long (%d bytes, maximum %d)",
-				typeName,
-				len(c.Identity),
-				maxIdentityLen,
-			),
+			fmt.Errorf("client: %s.Identity is too long (%d bytes, maximum %d)", typeName, len(c.Identity),
+				maxIdentityLen),
 		)
 	}
 	return errors.Join(errs...)

@@ -123,7 +123,13 @@ func coreResponse(
 ) clientcore.Message {
 	switch request := request.(type) {
 	case clientcore.OpenRequest:
-		response := clientcore.OpenResponse{ID: request.ID, Code: code, Index: r.Index, ClusterTime: r.Clock, Wait: wait}
+		response := clientcore.OpenResponse{
+			ID:          request.ID,
+			Code:        code,
+			Index:       r.Index,
+			ClusterTime: r.Clock,
+			Wait:        wait,
+		}
 		if code != clientcore.Done && code != clientcore.Retry {
 			response.Code, response.Body = clientcore.Rejected, body
 		}

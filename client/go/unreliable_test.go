@@ -182,11 +182,6 @@ func TestUnreliableNodes(t *testing.T) {
 			})
 		})
 	}
-	t.Logf(
-		"%d grants; %d messages dropped, %d duplicated, %d rejected",
-		stats.grants.Load(),
-		stats.dropped.Load(),
-		stats.duplicated.Load(),
-		stats.rejected.Load(),
-	)
+	t.Logf("%d grants; %d messages dropped, %d duplicated, %d rejected", stats.grants.Load(), stats.dropped.Load(),
+		stats.duplicated.Load(), stats.rejected.Load())
 }

@@ -84,17 +84,11 @@ func TestWatch(t *testing.T) {
 		must(t, l.Unlock(t.Context()))
 		time.Sleep(time.Second)
 
-		held, released := fmt.Sprintf(
-			"granted jobs/a a %d",
-			l.Token(),
-		), fmt.Sprintf(
+		held, released := fmt.Sprintf("granted jobs/a a %d", l.Token()), fmt.Sprintf(
 			"ended jobs/a a %d released",
 			l.Token(),
 		)
-		valueSet, second := fmt.Sprintf(
-			"value jobs/a a %d",
-			l.Token(),
-		), fmt.Sprintf(
+		valueSet, second := fmt.Sprintf("value jobs/a a %d", l.Token()), fmt.Sprintf(
 			"granted jobs/b b %d",
 			other.Token(),
 		)
@@ -196,16 +190,12 @@ func TestWatchResumesFromRevision(t *testing.T) {
 		if err != nil || parsed != first.Revision {
 			t.Fatalf("ParseRevision = %v, %v, want %v", parsed, err, first.Revision)
 		}
-		if got := drainEvents(
-			startWatch(t, env.newClient("c"), "x", client.After(parsed)),
-		); len(got) != 1 ||
+		if got := drainEvents(startWatch(t, env.newClient("c"), "x", client.After(parsed))); len(got) != 1 ||
 			!strings.HasPrefix(got[0], "ended x a") {
 			t.Errorf("resuming after the grant: got %q, want only the end of the hold", got)
 		}
 		parsed.Incarnation[0]++
-		if got := drainEvents(
-			startWatch(t, env.newClient("d"), "x", client.After(parsed)),
-		); len(got) != 2 ||
+		if got := drainEvents(startWatch(t, env.newClient("d"), "x", client.After(parsed))); len(got) != 2 ||
 			got[0] != "resync the cluster was restored" {
 			t.Errorf("resuming from another incarnation: got %q, want a resync", got)
 		}

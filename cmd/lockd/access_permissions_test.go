@@ -57,7 +57,8 @@ func TestPermissionTableListsAllCommands(t *testing.T) {
 func TestCommandPermissions(t *testing.T) {
 	skipIfShort(t)
 	permissions := docgen.Permissions(t, docPath("security.md"), "Commands")
-	maps.DeleteFunc(permissions, func(_ string, need docgen.Requirement) bool { return need.About == "without a cluster" })
+	maps.DeleteFunc(permissions,
+		func(_ string, need docgen.Requirement) bool { return need.Scope == "without a cluster" })
 	with, without := func(command string) string { return "with:" + command },
 		func(command string) string { return "without:" + command }
 	rules := "identities:\n" + identityYAML("holder", "hold: ''")
@@ -95,7 +96,7 @@ func grantsFor(need docgen.Requirement) (required, others string) {
 	others = strings.Join(slices.DeleteFunc(list, func(g string) bool {
 		return strings.HasPrefix(g, need.Permission) || need.Permission == "see" && g != "admin: true"
 	}), ", ")
-	switch scope, _ := strings.CutPrefix(need.About, "for "); {
+	switch scope, _ := strings.CutPrefix(need.Scope, "for "); {
 	case need.Permission == "none":
 		return "", others
 	case need.Permission == "admin":

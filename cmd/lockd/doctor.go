@@ -213,11 +213,8 @@ func (c *cmdContext) printFindings(report *doctor.Report) error {
 	if problems > 0 {
 		return &exit.Error{
 			Code: exit.Failure,
-			Err: fmt.Errorf(
-				"%s, %s",
-				output.Plural(problems, "problem", "problems"),
-				output.Plural(warnings, "warning", "warnings"),
-			),
+			Err: fmt.Errorf("%s, %s", output.Plural(problems, "problem", "problems"),
+				output.Plural(warnings, "warning", "warnings")),
 		}
 	}
 	c.Infof("no problems, %s", output.Plural(warnings, "warning", "warnings"))

@@ -67,11 +67,8 @@ func runHistory(ctx context.Context, c *cmdContext) error {
 		if at.from.Before(h.Since) {
 			return &exit.Error{
 				Code: exit.Failure,
-				Err: fmt.Errorf(
-					"no record of %q at that time; the history starts at %s",
-					h.Name,
-					h.Since.Format(time.DateTime),
-				),
+				Err: fmt.Errorf("no record of %q at that time; the history starts at %s", h.Name,
+					h.Since.Format(time.DateTime)),
 			}
 		}
 		return &exit.Error{

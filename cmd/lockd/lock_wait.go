@@ -44,7 +44,10 @@ func (c *cmdContext) endWaitReport() {
 }
 
 // reportWait reports why a request is waiting, until stop is called.
-func (c *cmdContext) reportWait(ctx context.Context, explain func(context.Context) (client.Explanation, error)) (stop func()) {
+func (c *cmdContext) reportWait(
+	ctx context.Context,
+	explain func(context.Context) (client.Explanation, error),
+) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
 	go func() {
@@ -94,7 +97,8 @@ func (c *cmdContext) waitReason(
 	case w.Obstacle == client.ObstacleQueue && w.Ahead == 0 && len(w.Elsewhere) > 0:
 		text = apitypes.QuoteList(w.Elsewhere) + " must also be free"
 	case w.Obstacle == client.ObstacleUnknown: // older releases report no obstacle
-		text = fmt.Sprintf("%q is held by %s%s", w.Lock.Name, apitypes.DescribeHolders(w.Lock.Holders, w.Lock.Held), position)
+		text = fmt.Sprintf("%q is held by %s%s",
+			w.Lock.Name, apitypes.DescribeHolders(w.Lock.Holders, w.Lock.Held), position)
 	case w.Obstacle == client.ObstacleQueue && w.Ahead == 0, w.Obstacle == client.ObstacleNone:
 		text = "the lock is being granted"
 	}

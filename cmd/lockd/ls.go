@@ -90,7 +90,8 @@ func runLs(ctx context.Context, c *cmdContext) error {
 		err := forEach(ctx, c.timeout(), locks, func(s client.Summary) error {
 			if len(filters) > 0 {
 				return l.Add(apitypes.NewHeldSummary(s),
-					s.Name, s.Holder.Identity, s.Holder.Host, apitypes.ApproxDuration(s.HeldFor), strconv.Itoa(s.Waiting))
+					s.Name, s.Holder.Identity, s.Holder.Host, apitypes.ApproxDuration(s.HeldFor),
+					strconv.Itoa(s.Waiting))
 			}
 			return l.Add(apitypes.NewSummary(s),
 				s.Name, formatKind(s.Slots), strconv.Itoa(s.Held), strconv.Itoa(s.Waiting),

@@ -134,7 +134,8 @@ func (c *cmdContext) printEvent(e client.Event) error {
 
 // formatEvent returns a one-line description of e, or "" if the event is not shown in text output.
 func formatEvent(e client.Event) string {
-	name, elapsed := cmp.Or(formatClient(e.Person), "unknown client"), apitypes.ApproxDuration(max(e.At.Sub(e.Since), 0))
+	name, elapsed := cmp.Or(formatClient(e.Person),
+		"unknown client"), apitypes.ApproxDuration(max(e.At.Sub(e.Since), 0))
 	hold := fmt.Sprintf("%s, token %d", name, e.Token)
 	if e.Mode != client.ModeExclusive {
 		hold += ", " + e.Mode.String()

@@ -71,5 +71,6 @@ func formatEstimate(w client.Explanation) string {
 	if w.Expected == 0 {
 		return fmt.Sprintf("unknown; the current hold is longer than any of the last %d", w.Holds)
 	}
-	return fmt.Sprintf("about %s, based on the last %d holds", apitypes.ApproxDuration(w.Expected.Round(time.Second)), w.Holds)
+	return fmt.Sprintf("about %s, based on the last %d holds",
+		apitypes.ApproxDuration(w.Expected.Round(time.Second)), w.Holds)
 }

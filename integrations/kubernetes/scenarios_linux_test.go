@@ -158,10 +158,8 @@ func newSecrets(t *testing.T, name string) map[string]map[string]string {
 		"-addext", fmt.Sprintf("subjectAltName=DNS:*.%s.%s.svc,DNS:node.%[1]s.%[2]s.lockd", name, namespace),
 		"-addext", "extendedKeyUsage=serverAuth,clientAuth", "-keyout", dir+"/key", "-out", dir+"/crt")
 	certificate, credential := check.Read(t, dir+"/crt"), strings.Repeat("test", 8)
-	rules := fmt.Sprintf(
-		`identities: {admin: {credentials: ["sha256:%x"], may: [{hold: "", admin: true}]}}`,
-		sha256.Sum256([]byte(credential)),
-	)
+	rules := fmt.Sprintf(`identities: {admin: {credentials: ["sha256:%x"], may: [{hold: "", admin: true}]}}`,
+		sha256.Sum256([]byte(credential)))
 	return map[string]map[string]string{
 		"tls":    {"tls.crt": certificate, "ca.crt": certificate, "tls.key": check.Read(t, dir+"/key")},
 		"gossip": {"gossip.key": strings.Repeat("key0", 8)},

@@ -52,15 +52,8 @@ func TestAlertTableIsGenerated(t *testing.T) {
 	var b strings.Builder
 	b.WriteString("| Alert | Severity | For | Meaning | Action |\n|---|---|---|---|---|\n")
 	for _, r := range readRules(t) {
-		fmt.Fprintf(
-			&b,
-			"| `%s` | %s | %s | %s | %s |\n",
-			r.Alert,
-			r.Labels["severity"],
-			r.For,
-			r.Annotations["summary"],
-			r.Annotations["description"],
-		)
+		fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s |\n", r.Alert, r.Labels["severity"], r.For,
+			r.Annotations["summary"], r.Annotations["description"])
 	}
 	docgen.Check(t, docFile, "alerts", b.String())
 	docgen.Check(t, docFile, "prometheus", "```yaml\n"+check.Read(t, monitoringDir+"prometheus.yaml")+"```\n")

@@ -37,13 +37,8 @@ func TestAlignmentNeverDelaysKeepAlive(t *testing.T) {
 			clientcore.KeepAliveResponse{Ref: ref, Number: 1, Code: clientcore.Done, Cycle: c.cycle},
 		)
 		if next, _ := core.Deadline(); next-sent != c.want {
-			t.Errorf(
-				"response after %v with cycle %v: next keepalive after %v, want %v",
-				c.latency,
-				c.cycle,
-				next-sent,
-				c.want,
-			)
+			t.Errorf("response after %v with cycle %v: next keepalive after %v, want %v", c.latency, c.cycle, next-sent,
+				c.want)
 		}
 	}
 }

@@ -195,10 +195,8 @@ func (s *script) execute(now time.Duration, verb string, a *arguments) error {
 		return err
 	case "acquire-many":
 		for i := range a.uint(a.word(0)) {
-			if _, err := core.Do(
-				now,
-				clientcore.Op{Kind: clientcore.OpAcquire, Body: fmt.Sprint("many-", i)},
-			); err != nil {
+			if _, err := core.Do(now,
+				clientcore.Op{Kind: clientcore.OpAcquire, Body: fmt.Sprint("many-", i)}); err != nil {
 				return err
 			}
 		}
@@ -253,7 +251,8 @@ func (s *script) parseMessage(verb string, a *arguments) clientcore.Message {
 		}
 	case "keepalive-response":
 		return clientcore.KeepAliveResponse{
-			Ref: s.ref(a), Number: a.uint(a.word(0)), Code: a.code(a.pairs["code"], clientcore.Done), ClusterTime: cluster,
+			Ref: s.ref(a), Number: a.uint(a.word(0)), Code: a.code(a.pairs["code"],
+				clientcore.Done), ClusterTime: cluster,
 		}
 	case "response":
 		return clientcore.Response{

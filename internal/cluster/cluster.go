@@ -59,7 +59,11 @@ func New(o Options) *Node {
 // HandleRequest handles a cluster command, a health request or an address announcement from another
 // node. Only the leader executes them, and only for members. Requests are never forwarded, because
 // two nodes may each consider the other the leader.
-func (n *Node) HandleRequest(ctx context.Context, from tcp.Caller, req *peers.Request) (resp peers.Response, err error) {
+func (n *Node) HandleRequest(
+	ctx context.Context,
+	from tcp.Caller,
+	req *peers.Request,
+) (resp peers.Response, err error) {
 	isMember, err := n.isMember(ctx, from)
 	isLeader := n.Role.Current().Role == raft.Leader
 	switch {

@@ -15,7 +15,10 @@ import (
 // namedPeer returns a peer whose node ID is derived from name, in the cluster that
 // leaderWithReplacement creates.
 func namedPeer(name string, incarnation uint64, address string) raft.Peer {
-	return raft.Peer{ID: raft.PeerID{Node: nodestore.DeriveNodeID("c", name), Incarnation: incarnation}, Address: address}
+	return raft.Peer{
+		ID:      raft.PeerID{Node: nodestore.DeriveNodeID("c", name), Incarnation: incarnation},
+		Address: address,
+	}
 }
 
 // leaderWithReplacement returns the leader n1 of a cluster with the voters n1, n2 and dead, and a

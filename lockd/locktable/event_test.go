@@ -115,7 +115,12 @@ func TestEventsOnSessionExpiry(t *testing.T) {
 	for _, e := range applied.Events {
 		kinds = append(kinds, e.Kind)
 	}
-	want := []locktable.EventKind{locktable.HoldEnded, locktable.HoldEnded, locktable.HoldStarted, locktable.HoldStarted}
+	want := []locktable.EventKind{
+		locktable.HoldEnded,
+		locktable.HoldEnded,
+		locktable.HoldStarted,
+		locktable.HoldStarted,
+	}
 	if !slices.Equal(kinds, want) {
 		t.Errorf("event kinds = %v, want %v; events: %+v", kinds, want, applied.Events)
 	}

@@ -189,7 +189,8 @@ func termOf(cmd Command) uint64 {
 // execute applies cmd if it is valid at the current cluster version. Servers reject invalid
 // commands before they reach the log, but the table cannot rely on that.
 func (t *Table) execute(cmd Command) Reply {
-	if a := cmd.header().For; RequiredVersion(cmd) > t.version || a != nil && a.Name == "" || cmd.validate(t.version) != nil {
+	if a := cmd.header().For; RequiredVersion(cmd) > t.version || a != nil && a.Name == "" ||
+		cmd.validate(t.version) != nil {
 		return Reply{Code: Invalid}
 	}
 	return cmd.apply(t)

@@ -116,7 +116,11 @@ func TestExpectedEventReportsMisdirectedDialer(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				net := newPipeNet()
 				var got []Caller
-				b := net.open(t, peerB, func(o *Options) { o.Events.Expected = func(a Caller) { got = append(got, a) } })
+				b := net.open(
+					t,
+					peerB,
+					func(o *Options) { o.Events.Expected = func(a Caller) { got = append(got, a) } },
+				)
 				conn, _ := rawHandshake(t, net, b.peer.Address, test.hello.encode())
 				_ = conn.Close()
 				closeAll(t, b)

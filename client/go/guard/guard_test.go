@@ -34,21 +34,10 @@ func TestGate(t *testing.T) {
 		{"lease", 0, 6, false},
 		{"lease", 0, 5, true},
 	} {
-		if err := g.Admit(
-			step.resource,
-			step.floor,
-			step.token,
-		); errors.Is(err, guard.ErrStale) != step.stale ||
+		if err := g.Admit(step.resource, step.floor, step.token); errors.Is(err, guard.ErrStale) != step.stale ||
 			(err != nil) != step.stale {
-			t.Errorf(
-				"step %d: Admit(%q, %d, %d) = %v, want stale = %t",
-				i,
-				step.resource,
-				step.floor,
-				step.token,
-				err,
-				step.stale,
-			)
+			t.Errorf("step %d: Admit(%q, %d, %d) = %v, want stale = %t", i, step.resource, step.floor, step.token, err,
+				step.stale)
 		}
 	}
 	g.Forget("a")

@@ -70,19 +70,10 @@ func TestHolders(t *testing.T) {
 	} {
 		c.setHolders(step.held...)
 		before := c.queries
-		if err := h.Admit(
-			t.Context(),
-			step.token,
-		); errors.Is(err, guard.ErrStale) != step.stale ||
+		if err := h.Admit(t.Context(), step.token); errors.Is(err, guard.ErrStale) != step.stale ||
 			(err != nil) != step.stale {
-			t.Errorf(
-				"step %d: Admit(%d) with holders %v = %v, want stale = %t",
-				i,
-				step.token,
-				step.held,
-				err,
-				step.stale,
-			)
+			t.Errorf("step %d: Admit(%d) with holders %v = %v, want stale = %t", i, step.token, step.held, err,
+				step.stale)
 		}
 		if queries := c.queries - before; queries != step.queries {
 			t.Errorf("step %d: got %d queries, want %d", i, queries, step.queries)

@@ -48,11 +48,7 @@ func TestObjectErrors(t *testing.T) {
 func TestObjectTooLarge(t *testing.T) {
 	store := httptest.NewServer(http.NotFoundHandler())
 	defer store.Close()
-	if err := (guard.Object{URL: store.URL}).Write(
-		t.Context(),
-		1,
-		make([]byte, 64<<20),
-	); !strings.Contains(
+	if err := (guard.Object{URL: store.URL}).Write(t.Context(), 1, make([]byte, 64<<20)); !strings.Contains(
 		fmt.Sprint(err),
 		"64 MiB",
 	) {
@@ -65,10 +61,7 @@ func TestObjectConnectionErrorOmitsSignature(t *testing.T) {
 		http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }),
 	)
 	defer store.Close()
-	if _, err := (guard.Object{URL: store.URL + "/a?signature"}).Read(
-		t.Context(),
-		1,
-	); err == nil ||
+	if _, err := (guard.Object{URL: store.URL + "/a?signature"}).Read(t.Context(), 1); err == nil ||
 		strings.Contains(err.Error(), "signature") {
 		t.Errorf("Read = %v, want an error that omits the signature", err)
 	}

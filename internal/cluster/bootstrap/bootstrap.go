@@ -33,7 +33,7 @@ var ErrWiped = errors.New("this node was wiped")
 // bootstrap opens the log and the Raft port of a node. A node without a log joins a running
 // cluster, and creates one only if it finds none.
 //
-// It runs after nodestore.Identify, Store.OpenCheckpoint and replica.Open, and before raft.Start.
+// It runs after nodestore.LoadOrCreateIdentity, Store.OpenCheckpoint and replica.Open, and before raft.Start.
 // The cluster's incarnation is part of the initial state, including after a restore, so it does not
 // need to be proposed and no lock can be granted before it is set.
 type bootstrap struct {

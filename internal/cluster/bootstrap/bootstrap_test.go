@@ -285,7 +285,8 @@ func TestBootstrapRejectsMismatchedConfig(t *testing.T) {
 		} {
 			config := c.Config(0)
 			change(&config)
-			if _, err := nodestore.LoadOrCreateIdentity(c.Disks[0], config.IdentityConfig); !errors.Is(err, nodestore.ErrOtherNode) {
+			if _, err := nodestore.LoadOrCreateIdentity(c.Disks[0], config.IdentityConfig); !errors.Is(err,
+				nodestore.ErrOtherNode) {
 				t.Errorf("%s: Identify returned %v, want ErrOtherNode", name, err)
 			}
 		}

@@ -182,7 +182,9 @@ func (p *Participant) setNonce(n nodestore.Nonce) error {
 // a restart does not create a cluster either. It returns the error that stops the node.
 func (p *Participant) requireJoin(cause error) error {
 	return p.withLock(func() error {
-		empty := nodestore.NewIdentity(nodestore.IdentityConfig{ClusterName: p.id.ClusterName, Name: p.id.Name, Joins: true})
+		empty := nodestore.NewIdentity(
+			nodestore.IdentityConfig{ClusterName: p.id.ClusterName, Name: p.id.Name, Joins: true},
+		)
 		return errors.Join(fmt.Errorf("%w, or has lost its configuration: %w", ErrWiped, cause),
 			p.nodeStore.Save(empty))
 	})

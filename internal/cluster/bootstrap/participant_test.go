@@ -51,7 +51,8 @@ func TestPrepareChecksRecipient(t *testing.T) {
 	p, self := newTestParticipant(t)
 	coordinator := raft.PeerID{Node: 7, Incarnation: 7}
 	prepare := func(to raft.PeerID, cluster byte) error {
-		_, err := p.HandleRequest(tcp.Caller{ID: coordinator}, &peers.Request{Prepare: newPlan(coordinator, cluster), To: to})
+		_, err := p.HandleRequest(tcp.Caller{ID: coordinator},
+			&peers.Request{Prepare: newPlan(coordinator, cluster), To: to})
 		return err
 	}
 	if err := prepare(raft.PeerID{Node: self.Node, Incarnation: self.Incarnation + 1}, 1); err == nil ||

@@ -68,7 +68,8 @@ Open this URL in a browser for the web UI.
 func New(opts Options) *http.ServeMux {
 	srv := &handler{opts: opts, snapshotSem: make(chan struct{}, 1)}
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /{$}", webui.Handler(textHandler(func(context.Context) (string, error) { return indexText, nil })))
+	mux.HandleFunc("GET /{$}",
+		webui.Handler(textHandler(func(context.Context) (string, error) { return indexText, nil })))
 	mux.HandleFunc("GET /ui/", withWriteTimeout(webui.Handler(http.NotFoundHandler())))
 	mux.HandleFunc("GET /health", textHandler(func(context.Context) (string, error) { return "ok\n", nil }))
 	mux.HandleFunc("GET /ready", textHandler(srv.ready))

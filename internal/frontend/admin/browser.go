@@ -38,10 +38,8 @@ func checkBrowser(r *http.Request, isOwnHost func(host string) bool) error {
 	}
 	host := normalizeHost(r.Host)
 	if !isIPAddress(host) && host != "localhost" && !strings.HasSuffix(host, ".localhost") && !isOwnHost(host) {
-		return fmt.Errorf(
-			"unknown host %q: use the node's IP address, an advertised name or a name in its certificate",
-			host,
-		)
+		return fmt.Errorf("unknown host %q: use the node's IP address, an advertised name or a name in its certificate",
+			host)
 	}
 	if !isSameOrigin(r) && !isTopLevelNavigation(r) {
 		return errors.New("cross-origin requests are not allowed")

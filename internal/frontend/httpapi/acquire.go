@@ -275,11 +275,8 @@ func (a *API) breakHold(req *request) (*response, error) {
 	}
 	done := fmt.Sprintf("requested that the holder with token %d release %q", params.Token, req.name)
 	if params.Now {
-		done = fmt.Sprintf(
-			"removed %q from the holder with token %d, which may not know yet that it lost the lock",
-			req.name,
-			params.Token,
-		)
+		done = fmt.Sprintf("removed %q from the holder with token %d, which may not know yet that it lost the lock",
+			req.name, params.Token)
 	}
 	return jsonResponse(struct {
 		Done string `json:"done"`

@@ -365,7 +365,8 @@ func TestDiskFull(t *testing.T) {
 				} {
 					c.send(m)
 					c.id = 91
-					if f := c.expectFailure(); f.Code != wire.DiskFull || !f.Known || f.RetryAfter <= 0 || f.Text == "" {
+					if f := c.expectFailure(); f.Code != wire.DiskFull || !f.Known ||
+						f.RetryAfter <= 0 || f.Text == "" {
 						t.Errorf("%s: got %+v, want a definite DiskFull with a retry delay", m.Type(), f)
 					}
 				}

@@ -388,7 +388,12 @@ func (cluster *testCluster) dial(node int) *testClient {
 		cluster.t.Fatal(err)
 	}
 	cluster.t.Cleanup(func() { _ = conn.Close() })
-	return &testClient{t: cluster.t, conn: conn, in: wire.NewReader(conn, wire.MaxFrameSize), out: frames.NewWriter(conn)}
+	return &testClient{
+		t:    cluster.t,
+		conn: conn,
+		in:   wire.NewReader(conn, wire.MaxFrameSize),
+		out:  frames.NewWriter(conn),
+	}
 }
 
 // connect connects to a node and completes the handshake.

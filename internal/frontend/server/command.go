@@ -75,7 +75,8 @@ func (s *Server) admitCommand(cmd *command) *result {
 	pendingBytes := s.pendingBytes.Add(int64(len(cmd.proposal.Data)))
 	switch {
 	case len(cmd.proposal.Data) > wire.MaxCommandSize:
-		text := fmt.Sprintf("command size %d exceeds the maximum of %d bytes", len(cmd.proposal.Data), wire.MaxCommandSize)
+		text := fmt.Sprintf("command size %d exceeds the maximum of %d bytes",
+			len(cmd.proposal.Data), wire.MaxCommandSize)
 		return rejection(wire.TooLarge, 0, text)
 	case pendingBytes > int64(s.opts.Limits.PendingBytes):
 		return rejection(wire.Overloaded, overloadRetryAfter,

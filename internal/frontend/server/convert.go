@@ -40,7 +40,10 @@ func toWireOutcome(r locktable.Reply) wire.Outcome {
 func toWireCycle(steps []locktable.DeadlockStep) (cycle []wire.DeadlockStep) {
 	const maxSteps = 64
 	for _, s := range steps[:min(len(steps), maxSteps)] {
-		cycle = append(cycle, wire.DeadlockStep{Session: s.Session.PublicRef(), Owner: s.Owner, Name: s.Name, Metadata: s.Metadata})
+		cycle = append(
+			cycle,
+			wire.DeadlockStep{Session: s.Session.PublicRef(), Owner: s.Owner, Name: s.Name, Metadata: s.Metadata},
+		)
 	}
 	return cycle
 }
@@ -81,9 +84,18 @@ func toWireSession(p session.Params, metadata []byte) wire.Session {
 // toWireLimits returns the limits that the server advertises to clients.
 func toWireLimits(l *Limits) wire.Limits {
 	return wire.Limits{
-		Frame: wire.MaxFrameSize, InFlight: uint64(l.InFlight), Name: locktable.MaxNameLen, Names: locktable.MaxNames,
-		Value: locktable.MaxValueLen, Metadata: session.MaxMetadata, Window: session.MaxWindow, MinTTL: session.MinTTL,
-		MaxTTL: session.MaxTTL, MinLeaseTTL: locktable.MinLeaseTTL, MaxLeaseTTL: locktable.MaxLeaseTTL, MaxWait: locktable.MaxWait,
-		MaxDelay: locktable.MaxLockDelay,
+		Frame:       wire.MaxFrameSize,
+		InFlight:    uint64(l.InFlight),
+		Name:        locktable.MaxNameLen,
+		Names:       locktable.MaxNames,
+		Value:       locktable.MaxValueLen,
+		Metadata:    session.MaxMetadata,
+		Window:      session.MaxWindow,
+		MinTTL:      session.MinTTL,
+		MaxTTL:      session.MaxTTL,
+		MinLeaseTTL: locktable.MinLeaseTTL,
+		MaxLeaseTTL: locktable.MaxLeaseTTL,
+		MaxWait:     locktable.MaxWait,
+		MaxDelay:    locktable.MaxLockDelay,
 	}
 }

@@ -32,7 +32,8 @@ func FuzzConnection(f *testing.F) {
 	f.Add(byte(0), encodeFrames(f, hello(), &wire.Open{ID: 1, Session: wire.ID{1}, TTL: time.Second}))
 	f.Add(
 		byte(1),
-		encodeFrames(f, &wire.Open{ID: 1, Session: wire.ID{1}, TTL: time.Second}, &wire.KeepAlive{Session: ref, Number: 1},
+		encodeFrames(f, &wire.Open{ID: 1, Session: wire.ID{1}, TTL: time.Second},
+			&wire.KeepAlive{Session: ref, Number: 1},
 			&wire.Acquire{ID: 2, Request: request, Names: []string{"a"}, Mode: locktypes.Exclusive, Wait: wire.Forever},
 			&wire.Release{ID: 3, Request: request, Name: "a", Token: 1001},
 			&wire.Cancel{ID: 4, Request: request, Target: 1, Name: "a"},

@@ -123,7 +123,8 @@ func TestQuotas(t *testing.T) {
 			all = append(all, i.Name)
 			if i.Name == "billing" &&
 				(i.Used.Sessions != 2 || i.Used.Holds != 2 || i.Used.Waits != 1 || i.Limit.Holds != 3) {
-				t.Errorf("billing: got usage %+v and quota %+v, want 2 sessions, 2 of 3 holds and 1 wait", i.Used, i.Limit)
+				t.Errorf("billing: got usage %+v and quota %+v, want 2 sessions, 2 of 3 holds and 1 wait",
+					i.Used, i.Limit)
 			}
 		}
 		return all
@@ -295,8 +296,10 @@ func TestQuotaCodesAreTranslated(t *testing.T) {
 			t.Errorf("got %+v, want a definite Forbidden because of the quota", f)
 		}
 	}
-	withRules.call(&wire.Cancel{ID: withRules.nextID(), Request: wire.Request{Session: ref, Seq: 3}, Target: 2, Name: "b"},
-		wire.Cancelled)
+	withRules.call(
+		&wire.Cancel{ID: withRules.nextID(), Request: wire.Request{Session: ref, Seq: 3}, Target: 2, Name: "b"},
+		wire.Cancelled,
+	)
 	for _, s := range exporter.GetSpans() {
 		for _, a := range s.Attributes {
 			if text := a.Value.String(); strings.HasPrefix(text, "code ") {

@@ -66,7 +66,12 @@ func (s *subscriptions) breaksLocked(t *locktable.Table, id wire.ID, token uint6
 	addRevocation := func(r locktable.Revocation) {
 		if token == 0 || r.Token == token {
 			messages = append(messages, &wire.Revoked{
-				Session: r.Session, Name: r.Name, Token: r.Token, EndReason: locktable.Broken, Index: r.Index, Clock: t.Clock(),
+				Session:   r.Session,
+				Name:      r.Name,
+				Token:     r.Token,
+				EndReason: locktable.Broken,
+				Index:     r.Index,
+				Clock:     t.Clock(),
 			})
 		}
 	}

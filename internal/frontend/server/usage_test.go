@@ -17,13 +17,15 @@ func TestUsage(t *testing.T) {
 		})
 		srv := cluster.nodes[0].srv
 		if got := srv.Usage(); got.Connections != (server.ResourceUsage{Limit: 10}) ||
-			got.Buffers != (server.ResourceUsage{Limit: 4 << 20}) || got.Commands != (server.ResourceUsage{Limit: 1 << 20}) {
+			got.Buffers != (server.ResourceUsage{Limit: 4 << 20}) ||
+			got.Commands != (server.ResourceUsage{Limit: 1 << 20}) {
 			t.Errorf("idle server: got %+v, want no usage and the configured limits", got)
 		}
 		c, stalled := cluster.connect(0), cluster.connect(0)
 		ref := c.openSession(1)
 		go func() {
-			_, _ = stalled.conn.Write(frame(wire.TypeCheckTokens, make([]byte, wire.MaxFrameSize-1)...)[:wire.MaxFrameSize-100])
+			_, _ = stalled.conn.Write(frame(wire.TypeCheckTokens,
+				make([]byte, wire.MaxFrameSize-1)...)[:wire.MaxFrameSize-100])
 		}()
 		cluster.update(func() { cluster.nodes[0].paused = true })
 		m := c.newAcquire(ref, 1, 0, "a")

@@ -182,7 +182,10 @@ func (m *Metrics) initAttrs() {
 		classAttr := attribute.String("lockd.lock.class", class)
 		c := classAttrs{
 			waits: make(map[locktable.Code][]metric.RecordOption),
-			holds: make(map[locktable.EndReason][]metric.RecordOption), lost: make(map[locktable.EndReason][]metric.AddOption),
+			holds: make(
+				map[locktable.EndReason][]metric.RecordOption,
+			),
+			lost: make(map[locktable.EndReason][]metric.AddOption),
 		}
 		ends := []locktable.Code{locktable.Granted, locktable.TimedOut, locktable.Cancelled, locktable.AlreadyHeld}
 		for _, end := range ends {

@@ -268,7 +268,9 @@ func TestStateGauges(t *testing.T) {
 		Relays:  func() (uint64, uint64) { return 7, 1 },
 		Budgets: func(observe func(string, uint64, uint64)) { observe("state", 3, 4) },
 		Identities: func() []server.IdentityUsage {
-			return []server.IdentityUsage{{Name: "billing", Used: access.Quota{Holds: 5}, Limit: access.Quota{Holds: 9}}}
+			return []server.IdentityUsage{
+				{Name: "billing", Used: access.Quota{Holds: 5}, Limit: access.Quota{Holds: 9}},
+			}
 		},
 	})
 	if err != nil {

@@ -316,11 +316,7 @@ func TestPrometheusHandlerServesExemplars(t *testing.T) {
 	}
 	ctx, span := got.TracerProvider.Tracer("test").Start(t.Context(), "wait")
 	histogram.Record(ctx, 0.003)
-	if text := scrape(
-		t,
-		got.Metrics,
-		"application/openmetrics-text",
-	); !strings.Contains(
+	if text := scrape(t, got.Metrics, "application/openmetrics-text"); !strings.Contains(
 		text,
 		`trace_id="`+span.SpanContext().TraceID().String(),
 	) {

@@ -290,7 +290,8 @@ func TestRemainingProcesses(t *testing.T) {
 		tree, lines := startScript(t, `sh -c 'read line <"$0"; echo "$line" >&3' "`+gate+`" & echo ready >&3`)
 		receive(t, lines)
 		e := receive(t, tree.Events)
-		if diff := cmp.Diff(proctree.Event{Kind: proctree.Exited, Remaining: 1, PID: e.PID, Name: "sh"}, e); diff != "" {
+		if diff := cmp.Diff(proctree.Event{Kind: proctree.Exited, Remaining: 1, PID: e.PID, Name: "sh"},
+			e); diff != "" {
 			t.Error(diff)
 		}
 		if leave {

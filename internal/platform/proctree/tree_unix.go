@@ -126,7 +126,8 @@ func (t *Tree) readEvents(r *bufio.Reader, events chan<- Event) {
 	var exited bool
 	for {
 		var e Event
-		if _, err := fmt.Fscanf(r, eventFormat, &e.Kind, &e.Code, &e.Signal, &e.Remaining, &e.PID, &e.Name); err != nil {
+		if _, err := fmt.Fscanf(r, eventFormat, &e.Kind, &e.Code, &e.Signal, &e.Remaining,
+			&e.PID, &e.Name); err != nil {
 			break
 		}
 		exited = exited || e.Kind == Exited

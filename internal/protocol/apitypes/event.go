@@ -25,9 +25,20 @@ type Event struct {
 // NewEvent converts a watch event to its JSON type.
 func NewEvent(e client.Event) Event {
 	out := Event{
-		Time: FormatTimeMillis(e.At), Event: e.Kind.String(), Name: e.Name, Revision: e.Revision.String(), Current: e.Current,
-		Token: e.Token, Reason: e.Reason, By: e.By, Until: FormatTimeMillis(e.Until), Slots: e.Slots,
-		More: e.More, Value: NewValue(e.Value),
+		Time: FormatTimeMillis(
+			e.At,
+		),
+		Event:    e.Kind.String(),
+		Name:     e.Name,
+		Revision: e.Revision.String(),
+		Current:  e.Current,
+		Token:    e.Token,
+		Reason:   e.Reason,
+		By:       e.By,
+		Until:    FormatTimeMillis(e.Until),
+		Slots:    e.Slots,
+		More:     e.More,
+		Value:    NewValue(e.Value),
 	}
 	if e.Name != "" && e.Kind != client.EventSlotsSet {
 		info := NewClientInfo(e.Person, e.Session, e.Mode)

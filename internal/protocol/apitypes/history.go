@@ -62,9 +62,18 @@ type PastHold struct {
 
 // NewHistory converts a lock's history to its JSON type.
 func NewHistory(h client.History) History {
-	out := History{Name: h.Name, Since: FormatTime(h.Since), Silent: append([]string{}, h.Silent...), Holds: []PastHold{}}
+	out := History{
+		Name:   h.Name,
+		Since:  FormatTime(h.Since),
+		Silent: append([]string{}, h.Silent...),
+		Holds:  []PastHold{},
+	}
 	for _, p := range h.Holds {
-		hold := PastHold{ClientInfo: NewClientInfo(p.Person, p.Session, p.Mode), Token: p.Token, StartedAt: FormatTime(p.Began)}
+		hold := PastHold{
+			ClientInfo: NewClientInfo(p.Person, p.Session, p.Mode),
+			Token:      p.Token,
+			StartedAt:  FormatTime(p.Began),
+		}
 		if p.How != client.EndUnknown {
 			hold.EndedAt, hold.EndReason = FormatTime(p.Ended), p.How.String()
 		}

@@ -58,45 +58,29 @@ func ExplainObstacle(w client.Explanation, queue string) string {
 	case client.ObstacleRestore:
 		return "the cluster was restored and will not grant locks for another " + ApproxDuration(w.Left)
 	case client.ObstacleKind:
-		return fmt.Sprintf(
-			"%s is in use as %s; the kind and number of slots must match",
-			name,
-			describeKind(w.Lock.Slots),
-		)
+		return fmt.Sprintf("%s is in use as %s; the kind and number of slots must match", name,
+			describeKind(w.Lock.Slots))
 	case client.ObstacleHeld:
 		text := name + " is held by " + DescribeHolders(w.Lock.Holders, w.Lock.Held)
 		if w.Lock.Slots > 0 {
-			text = fmt.Sprintf(
-				"all %d slots of %s are held by %s",
-				w.Lock.Slots,
-				name,
-				DescribeHolders(w.Lock.Holders, w.Lock.Held),
-			)
+			text = fmt.Sprintf("all %d slots of %s are held by %s", w.Lock.Slots, name,
+				DescribeHolders(w.Lock.Holders, w.Lock.Held))
 		}
 		if w.Left > 0 {
 			text += ", for at most another " + ApproxDuration(w.Left)
 		}
 		return text + queue
 	case client.ObstacleDelay:
-		return fmt.Sprintf(
-			"the previous hold was lost, so %s is in lock-delay for another %s%s",
-			name,
-			ApproxDuration(w.Left),
-			queue,
-		)
+		return fmt.Sprintf("the previous hold was lost, so %s is in lock-delay for another %s%s", name,
+			ApproxDuration(w.Left), queue)
 	case client.ObstacleQueue:
 		first := "another client"
 		if len(w.Lock.Waiters) > 0 {
 			first = w.Lock.Waiters[0].Identity
 		}
 		if len(w.Elsewhere) > 0 {
-			return fmt.Sprintf(
-				"%s is first in the queue for %s and is also waiting for %s%s",
-				first,
-				name,
-				QuoteList(w.Elsewhere),
-				queue,
-			)
+			return fmt.Sprintf("%s is first in the queue for %s and is also waiting for %s%s", first, name,
+				QuoteList(w.Elsewhere), queue)
 		}
 		return fmt.Sprintf("%s is ahead in the queue for %s%s", first, name, queue)
 	case client.ObstacleUnknown:

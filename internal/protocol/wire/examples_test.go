@@ -139,7 +139,14 @@ func examples() []wire.Message {
 		&wire.Watch{ID: 13, Name: "jobs/", Prefix: true, Incarnation: filledID(0xc2), Index: 1309, Position: 1},
 
 		&wire.WaitOver{Session: ref, Seq: 1, Index: 1311, Clock: clock, Outcome: granted},
-		&wire.Revoked{Session: ref, Name: "jobs/nightly", Token: token, EndReason: locktypes.Broken, Index: 1312, Clock: clock},
+		&wire.Revoked{
+			Session:   ref,
+			Name:      "jobs/nightly",
+			Token:     token,
+			EndReason: locktypes.Broken,
+			Index:     1312,
+			Clock:     clock,
+		},
 		&wire.SessionEnded{Session: ref, EndReason: locktypes.Expired, Index: 1313, Clock: clock},
 		&wire.Changed{
 			Kind:      locktypes.HoldEnded,

@@ -64,11 +64,8 @@ func TestTopConsumers(t *testing.T) {
 			users[1].Host != "web1" || users[2].Prefix != "jobs/" ||
 			users[0].Used > uint64(table.Size()) ||
 			users[0].Used < uint64(table.Size())*9/10 {
-			t.Errorf(
-				"got consumers %+v, want one session, host and prefix that use most of the %d bytes",
-				users,
-				table.Size(),
-			)
+			t.Errorf("got consumers %+v, want one session, host and prefix that use most of the %d bytes", users,
+				table.Size())
 		}
 		viewsBefore := views
 		time.Sleep(time.Second)

@@ -174,12 +174,8 @@ func (d *Disk) checkVoters(ctx context.Context, n *raft.Node, low bool) (candida
 		}
 	}
 	if above := len(voters) - below; above <= len(voters)/2 {
-		return candidate, fmt.Errorf(
-			"%w on %d of %d nodes: free some space on those nodes",
-			ErrDiskFull,
-			below,
-			len(voters),
-		)
+		return candidate, fmt.Errorf("%w on %d of %d nodes: free some space on those nodes", ErrDiskFull, below,
+			len(voters))
 	}
 	return candidate, nil
 }

@@ -154,24 +154,12 @@ func TestLogMatchesModel(t *testing.T) {
 				t.Fatalf("seed %d, step %d: Holds(%s) = %v, want a suffix of %v", seed, i, name, got, all)
 			}
 			if missing := all[:len(all)-len(got)]; len(missing) > 0 && missing[len(missing)-1].Ended > from {
-				t.Fatalf(
-					"seed %d, step %d: %s: complete since %v, but the hold %+v is missing",
-					seed,
-					i,
-					name,
-					from,
-					missing[len(missing)-1],
-				)
+				t.Fatalf("seed %d, step %d: %s: complete since %v, but the hold %+v is missing", seed, i, name, from,
+					missing[len(missing)-1])
 			}
 			if len(metadata) == 0 && len(got) != min(len(all), history.MaxHolds) {
-				t.Fatalf(
-					"seed %d, step %d: %s: got %d of %d holds, want all up to MaxHolds",
-					seed,
-					i,
-					name,
-					len(got),
-					len(all),
-				)
+				t.Fatalf("seed %d, step %d: %s: got %d of %d holds, want all up to MaxHolds", seed, i, name, len(got),
+					len(all))
 			}
 			if i%500 != 0 || i == 0 {
 				continue
@@ -202,10 +190,7 @@ func TestStuckLockStaysInTop(t *testing.T) {
 		m.clock += time.Millisecond
 		apply(locktable.WaitFailed, name, 0)
 	}
-	if top, _ := l.Top(
-		time.Unix(0, int64(m.clock)),
-		1,
-	); len(top) != 1 || top[0].Name != "stuck" ||
+	if top, _ := l.Top(time.Unix(0, int64(m.clock)), 1); len(top) != 1 || top[0].Name != "stuck" ||
 		top[0].Waited != time.Minute {
 		t.Errorf("Top = %+v, want only \"stuck\" with 1m of waiting", top)
 	}

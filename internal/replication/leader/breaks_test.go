@@ -41,10 +41,8 @@ func TestBrokenHoldEnds(t *testing.T) {
 				}
 				token := res.Outcome.Reply.Token
 				start := n.elapsed()
-				if _, err := propose(
-					n.leader,
-					locktable.Encode(&locktable.Break{Name: "a", Token: token, Grace: c.grace}),
-				); err != nil {
+				if _, err := propose(n.leader,
+					locktable.Encode(&locktable.Break{Name: "a", Token: token, Grace: c.grace})); err != nil {
 					t.Fatal(err)
 				}
 				number := uint64(0)

@@ -126,12 +126,8 @@ func TestStallIsNotCounted(t *testing.T) {
 		node.set(func() { node.viewDelay = 0 })
 		ended := node.waitForEnd(ref, stall+2*ttl)
 		if earliest := stall + ttl; ended < earliest {
-			t.Errorf(
-				"the session ended after %v, want at least %v because the loop stalled for %v",
-				ended,
-				earliest,
-				stall,
-			)
+			t.Errorf("the session ended after %v, want at least %v because the loop stalled for %v", ended, earliest,
+				stall)
 		}
 		if latest := stall + ttl + time.Second; ended > latest {
 			t.Errorf("the session ended after %v, want at most %v", ended, latest)
@@ -199,10 +195,7 @@ func TestDeposedLeaderIsInactive(t *testing.T) {
 			t.Errorf("follower sent responses %+v, want none", responses)
 		}
 		var notLeader *raft.NotLeaderError
-		if _, err := propose(
-			node.leader,
-			locktable.Encode(&locktable.Close{Session: ref}),
-		); !errors.As(
+		if _, err := propose(node.leader, locktable.Encode(&locktable.Close{Session: ref})); !errors.As(
 			err,
 			&notLeader,
 		) {
@@ -505,11 +498,8 @@ func TestSubmitAllocatesNothing(t *testing.T) {
 		}
 	})
 	if allocs > 0 || callback.got == 0 {
-		t.Errorf(
-			"got %v allocations per proposal and %d callbacks, want 0 allocations and at least 1 callback",
-			allocs,
-			callback.got,
-		)
+		t.Errorf("got %v allocations per proposal and %d callbacks, want 0 allocations and at least 1 callback", allocs,
+			callback.got)
 	}
 }
 

@@ -192,10 +192,8 @@ func (l *leadership) expire(ctx context.Context) {
 // an error, because the sessions still expire when their TTL ends.
 func (l *leadership) expireWaiters(ctx context.Context, refs []session.Ref) {
 	for batch := range slices.Chunk(refs, locktable.MaxExpireSessions) {
-		if err := l.propose(
-			ctx,
-			&locktable.Expire{Term: uint64(l.core.term), Lives: batch, Waiters: true},
-		); err != nil {
+		if err := l.propose(ctx,
+			&locktable.Expire{Term: uint64(l.core.term), Lives: batch, Waiters: true}); err != nil {
 			return
 		}
 	}

@@ -175,12 +175,8 @@ func TestSoleVoterRetainsLogSinceBackup(t *testing.T) {
 			h.apply(t, r, 1, 100)
 			time.Sleep(time.Minute)
 			if meta := r.Mark(); meta.Index != 100 || media.backupIndex() != 100 {
-				t.Errorf(
-					"sole voter %v: Mark at %d, backup at %d, want both at 100",
-					soleVoter,
-					meta.Index,
-					media.backupIndex(),
-				)
+				t.Errorf("sole voter %v: Mark at %d, backup at %d, want both at 100", soleVoter, meta.Index,
+					media.backupIndex())
 			}
 			media.setFail(errors.New("no space left"))
 			h.apply(t, r, 101, 300)
@@ -190,23 +186,14 @@ func TestSoleVoterRetainsLogSinceBackup(t *testing.T) {
 				want = 100
 			}
 			if meta := r.Mark(); meta.Index != want || store.Head().Index != 300 {
-				t.Errorf(
-					"sole voter %v, backups failing: unexpected Mark at %d (backup at %d, checkpoint at %d)",
-					soleVoter,
-					meta.Index,
-					media.backupIndex(),
-					store.Head().Index,
-				)
+				t.Errorf("sole voter %v, backups failing: unexpected Mark at %d (backup at %d, checkpoint at %d)",
+					soleVoter, meta.Index, media.backupIndex(), store.Head().Index)
 			}
 			media.setFail(nil)
 			time.Sleep(time.Minute)
 			if meta := r.Mark(); meta.Index != 300 || media.backupIndex() != 300 {
-				t.Errorf(
-					"sole voter %v: Mark at %d, backup at %d, want both at 300",
-					soleVoter,
-					meta.Index,
-					media.backupIndex(),
-				)
+				t.Errorf("sole voter %v: Mark at %d, backup at %d, want both at 300", soleVoter, meta.Index,
+					media.backupIndex())
 			}
 			cancel()
 			if err := <-done; err != nil {
@@ -268,11 +255,8 @@ func TestCorruptCheckpointIsRebuilt(t *testing.T) {
 			}
 			r = mustOpen(t, replica.Options{Store: media.open()})
 			if err := r.Corruption(); err != nil || r.AppliedIndex() != h.last() {
-				t.Errorf(
-					"after another restart: at entry %d with corruption %v, want the last entry and nil",
-					r.AppliedIndex(),
-					err,
-				)
+				t.Errorf("after another restart: at entry %d with corruption %v, want the last entry and nil",
+					r.AppliedIndex(), err)
 			}
 			h.check(t, r)
 		})

@@ -194,12 +194,8 @@ func TestApplyContinuesAfterRunReturns(t *testing.T) {
 			r.Apply(l.batch(1000))
 		}
 		if r.AppliedIndex() != entries || len(store.flushed) != 0 {
-			t.Errorf(
-				"applied %d of %d entries and flushed %v, want all applied and none flushed",
-				r.AppliedIndex(),
-				entries,
-				store.flushed,
-			)
+			t.Errorf("applied %d of %d entries and flushed %v, want all applied and none flushed", r.AppliedIndex(),
+				entries, store.flushed)
 		}
 	})
 }

@@ -135,12 +135,8 @@ func (h *history) apply(t testing.TB, r *replica.Replica, lo, hi raft.Index) {
 	for i, result := range b.Results {
 		outcome, _ := result.(*replica.Outcome)
 		if command := b.Entries[i].Kind() == raft.KindCommand; command != (outcome != nil) {
-			t.Fatalf(
-				"entry %d of kind %v has outcome %+v, want an outcome for commands only",
-				b.Entries[i].Index(),
-				b.Entries[i].Kind(),
-				result,
-			)
+			t.Fatalf("entry %d of kind %v has outcome %+v, want an outcome for commands only", b.Entries[i].Index(),
+				b.Entries[i].Kind(), result)
 		}
 		if outcome == nil {
 			continue
@@ -149,12 +145,8 @@ func (h *history) apply(t testing.TB, r *replica.Replica, lo, hi raft.Index) {
 			t.Fatalf("reply to entry %d (-want +got):\n%s", b.Entries[i].Index(), diff)
 		}
 		if outcome.Started.IsZero() || outcome.Ended.Before(outcome.Started) {
-			t.Fatalf(
-				"entry %d: invalid apply interval from %v to %v",
-				b.Entries[i].Index(),
-				outcome.Started,
-				outcome.Ended,
-			)
+			t.Fatalf("entry %d: invalid apply interval from %v to %v", b.Entries[i].Index(), outcome.Started,
+				outcome.Ended)
 		}
 	}
 }

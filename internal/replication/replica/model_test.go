@@ -69,12 +69,8 @@ func TestRestartAtEveryFlush(t *testing.T) {
 				}
 				r := mustOpen(t, replica.Options{Store: checkpoint.OpenMemory(media)})
 				if r.AppliedIndex() != h.last() {
-					t.Fatalf(
-						"crash at step %d: applied index after restart = %d, want %d",
-						crashAt,
-						r.AppliedIndex(),
-						h.last(),
-					)
+					t.Fatalf("crash at step %d: applied index after restart = %d, want %d", crashAt, r.AppliedIndex(),
+						h.last())
 				}
 				h.check(t, r)
 				if !crashed {
@@ -171,12 +167,8 @@ func TestInstallAtEveryStep(t *testing.T) {
 		if crashStep < 0 {
 			h.check(t, r)
 			if at := r.AppliedIndex(); at != 300 || indexes != 1 || !r.Mark().Installed {
-				t.Fatalf(
-					"after installation: applied index %d, %d callbacks, Mark %+v; want 300, 1 and Installed",
-					at,
-					indexes,
-					r.Mark(),
-				)
+				t.Fatalf("after installation: applied index %d, %d callbacks, Mark %+v; want 300, 1 and Installed", at,
+					indexes, r.Mark())
 			}
 		}
 		media.Crash = nil
@@ -221,13 +213,8 @@ func TestAppliedIsCalledForEveryEntry(t *testing.T) {
 			noops++
 		}
 		if index, term := a.Table.Index(); index != uint64(a.Index) || term != uint64(a.Term) {
-			t.Errorf(
-				"callback for entry %d of term %d has a table at entry %d of term %d",
-				a.Index,
-				a.Term,
-				index,
-				term,
-			)
+			t.Errorf("callback for entry %d of term %d has a table at entry %d of term %d", a.Index, a.Term, index,
+				term)
 		}
 	}}
 	r := mustOpen(t, o)
@@ -285,12 +272,8 @@ func TestUnknownCommandStops(t *testing.T) {
 			},
 		)
 		if !errors.Is(failed, locktable.ErrCommand) || b.Results[1] != nil || r.AppliedIndex() != 51 {
-			t.Errorf(
-				"got failure %v, result %v, applied index %d; want ErrCommand, nil and 51",
-				failed,
-				b.Results[1],
-				r.AppliedIndex(),
-			)
+			t.Errorf("got failure %v, result %v, applied index %d; want ErrCommand, nil and 51", failed, b.Results[1],
+				r.AppliedIndex())
 		}
 		h.check(t, r)
 		if err := <-done; !errors.Is(err, locktable.ErrCommand) {

@@ -82,10 +82,8 @@ func Parse(text []byte) (*Rules, error) {
 	case err != nil:
 		return nil, err
 	case extra.Content[0].Tag != "!!null":
-		return nil, fmt.Errorf(
-			"line %d: unexpected second YAML document after ---; put all rules in one document",
-			extra.Content[0].Line,
-		)
+		return nil, fmt.Errorf("line %d: unexpected second YAML document after ---; put all rules in one document",
+			extra.Content[0].Line)
 	}
 	sum := sha256.Sum256(bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n")))
 	p := parser{rules: &Rules{

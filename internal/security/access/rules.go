@@ -184,11 +184,6 @@ func (i *Identity) DenialMessage(v Verb, name string) string {
 	case name == "":
 		target = "all"
 	}
-	return fmt.Sprintf(
-		"%s may %s only locks whose names begin with %s, not %s",
-		i.Name,
-		v,
-		strings.Join(slices.Compact(prefixes), " or "),
-		target,
-	)
+	return fmt.Sprintf("%s may %s only locks whose names begin with %s, not %s", i.Name, v,
+		strings.Join(slices.Compact(prefixes), " or "), target)
 }

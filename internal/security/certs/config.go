@@ -163,11 +163,8 @@ func (s *Store) verifyNode(state tls.ConnectionState, usage x509.ExtKeyUsage) er
 		Roots: s.current.Load().caPool, Intermediates: intermediates, KeyUsages: []x509.ExtKeyUsage{usage},
 	})
 	if err != nil {
-		return fmt.Errorf(
-			"certificate %q is not a valid node certificate: %w",
-			leaf.Subject.CommonName,
-			s.addCASource(err),
-		)
+		return fmt.Errorf("certificate %q is not a valid node certificate: %w", leaf.Subject.CommonName,
+			s.addCASource(err))
 	}
 	if err := leaf.VerifyHostname(s.opts.Node); err != nil {
 		return &nodeNameError{subject: leaf.Subject.CommonName, name: s.opts.Node, cause: err}

@@ -171,20 +171,12 @@ func (b *bundle) readCertificate(opts Options) error {
 	case now.After(leaf.NotAfter):
 		return fmt.Errorf("certificate %s expired on %v", opts.Cert, leaf.NotAfter)
 	case now.Before(leaf.NotBefore):
-		return fmt.Errorf(
-			"certificate %s is not valid until %v (the current time is %v)",
-			opts.Cert,
-			leaf.NotBefore,
-			now.UTC().Truncate(time.Second),
-		)
+		return fmt.Errorf("certificate %s is not valid until %v (the current time is %v)", opts.Cert, leaf.NotBefore,
+			now.UTC().Truncate(time.Second))
 	case opts.Node == "":
 	case leaf.VerifyHostname(opts.Node) != nil:
-		return fmt.Errorf(
-			"certificate %s lacks the name %s, which identifies nodes; it has %q",
-			opts.Cert,
-			opts.Node,
-			leaf.DNSNames,
-		)
+		return fmt.Errorf("certificate %s lacks the name %s, which identifies nodes; it has %q", opts.Cert, opts.Node,
+			leaf.DNSNames)
 	case !allowsUsage(leaf, x509.ExtKeyUsageServerAuth) || !allowsUsage(leaf, x509.ExtKeyUsageClientAuth):
 		return fmt.Errorf("node certificate %s must allow both server and client authentication", opts.Cert)
 	}

@@ -143,7 +143,8 @@ var (
 // validate returns an error if s cannot be applied to the state at prev.
 func (s *ChangeSet) validate(prev raft.SnapshotMeta) error {
 	if s.Index <= prev.Index {
-		return fmt.Errorf("%w: change set at index %d is not after the current index %d", ErrOutOfOrder, s.Index, prev.Index)
+		return fmt.Errorf("%w: change set at index %d is not after the current index %d",
+			ErrOutOfOrder, s.Index, prev.Index)
 	}
 	if err := s.Head.validate(); err != nil {
 		return err

@@ -81,7 +81,9 @@ func decodeHead(b []byte) (h Head, err error) {
 		return Head{}, fmt.Errorf("%w: inconsistent fields: flags %d, record count %d, section lengths %d and %d",
 			errBadHead, body[1], count, snapshotMetaLen, metaLen)
 	}
-	if h.SnapshotMeta, err = raft.DecodeSnapshotMeta(body[headFixedBytes : headFixedBytes+snapshotMetaLen]); err != nil {
+	if h.SnapshotMeta, err = raft.DecodeSnapshotMeta(
+		body[headFixedBytes : headFixedBytes+snapshotMetaLen],
+	); err != nil {
 		return Head{}, fmt.Errorf("%w: %w", errBadHead, err)
 	}
 	h.Installed = body[1]&flagInstalled != 0

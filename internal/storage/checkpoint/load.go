@@ -111,7 +111,10 @@ func (d *Disk) checkQuarantine(head Head) *CorruptError {
 	switch {
 	case len(paths) == 0:
 	case head.Index == 0:
-		return &CorruptError{QuarantinePath: paths[0], Err: errors.New("corruption was detected before the last restart")}
+		return &CorruptError{
+			QuarantinePath: paths[0],
+			Err:            errors.New("corruption was detected before the last restart"),
+		}
 	default:
 		if err := d.removeQuarantined(); err != nil {
 			d.opt.Logger.Warn("checkpoint: failed to remove quarantined store", slog.Any("error", err))

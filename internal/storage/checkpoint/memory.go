@@ -128,7 +128,10 @@ func (s *Memory) Load(add func(Record) error) error {
 		case m.current.head.Index > 0:
 			m.quarantined = false
 		case m.quarantined:
-			return &CorruptError{QuarantinePath: "(memory)", Err: errors.New("corruption was detected before the last restart")}
+			return &CorruptError{
+				QuarantinePath: "(memory)",
+				Err:            errors.New("corruption was detected before the last restart"),
+			}
 		}
 		return err
 	})

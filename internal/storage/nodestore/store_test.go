@@ -75,7 +75,9 @@ func TestOpenDir(t *testing.T) {
 // TestInvalidIdentityIsRejected checks that a malformed identity file, or one with a newer format,
 // results in an error.
 func TestInvalidIdentityIsRejected(t *testing.T) {
-	good := NewIdentity(IdentityConfig{Name: "n1", ClusterName: "lockd", Members: []Member{{"n1", "h:1"}, {"n2", "h:2"}}})
+	good := NewIdentity(
+		IdentityConfig{Name: "n1", ClusterName: "lockd", Members: []Member{{"n1", "h:1"}, {"n2", "h:2"}}},
+	)
 	dir := t.TempDir()
 	d, err := OpenDir(dir)
 	if err != nil {

@@ -59,7 +59,8 @@ func CheckInterrupted(dir string) error {
 	case hasIdentity(path):
 		return nil
 	case hasIdentity(staged) || hasIdentity(path+legacySuffix):
-		return fmt.Errorf("%w; to complete it, run: lockd cluster recover --data-dir %s", ErrInterrupted, ShellQuote(dir))
+		return fmt.Errorf("%w; to complete it, run: lockd cluster recover --data-dir %s",
+			ErrInterrupted, ShellQuote(dir))
 	case exists(staged):
 		return fmt.Errorf("%w: restore the snapshot into %s again", ErrInterrupted, dir)
 	}

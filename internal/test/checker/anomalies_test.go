@@ -291,7 +291,8 @@ func (s *sample) swapGrants(a, b *request) {
 	var events []*wire.WaitOver
 	for i := range s.h.Frames {
 		m, ok := s.h.Frames[i].Message.(*wire.WaitOver)
-		if ok && (sessionRef(m.Session).ID == a.id && m.Seq == a.seq || sessionRef(m.Session).ID == b.id && m.Seq == b.seq) {
+		if ok &&
+			(sessionRef(m.Session).ID == a.id && m.Seq == a.seq || sessionRef(m.Session).ID == b.id && m.Seq == b.seq) {
 			events = append(events, m)
 		}
 	}

@@ -254,8 +254,17 @@ func (g *generator) keepAlive(c *simClient) {
 	g.addFrame(c, true, sent, &wire.KeepAlive{Session: wireRef(c.ref), Number: c.keepAliveNumber})
 	c.lastKeepAlive, c.idleAt = sent, max(sent, g.now)+g.randomDelay(3*time.Millisecond)
 	g.now = max(g.now, c.idleAt-1)
-	g.addFrame(c, false, c.idleAt,
-		&wire.KeepAliveResponse{Session: wireRef(c.ref), Number: c.keepAliveNumber, Result: wire.Renewed, Index: g.index})
+	g.addFrame(
+		c,
+		false,
+		c.idleAt,
+		&wire.KeepAliveResponse{
+			Session: wireRef(c.ref),
+			Number:  c.keepAliveNumber,
+			Result:  wire.Renewed,
+			Index:   g.index,
+		},
+	)
 	c.until = sent + int64(simValidity)
 }
 

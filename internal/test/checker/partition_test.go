@@ -133,7 +133,14 @@ func TestPartition(t *testing.T) {
 	if err := v.Err(); err != nil {
 		t.Fatal(err)
 	}
-	want := PartitionResult{Attempts: 1, Lost: 1, HandOvers: 1, MinHandOverGap: 2 * time.Second, Grants: 1, RecoveryTime: time.Second}
+	want := PartitionResult{
+		Attempts:       1,
+		Lost:           1,
+		HandOvers:      1,
+		MinHandOverGap: 2 * time.Second,
+		Grants:         1,
+		RecoveryTime:   time.Second,
+	}
 	if got := v.Partitions[0]; got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}

@@ -106,7 +106,8 @@ func copyTree(t *testing.T, from, to string) {
 func TestDiskCorruptFiles(t *testing.T) {
 	testdisk.RequireRoot(t)
 	home := t.TempDir()
-	cluster, checkAgreement := startAudited(t, testcluster.Placement{}, testcluster.Placement{}, testcluster.Placement{Dir: home})
+	cluster, checkAgreement := startAudited(t, testcluster.Placement{}, testcluster.Placement{},
+		testcluster.Placement{Dir: home})
 	l := newGrantLog()
 	reader := newClient(t, cluster.Endpoints())
 	stop := l.startWorkers(t, cluster.Endpoints(), 2)

@@ -66,10 +66,7 @@ func (f *File) hasHeading(anchor string) bool {
 		if title == line {
 			continue
 		}
-		if title = notAnchor.ReplaceAllString(
-			strings.ToLower(strings.TrimSpace(title)),
-			"",
-		); strings.ReplaceAll(
+		if title = notAnchor.ReplaceAllString(strings.ToLower(strings.TrimSpace(title)), ""); strings.ReplaceAll(
 			title,
 			" ",
 			"-",

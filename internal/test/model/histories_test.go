@@ -394,7 +394,8 @@ func (h *history) compare(t *rapid.T, desc entry) {
 		t.Fatalf("%v: got clock %v and counter %d, want %v and %d",
 			desc, h.table.Clock(), h.table.Counter(), h.model.Clock(), h.model.Counter())
 	}
-	if got, want := slices.Collect(h.table.LiveSessions()), slices.Collect(h.model.LiveParams()); !slices.Equal(got, want) {
+	if got, want := slices.Collect(h.table.LiveSessions()), slices.Collect(h.model.LiveParams()); !slices.Equal(got,
+		want) {
 		t.Fatalf("%v: sessions differ (-model +table):\n%s", desc, diff(want, got))
 	}
 	for s := range h.model.LiveParams() {

@@ -155,7 +155,8 @@ func (m *Model) Apply(
 	if a, ok := cmd.(*locktable.Acquire); ok && a.MinHold > 0 && m.version < locktable.VersionMinHold {
 		supported = false
 	}
-	if supported && (m.version >= locktable.VersionAccounts || locktable.RequiredVersion(cmd) < locktable.VersionAccounts) {
+	if supported &&
+		(m.version >= locktable.VersionAccounts || locktable.RequiredVersion(cmd) < locktable.VersionAccounts) {
 		reply = m.execute(cmd)
 	}
 	if reply.Index == 0 {

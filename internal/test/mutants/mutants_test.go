@@ -142,11 +142,7 @@ func TestParts(t *testing.T) {
 
 func TestTableFlag(t *testing.T) {
 	var out strings.Builder
-	if err := run(
-		t.Context(),
-		[]string{"-list", "-table", ".", "testdata/toy"},
-		&out,
-	); err != nil ||
+	if err := run(t.Context(), []string{"-list", "-table", ".", "testdata/toy"}, &out); err != nil ||
 		strings.Count(out.String(), "\n") != 3 {
 		t.Errorf("%v: %s", err, &out)
 	}

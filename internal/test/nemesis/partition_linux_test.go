@@ -235,7 +235,8 @@ func (p *partitionTest) checkResults() {
 		t.Logf("%s: minority: %d acquires, %d late grants, %d grants by the majority, %d expired holds "+
 			"(%d granted again, the first after %v); majority: %d grants; all served %v after healing",
 			tc.name, part.Attempts, part.LateGrants, part.ObservedGrants, part.Lost,
-			part.HandOvers, part.MinHandOverGap.Round(time.Millisecond), part.Grants, part.RecoveryTime.Round(time.Millisecond))
+			part.HandOvers, part.MinHandOverGap.Round(time.Millisecond), part.Grants,
+			part.RecoveryTime.Round(time.Millisecond))
 	}
 	t.Logf("%d operations, %d unknown, %d grants, %d writes, %d stale requests rejected; "+
 		"%d entries, %d expiries, %d locks searched, %d searches too long",

@@ -23,7 +23,7 @@ var epoch = time.Date(2026, time.January, 1, 0, 0, 0, 0, time.UTC)
 
 func (s *simulation) wallTime(at time.Duration) time.Time { return epoch.Add(at) }
 
-// Found implements rafttest.Founder. It bootstraps a new cluster incarnation, starting from the
+// Found implements rafttest.Bootstrapper. It bootstraps a new cluster incarnation, starting from the
 // backup if there is one.
 func (s *simulation) Found(n *rafttest.Node, first raft.Config) (raft.SnapshotMeta, error) {
 	m := s.machines[n.ID()]

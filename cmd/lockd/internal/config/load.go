@@ -121,11 +121,8 @@ func (c *Config) readFile(file string) []error {
 		return []error{yamlError(file, err)}
 	case extra.Content[0].Tag != "!!null":
 		return []error{
-			fmt.Errorf(
-				"%s:%d: unexpected second YAML document after ---; put all settings in one document",
-				file,
-				extra.Content[0].Line,
-			),
+			fmt.Errorf("%s:%d: unexpected second YAML document after ---; put all settings in one document", file,
+				extra.Content[0].Line),
 		}
 	}
 	root := document.Content[0]

@@ -152,7 +152,7 @@ func (r *Report) checkClock(h lockd.Host) {
 	}
 }
 
-// formatLatency formats d with more precision than apitypes.About if it is under a second.
+// formatLatency formats d with more precision than apitypes.ApproxDuration if it is under a second.
 func formatLatency(d time.Duration) string {
 	switch {
 	case d < time.Millisecond:

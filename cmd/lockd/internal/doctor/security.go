@@ -69,7 +69,8 @@ func (r *Report) CheckCertificate(notBefore, notAfter, now time.Time) {
 		r.AddProblem("tls", "this node", renewAdvice, "the certificate expired %s ago; new connections fail",
 			apitypes.ApproxDuration(-remaining))
 	case certs.ExpiresSoon(notBefore, notAfter, now):
-		r.AddWarning("tls", "this node", renewAdvice, "the certificate expires in %s", apitypes.ApproxDuration(remaining))
+		r.AddWarning("tls", "this node", renewAdvice, "the certificate expires in %s",
+			apitypes.ApproxDuration(remaining))
 	default:
 		r.AddOK("tls", "this node", "the certificate is valid for another %s", apitypes.ApproxDuration(remaining))
 	}

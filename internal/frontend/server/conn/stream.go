@@ -87,7 +87,7 @@ type Stream struct {
 }
 
 // NewStream returns a stream for c. Its buffers are charged to budget, unless budget is nil. The
-// stream accepts frames of up to [wire.HelloMax] bytes until [Stream.SetMaxFrameSize] is called.
+// stream accepts frames of up to [wire.MaxHelloSize] bytes until [Stream.SetMaxFrameSize] is called.
 func NewStream(c net.Conn, workers *Workers, limits *Limits, budget *Budget) *Stream {
 	s := &Stream{
 		netConn: c, direct: socket.NewWriter(c), workers: workers, limits: limits, budget: budget,

@@ -165,7 +165,8 @@ func (c *testClient) connect(n *testNode) {
 		c.node.Remove(c.watcher)
 	}
 	req := &wire.Watch{
-		Name: c.name, Prefix: c.prefix, Index: c.rev.index, Position: c.rev.event, State: c.resyncing || c.rev.index == 0,
+		Name: c.name, Prefix: c.prefix, Index: c.rev.index, Position: c.rev.event, State: c.resyncing ||
+			c.rev.index == 0,
 	}
 	c.node = n
 	c.watcher, _ = n.Add(req, wire.ID{}, func() {})

@@ -37,7 +37,7 @@ type Watcher struct {
 	// The remaining fields are owned by the caller of AppendFrames.
 	next        uint64 // sequence number of the next record to examine
 	backlogged  bool   // the last call to AppendFrames stopped before the end of the log
-	progressDue bool   // an AllTold message is due when the watcher has caught up
+	progressDue bool   // an Progress message is due when the watcher has caught up
 
 	resyncReason wire.ResyncReason // if nonzero, a resync has to start
 	resyncing    bool              // more pages of the state remain to be loaded
