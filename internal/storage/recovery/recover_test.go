@@ -160,7 +160,7 @@ func TestRecoverAfterQuorumLoss(t *testing.T) {
 	}
 	c = lost.checkRecovered(t, embargoDir)
 	_, err = dialClient(t, c.Endpoints()...).TryLock(t.Context(), "lock")
-	if err == nil || !strings.Contains(err.Error(), "nothing is granted until") {
+	if err == nil || !strings.Contains(err.Error(), "grants no locks until") {
 		t.Errorf("TryLock during the embargo: got error %v, want an embargo error", err)
 	}
 }
@@ -314,7 +314,7 @@ func TestRecoveredNodeRequiresAdvertiseAddress(t *testing.T) {
 			t.Fatal(err)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-		if err := server.Run(ctx); err == nil || !strings.Contains(err.Error(), setting+" is needed") {
+		if err := server.Run(ctx); err == nil || !strings.Contains(err.Error(), setting+" is required") {
 			t.Errorf("got error %v, want it to require %s", err, setting)
 		}
 		cancel()
