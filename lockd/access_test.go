@@ -25,7 +25,7 @@ import (
 )
 
 // routePattern matches the route registrations of the HTTP port in Go source.
-var routePattern = regexp.MustCompile(`(?:Handle|HandleFunc|Report)\((?:mux, )?"(?:[A-Z]+ )?(/[^"{]*)`)
+var routePattern = regexp.MustCompile(`Handle(?:Func|Report|Command)?\((?:mux, )?"(?:[A-Z]+ )?(/[^"{]*)`)
 
 // TestAllRoutesAreInPermissionTable checks that docs/security.md lists the required permission for
 // every path of the HTTP port.
@@ -276,7 +276,7 @@ func TestAccessRulesApplyToDeadlocksAndWaiters(t *testing.T) {
 	wait(second.Context(), other, "both/2")
 	wait(first.Context(), a, "secret")
 	_, err := b.Lock(third.Context(), "both/1")
-	if !errors.Is(err, client.ErrDeadlock) || !strings.Contains(err.Error(), "a lock that you may not see") ||
+	if !errors.Is(err, client.ErrDeadlock) || !strings.Contains(err.Error(), "a lock hidden by access rules") ||
 		strings.Contains(err.Error(), "secret") {
 		t.Errorf("got error %v, want a deadlock that hides the lock name", err)
 	}
