@@ -60,5 +60,8 @@ func CoreLength(t *Tree) []Finding {
 }
 
 // isDriver reports whether a file of package raft is part of raft.Node, which may use goroutines
-// and clocks.
-func isDriver(name string) bool { return strings.HasPrefix(path.Base(name), "node") }
+// and clocks. deprecated.go counts as such a file, because it includes aliases for the driver.
+func isDriver(name string) bool {
+	base := path.Base(name)
+	return strings.HasPrefix(base, "node") || base == "deprecated.go"
+}
