@@ -20,42 +20,31 @@ export GOGC=400 # apidiff spends much of its time in the garbage collector
 # the name of that temporary directory.
 in_old() { (cd "$old" && CGO_ENABLED=0 GOFLAGS="$(go env GOFLAGS) -trimpath" "$@"); }
 
-# compare prints the incompatible differences between $old/api and the current package $1. Each
-# package is loaded only once, because apidiff type-checks all of its dependencies from source.
-compare() {
+# apidiff_changes prints the incompatible changes of package $1 since the source tree $old, except
+# changes of type: apidiff does not follow aliases into other packages, so typecompat checks those.
+# Each current package is loaded only once, because apidiff type-checks all dependencies from source.
+apidiff_changes() {
 	local current=$tmp/${1//\//_}
-	[ -f "$current" ] || "$apidiff" -w "$current" "$1" || return
-	"$apidiff" -incompatible "$old/api" "$current"
-}
-
-# incompatible prints the incompatible changes of package $1 since the source tree $old.
-incompatible() {
-	local found aliases internal names
 	in_old "$apidiff" -w "$old/api" "$1"
-	found=$(compare "$1")
-	# apidiff reports a type that became an alias of an internal type as changed. Compare such a type
-	# with the internal one instead.
-	aliases=$(sed -nE "s|^- (\w+): changed from \1 to ($module/internal/[a-z/]+)\.\1$|\2 \1|p" <<<"$found")
-	for internal in $(cut -d' ' -f1 <<<"$aliases" | sort -u); do
-		names=$(sed -n "s|^$internal ||p" <<<"$aliases" | paste -sd'|')
-		found+=$'\n'$(compare "$internal" | grep -E "^- ($names)[.:]" || true)
-	done
-	sed -E "s|$module/internal/[a-z/]+\.||g" <<<"$found" | grep -vE ' changed from (.*) to \1$' |
-		grep -vxFf <(grep -v '^#' tools/api-accepted.txt) | grep . || true
+	[ -f "$current" ] || "$apidiff" -w "$current" "$1"
+	"$apidiff" -incompatible "$old/api" "$current" | sed '/: changed from /d'
 }
 
+go build -o "$tmp/typecompat" ./internal/test/typecompat
 for commit in $commits; do
 	old=$(mktemp -d "$tmp/XXXXXX")
 	git archive "$commit" | tar -x -C "$old"
-	packages=$(in_old go list -f '{{if ne .Name "main"}}{{.ImportPath}}{{end}}' \
+	packages=$(in_old go list -f '{{if and .GoFiles (ne .Name "main")}}{{.ImportPath}}{{end}}' \
 		./client/... ./lockd/... ./membership/... ./raft/... ./session/... | grep -v /internal/)
+	# shellcheck disable=SC2086 # import paths contain no spaces
+	in_old "$tmp/typecompat" . "$PWD" $packages >"$tmp/changes"
 	for package in $packages; do
-		! git diff --quiet "$commit" -- ".${package#"$module"}" || continue
-		incompatible "$package" >"$tmp/found"
-		[ -s "$tmp/found" ] || continue
-		echo "$package is incompatible with $commit; keep the old names and mark them deprecated:"
-		cat "$tmp/found"
-		status=1
+		apidiff_changes "$package" >"$tmp/package"
+		sed "s|^- |- ${package#"$module"/}.|" "$tmp/package" >>"$tmp/changes"
 	done
+	if grep -vxFf <(grep -v '^#' tools/api-accepted.txt) "$tmp/changes"; then
+		echo "the changes above are incompatible with $commit; keep the old names and mark them deprecated"
+		status=1
+	fi
 done
 exit "$status"
