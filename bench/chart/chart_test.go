@@ -16,9 +16,8 @@ func TestPicture(t *testing.T) {
 		Series: []chart.Series{{"lockd", x, []float64{1, 2, 3, 3}}, {"a <b>", x, []float64{3, 4, 5, 60}}},
 	}
 	var svg strings.Builder
-	if err := (chart.Picture{Title: "Benchmark results", Panels: []chart.Panel{panel, panel, panel}}).Write(
-		&svg,
-	); err != nil {
+	picture := chart.Picture{Title: "Benchmark results", Panels: []chart.Panel{panel, panel, panel}}
+	if err := picture.Write(&svg); err != nil {
 		t.Fatal(err)
 	}
 	for _, text := range []string{"Benchmark results", "Grants", "clients", "lockd", "a &lt;b&gt;"} {

@@ -56,7 +56,7 @@ func (p plan) run(ctx context.Context, w io.Writer) ([]measurement, error) {
 				}
 				fmt.Fprintf(w, "round %d %-16s %5d proposers %8.0f/s p50 %7.3f ms p99 %7.3f ms "+
 					"%6.2f CPU s/100k background %.1f CPUs\n",
-					round+1, s.name, n, m.Rate(), millis(m.P50), millis(m.P99), m.CPUPer100k(), m.Others)
+					round+1, s.name, n, m.Rate(), millis(m.P50), millis(m.P99), m.CPUPer100k(), m.BackgroundCPUs)
 				all = append(all, m)
 			}
 		}

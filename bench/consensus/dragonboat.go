@@ -29,14 +29,14 @@ type dragonboatCluster struct {
 	session *client.Session
 }
 
-// silenceDragonboat disables the library's logging. The logger factory can be set only once per
+// disableDragonboatLogs disables the library's logging. The logger factory can be set only once per
 // process.
-var silenceDragonboat = sync.OnceFunc(func() {
-	logger.SetLoggerFactory(func(string) logger.ILogger { return silentDragonboat{} })
+var disableDragonboatLogs = sync.OnceFunc(func() {
+	logger.SetLoggerFactory(func(string) logger.ILogger { return nopDragonboatLogger{} })
 })
 
 func startDragonboat(ctx context.Context, s clusterConfig) (cluster, error) {
-	silenceDragonboat()
+	disableDragonboatLogs()
 	c := &dragonboatCluster{}
 	err := c.start(s)
 	if err == nil {
@@ -67,9 +67,7 @@ func (c *dragonboatCluster) start(s clusterConfig) error {
 		c.hosts = append(c.hosts, host)
 		create := func(uint64, uint64) statemachine.IConcurrentStateMachine { return dragonboatMachine{s.machines[i]} }
 		err = host.StartConcurrentReplica(members, false, create, config.Config{
-			ReplicaID: uint64(
-				i + 1,
-			),
+			ReplicaID:    uint64(i + 1),
 			ShardID:      dragonboatShard,
 			ElectionRTT:  10,
 			HeartbeatRTT: 1,
@@ -154,12 +152,12 @@ func (dragonboatMachine) RecoverFromSnapshot(io.Reader, []statemachine.SnapshotF
 	return errNoSnapshots
 }
 
-// silentDragonboat is a logger that discards everything except panics.
-type silentDragonboat struct{}
+// nopDragonboatLogger is a logger that discards everything except panics.
+type nopDragonboatLogger struct{}
 
-func (silentDragonboat) SetLevel(logger.LogLevel)  {}
-func (silentDragonboat) Debugf(string, ...any)     {}
-func (silentDragonboat) Infof(string, ...any)      {}
-func (silentDragonboat) Warningf(string, ...any)   {}
-func (silentDragonboat) Errorf(string, ...any)     {}
-func (silentDragonboat) Panicf(f string, v ...any) { panic(fmt.Sprintf(f, v...)) }
+func (nopDragonboatLogger) SetLevel(logger.LogLevel)  {}
+func (nopDragonboatLogger) Debugf(string, ...any)     {}
+func (nopDragonboatLogger) Infof(string, ...any)      {}
+func (nopDragonboatLogger) Warningf(string, ...any)   {}
+func (nopDragonboatLogger) Errorf(string, ...any)     {}
+func (nopDragonboatLogger) Panicf(f string, v ...any) { panic(fmt.Sprintf(f, v...)) }

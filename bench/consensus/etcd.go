@@ -14,10 +14,10 @@ import (
 
 // These settings match the etcd server's configuration.
 const (
-	etcdTick          = 100 * time.Millisecond
-	etcdElectionTicks = 10
-	etcdMaxMessage    = 512 << 10
-	etcdMaxInflight   = 512
+	etcdTickInterval    = 100 * time.Millisecond
+	etcdElectionTicks   = 10
+	etcdMaxMessageBytes = 512 << 10
+	etcdMaxInflight     = 512
 
 	// etcdRetainedEntries is the number of applied entries kept in memory for slow followers. The
 	// log is compacted when it reaches twice this size.
@@ -37,14 +37,14 @@ type etcdDriver interface {
 // etcdCluster runs go.etcd.io/raft. The library provides no log or transport, so this package
 // implements them.
 type etcdCluster struct {
-	parts   [numNodes]*etcdParts
-	drivers []etcdDriver
-	leader  etcdDriver
-	waiters *etcdWaiters
+	nodes     [numNodes]*etcdComponents
+	drivers   []etcdDriver
+	leader    etcdDriver
+	proposals *etcdProposals
 }
 
-// etcdParts holds the components of one node that a driver uses.
-type etcdParts struct {
+// etcdComponents holds the components of one node that a driver uses.
+type etcdComponents struct {
 	id      uint64
 	log     *etcdLog
 	memory  *raft.MemoryStorage
@@ -53,10 +53,10 @@ type etcdParts struct {
 }
 
 func startEtcd(
-	newDriver func(*etcdParts, *raft.Config) (etcdDriver, error),
+	newDriver func(*etcdComponents, *raft.Config) (etcdDriver, error),
 ) func(context.Context, clusterConfig) (cluster, error) {
 	return func(ctx context.Context, s clusterConfig) (cluster, error) {
-		c := &etcdCluster{waiters: newEtcdWaiters(s.proposers)}
+		c := &etcdCluster{proposals: newEtcdProposals(s.proposers)}
 		err := c.start(s, newDriver)
 		if err == nil {
 			err = poll(ctx, "leader", c.findLeader)
@@ -68,7 +68,7 @@ func startEtcd(
 	}
 }
 
-func (c *etcdCluster) start(s clusterConfig, newDriver func(*etcdParts, *raft.Config) (etcdDriver, error)) error {
+func (c *etcdCluster) start(s clusterConfig, newDriver func(*etcdComponents, *raft.Config) (etcdDriver, error)) error {
 	var addresses [numNodes]string
 	for i := range numNodes {
 		l, err := new(net.ListenConfig).Listen(context.Background(), "tcp", "127.0.0.1:0")
@@ -80,12 +80,12 @@ func (c *etcdCluster) start(s clusterConfig, newDriver func(*etcdParts, *raft.Co
 			return errors.Join(err, l.Close())
 		}
 		addresses[i] = l.Addr().String()
-		c.parts[i] = &etcdParts{
+		c.nodes[i] = &etcdComponents{
 			id: uint64(i + 1), log: log, memory: raft.NewMemoryStorage(), network: newEtcdNetwork(uint64(i+1), l),
-			machine: &etcdMachine{machine: s.machines[i], waiters: c.waiters},
+			machine: &etcdMachine{machine: s.machines[i], proposals: c.proposals},
 		}
 	}
-	for _, p := range c.parts {
+	for _, p := range c.nodes {
 		snapshot := &pb.Snapshot{Metadata: &pb.SnapshotMetadata{
 			Index: new(uint64(1)), Term: new(uint64(1)), ConfState: &pb.ConfState{Voters: []uint64{1, 2, 3}},
 		}}
@@ -95,8 +95,8 @@ func (c *etcdCluster) start(s clusterConfig, newDriver func(*etcdParts, *raft.Co
 		p.machine.memory = p.memory
 		d, err := newDriver(p, &raft.Config{
 			ID: p.id, ElectionTick: etcdElectionTicks, HeartbeatTick: 1, Storage: p.memory, Applied: 1,
-			MaxSizePerMsg: etcdMaxMessage, MaxInflightMsgs: etcdMaxInflight,
-			PreVote: true, CheckQuorum: true, Logger: silentRaft{},
+			MaxSizePerMsg: etcdMaxMessageBytes, MaxInflightMsgs: etcdMaxInflight,
+			PreVote: true, CheckQuorum: true, Logger: nopRaftLogger{},
 		})
 		if err != nil {
 			return err
@@ -125,10 +125,10 @@ func (c *etcdCluster) propose(ctx context.Context, proposer int, command []byte)
 		return err
 	}
 	const timeout = 10 * time.Second
-	timer := c.waiters.timers[proposer]
+	timer := c.proposals.timers[proposer]
 	timer.Reset(timeout)
 	select {
-	case <-c.waiters.done[proposer]:
+	case <-c.proposals.done[proposer]:
 		return nil
 	case <-timer.C:
 		return fmt.Errorf("proposal timed out after %v", timeout)
@@ -139,7 +139,7 @@ func (c *etcdCluster) propose(ctx context.Context, proposer int, command []byte)
 
 func (c *etcdCluster) close() error {
 	var errs []error
-	for _, p := range c.parts {
+	for _, p := range c.nodes {
 		if p != nil {
 			p.network.close()
 		}
@@ -148,7 +148,7 @@ func (c *etcdCluster) close() error {
 		d.close()
 		errs = append(errs, d.err())
 	}
-	for _, p := range c.parts {
+	for _, p := range c.nodes {
 		if p != nil {
 			errs = append(errs, p.log.close())
 		}
@@ -156,15 +156,15 @@ func (c *etcdCluster) close() error {
 	return errors.Join(errs...)
 }
 
-// etcdWaiters holds a completion channel and a timer for each proposer. A proposer has at most one
-// proposal in flight, so its index identifies the proposal.
-type etcdWaiters struct {
+// etcdProposals holds a completion channel and a timer for each proposer. A proposer has at most
+// one proposal in flight, so its index identifies the proposal.
+type etcdProposals struct {
 	done   []chan struct{}
 	timers []*time.Timer
 }
 
-func newEtcdWaiters(n int) *etcdWaiters {
-	w := &etcdWaiters{}
+func newEtcdProposals(n int) *etcdProposals {
+	w := &etcdProposals{}
 	for range n {
 		w.done = append(w.done, make(chan struct{}, 1))
 		w.timers = append(w.timers, time.NewTimer(time.Hour))
@@ -176,7 +176,7 @@ func newEtcdWaiters(n int) *etcdWaiters {
 type etcdMachine struct {
 	*machine
 	memory    *raft.MemoryStorage
-	waiters   *etcdWaiters
+	proposals *etcdProposals
 	compacted uint64 // index of the last compaction
 }
 
@@ -191,7 +191,7 @@ func (m *etcdMachine) apply(entries []*pb.Entry, isLeader bool) error {
 	if isLeader {
 		for _, e := range entries {
 			if len(e.GetData()) > 0 {
-				notify(m.waiters.done[proposerOf(e.GetData())])
+				notify(m.proposals.done[proposerOf(e.GetData())])
 			}
 		}
 	}
@@ -214,37 +214,37 @@ type stopper struct {
 func newStopper() *stopper { return &stopper{stop: make(chan struct{})} }
 
 // shutdown stops the driver. A nil err indicates a normal shutdown.
-func (c *stopper) shutdown(err error) {
-	c.once.Do(func() {
-		c.mu.Lock()
-		c.cause = err
-		c.mu.Unlock()
-		close(c.stop)
+func (s *stopper) shutdown(err error) {
+	s.once.Do(func() {
+		s.mu.Lock()
+		s.cause = err
+		s.mu.Unlock()
+		close(s.stop)
 	})
 }
 
-func (c *stopper) err() error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.cause
+func (s *stopper) err() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.cause
 }
 
-// silentRaft is a raft.Logger that discards everything except fatal errors and panics.
-type silentRaft struct{}
+// nopRaftLogger is a raft.Logger that discards everything except fatal errors and panics.
+type nopRaftLogger struct{}
 
-func (silentRaft) Debug(...any)            {}
-func (silentRaft) Debugf(string, ...any)   {}
-func (silentRaft) Info(...any)             {}
-func (silentRaft) Infof(string, ...any)    {}
-func (silentRaft) Warning(...any)          {}
-func (silentRaft) Warningf(string, ...any) {}
-func (silentRaft) Error(...any)            {}
-func (silentRaft) Errorf(string, ...any)   {}
-func (silentRaft) Fatal(v ...any)          { panic(fmt.Sprint(v...)) }
-func (silentRaft) Fatalf(f string, v ...any) {
+func (nopRaftLogger) Debug(...any)            {}
+func (nopRaftLogger) Debugf(string, ...any)   {}
+func (nopRaftLogger) Info(...any)             {}
+func (nopRaftLogger) Infof(string, ...any)    {}
+func (nopRaftLogger) Warning(...any)          {}
+func (nopRaftLogger) Warningf(string, ...any) {}
+func (nopRaftLogger) Error(...any)            {}
+func (nopRaftLogger) Errorf(string, ...any)   {}
+func (nopRaftLogger) Fatal(v ...any)          { panic(fmt.Sprint(v...)) }
+func (nopRaftLogger) Fatalf(f string, v ...any) {
 	panic(fmt.Sprintf(f, v...))
 }
-func (silentRaft) Panic(v ...any) { panic(fmt.Sprint(v...)) }
-func (silentRaft) Panicf(f string, v ...any) {
+func (nopRaftLogger) Panic(v ...any) { panic(fmt.Sprint(v...)) }
+func (nopRaftLogger) Panicf(f string, v ...any) {
 	panic(fmt.Sprintf(f, v...))
 }

@@ -15,24 +15,24 @@ import (
 // and submits all pending proposals as one message. A second goroutine writes to the log with one
 // fsync per batch, and a third applies committed entries.
 type etcdAsync struct {
-	*etcdParts
+	*etcdComponents
 	*stopper
-	node    *raft.RawNode
-	leading atomic.Bool
-	inbox   *etcdInbox
-	appends *mailbox[*pb.Message]
-	applies *mailbox[*pb.Message]
-	wg      sync.WaitGroup
+	node       *raft.RawNode
+	leaderFlag atomic.Bool
+	inbox      *etcdInbox
+	appends    *mailbox[*pb.Message]
+	applies    *mailbox[*pb.Message]
+	wg         sync.WaitGroup
 }
 
-func newEtcdAsync(p *etcdParts, config *raft.Config) (etcdDriver, error) {
+func newEtcdAsync(p *etcdComponents, config *raft.Config) (etcdDriver, error) {
 	config.AsyncStorageWrites = true
 	node, err := raft.NewRawNode(config)
 	if err != nil {
 		return nil, err
 	}
 	d := &etcdAsync{
-		etcdParts: p, stopper: newStopper(), node: node, inbox: newEtcdInbox(),
+		etcdComponents: p, stopper: newStopper(), node: node, inbox: newEtcdInbox(),
 		appends: newMailbox[*pb.Message](), applies: newMailbox[*pb.Message](),
 	}
 	d.wg.Go(d.loop)
@@ -48,10 +48,10 @@ func (d *etcdAsync) propose(_ context.Context, data []byte) error {
 
 func (d *etcdAsync) receive(ms []*pb.Message) { d.inbox.receive(ms) }
 
-func (d *etcdAsync) isLeader() bool { return d.leading.Load() }
+func (d *etcdAsync) isLeader() bool { return d.leaderFlag.Load() }
 
 func (d *etcdAsync) loop() {
-	tick := time.NewTicker(etcdTick)
+	tick := time.NewTicker(etcdTickInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -95,7 +95,7 @@ func (d *etcdAsync) processInbox() error {
 
 func (d *etcdAsync) handleReady(rd raft.Ready) {
 	if rd.SoftState != nil {
-		d.leading.Store(rd.RaftState == raft.StateLeader)
+		d.leaderFlag.Store(rd.RaftState == raft.StateLeader)
 	}
 	peers := rd.Messages[:0]
 	for _, m := range rd.Messages {
@@ -178,7 +178,7 @@ func (d *etcdAsync) write(hardState *pb.HardState, entries []*pb.Entry, flush bo
 }
 
 func (d *etcdAsync) applyAll(ms []*pb.Message) error {
-	isLeader := d.leading.Load()
+	isLeader := d.leaderFlag.Load()
 	for _, m := range ms {
 		if err := d.machine.apply(m.GetEntries(), isLeader); err != nil {
 			return err

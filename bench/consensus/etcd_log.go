@@ -16,9 +16,9 @@ import (
 
 const (
 	etcdSegmentBytes = 16 << 20
-	// etcdSegments is the number of segment files, which are reused in rotation. Together they hold
-	// more than etcdRetainedEntries entries.
-	etcdSegments         = 3
+	// etcdSegmentCount is the number of segment files, which are reused in rotation. Together they
+	// hold more than etcdRetainedEntries entries.
+	etcdSegmentCount     = 3
 	etcdRecordHeaderSize = 4 + 4 + 1 // length, checksum, kind
 
 	etcdRecordHardState = 1
@@ -31,14 +31,14 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // write and at most one fdatasync. As in raft/wal, segments are zero-filled in advance and reused.
 // The log is never read.
 type etcdLog struct {
-	dir    string
-	used   []*os.File // oldest first
-	file   *os.File
-	offset int64
-	buf    []byte
-	next   chan preparedSegment
-	stop   chan struct{}
-	wg     sync.WaitGroup
+	dir          string
+	fullSegments []*os.File // oldest first
+	file         *os.File
+	offset       int64
+	buf          []byte
+	next         chan preparedSegment
+	stop         chan struct{}
+	wg           sync.WaitGroup
 }
 
 type preparedSegment struct {
@@ -58,7 +58,7 @@ func openEtcdLog(dir string) (*etcdLog, error) {
 // prepare creates and zero-fills the segment files, staying one segment ahead of the writer.
 func (l *etcdLog) prepare() {
 	zeros := make([]byte, 1<<20)
-	for n := range etcdSegments {
+	for n := range etcdSegmentCount {
 		var s preparedSegment
 		s.file, s.err = os.Create(filepath.Join(l.dir, fmt.Sprintf("%08d.log", n+1)))
 		for offset := int64(0); offset < etcdSegmentBytes && s.err == nil; offset += int64(len(zeros)) {
@@ -80,11 +80,11 @@ func (l *etcdLog) prepare() {
 // roll switches to the next segment.
 func (l *etcdLog) roll() error {
 	if l.file != nil {
-		l.used = append(l.used, l.file)
+		l.fullSegments = append(l.fullSegments, l.file)
 	}
 	l.offset = 0
-	if len(l.used) == etcdSegments {
-		l.file, l.used = l.used[0], l.used[1:]
+	if len(l.fullSegments) == etcdSegmentCount {
+		l.file, l.fullSegments = l.fullSegments[0], l.fullSegments[1:]
 		return nil
 	}
 	s := <-l.next
@@ -138,7 +138,7 @@ func (l *etcdLog) close() error {
 	close(l.stop)
 	l.wg.Wait()
 	var errs []error
-	for _, f := range append(l.used, l.file) {
+	for _, f := range append(l.fullSegments, l.file) {
 		if f != nil {
 			errs = append(errs, f.Close())
 		}

@@ -15,10 +15,10 @@ import (
 )
 
 const (
-	etcdMaxFrame    = 16 << 20
-	etcdReadBuffer  = 64 << 10
-	etcdMaxQueue    = 4096
-	etcdWriteBuffer = 1 << 20 // largest buffer retained between writes
+	etcdMaxFrameBytes     = 16 << 20
+	etcdReadBuffer        = 64 << 10
+	etcdMaxQueuedMessages = 4096
+	etcdWriteBuffer       = 1 << 20 // largest buffer retained between writes
 )
 
 // etcdNetwork is a TCP transport with one connection per direction between each pair of nodes. A
@@ -83,7 +83,7 @@ func (n *etcdNetwork) send(ms []*pb.Message) {
 			k++
 		}
 		queue := n.queues[ms[0].GetTo()-1]
-		if queue.len() < etcdMaxQueue {
+		if queue.len() < etcdMaxQueuedMessages {
 			queue.put(ms[:k]...)
 		}
 		ms = ms[k:]
@@ -136,7 +136,7 @@ func (n *etcdNetwork) readLoop(conn net.Conn, deliver func([]*pb.Message)) {
 			return
 		}
 		size := binary.LittleEndian.Uint32(header[:])
-		if size > etcdMaxFrame {
+		if size > etcdMaxFrameBytes {
 			return
 		}
 		if uint32(cap(body)) < size {

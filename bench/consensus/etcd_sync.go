@@ -14,21 +14,21 @@ import (
 // passes committed entries to an apply goroutine. The leader sends messages before persisting
 // entries, and followers send them afterward.
 type etcdSync struct {
-	*etcdParts
+	*etcdComponents
 	*stopper
-	node    raft.Node
-	leading atomic.Bool
-	apply   chan []*pb.Entry
-	wg      sync.WaitGroup
+	node       raft.Node
+	leaderFlag atomic.Bool
+	apply      chan []*pb.Entry
+	wg         sync.WaitGroup
 }
 
-func newEtcdSync(p *etcdParts, config *raft.Config) (etcdDriver, error) {
+func newEtcdSync(p *etcdComponents, config *raft.Config) (etcdDriver, error) {
 	const maxPending = 128 // batches waiting to be applied
 	d := &etcdSync{
-		etcdParts: p,
-		stopper:   newStopper(),
-		node:      raft.RestartNode(config),
-		apply:     make(chan []*pb.Entry, maxPending),
+		etcdComponents: p,
+		stopper:        newStopper(),
+		node:           raft.RestartNode(config),
+		apply:          make(chan []*pb.Entry, maxPending),
 	}
 	d.wg.Go(d.loop)
 	d.wg.Go(d.applyLoop)
@@ -43,12 +43,12 @@ func (d *etcdSync) receive(ms []*pb.Message) {
 	}
 }
 
-func (d *etcdSync) isLeader() bool { return d.leading.Load() }
+func (d *etcdSync) isLeader() bool { return d.leaderFlag.Load() }
 
 func (d *etcdSync) loop() {
 	defer d.node.Stop()
 	defer close(d.apply)
-	tick := time.NewTicker(etcdTick)
+	tick := time.NewTicker(etcdTickInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -68,9 +68,9 @@ func (d *etcdSync) loop() {
 
 func (d *etcdSync) handleReady(rd raft.Ready) error {
 	if rd.SoftState != nil {
-		d.leading.Store(rd.RaftState == raft.StateLeader)
+		d.leaderFlag.Store(rd.RaftState == raft.StateLeader)
 	}
-	isLeader := d.leading.Load()
+	isLeader := d.leaderFlag.Load()
 	if len(rd.CommittedEntries) > 0 {
 		d.apply <- rd.CommittedEntries
 	}
@@ -91,7 +91,7 @@ func (d *etcdSync) handleReady(rd raft.Ready) error {
 
 func (d *etcdSync) applyLoop() {
 	for entries := range d.apply {
-		if err := d.machine.apply(entries, d.leading.Load()); err != nil {
+		if err := d.machine.apply(entries, d.leaderFlag.Load()); err != nil {
 			d.shutdown(err)
 		}
 	}

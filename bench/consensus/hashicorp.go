@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	hashicorpBatch   = 1024
-	hashicorpTimeout = 10 * time.Second
-	hashicorpPool    = 3
+	hashicorpBatchSize = 1024
+	hashicorpTimeout   = 10 * time.Second
+	hashicorpPoolSize  = 3
 )
 
 // hashicorpCluster runs github.com/hashicorp/raft with the library's TCP transport and
@@ -47,7 +47,7 @@ func (c *hashicorpCluster) start(s clusterConfig, tuned bool) error {
 	var transports [numNodes]*raft.NetworkTransport
 	var config raft.Configuration
 	for i := range numNodes {
-		t, err := raft.NewTCPTransport("127.0.0.1:0", nil, hashicorpPool, hashicorpTimeout, io.Discard)
+		t, err := raft.NewTCPTransport("127.0.0.1:0", nil, hashicorpPoolSize, hashicorpTimeout, io.Discard)
 		if err != nil {
 			return err
 		}
@@ -66,8 +66,8 @@ func (c *hashicorpCluster) start(s clusterConfig, tuned bool) error {
 		conf.Logger = hclog.NewNullLogger()
 		cacheSize := 512 // same as Consul
 		if tuned {
-			conf.BatchApplyCh, conf.MaxAppendEntries = true, hashicorpBatch
-			cacheSize = 8 * hashicorpBatch
+			conf.BatchApplyCh, conf.MaxAppendEntries = true, hashicorpBatchSize
+			cacheSize = 8 * hashicorpBatchSize
 		}
 		cache, err := raft.NewLogCache(cacheSize, log)
 		if err != nil {

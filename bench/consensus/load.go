@@ -26,22 +26,22 @@ type spec struct {
 
 // result holds the statistics of one measurement.
 type result struct {
-	Proposals  uint64        // proposals completed during the window
-	Window     time.Duration // length of the measurement window
-	P50, P99   time.Duration // proposal latency
-	CPU        time.Duration // user and system time of the process during the window
-	Allocs     float64       // process-wide allocations per proposal
-	AllocBytes float64       // bytes allocated per proposal
-	PeakRSS    int64         // bytes
-	Others     float64       // average CPUs used by other processes and kernel threads
-	Applied    uint64        // commands applied by each node, including warm-up
+	Proposals      uint64        // proposals completed during the window
+	Window         time.Duration // length of the measurement window
+	P50, P99       time.Duration // proposal latency
+	CPU            time.Duration // user and system time of the process during the window
+	Allocs         float64       // process-wide allocations per proposal
+	AllocBytes     float64       // bytes allocated per proposal
+	PeakRSS        int64         // bytes
+	BackgroundCPUs float64       `json:"Others"` // average CPUs used by other processes and kernel threads
+	Applied        uint64        // commands applied by each node, including warm-up
 }
 
 // Rate returns the throughput in proposals per second.
-func (o result) Rate() float64 { return float64(o.Proposals) / o.Window.Seconds() }
+func (r result) Rate() float64 { return float64(r.Proposals) / r.Window.Seconds() }
 
 // CPUPer100k returns the CPU seconds used per 100,000 proposals.
-func (o result) CPUPer100k() float64 { return o.CPU.Seconds() / float64(o.Proposals) * 1e5 }
+func (r result) CPUPer100k() float64 { return r.CPU.Seconds() / float64(r.Proposals) * 1e5 }
 
 // measure benchmarks one system in the current process.
 func measure(ctx context.Context, s spec) (out result, err error) {
@@ -109,7 +109,7 @@ func poll(ctx context.Context, description string, f func() (bool, error)) error
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			return fmt.Errorf("wait for %s: %w", description, ctx.Err())
+			return fmt.Errorf("waiting for %s: %w", description, ctx.Err())
 		}
 	}
 }
@@ -212,16 +212,15 @@ func (l *load) measureUsage(ctx context.Context, profile profile) (out result, e
 	if err != nil {
 		return out, err
 	}
+	window := l.windowEnd - l.windowStart
+	backgroundCPU := (after.machineCPU - before.machineCPU) - (after.cpu - before.cpu)
 	out = result{
-		Window:     l.windowEnd - l.windowStart,
-		CPU:        after.cpu - before.cpu,
-		PeakRSS:    after.peakRSS,
-		Allocs:     float64(after.allocs - before.allocs),
-		AllocBytes: float64(after.bytes - before.bytes),
-		Others: max(
-			0,
-			(after.machineCPU-before.machineCPU-after.cpu+before.cpu).Seconds()/(l.windowEnd-l.windowStart).Seconds(),
-		),
+		Window:         window,
+		CPU:            after.cpu - before.cpu,
+		PeakRSS:        after.peakRSS,
+		Allocs:         float64(after.allocs - before.allocs),
+		AllocBytes:     float64(after.bytes - before.bytes),
+		BackgroundCPUs: max(0, backgroundCPU.Seconds()/window.Seconds()),
 	}
 	return out, stop()
 }

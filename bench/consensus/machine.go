@@ -15,10 +15,10 @@ type summary struct {
 	Digest   uint64
 }
 
-func (t *summary) add(command []byte) {
+func (s *summary) add(command []byte) {
 	const prime = 1099511628211 // FNV-1a 64-bit prime
-	t.Commands++
-	t.Digest = (t.Digest ^ binary.LittleEndian.Uint64(command)) * prime
+	s.Commands++
+	s.Digest = (s.Digest ^ binary.LittleEndian.Uint64(command)) * prime
 }
 
 // machine is the state machine of one node. Adapters hold mu while they apply a batch of commands.

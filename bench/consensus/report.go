@@ -49,9 +49,9 @@ func (r report) rows() []row {
 }
 
 // values returns the value of metric in each round.
-func (c row) values(metric func(measurement) float64) []float64 {
+func (r row) values(metric func(measurement) float64) []float64 {
 	var list []float64
-	for _, m := range c.rounds {
+	for _, m := range r.rounds {
 		list = append(list, metric(m))
 	}
 	return list
@@ -78,7 +78,7 @@ func (r report) print(w io.Writer) {
 			rig.Median(c.values(p99)), rig.Median(c.values(cpu)),
 			rig.Median(c.values(func(m measurement) float64 { return m.Allocs })),
 			rig.Median(c.values(func(m measurement) float64 { return float64(m.PeakRSS) / (1 << 20) })),
-			rig.Median(c.values(func(m measurement) float64 { return m.Others })))
+			rig.Median(c.values(func(m measurement) float64 { return m.BackgroundCPUs })))
 		i := slices.IndexFunc(rows,
 			func(o row) bool { return o.system == systems[0].name && o.proposers == c.proposers })
 		if i < 0 || c.system == systems[0].name {

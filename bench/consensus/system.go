@@ -26,7 +26,7 @@ type clusterConfig struct {
 }
 
 // nodeDir returns the data directory of node i. Its parent directory already exists.
-func (s clusterConfig) nodeDir(i int) string { return filepath.Join(s.dir, fmt.Sprintf("node%d", i+1)) }
+func (c clusterConfig) nodeDir(i int) string { return filepath.Join(c.dir, fmt.Sprintf("node%d", i+1)) }
 
 // system is a consensus library under test.
 type system struct {

@@ -1,10 +1,10 @@
 // Command failover measures how quickly a lock service resumes granting locks after its leader
 // fails.
 //
-// It compares lockd, lockd without failure hints, and etcd. Each system runs as three processes of
-// its standard server binary, with data on disk and fsync enabled. Every node has its own network
-// namespace, connected through an in-process switch (see internal/test/netlab). The clients run on
-// a separate host and use the system's standard Go client.
+// It compares lockd, lockd with --no-failure-hints, and etcd. Each system runs as three processes
+// of its standard server binary, with data on disk and fsync enabled. Every node has its own
+// network namespace, connected through an in-process switch (see internal/test/netlab). The clients
+// run on a separate host and use the system's standard Go client.
 //
 // Each round opens new sessions to one system and puts them under load. Sessions connect to the
 // leader if the client supports that preference. The round then injects one of three faults:

@@ -38,13 +38,9 @@ func etcdArgs(c *cluster, i int) []string {
 	return []string{
 		"--name=" + n.name,
 		"--data-dir=" + n.dir,
-		"--listen-client-urls=http://" + n.hostPort(
-			etcdClientPort,
-		),
+		"--listen-client-urls=http://" + n.hostPort(etcdClientPort),
 		"--advertise-client-urls=http://" + n.hostPort(etcdClientPort),
-		"--listen-peer-urls=http://" + n.hostPort(
-			etcdPeerPort,
-		),
+		"--listen-peer-urls=http://" + n.hostPort(etcdPeerPort),
 		"--initial-advertise-peer-urls=http://" + n.hostPort(etcdPeerPort),
 		"--initial-cluster=" + strings.Join(cluster, ","),
 		"--initial-cluster-token=failover",
@@ -92,11 +88,12 @@ func connectEtcd(ctx context.Context, d dialFunc, endpoints []string) (session, 
 	if err != nil {
 		return nil, err
 	}
-	lease, err := c.Grant(ctx, int64(ttl/time.Second))
+	lease, err := c.Grant(ctx, int64(sessionTTL/time.Second))
 	if err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
-	s, err := concurrency.NewSession(c, concurrency.WithLease(lease.ID), concurrency.WithTTL(int(ttl/time.Second)))
+	ttlOption := concurrency.WithTTL(int(sessionTTL / time.Second))
+	s, err := concurrency.NewSession(c, concurrency.WithLease(lease.ID), ttlOption)
 	if err != nil {
 		return nil, errors.Join(err, c.Close())
 	}

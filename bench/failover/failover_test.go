@@ -154,7 +154,7 @@ func TestTrackerDistinguishesTimeoutsFromErrors(t *testing.T) {
 func TestReport(t *testing.T) {
 	newResult := func(first, waiter int, each ...int) result {
 		d := milliseconds(first, waiter)
-		return result{First: d[0], Waiter: d[1], PerSession: milliseconds(each...)}
+		return result{FirstGrant: d[0], WaiterGrant: d[1], SessionGrants: milliseconds(each...)}
 	}
 	good := &scenario{
 		fault:   faults[0],
@@ -171,14 +171,14 @@ func TestReport(t *testing.T) {
 	other := &scenario{fault: faults[1], system: etcd, tracker: newTracker(), results: []result{newResult(0, 0)}}
 	other.tracker.newAttempt("a").recordError(errors.New("unavailable"))
 	for _, c := range []struct {
-		cell *scenario
-		want string
+		scenario *scenario
+		want     string
 	}{
 		{good, "| kill -9 | lockd | **100** ✓ | 200 | 200 | 200 | 130 | 230 | 400 | 500 | 0 | 0 | 0 | 0 | 0 |"},
 		{slow, "| SIGSTOP | lockd | **700** ✗ | 700 | 700 | 700 | 700 | 700 | 700 | 700 | 0 | 0 | 0 | 0 | 0 |"},
 		{other, "| SIGSTOP | etcd | **-** | - | - | - | - | - | - | - | 1 | 1 | 0 | 0 | 0 |"},
 	} {
-		if got := c.cell.row(); got != c.want {
+		if got := c.scenario.row(); got != c.want {
 			t.Errorf("got row\n%s\nwant\n%s", got, c.want)
 		}
 	}
@@ -191,8 +191,8 @@ func TestReport(t *testing.T) {
 		"timeout":              func(c *scenario) { c.tracker.newAttempt("a").recordError(errTimeout) },
 		"leaked lock":          func(c *scenario) { c.tracker.recordLeaked([]string{"a"}) },
 		"lost session":         func(c *scenario) { c.results[0].LostSessions = 1 },
-		"missing grant":        func(c *scenario) { c.results[0].PerSession = c.results[0].PerSession[1:] },
-		"missing waiter grant": func(c *scenario) { c.results[0].Waiter = 0 },
+		"missing grant":        func(c *scenario) { c.results[0].SessionGrants = c.results[0].SessionGrants[1:] },
+		"missing waiter grant": func(c *scenario) { c.results[0].WaiterGrant = 0 },
 	} {
 		bad := &scenario{
 			fault:   faults[0],

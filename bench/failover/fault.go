@@ -13,23 +13,23 @@ import (
 // effect.
 type fault struct {
 	name, description string
-	target            float64 // target median failover time for lockd in ms; 0 means none
+	targetMillis      float64 // target median failover time for lockd in ms; 0 means none
 	inject            func(c *cluster, n *node) error
 	repair            func(ctx context.Context, c *cluster, n *node) error
 }
 
 var faults = []fault{
-	{name: "kill", description: "kill -9", target: 250, inject: kill, repair: restart},
+	{name: "kill", description: "kill -9", targetMillis: 250, inject: kill, repair: restart},
 	{
-		name:        "stop",
-		description: "SIGSTOP",
-		target:      600,
-		inject:      stop,
+		name:         "stop",
+		description:  "SIGSTOP",
+		targetMillis: 600,
+		inject:       stop,
 		repair: func(_ context.Context, _ *cluster, n *node) error {
 			return n.process.Signal(syscall.SIGCONT)
 		},
 	},
-	{name: "cut", description: "network cut", target: 600, inject: partition, repair: heal},
+	{name: "cut", description: "network cut", targetMillis: 600, inject: partition, repair: heal},
 }
 
 func kill(_ *cluster, n *node) error { return n.process.Kill() }

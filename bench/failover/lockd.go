@@ -62,17 +62,13 @@ func lockdArgs(c *cluster, i int) []string {
 		"serve",
 		"--name=" + n.name,
 		"--data-dir=" + n.dir,
-		"--listen-client=" + n.hostPort(
-			lockdClientPort,
-		),
+		"--listen-client=" + n.hostPort(lockdClientPort),
 		"--listen-raft=" + n.hostPort(lockdRaftPort),
 		"--listen-http=" + n.hostPort(lockdHTTPPort),
 		"--initial-cluster=" + strings.Join(cluster, ","),
-		"--join=" + strings.Join(seeds,
-			","),
+		"--join=" + strings.Join(seeds, ","),
 		"--listen-gossip=" + n.hostPort(lockdGossipPort),
-		"--gossip-key-file=" + filepath.Join(c.dir,
-			gossipKeyFile),
+		"--gossip-key-file=" + filepath.Join(c.dir, gossipKeyFile),
 	}
 }
 
@@ -104,7 +100,7 @@ type lockdSession struct {
 }
 
 func connectLockd(ctx context.Context, d dialFunc, endpoints []string) (session, error) {
-	c, err := client.New(client.Config{Endpoints: endpoints, Dial: d, TTL: ttl})
+	c, err := client.New(client.Config{Endpoints: endpoints, Dial: d, TTL: sessionTTL})
 	if err != nil {
 		return nil, err
 	}

@@ -65,7 +65,7 @@ func (p plan) run(ctx context.Context, w io.Writer) (scenarios []*scenario, err 
 }
 
 // runRounds runs the rounds, interleaving the systems. Attempts against one system may still be
-// waiting to time out while the next system is measured, which uses no resources.
+// waiting to time out while the next system is measured. Waiting attempts use no resources.
 func (p plan) runRounds(ctx context.Context, w io.Writer, clusters []*cluster) (scenarios []*scenario, err error) {
 	for _, f := range p.faults {
 		for _, s := range p.systems {
@@ -119,8 +119,8 @@ func (sc *scenario) runRound(ctx context.Context, w io.Writer, c *cluster, kill 
 		sc.results = append(sc.results, res)
 		fmt.Fprintf(w, "%3d %-4s %-15s first %4d ms, waiter %4d ms, all sessions %4d ms; "+
 			"recovery %4d ms; round %.1f s\n", kill+1, sc.fault.name,
-			sc.system.name, res.First.Milliseconds(), res.Waiter.Milliseconds(),
-			maxDuration(res.PerSession).Milliseconds(), res.Recovery.Milliseconds(),
+			sc.system.name, res.FirstGrant.Milliseconds(), res.WaiterGrant.Milliseconds(),
+			maxDuration(res.SessionGrants).Milliseconds(), res.Recovery.Milliseconds(),
 			elapsed.Seconds())
 		finished <- err
 	}()

@@ -46,13 +46,13 @@ func (sc *scenario) row() string {
 	var first, perSession, waiter []time.Duration
 	lostSessions := 0
 	for _, res := range sc.results {
-		perSession = append(perSession, res.PerSession...)
+		perSession = append(perSession, res.SessionGrants...)
 		lostSessions += res.LostSessions
-		if res.First > 0 {
-			first = append(first, res.First)
+		if res.FirstGrant > 0 {
+			first = append(first, res.FirstGrant)
 		}
-		if res.Waiter > 0 {
-			waiter = append(waiter, res.Waiter)
+		if res.WaiterGrant > 0 {
+			waiter = append(waiter, res.WaiterGrant)
 		}
 	}
 	attempts, failures, timeouts, violations := sc.tracker.counts()
@@ -68,9 +68,9 @@ func (sc *scenario) row() string {
 // empty string if no target applies.
 func (sc *scenario) targetMark(first []time.Duration) string {
 	switch {
-	case sc.fault.target == 0 || sc.system.name != systems[0].name || len(first) == 0:
+	case sc.fault.targetMillis == 0 || sc.system.name != systems[0].name || len(first) == 0:
 		return ""
-	case quantile(first, 0.5) <= time.Duration(sc.fault.target)*time.Millisecond:
+	case quantile(first, 0.5) <= time.Duration(sc.fault.targetMillis)*time.Millisecond:
 		return " ✓"
 	default:
 		return " ✗"
@@ -105,8 +105,8 @@ func (r report) check() error {
 		lostSessions, missing := 0, 0
 		for _, res := range sc.results {
 			lostSessions += res.LostSessions
-			missing += loadSessions - len(res.PerSession)
-			if res.Waiter == 0 {
+			missing += loadSessions - len(res.SessionGrants)
+			if res.WaiterGrant == 0 {
 				missing++
 			}
 		}
@@ -115,19 +115,9 @@ func (r report) check() error {
 			timeouts, missing = 0, 0
 		}
 		if failures+timeouts+violations+lostSessions+missing > 0 {
-			errs = append(
-				errs,
-				fmt.Errorf(
-					"%s, %s: %d failed attempts, %d timeouts, %d violations, %d lost sessions, %d missing grants",
-					sc.fault.description,
-					sc.system.name,
-					failures,
-					timeouts,
-					violations,
-					lostSessions,
-					missing,
-				),
-			)
+			errs = append(errs, fmt.Errorf(
+				"%s, %s: %d failed attempts, %d timeouts, %d violations, %d lost sessions, %d missing grants",
+				sc.fault.description, sc.system.name, failures, timeouts, violations, lostSessions, missing))
 		}
 	}
 	return errors.Join(errs...)

@@ -22,11 +22,11 @@ const (
 
 // result holds the measurements of one round. Grant latencies are measured from the fault.
 type result struct {
-	First        time.Duration   // first grant to an attempt started after the fault; 0 if none
-	PerSession   []time.Duration // first such grant in each session that had one
-	Waiter       time.Duration   // grant to the queued waiter; 0 if none
-	LostSessions int             // sessions that ended unexpectedly
-	Recovery     time.Duration   // time from the repair until all nodes caught up
+	FirstGrant    time.Duration   // first grant to an attempt started after the fault; 0 if none
+	SessionGrants []time.Duration // first such grant in each session that had one
+	WaiterGrant   time.Duration   // grant to the queued waiter; 0 if none
+	LostSessions  int             // sessions that ended unexpectedly
+	Recovery      time.Duration   // time from the repair until all nodes caught up
 }
 
 // round injects one leader failure. Callers must call run and then finish, even if run fails.
@@ -249,13 +249,13 @@ func (r *round) result() (res result) {
 			continue
 		}
 		latency := grantedAt.Sub(r.faultTime)
-		res.PerSession = append(res.PerSession, latency)
-		if res.First == 0 || latency < res.First {
-			res.First = latency
+		res.SessionGrants = append(res.SessionGrants, latency)
+		if res.FirstGrant == 0 || latency < res.FirstGrant {
+			res.FirstGrant = latency
 		}
 	}
 	if !r.waiterGrant.IsZero() {
-		res.Waiter = r.waiterGrant.Sub(r.faultTime)
+		res.WaiterGrant = r.waiterGrant.Sub(r.faultTime)
 	}
 	for _, s := range r.sessions {
 		if !s.alive() {

@@ -12,8 +12,8 @@ import (
 	"github.com/lockd/lockd/bench/internal/rig"
 )
 
-// ttl is the TTL of every session.
-const ttl = 15 * time.Second
+// sessionTTL is the TTL of every session.
+const sessionTTL = 15 * time.Second
 
 // dialFunc opens a connection from the client host.
 type dialFunc func(ctx context.Context, address string) (net.Conn, error)
@@ -41,7 +41,7 @@ type nodeStatus struct {
 }
 
 // errHeld is returned by tryLock if the lock is already held.
-var errHeld = errors.New("held")
+var errHeld = errors.New("lock is already held")
 
 // session is a client session. Its methods may be called concurrently for different lock names.
 type session interface {
@@ -63,7 +63,7 @@ type grant struct {
 	unlock func(context.Context) error
 }
 
-// systems lists all systems. The first is the one that targets apply to.
+// systems lists all systems. The failover time targets apply only to the first system.
 var systems = []system{lockd, lockdWithoutHints, etcd}
 
 // selectByName returns the elements of all that are named in a comma-separated list, or all

@@ -16,22 +16,22 @@ const requestTimeout = 3 * time.Second
 // tracker records the outcome of lock attempts and detects safety violations. It is safe for
 // concurrent use.
 type tracker struct {
-	mu         sync.Mutex // guards the fields below
-	attempts   int
-	failures   map[string]int      // attempts that failed other than by timeout, by error text
-	timeouts   int                 // attempts that timed out
-	violations []string            // evidence that a request took effect twice
-	tokens     map[string]uint64   // highest fencing token, by lock name
-	holder     map[string]int      // ID of the attempt that holds each lock
-	uncertain  map[string]struct{} // locks whose state is unknown after an error
+	mu             sync.Mutex // guards the fields below
+	attempts       int
+	failures       map[string]int      // attempts that failed other than by timeout, by error text
+	timeouts       int                 // attempts that timed out
+	violations     []string            // evidence that a request took effect twice
+	tokens         map[string]uint64   // highest fencing token, by lock name
+	holder         map[string]int      // ID of the attempt that holds each lock
+	uncertainLocks map[string]struct{} // locks whose state is unknown after an error
 }
 
 func newTracker() *tracker {
 	return &tracker{
-		failures:  map[string]int{},
-		tokens:    map[string]uint64{},
-		holder:    map[string]int{},
-		uncertain: map[string]struct{}{},
+		failures:       map[string]int{},
+		tokens:         map[string]uint64{},
+		holder:         map[string]int{},
+		uncertainLocks: map[string]struct{}{},
 	}
 }
 
@@ -90,12 +90,12 @@ func (a *attempt) recordError(err error) {
 		delete(tr.holder, a.name)
 	}
 	if errors.Is(err, errHeld) {
-		if _, uncertain := tr.uncertain[a.name]; !uncertain {
+		if _, uncertain := tr.uncertainLocks[a.name]; !uncertain {
 			tr.violations = append(tr.violations, a.name+" was held after its last holder released it")
 		}
 		return
 	}
-	tr.uncertain[a.name] = struct{}{}
+	tr.uncertainLocks[a.name] = struct{}{}
 	if errors.Is(err, errTimeout) {
 		tr.timeouts++
 		return
@@ -109,7 +109,7 @@ func (tr *tracker) recordLeaked(names []string) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	for _, name := range names {
-		if _, uncertain := tr.uncertain[name]; !uncertain {
+		if _, uncertain := tr.uncertainLocks[name]; !uncertain {
 			tr.violations = append(tr.violations, name+" was leaked")
 		}
 	}
@@ -146,13 +146,13 @@ func (tr *tracker) problems() (list []string) {
 
 var errTimeout = errors.New("request timed out")
 
-// acquireRelease acquires a lock and releases it when until is closed, or immediately if until is
-// nil. It returns the time of the grant, or the zero time if the acquire failed.
+// acquireRelease acquires a lock and releases it when the release channel is closed, or immediately
+// if the channel is nil. It returns the time of the grant, or the zero time if the acquire failed.
 func (tr *tracker) acquireRelease(
 	ctx context.Context,
 	acquire func(context.Context, string) (grant, error),
 	name string,
-	until <-chan struct{},
+	release <-chan struct{},
 ) time.Time {
 	a := tr.newAttempt(name)
 	acquireCtx, cancel := context.WithTimeoutCause(ctx, requestTimeout, errTimeout)
@@ -164,8 +164,8 @@ func (tr *tracker) acquireRelease(
 		return time.Time{}
 	}
 	a.recordGrant(g.token)
-	if until != nil {
-		<-until
+	if release != nil {
+		<-release
 	}
 	a.recordRelease()
 	releaseCtx, cancelRelease := context.WithTimeoutCause(ctx, requestTimeout, errTimeout)

@@ -37,11 +37,11 @@ func buildServers(ctx context.Context, selected []system, dir string) (map[strin
 	var binaries []rig.Binary
 	paths := map[string]string{}
 	for _, s := range selected {
-		if s.installed == "" {
+		if s.executable == "" {
 			binaries = append(binaries, rig.Binary{Name: s.name, Package: s.pkg, Module: s.module})
 			continue
 		}
-		path, err := exec.LookPath(s.installed)
+		path, err := exec.LookPath(s.executable)
 		if err != nil {
 			return nil, fmt.Errorf("%s is not installed: %w", s.name, err)
 		}

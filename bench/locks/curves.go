@@ -13,17 +13,17 @@ type curve struct {
 	axis        string // short parameter description for the chart axis
 	xs          []int  // parameter values to measure
 	quickXs     []int  // parameter values for a quick run
-	// maxCompared is the largest parameter value at which systems other than lockd are measured,
-	// because they are too slow beyond it. A quick run also skips them at this value. Zero means no
-	// limit.
-	maxCompared int
-	size        func(x int) int
-	run         func(ctx context.Context, c *cluster, s scale, j job, x int) (metrics, error)
-	lines       []line
+	// maxComparedX is the largest parameter value at which systems other than lockd are measured.
+	// They are too slow at larger values. A quick run also skips them at maxComparedX itself. Zero
+	// means no limit.
+	maxComparedX int
+	size         func(x int) int
+	run          func(ctx context.Context, c *cluster, s scale, j job, x int) (metrics, error)
+	metrics      []curveMetric
 }
 
-// line describes one metric of a curve.
-type line struct {
+// curveMetric describes one metric of a curve.
+type curveMetric struct {
 	key        string
 	label      string
 	digits     int
@@ -33,8 +33,18 @@ type line struct {
 }
 
 var (
-	growthFull  = scale{Warmup: time.Second, Window: 4 * time.Second, Settle: 3 * time.Second, Idle: 10 * time.Second}
-	growthQuick = scale{Warmup: 300 * time.Millisecond, Window: time.Second, Settle: time.Second, Idle: 3 * time.Second}
+	growthFull = scale{
+		Warmup:     time.Second,
+		Window:     4 * time.Second,
+		GCWait:     3 * time.Second,
+		IdleWindow: 10 * time.Second,
+	}
+	growthQuick = scale{
+		Warmup:     300 * time.Millisecond,
+		Window:     time.Second,
+		GCWait:     time.Second,
+		IdleWindow: 3 * time.Second,
+	}
 )
 
 const (
@@ -42,8 +52,8 @@ const (
 	growthTrialTimeout = 6 * time.Minute
 )
 
-// pairLines are the metrics of clients that acquire and release locks in a closed loop.
-var pairLines = []line{
+// pairMetrics are the metrics of clients that acquire and release locks in a closed loop.
+var pairMetrics = []curveMetric{
 	{key: "rate", label: "pairs/s"},
 	{key: "p50", label: "pair latency p50, ms", digits: 2, isCost: true},
 	{key: "p99", label: "pair latency p99, ms", digits: 2, isCost: true},
@@ -59,13 +69,13 @@ var curves = []curve{
 			j.Clients = x
 			return measurePairs(ctx, j)
 		},
-		lines: pairLines,
+		metrics: pairMetrics,
 	},
 	{
-		name: "held", description: "locks held", axis: "locks held", maxCompared: 100_000,
+		name: "held", description: "locks held", axis: "locks held", maxComparedX: 100_000,
 		xs: []int{1_000, 10_000, 100_000, million}, quickXs: []int{1_000, 10_000, 100_000},
 		run: measureHeldPoint,
-		lines: []line{
+		metrics: []curveMetric{
 			{key: "memory", label: "memory per node, MB", digits: 1, noiseFloor: 5, isCost: true},
 			{key: "bytes", label: "bytes per lock"},
 			{key: "p50", label: "pair latency p50, ms", digits: 2, isCost: true},
@@ -80,7 +90,7 @@ var curves = []curve{
 			s.Sessions = x
 			return idleTrial(ctx, c, s, j)
 		},
-		lines: []line{
+		metrics: []curveMetric{
 			{key: "idle", label: "server CPU, %", digits: 1, isCost: true},
 			{key: "idle-lost", label: "sessions lost"},
 		},
@@ -92,7 +102,7 @@ var curves = []curve{
 			j.Clients, j.ValueSize = 8, x
 			return measurePairs(ctx, j)
 		},
-		lines: pairLines,
+		metrics: pairMetrics,
 	},
 	{
 		name: "nodes", description: "nodes, 64 clients", axis: "nodes",
@@ -101,7 +111,7 @@ var curves = []curve{
 			j.Clients = 64
 			return measurePairs(ctx, j)
 		},
-		lines: []line{
+		metrics: []curveMetric{
 			{key: "rate", label: "pairs/s"},
 			{key: "p50", label: "pair latency p50, ms", digits: 2, isCost: true, exemption: sharedCPUExemption},
 			{key: "p99", label: "pair latency p99, ms", digits: 2, isCost: true, exemption: sharedCPUExemption},
@@ -145,8 +155,8 @@ func growthTrials(quick bool) (all []trial) {
 			if c.size != nil {
 				t.size = c.size(x)
 			}
-			if c.maxCompared > 0 && (x > c.maxCompared || quick && x == c.maxCompared) {
-				t.only = lockd.name
+			if c.maxComparedX > 0 && (x > c.maxComparedX || quick && x == c.maxComparedX) {
+				t.onlySystem = lockd.name
 			}
 			all = append(all, t)
 		}

@@ -40,7 +40,7 @@ func runGrowth(ctx context.Context, p plan, file string) (err error) {
 		err = errors.Join(err, fmt.Errorf("write chart %s: %w", file, e))
 	}
 	for _, m := range g.Measurements {
-		if m.Figures == nil {
+		if m.Metrics == nil {
 			err = errors.Join(err, fmt.Errorf("trial %s on %s: %w", m.Trial, m.System, errFailed))
 		}
 	}
@@ -57,11 +57,11 @@ func (p *plan) configureGrowth(quick bool) {
 
 // series returns the points of one metric for a system. Each y is the median over the rounds.
 // Points without measurements are omitted.
-func (g growthReport) series(c *curve, system string, l line) (xs, ys []float64) {
+func (g growthReport) series(c *curve, system string, l curveMetric) (xs, ys []float64) {
 	for _, x := range c.xs {
 		var values []float64
 		for _, m := range g.Measurements {
-			if f, ok := m.Figures[l.key]; ok && m.System == system && m.Trial == c.trialName(x) {
+			if f, ok := m.Metrics[l.key]; ok && m.System == system && m.Trial == c.trialName(x) {
 				values = append(values, f)
 			}
 		}
@@ -74,7 +74,7 @@ func (g growthReport) series(c *curve, system string, l line) (xs, ys []float64)
 
 // exponent returns the growth exponent of one metric for a system, ignoring values below the
 // metric's noise floor.
-func (g growthReport) exponent(c *curve, system string, l line) (k float64, ok bool) {
+func (g growthReport) exponent(c *curve, system string, l curveMetric) (k float64, ok bool) {
 	xs, ys := g.series(c, system, l)
 	for i := range ys {
 		if ys[i] < l.noiseFloor {
@@ -108,7 +108,7 @@ func (g growthReport) check() error {
 	var errs []error
 	for i := range g.curves {
 		c := &g.curves[i]
-		for _, l := range c.lines {
+		for _, l := range c.metrics {
 			if !l.isCost {
 				continue
 			}
@@ -131,7 +131,7 @@ func (g growthReport) print(w io.Writer) {
 		g.printCurve(w, &g.curves[i])
 	}
 	for _, m := range g.Measurements {
-		for _, msg := range m.Failed {
+		for _, msg := range m.Errors {
 			fmt.Fprintf(w, "\nround %d, trial %s on %s failed: %s\n", m.Round, m.Trial, m.System, msg)
 		}
 	}
@@ -139,19 +139,19 @@ func (g growthReport) print(w io.Writer) {
 
 func (g growthReport) printCurve(w io.Writer, c *curve) {
 	fmt.Fprintf(w, "\n| %s |", c.description)
-	for _, l := range c.lines {
+	for _, l := range c.metrics {
 		for _, s := range g.systems {
 			fmt.Fprintf(w, " %s: %s |", s.name, l.label)
 		}
 	}
-	fmt.Fprint(w, "\n|---|", strings.Repeat("---|", len(c.lines)*len(g.systems)), "\n")
+	fmt.Fprint(w, "\n|---|", strings.Repeat("---|", len(c.metrics)*len(g.systems)), "\n")
 	for _, x := range c.xs {
 		if cells, measured := g.row(c, float64(x)); measured {
 			fmt.Fprintf(w, "| %d |%s\n", x, cells)
 		}
 	}
 	fmt.Fprint(w, "| *growth exponent* |")
-	for _, l := range c.lines {
+	for _, l := range c.metrics {
 		for _, s := range g.systems {
 			k, ok := g.exponent(c, s.name, l)
 			switch {
@@ -166,7 +166,7 @@ func (g growthReport) printCurve(w io.Writer, c *curve) {
 	}
 	fmt.Fprintln(w)
 	lastExemption := ""
-	for _, l := range c.lines {
+	for _, l := range c.metrics {
 		if l.exemption != "" && l.exemption != lastExemption {
 			fmt.Fprintf(w, "\n%s may grow superlinearly: %s.\n", l.label, l.exemption)
 			lastExemption = l.exemption
@@ -177,7 +177,7 @@ func (g growthReport) printCurve(w io.Writer, c *curve) {
 // row returns the table cells for parameter value x and reports whether x was measured.
 func (g growthReport) row(c *curve, x float64) (cells string, measured bool) {
 	var b strings.Builder
-	for _, l := range c.lines {
+	for _, l := range c.metrics {
 		for _, s := range g.systems {
 			cell := " - |"
 			xs, ys := g.series(c, s.name, l)
@@ -198,7 +198,7 @@ func (g growthReport) writeChart(file string) error {
 	p := chart.Picture{Title: "Scalability", Columns: 4}
 	for i := range g.curves {
 		c := &g.curves[i]
-		for _, l := range c.lines {
+		for _, l := range c.metrics {
 			panel := chart.Panel{Title: l.label, X: chart.Axis{Label: c.axis, Log: true}, Y: chart.Axis{Log: true}}
 			for _, s := range g.systems {
 				xs, ys := positivePoints(g.series(c, s.name, l))

@@ -36,7 +36,7 @@ func TestFitExponent(t *testing.T) {
 func fakeGrowth(exponent, exemptExponent float64) growthReport {
 	c := curve{
 		name: "things", description: "number of things", axis: "thing count", xs: []int{0, 10, 100, 1000},
-		lines: []line{
+		metrics: []curveMetric{
 			{key: "cost", label: "cost, ms", digits: 1, noiseFloor: 2, isCost: true},
 			{key: "other", label: "other cost, s", digits: 2, isCost: true, exemption: "expected"},
 			{key: "rate", label: "rate"},
@@ -54,7 +54,7 @@ func fakeGrowth(exponent, exemptExponent float64) growthReport {
 				f["cost"] = math.Pow(float64(x), 3)
 			}
 			g.Measurements = append(g.Measurements,
-				measurement{Round: 1, Trial: c.trialName(x), System: s.name, Figures: f})
+				measurement{Round: 1, Trial: c.trialName(x), System: s.name, Metrics: f})
 		}
 	}
 	return g
@@ -77,7 +77,7 @@ func TestGrowthCheck(t *testing.T) {
 		t.Errorf("check = %v, want an error about too few points", err)
 	}
 	noise := fakeGrowth(1, 1)
-	noise.Measurements[1].Figures["cost"] = 0.001 // lockd's value at x = 10
+	noise.Measurements[1].Metrics["cost"] = 0.001 // lockd's value at x = 10
 	if err := noise.check(); err != nil {
 		t.Errorf("check with a value below the noise floor = %v, want nil", err)
 	}
@@ -141,8 +141,8 @@ func TestGrowthTrials(t *testing.T) {
 			len(full), n, len(quick))
 	}
 	for _, p := range growthTrials(false) {
-		if restricted := p.only != ""; restricted != (p.name == "held/1000000") {
-			t.Errorf("trial %s: only = %q, want it set just for held/1000000", p.name, p.only)
+		if restricted := p.onlySystem != ""; restricted != (p.name == "held/1000000") {
+			t.Errorf("trial %s: onlySystem = %q, want it set just for held/1000000", p.name, p.onlySystem)
 		}
 		if p.name == "nodes/5" && p.size != 5 {
 			t.Errorf("trial %s has %d nodes, want 5", p.name, p.size)
@@ -169,11 +169,11 @@ func TestGrowthEndToEnd(t *testing.T) {
 		t.Fatalf("got measurements %v, want 3", g.Measurements)
 	}
 	for _, m := range g.Measurements {
-		if m.Figures["rate"] <= 0 || m.Figures["cpu"] <= 0 {
+		if m.Metrics["rate"] <= 0 || m.Metrics["cpu"] <= 0 {
 			t.Errorf("got %v, want positive rate and cpu", m)
 		}
 	}
-	if xs, _ := g.series(&g.curves[0], lockd.name, pairLines[0]); !slices.Equal(xs, []float64{0, 4096}) {
+	if xs, _ := g.series(&g.curves[0], lockd.name, pairMetrics[0]); !slices.Equal(xs, []float64{0, 4096}) {
 		t.Errorf("got points at %v, want [0 4096]", xs)
 	}
 }

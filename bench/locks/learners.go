@@ -74,8 +74,8 @@ func demoteToLearners(ctx context.Context, c *cluster, leader *node) (addresses 
 		if n == leader || len(addresses) == numLearners {
 			continue
 		}
-		out, err := exec.CommandContext(ctx, c.binary, "cluster", "demote", n.name, "--http",
-			leader.http).CombinedOutput()
+		cmd := exec.CommandContext(ctx, c.binary, "cluster", "demote", n.name, "--http", leader.http)
+		out, err := cmd.CombinedOutput()
 		if err != nil {
 			return nil, errors.Join(fmt.Errorf("demote %s: %s", n.name, out), err)
 		}

@@ -27,11 +27,12 @@ var lockd = system{
 	connect:     connectLockd(client.PreferLeader),
 }
 
-// lockdEarlier runs the lockd-earlier binary from PATH, to compare the current build with another.
-var lockdEarlier = func() system {
+// lockdOtherBuild runs the lockd-earlier binary from PATH, to compare the current build with
+// another.
+var lockdOtherBuild = func() system {
 	s := lockd
 	s.name, s.description = "earlier", "lockd-earlier with defaults and the current client"
-	s.pkg, s.module, s.installed = "", "", "lockd-earlier"
+	s.pkg, s.module, s.executable = "", "", "lockd-earlier"
 	return s
 }()
 

@@ -40,12 +40,12 @@ func TestComparisonRunsAndCleansUp(t *testing.T) {
 		timeout: time.Minute,
 		dir:     dir,
 		scale: scale{
-			Warmup:   50 * time.Millisecond,
-			Window:   300 * time.Millisecond,
-			Settle:   time.Millisecond,
-			Idle:     100 * time.Millisecond,
-			Sessions: 4,
-			Locks:    200,
+			Warmup:     50 * time.Millisecond,
+			Window:     300 * time.Millisecond,
+			GCWait:     time.Millisecond,
+			IdleWindow: 100 * time.Millisecond,
+			Sessions:   4,
+			Locks:      200,
 		},
 	}
 	if p.trials, err = parseTrials("pairs1,queue16,idle,held"); err != nil {
@@ -57,7 +57,7 @@ func TestComparisonRunsAndCleansUp(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, m := range all {
-		if m.Figures == nil || len(m.Failed) > 0 {
+		if m.Metrics == nil || len(m.Errors) > 0 {
 			t.Errorf("trial failed: %v", m)
 		}
 	}
@@ -77,11 +77,11 @@ func TestComparisonRunsAndCleansUp(t *testing.T) {
 func TestFailoverMetricsIgnoreAttemptsBeforeKill(t *testing.T) {
 	at := func(ms int) time.Time { return time.UnixMilli(int64(ms)) }
 	f, err := failoverMetrics([]time.Time{at(100), at(1000)}, []attempt{
-		{Start: at(90), Granted: at(110)}, // in flight during the kill
+		{Start: at(90), GrantedAt: at(110)}, // in flight during the kill
 		{Start: at(105), Error: "lost"},
-		{Start: at(120), Granted: at(400)},
-		{Start: at(130), Granted: at(300)},
-		{Start: at(1010), Granted: at(1400)},
+		{Start: at(120), GrantedAt: at(400)},
+		{Start: at(130), GrantedAt: at(300)},
+		{Start: at(1010), GrantedAt: at(1400)},
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -89,7 +89,7 @@ func TestFailoverMetricsIgnoreAttemptsBeforeKill(t *testing.T) {
 	if f["leader"] != 300 || f["leader-worst"] != 400 || f["lost"] != 1 || f["lost: lost"] != 1 {
 		t.Errorf("got %v, want leader 300, leader-worst 400 and one lost attempt", f)
 	}
-	if f, err := failoverMetrics([]time.Time{at(100)}, []attempt{{Start: at(90), Granted: at(110)}}); err == nil {
+	if f, err := failoverMetrics([]time.Time{at(100)}, []attempt{{Start: at(90), GrantedAt: at(110)}}); err == nil {
 		t.Errorf("got %v without a grant after the kill, want error", f)
 	}
 }

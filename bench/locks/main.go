@@ -55,7 +55,7 @@ func compare(ctx context.Context, args []string) error {
 			return err
 		}
 	}
-	if slices.ContainsFunc(r.Measurements, func(m measurement) bool { return m.Figures == nil }) {
+	if slices.ContainsFunc(r.Measurements, func(m measurement) bool { return m.Metrics == nil }) {
 		return errFailed
 	}
 	return nil
@@ -63,24 +63,24 @@ func compare(ctx context.Context, args []string) error {
 
 var (
 	fullScale = scale{
-		Warmup:   time.Second,
-		Window:   5 * time.Second,
-		Settle:   3 * time.Second,
-		Idle:     10 * time.Second,
-		Sessions: 10_000,
-		Locks:    100_000,
-		Kills:    3,
-		Holders:  16,
+		Warmup:     time.Second,
+		Window:     5 * time.Second,
+		GCWait:     3 * time.Second,
+		IdleWindow: 10 * time.Second,
+		Sessions:   10_000,
+		Locks:      100_000,
+		Kills:      3,
+		Holders:    16,
 	}
 	quickScale = scale{
-		Warmup:   500 * time.Millisecond,
-		Window:   2 * time.Second,
-		Settle:   time.Second,
-		Idle:     4 * time.Second,
-		Sessions: 500,
-		Locks:    10_000,
-		Kills:    1,
-		Holders:  8,
+		Warmup:     500 * time.Millisecond,
+		Window:     2 * time.Second,
+		GCWait:     time.Second,
+		IdleWindow: 4 * time.Second,
+		Sessions:   500,
+		Locks:      10_000,
+		Kills:      1,
+		Holders:    8,
 	}
 )
 

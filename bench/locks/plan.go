@@ -33,12 +33,12 @@ type measurement struct {
 	Round   int
 	Trial   string
 	System  string
-	Figures metrics
-	Failed  []string // errors of failed attempts; Figures is nil if all attempts failed
+	Metrics metrics  `json:"Figures"` // nil if all attempts failed
+	Errors  []string `json:"Failed"`  // errors of the failed attempts
 }
 
 // run runs all trials, interleaving the systems, and writes progress to w. A failed trial yields a
-// measurement without figures and does not stop the run.
+// measurement without metrics and does not stop the run.
 func (p plan) run(ctx context.Context, w io.Writer) ([]measurement, error) {
 	bin, err := os.MkdirTemp(p.dir, "lockd-bench-bin-")
 	if err != nil {
@@ -55,7 +55,7 @@ func (p plan) run(ctx context.Context, w io.Writer) ([]measurement, error) {
 		for _, t := range p.trials {
 			for k := range p.systems {
 				s := p.systems[(k+round)%len(p.systems)]
-				if t.only != "" && t.only != s.name {
+				if t.onlySystem != "" && t.onlySystem != s.name {
 					continue
 				}
 				m := p.measure(ctx, round+1, t, s, binaries[s.name])
@@ -78,10 +78,10 @@ func (p plan) measure(ctx context.Context, round int, t trial, s system, binary 
 	for range maxAttempts {
 		f, err := p.runTrial(ctx, round, t, s, binary)
 		if err == nil {
-			m.Figures = f
+			m.Metrics = f
 			break
 		}
-		m.Failed = append(m.Failed, err.Error())
+		m.Errors = append(m.Errors, err.Error())
 		if ctx.Err() != nil {
 			break
 		}
@@ -128,10 +128,10 @@ func (p plan) runTrial(ctx context.Context, round int, t trial, s system, binary
 func (m measurement) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "round %d  %-9s %-6s", m.Round, m.Trial, m.System)
-	for _, key := range slices.Sorted(maps.Keys(m.Figures)) {
-		fmt.Fprintf(&b, "  %s %.4g", key, m.Figures[key])
+	for _, key := range slices.Sorted(maps.Keys(m.Metrics)) {
+		fmt.Fprintf(&b, "  %s %.4g", key, m.Metrics[key])
 	}
-	for _, msg := range m.Failed {
+	for _, msg := range m.Errors {
 		fmt.Fprintf(&b, "\n    failed: %s", msg)
 	}
 	return b.String()

@@ -19,7 +19,7 @@ import (
 var redlock = system{
 	name:        "redlock",
 	description: "redis-server, appendfsync always, and go-redsync/redsync/v4 over go-redis/v9, defaults",
-	installed:   "redis-server",
+	executable:  "redis-server",
 	args:        redisArgs,
 	isLeader:    redisIsLeader,
 	connect:     connectRedlock,

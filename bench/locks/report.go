@@ -67,7 +67,7 @@ func rows(s scale) []row {
 func (r report) valuesByRound(system, key string) (byRound map[int]float64) {
 	byRound = map[int]float64{}
 	for _, m := range r.Measurements {
-		if v, ok := m.Figures[key]; ok && m.System == system {
+		if v, ok := m.Metrics[key]; ok && m.System == system {
 			byRound[m.Round] = v
 		}
 	}
@@ -89,7 +89,7 @@ func (r report) print(w io.Writer, selected []system) {
 		r.printRow(w, row, selected)
 	}
 	for _, m := range r.Measurements {
-		for _, msg := range m.Failed {
+		for _, msg := range m.Errors {
 			fmt.Fprintf(w, "\nround %d, trial %s on %s failed: %s\n", m.Round, m.Trial, m.System, msg)
 		}
 	}

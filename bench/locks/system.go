@@ -17,7 +17,7 @@ type system struct {
 	description string
 	pkg         string // import path of the server's main package
 	module      string // module to build in; empty means the current module
-	installed   string // if set, an executable in PATH to use instead of building
+	executable  string // if set, an executable in PATH to use instead of building
 
 	// args returns the command-line arguments for node i.
 	args func(nodes []*node, i int) []string
@@ -47,7 +47,7 @@ type session interface {
 var systems = []system{lockd, etcd}
 
 // optionalSystems are measured only if they are selected by name.
-var optionalSystems = []system{redlock, lockdEarlier, lockdViaLearners}
+var optionalSystems = []system{redlock, lockdOtherBuild, lockdViaLearners}
 
 // parseSystems returns the systems in a comma-separated list of names, or the default systems if
 // the list is empty.

@@ -13,14 +13,14 @@ import (
 
 // scale holds the durations and sizes of the trials.
 type scale struct {
-	Warmup   time.Duration
-	Window   time.Duration // measurement window under load
-	Settle   time.Duration // wait after a forced garbage collection
-	Idle     time.Duration // measurement window for idle sessions
-	Sessions int           // number of idle sessions
-	Locks    int           // number of held locks
-	Kills    int           // leader kills per trial
-	Holders  int           // holders killed simultaneously per trial
+	Warmup     time.Duration
+	Window     time.Duration // measurement window under load
+	GCWait     time.Duration `json:"Settle"` // wait after a forced garbage collection
+	IdleWindow time.Duration `json:"Idle"`   // measurement window for idle sessions
+	Sessions   int           // number of idle sessions
+	Locks      int           // number of held locks
+	Kills      int           // leader kills per trial
+	Holders    int           // holders killed simultaneously per trial
 }
 
 // metrics holds the results of a trial, keyed by row.key.
@@ -28,10 +28,10 @@ type metrics map[string]float64
 
 // trial measures a group of metrics on a new cluster.
 type trial struct {
-	name string
-	run  func(ctx context.Context, c *cluster, s scale, j job) (metrics, error)
-	size int    // number of nodes; 0 means defaultClusterSize
-	only string // if set, the only system that the trial applies to
+	name       string
+	run        func(ctx context.Context, c *cluster, s scale, j job) (metrics, error)
+	size       int    // number of nodes; 0 means defaultClusterSize
+	onlySystem string // if set, the only system that the trial applies to
 }
 
 // trials lists the trials in the order in which each round runs them.
@@ -41,7 +41,7 @@ var trials = []trial{
 	{name: "queue16", run: queueTrial(16)},
 	{name: "queue100", run: queueTrial(100)},
 	{name: "idle", run: idleTrial},
-	{name: "learners", run: learnersTrial, size: defaultClusterSize + numLearners, only: lockd.name},
+	{name: "learners", run: learnersTrial, size: defaultClusterSize + numLearners, onlySystem: lockd.name},
 	{name: "held", run: heldTrial},
 	{name: "leader", run: leaderTrial},
 	{name: "holder", run: holderTrial},
@@ -74,7 +74,7 @@ func measurePairs(ctx context.Context, j job) (metrics, error) {
 		"cpu":      st.ServerCPU.Seconds() / pairs * 1000,
 		"own":      st.ClientCPU.Seconds() / pairs * 1000,
 		"others":   st.OtherCPU.Seconds() / st.Window.Seconds(),
-		"switches": float64(st.Switches) / pairs,
+		"switches": float64(st.ContextSwitches) / pairs,
 	}, nil
 }
 
@@ -104,7 +104,7 @@ const idleTTL = 10 * time.Second
 
 func idleTrial(ctx context.Context, _ *cluster, s scale, j job) (metrics, error) {
 	j.Workload, j.Clients, j.TTL = "idle", s.Sessions, idleTTL
-	j.Warmup, j.Window = 4*s.Warmup, s.Idle // let the work caused by connecting finish
+	j.Warmup, j.Window = 4*s.Warmup, s.IdleWindow // let the work caused by connecting finish
 	st, err := runJob(ctx, j)
 	if err != nil {
 		return nil, err
@@ -130,7 +130,7 @@ func measureHeld(
 	j job,
 	beforeRestart func(metrics) error,
 ) (_ metrics, err error) {
-	j.Workload, j.Clients, j.Locks, j.TTL, j.Warmup = "hold", 64, s.Locks, 5*time.Minute, s.Settle
+	j.Workload, j.Clients, j.Locks, j.TTL, j.Warmup = "hold", 64, s.Locks, 5*time.Minute, s.GCWait
 	holders, st, err := startWorker(ctx, j)
 	if err != nil {
 		return nil, err
@@ -160,7 +160,7 @@ func measureHeld(
 	if st, err = prober.next(); err != nil {
 		return nil, err
 	}
-	m["restart"] = st.Attempts[0].Granted.Sub(start).Seconds()
+	m["restart"] = st.Attempts[0].GrantedAt.Sub(start).Seconds()
 	return m, nil
 }
 
@@ -207,8 +207,8 @@ func failoverMetrics(kills []time.Time, attempts []attempt) (metrics, error) {
 	for _, killed := range kills {
 		var first time.Time
 		for _, a := range attempts {
-			if a.Start.After(killed) && !a.Granted.IsZero() && (first.IsZero() || a.Granted.Before(first)) {
-				first = a.Granted
+			if a.Start.After(killed) && !a.GrantedAt.IsZero() && (first.IsZero() || a.GrantedAt.Before(first)) {
+				first = a.GrantedAt
 			}
 		}
 		if first.IsZero() {
@@ -255,10 +255,10 @@ func holderTrial(ctx context.Context, _ *cluster, s scale, j job) (_ metrics, er
 	}
 	var waits []float64
 	for _, a := range st.Attempts {
-		if a.Granted.Before(killed) {
+		if a.GrantedAt.Before(killed) {
 			return nil, errors.New("lock was granted while its holder was still alive")
 		}
-		waits = append(waits, millis(a.Granted.Sub(killed)))
+		waits = append(waits, millis(a.GrantedAt.Sub(killed)))
 	}
 	return metrics{"holder": rig.Median(waits), "holder-worst": slices.Max(waits)}, nil
 }

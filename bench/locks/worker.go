@@ -38,24 +38,24 @@ type job struct {
 // stats holds a worker's measurements. Each workload sets only the relevant fields. CPU times and
 // counts cover the measurement window.
 type stats struct {
-	Window       time.Duration // actual length of the window
-	ServerCPU    time.Duration
-	ClientCPU    time.Duration
-	OtherCPU     time.Duration // CPU time of all other processes
-	Switches     int64         // context switches in the servers
-	P50, P99     time.Duration // latency of an acquire-release pair
-	Grants       []uint64      // grants per client
-	Attempts     []attempt
-	LostSessions int
-	HeldLocks    int
-	RSSGrowth    []int64 // increase in each server's RSS, in bytes
+	Window          time.Duration // actual length of the window
+	ServerCPU       time.Duration
+	ClientCPU       time.Duration
+	OtherCPU        time.Duration // CPU time of all other processes
+	ContextSwitches int64         // context switches in the servers
+	P50, P99        time.Duration // latency of an acquire-release pair
+	Grants          []uint64      // grants per client
+	Attempts        []attempt
+	LostSessions    int
+	HeldLocks       int
+	RSSGrowth       []int64 // increase in each server's RSS, in bytes
 }
 
 // attempt records one attempt to acquire a lock. It uses wall-clock times, because they are
 // compared with times from another process.
 type attempt struct {
-	Start, Granted time.Time
-	Error          string // empty on success
+	Start, GrantedAt time.Time
+	Error            string // empty on success
 }
 
 // workload is the function that a worker runs. It calls ready once, when its clients have started.

@@ -10,7 +10,7 @@ import (
 	"github.com/lockd/lockd/bench/internal/rig"
 )
 
-func contendedLockName(i int) string { return fmt.Sprintf("kept/%d", i) }
+func contendedLockName(i int) string { return fmt.Sprintf("contended/%d", i) }
 
 // runHolders acquires one lock per client and holds the locks until the worker stops.
 func runHolders(ctx context.Context, j job, ready func(stats) error, stop <-chan struct{}) (st stats, err error) {
@@ -46,7 +46,7 @@ func runWaiters(ctx context.Context, j job, ready func(stats) error, _ <-chan st
 			a := &st.Attempts[i]
 			a.Start = time.Now()
 			_, err := sessions[i].lock(ctx, contendedLockName(i), nil)
-			a.Granted = time.Now()
+			a.GrantedAt = time.Now()
 			return err
 		})
 	}()
@@ -90,7 +90,7 @@ func runOpenLoop(ctx context.Context, j job, ready func(stats) error, stop <-cha
 		wg.Go(func() {
 			ctx, cancel := context.WithTimeoutCause(ctx, timeout, errors.New("request timed out"))
 			defer cancel()
-			a := acquireRelease(ctx, sessions[i%len(sessions)], fmt.Sprintf("ask/%d", i))
+			a := acquireRelease(ctx, sessions[i%len(sessions)], fmt.Sprintf("open-loop/%d", i))
 			mu.Lock()
 			defer mu.Unlock()
 			st.Attempts = append(st.Attempts, a)
@@ -105,7 +105,7 @@ func acquireRelease(ctx context.Context, s session, name string) (a attempt) {
 		a.Error = "lock: " + err.Error()
 		return a
 	}
-	a.Granted = time.Now()
+	a.GrantedAt = time.Now()
 	if err := unlock(ctx); err != nil {
 		a.Error = "unlock: " + err.Error()
 	}

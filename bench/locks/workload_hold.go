@@ -89,7 +89,7 @@ func runProbe(ctx context.Context, j job, ready func(stats) error, _ <-chan stru
 			}
 			continue
 		}
-		a.Granted = time.Now()
+		a.GrantedAt = time.Now()
 		st.Attempts = append(st.Attempts, a)
 	}
 	for i := range min(sampleSize, j.Locks) {

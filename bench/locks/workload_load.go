@@ -88,7 +88,7 @@ func runQueue(ctx context.Context, j job, ready func(stats) error, _ <-chan stru
 type loop struct {
 	sessions  []session
 	value     []byte
-	name      func(runClient int) string
+	name      func(client int) string
 	whileHeld func() error // called while a lock is held
 
 	start                  time.Time
@@ -104,9 +104,13 @@ func closedLoop(
 		return st, err
 	}
 	l := &loop{
-		sessions: sessions, value: make([]byte,
-			j.ValueSize), name: name, whileHeld: whileHeld, windowStart: j.Warmup, windowEnd: j.Warmup + j.Window,
-		latencies: make([][]time.Duration, len(sessions)),
+		sessions:    sessions,
+		value:       make([]byte, j.ValueSize),
+		name:        name,
+		whileHeld:   whileHeld,
+		windowStart: j.Warmup,
+		windowEnd:   j.Warmup + j.Window,
+		latencies:   make([][]time.Duration, len(sessions)),
 	}
 	if err := ready(st); err != nil {
 		return st, err
@@ -190,16 +194,17 @@ func measureUsage(ctx context.Context, j job, from, to time.Time) (st stats, err
 	}
 	st.Window = time.Since(start)
 	after, err := readUsage(j.ServerPIDs)
-	st.Switches = after.switches - before.switches
-	st.ServerCPU, st.ClientCPU, st.OtherCPU = after.servers-before.servers, after.clients-before.clients, max(0,
-		after.others-before.others)
+	st.ContextSwitches = after.switches - before.switches
+	st.ServerCPU = after.servers - before.servers
+	st.ClientCPU = after.clients - before.clients
+	st.OtherCPU = max(0, after.others-before.others)
 	return st, err
 }
 
 // usage holds cumulative CPU times and context switches.
 type usage struct {
-	servers, clients, others time.Duration
-	switches                 int64 // context switches in the servers
+	servers, clients, others time.Duration // CPU time of each group of processes
+	switches                 int64         // context switches in the servers
 }
 
 // readUsage returns the cumulative usage of the servers, of this process, and of the rest of the

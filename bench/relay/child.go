@@ -38,7 +38,7 @@ func childMain(ctx context.Context) error {
 	defer func() { _ = os.RemoveAll(dir) }()
 	peers := slices.Concat(j.Config.Voters, j.Config.Learners)
 	var conns connTracker
-	for i := j.First; i <= j.Last; i++ {
+	for i := j.FirstMember; i <= j.LastMember; i++ {
 		node, err := startNode(filepath.Join(dir, fmt.Sprint(i)), peers[i], &j, &conns)
 		if err != nil {
 			return fmt.Errorf("member %d: %w", i+1, err)
@@ -166,22 +166,22 @@ type connTracker struct {
 	conns []*net.TCPConn
 }
 
-func (w *connTracker) dial(ctx context.Context, address string) (net.Conn, error) {
+func (t *connTracker) dial(ctx context.Context, address string) (net.Conn, error) {
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
 	if tcp, ok := conn.(*net.TCPConn); ok {
-		w.mu.Lock()
-		w.conns = append(w.conns, tcp)
-		w.mu.Unlock()
+		t.mu.Lock()
+		t.conns = append(t.conns, tcp)
+		t.mu.Unlock()
 	}
 	return conn, err
 }
 
 // bytesSent returns the number of bytes acknowledged on the open connections, according to
 // TCP_INFO.
-func (w *connTracker) bytesSent() (bytes uint64) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for _, conn := range w.conns {
+func (t *connTracker) bytesSent() (bytes uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, conn := range t.conns {
 		raw, err := conn.SyscallConn()
 		if err != nil {
 			continue

@@ -32,11 +32,11 @@ const (
 
 // job describes the work of a child process.
 type job struct {
-	Config      raft.Config
-	First, Last int  // inclusive range of members to run; member 0 is the leader
-	Relay       bool // use relays instead of sending directly
-	Proposers   int
-	Window      time.Duration
+	Config                  raft.Config
+	FirstMember, LastMember int  // inclusive range of members to run; member 0 is the leader
+	Relay                   bool // use relays instead of sending directly
+	Proposers               int
+	Window                  time.Duration
 }
 
 // result holds the statistics measured in the leader process.
@@ -80,15 +80,8 @@ func compare(ctx context.Context) error {
 			for relay, values := range map[bool]*[3][]float64{false: &direct, true: &relayed} {
 				var r result
 				for err = nil; err == nil && r.Entries == 0; {
-					r, err = measure(
-						ctx,
-						n,
-						job{
-							Relay:     relay,
-							Proposers: *proposers,
-							Window:    time.Duration(*seconds * float64(time.Second)),
-						},
-					)
+					window := time.Duration(*seconds * float64(time.Second))
+					r, err = measure(ctx, n, job{Relay: relay, Proposers: *proposers, Window: window})
 				}
 				if err != nil {
 					return fmt.Errorf("%d members: %w", n, err)
@@ -133,7 +126,7 @@ func measure(ctx context.Context, n int, j job) (result, error) {
 		}
 	}
 	followersJob, leaderJob := j, j
-	followersJob.First, followersJob.Last, leaderJob.Last = 1, n-1, 0
+	followersJob.FirstMember, followersJob.LastMember, leaderJob.LastMember = 1, n-1, 0
 	followers, err := childCommand(ctx, followersJob)
 	if err != nil {
 		return result{}, err

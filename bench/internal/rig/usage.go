@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// tick is the unit of the CPU times in /proc.
-const tick = 10 * time.Millisecond
+// clockTick is the unit of the CPU times in /proc.
+const clockTick = 10 * time.Millisecond
 
 // MachineTime returns the total time that the machine's CPUs have been busy. It parses the first
 // line of /proc/stat, whose columns are user, nice, system, idle, iowait, irq, softirq and steal.
@@ -26,7 +26,7 @@ func MachineTime() (time.Duration, error) {
 	line, _, _ := strings.Cut(string(b), "\n")
 	fields := strings.Fields(line)
 	if len(fields) < 1+columns {
-		return 0, fmt.Errorf("%s: short line %q", file, line)
+		return 0, fmt.Errorf("%s: too few fields in line %q", file, line)
 	}
 	var sum int64
 	for i, f := range fields[1 : 1+columns] {
@@ -38,7 +38,7 @@ func MachineTime() (time.Duration, error) {
 			sum += n
 		}
 	}
-	return time.Duration(sum) * tick, nil
+	return time.Duration(sum) * clockTick, nil
 }
 
 // ProcessTime returns the total user and system CPU time of the given processes.
@@ -64,7 +64,7 @@ func ProcessTime(pids ...int) (time.Duration, error) {
 			sum += n
 		}
 	}
-	return time.Duration(sum) * tick, nil
+	return time.Duration(sum) * clockTick, nil
 }
 
 // RSS returns the resident set size of a process in bytes.
