@@ -45,23 +45,23 @@ func TestSignIn(t *testing.T) {
 		}
 	}
 
-	p := openTab(t, c.Addresses(0).HTTP, 1200)
-	p.waitForText("h1", "Sign in")
-	p.press("wrong" + kb.Enter)
-	p.waitForText("form .error", "credential")
-	p.waitFor(`document.activeElement.id === 'credential' && document.activeElement.value === ''`)
-	p.press("on call" + kb.Enter)
-	p.waitForText("h1", "Cluster is healthy")
-	p.waitForText("p.lead", "Node health requires the admin permission.")
-	p.waitForText("section[aria-labelledby=nodes] tbody", "leader")
-	p.navigate("/lock/jobs%2Fnightly", "jobs/nightly")
-	p.waitFor(`document.querySelector('td button')`)
-	p.navigate("/lock/deploy", "deploy")
-	if eval[bool](p, `document.querySelector('td button') !== null`) {
+	page := openTab(t, c.Addresses(0).HTTP, 1200)
+	page.waitForText("h1", "Sign in")
+	page.press("wrong" + kb.Enter)
+	page.waitForText("form .error", "credential")
+	page.waitFor(`document.activeElement.id === 'credential' && document.activeElement.value === ''`)
+	page.press("on call" + kb.Enter)
+	page.waitForText("h1", "Cluster is healthy")
+	page.waitForText("p.lead", "Node health requires the admin permission.")
+	page.waitForText("section[aria-labelledby=nodes] tbody", "leader")
+	page.navigate("/lock/jobs%2Fnightly", "jobs/nightly")
+	page.waitFor(`document.querySelector('td button')`)
+	page.navigate("/lock/deploy", "deploy")
+	if eval[bool](page, `document.querySelector('td button') !== null`) {
 		t.Error("the UI shows a Break button without the break permission")
 	}
-	p.click("#sign-out")
-	p.waitForText("h1", "Sign in")
+	page.click("#sign-out")
+	page.waitForText("h1", "Sign in")
 }
 
 // TestAccessibility checks that every control has an accessible name and is reachable with the Tab
@@ -74,11 +74,11 @@ func TestAccessibility(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	p := openTab(t, c.Addresses(0).HTTP, 1200)
+	page := openTab(t, c.Addresses(0).HTTP, 1200)
 	controls := []string{"button", "link", "textbox", "searchbox", "combobox", "DisclosureTriangle", "dialog"}
 	checkNames := func(view string) {
 		t.Helper()
-		tree, err := chromedp.Call(p.ctx, accessibility.GetFullAXTree, accessibility.GetFullAXTreeParams{})
+		tree, err := chromedp.Call(page.ctx, accessibility.GetFullAXTree, accessibility.GetFullAXTreeParams{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -101,26 +101,26 @@ func TestAccessibility(t *testing.T) {
 		{"/locks", "Locks"}, {"/", "Overview"}, {"/sessions", "Sessions"}, {"/locks?in=/etc//", "Locks in /etc//"},
 		{"/lock/jobs%2Fnightly", "jobs/nightly"},
 	} {
-		p.navigate(view[0], view[1])
+		page.navigate(view[0], view[1])
 		checkNames(view[1])
 		total := eval[int](
-			p,
+			page,
 			`document.activeElement.blur(), [...document.querySelectorAll('a[href], button, input, select, summary')]
 				.filter((e) => e.checkVisibility()).length`,
 		)
 		recordFocus := `(window.reached ??= new Set()).add(document.activeElement).size`
-		eval[int](p, `(window.reached = new Set()).size`)
+		eval[int](page, `(window.reached = new Set()).size`)
 		for range total + 1 { // one extra press moves the focus out of the page
-			p.press(kb.Tab)
-			eval[int](p, recordFocus)
+			page.press(kb.Tab)
+			eval[int](page, recordFocus)
 		}
-		if n := eval[int](p, `reached.delete(document.body), reached.size`); n != total {
+		if n := eval[int](page, `reached.delete(document.body), reached.size`); n != total {
 			t.Errorf("%s: the Tab key reaches %d of %d controls", view[1], n, total)
 		}
 	}
-	p.click("td button")
-	p.waitFor(`document.activeElement.id === 'reason'`)
+	page.click("td button")
+	page.waitFor(`document.activeElement.id === 'reason'`)
 	checkNames("break dialog")
-	p.press(kb.Escape)
-	p.waitFor(`!document.querySelector('dialog') && document.activeElement.matches('td button')`)
+	page.press(kb.Escape)
+	page.waitFor(`!document.querySelector('dialog') && document.activeElement.matches('td button')`)
 }

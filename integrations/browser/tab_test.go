@@ -83,8 +83,8 @@ func openTab(t *testing.T, address string, width int64) *tab {
 	t.Cleanup(cancel)
 	ctx, cancel = context.WithTimeout(ctx, testTimeout)
 	t.Cleanup(cancel)
-	p := &tab{t, ctx}
-	if err := chromedp.Listen(ctx, func(e any) { p.checkEvent(e, address) }); err != nil {
+	page := &tab{t, ctx}
+	if err := chromedp.Listen(ctx, func(e any) { page.checkEvent(e, address) }); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
@@ -95,74 +95,74 @@ func openTab(t *testing.T, address string, width int64) *tab {
 	if _, err := chromedp.Call(ctx, network.Enable, network.EnableParams{}); err != nil {
 		t.Fatal(err)
 	}
-	p.do(chromedp.EmulateViewport(width, 900), chromedp.Navigate("http://"+address+"/"))
-	return p
+	page.do(chromedp.EmulateViewport(width, 900), chromedp.Navigate("http://"+address+"/"))
+	return page
 }
 
-func (p *tab) checkEvent(event any, address string) {
+func (page *tab) checkEvent(event any, address string) {
 	switch e := event.(type) {
 	case *runtime.EventExceptionThrown:
-		p.t.Errorf("uncaught exception: %v", e.ExceptionDetails)
+		page.t.Errorf("uncaught exception: %v", e.ExceptionDetails)
 	case *log.EventEntryAdded:
 		// Network errors are ignored, because they include expected HTTP error responses.
 		if e.Entry.Level == log.EntryLevelError && e.Entry.Source != log.EntrySourceNetwork {
-			p.t.Errorf("console error: %s", e.Entry.Text)
+			page.t.Errorf("console error: %s", e.Entry.Text)
 		}
 	case *network.EventRequestWillBeSent:
 		if target, err := url.Parse(e.Request.URL); err != nil || target.Host != address && target.Scheme != "data" {
-			p.t.Errorf("unexpected external request: %s", e.Request.URL)
+			page.t.Errorf("unexpected external request: %s", e.Request.URL)
 		}
 	}
 }
 
-func (p *tab) do(steps ...chromedp.Action[chromedp.Void]) {
-	p.t.Helper()
-	if err := chromedp.Do(p.ctx, steps...); err != nil {
-		p.t.Fatal(err)
+func (page *tab) do(steps ...chromedp.Action[chromedp.Void]) {
+	page.t.Helper()
+	if err := chromedp.Do(page.ctx, steps...); err != nil {
+		page.t.Fatal(err)
 	}
 }
 
-func (p *tab) click(selector string) {
-	p.t.Helper()
-	p.do(chromedp.Click(chromedp.CSS(selector)))
+func (page *tab) click(selector string) {
+	page.t.Helper()
+	page.do(chromedp.Click(chromedp.CSS(selector)))
 }
 
 // press types text, which may include the keys of package kb.
-func (p *tab) press(keys string) {
-	p.t.Helper()
-	p.do(chromedp.KeyEvent(keys))
+func (page *tab) press(keys string) {
+	page.t.Helper()
+	page.do(chromedp.KeyEvent(keys))
 }
 
 // pressShortcut presses a key that the page handles as a shortcut. Unlike chromedp.KeyEvent, it
 // does not also type the character.
-func (p *tab) pressShortcut(key string) {
-	p.t.Helper()
+func (page *tab) pressShortcut(key string) {
+	page.t.Helper()
 	for _, kind := range []input.DispatchKeyEventType{
 		input.DispatchKeyEventTypeKeyDown, input.DispatchKeyEventTypeKeyUp,
 	} {
-		_, err := chromedp.Call(p.ctx, input.DispatchKeyEvent,
+		_, err := chromedp.Call(page.ctx, input.DispatchKeyEvent,
 			input.DispatchKeyEventParams{Type: kind, Key: key, Text: key})
 		if err != nil {
-			p.t.Fatal(err)
+			page.t.Fatal(err)
 		}
 	}
 }
 
 // eval evaluates a JavaScript expression and returns its value.
-func eval[T any](p *tab, expression string) T {
-	p.t.Helper()
-	value, err := chromedp.Run(p.ctx, chromedp.Evaluate[T](expression))
+func eval[T any](page *tab, expression string) T {
+	page.t.Helper()
+	value, err := chromedp.Run(page.ctx, chromedp.Evaluate[T](expression))
 	if err != nil {
-		p.t.Fatalf("%s: %v", expression, err)
+		page.t.Fatalf("%s: %v", expression, err)
 	}
 	return value
 }
 
 // waitFor blocks until a JavaScript condition is true. It reevaluates the condition after each DOM
 // change.
-func (p *tab) waitFor(condition string) {
-	p.t.Helper()
-	ctx, cancel := context.WithTimeout(p.ctx, waitTimeout)
+func (page *tab) waitFor(condition string) {
+	page.t.Helper()
+	ctx, cancel := context.WithTimeout(page.ctx, waitTimeout)
 	defer cancel()
 	_, err := chromedp.Run(ctx, chromedp.Evaluate[bool](fmt.Sprintf(`new Promise((done) => {
 		const check = () => { if (%s) { observer.disconnect(); done(true); } };
@@ -171,22 +171,22 @@ func (p *tab) waitFor(condition string) {
 		check();
 	})`, condition), chromedp.EvalAwaitPromise))
 	if err != nil {
-		p.t.Fatalf("%v: condition %s never became true; page content:\n%s", err, condition,
-			eval[string](p, `document.body.innerText`))
+		page.t.Fatalf("%v: condition %s never became true; page content:\n%s", err, condition,
+			eval[string](page, `document.body.innerText`))
 	}
 }
 
 // waitForText blocks until the element that matches selector contains text.
-func (p *tab) waitForText(selector, text string) {
-	p.t.Helper()
-	p.waitFor(fmt.Sprintf(`document.querySelector(%q)?.textContent.includes(%s)`, selector, jsString(text)))
+func (page *tab) waitForText(selector, text string) {
+	page.t.Helper()
+	page.waitFor(fmt.Sprintf(`document.querySelector(%q)?.textContent.includes(%s)`, selector, jsString(text)))
 }
 
 // navigate changes the route and waits until the document has the given title.
-func (p *tab) navigate(route, title string) {
-	p.t.Helper()
-	eval[string](p, `location.hash = `+jsString(route))
-	p.waitFor(`document.title === ` + jsString(title+" · lockd"))
+func (page *tab) navigate(route, title string) {
+	page.t.Helper()
+	eval[string](page, `location.hash = `+jsString(route))
+	page.waitFor(`document.title === ` + jsString(title+" · lockd"))
 }
 
 // jsString returns a JavaScript expression that evaluates to text.

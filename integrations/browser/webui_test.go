@@ -28,22 +28,22 @@ func connect(t *testing.T, endpoints []string, identity string) *client.Client {
 func TestBreak(t *testing.T) {
 	t.Parallel()
 	c := testcluster.Start(t, 1)
-	p := openTab(t, c.Addresses(0).HTTP, 1200)
+	page := openTab(t, c.Addresses(0).HTTP, 1200)
 	broken := make(chan *client.BrokenError, 1)
-	held, err := connect(t, c.Endpoints(),
-		"holder").Lock(t.Context(), "jobs/nightly", client.OnBreak(func(e *client.BrokenError) { broken <- e }))
+	holder := connect(t, c.Endpoints(), "holder")
+	held, err := holder.Lock(t.Context(), "jobs/nightly", client.OnBreak(func(e *client.BrokenError) { broken <- e }))
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	p.waitForText("h1", "Cluster is healthy")
-	p.pressShortcut("/")
-	p.press("jobs/ni")
-	p.waitForText("h1", "jobs/ni")
-	p.waitForText("tbody a", "jobs/nightly")
-	p.click("tbody a")
-	p.waitForText("#holders ~ table", "holder")
-	p.waitFor(`!document.getElementById('queue')`)
+	page.waitForText("h1", "Cluster is healthy")
+	page.pressShortcut("/")
+	page.press("jobs/ni")
+	page.waitForText("h1", "jobs/ni")
+	page.waitForText("tbody a", "jobs/nightly")
+	page.click("tbody a")
+	page.waitForText("#holders ~ table", "holder")
+	page.waitFor(`!document.getElementById('queue')`)
 
 	granted := make(chan error, 1)
 	waiter := connect(t, c.Endpoints(), "waiter")
@@ -51,23 +51,23 @@ func TestBreak(t *testing.T) {
 		_, err := waiter.Lock(t.Context(), "jobs/nightly")
 		granted <- err
 	}()
-	p.waitForText("#queue ~ table", "waiter")
+	page.waitForText("#queue ~ table", "waiter")
 
-	p.click("td button")
-	p.press("stuck since 02:00" + kb.Enter)
+	page.click("td button")
+	page.press("stuck since 02:00" + kb.Enter)
 	if e := <-broken; e.Reason != "stuck since 02:00" {
 		t.Errorf("got break notification %q, want the reason from the dialog", e)
 	}
-	p.waitForText("#notice", "was asked to stop")
+	page.waitForText("#notice", "was asked to stop")
 	if err := held.Unlock(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if err := <-granted; err != nil {
 		t.Fatal(err)
 	}
-	p.waitForText("#holders ~ table", "waiter")
-	p.waitForText("#history ~ table", "holder")
-	p.waitFor(`/^Waiting: (?!none)/.test(document.querySelector('.chart.waiting svg')?.getAttribute('aria-label'))`)
+	page.waitForText("#holders ~ table", "waiter")
+	page.waitForText("#history ~ table", "holder")
+	page.waitFor(`/^Waiting: (?!none)/.test(document.querySelector('.chart.waiting svg')?.getAttribute('aria-label'))`)
 }
 
 // TestBreakLease checks that the UI can end a lease immediately. A lease holder cannot be notified,
@@ -78,13 +78,13 @@ func TestBreakLease(t *testing.T) {
 	if _, err := connect(t, c.Endpoints(), "holder").AcquireLease(t.Context(), "a", time.Hour); err != nil {
 		t.Fatal(err)
 	}
-	p := openTab(t, c.Addresses(0).HTTP, 1200)
-	p.navigate("/lock/a", "a")
-	p.click("td button")
-	p.waitForText("dialog", "which expires in 59m")
-	p.press("host is down" + kb.Tab + "now" + kb.Tab + kb.Tab + kb.Enter)
-	p.waitForText("#notice", "loses the lock now")
-	p.waitForText(".lead", "The lock is free")
+	page := openTab(t, c.Addresses(0).HTTP, 1200)
+	page.navigate("/lock/a", "a")
+	page.click("td button")
+	page.waitForText("dialog", "which expires in 59m")
+	page.press("host is down" + kb.Tab + "now" + kb.Tab + kb.Tab + kb.Enter)
+	page.waitForText("#notice", "loses the lock now")
+	page.waitForText(".lead", "The lock is free")
 }
 
 // TestNamesAreEscaped checks that no view interprets lock names or identities as HTML.
@@ -107,28 +107,28 @@ func TestNamesAreEscaped(t *testing.T) {
 		}
 		go func() { _, _ = waiter.Lock(t.Context(), name) }() // blocks until the test ends
 	}
-	p := openTab(t, c.Addresses(0).HTTP, 390)
-	p.navigate("/", "Overview")
+	page := openTab(t, c.Addresses(0).HTTP, 390)
+	page.navigate("/", "Overview")
 	for _, rendered := range names {
-		p.waitForText("#contended ~ table", rendered)
+		page.waitForText("#contended ~ table", rendered)
 	}
-	p.navigate("/locks?for=1ms", "Locks")
+	page.navigate("/locks?for=1ms", "Locks")
 	for _, rendered := range names {
-		p.waitForText("main table", rendered)
+		page.waitForText("main table", rendered)
 	}
-	p.navigate("/sessions", "Sessions")
+	page.navigate("/sessions", "Sessions")
 	for _, rendered := range names {
-		p.waitForText("main table", rendered[:min(len(rendered), 200)])
+		page.waitForText("main table", rendered[:min(len(rendered), 200)])
 	}
 	for name, rendered := range names {
-		eval[string](p, `location.hash = `+jsString("/lock/"+url.PathEscape(name)))
-		p.waitFor(`document.querySelector('h1')?.textContent === ` + jsString(rendered))
-		p.waitForText("#holders ~ table", rendered[:min(len(rendered), 200)])
-		if overflows := eval[bool](p, `document.documentElement.scrollWidth > innerWidth`); overflows {
+		eval[string](page, `location.hash = `+jsString("/lock/"+url.PathEscape(name)))
+		page.waitFor(`document.querySelector('h1')?.textContent === ` + jsString(rendered))
+		page.waitForText("#holders ~ table", rendered[:min(len(rendered), 200)])
+		if overflows := eval[bool](page, `document.documentElement.scrollWidth > innerWidth`); overflows {
 			t.Errorf("name %.20q causes horizontal scrolling on a phone screen", name)
 		}
 	}
-	if n := eval[int](p, `document.querySelectorAll('script, img, [onerror]').length`); n != 1 {
+	if n := eval[int](page, `document.querySelectorAll('script, img, [onerror]').length`); n != 1 {
 		t.Errorf("got %d scripts and images, want only the UI's own script", n)
 	}
 }
@@ -138,15 +138,15 @@ func TestNamesAreEscaped(t *testing.T) {
 func TestNodeIsDown(t *testing.T) {
 	t.Parallel()
 	c := testcluster.Start(t, 1)
-	p := openTab(t, c.Addresses(0).HTTP, 1200)
-	p.waitForText("h1", "Cluster is healthy")
+	page := openTab(t, c.Addresses(0).HTTP, 1200)
+	page.waitForText("h1", "Cluster is healthy")
 	c.Stop(0)
-	p.waitForText("#stale", "The node is not responding")
-	p.waitForText("#stale", "Last updated at")
-	p.waitForText("h1", "Cluster is healthy")
-	eval[string](p, `location.hash = "/locks"`)
-	p.waitForText("h1", "Unable to load this page")
-	if warning := eval[string](p, `document.getElementById('stale').textContent`); warning != "" {
+	page.waitForText("#stale", "The node is not responding")
+	page.waitForText("#stale", "Last updated at")
+	page.waitForText("h1", "Cluster is healthy")
+	eval[string](page, `location.hash = "/locks"`)
+	page.waitForText("h1", "Unable to load this page")
+	if warning := eval[string](page, `document.getElementById('stale').textContent`); warning != "" {
 		t.Errorf("got stale-data warning %q on the error page, want none", warning)
 	}
 }
@@ -170,19 +170,20 @@ func TestManyLocks(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	p := openTab(t, c.Addresses(0).HTTP, 1200)
-	p.navigate("/locks", "Locks")
-	p.waitForText("tbody", "many/")
-	p.click("tbody a")
-	p.waitForText("tbody", "000099")
-	p.click("a[rel=next]")
-	p.waitForText("tbody", "000199")
-	p.pressShortcut("/")
-	p.press("many/0019")
-	p.waitForText("h1", "many/0019")
-	p.waitForText("tbody", "many/001999")
+	page := openTab(t, c.Addresses(0).HTTP, 1200)
+	page.navigate("/locks", "Locks")
+	page.waitForText("tbody", "many/")
+	page.click("tbody a")
+	page.waitForText("tbody", "000099")
+	page.click("a[rel=next]")
+	page.waitForText("tbody", "000199")
+	page.pressShortcut("/")
+	page.press("many/0019")
+	page.waitForText("h1", "many/0019")
+	page.waitForText("tbody", "many/001999")
 	type totals struct{ Requests, Bytes, Rows int }
-	got := eval[totals](p, `performance.getEntriesByType('resource').filter((r) => r.name.includes('/v1/locks')).reduce(
+	got := eval[totals](page, `performance.getEntriesByType('resource')
+		.filter((r) => r.name.includes('/v1/locks')).reduce(
 		(s, r) => ({ Requests: s.Requests + 1, Bytes: s.Bytes + r.transferSize, Rows: s.Rows }),
 		{ Requests: 0, Bytes: 0, Rows: document.querySelectorAll('tbody tr').length })`)
 	if got.Requests == 0 || got.Bytes > 40_000*got.Requests || got.Rows != 100 {

@@ -105,7 +105,7 @@ func updateObject(ctx context.Context, url string, signAndSend func(*http.Reques
 }
 
 func testObjects(t *testing.T, bucketURL string) {
-	testRacingPut(t, bucketURL+"/overtaken")
+	testRacingPut(t, bucketURL+"/racing")
 	testHolders(t, updateObject(t.Context(), bucketURL+"/go", nil))
 
 	if check.Run(t, "curl", "-w", "%header{etag}", "file:///dev/null") != "" {
@@ -125,11 +125,11 @@ func testObjects(t *testing.T, bucketURL string) {
 // testRacingPut runs another holder's operation between a token check and the following PUT.
 func testRacingPut(t *testing.T, url string) {
 	ctx, direct := t.Context(), guard.Object{URL: url}
-	racingWith := func(rival func()) guard.Object {
-		rival = sync.OnceFunc(rival)
+	racingWith := func(competingOp func()) guard.Object {
+		competingOp = sync.OnceFunc(competingOp)
 		return guard.Object{URL: url, Do: func(r *http.Request) (*http.Response, error) {
 			if r.Method == http.MethodPut {
-				rival()
+				competingOp()
 			}
 			return http.DefaultClient.Do(r)
 		}}
@@ -140,9 +140,9 @@ func testRacingPut(t *testing.T, url string) {
 			check.OK(t, err)
 		}).Write(ctx, token, []byte("late")))
 	}
-	const last = "the old holder's\r\nlast write\x00\xff"
-	data, err := racingWith(func() { check.OK(t, direct.Write(ctx, 3, []byte(last))) }).Read(ctx, 4)
-	if err != nil || string(data) != last {
+	const lastWrite = "the old holder's\r\nlast write\x00\xff"
+	data, err := racingWith(func() { check.OK(t, direct.Write(ctx, 3, []byte(lastWrite))) }).Read(ctx, 4)
+	if err != nil || string(data) != lastWrite {
 		t.Errorf("next holder's Read = %q, %v; want the old holder's last write", data, err)
 	}
 }

@@ -58,11 +58,8 @@ func (d *dnsServer) serve(conn net.PacketConn) {
 			m.RCode = dnsmessage.RCodeSuccess
 			if q.Type == dnsmessage.TypeA {
 				m.Answers = append(m.Answers, dnsmessage.Resource{
-					Header: dnsmessage.ResourceHeader{
-						Name:  q.Name,
-						Class: q.Class,
-					},
-					Body: &dnsmessage.AResource{A: address.As4()},
+					Header: dnsmessage.ResourceHeader{Name: q.Name, Class: q.Class},
+					Body:   &dnsmessage.AResource{A: address.As4()},
 				})
 			}
 		}

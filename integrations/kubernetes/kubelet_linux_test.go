@@ -29,15 +29,15 @@ const (
 
 // kubelet runs pods. Its methods must be called from the test goroutine.
 type kubelet struct {
-	t       *testing.T
-	lab     *netlab.Lab
-	dns     *dnsServer
-	images  map[string]string            // image name to directory of binaries
-	secrets map[string]map[string]string // secret name to key to value
-	claims  map[string]string            // claim name to volume directory
-	stdout  *os.File                     // shared by all pods, to preserve the order of writes
-	pods    map[string]*pod
-	started int
+	t           *testing.T
+	lab         *netlab.Lab
+	dns         *dnsServer
+	images      map[string]string            // image name to directory of binaries
+	secrets     map[string]map[string]string // secret name to key to value
+	claims      map[string]string            // claim name to volume directory
+	stdout      *os.File                     // shared by all pods, to preserve the order of writes
+	pods        map[string]*pod
+	podsStarted int
 }
 
 type pod struct {
@@ -82,8 +82,8 @@ func logFile(t *testing.T, title string) *os.File {
 
 // run starts a pod with a previously unused IP address.
 func (k *kubelet) run(name string, spec core.PodSpec) {
-	k.started++
-	p := &pod{spec: spec, host: k.started, exited: make(chan struct{})}
+	k.podsStarted++
+	p := &pod{spec: spec, host: k.podsStarted, exited: make(chan struct{})}
 	address, c := k.lab.Addr(p.host), spec.Containers[0]
 	p.container = k.newContainer(spec)
 	fields := map[string]string{
@@ -127,11 +127,9 @@ func (k *kubelet) newContainer(spec core.PodSpec) container {
 	c := container{
 		Root:   k.t.TempDir(),
 		Mounts: map[string]string{"/usr/bin": image, "/app": image},
-		User: int(
-			*security.RunAsUser,
-		),
-		Group: int(*security.RunAsGroup),
-		Env:   []string{"PATH=/usr/bin", "LOCKD_DATA_DIR=/var/lib/lockd"},
+		User:   int(*security.RunAsUser),
+		Group:  int(*security.RunAsGroup),
+		Env:    []string{"PATH=/usr/bin", "LOCKD_DATA_DIR=/var/lib/lockd"},
 	}
 	resolver := fmt.Sprintf("nameserver %s\nsearch %s.svc.%s svc.%[3]s %[3]s\noptions ndots:5\n",
 		k.lab.Addr(0), namespace, domain)

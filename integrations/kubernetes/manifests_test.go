@@ -87,7 +87,7 @@ func helmTemplate(t *testing.T, args ...string) (string, error) {
 		append([]string{"template", "--kube-version=1.30.0"}, append(args, chart)...)...))
 }
 
-func equal[T any](t *testing.T, name string, got, want T) {
+func checkEqual[T any](t *testing.T, name string, got, want T) {
 	t.Helper()
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("%s (-want +got):\n%s", name, diff)
@@ -106,10 +106,10 @@ func TestManifestsAreGenerated(t *testing.T) {
 func TestManifests(t *testing.T) {
 	m := load(t, "lockd.yaml")
 	checkReferences(t, m)
-	equal(t, "minDomains", *m.statefulSet.Spec.Template.Spec.TopologySpreadConstraints[0].MinDomains, 3)
+	checkEqual(t, "minDomains", *m.statefulSet.Spec.Template.Spec.TopologySpreadConstraints[0].MinDomains, 3)
 	worker := load(t, "worker.yaml").deployment.Spec
-	equal(t, "worker selector", worker.Selector.MatchLabels, worker.Template.Labels)
-	equal(t, "maintenance pod security context", load(t, "maintenance.yaml").pod.Spec.SecurityContext,
+	checkEqual(t, "worker selector", worker.Selector.MatchLabels, worker.Template.Labels)
+	checkEqual(t, "maintenance pod security context", load(t, "maintenance.yaml").pod.Spec.SecurityContext,
 		m.statefulSet.Spec.Template.Spec.SecurityContext)
 }
 
@@ -127,13 +127,13 @@ func checkReferences(t *testing.T, m *manifests) {
 		"host spread constraint": pod.Spec.TopologySpreadConstraints[0].LabelSelector.MatchLabels,
 		"zone spread constraint": pod.Spec.TopologySpreadConstraints[1].LabelSelector.MatchLabels,
 	} {
-		equal(t, owner+" selector", selector, pod.Labels)
+		checkEqual(t, owner+" selector", selector, pod.Labels)
 	}
-	equal(t, "serviceName", m.statefulSet.Spec.ServiceName, m.service.Name)
-	equal(t, "clusterIP", m.service.Spec.ClusterIP, core.ClusterIPNone)
-	equal(t, "publishNotReadyAddresses", m.service.Spec.PublishNotReadyAddresses, true)
-	equal(t, "podManagementPolicy", m.statefulSet.Spec.PodManagementPolicy, apps.ParallelPodManagement)
-	equal(t, "maxUnavailable", m.budget.Spec.MaxUnavailable.String(), "1")
+	checkEqual(t, "serviceName", m.statefulSet.Spec.ServiceName, m.service.Name)
+	checkEqual(t, "clusterIP", m.service.Spec.ClusterIP, core.ClusterIPNone)
+	checkEqual(t, "publishNotReadyAddresses", m.service.Spec.PublishNotReadyAddresses, true)
+	checkEqual(t, "podManagementPolicy", m.statefulSet.Spec.PodManagementPolicy, apps.ParallelPodManagement)
+	checkEqual(t, "maxUnavailable", m.budget.Spec.MaxUnavailable.String(), "1")
 
 	declared, allowed := map[core.ContainerPort]bool{}, map[core.ContainerPort]bool{}
 	for _, p := range pod.Spec.Containers[0].Ports {
@@ -152,7 +152,7 @@ func checkReferences(t *testing.T, m *manifests) {
 			allowed[port] = true
 		}
 	}
-	equal(t, "NetworkPolicy ports", allowed, declared)
+	checkEqual(t, "NetworkPolicy ports", allowed, declared)
 }
 
 func TestDecodingIsStrict(t *testing.T) {
@@ -178,18 +178,13 @@ func TestChartWithEveryValue(t *testing.T) {
 	checkReferences(t, m)
 	pod, claim := m.statefulSet.Spec.Template, m.statefulSet.Spec.VolumeClaimTemplates[0].Spec
 	c := pod.Spec.Containers[0]
-	equal(
-		t,
-		"arguments",
-		c.Args,
-		[]string{
-			"serve",
-			"--lock-classes=jobs/,shop/",
-			"--max-connections=1000000",
-			"--pprof=true",
-			`--zone=a: "$$(POD_IP)" #`,
-		},
-	)
+	checkEqual(t, "arguments", c.Args, []string{
+		"serve",
+		"--lock-classes=jobs/,shop/",
+		"--max-connections=1000000",
+		"--pprof=true",
+		`--zone=a: "$$(POD_IP)" #`,
+	})
 	for want, got := range map[string]any{
 		"true-lockd":             m.statefulSet.Name,
 		"5":                      *m.statefulSet.Spec.Replicas,
@@ -206,7 +201,7 @@ func TestChartWithEveryValue(t *testing.T) {
 		"important":              pod.Spec.PriorityClassName,
 		"ScheduleAnyway":         pod.Spec.TopologySpreadConstraints[0].WhenUnsatisfiable,
 	} {
-		equal(t, "value", fmt.Sprint(got), want)
+		checkEqual(t, "value", fmt.Sprint(got), want)
 	}
 }
 

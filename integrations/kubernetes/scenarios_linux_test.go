@@ -21,7 +21,8 @@ import (
 
 func TestScenarios(t *testing.T) {
 	netlab.RequireRoot(t)
-	// A fork blocks a Go processor, and this process must keep forwarding all packets.
+	// Starting a process blocks one of the GOMAXPROCS threads. Add threads so that the simulated
+	// network keeps forwarding packets in the meantime.
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(runtime.NumCPU() + 5))
 	binDir := t.TempDir()
 	build := check.Command(t, "go", "build", "-C", "../..", "-buildvcs=false", "-ldflags=-s",
@@ -42,8 +43,8 @@ func TestScenarios(t *testing.T) {
 		long bool
 	}{
 		{"drain and upgrade", drainAndUpgrade, false},
-		{"all addresses change", allAddressesChange, false},
-		{"new volume", newVolume, false},
+		{"all addresses change", changeAllAddresses, false},
+		{"new volume", replaceVolume, false},
 		{"restore", restore, true},
 		{"resize", resize, true},
 	} {
@@ -73,16 +74,16 @@ func drainAndUpgrade(t *testing.T, c *cluster) {
 	first := c.waitEvents(1)[0]
 	stop := c.startLoad()
 
-	handovers := 0
+	transfers := 0
 	evict := func(name string) {
-		before := c.handovers(name)
+		before := c.countTransfers(name)
 		c.evict(name)
 		for _, other := range c.podNames() {
 			if other != name {
 				c.waitFor(func() error { return c.checkReady(other) })
 			}
 		}
-		handovers += c.handovers(name) - before
+		transfers += c.countTransfers(name) - before
 	}
 	evict(c.waitHealthy().Leader)
 	c.mustLockd(first.pod, "lease acquire while/drained")
@@ -90,12 +91,12 @@ func drainAndUpgrade(t *testing.T, c *cluster) {
 	c.rollOut(render(t, "lockd", "--set=image.tag=next"), evict)
 	c.waitHealthy()
 	check.OK(t, stop())
-	t.Logf("%d handovers", handovers)
-	// An individual handover can time out on a busy machine, so require only one.
-	if handovers == 0 {
+	t.Logf("%d transfers", transfers)
+	// An individual transfer can time out on a busy machine, so require only one.
+	if transfers == 0 {
 		t.Error("no pod transferred leadership during shutdown")
 	}
-	equal(t, "number of worker events", len(c.waitEvents(1)), 1)
+	checkEqual(t, "number of worker events", len(c.waitEvents(1)), 1)
 
 	c.stop(first.pod, syscall.SIGTERM)
 	events := c.waitEvents(3)
@@ -105,9 +106,9 @@ func drainAndUpgrade(t *testing.T, c *cluster) {
 	}
 }
 
-// allAddressesChange kills all pods and verifies that their replacements find each other by name. A
+// changeAllAddresses kills all pods and verifies that their replacements find each other by name. A
 // pod without its peers must be live but not ready.
-func allAddressesChange(t *testing.T, c *cluster) {
+func changeAllAddresses(t *testing.T, c *cluster) {
 	c.reconcile()
 	c.createLease()
 	for _, name := range c.podNames() {
@@ -127,9 +128,9 @@ func allAddressesChange(t *testing.T, c *cluster) {
 	}
 }
 
-// newVolume verifies that a pod that loses its volume catches up and becomes a voter automatically.
-// The cluster uses all of the chart's Secrets.
-func newVolume(t *testing.T, c *cluster) {
+// replaceVolume verifies that a pod that loses its volume catches up and becomes a voter
+// automatically. The cluster uses all of the chart's Secrets.
+func replaceVolume(t *testing.T, c *cluster) {
 	c.manifests = render(t, "prod",
 		"--set=secrets.tls=tls,secrets.gossip=gossip,secrets.access=access,settings.replace_after=10s",
 		`--set-json=allow.http=[{"podSelector":{}}]`)
@@ -137,16 +138,16 @@ func newVolume(t *testing.T, c *cluster) {
 	c.flags = []string{"--credential-file=/etc/lockd/access/admin.credential"}
 	c.reconcile()
 	c.createLease()
-	lost := c.waitHealthy().Servers[0]
-	c.stop(lost.Name, syscall.SIGKILL)
-	delete(c.claims, "data-"+lost.Name)
+	lostMember := c.waitHealthy().Servers[0]
+	c.stop(lostMember.Name, syscall.SIGKILL)
+	delete(c.claims, "data-"+lostMember.Name)
 	c.reconcile()
-	c.waitHealthy(lost.ID)
+	c.waitHealthy(lostMember.ID)
 	c.evict(c.podNames()[1]) // the quorum now depends on the new member
-	c.checkLease(lost.Name)
+	c.checkLease(lostMember.Name)
 
 	c.flags = nil
-	if _, err := c.runLockd(lost.Name, "show kept"); !strings.Contains(fmt.Sprint(err), "anonymous") {
+	if _, err := c.runLockd(lostMember.Name, "show kept"); !strings.Contains(fmt.Sprint(err), "anonymous") {
 		t.Errorf("request without a credential: got %v, want an error for the anonymous identity", err)
 	}
 }

@@ -59,7 +59,7 @@ func (c *cluster) reconcile() {
 
 func (c *cluster) evict(name string) {
 	c.t.Helper()
-	equal(c.t, "exit code of "+name, c.stop(name, syscall.SIGTERM), 0)
+	checkEqual(c.t, "exit code of "+name, c.stop(name, syscall.SIGTERM), 0)
 }
 
 // rollOut scales the StatefulSet and then replaces the old pods in descending order. It ignores
@@ -114,10 +114,11 @@ func (c *cluster) waitHealthy(removedIDs ...string) (h peers.ClusterHealth) {
 	return h
 }
 
-// handovers returns the number of leadership transfers received by all pods other than except.
-func (c *cluster) handovers(except string) (sum int) {
+// countTransfers returns the total number of leadership transfers that the pods have received,
+// ignoring excludedPod.
+func (c *cluster) countTransfers(excludedPod string) (sum int) {
 	counter := regexp.MustCompile(`lockd_raft_elections_won_total\{lockd_cause="transfer"\} (\d+)`)
-	for _, name := range slices.DeleteFunc(c.podNames(), func(n string) bool { return n == except }) {
+	for _, name := range slices.DeleteFunc(c.podNames(), func(n string) bool { return n == excludedPod }) {
 		c.waitFor(func() error {
 			text, err := c.metrics(name)
 			match := counter.FindSubmatch(text)

@@ -28,32 +28,32 @@ type panel struct {
 	description        string
 }
 
-func ratePanel(title, counter string, by ...string) panel {
+func ratePanel(title, counter string, labels ...string) panel {
 	return panel{
 		title:  title,
-		query:  fmt.Sprintf("sum by (%s) (rate(%s))", strings.Join(by, ", "), counter+rateSelector),
+		query:  fmt.Sprintf("sum by (%s) (rate(%s))", strings.Join(labels, ", "), counter+rateSelector),
 		unit:   "cps",
-		legend: by,
+		legend: labels,
 	}
 }
 
-func p99Panel(title, histogram string, by ...string) panel {
-	buckets := ratePanel("", histogram+"_bucket", append([]string{"le"}, by...)...)
+func p99Panel(title, histogram string, labels ...string) panel {
+	buckets := ratePanel("", histogram+"_bucket", append([]string{"le"}, labels...)...)
 	return panel{
 		title:  title + ", 99th percentile",
 		query:  "histogram_quantile(0.99, " + buckets.query + ")",
 		unit:   "s",
-		legend: by,
+		legend: labels,
 	}
 }
 
-func gaugePanel(title, gauge string, by ...string) panel {
+func gaugePanel(title, gauge string, labels ...string) panel {
 	unit := map[string]string{"_bytes": "bytes", "_seconds": "s"}[gauge[strings.LastIndex(gauge, "_"):]]
 	return panel{
 		title:  title,
-		query:  fmt.Sprintf("max by (%s) (%s)", strings.Join(by, ", "), gauge+jobSelector),
+		query:  fmt.Sprintf("max by (%s) (%s)", strings.Join(labels, ", "), gauge+jobSelector),
 		unit:   unit,
-		legend: by,
+		legend: labels,
 	}
 }
 

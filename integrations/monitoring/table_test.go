@@ -26,15 +26,12 @@ func readTable(t *testing.T) (metrics metricTable) {
 	t.Helper()
 	row := regexp.MustCompile("(?m)^\\| `(\\w+)` \\| (counter|gauge|histogram) \\| (.+?) \\| (.+) \\|$")
 	for _, cells := range row.FindAllStringSubmatch(check.Read(t, docFile), -1) {
-		metrics = append(
-			metrics,
-			metric{
-				name:        cells[1],
-				kind:        cells[2],
-				labels:      identifier.FindAllString(cells[3], -1),
-				description: cells[4],
-			},
-		)
+		metrics = append(metrics, metric{
+			name:        cells[1],
+			kind:        cells[2],
+			labels:      identifierPattern.FindAllString(cells[3], -1),
+			description: cells[4],
+		})
 	}
 	return metrics
 }
@@ -53,27 +50,27 @@ func (metrics metricTable) seriesLabels(series string) ([]string, bool) {
 }
 
 var (
-	identifier = regexp.MustCompile(`\b[a-zA-Z_][\w:]*`)
-	literal    = regexp.MustCompile(`"[^"]*"|\[[^\]]*\]`)
-	labelList  = regexp.MustCompile(`\b(?:by|on|without|ignoring) ?\(([^)]*)\)|\{([^}]*)\}`)
-	operation  = regexp.MustCompile(`\w+ *\(|\b(and|or|unless|bool|offset)\b`)
+	identifierPattern = regexp.MustCompile(`\b[a-zA-Z_][\w:]*`)
+	literalPattern    = regexp.MustCompile(`"[^"]*"|\[[^\]]*\]`)
+	labelListPattern  = regexp.MustCompile(`\b(?:by|on|without|ignoring) ?\(([^)]*)\)|\{([^}]*)\}`)
+	operatorPattern   = regexp.MustCompile(`\w+ *\(|\b(and|or|unless|bool|offset)\b`)
 )
 
 // checkQuery returns an error if query uses an undocumented metric, or a label that none of its
 // metrics has. It does not check the syntax, which promtool validates.
 func (metrics metricTable) checkQuery(query string) error {
-	text := literal.ReplaceAllString(query, "")
+	text := literalPattern.ReplaceAllString(query, "")
 	validLabels := []string{"job", "instance"}
-	for _, name := range identifier.FindAllString(operation.ReplaceAllString(labelList.ReplaceAllString(text, " "),
-		" "), -1) {
+	metricNames := operatorPattern.ReplaceAllString(labelListPattern.ReplaceAllString(text, " "), " ")
+	for _, name := range identifierPattern.FindAllString(metricNames, -1) {
 		labels, ok := metrics.seriesLabels(name)
 		if !ok {
 			return fmt.Errorf("unknown metric %s: %s", name, query)
 		}
 		validLabels = append(validLabels, labels...)
 	}
-	for _, list := range labelList.FindAllStringSubmatch(text, -1) {
-		for _, label := range identifier.FindAllString(list[1]+list[2], -1) {
+	for _, list := range labelListPattern.FindAllStringSubmatch(text, -1) {
+		for _, label := range identifierPattern.FindAllString(list[1]+list[2], -1) {
 			if !slices.Contains(validLabels, label) {
 				return fmt.Errorf("unknown label %s: %s", label, query)
 			}

@@ -68,18 +68,17 @@ func (n *Node) Open(c Config, storage nodestore.Store) (err error) {
 func (n *Node) Start(ctx context.Context) (err error) {
 	id := n.Bootstrap.Identity
 	n.Bootstrap, err = bootstrap.Run(ctx, bootstrap.Options{
-		Participant: bootstrap.NewParticipant(n.storage, &id, nil,
-			nil),
-		State:      n.State,
-		Logger:     slog.New(slog.DiscardHandler),
-		Transport:  tcp.Options{Dial: n.config.Dial},
-		Listen:     n.config.Listen,
-		ListenRaft: n.config.ListenRaft,
-		Advertise:  n.config.advertiseAddr,
-		Client:     n.config.Name + ":7400",
-		Finder:     bootstrap.NewFinder(n.config.IdentityConfig, nil),
-		TokenFloor: n.config.TokenFloor,
-		OnWait:     func(error) {},
+		Participant: bootstrap.NewParticipant(n.storage, &id, nil, nil),
+		State:       n.State,
+		Logger:      slog.New(slog.DiscardHandler),
+		Transport:   tcp.Options{Dial: n.config.Dial},
+		Listen:      n.config.Listen,
+		ListenRaft:  n.config.ListenRaft,
+		Advertise:   n.config.advertiseAddr,
+		Client:      n.config.Name + ":7400",
+		Finder:      bootstrap.NewFinder(n.config.IdentityConfig, nil),
+		TokenFloor:  n.config.TokenFloor,
+		OnWait:      func(error) {},
 	})
 	if err != nil {
 		return err

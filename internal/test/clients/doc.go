@@ -52,7 +52,8 @@
 //	watch      name, prefix?, current?,       Responds only when it is canceled or fails.
 //	           after? (a revision)
 //
-// Lock requests contend with each other unless one re-enters the lock of an ancestor.
+// Lock requests from one driver compete with each other like requests from different clients. The
+// exception is a reentrant request for a lock that its parent, or an earlier ancestor, holds.
 //
 // The "previous" and "how" fields contain an end reason: unknown, released, closed, expired,
 // broken, "handed on" or forgotten.

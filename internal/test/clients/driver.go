@@ -25,11 +25,11 @@ const (
 // A driver is a subprocess that runs the client under test. Its methods must be called from the
 // test goroutine, and they fail the test on error.
 type driver struct {
-	s     *fixture
-	proxy *proxy
-	pid   int
-	stdin io.Writer
-	lines chan string // closed when standard output reaches EOF
+	fixture *fixture
+	proxy   *proxy
+	pid     int
+	stdin   io.Writer
+	lines   chan string // closed when standard output reaches EOF
 
 	lastID     int
 	unread     []Response
@@ -37,9 +37,9 @@ type driver struct {
 }
 
 // connect starts a driver and creates its client.
-func (s *fixture) connect(ttl time.Duration) *driver {
-	s.Helper()
-	d := s.startDriver()
+func (fx *fixture) connect(ttl time.Duration) *driver {
+	fx.Helper()
+	d := fx.startDriver()
 	d.call(d.connectRequest(ttl))
 	return d
 }
@@ -48,30 +48,30 @@ func (d *driver) connectRequest(ttl time.Duration) Request {
 	return Request{Op: "connect", Endpoints: d.proxy.endpoints, TTLMillis: ttl.Milliseconds(), Identity: identity}
 }
 
-func (s *fixture) startDriver() *driver {
-	s.Helper()
-	d := &driver{s: s, proxy: s.startProxy(), lines: make(chan string, maxBufferedLines)}
+func (fx *fixture) startDriver() *driver {
+	fx.Helper()
+	d := &driver{fixture: fx, proxy: fx.startProxy(), lines: make(chan string, maxBufferedLines)}
 	var stderr bytes.Buffer
-	cmd := exec.CommandContext(s.Context(), s.command[0], s.command[1:]...)
+	cmd := exec.CommandContext(fx.Context(), fx.command[0], fx.command[1:]...)
 	cmd.Stderr = &stderr
 	// Use a process group so that signals also reach a driver started by a wrapper script.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	stdin, err := cmd.StdinPipe()
-	s.must(err)
+	fx.must(err)
 	stdout, err := cmd.StdoutPipe()
-	s.must(err)
-	s.must(cmd.Start())
+	fx.must(err)
+	fx.must(cmd.Start())
 	d.pid, d.stdin = cmd.Process.Pid, stdin
 	go d.read(stdout)
-	s.Cleanup(func() {
+	fx.Cleanup(func() {
 		for line := range d.lines {
 			d.transcript = append(d.transcript, "← "+line)
 		}
 		err := cmd.Wait()
-		if s.Failed() {
+		if fx.Failed() {
 			last := d.transcript[max(0, len(d.transcript)-maxLoggedLines):]
-			s.Logf("driver %d (%v):\n%s\n%s", d.pid, err, strings.Join(last, "\n"), &stderr)
+			fx.Logf("driver %d (%v):\n%s\n%s", d.pid, err, strings.Join(last, "\n"), &stderr)
 		}
 	})
 	return d
@@ -85,20 +85,20 @@ func (d *driver) read(stdout io.Reader) {
 }
 
 func (d *driver) signal(signal syscall.Signal) {
-	d.s.Helper()
-	d.s.must(syscall.Kill(-d.pid, signal))
+	d.fixture.Helper()
+	d.fixture.must(syscall.Kill(-d.pid, signal))
 }
 
 // send sends a request and returns its ID without waiting for the response.
 func (d *driver) send(r Request) int {
-	d.s.Helper()
+	d.fixture.Helper()
 	d.lastID++
 	r.ID = d.lastID
 	line, err := json.Marshal(r)
-	d.s.must(err)
+	d.fixture.must(err)
 	d.transcript = append(d.transcript, "→ "+string(line))
 	_, err = d.stdin.Write(append(line, '\n'))
-	d.s.must(err)
+	d.fixture.must(err)
 	return r.ID
 }
 
@@ -109,7 +109,7 @@ func (d *driver) find(id int, event string) int {
 // next waits for the next event of the given type for request id. If event is empty, it waits for
 // the response.
 func (d *driver) next(id int, event string) Response {
-	d.s.Helper()
+	d.fixture.Helper()
 	timeout := time.After(stepTimeout)
 	for {
 		if i := d.find(id, event); i >= 0 {
@@ -120,63 +120,63 @@ func (d *driver) next(id int, event string) Response {
 		select {
 		case line, ok := <-d.lines:
 			if !ok {
-				d.s.Fatal("driver exited unexpectedly")
+				d.fixture.Fatal("driver exited unexpectedly")
 			}
 			d.transcript = append(d.transcript, "← "+line)
 			var resp Response
-			d.s.must(json.Unmarshal([]byte(line), &resp))
+			d.fixture.must(json.Unmarshal([]byte(line), &resp))
 			d.unread = append(d.unread, resp)
 		case <-timeout:
-			d.s.Fatalf("timed out after %v waiting for a line with id %d and event %q", stepTimeout, id, event)
+			d.fixture.Fatalf("timed out after %v waiting for a line with id %d and event %q", stepTimeout, id, event)
 		}
 	}
 }
 
 func (d *driver) wantSuccess(id int) Response {
-	d.s.Helper()
+	d.fixture.Helper()
 	resp := d.next(id, "")
 	if resp.Error != "" {
-		d.s.Fatalf("request %d failed: %s: %s", id, resp.Error, resp.Message)
+		d.fixture.Fatalf("request %d failed: %s: %s", id, resp.Error, resp.Message)
 	}
 	return resp
 }
 
 func (d *driver) wantError(id int, want string) {
-	d.s.Helper()
+	d.fixture.Helper()
 	if resp := d.next(id, ""); resp.Error != want {
-		d.s.Fatalf("request %d: got error %q (%s), want %q", id, resp.Error, resp.Message, want)
+		d.fixture.Fatalf("request %d: got error %q (%s), want %q", id, resp.Error, resp.Message, want)
 	}
 }
 
 func (d *driver) call(r Request) Response {
-	d.s.Helper()
+	d.fixture.Helper()
 	return d.wantSuccess(d.send(r))
 }
 
 func (d *driver) callWantError(r Request, want string) {
-	d.s.Helper()
+	d.fixture.Helper()
 	d.wantError(d.send(r), want)
 }
 
 // held reports whether the client considers the hold valid. It fails the test if an ended hold
 // still reports remaining validity.
 func (d *driver) held(hold Response) bool {
-	d.s.Helper()
-	resp := d.call(Request{Op: "held", Of: hold.ID})
+	d.fixture.Helper()
+	resp := d.call(Request{Op: "held", TargetID: hold.ID})
 	if !resp.Held && resp.Valid {
-		d.s.Fatalf("request %d: hold has ended but still reports remaining validity", hold.ID)
+		d.fixture.Fatalf("request %d: hold has ended but still reports remaining validity", hold.ID)
 	}
 	return resp.Held
 }
 
 func (d *driver) release(hold Response) {
-	d.s.Helper()
-	d.call(Request{Op: "release", Of: hold.ID})
+	d.fixture.Helper()
+	d.call(Request{Op: "release", TargetID: hold.ID})
 }
 
 func (d *driver) cancel(id int) {
-	d.s.Helper()
-	d.call(Request{Op: "cancel", Of: id})
+	d.fixture.Helper()
+	d.call(Request{Op: "cancel", TargetID: id})
 	d.wantError(id, "cancelled")
 }
 

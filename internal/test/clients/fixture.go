@@ -30,85 +30,87 @@ type fixture struct {
 	*testing.T
 	command []string
 	cluster *testcluster.Cluster
-	// rival is a Go client that bypasses the proxy. It competes for locks and reads cluster state.
-	rival *client.Client
+	// otherClient is a Go client that bypasses the proxy. It competes for locks and reads cluster
+	// state.
+	otherClient *client.Client
 }
 
-func (s *fixture) startCluster(nodes int, accessFile string) {
-	s.cluster = testcluster.Start(s.T, nodes, func(_ int, c *lockd.Config) {
+func (fx *fixture) startCluster(nodes int, accessFile string) {
+	fx.cluster = testcluster.Start(fx.T, nodes, func(_ int, c *lockd.Config) {
 		c.Memory, c.DataDir, c.Disk, c.AccessFile = true, "", &lockd.MemoryDisk{}, accessFile
 	})
-	rival, err := client.New(client.Config{Endpoints: s.cluster.Endpoints(), TTL: longTTL, Identity: "rival"})
-	s.must(err)
-	s.rival = rival
+	config := client.Config{Endpoints: fx.cluster.Endpoints(), TTL: longTTL, Identity: "other client"}
+	otherClient, err := client.New(config)
+	fx.must(err)
+	fx.otherClient = otherClient
 	// The cluster stops next, so an unconfirmed close does not matter.
-	s.Cleanup(func() { _ = rival.Close(s.Context()) })
+	fx.Cleanup(func() { _ = otherClient.Close(fx.Context()) })
 }
 
-// stepContext returns the context for one call by the rival client.
-func (s *fixture) stepContext() context.Context {
-	ctx, cancel := context.WithTimeout(s.Context(), stepTimeout)
-	s.Cleanup(cancel)
+// stepContext returns the context for one call by otherClient.
+func (fx *fixture) stepContext() context.Context {
+	ctx, cancel := context.WithTimeout(fx.Context(), stepTimeout)
+	fx.Cleanup(cancel)
 	return ctx
 }
 
-func (s *fixture) must(err error) {
-	s.Helper()
+func (fx *fixture) must(err error) {
+	fx.Helper()
 	if err != nil {
-		s.Fatal(err)
+		fx.Fatal(err)
 	}
 }
 
-func equal[T comparable](s *fixture, desc string, got, want T) {
-	s.Helper()
+func checkEqual[T comparable](fx *fixture, desc string, got, want T) {
+	fx.Helper()
 	if got != want {
-		s.Fatalf("%s: got %+v, want %+v", desc, got, want)
+		fx.Fatalf("%s: got %+v, want %+v", desc, got, want)
 	}
 }
 
-func (s *fixture) await(desc string, done func() bool) {
-	s.Helper()
+func (fx *fixture) await(desc string, done func() bool) {
+	fx.Helper()
 	for deadline := time.Now().Add(stepTimeout); !done(); time.Sleep(pollInterval) {
 		if time.Now().After(deadline) {
-			s.Fatalf("timed out after %v waiting for %s", stepTimeout, desc)
+			fx.Fatalf("timed out after %v waiting for %s", stepTimeout, desc)
 		}
 	}
 }
 
 // awaitLock waits until a lock has the given numbers of holders and waiters.
-func (s *fixture) awaitLock(name string, holders, waiters int) {
-	s.Helper()
-	s.await(fmt.Sprintf("%d holders and %d waiters of %q", holders, waiters, name), func() bool {
-		info := s.info(name)
+func (fx *fixture) awaitLock(name string, holders, waiters int) {
+	fx.Helper()
+	fx.await(fmt.Sprintf("%d holders and %d waiters of %q", holders, waiters, name), func() bool {
+		info := fx.info(name)
 		return len(info.Holders) == holders && info.Waiting == waiters
 	})
 }
 
-func (s *fixture) info(name string) client.LockInfo {
-	s.Helper()
-	info, err := s.rival.Get(s.stepContext(), name)
+func (fx *fixture) info(name string) client.LockInfo {
+	fx.Helper()
+	info, err := fx.otherClient.Get(fx.stepContext(), name)
 	if !errors.Is(err, client.ErrNotFound) {
-		s.must(err)
+		fx.must(err)
 	}
 	return info
 }
 
 // holder returns the only holder of a lock.
-func (s *fixture) holder(name string) client.Holder {
-	s.Helper()
-	holders := s.info(name).Holders
-	equal(s, "holders of "+name, len(holders), 1)
+func (fx *fixture) holder(name string) client.Holder {
+	fx.Helper()
+	holders := fx.info(name).Holders
+	checkEqual(fx, "holders of "+name, len(holders), 1)
 	return holders[0]
 }
 
-func (s *fixture) rivalLock(name string, opts ...client.Option) *client.Lock {
-	s.Helper()
-	l, err := s.rival.Lock(s.stepContext(), name, opts...)
-	s.must(err)
+func (fx *fixture) lockAsOther(name string, opts ...client.Option) *client.Lock {
+	fx.Helper()
+	l, err := fx.otherClient.Lock(fx.stepContext(), name, opts...)
+	fx.must(err)
 	return l
 }
 
-func (s *fixture) rivalUnlock(l *client.Lock) {
-	s.Helper()
-	s.must(l.Unlock(s.stepContext()))
+func (fx *fixture) unlockAsOther(l *client.Lock) {
+	fx.Helper()
+	fx.must(l.Unlock(fx.stepContext()))
 }

@@ -63,7 +63,7 @@ func (d *goDriver) run() {
 			)
 			write(r, clients.Response{}, err)
 		case "cancel":
-			cancels[r.Of]()
+			cancels[r.TargetID]()
 			write(r, clients.Response{}, nil)
 		default:
 			ctx, cancel := context.WithCancel(d.parentContext(r))
@@ -180,7 +180,7 @@ func (d *goDriver) withLock(ctx context.Context, r clients.Request) error {
 }
 
 func (d *goDriver) handleHoldOp(ctx context.Context, r clients.Request) (zero clients.Response, _ error) {
-	hold, _ := d.holds.Load(r.Of)
+	hold, _ := d.holds.Load(r.TargetID)
 	switch l := hold.(type) {
 	case chan struct{}:
 		close(l)
@@ -248,13 +248,13 @@ func (d *goDriver) watch(ctx context.Context, r clients.Request) error {
 			return err
 		}
 		write(r, clients.Response{
-			Event:    "change",
-			Kind:     e.Kind.String(),
-			Name:     e.Name,
-			Token:    e.Token,
-			How:      e.How.String(),
-			Value:    string(e.Value),
-			Revision: e.Revision.String(),
+			Event:     "change",
+			Kind:      e.Kind.String(),
+			Name:      e.Name,
+			Token:     e.Token,
+			EndReason: e.How.String(),
+			Value:     string(e.Value),
+			Revision:  e.Revision.String(),
 		}, nil)
 	}
 	return nil

@@ -10,44 +10,44 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-func leaseOutlivesClient(s *fixture) {
-	first := s.connect(longTTL)
-	blocker := s.rivalLock("a")
+func leaseOutlivesClient(fx *fixture) {
+	first := fx.connect(longTTL)
+	blocker := fx.lockAsOther("a")
 	first.callWantError(nonBlocking(lease("a", longTTL)), "not-acquired")
 	waiter := first.send(lease("a", longTTL))
-	s.awaitLock("a", 1, 1)
-	s.rivalUnlock(blocker)
-	granted := first.wantSuccess(waiter)
-	equal(s, "held", first.held(granted), true)
+	fx.awaitLock("a", 1, 1)
+	fx.unlockAsOther(blocker)
+	grant := first.wantSuccess(waiter)
+	checkEqual(fx, "held", first.held(grant), true)
 	first.call(Request{Op: "close"})
-	equal(s, "reference", granted.Ref,
-		client.LeaseRef{Name: "a", ID: s.holder("a").Lease, Token: granted.Token}.String())
+	checkEqual(fx, "reference", grant.Ref,
+		client.LeaseRef{Name: "a", ID: fx.holder("a").Lease, Token: grant.Token}.String())
 
-	d := s.connect(longTTL)
-	adopt := Request{Op: "adopt", Ref: granted.Ref}
-	adopted, outdated := d.call(adopt), d.call(adopt)
-	d.call(Request{Op: "renew", Of: adopted.ID, TTLMillis: time.Hour.Milliseconds()})
-	equal(s, "renewal extended the deadline", s.holder("a").Left > longTTL, true)
-	taken := d.call(Request{Op: "take", Of: adopted.ID, TTLMillis: longTTL.Milliseconds()})
-	equal(s, "token after the takeover", taken.Token, s.holder("a").Token)
-	equal(s, "the old lease is held", d.held(adopted), false)
-	d.callWantError(Request{Op: "renew", Of: outdated.ID, TTLMillis: longTTL.Milliseconds()}, "not-held")
-	d.release(taken)
-	equal(s, "holders after the release", s.info("a").Held, 0)
+	d := fx.connect(longTTL)
+	adopt := Request{Op: "adopt", Ref: grant.Ref}
+	adoptedLease, staleLease := d.call(adopt), d.call(adopt)
+	d.call(Request{Op: "renew", TargetID: adoptedLease.ID, TTLMillis: time.Hour.Milliseconds()})
+	checkEqual(fx, "renewal extended the deadline", fx.holder("a").Left > longTTL, true)
+	takenLease := d.call(Request{Op: "take", TargetID: adoptedLease.ID, TTLMillis: longTTL.Milliseconds()})
+	checkEqual(fx, "token after the takeover", takenLease.Token, fx.holder("a").Token)
+	checkEqual(fx, "the old lease is held", d.held(adoptedLease), false)
+	d.callWantError(Request{Op: "renew", TargetID: staleLease.ID, TTLMillis: longTTL.Milliseconds()}, "not-held")
+	d.release(takenLease)
+	checkEqual(fx, "holders after the release", fx.info("a").Held, 0)
 }
 
-func leaseExpires(s *fixture) {
-	d := s.connect(longTTL)
-	granted := d.call(lease("a", shortTTL))
+func leaseExpires(fx *fixture) {
+	d := fx.connect(longTTL)
+	grant := d.call(lease("a", shortTTL))
 	d.proxy.setFilter(dropAll)
-	s.rivalLock("a")
-	equal(s, "held after another client acquired the lock", d.held(granted), false)
+	fx.lockAsOther("a")
+	checkEqual(fx, "held after another client acquired the lock", d.held(grant), false)
 }
 
 // sendBlocked sends a takeover or release, which the proxy drops along with its retries. It returns
 // once the proxy has received the request.
 func (d *driver) sendBlocked(r Request) int {
-	d.s.Helper()
+	d.fixture.Helper()
 	var sent atomic.Bool
 	d.proxy.setFilter(func(_ *proxyConn, m wire.Message) wire.Message {
 		if m.Type() != wire.TypeTakeLease && m.Type() != wire.TypeReleaseLease {
@@ -57,24 +57,24 @@ func (d *driver) sendBlocked(r Request) int {
 		return nil
 	})
 	id := d.send(r)
-	d.s.await("the request to "+r.Op, sent.Load)
+	d.fixture.await("the request to "+r.Op, sent.Load)
 	return id
 }
 
 // leaseEndsBeforeRequest checks that a lease ends locally before its takeover or release is sent.
 // Without a response, the client cannot determine whether the request took effect.
-func leaseEndsBeforeRequest(s *fixture) {
-	d := s.connect(longTTL)
+func leaseEndsBeforeRequest(fx *fixture) {
+	d := fx.connect(longTTL)
 	for _, op := range []string{"take", "release"} {
 		for _, method := range []string{"directly", "by reference"} {
 			name := op + " " + method
-			granted := d.call(lease(name, longTTL))
-			target := granted
+			grant := d.call(lease(name, longTTL))
+			target := grant
 			if method == "by reference" {
-				target = d.call(Request{Op: "adopt", Ref: granted.Ref})
+				target = d.call(Request{Op: "adopt", Ref: grant.Ref})
 			}
-			pending := d.sendBlocked(Request{Op: op, Of: target.ID, TTLMillis: longTTL.Milliseconds()})
-			equal(s, name+": held", d.held(granted), false)
+			pending := d.sendBlocked(Request{Op: op, TargetID: target.ID, TTLMillis: longTTL.Milliseconds()})
+			checkEqual(fx, name+": held", d.held(grant), false)
 			d.proxy.reset(passAll)
 			d.wantSuccess(pending)
 		}
@@ -83,15 +83,15 @@ func leaseEndsBeforeRequest(s *fixture) {
 
 // renewalDuringLeaseEnd renews a lease by reference while its takeover or release is in flight. The
 // node accepts the renewal, but the pending request can end the lease at any moment.
-func renewalDuringLeaseEnd(s *fixture) {
-	d := s.connect(longTTL)
+func renewalDuringLeaseEnd(fx *fixture) {
+	d := fx.connect(longTTL)
 	for _, op := range []string{"take", "release"} {
-		granted := d.call(lease(op, longTTL))
-		pending := d.sendBlocked(Request{Op: op, Of: granted.ID, TTLMillis: longTTL.Milliseconds()})
-		adopted := d.call(Request{Op: "adopt", Ref: granted.Ref})
-		renewal := d.send(Request{Op: "renew", Of: adopted.ID, TTLMillis: longTTL.Milliseconds()})
+		grant := d.call(lease(op, longTTL))
+		pending := d.sendBlocked(Request{Op: op, TargetID: grant.ID, TTLMillis: longTTL.Milliseconds()})
+		adoptedLease := d.call(Request{Op: "adopt", Ref: grant.Ref})
+		renewal := d.send(Request{Op: "renew", TargetID: adoptedLease.ID, TTLMillis: longTTL.Milliseconds()})
 		if d.next(renewal, "").Error == "" {
-			equal(s, op+": the renewed lease is held", d.held(adopted), false)
+			checkEqual(fx, op+": the renewed lease is held", d.held(adoptedLease), false)
 		}
 		d.proxy.reset(passAll)
 		d.wantSuccess(pending)

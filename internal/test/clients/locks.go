@@ -8,89 +8,89 @@ import (
 	client "github.com/lockd/lockd/client/go"
 )
 
-func exclusive(s *fixture) {
+func exclusive(fx *fixture) {
 	const name, value = "jobs/größe 🔒", "\"два\"\nlines"
-	d := s.connect(longTTL)
+	d := fx.connect(longTTL)
 	first := d.call(Request{Op: "lock", Names: []string{name}, Value: value})
-	holder := s.holder(name)
-	equal(s, "token", first.Token, holder.Token)
-	equal(s, "floor", first.Floor, holder.Token)
-	equal(s, "identity", holder.Identity, identity)
-	equal(s, "value", string(holder.Value), value)
-	equal(s, "held", d.held(first), true)
-	equal(s, "valid", d.call(Request{Op: "held", Of: first.ID}).Valid, true)
+	holder := fx.holder(name)
+	checkEqual(fx, "token", first.Token, holder.Token)
+	checkEqual(fx, "floor", first.Floor, holder.Token)
+	checkEqual(fx, "identity", holder.Identity, identity)
+	checkEqual(fx, "value", string(holder.Value), value)
+	checkEqual(fx, "held", d.held(first), true)
+	checkEqual(fx, "valid", d.call(Request{Op: "held", TargetID: first.ID}).Valid, true)
 	check := Request{Op: "check", Name: name, Token: first.Token}
-	equal(s, "validity of the holder's token", d.call(check).Validity, "valid")
+	checkEqual(fx, "validity of the holder's token", d.call(check).Validity, "valid")
 
 	d.callWantError(nonBlocking(lock(name)), "not-acquired")
 	d.callWantError(Request{Op: "lock", Names: []string{name}, WaitMillis: new(100)}, "not-acquired")
 	d.callWantError(lock("control\x01character"), "invalid")
-	s.awaitLock(name, 1, 0)
+	fx.awaitLock(name, 1, 0)
 
 	lowPriority := d.send(lock(name))
-	s.awaitLock(name, 1, 1)
+	fx.awaitLock(name, 1, 1)
 	highPriority := d.send(Request{Op: "lock", Names: []string{name}, Priority: 1})
-	s.awaitLock(name, 1, 2)
+	fx.awaitLock(name, 1, 2)
 	d.release(first)
-	equal(s, "held after the release", d.held(first), false)
+	checkEqual(fx, "held after the release", d.held(first), false)
 	second := d.wantSuccess(highPriority)
-	equal(s, "previous", second.Previous, "released")
-	equal(s, "validity of a previous holder's token", d.call(check).Validity, "stale")
+	checkEqual(fx, "previous", second.Previous, "released")
+	checkEqual(fx, "validity of a previous holder's token", d.call(check).Validity, "stale")
 	d.release(second)
 	d.release(d.wantSuccess(lowPriority))
-	equal(s, "validity after the last release", d.call(check).Validity, "free")
+	checkEqual(fx, "validity after the last release", d.call(check).Validity, "free")
 }
 
-func shared(s *fixture) {
-	d := s.connect(longTTL)
+func shared(fx *fixture) {
+	d := fx.connect(longTTL)
 	read := Request{Op: "lock", Names: []string{"a"}, Shared: true}
 	first, second := d.call(read), d.call(nonBlocking(read))
-	equal(s, "floor", second.Floor, s.info("a").Floor)
+	checkEqual(fx, "floor", second.Floor, fx.info("a").Floor)
 	writer := d.send(lock("a"))
-	s.awaitLock("a", 2, 1)
+	fx.awaitLock("a", 2, 1)
 	d.callWantError(nonBlocking(read), "not-acquired")
 	d.release(first)
-	equal(s, "second reader holds the lock", d.held(second), true)
-	equal(s, "mode", s.holder("a").Mode, client.ModeShared)
+	checkEqual(fx, "second reader holds the lock", d.held(second), true)
+	checkEqual(fx, "mode", fx.holder("a").Mode, client.ModeShared)
 	d.release(second)
-	equal(s, "the writer's token", d.wantSuccess(writer).Token, s.holder("a").Token)
+	checkEqual(fx, "the writer's token", d.wantSuccess(writer).Token, fx.holder("a").Token)
 }
 
-func slots(s *fixture) {
-	d := s.connect(longTTL)
-	one := Request{Op: "lock", Names: []string{"a"}, Slots: 3}
-	two := d.call(Request{Op: "lock", Names: []string{"a"}, Slots: 3, Count: 2})
-	equal(s, "first slot", two.Slot, 0)
-	equal(s, "last slot", d.call(one).Slot, 2)
-	d.callWantError(nonBlocking(one), "not-acquired")
+func slots(fx *fixture) {
+	d := fx.connect(longTTL)
+	oneSlot := Request{Op: "lock", Names: []string{"a"}, Slots: 3}
+	twoSlotHold := d.call(Request{Op: "lock", Names: []string{"a"}, Slots: 3, Count: 2})
+	checkEqual(fx, "first slot", twoSlotHold.Slot, 0)
+	checkEqual(fx, "last slot", d.call(oneSlot).Slot, 2)
+	d.callWantError(nonBlocking(oneSlot), "not-acquired")
 	d.callWantError(lock("a"), "wrong-kind")
-	waiter := d.send(one)
-	s.awaitLock("a", 2, 1)
-	d.release(two)
-	equal(s, "freed slot", d.wantSuccess(waiter).Slot, 0)
+	waiter := d.send(oneSlot)
+	fx.awaitLock("a", 2, 1)
+	d.release(twoSlotHold)
+	checkEqual(fx, "freed slot", d.wantSuccess(waiter).Slot, 0)
 }
 
-func multipleNames(s *fixture) {
-	d := s.connect(longTTL)
+func multipleNames(fx *fixture) {
+	d := fx.connect(longTTL)
 	d.callWantError(lock("a", "a"), "invalid")
-	blocker := s.rivalLock("b")
+	blocker := fx.lockAsOther("b")
 	d.callWantError(nonBlocking(lock("a", "b")), "not-acquired")
 	waiter := d.send(lock("a", "b"))
-	s.awaitLock("b", 1, 1)
-	equal(s, "holders of a during the wait", s.info("a").Held, 0)
-	s.rivalUnlock(blocker)
-	both := d.wantSuccess(waiter)
-	equal(s, "token of a", s.holder("a").Token, both.Token)
-	equal(s, "token of b", s.holder("b").Token, both.Token)
-	d.release(both)
-	equal(s, "holders after the release", s.info("a").Held+s.info("b").Held, 0)
+	fx.awaitLock("b", 1, 1)
+	checkEqual(fx, "holders of a during the wait", fx.info("a").Held, 0)
+	fx.unlockAsOther(blocker)
+	multiHold := d.wantSuccess(waiter)
+	checkEqual(fx, "token of a", fx.holder("a").Token, multiHold.Token)
+	checkEqual(fx, "token of b", fx.holder("b").Token, multiHold.Token)
+	d.release(multiHold)
+	checkEqual(fx, "holders after the release", fx.info("a").Held+fx.info("b").Held, 0)
 }
 
 // manyLocks sends more commands than fit in the session's request window while one request stays
 // queued. It closes the connection partway through each batch.
-func manyLocks(s *fixture) {
+func manyLocks(fx *fixture) {
 	const rounds, batch = 3, 180
-	d := s.connect(longTTL)
+	d := fx.connect(longTTL)
 	first := d.call(lock("a"))
 	waiter := d.send(lock("a"))
 	for range rounds {
@@ -99,7 +99,7 @@ func manyLocks(s *fixture) {
 			ids[i] = d.send(nonBlocking(lock(strconv.Itoa(i))))
 		}
 		for i, id := range ids {
-			ids[i] = d.send(Request{Op: "release", Of: d.wantSuccess(id).ID})
+			ids[i] = d.send(Request{Op: "release", TargetID: d.wantSuccess(id).ID})
 			if i == batch/2 {
 				d.proxy.reset(passAll)
 			}
@@ -110,72 +110,72 @@ func manyLocks(s *fixture) {
 	}
 	d.release(first)
 	d.release(d.wantSuccess(waiter))
-	for info, err := range s.rival.List(s.stepContext(), "") {
-		s.must(err)
-		equal(s, "holders of "+info.Name, info.Held, 0)
+	for info, err := range fx.otherClient.List(fx.stepContext(), "") {
+		fx.must(err)
+		checkEqual(fx, "holders of "+info.Name, info.Held, 0)
 	}
 }
 
-func cancelledWaits(s *fixture) {
-	d := s.connect(longTTL)
-	kept := d.call(lock("a"))
+func cancelledWaits(fx *fixture) {
+	d := fx.connect(longTTL)
+	unrelatedHold := d.call(lock("a"))
 	campaign := Request{Op: "campaign", Name: "a", Value: "v"}
 	for _, r := range []Request{lock("a"), lock("b", "a"), lease("a", longTTL), campaign} {
 		waiter := d.send(r)
-		s.awaitLock("a", 1, 1)
+		fx.awaitLock("a", 1, 1)
 		d.cancel(waiter)
-		s.awaitLock("a", 1, 0)
+		fx.awaitLock("a", 1, 0)
 	}
-	equal(s, "the session's lock is held", d.held(kept), true)
+	checkEqual(fx, "the session's lock is held", d.held(unrelatedHold), true)
 }
 
 // cancelledGrants cancels requests that were granted while the client was disconnected. The client
 // must release those grants.
-func cancelledGrants(s *fixture) {
-	d := s.connect(longTTL)
-	kept := d.call(lock("kept"))
+func cancelledGrants(fx *fixture) {
+	d := fx.connect(longTTL)
+	unrelatedHold := d.call(lock("unrelated"))
 	for _, r := range []Request{lock("a"), lease("a", longTTL)} {
-		blocker := s.rivalLock("a")
+		blocker := fx.lockAsOther("a")
 		waiter := d.send(r)
-		s.awaitLock("a", 1, 1)
+		fx.awaitLock("a", 1, 1)
 		d.proxy.setFilter(dropAll)
-		s.rivalUnlock(blocker)
-		s.awaitLock("a", 1, 0)
+		fx.unlockAsOther(blocker)
+		fx.awaitLock("a", 1, 0)
 		d.cancel(waiter)
 		d.proxy.reset(passAll)
-		s.awaitLock("a", 0, 0)
+		fx.awaitLock("a", 0, 0)
 	}
-	equal(s, "the session's other lock is held", d.held(kept), true)
+	checkEqual(fx, "the session's other lock is held", d.held(unrelatedHold), true)
 }
 
-func election(s *fixture) {
-	d := s.connect(longTTL)
+func election(fx *fixture) {
+	d := fx.connect(longTTL)
 	getLeader := Request{Op: "leader", Name: "a"}
-	equal(s, "token without a leader", d.call(getLeader).Token, 0)
+	checkEqual(fx, "token without a leader", d.call(getLeader).Token, 0)
 	observer := d.send(Request{Op: "observe", Name: "a"})
-	equal(s, "observed token without a leader", d.next(observer, "leader").Token, 0)
+	checkEqual(fx, "observed token without a leader", d.next(observer, "leader").Token, 0)
 	wantLeader := func(want Response) {
-		s.Helper()
-		seen := d.next(observer, "leader")
-		if seen.Token == 0 { // a vacancy between two leaders
-			seen = d.next(observer, "leader")
+		fx.Helper()
+		observed := d.next(observer, "leader")
+		if observed.Token == 0 { // there was briefly no leader
+			observed = d.next(observer, "leader")
 		}
-		for _, got := range []Response{seen, d.call(getLeader)} {
-			equal(s, "leader", Response{Token: got.Token, Value: got.Value, Identity: got.Identity}, want)
+		for _, got := range []Response{observed, d.call(getLeader)} {
+			checkEqual(fx, "leader", Response{Token: got.Token, Value: got.Value, Identity: got.Identity}, want)
 		}
 	}
 
-	first := s.rivalLock("a", client.Value([]byte("one")))
-	wantLeader(Response{Token: first.Token(), Value: "one", Identity: "rival"})
+	first := fx.lockAsOther("a", client.Value([]byte("one")))
+	wantLeader(Response{Token: first.Token(), Value: "one", Identity: "other client"})
 	candidate := d.send(Request{Op: "campaign", Name: "a", Value: "two"})
-	s.awaitLock("a", 1, 1)
-	s.rivalUnlock(first)
+	fx.awaitLock("a", 1, 1)
+	fx.unlockAsOther(first)
 	second := d.wantSuccess(candidate)
 	wantLeader(Response{Token: second.Token, Value: "two", Identity: identity})
 	d.proxy.reset(passAll)
-	d.call(Request{Op: "set_value", Of: second.ID, Value: "three"})
+	d.call(Request{Op: "set_value", TargetID: second.ID, Value: "three"})
 	wantLeader(Response{Token: second.Token, Value: "three", Identity: identity})
 	d.release(second)
-	equal(s, "observed token after the leader resigned", d.next(observer, "leader").Token, 0)
+	checkEqual(fx, "observed token after the leader resigned", d.next(observer, "leader").Token, 0)
 	d.cancel(observer)
 }

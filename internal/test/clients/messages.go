@@ -4,7 +4,7 @@ package clients
 type Request struct {
 	ID         int      `json:"id"`
 	Op         string   `json:"op"`
-	Of         int      `json:"of,omitempty"`
+	TargetID   int      `json:"of,omitempty"`
 	Endpoints  []string `json:"endpoints,omitempty"`
 	TTLMillis  int64    `json:"ttl_ms,omitempty"`
 	Identity   string   `json:"identity,omitempty"`
@@ -29,22 +29,22 @@ type Request struct {
 // Response is a line of output from a driver. It is an event if Event is set, and otherwise the
 // result of a request.
 type Response struct {
-	ID       int    `json:"id"`
-	Event    string `json:"event,omitempty"`
-	Error    string `json:"error,omitempty"`
-	Message  string `json:"message,omitempty"`
-	Token    uint64 `json:"token,omitempty"`
-	Floor    uint64 `json:"floor,omitempty"`
-	Previous string `json:"previous,omitempty"`
-	Slot     int    `json:"slot,omitempty"`
-	Ref      string `json:"ref,omitempty"`
-	Held     bool   `json:"held,omitempty"`
-	Valid    bool   `json:"valid,omitempty"`
-	Validity string `json:"validity,omitempty"`
-	Value    string `json:"value,omitempty"`
-	Identity string `json:"identity,omitempty"`
-	Kind     string `json:"kind,omitempty"`
-	Name     string `json:"name,omitempty"`
-	How      string `json:"how,omitempty"`
-	Revision string `json:"revision,omitempty"`
+	ID        int    `json:"id"`
+	Event     string `json:"event,omitempty"`
+	Error     string `json:"error,omitempty"`
+	Message   string `json:"message,omitempty"`
+	Token     uint64 `json:"token,omitempty"`
+	Floor     uint64 `json:"floor,omitempty"`
+	Previous  string `json:"previous,omitempty"`
+	Slot      int    `json:"slot,omitempty"`
+	Ref       string `json:"ref,omitempty"`
+	Held      bool   `json:"held,omitempty"`
+	Valid     bool   `json:"valid,omitempty"`
+	Validity  string `json:"validity,omitempty"`
+	Value     string `json:"value,omitempty"`
+	Identity  string `json:"identity,omitempty"`
+	Kind      string `json:"kind,omitempty"`
+	Name      string `json:"name,omitempty"`
+	EndReason string `json:"how,omitempty"`
+	Revision  string `json:"revision,omitempty"`
 }

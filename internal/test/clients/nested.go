@@ -14,44 +14,44 @@ func reenter(parent Response, name string) Request {
 }
 
 // siblingsExcludeEachOther requests the same lock twice under a parent that does not hold it.
-func siblingsExcludeEachOther(s *fixture) {
-	d := s.connect(longTTL)
+func siblingsExcludeEachOther(fx *fixture) {
+	d := fx.connect(longTTL)
 	parent := d.call(lock("job"))
 	for _, r := range []Request{reenter(parent, "row"), withParent(parent, lock("row"))} {
 		first := d.call(r)
 		d.callWantError(nonBlocking(r), "not-acquired")
 		waiter := d.send(r)
-		s.awaitLock("row", 1, 1)
+		fx.awaitLock("row", 1, 1)
 		d.release(first)
 		second := d.wantSuccess(waiter)
-		equal(s, "the second sibling has a newer token", second.Token > first.Token, true)
+		checkEqual(fx, "the second sibling has a newer token", second.Token > first.Token, true)
 		d.release(second)
 	}
 }
 
-func reentersAncestors(s *fixture) {
-	d := s.connect(longTTL)
+func reentersAncestors(fx *fixture) {
+	d := fx.connect(longTTL)
 	outer := d.call(lock("a"))
 	middle := d.call(withParent(outer, lock("b")))
 	inner := d.call(reenter(middle, "a"))
-	equal(s, "token of the grandparent's lock", inner.Token, outer.Token)
+	checkEqual(fx, "token of the grandparent's lock", inner.Token, outer.Token)
 	innermost := d.call(reenter(inner, "b"))
-	equal(s, "token of the intermediate lock", innermost.Token, middle.Token)
+	checkEqual(fx, "token of the intermediate lock", innermost.Token, middle.Token)
 	d.release(innermost)
 	d.release(inner)
-	equal(s, "token after the inner release", s.holder("a").Token, outer.Token)
+	checkEqual(fx, "token after the inner release", fx.holder("a").Token, outer.Token)
 
 	d.callWantError(withParent(middle, lock("a")), "already-held")
 	d.callWantError(withParent(middle, lock("c", "a")), "already-held")
 	d.callWantError(withParent(middle, lease("a", longTTL)), "already-held")
-	both := d.call(lock("x", "y"))
-	d.callWantError(withParent(both, lock("y")), "already-held")
+	multiHold := d.call(lock("x", "y"))
+	d.callWantError(withParent(multiHold, lock("y")), "already-held")
 }
 
 // endedAncestorIsNotReentered checks that requests contend as siblings once the ancestor's hold has
 // ended.
-func endedAncestorIsNotReentered(s *fixture) {
-	d := s.connect(longTTL)
+func endedAncestorIsNotReentered(fx *fixture) {
+	d := fx.connect(longTTL)
 	released := d.call(lock("released"))
 	child := d.call(withParent(released, lock("child")))
 	d.release(released)
@@ -61,9 +61,9 @@ func endedAncestorIsNotReentered(s *fixture) {
 	// The revocation is still in flight, so the client considers the ancestor held.
 	broken := d.call(lock("broken"))
 	d.proxy.setFilter(dropRevocations)
-	s.must(s.rival.Break(s.stepContext(), "broken", broken.Token, client.BreakOptions{Now: true}))
+	fx.must(fx.otherClient.Break(fx.stepContext(), "broken", broken.Token, client.BreakOptions{Now: true}))
 	first := d.call(reenter(broken, "broken"))
 	d.callWantError(nonBlocking(reenter(broken, "broken")), "not-acquired")
 	d.release(first)
-	equal(s, "holders after the release", s.info("broken").Held, 0)
+	checkEqual(fx, "holders after the release", fx.info("broken").Held, 0)
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// oldNode is a filter that simulates release 0.1.0, which ignores the optional fields of an Acquire
-// and omits the optional fields of an outcome.
-func oldNode(_ *proxyConn, m wire.Message) wire.Message {
+// simulateOldNode is a filter that simulates release 0.1.0, which ignores the optional fields of an
+// Acquire and omits the optional fields of an outcome.
+func simulateOldNode(_ *proxyConn, m wire.Message) wire.Message {
 	switch m := m.(type) {
 	case *wire.Acquire:
 		m.Priority, m.Count, m.Parent = 0, 0, 0
@@ -47,10 +47,10 @@ func withShortOutcome(m wire.Message, outcome *wire.Outcome) wire.Message {
 
 // ignoredOptions checks that a request fails without leaving a hold or waiter if the node ignores
 // one of its options. It covers both granted and queued requests.
-func ignoredOptions(s *fixture) {
-	d := s.connect(longTTL)
-	kept := d.call(lock("kept"))
-	d.proxy.setFilter(oldNode)
+func ignoredOptions(fx *fixture) {
+	d := fx.connect(longTTL)
+	unrelatedHold := d.call(lock("unrelated"))
+	d.proxy.setFilter(simulateOldNode)
 	ttl := longTTL.Milliseconds()
 	for _, r := range []Request{
 		{Op: "lock", Names: []string{"a"}, Slots: 2, Count: 2},
@@ -60,15 +60,15 @@ func ignoredOptions(s *fixture) {
 	} {
 		for _, granted := range []Request{r, nonBlocking(r)} {
 			d.callWantError(granted, "unsupported")
-			s.awaitLock("a", 0, 0)
+			fx.awaitLock("a", 0, 0)
 		}
-		blocker := s.rivalLock("a", client.Slots(2), client.SlotCount(2))
+		blocker := fx.lockAsOther("a", client.Slots(2), client.SlotCount(2))
 		d.callWantError(r, "unsupported")
-		s.awaitLock("a", 1, 0)
-		s.rivalUnlock(blocker)
+		fx.awaitLock("a", 1, 0)
+		fx.unlockAsOther(blocker)
 	}
 	// These requests have the same effect without their optional fields.
 	d.call(Request{Op: "lock", Names: []string{"a"}, Slots: 2, Count: 1})
-	d.call(withParent(kept, lock("b")))
-	equal(s, "the session's other lock is held", d.held(kept), true)
+	d.call(withParent(unrelatedHold, lock("b")))
+	checkEqual(fx, "the session's other lock is held", d.held(unrelatedHold), true)
 }

@@ -29,22 +29,22 @@ type proxy struct {
 
 // A proxyConn is one client connection through the proxy.
 type proxyConn struct {
-	cancel context.CancelFunc
-	silent atomic.Bool
+	cancel     context.CancelFunc
+	blackholed atomic.Bool
 }
 
-func (s *fixture) startProxy() *proxy {
-	p := &proxy{nodes: s.cluster.Endpoints(), filter: passAll}
-	s.Cleanup(p.wg.Wait)
+func (fx *fixture) startProxy() *proxy {
+	p := &proxy{nodes: fx.cluster.Endpoints(), filter: passAll}
+	fx.Cleanup(p.wg.Wait)
 	var listeners []net.Listener
 	for range p.nodes {
-		l, err := new(net.ListenConfig).Listen(s.Context(), "tcp", "127.0.0.1:0")
-		s.must(err)
-		s.Cleanup(func() { _ = l.Close() })
+		l, err := new(net.ListenConfig).Listen(fx.Context(), "tcp", "127.0.0.1:0")
+		fx.must(err)
+		fx.Cleanup(func() { _ = l.Close() })
 		listeners, p.endpoints = append(listeners, l), append(p.endpoints, l.Addr().String())
 	}
 	for node, l := range listeners {
-		p.wg.Go(func() { p.accept(s.Context(), l, node) })
+		p.wg.Go(func() { p.accept(fx.Context(), l, node) })
 	}
 	return p
 }
@@ -93,7 +93,7 @@ func (p *proxy) forward(ctx context.Context, c *proxyConn, from, to net.Conn) {
 		if ctx.Err() != nil {
 			return
 		}
-		if m = filter(c, m); m == nil || c.silent.Load() {
+		if m = filter(c, m); m == nil || c.blackholed.Load() {
 			continue
 		}
 		frame := encode(m)
@@ -175,12 +175,12 @@ func (p *proxy) reset(f filter) {
 	p.conns, p.filter = nil, f
 }
 
-// silence drops all further messages on the existing connections without closing them.
-func (p *proxy) silence() {
+// blackhole drops all further messages on the existing connections without closing them.
+func (p *proxy) blackhole() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, c := range p.conns {
-		c.silent.Store(true)
+		c.blackholed.Store(true)
 	}
 }
 

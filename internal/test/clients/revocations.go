@@ -56,8 +56,8 @@ func delayReplies(count, extra int) filter {
 // breakBeforeGrants breaks count holds before the client receives their grants, and checks that the
 // client holds none of them afterward.
 func (d *driver) breakBeforeGrants(prefix string, count, extra int) {
-	s := d.s
-	s.Helper()
+	fx := d.fixture
+	fx.Helper()
 	d.proxy.setFilter(delayReplies(count, extra))
 	requests := make([]int, count)
 	for i := range requests {
@@ -65,8 +65,8 @@ func (d *driver) breakBeforeGrants(prefix string, count, extra int) {
 	}
 	for i := range requests {
 		name := prefix + strconv.Itoa(i)
-		s.awaitLock(name, 1, 0)
-		s.must(s.rival.Break(s.stepContext(), name, s.holder(name).Token, client.BreakOptions{}))
+		fx.awaitLock(name, 1, 0)
+		fx.must(fx.otherClient.Break(fx.stepContext(), name, fx.holder(name).Token, client.BreakOptions{}))
 	}
 	for _, id := range requests {
 		d.wantRevoked(id)
@@ -75,72 +75,72 @@ func (d *driver) breakBeforeGrants(prefix string, count, extra int) {
 
 // wantRevoked checks that a request either reports the break or returns an ended hold.
 func (d *driver) wantRevoked(id int) {
-	d.s.Helper()
-	if a := d.next(id, ""); a.Error == "" {
-		equal(d.s, "a broken lock is held", d.held(a), false)
-	} else if a.Error != "broken" && a.Error != "lost" {
-		d.s.Fatalf("request %d: got error %q (%s), want broken or lost", id, a.Error, a.Message)
+	d.fixture.Helper()
+	if resp := d.next(id, ""); resp.Error == "" {
+		checkEqual(d.fixture, "a broken lock is held", d.held(resp), false)
+	} else if resp.Error != "broken" && resp.Error != "lost" {
+		d.fixture.Fatalf("request %d: got error %q (%s), want broken or lost", id, resp.Error, resp.Message)
 	}
 }
 
-func revocationsBeforeGrants(s *fixture) {
-	d := s.connect(longTTL)
-	kept := d.call(lock("kept"))
+func revocationsBeforeGrants(fx *fixture) {
+	d := fx.connect(longTTL)
+	unrelatedHold := d.call(lock("unrelated"))
 	d.breakBeforeGrants("many/", 70, 0)
-	equal(s, "the session's other lock is held", d.held(kept), true)
+	checkEqual(fx, "the session's other lock is held", d.held(unrelatedHold), true)
 }
 
-// revocationFlood sends more revocations than a client can store between a revocation and its
-// grant.
-func revocationFlood(s *fixture) {
-	d := s.connect(longTTL)
+// revocationFlood delivers a revocation before the corresponding grant. In between, it sends more
+// unrelated revocations than a client can store.
+func revocationFlood(fx *fixture) {
+	d := fx.connect(longTTL)
 	d.call(lock("opens the session"))
 	d.breakBeforeGrants("flood/", 1, 5000)
 }
 
 // brokenWhileDisconnected breaks two holds immediately while the client is disconnected. The
 // client has received the grant of only one of them.
-func brokenWhileDisconnected(s *fixture) {
-	d := s.connect(longTTL)
-	kept, hold := d.call(lock("kept")), d.call(lock("a"))
-	blocker := s.rivalLock("b")
+func brokenWhileDisconnected(fx *fixture) {
+	d := fx.connect(longTTL)
+	unrelatedHold, hold := d.call(lock("unrelated")), d.call(lock("a"))
+	blocker := fx.lockAsOther("b")
 	waiter := d.send(lock("b"))
-	s.awaitLock("b", 1, 1)
+	fx.awaitLock("b", 1, 1)
 	d.proxy.reset(disconnect)
-	s.rivalUnlock(blocker)
+	fx.unlockAsOther(blocker)
 	for _, name := range []string{"a", "b"} {
-		s.must(s.rival.Break(s.stepContext(), name, s.holder(name).Token, client.BreakOptions{Now: true}))
+		fx.must(fx.otherClient.Break(fx.stepContext(), name, fx.holder(name).Token, client.BreakOptions{Now: true}))
 	}
 	d.proxy.reset(passAll)
-	equal(s, "cause", d.next(hold.ID, "lost").Error, "broken")
-	equal(s, "held", d.held(hold), false)
+	checkEqual(fx, "cause", d.next(hold.ID, "lost").Error, "broken")
+	checkEqual(fx, "held", d.held(hold), false)
 	d.wantRevoked(waiter)
-	equal(s, "the session's other lock is held", d.held(kept), true)
+	checkEqual(fx, "the session's other lock is held", d.held(unrelatedHold), true)
 }
 
-// wrapperReportsEnd ends a lock while a function runs under the client's with-lock helper, and
+// withLockReportsLoss ends a lock while a function runs under the client's with-lock helper, and
 // checks that the helper returns an error.
-func wrapperReportsEnd(s *fixture) {
-	d := s.connect(longTTL)
-	run := func(name string, during func(token uint64)) string {
+func withLockReportsLoss(fx *fixture) {
+	d := fx.connect(longTTL)
+	run := func(name string, body func(token uint64)) string {
 		id := d.send(Request{Op: "with", Name: name})
-		during(d.next(id, "entered").Token)
-		d.call(Request{Op: "finish", Of: id})
+		body(d.next(id, "entered").Token)
+		d.call(Request{Op: "finish", TargetID: id})
 		return d.next(id, "").Error
 	}
-	equal(s, "error from a normal run", run("a", func(uint64) {}), "")
-	equal(s, "holders after the run", s.info("a").Held, 0)
+	checkEqual(fx, "error from a normal run", run("a", func(uint64) {}), "")
+	checkEqual(fx, "holders after the run", fx.info("a").Held, 0)
 
 	// Only the response to the release reveals the break.
 	d.proxy.setFilter(dropRevocations)
 	got := run("b", func(token uint64) {
-		s.must(s.rival.Break(s.stepContext(), "b", token, client.BreakOptions{Now: true}))
+		fx.must(fx.otherClient.Break(fx.stepContext(), "b", token, client.BreakOptions{Now: true}))
 	})
 	if got != "lost" && got != "broken" && got != "not-held" {
-		s.Fatalf("error after a break: got %q, want lost, broken or not-held", got)
+		fx.Fatalf("error after a break: got %q, want lost, broken or not-held", got)
 	}
 	d.proxy.setFilter(passAll)
 	if got := run("c", func(uint64) { d.call(Request{Op: "close"}) }); got != "lost" && got != "closed" {
-		s.Fatalf("error after close: got %q, want lost or closed", got)
+		fx.Fatalf("error after close: got %q, want lost or closed", got)
 	}
 }

@@ -13,13 +13,13 @@ var scenarios = []struct {
 	nodes int
 	run   func(*fixture)
 }{
-	{"watch fails over from a silent node", 3, watchFailsOver},
+	{"watch fails over from an unresponsive node", 3, watchFailsOver},
 	{"session outlives its TTL", 1, sessionOutlivesTTL},
 	{"loss is signaled", 1, lossIsSignaled},
 	{"late confirmation", 1, lateConfirmation},
 	{"stopped process", 1, stoppedProcess},
 	{"dropped responses", 1, droppedResponses},
-	{"silent connection", 3, silentConnection},
+	{"unresponsive connection", 3, unresponsiveConnection},
 	{"killed nodes", 3, killedNodes},
 	{"lease expires", 1, leaseExpires},
 	{"paused clock", 1, pausedClock},
@@ -48,7 +48,7 @@ var scenarios = []struct {
 	{"revocations before grants", 1, revocationsBeforeGrants},
 	{"revocation flood", 1, revocationFlood},
 	{"broken while disconnected", 1, brokenWhileDisconnected},
-	{"wrapper reports the end", 1, wrapperReportsEnd},
+	{"wrapper reports the end", 1, withLockReportsLoss},
 	{"lease ends before the request", 1, leaseEndsBeforeRequest},
 	{"renewal during the end of a lease", 1, renewalDuringLeaseEnd},
 	{"credentials", 0, credentials},
@@ -70,12 +70,12 @@ func Run(t *testing.T, command ...string) {
 		wg.Go(func() {
 			defer func() { <-sem }()
 			t.Run(scenario.name, func(t *testing.T) {
-				s := &fixture{T: t, command: command}
+				fx := &fixture{T: t, command: command}
 				// A scenario with zero nodes starts its own cluster.
 				if scenario.nodes > 0 {
-					s.startCluster(scenario.nodes, "")
+					fx.startCluster(scenario.nodes, "")
 				}
-				scenario.run(s)
+				scenario.run(fx)
 			})
 		})
 	}

@@ -9,7 +9,7 @@ import (
 
 // Requirement is the permission that an operation needs.
 type Requirement struct {
-	Permission string // a verb of the access rules, or "none"
+	Permission string // a permission name such as "hold", or "none"
 	// Scope describes the locks that the permission must cover, such as "for all locks". It is
 	// empty for the locks that the request names.
 	Scope string

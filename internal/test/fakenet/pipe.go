@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// window is the maximum number of unread bytes in one direction of a connection.
-const window = 64 << 10
+// bufferSize is the maximum number of unread bytes in one direction of a connection.
+const bufferSize = 64 << 10
 
 // pipe is one direction of a connection.
 type pipe struct {
@@ -34,7 +34,7 @@ type segment struct {
 type pipeEnd struct {
 	closed       bool  // closed locally
 	err          error // set once a reset has reached this end
-	resetPending bool  // a reset will reach this end when the link is not cut
+	resetPending bool  // a reset is in flight; a cut link holds it back
 }
 
 func newPipe(l link, s linkState) *pipe {
@@ -82,7 +82,7 @@ func (p *pipe) reset(host string) {
 	p.notify()
 }
 
-// write appends as much of b as fits in the window. The returned channel is closed when the pipe
+// write appends as much of b as fits in the buffer. The returned channel is closed when the pipe
 // next changes.
 func (p *pipe) write(b []byte) (n int, changed <-chan struct{}, err error) {
 	p.mu.Lock()
@@ -93,7 +93,7 @@ func (p *pipe) write(b []byte) (n int, changed <-chan struct{}, err error) {
 	case p.writer.err != nil:
 		return 0, nil, p.writer.err
 	}
-	n = min(len(b), window-p.size)
+	n = min(len(b), bufferSize-p.size)
 	if n > 0 {
 		p.inFlight = append(p.inFlight,
 			segment{data: append([]byte(nil), b[:n]...), arrival: time.Now().Add(p.state.delay)})

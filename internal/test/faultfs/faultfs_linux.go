@@ -31,8 +31,8 @@ const (
 
 // Fault describes which calls fail and how. At least one of Error, Delay and Flip must be set.
 //
-// The kernel may split one write into several calls. If one after the first fails, the process sees
-// a short write and continues with the rest.
+// The kernel may split one write into several calls. If any call except the first fails, the
+// process sees a short write and then writes the remaining data.
 type Fault struct {
 	Call  Call
 	File  string // path.Match pattern relative to FS.Dir; empty matches every file
@@ -50,7 +50,7 @@ type Injected struct {
 	fault    Fault
 	firstHit chan struct{} // closed on the first hit
 
-	seen, hits int // guarded by FS.mu
+	matches, hits int // guarded by FS.mu
 }
 
 // Hit returns a channel that is closed when the fault first affects a call.
@@ -105,8 +105,8 @@ func Mount(t testing.TB, backingDir string) *FS {
 	return f
 }
 
-// Inject activates a fault until Heal is called. If several faults match a call, the earliest one
-// applies.
+// Inject activates a fault until Heal is called. If several faults match a call, the fault that
+// was injected first applies.
 func (f *FS) Inject(fault Fault) *Injected {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -140,7 +140,7 @@ func (f *FS) match(call Call, file string) Fault {
 		if matched, err := path.Match(i.fault.File, file); i.fault.File != "" && (err != nil || !matched) {
 			continue
 		}
-		if i.seen++; i.seen <= i.fault.After || i.fault.Times > 0 && i.hits >= i.fault.Times {
+		if i.matches++; i.matches <= i.fault.After || i.fault.Times > 0 && i.hits >= i.fault.Times {
 			continue
 		}
 		if i.hits++; i.hits == 1 {

@@ -14,8 +14,8 @@ import (
 
 const (
 	device = "lan"
-	// mtu is large enough for fast bulk transfers, and small enough that they have many packets for
-	// faults to affect.
+	// mtu is large enough for fast bulk transfers, and small enough that a transfer consists of
+	// many packets that faults can affect.
 	mtu = 9000
 	// txQueueLen is the number of packets that a host queues for the switch. Further packets are
 	// dropped.

@@ -407,7 +407,7 @@ func TestRate(t *testing.T) {
 	if sent, received := transfer(t, client, server, 1<<20); !bytes.Equal(sent, received) {
 		t.Error("received data differs from sent data")
 	}
-	// The bound does not depend on the machine.
+	// This lower bound holds regardless of the speed of the machine.
 	if elapsed := time.Since(start); elapsed < 240*time.Millisecond {
 		t.Errorf("1 MiB at 4 MiB/s took %v, want at least 240ms", elapsed)
 	}

@@ -70,8 +70,9 @@ func (l *link) takeFlows() map[flow]flowState {
 
 // resetConnections sends RST segments to both ends of every connection between hosts a and b, and
 // counts the connections in the stats of aToB. A receiver accepts an RST only with the exact
-// sequence number that it expects (RFC 5961, section 3.2), so two candidates are sent: its last
-// acknowledgment, and the number after the last byte sent to it.
+// sequence number that it expects (RFC 5961, section 3.2). Each end is therefore sent two segments.
+// One has the last acknowledgment number that this end sent. The other has the sequence number that
+// follows the last byte sent to this end.
 func resetConnections(a, b netip.Addr, aToB, bToA *link) {
 	connections := int64(0)
 	flowsFromA, flowsFromB := aToB.takeFlows(), bToA.takeFlows()

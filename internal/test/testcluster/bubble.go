@@ -22,8 +22,9 @@ func BubbleHTTP(_ int, c *lockd.Config) {
 
 // BubbleAccess returns an option for StartBubble that enforces the access rules in file.
 //
-// Access rules require TLS between the nodes on the client port. Only those connections use TLS,
-// so tests can inspect the traffic of clients. Nodes are recognized by their host names.
+// With access rules, nodes must use TLS when they connect to each other's client ports. Connections
+// from clients stay in plaintext, so that tests can inspect them. The option distinguishes nodes
+// from clients by their host names.
 func BubbleAccess(t testing.TB, file string) func(int, *lockd.Config) {
 	t.Helper()
 	config := BubbleTLS(t)
@@ -41,7 +42,7 @@ func BubbleAccess(t testing.TB, file string) func(int, *lockd.Config) {
 }
 
 // BubbleTLS returns a TLS configuration for both sides of a connection on an in-memory network. It
-// has a self-signed certificate and verifies none.
+// has a self-signed certificate and does not verify the peer's certificate.
 func BubbleTLS(t testing.TB) *tls.Config {
 	t.Helper()
 	public, private, err := ed25519.GenerateKey(rand.Reader)

@@ -59,7 +59,7 @@ func runNode(text string, options []func(*lockd.Config) error) error {
 	if err := json.Unmarshal([]byte(text), &p); err != nil {
 		return err
 	}
-	runtime.GOMAXPROCS(runtime.NumCPU() + 2) // an fsync occupies a processor
+	runtime.GOMAXPROCS(runtime.NumCPU() + 2) // a blocking fsync occupies a thread
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
 	go func() {

@@ -18,7 +18,7 @@ import (
 // Disk is a small file system that is mounted at Dir until the test ends. Faults can be injected
 // and removed while it is in use:
 //
-//   - Fill and Free make it full and free the space again.
+//   - Fill and Free use up and release all free space.
 //   - Slow and Fast set and remove a limit on writes per second.
 //   - Freeze and Thaw block and unblock writes.
 //   - CutPower discards unsynced data and fails all further I/O until Restart. Every user of the
@@ -47,10 +47,10 @@ func Ext4(t testing.TB, megabytes int64, options ...string) *Disk {
 	return newExt4(t, t.TempDir(), megabytes, 0, options)
 }
 
-// Thin creates a thinly provisioned ext4 file system. Its blocks are allocated on first write from
-// backing, a tmpfs of the given size. Once backing is full, such writes fail asynchronously in the
-// kernel: the file's next fsync returns an error, and the one after that succeeds although the data
-// is lost.
+// Thin creates a thinly provisioned ext4 file system. It also returns backing, a tmpfs of the given
+// size that provides each block when the block is first written. Once backing is full, writes to
+// new blocks fail asynchronously in the kernel. The file's next fsync returns an error. The fsync
+// after that succeeds, although the data is lost.
 func Thin(t testing.TB, megabytes int64, size string) (disk, backing *Disk) {
 	t.Helper()
 	backing = Tmpfs(t, size)

@@ -59,7 +59,7 @@ func writeFiles(root string, files ...file) error {
 	return nil
 }
 
-func writeTar(w io.Writer, files []file, modified time.Time) error {
+func writeTar(w io.Writer, files []file, modTime time.Time) error {
 	archive := tar.NewWriter(w)
 	for _, f := range files {
 		header := &tar.Header{
@@ -68,7 +68,7 @@ func writeTar(w io.Writer, files []file, modified time.Time) error {
 			Uid:     f.owner,
 			Gid:     f.owner,
 			Size:    int64(len(f.data)),
-			ModTime: modified,
+			ModTime: modTime,
 		}
 		if err := archive.WriteHeader(header); err != nil {
 			return err
@@ -80,15 +80,15 @@ func writeTar(w io.Writer, files []file, modified time.Time) error {
 	return archive.Close()
 }
 
-func writeTarGz(w io.Writer, files []file, modified time.Time) error {
+func writeTarGz(w io.Writer, files []file, modTime time.Time) error {
 	compressed := gzip.NewWriter(w)
-	return errors.Join(writeTar(compressed, files, modified), compressed.Close())
+	return errors.Join(writeTar(compressed, files, modTime), compressed.Close())
 }
 
-func writeZip(w io.Writer, files []file, modified time.Time) error {
+func writeZip(w io.Writer, files []file, modTime time.Time) error {
 	archive := zip.NewWriter(w)
 	for _, f := range files {
-		header := &zip.FileHeader{Name: f.name, Method: zip.Deflate, Modified: modified}
+		header := &zip.FileHeader{Name: f.name, Method: zip.Deflate, Modified: modTime}
 		header.SetMode(fs.FileMode(f.mode))
 		entry, err := archive.CreateHeader(header)
 		if err != nil {

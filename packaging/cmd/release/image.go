@@ -103,11 +103,7 @@ func containerConfig(s source) object {
 			"7403/tcp": object{},
 		},
 		"Healthcheck": object{
-			"Test": []string{
-				"CMD",
-				"lockd",
-				"health",
-			},
+			"Test":        []string{"CMD", "lockd", "health"},
 			"Interval":    10 * time.Second,
 			"Timeout":     10 * time.Second,
 			"Retries":     3,

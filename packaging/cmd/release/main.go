@@ -74,8 +74,8 @@ func parseVersion(text string) (string, error) {
 }
 
 func parsePlatforms(text string) ([]platform, error) {
-	names, supported := strings.Fields(strings.ToLower(strings.ReplaceAll(text, ",",
-		" "))), strings.Fields(allPlatforms)
+	names := strings.Fields(strings.ToLower(strings.ReplaceAll(text, ",", " ")))
+	supported := strings.Fields(allPlatforms)
 	if len(names) == 0 {
 		names = supported
 	}

@@ -125,7 +125,7 @@ func (r *release) writePackage(ctx context.Context, w io.Writer, format string, 
 	}
 	target := filepath.Join(dir, "lockd."+format)
 	env := []string{"VERSION=" + r.version, "GOARCH=" + p.Arch, fmt.Sprint("SOURCE_DATE_EPOCH=", r.source.time.Unix())}
-	if _, err := output(ctx, dir, env, r.nfpm, "package", "--config", filepath.Join(packaging, "nfpm.yaml"),
+	if _, err := runCommand(ctx, dir, env, r.nfpm, "package", "--config", filepath.Join(packaging, "nfpm.yaml"),
 		"--target", target); err != nil {
 		return err
 	}
@@ -139,7 +139,7 @@ func (r *release) writePackage(ctx context.Context, w io.Writer, format string, 
 
 // generateDocs runs the host's lockd binary to generate the man pages and shell completions.
 func generateDocs(ctx context.Context, host binary, dir string) ([]file, error) {
-	if _, err := output(ctx, dir, nil, host.path, "man", "man/man1"); err != nil {
+	if _, err := runCommand(ctx, dir, nil, host.path, "man", "man/man1"); err != nil {
 		return nil, err
 	}
 	files, err := readFiles(dir, "man/man1")
@@ -150,7 +150,7 @@ func generateDocs(ctx context.Context, host binary, dir string) ([]file, error) 
 		files[i] = regularFile(page.name+".gz", compress(page.data))
 	}
 	for _, shell := range []string{"bash", "fish", "zsh"} {
-		script, err := output(ctx, dir, nil, host.path, "completion", shell)
+		script, err := runCommand(ctx, dir, nil, host.path, "completion", shell)
 		if err != nil {
 			return nil, err
 		}

@@ -118,7 +118,7 @@ func newStubProject(t *testing.T) options {
 
 func git(t *testing.T, dir string, args ...string) {
 	t.Helper()
-	_, err := output(t.Context(), dir, nil, "git",
+	_, err := runCommand(t.Context(), dir, nil, "git",
 		append([]string{"-c", "user.name=test", "-c", "user.email=test@example.org"}, args...)...)
 	check(t, err)
 }

@@ -23,7 +23,7 @@ type source struct {
 // checkOut clones the repository's HEAD commit into dir and tags the clone with version. It does
 // not modify the original repository.
 func checkOut(ctx context.Context, repository, dir, version string) (source, error) {
-	head, err := output(ctx, repository, nil, "git", "log", "-1", "--no-show-signature", "--format=%H %ct")
+	head, err := runCommand(ctx, repository, nil, "git", "log", "-1", "--no-show-signature", "--format=%H %ct")
 	if err != nil {
 		return source{}, err
 	}
@@ -33,7 +33,7 @@ func checkOut(ctx context.Context, repository, dir, version string) (source, err
 		return source{}, fmt.Errorf("parse HEAD commit %q: %w", head, err)
 	}
 	s.time = time.Unix(seconds, 0).UTC()
-	tagged, err := output(ctx, repository, nil, "git", "rev-list", "-1", "--ignore-missing",
+	tagged, err := runCommand(ctx, repository, nil, "git", "rev-list", "-1", "--ignore-missing",
 		"refs/tags/v"+version, "--")
 	if err != nil {
 		return source{}, err
@@ -47,7 +47,7 @@ func checkOut(ctx context.Context, repository, dir, version string) (source, err
 		{"-C", dir, "checkout", "--detach", s.commit},
 		{"-C", dir, "update-ref", "refs/tags/v" + version, s.commit},
 	} {
-		if _, err := output(ctx, repository, nil, "git", args...); err != nil {
+		if _, err := runCommand(ctx, repository, nil, "git", args...); err != nil {
 			return source{}, err
 		}
 	}
@@ -94,15 +94,15 @@ func (s source) compile(ctx context.Context, p platform, dir string, quick bool)
 
 // goTool runs the go command, overriding any user settings that would affect the binary.
 func (s source) goTool(ctx context.Context, p platform, args ...string) (string, error) {
-	return output(ctx, s.dir, []string{
+	return runCommand(ctx, s.dir, []string{
 		"GOOS=" + p.OS, "GOARCH=" + p.Arch, "CGO_ENABLED=0", "GOAMD64=v1", "GOARM64=v8.0",
 		"GOFLAGS=-mod=readonly", "GOWORK=off", "GOEXPERIMENT=", "GOFIPS140=off",
 	}, "go", args...)
 }
 
-// output runs a program with additional environment variables and returns its trimmed standard
-// output.
-func output(ctx context.Context, dir string, env []string, program string, args ...string) (string, error) {
+// runCommand runs a program with additional environment variables and returns its trimmed
+// standard output.
+func runCommand(ctx context.Context, dir string, env []string, program string, args ...string) (string, error) {
 	var stderr strings.Builder
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Dir, cmd.Stderr = dir, &stderr
