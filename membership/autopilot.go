@@ -12,18 +12,18 @@ type Policy struct {
 	// Size is the target number of voters. If it is 0, every eligible learner is promoted, and no
 	// server is ever replaced or removed.
 	Size int
-	// Stable is how long a learner must be healthy before it is promoted. It is also how long a new
-	// leader waits before it makes any change.
+	// Stable is the stabilization time: how long a learner must be healthy before it is promoted.
+	// It is also how long a new leader waits before it makes any change.
 	Stable time.Duration
-	// Dead is how long a server must be unreachable, via both gossip and Raft, before it is
-	// replaced.
+	// Dead is the dead-server timeout: how long a server must be unreachable, via both gossip and
+	// Raft, before it is replaced.
 	Dead time.Duration
 	// Lag is the maximum number of log entries by which a healthy server may trail the leader.
 	Lag uint64
 }
 
-// DefaultPolicy returns a policy without a target size. Dead is long enough to outlast the reboot
-// of a machine during a rolling restart.
+// DefaultPolicy returns a policy without a target size. Its Dead timeout is long enough to outlast
+// the reboot of a machine during a rolling restart.
 func DefaultPolicy() Policy {
 	return Policy{Stable: 10 * time.Second, Dead: 10 * time.Minute, Lag: 250}
 }
@@ -39,10 +39,10 @@ type Server struct {
 	// server has never responded.
 	Contact time.Duration
 	Gossip  Status // informational; Fit and Advise ignore it
-	// Behind is the number of log entries that the server lacks.
+	// Behind is the replication lag: the number of log entries that the server lacks.
 	Behind uint64
-	// Healthy is how long the server has been continuously fit, or 0 if it is not fit. See
-	// [Policy.Fit].
+	// Healthy is how long the server has been continuously healthy according to [Policy.Fit], or 0
+	// if it is unhealthy.
 	Healthy time.Duration
 	// Silent is how long the server has been unreachable via both gossip and Raft, or 0 if it is
 	// reachable via either.
@@ -56,8 +56,9 @@ const contactTimeout = 500 * time.Millisecond
 // InContact reports whether the server responds to the leader's heartbeats.
 func (s Server) InContact() bool { return s.Leader || s.Contact >= 0 && s.Contact <= contactTimeout }
 
-// Fit reports whether the server is healthy: it responds to the leader and has caught up. Gossip is
-// ignored, because it also loses running servers, for example while a key is introduced.
+// Fit reports whether the server is healthy: it responds to the leader and has caught up. The
+// gossip status is ignored, because gossip can report a running server as failed, for example while
+// a gossip key is being introduced.
 func (p Policy) Fit(s Server) bool {
 	return s.Leader || s.InContact() && s.Behind <= p.Lag
 }
@@ -71,7 +72,8 @@ const (
 	Promote        // make a learner a voter
 	Replace        // make a learner a voter and remove a voter, in one change
 	Remove         // remove a server
-	Swap           // make a learner a voter and a silent voter a learner, in one change
+	// Swap makes a learner a voter and an unreachable voter a learner, in one change.
+	Swap
 )
 
 // String returns "nothing", "promote", "replace", "remove" or "swap".
@@ -89,12 +91,13 @@ type Advice struct {
 	Why string
 }
 
-// Advise returns the next configuration change for a node that has been the leader for the duration
-// leaderFor. It is a pure function. The caller must not use it while a configuration change is in
+// Advise returns the next configuration change. leaderFor is how long this node has been the
+// leader. Advise is a pure function. The caller must not use it while a configuration change is in
 // progress.
 //
 //   - A stable learner that requests promotion is promoted, up to the target size if there is one.
-//     If that would raise the quorum while a voter is silent, the two swap roles.
+//     If the promotion would raise the quorum while a voter is unreachable, the learner and that
+//     voter swap roles.
 //   - With a target size, a dead voter is replaced if there is a stable learner.
 //   - With a target size, dead voters in excess of that size are removed, and so are dead learners.
 //
@@ -113,14 +116,14 @@ func Advise(p Policy, leaderFor time.Duration, servers []Server) Advice {
 	}
 	learner, hasLearner := bestLearner(p, servers)
 	dead, hasDead := deadVoter(p, servers)
-	n := len(voterHealth(p, servers))
+	numVoters := len(voterHealth(p, servers))
 	switch {
-	case hasDead && p.Size > 0 && n > p.Size:
+	case hasDead && p.Size > 0 && numVoters > p.Size:
 		return Advice{
 			Action: Remove,
 			Out:    dead.ID,
 			Why: fmt.Sprintf("%s has been silent for %v, and %d voters exceed the target of %d",
-				dead.Name, dead.Silent, n, p.Size),
+				dead.Name, dead.Silent, numVoters, p.Size),
 		}
 	case hasDead && p.Size > 0 && hasLearner:
 		return Advice{
@@ -130,7 +133,7 @@ func Advise(p Policy, leaderFor time.Duration, servers []Server) Advice {
 			Why: fmt.Sprintf("%s has been silent for %v; %s has been healthy for %v",
 				dead.Name, dead.Silent, learner.Name, learner.Healthy),
 		}
-	case hasLearner && (p.Size == 0 || n < p.Size):
+	case hasLearner && (p.Size == 0 || numVoters < p.Size):
 		return advisePromotion(p, servers, learner)
 	}
 	if p.Size > 0 {
@@ -154,20 +157,20 @@ func Advise(p Policy, leaderFor time.Duration, servers []Server) Advice {
 // advisePromotion returns the change that makes learner a voter without lowering fault tolerance.
 //
 // With one of three voters down, a fourth voter raises the quorum to three, so a failure of the new
-// voter would stop the cluster. In that case the learner and the silent voter swap roles.
+// voter would stop the cluster. In that case the learner and the unreachable voter swap roles.
 func advisePromotion(p Policy, servers []Server, learner Server) Advice {
-	before := voterHealth(p, servers)
-	why := fmt.Sprintf("%s has been healthy for %v", learner.Name, learner.Healthy)
-	if countHealthy(before) == len(before) || Majority(len(before)+1) == Majority(len(before)) {
-		return Advice{Action: Promote, In: learner.ID, Why: why}
+	voters := voterHealth(p, servers)
+	reason := fmt.Sprintf("%s has been healthy for %v", learner.Name, learner.Healthy)
+	if countHealthy(voters) == len(voters) || Majority(len(voters)+1) == Majority(len(voters)) {
+		return Advice{Action: Promote, In: learner.ID, Why: reason}
 	}
 	p.Dead = p.Stable // A demotion is reversible, so it need not wait as long as a removal.
-	if silent, ok := deadVoter(p, servers); ok {
-		why += fmt.Sprintf("; %s has been silent for %v", silent.Name, silent.Silent)
-		return Advice{Action: Swap, In: learner.ID, Out: silent.ID, Why: why}
+	if unreachable, ok := deadVoter(p, servers); ok {
+		reason += fmt.Sprintf("; %s has been silent for %v", unreachable.Name, unreachable.Silent)
+		return Advice{Action: Swap, In: learner.ID, Out: unreachable.ID, Why: reason}
 	}
 	return Advice{
-		Why: fmt.Sprintf("promoting %s would lower fault tolerance: %s", learner.Name, describeQuorum(before)),
+		Why: fmt.Sprintf("promoting %s would lower fault tolerance: %s", learner.Name, describeQuorum(voters)),
 	}
 }
 

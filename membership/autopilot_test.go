@@ -20,8 +20,8 @@ const hour = time.Hour
 //
 //	"*"  leader
 //	"!"  dead for an hour
-//	"?"  silent for a minute
-//	"/"  silent for a second
+//	"?"  unreachable for a minute
+//	"/"  unreachable for a second
 //	"%"  running, but has left gossip
 //	"~"  healthy for only a second
 //	"-"  configured to stay a learner
@@ -52,10 +52,10 @@ func parseServers(spec string) (list []membership.Server) {
 
 func TestAdvise(t *testing.T) {
 	for _, test := range []struct {
-		size int
-		spec string
-		want string
-		why  string
+		size       int
+		spec       string
+		want       string
+		wantReason string
 	}{
 		{0, "n1* n2 n3", "nothing", ""},
 		{0, "n1* n2 n3 l4", "promote l4", "l4 has been healthy for 1h"},
@@ -86,12 +86,14 @@ func TestAdvise(t *testing.T) {
 		p := membership.DefaultPolicy()
 		p.Size = test.size
 		got := membership.Advise(p, hour, parseServers(test.spec))
-		if text := formatAdvice(got); text != test.want || !strings.Contains(got.Why, test.why) {
+		if text := formatAdvice(got); text != test.want || !strings.Contains(got.Why, test.wantReason) {
 			t.Errorf("size %d, servers %s: got %s (%s), want %s (%s)",
-				test.size, test.spec, text, got.Why, test.want, test.why)
+				test.size, test.spec, text, got.Why, test.want, test.wantReason)
 		}
-		if early := membership.Advise(p, time.Second, parseServers(test.spec)); early.Action != membership.Nothing {
-			t.Errorf("servers %s: got %s one second after the election, want nothing", test.spec, formatAdvice(early))
+		earlyAdvice := membership.Advise(p, time.Second, parseServers(test.spec))
+		if earlyAdvice.Action != membership.Nothing {
+			t.Errorf("servers %s: got %s one second after the election, want nothing",
+				test.spec, formatAdvice(earlyAdvice))
 		}
 	}
 }
@@ -141,12 +143,12 @@ func TestAdviseInvariants(t *testing.T) {
 				t.Fatalf("%v: %s leaves %d voters, below the target of %d", words, formatAdvice(a), len(after), p.Size)
 			}
 			if membership.Margin(after) < membership.Margin(before) {
-				t.Fatalf("%v: %s lowers the margin from %d to %d",
+				t.Fatalf("%v: %s lowers fault tolerance from %d to %d",
 					words, formatAdvice(a), membership.Margin(before), membership.Margin(after))
 			}
-			down := len(after) - membership.Majority(len(after)) - membership.Margin(after)
-			if down > 0 && membership.Majority(len(after)) > membership.Majority(len(before)) {
-				t.Fatalf("%v: %s raises the quorum while %d voters are down", words, formatAdvice(a), down)
+			numDown := len(after) - membership.Majority(len(after)) - membership.Margin(after)
+			if numDown > 0 && membership.Majority(len(after)) > membership.Majority(len(before)) {
+				t.Fatalf("%v: %s raises the quorum while %d voters are down", words, formatAdvice(a), numDown)
 			}
 			list = next
 		}

@@ -22,7 +22,7 @@ func raceSetSelfWithRun(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The port need not match that of streams.
+	// The UDP port need not match the TCP port.
 	packets, err := new(net.ListenConfig).ListenPacket(t.Context(), "udp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

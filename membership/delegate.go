@@ -77,8 +77,9 @@ func (d *delegate) NotifyMerge(peers []*memberlist.Node) error {
 	return nil
 }
 
-// NotifyConflict implements memberlist.ConflictDelegate. A node that has moved is indistinguishable
-// from a copy for as long as its old address is in the member list.
+// NotifyConflict implements memberlist.ConflictDelegate. It is called when two addresses claim the
+// same identity. While the old address is in the member list, a node that has moved cannot be
+// distinguished from a second node with a copy of its data directory.
 func (d *delegate) NotifyConflict(existing, other *memberlist.Node) {
 	m, _ := decodeMeta(existing.Meta)
 	reason := fmt.Errorf("peer has the same identity as the node at %s: either that node has moved and will rejoin "+
@@ -145,14 +146,14 @@ func (g *Gossip) recordRejection(address, name string, reason error) {
 	if _, ok := errors.AsType[mismatchError](reason); ok {
 		g.recordMismatch(Rejection{Address: address, Name: name, Reason: reason, At: time.Now()})
 	}
-	reported := g.reported[address]
+	reported := g.reportedReasons[address]
 	if slices.Contains(reported, reason.Error()) || len(g.rejections) >= maxPending {
 		return
 	}
-	if len(g.reported) >= maxPending || len(reported) >= maxReasons {
-		clear(g.reported)
+	if len(g.reportedReasons) >= maxPending || len(reported) >= maxReasons {
+		clear(g.reportedReasons)
 	}
-	g.reported[address] = append(reported, reason.Error())
+	g.reportedReasons[address] = append(reported, reason.Error())
 	g.rejections = append(g.rejections, Rejection{Address: address, Name: name, Reason: reason, At: time.Now()})
 	g.wakeEventLoop()
 }
@@ -163,7 +164,8 @@ const maxReasons = 8
 const (
 	// departedTTL is how long failed and departed members stay in the member list.
 	departedTTL = 72 * time.Hour
-	// maxDeparted is the maximum number of such members. The oldest are evicted first.
+	// maxDeparted is the maximum number of failed and departed members in the list. The oldest are
+	// evicted first.
 	maxDeparted = 256
 )
 
@@ -175,17 +177,17 @@ func (g *Gossip) updateMember(n *memberlist.Node, s Status) {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if _, ok := g.leaving[n.Name]; ok && s == Failed {
-		s = Left // memberlist does not expose the difference
+	if _, ok := g.leavingMembers[n.Name]; ok && s == Failed {
+		s = Left // memberlist reports a graceful leave as a failure
 	}
-	delete(g.leaving, n.Name)
+	delete(g.leavingMembers, n.Name)
 	m := Member{Meta: meta, Address: addressOf(n), Status: s, Since: time.Now()}
 	if previous, ok := g.members[n.Name]; ok && previous.Status == s {
 		m.Since = previous.Since
 	}
 	g.members[n.Name] = m
-	delete(g.reported, m.Address.String())
-	delete(g.reported, m.Address.Addr().String())
+	delete(g.reportedReasons, m.Address.String())
+	delete(g.reportedReasons, m.Address.Addr().String())
 	g.pruneDeparted()
 	if s == Failed {
 		g.counts.Failures++
@@ -204,7 +206,7 @@ func (g *Gossip) queueSuspect(m Member) {
 // broadcastChange wakes all goroutines that are waiting for a membership change. The caller must
 // hold mu.
 func (g *Gossip) broadcastChange() {
-	g.changed = true
+	g.changePending = true
 	close(g.membersChanged)
 	g.membersChanged = make(chan struct{})
 	g.wakeEventLoop()

@@ -101,24 +101,24 @@ type Gossip struct {
 	wake        chan struct{}   // signals Run that events are pending
 	keyCommands chan keyCommand // key commands for Run to apply
 
-	mu             sync.Mutex             // guards the fields below
-	list           *memberlist.Memberlist // nil before Run
-	self           Meta
-	metaDirty      bool      // self has changed and must be broadcast
-	logLines       []logLine // pending memberlist log messages
-	droppedLines   int       // number of messages dropped because logLines was full
-	seedsTried     bool      // see SeedsTried
-	members        map[string]Member
-	changed        bool
-	suspects       []Member
-	rejections     []Rejection         // not yet reported by Run
-	reported       map[string][]string // reasons already reported, by address
-	leaving        map[string]struct{} // live members that have sent a leave message
-	membersChanged chan struct{}       // closed and replaced when members changes
+	mu              sync.Mutex             // guards the fields below
+	list            *memberlist.Memberlist // nil before Run
+	self            Meta
+	metaDirty       bool      // self has changed and must be broadcast
+	logLines        []logLine // pending memberlist log messages
+	droppedLines    int       // number of messages dropped because logLines was full
+	seedsTried      bool      // see SeedsTried
+	members         map[string]Member
+	changePending   bool
+	suspects        []Member
+	rejections      []Rejection         // not yet reported by Run
+	reportedReasons map[string][]string // reasons already reported, by address
+	leavingMembers  map[string]struct{} // live members that have sent a leave message
+	membersChanged  chan struct{}       // closed and replaced when members changes
 
-	responded     []netip.AddrPort // see Responded
-	raftAddresses []string         // see SetRaftAddresses
-	counts        Counts
+	respondedSeeds []netip.AddrPort // see Responded
+	raftAddresses  []string         // see SetRaftAddresses
+	counts         Counts
 
 	mismatches map[string]Rejection // by address; see Mismatches
 }
@@ -152,17 +152,17 @@ func New(o Options) (*Gossip, error) {
 		return nil, err
 	}
 	g := &Gossip{
-		opts:           o,
-		address:        address,
-		timing:         timing,
-		self:           o.Self,
-		members:        map[string]Member{},
-		reported:       map[string][]string{},
-		leaving:        map[string]struct{}{},
-		wake:           make(chan struct{}, 1),
-		keyCommands:    make(chan keyCommand, 16),
-		membersChanged: make(chan struct{}),
-		mismatches:     map[string]Rejection{},
+		opts:            o,
+		address:         address,
+		timing:          timing,
+		self:            o.Self,
+		members:         map[string]Member{},
+		reportedReasons: map[string][]string{},
+		leavingMembers:  map[string]struct{}{},
+		wake:            make(chan struct{}, 1),
+		keyCommands:     make(chan keyCommand, 16),
+		membersChanged:  make(chan struct{}),
+		mismatches:      map[string]Rejection{},
 	}
 	g.syncKeyMeta()
 	if err := g.self.Validate(); err != nil {
@@ -266,9 +266,9 @@ func (g *Gossip) flushEvents(ctx context.Context, list *memberlist.Memberlist) {
 	g.mu.Lock()
 	metaDirty := g.metaDirty
 	g.metaDirty = false
-	changed, suspects, rejections := g.changed, g.suspects, g.rejections
+	changed, suspects, rejections := g.changePending, g.suspects, g.rejections
 	logLines, droppedLines := g.logLines, g.droppedLines
-	g.changed, g.suspects, g.rejections, g.logLines, g.droppedLines = false, nil, nil, nil, 0
+	g.changePending, g.suspects, g.rejections, g.logLines, g.droppedLines = false, nil, nil, nil, 0
 	g.mu.Unlock()
 	if metaDirty {
 		broadcastMeta(list)

@@ -133,11 +133,11 @@ func (m *testNode) suspected() []string {
 func (m *testNode) rejectionReasons() string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	var all []string
+	var nodes []string
 	for _, r := range m.rejections {
-		all = append(all, r.Reason.Error())
+		nodes = append(nodes, r.Reason.Error())
 	}
-	return strings.Join(all, "\n")
+	return strings.Join(nodes, "\n")
 }
 
 // view returns the node's member list in the form "n1 alive, n2 failed".
@@ -214,9 +214,9 @@ func TestMemberRestartsAtNewAddress(t *testing.T) {
 		n1, n2, n3 := c.start(1), c.start(2), c.start(3)
 		checkViewAfter(t, 5*time.Second, "n1 alive, n2 alive, n3 alive", n1, n2, n3)
 		c.crash(n3, n1, n2)
-		moved := c.start(4, func(o *membership.Options) { o.Self.Peer.Node, o.Self.Name = 3, "n3" })
-		checkViewAfter(t, 30*time.Second, "n1 alive, n2 alive, n3 alive", n1, n2, moved)
-		for _, m := range []*testNode{n1, n2, moved} {
+		movedNode := c.start(4, func(o *membership.Options) { o.Self.Peer.Node, o.Self.Name = 3, "n3" })
+		checkViewAfter(t, 30*time.Second, "n1 alive, n2 alive, n3 alive", n1, n2, movedNode)
+		for _, m := range []*testNode{n1, n2, movedNode} {
 			if addr := m.Members()[2].Address.Addr().String(); addr != host(4) {
 				t.Errorf("%s has n3 at %s, want its new address", m.host, addr)
 			}
@@ -288,29 +288,29 @@ func TestLongPartitionHeals(t *testing.T) {
 		}
 		withSeed := func(o *membership.Options) { o.Seeds = []membership.Seed{seed} }
 		n6 := c.start(6, withSeed)
-		var all []*testNode
+		var nodes []*testNode
 		for i := range 5 {
-			all = append(all, c.start(i+1, withSeed))
+			nodes = append(nodes, c.start(i+1, withSeed))
 		}
 		// A broadcast can miss a node, so wait for the full state sync, which runs every 15 s.
 		time.Sleep(time.Minute)
 		n6.leave() // no seed is reachable from here on
 		const converged = "n1 alive, n2 alive, n3 alive, n4 alive, n5 alive, n6 left"
-		checkViewAfter(t, 10*time.Second, converged, all...)
-		for _, m := range all[:2] {
-			for _, o := range all[2:] {
+		checkViewAfter(t, 10*time.Second, converged, nodes...)
+		for _, m := range nodes[:2] {
+			for _, o := range nodes[2:] {
 				c.net.Cut(m.host, o.host)
 			}
 		}
-		checkViewAfter(t, 5*time.Minute, "n1 alive, n2 alive, n3 failed, n4 failed, n5 failed, n6 left", all[:2]...)
-		checkViewAfter(t, 0, "n1 failed, n2 failed, n3 alive, n4 alive, n5 alive, n6 left", all[2:]...)
-		for _, m := range all[:2] {
-			for _, o := range all[2:] {
+		checkViewAfter(t, 5*time.Minute, "n1 alive, n2 alive, n3 failed, n4 failed, n5 failed, n6 left", nodes[:2]...)
+		checkViewAfter(t, 0, "n1 failed, n2 failed, n3 alive, n4 alive, n5 alive, n6 left", nodes[2:]...)
+		for _, m := range nodes[:2] {
+			for _, o := range nodes[2:] {
 				c.net.Heal(m.host, o.host)
 			}
 		}
-		checkViewAfter(t, 30*time.Second, converged, all...)
-		for _, m := range all {
+		checkViewAfter(t, 30*time.Second, converged, nodes...)
+		for _, m := range nodes {
 			m.leave()
 		}
 	})

@@ -105,14 +105,14 @@ func newKeyring(path string, keys ...Key) (*Keyring, error) {
 }
 
 // OpenKeyring loads the keyring file at path. If the file does not exist, OpenKeyring creates it
-// with the key first; if first is empty, it returns an error that wraps [fs.ErrNotExist] instead.
+// with initialKey, or returns an error that wraps [fs.ErrNotExist] if initialKey is empty.
 //
-// It is an error if the file exists and does not contain a non-empty first. Keys must be changed by
-// rotation, because a node with a different key would be isolated from its cluster.
-func OpenKeyring(path string, first Key) (*Keyring, error) {
+// If the file exists and initialKey is not empty, the file must contain that key. Keys must be
+// changed by rotation, because a node with a different key would be isolated from its cluster.
+func OpenKeyring(path string, initialKey Key) (*Keyring, error) {
 	text, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) && len(first) > 0 {
-		r, err := newKeyring(path, first)
+	if errors.Is(err, fs.ErrNotExist) && len(initialKey) > 0 {
+		r, err := newKeyring(path, initialKey)
 		if err != nil {
 			return nil, err
 		}
@@ -135,10 +135,10 @@ func OpenKeyring(path string, first Key) (*Keyring, error) {
 	if err != nil {
 		return nil, fmt.Errorf("gossip keyring %s: %w", path, err)
 	}
-	if len(first) > 0 && !r.has(first.ID()) {
+	if len(initialKey) > 0 && !r.has(initialKey.ID()) {
 		return nil, fmt.Errorf("the configured gossip key %s is not in %s: if \"lockd keyring list\" shows that the "+
 			"other nodes use it, delete that file; otherwise configure their key, and change it only with "+
-			"\"lockd keyring\"", first.ID(), path)
+			"\"lockd keyring\"", initialKey.ID(), path)
 	}
 	return r, nil
 }
@@ -251,18 +251,19 @@ func (r *Keyring) remove(id KeyID) error {
 	return r.save()
 }
 
-// removeFromRing removes k and all keys after it, last to first, and then adds those keys back.
+// removeFromRing removes k and all keys after it, last to first, and then adds the later keys back.
 // Calling RemoveKey on any key but the last would shift an array that memberlist reads
-// concurrently. A packet encrypted with one of those keys may be dropped in the meantime.
+// concurrently. A packet that is encrypted with one of the later keys may be dropped in the
+// meantime.
 func (r *Keyring) removeFromRing(k Key) error {
-	all := slices.Clone(r.ring.GetKeys())
-	i := slices.IndexFunc(all, func(b []byte) bool { return bytes.Equal(b, k) })
-	for _, b := range slices.Backward(all[i:]) {
+	keys := slices.Clone(r.ring.GetKeys())
+	i := slices.IndexFunc(keys, func(b []byte) bool { return bytes.Equal(b, k) })
+	for _, b := range slices.Backward(keys[i:]) {
 		if err := r.ring.RemoveKey(b); err != nil {
 			return err
 		}
 	}
-	for _, b := range all[i+1:] {
+	for _, b := range keys[i+1:] {
 		if err := r.ring.AddKey(b); err != nil {
 			return err
 		}

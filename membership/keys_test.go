@@ -46,39 +46,39 @@ func peerIDs(members ...*testNode) (list []membership.Peer) {
 
 func TestKeyRotation(t *testing.T) {
 	runCluster(t, func(t *testing.T, c *testCluster) {
-		old, next := membership.NewKey(), membership.NewKey()
-		n1, n2, n3 := c.startWithKey(1, old), c.startWithKey(2, old), c.startWithKey(3, old)
-		all := []*testNode{n1, n2, n3}
+		oldKey, newKey := membership.NewKey(), membership.NewKey()
+		n1, n2, n3 := c.startWithKey(1, oldKey), c.startWithKey(2, oldKey), c.startWithKey(3, oldKey)
+		nodes := []*testNode{n1, n2, n3}
 		const allAlive = "n1 alive, n2 alive, n3 alive"
-		checkViewAfter(t, 5*time.Second, allAlive, all...)
+		checkViewAfter(t, 5*time.Second, allAlive, nodes...)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 
-		if err := n2.UseKey(ctx, next.ID(), peerIDs(all...)); !errors.Is(err, membership.ErrKeyOrder) {
+		if err := n2.UseKey(ctx, newKey.ID(), peerIDs(nodes...)); !errors.Is(err, membership.ErrKeyOrder) {
 			t.Errorf("UseKey before InstallKey: got error %v, want ErrKeyOrder", err)
 		}
 		for _, err := range []error{
-			n2.InstallKey(ctx, next, peerIDs(all...)),
-			n2.InstallKey(ctx, next, peerIDs(all...)), // installing is idempotent
-			n3.UseKey(ctx, next.ID(), peerIDs(all...)),
+			n2.InstallKey(ctx, newKey, peerIDs(nodes...)),
+			n2.InstallKey(ctx, newKey, peerIDs(nodes...)), // installing is idempotent
+			n3.UseKey(ctx, newKey.ID(), peerIDs(nodes...)),
 		} {
 			if err != nil {
 				t.Fatal(err)
 			}
 		}
-		if err := n1.RemoveKey(ctx, next.ID(), peerIDs(all...)); !errors.Is(err, membership.ErrKeyOrder) {
+		if err := n1.RemoveKey(ctx, newKey.ID(), peerIDs(nodes...)); !errors.Is(err, membership.ErrKeyOrder) {
 			t.Errorf("RemoveKey of the primary key: got error %v, want ErrKeyOrder", err)
 		}
-		if err := n1.RemoveKey(ctx, old.ID(), peerIDs(all...)); err != nil {
+		if err := n1.RemoveKey(ctx, oldKey.ID(), peerIDs(nodes...)); err != nil {
 			t.Fatal(err)
 		}
-		checkViewAfter(t, time.Minute, allAlive, all...)
+		checkViewAfter(t, time.Minute, allAlive, nodes...)
 		for _, m := range n1.Members() {
-			if m.Primary != next.ID() || len(m.Keys) != 1 {
+			if m.Primary != newKey.ID() || len(m.Keys) != 1 {
 				t.Errorf("%s: got primary key %v and keys %v, want only the new key", m.Name, m.Primary, m.Keys)
 			}
 		}
-		for _, m := range all {
+		for _, m := range nodes {
 			m.withLock(func() {
 				if len(m.failures)+len(m.suspects) > 0 {
 					t.Errorf("%s: got failures %v and suspects %v, want none", m.host, m.failures, m.suspects)
@@ -86,25 +86,25 @@ func TestKeyRotation(t *testing.T) {
 			})
 		}
 
-		late := c.startWithKey(4, old)
-		checkViewAfter(t, 10*time.Second, allAlive, all...)
-		if got := late.rejectionReasons(); !strings.Contains(got, "different gossip key") ||
-			!strings.Contains(got, old.ID().String()) {
+		oldKeyNode := c.startWithKey(4, oldKey)
+		checkViewAfter(t, 10*time.Second, allAlive, nodes...)
+		if got := oldKeyNode.rejectionReasons(); !strings.Contains(got, "different gossip key") ||
+			!strings.Contains(got, oldKey.ID().String()) {
 			t.Errorf("node with the old key: got rejections %q, want a key mismatch", got)
 		}
-		want := "peer uses a different gossip key; this node uses gossip key " + next.ID().String()
+		want := "peer uses a different gossip key; this node uses gossip key " + newKey.ID().String()
 		if got := n1.rejectionReasons(); got != want {
 			t.Errorf("n1: got rejections %q, want %q", got, want)
 		}
-		plain := c.start(5)
+		plaintextNode := c.start(5)
 		time.Sleep(10 * time.Second)
 		synctest.Wait()
 		if got := n1.rejectionReasons(); !strings.Contains(got,
-			"peer does not encrypt gossip, but this node uses gossip key "+next.ID().String()) {
+			"peer does not encrypt gossip, but this node uses gossip key "+newKey.ID().String()) {
 			t.Errorf("n1: got rejections %q, want one for unencrypted gossip", got)
 		}
-		plain.leave()
-		for _, m := range append(all, late) {
+		plaintextNode.leave()
+		for _, m := range append(nodes, oldKeyNode) {
 			m.leave()
 		}
 	})
@@ -114,20 +114,20 @@ func TestKeyRotation(t *testing.T) {
 // because that member would be locked out.
 func TestKeyRotationRequiresAllMembers(t *testing.T) {
 	runCluster(t, func(t *testing.T, c *testCluster) {
-		old, next := membership.NewKey(), membership.NewKey()
-		n1, n2 := c.startWithKey(1, old), c.startWithKey(2, old)
+		oldKey, newKey := membership.NewKey(), membership.NewKey()
+		n1, n2 := c.startWithKey(1, oldKey), c.startWithKey(2, oldKey)
 		checkViewAfter(t, 5*time.Second, "n1 alive, n2 alive", n1, n2)
 		required := append(peerIDs(n1, n2), membership.Peer{Node: 3, Incarnation: 9})
-		if err := n1.InstallKey(t.Context(), next, required); !errors.Is(err, membership.ErrMembersMissing) {
+		if err := n1.InstallKey(t.Context(), newKey, required); !errors.Is(err, membership.ErrMembersMissing) {
 			t.Errorf("InstallKey with an unknown member: got error %v, want ErrMembersMissing", err)
 		}
 		n2.leave()
 		synctest.Wait()
-		if err := n1.InstallKey(t.Context(), next, required[:2]); !errors.Is(err, membership.ErrMembersMissing) ||
+		if err := n1.InstallKey(t.Context(), newKey, required[:2]); !errors.Is(err, membership.ErrMembersMissing) ||
 			!strings.Contains(err.Error(), "n2") {
 			t.Errorf("InstallKey after n2 left: got error %v, want ErrMembersMissing naming n2", err)
 		}
-		if keys := n1.Members()[0].Keys; len(keys) != 1 || keys[0] != old.ID() {
+		if keys := n1.Members()[0].Keys; len(keys) != 1 || keys[0] != oldKey.ID() {
 			t.Errorf("got keys %v, want only the old key", keys)
 		}
 		n1.leave()
@@ -138,21 +138,21 @@ func TestKeyRotationRequiresAllMembers(t *testing.T) {
 // a step, and that a retry succeeds.
 func TestKeyRotationNamesUnconfirmedMember(t *testing.T) {
 	runCluster(t, func(t *testing.T, c *testCluster) {
-		old, next := membership.NewKey(), membership.NewKey()
-		n1, n2 := c.startWithKey(1, old), c.startWithKey(2, old)
+		oldKey, newKey := membership.NewKey(), membership.NewKey()
+		n1, n2 := c.startWithKey(1, oldKey), c.startWithKey(2, oldKey)
 		checkViewAfter(t, 5*time.Second, "n1 alive, n2 alive", n1, n2)
-		all := peerIDs(n1, n2)
+		nodes := peerIDs(n1, n2)
 		c.net.CutOneWay(n2.host, n1.host) // drop the confirmation from n2
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if err := n1.InstallKey(ctx, next, all); err == nil || !strings.Contains(err.Error(), "n2") {
+		if err := n1.InstallKey(ctx, newKey, nodes); err == nil || !strings.Contains(err.Error(), "n2") {
 			t.Errorf("InstallKey: got error %v, want an error naming n2", err)
 		}
 		c.net.Heal(n2.host, n1.host)
 		time.Sleep(30 * time.Second)
 		retryCtx, cancelRetry := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancelRetry()
-		if err := n1.InstallKey(retryCtx, next, all); err != nil {
+		if err := n1.InstallKey(retryCtx, newKey, nodes); err != nil {
 			t.Error(err)
 		}
 		n1.leave()
@@ -228,14 +228,14 @@ func TestParseKeys(t *testing.T) {
 // applying it, because the next step would lock that member out.
 func TestKeyRotationFailsIfMemberCrashes(t *testing.T) {
 	runCluster(t, func(t *testing.T, c *testCluster) {
-		old, next := membership.NewKey(), membership.NewKey()
-		full := []string{
-			old.String(),
+		oldKey, newKey := membership.NewKey(), membership.NewKey()
+		fullKeyring := []string{
+			oldKey.String(),
 			membership.NewKey().String(),
 			membership.NewKey().String(),
 			membership.NewKey().String(),
 		}
-		text, err := json.Marshal(full)
+		text, err := json.Marshal(fullKeyring)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -247,7 +247,7 @@ func TestKeyRotationFailsIfMemberCrashes(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		n1, n2 := c.startWithKey(1, old), c.startWithKey(2, old)
+		n1, n2 := c.startWithKey(1, oldKey), c.startWithKey(2, oldKey)
 		// The keyring of n3 is full, so it cannot install another key.
 		n3 := c.start(3, func(o *membership.Options) { o.Keyring = ring })
 		checkViewAfter(t, 5*time.Second, "n1 alive, n2 alive, n3 alive", n1, n2, n3)
@@ -255,7 +255,7 @@ func TestKeyRotationFailsIfMemberCrashes(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		done := make(chan error, 1)
-		go func() { done <- n1.InstallKey(ctx, next, required) }()
+		go func() { done <- n1.InstallKey(ctx, newKey, required) }()
 		time.Sleep(2 * time.Second)
 		c.crash(n3, n1, n2)
 		err = <-done
@@ -273,10 +273,10 @@ type lossyConn struct {
 	drop *atomic.Bool
 }
 
-func (d lossyConn) ReadFrom(c []byte) (int, net.Addr, error) {
+func (c lossyConn) ReadFrom(b []byte) (int, net.Addr, error) {
 	for {
-		n, from, err := d.PacketConn.ReadFrom(c)
-		if err != nil || !d.drop.Load() {
+		n, from, err := c.PacketConn.ReadFrom(b)
+		if err != nil || !c.drop.Load() {
 			return n, from, err
 		}
 	}
@@ -286,26 +286,28 @@ func (d lossyConn) ReadFrom(c []byte) (int, net.Addr, error) {
 // that confirmed the previous step.
 func TestKeyRotationWithPacketLoss(t *testing.T) {
 	runCluster(t, func(t *testing.T, c *testCluster) {
-		old, next := membership.NewKey(), membership.NewKey()
-		var lossy atomic.Bool
+		oldKey, newKey := membership.NewKey(), membership.NewKey()
+		var dropPackets atomic.Bool
 		n1 := c.start(1,
-			func(o *membership.Options) { o.Keyring, o.Packets = newKeyring(t, old), lossyConn{o.Packets, &lossy} })
-		all := []*testNode{n1, c.startWithKey(2, old), c.startWithKey(3, old)}
-		checkViewAfter(t, 5*time.Second, "n1 alive, n2 alive, n3 alive", all...)
+			func(o *membership.Options) {
+				o.Keyring, o.Packets = newKeyring(t, oldKey), lossyConn{o.Packets, &dropPackets}
+			})
+		nodes := []*testNode{n1, c.startWithKey(2, oldKey), c.startWithKey(3, oldKey)}
+		checkViewAfter(t, 5*time.Second, "n1 alive, n2 alive, n3 alive", nodes...)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if err := all[1].InstallKey(ctx, next, peerIDs(all...)); err != nil {
+		if err := nodes[1].InstallKey(ctx, newKey, peerIDs(nodes...)); err != nil {
 			t.Fatal(err)
 		}
-		lossy.Store(true)
-		if err := all[2].UseKey(ctx, next.ID(), peerIDs(all...)); err != nil {
+		dropPackets.Store(true)
+		if err := nodes[2].UseKey(ctx, newKey.ID(), peerIDs(nodes...)); err != nil {
 			t.Fatal(err)
 		}
-		if err := n1.RemoveKey(ctx, old.ID(), peerIDs(all...)); err != nil {
+		if err := n1.RemoveKey(ctx, oldKey.ID(), peerIDs(nodes...)); err != nil {
 			t.Error(err)
 		}
-		lossy.Store(false)
-		for _, m := range all {
+		dropPackets.Store(false)
+		for _, m := range nodes {
 			m.leave()
 		}
 	})

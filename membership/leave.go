@@ -51,7 +51,7 @@ func (g *Gossip) handleLeave(name string) {
 	switch m, ok := g.members[name]; {
 	case !ok || m.Status == Left:
 	case m.Status == Alive:
-		g.leaving[name] = struct{}{}
+		g.leavingMembers[name] = struct{}{}
 	// memberlist processes queued messages in reverse order, so the member may be marked as failed
 	// before its leave message is handled.
 	default:

@@ -34,7 +34,7 @@ type Meta struct {
 	Raft    string // host:port of the Raft port
 	Client  string // host:port of the client port
 	Zone    string // location of the node; informational
-	Build   string // release version; informational
+	Build   string // lockd version; informational
 
 	// FormatMin and FormatMax are the inclusive range of log command versions that the build can
 	// apply.

@@ -34,7 +34,8 @@ func sampleMeta() Meta {
 	}
 }
 
-// TestMetaGolden pins the wire encoding, which other releases must be able to read.
+// TestMetaGolden checks the wire encoding against a golden file, because other lockd versions must
+// be able to read it.
 func TestMetaGolden(t *testing.T) {
 	m := sampleMeta()
 	got := hex.EncodeToString(m.encode()) + "\n"
@@ -50,12 +51,8 @@ func TestMetaGolden(t *testing.T) {
 
 func TestMetaRoundTrip(t *testing.T) {
 	largest := sampleMeta()
-	largest.Name, largest.Raft, largest.Client = strings.Repeat("n",
-		maxMetaName), strings.Repeat(
-		"r",
-		maxMetaAddress,
-	), strings.Repeat("c",
-		maxMetaAddress)
+	largest.Name = strings.Repeat("n", maxMetaName)
+	largest.Raft, largest.Client = strings.Repeat("r", maxMetaAddress), strings.Repeat("c", maxMetaAddress)
 	largest.Zone, largest.Build = strings.Repeat("z", maxMetaText), strings.Repeat("b", maxMetaText)
 	largest.Keys = []KeyID{{8, 8}, {1}, {2}, {3}}
 	for _, m := range []Meta{{}, sampleMeta(), largest} {

@@ -18,8 +18,8 @@ type Voter struct {
 // Majority returns the quorum size for the given number of voters.
 func Majority(voters int) int { return voters/2 + 1 }
 
-// Margin returns the number of additional voter failures that the cluster tolerates. It is negative
-// if the quorum is already lost.
+// Margin returns the fault tolerance: the number of additional voter failures that the cluster
+// survives. It is negative if the quorum is already lost.
 func Margin(voters []Voter) int { return countHealthy(voters) - Majority(len(voters)) }
 
 func countHealthy(voters []Voter) int {
@@ -51,16 +51,16 @@ func CheckQuorum(before, after []Voter) error {
 
 // describeQuorum summarizes the number of healthy and required voters.
 func describeQuorum(voters []Voter) string {
-	var down []string
+	var unhealthyNames []string
 	for _, v := range voters {
 		if !v.Healthy {
-			down = append(down, v.Name)
+			unhealthyNames = append(unhealthyNames, v.Name)
 		}
 	}
 	text := fmt.Sprintf("%d of %d voters are healthy, %d required",
 		countHealthy(voters), len(voters), Majority(len(voters)))
-	if len(down) > 0 {
-		text += " (" + strings.Join(down, ", ") + " down)"
+	if len(unhealthyNames) > 0 {
+		text += " (" + strings.Join(unhealthyNames, ", ") + " down)"
 	}
 	return text
 }

@@ -71,9 +71,9 @@ func (g *Gossip) SeedsTried() bool {
 
 // joinMissing tries to join up to limit randomly chosen addresses that are not live members.
 func (g *Gossip) joinMissing(ctx context.Context, list *memberlist.Memberlist, limit int) {
-	missing := g.missingAddresses(ctx)
-	rand.Shuffle(len(missing), func(i, j int) { missing[i], missing[j] = missing[j], missing[i] })
-	for _, a := range missing[:min(len(missing), limit)] {
+	addresses := g.missingAddresses(ctx)
+	rand.Shuffle(len(addresses), func(i, j int) { addresses[i], addresses[j] = addresses[j], addresses[i] })
+	for _, a := range addresses[:min(len(addresses), limit)] {
 		if ctx.Err() != nil {
 			return
 		}
@@ -85,21 +85,21 @@ func (g *Gossip) joinMissing(ctx context.Context, list *memberlist.Memberlist, l
 	}
 }
 
-// Responded reports whether the latest attempt to gossip with a seed address succeeded. The address
-// differs from the member's address if the port is mapped.
+// Responded reports whether the latest attempt to gossip with a seed address succeeded. With port
+// mapping, a seed address differs from the address in the member list.
 func (g *Gossip) Responded(address netip.AddrPort) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return slices.Contains(g.responded, address)
+	return slices.Contains(g.respondedSeeds, address)
 }
 
 // setResponded records the result of an attempt. Only the most recent addresses are retained.
 func (g *Gossip) setResponded(address netip.AddrPort, responded bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.responded = slices.DeleteFunc(g.responded, func(a netip.AddrPort) bool { return a == address })
+	g.respondedSeeds = slices.DeleteFunc(g.respondedSeeds, func(a netip.AddrPort) bool { return a == address })
 	if responded {
-		g.responded = append(g.responded[max(0, len(g.responded)-maxSeeds):], address)
+		g.respondedSeeds = append(g.respondedSeeds[max(0, len(g.respondedSeeds)-maxSeeds):], address)
 	}
 }
 
@@ -204,8 +204,8 @@ func (g *Gossip) Join(ctx context.Context, s Seed) error {
 // reportJoinError records a rejection if the error requires an operator's attention. An unreachable
 // peer is routine and is logged only at debug level.
 func (g *Gossip) reportJoinError(address string, err error) {
-	down, reason := g.explainJoinError(address, err)
-	if down {
+	isDown, reason := g.explainJoinError(address, err)
+	if isDown {
 		g.opts.Logger.Debug("gossip peer is not responding", slog.String("address", address), slog.Any("error", reason))
 		return
 	}
@@ -214,7 +214,7 @@ func (g *Gossip) reportJoinError(address string, err error) {
 
 // explainJoinError converts a memberlist join error into a readable one, and reports whether the
 // peer is merely down or unreachable.
-func (g *Gossip) explainJoinError(address string, err error) (down bool, reason error) {
+func (g *Gossip) explainJoinError(address string, err error) (isDown bool, reason error) {
 	text := err.Error() // memberlist does not wrap errors
 	if _, first, ok := strings.Cut(text, "\t* "); ok {
 		text = strings.TrimSpace(first)
@@ -231,9 +231,7 @@ func (g *Gossip) explainJoinError(address string, err error) (down bool, reason 
 		reason = fmt.Errorf(
 			"peer closed the connection, probably because it uses a different gossip key or cluster name "+
 				"(this node has cluster name %q and %s); see the peer's log",
-			g.opts.ClusterName,
-			g.describeKey(),
-		)
+			g.opts.ClusterName, g.describeKey())
 		return false, mismatchError{reason}
 	}
 	return containsAny("timeout", "deadline exceeded", "refused", "unreachable", "no route"), errors.New(text)

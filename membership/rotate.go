@@ -14,10 +14,10 @@ import (
 
 // A keyCommand is one step of a key rotation, applied locally or sent to another member.
 type keyCommand struct {
-	op        keyOp
-	key       Key        // key to install
-	id        KeyID      // key to use or remove
-	isApplied chan error // buffered channel for the result; nil if the command came from another node
+	op     keyOp
+	key    Key        // key to install
+	id     KeyID      // key to use or remove
+	result chan error // buffered channel for the result; nil if the command came from another node
 }
 
 type keyOp byte
@@ -71,8 +71,8 @@ func (g *Gossip) applyKeyCommand(list *memberlist.Memberlist, cmd keyCommand) {
 	g.syncKeyMeta()
 	g.mu.Unlock()
 	broadcastMeta(list)
-	if cmd.isApplied != nil {
-		cmd.isApplied <- err
+	if cmd.result != nil {
+		cmd.result <- err
 	} else if err != nil {
 		g.opts.Logger.Warn("failed to apply a gossip key command",
 			slog.String("order", string(cmd.op)), slog.Any("error", err))
@@ -81,14 +81,14 @@ func (g *Gossip) applyKeyCommand(list *memberlist.Memberlist, cmd keyCommand) {
 
 // submitKeyCommand passes a command to Run and waits for the result.
 func (g *Gossip) submitKeyCommand(ctx context.Context, cmd keyCommand) error {
-	cmd.isApplied = make(chan error, 1)
+	cmd.result = make(chan error, 1)
 	select {
 	case g.keyCommands <- cmd:
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 	select {
-	case err := <-cmd.isApplied:
+	case err := <-cmd.result:
 		return err
 	case <-ctx.Done():
 		return context.Cause(ctx)
@@ -191,8 +191,7 @@ func (g *Gossip) rotate(
 		}
 		if err := list.SendReliable(
 			&memberlist.Node{Name: m.Peer.name(), Addr: m.Address.Addr().AsSlice(), Port: m.Address.Port()},
-			cmd.encode(),
-		); err != nil {
+			cmd.encode()); err != nil {
 			return fmt.Errorf("cannot reach %s; it is safe to retry the command: %w", m.Name, err)
 		}
 	}
@@ -220,7 +219,7 @@ func (g *Gossip) waitUntilReady(
 	ticker := time.NewTicker(syncInterval)
 	defer ticker.Stop()
 	for {
-		var lagging Member
+		var laggingMember Member
 		g.mu.Lock()
 		changed := g.membersChanged
 		g.mu.Unlock()
@@ -230,7 +229,7 @@ func (g *Gossip) waitUntilReady(
 		}
 		for _, m := range members {
 			if err = precondition(&m.Meta); err != nil {
-				lagging = m
+				laggingMember = m
 				break
 			}
 		}
@@ -241,7 +240,7 @@ func (g *Gossip) waitUntilReady(
 		case <-changed:
 		case <-ticker.C:
 			// Join syncs the full state over TCP. If it fails, the precondition keeps failing.
-			_, _ = list.Join([]string{lagging.Address.String()})
+			_, _ = list.Join([]string{laggingMember.Address.String()})
 		case <-timeout.C:
 			return nil, err
 		case <-ctx.Done():
@@ -253,34 +252,32 @@ func (g *Gossip) waitUntilReady(
 // participants returns the live members that take part in a rotation, or an error if a required
 // member is missing. It omits former members of this node's cluster, so that they do not receive
 // the new key.
-func (g *Gossip) participants(required []Peer) (alive []Member, err error) {
+func (g *Gossip) participants(required []Peer) (members []Member, err error) {
 	g.mu.Lock()
 	cluster := g.self.Cluster
 	g.mu.Unlock()
 	isClusterMember := cluster != ClusterID{} && slices.Contains(required, g.opts.Self.Peer)
-	var missing []string
+	var missingNames []string
 	for _, m := range g.Members() {
 		switch {
 		case isClusterMember && m.Cluster == cluster && !m.Joining && !slices.Contains(required, m.Peer):
 		case m.Status == Alive:
-			alive = append(alive, m)
+			members = append(members, m)
 		case slices.Contains(required, m.Peer):
-			missing = append(missing, m.Name)
+			missingNames = append(missingNames, m.Name)
 		}
 	}
 	for _, p := range required {
 		if !slices.ContainsFunc(g.Members(), func(m Member) bool { return m.Peer == p }) {
-			missing = append(missing, p.name())
+			missingNames = append(missingNames, p.name())
 		}
 	}
-	if len(missing) > 0 {
+	if len(missingNames) > 0 {
 		return nil, fmt.Errorf(
 			"%w: %s is missing and would be locked out by the rotation: start it, or remove it from the cluster",
-			ErrMembersMissing,
-			strings.Join(missing, ", "),
-		)
+			ErrMembersMissing, strings.Join(missingNames, ", "))
 	}
-	return alive, nil
+	return members, nil
 }
 
 // waitUntilApplied blocks until all participants have confirmed a step. It fails if a required
@@ -290,12 +287,12 @@ func (g *Gossip) waitUntilApplied(ctx context.Context, required []Peer, isApplie
 		g.mu.Lock()
 		changed := g.membersChanged
 		g.mu.Unlock()
-		alive, err := g.participants(required)
+		members, err := g.participants(required)
 		if err != nil {
 			return fmt.Errorf("the other nodes received the command; retry it later: %w", err)
 		}
 		var unconfirmed []string
-		for _, m := range alive {
+		for _, m := range members {
 			if !isApplied(&m.Meta) {
 				unconfirmed = append(unconfirmed, m.Name)
 			}

@@ -103,28 +103,28 @@ type Resolver interface {
 // Resolve returns the seed's current addresses, using the system resolver. It returns an error only
 // if no address could be resolved.
 func (s Seed) Resolve(ctx context.Context) ([]netip.AddrPort, error) {
-	found, err := s.resolve(ctx, net.DefaultResolver)
-	if len(found) > 0 {
+	addresses, err := s.resolve(ctx, net.DefaultResolver)
+	if len(addresses) > 0 {
 		err = nil
 	}
-	return found, err
+	return addresses, err
 }
 
 // resolve returns up to maxSeeds addresses. If only some lookups fail, it returns both addresses
 // and an error.
-func (s Seed) resolve(ctx context.Context, r Resolver) (found []netip.AddrPort, err error) {
+func (s Seed) resolve(ctx context.Context, r Resolver) (addresses []netip.AddrPort, err error) {
 	switch s.kind {
 	case seedFile:
-		found, err = resolveFile(ctx, r, s.host)
+		addresses, err = resolveFile(ctx, r, s.host)
 	case seedSRV:
-		found, err = resolveSRV(ctx, r, s.host)
+		addresses, err = resolveSRV(ctx, r, s.host)
 	default:
-		found, err = resolveHost(ctx, r, s.host, s.port)
+		addresses, err = resolveHost(ctx, r, s.host, s.port)
 	}
 	if err != nil {
 		err = fmt.Errorf("seed %s: %w", s, err)
 	}
-	return found[:min(len(found), maxSeeds)], err
+	return addresses[:min(len(addresses), maxSeeds)], err
 }
 
 func resolveHost(ctx context.Context, r Resolver, host string, port uint16) ([]netip.AddrPort, error) {
@@ -135,15 +135,15 @@ func resolveHost(ctx context.Context, r Resolver, host string, port uint16) ([]n
 	if err != nil {
 		return nil, err
 	}
-	var found []netip.AddrPort
+	var addresses []netip.AddrPort
 	for _, a := range list {
-		found = append(found, netip.AddrPortFrom(a.Unmap(), port))
+		addresses = append(addresses, netip.AddrPortFrom(a.Unmap(), port))
 	}
-	slices.SortFunc(found, netip.AddrPort.Compare) // the resolver's order varies between lookups
-	return found, nil
+	slices.SortFunc(addresses, netip.AddrPort.Compare) // the resolver's order varies between lookups
+	return addresses, nil
 }
 
-func resolveSRV(ctx context.Context, r Resolver, name string) (found []netip.AddrPort, err error) {
+func resolveSRV(ctx context.Context, r Resolver, name string) (addresses []netip.AddrPort, err error) {
 	// Valid records may be returned along with an error.
 	_, list, err := r.LookupSRV(ctx, "", "", name)
 	for _, s := range list[:min(len(list), maxSeeds)] {
@@ -155,15 +155,15 @@ func resolveSRV(ctx context.Context, r Resolver, name string) (found []netip.Add
 		if entryErr != nil {
 			err = entryErr
 		}
-		found = append(found, addrs...)
+		addresses = append(addresses, addrs...)
 	}
-	return found, err
+	return addresses, err
 }
 
 // maxSeedFileSize is the maximum size of a seed file in bytes.
 const maxSeedFileSize = 64 << 10
 
-func resolveFile(ctx context.Context, r Resolver, path string) (found []netip.AddrPort, err error) {
+func resolveFile(ctx context.Context, r Resolver, path string) (addresses []netip.AddrPort, err error) {
 	text, err := textfile.Read(path)
 	if err != nil {
 		return nil, err
@@ -187,7 +187,7 @@ func resolveFile(ctx context.Context, r Resolver, path string) (found []netip.Ad
 		if entryErr != nil {
 			err = fmt.Errorf("line %d: %w", i+1, entryErr)
 		}
-		found = append(found, addrs...)
+		addresses = append(addresses, addrs...)
 	}
-	return found, err
+	return addresses, err
 }

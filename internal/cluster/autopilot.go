@@ -19,18 +19,18 @@ const autopilotInterval = 500 * time.Millisecond
 // autopilot admits new nodes, promotes learners and replaces dead voters, as far as the policy
 // allows. It is active only while this node is the leader.
 type autopilot struct {
-	n               *Node
-	term            raft.Term                    // term to which leaderSince and observations apply
-	leaderSince     time.Time                    // start of this node's leadership
-	observations    map[raft.PeerID]*observation // one for each member
-	lastAdvice      string                       // most recently logged advice
-	lastRejection   string                       // most recently logged rejection: node ID and reason
-	applicantCursor int                          // round-robin counter for nextApplicant
+	n             *Node
+	term          raft.Term                    // term to which leaderSince and observations apply
+	leaderSince   time.Time                    // start of this node's leadership
+	observations  map[raft.PeerID]*observation // one for each member
+	lastAdvice    string                       // most recently logged advice
+	lastRejection string                       // most recently logged rejection: node ID and reason
+	joinCursor    int                          // round-robin counter for nextJoiningNode
 }
 
-// observation records when a member became healthy or silent. A zero time means that it is not in
-// that state.
-type observation struct{ healthySince, silentSince time.Time }
+// observation records when a member became healthy or unreachable. A zero time means that the
+// member is not in that state.
+type observation struct{ healthySince, unreachableSince time.Time }
 
 // RunAutopilot runs autopilot until ctx is done. It is idle while this node is not the leader.
 func (n *Node) RunAutopilot(ctx context.Context) error {
@@ -56,8 +56,7 @@ func (n *Node) RunAutopilot(ctx context.Context) error {
 func isTransient(err error) bool {
 	_, notLeader := errors.AsType[*raft.NotLeaderError](err)
 	return notLeader || errors.Is(err, raft.ErrConfigPending) || errors.Is(err, raft.ErrConfigChanged) ||
-		errors.Is(err, raft.ErrTransferring) ||
-		errors.Is(err, raft.ErrNotCaughtUp)
+		errors.Is(err, raft.ErrTransferring) || errors.Is(err, raft.ErrNotCaughtUp)
 }
 
 // step runs one iteration, which makes at most one configuration change.
@@ -82,7 +81,7 @@ func (a *autopilot) step(ctx context.Context, now time.Time) error {
 	if attempted, err := a.changeAddress(ctx, s); attempted || err != nil {
 		return err
 	}
-	if p, ok := a.nextApplicant(s, members); ok && a.admit(ctx, s, p) {
+	if p, ok := a.nextJoiningNode(s, members); ok && a.admit(ctx, s, p) {
 		return nil
 	}
 	return a.apply(ctx, s, advice)
@@ -99,17 +98,17 @@ func (n *Node) relays(c raft.Config) map[string]string {
 	return names
 }
 
-// nextApplicant returns one of the nodes that request admission via gossip, in round-robin order.
-func (a *autopilot) nextApplicant(s raft.Status, members []membership.Member) (raft.Peer, bool) {
-	applicants := slices.DeleteFunc(slices.Clone(members), func(m membership.Member) bool {
+// nextJoiningNode returns one of the nodes that request admission via gossip, in round-robin order.
+func (a *autopilot) nextJoiningNode(s raft.Status, members []membership.Member) (raft.Peer, bool) {
+	joiningNodes := slices.DeleteFunc(slices.Clone(members), func(m membership.Member) bool {
 		return m.Status != membership.Alive || !m.Joining || m.Cluster != membership.ClusterID(a.n.Cluster) ||
 			s.Config.Contains(peers.RaftID(m.Peer))
 	})
-	if len(applicants) == 0 {
+	if len(joiningNodes) == 0 {
 		return raft.Peer{}, false
 	}
-	m := applicants[a.applicantCursor%len(applicants)]
-	a.applicantCursor++
+	m := joiningNodes[a.joinCursor%len(joiningNodes)]
+	a.joinCursor++
 	return raft.Peer{ID: peers.RaftID(m.Peer), Address: m.Raft}, true
 }
 
@@ -157,8 +156,8 @@ func (a *autopilot) observe(now time.Time, s raft.Status, members []membership.M
 		}
 		if i := slices.IndexFunc(s.Peers, func(q raft.PeerStatus) bool { return q.ID == p.ID }); i >= 0 {
 			server.Behind = uint64(s.Commit - min(s.Commit, s.Peers[i].Match))
-			// A new leader measures the last contact from its election, so a dead member would
-			// initially appear healthy.
+			// A new leader initializes each member's last contact to the time of the election, so a
+			// dead member would appear healthy at first.
 			if s.Peers[i].Match == 0 && now.Sub(a.leaderSince) < a.n.ElectionTimeout+autopilotInterval &&
 				a.n.Policy.Fit(server) {
 				server.Contact = -1
@@ -177,7 +176,7 @@ func (a *autopilot) observe(now time.Time, s raft.Status, members []membership.M
 			a.observations[p.ID] = o
 		}
 		server.Healthy = trackDuration(&o.healthySince, now, a.n.Policy.Fit(server))
-		server.Silent = trackDuration(&o.silentSince, now, absentFromGossip && !server.InContact())
+		server.Silent = trackDuration(&o.unreachableSince, now, absentFromGossip && !server.InContact())
 		servers = append(servers, server)
 	}
 	for id := range a.observations {

@@ -108,14 +108,14 @@ func (n *Node) attemptCommand(ctx context.Context, s raft.Status, cmd peers.Clus
 		}
 		return name + " is already a learner", nil
 	}
-	var displaced raft.Peer
+	var displacedVoter raft.Peer
 	if cmd.Kind == peers.CommandPromote && !cmd.Force {
-		if displaced, err = n.voterToDisplace(s, p); err != nil {
+		if displacedVoter, err = n.voterToDisplace(s, p); err != nil {
 			return "", err
 		}
 	}
-	if !displaced.ID.IsZero() {
-		next, _ = nextConfig(next, displaced, peers.CommandDemote) // fails only for an unknown kind
+	if !displacedVoter.ID.IsZero() {
+		next, _ = nextConfig(next, displacedVoter, peers.CommandDemote) // fails only for an unknown kind
 	}
 	if err := n.checkQuorum(s, next, cmd.Force); err != nil {
 		return "", err
@@ -124,9 +124,9 @@ func (n *Node) attemptCommand(ctx context.Context, s raft.Status, cmd peers.Clus
 		return "", fmt.Errorf("%s %s: %w", cmd.Kind, name, err)
 	}
 	result := describeChange(cmd.Kind, name, len(next.Voters))
-	if !displaced.ID.IsZero() {
+	if !displacedVoter.ID.IsZero() {
 		result += fmt.Sprintf(". The unreachable voter %s was demoted to preserve fault tolerance; "+
-			"if it is lost, run: lockd cluster remove %v", n.displayName(displaced.ID), displaced.ID)
+			"if it is lost, run: lockd cluster remove %v", n.displayName(displacedVoter.ID), displacedVoter.ID)
 	}
 	result += n.toleranceWarning(s, next)
 	if cmd.Kind == peers.CommandDemote && n.wantsVote(p.ID) {
@@ -153,7 +153,7 @@ func describeChange(kind peers.CommandKind, name string, voters int) string {
 
 // nextConfig returns the configuration that results from applying a command of the given kind to p.
 func nextConfig(c raft.Config, p raft.Peer, kind peers.CommandKind) (raft.Config, error) {
-	without := func(list []raft.Peer) []raft.Peer {
+	withoutPeer := func(list []raft.Peer) []raft.Peer {
 		return slices.DeleteFunc(slices.Clone(list), func(q raft.Peer) bool { return q.ID == p.ID })
 	}
 	switch voter := c.IsVoter(p.ID); kind {
@@ -161,14 +161,14 @@ func nextConfig(c raft.Config, p raft.Peer, kind peers.CommandKind) (raft.Config
 		if voter {
 			return c, nil
 		}
-		return raft.Config{Voters: append(without(c.Voters), p), Learners: without(c.Learners)}, nil
+		return raft.Config{Voters: append(withoutPeer(c.Voters), p), Learners: withoutPeer(c.Learners)}, nil
 	case peers.CommandDemote:
 		if !voter {
 			return c, nil
 		}
-		return raft.Config{Voters: without(c.Voters), Learners: append(without(c.Learners), p)}, nil
+		return raft.Config{Voters: withoutPeer(c.Voters), Learners: append(withoutPeer(c.Learners), p)}, nil
 	case peers.CommandRemove:
-		return raft.Config{Voters: without(c.Voters), Learners: without(c.Learners)}, nil
+		return raft.Config{Voters: withoutPeer(c.Voters), Learners: withoutPeer(c.Learners)}, nil
 	case peers.CommandTransfer, peers.CommandEndWait:
 	}
 	return raft.Config{}, fmt.Errorf("unknown command %q", kind)
@@ -199,8 +199,9 @@ func (n *Node) checkQuorum(s raft.Status, next raft.Config, force bool) error {
 	if err != nil && membership.Margin(before) >= 0 && len(after) > 0 {
 		return fmt.Errorf("%w; use --force to override", err)
 	}
-	// A new leader measures the last contact from its election, so a dead voter initially appears
-	// healthy. Delay a change that depends on a voter that has not acknowledged any entry.
+	// A new leader initializes each member's last contact to the time of the election, so a dead
+	// voter appears healthy at first. Delay the change if its quorum depends on a voter that has
+	// not acknowledged any entry.
 	isPendingVoter := func(p raft.PeerStatus) bool { return p.Match == 0 && s.Config.IsVoter(p.ID) }
 	s.Peers = slices.DeleteFunc(slices.Clone(s.Peers), isPendingVoter)
 	if err == nil && !force && membership.Margin(n.voterHealth(s, next.Voters)) < 0 {

@@ -11,10 +11,12 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// NoWaitResult is the result of [peers.CommandEndWait] if there is no wait to end.
+// NoWaitResult is the result of [peers.CommandEndWait] if there is no embargo to end. An embargo is
+// the period after a restore or recovery during which the cluster grants no locks; the CLI calls it
+// the wait.
 const NoWaitResult = "there is no wait to end; the cluster grants locks"
 
-// endWait executes [peers.CommandEndWait] on the leader.
+// endWait ends the embargo. It executes [peers.CommandEndWait] on the leader.
 func (n *Node) endWait(ctx context.Context, s raft.Status, cmd peers.ClusterCommand) (string, error) {
 	if cmd.Node != "" || cmd.Force {
 		return "", fmt.Errorf("the %s command does not accept a node or the force option", cmd.Kind)

@@ -132,8 +132,7 @@ func (n *Node) NoLeaderError(ctx context.Context) error {
 	if len(members) == 0 {
 		err := fmt.Errorf(
 			"this node has not been admitted yet: the cluster needs a leader that can reach its Raft port, %s",
-			n.Address,
-		)
+			n.Address)
 		return n.withMismatches(err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, peers.RequestTimeout)
@@ -149,9 +148,7 @@ func (n *Node) NoLeaderError(ctx context.Context) error {
 		case n.isListed(h):
 			err = fmt.Errorf(
 				"%s is the leader but has not contacted this node: it must be able to reach this node's Raft port, %s",
-				h.Leader,
-				n.Address,
-			)
+				h.Leader, n.Address)
 		default:
 			err = removedError(h.Leader)
 		}
@@ -178,13 +175,13 @@ func (n *Node) isListed(h *peers.ClusterHealth) bool {
 	return slices.ContainsFunc(h.Servers, func(s peers.ServerHealth) bool { return s.ID == n.Self.String() })
 }
 
-// LogLeaderLoss runs until ctx is done. It logs why this node has no leader once the same reason
-// has been found twice in a row, and logs again when the node has a leader.
+// LogLeaderLoss runs until ctx is done. When two consecutive checks find the same reason why this
+// node has no leader, it logs that reason. It logs again when the node has a leader.
 func (n *Node) LogLeaderLoss(ctx context.Context) error {
 	const interval = 10 * time.Second
 	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
-	var previous, logged string // previous reason, and most recently logged reason
+	var previousReason, loggedReason string
 	for {
 		select {
 		case <-ctx.Done():
@@ -195,19 +192,19 @@ func (n *Node) LogLeaderLoss(ctx context.Context) error {
 			continue // already logged
 		}
 		if leader := n.Role.Current().Leader; !leader.IsZero() {
-			if logged != "" {
+			if loggedReason != "" {
 				n.Logger.Info("this node has a leader again", slog.String("leader", n.Directory.Name(leader)))
 			}
-			previous, logged = "", ""
+			previousReason, loggedReason = "", ""
 			continue
 		}
 		// NoLeaderError can take seconds, so the leader is checked again afterward.
 		reason := n.NoLeaderError(ctx).Error()
-		if reason == previous && reason != logged && n.Role.Current().Leader.IsZero() && ctx.Err() == nil {
+		if reason == previousReason && reason != loggedReason && n.Role.Current().Leader.IsZero() && ctx.Err() == nil {
 			n.Logger.Warn("this node has no leader", slog.String("why", reason))
-			logged = reason
+			loggedReason = reason
 		}
-		previous = reason
+		previousReason = reason
 	}
 }
 
@@ -238,9 +235,7 @@ func (n *Node) ConfirmMembership(ctx context.Context, format string) (string, er
 	if err != nil {
 		return "", fmt.Errorf(
 			"this node belongs to cluster %x but cannot reach the leader (%w); if the other nodes can, "+advice,
-			n.Cluster,
-			err,
-		)
+			n.Cluster, err)
 	}
 	return "", fmt.Errorf("this node belongs to cluster %x but the leader does not list it; "+advice, n.Cluster)
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/lockd/lockd/raft/tcp"
 )
 
-// predecessorTimeouts is the number of election timeouts for which a member must be silent before
-// a new node with its name replaces it.
+// predecessorTimeouts is the number of election timeouts for which a member must be unreachable
+// before a new node with the same name replaces it.
 const predecessorTimeouts = 3
 
 // gossipCheckInterval is the time between the checks that JoinLeaderGossip makes.
@@ -108,8 +108,9 @@ func (n *Node) HandleJoin(ctx context.Context, from tcp.Caller) error {
 
 // admit makes one configuration change toward adding p as a learner.
 //
-// If p replaces a member, admit first removes that member. Removing a silent member never lowers
-// fault tolerance, whereas a dead voter next to its replacement enlarges the quorum.
+// If p replaces a member, admit first removes that member. Removing an unreachable member never
+// lowers fault tolerance, whereas keeping a dead voter alongside its replacement increases the
+// quorum size.
 func (n *Node) admit(ctx context.Context, s raft.Status, p raft.Peer) error {
 	if n.AdmissionErr != nil {
 		return n.AdmissionErr
@@ -168,8 +169,9 @@ func (n *Node) verify(ctx context.Context, p raft.Peer) (name string, err error)
 // isReplaced reports whether the new node p, which has the given name, replaces member. It returns
 // an error if p cannot be admitted while member is in the configuration.
 //
-// A member's name is unknown if the member failed before this process started. Only then does the
-// address identify it, because addresses can be reassigned to other nodes.
+// Members are matched by node ID or name. A member's name is unknown if the member failed before
+// this process started. Only in that case is the member matched by address, because addresses can
+// be reassigned to other nodes.
 func (n *Node) isReplaced(ctx context.Context, s raft.Status, member, p raft.Peer, name string) (bool, error) {
 	memberName := n.displayName(member.ID)
 	sameID, sameAddress := member.ID.Node == p.ID.Node, member.Address == p.Address

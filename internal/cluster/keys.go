@@ -12,8 +12,9 @@ import (
 // KeyRecipients returns the members that must take part in a rotation of the gossip keys. It
 // returns an error on a removed node.
 //
-// A rotation skips a former member that still gossips, which eventually locks it out. If there is
-// such a node, the leader must confirm that this node's configuration is current.
+// A former member that still gossips does not receive the new key, so the rotation eventually
+// excludes it from gossip. If there is such a node, KeyRecipients first confirms with the leader
+// that this node's configuration is current.
 func (n *Node) KeyRecipients(ctx context.Context) ([]membership.Peer, error) {
 	if err := n.Removal(); err != nil {
 		return nil, err

@@ -15,7 +15,7 @@ import (
 
 // Timing of the membership checks of a node that has no leader.
 const (
-	// Delay before the first check; most elections are shorter.
+	// removalDelay is the delay before the first check. Most elections take less time.
 	removalDelay    = 200 * time.Millisecond
 	removalInterval = time.Second // time between checks, and the timeout of each
 )
@@ -44,9 +44,10 @@ func (n *Node) Removal() error {
 // WatchRemoval keeps [Node.Removal] up to date until ctx is done, and calls onChange with each new
 // value.
 //
-// The leader stops replicating to a node as soon as it appends the removal, so the log of a removed
-// follower does not contain it. A node without a leader therefore queries the other nodes. Contact
-// from a leader clears the removal, because a new leader may discard an uncommitted configuration.
+// The leader stops replicating to a node as soon as it appends the entry that removes the node, so
+// a removed follower never receives that entry. A node without a leader therefore queries the other
+// nodes. Contact from a leader clears the removal, because a new leader may discard an uncommitted
+// configuration.
 func (n *Node) WatchRemoval(ctx context.Context, onChange func(removal error)) error {
 	hasLeader := func(s raft.SoftState) bool { return !s.Leader.IsZero() }
 	for round := 0; ctx.Err() == nil; round++ {
@@ -99,8 +100,8 @@ func (n *Node) checkRemoval(ctx context.Context, round int) error {
 }
 
 // addressesToQuery returns the Raft addresses to query in one round: all other voters, and one
-// learner or gossip member in round-robin order. The latter are needed once all the voters have
-// been replaced.
+// learner or gossip member in round-robin order. Learners and gossip members are needed if all the
+// voters that this node knows have been replaced.
 func (n *Node) addressesToQuery(c raft.Config, round int) []string {
 	var voters, others []string
 	for _, p := range c.Peers() {
@@ -130,8 +131,9 @@ func (n *Node) isMember(ctx context.Context, from tcp.Caller) (bool, error) {
 	return err == nil && from.Cluster == n.Cluster && s.Config.Contains(from.ID), err
 }
 
-// healthForNonMember returns a report that names the leader and lists no servers. Every release
-// interprets its own absence from the list as its removal; an error would look like a lost quorum.
+// healthForNonMember returns a report that names the leader and lists no servers. A node of any
+// lockd version concludes that it was removed if it is missing from the list, whereas it would
+// interpret an error as a lost quorum.
 //
 // Followers respond too, because the removed node may not have the current leader's address. The
 // linearizable read ensures that a lagging node does not report a new member as removed.

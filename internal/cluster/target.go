@@ -12,10 +12,11 @@ import (
 // resolveTarget returns the member that a command identifies by name or ID.
 //
 // A dead node and its replacement may have the same name. Only a reachable node can be promoted or
-// become the leader, so those commands select the reachable one. A removal or demotion requires the
-// ID, because a retry of a command that selected the dead node would affect the replacement.
+// become the leader, so promotions and transfers select the reachable node. A removal or demotion
+// requires the ID. If it selected the dead node by name, a retry of the command would affect the
+// replacement.
 func (n *Node) resolveTarget(s raft.Status, cmd peers.ClusterCommand) (raft.Peer, error) {
-	var matches, unnamed []raft.Peer
+	var matches, unnamedPeers []raft.Peer
 	var names []string
 	for _, p := range s.Config.Peers() {
 		name := n.displayName(p.ID)
@@ -25,7 +26,7 @@ func (n *Node) resolveTarget(s raft.Status, cmd peers.ClusterCommand) (raft.Peer
 		case name == cmd.Node:
 			matches = append(matches, p)
 		case name == p.ID.String() && !n.isReachable(s, p.ID):
-			unnamed = append(unnamed, p)
+			unnamedPeers = append(unnamedPeers, p)
 		}
 		names = append(names, name)
 	}
@@ -33,15 +34,16 @@ func (n *Node) resolveTarget(s raft.Status, cmd peers.ClusterCommand) (raft.Peer
 		slices.Sort(names)
 		return raft.Peer{}, fmt.Errorf("%w: %q (members are %s)", peers.ErrNode, cmd.Node, strings.Join(names, ", "))
 	}
-	live := slices.DeleteFunc(slices.Clone(matches), func(p raft.Peer) bool { return !n.isReachable(s, p.ID) })
+	isUnreachable := func(p raft.Peer) bool { return !n.isReachable(s, p.ID) }
+	reachableMatches := slices.DeleteFunc(slices.Clone(matches), isUnreachable)
 	switch {
-	case len(live) != 1:
+	case len(reachableMatches) != 1:
 	case cmd.Kind == peers.CommandPromote || cmd.Kind == peers.CommandTransfer:
-		matches = live
+		matches = reachableMatches
 	case !cmd.Force:
 		// A node that died before this process started has no known name, so it may be the intended
 		// target.
-		matches = append(matches, unnamed...)
+		matches = append(matches, unnamedPeers...)
 	}
 	if len(matches) > 1 {
 		return raft.Peer{}, fmt.Errorf("%w: %q is ambiguous and may be %s; specify the node by its ID",

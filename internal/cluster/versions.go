@@ -29,9 +29,9 @@ type upgrader struct {
 	// admissionMu serializes upgrades and admissions, so that no node is admitted that cannot apply
 	// the new version. Both operations use TryLock and are retried later.
 	admissionMu sync.Mutex
-	// proposed is the newest version that this node has proposed. Its log entry may still be in
-	// flight. It is guarded by admissionMu.
-	proposed uint64
+	// proposedVersion is the newest version that this node has proposed. Its log entry may still be
+	// in flight. It is guarded by admissionMu.
+	proposedVersion uint64
 
 	mu       sync.Mutex // guards blockers
 	blockers []blocker
@@ -53,14 +53,14 @@ func (n *Node) UpgradeBlockers() []string { return n.upgrader.describeBlockers(n
 // callers that check the reachability of all nodes separately.
 func (n *Node) IncompatibleMembers() []string { return n.upgrader.describeBlockers(errNotResponding) }
 
-func (u *upgrader) describeBlockers(except error) (blockers []string) {
+func (u *upgrader) describeBlockers(ignoredReason error) (blockers []string) {
 	if u.n.NodeInfo().ClusterVersion >= locktable.MaxVersion {
 		return nil
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for _, b := range u.blockers {
-		if except == nil || !errors.Is(b.reason, except) {
+		if ignoredReason == nil || !errors.Is(b.reason, ignoredReason) {
 			blockers = append(blockers, fmt.Sprintf("%s: %v", b.name, b.reason))
 		}
 	}
@@ -82,11 +82,11 @@ func (n *Node) RaiseVersion(ctx context.Context) error {
 			timer.Reset(maxUpgradeBackoff)
 			continue
 		}
-		before := u.n.NodeInfo().ClusterVersion
+		previousVersion := u.n.NodeInfo().ClusterVersion
 		if err := u.step(ctx); err != nil && ctx.Err() == nil && !isTransient(err) {
 			u.n.Logger.Warn("failed to raise the cluster version; retrying", slog.Any("error", err))
 		}
-		if u.n.NodeInfo().ClusterVersion > before {
+		if u.n.NodeInfo().ClusterVersion > previousVersion {
 			timer.Reset(0) // try the next version immediately
 		} else {
 			timer.Reset(backoff)
@@ -111,7 +111,7 @@ func (u *upgrader) step(ctx context.Context) error {
 	if len(blockers) > 0 || s.Role != raft.Leader || !s.Ready || s.Config.Joint() {
 		return nil
 	}
-	u.proposed = next
+	u.proposedVersion = next
 	ctx, cancel := context.WithTimeout(ctx, u.n.ElectionTimeout)
 	defer cancel()
 	if err := u.n.Leader.Upgrade(ctx, s.Term, next); err != nil {
@@ -175,7 +175,7 @@ func (u *upgrader) checkJoin(ctx context.Context, p raft.Peer) error {
 	if _, err := u.n.Raft.Read(ctx); err != nil {
 		return err
 	}
-	version := max(u.n.NodeInfo().ClusterVersion, u.proposed)
+	version := max(u.n.NodeInfo().ClusterVersion, u.proposedVersion)
 	if version == locktable.VersionFirst {
 		return nil
 	}
@@ -186,8 +186,7 @@ func (u *upgrader) checkJoin(ctx context.Context, p raft.Peer) error {
 	case resp.Info == nil || max(resp.Info.MaxSupportedVersion, locktable.VersionFirst) < version:
 		return fmt.Errorf(
 			"the new node's build does not support cluster version %d: run the same release as the other nodes",
-			version,
-		)
+			version)
 	}
 	return nil
 }

@@ -18,8 +18,8 @@ import (
 	"github.com/lockd/lockd/raft/tcp"
 )
 
-// Backoff limits for polling other nodes during a bootstrap, and the minimum time between log
-// messages about the wait.
+// minPollBackoff and maxPollBackoff bound the backoff for polling other nodes during a bootstrap.
+// waitLogInterval is the minimum time between log messages about the wait.
 const (
 	minPollBackoff  = 50 * time.Millisecond
 	maxPollBackoff  = time.Second
@@ -31,19 +31,21 @@ const (
 var ErrWiped = errors.New("this node was wiped")
 
 // bootstrap opens the log and the Raft port of a node. A node without a log joins a running
-// cluster, and creates one only if it finds none.
+// cluster, and creates a new cluster only if it finds none.
 //
-// It runs after nodestore.LoadOrCreateIdentity, Store.OpenCheckpoint and replica.Open, and before raft.Start.
-// The cluster's incarnation is part of the initial state, including after a restore, so it does not
-// need to be proposed and no lock can be granted before it is set.
+// It runs after nodestore.LoadOrCreateIdentity, Store.OpenCheckpoint and replica.Open, and before
+// raft.Start.
+//
+// The cluster's incarnation (a random ID) is written into the initial state, even after a restore.
+// It therefore needs no Raft proposal, and no lock can be granted before it is set.
 type bootstrap struct {
 	Options
-	nodeStore   nodestore.Store
-	id          *nodestore.Identity
-	gossip      *membership.Gossip    // nil if gossip is disabled
-	pendingInit *initRequest          // pending "cluster init" request, or nil
-	aborted     []nodestore.ClusterID // bootstraps that this node coordinated and aborted
-	openedAt    time.Time             // when the Raft port was first opened
+	nodeStore       nodestore.Store
+	id              *nodestore.Identity
+	gossip          *membership.Gossip    // nil if gossip is disabled
+	pendingInit     *initRequest          // pending "cluster init" request, or nil
+	abortedClusters []nodestore.ClusterID // bootstraps that this node coordinated and aborted
+	openedAt        time.Time             // when the Raft port was first opened
 }
 
 // Options configures [Run].
@@ -60,7 +62,7 @@ type Options struct {
 	Advertise func(listenAddr net.Addr) string
 	// Client is the advertised address of the client port.
 	Client string
-	// Build is the release version, for use in error messages.
+	// Build is the lockd version, for use in error messages.
 	Build  string
 	Logger *slog.Logger
 
@@ -71,7 +73,7 @@ type Options struct {
 	Expect int
 	// TokenFloor has the same meaning as in lockd.Config.
 	TokenFloor uint64
-	// NoWait makes a restored cluster grant locks immediately.
+	// NoWait makes a restored cluster grant locks immediately, without an embargo.
 	NoWait bool
 	// OnWait is called with the reason each time the node has to keep waiting for a cluster.
 	OnWait func(error)
@@ -123,7 +125,7 @@ func (b *bootstrap) run(ctx context.Context) (_ *Result, err error) {
 		cluster: b.id.Cluster(), log: b.Logger,
 	}
 	if !b.id.Bootstrapped && !b.id.Joins && len(b.id.Members) == 0 && b.State.AppliedIndex() == 0 {
-		result.Monitor.probationEnd = time.Now().Add(probation)
+		result.Monitor.stopOnConflictUntil = time.Now().Add(conflictStopPeriod)
 	}
 	if b.id.Bootstrapped {
 		result.Log, result.Voters, err = b.openLog()
@@ -188,8 +190,8 @@ func (b *bootstrap) updateGossipMeta(raftAddress string) error {
 	})
 }
 
-// resolveCluster finds or creates the cluster, by the method that the node's identity and
-// configuration select. It returns the initial voters if this node creates the cluster.
+// resolveCluster finds or creates the cluster. The node's identity and configuration determine how.
+// It returns the initial voters if this node creates the cluster.
 func (b *bootstrap) resolveCluster(ctx context.Context, p *raftPort) ([]raft.Peer, error) {
 	switch {
 	case b.id.Bootstrapped:
@@ -231,8 +233,7 @@ func (b *bootstrap) createCluster(log raft.Storage, voters []raft.Peer) error {
 	if r := b.id.Restored; r != nil && b.State.AppliedIndex() < r.Index {
 		return errors.Join(
 			errors.New("the restored state is missing: move the data directory aside and restore the snapshot again"),
-			b.State.Corruption(),
-		)
+			b.State.Corruption())
 	}
 	var lastToken uint64
 	b.State.View(func(t *locktable.Table) { lastToken = t.Counter() })
@@ -265,9 +266,9 @@ func (b *bootstrap) openLog() (raft.Storage, []raft.Peer, error) {
 	return log, config.Voters, nil
 }
 
-// loadConfig returns the latest configuration in the log. If the state is older than the start of
-// the log, loadConfig tries to recover it. If that fails, the node needs a snapshot from another
-// node.
+// loadConfig returns the latest configuration in the log. If the lock table is older than the start
+// of the log, loadConfig tries to restore it from the checkpoint backup. If there is no usable
+// backup, the node needs a snapshot from another node.
 func (b *bootstrap) loadConfig(log raft.Storage) (raft.Config, error) {
 	state, err := log.Load()
 	if err != nil {
@@ -285,8 +286,8 @@ func (b *bootstrap) loadConfig(log raft.Storage) (raft.Config, error) {
 	if _, err := b.State.Recover(); err != nil {
 		return raft.Config{}, err
 	}
-	lost := b.State.Mark().Index < state.Base.Index
-	if lost && len(config.Voters) == 1 && config.IsVoter(b.id.Peer()) {
+	stateLost := b.State.Mark().Index < state.Base.Index
+	if stateLost && len(config.Voters) == 1 && config.IsVoter(b.id.Peer()) {
 		return raft.Config{}, errors.Join(ErrStateLost, b.State.Corruption())
 	}
 	return config, nil

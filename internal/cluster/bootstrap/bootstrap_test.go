@@ -95,7 +95,7 @@ func TestBootstrapWaitsForStartingNode(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		starting, err := tcp.New(
+		startingTransport, err := tcp.New(
 			tcp.Options{
 				Cluster:   id.Cluster(),
 				Self:      id.Peer(),
@@ -115,7 +115,7 @@ func TestBootstrapWaitsForStartingNode(t *testing.T) {
 		if len(started[0]) > 0 {
 			t.Fatalf("the first node returned %v, want it to keep waiting", <-started[0])
 		}
-		if err := errors.Join(starting.Close(), store.Close()); err != nil {
+		if err := errors.Join(startingTransport.Close(), store.Close()); err != nil {
 			t.Fatal(err)
 		}
 		nodes[1], started[1] = c.StartNode(t.Context(), t, 1)
@@ -137,7 +137,7 @@ func TestWipedNodesDoNotCreateCluster(t *testing.T) {
 				c.Disks[wiped] = &nodestore.Memory{}
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()
-				// Bare nodes admit no new members, like the nodes of release 0.2.0.
+				// Like lockd 0.2.0, the nodes of package barenode do not admit new members.
 				n, started := c.StartNode(ctx, t, wiped)
 				if err := <-started; !errors.Is(err, context.DeadlineExceeded) ||
 					!strings.Contains(err.Error(), "cannot admit") {
@@ -189,15 +189,15 @@ func TestBootstrapResumesAfterCrash(t *testing.T) {
 			c := barenode.NewTrio()
 			nodes := make([]*barenode.Node, 3)
 			started := make([]<-chan error, 3)
-			failing := &failingStore{remaining: step}
+			crashingStore := &failingStore{remaining: step}
 			config := c.Config(0)
 			store, err := c.Disks[0].Open()
 			if err != nil {
 				t.Fatal(err)
 			}
-			failing.Store = store
+			crashingStore.Store = store
 			nodes[0] = &barenode.Node{}
-			startErr := nodes[0].Open(config, failing)
+			startErr := nodes[0].Open(config, crashingStore)
 			for i := 1; i < 3; i++ {
 				nodes[i], started[i] = c.StartNode(t.Context(), t, i)
 			}
@@ -268,7 +268,9 @@ func TestBootstrapRejectsMismatchedConfig(t *testing.T) {
 		if err := <-started2; err == nil || !strings.Contains(err.Error(), "different initial cluster") {
 			t.Errorf("different list: got error %v, want a list mismatch", err)
 		}
-		synctest.Wait() // otherwise the first node can probe the third and exit before it is probed
+		// Wait until the first node is idle. Otherwise it could probe the third node, detect the
+		// mismatch and exit before the third node probes it.
+		synctest.Wait()
 		third, started3 := c.StartNode(ctx, t, 2, func(config *barenode.Config) { config.ClusterName = "other" })
 		if err := <-started3; err == nil || !strings.Contains(err.Error(), "check the names and addresses") {
 			t.Errorf("different cluster name: got error %v, want a name mismatch", err)
@@ -287,7 +289,7 @@ func TestBootstrapRejectsMismatchedConfig(t *testing.T) {
 			change(&config)
 			if _, err := nodestore.LoadOrCreateIdentity(c.Disks[0], config.IdentityConfig); !errors.Is(err,
 				nodestore.ErrOtherNode) {
-				t.Errorf("%s: Identify returned %v, want ErrOtherNode", name, err)
+				t.Errorf("%s: LoadOrCreateIdentity returned %v, want ErrOtherNode", name, err)
 			}
 		}
 	})

@@ -35,11 +35,12 @@ func (b *bootstrap) discoverOnce(ctx context.Context, p *raftPort, voters *[]raf
 	members := slices.DeleteFunc(b.gossip.Members(), func(m membership.Member) bool {
 		return m.Status != membership.Alive || m.Raft == ""
 	})
-	clusters, clustered := ClustersOf(members)
-	// Members without a location run a release that can only be joined via gossip.
-	locatable := slices.ContainsFunc(s.members, func(node probeResult) bool { return node.location != nil })
+	clusters, clusterMembers := ClustersOf(members)
+	// A member without a location runs an old lockd version, whose cluster can be joined only via
+	// gossip.
+	hasLocation := slices.ContainsFunc(s.members, func(node probeResult) bool { return node.location != nil })
 	switch {
-	case locatable && b.Participant.preparedPlan() == nil && (len(clusters) != 1 || !s.hasLegacyLeader()):
+	case hasLocation && b.Participant.preparedPlan() == nil && (len(clusters) != 1 || !s.hasLegacyLeader()):
 		b.completeInit(ErrHasCluster)
 		return b.joinLeader(ctx, p, s)
 	case len(clusters) > 1:
@@ -49,7 +50,7 @@ func (b *bootstrap) discoverOnce(ctx context.Context, p *raftPort, voters *[]raf
 		return waitErr, nil
 	case len(clusters) == 1:
 		b.completeInit(ErrHasCluster)
-		return b.joinAny(ctx, p, clustered)
+		return b.joinAny(ctx, p, clusterMembers)
 	}
 	if plan := b.Participant.preparedPlan(); plan != nil {
 		b.completeInit(fmt.Errorf("this node is taking part in a bootstrap coordinated by %s", plan.Address))
@@ -62,9 +63,9 @@ func (b *bootstrap) discoverOnce(ctx context.Context, p *raftPort, voters *[]raf
 		return waitErr, nil
 	}
 	self := raft.Peer{ID: b.id.Peer(), Address: p.advertise}
-	joining := slices.DeleteFunc(slices.Clone(members), func(m membership.Member) bool { return !m.Joining })
+	joiningMembers := slices.DeleteFunc(slices.Clone(members), func(m membership.Member) bool { return !m.Joining })
 	if b.pendingInit != nil {
-		waitErr, fatalErr = b.coordinate(ctx, p, []raft.Peer{self}, otherPeers(joining, self), voters)
+		waitErr, fatalErr = b.coordinate(ctx, p, []raft.Peer{self}, otherPeers(joiningMembers, self), voters)
 		if err := errors.Join(fatalErr, waitErr); err != nil {
 			b.completeInit(err)
 		}
@@ -73,52 +74,49 @@ func (b *bootstrap) discoverOnce(ctx context.Context, p *raftPort, voters *[]raf
 	if b.Expect == 0 {
 		return errors.New(
 			"no cluster was found: start a node of the existing cluster, or run \"lockd cluster init\" on one " +
-				"node to create a new one",
-		), nil
+				"node to create a new one"), nil
 	}
-	all, waitErr := b.expectedVoters(joining)
-	if waitErr == nil && all[0].ID != self.ID {
-		waitErr = fmt.Errorf("discovered all %d nodes; waiting for %s to create the cluster", len(all), all[0].Address)
+	expectedPeers, waitErr := b.expectedVoters(joiningMembers)
+	if waitErr == nil && expectedPeers[0].ID != self.ID {
+		waitErr = fmt.Errorf("discovered all %d nodes; waiting for %s to create the cluster",
+			len(expectedPeers), expectedPeers[0].Address)
 	}
 	if waitErr != nil {
 		return waitErr, nil
 	}
-	return b.coordinate(ctx, p, all, all, voters)
+	return b.coordinate(ctx, p, expectedPeers, expectedPeers, voters)
 }
 
 // checkNoCluster returns an error if any of the members, alive or not, belongs to a cluster.
 func checkNoCluster(members []membership.Member) error {
-	clusters, clustered := ClustersOf(members)
+	clusters, clusterMembers := ClustersOf(members)
 	if len(clusters) == 0 {
 		return nil
 	}
 	return fmt.Errorf(
 		"cannot create a second cluster: %q (cluster %s) is %s; start that cluster's nodes, or, if it is "+
 			"permanently lost, restart all nodes of the new cluster at the same time so that they forget it",
-		clustered[0].Name,
-		clusters[0],
-		clustered[0].Status,
-	)
+		clusterMembers[0].Name, clusters[0], clusterMembers[0].Status)
 }
 
 // ClustersOf returns the IDs of the clusters that members belong to, and the members that belong to
 // a cluster.
-func ClustersOf(members []membership.Member) (ids []string, clustered []membership.Member) {
+func ClustersOf(members []membership.Member) (ids []string, clusterMembers []membership.Member) {
 	for _, m := range members {
 		if m.Cluster == (membership.ClusterID{}) {
 			continue
 		}
-		clustered = append(clustered, m)
+		clusterMembers = append(clusterMembers, m)
 		if id := m.Cluster.String(); !slices.Contains(ids, id) {
 			ids = append(ids, id)
 		}
 	}
-	return ids, clustered
+	return ids, clusterMembers
 }
 
 // otherPeers returns the Raft peers of the joining members, excluding self.
-func otherPeers(joining []membership.Member, self raft.Peer) (list []raft.Peer) {
-	for _, m := range joining {
+func otherPeers(joiningMembers []membership.Member, self raft.Peer) (list []raft.Peer) {
+	for _, m := range joiningMembers {
 		if p := peers.RaftID(m.Peer); p != self.ID {
 			list = append(list, raft.Peer{ID: p, Address: m.Raft})
 		}
@@ -127,11 +125,12 @@ func otherPeers(joining []membership.Member, self raft.Peer) (list []raft.Peer) 
 }
 
 // expectedVoters returns the nodes that will create a cluster together, sorted by ID. It returns an
-// error unless their number matches the Expect setting of every one of them.
-func (b *bootstrap) expectedVoters(joining []membership.Member) (all []raft.Peer, waitErr error) {
+// error unless all of them have the same Expect setting and exactly that many nodes have been
+// discovered.
+func (b *bootstrap) expectedVoters(joiningMembers []membership.Member) (expectedPeers []raft.Peer, waitErr error) {
 	want := b.Expect
 	var names []string
-	for _, m := range joining {
+	for _, m := range joiningMembers {
 		if m.NonVoter {
 			continue
 		}
@@ -143,14 +142,14 @@ func (b *bootstrap) expectedVoters(joining []membership.Member) (all []raft.Peer
 			return nil, fmt.Errorf("two nodes are named %q", m.Name)
 		}
 		names = append(names, m.Name)
-		all = append(all, raft.Peer{ID: peers.RaftID(m.Peer), Address: m.Raft})
+		expectedPeers = append(expectedPeers, raft.Peer{ID: peers.RaftID(m.Peer), Address: m.Raft})
 	}
 	slices.Sort(names)
-	if len(all) != want {
-		return nil, fmt.Errorf("discovered %d of %d nodes: %s", len(all), want, strings.Join(names, ", "))
+	if len(expectedPeers) != want {
+		return nil, fmt.Errorf("discovered %d of %d nodes: %s", len(expectedPeers), want, strings.Join(names, ", "))
 	}
-	slices.SortFunc(all, func(a, b raft.Peer) int { return a.ID.Compare(b.ID) })
-	return all, nil
+	slices.SortFunc(expectedPeers, func(a, b raft.Peer) int { return a.ID.Compare(b.ID) })
+	return expectedPeers, nil
 }
 
 // coordinate creates a cluster with the given initial voters by two-phase commit. It aborts if any
@@ -158,14 +157,14 @@ func (b *bootstrap) expectedVoters(joining []membership.Member) (all []raft.Peer
 func (b *bootstrap) coordinate(
 	ctx context.Context,
 	p *raftPort,
-	initial, participants []raft.Peer,
+	initialVoters, participants []raft.Peer,
 	voters *[]raft.Peer,
 ) (waitErr, fatalErr error) {
 	plan := &nodestore.Plan{
 		Coordinator: b.id.Peer(),
 		Address:     p.advertise,
-		Voters:      initial,
-		Aborted:     slices.Clone(b.aborted),
+		Voters:      initialVoters,
+		Aborted:     slices.Clone(b.abortedClusters),
 	}
 	_, _ = rand.Read(plan.Cluster[:]) // never fails
 	if err := b.Participant.prepare(tcp.Caller{ID: plan.Coordinator}, plan); err != nil {
@@ -181,8 +180,8 @@ func (b *bootstrap) coordinate(
 			return waitErr, b.abort(plan)
 		}
 	}
-	// Commit. The decision is saved together with the log. From here on, this node neither prepares
-	// nor aborts another bootstrap.
+	// Commit the bootstrap. The decision becomes durable when the log is created. From here on,
+	// this node neither prepares nor aborts another bootstrap.
 	err := b.Participant.withLock(func() error {
 		b.id.ClusterID = plan.Cluster
 		return nil
@@ -190,13 +189,13 @@ func (b *bootstrap) coordinate(
 	if err == nil {
 		err = b.reopenPort(ctx, p)
 	}
-	*voters = initial
+	*voters = initialVoters
 	return nil, err
 }
 
 func (b *bootstrap) abort(plan *nodestore.Plan) error {
-	b.aborted = append(b.aborted, plan.Cluster)
-	b.aborted = b.aborted[max(0, len(b.aborted)-nodestore.MaxAborted):]
+	b.abortedClusters = append(b.abortedClusters, plan.Cluster)
+	b.abortedClusters = b.abortedClusters[max(0, len(b.abortedClusters)-nodestore.MaxAborted):]
 	return b.Participant.abort(plan.Cluster)
 }
 
@@ -231,8 +230,8 @@ func (b *bootstrap) checkCoordinator(ctx context.Context, p *raftPort, plan *nod
 }
 
 // joinAny joins the members' cluster via the first member that responds.
-func (b *bootstrap) joinAny(ctx context.Context, p *raftPort, clustered []membership.Member) (waitErr, fatalErr error) {
-	for _, m := range clustered {
+func (b *bootstrap) joinAny(ctx context.Context, p *raftPort, members []membership.Member) (waitErr, fatalErr error) {
+	for _, m := range members {
 		if waitErr, fatalErr = b.joinCluster(ctx, p, m); waitErr == nil || fatalErr != nil {
 			break
 		}

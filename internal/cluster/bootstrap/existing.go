@@ -28,7 +28,7 @@ var ErrRestoreBlocked = errors.New("only one node may be restored, and the other
 
 // survey probes the other nodes.
 func (b *bootstrap) survey(ctx context.Context, p *raftPort) survey {
-	// Evaluate this before probing, so that a complete survey includes every caller and seed.
+	// Check completeness before probing, so that a complete survey includes every caller and seed.
 	complete := b.gossip == nil && isLoopback(p.advertise) ||
 		time.Since(b.openedAt) >= listenTime && (b.gossip == nil || b.gossip.SeedsTried())
 	s := b.Finder.survey(ctx, p.transport, b.id.Peer())
@@ -75,8 +75,9 @@ func checkNoLiveMember(members []membership.Member) error {
 
 // waitToCreate blocks until a node that starts alone may create its cluster.
 //
-// A restored node waits until the other cluster has stopped. A node with neither a list nor seeds
-// fails instead, because it has probably lost its disk or its configuration.
+// If another cluster exists, a restored node waits until that cluster has stopped. A node with
+// neither an initial cluster list nor seeds returns an error, because it has probably lost its disk
+// or its configuration.
 func (b *bootstrap) waitToCreate(ctx context.Context, p *raftPort) error {
 	return b.poll(ctx, func() (waitErr, fatalErr error) {
 		waitErr = b.checkCanCreate(b.survey(ctx, p))
@@ -107,7 +108,7 @@ func (b *bootstrap) waitToJoin(ctx context.Context, p *raftPort) error {
 	})
 }
 
-// joinLeader adopts the ID of the surveyed cluster that has a leader.
+// joinLeader joins the cluster whose leader the survey found, by adopting its cluster ID.
 //
 // A cluster without a leader is not joined. It cannot admit the node, and it may be about to be
 // replaced by a restored cluster.
@@ -140,20 +141,20 @@ func (b *bootstrap) joinLeader(ctx context.Context, p *raftPort, s survey) (wait
 
 // joinEncryptedGossip joins the leader's gossip pool if the leader admits only nodes that have its
 // gossip key.
-func (b *Finder) joinEncryptedGossip(ctx context.Context, leader probeResult) error {
+func (f *Finder) joinEncryptedGossip(ctx context.Context, leader probeResult) error {
 	if !leader.location.Encrypted {
 		return nil
 	}
-	if b.gossip == nil {
+	if f.gossip == nil {
 		return fmt.Errorf("the leader, %v, admits only nodes that have its gossip key: "+
 			"set --join and --gossip-key-file", leader)
 	}
-	for _, m := range b.gossip.Members() {
+	for _, m := range f.gossip.Members() {
 		if m.Status == membership.Alive && peers.RaftID(m.Peer) == leader.ID {
 			return nil
 		}
 	}
-	if err := leader.location.JoinGossip(ctx, b.gossip); err != nil {
+	if err := leader.location.JoinGossip(ctx, f.gossip); err != nil {
 		return fmt.Errorf("the leader, %v, admits only nodes that have its gossip key: %w", leader, err)
 	}
 	return nil

@@ -53,58 +53,59 @@ func NewFinder(config nodestore.IdentityConfig, gossip *membership.Gossip) *Find
 }
 
 // AddSeed adds a seed, which may name a gossip port or a Raft port.
-func (b *Finder) AddSeed(s membership.Seed) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if len(b.seeds) < maxSeeds && !slices.Contains(b.seeds, s) {
-		b.seeds = append(b.seeds, s)
+func (f *Finder) AddSeed(s membership.Seed) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if len(f.seeds) < maxSeeds && !slices.Contains(f.seeds, s) {
+		f.seeds = append(f.seeds, s)
 	}
 }
 
-// setLeader records the leader's address. The leader may have been found only as a caller, and it
-// stops calling once it removes this node's predecessor.
-func (b *Finder) setLeader(address string) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.leader = address
+// setLeader records the leader's address. This node may have learned the address only because the
+// leader connected to it, and the leader stops connecting once it has removed the member that this
+// node replaces.
+func (f *Finder) setLeader(address string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.leader = address
 }
 
 // recordCaller implements tcp.Events.Expected.
-func (b *Finder) recordCaller(from tcp.Caller) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if _, ok := b.callers[from.Address]; ok || len(b.callers) < maxCallers {
-		b.callers[from.Address] = caller{from.Cluster, time.Now()}
+func (f *Finder) recordCaller(from tcp.Caller) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if _, ok := f.callers[from.Address]; ok || len(f.callers) < maxCallers {
+		f.callers[from.Address] = caller{from.Cluster, time.Now()}
 	}
 }
 
 // recentCallers returns the callers that have not timed out.
-func (b *Finder) recentCallers() map[string]caller {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	maps.DeleteFunc(b.callers, func(_ string, c caller) bool { return time.Since(c.lastSeen) > callerTimeout })
-	return maps.Clone(b.callers)
+func (f *Finder) recentCallers() map[string]caller {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	maps.DeleteFunc(f.callers, func(_ string, c caller) bool { return time.Since(c.lastSeen) > callerTimeout })
+	return maps.Clone(f.callers)
 }
 
 // candidates returns the addresses that should be Raft ports of other nodes, and the addresses of
 // seeds that may be either Raft ports or gossip ports.
-func (b *Finder) candidates(ctx context.Context) (addresses, ambiguous []string) {
-	b.mu.Lock()
-	seeds, addresses := slices.Clone(b.seeds), []string{b.leader}
-	b.mu.Unlock()
-	for _, m := range b.config.Members {
-		if m.Name != b.config.Name {
+func (f *Finder) candidates(ctx context.Context) (addresses, ambiguousSeeds []string) {
+	f.mu.Lock()
+	seeds, addresses := slices.Clone(f.seeds), []string{f.leader}
+	f.mu.Unlock()
+	for _, m := range f.config.Members {
+		if m.Name != f.config.Name {
 			addresses = append(addresses, m.Raft)
 		}
 	}
-	if b.gossip == nil {
+	if f.gossip == nil {
 		return addresses, nil
 	}
-	if !b.gossip.SeedsTried() {
+	if !f.gossip.SeedsTried() {
 		seeds = nil // The first gossip attempt shows which seeds are gossip ports.
 	}
-	gossipPorts := map[netip.AddrPort]bool{b.gossip.Address(): true}
-	for _, m := range b.gossip.Members() {
+	gossipPorts := map[netip.AddrPort]bool{f.gossip.Address(): true}
+	for _, m := range f.gossip.Members() {
 		if m.Status == membership.Alive {
 			gossipPorts[m.Address] = true
 			addresses = append(addresses, m.Raft)
@@ -114,15 +115,15 @@ func (b *Finder) candidates(ctx context.Context) (addresses, ambiguous []string)
 		resolved, _ := s.Resolve(ctx) // Gossip logs the error.
 		for _, a := range resolved {
 			switch {
-			case gossipPorts[a] || b.gossip.Responded(a):
+			case gossipPorts[a] || f.gossip.Responded(a):
 			case a.Port() == membership.DefaultPort:
 				addresses = append(addresses, netip.AddrPortFrom(a.Addr(), membership.DefaultRaftPort).String())
 			default:
-				ambiguous = append(ambiguous, a.String())
+				ambiguousSeeds = append(ambiguousSeeds, a.String())
 			}
 		}
 	}
-	return addresses, ambiguous
+	return addresses, ambiguousSeeds
 }
 
 // A probeResult is the result of probing one Raft address.
@@ -131,40 +132,41 @@ type probeResult struct {
 	err     error // The other fields are valid only if err is nil.
 	tcp.Identity
 	detail peers.Detail
-	// location is nil if the node is empty, is starting, or runs a release without Request.Locate.
+	// location is nil if the node has no cluster, is starting, or runs a lockd version without
+	// Request.Locate.
 	location *peers.Location
 	// info is nil if location is nil.
 	info *peers.NodeInfo
 }
 
-func (s probeResult) String() string { return fmt.Sprintf("%s at %s", s.detail.Name, s.address) }
+func (r probeResult) String() string { return fmt.Sprintf("%s at %s", r.detail.Name, r.address) }
 
 // probe returns the state of the node at address.
 func probe(ctx context.Context, t *tcp.Transport, address string) probeResult {
 	ctx, cancel := context.WithTimeout(ctx, peers.RequestTimeout)
 	defer cancel()
-	s := probeResult{address: address}
-	if s.Identity, s.err = t.Probe(ctx, address); s.err != nil {
-		return s
+	result := probeResult{address: address}
+	if result.Identity, result.err = t.Probe(ctx, address); result.err != nil {
+		return result
 	}
-	if s.detail, s.err = peers.DecodeDetail(s.Status.Detail); s.err != nil {
-		s.err = fmt.Errorf("the node at %s is starting: %w", address, s.err)
-		return s
+	if result.detail, result.err = peers.DecodeDetail(result.Status.Detail); result.err != nil {
+		result.err = fmt.Errorf("the node at %s is starting: %w", address, result.err)
+		return result
 	}
-	if !s.Status.Empty {
+	if !result.Status.Empty {
 		// On error, location stays nil.
 		resp, _ := peers.Call(ctx, t, address, peers.Request{Locate: true})
-		s.location, s.info = resp.Location, resp.Info
+		result.location, result.info = resp.Location, resp.Info
 	}
-	return s
+	return result
 }
 
-// A survey is a snapshot of the other nodes that this node can reach.
+// A survey is the result of probing all other nodes that this node can reach.
 type survey struct {
 	byAddress map[string]probeResult
-	// members are the nodes that belong to a cluster with this node's cluster name, and restored
-	// are the nodes that are about to create one from a backup. Both are sorted by address.
-	members, restored []probeResult
+	// members lists the nodes that belong to a cluster with this node's cluster name. restoredNodes
+	// lists the nodes that are about to create a cluster from a backup. Both are sorted by address.
+	members, restoredNodes []probeResult
 	// unreachableCaller is the address of a caller that does not respond, or empty.
 	unreachableCaller string
 	// complete reports whether the survey started late enough to include every caller and seed.
@@ -172,11 +174,11 @@ type survey struct {
 }
 
 // survey probes all candidates and callers.
-func (b *Finder) survey(ctx context.Context, t *tcp.Transport, self raft.PeerID) survey {
-	callers := slices.Sorted(maps.Keys(b.recentCallers()))
-	addresses, ambiguous := b.candidates(ctx)
-	s := b.surveyAt(ctx, t, self, slices.Concat(addresses, ambiguous, callers))
-	for _, address := range ambiguous {
+func (f *Finder) survey(ctx context.Context, t *tcp.Transport, self raft.PeerID) survey {
+	callers := slices.Sorted(maps.Keys(f.recentCallers()))
+	addresses, ambiguousSeeds := f.candidates(ctx)
+	s := f.surveyAt(ctx, t, self, slices.Concat(addresses, ambiguousSeeds, callers))
+	for _, address := range ambiguousSeeds {
 		// A gossip port closes the connection during a TLS handshake.
 		mismatch, ok := errors.AsType[*tcp.TLSError](s.byAddress[address].err)
 		if ok && mismatch.Closed() && !slices.Contains(addresses, address) && !slices.Contains(callers, address) {
@@ -192,7 +194,7 @@ func (b *Finder) survey(ctx context.Context, t *tcp.Transport, self raft.PeerID)
 }
 
 // surveyAt probes the addresses concurrently, and then the leaders that the responses name.
-func (b *Finder) surveyAt(ctx context.Context, t *tcp.Transport, self raft.PeerID, addresses []string) survey {
+func (f *Finder) surveyAt(ctx context.Context, t *tcp.Transport, self raft.PeerID, addresses []string) survey {
 	s := survey{byAddress: map[string]probeResult{}}
 	for range 2 {
 		slices.Sort(addresses)
@@ -217,28 +219,29 @@ func (b *Finder) surveyAt(ctx context.Context, t *tcp.Transport, self raft.PeerI
 	for _, address := range slices.Sorted(maps.Keys(s.byAddress)) {
 		switch node := s.byAddress[address]; {
 		case node.err != nil || node.ID == self:
-		case node.location != nil && node.location.ClusterName != b.config.ClusterName:
+		case node.location != nil && node.location.ClusterName != f.config.ClusterName:
 		case !node.Status.Empty:
 			s.members = append(s.members, node)
 		case node.detail.Restored:
-			s.restored = append(s.restored, node)
+			s.restoredNodes = append(s.restoredNodes, node)
 		}
 	}
 	return s
 }
 
-// findConflict returns an error if a caller belongs to a cluster that has a leader and is not the
-// given one. A cluster without a leader grants nothing, so a stray node is no conflict.
+// findConflict returns an error if a caller belongs to a different cluster that has a leader. A
+// cluster without a leader grants no locks, so its nodes are not a conflict.
 //
-// The cluster name is ignored, because a node that has lost its configuration has lost that too.
-func (b *Finder) findConflict(ctx context.Context, t *tcp.Transport, self raft.PeerID, cluster [16]byte) error {
+// The cluster name is ignored, because a node that has lost its configuration has also lost its
+// cluster name.
+func (f *Finder) findConflict(ctx context.Context, t *tcp.Transport, self raft.PeerID, cluster [16]byte) error {
 	var addresses []string
-	for address, c := range b.recentCallers() {
+	for address, c := range f.recentCallers() {
 		if c.cluster != cluster {
 			addresses = append(addresses, address)
 		}
 	}
-	results := b.surveyAt(ctx, t, self, addresses).byAddress
+	results := f.surveyAt(ctx, t, self, addresses).byAddress
 	for _, address := range slices.Sorted(maps.Keys(results)) {
 		if node := results[address]; node.location != nil && node.location.IsLeader && node.Cluster != cluster {
 			return fmt.Errorf("cluster %x (%q), led by %v, expects a member at this node's Raft address",
@@ -259,7 +262,7 @@ func (s survey) leaders() (leaders []probeResult) {
 	return leaders
 }
 
-// hasLegacyLeader reports whether a member follows a leader whose release does not support
+// hasLegacyLeader reports whether a member follows a leader whose lockd version does not support
 // Request.Locate.
 func (s survey) hasLegacyLeader() bool {
 	return len(s.leaders()) == 0 && slices.ContainsFunc(s.members, func(node probeResult) bool {
@@ -287,8 +290,8 @@ func (s survey) checkNoCluster() error {
 	switch {
 	case len(s.members) > 0:
 		return fmt.Errorf("%w: %v belongs to cluster %x", errOtherCluster, s.members[0], s.members[0].Cluster)
-	case len(s.restored) > 0:
-		return fmt.Errorf("%w: %v was restored and is about to create one", errOtherCluster, s.restored[0])
+	case len(s.restoredNodes) > 0:
+		return fmt.Errorf("%w: %v was restored and is about to create one", errOtherCluster, s.restoredNodes[0])
 	case s.unreachableCaller != "":
 		return fmt.Errorf("%w: the node at %s expects a member at this node's Raft address",
 			errOtherCluster, s.unreachableCaller)

@@ -14,21 +14,23 @@ import (
 const (
 	// monitorInterval is the time between a Monitor's checks.
 	monitorInterval = 500 * time.Millisecond
-	// probation is how long a node that created a cluster by default will stop if it detects a
-	// conflicting cluster. After that, its own data may matter, so it only reports the conflict.
-	probation = time.Minute
+	// conflictStopPeriod applies to a node that created a cluster because it was started with
+	// neither seeds nor an initial cluster list. If the node detects a conflicting cluster within
+	// this period, it stops. Later, it may hold important data, so it only reports the conflict.
+	conflictStopPeriod = time.Minute
 )
 
 // A Monitor completes the bootstrap after Raft has started. It requests admission for a new node,
 // and it detects another cluster that expects a member at this node's address.
 type Monitor struct {
-	finder       *Finder
-	participant  *Participant
-	transport    *tcp.Transport
-	self         raft.PeerID
-	cluster      [16]byte
-	probationEnd time.Time // zero unless this process created the cluster by default
-	log          *slog.Logger
+	finder      *Finder
+	participant *Participant
+	transport   *tcp.Transport
+	self        raft.PeerID
+	cluster     [16]byte
+	// stopOnConflictUntil is the end of conflictStopPeriod, or zero if that period does not apply.
+	stopOnConflictUntil time.Time
+	log                 *slog.Logger
 
 	mu                  sync.Mutex // guards the fields below
 	rejection, conflict error
@@ -44,7 +46,7 @@ func (m *Monitor) Run(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return nil
 		}
-		if conflict != nil && time.Now().Before(m.probationEnd) {
+		if conflict != nil && time.Now().Before(m.stopOnConflictUntil) {
 			return m.participant.requireJoin(conflict)
 		}
 		if m.record(&m.rejection, rejection) {

@@ -147,8 +147,8 @@ func (p *Participant) isActive(coordinator raft.PeerID, c nodestore.ClusterID) (
 			return fmt.Errorf("this node is %v; only the coordinator %v can report the outcome of its bootstrap",
 				p.id.Peer(), coordinator)
 		}
-		own := p.id.Prepared != nil && p.id.Prepared.Coordinator == p.id.Peer() && p.id.Prepared.Cluster == c
-		active = own || p.id.ClusterID == c
+		isOwnPlan := p.id.Prepared != nil && p.id.Prepared.Coordinator == p.id.Peer() && p.id.Prepared.Cluster == c
+		active = isOwnPlan || p.id.ClusterID == c
 		return nil
 	})
 	return active, err
@@ -162,10 +162,7 @@ func (p *Participant) join(c nodestore.ClusterID) error {
 			return fmt.Errorf(
 				"this node is taking part in the bootstrap of cluster %s, coordinated by %s, but found cluster %s: "+
 					"if the former was never created, move the data directory aside and restart",
-				plan.Cluster,
-				plan.Address,
-				c,
-			)
+				plan.Cluster, plan.Address, c)
 		}
 		return p.update(func(id *nodestore.Identity) {
 			id.Joins, id.Members, id.ClusterID, id.Prepared = true, nil, c, nil
@@ -173,7 +170,8 @@ func (p *Participant) join(c nodestore.ClusterID) error {
 	})
 }
 
-// setNonce changes the cluster ID of an empty listed node.
+// setNonce stores the nonce from which the cluster ID is derived. It is used by a node in an
+// initial cluster list before the cluster exists.
 func (p *Participant) setNonce(n nodestore.Nonce) error {
 	return p.withLock(func() error { return p.update(func(id *nodestore.Identity) { id.Nonce = n }) })
 }
@@ -182,21 +180,21 @@ func (p *Participant) setNonce(n nodestore.Nonce) error {
 // a restart does not create a cluster either. It returns the error that stops the node.
 func (p *Participant) requireJoin(cause error) error {
 	return p.withLock(func() error {
-		empty := nodestore.NewIdentity(
+		emptyIdentity := nodestore.NewIdentity(
 			nodestore.IdentityConfig{ClusterName: p.id.ClusterName, Name: p.id.Name, Joins: true},
 		)
 		return errors.Join(fmt.Errorf("%w, or has lost its configuration: %w", ErrWiped, cause),
-			p.nodeStore.Save(empty))
+			p.nodeStore.Save(emptyIdentity))
 	})
 }
 
-// awaitsAdmission reports whether the node has found a cluster but has never been a member of it.
-func (p *Participant) needsAdmission() (waiting bool) {
+// needsAdmission reports whether the node has found a cluster but has never been a member of it.
+func (p *Participant) needsAdmission() (needed bool) {
 	_ = p.withLock(func() error {
-		waiting = p.id.Joins && !p.id.Admitted
+		needed = p.id.Joins && !p.id.Admitted
 		return nil
 	})
-	return waiting
+	return needed
 }
 
 // RecordAdmission durably records the first time that a configuration includes this node, so that

@@ -75,7 +75,7 @@ func TestPrepareRejectsInvalidPlan(t *testing.T) {
 	coordinator := raft.PeerID{Node: 7, Incarnation: 7}
 	longAddress := strings.Repeat("a", raft.MaxAddressBytes+1)
 	tooManyAborted := make([]nodestore.ClusterID, nodestore.MaxAborted+1)
-	for name, corrupt := range map[string]func(*nodestore.Plan){
+	for name, invalidate := range map[string]func(*nodestore.Plan){
 		"no cluster":               func(plan *nodestore.Plan) { plan.Cluster = nodestore.ClusterID{} },
 		"no voters":                func(plan *nodestore.Plan) { plan.Voters = nil },
 		"too many voters":          func(plan *nodestore.Plan) { plan.Voters = make([]raft.Peer, raft.MaxVoters+1) },
@@ -85,7 +85,7 @@ func TestPrepareRejectsInvalidPlan(t *testing.T) {
 	} {
 		p, _ := newTestParticipant(t)
 		plan := newPlan(coordinator, 1)
-		corrupt(plan)
+		invalidate(plan)
 		if err := p.prepare(tcp.Caller{ID: coordinator}, plan); err == nil || p.preparedPlan() != nil {
 			t.Errorf("%s: got error %v, want an error and no plan", name, err)
 		}
@@ -95,13 +95,13 @@ func TestPrepareRejectsInvalidPlan(t *testing.T) {
 // TestKnownClusterBlocksCreation checks that a gossip member of an existing cluster prevents the
 // creation of another one, whether or not the member is alive.
 func TestKnownClusterBlocksCreation(t *testing.T) {
-	unassigned := membership.Member{Meta: membership.Meta{Name: "n2"}}
-	if err := checkNoCluster([]membership.Member{unassigned}); err != nil {
+	withoutCluster := membership.Member{Meta: membership.Meta{Name: "n2"}}
+	if err := checkNoCluster([]membership.Member{withoutCluster}); err != nil {
 		t.Error(err)
 	}
 	for _, s := range []membership.Status{membership.Alive, membership.Failed, membership.Left} {
-		assigned := membership.Member{Meta: membership.Meta{Name: "n3", Cluster: membership.ClusterID{1}}, Status: s}
-		if err := checkNoCluster([]membership.Member{unassigned, assigned}); err == nil ||
+		withCluster := membership.Member{Meta: membership.Meta{Name: "n3", Cluster: membership.ClusterID{1}}, Status: s}
+		if err := checkNoCluster([]membership.Member{withoutCluster, withCluster}); err == nil ||
 			!strings.Contains(err.Error(), s.String()) {
 			t.Errorf("member with status %v: got error %v, want an error that includes the status", s, err)
 		}

@@ -34,22 +34,23 @@ func (b *bootstrap) bootstrapStatic(ctx context.Context, p *raftPort) (voters []
 		if waitErr = b.checkCanCreate(s); errors.Is(waitErr, errOtherCluster) {
 			return waitErr, nil
 		}
-		found, missingErr, fatalErr := b.listedVoters(s, p)
+		listedPeers, missingErr, fatalErr := b.listedVoters(s, p)
 		if missingErr != nil || fatalErr != nil {
 			return missingErr, fatalErr
 		}
 		if waitErr == nil {
-			voters = found
+			voters = listedPeers
 		}
 		return waitErr, nil
 	})
 	return voters, err
 }
 
-// listedVoters returns the listed nodes once all of them are empty and have this node's cluster ID.
-// Every node is required, because an unreachable node may have the data of an existing cluster.
+// listedVoters returns the nodes of the initial cluster list once all of them are empty and have
+// this node's cluster ID. Every node is required, because an unreachable node may have the data of
+// an existing cluster.
 func (b *bootstrap) listedVoters(s survey, p *raftPort) (voters []raft.Peer, waitErr, fatalErr error) {
-	var missing []string
+	var missingNames []string
 	for _, m := range b.id.Members {
 		if m.Name == b.id.Name {
 			voters = append(voters, raft.Peer{ID: b.id.Peer(), Address: p.advertise})
@@ -57,7 +58,7 @@ func (b *bootstrap) listedVoters(s survey, p *raftPort) (voters []raft.Peer, wai
 		}
 		node := s.byAddress[m.Raft]
 		if node.err != nil {
-			missing, waitErr = append(missing, m.Name), node.err
+			missingNames, waitErr = append(missingNames, m.Name), node.err
 			continue
 		}
 		if waitErr, fatalErr := b.checkListed(m, node); waitErr != nil || fatalErr != nil {
@@ -69,9 +70,9 @@ func (b *bootstrap) listedVoters(s survey, p *raftPort) (voters []raft.Peer, wai
 		}
 		voters = append(voters, raft.Peer{ID: node.ID, Address: m.Raft})
 	}
-	if len(missing) > 0 {
+	if len(missingNames) > 0 {
 		return nil, fmt.Errorf("waiting for %s, which must be started once: %w",
-			strings.Join(missing, ", "), waitErr), nil
+			strings.Join(missingNames, ", "), waitErr), nil
 	}
 	return voters, nil, nil
 }

@@ -20,7 +20,7 @@ import (
 type PeerCheck struct {
 	Name string `json:"name"`
 	ID   string `json:"id"`
-	// Version is the node's release, or empty if the node did not report it.
+	// Version is the node's lockd version, or empty if the node did not report it.
 	Version string `json:"version,omitempty"`
 	// Rules is a checksum of the node's access rules. It is "none" if the node has no rules, and
 	// empty if the node did not report it.
@@ -41,9 +41,9 @@ type PeerCheck struct {
 	Clock ClockCheck `json:"clock"`
 }
 
-// ClockCheck compares the clocks of a remote node with the local clocks. The other fields are valid
-// only if Known is true.
+// ClockCheck compares the clocks of a remote node with the local clocks.
 type ClockCheck struct {
+	// Known reports whether the clocks could be compared. If not, the other fields are zero.
 	Known bool `json:"known"`
 	// Ahead is the offset of the remote wall clock from the local one.
 	Ahead time.Duration `json:"ahead_ns"`
@@ -63,8 +63,8 @@ type NodeInfo struct {
 	Uptime  time.Duration `json:"up"`
 	Version string        `json:"version"`
 
-	// Builds that predate cluster versions omit the following fields and support only the first
-	// version.
+	// Builds that predate cluster versions omit the following fields. They support only the first
+	// cluster version.
 
 	// Peer identifies the reporting node.
 	Peer raft.PeerID `json:"peer,omitzero"`
@@ -202,7 +202,7 @@ func (c *Checker) compareClocks(ctx context.Context, target checkTarget, result 
 	}
 	first, err := c.sampleClock(ctx, target.raft)
 	if _, rejected := errors.AsType[*tcp.DeclinedError](err); rejected {
-		// The node is reachable, but its release does not support the request.
+		// The node is reachable, but its lockd version does not support the request.
 		return nil
 	}
 	if err != nil {

@@ -15,7 +15,8 @@ const (
 	CommandDemote CommandKind = "demote"
 	// CommandTransfer transfers leadership to the named voter, or to any voter if no node is named.
 	CommandTransfer CommandKind = "transfer"
-	// CommandEndWait ends the wait after a restore or recovery. It takes no node.
+	// CommandEndWait ends the embargo, which is the period after a restore or recovery during which
+	// the cluster grants no locks. It takes no node.
 	CommandEndWait CommandKind = "end-wait"
 )
 

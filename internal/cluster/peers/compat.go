@@ -5,17 +5,19 @@ import (
 	"strings"
 )
 
-// Releases 0.1.0 and 0.2.0 have no error codes. Their nodes and CLIs identify errors by the
-// following substrings, which therefore must not change.
+// lockd 0.1.0 and 0.2.0 have no error codes. Their nodes and CLIs identify errors by the following
+// substrings, which are therefore part of the protocol and must not be reworded.
 const (
-	// LegacyNotLeader makes a node of release 0.2.0 retry an admin command.
+	// LegacyNotLeader means that the node is no longer the leader. It makes a node of version 0.2.0
+	// retry an admin command.
 	LegacyNotLeader = "this node does not lead any more"
-	// LegacyNoLeader starts the error of an old node that has no leader.
+	// LegacyNoLeader is the prefix of the error that an old node returns when it has no leader.
 	LegacyNoLeader = "no leader is known"
-	// LegacyRemoved stops a node of release 0.2.0 from retrying a health request. The CLI of that
-	// release also matches it.
+	// LegacyRemoved stops a node of version 0.2.0 from retrying a health request. The CLI of that
+	// version also matches it.
 	LegacyRemoved = "this node was removed from its cluster"
-	// LegacySeedUnreachable makes an old CLI print a hint when a join fails.
+	// LegacySeedUnreachable means that no node responded at the seed address. It makes an old CLI
+	// print a hint when a join fails.
 	LegacySeedUnreachable = "no node is met there"
 )
 
@@ -41,8 +43,8 @@ func LegacyCode(message string) ErrorCode {
 	return ""
 }
 
-// withLegacyText ensures that the message of err contains the substring by which an old release
-// recognizes its code.
+// withLegacyText ensures that the message of err contains the substring by which old lockd versions
+// recognize its code.
 func withLegacyText(err error) error {
 	code := CodeOf(err)
 	for _, legacy := range legacyTexts {

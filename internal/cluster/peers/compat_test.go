@@ -17,8 +17,8 @@ import (
 
 const serverAddress = "server:7401"
 
-// releasedTexts contains the substrings that releases 0.1.0 and 0.2.0 send and match. They are
-// spelled out here so that a change to the constants fails the tests.
+// releasedTexts contains the substrings that lockd 0.1.0 and 0.2.0 send and match. They are spelled
+// out here so that a change to the constants fails the tests.
 var releasedTexts = map[peers.ErrorCode]string{
 	peers.CodeNotLeader:       "this node does not lead any more",
 	peers.CodeNoLeader:        "no leader is known",
@@ -28,7 +28,7 @@ var releasedTexts = map[peers.ErrorCode]string{
 
 type handlerFunc = func(context.Context, tcp.Caller, []byte) ([]byte, error)
 
-// currentHandler returns a handler that fails with err, like a node of the current release.
+// currentHandler returns a handler that fails with err, like a node of the current version.
 func currentHandler(err error) handlerFunc {
 	return func(_ context.Context, _ tcp.Caller, body []byte) ([]byte, error) {
 		var req peers.Request
@@ -39,7 +39,7 @@ func currentHandler(err error) handlerFunc {
 	}
 }
 
-// legacyHandler returns a handler that fails with message, like a node of release 0.2.0.
+// legacyHandler returns a handler that fails with message, like a node of version 0.2.0.
 func legacyHandler(message string) handlerFunc {
 	return func(context.Context, tcp.Caller, []byte) ([]byte, error) { return nil, errors.New(message) }
 }

@@ -18,7 +18,7 @@ type Detail struct {
 	LowDisk bool            // the disk is nearly full
 	Voters  []raft.PeerID   // empty until the cluster is created
 
-	// Releases up to 0.2.0 ignore the following fields and never set them.
+	// Versions up to 0.2.0 ignore the following fields and never set them.
 	Joins    bool // the node is not an original member of an initial cluster list
 	NonVoter bool // the node stays a learner
 	Restored bool // the node is about to create a cluster from a backup

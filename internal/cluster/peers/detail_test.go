@@ -14,8 +14,7 @@ import (
 
 func TestDetailRoundTrip(t *testing.T) {
 	largest := Detail{
-		Name: strings.Repeat("n",
-			64),
+		Name:    strings.Repeat("n", 64),
 		Client:  strings.Repeat("a", maxDetailString),
 		Nonce:   nodestore.Nonce{1, 2, 3},
 		LowDisk: true,

@@ -107,8 +107,9 @@ func (d *Directory) Lookup(id raft.NodeID) (wire.Node, bool) {
 	return n, ok
 }
 
-// WantsVote reports whether a member requests promotion at its Raft port. The original members of
-// an initial cluster list do not, so they stay learners after a demotion.
+// WantsVote reports whether a member requested promotion in its response to the last probe. The
+// original members of an initial cluster list never request it, so they stay learners after a
+// demotion.
 func (d *Directory) WantsVote(id raft.PeerID) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -181,9 +182,9 @@ func (d *Directory) update(p raft.Peer, detail Detail) bool {
 	defer d.mu.Unlock()
 	d.wantsVote[p.ID] = detail.Joins && !detail.NonVoter
 	n := wire.Node{ID: uint64(p.ID.Node), Name: detail.Name, Address: detail.Client}
-	before := d.nodes[p.ID.Node]
+	previous := d.nodes[p.ID.Node]
 	n.Voter = d.config.IsVoter(p.ID)
-	changed := d.config.Contains(p.ID) && before != n
+	changed := d.config.Contains(p.ID) && previous != n
 	if changed {
 		d.nodes[p.ID.Node] = n
 	}

@@ -23,10 +23,8 @@ func TestDirectoryFindsNodes(t *testing.T) {
 		nodes := c.StartAll(t)
 		changed := make(chan struct{}, 100)
 		d := peers.NewDirectory(
-			wire.Node{ID: uint64(nodes[0].Bootstrap.Identity.ID), Name: "n1", Address: "n1:7400", Voter: true},
-			"",
-			nil,
-		)
+			wire.Node{ID: uint64(nodes[0].Bootstrap.Identity.ID), Name: "n1", Address: "n1:7400", Voter: true}, "",
+			nil)
 		nodes[2].Close(t)
 		d.SetConfig(raft.Config{Voters: nodes[0].Bootstrap.Voters})
 		ctx, cancel := context.WithCancel(t.Context())

@@ -4,14 +4,14 @@ package peers
 type ClusterHealth struct {
 	Leader  string `json:"leader"` // name of the leader
 	Term    uint64 `json:"term"`
-	Voters  int    `json:"voters"`
-	Healthy int    `json:"healthy_voters"`
-	Needed  int    `json:"needed"` // number of voters in a quorum
+	Voters  int    `json:"voters"`         // number of voters
+	Healthy int    `json:"healthy_voters"` // number of healthy voters
+	Needed  int    `json:"needed"`         // number of voters in a quorum
 	// Margin is the number of additional voter failures that the cluster tolerates. It is negative
 	// if the quorum is lost.
 	Margin int    `json:"margin"`
-	Action string `json:"autopilot"`
-	// Why explains autopilot's Action, or the condition that autopilot is waiting for.
+	Action string `json:"autopilot"` // autopilot's next action
+	// Why is the reason for Action, or the condition that autopilot is waiting for.
 	Why     string         `json:"autopilot_why,omitempty"`
 	Servers []ServerHealth `json:"servers"` // sorted by name
 }
@@ -21,17 +21,18 @@ type ServerHealth struct {
 	Name string `json:"name"`
 	ID   string `json:"id"`
 	Role string `json:"role"` // "leader", "voter" or "learner"
-	// Fit reports whether the member responds to the leader and has caught up with the log.
+	// Fit reports whether the member is healthy: it responds to the leader and has caught up with
+	// the log.
 	Fit bool `json:"fit"`
 	// Contact is the time in milliseconds since the member last responded to the leader. It is
 	// negative if the member has never responded.
 	Contact int64 `json:"last_contact_ms"`
-	// Behind is the number of committed log entries that the member lacks.
+	// Behind is the replication lag: the number of committed log entries that the member lacks.
 	Behind uint64 `json:"behind"`
 	// Gossip is "alive", "failed" or "left". It is empty if gossip is disabled or does not include
 	// the member.
 	Gossip string `json:"gossip"`
-	// Healthy is the time in milliseconds for which the member has been continuously fit.
+	// Healthy is the time in milliseconds for which Fit has been continuously true.
 	Healthy int64 `json:"healthy_ms"`
 	// Silent is the time in milliseconds for which the member has been unreachable via both gossip
 	// and Raft.

@@ -18,12 +18,12 @@ type Location struct {
 	Members []raft.PeerID `json:"members,omitempty"`
 	// Gossip is the member's gossip address, or empty if it has none.
 	Gossip string `json:"gossip,omitempty"`
-	// Encrypted reports whether the member has a gossip key. Such a leader admits only nodes that
-	// have the key.
+	// Encrypted reports whether the member has a gossip key. A leader that has one admits only
+	// nodes with the same key.
 	Encrypted bool `json:"encrypted,omitempty"`
 }
 
-// JoinGossip joins g to the gossip of the member that reported l.
+// JoinGossip makes g join the gossip pool of the member that reported l.
 func (l *Location) JoinGossip(ctx context.Context, g *membership.Gossip) error {
 	seed, err := membership.ParseSeed(l.Gossip)
 	if err != nil {

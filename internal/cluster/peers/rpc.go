@@ -16,15 +16,17 @@ import (
 // RequestTimeout is the default timeout of a peer RPC.
 const RequestTimeout = 3 * time.Second
 
-// A Request is a peer RPC, which one node sends to the Raft port of another.
+// A Request is a peer RPC, which one node sends to the Raft port of another. The JSON keys are part
+// of the protocol between versions, so some differ from the field names.
 type Request struct {
-	// Prepare is the first phase of a bootstrap, addressed to the node To. Any other node at that
-	// address must reject it. Otherwise the coordinator would count To as prepared, although To may
-	// be prepared for another bootstrap. Coordinators of earlier builds omit To.
+	// Prepare is the first phase of a bootstrap, and To is its intended recipient. Any other node
+	// at that address must reject the request. Otherwise the coordinator would count the recipient
+	// as prepared, although the recipient may be prepared for another bootstrap. Coordinators of
+	// earlier builds omit To.
 	Prepare *nodestore.Plan `json:"promise,omitempty"`
 	To      raft.PeerID     `json:"to,omitzero"`
-	// Active queries whether the bootstrap of this cluster is still in progress or committed. Only
-	// the node identified by Coordinator can respond.
+	// Active is a cluster ID. It queries whether the bootstrap of that cluster is in progress or
+	// committed, rather than aborted. Only the node identified by Coordinator can respond.
 	Active      nodestore.ClusterID `json:"stands,omitzero"`
 	Coordinator raft.PeerID         `json:"founder,omitzero"`
 	// Command is an admin command for the leader to execute.
@@ -41,14 +43,14 @@ type Request struct {
 	Join bool `json:"join,omitempty"`
 
 	// ErrorCodes requests that a failure be reported in Response.Error. [Call] always sets it.
-	// Releases up to 0.2.0 neither set nor read it, and report failures as transport errors.
+	// Versions up to 0.2.0 neither set nor read it, and report failures as transport errors.
 	ErrorCodes bool `json:"error_codes,omitempty"`
 }
 
 // A Response is the result of a [Request].
 type Response struct {
-	Active   bool           `json:"stands,omitempty"`
-	Result   string         `json:"done,omitempty"` // description of a command's outcome
+	Active   bool           `json:"stands,omitempty"` // the queried bootstrap was not aborted
+	Result   string         `json:"done,omitempty"`   // description of a command's outcome
 	Health   *ClusterHealth `json:"health,omitempty"`
 	Info     *NodeInfo      `json:"clock,omitempty"`
 	Location *Location      `json:"location,omitempty"`
