@@ -19,20 +19,20 @@ import (
 // copy-on-write or does not support fallocate. The store is consistent after such a crash.
 func allocateLog(dir string) error {
 	entries, _ := os.ReadDir(dir) // other errors are left for the commit to report
-	var newest string
+	var newestLog string
 	for _, e := range entries {
 		// Names are zero-padded and sorted.
-		if filepath.Ext(e.Name()) == ".mem" && len(e.Name()) >= len(newest) {
-			newest = e.Name()
+		if filepath.Ext(e.Name()) == ".mem" && len(e.Name()) >= len(newestLog) {
+			newestLog = e.Name()
 		}
 	}
-	f, err := os.OpenFile(filepath.Join(dir, newest), os.O_WRONLY, 0)
+	f, err := os.OpenFile(filepath.Join(dir, newestLog), os.O_WRONLY, 0)
 	if err == nil {
 		const keepSize = 1 // FALLOC_FL_KEEP_SIZE
 		err = errors.Join(syscall.Fallocate(int(f.Fd()), keepSize, 0, memTableLogBytes), f.Close())
 	}
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
-		return fmt.Errorf("checkpoint: allocate %s: %w: %w", newest, raft.ErrDiskFull, err)
+		return fmt.Errorf("checkpoint: allocate %s: %w: %w", newestLog, raft.ErrDiskFull, err)
 	}
 	return nil
 }

@@ -87,18 +87,18 @@ func (d *Disk) OpenBackup() (raft.Snapshot, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("%s: %w", f.Name(), err), f.Close())
 	}
-	return &backupStream{Reader: bufio.NewReaderSize(f, backupReadSize), file: f, mark: head.SnapshotMeta}, nil
+	return &backupStream{Reader: bufio.NewReaderSize(f, backupReadSize), file: f, meta: head.SnapshotMeta}, nil
 }
 
 // backupStream is a raft.Snapshot that reads from a backup file.
 type backupStream struct {
 	io.Reader
 	file *os.File
-	mark raft.SnapshotMeta
+	meta raft.SnapshotMeta
 }
 
 // Mark implements raft.Snapshot.
-func (b *backupStream) Mark() raft.SnapshotMeta { return b.mark }
+func (b *backupStream) Mark() raft.SnapshotMeta { return b.meta }
 
 // Close implements io.Closer.
 func (b *backupStream) Close() error { return b.file.Close() }

@@ -17,8 +17,9 @@ const (
 	// memTableBytes must never decrease, because existing directories depend on it.
 	memTableBytes = 8 << 20
 	valueLogBytes = 1 << 20
-	// openBytes is the most that Badger writes during Open, for new tables and new logs.
-	openBytes = 4 * memTableBytes
+	// maxOpenWriteBytes is the maximum amount of data that Badger writes during Open, for new
+	// tables and new logs.
+	maxOpenWriteBytes = 4 * memTableBytes
 	// valueThreshold exceeds MaxValueBytes, so that the value log stays empty.
 	valueThreshold = 1 << 20
 )

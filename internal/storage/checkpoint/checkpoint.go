@@ -59,10 +59,7 @@ func (e *CorruptError) Error() string {
 	return fmt.Sprintf(
 		"%v: %v; moved to %s. A node with peers restores its state from the leader; a single node needs "+
 			"its local backup copy and the log after it, or a saved snapshot",
-		ErrCorrupt,
-		e.Err,
-		e.QuarantinePath,
-	)
+		ErrCorrupt, e.Err, e.QuarantinePath)
 }
 
 // Unwrap returns ErrCorrupt and the underlying cause.

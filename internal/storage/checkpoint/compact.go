@@ -22,12 +22,12 @@ const maxTables = 256 // each table is an open file
 // due, and starts it in the background. The caller must hold writeSem.
 func (d *Disk) maybeCompact(s ChangeSet) {
 	for _, r := range s.Records {
-		d.written += len(r.Key) + len(r.Value)
+		d.bytesSinceCheck += len(r.Key) + len(r.Value)
 	}
-	if d.written < min(memTableBytes, d.opt.compactBytes) {
+	if d.bytesSinceCheck < min(memTableBytes, d.opt.compactBytes) {
 		return
 	}
-	d.written = 0
+	d.bytesSinceCheck = 0
 	levels, size := d.current.db.Levels(), int64(0)
 	for _, l := range levels {
 		size += l.Size
@@ -63,14 +63,14 @@ func (d *Disk) runCompaction(size int64) {
 func (d *Disk) compact() (err error) {
 	d.mu.Lock()
 	g := d.current
-	g.users++
+	g.refCount++
 	d.mu.Unlock()
 	defer d.release(g)
 	if err := d.checkFreeSpace(d.opt.Reserve + uint64(g.liveBytes)); err != nil {
 		return err
 	}
 	txn := g.db.NewTransaction(false)
-	since := txn.ReadTs()
+	sinceTS := txn.ReadTs()
 	head, err := readHead(txn)
 	if err != nil {
 		txn.Discard()
@@ -83,26 +83,26 @@ func (d *Disk) compact() (err error) {
 	if err != nil {
 		return errors.Join(err, d.files.remove(name))
 	}
-	keep := false
+	keepCopy := false
 	defer func() {
-		if !keep {
+		if !keepCopy {
 			d.drop(dst)
 		}
 	}()
 	if err := dst.load(d.closing, head, func(Record) error { return nil }); err != nil {
 		return err
 	}
-	if since, err = copyChanges(dst.db, g.db, since); err != nil {
+	if sinceTS, err = copyChanges(dst.db, g.db, sinceTS); err != nil {
 		return err
 	}
-	keep, err = d.switchToCopy(g, dst, since)
+	keepCopy, err = d.switchToCopy(g, dst, sinceTS)
 	return err
 }
 
-// switchToCopy copies the changes after the timestamp since from g to dst, and makes dst the
-// current store. If keep is true, CURRENT may refer to dst, so the caller must not remove dst even
-// after an error.
-func (d *Disk) switchToCopy(g, dst *generation, since uint64) (keep bool, err error) {
+// switchToCopy copies the changes after the timestamp sinceTS from g to dst, and makes dst the
+// current store. If keepCopy is true, CURRENT may refer to dst, so the caller must not remove dst
+// even after an error.
+func (d *Disk) switchToCopy(g, dst *generation, sinceTS uint64) (keepCopy bool, err error) {
 	if err := d.startWrite(); err != nil {
 		return false, err
 	}
@@ -110,7 +110,7 @@ func (d *Disk) switchToCopy(g, dst *generation, since uint64) (keep bool, err er
 	if d.current != g {
 		return false, fmt.Errorf("%w: a snapshot was installed during compaction", ErrOutOfOrder)
 	}
-	if _, err := copyChanges(dst.db, g.db, since); err != nil {
+	if _, err := copyChanges(dst.db, g.db, sinceTS); err != nil {
 		return false, err
 	}
 	if err := d.switchCurrent(dst.name); err != nil {
@@ -120,17 +120,17 @@ func (d *Disk) switchToCopy(g, dst *generation, since uint64) (keep bool, err er
 	return true, nil
 }
 
-// copyChanges copies all changes that were committed to src after the timestamp since, including
+// copyChanges copies all changes that were committed to src after the timestamp sinceTS, including
 // the head, to dst. It returns the timestamp up to which dst is now current.
-func copyChanges(dst, src *badger.DB, since uint64) (uint64, error) {
+func copyChanges(dst, src *badger.DB, sinceTS uint64) (uint64, error) {
 	txn := src.NewTransaction(false)
 	defer txn.Discard()
 	o := badger.DefaultIteratorOptions
-	o.PrefetchValues, o.AllVersions, o.SinceTs = false, true, since
+	o.PrefetchValues, o.AllVersions, o.SinceTs = false, true, sinceTS
 	changes := txn.NewIterator(o)
 	defer changes.Close()
-	out := dst.NewTransaction(true)
-	defer func() { out.Discard() }()
+	dstTxn := dst.NewTransaction(true)
+	defer func() { dstTxn.Discard() }()
 	var key []byte
 	records, size := 0, 0
 	for changes.Rewind(); changes.Valid(); changes.Next() {
@@ -145,20 +145,20 @@ func copyChanges(dst, src *badger.DB, since uint64) (uint64, error) {
 		}
 		n := len(key) + len(value) + recordOverhead
 		if records++; records > MaxSetRecords || size+n > MaxSetBytes {
-			if err := out.Commit(); err != nil {
+			if err := dstTxn.Commit(); err != nil {
 				return 0, err
 			}
-			out, records, size = dst.NewTransaction(true), 1, 0
+			dstTxn, records, size = dst.NewTransaction(true), 1, 0
 		}
 		size += n
 		if item.IsDeletedOrExpired() {
-			err = out.Delete(key)
+			err = dstTxn.Delete(key)
 		} else {
-			err = out.Set(key, value)
+			err = dstTxn.Set(key, value)
 		}
 		if err != nil {
 			return 0, err
 		}
 	}
-	return txn.ReadTs(), out.Commit()
+	return txn.ReadTs(), dstTxn.Commit()
 }

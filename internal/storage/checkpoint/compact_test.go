@@ -46,7 +46,7 @@ func churnSet(m *model, i raft.Index) checkpoint.ChangeSet {
 
 // flushUntilCompacted flushes change sets until the store has been compacted the given number of
 // times. It calls onFlush after each one.
-func flushUntilCompacted(d *checkpoint.Disk, dir string, m *model, times int, onFlush func(raft.Index)) error {
+func flushUntilCompacted(d *checkpoint.Disk, dir string, m *model, compactions int, onFlush func(raft.Index)) error {
 	const maxSets = 300
 	prev := ""
 	for m.head.Index < maxSets {
@@ -56,7 +56,7 @@ func flushUntilCompacted(d *checkpoint.Disk, dir string, m *model, times int, on
 		}
 		if string(current) != prev {
 			prev = string(current)
-			if times--; times < 0 {
+			if compactions--; compactions < 0 {
 				return nil
 			}
 		}
@@ -65,7 +65,7 @@ func flushUntilCompacted(d *checkpoint.Disk, dir string, m *model, times int, on
 		}
 		onFlush(m.head.Index)
 	}
-	return fmt.Errorf("flushed %d change sets with %d compactions still outstanding", maxSets, times)
+	return fmt.Errorf("flushed %d change sets with %d compactions still outstanding", maxSets, compactions)
 }
 
 // TestCompaction checks that compaction preserves the state, including concurrent flushes, and that
@@ -81,17 +81,17 @@ func TestCompaction(t *testing.T) {
 	m := newModel()
 	mustFlush(t, d, m.step(1))
 	hash := m.head.Hash
-	early, err := d.Snapshot()
+	earlySnapshot, err := d.Snapshot()
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := flushUntilCompacted(d, o.Dir, m, 3, func(raft.Index) {}); err != nil {
 		t.Fatal(err)
 	}
-	if head, err := checkpoint.Verify(early); err != nil || head.Hash != hash {
+	if head, err := checkpoint.Verify(earlySnapshot); err != nil || head.Hash != hash {
 		t.Errorf("snapshot opened before compaction: index %d, error %v; want the original hash", head.Index, err)
 	}
-	mustClose(t, early)
+	mustClose(t, earlySnapshot)
 	mustFlush(t, d, churnSet(m, m.head.Index+1))
 	mustClose(t, d)
 	checkNoLeftovers(t, o.Dir)
@@ -103,13 +103,8 @@ func compactOnce(d *checkpoint.Disk) error {
 	if _, err := load(d); err != nil {
 		return err
 	}
-	return flushUntilCompacted(
-		d,
-		os.Getenv(childDirEnv),
-		newModel(),
-		1,
-		func(i raft.Index) { fmt.Println("durable", i) },
-	)
+	return flushUntilCompacted(d, os.Getenv(childDirEnv), newModel(), 1,
+		func(i raft.Index) { fmt.Println("durable", i) })
 }
 
 // TestCrashWhileCompacting kills a process before each step of a compaction. The recovered state
@@ -124,9 +119,9 @@ func TestCrashWhileCompacting(t *testing.T) {
 		dir := t.TempDir()
 		out, finished := runChild(t, "compact", dir, step)
 		d := openDisk(t, dir)
-		durable, m := lastReported(out, "durable"), newModel()
-		if got := d.Head().Index; got < durable || got > durable+1 {
-			t.Fatalf("step %d: recovered index %d, want %d or the next index", step, got, durable)
+		durableIndex, m := lastReported(out, "durable"), newModel()
+		if got := d.Head().Index; got < durableIndex || got > durableIndex+1 {
+			t.Fatalf("step %d: recovered index %d, want %d or the next index", step, got, durableIndex)
 		}
 		for i := raft.Index(1); i <= d.Head().Index; i++ {
 			churnSet(m, i)

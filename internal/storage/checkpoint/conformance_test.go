@@ -164,13 +164,13 @@ func testFlush(t *testing.T, f fixture) {
 func testInvalidSets(t *testing.T, f fixture) {
 	s, m := mustLoad(t, f.open(t)), newModel()
 	mustFlush(t, s, m.step(5))
-	many := make([]checkpoint.Record, checkpoint.MaxSetRecords+1)
-	for i := range many {
-		many[i] = del(fmt.Sprint("k", i))
+	manyRecords := make([]checkpoint.Record, checkpoint.MaxSetRecords+1)
+	for i := range manyRecords {
+		manyRecords[i] = del(fmt.Sprint("k", i))
 	}
-	large := make([]checkpoint.Record, 3)
-	for i := range large {
-		large[i] = put(fmt.Sprint("k", i), strings.Repeat("v", checkpoint.MaxSetBytes/3))
+	largeRecords := make([]checkpoint.Record, 3)
+	for i := range largeRecords {
+		largeRecords[i] = put(fmt.Sprint("k", i), strings.Repeat("v", checkpoint.MaxSetBytes/3))
 	}
 	longKey := m.clone().apply(6, put(strings.Repeat("k", checkpoint.MaxKeyBytes+1), ""))
 	longValue := m.clone().apply(6, put("k", strings.Repeat("v", checkpoint.MaxValueBytes+1)))
@@ -186,10 +186,10 @@ func testInvalidSets(t *testing.T, f fixture) {
 		{"same index", m.clone().apply(5), checkpoint.ErrOutOfOrder, "index 5"},
 		{"earlier index", m.clone().apply(4), checkpoint.ErrOutOfOrder, "index 4 is not after the current index 5"},
 		{
-			"too many records", m.clone().apply(6, many...),
+			"too many records", m.clone().apply(6, manyRecords...),
 			checkpoint.ErrTooLarge, "change set at index 6 has 12001 records",
 		},
-		{"too many bytes", m.clone().apply(6, large...), checkpoint.ErrTooLarge, "change set at index 6"},
+		{"too many bytes", m.clone().apply(6, largeRecords...), checkpoint.ErrTooLarge, "change set at index 6"},
 		{"key too long", longKey, checkpoint.ErrInvalid, "kkk"},
 		{"empty key", m.clone().apply(6, put("", "")), checkpoint.ErrInvalid, `""`},
 		{"head key", m.clone().apply(6, put("\x00", "")), checkpoint.ErrInvalid, "x00"},
@@ -215,15 +215,8 @@ func testLargest(t *testing.T, f fixture) {
 		records[i] = put(fmt.Sprintf("k%06d", i), strings.Repeat("v", 75))
 	}
 	mustFlush(t, s, m.apply(1, records...))
-	mustFlush(
-		t,
-		s,
-		m.apply(
-			2,
-			put("a", strings.Repeat("a", checkpoint.MaxValueBytes)),
-			put("b", strings.Repeat("b", checkpoint.MaxValueBytes)),
-		),
-	)
+	mustFlush(t, s, m.apply(2, put("a", strings.Repeat("a", checkpoint.MaxValueBytes)),
+		put("b", strings.Repeat("b", checkpoint.MaxValueBytes))))
 	mustClose(t, s)
 	m.check(t, f.open(t), false)
 }
@@ -233,7 +226,7 @@ func testSnapshot(t *testing.T, f fixture) {
 	for i := raft.Index(1); i <= 20; i++ {
 		mustFlush(t, s, m.step(i))
 	}
-	atSnapshot := m.clone()
+	modelAtSnapshot := m.clone()
 	snapshot, err := s.Snapshot()
 	if err != nil {
 		t.Fatal(err)
@@ -249,12 +242,12 @@ func testSnapshot(t *testing.T, f fixture) {
 		t.Fatal(err)
 	}
 	mustClose(t, snapshot)
-	if snapshot.Mark().Position != atSnapshot.head.Position {
-		t.Errorf("snapshot position = %v, want %v", snapshot.Mark().Position, atSnapshot.head.Position)
+	if snapshot.Mark().Position != modelAtSnapshot.head.Position {
+		t.Errorf("snapshot position = %v, want %v", snapshot.Mark().Position, modelAtSnapshot.head.Position)
 	}
 	other := mustLoad(t, checkpoint.OpenMemory(&checkpoint.Media{}))
 	staged := mustRestore(t, other, snapshot.Mark(), stream.Bytes())
-	atSnapshot.check(t, staged, true)
+	modelAtSnapshot.check(t, staged, true)
 	if n, err := snapshot.Read(make([]byte, 1)); n > 0 || !errors.Is(err, checkpoint.ErrClosed) {
 		t.Errorf("Read after Close = %d, %v; want 0, ErrClosed", n, err)
 	}
@@ -382,8 +375,8 @@ func testCorruption(t *testing.T, f fixture) {
 	f.corrupt(t)
 	for range 2 { // the error persists across restarts
 		s = f.open(t)
-		var corrupt *checkpoint.CorruptError
-		if records, err := load(s); !errors.As(err, &corrupt) || !errors.Is(err, checkpoint.ErrCorrupt) {
+		var corruptErr *checkpoint.CorruptError
+		if records, err := load(s); !errors.As(err, &corruptErr) || !errors.Is(err, checkpoint.ErrCorrupt) {
 			t.Fatalf("Load: got %d records and error %v, want CorruptError", len(records), err)
 		}
 		newModel().checkHead(t, s, false)
@@ -428,9 +421,9 @@ func testAddFails(t *testing.T, f fixture) {
 	mustFlush(t, s, m.step(1))
 	mustClose(t, s)
 	s = f.open(t)
-	unknown := errors.New("unknown version")
-	err := s.Load(func(checkpoint.Record) error { return unknown })
-	if !errors.Is(err, unknown) || errors.Is(err, checkpoint.ErrCorrupt) {
+	errUnknown := errors.New("unknown version")
+	err := s.Load(func(checkpoint.Record) error { return errUnknown })
+	if !errors.Is(err, errUnknown) || errors.Is(err, checkpoint.ErrCorrupt) {
 		t.Fatalf("Load: got error %v, want the callback's error and no corruption", err)
 	}
 	m.check(t, s, false)

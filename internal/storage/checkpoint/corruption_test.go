@@ -39,12 +39,12 @@ func crashedDir(t *testing.T) string {
 	for i := raft.Index(41); i <= 60; i++ {
 		mustFlush(t, d, m.step(i))
 	}
-	crashed := t.TempDir()
-	if err := os.CopyFS(crashed, os.DirFS(dir)); err != nil {
+	crashDir := t.TempDir()
+	if err := os.CopyFS(crashDir, os.DirFS(dir)); err != nil {
 		t.Fatal(err)
 	}
 	mustClose(t, d)
-	return crashed
+	return crashDir
 }
 
 // TestBitFlipsAreDetected flips bits in each kind of Badger file. Load must either report
@@ -52,11 +52,11 @@ func crashedDir(t *testing.T) string {
 // truncates its log at a corrupt record and the Raft log contains the remaining entries.
 func TestBitFlipsAreDetected(t *testing.T) {
 	t.Parallel()
-	crashed := crashedDir(t)
+	crashDir := crashedDir(t)
 	rng := rand.New(rand.NewPCG(15, 15))
 	detected, undetected := map[string]int{}, map[string]int{}
 	for _, pattern := range []string{"*.sst", "*.mem", "MANIFEST", "KEYREGISTRY"} {
-		files, err := filepath.Glob(filepath.Join(currentDir(t, crashed), pattern))
+		files, err := filepath.Glob(filepath.Join(currentDir(t, crashDir), pattern))
 		if err != nil || len(files) == 0 {
 			t.Fatalf("no files match %s: %v", pattern, err)
 		}
@@ -66,10 +66,10 @@ func TestBitFlipsAreDetected(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			used := len(strings.TrimRight(string(b), "\x00"))
-			b[rng.IntN(used)] ^= byte(1 << rng.IntN(8))
+			usedBytes := len(strings.TrimRight(string(b), "\x00"))
+			b[rng.IntN(usedBytes)] ^= byte(1 << rng.IntN(8))
 			dir := t.TempDir()
-			if err := os.CopyFS(dir, os.DirFS(crashed)); err != nil {
+			if err := os.CopyFS(dir, os.DirFS(crashDir)); err != nil {
 				t.Fatal(err)
 			}
 			if err := os.WriteFile(filepath.Join(currentDir(t, dir), filepath.Base(path)), b, 0o600); err != nil {
@@ -92,28 +92,28 @@ func TestBitFlipsAreDetected(t *testing.T) {
 // its footer. Badger does not validate footers, so these files could otherwise crash the process.
 func TestInvalidTableFootersAreDetected(t *testing.T) {
 	t.Parallel()
-	crashed := crashedDir(t)
-	files, err := filepath.Glob(filepath.Join(currentDir(t, crashed), "*.sst"))
+	crashDir := crashedDir(t)
+	files, err := filepath.Glob(filepath.Join(currentDir(t, crashDir), "*.sst"))
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no table files: %v", err)
 	}
-	intact, err := os.ReadFile(files[0])
+	intactTable, err := os.ReadFile(files[0])
 	if err != nil {
 		t.Fatal(err)
 	}
 	var variants [][]byte
-	for n := 1; n < len(intact); n += 1 + n/16 {
-		variants = append(variants, intact[:len(intact)-n], intact[:n])
+	for n := 1; n < len(intactTable); n += 1 + n/16 {
+		variants = append(variants, intactTable[:len(intactTable)-n], intactTable[:n])
 	}
 	const footerBytes = 24 // the checksum and both lengths
 	for bit := range 8 * footerBytes {
-		b := slices.Clone(intact)
+		b := slices.Clone(intactTable)
 		b[len(b)-1-bit/8] ^= 1 << (bit % 8)
 		variants = append(variants, b)
 	}
-	variants = append(variants, nil, make([]byte, len(intact)), bytes.Repeat([]byte{0xff}, len(intact)))
+	variants = append(variants, nil, make([]byte, len(intactTable)), bytes.Repeat([]byte{0xff}, len(intactTable)))
 	dir := t.TempDir()
-	if err := os.CopyFS(dir, os.DirFS(crashed)); err != nil {
+	if err := os.CopyFS(dir, os.DirFS(crashDir)); err != nil {
 		t.Fatal(err)
 	}
 	name := filepath.Join(currentDir(t, dir), filepath.Base(files[0]))
@@ -126,16 +126,16 @@ func TestInvalidTableFootersAreDetected(t *testing.T) {
 			t.Errorf("CheckTable accepted %d bytes of garbage", len(b))
 		}
 		if err == nil && i%8 == 0 { // Badger must detect the corruption without crashing
-			fresh := t.TempDir()
-			if err := os.CopyFS(fresh, os.DirFS(dir)); err != nil {
+			copyDir := t.TempDir()
+			if err := os.CopyFS(copyDir, os.DirFS(dir)); err != nil {
 				t.Fatal(err)
 			}
-			if !loadsAsCorrupt(t, fresh) {
+			if !loadsAsCorrupt(t, copyDir) {
 				t.Errorf("corruption in variant %d was not detected", i)
 			}
 		}
 	}
-	if err := os.WriteFile(name, intact, 0o600); err != nil {
+	if err := os.WriteFile(name, intactTable, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if err := checkpoint.CheckTable(name); err != nil || loadsAsCorrupt(t, dir) {
@@ -380,15 +380,15 @@ func TestCommitTimeout(t *testing.T) {
 	}
 	mustLoad(t, d)
 	m := newModel()
-	first := d.Flush(m.step(1))
-	if first == nil || !strings.Contains(first.Error(), "timed out after 1ns") {
-		t.Fatalf("Flush: got error %v, want a timeout", first)
+	firstErr := d.Flush(m.step(1))
+	if firstErr == nil || !strings.Contains(firstErr.Error(), "timed out after 1ns") {
+		t.Fatalf("Flush: got error %v, want a timeout", firstErr)
 	}
 	newModel().checkHead(t, d, false)
-	if err := d.Flush(m.step(2)); !errors.Is(err, first) {
+	if err := d.Flush(m.step(2)); !errors.Is(err, firstErr) {
 		t.Errorf("Flush after timeout: got error %v, want the original error", err)
 	}
-	if _, err := d.Snapshot(); !errors.Is(err, first) {
+	if _, err := d.Snapshot(); !errors.Is(err, firstErr) {
 		t.Errorf("Snapshot after timeout: got error %v, want the original error", err)
 	}
 	d.SetTimeout(checkpoint.DefaultTimeout)
@@ -399,7 +399,7 @@ func TestCommitTimeout(t *testing.T) {
 // creating or removing a file. The store must still load.
 func TestCrashLeftoversAreNotCorruption(t *testing.T) {
 	t.Parallel()
-	crashed := crashedDir(t)
+	crashDir := crashedDir(t)
 	for name, size := range map[string]int{
 		"00000.mem": 0, "99999.mem": 0, // truncated before removal; newly created
 		"99998.mem": 7, "99997.mem": 16 << 20,
@@ -409,7 +409,7 @@ func TestCrashLeftoversAreNotCorruption(t *testing.T) {
 	} {
 		t.Run(fmt.Sprint(name, " of ", size), func(t *testing.T) {
 			dir := t.TempDir()
-			if err := os.CopyFS(dir, os.DirFS(crashed)); err != nil {
+			if err := os.CopyFS(dir, os.DirFS(crashDir)); err != nil {
 				t.Fatal(err)
 			}
 			if err := os.WriteFile(filepath.Join(currentDir(t, dir), name), make([]byte, size), 0o600); err != nil {

@@ -37,7 +37,7 @@ var scenarios = map[string]func(*checkpoint.Disk) error{
 	"compact":   compactOnce,
 	"rebuild":   rebuild,
 	"fill":      fillDisk,
-	"starve":    starve,
+	"starve":    runWithoutDescriptors,
 }
 
 func TestMain(m *testing.M) {
@@ -78,12 +78,8 @@ func runScenario(scenario func(*checkpoint.Disk) error) error {
 func childCommand(t *testing.T, scenario, dir string, step int) *exec.Cmd {
 	t.Helper()
 	c := exec.Command(os.Args[0])
-	c.Env = append(
-		os.Environ(),
-		childScenarioEnv+"="+scenario,
-		childDirEnv+"="+dir,
-		childStepEnv+"="+strconv.Itoa(step),
-	)
+	c.Env = append(os.Environ(), childScenarioEnv+"="+scenario, childDirEnv+"="+dir,
+		childStepEnv+"="+strconv.Itoa(step))
 	return c
 }
 
@@ -281,16 +277,16 @@ func TestQuarantineSurvivesCrash(t *testing.T) {
 			m.check(t, d, true)
 			checkNoLeftovers(t, dir)
 		} else {
-			var corrupt *checkpoint.CorruptError
-			if _, err := load(d); !errors.As(err, &corrupt) {
+			var corruptErr *checkpoint.CorruptError
+			if _, err := load(d); !errors.As(err, &corruptErr) {
 				t.Fatalf("step %d: got error %v, want CorruptError; child output:\n%s", step, err, out)
 			}
-			found, err := os.ReadFile(filepath.Join(corrupt.QuarantinePath, "MANIFEST"))
+			found, err := os.ReadFile(filepath.Join(corruptErr.QuarantinePath, "MANIFEST"))
 			if err != nil || !bytes.Equal(found, manifest) {
-				t.Fatalf("step %d: %s does not contain the corrupt manifest: %v", step, corrupt.QuarantinePath, err)
+				t.Fatalf("step %d: %s does not contain the corrupt manifest: %v", step, corruptErr.QuarantinePath, err)
 			}
 			if lastReported(out, "durable") > 0 {
-				t.Fatalf("step %d: got %v after the child acknowledged the replacement:\n%s", step, corrupt, out)
+				t.Fatalf("step %d: got %v after the child acknowledged the replacement:\n%s", step, corruptErr, out)
 			}
 		}
 		mustClose(t, d)
@@ -348,7 +344,7 @@ func flushForever(d *checkpoint.Disk) error {
 func TestKilledWhileFlushing(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	durable := raft.Index(0)
+	durableIndex := raft.Index(0)
 	for round := range 6 {
 		c := childCommand(t, "flush", dir, 0)
 		out, err := c.StdoutPipe()
@@ -360,7 +356,7 @@ func TestKilledWhileFlushing(t *testing.T) {
 		}
 		scanner := bufio.NewScanner(out)
 		for lines := 0; scanner.Scan(); lines++ {
-			if _, err := fmt.Sscanf(scanner.Text(), "durable %d", &durable); err != nil {
+			if _, err := fmt.Sscanf(scanner.Text(), "durable %d", &durableIndex); err != nil {
 				t.Fatalf("round %d: unexpected child output %q", round, scanner.Text())
 			}
 			if lines == 20+17*round {
@@ -373,8 +369,8 @@ func TestKilledWhileFlushing(t *testing.T) {
 			t.Fatal("child exited before it was killed")
 		}
 		d := openDisk(t, dir)
-		if got := d.Head().Index; got < durable || got > durable+1 {
-			t.Fatalf("round %d: recovered index %d, want %d or the next index", round, got, durable)
+		if got := d.Head().Index; got < durableIndex || got > durableIndex+1 {
+			t.Fatalf("round %d: recovered index %d, want %d or the next index", round, got, durableIndex)
 		}
 		modelAt(d.Head().Index).check(t, d, false)
 		mustClose(t, d)
@@ -387,7 +383,7 @@ func fillDisk(d *checkpoint.Disk) error {
 		return err
 	}
 	m := newModel()
-	for full := 0; full < 20; {
+	for fullErrors := 0; fullErrors < 20; {
 		next := m.clone()
 		set := next.apply(m.head.Index+1, bulkRecords(m.head.Index+1)...)
 		switch err := d.Flush(set); {
@@ -395,7 +391,7 @@ func fillDisk(d *checkpoint.Disk) error {
 			m = next
 			fmt.Println("durable", m.head.Index)
 		case errors.Is(err, raft.ErrDiskFull):
-			full++
+			fullErrors++
 		default:
 			return err
 		}

@@ -18,8 +18,8 @@ import (
 // Default values for [Options].
 const (
 	DefaultTimeout = 10 * time.Second
-	// DefaultReserve is the most disk space that Badger may need at one time, for its memtables,
-	// their flush and two compactions.
+	// DefaultReserve is the maximum disk space that Badger may need at one time: for its memtables,
+	// the tables that they are flushed to, and two compactions.
 	DefaultReserve = 128 << 20
 )
 
@@ -45,7 +45,7 @@ type Options struct {
 	Reserve uint64
 
 	trace        func(step string)
-	compactBytes int // zero means VolumeLimits.Garbage
+	compactBytes int // zero means VolumeLimits.MaxGarbage
 }
 
 // Disk is a [Store] that is backed by Badger.
@@ -58,9 +58,9 @@ type Disk struct {
 	calls     sync.WaitGroup
 	closing   chan struct{} // closed by Close
 	fds       fdReserve     // guarded by writeSem
-	// written is the number of bytes flushed since the last compaction check. It is guarded by
-	// writeSem.
-	written int
+	// bytesSinceCheck is the number of bytes flushed since the last compaction check. It is guarded
+	// by writeSem.
+	bytesSinceCheck int
 
 	mu      sync.Mutex // guards the fields below; never held during I/O
 	current *generation
@@ -69,7 +69,7 @@ type Disk struct {
 	closed  bool
 	// compacting is true while a compaction is running.
 	compacting bool
-	failed     error              // first permanent failure
+	failure    error              // first permanent failure
 	corruption *CorruptError      // found by Open, to be reported by Load
 	dependents map[dependent]bool // snapshots and staged states that Close must shut down
 }
@@ -82,7 +82,7 @@ type generation struct {
 	db        *badger.DB
 	name      string
 	liveBytes int64 // size of all records at the last load
-	users     int   // guarded by Disk.mu
+	refCount  int   // guarded by Disk.mu
 	obsolete  bool  // guarded by Disk.mu; if true, the last user removes the store
 }
 
@@ -133,8 +133,8 @@ func (d *Disk) startCall() error {
 	switch {
 	case d.closed:
 		return ErrClosed
-	case d.failed != nil:
-		return d.failed
+	case d.failure != nil:
+		return d.failure
 	}
 	d.calls.Add(1)
 	return nil
@@ -162,10 +162,10 @@ func (d *Disk) finishWrite() {
 func (d *Disk) fail(err error) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.failed == nil {
-		d.failed = err
+	if d.failure == nil {
+		d.failure = err
 	}
-	return d.failed
+	return d.failure
 }
 
 // checkReserve returns an error if the file system has less free space than Options.Reserve.
@@ -254,7 +254,7 @@ func (d *Disk) Snapshot() (raft.Snapshot, error) {
 	defer d.finishCall()
 	d.mu.Lock()
 	g, loaded := d.current, d.loaded
-	g.users++
+	g.refCount++
 	d.mu.Unlock()
 	txn := g.db.NewTransaction(false)
 	head, err := readHead(txn)
@@ -315,10 +315,10 @@ func (d *Disk) detach(dep dependent) {
 // release drops a reference to g, and removes g if it is obsolete and has no other users.
 func (d *Disk) release(g *generation) {
 	d.mu.Lock()
-	g.users--
-	last := g.obsolete && g.users == 0
+	g.refCount--
+	isLastRef := g.obsolete && g.refCount == 0
 	d.mu.Unlock()
-	if last {
+	if isLastRef {
 		d.drop(g)
 	}
 }

@@ -105,9 +105,9 @@ func TestDiskFull(t *testing.T) {
 	c := childCommand(t, "fill", dir, 0)
 	c.Env = append(c.Env, childReserveEnv+"=default")
 	out, err := c.CombinedOutput()
-	full := lastReported(string(out), "full")
-	if err != nil || full < 10 || full != lastReported(string(out), "durable") {
-		t.Fatalf("child flushed %d change sets, want at least 10 and a clean exit: %v: %s", full, err, out)
+	lastIndex := lastReported(string(out), "full")
+	if err != nil || lastIndex < 10 || lastIndex != lastReported(string(out), "durable") {
+		t.Fatalf("child flushed %d change sets, want at least 10 and a clean exit: %v: %s", lastIndex, err, out)
 	}
 	if err := os.Remove(ballast); err != nil {
 		t.Fatal(err)
@@ -117,11 +117,11 @@ func TestDiskFull(t *testing.T) {
 		t.Fatal(err)
 	}
 	m := newModel()
-	for index := raft.Index(1); index <= full; index++ {
+	for index := raft.Index(1); index <= lastIndex; index++ {
 		m.apply(index, bulkRecords(index)...)
 	}
 	m.check(t, d, false)
-	mustFlush(t, d, m.apply(full+1, bulkRecords(full+1)...))
+	mustFlush(t, d, m.apply(lastIndex+1, bulkRecords(lastIndex+1)...))
 	mustClose(t, d)
 }
 

@@ -16,10 +16,8 @@ func (d *Disk) WriteNewerHead() error {
 	return d.current.db.Update(func(txn *badger.Txn) error {
 		b := append(d.head.encode(false), "more"...)
 		b[0] = headVersion + 1
-		binary.LittleEndian.PutUint32(
-			b[len(b)-headChecksumBytes:],
-			crc32.Checksum(b[:len(b)-headChecksumBytes], castagnoli),
-		)
+		binary.LittleEndian.PutUint32(b[len(b)-headChecksumBytes:],
+			crc32.Checksum(b[:len(b)-headChecksumBytes], castagnoli))
 		return txn.Set(headKey, b)
 	})
 }

@@ -40,9 +40,9 @@ func checkStream(t *testing.T, stream []byte) {
 // FuzzBlock decodes a stream whose only block has arbitrary contents and valid checksums.
 func FuzzBlock(f *testing.F) {
 	_, stream := sampleStream(f, newModel().apply(1, put("a", "b"), put("c", "")))
-	const footer, block = 16, 8
-	body := stream[len(stream)-footer-7 : len(stream)-footer] // two records
-	prefix := stream[:len(stream)-footer-len(body)-block]
+	const footerBytes, blockHeaderBytes = 16, 8
+	body := stream[len(stream)-footerBytes-7 : len(stream)-footerBytes] // two records
+	prefix := stream[:len(stream)-footerBytes-len(body)-blockHeaderBytes]
 	f.Add(body)
 	f.Add([]byte{})
 	f.Add([]byte{1, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1, 'a'})

@@ -125,7 +125,7 @@ func (d *Disk) writeCurrent(name string) error {
 }
 
 func (d *Disk) openStore(name string) error {
-	if err := d.checkFreeSpace(min(openBytes, d.opt.Reserve)); err != nil {
+	if err := d.checkFreeSpace(min(maxOpenWriteBytes, d.opt.Reserve)); err != nil {
 		return err
 	}
 	db, err := openBadger(badgerOptions(d.files.path(name), d.opt.Logger))

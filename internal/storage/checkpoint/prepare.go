@@ -17,8 +17,8 @@ import (
 const (
 	// reservedFDs is the number of file descriptors that are reserved for Badger.
 	reservedFDs = 32
-	// minReservedFDs is the number that Badger may need at one time, for a log, a table and their
-	// directories.
+	// minReservedFDs is the number of descriptors that Badger may need at one time, for a log, a
+	// table and their directories.
 	minReservedFDs = 8
 )
 
@@ -33,7 +33,7 @@ func preflight(o badger.Options) error {
 	if err != nil {
 		return err
 	}
-	var opened []*os.File
+	var openFiles []*os.File
 	for _, e := range entries {
 		if e.IsDir() {
 			continue
@@ -41,14 +41,14 @@ func preflight(o badger.Options) error {
 		path := filepath.Join(o.Dir, e.Name())
 		f, err := os.OpenFile(path, os.O_RDWR, 0)
 		if err == nil {
-			opened = append(opened, f)
+			openFiles = append(openFiles, f)
 			err = removeEmptyLog(f)
 		}
 		if err != nil {
-			return errors.Join(err, closeAll(opened))
+			return errors.Join(err, closeAll(openFiles))
 		}
 	}
-	if err := errors.Join(checkFDs(o.Dir), closeAll(opened)); err != nil {
+	if err := errors.Join(checkFDs(o.Dir), closeAll(openFiles)); err != nil {
 		return err
 	}
 	return checkTables(o)

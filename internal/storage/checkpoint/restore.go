@@ -13,24 +13,19 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// shortageRetryInterval is the delay between retries during a descriptor or memory shortage.
-const shortageRetryInterval = 100 * time.Millisecond
+// resourceRetryInterval is the delay between retries while the process is out of file descriptors
+// or memory.
+const resourceRetryInterval = 100 * time.Millisecond
 
 // openStream reads the head of a snapshot stream and checks that it matches meta.
 func openStream(meta raft.SnapshotMeta, r io.Reader) (*streamReader, error) {
-	in, err := newStreamReader(r)
-	if err == nil && !bytes.Equal(meta.AppendBinary(nil), in.head.AppendBinary(nil)) {
-		err = fmt.Errorf(
-			"%w: metadata mismatch: stream has index %d and term %d, "+
-				"expected index %d and term %d with the same configuration",
-			ErrBadStream,
-			in.head.Index,
-			in.head.Term,
-			meta.Index,
-			meta.Term,
-		)
+	reader, err := newStreamReader(r)
+	if err == nil && !bytes.Equal(meta.AppendBinary(nil), reader.head.AppendBinary(nil)) {
+		err = fmt.Errorf("%w: metadata mismatch: stream has index %d and term %d, "+
+			"expected index %d and term %d with the same configuration", ErrBadStream, reader.head.Index,
+			reader.head.Term, meta.Index, meta.Term)
 	}
-	return in, err
+	return reader, err
 }
 
 // Restore implements Store.
@@ -39,7 +34,7 @@ func (d *Disk) Restore(meta raft.SnapshotMeta, r io.Reader) (_ Staged, err error
 		return nil, err
 	}
 	defer d.finishCall()
-	in, err := openStream(meta, r)
+	reader, err := openStream(meta, r)
 	if err != nil {
 		return nil, err
 	}
@@ -49,12 +44,12 @@ func (d *Disk) Restore(meta raft.SnapshotMeta, r io.Reader) (_ Staged, err error
 			err = errors.Join(fmt.Errorf("checkpoint: restore: %w", err), d.files.remove(name))
 		}
 	}()
-	in.head.Installed = true
-	gen, err := d.createGeneration(name, in.head, in.readRecords)
+	reader.head.Installed = true
+	gen, err := d.createGeneration(name, reader.head, reader.readRecords)
 	if err != nil {
 		return nil, err
 	}
-	s := &staged{disk: d, gen: gen, head: in.head}
+	s := &stagedState{disk: d, gen: gen, head: reader.head}
 	d.attach(s)
 	return s, nil
 }
@@ -79,8 +74,8 @@ func (d *Disk) createGeneration(
 	return &generation{db: db, name: name}, nil
 }
 
-// staged is a restored store that CURRENT does not refer to yet.
-type staged struct {
+// stagedState is a restored store that CURRENT does not refer to yet.
+type stagedState struct {
 	disk *Disk
 	gen  *generation
 	head Head
@@ -88,14 +83,14 @@ type staged struct {
 	mu       sync.Mutex // guards the fields below
 	loaded   bool
 	finished bool
-	users    sync.WaitGroup // Load calls in progress
+	loads    sync.WaitGroup // Load calls in progress
 }
 
 // Head implements State.
-func (s *staged) Head() Head { return s.head }
+func (s *stagedState) Head() Head { return s.head }
 
 // Load implements State.
-func (s *staged) Load(add func(Record) error) error {
+func (s *stagedState) Load(add func(Record) error) error {
 	if err := s.disk.startCall(); err != nil {
 		return err
 	}
@@ -103,13 +98,13 @@ func (s *staged) Load(add func(Record) error) error {
 	s.mu.Lock()
 	finished := s.finished
 	if !finished {
-		s.users.Add(1)
+		s.loads.Add(1)
 	}
 	s.mu.Unlock()
 	if finished {
 		return fmt.Errorf("%w: Load called after Commit or Discard", ErrOutOfOrder)
 	}
-	defer s.users.Done()
+	defer s.loads.Done()
 	if err := s.gen.load(nil, s.head, add); err != nil {
 		return err
 	}
@@ -120,7 +115,7 @@ func (s *staged) Load(add func(Record) error) error {
 }
 
 // Commit implements raft.Installation.
-func (s *staged) Commit() error {
+func (s *stagedState) Commit() error {
 	d := s.disk
 	if err := d.startWrite(); err != nil {
 		return err
@@ -137,11 +132,11 @@ func (s *staged) Commit() error {
 	return nil
 }
 
-// switchCurrent updates CURRENT to refer to the named store. It retries during a shortage of
-// descriptors or memory. Any other failure makes the Disk unusable, because the contents of CURRENT
-// are then unknown.
+// switchCurrent updates CURRENT to refer to the named store. It retries while the process is out of
+// file descriptors or memory. Any other failure makes the Disk unusable, because the contents of
+// CURRENT are then unknown.
 func (d *Disk) switchCurrent(name string) error {
-	retry := time.NewTicker(shortageRetryInterval)
+	retry := time.NewTicker(resourceRetryInterval)
 	defer retry.Stop()
 	for {
 		err := d.writeCurrent(name)
@@ -160,7 +155,7 @@ func (d *Disk) switchCurrent(name string) error {
 }
 
 // claimForCommit checks that s can be committed and marks it as finished.
-func (s *staged) claimForCommit() error {
+func (s *stagedState) claimForCommit() error {
 	head := s.disk.Head()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -183,7 +178,7 @@ func (d *Disk) activate(gen *generation, head Head) {
 	d.mu.Lock()
 	prev := d.current
 	prev.obsolete = true
-	unused := prev.users == 0
+	unused := prev.refCount == 0
 	d.current, d.head, d.loaded = gen, head, true
 	d.mu.Unlock()
 	if unused {
@@ -192,7 +187,7 @@ func (d *Disk) activate(gen *generation, head Head) {
 }
 
 // activateStaged activates a committed state and removes any quarantined stores.
-func (d *Disk) activateStaged(s *staged) {
+func (d *Disk) activateStaged(s *stagedState) {
 	d.activate(s.gen, s.head)
 	if err := d.removeQuarantined(); err != nil {
 		d.opt.Logger.Warn("checkpoint: failed to remove quarantined store", slog.Any("error", err))
@@ -200,18 +195,18 @@ func (d *Disk) activateStaged(s *staged) {
 }
 
 // Discard implements raft.Installation.
-func (s *staged) Discard() {
+func (s *stagedState) Discard() {
 	s.disk.detach(s)
 	s.shutdown()
 }
 
-func (s *staged) shutdown() {
+func (s *stagedState) shutdown() {
 	s.mu.Lock()
 	finished := s.finished
 	s.finished = true
 	s.mu.Unlock()
 	if !finished {
-		s.users.Wait()
+		s.loads.Wait()
 		s.disk.drop(s.gen)
 	}
 }

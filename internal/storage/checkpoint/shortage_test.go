@@ -26,7 +26,7 @@ func exhaustDescriptors() (release func() error, err error) {
 	if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
 		return nil, err
 	}
-	var held []io.Closer
+	var openFiles []io.Closer
 	for {
 		f, err := os.Open(os.DevNull)
 		if errors.Is(err, syscall.EMFILE) {
@@ -35,24 +35,24 @@ func exhaustDescriptors() (release func() error, err error) {
 		if err != nil {
 			return nil, err
 		}
-		held = append(held, f)
+		openFiles = append(openFiles, f)
 	}
 	return func() error {
 		var err error
-		for _, f := range held {
+		for _, f := range openFiles {
 			err = errors.Join(err, f.Close())
 		}
-		held = nil
+		openFiles = nil
 		return err
 	}, nil
 }
 
-// lastStarvedIndex is the last index that is flushed while descriptors are exhausted.
-const lastStarvedIndex = 25
+// lastExhaustedIndex is the last index that is flushed while descriptors are exhausted.
+const lastExhaustedIndex = 25
 
-// starve is a child scenario that calls each store operation while the process has no free file
-// descriptors, and continues after releasing them.
-func starve(d *checkpoint.Disk) error {
+// runWithoutDescriptors is a child scenario that calls each store operation while the process has
+// no free file descriptors, and continues after releasing them.
+func runWithoutDescriptors(d *checkpoint.Disk) error {
 	if _, err := load(d); err != nil {
 		return err
 	}
@@ -64,13 +64,13 @@ func starve(d *checkpoint.Disk) error {
 	if err != nil {
 		return err
 	}
-	other := options(filepath.Join(os.Getenv(childDirEnv), "other"))
-	second, err := checkpoint.Open(other)
+	otherOptions := options(filepath.Join(os.Getenv(childDirEnv), "other"))
+	otherDisk, err := checkpoint.Open(otherOptions)
 	if err == nil {
-		_, err = load(second)
+		_, err = load(otherDisk)
 	}
 	if err == nil {
-		err = errors.Join(second.Flush(newModel().step(1)), second.Close())
+		err = errors.Join(otherDisk.Flush(newModel().step(1)), otherDisk.Close())
 	}
 	if err != nil {
 		return err
@@ -79,7 +79,7 @@ func starve(d *checkpoint.Disk) error {
 	if err != nil {
 		return err
 	}
-	for i := raft.Index(2); i <= lastStarvedIndex; i++ { // enough data to require new files
+	for i := raft.Index(2); i <= lastExhaustedIndex; i++ { // enough data to require new files
 		if err := d.Flush(m.apply(i, bulkRecords(i)...)); err != nil {
 			return fmt.Errorf("flush using reserved descriptors: %w", err)
 		}
@@ -90,17 +90,17 @@ func starve(d *checkpoint.Disk) error {
 	if _, err := d.Restore(meta, stream); err == nil {
 		return errors.New("restore succeeded without descriptors")
 	}
-	if _, err := checkpoint.Open(other); !errors.Is(err, syscall.EMFILE) {
+	if _, err := checkpoint.Open(otherOptions); !errors.Is(err, syscall.EMFILE) {
 		return fmt.Errorf("open without descriptors: got error %w, want EMFILE", err)
 	}
 	if err := release(); err != nil {
 		return err
 	}
-	if second, err = checkpoint.Open(other); err == nil {
-		_, err = load(second)
+	if otherDisk, err = checkpoint.Open(otherOptions); err == nil {
+		_, err = load(otherDisk)
 	}
 	if err == nil {
-		err = errors.Join(second.Close(), d.Flush(m.step(lastStarvedIndex+1)))
+		err = errors.Join(otherDisk.Close(), d.Flush(m.step(lastExhaustedIndex+1)))
 	}
 	fmt.Println("durable", d.Head().Index)
 	return err
@@ -113,13 +113,13 @@ func TestDescriptorExhaustion(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	out, err := childCommand(t, "starve", dir, 0).CombinedOutput()
-	if err != nil || lastReported(string(out), "durable") != lastStarvedIndex+1 {
+	if err != nil || lastReported(string(out), "durable") != lastExhaustedIndex+1 {
 		t.Fatalf("child did not complete the scenario: %v:\n%s", err, out)
 	}
 	m := modelAt(1)
-	for i := raft.Index(2); i <= lastStarvedIndex; i++ {
+	for i := raft.Index(2); i <= lastExhaustedIndex; i++ {
 		m.apply(i, bulkRecords(i)...)
 	}
-	m.step(lastStarvedIndex + 1)
+	m.step(lastExhaustedIndex + 1)
 	m.check(t, openDisk(t, dir), false)
 }

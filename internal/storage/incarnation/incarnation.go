@@ -18,17 +18,14 @@ import (
 //
 // lastWrite is the time at which the cluster's data was last written, and lastToken is the highest
 // token in that data. floor is the highest token known to the operator, or 0.
-func Seed(wall, lastWrite time.Time, lastToken, floor uint64) (uint64, error) {
-	seed, err := locktable.TokenSeed(wall, CommitTime(), lastWrite, lastToken)
+func Seed(now, lastWrite time.Time, lastToken, floor uint64) (uint64, error) {
+	seed, err := locktable.TokenSeed(now, CommitTime(), lastWrite, lastToken)
 	switch {
 	case err == nil:
 		return max(seed, floor), nil
 	case floor == 0:
-		return 0, fmt.Errorf(
-			"%w. Correct the clock, or set the token floor (--token-floor) "+
-				"to the highest token that any resource has seen",
-			err,
-		)
+		return 0, fmt.Errorf("%w. Correct the clock, or set the token floor (--token-floor) "+
+			"to the highest token that any resource has seen", err)
 	case floor < lastToken:
 		return 0, fmt.Errorf("token floor %d is too low: it must be at least %d, the highest stored token",
 			floor, lastToken)
@@ -42,7 +39,7 @@ func Seed(wall, lastWrite time.Time, lastToken, floor uint64) (uint64, error) {
 //
 // The seed is chosen at startup rather than at restore time, because restored directories may be
 // started in a different order than they were prepared.
-func NewCommand(r *nodestore.RestoreInfo, floor uint64, wall time.Time) (_ *locktable.Incarnate, err error) {
+func NewCommand(r *nodestore.RestoreInfo, floor uint64, now time.Time) (_ *locktable.Incarnate, err error) {
 	cmd := &locktable.Incarnate{Exact: true}
 	_, _ = rand.Read(cmd.Incarnation[:]) // never fails
 	var lastWrite time.Time
@@ -53,7 +50,7 @@ func NewCommand(r *nodestore.RestoreInfo, floor uint64, wall time.Time) (_ *lock
 			cmd.Wait = session.MaxTTL
 		}
 	}
-	cmd.Seed, err = Seed(wall, lastWrite, 0, floor)
+	cmd.Seed, err = Seed(now, lastWrite, 0, floor)
 	return cmd, err
 }
 
@@ -62,12 +59,12 @@ func NewCommand(r *nodestore.RestoreInfo, floor uint64, wall time.Time) (_ *lock
 const creatorOffset = 8
 
 // SetCreator records the creating node in the first command of a cluster. This cannot be stored in
-// the node's identity, because older releases reject an identity with unknown fields.
+// the node's identity, because older lockd versions reject an identity with unknown fields.
 func SetCreator(cmd *locktable.Incarnate, node *nodestore.Identity) {
 	binary.BigEndian.PutUint64(cmd.Incarnation[creatorOffset:], node.Incarnation)
 }
 
-// CreatedBy reports whether node created the current incarnation of t. It returns false if release
+// CreatedBy reports whether node created the current incarnation of t. It returns false if lockd
 // 0.2.0 or earlier created it.
 func CreatedBy(t *locktable.Table, node *nodestore.Identity) bool {
 	current, _ := t.Incarnation()
@@ -76,15 +73,15 @@ func CreatedBy(t *locktable.Table, node *nodestore.Identity) bool {
 
 // CommitTime returns the time of the commit from which this binary was built, or the zero time if
 // the build information does not include it.
-func CommitTime() (committed time.Time) {
+func CommitTime() (commitTime time.Time) {
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
 		return time.Time{}
 	}
 	for _, s := range info.Settings {
 		if s.Key == "vcs.time" {
-			committed, _ = time.Parse(time.RFC3339, s.Value)
+			commitTime, _ = time.Parse(time.RFC3339, s.Value)
 		}
 	}
-	return committed
+	return commitTime
 }

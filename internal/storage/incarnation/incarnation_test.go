@@ -20,13 +20,13 @@ type simulation struct {
 	rng          *rand.Rand
 	now          time.Time       // true time
 	clockOffsets []time.Duration // clock offset of each machine
-	embargo      time.Duration   // embargo after each restore
-	running      history         // state of the running cluster
+	embargo      time.Duration   // period without grants after each restore
+	runningState history         // state of the running cluster
 	embargoEnd   time.Time       // no locks are granted before this time
-	saved        []history
-	pending      []restoredNode // restored but not yet started
+	snapshots    []history
+	pendingNodes []restoredNode // restored but not yet started
 	highestToken uint64         // highest token that any resource has seen
-	rejected     int
+	rejections   int
 	trace        strings.Builder // printed on failure
 }
 
@@ -39,8 +39,8 @@ type history struct {
 // restoredNode is a node that has been restored or recovered but not yet started.
 type restoredNode struct {
 	history
-	restored *nodestore.RestoreInfo
-	machine  int
+	restoreInfo *nodestore.RestoreInfo
+	machine     int
 }
 
 func (h history) table(t *testing.T) *locktable.Table {
@@ -64,36 +64,36 @@ func (s *simulation) advanceTime() {
 }
 
 // restore restores a state on a random machine, as Restore and Recover do.
-func (s *simulation) restore(t *testing.T, from history) {
+func (s *simulation) restore(t *testing.T, source history) {
 	t.Helper()
 	machine := s.rng.IntN(len(s.clockOffsets))
-	wall, lastToken := s.now.Add(s.clockOffsets[machine]), from.table(t).Counter()
-	seed, err := Seed(wall, from.savedAt, lastToken, 0)
+	wall, lastToken := s.now.Add(s.clockOffsets[machine]), source.table(t).Counter()
+	seed, err := Seed(wall, source.savedAt, lastToken, 0)
 	if err == nil {
-		s.pending = append(
-			s.pending,
-			restoredNode{from, &nodestore.RestoreInfo{Saved: from.savedAt, Seed: seed, Wait: s.embargo}, machine},
-		)
+		s.pendingNodes = append(s.pendingNodes,
+			restoredNode{source, &nodestore.RestoreInfo{Saved: source.savedAt, Seed: seed, Wait: s.embargo}, machine})
 		return
 	}
-	s.rejected++
+	s.rejections++
 	s.logf("restore rejected: %v", err)
-	if seed, err = Seed(wall, from.savedAt, lastToken, max(lastToken, s.highestToken)); err != nil {
+	if seed, err = Seed(wall, source.savedAt, lastToken, max(lastToken, s.highestToken)); err != nil {
 		t.Fatalf("Seed with a token floor: %v\n%v", err, &s.trace)
 	}
 	// Start immediately, before a higher token invalidates the floor.
-	s.start(t, restoredNode{from, &nodestore.RestoreInfo{Saved: from.savedAt, Seed: seed, Wait: s.embargo}, machine})
+	info := &nodestore.RestoreInfo{Saved: source.savedAt, Seed: seed, Wait: s.embargo}
+	s.start(t, restoredNode{source, info, machine})
 }
 
-// start replaces the running cluster with one created from p. For a new cluster, p.restored is nil.
+// start replaces the running cluster with one created from p. For a new cluster, p.restoreInfo is
+// nil.
 func (s *simulation) start(t *testing.T, p restoredNode) {
 	t.Helper()
-	cmd, err := NewCommand(p.restored, p.table(t).Counter(), s.now.Add(s.clockOffsets[p.machine]))
+	cmd, err := NewCommand(p.restoreInfo, p.table(t).Counter(), s.now.Add(s.clockOffsets[p.machine]))
 	if err != nil {
 		t.Fatalf("%v\n%v", err, &s.trace)
 	}
-	s.running = history{commands: slices.Clip(p.commands)}
-	s.running.commands = append(s.running.commands, locktable.Encode(cmd))
+	s.runningState = history{commands: slices.Clip(p.commands)}
+	s.runningState.commands = append(s.runningState.commands, locktable.Encode(cmd))
 	s.embargoEnd = s.now.Add(cmd.Wait)
 	s.logf("cluster with %d entries started on machine %d with seed %d", len(p.commands), p.machine, cmd.Seed)
 }
@@ -104,12 +104,12 @@ func (s *simulation) grant(t *testing.T) {
 	if s.now.Before(s.embargoEnd) {
 		s.now = s.embargoEnd
 	}
-	table := s.running.table(t)
+	table := s.runningState.table(t)
 	apply := func(cmd locktable.Command) locktable.Reply {
 		data := locktable.Encode(cmd)
 		locktable.SetStamp(data, table.Clock()+s.embargo)
-		s.running.commands = append(s.running.commands, data)
-		applied, err := table.Apply(uint64(len(s.running.commands)), 1, data)
+		s.runningState.commands = append(s.runningState.commands, data)
+		applied, err := table.Apply(uint64(len(s.runningState.commands)), 1, data)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -140,25 +140,23 @@ func (s *simulation) step(t *testing.T) {
 	case n < 4:
 		s.grant(t)
 	case n < 6:
-		s.saved = append(
-			s.saved,
-			history{s.running.commands, s.now.Add(s.clockOffsets[s.rng.IntN(len(s.clockOffsets))])},
-		)
-	case n < 8 && len(s.saved) > 0:
-		s.restore(t, s.saved[s.rng.IntN(len(s.saved))])
+		s.snapshots = append(s.snapshots,
+			history{s.runningState.commands, s.now.Add(s.clockOffsets[s.rng.IntN(len(s.clockOffsets))])})
+	case n < 8 && len(s.snapshots) > 0:
+		s.restore(t, s.snapshots[s.rng.IntN(len(s.snapshots))])
 	case n < 9: // recover from a survivor with an incomplete log
-		length := len(s.running.commands)
+		length := len(s.runningState.commands)
 		s.restore(
 			t,
 			history{
-				commands: s.running.commands[:max(1, length-s.rng.IntN(20))],
+				commands: s.runningState.commands[:max(1, length-s.rng.IntN(20))],
 				savedAt:  s.now.Add(s.clockOffsets[0]),
 			},
 		)
-	case len(s.pending) > 0:
-		i := s.rng.IntN(len(s.pending))
-		s.start(t, s.pending[i])
-		s.pending = append(s.pending[:i:i], s.pending[i+1:]...)
+	case len(s.pendingNodes) > 0:
+		i := s.rng.IntN(len(s.pendingNodes))
+		s.start(t, s.pendingNodes[i])
+		s.pendingNodes = append(s.pendingNodes[:i:i], s.pendingNodes[i+1:]...)
 	}
 }
 
@@ -167,7 +165,7 @@ func (s *simulation) step(t *testing.T) {
 // the embargo, every token must be higher than all earlier ones.
 func TestTokensIncreaseAcrossRestores(t *testing.T) {
 	seeds, steps := 100, 100
-	rejected, restores := 0, 0
+	rejections, restores := 0, 0
 	for seed := range uint64(seeds) {
 		s := &simulation{
 			rng:          rand.New(rand.NewPCG(seed, 0)),
@@ -184,11 +182,11 @@ func TestTokensIncreaseAcrossRestores(t *testing.T) {
 		for range steps {
 			s.step(t)
 		}
-		rejected += s.rejected
+		rejections += s.rejections
 		restores += strings.Count(s.trace.String(), "started")
 		if t.Failed() {
 			t.Fatalf("failed with seed %d", seed)
 		}
 	}
-	t.Logf("%d restores, %d rejected", restores, rejected)
+	t.Logf("%d restores, %d rejected", restores, rejections)
 }

@@ -84,15 +84,15 @@ func (d *Dir) claim() error {
 		return err
 	}
 	const lostAndFound = "lost+found"
-	foreign := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+	foreignFiles := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 		return name == lostAndFound || name == IdentityFile+tempSuffix || name == StagingDir ||
 			strings.HasPrefix(name, ArchivePrefix)
 	})
 	_, stagedErr := os.Lstat(filepath.Join(d.Path, StagingDir, IdentityFile))
-	if !slices.Contains(names, IdentityFile) && stagedErr != nil && len(foreign) > 0 {
+	if !slices.Contains(names, IdentityFile) && stagedErr != nil && len(foreignFiles) > 0 {
 		return fmt.Errorf(
 			"directory has no %s and is not empty: it contains %s; move the files out, or use another directory",
-			IdentityFile, listNames(foreign))
+			IdentityFile, listNames(foreignFiles))
 	}
 	info, err := os.Stat(d.Path)
 	if err != nil || info.Mode().Perm()&0o077 == 0 {
@@ -159,8 +159,8 @@ func decodeIdentity(b []byte) (id Identity, err error) {
 	if err := strict.Decode(new(Identity)); err != nil {
 		return Identity{}, err
 	}
-	listed := slices.ContainsFunc(id.Members, func(m Member) bool { return m.Name == id.Name })
-	if id.ID != DeriveNodeID(id.ClusterName, id.Name) && !id.Joins || len(id.Members) > 0 && (!listed || id.Joins) {
+	isListed := slices.ContainsFunc(id.Members, func(m Member) bool { return m.Name == id.Name })
+	if id.ID != DeriveNodeID(id.ClusterName, id.Name) && !id.Joins || len(id.Members) > 0 && (!isListed || id.Joins) {
 		return Identity{}, errors.New("node ID, name and member list are inconsistent")
 	}
 	return id, nil

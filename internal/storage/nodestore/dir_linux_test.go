@@ -98,13 +98,8 @@ func TestDocumentedCommandEmptiesDataDirectory(t *testing.T) {
 			t.Fatalf("OpenDir = %v, want an error containing %s", err, test.listed)
 		}
 		create(IdentityFile)
-		shell := exec.CommandContext(
-			t.Context(),
-			"sh",
-			"-c",
-			strings.ReplaceAll(command, "/var/lib/lockd", `"$0"`),
-			dir,
-		)
+		shell := exec.CommandContext(t.Context(), "sh", "-c", strings.ReplaceAll(command, "/var/lib/lockd", `"$0"`),
+			dir)
 		if out, err := shell.CombinedOutput(); err != nil || len(out) > 0 {
 			t.Fatalf("%s: %v: %s", command, err, out)
 		}

@@ -58,14 +58,15 @@ type Identity struct {
 	Nonce Nonce `json:"nonce"`
 	// Bootstrapped reports whether the node has a log and may have voted.
 	Bootstrapped bool         `json:"founded"`
-	Restored     *RestoreInfo `json:"restored,omitempty"`
+	Restored     *RestoreInfo `json:"restored,omitempty"` // set from a restore until bootstrap
 
 	// The following fields apply to nodes that are not in the initial member list.
 	// Joins reports whether the node finds its cluster by discovery.
 	Joins bool `json:"joins,omitempty"`
 	// ClusterID is the ID of the node's cluster, or zero until it has one.
 	ClusterID ClusterID `json:"cluster_id,omitzero"`
-	// Prepared is the bootstrap plan that the node has agreed to, until it has a cluster.
+	// PreparedPlan is the bootstrap plan that the node has agreed to. It is cleared once the node
+	// has a cluster.
 	Prepared *Plan `json:"promise,omitempty"`
 	// Admitted reports whether the node has appeared in a Raft configuration. If so, it never
 	// requests to join again.
@@ -89,14 +90,16 @@ func (c ClusterID) String() string { return hex.EncodeToString(c[:]) }
 
 // RestoreInfo contains the parameters with which a restored or recovered node creates its cluster.
 type RestoreInfo struct {
-	Index raft.Index    `json:"index"` // last log index in the snapshot
-	Saved time.Time     `json:"saved"`
-	Seed  uint64        `json:"seed"`
-	Wait  time.Duration `json:"wait"` // embargo duration; negative means session.MaxTTL
+	Index raft.Index `json:"index"` // last log index in the snapshot
+	Saved time.Time  `json:"saved"` // time of the last write to the old cluster's data
+	Seed  uint64     `json:"seed"`  // new fencing tokens start above this value
+	// Wait is the embargo: the period after startup during which no locks are granted. A negative
+	// value means session.MaxTTL.
+	Wait time.Duration `json:"wait"`
 }
 
 // Nonce distinguishes clusters that have the same name and member list. It is zero in clusters that
-// releases up to 0.2.0 created from a member list.
+// lockd 0.2.0 or earlier created from a member list.
 type Nonce [16]byte
 
 // MarshalText implements encoding.TextMarshaler.

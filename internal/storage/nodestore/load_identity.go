@@ -60,8 +60,7 @@ func reconcile(id Identity, cfg IdentityConfig) (Identity, error) {
 		return Identity{}, fmt.Errorf(
 			"%w: it contains a single-node cluster, which cannot join another cluster: remove --join and "+
 				"--initial-cluster to keep its data, or use an empty directory to join",
-			ErrOtherNode,
-		)
+			ErrOtherNode)
 	case slices.ContainsFunc(cfg.Members, func(m Member) bool {
 		return m.Name == cfg.Name && slices.Contains(id.Members, m)
 	}):

@@ -20,8 +20,8 @@ type Plan struct {
 	Coordinator raft.PeerID `json:"founder"`
 	Address     string      `json:"address"` // the coordinator's Raft address
 	Voters      []raft.Peer `json:"voters"`
-	// Aborted lists earlier bootstraps that the same coordinator has aborted. Their participants
-	// need not query whether they are still active.
+	// AbortedClusters lists earlier bootstraps that the same coordinator has aborted. Their
+	// participants need not query whether those bootstraps are still active.
 	Aborted []ClusterID `json:"frees,omitempty"`
 }
 
@@ -51,6 +51,6 @@ func (p *Plan) VoterAddresses() []string {
 	return addrs
 }
 
-// MaxAborted is the maximum length of [Plan.Aborted]. A participant of an older bootstrap must
-// query whether it is still active.
+// MaxAborted is the maximum length of [Plan.AbortedClusters]. A participant of an older bootstrap
+// must query the coordinator for its outcome.
 const MaxAborted = 16

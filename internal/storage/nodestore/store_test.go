@@ -50,21 +50,21 @@ func TestOpenDir(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	foreign := t.TempDir()
-	if err := os.WriteFile(filepath.Join(foreign, "thesis.tex"), nil, 0o600); err != nil {
+	foreignDir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(foreignDir, "thesis.tex"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := OpenDir(foreign); err == nil || !strings.Contains(err.Error(), "is not empty") {
+	if _, err := OpenDir(foreignDir); err == nil || !strings.Contains(err.Error(), "is not empty") {
 		t.Errorf("OpenDir of foreign directory: got error %v, want a rejection", err)
 	}
-	readable := t.TempDir()
-	if err := os.Chmod(readable, 0o755); err != nil {
+	readableDir := t.TempDir()
+	if err := os.Chmod(readableDir, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if d, err = OpenDir(readable); err != nil {
+	if d, err = OpenDir(readableDir); err != nil {
 		t.Fatal(err)
 	}
-	if info, err := os.Stat(readable); err != nil || info.Mode().Perm() != 0o700 {
+	if info, err := os.Stat(readableDir); err != nil || info.Mode().Perm() != 0o700 {
 		t.Errorf("world-readable directory has mode %v, %v after OpenDir; want 0700", info.Mode(), err)
 	}
 	if err := d.Close(); err != nil {
@@ -75,7 +75,7 @@ func TestOpenDir(t *testing.T) {
 // TestInvalidIdentityIsRejected checks that a malformed identity file, or one with a newer format,
 // results in an error.
 func TestInvalidIdentityIsRejected(t *testing.T) {
-	good := NewIdentity(
+	validID := NewIdentity(
 		IdentityConfig{Name: "n1", ClusterName: "lockd", Members: []Member{{"n1", "h:1"}, {"n2", "h:2"}}},
 	)
 	dir := t.TempDir()
@@ -88,7 +88,7 @@ func TestInvalidIdentityIsRejected(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	if err := d.Save(good); err != nil {
+	if err := d.Save(validID); err != nil {
 		t.Fatal(err)
 	}
 	b, err := os.ReadFile(filepath.Join(dir, IdentityFile))
@@ -96,24 +96,24 @@ func TestInvalidIdentityIsRejected(t *testing.T) {
 		t.Fatal(err)
 	}
 	text := string(b)
-	for name, bad := range map[string]string{
+	for name, content := range map[string]string{
 		"truncated":      text[:len(text)/2],
 		"empty":          "",
 		"unknown field":  strings.Replace(text, `"name"`, `"surname"`, 1),
 		"missing format": "{}\n",
 		"wrong name":     strings.Replace(text, `"name": "n1"`, `"name": "n3"`, 1),
-		"short nonce":    strings.Replace(text, `"nonce": "`+hex.EncodeToString(good.Nonce[:1]), `"nonce": "`, 1),
+		"short nonce":    strings.Replace(text, `"nonce": "`+hex.EncodeToString(validID.Nonce[:1]), `"nonce": "`, 1),
 		"too large":      strings.Repeat("x", maxIdentityBytes+1),
 	} {
-		if err := os.WriteFile(filepath.Join(dir, IdentityFile), []byte(bad), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, IdentityFile), []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if id, err := d.Load(); err == nil {
 			t.Errorf("%s: Load = %+v, want error", name, id)
 		}
 	}
-	newer := strings.Replace(text, `"format": 1`, `"format": 2`, 1)
-	if err := os.WriteFile(filepath.Join(dir, IdentityFile), []byte(newer), 0o600); err != nil {
+	newerFormat := strings.Replace(text, `"format": 1`, `"format": 2`, 1)
+	if err := os.WriteFile(filepath.Join(dir, IdentityFile), []byte(newerFormat), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	_, err = LoadOrCreateIdentity(d, IdentityConfig{Name: "n1", ClusterName: "lockd"})

@@ -41,25 +41,25 @@ func copyNode(dst, src string) error {
 // copySparse copies a file and leaves holes for runs of zeros. Log segments and memtables are
 // preallocated, so a plain copy would need tens of MiB even for a small state.
 func copySparse(dst, src string) (err error) {
-	from, err := os.Open(src)
+	srcFile, err := os.Open(src)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = from.Close() }() // read only
-	to, err := os.OpenFile(dst, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	defer func() { _ = srcFile.Close() }() // read only
+	dstFile, err := os.OpenFile(dst, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, to.Close()) }()
+	defer func() { err = errors.Join(err, dstFile.Close()) }()
 	const chunkBytes = 64 << 10
 	chunk, zeros := make([]byte, chunkBytes), make([]byte, chunkBytes)
 	for offset := int64(0); ; {
-		n, err := from.Read(chunk)
+		n, err := srcFile.Read(chunk)
 		if errors.Is(err, io.EOF) {
-			return to.Truncate(offset)
+			return dstFile.Truncate(offset)
 		}
 		if err == nil && !bytes.Equal(chunk[:n], zeros[:n]) {
-			_, err = to.WriteAt(chunk[:n], offset)
+			_, err = dstFile.WriteAt(chunk[:n], offset)
 		}
 		if err != nil {
 			return err

@@ -15,8 +15,9 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// requestedEmbargo returns the embargo that the options request. Sessions that were opened after
-// the snapshot was saved are unknown, so the default is the maximum session TTL.
+// requestedEmbargo returns the embargo that the options request. The embargo is the period after
+// startup during which no locks are granted. Sessions that were opened after the snapshot was saved
+// are unknown, so the default is the maximum session TTL.
 func requestedEmbargo(noWait bool, waitFor time.Duration) time.Duration {
 	if noWait {
 		return 0
@@ -35,21 +36,21 @@ func ValidateWait(waitFor time.Duration) error {
 // resolveEmbargo returns the duration for which the node in d will grant no locks after its first
 // start.
 //
-// The state may contain the remainder of an earlier embargo, which protects the holders in an even
-// older cluster. By default that embargo continues. An explicit option overrides it.
-func resolveEmbargo(d nodestore.Store, earlier time.Duration, noWait bool, waitFor time.Duration, log *slog.Logger) (
-	time.Duration, error,
-) {
-	wait := requestedEmbargo(noWait, waitFor)
-	if wait >= earlier || !noWait && waitFor == 0 {
-		return max(wait, earlier), nil
+// previousEmbargo is the remainder of an embargo in the restored state, which protects the holders
+// in an even older cluster. By default that embargo continues. An explicit option overrides it.
+func resolveEmbargo(
+	d nodestore.Store, previousEmbargo time.Duration, noWait bool, waitFor time.Duration, log *slog.Logger,
+) (time.Duration, error) {
+	embargo := requestedEmbargo(noWait, waitFor)
+	if embargo >= previousEmbargo || !noWait && waitFor == 0 {
+		return max(embargo, previousEmbargo), nil
 	}
 	// The first start can only extend an embargo. To shorten it, apply an intermediate incarnation
 	// that resets it, which works at every cluster version.
-	reset := &locktable.Incarnate{Exact: true, ResetEmbargo: true}
-	_, _ = rand.Read(reset.Incarnation[:]) // never fails
-	return wait, withState(d, log, func(state *replica.Replica, store checkpoint.Store) error {
-		_, err := state.Bootstrap(store.Head().Config, reset)
+	resetCmd := &locktable.Incarnate{Exact: true, ResetEmbargo: true}
+	_, _ = rand.Read(resetCmd.Incarnation[:]) // never fails
+	return embargo, withState(d, log, func(state *replica.Replica, store checkpoint.Store) error {
+		_, err := state.Bootstrap(store.Head().Config, resetCmd)
 		return err
 	})
 }

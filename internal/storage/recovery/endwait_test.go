@@ -23,10 +23,10 @@ func startWithEmbargo(t *testing.T, n int, configure func(i int, c *lockd.Config
 	if err != nil {
 		t.Fatal(err)
 	}
-	old := testcluster.Start(t, 1, func(_ int, c *lockd.Config) {
+	oldCluster := testcluster.Start(t, 1, func(_ int, c *lockd.Config) {
 		c.Memory, c.DataDir, c.MaxClusterVersion = true, "", locktable.VersionAccounts
 	})
-	if err := errors.Join(old.Server(0).SaveSnapshot(t.Context(), f), f.Close()); err != nil {
+	if err := errors.Join(oldCluster.Server(0).SaveSnapshot(t.Context(), f), f.Close()); err != nil {
 		t.Fatal(err)
 	}
 	return testcluster.Start(t, n, configure, func(i int, c *lockd.Config) {
@@ -81,18 +81,18 @@ func (l noWaitLog) Write(line []byte) (int, error) {
 // NoWait has no effect on a node that was not restored.
 func TestEndWaitViaFollower(t *testing.T) {
 	t.Parallel()
-	audited, logged := make(chan lockd.AuditRecord, 2), make(noWaitLog, 1)
+	auditRecords, logLines := make(chan lockd.AuditRecord, 2), make(noWaitLog, 1)
 	c := startWithEmbargo(t, 2, func(i int, c *lockd.Config) {
 		if i == 1 {
-			c.NoWait, c.Logger = true, slog.New(slog.NewTextHandler(logged, nil))
+			c.NoWait, c.Logger = true, slog.New(slog.NewTextHandler(logLines, nil))
 		}
 		c.Audit = func(r lockd.AuditRecord) {
 			if r.Action != "" {
-				audited <- r
+				auditRecords <- r
 			}
 		}
 	})
-	if line := <-logged; !strings.Contains(line, "only to the node that was restored") {
+	if line := <-logLines; !strings.Contains(line, "only to the node that was restored") {
 		t.Fatalf("joining node with NoWait logged %s, want a notice that the option does not apply", line)
 	}
 	follower := 0
@@ -114,7 +114,7 @@ func TestEndWaitViaFollower(t *testing.T) {
 	if _, err := dialClient(t, c.Endpoints()...).TryLock(t.Context(), "lock"); err != nil {
 		t.Errorf("TryLock after the embargo ended: %v", err)
 	}
-	if r := <-audited; r.Action != "end-wait" || r.Outcome != "OK" {
+	if r := <-auditRecords; r.Action != "end-wait" || r.Outcome != "OK" {
 		t.Errorf("got audit record %+v with action %q, want a successful end-wait", r, r.Action)
 	}
 	if msg, err := c.Server(follower).EndWait(t.Context()); err != nil || !strings.Contains(msg, "no wait") {

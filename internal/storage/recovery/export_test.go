@@ -10,7 +10,7 @@ const FirstSwapStep = int(stepIdentityMoved)
 var CopyNode = copyNode
 
 // CrashAfter makes Recover return err after step n, without any cleanup.
-func (o *RecoverOptions) CrashAfter(n int, err error) { o.crash = crashAfter(step(n), err) }
+func (o *RecoverOptions) CrashAfter(n int, err error) { o.crashHook = crashAfter(step(n), err) }
 
 func crashAfter(target step, err error) func(step) error {
 	return func(reached step) error {

@@ -50,9 +50,9 @@ func TestRecoveryLayouts(t *testing.T) {
 		var recovered lockd.Recovery
 		var restored lockd.Restored
 		withReadOnlyParent(t, dir, func() (err error) {
-			o, crashed := lockd.RecoverOptions{DataDir: dir}, errors.New("crashed")
-			o.CrashAfter(recovery.FirstSwapStep, crashed)
-			if _, err := lockd.Recover(t.Context(), o); !errors.Is(err, crashed) {
+			o, errCrashed := lockd.RecoverOptions{DataDir: dir}, errors.New("crashed")
+			o.CrashAfter(recovery.FirstSwapStep, errCrashed)
+			if _, err := lockd.Recover(t.Context(), o); !errors.Is(err, errCrashed) {
 				return err
 			}
 			if recovered, err = lockd.Recover(t.Context(), lockd.RecoverOptions{DataDir: dir}); err != nil {
@@ -75,12 +75,13 @@ func TestRecoveryLayouts(t *testing.T) {
 	})
 
 	t.Run("higher tokens in an archived directory", func(t *testing.T) {
-		dir, ahead := copyDataDir(t, lost.dirs[2]), copyDataDir(t, lost.dirs[2])
-		if _, err := lockd.Recover(t.Context(), lockd.RecoverOptions{DataDir: ahead, TokenFloor: 1 << 52}); err != nil {
+		dir, highTokenDir := copyDataDir(t, lost.dirs[2]), copyDataDir(t, lost.dirs[2])
+		o := lockd.RecoverOptions{DataDir: highTokenDir, TokenFloor: 1 << 52}
+		if _, err := lockd.Recover(t.Context(), o); err != nil {
 			t.Fatal(err)
 		}
-		lost.checkRecovered(t, ahead).Stop(0)
-		if err := os.Rename(ahead, filepath.Join(dir, "before-recovery-1")); err != nil {
+		lost.checkRecovered(t, highTokenDir).Stop(0)
+		if err := os.Rename(highTokenDir, filepath.Join(dir, "before-recovery-1")); err != nil {
 			t.Fatal(err)
 		}
 		_, err := lockd.Recover(t.Context(), lockd.RecoverOptions{DataDir: dir})

@@ -16,25 +16,27 @@ import (
 	"github.com/lockd/lockd/internal/storage/nodestore"
 )
 
-// tokenSearch chooses the token seed of a restored or recovered cluster. The source may be older
-// than other data on the machine, so the search also reads old data directories with the same
-// cluster name. It covers the siblings of the data directory and the archives inside all of these.
+// tokenSearch chooses the token seed of a restored or recovered cluster, which is the value above
+// which its fencing tokens start. The snapshot or surviving node may be older than other data on
+// the machine, so the search also reads old data directories with the same cluster name. It covers
+// the data directory, its siblings, and the archives inside each of them.
 type tokenSearch struct {
 	clusterName string
-	scratch     string        // unused path for temporary copies
-	visited     []fs.FileInfo // directories that have already been read
+	scratchPath string        // unused path for temporary copies
+	visitedDirs []fs.FileInfo // directories that have already been read
 
-	lastWrite time.Time // latest write to any log or snapshot
-	token     uint64    // highest token found
-	tokenDir  string    // old directory that contains token; empty for the source
-	warnings  []string  // directories that could not be read completely
+	lastWrite    time.Time // latest write to any log or snapshot
+	highestToken uint64    // highest token found
+	// tokenDir is the old directory that contains highestToken, or empty for the source.
+	tokenDir string
+	warnings []string // directories that could not be read completely
 }
 
 // visitSource is like visit, for the directory that provided the initial values of lastWrite and
-// token. It does not read that directory's state again.
+// highestToken. It does not read that directory's state again.
 func (s *tokenSearch) visitSource(ctx context.Context, dir string) {
 	if info, err := os.Stat(dir); err == nil {
-		s.visited = append(s.visited, info)
+		s.visitedDirs = append(s.visitedDirs, info)
 	}
 	if id, err := nodestore.ReadIdentity(dir); err == nil && id.Restored != nil {
 		s.recordToken(dir, id.Restored.Seed)
@@ -65,9 +67,9 @@ func (s *tokenSearch) seed(ctx context.Context, dataDir string, floor uint64) (u
 	if ctx.Err() != nil {
 		return 0, context.Cause(ctx)
 	}
-	seed, err := incarnation.Seed(time.Now(), s.lastWrite, s.token, floor)
+	seed, err := incarnation.Seed(time.Now(), s.lastWrite, s.highestToken, floor)
 	if err != nil && s.tokenDir != "" {
-		err = fmt.Errorf("%w\nThe highest known token, %d, is in %s", err, s.token, s.tokenDir)
+		err = fmt.Errorf("%w\nThe highest known token, %d, is in %s", err, s.highestToken, s.tokenDir)
 	}
 	return seed, err
 }
@@ -84,10 +86,10 @@ func (s *tokenSearch) visit(ctx context.Context, dir string) error {
 	if id.ClusterName != s.clusterName && len(archives) == 0 {
 		return err // not added to visited, which is searched linearly
 	}
-	if slices.ContainsFunc(s.visited, func(v fs.FileInfo) bool { return os.SameFile(v, info) }) {
+	if slices.ContainsFunc(s.visitedDirs, func(v fs.FileInfo) bool { return os.SameFile(v, info) }) {
 		return nil
 	}
-	s.visited = append(s.visited, info)
+	s.visitedDirs = append(s.visitedDirs, info)
 	s.visitAll(ctx, archives)
 	if err != nil || id.ClusterName != s.clusterName {
 		return err
@@ -128,7 +130,7 @@ func archivesIn(dir string) (archives []string) {
 func (s *tokenSearch) readToken(ctx context.Context, dir string) {
 	info, err := s.inspectCopy(ctx, dir)
 	if err != nil {
-		// The original error is reported.
+		// Ignore an error from the backup copy, because err is reported below.
 		info, _ = Inspect(filepath.Join(dir, nodestore.StateDir, checkpoint.BackupName))
 	} else {
 		err = info.LogError
@@ -141,21 +143,21 @@ func (s *tokenSearch) readToken(ctx context.Context, dir string) {
 // inspectCopy inspects a temporary copy of dir. Opening a checkpoint or a log writes to it, and an
 // old directory may be read-only, belong to another user or be needed as evidence.
 func (s *tokenSearch) inspectCopy(ctx context.Context, dir string) (_ SnapshotInfo, err error) {
-	defer func() { err = errors.Join(err, os.RemoveAll(s.scratch)) }()
-	if err := copyNode(s.scratch, dir); err != nil {
+	defer func() { err = errors.Join(err, os.RemoveAll(s.scratchPath)) }()
+	if err := copyNode(s.scratchPath, dir); err != nil {
 		return SnapshotInfo{}, err
 	}
-	return inspect(ctx, s.scratch)
+	return inspect(ctx, s.scratchPath)
 }
 
 func (s *tokenSearch) recordToken(dir string, token uint64) {
-	if token > s.token {
-		s.token, s.tokenDir = token, dir
+	if token > s.highestToken {
+		s.highestToken, s.tokenDir = token, dir
 	}
 }
 
 func (s *tokenSearch) warn(dir string, err error) {
-	cause, _, _ := strings.Cut(strings.ReplaceAll(err.Error(), s.scratch, dir), "\n")
+	cause, _, _ := strings.Cut(strings.ReplaceAll(err.Error(), s.scratchPath, dir), "\n")
 	s.warnings = append(s.warnings, fmt.Sprintf("could not read all old tokens in %s, so only the clock and "+
 		"--token-floor keep new tokens above them: %s", dir, cause))
 }

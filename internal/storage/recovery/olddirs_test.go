@@ -28,9 +28,8 @@ func must(t *testing.T, err error) {
 // directory.
 func newRestoreOptions(t *testing.T) RestoreOptions {
 	t.Helper()
-	node, started := barenode.NewTrio().
-		StartNode(t.Context(), t, 0, func(c *barenode.Config) { c.Members = nil })
-		// in memory
+	// Run a single node in memory.
+	node, started := barenode.NewTrio().StartNode(t.Context(), t, 0, func(c *barenode.Config) { c.Members = nil })
 	barenode.MustStart(t, started)
 	defer node.Close(t)
 	populate(t, []*barenode.Node{node})
@@ -67,33 +66,33 @@ func runWithHighTokens(t *testing.T, o RestoreOptions) (dir string, token uint64
 	state, savedState := filepath.Join(o.DataDir, nodestore.StateDir), filepath.Join(t.TempDir(), "state")
 	must(t, os.CopyFS(savedState, os.DirFS(state)))
 	node := barenode.OnDisk(t, o.DataDir).MustStart(t)
-	granted := tryAcquire(t, []*barenode.Node{node}, 1, 0, "new")
+	reply := tryAcquire(t, []*barenode.Node{node}, 1, 0, "new")
 	node.Close(t)
-	if granted.Code != locktable.Granted {
-		t.Fatalf("acquire = %+v, want Granted", granted)
+	if reply.Code != locktable.Granted {
+		t.Fatalf("acquire = %+v, want Granted", reply)
 	}
 	must(t, errors.Join(os.RemoveAll(state), os.Rename(savedState, state)))
-	return o.DataDir, granted.Token
+	return o.DataDir, reply.Token
 }
 
 func TestRestoreReadsTokensOfOldDirectories(t *testing.T) {
 	t.Parallel()
 	o := newRestoreOptions(t)
-	old, token := runWithHighTokens(t, o)
+	oldDir, token := runWithHighTokens(t, o)
 	for _, location := range []string{"data.old", "data/before-recovery-1", "data.old/before-restore-2", "data"} {
 		parent := t.TempDir()
-		moved := filepath.Join(parent, location)
-		must(t, errors.Join(os.MkdirAll(filepath.Dir(moved), 0o700), os.Rename(old, moved)))
-		old = moved
-		before := listFiles(t, old)
+		movedDir := filepath.Join(parent, location)
+		must(t, errors.Join(os.MkdirAll(filepath.Dir(movedDir), 0o700), os.Rename(oldDir, movedDir)))
+		oldDir = movedDir
+		before := listFiles(t, oldDir)
 
 		o.DataDir, o.Replace, o.TokenFloor = filepath.Join(parent, "data"), location == "data", token-1
 		_, err := Restore(t.Context(), o)
-		if err == nil || !strings.Contains(err.Error(), fmt.Sprintf("%d, is in %s", token, old)) {
+		if err == nil || !strings.Contains(err.Error(), fmt.Sprintf("%d, is in %s", token, oldDir)) {
 			t.Fatalf("%s contains token %d: Restore with a lower floor returned %v, want the token and its directory",
 				location, token, err)
 		}
-		if diff := cmp.Diff(before, listFiles(t, old)); diff != "" && old != o.DataDir {
+		if diff := cmp.Diff(before, listFiles(t, oldDir)); diff != "" && oldDir != o.DataDir {
 			t.Errorf("%s was modified:\n%s", location, diff)
 		}
 	}
@@ -106,16 +105,16 @@ func TestRestoreReadsTokensOfOldDirectories(t *testing.T) {
 func TestRestoreReportsCorruptOldDirectory(t *testing.T) {
 	t.Parallel()
 	o := newRestoreOptions(t)
-	old, token := runWithHighTokens(t, o)
-	corruptCheckpoint(t, old)
-	o.DataDir = old + ".new"
+	oldDir, token := runWithHighTokens(t, o)
+	corruptCheckpoint(t, oldDir)
+	o.DataDir = oldDir + ".new"
 	if _, err := Restore(t.Context(), o); !errors.Is(err, locktable.ErrWallClock) {
 		t.Errorf("backup copy is ahead of the clock: got error %v, want ErrWallClock", err)
 	}
 	o.TokenFloor = token
 	result, err := Restore(t.Context(), o)
-	if err != nil || len(result.Warnings) != 1 || !strings.Contains(result.Warnings[0], old) {
-		t.Errorf("got warnings %q and error %v, want one warning about %s", result.Warnings, err, old)
+	if err != nil || len(result.Warnings) != 1 || !strings.Contains(result.Warnings[0], oldDir) {
+		t.Errorf("got warnings %q and error %v, want one warning about %s", result.Warnings, err, oldDir)
 	}
 }
 
@@ -146,16 +145,16 @@ func TestRestoreReplacesOnlyTheSameNode(t *testing.T) {
 func TestRestoreCrashes(t *testing.T) {
 	t.Parallel()
 	o := newRestoreOptions(t)
-	crashed := errors.New("crashed")
+	errCrashed := errors.New("crashed")
 	for _, crashStep := range []step{stepApplied, stepIdentityStaged, stepStateInstalled} {
-		o.DataDir, o.crash = filepath.Join(t.TempDir(), "data"), crashAfter(crashStep, crashed)
-		if _, err := Restore(t.Context(), o); !errors.Is(err, crashed) {
+		o.DataDir, o.crashHook = filepath.Join(t.TempDir(), "data"), crashAfter(crashStep, errCrashed)
+		if _, err := Restore(t.Context(), o); !errors.Is(err, errCrashed) {
 			t.Fatalf("step %d: got error %v, want the simulated crash", crashStep, err)
 		}
 		if err := CheckInterrupted(o.DataDir); !errors.Is(err, ErrInterrupted) {
 			t.Errorf("step %d: got error %v, want ErrInterrupted", crashStep, err)
 		}
-		o.crash = nil
+		o.crashHook = nil
 		_, err := Restore(t.Context(), o)
 		must(t, err)
 		if info, err := Inspect(o.DataDir); err != nil || info.Locks != 2 {
@@ -223,11 +222,11 @@ func TestTokenSearchRecordsOnlyRelevantDirectories(t *testing.T) {
 		must(t, os.Mkdir(filepath.Join(parent, name), 0o700))
 	}
 	must(t, os.Symlink(".", filepath.Join(parent, "cycle", "before-1")))
-	search := &tokenSearch{clusterName: "lockd", scratch: filepath.Join(parent, "scratch")}
+	search := &tokenSearch{clusterName: "lockd", scratchPath: filepath.Join(parent, "scratch")}
 	_, err := search.seed(t.Context(), filepath.Join(parent, "data"), 0)
-	if err != nil || len(search.visited) != 1 || len(search.warnings) > 0 {
+	if err != nil || len(search.visitedDirs) != 1 || len(search.warnings) > 0 {
 		t.Errorf("got %d visited directories, warnings %q and error %v; want 1 and no problems",
-			len(search.visited), search.warnings, err)
+			len(search.visitedDirs), search.warnings, err)
 	}
 }
 

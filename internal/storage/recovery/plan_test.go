@@ -11,18 +11,18 @@ func TestPlanReportsRoleDuringMembershipChange(t *testing.T) {
 	id := nodestore.Identity{Name: "n4", ID: nodestore.DeriveNodeID("lockd", "n4")}
 	self := []raft.Peer{{ID: id.Peer()}}
 	other := []raft.Peer{{ID: (&nodestore.Identity{ID: nodestore.DeriveNodeID("lockd", "n1")}).Peer()}}
-	both := []raft.Peer{other[0], self[0]}
+	bothPeers := []raft.Peer{other[0], self[0]}
 	for name, test := range map[string]struct {
-		config         raft.Config
-		votes, removed bool
+		config             raft.Config
+		isVoter, isRemoved bool
 	}{
-		"promoted": {config: raft.Config{Voters: both, Outgoing: other}, votes: true},
-		"demoted":  {config: raft.Config{Voters: other, Outgoing: both, Learners: self}},
-		"removed":  {config: raft.Config{Voters: other, Outgoing: both}, removed: true},
+		"promoted": {config: raft.Config{Voters: bothPeers, Outgoing: other}, isVoter: true},
+		"demoted":  {config: raft.Config{Voters: other, Outgoing: bothPeers, Learners: self}},
+		"removed":  {config: raft.Config{Voters: other, Outgoing: bothPeers}, isRemoved: true},
 	} {
 		var r recovery
 		err := r.plan(&source{config: test.config}, id)
-		if err != nil || r.result.Votes != test.votes || r.result.Removed != test.removed {
+		if err != nil || r.result.Votes != test.isVoter || r.result.Removed != test.isRemoved {
 			t.Errorf("%s: Votes = %t, Removed = %t, error %v", name, r.result.Votes, r.result.Removed, err)
 		}
 	}

@@ -35,31 +35,39 @@ type RecoverOptions struct {
 	// recovery is canceled.
 	Confirm func(Recovery) error
 
-	crash func(step) error // simulates a crash in tests
+	crashHook func(step) error // simulates a crash in tests
 }
 
-// Recovery describes the surviving node and the result of its recovery. Locks, Sessions, Token,
-// Seed, Wait, WaitFor, Before, GrantsIn and Warnings are set only after the recovery, not in the
-// value that is passed to RecoverOptions.Confirm.
+// Recovery describes the surviving node and the result of its recovery.
+//
+// Locks, Sessions, Token, Seed, Wait, WaitFor, Before, RemainingEmbargo and Warnings are set only
+// after the recovery. They are zero in the value that is passed to RecoverOptions.Confirm.
 type Recovery struct {
 	Name, ClusterName string
 	Voters            []string // Raft addresses of the voters in the latest configuration
-	Needed            int      // number of voters in a quorum
+	Needed            int      // quorum size of that configuration
 	Votes             bool     // whether this node is a voter
 	Removed           bool     // whether the latest configuration removes this node
 	Checkpoint        uint64   // index of the last entry in the checkpoint
 	Index, Term       uint64   // last log entry; all entries are applied, even if uncommitted
-	Heard             uint64   // highest term that the node has seen
-	Locks, Sessions   int      // number of locks and sessions in the recovered state
-	Token             uint64   // last token that was granted
-	Seed              uint64   // new tokens start above this value
-	Wait              bool     // whether the new cluster starts with an embargo of WaitFor
-	WaitFor           time.Duration
-	Before            string // directory that contains the old files
+	// Heard is the highest Raft term that the node has seen.
+	Heard           uint64
+	Locks, Sessions int    // number of locks and sessions in the recovered state
+	Token           uint64 // last token that was granted
+	// Seed is the token seed. The fencing tokens of the new cluster start above it.
+	Seed uint64
+	// Wait reports whether the new cluster starts with an embargo, which is a period during which
+	// it grants no locks. WaitFor is the duration of the embargo.
+	Wait    bool
+	WaitFor time.Duration
+	// Before is the path of the archive directory, which contains the node's files from before the
+	// recovery.
+	Before string
 
-	Cluster  string        // ID of the old cluster
-	GrantsIn time.Duration // remaining embargo of an earlier restore or recovery
-	Warnings []string      // problems with old data directories, such as unreadable tokens
+	Cluster string // ID of the old cluster
+	// RemainingEmbargo is the time left of an embargo from an earlier restore or recovery.
+	GrantsIn time.Duration
+	Warnings []string // problems with old data directories, such as unreadable tokens
 }
 
 // ErrNoRecovery is wrapped by the error for a data directory that cannot be recovered or does not
@@ -81,9 +89,12 @@ func Recover(ctx context.Context, o RecoverOptions) (_ Recovery, err error) {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	r := &recovery{opts: o, staging: staging{dataDir: resolveLinks(o.DataDir), purpose: "recovery", crash: o.crash}}
-	if legacy := r.dataDir + legacySuffix; hasIdentity(legacy) && !hasIdentity(r.dataDir) && !r.interrupted() {
-		err = r.resumeLegacy(legacy)
+	r := &recovery{
+		opts:    o,
+		staging: staging{dataDir: resolveLinks(o.DataDir), purpose: "recovery", crashHook: o.crashHook},
+	}
+	if legacyDir := r.dataDir + legacySuffix; hasIdentity(legacyDir) && !hasIdentity(r.dataDir) && !r.interrupted() {
+		err = r.resumeLegacy(legacyDir)
 	} else {
 		err = r.run(ctx)
 	}
@@ -182,24 +193,25 @@ func (r *recovery) stageState(ctx context.Context, src *source, staged *nodestor
 		return zero, err
 	}
 	search := &tokenSearch{
-		clusterName: r.result.ClusterName, scratch: r.path(scratchDir), lastWrite: lastWrite, token: info.Token,
+		clusterName: r.result.ClusterName, scratchPath: r.path(scratchDir),
+		lastWrite: lastWrite, highestToken: info.Token,
 	}
 	search.visitSource(ctx, r.dataDir)
 	if r.result.Seed, err = search.seed(ctx, r.opts.DataDir, r.opts.TokenFloor); err != nil {
 		return zero, err
 	}
-	wait, err := resolveEmbargo(staged, info.GrantsIn, r.opts.NoWait, r.opts.WaitFor, r.opts.Logger)
-	r.setResult(info, wait)
+	embargo, err := resolveEmbargo(staged, info.GrantsIn, r.opts.NoWait, r.opts.WaitFor, r.opts.Logger)
+	r.setResult(info, embargo)
 	r.result.Warnings = search.warnings
 	return nodestore.RestoreInfo{
-		Index: raft.Index(r.result.Index), Saved: search.lastWrite, Seed: r.result.Seed, Wait: wait,
+		Index: raft.Index(r.result.Index), Saved: search.lastWrite, Seed: r.result.Seed, Wait: embargo,
 	}, err
 }
 
-func (r *recovery) setResult(info SnapshotInfo, wait time.Duration) {
+func (r *recovery) setResult(info SnapshotInfo, embargo time.Duration) {
 	r.result.Locks, r.result.Sessions = info.Locks, info.Sessions
 	r.result.Token, r.result.GrantsIn = info.Token, info.GrantsIn
-	r.result.Wait, r.result.WaitFor = wait > 0, wait
+	r.result.Wait, r.result.WaitFor = embargo > 0, embargo
 }
 
 // plan fills in the description of the surviving node and calls the Confirm callback.
@@ -251,23 +263,23 @@ func (r *recovery) finishResumed(d *nodestore.Dir) error {
 	if id.Restored.Wait < 0 { // version 0.1.0 stored the default as a negative value
 		id.Restored.Wait = session.MaxTTL
 	}
-	wait := max(id.Restored.Wait, info.GrantsIn)
+	embargo := max(id.Restored.Wait, info.GrantsIn)
 	if r.opts.NoWait || r.opts.WaitFor > 0 {
-		if wait, err = resolveEmbargo(d, info.GrantsIn, r.opts.NoWait, r.opts.WaitFor, r.opts.Logger); err != nil {
+		if embargo, err = resolveEmbargo(d, info.GrantsIn, r.opts.NoWait, r.opts.WaitFor, r.opts.Logger); err != nil {
 			return err
 		}
 	}
-	id.Restored.Wait, id.Restored.Seed = wait, max(id.Restored.Seed, r.opts.TokenFloor)
+	id.Restored.Wait, id.Restored.Seed = embargo, max(id.Restored.Seed, r.opts.TokenFloor)
 	r.result.Name, r.result.ClusterName = id.Name, id.ClusterName
 	r.result.Index, r.result.Seed = uint64(id.Restored.Index), id.Restored.Seed
-	r.setResult(info, wait)
+	r.setResult(info, embargo)
 	return d.Save(id)
 }
 
-// resumeLegacy completes a recovery by release 0.2.0 or earlier that was interrupted after it had
+// resumeLegacy completes a recovery by lockd 0.2.0 or earlier that was interrupted after it had
 // moved the data directory away.
-func (r *recovery) resumeLegacy(legacy string) (err error) {
-	d, err := nodestore.OpenDir(legacy)
+func (r *recovery) resumeLegacy(legacyDir string) (err error) {
+	d, err := nodestore.OpenDir(legacyDir)
 	if err != nil {
 		return err
 	}
@@ -276,24 +288,23 @@ func (r *recovery) resumeLegacy(legacy string) (err error) {
 		return err
 	}
 	if err := os.Remove(r.dataDir); err != nil && !errors.Is(err, fs.ErrNotExist) { // a supervisor may have created it
-		return fmt.Errorf("%w: move it aside so that the recovered node in %s can replace it", err, legacy)
+		return fmt.Errorf("%w: move it aside so that the recovered node in %s can replace it", err, legacyDir)
 	}
-	return renameSync(legacy, r.dataDir)
+	return renameSync(legacyDir, r.dataDir)
 }
 
-// removeLegacy removes the result of an earlier attempt by release 0.2.0 or earlier. Otherwise
-// CheckInterrupted would later suggest installing it. A node that has been started there is kept.
+// removeLegacy removes the directory that an earlier attempt by lockd 0.2.0 or earlier has left.
+// Otherwise CheckInterrupted would later suggest installing it. The directory is kept if a node has
+// been started in it.
 func (r *recovery) removeLegacy() {
-	legacy := r.dataDir + legacySuffix
-	id, err := nodestore.ReadIdentity(legacy)
-	if err != nil || id.Bootstrapped || !exists(legacy) {
+	legacyDir := r.dataDir + legacySuffix
+	id, err := nodestore.ReadIdentity(legacyDir)
+	if err != nil || id.Bootstrapped || !exists(legacyDir) {
 		return
 	}
-	if err := os.RemoveAll(legacy); err != nil {
-		r.result.Warnings = append(
-			r.result.Warnings,
-			fmt.Sprintf("could not remove obsolete directory %s: %v", legacy, err),
-		)
+	if err := os.RemoveAll(legacyDir); err != nil {
+		r.result.Warnings = append(r.result.Warnings,
+			fmt.Sprintf("could not remove obsolete directory %s: %v", legacyDir, err))
 	}
 }
 
@@ -307,7 +318,7 @@ func latestModTime(dir string) (latest time.Time, err error) {
 	for _, e := range entries {
 		info, err := e.Info()
 		if errors.Is(err, fs.ErrNotExist) {
-			continue // a node is running; locking the directory reports that
+			continue // the file was removed by a running node, which OpenDir reports later
 		}
 		if err != nil {
 			return latest, err

@@ -35,10 +35,10 @@ func dialClient(t *testing.T, endpoints ...string) *client.Client {
 // lostCluster contains the remains of a three-node cluster whose nodes have all crashed. The last
 // directory belongs to the survivor.
 type lostCluster struct {
-	dirs   []string
-	config lockd.Config // configuration of the first node
-	lease  uint64
-	lock   uint64
+	dirs       []string
+	config     lockd.Config // configuration of the first node
+	leaseToken uint64
+	lockToken  uint64
 }
 
 // loseCluster starts three nodes, acquires a lease and a lock, and crashes the nodes. Only the
@@ -70,7 +70,7 @@ func loseCluster(t *testing.T, alsoOnDisk ...int) lostCluster {
 	if err != nil {
 		t.Fatal(err)
 	}
-	lost.lease, lost.lock = lease.Token(), lock.Token()
+	lost.leaseToken, lost.lockToken = lease.Token(), lock.Token()
 	_, err = lockd.Recover(t.Context(), lockd.RecoverOptions{DataDir: lost.dirs[2]})
 	if !errors.Is(err, lockd.ErrDataDirInUse) {
 		t.Errorf("Recover of a running node: got error %v, want ErrDataDirInUse", err)
@@ -83,11 +83,11 @@ func loseCluster(t *testing.T, alsoOnDisk ...int) lostCluster {
 // copyDataDir returns a copy of a data directory.
 func copyDataDir(t *testing.T, dir string) string {
 	t.Helper()
-	to := filepath.Join(t.TempDir(), "data")
-	if err := recovery.CopyNode(to, dir); err != nil {
+	dst := filepath.Join(t.TempDir(), "data")
+	if err := recovery.CopyNode(dst, dir); err != nil {
 		t.Fatal(err)
 	}
-	return to
+	return dst
 }
 
 // checkRecovered starts the recovered node in dir and checks that it still has the lease.
@@ -95,9 +95,9 @@ func (l *lostCluster) checkRecovered(t *testing.T, dir string) *testcluster.Clus
 	t.Helper()
 	c := testcluster.Start(t, 1, func(_ int, c *lockd.Config) { c.Name, c.DataDir = "n3", dir })
 	info, err := dialClient(t, c.Endpoints()...).Get(t.Context(), "lease")
-	if err != nil || len(info.Holders) != 1 || info.Holders[0].Token != l.lease ||
+	if err != nil || len(info.Holders) != 1 || info.Holders[0].Token != l.leaseToken ||
 		string(info.Holders[0].Value) != "payload" {
-		t.Errorf("lease with token %d is missing from the recovered cluster: got %+v, %v", l.lease, info, err)
+		t.Errorf("lease with token %d is missing from the recovered cluster: got %+v, %v", l.leaseToken, info, err)
 	}
 	return c
 }
@@ -106,23 +106,22 @@ func (l *lostCluster) checkRecovered(t *testing.T, dir string) *testcluster.Clus
 func TestRecoverAfterQuorumLoss(t *testing.T) {
 	lost := loseCluster(t, 0, 1)
 	embargoDir := copyDataDir(t, lost.dirs[2])
-	var planned lockd.Recovery
+	var plan lockd.Recovery
 	o := lockd.RecoverOptions{DataDir: lost.dirs[2], Name: "n3", NoWait: true, Confirm: func(r lockd.Recovery) error {
-		planned = r
+		plan = r
 		return nil
 	}}
 	result, err := lockd.Recover(t.Context(), o)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(planned.Voters) != 3 || planned.Needed != 2 || !planned.Votes || planned.Index < planned.Checkpoint ||
-		planned.Index != result.Index ||
-		planned.Heard < planned.Term {
-		t.Errorf("unexpected plan passed to Confirm: %+v", planned)
+	if len(plan.Voters) != 3 || plan.Needed != 2 || !plan.Votes || plan.Index < plan.Checkpoint ||
+		plan.Index != result.Index || plan.Heard < plan.Term {
+		t.Errorf("unexpected plan passed to Confirm: %+v", plan)
 	}
-	if result.Wait || result.Token < lost.lock || result.Seed <= result.Token || result.Locks != 2 ||
+	if result.Wait || result.Token < lost.lockToken || result.Seed <= result.Token || result.Locks != 2 ||
 		result.Sessions == 0 {
-		t.Errorf("unexpected result %+v; last granted token was %d", result, lost.lock)
+		t.Errorf("unexpected result %+v; last granted token was %d", result, lost.lockToken)
 	}
 	c := lost.checkRecovered(t, lost.dirs[2])
 	cl := dialClient(t, c.Endpoints()...)
@@ -135,12 +134,13 @@ func TestRecoverAfterQuorumLoss(t *testing.T) {
 		t.Errorf("TryLock of the leased lock: got error %v, want ErrNotAcquired", err)
 	}
 	for i := range 2 { // nodes cannot rejoin with their old data
-		old := lost.config
-		old.DataDir, old.InitialCluster, old.Join = lost.dirs[i], nil, []string{"127.0.0.1"}
-		old.Name = []string{"n1", "n2"}[i]
-		old.ListenClient, old.ListenRaft, old.ListenGossip = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
-		old.ListenHTTP = lockd.Off
-		server, err := lockd.New(old)
+		oldConfig := lost.config
+		oldConfig.DataDir, oldConfig.InitialCluster, oldConfig.Join = lost.dirs[i], nil, []string{"127.0.0.1"}
+		oldConfig.Name = []string{"n1", "n2"}[i]
+		const anyPort = "127.0.0.1:0"
+		oldConfig.ListenClient, oldConfig.ListenRaft, oldConfig.ListenGossip = anyPort, anyPort, anyPort
+		oldConfig.ListenHTTP = lockd.Off
+		server, err := lockd.New(oldConfig)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -174,12 +174,12 @@ func TestRecoverCrashes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	crashed := errors.New("crashed")
+	errCrashed := errors.New("crashed")
 	for step := range recovery.RecoverSteps {
 		dir := copyDataDir(t, lost.dirs[2])
 		o := lockd.RecoverOptions{DataDir: dir, NoWait: true}
-		o.CrashAfter(step, crashed)
-		if _, err := lockd.Recover(t.Context(), o); !errors.Is(err, crashed) {
+		o.CrashAfter(step, errCrashed)
+		if _, err := lockd.Recover(t.Context(), o); !errors.Is(err, errCrashed) {
 			t.Fatalf("step %d: got error %v, want the simulated crash", step, err)
 		}
 		identity, err := os.ReadFile(filepath.Join(dir, "node.json"))
@@ -204,7 +204,7 @@ func TestRecoverCrashes(t *testing.T) {
 		// Starting a node is slow, so most steps only inspect the resulting directory.
 		info, err := lockd.Inspect(dir)
 		files := dirNames(t, dir)
-		if err != nil || info.Locks != 2 || info.Token != lost.lock || files != "node.json state" {
+		if err != nil || info.Locks != 2 || info.Token != lost.lockToken || files != "node.json state" {
 			t.Errorf("step %d: unexpected recovered directory with files %s: Inspect = %+v, %v", step, files, info, err)
 		}
 		if step == recovery.FirstSwapStep || step == recovery.RecoverSteps-1 {
@@ -227,7 +227,7 @@ func dirNames(t *testing.T, dir string) string {
 // are in place. The node must not start as a new node, and a second recovery must succeed.
 func TestStartDuringRecovery(t *testing.T) {
 	lost := loseCluster(t)
-	// Releases up to 0.2.0 built the new node next to the data directory.
+	// lockd 0.2.0 and earlier built the new node next to the data directory.
 	useLegacyLayout := func(dir string) error {
 		if _, err := lockd.Recover(t.Context(), lockd.RecoverOptions{DataDir: dir}); err != nil {
 			return err
@@ -247,10 +247,10 @@ func TestStartDuringRecovery(t *testing.T) {
 			if err := os.Symlink(dir, link); err != nil {
 				t.Fatal(err)
 			}
-			crashed := errors.New("crashed")
+			errCrashed := errors.New("crashed")
 			o := lockd.RecoverOptions{DataDir: link, NoWait: true}
-			o.CrashAfter(recovery.RecoverSteps-2, crashed)
-			if _, err := lockd.Recover(t.Context(), o); !errors.Is(err, crashed) {
+			o.CrashAfter(recovery.RecoverSteps-2, errCrashed)
+			if _, err := lockd.Recover(t.Context(), o); !errors.Is(err, errCrashed) {
 				t.Fatal(err)
 			}
 			if err := setup(dir); err != nil {
@@ -272,12 +272,12 @@ func TestStartDuringRecovery(t *testing.T) {
 				err = server.Run(ctx)
 				if !errors.Is(err, lockd.ErrInterrupted) ||
 					!strings.Contains(err.Error(), "lockd cluster recover --data-dir "+path) {
-					t.Errorf("Run in %s: got error %v, want ErrUnplaced with the recovery command", path, err)
+					t.Errorf("Run in %s: got error %v, want ErrInterrupted with the recovery command", path, err)
 				}
 				cancel()
 			}
 			result, err := lockd.Recover(t.Context(), lockd.RecoverOptions{DataDir: link, WaitFor: time.Hour})
-			if err != nil || result.Index == 0 || result.WaitFor != time.Hour || result.Token < lost.lock {
+			if err != nil || result.Index == 0 || result.WaitFor != time.Hour || result.Token < lost.lockToken {
 				t.Fatalf("unexpected Recover result: %+v, %v", result, err)
 			}
 			if to, err := os.Readlink(link); err != nil || to != dir {
@@ -341,23 +341,15 @@ func TestRecoverRejectsInvalidDirectories(t *testing.T) {
 			t.Errorf("%s: leftover directories %v", name, siblings)
 		}
 	}
-	checkRejected(
-		"missing directory",
-		lockd.RecoverOptions{DataDir: filepath.Join(t.TempDir(), "none")},
-		"does not exist",
-	)
+	checkRejected("missing directory",
+		lockd.RecoverOptions{DataDir: filepath.Join(t.TempDir(), "none")}, "does not exist")
 	checkRejected("empty directory", lockd.RecoverOptions{DataDir: t.TempDir()}, "never been part of a cluster")
-	checkRejected(
-		"wrong node",
-		lockd.RecoverOptions{DataDir: lost.dirs[0], Name: "n3"},
-		`contains node "n1" of cluster`,
-	)
+	checkRejected("wrong node",
+		lockd.RecoverOptions{DataDir: lost.dirs[0], Name: "n3"}, `contains node "n1" of cluster`)
 	errDeclined := errors.New("declined")
-	checkRejected(
-		"unconfirmed",
+	checkRejected("unconfirmed",
 		lockd.RecoverOptions{DataDir: lost.dirs[0], Confirm: func(lockd.Recovery) error { return errDeclined }},
-		"declined",
-	)
+		"declined")
 
 	dir := filepath.Join(t.TempDir(), "data")
 	c := testcluster.Start(t, 1, func(_ int, c *lockd.Config) { c.DataDir = dir })

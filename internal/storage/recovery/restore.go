@@ -21,8 +21,8 @@ type RestoreOptions struct {
 	// Snapshot is a file written by Server.SaveSnapshot, optionally compressed with gzip, or the
 	// data directory of a stopped node.
 	Snapshot string
-	// From, if not nil, is read instead of Snapshot. It may be a pipe. It is read once and is not
-	// closed.
+	// From is an open snapshot file. If it is not nil, it is read instead of the path in Snapshot.
+	// It may be a pipe. It is read once and is not closed.
 	From *os.File
 	// Name, ClusterName, DataDir and InitialCluster have the same meaning as in Config. Any node of
 	// a cluster can be restored. InitialCluster is optional.
@@ -30,16 +30,17 @@ type RestoreOptions struct {
 	DataDir           string
 	InitialCluster    []nodestore.Member
 	// Replace allows DataDir to contain a stopped node with the same node name and cluster name.
-	// That node's files are archived; see Restored.Before. Without Replace, DataDir must be empty
-	// or not exist.
+	// That node's files are archived; see Restored.ArchiveDir. Without Replace, DataDir must be
+	// empty or not exist.
 	Replace bool
 	// TokenFloor is the highest token that any resource has seen. New tokens start above it. It is
 	// required if the wall clock is inconsistent with the known tokens or file times.
 	TokenFloor uint64
-	// WaitFor is the embargo: the period after startup during which no locks are granted, so that
-	// the sessions of the old cluster expire first. Zero means DefaultWaitFor, or
-	// SnapshotInfo.GrantsIn if that is longer. NoWait disables the embargo. Setting either option
-	// overrides SnapshotInfo.GrantsIn.
+	// WaitFor is the duration of the embargo: the period after startup during which no locks are
+	// granted, so that the sessions of the old cluster expire first. NoWait disables the embargo.
+	//
+	// If neither is set, the embargo lasts for DefaultWaitFor or SnapshotInfo.RemainingEmbargo,
+	// whichever is longer.
 	WaitFor time.Duration
 	NoWait  bool
 	Logger  *slog.Logger
@@ -50,14 +51,17 @@ type RestoreOptions struct {
 	// DataDir is created or replaced. An error cancels the restore.
 	Confirm func(Restored) error
 
-	crash func(step) error // simulates a crash in tests
+	crashHook func(step) error // simulates a crash in tests
 }
 
 // Restored is the result of a restore.
 type Restored struct {
 	SnapshotInfo
-	Seed    uint64        // new tokens start above this value
-	Wait    bool          // whether WaitFor is positive
+	// Seed is the token seed. The fencing tokens of the new cluster start above it.
+	Seed uint64
+	// Wait reports whether the new cluster starts with an embargo, which is a period during which
+	// it grants no locks.
+	Wait    bool
 	WaitFor time.Duration // duration of the embargo after startup
 
 	ReplacedCluster string   // cluster ID of the replaced node; empty if there is none
@@ -116,7 +120,7 @@ func sameFile(f *os.File, path string) bool {
 
 // restoreInto restores a snapshot into a locked data directory and fills in r.
 func (r *Restored) restoreInto(ctx context.Context, d *nodestore.Dir, s *snapshot, o *RestoreOptions) (err error) {
-	st := &staging{dataDir: resolveLinks(d.Path), purpose: "restore", crash: o.crash}
+	st := &staging{dataDir: resolveLinks(d.Path), purpose: "restore", crashHook: o.crashHook}
 	if st.interrupted() {
 		// Complete the interrupted swap first, so that no data is deleted.
 		if r.Before, err = st.install(); err != nil {
@@ -142,20 +146,20 @@ func (r *Restored) restoreInto(ctx context.Context, d *nodestore.Dir, s *snapsho
 
 // checkTarget returns an error if d contains a node that must not be replaced.
 func (r *Restored) checkTarget(d *nodestore.Dir, o *RestoreOptions) error {
-	old, err := d.Load()
+	oldID, err := d.Load()
 	switch {
 	case err != nil && o.Replace:
 		return nil // a corrupt identity is a valid reason to restore
-	case err != nil || !old.Exists():
+	case err != nil || !oldID.Exists():
 		return err
 	case !o.Replace:
 		return fmt.Errorf("%s already contains node %q of cluster %q: add --replace, which keeps the old files, "+
-			"or choose another directory", d.Path, old.Name, old.ClusterName)
-	case old.Name != o.Name || old.ClusterName != o.ClusterName:
+			"or choose another directory", d.Path, oldID.Name, oldID.ClusterName)
+	case oldID.Name != o.Name || oldID.ClusterName != o.ClusterName:
 		return fmt.Errorf("%w: %s contains node %q of cluster %q, not %q of %q: check --name and --cluster-name",
-			nodestore.ErrOtherNode, d.Path, old.Name, old.ClusterName, o.Name, o.ClusterName)
+			nodestore.ErrOtherNode, d.Path, oldID.Name, oldID.ClusterName, o.Name, o.ClusterName)
 	}
-	r.ReplacedCluster = fmt.Sprintf("%x", old.Cluster())
+	r.ReplacedCluster = fmt.Sprintf("%x", oldID.Cluster())
 	return nil
 }
 
@@ -170,8 +174,8 @@ func (r *Restored) stageState(ctx context.Context, staged *nodestore.Dir, s *sna
 		return id, err
 	}
 	search := &tokenSearch{
-		clusterName: o.ClusterName, scratch: filepath.Join(staged.Path, scratchDir),
-		lastWrite: r.Saved, token: r.Token,
+		clusterName: o.ClusterName, scratchPath: filepath.Join(staged.Path, scratchDir),
+		lastWrite: r.Saved, highestToken: r.Token,
 	}
 	if s.isDir {
 		search.visitSource(ctx, s.name)

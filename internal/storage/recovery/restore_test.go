@@ -74,9 +74,9 @@ const leaseTTL = time.Hour
 // populate opens a session and acquires a lock and a lease.
 func populate(t *testing.T, nodes []*barenode.Node) (ref session.Ref, lock, lease uint64) {
 	t.Helper()
-	opened := barenode.Propose(t, nodes, &locktable.Open{ID: session.ID{7}, TTL: 2 * time.Minute})
-	ref = session.Ref{ID: session.ID{7}, Index: opened.Index}
-	held := barenode.Propose(
+	openReply := barenode.Propose(t, nodes, &locktable.Open{ID: session.ID{7}, TTL: 2 * time.Minute})
+	ref = session.Ref{ID: session.ID{7}, Index: openReply.Index}
+	lockReply := barenode.Propose(
 		t,
 		nodes,
 		&locktable.Acquire{
@@ -85,28 +85,25 @@ func populate(t *testing.T, nodes []*barenode.Node) (ref session.Ref, lock, leas
 			Mode:    locktable.Exclusive,
 		},
 	)
-	leased := barenode.Propose(t, nodes, &locktable.Acquire{
+	leaseReply := barenode.Propose(t, nodes, &locktable.Acquire{
 		Request: locktable.Request{Session: ref, Seq: 2}, Names: []string{"lease"}, Mode: locktable.Exclusive,
 		LeaseID: session.ID{9}, LeaseTTL: leaseTTL,
 	})
-	if held.Code != locktable.Granted || leased.Code != locktable.Granted {
-		t.Fatalf("acquire replies = %+v, %+v; want both Granted", held, leased)
+	if lockReply.Code != locktable.Granted || leaseReply.Code != locktable.Granted {
+		t.Fatalf("acquire replies = %+v, %+v; want both Granted", lockReply, leaseReply)
 	}
-	return ref, held.Token, leased.Token
+	return ref, lockReply.Token, leaseReply.Token
 }
 
 // tryAcquire opens a new session and requests a lock at the given cluster time.
 func tryAcquire(t *testing.T, nodes []*barenode.Node, id byte, clusterTime time.Duration, name string) locktable.Reply {
 	t.Helper()
 	header := locktable.Header{Stamp: clusterTime}
-	opened := barenode.Propose(t, nodes, &locktable.Open{Header: header, ID: session.ID{id}, TTL: time.Minute})
+	openReply := barenode.Propose(t, nodes, &locktable.Open{Header: header, ID: session.ID{id}, TTL: time.Minute})
 	seq := uint64(clusterTime / time.Second)
-	req := locktable.Request{Session: session.Ref{ID: session.ID{id}, Index: opened.Index}, Seq: seq + 1, Acked: seq}
-	return barenode.Propose(
-		t,
-		nodes,
-		&locktable.Acquire{Header: header, Request: req, Names: []string{name}, Mode: locktable.Exclusive},
-	)
+	req := locktable.Request{Session: session.Ref{ID: session.ID{id}, Index: openReply.Index}, Seq: seq + 1, Acked: seq}
+	return barenode.Propose(t, nodes,
+		&locktable.Acquire{Header: header, Request: req, Names: []string{name}, Mode: locktable.Exclusive})
 }
 
 // TestRestoreCreatesNewCluster restores a three-node cluster on its first node. The other nodes
@@ -152,29 +149,23 @@ func TestRestoreCreatesNewCluster(t *testing.T) {
 					i, n.Bootstrap.Identity.Cluster(), newID, oldID)
 			}
 		}
-		reply := barenode.Propose(
-			t,
-			nodes,
-			&locktable.Release{Request: locktable.Request{Session: ref, Seq: 3}, Name: "lock", Token: lock},
-		)
+		reply := barenode.Propose(t, nodes,
+			&locktable.Release{Request: locktable.Request{Session: ref, Seq: 3}, Name: "lock", Token: lock})
 		if reply.Code != locktable.SessionUnknown {
 			t.Errorf("release by a session of the old cluster = %v, want SessionUnknown", reply.Code)
 		}
-		renewed := barenode.Propose(
-			t,
-			nodes,
-			&locktable.RenewLease{Name: "lease", ID: session.ID{9}, Token: lease, TTL: leaseTTL},
-		)
-		if renewed.Code != locktable.OK {
-			t.Errorf("lease renewal = %v, want OK", renewed.Code)
+		renewReply := barenode.Propose(t, nodes,
+			&locktable.RenewLease{Name: "lease", ID: session.ID{9}, Token: lease, TTL: leaseTTL})
+		if renewReply.Code != locktable.OK {
+			t.Errorf("lease renewal = %v, want OK", renewReply.Code)
 		}
 		if reply := tryAcquire(t, nodes, 1, session.MaxTTL-time.Second, "later"); reply.Code != locktable.Embargo {
 			t.Errorf("acquire while an old session may still be valid = %+v, want Embargo", reply)
 		}
-		granted := tryAcquire(t, nodes, 2, session.MaxTTL+time.Second, "lock")
-		if granted.Code != locktable.Granted || granted.Token <= lastGrant.Token ||
-			granted.Previous.How != locktable.Forgotten {
-			t.Errorf("acquire after the embargo = %+v, want a grant with a token above %d", granted, lastGrant.Token)
+		grantReply := tryAcquire(t, nodes, 2, session.MaxTTL+time.Second, "lock")
+		if grantReply.Code != locktable.Granted || grantReply.Token <= lastGrant.Token ||
+			grantReply.Previous.How != locktable.Forgotten {
+			t.Errorf("acquire after the embargo = %+v, want a grant with a token above %d", grantReply, lastGrant.Token)
 		}
 		if reply := tryAcquire(t, nodes, 3, session.MaxTTL+2*time.Second, "lease"); reply.Code != locktable.Held {
 			t.Errorf("acquire of the leased lock = %+v, want Held", reply)
@@ -267,9 +258,7 @@ func TestRestoreEndToEnd(t *testing.T) {
 	o.Progress = func(r, size int64) { read, total = r, size }
 	result, err := Restore(t.Context(), o)
 	if err != nil || result.Seed <= info.Token || result.WaitFor != session.MaxTTL || !result.Wait ||
-		result.Index != info.Index ||
-		read != total ||
-		total != info.Bytes {
+		result.Index != info.Index || read != total || total != info.Bytes {
 		t.Fatalf("unexpected Restore result: %+v, read %d of %d bytes, error %v", result, read, total, err)
 	}
 	n := barenode.OnDisk(t, o.DataDir).MustStart(t)
@@ -326,21 +315,21 @@ func TestRestoreRejectsBadSnapshots(t *testing.T) {
 	populate(t, []*barenode.Node{node})
 	path := saveSnapshot(t, node)
 	node.Close(t)
-	valid, err := os.ReadFile(path)
+	validSnapshot, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	flipped := []byte(string(valid))
+	flipped := []byte(string(validSnapshot))
 	flipped[len(flipped)/2] ^= 1
 	o := RestoreOptions{Snapshot: path, Name: "n1", ClusterName: "lockd", DataDir: filepath.Join(t.TempDir(), "new")}
-	newer := []byte(string(valid))
+	newer := []byte(string(validSnapshot))
 	newer[8]++ // format version
 	for name, bad := range map[string]struct {
 		file     []byte
 		wantText string
 	}{
-		"truncated":      {valid[:len(valid)-1], "is truncated"},
-		"truncated gzip": {gzipped(t, valid)[:len(valid)/2], "is truncated"},
+		"truncated":      {validSnapshot[:len(validSnapshot)-1], "is truncated"},
+		"truncated gzip": {gzipped(t, validSnapshot)[:len(validSnapshot)/2], "is truncated"},
 		"bit flip":       {flipped, "is corrupt"},
 		"empty":          {nil, "is empty"},
 		"text":           {[]byte("plain text instead of a snapshot"), "not a lockd snapshot"},
@@ -361,7 +350,7 @@ func TestRestoreRejectsBadSnapshots(t *testing.T) {
 			t.Errorf("%s: unexpected Restore error: %v", name, err)
 		}
 	}
-	if err := os.WriteFile(path, valid, 0o600); err != nil {
+	if err := os.WriteFile(path, validSnapshot, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancelCause(t.Context())
@@ -396,12 +385,12 @@ func gzipped(t *testing.T, data []byte) []byte {
 func TestRestoreFromPipe(t *testing.T) {
 	node := barenode.OnDisk(t, filepath.Join(t.TempDir(), "old")).MustStart(t)
 	_, _, lease := populate(t, []*barenode.Node{node})
-	valid, err := os.ReadFile(saveSnapshot(t, node))
+	validSnapshot, err := os.ReadFile(saveSnapshot(t, node))
 	if err != nil {
 		t.Fatal(err)
 	}
 	node.Close(t)
-	for name, data := range map[string][]byte{"plain": valid, "gzip": gzipped(t, valid)} {
+	for name, data := range map[string][]byte{"plain": validSnapshot, "gzip": gzipped(t, validSnapshot)} {
 		pr, pw, err := os.Pipe()
 		if err != nil {
 			t.Fatal(err)
@@ -410,10 +399,8 @@ func TestRestoreFromPipe(t *testing.T) {
 			_, _ = pw.Write(data)
 			_ = pw.Close()
 		}()
-		result, err := Restore(
-			t.Context(),
-			RestoreOptions{From: pr, Name: "n1", ClusterName: "lockd", DataDir: filepath.Join(t.TempDir(), "new")},
-		)
+		result, err := Restore(t.Context(),
+			RestoreOptions{From: pr, Name: "n1", ClusterName: "lockd", DataDir: filepath.Join(t.TempDir(), "new")})
 		if err != nil || result.Token != lease || result.Locks != 2 || !result.Saved.IsZero() {
 			t.Errorf("%s: unexpected Restore result: %+v, %v", name, result, err)
 		}
@@ -458,11 +445,8 @@ func TestSingleNodeRebuildsCorruptCheckpoint(t *testing.T) {
 		t.Fatalf("got corruption error %v, want ErrCorrupt", err)
 	}
 	node.MustStart(t)
-	reply := barenode.Propose(
-		t,
-		[]*barenode.Node{node},
-		&locktable.Release{Request: locktable.Request{Session: ref, Seq: 3}, Name: "lock", Token: lock},
-	)
+	reply := barenode.Propose(t, []*barenode.Node{node},
+		&locktable.Release{Request: locktable.Request{Session: ref, Seq: 3}, Name: "lock", Token: lock})
 	if reply.Code != locktable.OK {
 		t.Errorf("release of a lock acquired before the corruption = %+v, want OK", reply)
 	}

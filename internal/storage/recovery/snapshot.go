@@ -32,8 +32,8 @@ type SnapshotInfo struct {
 	Token       uint64        // last token that was granted
 	Incarnation [16]byte
 	Voters      []string // Raft addresses of the voters
-	// GrantsIn is the remaining embargo of an earlier restore or recovery, or zero if there is
-	// none.
+	// RemainingEmbargo is the time for which the cluster in the snapshot would still grant no locks
+	// because of an earlier restore or recovery. It is usually zero.
 	GrantsIn time.Duration
 	// LogError, if not nil, is the reason that the log of a data directory could not be applied.
 	// The state is then that of the last checkpoint, which may lack the most recent changes.
@@ -106,10 +106,10 @@ type snapshot struct {
 // openSnapshot opens a snapshot file or a data directory and reads the head. It does not close f.
 // Reading stops when ctx is done.
 //
-// If the caller already holds the lock on the directory f, it passes that directory as locked. If
+// If f is a directory that the caller has already locked, the caller passes it as lockedDir. If
 // progress is not nil, it is called with the number of bytes read and the file size, which is 0 if
 // unknown.
-func openSnapshot(ctx context.Context, f *os.File, locked *nodestore.Dir, progress func(read, total int64)) (
+func openSnapshot(ctx context.Context, f *os.File, lockedDir *nodestore.Dir, progress func(read, total int64)) (
 	*snapshot, error,
 ) {
 	ctxErr := func() error { return context.Cause(ctx) }
@@ -124,7 +124,7 @@ func openSnapshot(ctx context.Context, f *os.File, locked *nodestore.Dir, progre
 	}
 	switch {
 	case stat.IsDir():
-		if err := s.openDirectory(ctx, locked); err != nil {
+		if err := s.openDirectory(ctx, lockedDir); err != nil {
 			return nil, err
 		}
 	case stat.Mode().IsRegular():
@@ -137,7 +137,8 @@ func openSnapshot(ctx context.Context, f *os.File, locked *nodestore.Dir, progre
 }
 
 // openDirectory provides the state of a stopped node as a stream. The checkpoint lags behind the
-// acknowledged changes, so it applies the log to a copy in memory, unless the log is corrupt.
+// acknowledged changes, so openDirectory applies the log to an in-memory copy of it, unless the log
+// is corrupt.
 func (s *snapshot) openDirectory(ctx context.Context, d *nodestore.Dir) (err error) {
 	if err := CheckInterrupted(s.name); err != nil {
 		return err
@@ -220,11 +221,8 @@ func (s *snapshot) readHead() (err error) {
 	}
 	var consumed bytes.Buffer
 	errStop := errors.New("stop after the head")
-	s.head, err = checkpoint.ReadStream(
-		io.TeeReader(s.stream, &consumed),
-		func(checkpoint.Head) error { return errStop },
-		nil,
-	)
+	s.head, err = checkpoint.ReadStream(io.TeeReader(s.stream, &consumed),
+		func(checkpoint.Head) error { return errStop }, nil)
 	if !errors.Is(err, errStop) {
 		return s.explain(err)
 	}
@@ -243,7 +241,7 @@ func (s *snapshot) info(l *locktable.Loader) (SnapshotInfo, error) {
 		return SnapshotInfo{}, s.explain(err)
 	}
 	info := SnapshotInfo{
-		Bytes:    s.input.n,
+		Bytes:    s.input.bytesRead,
 		Saved:    s.modTime,
 		Index:    uint64(s.head.Index),
 		Term:     uint64(s.head.Term),
@@ -285,13 +283,13 @@ func (s *snapshot) explain(err error) error {
 		return s.input.ctxErr()
 	case errors.Is(err, checkpoint.ErrVersion), errors.Is(err, locktable.ErrVersion):
 		help = "The file was written by a newer version of lockd. Use that version or a later one."
-	case s.input.n == 0:
+	case s.input.bytesRead == 0:
 		help = "The file is empty. Use another snapshot."
 	case len(s.prefix) == tarMagicOffset+len(tarMagic) && string(s.prefix[tarMagicOffset:]) == tarMagic:
 		help = fmt.Sprintf("The file is a tar archive. Extract it: tar -xOf %s >unpacked.snap", ShellQuote(s.name))
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		help = fmt.Sprintf("The file is truncated after %d bytes. "+
-			"Copy it again from its source, or use another snapshot.", s.input.n)
+			"Copy it again from its source, or use another snapshot.", s.input.bytesRead)
 	case !errors.Is(err, checkpoint.ErrBadStream) && !errors.Is(err, locktable.ErrCorrupt):
 		return err // unrelated to the file, such as a full disk
 	}
@@ -300,10 +298,10 @@ func (s *snapshot) explain(err error) error {
 
 // progressReader is a cancelable reader that counts the bytes read and reports progress.
 type progressReader struct {
-	src      io.Reader
-	ctxErr   func() error // returns a non-nil error once reading should stop
-	progress func(read, total int64)
-	n, total int64
+	src              io.Reader
+	ctxErr           func() error // returns a non-nil error once reading should stop
+	progress         func(read, total int64)
+	bytesRead, total int64
 }
 
 // Read implements io.Reader.
@@ -312,9 +310,9 @@ func (r *progressReader) Read(b []byte) (int, error) {
 		return 0, err
 	}
 	n, err := r.src.Read(b)
-	r.n += int64(n)
+	r.bytesRead += int64(n)
 	if r.progress != nil {
-		r.progress(r.n, r.total)
+		r.progress(r.bytesRead, r.total)
 	}
 	return n, err
 }

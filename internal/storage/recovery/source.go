@@ -107,10 +107,8 @@ func (s *source) copyTo(ctx context.Context, dst nodestore.Store, log *slog.Logg
 	if err := store.Load(discard); err != nil {
 		return err
 	}
-	staged, err := store.Restore(
-		snapshot.Mark(),
-		&progressReader{src: snapshot, ctxErr: func() error { return context.Cause(ctx) }},
-	)
+	staged, err := store.Restore(snapshot.Mark(),
+		&progressReader{src: snapshot, ctxErr: func() error { return context.Cause(ctx) }})
 	if err != nil {
 		return err
 	}

@@ -25,7 +25,7 @@ const (
 	previousDir = "previous" // holds the old node during the swap
 	scratchDir  = "scratch"  // holds temporary copies of old directories
 
-	// legacySuffix names the sibling directory in which releases up to 0.2.0 built the new node.
+	// legacySuffix names the sibling directory in which lockd 0.2.0 and earlier built the new node.
 	legacySuffix = ".recovering"
 )
 
@@ -84,10 +84,10 @@ func DiscardStaged(dir string) error {
 
 // staging replaces the node in a locked data directory.
 type staging struct {
-	dataDir string
-	purpose string           // "recovery" or "restore"; used in the archive's name
-	crash   func(step) error // simulates a crash in tests; may be nil
-	crashed bool
+	dataDir   string
+	purpose   string           // "recovery" or "restore"; used in the archive's name
+	crashHook func(step) error // simulates a crash in tests; may be nil
+	crashed   bool
 }
 
 func (s *staging) path(name ...string) string {
@@ -95,8 +95,8 @@ func (s *staging) path(name ...string) string {
 }
 
 func (s *staging) crashPoint(reached step) (err error) {
-	if s.crash != nil {
-		err = s.crash(reached)
+	if s.crashHook != nil {
+		err = s.crashHook(reached)
 		s.crashed = err != nil
 	}
 	return err
