@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	// defaultStatePercent is the default share of memory for the replicated state. The garbage
-	// collector can need as much again, and at startup the checkpoint is in memory alongside the
-	// state that is built from it.
+	// defaultStatePercent is the default share of memory for the replicated state. It is below half
+	// because the garbage collector can double the memory usage, and because at startup the
+	// checkpoint is in memory alongside the state that is built from it.
 	defaultStatePercent = 40
 	// minDefaultLimit keeps a node usable if almost no memory is detected.
 	minDefaultLimit = 16 << 20
@@ -64,9 +64,10 @@ func NewState(limit uint64, view func(func(*locktable.Table))) *State {
 // DefaultFor returns the default state budget of a node with the given volume size and minimum free
 // space, both in bytes. A volume size of 0 means that it is unknown.
 //
-// The volume bounds the budget only if the node depends on the scaled default of the minimum free
-// space to accept any lock. Any other node may have stored a larger state under an earlier release,
-// and would reject all new locks after an upgrade.
+// The volume size limits the budget only if minFree has its default value and the volume is so
+// small that earlier lockd versions could not accept any lock on it. On a larger volume, an earlier
+// version may have stored more state than such a limit allows, and the node would reject all new
+// locks after an upgrade.
 func DefaultFor(volume, minFree uint64) uint64 {
 	limits := checkpoint.LimitsForSize(volume)
 	if volume == 0 || volume > checkpoint.LimitsForSize(checkpoint.LargeVolume).MinFree || minFree != limits.MinFree {
@@ -95,10 +96,7 @@ func (s *State) All(srv *server.Server) []Budget {
 	}
 	return []Budget{
 		{Name: "state", Used: s.used.Load(), Limit: s.limit},
-		toBudget(
-			"connections",
-			usage.Connections,
-		),
+		toBudget("connections", usage.Connections),
 		toBudget("handshakes", usage.Handshakes),
 		toBudget("buffers", usage.Buffers),
 		toBudget("commands", usage.Commands),
@@ -128,13 +126,9 @@ func warnNearlyFull(log *slog.Logger, budgets []Budget, warned map[string]bool) 
 		switch percent := b.Percent(); {
 		case percent >= warnPercent && !warned[b.Name]:
 			warned[b.Name] = true
-			log.Warn(
-				"budget is nearly full; run \"lockd status NODE\" to see the top consumers",
-				slog.String("budget", b.Name),
-				slog.Uint64("used", b.Used),
-				slog.Uint64("limit", b.Limit),
-				slog.Uint64("percent", percent),
-			)
+			log.Warn("budget is nearly full; run \"lockd status NODE\" to see the top consumers",
+				slog.String("budget", b.Name), slog.Uint64("used", b.Used), slog.Uint64("limit", b.Limit),
+				slog.Uint64("percent", percent))
 		case percent < resetPercent:
 			warned[b.Name] = false
 		}

@@ -45,10 +45,10 @@ func (s *State) Report(ctx context.Context, srv *server.Server) (budgets []wire.
 type consumerScanner struct {
 	sem chan struct{} // semaphore that guards the fields below
 
-	usage   *locktable.Usage // unfinished scan, or nil
-	elapsed time.Duration    // time spent on the scan so far
-	cached  []wire.BudgetConsumer
-	expires time.Time // cached is fresh until this time
+	usage        *locktable.Usage // unfinished scan, or nil
+	elapsed      time.Duration    // time spent on the scan so far
+	cachedResult []wire.BudgetConsumer
+	expires      time.Time // the time at which the cached result becomes stale
 }
 
 // top returns the largest sessions, then hosts, then name prefixes, as of the last complete scan.
@@ -64,7 +64,7 @@ func (c *consumerScanner) top(ctx context.Context, view func(func(*locktable.Tab
 	}
 	start := time.Now()
 	if start.Before(c.expires) {
-		return c.cached
+		return c.cachedResult
 	}
 	if c.usage == nil {
 		c.usage, c.elapsed = locktable.NewUsage(hostOf), 0
@@ -72,14 +72,14 @@ func (c *consumerScanner) top(ctx context.Context, view func(func(*locktable.Tab
 	for more := true; more; {
 		if ctx.Err() != nil {
 			c.elapsed += time.Since(start)
-			return c.cached
+			return c.cachedResult
 		}
 		view(func(t *locktable.Table) { more = c.usage.Read(t, scanBatch) })
 	}
-	c.cached = topConsumers(view, c.usage)
+	c.cachedResult = topConsumers(view, c.usage)
 	c.elapsed += time.Since(start)
 	c.usage, c.expires = nil, time.Now().Add(scanIdleFactor*c.elapsed)
-	return c.cached
+	return c.cachedResult
 }
 
 // hostOf returns the host name in a client's metadata.
@@ -93,23 +93,23 @@ func hostOf(metadata []byte) string {
 
 // topConsumers returns the top consumers found by a scan. The totals per host reveal clients with
 // many small sessions, and leases whose sessions have ended.
-func topConsumers(view func(func(*locktable.Table)), u *locktable.Usage) (users []wire.BudgetConsumer) {
+func topConsumers(view func(func(*locktable.Table)), u *locktable.Usage) (consumers []wire.BudgetConsumer) {
 	refs, bytes := u.Sessions(10 * maxConsumers) // some sessions may have ended since the scan
 	view(func(t *locktable.Table) {
 		for i, ref := range refs {
-			if _, metadata, ok := t.Session(ref); ok && len(users) < maxConsumers {
-				public := ref.PublicRef()
-				users = append(users, wire.BudgetConsumer{Used: uint64(bytes[i]), Session: public, Metadata: metadata})
+			if _, metadata, ok := t.Session(ref); ok && len(consumers) < maxConsumers {
+				consumer := wire.BudgetConsumer{Used: uint64(bytes[i]), Session: ref.PublicRef(), Metadata: metadata}
+				consumers = append(consumers, consumer)
 			}
 		}
 	})
 	hosts, bytes := u.Hosts(maxConsumers)
 	for i, host := range hosts {
-		users = append(users, wire.BudgetConsumer{Used: uint64(bytes[i]), Host: host})
+		consumers = append(consumers, wire.BudgetConsumer{Used: uint64(bytes[i]), Host: host})
 	}
 	prefixes, bytes := u.Prefixes(maxConsumers)
 	for i, prefix := range prefixes {
-		users = append(users, wire.BudgetConsumer{Used: uint64(bytes[i]), Prefix: prefix})
+		consumers = append(consumers, wire.BudgetConsumer{Used: uint64(bytes[i]), Prefix: prefix})
 	}
-	return users
+	return consumers
 }

@@ -55,16 +55,16 @@ func TestTopConsumers(t *testing.T) {
 		if first := scanner.top(t.Context(), view); first != nil || views > 5 {
 			t.Errorf("first call returned %+v after %d batches, want nil after at most 5", first, views)
 		}
-		for scanner.cached == nil {
+		for scanner.cachedResult == nil {
 			scanner.top(t.Context(), view)
 		}
-		users := scanner.cached
-		if len(users) != 3 || !bytes.Equal(users[0].Metadata, metadata) ||
-			!strings.HasPrefix(string(users[0].Session.ID[:]), "publ") ||
-			users[1].Host != "web1" || users[2].Prefix != "jobs/" ||
-			users[0].Used > uint64(table.Size()) ||
-			users[0].Used < uint64(table.Size())*9/10 {
-			t.Errorf("got consumers %+v, want one session, host and prefix that use most of the %d bytes", users,
+		consumers := scanner.cachedResult
+		if len(consumers) != 3 || !bytes.Equal(consumers[0].Metadata, metadata) ||
+			!strings.HasPrefix(string(consumers[0].Session.ID[:]), "publ") ||
+			consumers[1].Host != "web1" || consumers[2].Prefix != "jobs/" ||
+			consumers[0].Used > uint64(table.Size()) ||
+			consumers[0].Used < uint64(table.Size())*9/10 {
+			t.Errorf("got consumers %+v, want one session, host and prefix that use most of the %d bytes", consumers,
 				table.Size())
 		}
 		viewsBefore := views

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// diskCheckInterval is the time between checks of the free space. At 100 MB/s, a disk loses
-	// half of the default threshold in this time.
+	// diskCheckInterval is the time between checks of the free space. At a write rate of 100 MB/s,
+	// the space that is used between two checks is half of the default threshold.
 	diskCheckInterval = 2 * time.Second
 	// hysteresisPercent is how far the free space must rise above the threshold, as a percentage of
 	// it, before the state may grow again.
@@ -106,11 +106,8 @@ func (d *Disk) Run(ctx context.Context, n *raft.Node) error {
 		d.updateGrowthErr(low, quorumErr)
 		if low && quorumErr == nil && !candidate.IsZero() {
 			err := n.Transfer(ctx, candidate)
-			d.Logger.Warn(
-				"transferring leadership because the local disk is nearly full",
-				slog.String("node", d.Directory.Name(candidate)),
-				slog.Any("error", err),
-			)
+			d.Logger.Warn("transferring leadership because the local disk is nearly full",
+				slog.String("node", d.Directory.Name(candidate)), slog.Any("error", err))
 		}
 	}
 }
@@ -156,25 +153,25 @@ func (d *Disk) checkVoters(ctx context.Context, n *raft.Node, low bool) (candida
 	ctx, cancel := context.WithTimeout(ctx, diskCheckInterval)
 	defer cancel()
 	var wg sync.WaitGroup
-	full, known := make([]bool, len(voters)), make([]bool, len(voters))
+	isLow, responded := make([]bool, len(voters)), make([]bool, len(voters))
 	for i, v := range voters {
 		if v.ID == d.Self {
-			full[i] = low
+			isLow[i] = low
 		} else {
-			wg.Go(func() { full[i], known[i] = d.probeVoter(ctx, v) })
+			wg.Go(func() { isLow[i], responded[i] = d.probeVoter(ctx, v) })
 		}
 	}
 	wg.Wait()
-	below := 0
+	lowVoters := 0
 	for i, v := range voters {
-		if full[i] {
-			below++
-		} else if known[i] {
+		if isLow[i] {
+			lowVoters++
+		} else if responded[i] {
 			candidate = v.ID
 		}
 	}
-	if above := len(voters) - below; above <= len(voters)/2 {
-		return candidate, fmt.Errorf("%w on %d of %d nodes: free some space on those nodes", ErrDiskFull, below,
+	if healthyVoters := len(voters) - lowVoters; healthyVoters <= len(voters)/2 {
+		return candidate, fmt.Errorf("%w on %d of %d nodes: free some space on those nodes", ErrDiskFull, lowVoters,
 			len(voters))
 	}
 	return candidate, nil
@@ -182,7 +179,7 @@ func (d *Disk) checkVoters(ctx context.Context, n *raft.Node, low bool) (candida
 
 // probeVoter reports whether a voter is low on disk space. A voter that does not respond is not
 // counted as low.
-func (d *Disk) probeVoter(ctx context.Context, v raft.Peer) (low, known bool) {
+func (d *Disk) probeVoter(ctx context.Context, v raft.Peer) (low, responded bool) {
 	peer, err := d.Transport.Probe(ctx, v.Address)
 	if err != nil || peer.ID != v.ID {
 		return false, false

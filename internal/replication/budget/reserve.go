@@ -10,8 +10,9 @@ import (
 // The last part of the state budget is reserved, so that one application that leaks locks cannot
 // block all others.
 const (
-	// largeSession is the number of holds, waits and leases at which a session is considered large.
-	largeSession = 100
+	// largeSessionLocks is the number of holds, waits and leases at which a session is considered
+	// large.
+	largeSessionLocks = 100
 	// largePercent is the budget usage at which large sessions can no longer add state.
 	largePercent = 90
 	// leasePercent is the budget usage at which state that outlives its session is rejected. A
@@ -26,13 +27,13 @@ func (s *State) CheckGrowth(command []byte) error {
 	if percent < largePercent {
 		return nil
 	}
-	var reserve string
+	var reserveNote string
 	if percent < 100 {
-		switch large, outlives := s.classify(command); {
-		case large:
-			reserve = fmt.Sprintf("The rest is reserved for sessions with fewer than %d locks. ", largeSession)
-		case outlives && percent >= leasePercent:
-			reserve = "The rest is reserved for locks that end with their session. "
+		switch isLargeSession, outlivesSession := s.classify(command); {
+		case isLargeSession:
+			reserveNote = fmt.Sprintf("The rest is reserved for sessions with fewer than %d locks. ", largeSessionLocks)
+		case outlivesSession && percent >= leasePercent:
+			reserveNote = "The rest is reserved for locks that end with their session. "
 		default:
 			return nil
 		}
@@ -40,13 +41,12 @@ func (s *State) CheckGrowth(command []byte) error {
 	return server.StateFullError(
 		fmt.Sprintf("locks, sessions and waiters use %d MiB of memory; the limit is %d MiB (--max-state). %s"+
 			"Release unused locks. Run \"lockd status NODE\" to see the top consumers "+
-			"and \"lockd ls\" to list locks", used>>20, s.limit>>20, reserve),
-	)
+			"and \"lockd ls\" to list locks", used>>20, s.limit>>20, reserveNote))
 }
 
 // classify reports whether a command is from a large session, and whether the state that it adds
 // outlives the session.
-func (s *State) classify(command []byte) (large, outlives bool) {
+func (s *State) classify(command []byte) (isLargeSession, outlivesSession bool) {
 	// The server has already encoded or validated the command.
 	decoded, _ := locktable.Decode(command)
 	var request locktable.Request
@@ -54,12 +54,12 @@ func (s *State) classify(command []byte) (large, outlives bool) {
 	case *locktable.Open, *locktable.TakeLease: // taking a lease only replaces another lease
 		return false, false
 	case *locktable.Acquire:
-		request, outlives = c.Request, c.LeaseTTL > 0 || c.MinHold > 0
+		request, outlivesSession = c.Request, c.LeaseTTL > 0 || c.MinHold > 0
 	case *locktable.SetValue:
-		request, outlives = c.Request, c.LeaseID != [16]byte{}
+		request, outlivesSession = c.Request, c.LeaseID != [16]byte{}
 	default:
 		return false, true
 	}
-	s.view(func(t *locktable.Table) { large = t.SessionTotal(request.Session) >= largeSession })
-	return large, outlives
+	s.view(func(t *locktable.Table) { isLargeSession = t.SessionTotal(request.Session) >= largeSessionLocks })
+	return isLargeSession, outlivesSession
 }

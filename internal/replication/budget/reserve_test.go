@@ -12,8 +12,8 @@ func TestReserveRejectsHoldsThatOutliveTheirSession(t *testing.T) {
 	table := locktable.NewTable()
 	state := NewState(100, func(f func(*locktable.Table)) { f(table) })
 	for name, c := range map[string]struct {
-		request  locktable.Acquire
-		outlives bool
+		request         locktable.Acquire
+		outlivesSession bool
 	}{
 		"session hold":      {locktable.Acquire{}, false},
 		"lease":             {locktable.Acquire{LeaseID: session.ID{1}, LeaseTTL: time.Hour}, true},
@@ -23,7 +23,7 @@ func TestReserveRejectsHoldsThatOutliveTheirSession(t *testing.T) {
 		for _, used := range []uint64{leasePercent - 1, leasePercent} {
 			state.SetUsed(used)
 			err := state.CheckGrowth(locktable.Encode(&c.request))
-			if want := c.outlives && used == leasePercent; (err != nil) != want {
+			if want := c.outlivesSession && used == leasePercent; (err != nil) != want {
 				t.Errorf("%s at %d%%: got %v, want rejected: %t", name, used, err, want)
 			}
 		}

@@ -25,11 +25,8 @@ func TestNearlyFullWarningIsLoggedOnce(t *testing.T) {
 		{81, 0, "state"},
 	} {
 		out.Reset()
-		warnNearlyFull(
-			log,
-			[]Budget{{"state", test.state << 20, 100 << 20}, {"connections", test.connections, 100}},
-			warned,
-		)
+		warnNearlyFull(log, []Budget{{"state", test.state << 20, 100 << 20}, {"connections", test.connections, 100}},
+			warned)
 		if got := out.String(); strings.Count(got, "\n") != min(1, len(test.wantWarning)) ||
 			!strings.Contains(got, "budget="+test.wantWarning) && test.wantWarning != "" {
 			t.Errorf("step %d: unexpected log output %q", i, got)

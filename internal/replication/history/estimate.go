@@ -9,19 +9,18 @@ import (
 const MinSamples = 5
 
 // EstimateWait estimates how long a request will wait for a lock, assuming that future holds last
-// as long as the recent ones. The held argument lists the time for which each current holder has
-// held the lock, slots is the number of slots (1 for a plain lock), and ahead is the number of
-// earlier waiters.
+// as long as the recent ones. holdAges lists how long each current holder has held the lock, slots
+// is the number of slots (1 for a plain lock), and waitersAhead is the number of earlier waiters.
 //
 // It returns false if there are too few recent holds, if a slot is not held, or if all current
 // holds are already longer than any recent one.
-func EstimateWait(recent, held []time.Duration, slots, ahead int) (wait time.Duration, ok bool) {
-	if len(recent) < MinSamples || len(held) != slots || slots == 0 {
+func EstimateWait(recentHolds, holdAges []time.Duration, slots, waitersAhead int) (wait time.Duration, ok bool) {
+	if len(recentHolds) < MinSamples || len(holdAges) != slots || slots == 0 {
 		return 0, false
 	}
 	remaining := make([]time.Duration, 0, slots)
-	for _, elapsed := range held {
-		if mean, n := meanRemaining(recent, elapsed); n > 0 {
+	for _, elapsed := range holdAges {
+		if mean, n := meanRemaining(recentHolds, elapsed); n > 0 {
 			remaining = append(remaining, mean)
 		}
 	}
@@ -31,8 +30,8 @@ func EstimateWait(recent, held []time.Duration, slots, ahead int) (wait time.Dur
 	// Waiters take the slots in the order in which they become free. Each full pass over the slots
 	// adds one average hold.
 	slices.Sort(remaining)
-	mean, _ := meanRemaining(recent, 0)
-	return remaining[ahead%len(remaining)] + time.Duration(ahead/len(remaining))*mean, true
+	mean, _ := meanRemaining(recentHolds, 0)
+	return remaining[waitersAhead%len(remaining)] + time.Duration(waitersAhead/len(remaining))*mean, true
 }
 
 // meanRemaining considers the holds that lasted longer than elapsed. It returns their mean duration

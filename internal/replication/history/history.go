@@ -17,19 +17,19 @@ type Table interface {
 
 // Log holds one node's recent lock history.
 type Log struct {
-	started bool
-	since   time.Duration // cluster time of the first Apply
-	wall    wallClock
-	holds   holdStore
-	waits   waitStore
-	all     minuteRing
+	started   bool
+	startTime time.Duration // cluster time of the first Apply
+	wallClock wallClock
+	holds     holdStore
+	waits     waitStore
+	allLocks  minuteRing
 }
 
 // Started reports whether Apply has been called.
 func (l *Log) Started() bool { return l.started }
 
-// Needs reports whether an entry with these events must be passed to Apply. About half of all
-// entries need not be, and this check is cheaper than reading the wall clock.
+// Needs reports whether an entry with these events must be passed to Apply. It returns false for
+// about half of all entries, which saves the caller from reading the wall clock for them.
 func (l *Log) Needs(events []locktable.Event) bool {
 	for i := range events {
 		if e := &events[i]; e.Kind != locktable.HoldStarted || l.contended(e) {
@@ -48,7 +48,7 @@ func (l *Log) contended(e *locktable.Event) bool {
 // that entry. Apply must be called for every entry for which [Log.Needs] returns true.
 func (l *Log) Apply(now time.Time, t Table, events []locktable.Event) {
 	clock := t.Clock()
-	l.wall.observe(clock, now)
+	l.wallClock.observe(clock, now)
 	if !l.started {
 		l.start(clock, t)
 	}
@@ -86,26 +86,26 @@ func (l *Log) setWaiting(name string, now time.Duration, waiting int) *lockStats
 		stats = l.waits.add(name, now)
 		l.backfill(stats, name)
 	}
-	stats.waiting = waiting
+	stats.waiters = waiting
 	return stats
 }
 
 // backfill adds the recorded holds of a lock to its statistics.
 func (l *Log) backfill(stats *lockStats, name string) {
 	var holds iter.Seq[*Hold]
-	holds, stats.from = l.holds.list(name)
+	holds, stats.completeSince = l.holds.list(name)
 	for h := range holds {
 		stats.addHold(h.Since, h.Ended)
 	}
 }
 
 func (l *Log) start(clock time.Duration, t Table) {
-	l.started, l.since = true, clock
+	l.started, l.startTime = true, clock
 	l.holds.init()
-	l.holds.from = clock
+	l.holds.completeSince = clock
 	l.waits.init()
-	l.all.at = clock
-	l.all.holding, l.all.waiting = t.Totals()
+	l.allLocks.updatedAt = clock
+	l.allLocks.holders, l.allLocks.waiters = t.Totals()
 	for name, waiting := range t.Queues() {
 		l.setWaiting(name, clock, waiting)
 	}
@@ -113,20 +113,20 @@ func (l *Log) start(clock time.Duration, t Table) {
 
 // Holds returns the most recently ended holds of a lock, oldest first, and the cluster time from
 // which the list is complete.
-func (l *Log) Holds(name string) (holds []Hold, from time.Duration) {
-	all, from := l.holds.list(name)
-	for h := range all {
+func (l *Log) Holds(name string) (holds []Hold, completeSince time.Duration) {
+	recorded, completeSince := l.holds.list(name)
+	for h := range recorded {
 		holds = append(holds, *h)
 	}
-	return holds, from
+	return holds, completeSince
 }
 
 // Top returns up to limit locks with the highest total wait time, and the period covered. That
 // period is Window, or less if the Log started more recently.
 func (l *Log) Top(now time.Time, limit int) (top []Waits, window time.Duration) {
-	clock := l.wall.clusterTime(now)
-	return l.waits.top(clock, limit), min(clock-l.since, Window)
+	clock := l.wallClock.clusterTime(now)
+	return l.waits.top(clock, limit), min(clock-l.startTime, Window)
 }
 
 // TimeOf returns the wall-clock time that corresponds to a cluster time.
-func (l *Log) TimeOf(cluster time.Duration) time.Time { return l.wall.timeOf(cluster) }
+func (l *Log) TimeOf(cluster time.Duration) time.Time { return l.wallClock.timeOf(cluster) }

@@ -18,24 +18,24 @@ import (
 
 // model is a reference lock table that keeps its complete history.
 type model struct {
-	clock   time.Duration
-	waiting map[string][]time.Duration // start time of each waiter
-	ended   map[string][]history.Hold
-	spans   map[string][]span // finished waits
-	grants  map[string][]time.Duration
-	token   uint64
-	held    int // number of active holds
+	clock       time.Duration
+	waiting     map[string][]time.Duration // start time of each waiter
+	endedHolds  map[string][]history.Hold
+	spans       map[string][]span // finished waits
+	grants      map[string][]time.Duration
+	token       uint64
+	activeHolds int // number of active holds
 }
 
 type span struct{ from, to time.Duration }
 
 func newModel() *model {
 	return &model{
-		clock:   time.Hour,
-		waiting: map[string][]time.Duration{},
-		ended:   map[string][]history.Hold{},
-		spans:   map[string][]span{},
-		grants:  map[string][]time.Duration{},
+		clock:      time.Hour,
+		waiting:    map[string][]time.Duration{},
+		endedHolds: map[string][]history.Hold{},
+		spans:      map[string][]span{},
+		grants:     map[string][]time.Duration{},
 	}
 }
 
@@ -55,7 +55,7 @@ func (m *model) Totals() (holds, waits int) {
 	for _, w := range m.waiting {
 		waits += len(w)
 	}
-	return m.held, waits
+	return m.activeHolds, waits
 }
 
 // step performs a random operation on a lock and returns its events.
@@ -82,10 +82,8 @@ func (m *model) step(rng *rand.Rand, name string, metadata []byte) []locktable.E
 		m.token++
 		e.Kind, e.Token, e.Metadata = locktable.HoldEnded, m.token, metadata
 		e.Since, e.How = m.clock-time.Duration(rng.Int64N(int64(time.Minute))), locktable.Released
-		m.ended[name] = append(
-			m.ended[name],
-			history.Hold{Token: e.Token, Since: e.Since, Ended: e.At, EndReason: e.How, Metadata: metadata},
-		)
+		m.endedHolds[name] = append(m.endedHolds[name],
+			history.Hold{Token: e.Token, Since: e.Since, Ended: e.At, EndReason: e.How, Metadata: metadata})
 		next := locktable.Event{Kind: locktable.HoldStarted, Name: name, At: m.clock, Since: m.clock}
 		if len(m.waiting[name]) > 0 {
 			next.Waited = m.clock - dequeue()
@@ -145,12 +143,9 @@ func TestLogMatchesModel(t *testing.T) {
 				l.Apply(time.Unix(0, int64(m.clock)), m, events)
 			}
 			got, from := l.Holds(name)
-			all := m.ended[name]
-			if tail := all[len(all)-len(got):]; !slices.EqualFunc(
-				got,
-				tail,
-				func(a, b history.Hold) bool { return a.Token == b.Token && a.Ended == b.Ended },
-			) {
+			all := m.endedHolds[name]
+			if tail := all[len(all)-len(got):]; !slices.EqualFunc(got, tail,
+				func(a, b history.Hold) bool { return a.Token == b.Token && a.Ended == b.Ended }) {
 				t.Fatalf("seed %d, step %d: Holds(%s) = %v, want a suffix of %v", seed, i, name, got, all)
 			}
 			if missing := all[:len(all)-len(got)]; len(missing) > 0 && missing[len(missing)-1].Ended > from {
@@ -177,11 +172,8 @@ func TestStuckLockStaysInTop(t *testing.T) {
 	m, l := newModel(), new(history.Log)
 	apply := func(kind locktable.EventKind, name string, waiting int) {
 		m.waiting[name] = make([]time.Duration, waiting)
-		l.Apply(
-			time.Unix(0, int64(m.clock)),
-			m,
-			[]locktable.Event{{Kind: kind, Name: name, At: m.clock, Since: m.clock}},
-		)
+		l.Apply(time.Unix(0, int64(m.clock)), m,
+			[]locktable.Event{{Kind: kind, Name: name, At: m.clock, Since: m.clock}})
 	}
 	apply(locktable.WaitStarted, "stuck", 3)
 	for i := range 20_000 {
@@ -254,7 +246,7 @@ func TestMemory(t *testing.T) {
 // pause. A node that applies the entries late must report the same times.
 func TestTimeOf(t *testing.T) {
 	start := time.Date(2026, 1, 2, 1, 0, 0, 0, time.UTC)
-	for _, late := range []time.Duration{0, 10 * time.Minute} {
+	for _, applyDelay := range []time.Duration{0, 10 * time.Minute} {
 		m, l := newModel(), new(history.Log)
 		times := map[time.Duration]time.Time{}
 		now := start
@@ -264,11 +256,11 @@ func TestTimeOf(t *testing.T) {
 			}
 			now, m.clock = now.Add(time.Second), m.clock+time.Second
 			times[m.clock] = now
-			l.Apply(now.Add(max(late-time.Duration(i)*3*time.Second, 0)), m, nil)
+			l.Apply(now.Add(max(applyDelay-time.Duration(i)*3*time.Second, 0)), m, nil)
 		}
 		for _, at := range slices.Sorted(maps.Keys(times)) {
 			if got := l.TimeOf(at); got.Sub(times[at]).Abs() > time.Second {
-				t.Fatalf("applied %v late: TimeOf(%v) = %v, want %v", late, at, got.UTC(), times[at])
+				t.Fatalf("applied %v late: TimeOf(%v) = %v, want %v", applyDelay, at, got.UTC(), times[at])
 			}
 		}
 	}

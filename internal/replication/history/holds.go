@@ -33,15 +33,17 @@ type Hold struct {
 type holdStore struct {
 	lru[holdRing]
 	bytes int
-	from  time.Duration // a lock without an entry has had no holds since this time
-	free  *holdNode
+	// completeSince is the time since which a lock without an entry has had no holds.
+	completeSince time.Duration
+	freeList      *holdNode
 }
 
 // holdRing is a circular list of the most recent holds of one lock.
 type holdRing struct {
 	last  *holdNode
 	count int
-	from  time.Duration // the list contains all holds that ended since this time
+	// completeSince is the time since which the list contains every hold that ended.
+	completeSince time.Duration
 }
 
 // holdNode is an element of a holdRing.
@@ -54,14 +56,14 @@ func (h *holdStore) add(e *locktable.Event) {
 	lock := h.get(e.Name)
 	if lock == nil {
 		lock = h.lru.add(e.Name)
-		lock.value.from = h.from
+		lock.value.completeSince = h.completeSince
 		h.bytes += nameBytes + len(e.Name)
 	}
 	ring := &lock.value
 	var node *holdNode
 	if ring.count == MaxHolds {
 		node = ring.last.next
-		ring.from = max(ring.from, node.Ended)
+		ring.completeSince = max(ring.completeSince, node.Ended)
 		h.bytes -= len(node.Metadata)
 	} else {
 		node = h.allocNode()
@@ -90,11 +92,11 @@ func (h *holdStore) add(e *locktable.Event) {
 
 // allocNode returns a node from the free list, or a new one.
 func (h *holdStore) allocNode() *holdNode {
-	node := h.free
+	node := h.freeList
 	if node == nil {
 		return new(holdNode)
 	}
-	h.free = node.next
+	h.freeList = node.next
 	return node
 }
 
@@ -102,7 +104,7 @@ func (h *holdStore) allocNode() *holdNode {
 // garbage collected.
 func (h *holdStore) evict(e *entry[holdRing]) {
 	h.bytes -= nameBytes + len(e.name) + e.value.count*holdBytes
-	h.from = max(h.from, e.value.last.Ended)
+	h.completeSince = max(h.completeSince, e.value.last.Ended)
 	first := e.value.last.next
 	for node := first; ; node = node.next {
 		h.bytes -= len(node.Metadata)
@@ -111,19 +113,19 @@ func (h *holdStore) evict(e *entry[holdRing]) {
 			break
 		}
 	}
-	e.value.last.next, h.free = nil, first
+	e.value.last.next, h.freeList = nil, first
 	h.remove(e)
 }
 
 // list returns the recorded holds of a lock in the order in which they ended, and the cluster time
 // from which they are complete.
-func (h *holdStore) list(name string) (holds iter.Seq[*Hold], from time.Duration) {
+func (h *holdStore) list(name string) (holds iter.Seq[*Hold], completeSince time.Duration) {
 	e := h.byName[name]
 	if e == nil {
-		return func(func(*Hold) bool) {}, h.from
+		return func(func(*Hold) bool) {}, h.completeSince
 	}
 	return func(yield func(*Hold) bool) {
 		for node := e.value.last.next; yield(&node.Hold) && node != e.value.last; node = node.next {
 		}
-	}, e.value.from
+	}, e.value.completeSince
 }

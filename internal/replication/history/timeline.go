@@ -19,30 +19,30 @@ type Minute struct {
 // minuteRing holds the statistics of the most recent minutes of cluster time.
 type minuteRing struct {
 	ring             [maxMinutes]Minute // indexed by minute modulo maxMinutes
-	at               time.Duration      // the statistics are complete up to this time
-	waiting, holding int                // current number of waiters and holders
+	updatedAt        time.Duration      // the statistics are complete up to this time
+	waiters, holders int                // current number of waiters and holders
 }
 
-// current returns the minute that contains m.at.
-func (m *minuteRing) current() *Minute { return m.bucket(m.at) }
+// current returns the minute that contains m.updatedAt.
+func (m *minuteRing) current() *Minute { return m.bucket(m.updatedAt) }
 
 func (m *minuteRing) bucket(at time.Duration) *Minute { return &m.ring[at/time.Minute%maxMinutes] }
 
-// oldest returns the start of the oldest minute that is retained at the given time.
-func oldest(at time.Duration) time.Duration {
+// oldestMinute returns the start of the oldest minute that is retained at the given time.
+func oldestMinute(at time.Duration) time.Duration {
 	return max(at.Truncate(time.Minute)-(maxMinutes-1)*time.Minute, 0)
 }
 
 // advance accumulates wait and hold time up to the given time.
 func (m *minuteRing) advance(to time.Duration) {
-	if first := oldest(to); m.at < first {
-		*m = minuteRing{at: first, waiting: m.waiting, holding: m.holding}
+	if first := oldestMinute(to); m.updatedAt < first {
+		*m = minuteRing{updatedAt: first, waiters: m.waiters, holders: m.holders}
 	}
-	for m.at < to {
-		end := min(m.at.Truncate(time.Minute)+time.Minute, to)
-		m.current().Waited += time.Duration(m.waiting) * (end - m.at)
-		m.current().Held += time.Duration(m.holding) * (end - m.at)
-		if m.at = end; end%time.Minute == 0 {
+	for m.updatedAt < to {
+		end := min(m.updatedAt.Truncate(time.Minute)+time.Minute, to)
+		m.current().Waited += time.Duration(m.waiters) * (end - m.updatedAt)
+		m.current().Held += time.Duration(m.holders) * (end - m.updatedAt)
+		if m.updatedAt = end; end%time.Minute == 0 {
 			*m.current() = Minute{}
 		}
 	}
@@ -50,8 +50,8 @@ func (m *minuteRing) advance(to time.Duration) {
 
 // addHold adds a hold to the minutes that it overlaps.
 func (m *minuteRing) addHold(from, to time.Duration) {
-	for from = max(from, oldest(m.at)); from < min(to, m.at); {
-		end := min(from.Truncate(time.Minute)+time.Minute, to, m.at)
+	for from = max(from, oldestMinute(m.updatedAt)); from < min(to, m.updatedAt); {
+		end := min(from.Truncate(time.Minute)+time.Minute, to, m.updatedAt)
 		m.bucket(from).Held += end - from
 		from = end
 	}
@@ -63,9 +63,9 @@ func (m *minuteRing) addWait(wait time.Duration) {
 }
 
 // sum returns the totals of the current minute and the given number of preceding minutes.
-func (m *minuteRing) sum(before int) (s Minute) {
-	for i := range before + 1 {
-		if at := m.at - time.Duration(i)*time.Minute; at >= 0 {
+func (m *minuteRing) sum(precedingMinutes int) (s Minute) {
+	for i := range precedingMinutes + 1 {
+		if at := m.updatedAt - time.Duration(i)*time.Minute; at >= 0 {
 			minute := m.bucket(at)
 			s.Waited += minute.Waited
 			s.Held += minute.Held
@@ -82,14 +82,14 @@ func (l *Log) Count(t Table, events []locktable.Event) {
 	if !l.started {
 		return
 	}
-	l.all.advance(t.Clock())
-	l.all.holding, l.all.waiting = t.Totals()
+	l.allLocks.advance(t.Clock())
+	l.allLocks.holders, l.allLocks.waiters = t.Totals()
 	for i := range events {
 		switch e := &events[i]; e.Kind {
 		case locktable.HoldStarted:
-			l.all.addWait(e.Waited)
+			l.allLocks.addWait(e.Waited)
 		case locktable.WaitFailed:
-			l.all.addWait(e.At - e.Since)
+			l.allLocks.addWait(e.At - e.Since)
 		default:
 		}
 	}
@@ -99,29 +99,31 @@ func (l *Log) Count(t Table, events []locktable.Event) {
 // one. It returns fewer minutes if the history is shorter. The second result is the elapsed part of
 // the current minute.
 //
-// An empty name selects all locks. For a single lock, holders lists the cluster times at which its
-// current holds started.
-func (l *Log) Timeline(now time.Time, name string, holders []time.Duration) (timeline []Minute, last time.Duration) {
-	clock := l.wall.clusterTime(now)
-	ring, since := l.all, l.since
+// An empty name selects all locks. For a single lock, holdStarts lists the cluster times at which
+// its current holds started.
+func (l *Log) Timeline(
+	now time.Time, name string, holdStarts []time.Duration,
+) (timeline []Minute, partialMinute time.Duration) {
+	clock := l.wallClock.clusterTime(now)
+	ring, since := l.allLocks, l.startTime
 	if e := l.waits.byName[name]; e != nil {
-		ring, since = e.value.minuteRing, e.value.from
+		ring, since = e.value.minuteRing, e.value.completeSince
 	} else if name != "" {
-		stats := lockStats{minuteRing: minuteRing{at: clock}}
+		stats := lockStats{minuteRing: minuteRing{updatedAt: clock}}
 		l.backfill(&stats, name)
-		ring, since = stats.minuteRing, stats.from
+		ring, since = stats.minuteRing, stats.completeSince
 	}
 	ring.advance(clock)
-	for _, from := range holders {
+	for _, from := range holdStarts {
 		ring.addHold(from, clock)
 	}
 	timeline = make([]Minute, min(l.minutesAgo(now, clock, since)+1, maxMinutes))
-	for at := clock; at >= max(since.Truncate(time.Minute), oldest(clock)); at -= time.Minute {
+	for at := clock; at >= max(since.Truncate(time.Minute), oldestMinute(clock)); at -= time.Minute {
 		if i := len(timeline) - 1 - l.minutesAgo(now, clock, at); i >= 0 {
 			timeline[i] = *ring.bucket(at)
 		}
 	}
-	return timeline, clock - max(clock.Truncate(time.Minute), l.since)
+	return timeline, clock - max(clock.Truncate(time.Minute), l.startTime)
 }
 
 // minutesAgo returns the number of minutes between a cluster time and now, including those during

@@ -25,9 +25,9 @@ func (c *cluster) apply(events ...locktable.Event) {
 		events[i].At = c.clock
 		switch e := &events[i]; e.Kind {
 		case locktable.HoldStarted:
-			c.held++
+			c.activeHolds++
 		case locktable.HoldEnded:
-			c.held--
+			c.activeHolds--
 		case locktable.WaitStarted:
 			c.waiting[e.Name] = append(c.waiting[e.Name], c.clock)
 		default:
@@ -65,15 +65,11 @@ func TestTimeline(t *testing.T) {
 		c.clock = a + 50*time.Second
 		c.apply(locktable.Event{Kind: locktable.HoldStarted, Name: "other"})
 		c.clock = a + time.Minute
-		c.apply(
-			locktable.Event{Kind: locktable.HoldEnded, Name: "other", Since: a + 50*time.Second},
-			locktable.Event{Kind: locktable.WaitStarted, Name: "x"},
-		)
+		c.apply(locktable.Event{Kind: locktable.HoldEnded, Name: "other", Since: a + 50*time.Second},
+			locktable.Event{Kind: locktable.WaitStarted, Name: "x"})
 		c.clock = b
-		c.apply(
-			locktable.Event{Kind: locktable.HoldEnded, Name: "x", Since: a},
-			locktable.Event{Kind: locktable.HoldStarted, Name: "x", Waited: 30 * time.Second},
-		)
+		c.apply(locktable.Event{Kind: locktable.HoldEnded, Name: "x", Since: a},
+			locktable.Event{Kind: locktable.HoldStarted, Name: "x", Waited: 30 * time.Second})
 		c.clock += time.Minute
 		return c
 	}

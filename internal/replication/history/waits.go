@@ -29,7 +29,8 @@ type waitStore struct{ lru[lockStats] }
 // lockStats holds the statistics of a lock that has or had waiters.
 type lockStats struct {
 	minuteRing
-	from time.Duration // the hold times are complete since this time
+	// completeSince is the time since which the hold times are complete.
+	completeSince time.Duration
 }
 
 // windowTotal returns the totals for the last Window.
@@ -41,7 +42,7 @@ func (w *waitStore) add(name string, now time.Duration) *lockStats {
 		w.evict(now)
 	}
 	e := w.lru.add(name)
-	e.value.at = now
+	e.value.updatedAt = now
 	return &e.value
 }
 
@@ -70,9 +71,7 @@ func (w *waitStore) top(now time.Duration, limit int) []Waits {
 			all = append(all, Waits{Name: name, Waited: s.Waited, Longest: s.Longest, Granted: s.Granted})
 		}
 	}
-	slices.SortFunc(
-		all,
-		func(a, b Waits) int { return cmp.Or(cmp.Compare(b.Waited, a.Waited), strings.Compare(a.Name, b.Name)) },
-	)
+	slices.SortFunc(all,
+		func(a, b Waits) int { return cmp.Or(cmp.Compare(b.Waited, a.Waited), strings.Compare(a.Name, b.Name)) })
 	return all[:min(len(all), limit)]
 }

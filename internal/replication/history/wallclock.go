@@ -6,39 +6,40 @@ import "time"
 //
 // Cluster time pauses while the cluster has no leader, so its lag behind wall-clock time only
 // grows. A node that is catching up applies entries late, which overstates the lag. The best
-// estimate for a given cluster time is therefore the smallest lag observed from then on.
-type wallClock struct{ eras []era }
+// estimate of the lag at a given cluster time is therefore the smallest lag that was observed at
+// that time or later.
+type wallClock struct{ periods []period }
 
-// An era is a period in which cluster time did not pause.
-type era struct{ end, lag time.Duration }
+// A period is a range of cluster time without a pause.
+type period struct{ end, lag time.Duration }
 
 const (
-	minPause = time.Second // increase in lag that starts a new era
-	maxEras  = 64
+	minPause   = time.Second // increase in lag that starts a new period
+	maxPeriods = 64
 )
 
 // observe records the wall-clock time at a cluster time. The cluster time must not decrease between
 // calls.
 func (c *wallClock) observe(cluster time.Duration, now time.Time) {
 	lag := time.Duration(now.UnixNano()) - cluster
-	n := len(c.eras)
-	for n > 0 && c.eras[n-1].lag >= lag {
+	n := len(c.periods)
+	for n > 0 && c.periods[n-1].lag >= lag {
 		n--
 	}
-	if c.eras = c.eras[:n]; n > 0 && lag < c.eras[n-1].lag+minPause {
-		c.eras[n-1].end = cluster
+	if c.periods = c.periods[:n]; n > 0 && lag < c.periods[n-1].lag+minPause {
+		c.periods[n-1].end = cluster
 		return
 	}
-	if n == maxEras {
-		c.eras = append(c.eras[:0], c.eras[1:]...)
+	if n == maxPeriods {
+		c.periods = append(c.periods[:0], c.periods[1:]...)
 	}
-	c.eras = append(c.eras, era{end: cluster, lag: lag})
+	c.periods = append(c.periods, period{end: cluster, lag: lag})
 }
 
 // timeOf returns the wall-clock time that corresponds to a cluster time.
 func (c *wallClock) timeOf(cluster time.Duration) time.Time {
 	var lag time.Duration
-	for _, e := range c.eras {
+	for _, e := range c.periods {
 		if lag = e.lag; cluster <= e.end {
 			break
 		}
@@ -49,9 +50,9 @@ func (c *wallClock) timeOf(cluster time.Duration) time.Time {
 // clusterTime estimates the cluster time at now, assuming that it has not paused since the last
 // observation.
 func (c *wallClock) clusterTime(now time.Time) time.Duration {
-	if len(c.eras) == 0 {
+	if len(c.periods) == 0 {
 		return 0
 	}
-	last := c.eras[len(c.eras)-1]
+	last := c.periods[len(c.periods)-1]
 	return max(last.end, time.Duration(now.UnixNano())-last.lag)
 }

@@ -10,31 +10,32 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// breakRetry is the delay before a failed EndBroken command is proposed again.
-const breakRetry = 500 * time.Millisecond
+// breakRetryDelay is the delay before a failed EndBroken command is proposed again.
+const breakRetryDelay = 500 * time.Millisecond
 
 // maxEndsInFlight limits the number of EndBroken commands in flight.
 const maxEndsInFlight = 64
 
-// maxBreakDelay is how long after stamping a Break the leader may confirm keepalives without having
-// applied it. A holder counts its grace from its last keepalive that was confirmed without the
-// break, so its grace starts at most this long after the stamp.
+// maxBreakDelay limits how long the leader may keep confirming keepalives while a Break command is
+// proposed but not yet applied. A holder measures its grace period from the last keepalive response
+// that did not report the break. The grace period therefore starts at most maxBreakDelay after the
+// timestamp of the Break.
 const maxBreakDelay = 500 * time.Millisecond
 
-// brokenHold is a hold that an operator has broken. Either the holder releases it, or the leader
-// ends it once the holder can no longer rely on it.
+// brokenHold is a hold that an operator has broken, that is, requested to end. Either the holder
+// releases it, or the leader ends it once the holder can no longer rely on it.
 //
-// That is the case when two periods have passed: the grace period, and every validity period that
-// was confirmed before this node applied the break. Later keepalives do not extend the hold,
-// because the client is notified of the break before it receives their responses.
+// The leader waits until the grace period has passed, and until every keepalive that it confirmed
+// before applying the break has expired. Later keepalives do not extend the hold, because the
+// client is notified of the break before it receives their responses.
 type brokenHold struct {
 	name     string
 	token    uint64
-	due      time.Duration // deadline from session.Keeper.After
+	deadline time.Duration // computed by session.Keeper.After
 	proposed bool          // an EndBroken is in flight
 }
 
-// AdmitBreak records that a graceful Break is stamped at the given time. The caller must pass the
+// AdmitBreak records that a graceful Break is proposed at the given time. The caller must pass the
 // same time to BreakDecided when the entry has been applied or has failed.
 //
 // It returns [raft.ErrBusy] while an earlier Break is overdue. Otherwise a stream of slow breaks
@@ -60,9 +61,10 @@ func (c *Core) breakOverdue(now time.Duration) bool {
 	return len(c.proposedBreaks) > 0 && now-c.proposedBreaks[0] > maxBreakDelay
 }
 
-// remainingGrace returns how much of its grace the holder of a break from an earlier term may have
-// left. Cluster time never runs ahead of real time, so the result is an upper bound. Before
-// VersionMinHold, the previous leader may be a release that does not enforce maxBreakDelay.
+// remainingGrace returns how much grace period may be left for a hold that was broken in an earlier
+// term. Cluster time never runs ahead of real time, so the result is an upper bound. Below cluster
+// version VersionMinHold, it returns the full grace period, because the previous leader may not
+// have enforced maxBreakDelay.
 func remainingGrace(table *locktable.Table, b locktable.BrokenHold) time.Duration {
 	if table.Version() < locktable.VersionMinHold {
 		return b.Grace
@@ -70,11 +72,11 @@ func remainingGrace(table *locktable.Table, b locktable.BrokenHold) time.Duratio
 	return min(b.Grace, b.At+maxBreakDelay+b.Grace-table.Clock())
 }
 
-// work returns the table's pending work. It also requests periodic ticks while a break is pending,
-// so that the next leader can read from the log how much of the grace has passed.
-func (c *Core) work(table *locktable.Table) session.Work {
+// pendingWork returns the table's pending work. It also requests periodic ticks while a break is
+// pending, so that the next leader can read from the log how much of the grace period has passed.
+func (c *Core) pendingWork(table *locktable.Table) session.Work {
 	w := table.Work()
-	if !w.Pending && len(c.broken) > 0 && table.Version() >= locktable.VersionMinHold {
+	if !w.Pending && len(c.brokenHolds) > 0 && table.Version() >= locktable.VersionMinHold {
 		w.Pending, w.Next = true, w.Clock+locktable.MaxBreakGrace
 	}
 	return w
@@ -83,39 +85,36 @@ func (c *Core) work(table *locktable.Table) session.Work {
 // scheduleEnd schedules the end of a broken hold after the longer of grace and the session's TTL.
 // If the hold already has an earlier deadline, that deadline is kept.
 func (c *Core) scheduleEnd(now time.Duration, b locktable.BrokenHold, grace time.Duration) {
-	due := c.keeper.After(now, max(grace, b.TTL))
+	deadline := c.keeper.After(now, max(grace, b.TTL))
 	i, found := c.findBroken(b.Token)
 	if !found {
-		c.broken = slices.Insert(c.broken, i, brokenHold{name: b.Name, token: b.Token, due: due})
+		c.brokenHolds = slices.Insert(c.brokenHolds, i, brokenHold{name: b.Name, token: b.Token, deadline: deadline})
 		return
 	}
-	c.broken[i].due = min(c.broken[i].due, due)
+	c.brokenHolds[i].deadline = min(c.brokenHolds[i].deadline, deadline)
 }
 
-// findBroken returns the position of a hold in c.broken, or the position at which to insert it.
+// findBroken returns the position of a hold in c.brokenHolds, or the position to insert it at.
 func (c *Core) findBroken(token uint64) (i int, found bool) {
-	return slices.BinarySearchFunc(
-		c.broken,
-		token,
-		func(b brokenHold, token uint64) int { return cmp.Compare(b.token, token) },
-	)
+	return slices.BinarySearchFunc(c.brokenHolds, token,
+		func(b brokenHold, token uint64) int { return cmp.Compare(b.token, token) })
 }
 
 // dueBrokenHolds returns the commands to propose for the broken holds whose deadline has passed. It
 // also periodically removes the holds that have already ended.
 func (c *Core) dueBrokenHolds(now time.Duration, table *locktable.Table) (ends []*locktable.EndBroken) {
-	if len(c.broken) > 0 && now >= c.lastPrune+breakRetry {
+	if len(c.brokenHolds) > 0 && now >= c.lastPrune+breakRetryDelay {
 		c.lastPrune = now
-		c.broken = slices.DeleteFunc(c.broken, func(b brokenHold) bool {
+		c.brokenHolds = slices.DeleteFunc(c.brokenHolds, func(b brokenHold) bool {
 			_, broken := table.BrokenHold(b.token)
 			return !broken
 		})
 	}
-	for i := range c.broken {
+	for i := range c.brokenHolds {
 		if c.endsInFlight == maxEndsInFlight {
 			break
 		}
-		if b := &c.broken[i]; !b.proposed && c.keeper.Passed(b.due) {
+		if b := &c.brokenHolds[i]; !b.proposed && c.keeper.Passed(b.deadline) {
 			b.proposed = true
 			c.endsInFlight++
 			ends = append(ends, &locktable.EndBroken{Term: uint64(c.term), Name: b.name, Token: b.token})
@@ -129,6 +128,6 @@ func (c *Core) dueBrokenHolds(now time.Duration, table *locktable.Table) (ends [
 func (c *Core) EndBrokenDone(now time.Duration, token uint64) {
 	c.endsInFlight--
 	if i, found := c.findBroken(token); found {
-		c.broken[i].proposed, c.broken[i].due = false, c.keeper.After(now, breakRetry)
+		c.brokenHolds[i].proposed, c.brokenHolds[i].deadline = false, c.keeper.After(now, breakRetryDelay)
 	}
 }

@@ -26,7 +26,7 @@ func TestBrokenHoldEnds(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := newFakeNode(t)
-				n.lead(1)
+				n.becomeLeader(1)
 				for version := uint64(2); version <= locktable.MaxVersion; version++ {
 					if err := n.leader.Upgrade(t.Context(), 1, version); err != nil {
 						t.Fatal(err)
@@ -45,15 +45,15 @@ func TestBrokenHoldEnds(t *testing.T) {
 					locktable.Encode(&locktable.Break{Name: "a", Token: token, Grace: c.grace})); err != nil {
 					t.Fatal(err)
 				}
-				number := uint64(0)
+				keepAliveNumber := uint64(0)
 				for n.holds("a", token) && n.elapsed() < start+10*ttl {
 					if c.electionAt > 0 && n.elapsed() >= start+c.electionAt {
 						c.electionAt = 0
 						n.depose(2)
-						n.lead(3)
+						n.becomeLeader(3)
 					}
-					number++
-					n.leader.KeepAlive([]session.KeepAlive{{Life: ref, Number: number}})
+					keepAliveNumber++
+					n.leader.KeepAlive([]session.KeepAlive{{Life: ref, Number: keepAliveNumber}})
 					time.Sleep(100 * time.Millisecond)
 				}
 				if elapsed := n.elapsed() - start; elapsed < c.want || elapsed > c.want+time.Second {

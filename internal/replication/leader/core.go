@@ -21,15 +21,15 @@ type Core struct {
 	started bool // the first entry of the term has been applied
 	ended   bool
 
-	lastStep      time.Duration            // time of the last call to Decide
-	rounds        int                      // number of quorum rounds in flight
-	ticking       bool                     // a tick is in flight
-	draining      bool                     // the caller is draining expireQueue
-	expireQueue   []session.Ref            // sessions waiting for an Expire proposal
-	expirePending map[session.Ref]struct{} // sessions in expireQueue or in flight
-	broken        []brokenHold             // sorted by token
-	endsInFlight  int                      // number of EndBroken commands in flight
-	lastPrune     time.Duration            // when ended holds were last removed from broken
+	lastStep       time.Duration            // time of the last call to Decide
+	roundsInFlight int                      // number of quorum rounds in flight
+	tickInFlight   bool                     // a tick is in flight
+	draining       bool                     // the caller is draining expireQueue
+	expireQueue    []session.Ref            // sessions waiting for an Expire proposal
+	expirePending  map[session.Ref]struct{} // sessions in expireQueue or in flight
+	brokenHolds    []brokenHold             // sorted by token
+	endsInFlight   int                      // number of EndBroken commands in flight
+	lastPrune      time.Duration            // when brokenHolds was last pruned
 
 	proposedBreaks []time.Duration // when each graceful Break in flight was stamped, oldest first
 }
@@ -135,9 +135,9 @@ func (c *Core) Decide(now time.Duration, applied raft.Position, table *locktable
 		d.Started = true
 		_, d.Sessions, _ = table.Len()
 	}
-	d.Output = c.keeper.Output(now, uint64(applied.Index), c.work(table))
+	d.Output = c.keeper.Output(now, uint64(applied.Index), c.pendingWork(table))
 	if c.breakOverdue(now) {
-		d.Round = 0 // the Keeper requests it again
+		d.Round = 0 // the Keeper requests the round again later
 	}
 	d.Deserted = slices.DeleteFunc(slices.Clone(d.Deserted), func(ref session.Ref) bool {
 		return table.Version() == locktable.VersionFirst || !table.OnlyWaits(ref)
@@ -153,14 +153,14 @@ func (c *Core) Decide(now time.Duration, applied raft.Position, table *locktable
 // track records the operations that d starts. It removes those that are already in flight or would
 // exceed a limit; the Keeper requests them again if necessary.
 func (c *Core) track(d *Decision) {
-	if d.Round != 0 && c.rounds >= maxRounds {
+	if d.Round != 0 && c.roundsInFlight >= maxRounds {
 		d.Round = 0
 	}
 	if d.Round != 0 {
-		c.rounds++
+		c.roundsInFlight++
 	}
-	d.Tick = d.Tick && !c.ticking
-	c.ticking = c.ticking || d.Tick
+	d.Tick = d.Tick && !c.tickInFlight
+	c.tickInFlight = c.tickInFlight || d.Tick
 	c.enqueueExpired(d.Expire)
 	d.StartExpiry = len(c.expireQueue) > 0 && !c.draining
 	c.draining = c.draining || d.StartExpiry
@@ -169,14 +169,14 @@ func (c *Core) track(d *Decision) {
 // RoundDone records the completion of a quorum round. If err is nil, a quorum acknowledged the
 // round in this term, and index is its read index.
 func (c *Core) RoundDone(number uint64, index raft.Index, err error) {
-	c.rounds--
+	c.roundsInFlight--
 	if err == nil && !c.ended {
 		c.keeper.RoundDone(number, uint64(index))
 	}
 }
 
 // TickDone records that the Tick command was applied or rejected.
-func (c *Core) TickDone() { c.ticking = false }
+func (c *Core) TickDone() { c.tickInFlight = false }
 
 // enqueueExpired adds sessions to the expiry queue, unless they are already queued or in flight.
 func (c *Core) enqueueExpired(refs []session.Ref) {

@@ -1,5 +1,5 @@
-// Package leader implements the work that only the Raft leader does. It stamps commands with
-// cluster time, confirms keepalives and ends expired sessions.
+// Package leader implements the work that only the Raft leader does. It stamps commands (writes
+// the cluster time into them), confirms keepalives and ends expired sessions.
 //
 //	l := leader.New(leader.Options{Raft: node, State: replica, Respond: respond})
 //	go l.Run(ctx)

@@ -9,10 +9,13 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// EndWait ends the wait after a restore or recovery, and returns when this node has applied the
-// change. It returns the remaining wait that it ended, which is zero if there was none. The node
-// must be the leader of term. After an error that wraps raft.ErrUnknown, the wait may have ended.
-func (l *Leader) EndWait(ctx context.Context, term raft.Term) (ended time.Duration, err error) {
+// EndWait ends the embargo, which is the period after a restore or recovery during which the
+// cluster grants no locks. It returns when this node has applied the change. The result is the time
+// that the embargo had left, or zero if there was no embargo.
+//
+// The node must be the leader of term. After an error that wraps raft.ErrUnknown, the embargo may
+// or may not have ended.
+func (l *Leader) EndWait(ctx context.Context, term raft.Term) (remaining time.Duration, err error) {
 	if _, err := l.opts.Raft.Read(ctx); err != nil { // a new leader must first apply the earlier entries
 		return 0, err
 	}
@@ -23,19 +26,20 @@ func (l *Leader) EndWait(ctx context.Context, term raft.Term) (ended time.Durati
 	if !isLeader {
 		return 0, &raft.NotLeaderError{Leader: l.otherLeader()}
 	}
-	l.opts.State.View(func(t *locktable.Table) { ended, err = t.EmbargoLeft(), CheckEndWait(t) })
-	if ended == 0 || err != nil {
+	l.opts.State.View(func(t *locktable.Table) { remaining, err = t.EmbargoLeft(), CheckEndWait(t) })
+	if remaining == 0 || err != nil {
 		return 0, err
 	}
-	return ended, (&leadership{Leader: l, core: core}).propose(ctx, &locktable.EndEmbargo{Term: uint64(term)})
+	return remaining, (&leadership{Leader: l, core: core}).propose(ctx, &locktable.EndEmbargo{Term: uint64(term)})
 }
 
-// CheckEndWait returns an error if there is a wait that the cluster version cannot end. Older
-// releases cannot decode the command, so it must not enter their log.
+// CheckEndWait returns an error if an embargo is in effect and the cluster version is too old to
+// end it. Older lockd versions cannot decode the command, so it must not enter their log.
 func CheckEndWait(t *locktable.Table) error {
-	if needs := locktable.RequiredVersion(&locktable.EndEmbargo{}); t.EmbargoLeft() > 0 && t.Version() < needs {
+	requiredVersion := locktable.RequiredVersion(&locktable.EndEmbargo{})
+	if t.EmbargoLeft() > 0 && t.Version() < requiredVersion {
 		return fmt.Errorf("ending the wait requires cluster version %d, and the cluster has version %d: "+
-			"upgrade all nodes, or restore a snapshot with --no-wait", needs, t.Version())
+			"upgrade all nodes, or restore a snapshot with --no-wait", requiredVersion, t.Version())
 	}
 	return nil
 }

@@ -17,14 +17,14 @@ type Events struct {
 	Expired func(sessions int)
 	// Round is called when a quorum round completes.
 	Round func(elapsed time.Duration, err error)
-	// Stalled is called after a late iteration of the loop, with the time since the previous one.
-	// That time does not count toward deadlines.
+	// Stalled is called after a late iteration of the loop, with the time since the previous
+	// iteration. That time does not count toward session deadlines.
 	Stalled func(elapsed time.Duration)
-	// Unfit is called when the node transfers leadership because its loop stalls repeatedly.
+	// TooSlow is called when the node transfers leadership because its loop stalls repeatedly.
 	Unfit func()
-	// Command is called when a client's command has been applied. The commit latency runs from
-	// stamping the command to the start of its batch, and apply is the time taken to apply that
-	// batch.
+	// Command is called when a client's command has been applied. commit is the time from the
+	// submission of the command until its batch starts to be applied, and apply is the time taken
+	// to apply that batch.
 	Command func(commit, apply time.Duration)
 }
 
@@ -64,7 +64,7 @@ func (e *Events) command(commit, apply time.Duration) {
 	}
 }
 
-func (e *Events) unfit() {
+func (e *Events) tooSlow() {
 	if e.Unfit != nil {
 		e.Unfit()
 	}

@@ -83,8 +83,8 @@ func (n *fakeNode) depose(term raft.Term) {
 	n.leader.SetSoftState(raft.SoftState{Role: raft.Follower, Term: term})
 }
 
-// lead elects the node and applies its first entry.
-func (n *fakeNode) lead(term raft.Term) {
+// becomeLeader elects the node and applies its first entry.
+func (n *fakeNode) becomeLeader(term raft.Term) {
 	n.elect(term)
 	n.apply(term, nil)
 	synctest.Wait()
@@ -129,9 +129,9 @@ func (n *fakeNode) Propose(ctx context.Context, p raft.Proposal) (raft.Result, e
 	return raft.Result{At: at, Value: outcome}, nil
 }
 
-func (n *fakeNode) Submit(p raft.Proposal, to raft.Waiter) error {
+func (n *fakeNode) Submit(p raft.Proposal, waiter raft.Waiter) error {
 	delay := get(n, func() time.Duration { return n.submitDelay })
-	time.AfterFunc(delay, func() { to.Proposed(n.Propose(n.t.Context(), p)) })
+	time.AfterFunc(delay, func() { waiter.Proposed(n.Propose(n.t.Context(), p)) })
 	return nil
 }
 
@@ -210,7 +210,7 @@ func (n *fakeNode) open(serial uint64, grace time.Duration) session.Ref {
 	return session.Ref{ID: id, Index: res.Outcome.Reply.Index}
 }
 
-func (n *fakeNode) alive(ref session.Ref) bool {
+func (n *fakeNode) isAlive(ref session.Ref) bool {
 	n.tableMu.RLock()
 	defer n.tableMu.RUnlock()
 	_, _, ok := n.table.Session(ref)
@@ -220,7 +220,7 @@ func (n *fakeNode) alive(ref session.Ref) bool {
 // waitForEnd waits until a session has ended and returns the time since the start of the test.
 func (n *fakeNode) waitForEnd(ref session.Ref, deadline time.Duration) time.Duration {
 	n.t.Helper()
-	for n.alive(ref) {
+	for n.isAlive(ref) {
 		if n.elapsed() > deadline {
 			n.t.Fatalf("session is still alive after %v", n.elapsed())
 		}

@@ -14,15 +14,15 @@ import (
 // holder is a session that holds the lock "a" and sends keepalives.
 type holder struct {
 	*fakeNode
-	ref    session.Ref
-	token  uint64
-	number uint64
+	ref             session.Ref
+	token           uint64
+	keepAliveNumber uint64
 }
 
 func newHolder(t *testing.T, version uint64) *holder {
 	t.Helper()
 	n := newFakeNode(t)
-	n.lead(1)
+	n.becomeLeader(1)
 	if err := n.leader.Upgrade(t.Context(), 1, version); err != nil {
 		t.Fatal(err)
 	}
@@ -45,8 +45,8 @@ func (h *holder) submit(cmd locktable.Command) locktable.Reply {
 // keepAliveUntil sends keepalives until the given time, or until the hold ends.
 func (h *holder) keepAliveUntil(end time.Duration) {
 	for h.elapsed() < end && h.holds("a", h.token) {
-		h.number++
-		h.leader.KeepAlive([]session.KeepAlive{{Life: h.ref, Number: h.number}})
+		h.keepAliveNumber++
+		h.leader.KeepAlive([]session.KeepAlive{{Life: h.ref, Number: h.keepAliveNumber}})
 		time.Sleep(100 * time.Millisecond)
 		synctest.Wait()
 	}
@@ -70,21 +70,23 @@ func TestNewLeaderWaitsForRemainingGrace(t *testing.T) {
 				for i, at := range c.elections {
 					h.keepAliveUntil(at)
 					h.depose(raft.Term(2*i + 2))
-					h.lead(raft.Term(2*i + 3))
+					h.becomeLeader(raft.Term(2*i + 3))
 				}
 				h.keepAliveUntil(3 * grace)
-				// Each election loses the cluster time since the last tick, at most a second.
-				late := time.Duration(len(c.elections)+1) * time.Second
-				if elapsed := h.elapsed(); elapsed < c.want || elapsed > c.want+late {
-					t.Errorf("the hold ended after %v, want %v to %v", elapsed, c.want, c.want+late)
+				// Each election discards the cluster time since the last tick, which is at most one
+				// second.
+				tolerance := time.Duration(len(c.elections)+1) * time.Second
+				if elapsed := h.elapsed(); elapsed < c.want || elapsed > c.want+tolerance {
+					t.Errorf("the hold ended after %v, want %v to %v", elapsed, c.want, c.want+tolerance)
 				}
 			})
 		})
 	}
 }
 
-// TestSlowBreakDoesNotShortenGrace delays the commit of a break. The holder counts its grace from
-// the last keepalive that was confirmed without the break, and a new leader must wait that long.
+// TestSlowBreakDoesNotShortenGrace delays the commit of a break. The holder measures its grace
+// period from the last keepalive response that did not report the break. A new leader must not end
+// the hold before that grace period has passed.
 func TestSlowBreakDoesNotShortenGrace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const grace, delay = 6 * ttl, ttl / 2
@@ -96,11 +98,11 @@ func TestSlowBreakDoesNotShortenGrace(t *testing.T) {
 		deadline := time.Duration(last-1)*100*time.Millisecond + grace
 
 		h.keepAliveUntil(2 * ttl)
-		if resumed := h.lastConfirmed(); resumed != h.number {
-			t.Errorf("last confirmed keepalive after the commit = %d, want %d", resumed, h.number)
+		if resumed := h.lastConfirmed(); resumed != h.keepAliveNumber {
+			t.Errorf("last confirmed keepalive after the commit = %d, want %d", resumed, h.keepAliveNumber)
 		}
 		h.depose(2)
-		h.lead(3)
+		h.becomeLeader(3)
 		h.keepAliveUntil(3 * grace)
 		if elapsed := h.elapsed(); elapsed < deadline {
 			t.Errorf("the hold ended after %v, before the holder's deadline of %v", elapsed, deadline)
@@ -128,7 +130,7 @@ func TestSlowBreaksDoNotStarveKeepAlives(t *testing.T) {
 				}
 			}()
 			h.keepAliveUntil(h.elapsed() + interval)
-			if gap := time.Duration(h.number-h.lastConfirmed()) * interval; gap > 2*delay {
+			if gap := time.Duration(h.keepAliveNumber-h.lastConfirmed()) * interval; gap > 2*delay {
 				t.Errorf("no keepalive was confirmed for %v", gap)
 				break
 			}
@@ -144,8 +146,8 @@ func TestSlowImmediateBreakDoesNotPauseKeepAlives(t *testing.T) {
 		h.set(func() { h.submitDelay = delay })
 		go h.submit(&locktable.Break{Name: "other", Token: 1, Now: true})
 		h.keepAliveUntil(delay - 200*time.Millisecond)
-		if last := h.lastConfirmed(); last != h.number {
-			t.Errorf("last confirmed keepalive = %d, want %d", last, h.number)
+		if last := h.lastConfirmed(); last != h.keepAliveNumber {
+			t.Errorf("last confirmed keepalive = %d, want %d", last, h.keepAliveNumber)
 		}
 		time.Sleep(delay) // lets the break commit
 	})

@@ -45,11 +45,11 @@ type Leader struct {
 	wake     chan struct{} // requests an immediate iteration
 	wakeSoon chan struct{} // requests an iteration, subject to minInterval
 
-	mu       sync.Mutex  // guards the fields below and the Core
-	core     *Core       // nil unless the node is the leader
-	queued   []*Proposal // proposals submitted before the Core started serving
-	leaderID raft.PeerID
-	applied  raft.Position // last entry applied on this node
+	mu              sync.Mutex  // guards the fields below and the Core
+	core            *Core       // nil unless the node is the leader
+	queuedProposals []*Proposal // proposals submitted before the Core started serving
+	leaderID        raft.PeerID
+	lastApplied     raft.Position // last entry applied on this node
 }
 
 // New returns a Leader. The Leader records input immediately, but acts on it only after Run is
@@ -74,7 +74,7 @@ func (l *Leader) SetSoftState(s raft.SoftState) {
 
 // setRole updates the role. If a term has ended, it returns the proposals that were queued in that
 // term.
-func (l *Leader) setRole(s raft.SoftState) (queued []*Proposal) {
+func (l *Leader) setRole(s raft.SoftState) (queuedProposals []*Proposal) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.leaderID = s.Leader
@@ -82,20 +82,20 @@ func (l *Leader) setRole(s raft.SoftState) (queued []*Proposal) {
 	if l.core != nil && (!isLeader || l.core.term != s.Term) {
 		l.core.End()
 		l.core = nil
-		queued, l.queued = l.queued, nil
+		queuedProposals, l.queuedProposals = l.queuedProposals, nil
 	}
 	if isLeader && l.core == nil {
 		l.core = NewCore(s.Term, l.now())
 	}
 	signal(l.wake)
-	return queued
+	return queuedProposals
 }
 
 // Applied records that an entry was applied. The caller must hold the table's lock.
 func (l *Leader) Applied(a replica.Applied) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.applied = raft.Position{Index: a.Index, Term: a.Term}
+	l.lastApplied = raft.Position{Index: a.Index, Term: a.Term}
 	if l.core == nil {
 		return
 	}

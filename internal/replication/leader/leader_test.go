@@ -21,7 +21,7 @@ const ttl = 10 * time.Second
 func TestNewLeaderServesNothingBeforeItsFirstEntryIsApplied(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newFakeNode(t)
-		node.lead(1)
+		node.becomeLeader(1)
 		ref := node.open(1, 0)
 		node.elect(2)
 		node.leader.KeepAlive([]session.KeepAlive{{Life: ref, Number: 1}})
@@ -66,7 +66,7 @@ func TestRoundConfirmedByAnotherLeaderIsIgnored(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				node := newFakeNode(t)
-				node.lead(1)
+				node.becomeLeader(1)
 				ref := node.open(1, 0)
 				// Change the Raft state without notifying the Leader.
 				node.set(func() { node.role, node.term = state.role, state.term })
@@ -86,7 +86,7 @@ func TestRoundConfirmedByAnotherLeaderIsIgnored(t *testing.T) {
 func TestExpireIsRetriedUntilApplied(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newFakeNode(t)
-		node.lead(1)
+		node.becomeLeader(1)
 		ref := node.open(1, 0)
 		node.set(func() { node.proposeErr = raft.ErrTransferring })
 		time.Sleep(ttl + 2*time.Second)
@@ -102,7 +102,7 @@ func TestExpireIsRetriedUntilApplied(t *testing.T) {
 		}
 		node.set(func() { node.proposeErr = nil })
 		time.Sleep(time.Second)
-		if node.alive(ref) {
+		if node.isAlive(ref) {
 			t.Error("session is still alive after proposals are accepted again")
 		}
 		_, proposals := node.expireProposals()
@@ -118,7 +118,7 @@ func TestExpireIsRetriedUntilApplied(t *testing.T) {
 func TestStallIsNotCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newFakeNode(t)
-		node.lead(1)
+		node.becomeLeader(1)
 		ref := node.open(1, 0)
 		const stall = 30 * time.Second
 		node.set(func() { node.viewDelay = stall })
@@ -140,7 +140,7 @@ func TestStallIsNotCounted(t *testing.T) {
 func TestTTLStartsWhenKeepAliveIsReceived(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newFakeNode(t)
-		node.lead(1)
+		node.becomeLeader(1)
 		ref := node.open(1, 0)
 		time.Sleep(5 * time.Second)
 		// The deadline is extended on receipt, not when the round completes.
@@ -158,19 +158,19 @@ func TestTTLStartsWhenKeepAliveIsReceived(t *testing.T) {
 func TestProposalFromStaleTermIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newFakeNode(t)
-		node.lead(1)
+		node.becomeLeader(1)
 		ref := node.open(1, 0)
 		// The node is reelected, but the Leader still has term 1.
 		node.set(func() { node.role, node.term = raft.Leader, 3 })
 		time.Sleep(ttl + 2*time.Second)
-		if !node.alive(ref) {
+		if !node.isAlive(ref) {
 			t.Fatal("the Keeper of term 1 ended a session in term 3")
 		}
 		_, err := propose(node.leader, locktable.Encode(&locktable.Close{Session: ref}))
 		if notLeader := new(raft.NotLeaderError); !errors.As(err, &notLeader) {
 			t.Errorf("a command stamped in term 1 got %v in term 3, want a NotLeaderError", err)
 		}
-		node.lead(3)
+		node.becomeLeader(3)
 		start := node.elapsed()
 		if at := node.waitForEnd(ref, start+2*ttl); at < start+ttl {
 			t.Errorf("the session ended %v after the new leader started, want its full TTL", at-start)
@@ -181,7 +181,7 @@ func TestProposalFromStaleTermIsRejected(t *testing.T) {
 func TestDeposedLeaderIsInactive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newFakeNode(t)
-		node.lead(1)
+		node.becomeLeader(1)
 		ref := node.open(1, 0)
 		node.depose(2)
 		node.leader.KeepAlive([]session.KeepAlive{{Life: ref, Number: 1}})
@@ -195,10 +195,8 @@ func TestDeposedLeaderIsInactive(t *testing.T) {
 			t.Errorf("follower sent responses %+v, want none", responses)
 		}
 		var notLeader *raft.NotLeaderError
-		if _, err := propose(node.leader, locktable.Encode(&locktable.Close{Session: ref})); !errors.As(
-			err,
-			&notLeader,
-		) {
+		if _, err := propose(node.leader, locktable.Encode(&locktable.Close{Session: ref})); !errors.As(err,
+			&notLeader) {
 			t.Errorf("Propose on a follower: %v, want a NotLeaderError", err)
 		}
 		if _, ok := node.leader.Clock(); ok {
@@ -210,10 +208,10 @@ func TestDeposedLeaderIsInactive(t *testing.T) {
 func TestMassExpiryIsBatchedWithoutDuplicates(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newFakeNode(t)
-		node.lead(1)
+		node.becomeLeader(1)
 		const sessions = 3*locktable.MaxExpireSessions + 1
-		for got := range uint64(sessions) {
-			node.open(got+1, 0)
+		for i := range uint64(sessions) {
+			node.open(i+1, 0)
 		}
 		time.Sleep(ttl + 2*time.Second)
 		lists, _ := node.expireProposals()
@@ -240,7 +238,7 @@ func TestMassExpiryIsBatchedWithoutDuplicates(t *testing.T) {
 func TestAbandonedWaiterEndsEarly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newFakeNode(t)
-		node.lead(1)
+		node.becomeLeader(1)
 		if err := node.leader.Upgrade(t.Context(), 1, locktable.MaxVersion); err != nil {
 			t.Fatal(err)
 		}
@@ -266,17 +264,18 @@ func TestAbandonedWaiterEndsEarly(t *testing.T) {
 		acquire(reconnected, 2, "b", locktable.Granted)
 		acquire(holder, 2, "b", locktable.Queued)
 		node.leader.Disconnected(0, []session.Ref{holder, abandoned, reconnected, idle})
-		closed := node.elapsed()
+		disconnectedAt := node.elapsed()
 		time.Sleep(500 * time.Millisecond)
 		node.leader.KeepAlive([]session.KeepAlive{{Life: reconnected, Number: 1}})
-		if at := node.waitForEnd(abandoned, ttl); at < closed+time.Second || at > closed+1500*time.Millisecond {
-			t.Errorf("the abandoned session ended %v after its disconnect, want 1s", at-closed)
+		at := node.waitForEnd(abandoned, ttl)
+		if at < disconnectedAt+time.Second || at > disconnectedAt+1500*time.Millisecond {
+			t.Errorf("the abandoned session ended %v after its disconnect, want 1s", at-disconnectedAt)
 		}
 		time.Sleep(time.Second)
 		for name, ref := range map[string]session.Ref{
 			"holds a lock": holder, "sent a keepalive": reconnected, "is not waiting": idle,
 		} {
-			if !node.alive(ref) {
+			if !node.isAlive(ref) {
 				t.Errorf("the session that %s has ended, want it alive", name)
 			}
 		}
@@ -286,17 +285,18 @@ func TestAbandonedWaiterEndsEarly(t *testing.T) {
 func TestDisconnectedSessionEndsAfterGrace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newFakeNode(t)
-		node.lead(1)
+		node.becomeLeader(1)
 		disconnected, moved := node.open(1, 2*time.Second), node.open(2, 2*time.Second)
 		time.Sleep(time.Second)
 		node.leader.Disconnected(0, []session.Ref{disconnected, moved})
-		closed := node.elapsed()
+		disconnectedAt := node.elapsed()
 		time.Sleep(time.Second)
 		node.leader.KeepAlive([]session.KeepAlive{{Life: moved, Number: 1}}) // via another node
-		if at := node.waitForEnd(disconnected, ttl); at < closed+2*time.Second || at > closed+3*time.Second {
-			t.Errorf("the session ended %v after its disconnect, want 2s", at-closed)
+		at := node.waitForEnd(disconnected, ttl)
+		if at < disconnectedAt+2*time.Second || at > disconnectedAt+3*time.Second {
+			t.Errorf("the session ended %v after its disconnect, want 2s", at-disconnectedAt)
 		}
-		if !node.alive(moved) {
+		if !node.isAlive(moved) {
 			t.Error("the session that reconnected within its grace period has ended, want it alive")
 		}
 	})
@@ -305,12 +305,12 @@ func TestDisconnectedSessionEndsAfterGrace(t *testing.T) {
 func TestKeepAlivesShareRounds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newFakeNode(t)
-		node.lead(1)
+		node.becomeLeader(1)
 		ref := node.open(1, 0)
 		before := get(node, func() int { return node.reads })
 		const keepAlives = 1000
-		for got := range uint64(keepAlives) {
-			node.leader.KeepAlive([]session.KeepAlive{{Life: ref, Number: got + 1}})
+		for i := range uint64(keepAlives) {
+			node.leader.KeepAlive([]session.KeepAlive{{Life: ref, Number: i + 1}})
 			time.Sleep(time.Millisecond)
 		}
 		time.Sleep(time.Second)
@@ -327,7 +327,7 @@ func TestKeepAlivesShareRounds(t *testing.T) {
 func TestFirstKeepAliveDoesNotWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newFakeNode(t)
-		node.lead(1)
+		node.becomeLeader(1)
 		ref := node.open(1, 0)
 		time.Sleep(50 * time.Millisecond)
 		before := get(node, func() int { return node.reads })
@@ -343,7 +343,7 @@ func TestFirstKeepAliveDoesNotWait(t *testing.T) {
 func TestRoundsWithoutAQuorumAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newFakeNode(t)
-		node.lead(1)
+		node.becomeLeader(1)
 		ref := node.open(1, 0)
 		before := get(node, func() int { return node.reads })
 		node.set(func() { node.blockReads = true })
@@ -352,7 +352,7 @@ func TestRoundsWithoutAQuorumAreBounded(t *testing.T) {
 		if got := get(node, func() int { return node.reads }) - before; got > 8 {
 			t.Errorf("got %d rounds in flight, want at most 8", got)
 		}
-		if !node.alive(ref) {
+		if !node.isAlive(ref) {
 			t.Error("a session was expired without a quorum")
 		}
 	})
@@ -363,16 +363,16 @@ func TestRoundsWithoutAQuorumAreBounded(t *testing.T) {
 func TestTicksCompleteUnfinishedWork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newFakeNode(t)
-		node.lead(1)
+		node.becomeLeader(1)
 		ref := node.open(1, 0)
 		const holds = 5000
-		for got := range uint64(holds) {
-			name := string([]byte{'a' + byte(got%26), 'a' + byte(got/26%26), 'a' + byte(got/676)})
+		for i := range uint64(holds) {
+			name := string([]byte{'a' + byte(i%26), 'a' + byte(i/26%26), 'a' + byte(i/676)})
 			_, err := propose(node.leader, locktable.Encode(&locktable.Acquire{
 				Request: locktable.Request{
 					Session: ref,
-					Seq:     got + 1,
-					Acked:   got,
+					Seq:     i + 1,
+					Acked:   i,
 				},
 				Names: []string{name},
 				Mode:  locktable.Exclusive,
@@ -393,10 +393,10 @@ func TestTicksCompleteUnfinishedWork(t *testing.T) {
 	})
 }
 
-func TestUnfitLeaderTransfersLeadership(t *testing.T) {
+func TestSlowLeaderTransfersLeadership(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newFakeNode(t)
-		node.lead(1)
+		node.becomeLeader(1)
 		node.set(func() { node.viewDelay = 2 * session.StallThreshold })
 		time.Sleep(20 * time.Second)
 		if got := get(node, func() int { return node.transfers }); got == 0 {
@@ -408,7 +408,7 @@ func TestUnfitLeaderTransfersLeadership(t *testing.T) {
 func TestResponsesCarryClusterTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newFakeNode(t)
-		node.lead(1)
+		node.becomeLeader(1)
 		ref := node.open(1, 0)
 		time.Sleep(3 * time.Second)
 		node.leader.KeepAlive([]session.KeepAlive{{Life: ref, Number: 1}})
@@ -452,8 +452,8 @@ type instantRaft struct {
 	result raft.Result
 }
 
-func (i instantRaft) Submit(_ raft.Proposal, node raft.Waiter) error {
-	node.Proposed(i.result, nil)
+func (i instantRaft) Submit(_ raft.Proposal, waiter raft.Waiter) error {
+	waiter.Proposed(i.result, nil)
 	return nil
 }
 
@@ -481,9 +481,9 @@ func newInstantLeader(tb testing.TB) *leader.Leader {
 }
 
 // counter is a proposal callback that counts its calls.
-type counter struct{ got int }
+type counter struct{ calls int }
 
-func (c *counter) Decided() { c.got++ }
+func (c *counter) Decided() { c.calls++ }
 
 func TestSubmitAllocatesNothing(t *testing.T) {
 	l := newInstantLeader(t)
@@ -497,9 +497,9 @@ func TestSubmitAllocatesNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 	})
-	if allocs > 0 || callback.got == 0 {
+	if allocs > 0 || callback.calls == 0 {
 		t.Errorf("got %v allocations per proposal and %d callbacks, want 0 allocations and at least 1 callback", allocs,
-			callback.got)
+			callback.calls)
 	}
 }
 

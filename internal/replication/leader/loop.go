@@ -10,10 +10,10 @@ import (
 
 const (
 	// minInterval is the minimum time between iterations that are triggered by keepalives and their
-	// rounds. A round costs a message to every node, and a keepalive response is not urgent,
-	// because validity is measured from the send time.
+	// quorum rounds. A round costs a message to every node. A keepalive response is not urgent,
+	// because the client measures validity from the time at which it sent the keepalive.
 	minInterval = 10 * time.Millisecond
-	// maxRounds limits the number of quorum rounds in flight. Without a quorum, they do not
+	// maxRounds limits the number of quorum rounds in flight. Without a quorum, rounds do not
 	// complete until the node loses leadership.
 	maxRounds = 8
 )
@@ -94,7 +94,7 @@ func (l *leadership) decide() (d Decision) {
 	l.opts.State.View(func(table *locktable.Table) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		d = l.core.Decide(l.now(), l.applied, table)
+		d = l.core.Decide(l.now(), l.lastApplied, table)
 	})
 	return d
 }

@@ -29,8 +29,9 @@ type Proposal struct {
 	// Stamped is the time at which Submit stamped the command.
 	Stamped time.Time
 
-	leader    *Leader // nil if the proposal was not submitted through a Leader
-	breakCore *Core   // the term that tracks this graceful Break; nil for other commands
+	leader *Leader // nil if the proposal was not submitted through a Leader
+	// breakCore is the Core that tracks this command if it is a graceful Break, and nil otherwise.
+	breakCore *Core
 	result    raft.Result
 	err       error
 }
@@ -53,7 +54,7 @@ func (l *Leader) Submit(p *Proposal) error {
 		l.mu.Unlock()
 		return &raft.NotLeaderError{Leader: leader}
 	case !core.Serving():
-		l.queued = append(l.queued, p)
+		l.queuedProposals = append(l.queuedProposals, p)
 		l.mu.Unlock()
 		return nil
 	}
@@ -119,8 +120,8 @@ func (p *Proposal) Result() (Result, error) {
 // submitQueued submits the proposals that were queued before the leader started serving.
 func (l *Leader) submitQueued() {
 	l.mu.Lock()
-	queued := l.queued
-	l.queued = nil
+	queued := l.queuedProposals
+	l.queuedProposals = nil
 	l.mu.Unlock()
 	for _, p := range queued {
 		if err := l.Submit(p); err != nil {
@@ -192,8 +193,8 @@ func (l *leadership) expire(ctx context.Context) {
 // an error, because the sessions still expire when their TTL ends.
 func (l *leadership) expireWaiters(ctx context.Context, refs []session.Ref) {
 	for batch := range slices.Chunk(refs, locktable.MaxExpireSessions) {
-		if err := l.propose(ctx,
-			&locktable.Expire{Term: uint64(l.core.term), Lives: batch, Waiters: true}); err != nil {
+		cmd := &locktable.Expire{Term: uint64(l.core.term), Lives: batch, Waiters: true}
+		if err := l.propose(ctx, cmd); err != nil {
 			return
 		}
 	}
@@ -207,15 +208,8 @@ func (l *leadership) endBroken(ctx context.Context, end *locktable.EndBroken) {
 	l.mu.Unlock()
 	signal(l.wakeSoon) // more holds may be due
 	if err != nil && ctx.Err() == nil {
-		l.opts.Logger.Warn(
-			"failed to end a broken hold; will retry",
-			"lock",
-			end.Name,
-			"token",
-			end.Token,
-			"error",
-			err,
-		)
+		l.opts.Logger.Warn("failed to end a broken hold; will retry",
+			"lock", end.Name, "token", end.Token, "error", err)
 	}
 }
 
@@ -261,7 +255,7 @@ func (l *leadership) checkLeadership(ctx context.Context) error {
 
 // resign transfers leadership to another node, because this node's loop stalls too often.
 func (l *leadership) resign(ctx context.Context) {
-	l.opts.Events.unfit()
+	l.opts.Events.tooSlow()
 	err := l.opts.Raft.Transfer(ctx, raft.PeerID{})
 	if ctx.Err() == nil {
 		l.opts.Logger.Warn("transferring leadership because this node is too slow", "term", l.core.term, "error", err)

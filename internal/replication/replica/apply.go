@@ -17,22 +17,22 @@ const chunkSize = 64
 func (r *Replica) Apply(b raft.Batch) {
 	start := time.Now()
 	outcomes := make([]Outcome, len(b.Entries))
-	for done := 0; done < len(b.Entries); {
+	for numApplied := 0; numApplied < len(b.Entries); {
 		if waited := r.backlog.wait(); waited > 0 && r.opts.Events.Delayed != nil {
 			r.opts.Events.Delayed(waited)
 		}
-		n, err := r.applyChunk(b.Entries[done:min(done+chunkSize, len(b.Entries))], outcomes[done:])
+		n, err := r.applyChunk(b.Entries[numApplied:min(numApplied+chunkSize, len(b.Entries))], outcomes[numApplied:])
 		if n > 0 {
-			r.waiters.advance(b.Entries[done+n-1].Index())
+			r.waiters.advance(b.Entries[numApplied+n-1].Index())
 			signal(r.changed)
 		}
-		done += n
+		numApplied += n
 		if err != nil {
 			r.fail(err)
 			if b.Fail != nil {
 				b.Fail(err)
 			}
-			outcomes = outcomes[:done]
+			outcomes = outcomes[:numApplied]
 			break
 		}
 	}
@@ -57,7 +57,7 @@ func (r *Replica) applyChunk(entries []raft.Entry, outcomes []Outcome) (n int, e
 		if err := r.applyOne(e, &outcomes[i]); err != nil {
 			return i, err
 		}
-		if r.table.Full() && r.cut() {
+		if r.table.Full() && r.cutChangeSet() {
 			return i + 1, nil
 		}
 	}
@@ -96,16 +96,16 @@ func (r *Replica) applyOne(e raft.Entry, outcome *Outcome) error {
 	return nil
 }
 
-// cut moves the changes since the last cut to the backlog, and reports whether the backlog is now
-// full. r.mu must be held. Once flushing has stopped, the changes stay in the table; they can be
-// recovered from the log.
-func (r *Replica) cut() (full bool) {
-	if r.meta.Index == r.cutAt || r.backlog.isClosed() {
+// cutChangeSet moves the table's pending changes into a new change set in the backlog, and reports
+// whether the backlog is now full. r.mu must be held. Once flushing has stopped, the changes stay
+// in the table; they can be recovered from the log.
+func (r *Replica) cutChangeSet() (full bool) {
+	if r.meta.Index == r.lastCutIndex || r.backlog.isClosed() {
 		return false
 	}
-	s := changeSet{mark: r.meta, changes: r.table.Cut()}
-	s.mark.Config = cloneConfig(s.mark.Config)
-	r.cutAt = r.meta.Index
+	s := changeSet{meta: r.meta, changes: r.table.Cut()}
+	s.meta.Config = cloneConfig(s.meta.Config)
+	r.lastCutIndex = r.meta.Index
 	return r.backlog.add(s)
 }
 

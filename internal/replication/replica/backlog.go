@@ -17,7 +17,7 @@ const (
 
 // changeSet holds the changes up to a log entry. It is written in one transaction.
 type changeSet struct {
-	mark    raft.SnapshotMeta
+	meta    raft.SnapshotMeta
 	changes locktable.Changes
 	bytes   int
 }
@@ -25,7 +25,7 @@ type changeSet struct {
 func (s changeSet) encode() checkpoint.ChangeSet {
 	c := s.changes
 	out := checkpoint.ChangeSet{
-		Head:    checkpoint.Head{SnapshotMeta: s.mark, Meta: c.Meta, Hash: c.Hash, Count: c.Count},
+		Head:    checkpoint.Head{SnapshotMeta: s.meta, Meta: c.Meta, Hash: c.Hash, Count: c.Count},
 		Records: make([]checkpoint.Record, len(c.Records)),
 	}
 	for i, record := range c.Records {
@@ -34,7 +34,7 @@ func (s changeSet) encode() checkpoint.ChangeSet {
 	return out
 }
 
-// backlog is the FIFO queue of change sets that have been cut but not yet written.
+// backlog is the FIFO queue of change sets that are waiting to be written.
 type backlog struct {
 	notEmpty chan struct{} // signals that there is a set to write
 	notFull  chan struct{} // signals that space has become available
@@ -71,12 +71,12 @@ func (b *backlog) wait() (waited time.Duration) {
 	var start time.Time
 	for {
 		b.mu.Lock()
-		free := b.closed || !b.full()
+		canProceed := b.closed || !b.full()
 		b.mu.Unlock()
 		switch {
-		case free && start.IsZero():
+		case canProceed && start.IsZero():
 			return 0
-		case free:
+		case canProceed:
 			return time.Since(start)
 		case start.IsZero():
 			start = time.Now()

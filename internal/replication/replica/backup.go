@@ -17,7 +17,7 @@ const (
 	defaultBackupInterval   = time.Hour
 	soleVoterBackupInterval = 10 * time.Minute
 	soleVoterBackupBytes    = 256 << 20 // bytes of log that trigger a backup on a sole voter
-	backupRetry             = 30 * time.Second
+	backupRetryDelay        = 30 * time.Second
 	// backupStopTimeout is how long Run waits for a canceled backup to stop. Only a hung disk takes
 	// longer.
 	backupStopTimeout = 10 * time.Second
@@ -42,7 +42,7 @@ func (r *Replica) runBackups(ctx context.Context) {
 // findBackup verifies the existing backup and returns the time until the next one is due.
 func (r *Replica) findBackup() time.Duration {
 	r.mu.RLock()
-	verified := r.backedUp.Index > 0
+	verified := r.lastBackup.Index > 0
 	r.mu.RUnlock()
 	if verified {
 		return r.backupInterval()
@@ -81,7 +81,7 @@ func (r *Replica) backUp(stop <-chan struct{}) time.Duration {
 	if err == nil {
 		r.recordBackup(meta)
 	} else if errors.Is(err, checkpoint.ErrClosed) {
-		return backupRetry
+		return backupRetryDelay
 	} else {
 		r.log.Warn("failed to write a checkpoint backup", slog.Any("error", err))
 	}
@@ -89,7 +89,7 @@ func (r *Replica) backUp(stop <-chan struct{}) time.Duration {
 		r.opts.Events.BackedUp(time.Since(start), err)
 	}
 	if err != nil {
-		return backupRetry
+		return backupRetryDelay
 	}
 	return r.backupInterval()
 }
@@ -97,7 +97,7 @@ func (r *Replica) backUp(stop <-chan struct{}) time.Duration {
 func (r *Replica) recordBackup(meta raft.SnapshotMeta) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.backedUp, r.logBytes = meta, 0
+	r.lastBackup, r.logBytes = meta, 0
 }
 
 // countLogBytes counts the log bytes that a sole voter has retained since its last backup, and

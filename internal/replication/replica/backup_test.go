@@ -25,29 +25,29 @@ type memBackupStore struct {
 type backupMedia struct {
 	checkpoint.Media
 
-	mu     sync.Mutex // guards the fields below
-	stream []byte
-	meta   raft.SnapshotMeta
-	at     []time.Time
-	fail   error
-	gate   chan struct{} // if not nil, Backup blocks until it is closed
+	mu          sync.Mutex // guards the fields below
+	stream      []byte
+	meta        raft.SnapshotMeta
+	backupTimes []time.Time
+	backupErr   error
+	gate        chan struct{} // if not nil, Backup blocks until it is closed
 }
 
 // backupIndex returns the log index of the latest backup.
-func (c *backupMedia) backupIndex() raft.Index {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.meta.Index
+func (m *backupMedia) backupIndex() raft.Index {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.meta.Index
 }
 
-func (c *backupMedia) setFail(err error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.fail = err
+func (m *backupMedia) setBackupErr(err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.backupErr = err
 }
 
-func (c *backupMedia) open() *memBackupStore {
-	return &memBackupStore{checkpoint.OpenMemory(&c.Media), c}
+func (m *backupMedia) open() *memBackupStore {
+	return &memBackupStore{checkpoint.OpenMemory(&m.Media), m}
 }
 
 func (s *memBackupStore) Backup(<-chan struct{}) (raft.SnapshotMeta, error) {
@@ -56,8 +56,8 @@ func (s *memBackupStore) Backup(<-chan struct{}) (raft.SnapshotMeta, error) {
 	}
 	s.media.mu.Lock()
 	defer s.media.mu.Unlock()
-	if s.media.fail != nil {
-		return raft.SnapshotMeta{}, s.media.fail
+	if s.media.backupErr != nil {
+		return raft.SnapshotMeta{}, s.media.backupErr
 	}
 	snapshot, err := s.Snapshot()
 	if err != nil {
@@ -68,7 +68,7 @@ func (s *memBackupStore) Backup(<-chan struct{}) (raft.SnapshotMeta, error) {
 		return raft.SnapshotMeta{}, err
 	}
 	s.media.stream, s.media.meta = b.Bytes(), snapshot.Mark()
-	s.media.at = append(s.media.at, time.Now())
+	s.media.backupTimes = append(s.media.backupTimes, time.Now())
 	return s.media.meta, snapshot.Close()
 }
 
@@ -122,7 +122,7 @@ func backupTimes(t *testing.T, h *history, duration time.Duration) (times []time
 		if err := <-done; err != nil {
 			t.Error(err)
 		}
-		for _, at := range media.at {
+		for _, at := range media.backupTimes {
 			times = append(times, at.Sub(start))
 		}
 	})
@@ -178,7 +178,7 @@ func TestSoleVoterRetainsLogSinceBackup(t *testing.T) {
 				t.Errorf("sole voter %v: Mark at %d, backup at %d, want both at 100", soleVoter, meta.Index,
 					media.backupIndex())
 			}
-			media.setFail(errors.New("no space left"))
+			media.setBackupErr(errors.New("no space left"))
 			h.apply(t, r, 101, 300)
 			time.Sleep(2 * time.Hour)
 			want := raft.Index(300)
@@ -189,7 +189,7 @@ func TestSoleVoterRetainsLogSinceBackup(t *testing.T) {
 				t.Errorf("sole voter %v, backups failing: unexpected Mark at %d (backup at %d, checkpoint at %d)",
 					soleVoter, meta.Index, media.backupIndex(), store.Head().Index)
 			}
-			media.setFail(nil)
+			media.setBackupErr(nil)
 			time.Sleep(time.Minute)
 			if meta := r.Mark(); meta.Index != 300 || media.backupIndex() != 300 {
 				t.Errorf("sole voter %v: Mark at %d, backup at %d, want both at 300", soleVoter, meta.Index,
@@ -234,8 +234,8 @@ func TestCorruptCheckpointIsRebuilt(t *testing.T) {
 		from   raft.Index
 	}{
 		"ValidBackup":   {func(*backupMedia) {}, 200},
-		"NoBackup":      {func(c *backupMedia) { c.stream = nil }, 0},
-		"CorruptBackup": {func(c *backupMedia) { c.stream[len(c.stream)/2] ^= 4 }, 0},
+		"NoBackup":      {func(m *backupMedia) { m.stream = nil }, 0},
+		"CorruptBackup": {func(m *backupMedia) { m.stream[len(m.stream)/2] ^= 4 }, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			media := corruptMedia(t)
@@ -279,7 +279,7 @@ func TestHungBackupDoesNotBlockRun(t *testing.T) {
 				h.apply(t, r, 1, 50)
 				time.Sleep(time.Minute) // let the backup start
 				synctest.Wait()
-				store.fail = fail
+				store.flushErr = fail
 				h.apply(t, r, 51, 100)
 				if fail == nil {
 					cancel()
@@ -298,15 +298,15 @@ func TestHungBackupDoesNotBlockRun(t *testing.T) {
 	}
 }
 
-// failingStore is a memBackupStore whose flushes fail once fail is set.
+// failingStore is a memBackupStore whose flushes fail once flushErr is set.
 type failingStore struct {
 	*memBackupStore
-	fail error
+	flushErr error
 }
 
 func (s *failingStore) Flush(set checkpoint.ChangeSet) error {
-	if s.fail != nil {
-		return s.fail
+	if s.flushErr != nil {
+		return s.flushErr
 	}
 	return s.memBackupStore.Flush(set)
 }

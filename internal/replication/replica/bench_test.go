@@ -43,10 +43,8 @@ func (e *benchEntries) batch(n int) raft.Batch {
 	for range n {
 		e.next++
 		cmd := e.command()
-		batch.Entries = append(
-			batch.Entries,
-			raft.NewEntry(raft.Position{Index: e.next, Term: 1}, raft.KindCommand, locktable.Encode(cmd)),
-		)
+		batch.Entries = append(batch.Entries,
+			raft.NewEntry(raft.Position{Index: e.next, Term: 1}, raft.KindCommand, locktable.Encode(cmd)))
 	}
 	return batch
 }
@@ -143,11 +141,8 @@ func fill(b *testing.B, dir string) {
 	ctx, cancel := context.WithCancel(b.Context())
 	done := make(chan error, 1)
 	go func() { done <- r.Run(ctx) }()
-	config := raft.NewEntry(
-		raft.Position{Index: 1, Term: 1},
-		raft.KindConfig,
-		configOf("a", "b", "c").AppendBinary(nil),
-	)
+	config := raft.NewEntry(raft.Position{Index: 1, Term: 1}, raft.KindConfig,
+		configOf("a", "b", "c").AppendBinary(nil))
 	r.Apply(raft.Batch{Entries: []raft.Entry{config}, Results: make([]any, 1)})
 	e := &benchEntries{next: 1}
 	var elapsed time.Duration

@@ -18,7 +18,7 @@ const (
 	minFlushInterval    = 100 * time.Millisecond
 	maxFlushInterval    = time.Second
 	flushIntervalFactor = 50 // target ratio of the interval to the duration of a flush
-	flushRetry          = time.Second
+	flushRetryDelay     = time.Second
 )
 
 // Run flushes changes to the store until ctx is done, then flushes the remainder and returns. After
@@ -58,8 +58,8 @@ func (r *Replica) Run(ctx context.Context) error {
 	return err
 }
 
-// flushLoop writes full change sets as soon as they are cut, and all other changes after the flush
-// interval.
+// flushLoop writes full change sets as soon as they enter the backlog, and all other changes after
+// the flush interval.
 func (r *Replica) flushLoop(ctx context.Context) error {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -71,7 +71,7 @@ func (r *Replica) flushLoop(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-r.failedCh:
-			return r.failed()
+			return r.fatalError()
 		case <-r.changed:
 			if !timerSet {
 				timer.Reset(interval)
@@ -90,13 +90,11 @@ func (r *Replica) flushLoop(ctx context.Context) error {
 		switch {
 		case isTemporary(err):
 			if !retrying {
-				r.log.Warn(
-					"checkpoint flush failed; will retry (the changes remain in the log)",
-					slog.Any("error", err),
-				)
+				r.log.Warn("checkpoint flush failed; will retry (the changes remain in the log)",
+					slog.Any("error", err))
 			}
 			retrying = true
-			timer.Reset(flushRetry)
+			timer.Reset(flushRetryDelay)
 			timerSet = true
 		case err != nil:
 			return err
@@ -128,8 +126,8 @@ func (r *Replica) Flush() error { return r.flush(true) }
 // applied before the call.
 func (r *Replica) flush(all bool) error {
 	target := r.AppliedIndex()
-	r.flushing <- struct{}{}
-	defer func() { <-r.flushing }()
+	r.flushSem <- struct{}{}
+	defer func() { <-r.flushSem }()
 	for {
 		s, ok := r.backlog.first()
 		switch {
@@ -151,18 +149,18 @@ func (r *Replica) flush(all bool) error {
 var errStopped = errors.New("flushing has stopped")
 
 func (r *Replica) stopError() error {
-	if err := r.failed(); err != nil {
+	if err := r.fatalError(); err != nil {
 		return err
 	}
 	return errStopped
 }
 
-// cutNow cuts the pending changes and reports whether the backlog is non-empty. It checks the
-// backlog because Apply may have just cut the same changes.
+// cutNow moves the pending changes into the backlog and reports whether the backlog is non-empty.
+// It checks the backlog because Apply may have just moved the same changes there.
 func (r *Replica) cutNow() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.cut()
+	r.cutChangeSet()
 	_, ok := r.backlog.first()
 	return ok
 }

@@ -29,16 +29,16 @@ func install(t *testing.T, r *replica.Replica, meta raft.SnapshotMeta, stream []
 	}
 }
 
-// slowStore is a store whose Flush waits for gate, sleeps for delay, and returns the errors in
-// fail.
+// slowStore is a store whose Flush waits for gate, sleeps for delay, and returns the next error in
+// flushErrs, if any.
 type slowStore struct {
 	*checkpoint.Memory
 	gate  chan struct{}
 	delay time.Duration
 
-	mu      sync.Mutex // guards the fields below
-	fail    []error
-	flushed []raft.Index
+	mu        sync.Mutex // guards the fields below
+	flushErrs []error
+	flushed   []raft.Index
 }
 
 func (s *slowStore) Flush(set checkpoint.ChangeSet) error {
@@ -47,9 +47,9 @@ func (s *slowStore) Flush(set checkpoint.ChangeSet) error {
 	<-timer.C
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.fail) > 0 {
-		err := s.fail[0]
-		s.fail = s.fail[1:]
+	if len(s.flushErrs) > 0 {
+		err := s.flushErrs[0]
+		s.flushErrs = s.flushErrs[1:]
 		return err
 	}
 	s.flushed = append(s.flushed, set.Index)
@@ -66,22 +66,22 @@ type workload struct {
 	ref  session.Ref
 }
 
-func (l *workload) batch(n int) raft.Batch {
+func (w *workload) batch(n int) raft.Batch {
 	b := raft.Batch{Results: make([]any, n), Config: configOf("a", "b", "c")}
 	b.Config.Index = 1
 	for range n {
-		l.next++
-		at := raft.Position{Index: l.next, Term: 1}
+		w.next++
+		at := raft.Position{Index: w.next, Term: 1}
 		e := raft.NewEntry(at, raft.KindConfig, b.Config.AppendBinary(nil))
 		switch {
-		case l.next == 2:
-			l.ref = session.Ref{ID: session.ID{1}, Index: 2}
-			e = raft.NewEntry(at, raft.KindCommand, locktable.Encode(&locktable.Open{ID: l.ref.ID, TTL: time.Minute}))
-		case l.next > 2:
-			req := locktable.Request{Session: l.ref, Seq: uint64(l.next), Acked: uint64(l.next) - 1}
+		case w.next == 2:
+			w.ref = session.Ref{ID: session.ID{1}, Index: 2}
+			e = raft.NewEntry(at, raft.KindCommand, locktable.Encode(&locktable.Open{ID: w.ref.ID, TTL: time.Minute}))
+		case w.next > 2:
+			req := locktable.Request{Session: w.ref, Seq: uint64(w.next), Acked: uint64(w.next) - 1}
 			a := &locktable.Acquire{
 				Request: req,
-				Names:   []string{fmt.Sprintf("held/%011d", l.next)},
+				Names:   []string{fmt.Sprintf("held/%011d", w.next)},
 				Mode:    locktable.Exclusive,
 				Owner:   req.Seq,
 			}
@@ -99,10 +99,8 @@ func TestApplyBlocksWhileBacklogIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := newSlowStore()
 		var delayed time.Duration
-		r := mustOpen(
-			t,
-			replica.Options{Store: store, Events: replica.Events{Delayed: func(d time.Duration) { delayed += d }}},
-		)
+		r := mustOpen(t,
+			replica.Options{Store: store, Events: replica.Events{Delayed: func(d time.Duration) { delayed += d }}})
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
 		go func() { done <- r.Run(ctx) }()
@@ -116,9 +114,10 @@ func TestApplyBlocksWhileBacklogIsFull(t *testing.T) {
 			}
 		}()
 		synctest.Wait()
-		stuck := r.AppliedIndex()
-		if stuck == 0 || stuck >= entries {
-			t.Fatalf("applied %d of %d entries while the disk was blocked, want some but not all", stuck, entries)
+		blockedIndex := r.AppliedIndex()
+		if blockedIndex == 0 || blockedIndex >= entries {
+			t.Fatalf("applied %d of %d entries while the disk was blocked, want some but not all",
+				blockedIndex, entries)
 		}
 		r.View(func(table *locktable.Table) {
 			if locks, _, _ := table.Len(); locks < 1000 {
@@ -126,8 +125,8 @@ func TestApplyBlocksWhileBacklogIsFull(t *testing.T) {
 			}
 		})
 		time.Sleep(time.Minute)
-		if r.AppliedIndex() != stuck {
-			t.Errorf("applied index advanced from %d to %d while the backlog was full", stuck, r.AppliedIndex())
+		if r.AppliedIndex() != blockedIndex {
+			t.Errorf("applied index advanced from %d to %d while the backlog was full", blockedIndex, r.AppliedIndex())
 		}
 		close(store.gate)
 		<-applied
@@ -200,14 +199,14 @@ func TestApplyContinuesAfterRunReturns(t *testing.T) {
 	})
 }
 
-// A flush that fails because of a full disk or a temporary resource shortage is retried. Changes
-// made in the meantime are written in order.
+// A flush that fails because the disk is full or a resource is temporarily unavailable is retried.
+// Changes made in the meantime are written in order.
 func TestFlushIsRetriedOnFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := newSlowStore()
 		close(store.gate)
-		full := fmt.Errorf("write: %w", raft.ErrDiskFull)
-		store.fail = []error{full, fmt.Errorf("open: %w", raft.ErrShortage), full}
+		errFull := fmt.Errorf("write: %w", raft.ErrDiskFull)
+		store.flushErrs = []error{errFull, fmt.Errorf("open: %w", raft.ErrShortage), errFull}
 		r := mustOpen(t, replica.Options{Store: store})
 		h := newHistory(8, 300)
 		ctx, cancel := context.WithCancel(t.Context())
@@ -237,12 +236,10 @@ func TestFailedFlushEndsRun(t *testing.T) {
 		store := newSlowStore()
 		close(store.gate)
 		errBroken := errors.New("broken")
-		store.fail = []error{errBroken}
+		store.flushErrs = []error{errBroken}
 		var reported error
-		r := mustOpen(
-			t,
-			replica.Options{Store: store, Events: replica.Events{Failed: func(err error) { reported = err }}},
-		)
+		r := mustOpen(t,
+			replica.Options{Store: store, Events: replica.Events{Failed: func(err error) { reported = err }}})
 		done := make(chan error, 1)
 		go func() { done <- r.Run(t.Context()) }()
 		h := newHistory(8, 100)

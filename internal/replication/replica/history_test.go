@@ -74,11 +74,8 @@ func newHistory(seed uint64, n int) *history {
 			h.add(raft.KindCommand, locktable.Encode(&locktable.Tick{Header: header, Term: 1}), voters)
 		default:
 			seqs[ref]++
-			h.add(
-				raft.KindCommand,
-				h.request(rng, header, locktable.Request{Session: ref, Seq: seqs[ref], Acked: seqs[ref] - 1}),
-				voters,
-			)
+			h.add(raft.KindCommand,
+				h.request(rng, header, locktable.Request{Session: ref, Seq: seqs[ref], Acked: seqs[ref] - 1}), voters)
 		}
 	}
 	return h

@@ -35,14 +35,14 @@ func (r *Replica) Restore(meta raft.SnapshotMeta, src io.Reader) (raft.Installat
 // replaced.
 func (i *installation) Commit() error {
 	r := i.replica
-	r.flushing <- struct{}{}
-	defer func() { <-r.flushing }()
+	r.flushSem <- struct{}{}
+	defer func() { <-r.flushSem }()
 	r.backlog.clear()
 	if err := i.staged.Commit(); err != nil {
 		return fmt.Errorf("replica: %w", err)
 	}
 	r.mu.Lock()
-	r.table, r.meta, r.cutAt, r.started = i.table, i.head.SnapshotMeta, i.head.Index, true
+	r.table, r.meta, r.lastCutIndex, r.started = i.table, i.head.SnapshotMeta, i.head.Index, true
 	r.mu.Unlock()
 	if r.opts.Installed != nil {
 		r.opts.Installed()
@@ -97,9 +97,9 @@ func (r *Replica) bootstrap(config raft.Config, cmd *locktable.Incarnate) (raft.
 	case applied.Reply.Code != locktable.OK:
 		return raft.SnapshotMeta{}, fmt.Errorf("start incarnation with token %d: %v", cmd.Seed, applied.Reply.Code)
 	}
-	if err := r.write(changeSet{mark: meta, changes: r.table.Cut()}); err != nil {
+	if err := r.write(changeSet{meta: meta, changes: r.table.Cut()}); err != nil {
 		return raft.SnapshotMeta{}, err
 	}
-	r.meta, r.cutAt = meta, meta.Index
+	r.meta, r.lastCutIndex = meta, meta.Index
 	return meta, nil
 }

@@ -149,8 +149,8 @@ func TestInstallAtEveryStep(t *testing.T) {
 		checkpoint.BeforeStage, checkpoint.BeforeCommit, checkpoint.AfterCommit, -1,
 	} {
 		media := &checkpoint.Media{}
-		indexes := 0
-		r := mustOpen(t, replica.Options{Store: checkpoint.OpenMemory(media), Installed: func() { indexes++ }})
+		installs := 0
+		r := mustOpen(t, replica.Options{Store: checkpoint.OpenMemory(media), Installed: func() { installs++ }})
 		h.apply(t, r, 1, 100)
 		if err := r.FlushAll(); err != nil {
 			t.Fatal(err)
@@ -166,9 +166,9 @@ func TestInstallAtEveryStep(t *testing.T) {
 		}
 		if crashStep < 0 {
 			h.check(t, r)
-			if at := r.AppliedIndex(); at != 300 || indexes != 1 || !r.Mark().Installed {
+			if at := r.AppliedIndex(); at != 300 || installs != 1 || !r.Mark().Installed {
 				t.Fatalf("after installation: applied index %d, %d callbacks, Mark %+v; want 300, 1 and Installed", at,
-					indexes, r.Mark())
+					installs, r.Mark())
 			}
 		}
 		media.Crash = nil
@@ -239,12 +239,10 @@ func TestAppliedIsCalledForEveryEntry(t *testing.T) {
 func TestUnknownCommandStops(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHistory(2, 50)
-		var failed error
+		var failure error
 		r := mustOpen(t, replica.Options{
-			Store: checkpoint.OpenMemory(
-				&checkpoint.Media{},
-			),
-			Events: replica.Events{Failed: func(err error) { failed = err }},
+			Store:  checkpoint.OpenMemory(&checkpoint.Media{}),
+			Events: replica.Events{Failed: func(err error) { failure = err }},
 		})
 		done := make(chan error, 1)
 		go func() { done <- r.Run(t.Context()) }()
@@ -253,10 +251,8 @@ func TestUnknownCommandStops(t *testing.T) {
 		h.apply(t, r, 1, 50)
 		h.add(raft.KindNoop, nil, h.configs[50])
 		b := h.batch(51, 51)
-		b.Entries = append(
-			b.Entries[:1:1],
-			raft.NewEntry(raft.Position{Index: 52, Term: 1}, raft.KindCommand, []byte("wrong format")),
-		)
+		b.Entries = append(b.Entries[:1:1],
+			raft.NewEntry(raft.Position{Index: 52, Term: 1}, raft.KindCommand, []byte("wrong format")))
 		b.Entries = append(b.Entries, raft.NewEntry(raft.Position{Index: 53, Term: 1}, raft.KindNoop, nil))
 		b.Results = make([]any, 3)
 		var batchErr error
@@ -271,8 +267,8 @@ func TestUnknownCommandStops(t *testing.T) {
 				Results: make([]any, 1),
 			},
 		)
-		if !errors.Is(failed, locktable.ErrCommand) || b.Results[1] != nil || r.AppliedIndex() != 51 {
-			t.Errorf("got failure %v, result %v, applied index %d; want ErrCommand, nil and 51", failed, b.Results[1],
+		if !errors.Is(failure, locktable.ErrCommand) || b.Results[1] != nil || r.AppliedIndex() != 51 {
+			t.Errorf("got failure %v, result %v, applied index %d; want ErrCommand, nil and 51", failure, b.Results[1],
 				r.AppliedIndex())
 		}
 		h.check(t, r)

@@ -87,21 +87,21 @@ type Replica struct {
 	backups    backupStore // nil if the store does not support backups
 	corruption error
 
-	flushing  chan struct{} // semaphore held while writing change sets to the store
+	flushSem  chan struct{} // semaphore held while writing change sets to the store
 	backlog   backlog
 	waiters   waitList
 	changed   chan struct{} // signals that an entry was applied
 	backupNow chan struct{} // requests an immediate backup
 	failedCh  chan struct{} // closed when failure is set
 
-	mu       sync.RWMutex // guards the fields below
-	table    *locktable.Table
-	meta     raft.SnapshotMeta // position and configuration of table
-	cutAt    raft.Index        // index of the last cut, or of the loaded checkpoint
-	started  bool              // Apply or Commit has been called
-	backedUp raft.SnapshotMeta // latest verified backup; zero if there is none
-	logBytes int64             // bytes of log applied since that backup
-	failure  error
+	mu           sync.RWMutex // guards the fields below
+	table        *locktable.Table
+	meta         raft.SnapshotMeta // position and configuration of table
+	lastCutIndex raft.Index        // index of the latest change set, or of the loaded checkpoint
+	started      bool              // Apply or Commit has been called
+	lastBackup   raft.SnapshotMeta // latest verified backup; zero if there is none
+	logBytes     int64             // bytes of log applied since that backup
+	failure      error
 }
 
 var _ raft.StateMachine = (*Replica)(nil)
@@ -119,7 +119,7 @@ func Open(opts Options) (*Replica, error) {
 		opts:      opts,
 		log:       opts.Logger,
 		store:     opts.Store,
-		flushing:  make(chan struct{}, 1),
+		flushSem:  make(chan struct{}, 1),
 		changed:   make(chan struct{}, 1),
 		backupNow: make(chan struct{}, 1),
 		failedCh:  make(chan struct{}),
@@ -134,7 +134,7 @@ func Open(opts Options) (*Replica, error) {
 	if err != nil {
 		return nil, fmt.Errorf("replica: load state: %w", err)
 	}
-	r.table, r.meta, r.cutAt = table, head.SnapshotMeta, head.Index
+	r.table, r.meta, r.lastCutIndex = table, head.SnapshotMeta, head.Index
 	r.waiters.advance(head.Index)
 	return r, nil
 }
@@ -163,11 +163,8 @@ func (r *Replica) rebuild() (*locktable.Table, checkpoint.Head, error) {
 	table, head, err := r.restoreBackup(0)
 	switch {
 	case errors.Is(err, errNoBackup):
-		r.log.Warn(
-			"checkpoint is corrupt and no backup is usable",
-			slog.Any("damage", r.corruption),
-			slog.Any("copy", err),
-		)
+		r.log.Warn("checkpoint is corrupt and no backup is usable",
+			slog.Any("damage", r.corruption), slog.Any("copy", err))
 		return locktable.NewTable(), checkpoint.Head{}, nil
 	case err == nil:
 		r.log.Warn("checkpoint is corrupt; restored the backup and will replay the log",
@@ -193,10 +190,8 @@ func (r *Replica) restoreBackup(after raft.Index) (*locktable.Table, checkpoint.
 	}
 	meta := backup.Mark()
 	if meta.Index <= after {
-		return nil, checkpoint.Head{}, errors.Join(
-			fmt.Errorf("%w: the backup is at entry %d", errNoBackup, meta.Index),
-			backup.Close(),
-		)
+		return nil, checkpoint.Head{}, errors.Join(fmt.Errorf("%w: the backup is at entry %d", errNoBackup, meta.Index),
+			backup.Close())
 	}
 	staged, err := r.store.Restore(meta, backup)
 	if err = errors.Join(err, backup.Close()); err != nil {
@@ -210,7 +205,7 @@ func (r *Replica) restoreBackup(after raft.Index) (*locktable.Table, checkpoint.
 		staged.Discard()
 		return nil, checkpoint.Head{}, err
 	}
-	r.backedUp = meta
+	r.lastBackup = meta
 	return table, head, nil
 }
 
@@ -227,7 +222,7 @@ func (r *Replica) Recover() (bool, error) {
 	}
 	r.log.Warn("checkpoint is older than the log; restored the backup", slog.Uint64("copy", uint64(head.Index)))
 	r.mu.Lock()
-	r.table, r.meta, r.cutAt = table, head.SnapshotMeta, head.Index
+	r.table, r.meta, r.lastCutIndex = table, head.SnapshotMeta, head.Index
 	r.mu.Unlock()
 	r.waiters.advance(head.Index)
 	return true, nil
@@ -250,8 +245,8 @@ func (r *Replica) Mark() raft.SnapshotMeta {
 	durable := r.store.Head().SnapshotMeta
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	if r.started && r.backups != nil && isSoleVoter(r.meta.Config) && r.backedUp.Index < durable.Index {
-		return r.backedUp
+	if r.started && r.backups != nil && isSoleVoter(r.meta.Config) && r.lastBackup.Index < durable.Index {
+		return r.lastBackup
 	}
 	return durable
 }
@@ -281,7 +276,7 @@ func (r *Replica) fail(err error) {
 	}
 }
 
-func (r *Replica) failed() error {
+func (r *Replica) fatalError() error {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	return r.failure
