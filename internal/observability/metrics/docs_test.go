@@ -35,22 +35,22 @@ import (
 // recordAll records a value for every instrument, with every attribute that it can have.
 func recordAll(t *testing.T, m *Metrics) {
 	t.Helper()
-	failed := errors.New("failed")
+	errFailed := errors.New("failed")
 	serverEvents, leaderEvents, replicaEvents := m.ServerEvents(), m.LeaderEvents(), m.ReplicaEvents()
 	leaderEvents.Started(1, 0)
 	m.Applied(replica.Applied{Timings: []locktable.Timing{{Code: locktable.Granted}, {How: locktable.Expired}}})
 	m.RoleChanged(raft.SoftState{Term: 1, Leader: raft.PeerID{Node: 1}})
 	m.SlowWrite()
-	m.Snapshot(true, failed)
+	m.Snapshot(true, errFailed)
 	_ = m.Storage(fullStorage{}).Write(nil)
 	leaderEvents.Expired(1)
-	leaderEvents.Round(1, failed)
+	leaderEvents.Round(1, errFailed)
 	leaderEvents.Stalled(1)
 	leaderEvents.Unfit()
 	leaderEvents.Command(1, 1)
 	replicaEvents.Flushed(1, 1)
 	replicaEvents.Delayed(1)
-	replicaEvents.BackedUp(1, failed)
+	replicaEvents.BackedUp(1, errFailed)
 	serverEvents.Connections(1, 1)
 	serverEvents.Goodbye(wire.OutOfStep)
 	serverEvents.Request(server.Request{Type: wire.TypeAcquire, Code: wire.Overloaded})
@@ -59,7 +59,7 @@ func recordAll(t *testing.T, m *Metrics) {
 	serverEvents.Forwarded(1)
 	serverEvents.NoQuorum(time.Second)
 	stop, err := m.Observe(Sources{
-		Table: func(serverEvents func(*locktable.Table)) { serverEvents(locktable.NewTable()) },
+		Table: func(f func(*locktable.Table)) { f(locktable.NewTable()) },
 		Status: func(context.Context) (raft.Status, raft.Index, error) {
 			return raft.Status{Peers: []raft.PeerStatus{{ID: raft.PeerID{Node: 2}}}}, 0, nil
 		},
@@ -119,17 +119,17 @@ func metricsTable(scrape string) string {
 		kind, help string
 		labels     map[string]bool
 	}
-	all := make(map[string]*entry)
+	entries := make(map[string]*entry)
 	entryFor := func(name string) *entry {
 		for _, suffix := range []string{"_bucket", "_sum", "_count"} {
-			if e := all[strings.TrimSuffix(name, suffix)]; e != nil {
+			if e := entries[strings.TrimSuffix(name, suffix)]; e != nil {
 				return e
 			}
 		}
-		if all[name] == nil {
-			all[name] = &entry{labels: make(map[string]bool)}
+		if entries[name] == nil {
+			entries[name] = &entry{labels: make(map[string]bool)}
 		}
-		return all[name]
+		return entries[name]
 	}
 	for line := range strings.Lines(scrape) {
 		if m := helpLine.FindStringSubmatch(line); m != nil {
@@ -147,8 +147,8 @@ func metricsTable(scrape string) string {
 	}
 	var b strings.Builder
 	b.WriteString("| Name | Type | Labels | Description |\n|---|---|---|---|\n")
-	for _, name := range slices.Sorted(maps.Keys(all)) {
-		if e := all[name]; strings.HasPrefix(name, "lockd_") || strings.HasPrefix(name, "rpc_") {
+	for _, name := range slices.Sorted(maps.Keys(entries)) {
+		if e := entries[name]; strings.HasPrefix(name, "lockd_") || strings.HasPrefix(name, "rpc_") {
 			labels := strings.Join(slices.Sorted(maps.Keys(e.labels)), ", ")
 			fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", name, e.kind, cmp.Or(labels, "-"), e.help)
 		}

@@ -10,21 +10,18 @@ import (
 
 // electionCounters counts elections by cause.
 type electionCounters struct {
-	hints, campaigns, won, earlyVotes metric.Int64ObservableCounter
-	causes                            [raft.NumCauses]metric.MeasurementOption
+	hints, campaigns, wins, earlyVotes metric.Int64ObservableCounter
+	causes                             [raft.NumCauses]metric.MeasurementOption
 }
 
 func (e *electionCounters) create(b *observableBuilder) {
 	for c := range raft.NumCauses {
 		e.causes[c] = metric.WithAttributeSet(attribute.NewSet(attribute.String("lockd.cause", c.String())))
 	}
-	e.hints = b.counter(
-		"lockd.raft.hints",
-		"{hint}",
-		"Leader failure hints that scheduled an early election. It is canceled if the leader responds in time.",
-	)
+	e.hints = b.counter("lockd.raft.hints", "{hint}",
+		"Leader failure hints that scheduled an early election. It is canceled if the leader responds in time.")
 	e.campaigns = b.counter("lockd.raft.campaigns", "{campaign}", "Election campaigns started by this node.")
-	e.won = b.counter("lockd.raft.elections.won", "{election}", "Elections won by this node.")
+	e.wins = b.counter("lockd.raft.elections.won", "{election}", "Elections won by this node.")
 	e.earlyVotes = b.counter("lockd.raft.early_votes", "{vote}",
 		"Votes granted by this node based only on a leader failure hint.")
 }
@@ -35,7 +32,7 @@ func (e *electionCounters) observe(observer metric.Observer, n raft.Elections) {
 			observer.ObserveInt64(e.hints, int64(n.Hints[c]), e.causes[c])
 		}
 		observer.ObserveInt64(e.campaigns, int64(n.Campaigns[c]), e.causes[c])
-		observer.ObserveInt64(e.won, int64(n.Won[c]), e.causes[c])
+		observer.ObserveInt64(e.wins, int64(n.Won[c]), e.causes[c])
 	}
 	observer.ObserveInt64(e.earlyVotes, int64(n.EarlyVotes))
 }

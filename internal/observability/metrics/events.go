@@ -43,8 +43,9 @@ func (m *Metrics) initCallAttrs() {
 func callAttributes(method string, code wire.Code) []metric.RecordOption {
 	status := strings.ToUpper(strings.ReplaceAll(code.String(), " ", "_"))
 	attributes := []attribute.KeyValue{
-		attribute.String("rpc.system.name", "lockd"), attribute.String("rpc.method",
-			method), attribute.String("rpc.response.status_code", status),
+		attribute.String("rpc.system.name", "lockd"),
+		attribute.String("rpc.method", method),
+		attribute.String("rpc.response.status_code", status),
 	}
 	if code.IsFailure() {
 		attributes = append(attributes, attribute.String("error.type", status))
@@ -54,10 +55,10 @@ func callAttributes(method string, code wire.Code) []metric.RecordOption {
 
 // ServerEvents returns callbacks that record the events of the client port.
 func (m *Metrics) ServerEvents() server.Events {
-	bodies := withAttrs(attribute.String("lockd.what", "body"))
-	streams := withAttrs(attribute.String("lockd.what", "stream"))
-	requests := withAttrs(attribute.String("lockd.what", "request"))
-	connections := withAttrs(attribute.String("lockd.what", "connection"))
+	bodyAttr := withAttrs(attribute.String("lockd.what", "body"))
+	streamAttr := withAttrs(attribute.String("lockd.what", "stream"))
+	requestAttr := withAttrs(attribute.String("lockd.what", "request"))
+	connectionAttr := withAttrs(attribute.String("lockd.what", "connection"))
 	return server.Events{
 		Connections: func(clients, nodes int) {
 			m.clients.Store(int64(clients))
@@ -67,9 +68,9 @@ func (m *Metrics) ServerEvents() server.Events {
 			m.goodbyes.Add(noSpan(), 1, withAttrs(attribute.String("lockd.reason", code.String())))
 			switch code { //nolint:exhaustive // other codes count only as goodbyes
 			case wire.Malformed, wire.OutOfStep, wire.TooLarge:
-				m.badFrames.Add(noSpan(), 1, streams)
+				m.badFrames.Add(noSpan(), 1, streamAttr)
 			case wire.Overloaded:
-				m.overloaded.Add(noSpan(), 1, connections)
+				m.overloadRejections.Add(noSpan(), 1, connectionAttr)
 			}
 		},
 		Request: func(r server.Request) {
@@ -80,32 +81,32 @@ func (m *Metrics) ServerEvents() server.Events {
 			}
 			m.calls.Record(ctx, r.Duration.Seconds(), m.callAttrs[callKey{r.Type, r.Code}]...)
 			if r.Code == wire.Overloaded {
-				m.overloaded.Add(noSpan(), 1, requests)
+				m.overloadRejections.Add(noSpan(), 1, requestAttr)
 			}
 		},
-		Malformed:  func(wire.Type) { m.badFrames.Add(noSpan(), 1, bodies) },
+		Malformed:  func(wire.Type) { m.badFrames.Add(noSpan(), 1, bodyAttr) },
 		KeepAlives: func(count int) { m.keepAlives.Add(noSpan(), int64(count)) },
-		Forwarded:  func(count int) { m.forwarded.Add(noSpan(), int64(count)) },
+		Forwarded:  func(count int) { m.forwardedCommands.Add(noSpan(), int64(count)) },
 		NoQuorum:   func(time.Duration) { m.noQuorum.Add(noSpan(), 1) },
 	}
 }
 
 // LeaderEvents returns callbacks that record the events of the leader.
 func (m *Metrics) LeaderEvents() leader.Events {
-	failed := withAttrs(attribute.Bool("error", true))
+	errorAttr := withAttrs(attribute.Bool("error", true))
 	return leader.Events{
 		Started: func(raft.Term, int) { m.isLeader.Store(true) },
 		Ended:   func(raft.Term) { m.isLeader.Store(false) },
-		Expired: func(sessions int) { m.expired.Add(noSpan(), int64(sessions)) },
+		Expired: func(sessions int) { m.expiredSessions.Add(noSpan(), int64(sessions)) },
 		Round: func(elapsed time.Duration, err error) {
 			if err != nil {
-				recordSeconds(m.round, elapsed, failed)
+				recordSeconds(m.round, elapsed, errorAttr)
 				return
 			}
 			recordSeconds(m.round, elapsed)
 		},
 		Stalled: func(stall time.Duration) { recordSeconds(m.stall, stall) },
-		Unfit:   func() { m.unfit.Add(noSpan(), 1) },
+		Unfit:   func() { m.resignations.Add(noSpan(), 1) },
 		Command: func(commit, apply time.Duration) {
 			recordSeconds(m.commit, commit)
 			recordSeconds(m.apply, apply)
@@ -115,16 +116,16 @@ func (m *Metrics) LeaderEvents() leader.Events {
 
 // ReplicaEvents returns callbacks that record the events of the replica.
 func (m *Metrics) ReplicaEvents() replica.Events {
-	failed := withAttrs(attribute.Bool("error", true))
+	errorAttr := withAttrs(attribute.Bool("error", true))
 	return replica.Events{
 		Flushed: func(records int, elapsed time.Duration) {
 			recordSeconds(m.flush, elapsed)
-			m.flushed.Add(noSpan(), int64(records))
+			m.flushedRecords.Add(noSpan(), int64(records))
 		},
-		Delayed: func(d time.Duration) { recordSeconds(m.delayed, d) },
+		Delayed: func(d time.Duration) { recordSeconds(m.applyDelay, d) },
 		BackedUp: func(elapsed time.Duration, err error) {
 			if err != nil {
-				recordSeconds(m.backup, elapsed, failed)
+				recordSeconds(m.backup, elapsed, errorAttr)
 				return
 			}
 			recordSeconds(m.backup, elapsed)
@@ -144,7 +145,7 @@ func (m *Metrics) RoleChanged(s raft.SoftState) {
 }
 
 // SlowWrite counts a slow log write.
-func (m *Metrics) SlowWrite() { m.slow.Add(noSpan(), 1) }
+func (m *Metrics) SlowWrite() { m.slowWrites.Add(noSpan(), 1) }
 
 // Snapshot counts a snapshot transfer, which failed if err is not nil.
 func (m *Metrics) Snapshot(sent bool, err error) {

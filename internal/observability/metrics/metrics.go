@@ -43,18 +43,18 @@ type Metrics struct {
 
 	calls        metric.Float64Histogram
 	waits, holds metric.Float64Histogram
-	lost         metric.Int64Counter
+	lostHolds    metric.Int64Counter
 
-	fsync, commit, apply, round, stall metric.Float64Histogram
-	elections, expired, unfit, slow    metric.Int64Counter
-	snapshots                          metric.Int64Counter
+	fsync, commit, apply, round, stall                   metric.Float64Histogram
+	elections, expiredSessions, resignations, slowWrites metric.Int64Counter
+	snapshots                                            metric.Int64Counter
 
-	flush, delayed, backup metric.Float64Histogram
-	flushed                metric.Int64Counter
+	flush, applyDelay, backup metric.Float64Histogram
+	flushedRecords            metric.Int64Counter
 
-	badFrames, goodbyes, overloaded, noQuorum metric.Int64Counter
-	keepAlives, forwarded                     metric.Int64Counter
-	clients, nodes                            atomic.Int64
+	badFrames, goodbyes, overloadRejections, noQuorum metric.Int64Counter
+	keepAlives, forwardedCommands                     metric.Int64Counter
+	clients, nodes                                    atomic.Int64
 
 	callAttrs  map[callKey][]metric.RecordOption
 	classAttrs []classAttrs // parallel to classes, plus a final entry for otherClass
@@ -68,9 +68,9 @@ type callKey struct {
 
 // classAttrs holds the precomputed attributes for one lock class.
 type classAttrs struct {
-	waits map[locktable.Code][]metric.RecordOption
-	holds map[locktable.EndReason][]metric.RecordOption
-	lost  map[locktable.EndReason][]metric.AddOption
+	waits     map[locktable.Code][]metric.RecordOption
+	holds     map[locktable.EndReason][]metric.RecordOption
+	lostHolds map[locktable.EndReason][]metric.AddOption
 }
 
 // New creates the instruments. If provider is nil, they record nothing.
@@ -117,13 +117,13 @@ func (m *Metrics) createLockInstruments(b *builder) {
 		"Time from an acquire request to its outcome, in cluster time. Leader only.", longBounds)
 	m.holds = b.histogram("lockd.lock.hold.duration",
 		"Time from a grant to the end of the hold, in cluster time. Leader only.", longBounds)
-	m.lost = b.counter("lockd.lock.lost", "{hold}",
+	m.lostHolds = b.counter("lockd.lock.lost", "{hold}",
 		"Holds that ended without being released by their holder. Leader only.")
-	m.expired = b.counter("lockd.session.expired", "{session}", "Sessions that expired. Leader only.")
+	m.expiredSessions = b.counter("lockd.session.expired", "{session}", "Sessions that expired. Leader only.")
 	m.flush = b.histogram("lockd.checkpoint.flush.duration", "Time to flush a batch of changes to the checkpoint.",
 		shortBounds)
-	m.flushed = b.counter("lockd.checkpoint.flushed", "{record}", "Records written to the checkpoint.")
-	m.delayed = b.histogram("lockd.checkpoint.delay.duration",
+	m.flushedRecords = b.counter("lockd.checkpoint.flushed", "{record}", "Records written to the checkpoint.")
+	m.applyDelay = b.histogram("lockd.checkpoint.delay.duration",
 		"Time for which applying entries was delayed because the checkpoint lagged.", shortBounds)
 	m.backup = b.histogram("lockd.checkpoint.keep.duration",
 		"Time to write and verify a backup copy of the checkpoint.", longBounds)
@@ -139,8 +139,9 @@ func (m *Metrics) createRaftInstruments(b *builder) {
 		shortBounds)
 	m.stall = b.histogram("lockd.leader.late.duration", "Scheduling delay of the leader loop.", shortBounds)
 	m.elections = b.counter("lockd.raft.elections", "{election}", "Leader elections observed by this node.")
-	m.unfit = b.counter("lockd.leader.unfit", "{time}", "Times this node gave up leadership because it was too slow.")
-	m.slow = b.counter("lockd.raft.slow_writes", "{write}", "Log writes that were unusually slow.")
+	m.resignations = b.counter("lockd.leader.unfit", "{time}",
+		"Times this node gave up leadership because it was too slow.")
+	m.slowWrites = b.counter("lockd.raft.slow_writes", "{write}", "Log writes that were unusually slow.")
 	m.snapshots = b.counter("lockd.raft.snapshots", "{snapshot}", "Snapshot transfers, including failed ones.")
 }
 
@@ -150,11 +151,11 @@ func (m *Metrics) createServerInstruments(b *builder) {
 	m.badFrames = b.counter("lockd.wire.bad_frames", "{frame}", "Malformed frame bodies and invalid streams.")
 	m.goodbyes = b.counter("lockd.wire.goodbyes", "{connection}",
 		"Connections that this node rejected or closed, by reason.")
-	m.overloaded = b.counter("lockd.overloaded", "{refusal}",
+	m.overloadRejections = b.counter("lockd.overloaded", "{refusal}",
 		"Requests and connections rejected because the node was overloaded.")
 	m.noQuorum = b.counter("lockd.no_quorum", "{time}", "Times this node notified its clients that it has no quorum.")
 	m.keepAlives = b.counter("lockd.keepalives.forwarded", "{keepalive}", "Keepalives forwarded to the leader.")
-	m.forwarded = b.counter("lockd.commands.forwarded", "{command}", "Commands forwarded to the leader.")
+	m.forwardedCommands = b.counter("lockd.commands.forwarded", "{command}", "Commands forwarded to the leader.")
 }
 
 // builder creates synchronous instruments and collects the errors.
@@ -181,11 +182,9 @@ func (m *Metrics) initAttrs() {
 	for _, class := range append(slices.Clone(m.classes), otherClass) {
 		classAttr := attribute.String("lockd.lock.class", class)
 		c := classAttrs{
-			waits: make(map[locktable.Code][]metric.RecordOption),
-			holds: make(
-				map[locktable.EndReason][]metric.RecordOption,
-			),
-			lost: make(map[locktable.EndReason][]metric.AddOption),
+			waits:     make(map[locktable.Code][]metric.RecordOption),
+			holds:     make(map[locktable.EndReason][]metric.RecordOption),
+			lostHolds: make(map[locktable.EndReason][]metric.AddOption),
 		}
 		ends := []locktable.Code{locktable.Granted, locktable.TimedOut, locktable.Cancelled, locktable.AlreadyHeld}
 		for _, end := range ends {
@@ -196,7 +195,9 @@ func (m *Metrics) initAttrs() {
 		}
 		for _, end := range []locktable.EndReason{locktable.Expired, locktable.Broken, locktable.Forgotten} {
 			c.holds[end] = []metric.RecordOption{withAttrs(classAttr, attribute.String("lockd.hold.end", end.String()))}
-			c.lost[end] = []metric.AddOption{withAttrs(classAttr, attribute.String("lockd.hold.end", end.String()))}
+			c.lostHolds[end] = []metric.AddOption{
+				withAttrs(classAttr, attribute.String("lockd.hold.end", end.String())),
+			}
 		}
 		m.classAttrs = append(m.classAttrs, c)
 	}
@@ -216,8 +217,8 @@ func (m *Metrics) Applied(a replica.Applied) {
 			continue
 		}
 		recordSeconds(m.holds, t.Took, attrs.holds[t.How]...)
-		if lost := attrs.lost[t.How]; lost != nil {
-			m.lost.Add(noSpan(), 1, lost...)
+		if lostHolds := attrs.lostHolds[t.How]; lostHolds != nil {
+			m.lostHolds.Add(noSpan(), 1, lostHolds...)
 		}
 	}
 }

@@ -41,16 +41,16 @@ func newTestMetrics(t *testing.T, classes ...string) (*Metrics, func() string) {
 
 func wantLines(t *testing.T, text string, lines ...string) {
 	t.Helper()
-	have := make(map[string]bool)
+	present := make(map[string]bool)
 	var lockdLines []string
 	for line := range strings.Lines(text) {
-		have[strings.TrimSpace(line)] = true
+		present[strings.TrimSpace(line)] = true
 		if strings.HasPrefix(line, "lockd_") || strings.HasPrefix(line, "rpc_") {
 			lockdLines = append(lockdLines, line)
 		}
 	}
 	for _, line := range lines {
-		if !have[line] {
+		if !present[line] {
 			t.Errorf("missing line %s in:\n%s", line, strings.Join(lockdLines, ""))
 			return
 		}
@@ -72,22 +72,18 @@ func TestLockMetricsByClass(t *testing.T) {
 	m.LeaderEvents().Started(3, 0)
 	m.Applied(replica.Applied{Timings: timings})
 	text := scrape()
-	wantLines(
-		t,
-		text,
-		`lockd_lock_wait_duration_seconds_sum{lockd_lock_class="jobs/",lockd_wait_end="granted"} 0.02`,
+	wantLines(t, text, `lockd_lock_wait_duration_seconds_sum{lockd_lock_class="jobs/",lockd_wait_end="granted"} 0.02`,
 		`lockd_lock_wait_duration_seconds_bucket{lockd_lock_class="jobs/nightly/",`+
 			`lockd_wait_end="timed out",le="60"} 1`,
 		`lockd_lock_hold_duration_seconds_count{lockd_hold_end="released",lockd_lock_class="jobs/"} 1`,
 		`lockd_lock_hold_duration_seconds_sum{lockd_hold_end="expired",lockd_lock_class="other"} 3600`,
-		`lockd_lock_lost_total{lockd_hold_end="expired",lockd_lock_class="other"} 1`,
-	)
+		`lockd_lock_lost_total{lockd_hold_end="expired",lockd_lock_class="other"} 1`)
 	if strings.Contains(text, "users/42") {
 		t.Error("metrics contain a lock name")
 	}
 	m.LeaderEvents().Ended(3)
 	m.Applied(replica.Applied{Timings: timings})
-	// Unchanged.
+	// The node is no longer the leader, so the counter must not change.
 	wantLines(t, scrape(), `lockd_lock_lost_total{lockd_hold_end="expired",lockd_lock_class="other"} 1`)
 }
 
@@ -107,22 +103,19 @@ func TestMetricsCardinalityIsBounded(t *testing.T) {
 		})
 	}
 	text := scrape()
-	wantLines(
-		t,
-		text,
+	wantLines(t, text,
 		`lockd_lock_wait_duration_seconds_count{lockd_lock_class="other",lockd_wait_end="granted"} 10000`,
 		`rpc_server_call_duration_seconds_count{rpc_method="lockd.v1.Lock/Acquire",`+
-			`rpc_response_status_code="GRANTED",rpc_system_name="lockd"} 10000`,
-	)
+			`rpc_response_status_code="GRANTED",rpc_system_name="lockd"} 10000`)
 	if n := strings.Count(text, "duration_seconds_count{"); n != 2 {
 		t.Errorf("got %d histogram series, want 2", n)
 	}
 }
 
 func TestNewRejectsInvalidClasses(t *testing.T) {
-	many := make([]string, maxClasses+1)
-	for i := range many {
-		many[i] = fmt.Sprint(i)
+	tooManyClasses := make([]string, maxClasses+1)
+	for i := range tooManyClasses {
+		tooManyClasses[i] = fmt.Sprint(i)
 	}
 	for _, test := range []struct {
 		classes []string
@@ -132,7 +125,7 @@ func TestNewRejectsInvalidClasses(t *testing.T) {
 		{[]string{"other"}, "cannot be a prefix"},
 		{[]string{"a/", "b/", "a/"}, `lists "a/" twice`},
 		{[]string{strings.Repeat("x", 513)}, "has 513 bytes"},
-		{many, "has 65 prefixes; the maximum is 64"},
+		{tooManyClasses, "has 65 prefixes; the maximum is 64"},
 	} {
 		if _, err := New(nil, test.classes); err == nil || !strings.Contains(err.Error(), test.want) {
 			t.Errorf("New(%.60q) = %v, want an error containing %q", test.classes, err, test.want)
@@ -161,24 +154,16 @@ func TestRequestMetrics(t *testing.T) {
 	e.KeepAlives(40)
 	e.Forwarded(7)
 	e.NoQuorum(time.Second)
-	wantLines(
-		t,
-		scrape(),
-		`rpc_server_call_duration_seconds_count{rpc_method="lockd.v1.Session/Open",`+
-			`rpc_response_status_code="OK",rpc_system_name="lockd"} 1`,
+	wantLines(t, scrape(), `rpc_server_call_duration_seconds_count{rpc_method="lockd.v1.Session/Open",`+
+		`rpc_response_status_code="OK",rpc_system_name="lockd"} 1`,
 		`rpc_server_call_duration_seconds_count{rpc_method="lockd.v1.Lock/Acquire",`+
 			`rpc_response_status_code="HELD",rpc_system_name="lockd"} 1`,
 		`rpc_server_call_duration_seconds_count{error_type="OVERLOADED",rpc_method="lockd.v1.Lock/Acquire",`+
 			`rpc_response_status_code="OVERLOADED",rpc_system_name="lockd"} 1`,
-		`lockd_overloaded_total{lockd_what="request"} 1`,
-		`lockd_overloaded_total{lockd_what="connection"} 1`,
-		`lockd_wire_goodbyes_total{lockd_reason="out of step"} 1`,
-		`lockd_wire_bad_frames_total{lockd_what="stream"} 1`,
-		`lockd_wire_bad_frames_total{lockd_what="body"} 1`,
-		`lockd_keepalives_forwarded_total 40`,
-		`lockd_commands_forwarded_total 7`,
-		`lockd_no_quorum_total 1`,
-	)
+		`lockd_overloaded_total{lockd_what="request"} 1`, `lockd_overloaded_total{lockd_what="connection"} 1`,
+		`lockd_wire_goodbyes_total{lockd_reason="out of step"} 1`, `lockd_wire_bad_frames_total{lockd_what="stream"} 1`,
+		`lockd_wire_bad_frames_total{lockd_what="body"} 1`, `lockd_keepalives_forwarded_total 40`,
+		`lockd_commands_forwarded_total 7`, `lockd_no_quorum_total 1`)
 }
 
 // fullStorage is a raft.Storage whose writes fail with ErrDiskFull.

@@ -29,9 +29,11 @@ type Sources struct {
 	Gossip   *membership.Gossip     // nil if gossip is disabled
 	Relays   func() (relayed, missed uint64)
 
-	Volume   uint64       // size of the data volume in bytes; 0 if unavailable
-	MinFree  uint64       // free bytes below which the node rejects requests that add state
-	DiskFull func() error // returns an error while it rejects them; may be nil
+	Volume  uint64 // size of the data volume in bytes; 0 if unavailable
+	MinFree uint64 // free bytes below which the node rejects requests that add state
+	// DiskFull returns an error while the node rejects requests for lack of disk space. It may be
+	// nil.
+	DiskFull func() error
 	Removal  func() error // returns an error if the node was removed from its cluster; may be nil
 
 	Budgets func(observe func(name string, used, limit uint64))
@@ -42,11 +44,11 @@ type Sources struct {
 // gauges holds the observable instruments that report a node's state.
 type gauges struct {
 	size, maxSize                                           metric.Int64ObservableGauge
-	locks, holds, waiters, sessions, dead                   metric.Int64ObservableGauge
+	locks, holds, waiters, sessions, endedSessions          metric.Int64ObservableGauge
 	isLeader, term, commit, applied, hasLeader, followerLag metric.Int64ObservableGauge
-	connections, free, used, limit                          metric.Int64ObservableGauge
+	connections, freeSpace, budgetUsed, budgetLimit         metric.Int64ObservableGauge
 	volume, minFree, diskFull, removed                      metric.Int64ObservableGauge
-	identity, quota                                         metric.Int64ObservableGauge
+	identityUsage, quota                                    metric.Int64ObservableGauge
 	elections                                               electionCounters
 	relayed, missed                                         metric.Int64ObservableCounter
 	gossip                                                  gossipInstruments
@@ -65,7 +67,7 @@ func (m *Metrics) Observe(o Sources) (stop func() error, err error) {
 	gauge(&g.size, "lockd.state.size", "By", "Memory used by locks, sessions and waiters. Same on every node.")
 	gauge(&g.maxSize, "lockd.state.max", "By", "State budget of this node. Requests that would exceed it are rejected.")
 	gauge(&g.sessions, "lockd.sessions", "{session}", "Live sessions. Same on every node.")
-	gauge(&g.dead, "lockd.sessions.dead", "{session}",
+	gauge(&g.endedSessions, "lockd.sessions.dead", "{session}",
 		"Ended sessions whose records have not been garbage collected yet.")
 	gauge(&g.isLeader, "lockd.raft.is_leader", "", "1 if this node is the leader, otherwise 0.")
 	gauge(&g.hasLeader, "lockd.raft.has_leader", "", "1 if this node has a leader, otherwise 0.")
@@ -78,11 +80,11 @@ func (m *Metrics) Observe(o Sources) (stop func() error, err error) {
 	g.createDiskGauges(b)
 	gauge(&g.removed, "lockd.raft.removed", "",
 		"1 if the node was removed from its cluster. It then omits the gauges of the lock table.")
-	gauge(&g.used, "lockd.budget.used", "",
+	gauge(&g.budgetUsed, "lockd.budget.used", "",
 		"Usage of a budget: bytes for state, buffers and commands, otherwise a count.")
-	gauge(&g.limit, "lockd.budget.limit", "",
+	gauge(&g.budgetLimit, "lockd.budget.limit", "",
 		"Limit of a budget. Requests that would exceed it are rejected or delayed.")
-	gauge(&g.identity, "lockd.identity.used", "",
+	gauge(&g.identityUsage, "lockd.identity.used", "",
 		"Usage by identity: sessions, holds, waits, requests in the last second, or connections to this node.")
 	gauge(&g.quota, "lockd.identity.limit", "", "Quota of an identity, if it has one.")
 	g.elections.create(b)
@@ -104,8 +106,8 @@ func (m *Metrics) Observe(o Sources) (stop func() error, err error) {
 		m.observeConnections(to, g.connections)
 		o.Budgets(func(name string, used, limit uint64) {
 			of := metric.WithAttributes(attribute.String("lockd.budget", name))
-			to.ObserveInt64(g.used, int64(used), of)
-			to.ObserveInt64(g.limit, int64(limit), of)
+			to.ObserveInt64(g.budgetUsed, int64(used), of)
+			to.ObserveInt64(g.budgetLimit, int64(limit), of)
 		})
 		g.observeIdentities(to, o.Identities())
 		if o.Gossip != nil {
@@ -121,7 +123,7 @@ func (m *Metrics) Observe(o Sources) (stop func() error, err error) {
 }
 
 func (g *gauges) createDiskGauges(b *observableBuilder) {
-	g.free = b.gauge("lockd.disk.free", "By", "Free space on the data volume.")
+	g.freeSpace = b.gauge("lockd.disk.free", "By", "Free space on the data volume.")
 	g.volume = b.gauge("lockd.disk.size", "By", "Size of the data volume when the node started.")
 	g.minFree = b.gauge("lockd.disk.min_free", "By", "Free space below which the node rejects new locks (--min-free).")
 	g.diskFull = b.gauge("lockd.disk.full", "", "1 while the node rejects new locks for lack of disk space.")
@@ -132,7 +134,7 @@ func (g *gauges) observeDisk(to metric.Observer, o Sources) {
 		return
 	}
 	if free, err := o.Free(); err == nil {
-		to.ObserveInt64(g.free, int64(free))
+		to.ObserveInt64(g.freeSpace, int64(free))
 	}
 	if o.Volume > 0 {
 		to.ObserveInt64(g.volume, int64(o.Volume))
@@ -148,14 +150,14 @@ func (g *gauges) observeTable(to metric.Observer, o Sources) {
 		return // the table is stale
 	}
 	o.Table(func(t *locktable.Table) {
-		locks, live, dead := t.Len()
+		locks, live, endedSessions := t.Len()
 		holds, waits := t.Totals()
 		to.ObserveInt64(g.size, int64(t.Size()))
 		to.ObserveInt64(g.locks, int64(locks))
 		to.ObserveInt64(g.holds, int64(holds))
 		to.ObserveInt64(g.waiters, int64(waits))
 		to.ObserveInt64(g.sessions, int64(live))
-		to.ObserveInt64(g.dead, int64(dead))
+		to.ObserveInt64(g.endedSessions, int64(endedSessions))
 	})
 }
 
@@ -173,7 +175,7 @@ func (g *gauges) observeIdentities(to metric.Observer, identities []server.Ident
 		} {
 			of := metric.WithAttributes(attribute.String("lockd.identity", i.Name),
 				attribute.String("lockd.quota", q.of))
-			to.ObserveInt64(g.identity, int64(q.used), of)
+			to.ObserveInt64(g.identityUsage, int64(q.used), of)
 			if q.limit > 0 {
 				to.ObserveInt64(g.quota, int64(q.limit), of)
 			}

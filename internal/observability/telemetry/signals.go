@@ -48,7 +48,7 @@ func (t *Telemetry) setTraces(ctx context.Context, res *resource.Resource, o Opt
 	}
 	provider := sdktrace.NewTracerProvider(options...)
 	t.TracerProvider = provider
-	t.stop = append(t.stop, provider.Shutdown)
+	t.shutdownFuncs = append(t.shutdownFuncs, provider.Shutdown)
 	return err
 }
 
@@ -76,7 +76,7 @@ func (t *Telemetry) setMetrics(
 	}
 	provider := sdkmetric.NewMeterProvider(options...)
 	t.MeterProvider = provider
-	t.stop = append(t.stop, provider.Shutdown)
+	t.shutdownFuncs = append(t.shutdownFuncs, provider.Shutdown)
 	return err
 }
 
@@ -93,7 +93,7 @@ func (t *Telemetry) setLogs(ctx context.Context, res *resource.Resource, o Optio
 	bridge := otelslog.NewHandler(scope, otelslog.WithLoggerProvider(provider), otelslog.WithVersion(o.Version))
 	local := LogHandler(o.logHandler())
 	t.Logger = slog.New(slog.NewMultiHandler(local, levelFilter{bridge, local}))
-	t.stop = append(t.stop, provider.Shutdown)
+	t.shutdownFuncs = append(t.shutdownFuncs, provider.Shutdown)
 	return nil
 }
 

@@ -48,7 +48,7 @@ type Telemetry struct {
 	// process should report it once and continue.
 	Err error
 
-	stop []func(context.Context) error
+	shutdownFuncs []func(context.Context) error
 }
 
 // Setup creates the providers that the environment configures. It does not connect to a collector
@@ -88,19 +88,19 @@ func (t *Telemetry) addError(err error) {
 	}
 }
 
-// Shutdown flushes queued data and stops the exporters. It blocks until ShutdownTimeout has elapsed
-// or ctx is done at the latest, so do not pass a context that is already canceled. Data that was
-// not sent by then is lost, and the error reports the cause.
+// Shutdown flushes queued data and stops the exporters. It gives up after ShutdownTimeout or when
+// ctx is done, so do not pass a context that is already canceled. Data that was not sent by then is
+// lost, and the error reports the cause.
 func (t *Telemetry) Shutdown(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, ShutdownTimeout)
 	defer cancel()
-	errs := make([]error, len(t.stop))
+	errs := make([]error, len(t.shutdownFuncs))
 	var wg sync.WaitGroup
-	for i, stop := range t.stop {
-		wg.Go(func() { errs[i] = stop(ctx) })
+	for i, shutdown := range t.shutdownFuncs {
+		wg.Go(func() { errs[i] = shutdown(ctx) })
 	}
 	wg.Wait()
-	t.stop = nil
+	t.shutdownFuncs = nil
 	return errors.Join(errs...)
 }
 
@@ -130,11 +130,11 @@ func (o *Options) resource(ctx context.Context) (*resource.Resource, error) {
 // and is reported.
 func sdkDisabled() (bool, error) {
 	value := strings.TrimSpace(os.Getenv("OTEL_SDK_DISABLED"))
-	off, err := strconv.ParseBool(value)
+	disabled, err := strconv.ParseBool(value)
 	if err != nil && value != "" {
 		return false, fmt.Errorf("invalid OTEL_SDK_DISABLED %q (use true or false); assuming false", value)
 	}
-	return off, nil
+	return disabled, nil
 }
 
 // logSDKErrors sends the SDK's internal errors to logger.

@@ -255,12 +255,12 @@ func TestInvalidEnvironmentIsReported(t *testing.T) {
 // TestCommandOpensNoPrometheusPort checks that a CLI command ignores the prometheus exporter, which
 // is intended for its child process.
 func TestCommandOpensNoPrometheusPort(t *testing.T) {
-	taken, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = taken.Close() }()
-	_, port, err := net.SplitHostPort(taken.Addr().String())
+	defer func() { _ = listener.Close() }()
+	_, port, err := net.SplitHostPort(listener.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -316,10 +316,8 @@ func TestPrometheusHandlerServesExemplars(t *testing.T) {
 	}
 	ctx, span := got.TracerProvider.Tracer("test").Start(t.Context(), "wait")
 	histogram.Record(ctx, 0.003)
-	if text := scrape(t, got.Metrics, "application/openmetrics-text"); !strings.Contains(
-		text,
-		`trace_id="`+span.SpanContext().TraceID().String(),
-	) {
+	if text := scrape(t, got.Metrics, "application/openmetrics-text"); !strings.Contains(text,
+		`trace_id="`+span.SpanContext().TraceID().String()) {
 		t.Errorf("/metrics has no exemplar for the span:\n%s", text)
 	}
 }
@@ -416,16 +414,16 @@ func TestLogHandlerAddsSpanIDs(t *testing.T) {
 	span := trace.NewSpanContext(trace.SpanContextConfig{TraceID: trace.TraceID{0xab}, SpanID: trace.SpanID{0xcd}})
 	logger.InfoContext(trace.ContextWithSpanContext(t.Context(), span), "with")
 	logger.InfoContext(t.Context(), "without")
-	var with, without map[string]any
+	var withSpan, withoutSpan map[string]any
 	decoder := json.NewDecoder(&out)
-	if err := errors.Join(decoder.Decode(&with), decoder.Decode(&without)); err != nil {
+	if err := errors.Join(decoder.Decode(&withSpan), decoder.Decode(&withoutSpan)); err != nil {
 		t.Fatal(err)
 	}
-	if with["trace_id"] != span.TraceID().String() || with["span_id"] != span.SpanID().String() {
-		t.Errorf("got record %v, want the trace and span IDs", with)
+	if withSpan["trace_id"] != span.TraceID().String() || withSpan["span_id"] != span.SpanID().String() {
+		t.Errorf("got record %v, want the trace and span IDs", withSpan)
 	}
-	if _, ok := without["trace_id"]; ok {
-		t.Errorf("got record %v, want no trace ID", without)
+	if _, ok := withoutSpan["trace_id"]; ok {
+		t.Errorf("got record %v, want no trace ID", withoutSpan)
 	}
 }
 

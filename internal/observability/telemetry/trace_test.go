@@ -45,10 +45,10 @@ func TestAcquireIsTracedAcrossNodes(t *testing.T) {
 		"OTEL_EXPORTER_OTLP_ENDPOINT": "http://" + receiver.GRPC,
 		"OTEL_TRACES_SAMPLER":         "always_on",
 	})
-	var all []*telemetry.Telemetry
+	var providers []*telemetry.Telemetry
 	process := func(service, instance string) trace.TracerProvider {
-		all = append(all, setup(t, telemetry.Options{Service: service, Instance: instance}))
-		return all[len(all)-1].TracerProvider
+		providers = append(providers, setup(t, telemetry.Options{Service: service, Instance: instance}))
+		return providers[len(providers)-1].TracerProvider
 	}
 	cluster := testcluster.Start(t, 3, func(_ int, c *lockd.Config) {
 		c.Memory, c.DataDir, c.TracerProvider = true, "", process("lockd", c.Name)
@@ -85,7 +85,7 @@ func TestAcquireIsTracedAcrossNodes(t *testing.T) {
 	for i := range 3 {
 		cluster.Stop(i)
 	}
-	for _, provider := range all {
+	for _, provider := range providers {
 		if err := provider.Shutdown(t.Context()); err != nil {
 			t.Error(err)
 		}
@@ -100,13 +100,8 @@ func TestAcquireIsTracedAcrossNodes(t *testing.T) {
 		},
 	}
 	spans.check(t, importSpan.SpanContext(), reportSpan.SpanContext(), cluster.Name(leader), cluster.Name(followers[1]))
-	docgen.Check(
-		t,
-		"../../../docs/monitoring.md",
-		"trace",
-		"```text\n"+spans.print(reportSpan.SpanContext().TraceID().String())+"```\n",
-		normalize,
-	)
+	docgen.Check(t, "../../../docs/monitoring.md", "trace",
+		"```text\n"+spans.print(reportSpan.SpanContext().TraceID().String())+"```\n", normalize)
 }
 
 // roles returns the indexes of the leader and the followers.

@@ -66,11 +66,8 @@ func TestAllows(t *testing.T) {
 }
 
 func TestQuota(t *testing.T) {
-	rules := parse(
-		t,
-		"identities: { a: { at_most: { Holds: 10_000, requests_per_second: 5 } } }\n"+
-			"anonymous: { at_most: { sessions: 1 } }",
-	)
+	rules := parse(t, "identities: { a: { at_most: { Holds: 10_000, requests_per_second: 5 } } }\n"+
+		"anonymous: { at_most: { sessions: 1 } }")
 	if got, want := rules.Identity("a").Quota, (access.Quota{Holds: 10_000, Requests: 5}); got != want {
 		t.Errorf("got quota %+v, want %+v", got, want)
 	}
@@ -215,9 +212,7 @@ func TestReload(t *testing.T) {
 	if err := f.Reload(); err == nil || !strings.Contains(err.Error(), path) || f.Rules() != before {
 		t.Errorf(
 			"Reload of an invalid file: got error %v, rules changed: %v; want an error with the path and no change",
-			err,
-			f.Rules() != before,
-		)
+			err, f.Rules() != before)
 	}
 	write("")
 	if err := f.Reload(); err != nil {

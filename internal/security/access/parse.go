@@ -135,11 +135,11 @@ func (p *parser) addIdentity(name string, spec identitySpec) {
 			p.errorf(c.Line, "invalid credential for %q: %w", name, err)
 			continue
 		}
-		other := slices.IndexFunc(p.rules.hashes, func(h credentialEntry) bool { return h.hash == hash })
+		other := slices.IndexFunc(p.rules.credentials, func(h credentialEntry) bool { return h.hash == hash })
 		if other >= 0 {
-			p.errorf(c.Line, "%q and %q have the same credential", p.rules.hashes[other].identity.Name, name)
+			p.errorf(c.Line, "%q and %q have the same credential", p.rules.credentials[other].identity.Name, name)
 		}
-		p.rules.hashes = append(p.rules.hashes, credentialEntry{hash, identity})
+		p.rules.credentials = append(p.rules.credentials, credentialEntry{hash, identity})
 	}
 	for i := range spec.Certificates {
 		c := resolveAlias(&spec.Certificates[i])
@@ -171,12 +171,9 @@ func (p *parser) setQuota(q *Quota, key string, value *yaml.Node) {
 	if field == nil {
 		p.errorf(value.Line, "unknown quota %q (use sessions, holds, waits, requests_per_second or connections)", key)
 	} else if err := value.Decode(field); err != nil || *field == 0 {
-		p.errorf(
-			value.Line,
-			"invalid value %q for quota %s: use a number from 1 to 4294967295, or omit it for no limit",
-			value.Value,
-			key,
-		)
+		p.errorf(value.Line,
+			"invalid value %q for quota %s: use a number from 1 to 4294967295, or omit it for no limit", value.Value,
+			key)
 	}
 }
 
@@ -207,13 +204,8 @@ func (p *parser) addPrefixGrant(identity *Identity, verb Verb, value *yaml.Node)
 	case value.Kind != yaml.ScalarNode || value.Tag == "!!null" || value.Tag == "!!bool":
 		p.errorf(value.Line, `%s expects a lock name prefix, such as "billing/", or "" for all locks`, verb)
 	case strings.HasSuffix(value.Value, "*"):
-		p.errorf(
-			value.Line,
-			"%s: %q ends with a wildcard; rules always match by prefix, so use %q",
-			verb,
-			value.Value,
-			strings.TrimRight(value.Value, "*"),
-		)
+		p.errorf(value.Line, "%s: %q ends with a wildcard; rules always match by prefix, so use %q", verb, value.Value,
+			strings.TrimRight(value.Value, "*"))
 	default:
 		identity.grants = append(identity.grants, Grant{Verb: verb, Prefix: value.Value, Line: value.Line})
 	}

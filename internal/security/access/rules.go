@@ -35,10 +35,10 @@ var ErrUnknownCredential = errors.New("unknown credential")
 
 // Rules is a parsed rules file.
 type Rules struct {
-	identities map[string]*Identity
-	hashes     []credentialEntry
-	byCertName map[string]*Identity // keyed by lowercase certificate name
-	checksum   string
+	identities  map[string]*Identity
+	credentials []credentialEntry
+	byCertName  map[string]*Identity // keyed by lowercase certificate name
+	checksum    string
 }
 
 // Hash is the SHA-256 hash of a credential. Nodes store only hashes.
@@ -83,7 +83,7 @@ type AuthInfo struct {
 func (r *Rules) Identify(auth AuthInfo) (*Identity, error) {
 	if auth.Credential != nil {
 		var found *Identity
-		for _, h := range r.hashes { // compare every hash, to avoid a timing side channel
+		for _, h := range r.credentials { // compare every hash, to avoid a timing side channel
 			if subtle.ConstantTimeCompare(h.hash[:], auth.Credential[:]) == 1 {
 				found = h.identity
 			}

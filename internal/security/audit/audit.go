@@ -31,11 +31,11 @@ const (
 // Log writes records in order. Records are dropped and counted if the queue is full or a write
 // fails.
 type Log struct {
-	path    string
-	file    io.WriteCloser // owned by Run
-	records chan any
-	reopen  chan chan error
-	lost    atomic.Int64
+	path        string
+	file        io.WriteCloser // owned by Run
+	records     chan any
+	reopen      chan chan error
+	lostRecords atomic.Int64
 }
 
 // Open returns a Log that appends to the file at path, creating it if necessary. [Log.Run] writes
@@ -52,12 +52,12 @@ func (l *Log) Write(record any) {
 	select {
 	case l.records <- record:
 	default:
-		l.lost.Add(1)
+		l.lostRecords.Add(1)
 	}
 }
 
 // Lost returns the number of dropped records.
-func (l *Log) Lost() int64 { return l.lost.Load() }
+func (l *Log) Lost() int64 { return l.lostRecords.Load() }
 
 // RegisterMetrics registers a counter of dropped records.
 func (l *Log) RegisterMetrics(provider metric.MeterProvider) error {
@@ -120,13 +120,8 @@ func (l *Log) Run(ctx context.Context, logger *slog.Logger) {
 			}
 			w.flush()
 			if err := l.file.Close(); err != nil {
-				logger.Error(
-					"failed to close the audit log; its last records may be missing",
-					"path",
-					l.path,
-					"error",
-					err,
-				)
+				logger.Error("failed to close the audit log; its last records may be missing",
+					"path", l.path, "error", err)
 			}
 			return
 		}
@@ -134,18 +129,18 @@ func (l *Log) Run(ctx context.Context, logger *slog.Logger) {
 }
 
 type writer struct {
-	log          *Log
-	lines        []byte // buffered records, each ending in a newline
-	torn         bool   // the file ends with a partial line
-	logger       *slog.Logger
-	lastWarning  time.Time
-	reportedLost int64 // value of Lost at the last warning
+	log            *Log
+	lines          []byte // buffered records, each ending in a newline
+	hasPartialLine bool   // the file ends with a partial line
+	logger         *slog.Logger
+	lastWarning    time.Time
+	reportedLost   int64 // value of Lost at the last warning
 }
 
 func (w *writer) write(record any) {
 	line, err := json.Marshal(record)
 	if err != nil {
-		w.log.lost.Add(1)
+		w.log.lostRecords.Add(1)
 		w.warnIfLost(err)
 		return
 	}
@@ -175,17 +170,17 @@ func appendEscaped(b, line []byte) []byte {
 // later lines may still succeed.
 func (w *writer) flush() {
 	var err error
-	if w.torn {
+	if w.hasPartialLine {
 		_, err = w.log.file.Write([]byte{'\n'})
-		w.torn = err != nil
+		w.hasPartialLine = err != nil
 	}
 	written := 0
 	if err == nil {
 		written, err = w.log.file.Write(w.lines)
 	}
 	if err != nil {
-		w.log.lost.Add(int64(bytes.Count(w.lines[written:], []byte{'\n'})))
-		w.torn = w.torn || written > 0 && w.lines[written-1] != '\n'
+		w.log.lostRecords.Add(int64(bytes.Count(w.lines[written:], []byte{'\n'})))
+		w.hasPartialLine = w.hasPartialLine || written > 0 && w.lines[written-1] != '\n'
 	}
 	w.lines = w.lines[:0]
 	w.warnIfLost(err)

@@ -31,11 +31,11 @@ func startLog(t *testing.T, path string, options ...func(*audit.Log)) (l *audit.
 		option(l)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	var running sync.WaitGroup
-	running.Go(func() { l.Run(ctx, slog.New(slog.DiscardHandler)) })
+	var wg sync.WaitGroup
+	wg.Go(func() { l.Run(ctx, slog.New(slog.DiscardHandler)) })
 	stop = func() {
 		cancel()
-		running.Wait()
+		wg.Wait()
 	}
 	t.Cleanup(stop)
 	return l, stop
@@ -70,8 +70,7 @@ func TestRotation(t *testing.T) {
 	got := readFile(t, path+".1") + readFile(t, path)
 	want := "before\n{\"name\":\"first \\u001b[31m\\n\\u009b31m\\u202e\\u007f\\udb40\\udc01ä\"}\n" +
 		"{\"name\":\"second\"}\n"
-	if got != want ||
-		l.Lost() != 0 {
+	if got != want || l.Lost() != 0 {
 		t.Errorf("got %q with %d lost, want %q with none lost", got, l.Lost(), want)
 	}
 	if !strings.Contains(readFile(t, path), "second") {
@@ -82,11 +81,11 @@ func TestRotation(t *testing.T) {
 // TestFullDisk checks that Write does not block on a full disk, and that dropped records are
 // counted.
 func TestFullDisk(t *testing.T) {
-	const records, full = 20_000, "/dev/full"
-	if _, err := os.Stat(full); err != nil {
+	const records, fullDevice = 20_000, "/dev/full"
+	if _, err := os.Stat(fullDevice); err != nil {
 		t.Skipf("cannot simulate a full disk: %v", err)
 	}
-	l, stop := startLog(t, full)
+	l, stop := startLog(t, fullDevice)
 	for range records {
 		l.Write(record{"x"})
 	}

@@ -30,7 +30,7 @@ const (
 	certificateBlock = "CERTIFICATE"
 )
 
-// Issued is a new certificate with its private key.
+// Issued is a newly issued certificate with its private key.
 type Issued struct {
 	Certificate *x509.Certificate
 	CertPEM     []byte // includes the issuer's certificate if the issuer is an intermediate CA

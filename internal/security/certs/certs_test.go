@@ -309,8 +309,8 @@ func TestPeerRequiresNodeName(t *testing.T) {
 	impostor, _ := startServer(t,
 		&tls.Config{Certificates: []tls.Certificate{serverCert}, MinVersion: tls.VersionTLS13})
 
-	dialed := dialWith(&tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{serverCert}})
-	err := readHello(t, dialed, address)
+	dialAsClient := dialWith(&tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{serverCert}})
+	err := readHello(t, dialAsClient, address)
 	if err == nil || !strings.Contains(err.Error(), "remote error: tls: bad certificate") {
 		t.Errorf("client dialing a peer port: got %v, want a bad certificate alert", err)
 	}
@@ -364,7 +364,7 @@ func TestCheckNode(t *testing.T) {
 	dir := t.TempDir()
 	ca, other := newTestCA(t, "ca"), newTestCA(t, "other")
 	file := writeFile(t, filepath.Join(dir, "ca.pem"), ca.pem())
-	both := writeFile(t, filepath.Join(dir, "both.pem"), ca.pem(), other.pem())
+	bothCAs := writeFile(t, filepath.Join(dir, "both.pem"), ca.pem(), other.pem())
 	name := certs.NodeName("lockd")
 	cert, key := ca.issue(dir, "node", nil, name)
 	nodes := openStore(t, certs.Options{Cert: cert, Key: key, CA: file, Node: name})
@@ -373,7 +373,7 @@ func TestCheckNode(t *testing.T) {
 		cert, key := a.issue(dir, commonName, nil, names...)
 		return openStore(t, certs.Options{Cert: cert, Key: key, CA: file})
 	}
-	for _, clientCA := range []string{"", both} {
+	for _, clientCA := range []string{"", bothCAs} {
 		config := must(openStore(t, certs.Options{Cert: cert, Key: key, CA: clientCA}).Server(nodes))(t)
 		results := make(chan error, 1)
 		listener, err := tls.Listen("tcp", "127.0.0.1:0", config)
@@ -415,7 +415,7 @@ func TestCheckNode(t *testing.T) {
 		} {
 			err := readHello(t, test.dial, listener.Addr().String())
 			got := <-results
-			if clientCA == both && test.want == "missing certificate" {
+			if clientCA == bothCAs && test.want == "missing certificate" {
 				if err == nil {
 					t.Errorf("%s: accepted although client certificates are required", test.name)
 				}
@@ -544,9 +544,9 @@ func TestRunReloadsChangedFiles(t *testing.T) {
 		out := new(logBuffer)
 		store := openStore(t, certs.Options{Cert: cert, Key: key})
 		ctx, cancel := context.WithCancel(t.Context())
-		results := make(chan struct{})
+		done := make(chan struct{})
 		go func() {
-			defer close(results)
+			defer close(done)
 			store.Run(ctx, slog.New(slog.NewTextHandler(out, nil)))
 		}()
 		step := func() string {
@@ -580,7 +580,7 @@ func TestRunReloadsChangedFiles(t *testing.T) {
 			t.Errorf("repaired key: got log output %q and expiration %v, want one reload", got, store.NotAfter())
 		}
 		cancel()
-		<-results
+		<-done
 	})
 }
 
@@ -590,18 +590,18 @@ type logBuffer struct {
 	text []byte
 }
 
-func (n *logBuffer) Write(b []byte) (int, error) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.text = append(n.text, b...)
+func (l *logBuffer) Write(b []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.text = append(l.text, b...)
 	return len(b), nil
 }
 
-func (n *logBuffer) drain() string {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	text := string(n.text)
-	n.text = nil
+func (l *logBuffer) drain() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	text := string(l.text)
+	l.text = nil
 	return text
 }
 
@@ -611,13 +611,11 @@ func TestDialerTimesOut(t *testing.T) {
 	ca := writeFile(t, filepath.Join(dir, "ca.pem"), newTestCA(t, "ca").pem())
 	store := openStore(t, certs.Options{CA: ca})
 	synctest.Test(t, func(t *testing.T) {
-		silent, serverCA := net.Pipe()
-		defer func() { _ = silent.Close() }()
-		go func() { _, _ = io.Copy(io.Discard, silent) }()
-		_, err := store.Dialer(func(context.Context, string) (net.Conn, error) { return serverCA, nil })(
-			t.Context(),
-			"127.0.0.1:7400",
-		)
+		serverConn, clientConn := net.Pipe()
+		defer func() { _ = serverConn.Close() }()
+		go func() { _, _ = io.Copy(io.Discard, serverConn) }()
+		dial := store.Dialer(func(context.Context, string) (net.Conn, error) { return clientConn, nil })
+		_, err := dial(t.Context(), "127.0.0.1:7400")
 		if !errors.Is(err, context.DeadlineExceeded) ||
 			!strings.Contains(err.Error(), "TLS handshake with 127.0.0.1:7400") {
 			t.Errorf("got %v, want a handshake timeout", err)

@@ -20,22 +20,23 @@ const (
 var ErrInvalid = errors.New("invalid")
 
 var (
-	// commonName matches names that are also safe as file names.
-	commonName = regexp.MustCompile(`^\w[\w.@-]*$`)
-	dnsName    = regexp.MustCompile(`^\w([\w-]{0,61}\w)?(\.\w([\w-]{0,61}\w)?)*$`)
-	// numeric matches a name whose last label is a number, which is usually a mistyped IP address.
-	numeric = regexp.MustCompile(`\.\d+$`)
-	// reserved matches NodeName of any cluster, and the wildcards that cover it.
-	reserved = regexp.MustCompile(`(?i)^(node|\*)\..+\.lockd\.?$`)
+	// commonNamePattern matches names that are also safe as file names.
+	commonNamePattern = regexp.MustCompile(`^\w[\w.@-]*$`)
+	dnsNamePattern    = regexp.MustCompile(`^\w([\w-]{0,61}\w)?(\.\w([\w-]{0,61}\w)?)*$`)
+	// numericPattern matches a name whose last label is a number, which is usually a mistyped IP
+	// address.
+	numericPattern = regexp.MustCompile(`\.\d+$`)
+	// reservedPattern matches the NodeName of any cluster, and the wildcards that cover it.
+	reservedPattern = regexp.MustCompile(`(?i)^(node|\*)\..+\.lockd\.?$`)
 )
 
 // IsNode reports whether a certificate carries NodeName of any cluster.
 func IsNode(cert *x509.Certificate) bool {
-	return slices.ContainsFunc(cert.DNSNames, reserved.MatchString)
+	return slices.ContainsFunc(cert.DNSNames, reservedPattern.MatchString)
 }
 
 func checkClusterName(cluster string) error {
-	if len(cluster) > maxCommonName || !dnsName.MatchString(cluster) {
+	if len(cluster) > maxCommonName || !dnsNamePattern.MatchString(cluster) {
 		return fmt.Errorf("%w cluster name %q: it must be a DNS name of at most %d characters",
 			ErrInvalid, cluster, maxCommonName)
 	}
@@ -46,9 +47,9 @@ func checkClusterName(cluster string) error {
 // libraries match host names against the common name.
 func checkName(name string) error {
 	switch {
-	case reserved.MatchString(name):
+	case reservedPattern.MatchString(name):
 		return fmt.Errorf("%w name %q: node.CLUSTER.lockd is reserved for authenticating nodes", ErrInvalid, name)
-	case len(name) > maxCommonName || !commonName.MatchString(name):
+	case len(name) > maxCommonName || !commonNamePattern.MatchString(name):
 		return fmt.Errorf("%w name %q: use 1 to %d ASCII letters, digits and _ . @ -, starting with a letter or digit",
 			ErrInvalid, name, maxCommonName)
 	}
@@ -70,9 +71,10 @@ func addHost(template *x509.Certificate, host string) error {
 	switch {
 	case slices.ContainsFunc(template.DNSNames, func(s string) bool { return strings.EqualFold(s, name) }):
 		return nil
-	case reserved.MatchString(name):
+	case reservedPattern.MatchString(name):
 		return fmt.Errorf("%w host %q: it would authenticate the node to another cluster", ErrInvalid, host)
-	case len(name) > maxDNSName || !dnsName.MatchString(strings.TrimPrefix(name, "*.")) || numeric.MatchString(name):
+	case len(name) > maxDNSName || !dnsNamePattern.MatchString(strings.TrimPrefix(name, "*.")) ||
+		numericPattern.MatchString(name):
 		return fmt.Errorf("%w host %q: use an ASCII DNS name or an IP address, without a port", ErrInvalid, host)
 	}
 	template.DNSNames = append(template.DNSNames, name)

@@ -57,8 +57,8 @@ type bundle struct {
 type fileStamps [3]fileStamp
 
 type fileStamp struct {
-	size     int64
-	modified time.Time
+	size    int64
+	modTime time.Time
 }
 
 // Open loads the files. Errors include the name of the invalid file.
@@ -96,7 +96,7 @@ func (s *Store) Reload() error {
 func (s *Store) Run(ctx context.Context, log *slog.Logger) {
 	ticker := time.NewTicker(s.opts.PollInterval)
 	defer ticker.Stop()
-	var failed fileStamps // files that failed to load, so that the failure is logged once
+	var failedStamps fileStamps // files that failed to load, so that the failure is logged once
 	for {
 		select {
 		case <-ctx.Done():
@@ -104,15 +104,15 @@ func (s *Store) Run(ctx context.Context, log *slog.Logger) {
 		case <-ticker.C:
 		}
 		stamps := s.statFiles()
-		if stamps == s.current.Load().stamps || stamps == failed {
+		if stamps == s.current.Load().stamps || stamps == failedStamps {
 			continue
 		}
 		if err := s.Reload(); err != nil {
-			failed = stamps
+			failedStamps = stamps
 			log.WarnContext(ctx, "failed to reload certificates; keeping the previous ones", "error", err)
 			continue
 		}
-		failed = fileStamps{}
+		failedStamps = fileStamps{}
 		log.InfoContext(ctx, "certificates reloaded", "file", s.opts.Cert, "not_after", s.NotAfter())
 	}
 }
@@ -131,12 +131,12 @@ func (s *Store) Validity() (notBefore, notAfter time.Time) {
 	return time.Time{}, time.Time{}
 }
 
-// maxExpiryWarning is the maximum time before its expiration at which a certificate expires soon.
+// maxExpiryWarning is the longest remaining lifetime for which ExpiresSoon can report true.
 const maxExpiryWarning = 14 * 24 * time.Hour
 
-// ExpiresSoon reports whether less than a sixth of a certificate's lifetime, and less than two
-// weeks, remain. Automatic renewal tools renew earlier than that, so the certificate needs
-// attention.
+// ExpiresSoon reports whether a certificate's remaining lifetime is less than both two weeks and a
+// sixth of its total lifetime. Automatic renewal tools renew earlier than that, so such a
+// certificate needs attention.
 func ExpiresSoon(notBefore, notAfter, now time.Time) bool {
 	return notAfter.Sub(now) < min(notAfter.Sub(notBefore)/6, maxExpiryWarning)
 }

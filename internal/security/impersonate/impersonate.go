@@ -9,9 +9,9 @@ type Principal struct {
 
 	// Lease is the ID of the requested lease. If it is zero, the client generates one.
 	//
-	// Other requests may use the same ID and may already have returned the lease, so the client
-	// never releases it on cancellation. A canceled request ends only when its session is closed,
-	// so each such request needs its own session.
+	// Another request may use the same ID and may already have returned the lease to its caller, so
+	// the client never releases the lease on cancellation. A canceled request then ends only when
+	// its session is closed, so each request with a lease ID needs its own session.
 	Lease [16]byte
 }
 

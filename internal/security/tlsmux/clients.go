@@ -16,7 +16,7 @@ const maxClients = 64
 type Client struct {
 	Host  string `json:"host"`
 	Port  string `json:"port"`  // "client" or "http"
-	Lacks string `json:"lacks"` // "tls" or "certificate"
+	Lacks string `json:"lacks"` // the missing protection: "tls" or "certificate"
 	// Connections is the number of open connections to the client port.
 	Connections int `json:"connections"`
 	// LastSeen is the time of the last HTTP request or closed connection. It is the current time
@@ -44,9 +44,9 @@ func newClientKey(address, port, lacks string) clientKey {
 // Clients records the clients that lack TLS or a certificate. The zero value is ready to use, and
 // all methods are safe for concurrent use.
 type Clients struct {
-	mu   sync.Mutex // guards the fields below
-	open map[*socket]clientKey
-	seen map[clientKey]time.Time
+	mu        sync.Mutex // guards the fields below
+	openConns map[*socket]clientKey
+	lastSeen  map[clientKey]time.Time
 }
 
 // Track records the connection in the listener's Clients if it lacks TLS or a certificate. Call it
@@ -62,11 +62,11 @@ func (c *Conn) Track() {
 	key, clients := newClientKey(c.RemoteAddr().String(), PortClient, lacks), c.listener.Clients
 	clients.mu.Lock()
 	defer clients.mu.Unlock()
-	if clients.open == nil {
-		clients.open = map[*socket]clientKey{}
+	if clients.openConns == nil {
+		clients.openConns = map[*socket]clientKey{}
 	}
 	if !c.isClosed {
-		clients.open[c.socket] = key
+		clients.openConns[c.socket] = key
 	}
 }
 
@@ -75,15 +75,15 @@ func (c *Conn) Untrack() {
 	clients := c.listener.Clients
 	clients.mu.Lock()
 	defer clients.mu.Unlock()
-	delete(clients.open, c.socket)
+	delete(clients.openConns, c.socket)
 }
 
 func (c *Clients) markClosed(s *socket) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s.isClosed = true
-	if key, ok := c.open[s]; ok {
-		delete(c.open, s)
+	if key, ok := c.openConns[s]; ok {
+		delete(c.openConns, s)
 		c.touch(key)
 	}
 }
@@ -98,29 +98,29 @@ func (c *Clients) TrackHTTP(address, lacks string) {
 // touch records the current time for key and evicts the oldest entry if there are too many. c.mu
 // must be held.
 func (c *Clients) touch(key clientKey) {
-	if c.seen == nil {
-		c.seen = map[clientKey]time.Time{}
+	if c.lastSeen == nil {
+		c.lastSeen = map[clientKey]time.Time{}
 	}
-	if _, ok := c.seen[key]; !ok && len(c.seen) == maxClients {
-		byTime := func(a, b clientKey) int { return c.seen[a].Compare(c.seen[b]) }
-		delete(c.seen, slices.MinFunc(slices.Collect(maps.Keys(c.seen)), byTime))
+	if _, ok := c.lastSeen[key]; !ok && len(c.lastSeen) == maxClients {
+		byTime := func(a, b clientKey) int { return c.lastSeen[a].Compare(c.lastSeen[b]) }
+		delete(c.lastSeen, slices.MinFunc(slices.Collect(maps.Keys(c.lastSeen)), byTime))
 	}
-	c.seen[key] = time.Now()
+	c.lastSeen[key] = time.Now()
 }
 
 // List returns the most recently seen clients, newest first. It never returns nil.
 func (c *Clients) List() []Client {
 	now := time.Now()
-	all := map[clientKey]Client{}
+	clients := map[clientKey]Client{}
 	c.mu.Lock()
-	for key, lastSeen := range c.seen {
-		all[key] = Client{key.host, key.port, key.lacks, 0, lastSeen}
+	for key, lastSeen := range c.lastSeen {
+		clients[key] = Client{key.host, key.port, key.lacks, 0, lastSeen}
 	}
-	for _, key := range c.open {
-		all[key] = Client{key.host, key.port, key.lacks, all[key].Connections + 1, now}
+	for _, key := range c.openConns {
+		clients[key] = Client{key.host, key.port, key.lacks, clients[key].Connections + 1, now}
 	}
 	c.mu.Unlock()
-	list := slices.AppendSeq([]Client{}, maps.Values(all))
+	list := slices.AppendSeq([]Client{}, maps.Values(clients))
 	slices.SortFunc(list, func(a, b Client) int {
 		return cmp.Or(b.LastSeen.Compare(a.LastSeen), cmp.Compare(a.Host+a.Port+a.Lacks, b.Host+b.Port+b.Lacks))
 	})

@@ -30,18 +30,18 @@ type stream struct {
 // socket is the network connection below a Conn.
 type socket struct {
 	net.Conn
-	listener *Listener
-	first    []byte // read by Detect and not yet returned by Read
-	isClosed bool   // guarded by Clients.mu
+	listener    *Listener
+	peekedBytes []byte // read by Detect and not yet returned by Read
+	isClosed    bool   // guarded by Clients.mu
 }
 
 // Read implements io.Reader.
 func (s *socket) Read(b []byte) (int, error) {
-	if len(s.first) == 0 {
+	if len(s.peekedBytes) == 0 {
 		return s.Conn.Read(b)
 	}
-	n := copy(b, s.first)
-	s.first = s.first[n:]
+	n := copy(b, s.peekedBytes)
+	s.peekedBytes = s.peekedBytes[n:]
 	return n, nil
 }
 
@@ -69,7 +69,7 @@ func (c *Conn) Detect() (*tls.Conn, error) {
 	if _, err := io.ReadFull(c.socket, first); err != nil {
 		return nil, err
 	}
-	c.first = first
+	c.peekedBytes = first
 	s := &stream{ReadWriteCloser: c.socket}
 	if l := c.listener; first[0] == tlsHandshakeRecord || !l.AcceptPlaintext {
 		s.tls = tls.Server(c.socket, l.TLS)

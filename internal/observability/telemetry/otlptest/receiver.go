@@ -82,12 +82,12 @@ func Start(tb testing.TB) *Receiver {
 	tracepb.RegisterTraceServiceServer(server, traceService{r: r})
 	metricspb.RegisterMetricsServiceServer(server, metricsService{r: r})
 	logspb.RegisterLogsServiceServer(server, logsService{r: r})
-	var served sync.WaitGroup
-	served.Go(func() { _ = server.Serve(listener) })
+	var wg sync.WaitGroup
+	wg.Go(func() { _ = server.Serve(listener) })
 	httpServer := httptest.NewServer(r.handler())
 	tb.Cleanup(func() {
 		server.Stop()
-		served.Wait()
+		wg.Wait()
 		httpServer.Close()
 	})
 	r.GRPC, r.HTTP = listener.Addr().String(), httpServer.URL
@@ -165,12 +165,12 @@ func exportHandler[M any, P interface {
 	return func(w http.ResponseWriter, req *http.Request) {
 		var body io.Reader = http.MaxBytesReader(w, req.Body, maxBodyBytes)
 		if req.Header.Get("Content-Encoding") == "gzip" {
-			plain, err := gzip.NewReader(body)
+			decompressed, err := gzip.NewReader(body)
 			if err != nil {
 				http.Error(w, err.Error(), http.StatusBadRequest)
 				return
 			}
-			body = io.LimitReader(plain, maxBodyBytes)
+			body = io.LimitReader(decompressed, maxBodyBytes)
 		}
 		data, err := io.ReadAll(body)
 		message := P(new(M))
@@ -219,9 +219,7 @@ func (r *Receiver) addLogs(m *logspb.ExportLogsServiceRequest) {
 		for _, scope := range res.GetScopeLogs() {
 			for _, item := range scope.GetLogRecords() {
 				r.logs = append(r.logs, Log{
-					Resource: resourceAttributes(
-						res.GetResource(),
-					),
+					Resource:   resourceAttributes(res.GetResource()),
 					Text:       item.GetBody().GetStringValue(),
 					Attributes: convertAttributes(item.GetAttributes()),
 					TraceID:    hex.EncodeToString(item.GetTraceId()),
@@ -234,20 +232,14 @@ func (r *Receiver) addLogs(m *logspb.ExportLogsServiceRequest) {
 
 func convertSpan(res *resourcepb.Resource, scope string, s *spanpb.Span) Span {
 	span := Span{
-		Resource: resourceAttributes(
-			res,
-		),
-		Scope: scope,
-		Name:  s.GetName(),
-		Kind:  s.GetKind().String()[len("SPAN_KIND_"):],
-		TraceID: hex.EncodeToString(
-			s.GetTraceId(),
-		),
-		ID:     hex.EncodeToString(s.GetSpanId()),
-		Parent: hex.EncodeToString(s.GetParentSpanId()),
-		Start: unixNano(
-			s.GetStartTimeUnixNano(),
-		),
+		Resource:      resourceAttributes(res),
+		Scope:         scope,
+		Name:          s.GetName(),
+		Kind:          s.GetKind().String()[len("SPAN_KIND_"):],
+		TraceID:       hex.EncodeToString(s.GetTraceId()),
+		ID:            hex.EncodeToString(s.GetSpanId()),
+		Parent:        hex.EncodeToString(s.GetParentSpanId()),
+		Start:         unixNano(s.GetStartTimeUnixNano()),
 		End:           unixNano(s.GetEndTimeUnixNano()),
 		Attributes:    convertAttributes(s.GetAttributes()),
 		Status:        s.GetStatus().GetCode().String()[len("STATUS_CODE_"):],
@@ -255,9 +247,7 @@ func convertSpan(res *resourcepb.Resource, scope string, s *spanpb.Span) Span {
 	}
 	for _, l := range s.GetLinks() {
 		span.Links = append(span.Links, Link{
-			TraceID: hex.EncodeToString(
-				l.GetTraceId(),
-			),
+			TraceID:    hex.EncodeToString(l.GetTraceId()),
 			ID:         hex.EncodeToString(l.GetSpanId()),
 			Attributes: convertAttributes(l.GetAttributes()),
 		})
