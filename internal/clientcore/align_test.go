@@ -8,8 +8,9 @@ import (
 	"github.com/lockd/lockd/internal/clientcore"
 )
 
-// A node's batching cycle moves the next keepalive to the middle of a cycle. Even an invalid cycle
-// must neither delay a keepalive nor cause a flood of them.
+// TestAlignmentNeverDelaysKeepAlive checks that the core moves the next keepalive to the middle of
+// the node's batching cycle. Even an invalid cycle length must not delay a keepalive or cause a
+// flood of keepalives.
 func TestAlignmentNeverDelaysKeepAlive(t *testing.T) {
 	const ms = time.Millisecond
 	for _, c := range []struct{ latency, cycle, want time.Duration }{
@@ -31,11 +32,8 @@ func TestAlignmentNeverDelaysKeepAlive(t *testing.T) {
 		ref, _ := core.Ref()
 		sent, _ := core.Deadline()
 		core.Wake(sent)
-		core.Receive(
-			sent+c.latency,
-			0,
-			clientcore.KeepAliveResponse{Ref: ref, Number: 1, Code: clientcore.Done, Cycle: c.cycle},
-		)
+		core.Receive(sent+c.latency, 0,
+			clientcore.KeepAliveResponse{Ref: ref, Number: 1, Code: clientcore.Done, Cycle: c.cycle})
 		if next, _ := core.Deadline(); next-sent != c.want {
 			t.Errorf("response after %v with cycle %v: next keepalive after %v, want %v", c.latency, c.cycle, next-sent,
 				c.want)

@@ -25,16 +25,18 @@ type call struct {
 
 	// The remaining fields apply to the current session only.
 	seq           uint64
-	slot          ConnID // connection last used, or noSlot if it has closed
+	conn          ConnID // connection last used, or noConn if it has closed
 	retryAt       time.Duration
 	tries         uint
 	token         uint64        // fencing token, once held
 	breakDeadline time.Duration // when a broken hold ends; 0 if it is not broken
 	graceExpired  bool          // breakDeadline has passed
 	breakBody     any           // body of the revocation, passed to the caller
-	seen          []uint64      // wait outcomes that this request acknowledges
+	// seen is the request's Seen list: the sequence numbers of the earlier acquires whose outcome
+	// it acknowledges.
+	seen []uint64
 
-	listed bool // the call is in callTable.inFlight
+	isInFlight bool // the call is in callTable.inFlight
 
 	abandoned bool  // the caller has abandoned the call
 	target    *call // for a cancellation, the call to cancel
@@ -94,9 +96,12 @@ func (t *callTable) enqueue(core *Core, c *call) {
 
 // Abandon records that the caller has given up on a call, because its context is done.
 //
-// An acquire that was already sent is canceled in the background until the cluster confirms, and
-// any grant is released. Other sent requests continue. A hold is released. A Finished effect
-// reports completion, except that Acquired reports a granted lease, which the caller must release.
+// If the call is an acquire that was already sent, the core cancels it in the background and
+// releases any grant. Other requests that were already sent continue. If the call holds a lock, the
+// core releases it.
+//
+// A Finished effect reports completion. If the call was granted a lease, an Acquired effect is
+// reported in its place, and the caller must release the lease.
 func (c *Core) Abandon(now time.Duration, id CallID) error {
 	c.advance(now)
 	defer c.step()
@@ -130,7 +135,7 @@ func (t *callTable) finish(core *Core, c *call, code Code, body any) {
 // drop removes a call from the table.
 func (t *callTable) drop(c *call) {
 	if r := t.revocations[c.heldToken()]; r != nil {
-		r.matched, r.lastCall = true, t.lastID // any call so far may have re-entered the hold
+		r.matched, r.lastCall = true, t.lastID // any earlier call may have re-entered the hold
 	}
 	t.setState(c, finished)
 	delete(t.byID, c.id)
@@ -140,7 +145,7 @@ func (t *callTable) drop(c *call) {
 }
 
 // handleResponse processes the response to a request of the current session.
-func (t *callTable) handleResponse(core *Core, slot ConnID, resp Response) {
+func (t *callTable) handleResponse(core *Core, conn ConnID, resp Response) {
 	c := t.bySeq[resp.Seq]
 	if c == nil {
 		return
@@ -156,8 +161,8 @@ func (t *callTable) handleResponse(core *Core, slot ConnID, resp Response) {
 		if c.state == sent && c.op.Kind == OpAcquire {
 			t.setState(c, queued)
 			core.keepAliveAt = min(core.keepAliveAt, core.now+core.keepAliveDelay())
-			if slot < slotCount && core.conns.slots[slot].up {
-				c.slot = slot
+			if conn < numConns && core.conns.byID[conn].up {
+				c.conn = conn
 			}
 			t.resolve(c)
 		}
@@ -165,10 +170,10 @@ func (t *callTable) handleResponse(core *Core, slot ConnID, resp Response) {
 		if c.isAcquire() {
 			t.handleGrant(core, c, resp)
 		} else { // a cancellation that arrived after the grant
-			t.handleFinal(core, c, resp)
+			t.handleFinalResponse(core, c, resp)
 		}
 	default:
-		t.handleFinal(core, c, resp)
+		t.handleFinalResponse(core, c, resp)
 	}
 }
 
@@ -183,9 +188,8 @@ func (t *callTable) releaseAbandoned(core *Core, c *call) {
 // handleGrant processes the grant of an acquire.
 //
 // If a cancellation has been sent, the grant must not be acknowledged, because the cluster needs
-// the stored result until the cancellation arrives. If none has been sent, the grant must be
-// acknowledged, because a cancellation may be waiting for this sequence number to leave a full
-// window.
+// the stored result until the cancellation arrives. Otherwise the grant must be acknowledged,
+// because the window may be full and an unsent cancellation may be waiting for space in it.
 func (t *callTable) handleGrant(core *Core, c *call, resp Response) {
 	if c.state == held || c.cancel != nil {
 		return
@@ -210,8 +214,8 @@ func (t *callTable) handleGrant(core *Core, c *call, resp Response) {
 	}
 }
 
-// handleFinal processes a final outcome that leaves no hold.
-func (t *callTable) handleFinal(core *Core, c *call, resp Response) {
+// handleFinalResponse processes a response that completes a call without granting a lock.
+func (t *callTable) handleFinalResponse(core *Core, c *call, resp Response) {
 	if c.state == held {
 		return // a duplicate response from before the grant
 	}

@@ -9,8 +9,8 @@ import (
 // maxSeen is the maximum length of a request's Seen list. Later requests carry the remainder.
 const maxSeen = 64
 
-// callTable assigns sequence numbers to the calls of a session, and tracks which outcomes are
-// known. It maintains these invariants:
+// callTable assigns sequence numbers to the calls of a session, and tracks which of them are
+// resolved, meaning that a response has arrived. It maintains these invariants:
 //
 //   - acked <= seq <= acked + Window.
 //   - Every number up to acked is resolved, and acked+1 is unresolved or not yet assigned.
@@ -30,13 +30,13 @@ type callTable struct {
 	seq      uint64 // last sequence number assigned
 	acked    uint64
 	resolved map[uint64]struct{} // resolved sequence numbers above acked
-	seen     []uint64            // resolved waits that no request has listed in Seen yet
+	seen     []uint64            // finished acquires not yet listed in a request's Seen field
 	// inFlight lists the sent calls in the order in which they were first sent. Completed calls
 	// remain in it until the next retryDue.
 	inFlight    []*call
 	retryAt     time.Duration // no retry is due before this time
 	hasRetry    bool
-	broken      []*call                // holds that have a break deadline
+	brokenHolds []*call                // holds that have a break deadline
 	revocations map[uint64]*revocation // by token
 	pruneAt     int                    // number of revocations that triggers the next prune
 }
@@ -51,7 +51,7 @@ func newCallTable() callTable {
 // step sends the calls for which the window has space, and retries those that are due.
 func (t *callTable) step(core *Core) {
 	best := core.conns.best()
-	if best == noSlot {
+	if best == noConn {
 		return
 	}
 	for t.seq < t.acked+Window {
@@ -101,15 +101,15 @@ func (t *callTable) compact() {
 }
 
 // sendNew assigns a sequence number to a call and sends it.
-func (t *callTable) sendNew(core *Core, c *call, slot ConnID) {
+func (t *callTable) sendNew(core *Core, c *call, conn ConnID) {
 	if c.op.Kind == OpAcquire && c.op.Wait > 0 && c.createdAt+c.op.Wait <= core.now {
 		t.finish(core, c, TimedOut, nil)
 		return
 	}
 	t.seq++
 	c.seq, c.tries = t.seq, 0
-	// Each wait is listed by one request only, because that request is retried until it gets a
-	// response.
+	// Each finished acquire is listed in only one request. That is sufficient because the request
+	// is retried until it gets a response.
 	n := min(len(t.seen), maxSeen)
 	c.seen, t.seen = slices.Clone(t.seen[:n]), t.seen[n:]
 	t.bySeq[c.seq] = c
@@ -117,18 +117,18 @@ func (t *callTable) sendNew(core *Core, c *call, slot ConnID) {
 	if c.target != nil {
 		c.target.cancel = c
 	}
-	t.send(core, c, slot)
+	t.send(core, c, conn)
 }
 
-// send sends a call on a slot and schedules its retry.
-func (t *callTable) send(core *Core, c *call, slot ConnID) {
-	c.slot, c.retryAt = slot, core.now+core.retryInterval()
+// send sends a call on a connection and schedules its retry.
+func (t *callTable) send(core *Core, c *call, conn ConnID) {
+	c.conn, c.retryAt = conn, core.now+core.retryInterval()
 	t.scheduleRetry(c.retryAt)
 	op := c.op
 	if op.Kind == OpAcquire && op.Wait > 0 {
 		op.Wait = max(c.createdAt+op.Wait-core.now, 1)
 	}
-	core.emit(Send{Slot: slot, Message: Request{Ref: core.ref, Seq: c.seq, Acked: t.acked, Seen: c.seen, Op: op}})
+	core.emit(Send{Slot: conn, Message: Request{Ref: core.ref, Seq: c.seq, Acked: t.acked, Seen: c.seen, Op: op}})
 }
 
 func (t *callTable) scheduleRetry(at time.Duration) {
@@ -138,11 +138,11 @@ func (t *callTable) scheduleRetry(at time.Duration) {
 }
 
 // setState changes the state of a call and updates the counters.
-func (t *callTable) setState(c *call, slot callState) {
+func (t *callTable) setState(c *call, state callState) {
 	for _, change := range []struct {
 		state callState
 		delta int
-	}{{c.state, -1}, {slot, 1}} {
+	}{{c.state, -1}, {state, 1}} {
 		switch change.state {
 		case sent:
 			t.numSent += change.delta
@@ -151,14 +151,14 @@ func (t *callTable) setState(c *call, slot callState) {
 		case unsent, held, finished:
 		}
 	}
-	c.state = slot
+	c.state = state
 }
 
 // markSent records that a call must be retried until it gets a response.
 func (t *callTable) markSent(c *call) {
 	t.setState(c, sent)
-	if !c.listed {
-		c.listed = true
+	if !c.isInFlight {
+		c.isInFlight = true
 		t.inFlight = append(t.inFlight, c)
 	}
 }
@@ -169,10 +169,10 @@ func (t *callTable) retryDue(core *Core) {
 	t.inFlight = slices.DeleteFunc(t.inFlight, func(c *call) bool {
 		switch {
 		case c.state != sent || c.cancel != nil:
-			c.listed = false
+			c.isInFlight = false
 			return true
 		case core.now >= c.retryAt:
-			t.send(core, c, core.conns.other(c.slot))
+			t.send(core, c, core.conns.other(c.conn))
 		default:
 			t.scheduleRetry(c.retryAt)
 		}
@@ -180,27 +180,28 @@ func (t *callTable) retryDue(core *Core) {
 	})
 }
 
-// duplicate resends on slot to all requests that are in flight on slot from.
-func (t *callTable) duplicate(core *Core, from, to ConnID) {
+// resendInFlight takes the requests that are in flight on one connection and also sends them on
+// another.
+func (t *callTable) resendInFlight(core *Core, from, to ConnID) {
 	for _, c := range t.inFlight {
-		if c.state == sent && c.cancel == nil && c.slot == from {
+		if c.state == sent && c.cancel == nil && c.conn == from {
 			t.send(core, c, to)
 		}
 	}
 }
 
-// failOver resends the calls that were sent or queued on a slot whose connection has closed. A
-// queued acquire is retried until it gets a response. The retry either reattaches it to its queue
-// position or returns its outcome.
+// failOver resends the calls that were sent or queued on a connection that has closed. A queued
+// acquire is retried until it gets a response. The retry either reattaches it to its queue position
+// or returns its outcome.
 func (t *callTable) failOver(core *Core, closed ConnID) {
 	best := core.conns.best()
 	for _, c := range t.inOrder() {
-		if c.slot != closed || c.state != sent && c.state != queued || c.cancel != nil {
+		if c.conn != closed || c.state != sent && c.state != queued || c.cancel != nil {
 			continue
 		}
-		c.slot = noSlot
+		c.conn = noConn
 		t.markSent(c)
-		if best != noSlot {
+		if best != noConn {
 			t.send(core, c, best)
 		}
 	}
@@ -222,8 +223,8 @@ func (t *callTable) resolve(c *call) {
 	c.seen = nil
 }
 
-// markSeen records that the outcome of a wait is known. The cluster stores that outcome until a
-// request lists the wait in Seen.
+// markSeen records that the client has received the outcome of an acquire. The cluster stores that
+// outcome until a later request lists the acquire in its Seen field.
 func (t *callTable) markSeen(c *call) {
 	if c.op.Kind == OpAcquire {
 		t.seen = append(t.seen, c.seq)
@@ -251,10 +252,10 @@ func (t *callTable) holds() []CallID {
 	return ids
 }
 
-// reset clears the table after the session is lost. Waits move to the head of the backlog, in
-// order, and are retried in the next session. Unsent calls stay, and all others finish with
-// SessionLost. So does a wait whose grant would outlive the session, because it may have been
-// granted.
+// reset clears the table after the session is lost. Waiting acquires move to the head of the
+// backlog, in order, and are retried in the next session. Unsent calls stay in the backlog. All
+// other calls finish with SessionLost. That includes an acquire whose grant would outlive the
+// session, because it may already have been granted.
 func (t *callTable) reset(core *Core) {
 	var next []*call
 	for _, c := range t.inOrder() {
@@ -264,7 +265,7 @@ func (t *callTable) reset(core *Core) {
 		case c.op.Kind == OpAcquire && !c.abandoned && !c.op.Lease && !c.op.Retained:
 			delete(t.bySeq, c.seq)
 			t.setState(c, unsent)
-			c.seq, c.listed = 0, false
+			c.seq, c.isInFlight = 0, false
 			next = append(next, c)
 		default:
 			t.finish(core, c, SessionLost, nil)
@@ -280,7 +281,7 @@ func (t *callTable) reset(core *Core) {
 		}
 	}
 	t.backlog, t.cancels, t.numAbandoned = next, nil, 0
-	t.seq, t.acked, t.seen, t.inFlight, t.hasRetry, t.broken, t.pruneAt = 0, 0, nil, nil, false, nil, 0
+	t.seq, t.acked, t.seen, t.inFlight, t.hasRetry, t.brokenHolds, t.pruneAt = 0, 0, nil, nil, false, nil, 0
 	clear(t.revocations)
 	clear(t.resolved)
 }

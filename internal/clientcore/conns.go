@@ -2,20 +2,23 @@ package clientcore
 
 import "time"
 
-// connPair holds a Core's two connection slots. The secondary one is used only while the primary
-// one may have failed.
+// connPair holds a Core's two connections. The secondary connection is used only while the primary
+// connection is suspected to have failed.
 type connPair struct {
-	slots   [slotCount]conn
+	byID    [numConns]connState
 	primary ConnID
-	suspect bool // the primary connection is silent; prefer the secondary one if it is up
+	// primarySuspect is set if the primary connection is not responding. The secondary connection
+	// is then preferred if it is up.
+	primarySuspect bool
 }
 
-type conn struct {
-	wanted, up bool
+type connState struct {
+	requested, up bool
 
 	// oldestKeepAlive is the number of the oldest unconfirmed keepalive on this connection, or 0,
-	// and oldestSentAt is its send time. Confirmations on the other connection do not reset it,
-	// because calls that wait on this one could otherwise wait forever.
+	// and oldestSentAt is its send time. A confirmation on the other connection does not reset
+	// them. If it did, a failure of this connection would go undetected and its calls could wait
+	// forever.
 	oldestKeepAlive uint64
 	oldestSentAt    time.Duration
 
@@ -23,156 +26,159 @@ type conn struct {
 	noQuorumAt time.Duration // time of that report
 	isFollower bool          // the node has reported that it is not the leader
 	// healthy is set when the cluster responds via this node. A reconnect or role change clears it.
-	healthy     bool
-	monitored   bool          // this is the primary connection and a response is expected on it
-	silentSince time.Duration // start of the current silence, if monitored
-	probed      bool          // a keepalive was sent at probeAt to test the connection
-	probeAt     time.Duration
+	healthy         bool
+	expectsResponse bool // this is the primary connection and a response is expected on it
+	// idleSince is when the last message arrived, or when the core started to expect a response,
+	// whichever is later.
+	idleSince time.Duration
+	probed    bool // a keepalive was sent at probeAt to test the connection
+	probeAt   time.Duration
 }
 
 func newConnPair() connPair { return connPair{} }
 
-// markHealthy records that the node of a slot has reached a quorum.
-func (p *connPair) markHealthy(s ConnID) {
-	if s < slotCount {
-		p.slots[s].noQuorum, p.slots[s].healthy = false, true
+// markHealthy records that the node at the other end of a connection has reached a quorum.
+func (p *connPair) markHealthy(id ConnID) {
+	if id < numConns {
+		p.byID[id].noQuorum, p.byID[id].healthy = false, true
 	}
 }
 
-// setLeader records whether the node of a slot is the leader.
-func (p *connPair) setLeader(s ConnID, isLeader bool) {
-	if s < slotCount && p.slots[s].up && p.slots[s].isFollower == isLeader {
-		p.slots[s].isFollower, p.slots[s].healthy = !isLeader, false
+// setLeader records whether the node at the other end of a connection is the leader.
+func (p *connPair) setLeader(id ConnID, isLeader bool) {
+	if id < numConns && p.byID[id].up && p.byID[id].isFollower == isLeader {
+		p.byID[id].isFollower, p.byID[id].healthy = !isLeader, false
 	}
 }
 
-// up reports whether at least one connection is up.
-func (p *connPair) up() bool { return p.slots[0].up || p.slots[1].up }
+// anyUp reports whether at least one connection is up.
+func (p *connPair) anyUp() bool { return p.byID[0].up || p.byID[1].up }
 
-// usable reports whether a slot is up. A suspect primary slot is usable only if the other one is
-// down.
-func (p *connPair) usable(s ConnID) bool {
-	avoided := p.suspect && s == p.primary && p.slots[1-s].up
-	return p.slots[s].up && !avoided
+// usable reports whether a connection is up. A suspect primary connection is usable only if the
+// secondary connection is down.
+func (p *connPair) usable(id ConnID) bool {
+	avoided := p.primarySuspect && id == p.primary && p.byID[1-id].up
+	return p.byID[id].up && !avoided
 }
 
-// best returns the primary slot if it is usable, otherwise the secondary slot if it is up, and
-// otherwise noSlot.
+// best returns the primary connection if it is usable, otherwise the secondary connection if it is
+// up, and otherwise noConn.
 func (p *connPair) best() ConnID {
 	switch {
 	case p.usable(p.primary):
 		return p.primary
-	case p.slots[1-p.primary].up:
+	case p.byID[1-p.primary].up:
 		return 1 - p.primary
 	default:
-		return noSlot
+		return noConn
 	}
 }
 
-// other returns the slot opposite s if it is usable, and the best slot otherwise.
-func (p *connPair) other(s ConnID) ConnID {
-	if s < slotCount && p.usable(1-s) {
-		return 1 - s
+// other returns the connection that is not id, if it is usable. Otherwise it returns the result of
+// best.
+func (p *connPair) other(id ConnID) ConnID {
+	if id < numConns && p.usable(1-id) {
+		return 1 - id
 	}
 	return p.best()
 }
 
-func (c *Core) dial(s ConnID) {
-	if !c.conns.slots[s].wanted {
-		c.conns.slots[s].wanted = true
-		c.emit(Dial{Slot: s})
+func (c *Core) dial(id ConnID) {
+	if !c.conns.byID[id].requested {
+		c.conns.byID[id].requested = true
+		c.emit(Dial{Slot: id})
 	}
 }
 
-// hangUp closes the connection of a slot, if there is one, and moves its calls to the remaining
-// connection.
-func (c *Core) hangUp(s ConnID) {
-	if !c.conns.slots[s].wanted {
+// hangUp closes a connection, if it was requested, and moves its calls to the remaining connection.
+func (c *Core) hangUp(id ConnID) {
+	if !c.conns.byID[id].requested {
 		return
 	}
-	c.conns.slots[s] = conn{}
-	c.emit(HangUp{Slot: s})
-	c.calls.failOver(c, s)
+	c.conns.byID[id] = connState{}
+	c.emit(HangUp{Slot: id})
+	c.calls.failOver(c, id)
 }
 
-// promote makes s the primary slot and closes the other connection.
-func (c *Core) promote(s ConnID) {
-	if c.conns.suspect {
-		c.conns.suspect, c.silenceTimeout = false, c.minSilenceTimeout()
+// makePrimary makes id the primary connection and closes the other connection.
+func (c *Core) makePrimary(id ConnID) {
+	if c.conns.primarySuspect {
+		c.conns.primarySuspect, c.idleTimeout = false, c.minIdleTimeout()
 	}
-	c.conns.primary = s
-	c.hangUp(1 - s)
+	c.conns.primary = id
+	c.hangUp(1 - id)
 }
 
-// rotate replaces one of two connections after a whole validity period without a confirmation,
-// because both nodes may be partitioned from the cluster. The next call replaces the other one.
-func (c *Core) rotate() {
-	if s := c.conns.primary; c.conns.slots[s].up && c.conns.slots[1-s].up {
-		c.conns.primary, c.conns.suspect = 1-s, false
-		c.hangUp(s)
-		c.dial(s)
+// rotateConns reconnects the primary connection and swaps the roles of the two connections. It is
+// called after a whole validity period without a confirmation, because both nodes may be
+// partitioned from the cluster. The next call therefore reconnects the other connection.
+func (c *Core) rotateConns() {
+	if id := c.conns.primary; c.conns.byID[id].up && c.conns.byID[1-id].up {
+		c.conns.primary, c.conns.primarySuspect = 1-id, false
+		c.hangUp(id)
+		c.dial(id)
 	}
 }
 
-// Connected records that the connection of a slot is established, and resumes the session on it.
-func (c *Core) Connected(now time.Duration, s ConnID) {
+// Connected records that a connection is established, and resumes the session on it.
+func (c *Core) Connected(now time.Duration, id ConnID) {
 	c.advance(now)
-	if s >= slotCount || !c.conns.slots[s].wanted {
+	if id >= numConns || !c.conns.byID[id].requested {
 		return
 	}
-	c.conns.slots[s] = conn{wanted: true, up: true}
-	if !c.conns.slots[c.conns.primary].up {
-		c.conns.primary = s
+	c.conns.byID[id] = connState{requested: true, up: true}
+	if !c.conns.byID[c.conns.primary].up {
+		c.conns.primary = id
 	}
 	switch c.phase {
 	case opening:
 		c.openRetry.retryAt = c.now
 	case open:
-		c.sendKeepAlive(s)
-		c.calls.failOver(c, noSlot)
-		if c.conns.suspect {
-			c.calls.duplicate(c, 1-s, s)
+		c.sendKeepAlive(id)
+		c.calls.failOver(c, noConn)
+		if c.conns.primarySuspect {
+			c.calls.resendInFlight(c, 1-id, id)
 		}
 	case stopping, stopped:
 	}
-	for i := range c.closing {
-		c.closing[i].retry.retryAt = c.now
+	for i := range c.closingSessions {
+		c.closingSessions[i].retry.retryAt = c.now
 	}
 	c.step()
 }
 
-// Disconnected records that the connection of a slot has failed, or that dialing failed. The driver
-// keeps dialing.
-func (c *Core) Disconnected(now time.Duration, s ConnID) {
+// Disconnected records that a connection has failed, or that dialing failed. The driver keeps
+// dialing.
+func (c *Core) Disconnected(now time.Duration, id ConnID) {
 	c.advance(now)
-	if s >= slotCount || !c.conns.slots[s].up {
+	if id >= numConns || !c.conns.byID[id].up {
 		c.step()
 		return
 	}
-	c.conns.slots[s].up = false
-	c.conns.suspect = c.conns.suspect && s != c.conns.primary
-	if best := c.conns.best(); best != noSlot {
+	c.conns.byID[id].up = false
+	c.conns.primarySuspect = c.conns.primarySuspect && id != c.conns.primary
+	if best := c.conns.best(); best != noConn {
 		c.conns.primary = best
 	}
 	if c.phase == open {
-		c.calls.failOver(c, s)
+		c.calls.failOver(c, id)
 	}
 	c.step()
 }
 
 // sendKeepAlives sends a keepalive on each connection. If the primary connection is unhealthy, it
-// also dials a second node. It does not do so while no connection is up, because the driver is
+// also dials a second node. It does not dial while no connection is up, because the driver is
 // already trying all nodes.
 func (c *Core) sendKeepAlives() {
 	c.keepAliveAt = c.now + c.keepAliveDelay()
-	// The silence timeout decays gradually, because a slow cluster tends to stay slow for a while.
-	c.silenceTimeout = max(c.silenceTimeout*7/8, c.minSilenceTimeout())
-	if c.conns.up() && c.primaryUnhealthy() {
+	// The idle timeout decays gradually, because a slow cluster tends to stay slow for a while.
+	c.idleTimeout = max(c.idleTimeout*7/8, c.minIdleTimeout())
+	if c.conns.anyUp() && c.primaryUnhealthy() {
 		c.dial(1 - c.conns.primary)
 	}
-	for s := range ConnID(slotCount) {
-		if c.conns.slots[s].up {
-			c.sendKeepAlive(s)
+	for id := range ConnID(numConns) {
+		if c.conns.byID[id].up {
+			c.sendKeepAlive(id)
 		}
 	}
 }
@@ -181,42 +187,42 @@ func (c *Core) sendKeepAlives() {
 // because keepalives are then the only way to detect a failed node.
 func (c *Core) keepAliveDelay() time.Duration {
 	if c.calls.numQueued > 0 {
-		return min(c.interval(), waitingKeepAliveInterval)
+		return min(c.keepAliveInterval(), waitingKeepAliveInterval)
 	}
-	return c.interval()
+	return c.keepAliveInterval()
 }
 
 // primaryUnhealthy reports whether the primary connection is down or suspect, its node has no
 // quorum, or a keepalive on it has timed out.
 func (c *Core) primaryUnhealthy() bool {
-	p := &c.conns.slots[c.conns.primary]
-	return !p.up || p.noQuorum && c.now >= p.noQuorumAt+c.retryInterval() || c.conns.suspect ||
-		p.oldestKeepAlive != 0 && c.now-p.oldestSentAt >= c.interval()
+	p := &c.conns.byID[c.conns.primary]
+	return !p.up || p.noQuorum && c.now >= p.noQuorumAt+c.retryInterval() || c.conns.primarySuspect ||
+		p.oldestKeepAlive != 0 && c.now-p.oldestSentAt >= c.keepAliveInterval()
 }
 
-func (c *Core) sendKeepAlive(s ConnID) {
-	number := c.validity.send(c.now, s)
-	if p := &c.conns.slots[s]; p.oldestKeepAlive == 0 {
+func (c *Core) sendKeepAlive(id ConnID) {
+	number := c.validity.send(c.now, id)
+	if p := &c.conns.byID[id]; p.oldestKeepAlive == 0 {
 		p.oldestKeepAlive, p.oldestSentAt = number, c.now
 	}
-	c.emit(Send{Slot: s, Message: KeepAlive{Ref: c.ref, Number: number}})
+	c.emit(Send{Slot: id, Message: KeepAlive{Ref: c.ref, Number: number}})
 }
 
 // sendOpen sends or retries the OpenRequest on every connection that is up.
 func (c *Core) sendOpen() {
-	if !c.conns.up() || c.openRetry.started && c.now < c.openRetry.retryAt {
+	if !c.conns.anyUp() || c.openRetry.started && c.now < c.openRetry.retryAt {
 		return
 	}
 	if !c.openRetry.started {
 		c.openRetry = retryState{started: true, firstSent: c.now}
-	} else if c.now >= c.openRetry.firstSent+c.interval() {
+	} else if c.now >= c.openRetry.firstSent+c.keepAliveInterval() {
 		c.dial(1 - c.conns.primary)
 	}
 	c.openRetry.retryAt = c.now + c.retryInterval()
 	msg := OpenRequest{ID: c.ref.ID, TTL: c.cfg.TTL, Grace: c.cfg.Grace}
-	for s := range ConnID(slotCount) {
-		if c.conns.slots[s].up {
-			c.emit(Send{Slot: s, Message: msg})
+	for id := range ConnID(numConns) {
+		if c.conns.byID[id].up {
+			c.emit(Send{Slot: id, Message: msg})
 		}
 	}
 }
@@ -224,19 +230,19 @@ func (c *Core) sendOpen() {
 // sendCloses sends or retries the CloseRequests of earlier sessions, and drops the sessions whose
 // TTL has passed.
 func (c *Core) sendCloses() {
-	kept := c.closing[:0]
-	for _, old := range c.closing {
+	kept := c.closingSessions[:0]
+	for _, old := range c.closingSessions {
 		if c.now >= old.expiresAt {
 			continue
 		}
-		if best := c.conns.best(); best != noSlot && (!old.retry.started || c.now >= old.retry.retryAt) {
+		if best := c.conns.best(); best != noConn && (!old.retry.started || c.now >= old.retry.retryAt) {
 			old.retry = retryState{started: true, retryAt: c.now + c.retryInterval()}
 			c.emit(Send{Slot: best, Message: CloseRequest{Ref: old.ref}})
 		}
 		kept = append(kept, old)
 	}
-	c.closing = kept
-	if c.phase == stopping && len(c.closing) == 0 {
+	c.closingSessions = kept
+	if c.phase == stopping && len(c.closingSessions) == 0 {
 		c.stop(nil)
 	}
 }
@@ -244,7 +250,7 @@ func (c *Core) sendCloses() {
 // stop shuts down the core and emits Closed.
 func (c *Core) stop(reason any) {
 	c.phase = stopped
-	c.closing = nil
+	c.closingSessions = nil
 	c.hangUp(c.conns.primary)
 	c.hangUp(1 - c.conns.primary)
 	c.emit(Closed{Reason: reason})

@@ -43,16 +43,17 @@ var (
 
 // Config holds the parameters of a Core's sessions.
 type Config struct {
-	// ID is a random base ID. The ID of each session is this ID with the session's generation
-	// number XORed into the last four bytes.
+	// ID is a random base ID. Each session derives its own ID by XORing its generation number into
+	// the last four bytes.
 	ID session.ID
 
 	// TTL is the session TTL, from MinTTL to MaxTTL.
 	TTL time.Duration
 
-	// Grace, if nonzero, makes the cluster end the session this long after its connection closes.
-	// It must be between MinTTL and TTL. It then replaces the TTL in the validity deadline and the
-	// keepalive interval.
+	// Grace is the disconnect grace period. If it is nonzero, the cluster ends the session when its
+	// connection has been closed for that period. Grace then replaces the TTL when the core
+	// computes the validity deadline and the keepalive interval. It must be zero or between MinTTL
+	// and TTL.
 	Grace time.Duration
 }
 
@@ -94,15 +95,16 @@ type Core struct {
 	now           time.Duration // latest time seen, plus suspendOffset
 	suspendOffset time.Duration // total time that the driver's clock missed while suspended
 
-	phase          phase
-	generation     uint32
-	ref            Ref
-	validity       validity
-	jeopardy       bool
-	keepAliveAt    time.Duration    // when the next keepalive is due
-	silenceTimeout time.Duration    // how long the primary connection may be silent before it is probed
-	openRetry      retryState       // state of the current session's OpenRequest
-	closing        []closingSession // earlier sessions that must be closed
+	phase       phase
+	generation  uint32
+	ref         Ref
+	validity    validity
+	jeopardy    bool
+	keepAliveAt time.Duration // when the next keepalive is due
+	// idleTimeout is how long the primary connection may be idle before it is probed.
+	idleTimeout     time.Duration
+	openRetry       retryState       // state of the current session's OpenRequest
+	closingSessions []closingSession // earlier sessions that must be closed
 
 	conns connPair
 	calls callTable
@@ -132,7 +134,7 @@ func New(cfg Config) (*Core, error) {
 		return nil, err
 	}
 	core := &Core{cfg: cfg, conns: newConnPair(), calls: newCallTable()}
-	core.silenceTimeout = core.minSilenceTimeout()
+	core.idleTimeout = core.minIdleTimeout()
 	core.newSession()
 	core.dial(core.conns.primary)
 	return core, nil
@@ -148,8 +150,8 @@ func (c *Core) newSession() {
 	c.validity = newValidity(c.cfg.effectiveTTL())
 	c.jeopardy = false
 	c.openRetry = retryState{}
-	for s := range c.conns.slots {
-		c.conns.slots[s].oldestKeepAlive = 0
+	for s := range c.conns.byID {
+		c.conns.byID[s].oldestKeepAlive = 0
 	}
 }
 
@@ -175,17 +177,17 @@ func (c *Core) Ref() (Ref, bool) { return c.ref, c.phase == open }
 // Deadline returns the time at which the driver must call Wake. It returns false if no timer is
 // pending.
 func (c *Core) Deadline() (time.Duration, bool) {
-	at, found := time.Duration(0), false
+	earliest, found := time.Duration(0), false
 	consider := func(t time.Duration) {
-		if !found || t < at {
-			at, found = t, true
+		if !found || t < earliest {
+			earliest, found = t, true
 		}
 	}
 	switch c.phase {
 	case opening:
 		if c.openRetry.started {
 			consider(c.openRetry.firstSent + c.validity.period)
-			if c.conns.up() {
+			if c.conns.anyUp() {
 				consider(c.openRetry.retryAt)
 			}
 		}
@@ -193,26 +195,26 @@ func (c *Core) Deadline() (time.Duration, bool) {
 		consider(c.validity.until)
 		consider(c.keepAliveAt)
 		if !c.jeopardy {
-			consider(c.validity.jeopardy())
+			consider(c.validity.jeopardyAt())
 		}
-		for _, hold := range c.calls.broken {
+		for _, hold := range c.calls.brokenHolds {
 			consider(hold.breakDeadline)
 		}
-		if c.calls.hasRetry && c.conns.up() {
+		if c.calls.hasRetry && c.conns.anyUp() {
 			consider(c.calls.retryAt)
 		}
-		if at, ok := c.silenceDeadline(); ok {
+		if at, ok := c.nextProbeDeadline(); ok {
 			consider(at)
 		}
 	case stopping, stopped:
 	}
-	for i := range c.closing {
-		consider(c.closing[i].expiresAt)
-		if c.closing[i].retry.started && c.conns.up() {
-			consider(c.closing[i].retry.retryAt)
+	for i := range c.closingSessions {
+		consider(c.closingSessions[i].expiresAt)
+		if c.closingSessions[i].retry.started && c.conns.anyUp() {
+			consider(c.closingSessions[i].retry.retryAt)
 		}
 	}
-	return at - c.suspendOffset, found
+	return earliest - c.suspendOffset, found
 }
 
 // Wake performs the work that is due at now. It is safe to call before Deadline.
@@ -235,25 +237,24 @@ func (c *Core) Suspended(now, missed time.Duration) {
 func (c *Core) Close(now time.Duration) {
 	c.advance(now)
 	if c.phase < stopping {
-		c.retire()
+		c.scheduleClose()
 		c.calls.closeAll(c)
 		c.phase = stopping
 	}
 	c.step()
 }
 
-// advance updates the clock and ends the session if its validity deadline has passed. It runs
-// before any other input is processed, so a message that arrives after the deadline cannot revive
-// the session.
+// advance updates the clock and ends the session if its validity deadline has passed. Every input
+// calls it first, so a message that arrives after the deadline cannot revive the session.
 func (c *Core) advance(now time.Duration) {
 	c.now = max(c.now, now+c.suspendOffset)
 	switch {
 	case c.phase == open && c.now >= c.validity.until:
 		c.loseSession(LossValidity)
-		c.rotate()
+		c.rotateConns()
 	case c.phase == opening && c.openRetry.started && c.now >= c.openRetry.firstSent+c.validity.period:
 		c.newSession() // a response would arrive after the validity deadline
-		c.rotate()
+		c.rotateConns()
 	}
 }
 
@@ -269,7 +270,7 @@ func (c *Core) step() {
 			c.sendKeepAlives()
 		}
 		c.calls.step(c)
-		c.checkSilence()
+		c.checkUnresponsive()
 	case stopping, stopped:
 	}
 	c.sendCloses()
@@ -278,7 +279,7 @@ func (c *Core) step() {
 // updateJeopardy emits Jeopardy when the validity deadline is near, and Safe when it has been
 // extended again.
 func (c *Core) updateJeopardy() {
-	switch inJeopardy := c.now >= c.validity.jeopardy(); {
+	switch inJeopardy := c.now >= c.validity.jeopardyAt(); {
 	case inJeopardy && !c.jeopardy:
 		c.emit(Jeopardy{ValidUntil: c.validity.until - c.suspendOffset})
 		c.jeopardy = true
@@ -288,30 +289,32 @@ func (c *Core) updateJeopardy() {
 	}
 }
 
-// loseSession permanently ends the current session and starts opening a new one. The callers are
-// notified to stop using their locks, so the old session is closed to free them.
+// loseSession permanently ends the current session and starts opening a new one. It notifies the
+// callers to stop using their locks, and closes the old session so that the cluster frees those
+// locks.
 func (c *Core) loseSession(cause LossCause) {
 	c.emit(Lost{Ref: c.ref, Cause: cause, Holds: c.calls.holds()})
 	c.calls.reset(c)
 	if cause != LossUnknown {
-		c.retire()
+		c.scheduleClose()
 	}
 	c.newSession()
 }
 
-// retire adds the current session to the list of sessions to close.
-func (c *Core) retire() {
+// scheduleClose adds the current session to the list of sessions to close.
+func (c *Core) scheduleClose() {
 	if c.phase != open {
 		return
 	}
-	if len(c.closing) == maxClosing {
-		c.closing = c.closing[1:]
+	if len(c.closingSessions) == maxClosing {
+		c.closingSessions = c.closingSessions[1:]
 	}
-	c.closing = append(c.closing, closingSession{ref: c.ref, expiresAt: c.now + c.cfg.TTL})
+	c.closingSessions = append(c.closingSessions, closingSession{ref: c.ref, expiresAt: c.now + c.cfg.TTL})
 }
 
-// interval returns the time between keepalives, which is also the timeout for each of them.
-func (c *Core) interval() time.Duration { return c.cfg.effectiveTTL() / 5 }
+// keepAliveInterval returns the time between keepalives, which is also the timeout for each of
+// them.
+func (c *Core) keepAliveInterval() time.Duration { return c.cfg.effectiveTTL() / 5 }
 
 // retryInterval returns how long to wait for a response before retrying a request.
-func (c *Core) retryInterval() time.Duration { return min(c.interval(), maxRetryInterval) }
+func (c *Core) retryInterval() time.Duration { return min(c.keepAliveInterval(), maxRetryInterval) }

@@ -30,7 +30,7 @@ func TestConfig(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			_, err := clientcore.New(clientcore.Config{TTL: c.ttl, Grace: c.grace})
 			if (err == nil) != c.ok {
-				t.Errorf("New returned unexpected error value %v", err)
+				t.Errorf("New returned error %v, want success = %t", err, c.ok)
 			}
 		})
 	}
@@ -103,12 +103,12 @@ type checker struct {
 	resolved   map[uint64]bool          // requests that got an outcome or a confirmed cancellation
 	cancels    map[uint64]uint64        // target of each cancellation, by sequence number
 	lost       map[clientcore.Ref]bool
-	valid      time.Duration
+	validUntil time.Duration
 	calls      []clientcore.CallID
 }
 
 func (c *checker) reset(ref clientcore.Ref) {
-	c.ref, c.valid = ref, 0
+	c.ref, c.validUntil = ref, 0
 	c.keepAlives, c.sent = map[uint64]time.Duration{}, map[uint64]string{}
 	c.resolved, c.cancels = map[uint64]bool{}, map[uint64]uint64{}
 }
@@ -128,13 +128,13 @@ func (c *checker) check() {
 	if !ok {
 		return
 	}
-	if until < c.valid {
-		c.t.Fatalf("validity deadline moved back from %v to %v", c.valid, until)
+	if until < c.validUntil {
+		c.t.Fatalf("validity deadline moved back from %v to %v", c.validUntil, until)
 	}
 	if until <= c.now {
 		c.t.Fatalf("session is valid at %v, but its deadline is %v", c.now, until)
 	}
-	c.valid = until
+	c.validUntil = until
 	for _, at := range c.keepAlives {
 		if until == at+c.period {
 			return
@@ -208,29 +208,29 @@ func (c *checker) step(t *rapid.T) {
 	c.now += time.Duration(
 		rapid.OneOf(rapid.Int64Range(0, 300), rapid.Int64Range(0, 12_000)).Draw(t, "pass"),
 	) * time.Millisecond
-	slot := clientcore.ConnID(rapid.IntRange(0, 2).Draw(t, "slot"))
+	conn := clientcore.ConnID(rapid.IntRange(0, 2).Draw(t, "slot"))
 	ref := c.ref
 	if rapid.IntRange(0, 9).Draw(t, "other session") == 0 {
 		ref.Index++
 	}
 	switch rapid.IntRange(0, 11).Draw(t, "action") {
 	case 0:
-		c.core.Connected(c.now, slot)
+		c.core.Connected(c.now, conn)
 	case 1:
-		c.core.Disconnected(c.now, slot)
+		c.core.Disconnected(c.now, conn)
 	case 2:
 		id := c.ref.ID
 		for other := range c.opens {
 			id[15] = max(id[15], other[15])
 		}
-		c.core.Receive(c.now, slot, clientcore.OpenResponse{
+		c.core.Receive(c.now, conn, clientcore.OpenResponse{
 			ID: id,
 			Code: rapid.SampledFrom([]clientcore.Code{clientcore.Done, clientcore.Done, clientcore.Retry}).
 				Draw(t, "open"),
 			Index: rapid.Uint64Range(0, 9).Draw(t, "index"),
 		})
 	case 3, 4:
-		c.core.Receive(c.now, slot, clientcore.KeepAliveResponse{
+		c.core.Receive(c.now, conn, clientcore.KeepAliveResponse{
 			Ref:    ref,
 			Number: rapid.Uint64Range(0, uint64(len(c.keepAlives))+1).Draw(t, "number"),
 			Code: rapid.SampledFrom([]clientcore.Code{
@@ -238,7 +238,7 @@ func (c *checker) step(t *rapid.T) {
 			}).Draw(t, "kept"),
 		})
 	case 5, 6:
-		c.deliver(slot, clientcore.Response{
+		c.deliver(conn, clientcore.Response{
 			Ref: ref,
 			Seq: rapid.Uint64Range(0, uint64(len(c.sent))+1).Draw(t, "seq"),
 			Code: clientcore.Code(
@@ -265,7 +265,7 @@ func (c *checker) step(t *rapid.T) {
 			}
 		}
 	case 11:
-		c.core.Receive(c.now, slot, clientcore.NoQuorum{})
+		c.core.Receive(c.now, conn, clientcore.NoQuorum{})
 	}
 	c.core.Wake(c.now)
 	c.check()
@@ -302,9 +302,9 @@ func TestRandomInputs(t *testing.T) {
 	})
 }
 
-// TestDrift runs the cluster's clock 1% faster than the client's for a whole validity period of the
-// maximum TTL, where 1% exceeds the safety margin. The core must not mistake the drift for a pause
-// of the local clock.
+// TestDrift runs the cluster's clock 1% faster than the client's for a whole validity period. It
+// uses the maximum TTL, so the accumulated drift exceeds the safety margin. The core must not
+// mistake the drift for a pause of the local clock.
 func TestDrift(t *testing.T) {
 	core, err := clientcore.New(clientcore.Config{TTL: clientcore.MaxTTL})
 	if err != nil {
@@ -314,11 +314,8 @@ func TestDrift(t *testing.T) {
 	core.Connected(0, 0)
 	core.Receive(0, 0, clientcore.OpenResponse{Code: clientcore.Done, Index: 1, ClusterTime: time.Hour})
 	for now := time.Duration(0); now < 590*time.Second; now += time.Second {
-		core.Receive(
-			now,
-			0,
-			clientcore.Response{Ref: ref, Seq: 1, Code: clientcore.Done, ClusterTime: time.Hour + now + now/100},
-		)
+		core.Receive(now, 0,
+			clientcore.Response{Ref: ref, Seq: 1, Code: clientcore.Done, ClusterTime: time.Hour + now + now/100})
 		if _, ok := core.ValidUntil(); !ok {
 			t.Fatalf("session lost at %v, want it valid", now)
 		}

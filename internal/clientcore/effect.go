@@ -2,15 +2,16 @@ package clientcore
 
 import "time"
 
-// ConnID identifies one of a Core's two connection slots.
+// ConnID identifies one of a Core's two connections. It is 0 or 1, and does not change when the
+// driver reconnects.
 type ConnID uint8
 
 const (
-	slotCount = 2
-	noSlot    = ConnID(slotCount)
+	numConns = 2
+	noConn   = ConnID(numConns)
 )
 
-// CallID identifies a call to the caller. It remains valid when the session is replaced.
+// CallID identifies a call. It remains valid when the session is replaced.
 type CallID uint64
 
 // An Effect is an action that the driver of a Core must perform, or an event that it must report to
@@ -18,19 +19,18 @@ type CallID uint64
 type Effect interface{ effect() }
 
 type (
-	// Send requests that a message be sent on a slot's connection. If the connection is down, the
-	// message is dropped.
+	// Send requests that a message be sent on a connection. If the connection is down, the message
+	// is dropped.
 	Send struct {
 		Slot    ConnID
 		Message Message
 	}
 
-	// Dial requests a connection to a node that the other slot is not using. The driver tries
+	// Dial requests a connection to a node that the other connection is not using. The driver tries
 	// different nodes until it connects, and reconnects after every failure until HangUp.
 	Dial struct{ Slot ConnID }
 
-	// HangUp closes a slot's connection and stops dialing. The driver does not call Disconnected
-	// for it.
+	// HangUp closes a connection and stops dialing. The driver does not call Disconnected for it.
 	HangUp struct{ Slot ConnID }
 
 	// Opened reports that a new session is open.
@@ -56,7 +56,7 @@ type (
 	Acquired struct {
 		Call    CallID
 		Token   uint64
-		Revoked bool // a revocation overtook the grant; Breaking or Ended follows
+		Revoked bool // a revocation arrived before the grant; Breaking or Ended follows
 		Body    any
 	}
 
@@ -67,8 +67,8 @@ type (
 		Body any
 	}
 
-	// Breaking reports that a call's hold is being broken. The hold remains valid until Until, or
-	// until it is released.
+	// Breaking reports that an operator is forcibly ending a call's hold. The hold remains valid
+	// until it is released or the time in the Until field is reached.
 	Breaking struct {
 		Call  CallID
 		Token uint64
@@ -76,8 +76,8 @@ type (
 		Body  any
 	}
 
-	// Ended reports that a call's hold was revoked while the session is still open. If Release is
-	// set, the cluster has not ended the hold yet, and releasing it lets the next waiter proceed
+	// Ended reports that a call's hold was revoked while the session is still open. If NeedsRelease
+	// is set, the cluster has not ended the hold yet, and releasing it lets the next waiter proceed
 	// sooner.
 	Ended struct {
 		Call    CallID

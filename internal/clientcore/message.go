@@ -6,8 +6,8 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// Ref identifies one instance of a session. Every message after OpenResponse that concerns the
-// session carries it, so that a message for an ended session cannot affect a later one.
+// Ref identifies one instance of a session. Once the session is open, all of its messages carry the
+// ref, so a message for an ended session cannot affect a later session.
 type Ref = session.Ref
 
 // A Message is exchanged between the core and a node. Only the types in this package implement it.
@@ -21,7 +21,8 @@ type OpenRequest struct {
 	Grace time.Duration // disconnect grace period; 0 means that only the TTL applies
 }
 
-// OpenResponse is the response to an OpenRequest. Index is the opening index of the session.
+// OpenResponse is the response to an OpenRequest. Index is the index of the log entry that opened
+// the session.
 type OpenResponse struct {
 	ID          session.ID
 	Code        Code // Done, Retry or Rejected
@@ -39,9 +40,9 @@ type KeepAlive struct {
 
 // KeepAliveResponse is the response to exactly one KeepAlive.
 //
-// ClusterTime must be read by the leader after it received that keepalive. The clock of a node's
-// applied state may be older, and the next response would then suggest that the local clock had
-// paused.
+// The leader must read ClusterTime after it has received the keepalive. A node must not substitute
+// the time of its last applied entry, which may be older. The next response would then appear to
+// jump ahead, as if the local clock had paused.
 type KeepAliveResponse struct {
 	Ref         Ref
 	Number      uint64
@@ -55,7 +56,7 @@ type Request struct {
 	Ref   Ref
 	Seq   uint64
 	Acked uint64   // the client has the outcomes of all requests up to this number
-	Seen  []uint64 // waits whose outcome the client has received
+	Seen  []uint64 // acquires whose final outcome the client has received
 	Op    Op
 }
 
@@ -86,7 +87,7 @@ type CloseRequest struct{ Ref Ref }
 // CloseResponse confirms that the session has ended, now or earlier.
 type CloseResponse struct{ Ref Ref }
 
-// NoQuorum reports that a node has had no confirmed quorum round for a while, so the client should
+// NoQuorum reports that a node has been unable to reach a quorum for a while, so the client should
 // try another node.
 type NoQuorum struct{}
 
@@ -120,8 +121,8 @@ const (
 	NotHeld          // the hold to release had already ended
 	Rejected         // the request must not be retried; Body has the reason
 	Retry            // the outcome is unknown; retry on any node
-	// SessionUnknown means that the session has ended. Only an applied entry, or the leader at the
-	// read index of a quorum round, can report this.
+	// SessionUnknown means that the session has ended. A node reports it only if the result is
+	// linearizable: it comes from an applied entry, or from a leader that a quorum has confirmed.
 	SessionUnknown
 	SessionLost // the session ended before the outcome was known
 )
@@ -162,7 +163,8 @@ type Op struct {
 	Lease bool
 	Body  any // the caller's payload, passed through unchanged
 
-	// Retained means that the grant of an OpAcquire can outlive the session, although the core
-	// tracks it. The wait is then not restarted after the session is lost.
+	// Retained means that the grant of an OpAcquire can outlive the session because it has a
+	// minimum hold time. Unlike a lease, the grant is tracked by the core. The request is not
+	// retried in the next session.
 	Retained bool
 }

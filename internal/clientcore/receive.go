@@ -6,21 +6,21 @@ import (
 	"time"
 )
 
-// Receive processes a message from the connection of a slot. It ignores late, duplicate and
-// unexpected messages.
-func (c *Core) Receive(now time.Duration, s ConnID, msg Message) {
+// Receive processes a message from a connection. It ignores late, duplicate and unexpected
+// messages.
+func (c *Core) Receive(now time.Duration, id ConnID, msg Message) {
 	c.advance(now)
-	c.recordActivity(s)
+	c.recordActivity(id)
 	switch msg := msg.(type) {
 	case OpenResponse:
-		c.handleOpenResponse(s, msg)
+		c.handleOpenResponse(id, msg)
 	case KeepAliveResponse:
 		if c.accept(msg.Ref, msg.ClusterTime) {
-			c.handleKeepAliveResponse(s, msg)
+			c.handleKeepAliveResponse(id, msg)
 		}
 	case Response:
 		if c.accept(msg.Ref, msg.ClusterTime) {
-			c.handleResponse(s, msg)
+			c.handleResponse(id, msg)
 		}
 	case Revoked:
 		if c.accept(msg.Ref, msg.ClusterTime) {
@@ -28,14 +28,15 @@ func (c *Core) Receive(now time.Duration, s ConnID, msg Message) {
 		}
 	case CloseResponse:
 		c.handleCloseResponse(msg.Ref)
-	// Do not react immediately: when the leader fails, every node sends this to all of its clients.
-	// The first keepalive that is due one retry interval later dials another node.
+	// Do not dial another node immediately, because every node sends NoQuorum to all of its clients
+	// when the leader fails. If the condition lasts for a retry interval, the next keepalive dials
+	// another node.
 	case NoQuorum:
-		if s < slotCount && !c.conns.slots[s].noQuorum {
-			c.conns.slots[s].noQuorum, c.conns.slots[s].noQuorumAt = c.conns.slots[s].up, c.now
+		if id < numConns && !c.conns.byID[id].noQuorum {
+			c.conns.byID[id].noQuorum, c.conns.byID[id].noQuorumAt = c.conns.byID[id].up, c.now
 		}
 	case LeaderStatus:
-		c.conns.setLeader(s, msg.IsLeader)
+		c.conns.setLeader(id, msg.IsLeader)
 	case OpenRequest, KeepAlive, Request, CloseRequest:
 	}
 	c.step()
@@ -54,8 +55,8 @@ func (c *Core) accept(ref Ref, clusterTime time.Duration) bool {
 	return true
 }
 
-func (c *Core) handleOpenResponse(s ConnID, resp OpenResponse) {
-	if c.phase != opening || !c.openRetry.started || resp.ID != c.ref.ID || s >= slotCount {
+func (c *Core) handleOpenResponse(id ConnID, resp OpenResponse) {
+	if c.phase != opening || !c.openRetry.started || resp.ID != c.ref.ID || id >= numConns {
 		return
 	}
 	switch resp.Code {
@@ -64,13 +65,13 @@ func (c *Core) handleOpenResponse(s ConnID, resp OpenResponse) {
 			return
 		}
 		c.phase = open
-		c.conns.markHealthy(s)
+		c.conns.markHealthy(id)
 		c.observeLatency(c.now - c.openRetry.firstSent)
 		c.ref.Index = resp.Index
 		c.validity.extend(c.openRetry.firstSent, resp.ClusterTime)
 		c.emit(Opened{Ref: c.ref})
 		c.keepAliveAt = c.openRetry.firstSent + c.firstKeepAliveDelay()
-		c.selectPrimary(s)
+		c.selectPrimary(id)
 	case Rejected:
 		c.calls.closeAll(c)
 		c.stop(resp.Body)
@@ -84,87 +85,89 @@ func (c *Core) handleOpenResponse(s ConnID, resp OpenResponse) {
 //
 // That response does not prove that the node can confirm keepalives, because it may forward the
 // leader's responses while it lags in applying the log. If half of the validity period has already
-// passed, there is no time to test the node. The other connection, which was dialed long before, is
-// then kept.
-func (c *Core) selectPrimary(s ConnID) {
+// passed, there is no time to test the node and then dial another. In that case the other
+// connection is kept open as a fallback.
+func (c *Core) selectPrimary(id ConnID) {
 	switch {
-	case !c.conns.slots[s].up:
-	case c.now < c.validity.jeopardy():
-		c.promote(s)
+	case !c.conns.byID[id].up:
+	case c.now < c.validity.jeopardyAt():
+		c.makePrimary(id)
 	default:
-		c.conns.primary, c.conns.suspect = s, false
+		c.conns.primary, c.conns.primarySuspect = id, false
 	}
 }
 
 // firstKeepAliveDelay returns the time until the first keepalive. It includes jitter, so that
 // sessions opened together do not send their keepalives together.
 func (c *Core) firstKeepAliveDelay() time.Duration {
-	half := c.interval() / 2
+	half := c.keepAliveInterval() / 2
 	return half + time.Duration(c.jitter()*float64(half))
 }
 
 // jitter returns a number between 0 and 1 that is derived from the session ID.
 func (c *Core) jitter() float64 {
-	// IDs may share a prefix.
+	// Mix two parts of the ID, because IDs may share a prefix.
 	bits := binary.BigEndian.Uint16(c.cfg.ID[:]) ^ binary.BigEndian.Uint16(c.cfg.ID[4:])
 	return float64(bits) / math.MaxUint16
 }
 
-func (c *Core) handleKeepAliveResponse(s ConnID, resp KeepAliveResponse) {
+func (c *Core) handleKeepAliveResponse(id ConnID, resp KeepAliveResponse) {
 	switch resp.Code {
 	case SessionUnknown:
 		c.loseSession(LossUnknown)
 	case Done:
 		unhealthy := c.primaryUnhealthy()
-		c.conns.markHealthy(s)
+		c.conns.markHealthy(id)
 		sent, ok := c.validity.confirm(resp.Number, resp.ClusterTime)
-		if s < slotCount && resp.Number >= c.conns.slots[s].oldestKeepAlive {
-			c.conns.slots[s].oldestKeepAlive, c.conns.slots[s].oldestSentAt = c.validity.next(s, resp.Number)
+		if id < numConns && resp.Number >= c.conns.byID[id].oldestKeepAlive {
+			conn := &c.conns.byID[id]
+			conn.oldestKeepAlive, conn.oldestSentAt = c.validity.nextUnconfirmed(id, resp.Number)
 		}
 		if ok {
 			c.observeLatency(c.now - sent.at)
 		}
-		if ok && resp.Number == c.validity.number {
-			c.align(resp.Cycle)
+		if ok && resp.Number == c.validity.lastNumber {
+			c.alignKeepAlive(resp.Cycle)
 		}
 		switch {
 		case !ok:
-		case sent.slot == c.conns.primary:
-			c.hangUp(1 - sent.slot)
-		case unhealthy && c.conns.slots[sent.slot].up:
-			c.promote(sent.slot)
+		case sent.conn == c.conns.primary:
+			c.hangUp(1 - sent.conn)
+		case unhealthy && c.conns.byID[sent.conn].up:
+			c.makePrimary(sent.conn)
 		}
 	default: // not renewed, but not expired; a later keepalive may succeed
 	}
 }
 
-// align moves the next keepalive to the middle of one of the node's batching cycles, so that the
-// keepalives of all its clients arrive together. The node has just started a cycle. The keepalive
-// is only ever moved earlier, by at most a quarter of the remaining time.
-func (c *Core) align(cycle time.Duration) {
+// alignKeepAlive moves the next keepalive to the middle of one of the node's batching cycles, so
+// that the keepalives of all its clients arrive together. It is called when a response arrives,
+// which marks the start of a cycle. The keepalive is only ever moved earlier, by at most a quarter
+// of the remaining time.
+func (c *Core) alignKeepAlive(cycle time.Duration) {
 	if wait := c.keepAliveAt - c.now; cycle > 0 && cycle <= wait/4 {
 		c.keepAliveAt -= (wait - cycle/2) % cycle
 	}
 }
 
-func (c *Core) handleResponse(s ConnID, resp Response) {
+func (c *Core) handleResponse(id ConnID, resp Response) {
 	if resp.Code == SessionUnknown {
 		c.loseSession(LossUnknown)
 		return
 	}
 	if resp.Code != Retry {
-		c.conns.markHealthy(s)
+		c.conns.markHealthy(id)
 	}
-	c.calls.handleResponse(c, s, resp)
-	if c.conns.suspect && s == 1-c.conns.primary && c.conns.slots[s].up && resp.Code != Retry {
-		c.promote(s)
+	c.calls.handleResponse(c, id, resp)
+	if c.conns.primarySuspect && id == 1-c.conns.primary && c.conns.byID[id].up && resp.Code != Retry {
+		c.makePrimary(id)
 	}
 }
 
 func (c *Core) handleCloseResponse(ref Ref) {
-	for i := range c.closing {
-		if c.closing[i].ref == ref {
-			c.closing = append(c.closing[:i], c.closing[i+1:]...)
+	for i := range c.closingSessions {
+		if c.closingSessions[i].ref == ref {
+			c.closingSessions = append(c.closingSessions[:i], c.closingSessions[i+1:]...)
 			return
 		}
 	}

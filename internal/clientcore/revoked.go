@@ -8,22 +8,22 @@ import (
 )
 
 const (
-	// minPrune is the number of revocations below which none is pruned.
+	// minPrune is the minimum number of stored revocations that triggers pruning.
 	minPrune = 64
 
-	// maxUnmatched limits the revocations of never-granted tokens that may remain after pruning, in
-	// addition to one per outstanding request. Dropping one could leave a lock with two holders, so
-	// the session ends instead.
+	// maxUnmatched limits the number of stored revocations whose token has not been granted to any
+	// call. One more is allowed for each outstanding request. If pruning leaves more than that, the
+	// session ends, because dropping a revocation could leave a lock with two holders.
 	maxUnmatched = 1 << 16
 )
 
 // revocation records that the cluster has ended a hold or will end it. It can arrive before the
-// response that grants or re-enters the hold, so it is kept while a request could still be
-// granted its token.
+// response that grants or re-enters the hold. It is therefore kept as long as any outstanding
+// request could still receive its token.
 type revocation struct {
 	Revoked
 	until    time.Duration // when a pending revocation ends the hold
-	lastCall CallID        // later calls cannot be granted the token
+	lastCall CallID        // calls with a higher ID cannot be granted the token
 	matched  bool          // the token was granted to a call, so only a re-entry can receive it again
 }
 
@@ -97,7 +97,7 @@ func (t *callTable) revoke(core *Core, c *call, r *revocation) {
 		core.emit(Ended{Call: c.id, Token: c.token, Body: r.Body})
 	default:
 		if c.breakDeadline == 0 {
-			t.broken = append(t.broken, c)
+			t.brokenHolds = append(t.brokenHolds, c)
 		}
 		c.breakDeadline, c.breakBody = r.until, r.Body
 		core.emit(Breaking{Call: c.id, Token: c.token, Until: r.until - core.suspendOffset, Body: r.Body})
@@ -106,7 +106,7 @@ func (t *callTable) revoke(core *Core, c *call, r *revocation) {
 
 // endBroken ends the holds whose grace period has expired. They can still be released.
 func (t *callTable) endBroken(core *Core) {
-	t.broken = slices.DeleteFunc(t.broken, func(c *call) bool {
+	t.brokenHolds = slices.DeleteFunc(t.brokenHolds, func(c *call) bool {
 		if c.state == held && core.now >= c.breakDeadline {
 			c.graceExpired = true
 			core.emit(Ended{Call: c.id, Token: c.token, Release: true, Body: c.breakBody})

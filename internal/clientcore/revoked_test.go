@@ -23,11 +23,8 @@ func TestManyBrokenHolds(t *testing.T) {
 			switch e := e.(type) {
 			case clientcore.Send:
 				if ka, ok := e.Message.(clientcore.KeepAlive); ok {
-					defer core.Receive(
-						now,
-						0,
-						clientcore.KeepAliveResponse{Ref: ka.Ref, Number: ka.Number, Code: clientcore.Done},
-					)
+					defer core.Receive(now, 0,
+						clientcore.KeepAliveResponse{Ref: ka.Ref, Number: ka.Number, Code: clientcore.Done})
 				}
 			case clientcore.Breaking:
 				until[e.Token] = e.Until
@@ -66,8 +63,8 @@ func TestManyBrokenHolds(t *testing.T) {
 }
 
 // TestGraceStartsAtBreak delivers a revocation late. The cluster measures the grace period from the
-// break, so the client must measure it from the last keepalive that was confirmed before the
-// revocation arrived.
+// time of the break, which the client cannot observe. To be safe, the client must measure it from
+// the send time of its last confirmed keepalive.
 func TestGraceStartsAtBreak(t *testing.T) {
 	const ttl, grace, late = 10 * time.Second, 20 * time.Second, 6 * time.Second
 	core, err := clientcore.New(clientcore.Config{TTL: ttl})

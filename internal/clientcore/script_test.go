@@ -49,11 +49,11 @@ func TestScripts(t *testing.T) {
 }
 
 type script struct {
-	core  *clientcore.Core
-	names map[clientcore.CallID]string // call names used in the script
-	refs  []clientcore.Ref             // all opened sessions, oldest first
-	id    session.ID                   // ID in the last OpenRequest
-	valid string
+	core         *clientcore.Core
+	names        map[clientcore.CallID]string // call names used in the script
+	refs         []clientcore.Ref             // all opened sessions, oldest first
+	id           session.ID                   // ID in the last OpenRequest
+	lastValidity string
 }
 
 func newScript(t *testing.T, d *datadriven.TestData) *script {
@@ -76,7 +76,7 @@ func newScript(t *testing.T, d *datadriven.TestData) *script {
 	if err != nil {
 		t.Fatalf("%s: %v", d.Pos, err)
 	}
-	return &script{core: core, names: map[clientcore.CallID]string{}, valid: "never"}
+	return &script{core: core, names: map[clientcore.CallID]string{}, lastValidity: "never"}
 }
 
 // arguments holds the words that follow the verb of a line.
@@ -99,7 +99,7 @@ func (a *arguments) word(i int) string {
 	return a.words[i]
 }
 
-func (a *arguments) slot(s string) clientcore.ConnID {
+func (a *arguments) connID(s string) clientcore.ConnID {
 	return clientcore.ConnID(a.uint(cmp.Or(s, "0")))
 }
 
@@ -173,9 +173,9 @@ func (s *script) execute(now time.Duration, verb string, a *arguments) error {
 		}
 		core.Wake(now)
 	case "connected":
-		core.Connected(now, a.slot(a.word(0)))
+		core.Connected(now, a.connID(a.word(0)))
 	case "disconnected":
-		core.Disconnected(now, a.slot(a.word(0)))
+		core.Disconnected(now, a.connID(a.word(0)))
 	case "suspended":
 		core.Suspended(now, a.duration(a.word(0)))
 	case "close":
@@ -207,7 +207,7 @@ func (s *script) execute(now time.Duration, verb string, a *arguments) error {
 	case "abandon":
 		return core.Abandon(now, s.call(a))
 	default:
-		core.Receive(now, a.slot(a.pairs["slot"]), s.parseMessage(verb, a))
+		core.Receive(now, a.connID(a.pairs["slot"]), s.parseMessage(verb, a))
 	}
 	return nil
 }
@@ -227,14 +227,14 @@ func (s *script) call(a *arguments) clientcore.CallID {
 
 // ref returns the newest session, or the previous one if the line has session=old.
 func (s *script) ref(a *arguments) clientcore.Ref {
-	back := 1
+	fromEnd := 1
 	if a.pairs["session"] == "old" {
-		back = 2
+		fromEnd = 2
 	}
-	if len(s.refs) < back {
+	if len(s.refs) < fromEnd {
 		a.fail("no such session")
 	}
-	return s.refs[len(s.refs)-back]
+	return s.refs[len(s.refs)-fromEnd]
 }
 
 func (s *script) parseMessage(verb string, a *arguments) clientcore.Message {
@@ -251,14 +251,14 @@ func (s *script) parseMessage(verb string, a *arguments) clientcore.Message {
 		}
 	case "keepalive-response":
 		return clientcore.KeepAliveResponse{
-			Ref: s.ref(a), Number: a.uint(a.word(0)), Code: a.code(a.pairs["code"],
-				clientcore.Done), ClusterTime: cluster,
+			Ref:         s.ref(a),
+			Number:      a.uint(a.word(0)),
+			Code:        a.code(a.pairs["code"], clientcore.Done),
+			ClusterTime: cluster,
 		}
 	case "response":
 		return clientcore.Response{
-			Ref: s.ref(
-				a,
-			),
+			Ref:         s.ref(a),
 			Seq:         a.uint(a.word(0)),
 			Code:        a.code(a.word(1), 0),
 			Token:       a.uint(a.pairs["token"]),
@@ -267,9 +267,7 @@ func (s *script) parseMessage(verb string, a *arguments) clientcore.Message {
 		}
 	case "revoked", "broken":
 		return clientcore.Revoked{
-			Ref: s.ref(
-				a,
-			),
+			Ref:         s.ref(a),
 			Token:       a.uint(a.word(0)),
 			Pending:     verb == "broken",
 			Grace:       a.duration(a.pairs["grace"]),
@@ -292,10 +290,10 @@ func (s *script) validity() string {
 	if until, ok := s.core.ValidUntil(); ok {
 		valid = until.String()
 	}
-	if valid == s.valid {
+	if valid == s.lastValidity {
 		return ""
 	}
-	s.valid = valid
+	s.lastValidity = valid
 	return "  valid until " + valid + "\n"
 }
 

@@ -13,15 +13,15 @@ const maxUnconfirmed = 32
 // send times.
 type validity struct {
 	// period is how long a confirmed keepalive keeps the session valid, from its send time.
-	period time.Duration
-	margin time.Duration
-	until  time.Duration
-	number uint64 // number of the newest keepalive
-	sent   []sentKeepAlive
+	period     time.Duration
+	margin     time.Duration
+	until      time.Duration
+	lastNumber uint64 // number of the newest keepalive
+	sent       []sentKeepAlive
 
 	hasOffset bool
-	// offset is an upper bound on cluster time minus local time, as of the send time on which until
-	// is based.
+	// offset is an upper bound on the difference between cluster time and local time. It was
+	// measured with the last message that extended the deadline.
 	offset time.Duration
 }
 
@@ -29,7 +29,7 @@ type validity struct {
 type sentKeepAlive struct {
 	number uint64
 	at     time.Duration
-	slot   ConnID
+	conn   ConnID
 }
 
 // newValidity returns the validity of a session that the cluster ends ttl after it receives a
@@ -40,14 +40,14 @@ func newValidity(ttl time.Duration) validity {
 	return validity{period: ttl/100*99 - margin, margin: margin}
 }
 
-// send records a keepalive that is about to be sent on slot, and returns its number.
-func (v *validity) send(now time.Duration, slot ConnID) uint64 {
-	v.number++
+// send records a keepalive that is about to be sent on a connection, and returns its number.
+func (v *validity) send(now time.Duration, conn ConnID) uint64 {
+	v.lastNumber++
 	if len(v.sent) == maxUnconfirmed {
 		v.sent = append(v.sent[:0], v.sent[1:]...)
 	}
-	v.sent = append(v.sent, sentKeepAlive{number: v.number, at: now, slot: slot})
-	return v.number
+	v.sent = append(v.sent, sentKeepAlive{number: v.lastNumber, at: now, conn: conn})
+	return v.lastNumber
 }
 
 // confirm extends the deadline for the keepalive with the given number. It returns false if that
@@ -64,8 +64,8 @@ func (v *validity) confirm(number uint64, clusterTime time.Duration) (sentKeepAl
 	return sentKeepAlive{}, false
 }
 
-// discard removes the keepalive at index i and all those sent no later than at, because their
-// responses could not extend the deadline.
+// discard removes the keepalive at index i. It also removes the keepalives that were sent at or
+// before the given time, because their responses could not extend the deadline.
 func (v *validity) discard(i int, at time.Duration) {
 	kept := v.sent[:0]
 	for j, k := range v.sent {
@@ -87,36 +87,37 @@ func (v *validity) extend(sent, clusterTime time.Duration) {
 	v.offset = clusterTime - sent
 }
 
-// breakDeadline returns the time at which a hold ends, given that its revocation arrives now.
+// breakDeadline returns the time at which a broken hold ends, given that its revocation arrives
+// now.
 //
-// The cluster does not grant the lock to another client until both the grace period and the TTL
-// have passed since it decided the break. It also sends the revocation before it confirms any later
-// keepalive. The last confirmed keepalive was therefore sent before the break, and it is safe to
-// count from its send time.
+// After a break, the cluster waits for the longer of the grace period and the TTL before it grants
+// the lock to another client. The client cannot observe when that wait started. However, the
+// cluster sends the revocation before it confirms any later keepalive. The last confirmed keepalive
+// was therefore sent before the break, and it is safe to count from its send time.
 func (v *validity) breakDeadline(now, grace, ttl time.Duration) time.Duration {
 	return min(now+grace, v.until-v.period+newValidity(max(grace, ttl)).period)
 }
 
-// jeopardy returns the time at which half of the validity period has passed.
-func (v *validity) jeopardy() time.Duration { return v.until - v.period/2 }
+// jeopardyAt returns the time at which half of the validity period has passed.
+func (v *validity) jeopardyAt() time.Duration { return v.until - v.period/2 }
 
 // clockPaused reports whether a message received at now shows that the local clock has paused, for
 // example while a hypervisor suspended the VM. The validity deadline may then have passed
 // unnoticed.
 //
-// The test is whether cluster time has gained more on the local clock than drift and margin allow,
-// since the send time on which the deadline is based. Cluster time never runs fast, and network
-// delay only makes it appear older, so no other explanation remains.
+// It compares how far the two clocks have advanced since the deadline was last extended. Cluster
+// time never runs fast, and network delay only makes it appear older. If it is ahead by more than
+// the allowed drift plus the margin, the local clock must have paused.
 func (v *validity) clockPaused(now, clusterTime time.Duration) bool {
 	drift := (now - (v.until - v.period)) / 100
 	return v.hasOffset && clusterTime > 0 && clusterTime-now > v.offset+v.margin+drift
 }
 
-// next returns the number and send time of the first unconfirmed keepalive on slot whose number is
-// greater than after. It returns zeros if there is none.
-func (v *validity) next(slot ConnID, after uint64) (number uint64, at time.Duration) {
+// nextUnconfirmed returns the number and send time of the first unconfirmed keepalive on a
+// connection, skipping numbers up to afterNumber. It returns zeros if there is none.
+func (v *validity) nextUnconfirmed(conn ConnID, afterNumber uint64) (number uint64, at time.Duration) {
 	for _, k := range v.sent {
-		if k.slot == slot && k.number > after {
+		if k.conn == conn && k.number > afterNumber {
 			return k.number, k.at
 		}
 	}
