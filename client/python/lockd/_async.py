@@ -34,7 +34,7 @@ class AsyncLock(BaseLock):
         super().__init__(worker, grant)
         self._body_task: asyncio.Task[Any] | None = None
         self._interrupted = False
-        self._earlier_cancels = 0
+        self._cancel_count_at_entry = 0
         self._ended: asyncio.Event | None = None
 
     async def __aenter__(self) -> Self:
@@ -45,7 +45,7 @@ class AsyncLock(BaseLock):
             raise error
         self._body_task = current_task()
         if sys.version_info >= (3, 11):
-            self._earlier_cancels = self._body_task.cancelling()
+            self._cancel_count_at_entry = self._body_task.cancelling()
         self.on_lost(self._interrupt)
         return self
 
@@ -53,7 +53,7 @@ class AsyncLock(BaseLock):
         task, self._body_task = self._body_task, None
         cancelled_by_loss = self._interrupted
         if sys.version_info >= (3, 11) and task and self._interrupted:
-            cancelled_by_loss = task.uncancel() <= self._earlier_cancels
+            cancelled_by_loss = task.uncancel() <= self._cancel_count_at_entry
         with self._handle_release_errors(exc):
             await self.release()
         if cancelled_by_loss and isinstance(exc, asyncio.CancelledError):
@@ -116,22 +116,22 @@ class PendingLock(Coroutine[Any, Any, L]):
     """A coroutine that returns a lock. It can be awaited or used with async with."""
 
     def __init__(self, work: Coroutine[Any, Any, L]) -> None:
-        self._work = work
+        self._coroutine = work
 
     def __await__(self) -> Generator[Any, None, L]:
-        return self._work.__await__()
+        return self._coroutine.__await__()
 
     def send(self, value: Any) -> Any:
-        return self._work.send(value)
+        return self._coroutine.send(value)
 
     def throw(self, *error: Any) -> Any:
-        return self._work.throw(*error)
+        return self._coroutine.throw(*error)
 
     def close(self) -> None:
-        self._work.close()
+        self._coroutine.close()
 
     async def __aenter__(self) -> L:
-        self._lock = await self._work
+        self._lock = await self._coroutine
         return await self._lock.__aenter__()
 
     async def __aexit__(self, exc_type: object, exc: BaseException | None, traceback: object) -> None:

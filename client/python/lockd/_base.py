@@ -75,15 +75,17 @@ class BaseLock:
 
     @property
     def floor(self) -> int:
-        """The lowest token that can still hold the lock; with several names, the highest floor.
+        """The lowest fencing token that a resource should still accept.
 
-        A resource rejects tokens below the highest floor that it has received.
+        For an exclusive lock, it equals token. A resource should remember the highest floor that it
+        has received and reject lower tokens. If the hold covers several names, this is the highest
+        of their floors.
         """
         return int(self._grant.outcome[2])
 
     @property
     def behind(self) -> int:
-        """The number of waiters that were queued when the lock was granted."""
+        """The number of other requests that were still waiting when the lock was granted."""
         return int(self._grant.outcome[5])
 
     @property
@@ -121,7 +123,7 @@ class BaseLock:
 
     @property
     def breaking(self) -> Broken | None:
-        """A Broken error if an operator has broken the lock, and otherwise None.
+        """A Broken error if an operator is forcibly ending (breaking) the hold, or None.
 
         The lock stays held until the end of the operator's grace period.
         """
@@ -136,7 +138,8 @@ class BaseLock:
     def _end_future(self) -> Future[Error]:
         """Return a future that completes when the hold ends.
 
-        A lease's expiry timer starts here, so an unused lease can be garbage collected.
+        A lease's expiry timer is started only here, because a running timer would keep an
+        unused lease from being garbage collected.
         """
         grant = self._grant
         if ttl := grant.unwatched_ttl:
@@ -159,8 +162,8 @@ class BaseLock:
         if self._grant.inherited or not self._release_once.acquire(blocking=False):
             yield None
             return
-        # A release or takeover by reference ends the local hold even if the cluster rejects it,
-        # so the release is still sent.
+        # release_lease() and take_lease() end this hold locally even if the cluster rejects them.
+        # The lease may therefore still exist, so the release is always sent.
         ended_by_ref = isinstance(self._grant.error(), NotHeld)
         self._grant.end_by_release()
         try:

@@ -34,7 +34,8 @@ class Config:
     def effective_ttl(self) -> int:
         """The minimum time, in nanoseconds, that the session survives after a KeepAlive.
 
-        This is the grace period if one is set, because the connection can close at any time.
+        This is the TTL, or the disconnect grace period if one is set and is shorter. The grace
+        period applies because the connection can close at any time.
         """
         return min(self.ttl, self.grace or self.ttl)
 

@@ -82,24 +82,29 @@ class Dialer:
         self.connections: set[Connection] = set()
         self.last_error = ""  # cause of the most recent connection failure
         self._config = config
-        self._discovered: list[str] = []
+        self._discovered_addresses: list[str] = []
         self._cluster = [wire.NO_ID, wire.NO_ID]  # cluster ID and incarnation
         self._failed_at: dict[str, int] = {}
-        # A cluster that has never reported a leader can be replaced by a cluster that has one.
+        # Whether the current cluster has ever reported a leader. Until it has, the client may
+        # switch to another cluster, because its first node may be left over from before a restore.
         self._had_leader = False
 
     def update(self, conn: Connection, leader: int, nodes: list[Fields] | None) -> None:
-        """Record the leader and members, unless the connection belongs to a replaced cluster."""
+        """Record the leader and members that a node reported on conn.
+
+        The report is ignored if the client has since switched to another cluster.
+        """
         if conn in self.connections:
-            # Keep known addresses if the list has no leader, as it may come from a removed node.
-            kept = self._discovered if self._had_leader and not leader else []
-            self._discovered = list({*kept, *(node[2] for node in nodes or [] if node[2])})
+            # A member list without a leader may be outdated, for example if it comes from a
+            # removed node. In that case, keep the addresses that are already known.
+            known_addresses = self._discovered_addresses if self._had_leader and not leader else []
+            self._discovered_addresses = list({*known_addresses, *(node[2] for node in nodes or [] if node[2])})
             self._had_leader = self._had_leader or leader != 0
 
     def _handle_welcome(self, conn: Connection, welcome: Fields) -> None:
         """Record a Welcome message.
 
-        Raises Rejected if the message is from another cluster that cannot replace the current one.
+        Raises Rejected if the node belongs to another cluster and the client may not switch to it.
         """
         cluster, incarnation, leader = welcome[1], welcome[2], welcome[7]
         # A new node may not have received the incarnation yet.
@@ -125,12 +130,12 @@ class Dialer:
         """Return all addresses in dialing order, with recently failed addresses last."""
         configured = self._config.endpoints
         return sorted(
-            {*configured, *self._discovered},
+            {*configured, *self._discovered_addresses},
             key=lambda a: (self._failed_at.get(a, 0), a not in configured, random.random()),
         )
 
     def detach(self) -> None:
-        """Close a forked child's copies of the sockets, so nodes can detect the parent's exit."""
+        """Close the sockets in a forked child, so that nodes can detect the parent's exit."""
         with open(os.devnull, "rb") as null:
             for conn in self.connections:
                 if conn.socket and conn.socket.fileno() >= 0:
@@ -165,13 +170,13 @@ class Dialer:
         """Handle non-retryable rejections once every address has failed."""
         if any(address not in errors for address in self.addresses()):
             return
-        permanent = [e for e in errors.values() if isinstance(e, Rejected) and e.code not in wire.RETRYABLE_CODES]
+        rejections = [e for e in errors.values() if isinstance(e, Rejected) and e.code not in wire.RETRYABLE_CODES]
         # The cluster was restored or recreated, so restart from the configured endpoints.
-        if any(error.code == wire.WRONG_CLUSTER for error in permanent):
-            self._cluster, self._discovered = [wire.NO_ID, wire.NO_ID], []
+        if any(error.code == wire.WRONG_CLUSTER for error in rejections):
+            self._cluster, self._discovered_addresses = [wire.NO_ID, wire.NO_ID], []
             errors.clear()
-        elif permanent:
-            raise permanent[0]
+        elif rejections:
+            raise rejections[0]
 
     async def _try_dial(self, address: str, errors: dict[str, Exception]) -> Connection | None:
         try:

@@ -113,9 +113,9 @@ class Engine:
                 except Lost:
                     if request.parent:
                         raise
-                    # Close the old session first, or a non-blocking retry could conflict with its
-                    # own earlier grant. A separate task keeps the timeout of the close from
-                    # swallowing a cancellation.
+                    # Close the old session first. Otherwise a non-blocking retry could conflict
+                    # with a grant to the old session. The close runs in a separate task, so that
+                    # its timeout cannot swallow a cancellation of this task.
                     await self.background.run(session.send_close())
                 else:
                     grant.ancestors = request.ancestors
@@ -125,7 +125,8 @@ class Engine:
     async def _reenter(self, session: SessionState, request: Request) -> Grant | None:
         """Re-enter the lock if an ancestor holds it. Otherwise, return None.
 
-        Only a re-entry shares an owner with another hold, so siblings exclude each other.
+        An ancestor is an enclosing lock. Only a re-entry reuses its owner ID, so requests with the
+        same parent exclude each other.
         """
         held = (grant for grant in request.ancestors if grant in session.grants and not grant.error())
         holders = (grant for grant in held if grant.mode != wire.SLOT and set(grant.names) & set(request.names))
@@ -139,7 +140,7 @@ class Engine:
             if grant.token == ancestor.token:
                 return grant
             with contextlib.suppress(NotHeld):
-                await self.release(grant)  # a sibling may have entered this new hold too
+                await self.release(grant)  # another nested request may share this new hold
         return None
 
     async def acquire_in_session(self, session: SessionState, request: Request, timeout: float | None = None) -> Grant:

@@ -16,7 +16,7 @@ from .wire import Fields
 
 
 def safety_margin(ttl: int) -> int:
-    """Return how much earlier than the cluster the client considers a TTL expired."""
+    """Return the margin that the client subtracts from a TTL to allow for local delays."""
     return min(ttl // 10, wire.SECOND)
 
 

@@ -1,4 +1,4 @@
-"""Tracks the leases of a client, so that ending one by reference ends every local copy."""
+"""Tracks the leases of a client, so that all Grant objects for one lease end together."""
 
 from __future__ import annotations
 
@@ -12,7 +12,10 @@ from .errors import Error, error_for_code
 
 
 class LeaseRegistry:
-    """Tracks leases by weak reference, because a program may leave a lease to another process."""
+    """Tracks leases by weak reference.
+
+    A program may drop a lease without releasing it, for example if another process will release it.
+    """
 
     def __init__(self) -> None:
         self._grants: weakref.WeakSet[Grant] = weakref.WeakSet()
@@ -33,7 +36,10 @@ class LeaseRegistry:
 
     @contextlib.contextmanager
     def ending(self, lease: bytes) -> Iterator[None]:
-        """Wrap a release or takeover. The lease ends locally first, as the response may be lost."""
+        """Wrap a release or takeover request.
+
+        The lease ends locally before the request is sent, because the response may be lost.
+        """
         for grant in [grant for grant in self._grants if grant.lease == lease]:
             grant.end_by_release()
         self._renewing = {key: other for key, other in self._renewing.items() if other != lease}

@@ -14,8 +14,9 @@ SPARE_CAPACITY = 1024
 class Revocations:
     """Maps tokens to the deadlines at which their holders must stop.
 
-    The size is bounded by evicting the lowest tokens. A grant that arrives later with an evicted
-    or lower token counts as revoked, so an eviction never leaves a revoked hold valid.
+    To bound the size, the lowest tokens are evicted. If a grant arrives later and its token is not
+    above the highest evicted token, it counts as revoked. An eviction therefore never leaves a
+    revoked hold valid.
     """
 
     def __init__(self) -> None:

@@ -29,8 +29,8 @@ _CLUSTER_TIME_FIELD = {
     wire.REVOKED: 5,
     wire.SESSION_ENDED: 3,
 }
-# Keepalive interval while requests are waiting. After a failover, the cluster ends a session that
-# has waiters but no holds if it is silent for one second.
+# Keepalive interval while requests are waiting. After a failover, a session that has waiters but no
+# holds is ended by the cluster if it sends nothing for one second.
 _WAITING_KEEPALIVE_INTERVAL = 0.5
 _ENDED_MESSAGE = "the cluster ended the session"
 

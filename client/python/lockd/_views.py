@@ -29,8 +29,8 @@ class TokenCheck:
     Attributes:
         validity: "valid" if the token belongs to a current holder, "stale" if the lock has other
             holders, or "free" if it has none.
-        newest: The newest token of the lock, or 0 if the lock is not in use.
-        floor: The lowest token that was held at the time of the last grant.
+        newest: The token of the lock's latest grant, or 0 if the lock is not in use.
+        floor: The lowest token that a resource should still accept.
     """
 
     validity: Validity
@@ -79,7 +79,7 @@ class Event:
 
 
 def enum_name(names: tuple[T, ...], value: int) -> T:
-    """Return the name of an enum value. Values from newer releases map to the first name."""
+    """Return the name of an enum value. Values from newer versions map to the first name."""
     return names[value if value < len(names) else 0]
 
 

@@ -61,7 +61,8 @@ class Cursor:
             self._revision = Revision(incarnation, fields[1], _MAX_OFFSET)
         elif kind == wire.RESYNC:
             self._syncing = self._needs_state = True
-            # No cluster has this incarnation, so resuming from an incomplete state resyncs again.
+            # Use an incarnation that no cluster has. A watch that resumes from this revision then
+            # receives the whole state again.
             self._revision = Revision(wire.NO_ID, max(fields[1], 1), _MAX_OFFSET)
             return Event("resync", str(self._revision))
         elif kind == wire.CHANGED:

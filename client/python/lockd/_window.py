@@ -21,8 +21,9 @@ class RequestWindow:
     async def next_seq(self, cancel_target: int = 0) -> int:
         """Return the next sequence number, waiting until the window has capacity.
 
-        cancel_target is the sequence number that a Cancel command refers to. An outstanding command
-        blocks the window, so half of the window is reserved for canceling such commands.
+        cancel_target is the sequence number that a Cancel command refers to. The window cannot
+        advance past an outstanding command, so half of it is reserved for the Cancel commands that
+        end outstanding ones.
         """
         if cancel_target <= self.acked or cancel_target in self._completed:
             async with self._queue_lock:

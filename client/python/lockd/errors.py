@@ -39,7 +39,7 @@ class Lost(Error):
 
 
 class Broken(Lost):
-    """An operator broke the hold.
+    """An operator forcibly ended (broke) the hold.
 
     Attributes:
         by: The operator's name.
@@ -51,7 +51,7 @@ class Broken(Lost):
         self.by, self.reason = by, reason
 
     def __str__(self) -> str:
-        return f"hold broken by {self.by or 'an operator'}: {self.reason or 'no reason value'}"
+        return f"hold broken by {self.by or 'an operator'}: {self.reason or 'no reason given'}"
 
 
 class Rejected(Error):

@@ -15,7 +15,7 @@ class Hold:
         self.names = names
         self.token: int = outcome[1]
         self.floor: int = outcome[2]
-        self.behind: int = outcome[5]
+        self.behind: int = outcome[5]  # number of requests still waiting at the time of the grant
         self.previous_end_reason: int = outcome[6][0]
         self.previous_token: int = outcome[6][1]
         self.revoked: int | None = None  # the end reason, if the hold was revoked

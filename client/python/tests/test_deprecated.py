@@ -1,4 +1,4 @@
-"""Tests that the deprecated names from release 0.2.0 still work."""
+"""Tests that the deprecated names from version 0.2.0 still work."""
 
 import lockd
 from lockd import errors, wire

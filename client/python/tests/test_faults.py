@@ -119,12 +119,12 @@ class FaultsTest(ClientTest):
         self.assertIsNone(revocations.find(tokens.stop, grants))
 
     def test_orphan_is_found_beyond_a_truncated_list(self) -> None:
-        kept, orphan = (self.client.lease(self.name, ttl=600, slots=2) for _ in range(2))
+        other_lease, orphan = (self.client.lease(self.name, ttl=600, slots=2) for _ in range(2))
         session = self.client._worker.engine.current_session
         assert session
         with mock.patch.object(wire, "MAX_ENTRIES", 1):
             Job(self.client._worker, lambda _: session._release_orphan(self.name, orphan._grant.lease)).result()
-        self.assertEqual([holder.token for holder in self.other.holders(self.name)], [kept.token])
+        self.assertEqual([holder.token for holder in self.other.holders(self.name)], [other_lease.token])
 
     def test_error_omits_the_secret_of_a_bad_reference(self) -> None:
         with self.assertRaises(lockd.Invalid) as caught:

@@ -1,4 +1,4 @@
-"""Tests for the low-level Session API, which must stay compatible with release 0.1.0."""
+"""Tests for the low-level Session API, which must stay compatible with version 0.1.0."""
 
 import contextlib
 import pickle

@@ -125,7 +125,7 @@ export class Acquisition {
     try {
       const grant = await this.#sendAcquire(session, { owner: owner.id, noWait: true }, signal);
       if (grant.token === hold.token) return { grant, owner: owner.id };
-      // This is a new hold, which a sibling may have entered too.
+      // This is a new hold, which another nested request may also have entered.
       await session.commands.run(Type.Release, [this.#names[0], grant.token]);
     } catch (error) {
       if (!hasCode(error, "not-acquired", "already-held")) throw error;

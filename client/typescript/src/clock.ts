@@ -28,7 +28,7 @@ export class Clock {
 }
 
 /**
- * Returns how much earlier than the cluster the client expires a hold, to allow for local delays.
+ * Returns the margin that the client subtracts from a TTL to allow for local delays.
  */
 export function safetyMargin(ttl: number): number {
   return Math.min(ttl / 10, 1000);

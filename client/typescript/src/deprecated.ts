@@ -1,4 +1,4 @@
-// Deprecated aliases for names that were exported by release 0.2.0.
+// Deprecated aliases for names that were exported by version 0.2.0.
 
 import type { ClientInfo, EndReason } from "./views.js";
 

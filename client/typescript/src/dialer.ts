@@ -14,7 +14,10 @@ export class Dialer {
   readonly #config: Config;
   #cluster = NO_ID;
   #incarnation = NO_ID;
-  /** A cluster that has never reported a leader can be replaced by a cluster that has one. */
+  /**
+   * Whether the current cluster has ever reported a leader. Until it has, the client may switch to
+   * another cluster, because its first node may be left over from before a restore.
+   */
   #hadLeader = false;
   /** The connections to the current cluster. */
   readonly #connections = new Set<Connection>();
@@ -36,15 +39,16 @@ export class Dialer {
     return [...this.#errors].map(([endpoint, error]) => `${endpoint}: ${messageOf(error)}`);
   }
 
-  /** Records the leader and members, unless the connection belongs to a replaced cluster. */
+  /** Records the leader and members, unless the client has since switched to another cluster. */
   update(connection: Connection, leader: boolean, nodes: Fields[]): void {
     if (!this.#connections.has(connection)) return;
-    // Keep known addresses if the list has no leader, because it may come from a removed node.
+    // A member list without a leader may be outdated, for example if it comes from a removed node.
+    // In that case, keep the addresses that are already known.
     this.#updateEndpoints(nodes, this.#hadLeader && !leader ? this.endpoints : []);
     this.#hadLeader ||= leader;
   }
 
-  /** Records a Welcome. Throws if it is from a cluster that cannot replace the current one. */
+  /** Records a Welcome. Throws if the client may not switch to the cluster that sent it. */
   #handleWelcome(connection: Connection, welcome: Fields): void {
     const leader = welcome.number(7) !== 0;
     // A new node may not have the incarnation yet.
@@ -65,10 +69,10 @@ export class Dialer {
     this.update(connection, leader, welcome.structs(8));
   }
 
-  #updateEndpoints(nodes: Fields[], kept: string[] = []): void {
+  #updateEndpoints(nodes: Fields[], extraEndpoints: string[] = []): void {
     const known = new Set([
       ...this.#config.endpoints,
-      ...kept,
+      ...extraEndpoints,
       ...shuffled(nodes.map((node) => node.string(2)).filter(Boolean)),
     ]);
     this.#endpoints = new Set([...this.endpoints.filter((endpoint) => known.has(endpoint)), ...known]);

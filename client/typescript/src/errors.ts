@@ -42,7 +42,7 @@ export class LockLostError extends LockdError {
   }
 }
 
-/** An operator broke the hold. */
+/** An operator forcibly ended (broke) the hold. */
 export class LockBrokenError extends LockLostError {
   override name = "LockBrokenError";
   override readonly code = "broken";

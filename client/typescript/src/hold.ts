@@ -13,13 +13,14 @@ export interface Hold extends AsyncDisposable {
   /** The fencing token. Send it with every write. */
   readonly token: number;
   /**
-   * The lowest token that can still hold the lock; with several names, the highest floor. A
-   * resource rejects tokens below the highest floor that it has received.
+   * The lowest fencing token that a resource should still accept. For an exclusive lock, it equals
+   * `token`. A resource should remember the highest floor that it has received and reject lower
+   * tokens. If the hold covers several names, this is the highest of their floors.
    */
   readonly floor: number;
-  /** The end reason and token of the previous hold. */
+  /** The previous hold of the lock: the reason it ended (`how`) and its fencing token. */
   readonly previous: { readonly how: EndReason; readonly token: number };
-  /** The number of waiters that were queued when the lock was granted. */
+  /** The number of other requests that were still waiting when the lock was granted. */
   readonly behind: number;
   /** The zero-based slot number, or undefined if the lock has no slots. */
   readonly slot: number | undefined;

@@ -6,8 +6,8 @@ interface Entry {
 }
 
 /**
- * Tracks the leases of a client by token. It uses weak references, because a program may leave a
- * lease to another process.
+ * Tracks the leases of a client by token. It uses weak references, because a program may drop a
+ * lease without releasing it, for example if another process will release it.
  */
 export class LeaseRegistry {
   /**

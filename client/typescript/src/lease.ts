@@ -35,7 +35,8 @@ export function parseRef(text: string): Ref {
   return [checkName(name), Buffer.from(id, "hex"), Number(token)];
 }
 
-export class TimedLease extends BaseHold implements Lease {
+/** Implements Lease, and tracks the validity deadline on the local clock. */
+export class LeaseImpl extends BaseHold implements Lease {
   readonly #ref: Ref;
   readonly #ttl: number;
   #validUntil: number;
@@ -54,7 +55,8 @@ export class TimedLease extends BaseHold implements Lease {
     return `${id.toString("hex")}.${token}.${name}`;
   }
 
-  // The timer starts lazily, so a lease that is left to another process can be garbage collected.
+  // The timer starts only when the signal is read, because a running timer would keep an unused
+  // lease from being garbage collected.
   override get signal(): AbortSignal {
     this.watchDeadline();
     return super.signal;
@@ -99,7 +101,7 @@ async function sendRenewal(
 export async function renewLease(context: Context, ref: Ref, ttl: number, signal?: AbortSignal): Promise<Lease> {
   const { grant, sent } = await sendRenewal(context, ref, ttl, signal);
   const [name, id] = ref;
-  return new TimedLease(context, [name], grant, id, ttl, sent);
+  return new LeaseImpl(context, [name], grant, id, ttl, sent);
 }
 
 /**
@@ -117,7 +119,7 @@ export async function newLease(
   const ref: Ref = [names[0], id, grant.token];
   try {
     const slow = context.clock.now() - firstSent > safetyMargin(ttl);
-    return new TimedLease(
+    return new LeaseImpl(
       context,
       names,
       grant,

@@ -31,8 +31,8 @@ function append(parts: Uint8Array[], value: Value): void {
 }
 
 /**
- * Encodes a tag followed by n in the smallest width that fits. Each type uses consecutive tags for
- * its widths.
+ * Encodes a tag followed by n in the smallest integer size that fits. Each type has consecutive
+ * tags, one for each size.
  */
 function header(firstTag: number, n: number | bigint, widths = [1, 2, 4, 8]): Buffer {
   const width = widths.find((bytes) => n < 256 ** bytes) ?? 8;

@@ -14,8 +14,9 @@ type Holds = ReadonlySet<{ token: number }>;
 /**
  * Stores the revocations of a session, which can arrive before the grants that they revoke.
  *
- * The size is bounded by evicting the lowest tokens. A grant that arrives later with an evicted or
- * lower token counts as revoked, so an eviction never leaves a revoked hold valid.
+ * To bound the size, the lowest tokens are evicted. If a grant arrives later and its token is not
+ * above the highest evicted token, it counts as revoked. An eviction therefore never leaves a
+ * revoked hold valid.
  */
 export class Revocations {
   readonly #byToken = new Map<number, Revocation>();

@@ -62,7 +62,7 @@ export class Session implements Listener, CommandSession {
   readonly #revocations = new Revocations();
   /** The send time of each unconfirmed keepalive, keyed by its number. */
   readonly #keepAlives = new Map<number, number>();
-  #lastNumber = 0;
+  #keepAliveSeq = 0;
   #lastKeepAlive: number;
   /** The send time of the last confirmed request, and the cluster time in its response. */
   #confirmed: { sent: number; clusterTime: number };
@@ -157,7 +157,7 @@ export class Session implements Listener, CommandSession {
     }
   }
 
-  /** Throws if the session has ended or the outcome shows that ended by the cluster. */
+  /** Throws if the session has ended, either locally or according to the outcome. */
   throwIfEnded(outcome: Fields): void {
     if (outcome.number(0) === Code.SessionUnknown) this.markLost("ended by the cluster");
     this.signal.throwIfAborted();
@@ -200,8 +200,8 @@ export class Session implements Listener, CommandSession {
   }
 
   #sendKeepAlive(connection: Connection): void {
-    this.#keepAlives.set(++this.#lastNumber, this.#context.clock.now());
-    connection.send(Type.KeepAlive, [this.ref, this.#lastNumber, 0]);
+    this.#keepAlives.set(++this.#keepAliveSeq, this.#context.clock.now());
+    connection.send(Type.KeepAlive, [this.ref, this.#keepAliveSeq, 0]);
   }
 
   #handleKeepAliveResponse(connection: Connection, response: Fields): void {

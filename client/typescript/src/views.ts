@@ -63,9 +63,9 @@ export interface TokenCheck {
    * `free` if it has none.
    */
   validity: (typeof VALIDITIES)[number];
-  /** The newest token of the lock, or 0 if the lock is not in use. */
+  /** The token of the lock's latest grant, or 0 if the lock is not in use. */
   newest: number;
-  /** The lowest token that was held at the time of the last grant. */
+  /** The lowest token that a resource should still accept. */
   floor: number;
 }
 

@@ -151,7 +151,8 @@ export class Watcher {
         break;
       case Type.Resync:
         this.#needsState = true;
-        // No cluster has this incarnation, so resuming from an incomplete state resyncs again.
+        // Use an incarnation that no cluster has. A watch that resumes from this revision then
+        // receives the whole state again.
         this.#revision = { incarnation: NO_ID, index: Math.max(fields.number(1), 1), offset: 0 };
         return { kind: "resync", revision: formatRevision(this.#revision) };
       case Type.Changed:
@@ -212,6 +213,6 @@ function readEvent(message: Fields, revision: Revision, epoch: number): WatchEve
     case 7:
       return { kind: "slots", ...change, slots: message.number(15) };
     default:
-      return undefined; // Ignore event kinds from newer releases.
+      return undefined; // Ignore event kinds from newer versions.
   }
 }

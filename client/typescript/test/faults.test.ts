@@ -33,16 +33,16 @@ function newContext(t: TestContext, grace?: number): Context {
   return context;
 }
 
-test("a recovered cluster is found while two of its old nodes are silent", async (t) => {
+test("a recovered cluster is found while two of its old nodes are unresponsive", async (t) => {
   const endpoints = [await listen(t), await listen(t), await listen(t)];
   let cluster = Buffer.alloc(16, 1);
-  let silent: Deferred<Fields> | undefined;
+  let hungAttempt: Deferred<Fields> | undefined;
   t.mock.method(Connection.prototype, "handshake", async function (this: Connection, expectedCluster: Buffer) {
     if (this.endpoint !== endpoints[0]) {
-      // Attempts on the silent nodes always overlap.
-      silent?.reject(new Error("connect timed out"));
-      silent = deferred();
-      return await silent.promise;
+      // Attempts on the unresponsive nodes always overlap.
+      hungAttempt?.reject(new Error("connect timed out"));
+      hungAttempt = deferred();
+      return await hungAttempt.promise;
     }
     if (!expectedCluster.equals(NO_ID) && !expectedCluster.equals(cluster))
       throw new LockdError("wrong-cluster", "recovered");
