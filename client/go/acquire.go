@@ -91,15 +91,8 @@ func newAcquireRequest(
 		}
 		return nil, &Error{Code: uint16(wire.Invalid), Op: op, Name: name, Known: true, Err: err}
 	}
-	req.msg.Limit, req.msg.Count, req.msg.Priority, req.msg.Value = uint32(
-		req.slots,
-	), uint32(
-		req.count,
-	), uint8(
-		req.priority,
-	), slices.Clone(
-		req.msg.Value,
-	)
+	req.msg.Limit, req.msg.Count, req.msg.Priority = uint32(req.slots), uint32(req.count), uint8(req.priority)
+	req.msg.Value = slices.Clone(req.msg.Value)
 	if req.session == nil {
 		req.session = c.Session()
 	}
@@ -164,7 +157,8 @@ func validateName(name string) error {
 	return nil
 }
 
-// acquireAs sends the request with the given owner and waits for its outcome.
+// acquireAs sends the request and waits for its outcome. The owner ID distinguishes callers within
+// a session.
 func (c *Client) acquireAs(ctx context.Context, req *acquireRequest, owner uint64) result {
 	callerCtx := ctx
 	ctx, span := c.telemetry.startWait(ctx, req)
@@ -175,7 +169,9 @@ func (c *Client) acquireAs(ctx context.Context, req *acquireRequest, owner uint6
 		msg.Parent = token
 	}
 	isLease := msg.LeaseTTL > 0
-	if len(msg.Trace) > 0 || isLease { // otherwise the session's metadata applies
+	// Leases and traced requests carry their own metadata. Other holds inherit the session's
+	// metadata.
+	if len(msg.Trace) > 0 || isLease {
 		msg.Metadata = c.callerMetadata(ctx, req.session.cfg.Identity, msg.Trace)
 	}
 	call := newCall(req.op, msg.Names[0])

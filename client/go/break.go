@@ -11,11 +11,13 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// A BrokenError reports that an operator broke a hold. It matches [ErrBroken] and [ErrLockLost].
+// A BrokenError reports that an operator forcibly ended (broke) a hold; see [Client.Break]. It
+// matches [ErrBroken] and [ErrLockLost].
 type BrokenError struct {
-	// By is the operator's self-reported name.
+	// By is the self-reported name of the operator who broke the hold.
 	By string
 
+	// Reason is the explanation that the operator provided.
 	Reason string
 
 	// Until is the end of the grace period. The hold remains valid until then unless it is released
@@ -40,20 +42,20 @@ func (e *BrokenError) Is(target error) bool { return target == ErrBroken || targ
 
 // BreakOptions configures [Client.Break].
 type BreakOptions struct {
-	// By names the operator in the holder's notification and in messages. It defaults to the
-	// client's identity.
+	// By is the name of the operator, which is shown to the holder and in error messages. It
+	// defaults to the client's identity.
 	By string
 
-	// Reason is an explanation that is included in the holder's notification and in messages.
+	// Reason is an explanation that is shown to the holder and in error messages.
 	Reason string
 
 	// Grace is the time the holder has to release the lock itself. The maximum is 24 hours.
 	Grace time.Duration
 
-	// Now ends the hold immediately.
+	// Now ends the hold immediately, without a grace period.
 	//
-	// The previous holder may keep running alongside the next one until it is notified. This is
-	// safe only for resources that check fencing tokens.
+	// The previous holder may keep running until it is notified, while the next holder is already
+	// working. Now is therefore safe only for resources that check fencing tokens.
 	Now bool
 }
 
@@ -89,7 +91,9 @@ func (c *Client) Break(ctx context.Context, name string, token uint64, opts Brea
 		m.ID = id
 		return &m
 	})
-	if opts.Now && (err == nil || !asError(err).Known) { // this client may own the lease
+	// If this client holds the broken lease itself, end its handles without waiting for a
+	// notification.
+	if opts.Now && (err == nil || !asError(err).Known) {
 		c.leases.handleRevoked(&wire.Revoked{Token: token, EndReason: EndBroken, By: opts.By, Reason: opts.Reason})
 	}
 	return err
@@ -128,18 +132,18 @@ func (c *Client) runCommand(ctx context.Context, op, name string, request func(i
 	return err
 }
 
-// A breakNotice records a pending graceful break of a hold.
+// A breakNotice records that an operator has broken a hold and that the grace period is running.
 type breakNotice struct {
 	cause *BrokenError
 	until time.Duration // end of the grace period, in client time
 }
 
-// startBreak records a graceful break that ends the hold at the client time until, and notifies the
-// holder.
+// startBreak records that the hold is being broken and notifies the holder. The until argument is
+// the end of the grace period, in client time.
 func (l *Lock) startBreak(cause *BrokenError, until time.Duration) {
 	c := l.session.c
 	cause.Until = c.clock.toTime(until)
-	duplicate := l.broken.Swap(&breakNotice{cause: cause, until: until}) != nil
+	duplicate := l.pendingBreak.Swap(&breakNotice{cause: cause, until: until}) != nil
 	if l.hooks.orDefault().stopOnBreak {
 		l.interrupt(cause)
 	}
@@ -162,7 +166,7 @@ func (d *driver) handleRevocation(l *Lock, e clientcore.Ended) {
 	if !e.Release {
 		d.removeHold(l)
 	}
-	if b := l.broken.Load(); b != nil {
+	if b := l.pendingBreak.Load(); b != nil {
 		l.end(b.cause)
 		return
 	}
@@ -181,13 +185,13 @@ func revocationCause(body any) error {
 // It matches [ErrDeadlock]. It also matches [ErrNotAcquired], so code that handles a [MaxWait]
 // timeout handles deadlocks too.
 type DeadlockError struct {
-	// Cycle lists the waits that form the deadlock, starting with the rejected request. The last
-	// step is blocked by the first.
+	// Cycle lists the requests that form the deadlock, starting with the rejected one. The last
+	// request is blocked by the first.
 	Cycle []DeadlockStep
 }
 
-// A DeadlockStep is one wait in a deadlock cycle. The client of the next step holds the named lock
-// or is ahead in its queue.
+// A DeadlockStep is one waiting request in a deadlock cycle. The client in the next step either
+// holds the requested lock or is ahead of this request in the queue.
 type DeadlockStep struct {
 	Person
 	Session SessionID
@@ -223,10 +227,8 @@ func (e *DeadlockError) Is(target error) bool {
 func newDeadlockError(cycle []wire.DeadlockStep) *DeadlockError {
 	e := &DeadlockError{}
 	for _, w := range cycle {
-		e.Cycle = append(
-			e.Cycle,
-			DeadlockStep{Person: decodePerson(w.Metadata), Session: SessionID(w.Session.Public()), Name: w.Name},
-		)
+		e.Cycle = append(e.Cycle,
+			DeadlockStep{Person: decodePerson(w.Metadata), Session: SessionID(w.Session.Public()), Name: w.Name})
 	}
 	return e
 }

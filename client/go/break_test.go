@@ -36,20 +36,14 @@ func TestBreak(t *testing.T) {
 			t.Errorf("OnBreak got %+v with %v left, want the operator, the reason and 35s to 40s", e, remaining)
 		}
 		must(t, l.Err())
-		if info := mustGet[client.LockInfo](
-			t,
-		)(
-			ops.Get(ctx, "x"),
-		); info.Holders[0].Broken == nil ||
+		if info := mustGet[client.LockInfo](t)(ops.Get(ctx, "x")); info.Holders[0].Broken == nil ||
 			info.Holders[0].Broken.By != "ops" {
 			t.Errorf("holder = %+v, want a pending break by ops", info.Holders[0])
 		}
 		<-l.Context().Done()
 		cause := context.Cause(l.Context())
-		if elapsed := time.Since(
-			start,
-		); !errors.Is(cause, client.ErrBroken) || !errors.Is(cause, client.ErrLockLost) || elapsed < 35*time.Second ||
-			elapsed > 41*time.Second {
+		if elapsed := time.Since(start); !errors.Is(cause, client.ErrBroken) ||
+			!errors.Is(cause, client.ErrLockLost) || elapsed < 35*time.Second || elapsed > 41*time.Second {
 			t.Errorf("lock ended after %v with cause %v, want 35s to 41s and ErrBroken", elapsed, cause)
 		}
 		nextLock := <-next
@@ -187,7 +181,8 @@ func TestHandOver(t *testing.T) {
 		if err := l.Nominate(ctx, client.Waiter{}); err != nil {
 			t.Error(err)
 		}
-		<-prepared // the head of the queue, whose nomination is replaced below
+		// This signal is from the head of the queue. HandOver then nominates another waiter.
+		<-prepared
 		must(t, l.HandOver(ctx, info.Waiters[2], time.Minute))
 		if ready := <-prepared; time.Since(ready) > time.Second {
 			t.Errorf("HandOver returned %v after the successor was ready, want at most 1s", time.Since(ready))
@@ -241,7 +236,7 @@ func TestPrepareOnce(t *testing.T) {
 func TestDeadlock(t *testing.T) {
 	withCluster(t, 3, func(t *testing.T, env *testEnv) {
 		a, b, ctx := env.newClient("a"), env.newClient("b"), t.Context()
-		// Waits until the cluster version supports deadlock detection.
+		// SetSlots blocks until the cluster version supports deadlock detection.
 		must(t, a.SetSlots(ctx, "s", 1))
 		la, lb := mustLock(t, a, "a"), mustLock(t, b, "b")
 		nestedErr := make(chan error, 1)
@@ -261,7 +256,7 @@ func TestDeadlock(t *testing.T) {
 			t.Errorf("Lock = %v (%+v), want a DeadlockError with the cycle a, b", err, d)
 		}
 		if !errors.Is(err, client.ErrNotAcquired) {
-			t.Error("error does not match ErrNotAcquired, which callers written for the first release rely on")
+			t.Error("error does not match ErrNotAcquired, which callers written for version 0.1.0 rely on")
 		}
 		unnestedErr := make(chan error, 1)
 		go func() { // not nested under lb
@@ -279,11 +274,11 @@ func TestDeadlock(t *testing.T) {
 	})
 }
 
-// TestUnknownParentTokenIsIgnored uses a parent token from another cluster. A hold that the cluster
-// has no record of cannot cause a deadlock.
+// TestUnknownParentTokenIsIgnored passes a parent token that this cluster never issued. Such a
+// token must not cause a deadlock error.
 func TestUnknownParentTokenIsIgnored(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
-		// Waits until the cluster version supports parents.
+		// SetSlots blocks until the cluster version supports parent holds.
 		must(t, env.newClient("first").SetSlots(t.Context(), "t", 1))
 		c := env.newClient("a")
 		must(t, mustLock(t, c, "x", client.Parent(1<<52)).Err())
@@ -341,16 +336,12 @@ func TestSlotCountIgnoredByOlderNode(t *testing.T) {
 				return []wire.Message{m}
 			}
 		})
-		if _, err := c.TryLock(t.Context(), "s", client.Slots(3), client.SlotCount(2)); !errors.Is(
-			err,
-			client.ErrUnsupported,
-		) {
+		_, err := c.TryLock(t.Context(), "s", client.Slots(3), client.SlotCount(2))
+		if !errors.Is(err, client.ErrUnsupported) {
 			t.Errorf("TryLock: got %v, want ErrUnsupported", err)
 		}
-		if _, err := c.TryLease(t.Context(), "s", time.Minute, client.Slots(3), client.SlotCount(2)); !errors.Is(
-			err,
-			client.ErrUnsupported,
-		) {
+		_, err = c.TryLease(t.Context(), "s", time.Minute, client.Slots(3), client.SlotCount(2))
+		if !errors.Is(err, client.ErrUnsupported) {
 			t.Errorf("TryLease: got %v, want ErrUnsupported", err)
 		}
 		time.Sleep(time.Second)
@@ -365,15 +356,15 @@ func TestSlotCountIgnoredByOlderNode(t *testing.T) {
 func TestElectionByPriority(t *testing.T) {
 	withCluster(t, 3, func(t *testing.T, env *testEnv) {
 		ctx, stop := context.WithCancel(t.Context())
-		type victory struct {
+		type election struct {
 			candidate string
 			at        time.Time
 		}
-		elected := make(chan victory, 10)
+		elected := make(chan election, 10)
 		done := make(chan error, 2)
 		run := func(name string, priority int) {
 			lead := func(ctx context.Context, _ *client.Leadership) error {
-				elected <- victory{name, time.Now()}
+				elected <- election{name, time.Now()}
 				<-ctx.Done()
 				return nil
 			}

@@ -41,18 +41,18 @@ type pendingCall struct {
 	hooks     *holdHooks      // acquire only
 
 	id       clientcore.CallID // 0 until the call is started
-	sent     bool              // sent in any session instance
+	sent     bool              // the request was sent at least once
 	finished bool              // result is set
 	lastErr  *Error            // most recent error from a node
 
-	// instance is the session instance in which the call was last sent. The remaining fields
-	// apply to that instance.
+	// instance is the session instance in which the call was last sent. The fields below describe
+	// the attempts in that instance.
 	instance *sessionInstance
 
 	seq          uint64
 	firstSent    time.Duration // client time of the first attempt
-	waited       bool
-	liveAttempts int // attempts sent and not known to have failed
+	wasQueued    bool          // a node has reported that the request is queued
+	liveAttempts int           // attempts sent and not known to have failed
 
 	nominationIndex uint64 // log index of the latest nomination as successor
 }
@@ -65,8 +65,9 @@ type result struct {
 	// firstSent is the client time at which a lease request was first sent.
 	firstSent time.Duration
 
-	// waited reports that a lease may have been granted at any time after firstSent.
-	waited bool
+	// wasQueued is true if the lease may have been granted long after firstSent, usually because
+	// the request waited in the queue.
+	wasQueued bool
 
 	// lostSession is set if the outcome of a lease request is unknown because its session was lost.
 	lostSession wire.Ref

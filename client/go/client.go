@@ -70,9 +70,8 @@ func New(cfg Config) (*Client, error) {
 		cleanups:  make(map[chan struct{}]struct{}),
 	}
 	c.pool.c = c
-	c.ctx, c.cancel = context.WithCancelCause(
-		context.Background(),
-	) //nolint:forbidigo // a Client outlives every call; Close ends it
+	//nolint:forbidigo // a Client outlives every call; Close ends it
+	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	return c, nil
 }
 
@@ -112,7 +111,8 @@ func (c *Client) waitForCleanups(ctx context.Context) error {
 	c.mu.Lock()
 	pending := slices.Collect(maps.Keys(c.cleanups))
 	c.mu.Unlock()
-	// A cleanup retries for the TTL of its lease, which can be 30 days.
+	// Limit the wait, because a cleanup keeps retrying for the TTL of its lease, which can be 30
+	// days.
 	ctx, cancel := context.WithTimeout(ctx, backgroundReleaseTimeout)
 	defer cancel()
 	for _, done := range pending {
@@ -147,10 +147,10 @@ func (c *Client) cancelOnClose(ctx context.Context) (context.Context, context.Ca
 	}
 }
 
-// releaseContext returns the context for waiting until a release is confirmed. Releasing a hold
-// cancels the hold's context, which callers often pass to Unlock. In that case the returned context
-// ignores the cancellation and uses the request timeout instead. The alreadyDone argument reports
-// whether ctx was canceled before the release started.
+// releaseContext returns the context to use while waiting for the cluster to confirm a release.
+// Callers often pass a hold's own context to Unlock, and the release cancels that context. In that
+// case the returned context ignores the cancellation and expires after the request timeout. The
+// alreadyDone argument reports whether ctx was canceled before the release started.
 func (c *Client) releaseContext(ctx context.Context, alreadyDone bool) (context.Context, context.CancelFunc) {
 	if alreadyDone || !errors.Is(context.Cause(ctx), ErrReleased) {
 		return ctx, func() {}

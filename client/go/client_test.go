@@ -128,13 +128,9 @@ func TestLock(t *testing.T) {
 		if string(info.Holders[0].Value) != "v2" {
 			t.Errorf("Get after SetValue = %+v, want value v2", info)
 		}
-		if info = mustGet[client.LockInfo](
-			t,
-		)(
+		if info = mustGet[client.LockInfo](t)(
 			b.Get(t.Context(), "jobs/nightly", client.Stale()),
-		); len(
-			info.Holders,
-		) != 1 {
+		); len(info.Holders) != 1 {
 			t.Errorf("stale Get = %+v, want one holder", info)
 		}
 		must(t, l.Unlock(t.Context()))
@@ -277,10 +273,8 @@ func TestQueue(t *testing.T) {
 		}
 		late := env.newClient("late")
 		start := time.Now()
-		if _, err := late.Lock(t.Context(), "a", client.MaxWait(3*time.Second)); !errors.Is(
-			err,
-			client.ErrNotAcquired,
-		) {
+		_, err := late.Lock(t.Context(), "a", client.MaxWait(3*time.Second))
+		if !errors.Is(err, client.ErrNotAcquired) {
 			t.Errorf("Lock with MaxWait: got %v, want ErrNotAcquired", err)
 		}
 		if elapsed := time.Since(start); elapsed < 3*time.Second || elapsed > 5*time.Second {
@@ -301,11 +295,8 @@ func TestWithLock(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
 		c := env.newClient("a")
 		errTest := errors.New("test error")
-		if err := c.WithLock(t.Context(), "a",
-			func(_ context.Context, l *client.Lock) error { return errors.Join(errTest, l.Err()) }); !errors.Is(
-			err,
-			errTest,
-		) {
+		fail := func(_ context.Context, l *client.Lock) error { return errors.Join(errTest, l.Err()) }
+		if err := c.WithLock(t.Context(), "a", fail); !errors.Is(err, errTest) {
 			t.Errorf("WithLock = %v, want the callback's error", err)
 		}
 		ctx, cancel := context.WithCancelCause(t.Context())
@@ -319,7 +310,7 @@ func TestWithLock(t *testing.T) {
 			return context.Cause(inner)
 		})
 		if !errors.Is(err, errTest) {
-			t.Errorf("WithLock after cancellation = %v, want the context's cause", err)
+			t.Errorf("WithLock after cancellation = %v, want the cause of the cancellation", err)
 		}
 		func() {
 			defer func() {
@@ -338,14 +329,8 @@ func TestWithLock(t *testing.T) {
 			t.Errorf("WithLock after losing the lock = %v, want ErrLockLost and ErrSessionExpired", err)
 		}
 		env.heal("a")
-		must(
-			t,
-			c.WithLock(
-				t.Context(),
-				"a",
-				func(_ context.Context, l *client.Lock) error { return l.Unlock(t.Context()) },
-			),
-		)
+		unlock := func(_ context.Context, l *client.Lock) error { return l.Unlock(t.Context()) }
+		must(t, c.WithLock(t.Context(), "a", unlock))
 	})
 }
 
@@ -358,9 +343,7 @@ func TestCheckTokens(t *testing.T) {
 			t.Errorf("CheckToken of a free lock = %+v, want TokenFree", check)
 		}
 		l := mustLock(t, c, "a")
-		checks := mustGet[[]client.Check](
-			t,
-		)(
+		checks := mustGet[[]client.Check](t)(
 			c.CheckTokens(ctx, []client.NamedToken{{Name: "a", Token: old.Token()}, {Name: "a", Token: l.Token()}}),
 		)
 		if checks[0].Validity != client.TokenStale || checks[1].Validity != client.TokenValid ||
@@ -430,11 +413,7 @@ func TestListLocksSessionsAndNodes(t *testing.T) {
 		nodes := mustGet[[]client.Node](t)(c.Nodes(ctx))
 		leaders := 0
 		for i, n := range nodes {
-			if s := mustGet[client.Status](
-				t,
-			)(
-				c.Status(ctx, n.Address),
-			); s.Node != n.ID || s.Name != n.Name ||
+			if s := mustGet[client.Status](t)(c.Status(ctx, n.Address)); s.Node != n.ID || s.Name != n.Name ||
 				s.Sessions != 1 {
 				t.Errorf("node %d: Status = %+v, want one session and the identity of %+v", i, s, n)
 			}

@@ -23,7 +23,8 @@ func newClock(readSuspended func() time.Duration) clock {
 // monotonic returns the time since base. It may exclude time during which the host was suspended.
 func (c *clock) monotonic() time.Duration { return time.Since(c.base) }
 
-// suspended returns the time since base that the monotonic clock did not count.
+// suspended returns how long the host has been suspended since base. The monotonic clock does not
+// count that time.
 func (c *clock) suspended() time.Duration { return max(c.readSuspended()-c.baseSuspended, 0) }
 
 // now returns the current client time.
@@ -34,6 +35,6 @@ func (c *clock) toTime(clientTime time.Duration) time.Time {
 	return c.base.Add(clientTime - c.suspended())
 }
 
-// safetyMargin returns how much earlier than the cluster the client considers a hold with the given
-// TTL expired. The margin allows for scheduling delays in the client.
+// safetyMargin returns the margin that the client subtracts from a TTL when it computes a validity
+// deadline. The margin allows for scheduling delays in the client.
 func safetyMargin(ttl time.Duration) time.Duration { return min(ttl/10, time.Second) }

@@ -19,19 +19,19 @@ type Config struct {
 	// the remaining nodes automatically.
 	Endpoints []string
 
-	// Prefer selects the nodes that the client connects to while they are reachable. The default is
-	// [PreferLeader].
+	// Prefer selects the kind of node that the client connects to: the leader or a learner. If no
+	// such node is reachable, the client uses any other node. The default is [PreferLeader].
 	Prefer Preference
 
-	// TTL is the time to live of the default session. If the cluster receives no keepalive for this
-	// long, it releases the session's locks. TTL must be between 1 second and 10 minutes. If zero,
-	// [DefaultTTL] is used.
+	// TTL is the time to live of the default session. If the cluster receives no keepalive within
+	// the TTL, it releases the session's locks. TTL must be between 1 second and 10 minutes. If
+	// zero, [DefaultTTL] is used.
 	TTL time.Duration
 
 	// Grace is the disconnect grace period of the default session. If it is not zero, the cluster
-	// releases the session's locks this long after its connection breaks. This frees the locks of a
-	// crashed client sooner, at the cost of a shorter validity deadline. Grace must be zero or
-	// between 1 second and TTL.
+	// releases the session's locks when the client has been disconnected for that period. This
+	// frees the locks of a crashed client sooner, but the client also loses its locks after a
+	// shorter outage. Grace must be zero or between 1 second and TTL.
 	Grace time.Duration
 
 	// Identity is a human-readable name that is shown as the holder of this client's locks. It is
@@ -61,11 +61,14 @@ type Config struct {
 	TracerProvider trace.TracerProvider
 	MeterProvider  metric.MeterProvider
 
-	// Suspended returns the total time that the host has spent suspended, and that the monotonic
-	// clock did not count, since an arbitrary fixed point.
+	// Suspended, if not nil, returns the total time that the host has spent in system sleep. The
+	// monotonic clock does not count that time, so the client adds it when it checks whether a lock
+	// has expired. Only the difference between two results matters. Most programs leave Suspended
+	// nil.
 	//
-	// If nil, the client compares CLOCK_BOOTTIME with CLOCK_MONOTONIC on Linux. On other platforms
-	// it detects a suspend only when it next receives the cluster time.
+	// By default, the client measures system sleep on Linux by comparing CLOCK_BOOTTIME with
+	// CLOCK_MONOTONIC. On other platforms, it detects system sleep only when the next response from
+	// the cluster arrives.
 	Suspended func() time.Duration
 }
 
@@ -81,10 +84,8 @@ const (
 func (c *Config) Validate() error {
 	var errs []error
 	if len(c.Endpoints) == 0 {
-		errs = append(
-			errs,
-			errors.New("client: Config.Endpoints is empty: set the address of at least one node (default port 7400)"),
-		)
+		errs = append(errs,
+			errors.New("client: Config.Endpoints is empty: set the address of at least one node (default port 7400)"))
 	}
 	for i, e := range c.Endpoints {
 		if _, _, err := net.SplitHostPort(e); err != nil {
@@ -98,11 +99,8 @@ func (c *Config) Validate() error {
 		errs = append(errs, fmt.Errorf("client: Config.RequestTimeout %v is negative", c.RequestTimeout))
 	}
 	if len(c.Credential) > maxCredentialLen {
-		errs = append(
-			errs,
-			fmt.Errorf("client: Config.Credential is too long (%d bytes, maximum %d)", len(c.Credential),
-				maxCredentialLen),
-		)
+		errs = append(errs, fmt.Errorf("client: Config.Credential is too long (%d bytes, maximum %d)",
+			len(c.Credential), maxCredentialLen))
 	}
 	s := SessionConfig{TTL: c.TTL, Grace: c.Grace, Identity: c.Identity}
 	return errors.Join(append(errs, s.validate("Config"))...)

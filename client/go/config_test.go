@@ -57,9 +57,7 @@ func selfSignedCert(t *testing.T, host string) (tls.Certificate, *x509.CertPool)
 		t.Fatal(err)
 	}
 	template := &x509.Certificate{
-		SerialNumber: big.NewInt(
-			1,
-		),
+		SerialNumber:          big.NewInt(1),
 		Subject:               pkix.Name{CommonName: host},
 		DNSNames:              []string{host},
 		IsCA:                  true,
@@ -108,9 +106,7 @@ func TestTLS(t *testing.T) {
 		defer func() { _, _ = l.Close(), unresponsive.Close() }()
 		newClient := func(endpoint string, config *tls.Config) *client.Client {
 			c, err := client.New(client.Config{
-				Endpoints: []string{
-					endpoint,
-				},
+				Endpoints:      []string{endpoint},
 				Dial:           network.Host("a").Dial,
 				TLS:            config,
 				Credential:     []byte("secret"),

@@ -18,13 +18,13 @@ const (
 	// dialHedgeDelay is how long a dial may take before another address is tried concurrently.
 	dialHedgeDelay = 250 * time.Millisecond
 
-	// handshakeTimeout is the timeout for a node's Welcome message. It is long because reconnecting
-	// would only add load to a node that is already handling thousands of handshakes. Other nodes
-	// are tried in the meantime.
+	// handshakeTimeout is the timeout for a node's Welcome message. It is long because a slow node
+	// may be handling thousands of handshakes, and reconnecting would only add to its load. Other
+	// nodes are tried in the meantime.
 	handshakeTimeout = 30 * time.Second
 
 	// handshakeHedgeDelay is how long a handshake may take before another node is tried
-	// concurrently. Open sessions use driver.connectWait instead.
+	// concurrently. A session that is already open computes this delay with driver.connectWait.
 	handshakeHedgeDelay = time.Second
 
 	// dialBackoff and maxDialBackoff are the limits of the exponential backoff for a failed
@@ -37,8 +37,8 @@ const (
 	preferredNodeTimeout = 200 * time.Millisecond
 )
 
-// connect returns a link to a node other than avoid, unless that is the only node. It chooses a
-// preferred node if one responds quickly.
+// connect returns a link to a node. It skips the node whose ID is avoid, unless the cluster has no
+// other node. It chooses a preferred node if one responds quickly.
 //
 // It tries the next address when an attempt fails or is slow, and retries failed addresses while
 // other attempts are still in flight. It returns an error once every address has failed. If all
@@ -48,11 +48,12 @@ const (
 // node is probably busy with the clients of a failed node, so hedging too early adds load to the
 // cluster.
 //
-// A link to a replaceable cluster is returned only after every address has been tried.
+// If the cluster has never reported a leader, connect tries every address before it returns a link
+// to that cluster; see replaceableLocked.
 func (d *directory) connect(ctx context.Context, avoid uint64, hedgeAfter time.Duration) (*link, error) {
 	attemptCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	s := &search{dir: d, avoid: avoid, hedgeAfter: hedgeAfter, updates: make(chan attemptUpdate)}
+	s := &nodeSearch{dir: d, avoid: avoid, hedgeAfter: hedgeAfter, updates: make(chan attemptUpdate)}
 	for _, address := range d.rankedAddresses(avoid) {
 		s.candidates = append(s.candidates, &candidate{address: address})
 	}
@@ -79,7 +80,9 @@ func (d *directory) connect(ctx context.Context, avoid uint64, hedgeAfter time.D
 				s.setFallback(l)
 				continue
 			}
-			if time.Since(update.candidate.started) < dialHedgeDelay { // skip this if the cluster is busy
+			// Look for a preferred node only if this node responded quickly. A slow response
+			// indicates a busy cluster.
+			if time.Since(update.candidate.started) < dialHedgeDelay {
 				if better := d.connectToBetter(ctx, l.welcome.Node, avoid); better != nil {
 					l.close()
 					return better, nil
@@ -96,9 +99,11 @@ func (d *directory) connect(ctx context.Context, avoid uint64, hedgeAfter time.D
 	return nil, s.fail(ctx)
 }
 
-// fail returns the error for a failed search. The avoided node may be the last one of its cluster,
-// so a second search includes it and decides whether the client forgets that cluster.
-func (s *search) fail(ctx context.Context) error {
+// fail returns the error for a failed search. If the search reached a different cluster, the
+// avoided node may be the only remaining node of the current cluster. In that case, fail runs a
+// second search that includes the avoided node. Only that search can make the client forget the
+// current cluster.
+func (s *nodeSearch) fail(ctx context.Context) error {
 	if s.avoid != 0 && slices.ContainsFunc(s.candidates, (*candidate).inOtherCluster) {
 		s.keepCluster = true
 		if l, err := s.dir.connect(ctx, 0, s.hedgeAfter); err == nil {
@@ -108,25 +113,25 @@ func (s *search) fail(ctx context.Context) error {
 	return s.error()
 }
 
-// A search is the state of one call to directory.connect.
-type search struct {
+// A nodeSearch is the state of one call to directory.connect.
+type nodeSearch struct {
 	dir        *directory
 	avoid      uint64
 	hedgeAfter time.Duration
 	candidates []*candidate
 	updates    chan attemptUpdate
 
-	// fallback is a link to a node without a leader. It is used if no address leads to a cluster
-	// that has one.
+	// fallback is a link to a node that reports no leader. It is used if no node with a leader is
+	// found.
 	fallback *link
 
-	// keepCluster is set if a node of the current cluster may be running although the search has
-	// failed.
+	// keepCluster prevents the client from forgetting the current cluster when the search fails. It
+	// is set if a node of that cluster may still be running.
 	keepCluster bool
 }
 
 // setFallback replaces the fallback link and closes the previous one.
-func (s *search) setFallback(l *link) {
+func (s *nodeSearch) setFallback(l *link) {
 	if s.fallback != nil {
 		s.fallback.close()
 	}
@@ -134,7 +139,7 @@ func (s *search) setFallback(l *link) {
 }
 
 // takeFallback transfers ownership of the fallback link to the caller.
-func (s *search) takeFallback() *link {
+func (s *nodeSearch) takeFallback() *link {
 	l := s.fallback
 	s.fallback = nil
 	return l
@@ -145,8 +150,8 @@ type candidate struct {
 	address  string
 	inFlight bool      // an attempt is in flight
 	started  time.Time // start of the latest attempt
-	hedgeAt  time.Time // while in flight, when to try another address
-	retryAt  time.Time // otherwise, when this address may be retried
+	hedgeAt  time.Time // when to try another address, if inFlight
+	retryAt  time.Time // when this address may be retried, if not inFlight
 	failures int
 	err      error // error of the latest attempt
 }
@@ -166,13 +171,13 @@ type attemptUpdate struct {
 }
 
 // failed reports whether every address has failed and no attempt is in flight.
-func (s *search) failed() bool {
+func (s *nodeSearch) failed() bool {
 	return !slices.ContainsFunc(s.candidates, func(cand *candidate) bool { return cand.inFlight || cand.failures == 0 })
 }
 
 // next returns the candidate to try next and the delay before trying it. The candidate is nil if
 // all are in flight.
-func (s *search) next(now time.Time) (next *candidate, wait time.Duration) {
+func (s *nodeSearch) next(now time.Time) (next *candidate, wait time.Duration) {
 	for _, cand := range s.candidates {
 		if cand.inFlight {
 			wait = max(wait, cand.hedgeAt.Sub(now))
@@ -188,7 +193,7 @@ func (s *search) next(now time.Time) (next *candidate, wait time.Duration) {
 
 // startAttempt connects to cand in a new goroutine, which exits once it has reported its result or
 // ctx is canceled.
-func (s *search) startAttempt(ctx context.Context, cand *candidate) {
+func (s *nodeSearch) startAttempt(ctx context.Context, cand *candidate) {
 	cand.inFlight, cand.started = true, time.Now()
 	cand.hedgeAt = cand.started.Add(dialHedgeDelay)
 	report := func(update attemptUpdate) (delivered bool) {
@@ -208,7 +213,7 @@ func (s *search) startAttempt(ctx context.Context, cand *candidate) {
 }
 
 // handleUpdate records an update. It returns the link if the attempt produced a usable one.
-func (s *search) handleUpdate(update attemptUpdate) *link {
+func (s *nodeSearch) handleUpdate(update attemptUpdate) *link {
 	cand, now := update.candidate, time.Now()
 	if update.dialed {
 		cand.hedgeAt = now.Add(s.hedgeAfter)
@@ -223,10 +228,8 @@ func (s *search) handleUpdate(update attemptUpdate) *link {
 	}
 	if update.link.welcome.Node == s.avoid && !s.dir.isSingleNode() {
 		update.link.close()
-		cand.err, cand.retryAt = fmt.Errorf("skipped %s: the node is already in use or did not respond",
-			cand.address), now.Add(
-			maxDialBackoff,
-		)
+		cand.err = fmt.Errorf("skipped %s: the node is already in use or did not respond", cand.address)
+		cand.retryAt = now.Add(maxDialBackoff)
 		return nil
 	}
 	for _, other := range s.candidates {
@@ -238,7 +241,7 @@ func (s *search) handleUpdate(update attemptUpdate) *link {
 }
 
 // error returns the combined error of all candidates.
-func (s *search) error() error {
+func (s *nodeSearch) error() error {
 	connErr := &connectError{rejected: true}
 	for _, cand := range s.candidates {
 		e, ok := errors.AsType[*Error](cand.err)

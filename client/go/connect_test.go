@@ -27,32 +27,32 @@ type slowHandshakes struct {
 	dials  int                  // successful dials
 }
 
-func (b *slowHandshakes) configure(c *client.Config) {
+func (h *slowHandshakes) configure(c *client.Config) {
 	dial := c.Dial
 	c.Dial = func(ctx context.Context, address string) (net.Conn, error) {
 		conn, err := dial(ctx, address)
 		if err != nil {
 			return nil, err
 		}
-		b.mu.Lock()
-		defer b.mu.Unlock()
-		b.dials++
-		if now := time.Now(); b.idleAt[address].Before(now) {
-			b.idleAt[address] = now
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.dials++
+		if now := time.Now(); h.idleAt[address].Before(now) {
+			h.idleAt[address] = now
 		}
-		b.idleAt[address] = b.idleAt[address].Add(b.perHandshake)
+		h.idleAt[address] = h.idleAt[address].Add(h.perHandshake)
 		dc := &delayedConn{Conn: conn, welcome: make(chan struct{}), closed: make(chan struct{})}
-		time.AfterFunc(time.Until(b.idleAt[address]), func() { close(dc.welcome) })
+		time.AfterFunc(time.Until(h.idleAt[address]), func() { close(dc.welcome) })
 		return dc, nil
 	}
 }
 
 // reset sets the time per handshake and returns the number of dials since the previous reset.
-func (b *slowHandshakes) reset(perHandshake time.Duration) (dials int) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	dials = b.dials
-	b.perHandshake, b.dials = perHandshake, 0
+func (h *slowHandshakes) reset(perHandshake time.Duration) (dials int) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	dials = h.dials
+	h.perHandshake, h.dials = perHandshake, 0
 	return dials
 }
 
@@ -91,16 +91,12 @@ func TestManyClientsFailOver(t *testing.T) {
 				nodes := &slowHandshakes{idleAt: map[string]time.Time{}}
 				var locks []*client.Lock
 				for i := range numClients {
-					locks = append(
-						locks,
-						mustLock(t, env.newClient(fmt.Sprint("client-", i), nodes.configure), fmt.Sprint("held/", i)),
-					)
+					locks = append(locks,
+						mustLock(t, env.newClient(fmt.Sprint("client-", i), nodes.configure), fmt.Sprint("held/", i)))
 				}
 				time.Sleep(time.Minute)
-				leader := slices.IndexFunc(
-					mustGet[[]client.Node](t)(env.newClient("operator").Nodes(t.Context())),
-					func(n client.Node) bool { return n.Leader },
-				)
+				leader := slices.IndexFunc(mustGet[[]client.Node](t)(env.newClient("operator").Nodes(t.Context())),
+					func(n client.Node) bool { return n.Leader })
 
 				nodes.reset(test.perHandshake)
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// maxPendingRequests is the number of requests without a response above which a connection is
-	// closed.
+	// maxPendingRequests is the maximum number of requests that may await a response on one
+	// connection. A connection that exceeds it is closed.
 	maxPendingRequests = 8192
 
 	// reconnectBackoff is the initial backoff after a connection breaks. Its jitter keeps the
@@ -22,8 +22,8 @@ const (
 	reconnectBackoff = 10 * time.Millisecond
 
 	// maxMigrationDelay is the maximum delay before a client migrates to a preferred node. The
-	// minimum is half of it. The random delay spreads out a node's clients and avoids migrations
-	// while leadership is unstable.
+	// actual delay is chosen at random and is at least half of the maximum. This spreads out a
+	// node's clients and avoids migrations while leadership is unstable.
 	maxMigrationDelay = 20 * time.Second
 
 	// maxMigrationDoublings limits how often consecutive migrations double the delay. The resulting
@@ -38,9 +38,9 @@ const (
 	stableConnAge = 5 * time.Second
 )
 
-// A connSlot is one of the two connections that the core can request. It outlives individual links.
-// Its fields are guarded by the driver's mutex.
-type connSlot struct {
+// A sessionConn is one of the two connections that the core can request. It persists across
+// reconnects, each of which replaces its link. Its fields are guarded by the driver's mutex.
+type sessionConn struct {
 	id            clientcore.ConnID
 	cancel        context.CancelFunc
 	link          *link // nil while disconnected
@@ -50,34 +50,34 @@ type connSlot struct {
 	next          *link         // replaces link once no request is in flight
 }
 
-// connectedNodes contains the node ID for each slot, or 0 if the slot is disconnected. It is used
-// to connect the two slots to different nodes.
+// connectedNodes contains the ID of the node that each connection is using, or 0 if it is
+// disconnected. It is used to keep the two connections on different nodes.
 type connectedNodes [2]atomic.Uint64
 
-// openSlot starts a goroutine that keeps the slot connected until closeSlot is called.
-func (d *driver) openSlot(slotID clientcore.ConnID) {
+// openConn starts a goroutine that keeps the given connection up until closeConn is called.
+func (d *driver) openConn(connID clientcore.ConnID) {
 	ctx, cancel := context.WithCancel(d.s.ctx)
-	slot := &connSlot{id: slotID, cancel: cancel}
-	d.slots[slotID] = slot
-	d.c.spawn(func(context.Context) { d.maintainConn(ctx, slot) })
+	sc := &sessionConn{id: connID, cancel: cancel}
+	d.conns[connID] = sc
+	d.c.spawn(func(context.Context) { d.maintainConn(ctx, sc) })
 }
 
-func (d *driver) closeSlot(slotID clientcore.ConnID) {
-	if slot := d.slots[slotID]; slot != nil {
-		slot.cancel()
-		d.slots[slotID] = nil
+func (d *driver) closeConn(connID clientcore.ConnID) {
+	if sc := d.conns[connID]; sc != nil {
+		sc.cancel()
+		d.conns[connID] = nil
 	}
 }
 
-// maintainConn connects the slot and reconnects it until ctx is canceled. Only this goroutine and
-// the link's writer block on the slot's network I/O.
-func (d *driver) maintainConn(ctx context.Context, slot *connSlot) {
-	node := &d.nodes[slot.id]
+// maintainConn connects sc and reconnects it until ctx is canceled. Only this goroutine and the
+// link's writer block on the connection's network I/O.
+func (d *driver) maintainConn(ctx context.Context, sc *sessionConn) {
+	node := &d.nodes[sc.id]
 	var l *link
 	for attempt := 0; ctx.Err() == nil; attempt++ {
 		var err error
 		if l == nil {
-			l, err = d.c.dir.connect(ctx, d.nodes[1-slot.id].Load(), d.connectWait(handshakeHedgeDelay))
+			l, err = d.c.dir.connect(ctx, d.nodes[1-sc.id].Load(), d.connectWait(handshakeHedgeDelay))
 		}
 		if err != nil {
 			d.step(func(d *driver, now time.Duration) { d.handleConnectError(now, err, permanentRejection(err)) })
@@ -86,30 +86,25 @@ func (d *driver) maintainConn(ctx context.Context, slot *connSlot) {
 		}
 		node.Store(l.welcome.Node)
 		start := time.Now()
-		d.step(func(d *driver, now time.Duration) { d.handleConnect(now, slot, l) })
+		d.step(func(d *driver, now time.Duration) { d.handleConnect(now, sc, l) })
 		err = l.run(ctx, func(m wire.Message) {
 			if now, ok := d.beginStep(); ok {
-				d.receive(now, slot, l, m)
+				d.receive(now, sc, l, m)
 				d.endStep(now)
 			}
 		})
 		node.Store(0)
-		d.step(func(d *driver, now time.Duration) { d.handleDisconnect(now, slot, l) })
+		d.step(func(d *driver, now time.Duration) { d.handleDisconnect(now, sc, l) })
 		endpoint := l.endpoint
-		if l = d.takeNextLink(slot); l != nil {
+		if l = d.takeNextLink(sc); l != nil {
 			continue
 		}
 		if ctx.Err() != nil {
 			return
 		}
 		d.c.dir.recordResult(endpoint, err)
-		d.c.log.LogAttrs(
-			ctx,
-			slog.LevelInfo,
-			"connection lost",
-			slog.String("endpoint", endpoint),
-			slog.Any("error", err),
-		)
+		d.c.log.LogAttrs(ctx, slog.LevelInfo, "connection lost", slog.String("endpoint", endpoint),
+			slog.Any("error", err))
 		if time.Since(start) >= stableConnAge {
 			attempt = 0
 		}
@@ -140,53 +135,53 @@ func permanentRejection(err error) *Error {
 	return e
 }
 
-// handleConnect installs a new link. If the slot has been closed, it does nothing, and the slot's
-// canceled context closes the link.
-func (d *driver) handleConnect(now time.Duration, slot *connSlot, l *link) {
-	if d.slots[slot.id] != slot {
+// handleConnect installs a new link. It does nothing if sc has been closed, because the canceled
+// context of sc then closes the link.
+func (d *driver) handleConnect(now time.Duration, sc *sessionConn, l *link) {
+	if d.conns[sc.id] != sc {
 		return
 	}
-	slot.link, slot.pending, slot.lastRequestID, slot.migrateAt = l, make(map[uint64]clientcore.Message), 0, 0
-	d.scheduleLearnerProbe(now, slot)
-	d.core.Connected(now, slot.id)
-	d.core.Receive(now, slot.id, clientcore.LeaderStatus{IsLeader: l.welcome.Leader == l.welcome.Node})
+	sc.link, sc.pending, sc.lastRequestID, sc.migrateAt = l, make(map[uint64]clientcore.Message), 0, 0
+	d.scheduleLearnerProbe(now, sc)
+	d.core.Connected(now, sc.id)
+	d.core.Receive(now, sc.id, clientcore.LeaderStatus{IsLeader: l.welcome.Leader == l.welcome.Node})
 }
 
-func (d *driver) handleDisconnect(now time.Duration, slot *connSlot, l *link) {
-	if d.slots[slot.id] != slot || slot.link != l {
+func (d *driver) handleDisconnect(now time.Duration, sc *sessionConn, l *link) {
+	if d.conns[sc.id] != sc || sc.link != l {
 		return
 	}
-	slot.link, slot.pending = nil, nil
-	d.core.Disconnected(now, slot.id)
+	sc.link, sc.pending = nil, nil
+	d.core.Disconnected(now, sc.id)
 }
 
-// send queues a message from the core on the given slot. The queue is flushed at the end of the
-// step.
-func (d *driver) send(now time.Duration, slotID clientcore.ConnID, msg clientcore.Message) {
-	slot := d.slots[slotID]
-	if slot == nil || slot.link == nil {
+// send queues a message from the core on the given connection. The queue is flushed at the end of
+// the step.
+func (d *driver) send(now time.Duration, connID clientcore.ConnID, msg clientcore.Message) {
+	sc := d.conns[connID]
+	if sc == nil || sc.link == nil {
 		return
 	}
-	slot.lastRequestID++
-	id := slot.lastRequestID
+	sc.lastRequestID++
+	id := sc.lastRequestID
 	if r, ok := msg.(clientcore.Request); ok {
 		d.recordAttempt(now, r)
 	}
-	err := slot.link.out.put(d.toWire(msg, id))
-	d.dirty[slotID] = slot.link
+	err := sc.link.out.put(d.toWire(msg, id))
+	d.linksToFlush[connID] = sc.link
 	if err != nil {
 		if formatErr, ok := errors.AsType[*wire.FormatError](err); ok {
-			d.rejectUnencodable(slotID, msg, formatErr)
+			d.rejectUnencodable(connID, msg, formatErr)
 			return
 		}
-		slot.link.close() // the reader reports the disconnect
+		sc.link.close() // the reader reports the disconnect
 		return
 	}
 	if _, ok := msg.(clientcore.KeepAlive); !ok {
-		slot.pending[id] = msg
+		sc.pending[id] = msg
 	}
-	if len(slot.pending) > maxPendingRequests {
-		slot.link.close() // the reader reports the disconnect
+	if len(sc.pending) > maxPendingRequests {
+		sc.link.close() // the reader reports the disconnect
 	}
 }
 
@@ -200,60 +195,62 @@ func (d *driver) recordAttempt(now time.Duration, r clientcore.Request) {
 	call.sent = true
 	if call.instance != d.instance {
 		call.instance, call.seq, call.firstSent = d.instance, r.Seq, now+d.suspended
-		call.waited, call.liveAttempts = false, 0
+		call.wasQueued, call.liveAttempts = false, 0
 	}
 	call.liveAttempts++
 }
 
 // rejectUnencodable fails a request that cannot be encoded.
-func (d *driver) rejectUnencodable(slotID clientcore.ConnID, msg clientcore.Message, err *wire.FormatError) {
+func (d *driver) rejectUnencodable(connID clientcore.ConnID, msg clientcore.Message, err *wire.FormatError) {
 	e := &Error{Code: uint16(wire.Invalid), Known: true, Err: wrapBoth(ErrInvalid, err)}
 	if response := coreResponse(msg, clientcore.Rejected, e, &wire.Reply{}, 0); response != nil {
-		d.deferred = append(d.deferred, func(d *driver, now time.Duration) { d.core.Receive(now, slotID, response) })
+		d.deferredSteps = append(d.deferredSteps, func(d *driver, now time.Duration) {
+			d.core.Receive(now, connID, response)
+		})
 	}
 }
 
 // receive handles a message from a node.
-func (d *driver) receive(now time.Duration, slot *connSlot, l *link, m wire.Message) {
-	if d.slots[slot.id] != slot || slot.link != l {
+func (d *driver) receive(now time.Duration, sc *sessionConn, l *link, m wire.Message) {
+	if d.conns[sc.id] != sc || sc.link != l {
 		return
 	}
 	if l.reader.LegacyOutcome() {
-		d.rejectIgnoredOptions(now, slot, m)
+		d.rejectIgnoredOptions(now, sc, m)
 	}
 	if n, ok := m.(*wire.Nodes); ok {
 		d.c.dir.updateNodes(l, n)
-		d.scheduleLeaderMigration(now, slot, n)
-		d.core.Receive(now, slot.id, clientcore.LeaderStatus{IsLeader: n.Leader == l.welcome.Node})
-	} else if msg := d.fromWire(slot, m); msg != nil {
+		d.scheduleLeaderMigration(now, sc, n)
+		d.core.Receive(now, sc.id, clientcore.LeaderStatus{IsLeader: n.Leader == l.welcome.Node})
+	} else if msg := d.fromWire(sc, m); msg != nil {
 		if a, ok := msg.(clientcore.OpenResponse); ok && a.Code == clientcore.Rejected {
 			d.rejection = callError(clientcore.Rejected, a.Body)
 			d.s.unusable.Store(true) // must be visible before the callers get the error
 		}
-		d.core.Receive(now, slot.id, msg)
+		d.core.Receive(now, sc.id, msg)
 	}
-	if slot.migrateAt > 0 && now >= slot.migrateAt {
-		slot.migrateAt = 0
-		d.c.spawn(func(ctx context.Context) { d.migrate(ctx, slot, l) })
+	if sc.migrateAt > 0 && now >= sc.migrateAt {
+		sc.migrateAt = 0
+		d.c.spawn(func(ctx context.Context) { d.migrate(ctx, sc, l) })
 	}
-	if slot.next != nil && len(slot.pending) == 0 {
+	if sc.next != nil && len(sc.pending) == 0 {
 		l.close()
 	}
 }
 
 // migrate connects to a preferred node. The new link replaces l once l has no requests in flight.
-func (d *driver) migrate(ctx context.Context, slot *connSlot, l *link) {
-	next := d.c.dir.connectToBetter(ctx, l.welcome.Node, d.nodes[1-slot.id].Load())
+func (d *driver) migrate(ctx context.Context, sc *sessionConn, l *link) {
+	next := d.c.dir.connectToBetter(ctx, l.welcome.Node, d.nodes[1-sc.id].Load())
 	current := false
 	d.step(func(d *driver, now time.Duration) {
-		switch current = d.slots[slot.id] == slot && slot.link == l; {
+		switch current = d.conns[sc.id] == sc && sc.link == l; {
 		case !current:
 		case next == nil:
 			d.migrations = 0
-			d.scheduleLearnerProbe(now, slot)
+			d.scheduleLearnerProbe(now, sc)
 		default:
 			d.migrations++
-			slot.next = next
+			sc.next = next
 		}
 	})
 	if !current && next != nil {
@@ -264,38 +261,38 @@ func (d *driver) migrate(ctx context.Context, slot *connSlot, l *link) {
 // scheduleLearnerProbe schedules the next search for a learner if the client prefers learners. The
 // client must poll because it is not notified when a learner recovers. The delay doubles with each
 // consecutive migration, because a learner may accept clients while it cannot reach the leader.
-func (d *driver) scheduleLearnerProbe(now time.Duration, slot *connSlot) {
+func (d *driver) scheduleLearnerProbe(now time.Duration, sc *sessionConn) {
 	if d.c.cfg.Prefer == PreferLearners {
-		slot.migrateAt = now + migrationDelay()<<min(d.migrations, maxMigrationDoublings)
+		sc.migrateAt = now + migrationDelay()<<min(d.migrations, maxMigrationDoublings)
 	}
 }
 
 func migrationDelay() time.Duration { return maxMigrationDelay/2 + rand.N(maxMigrationDelay/2) }
 
-// takeNextLink removes and returns the link that migrate prepared for the slot, or nil.
-func (d *driver) takeNextLink(slot *connSlot) *link {
+// takeNextLink removes and returns the link that migrate prepared for sc, or nil.
+func (d *driver) takeNextLink(sc *sessionConn) *link {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	next := slot.next
-	slot.next = nil
+	next := sc.next
+	sc.next = nil
 	return next
 }
 
 // scheduleLeaderMigration schedules a migration if the node reports a new leader. All commands are
 // forwarded to the leader, so a direct connection saves a hop.
-func (d *driver) scheduleLeaderMigration(now time.Duration, slot *connSlot, n *wire.Nodes) {
-	if slot.link.leader == n.Leader || d.c.cfg.Prefer == PreferLearners {
+func (d *driver) scheduleLeaderMigration(now time.Duration, sc *sessionConn, n *wire.Nodes) {
+	if sc.link.leader == n.Leader || d.c.cfg.Prefer == PreferLearners {
 		return
 	}
-	slot.link.leader, slot.migrateAt = n.Leader, 0
-	if onlySlot := d.slots[1-slot.id] == nil; onlySlot && len(d.c.dir.betterNodes(slot.link.welcome.Node)) > 0 {
-		slot.migrateAt = now + migrationDelay()
+	sc.link.leader, sc.migrateAt = n.Leader, 0
+	if onlyConn := d.conns[1-sc.id] == nil; onlyConn && len(d.c.dir.betterNodes(sc.link.welcome.Node)) > 0 {
+		sc.migrateAt = now + migrationDelay()
 	}
 }
 
 // fromWire converts a node's message for the core. It returns nil if the core does not need the
 // message.
-func (d *driver) fromWire(slot *connSlot, m wire.Message) clientcore.Message {
+func (d *driver) fromWire(sc *sessionConn, m wire.Message) clientcore.Message {
 	switch m := m.(type) {
 	case *wire.KeepAliveResponse:
 		return clientcore.KeepAliveResponse{
@@ -306,29 +303,27 @@ func (d *driver) fromWire(slot *connSlot, m wire.Message) clientcore.Message {
 			Cycle:       m.Cycle,
 		}
 	case *wire.Reply:
-		request := slot.pending[m.ID]
-		delete(slot.pending, m.ID)
-		code, body := translateOutcome(&m.Outcome, slot.link.endpoint)
+		request := sc.pending[m.ID]
+		delete(sc.pending, m.ID)
+		code, body := translateOutcome(&m.Outcome, sc.link.endpoint)
 		d.notifyQueued(request, &m.Outcome)
 		return coreResponse(request, code, body, m, 0)
 	case *wire.Failure:
-		request := slot.pending[m.ID]
-		delete(slot.pending, m.ID)
-		code, err := translateFailure(request, m, slot.link.endpoint)
+		request := sc.pending[m.ID]
+		delete(sc.pending, m.ID)
+		code, err := translateFailure(request, m, sc.link.endpoint)
 		recordLastError(request, err)
 		code = d.resolveFailure(request, code, err)
 		if _, ok := request.(clientcore.OpenRequest); ok {
 			d.connectErr = err // reported to callers that time out before the session opens
 			if err.isClusterFull() {
-				d.deferred = append(
-					d.deferred,
-					func(d *driver, now time.Duration) { d.handleConnectError(now, err, err) },
-				)
+				d.deferredSteps = append(d.deferredSteps,
+					func(d *driver, now time.Duration) { d.handleConnectError(now, err, err) })
 			}
 		}
 		return coreResponse(request, code, err, &wire.Reply{}, m.RetryAfter)
 	case *wire.WaitOver:
-		code, body := translateOutcome(&m.Outcome, slot.link.endpoint)
+		code, body := translateOutcome(&m.Outcome, sc.link.endpoint)
 		return clientcore.Response{
 			Ref: m.Session, Seq: m.Seq, Code: code, Token: m.Outcome.Token, ClusterTime: m.Clock, Body: body,
 		}
@@ -357,9 +352,9 @@ func (d *driver) fromWire(slot *connSlot, m wire.Message) clientcore.Message {
 // resolveFailure returns the code to pass to the core for a failure response. A failure applies to
 // only one attempt, and another attempt of the same request may still take effect.
 //
-// If such a request is an acquire, the call fails immediately with an unknown outcome and is
-// canceled in the cluster. The exception is a queued request that is rejected because the cluster
-// is full, which keeps waiting.
+// If an acquire is rejected while another attempt is outstanding, the call fails immediately with
+// an unknown outcome and is canceled in the cluster. There is one exception: a request that is
+// already queued keeps waiting if its retry is rejected because the cluster is full.
 func (d *driver) resolveFailure(request clientcore.Message, code clientcore.Code, e *Error) clientcore.Code {
 	r, ok := request.(clientcore.Request)
 	if !ok || r.Op.Kind == clientcore.OpRelease || r.Op.Kind == clientcore.OpCancel ||
@@ -370,7 +365,7 @@ func (d *driver) resolveFailure(request clientcore.Message, code clientcore.Code
 	if e.Known {
 		call.liveAttempts--
 	}
-	switch queued := call.waited && e.isClusterFull(); {
+	switch queued := call.wasQueued && e.isClusterFull(); {
 	case code != clientcore.Rejected || call.liveAttempts == 0:
 		return code
 	case queued:
@@ -380,7 +375,7 @@ func (d *driver) resolveFailure(request clientcore.Message, code clientcore.Code
 	if r.Op.Kind == clientcore.OpOther {
 		return code // there is no grant to cancel
 	}
-	d.deferred = append(d.deferred, func(d *driver, now time.Duration) {
+	d.deferredSteps = append(d.deferredSteps, func(d *driver, now time.Duration) {
 		call.fail(e)
 		d.abandon(now, call)
 	})
@@ -394,7 +389,7 @@ func (d *driver) notifyQueued(request clientcore.Message, out *wire.Outcome) {
 		return
 	}
 	call := requestCall(r)
-	call.waited, call.lastErr = true, nil
+	call.wasQueued, call.lastErr = true, nil
 	select {
 	case call.queued <- out.Ahead:
 	default:

@@ -16,11 +16,11 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// failurePenalty is how long an address is tried last after it has failed.
+// failurePenalty is how long a failed address stays at the end of the dialing order.
 const failurePenalty = 30 * time.Second
 
-// A directory tracks the cluster's identity and node addresses, and opens links to the nodes. It is
-// safe for concurrent use.
+// A directory tracks the cluster's ID and node addresses, and opens links to the nodes. It is safe
+// for concurrent use.
 type directory struct {
 	endpoints  []string // from Config.Endpoints
 	dial       func(ctx context.Context, address string) (net.Conn, error)
@@ -35,19 +35,20 @@ type directory struct {
 	incarnation wire.ID
 	nodes       []wire.Node
 	leader      uint64
-	failed      map[string]time.Time // time of each address's last failure
+	failedAt    map[string]time.Time // time of each address's last failure
 	links       map[*link]struct{}   // open links that completed the handshake
 	hadLeader   bool                 // the current cluster has reported a leader
 
-	// confirmed is the latest node list that included a leader. Its addresses stay in use after a
-	// list without a leader, which may be the outdated list of a removed node.
-	confirmed []wire.Node
+	// confirmedNodes is the latest node list that included a leader. A list without a leader may be
+	// outdated, for example if it comes from a removed node, so the client also keeps using these
+	// addresses.
+	confirmedNodes []wire.Node
 }
 
 func newDirectory(cfg *Config) *directory {
 	d := &directory{
 		endpoints: slices.Clone(cfg.Endpoints), dial: cfg.Dial, tls: cfg.TLS, credential: cfg.Credential,
-		prefer: cfg.Prefer, seed: maphash.MakeSeed(), failed: make(map[string]time.Time),
+		prefer: cfg.Prefer, seed: maphash.MakeSeed(), failedAt: make(map[string]time.Time),
 		links: make(map[*link]struct{}),
 	}
 	if d.dial == nil {
@@ -58,9 +59,9 @@ func newDirectory(cfg *Config) *directory {
 	return d
 }
 
-// identity returns the cluster ID and incarnation that nodes must have. They are zero if any
-// cluster is acceptable.
-func (d *directory) identity() (cluster, incarnation wire.ID) {
+// clusterIDs returns the cluster ID and incarnation that nodes must have. They are zero if any
+// cluster is acceptable. The incarnation is a random ID that changes when the cluster is restored.
+func (d *directory) clusterIDs() (cluster, incarnation wire.ID) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.cluster, d.incarnation
@@ -70,9 +71,9 @@ func (d *directory) identity() (cluster, incarnation wire.ID) {
 // This is allowed only if the current cluster has never reported a leader. The caller must hold
 // d.mu.
 //
-// Without this rule, one leftover node from before a restore could keep new clients away from the
-// live cluster. An outage never makes a cluster replaceable, because the cluster may recover and
-// hold locks that the other cluster also grants.
+// Without this rule, a single node left over from before a restore could keep new clients away from
+// the live cluster. A cluster that has merely lost its leader is not replaceable. It may recover,
+// and the two clusters could then grant the same lock.
 func (d *directory) replaceableLocked() bool { return d.cluster != (wire.ID{}) && !d.hadLeader }
 
 // isReplaceable is like replaceableLocked but acquires d.mu.
@@ -106,7 +107,7 @@ func (d *directory) addLink(l *link, mayReplace bool) (outdated []*link, err err
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if w.Cluster == d.cluster && d.incarnation == (wire.ID{}) {
-		d.incarnation = w.Incarnation // the previous node had not received it yet
+		d.incarnation = w.Incarnation // the previous node had not received the incarnation yet
 	}
 	if cluster, incarnation := d.cluster, d.incarnation; w.Cluster != cluster || w.Incarnation != incarnation {
 		if cluster != (wire.ID{}) && (!mayReplace || w.Leader == 0 || !d.replaceableLocked()) {
@@ -115,7 +116,7 @@ func (d *directory) addLink(l *link, mayReplace bool) (outdated []*link, err err
 		}
 		outdated = slices.Collect(maps.Keys(d.links))
 		clear(d.links)
-		d.confirmed = nil
+		d.confirmedNodes = nil
 		d.cluster, d.incarnation, d.hadLeader = w.Cluster, w.Incarnation, false
 	}
 	d.links[l] = struct{}{}
@@ -144,7 +145,7 @@ func (d *directory) setNodes(nodes []wire.Node, leader uint64) {
 	d.nodes, d.leader = nodes, leader
 	d.hadLeader = d.hadLeader || leader != 0
 	if leader != 0 {
-		d.confirmed = nodes
+		d.confirmedNodes = nodes
 	}
 }
 
@@ -154,7 +155,7 @@ func (d *directory) forgetCluster() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.cluster, d.incarnation, d.nodes, d.leader = wire.ID{}, wire.ID{}, nil, 0
-	d.confirmed = nil
+	d.confirmedNodes = nil
 }
 
 // members returns the known nodes and the ID of the leader.
@@ -170,9 +171,9 @@ func (d *directory) members() (nodes []wire.Node, leader uint64) {
 func (d *directory) rankedAddresses(avoid uint64) []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	maps.DeleteFunc(d.failed, func(_ string, failedAt time.Time) bool { return time.Since(failedAt) >= failurePenalty })
+	maps.DeleteFunc(d.failedAt, func(_ string, t time.Time) bool { return time.Since(t) >= failurePenalty })
 	addresses := slices.Clone(d.endpoints)
-	for _, n := range slices.Concat(d.confirmed, d.nodes) {
+	for _, n := range slices.Concat(d.confirmedNodes, d.nodes) {
 		if n.ID == avoid && len(d.nodes) > 1 {
 			addresses = slices.DeleteFunc(addresses, func(a string) bool { return a == n.Address })
 			continue
@@ -191,7 +192,7 @@ func (d *directory) rankedAddresses(avoid uint64) []string {
 		rank[n.Address] = i - len(preferred)
 	}
 	slices.SortStableFunc(addresses, func(a, b string) int {
-		return cmp.Or(d.failed[a].Compare(d.failed[b]), rank[a]-rank[b])
+		return cmp.Or(d.failedAt[a].Compare(d.failedAt[b]), rank[a]-rank[b])
 	})
 	return addresses
 }
@@ -201,9 +202,9 @@ func (d *directory) recordResult(address string, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if err == nil {
-		delete(d.failed, address)
+		delete(d.failedAt, address)
 	} else {
-		d.failed[address] = time.Now()
+		d.failedAt[address] = time.Now()
 	}
 }
 
@@ -223,7 +224,7 @@ func (d *directory) failedRecently(address string) bool {
 
 // failedRecentlyLocked is like failedRecently, but the caller must hold d.mu.
 func (d *directory) failedRecentlyLocked(address string) bool {
-	return time.Since(d.failed[address]) < failurePenalty
+	return time.Since(d.failedAt[address]) < failurePenalty
 }
 
 // handshakeTLS performs a client TLS handshake on raw.

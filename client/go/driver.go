@@ -14,8 +14,8 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// suspendCheckInterval is the minimum time between checks for a host suspend. The resulting delay
-// is covered by the safety margin of every validity deadline.
+// suspendCheckInterval is the minimum time between checks for a host suspend. A suspend can be
+// detected up to one interval late, which the safety margin of the validity deadline allows for.
 const suspendCheckInterval = 20 * time.Millisecond
 
 // A driver runs a session's state machine, the core, and performs its I/O.
@@ -29,22 +29,22 @@ type driver struct {
 	c        *Client
 	metadata []byte // encoded session metadata
 
-	mu       sync.Mutex // guards the fields below
-	core     *clientcore.Core
-	stopped  bool             // no more steps can run
-	instance *sessionInstance // current session instance
-	dirty    [2]*link         // links to flush at the end of this step
+	mu           sync.Mutex // guards the fields below
+	core         *clientcore.Core
+	stopped      bool             // no more steps can run
+	instance     *sessionInstance // current session instance
+	linksToFlush [2]*link         // links to flush at the end of this step
 
 	calls  map[clientcore.CallID]*pendingCall
 	holds  map[clientcore.CallID]*Lock
 	leased map[*Lock]struct{} // locks that are backed by a lease
 
-	// successors signals a pending HandOver that the successor is ready. It is keyed by token, and
-	// each channel has a buffer of one.
-	successors map[uint64]chan struct{}
+	// successorReady has a channel for each pending HandOver, keyed by token. The channel has a
+	// buffer of one and receives a value when the successor is ready.
+	successorReady map[uint64]chan struct{}
 
-	openers []*pendingCall // calls waiting for the session to open
-	slots   [2]*connSlot   // nil if the core has not requested the slot
+	openWaiters []*pendingCall  // calls waiting for the session to open
+	conns       [2]*sessionConn // nil if the core has not requested the connection
 
 	// releaseMsg is reused for every release to avoid an allocation. Each message is encoded before
 	// the next one is built.
@@ -61,7 +61,7 @@ type driver struct {
 	rejection        *Error        // why the cluster rejected the session
 	closing          bool
 	closed           bool       // the core has shut down
-	deferred         []stepFunc // run before the current step ends
+	deferredSteps    []stepFunc // run before the current step ends
 }
 
 // newDriver returns the driver for s. If the session configuration is invalid, it returns a stopped
@@ -71,18 +71,18 @@ func newDriver(s *Session) (*driver, error) {
 	_, _ = rand.Read(id[:]) // never fails
 	core, err := clientcore.New(clientcore.Config{ID: id.Private(), TTL: s.cfg.TTL, Grace: s.cfg.Grace})
 	d := &driver{
-		s:          s,
-		c:          s.c,
-		core:       core,
-		stopped:    err != nil,
-		instance:   s.instance,
-		metadata:   s.c.metadata(s.cfg.Identity, nil),
-		calls:      make(map[clientcore.CallID]*pendingCall),
-		holds:      make(map[clientcore.CallID]*Lock),
-		successors: make(map[uint64]chan struct{}),
-		leased:     make(map[*Lock]struct{}),
-		timer:      time.NewTimer(time.Hour),
-		wakeAt:     math.MaxInt64,
+		s:              s,
+		c:              s.c,
+		core:           core,
+		stopped:        err != nil,
+		instance:       s.instance,
+		metadata:       s.c.metadata(s.cfg.Identity, nil),
+		calls:          make(map[clientcore.CallID]*pendingCall),
+		holds:          make(map[clientcore.CallID]*Lock),
+		successorReady: make(map[uint64]chan struct{}),
+		leased:         make(map[*Lock]struct{}),
+		timer:          time.NewTimer(time.Hour),
+		wakeAt:         math.MaxInt64,
 	}
 	return d, err
 }
@@ -134,9 +134,9 @@ func (d *driver) beginStep() (now time.Duration, ok bool) {
 // queued messages.
 func (d *driver) endStep(now time.Duration) {
 	d.applyEffects(now)
-	for len(d.deferred) > 0 {
-		f := d.deferred[0]
-		d.deferred = d.deferred[1:]
+	for len(d.deferredSteps) > 0 {
+		f := d.deferredSteps[0]
+		d.deferredSteps = d.deferredSteps[1:]
 		f(d, now)
 		d.applyEffects(now)
 	}
@@ -144,10 +144,10 @@ func (d *driver) endStep(now time.Duration) {
 	if d.closed {
 		d.shutdown()
 	}
-	dirty, batch := d.dirty, len(d.calls) > 1
-	d.dirty = [2]*link{}
+	links, batch := d.linksToFlush, len(d.calls) > 1
+	d.linksToFlush = [2]*link{}
 	d.mu.Unlock()
-	for _, l := range dirty {
+	for _, l := range links {
 		if l != nil {
 			l.out.flush(batch)
 		}
@@ -198,7 +198,7 @@ func (d *driver) shutdown() {
 	for _, call := range d.sortedCalls() {
 		call.fail(asError(reason))
 	}
-	for _, call := range d.openers {
+	for _, call := range d.openWaiters {
 		call.fail(asError(reason))
 	}
 	d.closeHolds()
@@ -223,9 +223,9 @@ func (d *driver) applyEffect(now time.Duration, e clientcore.Effect) {
 	case clientcore.Send:
 		d.send(now, e.Slot, e.Message)
 	case clientcore.Dial:
-		d.openSlot(e.Slot)
+		d.openConn(e.Slot)
 	case clientcore.HangUp:
-		d.closeSlot(e.Slot)
+		d.closeConn(e.Slot)
 	case clientcore.Opened:
 		d.handleOpened(e.Ref)
 	case clientcore.Jeopardy:
@@ -292,7 +292,7 @@ func (d *driver) cancelCall(now time.Duration, call *pendingCall, cause error) {
 		}
 	}
 	call.fail(e)
-	d.openers = slices.DeleteFunc(d.openers, func(other *pendingCall) bool { return other == call })
+	d.openWaiters = slices.DeleteFunc(d.openWaiters, func(other *pendingCall) bool { return other == call })
 	if call.id != 0 {
 		d.abandon(now, call)
 	}
@@ -301,7 +301,7 @@ func (d *driver) cancelCall(now time.Duration, call *pendingCall, cause error) {
 // isConnected reports whether the session is open and has at least one connection.
 func (d *driver) isConnected() bool {
 	_, open := d.core.ValidUntil()
-	return open && (d.slots[0] != nil && d.slots[0].link != nil || d.slots[1] != nil && d.slots[1].link != nil)
+	return open && (d.conns[0] != nil && d.conns[0].link != nil || d.conns[1] != nil && d.conns[1].link != nil)
 }
 
 // awaitOpen finishes the call as soon as the session is open.
@@ -310,17 +310,17 @@ func (d *driver) awaitOpen(call *pendingCall) {
 		call.finish(result{})
 		return
 	}
-	d.openers = append(d.openers, call)
+	d.openWaiters = append(d.openWaiters, call)
 }
 
 func (d *driver) handleOpened(ref clientcore.Ref) {
 	d.instance.id, d.instance.ref = publicID(ref), ref
 	close(d.instance.opened)
 	d.connectErr = nil
-	for _, call := range d.openers {
+	for _, call := range d.openWaiters {
 		call.finish(result{})
 	}
-	d.openers = nil
+	d.openWaiters = nil
 	d.emit(SessionOpened, nil)
 }
 
@@ -377,8 +377,8 @@ func (d *driver) handleAcquired(now time.Duration, e clientcore.Acquired) {
 		panic(fmt.Sprintf("client: %q was granted without an outcome", call.name))
 	}
 	// An older node ignores SlotCount and grants a single slot.
-	ignored := call.acquire.Count > 1 && out.Slot == 0
-	if ignored {
+	countIgnored := call.acquire.Count > 1 && out.Slot == 0
+	if countIgnored {
 		call.fail(&Error{Code: uint16(wire.Unsupported), Known: true, Err: ErrUnsupported})
 	}
 	if call.acquire.LeaseTTL > 0 {
@@ -390,20 +390,22 @@ func (d *driver) handleAcquired(now time.Duration, e clientcore.Acquired) {
 		default:
 			d.c.unclaimed.add(unclaimedLease{ref: ref, ttl: call.acquire.LeaseTTL})
 		}
-		call.finish(result{outcome: *out, firstSent: call.firstSent, waited: call.waited})
+		call.finish(result{outcome: *out, firstSent: call.firstSent, wasQueued: call.wasQueued})
 		return
 	}
-	if ignored {
+	if countIgnored {
 		_, _ = d.core.Release(now, e.Call) // cannot fail for a new grant
 		return
 	}
 	if call.acquire.MinHold > 0 {
-		call.instance.lastMinHold = max(call.instance.lastMinHold, out.Token)
+		call.instance.lastMinHoldToken = max(call.instance.lastMinHoldToken, out.Token)
 	}
 	l := newLock(d.s, call, out)
 	d.holds[e.Call] = l
 	if e.Revoked { // the caller must not see the lock before the revocation is applied
-		d.deferred = append(d.deferred, func(*driver, time.Duration) { call.finish(result{lock: l, outcome: *out}) })
+		d.deferredSteps = append(d.deferredSteps, func(*driver, time.Duration) {
+			call.finish(result{lock: l, outcome: *out})
+		})
 		return
 	}
 	call.finish(result{lock: l, outcome: *out})
@@ -446,7 +448,8 @@ func (d *driver) handleFinished(now time.Duration, e clientcore.Finished) {
 }
 
 // failLeaseCall fails a lease request whose session was lost. The lease may have been granted and
-// would outlive the session, so it is either released or recorded for the caller to look up.
+// would outlive the session. If the caller is still waiting, the lease is recorded so that the
+// caller can look it up. Otherwise it is released.
 func (d *driver) failLeaseCall(call *pendingCall) {
 	if hasExternalLeaseID(call.callerCtx) {
 		call.fail(&Error{Err: ErrSessionExpired})
@@ -515,10 +518,10 @@ func (d *driver) handleConnectError(now time.Duration, err error, rejection *Err
 		call.fail(rejection)
 		d.abandon(now, call)
 	}
-	for _, call := range d.openers {
+	for _, call := range d.openWaiters {
 		call.fail(rejection)
 	}
-	d.openers = nil
+	d.openWaiters = nil
 }
 
 // recordLastError stores a node's error in the pending call that sent msg.

@@ -27,7 +27,7 @@ type Leader struct {
 	// Value is the value that the leader published with Campaign or Proclaim.
 	Value []byte
 
-	// Since is the elapsed time since the leader was elected. It is not a timestamp.
+	// Since is the duration for which the leader has been in office. It is not a timestamp.
 	Since time.Duration
 }
 
@@ -40,9 +40,9 @@ type Callbacks struct {
 	Lead func(ctx context.Context, l *Leadership) error
 
 	// Lost, if not nil, is called after Lead has returned and the client has resigned, and before
-	// the next campaign. Its argument is the first of the following that is not nil, or nil if
-	// there is none: the [ErrLockLost] that ended the leadership, the error returned by Lead, and
-	// the cause of the cancellation of RunElection's context.
+	// the next campaign. If the leadership was lost, err matches [ErrLockLost]. Otherwise err is
+	// the error returned by Lead. If Lead returned nil, err is the cause of the cancellation of
+	// RunElection's context, or nil if that context is not canceled.
 	Lost func(err error)
 }
 

@@ -21,20 +21,12 @@ func TestCampaign(t *testing.T) {
 			t.Errorf("Leader before any campaign: got %v, want ErrNoLeader", err)
 		}
 		l := mustGet[*client.Leadership](t)(a.Campaign(ctx, "e", []byte("v1")))
-		if leader := mustGet[client.Leader](
-			t,
-		)(
-			b.Leader(ctx, "e"),
-		); leader.Identity != "a" || string(leader.Value) != "v1" ||
-			leader.Token != l.Token() {
+		if leader := mustGet[client.Leader](t)(b.Leader(ctx, "e")); leader.Identity != "a" ||
+			string(leader.Value) != "v1" || leader.Token != l.Token() {
 			t.Errorf("Leader = %+v, want client a with value v1", leader)
 		}
 		must(t, l.Proclaim(ctx, []byte("v2")))
-		if leader := mustGet[client.Leader](
-			t,
-		)(
-			b.Leader(ctx, "e"),
-		); string(leader.Value) != "v2" ||
+		if leader := mustGet[client.Leader](t)(b.Leader(ctx, "e")); string(leader.Value) != "v2" ||
 			leader.Session != a.Session().ID() {
 			t.Errorf("Leader after Proclaim = %+v, want client a with value v2", leader)
 		}

@@ -28,8 +28,9 @@ var (
 	// or when a lease ID is already in use.
 	ErrAlreadyHeld = errors.New("already held by an enclosing lock")
 
-	// ErrWrongKind is returned when the name is in use as a semaphore and was requested as a plain
-	// lock, or vice versa, or when the number of slots differs.
+	// ErrWrongKind is returned when a name that is in use as a semaphore is requested as a plain
+	// lock, or vice versa. It is also returned when a request specifies a different number of slots
+	// than the semaphore has.
 	ErrWrongKind = errors.New("lock is in use with a different kind or number of slots")
 
 	// ErrNotFound is returned when a lock is not in use or a session does not exist.
@@ -73,20 +74,22 @@ var (
 	// ErrStop can be returned by the Lead function of [Callbacks] to make RunElection return nil.
 	ErrStop = errors.New("stop the election")
 
-	// ErrSessionExpired indicates that the session expired and its locks were lost. It matches
-	// [ErrLockLost].
+	// ErrSessionExpired indicates that a session and all of its locks were lost, usually because no
+	// keepalive was confirmed before the validity deadline. It matches [ErrLockLost].
 	ErrSessionExpired error = lossError("session expired")
 
-	// ErrSessionEnded indicates that the cluster ended a session before its local validity
-	// deadline, for example after a restore from a backup. It matches [ErrSessionExpired].
+	// ErrSessionEnded is a special case of [ErrSessionExpired], and matches it. It indicates that
+	// the cluster reported the end of a session that the client still considered valid, for example
+	// after a restore from a backup. Most callers need to test only for ErrSessionExpired.
 	ErrSessionEnded = fmt.Errorf("%w in the cluster", ErrSessionExpired)
 
-	// ErrUnsupported is returned when a request needs a newer release than the node runs. It
-	// matches [ErrVersion].
-	ErrUnsupported error = unsupportedError("request not supported by the node's release")
+	// ErrUnsupported is returned when the node runs a version of lockd that is too old for the
+	// request. It matches [ErrVersion].
+	ErrUnsupported error = unsupportedError("request not supported by the node's lockd version")
 
-	// ErrBroken indicates that an operator broke the hold or that its lease was taken over. It
-	// matches [ErrLockLost]. A [BrokenError] provides the details.
+	// ErrBroken indicates that an operator forcibly ended the hold with [Client.Break], or that
+	// another process took over its lease. It matches [ErrLockLost]. A [BrokenError] provides the
+	// details.
 	ErrBroken error = lossError("hold was broken or taken over")
 )
 
@@ -98,7 +101,7 @@ func (l lossError) Error() string { return "lock lost: " + string(l) }
 // Is reports whether target is ErrLockLost.
 func (l lossError) Is(target error) bool { return target == ErrLockLost }
 
-// An unsupportedError reports a feature that the node's release lacks.
+// An unsupportedError reports that the node's version of lockd lacks a feature.
 type unsupportedError string
 
 func (e unsupportedError) Error() string { return string(e) }
@@ -121,8 +124,9 @@ type Error struct {
 	// Endpoint is the address of the node that returned the error, if any.
 	Endpoint string
 
-	// Known is true if the request had no effect and will never have one. If it is false, the
-	// request may have taken effect, in whole or in part.
+	// Known reports whether the outcome of the request is known. If it is true, the request had no
+	// effect and will never have one. If it is false, the request may have taken effect, in whole
+	// or in part.
 	Known bool
 
 	// RetryAfter is the delay that the cluster recommends before a retry, or 0 if it gave none.

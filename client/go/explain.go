@@ -14,7 +14,7 @@ type Obstacle = locktypes.Obstacle
 
 // Obstacles to a grant.
 const (
-	// ObstacleUnknown means that the node's release does not report obstacles.
+	// ObstacleUnknown means that the node is too old to report obstacles.
 	ObstacleUnknown = locktypes.ObstacleUnknown
 
 	// ObstacleNone means that the request would be granted immediately.
@@ -41,15 +41,15 @@ const (
 type Explanation struct {
 	Obstacle Obstacle
 
-	// Left is the maximum time until the obstacle clears, or 0 if it is unknown.
+	// Left is the maximum time remaining until the obstacle clears, or 0 if it is unknown.
 	Left time.Duration
 
-	// Elsewhere lists the other locks that the head of the queue is waiting for. It is set only for
-	// [ObstacleQueue].
+	// Elsewhere lists the names of the other locks that the first queued request is also waiting
+	// for. It is set only for [ObstacleQueue].
 	Elsewhere []string
 
-	// Lock is the state of the lock at the same moment. If the lock is not in use, only its Name
-	// and Index are set.
+	// Lock is the state of the lock at the time of the explanation. If the lock is not in use, only
+	// its Name and Index are set.
 	Lock LockInfo
 
 	// Ahead is the number of requests ahead in the queue.
@@ -59,8 +59,9 @@ type Explanation struct {
 	// is no estimate.
 	Expected time.Duration
 
-	// Holds is the number of recent holds behind the estimate, or 0 if there are too few. If Holds
-	// is set and Expected is 0, the current hold has already lasted longer than all of them.
+	// Holds is the number of recent holds on which Expected is based, or 0 if there are too few for
+	// an estimate. If Holds is not 0 but Expected is, the current hold has already lasted longer
+	// than all of those holds.
 	Holds int
 }
 

@@ -23,10 +23,9 @@ func TestExplain(t *testing.T) {
 		}
 		expect("x", client.ObstacleNone)
 		l := mustLock(t, a, "x")
-		if explanation := expect("x",
-			client.ObstacleHeld); len(explanation.Lock.Holders) != 1 || explanation.Lock.Holders[0].Identity != "a" ||
-			explanation.Left != 0 {
-			t.Errorf("held lock: got %+v, want holder a and no time limit", explanation)
+		held := expect("x", client.ObstacleHeld)
+		if len(held.Lock.Holders) != 1 || held.Lock.Holders[0].Identity != "a" || held.Left != 0 {
+			t.Errorf("held lock: got %+v, want holder a and no time limit", held)
 		}
 		expect("x", client.ObstacleKind, client.Slots(3))
 		go func() { _, _ = a.LockAll(t.Context(), []string{"y", "x"}) }()

@@ -183,9 +183,9 @@ func TestCancelRacesWithGrant(t *testing.T) {
 			must(t, l.Unlock(t.Context()))
 			must(t, <-done)
 			waitCtx, stop := context.WithTimeout(t.Context(), time.Second)
-			after := mustGet[*client.Lock](t)(c.Lock(waitCtx, "a"))
+			next := mustGet[*client.Lock](t)(c.Lock(waitCtx, "a"))
 			stop()
-			must(t, after.Unlock(t.Context()))
+			must(t, next.Unlock(t.Context()))
 			cancel()
 		}
 		if granted == 0 || canceled == 0 {
@@ -380,9 +380,7 @@ func TestFullSocketDoesNotBlockCallers(t *testing.T) {
 func TestSessionReopensAfterLoss(t *testing.T) {
 	withCluster(t, 3, func(t *testing.T, env *testEnv) {
 		a, b := env.newClient("a"), env.newClient("b")
-		s := mustGet[*client.Session](
-			t,
-		)(
+		s := mustGet[*client.Session](t)(
 			a.NewSession(t.Context(), client.SessionConfig{TTL: 2 * time.Second, Identity: "short"}),
 		)
 		l := mustLock(t, a, "a", client.InSession(s))
@@ -456,12 +454,8 @@ func TestSessionReopensAfterLoss(t *testing.T) {
 // its TTL.
 func TestDisconnectGrace(t *testing.T) {
 	withCluster(t, 3, func(t *testing.T, env *testEnv) {
-		a, b := env.newClient(
-			"a",
-			func(c *client.Config) { c.TTL, c.Grace = time.Minute, 2*time.Second },
-		), env.newClient(
-			"b",
-		)
+		a := env.newClient("a", func(c *client.Config) { c.TTL, c.Grace = time.Minute, 2*time.Second })
+		b := env.newClient("b")
 		l := mustLock(t, a, "a")
 		time.Sleep(time.Minute)
 		must(t, l.Err())

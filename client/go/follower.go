@@ -14,7 +14,7 @@ func (d *directory) connectToFollower(
 	timeout time.Duration,
 ) (*link, error) {
 	var leader *link
-	failures := &search{dir: d}
+	failures := &nodeSearch{dir: d}
 	tried := make(map[string]bool)
 	nodes, _ := d.members()
 	needNodeList := len(nodes) == 0 && d.prefer == PreferLearners // to find the learners
@@ -32,10 +32,8 @@ func (d *directory) connectToFollower(
 		case excluded[l.welcome.Node] != nil:
 			l.close()
 			failures.keepCluster = true
-			failures.candidates = append(
-				failures.candidates,
-				&candidate{address: address, err: excluded[l.welcome.Node]},
-			)
+			failures.candidates = append(failures.candidates,
+				&candidate{address: address, err: excluded[l.welcome.Node]})
 		case l.welcome.Node != l.welcome.Leader || d.isSingleNode():
 			if leader != nil {
 				leader.close()

@@ -47,8 +47,8 @@ func (l *Lock) Nominate(ctx context.Context, to Waiter) error {
 // HandOver returns its error without releasing the lock.
 func (l *Lock) HandOver(ctx context.Context, to Waiter, timeout time.Duration) error {
 	ready := make(chan struct{}, 1)
-	l.session.driver.step(func(d *driver, _ time.Duration) { d.successors[l.token] = ready })
-	defer l.session.driver.step(func(d *driver, _ time.Duration) { delete(d.successors, l.token) })
+	l.session.driver.step(func(d *driver, _ time.Duration) { d.successorReady[l.token] = ready })
+	defer l.session.driver.step(func(d *driver, _ time.Duration) { delete(d.successorReady, l.token) })
 	if err := l.Nominate(ctx, to); err != nil {
 		return err
 	}
@@ -106,7 +106,7 @@ func (s *Session) sendReady(ctx context.Context, name string, target uint64) {
 // handleSuccessorReady wakes up the HandOver call that waits for the successor.
 func (d *driver) handleSuccessorReady(m *wire.SuccessorReady) {
 	select {
-	case d.successors[m.Token] <- struct{}{}:
+	case d.successorReady[m.Token] <- struct{}{}:
 	default: // HandOver is no longer waiting
 	}
 }

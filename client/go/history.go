@@ -26,8 +26,8 @@ type History struct {
 	// Holds lists the holds in the order in which they were granted.
 	Holds []HoldRecord
 
-	// Silent lists the names of the nodes that did not respond. They may have records of earlier
-	// holds.
+	// Silent lists the names of the nodes that did not respond. Those nodes may have records of
+	// holds that are missing from Holds.
 	Silent []string
 }
 
@@ -37,14 +37,14 @@ type HoldRecord struct {
 	Token   uint64
 	Session SessionID // zero for a lease
 	Mode    Mode
-	Began   time.Time
-	Ended   time.Time // zero if the hold has not ended
-	How     EndReason // why the hold ended
+	Began   time.Time // time of the grant
+	Ended   time.Time // end time; zero if the hold has not ended
+	How     EndReason // reason the hold ended
 }
 
 // History returns the recent holds of the named lock. Each node keeps its history in memory and
 // loses it on restart, so History queries all nodes and merges their responses. It returns
-// [ErrUnsupported] if the nodes run a release that keeps no history.
+// [ErrUnsupported] if the nodes are too old to keep a history.
 func (c *Client) History(ctx context.Context, name string) (History, error) {
 	nodes, err := c.Nodes(ctx)
 	if err != nil {
@@ -91,21 +91,18 @@ type historyResponse struct {
 	receivedAt time.Time
 }
 
-// merge combines the responses of several nodes. It starts with the longest history and adds the
-// holds and end times that are missing from it, because that node may lag behind the others.
+// merge combines the responses of several nodes. It starts with the response that covers the
+// longest period. That node may lag behind, so merge adds any holds and end times that only the
+// other nodes reported.
 func (h *History) merge(responses []historyResponse) {
-	slices.SortStableFunc(
-		responses,
-		func(resp, b historyResponse) int { return cmp.Compare(b.reply.Window, resp.reply.Window) },
-	)
+	slices.SortStableFunc(responses,
+		func(a, b historyResponse) int { return cmp.Compare(b.reply.Window, a.reply.Window) })
 	h.Since = responses[0].receivedAt.Add(-responses[0].reply.Window)
 	indexByToken := make(map[uint64]int)
 	for _, resp := range responses {
 		for _, p := range resp.reply.Holds {
 			hold := HoldRecord{
-				Person: decodePerson(
-					p.Metadata,
-				),
+				Person:  decodePerson(p.Metadata),
 				Token:   p.Token,
 				Session: SessionID(p.Session.Public()),
 				Mode:    p.Mode,
@@ -125,7 +122,7 @@ func (h *History) merge(responses []historyResponse) {
 			}
 		}
 	}
-	slices.SortFunc(h.Holds, func(resp, b HoldRecord) int { return cmp.Compare(resp.Token, b.Token) })
+	slices.SortFunc(h.Holds, func(a, b HoldRecord) int { return cmp.Compare(a.Token, b.Token) })
 }
 
 // Top lists the most contended locks, as recorded by one node.
@@ -147,7 +144,7 @@ type Contention struct {
 	Waiting int           // current number of waiters
 	Held    int           // current number of holders
 	Holder  Person        // first current holder
-	HeldFor time.Duration // elapsed time since the grant to Holder
+	HeldFor time.Duration // how long Holder has held the lock
 }
 
 // Top returns the locks with the highest total wait time in the last five minutes. It returns at

@@ -58,14 +58,14 @@ func ParseLeaseRef(s string) (LeaseRef, error) {
 // The client does not renew a lease automatically; call [Lease.Renew] before it expires. A Lease is
 // safe for concurrent use.
 type Lease struct {
-	c        *Client
-	ref      LeaseRef
-	floor    uint64
-	previous Previous
-	slot     int
-	behind   int
-	ctx      *holdContext
-	cancel   context.CancelCauseFunc
+	c          *Client
+	ref        LeaseRef
+	floor      uint64
+	previous   Previous
+	slot       int
+	numWaiters int // queue length after the grant
+	ctx        *holdContext
+	cancel     context.CancelCauseFunc
 
 	mu    sync.Mutex    // guards the fields below
 	until time.Duration // validity deadline in client time; 0 if unknown
@@ -74,19 +74,20 @@ type Lease struct {
 	// timers stop while the host is suspended.
 	checkInterval time.Duration
 
-	watched bool        // Context was called, so ctx must be canceled on expiry
-	timer   *time.Timer // cancels ctx on expiry; nil unless watched
-	ended   bool
+	// contextUsed is set by Context. From then on, ctx must be canceled when the lease expires.
+	contextUsed bool
+	timer       *time.Timer // cancels ctx on expiry; nil unless contextUsed
+	ended       bool
 
-	// A takeover with an unknown outcome may still take effect.
+	// takeoverPending is set while a takeover with an unknown outcome may still take effect.
 	takeoverPending bool
 
-	// Upper limit for until; 0 means no limit.
+	// maxUntil is an upper limit for until, or 0 if there is none.
 	maxUntil time.Duration
 
 	onBreak func(cause *BrokenError, grace time.Duration) // nil unless the lease backs a Lock
 
-	// New ID of an unconfirmed takeover; zero if none.
+	// nextID is the new lease ID of an unconfirmed takeover, or zero if there is none.
 	nextID LeaseID
 }
 
@@ -174,7 +175,7 @@ func (c *Client) requestLease(ctx context.Context, req *acquireRequest, ttl time
 			return nil, err
 		}
 		if ref.Token != 0 {
-			return c.newGrantedLease(ctx, ref, ttl, result{outcome: out, waited: true})
+			return c.newGrantedLease(ctx, ref, ttl, result{outcome: out, wasQueued: true})
 		}
 	}
 }
@@ -183,8 +184,8 @@ func (c *Client) requestLease(ctx context.Context, req *acquireRequest, ttl time
 // is unknown, so the lease is renewed to establish its validity deadline.
 func (c *Client) newGrantedLease(ctx context.Context, ref LeaseRef, ttl time.Duration, r result) (*Lease, error) {
 	l := c.newLease(ctx, ref, Previous(r.outcome.Previous), r.outcome.Floor)
-	l.slot, l.behind = int(r.outcome.Slot)-1, int(r.outcome.Behind)
-	if !r.waited {
+	l.slot, l.numWaiters = int(r.outcome.Slot)-1, int(r.outcome.Behind)
+	if !r.wasQueued {
 		l.extend(r.firstSent, ttl)
 		return l, nil
 	}
@@ -234,7 +235,7 @@ func (l *Lease) Slot() int { return l.slot }
 func (l *Lease) Context() context.Context {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.watched = true
+	l.contextUsed = true
 	l.startTimerLocked()
 	return l.ctx
 }
@@ -242,7 +243,7 @@ func (l *Lease) Context() context.Context {
 // startTimerLocked starts the expiry timer if it is needed and not yet running. The caller must
 // hold l.mu.
 func (l *Lease) startTimerLocked() {
-	if l.watched && l.timer == nil && l.until != 0 && !l.ended {
+	if l.contextUsed && l.timer == nil && l.until != 0 && !l.ended {
 		l.timer = time.AfterFunc(l.nextCheckLocked(), l.checkExpiry)
 	}
 }
@@ -293,8 +294,9 @@ func (l *Lease) endLocked(cause error) {
 	}
 }
 
-// extend advances the validity deadline after the cluster has confirmed a request that was sent at
-// the given client time. See the section on leases in client/README.md.
+// extend advances the validity deadline after the cluster has confirmed a request. The sent
+// argument is the client time at which the request was sent. See the section on leases in
+// client/README.md.
 func (l *Lease) extend(sent, ttl time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -385,8 +387,8 @@ func (l *Lease) Renew(ctx context.Context, ttl time.Duration) error {
 	return err
 }
 
-// markLost ends the handles to a lease that no longer exists in the cluster. Handles with a
-// different lock name are not affected, because the name in this request may have been wrong.
+// markLost ends the handles to a lease that no longer exists in the cluster. It skips handles that
+// have a different lock name, because the request may have failed only due to a wrong name in l.
 func (l *Lease) markLost() {
 	for _, other := range l.c.leases.withToken(l.ref.Token) {
 		if other.ref == l.ref {
@@ -498,12 +500,8 @@ func (l *Lease) TakeOver(ctx context.Context, ttl time.Duration) (*Lease, error)
 	if err != nil {
 		return nil, err
 	}
-	return l.c.newGrantedLease(
-		ctx,
-		LeaseRef{Name: l.ref.Name, ID: id, Token: out.Token},
-		ttl,
-		result{outcome: *out, firstSent: firstSent, waited: isRetry},
-	)
+	return l.c.newGrantedLease(ctx, LeaseRef{Name: l.ref.Name, ID: id, Token: out.Token}, ttl,
+		result{outcome: *out, firstSent: firstSent, wasQueued: isRetry})
 }
 
 // takeoverID returns the ID for the lease that replaces l, and reports whether an earlier call

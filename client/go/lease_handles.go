@@ -29,8 +29,8 @@ func (r LeaseRef) key() leaseKey { return leaseKey{r.ID, r.Token} }
 // add registers a new handle. It ends the handle if the lease is being released or taken over.
 func (h *leaseHandles) add(l *Lease) {
 	p, token := weak.Make(l), l.ref.Token
-	// The cleanup must not keep the client alive: the client can reach l, which would then never be
-	// collected.
+	// The cleanup function uses a weak pointer so that it does not keep the client alive. The
+	// client may reference l, which could then never be collected.
 	runtime.AddCleanup(l, func(handles weak.Pointer[leaseHandles]) {
 		if h := handles.Value(); h != nil {
 			h.remove(token, p)
@@ -124,8 +124,8 @@ func (h *leaseHandles) handleRevoked(m *wire.Revoked) {
 	}
 }
 
-// notifyBreak reports a graceful break to the lock that the lease backs, if any. A plain lease
-// stays valid until it expires.
+// notifyBreak reports the start of a grace period to the Lock that is implemented with this lease,
+// if any. A plain lease stays valid until it expires.
 func (l *Lease) notifyBreak(cause *BrokenError, grace time.Duration) {
 	l.mu.Lock()
 	notify := l.onBreak

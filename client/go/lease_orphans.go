@@ -70,8 +70,8 @@ type unclaimedLease struct {
 	ttl        time.Duration
 }
 
-// unclaimedLeases is the set of leases that Client.Close must release. A session adds a lease
-// before it completes the request, so the set is complete once all sessions are closed.
+// unclaimedLeases is the set of leases that Client.Close must release. A session adds each lease
+// before it finishes the request, so no lease can be added after all sessions are closed.
 type unclaimedLeases struct {
 	mu     sync.Mutex // guards the fields below
 	byID   map[LeaseID]unclaimedLease
@@ -105,7 +105,8 @@ func (u *unclaimedLeases) fail(id LeaseID, op, name string, err error) error {
 	return err
 }
 
-// close empties the set and calls release for each lease. A concurrent call waits for those calls.
+// close empties the set and calls release for each lease. If close is called concurrently, the
+// second call blocks until the first has finished.
 func (u *unclaimedLeases) close(release func(LeaseRef, wire.Ref, time.Duration)) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -115,8 +116,8 @@ func (u *unclaimedLeases) close(release func(LeaseRef, wire.Ref, time.Duration))
 	u.byID, u.closed = nil, true
 }
 
-// backgroundReleaseTimeout is how long the background release of a lease with an unknown TTL is
-// retried.
+// backgroundReleaseTimeout limits the retries of a background release if the lease's TTL is
+// unknown.
 const backgroundReleaseTimeout = time.Minute
 
 // releaseInBackground releases an abandoned lease, retrying for up to ttl. A zero token means that

@@ -16,7 +16,7 @@ import (
 )
 
 // TestLease checks that a lease outlives its session and that another client can renew it, take it
-// over and release it by reference.
+// over and release it with its LeaseRef.
 func TestLease(t *testing.T) {
 	withCluster(t, 3, func(t *testing.T, env *testEnv) {
 		a, b, ctx := env.newClient("a"), env.newClient("b"), t.Context()
@@ -268,17 +268,11 @@ func TestReleaseWithOwnContext(t *testing.T) {
 	withCluster(t, 3, func(t *testing.T, env *testEnv) {
 		c := env.newClient("a")
 		must(t, c.WithLock(t.Context(), "a", func(ctx context.Context, l *client.Lock) error { return l.Unlock(ctx) }))
-		must(
-			t,
-			c.RunElection(
-				t.Context(),
-				"a",
-				client.Callbacks{Lead: func(ctx context.Context, l *client.Leadership) error {
-					must(t, l.Resign(ctx))
-					return client.ErrStop
-				}},
-			),
-		)
+		lead := func(ctx context.Context, l *client.Leadership) error {
+			must(t, l.Resign(ctx))
+			return client.ErrStop
+		}
+		must(t, c.RunElection(t.Context(), "a", client.Callbacks{Lead: lead}))
 		lease := mustGet[*client.Lease](t)(c.AcquireLease(t.Context(), "a", time.Hour))
 		must(t, lease.Release(lease.Context()))
 		s := mustGet[*client.Session](t)(c.NewSession(t.Context(), client.SessionConfig{}))

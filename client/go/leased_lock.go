@@ -13,10 +13,11 @@ import (
 // errNeedsMinHold is the error for operations that a lease-backed lock does not support.
 var errNeedsMinHold = fmt.Errorf("%w: with AtLeast, this operation requires cluster version 5", ErrUnsupported)
 
-// renewalsPerTTL is how often a lease-backed lock is renewed within the session's TTL.
+// renewalsPerTTL is the number of times that a lease-backed lock is renewed per session TTL.
 const renewalsPerTTL = 5
 
-// leasedLock backs a Lock with a lease. It implements AtLeast below cluster version 5.
+// A leasedLock implements a Lock with a lease that the client renews. It provides AtLeast on
+// clusters whose cluster version is below 5, which do not support a minimum hold time.
 type leasedLock struct {
 	lock       *Lock
 	lease      *Lease
@@ -52,18 +53,20 @@ func (c *Client) lockWithLease(ctx context.Context, req *acquireRequest) (*Lock,
 	}
 	l := &Lock{
 		session: s, names: req.msg.Names, mode: req.msg.Mode, token: lease.Token(), floor: lease.floor,
-		previous: lease.previous, slot: lease.slot, priority: req.priority, behind: lease.behind,
+		previous: lease.previous, slot: lease.slot, priority: req.priority, numWaiters: lease.numWaiters,
 		grantedAt: time.Now(), callerCtx: ctx, hooks: req.hooks,
 	}
-	h := &leasedLock{lock: l, lease: lease, ttl: ttl, minHoldEnd: c.clock.now() + minHold, stopped: make(chan struct{})}
-	l.leased = h
+	ll := &leasedLock{
+		lock: l, lease: lease, ttl: ttl, minHoldEnd: c.clock.now() + minHold, stopped: make(chan struct{}),
+	}
+	l.leased = ll
 	lease.mu.Lock()
-	lease.onBreak = h.handleBreak
+	lease.onBreak = ll.handleBreak
 	lease.mu.Unlock()
 
 	started := false
 	s.driver.step(func(d *driver, _ time.Duration) {
-		if started = !d.closing && c.spawn(func(context.Context) { h.renewLoop() }); started {
+		if started = !d.closing && c.spawn(func(context.Context) { ll.renewLoop() }); started {
 			d.leased[l] = struct{}{}
 			// Claim the lease in the same step, so that Close preserves the minimum hold.
 			c.unclaimed.remove(lease.ref.ID)
@@ -75,9 +78,9 @@ func (c *Client) lockWithLease(ctx context.Context, req *acquireRequest) (*Lock,
 	return l, nil
 }
 
-// shortenValidity limits the validity of a new lease to ttl after its request was sent, as for a
-// session lock. The lease was requested with initialTTL, which may be longer. The limit bounds how
-// long a disconnected holder can miss a break.
+// shortenValidity makes a new lease expire locally ttl after its request was sent, like a lock in a
+// session. The lease was requested with initialTTL, which may be longer. The shorter validity
+// limits how long a disconnected holder keeps working after an operator breaks the hold.
 //
 // If the grant took more than half of ttl, the lease is renewed so that the caller does not receive
 // a lock that is about to expire.
@@ -100,38 +103,38 @@ func (l *Lease) shortenValidity(ctx context.Context, initialTTL, ttl time.Durati
 
 // renewLoop renews the lease until it ends, and then ends the lock. A renewal also detects a break
 // whose notification was lost.
-func (h *leasedLock) renewLoop() {
-	defer close(h.stopped)
-	ctx := h.lease.Context()
-	period := h.ttl / renewalsPerTTL
+func (ll *leasedLock) renewLoop() {
+	defer close(ll.stopped)
+	ctx := ll.lease.Context()
+	period := ll.ttl / renewalsPerTTL
 	// age is the time since the last confirmed request was sent.
-	age := h.lease.c.clock.now() - (h.lease.deadline() - leaseValidity(h.ttl))
+	age := ll.lease.c.clock.now() - (ll.lease.deadline() - leaseValidity(ll.ttl))
 	for wait := max(period-age, 0); ; wait = period {
 		if sleep(ctx, wait); ctx.Err() != nil {
 			break
 		}
-		err := h.lease.Renew(ctx, h.ttl)
-		if errors.Is(err, ErrBroken) && h.lock.broken.Load() == nil {
-			h.handleBreak(&BrokenError{}, time.Until(h.lease.ValidUntil()))
+		err := ll.lease.Renew(ctx, ll.ttl)
+		if errors.Is(err, ErrBroken) && ll.lock.pendingBreak.Load() == nil {
+			ll.handleBreak(&BrokenError{}, time.Until(ll.lease.ValidUntil()))
 		}
 	}
-	h.lock.checkExpiry()
-	h.lock.session.driver.step(func(d *driver, _ time.Duration) { delete(d.leased, h.lock) })
+	ll.lock.checkExpiry()
+	ll.lock.session.driver.step(func(d *driver, _ time.Duration) { delete(d.leased, ll.lock) })
 }
 
 // handleBreak limits the lock to the grace period of a break.
-func (h *leasedLock) handleBreak(cause *BrokenError, grace time.Duration) {
-	until := h.lease.c.clock.now() + grace
-	if b := h.lock.broken.Load(); b == nil || until < b.until {
-		h.lock.startBreak(cause, until)
-		h.lease.capDeadline(until)
+func (ll *leasedLock) handleBreak(cause *BrokenError, grace time.Duration) {
+	until := ll.lease.c.clock.now() + grace
+	if b := ll.lock.pendingBreak.Load(); b == nil || until < b.until {
+		ll.lock.startBreak(cause, until)
+		ll.lease.capDeadline(until)
 	}
 }
 
 // endCause returns the reason the lease has ended, or nil if it is still valid.
-func (h *leasedLock) endCause() error {
-	err := h.lease.Err()
-	if b := h.lock.broken.Load(); b != nil && errors.Is(err, ErrLockLost) {
+func (ll *leasedLock) endCause() error {
+	err := ll.lease.Err()
+	if b := ll.lock.pendingBreak.Load(); b != nil && errors.Is(err, ErrLockLost) {
 		return b.cause
 	}
 	return err
@@ -139,12 +142,12 @@ func (h *leasedLock) endCause() error {
 
 // unlock releases the lease in the background and reports the result to call. The lock must already
 // have ended locally.
-func (h *leasedLock) unlock(call *pendingCall) {
-	started := h.lease.c.spawn(func(ctx context.Context) {
+func (ll *leasedLock) unlock(call *pendingCall) {
+	started := ll.lease.c.spawn(func(ctx context.Context) {
 		ctx, cancel := context.WithTimeout(ctx, backgroundReleaseTimeout)
 		defer cancel()
-		<-h.stopped
-		call.finish(result{err: h.releaseAfterMinHold(ctx)})
+		<-ll.stopped
+		call.finish(result{err: ll.releaseAfterMinHold(ctx)})
 	})
 	if !started {
 		call.finish(result{})
@@ -153,18 +156,18 @@ func (h *leasedLock) unlock(call *pendingCall) {
 
 // releaseAfterMinHold makes the lease expire at the end of the minimum hold. It releases the lease
 // immediately if that time has passed or the hold is being broken.
-func (h *leasedLock) releaseAfterMinHold(ctx context.Context) error {
-	remaining := h.minHoldEnd - h.lease.c.clock.now()
+func (ll *leasedLock) releaseAfterMinHold(ctx context.Context) error {
+	remaining := ll.minHoldEnd - ll.lease.c.clock.now()
 	switch {
-	case remaining <= 0 || h.lock.broken.Load() != nil:
-		return h.lease.Release(ctx)
-	case remaining >= h.ttl:
+	case remaining <= 0 || ll.lock.pendingBreak.Load() != nil:
+		return ll.lease.Release(ctx)
+	case remaining >= ll.ttl:
 		return nil // no renewal has extended the lease
 	}
 	// A renewal cannot shorten a lease, but a takeover can.
-	_, err := h.lease.TakeOver(ctx, max(remaining, locktypes.MinLeaseTTL))
+	_, err := ll.lease.TakeOver(ctx, max(remaining, locktypes.MinLeaseTTL))
 	if errors.Is(err, ErrBroken) {
-		return h.lease.Release(ctx)
+		return ll.lease.Release(ctx)
 	}
 	return err
 }

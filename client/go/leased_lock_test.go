@@ -42,11 +42,8 @@ func withAndWithoutMinHold(t *testing.T, nodes int, f func(t *testing.T, env *te
 		withCluster(t, nodes, func(t *testing.T, env *testEnv) { f(t, env, env.newClient("a", shortTTL)) })
 	})
 	t.Run("lease", func(t *testing.T) {
-		withCluster(
-			t,
-			nodes,
-			func(t *testing.T, env *testEnv) { f(t, env, env.newClientWithoutMinHold("a", shortTTL)) },
-		)
+		withCluster(t, nodes,
+			func(t *testing.T, env *testEnv) { f(t, env, env.newClientWithoutMinHold("a", shortTTL)) })
 	})
 }
 
@@ -108,7 +105,7 @@ func TestUnlockOfALostPeriodLock(t *testing.T) {
 }
 
 // TestAtLeastRecoversAGrantOfALostSession loses the session before the grant arrives. The minimum
-// hold must not keep the lock unavailable, because no caller has started its work.
+// hold must not keep the lock unavailable, because the caller never received the grant.
 func TestAtLeastRecoversAGrantOfALostSession(t *testing.T) {
 	withAndWithoutMinHold(t, 1, func(t *testing.T, env *testEnv, c *client.Client) {
 		holder := mustLock(t, env.newClient("b"), "x")
@@ -182,10 +179,8 @@ func TestLeasedLockDetectsABreakWithoutNotification(t *testing.T) {
 		if _, err := c.Lock(l.Context(), "x"); !errors.Is(err, client.ErrAlreadyHeld) {
 			t.Errorf("nested request: got %v, want ErrAlreadyHeld", err)
 		}
-		if _, err := c.LockAtLeast(l.Context(), "x", time.Hour, client.Reentrant()); !errors.Is(
-			err,
-			client.ErrUnsupported,
-		) {
+		_, err := c.LockAtLeast(l.Context(), "x", time.Hour, client.Reentrant())
+		if !errors.Is(err, client.ErrUnsupported) {
 			t.Errorf("re-entry: got %v, want ErrUnsupported", err)
 		}
 		must(t, env.newClient("b").Break(t.Context(), "x", l.Token(), client.BreakOptions{Now: true}))
@@ -220,10 +215,8 @@ func TestAtLeastIsAnOrdinaryHold(t *testing.T) {
 		must(t, next.HandOver(ctx, client.Waiter{}, time.Second))
 		must(t, <-successor)
 
-		if _, err := a.TryLease(ctx, "y", time.Minute, client.AtLeast(time.Minute)); !errors.Is(
-			err,
-			client.ErrInvalid,
-		) {
+		_, err := a.TryLease(ctx, "y", time.Minute, client.AtLeast(time.Minute))
+		if !errors.Is(err, client.ErrInvalid) {
 			t.Errorf("TryLease with AtLeast: got %v, want ErrInvalid", err)
 		}
 	})
@@ -265,8 +258,9 @@ func (env *testEnv) newClientWithLateLease(host string) (*client.Client, *proxy)
 	return c, p
 }
 
-// TestAtLeastIsValidAfterALateGrant checks that the caller receives a usable lock. An expired lock
-// would stay unavailable for the minimum hold time although no caller could do the work.
+// TestAtLeastIsValidAfterALateGrant checks that the caller receives a usable lock. If the lock had
+// already expired, the work would not run, and yet the lock would stay unavailable for the minimum
+// hold time.
 func TestAtLeastIsValidAfterALateGrant(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
 		c, _ := env.newClientWithLateLease("a")

@@ -8,14 +8,15 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// rejectIgnoredOptions fails and cancels an acquire that a 0.1.0 node granted or queued while
-// ignoring an unsupported option. The cancellation also releases a grant. A queued request is
-// rejected immediately, because its grant could later come from an upgraded node and appear valid.
+// rejectIgnoredOptions handles a node of version 0.1.0, which ignores unsupported options. If such
+// a node has granted or queued a request that uses one, rejectIgnoredOptions fails the call and
+// cancels the request, which also releases a grant. It does not wait for a queued request to be
+// granted, because the grant could come from an upgraded node and appear valid.
 //
-// The parent token is advisory and is not checked. Older nodes reject a minimum hold time
-// themselves.
-func (d *driver) rejectIgnoredOptions(now time.Duration, slot *connSlot, m wire.Message) {
-	call, code := d.callForResponse(slot, m)
+// The parent token is advisory and is not checked. A minimum hold time needs no check, because
+// older nodes reject it.
+func (d *driver) rejectIgnoredOptions(now time.Duration, sc *sessionConn, m wire.Message) {
+	call, code := d.callForResponse(sc, m)
 	if call == nil || call.acquire == nil || call.finished ||
 		code != wire.Granted && code != wire.Reentered && code != wire.Queued {
 		return
@@ -30,7 +31,7 @@ func (d *driver) rejectIgnoredOptions(now time.Duration, slot *connSlot, m wire.
 		return
 	}
 	call.fail(&Error{
-		Code: uint16(wire.Unsupported), Endpoint: slot.link.endpoint, Known: true,
+		Code: uint16(wire.Unsupported), Endpoint: sc.link.endpoint, Known: true,
 		Err: fmt.Errorf("%w: %s was ignored", ErrUnsupported, option),
 	})
 	d.abandon(now, call)
@@ -38,10 +39,10 @@ func (d *driver) rejectIgnoredOptions(now time.Duration, slot *connSlot, m wire.
 
 // callForResponse returns the call that m responds to and the outcome code, or nil if there is
 // none.
-func (d *driver) callForResponse(slot *connSlot, m wire.Message) (*pendingCall, wire.Code) {
+func (d *driver) callForResponse(sc *sessionConn, m wire.Message) (*pendingCall, wire.Code) {
 	switch m := m.(type) {
 	case *wire.Reply:
-		if r, ok := slot.pending[m.ID].(clientcore.Request); ok {
+		if r, ok := sc.pending[m.ID].(clientcore.Request); ok {
 			return requestCall(r), m.Outcome.Code
 		}
 	case *wire.WaitOver:

@@ -83,8 +83,9 @@ func withSessionless(ctx context.Context) context.Context {
 	return context.WithValue(ctx, sessionlessKey{}, true)
 }
 
-// open dials a node and performs the handshake. If onDialed is not nil, it is called between the
-// two. If mayReplace is true, the node's cluster may replace a current cluster that has no leader.
+// open dials a node and performs the handshake. If onDialed is not nil, it is called after the dial
+// and before the handshake. If mayReplace is true, the client may switch to the node's cluster; see
+// replaceableLocked.
 func (d *directory) open(ctx context.Context, endpoint string, mayReplace bool, onDialed func()) (*link, error) {
 	start := time.Now()
 	raw, err := d.dialWithTimeout(ctx, endpoint)

@@ -14,69 +14,69 @@ import (
 )
 
 // A Lock is a hold on one or more named locks, as returned by [Client.Lock]. It stays valid until
-// it is unlocked, its session is lost, or an operator breaks it. A Lock is safe for concurrent use
-// by multiple goroutines.
+// it is unlocked, its session is lost, or an operator ends it with [Client.Break]. A Lock is safe
+// for concurrent use by multiple goroutines.
 type Lock struct {
 	session  *Session
 	instance *sessionInstance // nil if leased is set
-	leased   *leasedLock      // nil unless a lease backs the lock
+	leased   *leasedLock      // nil unless the lock is implemented with a lease
 	callID   clientcore.CallID
 	seq      uint64 // sequence number of the acquire request
 
-	names     []string
-	mode      locktypes.Mode
-	token     uint64
-	floor     uint64
-	previous  Previous
-	slot      int
-	priority  int
-	behind    int
-	grantedAt time.Time
-	owner     uint64
-	callerCtx context.Context // context of the acquire call, used for its values
-	hooks     *holdHooks
+	names      []string
+	mode       locktypes.Mode
+	token      uint64
+	floor      uint64
+	previous   Previous
+	slot       int
+	priority   int
+	numWaiters int // queue length after the grant
+	grantedAt  time.Time
+	owner      uint64
+	callerCtx  context.Context // context of the acquire call, used for its values
+	hooks      *holdHooks
 
-	interrupted atomic.Bool
-	broken      atomic.Pointer[breakNotice] // nil unless a break is pending
+	interrupted  atomic.Bool
+	pendingBreak atomic.Pointer[breakNotice] // nil unless a break is pending
 
-	mu        sync.Mutex    // guards the fields below
-	cause     error         // returned by Err
-	closed    bool          // the hold ended because its session was closed
-	holdEnded bool          // the hold has ended; with StopOnBreak, cause is set earlier
-	until     time.Duration // final validity deadline, in client time
-	ctx       *holdContext  // created by the first call to Context
-	cancel    context.CancelCauseFunc
-	release   *pendingCall // created by the first call to Unlock
+	mu     sync.Mutex // guards the fields below
+	cause  error      // returned by Err
+	closed bool       // the hold ended because its session was closed
+	// holdEnded is set when the hold ends. With StopOnBreak, cause is set before that.
+	holdEnded  bool
+	until      time.Duration // final validity deadline, in client time
+	ctx        *holdContext  // created by the first call to Context
+	cancel     context.CancelCauseFunc
+	unlockCall *pendingCall // created by the first call to Unlock
 }
 
-// Previous describes the hold that preceded a grant. If it ended with [EndExpired] or [EndBroken],
-// its holder may have left the protected resource in an inconsistent state.
+// Previous describes the previous hold of a lock: the one that ended most recently before the
+// current grant. If it ended with [EndExpired] or [EndBroken], its holder may have left the
+// protected resource in an inconsistent state.
 type Previous struct {
-	How   EndReason
-	Token uint64
+	How   EndReason // reason the hold ended; EndUnknown if no previous hold is known
+	Token uint64    // fencing token of the hold
 }
 
 // newLock returns the Lock for a granted call.
 func newLock(s *Session, call *pendingCall, out *wire.Outcome) *Lock {
 	return &Lock{
-		session:  s,
-		instance: call.instance,
-		callID:   call.id,
-		seq:      call.seq,
-		names:    call.acquire.Names,
-		token:    out.Token,
-		floor:    out.Floor,
-		previous: Previous(
-			out.Previous,
-		),
-		slot:      int(out.Slot) - 1,
-		priority:  int(call.acquire.Priority),
-		behind:    int(out.Behind),
-		grantedAt: time.Now(),
-		mode:      call.acquire.Mode,
-		owner:     call.acquire.Owner,
-		callerCtx: call.callerCtx,
-		hooks:     call.hooks,
+		session:    s,
+		instance:   call.instance,
+		callID:     call.id,
+		seq:        call.seq,
+		names:      call.acquire.Names,
+		token:      out.Token,
+		floor:      out.Floor,
+		previous:   Previous(out.Previous),
+		slot:       int(out.Slot) - 1,
+		priority:   int(call.acquire.Priority),
+		numWaiters: int(out.Behind),
+		grantedAt:  time.Now(),
+		mode:       call.acquire.Mode,
+		owner:      call.acquire.Owner,
+		callerCtx:  call.callerCtx,
+		hooks:      call.hooks,
 	}
 }
 
@@ -95,8 +95,9 @@ func (h holdInfo) attach(ctx context.Context) context.Context {
 	return context.WithValue(context.WithoutCancel(ctx), holdKey{}, h)
 }
 
-// TokenFrom returns the fencing token of the innermost lock or lease whose context ctx derives
-// from. The boolean is false if there is none.
+// TokenFrom returns the fencing token of the lock or lease that ctx belongs to. If ctx derives from
+// the contexts of several nested holds, it returns the token of the innermost one. The boolean is
+// false if there is none.
 func TokenFrom(ctx context.Context) (token uint64, ok bool) {
 	h, ok := ctx.Value(holdKey{}).(holdInfo)
 	return h.token, ok
@@ -127,14 +128,16 @@ func (l *Lock) Names() []string { return slices.Clone(l.names) }
 // Token returns the fencing token. Tokens increase monotonically with every grant in the cluster.
 func (l *Lock) Token() uint64 { return l.token }
 
-// Floor returns the lowest token that may still access the resource alongside this hold. For an
-// exclusive lock, it equals [Lock.Token]. A resource should reject tokens below the highest floor
-// it has seen. Floors do not protect semaphores; see package guard.
+// Floor returns the lowest fencing token that a resource should still accept. For an exclusive
+// lock, it equals [Lock.Token]. For a shared lock, it is low enough to admit all current readers,
+// but higher than the token of every earlier writer. A resource should remember the highest floor
+// that it has received and reject lower tokens. Floors do not protect semaphores; see package
+// guard.
 //
-// For a hold on several names, Floor is the highest of their floors. That fences the earlier
-// writers of every name, but can also reject an older reader that still holds one of them. Below
-// cluster version 5, it is the floor of the first name. [Client.CheckToken] returns the exact floor
-// of one name.
+// If the hold covers several names, each name has its own floor and Floor returns the highest. A
+// resource then rejects the earlier writers of every name, but it may also reject a reader that
+// still holds one of the names. If the cluster version is below 5, Floor returns the floor of the
+// first name. Use [Client.CheckToken] to get the floor of a specific name.
 func (l *Lock) Floor() uint64 { return l.floor }
 
 // Context returns a context that is canceled when the lock is released or is no longer guaranteed
@@ -172,7 +175,7 @@ func (l *Lock) Err() error {
 // checkExpiry ends the hold if its validity deadline has passed.
 func (l *Lock) checkExpiry() {
 	now := l.session.c.clock.now()
-	if b := l.broken.Load(); b != nil && now >= b.until {
+	if b := l.pendingBreak.Load(); b != nil && now >= b.until {
 		l.end(b.cause)
 	}
 	if l.leased != nil {
@@ -204,7 +207,8 @@ func (l *Lock) lossCause() error {
 		return err
 	case l.closed:
 		return wrapBoth(ErrLockLost, ErrClosed)
-	case l.release == nil: // its lease was released by reference
+	// Unlock was not called, so the lock's lease was released through another Lease handle.
+	case l.unlockCall == nil:
 		return wrapBoth(ErrLockLost, ErrReleased)
 	}
 	return nil
@@ -226,20 +230,22 @@ func (l *Lock) end(cause error) {
 	if !l.holdEnded {
 		l.holdEnded, l.until = true, until
 	}
-	l.interruptAndUnlock(cause)
+	l.setCauseAndUnlockMutex(cause)
 	if l.leased != nil {
 		l.leased.lease.end(cause)
 	}
 }
 
-// interrupt cancels the context and makes Err return cause. Only the first cause is kept.
+// interrupt cancels the context and makes Err return cause, without ending the hold. Only the first
+// cause is kept.
 func (l *Lock) interrupt(cause error) {
 	l.mu.Lock()
-	l.interruptAndUnlock(cause)
+	l.setCauseAndUnlockMutex(cause)
 }
 
-// interruptAndUnlock is like interrupt, but the caller must hold l.mu. It unlocks l.mu.
-func (l *Lock) interruptAndUnlock(cause error) {
+// setCauseAndUnlockMutex implements interrupt. The caller must hold l.mu, which this method unlocks
+// before it cancels the context.
+func (l *Lock) setCauseAndUnlockMutex(cause error) {
 	if l.cause != nil {
 		l.mu.Unlock()
 		return
@@ -277,7 +283,7 @@ func (l *Lock) deadline() (until time.Duration) {
 	} else {
 		until = time.Duration(l.instance.until.Load())
 	}
-	if b := l.broken.Load(); b != nil {
+	if b := l.pendingBreak.Load(); b != nil {
 		until = min(until, b.until)
 	}
 	return until
@@ -290,14 +296,15 @@ func (l *Lock) deadline() (until time.Duration) {
 // number them from 1.
 //
 // Slot returns -1 if the lock is not a semaphore, or if the cluster does not number slots yet
-// because some nodes run an older release.
+// because some nodes run an older version of lockd.
 func (l *Lock) Slot() int { return l.slot }
 
 // Previous describes how the preceding hold of the lock ended.
 func (l *Lock) Previous() Previous { return l.previous }
 
-// Behind returns the number of requests that were queued behind this one when it was granted.
-func (l *Lock) Behind() int { return l.behind }
+// Behind returns the number of other requests that were still waiting in the queue when the lock
+// was granted.
+func (l *Lock) Behind() int { return l.numWaiters }
 
 // Session returns the session that owns the lock.
 func (l *Lock) Session() *Session { return l.session }
@@ -324,7 +331,7 @@ func (l *Lock) Unlock(ctx context.Context) error {
 
 // unlock starts the release on its first call, and returns the call that tracks it.
 func (l *Lock) unlock() *pendingCall {
-	call, created := l.releaseCall()
+	call, created := l.getOrCreateUnlockCall()
 	if !created {
 		return call
 	}
@@ -359,14 +366,15 @@ func (l *Lock) sendRelease(call *pendingCall) {
 	l.session.driver.endStep(now)
 }
 
-// releaseCall returns the call that releases the hold, and reports whether it was newly created.
-func (l *Lock) releaseCall() (call *pendingCall, created bool) {
+// getOrCreateUnlockCall returns the pendingCall that tracks the release of the hold, and reports
+// whether it had to be created.
+func (l *Lock) getOrCreateUnlockCall() (call *pendingCall, created bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.release == nil {
-		l.release, created = newCall(opUnlock, l.Name()), true
+	if l.unlockCall == nil {
+		l.unlockCall, created = newCall(opUnlock, l.Name()), true
 	}
-	return l.release, created
+	return l.unlockCall, created
 }
 
 // SetValue replaces the value attached to the hold. Other clients can read it with [Client.Get].

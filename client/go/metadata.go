@@ -38,11 +38,12 @@ func hasExternalLeaseID(ctx context.Context) bool {
 	return caller.Lease != (LeaseID{})
 }
 
-// abandon cancels a call whose caller has already received a result. It does nothing if the core
-// has finished the call.
+// abandon cancels a call in the cluster after its caller has already received a result. It does
+// nothing if the core has finished the call.
 func (d *driver) abandon(now time.Duration, call *pendingCall) {
 	if call.callerCtx != nil && hasExternalLeaseID(call.callerCtx) {
-		// A late cancellation would release the lease, so close the dedicated session instead.
+		// A late cancellation would release a lease that other requests may be using. The call has
+		// a dedicated session, so close that session to end the wait.
 		d.close(now)
 		return
 	}

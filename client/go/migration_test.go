@@ -34,10 +34,8 @@ func TestMigrateToLeader(t *testing.T) {
 
 		leaderUpdate := &wire.Nodes{Leader: leader.ID}
 		for _, n := range nodes {
-			leaderUpdate.Nodes = append(
-				leaderUpdate.Nodes,
-				wire.Node{ID: n.ID, Name: n.Name, Address: n.Address, Voter: true},
-			)
+			leaderUpdate.Nodes = append(leaderUpdate.Nodes,
+				wire.Node{ID: n.ID, Name: n.Name, Address: n.Address, Voter: true})
 		}
 		const clients = 8
 		var mu sync.Mutex // guards dialed and migratedAt

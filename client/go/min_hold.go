@@ -90,11 +90,9 @@ func (c *Client) lockAtLeast(ctx context.Context, req *acquireRequest) (*Lock, e
 func (d *driver) failMinHoldCall(call *pendingCall) {
 	var cleanupDone <-chan struct{}
 	if call.sent {
-		sessionRef, lastReceived := call.instance.ref, call.instance.lastMinHold
-		cleanupDone = d.c.startCleanup(
-			call.acquire.MinHold,
-			func(ctx context.Context) { d.c.releaseRetained(ctx, sessionRef, call.name, lastReceived) },
-		)
+		sessionRef, lastReceived := call.instance.ref, call.instance.lastMinHoldToken
+		cleanupDone = d.c.startCleanup(call.acquire.MinHold,
+			func(ctx context.Context) { d.c.releaseRetained(ctx, sessionRef, call.name, lastReceived) })
 	}
 	if d.closing || d.rejection != nil {
 		d.rejectCall(call, nil)
@@ -103,9 +101,9 @@ func (d *driver) failMinHoldCall(call *pendingCall) {
 	call.finish(result{cleanupDone: cleanupDone, err: (&Error{Err: ErrSessionExpired}).withOp(call.op, call.name)})
 }
 
-// releaseRetained releases the minimum holds on name that the cluster retained for a lost session.
-// It skips tokens up to lastReceived, because a caller may have started work under them. Errors are
-// ignored because the holds eventually expire.
+// releaseRetained releases the holds on name that outlived a lost session because of their minimum
+// hold time. It skips tokens up to lastReceived, because a caller received those grants and may
+// have started its work. Errors are ignored because the holds eventually expire.
 func (c *Client) releaseRetained(ctx context.Context, sessionRef wire.Ref, name string, lastReceived uint64) {
 	if c.awaitSessionEnd(ctx, sessionRef, name) != nil {
 		return

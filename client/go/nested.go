@@ -9,9 +9,10 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// ancestorHolding returns the innermost lock that ctx derives from and that the request would wait
-// for: it is still held, in the same session, with one of the requested names. It returns nil if
-// there is none. Slots are exempt because one caller may hold several.
+// ancestorHolding returns the enclosing lock that would block the request, or nil if there is none.
+// An enclosing lock, or ancestor, is one whose context ctx derives from. It blocks the request if
+// it is still held, belongs to the same session, and has one of the requested names. Semaphores are
+// exempt because one caller may hold several slots.
 func ancestorHolding(ctx context.Context, req *acquireRequest) *Lock {
 	if req.msg.Mode == ModeSlot {
 		return nil
@@ -29,8 +30,9 @@ func ancestorHolding(ctx context.Context, req *acquireRequest) *Lock {
 	return nil
 }
 
-// acquire re-enters a lock that an ancestor of ctx holds, or requests it as a new owner. An owner
-// is shared only for re-entry, so requests under the same parent exclude each other.
+// acquire re-enters the lock if an enclosing lock holds it, and otherwise requests it with a new
+// owner ID. Only a re-entry reuses an owner ID, so requests with the same parent exclude each
+// other.
 func (c *Client) acquire(ctx context.Context, req *acquireRequest) result {
 	if ancestor := ancestorHolding(ctx, req); ancestor != nil {
 		if r, ok := c.reenter(ctx, req, ancestor); ok {
@@ -40,8 +42,8 @@ func (c *Client) acquire(ctx context.Context, req *acquireRequest) result {
 	return c.acquireAs(ctx, req, req.session.lastOwner.Add(1))
 }
 
-// reenter handles a request for a name that an ancestor holds. It returns false if the ancestor's
-// hold has ended in the cluster and another caller now holds the lock.
+// reenter handles a request for a name that an enclosing lock holds. It returns false if the
+// enclosing hold has ended in the cluster and another caller now holds the lock.
 func (c *Client) reenter(ctx context.Context, req *acquireRequest, ancestor *Lock) (r result, ok bool) {
 	reject := func(code wire.Code, err error) (result, bool) {
 		return result{err: &Error{Code: uint16(code), Op: req.op, Name: req.msg.Names[0], Known: true, Err: err}}, true
@@ -56,7 +58,8 @@ func (c *Client) reenter(ctx context.Context, req *acquireRequest, ancestor *Loc
 	try.msg.Wait = 0 // re-entry never waits
 	r = c.acquireAs(ctx, &try, ancestor.owner)
 	if r.outcome.Code == wire.Reentered && r.lock.token != ancestor.token {
-		// The request re-entered the new hold of a sibling that used the same owner.
+		// The enclosing hold has ended. Another nested request then acquired a new hold with the
+		// same owner ID, and this request re-entered that hold by mistake.
 		r.lock.unlock()
 		return result{}, false
 	}

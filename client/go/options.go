@@ -33,7 +33,7 @@ func MaxWait(d time.Duration) Option { return func(req *acquireRequest) { req.ms
 // usual.
 func Reentrant() Option { return func(req *acquireRequest) { req.msg.Reentrant = true } }
 
-// LockDelay keeps the lock unavailable for d after the hold ends because its session expired. This
+// LockDelay keeps the lock unavailable for d if the hold is lost because its session expired. This
 // lets the previous holder's in-flight writes finish before the next holder starts. The maximum is
 // one minute.
 func LockDelay(d time.Duration) Option { return func(req *acquireRequest) { req.msg.Delay = d } }
@@ -57,8 +57,9 @@ func Priority(p int) Option { return func(req *acquireRequest) { req.priority = 
 // The parent is set automatically if the request's context derives from [Lock.Context].
 func Parent(token uint64) Option { return func(req *acquireRequest) { req.msg.Parent = token } }
 
-// OnBreak registers f to be called in a new goroutine when an operator starts a graceful break of
-// the hold. The hold stays valid until it is unlocked or the error's Until time passes.
+// OnBreak registers f to be called in a new goroutine when an operator calls [Client.Break] on the
+// hold with a grace period. The hold stays valid until it is unlocked or the error's Until time
+// passes.
 //
 // [Client.Close] waits for f to return, so f must not call it.
 func OnBreak(f func(*BrokenError)) Option {
@@ -108,7 +109,7 @@ func HeldOn(host string) ReadOption {
 	return func(r *readOptions) { r.filtered, r.host = true, host }
 }
 
-// HeldFor restricts [Client.List] to locks that a holder has held for at least d.
+// HeldFor restricts [Client.List] to locks that have been held for at least d.
 func HeldFor(d time.Duration) ReadOption {
 	return func(r *readOptions) { r.filtered, r.heldFor = true, d }
 }
@@ -123,7 +124,8 @@ func AfterIndex(index uint64) ReadOption { return func(r *readOptions) { r.after
 // QueueInfo describes the position of a queued request. See [OnQueued].
 type QueueInfo struct {
 	// Ahead is the number of waiters ahead of the request. For a semaphore, it is the number of
-	// slots that they requested. For several names, it refers to the longest queue.
+	// slots that those waiters requested. If the request has several names, Ahead describes the
+	// longest of their queues.
 	Ahead int
 
 	// Holders lists the current holders. It is empty if they could not be read.
@@ -137,7 +139,7 @@ type acquireRequest struct {
 	slots    int  // copied to msg after validation
 	count    int  // copied to msg after validation
 	priority int  // copied to msg after validation
-	atLeast  bool // AtLeast was given
+	atLeast  bool // the AtLeast option was used
 	session  *Session
 	onQueued func(QueueInfo)
 	hooks    *holdHooks

@@ -10,7 +10,7 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// A Preference selects the nodes that a [Client] connects to. If no preferred node is reachable,
+// A Preference selects the kind of node that a [Client] connects to. If no such node is reachable,
 // the client uses any other node.
 type Preference string
 
@@ -73,8 +73,8 @@ func (d *directory) betterNodes(current uint64) (nodes []wire.Node) {
 	return nodes
 }
 
-// connectToBetter returns a link to a node that ranks above current and is not avoid. It returns
-// nil if no such node responds within preferredNodeTimeout.
+// connectToBetter returns a link to a node that ranks above the node with ID current. It skips the
+// node with ID avoid. It returns nil if no such node responds within preferredNodeTimeout.
 func (d *directory) connectToBetter(ctx context.Context, current, avoid uint64) *link {
 	for _, n := range d.betterNodes(current) {
 		if n.ID == avoid {

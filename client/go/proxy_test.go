@@ -137,7 +137,10 @@ func TestFailureResponses(t *testing.T) {
 		{"unsupported", wire.Failure{Code: wire.Unsupported, Known: true}, client.ErrVersion, 0},
 		{"unrecognized code with known outcome", wire.Failure{Code: 199, Known: true}, client.ErrUnavailable, 0},
 		{"unrecognized code with unknown outcome", wire.Failure{Code: 199}, nil, 0},
-		{"overloaded", wire.Failure{Code: wire.Overloaded, Known: true, RetryAfter: 3 * time.Second}, nil, 3 * time.Second},
+		{
+			"overloaded", wire.Failure{Code: wire.Overloaded, Known: true, RetryAfter: 3 * time.Second},
+			nil, 3 * time.Second,
+		},
 		{"no leader", wire.Failure{Code: wire.NoLeader, Known: true}, nil, 0},
 		{"interrupted", wire.Failure{Code: wire.Interrupted}, nil, 0},
 	} {
@@ -187,10 +190,8 @@ func TestTimeoutIncludesLastFailure(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			err := f(ctx)
 			cancel()
-			if e, ok := errors.AsType[*client.Error](
-				err,
-			); !ok || !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, client.ErrOverloaded) ||
-				e.Code != uint16(wire.Overloaded) {
+			if e, ok := errors.AsType[*client.Error](err); !ok || !errors.Is(err, context.DeadlineExceeded) ||
+				!errors.Is(err, client.ErrOverloaded) || e.Code != uint16(wire.Overloaded) {
 				t.Errorf("%v: got %v, want DeadlineExceeded and ErrOverloaded", msgType, err)
 			}
 		}

@@ -260,7 +260,7 @@ func (c *Client) Status(ctx context.Context, endpoint string) (Status, error) {
 		GrantsIn:       r.GrantsIn,
 		Removed:        r.Removed,
 	}
-	cluster, incarnation := c.dir.identity()
+	cluster, incarnation := c.dir.clusterIDs()
 	s.Cluster, s.Incarnation = hexID(cluster), hexID(incarnation)
 	nodes, _ := c.dir.members()
 	if i := slices.IndexFunc(nodes, func(n wire.Node) bool { return n.ID == r.Node }); i >= 0 {

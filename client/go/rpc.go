@@ -40,10 +40,10 @@ type rpcConn struct {
 	*link
 	broken chan struct{} // closed when the link fails
 
-	mu      sync.Mutex // guards the fields below
-	lastID  uint64
-	pending map[uint64]chan wire.Message
-	retired bool // close the link once no request is in flight
+	mu       sync.Mutex // guards the fields below
+	lastID   uint64
+	pending  map[uint64]chan wire.Message
+	draining bool // close the link once no request is in flight
 }
 
 func newRPCConn(l *link) *rpcConn {
@@ -125,9 +125,9 @@ func (p *connPool) drop(rc *rpcConn) {
 	}
 }
 
-// retire directs new requests to another node. The connection is closed when its in-flight requests
-// have finished.
-func (p *connPool) retire(rc *rpcConn) {
+// drain directs new requests to another node, and closes rc when its in-flight requests have
+// finished.
+func (p *connPool) drain(rc *rpcConn) {
 	p.mu.Lock()
 	if p.current == rc {
 		p.current, p.avoid = nil, rc.welcome.Node
@@ -135,7 +135,7 @@ func (p *connPool) retire(rc *rpcConn) {
 	p.mu.Unlock()
 	rc.mu.Lock()
 	defer rc.mu.Unlock()
-	rc.retired = true
+	rc.draining = true
 	if len(rc.pending) == 0 {
 		rc.close()
 	}
@@ -213,7 +213,7 @@ func (rc *rpcConn) removePending(id uint64) {
 	rc.mu.Lock()
 	defer rc.mu.Unlock()
 	delete(rc.pending, id)
-	if rc.retired && len(rc.pending) == 0 {
+	if rc.draining && len(rc.pending) == 0 {
 		rc.close()
 	}
 }
@@ -233,8 +233,9 @@ type rpc struct {
 	// onSend, if not nil, is called with the client time before each attempt.
 	onSend func(now time.Duration)
 
-	// timeout limits the next attempt if it is not 0 and is below Config.RequestTimeout. It doubles
-	// after each attempt that times out, so that a slow cluster can still respond.
+	// timeout is the timeout for the next attempt, up to Config.RequestTimeout. Zero means
+	// Config.RequestTimeout. It doubles after each attempt that times out, so that a slow cluster
+	// can still respond.
 	timeout time.Duration
 
 	retries        int
@@ -291,7 +292,7 @@ func (c *Client) attempt(ctx context.Context, req *rpc) (m wire.Message, wait ti
 	if err != nil {
 		req.err, req.nodeErr, req.outcomeUnknown = err, nil, req.outcomeUnknown || sent
 		if ctx.Err() == nil {
-			c.pool.retire(rc)
+			c.pool.drain(rc)
 		}
 		if req.timeout != 0 && errors.Is(err, errTimeout) {
 			req.timeout = 2 * timeout
@@ -306,7 +307,7 @@ func (c *Client) attempt(ctx context.Context, req *rpc) (m wire.Message, wait ti
 	req.nodeErr = failureError(f, rc.endpoint)
 	req.err, req.outcomeUnknown = req.nodeErr, req.outcomeUnknown || !f.Known
 	if f.Code.RetryPolicy() == wire.RetryElsewhere {
-		c.pool.retire(rc)
+		c.pool.drain(rc)
 	}
 	return nil, f.RetryAfter
 }

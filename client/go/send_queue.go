@@ -12,9 +12,9 @@ import (
 
 const (
 	// maxQueuedBytes is the maximum backlog for a socket that is not writable. A connection that
-	// exceeds it is closed. The limit does not apply to the first burst on an idle socket. After a
-	// reconnect that burst contains all pending requests, and rejecting it would prevent the
-	// session from ever recovering.
+	// exceeds it is closed. The limit does not apply while the socket is idle, because the client
+	// queues all of its pending requests at once after a reconnect. Rejecting those would prevent
+	// the session from ever recovering.
 	maxQueuedBytes = 4 << 20
 
 	// maxSpareBytes is the capacity of the largest buffer that is kept for reuse.

@@ -37,25 +37,16 @@ func (c *SessionConfig) validate(typeName string) error {
 	var errs []error
 	ttl := cmp.Or(c.TTL, DefaultTTL)
 	if ttl < clientcore.MinTTL || ttl > clientcore.MaxTTL {
-		errs = append(
-			errs,
-			fmt.Errorf("client: %s.TTL %v is not between %v and %v", typeName, ttl, clientcore.MinTTL,
-				clientcore.MaxTTL),
-		)
+		errs = append(errs, fmt.Errorf("client: %s.TTL %v is not between %v and %v",
+			typeName, ttl, clientcore.MinTTL, clientcore.MaxTTL))
 	}
 	if c.Grace != 0 && (c.Grace < clientcore.MinTTL || c.Grace > ttl) {
-		errs = append(
-			errs,
-			fmt.Errorf("client: %s.Grace %v must be 0 or between %v and the TTL (%v)", typeName, c.Grace,
-				clientcore.MinTTL, ttl),
-		)
+		errs = append(errs, fmt.Errorf("client: %s.Grace %v must be 0 or between %v and the TTL (%v)",
+			typeName, c.Grace, clientcore.MinTTL, ttl))
 	}
 	if len(c.Identity) > maxIdentityLen {
-		errs = append(
-			errs,
-			fmt.Errorf("client: %s.Identity is too long (%d bytes, maximum %d)", typeName, len(c.Identity),
-				maxIdentityLen),
-		)
+		errs = append(errs, fmt.Errorf("client: %s.Identity is too long (%d bytes, maximum %d)",
+			typeName, len(c.Identity), maxIdentityLen))
 	}
 	return errors.Join(errs...)
 }
@@ -87,8 +78,8 @@ type Session struct {
 }
 
 // A sessionInstance is one session in the cluster, from the request to open it until it is lost or
-// closed. A Session goes through a sequence of instances. The type holds the state that is read
-// outside the driver.
+// closed. A Session starts a new instance each time it reopens. This type holds the state that
+// other goroutines read without the driver's mutex.
 type sessionInstance struct {
 	id     SessionID     // set before opened is closed
 	ref    wire.Ref      // contains the private ID; set with id
@@ -97,9 +88,9 @@ type sessionInstance struct {
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 
-	// lastMinHold is the highest token received for a request with a minimum hold time. It is
+	// lastMinHoldToken is the highest token received for a request with a minimum hold time. It is
 	// guarded by the driver's mutex.
-	lastMinHold uint64
+	lastMinHoldToken uint64
 }
 
 // A SessionEventKind identifies the type of a [SessionEvent].
@@ -110,8 +101,8 @@ const (
 	// SessionOpened indicates that the session is open and can hold locks.
 	SessionOpened SessionEventKind = iota + 1
 
-	// SessionJeopardy indicates that more than half of the validity period has elapsed without a
-	// confirmed keepalive.
+	// SessionJeopardy is a warning that the session may be lost soon. More than half of the
+	// validity period has elapsed without a confirmed keepalive.
 	SessionJeopardy
 
 	// SessionSafe indicates that a keepalive was confirmed after SessionJeopardy.
@@ -254,7 +245,8 @@ func (s *Session) ID() SessionID {
 func (s *Session) Context() context.Context { return s.currentInstance().ctx }
 
 // ValidUntil returns the time until which the session's locks are guaranteed to be held, or the
-// zero time while the session is not open. After Close, it is no later than the time of that call.
+// zero time while the session is not open. After Close, the result is no later than the time at
+// which Close was called.
 func (s *Session) ValidUntil() time.Time {
 	until := s.confirmedUntil()
 	if closed := s.closedAt.Load(); closed != nil && closed.Before(until) {

@@ -33,8 +33,8 @@ func (m *suspendMeter) suspended() time.Duration {
 	if last := m.last.Load(); last != nil {
 		// Read Go's clock first. A delay between the two reads then triggers a new measurement and
 		// cannot hide a suspend.
-		awake := time.Since(last.readAt)
-		if (m.read(unix.CLOCK_BOOTTIME) - last.boot - awake).Abs() <= clockTolerance {
+		awakeTime := time.Since(last.readAt)
+		if (m.read(unix.CLOCK_BOOTTIME) - last.boot - awakeTime).Abs() <= clockTolerance {
 			return last.suspended
 		}
 	}

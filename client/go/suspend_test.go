@@ -47,11 +47,9 @@ func TestSuspendIsDetectedWithinMargin(t *testing.T) {
 func TestFirstCheckAfterSuspendSeesLoss(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
 		var suspended atomic.Int64
-		c := env.newClient(
-			"a",
-			func(c *client.Config) { c.Suspended = func() time.Duration { return time.Duration(suspended.Load()) } },
-		)
-		awake := env.newClient("b")
+		c := env.newClient("a",
+			func(c *client.Config) { c.Suspended = func() time.Duration { return time.Duration(suspended.Load()) } })
+		awakeClient := env.newClient("b")
 		for _, test := range []struct {
 			check func(context.Context) error
 			want  error
@@ -78,22 +76,16 @@ func TestFirstCheckAfterSuspendSeesLoss(t *testing.T) {
 				t.Errorf("WithLock = %v, want ErrLockLost", err)
 			}
 			_ = c.WithLock(t.Context(), "outer", func(ctx context.Context, _ *client.Lock) error {
-				return awake.WithLock(ctx, "inner", func(ctx context.Context, _ *client.Lock) error {
+				return awakeClient.WithLock(ctx, "inner", func(ctx context.Context, _ *client.Lock) error {
 					check("WithLock nested under a suspended client's lock", ctx)
 					return nil
 				})
 			})
-			must(
-				t,
-				c.RunElection(
-					t.Context(),
-					"elect",
-					client.Callbacks{Lead: func(ctx context.Context, _ *client.Leadership) error {
-						check("RunElection", ctx)
-						return client.ErrStop
-					}},
-				),
-			)
+			lead := func(ctx context.Context, _ *client.Leadership) error {
+				check("RunElection", ctx)
+				return client.ErrStop
+			}
+			must(t, c.RunElection(t.Context(), "elect", client.Callbacks{Lead: lead}))
 		}
 	})
 }

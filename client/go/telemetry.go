@@ -31,23 +31,7 @@ type telemetry struct {
 
 // durationBuckets are the histogram bucket boundaries, in seconds.
 var durationBuckets = metric.WithExplicitBucketBoundaries(
-	.0005,
-	.001,
-	.0025,
-	.005,
-	.01,
-	.025,
-	.05,
-	.1,
-	.25,
-	.5,
-	1,
-	2.5,
-	5,
-	10,
-	60,
-	600,
-	3600,
+	.0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 60, 600, 3600,
 )
 
 func newTelemetry(cfg *Config) (*telemetry, error) {
@@ -65,10 +49,8 @@ func newTelemetry(cfg *Config) (*telemetry, error) {
 		metric.WithDescription("Time from a lock request until it is granted or fails."))
 	t.hold, errs[1] = m.Float64Histogram("lockd.client.lock.hold.duration", metric.WithUnit("s"), durationBuckets,
 		metric.WithDescription("Time from a grant until the hold ends."))
-	t.losses, errs[2] = m.Int64Counter(
-		"lockd.client.lock.lost",
-		metric.WithDescription("Number of holds lost because their session was lost."),
-	)
+	t.losses, errs[2] = m.Int64Counter("lockd.client.lock.lost",
+		metric.WithDescription("Number of holds lost because their session was lost."))
 	outcome := func(s string) []metric.RecordOption {
 		return []metric.RecordOption{metric.WithAttributeSet(attribute.NewSet(attribute.String("lockd.outcome", s)))}
 	}
@@ -81,10 +63,8 @@ func newTelemetry(cfg *Config) (*telemetry, error) {
 func (t *telemetry) startWait(ctx context.Context, req *acquireRequest) (context.Context, trace.Span) {
 	ctx, span := t.tracer.Start(ctx, "lockd.lock.wait", t.waitSpanOpts...)
 	if span.IsRecording() {
-		span.SetAttributes(
-			attribute.StringSlice("lockd.lock.name", req.msg.Names),
-			attribute.String("lockd.lock.mode", req.msg.Mode.String()),
-		)
+		span.SetAttributes(attribute.StringSlice("lockd.lock.name", req.msg.Names),
+			attribute.String("lockd.lock.mode", req.msg.Mode.String()))
 	}
 	return ctx, span
 }
@@ -148,10 +128,8 @@ func (t *telemetry) recordHold(l *Lock, cause error) {
 	if !span.IsRecording() {
 		return
 	}
-	span.SetAttributes(
-		attribute.StringSlice("lockd.lock.name", l.names),
-		attribute.Int64("lockd.token", int64(l.token)),
-	)
+	span.SetAttributes(attribute.StringSlice("lockd.lock.name", l.names),
+		attribute.Int64("lockd.token", int64(l.token)))
 	if !errors.Is(cause, ErrReleased) {
 		span.SetStatus(codes.Error, cause.Error())
 	}

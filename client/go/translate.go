@@ -17,15 +17,15 @@ func (d *driver) toWire(msg clientcore.Message, id uint64) wire.Message {
 	case clientcore.KeepAlive:
 		return &wire.KeepAlive{Session: msg.Ref, Number: msg.Number}
 	case clientcore.Request:
-		return d.command(msg, id)
+		return d.requestToWire(msg, id)
 	default:
 		return nil // the core sends no other message types
 	}
 }
 
-// command returns the wire message for a session request. The message may be reused, so it must be
-// encoded before the next call.
-func (d *driver) command(r clientcore.Request, id uint64) wire.Message {
+// requestToWire returns the wire message for a session request. The message may be reused, so it
+// must be encoded before the next call.
+func (d *driver) requestToWire(r clientcore.Request, id uint64) wire.Message {
 	call := requestCall(r)
 	header := wire.Request{Session: r.Ref, Seq: r.Seq, Acked: r.Acked, Seen: r.Seen}
 	switch r.Op.Kind {
@@ -74,8 +74,8 @@ var outcomeCodes = map[wire.Code]clientcore.Code{
 	wire.Cancelled:      clientcore.Cancelled,
 	wire.NotHeld:        clientcore.NotHeld,
 	wire.SessionUnknown: clientcore.SessionUnknown,
-	// WindowFull means that the request arrived before the acknowledgments that free its slot in
-	// the request window.
+	// WindowFull means that the request arrived before the acknowledgments that make space for it
+	// in the request window.
 	wire.WindowFull: clientcore.Retry,
 }
 

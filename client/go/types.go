@@ -50,12 +50,12 @@ type NamedToken struct {
 // Check is the result of [Client.CheckToken].
 type Check struct {
 	Validity Validity
-	Newest   uint64 // newest token of the lock, or 0 if there is none
-	Floor    uint64 // lowest token that was held at the time of the last grant
+	Newest   uint64 // token of the lock's latest grant, or 0 if there is none
+	Floor    uint64 // lowest token that a resource should accept; see [Lock.Floor]
 }
 
-// Person identifies the client behind a hold, a queued request or a session. The client reports
-// these values itself, and the cluster does not verify them.
+// Person describes the client process that owns a hold, a queued request or a session. The client
+// reports these values itself, and the cluster does not verify them.
 type Person struct {
 	Identity string
 	Host     string
@@ -70,7 +70,7 @@ type Holder struct {
 	Owner   uint64    // distinguishes callers within the session
 	Mode    Mode
 
-	// Since is the elapsed time between the grant and the read. It is not a timestamp.
+	// Since is the age of the hold at the time of the read. It is not a timestamp.
 	Since time.Duration
 
 	Levels int      // re-entry depth, starting at 1
@@ -81,8 +81,8 @@ type Holder struct {
 	// neither.
 	Left time.Duration
 
-	// Ended is [EndUnknown] for an active hold. Any other value means that the hold has ended and
-	// only its lock-delay keeps the lock unavailable.
+	// Ended is the reason the hold ended, or [EndUnknown] if it is active. An ended hold is listed
+	// as long as its lock-delay keeps the lock unavailable.
 	Ended EndReason
 
 	Value    []byte
@@ -95,10 +95,10 @@ type Holder struct {
 type Waiter struct {
 	Person
 	Session SessionID
-	Owner   uint64
+	Owner   uint64 // distinguishes callers within the session
 	Mode    Mode
 
-	// Since is the elapsed time that the request had waited when it was read. It is not a
+	// Since is how long the request had been waiting at the time of the read. It is not a
 	// timestamp.
 	Since time.Duration
 
@@ -109,7 +109,7 @@ type Waiter struct {
 	Value    []byte
 	Metadata []byte
 	Priority int
-	Count    int // slots requested; 0 if the node's release does not report it
+	Count    int // slots requested; 0 if the node is too old to report it
 
 	SessionIndex uint64 // log index at which the session was opened
 	Seq          uint64 // sequence number of the request within its session
@@ -118,13 +118,13 @@ type Waiter struct {
 // LockInfo is the state of a lock, as returned by [Client.Get].
 type LockInfo struct {
 	Name    string
-	Slots   int  // size of the semaphore; 0 for a read-write lock
-	Fixed   bool // Slots was overridden with SetSlots
-	Held    int  // number of holds that block other requests
-	Waiting int
-	Floor   uint64 // lowest token that was held at the time of the last grant
-	Newest  uint64 // newest token
-	Last    Previous
+	Slots   int           // size of the semaphore; 0 for a read-write lock
+	Fixed   bool          // Slots was overridden with SetSlots
+	Held    int           // number of holds that block other requests
+	Waiting int           // number of queued requests
+	Floor   uint64        // lowest token that a resource should accept; see [Lock.Floor]
+	Newest  uint64        // token of the latest grant
+	Last    Previous      // most recently ended hold
 	Holders []Holder      // sorted by token; truncated to the Limit option
 	Waiters []Waiter      // in queue order; truncated to the Limit option
 	Index   uint64        // log index at which the state was read
@@ -134,16 +134,16 @@ type LockInfo struct {
 // A Summary describes one lock in the result of [Client.List].
 type Summary struct {
 	Name    string
-	Slots   int // size of the semaphore; 0 for a read-write lock
-	Held    int
-	Waiting int
-	Newest  uint64 // newest token
+	Slots   int    // size of the semaphore; 0 for a read-write lock
+	Held    int    // number of holds that block other requests
+	Waiting int    // number of queued requests
+	Newest  uint64 // token of the latest grant
 
 	// Holder is the first holder that matches the HeldBy, HeldOn and HeldFor options. It is set
 	// only if at least one of them was used.
 	Holder Person
 
-	// HeldFor is the elapsed time since the grant to Holder.
+	// HeldFor is how long Holder has held the lock.
 	HeldFor time.Duration
 }
 
@@ -153,7 +153,7 @@ type SessionInfo struct {
 	ID       SessionID
 	Index    uint64 // log index at which the session was opened
 	TTL      time.Duration
-	Grace    time.Duration
+	Grace    time.Duration // disconnect grace period; 0 if none
 	Metadata []byte
 }
 
@@ -168,40 +168,41 @@ type Node struct {
 
 // Status is the state of one node, as returned by [Client.Status].
 type Status struct {
-	Node     uint64
-	Name     string // empty if the node is not in its own member list
-	Agent    string // software name and version
-	Leader   uint64 // node ID of the leader, or 0 if unknown
-	Term     uint64
-	Commit   uint64
-	Applied  uint64
-	Locks    uint64
-	Sessions uint64
+	Node     uint64        // node ID
+	Name     string        // empty if the node is not in its own member list
+	Agent    string        // software name and version
+	Leader   uint64        // node ID of the leader, or 0 if unknown
+	Term     uint64        // Raft term
+	Commit   uint64        // index of the last committed log entry
+	Applied  uint64        // index of the last applied log entry
+	Locks    uint64        // number of locks in use
+	Sessions uint64        // number of open sessions
 	Clock    time.Duration // cluster time
 
 	// ClusterVersion is the version of the rules by which the nodes apply commands, or 0 if the
-	// node's release does not report it. It is raised once all members support the next version.
+	// node is too old to report it. It is raised once all members support the next version.
 	ClusterVersion uint64
 
 	// HeldBackBy lists the members that prevent raising ClusterVersion, each with the reason. It is
 	// empty if there are none.
 	HeldBackBy string
 
-	// Usage is the node's resource usage, or nil if its release does not report it.
+	// Usage is the node's resource usage, or nil if the node is too old to report it.
 	Usage *Usage
 
-	// Cluster and Incarnation identify the node's cluster, in hexadecimal. A restore or recovery
-	// changes the incarnation. Each is empty until the node has received it.
+	// Cluster and Incarnation are the hexadecimal IDs of the node's cluster. The incarnation is a
+	// random ID that changes when the cluster is restored or recovered. Each ID is empty until the
+	// node has received it.
 	Cluster     string
 	Incarnation string
 
 	// HTTP is the listen address of the node's HTTP port, or "off". Its host can be a loopback or
 	// wildcard address, and it starts with "https://" if the port requires TLS. It is empty if the
-	// node's release does not report it.
+	// node is too old to report it.
 	HTTP string
 
-	// GrantsIn is the time until a restored or recovered cluster grants locks. It is zero if the
-	// cluster grants them now, or if the node's release does not report it.
+	// GrantsIn is the time remaining until a restored or recovered cluster starts granting locks.
+	// It is zero if the cluster grants them now, or if the node is too old to report it.
 	GrantsIn time.Duration
 
 	// Removed is true if the node was removed from its cluster. The other fields are then out of
@@ -235,17 +236,12 @@ func newLockInfo(r *wire.LockReply) LockInfo {
 	}
 	for _, h := range l.Holders {
 		holder := Holder{
-			Person: decodePerson(
-				h.Metadata,
-			),
-			Token:   h.Token,
-			Session: SessionID(h.Session.Public()),
-			Owner:   h.Owner,
-			Mode:    h.Mode,
-			Since: max(
-				r.Clock-h.Since,
-				0,
-			),
+			Person:   decodePerson(h.Metadata),
+			Token:    h.Token,
+			Session:  SessionID(h.Session.Public()),
+			Owner:    h.Owner,
+			Mode:     h.Mode,
+			Since:    max(r.Clock-h.Since, 0),
 			Levels:   int(h.Levels),
 			Names:    h.Names,
 			Lease:    LeaseID(h.Lease),
@@ -270,9 +266,7 @@ func newLockInfo(r *wire.LockReply) LockInfo {
 	}
 	for _, w := range l.Waiters {
 		waiter := Waiter{
-			Person: decodePerson(
-				w.Metadata,
-			),
+			Person:       decodePerson(w.Metadata),
 			Session:      SessionID(w.Session.Public()),
 			Owner:        w.Owner,
 			Mode:         w.Mode,
@@ -295,9 +289,7 @@ func newLockInfo(r *wire.LockReply) LockInfo {
 
 func newSessionInfo(s *wire.Session) SessionInfo {
 	return SessionInfo{
-		Person: decodePerson(
-			s.Metadata,
-		),
+		Person:   decodePerson(s.Metadata),
 		ID:       SessionID(s.Ref.Public()),
 		Index:    s.Ref.Index,
 		TTL:      s.TTL,

@@ -25,10 +25,7 @@ type faultStats struct{ dropped, duplicated, rejected, grants atomic.Int64 }
 // responses. Events are delivered at least once.
 func (p *proxy) injectFaults(rng *rand.Rand, stats *faultStats) {
 	failures := []wire.Failure{
-		{
-			Code:  wire.DiskFull,
-			Known: true,
-		},
+		{Code: wire.DiskFull, Known: true},
 		{Code: wire.Overloaded, Known: true},
 		{Code: wire.NoLeader, Known: true},
 		{Code: wire.Interrupted},
@@ -85,20 +82,20 @@ type exclusionChecker struct {
 	held map[string]*client.Lock
 }
 
-func (h *exclusionChecker) recordGrant(l *client.Lock) {
-	h.stats.grants.Add(1)
-	h.mu.Lock()
-	defer h.mu.Unlock()
+func (checker *exclusionChecker) recordGrant(l *client.Lock) {
+	checker.stats.grants.Add(1)
+	checker.mu.Lock()
+	defer checker.mu.Unlock()
 	for _, name := range l.Names() {
-		if other := h.held[name]; other != nil && other.Err() == nil && l.Err() == nil {
-			h.t.Errorf("%s is held by tokens %d and %d at the same time", name, other.Token(), l.Token())
+		if other := checker.held[name]; other != nil && other.Err() == nil && l.Err() == nil {
+			checker.t.Errorf("%s is held by tokens %d and %d at the same time", name, other.Token(), l.Token())
 		}
-		h.held[name] = l
+		checker.held[name] = l
 	}
 }
 
 // runWorkload acquires and releases random locks until ctx is canceled.
-func (h *exclusionChecker) runWorkload(ctx context.Context, c *client.Client, rng *rand.Rand, names []string) {
+func (checker *exclusionChecker) runWorkload(ctx context.Context, c *client.Client, rng *rand.Rand, names []string) {
 	randomTimeout := func(maxMillis int) (context.Context, context.CancelFunc) {
 		return context.WithTimeout(context.WithoutCancel(ctx), time.Duration(1+rng.IntN(maxMillis))*time.Millisecond)
 	}
@@ -116,7 +113,7 @@ func (h *exclusionChecker) runWorkload(ctx context.Context, c *client.Client, rn
 			if lease, err = c.AcquireLease(callCtx, name, time.Hour); err == nil {
 				// A duplicated release can return ErrNotHeld.
 				if err = lease.Release(context.WithoutCancel(ctx)); err != nil && !errors.Is(err, client.ErrNotHeld) {
-					h.t.Errorf("Release: %v", err)
+					checker.t.Errorf("Release: %v", err)
 				}
 			}
 		default:
@@ -126,7 +123,7 @@ func (h *exclusionChecker) runWorkload(ctx context.Context, c *client.Client, rn
 		if err != nil || l == nil {
 			continue // errors are expected
 		}
-		h.recordGrant(l)
+		checker.recordGrant(l)
 		holdCtx, cancel := randomTimeout(500)
 		<-holdCtx.Done()
 		cancel()
@@ -152,19 +149,17 @@ func TestUnreliableNodes(t *testing.T) {
 			withCluster(t, 1, func(t *testing.T, env *testEnv) {
 				ctx, stop := context.WithTimeout(t.Context(), 2*time.Minute)
 				defer stop()
-				h := &exclusionChecker{t: t, stats: &stats, held: map[string]*client.Lock{}}
+				checker := &exclusionChecker{t: t, stats: &stats, held: map[string]*client.Lock{}}
 				names := []string{"x", "y"}
 				var wg sync.WaitGroup
 				var proxies []*proxy
 				for i := range uint64(3) {
-					c, p := env.newProxiedClient(
-						fmt.Sprint("host", i),
-						func(cfg *client.Config) { cfg.TTL = time.Duration(3+4*i) * time.Second },
-					)
+					c, p := env.newProxiedClient(fmt.Sprint("host", i),
+						func(cfg *client.Config) { cfg.TTL = time.Duration(3+4*i) * time.Second })
 					p.injectFaults(rand.New(rand.NewPCG(seed, i)), &stats)
 					proxies = append(proxies, p)
 					for j := range uint64(3) {
-						wg.Go(func() { h.runWorkload(ctx, c, rand.New(rand.NewPCG(seed, 10+3*i+j)), names) })
+						wg.Go(func() { checker.runWorkload(ctx, c, rand.New(rand.NewPCG(seed, 10+3*i+j)), names) })
 					}
 				}
 				wg.Wait()

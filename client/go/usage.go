@@ -14,7 +14,7 @@ type Usage struct {
 // A Budget is a node's limit on one resource, along with the current usage. Requests that would
 // exceed the limit are rejected or delayed.
 type Budget struct {
-	// Name identifies the resource. Later releases may add to these names:
+	// Name identifies the resource. Later versions may add to these names:
 	//
 	//   - "state": bytes used by locks, sessions and waiters
 	//   - "connections": client connections
@@ -27,8 +27,9 @@ type Budget struct {
 	Used  uint64
 	Limit uint64
 
-	// Users lists the top consumers, if they are known. It contains sessions, hosts and lock
-	// prefixes, each sorted by descending usage. The three groups overlap.
+	// Users lists the top consumers, if they are known. It contains three groups: sessions, hosts
+	// and lock prefixes. Each group is sorted by descending usage, and the same usage can be
+	// counted in more than one group.
 	Users []BudgetUser
 }
 
@@ -56,7 +57,7 @@ type IdentityUsage struct {
 type Quota struct {
 	Sessions uint32
 	Holds    uint32 // includes leases; queued requests also count toward this limit
-	Waits    uint32
+	Waits    uint32 // queued requests
 	Requests uint32 // per second
 
 	Connections uint32 // to the responding node only

@@ -20,7 +20,7 @@ import (
 // An EventKind identifies the type of an [Event].
 type EventKind = locktypes.EventKind
 
-// Event kinds. Later releases may add more, so ignore kinds that you do not recognize.
+// Event kinds. Later versions may add more, so ignore kinds that you do not recognize.
 const (
 	// EventGranted reports that the lock was granted.
 	EventGranted = locktypes.HoldStarted
@@ -56,11 +56,11 @@ const (
 
 // A Revision is a position in the event stream. It is valid on every node of the cluster.
 //
-// The revisions from [EventResync] up to, but not including, [EventCurrent] have a zero
-// Incarnation. The snapshot is incomplete at those positions, so a watch that resumes from one
-// restarts the resync.
+// [EventResync] and the snapshot events that follow it have revisions with a zero Incarnation. A
+// watch that resumes from such a revision receives the whole snapshot again. The revision of
+// [EventCurrent] is an ordinary one.
 type Revision struct {
-	Incarnation [16]byte // cluster incarnation; changes after a restore
+	Incarnation [16]byte // random ID that changes when the cluster is restored
 	Index       uint64   // log index
 	Place       uint64   // position among the events with the same Index
 }
@@ -121,13 +121,13 @@ type Event struct {
 	Since time.Time
 
 	Token uint64    // fencing token; 0 for a queued request
-	How   EndReason // why the hold ended, for EventEnded
+	How   EndReason // reason the hold ended, for EventEnded
 
 	// Reason explains a resync, a break, or the end of a wait, such as "timed out" or "already
 	// held".
 	Reason string
 
-	By       string    // operator that broke or is breaking the hold
+	By       string    // name of the operator who broke the hold
 	Until    time.Time // end of the grace period, for EventBreaking
 	Slots    int       // new number of slots, for EventSlotsSet
 	Value    []byte
@@ -151,9 +151,9 @@ func Current() WatchOption { return func(w *watcher) { w.request.State = true } 
 // After resumes a watch after the event with revision r. It is ignored if [Current] is also set.
 func After(r Revision) WatchOption { return func(w *watcher) { w.revision = r } }
 
-// OnStart registers f to be called once, when the watch is established. The watch delivers every
-// change that follows a read made during or after that call. No events are delivered until f
-// returns.
+// OnStart registers f to be called once, when the watch is established. If the caller reads a
+// lock's state in f or later, the watch delivers every change made after that read. No events are
+// delivered until f returns.
 func OnStart(f func()) WatchOption { return func(w *watcher) { w.onStart = f } }
 
 // OnStartRevision is like [OnStart] but passes f the revision at which the watch starts. A process
@@ -238,13 +238,8 @@ func (w *watcher) run(ctx context.Context) error {
 			excluded[l.welcome.Node] = e
 			continue
 		case !fromNode:
-			w.c.log.LogAttrs(
-				ctx,
-				slog.LevelInfo,
-				"watch connection lost; reconnecting",
-				slog.String("endpoint", l.endpoint),
-				slog.Any("error", err),
-			)
+			w.c.log.LogAttrs(ctx, slog.LevelInfo, "watch connection lost; reconnecting",
+				slog.String("endpoint", l.endpoint), slog.Any("error", err))
 			w.c.dir.recordResult(l.endpoint, err)
 		}
 		backoff(ctx, attempt, retryBackoff, maxRetryBackoff)
@@ -256,7 +251,8 @@ func (w *watcher) stream(ctx context.Context, l *link) error {
 	defer l.close()
 	stop := context.AfterFunc(ctx, l.close)
 	defer stop()
-	w.request.Incarnation, w.request.Index, w.request.Position = w.revision.Incarnation, w.revision.Index, w.revision.Place
+	w.request.Incarnation = w.revision.Incarnation
+	w.request.Index, w.request.Position = w.revision.Index, w.revision.Place
 	frame, err := wire.Append(nil, &w.request)
 	if err != nil {
 		return &Error{Code: uint16(wire.Invalid), Known: true, Err: wrapBoth(ErrInvalid, err)}
@@ -286,7 +282,7 @@ func (w *watcher) handleMessage(m wire.Message, l *link) error {
 		return goodbyeError(m, l.endpoint)
 	case *wire.Failure:
 		if m.Code == wire.Unsupported {
-			m.Text = "this node runs an older release of lockd that does not support watches; upgrade it"
+			m.Text = "this node runs an older version of lockd that does not support watches; upgrade it"
 		}
 		return failureError(m, l.endpoint)
 	case *wire.Nodes:
@@ -343,8 +339,8 @@ func (w *watcher) handleChanged(m *wire.Changed, incarnation wire.ID) {
 		}
 		return
 	}
-	// An event in the future means that the node's earlier report of the cluster time was out of
-	// date.
+	// If the event appears to be in the future, the cluster time that the node reported earlier was
+	// out of date.
 	if m.Position != 0 && w.epoch.Add(m.Clock).After(time.Now()) {
 		w.syncClock(m.Clock)
 	}
@@ -358,9 +354,7 @@ func (w *watcher) handleChanged(m *wire.Changed, incarnation wire.ID) {
 		At:       w.epoch.Add(m.Clock),
 		Current:  m.Position == 0,
 		Person:   decodePerson(m.Metadata),
-		Session: SessionID(
-			m.Session.Public(),
-		),
+		Session:  SessionID(m.Session.Public()),
 		Owner:    m.Owner,
 		Mode:     m.Mode,
 		Since:    w.epoch.Add(m.Since),
@@ -392,7 +386,7 @@ func (w *watcher) send(e Event) { w.stopped = w.stopped || !w.yield(e, nil) }
 // Token means that there is no leader. The iteration stops after the first error.
 func (c *Client) Observe(ctx context.Context, name string) iter.Seq2[Leader, error] {
 	return func(yield func(Leader, error) bool) {
-		var leader, reported Leader
+		var leader, lastReported Leader
 		first, syncing := true, false
 		for e, err := range c.Watch(ctx, name, Current()) {
 			switch {
@@ -416,10 +410,11 @@ func (c *Client) Observe(ctx context.Context, name string) iter.Seq2[Leader, err
 			case e.Kind == EventEnded && e.Token == leader.Token:
 				leader = Leader{}
 			}
-			if syncing || !first && leader.Token == reported.Token && bytes.Equal(leader.Value, reported.Value) {
+			unchanged := leader.Token == lastReported.Token && bytes.Equal(leader.Value, lastReported.Value)
+			if syncing || !first && unchanged {
 				continue
 			}
-			if first, reported = false, leader; !yield(leader, nil) {
+			if first, lastReported = false, leader; !yield(leader, nil) {
 				return
 			}
 		}

@@ -84,14 +84,10 @@ func TestWatch(t *testing.T) {
 		must(t, l.Unlock(t.Context()))
 		time.Sleep(time.Second)
 
-		held, released := fmt.Sprintf("granted jobs/a a %d", l.Token()), fmt.Sprintf(
-			"ended jobs/a a %d released",
-			l.Token(),
-		)
-		valueSet, second := fmt.Sprintf("value jobs/a a %d", l.Token()), fmt.Sprintf(
-			"granted jobs/b b %d",
-			other.Token(),
-		)
+		held := fmt.Sprintf("granted jobs/a a %d", l.Token())
+		released := fmt.Sprintf("ended jobs/a a %d released", l.Token())
+		valueSet := fmt.Sprintf("value jobs/a a %d", l.Token())
+		second := fmt.Sprintf("granted jobs/b b %d", other.Token())
 		waiting, gaveUp := "waiting jobs/a b 0", "gave-up jobs/a b 0 timed out"
 		for _, test := range []struct {
 			name   string
@@ -157,11 +153,8 @@ func TestWatchSurvivesNodeCrashes(t *testing.T) {
 				l, err := a.Lock(t.Context(), fmt.Sprint("jobs/", n%3))
 				must(t, err)
 				must(t, l.Unlock(t.Context()))
-				want = append(
-					want,
-					fmt.Sprintf("granted jobs/%d a %d", n%3, l.Token()),
-					fmt.Sprintf("ended jobs/%d a %d released", n%3, l.Token()),
-				)
+				want = append(want, fmt.Sprintf("granted jobs/%d a %d", n%3, l.Token()),
+					fmt.Sprintf("ended jobs/%d a %d released", n%3, l.Token()))
 			}
 			// The watcher must fail over before the next crash. If every node restarted during its
 			// backoff, a resync would be the correct result.

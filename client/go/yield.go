@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// ErrYielded is the cause with which the context of the Lead function in [Callbacks] is canceled
-// when the leader yields to a candidate with a higher priority.
+// ErrYielded indicates that a leader is yielding to a candidate with a higher priority.
+// [Client.RunElection] then cancels the context of the Lead function with ErrYielded as the cause.
 var ErrYielded = errors.New("yielding to a candidate with a higher priority")
 
 const (
@@ -26,9 +26,9 @@ func YieldAfter(d time.Duration) Option {
 	return func(req *acquireRequest) { req.ensureHooks().yieldAfter = d }
 }
 
-// Yield blocks until the lock has been held for at least after and a request with a higher priority
-// is queued. It then nominates that request as the successor and returns nil. It does not release
-// the lock.
+// Yield blocks until two conditions are met: the lock has been held for the duration after, and a
+// request with a higher priority is queued. It then nominates that request as the successor and
+// returns nil. It does not release the lock.
 //
 // Yield returns an error if the hold ends or ctx is canceled first.
 func (l *Lock) Yield(ctx context.Context, after time.Duration) error {

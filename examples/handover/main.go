@@ -1,6 +1,6 @@
-// Handover upgrades a running worker to a new release without a gap or an overlap in its work.
+// Handover upgrades a running worker to a new version without a gap or an overlap in its work.
 //
-// Start it twice. The new release warms up while the old one is still working, and takes over the
+// Start it twice. The new version warms up while the old one is still working, and takes over the
 // lock when it is ready.
 //
 //	go run ./examples/handover -release 1 &
@@ -23,7 +23,7 @@ import (
 
 func main() {
 	endpoints := flag.String("endpoints", "127.0.0.1:7400", "comma-separated client addresses of the cluster")
-	release := flag.Int("release", 1, "release number; a higher release takes over from a lower one")
+	release := flag.Int("release", 1, "version number of this worker; a higher version takes over from a lower one")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -33,10 +33,10 @@ func main() {
 	}
 }
 
-// handoverTimeout is how long the old release waits for the new one to be ready.
+// handoverTimeout is how long the old version waits for the new one to be ready.
 const handoverTimeout = time.Minute
 
-// run works until a higher release takes over or ctx is canceled.
+// run works until a higher version takes over or ctx is canceled.
 func run(ctx context.Context, endpoints []string, release int, out io.Writer) error {
 	c, err := client.New(client.Config{Endpoints: endpoints, Identity: fmt.Sprint("release ", release)})
 	if err != nil {

@@ -17,7 +17,7 @@ func (l lineWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// TestHandOver checks that release 2 prepares and then takes over from release 1.
+// TestHandOver checks that the newer worker prepares and then takes over from the older one.
 func TestHandOver(t *testing.T) {
 	cluster := testcluster.Start(t, 1)
 	ctx, stop := context.WithCancel(t.Context())

@@ -15,8 +15,9 @@ func staleError(resource string, token, fence uint64) error {
 	return fmt.Errorf("%w: %d is below the fence of %q (%d)", ErrStale, token, resource, fence)
 }
 
-// A Gate rejects tokens that are below the highest floor it has seen for a resource. It protects
-// resources under exclusive and shared locks. For semaphores, use [Holders].
+// A Gate protects resources under exclusive and shared locks. For each resource, it records the
+// highest floor that it has seen and rejects tokens below it. A floor is the lowest token that is
+// still valid; see the package documentation. For semaphores, use [Holders].
 //
 // A Gate keeps one number per resource in memory. If the check must survive a restart, store the
 // floor with the data instead.
@@ -25,14 +26,16 @@ func staleError(resource string, token, fence uint64) error {
 type Gate struct {
 	mu     sync.Mutex
 	floors map[string]uint64
-	busy   map[string]chan struct{} // resources in use by Do; closed when the call returns
+	// busy has a channel for each resource that a call to Do is using. The channel is closed when
+	// that call returns.
+	busy map[string]chan struct{}
 }
 
 // Admit checks whether a request with the given token may access resource, and raises the
 // resource's floor if so. It returns an error that wraps [ErrStale] if the token is too old.
 //
-// The floor argument is the hold's Lock.Floor. If it is 0, as for a lease that another process
-// acquired, the token is used instead. That is correct only for exclusive holds.
+// The floor argument is the result of Lock.Floor. It is 0 for a lease that another process
+// acquired. Admit then uses the token as the floor, which is correct only for exclusive holds.
 //
 // An admitted operation must finish before an operation with a higher floor starts. Use [Gate.Do]
 // or the resource's own mutex to ensure that.

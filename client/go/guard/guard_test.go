@@ -62,10 +62,8 @@ func TestRejectedRequestDoesNotRaiseFloor(t *testing.T) {
 func TestMiddleware(t *testing.T) {
 	var g guard.Gate
 	served := 0
-	h := g.Middleware(
-		func(r *http.Request) string { return r.URL.Path },
-		http.HandlerFunc(func(http.ResponseWriter, *http.Request) { served++ }),
-	)
+	h := g.Middleware(func(r *http.Request) string { return r.URL.Path },
+		http.HandlerFunc(func(http.ResponseWriter, *http.Request) { served++ }))
 	for i, step := range []struct {
 		path, token, floor string
 		want               int

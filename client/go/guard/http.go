@@ -29,10 +29,8 @@ func SetHeader(h http.Header, floor, token uint64) {
 // Admitted requests can run concurrently, so next must serialize them or check the token again when
 // it writes. [Gate.SerialMiddleware] serializes them automatically.
 func (g *Gate) Middleware(resource func(*http.Request) string, next http.Handler) http.Handler {
-	return middleware(
-		next,
-		func(r *http.Request, floor, token uint64) error { return g.Admit(resource(r), floor, token) },
-	)
+	return middleware(next,
+		func(r *http.Request, floor, token uint64) error { return g.Admit(resource(r), floor, token) })
 }
 
 // SerialMiddleware is like [Gate.Middleware] but serializes the requests for each resource, as
