@@ -72,9 +72,9 @@ func New(opts Options) *http.ServeMux {
 		webui.Handler(textHandler(func(context.Context) (string, error) { return indexText, nil })))
 	mux.HandleFunc("GET /ui/", withWriteTimeout(webui.Handler(http.NotFoundHandler())))
 	mux.HandleFunc("GET /health", textHandler(func(context.Context) (string, error) { return "ok\n", nil }))
-	mux.HandleFunc("GET /ready", textHandler(srv.ready))
-	mux.HandleFunc("GET /status", withWriteTimeout(srv.status))
-	mux.HandleFunc("GET /snapshot", srv.snapshot)
+	mux.HandleFunc("GET /ready", textHandler(srv.checkReady))
+	mux.HandleFunc("GET /status", withWriteTimeout(srv.serveStatus))
+	mux.HandleFunc("GET /snapshot", srv.serveSnapshot)
 	if opts.Metrics != nil {
 		mux.HandleFunc("GET /metrics", withWriteTimeout(opts.Metrics.ServeHTTP))
 	}
@@ -169,7 +169,7 @@ func writeUnavailable(w http.ResponseWriter, err error) {
 	http.Error(w, err.Error(), http.StatusServiceUnavailable)
 }
 
-func (h *handler) ready(ctx context.Context) (string, error) {
+func (h *handler) checkReady(ctx context.Context) (string, error) {
 	if err := h.opts.Ready(ctx); err != nil {
 		return "", fmt.Errorf("not ready: %w", err)
 	}
@@ -181,7 +181,7 @@ func (h *handler) ready(ctx context.Context) (string, error) {
 	return "ready\n", nil
 }
 
-func (h *handler) status(w http.ResponseWriter, r *http.Request) {
+func (h *handler) serveStatus(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeoutCause(r.Context(), probeTimeout, ErrTimeout)
 	defer cancel()
 	status, err := h.opts.Status(ctx)

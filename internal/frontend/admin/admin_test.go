@@ -51,7 +51,7 @@ func doRequest(t *testing.T, h http.Handler, method, path string) *httptest.Resp
 
 func TestEndpoints(t *testing.T) {
 	errNoLeader := errors.New("no leader is known")
-	lagging := func(o *Options) { o.CatchUp = func(context.Context) error { return errNoLeader } }
+	failCatchUp := func(o *Options) { o.CatchUp = func(context.Context) error { return errNoLeader } }
 	for _, test := range []struct {
 		method, path string
 		modify       func(*Options)
@@ -85,13 +85,13 @@ func TestEndpoints(t *testing.T) {
 		{"HEAD", "/snapshot", func(o *Options) {
 			o.Save = func(context.Context, io.Writer) error { panic("HEAD must not save a snapshot") }
 		}, 200, ""},
-		{"GET", "/snapshot", lagging, 503, "?stale=true"},
-		{"GET", "/snapshot?stale=false", lagging, 503, "no leader is known"},
-		{"GET", "/snapshot?stale=true", lagging, 200, "a snapshot"},
-		{"GET", "/snapshot?stale", lagging, 200, "a snapshot"},
+		{"GET", "/snapshot", failCatchUp, 503, "?stale=true"},
+		{"GET", "/snapshot?stale=false", failCatchUp, 503, "no leader is known"},
+		{"GET", "/snapshot?stale=true", failCatchUp, 200, "a snapshot"},
+		{"GET", "/snapshot?stale", failCatchUp, 200, "a snapshot"},
 		{"GET", "/snapshot?stale=maybe", nil, 400, `invalid value "maybe"`},
 		{"GET", "/snapshot?stale=true&stale=false", nil, 400, "repeated"},
-		{"GET", "/snapshot?stael=true", lagging, 503, "?stale=true"},
+		{"GET", "/snapshot?stael=true", failCatchUp, 503, "?stale=true"},
 		{"GET", "/snapshot?_=1700000000", nil, 200, "a snapshot"},
 		{"POST", "/snapshot", nil, 405, "Method Not Allowed"},
 		{"DELETE", "/status", nil, 405, "Method Not Allowed"},
@@ -121,10 +121,10 @@ func TestStatusIsJSON(t *testing.T) {
 
 // TestProbesTimeOut checks that /ready and /status fail after probeTimeout if the node hangs.
 func TestProbesTimeOut(t *testing.T) {
-	stuck := func(ctx context.Context) error { <-ctx.Done(); return context.Cause(ctx) }
+	blockUntilDone := func(ctx context.Context) error { <-ctx.Done(); return context.Cause(ctx) }
 	h := newTestHandler(func(o *Options) {
-		o.Ready = stuck
-		o.Status = func(ctx context.Context) (any, error) { return nil, stuck(ctx) }
+		o.Ready = blockUntilDone
+		o.Status = func(ctx context.Context) (any, error) { return nil, blockUntilDone(ctx) }
 	})
 	synctest.Test(t, func(t *testing.T) {
 		for _, path := range []string{"/ready", "/status"} {

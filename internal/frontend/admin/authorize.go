@@ -23,7 +23,7 @@ func Authorize(h http.Handler, authorize func(r *http.Request) (authenticated bo
 		}
 		authenticated, err := authorize(r)
 		if err != nil {
-			// A different credential may succeed.
+			// Send the challenge with status 403 too, because a different credential may succeed.
 			w.Header().Set("WWW-Authenticate", `Bearer realm="lockd"`)
 			status := http.StatusUnauthorized
 			if authenticated {

@@ -48,8 +48,8 @@ func checkBrowser(r *http.Request, isOwnHost func(host string) bool) error {
 }
 
 // isFromBrowser reports whether a request has headers that browsers always send and scripts cannot
-// remove. The fetch function of Node.js sends some of them too. Unlike a browser, it sends
-// Sec-Fetch-Mode without Sec-Fetch-Site.
+// remove. The fetch function of Node.js also sends some of these headers. It can be distinguished
+// because it sends Sec-Fetch-Mode without Sec-Fetch-Site.
 func isFromBrowser(r *http.Request) bool {
 	if r.Header.Get("Sec-Fetch-Mode") != "" && r.Header.Get("Sec-Fetch-Site") == "" {
 		return false
@@ -63,9 +63,9 @@ func isFromBrowser(r *http.Request) bool {
 }
 
 // isSameOrigin reports whether a request comes from a page of this origin or directly from the
-// user. It uses Sec-Fetch-Site if present. Browsers omit that header on plain HTTP to a remote
-// host, so the fallback is Origin. Origin is absent only for reads whose response the page cannot
-// access.
+// user. It uses the Sec-Fetch-Site header if present. Browsers omit that header on plain HTTP to a
+// remote host, so the fallback is the Origin header. A request with neither header is allowed: a
+// browser omits Origin from a cross-origin request only if the page cannot read the response.
 func isSameOrigin(r *http.Request) bool {
 	switch r.Header.Get("Sec-Fetch-Site") {
 	case "same-origin", "none":

@@ -8,7 +8,7 @@ import (
 )
 
 // HeaderConsistency is the response header of /snapshot that states which guarantee applies. Its
-// value is [Linearizable] or [Stale]. Releases up to 0.2.0 omit it and give no guarantee.
+// value is [Linearizable] or [Stale]. Versions up to 0.2.0 omit it and give no guarantee.
 const HeaderConsistency = "Lockd-Consistency"
 
 // Values of [HeaderConsistency].
@@ -17,13 +17,13 @@ const (
 	Stale        = "stale"        // the local state of the node, which may be of any age
 )
 
-// snapshot streams a snapshot. If an error occurs after the first byte, it aborts the connection,
-// and the stream lacks its trailer.
+// serveSnapshot streams a snapshot. If an error occurs after the first byte, it aborts the
+// connection, so the client can detect that the snapshot is incomplete.
 //
-// For compatibility with earlier releases, it accepts unknown query parameters, such as cache
-// busters. A misspelled "stale" therefore selects the stronger guarantee, whose error names the
-// parameter.
-func (h *handler) snapshot(w http.ResponseWriter, r *http.Request) {
+// For compatibility with earlier versions, it ignores unknown query parameters, such as cache
+// busters. A misspelled "stale" parameter therefore results in a linearizable snapshot. If that
+// snapshot fails, the error message shows the correct spelling.
+func (h *handler) serveSnapshot(w http.ResponseWriter, r *http.Request) {
 	stale, err := parseStale(r.URL.Query()["stale"])
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
@@ -55,15 +55,15 @@ func (h *handler) snapshot(w http.ResponseWriter, r *http.Request) {
 	}
 	out := &snapshotWriter{w: w}
 	if err := h.opts.Save(r.Context(), out); err != nil {
-		h.opts.Logger.WarnContext(r.Context(), "failed to send snapshot", "to", r.RemoteAddr, "bytes", out.sent,
+		h.opts.Logger.WarnContext(r.Context(), "failed to send snapshot", "to", r.RemoteAddr, "bytes", out.bytesSent,
 			"error", err)
-		if out.sent > 0 {
+		if out.bytesSent > 0 {
 			panic(http.ErrAbortHandler) // the status code has been sent
 		}
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}
-	h.opts.Logger.InfoContext(r.Context(), "snapshot sent", "to", r.RemoteAddr, "bytes", out.sent, "stale", stale)
+	h.opts.Logger.InfoContext(r.Context(), "snapshot sent", "to", r.RemoteAddr, "bytes", out.bytesSent, "stale", stale)
 }
 
 // parseStale parses the values of the query parameter stale. A bare "?stale" is true.
@@ -86,18 +86,18 @@ func parseStale(values []string) (bool, error) {
 // snapshotWriter writes a response of unknown length. Every write extends the deadline, so a
 // transfer has no time limit as long as the client keeps reading.
 type snapshotWriter struct {
-	w    http.ResponseWriter
-	sent int64
+	w         http.ResponseWriter
+	bytesSent int64
 }
 
 // Write implements io.Writer.
 func (s *snapshotWriter) Write(b []byte) (int, error) {
-	if s.sent == 0 {
+	if s.bytesSent == 0 {
 		s.w.Header().Set("Content-Type", "application/octet-stream")
 		s.w.Header().Set("Content-Disposition", `attachment; filename="lockd.snapshot"`)
 	}
 	extendDeadline(s.w, writeTimeout)
 	n, err := s.w.Write(b)
-	s.sent += int64(n)
+	s.bytesSent += int64(n)
 	return n, err
 }

@@ -19,22 +19,20 @@ func TestAccessRules(t *testing.T) {
 	t.Parallel()
 	hash := func(credential string) string { return access.HashOf([]byte(credential)).String() }
 	rules := filepath.Join(t.TempDir(), "access.yaml")
-	text := "identities:\n  team: { credentials: ['" + hash(
-		"team",
-	) + "'], may: [{ hold: jobs/ }] }\n  robot: { credentials: ['" + hash(
-		"robot",
-	) + "'], may: [{ hold: '' }, { break: '' }, { watch: '' }] }\n"
+	text := "identities:\n" +
+		"  team: { credentials: ['" + hash("team") + "'], may: [{ hold: jobs/ }] }\n" +
+		"  robot: { credentials: ['" + hash("robot") + "'], may: [{ hold: '' }, { break: '' }, { watch: '' }] }\n"
 	if err := os.WriteFile(rules, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	var mu sync.Mutex
-	var audited []string
+	var auditLines []string
 	n := startNode(t, func(_ int, c *lockd.Config) {
 		c.AccessFile = rules
 		c.Audit = func(r lockd.AuditRecord) {
 			mu.Lock()
 			defer mu.Unlock()
-			audited = append(audited,
+			auditLines = append(auditLines,
 				fmt.Sprint(r.Identity, " ", r.Address, " ", r.Request, " ", r.Lock, " ", r.Outcome))
 		}
 	})
@@ -90,7 +88,7 @@ func TestAccessRules(t *testing.T) {
 	}
 	mu.Lock()
 	defer mu.Unlock()
-	auditLog := strings.Join(audited, "\n")
+	auditLog := strings.Join(auditLines, "\n")
 	for _, want := range []string{"team 127.0.0.1 Acquire jobs/a granted", "team 127.0.0.1 Acquire a Forbidden"} {
 		if !strings.Contains(strings.ToLower(auditLog), strings.ToLower(want)) {
 			t.Errorf("the audit log lacks %q:\n%s", want, auditLog)

@@ -22,37 +22,38 @@ const (
 
 // acquireParams is the body of an acquire request.
 type acquireParams struct {
-	TTL      duration `json:"ttl"`
-	Wait     duration `json:"wait"`
-	ID       string   `json:"id"`
-	Shared   bool     `json:"shared"`
-	Slots    int      `json:"slots"`
-	Count    int      `json:"count"`
-	Priority int      `json:"priority"`
-	Value    string   `json:"value"`
-	Identity string   `json:"identity"`
+	TTL       duration `json:"ttl"`
+	Wait      duration `json:"wait"`
+	ID        string   `json:"id"`
+	Shared    bool     `json:"shared"`
+	Slots     int      `json:"slots"`
+	SlotCount int      `json:"count"`
+	Priority  int      `json:"priority"`
+	Value     string   `json:"value"`
+	Identity  string   `json:"identity"`
 
 	id client.LeaseID // decoded form of ID
 }
 
-// validate checks the fields that a retry compares, and those that the client does not check. It
-// also sets the default TTL. Errors omit the ID, which is a secret.
+// validate checks the fields that findLease compares with an existing lease, and the fields that
+// the Go client does not check itself. It also sets the default TTL. Errors omit the ID, which is a
+// secret.
 func (params *acquireParams) validate() error {
 	params.TTL = cmp.Or(params.TTL, duration(defaultTTL))
 	id, err := hex.DecodeString(params.ID)
 	switch {
 	case params.ID != "" && (err != nil || len(id) != len(params.id) || client.LeaseID(id) == client.LeaseID{}):
-		return invalid("id must be 32 random hexadecimal digits")
+		return invalidRequest("id must be 32 random hexadecimal digits")
 	case params.Wait < 0 || params.Wait > duration(maxWait):
-		return invalid("wait %v is out of range (0 to %v)", time.Duration(params.Wait), maxWait)
+		return invalidRequest("wait %v is out of range (0 to %v)", time.Duration(params.Wait), maxWait)
 	case params.Shared && params.Slots != 0:
-		return invalid("shared and slots are mutually exclusive")
-	case params.Count < 0 || params.Count > max(params.Slots, 0):
-		return invalid("count %d is not between 0 and slots (%d)", params.Count, params.Slots)
+		return invalidRequest("shared and slots are mutually exclusive")
+	case params.SlotCount < 0 || params.SlotCount > max(params.Slots, 0):
+		return invalidRequest("count %d is not between 0 and slots (%d)", params.SlotCount, params.Slots)
 	case params.Slots < 0:
-		return invalid("slots %d is negative", params.Slots)
+		return invalidRequest("slots %d is negative", params.Slots)
 	case len(params.Identity) > maxIdentityLen:
-		return invalid("identity is too long: %d bytes (maximum %d)", len(params.Identity), maxIdentityLen)
+		return invalidRequest("identity is too long: %d bytes (maximum %d)", len(params.Identity), maxIdentityLen)
 	}
 	copy(params.id[:], id)
 	return nil
@@ -60,7 +61,7 @@ func (params *acquireParams) validate() error {
 
 // options converts the parameters to client options.
 func (params *acquireParams) options() []client.Option {
-	opts := []client.Option{client.Priority(params.Priority), client.SlotCount(params.Count)}
+	opts := []client.Option{client.Priority(params.Priority), client.SlotCount(params.SlotCount)}
 	if params.Shared {
 		opts = append(opts, client.Shared())
 	}
@@ -80,8 +81,8 @@ type leaseResponse struct {
 	Lease string `json:"lease"` // lease reference, in the format of the CLI
 	URL   string `json:"url"`   // path for renewing and releasing the lease
 	leaseValidity
-	Previous string `json:"previous,omitempty"` // end reason of the previous hold
-	Slot     *int   `json:"slot,omitempty"`     // slot number, starting at 0
+	PreviousEndReason string `json:"previous,omitempty"` // end reason of the previous hold
+	Slot              *int   `json:"slot,omitempty"`     // slot number, starting at 0
 }
 
 // leaseValidity states how long the caller may assume that it holds a lease.
@@ -90,12 +91,13 @@ type leaseValidity struct {
 	Until  string `json:"valid_until"`
 }
 
-// validity returns the validity of a lease, measured from the arrival of the request. The caller
-// measures from the earlier time at which it sent the request, so its deadline precedes the
-// lease's. One percent of the wait is subtracted in case the caller's clock runs slow.
+// validity returns how long a lease is valid, measured from the arrival of the request. The caller
+// adds this duration to the time at which it sent the request. That time precedes the arrival, so
+// the caller's deadline is never later than the expiry of the lease. One percent of the time spent
+// waiting is subtracted in case the caller's clock runs slow.
 func (req *request) validity(l *client.Lease) leaseValidity {
-	until, waited := l.ValidUntil(), time.Since(req.arrived)
-	return leaseValidity{apitypes.Milliseconds(until.Sub(req.arrived) - waited/100), apitypes.FormatTimeMillis(until)}
+	until, waited := l.ValidUntil(), time.Since(req.arrivedAt)
+	return leaseValidity{apitypes.Milliseconds(until.Sub(req.arrivedAt) - waited/100), apitypes.FormatTimeMillis(until)}
 }
 
 // acquire acquires a lock as a lease.
@@ -108,12 +110,12 @@ func (a *API) acquire(req *request) (*response, error) {
 		return nil, err
 	}
 	if params.Wait > 0 {
-		if !a.waits.tryAcquire(req.gateway) {
-			return nil, overloaded(
+		if !a.waitLimiter.tryAcquire(req.gateway) {
+			return nil, overloadedError(
 				fmt.Sprintf("too many waiting requests on this node (maximum %d, half of that per caller)", MaxWaits),
 			)
 		}
-		defer a.waits.release(req.gateway)
+		defer a.waitLimiter.release(req.gateway)
 	}
 	host := req.host[:min(len(req.host), maxHostLen)]
 	principal := impersonate.Principal{
@@ -121,10 +123,8 @@ func (a *API) acquire(req *request) (*response, error) {
 		Host:     host,
 		Lease:    params.id,
 	}
-	ctx, cancel := context.WithTimeout(
-		impersonate.NewContext(req.traceCtx, principal),
-		time.Duration(params.Wait)+requestTimeout,
-	)
+	ctx, cancel := context.WithTimeout(impersonate.NewContext(req.traceCtx, principal),
+		time.Duration(params.Wait)+requestTimeout)
 	defer cancel()
 	var g *grant
 	var err error
@@ -150,8 +150,8 @@ func (req *request) defaultIdentity() string {
 // grant is a lease together with the details of how it was granted.
 type grant struct {
 	*client.Lease
-	previous client.EndReason
-	slot     int // -1 if the lock has no slots
+	previousEndReason client.EndReason
+	slot              int // -1 if the lock has no slots
 }
 
 // acquireNew acquires a lease without first checking for an existing one with the same ID.
@@ -164,7 +164,7 @@ func (req *request) acquireNew(ctx context.Context, params *acquireParams, extra
 	if err != nil {
 		return nil, err
 	}
-	return &grant{Lease: l, previous: l.Previous().How, slot: l.Slot()}, nil
+	return &grant{Lease: l, previousEndReason: l.Previous().How, slot: l.Slot()}, nil
 }
 
 // grantResponse returns the response for a granted lease. If releaseIfUnsent is true, the lease is
@@ -179,8 +179,8 @@ func (req *request) grantResponse(g *grant, releaseIfUnsent bool) *response {
 		URL:           Prefix + "leases/" + url.PathEscape(ref.String()),
 		leaseValidity: req.validity(g.Lease),
 	}
-	if g.previous != client.EndUnknown {
-		body.Previous = g.previous.String()
+	if g.previousEndReason != client.EndUnknown {
+		body.PreviousEndReason = g.previousEndReason.String()
 	}
 	if g.slot >= 0 {
 		body.Slot = &g.slot
@@ -214,7 +214,7 @@ func (req *request) explainFailure(ctx context.Context, params *acquireParams, e
 func (req *request) lease() (*client.Lease, error) {
 	ref, err := client.ParseLeaseRef(req.name)
 	if err != nil { // the message must not repeat the secret ID
-		return nil, invalid("invalid lease reference: use the url that was returned with the lease")
+		return nil, invalidRequest("invalid lease reference: use the url that was returned with the lease")
 	}
 	return req.gateway.Lease(ref), nil
 }
@@ -260,7 +260,7 @@ func (a *API) breakHold(req *request) (*response, error) {
 		return nil, err
 	}
 	if params.Token == 0 {
-		return nil, invalid("missing token: specify the fencing token of the hold to break")
+		return nil, invalidRequest("missing token: specify the fencing token of the hold to break")
 	}
 	ctx, cancel := req.timeoutContext()
 	defer cancel()
@@ -273,12 +273,12 @@ func (a *API) breakHold(req *request) (*response, error) {
 	if err := req.gateway.Break(ctx, req.name, params.Token, opts); err != nil {
 		return nil, err
 	}
-	done := fmt.Sprintf("requested that the holder with token %d release %q", params.Token, req.name)
+	message := fmt.Sprintf("requested that the holder with token %d release %q", params.Token, req.name)
 	if params.Now {
-		done = fmt.Sprintf("removed %q from the holder with token %d, which may not know yet that it lost the lock",
+		message = fmt.Sprintf("removed %q from the holder with token %d, which may not know yet that it lost the lock",
 			req.name, params.Token)
 	}
 	return jsonResponse(struct {
 		Done string `json:"done"`
-	}{done})
+	}{message})
 }

@@ -18,10 +18,10 @@ type lease struct {
 	Name, Lease, URL, Previous string
 	Token                      uint64
 	Slot                       *int
-	Valid                      int64     `json:"valid_ms"`
-	Until                      time.Time `json:"valid_until"`
+	ValidMillis                int64     `json:"valid_ms"`
+	ValidUntil                 time.Time `json:"valid_until"`
 	Code                       string
-	Exit                       int `json:"exit_code"`
+	ExitCode                   int `json:"exit_code"`
 	Why                        *struct{ Obstacle, Text string }
 }
 
@@ -49,8 +49,8 @@ func TestLeaseLifecycle(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	status, l := n.acquire("jobs%2Fnightly", `{"ttl":"30s","identity":"cron"}`)
-	if status != http.StatusOK || l.Name != "jobs/nightly" || l.Token == 0 || l.Valid < 28_000 || l.Valid > 30_000 ||
-		time.Until(l.Until) > 30*time.Second {
+	if status != http.StatusOK || l.Name != "jobs/nightly" || l.Token == 0 ||
+		l.ValidMillis < 28_000 || l.ValidMillis > 30_000 || time.Until(l.ValidUntil) > 30*time.Second {
 		t.Fatalf("acquire: got %d %+v, want 200 and a lease that is valid for about 30s", status, l)
 	}
 	info, err := n.client.Get(t.Context(), "jobs/nightly")
@@ -61,13 +61,13 @@ func TestLeaseLifecycle(t *testing.T) {
 		t.Errorf("got holder %+v, want cron on 127.0.0.1 with the lease's token and no PID", h)
 	}
 	status, conflict := n.acquire("jobs%2Fnightly", `{}`)
-	if status != http.StatusConflict || conflict.Code != "not-acquired" || conflict.Exit != 75 ||
+	if status != http.StatusConflict || conflict.Code != "not-acquired" || conflict.ExitCode != 75 ||
 		conflict.Why == nil || !strings.Contains(conflict.Why.Text, "cron") {
 		t.Errorf("second acquire: got %d %+v, want 409 not-acquired naming the holder", status, conflict)
 	}
 	var renewed lease
 	status = n.doJSON("PUT", l.URL, `{"ttl":"1h"}`, &renewed)
-	if status != http.StatusOK || renewed.Valid < 3_500_000 {
+	if status != http.StatusOK || renewed.ValidMillis < 3_500_000 {
 		t.Errorf("renew: got %d %+v, want 200 and a validity of about 1h", status, renewed)
 	}
 	status = n.doJSON("DELETE", l.URL, "", nil)
@@ -116,8 +116,8 @@ func TestAcquireWaits(t *testing.T) {
 	start := time.Now()
 	status, l := n.acquire("a", `{"ttl":"10s","wait":"30s"}`)
 	<-unlocked
-	if status != http.StatusOK || l.Previous != "released" || l.Valid < 8_000 ||
-		l.Valid > (10*time.Second+time.Since(start)).Milliseconds() {
+	if status != http.StatusOK || l.Previous != "released" || l.ValidMillis < 8_000 ||
+		l.ValidMillis > (10*time.Second+time.Since(start)).Milliseconds() {
 		t.Errorf("acquire with wait: got %d %+v, want 200 and a validity of about 10s plus the wait", status, l)
 	}
 	if status, l := n.acquire("a", `{"wait":"50ms"}`); status != http.StatusConflict || l.Code != "not-acquired" {
@@ -127,9 +127,9 @@ func TestAcquireWaits(t *testing.T) {
 
 // whenQueued calls f in a goroutine once the lock "a" has the given number of waiters.
 func (n *testNode) whenQueued(waiters int, f func()) (done <-chan struct{}) {
-	finished := make(chan struct{})
+	doneCh := make(chan struct{})
 	go func() {
-		defer close(finished)
+		defer close(doneCh)
 		for e, err := range n.client.Watch(n.t.Context(), "a", client.Current()) {
 			if err != nil {
 				return
@@ -142,7 +142,7 @@ func (n *testNode) whenQueued(waiters int, f func()) (done <-chan struct{}) {
 			}
 		}
 	}()
-	return finished
+	return doneCh
 }
 
 // TestCanceledRequestAcquiresNothing checks that a request leaves the queue when its caller
@@ -212,7 +212,7 @@ func TestRetryReturnsSameLease(t *testing.T) {
 	}
 	for _, target := range []*testNode{n, other} {
 		status, retry := target.acquire("a", `{"ttl":"20s",`+idField+`}`)
-		if status != http.StatusOK || retry.Lease != first.Lease || retry.Valid < 18_000 {
+		if status != http.StatusOK || retry.Lease != first.Lease || retry.ValidMillis < 18_000 {
 			t.Errorf("retry: got %d %+v, want %+v", status, retry, first)
 		}
 	}

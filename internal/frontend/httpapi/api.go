@@ -22,16 +22,16 @@ import (
 // Prefix is the common prefix of all API paths.
 const Prefix = "/v1/"
 
-// Limits of the API. The HTTP port accepts 256 connections, so MaxWaits and MaxWatches together
-// leave room for short requests.
+// Limits of the API. The HTTP port accepts 256 connections. The sum of MaxWaits and MaxWatches is
+// lower, so that some connections remain available for short requests.
 const (
 	MaxWaits   = 96  // concurrent requests that wait for a lock
 	MaxWatches = 64  // concurrent watches
 	maxCallers = 256 // callers with a cached client
 
 	maxBodySize = 256 << 10
-	// requestTimeout limits the wait for the cluster and, separately, the time to write the
-	// response.
+	// requestTimeout is the maximum time to wait for the cluster's response. It is also the timeout
+	// for writing the HTTP response.
 	requestTimeout    = 10 * time.Second
 	maxWait           = time.Hour        // maximum wait for a lock
 	idleTimeout       = time.Minute      // idle time after which a caller's client is closed
@@ -70,12 +70,12 @@ type Options struct {
 
 // API is the HTTP handler for all paths under [Prefix].
 type API struct {
-	opts     Options
-	gateways gatewayPool
-	waits    *limiter
-	watches  *limiter
+	opts         Options
+	gateways     gatewayPool
+	waitLimiter  *limiter
+	watchLimiter *limiter
 
-	inFlight inFlight
+	inFlight requestTracker
 }
 
 // New returns an API. Call [API.Run] to close its idle clients.
@@ -83,7 +83,7 @@ func New(opts Options) *API {
 	if opts.TracerProvider == nil {
 		opts.TracerProvider = noop.TracerProvider{}
 	}
-	a := &API{opts: opts, waits: newLimiter(MaxWaits), watches: newLimiter(MaxWatches)}
+	a := &API{opts: opts, waitLimiter: newLimiter(MaxWaits), watchLimiter: newLimiter(MaxWatches)}
 	a.gateways.init(&a.opts)
 	return a
 }
@@ -123,7 +123,7 @@ func (a *API) serve(
 ) {
 	r, done := a.inFlight.track(r)
 	defer done()
-	req := &request{w: w, httpReq: r, name: name, arrived: time.Now()}
+	req := &request{w: w, httpReq: r, name: name, arrivedAt: time.Now()}
 	rc := http.NewResponseController(w)
 	err := a.authenticate(req)
 	if err == nil {
@@ -154,7 +154,7 @@ func (a *API) serve(
 func (a *API) authenticate(req *request) (err error) {
 	c := caller{host: hostOf(req.httpReq.RemoteAddr)}
 	if err := a.opts.Ready(); err != nil {
-		return unavailable(err)
+		return unavailableError(err)
 	}
 	names, err := a.opts.CertNames(req.httpReq)
 	if err != nil {
@@ -164,17 +164,15 @@ func (a *API) authenticate(req *request) (err error) {
 		if req.identity, err = a.opts.Identify(req.httpReq); err != nil {
 			return &problem{Status: http.StatusUnauthorized, Code: "unauthenticated", Detail: err.Error()}
 		}
-		c.names = fmt.Sprintf("%q", names)
+		c.certNames = fmt.Sprintf("%q", names)
 		if credential, ok := strings.CutPrefix(req.httpReq.Header.Get("Authorization"), "Bearer "); ok {
 			c.credential = credential
 		}
 	}
 	req.host = c.host
 	req.gateway, err = a.gateways.get(req.httpReq.Context(), c, names)
-	req.traceCtx = propagation.TraceContext{}.Extract(
-		req.httpReq.Context(),
-		propagation.HeaderCarrier(req.httpReq.Header),
-	)
+	req.traceCtx = propagation.TraceContext{}.Extract(req.httpReq.Context(),
+		propagation.HeaderCarrier(req.httpReq.Header))
 	return err
 }
 

@@ -36,15 +36,15 @@ func TestDocsCronScript(t *testing.T) {
 		t.Fatal("no script found in docs/http-api.md")
 	}
 	n := startNode(t)
-	down := httptest.NewServer(
+	downServer := httptest.NewServer(
 		http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }),
 	)
-	defer down.Close()
-	busy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	defer downServer.Close()
+	busyServer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusServiceUnavailable)
 		_, _ = io.WriteString(w, "{\n  \"code\": \"overloaded\",\n  \"exit_code\": 69\n}\n")
 	}))
-	defer busy.Close()
+	defer busyServer.Close()
 	for _, test := range []struct {
 		name  string
 		steps []string
@@ -69,7 +69,7 @@ func TestDocsCronScript(t *testing.T) {
 			}
 			setUptime("1000.25")
 			var steps []string
-			held := make(chan []uint64, 2)
+			holderTokens := make(chan []uint64, 2)
 			// The steps run sequentially.
 			stepServer := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 				steps = append(steps, strings.Trim(r.URL.Path, "/"))
@@ -77,7 +77,7 @@ func TestDocsCronScript(t *testing.T) {
 				if token := r.URL.Query().Get("token"); token != "" && token != fmt.Sprint(tokens[0]) {
 					t.Errorf("step got token %s, want %d", token, tokens)
 				}
-				held <- tokens
+				holderTokens <- tokens
 				switch test.name {
 				case "suspended":
 					setUptime("5000.25")
@@ -108,8 +108,9 @@ func TestDocsCronScript(t *testing.T) {
 				}
 				defer func() { _ = l.Unlock(t.Context()) }()
 			}
+			nodeURLs := downServer.URL + " " + busyServer.URL + " http://" + n.address
 			text := strings.NewReplacer(
-				"https://n1:7403 https://n2:7403 https://n3:7403", down.URL+" "+busy.URL+" http://"+n.address,
+				"https://n1:7403 https://n2:7403 https://n3:7403", nodeURLs,
 				"/proc/uptime", filepath.Join(dir, "uptime"), "/etc/lockd/backup.credential", os.DevNull).
 				Replace(script[1])
 			if strings.Contains(text, "//n") || strings.Contains(text, "/proc") || strings.Contains(text, "/etc") {
@@ -123,7 +124,7 @@ func TestDocsCronScript(t *testing.T) {
 					steps, output)
 			}
 			for range test.steps {
-				if tokens := <-held; len(tokens) != 1 {
+				if tokens := <-holderTokens; len(tokens) != 1 {
 					t.Errorf("during a step: got holder tokens %d, want exactly one", tokens)
 				}
 			}

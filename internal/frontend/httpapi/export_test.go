@@ -1,16 +1,17 @@
 package httpapi
 
 // Routes returns the method and path of each route.
-func Routes() (all []string) {
+func Routes() (endpoints []string) {
 	for _, r := range routes {
-		all = append(all, r.method+" "+r.path)
+		endpoints = append(endpoints, r.method+" "+r.path)
 	}
-	return all
+	return endpoints
 }
 
-// Find returns the path pattern of the route that matches a request, or "" if none does.
-func Find(method, escaped string) string {
-	if r, _, _ := findRoute(method, escaped); r != nil {
+// RoutePattern returns the path pattern of the route that matches a request, or "" if no route
+// matches.
+func RoutePattern(method, escapedPath string) string {
+	if r, _, _ := findRoute(method, escapedPath); r != nil {
 		return r.path
 	}
 	return ""

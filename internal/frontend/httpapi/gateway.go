@@ -20,7 +20,7 @@ const localEndpoint = "this-node:0"
 type caller struct {
 	host       string
 	credential string
-	names      string // certificate names, quoted because they may contain any character
+	certNames  string // certificate names, quoted because they may contain any character
 }
 
 // Network and String implement net.Addr, so that the node can use a caller as a remote address, for
@@ -38,8 +38,8 @@ type gateway struct {
 
 // gatewayPool caches one gateway per caller. It is safe for concurrent use.
 type gatewayPool struct {
-	opts    *Options
-	closing sync.WaitGroup
+	opts       *Options
+	closeGroup sync.WaitGroup
 
 	mu       sync.Mutex // guards the fields below
 	byCaller map[caller]*gateway
@@ -50,7 +50,7 @@ func (p *gatewayPool) init(opts *Options) { p.opts, p.byCaller = opts, make(map[
 
 // get returns the caller's gateway, creating it if necessary. The names are from the caller's
 // certificate. Call release when the request is complete.
-func (p *gatewayPool) get(ctx context.Context, from caller, names []string) (*gateway, error) {
+func (p *gatewayPool) get(ctx context.Context, c caller, names []string) (*gateway, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
@@ -60,19 +60,17 @@ func (p *gatewayPool) get(ctx context.Context, from caller, names []string) (*ga
 			Detail: errShuttingDown.Error(),
 		}
 	}
-	g := p.byCaller[from]
+	g := p.byCaller[c]
 	if g == nil {
 		if len(p.byCaller) >= maxCallers && !p.evictOldest(ctx) {
-			return nil, overloaded(fmt.Sprintf("too many callers on this node (maximum %d)", maxCallers))
+			return nil, overloadedError(fmt.Sprintf("too many callers on this node (maximum %d)", maxCallers))
 		}
 		cl, err := client.New(client.Config{
-			Endpoints: []string{
-				localEndpoint,
-			},
-			Identity:   "HTTP API for " + from.host,
-			Credential: []byte(from.credential),
+			Endpoints:  []string{localEndpoint},
+			Identity:   "HTTP API for " + c.host,
+			Credential: []byte(c.credential),
 			Dial: func(ctx context.Context, address string) (net.Conn, error) {
-				return p.dial(ctx, address, from, names)
+				return p.dial(ctx, address, c, names)
 			},
 			TracerProvider: p.opts.TracerProvider,
 			MeterProvider:  noop.MeterProvider{},
@@ -80,8 +78,8 @@ func (p *gatewayPool) get(ctx context.Context, from caller, names []string) (*ga
 		if err != nil {
 			return nil, err
 		}
-		g = &gateway{Client: cl, caller: from}
-		p.byCaller[from] = g
+		g = &gateway{Client: cl, caller: c}
+		p.byCaller[c] = g
 	}
 	g.refs++
 	return g, nil
@@ -105,20 +103,20 @@ func (p *gatewayPool) evictOldest(ctx context.Context) bool {
 // remove deletes a gateway from the pool and closes it in the background. p.mu must be held.
 func (p *gatewayPool) remove(ctx context.Context, g *gateway) {
 	delete(p.byCaller, g.caller)
-	p.closing.Go(func() { g.shutdown(ctx) })
+	p.closeGroup.Go(func() { g.shutdown(ctx) })
 }
 
 // dial connects to the local node. It rejects other addresses, because other nodes cannot verify
 // the caller's identity.
-func (p *gatewayPool) dial(ctx context.Context, address string, from caller, names []string) (net.Conn, error) {
+func (p *gatewayPool) dial(ctx context.Context, address string, c caller, names []string) (net.Conn, error) {
 	if address != localEndpoint && address != p.opts.Address() {
 		return nil, &net.OpError{
 			Op:  "dial",
-			Net: from.Network(),
+			Net: c.Network(),
 			Err: net.UnknownNetworkError("the HTTP API connects to the local node only"),
 		}
 	}
-	return p.opts.Connect(ctx, from, names)
+	return p.opts.Connect(ctx, c, names)
 }
 
 func (p *gatewayPool) release(g *gateway) {
@@ -148,7 +146,7 @@ func (p *gatewayPool) close(ctx context.Context) {
 		p.remove(ctx, g)
 	}
 	p.mu.Unlock()
-	p.closing.Wait()
+	p.closeGroup.Wait()
 }
 
 // shutdown closes the client and the session that it used to request leases. The leases remain

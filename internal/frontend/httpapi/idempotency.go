@@ -14,7 +14,8 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// leasePollInterval is how often a waiting request checks whether a duplicate was granted the lock.
+// leasePollInterval is how often a waiting request checks whether the lock was granted to a
+// duplicate of the request.
 const leasePollInterval = time.Second
 
 // codeIDMismatch is the problem code for an idempotency key that belongs to a different request.
@@ -22,24 +23,26 @@ const codeIDMismatch = "id-mismatch"
 
 // Lease describes an existing lease, for comparison with a request that has the same ID.
 type Lease struct {
-	Token    uint64
-	Names    []string
-	Mode     client.Mode
-	Limit    int              // number of slots of the lock; 0 for a read-write lock
-	AnyLimit bool             // an operator has set Limit, so requests may specify any number of slots
+	Token uint64
+	Names []string
+	Mode  client.Mode
+	Limit int // number of slots of the lock; 0 for a read-write lock
+	// AnyLimit is true if an operator has set Limit. Requests may then specify any number of slots.
+	AnyLimit bool
 	Count    int              // number of slots held; 1 in the other modes
-	Slots    []uint32         // numbers of those slots, from 0
+	Slots    []uint32         // zero-based numbers of the slots held
 	Previous client.EndReason // end reason of the lock's most recently ended hold
 }
 
 // acquireIdempotent acquires a lease whose ID is the caller's idempotency key. Duplicates of the
 // request may have been sent to any node, and may still be waiting. The rules are:
 //
-//   - Each duplicate looks up the lease first, and periodically while it waits. If the lease
-//     exists, it is renewed and returned. If it belongs to a different request, the result is an
-//     error.
-//   - No lease is ever released here, because another duplicate may have returned it. If the caller
-//     disconnects, the request closes its session, which ends the wait but not a lease.
+//   - Each duplicate looks up the lease before it requests the lock, and periodically while it
+//     waits. If the lease exists, it is renewed and returned. If the lease belongs to a different
+//     request, the result is an error.
+//   - This function never releases a lease, because another duplicate may have returned it. If the
+//     caller disconnects, the request closes its session. That ends the wait but does not end a
+//     lease.
 //   - The lock table rejects a second grant with the same ID, and the rejected request repeats the
 //     lookup. Before cluster version 5, concurrent duplicates for a shared lock or a slot can each
 //     be granted a lease. The unused leases then expire.
@@ -105,8 +108,8 @@ func (a *API) acquireOrFind(
 		select {
 		case r := <-results:
 			results <- r // put the result back for the deferred receive
-			// A duplicate's lease can cause each of these errors. ErrForbidden reports a full
-			// quota.
+			// Each of these errors can occur because a duplicate request already holds the lease.
+			// In that case, ErrForbidden means that the lease has exhausted a quota.
 			if errors.Is(r.err, client.ErrNotAcquired) || errors.Is(r.err, client.ErrWrongKind) ||
 				errors.Is(r.err, client.ErrForbidden) {
 				if g, err := a.findLease(ctx, req, params); g != nil || err != nil {
@@ -134,7 +137,7 @@ func (a *API) findLease(ctx context.Context, req *request, params *acquireParams
 	for _, found := range leases {
 		if difference := params.differsFrom(&found); difference != "" {
 			return nil, &problem{
-				Status: http.StatusUnprocessableEntity, Code: codeIDMismatch, Exit: apitypes.ExitUsage,
+				Status: http.StatusUnprocessableEntity, Code: codeIDMismatch, ExitCode: apitypes.ExitUsage,
 				Detail: fmt.Sprintf("the id belongs to a different request for %q: %s", req.name, difference),
 				Hint:   "generate a new id for each request",
 			}
@@ -145,7 +148,7 @@ func (a *API) findLease(ctx context.Context, req *request, params *acquireParams
 		} else if err != nil {
 			return nil, err
 		}
-		g := &grant{Lease: l, previous: found.Previous, slot: -1}
+		g := &grant{Lease: l, previousEndReason: found.Previous, slot: -1}
 		if len(found.Slots) > 0 {
 			g.slot = int(slices.Min(found.Slots))
 		}
@@ -169,8 +172,8 @@ func (params *acquireParams) differsFrom(l *Lease) string {
 		return fmt.Sprintf("its mode is %v, not %v", l.Mode, mode)
 	case l.Limit != params.Slots && !l.AnyLimit:
 		return fmt.Sprintf("its slots value is %d, not %d", l.Limit, params.Slots)
-	case l.Count != max(params.Count, 1):
-		return fmt.Sprintf("its count is %d, not %d", l.Count, max(params.Count, 1))
+	case l.Count != max(params.SlotCount, 1):
+		return fmt.Sprintf("its count is %d, not %d", l.Count, max(params.SlotCount, 1))
 	}
 	return ""
 }

@@ -36,7 +36,7 @@ func (b *bubbleCluster) mustRelease(t *testing.T, l lease) {
 	}
 }
 
-func (b *bubbleCluster) wantHolders(t *testing.T, want int) {
+func (b *bubbleCluster) checkHolderCount(t *testing.T, want int) {
 	t.Helper()
 	if info, err := b.client.Get(t.Context(), "a"); err != nil || info.Held != want {
 		t.Errorf("got %d holders, %v; want %d", info.Held, err, want)
@@ -45,7 +45,7 @@ func (b *bubbleCluster) wantHolders(t *testing.T, want int) {
 
 func TestIDIsBoundToItsRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := startBubble(t)
+		b := startBubbleCluster(t)
 		defer b.close(t)
 		requests := []string{``, `"shared":true,`, `"slots":3,`, `"slots":4,`, `"slots":3,"count":2,`}
 		for _, first := range requests {
@@ -62,18 +62,18 @@ func TestIDIsBoundToItsRequest(t *testing.T) {
 					)
 				}
 			}
-			b.wantHolders(t, 1)
+			b.checkHolderCount(t, 1)
 			b.mustRelease(t, held)
 		}
 	})
 }
 
-func TestIDIsFoundBeyondTheHolderList(t *testing.T) {
+func TestIDIsFoundWhenHolderListIsTruncated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := startBubble(t)
+		b := startBubbleCluster(t)
 		defer b.close(t)
-		const others = 17 // their values do not fit in one response
-		for range others {
+		const otherHolders = 17 // their values do not fit in one response
+		for range otherHolders {
 			_, err := b.client.TryLease(t.Context(), "a", time.Hour, client.Slots(40),
 				client.Value(make([]byte, 65_000)))
 			if err != nil {
@@ -84,16 +84,18 @@ func TestIDIsFoundBeyondTheHolderList(t *testing.T) {
 		if first.Token == 0 || second.Token != first.Token {
 			t.Errorf("got tokens %d and %d, want the same nonzero token", first.Token, second.Token)
 		}
-		b.wantHolders(t, others+1)
+		b.checkHolderCount(t, otherHolders+1)
 	})
 }
 
 func TestConcurrentDuplicatesShareOneLease(t *testing.T) {
 	for _, options := range []string{`"slots":4,`, `"shared":true,`, `"shared":true,"wait":"30s",`} {
 		synctest.Test(t, func(t *testing.T) {
-			b := startBubble(t)
+			b := startBubbleCluster(t)
 			defer b.close(t)
-			if strings.Contains(options, "wait") { // one log entry then decides all duplicates
+			// Block the duplicates with an exclusive hold. A single log entry, its release, then
+			// grants or rejects all of them.
+			if strings.Contains(options, "wait") {
 				writer, err := b.client.Lock(t.Context(), "a")
 				if err != nil {
 					t.Fatal(err)
@@ -111,7 +113,7 @@ func TestConcurrentDuplicatesShareOneLease(t *testing.T) {
 					t.Fatalf("{%s}: got tokens %d, want the same nonzero token", options, tokens)
 				}
 			}
-			b.wantHolders(t, 1)
+			b.checkHolderCount(t, 1)
 			if info, err := b.client.Get(t.Context(), "a"); err != nil || info.Newest != tokens[0] {
 				t.Errorf("{%s}: got newest token %d, want %d (error: %v)", options, info.Newest, tokens[0], err)
 			}
@@ -128,7 +130,7 @@ func TestConcurrentDuplicatesCountOnceAgainstQuota(t *testing.T) {
 		t.Fatal(err)
 	}
 	synctest.Test(t, func(t *testing.T) {
-		b := startBubble(t, testcluster.BubbleAccess(t, rules))
+		b := startBubbleCluster(t, testcluster.BubbleAccess(t, rules))
 		defer b.close(t)
 		for range 20 { // the requests do not overlap in every round
 			var leases [6]lease
@@ -151,11 +153,11 @@ func TestConcurrentDuplicatesCountOnceAgainstQuota(t *testing.T) {
 	})
 }
 
-// TestCanceledDuplicateLeavesOneLease cancels one of two duplicate requests just as both are
-// decided.
+// TestCanceledDuplicateLeavesOneLease cancels one of two waiting duplicate requests at the moment
+// when the lock becomes available.
 func TestCanceledDuplicateLeavesOneLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := startBubble(t)
+		b := startBubbleCluster(t)
 		defer b.close(t)
 		writer, err := b.client.Lock(t.Context(), "a")
 		if err != nil {
@@ -173,6 +175,6 @@ func TestCanceledDuplicateLeavesOneLease(t *testing.T) {
 			t.Fatalf("got %+v, want a lease", l)
 		}
 		time.Sleep(time.Second)
-		b.wantHolders(t, 1)
+		b.checkHolderCount(t, 1)
 	})
 }

@@ -8,27 +8,27 @@ import (
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
-// inFlight tracks the requests that are being served.
-type inFlight struct {
+// requestTracker tracks the requests that are being served.
+type requestTracker struct {
 	mu      sync.Mutex // guards cancels
 	cancels map[*http.Request]context.CancelCauseFunc
 }
 
 // track returns a copy of r that [API.Interrupt] can cancel. Call done when the request is
 // complete.
-func (f *inFlight) track(r *http.Request) (tracked *http.Request, done func()) {
+func (rt *requestTracker) track(r *http.Request) (tracked *http.Request, done func()) {
 	ctx, cancel := context.WithCancelCause(r.Context())
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.cancels == nil {
-		f.cancels = make(map[*http.Request]context.CancelCauseFunc)
+	rt.mu.Lock()
+	defer rt.mu.Unlock()
+	if rt.cancels == nil {
+		rt.cancels = make(map[*http.Request]context.CancelCauseFunc)
 	}
-	f.cancels[r] = cancel
+	rt.cancels[r] = cancel
 	return r.WithContext(ctx), func() {
 		cancel(nil)
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		delete(f.cancels, r)
+		rt.mu.Lock()
+		defer rt.mu.Unlock()
+		delete(rt.cancels, r)
 	}
 }
 
@@ -38,16 +38,16 @@ func (a *API) Interrupt(reason error) {
 	a.inFlight.mu.Lock()
 	defer a.inFlight.mu.Unlock()
 	for _, cancel := range a.inFlight.cancels {
-		cancel(unavailable(reason))
+		cancel(unavailableError(reason))
 	}
 }
 
-// unavailable returns the error response of a node that is not serving clients.
-func unavailable(reason error) *problem {
+// unavailableError returns the error response of a node that is not serving clients.
+func unavailableError(reason error) *problem {
 	return &problem{
-		Status: http.StatusServiceUnavailable,
-		Code:   "unavailable",
-		Detail: reason.Error(),
-		Exit:   apitypes.ExitUnavailable,
+		Status:   http.StatusServiceUnavailable,
+		Code:     "unavailable",
+		Detail:   reason.Error(),
+		ExitCode: apitypes.ExitUnavailable,
 	}
 }

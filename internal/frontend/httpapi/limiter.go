@@ -14,8 +14,8 @@ type limiter struct {
 
 func newLimiter(limit int) *limiter { return &limiter{limit: limit, perCaller: make(map[*gateway]int)} }
 
-// tryAcquire reserves a slot for a caller and reports whether one was available. Call release to
-// return the slot.
+// tryAcquire counts a new request of a caller, and reports whether it is within the limits. If it
+// is, call release when the request is complete.
 func (l *limiter) tryAcquire(g *gateway) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

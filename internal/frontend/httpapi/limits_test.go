@@ -15,8 +15,8 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// TestWatchLimitIsPerCaller checks that one caller cannot use all watch slots, and that other
-// requests still succeed when all slots are in use.
+// TestWatchLimitIsPerCaller checks that one caller cannot exhaust the node's watch limit, and that
+// other requests still succeed when that limit is reached.
 func TestWatchLimitIsPerCaller(t *testing.T) {
 	t.Parallel()
 	rules := filepath.Join(t.TempDir(), "access.yaml")
@@ -43,7 +43,7 @@ func TestWatchLimitIsPerCaller(t *testing.T) {
 		}
 	}
 	if status := n.doJSON("GET", "/v1/locks", "", nil, "Authorization", "Bearer a"); status != http.StatusOK {
-		t.Errorf("list with all watch slots in use: got status %d, want 200", status)
+		t.Errorf("list at the watch limit: got status %d, want 200", status)
 	}
 }
 

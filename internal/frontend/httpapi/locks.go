@@ -17,8 +17,8 @@ const (
 	maxEntriesPerLock = 1000 // maximum holders, and maximum waiters, returned for one lock
 
 	maxNameLen = 512
-	// skipThreshold is the number of consecutive names in one group after which the listing seeks
-	// past the group instead of reading the rest.
+	// skipThreshold is the number of names that the listing reads from one group before it seeks to
+	// the end of that group.
 	skipThreshold = 200
 )
 
@@ -26,7 +26,7 @@ const (
 type lockPage struct {
 	Locks  []any    `json:"locks"`
 	Groups []string `json:"groups"`
-	// "after" parameter for the next page; empty on the last page.
+	// Next is the "after" parameter for the next page. It is empty on the last page.
 	Next string `json:"next,omitempty"`
 }
 
@@ -50,7 +50,7 @@ func (a *API) listLocks(req *request) (*response, error) {
 	if p.Has("held_for") {
 		d, err := time.ParseDuration(p.Get("held_for"))
 		if err != nil {
-			return nil, invalid("invalid duration %q for held_for (use e.g. 1h)", p.Get("held_for"))
+			return nil, invalidRequest("invalid duration %q for held_for (use e.g. 1h)", p.Get("held_for"))
 		}
 		l.options = append(l.options, client.HeldFor(d))
 	}
@@ -75,16 +75,16 @@ type lister struct {
 	prefix, delimiter string
 	options           []client.ReadOption
 	remaining         int    // number of entries that still fit on the page
-	last              string // last name or group returned
-	group             string // last group returned
-	after             string // name after which the next scan starts
+	lastEntry         string // last name or group returned
+	lastGroup         string // last group returned
+	startAfter        string // name after which the next scan starts
 }
 
 // seek positions the lister after the name or group that ended the previous page.
 func (l *lister) seek(after string) {
-	l.last, l.after = after, after
+	l.lastEntry, l.startAfter = after, after
 	if l.delimiter != "" && strings.HasSuffix(after, l.delimiter) {
-		l.group, l.after = after, groupEnd(after)
+		l.lastGroup, l.startAfter = after, groupEnd(after)
 	}
 }
 
@@ -92,26 +92,26 @@ func (l *lister) seek(after string) {
 // early to skip a large group and must be called again.
 func (l *lister) scan(ctx context.Context, page *lockPage) (more bool, err error) {
 	consecutive := 0
-	for s, err := range l.client.List(ctx, l.prefix, append(l.options, client.AfterName(l.after))...) {
+	for s, err := range l.client.List(ctx, l.prefix, append(l.options, client.AfterName(l.startAfter))...) {
 		if err != nil {
 			return false, err
 		}
 		group := l.groupOf(s.Name)
-		if group != "" && group == l.group {
+		if group != "" && group == l.lastGroup {
 			if consecutive++; consecutive == skipThreshold {
-				l.after = groupEnd(group)
+				l.startAfter = groupEnd(group)
 				return true, nil
 			}
 			continue
 		}
 		if l.remaining == 0 {
-			page.Next = l.last
+			page.Next = l.lastEntry
 			return false, nil
 		}
-		l.remaining, l.last, consecutive = l.remaining-1, s.Name, 0
+		l.remaining, l.lastEntry, consecutive = l.remaining-1, s.Name, 0
 		switch {
 		case group != "":
-			l.group, l.last = group, group
+			l.lastGroup, l.lastEntry = group, group
 			page.Groups = append(page.Groups, group)
 		case len(l.options) > 0:
 			page.Locks = append(page.Locks, apitypes.NewHeldSummary(s))

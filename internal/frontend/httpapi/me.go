@@ -5,7 +5,7 @@ import "github.com/lockd/lockd/internal/security/access"
 // meResponse describes the caller's identity and permissions.
 type meResponse struct {
 	Identity    string       `json:"identity"`
-	Rules       bool         `json:"rules"` // false if the caller is unrestricted
+	Restricted  bool         `json:"rules"` // false if the caller is unrestricted
 	Permissions []permission `json:"may,omitempty"`
 }
 
@@ -19,11 +19,10 @@ func (a *API) getMe(req *request) (*response, error) {
 		return jsonResponse(meResponse{})
 	}
 	if req.identity == nil {
-		return jsonResponse(
-			meResponse{Rules: true, Permissions: []permission{{string(access.See), ""}, {string(access.Watch), ""}}},
-		)
+		readOnly := []permission{{string(access.See), ""}, {string(access.Watch), ""}}
+		return jsonResponse(meResponse{Restricted: true, Permissions: readOnly})
 	}
-	body := meResponse{Identity: req.identity.Name, Rules: true, Permissions: []permission{}}
+	body := meResponse{Identity: req.identity.Name, Restricted: true, Permissions: []permission{}}
 	for _, g := range req.identity.Grants() {
 		body.Permissions = append(body.Permissions, permission{string(g.Verb), g.Prefix})
 	}

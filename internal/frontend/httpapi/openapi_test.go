@@ -50,8 +50,8 @@ func disallowExtraFields(v any) {
 // schemas caches compiled schemas by their JSON pointer in openapi.json.
 var schemas = struct {
 	sync.Mutex
-	at map[string]*jsonschema.Schema
-}{at: make(map[string]*jsonschema.Schema)}
+	byPointer map[string]*jsonschema.Schema
+}{byPointer: make(map[string]*jsonschema.Schema)}
 
 // validateJSON validates body against the schema at the given path in openapi.json.
 func validateJSON(t testing.TB, body []byte, path ...string) {
@@ -62,7 +62,7 @@ func validateJSON(t testing.TB, body []byte, path ...string) {
 	}
 	schemas.Lock()
 	defer schemas.Unlock()
-	schema := schemas.at[pointer]
+	schema := schemas.byPointer[pointer]
 	if schema == nil {
 		c := jsonschema.NewCompiler()
 		if err := c.AddResource("file:///openapi.json", strictSpec()); err != nil {
@@ -73,7 +73,7 @@ func validateJSON(t testing.TB, body []byte, path ...string) {
 			t.Errorf("compile schema %q: %v", path, err)
 			return
 		}
-		schemas.at[pointer] = schema
+		schemas.byPointer[pointer] = schema
 	}
 	v, err := jsonschema.UnmarshalJSON(bytes.NewReader(body))
 	if err == nil {
@@ -99,19 +99,15 @@ func checkAgainstSpec(t testing.TB, requestBody string, resp *http.Response, bod
 	}
 	operation := []string{
 		"paths",
-		httpapi.Find(resp.Request.Method, resp.Request.URL.EscapedPath()),
+		httpapi.RoutePattern(resp.Request.Method, resp.Request.URL.EscapedPath()),
 		strings.ToLower(resp.Request.Method),
 	}
 	if requestBody != "" {
-		validateJSON(
-			t,
-			[]byte(requestBody),
+		validateJSON(t, []byte(requestBody),
 			append(operation, "requestBody", "content", "application/json", "schema")...)
 	}
 	if resp.StatusCode != http.StatusNoContent {
-		validateJSON(
-			t,
-			body,
+		validateJSON(t, body,
 			append(operation, "responses", fmt.Sprint(resp.StatusCode), "content", mediaType, "schema")...)
 	}
 }

@@ -15,14 +15,14 @@ import (
 
 // problem is an error response in the format of RFC 9457.
 type problem struct {
-	Type   string        `json:"type"`
-	Title  string        `json:"title"`
-	Status int           `json:"status"`
-	Detail string        `json:"detail"`
-	Code   string        `json:"code"`      // machine-readable error code
-	Exit   int           `json:"exit_code"` // exit code of the CLI for the same error
-	Hint   string        `json:"hint,omitempty"`
-	Why    *apitypes.Why `json:"why,omitempty"` // reason why the lock was not granted
+	Type     string        `json:"type"`
+	Title    string        `json:"title"`
+	Status   int           `json:"status"`
+	Detail   string        `json:"detail"`
+	Code     string        `json:"code"`      // machine-readable error code
+	ExitCode int           `json:"exit_code"` // exit code of the CLI for the same error
+	Hint     string        `json:"hint,omitempty"`
+	Why      *apitypes.Why `json:"why,omitempty"` // reason why the lock was not granted
 
 	retryAfter time.Duration // value of the Retry-After header; 0 omits it
 }
@@ -30,21 +30,21 @@ type problem struct {
 // Error implements error.
 func (p *problem) Error() string { return p.Detail }
 
-func invalid(format string, args ...any) error {
+func invalidRequest(format string, args ...any) error {
 	return &problem{
-		Status: http.StatusBadRequest,
-		Code:   "invalid",
-		Detail: fmt.Sprintf(format, args...),
-		Exit:   apitypes.ExitUsage,
+		Status:   http.StatusBadRequest,
+		Code:     "invalid",
+		Detail:   fmt.Sprintf(format, args...),
+		ExitCode: apitypes.ExitUsage,
 	}
 }
 
-func overloaded(detail string) error {
+func overloadedError(detail string) error {
 	return &problem{
 		Status:     http.StatusServiceUnavailable,
 		Code:       "overloaded",
 		Detail:     detail + "; retry in a second or use another node",
-		Exit:       apitypes.ExitUnavailable,
+		ExitCode:   apitypes.ExitUnavailable,
 		retryAfter: time.Second,
 	}
 }
@@ -68,32 +68,32 @@ func toProblem(err error) *problem {
 	if errors.Is(err, client.ErrClosed) {
 		info, p.Detail = apitypes.LookupError(client.ErrUnavailable), errShuttingDown.Error()
 	}
-	p.Status, p.Code, p.Exit, p.Hint = info.Status, info.Code, info.Exit, info.Remedy
+	p.Status, p.Code, p.ExitCode, p.Hint = info.Status, info.Code, info.Exit, info.Remedy
 	return p
 }
 
-// complete returns a copy of p with its derived fields set.
-func (p *problem) complete() problem {
-	full := *p
-	full.Type, full.Title = "about:blank", strings.ReplaceAll(p.Code, "-", " ")
+// withDefaults returns a copy of p with Type, Title and the exit code filled in.
+func (p *problem) withDefaults() problem {
+	body := *p
+	body.Type, body.Title = "about:blank", strings.ReplaceAll(p.Code, "-", " ")
 	switch {
-	case full.Status == http.StatusUnauthorized:
-		full.Exit = apitypes.ExitDenied
-	case full.Exit == 0:
-		full.Exit = apitypes.ExitFailure
+	case body.Status == http.StatusUnauthorized:
+		body.ExitCode = apitypes.ExitDenied
+	case body.ExitCode == 0:
+		body.ExitCode = apitypes.ExitFailure
 	}
-	return full
+	return body
 }
 
 // writeProblem sends an error response.
 func writeProblem(w http.ResponseWriter, p *problem) {
-	full := p.complete()
-	if full.Status == http.StatusUnauthorized {
+	body := p.withDefaults()
+	if body.Status == http.StatusUnauthorized {
 		w.Header().Set("WWW-Authenticate", `Bearer realm="lockd"`)
 	}
-	if full.retryAfter > 0 {
-		w.Header().Set("Retry-After", strconv.Itoa(int(math.Ceil(full.retryAfter.Seconds()))))
+	if body.retryAfter > 0 {
+		w.Header().Set("Retry-After", strconv.Itoa(int(math.Ceil(body.retryAfter.Seconds()))))
 	}
 	// A write error means that the caller disconnected.
-	_ = writeJSON(w, full.Status, "application/problem+json", full)
+	_ = writeJSON(w, body.Status, "application/problem+json", body)
 }

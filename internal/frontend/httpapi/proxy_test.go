@@ -33,7 +33,7 @@ func withRules(t *testing.T) func(int, *lockd.Config) {
 	}
 }
 
-func (n *testNode) wantStatus(want int, method, path, body string, headers ...string) {
+func (n *testNode) checkStatus(want int, method, path, body string, headers ...string) {
 	n.t.Helper()
 	resp := n.do(method, path, body, headers...)
 	if err := resp.Body.Close(); err != nil || resp.StatusCode != want {
@@ -46,21 +46,21 @@ func noLoopbackTrust(_ int, c *lockd.Config) { c.NoLoopbackTrust = true }
 func TestForwardedRequestIsNotLocal(t *testing.T) {
 	t.Parallel()
 	withACL, withoutACL := startNode(t, withRules(t)), startNode(t)
-	withACL.wantStatus(200, "GET", "/status", "")
-	withoutACL.wantStatus(200, "POST", "/v1/locks/a", `{}`)
+	withACL.checkStatus(200, "GET", "/status", "")
+	withoutACL.checkStatus(200, "POST", "/v1/locks/a", `{}`)
 	for _, header := range []string{
 		"Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-IP", "X_Real_IP",
 		"CF-Connecting-IP", "X-Original-URI", "X-Envoy-External-Address",
 	} {
 		for _, value := range []string{"127.0.0.1", ""} {
 			for _, path := range []string{"/status", "/snapshot", "/metrics", "/gossip", "/cluster/health"} {
-				withACL.wantStatus(401, "GET", path, "", header, value)
+				withACL.checkStatus(401, "GET", path, "", header, value)
 			}
-			withACL.wantStatus(401, "POST", "/cluster/order", `{}`, header, value)
-			withACL.wantStatus(200, "GET", "/status", "", header, value, "Authorization", "Bearer root")
-			withACL.wantStatus(200, "GET", "/health", "", header, value)
-			withoutACL.wantStatus(403, "POST", "/v1/locks/b", `{}`, header, value)
-			withoutACL.wantStatus(403, "POST", "/cluster/order", `{}`, header, value)
+			withACL.checkStatus(401, "POST", "/cluster/order", `{}`, header, value)
+			withACL.checkStatus(200, "GET", "/status", "", header, value, "Authorization", "Bearer root")
+			withACL.checkStatus(200, "GET", "/health", "", header, value)
+			withoutACL.checkStatus(403, "POST", "/v1/locks/b", `{}`, header, value)
+			withoutACL.checkStatus(403, "POST", "/cluster/order", `{}`, header, value)
 		}
 	}
 }
@@ -69,22 +69,22 @@ func TestNoLoopbackTrust(t *testing.T) {
 	t.Parallel()
 	withACL, withoutACL := startNode(t, withRules(t), noLoopbackTrust), startNode(t, noLoopbackTrust)
 	for _, path := range []string{"/status", "/snapshot", "/metrics"} {
-		withACL.wantStatus(401, "GET", path, "")
+		withACL.checkStatus(401, "GET", path, "")
 	}
-	withACL.wantStatus(401, "POST", "/cluster/order", `{}`)
-	withACL.wantStatus(404, "POST", "/cluster/order", `{"kind":"remove","node":"n9"}`, "Authorization", "Bearer root")
-	withACL.wantStatus(200, "GET", "/metrics", "", "Authorization", "Bearer monitor")
-	withACL.wantStatus(200, "GET", "/health", "")
-	withACL.wantStatus(200, "GET", "/ready", "")
-	withoutACL.wantStatus(403, "POST", "/v1/locks/a", `{}`)
-	withoutACL.wantStatus(403, "POST", "/cluster/order", `{}`)
-	withoutACL.wantStatus(200, "GET", "/v1/locks/a", "")
+	withACL.checkStatus(401, "POST", "/cluster/order", `{}`)
+	withACL.checkStatus(404, "POST", "/cluster/order", `{"kind":"remove","node":"n9"}`, "Authorization", "Bearer root")
+	withACL.checkStatus(200, "GET", "/metrics", "", "Authorization", "Bearer monitor")
+	withACL.checkStatus(200, "GET", "/health", "")
+	withACL.checkStatus(200, "GET", "/ready", "")
+	withoutACL.checkStatus(403, "POST", "/v1/locks/a", `{}`)
+	withoutACL.checkStatus(403, "POST", "/cluster/order", `{}`)
+	withoutACL.checkStatus(200, "GET", "/v1/locks/a", "")
 }
 
 func TestClusterDetailsNeedAdmin(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, withRules(t))
-	for identity, admin := range map[string]bool{"root": true, "monitor": false, "team": false} {
+	for identity, isAdmin := range map[string]bool{"root": true, "monitor": false, "team": false} {
 		var c struct {
 			Status     map[string]json.RawMessage
 			Health     any
@@ -94,9 +94,9 @@ func TestClusterDetailsNeedAdmin(t *testing.T) {
 		if status != http.StatusOK {
 			t.Fatalf("%s: got status %d, want 200", identity, status)
 		}
-		_, disk := c.Status["disk"]
-		raft := strings.Contains(string(c.Status["nodes"]), `"raft"`)
-		if c.Restricted == admin || disk != admin || raft != admin || !admin && c.Health != nil ||
+		_, hasDisk := c.Status["disk"]
+		hasRaft := strings.Contains(string(c.Status["nodes"]), `"raft"`)
+		if c.Restricted == isAdmin || hasDisk != isAdmin || hasRaft != isAdmin || !isAdmin && c.Health != nil ||
 			c.Status["leader"] == nil {
 			t.Errorf("%s: got restricted %v, health %v, status %s; want details for admins only", identity,
 				c.Restricted, c.Health, c.Status)
@@ -121,8 +121,8 @@ func TestAuditHasDetailsButNoSecrets(t *testing.T) {
 	n.doJSON("POST", "/v1/locks/jobs%2Fa", `{}`, &l, "Authorization", "Bearer team")
 	id, _, _ := strings.Cut(l.Lease, ".")
 	const credential, key = "revoked-credential", "c2VjcmV0LWdvc3NpcC1rZXk="
-	asLock := "/v1/locks/" + strings.TrimPrefix(l.URL, "/v1/leases/")
-	for _, path := range []string{l.URL, "/v1/leases/" + id, asLock, "/leases/" + l.Lease} {
+	lockPath := "/v1/locks/" + strings.TrimPrefix(l.URL, "/v1/leases/")
+	for _, path := range []string{l.URL, "/v1/leases/" + id, lockPath, "/leases/" + l.Lease} {
 		for _, method := range []string{"PUT", "DELETE", "POST"} {
 			for _, identity := range []string{credential, "monitor"} {
 				_ = n.do(method, path, "", "Authorization", "Bearer "+identity, "Via", "proxy").Body.Close()
@@ -130,7 +130,7 @@ func TestAuditHasDetailsButNoSecrets(t *testing.T) {
 		}
 	}
 	_ = n.do("POST", "/keyring", `{"kind":"install","key":"`+key+`"}`).Body.Close()
-	n.wantStatus(404, "POST", "/cluster/order", `{"kind":"remove","node":"n9","force":true}`)
+	n.checkStatus(404, "POST", "/cluster/order", `{"kind":"remove","node":"n9","force":true}`)
 
 	mu.Lock()
 	defer mu.Unlock()

@@ -52,7 +52,7 @@ func (a *API) checkTokens(req *request) (*response, error) {
 		return nil, err
 	}
 	if len(params.Tokens) == 0 {
-		return nil, invalid("tokens is missing or empty")
+		return nil, invalidRequest("tokens is missing or empty")
 	}
 	var tokens []client.NamedToken
 	for _, t := range params.Tokens {
@@ -84,7 +84,7 @@ func (a *API) listSessions(req *request) (*response, error) {
 	defer cancel()
 	body := struct {
 		Sessions []apitypes.Session `json:"sessions"`
-		// "after" parameter for the next page; 0 on the last page.
+		// Next is the "after" parameter for the next page. It is 0 on the last page.
 		Next uint64 `json:"next,omitempty"`
 	}{Sessions: []apitypes.Session{}}
 	for s, err := range req.gateway.Sessions(ctx, client.AfterIndex(after)) {
@@ -102,9 +102,9 @@ func (a *API) listSessions(req *request) (*response, error) {
 
 // minuteStats holds one minute of statistics for one lock or for all locks.
 type minuteStats struct {
-	Waited  int64 `json:"waited_ms"`  // total wait time of all requests
-	Longest int64 `json:"longest_ms"` // longest completed wait
-	Held    int64 `json:"held_ms"`    // total hold time of all holders
+	TotalWait   int64 `json:"waited_ms"`  // total wait time of all requests
+	LongestWait int64 `json:"longest_ms"` // longest completed wait
+	TotalHold   int64 `json:"held_ms"`    // total hold time of all holders
 }
 
 // getTimeline returns this node's per-minute statistics for the last hour.
@@ -118,8 +118,8 @@ func (a *API) getTimeline(req *request) (*response, error) {
 	}
 	minutes, elapsed := a.opts.Timeline(p.Get("name"))
 	body := struct {
-		Step    int64         `json:"step_ms"`
-		Last    int64         `json:"last_ms"`
+		Step    int64         `json:"step_ms"` // length of one interval
+		Last    int64         `json:"last_ms"` // elapsed part of the current interval
 		Minutes []minuteStats `json:"minutes"` // oldest first; may cover less than an hour
 	}{apitypes.Milliseconds(time.Minute), apitypes.Milliseconds(elapsed), []minuteStats{}}
 	for _, m := range minutes {
@@ -148,7 +148,8 @@ func (req *request) authorize(v access.Verb, name string) error {
 	if req.identity.Name == access.Anonymous {
 		status, code = http.StatusUnauthorized, "unauthenticated"
 	}
-	return &problem{Status: status, Code: code, Detail: req.identity.DenialMessage(v, name), Exit: apitypes.ExitDenied}
+	detail := req.identity.DenialMessage(v, name)
+	return &problem{Status: status, Code: code, Detail: detail, ExitCode: apitypes.ExitDenied}
 }
 
 func (a *API) getCluster(req *request) (*response, error) {

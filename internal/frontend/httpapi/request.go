@@ -19,14 +19,14 @@ import (
 
 // request is an HTTP request together with its authenticated caller.
 type request struct {
-	w        http.ResponseWriter
-	httpReq  *http.Request
-	name     string // lock name or lease reference from the path
-	arrived  time.Time
-	traceCtx context.Context //nolint:containedctx // request-scoped, as in http.Request
-	host     string          // the caller's host
-	identity *access.Identity
-	gateway  *gateway
+	w         http.ResponseWriter
+	httpReq   *http.Request
+	name      string // lock name or lease reference from the path
+	arrivedAt time.Time
+	traceCtx  context.Context //nolint:containedctx // request-scoped, as in http.Request
+	host      string          // the caller's host
+	identity  *access.Identity
+	gateway   *gateway
 }
 
 // timeoutContext returns a context that is canceled with the request, or after requestTimeout.
@@ -111,7 +111,7 @@ func (req *request) decodeBody(dst any) error {
 		}
 	}
 	if err != nil {
-		return invalid("invalid request body: %v", err)
+		return invalidRequest("invalid request body: %v", err)
 	}
 	return nil
 }
@@ -141,11 +141,11 @@ func (req *request) query(allowed ...string) *queryParams {
 	values, err := url.ParseQuery(req.httpReq.URL.RawQuery)
 	p := &queryParams{Values: values}
 	if err != nil {
-		p.err = invalid("invalid query string: %v", err)
+		p.err = invalidRequest("invalid query string: %v", err)
 	}
 	for name := range values {
 		if !slices.Contains(allowed, name) {
-			p.err = invalid("unknown query parameter %q (allowed: %q)", name, allowed)
+			p.err = invalidRequest("unknown query parameter %q (allowed: %q)", name, allowed)
 		}
 	}
 	return p
@@ -159,7 +159,7 @@ func (p *queryParams) logIndex(name string) uint64 {
 	}
 	n, err := strconv.ParseUint(text, 10, 64)
 	if err != nil {
-		p.err = invalid("invalid %s %q: must be a non-negative integer", name, text)
+		p.err = invalidRequest("invalid %s %q: must be a non-negative integer", name, text)
 	}
 	return n
 }
@@ -173,7 +173,7 @@ func (p *queryParams) positiveInt(name string, fallback, maximum int) int {
 	}
 	n, err := strconv.Atoi(text)
 	if err != nil || n < 1 || n > maximum {
-		p.err = invalid("invalid %s %q: must be an integer from 1 to %d", name, text, maximum)
+		p.err = invalidRequest("invalid %s %q: must be an integer from 1 to %d", name, text, maximum)
 		return fallback
 	}
 	return n

@@ -41,7 +41,7 @@ func requireWrite(handler func(a *API, req *request) (*response, error)) func(a 
 	return func(a *API, req *request) (*response, error) {
 		if req.identity == nil && !a.opts.AllowWrite(req.httpReq) {
 			return nil, &problem{
-				Status: http.StatusForbidden, Code: "forbidden", Exit: apitypes.ExitDenied,
+				Status: http.StatusForbidden, Code: "forbidden", ExitCode: apitypes.ExitDenied,
 				Detail: "without access rules, only a trusted loopback request may change locks over HTTP " +
 					"(no proxy, no --no-loopback-trust); start the nodes with --access-file",
 			}
@@ -52,17 +52,17 @@ func requireWrite(handler func(a *API, req *request) (*response, error)) func(a 
 
 // findRoute returns the route for a request and the value of its path parameter. If no route
 // matches, it returns the methods that are allowed for the path.
-func findRoute(method, escapedPath string) (found *route, name string, allowed []string) {
+func findRoute(method, escapedPath string) (found *route, name string, allowedMethods []string) {
 	for i := range routes {
 		param, ok := matchPath(routes[i].path, escapedPath)
 		switch {
 		case ok && routes[i].method == method:
 			return &routes[i], param, nil
 		case ok:
-			allowed = append(allowed, routes[i].method)
+			allowedMethods = append(allowedMethods, routes[i].method)
 		}
 	}
-	return nil, "", allowed
+	return nil, "", allowedMethods
 }
 
 // matchPath reports whether an escaped path matches a pattern, and returns the unescaped value of

@@ -14,8 +14,8 @@ import (
 	"github.com/lockd/lockd/internal/frontend/httpapi"
 )
 
-// serveWhileStopping stops the node while a request waits for the client port, and checks for the
-// status and exit code on which callers retry with another node.
+// serveWhileStopping stops the node while a request is still connecting to the client port. It
+// checks for status 503 and exit code 69, which make callers retry with another node.
 func serveWhileStopping(t *testing.T, method, target string) {
 	t.Helper()
 	ctx, stop := context.WithCancelCause(t.Context())
@@ -45,11 +45,13 @@ func TestAbruptStopIsUnavailable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { serveWhileStopping(t, http.MethodPost, "/v1/locks/a") })
 }
 
-// TestStopBeforeWatchStartsSendsNoID checks that a watch that never started sends no ID, which
-// would replace the position of an EventSource.
+// TestStopBeforeWatchStartsSendsNoID checks that a watch that never started sends no event ID. Such
+// an ID would overwrite the revision from which an EventSource resumes.
 func TestStopBeforeWatchStartsSendsNoID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		for range 40 { // a select delivers or drops the watch's error at random
+		// Repeat the test, because a select statement delivers or drops the watch's error at
+		// random.
+		for range 40 {
 			serveWhileStopping(t, http.MethodGet, "/v1/watch")
 		}
 	})

@@ -22,7 +22,7 @@ type bubbleCluster struct {
 	client *client.Client
 }
 
-func startBubble(t *testing.T, options ...func(int, *lockd.Config)) *bubbleCluster {
+func startBubbleCluster(t *testing.T, options ...func(int, *lockd.Config)) *bubbleCluster {
 	t.Helper()
 	c := testcluster.StartBubble(t, 3, append(options, testcluster.BubbleHTTP)...)
 	dial := c.Net.Host("client").Dial
@@ -68,7 +68,7 @@ func TestCanceledDuplicateDoesNotReleaseLease(t *testing.T) {
 	for seed := range uint64(20) {
 		synctest.Test(t, func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 1))
-			b := startBubble(t)
+			b := startBubbleCluster(t)
 			defer b.close(t)
 			const body = `{"ttl":"1m","wait":"30s",` + idField + `}`
 			held, err := b.client.Lock(t.Context(), "a")
@@ -102,11 +102,11 @@ func TestCanceledDuplicateDoesNotReleaseLease(t *testing.T) {
 	}
 }
 
-// TestValidityAllowsForSlowClock checks that the validity ends before the lease does, even if the
-// caller measures a long wait with a clock that is 1% slow.
+// TestValidityAllowsForSlowClock checks that the reported validity ends before the lease expires,
+// even if the caller measures a long wait with a clock that is 1% slow.
 func TestValidityAllowsForSlowClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := startBubble(t)
+		b := startBubbleCluster(t)
 		defer b.close(t)
 		held, err := b.client.Lock(t.Context(), "a")
 		if err != nil {
@@ -115,8 +115,9 @@ func TestValidityAllowsForSlowClock(t *testing.T) {
 		const wait, ttl = 10 * time.Minute, 30 * time.Second
 		time.AfterFunc(wait, func() { _ = held.Unlock(t.Context()) })
 		l, err := b.acquire(t.Context(), "n1", `{"ttl":"30s","wait":"1h"}`)
-		if valid := time.Duration(l.Valid) * time.Millisecond; err != nil || valid < wait || valid*100/99 > wait+ttl {
-			t.Errorf("wait %v, TTL %v: got validity %v, error %v; want at least the wait, and 1%% below the sum", wait,
+		valid := time.Duration(l.ValidMillis) * time.Millisecond
+		if err != nil || valid < wait || valid*100/99 > wait+ttl {
+			t.Errorf("wait %v, TTL %v: got validity %v, error %v; want between wait and 99%% of wait+TTL", wait,
 				ttl, valid, err)
 		}
 	})

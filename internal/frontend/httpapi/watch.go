@@ -21,12 +21,13 @@ func (req *request) watchParams() (name string, options []client.WatchOption, er
 		return "", nil, p.err
 	}
 	if p.Has("prefix") && p.Has("name") {
-		return "", nil, invalid("prefix and name are mutually exclusive")
+		return "", nil, invalidRequest("prefix and name are mutually exclusive")
 	}
 	if !p.Has("name") {
 		options = append(options, client.Prefix())
 	}
-	// An EventSource reconnects to its original URL, so Last-Event-ID overrides after and current.
+	// An EventSource reconnects to its original URL, so the Last-Event-ID header overrides the
+	// query parameters "after" and "current".
 	after := req.httpReq.Header.Get("Last-Event-ID")
 	if after == "" {
 		after = p.Get("after")
@@ -51,12 +52,12 @@ func (a *API) watch(req *request) (*response, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !a.watches.tryAcquire(req.gateway) {
-		return nil, overloaded(
+	if !a.watchLimiter.tryAcquire(req.gateway) {
+		return nil, overloadedError(
 			fmt.Sprintf("too many watches on this node (maximum %d, half of that per caller)", MaxWatches),
 		)
 	}
-	defer a.watches.release(req.gateway)
+	defer a.watchLimiter.release(req.gateway)
 	ctx, cancel := context.WithCancel(req.traceCtx)
 	events := make(chan watchItem)
 	go func() {
@@ -111,7 +112,8 @@ type watchItem struct {
 }
 
 // stream writes events until the watch ends or the caller disconnects. The first block has an ID
-// and no data: it dispatches no event, but lets an EventSource resume before it has received one.
+// and no data. It dispatches no event in the browser, but it gives an EventSource a revision from
+// which to resume if the connection fails before the first event.
 func (req *request) stream(ctx context.Context, start client.Revision, events <-chan watchItem) {
 	rc := http.NewResponseController(req.w)
 	send := func(format string, args ...any) bool {
@@ -129,7 +131,7 @@ func (req *request) stream(ctx context.Context, start client.Revision, events <-
 				return
 			}
 			if item.err != nil {
-				send("event: problem\ndata: %s\n", encodeJSON(toProblem(item.err).complete(), ""))
+				send("event: problem\ndata: %s\n", encodeJSON(toProblem(item.err).withDefaults(), ""))
 				return
 			}
 			open = send("id: %s\ndata: %s\n", item.event.Revision, encodeJSON(apitypes.NewEvent(item.event), ""))

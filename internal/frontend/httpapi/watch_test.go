@@ -12,9 +12,9 @@ import (
 	"time"
 )
 
-// readWatch returns everything that a watch on a node sends until the cluster is idle. It calls
-// started, if that is not nil, after the response header has arrived.
-func (b *bubbleCluster) readWatch(t *testing.T, node, query, lastID string, started func()) string {
+// readWatch returns the output of a watch on a node until the cluster is idle. It calls onStart, if
+// not nil, after the response header has arrived.
+func (b *bubbleCluster) readWatch(t *testing.T, node, query, lastID string, onStart func()) string {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -31,8 +31,8 @@ func (b *bubbleCluster) readWatch(t *testing.T, node, query, lastID string, star
 		t.Fatal(err)
 	}
 	defer func() { _ = resp.Body.Close() }()
-	if started != nil {
-		started()
+	if onStart != nil {
+		onStart()
 	}
 	time.AfterFunc(time.Second, cancel)
 	body, _ := io.ReadAll(resp.Body) // cancel ends the stream
@@ -81,20 +81,21 @@ func (s *eventSource) dispatch(t *testing.T, data string) {
 	s.events = append(s.events, strings.TrimSpace(e.Event+" "+e.Name))
 }
 
-// TestEventSourceResumesAtEveryByte cuts a stream at every byte and reconnects to another node. The
-// events of both connections must add up to the uncut stream, or to a complete resync.
+// TestEventSourceResumesAtEveryByte truncates a stream at every byte offset and reconnects to
+// another node. Together, the two connections must deliver the events of the full stream, or a
+// complete resync.
 func TestEventSourceResumesAtEveryByte(t *testing.T) {
-	before := []string{"resync", "granted a", "granted b", "current"}
+	initialState := []string{"resync", "granted a", "granted b", "current"}
 	changes := []string{"granted c", "granted d"}
-	after := []string{"resync", "granted a", "granted b", "granted c", "granted d", "current"}
+	finalState := []string{"resync", "granted a", "granted b", "granted c", "granted d", "current"}
 	for query, want := range map[string][]string{
 		"prefix=": changes,
-		"current": slices.Concat(before, changes),
-		"after=" + strings.Repeat("1", 32) + "-5": slices.Concat(before, changes),
+		"current": slices.Concat(initialState, changes),
+		"after=" + strings.Repeat("1", 32) + "-5": slices.Concat(initialState, changes),
 	} {
 		t.Run(query, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b := startBubble(t)
+				b := startBubbleCluster(t)
 				defer b.close(t)
 				lock := func(names ...string) {
 					if _, err := b.client.LockAll(t.Context(), names); err != nil {
@@ -104,27 +105,28 @@ func TestEventSourceResumesAtEveryByte(t *testing.T) {
 				lock("a", "b")
 				stream := b.readWatch(t, "n1", query, "", func() {
 					time.Sleep(time.Second)
-					lock("c", "d") // two events of one entry
+					lock("c", "d") // one log entry with two events
 				})
-				first := 0
+				minOffset := 0
 				if !slices.Contains(want, "resync") {
-					first = strings.Index(stream, "\n\n") + 2 // the watch starts with its first block
+					// The watch is active only after its first block.
+					minOffset = strings.Index(stream, "\n\n") + 2
 				}
-				resumed := map[string]string{} // by Last-Event-ID
-				for cut := first; cut <= len(stream); cut++ {
+				resumedStreams := map[string]string{} // by Last-Event-ID
+				for offset := minOffset; offset <= len(stream); offset++ {
 					var source eventSource
-					source.read(t, stream[:cut])
-					expected := after
-					if first > 0 || slices.Contains(source.events, "current") {
+					source.read(t, stream[:offset])
+					expected := finalState
+					if minOffset > 0 || slices.Contains(source.events, "current") {
 						expected = want
 					}
-					if resumed[source.lastID] == "" {
-						resumed[source.lastID] = b.readWatch(t, "n2", query, source.lastID, nil)
+					if resumedStreams[source.lastID] == "" {
+						resumedStreams[source.lastID] = b.readWatch(t, "n2", query, source.lastID, nil)
 					}
-					source.read(t, resumed[source.lastID])
+					source.read(t, resumedStreams[source.lastID])
 					if !slices.Equal(source.events, expected) || source.lastID == "" {
-						t.Fatalf("cut after %q:\ngot %q with ID %q, want %q",
-							stream[:cut], source.events, source.lastID, expected)
+						t.Fatalf("stream truncated after %q:\ngot %q with ID %q, want %q",
+							stream[:offset], source.events, source.lastID, expected)
 					}
 				}
 			})

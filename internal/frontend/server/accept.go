@@ -53,14 +53,14 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// startConn waits for an admission slot, and then serves c in a new goroutine. While it waits,
-// newer connections stay in the listener's backlog.
+// startConn waits until the connection is admitted, and then serves it in a new goroutine. While it
+// waits, newer connections stay in the listener's backlog.
 func (s *Server) startConn(ctx context.Context, c net.Conn) {
 	if _, inProcess := c.(*inProcessConn); s.opts.TLS != nil && !inProcess {
 		c = tls.Server(&peekConn{Conn: c}, s.opts.TLS)
 	}
 	stream := conn.NewStream(c, s.workers, &s.clientLimits, s.buffers)
-	if !s.waitForSlot(ctx, stream) {
+	if !s.waitForAdmission(ctx, stream) {
 		stream.Close()
 		return
 	}
@@ -74,8 +74,8 @@ func (s *Server) startConn(ctx context.Context, c net.Conn) {
 	s.wg.Go(func() { s.serveConn(ctx, stream) })
 }
 
-// waitForSlot blocks until the connection is admitted. It returns false if ctx is done first.
-func (s *Server) waitForSlot(ctx context.Context, stream *conn.Stream) bool {
+// waitForAdmission blocks until the connection is admitted. It returns false if ctx is done first.
+func (s *Server) waitForAdmission(ctx context.Context, stream *conn.Stream) bool {
 	for {
 		evicted, wait := s.admission.Enter(stream, time.Now())
 		if evicted != nil {
@@ -87,7 +87,7 @@ func (s *Server) waitForSlot(ctx context.Context, stream *conn.Stream) bool {
 		}
 		timer := time.NewTimer(wait)
 		select {
-		case <-s.slotFreed:
+		case <-s.connClosed:
 		case <-timer.C:
 		case <-ctx.Done():
 		}
@@ -126,7 +126,7 @@ func (s *Server) serveConn(ctx context.Context, stream *conn.Stream) {
 
 func (s *Server) removeStream(stream *conn.Stream) {
 	s.admission.Leave(stream)
-	signal(s.slotFreed)
+	signal(s.connClosed)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.streams, stream)
@@ -159,11 +159,11 @@ func (c *peekConn) peek() error {
 }
 
 // Read implements [io.Reader].
-func (c *peekConn) Read(closeErr []byte) (int, error) {
+func (c *peekConn) Read(p []byte) (int, error) {
 	if len(c.peeked) == 0 {
-		return c.Conn.Read(closeErr)
+		return c.Conn.Read(p)
 	}
-	n := copy(closeErr, c.peeked)
+	n := copy(p, c.peeked)
 	c.peeked = c.peeked[n:]
 	return n, nil
 }
@@ -192,8 +192,9 @@ func (s *Server) startTLS(ctx context.Context, stream *conn.Stream) error {
 }
 
 // handshakeTLS runs a TLS handshake whose first byte has arrived. The number of concurrent
-// handshakes is limited to about one second of work, and additional ones wait in arrival order.
-// Without the limit, all clients of a burst would time out.
+// handshakes is limited to what the node can complete in about one second. Additional handshakes
+// wait in arrival order. Without the limit, a burst of clients would compete for the CPU until all
+// of them timed out.
 func (s *Server) handshakeTLS(ctx context.Context, stream *conn.Stream, tlsConn *tls.Conn) error {
 	select {
 	case s.handshakes <- struct{}{}:

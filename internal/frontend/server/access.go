@@ -71,7 +71,8 @@ func (p *principal) identify(s *Server) (rules *access.Rules, err error) {
 	return rules, nil
 }
 
-// requestNames returns the lock names or prefixes in m. The caller passes the first of them.
+// requestNames returns the lock names or prefixes in m. For request types that have at most one
+// name, it returns firstName.
 func requestNames(m wire.Message, firstName string) []string {
 	if names := requestTypes[m.Type()].names; names != nil {
 		return names(m)
@@ -93,7 +94,7 @@ func (c *client) checkAccess(m wire.Message, firstName string) *result {
 	if perm.scope == noLocks {
 		return nil
 	}
-	if perm.verb == "" { // fail closed if the type has no row
+	if perm.verb == "" { // fail closed if the type is not in requestTypes
 		perm.verb = access.Admin
 	}
 	identity := c.identity.Load()
@@ -138,8 +139,8 @@ func (s *Server) AccessChanged() {
 }
 
 // recheckAccess closes the connection if the current rules no longer recognize the client, or no
-// longer allow its watch or one of its waits. A waiting client then retries on a new connection, is
-// rejected, and cancels its wait.
+// longer allow its watch or one of its queued requests. A client with a queued request then retries
+// it on a new connection. The retry is rejected, and the client cancels the request.
 func (c *client) recheckAccess() {
 	identity, err := c.server.opts.Access().Identify(c.auth)
 	if err != nil {
@@ -155,15 +156,15 @@ func (c *client) recheckAccess() {
 				fmt.Sprintf("%s is no longer allowed to watch %q", identity.Name, w.Name())))
 		}
 	}
-	if name, ok := c.forbiddenWait(identity); ok {
+	if name, ok := c.findForbiddenWait(identity); ok {
 		c.Shutdown(conn.NewCloseError(wire.Forbidden,
 			fmt.Sprintf("%s is no longer allowed to hold %q", identity.Name, name)))
 	}
 }
 
-// forbiddenWait returns a lock that the identity may not hold, but that one of the client's
-// sessions is waiting for.
-func (c *client) forbiddenWait(identity *access.Identity) (lock string, found bool) {
+// findForbiddenWait returns a lock that one of the client's sessions is waiting for, but that the
+// identity may not hold.
+func (c *client) findForbiddenWait(identity *access.Identity) (lock string, found bool) {
 	sessions := c.server.subscriptions.sessions(c)
 	c.server.opts.State.View(func(t *locktable.Table) {
 		for _, id := range sessions {
@@ -209,16 +210,16 @@ func (q *query) visibleNames(names []string) []string {
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !maySee(q.identity, name) })
 }
 
-// redactLock removes the names that the caller may not see from a lock's holders and waiters. A
-// lease ID allows releasing the lease, so it is replaced by its fingerprint unless the caller may
-// break every name of the lease.
+// redactLock removes the lock names that the caller may not see from a lock's holders and waiters.
+// It also replaces each lease ID with its fingerprint, because the ID authorizes releasing the
+// lease. The ID is kept only if the caller may break every lock of the lease.
 func (q *query) redactLock(l *wire.Lock) {
 	if q.identity == nil {
 		return
 	}
 	for i := range l.Holders {
 		h := &l.Holders[i]
-		mayBreak := mayAll(q.identity, access.Break, h.Names...)
+		mayBreak := allowsAll(q.identity, access.Break, h.Names...)
 		h.Names = q.visibleNames(h.Names)
 		if !mayBreak && h.Lease != (wire.ID{}) {
 			h.Lease = h.Lease.Fingerprint()

@@ -140,10 +140,10 @@ func TestPermissionsMatchDocs(t *testing.T) {
 			t.Errorf("%s is missing from the documented table", name)
 		}
 		for _, verb := range verbs {
-			covers := perm.Permission == "none" || perm.Permission == verb || perm.Permission == "see"
+			hasPermission := perm.Permission == "none" || perm.Permission == verb || perm.Permission == "see"
 			for identity, want := range map[string]bool{
-				"some-" + verb: covers && perm.Scope != "for all locks", "every-" + verb: covers,
-				"other-" + verb: covers && (perm.Permission == "none" || perm.Scope == "for any lock"),
+				"some-" + verb: hasPermission && perm.Scope != "for all locks", "every-" + verb: hasPermission,
+				"other-" + verb: hasPermission && (perm.Permission == "none" || perm.Scope == "for any lock"),
 			} {
 				if got := cluster.isAllowed(identity, i); got != want {
 					t.Errorf("%s by %s: got allowed = %v, want %v", name, identity, got, want)
@@ -163,7 +163,8 @@ func (cluster *testCluster) isAllowed(identity string, request int) bool {
 	defer func() { _ = c.conn.Close() }()
 	m := sampleRequests(c.nextID())[request]
 	c.send(m)
-	if _, isKeepAlive := m.(*wire.KeepAlive); isKeepAlive { // a Status forces a response
+	// An allowed KeepAlive may get no response.
+	if _, isKeepAlive := m.(*wire.KeepAlive); isKeepAlive {
 		c.send(&wire.Status{ID: c.nextID()})
 	}
 	for {
@@ -191,7 +192,7 @@ func withHashes(text string) string {
 }
 
 // openPrivate opens a session with a private ID, which queries do not reveal.
-func (c *testClient) openPrivate(id byte) wire.Ref {
+func (c *testClient) openPrivateSession(id byte) wire.Ref {
 	c.t.Helper()
 	ref := wire.Ref{ID: wire.ID{4: id}.Private()}
 	c.send(&wire.Open{ID: c.nextID(), Session: ref.ID, TTL: 15 * time.Second})
@@ -208,17 +209,17 @@ func (c *testClient) openPrivate(id byte) wire.Ref {
 func TestCannotEndHoldOfOtherIdentity(t *testing.T) {
 	cluster, _ := newClusterWithRules(t, withHashes(twoTeams))
 	a, b := cluster.connectAs("a"), cluster.connectAs("b")
-	ref := a.openPrivate(1)
+	ref := a.openPrivateSession(1)
 	token := a.call(a.newAcquire(ref, 1, 0, "both/session"), wire.Granted).Token
 	lease := a.newAcquire(ref, 2, 0, "both/lease")
 	lease.Lease, lease.LeaseTTL = wire.ID{9}, time.Minute
-	leased := a.call(lease, wire.Granted).Token
+	leaseToken := a.call(lease, wire.Granted).Token
 
 	b.send(&wire.Get{ID: b.nextID(), Name: "both/session", MaxEntries: 9})
 	holder := expect[*wire.LockReply](b).Lock.Holders[0]
-	own := b.openPrivate(2)
+	ownRef := b.openPrivateSession(2)
 	b.call(b.newRelease(holder.Session, 3, "both/session", token), wire.SessionUnknown)
-	b.call(b.newRelease(own, 1, "both/session", token), wire.NotHeld)
+	b.call(b.newRelease(ownRef, 1, "both/session", token), wire.NotHeld)
 	b.call(&wire.Close{ID: b.nextID(), Session: holder.Session}, wire.SessionUnknown)
 	b.send(&wire.Break{ID: b.nextID(), Name: "both/session", Token: token})
 	if f := b.expectFailure(); f.Code != wire.Forbidden || !strings.Contains(f.Text, "b may not break any lock") {
@@ -231,20 +232,20 @@ func TestCannotEndHoldOfOtherIdentity(t *testing.T) {
 		t.Errorf("got lease ID %v, want the fingerprint", holder.Lease)
 	}
 	for _, id := range []wire.ID{holder.Lease, {}} {
-		b.call(&wire.RenewLease{ID: b.nextID(), Name: "both/lease", Lease: id, Token: leased, TTL: time.Minute},
+		b.call(&wire.RenewLease{ID: b.nextID(), Name: "both/lease", Lease: id, Token: leaseToken, TTL: time.Minute},
 			wire.Gone)
-		b.call(&wire.ReleaseLease{ID: b.nextID(), Name: "both/lease", Lease: id, Token: leased}, wire.Gone)
+		b.call(&wire.ReleaseLease{ID: b.nextID(), Name: "both/lease", Lease: id, Token: leaseToken}, wire.Gone)
 		b.call(&wire.TakeLease{
 			ID:       b.nextID(),
 			Name:     "both/lease",
 			Lease:    id,
-			Token:    leased,
+			Token:    leaseToken,
 			NewLease: wire.ID{8},
 			TTL:      time.Minute,
 		}, wire.Gone)
 	}
 	a.call(a.newRelease(ref, 3, "both/session", token), wire.OK)
-	a.call(&wire.ReleaseLease{ID: a.nextID(), Name: "both/lease", Lease: lease.Lease, Token: leased}, wire.OK)
+	a.call(&wire.ReleaseLease{ID: a.nextID(), Name: "both/lease", Lease: lease.Lease, Token: leaseToken}, wire.OK)
 }
 
 func TestOpenRequiresPrivateID(t *testing.T) {
@@ -259,7 +260,7 @@ func TestOpenRequiresPrivateID(t *testing.T) {
 func TestRuleChangeAppliesToOpenConnections(t *testing.T) {
 	cluster, setRules := newClusterWithRules(t, withHashes(twoTeams))
 	a, b, watcher := cluster.connectAs("a"), cluster.connectAs("b"), cluster.connectAs("b")
-	ref := a.openPrivate(1)
+	ref := a.openPrivateSession(1)
 	token := a.call(a.newAcquire(ref, 1, 0, "a/1"), wire.Granted).Token
 	watcher.send(&wire.Watch{ID: watcher.nextID(), Name: "both/", Prefix: true})
 	watcher.expectReply()
@@ -278,11 +279,11 @@ func TestRuleChangeAppliesToOpenConnections(t *testing.T) {
 
 	setRules("identities: { b: { credentials: ['" + hashOf("b") + "'] } }")
 	a.expectGoodbye(wire.Unauthenticated)
-	unknown := cluster.dial(0)
-	h := hello()
+	unknownClient := cluster.dial(0)
+	h := newHello()
 	h.Credential = []byte("a")
-	unknown.send(h)
-	unknown.expectGoodbye(wire.Unauthenticated)
+	unknownClient.send(h)
+	unknownClient.expectGoodbye(wire.Unauthenticated)
 	anonymous := cluster.connect(0)
 	anonymous.send(&wire.Get{ID: anonymous.nextID(), Name: "a/1"})
 	if f := anonymous.expectFailure(); f.Code != wire.Unauthenticated {
@@ -295,7 +296,7 @@ func TestRuleChangeAppliesToOpenConnections(t *testing.T) {
 func TestRuleChangeClosesForbiddenWait(t *testing.T) {
 	cluster, setRules := newClusterWithRules(t, withHashes(twoTeams))
 	a, b := cluster.connectAs("a"), cluster.connectAs("b")
-	refA, refB := a.openPrivate(1), b.openPrivate(2)
+	refA, refB := a.openPrivateSession(1), b.openPrivateSession(2)
 	token := a.call(a.newAcquire(refA, 1, 0, "both/1"), wire.Granted).Token
 	b.call(b.newAcquire(refB, 1, time.Minute, "both/1"), wire.Queued)
 	setRules(withHashes(strings.ReplaceAll(twoTeams, "hold: [b/, both/]", "hold: b/")))
@@ -306,11 +307,11 @@ func TestRuleChangeClosesForbiddenWait(t *testing.T) {
 // TestRuleChangeDuringWatchStart checks that a watch that was authorized under the old rules does
 // not outlive them.
 func TestRuleChangeDuringWatchStart(t *testing.T) {
-	before, err := access.Parse([]byte(withHashes(twoTeams)))
+	oldRules, err := access.Parse([]byte(withHashes(twoTeams)))
 	if err != nil {
 		t.Fatal(err)
 	}
-	after, err := access.Parse([]byte(withHashes(strings.ReplaceAll(twoTeams, "watch:", "see:"))))
+	newRules, err := access.Parse([]byte(withHashes(strings.ReplaceAll(twoTeams, "watch:", "see:"))))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -318,9 +319,9 @@ func TestRuleChangeDuringWatchStart(t *testing.T) {
 	cluster := newTestCluster(t, 1, func(o *server.Options) {
 		o.Access = func() *access.Rules {
 			if calls.Add(1) <= 2 { // the Hello and the Watch
-				return before
+				return oldRules
 			}
-			return after
+			return newRules
 		}
 	})
 	b := cluster.connectAs("b")
@@ -331,7 +332,7 @@ func TestRuleChangeDuringWatchStart(t *testing.T) {
 func TestEveryNameNeedsPermission(t *testing.T) {
 	cluster, _ := newClusterWithRules(t, withHashes(twoTeams))
 	a := cluster.connectAs("a")
-	ref := a.openPrivate(1)
+	ref := a.openPrivateSession(1)
 	expectForbidden := func(m wire.Message) {
 		t.Helper()
 		a.send(m)
@@ -351,9 +352,9 @@ func TestForbiddenNamesAreHidden(t *testing.T) {
 	cluster, _ := newClusterWithRules(t, withHashes(twoTeams))
 	a, b := cluster.connectAs("a"), cluster.connectAs("b")
 	leaseHolder := cluster.connectAs("a")
-	leased := leaseHolder.newAcquire(leaseHolder.openPrivate(4), 1, 0, "a/lease")
-	leased.Lease, leased.LeaseTTL = wire.ID{9}, time.Minute
-	token := leaseHolder.call(leased, wire.Granted).Token
+	leaseRequest := leaseHolder.newAcquire(leaseHolder.openPrivateSession(4), 1, 0, "a/lease")
+	leaseRequest.Lease, leaseRequest.LeaseTTL = wire.ID{9}, time.Minute
+	token := leaseHolder.call(leaseRequest, wire.Granted).Token
 	cluster.update(func() { cluster.nodes[0].proposeErr = raft.ErrUnknown })
 	b.send(&wire.RenewLease{ID: b.nextID(), Name: "b/1", Token: token, TTL: time.Minute})
 	if f := b.expectFailure(); f.Code != wire.Interrupted { // b stays subscribed to the token
@@ -363,13 +364,13 @@ func TestForbiddenNamesAreHidden(t *testing.T) {
 	a.call(&wire.TakeLease{
 		ID:       a.nextID(),
 		Name:     "a/lease",
-		Lease:    leased.Lease,
+		Lease:    leaseRequest.Lease,
 		Token:    token,
 		NewLease: wire.ID{8},
 		TTL:      time.Minute,
 	}, wire.Granted)
 
-	a.call(a.newAcquire(a.openPrivate(1), 1, 0, "a/secret", "both/1"), wire.Granted)
+	a.call(a.newAcquire(a.openPrivateSession(1), 1, 0, "a/secret", "both/1"), wire.Granted)
 	b.send(&wire.Get{ID: b.nextID(), Name: "both/1", MaxEntries: 9})
 	// The next message must be the response to Get, not an event for the lease.
 	if names := expect[*wire.LockReply](b).Lock.Holders[0].Names; !slices.Equal(names, []string{"both/1"}) {
@@ -382,9 +383,9 @@ func TestForbiddenNamesAreHidden(t *testing.T) {
 func TestExplanationHidesForbiddenNames(t *testing.T) {
 	cluster, _ := newClusterWithRules(t, withHashes(twoTeams))
 	a, b := cluster.connectAs("a"), cluster.connectAs("b")
-	ref := a.openPrivate(1)
+	ref := a.openPrivateSession(1)
 	a.call(a.newAcquire(ref, 1, 0, "a/1"), wire.Granted)
-	a.call(a.newAcquire(a.openPrivate(3), 1, time.Minute, "both/1", "a/1"), wire.Queued)
+	a.call(a.newAcquire(a.openPrivateSession(3), 1, time.Minute, "both/1", "a/1"), wire.Queued)
 	for c, want := range map[*testClient][]string{a: {"a/1"}, b: {}} {
 		c.send(&wire.Get{ID: c.nextID(), Name: "both/1", Mode: locktypes.Exclusive})
 		if why := expect[*wire.LockReply](c).Explanation; why.Obstacle != locktable.WaitersAhead ||
@@ -414,7 +415,7 @@ func TestAuditRecordsChangesAndDenials(t *testing.T) {
 		}
 	})
 	a, b := cluster.connectAs("a"), cluster.connectAs("b")
-	refA, refB := a.openPrivate(1), b.openPrivate(2)
+	refA, refB := a.openPrivateSession(1), b.openPrivateSession(2)
 	token := a.call(a.newAcquire(refA, 1, 0, "both/1"), wire.Granted).Token
 	b.call(b.newAcquire(refB, 1, time.Minute, "both/1"), wire.Queued)
 	a.send(&wire.Get{ID: a.nextID(), Name: "both/1"})
@@ -423,11 +424,11 @@ func TestAuditRecordsChangesAndDenials(t *testing.T) {
 	expect[*wire.WaitOver](b)
 	a.send(&wire.Get{ID: a.nextID(), Name: "b/1"})
 	a.expectFailure()
-	unknown := cluster.dial(0)
-	h := hello()
+	unknownClient := cluster.dial(0)
+	h := newHello()
 	h.Credential = []byte("x")
-	unknown.send(h)
-	unknown.expectGoodbye(wire.Unauthenticated)
+	unknownClient.send(h)
+	unknownClient.expectGoodbye(wire.Unauthenticated)
 
 	want := []string{
 		"a Open  false ok",

@@ -41,15 +41,16 @@ func TestFullLeaderAcceptsNodes(t *testing.T) {
 // connectReadOnly connects to the first node as a client that needs no session.
 func (cluster *testCluster) connectReadOnly() *testClient {
 	cluster.t.Helper()
-	c, h := cluster.dial(0), hello()
+	c, h := cluster.dial(0), newHello()
 	h.Sessionless = true
 	c.send(h)
 	expect[*wire.Welcome](c)
 	return c
 }
 
-// TestConnectionLimit checks that clients beyond the limit are rejected immediately, that read-only
-// clients are still served, and that a read-only client is promoted when a slot becomes free.
+// TestConnectionLimit checks that clients beyond the limit are rejected immediately, and that
+// read-only clients are still served. A read-only client becomes a regular client when another
+// client disconnects.
 func TestConnectionLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const maxClients, maxReadOnly = 3, 32
@@ -66,19 +67,19 @@ func TestConnectionLimit(t *testing.T) {
 		other := cluster.connectReadOnly()
 		other.send(&wire.Open{ID: other.nextID(), Session: wire.ID{2}, TTL: time.Second})
 		if f := other.expectFailure(); f.Code != wire.Overloaded || !f.Known || f.Text == "" {
-			t.Errorf("got %+v, want a definite Overloaded", f)
+			t.Errorf("got %+v, want Overloaded with NoEffect set", f)
 		}
 		other.expectGoodbye(wire.Overloaded)
-		late := cluster.connectReadOnly()
-		late.send(&wire.KeepAlive{Session: ref, Number: 1})
-		late.expectGoodbye(wire.Overloaded)
+		keepAliveClient := cluster.connectReadOnly()
+		keepAliveClient.send(&wire.KeepAlive{Session: ref, Number: 1})
+		keepAliveClient.expectGoodbye(wire.Overloaded)
 
 		time.Sleep(2 * time.Second) // wait for the rejected connections to close
 		for range maxReadOnly - 1 {
 			cluster.connectReadOnly()
 		}
 		for _, readOnly := range []bool{true, false} {
-			rejected, h := cluster.dial(0), hello()
+			rejected, h := cluster.dial(0), newHello()
 			h.Sessionless = readOnly
 			rejected.send(h)
 			rejected.expectGoodbye(wire.Overloaded)
@@ -89,7 +90,7 @@ func TestConnectionLimit(t *testing.T) {
 		}
 		synctest.Wait()
 		operator.openSession(3)
-		operator.expectSilence(time.Minute) // the read-only idle timeout no longer applies
+		operator.expectNoMessage(time.Minute) // the read-only idle timeout no longer applies
 		operator.openSession(4)
 	})
 }
@@ -109,7 +110,8 @@ func TestIdleReadOnlyConnectionIsClosed(t *testing.T) {
 	})
 }
 
-// TestNewerLinksReplaceOlderOnes covers old connections of a node that failed without being closed.
+// TestNewerLinksReplaceOlderOnes checks that a third connection from a node evicts the oldest one.
+// A node leaves such connections behind if it fails without closing them.
 func TestNewerLinksReplaceOlderOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newTestCluster(t, 1)
@@ -122,15 +124,15 @@ func TestNewerLinksReplaceOlderOnes(t *testing.T) {
 	})
 }
 
-// TestSilentConnectionsAreEvicted checks that a slow Hello is tolerated while slots are free, and
-// that connections without a Hello are evicted when they are not.
-func TestSilentConnectionsAreEvicted(t *testing.T) {
+// TestConnectionsWithoutHelloAreEvicted checks that a slow Hello is tolerated while the node has
+// capacity, and that connections without a Hello are evicted once the node is full.
+func TestConnectionsWithoutHelloAreEvicted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newTestCluster(t, 1, withConnLimit(8))
-		slow := cluster.dial(0)
+		slowClient := cluster.dial(0)
 		time.Sleep(4 * time.Second)
-		slow.send(hello())
-		expect[*wire.Welcome](slow)
+		slowClient.send(newHello())
+		expect[*wire.Welcome](slowClient)
 		start := time.Now()
 		for range 100 {
 			cluster.dial(0)
@@ -138,14 +140,14 @@ func TestSilentConnectionsAreEvicted(t *testing.T) {
 		c := cluster.connect(0)
 		c.openSession(1)
 		if took := time.Since(start); took > time.Second {
-			t.Errorf("client was served after %v behind 100 silent connections, want at most 1s", took)
+			t.Errorf("client was served after %v behind 100 idle connections, want at most 1s", took)
 		}
 	})
 }
 
-// TestSilentConnectionsDoNotDelayTLS checks that connections that never start a TLS handshake do
-// not count toward the limit on concurrent handshakes.
-func TestSilentConnectionsDoNotDelayTLS(t *testing.T) {
+// TestIdleConnectionsDoNotDelayTLS checks that connections that never start a TLS handshake do not
+// count toward the limit on concurrent handshakes.
+func TestIdleConnectionsDoNotDelayTLS(t *testing.T) {
 	certificate := testCertificate(t)
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newTestCluster(t, 1, func(o *server.Options) {
@@ -159,7 +161,7 @@ func TestSilentConnectionsDoNotDelayTLS(t *testing.T) {
 			c := cluster.dial(0)
 			tlsConn := tls.Client(c.conn, &tls.Config{InsecureSkipVerify: true})
 			c.conn, c.in, c.out = tlsConn, wire.NewReader(tlsConn, wire.MaxFrameSize), frames.NewWriter(tlsConn)
-			c.send(hello())
+			c.send(newHello())
 			expect[*wire.Welcome](c)
 			c.openSession(byte(i + 1))
 		}

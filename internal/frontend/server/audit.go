@@ -75,11 +75,11 @@ func (c *client) auditCommand(cmd *command, res *result) {
 		return
 	}
 	cmd.info.audit.Trace = cmd.info.trace // set by this node if the client sent none
-	audited := *res
+	auditResult := *res
 	if cmd.info.reason != "" {
-		audited.text = cmd.info.reason
+		auditResult.text = cmd.info.reason
 	}
-	c.auditOutcome(cmd.info.audit, &audited)
+	c.auditOutcome(cmd.info.audit, &auditResult)
 }
 
 // rejectIfDenied rejects request id if the access rules do not allow it, and reports whether the
@@ -96,8 +96,8 @@ func (c *client) rejectIfDenied(m wire.Message, id uint64, firstName string) boo
 	return true
 }
 
-// auditWait emits the outcome of a queued Acquire. A grant is matched by its token, because the
-// events of a lease have no session.
+// auditWait emits the outcome of a queued Acquire. It finds the events of a grant by fencing token
+// rather than by session, because the events of a lease have no session.
 func (c *client) auditWait(applied replica.Applied, e *locktable.Effect) {
 	a := AuditRecord{Type: wire.TypeAcquire, Token: e.Reply.Token, Code: wire.Code(e.Reply.Code)}
 	a.Options.Lease = e.Reply.Deadline != 0

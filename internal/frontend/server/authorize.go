@@ -13,21 +13,22 @@ import (
 // authorize checks a command against the access rules and prepares its audit record, which is nil
 // if auditing is off. If ok is false, the response has been sent and the command must be dropped.
 //
-// A command identifies a hold by its token and one of its names, but affects all of its names. If
-// this node has not applied the grant yet, authorize blocks until it has caught up with the leader.
+// A command identifies a hold by its token and one lock name, but it affects every lock of the
+// hold. If this node has not applied the grant yet, authorize blocks until the node has caught up
+// with the leader.
 func (c *client) authorize(ctx context.Context, m wire.Message, info *commandInfo) (record *AuditRecord, ok bool) {
 	if c.rejectIfDenied(m, info.id, info.name) {
 		return nil, false
 	}
 	perm, identity := requestTypes[m.Type()].permission, c.identity.Load()
-	restricted := perm.scope == wholeHold && identity != nil && !mayAll(identity, perm.verb, "")
+	restricted := perm.scope == wholeHold && identity != nil && !allowsAll(identity, perm.verb, "")
 	auditing := c.server.opts.Events.Audit != nil
 	var hold holdLookup
 	if info.token != 0 && (restricted || auditing) {
 		hold = c.server.lookupHold(info.name, info.token)
 	}
 	var res *result
-	if hold.future && (restricted || m.Type() == wire.TypeBreak) {
+	if hold.futureToken && (restricted || m.Type() == wire.TypeBreak) {
 		if res = c.server.waitReadIndex(ctx); res == nil {
 			hold = c.server.lookupHold(info.name, info.token)
 		}
@@ -37,8 +38,9 @@ func (c *client) authorize(ctx context.Context, m wire.Message, info *commandInf
 	}
 	switch {
 	case res != nil:
-	case restricted && hold.future:
-		// The token could be granted before the command is applied, so it must not be forwarded.
+	case restricted && hold.futureToken:
+		// The token could be granted between this check and the time the command is applied, so the
+		// command must not be forwarded.
 		c.respondNoHold(m.Type(), info.id, hold, record)
 		return nil, false
 	case restricted:
@@ -53,20 +55,21 @@ func (c *client) authorize(ctx context.Context, m wire.Message, info *commandInf
 
 // holdLookup is the result of looking up a hold in the state that this node has applied.
 type holdLookup struct {
-	names  []string // all names of the hold; nil if it does not exist
-	future bool     // the token is higher than any granted so far
-	newest uint64   // token of the lock's newest holder; set only if future is true
-	index  uint64   // last applied log index
+	names       []string // all names of the hold; nil if it does not exist
+	futureToken bool     // the token is higher than any granted so far
+	newestToken uint64   // token of the lock's newest holder; set only with futureToken
+	index       uint64   // last applied log index
 }
 
-// lookupHold finds a hold by name and token. Tokens only increase, so the result is valid for every
-// later state unless future is set: a hold keeps its names, and never returns once it ends.
+// lookupHold finds a hold by name and token. Unless futureToken is set, the result stays valid as
+// more entries are applied: the locks of a hold never change, and the token of an ended hold is
+// never granted again.
 func (s *Server) lookupHold(name string, token uint64) (h holdLookup) {
 	s.opts.State.View(func(t *locktable.Table) {
 		h.index, _ = t.Index()
 		h.names = t.HoldNames(name, token)
-		if h.future = token > t.Counter(); h.future {
-			h.newest = t.NewestHolder(name)
+		if h.futureToken = token > t.Counter(); h.futureToken {
+			h.newestToken = t.NewestHolder(name)
 		}
 	})
 	return h
@@ -74,10 +77,10 @@ func (s *Server) lookupHold(name string, token uint64) (h holdLookup) {
 
 // respondNoHold sends the response that the lock table would return for a nonexistent hold.
 func (c *client) respondNoHold(t wire.Type, id uint64, hold holdLookup, record *AuditRecord) {
-	outcome := wire.Outcome{Code: requestTypes[t].noHold}
+	outcome := wire.Outcome{Code: requestTypes[t].noHoldCode}
 	c.auditOutcome(record, &result{outcome: outcome})
 	if t == wire.TypeBreak {
-		outcome.Token = hold.newest
+		outcome.Token = hold.newestToken
 	}
 	if c.server.opts.Events.Request != nil {
 		c.server.opts.Events.Request(Request{Type: t, Code: outcome.Code})
@@ -88,7 +91,7 @@ func (c *client) respondNoHold(t wire.Type, id uint64, hold holdLookup, record *
 // checkHoldNames returns a rejection unless the identity has the permission on every name of a
 // hold. The message includes a name only if the identity may see it.
 func checkHoldNames(identity *access.Identity, verb access.Verb, names []string) *result {
-	i := slices.IndexFunc(names, func(name string) bool { return !mayAll(identity, verb, name) })
+	i := slices.IndexFunc(names, func(name string) bool { return !allowsAll(identity, verb, name) })
 	if i < 0 {
 		return nil
 	}
@@ -101,8 +104,8 @@ func checkHoldNames(identity *access.Identity, verb access.Verb, names []string)
 	return res
 }
 
-// mayAll reports whether the identity has the permission on all of the names.
-func mayAll(identity *access.Identity, verb access.Verb, names ...string) bool {
+// allowsAll reports whether the identity has the permission on all of the names.
+func allowsAll(identity *access.Identity, verb access.Verb, names ...string) bool {
 	for _, name := range names {
 		if _, ok := identity.Allows(verb, name); !ok {
 			return false

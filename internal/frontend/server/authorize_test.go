@@ -42,8 +42,9 @@ func (c *testClient) acquireLease(ref wire.Ref, seq uint64, names ...string) uin
 	return c.call(m, wire.Granted).Token
 }
 
-// TestEveryRequestOnPartlyForbiddenHold sends each request type of the protocol for the allowed
-// name of a hold that also has a forbidden name. A new request type fails until it is listed here.
+// TestEveryRequestOnPartlyForbiddenHold uses a hold of two locks, of which the sender may access
+// only one. It sends each request type of the protocol for the allowed lock. A new request type
+// fails the test until it is listed here.
 func TestEveryRequestOnPartlyForbiddenHold(t *testing.T) {
 	rejected := map[string]bool{
 		"Break": true, "TakeLease": true, "RenewLease": true, "SetValue": true, "Nominate": true,
@@ -65,13 +66,13 @@ func TestEveryRequestOnPartlyForbiddenHold(t *testing.T) {
 			return m.Type().String() == kind.String()
 		})
 		if !listed || i < 0 {
-			t.Errorf("request type %v has no access decision", kind)
+			t.Errorf("request type %v is missing from this test's table or from sampleRequests", kind)
 			continue
 		}
 		synctest.Test(t, func(t *testing.T) {
 			cluster := newRestrictedCluster(t)
 			a, b := cluster.connectAs("a"), cluster.connectAs("b")
-			ref := a.openPrivate(1)
+			ref := a.openPrivateSession(1)
 			token := a.acquireLease(ref, 1, "tmp/x", "billing/ledger")
 			b.send(requestsForHold(b.nextID(), ref, 2, "tmp/x", token)[i])
 			response := b.readResponse()
@@ -90,7 +91,7 @@ func TestLeaseIDNeedsBreakOnAllNames(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newRestrictedCluster(t)
 		a, b := cluster.connectAs("a"), cluster.connectAs("b")
-		ref := a.openPrivate(1)
+		ref := a.openPrivateSession(1)
 		a.acquireLease(ref, 1, "tmp/mixed", "public/x")
 		a.acquireLease(ref, 2, "tmp/own", "tmp/other")
 		for name, want := range map[string]wire.ID{"tmp/mixed": ref.ID.Fingerprint(), "tmp/own": ref.ID} {
@@ -108,7 +109,7 @@ func TestLaggingFollowerChecksAllNames(t *testing.T) {
 			cluster := newRestrictedCluster(t)
 			a, b := cluster.connectAs("a"), cluster.connectToNodeAs(1, "b")
 			cluster.update(func() { cluster.nodes[1].paused = true })
-			token := a.acquireLease(a.openPrivate(1), 1, "tmp/x", other)
+			token := a.acquireLease(a.openPrivateSession(1), 1, "tmp/x", other)
 			b.send(&wire.Break{ID: b.nextID(), Name: "tmp/x", Token: token, Now: true})
 			time.Sleep(100 * time.Millisecond)
 			cluster.update(func() { cluster.nodes[1].paused = false })
@@ -126,19 +127,19 @@ func TestLaggingFollowerChecksAllNames(t *testing.T) {
 	}
 }
 
-// TestFutureTokenIsNotForwarded covers a guessed token, which could be granted between the check
-// and the moment at which the command is applied.
+// TestFutureTokenIsNotForwarded guesses a token that has not been granted yet. The command must not
+// reach the log, because the token could be granted after the access check.
 func TestFutureTokenIsNotForwarded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newRestrictedCluster(t)
 		a, b := cluster.connectAs("a"), cluster.connectAs("b")
-		token := a.acquireLease(a.openPrivate(1), 1, "tmp/x")
+		token := a.acquireLease(a.openPrivateSession(1), 1, "tmp/x")
 		entries := func() int { return withLock(cluster, func() int { return len(cluster.entries) }) }
-		before := entries()
+		entriesBefore := entries()
 		if got := b.call(&wire.Break{ID: b.nextID(), Name: "tmp/x", Token: token + 1}, wire.Gone).Token; got != token {
 			t.Errorf("got newest holder %d, want %d", got, token)
 		}
-		if n := entries() - before; n != 0 {
+		if n := entries() - entriesBefore; n != 0 {
 			t.Errorf("%d commands reached the log, want 0", n)
 		}
 	})
@@ -158,8 +159,8 @@ func TestAuditHasAllNamesAndOptions(t *testing.T) {
 			}
 		})
 		a, b, waiter := cluster.connectAs("a"), cluster.connectAs("b"), cluster.connectAs("a")
-		names, ref := []string{"billing/ledger", "tmp/x"}, waiter.openPrivate(2)
-		token := a.acquireLease(a.openPrivate(1), 1, names...)
+		names, ref := []string{"billing/ledger", "tmp/x"}, waiter.openPrivateSession(2)
+		token := a.acquireLease(a.openPrivateSession(1), 1, names...)
 		m := waiter.newAcquire(ref, 1, wire.Forever, names...)
 		m.Lease, m.LeaseTTL, m.Priority = wire.ID{9}, time.Minute, 7
 		waiter.call(m, wire.Queued)
@@ -197,7 +198,7 @@ func TestGetFindsLeaseBeyondHolderLimit(t *testing.T) {
 		a := cluster.connectAs("a")
 		var token uint64
 		for id := range byte(3) {
-			m := a.newAcquire(a.openPrivate(id+1), 1, 0, "x")
+			m := a.newAcquire(a.openPrivateSession(id+1), 1, 0, "x")
 			m.Mode, m.Lease, m.LeaseTTL = locktypes.Shared, wire.ID{id + 1}, time.Hour
 			token = a.call(m, wire.Granted).Token
 		}
@@ -218,7 +219,7 @@ func TestLeaseLookupOutlastsLeaderTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newRestrictedCluster(t)
 		a := cluster.connectAs("a")
-		ref := a.openPrivate(1)
+		ref := a.openPrivateSession(1)
 		cluster.update(func() { cluster.nodes[1].paused = true })
 		token := a.acquireLease(ref, 1, "x")
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)

@@ -23,13 +23,13 @@ func (cluster *testCluster) createLargeLock(name string) {
 	}
 }
 
-func get1MB(c *testClient) *wire.Get {
+func newLargeGet(c *testClient) *wire.Get {
 	return &wire.Get{ID: c.nextID(), Name: "large", MaxEntries: 100}
 }
 
 // TestUnreadResponsesAreEvicted checks that clients that do not read large responses are
-// disconnected when others need the memory. Large responses wait briefly, and small ones not at
-// all.
+// disconnected when other clients need the memory. Large responses to those other clients are
+// delayed briefly, and small responses are not delayed.
 func TestUnreadResponsesAreEvicted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newTestCluster(t, 1, func(o *server.Options) { o.Limits.BufferBytes = 4 << 20 })
@@ -38,7 +38,7 @@ func TestUnreadResponsesAreEvicted(t *testing.T) {
 		var stalled []*testClient
 		for range numStalled {
 			c := cluster.connect(0)
-			c.send(get1MB(c), get1MB(c))
+			c.send(newLargeGet(c), newLargeGet(c))
 			stalled = append(stalled, c)
 		}
 		synctest.Wait()
@@ -51,7 +51,7 @@ func TestUnreadResponsesAreEvicted(t *testing.T) {
 		if took := time.Since(start); took > 0 {
 			t.Errorf("small requests took %v, want no delay", took)
 		}
-		c.send(get1MB(c))
+		c.send(newLargeGet(c))
 		if r := expect[*wire.LockReply](c); len(r.Lock.Holders) < 14 {
 			t.Errorf("got %d holders, want at least 14", len(r.Lock.Holders))
 		}
@@ -71,12 +71,12 @@ func TestUnreadResponsesAreEvicted(t *testing.T) {
 func TestPartialFramesDoNotBlockCommands(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newTestCluster(t, 1, func(o *server.Options) { o.Limits.BufferBytes = 4 << 20 })
-		partial := frame(wire.TypeCheckTokens, make([]byte, wire.MaxFrameSize-1)...)[:wire.MaxFrameSize-100]
+		partialFrame := frame(wire.TypeCheckTokens, make([]byte, wire.MaxFrameSize-1)...)[:wire.MaxFrameSize-100]
 		var stalled []*testClient
 		for range 40 {
 			c := cluster.connect(0)
 			stalled = append(stalled, c)
-			go func() { _, _ = c.conn.Write(partial) }()
+			go func() { _, _ = c.conn.Write(partialFrame) }()
 		}
 		synctest.Wait()
 		c := cluster.connect(0)

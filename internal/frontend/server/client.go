@@ -15,8 +15,8 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// client is the server's side of a client connection. Its reader is the goroutine that runs
-// serveClient.
+// client is the server's side of a client connection. The goroutine that runs serveClient is called
+// the reader.
 type client struct {
 	*conn.Stream
 	principal
@@ -32,10 +32,11 @@ type client struct {
 	quota quota.Conn               // counts the connection toward its identity's limit
 	// The next three fields are guarded by subscriptions.mu.
 	topics       map[topic]subscription
-	leases       int  // number of topics that are leases
+	leaseTopics  int  // number of topics that are leases
 	unsubscribed bool // no new subscriptions are accepted
 
-	// newestBreak is the highest token of a session hold whose break was queued. See noteBreak.
+	// newestBreak is the highest token of a session hold for which a break message was queued. See
+	// recordBreak.
 	newestBreak atomic.Uint64
 
 	linearizableReads, staleReads *queryQueue // created by the reader on first use
@@ -98,16 +99,17 @@ func (c *client) close() {
 	delete(c.server.clients, c)
 	c.server.mu.Unlock()
 	c.unwatch()
-	disconnected, others := c.server.subscriptions.unsubscribeAll(c)
+	disconnected, otherSessions := c.server.subscriptions.unsubscribeAll(c)
 	if !closedByClient {
-		disconnected, others = nil, append(others, disconnected...)
+		disconnected, otherSessions = nil, append(otherSessions, disconnected...)
 	}
-	if len(disconnected)+len(others) == 0 {
+	if len(disconnected)+len(otherSessions) == 0 {
 		return
 	}
 	c.server.opts.State.View(func(t *locktable.Table) {
-		for _, ref := range others {
-			// A session that this node has not applied yet may have a grace period.
+		for _, ref := range otherSessions {
+			// If this node has not applied the session's Open yet, assume that it has a grace
+			// period.
 			if params, _, ok := t.Session(ref); !ok || params.Grace > 0 {
 				disconnected = append(disconnected, ref)
 			}
@@ -224,7 +226,8 @@ func (c *client) startRequest() *result {
 	return nil
 }
 
-// endRequest frees the in-flight slot of a request, and reports the request to Events.Request.
+// endRequest stops counting a request as in flight on this connection, and reports it to
+// Events.Request.
 func (c *client) endRequest(r Request, arrived time.Time) {
 	c.inFlight.Add(-1)
 	if c.server.opts.Events.Request != nil {
@@ -272,7 +275,7 @@ func (c *client) handleCommand(ctx context.Context, t wire.Type, info commandInf
 		c.reject(t, info.id, res)
 		return
 	}
-	cmd := &command{origin: c, info: info, kind: t, arrived: time.Now(), identity: quotaName}
+	cmd := &command{origin: c, info: info, kind: t, arrivedAt: time.Now(), identity: quotaName}
 	c.setAccount(tableCmd)
 	versionErr := c.server.checkVersion(tableCmd)
 	cmd.proposal.Data = locktable.Encode(tableCmd)
@@ -287,7 +290,7 @@ func (c *client) handleCommand(ctx context.Context, t wire.Type, info commandInf
 		c.server.finish(cmd, res)
 		return
 	}
-	if info.topic != (topic{}) && !c.subscribe(info.topic, info.index) && info.topic.token == 0 {
+	if info.topic != (topic{}) && !c.subscribe(info.topic, info.sessionIndex) && info.topic.token == 0 {
 		c.server.finish(cmd, c.subscriptionLimitError())
 		return
 	}
@@ -302,12 +305,12 @@ func (c *client) respond(cmd *command, res *result) {
 	if cmd.identity != "" {
 		c.server.quotas.EndCommand(cmd.identity)
 	}
-	c.endRequest(Request{Type: cmd.kind, Code: res.outcome.Code, Name: cmd.info.name, Span: cmd.span}, cmd.arrived)
+	c.endRequest(Request{Type: cmd.kind, Code: res.outcome.Code, Name: cmd.info.name, Span: cmd.span}, cmd.arrivedAt)
 	c.auditCommand(cmd, res)
 	if res.outcome.Code == wire.Invalid && res.text == "" { // rejected by the lock table
 		res = rejection(wire.Invalid, 0, "seq, target or name: conflicts with another request of the session")
 	}
-	// Only a Failure can carry a text.
+	// Invalid is sent as a Failure too, because a Reply cannot carry an error text.
 	if res.outcome.Code.IsFailure() || res.outcome.Code == wire.Invalid {
 		c.send(res.failure(cmd.info.id))
 	} else {

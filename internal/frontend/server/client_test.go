@@ -67,14 +67,14 @@ func TestCommands(t *testing.T) {
 					event.Name != "l" || event.Session != (wire.Ref{}) || event.EndReason != 5 {
 					t.Errorf("got %+v, want the handover of the lease", event)
 				}
-				taken := c.expectReply()
-				if taken.Code != wire.Granted || taken.Token <= held.Token {
-					t.Errorf("got %+v, want a grant with a higher token", taken)
+				takeover := c.expectReply()
+				if takeover.Code != wire.Granted || takeover.Token <= held.Token {
+					t.Errorf("got %+v, want a grant with a higher token", takeover)
 				}
 				c.call(&wire.RenewLease{
 					ID: c.nextID(), Name: "l", Lease: wire.ID{7}, Token: held.Token, TTL: time.Hour,
 				}, wire.Gone)
-				c.call(&wire.ReleaseLease{ID: c.nextID(), Name: "l", Lease: wire.ID{8}, Token: taken.Token}, wire.OK)
+				c.call(&wire.ReleaseLease{ID: c.nextID(), Name: "l", Lease: wire.ID{8}, Token: takeover.Token}, wire.OK)
 				c.send(&wire.Close{ID: c.nextID(), Session: ref})
 				if ended := expect[*wire.SessionEnded](c); ended.Session != ref || ended.EndReason != 2 {
 					t.Errorf("got %+v, want the end of the closed session", ended)
@@ -96,12 +96,12 @@ func TestInvalidCommands(t *testing.T) {
 		ref, otherRef := c.openSession(1), other.openSession(2)
 		granted := c.call(c.newAcquire(ref, 1, 0, "a"), wire.Granted)
 		otherGrant := other.call(other.newAcquire(otherRef, 1, 0, "b"), wire.Granted)
-		slots := func(limit uint32) *wire.Acquire {
+		acquireSlots := func(limit uint32) *wire.Acquire {
 			m := c.newAcquire(ref, 50, 0, "s")
 			m.Mode, m.Limit = locktypes.Slot, limit
 			return m
 		}
-		with := func(change func(m *wire.Acquire)) wire.Message {
+		acquireWith := func(change func(m *wire.Acquire)) wire.Message {
 			m := c.newAcquire(ref, 60, 0, "x")
 			change(m)
 			return m
@@ -142,29 +142,29 @@ func TestInvalidCommands(t *testing.T) {
 			},
 			{
 				"lock-delay too long",
-				func() wire.Message { return with(func(m *wire.Acquire) { m.Delay = time.Hour }) },
+				func() wire.Message { return acquireWith(func(m *wire.Acquire) { m.Delay = time.Hour }) },
 				wire.Invalid,
 				"delay",
 			},
 			{
 				"wait too long",
-				func() wire.Message { return with(func(m *wire.Acquire) { m.Wait = 40 * 24 * time.Hour }) },
+				func() wire.Message { return acquireWith(func(m *wire.Acquire) { m.Wait = 40 * 24 * time.Hour }) },
 				wire.Invalid,
 				"wait",
 			},
 			{"lease too short", func() wire.Message {
-				return with(func(m *wire.Acquire) { m.Lease, m.LeaseTTL = wire.ID{1}, time.Millisecond })
+				return acquireWith(func(m *wire.Acquire) { m.Lease, m.LeaseTTL = wire.ID{1}, time.Millisecond })
 			}, wire.Invalid, "lease_ttl"},
 			{
 				"unknown mode",
-				func() wire.Message { return with(func(m *wire.Acquire) { m.Mode = 9 }) },
+				func() wire.Message { return acquireWith(func(m *wire.Acquire) { m.Mode = 9 }) },
 				wire.Invalid,
 				"mode",
 			},
-			{"no slots", func() wire.Message { return slots(0) }, wire.Invalid, "limit"},
+			{"no slots", func() wire.Message { return acquireSlots(0) }, wire.Invalid, "limit"},
 			{
 				"wrong kind of lock",
-				func() wire.Message { m := slots(3); m.Names = []string{"a"}; m.Request.Seq = 51; return m },
+				func() wire.Message { m := acquireSlots(3); m.Names = []string{"a"}; m.Request.Seq = 51; return m },
 				wire.WrongKind,
 				"",
 			},
@@ -253,7 +253,7 @@ func TestFramesExceedingProtocolLimits(t *testing.T) {
 		} {
 			c.sendRaw(b)
 			if f := expect[*wire.Failure](c); f.Code != wire.Malformed || f.ID != 7 || !f.Known || f.Text == "" {
-				t.Errorf("%s: got %+v, want a definite Malformed for request 7", name, f)
+				t.Errorf("%s: got %+v, want Malformed with NoEffect set for request 7", name, f)
 			}
 		}
 	})
@@ -264,7 +264,7 @@ func TestExpiredSession(t *testing.T) {
 		cluster := newTestCluster(t, 2)
 		c := cluster.connect(1)
 		ref := c.openSession(1)
-		cluster.expire(ref)
+		cluster.expireSessions(ref)
 		if e := expect[*wire.SessionEnded](c); e.Session != ref || e.EndReason != locktypes.EndReason(3) {
 			t.Errorf("got %+v, want the expiry of the session", e)
 		}
@@ -287,7 +287,7 @@ func TestInFlightLimit(t *testing.T) {
 		}
 		c.send(c.newAcquire(ref, 9, 0, "n9"))
 		if f := c.expectFailure(); f.Code != wire.Overloaded || !f.Known || f.RetryAfter <= 0 || f.Text == "" {
-			t.Errorf("got %+v, want a definite Overloaded with a retry delay", f)
+			t.Errorf("got %+v, want Overloaded with NoEffect and a retry delay", f)
 		}
 		cluster.update(func() { cluster.nodes[0].blockCommits = false })
 		for range 8 {
@@ -310,10 +310,10 @@ func TestPendingBytesLimit(t *testing.T) {
 		c.send(m)
 		synctest.Wait()
 		retry := *m
-		other.id = retry.ID
+		other.lastID = retry.ID
 		other.send(&retry)
 		if f := other.expectFailure(); f.Code != wire.Overloaded || !f.Known || f.RetryAfter <= 0 {
-			t.Errorf("got %+v, want a definite Overloaded with a retry delay", f)
+			t.Errorf("got %+v, want Overloaded with NoEffect and a retry delay", f)
 		}
 		cluster.update(func() { cluster.nodes[0].blockCommits = false })
 		if o := c.expectReply(); o.Code != wire.Granted {
@@ -331,13 +331,13 @@ func TestSessionsPerConnectionLimit(t *testing.T) {
 		a, b := c.openSession(1), c.openSession(2)
 		c.send(&wire.Open{ID: c.nextID(), Session: wire.ID{3}, TTL: time.Second})
 		if f := c.expectFailure(); f.Code != wire.Overloaded || !f.Known {
-			t.Errorf("got %+v, want a definite Overloaded", f)
+			t.Errorf("got %+v, want Overloaded with NoEffect set", f)
 		}
 		c.send(&wire.KeepAlive{Session: wire.Ref{ID: wire.ID{3}, Index: 9}, Number: 1})
 		if f := expect[*wire.Failure](c); f.Code != wire.Overloaded || f.ID != 0 {
 			t.Errorf("got %+v, want Overloaded with ID 0", f)
 		}
-		cluster.expire(a)
+		cluster.expireSessions(a)
 		expect[*wire.SessionEnded](c)
 		c.openSession(3)
 		c.call(c.newAcquire(b, 1, 0, "a"), wire.Granted)
@@ -359,15 +359,16 @@ func TestDiskFull(t *testing.T) {
 					&wire.Open{ID: 91, Session: wire.ID{3}, TTL: time.Second},
 					&wire.SetValue{ID: 91, Request: wire.Request{Session: ref, Seq: 9}, Name: "a"},
 					&wire.Acquire{
-						ID: 91, Request: wire.Request{Session: ref, Seq: 9}, Names: []string{"b"}, Mode: locktypes.Shared,
+						ID: 91, Request: wire.Request{Session: ref, Seq: 9},
+						Names: []string{"b"}, Mode: locktypes.Shared,
 					},
 					&wire.TakeLease{ID: 91, Name: "a", Token: 1, NewLease: wire.ID{1}, TTL: time.Hour},
 				} {
 					c.send(m)
-					c.id = 91
+					c.lastID = 91
 					if f := c.expectFailure(); f.Code != wire.DiskFull || !f.Known ||
 						f.RetryAfter <= 0 || f.Text == "" {
-						t.Errorf("%s: got %+v, want a definite DiskFull with a retry delay", m.Type(), f)
+						t.Errorf("%s: got %+v, want DiskFull with NoEffect and a retry delay", m.Type(), f)
 					}
 				}
 				if retry := c.call(c.newAcquire(ref, 1, 0, "a"), wire.Granted); retry.Token != granted.Token {
@@ -391,19 +392,19 @@ func TestDiskFull(t *testing.T) {
 // TestClientThatNeverReadsIsClosed also checks that the server stops reading from such a client.
 func TestClientThatNeverReadsIsClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var slow atomic.Int64
+		var tooSlowCount atomic.Int64
 		cluster := newTestCluster(t, 1, func(o *server.Options) {
 			o.Events.Goodbye = func(c wire.Code) {
 				if c == wire.TooSlow {
-					slow.Add(1)
+					tooSlowCount.Add(1)
 				}
 			}
 		})
-		good := cluster.connect(0)
-		ref := good.openSession(1)
-		m := good.newAcquire(ref, 1, 0, "a")
+		healthyClient := cluster.connect(0)
+		ref := healthyClient.openSession(1)
+		m := healthyClient.newAcquire(ref, 1, 0, "a")
 		m.Value = make([]byte, 64<<10)
-		good.call(m, wire.Granted)
+		healthyClient.call(m, wire.Granted)
 
 		c := cluster.connect(0)
 		sent := make(chan int)
@@ -423,13 +424,13 @@ func TestClientThatNeverReadsIsClosed(t *testing.T) {
 			t.Errorf("connection closed after %v, want 10s to 21s", took)
 		}
 		synctest.Wait()
-		if slow.Load() != 1 {
-			t.Errorf("%d connections were closed as too slow, want 1", slow.Load())
+		if tooSlowCount.Load() != 1 {
+			t.Errorf("%d connections were closed as too slow, want 1", tooSlowCount.Load())
 		}
 		if n > 20_000 {
 			t.Errorf("server accepted %d requests from a client that never reads, want at most 20000", n)
 		}
-		good.call(good.newAcquire(ref, 2, 0, "b"), wire.Granted)
+		healthyClient.call(healthyClient.newAcquire(ref, 2, 0, "b"), wire.Granted)
 	})
 }
 
@@ -466,7 +467,7 @@ func TestUnreadEventsCloseConnection(t *testing.T) {
 			c.send(&wire.Open{ID: c.nextID(), Session: wire.ID{byte(i), byte(i >> 8), 1}, TTL: time.Minute})
 			refs = append(refs, wire.Ref{ID: wire.ID{byte(i), byte(i >> 8), 1}, Index: expect[*wire.Reply](c).Index})
 		}
-		cluster.expire(refs...)
+		cluster.expireSessions(refs...)
 		synctest.Wait()
 		events := 0
 		m := c.read()

@@ -58,16 +58,16 @@ type testNode struct {
 	replies []locktable.Reply // indexed by log index
 
 	// The fields below are guarded by testCluster.mu.
-	applied          raft.Index
-	paused           bool  // no entries are applied
-	readsEarly       bool  // Read returns before its index is applied
-	proposeErr       error // error for all proposals
-	blockCommits     bool  // proposals wait
-	ignoreKeepAlives bool  // keepalives get no response
-	growthErr        error // returned by checkGrowth
-	keepAliveBatches [][]session.KeepAlive
-	disconnected     [][]session.Ref
-	proposals        [][]byte // commands that were submitted to this node
+	applied           raft.Index
+	paused            bool  // no entries are applied
+	skipReadWait      bool  // Read returns before its index is applied
+	proposeErr        error // error for all proposals
+	blockCommits      bool  // proposals wait
+	ignoreKeepAlives  bool  // keepalives get no response
+	growthErr         error // returned by checkGrowth
+	keepAliveBatches  [][]session.KeepAlive
+	disconnectReports [][]session.Ref
+	proposals         [][]byte // commands that were submitted to this node
 }
 
 // newTestCluster starts n nodes, with the first as the leader.
@@ -85,7 +85,7 @@ func newTestCluster(t *testing.T, n int, options ...func(*server.Options)) *test
 func (cluster *testCluster) newNode(i int, options []func(*server.Options)) *testNode {
 	cluster.t.Helper()
 	host := cluster.net.Host(fmt.Sprintf("n%d", i+1))
-	l, err := host.Listen(address(i))
+	l, err := host.Listen(nodeAddress(i))
 	if err != nil {
 		cluster.t.Fatal(err)
 	}
@@ -97,7 +97,7 @@ func (cluster *testCluster) newNode(i int, options []func(*server.Options)) *tes
 		Self: wire.Node{
 			ID:      uint64(i + 1),
 			Name:    fmt.Sprintf("n%d", i+1),
-			Address: address(i),
+			Address: nodeAddress(i),
 			Voter:   true,
 		},
 		Peer:        peerID(i),
@@ -128,7 +128,7 @@ func (cluster *testCluster) newNode(i int, options []func(*server.Options)) *tes
 	return n
 }
 
-func address(i int) string { return fmt.Sprintf("n%d:7400", i+1) }
+func nodeAddress(i int) string { return fmt.Sprintf("n%d:7400", i+1) }
 
 func peerID(i int) raft.PeerID { return raft.PeerID{Node: raft.NodeID(i + 1), Incarnation: 1} }
 
@@ -136,7 +136,7 @@ func (cluster *testCluster) nodeList() []wire.Node {
 	var nodes []wire.Node
 	for i := range max(len(cluster.nodes), 3) {
 		nodes = append(nodes, wire.Node{
-			ID: uint64(i + 1), Name: fmt.Sprintf("n%d", i+1), Address: address(i), Voter: true,
+			ID: uint64(i + 1), Name: fmt.Sprintf("n%d", i+1), Address: nodeAddress(i), Voter: true,
 		})
 	}
 	return nodes
@@ -286,7 +286,7 @@ func (n *testNode) Read(ctx context.Context) (raft.Index, error) {
 		return 0, err
 	}
 	index := withLock(n.cluster, func() raft.Index { return raft.Index(len(n.cluster.entries)) })
-	if withLock(n.cluster, func() bool { return n.readsEarly }) {
+	if withLock(n.cluster, func() bool { return n.skipReadWait }) {
 		return index, nil
 	}
 	return index, n.Wait(ctx, index)
@@ -368,22 +368,22 @@ func (n *testNode) confirmKeepAlives(kas []session.KeepAlive) {
 }
 
 func (n *testNode) Disconnected(_ uint64, refs []session.Ref) {
-	n.cluster.update(func() { n.disconnected = append(n.disconnected, refs) })
+	n.cluster.update(func() { n.disconnectReports = append(n.disconnectReports, refs) })
 }
 
 // testClient is the client's side of a connection.
 type testClient struct {
-	t    *testing.T
-	conn net.Conn
-	in   *wire.Reader
-	out  *frames.Writer
-	id   uint64 // ID of the last request
+	t      *testing.T
+	conn   net.Conn
+	in     *wire.Reader
+	out    *frames.Writer
+	lastID uint64 // ID of the last request
 }
 
 // dial connects to a node without sending a Hello.
 func (cluster *testCluster) dial(node int) *testClient {
 	cluster.t.Helper()
-	conn, err := cluster.net.Host("client").Dial(cluster.t.Context(), address(node))
+	conn, err := cluster.net.Host("client").Dial(cluster.t.Context(), nodeAddress(node))
 	if err != nil {
 		cluster.t.Fatal(err)
 	}
@@ -400,12 +400,12 @@ func (cluster *testCluster) dial(node int) *testClient {
 func (cluster *testCluster) connect(node int) *testClient {
 	cluster.t.Helper()
 	c := cluster.dial(node)
-	c.send(hello())
+	c.send(newHello())
 	expect[*wire.Welcome](c)
 	return c
 }
 
-func hello() *wire.Hello {
+func newHello() *wire.Hello {
 	return &wire.Hello{Magic: wire.Magic, MinVersion: 1, MaxVersion: 1, Role: wire.RoleClient, Agent: "test/1"}
 }
 
@@ -447,8 +447,8 @@ func (c *testClient) read() wire.Message {
 	return nil // connection reset
 }
 
-// expectSilence fails the test if a message arrives within d.
-func (c *testClient) expectSilence(d time.Duration) {
+// expectNoMessage fails the test if a message arrives within d.
+func (c *testClient) expectNoMessage(d time.Duration) {
 	c.t.Helper()
 	if err := c.conn.SetReadDeadline(time.Now().Add(d)); err != nil {
 		c.t.Fatal(err)
@@ -488,8 +488,8 @@ func (c *testClient) expectGoodbye(code wire.Code) {
 func (c *testClient) expectReply() wire.Outcome {
 	c.t.Helper()
 	r := expect[*wire.Reply](c)
-	if r.ID != c.id {
-		c.t.Fatalf("got reply to request %d, want %d", r.ID, c.id)
+	if r.ID != c.lastID {
+		c.t.Fatalf("got reply to request %d, want %d", r.ID, c.lastID)
 	}
 	return r.Outcome
 }
@@ -498,13 +498,13 @@ func (c *testClient) expectReply() wire.Outcome {
 func (c *testClient) expectFailure() *wire.Failure {
 	c.t.Helper()
 	f := expect[*wire.Failure](c)
-	if f.ID != c.id {
-		c.t.Fatalf("got failure of request %d, want %d", f.ID, c.id)
+	if f.ID != c.lastID {
+		c.t.Fatalf("got failure of request %d, want %d", f.ID, c.lastID)
 	}
 	return f
 }
 
-func (c *testClient) nextID() uint64 { c.id++; return c.id }
+func (c *testClient) nextID() uint64 { c.lastID++; return c.lastID }
 
 // openSession opens a session with a TTL of 15 seconds.
 func (c *testClient) openSession(id byte) wire.Ref {
@@ -516,7 +516,7 @@ func (c *testClient) openSessionWith(id byte, ttl, grace time.Duration) wire.Ref
 	c.t.Helper()
 	c.send(&wire.Open{ID: c.nextID(), Session: wire.ID{id}, TTL: ttl, Grace: grace})
 	r := expect[*wire.Reply](c)
-	if r.Outcome.Code != wire.OK || r.ID != c.id {
+	if r.Outcome.Code != wire.OK || r.ID != c.lastID {
 		c.t.Fatalf("Open: got %+v, want OK", r)
 	}
 	return wire.Ref{ID: wire.ID{id}, Index: r.Index}
@@ -549,12 +549,12 @@ func (c *testClient) call(m wire.Message, code wire.Code) wire.Outcome {
 }
 
 // expire ends sessions in the same way as the leader does when their TTL elapses.
-func (cluster *testCluster) expire(refs ...wire.Ref) {
+func (cluster *testCluster) expireSessions(refs ...wire.Ref) {
 	for len(refs) > 0 {
 		n := min(len(refs), locktable.MaxExpireSessions)
 		cmd := &locktable.Expire{Term: 1}
-		for _, l := range refs[:n] {
-			cmd.Lives = append(cmd.Lives, session.Ref{ID: l.ID, Index: l.Index})
+		for _, ref := range refs[:n] {
+			cmd.Lives = append(cmd.Lives, session.Ref{ID: ref.ID, Index: ref.Index})
 		}
 		cluster.propose(locktable.Encode(cmd))
 		refs = refs[n:]

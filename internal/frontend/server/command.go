@@ -27,7 +27,7 @@ type command struct {
 	info       commandInfo
 	kind       wire.Type
 	proposal   leader.Proposal // holds the encoded command; submitted if this node is the leader
-	arrived    time.Time
+	arrivedAt  time.Time
 	queued     bool       // the command was added to the fair queue
 	identity   string     // identity whose rate limit applies; empty if there is none
 	retryAt    time.Time  // earliest time for the next attempt to reach the leader
@@ -49,21 +49,21 @@ type result struct {
 	clock   time.Duration
 	outcome wire.Outcome // codes of 100 and above are failures
 
-	definite   bool // the request failed, and is guaranteed to have no effect
+	noEffect   bool // the request failed and is guaranteed to have no effect
 	retryAfter time.Duration
 	text       string
 }
 
 // rejection returns the result of a request that failed and is guaranteed to have no effect.
 func rejection(code wire.Code, retryAfter time.Duration, text string) *result {
-	return &result{outcome: wire.Outcome{Code: code}, definite: true, retryAfter: retryAfter, text: text}
+	return &result{outcome: wire.Outcome{Code: code}, noEffect: true, retryAfter: retryAfter, text: text}
 }
 
 func (res *result) failure(id uint64) *wire.Failure {
 	return &wire.Failure{
 		ID:         id,
 		Code:       res.outcome.Code,
-		Known:      res.definite,
+		Known:      res.noEffect,
 		RetryAfter: res.retryAfter,
 		Text:       wire.TruncateText(res.text),
 	}
@@ -81,12 +81,12 @@ func (s *Server) admitCommand(cmd *command) *result {
 	case pendingBytes > int64(s.opts.Limits.PendingBytes):
 		return rejection(wire.Overloaded, overloadRetryAfter,
 			fmt.Sprintf("too many commands in flight (%d bytes)", pendingBytes))
-	case cmd.info.grows && s.opts.CheckGrowth != nil:
+	case cmd.info.growsState && s.opts.CheckGrowth != nil:
 		err := s.opts.CheckGrowth(cmd.proposal.Data)
-		_, full := errors.AsType[StateFullError](err)
+		_, isStateFull := errors.AsType[StateFullError](err)
 		switch {
 		case err == nil || s.isDuplicate(cmd):
-		case full:
+		case isStateFull:
 			return rejection(wire.StateFull, 0, err.Error())
 		default:
 			return rejection(wire.DiskFull, diskFullRetryAfter, err.Error())
@@ -95,9 +95,9 @@ func (s *Server) admitCommand(cmd *command) *result {
 	return nil
 }
 
-// isDuplicate reports whether the lock table has already stored the result of cmd. A full node must
-// accept such a retry: it is the only way for a client that lost its connection to learn that it
-// holds a lock, or to keep its queue position.
+// isDuplicate reports whether the lock table has already stored the result of cmd. A node that is
+// low on memory or disk space must still accept such a retry. After a client loses its connection,
+// retrying is its only way to learn that it holds a lock, or to keep its queue position.
 func (s *Server) isDuplicate(cmd *command) (duplicate bool) {
 	decoded, err := locktable.Decode(cmd.proposal.Data)
 	if err == nil {

@@ -10,18 +10,20 @@ import (
 type commandInfo struct {
 	id    uint64            // request ID
 	trace wire.TraceContext // parent span of the command
-	// Topic to which the connection is subscribed before the command is sent.
-	topic  topic
-	index  uint64       // index of the session ref; 0 if it is not known yet
-	name   string       // first lock name in the request
-	token  uint64       // token of the hold that the request refers to
-	reason string       // operator's reason for a Break
-	audit  *AuditRecord // audit record without the outcome; nil if auditing is off
-	grows  bool         // the command can grow the state, so a full node rejects it
+	// topic is the topic to which the connection is subscribed before the command is sent.
+	topic        topic
+	sessionIndex uint64       // index of the session ref; 0 if it is not known yet
+	name         string       // first lock name in the request
+	token        uint64       // token of the hold that the request refers to
+	reason       string       // operator's reason for a Break
+	audit        *AuditRecord // audit record without the outcome; nil if auditing is off
+	growsState   bool         // the command can grow the state, so a full node rejects it
 }
 
 func sessionCommandInfo(id uint64, trace wire.TraceContext, r *wire.Request, name string) commandInfo {
-	return commandInfo{id: id, trace: trace, topic: topic{session: r.Session.ID}, index: r.Session.Index, name: name}
+	return commandInfo{
+		id: id, trace: trace, topic: topic{session: r.Session.ID}, sessionIndex: r.Session.Index, name: name,
+	}
 }
 
 func toTableRequest(r *wire.Request) locktable.Request {
@@ -40,10 +42,8 @@ func toWireOutcome(r locktable.Reply) wire.Outcome {
 func toWireCycle(steps []locktable.DeadlockStep) (cycle []wire.DeadlockStep) {
 	const maxSteps = 64
 	for _, s := range steps[:min(len(steps), maxSteps)] {
-		cycle = append(
-			cycle,
-			wire.DeadlockStep{Session: s.Session.PublicRef(), Owner: s.Owner, Name: s.Name, Metadata: s.Metadata},
-		)
+		cycle = append(cycle,
+			wire.DeadlockStep{Session: s.Session.PublicRef(), Owner: s.Owner, Name: s.Name, Metadata: s.Metadata})
 	}
 	return cycle
 }

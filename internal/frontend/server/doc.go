@@ -5,8 +5,8 @@
 //	go s.Run(ctx)
 //
 // The node notifies the server of applied entries ([Server.Applied]), installed snapshots
-// ([Server.Installed]), leader changes ([Server.SetSoftState]) and the local leader's keepalive
-// responses ([Server.DeliverKeepAlives]).
+// ([Server.SnapshotInstalled]), leader changes ([Server.SetSoftState]) and the local leader's
+// keepalive responses ([Server.DeliverKeepAlives]).
 //
 // # Subpackages
 //
@@ -37,11 +37,13 @@
 // keepalive response is queued once its read index is applied. Both use the connection's urgent
 // queue, which is written before the responses to requests.
 //
-// Grants of session holds use the urgent queue too, so that a revocation cannot overtake them. A
-// new subscription is first sent the session's breaks and recent revocations; see revocations.go.
+// Grants of session holds use the urgent queue too, so that a revocation cannot overtake them. When
+// a connection subscribes to a session, it first receives the session's pending breaks and recent
+// revocations; see revocations.go.
 //
 // Installing a snapshot skips events. The server therefore closes all connections that have
-// subscriptions, and their clients reconnect and retry. Watchers receive the current state instead.
+// subscriptions, and their clients reconnect and retry. Watchers stay connected and receive the
+// current state.
 //
 // # Watches
 //

@@ -11,8 +11,8 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// proposalIndex returns the number of commands that the leader received before the first one that
-// contains name. The fake log does not preserve that order.
+// proposalIndex returns the number of commands that the leader received before the first command
+// that contains name. It uses the recorded proposals, because the fake log may reorder them.
 func (cluster *testCluster) proposalIndex(name string) int {
 	return withLock(cluster, func() int {
 		return slices.IndexFunc(cluster.nodes[0].proposals, func(data []byte) bool {
@@ -23,28 +23,28 @@ func (cluster *testCluster) proposalIndex(name string) int {
 
 // commandsAhead sends an Acquire while commits are blocked, and then unblocks them. It returns the
 // number of other commands that the leader received before that Acquire.
-func (cluster *testCluster) commandsAhead(light *testClient, ref wire.Ref) int {
+func (cluster *testCluster) commandsAhead(lightClient *testClient, ref wire.Ref) int {
 	cluster.t.Helper()
 	synctest.Wait()
 	committed := withLock(cluster, func() int { return len(cluster.entries) })
-	light.send(light.newAcquire(ref, 1, 0, "light"))
+	lightClient.send(lightClient.newAcquire(ref, 1, 0, "light"))
 	synctest.Wait()
 	cluster.update(func() { cluster.nodes[0].blockCommits = false })
-	if o := light.expectReply(); o.Code != wire.Granted {
+	if o := lightClient.expectReply(); o.Code != wire.Granted {
 		cluster.t.Errorf("got %+v, want Granted", o)
 	}
 	return cluster.proposalIndex("light") - committed
 }
 
-// TestConnectionsAreScheduledFairly checks that a connection with a large backlog delays other
-// connections by only a small part of it.
+// TestConnectionsAreScheduledFairly checks that only a small part of one connection's backlog is
+// proposed before a command from another connection.
 func TestConnectionsAreScheduledFairly(t *testing.T) {
 	for node := range 2 {
 		t.Run(fmt.Sprintf("node %d", node+1), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				cluster := newTestCluster(t, 2)
-				greedy, light := cluster.connect(node), cluster.connect(node)
-				ref, other := greedy.openSession(1), light.openSession(2)
+				greedy, lightClient := cluster.connect(node), cluster.connect(node)
+				ref, other := greedy.openSession(1), lightClient.openSession(2)
 				cluster.update(func() { cluster.nodes[0].blockCommits = true })
 				const backlog = 1000
 				for i := range uint64(backlog) {
@@ -52,7 +52,7 @@ func TestConnectionsAreScheduledFairly(t *testing.T) {
 					m.Value = make([]byte, 60<<10)
 					greedy.send(m)
 				}
-				if ahead := cluster.commandsAhead(light, other); ahead < 0 || ahead > backlog/5 {
+				if ahead := cluster.commandsAhead(lightClient, other); ahead < 0 || ahead > backlog/5 {
 					t.Errorf("%d of %d backlogged commands went first, want at most 20%%", ahead, backlog)
 				}
 				for range backlog {
@@ -73,13 +73,13 @@ func TestIdentitiesAreScheduledFairly(t *testing.T) {
 			"anonymous: { may: { hold: l } }"
 		cluster := newQuotaCluster(t, rules)
 		const connections, perConnection = 20, 50
-		light := cluster.connect(0)
-		other := light.openPrivate(99)
+		lightClient := cluster.connect(0)
+		other := lightClient.openPrivateSession(99)
 		var greedy []*testClient
 		var refs []wire.Ref
 		for i := range byte(connections) {
 			greedy = append(greedy, cluster.connectToNodeAs(0, "greedy"))
-			refs = append(refs, greedy[i].openPrivate(i+1))
+			refs = append(refs, greedy[i].openPrivateSession(i+1))
 		}
 		cluster.update(func() { cluster.nodes[0].blockCommits = true })
 		for i, c := range greedy {
@@ -90,7 +90,7 @@ func TestIdentitiesAreScheduledFairly(t *testing.T) {
 			}
 		}
 		// Only the 2 MiB that are already in flight may go first.
-		if ahead := cluster.commandsAhead(light, other); ahead < 0 || ahead > 40 {
+		if ahead := cluster.commandsAhead(lightClient, other); ahead < 0 || ahead > 40 {
 			t.Errorf("%d of %d backlogged commands went first, want at most 40", ahead, connections*perConnection)
 		}
 	})
@@ -115,7 +115,7 @@ func TestQueuedCommandsFail(t *testing.T) {
 		start := time.Now()
 		for range 200 {
 			if f := expect[*wire.Failure](c); f.Code != wire.NoLeader || !f.Known {
-				t.Fatalf("got %+v, want a definite NoLeader", f)
+				t.Fatalf("got %+v, want NoLeader with NoEffect set", f)
 			}
 		}
 		if took := time.Since(start); took > 3*time.Second {

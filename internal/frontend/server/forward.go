@@ -13,35 +13,35 @@ import (
 // and otherwise sends them over a link. Commands wait while the leader is unknown or unreachable.
 type forwarder struct {
 	server *Server
-	wake   chan struct{} // signals a change of leader, links or waiting; capacity 1
+	wake   chan struct{} // signals a change to leader, links or waitingCommands; capacity 1
 
-	mu         sync.Mutex // guards the fields below; acquired before a link's mutex
-	leader     raft.PeerID
-	leaderLink *link                    // nil if there is no link to the leader
-	links      map[raft.PeerID]*link    // open links, including those to former leaders
-	maintained map[raft.PeerID]struct{} // nodes for which maintainLink is running
-	waiting    []*command
-	stopped    bool
+	mu              sync.Mutex // guards the fields below; acquired before a link's mutex
+	leader          raft.PeerID
+	leaderLink      *link                    // nil if there is no link to the leader
+	links           map[raft.PeerID]*link    // open links, including those to former leaders
+	maintainedPeers map[raft.PeerID]struct{} // nodes for which maintainLink is running
+	waitingCommands []*command
+	stopped         bool
 }
 
 func (f *forwarder) init(s *Server) {
 	f.server, f.wake = s, make(chan struct{}, 1)
-	f.links, f.maintained = make(map[raft.PeerID]*link), make(map[raft.PeerID]struct{})
+	f.links, f.maintainedPeers = make(map[raft.PeerID]*link), make(map[raft.PeerID]struct{})
 }
 
-// setLeader sets the current leader, and retires the links to former leaders.
+// setLeader sets the current leader, and starts closing the links to former leaders.
 func (f *forwarder) setLeader(leader raft.PeerID) {
 	f.mu.Lock()
 	f.leader, f.leaderLink = leader, f.links[leader]
 	if !leader.IsZero() {
 		for peer, l := range f.links {
 			if peer != leader {
-				l.retire()
+				l.closeWhenIdle()
 			}
 		}
 	}
 	if f.leaderLink != nil {
-		f.leaderLink.reinstate()
+		f.leaderLink.cancelClose()
 	}
 	f.mu.Unlock()
 	signal(f.wake)
@@ -50,11 +50,11 @@ func (f *forwarder) setLeader(leader raft.PeerID) {
 // submit routes a command from a local client. It does not block.
 func (f *forwarder) submit(cmd *command) {
 	f.mu.Lock()
-	local := !f.stopped && f.isLeaderLocked()
-	forwarded := !local && !f.stopped && f.forwardLocked(cmd)
+	isLeader := !f.stopped && f.isLeaderLocked()
+	forwarded := !isLeader && !f.stopped && f.forwardLocked(cmd)
 	f.mu.Unlock()
 	switch {
-	case local:
+	case isLeader:
 		f.server.propose(cmd)
 	case !forwarded:
 		f.enqueue(cmd)
@@ -73,7 +73,7 @@ func (f *forwarder) enqueue(cmd *command) {
 	f.mu.Lock()
 	stopped := f.stopped
 	if !stopped {
-		f.waiting = append(f.waiting, cmd)
+		f.waitingCommands = append(f.waitingCommands, cmd)
 	}
 	f.mu.Unlock()
 	if stopped {
@@ -91,7 +91,8 @@ func (f *forwarder) forwardLocked(cmd *command) bool {
 	return f.leaderLink != nil && f.leaderLink.enqueue(cmd)
 }
 
-// route returns whether this node is the leader, and the link to the leader if there is one.
+// route reports whether this node is the leader, and returns the link to the leader if there is
+// one.
 func (f *forwarder) route() (isLeader bool, l *link) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -110,7 +111,7 @@ func (f *forwarder) run(ctx context.Context) {
 		case <-f.wake:
 		case <-timer.C:
 		}
-		expired, local, more := f.dispatch(ctx)
+		expired, local, stillWaiting := f.dispatch(ctx)
 		for _, cmd := range local {
 			f.server.propose(cmd)
 		}
@@ -118,7 +119,7 @@ func (f *forwarder) run(ctx context.Context) {
 			text := "no leader within " + leaderTimeout.String()
 			f.server.finish(cmd, rejection(wire.NoLeader, noLeaderRetryAfter, text))
 		}
-		if more {
+		if stillWaiting {
 			timer.Reset(retryInterval)
 		}
 		f.server.keepAlives.resume()
@@ -127,35 +128,35 @@ func (f *forwarder) run(ctx context.Context) {
 
 // dispatch forwards the waiting commands in order. It returns the commands that have timed out, the
 // commands that this node must propose, and whether any commands are still waiting.
-func (f *forwarder) dispatch(ctx context.Context) (expired, local []*command, more bool) {
+func (f *forwarder) dispatch(ctx context.Context) (expired, local []*command, stillWaiting bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.connectLocked(ctx)
 	now := time.Now()
-	waiting := f.waiting
-	f.waiting = nil
+	waiting := f.waitingCommands
+	f.waitingCommands = nil
 	for _, cmd := range waiting {
 		switch {
-		case now.Sub(cmd.arrived) >= leaderTimeout:
+		case now.Sub(cmd.arrivedAt) >= leaderTimeout:
 			expired = append(expired, cmd)
 		case now.Before(cmd.retryAt):
-			f.waiting = append(f.waiting, cmd)
+			f.waitingCommands = append(f.waitingCommands, cmd)
 		case f.isLeaderLocked():
 			local = append(local, cmd)
 		case !f.forwardLocked(cmd):
-			f.waiting = append(f.waiting, cmd)
+			f.waitingCommands = append(f.waitingCommands, cmd)
 		}
 	}
-	return expired, local, len(f.waiting) > 0
+	return expired, local, len(f.waitingCommands) > 0
 }
 
 // connectLocked starts maintainLink if the leader is another node and has no such goroutine yet.
 func (f *forwarder) connectLocked(ctx context.Context) {
 	leader := f.leader
-	if _, running := f.maintained[leader]; running || leader.IsZero() || leader == f.server.opts.Peer {
+	if _, running := f.maintainedPeers[leader]; running || leader.IsZero() || leader == f.server.opts.Peer {
 		return
 	}
-	f.maintained[leader] = struct{}{}
+	f.maintainedPeers[leader] = struct{}{}
 	f.server.wg.Go(func() { f.maintainLink(ctx, leader) })
 }
 
@@ -164,7 +165,7 @@ func (f *forwarder) connectLocked(ctx context.Context) {
 func (f *forwarder) maintainLink(ctx context.Context, leader raft.PeerID) {
 	defer signal(f.wake)
 	backoff := minBackoff
-	for f.keepLink(leader) && ctx.Err() == nil {
+	for f.shouldKeepLink(leader) && ctx.Err() == nil {
 		l, err := f.server.dialLink(ctx, leader)
 		if err != nil {
 			f.server.opts.Logger.Debug("failed to connect to the leader", "leader", leader.String(), "error", err)
@@ -177,20 +178,20 @@ func (f *forwarder) maintainLink(ctx context.Context, leader raft.PeerID) {
 		f.server.opts.Logger.Debug("connected to the leader", "leader", leader.String())
 		err = l.serve()
 		f.removeLink(l)
-		l.fail()
+		l.failCommands()
 		f.server.opts.Logger.Debug("disconnected from the leader", "leader", leader.String(), "reason", err)
 	}
 }
 
-// keepLink reports whether the node is still the leader. If it is not, keepLink unregisters the
-// node's maintainLink goroutine, which must then exit.
-func (f *forwarder) keepLink(leader raft.PeerID) bool {
+// shouldKeepLink reports whether the given node is still the leader. If it is not, shouldKeepLink
+// unregisters the node's maintainLink goroutine, which must then exit.
+func (f *forwarder) shouldKeepLink(leader raft.PeerID) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.leader == leader && !f.stopped {
 		return true
 	}
-	delete(f.maintained, leader)
+	delete(f.maintainedPeers, leader)
 	return false
 }
 
@@ -201,7 +202,7 @@ func (f *forwarder) addLink(l *link) {
 	if f.leader == l.peer {
 		f.leaderLink = l
 	} else {
-		l.retire()
+		l.closeWhenIdle()
 	}
 	signal(f.wake)
 }
@@ -218,8 +219,8 @@ func (f *forwarder) removeLink(l *link) {
 // stop rejects all waiting and future commands.
 func (f *forwarder) stop() {
 	f.mu.Lock()
-	waiting := f.waiting
-	f.waiting, f.stopped = nil, true
+	waiting := f.waitingCommands
+	f.waitingCommands, f.stopped = nil, true
 	f.mu.Unlock()
 	for _, cmd := range waiting {
 		f.server.finish(cmd, rejection(wire.ShuttingDown, 0, "the node is shutting down"))

@@ -67,7 +67,7 @@ func TestCommandIsForwardedAtMostOnce(t *testing.T) {
 		if n := cluster.numProposals(0); n != 2 {
 			t.Errorf("leader received %d commands, want 2", n)
 		}
-		c.expectSilence(time.Second) // no second response
+		c.expectNoMessage(time.Second) // no second response
 		cluster.update(func() { cluster.nodes[0].blockCommits = false })
 		synctest.Wait()
 		m.ID = c.nextID()
@@ -78,8 +78,8 @@ func TestCommandIsForwardedAtMostOnce(t *testing.T) {
 	})
 }
 
-// TestNoLeader checks that a command waits for a leader for a limited time, and then fails with a
-// known outcome.
+// TestNoLeader checks that a command waits for a leader for a limited time, and then fails with the
+// guarantee that it has no effect.
 func TestNoLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newTestCluster(t, 2)
@@ -95,7 +95,7 @@ func TestNoLeader(t *testing.T) {
 		}
 		c.send(&wire.Get{ID: c.nextID(), Name: "a", MaxEntries: 1})
 		if f := c.expectFailure(); f.Code != wire.NoLeader || !f.Known || f.Text == "" {
-			t.Errorf("got %+v, want a definite NoLeader", f)
+			t.Errorf("got %+v, want NoLeader with NoEffect set", f)
 		}
 		c.send(c.newAcquire(ref, 2, 0, "b"))
 		time.Sleep(time.Second)
@@ -114,9 +114,9 @@ func TestNoLeader(t *testing.T) {
 // TestProposalErrors checks the failure that a client receives for each error of the leader.
 func TestProposalErrors(t *testing.T) {
 	tests := []struct {
-		err   error
-		code  wire.Code
-		known bool
+		err      error
+		code     wire.Code
+		noEffect bool
 	}{
 		{raft.ErrBusy, wire.Overloaded, true},
 		{raft.ErrShortage, wire.Overloaded, true},
@@ -138,8 +138,8 @@ func TestProposalErrors(t *testing.T) {
 					cluster.update(func() { cluster.nodes[0].proposeErr = test.err })
 					c.send(c.newAcquire(ref, 1, 0, "a"))
 					f := c.expectFailure()
-					if f.Code != test.code || f.Known != test.known || f.Text == "" {
-						t.Errorf("got %+v, want code %v and Known = %t", f, test.code, test.known)
+					if f.Code != test.code || f.Known != test.noEffect || f.Text == "" {
+						t.Errorf("got %+v, want code %v and NoEffect = %t", f, test.code, test.noEffect)
 					}
 				})
 			})
@@ -167,9 +167,9 @@ func TestCommandSurvivesLeadershipTransfer(t *testing.T) {
 	})
 }
 
-// TestLinkToFormerLeaderIsRetired checks that the link stays open only briefly. A stopped leader
-// never responds, and clients should retry as soon as there is a new leader.
-func TestLinkToFormerLeaderIsRetired(t *testing.T) {
+// TestLinkToFormerLeaderIsClosed checks that the link to a former leader stays open only briefly. A
+// stopped leader never responds, and clients should retry as soon as there is a new leader.
+func TestLinkToFormerLeaderIsClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newTestCluster(t, 3)
 		c := cluster.connect(2)
@@ -179,14 +179,14 @@ func TestLinkToFormerLeaderIsRetired(t *testing.T) {
 		c.send(m)
 		synctest.Wait()
 		cluster.setLeader(1)
-		elected := time.Now()
+		electedAt := time.Now()
 		c.call(c.newAcquire(ref, 2, 0, "b"), wire.Granted)
-		c.expectSilence(30 * time.Millisecond)
-		c.id = m.ID
+		c.expectNoMessage(30 * time.Millisecond)
+		c.lastID = m.ID
 		if f := c.expectFailure(); f.Code != wire.Interrupted || f.Known {
 			t.Errorf("got %+v, want Interrupted with an unknown outcome", f)
 		}
-		if took := time.Since(elected); took > 100*time.Millisecond {
+		if took := time.Since(electedAt); took > 100*time.Millisecond {
 			t.Errorf("command failed %v after the election, want at most 100ms", took)
 		}
 		cluster.setLeader(0)
@@ -199,7 +199,7 @@ func TestLinkToFormerLeaderIsRetired(t *testing.T) {
 func (cluster *testCluster) connectPeer() *testClient {
 	cluster.t.Helper()
 	c := cluster.dial(0)
-	h := hello()
+	h := newHello()
 	h.Role, h.Cluster, h.Node = wire.RoleNode, clusterID, 2
 	c.send(h)
 	expect[*wire.Welcome](c)
@@ -231,7 +231,7 @@ func TestForwardedCommandsAreValidated(t *testing.T) {
 			for _, r := range m.Results {
 				codes[r.Position] = r.Outcome.Code
 				if r.Outcome.Code.IsFailure() && !r.Known || m.Batch != 5 {
-					t.Errorf("got %+v, want batch 5 and only definite failures", r)
+					t.Errorf("got %+v, want batch 5 and NoEffect set on every failure", r)
 				}
 			}
 		}
@@ -270,7 +270,7 @@ func TestFollowerDoesNotForwardAgain(t *testing.T) {
 		m := expect[*wire.Forwarded](c)
 		if len(m.Results) != 1 || m.Results[0].Outcome.Code != wire.NoLeader ||
 			!m.Results[0].Known || cluster.numProposals(1) != 0 {
-			t.Errorf("got %+v, want a definite NoLeader and no proposal", m)
+			t.Errorf("got %+v, want NoLeader with NoEffect set and no proposal", m)
 		}
 	})
 }
@@ -286,7 +286,7 @@ func TestInvalidPeerMessageClosesConnection(t *testing.T) {
 		{"malformed", func(c *testClient) { c.sendRaw(frame(wire.TypeForward, 0xc0)) }, wire.Malformed},
 		{"client request", func(c *testClient) { c.send(&wire.Status{ID: 1}) }, wire.Unsupported},
 		{"client keepalive", func(c *testClient) { c.send(&wire.KeepAlive{}) }, wire.Unsupported},
-		{"duplicate Hello", func(c *testClient) { c.send(hello()) }, wire.OutOfStep},
+		{"duplicate Hello", func(c *testClient) { c.send(newHello()) }, wire.OutOfStep},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
@@ -304,13 +304,13 @@ func TestLinkVerifiesNodeID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newTestCluster(t, 2, func(o *server.Options) {
 			if o.Peer == peerID(1) { // this node has a wrong address for the leader
-				o.Nodes = func() []wire.Node { return []wire.Node{{ID: 1, Address: address(1)}} }
+				o.Nodes = func() []wire.Node { return []wire.Node{{ID: 1, Address: nodeAddress(1)}} }
 			}
 		})
 		c := cluster.connect(1)
 		c.send(&wire.Open{ID: c.nextID(), Session: wire.ID{1}, TTL: time.Second})
 		if f := c.expectFailure(); f.Code != wire.NoLeader || !f.Known {
-			t.Errorf("got %+v, want a definite NoLeader", f)
+			t.Errorf("got %+v, want NoLeader with NoEffect set", f)
 		}
 	})
 }

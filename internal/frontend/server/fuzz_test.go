@@ -29,7 +29,7 @@ func encodeFrames(t testing.TB, ms ...wire.Message) (b []byte) {
 func FuzzConnection(f *testing.F) {
 	ref := wire.Ref{ID: wire.ID{1}, Index: 2}
 	request := wire.Request{Session: ref, Seq: 1}
-	f.Add(byte(0), encodeFrames(f, hello(), &wire.Open{ID: 1, Session: wire.ID{1}, TTL: time.Second}))
+	f.Add(byte(0), encodeFrames(f, newHello(), &wire.Open{ID: 1, Session: wire.ID{1}, TTL: time.Second}))
 	f.Add(
 		byte(1),
 		encodeFrames(f, &wire.Open{ID: 1, Session: wire.ID{1}, TTL: time.Second},
@@ -64,7 +64,7 @@ func FuzzConnection(f *testing.F) {
 		synctest.Test(t, func(t *testing.T) {
 			cluster := newTestCluster(t, 1, func(o *server.Options) { o.Limits.InFlight = 16 })
 			c := cluster.dial(0)
-			h := hello()
+			h := newHello()
 			switch kind % 3 {
 			case 1:
 				c.sendRaw(encodeFrames(t, h))
@@ -81,17 +81,16 @@ func FuzzConnection(f *testing.F) {
 			in := wire.NewReader(c.conn, wire.MaxFrameSize)
 			for {
 				m, err := in.Read()
-				if err == io.EOF || err == io.ErrUnexpectedEOF ||
-					m == nil && err != nil &&
-						!isBodyError(err) { //nolint:errorlint // wire.Reader does not wrap these errors
+				//nolint:errorlint // wire.Reader does not wrap these errors
+				if err == io.EOF || err == io.ErrUnexpectedEOF || m == nil && err != nil && !isBodyError(err) {
 					break
 				}
 				if _, unknown := m.(*wire.Unknown); err != nil || unknown {
 					t.Fatalf("server sent %v, %v; want a valid message", m, err)
 				}
 			}
-			good := cluster.connect(0)
-			good.openSession(200)
+			healthyClient := cluster.connect(0)
+			healthyClient.openSession(200)
 		})
 	})
 }

@@ -84,9 +84,9 @@ func (s *Server) readHello(ctx context.Context, stream *conn.Stream) (*wire.Hell
 	return hello, nil
 }
 
-// checkCluster rejects a Hello that is meant for another cluster or incarnation. An ID that this
-// node does not know yet is not checked. Neither is the incarnation of another node, because a
-// lagging node may still have the previous one.
+// checkCluster rejects a Hello that is meant for another cluster or incarnation. It skips a check
+// if this node does not have the corresponding ID yet. It also skips the incarnation check for
+// other nodes, because a lagging node may still have the previous incarnation.
 func (s *Server) checkCluster(hello *wire.Hello) error {
 	cluster, incarnation := s.opts.Cluster()
 	zero := wire.ID{}

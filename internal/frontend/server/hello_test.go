@@ -16,7 +16,7 @@ func TestWelcome(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newTestCluster(t, 2)
 		c := cluster.dial(1)
-		h := hello()
+		h := newHello()
 		h.Cluster, h.Incarnation, h.MaxVersion = clusterID, incarnationID, 9
 		c.send(h)
 		got := expect[*wire.Welcome](c)
@@ -34,7 +34,7 @@ func TestInvalidHello(t *testing.T) {
 		send func(c *testClient)
 		code wire.Code
 	}{
-		{"silence", func(*testClient) {}, wire.TooSlow},
+		{"no data", func(*testClient) {}, wire.TooSlow},
 		{"partial frame", func(c *testClient) { c.sendRaw([]byte{0, 0, 0, 70, 1, 0x9b}) }, wire.TooSlow},
 		{"HTTP", func(c *testClient) { c.sendRaw([]byte("GET / HTTP/1.1\r\n\r\n")) }, wire.OutOfStep},
 		{"TLS", func(c *testClient) { c.sendRaw([]byte{0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3}) }, wire.OutOfStep},
@@ -42,22 +42,26 @@ func TestInvalidHello(t *testing.T) {
 		{"other message", func(c *testClient) { c.send(&wire.Status{ID: 1}) }, wire.OutOfStep},
 		{"unknown message", func(c *testClient) { c.sendRaw([]byte{0, 0, 0, 3, 0x0f, 0x91, 1}) }, wire.OutOfStep},
 		{"malformed", func(c *testClient) { c.sendRaw([]byte{0, 0, 0, 3, 1, 0x91, 1}) }, wire.Malformed},
-		{"wrong magic", func(c *testClient) { h := hello(); h.Magic = "locks"; c.send(h) }, wire.OutOfStep},
+		{"wrong magic", func(c *testClient) { h := newHello(); h.Magic = "locks"; c.send(h) }, wire.OutOfStep},
 		{
 			"newer versions only",
-			func(c *testClient) { h := hello(); h.MinVersion, h.MaxVersion = 2, 3; c.send(h) },
+			func(c *testClient) { h := newHello(); h.MinVersion, h.MaxVersion = 2, 3; c.send(h) },
 			wire.VersionMismatch,
 		},
-		{"wrong cluster", func(c *testClient) { h := hello(); h.Cluster = wire.ID{9}; c.send(h) }, wire.WrongCluster},
 		{
-			"wrong incarnation",
-			func(c *testClient) { h := hello(); h.Incarnation = wire.ID{9}; c.send(h) },
+			"wrong cluster",
+			func(c *testClient) { h := newHello(); h.Cluster = wire.ID{9}; c.send(h) },
 			wire.WrongCluster,
 		},
-		{"unknown role", func(c *testClient) { h := hello(); h.Role = 3; c.send(h) }, wire.Unsupported},
+		{
+			"wrong incarnation",
+			func(c *testClient) { h := newHello(); h.Incarnation = wire.ID{9}; c.send(h) },
+			wire.WrongCluster,
+		},
+		{"unknown role", func(c *testClient) { h := newHello(); h.Role = 3; c.send(h) }, wire.Unsupported},
 		{
 			"node without cluster ID",
-			func(c *testClient) { h := hello(); h.Role = wire.RoleNode; c.send(h) },
+			func(c *testClient) { h := newHello(); h.Role = wire.RoleNode; c.send(h) },
 			wire.WrongCluster,
 		},
 	}
@@ -92,7 +96,7 @@ func TestFatalProtocolErrors(t *testing.T) {
 	}{
 		{"oversized frame", func(c *testClient) { c.sendRaw([]byte{0, 0x10, 0, 1, 0x10}) }, wire.OutOfStep},
 		{"frame without body", func(c *testClient) { c.sendRaw([]byte{0, 0, 0, 1, 0x10}) }, wire.OutOfStep},
-		{"duplicate Hello", func(c *testClient) { c.send(hello()) }, wire.OutOfStep},
+		{"duplicate Hello", func(c *testClient) { c.send(newHello()) }, wire.OutOfStep},
 		{"Digest", func(c *testClient) { c.send(&wire.Digest{Batch: 1}) }, wire.Unsupported},
 		{"Forward", func(c *testClient) { c.send(&wire.Forward{Batch: 1}) }, wire.Unsupported},
 		{"Forwarded", func(c *testClient) { c.send(&wire.Forwarded{Batch: 1}) }, wire.Unsupported},
@@ -144,8 +148,8 @@ func TestBodyTimeoutCoversWholeFrame(t *testing.T) {
 // TestRecoverableProtocolErrors checks that the server rejects or ignores an invalid frame, and
 // keeps the connection open.
 func TestRecoverableProtocolErrors(t *testing.T) {
-	big := bytes.Repeat([]byte{0xc0}, wire.MaxFrameSize-64)
-	nils := append([]byte{0x93, 0x07, 0xc0, 0xdd, 0, 0xf, 0xff, 0xb0}, big...)
+	filler := bytes.Repeat([]byte{0xc0}, wire.MaxFrameSize-64)
+	nils := append([]byte{0x93, 0x07, 0xc0, 0xdd, 0, 0xf, 0xff, 0xb0}, filler...)
 	status := []byte{0x92, 0x07, 0xc0}
 	tests := []struct {
 		name string
@@ -182,12 +186,12 @@ func TestRecoverableProtocolErrors(t *testing.T) {
 				if test.code != 0 {
 					f := expect[*wire.Failure](c)
 					if f.Code != test.code || !f.Known || f.Text == "" {
-						t.Errorf("got %+v, want a definite %v", f, test.code)
+						t.Errorf("got %+v, want %v with NoEffect set", f, test.code)
 					}
 				}
 				c.send(&wire.Status{ID: c.nextID()})
-				if got := expect[*wire.StatusReply](c); got.ID != c.id {
-					t.Errorf("got %+v, want ID %d", got, c.id)
+				if got := expect[*wire.StatusReply](c); got.ID != c.lastID {
+					t.Errorf("got %+v, want ID %d", got, c.lastID)
 				}
 				if test.code == wire.Malformed && malformed.Load() != 1 {
 					t.Errorf("%d malformed frames were reported, want 1", malformed.Load())
@@ -197,23 +201,23 @@ func TestRecoverableProtocolErrors(t *testing.T) {
 	}
 }
 
-// TestSilentConnectionsTimeOut checks that many connections without a Hello do not block other
-// clients, and are closed after the timeout.
-func TestSilentConnectionsTimeOut(t *testing.T) {
+// TestConnectionsWithoutHelloTimeOut checks that many connections without a Hello do not block
+// other clients, and are closed after the timeout.
+func TestConnectionsWithoutHelloTimeOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var connections atomic.Int64
 		cluster := newTestCluster(t, 1, func(o *server.Options) {
 			o.Events.Connections = func(clients, _ int) { connections.Store(int64(clients)) }
 		})
-		var silent []*testClient
+		var idleClients []*testClient
 		for range 10_000 {
-			silent = append(silent, cluster.dial(0))
+			idleClients = append(idleClients, cluster.dial(0))
 		}
 		c := cluster.connect(0)
 		ref := c.openSession(1)
 		c.call(c.newAcquire(ref, 1, 0, "a"), wire.Granted)
 		time.Sleep(5*time.Second + time.Millisecond)
-		for _, s := range silent {
+		for _, s := range idleClients {
 			s.expectGoodbye(wire.TooSlow)
 		}
 		time.Sleep(2 * time.Second) // longer than the linger timeout

@@ -12,8 +12,8 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// lockHistory holds the recent holds and wait statistics of locks. Its methods that read the lock
-// table must be called within State.View, which therefore precedes mu in the lock order.
+// lockHistory holds the recent holds and wait statistics of locks. Methods that take the lock table
+// must be called within State.View, so the lock of State.View is acquired before mu.
 type lockHistory struct {
 	startTerm atomic.Uint64 // first term in which this node saw a leader; 0 until then
 
@@ -64,9 +64,9 @@ func (lh *lockHistory) holds(t *locktable.Table, req *wire.History) *wire.Histor
 	if !lh.log.Started() {
 		return r
 	}
-	ended, from := lh.log.Holds(req.Name)
-	r.Window = lh.ageLocked(now, from)
-	for _, h := range ended {
+	endedHolds, completeSince := lh.log.Holds(req.Name)
+	r.Window = lh.ageLocked(now, completeSince)
+	for _, h := range endedHolds {
 		r.Holds = append(r.Holds, wire.HoldRecord{
 			Token:      h.Token,
 			Session:    h.Session.PublicRef(),
@@ -125,33 +125,34 @@ func (lh *lockHistory) top(t *locktable.Table, req *wire.Top) *wire.TopReply {
 }
 
 // Timeline returns per-minute statistics for up to the last hour, as observed by this node. An
-// empty name selects all locks. The result last is the elapsed part of the final minute.
-func (s *Server) Timeline(name string) (minutes []history.Minute, last time.Duration) {
+// empty name selects all locks. It also returns the elapsed part of the current minute.
+func (s *Server) Timeline(name string) (minutes []history.Minute, elapsed time.Duration) {
 	const maxHolders = 100
 	s.opts.State.View(func(t *locktable.Table) {
-		var holders []time.Duration
+		var holdStarts []time.Duration
 		if name != "" {
 			v, _ := t.Lock(name, maxHolders)
 			for _, h := range v.Holders {
 				if h.Ended == locktable.NotEnded {
-					holders = append(holders, h.Since)
+					holdStarts = append(holdStarts, h.Since)
 				}
 			}
 		}
 		s.history.mu.Lock()
 		defer s.history.mu.Unlock()
 		if s.history.log.Started() {
-			minutes, last = s.history.log.Timeline(time.Now(), name, holders)
+			minutes, elapsed = s.history.log.Timeline(time.Now(), name, holdStarts)
 		}
 	})
-	return minutes, last
+	return minutes, elapsed
 }
 
 // maxForecastHolders is the number of holders that forecast examines.
 const maxForecastHolders = 100
 
-// forecast estimates the wait of the acquire request that req describes. It returns only the queue
-// position for a shared lock, because shared holds overlap and their future number is unknown.
+// forecast estimates how long the hypothetical request in req would wait. For a shared request it
+// returns only the queue position, because shared holds overlap and the number of future holders is
+// unknown.
 func (lh *lockHistory) forecast(t *locktable.Table, req *wire.Get) (f wire.Forecast) {
 	ahead := t.Ahead(req.Name, resolveSession(t, req.Session))
 	f.Ahead = uint64(ahead)
@@ -165,11 +166,11 @@ func (lh *lockHistory) forecast(t *locktable.Table, req *wire.Get) (f wire.Forec
 		return f
 	}
 	now := time.Now()
-	var recent, held []time.Duration
-	ended, _ := lh.log.Holds(req.Name)
-	for _, h := range ended {
+	var recentDurations, holdAges []time.Duration
+	endedHolds, _ := lh.log.Holds(req.Name)
+	for _, h := range endedHolds {
 		if h.Mode == req.Mode {
-			recent = append(recent, h.Ended-h.Since)
+			recentDurations = append(recentDurations, h.Ended-h.Since)
 		}
 	}
 	for _, h := range v.Holders {
@@ -177,7 +178,7 @@ func (lh *lockHistory) forecast(t *locktable.Table, req *wire.Get) (f wire.Forec
 			return f
 		}
 		for range max(len(h.Slots), 1) {
-			held = append(held, lh.ageLocked(now, h.Since))
+			holdAges = append(holdAges, lh.ageLocked(now, h.Since))
 		}
 	}
 	for _, w := range v.Waiters[:min(len(v.Waiters), ahead)] {
@@ -185,9 +186,9 @@ func (lh *lockHistory) forecast(t *locktable.Table, req *wire.Get) (f wire.Forec
 			return f
 		}
 	}
-	if slots := max(int(v.Limit), 1); len(recent) >= history.MinSamples && len(held) == slots {
-		f.Wait, _ = history.EstimateWait(recent, held, slots, ahead)
-		f.Samples = uint64(len(recent))
+	if slots := max(int(v.Limit), 1); len(recentDurations) >= history.MinSamples && len(holdAges) == slots {
+		f.Wait, _ = history.EstimateWait(recentDurations, holdAges, slots, ahead)
+		f.Samples = uint64(len(recentDurations))
 	}
 	return f
 }

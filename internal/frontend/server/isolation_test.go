@@ -30,13 +30,13 @@ func TestObservedIDsGrantNoAccess(t *testing.T) {
 		t.Fatal(err)
 	}
 	synctest.Test(t, func(t *testing.T) {
-		seen := &collector{ids: map[wire.ID]bool{{}: true}, numbers: map[uint64]bool{}}
-		audited := make(chan server.AuditRecord, 1000)
+		observed := &collector{ids: map[wire.ID]bool{{}: true}, numbers: map[uint64]bool{}}
+		auditRecords := make(chan server.AuditRecord, 1000)
 		cluster := newTestCluster(t, 1, func(o *server.Options) {
 			o.Access = func() *access.Rules { return rules }
 			o.Events.Audit = func(a server.AuditRecord) {
 				select {
-				case audited <- a:
+				case auditRecords <- a:
 				default: // later records describe only the intruder's own attempts
 				}
 			}
@@ -44,41 +44,41 @@ func TestObservedIDsGrantNoAccess(t *testing.T) {
 		// Deadlock detection needs a newer cluster version.
 		cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.MaxVersion}))
 		owner, intruder := cluster.connectAs("owner"), cluster.connectAs("intruder")
-		ref, waiterRef := owner.openPrivate(1), owner.openPrivate(2)
-		held := map[string]uint64{
+		ref, waiterRef := owner.openPrivateSession(1), owner.openPrivateSession(2)
+		tokens := map[string]uint64{
 			"session": owner.call(owner.newAcquire(ref, 1, 0, "session", "session/too"), wire.Granted).Token,
 		}
 		lease := owner.newAcquire(ref, 2, 0, "lease")
 		lease.Lease, lease.LeaseTTL = wire.ID{9}, 24*time.Hour
-		held["lease"] = owner.call(lease, wire.Granted).Token
-		released := owner.call(owner.newAcquire(ref, 3, 0, "released"), wire.Granted).Token
-		owner.call(owner.newRelease(ref, 4, "released", released), wire.OK)
+		tokens["lease"] = owner.call(lease, wire.Granted).Token
+		releasedToken := owner.call(owner.newAcquire(ref, 3, 0, "released"), wire.Granted).Token
+		owner.call(owner.newRelease(ref, 4, "released", releasedToken), wire.OK)
 
-		intruderRef := intruder.openPrivate(3)
-		held["intruder"] = intruder.call(intruder.newAcquire(intruderRef, 1, 0, "intruder"), wire.Granted).Token
-		waiting, deadlock := owner.newAcquire(waiterRef, 1, wire.Forever,
-			"intruder"), intruder.newAcquire(intruderRef, 2, wire.Forever, "session")
-		waiting.Parent, deadlock.Parent = held["session"], held["intruder"]
-		owner.call(waiting, wire.Queued)
-		seen.collect(reflect.ValueOf(intruder.call(deadlock, wire.Deadlock)))
+		intruderRef := intruder.openPrivateSession(3)
+		tokens["intruder"] = intruder.call(intruder.newAcquire(intruderRef, 1, 0, "intruder"), wire.Granted).Token
+		waitRequest := owner.newAcquire(waiterRef, 1, wire.Forever, "intruder")
+		deadlockRequest := intruder.newAcquire(intruderRef, 2, wire.Forever, "session")
+		waitRequest.Parent, deadlockRequest.Parent = tokens["session"], tokens["intruder"]
+		owner.call(waitRequest, wire.Queued)
+		observed.collect(reflect.ValueOf(intruder.call(deadlockRequest, wire.Deadlock)))
 
-		seen.queryAll(intruder, append(slices.Collect(maps.Keys(held)), "released"))
+		observed.queryAll(intruder, append(slices.Collect(maps.Keys(tokens)), "released"))
 		for _, req := range []*wire.Watch{
 			{Prefix: true, State: true},
 			{Prefix: true, Incarnation: incarnationID, Index: 1},
 		} {
-			seen.watch(cluster.connectAs("intruder"), req)
+			observed.watch(cluster.connectAs("intruder"), req)
 		}
-		for len(audited) > 0 {
-			seen.collect(reflect.ValueOf(<-audited))
+		for len(auditRecords) > 0 {
+			observed.collect(reflect.ValueOf(<-auditRecords))
 		}
-		if len(seen.ids) < 5 || !seen.ids[ref.Public()] || !seen.ids[waiterRef.Public()] ||
-			!seen.numbers[held["session"]] || !seen.numbers[held["lease"]] {
-			t.Fatalf("collected values %v lack the expected IDs and tokens", seen)
+		if len(observed.ids) < 5 || !observed.ids[ref.Public()] || !observed.ids[waiterRef.Public()] ||
+			!observed.numbers[tokens["session"]] || !observed.numbers[tokens["lease"]] {
+			t.Fatalf("collected values %v lack the expected IDs and tokens", observed)
 		}
-		before := getLocks(owner, held)
-		seen.tryAll(intruder, held)
-		token, seq := held["session"], uint64(2)
+		locksBefore := getLocks(owner, tokens)
+		observed.tryAll(intruder, tokens)
+		token, seq := tokens["session"], uint64(2)
 		// Also try the owner's token from the intruder's own session.
 		newRequest := func() (uint64, wire.Request) {
 			seq++
@@ -90,20 +90,20 @@ func TestObservedIDsGrantNoAccess(t *testing.T) {
 		intruder.call(&wire.SetValue{ID: id, Request: r, Name: "session", Token: token}, wire.NotHeld)
 		id, r = newRequest()
 		intruder.call(&wire.Nominate{ID: id, Request: r, Name: "session", Token: token}, wire.NotHeld)
-		if diff := cmp.Diff(before, getLocks(owner, held)); diff != "" {
+		if diff := cmp.Diff(locksBefore, getLocks(owner, tokens)); diff != "" {
 			t.Errorf("intruder changed the locks (-before +after):\n%s", diff)
 		}
-		owner.call(owner.newRelease(ref, 5, "session", held["session"]), wire.OK)
-		owner.call(&wire.ReleaseLease{ID: owner.nextID(), Name: "lease", Lease: lease.Lease, Token: held["lease"]},
+		owner.call(owner.newRelease(ref, 5, "session", tokens["session"]), wire.OK)
+		owner.call(&wire.ReleaseLease{ID: owner.nextID(), Name: "lease", Lease: lease.Lease, Token: tokens["lease"]},
 			wire.OK)
 	})
 }
 
-// getLocks returns the full state of the locks that are the keys of held.
-func getLocks(c *testClient, held map[string]uint64) []wire.Lock {
+// getLocks returns the full state of the locks whose names are the keys of tokens.
+func getLocks(c *testClient, tokens map[string]uint64) []wire.Lock {
 	c.t.Helper()
 	var locks []wire.Lock
-	for _, name := range slices.Sorted(maps.Keys(held)) {
+	for _, name := range slices.Sorted(maps.Keys(tokens)) {
 		c.send(&wire.Get{ID: c.nextID(), Name: name, MaxEntries: 99})
 		locks = append(locks, expect[*wire.LockReply](c).Lock)
 	}
@@ -117,33 +117,33 @@ type collector struct {
 }
 
 // collect adds every ID and number in v.
-func (seen *collector) collect(v reflect.Value) {
+func (observed *collector) collect(v reflect.Value) {
 	if id, ok := reflect.TypeAssert[wire.ID](v); ok {
-		seen.ids[id] = true
+		observed.ids[id] = true
 		return
 	}
 	switch {
 	case v.CanUint():
-		seen.numbers[v.Uint()] = true
+		observed.numbers[v.Uint()] = true
 	case v.Kind() == reflect.Pointer || v.Kind() == reflect.Interface:
-		seen.collect(v.Elem())
+		observed.collect(v.Elem())
 	case v.Kind() == reflect.Struct:
 		for _, field := range v.Fields() {
-			seen.collect(field)
+			observed.collect(field)
 		}
 	case v.Kind() == reflect.Slice:
 		for i := range v.Len() {
-			seen.collect(v.Index(i))
+			observed.collect(v.Index(i))
 		}
 	}
 }
 
 // queryAll sends every type of query and collects the responses.
-func (seen *collector) queryAll(c *testClient, names []string) {
+func (observed *collector) queryAll(c *testClient, names []string) {
 	c.t.Helper()
 	query := func(m wire.Message) {
 		c.send(m)
-		seen.collect(reflect.ValueOf(c.readResponse()))
+		observed.collect(reflect.ValueOf(c.readResponse()))
 	}
 	query(&wire.List{ID: c.nextID(), Limit: 99})
 	query(&wire.List{ID: c.nextID(), Limit: 99, Select: true})
@@ -155,19 +155,19 @@ func (seen *collector) queryAll(c *testClient, names []string) {
 		query(&wire.History{ID: c.nextID(), Name: name})
 		query(&wire.CheckTokens{ID: c.nextID(), Tokens: []wire.Token{{Name: name, Token: 1}}})
 	}
-	for id := range maps.Clone(seen.ids) {
+	for id := range maps.Clone(observed.ids) {
 		query(&wire.GetSession{ID: c.nextID(), Session: wire.Ref{ID: id}})
 	}
 }
 
 // watch starts a watch and collects its messages until it has caught up.
-func (seen *collector) watch(c *testClient, req *wire.Watch) {
+func (observed *collector) watch(c *testClient, req *wire.Watch) {
 	c.t.Helper()
 	req.ID = c.nextID()
 	c.send(req)
 	for {
 		m := c.readResponse()
-		seen.collect(reflect.ValueOf(m))
+		observed.collect(reflect.ValueOf(m))
 		if changed, ok := m.(*wire.Changed); ok && changed.Kind == wire.Progress {
 			return
 		}
@@ -176,17 +176,17 @@ func (seen *collector) watch(c *testClient, req *wire.Watch) {
 
 // tryAll sends every command with each collected ID as the session or lease ID, and checks that
 // none succeeds.
-func (seen *collector) tryAll(c *testClient, held map[string]uint64) {
+func (observed *collector) tryAll(c *testClient, tokens map[string]uint64) {
 	c.t.Helper()
 	documented := docgen.Permissions(c.t, "../../../docs/security.md", "Requests")
-	for id := range seen.ids {
-		for index := range seen.numbers {
+	for id := range observed.ids {
+		for index := range observed.numbers {
 			if index > 100 { // too high to be the log index of a session in this test
 				continue
 			}
-			for name, token := range held {
+			for name, token := range tokens {
 				for _, m := range requestsForHold(c.nextID(), wire.Ref{ID: id, Index: index}, 99, name, token) {
-					if right := documented[m.Type().String()].Permission; right == "see" || right == "watch" {
+					if verb := documented[m.Type().String()].Permission; verb == "see" || verb == "watch" {
 						continue
 					}
 					c.send(m)

@@ -9,14 +9,16 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// minBatchForCycle is the batch size from which responses advise clients to align their next
-// keepalives. Waking up for a keepalive costs a node more than handling it.
+// minBatchForCycle is the smallest batch for which responses set Cycle, the hint that makes clients
+// send their next keepalives at about the same time. This saves CPU time, because waking up for a
+// keepalive costs a node more than handling the keepalive.
 const minBatchForCycle = 16
 
 // responseBatch is a set of keepalive responses that may be sent once its index is applied.
 type responseBatch struct {
-	index     uint64
-	sentAt    time.Time // when the keepalives were sent to the leader; precedes the quorum round
+	index uint64
+	// sentAt is when the keepalives were sent to the leader. The quorum round started later.
+	sentAt    time.Time
 	responses []keepAliveResponse
 }
 
@@ -30,16 +32,16 @@ type keepAliveResponse struct {
 // are sent immediately. Responses for local clients are sent once their read index is applied.
 func (s *Server) DeliverKeepAlives(clock time.Duration, responses []session.Response) {
 	for len(responses) > 0 {
-		from, index := responses[0].From, responses[0].ReadIndex
-		var confirmed []wire.Confirmation
-		for len(responses) > 0 && responses[0].From == from && responses[0].ReadIndex == index &&
-			len(confirmed) < wire.MaxDigestKeepAlives {
-			a := &responses[0]
-			confirmed = append(confirmed,
-				wire.Confirmation{Session: a.Life, Number: a.Number, Result: wire.KeepAliveResult(a.Verdict)})
+		batchNumber, index := responses[0].From, responses[0].ReadIndex
+		var confirmations []wire.Confirmation
+		for len(responses) > 0 && responses[0].From == batchNumber && responses[0].ReadIndex == index &&
+			len(confirmations) < wire.MaxDigestKeepAlives {
+			resp := &responses[0]
+			confirmations = append(confirmations,
+				wire.Confirmation{Session: resp.Life, Number: resp.Number, Result: wire.KeepAliveResult(resp.Verdict)})
 			responses = responses[1:]
 		}
-		m := &wire.DigestResponse{Batch: from, Index: index, Clock: clock, Confirmations: confirmed}
+		m := &wire.DigestResponse{Batch: batchNumber, Index: index, Clock: clock, Confirmations: confirmations}
 		s.keepAlives.handleLocalResponse(m)
 	}
 }
@@ -47,22 +49,22 @@ func (s *Server) DeliverKeepAlives(clock time.Duration, responses []session.Resp
 // handleLocalResponse routes a response of the local leader to the origin of its batch.
 func (k *keepAliveBatcher) handleLocalResponse(m *wire.DigestResponse) {
 	k.mu.Lock()
-	sent := k.batches[m.Batch]
-	if sent == nil || sent.peer == nil {
+	batch := k.batches[m.Batch]
+	if batch == nil || batch.peer == nil {
 		k.mu.Unlock()
 		k.handleResponse(nil, m)
 		return
 	}
-	done := min(len(m.Confirmations), sent.remaining)
-	sent.remaining -= done
-	k.inFlight -= done
-	if sent.remaining == 0 {
+	numConfirmed := min(len(m.Confirmations), batch.remaining)
+	batch.remaining -= numConfirmed
+	k.inFlight -= numConfirmed
+	if batch.remaining == 0 {
 		delete(k.batches, m.Batch)
 	}
 	k.mu.Unlock()
 	relayed := *m
-	relayed.Batch = sent.peerBatch
-	if err := sent.peer.Send(&relayed, true); err != nil {
+	relayed.Batch = batch.peerBatch
+	if err := batch.peer.Send(&relayed, true); err != nil {
 		k.server.opts.Logger.Error("failed to encode keepalive responses", "error", err)
 	}
 }
@@ -70,16 +72,16 @@ func (k *keepAliveBatcher) handleLocalResponse(m *wire.DigestResponse) {
 // handleResponse handles the response to a batch of keepalives from local clients. The link is nil
 // if the response is from the local leader. Only the keepalives in that batch are confirmed, not
 // later keepalives of the same sessions.
-func (k *keepAliveBatcher) handleResponse(via *link, m *wire.DigestResponse) {
+func (k *keepAliveBatcher) handleResponse(fromLink *link, m *wire.DigestResponse) {
 	k.mu.Lock()
-	sent := k.batches[m.Batch]
-	if sent == nil || sent.peer != nil || sent.link != via {
+	batch := k.batches[m.Batch]
+	if batch == nil || batch.peer != nil || batch.link != fromLink {
 		k.mu.Unlock()
 		return
 	}
-	ready := responseBatch{
+	readyBatch := responseBatch{
 		index:     m.Index,
-		sentAt:    sent.sentAt,
+		sentAt:    batch.sentAt,
 		responses: make([]keepAliveResponse, 0, len(m.Confirmations)),
 	}
 	var cycle time.Duration
@@ -87,34 +89,35 @@ func (k *keepAliveBatcher) handleResponse(via *link, m *wire.DigestResponse) {
 		cycle = keepAliveBatchInterval
 	}
 	for _, c := range m.Confirmations {
-		if ka, ok := sent.keepAlives[c.Session]; ok && ka.number == c.Number {
-			delete(sent.keepAlives, c.Session)
+		if ka, ok := batch.keepAlives[c.Session]; ok && ka.number == c.Number {
+			delete(batch.keepAlives, c.Session)
 			k.inFlight--
-			ready.responses = append(ready.responses, keepAliveResponse{ka.client, wire.KeepAliveResponse{
+			readyBatch.responses = append(readyBatch.responses, keepAliveResponse{ka.client, wire.KeepAliveResponse{
 				Session: c.Session, Number: c.Number, Result: c.Result, Index: m.Index, Clock: m.Clock, Cycle: cycle,
 			}})
 		}
 	}
-	if len(sent.keepAlives) == 0 {
+	if len(batch.keepAlives) == 0 {
 		delete(k.batches, m.Batch)
 	}
 	k.confirmLocked(m.Batch)
 	k.mu.Unlock()
-	if k.server.applied.Load() >= ready.index {
-		k.deliver(ready)
+	if k.server.appliedIndex.Load() >= readyBatch.index {
+		k.deliver(readyBatch)
 		return
 	}
 	k.mu.Lock()
-	if k.numDelayed += len(ready.responses); k.numDelayed <= maxDelayedResponses {
-		k.delayed = append(k.delayed, ready)
+	if k.numDelayed += len(readyBatch.responses); k.numDelayed <= maxDelayedResponses {
+		k.delayedBatches = append(k.delayedBatches, readyBatch)
 	} else {
-		k.numDelayed -= len(ready.responses) // dropped; the clients will send new keepalives
+		k.numDelayed -= len(readyBatch.responses) // dropped; the clients will send new keepalives
 	}
 	k.mu.Unlock()
 	signal(k.wake)
 }
 
-// confirmLocked records that a quorum round started after the given batch arrived.
+// confirmLocked records that a quorum round has confirmed the batch with the given number. It then
+// recomputes unconfirmedSince from the remaining keepalives.
 func (k *keepAliveBatcher) confirmLocked(number uint64) {
 	k.lastConfirmed = max(k.lastConfirmed, number)
 	k.unconfirmedSince = time.Time{}
@@ -122,8 +125,8 @@ func (k *keepAliveBatcher) confirmLocked(number uint64) {
 		k.unconfirmedSince = k.pendingSince
 	}
 	for i := len(k.batchOrder) - 1; i >= 0 && k.batchOrder[i] > k.lastConfirmed; i-- {
-		if later := k.batches[k.batchOrder[i]]; later != nil && later.peer == nil {
-			k.unconfirmedSince = later.firstArrival
+		if laterBatch := k.batches[k.batchOrder[i]]; laterBatch != nil && laterBatch.peer == nil {
+			k.unconfirmedSince = laterBatch.firstArrival
 		}
 	}
 	if !k.unconfirmedSince.IsZero() && !k.stopped {
@@ -141,30 +144,31 @@ func (k *keepAliveBatcher) run(ctx context.Context) {
 		case <-k.wake:
 		}
 		k.mu.Lock()
-		batches := k.delayed
-		k.delayed, k.numDelayed = nil, 0
+		batches := k.delayedBatches
+		k.delayedBatches, k.numDelayed = nil, 0
 		k.mu.Unlock()
-		for _, ready := range batches {
-			if err := k.server.opts.State.Wait(ctx, raft.Index(ready.index)); err != nil {
+		for _, readyBatch := range batches {
+			if err := k.server.opts.State.Wait(ctx, raft.Index(readyBatch.index)); err != nil {
 				return // ctx is done, or the replica has failed
 			}
-			k.deliver(ready)
+			k.deliver(readyBatch)
 		}
 	}
 }
 
 // deliver sends keepalive responses and unsubscribes from sessions that have ended. It drops a
-// renewal for a connection that may have missed a break; the client's next keepalive resubscribes.
-func (k *keepAliveBatcher) deliver(ready responseBatch) {
-	k.server.freshness.advance(ready.sentAt)
-	for i := range ready.responses {
-		a := &ready.responses[i]
-		if a.Result == wire.Renewed && !k.server.subscriptions.synced(a.client, a.Session.ID) {
+// Renewed response if the connection may have missed a break. The client's next keepalive then
+// subscribes the connection again.
+func (k *keepAliveBatcher) deliver(readyBatch responseBatch) {
+	k.server.freshness.advance(readyBatch.sentAt)
+	for i := range readyBatch.responses {
+		resp := &readyBatch.responses[i]
+		if resp.Result == wire.Renewed && !k.server.subscriptions.isSynced(resp.client, resp.Session.ID) {
 			continue
 		}
-		a.client.sendUrgent(&a.KeepAliveResponse)
-		if a.Result == wire.Ended {
-			k.server.subscriptions.unsubscribe(a.client, topic{session: a.Session.ID})
+		resp.client.sendUrgent(&resp.KeepAliveResponse)
+		if resp.Result == wire.Ended {
+			k.server.subscriptions.unsubscribe(resp.client, topic{session: resp.Session.ID})
 		}
 	}
 }
@@ -177,20 +181,20 @@ func (k *keepAliveBatcher) checkQuorum() {
 		k.mu.Unlock()
 		return
 	}
-	since := time.Since(k.unconfirmedSince)
-	if since < noQuorumTimeout {
-		k.quorumTimer.Reset(noQuorumTimeout - since)
+	elapsed := time.Since(k.unconfirmedSince)
+	if elapsed < noQuorumTimeout {
+		k.quorumTimer.Reset(noQuorumTimeout - elapsed)
 		k.mu.Unlock()
 		return
 	}
 	k.quorumTimer.Reset(noQuorumTimeout)
 	k.mu.Unlock()
 	if k.server.opts.Events.NoQuorum != nil {
-		k.server.opts.Events.NoQuorum(since)
+		k.server.opts.Events.NoQuorum(elapsed)
 	}
 	k.server.eachClient(func(c *client) {
 		if k.server.subscriptions.hasTopics(c) {
-			c.sendUrgent(&wire.NoQuorum{Since: since})
+			c.sendUrgent(&wire.NoQuorum{Since: elapsed})
 		}
 	})
 }

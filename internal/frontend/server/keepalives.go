@@ -11,13 +11,17 @@ import (
 
 // Limits on the keepalive state. Excess keepalives are dropped, and clients send new ones.
 const (
-	maxPendingKeepAlives  = 1 << 16                  // sessions with an unsent keepalive
-	maxKeepAliveRepeats   = 20                       // per session and batch, before the client is throttled
-	maxInFlightKeepAlives = 1 << 17                  // keepalives that await a response
-	maxKeepAliveBatches   = 4096                     // batches that await a response
-	maxKeepAliveBatchAge  = session.MaxTTL           // a later response could not renew a session
-	maxDisconnected       = wire.MaxDigestKeepAlives // disconnected sessions not yet reported
-	maxDelayedResponses   = 1 << 17                  // responses waiting for their read index
+	maxPendingKeepAlives = 1 << 16 // sessions with an unsent keepalive
+	// maxKeepAliveRepeats is the number of extra keepalives that a session may send between two
+	// flushes before its connection is throttled.
+	maxKeepAliveRepeats   = 20
+	maxInFlightKeepAlives = 1 << 17 // keepalives that await a response
+	maxKeepAliveBatches   = 4096    // batches that await a response
+	// maxKeepAliveBatchAge is how long a batch awaits its response. After this time, the sessions
+	// in the batch would have expired.
+	maxKeepAliveBatchAge = session.MaxTTL
+	maxDisconnected      = wire.MaxDigestKeepAlives // disconnected sessions not yet reported
+	maxDelayedResponses  = 1 << 17                  // responses waiting for their read index
 )
 
 // keepAliveBatcher sends the keepalives of clients to the leader in batches, and delivers the
@@ -28,7 +32,7 @@ type keepAliveBatcher struct {
 	server      *Server
 	flushTimer  *time.Timer   // calls flush
 	quorumTimer *time.Timer   // calls checkQuorum
-	wake        chan struct{} // signals new entries in delayed; capacity 1
+	wake        chan struct{} // signals new entries in delayedBatches; capacity 1
 
 	// flushMu keeps batches in order. It is acquired before mu, and before the mutexes of the link
 	// and the local leader.
@@ -48,9 +52,9 @@ type keepAliveBatcher struct {
 	inFlight         int       // number of keepalives in batches
 	unconfirmedSince time.Time // arrival time of the oldest unconfirmed keepalive, or zero
 
-	delayed    []responseBatch
-	numDelayed int // number of responses in delayed
-	stopped    bool
+	delayedBatches []responseBatch
+	numDelayed     int // number of responses in delayedBatches
+	stopped        bool
 }
 
 // pendingKeepAlive is the newest keepalive of a session.
@@ -108,7 +112,7 @@ func (k *keepAliveBatcher) add(c *client, ka *wire.KeepAlive) bool {
 		return !full
 	}
 	if len(k.disconnected) > 0 {
-		k.disconnected = slices.DeleteFunc(k.disconnected, func(l session.Ref) bool { return l == ka.Session })
+		k.disconnected = slices.DeleteFunc(k.disconnected, func(ref session.Ref) bool { return ref == ka.Session })
 	}
 	if len(k.pending) == 0 {
 		k.pendingSince = now
@@ -167,10 +171,10 @@ func (k *keepAliveBatcher) resume() {
 func (k *keepAliveBatcher) flush() {
 	k.flushMu.Lock()
 	defer k.flushMu.Unlock()
-	local, l := k.server.forwarder.route()
+	isLeader, l := k.server.forwarder.route()
 	k.mu.Lock()
 	k.flushScheduled = false
-	if k.stopped || !local && l == nil {
+	if k.stopped || !isLeader && l == nil {
 		k.mu.Unlock()
 		return
 	}
@@ -180,7 +184,7 @@ func (k *keepAliveBatcher) flush() {
 		if k.server.opts.Events.KeepAlives != nil {
 			k.server.opts.Events.KeepAlives(len(m.KeepAlives))
 		}
-		if local {
+		if isLeader {
 			k.server.opts.LocalLeader.KeepAlive(toSessionKeepAlives(m.KeepAlives, m.Batch, k.server.nodeID()))
 		} else {
 			k.sendToLeader(l, m)
@@ -188,7 +192,7 @@ func (k *keepAliveBatcher) flush() {
 	}
 	switch {
 	case len(disconnected) == 0:
-	case local:
+	case isLeader:
 		k.server.opts.LocalLeader.Disconnected(k.server.nodeID(), disconnected)
 	default:
 		k.sendToLeader(l, &wire.Disconnected{Sessions: disconnected})
@@ -272,7 +276,7 @@ func (k *keepAliveBatcher) addBatchLocked(batch *keepAliveBatch) (number uint64)
 // relay passes the keepalives from another node to the local leader. It drops them if this node is
 // not the leader.
 func (k *keepAliveBatcher) relay(p *peer, m *wire.Digest) {
-	if local, _ := k.server.forwarder.route(); !local || len(m.KeepAlives) == 0 {
+	if isLeader, _ := k.server.forwarder.route(); !isLeader || len(m.KeepAlives) == 0 {
 		return // the clients will send new keepalives
 	}
 	k.mu.Lock()

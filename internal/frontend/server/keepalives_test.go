@@ -20,7 +20,7 @@ func (cluster *testCluster) leaderBatches() [][]session.KeepAlive {
 
 // disconnectReports returns the reports of disconnected sessions that the first node received.
 func (cluster *testCluster) disconnectReports() [][]session.Ref {
-	return withLock(cluster, func() [][]session.Ref { return cluster.nodes[0].disconnected })
+	return withLock(cluster, func() [][]session.Ref { return cluster.nodes[0].disconnectReports })
 }
 
 // TestResponseConfirmsOnlyItsKeepAlive checks that a keepalive that arrives while a batch is in
@@ -37,27 +37,27 @@ func TestResponseConfirmsOnlyItsKeepAlive(t *testing.T) {
 				synctest.Wait()
 				c.send(&wire.KeepAlive{Session: ref, Number: 2})
 				synctest.Wait()
-				first := cluster.leaderBatches()
-				if len(first) != 1 || len(first[0]) != 1 || first[0][0].Number != 1 {
-					t.Fatalf("leader received %+v, want one batch with keepalive 1", first)
+				firstBatches := cluster.leaderBatches()
+				if len(firstBatches) != 1 || len(firstBatches[0]) != 1 || firstBatches[0][0].Number != 1 {
+					t.Fatalf("leader received %+v, want one batch with keepalive 1", firstBatches)
 				}
-				cluster.nodes[0].confirmKeepAlives(first[0])
+				cluster.nodes[0].confirmKeepAlives(firstBatches[0])
 				if a := expect[*wire.KeepAliveResponse](c); a.Number != 1 || a.Result != wire.Renewed {
 					t.Errorf("got %+v, want Renewed for keepalive 1", a)
 				}
-				c.expectSilence(500 * time.Millisecond)
-				all := cluster.leaderBatches()
-				if len(all) != 2 || len(all[1]) != 1 || all[1][0].Number != 2 {
-					t.Fatalf("leader received %+v, want a second batch with keepalive 2", all)
+				c.expectNoMessage(500 * time.Millisecond)
+				allBatches := cluster.leaderBatches()
+				if len(allBatches) != 2 || len(allBatches[1]) != 1 || allBatches[1][0].Number != 2 {
+					t.Fatalf("leader received %+v, want a second batch with keepalive 2", allBatches)
 				}
-				wrong := all[1][0]
-				wrong.Number = 3 // never sent by the client
-				cluster.nodes[0].confirmKeepAlives([]session.KeepAlive{wrong, all[1][0]})
+				unsentKeepAlive := allBatches[1][0]
+				unsentKeepAlive.Number = 3 // never sent by the client
+				cluster.nodes[0].confirmKeepAlives([]session.KeepAlive{unsentKeepAlive, allBatches[1][0]})
 				if a := expect[*wire.KeepAliveResponse](c); a.Number != 2 {
 					t.Errorf("got %+v, want the response to keepalive 2", a)
 				}
-				cluster.nodes[0].confirmKeepAlives(all[1]) // duplicate response
-				c.expectSilence(500 * time.Millisecond)
+				cluster.nodes[0].confirmKeepAlives(allBatches[1]) // duplicate response
+				c.expectNoMessage(500 * time.Millisecond)
 			})
 		})
 	}
@@ -89,12 +89,12 @@ func TestKeepAliveBatching(t *testing.T) {
 				for range 51 {
 					a := expect[*wire.KeepAliveResponse](c)
 					confirmed[a.Session] = a.Number
-					// Only for the batch of 50.
+					// Only the second batch is large enough to get a cycle hint.
 					if want := time.Duration(a.Number-1) * 100 * time.Millisecond; a.Cycle != want {
 						t.Errorf("keepalive %d: got cycle %v, want %v", a.Number, a.Cycle, want)
 					}
 				}
-				c.expectSilence(time.Second)
+				c.expectNoMessage(time.Second)
 				if fmt.Sprint(sizes) != "[1 50]" {
 					t.Errorf("got batch sizes %v, want [1 50]", sizes)
 				}
@@ -118,14 +118,14 @@ func TestKeepAliveBatching(t *testing.T) {
 func TestNodesSendKeepAlivesTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const nodes = 3
-		var mu sync.Mutex // guards sent
-		sent := map[time.Duration]int{}
+		var mu sync.Mutex // guards flushCounts
+		flushCounts := map[time.Duration]int{}
 		start := time.Now()
 		cluster := newTestCluster(t, nodes, func(o *server.Options) {
 			o.Events.KeepAlives = func(int) {
 				mu.Lock()
 				defer mu.Unlock()
-				sent[time.Since(start)]++
+				flushCounts[time.Since(start)]++
 			}
 		})
 		send := make([]func(number uint64), nodes)
@@ -140,14 +140,14 @@ func TestNodesSendKeepAlivesTogether(t *testing.T) {
 				time.Sleep(7 * time.Millisecond)
 			}
 		}
-		together := 0
-		for _, n := range sent {
+		simultaneousFlushes := 0
+		for _, n := range flushCounts {
 			if n == nodes {
-				together++
+				simultaneousFlushes++
 			}
 		}
-		if together < 9 {
-			t.Errorf("want at least 9 simultaneous flushes by all %d nodes, got %v", nodes, sent)
+		if simultaneousFlushes < 9 {
+			t.Errorf("want at least 9 simultaneous flushes by all %d nodes, got %v", nodes, flushCounts)
 		}
 	})
 }
@@ -168,7 +168,7 @@ func TestKeepAlivesWaitForLeader(t *testing.T) {
 		if a := expect[*wire.KeepAliveResponse](c); a.Number != 2 {
 			t.Errorf("got %+v, want the response to keepalive 2", a)
 		}
-		c.expectSilence(time.Second)
+		c.expectNoMessage(time.Second)
 		if batches := cluster.leaderBatches(); len(batches) != 1 || len(batches[0]) != 1 {
 			t.Errorf("got %+v, want one batch with one keepalive", batches)
 		}
@@ -194,8 +194,8 @@ func TestNoQuorum(t *testing.T) {
 		cluster.update(func() { cluster.nodes[0].ignoreKeepAlives = false })
 		c.send(&wire.KeepAlive{Session: ref, Number: 2})
 		expect[*wire.KeepAliveResponse](c)
-		c.expectSilence(3 * time.Second)
-		sessionless.expectSilence(time.Second)
+		c.expectNoMessage(3 * time.Second)
+		sessionless.expectNoMessage(time.Second)
 	})
 }
 
@@ -209,7 +209,7 @@ func TestDisconnectIsReportedAfterKeepAlives(t *testing.T) {
 				c, other := cluster.connect(node), cluster.connect(node)
 				noGrace := c.openSession(1)
 				withGrace := c.openSessionWith(2, 10*time.Second, 2*time.Second)
-				// Starts the batch interval.
+				// This keepalive starts a batch interval, so the next one stays pending.
 				other.send(&wire.KeepAlive{Session: other.openSession(3), Number: 1})
 				expect[*wire.KeepAliveResponse](other)
 				c.send(&wire.KeepAlive{Session: withGrace, Number: 1})
@@ -218,7 +218,7 @@ func TestDisconnectIsReportedAfterKeepAlives(t *testing.T) {
 					t.Fatal(err)
 				}
 				synctest.Wait()
-				if p := withLock(cluster, func() int { return len(cluster.nodes[0].disconnected) }); p != 0 {
+				if got := withLock(cluster, func() int { return len(cluster.nodes[0].disconnectReports) }); got != 0 {
 					t.Error("disconnect was reported before the pending keepalive")
 				}
 				time.Sleep(time.Second)
@@ -235,8 +235,9 @@ func TestDisconnectIsReportedAfterKeepAlives(t *testing.T) {
 	}
 }
 
-// TestDrainReportsOnlySessionsWithGrace checks that other sessions are not reported when the node
-// closes the connection, because their clients need time to find another node.
+// TestDrainReportsOnlySessionsWithGrace checks that sessions without a grace period are not
+// reported as disconnected when the node closes the connection. Their clients need time to find
+// another node.
 func TestDrainReportsOnlySessionsWithGrace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newTestCluster(t, 2)
@@ -247,9 +248,8 @@ func TestDrainReportsOnlySessionsWithGrace(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)
-		if p := cluster.disconnectReports(); len(p) != 1 ||
-			len(p[0]) != 1 || p[0][0] != withGrace {
-			t.Errorf("got disconnect reports %+v, want only the session with a grace period", p)
+		if got := cluster.disconnectReports(); len(got) != 1 || len(got[0]) != 1 || got[0][0] != withGrace {
+			t.Errorf("got disconnect reports %+v, want only the session with a grace period", got)
 		}
 	})
 }
@@ -257,20 +257,19 @@ func TestDrainReportsOnlySessionsWithGrace(t *testing.T) {
 func TestDisconnectIsReportedAfterLastConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newTestCluster(t, 2)
-		first, second := cluster.connect(1), cluster.connect(1)
-		ref := first.openSession(1)
+		firstBatches, second := cluster.connect(1), cluster.connect(1)
+		ref := firstBatches.openSession(1)
 		second.send(&wire.KeepAlive{Session: ref, Number: 1})
 		expect[*wire.KeepAliveResponse](second)
-		for closed, c := range []*testClient{first, second} {
-			if p := cluster.disconnectReports(); len(p) != 0 {
-				t.Errorf("got disconnect reports %+v after closing %d of 2 connections, want none", p, closed)
+		for closed, c := range []*testClient{firstBatches, second} {
+			if got := cluster.disconnectReports(); len(got) != 0 {
+				t.Errorf("got disconnect reports %+v after closing %d of 2 connections, want none", got, closed)
 			}
 			_ = c.conn.Close()
 			time.Sleep(time.Second)
 		}
-		if p := cluster.disconnectReports(); len(p) != 1 ||
-			len(p[0]) != 1 || p[0][0] != ref {
-			t.Errorf("got disconnect reports %+v, want one for the session", p)
+		if got := cluster.disconnectReports(); len(got) != 1 || len(got[0]) != 1 || got[0][0] != ref {
+			t.Errorf("got disconnect reports %+v, want one for the session", got)
 		}
 	})
 }
@@ -291,8 +290,8 @@ func TestReconnectCancelsDisconnectReport(t *testing.T) {
 		reconnected.send(&wire.KeepAlive{Session: ref, Number: 2})
 		expect[*wire.KeepAliveResponse](reconnected)
 		time.Sleep(time.Second)
-		if p := cluster.disconnectReports(); len(p) != 0 {
-			t.Errorf("got disconnect reports %+v, want none", p)
+		if got := cluster.disconnectReports(); len(got) != 0 {
+			t.Errorf("got disconnect reports %+v, want none", got)
 		}
 	})
 }

@@ -8,12 +8,12 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// TestEndedLeasesAreUnsubscribed runs more leases through one connection than it can subscribe to
-// simultaneously. Regardless of how those leases end, the connection must still receive the event
-// for the next one.
+// TestEndedLeasesAreUnsubscribed acquires and ends more leases on one connection than the limit on
+// lease subscriptions. Regardless of how those leases end, the connection must still receive the
+// revocation of one further lease.
 func TestEndedLeasesAreUnsubscribed(t *testing.T) {
 	const leases = 1100
-	for name, end := range map[string]func(c, other *testClient, grant wire.Outcome){
+	for name, endLease := range map[string]func(c, other *testClient, grant wire.Outcome){
 		"expired": func(c, other *testClient, _ wire.Outcome) {
 			time.Sleep(1100 * time.Millisecond)
 			synctest.Wait()
@@ -22,11 +22,11 @@ func TestEndedLeasesAreUnsubscribed(t *testing.T) {
 			expect[*wire.Revoked](c)
 		},
 		"handed over": func(c, other *testClient, grant wire.Outcome) {
-			taken := other.call(&wire.TakeLease{
+			takeover := other.call(&wire.TakeLease{
 				ID: other.nextID(), Name: "l", Lease: wire.ID{1}, Token: grant.Token,
 				NewLease: wire.ID{2}, TTL: time.Hour,
 			}, wire.Granted)
-			other.call(&wire.ReleaseLease{ID: other.nextID(), Name: "l", Lease: wire.ID{2}, Token: taken.Token},
+			other.call(&wire.ReleaseLease{ID: other.nextID(), Name: "l", Lease: wire.ID{2}, Token: takeover.Token},
 				wire.OK)
 			expect[*wire.Revoked](c)
 		},
@@ -46,7 +46,7 @@ func TestEndedLeasesAreUnsubscribed(t *testing.T) {
 					return c.call(a, wire.Granted)
 				}
 				for seq := range uint64(leases) {
-					end(c, other, acquire(seq+1))
+					endLease(c, other, acquire(seq+1))
 				}
 				grant := acquire(leases + 1)
 				other.call(&wire.TakeLease{

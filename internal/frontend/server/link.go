@@ -12,8 +12,9 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// maxForwardBytes is the size of commands at which a Forward message is complete. The last command
-// may exceed it, but the message still fits in a frame.
+// maxForwardBytes is the total command size at which no more commands are added to a Forward
+// message. The last command may take the total above this size, but the message still fits in a
+// frame.
 const maxForwardBytes = 512 << 10
 
 // link is this node's connection to the leader. Commands that are queued while the connection is
@@ -26,9 +27,9 @@ type link struct {
 
 	mu          sync.Mutex // guards the fields below; acquired before the stream's mutex
 	queue       []*command // commands that have not been sent yet
-	sent        map[uint64]*forwardBatch
+	sentBatches map[uint64]*forwardBatch
 	lastBatch   uint64 // number of the latest batch
-	retireTimer *time.Timer
+	closeTimer  *time.Timer
 	failed      bool
 
 	// waitingSince is the start of the current wait for a message from the leader. It is zero if no
@@ -64,10 +65,10 @@ func (s *Server) dialLink(ctx context.Context, leader raft.PeerID) (*link, error
 		return nil, err
 	}
 	l := &link{
-		Stream: conn.NewStream(c, s.workers, &s.nodeLimits, nil),
-		server: s,
-		peer:   leader,
-		sent:   make(map[uint64]*forwardBatch),
+		Stream:      conn.NewStream(c, s.workers, &s.nodeLimits, nil),
+		server:      s,
+		peer:        leader,
+		sentBatches: make(map[uint64]*forwardBatch),
 	}
 	l.SetFill(l.appendForward)
 	l.DisableBackpressure()
@@ -160,7 +161,7 @@ func (l *link) appendForward(b []byte) []byte {
 	}
 	l.lastBatch++
 	m.Batch = l.lastBatch
-	l.sent[m.Batch] = batch
+	l.sentBatches[m.Batch] = batch
 	l.expectResponseLocked()
 	if l.server.opts.Events.Forwarded != nil {
 		l.server.opts.Events.Forwarded(n)
@@ -206,7 +207,7 @@ func (l *link) handleForwarded(m *wire.Forwarded) {
 }
 
 func fromWireResult(r *wire.Result, clock time.Duration) *result {
-	res := &result{index: r.Index, clock: clock, outcome: r.Outcome, definite: r.Known}
+	res := &result{index: r.Index, clock: clock, outcome: r.Outcome, noEffect: r.Known}
 	switch code := r.Outcome.Code; {
 	case !code.IsFailure():
 	case code == wire.DiskFull:
@@ -225,15 +226,15 @@ func fromWireResult(r *wire.Result, clock time.Duration) *result {
 func (l *link) takeCommand(batch, index uint64) *command {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	sent := l.sent[batch]
+	sent := l.sentBatches[batch]
 	if sent == nil || index >= uint64(len(sent.commands)) || sent.commands[index] == nil {
 		return nil
 	}
 	cmd := sent.commands[index]
 	sent.commands[index] = nil
 	if sent.remaining--; sent.remaining == 0 {
-		delete(l.sent, batch)
-		if l.retireTimer != nil && len(l.sent) == 0 {
+		delete(l.sentBatches, batch)
+		if l.closeTimer != nil && len(l.sentBatches) == 0 {
 			l.Close()
 		}
 	}
@@ -262,14 +263,15 @@ func (l *link) recordActivity() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.waitingSince, l.probedAt = time.Time{}, time.Time{}
-	if len(l.sent) > 0 {
+	if len(l.sentBatches) > 0 {
 		l.expectResponseLocked()
 	}
 }
 
-// checkLiveness closes a link whose traffic is silently dropped, for example by a firewall. After a
-// period of silence it sends an empty command as a probe. A leader rejects that command immediately
-// even if its commits are slow, so a slow leader is not mistaken for a dead link.
+// checkLiveness closes a link whose traffic is silently dropped, for example by a firewall. If no
+// message has arrived for linkProbeTimeout, it sends an empty command as a probe. A leader rejects
+// that command immediately even if its commits are slow, so a slow leader is not mistaken for a
+// dead link.
 func (l *link) checkLiveness() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -292,38 +294,38 @@ func (l *link) checkLiveness() {
 	}
 }
 
-// retire closes the link to a former leader once all results have arrived, or after
-// retiredLinkTimeout.
-func (l *link) retire() {
+// closeWhenIdle closes the link to a former leader once all results have arrived, or after
+// formerLeaderTimeout.
+func (l *link) closeWhenIdle() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
-	case l.retireTimer != nil:
-	case len(l.sent) == 0 && len(l.queue) == 0:
+	case l.closeTimer != nil:
+	case len(l.sentBatches) == 0 && len(l.queue) == 0:
 		l.Close()
 	default:
-		l.retireTimer = time.AfterFunc(retiredLinkTimeout, l.Close)
+		l.closeTimer = time.AfterFunc(formerLeaderTimeout, l.Close)
 	}
 }
 
-// reinstate cancels the retirement of a link whose node is the leader again.
-func (l *link) reinstate() {
+// cancelClose undoes closeWhenIdle for a link whose node is the leader again.
+func (l *link) cancelClose() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.retireTimer != nil && l.retireTimer.Stop() {
-		l.retireTimer = nil
+	if l.closeTimer != nil && l.closeTimer.Stop() {
+		l.closeTimer = nil
 	}
 }
 
-// fail handles the outstanding commands of a closed link. Unsent commands are retried. Sent
+// failCommands handles the outstanding commands of a closed link. Unsent commands are retried. Sent
 // commands fail with an unknown outcome.
-func (l *link) fail() {
+func (l *link) failCommands() {
 	l.mu.Lock()
-	unsent, sent := l.queue, l.sent
-	l.queue, l.sent, l.failed = nil, nil, true
+	unsent, sent := l.queue, l.sentBatches
+	l.queue, l.sentBatches, l.failed = nil, nil, true
 	l.checkTimer.Stop()
-	if l.retireTimer != nil {
-		l.retireTimer.Stop()
+	if l.closeTimer != nil {
+		l.closeTimer.Stop()
 	}
 	l.mu.Unlock()
 	for _, cmd := range unsent {

@@ -118,7 +118,7 @@ func TestSlowLeaderKeepsLinks(t *testing.T) {
 		cluster := newTestCluster(t, 2, links.wrapDial)
 		c := cluster.connect(1)
 		ref := c.openSession(1)
-		before := links.count()
+		dialsBefore := links.count()
 		cluster.update(func() { cluster.nodes[0].blockCommits = true })
 		c.send(c.newAcquire(ref, 1, 0, "a"))
 		time.Sleep(5 * time.Second)
@@ -126,8 +126,8 @@ func TestSlowLeaderKeepsLinks(t *testing.T) {
 		if o := c.expectReply(); o.Code != wire.Granted {
 			t.Errorf("got %+v, want Granted", o)
 		}
-		if n := links.count(); n != before {
-			t.Errorf("link reconnected %d times, want 0", n-before)
+		if n := links.count(); n != dialsBefore {
+			t.Errorf("link reconnected %d times, want 0", n-dialsBefore)
 		}
 	})
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// These limits bound the work of one filtered List request, because no entry can be applied while
-// it runs. The client requests the remaining locks in further pages.
+// These limits bound the work of one filtered List request, because no log entry can be applied
+// while the request runs. The client requests the remaining locks in further pages.
 const (
 	maxScannedNames   = 2000
 	maxScannedHolders = 2 * maxScannedNames

@@ -46,8 +46,9 @@ func checkTokens(t *locktable.Table, req *wire.CheckTokens) []locktypes.Check {
 	return checks
 }
 
-// getLock returns a lock with as many of its holders, and then of its waiters, as fit in a
-// response. If the request has a lease ID, the holders are only the valid leases with that ID.
+// getLock returns a lock with as many holders and waiters as fit in a response. Holders take
+// precedence. If the request has a lease ID, only the valid leases with that ID are returned as
+// holders.
 func getLock(t *locktable.Table, req *wire.Get) (lock wire.Lock, found bool) {
 	v, found := t.Lock(req.Name, int(min(req.MaxEntries, wire.MaxEntries)))
 	if !found {
@@ -64,7 +65,7 @@ func getLock(t *locktable.Table, req *wire.Get) (lock wire.Lock, found bool) {
 		}
 	}
 	budget := sizeBudget(maxResponseBytes)
-	// The table returns a sole holder even if the limit is 0.
+	// If a lock has exactly one holder, the lock table returns it even if MaxEntries is 0.
 	v.Holders = v.Holders[:min(len(v.Holders), int(min(req.MaxEntries, wire.MaxEntries)))]
 	for _, h := range v.Holders {
 		holder := toWireHolder(h)

@@ -9,8 +9,9 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// removedLinkGrace is how long the link of a removed node stays open. A node that leaves during its
-// shutdown needs it to finish the requests in flight and to close the sessions of its HTTP API.
+// removedLinkGrace is how long the link of a removed node stays open. A node that leaves the
+// cluster while it shuts down still needs its link to finish the requests in flight and to close
+// the sessions of its HTTP API.
 const removedLinkGrace = time.Second
 
 // removedClientGrace is how long a removed node keeps a client's connection open after it has
@@ -79,7 +80,7 @@ func (s *Server) SetMembers(c raft.Config) {
 }
 
 // SetRemoved disconnects all clients with the given reason, because this node is no longer a member
-// and its state is stale. Clients of every release then try another node. From then on the server
+// and its state is stale. Clients of every version then try another node. From then on the server
 // handles only Status requests, which admin commands need to find the node. A nil reason resumes
 // service.
 func (s *Server) SetRemoved(reason error) {
@@ -96,8 +97,8 @@ func (s *Server) SetRemoved(reason error) {
 	}
 }
 
-// rejectRemoved handles a message on a removed node. A request fails explicitly before the
-// connection closes, because the client would otherwise have to assume that it may have been
+// rejectRemoved handles a message on a removed node. It rejects a request explicitly before the
+// connection closes. Without that response, the client could not determine whether the request was
 // executed.
 func (c *client) rejectRemoved(m wire.Message, goodbye *conn.CloseError) error {
 	if !c.closing {

@@ -29,20 +29,21 @@ func TestOnlyMembersHaveLinks(t *testing.T) {
 		}
 		voters, learners := []raft.Peer{{ID: peerID(0)}}, []raft.Peer{{ID: peerID(1)}, {ID: peerID(2)}}
 		cluster.nodes[0].srv.SetMembers(raft.Config{Voters: voters, Learners: learners})
-		staying, leaving := link(peerID(1)), link(peerID(2))
-		expect[*wire.Welcome](staying)
-		expect[*wire.Welcome](leaving)
-		expectRejected(link(raft.PeerID{Node: peerID(1).Node, Incarnation: 2})) // another data directory
+		memberLink, removedLink := link(peerID(1)), link(peerID(2))
+		expect[*wire.Welcome](memberLink)
+		expect[*wire.Welcome](removedLink)
+		// Same node ID with a different data directory.
+		expectRejected(link(raft.PeerID{Node: peerID(1).Node, Incarnation: 2}))
 
 		cluster.nodes[0].srv.SetMembers(raft.Config{Voters: voters, Learners: learners[:1]})
 		expectRejected(link(peerID(2)))
 		forward := &wire.Forward{Batch: 1, Commands: make([]wire.Command, 1)}
-		leaving.send(forward) // within the grace period
-		expect[*wire.Forwarded](leaving)
+		removedLink.send(forward) // within the grace period
+		expect[*wire.Forwarded](removedLink)
 		time.Sleep(2 * time.Second)
-		expectRejected(leaving)
-		staying.send(forward)
-		expect[*wire.Forwarded](staying)
+		expectRejected(removedLink)
+		memberLink.send(forward)
+		expect[*wire.Forwarded](memberLink)
 	})
 }
 
@@ -58,7 +59,7 @@ func TestRemovedServerHandlesOnlyStatus(t *testing.T) {
 		expectFailure := func(c *testClient, id uint64) {
 			t.Helper()
 			if m := expect[*wire.Failure](c); m.ID != id || m.Code != wire.ShuttingDown || !m.Known {
-				t.Errorf("failure = %+v, want request %d rejected with a known outcome", m, id)
+				t.Errorf("failure = %+v, want request %d rejected with NoEffect set", m, id)
 			}
 		}
 		dial := func(readOnly bool) *testClient {
@@ -69,18 +70,18 @@ func TestRemovedServerHandlesOnlyStatus(t *testing.T) {
 			})
 			return c
 		}
-		connected := cluster.connect(0)
+		existingClient := cluster.connect(0)
 		cluster.nodes[0].srv.SetRemoved(errors.New("removed"))
-		expectGoodbye(connected)
-		late := dial(false)
-		if nodes := expect[*wire.Welcome](late).Nodes; len(nodes) != 3 {
+		expectGoodbye(existingClient)
+		newClient := dial(false)
+		if nodes := expect[*wire.Welcome](newClient).Nodes; len(nodes) != 3 {
 			t.Errorf("nodes = %v, want all three for the client to fail over to", nodes)
 		}
-		late.send(&wire.Open{ID: 1, Session: wire.ID{1}, TTL: time.Minute})
-		late.send(&wire.Break{ID: 2, Name: "a", Token: 1})
-		expectFailure(late, 1)
-		expectFailure(late, 2)
-		expectGoodbye(late)
+		newClient.send(&wire.Open{ID: 1, Session: wire.ID{1}, TTL: time.Minute})
+		newClient.send(&wire.Break{ID: 2, Name: "a", Token: 1})
+		expectFailure(newClient, 1)
+		expectFailure(newClient, 2)
+		expectGoodbye(newClient)
 
 		for _, read := range []wire.Message{
 			&wire.Get{ID: 2, Name: "a", Stale: true}, &wire.List{ID: 2, Stale: true}, &wire.History{ID: 2, Name: "a"},
@@ -96,8 +97,8 @@ func TestRemovedServerHandlesOnlyStatus(t *testing.T) {
 		}
 
 		cluster.nodes[0].srv.SetRemoved(nil)
-		resumed := cluster.connect(0)
-		resumed.send(&wire.Get{ID: 1, Name: "a", Stale: true})
-		expect[*wire.LockReply](resumed)
+		resumedClient := cluster.connect(0)
+		resumedClient.send(&wire.Get{ID: 1, Name: "a", Stale: true})
+		expect[*wire.LockReply](resumedClient)
 	})
 }

@@ -108,8 +108,8 @@ type Limits struct {
 	Connections int
 	// InFlight is the maximum number of requests in flight per connection. The default is 1,024.
 	InFlight int
-	// Lives is the maximum number of sessions and leases that one connection may use. The default
-	// is 65,536.
+	// Lives is the maximum number of subscriptions per connection, that is, of the sessions and
+	// leases that one connection may use. The default is 65,536.
 	Lives int
 	// Watchers is the maximum number of connections with a watch. The default is 16,384.
 	Watchers int
@@ -165,7 +165,7 @@ const (
 	progressInterval = 3 * time.Second
 	// noQuorumTimeout is how long keepalives may be unconfirmed before clients are notified.
 	noQuorumTimeout = time.Second
-	// linkTimeout limits dialing the leader, and separately the wait for its Welcome.
+	// linkTimeout is the timeout for dialing the leader, and also the timeout for its Welcome.
 	linkTimeout = time.Second
 	// minBackoff and maxLinkBackoff bound the delay between attempts to dial the leader.
 	minBackoff     = 20 * time.Millisecond
@@ -173,10 +173,10 @@ const (
 	// linkProbeTimeout is how long a link waits for a response before it sends a probe, and how
 	// long it then waits for the response to the probe.
 	linkProbeTimeout = 500 * time.Millisecond
-	// retiredLinkTimeout is how long to wait for results from a former leader. It is short because
-	// a healthy node responds immediately, whereas the clients of a stopped or partitioned node
-	// cannot retry until the timeout expires.
-	retiredLinkTimeout = 50 * time.Millisecond
+	// formerLeaderTimeout is how long to wait for results from a former leader. It is short for two
+	// reasons. A healthy former leader responds immediately. If the former leader is stopped or
+	// partitioned, clients cannot retry their commands until this timeout expires.
+	formerLeaderTimeout = 50 * time.Millisecond
 	// readOnlyIdleTimeout is the idle timeout of read-only connections.
 	readOnlyIdleTimeout = 5 * time.Second
 

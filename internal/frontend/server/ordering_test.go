@@ -26,7 +26,7 @@ func TestEventsPrecedeKeepAliveResponse(t *testing.T) {
 		cluster.update(func() { cluster.nodes[1].paused = true })
 		other.call(other.newRelease(otherRef, 2, "a", grant.Token), wire.OK) // grants the lock to c
 		c.send(&wire.KeepAlive{Session: ref, Number: 1})
-		c.expectSilence(time.Second)
+		c.expectNoMessage(time.Second)
 		cluster.update(func() { cluster.nodes[1].paused = false })
 		event := expect[*wire.WaitOver](c)
 		if event.Session != ref || event.Seq != 1 || event.Outcome.Code != wire.Granted ||
@@ -40,8 +40,8 @@ func TestEventsPrecedeKeepAliveResponse(t *testing.T) {
 	})
 }
 
-// TestEventsGoToSubscribedConnections checks that exactly those connections receive a session's
-// events that have used the session in an Open, a KeepAlive or a command.
+// TestEventsGoToSubscribedConnections checks that a connection receives a session's events if and
+// only if it has used the session in an Open, a KeepAlive or a command.
 func TestEventsGoToSubscribedConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newTestCluster(t, 2)
@@ -51,18 +51,19 @@ func TestEventsGoToSubscribedConnections(t *testing.T) {
 		viaKeepAlive.send(&wire.KeepAlive{Session: ref, Number: 1})
 		expect[*wire.KeepAliveResponse](viaKeepAlive)
 		viaCommand.call(viaCommand.newAcquire(ref, 1, 0, "a"), wire.Granted)
-		cluster.expire(ref)
+		cluster.expireSessions(ref)
 		for i, c := range []*testClient{viaOpen, viaKeepAlive, viaCommand} {
 			if e := expect[*wire.SessionEnded](c); e.Session != ref || e.EndReason != 3 || e.Index == 0 {
 				t.Errorf("connection %d: got %+v, want the session's expiry", i, e)
 			}
 		}
-		unrelated.expectSilence(time.Second)
+		unrelated.expectNoMessage(time.Second)
 	})
 }
 
-// TestNoEventIsMissed checks that a connection subscribes before its command is submitted. A wait
-// can end on the leader before the client's node has applied its start.
+// TestNoEventIsMissed checks that a connection subscribes before its command is submitted. This
+// matters because the leader can grant a queued request before the client's node has applied that
+// request.
 func TestNoEventIsMissed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newTestCluster(t, 2)
@@ -104,7 +105,7 @@ func TestUrgentOvertakesBulk(t *testing.T) {
 		synctest.Wait()
 		cluster.nodes[0].confirmKeepAlives(cluster.leaderBatches()[0])
 		synctest.Wait()
-		cluster.expire(ref)
+		cluster.expireSessions(ref)
 		synctest.Wait()
 		var got []string
 		for range numRequests + 2 {
@@ -181,14 +182,14 @@ func TestDrain(t *testing.T) {
 		rejected := c.newAcquire(ref, 2, 0, "b")
 		c.send(rejected)
 		if f := c.expectFailure(); f.Code != wire.ShuttingDown || !f.Known || f.Text == "" {
-			t.Errorf("got %+v, want a definite ShuttingDown", f)
+			t.Errorf("got %+v, want ShuttingDown with NoEffect set", f)
 		}
-		if _, err := cluster.net.Host("client").Dial(t.Context(), address(0)); err == nil {
+		if _, err := cluster.net.Host("client").Dial(t.Context(), nodeAddress(0)); err == nil {
 			t.Error("draining server accepted a new connection")
 		}
-		idle.expectSilence(time.Second)
+		idle.expectNoMessage(time.Second)
 		cluster.update(func() { cluster.nodes[0].blockCommits = false })
-		c.id = m.ID
+		c.lastID = m.ID
 		if o := c.expectReply(); o.Code != wire.Granted {
 			t.Errorf("got %+v, want Granted", o)
 		}
@@ -222,7 +223,7 @@ func TestDrainCompletesForwardedCommands(t *testing.T) {
 		c.send(open(2))
 		if m := expect[*wire.Forwarded](c); m.Batch != 2 || m.Results[0].Outcome.Code != wire.ShuttingDown ||
 			!m.Results[0].Known {
-			t.Errorf("got %+v, want a definite ShuttingDown for batch 2", m)
+			t.Errorf("got %+v, want ShuttingDown with NoEffect set for batch 2", m)
 		}
 		cluster.update(func() { cluster.nodes[0].blockCommits = false })
 		if m := expect[*wire.Forwarded](c); m.Batch != 1 || m.Results[0].Outcome.Code != wire.OK {
@@ -258,7 +259,7 @@ func TestDrainTimeout(t *testing.T) {
 func TestStopLeavesNoGoroutines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newTestCluster(t, 2)
-		c, silent := cluster.connect(1), cluster.dial(1)
+		c, noHelloClient := cluster.connect(1), cluster.dial(1)
 		ref := c.openSession(1)
 		cluster.update(func() { cluster.nodes[0].blockCommits = true })
 		c.send(c.newAcquire(ref, 1, 0, "a"), &wire.KeepAlive{Session: ref, Number: 1})
@@ -266,7 +267,7 @@ func TestStopLeavesNoGoroutines(t *testing.T) {
 		if err := cluster.nodes[1].stop(); err != nil {
 			t.Error(err)
 		}
-		if m := silent.read(); m != nil {
+		if m := noHelloClient.read(); m != nil {
 			t.Errorf("got %+v, want the connection to close", m)
 		}
 		if err := cluster.nodes[0].stop(); err != nil {

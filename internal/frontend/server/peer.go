@@ -84,7 +84,7 @@ func (p *peer) handleForward(m *wire.Forward) {
 	for i := range m.Commands {
 		cmd := &command{
 			origin:     p,
-			arrived:    time.Now(),
+			arrivedAt:  time.Now(),
 			batch:      m.Batch,
 			batchIndex: uint64(i),
 			info:       commandInfo{trace: m.Commands[i].Trace},
@@ -114,7 +114,7 @@ func (p *peer) validate(cmd *command) *result {
 		return rejection(wire.Malformed, 0, err.Error())
 	}
 	var ok bool
-	if cmd.info.grows, ok = forwardable(decoded); !ok {
+	if cmd.info.growsState, ok = forwardable(decoded); !ok {
 		return rejection(wire.Unsupported, 0, "only the leader may propose this command")
 	}
 	if locktable.Validate(decoded) != nil { // older nodes forward invalid commands
@@ -127,7 +127,7 @@ func (p *peer) owner() *Server { return p.server }
 
 // respond implements commandOrigin.
 func (p *peer) respond(cmd *command, res *result) {
-	r := wire.Result{Position: cmd.batchIndex, Index: res.index, Known: res.definite, Outcome: res.outcome}
+	r := wire.Result{Position: cmd.batchIndex, Index: res.index, Known: res.noEffect, Outcome: res.outcome}
 	p.mu.Lock()
 	p.results = append(p.results, forwardedResult{cmd.batch, r})
 	p.mu.Unlock()

@@ -17,18 +17,18 @@ import (
 
 // query is a read-only request.
 type query struct {
-	id       uint64
-	trace    wire.TraceContext
-	name     string // lock name, if the query refers to a single lock
-	stale    bool   // read the local state without a read index
-	request  wire.Message
-	identity *access.Identity // nil if access control is off
-	arrived  time.Time
-	span     trace.Span
+	id        uint64
+	trace     wire.TraceContext
+	name      string // lock name, if the query refers to a single lock
+	stale     bool   // read the local state without a read index
+	request   wire.Message
+	identity  *access.Identity // nil if access control is off
+	arrivedAt time.Time
+	span      trace.Span
 }
 
-// queryQueue serves queries of one connection sequentially, so that at most one response at a time
-// can exceed the connection's output limit. It runs a goroutine only while it has queries.
+// queryQueue serves the queries of one connection sequentially, so that the connection's output can
+// exceed its limit by at most one response. It runs a goroutine only while it has queries.
 type queryQueue struct {
 	mu      sync.Mutex // guards the fields below
 	queue   []*query
@@ -49,7 +49,7 @@ func (c *client) handleQuery(ctx context.Context, q *query) {
 		c.reject(q.request.Type(), q.id, res)
 		return
 	}
-	q.arrived = time.Now()
+	q.arrivedAt = time.Now()
 	q.span = c.server.startSpan(ctx, q.request.Type(), q.trace, q.name)
 	queue := &c.linearizableReads
 	if q.stale {
@@ -111,8 +111,8 @@ func (c *client) serveQueries(ctx context.Context, queries []*query) {
 			res = &result{outcome: wire.Outcome{Code: wire.OK}}
 		}
 		endSpan(q.span, res)
-		c.endRequest(Request{Type: q.request.Type(), Code: res.outcome.Code, Name: q.name, Span: q.span}, q.arrived)
-		if minSize(m) < largeResponseBytes {
+		c.endRequest(Request{Type: q.request.Type(), Code: res.outcome.Code, Name: q.name, Span: q.span}, q.arrivedAt)
+		if minEncodedSize(m) < largeResponseBytes {
 			c.send(m)
 		} else {
 			c.server.buffers.Admit(c.Stream, func() { c.send(m) })
@@ -124,11 +124,12 @@ func (c *client) serveQueries(ctx context.Context, queries []*query) {
 	}
 }
 
-// largeResponseBytes is the size from which a response waits for space in the buffer budget.
+// largeResponseBytes is the minimum size of a response that must wait for space in the buffer
+// budget.
 const largeResponseBytes = 64 << 10
 
-// minSize returns a lower bound for the encoded size of a response.
-func minSize(m wire.Message) (n int) {
+// minEncodedSize returns a lower bound for the encoded size of a response.
+func minEncodedSize(m wire.Message) (n int) {
 	switch m := m.(type) {
 	case *wire.LockReply:
 		for i := range m.Lock.Holders {
@@ -269,7 +270,7 @@ func (s *Server) status(ctx context.Context, req *wire.Status, withConsumers boo
 // entries.
 type freshness struct {
 	epoch      time.Time
-	latest     atomic.Int64 // that time as an offset from epoch; 0 if there is none yet
+	latest     atomic.Int64 // the tracked time as an offset from epoch; 0 if there is none yet
 	refreshing atomic.Bool
 }
 

@@ -26,10 +26,7 @@ func TestReads(t *testing.T) {
 				c.call(c.newAcquire(ref, 4, 0, "other"), wire.Granted)
 
 				c.send(&wire.CheckTokens{ID: c.nextID(), Tokens: []wire.Token{
-					{
-						Name:  "jobs/a",
-						Token: grant.Token,
-					},
+					{Name: "jobs/a", Token: grant.Token},
 					{Name: "jobs/a", Token: grant.Token - 1},
 					{Name: "nothing", Token: 1},
 				}})
@@ -108,26 +105,26 @@ func TestStaleReads(t *testing.T) {
 		cluster := newTestCluster(t, 2)
 		c, other := cluster.connect(1), cluster.connect(0)
 		ref := other.openSession(1)
-		stale := func() *wire.LockReply {
+		readStale := func() *wire.LockReply {
 			t.Helper()
 			c.send(&wire.Get{ID: c.nextID(), Stale: true, Name: "a", MaxEntries: 1})
 			return expect[*wire.LockReply](c)
 		}
-		if r := stale(); r.Age != wire.Forever || r.Found {
+		if r := readStale(); r.Age != wire.Forever || r.Found {
 			t.Errorf("before the first read index: got %+v, want an unknown age", r)
 		}
 		synctest.Wait() // the background refresh completes
 		time.Sleep(50 * time.Millisecond)
-		if r := stale(); r.Age != 50*time.Millisecond {
+		if r := readStale(); r.Age != 50*time.Millisecond {
 			t.Errorf("got %+v, want age 50ms", r)
 		}
 		cluster.update(func() { cluster.nodes[1].paused = true })
 		other.call(other.newAcquire(ref, 1, 0, "a"), wire.Granted)
-		if r := stale(); r.Found {
+		if r := readStale(); r.Found {
 			t.Errorf("got %+v, want no lock on the lagging node", r)
 		}
 		c.send(&wire.Get{ID: c.nextID(), Name: "a", MaxEntries: 1})
-		c.expectSilence(time.Second)
+		c.expectNoMessage(time.Second)
 		cluster.update(func() { cluster.nodes[1].paused = false })
 		if r := expect[*wire.LockReply](c); !r.Found || r.Age != 0 {
 			t.Errorf("got %+v, want the lock with age 0", r)
@@ -135,12 +132,12 @@ func TestStaleReads(t *testing.T) {
 		cluster.setLeader(-1)
 		c.send(&wire.Get{ID: c.nextID(), Name: "a", MaxEntries: 1})
 		// The last confirmed read started 1s ago.
-		if r := stale(); !r.Found || r.Age != time.Second {
+		if r := readStale(); !r.Found || r.Age != time.Second {
 			t.Errorf("without a leader: got %+v, want the lock with age 1s", r)
 		}
 		time.Sleep(time.Minute)
 		expect[*wire.Failure](c) // the linearizable read fails
-		if r := stale(); !r.Found || r.Age != time.Minute+time.Second {
+		if r := readStale(); !r.Found || r.Age != time.Minute+time.Second {
 			t.Errorf("without a leader: got %+v, want the lock with age 1m1s", r)
 		}
 	})
@@ -153,10 +150,10 @@ func TestReadsWaitForAppliedIndex(t *testing.T) {
 		cluster := newTestCluster(t, 2)
 		c, other := cluster.connect(1), cluster.connect(0)
 		ref := other.openSession(1)
-		cluster.update(func() { cluster.nodes[1].paused, cluster.nodes[1].readsEarly = true, true })
+		cluster.update(func() { cluster.nodes[1].paused, cluster.nodes[1].skipReadWait = true, true })
 		other.call(other.newAcquire(ref, 1, 0, "a"), wire.Granted)
 		c.send(&wire.Get{ID: c.nextID(), Name: "a", MaxEntries: 1})
-		c.expectSilence(time.Second)
+		c.expectNoMessage(time.Second)
 		cluster.update(func() { cluster.nodes[1].paused = false })
 		if r := expect[*wire.LockReply](c); !r.Found {
 			t.Errorf("got %+v, want the lock", r)
@@ -165,7 +162,7 @@ func TestReadsWaitForAppliedIndex(t *testing.T) {
 		other.call(other.newAcquire(ref, 2, 0, "b"), wire.Granted)
 		c.send(&wire.Get{ID: c.nextID(), Name: "b", MaxEntries: 1})
 		if f := c.expectFailure(); f.Code != wire.NoLeader || !f.Known {
-			t.Errorf("got %+v, want a definite NoLeader", f)
+			t.Errorf("got %+v, want NoLeader with NoEffect set", f)
 		}
 	})
 }

@@ -15,8 +15,8 @@ import (
 const sessionQuotaRetryAfter = time.Second
 
 // checkRate checks a request against the rate limit of the client's identity. It returns either a
-// rejection, or the name under which the request counts as in flight. The name is empty if access
-// control is off.
+// rejection or the name of the identity, for which the request now counts as in flight. The name is
+// empty if access control is off.
 func (c *client) checkRate(t wire.Type) (name string, res *result) {
 	identity := c.identity.Load()
 	if identity == nil {
@@ -51,13 +51,13 @@ func (c *client) translateQuotaCode(cmd *command, res *result) *result {
 		canceled.outcome.Code = wire.Cancelled
 		return &canceled
 	}
-	// The defaults apply if this node has no access rules, and the client retries a request that
-	// was rejected via another node.
+	// The client has no identity if this node has no access rules. It can still get a quota code by
+	// retrying a request that was first sent to another node.
 	name, limit := "the identity", access.Quota{}
 	if identity := c.identity.Load(); identity != nil {
 		name, limit = identity.Name, identity.Quota
 	}
-	text := func(resource string, limit uint32) string {
+	quotaText := func(resource string, limit uint32) string {
 		if limit == 0 {
 			return fmt.Sprintf("%s has reached its quota of %s", name, resource)
 		}
@@ -65,11 +65,11 @@ func (c *client) translateQuotaCode(cmd *command, res *result) *result {
 	}
 	switch code {
 	case locktable.SessionQuota: // retryable, because abandoned sessions expire soon
-		return rejection(wire.Overloaded, sessionQuotaRetryAfter, text("sessions", limit.Sessions))
+		return rejection(wire.Overloaded, sessionQuotaRetryAfter, quotaText("sessions", limit.Sessions))
 	case locktable.WaitQuota:
-		return rejection(wire.Forbidden, 0, text("waiting requests", limit.Waits))
+		return rejection(wire.Forbidden, 0, quotaText("waiting requests", limit.Waits))
 	default:
-		return rejection(wire.Forbidden, 0, text("held or requested locks", limit.Holds))
+		return rejection(wire.Forbidden, 0, quotaText("held or requested locks", limit.Holds))
 	}
 }
 
@@ -83,7 +83,7 @@ type IdentityUsage struct {
 
 // Identities returns the usage of every identity in the access rules, and of removed identities
 // that still have an account in the lock table. It returns nil if access control is off.
-func (s *Server) Identities() (all []IdentityUsage) {
+func (s *Server) Identities() (usages []IdentityUsage) {
 	if s.opts.Access == nil {
 		return nil
 	}
@@ -103,15 +103,15 @@ func (s *Server) Identities() (all []IdentityUsage) {
 		if identity := rules.Identity(name); identity != nil {
 			usage.Limit = identity.Quota
 		}
-		all = append(all, usage)
+		usages = append(usages, usage)
 	}
-	return all
+	return usages
 }
 
-// visibleIdentities returns the usage that the caller may see: that of all identities if seeAll is
-// true, and otherwise only its own.
-func (q *query) visibleIdentities(all []IdentityUsage, seeAll bool) (visible []wire.IdentityUsage) {
-	for _, usage := range all {
+// visibleIdentities returns the usage entries that the caller may see. If seeAll is true, these are
+// the entries of all identities. Otherwise it is only the caller's own entry.
+func (q *query) visibleIdentities(usages []IdentityUsage, seeAll bool) (visible []wire.IdentityUsage) {
+	for _, usage := range usages {
 		if seeAll || q.identity != nil && usage.Name == q.identity.Name {
 			visible = append(visible,
 				wire.IdentityUsage{Name: usage.Name, Used: wire.Quota(usage.Used), Limit: wire.Quota(usage.Limit)})

@@ -35,7 +35,7 @@ func newQuotaCluster(t *testing.T, text string) *testCluster {
 func (cluster *testCluster) connectToNodeAs(node int, credential string) *testClient {
 	cluster.t.Helper()
 	c := cluster.dial(node)
-	h := hello()
+	h := newHello()
 	h.Credential = []byte(credential)
 	c.send(h)
 	expect[*wire.Welcome](c)
@@ -98,8 +98,8 @@ func TestQuotas(t *testing.T) {
 			Owner:   seqs[c],
 		})
 	}
-	billing1, billing2, billing3, mail := cluster.connectToNodeAs(0, "billing"), cluster.connectToNodeAs(1,
-		"billing"), cluster.connectToNodeAs(1, "billing"), cluster.connectToNodeAs(1, "mail")
+	billing1, billing2 := cluster.connectToNodeAs(0, "billing"), cluster.connectToNodeAs(1, "billing")
+	billing3, mail := cluster.connectToNodeAs(1, "billing"), cluster.connectToNodeAs(1, "mail")
 	for _, step := range []struct{ got, want string }{
 		{open(billing1, 1), "ok"},
 		{open(billing2, 2), "ok"},
@@ -135,8 +135,8 @@ func TestQuotas(t *testing.T) {
 	}
 }
 
-// TestConnectionQuota checks that the quota applies per node, and that closing a connection frees
-// its slot.
+// TestConnectionQuota checks that the quota applies per node, and that a closed connection no
+// longer counts toward it.
 func TestConnectionQuota(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newQuotaCluster(t, "anonymous: { at_most: { connections: 2 } }")
@@ -144,7 +144,7 @@ func TestConnectionQuota(t *testing.T) {
 		cluster.connect(0)
 		cluster.connect(1)
 		third := cluster.dial(0)
-		third.send(hello())
+		third.send(newHello())
 		if goodbye := expect[*wire.Goodbye](third); goodbye.Code != wire.Overloaded ||
 			!strings.Contains(goodbye.Text, "anonymous has reached its quota of 2 connections to this node") {
 			t.Errorf("got %+v, want Overloaded because of the connection quota", goodbye)
@@ -155,14 +155,14 @@ func TestConnectionQuota(t *testing.T) {
 	})
 }
 
-// TestConnectionQuotaAdmitsReadOnlyClients checks that such clients are admitted beyond the quota,
-// but cannot open a session until a slot is free.
+// TestConnectionQuotaAdmitsReadOnlyClients checks that read-only clients are admitted beyond the
+// quota, but cannot open a session until another connection closes.
 func TestConnectionQuotaAdmitsReadOnlyClients(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newQuotaCluster(t, "anonymous: { may: { hold: '' }, at_most: { connections: 1 } }")
 		connectReadOnly := func() *testClient {
 			c := cluster.dial(0)
-			h := hello()
+			h := newHello()
 			h.Sessionless = true
 			c.send(h)
 			expect[*wire.Welcome](c)
@@ -186,7 +186,7 @@ func TestConnectionQuotaAdmitsReadOnlyClients(t *testing.T) {
 		synctest.Wait()
 		third.call(open(third), wire.OK)
 		fourth := cluster.dial(0)
-		fourth.send(hello())
+		fourth.send(newHello())
 		fourth.expectGoodbye(wire.Overloaded)
 	})
 }
@@ -201,17 +201,17 @@ func TestConnectionQuotaAfterRuleChange(t *testing.T) {
 		}
 		return rules
 	}
-	mine, others := "credentials: ['"+hashOf("mine")+"']", "credentials: ['"+hashOf("others")+"']"
+	myCredentials, otherCredentials := "credentials: ['"+hashOf("mine")+"']", "credentials: ['"+hashOf("others")+"']"
 	var rules atomic.Pointer[access.Rules]
-	rules.Store(parse("  all: { " + mine + " }"))
+	rules.Store(parse("  all: { " + myCredentials + " }"))
 	cluster := newTestCluster(t, 1, func(o *server.Options) { o.Access = rules.Load })
 	first := cluster.connectToNodeAs(0, "mine")
-	rules.Store(parse("  me: { " + mine + ", at_most: { connections: 1 } }\n" +
-		"  all: { " + others + ", at_most: { connections: 1 } }"))
+	rules.Store(parse("  me: { " + myCredentials + ", at_most: { connections: 1 } }\n" +
+		"  all: { " + otherCredentials + ", at_most: { connections: 1 } }"))
 	cluster.nodes[0].srv.AccessChanged()
 	cluster.connectToNodeAs(0, "others")
 	second := cluster.dial(0)
-	h := hello()
+	h := newHello()
 	h.Credential = []byte("mine")
 	second.send(h)
 	second.expectGoodbye(wire.Overloaded)
@@ -287,13 +287,13 @@ func TestQuotaCodesAreTranslated(t *testing.T) {
 	})
 	cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.MaxVersion}))
 	withRules, withoutRules := cluster.connect(0), cluster.connect(1)
-	ref := withRules.openPrivate(1)
+	ref := withRules.openPrivateSession(1)
 	withRules.call(withRules.newAcquire(ref, 1, 0, "a"), wire.Granted)
 	for _, c := range []*testClient{withRules, withoutRules} {
 		c.send(c.newAcquire(ref, 2, 0, "b"))
 		if f := c.expectFailure(); f.Code != wire.Forbidden || !f.Known ||
 			!strings.Contains(f.Text, "has reached its quota") {
-			t.Errorf("got %+v, want a definite Forbidden because of the quota", f)
+			t.Errorf("got %+v, want Forbidden with NoEffect set and a quota message", f)
 		}
 	}
 	withRules.call(
@@ -346,7 +346,7 @@ func TestRateLimitSetWithRequestsInFlight(t *testing.T) {
 // TestFloodsAreThrottled checks that the server reads slowly from a client that ignores backoff or
 // floods it with keepalives. The durations are in virtual time.
 func TestFloodsAreThrottled(t *testing.T) {
-	const flood = 10_000
+	const numMessages = 10_000
 	const rateLimited = "anonymous: { may: { hold: '' }, at_most: { requests_per_second: 10 } }"
 	for _, test := range []struct {
 		name        string
@@ -368,9 +368,9 @@ func TestFloodsAreThrottled(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				cluster := newQuotaCluster(t, test.rules)
 				c, start := cluster.connect(0), time.Now()
-				ref := c.openPrivate(1)
+				ref := c.openPrivateSession(1)
 				go func() {
-					for n := range uint64(flood) {
+					for n := range uint64(numMessages) {
 						c.send(test.send(ref, n+1))
 					}
 					c.send(&wire.Status{ID: 1})
@@ -390,7 +390,7 @@ func TestFloodsAreThrottled(t *testing.T) {
 					break
 				}
 				if took := time.Since(start); took < test.minDuration {
-					t.Errorf("%d messages were read in only %v, want them throttled", flood, took)
+					t.Errorf("%d messages were read in only %v, want them throttled", numMessages, took)
 				}
 			})
 		})

@@ -12,16 +12,15 @@ type requestType struct {
 	method string
 	// permission is the access that the sender needs.
 	permission permission
-	// urgent marks requests that release or renew locks. They may exceed the rate limit for a
-	// while.
+	// urgent marks requests that release or renew locks. They may briefly exceed the rate limit.
 	urgent bool
 	// allowReadOnly marks requests that a read-only connection may send.
 	allowReadOnly bool
-	// noHold is the outcome if the hold does not exist. It is required for the scope wholeHold.
-	noHold wire.Code
+	// noHoldCode is the outcome if the hold does not exist. It is required for the scope wholeHold.
+	noHoldCode wire.Code
 
-	// names returns the lock names or prefixes in the request. It is nil if the result of the
-	// conversion already has the only name.
+	// names returns the lock names or prefixes in the request. It is nil for requests with at most
+	// one name, which is then taken from commandInfo.name or query.name.
 	names func(wire.Message) []string
 	// audit returns the options to record in the audit log. It is nil for queries.
 	audit func(wire.Message) AuditOptions
@@ -36,8 +35,8 @@ type requestType struct {
 type commandType struct {
 	// convert returns the server's view of the request, and the lock table command.
 	convert func(wire.Message) (commandInfo, locktable.Command)
-	// match reports whether cmd is of the type that convert returns, and if so, whether it can grow
-	// the state. Commands that can are rejected when the node is low on memory or disk space.
+	// match reports in ok whether cmd is of the type that convert returns, and in grows whether cmd
+	// can grow the state. Such commands are rejected when the node is low on memory or disk space.
 	match func(cmd locktable.Command) (grows, ok bool)
 }
 
@@ -81,8 +80,9 @@ var requestTypes = [256]requestType{
 		permission: permission{scope: noLocks},
 		urgent:     true,
 		command: newCommandType(neverGrows, func(m *wire.Close) (commandInfo, *locktable.Close) {
-			return commandInfo{id: m.ID, trace: m.Trace, topic: topic{session: m.Session.ID}, index: m.Session.Index},
-				&locktable.Close{Session: m.Session}
+			info := commandInfo{id: m.ID, trace: m.Trace, topic: topic{session: m.Session.ID}}
+			info.sessionIndex = m.Session.Index
+			return info, &locktable.Close{Session: m.Session}
 		}),
 		audit: adapt(func(m *wire.Close) AuditOptions { return AuditOptions{Session: m.Session.Index} }),
 	},
@@ -128,7 +128,7 @@ var requestTypes = [256]requestType{
 	wire.TypeSetValue: {
 		method:     "lockd.v1.Lock/SetValue",
 		permission: permission{access.Hold, wholeHold},
-		noHold:     wire.NotHeld,
+		noHoldCode: wire.NotHeld,
 		command: newCommandType(alwaysGrows, func(m *wire.SetValue) (commandInfo, *locktable.SetValue) {
 			info := sessionCommandInfo(m.ID, m.Trace, &m.Request, m.Name)
 			info.token = m.Token
@@ -144,7 +144,7 @@ var requestTypes = [256]requestType{
 		method:     "lockd.v1.Lease/Renew",
 		permission: permission{access.Hold, wholeHold},
 		urgent:     true,
-		noHold:     wire.Gone,
+		noHoldCode: wire.Gone,
 		command: newCommandType(neverGrows, func(m *wire.RenewLease) (commandInfo, *locktable.RenewLease) {
 			return commandInfo{id: m.ID, trace: m.Trace, topic: topic{token: m.Token}, name: m.Name, token: m.Token},
 				&locktable.RenewLease{Name: m.Name, ID: m.Lease, Token: m.Token, TTL: m.TTL}
@@ -167,7 +167,7 @@ var requestTypes = [256]requestType{
 	wire.TypeTakeLease: {
 		method:     "lockd.v1.Lease/Take",
 		permission: permission{access.Hold, wholeHold},
-		noHold:     wire.Gone,
+		noHoldCode: wire.Gone,
 		command: newCommandType(alwaysGrows, func(m *wire.TakeLease) (commandInfo, *locktable.TakeLease) {
 			return commandInfo{id: m.ID, trace: m.Trace, name: m.Name, token: m.Token}, &locktable.TakeLease{
 				Name: m.Name, ID: m.Lease, Token: m.Token, NewID: m.NewLease, TTL: m.TTL, Metadata: m.Metadata,
@@ -180,7 +180,7 @@ var requestTypes = [256]requestType{
 	wire.TypeBreak: {
 		method:     "lockd.v1.Lock/Break",
 		permission: permission{access.Break, wholeHold},
-		noHold:     wire.Gone,
+		noHoldCode: wire.Gone,
 		command: newCommandType(neverGrows, func(m *wire.Break) (commandInfo, *locktable.Break) {
 			return commandInfo{id: m.ID, trace: m.Trace, name: m.Name, token: m.Token, reason: m.Reason},
 				&locktable.Break{Name: m.Name, Token: m.Token, By: m.By, Reason: m.Reason, Grace: m.Grace, Now: m.Now}
@@ -201,7 +201,7 @@ var requestTypes = [256]requestType{
 	wire.TypeNominate: {
 		method:     "lockd.v1.Lock/Nominate",
 		permission: permission{access.Hold, wholeHold},
-		noHold:     wire.NotHeld,
+		noHoldCode: wire.NotHeld,
 		command: newCommandType(neverGrows, func(m *wire.Nominate) (commandInfo, *locktable.Nominate) {
 			info := sessionCommandInfo(m.ID, m.Trace, &m.Request, m.Name)
 			info.token = m.Token
@@ -298,7 +298,7 @@ var requestTypes = [256]requestType{
 // adapt turns a function of one message type into a function of [wire.Message]. The result panics
 // if it is called with another type of message.
 func adapt[M wire.Message, R any](f func(M) R) func(wire.Message) R {
-	return func(m wire.Message) R { return f(m.(M)) } //nolint:errcheck // the row determines the type
+	return func(m wire.Message) R { return f(m.(M)) } //nolint:errcheck // ensured by requestTypes
 }
 
 // newCommandType returns the description of a request of type M that becomes a command of type C.
@@ -308,8 +308,8 @@ func newCommandType[M wire.Message, C locktable.Command](
 ) *commandType {
 	return &commandType{
 		convert: func(m wire.Message) (commandInfo, locktable.Command) {
-			info, cmd := convert(m.(M)) //nolint:errcheck // the row determines the type
-			info.grows = grows(cmd)
+			info, cmd := convert(m.(M)) //nolint:errcheck // ensured by requestTypes
+			info.growsState = grows(cmd)
 			return info, cmd
 		},
 		match: func(cmd locktable.Command) (bool, bool) {
@@ -323,7 +323,7 @@ func alwaysGrows[C locktable.Command](C) bool { return true }
 
 func neverGrows[C locktable.Command](C) bool { return false }
 
-// Method returns the name of a request type in spans and metrics, or "" if t is not a request.
+// MethodName returns the name of a request type in spans and metrics, or "" if t is not a request.
 func Method(t wire.Type) string { return requestTypes[t].method }
 
 // toCommand converts a request to a lock table command. The command is nil if m is not a command.
@@ -358,8 +358,9 @@ func forwardable(cmd locktable.Command) (grows, ok bool) {
 	return false, false
 }
 
-// allowedReadOnly reports whether a read-only connection may send a message of type t. Messages
-// that are not in requestTypes are treated in the same way on every connection.
+// allowedReadOnly reports whether a read-only connection may send a message of type t. It returns
+// true for messages that are not in requestTypes, because every connection handles them in the same
+// way.
 func allowedReadOnly(t wire.Type) bool {
 	rt := &requestTypes[t]
 	return rt.allowReadOnly || rt.permission == permission{}

@@ -22,8 +22,8 @@ func zeroRequests(t *testing.T) (requests []wire.Message) {
 	return requests
 }
 
-// TestEveryRequestIsRegistered checks that every request of the protocol has a complete row in
-// requestTypes. It also calls the functions of each row, which panic if they expect another type.
+// TestEveryRequestIsRegistered checks that every request of the protocol has a complete entry in
+// requestTypes. It also calls the functions of each entry, which panic if they expect another type.
 func TestEveryRequestIsRegistered(t *testing.T) {
 	methods := make(map[string]wire.Type)
 	for _, m := range zeroRequests(t) {
@@ -31,7 +31,7 @@ func TestEveryRequestIsRegistered(t *testing.T) {
 		t.Run(typ.String(), func(t *testing.T) {
 			rt := &requestTypes[typ]
 			if rt.method == "" {
-				t.Fatal("no row in requestTypes, or no method name")
+				t.Fatal("no entry in requestTypes, or no method name")
 			}
 			if other, ok := methods[rt.method]; ok {
 				t.Errorf("method %q is also used by %v", rt.method, other)
@@ -40,8 +40,8 @@ func TestEveryRequestIsRegistered(t *testing.T) {
 			if (rt.permission.verb == "") != (rt.permission.scope == noLocks) {
 				t.Errorf("got permission %+v, want either a verb or the scope noLocks", rt.permission)
 			}
-			if (rt.noHold != 0) != (rt.permission.scope == wholeHold) {
-				t.Errorf("got noHold = %v, want it set exactly for the scope wholeHold", rt.noHold)
+			if (rt.noHoldCode != 0) != (rt.permission.scope == wholeHold) {
+				t.Errorf("got noHoldCode = %v, want it set if and only if the scope is wholeHold", rt.noHoldCode)
 			}
 			_, cmd := toCommand(m)
 			if _, isQuery := toQuery(m); isQuery == (cmd != nil) {

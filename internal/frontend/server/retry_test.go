@@ -53,17 +53,17 @@ func TestRetriesAfterLongDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newTestCluster(t, 2)
 		c := cluster.connect(0)
-		ref, expired := c.openSession(1), c.openSession(2)
+		ref, expiredRef := c.openSession(1), c.openSession(2)
 		a := c.call(c.newAcquire(ref, 1, 0, "a"), wire.Granted).Token
 		c.call(c.newRelease(ref, 2, "a", a), wire.OK)
 		b := c.call(c.newAcquire(ref, 3, 0, "b"), wire.Granted).Token
-		old := c.call(c.newAcquire(expired, 1, 0, "old"), wire.Granted).Token
-		cluster.expire(expired)
+		oldToken := c.call(c.newAcquire(expiredRef, 1, 0, "old"), wire.Granted).Token
+		cluster.expireSessions(expiredRef)
 		time.Sleep(365 * 24 * time.Hour)
 
 		c = cluster.connect(1)
 		for _, seq := range []uint64{3, 1, 2, 2, 1, 3} {
-			switch c.id = 7; seq { // a request ID may be reused after its response
+			switch c.lastID = 7; seq { // a request ID may be reused after its response
 			case 1:
 				if got := c.call(c.newAcquire(ref, 1, 0, "a"), wire.Granted).Token; got != a {
 					t.Errorf("retry of request 1: got token %d, want %d", got, a)
@@ -80,14 +80,14 @@ func TestRetriesAfterLongDelay(t *testing.T) {
 		c.call(c.newAcquire(other, 1, 0, "b"), wire.Held)
 		// The lock was released, and the retries must not have acquired it again.
 		token := c.call(c.newAcquire(other, 2, 0, "a"), wire.Granted).Token
-		if newest := max(a, b, old); token <= newest {
+		if newest := max(a, b, oldToken); token <= newest {
 			t.Errorf("got token %d, want more than %d", token, newest)
 		}
-		acknowledged := c.newAcquire(ref, 4, 0, "c")
-		acknowledged.Request.Acked = 3
-		c.call(acknowledged, wire.Granted)
+		ackRequest := c.newAcquire(ref, 4, 0, "c")
+		ackRequest.Request.Acked = 3
+		c.call(ackRequest, wire.Granted)
 		c.call(c.newAcquire(ref, 1, 0, "a"), wire.StaleSeq)
-		c.call(c.newAcquire(expired, 1, 0, "old"), wire.SessionUnknown)
+		c.call(c.newAcquire(expiredRef, 1, 0, "old"), wire.SessionUnknown)
 	})
 }
 
@@ -98,30 +98,30 @@ func TestPartialFrame(t *testing.T) {
 		cluster := newTestCluster(t, 1)
 		c := cluster.connect(0)
 		ref := c.openSession(1)
-		whole, err := wire.Append(nil, c.newAcquire(ref, 1, 0, "half"))
+		fullFrame, err := wire.Append(nil, c.newAcquire(ref, 1, 0, "half"))
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, cut := range []int{1, 4, 5, len(whole) / 2, len(whole) - 1} {
-			closed := cluster.connect(0)
-			closed.sendRaw(whole[:cut])
-			if err := closed.conn.Close(); err != nil {
+		for _, offset := range []int{1, 4, 5, len(fullFrame) / 2, len(fullFrame) - 1} {
+			closedClient := cluster.connect(0)
+			closedClient.sendRaw(fullFrame[:offset])
+			if err := closedClient.conn.Close(); err != nil {
 				t.Fatal(err)
 			}
-			slow := cluster.connect(0)
-			slow.sendRaw(whole[:cut])
+			slowClient := cluster.connect(0)
+			slowClient.sendRaw(fullFrame[:offset])
 			time.Sleep(5 * time.Second)
-			c.call(c.newAcquire(ref, uint64(100+cut), 0, fmt.Sprint("other/", cut)), wire.Granted)
+			c.call(c.newAcquire(ref, uint64(100+offset), 0, fmt.Sprint("other/", offset)), wire.Granted)
 			cluster.nodes[0].expectFree(t, "half")
-			if err := slow.conn.Close(); err != nil {
+			if err := slowClient.conn.Close(); err != nil {
 				t.Fatal(err)
 			}
 		}
-		late := cluster.connect(0)
-		late.sendRaw(whole[:len(whole)/2])
+		splitClient := cluster.connect(0)
+		splitClient.sendRaw(fullFrame[:len(fullFrame)/2])
 		time.Sleep(5 * time.Second)
-		late.sendRaw(whole[len(whole)/2:])
-		if r := expect[*wire.Reply](late); r.Outcome.Code != wire.Granted {
+		splitClient.sendRaw(fullFrame[len(fullFrame)/2:])
+		if r := expect[*wire.Reply](splitClient); r.Outcome.Code != wire.Granted {
 			t.Errorf("frame sent in two parts: got %+v, want Granted", r)
 		}
 	})

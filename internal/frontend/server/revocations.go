@@ -8,16 +8,18 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// This file ensures that no keepalive is confirmed on a connection before every break of the
-// session's holds, up to the keepalive's read index, has been queued on that connection:
+// This file ensures that a client learns of a break before its next keepalive is confirmed. Every
+// break of the session's holds up to the keepalive's read index is queued on the connection before
+// the keepalive response. Three rules guarantee this:
 //
 //   - A subscribed connection receives each break when its entry is applied.
-//   - A new subscription first receives the pending breaks and the recent revocations. It counts as
-//     synced only afterward, and only synced subscriptions receive confirmations.
-//   - A snapshot closes every subscribed connection.
+//   - A new subscription first receives the pending breaks and the recent revocations, and is then
+//     marked as synced. Only synced subscriptions receive keepalive confirmations.
+//   - Installing a snapshot closes every subscribed connection.
 
-// localRevocations replaces the revocation records of the lock table below cluster version 5.
-// It is lost in a restart and lacks the entries that a snapshot skipped. The zero value is empty.
+// localRevocations records revocations in this node's memory. It is used below cluster version 5,
+// where the lock table does not store them. The records are lost in a restart, and do not include
+// entries that a snapshot skipped. The zero value is empty.
 type localRevocations struct {
 	bySession map[wire.Ref][]locktable.Revocation // oldest first
 	order     []wire.Ref                          // the session of each revocation, oldest first
@@ -76,7 +78,7 @@ func (s *subscriptions) breaksLocked(t *locktable.Table, id wire.ID, token uint6
 		}
 	}
 	if ref, ok := t.SessionByID(id); ok {
-		for _, r := range s.local.bySession[ref] {
+		for _, r := range s.revocations.bySession[ref] {
 			addRevocation(r)
 		}
 	}
@@ -105,7 +107,7 @@ func (c *client) syncBreaks(id wire.ID) {
 			return
 		}
 		for _, m := range s.breaksLocked(t, id, 0) {
-			c.noteBreak(m.Token)
+			c.recordBreak(m.Token)
 			c.sendUrgent(m)
 		}
 		sub.synced = true
@@ -113,17 +115,18 @@ func (c *client) syncBreaks(id wire.ID) {
 	})
 }
 
-// synced reports whether c has been sent every break of the session that this node has applied.
-func (s *subscriptions) synced(c *client, id wire.ID) bool {
+// isSynced reports whether c has been sent every break of the session that this node has applied.
+func (s *subscriptions) isSynced(c *client, id wire.ID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return c.topics[topic{session: id}].synced
 }
 
 // sendGrant sends the response that grants a session hold. The hold may already be broken, because
-// the request was a retry or the response was slow. In that case the break is sent before the
-// response, so that the client never reports the hold as valid, and again after it, for clients
-// that ignore the revocation of an unknown token.
+// the request was a retry or the response was slow. In that case the break is sent twice. It is
+// sent before the response, so that the client never reports the hold as valid. It is sent again
+// after the response, because some clients ignore the revocation of a token that they have not
+// received yet.
 //
 // The response uses the urgent queue so that a later revocation cannot overtake it.
 func (c *client) sendGrant(id wire.ID, r *wire.Reply) {
@@ -132,12 +135,12 @@ func (c *client) sendGrant(id wire.ID, r *wire.Reply) {
 	c.resendBreak(id, r.Outcome.Token)
 }
 
-// noteBreak must be called before the break of a session hold is queued. The caller must hold
-// subscriptions.mu.
-func (c *client) noteBreak(token uint64) { c.newestBreak.Store(max(c.newestBreak.Load(), token)) }
+// recordBreak updates newestBreak. It must be called before the break of a session hold is queued,
+// with subscriptions.mu held.
+func (c *client) recordBreak(token uint64) { c.newestBreak.Store(max(c.newestBreak.Load(), token)) }
 
-// resendBreak sends the break of a hold again, if there is one. Tokens increase, so a new grant
-// needs no search of the session's revocations.
+// resendBreak sends the break of a hold again, if the hold is broken. A token above newestBreak
+// cannot be broken, so new grants skip the search of the session's revocations.
 func (c *client) resendBreak(id wire.ID, token uint64) {
 	if token > c.newestBreak.Load() {
 		return

@@ -62,15 +62,15 @@ func (h *revocableHold) expectRenewed(c *testClient) {
 }
 
 func TestRevocationPrecedesKeepAliveOnNewConnection(t *testing.T) {
-	ends := map[string]func(*revocableHold){
+	breakFuncs := map[string]func(*revocableHold){
 		"now": (*revocableHold).breakNow, "graceful": (*revocableHold).breakAndEnd,
 	}
-	for name, end := range ends {
+	for name, breakHold := range breakFuncs {
 		for version := uint64(locktable.VersionBreak); version <= locktable.MaxVersion; version++ {
 			t.Run(fmt.Sprintf("%s/version %d", name, version), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					h := newRevocableHold(t, version)
-					end(h)
+					breakHold(h)
 					h.cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.MaxVersion}))
 					for node := range 2 {
 						c := h.cluster.connect(node)
@@ -132,7 +132,7 @@ func TestReplayedGrantOfBrokenHoldIsRevoked(t *testing.T) {
 			}
 			h.expectRevoked(c, pending)
 			c.call(c.newAcquire(h.ref, 2, 0, "other"), wire.Granted)
-			c.expectSilence(time.Second)
+			c.expectNoMessage(time.Second)
 		})
 	}
 }
@@ -155,8 +155,8 @@ func TestReplayedGrantIsRevokedAfterBreakOfOlderHold(t *testing.T) {
 }
 
 // TestKeepAliveIsNotConfirmedWithoutSubscription ends the subscription while a keepalive is in
-// flight, by using the session ID with another index. The break that follows is not sent, so the
-// confirmation must not be sent either.
+// flight. It does so by sending a request with the session's ID and a wrong index. The connection
+// then misses a break, so it must not receive the keepalive confirmation either.
 func TestKeepAliveIsNotConfirmedWithoutSubscription(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newRevocableHold(t, locktable.VersionMinHold)
@@ -167,7 +167,7 @@ func TestKeepAliveIsNotConfirmedWithoutSubscription(t *testing.T) {
 		h.breakNow()
 		h.cluster.update(func() { leader.ignoreKeepAlives = false })
 		leader.confirmKeepAlives(withLock(h.cluster, func() []session.KeepAlive { return leader.keepAliveBatches[0] }))
-		c.expectSilence(time.Second)
+		c.expectNoMessage(time.Second)
 
 		c.send(&wire.KeepAlive{Session: h.ref, Number: 2})
 		h.expectRevoked(c, false)
@@ -183,7 +183,7 @@ func TestMinHoldNeedsClusterVersion5(t *testing.T) {
 		request.MinHold = time.Minute
 		c.send(request)
 		if f := c.expectFailure(); f.Code != wire.Unsupported || !f.Known {
-			t.Fatalf("got %+v, want a definite Unsupported", f)
+			t.Fatalf("got %+v, want Unsupported with NoEffect set", f)
 		}
 
 		h.cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.VersionMinHold}))

@@ -37,17 +37,18 @@ type Server struct {
 	quotas        quota.Tracker
 	members       members
 
-	wg            sync.WaitGroup // tracks all goroutines that Run starts
-	handshakes    chan struct{}  // semaphore for concurrent TLS handshakes
-	applied       atomic.Uint64  // index of the last entry whose events were published
-	pendingBytes  atomic.Int64   // total size of the commands in flight
-	inFlight      atomic.Int64   // number of requests in flight
-	version       atomic.Uint64  // applied cluster version
-	draining      atomic.Bool
-	removed       atomic.Pointer[conn.CloseError] // see SetRemoved; written with mu held
-	inProcess     chan *inProcessConn             // connections from DialInProcess
-	slotFreed     chan struct{}                   // signals a free admission slot; capacity 1
-	drainProgress chan struct{}                   // signals progress to Drain; capacity 1
+	wg           sync.WaitGroup // tracks all goroutines that Run starts
+	handshakes   chan struct{}  // semaphore for concurrent TLS handshakes
+	appliedIndex atomic.Uint64  // index of the last entry whose events were published
+	pendingBytes atomic.Int64   // total size of the commands in flight
+	inFlight     atomic.Int64   // number of requests in flight
+	version      atomic.Uint64  // applied cluster version
+	draining     atomic.Bool
+	removed      atomic.Pointer[conn.CloseError] // see SetRemoved; written with mu held
+	inProcess    chan *inProcessConn             // connections from DialInProcess
+	// Signals that a connection has closed; capacity 1.
+	connClosed    chan struct{}
+	drainProgress chan struct{} // signals progress to Drain; capacity 1
 
 	mu      sync.Mutex // guards the fields below
 	streams map[*conn.Stream]struct{}
@@ -82,7 +83,7 @@ func New(opts Options) (*Server, error) {
 		buffers:       conn.NewBudget(opts.Limits.BufferBytes),
 		handshakes:    make(chan struct{}, maxHandshakes),
 		inProcess:     make(chan *inProcessConn),
-		slotFreed:     make(chan struct{}, 1),
+		connClosed:    make(chan struct{}, 1),
 		drainProgress: make(chan struct{}, 1),
 		streams:       make(map[*conn.Stream]struct{}),
 		clients:       make(map[*client]struct{}),
@@ -102,9 +103,9 @@ func New(opts Options) (*Server, error) {
 // only once.
 func (s *Server) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
-	s.applied.Store(max(s.applied.Load(), uint64(s.opts.State.AppliedIndex())))
+	s.appliedIndex.Store(max(s.appliedIndex.Load(), uint64(s.opts.State.AppliedIndex())))
 	s.loadVersion()
-	s.watches.SkipTo(s.applied.Load())
+	s.watches.SkipTo(s.appliedIndex.Load())
 	s.wg.Go(func() { s.forwarder.run(ctx) })
 	s.wg.Go(func() { s.keepAlives.run(ctx) })
 	s.wg.Go(func() { s.buffers.Run(ctx) })
@@ -204,13 +205,13 @@ func (s *Server) Applied(a replica.Applied) {
 	}
 	s.history.record(a)
 	s.watches.Publish(uint64(a.Index), a.Table.Clock(), a.Events)
-	s.applied.Store(uint64(a.Index))
+	s.appliedIndex.Store(uint64(a.Index))
 }
 
-// Installed reports that a snapshot has replaced the state. The events in between are lost, so
-// watchers receive a resync and the lock history starts again. Clients with a session or a lease
-// are disconnected; they reconnect and retry their pending requests. That is simpler than deriving
-// the events from a comparison of the two states.
+// SnapshotInstalled notifies the server that a snapshot has replaced the state. The events of the
+// skipped entries are lost, so watchers receive a resync and the lock history is reset. Clients
+// with a session or a lease are disconnected; they reconnect and retry their pending requests. That
+// is simpler than deriving the missed events by comparing the old and new states.
 func (s *Server) Installed() {
 	s.eachClient(func(c *client) {
 		if s.subscriptions.hasTopics(c) {
@@ -219,12 +220,13 @@ func (s *Server) Installed() {
 		}
 	})
 	s.loadVersion()
-	// State.AppliedIndex advances only after Installed returns, so the index comes from the table.
+	// State.AppliedIndex advances only after this method returns, so read the index from the lock
+	// table.
 	var index uint64
 	s.opts.State.View(func(t *locktable.Table) { index, _ = t.Index() })
 	s.history.reset()
 	s.watches.Reset(index)
-	s.applied.Store(index)
+	s.appliedIndex.Store(index)
 }
 
 // loadVersion reads the cluster version from the state. The version never decreases.
@@ -232,7 +234,8 @@ func (s *Server) loadVersion() {
 	s.opts.State.View(func(t *locktable.Table) { s.version.Store(max(s.version.Load(), t.Version())) })
 }
 
-// SetSoftState reports the current Raft role and leader. It must not be called concurrently.
+// SetSoftState notifies the server of the current Raft role and leader. It must not be called
+// concurrently.
 func (s *Server) SetSoftState(state raft.SoftState) {
 	leader := state.Leader
 	if state.Role == raft.Leader {

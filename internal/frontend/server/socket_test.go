@@ -27,7 +27,7 @@ func startTCPNode(t *testing.T) (connect func() *testClient) {
 		}
 		t.Cleanup(func() { _ = conn.Close() })
 		c := &testClient{t: t, conn: conn, in: wire.NewReader(conn, wire.MaxFrameSize), out: frames.NewWriter(conn)}
-		c.send(hello())
+		c.send(newHello())
 		expect[*wire.Welcome](c)
 		return c
 	}

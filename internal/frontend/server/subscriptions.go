@@ -27,9 +27,9 @@ type topic struct {
 type subscriptions struct {
 	maxTopics int // limit per connection
 
-	mu      sync.Mutex // guards the fields below, and the topics of every client
-	clients map[topic]subscribers
-	local   localRevocations
+	mu          sync.Mutex // guards the fields below, and the topics of every client
+	clients     map[topic]subscribers
+	revocations localRevocations
 }
 
 // subscription is the state of one topic on one connection.
@@ -42,27 +42,27 @@ type subscription struct {
 // common case of one connection.
 type subscribers struct {
 	first *client
-	more  []*client
+	rest  []*client
 }
 
-func (s subscribers) each(f func(*client)) {
+func (s subscribers) forEach(f func(*client)) {
 	if s.first != nil {
 		f(s.first)
 	}
-	for _, c := range s.more {
+	for _, c := range s.rest {
 		f(c)
 	}
 }
 
 func (s subscribers) without(c *client) subscribers {
 	kept := subscribers{}
-	s.each(func(other *client) {
+	s.forEach(func(other *client) {
 		switch {
 		case other == c:
 		case kept.first == nil:
 			kept.first = other
 		default:
-			kept.more = append(kept.more, other)
+			kept.rest = append(kept.rest, other)
 		}
 	})
 	return kept
@@ -95,11 +95,11 @@ func (s *subscriptions) add(c *client, t topic, index uint64) (subscribed, isNew
 		}
 		return true, false
 	}
-	if c.unsubscribed || len(c.topics) >= s.maxTopics || t.token != 0 && c.leases >= maxLeaseTopics {
+	if c.unsubscribed || len(c.topics) >= s.maxTopics || t.token != 0 && c.leaseTopics >= maxLeaseTopics {
 		return false, false
 	}
 	if t.token != 0 {
-		c.leases++
+		c.leaseTopics++
 	}
 	if c.topics == nil {
 		c.topics = make(map[topic]subscription, 1)
@@ -109,7 +109,7 @@ func (s *subscriptions) add(c *client, t topic, index uint64) (subscribed, isNew
 	if subs.first == nil {
 		subs.first = c
 	} else {
-		subs.more = append(subs.more, c)
+		subs.rest = append(subs.rest, c)
 	}
 	s.clients[t] = subs
 	return true, true
@@ -130,7 +130,7 @@ func (s *subscriptions) unsubscribeLocked(c *client, t topic) {
 	delete(c.topics, t)
 	s.removeSubscriberLocked(c, t)
 	if t.token != 0 {
-		c.leases--
+		c.leaseTopics--
 	}
 }
 
@@ -143,9 +143,9 @@ func (s *subscriptions) removeSubscriberLocked(c *client, t topic) {
 	}
 }
 
-// unsubscribeAll ends all subscriptions of a closed connection, and returns its sessions. They are
-// split by whether another connection is still subscribed to them.
-func (s *subscriptions) unsubscribeAll(c *client) (exclusive, shared []session.Ref) {
+// unsubscribeAll ends all subscriptions of a closed connection. It returns the connection's
+// sessions in two lists: those that have no other subscriber, and those that still have one.
+func (s *subscriptions) unsubscribeAll(c *client) (unsubscribed, stillSubscribed []session.Ref) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for t, sub := range c.topics {
@@ -154,13 +154,13 @@ func (s *subscriptions) unsubscribeAll(c *client) (exclusive, shared []session.R
 		switch _, hasOthers := s.clients[t]; {
 		case sub.index == 0:
 		case hasOthers:
-			shared = append(shared, ref)
+			stillSubscribed = append(stillSubscribed, ref)
 		default:
-			exclusive = append(exclusive, ref)
+			unsubscribed = append(unsubscribed, ref)
 		}
 	}
 	c.topics, c.unsubscribed = nil, true
-	return exclusive, shared
+	return unsubscribed, stillSubscribed
 }
 
 // hasTopics reports whether c has any subscriptions.
@@ -187,7 +187,7 @@ func (s *subscriptions) sessions(c *client) (ids []wire.ID) {
 func (s *subscriptions) publish(applied replica.Applied) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.local.record(applied)
+	s.revocations.record(applied)
 	if len(s.clients) == 0 {
 		return
 	}
@@ -201,9 +201,9 @@ func (s *subscriptions) publish(applied replica.Applied) {
 		// Releasing a lease produces no event, because the holder requested it.
 		if e.Kind != locktable.Revoked || e.How != locktable.Released {
 			event := effectEvent(applied, e)
-			subs.each(func(c *client) {
+			subs.forEach(func(c *client) {
 				if t.token == 0 && event.Type() == wire.TypeRevoked {
-					c.noteBreak(e.Token)
+					c.recordBreak(e.Token)
 				}
 				if t.token == 0 || c.canSee(e.Name) { // tokens are guessable, so check access
 					c.sendUrgent(event)
@@ -214,14 +214,15 @@ func (s *subscriptions) publish(applied replica.Applied) {
 			subs.first.auditWait(applied, e)
 		}
 		if e.Kind == locktable.Ended {
-			subs.each(func(c *client) { s.endSessionLocked(c, t, e.Session.Index) })
+			subs.forEach(func(c *client) { s.endSessionLocked(c, t, e.Session.Index) })
 		}
 	}
-	// Unsubscribe from ended leases in a second pass, because each name has a separate effect.
+	// Unsubscribe from ended leases in a second pass, because a lease of several locks has one
+	// effect per lock and all of them must be sent.
 	for i := range applied.Effects {
 		if t, ok := effectTopic(&applied.Effects[i]); ok && t.token != 0 &&
 			applied.Effects[i].Kind == locktable.Revoked {
-			s.clients[t].each(func(c *client) { s.unsubscribeLocked(c, t) })
+			s.clients[t].forEach(func(c *client) { s.unsubscribeLocked(c, t) })
 		}
 	}
 }

@@ -100,11 +100,8 @@ func (s *Server) traceResult(ctx context.Context, cmd *command, r leader.Result)
 	if !propose.IsRecording() {
 		return
 	}
-	propose.SetAttributes(
-		attribute.Int64("raft.index", int64(r.At.Index)),
-		attribute.Int64("raft.term", int64(r.At.Term)),
-		attribute.Int64("lockd.node", int64(s.opts.Peer.Node)),
-	)
+	propose.SetAttributes(attribute.Int64("raft.index", int64(r.At.Index)),
+		attribute.Int64("raft.term", int64(r.At.Term)), attribute.Int64("lockd.node", int64(s.opts.Peer.Node)))
 	addSpan := func(name string, from, to time.Time) {
 		_, span := s.opts.Tracer.Start(ctx, name, trace.WithTimestamp(from))
 		span.End(trace.WithTimestamp(to))

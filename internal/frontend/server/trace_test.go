@@ -115,7 +115,8 @@ func TestTraceIsPropagatedWithoutTracer(t *testing.T) {
 func TestRequestsHaveMethodNames(t *testing.T) {
 	for kind := wire.TypeOpen; kind <= wire.TypeWatch; kind++ {
 		if defined := !strings.HasPrefix(kind.String(), "type 0x"); defined != (server.Method(kind) != "") {
-			t.Errorf("Method(%s) = %q, want a name exactly for defined request types", kind, server.Method(kind))
+			t.Errorf("MethodName(%s) = %q, want a name if and only if the request type is defined",
+				kind, server.Method(kind))
 		}
 	}
 }

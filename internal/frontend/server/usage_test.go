@@ -43,7 +43,7 @@ func TestUsage(t *testing.T) {
 		}
 		cluster.update(func() { cluster.nodes[0].paused = false })
 		c.call(m, wire.Granted)
-		synctest.Wait() // the command was sent twice
+		synctest.Wait() // call sent the command a second time; wait for both
 		if got := srv.Usage().Commands.Used; got != 0 {
 			t.Errorf("got %d bytes of commands in flight after completion, want 0", got)
 		}

@@ -21,7 +21,7 @@ func TestMissingFieldsAreRejected(t *testing.T) {
 		cluster := newTestCluster(t, 2)
 		c := cluster.connect(1)
 		ref := c.openSession(1)
-		before := cluster.numProposals(0)
+		proposalsBefore := cluster.numProposals(0)
 		lease := c.newAcquire(ref, 1, 0, "a")
 		lease.Lease = wire.ID{7}
 		for field, m := range map[string]wire.Message{
@@ -32,7 +32,7 @@ func TestMissingFieldsAreRejected(t *testing.T) {
 			c.send(m)
 			if f := expect[*wire.Failure](c); f.Code != wire.Invalid || !f.Known ||
 				!strings.HasPrefix(f.Text, field+": ") {
-				t.Errorf("%s: got %+v, want a definite Invalid that names the field", field, f)
+				t.Errorf("%s: got %+v, want Invalid with NoEffect set and the field name in the text", field, f)
 			}
 		}
 		oldNode := cluster.connectPeer()
@@ -43,8 +43,8 @@ func TestMissingFieldsAreRejected(t *testing.T) {
 		if r := expect[*wire.Forwarded](oldNode).Results[0]; r.Outcome.Code != wire.Invalid {
 			t.Errorf("got %+v, want Invalid", r)
 		}
-		if n := cluster.numProposals(0); n != before {
-			t.Errorf("%d invalid commands were proposed, want 0", n-before)
+		if n := cluster.numProposals(0); n != proposalsBefore {
+			t.Errorf("%d invalid commands were proposed, want 0", n-proposalsBefore)
 		}
 	})
 }

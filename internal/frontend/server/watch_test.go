@@ -19,7 +19,7 @@ func (c *testClient) watch(req *wire.Watch) uint64 {
 	req.ID = c.nextID()
 	c.send(req)
 	r := expect[*wire.Reply](c)
-	if r.ID != c.id || r.Outcome.Code != wire.OK {
+	if r.ID != c.lastID || r.Outcome.Code != wire.OK {
 		c.t.Fatalf("Watch: got %+v, want OK", r)
 	}
 	return r.Index
@@ -46,7 +46,7 @@ func TestWatchLimits(t *testing.T) {
 			t.Fatal(err)
 		}
 		synctest.Wait()
-		third.watch(&wire.Watch{Name: "b"}) // the slot is free again
+		third.watch(&wire.Watch{Name: "b"}) // the closed watch no longer counts toward the limit
 	})
 }
 
@@ -69,7 +69,7 @@ func TestWatchProgressNeedsLeader(t *testing.T) {
 		}
 		cluster.setLeader(-1)
 		expect[*wire.Nodes](c)
-		c.expectSilence(20 * time.Second)
+		c.expectNoMessage(20 * time.Second)
 	})
 }
 
@@ -108,8 +108,8 @@ func TestWatchResyncsAfterSnapshot(t *testing.T) {
 func TestSlowWatcherResyncs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newTestCluster(t, 1, func(o *server.Options) { o.Limits.WriteTimeout = time.Hour })
-		holder, slow := cluster.connect(0), cluster.connect(0)
-		slow.watch(&wire.Watch{Prefix: true})
+		holder, slowWatcher := cluster.connect(0), cluster.connect(0)
+		slowWatcher.watch(&wire.Watch{Prefix: true})
 		ref := holder.openSession(1)
 		const rounds = 300
 		var last wire.Outcome
@@ -123,7 +123,7 @@ func TestSlowWatcherResyncs(t *testing.T) {
 		}
 		var reasons []string
 		for {
-			switch m := slow.read().(type) {
+			switch m := slowWatcher.read().(type) {
 			case *wire.Resync:
 				reasons = append(reasons, m.Reason.String())
 				continue
@@ -174,14 +174,15 @@ func TestUnreadWatchStateIsEvicted(t *testing.T) {
 }
 
 // TestWatchResyncsToSnapshotIndex follows the order in which the replica installs a snapshot: it
-// replaces the table, calls Installed, and only then advances the applied index. No entry follows.
+// replaces the table, calls SnapshotInstalled, and only then advances the applied index. No further
+// entry is applied, so the watchers must get the index from the snapshot.
 func TestWatchResyncsToSnapshotIndex(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newTestCluster(t, 2)
-		holder, watcher, resumed := cluster.connect(0), cluster.connect(1), cluster.connect(1)
+		holder, watcher, resumedWatcher := cluster.connect(0), cluster.connect(1), cluster.connect(1)
 		ref := holder.openSession(1)
 		synctest.Wait()
-		before := watcher.watch(&wire.Watch{Name: "a"})
+		startIndex := watcher.watch(&wire.Watch{Name: "a"})
 		leader, follower := cluster.nodes[0], cluster.nodes[1]
 		cluster.update(func() { follower.paused = true })
 		granted := holder.call(holder.newAcquire(ref, 1, 0, "a"), wire.Granted)
@@ -193,8 +194,8 @@ func TestWatchResyncsToSnapshotIndex(t *testing.T) {
 		follower.srv.Installed()
 		cluster.update(func() { follower.applied = index })
 
-		resumed.watch(&wire.Watch{Name: "a", Index: before, Position: math.MaxUint64})
-		for _, c := range []*testClient{watcher, resumed} {
+		resumedWatcher.watch(&wire.Watch{Name: "a", Index: startIndex, Position: math.MaxUint64})
+		for _, c := range []*testClient{watcher, resumedWatcher} {
 			if m := expect[*wire.Resync](c); m.Index != uint64(index) {
 				t.Errorf("resync at index %d, want %d", m.Index, index)
 			}

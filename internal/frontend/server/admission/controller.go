@@ -21,23 +21,24 @@ const (
 	maxUnlisted     = 16 // connections from nodes that are not in the node list yet
 )
 
-// pendingSlots returns the number of slots to reserve for pending connections next to n others.
+// pendingSlots returns the number of slots to reserve for pending connections on a node with n
+// other connections.
 func pendingSlots(n int) int { return min(max(n/16, minPending), maxPending) }
 
 // MaxClients returns the highest client limit that fits in the given number of file descriptors.
 func MaxClients(files int) int { return max(1, files-maxReadOnly-pendingSlots(files)) }
 
-// Controller assigns slots to connections. C identifies a connection, and its zero value means no
-// connection. A Controller is safe for concurrent use.
+// Controller assigns a slot to each admitted connection. A value of type C identifies a connection,
+// and the zero value of C means no connection. A Controller is safe for concurrent use.
 type Controller[C comparable] struct {
 	maxClients int
 
-	mu       sync.Mutex // guards the fields below
-	slots    map[C]*slot
-	count    [roleNode + 1]int // number of connections by role
-	pending  list.List         // pending connections, oldest first
-	nodes    map[uint64][]C    // connections by node ID, oldest first
-	unlisted int               // number of connections from unlisted nodes
+	mu            sync.Mutex // guards the fields below
+	slots         map[C]*slot
+	count         [roleNode + 1]int // number of connections by role
+	pending       list.List         // pending connections, oldest first
+	nodes         map[uint64][]C    // connections by node ID, oldest first
+	unlistedCount int               // number of connections from unlisted nodes
 }
 
 // role determines the limit that a connection counts toward.
@@ -52,11 +53,11 @@ const (
 
 // slot is the state of one admitted connection.
 type slot struct {
-	role     role
-	accepted time.Time
-	pending  *list.Element // element of Controller.pending; nil for other roles
-	nodeID   uint64
-	unlisted bool
+	role        role
+	acceptedAt  time.Time
+	pendingElem *list.Element // element of Controller.pending; nil for other roles
+	nodeID      uint64
+	unlisted    bool
 }
 
 // NewController returns a controller that admits up to maxClients clients.
@@ -64,29 +65,30 @@ func NewController[C comparable](maxClients int) *Controller[C] {
 	return &Controller[C]{maxClients: maxClients, slots: make(map[C]*slot), nodes: make(map[uint64][]C)}
 }
 
-// Enter admits a new connection as pending. If all slots are taken, it evicts the oldest pending
-// connection, which the caller must close. If that connection is still within its [HelloGrace],
-// Enter admits nothing and returns the time after which to retry.
+// AdmitPending admits a new connection as pending. If all slots are taken, it evicts the oldest
+// pending connection, which the caller must close. If that connection is still within its
+// [HelloGrace], AdmitPending admits nothing and returns the time after which to retry.
 func (c *Controller[C]) Enter(conn C, now time.Time) (evicted C, retryAfter time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	used := c.count[rolePending] + c.count[roleClient] + c.count[roleReadOnly]
 	if used >= c.maxClients+maxReadOnly+pendingSlots(c.maxClients) {
-		// Regular and read-only clients alone cannot reach the total, so the list is not empty.
+		// Regular and read-only clients cannot fill all slots, so at least one connection is
+		// pending.
 		oldest, _ := c.pending.Front().Value.(C)
-		if retryAfter = HelloGrace - now.Sub(c.slots[oldest].accepted); retryAfter > 0 {
+		if retryAfter = HelloGrace - now.Sub(c.slots[oldest].acceptedAt); retryAfter > 0 {
 			return evicted, retryAfter
 		}
 		c.removeLocked(oldest)
 		evicted = oldest
 	}
-	c.slots[conn] = &slot{accepted: now, pending: c.pending.PushBack(conn)}
+	c.slots[conn] = &slot{acceptedAt: now, pendingElem: c.pending.PushBack(conn)}
 	c.count[rolePending]++
 	return evicted, 0
 }
 
-// Client admits a pending connection as a client. If the client limit is reached and readOnly is
-// true, it admits the connection as read-only instead. If no slot is available, ok is false.
+// AdmitClient admits a pending connection as a client. If the client limit is reached and readOnly
+// is true, it admits the connection as read-only instead. If no slot is available, ok is false.
 func (c *Controller[C]) Client(conn C, readOnly bool) (asReadOnly, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -99,31 +101,34 @@ func (c *Controller[C]) Client(conn C, readOnly bool) (asReadOnly, ok bool) {
 	return false, false
 }
 
-// Demote makes a client read-only, and reports whether a read-only slot was available.
+// MakeReadOnly turns a regular client into a read-only client, and reports whether a read-only slot
+// was available.
 func (c *Controller[C]) Demote(conn C) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.count[roleReadOnly] < maxReadOnly && c.setRoleLocked(conn, roleReadOnly)
 }
 
-// Promote makes a read-only client a regular one, and reports whether a slot was available.
+// MakeRegular turns a read-only client into a regular client, and reports whether a slot was
+// available.
 func (c *Controller[C]) Promote(conn C) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.count[roleClient] < c.maxClients && c.setRoleLocked(conn, roleClient)
 }
 
-// Node admits a pending connection as coming from the node with the given ID. A node that is in the
-// cluster's node list always gets a slot; ok is false if there are too many unlisted nodes. The
-// connection may evict an older one from the same node, which the caller must close.
+// AdmitNode admits a pending connection from the node with the given ID. The listed argument
+// specifies whether that node is in the cluster's node list. A listed node always gets a slot. For
+// an unlisted node, ok is false if there are too many such nodes. The connection may evict an older
+// connection from the same node, which the caller must close.
 func (c *Controller[C]) Node(conn C, id uint64, listed bool) (evicted C, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !listed && c.unlisted >= maxUnlisted || !c.setRoleLocked(conn, roleNode) {
+	if !listed && c.unlistedCount >= maxUnlisted || !c.setRoleLocked(conn, roleNode) {
 		return evicted, false
 	}
 	if !listed {
-		c.unlisted++
+		c.unlistedCount++
 	}
 	c.slots[conn].nodeID, c.slots[conn].unlisted = id, !listed
 	if c.nodes[id] = append(c.nodes[id], conn); len(c.nodes[id]) > maxConnsPerNode {
@@ -133,14 +138,14 @@ func (c *Controller[C]) Node(conn C, id uint64, listed bool) (evicted C, ok bool
 	return evicted, true
 }
 
-// Nodes returns the number of connections from other nodes.
+// NodeCount returns the number of connections from other nodes.
 func (c *Controller[C]) Nodes() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.count[roleNode]
 }
 
-// Clients returns the number of client connections, excluding read-only ones.
+// ClientCount returns the number of client connections, excluding read-only ones.
 func (c *Controller[C]) Clients() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -153,9 +158,9 @@ func (c *Controller[C]) setRoleLocked(conn C, r role) bool {
 	if s == nil {
 		return false
 	}
-	if s.pending != nil {
-		c.pending.Remove(s.pending)
-		s.pending = nil
+	if s.pendingElem != nil {
+		c.pending.Remove(s.pendingElem)
+		s.pendingElem = nil
 	}
 	c.count[s.role]--
 	c.count[r]++
@@ -163,7 +168,7 @@ func (c *Controller[C]) setRoleLocked(conn C, r role) bool {
 	return true
 }
 
-// Leave releases the slot of a connection. It does nothing if the connection was evicted.
+// Remove frees the slot of a connection. It does nothing if the connection was evicted.
 func (c *Controller[C]) Leave(conn C) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -175,11 +180,11 @@ func (c *Controller[C]) removeLocked(conn C) {
 	if s == nil {
 		return
 	}
-	if s.pending != nil {
-		c.pending.Remove(s.pending)
+	if s.pendingElem != nil {
+		c.pending.Remove(s.pendingElem)
 	}
 	if s.unlisted {
-		c.unlisted--
+		c.unlistedCount--
 	}
 	if s.role == roleNode {
 		c.nodes[s.nodeID] = slices.DeleteFunc(c.nodes[s.nodeID], func(other C) bool { return other == conn })

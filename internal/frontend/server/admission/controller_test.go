@@ -9,7 +9,8 @@ func TestMaxClientsLeavesSpareDescriptors(t *testing.T) {
 	for _, files := range []int{0, 1, 50, 100, 512, 10_000, 1 << 20} {
 		n := MaxClients(files)
 		if n < 1 || files > 100 && (n > files-48 || n < files*8/10-64) {
-			t.Errorf("MaxClients(%d) = %d, want at least 1 and about 80%% or more, with 48 to spare", files, n)
+			t.Errorf("MaxClients(%d) = %d, want at least 1, at least about 80%% of the descriptors, and 48 left over",
+				files, n)
 		}
 	}
 }
@@ -21,10 +22,10 @@ func TestOldestPendingConnectionIsEvictedAfterGrace(t *testing.T) {
 		c.Enter(conn, start)
 	}
 	if evicted, retryAfter := c.Enter(total+1, start); evicted != 0 || retryAfter != HelloGrace {
-		t.Errorf("Enter during the grace period = %d, %v, want 0, %v", evicted, retryAfter, HelloGrace)
+		t.Errorf("AdmitPending during the grace period = %d, %v, want 0, %v", evicted, retryAfter, HelloGrace)
 	}
 	if evicted, retryAfter := c.Enter(total+1, start.Add(HelloGrace)); evicted != 1 || retryAfter != 0 {
-		t.Errorf("Enter after the grace period = %d, %v, want 1, 0s", evicted, retryAfter)
+		t.Errorf("AdmitPending after the grace period = %d, %v, want 1, 0s", evicted, retryAfter)
 	}
 	if _, ok := c.Client(1, false); ok {
 		t.Error("evicted connection was admitted as a client")
@@ -48,10 +49,10 @@ func TestReadOnlyClientsAndNodesAreAdmittedBeyondClientLimit(t *testing.T) {
 		t.Error("listed node was rejected")
 	}
 	if c.Promote(readOnly) {
-		t.Error("read-only client was promoted without a free slot")
+		t.Error("read-only client became a regular client without a free slot")
 	}
 	c.Leave(client)
 	if !c.Promote(readOnly) {
-		t.Error("read-only client was not promoted after the client left")
+		t.Error("read-only client did not become a regular client after a slot was freed")
 	}
 }

@@ -11,10 +11,10 @@ import (
 )
 
 const (
-	// allowanceBytes is the amount that each stream may buffer without being charged.
+	// allowanceBytes is the amount that each stream may buffer before it is charged to the budget.
 	allowanceBytes = 16 << 10
-	// stallTimeout is how long a charged stream may go without progress while the budget is
-	// exceeded.
+	// stallTimeout is how long a stream that is charged to an exceeded budget may go without
+	// progress before it is closed.
 	stallTimeout = 500 * time.Millisecond
 )
 

@@ -7,8 +7,9 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// reserveTimeout is how long a large incoming frame may wait for memory. The frame blocks the
-// keepalives behind it, so after this time the client is better served by another node.
+// reserveTimeout is how long a large incoming frame may wait for memory. While the frame waits, the
+// client's keepalives cannot be read. After this timeout the connection is closed, so that the
+// client can use another node.
 const reserveTimeout = 2 * time.Second
 
 // source is the input of a stream's [wire.Reader]. It sets the read deadlines and reserves memory
@@ -23,65 +24,65 @@ type source struct {
 }
 
 // Read implements [io.Reader].
-func (r *source) Read(p []byte) (int, error) {
-	s := r.stream
+func (src *source) Read(p []byte) (int, error) {
+	s := src.stream
 	// Only the reader writes reservedBytes and budget, so it can read them without the mutex.
 	if size := s.in.Needed(); size > allowanceBytes && s.reservedBytes == 0 && s.budget != nil {
-		r.reserve(size)
+		src.reserve(size)
 	}
-	if r.handshakeDone {
-		r.updateDeadline()
+	if src.handshakeDone {
+		src.updateDeadline()
 	}
-	// This check must follow updateDeadline, which could overwrite the deadline with which
-	// finishShutdown interrupts the reader.
+	// Check for a shutdown after updateDeadline. finishShutdown interrupts the reader by setting a
+	// deadline in the past, and updateDeadline could have overwritten that deadline.
 	s.mu.Lock()
 	closing := s.closing || s.closed
 	s.mu.Unlock()
 	if closing {
 		return 0, ErrClosing
 	}
-	return r.reader.Read(p)
+	return src.reader.Read(p)
 }
 
 // updateDeadline sets the body deadline once per frame. Between frames, it renews the idle deadline
 // when half of the timeout has elapsed.
-func (r *source) updateDeadline() {
-	now, idle := time.Now(), r.idleTimeout
+func (src *source) updateDeadline() {
+	now, idleTimeout := time.Now(), src.idleTimeout
 	switch {
-	case r.stream.in.Buffered() > 0:
-		if !r.bodyDeadlineSet {
-			r.bodyDeadlineSet = true
-			r.setDeadline(now.Add(r.stream.limits.BodyTimeout))
+	case src.stream.in.Buffered() > 0:
+		if !src.bodyDeadlineSet {
+			src.bodyDeadlineSet = true
+			src.setDeadline(now.Add(src.stream.limits.BodyTimeout))
 		}
-	case idle == 0:
-		if !r.deadline.IsZero() {
-			r.setDeadline(time.Time{})
+	case idleTimeout == 0:
+		if !src.deadline.IsZero() {
+			src.setDeadline(time.Time{})
 		}
-	case r.deadline.Sub(now) < idle/2 || r.deadline.Sub(now) > idle:
-		r.setDeadline(now.Add(idle))
+	case src.deadline.Sub(now) < idleTimeout/2 || src.deadline.Sub(now) > idleTimeout:
+		src.setDeadline(now.Add(idleTimeout))
 	}
 }
 
-func (r *source) setDeadline(t time.Time) {
-	r.deadline = t
-	_ = r.stream.netConn.SetReadDeadline(t) // on error, the read fails too
+func (src *source) setDeadline(t time.Time) {
+	src.deadline = t
+	_ = src.stream.netConn.SetReadDeadline(t) // on error, the read fails too
 }
 
 // endFrame resets the per-frame state and releases the frame's reservation.
-func (r *source) endFrame() {
-	r.bodyDeadlineSet = false
-	if r.stream.reservedBytes > 0 {
-		r.setReserved(0)
+func (src *source) endFrame() {
+	src.bodyDeadlineSet = false
+	if src.stream.reservedBytes > 0 {
+		src.setReserved(0)
 	}
 }
 
-// reserve blocks until there is memory for an incoming frame of the given size. Frames that are
-// small enough to be commands do not wait until the usage reaches twice the budget, so that larger
-// frames cannot starve them.
-func (r *source) reserve(size int) {
-	s := r.stream
+// reserve blocks until there is memory for an incoming frame of the given size. A frame that is
+// small enough to be a command waits only if the usage has reached twice the budget. This keeps
+// larger frames from starving commands.
+func (src *source) reserve(size int) {
+	s := src.stream
 	if size <= wire.MaxCommandSize+allowanceBytes && s.budget.used.Load() < 2*s.budget.limit {
-		r.setReserved(size)
+		src.setReserved(size)
 		return
 	}
 	timer := time.AfterFunc(reserveTimeout, func() {
@@ -89,11 +90,11 @@ func (r *source) reserve(size int) {
 		s.Shutdown(NewCloseError(wire.Overloaded, text))
 	})
 	defer timer.Stop()
-	s.budget.Admit(s, func() { r.setReserved(size) })
+	s.budget.Admit(s, func() { src.setReserved(size) })
 }
 
-func (r *source) setReserved(size int) {
-	s := r.stream
+func (src *source) setReserved(size int) {
+	s := src.stream
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.reservedBytes = size

@@ -53,11 +53,11 @@ type Limits struct {
 // The methods that read or that configure reading must be called from one goroutine, the reader.
 // All other methods are safe for concurrent use.
 type Stream struct {
-	netConn net.Conn
-	direct  *socket.Writer // nil if netConn does not support non-blocking writes
-	in      *wire.Reader
-	source  source
-	limits  *Limits
+	netConn           net.Conn
+	nonblockingWriter *socket.Writer // nil if netConn does not support non-blocking writes
+	in                *wire.Reader
+	source            source
+	limits            *Limits
 
 	noBackpressure bool                  // see DisableBackpressure
 	fill           func(b []byte) []byte // see SetFill
@@ -87,10 +87,11 @@ type Stream struct {
 }
 
 // NewStream returns a stream for c. Its buffers are charged to budget, unless budget is nil. The
-// stream accepts frames of up to [wire.MaxHelloSize] bytes until [Stream.SetMaxFrameSize] is called.
+// stream accepts frames of up to [wire.MaxHelloSize] bytes until [Stream.SetMaxFrameSize] is
+// called.
 func NewStream(c net.Conn, workers *Workers, limits *Limits, budget *Budget) *Stream {
 	s := &Stream{
-		netConn: c, direct: socket.NewWriter(c), workers: workers, limits: limits, budget: budget,
+		netConn: c, nonblockingWriter: socket.NewWriter(c), workers: workers, limits: limits, budget: budget,
 		done: make(chan struct{}),
 	}
 	s.source = source{stream: s, reader: socket.NewReader(c), idleTimeout: limits.IdleTimeout}
@@ -118,9 +119,9 @@ func (s *Stream) SetIdleTimeout(d time.Duration) { s.source.idleTimeout = d }
 // SetMaxFrameSize sets the maximum size of incoming frames. Only the reader may call it.
 func (s *Stream) SetMaxFrameSize(n int) { s.in.SetLimit(n) }
 
-// DisableBackpressure makes the stream read regardless of its unwritten output. The requesting side
-// of a connection between nodes needs this: if both sides waited for the other to read, they would
-// deadlock. It must be called before the stream is used.
+// DisableBackpressure makes the stream read regardless of its unwritten output. On a connection
+// between nodes, the side that sends requests must call it. Otherwise each side could wait for the
+// other to read, and they would deadlock. It must be called before the stream is used.
 func (s *Stream) DisableBackpressure() { s.noBackpressure = true }
 
 // SetFill sets a callback that appends frames to b and returns the extended slice. The writer calls

@@ -20,7 +20,7 @@ type Task interface {
 
 // Workers is a queue of non-blocking work that a few goroutines perform for all connections, so
 // that a single wake-up serves many responses. The workers run tasks and write the output of
-// streams. Tasks go first, so that the responses they produce are written together.
+// streams. Tasks run before writes, so that the responses they produce are written together.
 //
 // Workers is safe for concurrent use.
 type Workers struct {

@@ -21,7 +21,8 @@ const (
 	maxWorkerBatches = 4
 )
 
-// bufferPool holds the backing arrays of queues. Pooling slices would allocate a header for each.
+// bufferPool holds the backing arrays of queues. It stores array pointers, because storing a slice
+// in a sync.Pool allocates.
 var bufferPool = sync.Pool{New: func() any { return new([bufferSize]byte) }}
 
 func getBuffer() []byte {
@@ -63,7 +64,7 @@ func (s *Stream) scheduleWriteLocked() {
 // tryFlush writes the queued output without blocking. If the socket is full, or after
 // maxWorkerBatches, it starts a goroutine to write the rest.
 func (s *Stream) tryFlush() {
-	if s.direct == nil {
+	if s.nonblockingWriter == nil {
 		go s.flushFunc()
 		return
 	}
@@ -72,7 +73,7 @@ func (s *Stream) tryFlush() {
 		if batch = s.nextBatch(batch); len(batch) == 0 {
 			return
 		}
-		n, err := s.direct.TryWrite(batch)
+		n, err := s.nonblockingWriter.TryWrite(batch)
 		if err != nil {
 			s.failWrite(err)
 			return
@@ -255,8 +256,9 @@ func framePrefixLen(b []byte, limit int) int {
 	return n
 }
 
-// nextDeadlineLocked returns the write deadline to set, or zero if the current one is late enough.
-// Setting a deadline costs more than sending a message, so each deadline includes 25% of slack.
+// nextDeadlineLocked returns the write deadline to set, or zero if the current deadline is late
+// enough. Setting a deadline costs more than sending a message, so each deadline is 25% later than
+// necessary and covers several writes.
 func (s *Stream) nextDeadlineLocked() time.Time {
 	if s.closing {
 		return s.closeDeadline

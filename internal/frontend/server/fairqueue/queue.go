@@ -13,26 +13,26 @@ const (
 type Queue[T any] struct {
 	dispatch func(T)
 
-	mu       sync.Mutex           // guards the fields below and all flows
-	inFlight int                  // total cost of the items that are dispatched but not done
-	active   []*group[T]          // groups with waiting items, in round-robin order
-	groups   map[string]*group[T] // the active groups by name
-	draining bool                 // a call to drainLocked is in progress
-	stopped  bool
+	mu           sync.Mutex           // guards the fields below and all flows
+	inFlight     int                  // total cost of the items that are dispatched but not done
+	activeGroups []*group[T]          // groups with waiting items, in round-robin order
+	groups       map[string]*group[T] // the active groups by name
+	draining     bool                 // a call to drainLocked is in progress
+	stopped      bool
 }
 
 // group is a set of flows that have waiting items and share one quantum.
 type group[T any] struct {
-	name  string
-	flows []*Flow[T] // in round-robin order
-	used  int        // part of the current quantum that has been used
+	name        string
+	flows       []*Flow[T] // in round-robin order
+	quantumUsed int        // part of the current quantum that has been used
 }
 
 // Flow holds the waiting items of one producer, which are dispatched in FIFO order. The zero value
 // is an empty flow. A Flow must be used with only one [Queue].
 type Flow[T any] struct {
-	items []item[T]
-	used  int // part of the current quantum that has been used
+	items       []item[T]
+	quantumUsed int // part of the current quantum that has been used
 }
 
 type item[T any] struct {
@@ -51,7 +51,7 @@ func New[T any](dispatch func(T)) *Queue[T] {
 func (q *Queue[T]) Push(groupName string, flow *Flow[T], value T, size int) {
 	cost := size + itemOverhead
 	q.mu.Lock()
-	if len(q.active) == 0 && q.inFlight < maxInFlight || q.stopped {
+	if len(q.activeGroups) == 0 && q.inFlight < maxInFlight || q.stopped {
 		q.inFlight += cost
 		q.mu.Unlock()
 		q.dispatch(value)
@@ -62,7 +62,7 @@ func (q *Queue[T]) Push(groupName string, flow *Flow[T], value T, size int) {
 		if g == nil {
 			g = &group[T]{name: groupName}
 			q.groups[groupName] = g
-			q.active = append(q.active, g)
+			q.activeGroups = append(q.activeGroups, g)
 		}
 		g.flows = append(g.flows, flow)
 	}
@@ -94,7 +94,7 @@ func (q *Queue[T]) drainLocked() {
 		return
 	}
 	q.draining = true
-	for len(q.active) > 0 && (q.inFlight < maxInFlight || q.stopped) {
+	for len(q.activeGroups) > 0 && (q.inFlight < maxInFlight || q.stopped) {
 		next := q.popLocked()
 		q.inFlight += next.cost
 		q.mu.Unlock()
@@ -106,27 +106,27 @@ func (q *Queue[T]) drainLocked() {
 
 // popLocked removes and returns the next item in round-robin order.
 func (q *Queue[T]) popLocked() item[T] {
-	g := q.active[0]
+	g := q.activeGroups[0]
 	f := g.flows[0]
 	next := f.items[0]
 	f.items = dropFirst(f.items)
-	f.used += next.cost
-	g.used += next.cost
+	f.quantumUsed += next.cost
+	g.quantumUsed += next.cost
 	switch {
 	case len(f.items) == 0:
-		f.items, f.used = nil, 0
+		f.items, f.quantumUsed = nil, 0
 		g.flows = dropFirst(g.flows)
-	case f.used >= quantum:
-		f.used = 0
+	case f.quantumUsed >= quantum:
+		f.quantumUsed = 0
 		g.flows = append(dropFirst(g.flows), f)
 	}
 	switch {
 	case len(g.flows) == 0:
 		delete(q.groups, g.name)
-		q.active = dropFirst(q.active)
-	case g.used >= quantum:
-		g.used = 0
-		q.active = append(dropFirst(q.active), g)
+		q.activeGroups = dropFirst(q.activeGroups)
+	case g.quantumUsed >= quantum:
+		g.quantumUsed = 0
+		q.activeGroups = append(dropFirst(q.activeGroups), g)
 	}
 	return next
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // minRejectionRate is the number of rejections per second that an identity may cause before it is
-// throttled. An identity with a higher request quota may cause as many as its quota.
+// throttled. If the identity's request quota is higher, that quota is used as the threshold.
 const minRejectionRate = 1000
 
 // Tracker counts the requests and connections of each identity. The zero value is ready to use. A
@@ -27,8 +27,9 @@ type Conn struct {
 type usage struct {
 	// level is the number of requests in the bucket. It drains at the rate of the quota.
 	level float64
-	// backlog is the number of rate-limited requests whose retry is not due yet. It spreads out the
-	// retry times, and drains at the same rate as level.
+	// backlog is the number of rate-limited requests whose retry is not due yet. Each of them
+	// delays the retry time of the next, so that clients do not all retry simultaneously. It drains
+	// at the same rate as level.
 	backlog   float64
 	drainedAt time.Time // last update of level and backlog
 	inFlight  int       // requests admitted on this node that have not ended
@@ -39,8 +40,8 @@ type usage struct {
 
 	connections int
 
-	second            int64 // Unix time that current refers to
-	current, previous int   // requests in that second and in the one before
+	currentSecond               int64 // Unix time of the second that currentCount covers
+	currentCount, previousCount int   // requests in that second and in the preceding second
 }
 
 // usageLocked returns the state of the named identity, creating it if necessary.
@@ -58,7 +59,7 @@ func (t *Tracker) usageLocked(name string) *usage {
 
 // Admit checks a request against the rate limit of id. It returns zero if the request may proceed,
 // and the caller must then call [Tracker.EndCommand] or [Tracker.EndQuery]. Otherwise it returns
-// the time after which to retry. An urgent request may exceed the limit by one second of requests.
+// the time after which to retry. For an urgent request, the capacity of the bucket is doubled.
 func (t *Tracker) Admit(id *access.Identity, urgent bool) (retryAfter time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -69,7 +70,7 @@ func (t *Tracker) Admit(id *access.Identity, urgent bool) (retryAfter time.Durat
 		u.level = min(max(u.level-drained, 0), 2*rate)
 		u.backlog = min(max(u.backlog-drained, 0), rate)
 		u.drainedAt = now
-		// The level is capped because many requests may be in flight from before the limit was set.
+		// Cap the level, because many requests may have been admitted before the limit was set.
 		level, capacity := min(u.level+float64(u.inFlight), 2*rate), rate
 		if urgent {
 			capacity += rate
@@ -83,8 +84,8 @@ func (t *Tracker) Admit(id *access.Identity, urgent bool) (retryAfter time.Durat
 	return 0
 }
 
-// EndCommand ends an admitted command. The command is counted separately, by
-// [Tracker.RecordApplied].
+// EndCommand records that an admitted command is no longer in flight. It does not add the command
+// to the bucket; [Tracker.RecordApplied] does that.
 func (t *Tracker) EndCommand(name string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -110,17 +111,17 @@ func (t *Tracker) RecordApplied(name string) {
 func (u *usage) addRequest() {
 	u.level++
 	u.rotate(time.Now())
-	u.current++
+	u.currentCount++
 }
 
 // rotate advances the per-second counters to now.
 func (u *usage) rotate(now time.Time) {
-	switch second := now.Unix(); second - u.second {
+	switch second := now.Unix(); second - u.currentSecond {
 	case 0:
 	case 1:
-		u.second, u.previous, u.current = second, u.current, 0
+		u.currentSecond, u.previousCount, u.currentCount = second, u.currentCount, 0
 	default:
-		u.second, u.previous, u.current = second, 0, 0
+		u.currentSecond, u.previousCount, u.currentCount = second, 0, 0
 	}
 }
 
@@ -184,5 +185,5 @@ func (t *Tracker) Usage(name string) (requests, connections uint32) {
 		return 0, 0
 	}
 	u.rotate(time.Now())
-	return uint32(u.previous), uint32(u.connections)
+	return uint32(u.previousCount), uint32(u.connections)
 }

@@ -18,8 +18,8 @@ const (
 	pageSize     = 128 // number of records that are allocated together
 	maxPages     = maxLogEvents/pageSize + 2
 
-	// maxScan is the number of records that a reader examines per acquisition of the log's mutex.
-	// It bounds the time for which a reader can delay the next log entry.
+	// maxScan is the maximum number of records that a reader examines while it holds the log's
+	// mutex. It bounds the time for which a reader can delay the next Raft log entry.
 	maxScan = 256
 )
 
@@ -56,24 +56,24 @@ type eventLog struct {
 	maxEvents int
 	maxBytes  int
 
-	encodeMu sync.Mutex // ensures that each event is encoded once; acquired before mu
-	encoded  int        // number of events encoded so far; guarded by encodeMu
+	encodeMu     sync.Mutex // ensures that each event is encoded once; acquired before mu
+	encodedCount int        // number of events encoded so far; guarded by encodeMu
 
-	mu        sync.Mutex // guards the fields below
-	pages     [maxPages]*[pageSize]record
-	spare     *[pageSize]record // empty page, kept for reuse
-	first     uint64            // sequence number of the oldest record
-	next      uint64            // sequence number of the next record to be appended
-	bytes     int               // total size of the records
-	lastIndex uint64            // index of the last entry
-	compacted revision          // events up to and including this revision are unavailable
+	mu                sync.Mutex // guards the fields below
+	pages             [maxPages]*[pageSize]record
+	sparePage         *[pageSize]record // empty page, kept for reuse
+	firstSeq          uint64            // sequence number of the oldest record
+	next              uint64            // sequence number of the next record to be appended
+	bytes             int               // total size of the records
+	lastIndex         uint64            // index of the last entry
+	compactedRevision revision          // events up to and including this revision are unavailable
 
 	lastClock time.Duration // cluster time of the last entry that had events
 	lastTime  time.Time     // local time at which that entry was appended
 }
 
 func newEventLog() *eventLog {
-	return &eventLog{maxEvents: maxLogEvents, maxBytes: maxLogBytes, first: 1, next: 1}
+	return &eventLog{maxEvents: maxLogEvents, maxBytes: maxLogBytes, firstSeq: 1, next: 1}
 }
 
 func (l *eventLog) recordLocked(seq uint64) *record {
@@ -94,7 +94,7 @@ func (l *eventLog) append(index uint64, clock time.Duration, events []locktable.
 	for i := range events {
 		page := &l.pages[l.next/pageSize%maxPages]
 		if *page == nil {
-			if *page, l.spare = l.spare, nil; *page == nil {
+			if *page, l.sparePage = l.sparePage, nil; *page == nil {
 				*page = new([pageSize]record)
 			}
 		}
@@ -108,15 +108,15 @@ func (l *eventLog) append(index uint64, clock time.Duration, events []locktable.
 
 // trimLocked drops the oldest records until the log is within its limits.
 func (l *eventLog) trimLocked() {
-	for l.next-l.first > uint64(l.maxEvents) || l.bytes > l.maxBytes {
-		r := l.recordLocked(l.first)
+	for l.next-l.firstSeq > uint64(l.maxEvents) || l.bytes > l.maxBytes {
+		r := l.recordLocked(l.firstSeq)
 		l.bytes -= r.size()
-		l.compacted = r.revision
+		l.compactedRevision = r.revision
 		*r = record{}
-		l.first++
-		if l.first%pageSize == 0 {
-			page := &l.pages[(l.first-1)/pageSize%maxPages]
-			l.spare, *page = *page, nil
+		l.firstSeq++
+		if l.firstSeq%pageSize == 0 {
+			page := &l.pages[(l.firstSeq-1)/pageSize%maxPages]
+			l.sparePage, *page = *page, nil
 		}
 	}
 }
@@ -140,7 +140,7 @@ func (l *eventLog) skipTo(index uint64) {
 func (l *eventLog) resetLocked(index uint64) {
 	clear(l.pages[:])
 	l.next++ // skip a sequence number, so that watchers at the end of the log detect the gap
-	l.first, l.bytes, l.lastIndex, l.compacted = l.next, 0, index, endOfEntry(index)
+	l.firstSeq, l.bytes, l.lastIndex, l.compactedRevision = l.next, 0, index, endOfEntry(index)
 }
 
 // appliedIndex returns the index of the last entry that the log covers.
@@ -150,7 +150,8 @@ func (l *eventLog) appliedIndex() uint64 {
 	return l.lastIndex
 }
 
-// estimateClock extrapolates the cluster time from the last event. It returns 0 before the first.
+// estimateClock extrapolates the cluster time from the last event. It returns 0 if there has been
+// no event yet.
 func (l *eventLog) estimateClock() time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -165,13 +166,13 @@ func (l *eventLog) estimateClock() time.Duration {
 func (l *eventLog) seek(after revision) (seq uint64, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if after.compare(l.compacted) < 0 || after.index > l.lastIndex {
+	if after.compare(l.compactedRevision) < 0 || after.index > l.lastIndex {
 		return 0, false
 	}
-	n := sort.Search(int(l.next-l.first), func(i int) bool {
-		return l.recordLocked(l.first+uint64(i)).compare(after) > 0
+	n := sort.Search(int(l.next-l.firstSeq), func(i int) bool {
+		return l.recordLocked(l.firstSeq+uint64(i)).compare(after) > 0
 	})
-	return l.first + uint64(n), true
+	return l.firstSeq + uint64(n), true
 }
 
 // nextSeq returns the sequence number of the next record to be appended.
@@ -181,16 +182,17 @@ func (l *eventLog) nextSeq() uint64 {
 	return l.next
 }
 
-// appendNames appends the lock names of up to maxScan records, starting at from. It also returns
-// the sequence number of the first of these records, which is above from if some were compacted.
-func (l *eventLog) appendNames(names []string, from uint64) (_ []string, first uint64) {
+// appendNames appends the lock names of up to maxScan records, starting at the sequence number
+// fromSeq. It also returns the sequence number of the first record that it read, which is above
+// fromSeq if records were compacted.
+func (l *eventLog) appendNames(names []string, fromSeq uint64) (_ []string, firstSeq uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	first = max(from, l.first)
-	for seq := first; seq < min(l.next, first+maxScan); seq++ {
+	firstSeq = max(fromSeq, l.firstSeq)
+	for seq := firstSeq; seq < min(l.next, firstSeq+maxScan); seq++ {
 		names = append(names, l.recordLocked(seq).Name)
 	}
-	return names, first
+	return names, firstSeq
 }
 
 // encode sets the frame of a record, unless the record already has one or has been compacted.
@@ -198,17 +200,17 @@ func (l *eventLog) encode(seq uint64) {
 	l.encodeMu.Lock()
 	defer l.encodeMu.Unlock()
 	l.mu.Lock()
-	if seq < l.first || l.recordLocked(seq).frame != nil {
+	if seq < l.firstSeq || l.recordLocked(seq).frame != nil {
 		l.mu.Unlock()
 		return
 	}
 	r := *l.recordLocked(seq)
 	l.mu.Unlock()
 	frame := appendFrame(nil, eventMessage(&r.Event, r.revision))
-	l.encoded++
+	l.encodedCount++
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if seq >= l.first {
+	if seq >= l.firstSeq {
 		l.recordLocked(seq).frame = frame
 		l.bytes += len(frame)
 		l.trimLocked()

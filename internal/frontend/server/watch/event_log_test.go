@@ -39,8 +39,8 @@ func TestEachEventIsEncodedOnce(t *testing.T) {
 				bytes += len(b)
 			}
 		}
-		if n.log.encoded != events {
-			t.Errorf("%d clients: encoded %d events, want %d", clients, n.log.encoded, events)
+		if n.log.encodedCount != events {
+			t.Errorf("%d clients: encoded %d events, want %d", clients, n.log.encodedCount, events)
 		}
 		if want := clients / 2 * (events - 1); wakeups != want {
 			t.Errorf("%d clients: got %d wake-ups, want %d", clients, wakeups, want)
@@ -65,7 +65,7 @@ func TestPublishToFullLogDoesNotAllocate(t *testing.T) {
 	if n := testing.AllocsPerRun(5000, publish); n != 0 {
 		t.Errorf("got %v allocations per event, want 0", n)
 	}
-	if n := h.log.next - h.log.first; n != 1000 {
+	if n := h.log.next - h.log.firstSeq; n != 1000 {
 		t.Errorf("log has %d events, want 1000", n)
 	}
 }
@@ -80,7 +80,7 @@ func TestLargeEventsAreLimitedBySize(t *testing.T) {
 	if h.log.bytes > maxLogBytes {
 		t.Errorf("log has %d bytes, want at most %d", h.log.bytes, maxLogBytes)
 	}
-	if got, want := h.log.next-h.log.first, maxLogBytes/uint64(locktable.MaxValueLen+300); got != want {
+	if got, want := h.log.next-h.log.firstSeq, maxLogBytes/uint64(locktable.MaxValueLen+300); got != want {
 		t.Errorf("log has %d events, want %d", got, want)
 	}
 }

@@ -19,11 +19,11 @@ type Hub struct {
 	view         func(func(t *locktable.Table))
 	clock        func() time.Duration
 
-	added      chan struct{} // see Added; capacity 1
-	published  chan struct{} // wakes Run; capacity 1
-	dispatched atomic.Uint64 // sequence number of the first record that has not been dispatched
-	count      atomic.Int64  // number of watchers
-	names      []string      // scratch space for dispatch
+	added         chan struct{} // see Added; capacity 1
+	published     chan struct{} // wakes Run; capacity 1
+	dispatchedSeq atomic.Uint64 // sequence number of the first record that has not been dispatched
+	count         atomic.Int64  // number of watchers
+	names         []string      // scratch space for dispatch
 
 	mu         sync.Mutex // guards the fields below; held while wake callbacks run
 	watchers   map[pattern]map[*Watcher]struct{}
@@ -46,7 +46,7 @@ func NewHub(maxWatchers int, view func(func(t *locktable.Table)), clock func() t
 		watchers:     make(map[pattern]map[*Watcher]struct{}),
 		prefixLens:   make(map[int]int),
 	}
-	h.dispatched.Store(1)
+	h.dispatchedSeq.Store(1)
 	return h
 }
 
@@ -96,7 +96,8 @@ func (h *Hub) Add(req *wire.Watch, incarnation wire.ID, wake func()) (w *Watcher
 		w.resyncReason = wire.ResyncRequested
 	case req.Index == 0:
 	case req.Incarnation != incarnation && req.Incarnation == wire.ID{}:
-		w.resyncReason = wire.ResyncRequested // clients mark the revisions of an unfinished resync this way
+		// A client sends a zero incarnation if its previous resync was interrupted.
+		w.resyncReason = wire.ResyncRequested
 	case req.Incarnation != incarnation:
 		w.resyncReason = wire.ResyncRestored
 	default:
@@ -106,7 +107,7 @@ func (h *Hub) Add(req *wire.Watch, incarnation wire.ID, wake func()) (w *Watcher
 	if !ok && w.resyncReason == 0 {
 		w.resyncReason = wire.ResyncBehind
 	}
-	w.next = next
+	w.nextSeq = next
 	if !h.register(w) {
 		return nil, 0
 	}
@@ -171,16 +172,16 @@ func (h *Hub) Run(ctx context.Context) {
 
 // dispatch notifies the watchers of the next few events, and reports whether there were any events.
 func (h *Hub) dispatch() bool {
-	from := h.dispatched.Load()
-	names, first := h.log.appendNames(h.names[:0], from)
+	fromSeq := h.dispatchedSeq.Load()
+	names, firstSeq := h.log.appendNames(h.names[:0], fromSeq)
 	h.names = names
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if first > from {
-		h.notifyAllLocked(from) // the compacted events could have matched any watcher
+	if firstSeq > fromSeq {
+		h.notifyAllLocked(fromSeq) // the compacted events could have matched any watcher
 	}
 	for i, name := range names {
-		seq := first + uint64(i)
+		seq := firstSeq + uint64(i)
 		for w := range h.watchers[pattern{name: name}] {
 			w.notify(seq)
 		}
@@ -192,7 +193,7 @@ func (h *Hub) dispatch() bool {
 			}
 		}
 	}
-	h.dispatched.Store(first + uint64(len(names)))
+	h.dispatchedSeq.Store(firstSeq + uint64(len(names)))
 	return len(names) > 0
 }
 
@@ -214,7 +215,7 @@ func (h *Hub) RequestProgress() {
 			w.progressRequested.Store(true)
 		}
 	}
-	h.notifyAllLocked(h.dispatched.Load())
+	h.notifyAllLocked(h.dispatchedSeq.Load())
 }
 
 // notify signals c, a channel with capacity 1, unless a signal is already pending.

@@ -69,9 +69,11 @@ func (n *testNode) installSnapshot(t *testing.T, src *locktable.Table) {
 // expected results for the clients.
 type testLeader struct {
 	*testNode
-	entries  [][]byte
-	events   []*wire.Changed
-	states   []map[string]string // for each log index, the values of holds and waits by stateKey
+	entries [][]byte
+	events  []*wire.Changed
+	// states holds the state after each log entry. It maps the stateKey of each hold or wait to its
+	// value.
+	states   []map[string]string
 	sessions []session.Ref
 	seqs     []uint64          // last sequence number of each session
 	holds    map[uint64]string // one lock name of each current hold, by token
@@ -165,8 +167,8 @@ func (c *testClient) connect(n *testNode) {
 		c.node.Remove(c.watcher)
 	}
 	req := &wire.Watch{
-		Name: c.name, Prefix: c.prefix, Index: c.rev.index, Position: c.rev.event, State: c.resyncing ||
-			c.rev.index == 0,
+		Name: c.name, Prefix: c.prefix, Index: c.rev.index, Position: c.rev.event,
+		State: c.resyncing || c.rev.index == 0,
 	}
 	c.node = n
 	c.watcher, _ = n.Add(req, wire.ID{}, func() {})
@@ -352,7 +354,8 @@ func TestStateIncludesBreaksAndSlotLimits(t *testing.T) {
 }
 
 // TestResyncDoesNotMixStates replaces the table between two pages of a resync, before the hub is
-// notified of the snapshot. The resync must restart instead of completing with parts of both.
+// notified of the snapshot. The resync must restart instead of combining pages of the old and new
+// tables.
 func TestResyncDoesNotMixStates(t *testing.T) {
 	l := newTestLeader()
 	ref := l.openSession(t, session.ID{1})

@@ -9,8 +9,9 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// maxStateEntries is the number of holders, and the number of waiters, that a resync reports per
-// lock. Queries have the same limit. It is also the number of messages that ends a resync page.
+// maxStateEntries is the maximum number of holders, and separately of waiters, that a resync
+// reports per lock. Queries have the same limit. A resync also stops adding locks to a page once
+// the page has more than this many messages.
 const maxStateEntries = 1000
 
 // pattern selects a lock name, or all names with a prefix.
@@ -29,21 +30,22 @@ type Watcher struct {
 	hub  *Hub
 	wake func()
 
-	// firstMatch is the sequence number of the first record that may match, among those dispatched
-	// since the last call to AppendFrames. It is 0 if there is none, and wake has not been called.
+	// firstMatch is the sequence number of the first record that may match the pattern and was
+	// dispatched after the last call to AppendFrames. It is 0 if there is no such record. The wake
+	// callback is called only when it changes from 0.
 	firstMatch        atomic.Uint64
 	progressRequested atomic.Bool // set by Hub.RequestProgress
 
 	// The remaining fields are owned by the caller of AppendFrames.
-	next        uint64 // sequence number of the next record to examine
+	nextSeq     uint64 // sequence number of the next record to examine
 	backlogged  bool   // the last call to AppendFrames stopped before the end of the log
-	progressDue bool   // an Progress message is due when the watcher has caught up
+	progressDue bool   // a Progress message is due once the watcher has caught up
 
-	resyncReason wire.ResyncReason // if nonzero, a resync has to start
-	resyncing    bool              // more pages of the state remain to be loaded
-	lastLoaded   string            // name of the last lock that the resync has loaded
-	page         []*wire.Changed   // loaded state that has not been sent yet
-	pageBytes    int               // approximate size of page
+	resyncReason   wire.ResyncReason // if nonzero, a resync has to start
+	resyncing      bool              // more pages of the state remain to be loaded
+	lastLoadedName string            // name of the last lock that the resync has loaded
+	page           []*wire.Changed   // loaded state that has not been sent yet
+	pageBytes      int               // approximate size of page
 }
 
 // Name returns the watched lock name or prefix.
@@ -53,7 +55,8 @@ func (w *Watcher) Name() string { return w.name }
 // It must not be called concurrently with [Watcher.AppendFrames].
 func (w *Watcher) Buffered() int { return w.pageBytes }
 
-// notify records that the record at seq may match, and wakes the watcher unless it is awake.
+// notify records that the record at seq may match, and wakes the watcher unless a wake-up is
+// already pending.
 func (w *Watcher) notify(seq uint64) {
 	if w.firstMatch.CompareAndSwap(0, seq) {
 		w.wake()
@@ -64,22 +67,23 @@ func (w *Watcher) notify(seq uint64) {
 // call it again without waiting for a wake-up. It must not be called concurrently.
 func (w *Watcher) AppendFrames(b []byte) (_ []byte, more bool) {
 	h := w.hub
-	// The order of these loads matters. If firstMatch is still 0 after dispatched was read, no
-	// record before dispatched matches. RequestProgress sets progressRequested before firstMatch.
-	skipTo := h.dispatched.Load()
+	// The order of the following loads matters. dispatchedSeq is read before firstMatch, so if
+	// firstMatch is 0, no earlier record matches and the watcher can skip to dispatchedSeq.
+	// progressRequested is read last, because RequestProgress sets it before firstMatch.
+	skipTo := h.dispatchedSeq.Load()
 	if seq := w.firstMatch.Swap(0); seq != 0 {
 		skipTo = seq
 	}
 	w.progressDue = w.progressRequested.Swap(false) || w.progressDue
 	if !w.backlogged {
-		w.next = max(w.next, skipTo)
+		w.nextSeq = max(w.nextSeq, skipTo)
 	}
 	w.backlogged = true
 	for len(b) < h.batchBytes {
 		if w.resyncReason != 0 {
 			b = appendFrame(b, &wire.Resync{Reason: w.resyncReason, Index: h.log.appliedIndex()})
-			w.resyncReason, w.resyncing, w.lastLoaded = 0, true, ""
-			w.page, w.pageBytes, w.next = nil, 0, h.log.nextSeq()
+			w.resyncReason, w.resyncing, w.lastLoadedName = 0, true, ""
+			w.page, w.pageBytes, w.nextSeq = nil, 0, h.log.nextSeq()
 		}
 		if len(w.page) > 0 {
 			b = appendFrame(b, w.page[0])
@@ -122,28 +126,28 @@ const (
 func (w *Watcher) appendEvents(b []byte, maxBytes int) (_ []byte, result scanResult) {
 	for result == scanPaused || result == scanUnencoded {
 		if result == scanUnencoded {
-			w.hub.log.encode(w.next)
+			w.hub.log.encode(w.nextSeq)
 		}
 		b, result = w.scan(b, maxBytes)
 	}
 	return b, result
 }
 
-// scan is one step of appendEvents. During a resync it skips the events of locks that have not been
-// loaded yet, because their state will include those events.
+// scan examines up to maxScan records for appendEvents. During a resync it skips the events of
+// locks that have not been loaded yet, because the state of those locks will reflect the events.
 func (w *Watcher) scan(b []byte, maxBytes int) ([]byte, scanResult) {
 	l := w.hub.log
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if w.next < l.first {
+	if w.nextSeq < l.firstSeq {
 		return b, scanCompacted
 	}
 	for range maxScan {
-		if w.next == l.next {
+		if w.nextSeq == l.next {
 			return b, scanCaughtUp
 		}
-		r := l.recordLocked(w.next)
-		if w.matches(r.Name) && (!w.resyncing || r.Name <= w.lastLoaded) {
+		r := l.recordLocked(w.nextSeq)
+		if w.matches(r.Name) && (!w.resyncing || r.Name <= w.lastLoadedName) {
 			switch {
 			case r.frame == nil:
 				return b, scanUnencoded
@@ -152,14 +156,15 @@ func (w *Watcher) scan(b []byte, maxBytes int) ([]byte, scanResult) {
 			}
 			b = append(b, r.frame...)
 		}
-		w.next++
+		w.nextSeq++
 	}
 	return b, scanPaused
 }
 
 // loadPage loads the next page of locks for a resync. No entry is applied while it reads the table.
-// It first appends the pending events of the locks already sent, so that all pages are consistent
-// with one index. Later events of the new page are sent as they occur.
+// It first appends the pending events of the locks on earlier pages, so that the client's state of
+// all loaded locks refers to the same log index. From then on, the events of the newly loaded locks
+// are sent too.
 func (w *Watcher) loadPage(b []byte) []byte {
 	h := w.hub
 	h.view(func(t *locktable.Table) {
@@ -173,7 +178,7 @@ func (w *Watcher) loadPage(b []byte) []byte {
 		}
 		names, lastPage := []string{w.name}, true
 		if w.prefix {
-			names = t.NamesAfter(w.name, w.lastLoaded, h.locksPerPage)
+			names = t.NamesAfter(w.name, w.lastLoadedName, h.locksPerPage)
 			lastPage = len(names) < h.locksPerPage
 		}
 		for _, name := range names {
@@ -185,7 +190,7 @@ func (w *Watcher) loadPage(b []byte) []byte {
 				w.page = append(w.page, m)
 				w.pageBytes += messageSize(m)
 			}
-			w.lastLoaded = name
+			w.lastLoadedName = name
 		}
 		w.resyncing, w.progressDue = !lastPage, w.progressDue || lastPage
 	})

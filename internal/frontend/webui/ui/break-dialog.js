@@ -1,4 +1,4 @@
-// The confirmation dialog for breaking a hold.
+// The confirmation dialog for breaking a hold, that is, forcing a client to give up a lock.
 
 import { lockPath, postJSON } from './api.js';
 import { clientLabel } from './components.js';
@@ -36,12 +36,12 @@ export function showBreakDialog(lock, holder) {
 	const options = (lease ? leaseOptions : graceOptions).map(([value, title]) => h('option', { value }, title));
 	const grace = h('select', { id: 'grace', name: 'grace' }, options);
 	const errorMessage = h('p', { role: 'alert', class: 'error' });
-	const cancel = h('button', { type: 'button', class: 'secondary', onclick: () => dialog.close() }, 'Cancel');
-	const submit = h('button', { type: 'submit', class: 'danger' }, 'Break hold');
+	const cancelButton = h('button', { type: 'button', class: 'secondary', onclick: () => dialog.close() }, 'Cancel');
+	const submitButton = h('button', { type: 'submit', class: 'danger' }, 'Break hold');
 	const consequence = lease
 		? `It will not be able to renew its lease, which expires in ${formatDuration(remaining)}.`
 		: 'It will be asked to stop, and loses the lock when it exits or the grace period ends.';
-	const next = lock.waiters[0];
+	const nextWaiter = lock.waiters[0];
 	const dialog = h(
 		'dialog',
 		{ 'aria-labelledby': 'break-title' },
@@ -56,7 +56,7 @@ export function showBreakDialog(lock, holder) {
 				' has held this lock for ',
 				elapsedTime(holder.held_ms),
 				`. ${consequence}`,
-				next && [' The next waiter is ', clientLabel(next), '.'],
+				nextWaiter && [' The next waiter is ', clientLabel(nextWaiter), '.'],
 			),
 			h('label', { for: 'reason' }, 'Reason'),
 			reason,
@@ -64,28 +64,28 @@ export function showBreakDialog(lock, holder) {
 			h('label', { for: 'grace' }, lease ? 'End the hold' : 'Grace period'),
 			grace,
 			errorMessage,
-			h('div', { class: 'buttons' }, cancel, submit),
+			h('div', { class: 'buttons' }, cancelButton, submitButton),
 		),
 	);
 
 	/** @param {SubmitEvent} e */
 	async function handleSubmit(e) {
 		e.preventDefault();
-		submit.disabled = true;
+		submitButton.disabled = true;
 		errorMessage.textContent = '';
 		try {
 			const timing = grace.value === 'now' ? { now: true } : { grace: grace.value };
 			await postJSON(`${lockPath(lock.name)}/break`, { token: holder.token, reason: reason.value, ...timing });
 			brokenTokens.add(holder.token);
-			const selected = grace.selectedOptions[0].text;
+			const selectedLabel = grace.selectedOptions[0].text;
 			const result = lease
-				? ` loses the lock ${selected}.`
-				: ` was asked to stop. It loses the lock if it does not stop within ${selected}.`;
+				? ` loses the lock ${selectedLabel}.`
+				: ` was asked to stop. It loses the lock if it does not stop within ${selectedLabel}.`;
 			document.getElementById('notice')?.replaceChildren(clientLabel(holder), result);
 			dialog.close();
 		} catch (error) {
 			errorMessage.replaceChildren(userText(/** @type {Error} */ (error).message));
-			submit.disabled = false;
+			submitButton.disabled = false;
 		}
 	}
 

@@ -18,15 +18,15 @@ const height = 40; // in SVG units; CSS scales the chart
  * @param {boolean} singleLock Whether the timeline is for one lock rather than for all locks.
  */
 export function renderCharts(timeline, singleLock) {
-	const recent = timeline.minutes.slice(-barCount);
-	const last = recent.length - 1;
+	const recentMinutes = timeline.minutes.slice(-barCount);
+	const lastIndex = recentMinutes.length - 1;
 	const lastStart = Date.now() - timeline.last_ms;
-	const minutes = recent.map((minute, i) => {
-		const length = i === last ? Math.max(timeline.last_ms, 1) : timeline.step_ms;
+	const minutes = recentMinutes.map((minute, i) => {
+		const durationMs = i === lastIndex ? Math.max(timeline.last_ms, 1) : timeline.step_ms;
 		return {
-			time: new Date(lastStart - (last - i) * timeline.step_ms),
-			waiters: minute.waited_ms / length,
-			holders: minute.held_ms / length,
+			time: new Date(lastStart - (lastIndex - i) * timeline.step_ms),
+			waiters: minute.waited_ms / durationMs,
+			holders: minute.held_ms / durationMs,
 			longestWait: minute.longest_ms,
 		};
 	});
@@ -108,15 +108,15 @@ function describeUtilization(points) {
 function renderChart(title, className, summarize, points) {
 	const summary = summarize(points);
 	const scale = Math.max(findPeak(points).value, 1);
-	const missing = barCount - points.length;
+	const missingBars = barCount - points.length;
 	const bars = points.map((point, i) => {
 		const barHeight = point.value ? Math.max((point.value / scale) * height, 0.8) : 0;
 		return svg(
 			'g',
 			{},
 			svg('title', {}, `${formatTime(point.time)}: ${formatAverage(point.value)} on average${point.detail}`),
-			svg('rect', { class: 'hover-area', x: missing + i, y: 0, width: 1, height }),
-			svg('rect', { x: missing + i + 0.1, y: height - barHeight, width: 0.8, height: barHeight }),
+			svg('rect', { class: 'hover-area', x: missingBars + i, y: 0, width: 1, height }),
+			svg('rect', { x: missingBars + i + 0.1, y: height - barHeight, width: 0.8, height: barHeight }),
 		);
 	});
 	return h(
@@ -135,7 +135,7 @@ function renderChart(title, className, summarize, points) {
 				'g',
 				{},
 				svg('title', {}, 'This node has no data for this period.'),
-				svg('rect', { class: 'no-data', width: missing, height }),
+				svg('rect', { class: 'no-data', width: missingBars, height }),
 			),
 			bars,
 		),

@@ -15,6 +15,7 @@ import { formatBytes, formatDuration, formatNumber, pluralize } from './format.j
  * @returns {Issue[]}
  */
 function findIssues({ status, gossip, health, restricted }) {
+	// The margin is the number of further voter failures that the cluster can tolerate.
 	const { voters = 0, margin = 0, servers = [] } = health ?? {};
 	const unhealthy = servers.filter((s) => !s.fit).map((s) => status.nodes.find((n) => n.id === s.id)?.name ?? s.id);
 	const builds = new Set(
@@ -106,7 +107,11 @@ export function renderHealth(cluster) {
 	];
 }
 
-/** @param {{ fit: boolean, silent_ms: number }} server */
+/**
+ * Describes a node's health. The field fit is true for a healthy node, and silent_ms is the time
+ * since the node last responded to the leader.
+ * @param {{ fit: boolean, silent_ms: number }} server
+ */
 function describeServerState(server) {
 	if (server.fit) return 'healthy';
 	return server.silent_ms ? `unreachable for ${formatDuration(server.silent_ms)}` : 'unhealthy';

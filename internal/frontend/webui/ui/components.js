@@ -92,7 +92,8 @@ export const emptyState = (...children) => h('p', { class: 'empty' }, children);
  * @template T
  * @param {Promise<T>} response
  * @param {(data: T) => Child | Child[]} render
- * @param {boolean} [hideError] Renders nothing on denial, for an error that another section shows.
+ * @param {boolean} [hideError] Renders nothing if access is denied. Use it if another section
+ *   already shows the same error.
  * @returns {Promise<Child[]>}
  */
 export async function renderIfAllowed(response, render, hideError = false) {

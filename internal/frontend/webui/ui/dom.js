@@ -1,4 +1,4 @@
-// Helpers for creating and updating DOM elements. Strings are always inserted as text, never as HTML.
+// Helpers for creating and updating DOM elements. Strings are inserted as text, never as HTML.
 
 /** @typedef {Node | string | number | false | null | undefined} Child */
 

@@ -165,7 +165,7 @@ function search() {
 	const text = searchInput.value;
 	const hash = text ? `#/locks?${new URLSearchParams({ find: text })}` : '#/locks';
 	if (location.hash === hash) return;
-	// A search uses a single history entry, so that the Back button leaves it in one step.
+	// Successive searches share one history entry, so that Back returns to the page before them.
 	if (location.hash.startsWith('#/locks?find=')) location.replace(hash);
 	else location.hash = hash;
 }
