@@ -70,12 +70,12 @@ var KnownErrors = []ErrorInfo{
 	},
 	{
 		Err: client.ErrUnsupported, Code: "unsupported", Status: http.StatusNotImplemented, Exit: ExitUnavailable,
-		Cause:  "The nodes run an older release than the client.",
+		Cause:  "The nodes run an older version than the client.",
 		Remedy: "check the nodes' versions with lockd status -o json, then upgrade them",
 	},
 	{
 		Err: client.ErrVersion, Code: "version", Status: http.StatusServiceUnavailable, Exit: ExitUnavailable,
-		Cause:  "The releases of the client and the nodes are incompatible.",
+		Cause:  "The versions of the client and the nodes are incompatible.",
 		Remedy: "compare lockd version with lockd status -o json, then upgrade the older side",
 	},
 	{

@@ -18,16 +18,14 @@ type Event struct {
 	By        string `json:"by,omitempty"`
 	Until     string `json:"until,omitempty"`
 	Slots     int    `json:"slots,omitempty"`
-	More      int    `json:"more,omitempty"`
+	More      int    `json:"more,omitempty"` // holders and waiters omitted from a resync
 	Value
 }
 
 // NewEvent converts a watch event to its JSON type.
 func NewEvent(e client.Event) Event {
 	out := Event{
-		Time: FormatTimeMillis(
-			e.At,
-		),
+		Time:     FormatTimeMillis(e.At),
 		Event:    e.Kind.String(),
 		Name:     e.Name,
 		Revision: e.Revision.String(),

@@ -131,11 +131,7 @@ func NewLock(info client.LockInfo) Lock {
 	}
 	for _, w := range info.Waiters {
 		lock.Waiters = append(lock.Waiters, Waiter{
-			ClientInfo: NewClientInfo(
-				w.Person,
-				w.Session,
-				w.Mode,
-			),
+			ClientInfo: NewClientInfo(w.Person, w.Session, w.Mode),
 			WaitedFor:  Milliseconds(w.Since),
 			TimesOutIn: Milliseconds(w.Left),
 			Names:      w.Names,

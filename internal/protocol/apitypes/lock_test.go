@@ -32,7 +32,7 @@ func TestWaiterFields(t *testing.T) {
 		"Owner":        "it is meaningful only within the waiter's session",
 		"Metadata":     "it is the raw encoding of the client's identity and trace context",
 		"Priority":     "the order of the waiters reflects it",
-		"Count":        "nodes of older releases do not report it",
+		"Count":        "nodes of older versions do not report it",
 		"SessionIndex": "it only identifies the successor in a handover",
 		"Seq":          "it only identifies the successor in a handover",
 	}

@@ -6,7 +6,7 @@ import (
 	client "github.com/lockd/lockd/client/go"
 )
 
-// Why explains why a request for a lock cannot be granted now.
+// Explanation explains why a request for a lock cannot be granted now.
 type Why struct {
 	Name     string `json:"name"`
 	Obstacle string `json:"obstacle"`
@@ -20,72 +20,72 @@ type Why struct {
 	Lock      Lock     `json:"lock"`
 }
 
-// NewWhy converts an explanation to its JSON type.
-func NewWhy(name string, w client.Explanation) Why {
+// NewExplanation converts an explanation to its JSON type.
+func NewWhy(name string, e client.Explanation) Why {
 	return Why{
 		Name:      name,
-		Obstacle:  w.Obstacle.String(),
-		Text:      Explain(w),
-		ClearsIn:  Milliseconds(w.Left),
-		Elsewhere: append([]string{}, w.Elsewhere...),
-		Ahead:     w.Ahead,
-		Expected:  Milliseconds(w.Expected),
-		Holds:     w.Holds,
-		Lock:      NewLock(w.Lock),
+		Obstacle:  e.Obstacle.String(),
+		Text:      Explain(e),
+		ClearsIn:  Milliseconds(e.Left),
+		Elsewhere: append([]string{}, e.Elsewhere...),
+		Ahead:     e.Ahead,
+		Expected:  Milliseconds(e.Expected),
+		Holds:     e.Holds,
+		Lock:      NewLock(e.Lock),
 	}
 }
 
 // Explain returns a sentence that explains why a request cannot be granted, including the length of
 // the queue.
-func Explain(w client.Explanation) string {
+func Explain(e client.Explanation) string {
 	queue := ""
-	if w.Lock.Waiting > 0 {
-		queue = fmt.Sprintf("; %d in the queue", w.Lock.Waiting)
+	if e.Lock.Waiting > 0 {
+		queue = fmt.Sprintf("; %d in the queue", e.Lock.Waiting)
 	}
-	if len(w.Lock.Waiters) > 0 && w.Obstacle != client.ObstacleQueue {
-		queue += ", first " + w.Lock.Waiters[0].Identity
+	if len(e.Lock.Waiters) > 0 && e.Obstacle != client.ObstacleQueue {
+		queue += ", first " + e.Lock.Waiters[0].Identity
 	}
-	return ExplainObstacle(w, queue)
+	return ExplainObstacle(e, queue)
 }
 
-// ExplainObstacle is like [Explain], but the caller supplies the description of the queue. It is
-// appended unless the obstacle is unrelated to the queue.
-func ExplainObstacle(w client.Explanation, queue string) string {
-	name := fmt.Sprintf("%q", w.Lock.Name)
-	switch w.Obstacle {
+// ExplainObstacle is like [Explain], but the caller supplies the description of the queue. That
+// description is appended to the sentence, unless the obstacle is unrelated to the queue.
+func ExplainObstacle(e client.Explanation, queue string) string {
+	name := fmt.Sprintf("%q", e.Lock.Name)
+	switch e.Obstacle {
 	case client.ObstacleNone:
 		return name + " is free: a request would be granted now"
 	case client.ObstacleRestore:
-		return "the cluster was restored and will not grant locks for another " + ApproxDuration(w.Left)
+		return "the cluster was restored and will not grant locks for another " + ApproxDuration(e.Left)
 	case client.ObstacleKind:
 		return fmt.Sprintf("%s is in use as %s; the kind and number of slots must match", name,
-			describeKind(w.Lock.Slots))
+			describeKind(e.Lock.Slots))
 	case client.ObstacleHeld:
-		text := name + " is held by " + DescribeHolders(w.Lock.Holders, w.Lock.Held)
-		if w.Lock.Slots > 0 {
-			text = fmt.Sprintf("all %d slots of %s are held by %s", w.Lock.Slots, name,
-				DescribeHolders(w.Lock.Holders, w.Lock.Held))
+		text := name + " is held by " + DescribeHolders(e.Lock.Holders, e.Lock.Held)
+		if e.Lock.Slots > 0 {
+			text = fmt.Sprintf("all %d slots of %s are held by %s", e.Lock.Slots, name,
+				DescribeHolders(e.Lock.Holders, e.Lock.Held))
 		}
-		if w.Left > 0 {
-			text += ", for at most another " + ApproxDuration(w.Left)
+		if e.Left > 0 {
+			text += ", for at most another " + ApproxDuration(e.Left)
 		}
 		return text + queue
 	case client.ObstacleDelay:
 		return fmt.Sprintf("the previous hold was lost, so %s is in lock-delay for another %s%s", name,
-			ApproxDuration(w.Left), queue)
+			ApproxDuration(e.Left), queue)
 	case client.ObstacleQueue:
 		first := "another client"
-		if len(w.Lock.Waiters) > 0 {
-			first = w.Lock.Waiters[0].Identity
+		if len(e.Lock.Waiters) > 0 {
+			first = e.Lock.Waiters[0].Identity
 		}
-		if len(w.Elsewhere) > 0 {
+		if len(e.Elsewhere) > 0 {
 			return fmt.Sprintf("%s is first in the queue for %s and is also waiting for %s%s", first, name,
-				QuoteList(w.Elsewhere), queue)
+				QuoteList(e.Elsewhere), queue)
 		}
 		return fmt.Sprintf("%s is ahead in the queue for %s%s", first, name, queue)
 	case client.ObstacleUnknown:
 	}
-	return "the node's release is too old to report the reason; run lockd show " + w.Lock.Name
+	return "the node's version is too old to report the reason; run lockd show " + e.Lock.Name
 }
 
 func describeKind(slots int) string {

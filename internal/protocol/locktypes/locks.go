@@ -33,12 +33,12 @@ const (
 	Expired    EndReason = 3 // the session or lease expired
 	Broken     EndReason = 4 // broken by an operator
 	HandedOver EndReason = 5 // the lease was taken over by a successor
-	Forgotten  EndReason = 6 // the session was discarded with its cluster incarnation
+	Forgotten  EndReason = 6 // the session was discarded when the cluster was restored
 )
 
 // String returns the name of the end reason.
-func (h EndReason) String() string {
-	return enumName(int(h), "unknown", "released", "closed", "expired", "broken", "handed on", "forgotten")
+func (r EndReason) String() string {
+	return enumName(int(r), "unknown", "released", "closed", "expired", "broken", "handed on", "forgotten")
 }
 
 // Ending describes how the previous hold of a lock ended.
@@ -72,7 +72,7 @@ type Obstacle uint8
 
 // Obstacles, in the order in which the lock table checks for them.
 const (
-	ObstacleUnknown Obstacle = 0 // the node's release does not report obstacles
+	ObstacleUnknown Obstacle = 0 // the node's version does not report obstacles
 	NoObstacle      Obstacle = 1 // the request would be granted immediately
 	Embargoed       Obstacle = 2 // the cluster was restored and grants no locks yet
 	KindMismatch    Obstacle = 3 // the name is in use as a different kind of lock

@@ -38,15 +38,15 @@ func annotate(t *testing.T, b *strings.Builder, indent int, typ reflect.Type, na
 		writeHexLine(b, indent, data[:headerLen+n], "%s%s", label, describeBytes(typ, data[headerLen:headerLen+n]))
 		return data[headerLen+n:]
 	default:
-		width := 0
+		size := 0
 		if f >= 0xcc && f <= 0xcf {
-			width = 1 << (f - 0xcc)
+			size = 1 << (f - 0xcc)
 		} else if f > 0x7f {
 			t.Fatalf("unexpected format byte %#02x in example", f)
 		}
 		v := uint64(f)
-		if width > 0 {
-			v = binary.BigEndian.Uint64(append(make([]byte, 8-width, 8), data[1:1+width]...))
+		if size > 0 {
+			v = binary.BigEndian.Uint64(append(make([]byte, 8-size, 8), data[1:1+size]...))
 		}
 		text := fmt.Sprint(v)
 		if typ == reflect.TypeFor[time.Duration]() && v > 0 {
@@ -56,8 +56,8 @@ func annotate(t *testing.T, b *strings.Builder, indent int, typ reflect.Type, na
 			code += wire.Code(v)
 			text += fmt.Sprintf(" (%v)", code)
 		}
-		writeHexLine(b, indent, data[:1+width], "%s%s", label, text)
-		return data[1+width:]
+		writeHexLine(b, indent, data[:1+size], "%s%s", label, text)
+		return data[1+size:]
 	}
 }
 
@@ -100,13 +100,13 @@ func describeBytes(typ reflect.Type, b []byte) string {
 func writeHexLine(b *strings.Builder, indent int, bytes []byte, format string, args ...any) {
 	padding := strings.Repeat("  ", indent)
 	text := padding + fmt.Sprintf(format, args...)
-	const width = 36 // hex digits per line
+	const size = 36 // hex digits per line
 	digits := fmt.Sprintf("%x", bytes)
-	for len(digits) > width {
-		b.WriteString(strings.TrimRight(fmt.Sprintf("%-*s  %s", width, digits[:width], text), " ") + "\n")
-		digits, text = digits[width:], ""
+	for len(digits) > size {
+		b.WriteString(strings.TrimRight(fmt.Sprintf("%-*s  %s", size, digits[:size], text), " ") + "\n")
+		digits, text = digits[size:], ""
 	}
-	b.WriteString(strings.TrimRight(fmt.Sprintf("%-*s  %s", width, digits, text), " ") + "\n")
+	b.WriteString(strings.TrimRight(fmt.Sprintf("%-*s  %s", size, digits, text), " ") + "\n")
 }
 
 // snakeCase converts a Go field name to the form used in the specification.

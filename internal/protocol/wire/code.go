@@ -10,7 +10,7 @@ type Code uint16
 // Outcome codes. The comments are copied into the protocol specification.
 const (
 	OK             Code = 1  // the command succeeded
-	Granted        Code = 2  // lock granted; token, floor, behind and previous are set
+	Granted        Code = 2  // lock granted; token, floor, waiters_behind and previous_hold are set
 	Reentered      Code = 3  // the owner re-entered its hold; token identifies that hold
 	Queued         Code = 4  // queued; WaitOver and later retries return the final outcome
 	Held           Code = 5  // a non-blocking request conflicts with a holder or waiter
@@ -22,15 +22,17 @@ const (
 	WrongKind      Code = 11 // the lock exists with a different kind or slot limit
 	SessionUnknown Code = 12 // the session does not exist or has ended
 	StaleSeq       Code = 13 // the result of this seq was already acknowledged
-	WindowFull     Code = 14 // seq is too far above acked
+	WindowFull     Code = 14 // seq exceeds acked by more than the request window
 	Invalid        Code = 15 // a field is invalid; sent in a Failure that names the field
-	Embargo        Code = 16 // a non-blocking Acquire or a TakeLease during the embargo
+	// The restored cluster grants no locks yet, and the request cannot wait.
+	Embargo        Code = 16
 	TooManyHolds   Code = 17 // the session has the maximum number of holds
 	TooManyWaits   Code = 18 // the session has the maximum number of waits
 	TooManyWaiters Code = 19 // the lock has the maximum number of waiters
 	TooManyPerLock Code = 20 // the session has too many holds and waits on this lock
 	Deadlock       Code = 22 // the request would wait for itself; see cycle
-	BeingBroken    Code = 23 // a broken lease cannot be taken over or renewed past its grace
+	// A broken lease cannot be taken over, or renewed past its grace period.
+	BeingBroken Code = 23
 )
 
 // Failure codes. The comments are copied into the protocol specification.
@@ -47,7 +49,7 @@ const (
 	NoLeader        Code = 109 // the leader is unreachable
 	Interrupted     Code = 110 // the request was forwarded, but the response was lost
 	ShuttingDown    Code = 111 // the node is shutting down
-	OutOfStep       Code = 112 // the two sides of the connection are out of sync
+	OutOfStep       Code = 112 // protocol violation, or the connection missed events
 	TooSlow         Code = 113 // the peer did not send or read in time
 	StateFull       Code = 114 // memory budget reached; only releases, renewals and reads work
 )
@@ -63,8 +65,8 @@ const (
 	Pending        RetryPolicy = 4 // the final outcome arrives later
 )
 
-// codes holds the name and retry policy of each code. The names appear in metrics and must not
-// change.
+// codes holds the name and retry policy of each code. The names are metric labels and must not
+// change, so some differ from the names of the constants.
 var codes = map[Code]struct {
 	name   string
 	policy RetryPolicy
@@ -137,4 +139,4 @@ var policyNames = map[RetryPolicy]string{
 }
 
 // String returns a description of the policy.
-func (a RetryPolicy) String() string { return policyNames[a] }
+func (p RetryPolicy) String() string { return policyNames[p] }

@@ -16,10 +16,12 @@ const MaxWindow = session.MaxWindow
 // Request identifies a command within its session. It makes the command idempotent, so that it can
 // be retried on any node.
 type Request struct {
-	Session Ref      // session ref
-	Seq     uint64   // sequence number, starting at 1; unchanged in retries
-	Acked   uint64   // the client has the result of every seq up to this one
-	Seen    []uint64 `wire:"64"` // seqs of waits whose final outcome was received
+	Session Ref    // session ref
+	Seq     uint64 // sequence number, starting at 1; unchanged in retries
+	Acked   uint64 // the client has the result of every seq up to this one
+	// AckedWaits is the list of seqs of queued requests whose final outcome the client has
+	// received.
+	Seen []uint64 `wire:"64"`
 }
 
 // Acquire requests one or more locks. Several locks are granted atomically.
@@ -35,8 +37,8 @@ type Acquire struct {
 	Wait time.Duration
 	// Owner is the requester within the session. Different owners contend like different sessions.
 	Owner uint64
-	// Reentrant is true to re-enter the hold, instead of failing, if the owner already holds the
-	// single requested lock in this mode.
+	// Reentrant is true if the request may re-enter an existing hold instead of failing. This
+	// applies if it requests a single lock that the owner already holds in the same mode.
 	Reentrant bool
 	Delay     time.Duration // lock-delay that applies if the hold expires
 	Lease     ID            // client-generated lease ID; zero for a session hold
@@ -142,7 +144,7 @@ func (*TakeLease) Type() Type { return TypeTakeLease }
 
 // Break forcibly ends the hold with the given token. The holder is notified and has a grace period
 // in which to release the hold. Break requires no session and is safe to retry. If the hold does
-// not exist, the outcome is Gone and carries the token of the current hold.
+// not exist, the outcome is Gone and carries the token of the lock's current holder.
 type Break struct {
 	ID     uint64        // request ID
 	Trace  TraceContext  // trace context of the caller
@@ -151,7 +153,8 @@ type Break struct {
 	By     string        `wire:"256"`  // human-readable name of the operator
 	Reason string        `wire:"1024"` // human-readable reason
 	Grace  time.Duration // time allowed for the holder to release the hold
-	// Now is true to end the hold immediately. The holder may still be using the lock.
+	// Immediate is true to end the hold without a grace period. The holder may still be using the
+	// lock.
 	Now bool
 }
 
@@ -164,8 +167,8 @@ type SetSlots struct {
 	ID    uint64       // request ID
 	Trace TraceContext // trace context of the caller
 	Name  string       `wire:"512"` // lock name
-	// Limit is the new number of slots. If it is 0, the limit in Acquire requests applies again
-	// once the lock is unused.
+	// Limit is the new number of slots. A value of 0 removes the override. The limit in Acquire
+	// requests then applies again once the lock has no holders or waiters.
 	Limit uint32
 }
 

@@ -12,8 +12,8 @@ import (
 // from these messages, so changing a value changes both.
 func examples() []wire.Message {
 	ref := wire.Ref{ID: filledID(0xa1), Index: 1201}
-	request := func(seq, acked uint64, seen ...uint64) wire.Request {
-		return wire.Request{Session: ref, Seq: seq, Acked: acked, Seen: seen}
+	request := func(seq, acked uint64, ackedWaits ...uint64) wire.Request {
+		return wire.Request{Session: ref, Seq: seq, Acked: acked, Seen: ackedWaits}
 	}
 	trace := wire.TraceContext(bytes.Join([][]byte{
 		bytes.Repeat([]byte{0x4b}, 16), bytes.Repeat([]byte{0x00, 0xf0}, 4), {1},
@@ -42,16 +42,13 @@ func examples() []wire.Message {
 		Metadata: []byte{0x90},
 	}
 	waiter := wire.Waiter{
-		Session: wire.Ref{
-			ID:    filledID(0xa2),
-			Index: 1202,
-		},
-		Seq:   4,
-		Owner: 1,
-		Mode:  locktypes.Exclusive,
-		Since: clock + time.Second,
-		Until: wire.Forever,
-		Names: []string{"jobs/nightly"},
+		Session: wire.Ref{ID: filledID(0xa2), Index: 1202},
+		Seq:     4,
+		Owner:   1,
+		Mode:    locktypes.Exclusive,
+		Since:   clock + time.Second,
+		Until:   wire.Forever,
+		Names:   []string{"jobs/nightly"},
 	}
 	return []wire.Message{
 		&wire.Hello{
@@ -94,9 +91,8 @@ func examples() []wire.Message {
 		&wire.Open{ID: 1, Session: ref.ID, TTL: 15 * time.Second},
 		&wire.Close{ID: 9, Session: ref},
 		&wire.Acquire{
-			ID: 2, Trace: trace, Request: request(1,
-				0), Names: []string{"jobs/nightly"}, Mode: locktypes.Exclusive, Wait: wire.Forever, Owner: 3,
-			Delay: 5 * time.Second, Value: []byte("v"),
+			ID: 2, Trace: trace, Request: request(1, 0), Names: []string{"jobs/nightly"}, Mode: locktypes.Exclusive,
+			Wait: wire.Forever, Owner: 3, Delay: 5 * time.Second, Value: []byte("v"),
 		},
 		&wire.Release{ID: 4, Request: request(2, 1, 1), Name: "jobs/nightly", Token: token},
 		&wire.Cancel{ID: 5, Request: request(4, 2), Target: 3, Name: "jobs/nightly"},

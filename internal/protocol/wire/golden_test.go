@@ -26,8 +26,8 @@ const goldenFile = "testdata/golden.txt"
 // and empty slices as equal.
 func diffMessages(a, b any) string { return cmp.Diff(a, b, cmpopts.EquateEmpty()) }
 
-// TestGoldenBytes pins the encoding of every message. Released versions send these bytes, so they
-// must remain decodable.
+// TestGoldenBytes compares the encoding of every message with a golden file. Released versions send
+// these bytes, so they must remain decodable.
 func TestGoldenBytes(t *testing.T) {
 	var encoded strings.Builder
 	for _, m := range examples() {
@@ -58,7 +58,8 @@ func TestGoldenBytes(t *testing.T) {
 	}
 }
 
-// TestMinHoldHasItsOwnFrameType pins the frame that nodes without minimum hold times reject.
+// TestMinHoldHasItsOwnFrameType checks that an Acquire with a minimum hold time is encoded with a
+// separate frame type, which older nodes reject.
 func TestMinHoldHasItsOwnFrameType(t *testing.T) {
 	want := &wire.Acquire{ID: 7, Names: []string{"a"}, Mode: locktypes.Exclusive, MinHold: time.Second}
 	raw := encodeFrame(t, want)
@@ -124,15 +125,18 @@ func TestConstantsMatchLockTable(t *testing.T) {
 // Acquire and a Forward.
 func TestLargestCommandFits(t *testing.T) {
 	names := make([]string, locktable.MaxNames)
-	seen := make([]uint64, locktable.MaxSeen)
+	ackedWaits := make([]uint64, locktable.MaxSeen)
 	for i := range names {
 		names[i] = fmt.Sprintf("%02d%s", i, strings.Repeat("n", locktable.MaxNameLen-2))
-		seen[i] = 1<<64 - 1
+		ackedWaits[i] = 1<<64 - 1
 	}
 	value, metadata := make([]byte, locktable.MaxValueLen), make([]byte, session.MaxMetadata)
-	encodeFrame(t, &wire.Acquire{Request: wire.Request{Seen: seen}, Names: names, Value: value, Metadata: metadata})
+	encodeFrame(t, &wire.Acquire{
+		Request: wire.Request{Seen: ackedWaits}, Names: names, Value: value, Metadata: metadata,
+	})
 	data := locktable.Encode(&locktable.Acquire{
-		Request: locktable.Request{Seen: seen}, Names: names, Value: value, Metadata: metadata, Wait: locktable.Forever,
+		Request: locktable.Request{Seen: ackedWaits}, Names: names, Value: value, Metadata: metadata,
+		Wait: locktable.Forever,
 	})
 	encodeFrame(t, &wire.Forward{Commands: []wire.Command{{Data: data}}})
 }

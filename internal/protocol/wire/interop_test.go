@@ -18,7 +18,7 @@ func TestMatchesReferenceCodec(t *testing.T) {
 	handle.StructToArray = true
 	types := examples()
 	rapid.Check(t, func(t *rapid.T) {
-		m := drawMessage(t, reflect.TypeOf(rapid.SampledFrom(types).Draw(t, "type")).Elem())
+		m := randomMessage(t, reflect.TypeOf(rapid.SampledFrom(types).Draw(t, "type")).Elem())
 		frame, err := wire.Append(nil, m)
 		if err != nil {
 			t.Skip(err) // the message does not fit in a frame

@@ -4,15 +4,15 @@ package wire
 const legacyOutcomeFields = 7
 
 // hasLegacyOutcome reports whether the body of a valid frame contains an [Outcome] without the
-// optional fields. Only a 0.1.0 node sends one, and that release ignores the optional fields of
-// an [Acquire].
+// optional fields. Only a 0.1.0 node sends such an outcome, and that version ignores the optional
+// fields of an [Acquire].
 func hasLegacyOutcome(t Type, body []byte) bool {
-	var before int // number of fields before the outcome
+	var leadingFields int // number of fields that precede the outcome
 	switch t {
 	case TypeReply:
-		before = 3
+		leadingFields = 3
 	case TypeWaitOver:
-		before = 4
+		leadingFields = 4
 	default:
 		return false
 	}
@@ -20,7 +20,7 @@ func hasLegacyOutcome(t Type, body []byte) bool {
 	if _, ok := c.readLength(arrayFormats); !ok {
 		return false
 	}
-	for range before {
+	for range leadingFields {
 		if c.skip(0) != "" {
 			return false
 		}

@@ -47,7 +47,7 @@ func (s *schema) encode(w *encoder, p unsafe.Pointer) {
 
 func (s *schema) encodeBytes(w *encoder, p unsafe.Pointer) {
 	content := s.bytes(p)
-	if n := uint64(len(content)); n > s.max || n < s.min && (n > 0 || !s.optional) {
+	if n := uint64(len(content)); n > s.max || n < s.min && (n > 0 || !s.allowEmpty) {
 		w.invalid = true
 	}
 	if content == nil {
@@ -184,10 +184,10 @@ func appendUint(b []byte, n uint64) []byte {
 // appendLength appends the shortest format in family that can represent the length n.
 func appendLength(b []byte, family formatFamily, n int) []byte {
 	if family.fixBits > 0 && n < 1<<family.fixBits {
-		return append(b, family.fix|byte(n))
+		return append(b, family.fixFormat|byte(n))
 	}
-	f := family.len8
-	width := family.firstWidth
+	f := family.firstFormat
+	width := family.firstLengthSize
 	for width < 4 && n >= 1<<(8*width) {
 		f++
 		width *= 2

@@ -29,8 +29,8 @@ type Confirmation struct {
 
 // DigestResponse confirms keepalives from one Digest. A Digest may have several responses, each
 // with the read index of its quorum round. Keepalives whose result cannot be determined get no
-// response. The receiving node responds to a client after it has applied the read index and sent
-// the session's events, and only for keepalives in this batch.
+// response. The receiving node passes each confirmation to its client once it has applied the read
+// index and sent the session's events. It confirms only the keepalives in this batch.
 type DigestResponse struct {
 	Batch         uint64         // batch number of the Digest
 	Index         uint64         // read index of the quorum round

@@ -74,13 +74,14 @@ type Explanation struct {
 
 // Forecast estimates the wait time of a request from the durations of recent holds.
 type Forecast struct {
-	// Ahead is the number of requests ahead in the queue. A request for several slots counts once
-	// per slot.
+	// WaitersAhead is the number of requests ahead in the queue. A request for several slots counts
+	// once per slot.
 	Ahead uint64
 	// Wait is the estimated wait time, or 0 if there is no estimate.
 	Wait time.Duration
-	// Samples is the number of recent holds used for the estimate, or 0 if there are too few. If it
-	// is nonzero and the wait is 0, the lock has been held for longer than any of them.
+	// Samples is the number of recent holds used for the estimate, or 0 if there are too few. If
+	// samples is nonzero and wait is 0, the current hold has already lasted longer than every
+	// sampled hold.
 	Samples uint64
 }
 
@@ -98,8 +99,8 @@ type Holder struct {
 	// Lease is the lease ID, or zero. The ID and the token together authorize renewing and
 	// releasing the lease.
 	Lease ID
-	// Until is the cluster time at which the lease or lock-delay ends, or 0 if the hold lasts as
-	// long as its session.
+	// ExpiresAt is the cluster time at which the lease or lock-delay ends, or 0 if the hold lasts
+	// as long as its session.
 	Until time.Duration
 	// EndReason is nonzero if the hold has ended and only its lock-delay keeps the lock
 	// unavailable.
@@ -138,7 +139,7 @@ type Lock struct {
 	Queue   uint64           // number of waiters
 	Floor   uint64           // lowest token held at the time of the last grant
 	Newest  uint64           // newest fencing token
-	Last    locktypes.Ending // how the last hold ended
+	Last    locktypes.Ending // end reason and token of the last hold
 	Holders []Holder         `wire:"1000"`     // first holders, in token order
 	Waiters []Waiter         `wire:"1000"`     // first waiters, in queue order
 	Fixed   bool             `optional:"true"` // true if SetSlots set the limit
@@ -167,13 +168,13 @@ type List struct {
 	Trace  TraceContext // trace context of the caller
 	Stale  bool         // true for a stale read; false for a linearizable read
 	Prefix string       `wire:"512"` // name prefix; empty matches all locks
-	// After is the name after which the listing starts. To get the next page, use the last name of
-	// the previous response, or its next field.
+	// After is the name after which the listing starts. To get the next page, use the last name in
+	// the previous response, or the field `next` of that response.
 	After string `wire:"512"`
 	Limit uint64 // maximum number of locks; 0 means 1000
 
-	// Select is true to return only locks with a holder that matches all of the following filters.
-	// Each summary then describes that holder.
+	// FilterByHolder is true to return only locks with a holder that matches all of the following
+	// filters. Each summary then describes that holder.
 	Select bool `optional:"true"`
 	// Host is the holder's host name, with or without the domain. An empty string matches any host.
 	Host    string        `wire:"256" optional:"true"`
@@ -192,8 +193,8 @@ type Summary struct {
 	Queue  uint64 // number of waiters
 	Newest uint64 // newest fencing token
 
-	HeldFor  time.Duration `optional:"true"`             // hold duration of the first match
-	Metadata []byte        `wire:"4096" optional:"true"` // metadata of the first match
+	HeldFor  time.Duration `optional:"true"`             // hold duration of the matching holder
+	Metadata []byte        `wire:"4096" optional:"true"` // metadata of the matching holder
 }
 
 // ListReply is the response to List.
@@ -369,8 +370,8 @@ type StatusReply struct {
 	// "off" or empty.
 	HTTP string `wire:"256" optional:"true"`
 
-	// GrantsIn is the time until the embargo of a restored cluster ends, or 0 if the cluster is
-	// granting locks.
+	// EmbargoRemaining is the time until a restored cluster starts granting locks again, or 0 if
+	// the cluster is granting locks.
 	GrantsIn time.Duration `optional:"true"`
 	// Removed is true if the node was removed from its cluster, so that its state is outdated.
 	Removed bool `optional:"true"`
@@ -391,7 +392,9 @@ type Quota struct {
 	Sessions uint32 // open sessions
 	Holds    uint32 // session holds and leases; waits also count toward this limit
 	Waits    uint32 // queued requests
-	Requests uint32 // per second; commands count cluster-wide, reads on the responding node
+	// Requests is the number of requests per second. Commands are counted across the cluster, and
+	// reads only on the responding node.
+	Requests uint32
 
 	Connections uint32 // connections to the responding node
 }
@@ -413,8 +416,8 @@ type BudgetConsumer struct {
 	Used     uint64 // amount used
 	Session  Ref    // public session ref; zero if the consumer is not a session
 	Metadata []byte `wire:"4096"` // metadata of the session
-	// Host is the remote address for the connections budget. Otherwise it is the host name reported
-	// by clients.
+	// Host is the remote address if the budget is "connections". For other budgets, it is the host
+	// name that clients report.
 	Host   string `wire:"256"`
 	Prefix string `wire:"512"` // lock name prefix
 }

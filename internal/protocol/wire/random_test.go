@@ -26,7 +26,7 @@ func TestRandomMessagesRoundTrip(t *testing.T) {
 		w := frames.NewWriter(&stream)
 		var sent []wire.Message
 		for range rapid.IntRange(1, 4).Draw(t, "messages") {
-			m := drawMessage(t, reflect.TypeOf(rapid.SampledFrom(types).Draw(t, "type")).Elem())
+			m := randomMessage(t, reflect.TypeOf(rapid.SampledFrom(types).Draw(t, "type")).Elem())
 			switch err := w.Write(m); {
 			case err == nil:
 				sent = append(sent, m)
@@ -141,11 +141,11 @@ func parseLimits(tag string) (numbers []int) {
 	return numbers
 }
 
-// drawMessage generates a random message of type typ. Fields are usually small, but occasionally
+// randomMessage generates a random message of type typ. Fields are usually small, but occasionally
 // reach their limits.
-func drawMessage(t *rapid.T, typ reflect.Type) wire.Message {
+func randomMessage(t *rapid.T, typ reflect.Type) wire.Message {
 	v := reflect.New(typ)
-	drawInto(t, v.Elem(), "")
+	fillRandom(t, v.Elem(), "")
 	return asMessage(t, v)
 }
 
@@ -158,7 +158,7 @@ func asMessage(t interface{ Fatalf(string, ...any) }, v reflect.Value) wire.Mess
 	return m
 }
 
-func drawInto(t *rapid.T, v reflect.Value, tag string) {
+func fillRandom(t *rapid.T, v reflect.Value, tag string) {
 	switch v.Kind() {
 	case reflect.Bool:
 		v.SetBool(rapid.Bool().Draw(t, "bool"))
@@ -167,12 +167,12 @@ func drawInto(t *rapid.T, v reflect.Value, tag string) {
 	case reflect.Int64:
 		v.SetInt(rapid.Int64Min(0).Draw(t, "duration"))
 	case reflect.String:
-		v.SetString(drawString(t, tag))
+		v.SetString(randomString(t, tag))
 	case reflect.Array:
 		reflect.Copy(v, reflect.ValueOf(rapid.SliceOfN(rapid.Byte(), v.Len(), v.Len()).Draw(t, "bytes")))
 	case reflect.Struct:
 		for i := range v.NumField() {
-			drawInto(t, v.Field(i), v.Type().Field(i).Tag.Get("wire"))
+			fillRandom(t, v.Field(i), v.Type().Field(i).Tag.Get("wire"))
 		}
 	case reflect.Slice:
 		if v.Type() == reflect.TypeFor[wire.TraceContext]() {
@@ -183,20 +183,20 @@ func drawInto(t *rapid.T, v reflect.Value, tag string) {
 		}
 		outerTag, elemTag, _ := strings.Cut(tag, ",")
 		if v.Type().Elem().Kind() == reflect.Uint8 {
-			v.SetBytes([]byte(drawString(t, outerTag)))
+			v.SetBytes([]byte(randomString(t, outerTag)))
 			return
 		}
 		n := rapid.IntRange(0, min(3, parseLimits(outerTag)[0])).Draw(t, "elements")
 		v.Set(reflect.MakeSlice(v.Type(), n, n))
 		for i := range n {
-			drawInto(t, v.Index(i), elemTag)
+			fillRandom(t, v.Index(i), elemTag)
 		}
 	default:
 		panic(v.Type().String())
 	}
 }
 
-func drawString(t *rapid.T, tag string) string {
+func randomString(t *rapid.T, tag string) string {
 	maxLen := parseLimits(tag)[0]
 	switch {
 	case strings.HasPrefix(tag, "="):

@@ -90,8 +90,8 @@ func TestFramingErrors(t *testing.T) {
 	}
 	frame := encodeFrame(t, examples()[0])
 	for n := 1; n < len(frame); n++ {
-		if _, err := wire.NewReader(bytes.NewReader(frame[:n]), wire.MaxHelloSize).Read(); !errors.Is(err,
-			io.ErrUnexpectedEOF) {
+		r := wire.NewReader(bytes.NewReader(frame[:n]), wire.MaxHelloSize)
+		if _, err := r.Read(); !errors.Is(err, io.ErrUnexpectedEOF) {
 			t.Errorf("frame truncated to %d of %d bytes: got %v, want io.ErrUnexpectedEOF", n, len(frame), err)
 		}
 	}
@@ -123,12 +123,12 @@ type timeoutReader struct {
 	timeout bool
 }
 
-func (s *timeoutReader) Read(b []byte) (int, error) {
-	if s.timeout = !s.timeout; s.timeout {
+func (r *timeoutReader) Read(b []byte) (int, error) {
+	if r.timeout = !r.timeout; r.timeout {
 		return 0, os.ErrDeadlineExceeded
 	}
-	n := copy(b[:1], s.data)
-	s.data = s.data[n:]
+	n := copy(b[:1], r.data)
+	r.data = r.data[n:]
 	return n, nil
 }
 
@@ -173,33 +173,11 @@ func TestDecodeCopiesData(t *testing.T) {
 // depth limit, and rejects missing fields.
 func TestUnknownFields(t *testing.T) {
 	extraField := []byte{
-		0x94,
-		0x81,
-		0xa1,
-		'k',
-		0xcb,
-		0,
-		0,
-		0,
-		0,
-		0,
-		0,
-		0,
-		0,
-		0xc7,
-		2,
-		5,
-		1,
-		2,
-		0xc4,
-		1,
-		9,
-		0xd6,
-		0,
-		1,
-		2,
-		3,
-		4,
+		0x94,                                          // array of four elements
+		0x81, 0xa1, 'k', 0xcb, 0, 0, 0, 0, 0, 0, 0, 0, // map with a float value
+		0xc7, 2, 5, 1, 2, // ext 8
+		0xc4, 1, 9, // bin 8
+		0xd6, 0, 1, 2, 3, 4, // fixext 4
 	}
 	body := []byte{0x94, 0x93, 0xc4, 16}
 	body = append(body, bytes.Repeat([]byte{7}, 16)...)
@@ -432,7 +410,7 @@ func bytesAllocated(f func()) uint64 {
 	return after.TotalAlloc - before.TotalAlloc
 }
 
-// TestDurationsAreNanoseconds pins the unit of encoded durations.
+// TestDurationsAreNanoseconds checks the unit of encoded durations.
 func TestDurationsAreNanoseconds(t *testing.T) {
 	b := encodeFrame(t, &wire.NoQuorum{Since: time.Millisecond})
 	if got := fmt.Sprintf("%x", b[5:]); got != "91ce000f4240" {

@@ -8,7 +8,7 @@ import (
 )
 
 // Outcome is the result of applying a command. A retry of the command returns the same outcome,
-// except for the ahead and behind counts.
+// except for the two waiter counts.
 type Outcome struct {
 	Code  Code   // outcome code, below 100
 	Token uint64 // fencing token of the hold
@@ -16,12 +16,14 @@ type Outcome struct {
 	// highest of their floors. A protected resource rejects lower tokens.
 	Floor    uint64
 	Deadline time.Duration // cluster time at which the lease expires
-	// Ahead is the number of waiters ahead of a queued request, in its longest queue. For the code
-	// Held, it is the number of waiters for the first lock.
-	Ahead  uint64
-	Behind uint64 // number of waiters behind a grant, in all of its queues
-	// Previous is how the hold before this grant ended. For several locks, it is the most
-	// severe one.
+	// WaitersAhead is the number of waiters ahead of a queued request, in its longest queue. For
+	// the code Held, it is the number of waiters for the first lock.
+	Ahead uint64
+	// WaitersBehind is the number of waiters that remain after a grant, in all queues of the
+	// granted locks.
+	Behind uint64
+	// PreviousHold is the end reason and token of the hold before this grant. For several locks, it
+	// describes the hold with the most severe end reason.
 	Previous locktypes.Ending
 	// Slot is the granted slot number, counted from 1, or the lowest if there are several. It is 0
 	// if the hold has no slots or the cluster does not number slots yet.
@@ -56,8 +58,8 @@ func (*Reply) Type() Type { return TypeReply }
 type Failure struct {
 	ID   uint64 // request ID
 	Code Code   // failure code (100 or higher), or 15 (invalid)
-	// Known is true if the request is guaranteed to have no effect. If it is false, the
-	// outcome is unknown and the client must retry with the same seq.
+	// NoEffect is true if the request is guaranteed to have no effect. If it is false, the outcome
+	// is unknown and the client must retry with the same seq.
 	Known      bool
 	RetryAfter time.Duration // minimum delay before a retry
 	Text       string        `wire:"1024"` // human-readable cause and remedy

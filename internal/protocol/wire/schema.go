@@ -26,20 +26,21 @@ const (
 // then immutable.
 //
 // Messages are encoded, validated and decoded with schemas instead of a MessagePack library,
-// because reflection in go-msgpack took a fifth of the leader's time. Tests compare the two codecs.
+// because reflection in go-msgpack took a fifth of the leader's CPU time. Tests compare the two
+// codecs.
 //
 // The limits depend on the kind:
 //
 //	uint                   value from 0 to max
-//	string, bytes, list    length from min to max, or 0 if optional is set
-//	struct                 array with at least required elements
+//	string, bytes, list    length from min to max, or 0 if allowEmpty is set
+//	struct                 array with at least requiredFields elements
 type schema struct {
-	kind     kind
-	min, max uint64
-	optional bool
-	elem     *schema // element schema of a list
-	fields   []field // fields of a struct
-	required int     // number of fields that every release sends
+	kind           kind
+	min, max       uint64
+	allowEmpty     bool
+	elem           *schema // element schema of a list
+	fields         []field // fields of a struct
+	requiredFields int     // number of fields that every version sends
 
 	// In-memory representation.
 	goType  reflect.Type
@@ -73,7 +74,7 @@ func schemaFor[T any]() *schema { return newSchema(reflect.TypeFor[T](), "") }
 //	wire:"n"           maximum length of a string, byte slice or list
 //	wire:"n,m"         maximum length of a list, and of each of its elements
 //	wire:"=n"          exact length
-//	optional:"true"    trailing field that older releases omit; it decodes as zero
+//	optional:"true"    trailing field that older versions omit; it decodes as zero
 //
 // newSchema panics if a type is unsupported or a tag is invalid. It runs during package
 // initialization, so any test detects such a mistake.
@@ -101,8 +102,8 @@ func newSchema(t reflect.Type, tag string) *schema {
 				field{name: snakeCase(f.Name), offset: f.Offset, schema: newSchema(f.Type, f.Tag.Get("wire"))})
 			switch {
 			case f.Tag.Get("optional") != "":
-			case s.required == len(s.fields)-1:
-				s.required++
+			case s.requiredFields == len(s.fields)-1:
+				s.requiredFields++
 			default:
 				panic(fmt.Sprintf("wire: required field %s.%s follows an optional field", t.Name(), f.Name))
 			}
@@ -115,7 +116,7 @@ func newSchema(t reflect.Type, tag string) *schema {
 
 func (s *schema) initSlice(t reflect.Type, tag string) {
 	if t == traceContextType {
-		s.kind, s.min, s.max, s.optional = kindBytes, 25, 25, true
+		s.kind, s.min, s.max, s.allowEmpty = kindBytes, 25, 25, true
 		return
 	}
 	outerTag, elemTag, _ := strings.Cut(tag, ",")

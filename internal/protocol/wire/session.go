@@ -74,8 +74,9 @@ type KeepAliveResponse struct {
 	Index   uint64          // read index of the confirming quorum round
 	Clock   time.Duration   // cluster time
 
-	// Cycle is a scheduling hint, or 0. The client may send its next keepalive n + 0.5 cycles after
-	// this response, for any integer n.
+	// Cycle is a scheduling hint, or 0. If it is nonzero, the client may send its next keepalive (n
+	// + 0.5) × cycle after this response, for any integer n. Keepalives from many clients then
+	// reach the node together.
 	Cycle time.Duration `optional:"true"`
 }
 

@@ -155,7 +155,7 @@ func readSource(t *testing.T) *source {
 	t.Helper()
 	s := &source{docs: map[string]string{}, fields: map[string]map[string]string{}}
 	var files []string
-	// Wire uses types from both.
+	// The messages also use types from packages locktypes and session.
 	for _, dir := range []string{"../locktypes", "../../../session", "."} {
 		found, err := filepath.Glob(filepath.Join(dir, "*.go"))
 		if err != nil {
@@ -380,7 +380,7 @@ func writeLimits(b *strings.Builder) {
 		{"frame length", wire.MaxFrameSize},
 		{"frame length before Welcome", wire.MaxHelloSize},
 		{"difference between seq and acked", wire.MaxWindow},
-		{"entries in seen", fieldLimit[wire.Request]("Seen")},
+		{"entries in acked_waits", fieldLimit[wire.Request]("AckedWaits")},
 		{"names per Acquire", fieldLimit[wire.Acquire]("Names")},
 		{"tokens per CheckTokens", wire.MaxTokens},
 		{"list entries per response", wire.MaxEntries},

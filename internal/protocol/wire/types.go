@@ -17,7 +17,7 @@ const (
 	firstReply   Type = 0x80 // responses
 )
 
-// Message types. 0x29 is reserved for Observe.
+// Message types. The value 0x29 is reserved.
 const (
 	TypeHello             Type = 0x01
 	TypeWelcome           Type = 0x02
@@ -75,9 +75,10 @@ const (
 	TypeTopReply     Type = 0x97
 )
 
-// typeAcquireMinHold is the frame type of an [Acquire] with a minimum hold time. Older nodes ignore
-// unknown fields but reject unknown request types, so they cannot grant the lock without the
-// minimum. The body is the same, and the decoded message has type [TypeAcquire].
+// typeAcquireMinHold is the frame type of an [Acquire] with a minimum hold time. An older node
+// would ignore the unknown field and grant the lock without the minimum hold time. The separate
+// type prevents that, because older nodes reject unknown request types. The body is that of any
+// Acquire, and the decoded message has type [TypeAcquire].
 const typeAcquireMinHold Type = 0x1d
 
 // frameType returns the type byte of the frame that carries m.

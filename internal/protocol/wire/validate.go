@@ -74,7 +74,7 @@ func (s *schema) checkBytes(c *cursor, start int) *FormatError {
 	switch {
 	case !ok:
 		return c.errorAt(start, "expected a %s", typeName)
-	case n == 0 && s.optional:
+	case n == 0 && s.allowEmpty:
 	case n < s.min || n > s.max:
 		return c.errorAt(start, "%s has %d bytes, expected %s", typeName, n, s.lengthConstraint())
 	}
@@ -117,7 +117,7 @@ func (s *schema) checkStruct(c *cursor, start, depth int) *FormatError {
 	switch {
 	case !ok:
 		return c.errorAt(start, "expected an array")
-	case n < uint64(s.required):
+	case n < uint64(s.requiredFields):
 		return c.errorAt(start, "array has %d elements, expected %d", n, len(s.fields))
 	}
 	numKnown := min(n, uint64(len(s.fields)))
@@ -147,24 +147,28 @@ const (
 // A formatFamily describes a group of MessagePack formats that differ only in how they encode a
 // length, such as fixstr, str 8, str 16 and str 32.
 type formatFamily struct {
-	// fix is the format that stores the length in its low fixBits bits. fixBits is 0 if the family
-	// has no such format.
-	fix, fixBits byte
-	len8         byte // first format that is followed by a length
-	widths       int  // number of formats that are followed by a length
-	firstWidth   int  // size in bytes of the length after len8; it doubles with each later format
-	nilIsEmpty   bool
+	// fixFormat is the format that stores the length in its low fixBits bits. fixBits is 0 if the
+	// family has no such format.
+	fixFormat, fixBits byte
+	firstFormat        byte // first format that is followed by a length
+	numFormats         int  // number of formats that are followed by a length
+	// firstLengthSize is the size in bytes of the length that follows firstFormat. The size doubles
+	// with each later format.
+	firstLengthSize int
+	nilIsEmpty      bool
 }
 
 // Many languages encode an empty list or byte string as nil, so the bin and list families accept
 // nil. Structs and strings do not.
 var (
-	strFormats   = formatFamily{fix: 0xa0, fixBits: 5, len8: 0xd9, firstWidth: 1, widths: 3}
-	binFormats   = formatFamily{len8: 0xc4, firstWidth: 1, widths: 3, nilIsEmpty: true}
-	arrayFormats = formatFamily{fix: 0x90, fixBits: 4, len8: 0xdc, firstWidth: 2, widths: 2}
-	listFormats  = formatFamily{fix: 0x90, fixBits: 4, len8: 0xdc, firstWidth: 2, widths: 2, nilIsEmpty: true}
-	mapFormats   = formatFamily{fix: 0x80, fixBits: 4, len8: 0xde, firstWidth: 2, widths: 2}
-	extFormats   = formatFamily{len8: 0xc7, firstWidth: 1, widths: 3}
+	strFormats   = formatFamily{fixFormat: 0xa0, fixBits: 5, firstFormat: 0xd9, firstLengthSize: 1, numFormats: 3}
+	binFormats   = formatFamily{firstFormat: 0xc4, firstLengthSize: 1, numFormats: 3, nilIsEmpty: true}
+	arrayFormats = formatFamily{fixFormat: 0x90, fixBits: 4, firstFormat: 0xdc, firstLengthSize: 2, numFormats: 2}
+	listFormats  = formatFamily{
+		fixFormat: 0x90, fixBits: 4, firstFormat: 0xdc, firstLengthSize: 2, numFormats: 2, nilIsEmpty: true,
+	}
+	mapFormats = formatFamily{fixFormat: 0x80, fixBits: 4, firstFormat: 0xde, firstLengthSize: 2, numFormats: 2}
+	extFormats = formatFamily{firstFormat: 0xc7, firstLengthSize: 1, numFormats: 3}
 )
 
 // A cursor is a read position in a MessagePack body. Its methods do not copy data.
@@ -199,12 +203,12 @@ func (c *cursor) readBytes(n uint64) ([]byte, bool) {
 }
 
 // readFixed reads a big-endian integer of 1, 2, 4 or 8 bytes.
-func (c *cursor) readFixed(width int) (uint64, bool) {
-	b, ok := c.readBytes(uint64(width))
+func (c *cursor) readFixed(size int) (uint64, bool) {
+	b, ok := c.readBytes(uint64(size))
 	if !ok {
 		return 0, false
 	}
-	switch width {
+	switch size {
 	case 1:
 		return uint64(b[0]), true
 	case 2:
@@ -216,8 +220,8 @@ func (c *cursor) readFixed(width int) (uint64, bool) {
 	}
 }
 
-// readUint reads a non-negative integer in any integer or float format. It does not enforce limit,
-// the maximum value of the field; it only passes it to floatToUint.
+// readUint reads a non-negative integer in any integer or float format. The limit is the maximum
+// value of the field. readUint does not enforce it, and uses it only to convert floats.
 func (c *cursor) readUint(limit uint64) (uint64, bool) {
 	f, ok := c.readByte()
 	switch {
@@ -234,9 +238,9 @@ func (c *cursor) readUint(limit uint64) (uint64, bool) {
 		v, ok := c.readFixed(8)
 		return floatToUint(math.Float64frombits(v), limit, ok)
 	case 0xd0 <= f && f <= 0xd3:
-		width := 1 << (f - 0xd0)
-		v, ok := c.readFixed(width)
-		return v, ok && v>>(8*width-1) == 0
+		size := 1 << (f - 0xd0)
+		v, ok := c.readFixed(size)
+		return v, ok && v>>(8*size-1) == 0
 	default:
 		return 0, false
 	}
@@ -265,10 +269,10 @@ func (c *cursor) readLength(family formatFamily) (uint64, bool) {
 	switch {
 	case !ok:
 		return 0, false
-	case family.fixBits > 0 && f>>family.fixBits == family.fix>>family.fixBits:
+	case family.fixBits > 0 && f>>family.fixBits == family.fixFormat>>family.fixBits:
 		return uint64(f & (1<<family.fixBits - 1)), true
-	case f >= family.len8 && f < family.len8+byte(family.widths):
-		return c.readFixed(family.firstWidth << (f - family.len8))
+	case f >= family.firstFormat && f < family.firstFormat+byte(family.numFormats):
+		return c.readFixed(family.firstLengthSize << (f - family.firstFormat))
 	default:
 		return 0, f == formatNil && family.nilIsEmpty
 	}
@@ -289,13 +293,13 @@ func (c *cursor) skip(depth int) (problem string) {
 	switch {
 	case f <= 0x7f || f >= 0xe0 || f == formatNil || f == formatFalse || f == formatTrue: // single-byte values
 		_, ok = c.readByte()
-	case f>>5 == strFormats.fix>>5 || 0xd9 <= f && f <= 0xdb:
+	case f>>5 == strFormats.fixFormat>>5 || 0xd9 <= f && f <= 0xdb:
 		n, ok = c.readLength(strFormats)
 	case 0xc4 <= f && f <= 0xc6:
 		n, ok = c.readLength(binFormats)
-	case f>>4 == arrayFormats.fix>>4 || 0xdc <= f && f <= 0xdd:
+	case f>>4 == arrayFormats.fixFormat>>4 || 0xdc <= f && f <= 0xdd:
 		elements, ok = c.readLength(arrayFormats)
-	case f>>4 == mapFormats.fix>>4 || 0xde <= f && f <= 0xdf:
+	case f>>4 == mapFormats.fixFormat>>4 || 0xde <= f && f <= 0xdf:
 		elements, ok = c.readLength(mapFormats)
 		elements *= 2
 	case 0xca <= f && f <= 0xd3: // floats and integers

@@ -85,7 +85,8 @@ const (
 	ResyncRestored  ResyncReason = 3 // the cluster incarnation has changed
 )
 
-// String returns a description of the reason.
+// String returns a description of the reason. The strings appear in the JSON output of watch events
+// and must not change.
 func (r ResyncReason) String() string {
 	switch r {
 	case ResyncRequested:
