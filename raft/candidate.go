@@ -8,13 +8,14 @@ import (
 // candidate is the role of a node that is campaigning. A campaign normally has two phases, a
 // PreVote and then the real election, each with its own candidate value.
 type candidate struct {
-	pre       bool // true during the PreVote phase
+	isPreVote bool // true during the PreVote phase
 	cause     Cause
 	round     uint64
-	seq       uint64 // sequence number of the Write that persists this node's vote
-	granted   []PeerID
-	rejected  []PeerID
-	expiresAt time.Duration
+	// voteSeq is the sequence number of the Write that persists this node's vote.
+	voteSeq    uint64
+	grantedBy  []PeerID
+	rejectedBy []PeerID
+	expiresAt  time.Duration
 }
 
 // campaign starts a campaign. A leadership transfer skips the PreVote, because the leader itself
@@ -23,16 +24,16 @@ func (c *Core) campaign(cause Cause) {
 	cause = c.effectiveCause(cause)
 	c.lastRound++
 	c.elections.Campaigns[cause]++
-	r := &candidate{pre: cause != CauseTransfer, cause: cause, round: c.lastRound}
+	r := &candidate{isPreVote: cause != CauseTransfer, cause: cause, round: c.lastRound}
 	r.expiresAt = c.now + c.opt.ElectionTimeout/4 + c.randDuration(c.opt.ElectionTimeout/4)
-	if r.pre {
+	if r.isPreVote {
 		c.become(r)
-		r.requestVotes(c, c.hard.Term+1, c.send)
+		r.requestVotes(c, c.hardState.Term+1, c.send)
 	} else {
-		c.setHard(HardState{c.hard.Term + 1, c.opt.ID})
-		r.seq = c.nextSeq()
+		c.setHardState(HardState{c.hardState.Term + 1, c.opt.ID})
+		r.voteSeq = c.nextSeq()
 		c.become(r)
-		r.requestVotes(c, c.hard.Term, c.sendAfterWrite)
+		r.requestVotes(c, c.hardState.Term, c.sendAfterWrite)
 	}
 	r.tallyVotes(c)
 }
@@ -41,7 +42,7 @@ func (r *candidate) requestVotes(c *Core, term Term, send func(Message)) {
 	for _, p := range c.config().Peers() {
 		if p.ID != c.opt.ID && c.config().IsVoter(p.ID) {
 			send(Message{To: p.ID, Term: term, Body: Vote{
-				Pre: r.pre, Round: r.round, Last: c.log.lastPosition(), Transfer: r.cause == CauseTransfer,
+				Pre: r.isPreVote, Round: r.round, Last: c.log.lastPosition(), Transfer: r.cause == CauseTransfer,
 			}})
 		}
 	}
@@ -50,19 +51,20 @@ func (r *candidate) requestVotes(c *Core, term Term, send func(Message)) {
 // tallyVotes ends the current phase if it has been won or lost. In a real election, this node's
 // vote counts only once it is durable.
 func (r *candidate) tallyVotes(c *Core) {
-	ownVoteCounts := r.pre || c.durableSeq >= r.seq
-	isGranted := func(id PeerID) bool { return slices.Contains(r.granted, id) || ownVoteCounts && id == c.opt.ID }
-	notRejected := func(id PeerID) bool { return !slices.Contains(r.rejected, id) }
+	ownVoteCounts := r.isPreVote || c.durableSeq >= r.voteSeq
+	isGranted := func(id PeerID) bool { return slices.Contains(r.grantedBy, id) || ownVoteCounts && id == c.opt.ID }
+	notRejected := func(id PeerID) bool { return !slices.Contains(r.rejectedBy, id) }
 	switch {
-	case c.config().hasQuorum(isGranted) && r.pre:
+	case c.config().hasQuorum(isGranted) && r.isPreVote:
 		r.startElection(c)
 	case c.config().hasQuorum(isGranted):
 		c.elections.Won[r.cause]++
 		c.become(newLeader(c))
 	case !c.config().hasQuorum(notRejected):
 		next := max(r.expiresAt, c.now) + c.randDuration(c.opt.ElectionTimeout)
-		if r.pre && r.cause == CauseSilence && !c.leaderTimedOut() {
-			// Retry soon, because the other voters may be about to detect the silence too.
+		if r.isPreVote && r.cause == CauseSilence && !c.leaderTimedOut() {
+			// Retry soon, because the other voters may be about to notice the missed heartbeats
+			// too.
 			next = c.now + c.opt.Heartbeat
 		}
 		c.become(&follower{cause: r.cause.onRetry(), electAt: next})
@@ -73,20 +75,21 @@ func (r *candidate) tallyVotes(c *Core) {
 func (r *candidate) startElection(c *Core) {
 	c.lastRound++
 	next := &candidate{cause: r.cause, round: c.lastRound, expiresAt: r.expiresAt}
-	c.setHard(HardState{c.hard.Term + 1, c.opt.ID})
-	next.seq = c.nextSeq()
+	c.setHardState(HardState{c.hardState.Term + 1, c.opt.ID})
+	next.voteSeq = c.nextSeq()
 	c.become(next)
-	next.requestVotes(c, c.hard.Term, c.sendAfterWrite)
+	next.requestVotes(c, c.hardState.Term, c.sendAfterWrite)
 	next.tallyVotes(c)
 }
 
 func (r *candidate) step(c *Core, m Message) {
 	switch b := m.Body.(type) {
 	case Append, Heartbeat, Install:
-		// The current term has a leader. For a pre-candidate, this is the leader that it suspected.
-		// Keep the cause so that the follower records the leader's pause.
+		// The current term has a leader. If this node is a pre-candidate, the sender is the leader
+		// that it suspected of having failed. The follower then inherits the cause, so that it
+		// records how long the leader paused.
 		f := &follower{leader: m.From, electAt: c.now + c.randomizedTimeout()}
-		if r.pre {
+		if r.isPreVote {
 			f.cause = r.cause
 		}
 		c.become(f)
@@ -94,13 +97,13 @@ func (r *candidate) step(c *Core, m Message) {
 	case Vote:
 		c.handleVote(m, b)
 	case VoteReply:
-		if b.Pre != r.pre || b.Round != r.round {
+		if b.Pre != r.isPreVote || b.Round != r.round {
 			return
 		}
 		if b.Granted {
-			r.granted = append(r.granted, m.From)
+			r.grantedBy = append(r.grantedBy, m.From)
 		} else {
-			r.rejected = append(r.rejected, m.From)
+			r.rejectedBy = append(r.rejectedBy, m.From)
 		}
 		r.tallyVotes(c)
 	case ReadIndex:
@@ -112,7 +115,7 @@ func (r *candidate) wake(c *Core) {
 	if c.now < r.expiresAt {
 		return
 	}
-	if !c.promotable() || c.diskStalled() {
+	if !c.canCampaign() || c.diskStalled() {
 		c.become(&follower{electAt: c.now + c.randomizedTimeout()})
 		return
 	}

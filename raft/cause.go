@@ -3,15 +3,16 @@ package raft
 // Cause is the reason a node starts an election.
 type Cause uint8
 
-// The causes of an election. CauseSilence, CauseConnection and CauseSuspicion are hints, which make
-// a follower campaign before the election timeout expires.
+// These are the causes of an election.
 const (
-	CauseTimeout    Cause = iota // the election timeout expired without contact from a leader
-	CauseSilence                 // the leader missed several heartbeats
-	CauseConnection              // the leader's connection closed or was refused; see Handler.Hint
-	CauseSuspicion               // a failure detector suspects the leader; see Node.Suspect
-	CauseTransfer                // the leader requested a leadership transfer
-	NumCauses                    // the number of causes
+	CauseTimeout Cause = iota // the election timeout expired without contact from a leader
+	CauseSilence              // the leader missed several heartbeats
+	// CauseConnectionLost means that the connection to the leader was closed or refused; see
+	// Handler.Hint.
+	CauseConnection
+	CauseSuspicion // a failure detector suspects the leader; see Node.Suspect
+	CauseTransfer  // the leader requested a leadership transfer
+	NumCauses      // the number of causes
 )
 
 // String returns "timeout", "silence", "connection", "suspicion" or "transfer".
@@ -30,7 +31,9 @@ func (c Cause) String() string {
 	}
 }
 
-// IsHint reports whether c can start an election before the election timeout expires.
+// IsHint reports whether c is a hint, that is, evidence that the leader may have failed. A hint
+// makes a follower campaign before the election timeout expires. CauseTransfer also starts an
+// election early, but it is not a hint, because the leader itself requests that election.
 func (c Cause) IsHint() bool { return c == CauseSilence || c == CauseConnection || c == CauseSuspicion }
 
 // onRetry returns the cause to use when a campaign with cause c is retried. A transfer skips the
@@ -44,13 +47,14 @@ func (c Cause) onRetry() Cause {
 
 // Elections holds a node's election counters since it started.
 type Elections struct {
-	// Hints counts the hints that scheduled an early election, including those that the leader
-	// refuted in time.
+	// Hints counts, by cause, the hints that scheduled an early election. This includes elections
+	// that were canceled because a message from the leader arrived in time.
 	Hints [NumCauses]uint64
 	// Campaigns counts the campaigns that the node started.
 	Campaigns [NumCauses]uint64
 	// Won counts the elections that the node won.
 	Won [NumCauses]uint64
-	// EarlyVotes counts the PreVotes that the node granted only because of a hint.
+	// EarlyVotes counts the PreVotes that the node granted before its election timeout had expired,
+	// because it had a hint that the leader had failed.
 	EarlyVotes uint64
 }

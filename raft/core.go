@@ -18,30 +18,34 @@ const never = time.Duration(math.MaxInt64)
 // input arrived. The caller must deliver all pending messages before it calls Wake. A node that was
 // paused then processes the leader's heartbeats before it acts on an expired timeout.
 type Core struct {
-	opt       Options
-	now       time.Duration
-	hard      HardState
-	hardDirty bool   // hard must be included in the next Write
-	hardSeq   uint64 // sequence number of the last Write that included hard
-	log       raftLog
-	commit    Index
-	role      role
+	opt            Options
+	now            time.Duration
+	hardState      HardState
+	hardStateDirty bool // the next Write must include hardState
+	// hardStateSeq is the sequence number of the last Write that included hardState.
+	hardStateSeq uint64
+	log          raftLog
+	commit       Index
+	role         role
 	// configs holds the configurations in log order. The first one is committed or was in effect at
 	// the log's base, and the last one is in effect now. Truncating the log removes configurations
 	// from the end.
-	configs       []Config
-	stateless     bool          // the state machine is waiting for a snapshot
-	lastContact   time.Duration // time of the last message from a leader
-	contactTerm   Term          // term of that message
-	hints         hintBudget
-	pause         leaderPause
-	unstableUntil time.Duration // the leader is not considered stable before this time
+	configs []Config
+	// stateless reports that the state machine has lost its state and is waiting for a snapshot.
+	stateless   bool
+	lastContact time.Duration // time of the last message from a leader
+	contactTerm Term          // term of that message
+	hints       hintBudget
+	pause       leaderPause
+	// unstableUntil is the time from which the leader's heartbeats count as regular; see
+	// isLeaderStable.
+	unstableUntil time.Duration
 	elections     Elections
-	seq           uint64 // sequence number of the last Write issued
+	writeSeq      uint64 // sequence number of the last Write issued
 	durableSeq    uint64 // sequence number of the last durable Write
 	lastRound     uint64 // counter that numbers campaigns, heartbeats and read requests
 	rng           uint64
-	arena         []byte
+	entryArena    []byte
 	out           Output
 }
 
@@ -60,9 +64,9 @@ type role interface {
 	exit(c *Core)
 }
 
-// NewCore returns a Core that resumes from the stored state s. The meta argument is the position of
-// the state machine. If it is behind the log's base, the node cannot apply entries until it
-// receives a snapshot.
+// NewCore returns a Core that resumes from the stored state s. The meta argument describes the last
+// entry that the state machine has applied. If the log has been compacted past that entry, the node
+// cannot apply entries until it receives a snapshot.
 //
 // NewCore returns an error if opt is invalid, if a stored configuration is corrupt, or if the log
 // does not match meta. In the last case, the error wraps ErrLogLost or ErrInconsistent.
@@ -71,17 +75,17 @@ func NewCore(now time.Duration, opt Options, s State, meta SnapshotMeta) (*Core,
 	if err != nil {
 		return nil, err
 	}
-	c := &Core{opt: opt, now: now, hard: s.Hard, log: newLog(s), rng: opt.Seed, lastRound: opt.FirstRound}
+	c := &Core{opt: opt, now: now, hardState: s.Hard, log: newLog(s), rng: opt.Seed, lastRound: opt.FirstRound}
 	if err := c.reconcile(s, meta); err != nil {
 		return nil, err
 	}
 	// A node that has just started has no known leader, so it need not wait for a full election
 	// timeout. If a live leader exists, the PreVote is rejected.
-	wait := opt.silenceThreshold() + c.randDuration(opt.silenceThreshold())
+	delay := opt.heartbeatTimeout() + c.randDuration(opt.heartbeatTimeout())
 	if v := c.config().Voters; len(v) == 1 && len(c.config().Outgoing) == 0 && v[0].ID == opt.ID {
-		wait = 0
+		delay = 0
 	}
-	c.role = &follower{electAt: c.now + wait}
+	c.role = &follower{electAt: c.now + delay}
 	return c, nil
 }
 
@@ -168,7 +172,7 @@ func (c *Core) Compacted(base Position) {
 // Suspect passes a hint that peer may have failed. If peer is the leader, this node starts its next
 // PreVote early. The hint has no other effect, and none at all if Options.IgnoreHints is set.
 //
-// The cause must be CauseConnection or CauseSuspicion. CauseSuspicion is ignored as long as
+// The cause must be CauseConnectionLost or CauseSuspicion. CauseSuspicion is ignored as long as
 // heartbeats from the leader are arriving.
 func (c *Core) Suspect(now time.Duration, peer PeerID, cause Cause) {
 	c.advanceClock(now)
@@ -177,14 +181,14 @@ func (c *Core) Suspect(now time.Duration, peer PeerID, cause Cause) {
 	case !ok || f.leader != peer || c.opt.IgnoreHints:
 	case cause == CauseConnection:
 		f.suspect(c, cause, c.opt.gracePeriod())
-	case c.now >= c.lastContact+c.opt.silenceThreshold():
-		f.suspect(c, cause, c.silenceGrace())
+	case c.now >= c.lastContact+c.opt.heartbeatTimeout():
+		f.suspect(c, cause, c.missedHeartbeatsGrace())
 	}
 }
 
-// PeerDown reports that the process of peer has definitely exited. Unlike a hint, this cannot be
-// refuted by a heartbeat. If peer is the leader, this node waits only long enough for the other
-// voters to detect the failure too.
+// PeerDown reports that the process of peer has definitely exited. If peer is the leader, this node
+// does not wait for another heartbeat, as it does after Suspect. It campaigns as soon as the other
+// voters have had time to detect the failure too.
 func (c *Core) PeerDown(now time.Duration, peer PeerID) {
 	c.Suspect(now, peer, CauseConnection)
 	if f, ok := c.role.(*follower); ok && f.leader == peer && f.cause == CauseConnection {
@@ -201,9 +205,9 @@ func (c *Core) checkTerm(m Message) bool {
 	switch {
 	case m.Term == 0:
 		return false
-	case m.Term > c.hard.Term:
+	case m.Term > c.hardState.Term:
 		return c.handleNewerTerm(m)
-	case m.Term < c.hard.Term:
+	case m.Term < c.hardState.Term:
 		c.rejectStaleTerm(m)
 		return false
 	}
@@ -248,7 +252,7 @@ func (c *Core) rejectStaleTerm(m Message) {
 
 // adoptTerm moves to a newer term and becomes a follower. The leader is zero if it is unknown.
 func (c *Core) adoptTerm(term Term, leader PeerID) {
-	c.setHard(HardState{Term: term})
+	c.setHardState(HardState{Term: term})
 	c.become(&follower{leader: leader, electAt: c.now + c.randomizedTimeout()})
 }
 
@@ -258,9 +262,9 @@ func (c *Core) become(r role) {
 	old.exit(c)
 }
 
-func (c *Core) setHard(h HardState) {
-	c.hard = h
-	c.hardDirty = true
+func (c *Core) setHardState(h HardState) {
+	c.hardState = h
+	c.hardStateDirty = true
 }
 
 // hasLiveLeader reports whether this node is the leader, or follows one and has no evidence that it
@@ -292,8 +296,8 @@ func (c *Core) countEarlyVote() {
 // leaderTimedOut reports whether the election timeout has passed since the last leader contact.
 func (c *Core) leaderTimedOut() bool { return c.now >= c.lastContact+c.opt.ElectionTimeout }
 
-// effectiveCause returns the cause to which an action taken now is attributed. Once the election
-// timeout has passed, the node would act without a hint too, so hints become CauseTimeout.
+// effectiveCause returns the cause under which a campaign or vote is counted. Once the election
+// timeout has expired, the node would act even without a hint, so the cause is then CauseTimeout.
 func (c *Core) effectiveCause(cause Cause) Cause {
 	if cause.IsHint() && c.leaderTimedOut() {
 		return CauseTimeout
@@ -307,8 +311,12 @@ func (c *Core) handleVote(m Message, v Vote) {
 	last := c.log.lastPosition()
 	upToDate := v.Last.Term > last.Term || v.Last.Term == last.Term && v.Last.Index >= last.Index
 	if v.Pre {
-		reply := VoteReply{Pre: true, Round: v.Round, Granted: m.Term > c.hard.Term && upToDate && !c.hasLiveLeader()}
-		term := c.hard.Term
+		reply := VoteReply{
+			Pre:     true,
+			Round:   v.Round,
+			Granted: m.Term > c.hardState.Term && upToDate && !c.hasLiveLeader(),
+		}
+		term := c.hardState.Term
 		if reply.Granted {
 			term = m.Term
 			c.countEarlyVote()
@@ -317,10 +325,10 @@ func (c *Core) handleVote(m Message, v Vote) {
 		return
 	}
 	role, leader := c.roleAndLeader()
-	canVote := c.hard.Vote.IsZero() && role != Leader && leader.IsZero()
-	grant := upToDate && (canVote || c.hard.Vote == m.From)
+	canVote := c.hardState.Vote.IsZero() && role != Leader && leader.IsZero()
+	grant := upToDate && (canVote || c.hardState.Vote == m.From)
 	if grant && canVote {
-		c.setHard(HardState{c.hard.Term, m.From})
+		c.setHardState(HardState{c.hardState.Term, m.From})
 		c.become(&follower{electAt: c.now + c.randomizedTimeout()})
 	}
 	c.reply(m, VoteReply{Round: v.Round, Granted: grant})
@@ -329,14 +337,14 @@ func (c *Core) handleVote(m Message, v Vote) {
 // config returns the current configuration, which is the latest one in the log, committed or not.
 func (c *Core) config() Config { return c.configs[len(c.configs)-1] }
 
-// promotable reports whether this node may campaign. A voter that is being removed remains
-// promotable until the change is committed, because it may be the only node that has the entry
-// (thesis, section 4.2.2).
-func (c *Core) promotable() bool {
+// canCampaign reports whether this node may start an election. A voter that is being removed may
+// still campaign until its removal is committed, because it may be the only node that has the new
+// configuration entry (thesis, section 4.2.2).
+func (c *Core) canCampaign() bool {
 	n := len(c.configs) - 1
 	voter := c.configs[n].IsVoter(c.opt.ID) ||
 		n > 0 && c.configs[n].Index > c.commit && c.configs[n-1].IsVoter(c.opt.ID)
-	return voter && !c.log.reset
+	return voter && !c.log.pendingReset
 }
 
 // diskStalled reports whether a write has been pending for at least Options.DiskStall.
@@ -385,23 +393,23 @@ func (c *Core) send(m Message) {
 // reply queues a reply to m in the current term. The reply is sent once all earlier state changes
 // are durable.
 func (c *Core) reply(m Message, b Body) {
-	c.sendAfterWrite(Message{To: m.From, Term: c.hard.Term, Body: b})
+	c.sendAfterWrite(Message{To: m.From, Term: c.hardState.Term, Body: b})
 }
 
-// replyAfterHardState queues a reply that only promises to reject earlier terms. The reply waits
-// for the hard state to be durable, but not for log entries.
+// replyAfterHardState queues a reply that depends on this node's term but not on its log. The reply
+// waits for the hard state to be durable, but not for log entries.
 func (c *Core) replyAfterHardState(m Message, b Body) {
-	if c.hardDirty || c.durableSeq < c.hardSeq {
+	if c.hardStateDirty || c.durableSeq < c.hardStateSeq {
 		c.reply(m, b)
 		return
 	}
-	c.send(Message{To: m.From, Term: c.hard.Term, Body: b})
+	c.send(Message{To: m.From, Term: c.hardState.Term, Body: b})
 }
 
 // sendAfterWrite queues a message that is sent once all earlier state changes are durable.
 func (c *Core) sendAfterWrite(m Message) {
 	m.From = c.opt.ID
-	c.out.afterWrite = append(c.out.afterWrite, m)
+	c.out.sendAfterWrite = append(c.out.sendAfterWrite, m)
 }
 
 // randDuration returns a pseudorandom duration in [0, n). It uses SplitMix64 (Steele, Lea and

@@ -12,14 +12,15 @@ import (
 // group runs a cluster of Cores in virtual time, with instantaneous disks and network. It records
 // the leader of each term.
 type group struct {
-	t         testing.TB
-	now       time.Duration
-	nodes     []*groupNode
-	net       []raft.Message
-	drop      func(raft.Message) bool // if set, selects the messages to drop
-	stopped   *groupNode              // a paused node, whose timers do not fire
-	leaders   map[raft.Term]raft.PeerID
-	campaigns int // number of campaigns started
+	t        testing.TB
+	now      time.Duration
+	nodes    []*groupNode
+	inFlight []raft.Message
+	drop     func(raft.Message) bool // if set, selects the messages to drop
+	// pausedNode, if not nil, is a node whose timers do not fire.
+	pausedNode *groupNode
+	leaders    map[raft.Term]raft.PeerID
+	campaigns  int // number of campaigns started
 }
 
 type groupNode struct {
@@ -39,8 +40,8 @@ func makePeers(n int) (peers []raft.Peer) {
 	return peers
 }
 
-// initialState is the state with which a node starts. terms lists the terms of its entries after
-// the base, which is entry 1 of term 1.
+// initialState is the state with which a node starts. Every log starts after a base entry with
+// index 1 and term 1. The terms field lists the terms of the entries that follow.
 type initialState struct {
 	hard  raft.HardState
 	terms []raft.Term
@@ -87,10 +88,10 @@ func (g *group) processOutput(n *groupNode) {
 		if out.Fatal != nil {
 			g.t.Fatalf("%v: %v", n.id, out.Fatal)
 		}
-		g.net = append(g.net, out.Send...)
+		g.inFlight = append(g.inFlight, out.Send...)
 		for _, w := range out.Writes {
 			n.write(w)
-			g.net = append(g.net, w.Then...)
+			g.inFlight = append(g.inFlight, w.Then...)
 		}
 		for _, f := range out.Fetches {
 			n.core.Fetched(g.now, f, slices.Clone(n.entries[f.Lo-n.base-1:f.Hi-n.base]))
@@ -132,9 +133,9 @@ func (g *group) checkLeader(n *groupNode) {
 
 // deliverAll delivers messages until none are in flight.
 func (g *group) deliverAll() {
-	for len(g.net) > 0 {
-		m := g.net[0]
-		g.net = g.net[1:]
+	for len(g.inFlight) > 0 {
+		m := g.inFlight[0]
+		g.inFlight = g.inFlight[1:]
 		if g.drop != nil && g.drop(m) {
 			continue
 		}
@@ -160,7 +161,7 @@ func (g *group) run(d time.Duration, done func() bool) bool {
 }
 
 func (g *group) deadline(n *groupNode) time.Duration {
-	if n == g.stopped {
+	if n == g.pausedNode {
 		return math.MaxInt64
 	}
 	return n.core.Deadline()
@@ -187,8 +188,9 @@ func (g *group) stableLeader() *groupNode {
 	return leader
 }
 
-// TestLostStateIsDetectedUnderReadLoad checks that the leader detects a peer's lost state even if
-// reads start heartbeat rounds faster than the peer replies.
+// TestLostStateIsDetectedUnderReadLoad checks that the leader notices when a peer has lost the
+// state of its state machine. It must do so even if read requests start heartbeat rounds faster
+// than the peer replies to them.
 func TestLostStateIsDetectedUnderReadLoad(t *testing.T) {
 	g := newGroup(t, initialState{}, initialState{}, initialState{})
 	var l *groupNode

@@ -57,21 +57,21 @@
 // the election earlier:
 //
 //   - If the connection to the leader closes or is refused, the follower campaigns after 1.5
-//     heartbeat intervals. A live leader refutes the hint with its next heartbeat.
+//     heartbeat intervals. If the leader is alive, its next heartbeat cancels the campaign.
 //   - If all connections to the leader have closed and nothing is listening on its address, the
 //     follower campaigns after 0.25 intervals, which lets the other voters detect the failure too.
-//   - If the leader is silent for 4 intervals, the follower campaigns after 3 more, in case the
-//     leader has only paused. If recent heartbeats were regular, these times are 3 and 1.25
-//     intervals.
+//   - If no message arrives from the leader for 4 intervals, the follower suspects it. The follower
+//     waits 3 more intervals before it campaigns, in case the leader has only paused. If recent
+//     heartbeats were regular, it suspects the leader after 3 intervals and waits only 1.25 more.
 //   - If a failure detector suspects the leader (see [Node.Suspect]), the hint counts only if the
-//     leader is also silent.
+//     leader has also missed several heartbeats.
 //
 // Voters stagger their campaigns in ID order, so that simultaneous hints do not split the vote. A
 // voter grants a PreVote only if it has a hint of its own or its election timeout has passed.
 //
 // Several rules limit the cost of false hints. A follower that was paused itself waits for one more
 // heartbeat interval. A follower acts on at most three hints about a leader in ten election
-// timeouts, and then relies on the timeout alone. After a leader resumes from a pause, followers
-// tolerate a pause three times as long for the next sixty election timeouts, but never one that
-// exceeds the election timeout.
+// timeouts, and then relies on the timeout alone. If a leader pauses and then resumes, its
+// followers remember the length of the pause for sixty election timeouts. During that period, they
+// tolerate pauses of up to three times that length, but never longer than the election timeout.
 package raft

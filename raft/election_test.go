@@ -11,11 +11,11 @@ import (
 // allInitialStates returns every node state with at most two entries after the base and a term of
 // at most 4.
 func allInitialStates() (all []initialState) {
-	const first, last = 2, 4
+	const firstTerm, lastTerm = 2, 4
 	logs := [][]raft.Term{nil}
-	for a := raft.Term(first); a <= last; a++ {
+	for a := raft.Term(firstTerm); a <= lastTerm; a++ {
 		logs = append(logs, []raft.Term{a})
-		for b := a; b <= last; b++ {
+		for b := a; b <= lastTerm; b++ {
 			logs = append(logs, []raft.Term{a, b})
 		}
 	}
@@ -24,7 +24,7 @@ func allInitialStates() (all []initialState) {
 		if len(log) > 0 {
 			minTerm = log[len(log)-1]
 		}
-		for term := minTerm; term <= last; term++ {
+		for term := minTerm; term <= lastTerm; term++ {
 			all = append(all, initialState{raft.HardState{Term: term}, log})
 		}
 	}
@@ -41,13 +41,13 @@ func logsCompatible(a, b initialState) bool {
 func termsElectable(states []initialState) bool {
 	for _, s := range states {
 		for _, term := range s.terms {
-			seen := 0
+			votersAtTerm := 0
 			for _, voter := range states {
 				if voter.hard.Term >= term {
-					seen++
+					votersAtTerm++
 				}
 			}
-			if seen <= len(states)/2 {
+			if votersAtTerm <= len(states)/2 {
 				return false
 			}
 		}
@@ -56,9 +56,9 @@ func termsElectable(states []initialState) bool {
 }
 
 // TestElectionFromEveryState starts clusters of three and five nodes with every combination of
-// short logs and low terms. This includes a low term with a long log next to a high term with a
-// short log. Each cluster must converge on one leader and one log within a few elections, which
-// requires that a node adopts the term from a rejected PreVote.
+// short logs and low terms. For example, one node may have a low term and a long log while another
+// has a high term and a short log. Each cluster must converge on one leader and one log within a
+// few elections. That is possible only if a node adopts the term in a rejection of its PreVote.
 func TestElectionFromEveryState(t *testing.T) {
 	states := allInitialStates()
 	for _, c := range []struct {
@@ -96,15 +96,16 @@ func permute(chosen []initialState, number int) []initialState {
 	return slices.Concat(list[shift:], list[:shift])
 }
 
-// forEachCombination calls try with every multiset of n states that could occur in one cluster.
-func forEachCombination(states []initialState, n int, try func(number int, chosen []initialState)) {
+// forEachCombination calls visit with every multiset of n states that could occur in one cluster,
+// and with the sequence number of that multiset.
+func forEachCombination(states []initialState, n int, visit func(number int, chosen []initialState)) {
 	number := 0
 	chosen := make([]initialState, 0, n)
 	var extend func(from int)
 	extend = func(from int) {
 		if len(chosen) == n {
 			if termsElectable(chosen) {
-				try(number, chosen)
+				visit(number, chosen)
 				number++
 			}
 			return
@@ -134,7 +135,7 @@ func countElections(t *testing.T, states []initialState) int {
 }
 
 // campaignIntervals returns the intervals between the first n campaigns of an isolated node.
-func campaignIntervals(t *testing.T, seed uint64, n int) (waits []time.Duration) {
+func campaignIntervals(t *testing.T, seed uint64, n int) (intervals []time.Duration) {
 	t.Helper()
 	base := raft.SnapshotMeta{
 		Position: raft.Position{Index: 1, Term: 1},
@@ -147,15 +148,15 @@ func campaignIntervals(t *testing.T, seed uint64, n int) (waits []time.Duration)
 		t.Fatal(err)
 	}
 	var now, prev time.Duration
-	for len(waits) < n {
+	for len(intervals) < n {
 		now = core.Deadline()
 		core.Wake(now)
 		if len(core.Output().Send) > 0 {
-			waits = append(waits, now-prev)
+			intervals = append(intervals, now-prev)
 			prev = now
 		}
 	}
-	return waits
+	return intervals
 }
 
 // TestTimeoutsAreRandomized checks that election timeouts differ between campaigns and between

@@ -103,7 +103,7 @@ func ParseEntry(b []byte) (e Entry, rest []byte, err error) {
 	frame := b[:n:n]
 	checksum := binary.LittleEndian.Uint32(frame[entryChecksumOffset:])
 	if got := crc32.Checksum(frame[entryIndexOffset:], castagnoli); got != checksum {
-		return Entry{}, nil, fmt.Errorf("%w: checksum %08x, computed %08x", ErrBadEntry, checksum, got)
+		return Entry{}, nil, fmt.Errorf("%w: checksum mismatch: stored %08x, computed %08x", ErrBadEntry, checksum, got)
 	}
 	if v := frame[entryVersionOffset]; v != entryVersion {
 		return Entry{}, nil, fmt.Errorf("%w: %w: got version %d, want %d",
@@ -114,7 +114,8 @@ func ParseEntry(b []byte) (e Entry, rest []byte, err error) {
 		return Entry{}, nil, fmt.Errorf("%w: unknown %v", ErrBadEntry, k)
 	}
 	if e.Index() == 0 || e.Term() == 0 {
-		return Entry{}, nil, fmt.Errorf("%w: index %d, term %d", ErrBadEntry, e.Index(), e.Term())
+		return Entry{}, nil, fmt.Errorf("%w: index and term must not be zero (index %d, term %d)",
+			ErrBadEntry, e.Index(), e.Term())
 	}
 	return e, b[n:], nil
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// Golden encodings of format version 1. They are stored on disk and exchanged between releases, so
-// they must never change.
+// Golden encodings of format version 1. They are stored on disk and exchanged between nodes that
+// run different versions, so they must never change.
 const (
 	goldenEntry  = "21000000" + "0831138f" + "0700000000000000" + "0300000000000000" + "01" + "02" + "636f6d6d616e64"
 	goldenConfig = "01" +
@@ -185,9 +185,9 @@ func TestValidateRejectsInvalidConfig(t *testing.T) {
 		}
 		return list
 	}
-	var many []raft.Peer
+	var manyPeers []raft.Peer
 	for n := range raft.MaxPeers {
-		many = append(many, peers(raft.NodeID(n+10))...)
+		manyPeers = append(manyPeers, peers(raft.NodeID(n+10))...)
 	}
 	for _, c := range []struct {
 		name   string
@@ -203,8 +203,8 @@ func TestValidateRejectsInvalidConfig(t *testing.T) {
 			"duplicate node 1",
 		},
 		{"voter and learner", raft.Config{Voters: peers(1, 2), Learners: peers(2)}, "both a voter and a learner"},
-		{"too many voters", raft.Config{Voters: many[:raft.MaxVoters+1]}, "more than 15 voters"},
-		{"too many peers", raft.Config{Voters: peers(1), Learners: many}, "257 peers"},
+		{"too many voters", raft.Config{Voters: manyPeers[:raft.MaxVoters+1]}, "more than 15 voters"},
+		{"too many peers", raft.Config{Voters: peers(1), Learners: manyPeers}, "257 peers"},
 		{
 			"long address",
 			raft.Config{Voters: []raft.Peer{{ID: raft.PeerID{Node: 1}, Address: strings.Repeat("a", 256)}}},

@@ -26,7 +26,8 @@ var (
 	// ErrConfigPending means that an earlier configuration change or the leader's first entry has
 	// not been committed yet.
 	ErrConfigPending = errors.New("raft: configuration change in progress")
-	// ErrNotCaughtUp means that a new voter is not a learner that has caught up with the leader.
+	// ErrNotCaughtUp means that a node cannot become a voter, because it is not a learner or has
+	// not caught up with the leader yet.
 	ErrNotCaughtUp = errors.New("raft: new voter is not a caught-up learner")
 	// ErrBadTarget means that the target of a leadership transfer is not another voter.
 	ErrBadTarget = errors.New("raft: transfer target must be another voter")

@@ -7,12 +7,14 @@ import (
 
 // follower is the role of a node that replicates the log of a leader or is waiting for one.
 type follower struct {
-	leader             PeerID // zero if unknown
-	electAt            time.Duration
-	cause              Cause         // cause of the next campaign; a hint if the leader is suspected
-	ignoreSilenceUntil time.Duration // silence is ignored until then, because this node woke up late
-	deferred           bool          // electAt has been extended once because this node woke up late
-	reads              readForwarder
+	leader  PeerID // zero if unknown
+	electAt time.Duration
+	// cause is the cause of the next campaign. It is a hint if the leader is suspected.
+	cause Cause
+	// skipHeartbeatCheckUntil postpones checkHeartbeats after this node has woken up late.
+	skipHeartbeatCheckUntil time.Duration
+	electionDeferred        bool // electAt has been extended once because this node woke up late
+	reads                   readForwarder
 }
 
 // hintBudget limits the number of hints that a node acts on for one leader. A node that often gets
@@ -23,7 +25,8 @@ type hintBudget struct {
 	used        int
 }
 
-// leaderPause records the longest silence after which the leader of a term turned out to be alive.
+// leaderPause records the longest time without messages after which the leader of a term turned out
+// to be alive.
 type leaderPause struct {
 	term      Term
 	duration  time.Duration
@@ -47,7 +50,7 @@ func (f *follower) step(c *Core, m Message) {
 	case Vote:
 		c.handleVote(m, b)
 	case TimeoutNow:
-		if m.From == f.leader && c.promotable() && !c.diskStalled() {
+		if m.From == f.leader && c.canCampaign() && !c.diskStalled() {
 			c.campaign(CauseTransfer)
 		}
 	case ReadIndexReply:
@@ -64,14 +67,15 @@ func (f *follower) recordContact(c *Core, from PeerID) bool {
 		f.leader = from
 	}
 	if f.leader != from {
-		c.fail(fmt.Errorf("%w: %v and %v are both leaders of term %d", ErrInconsistent, f.leader, from, c.hard.Term))
+		c.fail(fmt.Errorf("%w: %v and %v are both leaders of term %d",
+			ErrInconsistent, f.leader, from, c.hardState.Term))
 		return false
 	}
-	if f.suspectsLeader() && c.contactTerm == c.hard.Term {
+	if f.suspectsLeader() && c.contactTerm == c.hardState.Term {
 		c.recordPause()
 	}
 	c.recordContactGap()
-	c.lastContact, c.contactTerm, f.cause, f.deferred = c.now, c.hard.Term, CauseTimeout, false
+	c.lastContact, c.contactTerm, f.cause, f.electionDeferred = c.now, c.hardState.Term, CauseTimeout, false
 	f.electAt = c.now + c.randomizedTimeout()
 	return true
 }
@@ -135,8 +139,9 @@ func (f *follower) handleHeartbeat(c *Core, m Message, h Heartbeat) {
 	}
 }
 
-// handleInstall accepts a staged snapshot unless the node has already committed past it. Entries
-// after the snapshot are kept only if the log contains the snapshot's position.
+// handleInstall accepts a staged snapshot unless the node has already committed entries beyond the
+// snapshot's index. Entries after the snapshot are kept only if the log contains the snapshot's
+// position.
 func (f *follower) handleInstall(c *Core, m Message, i Install) {
 	switch {
 	case i.Mark.Index <= c.commit && !c.stateless:
@@ -159,8 +164,9 @@ func (f *follower) handleInstall(c *Core, m Message, i Install) {
 	c.reply(m, AppendReply{Session: i.Session, OK: true, Match: i.Mark.Index})
 }
 
-// suspect schedules an early election. The grace period lets a live leader refute the hint, and an
-// additional delay by rank keeps the followers from campaigning simultaneously.
+// suspect schedules an early election. The grace period gives a live leader time to send a message,
+// which cancels the election. An additional delay by rank keeps the followers from campaigning
+// simultaneously.
 func (f *follower) suspect(c *Core, cause Cause, grace time.Duration) {
 	if f.suspectsLeader() || !c.spendHint() {
 		return
@@ -172,40 +178,43 @@ func (f *follower) suspect(c *Core, cause Cause, grace time.Duration) {
 
 func (f *follower) suspectsLeader() bool { return f.cause.IsHint() }
 
-// distrustsLeader reports whether the current hint is strong enough to vote for another node.
-// Silence is not enough while it is within the tolerance for the leader's recent pauses.
+// distrustsLeader reports whether the current hint is strong enough to vote for another node. A
+// lost connection always is. Other hints count only once the time without contact exceeds
+// pauseFactor times the leader's longest recent pause.
 func (f *follower) distrustsLeader(c *Core) bool {
 	return f.suspectsLeader() && (f.cause == CauseConnection || c.now >= c.lastContact+pauseFactor*c.recentPause())
 }
 
-// checkSilence suspects the leader if it has been silent for too long.
+// checkHeartbeats suspects the leader if no message from it has arrived within the heartbeat
+// timeout.
 //
-// If this node runs the check late, it was starved or paused, and the leader's messages may still
-// be in its socket buffers. It then waits for another heartbeat interval. A node that is always
-// late falls back to the election timeout. This is the idea of local health in Lifeguard (Dadgar,
-// Phillips and Currey, 2018).
-func (f *follower) checkSilence(c *Core) {
-	silentAt := f.silenceDeadline(c)
+// If this node runs the check late, it was paused or starved of CPU, and the leader's messages may
+// still be in its socket buffers. It then waits for another heartbeat interval. A node that is
+// always late falls back to the election timeout. This is the idea of local health in Lifeguard
+// (Dadgar, Phillips and Currey, 2018).
+func (f *follower) checkHeartbeats(c *Core) {
+	suspectAt := f.heartbeatDeadline(c)
 	switch {
-	case !f.detectsSilence(c) || c.now < silentAt:
-	case c.now > silentAt+c.opt.Heartbeat:
-		f.ignoreSilenceUntil = c.now + c.opt.Heartbeat
+	case !f.monitorsHeartbeats(c) || c.now < suspectAt:
+	case c.now > suspectAt+c.opt.Heartbeat:
+		f.skipHeartbeatCheckUntil = c.now + c.opt.Heartbeat
 	default:
-		f.suspect(c, CauseSilence, c.silenceGrace())
+		f.suspect(c, CauseSilence, c.missedHeartbeatsGrace())
 	}
 }
 
-// detectsSilence reports whether silence from the leader would currently count as a hint.
-func (f *follower) detectsSilence(c *Core) bool {
+// monitorsHeartbeats reports whether missed heartbeats would currently count as a hint.
+func (f *follower) monitorsHeartbeats(c *Core) bool {
 	return !f.leader.IsZero() && !f.suspectsLeader() && !c.opt.IgnoreHints
 }
 
-// silenceDeadline returns the time at which the leader's silence becomes a hint.
-func (f *follower) silenceDeadline(c *Core) time.Duration {
+// heartbeatDeadline returns the time at which to suspect the leader unless a message from it
+// arrives.
+func (f *follower) heartbeatDeadline(c *Core) time.Duration {
 	if c.isLeaderStable() {
-		return max(c.lastContact+stableSilenceHeartbeats*c.opt.Heartbeat, f.ignoreSilenceUntil)
+		return max(c.lastContact+stableMissedHeartbeats*c.opt.Heartbeat, f.skipHeartbeatCheckUntil)
 	}
-	return max(c.lastContact+c.opt.silenceThreshold(), f.ignoreSilenceUntil)
+	return max(c.lastContact+c.opt.heartbeatTimeout(), f.skipHeartbeatCheckUntil)
 }
 
 // rank returns this node's position, in ID order, among the voters other than the leader.
@@ -221,8 +230,8 @@ func (f *follower) rank(c *Core) int {
 
 // spendHint charges one hint to the budget. It returns false if the budget is exhausted.
 func (c *Core) spendHint() bool {
-	if c.hints.term != c.hard.Term || c.now >= c.hints.windowStart+hintWindowTimeouts*c.opt.ElectionTimeout {
-		c.hints = hintBudget{term: c.hard.Term, windowStart: c.now}
+	if c.hints.term != c.hardState.Term || c.now >= c.hints.windowStart+hintWindowTimeouts*c.opt.ElectionTimeout {
+		c.hints = hintBudget{term: c.hardState.Term, windowStart: c.now}
 	}
 	if c.hints.used == maxHintsPerWindow {
 		return false
@@ -234,62 +243,68 @@ func (c *Core) spendHint() bool {
 // recordContactGap marks the leader as unstable for a while if it is new or its message is late.
 func (c *Core) recordContactGap() {
 	switch {
-	case c.contactTerm != c.hard.Term:
+	case c.contactTerm != c.hardState.Term:
 		c.unstableUntil = max(c.unstableUntil, c.now+time.Duration(stableAfterTimeouts*float64(c.opt.ElectionTimeout)))
 	case c.now > c.lastContact+c.opt.gracePeriod():
 		c.unstableUntil = c.now + pauseMemoryTimeouts*c.opt.ElectionTimeout
 	}
 }
 
-// isLeaderStable reports whether the leader's heartbeats have been regular for a while. If so, a
-// shorter silence is enough to suspect it.
-func (c *Core) isLeaderStable() bool { return c.contactTerm == c.hard.Term && c.now >= c.unstableUntil }
-
-// recordPause records that the leader has resumed after a silence.
-func (c *Core) recordPause() {
-	gap := c.now - c.lastContact
-	if gap < c.opt.silenceThreshold() {
-		return // the hint was not caused by silence
-	}
-	c.pause = leaderPause{c.hard.Term, max(gap, c.recentPause()), c.now + pauseMemoryTimeouts*c.opt.ElectionTimeout}
+// isLeaderStable reports whether the leader's heartbeats have been regular for a while. A stable
+// leader is suspected after fewer missed heartbeats.
+func (c *Core) isLeaderStable() bool {
+	return c.contactTerm == c.hardState.Term && c.now >= c.unstableUntil
 }
 
-// recentPause returns the longest recent silence from which the current leader resumed, or zero.
+// recordPause records the length of a pause from which the leader has just resumed.
+func (c *Core) recordPause() {
+	gap := c.now - c.lastContact
+	if gap < c.opt.heartbeatTimeout() {
+		return // the hint was not caused by missed heartbeats
+	}
+	c.pause = leaderPause{
+		c.hardState.Term,
+		max(gap, c.recentPause()),
+		c.now + pauseMemoryTimeouts*c.opt.ElectionTimeout,
+	}
+}
+
+// recentPause returns the longest recent pause from which the current leader resumed, or zero.
 func (c *Core) recentPause() time.Duration {
-	if c.pause.term != c.hard.Term || c.now >= c.pause.expiresAt {
+	if c.pause.term != c.hardState.Term || c.now >= c.pause.expiresAt {
 		return 0
 	}
 	return c.pause.duration
 }
 
-// silenceGrace returns the delay between a silence hint and the election. The delay is longer for a
-// leader that has paused recently, because its next pause may be longer. On a host that
-// occasionally pauses its processes, a leader change costs more than the wait.
-func (c *Core) silenceGrace() time.Duration {
+// missedHeartbeatsGrace returns the delay between the heartbeat timeout and the election. The delay
+// is longer for a leader that has paused recently, because its next pause may be longer. On a host
+// that occasionally pauses its processes, a leader change costs more than waiting for the leader.
+func (c *Core) missedHeartbeatsGrace() time.Duration {
 	if c.isLeaderStable() {
 		return c.opt.heartbeats(stableGraceHeartbeats)
 	}
-	return max(silenceGraceHeartbeats*c.opt.Heartbeat, pauseFactor*c.recentPause()-c.opt.silenceThreshold())
+	return max(missedGraceHeartbeats*c.opt.Heartbeat, pauseFactor*c.recentPause()-c.opt.heartbeatTimeout())
 }
 
 // wake retries reads and campaigns if the election timer has expired. A node that wakes up late
-// extends the timer by one heartbeat interval, but only once. If it discounted every delay, a node
-// that is always late would never detect a failure.
+// extends the timer by one heartbeat interval, but only once. Otherwise, a node that is always late
+// would never detect a failure.
 func (f *follower) wake(c *Core) {
 	f.reads.wake(c, f.leader)
-	if c.promotable() {
-		f.checkSilence(c)
+	if c.canCampaign() {
+		f.checkHeartbeats(c)
 	}
 	if c.now < f.electAt {
 		return
 	}
-	if late := c.now - f.electAt; late > c.opt.Heartbeat && !f.deferred {
+	if lateness := c.now - f.electAt; lateness > c.opt.Heartbeat && !f.electionDeferred {
 		// This node was paused or starved, so the leader's messages may not have been read yet.
-		f.deferred = true
+		f.electionDeferred = true
 		f.electAt = c.now + c.opt.Heartbeat
 		return
 	}
-	if !c.promotable() || c.diskStalled() {
+	if !c.canCampaign() || c.diskStalled() {
 		// This node cannot campaign. Forget the leader anyway, so that reads are no longer sent to
 		// a node that has failed.
 		c.become(&follower{electAt: c.now + c.randomizedTimeout()})
@@ -300,12 +315,12 @@ func (f *follower) wake(c *Core) {
 
 func (f *follower) deadline(c *Core) time.Duration {
 	d := f.reads.deadline()
-	if !c.promotable() && f.leader.IsZero() {
+	if !c.canCampaign() && f.leader.IsZero() {
 		return d
 	}
 	d = min(d, f.electAt)
-	if silentAt := f.silenceDeadline(c); f.detectsSilence(c) && c.now < silentAt {
-		d = min(d, silentAt)
+	if suspectAt := f.heartbeatDeadline(c); f.monitorsHeartbeats(c) && c.now < suspectAt {
+		d = min(d, suspectAt)
 	}
 	return d
 }

@@ -34,7 +34,7 @@ func newElectedGroup(t *testing.T, opt raft.Options) (g *group, leader *groupNod
 // stop pauses n and drops all messages to and from it.
 func (g *group) stop(n *groupNode) {
 	g.drop = func(m raft.Message) bool { return m.From == n.id || m.To == n.id }
-	g.stopped = n
+	g.pausedNode = n
 }
 
 // awaitFailover runs the group until a node other than old is the leader, and returns the elapsed
@@ -60,25 +60,31 @@ func (g *group) awaitFailover(t *testing.T, old *groupNode) time.Duration {
 // leader that has stopped.
 func TestHintsSpeedUpFailover(t *testing.T) {
 	const (
-		silence, silenceGrace = 4 * heartbeat, 3 * heartbeat
-		peerDown              = -1 // both followers receive PeerDown
+		heartbeatTimeout, grace = 4 * heartbeat, 3 * heartbeat
+		peerDown                = -1 // both followers receive PeerDown
 	)
 	for _, c := range []struct {
 		name             string
 		opt              raft.Options
-		hinted           int // number of followers that receive a hint
+		numHinted        int // number of followers that receive a hint
 		minTime, maxTime time.Duration
 	}{
 		{"leader's port is closed", raft.Options{}, peerDown, heartbeat / 4, heartbeat / 2},
 		{"both followers are hinted", raft.Options{}, 2, heartbeat, 2 * heartbeat},
 		{
-			"one follower is hinted and the other waits for silence",
+			"one follower is hinted and the other waits for missed heartbeats",
 			raft.Options{},
 			1,
-			silence,
-			silence + silenceGrace + electionTimeout/2,
+			heartbeatTimeout,
+			heartbeatTimeout + grace + electionTimeout/2,
 		},
-		{"silence only", raft.Options{}, 0, silence + silenceGrace - heartbeat, silence + silenceGrace + heartbeat/2},
+		{
+			"missed heartbeats only",
+			raft.Options{},
+			0,
+			heartbeatTimeout + grace - heartbeat,
+			heartbeatTimeout + grace + heartbeat/2,
+		},
 		{
 			"hints are ignored",
 			raft.Options{IgnoreHints: true},
@@ -90,10 +96,10 @@ func TestHintsSpeedUpFailover(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			g, leader, followers := newElectedGroup(t, c.opt)
 			g.stop(leader)
-			for _, f := range followers[:max(c.hinted, 0)] {
+			for _, f := range followers[:max(c.numHinted, 0)] {
 				f.core.Suspect(g.now, leader.id, raft.CauseConnection)
 			}
-			if c.hinted == peerDown {
+			if c.numHinted == peerDown {
 				for _, f := range followers {
 					f.core.Suspect(g.now, leader.id, raft.CauseConnection)
 					f.core.PeerDown(g.now, leader.id)
@@ -106,8 +112,8 @@ func TestHintsSpeedUpFailover(t *testing.T) {
 	}
 }
 
-// TestFalseHintsStartNoElection checks that a live leader refutes any number of hints with its
-// heartbeats.
+// TestFalseHintsStartNoElection checks that no number of hints starts an election as long as the
+// leader's heartbeats arrive.
 func TestFalseHintsStartNoElection(t *testing.T) {
 	g, leader, followers := newElectedGroup(t, raft.Options{})
 	term, campaigns := leader.core.SoftState().Term, g.campaigns
@@ -123,12 +129,13 @@ func TestFalseHintsStartNoElection(t *testing.T) {
 	}
 }
 
-// TestFollowersStaggerCampaigns checks the delay between two followers that detect silence at the
-// same time. The first needs time for its PreVote and its election, even with a busy CPU and disk.
-// Otherwise the vote splits, which costs half an election timeout.
+// TestFollowersStaggerCampaigns checks the delay between the campaigns of two followers that notice
+// missed heartbeats at the same time. The first follower needs time for its PreVote and its
+// election, even with a busy CPU and disk. Otherwise the vote splits, which costs half an election
+// timeout.
 func TestFollowersStaggerCampaigns(t *testing.T) {
 	g, leader, followers := newElectedGroup(t, raft.Options{})
-	g.stopped = leader
+	g.pausedNode = leader
 	g.drop = func(raft.Message) bool { return true }
 	var startTimes []time.Duration
 	g.run(2*electionTimeout, func() bool {
@@ -164,7 +171,7 @@ func (g *group) advance(d time.Duration) {
 func (g *group) pauseFor(n *groupNode, d time.Duration) {
 	g.stop(n)
 	g.advance(d)
-	g.stopped, g.drop = nil, nil
+	g.pausedNode, g.drop = nil, nil
 	g.advance(2 * heartbeat)
 }
 
@@ -178,7 +185,7 @@ func TestPausedLeaderGetsLongerGrace(t *testing.T) {
 		g, leader, followers = newElectedGroup(t, raft.Options{})
 		g.pauseFor(leader, pause)
 		if hints := g.elections().Hints[raft.CauseSilence]; hints == 0 {
-			t.Fatal("the pause produced no silence hint")
+			t.Fatal("the pause produced no hint about missed heartbeats")
 		}
 		return g, leader, followers
 	}
@@ -249,8 +256,8 @@ func TestPausedLeaderGetsLongerGrace(t *testing.T) {
 	})
 }
 
-// TestNewLeaderStartsWithoutPauseHistory checks that a node that has lost an election does not
-// record the previous leader's silence as a pause of the winner.
+// TestNewLeaderStartsWithoutPauseHistory checks the pause history of a node that has lost an
+// election. The time without a leader must not be recorded as a pause of the new leader.
 func TestNewLeaderStartsWithoutPauseHistory(t *testing.T) {
 	g, _ := newSoloGroup(t, 5, 2)
 	g.step(2, 2, raft.Heartbeat{})
@@ -264,16 +271,16 @@ func TestNewLeaderStartsWithoutPauseHistory(t *testing.T) {
 	g.checkRole(raft.Follower, 3)
 	g.step(3, 3, raft.Heartbeat{})
 	lastContact := g.now
-	g.timeout()
+	g.awaitTimeout()
 	g.checkRole(raft.PreCandidate, 3)
 	if elapsed := g.now - lastContact; elapsed > 9*heartbeat {
 		t.Errorf("follower waited %v for the new leader, want at most 9 heartbeats", elapsed)
 	}
 }
 
-// TestSuspicionRequiresSilence checks that a failure detector's hint is ignored while heartbeats
-// arrive. The hint counts once the leader is silent, even on a node that woke up late.
-func TestSuspicionRequiresSilence(t *testing.T) {
+// TestSuspicionRequiresMissedHeartbeats checks that a failure detector's hint is ignored while
+// heartbeats arrive. The hint counts once the heartbeats stop, even on a node that woke up late.
+func TestSuspicionRequiresMissedHeartbeats(t *testing.T) {
 	g, leader, followers := newElectedGroup(t, raft.Options{})
 	g.suspect(leader.id, raft.CauseSuspicion, followers...)
 	g.pauseFor(leader, 2*heartbeat)
@@ -281,11 +288,11 @@ func TestSuspicionRequiresSilence(t *testing.T) {
 		t.Errorf("suspicion of a live leader: got %+v, want no hints and the same leader", e)
 	}
 	g.stop(leader)
-	late := followers[0]
+	lateFollower := followers[0]
 	g.now += 6 * heartbeat
-	late.core.Wake(g.now)
-	late.core.Suspect(g.now, leader.id, raft.CauseSuspicion)
-	if e := late.core.Status().Elections; e.Hints[raft.CauseSuspicion] != 1 {
-		t.Errorf("suspicion of a silent leader: got %+v, want one suspicion hint", e)
+	lateFollower.core.Wake(g.now)
+	lateFollower.core.Suspect(g.now, leader.id, raft.CauseSuspicion)
+	if e := lateFollower.core.Status().Elections; e.Hints[raft.CauseSuspicion] != 1 {
+		t.Errorf("suspicion after missed heartbeats: got %+v, want one suspicion hint", e)
 	}
 }

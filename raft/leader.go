@@ -32,14 +32,14 @@ type leader struct {
 		to        PeerID
 		expiresAt time.Duration
 	}
-	// uncommitted is the size in bytes of this term's uncommitted proposals. sizes breaks it down
-	// by log range.
-	uncommitted int
-	sizes       []proposedBytes
+	// uncommittedBytes is the size of this term's uncommitted proposals. uncommittedRanges breaks
+	// that size down by log range.
+	uncommittedBytes  int
+	uncommittedRanges []proposalRange
 }
 
-// proposedBytes is the total size of a range of proposals that ends at index last.
-type proposedBytes struct {
+// proposalRange is the total size of a range of proposals that ends at index last.
+type proposalRange struct {
 	last  Index
 	bytes int
 }
@@ -50,7 +50,7 @@ func newLeader(c *Core) *leader {
 	l := &leader{heartbeatAt: c.now, checkDeferredAt: c.now - c.opt.ElectionTimeout}
 	l.noopIndex = c.log.last + 1
 	l.updatePeers(c)
-	c.appendEntry(NewEntry(Position{l.noopIndex, c.hard.Term}, KindNoop, nil))
+	c.appendEntry(NewEntry(Position{l.noopIndex, c.hardState.Term}, KindNoop, nil))
 	return l
 }
 
@@ -66,7 +66,7 @@ func (l *leader) updatePeers(c *Core) {
 			p = &progress{id: peer.ID, session: max(config.Index, 1), next: c.log.last + 1, lastContact: c.now}
 		}
 		if peer.ID == c.opt.ID {
-			l.self, p.match = p, c.log.stable()
+			l.self, p.match = p, c.log.stableIndex()
 		}
 		l.peers = append(l.peers, p)
 	}
@@ -136,9 +136,9 @@ func (l *leader) handleAppendReply(c *Core, p *progress, r AppendReply) {
 	}
 	p.updateMatch(r.Match)
 	switch {
-	case p.state == probing:
+	case p.state == stateProbing:
 		p.becomeReplicating()
-	case p.state == installing && p.match >= max(c.log.base.Index, p.snapshot.index):
+	case p.state == stateInstalling && p.match >= max(c.log.base.Index, p.snapshot.index):
 		p.becomeReplicating()
 		p.snapshot.requested = p.stateless && p.snapshot.requested
 	}
@@ -146,7 +146,8 @@ func (l *leader) handleAppendReply(c *Core, p *progress, r AppendReply) {
 		p.retainLog = false
 	}
 	l.maybeCommit(c)
-	if c.role == role(l) { // committing a configuration may have made this node step down
+	// Committing a configuration may have made this node step down.
+	if c.role == role(l) {
 		l.maybeTransfer(c)
 	}
 }
@@ -155,9 +156,9 @@ func (l *leader) handleAppendReply(c *Core, p *progress, r AppendReply) {
 // rejections.
 func (l *leader) handleRejection(c *Core, p *progress, r AppendReply) {
 	switch {
-	case p.state == replicating && r.Prev > p.match:
+	case p.state == stateReplicating && r.Prev > p.match:
 		p.becomeProbing() // an Append was lost; resume after the last acknowledged entry
-	case p.state == probing && r.Prev == p.next-1:
+	case p.state == stateProbing && r.Prev == p.next-1:
 		p.next = max(p.match, min(r.Prev-1, c.log.lastPossibleMatch(r.Hint).Index)) + 1
 		p.probePending = false
 	}
@@ -170,14 +171,14 @@ func (l *leader) retryStalled(c *Core, p *progress) {
 	if p.snapshot.requested && p.snapshot.sent && c.now >= p.snapshot.retryAt {
 		// Either the acknowledgment was lost or the peer lost the snapshot. Probe to find out.
 		p.snapshot.requested = false
-		if p.state == installing {
+		if p.state == stateInstalling {
 			p.probeFrom(p.snapshot.index + 1)
 		}
 	}
 	switch {
-	case p.state == probing && p.probedAt <= cutoff:
+	case p.state == stateProbing && p.probedAt <= cutoff:
 		p.probePending = false
-	case p.state == replicating && p.window.isOverdue(cutoff):
+	case p.state == stateReplicating && p.window.isOverdue(cutoff):
 		// The last Append may have been lost, and the peer cannot detect that without a later one.
 		// Send an empty Append as a probe. If the log has been compacted past that point, the peer
 		// needs a snapshot.
@@ -188,14 +189,14 @@ func (l *leader) retryStalled(c *Core, p *progress) {
 			return
 		}
 		l.sendAppend(c, p, Position{prev, t}, nil)
-		p.window.sent[0].sentAt = c.now
+		p.window.appends[0].sentAt = c.now
 	}
 }
 
 // handlePersisted updates the leader's own progress after a write has become durable.
 func (l *leader) handlePersisted(c *Core) {
 	if l.self != nil {
-		l.self.match = c.log.stable()
+		l.self.match = c.log.stableIndex()
 		l.self.next = l.self.match + 1
 	}
 	l.maybeCommit(c)
@@ -205,13 +206,13 @@ func (l *leader) handlePersisted(c *Core) {
 // that the entry is from the current term (Raft, Figure 8).
 func (l *leader) maybeCommit(c *Core) {
 	i := quorumValue(l.voters, l.outgoing, func(p *progress) Index { return p.match })
-	if t, ok := c.log.term(i); !ok || t != c.hard.Term || i <= c.commit {
+	if t, ok := c.log.term(i); !ok || t != c.hardState.Term || i <= c.commit {
 		return
 	}
 	c.commit = i
-	for len(l.sizes) > 0 && l.sizes[0].last <= i {
-		l.uncommitted -= l.sizes[0].bytes
-		l.sizes = l.sizes[1:]
+	for len(l.uncommittedRanges) > 0 && l.uncommittedRanges[0].last <= i {
+		l.uncommittedBytes -= l.uncommittedRanges[0].bytes
+		l.uncommittedRanges = l.uncommittedRanges[1:]
 	}
 	l.reads.advance(c, l)
 	l.advanceConfig(c)
@@ -245,7 +246,8 @@ func (l *leader) hasLostQuorum(c *Core) bool {
 	if c.now < quorumContact+c.opt.ElectionTimeout {
 		return false
 	}
-	if late := c.now - l.heartbeatAt; late > c.opt.Heartbeat && c.now >= l.checkDeferredAt+c.opt.ElectionTimeout {
+	if lateness := c.now - l.heartbeatAt; lateness > c.opt.Heartbeat &&
+		c.now >= l.checkDeferredAt+c.opt.ElectionTimeout {
 		l.checkDeferredAt = c.now
 	}
 	return c.now >= l.checkDeferredAt+c.opt.Heartbeat
@@ -270,7 +272,7 @@ func (l *leader) broadcastHeartbeat(c *Core, includeLearners bool) {
 
 func (l *leader) sendHeartbeat(c *Core, p *progress, round uint64) {
 	p.sentCommit = min(c.commit, p.match)
-	c.send(Message{To: p.id, Term: c.hard.Term, Body: Heartbeat{Commit: p.sentCommit, Round: round}})
+	c.send(Message{To: p.id, Term: c.hardState.Term, Body: Heartbeat{Commit: p.sentCommit, Round: round}})
 }
 
 func (l *leader) deadline(c *Core) time.Duration {
@@ -305,7 +307,7 @@ func (l *leader) flush(c *Core) {
 // Waiting for the next heartbeat would delay followers by half an interval on average.
 func (l *leader) notifyCommit(c *Core) {
 	needsCommit := func(p *progress) bool {
-		return p != l.self && p.state == replicating && p.sentCommit < min(c.commit, p.match)
+		return p != l.self && p.state == stateReplicating && p.sentCommit < min(c.commit, p.match)
 	}
 	switch {
 	case !slices.ContainsFunc(l.peers, needsCommit):
@@ -324,8 +326,9 @@ func (l *leader) notifyCommit(c *Core) {
 
 func (l *leader) exit(c *Core) { l.reads.failAll(c) }
 
-// maybeTransfer sends TimeoutNow once the transfer target has the whole log. A leader that has lost
-// its state starts a transfer to the first voter that has both the log and the state.
+// maybeTransfer sends TimeoutNow once the transfer target has the whole log. If the leader's own
+// state machine is waiting for a snapshot, it first starts a transfer to a voter that has the whole
+// log and an intact state machine.
 func (l *leader) maybeTransfer(c *Core) {
 	if c.stateless && l.transfer.to.IsZero() {
 		for _, p := range slices.Concat(l.voters, l.outgoing) {
@@ -336,7 +339,7 @@ func (l *leader) maybeTransfer(c *Core) {
 		}
 	}
 	if p := findProgress(l.peers, l.transfer.to); p != nil && p.match == c.log.last {
-		c.send(Message{To: p.id, Term: c.hard.Term, Body: TimeoutNow{}})
+		c.send(Message{To: p.id, Term: c.hardState.Term, Body: TimeoutNow{}})
 	}
 }
 
@@ -367,8 +370,8 @@ func (c *Core) Transfer(now time.Duration, to PeerID) error {
 	return nil
 }
 
-// bestSuccessor returns the most up-to-date other voter that has its state, or nil if there is
-// none.
+// bestSuccessor returns the most up-to-date other voter that is not waiting for a snapshot, or nil
+// if there is none.
 func (l *leader) bestSuccessor() *progress {
 	var best *progress
 	for _, p := range slices.Concat(l.voters, l.outgoing) {

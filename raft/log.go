@@ -11,23 +11,27 @@ import (
 //
 // Invariants:
 //   - base.Index <= last.
-//   - cache holds the entries in [first, last].
+//   - cache holds the entries in [firstCached, last].
 //   - Entries that are not in the cache are durable and can be read from the Storage.
 type raftLog struct {
-	base Position // position before the first entry
-	last Index
-	runs []TermRun // terms of the entries in (base, last]
+	base     Position // position before the first entry
+	last     Index
+	termRuns []TermRun // terms of the entries in (base, last]
 
-	cache      []Entry // never modified in place, because writes and messages alias it
-	first      Index   // index of cache[0]; last+1 when the cache is empty
-	cacheBytes int
+	cache []Entry // never modified in place, because writes and messages alias it
+	// firstCached is the index of cache[0], or last+1 if the cache is empty.
+	firstCached Index
+	cacheBytes  int
 
-	next        Index // first entry that is not part of a Write yet
-	truncate    Index // index from which the next Write must truncate; zero if none
-	reset       bool  // the next Write must reset the log to base
-	durable     Index // last index on disk after all confirmed writes
-	issued      []issuedWrite
-	truncations int // number of issued writes that truncate or reset the log
+	// nextToWrite is the first entry that is not part of a Write yet.
+	nextToWrite Index
+	// pendingTruncate is the index from which the next Write must truncate the log, or zero.
+	pendingTruncate Index
+	// pendingReset reports that the next Write must reset the log to base.
+	pendingReset bool
+	durable      Index // last index on disk after all confirmed writes
+	issuedWrites []issuedWrite
+	truncations  int // number of issued writes that truncate or reset the log
 }
 
 // minCacheCap is the minimum capacity of the entry cache.
@@ -47,8 +51,8 @@ func (w issuedWrite) truncates() bool { return w.reset || w.truncate > 0 }
 
 func newLog(s State) raftLog {
 	return raftLog{
-		base: s.Base.Position, last: s.Last, runs: slices.Clone(s.Runs),
-		first: s.Last + 1, next: s.Last + 1, durable: s.Last,
+		base: s.Base.Position, last: s.Last, termRuns: slices.Clone(s.Runs),
+		firstCached: s.Last + 1, nextToWrite: s.Last + 1, durable: s.Last,
 	}
 }
 
@@ -60,8 +64,8 @@ func (l *raftLog) term(i Index) (Term, bool) {
 	if i < l.base.Index || i > l.last {
 		return 0, false
 	}
-	n := sort.Search(len(l.runs), func(k int) bool { return l.runs[k].First > i })
-	return l.runs[n-1].Term, true
+	n := sort.Search(len(l.termRuns), func(k int) bool { return l.termRuns[k].First > i })
+	return l.termRuns[n-1].Term, true
 }
 
 func (l *raftLog) lastPosition() Position {
@@ -78,8 +82,8 @@ func (l *raftLog) contains(p Position) bool {
 // append adds e to the end of the log.
 func (l *raftLog) append(e Entry) {
 	l.last++
-	if t := e.Term(); len(l.runs) == 0 || l.runs[len(l.runs)-1].Term != t {
-		l.runs = append(l.runs, TermRun{l.last, t})
+	if t := e.Term(); len(l.termRuns) == 0 || l.termRuns[len(l.termRuns)-1].Term != t {
+		l.termRuns = append(l.termRuns, TermRun{l.last, t})
 	}
 	// Eviction shrinks the capacity of the cache. Leave plenty of spare capacity, because the
 	// built-in append would reallocate in many small steps.
@@ -92,20 +96,20 @@ func (l *raftLog) append(e Entry) {
 
 // truncateFrom removes the entries from index i onward.
 func (l *raftLog) truncateFrom(i Index) {
-	keep := max(i, l.first) - l.first
+	keep := max(i, l.firstCached) - l.firstCached
 	for _, e := range l.cache[keep:] {
 		l.cacheBytes -= e.Size()
 	}
 	l.cache = slices.Clone(l.cache[:keep])
 	l.last = i - 1
-	l.first = min(l.first, i)
-	for len(l.runs) > 0 && l.runs[len(l.runs)-1].First >= i {
-		l.runs = l.runs[:len(l.runs)-1]
+	l.firstCached = min(l.firstCached, i)
+	for len(l.termRuns) > 0 && l.termRuns[len(l.termRuns)-1].First >= i {
+		l.termRuns = l.termRuns[:len(l.termRuns)-1]
 	}
-	if i < l.next {
-		l.next = i
-		if l.truncate == 0 || i < l.truncate {
-			l.truncate = i
+	if i < l.nextToWrite {
+		l.nextToWrite = i
+		if l.pendingTruncate == 0 || i < l.pendingTruncate {
+			l.pendingTruncate = i
 		}
 	}
 }
@@ -113,8 +117,8 @@ func (l *raftLog) truncateFrom(i Index) {
 // resetTo discards all entries and makes p the new base.
 func (l *raftLog) resetTo(p Position) {
 	*l = raftLog{
-		base: p, last: p.Index, first: p.Index + 1, next: p.Index + 1,
-		reset: true, durable: l.durable, issued: l.issued, truncations: l.truncations,
+		base: p, last: p.Index, firstCached: p.Index + 1, nextToWrite: p.Index + 1,
+		pendingReset: true, durable: l.durable, issuedWrites: l.issuedWrites, truncations: l.truncations,
 	}
 }
 
@@ -123,16 +127,16 @@ func (l *raftLog) compactTo(p Position) {
 	if p.Index <= l.base.Index {
 		return
 	}
-	n := sort.Search(len(l.runs), func(k int) bool { return l.runs[k].First > p.Index+1 })
+	n := sort.Search(len(l.termRuns), func(k int) bool { return l.termRuns[k].First > p.Index+1 })
 	if n > 0 && p.Index < l.last {
-		l.runs[n-1].First = p.Index + 1
-		l.runs = slices.Delete(l.runs, 0, n-1)
+		l.termRuns[n-1].First = p.Index + 1
+		l.termRuns = slices.Delete(l.termRuns, 0, n-1)
 	} else {
-		l.runs = slices.Delete(l.runs, 0, n)
+		l.termRuns = slices.Delete(l.termRuns, 0, n)
 	}
 	l.base = p
-	if p.Index >= l.first {
-		l.dropCached(int(min(p.Index, l.last) - l.first + 1))
+	if p.Index >= l.firstCached {
+		l.dropCached(int(min(p.Index, l.last) - l.firstCached + 1))
 	}
 }
 
@@ -142,13 +146,13 @@ func (l *raftLog) dropCached(n int) {
 		l.cacheBytes -= e.Size()
 	}
 	l.cache = l.cache[n:]
-	l.first += Index(n)
+	l.firstCached += Index(n)
 }
 
 // evict shrinks the cache to limit bytes. It never evicts entries that are not durable yet.
 func (l *raftLog) evict(limit int) {
-	stable, n, excess := l.stable(), 0, l.cacheBytes-limit
-	for n < len(l.cache) && excess > 0 && l.first+Index(n) <= stable {
+	stable, n, excess := l.stableIndex(), 0, l.cacheBytes-limit
+	for n < len(l.cache) && excess > 0 && l.firstCached+Index(n) <= stable {
 		excess -= l.cache[n].Size()
 		n++
 	}
@@ -158,10 +162,10 @@ func (l *raftLog) evict(limit int) {
 // slice returns the cached entries in [lo, hi], limited to maxBytes but at least one. It returns
 // nil if lo is not in the cache.
 func (l *raftLog) slice(lo, hi Index, maxBytes int) []Entry {
-	if lo < l.first || lo > l.last {
+	if lo < l.firstCached || lo > l.last {
 		return nil
 	}
-	all := l.cache[lo-l.first : min(hi, l.last)-l.first+1]
+	all := l.cache[lo-l.firstCached : min(hi, l.last)-l.firstCached+1]
 	size := all[0].Size()
 	n := 1
 	for n < len(all) && size+all[n].Size() <= maxBytes {
@@ -173,28 +177,36 @@ func (l *raftLog) slice(lo, hi Index, maxBytes int) []Entry {
 
 // issueWrite adds the pending log changes to w and records w as issued.
 func (l *raftLog) issueWrite(w *Write, now time.Duration) {
-	issued := issuedWrite{seq: w.Seq, issuedAt: now, reset: l.reset, base: l.base.Index, truncate: l.truncate}
-	w.TruncateFrom = l.truncate
-	if l.next <= l.last {
-		w.Entries = l.cache[l.next-l.first:]
+	issued := issuedWrite{
+		seq:      w.Seq,
+		issuedAt: now,
+		reset:    l.pendingReset,
+		base:     l.base.Index,
+		truncate: l.pendingTruncate,
+	}
+	w.TruncateFrom = l.pendingTruncate
+	if l.nextToWrite <= l.last {
+		w.Entries = l.cache[l.nextToWrite-l.firstCached:]
 		w.Entries = slices.Clip(w.Entries)
 		issued.last = l.last
 	}
-	l.next, l.truncate, l.reset = l.last+1, 0, false
-	l.issued = append(l.issued, issued)
+	l.nextToWrite, l.pendingTruncate, l.pendingReset = l.last+1, 0, false
+	l.issuedWrites = append(l.issuedWrites, issued)
 	if issued.truncates() {
 		l.truncations++
 	}
 }
 
 // hasPendingWrite reports whether there are changes that are not part of a Write yet.
-func (l *raftLog) hasPendingWrite() bool { return l.reset || l.truncate > 0 || l.next <= l.last }
+func (l *raftLog) hasPendingWrite() bool {
+	return l.pendingReset || l.pendingTruncate > 0 || l.nextToWrite <= l.last
+}
 
 // confirm records that all writes up to and including seq are durable.
 func (l *raftLog) confirm(seq uint64) {
 	n := 0
-	for ; n < len(l.issued) && l.issued[n].seq <= seq; n++ {
-		w := l.issued[n]
+	for ; n < len(l.issuedWrites) && l.issuedWrites[n].seq <= seq; n++ {
+		w := l.issuedWrites[n]
 		if w.truncates() {
 			l.truncations--
 		}
@@ -208,18 +220,18 @@ func (l *raftLog) confirm(seq uint64) {
 			l.durable = w.last
 		}
 	}
-	l.issued = slices.Delete(l.issued, 0, n)
+	l.issuedWrites = slices.Delete(l.issuedWrites, 0, n)
 }
 
-// stable returns the index up to which the current log is durable. It relies on write sequence
+// stableIndex returns the index up to which the current log is durable. It relies on write sequence
 // numbers, not on indexes and terms. An entry that was overwritten and then restored is therefore
 // not mistaken for durable (the ABA problem).
-func (l *raftLog) stable() Index {
-	if l.truncations == 0 && !l.reset && l.truncate == 0 {
+func (l *raftLog) stableIndex() Index {
+	if l.truncations == 0 && !l.pendingReset && l.pendingTruncate == 0 {
 		return l.durable
 	}
 	s := l.durable
-	for _, w := range l.issued {
+	for _, w := range l.issuedWrites {
 		if w.reset {
 			return 0
 		}
@@ -227,21 +239,21 @@ func (l *raftLog) stable() Index {
 			s = min(s, w.truncate-1)
 		}
 	}
-	if l.reset {
+	if l.pendingReset {
 		return 0
 	}
-	if l.truncate > 0 {
-		s = min(s, l.truncate-1)
+	if l.pendingTruncate > 0 {
+		s = min(s, l.pendingTruncate-1)
 	}
 	return s
 }
 
 // oldestWrite returns the time at which the oldest unconfirmed write was issued.
 func (l *raftLog) oldestWrite() (issuedAt time.Duration, ok bool) {
-	if len(l.issued) == 0 {
+	if len(l.issuedWrites) == 0 {
 		return 0, false
 	}
-	return l.issued[0].issuedAt, true
+	return l.issuedWrites[0].issuedAt, true
 }
 
 // lastPossibleMatch returns the last position with an index of at most p.Index and a term of at
@@ -250,11 +262,11 @@ func (l *raftLog) oldestWrite() (issuedAt time.Duration, ok bool) {
 func (l *raftLog) lastPossibleMatch(p Position) Position {
 	i := min(p.Index, l.last)
 	for i > l.base.Index {
-		n := sort.Search(len(l.runs), func(k int) bool { return l.runs[k].First > i }) - 1
-		if l.runs[n].Term <= p.Term {
-			return Position{i, l.runs[n].Term}
+		n := sort.Search(len(l.termRuns), func(k int) bool { return l.termRuns[k].First > i }) - 1
+		if l.termRuns[n].Term <= p.Term {
+			return Position{i, l.termRuns[n].Term}
 		}
-		i = l.runs[n].First - 1
+		i = l.termRuns[n].First - 1
 	}
 	return Position{i, l.base.Term}
 }

@@ -35,9 +35,9 @@ func (m *logModel) term(i Index) (Term, bool) {
 	return m.terms[i-m.base.Index-1], true
 }
 
-// stable returns the index up to which every possible disk state matches the current log. Entries
-// up to a base count as durable.
-func (m *logModel) stable() Index {
+// stableIndex returns the index up to which every possible disk state matches the current log.
+// Entries that a disk state has compacted count as durable.
+func (m *logModel) stableIndex() Index {
 	if m.reset || slices.ContainsFunc(m.disks, func(d diskModel) bool { return d.reset }) {
 		return 0
 	}
@@ -74,7 +74,7 @@ func TestLogAgainstModel(t *testing.T) {
 		}
 		l := newLog(State{Base: SnapshotMeta{Position: base}, Last: base.Index})
 		m := &logModel{base: base, disks: []diskModel{{base: base}}}
-		d := &logDriver{l: &l, m: m}
+		d := &logDriver{log: &l, model: m}
 		t.Repeat(map[string]func(*rapid.T){
 			"append":   d.append,
 			"truncate": d.truncate,
@@ -89,47 +89,47 @@ func TestLogAgainstModel(t *testing.T) {
 }
 
 type logDriver struct {
-	l      *raftLog
-	m      *logModel
-	seq    uint64
-	issued []uint64
+	log        *raftLog
+	model      *logModel
+	seq        uint64
+	issuedSeqs []uint64
 }
 
 func (d *logDriver) append(t *rapid.T) {
-	last := d.l.lastPosition().Term
-	pos := Position{d.m.last() + 1, max(last, 1) + Term(rapid.Uint64Range(0, 1).Draw(t, "rise"))}
-	d.l.append(NewEntry(pos, KindCommand, nil))
-	d.m.terms = append(slices.Clone(d.m.terms), pos.Term)
+	last := d.log.lastPosition().Term
+	pos := Position{d.model.last() + 1, max(last, 1) + Term(rapid.Uint64Range(0, 1).Draw(t, "rise"))}
+	d.log.append(NewEntry(pos, KindCommand, nil))
+	d.model.terms = append(slices.Clone(d.model.terms), pos.Term)
 }
 
 func (d *logDriver) truncate(t *rapid.T) {
-	if len(d.m.terms) == 0 {
+	if len(d.model.terms) == 0 {
 		t.Skip("nothing to truncate")
 	}
-	i := d.m.base.Index + 1 + Index(rapid.IntRange(0, len(d.m.terms)-1).Draw(t, "from"))
-	d.l.truncateFrom(i)
-	d.m.terms = slices.Clone(d.m.terms[:i-d.m.base.Index-1])
+	i := d.model.base.Index + 1 + Index(rapid.IntRange(0, len(d.model.terms)-1).Draw(t, "from"))
+	d.log.truncateFrom(i)
+	d.model.terms = slices.Clone(d.model.terms[:i-d.model.base.Index-1])
 }
 
 func (d *logDriver) reset(t *rapid.T) {
-	p := Position{d.m.base.Index + Index(rapid.Uint64Range(1, 5).Draw(t, "ahead")), d.l.lastPosition().Term + 1}
-	d.l.resetTo(p)
-	d.m.base, d.m.terms, d.m.reset = p, nil, true
+	p := Position{d.model.base.Index + Index(rapid.Uint64Range(1, 5).Draw(t, "ahead")), d.log.lastPosition().Term + 1}
+	d.log.resetTo(p)
+	d.model.base, d.model.terms, d.model.reset = p, nil, true
 }
 
 // write issues a Write and applies it to the disk model, as a Storage would.
 func (d *logDriver) write(t *rapid.T) {
-	if !d.l.hasPendingWrite() {
+	if !d.log.hasPendingWrite() {
 		t.Skip("nothing to write")
 	}
 	d.seq++
 	w := Write{Seq: d.seq}
-	if d.m.reset {
-		w.Reset = SnapshotMeta{Position: d.l.base}
+	if d.model.reset {
+		w.Reset = SnapshotMeta{Position: d.log.base}
 	}
-	d.l.issueWrite(&w, 0)
-	disk := d.m.disks[len(d.m.disks)-1]
-	disk.reset = d.m.reset
+	d.log.issueWrite(&w, 0)
+	disk := d.model.disks[len(d.model.disks)-1]
+	disk.reset = d.model.reset
 	if w.Reset.Index > 0 {
 		disk.base, disk.terms = w.Reset.Position, nil
 	}
@@ -142,68 +142,69 @@ func (d *logDriver) write(t *rapid.T) {
 		}
 		disk.terms = append(slices.Clone(disk.terms), e.Term())
 	}
-	d.m.disks, d.m.reset = append(d.m.disks, disk), false
-	d.issued = append(d.issued, d.seq)
-	if len(disk.terms) != len(d.m.terms) && disk.base == d.m.base || !d.diskMatchesLog(disk) {
+	d.model.disks, d.model.reset = append(d.model.disks, disk), false
+	d.issuedSeqs = append(d.issuedSeqs, d.seq)
+	if len(disk.terms) != len(d.model.terms) && disk.base == d.model.base || !d.diskMatchesLog(disk) {
 		t.Fatalf("after write %d: disk has %v after %v, want %v after %v",
-			d.seq, disk.terms, disk.base, d.m.terms, d.m.base)
+			d.seq, disk.terms, disk.base, d.model.terms, d.model.base)
 	}
 }
 
 // diskMatchesLog reports whether disk ends with the whole log. The disk may have an earlier base.
 func (d *logDriver) diskMatchesLog(disk diskModel) bool {
-	compacted := d.m.base.Index - disk.base.Index
-	return Index(len(disk.terms)) >= compacted && slices.Equal(disk.terms[compacted:], d.m.terms)
+	compacted := d.model.base.Index - disk.base.Index
+	return Index(len(disk.terms)) >= compacted && slices.Equal(disk.terms[compacted:], d.model.terms)
 }
 
 func (d *logDriver) confirm(t *rapid.T) {
-	if len(d.issued) == 0 {
+	if len(d.issuedSeqs) == 0 {
 		t.Skip("no writes in flight")
 	}
-	n := rapid.IntRange(1, len(d.issued)).Draw(t, "writes")
-	d.l.confirm(d.issued[n-1])
-	d.issued = d.issued[n:]
-	d.m.disks = slices.Clone(d.m.disks[n:])
-	d.m.disks[0].reset = false
+	n := rapid.IntRange(1, len(d.issuedSeqs)).Draw(t, "writes")
+	d.log.confirm(d.issuedSeqs[n-1])
+	d.issuedSeqs = d.issuedSeqs[n:]
+	d.model.disks = slices.Clone(d.model.disks[n:])
+	d.model.disks[0].reset = false
 }
 
 func (d *logDriver) compact(t *rapid.T) {
-	stable := d.l.stable()
-	if stable <= d.m.base.Index {
+	stable := d.log.stableIndex()
+	if stable <= d.model.base.Index {
 		t.Skip("nothing to compact")
 	}
-	i := d.m.base.Index + 1 + Index(rapid.Uint64Range(0, uint64(stable-d.m.base.Index-1)).Draw(t, "up to"))
-	term, _ := d.m.term(i)
-	d.l.compactTo(Position{i, term})
-	d.m.terms = d.m.terms[i-d.m.base.Index:]
-	d.m.base = Position{i, term}
+	i := d.model.base.Index + 1 + Index(rapid.Uint64Range(0, uint64(stable-d.model.base.Index-1)).Draw(t, "up to"))
+	term, _ := d.model.term(i)
+	d.log.compactTo(Position{i, term})
+	d.model.terms = d.model.terms[i-d.model.base.Index:]
+	d.model.base = Position{i, term}
 }
 
 func (d *logDriver) check(t *rapid.T) {
-	if d.l.last != d.m.last() || d.l.base != d.m.base {
-		t.Fatalf("log range = (%v, %d], want (%v, %d]", d.l.base, d.l.last, d.m.base, d.m.last())
+	if d.log.last != d.model.last() || d.log.base != d.model.base {
+		t.Fatalf("log range = (%v, %d], want (%v, %d]", d.log.base, d.log.last, d.model.base, d.model.last())
 	}
-	for i := Index(0); i <= d.m.last()+2; i++ {
-		got, ok := d.l.term(i)
-		want, wantOK := d.m.term(i)
+	for i := Index(0); i <= d.model.last()+2; i++ {
+		got, ok := d.log.term(i)
+		want, wantOK := d.model.term(i)
 		if ok != wantOK || got != want {
 			t.Fatalf("term(%d) = %d, %v; want %d, %v", i, got, ok, want, wantOK)
 		}
-		if d.l.contains(Position{i, want + 1}) || d.l.contains(Position{i, want}) != wantOK {
+		if d.log.contains(Position{i, want + 1}) || d.log.contains(Position{i, want}) != wantOK {
 			t.Fatalf("contains disagrees with the model at entry %d", i)
 		}
-		for term := Term(0); term <= d.l.lastPosition().Term+1; term++ {
+		for term := Term(0); term <= d.log.lastPosition().Term+1; term++ {
 			p := Position{i, term}
-			if i >= d.m.base.Index && d.l.lastPossibleMatch(p) != d.m.lastPossibleMatch(p) {
-				t.Fatalf("lastPossibleMatch(%v) = %v, want %v", p, d.l.lastPossibleMatch(p), d.m.lastPossibleMatch(p))
+			if i >= d.model.base.Index && d.log.lastPossibleMatch(p) != d.model.lastPossibleMatch(p) {
+				t.Fatalf("lastPossibleMatch(%v) = %v, want %v",
+					p, d.log.lastPossibleMatch(p), d.model.lastPossibleMatch(p))
 			}
 		}
 	}
-	if got, maxStable := d.l.stable(), d.m.stable(); got > maxStable {
-		t.Fatalf("stable() = %d, but a crash could leave only %d entries", got, maxStable)
+	if got, maxStable := d.log.stableIndex(), d.model.stableIndex(); got > maxStable {
+		t.Fatalf("stableIndex() = %d, but a crash could leave only %d entries", got, maxStable)
 	}
-	if got := d.l.stable(); len(d.issued) == 0 && !d.l.hasPendingWrite() && got != d.m.last() {
-		t.Fatalf("with no pending writes, stable() = %d, want %d", got, d.m.last())
+	if got := d.log.stableIndex(); len(d.issuedSeqs) == 0 && !d.log.hasPendingWrite() && got != d.model.last() {
+		t.Fatalf("with no pending writes, stableIndex() = %d, want %d", got, d.model.last())
 	}
 	d.checkCache(t)
 }
@@ -211,29 +212,29 @@ func (d *logDriver) check(t *rapid.T) {
 // checkCache verifies that all entries that are not durable are cached, and that the contents and
 // size of the cache are correct.
 func (d *logDriver) checkCache(t *rapid.T) {
-	for i := d.m.base.Index + 1; i <= d.m.last(); i++ {
-		entries := d.l.slice(i, d.m.last(), 1)
+	for i := d.model.base.Index + 1; i <= d.model.last(); i++ {
+		entries := d.log.slice(i, d.model.last(), 1)
 		if entries == nil {
-			if i > d.m.stable() {
+			if i > d.model.stableIndex() {
 				t.Fatalf("entry %d is neither durable nor cached", i)
 			}
 			continue
 		}
-		if term, _ := d.m.term(i); len(entries) != 1 || entries[0].Position() != (Position{i, term}) {
+		if term, _ := d.model.term(i); len(entries) != 1 || entries[0].Position() != (Position{i, term}) {
 			t.Fatalf("slice at index %d = %v, want only that entry", i, entries)
 		}
 	}
 	size := 0
-	for _, e := range d.l.cache {
+	for _, e := range d.log.cache {
 		size += e.Size()
 	}
-	if size != d.l.cacheBytes {
-		t.Fatalf("cacheBytes = %d, want %d", d.l.cacheBytes, size)
+	if size != d.log.cacheBytes {
+		t.Fatalf("cacheBytes = %d, want %d", d.log.cacheBytes, size)
 	}
 }
 
-// TestRestoredEntryIsNotDurableEarly writes the terms A, B and A at one index. Confirming the first
-// write must not make the last one durable.
+// TestRestoredEntryIsNotDurableEarly writes an entry, overwrites it with one from another term, and
+// then restores it. Confirming the first write must not make the restored entry durable.
 func TestRestoredEntryIsNotDurableEarly(t *testing.T) {
 	l := newLog(State{})
 	seq := uint64(0)
@@ -251,8 +252,8 @@ func TestRestoredEntryIsNotDurableEarly(t *testing.T) {
 	overwrite(2)
 	for confirmed, want := range []Index{0, 0, 0, 1} {
 		l.confirm(uint64(confirmed))
-		if got := l.stable(); got != want {
-			t.Errorf("after %d confirmed writes: stable() = %d, want %d", confirmed, got, want)
+		if got := l.stableIndex(); got != want {
+			t.Errorf("after %d confirmed writes: stableIndex() = %d, want %d", confirmed, got, want)
 		}
 	}
 }

@@ -20,9 +20,9 @@ type Body interface{ body() }
 
 // Append requests that a follower append Entries after Prev (AppendEntries; Raft, section 5.3).
 type Append struct {
-	// Session identifies the leader's replication session with this peer by the index of the
-	// configuration that added the peer. The leader ignores replies from other sessions, because
-	// they may describe a different log.
+	// Session identifies the leader's replication session with this peer. It is the index of the
+	// configuration entry that added the peer, and is unrelated to client sessions. The leader
+	// ignores replies from other sessions, because they may describe a different log.
 	Session Index
 	Prev    Position
 	Entries []Entry
@@ -46,7 +46,8 @@ type AppendReply struct {
 	// index, and Hint is the last position that may match the leader's log.
 	Prev Index
 	Hint Position
-	// Stateless reports that the sender has lost its state and is waiting for a snapshot.
+	// Stateless reports that the sender's state machine has lost its state and is waiting for a
+	// snapshot.
 	Stateless bool
 }
 
@@ -63,7 +64,8 @@ type Heartbeat struct {
 // HeartbeatReply acknowledges a heartbeat round. It does not acknowledge any entries.
 type HeartbeatReply struct {
 	Round uint64
-	// Stateless is the same as in AppendReply. It lets an idle leader detect lost state.
+	// Stateless has the same meaning as in AppendReply. It lets a leader that sends no Appends
+	// detect that the peer needs a snapshot.
 	Stateless bool
 }
 

@@ -27,14 +27,14 @@ type NodeOptions struct {
 
 // Events holds optional callbacks for the events of a Node. Any of them may be nil.
 type Events struct {
-	// Standing is called when the role, term, leader or configuration changes. Changes in quick
-	// succession are coalesced.
+	// Standing is called with the new SoftState when the role, term, leader or configuration
+	// changes. Changes in quick succession are coalesced.
 	Standing func(SoftState)
 	// Slow is called when a log write has taken unusually long.
 	Slow func(time.Duration)
 	// Refused is called when the storage starts to reject writes, with an error that wraps
-	// ErrDiskFull or ErrShortage. The node retries the writes, and calls Refused with nil once they
-	// succeed.
+	// ErrDiskFull or ErrResourceExhausted. The node retries the writes, and calls Refused with nil
+	// once they succeed.
 	Refused func(err error)
 	// Snapshot is called when an outgoing (sent is true) or incoming snapshot transfer ends.
 	Snapshot func(peer PeerID, sent bool, err error)
@@ -44,33 +44,35 @@ type Events struct {
 
 // Result is the result of an applied proposal.
 type Result struct {
-	At    Position
-	Value any // the value that the StateMachine set in Batch.Results
+	At    Position // position of the proposal's log entry
+	Value any      // the value that the StateMachine set in Batch.Results
 }
 
 // Node runs one member of a cluster. It connects a Core to a storage, a transport and a state
 // machine. All methods are safe for concurrent use.
 type Node struct {
-	opt    NodeOptions
-	start  time.Time
-	inbox  inbox
-	engine *Engine
-	idle   chan *loopState // holds the loop state between iterations; acts as a lock
-	busy   atomic.Bool     // proposals were pending after the last iteration
-	events eventQueue
+	opt       NodeOptions
+	startTime time.Time
+	inbox     inbox
+	engine    *Engine
+	// idleState holds the loop state between iterations. Receiving from it acts as a lock.
+	idleState chan *loopState
+	// hasPending reports that proposals were pending after the last iteration.
+	hasPending atomic.Bool
+	events     eventQueue
 
 	diskWorker, applyWorker, fetchWorker worker
 	// writesRejected reports that Events.Refused was last called with an error. Only the disk
 	// worker accesses it.
-	writesRejected bool
-	snapshots      sync.WaitGroup
-	cancel         context.CancelCauseFunc // cancels snapshot streams
-	stop           chan struct{}
-	closeOnce      sync.Once
-	done           chan struct{} // closed when the loop has exited
-	err            atomic.Pointer[error]
-	wg             sync.WaitGroup
-	requests       sync.Pool // pool of *Request
+	writesRejected  bool
+	snapshots       sync.WaitGroup
+	cancelSnapshots context.CancelCauseFunc // cancels snapshot streams
+	stop            chan struct{}
+	closeOnce       sync.Once
+	done            chan struct{} // closed when the loop has exited
+	err             atomic.Pointer[error]
+	wg              sync.WaitGroup
+	requests        sync.Pool // pool of *Request
 }
 
 // Start starts a node from the contents of its storage and returns once it is running. If the
@@ -87,11 +89,11 @@ func Start(o NodeOptions) (*Node, error) {
 		o.Core.FirstRound = rand.Uint64() >> 1
 	}
 	n := &Node{
-		opt:   o,
-		start: time.Now(),
-		idle:  make(chan *loopState, 1),
-		stop:  make(chan struct{}),
-		done:  make(chan struct{}),
+		opt:       o,
+		startTime: time.Now(),
+		idleState: make(chan *loopState, 1),
+		stop:      make(chan struct{}),
+		done:      make(chan struct{}),
 	}
 	n.inbox.wake = make(chan struct{}, 1)
 	n.engine, err = NewEngine(0, o.Core, o.Engine, state, o.Machine.Mark())
@@ -100,7 +102,7 @@ func Start(o NodeOptions) (*Node, error) {
 	}
 	//nolint:forbidigo // a node outlives the call that starts it
 	ctx, cancel := context.WithCancelCause(context.Background())
-	n.cancel = cancel
+	n.cancelSnapshots = cancel
 	n.diskWorker, n.applyWorker, n.fetchWorker = newWorker(), newWorker(), newWorker()
 	n.events.wake = make(chan struct{}, 1)
 	if err := o.Transport.Start(handler{n}); err != nil {
@@ -140,7 +142,7 @@ func Bootstrap(s Storage, c Config) error {
 //
 // If the error wraps ErrUnknown, the command may or may not take effect. Any other error guarantees
 // that it has no effect: *NotLeaderError, ErrTermMismatch, ErrBusy, ErrTransferring, ErrNoState,
-// ErrTooLarge, ErrDiskFull, ErrShortage or ErrClosed.
+// ErrTooLarge, ErrDiskFull, ErrResourceExhausted or ErrClosed.
 func (n *Node) Propose(ctx context.Context, p Proposal) (Result, error) {
 	r := n.newRequest()
 	r.Proposal = p
@@ -150,7 +152,7 @@ func (n *Node) Propose(ctx context.Context, p Proposal) (Result, error) {
 	if err := n.wait(ctx, r); err != nil {
 		return Result{}, fmt.Errorf("%w: %w", ErrUnknown, err)
 	}
-	defer n.release(r)
+	defer n.recycleRequest(r)
 	return Result{r.At, r.Result}, r.Err
 }
 
@@ -168,7 +170,7 @@ func (n *Node) Submit(p Proposal, w Waiter) error {
 	r := n.newRequest()
 	r.Proposal, r.waiter = p, w
 	if err := n.inbox.propose(r); err != nil {
-		n.release(r)
+		n.recycleRequest(r)
 		return n.withCloseCause(err)
 	}
 	return nil
@@ -188,7 +190,7 @@ func (n *Node) Read(ctx context.Context) (Index, error) {
 	if err := n.wait(ctx, r); err != nil {
 		return 0, err
 	}
-	defer n.release(r)
+	defer n.recycleRequest(r)
 	return r.At.Index, r.Err
 }
 
@@ -207,7 +209,7 @@ func (n *Node) Reconfigure(ctx context.Context, base Index, next Config) (Positi
 	if err := n.wait(ctx, r); err != nil {
 		return Position{}, fmt.Errorf("%w: %w", ErrUnknown, err)
 	}
-	defer n.release(r)
+	defer n.recycleRequest(r)
 	return r.At, r.Err
 }
 
@@ -219,8 +221,8 @@ func (n *Node) newRequest() *Request {
 	return &Request{done: make(chan struct{}, 1)}
 }
 
-// release returns a completed request to the pool. There must be no other references to it.
-func (n *Node) release(r *Request) {
+// recycleRequest returns a completed request to the pool. There must be no other references to it.
+func (n *Node) recycleRequest(r *Request) {
 	*r = Request{done: r.done}
 	n.requests.Put(r)
 }
@@ -318,7 +320,7 @@ func (n *Node) Close() error {
 	var err error
 	n.closeOnce.Do(func() {
 		close(n.stop)
-		n.cancel(ErrClosed)
+		n.cancelSnapshots(ErrClosed)
 		<-n.done
 		err = n.opt.Transport.Close()
 		n.snapshots.Wait()

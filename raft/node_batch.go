@@ -3,13 +3,13 @@ package raft
 import "time"
 
 const (
-	// fullBatch is the number of proposals that completes a batch. A full batch waits only for the
-	// disk.
-	fullBatch = 32
-	// maxBatchWait limits each of two waits: for the previous batch to complete, and for its
-	// callers to propose again.
-	maxBatchWait = 5 * time.Millisecond
-	maxMisses    = 12
+	// fullBatchSize is the number of proposals that completes a batch. A full batch waits only for
+	// the disk.
+	fullBatchSize = 32
+	// maxBatchWait limits how long proposals wait for the previous batch to complete. It separately
+	// limits how long they then wait for the callers of that batch to propose again.
+	maxBatchWait    = 5 * time.Millisecond
+	maxBackoffLevel = 12
 )
 
 // batcher implements group commit by deciding how long proposals wait for each other. Every batch
@@ -19,21 +19,22 @@ const (
 // previous batch completes, and then until as many proposals have arrived as that batch had. The
 // second wait is limited to twice the latency of the previous batch. A single caller never waits.
 //
-// If waits time out, because proposals arrive at random or peers are distant, the batcher backs off
-// exponentially and skips the wait. Random arrivals that fill a batch in time are indistinguishable
-// from repeat callers. They also wait, which reduces the load on the nodes.
+// The wait may time out because proposals arrive at random or network latency is high. The batcher
+// then skips the wait for an exponentially growing number of batches. Unrelated proposals that
+// arrive fast enough to fill a batch cannot be distinguished from those of repeat callers. They are
+// delayed too, which reduces the load on the nodes.
 type batcher struct {
-	startedAt time.Duration // start time of the previous batch
-	target    int           // number of proposals that ends the wait
-	deadline  time.Duration // time at which the wait ends regardless
-	delayed   bool          // a proposal has been delayed since the previous batch
-	misses    int           // backoff level: +2 if a wait times out, -1 if it does not
-	skip      int           // number of upcoming batches that skip the wait
+	startedAt     time.Duration // start time of the previous batch
+	targetSize    int           // number of proposals that ends the wait
+	deadline      time.Duration // time at which the wait ends regardless
+	delayed       bool          // a proposal has been delayed since the previous batch
+	backoffLevel  int           // +2 if a wait times out, -1 if it does not
+	batchesToSkip int           // number of upcoming batches that skip the wait
 }
 
 // flushTime returns the time at which to append the given number of queued proposals to the log.
 func (b *batcher) flushTime(now time.Duration, queued int) time.Duration {
-	if b.skip > 0 || queued >= b.target || now >= b.deadline {
+	if b.batchesToSkip > 0 || queued >= b.targetSize || now >= b.deadline {
 		return now
 	}
 	b.delayed = true
@@ -44,18 +45,18 @@ func (b *batcher) flushTime(now time.Duration, queued int) time.Duration {
 func (b *batcher) batchStarted(now time.Duration) {
 	switch {
 	case !b.delayed:
-		b.skip = max(b.skip-1, 0)
+		b.batchesToSkip = max(b.batchesToSkip-1, 0)
 	case now < b.deadline:
-		b.misses = max(b.misses-1, 0)
+		b.backoffLevel = max(b.backoffLevel-1, 0)
 	default:
-		b.skip = 1<<(b.misses/2) - 1
-		b.misses = min(b.misses+2, maxMisses)
+		b.batchesToSkip = 1<<(b.backoffLevel/2) - 1
+		b.backoffLevel = min(b.backoffLevel+2, maxBackoffLevel)
 	}
-	b.startedAt, b.target, b.deadline, b.delayed = now, fullBatch, now+maxBatchWait, false
+	b.startedAt, b.targetSize, b.deadline, b.delayed = now, fullBatchSize, now+maxBatchWait, false
 }
 
 // batchCompleted records that the previous batch has completed. expected is the number of proposals
 // that will be queued if all of its callers propose again.
 func (b *batcher) batchCompleted(now time.Duration, expected int) {
-	b.target, b.deadline = min(expected, fullBatch), now+min(2*(now-b.startedAt), maxBatchWait)
+	b.targetSize, b.deadline = min(expected, fullBatchSize), now+min(2*(now-b.startedAt), maxBatchWait)
 }

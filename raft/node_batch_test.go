@@ -17,9 +17,9 @@ import (
 type countingTransport struct {
 	raft.Transport
 
-	mu      sync.Mutex // guards the fields below
-	appends int
-	last    map[raft.PeerID]raft.Index
+	mu       sync.Mutex // guards the fields below
+	appends  int
+	lastSent map[raft.PeerID]raft.Index
 }
 
 func (tr *countingTransport) Send(ms []raft.Message) {
@@ -27,7 +27,7 @@ func (tr *countingTransport) Send(ms []raft.Message) {
 	for _, m := range ms {
 		if a, ok := m.Body.(raft.Append); ok && len(a.Entries) > 0 {
 			tr.appends++
-			tr.last[m.To] = a.Entries[len(a.Entries)-1].Index()
+			tr.lastSent[m.To] = a.Entries[len(a.Entries)-1].Index()
 		}
 	}
 	tr.mu.Unlock()
@@ -37,24 +37,21 @@ func (tr *countingTransport) Send(ms []raft.Message) {
 func (tr *countingTransport) sent() (appends int, last map[raft.PeerID]raft.Index) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
-	return tr.appends, maps.Clone(tr.last)
+	return tr.appends, maps.Clone(tr.lastSent)
 }
 
 // startWithBlockedDisk starts the cluster and returns its leader, whose next write will block.
 func startWithBlockedDisk(t *testing.T, c *cluster) (m *member, tr *countingTransport, disk *gatedStorage) {
 	t.Helper()
-	disks, nets := map[*member]*gatedStorage{}, map[*member]*countingTransport{}
+	disks, transports := map[*member]*gatedStorage{}, map[*member]*countingTransport{}
 	for _, m := range c.members {
-		disks[m], nets[m] = &gatedStorage{
-			gate: make(chan struct{}, 1000),
-		}, &countingTransport{
-			last: map[raft.PeerID]raft.Index{},
-		}
+		disks[m] = &gatedStorage{gate: make(chan struct{}, 1000)}
+		transports[m] = &countingTransport{lastSent: map[raft.PeerID]raft.Index{}}
 		for range cap(disks[m].gate) {
 			disks[m].gate <- struct{}{}
 		}
 		m.wrapStorage = func(s raft.Storage) raft.Storage { disks[m].Storage = s; return disks[m] }
-		m.wrapTransport = func(n raft.Transport) raft.Transport { nets[m].Transport = n; return nets[m] }
+		m.wrapTransport = func(n raft.Transport) raft.Transport { transports[m].Transport = n; return transports[m] }
 	}
 	c.startAll()
 	m = c.leader()
@@ -62,7 +59,7 @@ func startWithBlockedDisk(t *testing.T, c *cluster) (m *member, tr *countingTran
 	for len(disks[m].gate) > 0 {
 		<-disks[m].gate
 	}
-	return m, nets[m], disks[m]
+	return m, transports[m], disks[m]
 }
 
 // submitOneByOne submits proposals one at a time, and lets the cluster become idle after each.
@@ -124,11 +121,11 @@ const writeTime = time.Millisecond
 type hookedDisk struct {
 	raft.Storage
 
-	before func()
+	beforeWrite func()
 }
 
 func (d hookedDisk) Write(ws []raft.Write) error {
-	d.before()
+	d.beforeWrite()
 	return d.Storage.Write(ws)
 }
 
@@ -137,7 +134,7 @@ func (d hookedDisk) Write(ws []raft.Write) error {
 func measureBatching(t *testing.T, callers int, pause func(*rand.Rand) time.Duration) (batch, latency float64) {
 	t.Helper()
 	const perCaller = 200
-	var writes, waited atomic.Int64
+	var writes, totalLatency atomic.Int64
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		write := func() { writes.Add(1); time.Sleep(writeTime) }
@@ -156,7 +153,7 @@ func measureBatching(t *testing.T, callers int, pause func(*rand.Rand) time.Dura
 					if _, err := m.node.Propose(t.Context(), raft.Proposal{Data: []byte("x")}); err != nil {
 						t.Error(err)
 					}
-					waited.Add(int64(time.Since(start)))
+					totalLatency.Add(int64(time.Since(start)))
 				}
 			})
 		}
@@ -164,7 +161,7 @@ func measureBatching(t *testing.T, callers int, pause func(*rand.Rand) time.Dura
 		c.close()
 	})
 	total := float64(callers * perCaller)
-	return total / float64(writes.Load()), float64(waited.Load()) / float64(writeTime) / total
+	return total / float64(writes.Load()), float64(totalLatency.Load()) / float64(writeTime) / total
 }
 
 func shortPause(r *rand.Rand) time.Duration { return time.Duration(r.Int64N(int64(writeTime / 4))) }

@@ -20,12 +20,12 @@ type Engine struct {
 	softState SoftState
 
 	// Disk worker state.
-	writeQueue []Write
-	writing    []Write // writes that the disk worker is performing
-	heldWrites []Write // writes that must wait for a snapshot installation
-	diskBusy   bool
-	writeErr   error         // ErrDiskFull or ErrShortage if the last write was rejected
-	retryAt    time.Duration // time at which to retry the rejected write
+	writeQueue     []Write
+	activeWrites   []Write // writes that the disk worker is performing
+	deferredWrites []Write // writes that must wait for a snapshot installation
+	diskBusy       bool
+	writeErr       error         // ErrDiskFull or ErrResourceExhausted if the last write was rejected
+	retryAt        time.Duration // time at which to retry the rejected write
 
 	// Apply worker state.
 	applied   Index
@@ -36,7 +36,7 @@ type Engine struct {
 	waiters   proposalWaiters
 	reads     readWaiters
 	retention retention
-	fatal     error
+	fatalErr  error
 	work      Work
 }
 
@@ -75,7 +75,8 @@ type Work struct {
 	Snapshots []SnapshotRequest
 	// Done holds the requests that have completed.
 	Done []*Request
-	// Standing is not nil if the role, term, leader or configuration has changed.
+	// Standing is the new SoftState if the role, term, leader or configuration has changed, and nil
+	// otherwise.
 	Standing *SoftState
 	// Fatal, if not nil, is the error with which the node must stop.
 	Fatal error
@@ -116,8 +117,8 @@ func NewEngine(now time.Duration, opt Options, engineOpt EngineOptions, s State,
 	}
 	e := &Engine{core: core, opt: engineOpt.withDefaults(), applied: meta.Index}
 	e.reads.awaitingIndex = make(map[uint64]*Request)
-	// retention.durable stays zero until Durable is called, because the state machine may also need
-	// entries from before meta.
+	// retention.durableIndex stays zero until Durable is called, because the state machine may also
+	// need entries from before meta.
 	e.retention.opt = e.opt
 	return e, nil
 }
@@ -179,15 +180,15 @@ func (e *Engine) OfferSnapshot(now time.Duration, header SnapshotHeader, staged 
 		Body: Install{Session: header.Session, Mark: header.Mark},
 	})
 	e.collectOutput(now)
-	if e.install != nil && e.heldWrites == nil {
+	if e.install != nil && e.deferredWrites == nil {
 		e.work.Discard = append(e.work.Discard, staged)
 		e.install = nil
 	}
 }
 
 // WriteDone reports the result of the last Work.Write. The write is retried if err wraps
-// ErrDiskFull or ErrShortage. Any other error is fatal, because the contents of the disk are
-// unknown after a failed sync (Rebello et al., "Can Applications Recover from fsync Failures?",
+// ErrDiskFull or ErrResourceExhausted. Any other error is fatal, because the contents of the disk
+// are unknown after a failed sync (Rebello et al., "Can Applications Recover from fsync Failures?",
 // 2020).
 func (e *Engine) WriteDone(now time.Duration, err error) {
 	const retryDelay = 100 * time.Millisecond
@@ -195,12 +196,12 @@ func (e *Engine) WriteDone(now time.Duration, err error) {
 	switch {
 	case err == nil:
 		e.writeErr = nil
-		e.core.Persisted(now, e.writing[len(e.writing)-1].Seq)
-		e.writing = nil
+		e.core.Persisted(now, e.activeWrites[len(e.activeWrites)-1].Seq)
+		e.activeWrites = nil
 	case retryableCause(err) != nil:
 		e.writeErr, e.retryAt = retryableCause(err), now+retryDelay
-		e.writeQueue = append(e.writing, e.writeQueue...)
-		e.writing = nil
+		e.writeQueue = append(e.activeWrites, e.writeQueue...)
+		e.activeWrites = nil
 	default:
 		e.fail(fmt.Errorf("raft: write log: %w", err))
 	}
@@ -243,8 +244,8 @@ func (e *Engine) InstallDone(err error) {
 		return
 	}
 	e.applied = max(e.applied, e.install.meta.Index)
-	e.writeQueue = append(e.writeQueue, e.heldWrites...)
-	e.install, e.heldWrites = nil, nil
+	e.writeQueue = append(e.writeQueue, e.deferredWrites...)
+	e.install, e.deferredWrites = nil, nil
 	e.work.Done = e.waiters.failUpTo(e.applied, e.work.Done)
 	e.work.Done = e.reads.completeApplied(e.applied, e.work.Done)
 }
@@ -265,16 +266,17 @@ func (e *Engine) SnapshotDone(now time.Duration, req SnapshotRequest, index Inde
 	e.core.SnapshotSent(now, req, index, err)
 }
 
-// Durable reports that the state machine no longer needs the log up to index i.
-func (e *Engine) Durable(i Index) { e.retention.durable = max(e.retention.durable, i) }
+// Durable reports that the state machine has made its state durable up to index i, so the log may
+// be compacted up to i.
+func (e *Engine) Durable(i Index) { e.retention.durableIndex = max(e.retention.durableIndex, i) }
 
 // LowDisk sets whether the disk that holds the log is low on space.
 func (e *Engine) LowDisk(low bool) { e.retention.lowDisk = low }
 
 // fail records the first fatal error.
 func (e *Engine) fail(err error) {
-	if e.fatal == nil {
-		e.fatal = err
+	if e.fatalErr == nil {
+		e.fatalErr = err
 	}
 }
 
@@ -286,9 +288,9 @@ func (e *Engine) NextWork(now time.Duration) Work {
 	e.scheduleApply()
 	w := e.work
 	e.work = Work{}
-	if e.fatal != nil {
+	if e.fatalErr != nil {
 		// A failed node must not send messages or start new jobs.
-		return Work{Done: w.Done, Discard: w.Discard, Fatal: e.fatal}
+		return Work{Done: w.Done, Discard: w.Discard, Fatal: e.fatalErr}
 	}
 	return w
 }
@@ -304,8 +306,8 @@ func (e *Engine) collectOutput(now time.Duration) {
 	e.work.Fetches = append(e.work.Fetches, out.Fetches...)
 	e.work.Snapshots = append(e.work.Snapshots, out.Snapshots...)
 	switch {
-	case out.Install.Index > 0 || e.heldWrites != nil:
-		e.heldWrites = append(e.heldWrites, out.Writes...)
+	case out.Install.Index > 0 || e.deferredWrites != nil:
+		e.deferredWrites = append(e.deferredWrites, out.Writes...)
 	default:
 		e.writeQueue = appendOrTake(e.writeQueue, out.Writes)
 	}
@@ -344,15 +346,15 @@ func (e *Engine) updateSoftState(now time.Duration, s SoftState) {
 // scheduleDisk passes all queued writes to an idle disk worker as one job with a single sync.
 // Compaction takes priority, because the write queue is never empty under load.
 func (e *Engine) scheduleDisk(now time.Duration) {
-	if e.diskBusy || e.fatal != nil {
+	if e.diskBusy || e.fatalErr != nil {
 		return
 	}
 	if e.maybeCompact(); e.diskBusy || len(e.writeQueue) == 0 || e.writeErr != nil && now < e.retryAt {
 		return
 	}
-	e.writing, e.writeQueue = e.writeQueue, nil
-	e.work.Write, e.diskBusy = e.writing, true
-	e.work.Idle = !slices.ContainsFunc(e.writing, func(w Write) bool { return !w.Empty() })
+	e.activeWrites, e.writeQueue = e.writeQueue, nil
+	e.work.Write, e.diskBusy = e.activeWrites, true
+	e.work.Idle = !slices.ContainsFunc(e.activeWrites, func(w Write) bool { return !w.Empty() })
 }
 
 // maybeCompact schedules a compaction if it would discard enough of the log.
@@ -373,16 +375,16 @@ func (e *Engine) maybeCompact() {
 // A persistent state machine therefore never runs ahead of the log. If it did, a healthy node would
 // appear to have lost entries after a power failure.
 func (e *Engine) scheduleApply() {
-	if e.applyBusy || e.fatal != nil {
+	if e.applyBusy || e.fatalErr != nil {
 		return
 	}
 	if e.install != nil {
-		if e.heldWrites != nil {
+		if e.deferredWrites != nil {
 			e.work.Install, e.install.staged, e.applyBusy = e.install.staged, nil, true
 		}
 		return
 	}
-	last := min(e.core.commit, e.core.log.stable())
+	last := min(e.core.commit, e.core.log.stableIndex())
 	if e.core.stateless || e.applied >= last {
 		return
 	}

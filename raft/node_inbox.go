@@ -19,11 +19,11 @@ const (
 type inbox struct {
 	wake chan struct{} // capacity 1
 
-	mu        sync.Mutex // guards the fields below
-	closed    bool
-	next      inputs
-	proposals []*Request
-	bytes     int // total size of proposals
+	mu            sync.Mutex // guards the fields below
+	closed        bool
+	queued        inputs
+	proposals     []*Request
+	proposalBytes int // total size of the queued proposals
 	// wakeThreshold is the number of queued proposals at which to wake the loop. The first proposal
 	// always wakes it.
 	wakeThreshold int
@@ -47,12 +47,12 @@ func (b *inbox) receive(ms []Message) {
 	b.mu.Lock()
 	switch {
 	case b.closed: // drop the messages
-	case len(b.next.messages)+len(ms) <= maxInboxMessages:
-		b.next.messages = append(b.next.messages, ms...)
+	case len(b.queued.messages)+len(ms) <= maxInboxMessages:
+		b.queued.messages = append(b.queued.messages, ms...)
 	default:
 		for _, m := range ms {
-			if m.Urgent() && len(b.next.messages) < 2*maxInboxMessages {
-				b.next.messages = append(b.next.messages, m)
+			if m.Urgent() && len(b.queued.messages) < 2*maxInboxMessages {
+				b.queued.messages = append(b.queued.messages, m)
 			}
 		}
 	}
@@ -68,9 +68,9 @@ func (b *inbox) propose(r *Request) error {
 	}
 	if err == nil {
 		b.proposals = append(b.proposals, r)
-		b.bytes += len(r.Proposal.Data)
+		b.proposalBytes += len(r.Proposal.Data)
 	}
-	wake := len(b.proposals) == 1 || len(b.proposals) == b.wakeThreshold || b.bytes >= maxBatchBytes
+	wake := len(b.proposals) == 1 || len(b.proposals) == b.wakeThreshold || b.proposalBytes >= maxBatchBytes
 	b.mu.Unlock()
 	if wake {
 		b.signal()
@@ -82,7 +82,7 @@ func (b *inbox) read(r *Request) error {
 	b.mu.Lock()
 	err := b.checkOpen()
 	if err == nil {
-		b.next.reads = append(b.next.reads, r)
+		b.queued.reads = append(b.queued.reads, r)
 	}
 	b.mu.Unlock()
 	b.signal()
@@ -101,7 +101,7 @@ func (b *inbox) addCall(c call) error {
 	defer b.mu.Unlock()
 	err := b.checkOpen()
 	if err == nil {
-		b.next.calls = append(b.next.calls, c)
+		b.queued.calls = append(b.queued.calls, c)
 	}
 	return err
 }
@@ -129,8 +129,8 @@ func (b *inbox) take(old inputs) inputs {
 	clear(old.calls)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	in := b.next
-	b.next = inputs{old.messages[:0], old.reads[:0], old.calls[:0]}
+	in := b.queued
+	b.queued = inputs{old.messages[:0], old.reads[:0], old.calls[:0]}
 	return in
 }
 
@@ -140,7 +140,7 @@ func (b *inbox) queuedProposals(wakeThreshold int) (proposals, bytes int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.wakeThreshold = wakeThreshold
-	return len(b.proposals), b.bytes
+	return len(b.proposals), b.proposalBytes
 }
 
 // takeProposals returns the queued proposals and reuses old as the new queue.
@@ -148,7 +148,7 @@ func (b *inbox) takeProposals(old []*Request) []*Request {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	list := b.proposals
-	b.proposals, b.bytes = old[:0], 0
+	b.proposals, b.proposalBytes = old[:0], 0
 	return list
 }
 
@@ -157,7 +157,7 @@ func (b *inbox) close() inputs {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.closed = true
-	in := b.next
-	b.next = inputs{}
+	in := b.queued
+	b.queued = inputs{}
 	return in
 }

@@ -65,7 +65,7 @@ func TestClosedInboxDropsMessages(t *testing.T) {
 	b := inbox{wake: make(chan struct{}, 1)}
 	b.close()
 	b.receive([]Message{{Body: Append{}}, {Body: Vote{}}})
-	if n := len(b.next.messages); n > 0 {
+	if n := len(b.queued.messages); n > 0 {
 		t.Errorf("kept %d messages, want 0", n)
 	}
 }

@@ -82,8 +82,8 @@ func TestLogIsCompactedUnderLoad(t *testing.T) {
 // TestLogOfLargeEntriesIsCompacted exceeds KeepBytes several times over without reaching
 // KeepEntries.
 func TestLogOfLargeEntriesIsCompacted(t *testing.T) {
-	const size, keep = 512 << 10, 8 << 20
-	v := newSingleVoter(t, raft.EngineOptions{KeepBytes: keep})
+	const size, keepBytes = 512 << 10, 8 << 20
+	v := newSingleVoter(t, raft.EngineOptions{KeepBytes: keepBytes})
 	var w raft.Work
 	first, last := raft.Index(0), raft.Index(0)
 	for range 200 {
@@ -92,8 +92,8 @@ func TestLogOfLargeEntriesIsCompacted(t *testing.T) {
 		first = max(first, w.Compact)
 		s, _ := v.Status()
 		last = s.Last.Index
-		if kept := int(last-first) * size; kept > 2*keep {
-			t.Fatalf("log size = %d MiB, want at most twice the limit of %d MiB", kept>>20, keep>>20)
+		if logBytes := int(last-first) * size; logBytes > 2*keepBytes {
+			t.Fatalf("log size = %d MiB, want at most twice the limit of %d MiB", logBytes>>20, keepBytes>>20)
 		}
 	}
 	if last < 100 {
@@ -102,14 +102,13 @@ func TestLogOfLargeEntriesIsCompacted(t *testing.T) {
 }
 
 // TestCompactionWaitsForDurable checks that nothing is compacted before the state machine reports
-// its durable index. It may need older entries to rebuild a state that turns out to be corrupt.
+// its durable index. The state machine may need older entries to rebuild a state that turns out to
+// be corrupt.
 func TestCompactionWaitsForDurable(t *testing.T) {
 	id := raft.PeerID{Node: 1}
 	config := raft.Config{Index: 1, Voters: makePeers(1)}
 	state := raft.State{
-		Hard: raft.HardState{
-			Term: 1,
-		},
+		Hard: raft.HardState{Term: 1},
 		Base: raft.SnapshotMeta{Position: raft.Position{Index: 1, Term: 1}, Config: config},
 		Last: 1000,
 		Runs: []raft.TermRun{{First: 2, Term: 1}},
@@ -137,11 +136,9 @@ func TestOversizedJointConfigIsRejected(t *testing.T) {
 	for range 5 {
 		w = v.step(w)
 	}
-	second := peers[1].ID
-	v.Receive(
-		v.now,
-		[]raft.Message{{From: second, To: v.id, Term: 2, Body: raft.AppendReply{Session: 1, OK: true, Match: 2}}},
-	)
+	learnerID := peers[1].ID
+	v.Receive(v.now,
+		[]raft.Message{{From: learnerID, To: v.id, Term: 2, Body: raft.AppendReply{Session: 1, OK: true, Match: 2}}})
 	r := &raft.Request{}
 	v.Reconfigure(v.now, 1, raft.Config{Voters: peers[1:2], Learners: peers[2:]}, r)
 	v.step(w)
@@ -153,10 +150,10 @@ func TestOversizedJointConfigIsRejected(t *testing.T) {
 // stubTransport discards outgoing messages. The test acts as the peers by calling its Handler.
 type stubTransport struct{ raft.Handler }
 
-func (w *stubTransport) Start(h raft.Handler) error { w.Handler = h; return nil }
-func (*stubTransport) SetPeers([]raft.Peer)         {}
-func (*stubTransport) Send([]raft.Message)          {}
-func (*stubTransport) Close() error                 { return nil }
+func (tr *stubTransport) Start(h raft.Handler) error { tr.Handler = h; return nil }
+func (*stubTransport) SetPeers([]raft.Peer)          {}
+func (*stubTransport) Send([]raft.Message)           {}
+func (*stubTransport) Close() error                  { return nil }
 func (*stubTransport) SendSnapshot(context.Context, raft.SnapshotHeader, io.Reader) error {
 	return raft.ErrUnreachable
 }
@@ -185,12 +182,12 @@ func startWithStubTransport(t *testing.T, m *member, machine raft.StateMachine) 
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := &stubTransport{}
-	n, err := raft.Start(raft.NodeOptions{Core: m.core, Storage: log, Transport: w, Machine: machine})
+	tr := &stubTransport{}
+	n, err := raft.Start(raft.NodeOptions{Core: m.core, Storage: log, Transport: tr, Machine: machine})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return n, w
+	return n, tr
 }
 
 // TestCloseDiscardsStagedSnapshot closes a node while a snapshot is waiting to be installed.
@@ -199,11 +196,11 @@ func TestCloseDiscardsStagedSnapshot(t *testing.T) {
 		m := newCluster(t, 0).add(raft.PeerID{Node: 2, Incarnation: 7})
 		gate := make(chan struct{})
 		machine := &installCounter{}
-		machine.gate = func() { <-gate }
-		n, w := startWithStubTransport(t, m, machine)
+		machine.beforeApply = func() { <-gate }
+		n, tr := startWithStubTransport(t, m, machine)
 		leader, config := raft.PeerID{Node: 1, Incarnation: 7}, raft.Config{Voters: makePeers(1)}
 		first := raft.NewEntry(raft.Position{Index: 1, Term: 1}, raft.KindConfig, config.AppendBinary(nil))
-		w.Receive([]raft.Message{{From: leader, To: m.id, Term: 1, Body: raft.Append{
+		tr.Receive([]raft.Message{{From: leader, To: m.id, Term: 1, Body: raft.Append{
 			Session: 1, Entries: []raft.Entry{first}, Commit: 1,
 		}}})
 		synctest.Wait() // the state machine is blocked in Apply
@@ -211,7 +208,7 @@ func TestCloseDiscardsStagedSnapshot(t *testing.T) {
 		header := raft.SnapshotHeader{From: leader, To: m.id, Term: 1, Session: 1, Mark: raft.SnapshotMeta{
 			Position: raft.Position{Index: 9, Term: 1}, Config: config,
 		}}
-		if err := w.ReceiveSnapshot(t.Context(), header, strings.NewReader("")); err != nil {
+		if err := tr.ReceiveSnapshot(t.Context(), header, strings.NewReader("")); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait() // the snapshot is waiting for the apply worker
@@ -276,12 +273,8 @@ func TestFollowerReadWithHighLatency(t *testing.T) {
 func TestStalledDiskDoesNotAccumulateReplies(t *testing.T) {
 	peers := makePeers(2)
 	base := raft.SnapshotMeta{Position: raft.Position{Index: 1, Term: 1}, Config: raft.Config{Index: 1, Voters: peers}}
-	core, err := raft.NewCore(
-		0,
-		raft.Options{ID: peers[1].ID},
-		raft.State{Hard: raft.HardState{Term: 1}, Base: base, Last: 1},
-		base,
-	)
+	core, err := raft.NewCore(0, raft.Options{ID: peers[1].ID},
+		raft.State{Hard: raft.HardState{Term: 1}, Base: base, Last: 1}, base)
 	if err != nil {
 		t.Fatal(err)
 	}

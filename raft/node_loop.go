@@ -13,11 +13,11 @@ import (
 const slowWriteThreshold = 500 * time.Millisecond
 
 // loopState is the state that persists between iterations of the event loop. The goroutine that
-// receives it from Node.idle has exclusive access to it and to the engine.
+// receives it from Node.idleState has exclusive access to it and to the engine.
 type loopState struct {
-	in        inputs
+	inputs    inputs
 	proposals []*Request
-	batch     batcher
+	batcher   batcher
 	timer     *time.Timer
 	timerAt   time.Duration // time at which timer fires
 }
@@ -30,40 +30,41 @@ func (n *Node) loop(ctx context.Context) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	state := &loopState{timer: timer}
-	for n.engine.fatal == nil {
-		n.idle <- state
+	for n.engine.fatalErr == nil {
+		n.idleState <- state
 		select {
 		case <-n.stop:
-			if <-n.idle; n.engine.fatal == nil {
+			if <-n.idleState; n.engine.fatalErr == nil {
 				return
 			}
 			continue // an iteration on a worker failed before the node was closed
 		case <-n.inbox.wake:
 		case <-timer.C:
 		}
-		if n.busy.Load() {
+		if n.hasPending.Load() {
 			// Let callers that just received a result propose again, so that they share a batch.
 			runtime.Gosched()
 		}
-		n.iterate(ctx, <-n.idle)
+		n.iterate(ctx, <-n.idleState)
 	}
-	err := n.engine.fatal
+	err := n.engine.fatalErr
 	n.err.Store(&err)
-	n.events.failed(err)
-	n.cancel(err)
+	n.events.nodeFailed(err)
+	n.cancelSnapshots(err)
 }
 
-// postInline is like post, for the jobs on the critical path of every entry. If no iteration is in
-// progress, the worker runs one itself instead of waking the loop.
+// postInline is like post, but avoids a goroutine switch. If no iteration of the event loop is in
+// progress, the calling worker runs one itself instead of waking the loop. It is used for write and
+// apply jobs, which are on the critical path of every entry.
 func (n *Node) postInline(ctx context.Context, f func(*Engine, time.Duration)) {
 	select {
-	case state := <-n.idle:
+	case state := <-n.idleState:
 		// addCall cannot fail, because the loop holds the state when it closes the inbox.
 		_ = n.inbox.addCall(call{run: f})
-		if n.iterate(ctx, state); n.engine.fatal != nil {
+		if n.iterate(ctx, state); n.engine.fatalErr != nil {
 			n.inbox.signal()
 		}
-		n.idle <- state
+		n.idleState <- state
 	default:
 		n.post(f)
 	}
@@ -72,17 +73,17 @@ func (n *Node) postInline(ctx context.Context, f func(*Engine, time.Duration)) {
 // iterate passes the queued inputs to the engine and dispatches the resulting work. It never
 // blocks, and the only user callback that it runs is Waiter.Proposed.
 func (n *Node) iterate(ctx context.Context, state *loopState) {
-	if n.engine.fatal != nil {
+	if n.engine.fatalErr != nil {
 		return
 	}
-	state.in = n.inbox.take(state.in)
+	state.inputs = n.inbox.take(state.inputs)
 	// Read the clock after taking the inputs, so that no message is timestamped before it arrived.
 	now := n.now()
 	pending := n.engine.pendingProposals()
-	n.handleInputs(state.in, now)
+	n.handleInputs(state.inputs, now)
 	if pending > 0 && n.engine.pendingProposals() == 0 {
-		queued, _ := n.inbox.queuedProposals(state.batch.target)
-		state.batch.batchCompleted(now, queued+pending)
+		queued, _ := n.inbox.queuedProposals(state.batcher.targetSize)
+		state.batcher.batchCompleted(now, queued+pending)
 	}
 	if now >= n.batchFlushTime(state, now) {
 		n.flushProposals(state, now)
@@ -91,14 +92,14 @@ func (n *Node) iterate(ctx context.Context, state *loopState) {
 		n.engine.Wake(now)
 	}
 	n.dispatch(ctx, n.engine.NextWork(now))
-	n.busy.Store(n.engine.pendingProposals() > 0)
+	n.hasPending.Store(n.engine.pendingProposals() > 0)
 	if due := min(n.engine.Deadline(), n.batchFlushTime(state, now)); due < state.timerAt || now >= state.timerAt {
 		state.timerAt = min(due, now+time.Hour)
 		state.timer.Reset(state.timerAt - now)
 	}
 }
 
-func (n *Node) now() time.Duration { return time.Since(n.start) }
+func (n *Node) now() time.Duration { return time.Since(n.startTime) }
 
 func (n *Node) handleInputs(in inputs, now time.Duration) {
 	n.engine.Receive(now, in.messages)
@@ -112,14 +113,14 @@ func (n *Node) handleInputs(in inputs, now time.Duration) {
 
 // batchFlushTime returns the time at which to pass the queued proposals to the engine.
 func (n *Node) batchFlushTime(state *loopState, now time.Duration) time.Duration {
-	queued, bytes := n.inbox.queuedProposals(state.batch.target)
+	queued, bytes := n.inbox.queuedProposals(state.batcher.targetSize)
 	switch {
 	case queued == 0:
 		return math.MaxInt64
 	case bytes >= maxBatchBytes || n.engine.softState.Role != Leader:
 		return now
 	}
-	return max(state.batch.flushTime(now, queued), n.engine.diskWaitDeadline())
+	return max(state.batcher.flushTime(now, queued), n.engine.diskWaitDeadline())
 }
 
 func (n *Node) flushProposals(state *loopState, now time.Duration) {
@@ -129,7 +130,7 @@ func (n *Node) flushProposals(state *loopState, now time.Duration) {
 	}
 	clear(state.proposals)
 	if n.engine.pendingProposals() > 0 {
-		state.batch.batchStarted(now)
+		state.batcher.batchStarted(now)
 	}
 }
 
@@ -173,7 +174,7 @@ func (n *Node) complete(done []*Request) {
 			continue
 		}
 		r.waiter.Proposed(Result{r.At, r.Result}, r.Err)
-		n.release(r)
+		n.recycleRequest(r)
 	}
 }
 
@@ -200,9 +201,9 @@ func (n *Node) shutdown() {
 	n.fetchWorker.close()
 }
 
-func (n *Node) write(ctx context.Context, ws []Write, idle bool) {
+func (n *Node) write(ctx context.Context, ws []Write, skipStorage bool) {
 	var err error
-	if !idle {
+	if !skipStorage {
 		start := time.Now()
 		err = n.opt.Storage.Write(ws)
 		if elapsed := time.Since(start); elapsed > slowWriteThreshold {
@@ -248,16 +249,16 @@ func (n *Node) applyEntries(ctx context.Context, job ApplyJob) {
 		}
 	}
 	last := entries[len(entries)-1].Index()
-	var failure error
+	var applyErr error
 	batch := Batch{
 		Entries: entries,
 		Results: make([]any, len(entries)),
 		Config:  job.Config(last),
-		Fail:    func(err error) { failure = err },
+		Fail:    func(err error) { applyErr = err },
 	}
 	n.opt.Machine.Apply(batch)
-	if failure != nil {
-		n.post(func(e *Engine, _ time.Duration) { e.ApplyFailed(failure) })
+	if applyErr != nil {
+		n.post(func(e *Engine, _ time.Duration) { e.ApplyFailed(applyErr) })
 		return
 	}
 	durable := n.opt.Machine.Mark().Index

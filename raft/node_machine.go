@@ -12,8 +12,9 @@ type StateMachine interface {
 	// once. A slow Apply delays results and reads, but not elections. A panic is not recovered,
 	// because the state can no longer be trusted.
 	Apply(b Batch)
-	// Mark returns the position up to which the state is durable without the log. At startup, it
-	// must describe the current state. Afterward, it limits log compaction. It must be fast.
+	// Mark returns the metadata of the durable state, which is the state that survives a restart
+	// without replaying the log. At startup, it must describe the current state. Afterward, the log
+	// is never compacted past it. Mark must be fast.
 	Mark() SnapshotMeta
 	// Snapshot returns a consistent view of the state. The view must be no newer than the last
 	// applied entry and no older than any position that Mark has returned. Creating it must be
@@ -46,6 +47,7 @@ type Batch struct {
 // Snapshot is a serialized state that can be streamed to another node.
 type Snapshot interface {
 	io.ReadCloser
+	// Mark returns the metadata of the snapshot.
 	Mark() SnapshotMeta
 }
 

@@ -33,28 +33,28 @@ type largeMachine struct {
 	digest uint64
 }
 
-func (b *largeMachine) Apply(batch raft.Batch) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+func (m *largeMachine) Apply(batch raft.Batch) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	for _, e := range batch.Entries {
 		h := fnv.New64a()
-		_, _ = fmt.Fprint(h, b.digest)
+		_, _ = fmt.Fprint(h, m.digest)
 		_, _ = h.Write(e.Bytes())
-		b.digest = h.Sum64()
+		m.digest = h.Sum64()
 	}
-	b.meta = raft.SnapshotMeta{Position: batch.Entries[len(batch.Entries)-1].Position(), Config: batch.Config}
+	m.meta = raft.SnapshotMeta{Position: batch.Entries[len(batch.Entries)-1].Position(), Config: batch.Config}
 }
 
-func (b *largeMachine) Mark() raft.SnapshotMeta {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.meta
+func (m *largeMachine) Mark() raft.SnapshotMeta {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.meta
 }
 
-func (b *largeMachine) state() (raft.Index, uint64) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.meta.Index, b.digest
+func (m *largeMachine) state() (raft.Index, uint64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.meta.Index, m.digest
 }
 
 type largeSnapshot struct {
@@ -69,15 +69,15 @@ func padding(i raft.Index) io.Reader {
 	return rand.NewChaCha8([32]byte{byte(i), byte(i >> 8), byte(i >> 16)})
 }
 
-func (b *largeMachine) Snapshot() (raft.Snapshot, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	header := strings.NewReader(fmt.Sprintf("%20d", b.digest))
-	return largeSnapshot{io.MultiReader(header, io.LimitReader(padding(b.meta.Index), b.paddingSize)), b.meta}, nil
+func (m *largeMachine) Snapshot() (raft.Snapshot, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	header := strings.NewReader(fmt.Sprintf("%20d", m.digest))
+	return largeSnapshot{io.MultiReader(header, io.LimitReader(padding(m.meta.Index), m.paddingSize)), m.meta}, nil
 }
 
 // Restore writes the padding to a file and verifies its contents.
-func (b *largeMachine) Restore(meta raft.SnapshotMeta, r io.Reader) (raft.Installation, error) {
+func (m *largeMachine) Restore(meta raft.SnapshotMeta, r io.Reader) (raft.Installation, error) {
 	header := make([]byte, 20)
 	if _, err := io.ReadFull(r, header); err != nil {
 		return nil, err
@@ -86,34 +86,34 @@ func (b *largeMachine) Restore(meta raft.SnapshotMeta, r io.Reader) (raft.Instal
 	if err != nil {
 		return nil, err
 	}
-	f, err := os.Create(filepath.Join(b.dir, "padding"))
+	f, err := os.Create(filepath.Join(m.dir, "padding"))
 	if err != nil {
 		return nil, err
 	}
 	got, want := fnv.New64a(), fnv.New64a()
 	n, err := io.Copy(io.MultiWriter(f, got), r)
 	err = errors.Join(err, f.Sync(), f.Close())
-	if _, e := io.CopyN(want, padding(meta.Index), b.paddingSize); e != nil || err != nil {
+	if _, e := io.CopyN(want, padding(meta.Index), m.paddingSize); e != nil || err != nil {
 		return nil, errors.Join(err, e)
 	}
-	if n != b.paddingSize || got.Sum64() != want.Sum64() {
+	if n != m.paddingSize || got.Sum64() != want.Sum64() {
 		return nil, fmt.Errorf("got %d bytes of padding with checksum %x, want %d with %x",
-			n, got.Sum64(), b.paddingSize, want.Sum64())
+			n, got.Sum64(), m.paddingSize, want.Sum64())
 	}
 	meta.Installed = true
-	return largeInstallation{b, meta, digest}, nil
+	return largeInstallation{m, meta, digest}, nil
 }
 
 type largeInstallation struct {
-	b      *largeMachine
-	meta   raft.SnapshotMeta
-	digest uint64
+	machine *largeMachine
+	meta    raft.SnapshotMeta
+	digest  uint64
 }
 
 func (i largeInstallation) Commit() error {
-	i.b.mu.Lock()
-	defer i.b.mu.Unlock()
-	i.b.meta, i.b.digest = i.meta, i.digest
+	i.machine.mu.Lock()
+	defer i.machine.mu.Unlock()
+	i.machine.meta, i.machine.digest = i.meta, i.digest
 	return nil
 }
 
@@ -301,20 +301,20 @@ func waitConverged(ctx context.Context, t *testing.T, nodes []*tcpNode) {
 	poll := time.NewTicker(5 * time.Millisecond)
 	defer poll.Stop()
 	for {
-		i0, d0 := nodes[0].machine.state()
-		same := true
+		wantIndex, wantDigest := nodes[0].machine.state()
+		sameIndex := true
 		for _, n := range nodes {
 			i, d := n.machine.state()
-			same = same && i == i0
-			if i == i0 && d != d0 {
-				t.Fatalf("node %v at entry %d: digest = %x, want %x", n.peer.ID, i, d, d0)
+			sameIndex = sameIndex && i == wantIndex
+			if i == wantIndex && d != wantDigest {
+				t.Fatalf("node %v at entry %d: digest = %x, want %x", n.peer.ID, i, d, wantDigest)
 			}
 		}
 		s, _, err := nodes[0].node.Status(ctx)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if same && s.Commit == i0 && !s.Config.Joint() {
+		if sameIndex && s.Commit == wantIndex && !s.Config.Joint() {
 			return
 		}
 		<-poll.C

@@ -22,8 +22,9 @@ import (
 
 // testMachine is a state machine that records the commands that it applies.
 type testMachine struct {
-	gate func() // called before each batch, if set
-	fail error  // if set, every batch fails with this error
+	beforeApply func() // called before each batch, if set
+	// applyErr, if set, makes every batch fail.
+	applyErr error
 
 	mu       sync.Mutex // guards the fields below
 	commands []string
@@ -33,13 +34,13 @@ type testMachine struct {
 }
 
 func (m *testMachine) Apply(b raft.Batch) {
-	if m.gate != nil {
-		m.gate()
+	if m.beforeApply != nil {
+		m.beforeApply()
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.fail != nil {
-		b.Fail(m.fail)
+	if m.applyErr != nil {
+		b.Fail(m.applyErr)
 		return
 	}
 	for i, e := range b.Entries {
@@ -303,7 +304,7 @@ func TestBlockedCallbacksDoNotDelayHeartbeats(t *testing.T) {
 		c := newCluster(t, 3)
 		release := make(chan struct{})
 		for _, m := range c.members {
-			m.machine.gate = func() { <-release }
+			m.machine.beforeApply = func() { <-release }
 			m.events.Standing = func(raft.SoftState) { <-release }
 		}
 		c.startAll()
@@ -455,7 +456,7 @@ func TestFailedMachineRejectsReads(t *testing.T) {
 		}
 		errApply := errors.New("unknown command")
 		follower.machine.mu.Lock()
-		follower.machine.fail = errApply
+		follower.machine.applyErr = errApply
 		follower.machine.mu.Unlock()
 		mustPropose(t, leader, "x")
 		for range 2 {
@@ -466,7 +467,7 @@ func TestFailedMachineRejectsReads(t *testing.T) {
 			mustPropose(t, leader, "y")
 		}
 		leader.machine.mu.Lock()
-		leader.machine.fail = errApply
+		leader.machine.applyErr = errApply
 		leader.machine.mu.Unlock()
 		for _, want := range []error{raft.ErrUnknown, raft.ErrClosed} {
 			if _, err := leader.propose(t.Context(), "z"); !errors.Is(err, want) || !errors.Is(err, errApply) {
@@ -506,11 +507,11 @@ func TestRejectedWritesAreRetried(t *testing.T) {
 				defer c.close()
 				mustPropose(t, c.leader(), "first")
 				test.injectFault(m.disk)
-				big := string(make([]byte, 20<<10))
+				largeCommand := string(make([]byte, 20<<10))
 				var err error
 				for range 20 {
 					ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-					_, err = m.propose(ctx, big)
+					_, err = m.propose(ctx, largeCommand)
 					cancel()
 					if errors.Is(err, test.want) {
 						break
@@ -567,19 +568,19 @@ func TestOverloadedLeaderRejectsProposals(t *testing.T) {
 		c.net.Isolate(leader.id, true)
 		var wg sync.WaitGroup
 		var mu sync.Mutex
-		busy := 0
+		numBusy := 0
 		for range 100 {
 			wg.Go(func() {
 				if _, err := leader.propose(t.Context(), string(make([]byte, 1000))); errors.Is(err, raft.ErrBusy) {
 					mu.Lock()
-					busy++
+					numBusy++
 					mu.Unlock()
 				}
 			})
 		}
 		wg.Wait()
-		if busy < 90 || busy == 100 {
-			t.Errorf("%d of 100 proposals got ErrBusy, want 90 to 99", busy)
+		if numBusy < 90 || numBusy == 100 {
+			t.Errorf("%d of 100 proposals got ErrBusy, want 90 to 99", numBusy)
 		}
 		wrongTerm := raft.Proposal{Term: leader.term(t) + 1, Data: []byte("x")}
 		if _, err := leader.node.Propose(t.Context(), wrongTerm); !errors.Is(err, raft.ErrTermMismatch) {

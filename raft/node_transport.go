@@ -63,6 +63,6 @@ type SnapshotHeader struct {
 	From    PeerID
 	To      PeerID
 	Term    Term
-	Session Index
-	Mark    SnapshotMeta
+	Session Index        // see Append.Session
+	Mark    SnapshotMeta // metadata of the snapshot
 }

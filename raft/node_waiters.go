@@ -69,11 +69,8 @@ func (e *Engine) abort(reason error) ([]*Request, Installation) {
 	for _, r := range e.waiters.queue {
 		r.Err = fmt.Errorf("%w: %w", ErrUnknown, reason)
 	}
-	reads := slices.Concat(
-		slices.Collect(maps.Values(e.reads.awaitingIndex)),
-		e.reads.awaitingApply,
-		e.reads.awaitingLeader,
-	)
+	reads := slices.Concat(slices.Collect(maps.Values(e.reads.awaitingIndex)), e.reads.awaitingApply,
+		e.reads.awaitingLeader)
 	for _, r := range reads {
 		r.Err = reason
 	}
@@ -239,67 +236,71 @@ func (w *readWaiters) takeAwaitingLeader(leader PeerID) []*Request {
 
 // retention decides how much of the log to retain.
 type retention struct {
-	opt       EngineOptions
-	durable   Index // the state machine does not need the log up to this index
-	lowDisk   bool  // the disk is low on space
-	requested Index // last index passed to Storage.Compact, which may discard less
-	total     int   // total bytes written to the log
-	samples   []sizeSample
+	opt          EngineOptions
+	durableIndex Index // the state machine does not need the log up to this index
+	lowDisk      bool  // the disk is low on space
+	// requestedIndex is the last index passed to Storage.Compact, which may discard fewer entries.
+	requestedIndex Index
+	totalBytes     int // total bytes written to the log
+	samples        []sizeSample
 }
 
 // sizeSample records the total number of bytes written up to a log index.
 type sizeSample struct {
-	index Index
-	total int
+	index      Index
+	totalBytes int
 }
 
-// sampleInterval is the minimum number of bytes between two samples.
-const sampleInterval = 1 << 20
+// sampleIntervalBytes is the minimum number of bytes between two samples.
+const sampleIntervalBytes = 1 << 20
 
 // recordWrites adds the entries in ws to the total size and samples it.
 func (r *retention) recordWrites(ws []Write) {
 	for _, w := range ws {
 		for _, e := range w.Entries {
-			r.total += e.Size()
+			r.totalBytes += e.Size()
 		}
 		n := len(w.Entries)
-		if n > 0 && (len(r.samples) == 0 || r.total >= r.samples[len(r.samples)-1].total+sampleInterval) {
-			r.samples = append(r.samples, sizeSample{w.Entries[n-1].Index(), r.total})
+		if n > 0 &&
+			(len(r.samples) == 0 || r.totalBytes >= r.samples[len(r.samples)-1].totalBytes+sampleIntervalBytes) {
+			r.samples = append(r.samples, sizeSample{w.Entries[n-1].Index(), r.totalBytes})
 		}
 	}
 }
 
-// nextCompaction returns the index up to which to compact the log. It returns zero if that would
-// discard fewer than minEntries entries and only a small fraction of KeepBytes.
+// nextCompaction returns the index up to which to compact the log. It returns zero if compaction is
+// not worthwhile, that is, if it would discard fewer than minEntries entries and also less than
+// KeepBytes/compactionDivisor bytes.
 //
 // Entries for a peer that is receiving a snapshot are retained unless the disk is low on space,
 // because the peer might otherwise never catch up. Entries for other slow peers are retained up to
 // KeepEntries and KeepBytes.
 func (r *retention) nextCompaction(c *Core, minEntries Index) Index {
-	must, want := c.KeepFrom()
+	hardLimit, softLimit := c.KeepFrom()
 	if r.lowDisk {
-		must = ^Index(0)
+		hardLimit = ^Index(0)
 	}
-	keepFrom := max(want, c.log.last-min(c.log.last, Index(r.opt.KeepEntries))+1)
-	for _, m := range r.samples {
-		if m.total+r.opt.KeepBytes < r.total {
-			keepFrom = max(keepFrom, m.index+1)
+	keepFrom := max(softLimit, c.log.last-min(c.log.last, Index(r.opt.KeepEntries))+1)
+	for _, sample := range r.samples {
+		if sample.totalBytes+r.opt.KeepBytes < r.totalBytes {
+			keepFrom = max(keepFrom, sample.index+1)
 		}
 	}
-	i := min(r.durable, must-1, keepFrom-1, c.log.stable())
+	i := min(r.durableIndex, hardLimit-1, keepFrom-1, c.log.stableIndex())
 	dropped := 0 // number of samples that the compaction would remove
 	for dropped < len(r.samples) && r.samples[dropped].index <= i {
 		dropped++
 	}
-	base := max(r.requested, c.log.base.Index)
-	if i <= base || i < base+minEntries && dropped*sampleInterval < r.opt.KeepBytes/compactionDivisor {
+	base := max(r.requestedIndex, c.log.base.Index)
+	if i <= base || i < base+minEntries && dropped*sampleIntervalBytes < r.opt.KeepBytes/compactionDivisor {
 		return 0
 	}
-	r.requested, r.samples = i, r.samples[dropped:]
+	r.requestedIndex, r.samples = i, r.samples[dropped:]
 	return i
 }
 
-// compactionDivisor sets the minimum size of a compaction, as a fraction of the retention limits.
+// compactionDivisor determines the smallest compaction, which discards
+// KeepEntries/compactionDivisor entries or KeepBytes/compactionDivisor bytes.
 const compactionDivisor = 8
 
 // minCompactionEntries returns the number of entries that makes a compaction worthwhile.

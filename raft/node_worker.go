@@ -66,7 +66,8 @@ type eventQueue struct {
 
 	mu     sync.Mutex // guards the fields below
 	events []func(Events)
-	last   *SoftState // undelivered state change at the end of events, or nil
+	// pendingState is the undelivered state change at the end of events, or nil.
+	pendingState *SoftState
 }
 
 const maxEvents = 1024
@@ -76,7 +77,7 @@ func (q *eventQueue) enqueue(f func(Events)) {
 	if len(q.events) < maxEvents {
 		q.events = append(q.events, f)
 	}
-	q.last = nil
+	q.pendingState = nil
 	q.mu.Unlock()
 	q.signal()
 }
@@ -85,8 +86,8 @@ func (q *eventQueue) enqueue(f func(Events)) {
 // state replaces it.
 func (q *eventQueue) softStateChanged(s SoftState) {
 	q.mu.Lock()
-	if q.last != nil {
-		*q.last = s
+	if q.pendingState != nil {
+		*q.pendingState = s
 		q.mu.Unlock()
 		return
 	}
@@ -96,7 +97,7 @@ func (q *eventQueue) softStateChanged(s SoftState) {
 			e.Standing(*pending)
 		}
 	})
-	q.last = pending
+	q.pendingState = pending
 	q.mu.Unlock()
 	q.signal()
 }
@@ -125,7 +126,7 @@ func (q *eventQueue) snapshotDone(peer PeerID, sent bool, err error) {
 	})
 }
 
-func (q *eventQueue) failed(err error) {
+func (q *eventQueue) nodeFailed(err error) {
 	q.enqueue(func(e Events) {
 		if e.Failed != nil {
 			e.Failed(err)
@@ -156,7 +157,7 @@ func (q *eventQueue) run(done <-chan struct{}, e Events) {
 func (q *eventQueue) deliver(e Events) {
 	q.mu.Lock()
 	events := q.events
-	q.events, q.last = nil, nil
+	q.events, q.pendingState = nil, nil
 	q.mu.Unlock()
 	for _, f := range events {
 		f(e)

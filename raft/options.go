@@ -11,16 +11,17 @@ import (
 type Options struct {
 	// ID identifies this node. It must not be zero.
 	ID PeerID
-	// Heartbeat is the interval between a leader's heartbeats. Four intervals of silence are a hint
-	// that the leader has failed. The default is 60 ms.
+	// Heartbeat is the interval between a leader's heartbeats. A follower that receives nothing for
+	// four intervals suspects that the leader has failed. The default is 60 ms.
 	Heartbeat time.Duration
-	// ElectionTimeout is how long a follower without a hint waits for its leader, and how long a
-	// leader waits for a quorum. Followers randomize it to between one and two times this value. It
-	// must be at least five times Heartbeat. The default is 1 s.
+	// ElectionTimeout is how long a follower waits for its leader if it has no other evidence of a
+	// failure, and how long a leader waits for a quorum. Followers randomize it to between one and
+	// two times this value. It must be at least five times Heartbeat. The default is 1 s.
 	ElectionTimeout time.Duration
 	// IgnoreHints disables early elections, so that only ElectionTimeout detects a failed leader.
 	// This slows down failover. It is meant for hosts that often pause for more than seven
-	// heartbeat intervals, where a leader change would cost more than the wait.
+	// heartbeat intervals, where a leader change would cost more than waiting for the leader to
+	// resume.
 	IgnoreHints bool
 	// DiskStall is how long a write may be pending before a leader steps down. The default is twice
 	// ElectionTimeout.
@@ -46,24 +47,26 @@ type Options struct {
 	FirstRound uint64
 }
 
-// Failure detection parameters; see Failover in the package documentation. They are tuned together
-// so that a live leader refutes a false hint with its next heartbeat, and the followers of a failed
-// leader campaign one at a time. Names that end in Heartbeats are in heartbeat intervals, and names
-// that end in Timeouts are in election timeouts.
+// Failure detection parameters; see Failover in the package documentation. They are tuned together,
+// so that the next heartbeat of a live leader arrives before a false hint starts an election, and
+// so that the followers of a failed leader campaign one at a time. Names that end in Heartbeats are
+// in heartbeat intervals, and names that end in Timeouts are in election timeouts.
 const (
-	// silenceHeartbeats is the length of a silence that counts as a hint.
-	silenceHeartbeats = 4
+	// maxMissedHeartbeats is the time without contact after which a follower suspects the leader.
+	maxMissedHeartbeats = 4
 	// disconnectGraceHeartbeats is the delay before campaigning after a lost connection.
 	disconnectGraceHeartbeats = 1.5
 	// peerDownGraceHeartbeats is the delay after a lost connection that cannot be reopened. It lets
 	// the other voters detect the failure too.
 	peerDownGraceHeartbeats = 0.25
-	// silenceGraceHeartbeats is the delay after a silence, in case the leader has only paused.
-	silenceGraceHeartbeats = 3
-	// A leader whose heartbeats have been regular is stable, and gets a shorter silence threshold
-	// and delay. The delay is still long enough for all other voters to detect the silence.
-	stableSilenceHeartbeats = 3
-	stableGraceHeartbeats   = 1.25
+	// missedGraceHeartbeats is the delay between that suspicion and the campaign, in case the
+	// leader has only paused.
+	missedGraceHeartbeats = 3
+	// A leader whose heartbeats have been regular is called stable. For a stable leader, these
+	// values replace maxMissedHeartbeats and missedGraceHeartbeats. The delay is still long enough
+	// for all other voters to notice the missed heartbeats.
+	stableMissedHeartbeats = 3
+	stableGraceHeartbeats  = 1.25
 	// stableAfterTimeouts is the time after which a new leader is considered stable.
 	stableAfterTimeouts = 0.5
 	// rankHeartbeats is the delay between two followers that suspect the leader at the same time.
@@ -73,8 +76,9 @@ const (
 	// relies on ElectionTimeout.
 	maxHintsPerWindow  = 3
 	hintWindowTimeouts = 10
-	// After a leader resumes from a pause, followers tolerate a pause pauseFactor times as long for
-	// the next pauseMemoryTimeouts.
+	// After a leader resumes from a pause, followers remember the length of the pause for
+	// pauseMemoryTimeouts. During that period, they tolerate pauses of pauseFactor times that
+	// length.
 	pauseFactor         = 3
 	pauseMemoryTimeouts = 60
 
@@ -104,7 +108,7 @@ func (o Options) withDefaults() (Options, error) {
 	return o, nil
 }
 
-func (o Options) silenceThreshold() time.Duration { return silenceHeartbeats * o.Heartbeat }
+func (o Options) heartbeatTimeout() time.Duration { return maxMissedHeartbeats * o.Heartbeat }
 
 // heartbeats returns the duration of n heartbeat intervals.
 func (o Options) heartbeats(n float64) time.Duration { return time.Duration(n * float64(o.Heartbeat)) }

@@ -25,13 +25,13 @@ type Output struct {
 	// Fatal, if not nil, is the error with which the node must stop.
 	Fatal error
 
-	afterWrite []Message
+	sendAfterWrite []Message
 }
 
 // ReadResult is the result of Core.Read. A state machine that has applied Index reflects all
 // entries that were committed when the read started. If Err is not nil, the read must be retried.
 type ReadResult struct {
-	Read  uint64
+	Read  uint64 // ID that was passed to Core.Read
 	Index Index
 	Err   error
 }
@@ -57,26 +57,26 @@ type SnapshotRequest struct {
 func (c *Core) Output() Output {
 	c.role.flush(c)
 	out := &c.out
-	switch writePending := c.durableSeq < c.seq; {
-	case c.hardDirty || c.log.hasPendingWrite() || out.Install.Index > 0 ||
-		len(out.afterWrite) > 0 && writePending && !c.diskStalled():
-		c.seq++
-		w := Write{Seq: c.seq, Then: out.afterWrite}
-		if c.hardDirty {
-			w.Hard, c.hardDirty, c.hardSeq = c.hard, false, c.seq
+	switch writePending := c.durableSeq < c.writeSeq; {
+	case c.hardStateDirty || c.log.hasPendingWrite() || out.Install.Index > 0 ||
+		len(out.sendAfterWrite) > 0 && writePending && !c.diskStalled():
+		c.writeSeq++
+		w := Write{Seq: c.writeSeq, Then: out.sendAfterWrite}
+		if c.hardStateDirty {
+			w.Hard, c.hardStateDirty, c.hardStateSeq = c.hardState, false, c.writeSeq
 		}
-		if c.log.reset {
+		if c.log.pendingReset {
 			w.Reset = SnapshotMeta{Position: c.log.base, Config: c.configs[0]}
 		}
 		c.log.issueWrite(&w, c.now)
 		out.Writes = append(out.Writes, w)
 	case !writePending:
-		out.Send = append(out.Send, out.afterWrite...) // no write is pending
+		out.Send = append(out.Send, out.sendAfterWrite...) // no write is pending
 	default:
 		// The disk is stalled. Drop the replies, because peers keep retrying and the replies would
 		// otherwise accumulate without limit.
 	}
-	out.afterWrite = nil
+	out.sendAfterWrite = nil
 	out.Commit = c.commit
 	result := *out
 	c.out = Output{}
@@ -84,7 +84,7 @@ func (c *Core) Output() Output {
 }
 
 // nextSeq returns the sequence number of the next Write.
-func (c *Core) nextSeq() uint64 { return c.seq + 1 }
+func (c *Core) nextSeq() uint64 { return c.writeSeq + 1 }
 
 // Role is the Raft role of a node.
 type Role uint8
@@ -118,10 +118,10 @@ type Status struct {
 	ID     PeerID
 	Role   Role
 	Term   Term
-	Leader PeerID // zero if unknown
-	Base   Position
-	Last   Position
-	Stable Index
+	Leader PeerID   // zero if unknown
+	Base   Position // position before the first log entry
+	Last   Position // position of the last log entry
+	Stable Index    // last index that is durable on this node
 	Commit Index
 	Config Config
 	// Stateless reports that the state machine is waiting for a snapshot.
@@ -143,16 +143,23 @@ type PeerStatus struct {
 	Next  Index
 	// State is "probing", "replicating" or "snapshot".
 	State string
-	// Heard is the time of the last message from the peer, on the same clock as Status.Now.
+	// Heard is the time of the last contact with the peer, on the same clock as Status.Now.
 	Heard time.Duration
 }
 
 // Status returns the Core's status. It allocates, so use SoftState to poll for changes.
 func (c *Core) Status() Status {
 	s := Status{
-		Now: c.now,
-		ID:  c.opt.ID, Term: c.hard.Term, Base: c.log.base, Last: c.log.lastPosition(), Stable: c.log.stable(),
-		Commit: c.commit, Config: c.config(), Stateless: c.stateless, Elections: c.elections,
+		Now:       c.now,
+		ID:        c.opt.ID,
+		Term:      c.hardState.Term,
+		Base:      c.log.base,
+		Last:      c.log.lastPosition(),
+		Stable:    c.log.stableIndex(),
+		Commit:    c.commit,
+		Config:    c.config(),
+		Stateless: c.stateless,
+		Elections: c.elections,
 	}
 	s.Role, s.Leader = c.roleAndLeader()
 	if l, ok := c.role.(*leader); ok {
@@ -170,7 +177,7 @@ func (c *Core) roleAndLeader() (Role, PeerID) {
 	case *follower:
 		return Follower, r.leader
 	case *candidate:
-		if r.pre {
+		if r.isPreVote {
 			return PreCandidate, PeerID{}
 		}
 		return Candidate, PeerID{}
@@ -191,7 +198,7 @@ type SoftState struct {
 
 // SoftState returns the Core's role, term, leader and configuration index.
 func (c *Core) SoftState() SoftState {
-	s := SoftState{Term: c.hard.Term, Config: c.config().Index}
+	s := SoftState{Term: c.hardState.Term, Config: c.config().Index}
 	s.Role, s.Leader = c.roleAndLeader()
 	return s
 }

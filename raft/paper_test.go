@@ -30,28 +30,28 @@ func newSoloGroup(t *testing.T, voters int, term raft.Term, terms ...raft.Term) 
 
 // step delivers a message to node 1 and returns the messages that it sends.
 func (g *group) step(from int, term raft.Term, body raft.Body) []raft.Message {
-	g.net = nil
+	g.inFlight = nil
 	n := g.nodes[0]
 	n.core.Step(g.now, raft.Message{From: id(from), To: n.id, Term: term, Body: body})
 	g.processOutput(n)
-	return g.net
+	return g.inFlight
 }
 
-// timeout advances time until node 1 sends messages, and returns them.
-func (g *group) timeout() []raft.Message {
-	g.net = nil
-	for n := g.nodes[0]; len(g.net) == 0; {
+// awaitTimeout advances time until node 1 sends messages, and returns them.
+func (g *group) awaitTimeout() []raft.Message {
+	g.inFlight = nil
+	for n := g.nodes[0]; len(g.inFlight) == 0; {
 		g.now = max(g.now, n.core.Deadline())
 		n.core.Wake(g.now)
 		g.processOutput(n)
 	}
-	return g.net
+	return g.inFlight
 }
 
-// becomeCandidate starts a PreVote on node 1 and grants it from the given number of peers. It
-// returns the messages that node 1 sends in response.
+// becomeCandidate starts a PreVote on node 1 and delivers a granting reply from the given number of
+// peers. It returns the messages that node 1 sends in response.
 func (g *group) becomeCandidate(grants int) []raft.Message {
-	requests := g.timeout()
+	requests := g.awaitTimeout()
 	pre, ok := requests[0].Body.(raft.Vote)
 	if !ok || !pre.Pre {
 		g.t.Fatalf("after the timeout: sent %v, want a PreVote", requests)
@@ -311,7 +311,7 @@ func TestPaperLeaderReplicates(t *testing.T) {
 	g.becomeLeader(3)
 	g.acknowledge(2, 2)
 	g.acknowledge(3, 2)
-	g.net = nil
+	g.inFlight = nil
 	pos, err := n.core.Propose(g.now, raft.Proposal{Data: []byte("x")})
 	g.processOutput(n)
 	if err != nil || pos != (raft.Position{Index: 3, Term: 3}) {
@@ -319,7 +319,7 @@ func TestPaperLeaderReplicates(t *testing.T) {
 	}
 	want := raft.Append{Session: 1, Prev: raft.Position{Index: 2, Term: 3}, Entries: n.entries[1:], Commit: 2}
 	byBytes := cmp.Comparer(func(a, b raft.Entry) bool { return slices.Equal(a.Bytes(), b.Bytes()) })
-	for i, m := range g.net[:2] {
+	for i, m := range g.inFlight[:2] {
 		if diff := cmp.Diff(raft.Body(want), m.Body, byBytes); diff != "" || m.To != id(i+2) {
 			t.Errorf("message to %v (-want +got):\n%s", m.To, diff)
 		}
@@ -477,7 +477,7 @@ func TestHeartbeatCommitIsLimitedToMatch(t *testing.T) {
 	g.becomeLeader(3)
 	g.acknowledge(2, 4)
 	got := map[raft.PeerID]raft.Index{}
-	for _, m := range g.timeout() {
+	for _, m := range g.awaitTimeout() {
 		if h, ok := m.Body.(raft.Heartbeat); ok {
 			got[m.To] = h.Commit
 		}
@@ -552,17 +552,18 @@ func TestMisaddressedMessagesAreIgnored(t *testing.T) {
 	} {
 		g, n := newSoloGroup(t, 3, 2)
 		n.core.Step(0, m)
-		if g.processOutput(n); len(g.net) > 0 || n.hard.Term != 2 {
-			t.Errorf("%v: sent %v and is in term %d, want no messages and term 2", m, g.net, n.hard.Term)
+		if g.processOutput(n); len(g.inFlight) > 0 || n.hard.Term != 2 {
+			t.Errorf("%v: sent %v and is in term %d, want no messages and term 2", m, g.inFlight, n.hard.Term)
 		}
 	}
 }
 
-// TestProbingTakesOneStepPerTerm checks that a leader finds the point where two logs diverge with
-// at most one rejection per distinct term in each log, plus one.
+// TestProbingTakesOneStepPerTerm checks how many rejected Appends a leader needs to find the point
+// where two logs diverge. The limit is one for each distinct term in either log, plus one.
 func TestProbingTakesOneStepPerTerm(t *testing.T) {
-	makeLog := func(terms ...int) (list []raft.Term) { // returns terms[i] entries of term i+2
-		for i, n := range terms {
+	// makeLog returns a log with counts[i] entries of term i+2.
+	makeLog := func(counts ...int) (list []raft.Term) {
+		for i, n := range counts {
 			for range n {
 				list = append(list, raft.Term(i+2))
 			}
@@ -576,12 +577,8 @@ func TestProbingTakesOneStepPerTerm(t *testing.T) {
 		{makeLog(3), makeLog(3)},
 		{makeLog(0, 0, 0, 0, 0, 0, 1), makeLog(40, 40, 40, 40, 40)},
 	} {
-		g := newGroup(
-			t,
-			initialState{raft.HardState{Term: 9}, c.leader},
-			initialState{raft.HardState{Term: 9}, c.follower},
-			initialState{raft.HardState{Term: 9}, nil},
-		)
+		g := newGroup(t, initialState{raft.HardState{Term: 9}, c.leader},
+			initialState{raft.HardState{Term: 9}, c.follower}, initialState{raft.HardState{Term: 9}, nil})
 		rejections := 0
 		g.drop = func(m raft.Message) bool {
 			if r, ok := m.Body.(raft.AppendReply); ok && m.From == id(2) && !r.OK {

@@ -22,9 +22,12 @@ type progress struct {
 	round        uint64 // latest heartbeat round that the peer acknowledged
 	sentCommit   Index  // last commit index sent to the peer
 
-	probedAt       time.Duration
-	stateless      bool   // the peer has its log but lost its state, and needs a snapshot
-	statelessRound uint64 // heartbeat replies up to this round do not update stateless
+	probedAt time.Duration
+	// stateless reports that the peer's state machine has lost its state and needs a snapshot.
+	stateless bool
+	// statelessRound is the heartbeat round in which stateless was last updated. Replies to that
+	// round and earlier ones do not change stateless.
+	statelessRound uint64
 	snapshot       snapshotProgress
 	retainLog      bool // retain the log after snapshot.index until the peer catches up
 }
@@ -46,9 +49,9 @@ type snapshotProgress struct {
 type progressState uint8
 
 const (
-	probing     progressState = iota // send one Append at a time to find where the logs diverge
-	replicating                      // pipeline Appends up to the window limit
-	installing                       // send no entries until the peer has installed a snapshot
+	stateProbing     progressState = iota // send one Append at a time to find where the logs diverge
+	stateReplicating                      // pipeline Appends up to the window limit
+	stateInstalling                       // send no entries until the peer has installed a snapshot
 )
 
 func (s progressState) String() string { return [...]string{"probing", "replicating", "snapshot"}[s] }
@@ -59,13 +62,13 @@ func (p *progress) becomeProbing() {
 }
 
 func (p *progress) probeFrom(next Index) {
-	p.state, p.probePending, p.next = probing, false, next
+	p.state, p.probePending, p.next = stateProbing, false, next
 	p.window.clear()
 }
 
 // becomeReplicating starts pipelining Appends.
 func (p *progress) becomeReplicating() {
-	p.state, p.probePending, p.next = replicating, false, p.match+1
+	p.state, p.probePending, p.next = stateReplicating, false, p.match+1
 	p.window.clear()
 }
 
@@ -76,7 +79,7 @@ func (p *progress) updateMatch(i Index) {
 	p.window.freeUpTo(p.match)
 }
 
-// updateHasState records whether the peer had its state as of the given heartbeat round.
+// updateHasState records whether the peer's state machine was intact in the given heartbeat round.
 func (p *progress) updateHasState(hasState bool, round uint64) {
 	if p.stateless && hasState {
 		p.snapshot.requested = false
@@ -86,8 +89,8 @@ func (p *progress) updateHasState(hasState bool, round uint64) {
 
 // inflightWindow limits the number and total size of the unacknowledged Appends to a peer.
 type inflightWindow struct {
-	sent  []sentAppend
-	bytes int
+	appends []sentAppend
+	bytes   int
 }
 
 type sentAppend struct {
@@ -97,27 +100,27 @@ type sentAppend struct {
 }
 
 func (w *inflightWindow) isFull(o *Options) bool {
-	return len(w.sent) >= o.MaxInflight || len(w.sent) > 0 && w.bytes >= o.MaxInflightBytes
+	return len(w.appends) >= o.MaxInflight || len(w.appends) > 0 && w.bytes >= o.MaxInflightBytes
 }
 
 func (w *inflightWindow) add(s sentAppend) {
-	w.sent = append(w.sent, s)
+	w.appends = append(w.appends, s)
 	w.bytes += s.bytes
 }
 
 // freeUpTo removes the Appends that end at or before index i.
 func (w *inflightWindow) freeUpTo(i Index) {
 	n := 0
-	for n < len(w.sent) && w.sent[n].last <= i {
-		w.bytes -= w.sent[n].bytes
+	for n < len(w.appends) && w.appends[n].last <= i {
+		w.bytes -= w.appends[n].bytes
 		n++
 	}
-	w.sent = w.sent[n:]
+	w.appends = w.appends[n:]
 }
 
 func (w *inflightWindow) clear() { *w = inflightWindow{} }
 
 // isOverdue reports whether the oldest unacknowledged Append was sent at or before t.
 func (w *inflightWindow) isOverdue(t time.Duration) bool {
-	return len(w.sent) > 0 && w.sent[0].sentAt <= t
+	return len(w.appends) > 0 && w.appends[0].sentAt <= t
 }

@@ -55,13 +55,13 @@ func TestQuorumAgainstModel(t *testing.T) {
 // it.
 func TestQuorumsOverlap(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		voters, next := genVoterSets(t)
+		voters, outgoing := genVoterSets(t)
 		a := rapid.SliceOfN(rapid.Bool(), 10, 10).Draw(t, "a")
 		b := rapid.SliceOfN(rapid.Bool(), 10, 10).Draw(t, "b")
-		in := func(set []bool) func(PeerID) bool { return func(id PeerID) bool { return set[id.Node] } }
+		memberOf := func(set []bool) func(PeerID) bool { return func(id PeerID) bool { return set[id.Node] } }
 		old := Config{Voters: voters}
-		joint := Config{Voters: voters, Outgoing: next}
-		if !old.hasQuorum(in(a)) || !joint.hasQuorum(in(b)) {
+		joint := Config{Voters: voters, Outgoing: outgoing}
+		if !old.hasQuorum(memberOf(a)) || !joint.hasQuorum(memberOf(b)) {
 			return
 		}
 		for _, p := range voters {
@@ -82,11 +82,8 @@ func TestQuorumValueAgainstModel(t *testing.T) {
 		for n := range uint64(10) {
 			list = append(list, &progress{id: PeerID{Node: NodeID(n)}, match: Index(values[n])})
 		}
-		got := quorumValue(
-			selectProgress(list, voters),
-			selectProgress(list, outgoing),
-			func(p *progress) Index { return p.match },
-		)
+		got := quorumValue(selectProgress(list, voters), selectProgress(list, outgoing),
+			func(p *progress) Index { return p.match })
 		var want Index
 		for v := Index(1); v <= 6; v++ {
 			if naiveQuorum(voters, outgoing, func(id PeerID) bool { return Index(values[id.Node]) >= v }) {

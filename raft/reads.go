@@ -29,7 +29,7 @@ type readRequest struct {
 	from  PeerID
 	id    uint64
 	index Index  // commit index when the leader accepted the read
-	round uint64 // first heartbeat round that started after that
+	round uint64 // first heartbeat round that started after the read
 }
 
 // readQueue holds the leader's pending reads. A read completes once a quorum acknowledges a
@@ -101,7 +101,7 @@ func (q *readQueue) failAll(c *Core) {
 func (c *Core) completeRead(r readRequest, ok bool) {
 	switch {
 	case r.from != c.opt.ID:
-		c.send(Message{To: r.from, Term: c.hard.Term, Body: ReadIndexReply{Read: r.id, OK: ok, Index: r.index}})
+		c.send(Message{To: r.from, Term: c.hardState.Term, Body: ReadIndexReply{Read: r.id, OK: ok, Index: r.index}})
 	case ok:
 		c.out.Reads = append(c.out.Reads, ReadResult{Read: r.id, Index: r.index})
 	default:
@@ -138,7 +138,7 @@ func (q *readForwarder) send(c *Core, leader PeerID) {
 		q.inflight = append(q.inflight, forwardedRead{id, q.lastRequest})
 	}
 	q.queued = nil
-	c.send(Message{To: leader, Term: c.hard.Term, Body: ReadIndex{Read: q.lastRequest}})
+	c.send(Message{To: leader, Term: c.hardState.Term, Body: ReadIndex{Read: q.lastRequest}})
 }
 
 func (q *readForwarder) handleReply(c *Core, from, leader PeerID, r ReadIndexReply) {
@@ -155,8 +155,8 @@ func (q *readForwarder) handleReply(c *Core, from, leader PeerID, r ReadIndexRep
 	}
 }
 
-// wake retries an overdue request. The first reply to arrive is accepted, because the original may
-// just be slow.
+// wake resends an overdue request. A reply to either request is accepted, because the first request
+// may only have been delayed.
 func (q *readForwarder) wake(c *Core, leader PeerID) {
 	if len(q.inflight) > 0 && c.now >= q.retryAt {
 		q.send(c, leader)

@@ -50,11 +50,11 @@ func (c *Core) Reconfigure(now time.Duration, base Index, next Config) (Position
 // isCaughtUp reports whether p has all entries that the leader had at the last periodic heartbeat.
 // Such a peer does not delay commits if it becomes a voter.
 func (l *leader) isCaughtUp(p *progress) bool {
-	return p.state == replicating && !p.stateless && p.match >= l.catchUpIndex
+	return p.state == stateReplicating && !p.stateless && p.match >= l.catchUpIndex
 }
 
 func (l *leader) appendConfig(c *Core, next Config) Position {
-	pos := Position{c.log.last + 1, c.hard.Term}
+	pos := Position{c.log.last + 1, c.hardState.Term}
 	data := next.AppendBinary(nil)
 	c.appendEntry(NewEntry(pos, KindConfig, data))
 	l.addUncommitted(pos.Index, EntryHeaderBytes+len(data))
@@ -78,7 +78,7 @@ func (l *leader) advanceConfig(c *Core) {
 		return
 	}
 	if best := l.bestSuccessor(); best != nil {
-		c.send(Message{To: best.id, Term: c.hard.Term, Body: TimeoutNow{}})
+		c.send(Message{To: best.id, Term: c.hardState.Term, Body: TimeoutNow{}})
 	}
 	c.become(&follower{electAt: c.now + c.randomizedTimeout()})
 }

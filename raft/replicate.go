@@ -4,11 +4,11 @@ import "time"
 
 // Proposal is a command to replicate.
 type Proposal struct {
-	// Term, if not zero, restricts the proposal to that term. It keeps a leader's own decision,
-	// such as expiring a client, from taking effect after the leader has lost and regained
-	// leadership.
+	// Term, if not zero, makes the proposal fail unless this node is the leader in that term. Set
+	// it for commands that the leader itself originates, such as expiring a client. Such a command
+	// then cannot take effect after the node has lost and regained leadership.
 	Term Term
-	// Own marks a command that originates from the leader itself and not from a client. Such a
+	// Own reports that the command originates from the leader itself and not from a client. Such a
 	// command is never rejected with ErrBusy.
 	Own  bool
 	Data []byte
@@ -27,7 +27,7 @@ func (c *Core) Propose(now time.Duration, p Proposal) (Position, error) {
 		return Position{}, ErrTermMismatch
 	case !ok:
 		return Position{}, c.notLeader()
-	case p.Term != 0 && p.Term != c.hard.Term:
+	case p.Term != 0 && p.Term != c.hardState.Term:
 		return Position{}, ErrTermMismatch
 	case len(p.Data) > MaxDataBytes:
 		return Position{}, ErrTooLarge
@@ -35,10 +35,10 @@ func (c *Core) Propose(now time.Duration, p Proposal) (Position, error) {
 		return Position{}, ErrNoState
 	case !l.transfer.to.IsZero():
 		return Position{}, ErrTransferring
-	case !p.Own && l.uncommitted > 0 && l.uncommitted+len(p.Data) > c.opt.MaxUncommittedBytes:
+	case !p.Own && l.uncommittedBytes > 0 && l.uncommittedBytes+len(p.Data) > c.opt.MaxUncommittedBytes:
 		return Position{}, ErrBusy
 	}
-	pos := Position{c.log.last + 1, c.hard.Term}
+	pos := Position{c.log.last + 1, c.hardState.Term}
 	c.appendEntry(c.allocEntry(pos, KindCommand, p.Data))
 	l.addUncommitted(pos.Index, len(p.Data)+EntryHeaderBytes)
 	return pos, nil
@@ -48,13 +48,13 @@ func (c *Core) Propose(now time.Duration, p Proposal) (Position, error) {
 // one record.
 func (l *leader) addUncommitted(i Index, bytes int) {
 	const maxRecordBytes = 64 << 10
-	l.uncommitted += bytes
-	if n := len(l.sizes); n > 0 && l.sizes[n-1].bytes < maxRecordBytes {
-		l.sizes[n-1].last = i
-		l.sizes[n-1].bytes += bytes
+	l.uncommittedBytes += bytes
+	if n := len(l.uncommittedRanges); n > 0 && l.uncommittedRanges[n-1].bytes < maxRecordBytes {
+		l.uncommittedRanges[n-1].last = i
+		l.uncommittedRanges[n-1].bytes += bytes
 		return
 	}
-	l.sizes = append(l.sizes, proposedBytes{i, bytes})
+	l.uncommittedRanges = append(l.uncommittedRanges, proposalRange{i, bytes})
 }
 
 // allocEntry encodes an entry in a shared buffer. Consecutive entries have similar lifetimes, so
@@ -62,39 +62,40 @@ func (l *leader) addUncommitted(i Index, bytes int) {
 func (c *Core) allocEntry(pos Position, kind Kind, data []byte) Entry {
 	const chunkSize = 64 << 10
 	size := EntryHeaderBytes + len(data)
-	if cap(c.arena)-len(c.arena) < size {
-		c.arena = make([]byte, 0, max(chunkSize, size))
+	if cap(c.entryArena)-len(c.entryArena) < size {
+		c.entryArena = make([]byte, 0, max(chunkSize, size))
 	}
-	start := len(c.arena)
-	c.arena = AppendEntry(c.arena, pos, kind, data)
-	return Entry{c.arena[start:len(c.arena):len(c.arena)]}
+	start := len(c.entryArena)
+	c.entryArena = AppendEntry(c.entryArena, pos, kind, data)
+	return Entry{c.entryArena[start:len(c.entryArena):len(c.entryArena)]}
 }
 
 // replicate sends p as many missing entries as its window allows, and requests a snapshot if p
 // needs one.
 func (l *leader) replicate(c *Core, p *progress) {
-	for p.state != installing && l.sendNext(c, p) {
+	for p.state != stateInstalling && l.sendNext(c, p) {
 	}
-	if (p.state == installing || p.stateless) && !p.snapshot.requested && c.now >= p.snapshot.retryAt && !c.stateless {
+	if (p.state == stateInstalling || p.stateless) && !p.snapshot.requested &&
+		c.now >= p.snapshot.retryAt && !c.stateless {
 		p.snapshot = snapshotProgress{requested: true, index: c.log.base.Index}
 		p.retainLog = true
-		c.out.Snapshots = append(c.out.Snapshots, SnapshotRequest{To: p.id, Term: c.hard.Term, Session: p.session})
+		c.out.Snapshots = append(c.out.Snapshots, SnapshotRequest{To: p.id, Term: c.hardState.Term, Session: p.session})
 	}
 }
 
 // sendNext sends at most one Append to p and reports whether the caller should try to send another.
 func (l *leader) sendNext(c *Core, p *progress) bool {
-	if p.state == probing && p.probePending || p.state == replicating && p.window.isFull(&c.opt) {
+	if p.state == stateProbing && p.probePending || p.state == stateReplicating && p.window.isFull(&c.opt) {
 		return false
 	}
 	term, ok := c.log.term(p.next - 1)
 	prev := Position{p.next - 1, term}
 	if !ok {
-		p.state = installing
+		p.state = stateInstalling
 		return false
 	}
 	if p.next > c.log.last {
-		if p.state == probing {
+		if p.state == stateProbing {
 			l.sendEntries(c, p, prev, nil)
 		}
 		return false
@@ -110,7 +111,7 @@ func (l *leader) sendNext(c *Core, p *progress) bool {
 
 func (l *leader) sendEntries(c *Core, p *progress, prev Position, entries []Entry) {
 	l.sendAppend(c, p, prev, entries)
-	if p.state == probing {
+	if p.state == stateProbing {
 		p.probePending, p.probedAt = true, c.now
 		return
 	}
@@ -124,7 +125,7 @@ func (l *leader) sendEntries(c *Core, p *progress, prev Position, entries []Entr
 
 func (l *leader) sendAppend(c *Core, p *progress, prev Position, entries []Entry) {
 	p.sentCommit = max(p.sentCommit, min(c.commit, prev.Index+Index(len(entries))))
-	c.send(Message{To: p.id, Term: c.hard.Term, Body: Append{
+	c.send(Message{To: p.id, Term: c.hardState.Term, Body: Append{
 		Session: p.session, Prev: prev, Entries: entries, Commit: c.commit,
 	}})
 }
@@ -136,7 +137,7 @@ func (l *leader) fetch(c *Core, p *progress) {
 	}
 	p.fetchIndex = p.next
 	c.out.Fetches = append(c.out.Fetches, Fetch{
-		Peer: p.id, Term: c.hard.Term, Lo: p.next, Hi: c.log.first - 1, MaxBytes: c.opt.MaxAppendBytes,
+		Peer: p.id, Term: c.hardState.Term, Lo: p.next, Hi: c.log.firstCached - 1, MaxBytes: c.opt.MaxAppendBytes,
 	})
 }
 
@@ -144,7 +145,7 @@ func (l *leader) fetch(c *Core, p *progress) {
 func (c *Core) Fetched(now time.Duration, f Fetch, entries []Entry) {
 	c.advanceClock(now)
 	l, ok := c.role.(*leader)
-	if !ok || f.Term != c.hard.Term {
+	if !ok || f.Term != c.hardState.Term {
 		return
 	}
 	p := findProgress(l.peers, f.Peer)
@@ -154,8 +155,8 @@ func (c *Core) Fetched(now time.Duration, f Fetch, entries []Entry) {
 	p.fetchIndex = 0
 	prev := f.Lo - 1
 	term, hasPrev := c.log.term(prev)
-	canSend := p.state == probing && !p.probePending || p.state == replicating && !p.window.isFull(&c.opt)
-	if p.next == f.Lo && hasPrev && canSend && isContiguous(Position{prev, term}, entries, c.hard.Term) &&
+	canSend := p.state == stateProbing && !p.probePending || p.state == stateReplicating && !p.window.isFull(&c.opt)
+	if p.next == f.Lo && hasPrev && canSend && isContiguous(Position{prev, term}, entries, c.hardState.Term) &&
 		len(entries) > 0 {
 		l.sendEntries(c, p, Position{prev, term}, entries)
 	}
@@ -167,7 +168,7 @@ func (c *Core) Fetched(now time.Duration, f Fetch, entries []Entry) {
 func (c *Core) SnapshotSent(now time.Duration, req SnapshotRequest, index Index, err error) {
 	c.advanceClock(now)
 	l, ok := c.role.(*leader)
-	if !ok || req.Term != c.hard.Term {
+	if !ok || req.Term != c.hardState.Term {
 		return
 	}
 	p := findProgress(l.peers, req.To)
@@ -183,29 +184,28 @@ func (c *Core) SnapshotSent(now time.Duration, req SnapshotRequest, index Index,
 	p.snapshot.retryAt = c.now + 2*c.opt.ElectionTimeout
 }
 
-// KeepFrom returns two limits for log compaction.
+// KeepFrom returns two limits for log compaction. Each is the index of the first entry to keep.
 //
-// The first, must, is the first entry needed by a peer that is receiving or has just received a
-// snapshot. If the log is compacted past it, that peer may never catch up with a busy cluster. It
-// is the maximum Index if there is no such peer.
+// hardLimit is the first entry needed by a peer that is receiving or has just received a snapshot.
+// If the log is compacted past it, that peer may never catch up with a busy cluster. It is the
+// maximum Index if there is no such peer.
 //
-// The second, want, is the first entry that the slowest other peer lacks. It is zero on a node that
-// is not the leader, because that node does not track its peers and may have to replicate to them
-// later.
-func (c *Core) KeepFrom() (must, want Index) {
-	must, want = ^Index(0), ^Index(0)
+// softLimit is the first entry that the slowest other peer lacks. It is zero on a node that is not
+// the leader, because that node does not track its peers and may have to replicate to them later.
+func (c *Core) KeepFrom() (hardLimit, softLimit Index) {
+	hardLimit, softLimit = ^Index(0), ^Index(0)
 	l, ok := c.role.(*leader)
 	if !ok {
-		return must, 0
+		return hardLimit, 0
 	}
 	for _, p := range l.peers {
 		alive := c.now < p.lastContact+4*c.opt.ElectionTimeout
 		switch {
 		case p.retainLog && alive:
-			must = min(must, max(p.match, p.snapshot.index)+1)
-		case p.state != installing:
-			want = min(want, p.match+1)
+			hardLimit = min(hardLimit, max(p.match, p.snapshot.index)+1)
+		case p.state != stateInstalling:
+			softLimit = min(softLimit, p.match+1)
 		}
 	}
-	return must, want
+	return hardLimit, softLimit
 }

@@ -6,11 +6,11 @@ import "errors"
 var (
 	// ErrDiskFull means that there was not enough disk space for the write.
 	ErrDiskFull = errors.New("raft: disk full")
-	// ErrShortage means that the operating system ran out of file descriptors or memory.
+	// ErrResourceExhausted means that the operating system ran out of file descriptors or memory.
 	ErrShortage = errors.New("raft: out of file descriptors or memory")
 )
 
-// retryableCause returns ErrDiskFull or ErrShortage if err wraps it, and nil otherwise.
+// retryableCause returns ErrDiskFull or ErrResourceExhausted if err wraps it, and nil otherwise.
 func retryableCause(err error) error {
 	for _, e := range []error{ErrDiskFull, ErrShortage} {
 		if errors.Is(err, e) {
@@ -30,7 +30,7 @@ type Storage interface {
 	Load() (State, error)
 	// Write performs ws in order and returns once they are durable. A crash before Write returns
 	// may preserve any prefix of ws, and a torn write counts as not written. An error that wraps
-	// ErrDiskFull or ErrShortage leaves the storage unchanged. Any other error is fatal.
+	// ErrDiskFull or ErrResourceExhausted leaves the storage unchanged. Any other error is fatal.
 	Write(ws []Write) error
 	// Read returns consecutive entries from the range [lo, hi], starting at lo. It returns at least
 	// one entry and stops at about maxBytes. The caller requests only entries whose Write has
@@ -50,11 +50,10 @@ var ErrCompacted = errors.New("raft: log is compacted")
 type State struct {
 	Hard HardState
 	// Base is the position before the first entry, or zero if the log was never compacted. Its
-	// Config is the last compacted configuration or the one from the last Reset. Its Installed
-	// field is not stored.
+	// Config is the configuration in effect at that position. Its Installed field is not stored.
 	//
-	// A node that has lost its state machine uses Base.Config to find the voters. It can then win
-	// an election if it has the longest log, and transfer leadership afterward.
+	// A node whose state machine has lost its state uses Base.Config to find the voters. It can
+	// then win an election if it has the longest log, and transfer leadership afterward.
 	Base SnapshotMeta
 	// Last is the index of the last entry, or Base.Index if the log is empty.
 	Last Index
@@ -72,9 +71,9 @@ type TermRun struct {
 
 // Write is one update to a node's durable state. Its fields are applied in declaration order.
 type Write struct {
-	// Seq is the sequence number of the write. The numbers are consecutive within one run of a
-	// node. Durability is tracked by Seq and not by index and term, because an entry can be
-	// overwritten and restored while its first write is still in flight.
+	// Seq is the sequence number of the write. The numbers are consecutive until the node restarts.
+	// Durability is tracked by Seq and not by index and term, because an entry can be overwritten
+	// and restored while its first write is still in flight.
 	Seq uint64
 	// Reset, if its Index is not zero, discards the whole log after a snapshot has been installed.
 	// The new log starts after this position.

@@ -14,11 +14,11 @@ var ErrClosed = errors.New("memlog: log is closed")
 
 // Log is an in-memory Raft log and hard state.
 type Log struct {
-	mu      sync.Mutex // guards the fields below
-	hard    raft.HardState
-	base    raft.SnapshotMeta // position before entries[0]
-	entries []raft.Entry      // never aliased by callers
-	closed  bool
+	mu        sync.Mutex // guards the fields below
+	hardState raft.HardState
+	base      raft.SnapshotMeta // position before entries[0]
+	entries   []raft.Entry      // never aliased by callers
+	closed    bool
 }
 
 var _ raft.Storage = (*Log)(nil)
@@ -31,11 +31,11 @@ func (l *Log) Reopen() *Log {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.closed = true
-	return &Log{hard: l.hard, base: l.base, entries: slices.Clone(l.entries)}
+	return &Log{hardState: l.hardState, base: l.base, entries: slices.Clone(l.entries)}
 }
 
-// last returns the index of the last entry. l.mu must be held.
-func (l *Log) last() raft.Index { return l.base.Index + raft.Index(len(l.entries)) }
+// lastIndex returns the index of the last entry. l.mu must be held.
+func (l *Log) lastIndex() raft.Index { return l.base.Index + raft.Index(len(l.entries)) }
 
 // Load implements raft.Storage.
 func (l *Log) Load() (raft.State, error) {
@@ -44,7 +44,7 @@ func (l *Log) Load() (raft.State, error) {
 	if l.closed {
 		return raft.State{}, ErrClosed
 	}
-	s := raft.State{Hard: l.hard, Base: l.base, Last: l.last()}
+	s := raft.State{Hard: l.hardState, Base: l.base, Last: l.lastIndex()}
 	for _, e := range l.entries {
 		if n := len(s.Runs); n == 0 || s.Runs[n-1].Term != e.Term() {
 			s.Runs = append(s.Runs, raft.TermRun{First: e.Index(), Term: e.Term()})
@@ -77,20 +77,20 @@ func (l *Log) write(w raft.Write) error {
 		l.base.Installed = false
 	}
 	if w.Hard != (raft.HardState{}) {
-		l.hard = w.Hard
+		l.hardState = w.Hard
 	}
 	if from := w.TruncateFrom; from > 0 {
-		if from <= l.base.Index || from > l.last()+1 {
+		if from <= l.base.Index || from > l.lastIndex()+1 {
 			return fmt.Errorf("memlog: truncate from %d: index is outside the log [%d, %d]",
-				from, l.base.Index+1, l.last())
+				from, l.base.Index+1, l.lastIndex())
 		}
 		keep := from - l.base.Index - 1
 		clear(l.entries[keep:])
 		l.entries = l.entries[:keep]
 	}
 	for _, e := range w.Entries {
-		if e.Index() != l.last()+1 {
-			return fmt.Errorf("memlog: append entry %d: does not follow last entry %d", e.Index(), l.last())
+		if e.Index() != l.lastIndex()+1 {
+			return fmt.Errorf("memlog: append entry %d: does not follow last entry %d", e.Index(), l.lastIndex())
 		}
 		l.entries = append(l.entries, e)
 	}
@@ -106,9 +106,9 @@ func (l *Log) Read(lo, hi raft.Index, maxBytes int) ([]raft.Entry, error) {
 		return nil, ErrClosed
 	case lo <= l.base.Index:
 		return nil, fmt.Errorf("memlog: read entry %d: %w up to entry %d", lo, raft.ErrCompacted, l.base.Index)
-	case lo > hi || hi > l.last():
+	case lo > hi || hi > l.lastIndex():
 		return nil, fmt.Errorf("memlog: read entries [%d, %d]: invalid range for a log that ends at %d",
-			lo, hi, l.last())
+			lo, hi, l.lastIndex())
 	}
 	all := l.entries[lo-l.base.Index-1 : hi-l.base.Index]
 	n, size := 1, all[0].Size()
@@ -126,7 +126,7 @@ func (l *Log) Compact(upTo raft.Index) (raft.Position, error) {
 	if l.closed {
 		return raft.Position{}, ErrClosed
 	}
-	if upTo = min(upTo, l.last()); upTo <= l.base.Index {
+	if upTo = min(upTo, l.lastIndex()); upTo <= l.base.Index {
 		return l.base.Position, nil
 	}
 	n := upTo - l.base.Index

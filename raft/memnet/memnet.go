@@ -48,7 +48,7 @@ func (n *Network) Transport(id raft.PeerID) *Transport {
 		net:     n,
 		id:      id,
 		wake:    make(chan struct{}, 1),
-		down:    make(chan struct{}),
+		done:    make(chan struct{}),
 		streams: map[*stream]struct{}{},
 	}
 	n.mu.Lock()
@@ -103,7 +103,7 @@ func (n *Network) crash(t *Transport) {
 		return
 	}
 	t.closed = true
-	close(t.down)
+	close(t.done)
 	if n.nodes[t.id] == t {
 		delete(n.nodes, t.id)
 	}

@@ -63,24 +63,24 @@ func (rec *recorder) received() (rounds []uint64, hints []raft.Hint, snapshotErr
 	return slices.Clone(rec.rounds), slices.Clone(rec.hints), rec.snapshotErr
 }
 
-var a, b = raft.PeerID{Node: 1}, raft.PeerID{Node: 2}
+var nodeA, nodeB = raft.PeerID{Node: 1}, raft.PeerID{Node: 2}
 
 // startPair starts the transports of nodes a and b and makes them peers.
 func startPair(t *testing.T, net *memnet.Network) (trA, trB *memnet.Transport, recA, recB *recorder) {
 	t.Helper()
-	trA, trB, recA, recB = net.Transport(a), net.Transport(b), &recorder{}, &recorder{}
+	trA, trB, recA, recB = net.Transport(nodeA), net.Transport(nodeB), &recorder{}, &recorder{}
 	for tr, h := range map[*memnet.Transport]*recorder{trA: recA, trB: recB} {
 		if err := tr.Start(h); err != nil {
 			t.Fatal(err)
 		}
-		tr.SetPeers([]raft.Peer{{ID: a}, {ID: b}})
+		tr.SetPeers([]raft.Peer{{ID: nodeA}, {ID: nodeB}})
 	}
 	return trA, trB, recA, recB
 }
 
 func sendHeartbeats(tr *memnet.Transport, n uint64) {
 	for round := range n {
-		tr.Send([]raft.Message{{From: a, To: b, Body: raft.Heartbeat{Round: round}}})
+		tr.Send([]raft.Message{{From: nodeA, To: nodeB, Body: raft.Heartbeat{Round: round}}})
 	}
 }
 
@@ -104,7 +104,7 @@ func TestLinkFaults(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				net := memnet.New(7)
 				trA, trB, _, recB := startPair(t, net)
-				net.SetLink(a, b, test.link)
+				net.SetLink(nodeA, nodeB, test.link)
 				sendHeartbeats(trA, n)
 				if early, _, _ := recB.received(); test.link.MinDelay > 0 && len(early) > 0 {
 					t.Errorf("%d messages arrived before MinDelay, want 0", len(early))
@@ -136,16 +136,16 @@ func TestCutIsOneWay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := memnet.New(1)
 		trA, trB, recA, recB := startPair(t, net)
-		net.SetLink(b, a, memnet.Link{Cut: true})
+		net.SetLink(nodeB, nodeA, memnet.Link{Cut: true})
 		sendHeartbeats(trA, 1)
-		trB.Send([]raft.Message{{From: b, To: a, Body: raft.Heartbeat{}}})
+		trB.Send([]raft.Message{{From: nodeB, To: nodeA, Body: raft.Heartbeat{}}})
 		cut, _, _ := recA.received()
 		healthy, _, _ := recB.received()
 		if len(cut) != 0 || len(healthy) != 1 {
 			t.Errorf("got %d messages over the cut direction and %d over the other, want 0 and 1",
 				len(cut), len(healthy))
 		}
-		net.Crash(b)
+		net.Crash(nodeB)
 		if _, hints, _ := recA.received(); len(hints) != 0 {
 			t.Errorf("got hints %v over a cut link, want none", hints)
 		}
@@ -157,9 +157,9 @@ func TestCrash(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := memnet.New(1)
 		trA, trB, recA, recB := startPair(t, net)
-		net.Crash(b)
+		net.Crash(nodeB)
 		sendHeartbeats(trA, 1)
-		if _, hints, _ := recA.received(); len(hints) != 1 || hints[0].Peer != b {
+		if _, hints, _ := recA.received(); len(hints) != 1 || hints[0].Peer != nodeB {
 			t.Errorf("after a crash: got hints %v, want one for the crashed node", hints)
 		}
 		if rounds, _, _ := recB.received(); len(rounds) != 0 {
@@ -168,7 +168,7 @@ func TestCrash(t *testing.T) {
 		if err := trB.Start(recB); !errors.Is(err, memnet.ErrClosed) {
 			t.Errorf("Start after a crash: got %v, want ErrClosed", err)
 		}
-		restarted, restartedRec := net.Transport(b), &recorder{}
+		restarted, restartedRec := net.Transport(nodeB), &recorder{}
 		if err := restarted.Start(restartedRec); err != nil {
 			t.Fatal(err)
 		}
@@ -184,7 +184,7 @@ func TestCutAbortsSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := memnet.New(1)
 		trA, trB, _, recB := startPair(t, net)
-		header := raft.SnapshotHeader{From: a, To: b}
+		header := raft.SnapshotHeader{From: nodeA, To: nodeB}
 		source, feed := io.Pipe()
 		sent := make(chan error, 1)
 		go func() { sent <- trA.SendSnapshot(t.Context(), header, source) }()
@@ -192,7 +192,7 @@ func TestCutAbortsSnapshot(t *testing.T) {
 			t.Fatal(err)
 		}
 		synctest.Wait()
-		net.SetLink(b, a, memnet.Link{Cut: true})
+		net.SetLink(nodeB, nodeA, memnet.Link{Cut: true})
 		_ = feed.Close()
 		if err := <-sent; !errors.Is(err, raft.ErrUnreachable) {
 			t.Errorf("link cut during the transfer: got error %v, want ErrUnreachable", err)

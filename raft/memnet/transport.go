@@ -22,8 +22,8 @@ var (
 // Queue limits for a node with a slow Handler. When the log queue is full, new messages are
 // dropped. When the urgent queue is full, its older half is dropped.
 const (
-	maxQueuedLog    = 16 << 10
-	maxQueuedUrgent = 4 << 10
+	maxQueuedLogMessages    = 16 << 10
+	maxQueuedUrgentMessages = 4 << 10
 )
 
 // Transport is the raft.Transport of one node.
@@ -31,17 +31,17 @@ type Transport struct {
 	net  *Network
 	id   raft.PeerID
 	wake chan struct{} // signaled when a message or hint is queued
-	down chan struct{} // closed when the transport shuts down
+	done chan struct{} // closed when the transport shuts down
 	wg   sync.WaitGroup
 
 	// The fields below are guarded by net.mu.
-	handler    raft.Handler
-	closed     bool
-	peers      map[raft.PeerID]struct{}
-	streams    map[*stream]struct{}
-	urgent     []raft.Message
-	logTraffic []raft.Message
-	hints      []raft.Hint
+	handler     raft.Handler
+	closed      bool
+	peers       map[raft.PeerID]struct{}
+	streams     map[*stream]struct{}
+	urgentQueue []raft.Message
+	logQueue    []raft.Message
+	hints       []raft.Hint
 }
 
 var _ raft.Transport = (*Transport)(nil)
@@ -106,15 +106,15 @@ func (t *Transport) enqueue(m raft.Message) {
 	case t.handler == nil:
 		return
 	case !m.Urgent():
-		if len(t.logTraffic) >= maxQueuedLog {
+		if len(t.logQueue) >= maxQueuedLogMessages {
 			return
 		}
-		t.logTraffic = append(t.logTraffic, m)
+		t.logQueue = append(t.logQueue, m)
 	default:
-		if len(t.urgent) >= maxQueuedUrgent {
-			t.urgent = append([]raft.Message(nil), t.urgent[maxQueuedUrgent/2:]...)
+		if len(t.urgentQueue) >= maxQueuedUrgentMessages {
+			t.urgentQueue = append([]raft.Message(nil), t.urgentQueue[maxQueuedUrgentMessages/2:]...)
 		}
-		t.urgent = append(t.urgent, m)
+		t.urgentQueue = append(t.urgentQueue, m)
 	}
 	signal(t.wake)
 }
@@ -153,7 +153,7 @@ func (t *Transport) deliverLoop(h raft.Handler) {
 		}
 		select {
 		case <-t.wake:
-		case <-t.down:
+		case <-t.done:
 			return
 		}
 	}
@@ -163,9 +163,9 @@ func (t *Transport) nextBatch() (batch []raft.Message, hints []raft.Hint, open b
 	t.net.mu.Lock()
 	defer t.net.mu.Unlock()
 	hints, t.hints = t.hints, nil
-	q := &t.urgent
+	q := &t.urgentQueue
 	if len(*q) == 0 {
-		q = &t.logTraffic
+		q = &t.logQueue
 	}
 	n := 0
 	for n < len(*q) && (*q)[n].From == (*q)[0].From {
@@ -205,7 +205,7 @@ func (t *Transport) openStream(header raft.SnapshotHeader) (*stream, raft.Handle
 	case t.closed:
 		return nil, nil, ErrClosed
 	case header.From != t.id:
-		return nil, nil, fmt.Errorf("header names %v as the sender, but this node is %v", header.From, t.id)
+		return nil, nil, fmt.Errorf("snapshot sender %v is not this node (%v)", header.From, t.id)
 	case to == nil || to.handler == nil || !t.hasPeer(header.To) && !to.hasPeer(t.id):
 		return nil, nil, raft.ErrUnreachable
 	case n.links[linkKey{t.id, header.To}].Cut || n.links[linkKey{header.To, t.id}].Cut:
@@ -275,12 +275,12 @@ func (s *stream) receive(h raft.Handler, header raft.SnapshotHeader) {
 		}
 	}
 	s.result <- err
-	_ = s.r.CloseWithError(errRejected)
+	_ = s.r.CloseWithError(errReceiverDone)
 }
 
-// errRejected is returned to the sender's Write after the Handler has returned. stream.wait
+// errReceiverDone is returned to the sender's Write after the Handler has returned. stream.wait
 // replaces it with the Handler's result.
-var errRejected = errors.New("raft/memnet: receiver stopped reading")
+var errReceiverDone = errors.New("raft/memnet: receiver stopped reading")
 
 // wait blocks until the receiver has returned or the stream is aborted, and returns the result.
 func (s *stream) wait() error {
@@ -296,7 +296,7 @@ func (s *stream) wait() error {
 	switch {
 	case errors.Is(s.cause, errReset) || errors.Is(s.cause, errCut):
 		return fmt.Errorf("%w: %w", raft.ErrUnreachable, s.cause)
-	case errors.Is(s.cause, errRejected):
+	case errors.Is(s.cause, errReceiverDone):
 		return <-s.result
 	}
 	return s.cause

@@ -60,11 +60,13 @@ type storageTest struct {
 	raft.Storage
 	open OpenStorage
 
-	hard      raft.HardState
-	base      raft.Position     // highest allowed base; the storage may retain more
+	hard raft.HardState
+	// base is the highest base that the storage may report. The storage may retain more entries.
+	base      raft.Position
 	lastReset raft.SnapshotMeta // from the last Reset
-	entries   []raft.Entry      // entries[i] has index i+1; zero up to lastReset
-	seq       uint64
+	// entries[i] has index i+1. The elements up to lastReset.Index are zero.
+	entries []raft.Entry
+	seq     uint64
 }
 
 // reopen closes and reopens the storage, and compares the loaded state with the model.
@@ -413,13 +415,13 @@ func (s *storageTest) compact(upTo raft.Index) raft.Position {
 func (s *storageTest) testConcurrentRead() {
 	s.write(raft.Write{Entries: s.nextEntries(10, 1, 100)})
 	written := make(chan raft.Index, 1)
-	failed := make(chan error, 1)
+	readErr := make(chan error, 1)
 	go func() {
-		defer close(failed)
+		defer close(readErr)
 		for last := range written {
 			for lo := last - 9; lo <= last; lo++ {
 				if got, err := s.Read(lo, last, 250); err != nil || got[0].Index() != lo {
-					failed <- fmt.Errorf("read %d: %d entries, %w", lo, len(got), err)
+					readErr <- fmt.Errorf("read %d: %d entries, %w", lo, len(got), err)
 					return
 				}
 			}
@@ -433,7 +435,7 @@ func (s *storageTest) testConcurrentRead() {
 		}
 	}
 	close(written)
-	if err := <-failed; err != nil {
+	if err := <-readErr; err != nil {
 		s.Error(err)
 	}
 }

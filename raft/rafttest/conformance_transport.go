@@ -102,31 +102,31 @@ type transportNode struct {
 	onReceive  func([]raft.Message)
 	onSnapshot func(ctx context.Context, header raft.SnapshotHeader, r io.Reader) error
 
-	mu       sync.Mutex // guards the fields below
-	changed  chan struct{}
-	received []raft.Message
-	hints    []raft.Hint
-	mixed    bool // a Receive call had messages from different peers
-	active   int  // number of Handler calls in progress
+	mu              sync.Mutex // guards the fields below
+	changed         chan struct{}
+	received        []raft.Message
+	hints           []raft.Hint
+	sawMixedSenders bool // a Receive call had messages from different peers
+	activeCalls     int  // number of Handler calls in progress
 }
 
 func (n *transportNode) Receive(ms []raft.Message) {
-	n.enter()
-	defer n.leave()
+	n.beginCall()
+	defer n.endCall()
 	if n.onReceive != nil {
 		n.onReceive(ms)
 	}
 	n.update(func() {
 		n.received = append(n.received, ms...)
 		for _, m := range ms {
-			n.mixed = n.mixed || m.From != ms[0].From
+			n.sawMixedSenders = n.sawMixedSenders || m.From != ms[0].From
 		}
 	})
 }
 
 func (n *transportNode) ReceiveSnapshot(ctx context.Context, header raft.SnapshotHeader, r io.Reader) error {
-	n.enter()
-	defer n.leave()
+	n.beginCall()
+	defer n.endCall()
 	if n.onSnapshot == nil {
 		return errors.New("unexpected snapshot")
 	}
@@ -134,13 +134,13 @@ func (n *transportNode) ReceiveSnapshot(ctx context.Context, header raft.Snapsho
 }
 
 func (n *transportNode) Hint(h raft.Hint) {
-	n.enter()
-	defer n.leave()
+	n.beginCall()
+	defer n.endCall()
 	n.update(func() { n.hints = append(n.hints, h) })
 }
 
-func (n *transportNode) enter() { n.update(func() { n.active++ }) }
-func (n *transportNode) leave() { n.update(func() { n.active-- }) }
+func (n *transportNode) beginCall() { n.update(func() { n.activeCalls++ }) }
+func (n *transportNode) endCall()   { n.update(func() { n.activeCalls-- }) }
 
 func (n *transportNode) update(change func()) {
 	n.mu.Lock()
@@ -180,8 +180,8 @@ func (n *transportNode) waitFor(t *testing.T, desc string, send func(), cond fun
 	}
 }
 
-// has reports whether a message equal to m was received. The caller must hold n.mu.
-func (n *transportNode) has(m raft.Message) bool {
+// hasReceived reports whether a message equal to m was received. The caller must hold n.mu.
+func (n *transportNode) hasReceived(m raft.Message) bool {
 	for _, r := range n.received {
 		if reflect.DeepEqual(r, m) {
 			return true
@@ -194,5 +194,5 @@ func (n *transportNode) has(m raft.Message) bool {
 func connect(t *testing.T, a, b *transportNode) {
 	t.Helper()
 	m := raft.Message{From: a.id, To: b.id, Term: 1, Body: raft.TimeoutNow{}}
-	b.waitFor(t, "the first message", func() { a.tr.Send([]raft.Message{m}) }, func() bool { return b.has(m) })
+	b.waitFor(t, "the first message", func() { a.tr.Send([]raft.Message{m}) }, func() bool { return b.hasReceived(m) })
 }

@@ -38,7 +38,7 @@ func testAllMessageTypes(t *transportTest) {
 		for _, body := range bodies {
 			m := raft.Message{From: from.id, To: to.id, Term: 4, Body: body}
 			to.waitFor(t.T, fmt.Sprintf("%T from %v", body, from.id),
-				func() { from.tr.Send([]raft.Message{m}) }, func() bool { return to.has(m) })
+				func() { from.tr.Send([]raft.Message{m}) }, func() bool { return to.hasReceived(m) })
 		}
 	}
 }
@@ -55,7 +55,8 @@ func testSendDoesNotRetainSlice(t *transportTest) {
 		ms[0] = raft.Message{From: a.id, To: b.id, Term: 666, Body: raft.TimeoutNow{}}
 	}
 	last := raft.Message{From: a.id, To: b.id, Term: 2, Body: raft.Heartbeat{Round: rounds}}
-	b.waitFor(t.T, "the last message", func() { a.tr.Send([]raft.Message{last}) }, func() bool { return b.has(last) })
+	b.waitFor(t.T, "the last message", func() { a.tr.Send([]raft.Message{last}) },
+		func() bool { return b.hasReceived(last) })
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, m := range b.received {
@@ -92,10 +93,10 @@ func testBatchHasOneSender(t *transportTest) {
 			}
 			last := raft.Message{From: from.id, To: to.id, Term: 3, Body: raft.HeartbeatReply{Round: 50}}
 			to.waitFor(t.T, "the last message", func() { from.tr.Send([]raft.Message{last}) },
-				func() bool { return to.has(last) })
+				func() bool { return to.hasReceived(last) })
 		}
 		to.mu.Lock()
-		if to.mixed {
+		if to.sawMixedSenders {
 			t.Errorf("node %v got messages from different peers in one Receive call", to.id)
 		}
 		for _, m := range to.received {
@@ -178,26 +179,15 @@ func testUrgentOvertakes(t *transportTest) {
 	data := make([]byte, raft.MaxDataBytes)
 	for i := range raft.Index(appends) {
 		e := raft.NewEntry(raft.Position{Index: i + 1, Term: 2}, raft.KindCommand, data)
-		a.tr.Send(
-			[]raft.Message{
-				{
-					From: a.id,
-					To:   b.id,
-					Term: 3,
-					Body: raft.Append{
-						Prev:    raft.Position{Index: i, Term: min(raft.Term(i), 2)},
-						Entries: []raft.Entry{e},
-					},
-				},
-			},
-		)
+		body := raft.Append{Prev: raft.Position{Index: i, Term: min(raft.Term(i), 2)}, Entries: []raft.Entry{e}}
+		a.tr.Send([]raft.Message{{From: a.id, To: b.id, Term: 3, Body: body}})
 	}
 	vote := raft.Message{From: a.id, To: b.id, Term: 3, Body: raft.Vote{Pre: true}}
 	a.tr.Send([]raft.Message{vote})
 	close(release)
 	last := raft.Message{From: a.id, To: b.id, Term: 3, Body: raft.AppendReply{Match: 1}}
 	b.waitFor(t.T, "the last log message", func() { a.tr.Send([]raft.Message{last}) },
-		func() bool { return b.has(last) })
+		func() bool { return b.hasReceived(last) })
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	sawVote, overtaken := false, 0
@@ -232,20 +222,20 @@ func testRemovedPeer(t *transportTest) {
 	a.tr.SetPeers([]raft.Peer{{ID: c.id, Address: c.address}})
 	// Send messages to b while it is removed, and then add it again. Once a new message reaches b,
 	// any earlier one would have arrived too.
-	whileRemoved := raft.Message{From: a.id, To: b.id, Term: 9, Body: raft.TimeoutNow{}}
+	msgWhileRemoved := raft.Message{From: a.id, To: b.id, Term: 9, Body: raft.TimeoutNow{}}
 	for i := range uint64(20) {
-		a.tr.Send([]raft.Message{whileRemoved})
+		a.tr.Send([]raft.Message{msgWhileRemoved})
 		m := raft.Message{From: a.id, To: c.id, Term: 2, Body: raft.Heartbeat{Round: i}}
 		c.waitFor(t.T, "a message to the remaining peer", func() { a.tr.Send([]raft.Message{m}) },
-			func() bool { return c.has(m) })
+			func() bool { return c.hasReceived(m) })
 	}
 	a.tr.SetPeers(t.peers)
-	afterReadd := raft.Message{From: a.id, To: b.id, Term: 10, Body: raft.TimeoutNow{}}
-	b.waitFor(t.T, "a message after being added again", func() { a.tr.Send([]raft.Message{afterReadd}) },
-		func() bool { return b.has(afterReadd) })
+	msgAfterReadd := raft.Message{From: a.id, To: b.id, Term: 10, Body: raft.TimeoutNow{}}
+	b.waitFor(t.T, "a message after being added again", func() { a.tr.Send([]raft.Message{msgAfterReadd}) },
+		func() bool { return b.hasReceived(msgAfterReadd) })
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.has(whileRemoved) {
+	if b.hasReceived(msgWhileRemoved) {
 		t.Error("removed peer received a message")
 	}
 }
@@ -258,12 +248,13 @@ func testUnlistedPeer(t *transportTest) {
 	connect(t.T, a, b)
 	m := raft.Message{From: b.id, To: a.id, Term: 2, Body: raft.AppendReply{Session: 3}}
 	a.waitFor(t.T, "a reply from a node without peers", func() { b.tr.Send([]raft.Message{m}) },
-		func() bool { return a.has(m) })
+		func() bool { return a.hasReceived(m) })
 }
 
 func testHints(t *transportTest) {
-	// Node b only sends to a, and c only receives from a, so each direction must produce a hint. No
-	// peer is removed beforehand, because closing its connection would produce a hint too.
+	// Node a is closed. Node b only sends to a, and node c only receives from a, so the test checks
+	// that both an outbound and an inbound connection produce a hint. No peer is removed
+	// beforehand, because closing its connection would produce a hint too.
 	a, b, c := t.add(peerID(1)), t.add(peerID(2)), t.add(peerID(3))
 	b.tr.SetPeers([]raft.Peer{{ID: a.id, Address: a.address}})
 	a.tr.SetPeers([]raft.Peer{{ID: c.id, Address: c.address}})
@@ -308,7 +299,7 @@ func testRestart(t *transportTest) {
 	connect(t.T, a, restarted)
 	m := raft.Message{From: b.id, To: a.id, Term: 7, Body: raft.TimeoutNow{}}
 	a.waitFor(t.T, "a message from the restarted peer", func() { restarted.tr.Send([]raft.Message{m}) },
-		func() bool { return a.has(m) })
+		func() bool { return a.hasReceived(m) })
 }
 
 func testCloseWaits(t *transportTest) {
@@ -344,8 +335,8 @@ func testCloseWaits(t *transportTest) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.active > 0 {
-		t.Errorf("got %d active Handler calls after Close, want 0", b.active)
+	if b.activeCalls > 0 {
+		t.Errorf("got %d active Handler calls after Close, want 0", b.activeCalls)
 	}
 	if err := b.tr.Close(); err != nil {
 		t.Errorf("second Close: %v", err)

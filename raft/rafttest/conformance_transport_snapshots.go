@@ -71,29 +71,29 @@ func testSnapshotRejected(t *transportTest) {
 	}
 }
 
-// failingReader returns data and then err. If wait is not nil, it blocks on wait before returning
-// err.
+// failingReader returns data and then err. If unblock is not nil, it waits for that channel to be
+// closed before returning err.
 type failingReader struct {
-	data io.Reader
-	wait chan struct{}
-	err  error
+	data    io.Reader
+	unblock chan struct{}
+	err     error
 }
 
 func (s *failingReader) Read(p []byte) (int, error) {
 	if n, err := s.data.Read(p); err == nil {
 		return n, nil
 	}
-	if s.wait != nil {
-		<-s.wait
+	if s.unblock != nil {
+		<-s.unblock
 	}
 	return 0, s.err
 }
 
-// observeSnapshot sets a snapshot handler on to. The handler closes started after reading 1 MiB,
-// and sends its final error on result.
-func observeSnapshot(to *transportNode) (started chan struct{}, result chan error) {
+// observeSnapshot sets a snapshot handler on receiver. The handler closes started after reading 1
+// MiB, and sends its final error on result.
+func observeSnapshot(receiver *transportNode) (started chan struct{}, result chan error) {
 	started, result = make(chan struct{}), make(chan error, 1)
-	to.onSnapshot = func(_ context.Context, _ raft.SnapshotHeader, r io.Reader) error {
+	receiver.onSnapshot = func(_ context.Context, _ raft.SnapshotHeader, r io.Reader) error {
 		if _, err := io.CopyN(io.Discard, r, 1<<20); err != nil {
 			result <- err
 			return err
@@ -136,14 +136,14 @@ func testSnapshotSenderDies(t *transportTest) {
 	nodes := t.start(2)
 	a, b := nodes[0], nodes[1]
 	started, result := observeSnapshot(b)
-	source := &failingReader{data: bytes.NewReader(randomBytes(2 << 20)), wait: make(chan struct{}), err: io.EOF}
+	source := &failingReader{data: bytes.NewReader(randomBytes(2 << 20)), unblock: make(chan struct{}), err: io.EOF}
 	sent := make(chan error, 1)
 	go func() { sent <- a.tr.SendSnapshot(t.Context(), snapshotHeader(a, b, t.peers), source) }()
 	<-started
 	if err := a.tr.Close(); err != nil {
 		t.Fatal(err)
 	}
-	close(source.wait)
+	close(source.unblock)
 	if err := waitForResult(t.T, "SendSnapshot to return", sent); err == nil {
 		t.Error("SendSnapshot on a closed transport succeeded, want an error")
 	}

@@ -24,7 +24,7 @@ func (s *Sim) canLoseData(n *Node) bool {
 	if config.Joint() || config.Index > w.checker.commit.Index {
 		return false
 	}
-	for _, other := range s.slots {
+	for _, other := range s.nodes {
 		if c, err := other.latestConfig(); err != nil || c.Index > config.Index || other.paused {
 			return false
 		}
@@ -32,13 +32,13 @@ func (s *Sim) canLoseData(n *Node) bool {
 	if !config.IsVoter(n.id) {
 		return !n.hasLostData()
 	}
-	lost := 1
+	votersWithLoss := 1
 	for _, p := range config.Voters {
 		if w.nodes[p.ID].hasLostData() {
-			lost++
+			votersWithLoss++
 		}
 	}
-	return !n.hasLostData() && lost <= (len(config.Voters)-1)/2
+	return !n.hasLostData() && votersWithLoss <= (len(config.Voters)-1)/2
 }
 
 // latestConfig returns the node's most recent configuration.
@@ -52,7 +52,7 @@ func (n *Node) latestConfig() (raft.Config, error) {
 // hasLostData reports whether the node has lost its log, or a state that it cannot rebuild from its
 // log.
 func (n *Node) hasLostData() bool {
-	if n.retired || n.store.corrupted {
+	if n.decommissioned || n.store.corrupted {
 		return true
 	}
 	if n.engine != nil {
@@ -74,17 +74,18 @@ func (s *Sim) corruptLog(duration time.Duration) bool {
 
 func (s *Sim) wipe(duration time.Duration) bool {
 	n := s.randomNode()
-	if n.retired || !s.canLoseData(n) {
+	if n.decommissioned || !s.canLoseData(n) {
 		return false
 	}
 	s.kill(n, true)
-	n.retired = true
+	n.decommissioned = true
 	s.replace(n, duration)
 	return true
 }
 
-// loseState discards a node's state. It often picks the leader and restarts it immediately, because
-// that node has the longest log and may be the only one that can win the election.
+// loseState discards the state of a node's state machine. It often picks the leader and restarts it
+// immediately, because that node has the longest log and may be the only one that can win the
+// election.
 func (s *Sim) loseState(duration time.Duration) bool {
 	n := s.randomNode()
 	if leader := s.World.Leader(); leader != nil && s.World.chance(0.5) {
@@ -99,9 +100,9 @@ func (s *Sim) loseState(duration time.Duration) bool {
 	return true
 }
 
-// start starts n. If its log is corrupt, n is retired and replaced.
+// start starts n. If its log is corrupt, n is decommissioned and replaced.
 func (s *Sim) start(n *Node) {
-	if n.Running() || n.retired || s.slots[n.id.Node-1] != n {
+	if n.Running() || n.decommissioned || s.nodes[n.id.Node-1] != n {
 		return
 	}
 	err := n.Start()
@@ -109,9 +110,9 @@ func (s *Sim) start(n *Node) {
 	case err == nil:
 	case errors.Is(err, wal.ErrRetired) && n.store.corrupted:
 		s.World.coverage.hit(Retired)
-		n.retired = true
+		n.decommissioned = true
 		s.replace(n, time.Second)
-	case n.store.full:
+	case n.store.diskFull:
 	case n.store.syncFailPending:
 		n.store.syncFailPending = false
 	default:
@@ -119,10 +120,10 @@ func (s *Sim) start(n *Node) {
 	}
 }
 
-// replace creates a successor for the retired node n and starts it after delay.
+// replace creates a successor for the decommissioned node n and starts it after delay.
 func (s *Sim) replace(n *Node, delay time.Duration) {
-	slot := int(n.id.Node - 1)
-	next := s.newNode(slot, n.id.Incarnation+1)
-	s.slots[slot] = next
-	s.World.After(delay, "replacement starts", func() { s.start(next) })
+	nodeIndex := int(n.id.Node - 1)
+	successor := s.newNode(nodeIndex, n.id.Incarnation+1)
+	s.nodes[nodeIndex] = successor
+	s.World.After(delay, "replacement starts", func() { s.start(successor) })
 }

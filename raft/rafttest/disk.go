@@ -26,29 +26,31 @@ var ErrPowerCut = errors.New("rafttest: power cut")
 // unsynced directory change independently survives or is lost. The outcome is determined by the
 // seed and the sequence of calls. A Disk is safe for concurrent use.
 type Disk struct {
-	mu      sync.Mutex
-	rand    *rand.Rand
-	names   map[string]*diskFile // the current directory
-	durable map[string]*diskFile // the directory as of the last sync
-	pending []dirChange
-	epoch   int // incremented on each restart, which closes all files
+	mu   sync.Mutex
+	rand *rand.Rand
+	// names maps the current file names to their files.
+	names map[string]*diskFile
+	// durableNames is the value of names at the last directory sync.
+	durableNames   map[string]*diskFile
+	pendingChanges []dirChange
+	epoch          int // incremented on each restart, which closes all files
 
-	ops      int
-	cutAt    int // operation at which power is lost; 0 means never
-	powerOff bool
-	syncs    int
-	failAt   int   // number of the sync that fails; 0 means none
-	capacity int64 // in bytes; 0 means unlimited
-	used     int64 // allocated bytes
-	calls    int
-	shortage shortage
+	ops        int
+	cutAt      int // operation at which power is lost; 0 means never
+	powerOff   bool
+	syncs      int
+	failSyncAt int   // number of the sync that fails; 0 means none
+	capacity   int64 // in bytes; 0 means unlimited
+	usedBytes  int64 // allocated bytes
+	calls      int
+	callFault  callFault
 }
 
-// shortage is a range of calls that fail because the operating system is out of a resource.
-type shortage struct {
+// callFault is a range of calls that fail because the operating system is out of a resource.
+type callFault struct {
 	from, to int // half-open range of call numbers
 	err      syscall.Errno
-	epoch    int // the shortage ends when the process restarts
+	epoch    int // the fault ends when the process restarts
 }
 
 // dirChange is an unsynced directory change. It is a creation if from is empty, a removal if to is
@@ -61,10 +63,10 @@ type dirChange struct {
 // diskFile holds the cached and the durable contents of a file. They differ only in the dirty
 // extents.
 type diskFile struct {
-	cached  []byte
-	durable []byte
-	dirty   []extent
-	sectors int64 // number of allocated sectors
+	cached       []byte
+	durable      []byte
+	dirtyExtents []extent
+	sectors      int64 // number of allocated sectors
 }
 
 // extent is a range of dirty sectors. It is marked lost when a sync fails, after which later syncs
@@ -77,9 +79,9 @@ type extent struct {
 // NewDisk returns an empty disk.
 func NewDisk(seed uint64) *Disk {
 	return &Disk{
-		rand:    rand.New(rand.NewPCG(seed, 0)),
-		names:   map[string]*diskFile{},
-		durable: map[string]*diskFile{},
+		rand:         rand.New(rand.NewPCG(seed, 0)),
+		names:        map[string]*diskFile{},
+		durableNames: map[string]*diskFile{},
 	}
 }
 
@@ -117,24 +119,24 @@ func (d *Disk) CutAt(n int) {
 func (d *Disk) FailSync(n int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.failAt = d.syncs + n
+	d.failSyncAt = d.syncs + n
 }
 
-// FailCalls simulates a resource shortage. Starting with the nth call from now, the given number of
-// calls fail with err and have no effect. EMFILE and ENFILE affect only the calls that open a file.
-// The shortage ends when the process restarts.
+// FailCalls simulates running out of file descriptors or memory. Starting with the nth call from
+// now, the given number of calls fail with err and have no effect. EMFILE and ENFILE affect only
+// the calls that open a file. The fault ends when the process restarts.
 func (d *Disk) FailCalls(n, calls int, err syscall.Errno) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.shortage = shortage{d.calls + n, d.calls + n + calls, err, d.epoch}
+	d.callFault = callFault{d.calls + n, d.calls + n + calls, err, d.epoch}
 }
 
-// countCall counts a call and returns an error if the call falls within a shortage.
+// countCall counts a call and returns an error if FailCalls has scheduled the call to fail.
 func (d *Disk) countCall(op string, opensFile bool) error {
 	d.calls++
-	s := d.shortage
-	if s.epoch != d.epoch || d.calls < s.from || d.calls >= s.to || !opensFile &&
-		(s.err == syscall.EMFILE || s.err == syscall.ENFILE) {
+	s := d.callFault
+	if s.epoch != d.epoch || d.calls < s.from || d.calls >= s.to ||
+		!opensFile && (s.err == syscall.EMFILE || s.err == syscall.ENFILE) {
 		return nil
 	}
 	return &os.PathError{Op: op, Path: "disk", Err: s.err}
@@ -152,7 +154,7 @@ func (d *Disk) SetCapacity(bytes int64) {
 func (d *Disk) Used() int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.used
+	return d.usedBytes
 }
 
 // FlipBit inverts one bit in both the cached and the durable contents of a file. Bits are numbered
@@ -189,8 +191,8 @@ func (d *Disk) Kill() {
 	d.epoch++
 }
 
-// Resume turns a scheduled power cut into a process exit during the same operation. No data is
-// lost.
+// Resume simulates a restart after a cut that was scheduled with CutAt, as if only the process had
+// exited and the power had stayed on. No data is lost.
 func (d *Disk) Resume() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -204,17 +206,17 @@ func (d *Disk) Crash() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.epoch++
-	d.powerOff, d.cutAt, d.failAt = false, 0, 0
-	for _, c := range d.pending {
+	d.powerOff, d.cutAt, d.failSyncAt = false, 0, 0
+	for _, c := range d.pendingChanges {
 		if d.rand.IntN(2) == 0 {
-			c.apply(d.durable)
+			c.apply(d.durableNames)
 		}
 	}
-	d.pending = nil
+	d.pendingChanges = nil
 	// A file can appear under two names, so visit each file once. Sorting the names keeps the
 	// random draws deterministic.
 	all := maps.Clone(d.names)
-	maps.Copy(all, d.durable)
+	maps.Copy(all, d.durableNames)
 	visited := map[*diskFile]bool{}
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		if f := all[name]; !visited[f] {
@@ -222,10 +224,10 @@ func (d *Disk) Crash() {
 			visited[f] = true
 		}
 	}
-	d.names = maps.Clone(d.durable)
-	d.used = 0
+	d.names = maps.Clone(d.durableNames)
+	d.usedBytes = 0
 	for _, f := range d.names {
-		d.used += f.sectors * SectorBytes
+		d.usedBytes += f.sectors * SectorBytes
 	}
 }
 
@@ -244,14 +246,14 @@ func (c dirChange) apply(names map[string]*diskFile) {
 }
 
 func (f *diskFile) crash(r *rand.Rand) {
-	for _, e := range f.dirty {
+	for _, e := range f.dirtyExtents {
 		for s := e.from; s < e.to; s++ {
 			if r.IntN(2) == 0 && !e.lost {
 				f.persist(s, s+1)
 			}
 		}
 	}
-	f.dirty = nil
+	f.dirtyExtents = nil
 	f.cached = slices.Clone(f.durable)
 	f.sectors = sectorCount(int64(len(f.cached)))
 }
@@ -288,7 +290,7 @@ func (d *Disk) changeDir(c dirChange) error {
 		return err
 	}
 	c.apply(d.names)
-	d.pending = append(d.pending, c)
+	d.pendingChanges = append(d.pendingChanges, c)
 	return err
 }
 
@@ -343,7 +345,7 @@ func (d *Disk) Remove(name string) error {
 		return fmt.Errorf("remove %s: %w", name, os.ErrNotExist)
 	}
 	if !d.powerOff {
-		d.used -= f.sectors * SectorBytes
+		d.usedBytes -= f.sectors * SectorBytes
 		f.sectors = 0
 	}
 	return d.changeDir(dirChange{from: name, file: f})
@@ -372,8 +374,8 @@ func (d *Disk) SyncDir() error {
 	if err := d.countOp(); err != nil {
 		return err
 	}
-	d.pending = nil
-	d.durable = maps.Clone(d.names)
+	d.pendingChanges = nil
+	d.durableNames = maps.Clone(d.names)
 	return nil
 }
 
@@ -424,11 +426,11 @@ func (h *diskHandle) WriteAt(p []byte, off int64) (int, error) {
 	}
 	n := len(p)
 	if need := sectorCount(off+int64(n)) - h.file.sectors; need > 0 {
-		if d := h.disk; d.capacity > 0 && d.used+need*SectorBytes > d.capacity {
+		if d := h.disk; d.capacity > 0 && d.usedBytes+need*SectorBytes > d.capacity {
 			return 0, &os.PathError{Op: "write", Path: "disk", Err: syscall.ENOSPC}
 		}
 		h.file.sectors += need
-		h.disk.used += need * SectorBytes
+		h.disk.usedBytes += need * SectorBytes
 	}
 	err = h.disk.countOp()
 	h.file.write(p, off)
@@ -444,11 +446,12 @@ func (f *diskFile) write(p []byte, off int64) {
 	}
 	copy(f.cached[off:], p)
 	e := extent{from: off / SectorBytes, to: sectorCount(off + int64(len(p)))}
-	if n := len(f.dirty); n > 0 && !f.dirty[n-1].lost && f.dirty[n-1].to >= e.from && f.dirty[n-1].from <= e.from {
-		f.dirty[n-1].to = max(f.dirty[n-1].to, e.to)
+	if n := len(f.dirtyExtents); n > 0 && !f.dirtyExtents[n-1].lost && f.dirtyExtents[n-1].to >= e.from &&
+		f.dirtyExtents[n-1].from <= e.from {
+		f.dirtyExtents[n-1].to = max(f.dirtyExtents[n-1].to, e.to)
 		return
 	}
-	f.dirty = append(f.dirty, e)
+	f.dirtyExtents = append(f.dirtyExtents, e)
 }
 
 func (h *diskHandle) Sync() error {
@@ -462,21 +465,21 @@ func (h *diskHandle) Sync() error {
 	if err := d.countOp(); err != nil {
 		return err
 	}
-	if d.syncs == d.failAt {
-		for i := range f.dirty {
-			f.dirty[i].lost = true
+	if d.syncs == d.failSyncAt {
+		for i := range f.dirtyExtents {
+			f.dirtyExtents[i].lost = true
 		}
 		return &os.PathError{Op: "fdatasync", Path: "disk", Err: syscall.EIO}
 	}
-	lost := f.dirty[:0]
-	for _, e := range f.dirty {
+	lost := f.dirtyExtents[:0]
+	for _, e := range f.dirtyExtents {
 		if e.lost {
 			lost = append(lost, e)
 		} else {
 			f.persist(e.from, e.to)
 		}
 	}
-	f.dirty = lost
+	f.dirtyExtents = lost
 	return nil
 }
 

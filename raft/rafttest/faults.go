@@ -6,7 +6,7 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// fault is a failure that the nemesis can inject.
+// fault is a failure that a Sim can inject.
 type fault struct {
 	name string
 	// inject starts the fault and, where possible, schedules its repair after duration. It reports
@@ -14,7 +14,7 @@ type fault struct {
 	inject func(s *Sim, duration time.Duration) bool
 }
 
-// faults lists the faults that a Swarm can enable.
+// faults lists the faults that Swarm.Faults can enable.
 var faults = []fault{
 	{FaultCrash, (*Sim).crash},
 	{FaultBlackout, (*Sim).blackout},
@@ -58,8 +58,8 @@ const (
 	FaultHint      = "fault: groundless hint"
 )
 
-// startNemesis schedules the random faults and false hints that the Swarm enables.
-func (s *Sim) startNemesis() {
+// startFaults schedules the random faults and false hints that the simulation parameters enable.
+func (s *Sim) startFaults() {
 	w := s.World
 	var enabled []fault
 	for _, f := range faults {
@@ -117,10 +117,10 @@ func (s *Sim) repeat(mean time.Duration, label string, f func()) {
 // randomNode returns a random node. It favors the leader, where faults have the most effect.
 func (s *Sim) randomNode() *Node {
 	w := s.World
-	if leader := w.Leader(); leader != nil && w.chance(0.3) && s.slots[leader.id.Node-1] == leader {
+	if leader := w.Leader(); leader != nil && w.chance(0.3) && s.nodes[leader.id.Node-1] == leader {
 		return leader
 	}
-	return s.slots[w.rand.IntN(len(s.slots))]
+	return s.nodes[w.rand.IntN(len(s.nodes))]
 }
 
 // randomRunningNode picks a random node and returns it, or nil if that node is down or paused.
@@ -156,7 +156,7 @@ func (s *Sim) kill(n *Node, powerCut bool) {
 		return
 	}
 	n.Crash(powerCut)
-	for _, other := range s.slots {
+	for _, other := range s.nodes {
 		if other != n && other.Running() && w.chance(0.5) {
 			other.after(w.jitter(3*time.Millisecond), "connection reset", func() { other.Suspect(n.id) })
 		}
@@ -166,11 +166,11 @@ func (s *Sim) kill(n *Node, powerCut bool) {
 // crashAt randomly crashes n at a crash point and reports whether it did. Points that are rarely
 // reached get a higher probability.
 func (s *Sim) crashAt(n *Node, point string) bool {
-	p := s.Swarm.CrashAt
+	probability := s.Swarm.CrashAt
 	if point == CrashAfterInstall || point == CrashAfterReceive {
-		p *= 20
+		probability *= 20
 	}
-	if s.faultsStopped || !s.World.chance(p) {
+	if s.faultsStopped || !s.World.chance(probability) {
 		return false
 	}
 	s.crashNode(n, s.World.expDelay(s.Swarm.FaultLasts))
@@ -178,7 +178,7 @@ func (s *Sim) crashAt(n *Node, point string) bool {
 }
 
 func (s *Sim) blackout(duration time.Duration) bool {
-	for _, n := range s.slots {
+	for _, n := range s.nodes {
 		if n.Running() {
 			n.Crash(true)
 			s.World.After(s.World.jitter(duration), "restart", func() { s.start(n) })
@@ -213,19 +213,19 @@ func (s *Sim) cutOneWay(duration time.Duration) bool {
 
 func (s *Sim) isolate(duration time.Duration) bool {
 	n := s.randomNode()
-	in, out := true, true
+	cutInbound, cutOutbound := true, true
 	switch s.World.rand.IntN(4) {
 	case 0:
-		in = false
+		cutInbound = false
 	case 1:
-		out = false
+		cutOutbound = false
 	}
-	s.cut(duration, func(from, to *Node) bool { return from == n && out || to == n && in })
+	s.cut(duration, func(from, to *Node) bool { return from == n && cutOutbound || to == n && cutInbound })
 	return true
 }
 
 func (s *Sim) partition(duration time.Duration) bool {
-	sideMask := s.World.rand.IntN(1 << len(s.slots))
+	sideMask := s.World.rand.IntN(1 << len(s.nodes))
 	s.cut(duration, func(from, to *Node) bool { return sideMask>>from.id.Node&1 != sideMask>>to.id.Node&1 })
 	return true
 }
@@ -242,8 +242,8 @@ func (s *Sim) cutRandomLinks(duration time.Duration) bool {
 // cut cuts the links for which match returns true, and restores them after duration.
 func (s *Sim) cut(duration time.Duration, match func(from, to *Node) bool) {
 	set := func(cut bool) {
-		for _, from := range s.slots {
-			for _, to := range s.slots {
+		for _, from := range s.nodes {
+			for _, to := range s.nodes {
 				if from != to && match(from, to) {
 					s.World.net.Cut(from.id.Node, to.id.Node, cut)
 				}
@@ -251,12 +251,12 @@ func (s *Sim) cut(duration time.Duration, match func(from, to *Node) bool) {
 		}
 	}
 	set(true)
-	slots := s.slots
+	nodesAtCut := s.nodes
 	s.World.After(duration, "links restored", func() {
-		current := s.slots
-		s.slots = slots
+		currentNodes := s.nodes
+		s.nodes = nodesAtCut
 		set(false)
-		s.slots = current
+		s.nodes = currentNodes
 	})
 }
 
@@ -268,9 +268,9 @@ func (s *Sim) slowLink(duration time.Duration) bool {
 }
 
 func (s *Sim) lossBurst(duration time.Duration) bool {
-	lossy := s.Swarm.Network
-	lossy.Loss = 0.3
-	s.World.net.SetOptions(lossy)
+	lossyOptions := s.Swarm.Network
+	lossyOptions.Loss = 0.3
+	s.World.net.SetOptions(lossyOptions)
 	s.World.After(duration, "loss burst ends", func() {
 		if !s.faultsStopped {
 			s.World.net.SetOptions(s.Swarm.Network)
@@ -300,7 +300,7 @@ func (s *Sim) failSync(duration time.Duration) bool {
 
 func (s *Sim) fillDisk(duration time.Duration) bool {
 	n := s.randomRunningNode()
-	if n == nil || n.store.full {
+	if n == nil || n.store.diskFull {
 		return false
 	}
 	n.store.setFull(true)

@@ -18,7 +18,7 @@ type checker struct {
 	applied     []appliedEntry // applied[i] is the entry at index i+1
 	stateHashes map[raft.Index]uint64
 	commands    map[uint64]raft.Index // index at which each command was applied
-	acked       raft.Index            // highest index acknowledged to a client
+	ackedIndex  raft.Index            // highest index acknowledged to a client
 
 	lastConfigChange time.Duration // last time that any node changed its configuration
 }
@@ -105,8 +105,8 @@ func quorumsOverlap(before, after raft.Config) bool {
 	return sameIDs(before.Voters, after.Voters)
 }
 
-func sameIDs(a, key []raft.Peer) bool {
-	return len(a) == len(key) && !slices.ContainsFunc(a, func(p raft.Peer) bool { return !contains(key, p.ID) })
+func sameIDs(a, b []raft.Peer) bool {
+	return len(a) == len(b) && !slices.ContainsFunc(a, func(p raft.Peer) bool { return !contains(b, p.ID) })
 }
 
 func contains(list []raft.Peer, id raft.PeerID) bool {
@@ -116,8 +116,9 @@ func contains(list []raft.Peer, id raft.PeerID) bool {
 // checkWrite checks that the durable term never decreases, that a node votes at most once per term,
 // and that the log is reset to a snapshot only after the state machine has made it durable.
 func (c *checker) checkWrite(n *Node, w raft.Write) {
-	if meta := n.machine.Mark().Index; w.Reset.Index > meta {
-		c.world.Fail("%v reset its log to index %d, but its state is durable only up to %d", n, w.Reset.Index, meta)
+	if durableIndex := n.machine.Mark().Index; w.Reset.Index > durableIndex {
+		c.world.Fail("%v reset its log to index %d, but its state is durable only up to %d",
+			n, w.Reset.Index, durableIndex)
 	}
 	if w.Hard == (raft.HardState{}) {
 		return
@@ -150,57 +151,58 @@ func (c *checker) checkStart(n *Node, s raft.State, meta raft.SnapshotMeta) {
 
 // checkIteration checks a node after one iteration of its event loop.
 func (c *checker) checkIteration(n *Node) {
-	before := n.softState
+	prevState := n.softState
 	n.softState = n.engine.SoftState()
 	status, applied := n.engine.Status()
-	if n.softState != before {
-		c.checkSoftState(n, before, status)
+	if n.softState != prevState {
+		c.checkSoftState(n, prevState, status)
 	}
 	if status.Commit > n.commit {
-		c.checkCommit(n, before, status)
+		c.checkCommit(n, prevState, status)
 	}
 	if status.Commit < n.commit || applied < n.applied {
 		c.world.Fail("%v regressed: commit index is %d (was %d), applied index is %d (was %d)",
 			n, status.Commit, n.commit, applied, n.applied)
 	}
-	if before.Role == raft.Leader && n.softState.Role == raft.Leader && before.Term == n.softState.Term &&
-		status.Last.Index < n.last {
-		c.world.Fail("leader append-only: the log of %v ends at %d (was %d)", n, status.Last.Index, n.last)
+	if prevState.Role == raft.Leader && n.softState.Role == raft.Leader && prevState.Term == n.softState.Term &&
+		status.Last.Index < n.lastIndex {
+		c.world.Fail("leader append-only: the log of %v ends at %d (was %d)", n, status.Last.Index, n.lastIndex)
 	}
-	if n.softState.Role == raft.Leader && before == n.softState && status.Stateless && status.Last.Index > n.last {
+	if n.softState.Role == raft.Leader && prevState == n.softState && status.Stateless &&
+		status.Last.Index > n.lastIndex {
 		c.world.Fail("stateless leader %v accepted a request", n)
 	}
 	if !status.Transfer.IsZero() && !status.Stateless && n.clock.read(c.world.now) >= n.transferDeadline {
 		c.world.Fail("%v is still transferring leadership to %v after the timeout", n, status.Transfer)
 	}
-	n.commit, n.last, n.applied, n.config = status.Commit, status.Last.Index, applied, status.Config
+	n.commit, n.lastIndex, n.applied, n.config = status.Commit, status.Last.Index, applied, status.Config
 	c.world.trace.mix(uint64(n.softState.Term), uint64(n.softState.Role), uint64(status.Commit),
 		uint64(status.Last.Index))
 }
 
 // checkSoftState checks a change of role, term, leader or configuration.
-func (c *checker) checkSoftState(n *Node, before raft.SoftState, s raft.Status) {
+func (c *checker) checkSoftState(n *Node, prevState raft.SoftState, s raft.Status) {
 	w := c.world
-	if n.softState.Term < before.Term {
-		w.Fail("term of %v decreased from %d to %d", n, before.Term, n.softState.Term)
+	if n.softState.Term < prevState.Term {
+		w.Fail("term of %v decreased from %d to %d", n, prevState.Term, n.softState.Term)
 	}
-	if n.softState.Role != before.Role {
-		w.coverage.hit(transitionEvent(before.Role, n.softState.Role))
+	if n.softState.Role != prevState.Role {
+		w.coverage.hit(transitionEvent(prevState.Role, n.softState.Role))
 	}
 	w.trace.record(w.now, n, "becomes", formatSoftState(n.softState))
-	if n.softState.Config != before.Config {
+	if n.softState.Config != prevState.Config {
 		c.lastConfigChange = w.now
-		c.checkReconfigure(n, before, s)
+		c.checkReconfigure(n, prevState, s)
 	}
-	if n.softState.Role == raft.Leader && (before.Role != raft.Leader || before.Term != n.softState.Term) {
+	if n.softState.Role == raft.Leader && (prevState.Role != raft.Leader || prevState.Term != n.softState.Term) {
 		c.checkElection(n, s)
 	}
 }
 
-// checkReconfigure checks that a leader changes the configuration only after committing an entry in
-// its own term and the previous change.
-func (c *checker) checkReconfigure(n *Node, before raft.SoftState, s raft.Status) {
-	if n.softState.Role != raft.Leader || before.Role != raft.Leader || before.Term != n.softState.Term {
+// checkReconfigure checks that a leader changes the configuration only after it has committed both
+// an entry of its own term and the previous configuration.
+func (c *checker) checkReconfigure(n *Node, prevState raft.SoftState, s raft.Status) {
+	if n.softState.Role != raft.Leader || prevState.Role != raft.Leader || prevState.Term != n.softState.Term {
 		return
 	}
 	if !s.Ready || s.Commit < n.config.Index {
@@ -225,12 +227,12 @@ func (c *checker) checkElection(n *Node, s raft.Status) {
 	if s.Stateless {
 		w.coverage.hit(StatelessLeader)
 	}
-	before, err := n.store.mem.config()
+	durableConfig, err := n.store.mem.config()
 	if err != nil {
 		w.Fail("%v: %v", n, err)
 	}
 	voted := func(id raft.PeerID) bool { return c.votes[voteKey{id, s.Term}] == n.id }
-	if !hasQuorum(s.Config, voted) && !hasQuorum(before, voted) {
+	if !hasQuorum(s.Config, voted) && !hasQuorum(durableConfig, voted) {
 		w.Fail("%v is leader in term %d without a quorum of durable votes in %+v", n, s.Term, s.Config)
 	}
 	log := n.store.mem
@@ -242,17 +244,17 @@ func (c *checker) checkElection(n *Node, s raft.Status) {
 
 // checkCommit checks that a newly committed entry is from the leader's term and is durable on a
 // quorum.
-func (c *checker) checkCommit(n *Node, before raft.SoftState, s raft.Status) {
+func (c *checker) checkCommit(n *Node, prevState raft.SoftState, s raft.Status) {
 	if s.Commit <= c.commit.Index {
 		return
 	}
 	w := c.world
-	if before.Role != raft.Leader {
+	if prevState.Role != raft.Leader {
 		w.Fail("non-leader %v committed index %d, but leaders have committed only up to %d",
 			n, s.Commit, c.commit.Index)
 		return
 	}
-	p := raft.Position{Index: s.Commit, Term: before.Term}
+	p := raft.Position{Index: s.Commit, Term: prevState.Term}
 	durable := func(id raft.PeerID) bool { return w.nodes[id] != nil && w.nodes[id].store.mem.covers(p) }
 	if !hasQuorum(s.Config, durable) && !hasQuorum(n.config, durable) {
 		w.Fail("%v committed %+v, which is not durable on a quorum of %+v", n, p, s.Config)
@@ -275,4 +277,4 @@ func hasMajority(voters []raft.Peer, pred func(raft.PeerID) bool) bool {
 }
 
 // resetVolatile clears the record of n's volatile state when its process exits.
-func (c *checker) resetVolatile(n *Node) { n.last, n.applied = 0, 0 }
+func (c *checker) resetVolatile(n *Node) { n.lastIndex, n.applied = 0, 0 }

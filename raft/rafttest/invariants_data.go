@@ -71,10 +71,10 @@ func (c *checker) checkVoteDurable(n *Node, term raft.Term, to raft.PeerID) {
 // order and without gaps. Each entry must be committed, and durable on the node that applies it.
 func (c *checker) checkApply(n *Node, b raft.Batch) {
 	w := c.world
-	before, _ := n.machine.Applied()
+	applied, _ := n.machine.Applied()
 	for i, e := range b.Entries {
-		if e.Index() != before.Index+1+raft.Index(i) {
-			w.Fail("%v applied entry %d after entry %d", n, e.Index(), before.Index+raft.Index(i))
+		if e.Index() != applied.Index+1+raft.Index(i) {
+			w.Fail("%v applied entry %d after entry %d", n, e.Index(), applied.Index+raft.Index(i))
 			return
 		}
 		if e.Index() > n.store.mem.last() {
@@ -146,11 +146,11 @@ func (c *checker) checkProposalResult(n *Node, r *raft.Request, data []byte) {
 	if i := int(r.At.Index); i == 0 || i > len(c.applied) || c.applied[i-1] != (appliedEntry{r.At.Term, want}) {
 		c.world.Fail("%v acknowledged a command at %+v, but it was not applied there", n, r.At)
 	}
-	c.acked = max(c.acked, r.At.Index)
+	c.ackedIndex = max(c.ackedIndex, r.At.Index)
 }
 
 // minReadIndex returns the lowest index that a linearizable read starting now may observe.
-func (c *checker) minReadIndex() raft.Index { return max(c.commit.Index, c.acked) }
+func (c *checker) minReadIndex() raft.Index { return max(c.commit.Index, c.ackedIndex) }
 
 // checkReadResult checks that a read observes all entries that were committed when it started.
 func (c *checker) checkReadResult(n *Node, minIndex raft.Index, r *raft.Request) {

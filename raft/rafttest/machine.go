@@ -28,7 +28,8 @@ type Machine interface {
 type Process interface {
 	// Started is called when the process starts.
 	Started()
-	// Standing is called when the node's role, term, leader or configuration changes.
+	// Standing is called with the new SoftState when the node's role, term, leader or configuration
+	// changes.
 	Standing(s raft.SoftState)
 	// Resumed is called when the process resumes, with the duration of the pause.
 	Resumed(paused time.Duration)
@@ -39,10 +40,11 @@ type Process interface {
 // Registers is a Machine with a small set of integer registers. Its durable state lags behind its
 // applied state.
 type Registers struct {
-	rand    *rand.Rand
-	flush   float64 // probability that a batch makes the state durable
-	state   registerState
-	durable registerState
+	rand *rand.Rand
+	// flushProbability is the probability that a batch makes the state durable.
+	flushProbability float64
+	state            registerState
+	durable          registerState
 }
 
 type registerState struct {
@@ -53,9 +55,11 @@ type registerState struct {
 
 const registerCount = 8
 
-// NewRegisters returns an empty Registers whose state becomes durable after each batch with
-// probability flush.
-func NewRegisters(r *rand.Rand, flush float64) *Registers { return &Registers{rand: r, flush: flush} }
+// NewRegisters returns an empty Registers whose state becomes durable after each batch with the
+// given probability.
+func NewRegisters(r *rand.Rand, flushProbability float64) *Registers {
+	return &Registers{rand: r, flushProbability: flushProbability}
+}
 
 // RegisterCommand encodes a command that writes value to a register. The value identifies the
 // command and must be unique.
@@ -97,7 +101,7 @@ func (r *Registers) Apply(b raft.Batch) {
 		r.state.hash = mix(r.state.hash, value)
 	}
 	r.state.meta.Config, r.state.meta.Installed = b.Config, false
-	if r.rand.Float64() < r.flush {
+	if r.rand.Float64() < r.flushProbability {
 		r.durable = r.state
 	}
 }

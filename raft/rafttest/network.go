@@ -30,7 +30,7 @@ type link struct{ from, to raft.NodeID }
 
 type linkState struct {
 	cut         bool
-	extraDelay  time.Duration // extra delay
+	extraDelay  time.Duration // added by Network.Slow
 	lastArrival time.Duration // latest scheduled arrival time
 }
 

@@ -21,31 +21,32 @@ type Node struct {
 	store   store
 	clock   clock
 
-	router        *relay.Router // nil if relaying is disabled
-	inbox         inbox
-	loopScheduled bool // a loop iteration is scheduled
-	inLoop        bool
-	wakeAt        time.Duration // when the timer fires; zero if it is not set
-	paused        bool
-	pausedAt      time.Duration
-	deferred      []func() // events that became due during the pause
-	disk          diskJob
-	apply         applyJob
-	callbacks     map[*raft.Request]func(*raft.Request)
+	router         *relay.Router // nil if relaying is disabled
+	inbox          inbox
+	loopScheduled  bool // a loop iteration is scheduled
+	inLoop         bool
+	wakeAt         time.Duration // when the timer fires; zero if it is not set
+	paused         bool
+	pausedAt       time.Duration
+	deferredEvents []func() // events that became due during the pause
+	diskJob        diskJob
+	applyJob       applyJob
+	callbacks      map[*raft.Request]func(*raft.Request)
 
 	// The checker tracks the following state for this node.
 	softState raft.SoftState
 	term      raft.Term // durable term
 	commit    raft.Index
-	last      raft.Index // last index of the in-memory log
+	lastIndex raft.Index // last index of the in-memory log
 	applied   raft.Index
 	config    raft.Config // configuration after the previous iteration
 
 	transferDeadline time.Duration // on the node's clock
 
-	retired     bool  // the log is corrupt or wiped, so the node never restarts
-	expectFatal bool  // a disk error was injected, so a fatal error is expected
-	fatalErr    error // the fatal error that stopped the node
+	// decommissioned reports that the log is corrupt or wiped, so the node never restarts.
+	decommissioned bool
+	expectFatal    bool  // a disk error was injected, so a fatal error is expected
+	fatalErr       error // the fatal error that stopped the node
 }
 
 // inbox holds the inputs for the next loop iteration.
@@ -68,8 +69,8 @@ func (c clock) read(now time.Duration) time.Duration {
 	return c.origin + time.Duration(elapsed+elapsed*c.drift/1_000_000)
 }
 
-// when returns a World time at which the clock reads at least t.
-func (c clock) when(now, t time.Duration) time.Duration {
+// worldTimeAt returns a World time at which the clock reads at least t.
+func (c clock) worldTimeAt(now, t time.Duration) time.Duration {
 	remaining := max(int64(t-c.read(now)), 0)
 	return now + time.Duration(remaining-remaining*c.drift/(1_000_000+c.drift)) + 2
 }
@@ -102,8 +103,9 @@ func (n *Node) Running() bool { return n.engine != nil }
 // Paused reports whether the node's process is paused.
 func (n *Node) Paused() bool { return n.paused }
 
-// Retired reports whether the node is permanently stopped because its log was corrupt or wiped.
-func (n *Node) Retired() bool { return n.retired }
+// Decommissioned reports whether the node is permanently stopped because its log was corrupt or
+// wiped.
+func (n *Node) Retired() bool { return n.decommissioned }
 
 // IsLeader reports whether the node is in the leader role. It may be a stale leader.
 func (n *Node) IsLeader() bool { return n.engine != nil && n.softState.Role == raft.Leader }
@@ -116,8 +118,9 @@ func (n *Node) String() string { return "node " + shortID(n.id) }
 // Clock reads the node's monotonic clock.
 func (n *Node) Clock() time.Duration { return n.clock.read(n.world.now) }
 
-// When returns a World time, no earlier than now, at which the node's clock reads at least t.
-func (n *Node) When(t time.Duration) time.Duration { return n.clock.when(n.world.now, t) }
+// WorldTimeAt returns a World time, no earlier than now, at which the node's clock reads at least
+// t.
+func (n *Node) When(t time.Duration) time.Duration { return n.clock.worldTimeAt(n.world.now, t) }
 
 // After schedules f to run in the node's process after d. If the process exits first, f is dropped.
 // If the process is paused, f runs when it resumes.
@@ -131,8 +134,8 @@ func (n *Node) SetDrift(drift int64) { n.clock.drift = drift }
 func (n *Node) Bootstrap(c raft.Config) error { return n.store.bootstrap(c) }
 
 // bootstrapFromState creates the initial state with b and starts the log after it.
-func (n *Node) bootstrapFromState(b Bootstrapper, first raft.Config) error {
-	meta, err := b.Found(n, first)
+func (n *Node) bootstrapFromState(b Bootstrapper, config raft.Config) error {
+	meta, err := b.Found(n, config)
 	if err != nil {
 		return err
 	}
@@ -140,7 +143,7 @@ func (n *Node) bootstrapFromState(b Bootstrapper, first raft.Config) error {
 	return n.store.bootstrapFromState(meta)
 }
 
-// Start starts the node's process. If the log is corrupt, the error wraps wal.ErrRetired and the
+// Start starts the node's process. If the log is corrupt, the error wraps wal.ErrCorrupt and the
 // node can never start again.
 func (n *Node) Start() error {
 	w := n.world
@@ -223,9 +226,9 @@ func (n *Node) runIteration() {
 		n.engine.Wake(now)
 	}
 	work := n.engine.NextWork(now)
-	before := n.softState
+	prevState := n.softState
 	w.checker.checkIteration(n)
-	if p, ok := n.machine.(Process); ok && n.softState != before {
+	if p, ok := n.machine.(Process); ok && n.softState != prevState {
 		p.Standing(n.softState)
 	}
 	n.dispatch(work)
@@ -253,7 +256,7 @@ func (n *Node) armTimer() {
 	if deadline > never {
 		return
 	}
-	at := n.clock.when(w.now, deadline)
+	at := n.clock.worldTimeAt(w.now, deadline)
 	if n.wakeAt > w.now && n.wakeAt <= at {
 		return
 	}
@@ -270,7 +273,7 @@ func (n *Node) armTimer() {
 func (n *Node) after(d time.Duration, label string, f func()) {
 	n.world.schedule(event{at: n.world.now + d, node: n, epoch: n.epoch, label: label, run: func() {
 		if n.paused {
-			n.deferred = append(n.deferred, f)
+			n.deferredEvents = append(n.deferredEvents, f)
 			return
 		}
 		f()
@@ -352,8 +355,8 @@ func (n *Node) Resume() {
 	if p, ok := n.machine.(Process); ok {
 		p.Resumed(n.world.now - n.pausedAt)
 	}
-	deferred := n.deferred
-	n.deferred = nil
+	deferred := n.deferredEvents
+	n.deferredEvents = nil
 	for _, f := range deferred {
 		n.after(time.Duration(n.world.rand.IntN(200))*time.Microsecond, "resume", f)
 	}
@@ -369,8 +372,8 @@ func (n *Node) Crash(powerCut bool) {
 	}
 	w := n.world
 	w.trace.record(w.now, n, "crashes", fmt.Sprintf("power cut %v", powerCut))
-	n.apply.crash(n)
-	n.store.crash(n.disk, powerCut)
+	n.applyJob.crash(n)
+	n.store.crash(n.diskJob, powerCut)
 	n.machine.Crash()
 	n.exit()
 }
@@ -385,9 +388,9 @@ func (n *Node) exit() {
 		n.world.coverage[Relayed] += int(n.router.Stats().Relayed)
 		n.world.coverage[RelayMissed] += int(n.router.Stats().Missed)
 	}
-	n.engine, n.router, n.inbox, n.deferred = nil, nil, inbox{}, nil
+	n.engine, n.router, n.inbox, n.deferredEvents = nil, nil, inbox{}, nil
 	n.loopScheduled, n.inLoop, n.paused, n.wakeAt = false, false, false, 0
-	n.disk, n.apply = diskJob{}, applyJob{}
+	n.diskJob, n.applyJob = diskJob{}, applyJob{}
 	n.store.failSync, n.store.stalledUntil = false, 0
 	clear(n.callbacks)
 	n.world.checker.resetVolatile(n)

@@ -58,22 +58,22 @@ func (s *Sim) hasMemberWithDataLoss(c raft.Config) bool {
 	return slices.ContainsFunc(c.Peers(), func(p raft.Peer) bool { return s.World.nodes[p.ID].hasLostData() })
 }
 
-// nextRepair returns the next configuration change toward replacing a retired node. The successor
-// joins as a learner and becomes a voter once it has caught up. If no member is retired, change is
-// "".
+// nextRepair returns the next configuration change toward replacing a decommissioned node. The
+// successor joins as a learner and becomes a voter once it has caught up. If no member is
+// decommissioned, change is "".
 func (s *Sim) nextRepair(c raft.Config) (next raft.Config, change string) {
 	next = raft.Config{Voters: slices.Clone(c.Voters), Learners: slices.Clone(c.Learners)}
 	for i, p := range c.Learners {
-		if s.World.nodes[p.ID].retired {
+		if s.World.nodes[p.ID].decommissioned {
 			next.Learners = slices.Delete(next.Learners, i, i+1)
 			return next, LearnerRemoved
 		}
 	}
 	for i, p := range c.Voters {
-		if !s.World.nodes[p.ID].retired {
+		if !s.World.nodes[p.ID].decommissioned {
 			continue
 		}
-		successor := raft.Peer{ID: s.slots[p.ID.Node-1].id}
+		successor := raft.Peer{ID: s.nodes[p.ID.Node-1].id}
 		learnerIdx := slices.Index(c.Learners, successor)
 		if learnerIdx < 0 {
 			next.Learners = append(next.Learners, successor)
@@ -86,11 +86,12 @@ func (s *Sim) nextRepair(c raft.Config) (next raft.Config, change string) {
 	return next, ""
 }
 
-// randomChange returns a random successor of c. If it finds none, change is "".
+// randomChange returns a random modification of c and its Coverage key. If it finds no applicable
+// change, change is "".
 func (s *Sim) randomChange(c raft.Config) (next raft.Config, change string) {
 	r := s.World.rand
 	next = raft.Config{Voters: slices.Clone(c.Voters), Learners: slices.Clone(c.Learners)}
-	n := s.slots[r.IntN(len(s.slots))]
+	n := s.nodes[r.IntN(len(s.nodes))]
 	p := raft.Peer{ID: n.id}
 	voterIdx, learnerIdx := slices.Index(c.Voters, p), slices.Index(c.Learners, p)
 	switch {

@@ -132,7 +132,7 @@ func (w *scriptWorld) persist(a scriptArgs) error {
 	switch {
 	case err != nil:
 		return err
-	case len(n.writing) == 0:
+	case len(n.pendingWrites) == 0:
 		return fmt.Errorf("node %v has no pending write", n.id)
 	case a.hasFlag("full"):
 		n.finishWrite(fmt.Errorf("write: %w", raft.ErrDiskFull))
@@ -150,9 +150,9 @@ func (w *scriptWorld) apply(a scriptArgs) error {
 	switch {
 	case err != nil:
 		return err
-	case n.applying.Last > 0:
+	case n.pendingApply.Last > 0:
 		n.finishApply()
-	case n.installing != nil:
+	case n.pendingInstall != nil:
 		n.finishInstall()
 	default:
 		return fmt.Errorf("node %v has no pending apply job", n.id)
@@ -253,10 +253,10 @@ func (w *scriptWorld) crash(a scriptArgs) error {
 		return err
 	}
 	written, err := a.number("written", 0)
-	if err != nil || written > len(n.writing) {
-		return errors.Join(err, fmt.Errorf("node has %d pending writes", len(n.writing)))
+	if err != nil || written > len(n.pendingWrites) {
+		return errors.Join(err, fmt.Errorf("node has %d pending writes", len(n.pendingWrites)))
 	}
-	if writeErr := n.disk.write(n.writing[:written]); writeErr != nil {
+	if writeErr := n.disk.write(n.pendingWrites[:written]); writeErr != nil {
 		w.reportViolation("%v: %v", n.id, writeErr)
 	}
 	n.stop()

@@ -87,7 +87,7 @@ func (d *scriptDisk) compact(upTo raft.Index) raft.Position {
 	for len(d.entries) > 0 && d.entries[0].Index() <= upTo {
 		e := d.entries[0]
 		if e.Kind() == raft.KindConfig {
-			// Encoded by the core, so valid.
+			// The Core encoded this entry, so decoding cannot fail.
 			d.base.Config, _ = raft.DecodeConfig(e.Index(), e.Data())
 		}
 		d.base.Position, d.entries = e.Position(), d.entries[1:]

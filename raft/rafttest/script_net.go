@@ -99,14 +99,14 @@ func (w *scriptWorld) duplicate(a scriptArgs) error {
 
 func (w *scriptWorld) hold(a scriptArgs) error {
 	matched, rest, err := a.filter(w.inFlight)
-	w.inFlight, w.held = rest, append(w.held, matched...)
+	w.inFlight, w.heldMessages = rest, append(w.heldMessages, matched...)
 	w.printMessages(matched)
 	return err
 }
 
 func (w *scriptWorld) release(a scriptArgs) error {
-	matched, rest, err := a.filter(w.held)
-	w.held, w.inFlight = rest, append(w.inFlight, matched...)
+	matched, rest, err := a.filter(w.heldMessages)
+	w.heldMessages, w.inFlight = rest, append(w.inFlight, matched...)
 	w.printMessages(matched)
 	return err
 }
@@ -119,7 +119,7 @@ func (w *scriptWorld) reverse(scriptArgs) error {
 
 func (w *scriptWorld) network(scriptArgs) error {
 	w.printMessages(w.inFlight)
-	for _, m := range w.held {
+	for _, m := range w.heldMessages {
 		w.printf("%s (held)", formatMessage(m))
 	}
 	return nil

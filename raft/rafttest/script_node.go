@@ -11,26 +11,26 @@ import (
 
 // scriptNode is a node in a script. Its disk and durable state survive restarts.
 type scriptNode struct {
-	w         *scriptWorld
-	id        raft.PeerID
-	opt       raft.Options
-	engineOpt raft.EngineOptions
-	starts    uint64
-	skew      time.Duration // offset of the node's clock from scriptWorld.now
+	w          *scriptWorld
+	id         raft.PeerID
+	opt        raft.Options
+	engineOpt  raft.EngineOptions
+	startCount uint64
+	skew       time.Duration // offset of the node's clock from scriptWorld.now
 
 	autoDisk, autoApply, autoStream, autoFetch bool
 
 	disk    scriptDisk
 	machine scriptMachine
 
-	engine     *raft.Engine // nil while the node is down
-	writing    []raft.Write // pending writes
-	applying   raft.ApplyJob
-	installing raft.Installation
-	snapshots  []raft.SnapshotRequest
-	fetches    []raft.Fetch
-	commit     raft.Index
-	softState  raft.SoftState
+	engine         *raft.Engine // nil while the node is down
+	pendingWrites  []raft.Write // pending writes
+	pendingApply   raft.ApplyJob
+	pendingInstall raft.Installation
+	snapshots      []raft.SnapshotRequest
+	fetches        []raft.Fetch
+	commit         raft.Index
+	softState      raft.SoftState
 }
 
 func (n *scriptNode) now() time.Duration { return n.w.now + n.skew }
@@ -47,8 +47,8 @@ func (n *scriptNode) deadline() time.Duration {
 // start starts the node from its disk and durable state.
 func (n *scriptNode) start() error {
 	n.machine.load()
-	n.starts++
-	n.opt.FirstRound = n.starts << scriptRoundBits
+	n.startCount++
+	n.opt.FirstRound = n.startCount << scriptRoundBits
 	e, err := raft.NewEngine(n.now(), n.opt, n.engineOpt, n.disk.load(), n.machine.durable.meta)
 	if err != nil {
 		return fmt.Errorf("node %v: %w", n.id, err)
@@ -60,7 +60,8 @@ func (n *scriptNode) start() error {
 
 // stop kills the node and discards its volatile state.
 func (n *scriptNode) stop() {
-	n.engine, n.writing, n.applying, n.installing, n.snapshots, n.fetches = nil, nil, raft.ApplyJob{}, nil, nil, nil
+	n.engine, n.pendingWrites, n.pendingApply = nil, nil, raft.ApplyJob{}
+	n.pendingInstall, n.snapshots, n.fetches = nil, nil, nil
 }
 
 func (n *scriptNode) wake() {
@@ -77,11 +78,11 @@ func (n *scriptNode) runUntilIdle() {
 		}
 		n.printCommit()
 		switch {
-		case len(n.writing) > 0 && (n.autoDisk || allWritesEmpty(n.writing)):
+		case len(n.pendingWrites) > 0 && (n.autoDisk || allWritesEmpty(n.pendingWrites)):
 			n.finishWrite(nil)
-		case n.autoApply && n.applying.Last > 0:
+		case n.autoApply && n.pendingApply.Last > 0:
 			n.finishApply()
-		case n.autoApply && n.installing != nil:
+		case n.autoApply && n.pendingInstall != nil:
 			n.finishInstall()
 		case n.autoFetch && len(n.fetches) > 0:
 			n.finishFetch()
@@ -98,14 +99,14 @@ func (n *scriptNode) dispatch(work raft.Work) {
 	}
 	n.w.send(work.Send)
 	if len(work.Write) > 0 {
-		n.writing = work.Write
+		n.pendingWrites = work.Write
 		n.printWrites(work.Write)
 	}
 	if work.Apply.Last > 0 {
-		n.applying = work.Apply
+		n.pendingApply = work.Apply
 	}
 	if work.Install != nil {
-		n.installing = work.Install
+		n.pendingInstall = work.Install
 	}
 	for _, staged := range work.Discard {
 		if snap, ok := staged.(*scriptSnapshot); ok {
@@ -136,24 +137,24 @@ func allWritesEmpty(ws []raft.Write) bool {
 
 // finishWrite completes the pending write. If err is not nil, the write fails with err.
 func (n *scriptNode) finishWrite(err error) {
-	ws := n.writing
-	n.writing = nil
+	ws := n.pendingWrites
+	n.pendingWrites = nil
 	if err == nil {
 		if writeErr := n.disk.write(ws); writeErr != nil {
 			n.w.reportViolation("%v: %v", n.id, writeErr)
 		}
-		var then []raft.Message
+		var messages []raft.Message
 		for _, w := range ws {
-			then = append(then, w.Then...)
+			messages = append(messages, w.Then...)
 		}
-		n.w.send(then)
+		n.w.send(messages)
 	}
 	n.engine.WriteDone(n.now(), err)
 }
 
 func (n *scriptNode) finishApply() {
-	job := n.applying
-	n.applying = raft.ApplyJob{}
+	job := n.pendingApply
+	n.pendingApply = raft.ApplyJob{}
 	entries := job.Entries
 	if entries == nil {
 		var err error
@@ -172,8 +173,8 @@ func (n *scriptNode) finishApply() {
 }
 
 func (n *scriptNode) finishInstall() {
-	staged := n.installing
-	n.installing = nil
+	staged := n.pendingInstall
+	n.pendingInstall = nil
 	err := staged.Commit()
 	n.w.printf("%v takes over the snapshot at %d", n.id, n.machine.state.meta.Index)
 	n.engine.InstallDone(err)

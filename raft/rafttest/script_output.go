@@ -23,7 +23,7 @@ func (n *scriptNode) verbosef(format string, args ...any) { n.w.verbosef(format,
 // printSoftState prints a change of role, term, leader or configuration. It also checks that each
 // term has at most one leader.
 func (n *scriptNode) printSoftState(s raft.SoftState) {
-	before := n.softState
+	prevState := n.softState
 	n.softState = s
 	if s.Role == raft.Leader {
 		if other, ok := n.w.leaders[s.Term]; ok && other != n.id {
@@ -31,11 +31,11 @@ func (n *scriptNode) printSoftState(s raft.SoftState) {
 		}
 		n.w.leaders[s.Term] = n.id
 	}
-	if s.Role == before.Role && s.Term == before.Term && s.Leader == before.Leader {
+	if s.Role == prevState.Role && s.Term == prevState.Term && s.Leader == prevState.Leader {
 		n.verbosef("%v is in configuration %d", n.id, s.Config)
 		return
 	}
-	if n.w.brief && s.Role == raft.Follower && before.Role != raft.Leader {
+	if n.w.brief && s.Role == raft.Follower && prevState.Role != raft.Leader {
 		return // brief output omits routine follower changes
 	}
 	line := fmt.Sprintf("%v is %v in term %d", n.id, s.Role, s.Term)
@@ -153,13 +153,13 @@ func formatEntry(e raft.Entry) string {
 
 // formatEntries formats a list of entries, omitting the middle of a long list.
 func formatEntries(entries []raft.Entry) string {
-	const edge = 3
+	const entriesPerEnd = 3
 	var parts []string
 	for i, e := range entries {
 		switch {
-		case i < edge || i >= len(entries)-edge:
+		case i < entriesPerEnd || i >= len(entries)-entriesPerEnd:
 			parts = append(parts, formatEntry(e))
-		case i == edge:
+		case i == entriesPerEnd:
 			parts = append(parts, "...")
 		}
 	}
@@ -226,8 +226,8 @@ func formatBody(body raft.Body) string {
 	return ""
 }
 
-// scriptRoundBits is the number of low bits of a round that count rounds. The high bits count the
-// starts of the node.
+// scriptRoundBits divides a round number into two parts. The low scriptRoundBits bits count the
+// rounds since the node started, and the high bits count how often it has started.
 const scriptRoundBits = 32
 
 // formatRound formats a round number. After a restart, the format is "start.round".

@@ -15,7 +15,7 @@ type scriptWorld struct {
 	now           time.Duration
 	nodes         []*scriptNode // sorted by PeerID
 	inFlight      []raft.Message
-	held          []raft.Message
+	heldMessages  []raft.Message
 	cutLinks      map[scriptLink]bool
 	savedSnapshot *scriptSnapshot // saved for the offer command
 	requests      map[*raft.Request]string
@@ -30,7 +30,7 @@ type scriptWorld struct {
 }
 
 // scriptLink is a directed link between two nodes.
-type scriptLink struct{ from, dst raft.NodeID }
+type scriptLink struct{ from, to raft.NodeID }
 
 func newScriptWorld() *scriptWorld {
 	return &scriptWorld{
@@ -72,10 +72,8 @@ func (w *scriptWorld) cluster(a scriptArgs) error {
 		n.disk.votes = make(map[raft.Term]raft.PeerID)
 		if config.Contains(p.ID) {
 			first := raft.NewEntry(raft.Position{Index: 1, Term: 1}, raft.KindConfig, config.AppendBinary(nil))
-			err = errors.Join(
-				err,
-				n.disk.write([]raft.Write{{Hard: raft.HardState{Term: 1}, Entries: []raft.Entry{first}}}),
-			)
+			err = errors.Join(err,
+				n.disk.write([]raft.Write{{Hard: raft.HardState{Term: 1}, Entries: []raft.Entry{first}}}))
 		}
 		w.nodes = append(w.nodes, n)
 	}

@@ -8,25 +8,26 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// Sim is the simulation of one seed. It runs a Workload on a World while injecting faults and
-// changing the configuration.
+// Sim is the simulation of one seed. It runs a Workload on a simulated cluster while injecting
+// faults and changing the configuration.
 type Sim struct {
-	Swarm Swarm
-	World *World
+	Swarm Swarm  // randomized parameters of the simulation
+	World *World // simulated cluster
 
-	workload       Workload
-	loseCluster    bool
-	slots          []*Node // slots[i] is the current incarnation of NodeID i+1
+	workload   Workload
+	skipRepair bool
+	// nodes[i] is the current incarnation of NodeID i+1.
+	nodes          []*Node
 	faultsStopped  bool
 	clientsStopped bool
-	lastValue      uint64
+	lastCommandID  uint64
 }
 
 // Report is the result of a simulation.
 type Report struct {
-	Swarm    Swarm
-	Steps    int
-	Hash     uint64
+	Swarm    Swarm         // parameters of the simulation
+	Steps    int           // number of events that ran
+	Hash     uint64        // hash of all events
 	Time     time.Duration // elapsed virtual time
 	Index    raft.Index    // final commit index
 	Answered int           // number of successful requests
@@ -35,29 +36,33 @@ type Report struct {
 	Err      error
 }
 
-// Run simulates s with a workload that reads and writes Registers. It injects faults for s.Duration
-// and then repairs them. The cluster must then serve requests again, and all nodes must converge.
-func Run(s Swarm) Report {
-	return RunWith(s, &registerWorkload{swarm: s}, SimOptions{CommandID: RegisterCommandID})
+// Run runs a simulation with the parameters in params and a workload that reads and writes
+// Registers. It injects faults for params.Duration and then repairs them. The cluster must then
+// serve requests again, and all nodes must converge.
+func Run(params Swarm) Report {
+	return RunWith(params, &registerWorkload{params: params}, SimOptions{CommandID: RegisterCommandID})
 }
 
-// SimOptions configures RunWith. CommandID and Beside are passed to WorldOptions.
+// SimOptions configures RunWith.
 type SimOptions struct {
+	// CommandID returns the unique ID of a command; see WorldOptions.CommandID.
 	CommandID func(data []byte) (id uint64, ok bool)
-	Beside    Timeline
+	// Beside, if not nil, is an external source of events, such as simulated clients. Its events
+	// are interleaved with those of the cluster.
+	Beside Timeline
 	// Lost simulates the loss of the whole cluster. After the fault phase, all nodes lose power and
 	// the run ends without a repair phase.
 	Lost bool
 }
 
 // RunWith is like Run, but uses the given Workload.
-func RunWith(s Swarm, workload Workload, o SimOptions) Report {
-	sim := &Sim{Swarm: s, workload: workload, loseCluster: o.Lost}
-	sim.World = s.newWorld(sim.crashAt, workload, o)
+func RunWith(params Swarm, workload Workload, o SimOptions) Report {
+	sim := &Sim{Swarm: params, workload: workload, skipRepair: o.Lost}
+	sim.World = params.newWorld(sim.crashAt, workload, o)
 	err := sim.run()
 	w := sim.World
 	report := Report{
-		Swarm:    s,
+		Swarm:    params,
 		Steps:    w.Steps(),
 		Hash:     w.Hash(),
 		Time:     w.Now(),
@@ -82,14 +87,14 @@ func (s *Sim) run() (err error) {
 		return err
 	}
 	s.workload.Begin(s)
-	s.startNemesis()
+	s.startFaults()
 	s.scheduleReconfigure()
 	s.scheduleRestarts()
 	if err := s.World.Run(s.Swarm.Duration); err != nil {
 		return err
 	}
-	if s.loseCluster {
-		for _, n := range s.slots {
+	if s.skipRepair {
+		for _, n := range s.nodes {
 			n.Crash(true)
 		}
 		return nil
@@ -99,22 +104,23 @@ func (s *Sim) run() (err error) {
 
 // bootstrap creates and starts the initial nodes.
 func (s *Sim) bootstrap() error {
-	var first raft.Config
+	var initialConfig raft.Config
 	for i := range s.Swarm.Voters + s.Swarm.Spares {
 		n := s.newNode(i, 1)
-		s.slots = append(s.slots, n)
+		s.nodes = append(s.nodes, n)
 		if i < s.Swarm.Voters {
-			first.Voters = append(first.Voters, raft.Peer{ID: n.id})
+			initialConfig.Voters = append(initialConfig.Voters, raft.Peer{ID: n.id})
 		}
 	}
 	bootstrapper, fromState := s.workload.(Bootstrapper)
-	for i, n := range s.slots {
+	bootstrapAllVoters := !s.Swarm.Alone
+	for i, n := range s.nodes {
 		var err error
 		switch {
 		case fromState && i == 0:
-			err = n.bootstrapFromState(bootstrapper, first)
-		case !fromState && (i == 0 || i < s.Swarm.Voters && !s.Swarm.Alone):
-			err = n.Bootstrap(first)
+			err = n.bootstrapFromState(bootstrapper, initialConfig)
+		case !fromState && (i == 0 || i < s.Swarm.Voters && bootstrapAllVoters):
+			err = n.Bootstrap(initialConfig)
 		}
 		if err != nil {
 			return fmt.Errorf("bootstrap: %w", err)
@@ -126,8 +132,8 @@ func (s *Sim) bootstrap() error {
 	return nil
 }
 
-func (s *Sim) newNode(slot int, incarnation uint64) *Node {
-	n := s.World.AddNode(raft.PeerID{Node: raft.NodeID(slot + 1), Incarnation: incarnation})
+func (s *Sim) newNode(nodeIndex int, incarnation uint64) *Node {
+	n := s.World.AddNode(raft.PeerID{Node: raft.NodeID(nodeIndex + 1), Incarnation: incarnation})
 	if d := s.Swarm.Drift; d > 0 {
 		n.SetDrift(s.World.rand.Int64N(2*d+1) - d)
 	}
@@ -149,17 +155,20 @@ func (s *Sim) repair() error {
 	w.net.Heal()
 	shortDelay := s.Swarm.Heartbeat / 20
 	w.net.SetOptions(NetworkOptions{Delay: shortDelay, Jitter: shortDelay})
-	t := &w.opt.Times
-	t.Loop, t.Sync, t.Apply, t.Snapshot = min(t.Loop, shortDelay), min(t.Sync,
-		shortDelay), min(t.Apply, shortDelay), min(t.Snapshot, s.Swarm.Election)
-	for _, n := range s.slots {
+	times := &w.opt.Times
+	electionTimeout := s.Swarm.Election
+	times.Loop = min(times.Loop, shortDelay)
+	times.Sync = min(times.Sync, shortDelay)
+	times.Apply = min(times.Apply, shortDelay)
+	times.Snapshot = min(times.Snapshot, electionTimeout)
+	for _, n := range s.nodes {
 		s.heal(n)
 	}
-	s.workload.Calm()
+	s.workload.Calm() // notifies the workload that faults have stopped
 	// Allow extra time for lagging nodes, because replication may be limited to one entry in
 	// flight.
-	timeout := 40*s.Swarm.Election + 20*time.Second + time.Duration(s.maxLag())*10*shortDelay
-	if err := s.waitFor("a leader", 20*s.Swarm.Election, func() error {
+	timeout := 40*electionTimeout + 20*time.Second + time.Duration(s.maxLag())*10*shortDelay
+	if err := s.waitFor("a leader", 20*electionTimeout, func() error {
 		if n := w.Leader(); n == nil || !n.isReadyLeader() {
 			return fmt.Errorf("the leader is %v", n)
 		}
@@ -167,9 +176,10 @@ func (s *Sim) repair() error {
 	}); err != nil {
 		return err
 	}
-	succeeded := s.workload.Answered()
+	countSuccesses := s.workload.Answered
+	succeeded := countSuccesses()
 	if err := s.waitFor("a successful request", timeout, func() error {
-		if s.workload.Answered() <= succeeded {
+		if countSuccesses() <= succeeded {
 			return fmt.Errorf("the number of successful requests is still %d", succeeded)
 		}
 		return nil
@@ -179,7 +189,8 @@ func (s *Sim) repair() error {
 	if err := s.waitFor("a stable configuration", timeout, s.checkConfigStable); err != nil {
 		return err
 	}
-	if err := s.waitFor("the workload to finish", timeout+maxDrainTime, s.workload.Quiet); err != nil {
+	checkWorkloadDone := s.workload.Quiet
+	if err := s.waitFor("the workload to finish", timeout+maxDrainTime, checkWorkloadDone); err != nil {
 		return err
 	}
 	// Check again, because latent corruption may have been detected in the meantime.
@@ -195,7 +206,7 @@ const maxDrainTime = 5 * time.Minute
 
 // Nodes returns the current incarnation of each NodeID, in order. The caller must not modify the
 // slice.
-func (s *Sim) Nodes() []*Node { return s.slots }
+func (s *Sim) Nodes() []*Node { return s.nodes }
 
 // heal clears all faults of n, and resumes or restarts it.
 func (s *Sim) heal(n *Node) {
@@ -210,7 +221,7 @@ func (s *Sim) heal(n *Node) {
 
 // maxLag returns the number of committed entries that the slowest node is missing.
 func (s *Sim) maxLag() (entries raft.Index) {
-	for _, n := range s.slots {
+	for _, n := range s.nodes {
 		entries = max(entries, s.World.checker.commit.Index-min(s.World.checker.commit.Index, n.store.mem.last()))
 	}
 	return entries
@@ -244,7 +255,7 @@ func (n *Node) isReadyLeader() bool {
 }
 
 // checkConfigStable returns an error if there is no leader, or if its configuration is joint or
-// contains a retired node.
+// contains a decommissioned node.
 func (s *Sim) checkConfigStable() error {
 	leader := s.World.Leader()
 	if leader == nil {
@@ -255,8 +266,8 @@ func (s *Sim) checkConfigStable() error {
 		return fmt.Errorf("configuration %+v is joint", config)
 	}
 	for _, p := range config.Peers() {
-		if s.World.nodes[p.ID].retired {
-			return fmt.Errorf("retired node %v is still a member", p.ID)
+		if s.World.nodes[p.ID].decommissioned {
+			return fmt.Errorf("decommissioned node %v is still a member", p.ID)
 		}
 	}
 	return nil
@@ -285,16 +296,7 @@ func (s *Sim) checkConverged() error {
 			gotHash != wantHash || got.Stateless {
 			return fmt.Errorf(
 				"%v has last %+v, commit %d, applied %d, state %x; leader %v has last %+v, applied %d, state %x",
-				n,
-				got.Last,
-				got.Commit,
-				applied,
-				gotHash,
-				leader,
-				want.Last,
-				want.Commit,
-				wantHash,
-			)
+				n, got.Last, got.Commit, applied, gotHash, leader, want.Last, want.Commit, wantHash)
 		}
 		if logHash := n.store.mem.hash(); logHash != leader.store.mem.hash() {
 			return fmt.Errorf("the log of %v differs from that of %v", n, leader)

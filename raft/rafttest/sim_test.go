@@ -19,7 +19,7 @@ import (
 const (
 	defaultSeeds = 60
 	defaultTrace = 200
-	// minCoverageSeeds is the number of seeds from which TestSim requires full coverage.
+	// minCoverageSeeds is the smallest number of seeds for which TestSim requires full coverage.
 	minCoverageSeeds = 1000
 )
 
@@ -38,7 +38,7 @@ func envUint(t *testing.T, name string, def uint64) uint64 {
 
 // TestSim checks the invariants on a random cluster with random faults for each seed.
 func TestSim(t *testing.T) {
-	seeds, first := envUint(t, "LOCKD_SEEDS", defaultSeeds), envUint(t, "LOCKD_SEED", 1)
+	seeds, firstSeed := envUint(t, "LOCKD_SEEDS", defaultSeeds), envUint(t, "LOCKD_SEED", 1)
 	trace := int(envUint(t, "LOCKD_TRACE", defaultTrace))
 	var (
 		next  atomic.Uint64
@@ -53,16 +53,16 @@ func TestSim(t *testing.T) {
 				if i >= seeds {
 					return
 				}
-				swarm := rafttest.NewSwarm(first + i)
-				swarm.TraceEvents = trace
+				params := rafttest.NewSwarm(firstSeed + i)
+				params.TraceEvents = trace
 				start := time.Now()
-				r := rafttest.Run(swarm)
+				r := rafttest.Run(params)
 				elapsed := time.Since(start)
 				mu.Lock()
 				total.add(r, elapsed)
 				if r.Err != nil {
 					t.Errorf("seed %d: %v\noptions: %v\nlast events:\n%s\nreplay: %s",
-						swarm.Seed, r.Err, swarm, strings.Join(r.Trace, "\n"), replayCommand(swarm.Seed))
+						params.Seed, r.Err, params, strings.Join(r.Trace, "\n"), replayCommand(params.Seed))
 				}
 				mu.Unlock()
 			}
@@ -81,12 +81,12 @@ func replayCommand(seed uint64) string {
 
 // The same seed must produce the same run, so that failures can be replayed.
 func TestSimIsDeterministic(t *testing.T) {
-	first := envUint(t, "LOCKD_SEED", 1)
+	firstSeed := envUint(t, "LOCKD_SEED", 1)
 	hashes := map[uint64]uint64{}
-	for seed := first; seed < first+6; seed++ {
-		swarm := rafttest.NewSwarm(seed)
-		swarm.Duration /= 4
-		a, b := rafttest.Run(swarm), rafttest.Run(swarm)
+	for seed := firstSeed; seed < firstSeed+6; seed++ {
+		params := rafttest.NewSwarm(seed)
+		params.Duration /= 4
+		a, b := rafttest.Run(params), rafttest.Run(params)
 		if a.Hash != b.Hash || a.Steps != b.Steps || a.Index != b.Index {
 			t.Errorf("seed %d is not deterministic: got %d events, index %d, hash %x; then %d, %d, %x",
 				seed, a.Steps, a.Index, a.Hash, b.Steps, b.Index, b.Hash)
@@ -109,14 +109,14 @@ type totals struct {
 }
 
 func (s *totals) add(r rafttest.Report, elapsed time.Duration) {
-	kind := 0
+	walIndex := 0
 	if r.Swarm.WAL {
-		kind = 1
+		walIndex = 1
 	}
 	s.Add(r.Coverage)
 	s.seeds++
-	s.steps[kind] += r.Steps
-	s.wallTime[kind] += elapsed
+	s.steps[walIndex] += r.Steps
+	s.wallTime[walIndex] += elapsed
 	s.virtualTime += r.Time
 	s.succeeded += r.Answered
 }
@@ -124,10 +124,10 @@ func (s *totals) add(r rafttest.Report, elapsed time.Duration) {
 func (s *totals) String() string {
 	text := fmt.Sprintf("%d seeds, %v of virtual time, %d successful requests\n",
 		s.seeds, s.virtualTime.Round(time.Second), s.succeeded)
-	for kind, name := range []string{"without WAL", "with WAL"} {
-		if s.steps[kind] > 0 {
+	for walIndex, name := range []string{"without WAL", "with WAL"} {
+		if s.steps[walIndex] > 0 {
 			text += fmt.Sprintf("%s: %d events, %.0f events/s per core\n",
-				name, s.steps[kind], float64(s.steps[kind])/s.wallTime[kind].Seconds())
+				name, s.steps[walIndex], float64(s.steps[walIndex])/s.wallTime[walIndex].Seconds())
 		}
 	}
 	return text + s.Coverage.String()

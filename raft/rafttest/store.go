@@ -21,14 +21,14 @@ type store struct {
 	disk  *Disk
 	files *writeTracker
 	log   *wal.Log
-	// uncertain holds the writes that a crash interrupted. They may or may not be present after a
-	// restart.
-	uncertain []raft.Write
+	// interruptedWrites holds the writes that a crash interrupted. They may or may not be present
+	// after a restart.
+	interruptedWrites []raft.Write
 
 	stalledUntil    time.Duration // no write completes before this time
 	failSync        bool          // the next write fails
 	syncFailPending bool          // a Disk sync failure is scheduled but has not occurred
-	full            bool
+	diskFull        bool
 	outOfFDs        bool // no file descriptors are available
 	corrupted       bool
 }
@@ -113,19 +113,19 @@ func (s *store) open() (raft.State, error) {
 }
 
 // reconcile checks that the WAL contains exactly the acknowledged writes, plus a prefix of the
-// uncertain writes. It updates s.mem to match.
+// interrupted writes. It updates s.mem to match.
 func (s *store) reconcile(state raft.State) error {
-	uncertain := s.uncertain
-	s.uncertain = nil
+	interruptedWrites := s.interruptedWrites
+	s.interruptedWrites = nil
 	for !s.matches(state) {
-		if len(uncertain) == 0 {
+		if len(interruptedWrites) == 0 {
 			want, _ := s.mem.Load()
 			return fmt.Errorf("got %s, want %s", formatState(state), formatState(want))
 		}
-		if err := s.mem.Write(uncertain[:1]); err != nil {
+		if err := s.mem.Write(interruptedWrites[:1]); err != nil {
 			return err
 		}
-		uncertain = uncertain[1:]
+		interruptedWrites = interruptedWrites[1:]
 	}
 	if _, err := s.mem.Compact(state.Base.Index); err != nil {
 		return err
@@ -149,12 +149,12 @@ func (s *store) reconcile(state raft.State) error {
 }
 
 func (s *store) matches(state raft.State) bool {
-	last := state.Base.Term
+	lastTerm := state.Base.Term
 	if n := len(state.Runs); n > 0 {
-		last = state.Runs[n-1].Term
+		lastTerm = state.Runs[n-1].Term
 	}
 	return state.Hard == s.mem.hard && state.Base.Index >= s.mem.base.Index &&
-		s.mem.lastPosition() == raft.Position{Index: state.Last, Term: last}
+		s.mem.lastPosition() == raft.Position{Index: state.Last, Term: lastTerm}
 }
 
 func formatState(s raft.State) string {
@@ -168,7 +168,7 @@ func (s *store) write(ws []raft.Write) error {
 	}
 	if s.disk == nil {
 		switch {
-		case s.full:
+		case s.diskFull:
 			return fmt.Errorf("rafttest: %w", raft.ErrDiskFull)
 		case s.outOfFDs:
 			return fmt.Errorf("rafttest: %w", raft.ErrShortage)
@@ -178,10 +178,10 @@ func (s *store) write(ws []raft.Write) error {
 	if err := s.log.Write(ws); err != nil {
 		// The failure was scheduled for an earlier write that never synced.
 		if s.syncFailPending && errors.Is(err, syscall.EIO) {
-			s.syncFailPending, s.uncertain = false, ws
+			s.syncFailPending, s.interruptedWrites = false, ws
 			return err
 		}
-		expected := s.full && errors.Is(err, raft.ErrDiskFull) || s.outOfFDs && errors.Is(err, raft.ErrShortage)
+		expected := s.diskFull && errors.Is(err, raft.ErrDiskFull) || s.outOfFDs && errors.Is(err, raft.ErrShortage)
 		if !expected {
 			s.node.world.Fail("%v cannot write its log: %v", s.node, err)
 		}
@@ -205,7 +205,7 @@ func (s *store) writeWithSyncError(ws []raft.Write) error {
 	if err == nil {
 		return s.mem.Write(ws)
 	}
-	s.uncertain = ws
+	s.interruptedWrites = ws
 	return err
 }
 
@@ -231,17 +231,17 @@ func (s *store) compact(upTo raft.Index) (raft.Position, error) {
 // crash simulates a crash during job.
 func (s *store) crash(job diskJob, powerCut bool) {
 	w := s.node.world
-	writing := len(job.writes) > 0 && !job.idle
+	writing := len(job.writes) > 0 && !job.skipStorage
 	if writing {
 		w.coverage.hit(CrashInWrite)
 	}
 	if s.disk == nil {
 		switch {
-		case writing && !s.full && !s.outOfFDs:
+		case writing && !s.diskFull && !s.outOfFDs:
 			// An Engine's writes are always valid.
 			_ = s.mem.Write(job.writes[:w.rand.IntN(len(job.writes)+1)])
-		case job.compact > 0 && w.chance(0.5):
-			_, _ = s.mem.Compact(job.compact) // cannot fail for valid entries
+		case job.compactTo > 0 && w.chance(0.5):
+			_, _ = s.mem.Compact(job.compactTo) // cannot fail for valid entries
 		}
 		return
 	}
@@ -251,10 +251,10 @@ func (s *store) crash(job diskJob, powerCut bool) {
 	if powerCut || w.chance(0.5) {
 		switch { // a crashing node never sees the result
 		case writing:
-			s.uncertain = job.writes
+			s.interruptedWrites = job.writes
 			_ = s.log.Write(job.writes)
-		case job.compact > 0:
-			_, _ = s.log.Compact(job.compact)
+		case job.compactTo > 0:
+			_, _ = s.log.Compact(job.compactTo)
 		}
 	}
 	if powerCut {
@@ -268,13 +268,13 @@ func (s *store) crash(job diskJob, powerCut bool) {
 }
 
 // setFull makes the disk full or restores its capacity.
-func (s *store) setFull(full bool) {
-	s.full = full
+func (s *store) setFull(diskFull bool) {
+	s.diskFull = diskFull
 	if s.disk == nil {
 		return
 	}
 	s.disk.SetCapacity(0)
-	if full {
+	if diskFull {
 		s.disk.SetCapacity(max(s.disk.Used(), 1))
 	}
 }

@@ -9,8 +9,8 @@ import (
 )
 
 // Swarm holds the randomized parameters of one simulation: the cluster size, limits, workload and
-// faults. As in swarm testing, each seed enables only a subset of the faults, because a fault that
-// is always present can mask bugs that occur only without it.
+// faults. The name comes from swarm testing (Groce et al., 2012), in which each seed enables only a
+// subset of the faults. A fault that is always present could mask bugs that occur only without it.
 type Swarm struct {
 	Seed   uint64
 	Voters int
@@ -18,9 +18,9 @@ type Swarm struct {
 	WAL    bool
 
 	Duration  time.Duration // length of the fault phase
-	Heartbeat time.Duration
-	Election  time.Duration
-	Drift     int64 // maximum clock drift, in parts per million
+	Heartbeat time.Duration // heartbeat interval
+	Election  time.Duration // election timeout
+	Drift     int64         // maximum clock drift, in parts per million
 	Times     Times
 	Network   NetworkOptions
 
@@ -34,8 +34,8 @@ type Swarm struct {
 
 	Clients int
 	Think   time.Duration // mean delay between a client's requests
-	Reads   float64
-	Padding int
+	Reads   float64       // fraction of requests that are reads
+	Padding int           // maximum padding of a command, in bytes
 
 	FaultEvery time.Duration   // mean time between faults
 	FaultLasts time.Duration   // mean duration of a fault
@@ -120,7 +120,7 @@ func NewSwarm(seed uint64) Swarm {
 func pick[T any](r *rand.Rand, choices ...T) T { return choices[r.IntN(len(choices))] }
 
 // newWorld creates a World with the parameters in s.
-func (s Swarm) newWorld(crashAt func(*Node, string) bool, workload Workload, o SimOptions) *World {
+func (s Swarm) newWorld(maybeCrash func(*Node, string) bool, workload Workload, o SimOptions) *World {
 	return NewWorld(WorldOptions{
 		Seed: s.Seed,
 		Core: raft.Options{
@@ -135,7 +135,7 @@ func (s Swarm) newWorld(crashAt func(*Node, string) bool, workload Workload, o S
 		SegmentBytes: s.SegmentBytes,
 		Times:        s.Times,
 		Network:      s.Network,
-		CrashAt:      crashAt,
+		CrashAt:      maybeCrash,
 		Relay:        s.Relay,
 		TraceEvents:  s.TraceEvents,
 	})

@@ -11,9 +11,9 @@ import (
 
 // diskJob is the disk worker's current job.
 type diskJob struct {
-	writes  []raft.Write
-	idle    bool
-	compact raft.Index
+	writes      []raft.Write
+	skipStorage bool
+	compactTo   raft.Index
 }
 
 // applyJob is the apply worker's current job.
@@ -28,22 +28,22 @@ func (n *Node) dispatch(work raft.Work) {
 	n.send(work.Send)
 	switch {
 	case len(work.Write) > 0:
-		n.disk = diskJob{writes: work.Write, idle: work.Idle}
+		n.diskJob = diskJob{writes: work.Write, skipStorage: work.Idle}
 		delay := w.jitter(w.opt.Times.Sync)
 		if work.Idle {
 			delay = 0
 		}
 		n.after(delay, "written", n.finishWrite)
 	case work.Compact > 0:
-		n.disk = diskJob{compact: work.Compact}
+		n.diskJob = diskJob{compactTo: work.Compact}
 		n.after(w.jitter(w.opt.Times.Sync), "compacted", n.finishCompact)
 	}
 	switch {
 	case work.Apply.Last > 0:
-		n.apply = applyJob{job: work.Apply}
+		n.applyJob = applyJob{job: work.Apply}
 		n.after(w.jitter(w.opt.Times.Apply), "applied", n.finishApply)
 	case work.Install != nil:
-		n.apply = applyJob{install: work.Install}
+		n.applyJob = applyJob{install: work.Install}
 		n.after(w.jitter(w.opt.Times.Apply), "installed", n.finishInstall)
 	}
 	for _, f := range work.Fetches {
@@ -87,18 +87,18 @@ func (n *Node) completeRequests(done []*raft.Request) {
 // finishWrite completes the disk worker's write.
 func (n *Node) finishWrite() {
 	if remaining := n.store.stalledUntil - n.world.now; remaining > 0 {
-		// Poll, as the stall may end early.
+		// Poll, because the stall may end early.
 		n.after(min(remaining, 20*time.Millisecond), "written", n.finishWrite)
 		return
 	}
-	job := n.disk
-	n.disk = diskJob{}
+	job := n.diskJob
+	n.diskJob = diskJob{}
 	var err error
-	if !job.idle {
+	if !job.skipStorage {
 		err = n.store.write(job.writes)
 	}
 	n.world.trace.record(n.world.now, n, "finishes write", writeSummary{job.writes, err})
-	if err == nil && !job.idle && n.maybeCrash(CrashAfterWrite) {
+	if err == nil && !job.skipStorage && n.maybeCrash(CrashAfterWrite) {
 		return
 	}
 	if err == nil {
@@ -111,9 +111,9 @@ func (n *Node) finishWrite() {
 }
 
 func (n *Node) finishCompact() {
-	job := n.disk
-	n.disk = diskJob{}
-	base, err := n.store.compact(job.compact)
+	job := n.diskJob
+	n.diskJob = diskJob{}
+	base, err := n.store.compact(job.compactTo)
 	n.world.coverage.hit(Compacted)
 	if n.maybeCrash(CrashAfterCompact) {
 		return
@@ -123,8 +123,8 @@ func (n *Node) finishCompact() {
 
 // finishApply completes the apply worker's batch.
 func (n *Node) finishApply() {
-	batch, err := n.loadBatch(n.apply.job)
-	n.apply = applyJob{}
+	batch, err := n.loadBatch(n.applyJob.job)
+	n.applyJob = applyJob{}
 	if err != nil {
 		n.fail(err)
 		return
@@ -157,8 +157,8 @@ func (n *Node) loadBatch(job raft.ApplyJob) (raft.Batch, error) {
 }
 
 func (n *Node) finishInstall() {
-	staged := n.apply.install
-	n.apply = applyJob{}
+	staged := n.applyJob.install
+	n.applyJob = applyJob{}
 	err := staged.Commit()
 	n.world.checker.checkRestoredState(n)
 	n.world.coverage.hit(Installed)
@@ -178,7 +178,7 @@ func (n *Node) maybeCrash(point string) bool {
 	return true
 }
 
-// crash completes the interrupted job with probability 1/2.
+// crash simulates a crash during the job. The job takes effect with probability 1/2.
 func (a applyJob) crash(n *Node) {
 	switch {
 	case !n.world.chance(0.5):
@@ -233,9 +233,9 @@ type writeSummary struct {
 	err    error
 }
 
-func (t writeSummary) String() string {
+func (s writeSummary) String() string {
 	var b strings.Builder
-	for _, w := range t.writes {
+	for _, w := range s.writes {
 		fmt.Fprintf(&b, "[%d:", w.Seq)
 		if w.Reset.Index > 0 {
 			fmt.Fprintf(&b, " reset %d/%d", w.Reset.Index, w.Reset.Term)
@@ -251,8 +251,8 @@ func (t writeSummary) String() string {
 		}
 		b.WriteByte(']')
 	}
-	if t.err != nil {
-		fmt.Fprintf(&b, " %v", t.err)
+	if s.err != nil {
+		fmt.Fprintf(&b, " %v", s.err)
 	}
 	return b.String()
 }

@@ -15,55 +15,56 @@ type Workload interface {
 	Begin(s *Sim)
 	// Answered returns the number of requests that have succeeded.
 	Answered() int
-	// Calm is called when fault injection stops.
+	// Calm notifies the workload that fault injection has stopped.
 	Calm()
-	// Quiet is first called when the workload should stop making requests, and is then polled until
-	// it returns nil. A non-nil error describes the outstanding work, which must eventually finish.
+	// Quiet drains the workload. It is first called when the workload should stop making requests,
+	// and is then polled until it returns nil. A non-nil error describes the outstanding work,
+	// which must eventually finish.
 	Quiet() error
 }
 
 // Bootstrapper is implemented by a Workload that starts its cluster from an initial state on the
 // first node, instead of from a configuration entry in the log.
 type Bootstrapper interface {
-	// Found durably stores the initial state of node n, including the configuration first. It
-	// returns the metadata of that state, after which the log starts.
-	Found(n *Node, first raft.Config) (raft.SnapshotMeta, error)
+	// Found bootstraps node n by durably storing its initial state, which includes config. It
+	// returns the metadata of that state. The log starts after that position.
+	Found(n *Node, config raft.Config) (raft.SnapshotMeta, error)
 }
 
 // registerWorkload is a Workload of clients that read and write Registers.
 type registerWorkload struct {
-	swarm   Swarm
+	params  Swarm
 	clients []*client
 }
 
 // Machine implements Workload.
-func (l *registerWorkload) Machine(n *Node) Machine {
-	return NewRegisters(n.World().Rand(), l.swarm.Flush)
+func (w *registerWorkload) Machine(n *Node) Machine {
+	return NewRegisters(n.World().Rand(), w.params.Flush)
 }
 
 // Begin implements Workload.
-func (l *registerWorkload) Begin(s *Sim) {
+func (w *registerWorkload) Begin(s *Sim) {
 	for range s.Swarm.Clients {
 		c := &client{sim: s}
-		l.clients = append(l.clients, c)
+		w.clients = append(w.clients, c)
 		c.scheduleRequest()
 	}
 }
 
 // Answered implements Workload.
-func (l *registerWorkload) Answered() int {
+func (w *registerWorkload) Answered() int {
 	n := 0
-	for _, c := range l.clients {
+	for _, c := range w.clients {
 		n += c.succeeded
 	}
 	return n
 }
 
 // Calm implements Workload.
-func (l *registerWorkload) Calm() {}
+func (w *registerWorkload) Calm() {}
 
 // Quiet implements Workload.
-func (l *registerWorkload) Quiet() error { return nil }
+func (w *registerWorkload) Quiet() error { return nil }
 
 // client sends one request at a time, usually to the node that it expects to be the leader. It
 // never retries a command, so the outcome of a request that times out is unknown.
@@ -93,7 +94,7 @@ func (c *client) sendRequest() {
 	seq := c.seq
 	n := w.nodes[c.leaderHint]
 	if n == nil || !n.Running() || w.chance(0.1) {
-		n = s.slots[w.rand.IntN(len(s.slots))]
+		n = s.nodes[w.rand.IntN(len(s.nodes))]
 	}
 	if !n.Running() {
 		c.scheduleRequest()
@@ -116,8 +117,10 @@ func (c *client) sendRequest() {
 		})
 		return
 	}
-	s.lastValue++
-	p := raft.Proposal{Data: RegisterCommand(w.rand.IntN(registerCount), s.lastValue, w.rand.IntN(s.Swarm.Padding+1))}
+	s.lastCommandID++
+	p := raft.Proposal{
+		Data: RegisterCommand(w.rand.IntN(registerCount), s.lastCommandID, w.rand.IntN(s.Swarm.Padding+1)),
+	}
 	if w.chance(0.1) {
 		p.Term = n.softState.Term
 	}

@@ -89,9 +89,10 @@ type World struct {
 	sameTimeEvents int
 	err            error
 
-	net      *Network
-	nodes    map[raft.PeerID]*Node // all nodes, including retired ones
-	nodeList []*Node               // the same nodes, in creation order
+	net *Network
+	// nodes holds all nodes, including decommissioned ones.
+	nodes    map[raft.PeerID]*Node
+	nodeList []*Node // the same nodes, in creation order
 	checker  *checker
 	trace    trace
 	coverage Coverage
@@ -135,8 +136,8 @@ func (w *World) Steps() int { return w.steps }
 // Hash returns a hash of all events so far. Different runs almost certainly have different hashes.
 func (w *World) Hash() uint64 { return w.trace.hash }
 
-// Nodes returns all nodes in creation order, including retired ones. The caller must not modify the
-// slice.
+// Nodes returns all nodes in creation order, including decommissioned ones. The caller must not
+// modify the slice.
 func (w *World) Nodes() []*Node { return w.nodeList }
 
 // Node returns the node with the given ID, or nil if there is none.
@@ -167,14 +168,14 @@ func (w *World) schedule(e event) {
 	w.events.push(e)
 }
 
-// Run runs all events that are due at or before until, and returns the first violation.
-func (w *World) Run(until time.Duration) error {
+// Run runs all events that are due at or before deadline, and returns the first violation.
+func (w *World) Run(deadline time.Duration) error {
 	for w.err == nil {
-		if at, ok := w.nextExternal(); ok && at <= until {
+		if at, ok := w.nextExternal(); ok && at <= deadline {
 			w.stepExternal(at)
 			continue
 		}
-		if len(w.events) == 0 || w.events[0].at > until {
+		if len(w.events) == 0 || w.events[0].at > deadline {
 			break
 		}
 		e := w.events.pop()
@@ -187,12 +188,12 @@ func (w *World) Run(until time.Duration) error {
 		e.run()
 	}
 	if w.err == nil {
-		w.setTime(max(w.now, until))
+		w.setTime(max(w.now, deadline))
 	}
 	return w.err
 }
 
-// nextExternal returns the time of the next event of WorldOptions.Beside, if it precedes the
+// nextExternal returns the time of the next event of the external event source, if it precedes the
 // World's next event.
 func (w *World) nextExternal() (at time.Duration, ok bool) {
 	if w.opt.Beside == nil {
@@ -210,7 +211,7 @@ func (w *World) stepExternal(at time.Duration) {
 	}
 }
 
-// setTime sets the current time and notifies WorldOptions.Beside.
+// setTime sets the current time and notifies the external event source.
 func (w *World) setTime(to time.Duration) {
 	w.now = to
 	if w.opt.Beside != nil {

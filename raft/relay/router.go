@@ -46,8 +46,8 @@ type Router struct {
 	// regroupAt is the time at which to form new groups. It is zero until the first message after
 	// SetPeers.
 	regroupAt    time.Duration
-	returnRoutes []route       // routes of the last messages from leaders, used for replies
-	held         []heldReplies // replies that this node is collecting as a relay
+	returnRoutes []route      // routes of the last messages from leaders, used for replies
+	replyBatches []replyBatch // replies that this node is collecting as a relay
 	stats        Stats
 }
 
@@ -63,17 +63,18 @@ type member struct {
 // route is the relay via which a leader reaches this node.
 type route struct{ leader, relay raft.PeerID }
 
-// heldReplies is a batch of replies that a relay is collecting for one leader.
-type heldReplies struct {
-	to    raft.PeerID
-	since time.Duration
+// replyBatch is a batch of replies that a relay is collecting for one leader.
+type replyBatch struct {
+	to        raft.PeerID
+	startedAt time.Duration
 	raft.Relayed
 }
 
 // Stats holds counters of the messages that this node has sent.
 type Stats struct {
 	Relayed uint64 // messages sent via a relay
-	Missed  uint64 // messages sent directly because a reply was overdue
+	// Missed counts the messages that bypassed their relay because a reply was overdue.
+	Missed uint64
 }
 
 // NewRouter returns a Router with no members.
@@ -198,8 +199,8 @@ func (r *Router) relayForRequest(now time.Duration, to raft.PeerID, expectsReply
 	return p.relay
 }
 
-// isOverdue reports whether p has not replied by the second heartbeat after a message. One
-// heartbeat later, a voter would start to suspect the leader.
+// isOverdue reports whether a message to p has gone without a reply for more than 1.5 heartbeat
+// intervals. The limit is short enough to bypass a failed relay before a voter suspects the leader.
 func (r *Router) isOverdue(p *member, now time.Duration) bool {
 	return p.awaitingReply && now > p.sentAt+3*r.opt.Heartbeat/2
 }
@@ -280,7 +281,7 @@ func (r *Router) Receive(now time.Duration, ms []raft.Message) (local, forward [
 			case isRequest(inner):
 				forward = append(forward, r.newBundle(inner.To, inner, checksum))
 			case isReply(inner):
-				r.holdReply(now, inner, checksum)
+				r.collectReply(now, inner, checksum)
 			}
 		}
 	}
@@ -316,7 +317,7 @@ func (r *Router) observe(m raft.Message, relay raft.PeerID) {
 }
 
 func (r *Router) routeIndex(leader raft.PeerID) int {
-	return slices.IndexFunc(r.returnRoutes, func(w route) bool { return w.leader == leader })
+	return slices.IndexFunc(r.returnRoutes, func(rt route) bool { return rt.leader == leader })
 }
 
 // recordReturnRoute records the route of a leader's latest message, so that replies take the same
@@ -333,42 +334,42 @@ func (r *Router) recordReturnRoute(leader, relay raft.PeerID) {
 	}
 }
 
-func (r *Router) holdReply(now time.Duration, m raft.Message, checksum uint32) {
-	for i := range r.held {
-		if r.held[i].to == m.To {
-			r.held[i].Messages, r.held[i].Sums = append(r.held[i].Messages, m), append(r.held[i].Sums, checksum)
+func (r *Router) collectReply(now time.Duration, m raft.Message, checksum uint32) {
+	for i := range r.replyBatches {
+		if b := &r.replyBatches[i]; b.to == m.To {
+			b.Messages, b.Sums = append(b.Messages, m), append(b.Sums, checksum)
 			return
 		}
 	}
-	if len(r.held) < maxLeaders {
-		r.held = append(
-			r.held,
-			heldReplies{m.To, now, raft.Relayed{Messages: []raft.Message{m}, Sums: []uint32{checksum}}},
-		)
+	if len(r.replyBatches) < maxLeaders {
+		r.replyBatches = append(r.replyBatches,
+			replyBatch{m.To, now, raft.Relayed{Messages: []raft.Message{m}, Sums: []uint32{checksum}}})
 	}
 }
 
-// Wake returns the replies that have been held for Options.Hold, to be passed to the network.
+// Wake returns the reply batches whose collection time, Options.Hold, has elapsed. The caller
+// passes them to the network.
 func (r *Router) Wake(now time.Duration) (out []raft.Message) {
-	rest := r.held[:0]
-	for _, h := range r.held {
-		if now < h.since+r.opt.Hold {
-			rest = append(rest, h)
+	rest := r.replyBatches[:0]
+	for _, batch := range r.replyBatches {
+		if now < batch.startedAt+r.opt.Hold {
+			rest = append(rest, batch)
 			continue
 		}
-		for i, m := range h.Messages {
-			out = r.addToBundle(out, h.to, m, h.Sums[i])
+		for i, m := range batch.Messages {
+			out = r.addToBundle(out, batch.to, m, batch.Sums[i])
 		}
 	}
-	clear(r.held[len(rest):])
-	r.held = rest
+	clear(r.replyBatches[len(rest):])
+	r.replyBatches = rest
 	return out
 }
 
-// Deadline returns the time at which Wake must be called next. If no replies are held, ok is false.
+// Deadline returns the time at which Wake must be called next. If no replies are being collected,
+// ok is false.
 func (r *Router) Deadline() (deadline time.Duration, ok bool) {
-	if len(r.held) == 0 {
+	if len(r.replyBatches) == 0 {
 		return 0, false
 	}
-	return r.held[0].since + r.opt.Hold, true
+	return r.replyBatches[0].startedAt + r.opt.Hold, true
 }

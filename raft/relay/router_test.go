@@ -94,10 +94,9 @@ func TestEveryMessageArrivesUnchanged(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.IntRange(2, 40).Draw(t, "nodes")
 		net := &network{routers: newRouters(n, relay.Options{
-			Fewest: rapid.IntRange(1, 8).
-				Draw(t, "fewest"),
-			Group: rapid.IntRange(1, 10).Draw(t, "group"),
-			Seed:  rapid.Uint64().Draw(t, "seed"),
+			Fewest: rapid.IntRange(1, 8).Draw(t, "fewest"),
+			Group:  rapid.IntRange(1, 10).Draw(t, "group"),
+			Seed:   rapid.Uint64().Draw(t, "seed"),
 		})}
 		entries := []raft.Entry{raft.NewEntry(raft.Position{Index: 1, Term: 1}, raft.KindNoop, nil)}
 		for range rapid.IntRange(1, 5).Draw(t, "rounds") {
@@ -135,12 +134,12 @@ func TestEveryMessageArrivesUnchanged(t *testing.T) {
 func TestLeaderFanOut(t *testing.T) {
 	for _, c := range []struct{ members, minSize, want int }{{33, 0, 2}, {7, 0, 1}, {6, 0, 5}, {33, 34, 32}} {
 		r := newRouters(c.members, relay.Options{Fewest: c.minSize})[0]
-		to := map[raft.PeerID]bool{}
+		recipients := map[raft.PeerID]bool{}
 		for _, m := range r.Send(0, heartbeats(c.members, 1)) {
-			to[m.To] = true
+			recipients[m.To] = true
 		}
-		if len(to) != c.want {
-			t.Errorf("%d members: leader sent to %d of them, want %d", c.members, len(to), c.want)
+		if len(recipients) != c.want {
+			t.Errorf("%d members: leader sent to %d of them, want %d", c.members, len(recipients), c.want)
 		}
 	}
 }
@@ -174,8 +173,8 @@ func TestDirectMembersAreNotRelayed(t *testing.T) {
 	leader := newRouters(33, relay.Options{Direct: direct})[0]
 	leader.Send(0, heartbeats(33, 1))
 	for i := 2; i <= 33; i++ {
-		if via := leader.Relay(peerID(i)); via.IsZero() != (i <= 3) || direct(via) && i > 3 {
-			t.Errorf("node %d: unexpected relay %v", i, via)
+		if relayID := leader.Relay(peerID(i)); relayID.IsZero() != (i <= 3) || direct(relayID) && i > 3 {
+			t.Errorf("node %d: unexpected relay %v", i, relayID)
 		}
 	}
 }
@@ -188,8 +187,8 @@ func TestFailedRelayIsBypassed(t *testing.T) {
 	net := &network{routers: newRouters(n, relay.Options{Heartbeat: interval}), down: map[int]bool{}, autoReply: true}
 	leader := net.routers[0]
 	net.send(leader.Send(net.now, heartbeats(n, 1)))
-	failed := leader.Relay(peerID(2))
-	net.down[int(failed.Node)] = true
+	failedRelay := leader.Relay(peerID(2))
+	net.down[int(failedRelay.Node)] = true
 	countReceived := func(round uint64) (count int) {
 		for _, m := range net.delivered {
 			if m.Body == raft.Body(raft.Heartbeat{Round: round}) {
@@ -207,7 +206,7 @@ func TestFailedRelayIsBypassed(t *testing.T) {
 		case round >= 6 && got != n-2:
 			t.Errorf("%d members received round %d, want %d", got, round, n-2)
 		}
-		if via := leader.Relay(peerID(2)); round >= 6 && via == failed && failed != peerID(2) {
+		if relayID := leader.Relay(peerID(2)); round >= 6 && relayID == failedRelay && failedRelay != peerID(2) {
 			t.Errorf("round %d still uses the failed relay", round)
 		}
 	}
@@ -257,7 +256,7 @@ func TestOnlyRepliesProveReachability(t *testing.T) {
 	leader.Send(0, heartbeats(9, 1))
 	var unreachable raft.PeerID
 	for i := 2; i <= 9; i++ {
-		if via := leader.Relay(peerID(i)); via != peerID(i) {
+		if relayID := leader.Relay(peerID(i)); relayID != peerID(i) {
 			unreachable = peerID(i)
 		}
 	}
@@ -273,8 +272,8 @@ func TestOnlyRepliesProveReachability(t *testing.T) {
 		leader.Receive(now, ms)
 		leader.Send(now, heartbeats(9, 1))
 	}
-	if via := leader.Relay(unreachable); !via.IsZero() {
-		t.Errorf("unreachable member %v still uses relay %v", unreachable, via)
+	if relayID := leader.Relay(unreachable); !relayID.IsZero() {
+		t.Errorf("unreachable member %v still uses relay %v", unreachable, relayID)
 	}
 }
 
@@ -300,16 +299,14 @@ func TestNewLeaderUsesResponsiveRelays(t *testing.T) {
 	}
 }
 
-// TestHeldRepliesAreBounded checks that a relay holds replies for only a few leaders, however many
-// recipients a bundle names.
+// TestHeldRepliesAreBounded checks that a relay collects replies for only a few leaders, even if a
+// bundle contains replies to many different recipients.
 func TestHeldRepliesAreBounded(t *testing.T) {
 	r := newRouters(9, relay.Options{})[0]
 	var replies []raft.Message
 	for i := range 1000 {
-		replies = append(
-			replies,
-			raft.Message{From: peerID(2), To: peerID(3 + i), Term: 1, Body: raft.HeartbeatReply{Round: 1}},
-		)
+		replies = append(replies,
+			raft.Message{From: peerID(2), To: peerID(3 + i), Term: 1, Body: raft.HeartbeatReply{Round: 1}})
 	}
 	r.Receive(0, []raft.Message{{From: peerID(2), To: peerID(1), Body: raft.NewRelayed(replies...)}})
 	if got := len(r.Wake(time.Second)); got < 1 || got > 10 {
@@ -340,8 +337,8 @@ func TestFailedRelayDoesNotTriggerElection(t *testing.T) {
 				lastContact[m.To] = now
 			}
 			for i := 2; i <= n; i++ {
-				if silent := now - lastContact[peerID(i)]; silent >= 3*interval && !net.down[i] {
-					t.Fatalf("seed %d: at %v, node %d has received nothing for %v", seed, now, i, silent)
+				if gap := now - lastContact[peerID(i)]; gap >= 3*interval && !net.down[i] {
+					t.Fatalf("seed %d: at %v, node %d has received no message for %v", seed, now, i, gap)
 				}
 			}
 		}

@@ -79,7 +79,7 @@ func TestReplicationWithAndWithoutRelays(t *testing.T) {
 	for _, minSize := range []int{nodes + 1, 1} {
 		net := memnet.New(1)
 		config := raft.Config{Voters: peers(nodes)[:3], Learners: peers(nodes)[3:]}
-		var all []*raft.Node
+		var raftNodes []*raft.Node
 		var recorders []*recorder
 		var relays []*relay.Transport
 		for _, p := range config.Peers() {
@@ -99,28 +99,28 @@ func TestReplicationWithAndWithoutRelays(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer func() { _ = node.Close() }()
-			all, recorders, relays = append(all, node), append(recorders, r), append(relays, tr)
+			raftNodes, recorders, relays = append(raftNodes, node), append(recorders, r), append(relays, tr)
 		}
-		if _, err := all[0].Read(t.Context()); err != nil { // waits for a leader
+		if _, err := raftNodes[0].Read(t.Context()); err != nil { // waits for a leader
 			t.Fatal(err)
 		}
-		s, _, err := all[0].Status(t.Context())
+		s, _, err := raftNodes[0].Status(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
 		leader := s.Leader.Node - 1
 		// Wait until the leader starts to use relays.
 		for minSize == 1 && relays[leader].Stats().Relayed == 0 {
-			if _, err := all[leader].Read(t.Context()); err != nil {
+			if _, err := raftNodes[leader].Read(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}
 		for _, command := range want {
-			if _, err := all[leader].Propose(t.Context(), raft.Proposal{Data: []byte(command)}); err != nil {
+			if _, err := raftNodes[leader].Propose(t.Context(), raft.Proposal{Data: []byte(command)}); err != nil {
 				t.Fatal(err)
 			}
 		}
-		for i, node := range all {
+		for i, node := range raftNodes {
 			if _, err := node.Read(t.Context()); err != nil {
 				t.Fatal(err)
 			}

@@ -116,7 +116,7 @@ func decodeMessage(f frame) (raft.Message, error) {
 	m := raft.Message{Term: raft.Term(c.u64())}
 	switch f.kind {
 	case frameAppend:
-		a, err := decodeAppend(&c, m.Term, f.owned)
+		a, err := decodeAppend(&c, m.Term, f.ownsBody)
 		if err != nil {
 			return raft.Message{}, fmt.Errorf("%w: append: %w", errFrame, err)
 		}

@@ -165,8 +165,8 @@ func TestBoolFieldsUseDistinctBits(t *testing.T) {
 // Install has no wire encoding, because the receiving node creates it locally.
 func TestInstallIsNotEncodable(t *testing.T) {
 	for _, body := range []raft.Body{raft.Install{}, nil} {
-		before := []byte("x")
-		if b, err := appendMessage(before, &raft.Message{Body: body}); err == nil || string(b) != "x" {
+		prefix := []byte("x")
+		if b, err := appendMessage(prefix, &raft.Message{Body: body}); err == nil || string(b) != "x" {
 			t.Errorf("%T: got buffer %q, error %v; want an unchanged buffer and an error", body, b, err)
 		}
 	}
@@ -184,7 +184,7 @@ func TestWireFormat(t *testing.T) {
 		cluster: testCluster,
 		from:    peerA,
 		to:      peerB,
-		boot:    0x0102030405060708,
+		bootID:  0x0102030405060708,
 		address: "host:7401",
 	}
 	fmt.Fprintf(&b, "hello\n%s", hex.Dump(h.encode()))
@@ -220,10 +220,8 @@ func TestDecodeInvalidAppend(t *testing.T) {
 		return raft.NewEntry(raft.Position{Index: index, Term: term}, raft.KindCommand, []byte("data"))
 	}
 	encode := func(term raft.Term, entries ...raft.Entry) []byte {
-		return mustEncode(
-			t,
-			raft.Message{Term: term, Body: raft.Append{Prev: raft.Position{Index: 5, Term: 2}, Entries: entries}},
-		)
+		return mustEncode(t,
+			raft.Message{Term: term, Body: raft.Append{Prev: raft.Position{Index: 5, Term: 2}, Entries: entries}})
 	}
 	corrupt := encode(3, entry(6, 3), entry(7, 3))
 	corrupt[len(corrupt)-1] ^= 1
@@ -248,8 +246,8 @@ func TestDecodeInvalidAppend(t *testing.T) {
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			_, err := decodeStream(test.frame, readBufferBytes)
-			if test.want == "" && err != nil || test.want != "" &&
-				(!errors.Is(err, errFrame) || !strings.Contains(err.Error(), test.want)) {
+			if test.want == "" && err != nil ||
+				test.want != "" && (!errors.Is(err, errFrame) || !strings.Contains(err.Error(), test.want)) {
 				t.Errorf("got error %v, want %q", err, test.want)
 			}
 		})
@@ -260,25 +258,25 @@ func TestDecodeInvalidAppend(t *testing.T) {
 // allocation.
 func TestLargeFrameAllocatesIncrementally(t *testing.T) {
 	header := appendFrameHeader(nil, frameAppend, maxFrameBytes-1)
-	var before, after runtime.MemStats
-	runtime.ReadMemStats(&before)
+	var prefix, after runtime.MemStats
+	runtime.ReadMemStats(&prefix)
 	if _, err := decodeStream(header, 16); !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Fatalf("got error %v, want ErrUnexpectedEOF", err)
 	}
 	runtime.ReadMemStats(&after)
-	if n := after.TotalAlloc - before.TotalAlloc; n > 2*initialBodyBytes {
+	if n := after.TotalAlloc - prefix.TotalAlloc; n > 2*initialBodyBytes {
 		t.Errorf("allocated %d bytes for a frame header alone, want at most 2*initialBodyBytes", n)
 	}
-	large := sampleMessage(raft.Append{})
-	a := bodyAs[raft.Append](large)
+	largeMessage := sampleMessage(raft.Append{})
+	a := bodyAs[raft.Append](largeMessage)
 	last := a.Entries[1].Position()
 	for i := range raft.Index(5) {
 		pos := raft.Position{Index: last.Index + 1 + i, Term: last.Term}
 		a.Entries = append(a.Entries, raft.NewEntry(pos, raft.KindCommand, randomBytes(raft.MaxDataBytes)))
 	}
-	large.Body = a
-	ms, err := decodeStream(mustEncode(t, large), readBufferBytes)
-	if diff := cmp.Diff([]raft.Message{large}, ms, compareEntries); diff != "" || err != nil {
+	largeMessage.Body = a
+	ms, err := decodeStream(mustEncode(t, largeMessage), readBufferBytes)
+	if diff := cmp.Diff([]raft.Message{largeMessage}, ms, compareEntries); diff != "" || err != nil {
 		t.Errorf("large frame changed in a round trip (error: %v)", err)
 	}
 }
@@ -339,8 +337,8 @@ func TestDecodeInvalidRelayed(t *testing.T) {
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			_, err := decodeStream(test.frame, readBufferBytes)
-			if test.want == "" && err != nil || test.want != "" &&
-				(!errors.Is(err, errFrame) || !strings.Contains(err.Error(), test.want)) {
+			if test.want == "" && err != nil ||
+				test.want != "" && (!errors.Is(err, errFrame) || !strings.Contains(err.Error(), test.want)) {
 				t.Errorf("got error %v, want %q", err, test.want)
 			}
 		})

@@ -34,7 +34,7 @@ const (
 	frameTimeoutNow
 	frameReadIndex
 	frameReadIndexReply
-	frameRelayed // not supported by the first release
+	frameRelayed // not supported by the first version of this package
 )
 
 const (
@@ -65,12 +65,12 @@ func appendFrameHeader(b []byte, kind frameType, bodyLen int) []byte {
 // controlFrame returns an encoded frame with an empty body.
 func controlFrame(kind frameType) []byte { return appendFrameHeader(nil, kind, 0) }
 
-// frame is a received frame. If owned is true, body is a separate allocation that the caller may
+// frame is a received frame. If ownsBody is true, body is a separate allocation that the caller may
 // keep. Otherwise body is valid only until the next call to frameReader.next.
 type frame struct {
-	kind  frameType
-	body  []byte
-	owned bool
+	kind     frameType
+	body     []byte
+	ownsBody bool
 }
 
 // frameReader reads frames from a stream. Frames that fit in its buffer are not copied.
@@ -133,9 +133,9 @@ func readGrowing(r io.Reader, n int) ([]byte, error) {
 		if got = len(b); got == n {
 			return b, nil
 		}
-		bigger := make([]byte, min(n, 2*got))
-		copy(bigger, b)
-		b = bigger
+		grown := make([]byte, min(n, 2*got))
+		copy(grown, b)
+		b = grown
 	}
 }
 

@@ -46,7 +46,7 @@ func FuzzFrames(f *testing.F) {
 // FuzzHandshake checks that any input decodes to a hello, a response or an error, and that decoded
 // values encode to the same bytes.
 func FuzzHandshake(f *testing.F) {
-	h := hello{kind: connMessages, cluster: testCluster, from: peerA, to: peerB, boot: 1, address: "host:7401"}
+	h := hello{kind: connMessages, cluster: testCluster, from: peerA, to: peerB, bootID: 1, address: "host:7401"}
 	f.Add(h.encode())
 	resp := helloResponse{
 		code:     CodeCluster,

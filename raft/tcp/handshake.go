@@ -64,33 +64,33 @@ func (c Code) logLevel() slog.Level {
 	return slog.LevelWarn
 }
 
-// RefusedError reports that either side rejected a connection during the handshake.
+// HandshakeError reports that either side rejected a connection during the handshake.
 type RefusedError struct {
 	Code   Code
 	Reason string
-	// Remote is the address of the node that rejected the connection, and By is the identity that
-	// it reported.
+	// Remote is the address of the node that rejected the connection.
 	Remote string
-	By     Identity
+	// By is the identity that the rejecting node reported.
+	By Identity
 }
 
 func (r *RefusedError) Error() string {
 	return fmt.Sprintf("raft/tcp: connection rejected by %s: %s", r.Remote, r.Reason)
 }
 
-func refusedErrorf(code Code, format string, args ...any) *RefusedError {
+func handshakeErrorf(code Code, format string, args ...any) *RefusedError {
 	return &RefusedError{Code: code, Reason: fmt.Sprintf(format, args...)}
 }
 
-// errHandshake is wrapped by errors that report a malformed handshake.
-var errHandshake = errors.New("raft/tcp: bad handshake")
+// errBadHandshake is wrapped by errors that report a malformed handshake.
+var errBadHandshake = errors.New("raft/tcp: bad handshake")
 
 // hello is the dialer's handshake message.
 type hello struct {
 	kind     connType
 	cluster  [16]byte
 	from, to raft.PeerID
-	boot     uint64
+	bootID   uint64
 	// address is the dialer's advertised address.
 	address string
 }
@@ -99,7 +99,7 @@ func (h *hello) encode() []byte {
 	return encodeWithPreamble(func(b []byte) []byte {
 		b = append(b, byte(h.kind))
 		b = append(b, h.cluster[:]...)
-		b = appendUint64s(b, uint64(h.from.Node), h.from.Incarnation, uint64(h.to.Node), h.to.Incarnation, h.boot)
+		b = appendUint64s(b, uint64(h.from.Node), h.from.Incarnation, uint64(h.to.Node), h.to.Incarnation, h.bootID)
 		b = append(b, byte(len(h.address)))
 		return append(b, h.address...)
 	})
@@ -109,10 +109,11 @@ func decodeHello(b []byte) (hello, error) {
 	c := cursor{b: b}
 	h := hello{kind: connType(c.u8())}
 	copy(h.cluster[:], c.take(len(h.cluster)))
-	h.from, h.to, h.boot = c.peer(), c.peer(), c.u64()
+	h.from, h.to, h.bootID = c.peer(), c.peer(), c.u64()
 	h.address = string(c.take(int(c.u8())))
 	if !c.done() || h.kind < connMessages || h.kind > connRPC {
-		return hello{}, fmt.Errorf("%w: malformed hello (%d bytes, connection type %d)", errHandshake, len(b), h.kind)
+		return hello{}, fmt.Errorf("%w: malformed hello (%d bytes, connection type %d)",
+			errBadHandshake, len(b), h.kind)
 	}
 	return h, nil
 }
@@ -149,7 +150,7 @@ func decodeHelloResponse(b []byte) (helloResponse, error) {
 	}
 	resp.reason = string(c.take(int(c.u8())))
 	if !c.done() {
-		return helloResponse{}, fmt.Errorf("%w: malformed response (%d bytes)", errHandshake, len(b))
+		return helloResponse{}, fmt.Errorf("%w: malformed response (%d bytes)", errBadHandshake, len(b))
 	}
 	return resp, nil
 }
@@ -165,23 +166,23 @@ func encodeWithPreamble(appendBody func([]byte) []byte) []byte {
 }
 
 // readHandshake reads one handshake message and returns its body, which must not exceed limit
-// bytes. It returns a *RefusedError if the protocol version differs.
+// bytes. It returns a *HandshakeError if the protocol version differs.
 func readHandshake(r io.Reader, limit int) ([]byte, error) {
 	var preamble [preambleBytes]byte
 	if _, err := io.ReadFull(r, preamble[:]); err != nil {
 		return nil, noEOF(err)
 	}
 	if string(preamble[:len(magic)]) != magic {
-		return nil, fmt.Errorf("%w: invalid magic %q", errHandshake, preamble[:len(magic)])
+		return nil, fmt.Errorf("%w: invalid magic %q", errBadHandshake, preamble[:len(magic)])
 	}
 	c := cursor{b: preamble[len(magic):]}
 	v, n := c.u16(), int(c.u16())
 	if v != version {
 		_, _ = io.CopyN(io.Discard, r, int64(n))
-		return nil, refusedErrorf(CodeVersion, "protocol version %d, want %d", v, version)
+		return nil, handshakeErrorf(CodeVersion, "unsupported protocol version %d, want %d", v, version)
 	}
 	if n > limit {
-		return nil, fmt.Errorf("%w: size %d exceeds the maximum of %d bytes", errHandshake, n, limit)
+		return nil, fmt.Errorf("%w: size %d exceeds the maximum of %d bytes", errBadHandshake, n, limit)
 	}
 	body := make([]byte, n)
 	_, err := io.ReadFull(r, body)
@@ -279,7 +280,7 @@ func (pc *peerConn) sendKeepAlive() error {
 }
 
 // dial connects to address and performs the handshake. The error wraps raft.ErrUnreachable or is a
-// *RefusedError.
+// *HandshakeError.
 func (t *Transport) dial(ctx context.Context, address string, h hello) (*peerConn, Identity, error) {
 	ctx, cancel := context.WithTimeout(ctx, t.opts.Limits.Handshake)
 	defer cancel()
@@ -326,15 +327,15 @@ func clientTLS(config *tls.Config, address string) *tls.Config {
 
 // exchangeHello sends h with this node's identity and returns the identity of the listener.
 func (t *Transport) exchangeHello(pc *peerConn, h hello) (Identity, error) {
-	h.cluster, h.from, h.boot, h.address = t.opts.Cluster, t.opts.Self, t.opts.Boot, t.opts.Advertise
+	h.cluster, h.from, h.bootID, h.address = t.opts.Cluster, t.opts.Self, t.opts.Boot, t.opts.Advertise
 	if _, err := pc.Write(h.encode()); err != nil {
 		return Identity{}, fmt.Errorf("%w: handshake: %w", raft.ErrUnreachable, err)
 	}
 	remote := pc.socket.RemoteAddr().String()
 	body, err := readHandshake(pc, maxResponseBytes)
-	if refused, ok := errors.AsType[*RefusedError](err); ok {
-		refused.Remote = remote
-		return Identity{}, refused
+	if rejection, ok := errors.AsType[*RefusedError](err); ok {
+		rejection.Remote = remote
+		return Identity{}, rejection
 	}
 	if err != nil {
 		return Identity{}, fmt.Errorf("%w: handshake: %w", raft.ErrUnreachable, err)

@@ -40,7 +40,7 @@ func rawHandshake(t *testing.T, n *pipeNet, name string, raw []byte) (net.Conn, 
 // Messages from a wiped or foreign node are never delivered, and the reason for the rejection is
 // returned and logged.
 func TestHandshakeRejectsMismatch(t *testing.T) {
-	otherVersion := (&hello{kind: connMessages, cluster: testCluster, from: peerA, to: peerB, boot: 1}).encode()
+	otherVersion := (&hello{kind: connMessages, cluster: testCluster, from: peerA, to: peerB, bootID: 1}).encode()
 	binary.LittleEndian.PutUint16(otherVersion[len(magic):], version+1)
 	tests := []struct {
 		name  string
@@ -97,7 +97,7 @@ func TestHandshakeRejectsMismatch(t *testing.T) {
 	}
 }
 
-func TestExpectedEventReportsMisdirectedDialer(t *testing.T) {
+func TestMisdirectedDialerIsReported(t *testing.T) {
 	predecessor := raft.PeerID{Node: 2, Incarnation: 0xbad}
 	tests := []struct {
 		name  string
@@ -116,11 +116,8 @@ func TestExpectedEventReportsMisdirectedDialer(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				net := newPipeNet()
 				var got []Caller
-				b := net.open(
-					t,
-					peerB,
-					func(o *Options) { o.Events.Expected = func(a Caller) { got = append(got, a) } },
-				)
+				b := net.open(t, peerB,
+					func(o *Options) { o.Events.Expected = func(a Caller) { got = append(got, a) } })
 				conn, _ := rawHandshake(t, net, b.peer.Address, test.hello.encode())
 				_ = conn.Close()
 				closeAll(t, b)
@@ -144,16 +141,16 @@ func TestOldIncarnationIsRejected(t *testing.T) {
 		if got := wiped.messages(); len(got) > 0 {
 			t.Errorf("new incarnation received %v, want no messages", got)
 		}
-		reason := "this is node 2.c, not 2.b"
+		reason := "wrong peer: dialed 2.b, but reached 2.c"
 		if n := wiped.countLogLines("rejected connection", reason); n < 1 || n > 3 {
 			t.Errorf("listener logged the rejection %d times in a minute, want 1 to 3:\n%s", n, wiped.log.String())
 		}
 		if n := a.countLogLines("cannot reach peer", reason); n < 1 || n > 3 {
 			t.Errorf("dialer logged the rejection %d times in a minute, want 1 to 3:\n%s", n, a.log.String())
 		}
-		if _, refusals := a.events(); len(refusals) == 0 || refusals[0].Code != CodeIdentity ||
-			refusals[0].By.ID != wiped.peer.ID {
-			t.Errorf("got Refused events %+v, want CodeIdentity from the new incarnation", refusals)
+		if _, rejections := a.events(); len(rejections) == 0 || rejections[0].Code != CodeIdentity ||
+			rejections[0].By.ID != wiped.peer.ID {
+			t.Errorf("got Refused events %+v, want CodeIdentityMismatch from the new incarnation", rejections)
 		}
 		closeAll(t, a, wiped)
 	})
@@ -186,8 +183,8 @@ func TestCloneIsRejected(t *testing.T) {
 			clones[0].Boot != 1 || clones[0].Second != 2 {
 			t.Errorf("got Clone events %+v, want peerB with boot IDs 1 and 2", clones)
 		}
-		if _, refusals := clone.events(); len(refusals) == 0 || refusals[0].Code != CodeClone {
-			t.Errorf("got Refused events %+v, want CodeClone", refusals)
+		if _, rejections := clone.events(); len(rejections) == 0 || rejections[0].Code != CodeClone {
+			t.Errorf("got Refused events %+v, want CodeClone", rejections)
 		}
 		if hints := a.receivedHints(); len(hints) > 0 {
 			t.Errorf("got hints %v for a running peer, want none", hints)
@@ -211,7 +208,7 @@ func TestCloneOfListenerIsRejected(t *testing.T) {
 		conn, got = rawHandshake(t, net, a.peer.Address,
 			(&hello{connMessages, testCluster, peerA, peerA, a.opts.Boot, ""}).encode())
 		if clones, _ := a.events(); got.code != CodeIdentity || len(clones) != 1 {
-			t.Errorf("same boot ID: got code %d (%s) and Clone events %+v, want CodeIdentity and no new event",
+			t.Errorf("same boot ID: got code %d (%s) and Clone events %+v, want CodeIdentityMismatch and no new event",
 				got.code, got.reason, clones)
 		}
 		_ = conn.Close()
@@ -225,12 +222,12 @@ func TestCloneCheckAllowsRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newPipeNet()
 		a := net.start(t, peerA)
-		dead, _ := rawHandshake(t, net, a.peer.Address,
+		staleConn, _ := rawHandshake(t, net, a.peer.Address,
 			(&hello{connMessages, testCluster, peerB, peerA, 1, ""}).encode())
 		// The remote kernel still accepts data.
-		go func() { _, _ = io.Copy(io.Discard, dead) }()
+		go func() { _, _ = io.Copy(io.Discard, staleConn) }()
 		start := time.Now()
-		next, got := rawHandshake(t, net, a.peer.Address,
+		newConn, got := rawHandshake(t, net, a.peer.Address,
 			(&hello{connMessages, testCluster, peerB, peerA, 2, ""}).encode())
 		if clones, _ := a.events(); got.code != codeOK || len(clones) > 0 {
 			t.Errorf("got code %d (%s) and Clone events %+v, want codeOK and no events", got.code, got.reason, clones)
@@ -240,17 +237,17 @@ func TestCloneCheckAllowsRestart(t *testing.T) {
 		}
 		m := raft.Message{From: peerB, To: peerA, Term: 1, Body: raft.TimeoutNow{}}
 		frame, _ := appendMessage(nil, &m)
-		_, _ = next.Write(frame)
+		_, _ = newConn.Write(frame)
 		if diff := cmp.Diff([]raft.Message{m}, a.messages()); diff != "" {
 			t.Error(diff)
 		}
-		_, _ = dead.Close(), next.Close()
+		_, _ = staleConn.Close(), newConn.Close()
 		closeAll(t, a)
 	})
 }
 
-// Probe works before Start, so that a bootstrapping node can find out the incarnation of every
-// listed node and whether it is empty.
+// Probe works before Start, so that a bootstrapping node can learn the incarnation of every listed
+// node, and whether that node's log is empty.
 func TestProbeReturnsIdentity(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newPipeNet()
@@ -291,8 +288,8 @@ func TestConnectionsRejectedBeforeStart(t *testing.T) {
 		b := net.open(t, peerB, nil)
 		a := net.start(t, peerA, b.peer)
 		time.Sleep(time.Second)
-		if _, refusals := a.events(); len(refusals) == 0 || refusals[0].Code != CodeNotReady {
-			t.Errorf("got Refused events %+v, want CodeNotReady", refusals)
+		if _, rejections := a.events(); len(rejections) == 0 || rejections[0].Code != CodeNotReady {
+			t.Errorf("got Refused events %+v, want CodeNotReady", rejections)
 		}
 		b.startWithPeers(t)
 		m := a.sendHeartbeat(peerB, 1)

@@ -112,15 +112,15 @@ type node struct {
 	onReceive  func([]raft.Message)
 	onSnapshot func(ctx context.Context, r io.Reader) error
 
-	mu       sync.Mutex // guards the fields below
-	received []raft.Message
-	hints    []timed[raft.Hint]
-	clones   []Clone
-	refusals []RefusedError
-	log      bytes.Buffer
+	mu         sync.Mutex // guards the fields below
+	received   []raft.Message
+	hints      []timestamped[raft.Hint]
+	clones     []Clone
+	rejections []RefusedError
+	log        bytes.Buffer
 }
 
-type timed[T any] struct {
+type timestamped[T any] struct {
 	value T
 	time  time.Time
 }
@@ -134,7 +134,7 @@ var (
 
 // open creates a node whose address is the string form of its PeerID. If change is not nil, it is
 // applied to the options first.
-func (n *pipeNet) open(t *testing.T, id raft.PeerID, change func(*Options)) *node {
+func (n *pipeNet) open(t *testing.T, id raft.PeerID, configure func(*Options)) *node {
 	t.Helper()
 	nd := &node{}
 	o := Options{
@@ -142,11 +142,11 @@ func (n *pipeNet) open(t *testing.T, id raft.PeerID, change func(*Options)) *nod
 		Logger: slog.New(slog.NewTextHandler(nd, nil)),
 		Events: Events{
 			Clone:   func(c Clone) { nd.withLock(func() { nd.clones = append(nd.clones, c) }) },
-			Refused: func(r RefusedError) { nd.withLock(func() { nd.refusals = append(nd.refusals, r) }) },
+			Refused: func(r RefusedError) { nd.withLock(func() { nd.rejections = append(nd.rejections, r) }) },
 		},
 	}
-	if change != nil {
-		change(&o)
+	if configure != nil {
+		configure(&o)
 	}
 	tr, err := New(o)
 	if err != nil {
@@ -196,7 +196,7 @@ func (nd *node) ReceiveSnapshot(ctx context.Context, _ raft.SnapshotHeader, r io
 }
 
 func (nd *node) Hint(h raft.Hint) {
-	nd.withLock(func() { nd.hints = append(nd.hints, timed[raft.Hint]{h, time.Now()}) })
+	nd.withLock(func() { nd.hints = append(nd.hints, timestamped[raft.Hint]{h, time.Now()}) })
 }
 
 // messages waits until all goroutines are blocked and returns the received messages.
@@ -207,7 +207,7 @@ func (nd *node) messages() []raft.Message {
 	return slices.Clone(nd.received)
 }
 
-func (nd *node) receivedHints() []timed[raft.Hint] {
+func (nd *node) receivedHints() []timestamped[raft.Hint] {
 	synctest.Wait()
 	nd.mu.Lock()
 	defer nd.mu.Unlock()
@@ -219,7 +219,7 @@ func (nd *node) events() ([]Clone, []RefusedError) {
 	synctest.Wait()
 	nd.mu.Lock()
 	defer nd.mu.Unlock()
-	return slices.Clone(nd.clones), slices.Clone(nd.refusals)
+	return slices.Clone(nd.clones), slices.Clone(nd.rejections)
 }
 
 // countLogLines returns the number of log lines that contain all of parts.

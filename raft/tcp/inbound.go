@@ -16,8 +16,9 @@ const (
 	maxReceiveBatch = 512 // maximum messages per Handler.Receive call
 	maxLingerBytes  = 64 << 10
 	// timeoutSteps is the number of intervals into which a timeout is divided. If this process is
-	// paused, the response may already be in the socket when it resumes. A pause of any length
-	// therefore uses up only one interval.
+	// paused past a deadline, the response may already be in the socket when it resumes. With
+	// several short deadlines, a pause of any length uses up only one of them, and the next read
+	// still finds the response.
 	timeoutSteps = 4
 )
 
@@ -25,7 +26,7 @@ const (
 type inboundConn struct {
 	*peerConn
 	peer    raft.PeerID
-	boot    uint64
+	bootID  uint64
 	address string
 	pong    chan struct{}
 	done    chan struct{} // closed when the read loop has exited
@@ -64,7 +65,7 @@ func (t *Transport) acceptLoop(ctx context.Context) {
 			t.wg.Go(func() { t.serve(ctx, conn) })
 		default:
 			t.logRejection(ctx, conn, hello{},
-				refusedErrorf(CodeBusy, "too many concurrent handshakes (maximum %d)", maxHandshakes))
+				handshakeErrorf(CodeBusy, "too many concurrent handshakes (maximum %d)", maxHandshakes))
 			_ = conn.Close()
 		}
 	}
@@ -81,12 +82,12 @@ func (t *Transport) serve(ctx context.Context, conn net.Conn) {
 	c, h, err := t.acceptHandshake(ctx, pc)
 	<-t.handshakeSem
 	if err != nil {
-		var refused *RefusedError
-		if !errors.As(err, &refused) {
-			refused = refusedErrorf(CodeBad, "%v", err)
+		var rejection *RefusedError
+		if !errors.As(err, &rejection) {
+			rejection = handshakeErrorf(CodeBad, "%v", err)
 		}
 		if ctx.Err() == nil {
-			t.logRejection(ctx, conn, h, refused)
+			t.logRejection(ctx, conn, h, rejection)
 			linger(pc)
 		}
 		return
@@ -128,11 +129,11 @@ func linger(pc *peerConn) {
 }
 
 func (t *Transport) logRejection(ctx context.Context, conn net.Conn, h hello, r *RefusedError) {
-	t.stats.refusals.Add(1)
+	t.stats.rejected.Add(1)
 	if suppressed, ok := t.rejectionLimiters.allow(r.Code, time.Now()); ok {
-		t.log.Log(ctx, r.Code.logLevel(), "rejected connection", "address", t.addressOf(h.from),
-			"peer", h.from.String(),
-			"remote", conn.RemoteAddr().String(), "code", int(r.Code), "reason", r.Reason, "more_like_this", suppressed)
+		t.log.Log(ctx, r.Code.logLevel(), "rejected connection",
+			"address", t.addressOf(h.from), "peer", h.from.String(), "remote", conn.RemoteAddr().String(),
+			"code", int(r.Code), "reason", r.Reason, "more_like_this", suppressed)
 	}
 }
 
@@ -149,24 +150,24 @@ func (t *Transport) acceptHandshake(ctx context.Context, pc *peerConn) (*inbound
 		h, err = decodeHello(body)
 	}
 	c := &inboundConn{
-		peerConn: pc, peer: h.from, boot: h.boot, address: h.address, pong: make(chan struct{},
-			1), done: make(chan struct{}),
+		peerConn: pc, peer: h.from, bootID: h.bootID, address: h.address,
+		pong: make(chan struct{}, 1), done: make(chan struct{}),
 	}
-	var refused *RefusedError
-	if err != nil && !errors.As(err, &refused) {
+	var rejection *RefusedError
+	if err != nil && !errors.As(err, &rejection) {
 		return nil, h, err
 	}
-	if refused == nil {
-		refused = t.checkHello(ctx, h, c)
+	if rejection == nil {
+		rejection = t.checkHello(ctx, h, c)
 	}
 	resp := helloResponse{identity: t.identity()}
-	if refused != nil {
-		resp.code, resp.reason = refused.Code, refused.Reason
+	if rejection != nil {
+		resp.code, resp.reason = rejection.Code, rejection.Reason
 	}
-	if _, err = pc.Write(resp.encode()); err == nil && refused != nil {
-		err = refused
+	if _, err = pc.Write(resp.encode()); err == nil && rejection != nil {
+		err = rejection
 	}
-	if err != nil && refused == nil {
+	if err != nil && rejection == nil {
 		t.unregister(c)
 		if h.kind == connSnapshot {
 			<-t.snapshotSem
@@ -178,9 +179,8 @@ func (t *Transport) acceptHandshake(ctx context.Context, pc *peerConn) (*inbound
 	return c, h, err
 }
 
-// checkHello validates h and registers the connection. It returns nil if h is accepted.
-//
-// The reasons that it returns are sent to the dialer, which may run an older release.
+// checkHello validates h and registers the connection. It returns nil if h is accepted. The reason
+// for a rejection is sent to the dialer.
 func (t *Transport) checkHello(ctx context.Context, h hello, c *inboundConn) *RefusedError {
 	switch {
 	case h.kind == connProbe:
@@ -189,18 +189,18 @@ func (t *Transport) checkHello(ctx context.Context, h hello, c *inboundConn) *Re
 		return t.admitRPC()
 	case h.cluster != t.opts.Cluster:
 		t.reportMisdirected(h)
-		return refusedErrorf(CodeCluster, "this is cluster %x, not %x", t.opts.Cluster, h.cluster)
+		return handshakeErrorf(CodeCluster, "wrong cluster: dialed %x, but reached %x", h.cluster, t.opts.Cluster)
 	case h.to != t.opts.Self:
 		t.reportMisdirected(h)
-		return refusedErrorf(CodeIdentity, "this is node %v, not %v", t.opts.Self, h.to)
-	case h.from == t.opts.Self && h.boot == t.opts.Boot:
-		return refusedErrorf(CodeIdentity, "node %v has dialed itself", h.from)
+		return handshakeErrorf(CodeIdentity, "wrong peer: dialed %v, but reached %v", h.to, t.opts.Self)
+	case h.from == t.opts.Self && h.bootID == t.opts.Boot:
+		return handshakeErrorf(CodeIdentity, "node %v has dialed itself", h.from)
 	case h.from == t.opts.Self:
 		return t.rejectClone(c, t.opts.Boot)
 	case h.from.Node == 0:
-		return refusedErrorf(CodeBad, "the hello names no sender")
+		return handshakeErrorf(CodeBad, "hello has no sender ID")
 	case t.currentHandler() == nil:
-		return refusedErrorf(CodeNotReady, "node %v has not been started yet", t.opts.Self)
+		return handshakeErrorf(CodeNotReady, "node %v has not been started yet", t.opts.Self)
 	case h.kind == connSnapshot:
 		return t.admitSnapshot(h)
 	}
@@ -216,59 +216,61 @@ func (t *Transport) reportMisdirected(h hello) {
 
 func (t *Transport) admitSnapshot(h hello) *RefusedError {
 	t.mu.RLock()
-	c := t.accepted[h.from]
+	c := t.inboundConns[h.from]
 	t.mu.RUnlock()
-	if c != nil && c.boot != h.boot {
-		return refusedErrorf(CodeBusy, "another process of node %v is connected", h.from)
+	if c != nil && c.bootID != h.bootID {
+		return handshakeErrorf(CodeBusy, "another process of node %v is connected", h.from)
 	}
 	select {
 	case t.snapshotSem <- struct{}{}:
 		return nil
 	default:
-		return refusedErrorf(CodeBusy, "%d snapshots are being received", maxSnapshots)
+		return handshakeErrorf(CodeBusy, "too many concurrent snapshots (maximum %d)", maxSnapshots)
 	}
 }
 
 func (t *Transport) admitRPC() *RefusedError {
 	if t.opts.Answer == nil {
-		return refusedErrorf(CodeNotReady, "node %v answers no questions", t.opts.Self)
+		return handshakeErrorf(CodeNotReady, "node %v has no RPC handler", t.opts.Self)
 	}
 	select {
 	case t.rpcSem <- struct{}{}:
 		return nil
 	default:
-		return refusedErrorf(CodeBusy, "%d questions are being answered", maxRPCs)
+		return handshakeErrorf(CodeBusy, "too many concurrent RPCs (maximum %d)", maxRPCs)
 	}
 }
 
 // admitPeer registers c as the connection from its peer. If the peer already has a connection with
-// a different boot ID, admitPeer pings it. After a restart, the old connection is dead and is
-// replaced. If it responds, the data directory was copied, and c is rejected.
+// a different boot ID, admitPeer pings that older connection. If there is no response, the peer has
+// restarted, and c replaces the older connection. If there is a response, two processes are running
+// on copies of one data directory, and c is rejected.
 func (t *Transport) admitPeer(ctx context.Context, c *inboundConn) *RefusedError {
 	for {
-		other, refused := t.register(c)
-		if other == nil {
-			return refused
+		existing, rejection := t.register(c)
+		if existing == nil {
+			return rejection
 		}
-		if t.ping(ctx, other) {
-			return t.rejectClone(c, other.boot)
+		if t.ping(ctx, existing) {
+			return t.rejectClone(c, existing.bootID)
 		}
-		other.closeWithError(errUnresponsive)
-		t.unregister(other)
+		existing.closeWithError(errUnresponsive)
+		t.unregister(existing)
 	}
 }
 
-func (t *Transport) rejectClone(c *inboundConn, boot uint64) *RefusedError {
+func (t *Transport) rejectClone(c *inboundConn, bootID uint64) *RefusedError {
 	if t.opts.Events.Clone != nil {
-		t.opts.Events.Clone(Clone{Peer: c.peer, Boot: boot, Second: c.boot, Remote: c.socket.RemoteAddr().String()})
+		t.opts.Events.Clone(Clone{Peer: c.peer, Boot: bootID, Second: c.bootID, Remote: c.socket.RemoteAddr().String()})
 	}
-	return refusedErrorf(CodeClone, "two processes claim to be node %v: boot %x, which is alive, and boot %x",
-		c.peer, boot, c.boot)
+	return handshakeErrorf(CodeClone,
+		"two processes claim to be node %v: boot ID %x is still running, so boot ID %x is rejected",
+		c.peer, bootID, c.bootID)
 }
 
-// register adds c to t.accepted. If a different process with the same PeerID is connected, register
-// returns that connection instead.
-func (t *Transport) register(c *inboundConn) (other *inboundConn, refused *RefusedError) {
+// register adds c to t.inboundConns. If a different process with the same PeerID is connected,
+// register returns that connection instead.
+func (t *Transport) register(c *inboundConn) (existing *inboundConn, rejection *RefusedError) {
 	var replaced *inboundConn
 	t.mu.Lock()
 	defer func() {
@@ -277,37 +279,37 @@ func (t *Transport) register(c *inboundConn) (other *inboundConn, refused *Refus
 			replaced.closeWithError(errReplaced)
 		}
 	}()
-	old := t.accepted[c.peer]
+	old := t.inboundConns[c.peer]
 	switch {
 	case t.closed:
-		return nil, refusedErrorf(CodeNotReady, "node %v is closing", t.opts.Self)
-	case old == nil && len(t.accepted) >= maxAccepted:
-		return nil, refusedErrorf(CodeBusy, "%d peers are connected", maxAccepted)
-	case old != nil && old.boot != c.boot:
+		return nil, handshakeErrorf(CodeNotReady, "node %v is closing", t.opts.Self)
+	case old == nil && len(t.inboundConns) >= maxInboundConns:
+		return nil, handshakeErrorf(CodeBusy, "too many connected peers (maximum %d)", maxInboundConns)
+	case old != nil && old.bootID != c.bootID:
 		return old, nil
 	}
-	replaced, t.accepted[c.peer] = old, c
+	replaced, t.inboundConns[c.peer] = old, c
 	switch ps := t.senders[c.peer]; {
 	case ps == nil && c.address != "":
 		t.startSender(c.peer, c.address, false)
-	case ps != nil && !ps.listed && ps.address != c.address:
+	case ps != nil && !ps.configured && ps.address != c.address:
 		t.stopSender(ps)
 		t.startSender(c.peer, c.address, false)
-	case ps != nil && ps.listed:
+	case ps != nil && ps.configured:
 		ps.dialNow() // the peer is reachable again
 	}
 	return nil, nil
 }
 
-// unregister removes c from t.accepted if it is still the peer's current connection.
+// unregister removes c from t.inboundConns if it is still the peer's current connection.
 func (t *Transport) unregister(c *inboundConn) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.accepted[c.peer] != c {
+	if t.inboundConns[c.peer] != c {
 		return
 	}
-	delete(t.accepted, c.peer)
-	if ps := t.senders[c.peer]; ps != nil && !ps.listed {
+	delete(t.inboundConns, c.peer)
+	if ps := t.senders[c.peer]; ps != nil && !ps.configured {
 		t.stopSender(ps)
 	}
 }
@@ -316,7 +318,7 @@ func (t *Transport) unregister(c *inboundConn) {
 func (t *Transport) hasInbound(peer raft.PeerID) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.accepted[peer] != nil
+	return t.inboundConns[peer] != nil
 }
 
 // ping reports whether the process at the other end of c responds within the CloneCheck timeout.

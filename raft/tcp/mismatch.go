@@ -20,7 +20,8 @@ const (
 // to use, and all methods are safe for concurrent use.
 type MismatchLog struct {
 	mu sync.Mutex // guards the fields below
-	// The directions are separate so that unauthenticated dialers cannot displace the peers.
+	// The directions are stored separately, so that errors from unauthenticated dialers cannot
+	// evict the errors of this node's own dials.
 	outbound, inbound map[string]mismatch
 }
 

@@ -29,8 +29,9 @@ type Options struct {
 	// TCP address Listen.
 	Listener net.Listener
 	Listen   string
-	// Advertise is the address used to reply to this node by peers that do not list it yet. It
-	// defaults to the listener's address.
+	// Advertise is the address at which other nodes can reach this node. A peer that does not have
+	// this node in its configuration yet sends its replies there. It defaults to the listener's
+	// address.
 	Advertise string
 	// Dial opens connections. If nil, a net.Dialer for TCP is used.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
@@ -38,17 +39,20 @@ type Options struct {
 	// certificate and RootCAs. If ServerName is empty, the dialed host is used.
 	TLS *tls.Config
 	// AcceptPlaintext also accepts connections without TLS, which are not authenticated, and
-	// DialPlaintext dials without TLS. They have no effect if TLS is nil. To enable TLS on a
-	// running cluster, restart each node with both, then with AcceptPlaintext, then with neither. A
-	// failed TLS connection is never retried in plaintext.
+	// DialPlaintext dials without TLS. They have no effect if TLS is nil. A failed TLS connection
+	// is never retried in plaintext.
+	//
+	// Enabling TLS on a running cluster takes three rolling restarts: the first with both options
+	// set, the second with only AcceptPlaintext set, and the third with neither.
 	AcceptPlaintext, DialPlaintext bool
 	// Mismatches records the connections that fail because of TLS settings or certificates. If nil,
 	// a new log is created.
 	Mismatches *MismatchLog
 
-	// Answer handles the requests that other nodes send with Transport.Call. The text of its error
-	// is returned to the caller. It may be called concurrently, and before Start. Its context is
-	// canceled after one minute or when the Transport closes. If nil, all RPCs are rejected.
+	// Answer is the RPC handler. It handles the requests that other nodes send with Transport.Call.
+	// The text of its error is returned to the caller. It may be called concurrently, and before
+	// Start. Its context is canceled after one minute or when the Transport closes. If nil, all
+	// RPCs are rejected.
 	Answer func(ctx context.Context, from Caller, req []byte) ([]byte, error)
 
 	// Logger logs established, rejected and lost connections. If nil, nothing is logged.
@@ -96,7 +100,7 @@ type Events struct {
 	// Refused is called when a peer rejects a message connection from this node. CodeClone means
 	// that the peer considers this node a copy of another running process.
 	Refused func(RefusedError)
-	// Expected is called for each inbound message connection that is rejected because the dialer
+	// Misdirected is called for each inbound message connection that is rejected because the dialer
 	// expects another cluster or another peer at this address. The argument identifies the dialer.
 	// It may be called before Start. Snapshots, probes and RPCs do not trigger it.
 	Expected func(Caller)

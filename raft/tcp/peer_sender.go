@@ -21,8 +21,8 @@ const (
 	// connection. They leave enough space for the first messages of a node that is still dialing.
 	maxDisconnectedMessages = 64
 	maxDisconnectedBytes    = 1 << 20
-	// largeEntryBytes is the size from which an entry is written in place instead of being copied
-	// into the batch buffer.
+	// largeEntryBytes is the minimum size of an entry that is written in place instead of being
+	// copied into the batch buffer.
 	largeEntryBytes = 16 << 10
 	// byeTimeout is the timeout for writing frameBye.
 	byeTimeout = 100 * time.Millisecond
@@ -36,19 +36,19 @@ type peerSender struct {
 	address string
 	cancel  context.CancelCauseFunc
 	log     *slog.Logger
-	// listed reports whether the peer was passed to SetPeers. It is guarded by Transport.mu.
-	listed bool
-	wake   chan struct{} // signals that messages are queued
-	redial chan struct{} // interrupts the dial backoff
+	// configured reports whether the peer was passed to SetPeers. It is guarded by Transport.mu.
+	configured bool
+	wake       chan struct{} // signals that messages are queued
+	redial     chan struct{} // interrupts the dial backoff
 
 	// The fields below are owned by the run goroutine.
 	random     *rand.Rand
 	logLimiter logLimiter
 
-	mu     sync.Mutex  // guards the fields below
-	writer *connWriter // nil while disconnected
-	urgent queue
-	logs   queue
+	mu          sync.Mutex  // guards the fields below
+	writer      *connWriter // nil while disconnected
+	urgentQueue queue
+	logQueue    queue
 }
 
 // push queues messages for the peer, and writes them immediately if it can do so without blocking.
@@ -83,11 +83,11 @@ func (ps *peerSender) pushUrgent(m *raft.Message) (dropped int) {
 	if ps.writer == nil {
 		limit = min(limit, maxDisconnectedMessages)
 	}
-	if ps.urgent.len() >= limit {
-		dropped = (ps.urgent.len() + 1) / 2
-		ps.urgent.dropOldest(dropped)
+	if ps.urgentQueue.len() >= limit {
+		dropped = (ps.urgentQueue.len() + 1) / 2
+		ps.urgentQueue.dropOldest(dropped)
 	}
-	ps.urgent.push(m, messageBytes(m))
+	ps.urgentQueue.push(m, messageBytes(m))
 	return dropped
 }
 
@@ -97,10 +97,10 @@ func (ps *peerSender) pushLog(m *raft.Message) (dropped int) {
 		maxMessages, maxBytes = min(maxMessages, maxDisconnectedMessages), min(maxBytes, maxDisconnectedBytes)
 	}
 	size := messageBytes(m)
-	if ps.logs.len() >= maxMessages || ps.logs.len() > 0 && ps.logs.bytes+size > maxBytes {
+	if ps.logQueue.len() >= maxMessages || ps.logQueue.len() > 0 && ps.logQueue.bytes+size > maxBytes {
 		return 1
 	}
-	ps.logs.push(m, size)
+	ps.logQueue.push(m, size)
 	return 0
 }
 
@@ -109,13 +109,13 @@ func (ps *peerSender) pushLog(m *raft.Message) (dropped int) {
 func (ps *peerSender) nextBatch(batch []raft.Message, limit int) (_ []raft.Message, drained bool) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	if ps.urgent.bytes+ps.logs.bytes >= limit {
+	if ps.urgentQueue.bytes+ps.logQueue.bytes >= limit {
 		return batch, false
 	}
 	for bytes := 0; len(batch) < maxBatchMessages && bytes < maxBatchBytes; {
-		q := &ps.urgent
+		q := &ps.urgentQueue
 		if q.len() == 0 {
-			q = &ps.logs
+			q = &ps.logQueue
 		}
 		if q.len() == 0 {
 			break
@@ -123,7 +123,7 @@ func (ps *peerSender) nextBatch(batch []raft.Message, limit int) (_ []raft.Messa
 		m, size := q.pop()
 		batch, bytes = append(batch, m), bytes+size
 	}
-	return batch, ps.urgent.len()+ps.logs.len() == 0
+	return batch, ps.urgentQueue.len()+ps.logQueue.len() == 0
 }
 
 // setWriter sets the writer of the current connection, or nil after a disconnect. A disconnect
@@ -134,11 +134,11 @@ func (ps *peerSender) setWriter(w *connWriter) {
 	defer ps.mu.Unlock()
 	ps.writer = w
 	if w == nil {
-		ps.t.stats.droppedLog.Add(uint64(ps.logs.len()))
-		ps.logs.dropOldest(ps.logs.len())
-		if extra := ps.urgent.len() - maxDisconnectedMessages; extra > 0 {
+		ps.t.stats.droppedLog.Add(uint64(ps.logQueue.len()))
+		ps.logQueue.dropOldest(ps.logQueue.len())
+		if extra := ps.urgentQueue.len() - maxDisconnectedMessages; extra > 0 {
 			ps.t.stats.droppedUrgent.Add(uint64(extra))
-			ps.urgent.dropOldest(extra)
+			ps.urgentQueue.dropOldest(extra)
 		}
 	}
 }
@@ -153,8 +153,8 @@ func signal(c chan struct{}) {
 	}
 }
 
-// run maintains a connection to the peer until ctx is done. An unlisted peer is not dialed until
-// there is a message to send.
+// run maintains a connection to the peer until ctx is done. A peer that was not passed to SetPeers
+// is not dialed until there is a message to send.
 func (ps *peerSender) run(ctx context.Context) {
 	select {
 	case <-ctx.Done():
@@ -197,10 +197,10 @@ func (ps *peerSender) reportDialError(ctx context.Context, err error) {
 		return
 	}
 	code := codeOK
-	if refused, ok := errors.AsType[*RefusedError](err); ok {
-		code = refused.Code
+	if rejection, ok := errors.AsType[*RefusedError](err); ok {
+		code = rejection.Code
 		if ps.t.opts.Events.Refused != nil {
-			ps.t.opts.Events.Refused(*refused)
+			ps.t.opts.Events.Refused(*rejection)
 		}
 	}
 	if _, ok := errors.AsType[*TLSError](err); ok {

@@ -31,12 +31,12 @@ func TestLogTrafficIsDroppedFirst(t *testing.T) {
 				<-release
 			}
 		}
-		wait := blocked
+		receiverBlocked := blocked
 		a.sendHeartbeat(peerB, 0)
-		<-wait
+		<-receiverBlocked
 		const appends, wantHeartbeats = 1000, 40
 		a.sendHeartbeat(peerB, 0)
-		synctest.Wait() // the writer is now blocked and leaves the queues alone
+		synctest.Wait() // the writer is now blocked, so messages stay queued
 		for i := range raft.Index(appends) {
 			a.Send([]raft.Message{newAppend(peerA, peerB, i+1, 5000)})
 			if i%(appends/wantHeartbeats) == 0 {
@@ -126,7 +126,7 @@ func TestMessagesAreQueuedUntilConnected(t *testing.T) {
 		time.Sleep(a.opts.Limits.MaxBackoff)
 		got := b.messages()
 		if len(got) < maxDisconnectedMessages/2 || len(got) > maxDisconnectedMessages {
-			t.Fatalf("got %d messages, want between half of maxDisconnectedMessages and all of it", len(got))
+			t.Fatalf("got %d messages, want between maxDisconnectedMessages/2 and maxDisconnectedMessages", len(got))
 		}
 		if diff := cmp.Diff(want[len(want)-len(got):], got); diff != "" {
 			t.Error(diff)
@@ -212,7 +212,7 @@ func TestInboundConnectionInterruptsBackoff(t *testing.T) {
 		b := net.start(t, peerB, a.peer)
 		m := a.sendHeartbeat(peerB, 1)
 		if diff := cmp.Diff([]raft.Message{m}, b.messages()); diff != "" || time.Now() != start {
-			t.Errorf("want immediate delivery, got after %v (-want +got):\n%s", time.Since(start), diff)
+			t.Errorf("delivery took %v, want no delay; messages (-want +got):\n%s", time.Since(start), diff)
 		}
 		closeAll(t, a, b)
 	})
@@ -230,7 +230,7 @@ func TestNewAddressIsDialedImmediately(t *testing.T) {
 		a.SetPeers([]raft.Peer{a.peer, b.peer})
 		m := a.sendHeartbeat(peerB, 1)
 		if diff := cmp.Diff([]raft.Message{m}, b.messages()); diff != "" || time.Now() != start {
-			t.Errorf("want immediate delivery, got after %v (-want +got):\n%s", time.Since(start), diff)
+			t.Errorf("delivery took %v, want no delay; messages (-want +got):\n%s", time.Since(start), diff)
 		}
 		before := net.dialCount("old")
 		time.Sleep(time.Hour)

@@ -47,10 +47,10 @@ func appendRelayed(b []byte, term raft.Term, r raft.Relayed) ([]byte, error) {
 		if _, nested := m.Body.(raft.Relayed); nested {
 			return b[:start], errors.New("raft/tcp: cannot encode a nested Relayed message")
 		}
-		same := sameEntries(ms, i)
+		sharesEntries := sameEntries(ms, i)
 		b = appendUint64s(b, uint64(m.From.Node), m.From.Incarnation, uint64(m.To.Node), m.To.Incarnation)
-		b = binary.LittleEndian.AppendUint32(append(b, flagIf(same, flag1)), r.Sums[i])
-		if a, ok := m.Body.(raft.Append); ok && same {
+		b = binary.LittleEndian.AppendUint32(append(b, flagIf(sharesEntries, flag1)), r.Sums[i])
+		if a, ok := m.Body.(raft.Append); ok && sharesEntries {
 			a.Entries = nil
 			m.Body = a
 		}
@@ -68,7 +68,7 @@ func decodeRelayed(c *cursor) (raft.Relayed, error) {
 	var checksums []uint32
 	for len(c.b) > 0 {
 		from, to := c.peer(), c.peer()
-		same := c.flags(flag1) != 0
+		sharesEntries := c.flags(flag1) != 0
 		checksums = append(checksums, c.u32())
 		length := int64(c.u32())
 		if c.invalid || length < 1 || length > int64(len(c.b)) {
@@ -83,7 +83,7 @@ func decodeRelayed(c *cursor) (raft.Relayed, error) {
 			return raft.Relayed{}, fmt.Errorf("message %d: %w", len(ms), err)
 		}
 		m.From, m.To = from, to
-		if same {
+		if sharesEntries {
 			if err := shareEntries(&m, ms); err != nil {
 				return raft.Relayed{}, fmt.Errorf("message %d: %w", len(ms), err)
 			}

@@ -33,7 +33,8 @@ type Caller struct {
 	Address string
 }
 
-// DeclinedError is returned by [Transport.Call] when the remote node responds with an error.
+// HandlerError is returned by [Transport.Call] when the RPC handler of the remote node returns an
+// error.
 type DeclinedError struct{ Reason string }
 
 func (e *DeclinedError) Error() string { return e.Reason }
@@ -44,7 +45,7 @@ func (e *DeclinedError) Error() string { return e.Reason }
 //
 // If no response arrives, the error wraps raft.ErrUnreachable, and the remote node may or may not
 // have handled the request. If the remote node rejects the connection or responds with an error,
-// the error wraps a [*RefusedError] or a [*DeclinedError].
+// the error wraps a [*HandshakeError] or a [*HandlerError].
 func (t *Transport) Call(ctx context.Context, address string, req []byte) ([]byte, error) {
 	if len(req) > MaxCallBytes {
 		return nil, fmt.Errorf("call %s: request size %d exceeds the maximum of %d bytes",
@@ -63,7 +64,7 @@ func (t *Transport) Call(ctx context.Context, address string, req []byte) ([]byt
 	if cause := context.Cause(ctx); cause != nil {
 		err = cause
 	}
-	if _, declined := errors.AsType[*DeclinedError](err); !declined {
+	if _, isHandlerErr := errors.AsType[*DeclinedError](err); !isHandlerErr {
 		err = fmt.Errorf("%w: %w", raft.ErrUnreachable, err)
 	}
 	return nil, fmt.Errorf("call %s: %w", address, err)
@@ -103,7 +104,7 @@ func (t *Transport) serveRPC(ctx context.Context, pc *peerConn, h hello) error {
 		append([]byte(nil), f.body...))
 	kind := frameResponse
 	if err == nil && len(resp) > MaxCallBytes {
-		err = fmt.Errorf("the answer has %d bytes, more than %d", len(resp), MaxCallBytes)
+		err = fmt.Errorf("response size %d exceeds the maximum of %d bytes", len(resp), MaxCallBytes)
 	}
 	if err != nil {
 		reason := err.Error()

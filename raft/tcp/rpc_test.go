@@ -32,27 +32,27 @@ func TestCall(t *testing.T) {
 			}
 			return append(req, '!'), nil
 		})
-		large := strings.Repeat("x", MaxCallBytes-1)
-		for _, req := range []string{"", "ping", large} {
+		largeRequest := strings.Repeat("x", MaxCallBytes-1)
+		for _, req := range []string{"", "ping", largeRequest} {
 			if got, err := a.Call(t.Context(), b.peer.Address, []byte(req)); err != nil || string(got) != req+"!" {
 				t.Errorf("request of %d bytes: got %d bytes, error %v; want the request followed by '!'",
 					len(req), len(got), err)
 			}
 		}
 		_, err := a.Call(t.Context(), b.peer.Address, []byte("no"))
-		if declined, ok := errors.AsType[*DeclinedError](err); !ok || declined.Reason != "handler failed" ||
+		if handlerErr, ok := errors.AsType[*DeclinedError](err); !ok || handlerErr.Reason != "handler failed" ||
 			errors.Is(err, raft.ErrUnreachable) {
-			t.Errorf("handler error: got %v, want a DeclinedError with the handler's text", err)
+			t.Errorf("handler error: got %v, want a HandlerError with the handler's text", err)
 		}
-		if _, err := a.Call(t.Context(), b.peer.Address, []byte(large+"x")); err == nil ||
-			!strings.Contains(err.Error(), "more than") {
+		if _, err := a.Call(t.Context(), b.peer.Address, []byte(largeRequest+"x")); err == nil ||
+			!strings.Contains(err.Error(), "response size") {
 			t.Errorf("oversized response: got error %v, want a size error", err)
 		}
-		if _, err := a.Call(t.Context(), b.peer.Address, []byte(large+"xx")); err == nil ||
+		if _, err := a.Call(t.Context(), b.peer.Address, []byte(largeRequest+"xx")); err == nil ||
 			!strings.Contains(err.Error(), "request size") {
 			t.Errorf("oversized request: got error %v, want a size error", err)
 		}
-		if _, err := b.Call(t.Context(), a.peer.Address, nil); !hasRefusalCode(err, CodeNotReady) {
+		if _, err := b.Call(t.Context(), a.peer.Address, nil); !hasRejectionCode(err, CodeNotReady) {
 			t.Errorf("node without an RPC handler: got error %v, want CodeNotReady", err)
 		}
 		if _, err := a.Call(t.Context(), "unknown", nil); !errors.Is(err, raft.ErrUnreachable) {
@@ -61,7 +61,7 @@ func TestCall(t *testing.T) {
 	})
 }
 
-func hasRefusalCode(err error, code Code) bool {
+func hasRejectionCode(err error, code Code) bool {
 	r, ok := errors.AsType[*RefusedError](err)
 	return ok && r.Code == code
 }
@@ -95,7 +95,8 @@ func TestCallCancellation(t *testing.T) {
 	})
 }
 
-// A node handles at most maxRPCs calls concurrently, and each finished call releases its slot.
+// A node handles at most maxRPCs calls concurrently, and accepts new calls once earlier ones have
+// finished.
 func TestConcurrentCallLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
@@ -117,7 +118,7 @@ func TestConcurrentCallLimit(t *testing.T) {
 			switch err := <-results; {
 			case err == nil:
 				succeeded++
-			case hasRefusalCode(err, CodeBusy):
+			case hasRejectionCode(err, CodeBusy):
 				busy++
 			default:
 				t.Error(err)
@@ -135,7 +136,7 @@ func TestConcurrentCallLimit(t *testing.T) {
 	})
 }
 
-// A malformed request is dropped and releases its RPC slot.
+// A malformed request is dropped and no longer counts toward maxRPCs.
 func TestMalformedRPCRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newPipeNet()

@@ -16,7 +16,7 @@ import (
 // errSnapshotSource is wrapped by errors from the reader passed to SendSnapshot.
 var errSnapshotSource = errors.New("raft/tcp: cannot read outgoing snapshot")
 
-// RejectedError reports that the receiver rejected a snapshot.
+// SnapshotRejectedError reports that the receiver rejected a snapshot.
 type RejectedError struct {
 	Peer   raft.PeerID
 	Reason string
@@ -27,8 +27,8 @@ func (e *RejectedError) Error() string {
 }
 
 // SendSnapshot implements raft.Transport. If reading r fails, the returned error wraps the read
-// error. It wraps a [*RejectedError] if the receiver rejects the snapshot, and raft.ErrUnreachable
-// if the peer is unreachable or times out.
+// error. It wraps a [*SnapshotRejectedError] if the receiver rejects the snapshot, and
+// raft.ErrUnreachable if the peer is unreachable or times out.
 func (t *Transport) SendSnapshot(ctx context.Context, header raft.SnapshotHeader, r io.Reader) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -169,7 +169,7 @@ func (t *Transport) receiveSnapshot(ctx context.Context, pc *peerConn, h hello) 
 	in := newStreamReader(withIdleTimeout(pc, t.opts.Limits.Silence))
 	header, err := in.readHeader()
 	if err == nil && (header.From != h.from || header.To != t.opts.Self) {
-		err = fmt.Errorf("%w: header names %v to %v, the connection is %v to %v",
+		err = fmt.Errorf("%w: snapshot header (from %v to %v) does not match the connection (from %v to %v)",
 			errFrame, header.From, header.To, h.from, t.opts.Self)
 	}
 	if err == nil {
@@ -212,5 +212,5 @@ func (r idleTimeoutReader) Read(p []byte) (n int, err error) {
 			return n, err
 		}
 	}
-	return n, fmt.Errorf("nothing for %v: %w", r.timeout, err)
+	return n, fmt.Errorf("no data received for %v: %w", r.timeout, err)
 }

@@ -99,10 +99,10 @@ func TestStreamDetectsCorruption(t *testing.T) {
 func TestStreamRejectsInvalidChunks(t *testing.T) {
 	stream := encodeStream(t, randomBytes(3*maxChunkBytes))
 	frames := splitFrames(t, stream)
-	header, one, two, three, footer := frames[0], frames[1], frames[2], frames[3], frames[4]
-	oversized := appendFrameHeader(nil, frameChunk, chunkHeaderBytes+maxChunkBytes+1)
-	oversized = setChecksum(append(oversized, make([]byte, chunkHeaderBytes+maxChunkBytes+1)...))
-	empty := setChecksum(append(appendFrameHeader(nil, frameChunk, chunkHeaderBytes),
+	header, chunk1, chunk2, chunk3, footer := frames[0], frames[1], frames[2], frames[3], frames[4]
+	oversizedChunk := appendFrameHeader(nil, frameChunk, chunkHeaderBytes+maxChunkBytes+1)
+	oversizedChunk = setChecksum(append(oversizedChunk, make([]byte, chunkHeaderBytes+maxChunkBytes+1)...))
+	emptyChunk := setChecksum(append(appendFrameHeader(nil, frameChunk, chunkHeaderBytes),
 		make([]byte, chunkHeaderBytes)...))
 	keepAlive := controlFrame(frameKeepAlive)
 	tests := []struct {
@@ -110,21 +110,37 @@ func TestStreamRejectsInvalidChunks(t *testing.T) {
 		frames [][]byte
 		want   string
 	}{
-		{"complete", [][]byte{keepAlive, header, keepAlive, one, two, keepAlive, three, footer}, ""},
-		{"missing", [][]byte{header, one, three, footer}, "snapshot at byte 262144: chunk of byte 524288"},
-		{"duplicate", [][]byte{header, one, one, two, three, footer}, "snapshot at byte 262144: chunk of byte 0"},
-		{"reordered", [][]byte{header, two, one, three, footer}, "snapshot at byte 0: chunk of byte 262144"},
-		{"footer too early", [][]byte{header, one, footer}, "snapshot at byte 262144: footer of 786432 bytes"},
-		{"no footer", [][]byte{header, one, two, three}, "snapshot is cut at byte 786432"},
-		{"too large", [][]byte{header, oversized}, "snapshot at byte 0: type 97 with 262157 bytes"},
-		{"empty chunk", [][]byte{header, empty}, "snapshot at byte 0: type 97 with 12 bytes"},
-		{"no header", [][]byte{one, two}, "begins with type 97"},
+		{"complete", [][]byte{keepAlive, header, keepAlive, chunk1, chunk2, keepAlive, chunk3, footer}, ""},
+		{
+			"missing",
+			[][]byte{header, chunk1, chunk3, footer},
+			"snapshot at byte 262144: unexpected chunk offset 524288",
+		},
+		{
+			"duplicate",
+			[][]byte{header, chunk1, chunk1, chunk2, chunk3, footer},
+			"snapshot at byte 262144: unexpected chunk offset 0",
+		},
+		{
+			"reordered",
+			[][]byte{header, chunk2, chunk1, chunk3, footer},
+			"snapshot at byte 0: unexpected chunk offset 262144",
+		},
+		{
+			"footer too early",
+			[][]byte{header, chunk1, footer},
+			"snapshot at byte 262144: footer mismatch: expected 786432 bytes",
+		},
+		{"no footer", [][]byte{header, chunk1, chunk2, chunk3}, "snapshot is truncated at byte 786432"},
+		{"too large", [][]byte{header, oversizedChunk}, "snapshot at byte 0: invalid frame of type 97 and size 262157"},
+		{"empty chunk", [][]byte{header, emptyChunk}, "snapshot at byte 0: invalid frame of type 97 and size 12"},
+		{"no header", [][]byte{chunk1, chunk2}, "snapshot starts with frame type 97"},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			_, _, err := readStream(bytes.Join(test.frames, nil))
-			if test.want == "" && err != nil || test.want != "" &&
-				(err == nil || !strings.Contains(err.Error(), test.want)) {
+			if test.want == "" && err != nil ||
+				test.want != "" && (err == nil || !strings.Contains(err.Error(), test.want)) {
 				t.Errorf("got error %v, want %q", err, test.want)
 			}
 		})
@@ -163,13 +179,13 @@ func TestIdleTimeoutToleratesProcessPause(t *testing.T) {
 
 // slowReader delays its first Read.
 type slowReader struct {
-	wait time.Duration
-	data io.Reader
+	delay time.Duration
+	data  io.Reader
 }
 
 func (r *slowReader) Read(p []byte) (int, error) {
-	<-time.NewTimer(r.wait).C
-	r.wait = 0
+	<-time.NewTimer(r.delay).C
+	r.delay = 0
 	return r.data.Read(p)
 }
 
@@ -221,7 +237,7 @@ func TestSnapshotReceiverIdleTimeout(t *testing.T) {
 		start := time.Now()
 		err := <-errc
 		if elapsed, want := time.Since(start), b.opts.Limits.Silence; elapsed != want ||
-			!strings.Contains(err.Error(), "cut at byte 262144: nothing for 10s") {
+			!strings.Contains(err.Error(), "truncated at byte 262144: no data received for 10s") {
 			t.Errorf("failed after %v, want an idle timeout after %v (error: %v)", elapsed, want, err)
 		}
 		_ = conn.Close()
@@ -233,8 +249,8 @@ func TestSnapshotReceiverIdleTimeout(t *testing.T) {
 func TestSnapshotSenderIdleTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newPipeNet()
-		listener := net.listen("silent")
-		a := net.start(t, peerA, raft.Peer{ID: peerB, Address: "silent"})
+		listener := net.listen("unresponsive")
+		a := net.start(t, peerA, raft.Peer{ID: peerB, Address: "unresponsive"})
 		sent := make(chan error, 1)
 		go func() { sent <- a.SendSnapshot(t.Context(), testHeader, zeroReader{}) }()
 		for range 2 { // one connection for messages and one for the snapshot
@@ -270,8 +286,8 @@ func TestSnapshotReceiverMustReadAll(t *testing.T) {
 		}
 		var rejected *RejectedError
 		err := a.SendSnapshot(t.Context(), testHeader, bytes.NewReader(randomBytes(1001)))
-		if !errors.As(err, &rejected) || !strings.Contains(rejected.Reason, "stopped at byte 1000") {
-			t.Errorf("got error %v, want a RejectedError at byte 1000", err)
+		if !errors.As(err, &rejected) || !strings.Contains(rejected.Reason, "read only the first 1000 bytes") {
+			t.Errorf("got error %v, want a SnapshotRejectedError at byte 1000", err)
 		}
 		if err := a.SendSnapshot(t.Context(), testHeader, bytes.NewReader(randomBytes(1000))); err != nil {
 			t.Errorf("handler read all data but not EOF: got error %v, want nil", err)
@@ -295,7 +311,7 @@ func TestSnapshotRejectsForgedSender(t *testing.T) {
 		go func() { _, _ = conn.Write(encodeStream(t, randomBytes(10))) }()
 		f, err := newFrameReader(conn, readBufferBytes, maxResultBytes).next()
 		if err != nil || f.kind != frameResult || f.body[0] != 1 ||
-			!strings.Contains(string(f.body), "header names 1.a to 2.b") {
+			!strings.Contains(string(f.body), "snapshot header (from 1.a to 2.b) does not match") {
 			t.Errorf("got frame type %d, body %q, error %v; want a rejection", f.kind, f.body, err)
 		}
 		_ = conn.Close()
@@ -319,8 +335,9 @@ func TestConcurrentSnapshotLimit(t *testing.T) {
 			go func() { errc <- a.SendSnapshot(ctx, testHeader, &slowReader{time.Hour, zeroReader{}}) }()
 		}
 		synctest.Wait()
-		var refused *RefusedError
-		if err := a.SendSnapshot(ctx, testHeader, zeroReader{}); !errors.As(err, &refused) || refused.Code != CodeBusy {
+		var rejection *RefusedError
+		if err := a.SendSnapshot(ctx, testHeader, zeroReader{}); !errors.As(err, &rejection) ||
+			rejection.Code != CodeBusy {
 			t.Errorf("got error %v, want CodeBusy", err)
 		}
 		cancel()

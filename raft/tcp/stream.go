@@ -39,8 +39,8 @@ func writeStream(w io.Writer, header raft.SnapshotHeader, r io.Reader) error {
 	data := buf[frameHeaderBytes+chunkHeaderBytes:]
 	for {
 		n, err := io.ReadFull(r, data)
-		last := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
-		if err != nil && !last {
+		atEOF := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
+		if err != nil && !atEOF {
 			return fmt.Errorf("%w: at byte %d: %w", errSnapshotSource, offset+uint64(n), err)
 		}
 		if n > 0 {
@@ -54,7 +54,7 @@ func writeStream(w io.Writer, header raft.SnapshotHeader, r io.Reader) error {
 			offset += uint64(n)
 			checksum = crc32.Update(checksum, castagnoli, data[:n])
 		}
-		if last {
+		if atEOF {
 			break
 		}
 	}
@@ -87,7 +87,7 @@ func appendHeader(b []byte, header raft.SnapshotHeader) []byte {
 
 func decodeHeader(body []byte) (raft.SnapshotHeader, error) {
 	if !hasValidChecksum(body) {
-		return raft.SnapshotHeader{}, fmt.Errorf("%w: snapshot header of %d bytes has a wrong checksum",
+		return raft.SnapshotHeader{}, fmt.Errorf("%w: checksum mismatch in snapshot header of %d bytes",
 			errFrame, len(body))
 	}
 	c := cursor{b: body[4:]}
@@ -114,7 +114,7 @@ func encodeResult(err error) []byte {
 // footer. Any other end of the stream is an error that includes the offset.
 type streamReader struct {
 	frames   *frameReader
-	offset   uint64 // stream offset of the end of chunk
+	offset   uint64 // number of data bytes received so far
 	checksum uint32 // CRC32C of the data before offset
 	chunk    []byte // unread part of the current chunk
 	err      error
@@ -141,7 +141,8 @@ func (s *streamReader) readHeader() (raft.SnapshotHeader, error) {
 		return raft.SnapshotHeader{}, fmt.Errorf("snapshot header: %w", noEOF(err))
 	}
 	if f.kind != frameSnapshot {
-		return raft.SnapshotHeader{}, fmt.Errorf("%w: a snapshot begins with type %d", errFrame, f.kind)
+		return raft.SnapshotHeader{}, fmt.Errorf("%w: snapshot starts with frame type %d instead of a header",
+			errFrame, f.kind)
 	}
 	return decodeHeader(f.body)
 }
@@ -161,17 +162,17 @@ func (s *streamReader) Read(p []byte) (int, error) {
 func (s *streamReader) readChunk() ([]byte, error) {
 	f, err := s.next()
 	if err != nil {
-		return nil, fmt.Errorf("raft/tcp: snapshot is cut at byte %d: %w", s.offset, noEOF(err))
+		return nil, fmt.Errorf("raft/tcp: snapshot is truncated at byte %d: %w", s.offset, noEOF(err))
 	}
 	if !hasValidChecksum(f.body) {
-		return nil, s.corruptf("wrong checksum in a frame of type %d", f.kind)
+		return nil, s.corruptf("checksum mismatch in frame of type %d", f.kind)
 	}
 	c := cursor{b: f.body[4:]}
 	offset := c.u64()
 	switch {
 	case f.kind == frameChunk && len(c.b) > 0 && len(c.b) <= maxChunkBytes:
 		if offset != s.offset {
-			return nil, s.corruptf("chunk of byte %d", offset)
+			return nil, s.corruptf("unexpected chunk offset %d", offset)
 		}
 		s.offset += uint64(len(c.b))
 		s.checksum = crc32.Update(s.checksum, castagnoli, c.b)
@@ -179,11 +180,12 @@ func (s *streamReader) readChunk() ([]byte, error) {
 	case f.kind == frameFooter:
 		checksum := c.u32()
 		if !c.done() || offset != s.offset || checksum != s.checksum {
-			return nil, s.corruptf("footer of %d bytes with sum %08x, received sum %08x", offset, checksum, s.checksum)
+			return nil, s.corruptf("footer mismatch: expected %d bytes with checksum %08x, computed checksum %08x",
+				offset, checksum, s.checksum)
 		}
 		return nil, io.EOF
 	}
-	return nil, s.corruptf("type %d with %d bytes", f.kind, len(f.body))
+	return nil, s.corruptf("invalid frame of type %d and size %d", f.kind, len(f.body))
 }
 
 func (s *streamReader) corruptf(format string, args ...any) error {
@@ -194,7 +196,7 @@ func (s *streamReader) corruptf(format string, args ...any) error {
 func (s *streamReader) finish() error {
 	var buf [1]byte
 	if n, err := io.ReadFull(s, buf[:]); n > 0 {
-		return fmt.Errorf("raft/tcp: the receiver of a snapshot stopped at byte %d", s.offset-uint64(len(s.chunk))-1)
+		return fmt.Errorf("raft/tcp: snapshot handler read only the first %d bytes", s.offset-uint64(len(s.chunk))-1)
 	} else if !errors.Is(err, io.EOF) {
 		return err
 	}

@@ -27,19 +27,19 @@ const (
 
 // Values of TLSError.Reason.
 const (
-	reasonPeerPlaintext = "the peer does not use TLS, but this node does"
-	reasonPeerTLS       = "the peer uses TLS, but this node does not"
-	reasonDialsPlain    = "the peer connects without TLS, but this node requires TLS"
-	reasonRequiresTLS   = "the peer requires TLS, but this node connects without it"
-	reasonClosed        = "the peer closed the connection during the TLS handshake; it may not use TLS"
-	reasonUnknownCA     = "the peer's certificate is signed by an unknown CA"
-	reasonExpired       = "the peer's certificate has expired or is not valid yet"
-	reasonName          = "the peer's certificate is for another cluster name or host"
-	reasonOwnUnknownCA  = "the peer does not trust the CA of this node's certificate"
-	reasonOwnExpired    = "the peer rejects this node's certificate as expired or not valid yet"
-	reasonOwnName       = "the peer expects a certificate for another cluster name or host"
-	reasonOwnRejected   = "the peer rejects this node's certificate or TLS settings; check the CA and the expiry date"
-	reasonOther         = "the TLS handshake failed"
+	reasonPeerPlaintext   = "the peer does not use TLS, but this node does"
+	reasonPeerTLS         = "the peer uses TLS, but this node does not"
+	reasonDialsPlaintext  = "the peer connects without TLS, but this node requires TLS"
+	reasonRequiresTLS     = "the peer requires TLS, but this node connects without it"
+	reasonClosed          = "the peer closed the connection during the TLS handshake; it may not use TLS"
+	reasonUnknownCA       = "the peer's certificate is signed by an unknown CA"
+	reasonExpired         = "the peer's certificate has expired or is not valid yet"
+	reasonNameMismatch    = "the peer's certificate is for another cluster name or host"
+	reasonOwnUnknownCA    = "the peer does not trust the CA of this node's certificate"
+	reasonOwnExpired      = "the peer rejects this node's certificate as expired or not valid yet"
+	reasonOwnNameMismatch = "the peer expects a certificate for another cluster name or host"
+	reasonOwnRejected     = "the peer rejects this node's certificate or TLS settings; check the CA and the expiry date"
+	reasonOther           = "the TLS handshake failed"
 )
 
 // TLSError is the error of a connection that failed because the TLS settings or certificates of
@@ -81,7 +81,7 @@ func (t *Transport) inboundMismatch(pc *peerConn, address, reason string, cause 
 		}
 	}
 	e := t.opts.Mismatches.add(&TLSError{Address: address, Inbound: true, Reason: reason, Err: cause})
-	return refusedErrorf(CodeTLS, "%v", e)
+	return handshakeErrorf(CodeTLS, "%v", e)
 }
 
 // replayConn is a connection whose first bytes were already read from the socket.
@@ -94,14 +94,14 @@ type replayConn struct {
 func (c *replayConn) Read(b []byte) (int, error) { return c.r.Read(b) }
 
 // negotiate detects whether an accepted connection uses TLS and, if so, completes the handshake. It
-// returns the reader of the hello. The error is a *RefusedError for a mismatch.
+// returns the reader of the hello. The error is a *HandshakeError for a mismatch.
 func (t *Transport) negotiate(pc *peerConn) (io.Reader, error) {
-	first := make([]byte, 1)
-	if _, err := io.ReadFull(pc.socket, first); err != nil {
+	firstByte := make([]byte, 1)
+	if _, err := io.ReadFull(pc.socket, firstByte); err != nil {
 		return nil, noEOF(err)
 	}
-	r := io.MultiReader(bytes.NewReader(first), pc.socket)
-	switch isTLS := first[0] == tlsHandshakeRecord; {
+	r := io.MultiReader(bytes.NewReader(firstByte), pc.socket)
+	switch isTLS := firstByte[0] == tlsHandshakeRecord; {
 	case isTLS && t.opts.TLS != nil:
 		return pc, t.acceptTLS(pc, r)
 	case isTLS:
@@ -124,7 +124,8 @@ func (t *Transport) acceptTLS(pc *peerConn, r io.Reader) error {
 	// indication shows which name it expects.
 	ownName, requestedName := t.opts.TLS.ServerName, conn.ConnectionState().ServerName
 	if reason == reasonOwnRejected && ownName != "" && requestedName != "" && requestedName != ownName {
-		reason, err = reasonOwnName, fmt.Errorf("%.255q instead of %q", requestedName, ownName)
+		reason = reasonOwnNameMismatch
+		err = fmt.Errorf("peer requested server name %.255q instead of %q", requestedName, ownName)
 	}
 	return t.inboundMismatch(pc, "", reason, err)
 }
@@ -139,10 +140,10 @@ func (t *Transport) rejectTLS(pc *peerConn, r io.Reader) error {
 	if _, err := io.CopyN(io.Discard, r, int64(binary.BigEndian.Uint16(header[3:]))); err != nil {
 		return noEOF(err)
 	}
-	refused := t.inboundMismatch(pc, "", reasonPeerTLS, nil)
+	rejection := t.inboundMismatch(pc, "", reasonPeerTLS, nil)
 	resp := helloResponse{code: CodeTLS, reason: "this node does not use TLS"}
 	_, _ = pc.Write(resp.encode()) // the connection is rejected either way
-	return refused
+	return rejection
 }
 
 // rejectPlaintext responds to a plaintext hello. The response omits the identity of this node,
@@ -156,15 +157,15 @@ func (t *Transport) rejectPlaintext(pc *peerConn, r io.Reader) error {
 	if err != nil {
 		return err
 	}
-	refused := t.inboundMismatch(pc, t.addressOf(h.from), reasonDialsPlain, nil)
+	rejection := t.inboundMismatch(pc, t.addressOf(h.from), reasonDialsPlaintext, nil)
 	resp := helloResponse{code: CodeTLS, reason: "this node requires TLS"}
 	_, _ = pc.Write(resp.encode()) // the connection is rejected either way
-	return refused
+	return rejection
 }
 
 // dialHandshake performs the TLS handshake, if any, and exchanges the hello and its response.
 func (t *Transport) dialHandshake(pc *peerConn, address string, h hello) (Identity, error) {
-	unreachable := func(reason string, cause error) (Identity, error) {
+	failHandshake := func(reason string, cause error) (Identity, error) {
 		if reason != "" {
 			cause = t.opts.Mismatches.add(&TLSError{Address: address, Reason: reason, Err: cause})
 		}
@@ -175,20 +176,21 @@ func (t *Transport) dialHandshake(pc *peerConn, address string, h hello) (Identi
 		_, isPlaintext := errors.AsType[tls.RecordHeaderError](err)
 		switch {
 		case isPlaintext:
-			return unreachable(reasonPeerPlaintext, nil)
-		case errors.Is(err, io.EOF): // released versions send no response to a TLS handshake
-			return unreachable(reasonClosed, nil)
+			return failHandshake(reasonPeerPlaintext, nil)
+		// Older versions send no response to a TLS handshake.
+		case errors.Is(err, io.EOF):
+			return failHandshake(reasonClosed, nil)
 		case err != nil:
-			return unreachable(handshakeReason(err), err)
+			return failHandshake(handshakeReason(err), err)
 		}
 	}
 	identity, err := t.exchangeHello(pc, h)
-	if refused, ok := errors.AsType[*RefusedError](err); ok && refused.Code == CodeTLS {
-		return unreachable(reasonRequiresTLS, nil)
+	if rejection, ok := errors.AsType[*RefusedError](err); ok && rejection.Code == CodeTLS {
+		return failHandshake(reasonRequiresTLS, nil)
 	}
 	// In TLS 1.3 the server verifies the dialer's certificate after the dialer's handshake ends.
 	if alert := remoteAlert(err); alert != nil {
-		return unreachable(handshakeReason(alert), alert)
+		return failHandshake(handshakeReason(alert), alert)
 	}
 	return identity, err
 }
@@ -220,7 +222,7 @@ func handshakeReason(err error) string {
 	case isUnknownCA:
 		return reasonUnknownCA
 	case isOtherName:
-		return reasonName
+		return reasonNameMismatch
 	case isInvalid && invalid.Reason == x509.Expired:
 		return reasonExpired
 	case err == nil || isNetworkError(err):

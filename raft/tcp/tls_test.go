@@ -79,8 +79,8 @@ func nodeTLS(t *testing.T) *tls.Config {
 
 func withTLS(config *tls.Config) func(*Options) { return func(o *Options) { o.TLS = config } }
 
-// wantMismatch checks that a node reports and logs exactly one mismatch.
-func wantMismatch(t *testing.T, nd *node, reason string, inbound bool) {
+// checkMismatch checks that a node reports and logs exactly one mismatch.
+func checkMismatch(t *testing.T, nd *node, reason string, inbound bool) {
 	t.Helper()
 	got := nd.Mismatches().Recent()
 	if len(got) != 1 || got[0].Reason != reason || got[0].Inbound != inbound {
@@ -93,8 +93,8 @@ func wantMismatch(t *testing.T, nd *node, reason string, inbound bool) {
 
 func TestTLSStages(t *testing.T) {
 	const off, allow, prefer, require = 0, 1, 2, 3
-	for from := range require + 1 {
-		for to := range require + 1 {
+	for senderStage := range require + 1 {
+		for receiverStage := range require + 1 {
 			synctest.Test(t, func(t *testing.T) {
 				config := nodeTLS(t)
 				withStage := func(stage int) func(*Options) {
@@ -104,16 +104,17 @@ func TestTLSStages(t *testing.T) {
 						}
 					}
 				}
-				a, b := tlsPair(t, withStage(from), withStage(to))
+				a, b := tlsPair(t, withStage(senderStage), withStage(receiverStage))
 				a.sendHeartbeat(peerB, 1)
-				want := from >= prefer && to != off || from < prefer && to != require
+				want := senderStage >= prefer && receiverStage != off ||
+					senderStage < prefer && receiverStage != require
 				if got := len(b.messages()) == 1; got != want {
-					t.Errorf("stage %d to stage %d: delivered = %t, want %t", from, to, got, want)
+					t.Errorf("stage %d to stage %d: delivered = %t, want %t", senderStage, receiverStage, got, want)
 				}
 				for _, nd := range []*node{a, b} {
-					adjacent := max(from-to, to-from) <= 1
+					adjacent := max(senderStage-receiverStage, receiverStage-senderStage) <= 1
 					if got := nd.Mismatches().Recent(); (len(got) == 0) != adjacent {
-						t.Errorf("stages %d and %d: node %v reports %v", from, to, nd.peer.ID, got)
+						t.Errorf("stages %d and %d: node %v reports %v", senderStage, receiverStage, nd.peer.ID, got)
 					}
 				}
 			})
@@ -156,7 +157,7 @@ func TestTLSMismatchIsReportedOnBothSides(t *testing.T) {
 				a.ServerName = "node.other.lockd"
 				return a, b
 			},
-			reasonA: reasonName, reasonB: reasonOwnName, inboundB: true,
+			reasonA: reasonNameMismatch, reasonB: reasonOwnNameMismatch, inboundB: true,
 		},
 	}
 	for _, test := range tests {
@@ -165,8 +166,8 @@ func TestTLSMismatchIsReportedOnBothSides(t *testing.T) {
 				config := nodeTLS(t)
 				configA, configB := test.change(config, config.Clone())
 				a, b := tlsPair(t, withTLS(configA), withTLS(configB))
-				wantMismatch(t, a, test.reasonA, false)
-				wantMismatch(t, b, test.reasonB, test.inboundB)
+				checkMismatch(t, a, test.reasonA, false)
+				checkMismatch(t, b, test.reasonB, test.inboundB)
 				identity, err := a.Probe(t.Context(), b.peer.Address)
 				if _, ok := errors.AsType[*TLSError](err); !ok || !errors.Is(err, raft.ErrUnreachable) {
 					t.Errorf("Probe = %v, %v; want a TLSError that wraps ErrUnreachable", identity, err)
@@ -186,18 +187,19 @@ func TestPlaintextDialerReceivesNoIdentity(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := newPipeNet()
 		b := network.open(t, peerB, withTLS(nodeTLS(t)))
-		probe := hello{kind: connProbe, cluster: testCluster, from: peerA, boot: 1}
+		probe := hello{kind: connProbe, cluster: testCluster, from: peerA, bootID: 1}
 		conn, resp := rawHandshake(t, network, b.peer.Address, probe.encode())
 		_ = conn.Close()
 		if resp.code != CodeTLS || resp.identity.Cluster != [16]byte{} || !resp.identity.ID.IsZero() ||
 			resp.identity.Boot != 0 {
-			t.Errorf("response = %+v, want CodeTLS and no identity", resp)
+			t.Errorf("response = %+v, want CodeTLSMismatch and no identity", resp)
 		}
-		wantMismatch(t, b, reasonDialsPlain, true)
+		checkMismatch(t, b, reasonDialsPlaintext, true)
 	})
 }
 
-// An older release without TLS reads the start of a TLS handshake and closes the connection.
+// An older version without TLS support reads the start of a TLS handshake and closes the
+// connection.
 func TestCloseDuringTLSHandshakeIsReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newPipeNet().open(t, peerA, func(o *Options) {
@@ -213,6 +215,6 @@ func TestCloseDuringTLSHandshakeIsReported(t *testing.T) {
 		})
 		a.startWithPeers(t, raft.Peer{ID: peerB, Address: "b:1"})
 		synctest.Wait()
-		wantMismatch(t, a, reasonClosed, false)
+		checkMismatch(t, a, reasonClosed, false)
 	})
 }

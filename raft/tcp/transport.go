@@ -53,20 +53,20 @@ type Transport struct {
 	status          Status
 	hadPeers        bool // SetPeers was called with at least one peer
 	senders         map[raft.PeerID]*peerSender
-	accepted        map[raft.PeerID]*inboundConn
+	inboundConns    map[raft.PeerID]*inboundConn
 	snapshotCancels map[*context.CancelCauseFunc]struct{} // outbound snapshots in progress
 }
 
 var _ raft.Transport = (*Transport)(nil)
 
 type counters struct {
-	sent, received, droppedLog, droppedUrgent, dialed, accepted, refusals atomic.Uint64
+	sent, received, droppedLog, droppedUrgent, dialed, accepted, rejected atomic.Uint64
 }
 
 const (
-	maxHandshakes = 128
-	maxSnapshots  = 4
-	maxAccepted   = 2 * raft.MaxPeers
+	maxHandshakes   = 128
+	maxSnapshots    = 4
+	maxInboundConns = 2 * raft.MaxPeers
 )
 
 // New returns a Transport that is listening and responds to probes. It rejects messages and
@@ -86,7 +86,7 @@ func New(opts Options) (*Transport, error) {
 		snapshotSem:     make(chan struct{}, maxSnapshots),
 		stopAccept:      cancel,
 		senders:         map[raft.PeerID]*peerSender{},
-		accepted:        map[raft.PeerID]*inboundConn{},
+		inboundConns:    map[raft.PeerID]*inboundConn{},
 		snapshotCancels: map[*context.CancelCauseFunc]struct{}{},
 	}
 	t.wg.Go(func() { t.acceptLoop(ctx) })
@@ -129,7 +129,7 @@ func (t *Transport) Stats() Stats {
 		DroppedUrgent: c.droppedUrgent.Load(),
 		Dialed:        c.dialed.Load(),
 		Accepted:      c.accepted.Load(),
-		Refusals:      c.refusals.Load(),
+		Refusals:      c.rejected.Load(),
 	}
 }
 
@@ -157,10 +157,10 @@ func (t *Transport) currentHandler() raft.Handler {
 // SetPeers implements raft.Transport. It may be called before Start. If a peer's address changes,
 // the new address is dialed immediately.
 func (t *Transport) SetPeers(peers []raft.Peer) {
-	want := make(map[raft.PeerID]string, len(peers))
+	addresses := make(map[raft.PeerID]string, len(peers))
 	for _, p := range peers {
 		if p.ID != t.opts.Self {
-			want[p.ID] = p.Address
+			addresses[p.ID] = p.Address
 		}
 	}
 	t.mu.Lock()
@@ -170,17 +170,17 @@ func (t *Transport) SetPeers(peers []raft.Peer) {
 	}
 	t.hadPeers = t.hadPeers || len(peers) > 0
 	for id, ps := range t.senders {
-		if _, listed := want[id]; ps.listed && !listed {
+		if _, configured := addresses[id]; ps.configured && !configured {
 			t.stopSender(ps)
-			if c := t.accepted[id]; c != nil {
+			if c := t.inboundConns[id]; c != nil {
 				t.wg.Go(func() { c.closeGracefully(errRemoved) })
 			}
 		}
 	}
-	for id, address := range want {
+	for id, address := range addresses {
 		ps := t.senders[id]
 		if ps != nil && ps.address == address {
-			ps.listed = true
+			ps.configured = true
 			ps.dialNow()
 			continue
 		}
@@ -192,16 +192,16 @@ func (t *Transport) SetPeers(peers []raft.Peer) {
 }
 
 // startSender creates and starts the sender for a peer. The caller must hold t.mu.
-func (t *Transport) startSender(peer raft.PeerID, address string, listed bool) {
+func (t *Transport) startSender(peer raft.PeerID, address string, configured bool) {
 	ctx, cancel := newRootContext()
 	ps := &peerSender{
-		t: t, peer: peer, address: address, cancel: cancel, listed: listed,
+		t: t, peer: peer, address: address, cancel: cancel, configured: configured,
 		log:    t.log.With("address", address, "peer", peer.String()),
 		random: rand.New(rand.NewPCG(t.opts.Seed, uint64(peer.Node)^peer.Incarnation)),
 		wake:   make(chan struct{}, 1),
 		redial: make(chan struct{}, 1),
 	}
-	if listed {
+	if configured {
 		ps.dialNow()
 	}
 	t.senders[peer] = ps
@@ -234,7 +234,7 @@ func (t *Transport) Send(ms []raft.Message) {
 // Close implements raft.Transport. It must not be called from a Handler method.
 func (t *Transport) Close() error {
 	t.mu.Lock()
-	first := !t.closed
+	wasOpen := !t.closed
 	t.closed = true
 	for _, ps := range t.senders {
 		ps.cancel(ErrClosed)
@@ -245,7 +245,7 @@ func (t *Transport) Close() error {
 	}
 	t.mu.Unlock()
 	var err error
-	if first {
+	if wasOpen {
 		t.stopAccept(ErrClosed)
 		err = t.listener.Close()
 	}

@@ -15,15 +15,15 @@ import (
 // connWriter writes the messages of a peerSender to one connection. Its buffers are guarded by the
 // connection's write lock.
 type connWriter struct {
-	sender *peerSender
-	conn   *peerConn
-	direct *socket.Writer // nil if nonblocking writes are unavailable, as with TLS
-	batch  []raft.Message
-	out    batchWriter
+	sender      *peerSender
+	conn        *peerConn
+	nonblocking *socket.Writer // nil if nonblocking writes are unavailable, as with TLS
+	batch       []raft.Message
+	out         batchWriter
 }
 
 func newConnWriter(ps *peerSender, pc *peerConn) *connWriter {
-	return &connWriter{sender: ps, conn: pc, direct: socket.NewWriter(pc.Conn)}
+	return &connWriter{sender: ps, conn: pc, nonblocking: socket.NewWriter(pc.Conn)}
 }
 
 // run writes the messages that tryWrite leaves in the queues. It returns nil when done is closed.
@@ -57,7 +57,7 @@ func (w *connWriter) write() (drained bool, err error) {
 
 // tryWrite writes a small batch without blocking. It returns false if run has data left to write.
 func (w *connWriter) tryWrite() bool {
-	if w.direct == nil {
+	if w.nonblocking == nil {
 		return false
 	}
 	select {
@@ -70,11 +70,12 @@ func (w *connWriter) tryWrite() bool {
 		return false
 	}
 	defer w.out.reset()
-	drained := w.encode(largeEntryBytes) // no large entries, so buf holds all bytes
+	// This limit excludes large entries, so the whole batch is in w.out.buf.
+	drained := w.encode(largeEntryBytes)
 	if len(w.out.buf) == 0 {
 		return drained
 	}
-	n, err := w.direct.TryWrite(w.out.buf)
+	n, err := w.nonblocking.TryWrite(w.out.buf)
 	// An expired deadline is harmless, because run sets a new one.
 	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 		w.conn.setCause(err)

@@ -27,28 +27,28 @@ func (b *batch) reset() {
 	b.buf, b.offsets = b.buf[:0], b.offsets[:0]
 }
 
-// encode appends the records for ws and updates t accordingly. The caller must have handled any
+// encode appends the records for ws and updates state accordingly. The caller must have handled any
 // resets in ws. Checksums depend on the segment, so they are set later by finish.
-func (b *batch) encode(ws []raft.Write, t *logState) error {
+func (b *batch) encode(ws []raft.Write, state *logState) error {
 	for i := range ws {
 		w := &ws[i]
 		if w.Hard != (raft.HardState{}) {
-			t.hard = w.Hard
+			state.hard = w.Hard
 			b.startRecord(kindHardState)
-			b.buf = appendHardState(b.buf, t.hard)
+			b.buf = appendHardState(b.buf, state.hard)
 			b.endRecord()
 		}
-		if from := w.TruncateFrom; from != 0 && from != t.last+1 {
-			if from <= t.base.Index || from > t.last {
+		if from := w.TruncateFrom; from != 0 && from != state.last+1 {
+			if from <= state.base.Index || from > state.last {
 				return fmt.Errorf("wal: cannot truncate from index %d: log range is [%d, %d]",
-					from, t.base.Index+1, t.last)
+					from, state.base.Index+1, state.last)
 			}
-			t.truncate(from)
+			state.truncate(from)
 			b.startRecord(kindTruncate)
-			b.buf = appendBoundary(b.buf, t.end())
+			b.buf = appendBoundary(b.buf, state.end())
 			b.endRecord()
 		}
-		if err := b.appendEntries(w.Entries, t); err != nil {
+		if err := b.appendEntries(w.Entries, state); err != nil {
 			return err
 		}
 	}
@@ -58,7 +58,7 @@ func (b *batch) encode(ws []raft.Write, t *logState) error {
 	return nil
 }
 
-func (b *batch) appendEntries(entries []raft.Entry, t *logState) error {
+func (b *batch) appendEntries(entries []raft.Entry, state *logState) error {
 	if len(entries) == 0 {
 		return nil
 	}
@@ -67,7 +67,7 @@ func (b *batch) appendEntries(entries []raft.Entry, t *logState) error {
 		if e.Size() == 0 || e.Size() > raft.EntryHeaderBytes+raft.MaxDataBytes {
 			return errors.New("wal: entry is empty or too large")
 		}
-		if err := t.append(e); err != nil {
+		if err := state.append(e); err != nil {
 			return fmt.Errorf("wal: %w", err)
 		}
 		if len(b.buf)-b.recordStart >= recordHeaderBytes+entryGroupBytes {
@@ -104,12 +104,12 @@ func (b *batch) finish(seed uint32, number uint64) {
 	}
 }
 
-func finishRecord(rec []byte, seed uint32, number uint64, last bool) {
+func finishRecord(rec []byte, seed uint32, number uint64, isLast bool) {
 	le := binary.LittleEndian
 	payload := rec[recordHeaderBytes : recordHeaderBytes+le.Uint32(rec)]
 	le.PutUint32(rec[recordChecksumOffset:], crc32.Update(seed, castagnoli, payload))
 	le.PutUint64(rec[recordBatchOffset:], number)
-	if last {
+	if isLast {
 		rec[recordFlagsOffset] = recordFlagLast
 	}
 	le.PutUint32(rec[recordHeaderChecksumOffset:], crc32.Update(seed, castagnoli, rec[:recordHeaderChecksumOffset]))

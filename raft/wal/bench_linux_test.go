@@ -29,11 +29,11 @@ type meter struct{ wall, cpu time.Duration }
 
 func (m *meter) run(b *testing.B, n int, f func()) {
 	b.Helper()
-	wall, startCPU := time.Now(), cpuTime(b)
+	start, startCPU := time.Now(), cpuTime(b)
 	for range n {
 		f()
 	}
-	m.wall += time.Since(wall)
+	m.wall += time.Since(start)
 	m.cpu += cpuTime(b) - startCPU
 }
 
@@ -151,7 +151,7 @@ func BenchmarkRead(b *testing.B) {
 	}
 	b.ReportAllocs()
 	b.ResetTimer()
-	read := 0
+	entriesRead := 0
 	for range b.N {
 		for lo := raft.Index(1); lo <= entries; {
 			got, err := storage.Read(lo, entries, 256<<10)
@@ -159,10 +159,10 @@ func BenchmarkRead(b *testing.B) {
 				b.Fatal(err)
 			}
 			lo += raft.Index(len(got))
-			read += len(got)
+			entriesRead += len(got)
 		}
 	}
-	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(read), "ns/entry")
+	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(entriesRead), "ns/entry")
 	b.StopTimer()
 	if err := storage.Close(); err != nil {
 		b.Fatal(err)

@@ -72,7 +72,7 @@ func cloneDisk(t *testing.T, disk *rafttest.Disk) *rafttest.Disk {
 
 // twoSegmentLog creates and closes a log with two segments. It also returns the expected contents
 // and the offset of the last batch in the second segment.
-func twoSegmentLog(t *testing.T) (r *runner, want model, lastBatch int) {
+func twoSegmentLog(t *testing.T) (r *runner, want model, lastBatchOffset int) {
 	t.Helper()
 	var steps []step
 	for i := range raft.Index(9) {
@@ -86,97 +86,97 @@ func twoSegmentLog(t *testing.T) (r *runner, want model, lastBatch int) {
 	if len(names) != 2 {
 		t.Fatalf("got %d segments, want 2", len(names))
 	}
-	lastBatch = dataLen(r.disk.Contents(names[1]))
-	lastBatch += (8 - lastBatch%8) % 8
+	lastBatchOffset = dataLen(r.disk.Contents(names[1]))
+	lastBatchOffset += (8 - lastBatchOffset%8) % 8
 	if _, err := r.execute(steps[8:]); err != nil {
 		t.Fatal(err)
 	}
 	if err := r.log.Close(); err != nil {
 		t.Fatal(err)
 	}
-	return r, expectedStates(steps)[9], lastBatch
+	return r, expectedStates(steps)[9], lastBatchOffset
 }
 
-// TestBitFlipRetiresIdentity flips bits throughout the log. A flip before the last batch must
-// retire the log permanently, even if the bit is restored later. A flip in the last batch must be
-// treated as a torn tail. No other data may be lost.
-func TestBitFlipRetiresIdentity(t *testing.T) {
-	r, want, lastBatch := twoSegmentLog(t)
+// TestBitFlipDisablesLog flips bits throughout the log. A flip before the last batch must disable
+// the log permanently, even if the bit is restored later. A flip in the last batch must be treated
+// as a torn tail, which is an incomplete final write. No other data may be lost.
+func TestBitFlipDisablesLog(t *testing.T) {
+	r, want, lastBatchOffset := twoSegmentLog(t)
 	wantIfTorn := want.apply(step{})
 	wantIfTorn.entries, wantIfTorn.hard = wantIfTorn.entries[:24], hardState(8, 3)
 	names := segments(t, r.disk)
-	retired, torn, harmless := 0, 0, 0
+	numCorrupt, numTorn, numHarmless := 0, 0, 0
 	for i, name := range names {
 		end := dataLen(r.disk.Contents(name))
 		for off := 0; off < end+64; off += 7 {
 			disk := cloneDisk(t, r.disk)
 			flipBit(t, disk, name, off)
-			broken := &runner{disk: disk, created: true}
-			err := broken.open()
+			flipped := &runner{disk: disk, created: true}
+			err := flipped.open()
 			var corrupt *wal.CorruptError
-			switch inLastBatch := i == 1 && off >= lastBatch; {
+			switch inLastBatch := i == 1 && off >= lastBatchOffset; {
 			case errors.As(err, &corrupt):
 				if inLastBatch || corrupt.File != name {
 					t.Fatalf("flip in %s at byte %d: unexpected corruption error: %v", name, off, err)
 				}
-				retired++
+				numCorrupt++
 				flipBit(t, disk, name, off)
-				requireErrorIs(t, "open after restoring the bit", broken.open(), wal.ErrRetired)
+				requireErrorIs(t, "open after restoring the bit", flipped.open(), wal.ErrRetired)
 				_, exists, err := wal.Inspect(disk)
 				requireErrorIs(t, "inspect", err, wal.ErrRetired)
-				_, err = wal.Create(broken.options())
+				_, err = wal.Create(flipped.options())
 				requireErrorIs(t, "create", err, wal.ErrExists)
 				if !exists {
-					t.Fatal("Inspect reported exists = false for a retired log, want true")
+					t.Fatal("Inspect reported exists = false for a corrupt log, want true")
 				}
 			case err != nil:
 				t.Fatalf("flip in %s at byte %d: open: %v", name, off, err)
-			case want.diff(broken.log) == "":
-				harmless++ // padding, seal record or unused space
-			case inLastBatch && wantIfTorn.diff(broken.log) == "":
-				torn++
+			case want.diff(flipped.log) == "":
+				numHarmless++ // padding, seal record or unused space
+			case inLastBatch && wantIfTorn.diff(flipped.log) == "":
+				numTorn++
 			default:
-				t.Fatalf("flip in %s at byte %d: %s", name, off, want.diff(broken.log))
+				t.Fatalf("flip in %s at byte %d: %s", name, off, want.diff(flipped.log))
 			}
 		}
 	}
-	t.Logf("%d retired, %d torn tails, %d harmless", retired, torn, harmless)
-	if retired < 2000 || torn < 200 || harmless > retired/20 {
+	t.Logf("%d corrupt logs, %d torn tails, %d harmless flips", numCorrupt, numTorn, numHarmless)
+	if numCorrupt < 2000 || numTorn < 200 || numHarmless > numCorrupt/20 {
 		t.Error(
-			"want at least 2000 retired logs, at least 200 torn tails and at most 1 harmless flip per 20 retired logs",
+			"want at least 2000 corrupt logs, at least 200 torn tails and at most 1 harmless flip per 20 corrupt logs",
 		)
 	}
 }
 
-// TestRetiredErrorIsActionable checks that every failed Open names the corrupt file and the cause,
-// and that a retired log reports the remedy.
-func TestRetiredErrorIsActionable(t *testing.T) {
+// TestCorruptErrorIsActionable checks that every failed Open reports the corrupt file and the
+// cause, and that the second Open also reports the remedy.
+func TestCorruptErrorIsActionable(t *testing.T) {
 	r, _, _ := twoSegmentLog(t)
 	name := segments(t, r.disk)[0]
 	flipBit(t, r.disk, name, 5000)
-	first := r.open()
-	second := r.open()
-	for _, err := range []error{first, second} {
+	firstErr := r.open()
+	secondErr := r.open()
+	for _, err := range []error{firstErr, secondErr} {
 		requireErrorIs(t, "open", err, wal.ErrRetired)
 	}
 	for _, want := range []string{name, "checksum"} {
-		if !strings.Contains(first.Error(), want) || !strings.Contains(second.Error(), want) {
-			t.Errorf("got errors %q and %q, want both to contain %q", first, second, want)
+		if !strings.Contains(firstErr.Error(), want) || !strings.Contains(secondErr.Error(), want) {
+			t.Errorf("got errors %q and %q, want both to contain %q", firstErr, secondErr, want)
 		}
 	}
-	if want := "joins as a new node"; !strings.Contains(second.Error(), want) {
-		t.Errorf("got error %q, want it to contain %q", second, want)
+	if want := "joins as a new node"; !strings.Contains(secondErr.Error(), want) {
+		t.Errorf("got error %q, want it to contain %q", secondErr, want)
 	}
 }
 
 // TestTornTailIsRemoved checks that an invalid record in the last batch is treated as a torn tail,
 // even if later records of that batch are valid.
 func TestTornTailIsRemoved(t *testing.T) {
-	r, want, lastBatch := twoSegmentLog(t)
+	r, want, lastBatchOffset := twoSegmentLog(t)
 	wantIfTorn := want.apply(step{})
 	wantIfTorn.entries, wantIfTorn.hard = wantIfTorn.entries[:24], hardState(8, 3)
 	name := segments(t, r.disk)[1]
-	overwrite(t, r.disk, name, make([]byte, recordHeaderBytes+24), lastBatch) // erase the first record
+	overwrite(t, r.disk, name, make([]byte, recordHeaderBytes+24), lastBatchOffset) // erase the first record
 	if err := r.open(); err != nil {
 		t.Fatal(err)
 	}
@@ -186,8 +186,8 @@ func TestTornTailIsRemoved(t *testing.T) {
 	if r.tornTails != 1 {
 		t.Errorf("got %d TornTail events, want 1", r.tornTails)
 	}
-	if end := dataLen(r.disk.Contents(name)); end > lastBatch {
-		t.Errorf("data ends at offset %d, want at most %d", end, lastBatch)
+	if end := dataLen(r.disk.Contents(name)); end > lastBatchOffset {
+		t.Errorf("data ends at offset %d, want at most %d", end, lastBatchOffset)
 	}
 }
 
@@ -230,29 +230,25 @@ func TestTornBatchesDoNotCombine(t *testing.T) {
 // TestFirstBatchOfSegmentIsNeverTorn checks that an invalid first batch is reported as corruption,
 // because that batch was synced before the segment got its name.
 func TestFirstBatchOfSegmentIsNeverTorn(t *testing.T) {
-	r := mustRun(
-		t,
-		1,
-		write(raft.Write{Hard: hardState(1, 1)}),
-		write(raft.Write{Reset: snapshotMeta(10, 1), Hard: hardState(2, 2)}),
-	)
+	r := mustRun(t, 1, write(raft.Write{Hard: hardState(1, 1)}),
+		write(raft.Write{Reset: snapshotMeta(10, 1), Hard: hardState(2, 2)}))
 	name := segments(t, r.disk)[0]
 	flipBit(t, r.disk, name, dataLen(r.disk.Contents(name))-3)
 	r.disk.Kill()
 	requireErrorIs(t, "open", r.open(), wal.ErrRetired)
 }
 
-// TestLostSectorRetiresIdentity checks that an acknowledged sector that reads as zeros is reported
-// as corruption.
-func TestLostSectorRetiresIdentity(t *testing.T) {
-	r, _, lastBatch := twoSegmentLog(t)
-	overwrite(t, r.disk, segments(t, r.disk)[1], make([]byte, 512), lastBatch-600)
+// TestLostSectorDisablesLog checks that an acknowledged sector that reads as zeros is reported as
+// corruption.
+func TestLostSectorDisablesLog(t *testing.T) {
+	r, _, lastBatchOffset := twoSegmentLog(t)
+	overwrite(t, r.disk, segments(t, r.disk)[1], make([]byte, 512), lastBatchOffset-600)
 	requireErrorIs(t, "open", r.open(), wal.ErrRetired)
 }
 
-// TestMissingSegmentRetiresIdentity removes each segment in turn, which loses votes or entries. The
+// TestMissingSegmentDisablesLog removes each segment in turn, which loses votes or entries. The
 // oldest segment is exempt, because its removal is indistinguishable from compaction.
-func TestMissingSegmentRetiresIdentity(t *testing.T) {
+func TestMissingSegmentDisablesLog(t *testing.T) {
 	var steps []step
 	for i := range raft.Index(20) {
 		steps = append(steps, write(raft.Write{Entries: rafttest.Entries(1+i*3, 2, 3, 800)}))
@@ -271,9 +267,9 @@ func TestMissingSegmentRetiresIdentity(t *testing.T) {
 	}
 }
 
-// TestCorruptionFoundByReadRetiresIdentity checks that corruption detected by Read fails the open
-// log immediately and also prevents reopening it.
-func TestCorruptionFoundByReadRetiresIdentity(t *testing.T) {
+// TestCorruptionFoundByReadDisablesLog checks that corruption detected by Read fails the open log
+// immediately and also prevents reopening it.
+func TestCorruptionFoundByReadDisablesLog(t *testing.T) {
 	r := mustRun(t, 1, write(raft.Write{Entries: rafttest.Entries(1, 1, 5, 100)}))
 	flipBit(t, r.disk, segments(t, r.disk)[0], 4096+recordHeaderBytes+raft.EntryHeaderBytes+10)
 	_, err := r.log.Read(1, 5, 1<<20)

@@ -8,29 +8,35 @@ import (
 	"github.com/lockd/lockd/raft/rafttest"
 )
 
-// runWithPowerCuts executes steps and cuts the power once for each element of cuts, which gives the
-// number of the disk operation to interrupt. It then checks that the log recovers and can complete
-// the remaining steps. It reports whether the first cut was reached, and returns the number of torn
-// tails.
-func runWithPowerCuts(t *testing.T, steps []step, models []model, seed uint64, cuts ...int) (reached bool, torn int) {
+// runWithPowerCuts executes steps and cuts the power once for each element of cuts. An element n
+// interrupts the nth disk operation after the previous restart. The function then checks that the
+// log recovers and can complete the remaining steps. It reports whether the first cut happened
+// before the steps were complete, and returns the number of torn tails.
+func runWithPowerCuts(
+	t *testing.T,
+	steps []step,
+	models []model,
+	seed uint64,
+	cuts ...int,
+) (reached bool, numTorn int) {
 	t.Helper()
 	r := &runner{disk: rafttest.NewDisk(seed)}
-	done := 0
+	stepsDone := 0
 	for i, n := range cuts {
 		r.disk.CutAt(n)
-		err := r.openAndResync(models, &done)
+		err := r.openAndResync(models, &stepsDone)
 		if err == nil {
 			var executed int
-			executed, err = r.execute(steps[done:])
-			done += executed
+			executed, err = r.execute(steps[stepsDone:])
+			stepsDone += executed
 		}
 		if err == nil && i == 0 {
 			return false, 0
 		}
 		r.disk.Crash()
 	}
-	done = r.checkRecovery(t, models, done)
-	if _, err := r.execute(steps[done:]); err != nil {
+	stepsDone = r.checkRecovery(t, models, stepsDone)
+	if _, err := r.execute(steps[stepsDone:]); err != nil {
 		t.Fatalf("remaining steps after crash: %v", err)
 	}
 	r.disk.Crash()
@@ -38,14 +44,14 @@ func runWithPowerCuts(t *testing.T, steps []step, models []model, seed uint64, c
 	return true, r.tornTails
 }
 
-// openAndResync opens the log and increments done if the interrupted step turns out to be durable.
-// It may fail because of another power cut.
-func (r *runner) openAndResync(models []model, done *int) error {
+// openAndResync opens the log and increments *stepsDone if the interrupted step turns out to be
+// durable. It may fail because of another power cut.
+func (r *runner) openAndResync(models []model, stepsDone *int) error {
 	if err := r.open(); err != nil {
 		return err
 	}
-	if *done+1 < len(models) && models[*done].diff(r.log) != "" && models[*done+1].diff(r.log) == "" {
-		*done++
+	if *stepsDone+1 < len(models) && models[*stepsDone].diff(r.log) != "" && models[*stepsDone+1].diff(r.log) == "" {
+		*stepsDone++
 	}
 	return nil
 }
@@ -55,7 +61,7 @@ func (r *runner) openAndResync(models []model, done *int) error {
 func TestPowerCutAtEveryOperation(t *testing.T) {
 	steps := fullWorkload()
 	models := expectedStates(steps)
-	cuts, torn := 0, 0
+	cuts, numTorn := 0, 0
 	for seed := range uint64(3) {
 		for n := 1; ; n++ {
 			reached, tornTails := runWithPowerCuts(t, steps, models, seed, n)
@@ -66,12 +72,12 @@ func TestPowerCutAtEveryOperation(t *testing.T) {
 				break
 			}
 			cuts++
-			torn += tornTails
+			numTorn += tornTails
 		}
 	}
-	t.Logf("%d power cuts, %d torn tails", cuts, torn)
-	if cuts < 500 || torn < 50 {
-		t.Errorf("got %d power cuts and %d torn tails, want at least 500 and 50", cuts, torn)
+	t.Logf("%d power cuts, %d torn tails", cuts, numTorn)
+	if cuts < 500 || numTorn < 50 {
+		t.Errorf("got %d power cuts and %d torn tails, want at least 500 and 50", cuts, numTorn)
 	}
 }
 
@@ -125,7 +131,7 @@ func TestResetIsAtomic(t *testing.T) {
 	for i := range raft.Index(30) {
 		setup = append(setup, write(raft.Write{Entries: rafttest.Entries(1+i*3, 2, 3, 500)}))
 	}
-	setup = append(setup, step{compact: 40})
+	setup = append(setup, step{compactTo: 40})
 	oldState := expectedStates(setup)[len(setup)]
 	reset := write(raft.Write{Reset: snapshotMeta(500, 8)})
 	newState := oldState.apply(reset)
@@ -149,12 +155,10 @@ func TestResetIsAtomic(t *testing.T) {
 func TestCompactIsAtomic(t *testing.T) {
 	var setup []step
 	for i := range raft.Index(40) {
-		setup = append(
-			setup,
-			write(raft.Write{Hard: hardState(raft.Term(i+1), 3), Entries: rafttest.Entries(1+i*3, 2, 3, 800)}),
-		)
+		setup = append(setup,
+			write(raft.Write{Hard: hardState(raft.Term(i+1), 3), Entries: rafttest.Entries(1+i*3, 2, 3, 800)}))
 	}
-	compact := step{compact: 100}
+	compact := step{compactTo: 100}
 	want := expectedStates(setup)[len(setup)].apply(compact)
 	n := cutPowerDuring(t, setup, compact, func(r *runner) {
 		if diff := want.diff(r.log); diff != "" {

@@ -53,7 +53,8 @@ func TestMain(m *testing.M) {
 }
 
 // writeUntilError writes to the log in dir and prints a line for each acknowledged write. After an
-// error it prints "final" if the next write also fails.
+// error, it attempts one more write and prints "final" if that fails too, which shows that the
+// error is permanent.
 func writeUntilError(dir string) error {
 	var seed uint64
 	if _, err := fmt.Sscan(os.Getenv(childSeedEnv), &seed); err != nil {
@@ -122,13 +123,13 @@ func runWriter(t *testing.T, dir string, seed uint64, writes int, stop func()) a
 	if err := child.Start(); err != nil {
 		t.Fatal(err)
 	}
-	acked, final, lastLine := acks{lastIndex: map[raft.Term]raft.Index{}}, false, ""
+	acked, errorIsPermanent, lastLine := acks{lastIndex: map[raft.Term]raft.Index{}}, false, ""
 	for lines := bufio.NewScanner(pipe); lines.Scan(); {
 		var last raft.Index
 		var term raft.Term
 		if n, _ := fmt.Sscanf(lines.Text(), "ack %d %d", &last, &term); n != 2 {
 			lastLine = lines.Text()
-			final = final || lastLine == "final"
+			errorIsPermanent = errorIsPermanent || lastLine == "final"
 			continue
 		}
 		acked.lastIndex[term] = last
@@ -137,9 +138,9 @@ func runWriter(t *testing.T, dir string, seed uint64, writes int, stop func()) a
 			stop()
 		}
 	}
-	if err := child.Wait(); acked.lastTermBeforeCut == 0 || !final {
+	if err := child.Wait(); acked.lastTermBeforeCut == 0 || !errorIsPermanent {
 		t.Fatalf("child exited after %d of %d writes (permanent error: %v, last output: %q, exit error: %v)",
-			len(acked.lastIndex), writes, final, lastLine, err)
+			len(acked.lastIndex), writes, errorIsPermanent, lastLine, err)
 	}
 	return acked
 }
@@ -175,9 +176,9 @@ func checkAcked(t *testing.T, l *wal.Log, acked acks) {
 		t.Fatal(err)
 	}
 	term := state.Hard.Term
-	newest := slices.Max(slices.Collect(maps.Keys(acked.lastIndex)))
-	if term < acked.lastTermBeforeCut || term > newest+1 {
-		t.Fatalf("recovered term %d, want %d to %d", term, acked.lastTermBeforeCut, newest+1)
+	newestTerm := slices.Max(slices.Collect(maps.Keys(acked.lastIndex)))
+	if term < acked.lastTermBeforeCut || term > newestTerm+1 {
+		t.Fatalf("recovered term %d, want %d to %d", term, acked.lastTermBeforeCut, newestTerm+1)
 	}
 	if last, ok := acked.lastIndex[term]; ok && state.Last != last {
 		t.Fatalf("acknowledged last index is %d, but the log ends at %d", last, state.Last)
@@ -226,12 +227,8 @@ func TestDiskFullFileSystem(t *testing.T) {
 				}
 			}
 			requireErrorIs(t, "write", err, raft.ErrDiskFull)
-			requireErrorIs(
-				t,
-				"second write",
-				l.Write([]raft.Write{{Entries: rafttest.Entries(last+1, 1, 300, 3000)}}),
-				raft.ErrDiskFull,
-			)
+			requireErrorIs(t, "second write",
+				l.Write([]raft.Write{{Entries: rafttest.Entries(last+1, 1, 300, 3000)}}), raft.ErrDiskFull)
 			checkAcked(t, l, acks{lastIndex: map[raft.Term]raft.Index{0: last}})
 			if err := os.Remove(ballast); err != nil {
 				t.Fatal(err)
@@ -271,7 +268,7 @@ func TestDiskWithoutDescriptors(t *testing.T) {
 	f.Heal()
 	for i := range raft.Index(300) {
 		if err := l.Write([]raft.Write{{Entries: rafttest.Entries(last+i, 1, 1, dataBytes(last+i))}}); err != nil {
-			t.Fatalf("Write after the shortage ended: %v", err)
+			t.Fatalf("Write after file descriptors became available: %v", err)
 		}
 	}
 	if err := l.Close(); err != nil {

@@ -64,8 +64,8 @@
 //   - An invalid record in the newest batch is a torn tail: a power failure interrupted a Write
 //     that never returned. Open overwrites the whole batch with zeros before any new write.
 //   - An invalid record in an earlier batch, or a missing segment, means that acknowledged data was
-//     lost. Open returns a [CorruptError] and retires the identity, because a node that has lost
-//     its vote or its entries must never vote or acknowledge entries under that identity again.
+//     lost. Open returns a [CorruptError] and permanently disables the log, because a node that has
+//     lost its vote or entries must never vote or acknowledge entries under the same ID again.
 //
 // Corruption in the newest batch is indistinguishable from a torn tail, unless that batch is the
 // first in its segment.

@@ -21,15 +21,15 @@ var (
 	// ErrVersion is wrapped by the error that Open returns if this build does not support the log's
 	// format version.
 	ErrVersion = errors.New("wal: unknown format version")
-	// ErrRetired is wrapped by the error that Open returns for a corrupt log. The condition is
+	// ErrCorrupt is wrapped by the error that Open returns for a corrupt log. The condition is
 	// permanent: all later calls to Open fail as well.
-	ErrRetired = errors.New("wal: node identity is retired because its log has lost entries or votes; " +
+	ErrRetired = errors.New("wal: log has lost entries or votes, so this node identity cannot be used again; " +
 		"move the directory aside and restart with an empty one so that the node joins as a new node")
 	// ErrClosed is returned by the methods of a Log after Close.
 	ErrClosed = errors.New("wal: closed")
 )
 
-// CorruptError reports that a log has lost acknowledged data. It wraps [ErrRetired].
+// CorruptError reports that a log has lost acknowledged data. It wraps [ErrCorrupt].
 type CorruptError struct {
 	File   string
 	Offset int64 // byte offset in File
@@ -40,17 +40,17 @@ func (e *CorruptError) Error() string {
 	return fmt.Sprintf("wal: %s is corrupt at byte %d: %s", e.File, e.Offset, e.Reason)
 }
 
-// Unwrap returns ErrRetired.
+// Unwrap returns ErrCorrupt.
 func (e *CorruptError) Unwrap() error { return ErrRetired }
 
-// wrapRetryable wraps a temporary error in raft.ErrDiskFull or raft.ErrShortage, which makes Raft
-// retry the write. It returns other errors unchanged. Use it only if the failed operation had no
-// effect.
+// wrapRetryable wraps a temporary error in raft.ErrDiskFull or raft.ErrResourceExhausted, which
+// makes Raft retry the write. It returns other errors unchanged. Use it only if the failed
+// operation had no effect.
 func wrapRetryable(err error) error {
 	switch {
 	case isNoSpace(err):
 		return fmt.Errorf("%w: %w", raft.ErrDiskFull, err)
-	case isShortage(err):
+	case isResourceExhausted(err):
 		return fmt.Errorf("%w: %w", raft.ErrShortage, err)
 	}
 	return err
@@ -59,8 +59,8 @@ func wrapRetryable(err error) error {
 // isNoSpace reports whether err indicates a full disk, an exhausted quota or a file size limit.
 func isNoSpace(err error) bool { return isAnyErrno(err, syscall.ENOSPC, syscall.EDQUOT, syscall.EFBIG) }
 
-// isShortage reports whether err indicates a temporary lack of file descriptors or memory.
-func isShortage(err error) bool {
+// isResourceExhausted reports whether err indicates a temporary lack of file descriptors or memory.
+func isResourceExhausted(err error) bool {
 	return isAnyErrno(err, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.EAGAIN, syscall.EINTR)
 }
 

@@ -14,7 +14,7 @@ func FixHeaderChecksum(b []byte) []byte {
 // FixChecksums recomputes the checksums of the header and all records of the segment b in place. It
 // stops at the first malformed structure.
 func FixChecksums(b []byte) {
-	if len(b) < headerPage {
+	if len(b) < headerPageBytes {
 		return
 	}
 	n, err := headerLength(b)

@@ -17,8 +17,8 @@ import (
 func TestSyncFailureIsPermanent(t *testing.T) {
 	r := mustRun(t, 1, write(raft.Write{Hard: hardState(1, 1), Entries: rafttest.Entries(1, 1, 2, 100)}))
 	r.disk.FailSync(1)
-	first := r.log.Write([]raft.Write{{Hard: hardState(2, 2)}})
-	requireErrorIs(t, "write", first, syscall.EIO)
+	firstErr := r.log.Write([]raft.Write{{Hard: hardState(2, 2)}})
+	requireErrorIs(t, "write", firstErr, syscall.EIO)
 	syncs := r.disk.Syncs()
 	requireErrorIs(t, "second write", r.log.Write([]raft.Write{{Hard: hardState(2, 2)}}), syscall.EIO)
 	_, err := r.log.Compact(1)
@@ -36,32 +36,33 @@ func TestSyncFailureIsPermanent(t *testing.T) {
 func TestRestartAfterSyncFailure(t *testing.T) {
 	steps := fullWorkload()
 	models := expectedStates(steps)
-	failed := 0
+	numFailures := 0
 	for n := 1; ; n++ {
 		r := &runner{disk: rafttest.NewDisk(uint64(n))}
 		r.disk.FailSync(n)
-		done := 0
+		stepsDone := 0
 		err := r.open()
 		if err == nil {
-			done, err = r.execute(steps)
+			stepsDone, err = r.execute(steps)
 		}
 		if err == nil {
 			break
 		}
-		failed++
+		numFailures++
 		requireErrorIs(t, fmt.Sprintf("sync %d", n), err, syscall.EIO)
 		r.disk.Kill()
-		done = r.checkRecovery(t, models, done) // a node may now report this state to its peers
+		stepsDone = r.checkRecovery(t, models, stepsDone) // a node may now report this state to its peers
 		r.disk.Crash()
-		if got := r.checkRecovery(t, models, done); got != done {
-			t.Fatalf("sync %d failed: recovered %d steps after the restart but %d after the power cut", n, done, got)
+		if got := r.checkRecovery(t, models, stepsDone); got != stepsDone {
+			t.Fatalf("sync %d failed: recovered %d steps after the restart but %d after the power cut",
+				n, stepsDone, got)
 		}
-		if _, err := r.execute(steps[done:]); err != nil {
+		if _, err := r.execute(steps[stepsDone:]); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if failed < 40 {
-		t.Errorf("injected %d sync failures, want at least 40", failed)
+	if numFailures < 40 {
+		t.Errorf("injected %d sync failures, want at least 40", numFailures)
 	}
 }
 
@@ -73,20 +74,20 @@ func TestOpenSyncsRecoveredData(t *testing.T) {
 	for n := 1; ; n++ {
 		r := &runner{disk: rafttest.NewDisk(uint64(n))}
 		r.disk.CutAt(n)
-		done := 0
+		stepsDone := 0
 		err := r.open()
 		if err == nil {
-			done, err = r.execute(steps)
+			stepsDone, err = r.execute(steps)
 		}
 		if err == nil {
 			break
 		}
 		r.disk.Resume()
-		done = r.checkRecovery(t, models, done)
+		stepsDone = r.checkRecovery(t, models, stepsDone)
 		r.disk.Crash()
-		if got := r.checkRecovery(t, models, done); got != done {
+		if got := r.checkRecovery(t, models, stepsDone); got != stepsDone {
 			t.Fatalf("killed at operation %d: recovered %d steps after the restart but %d after the power cut",
-				n, done, got)
+				n, stepsDone, got)
 		}
 	}
 }
@@ -121,12 +122,8 @@ func TestWriteToFullDiskHasNoEffect(t *testing.T) {
 			{TruncateFrom: 2, Entries: rafttest.Entries(2, 2, 30, 1000)},
 		})
 		requireErrorIs(t, "write", err, raft.ErrDiskFull)
-		requireErrorIs(
-			t,
-			"reset",
-			r.log.Write([]raft.Write{{Hard: hardState(3, 3)}, {Reset: snapshotMeta(99, 1)}}),
-			raft.ErrDiskFull,
-		)
+		requireErrorIs(t, "reset", r.log.Write([]raft.Write{{Hard: hardState(3, 3)}, {Reset: snapshotMeta(99, 1)}}),
+			raft.ErrDiskFull)
 	}
 	if diff := want.diff(r.log); diff != "" {
 		t.Error(diff)
@@ -134,17 +131,17 @@ func TestWriteToFullDiskHasNoEffect(t *testing.T) {
 	if string(before) != string(r.disk.Contents(segments(t, r.disk)[0])) {
 		t.Error("rejected write modified the segment")
 	}
-	small := write(raft.Write{Hard: hardState(4, 4)})
-	if _, err := r.execute([]step{small}); err != nil {
+	smallWrite := write(raft.Write{Hard: hardState(4, 4)})
+	if _, err := r.execute([]step{smallWrite}); err != nil {
 		t.Fatalf("small write to full disk: %v", err)
 	}
-	want = want.apply(small)
+	want = want.apply(smallWrite)
 	r.disk.SetCapacity(0)
-	big := write(raft.Write{TruncateFrom: 2, Entries: rafttest.Entries(2, 5, 30, 1000)})
-	if _, err := r.execute([]step{big, {reopen: true}}); err != nil {
+	largeWrite := write(raft.Write{TruncateFrom: 2, Entries: rafttest.Entries(2, 5, 30, 1000)})
+	if _, err := r.execute([]step{largeWrite, {reopen: true}}); err != nil {
 		t.Fatalf("write after freeing space: %v", err)
 	}
-	if diff := want.apply(big).diff(r.log); diff != "" {
+	if diff := want.apply(largeWrite).diff(r.log); diff != "" {
 		t.Error(diff)
 	}
 }
@@ -153,7 +150,7 @@ func TestWriteToFullDiskHasNoEffect(t *testing.T) {
 // remains full.
 func TestCompactionFreesSpaceOnFullDisk(t *testing.T) {
 	r := mustRun(t, 1)
-	r.disk.SetCapacity(4 * smallSegment)
+	r.disk.SetCapacity(4 * smallSegmentBytes)
 	last := writeUntilFull(t, r)
 	if _, err := r.log.Compact(last); err != nil {
 		t.Fatal(err)
@@ -169,7 +166,7 @@ func TestNextSegmentIsPreallocated(t *testing.T) {
 	var tasks []func()
 	disk := rafttest.NewDisk(1)
 	l, err := wal.Create(wal.Options{
-		FS: disk, Identity: testIdentity, SegmentBytes: smallSegment,
+		FS: disk, Identity: testIdentity, SegmentBytes: smallSegmentBytes,
 		Background: func(task func()) { tasks = append(tasks, task) },
 	})
 	if err != nil {
@@ -210,7 +207,7 @@ func TestSegmentsAreRecycled(t *testing.T) {
 	r := mustRun(t, 1)
 	var peak int64
 	for i := raft.Index(0); i < 2000; i += 5 {
-		s := []step{write(raft.Write{Entries: rafttest.Entries(i+1, 1, 5, 300)}), {compact: i}}
+		s := []step{write(raft.Write{Entries: rafttest.Entries(i+1, 1, 5, 300)}), {compactTo: i}}
 		if _, err := r.execute(s); err != nil {
 			t.Fatal(err)
 		}
@@ -225,15 +222,15 @@ func TestSegmentsAreRecycled(t *testing.T) {
 	if r.tornTails > 0 {
 		t.Errorf("got %d torn tails caused by stale data, want 0", r.tornTails)
 	}
-	if peak > 4*smallSegment {
-		t.Errorf("peak disk usage = %d bytes, want at most %d (four segments)", peak, 4*smallSegment)
+	if peak > 4*smallSegmentBytes {
+		t.Errorf("peak disk usage = %d bytes, want at most %d (four segments)", peak, 4*smallSegmentBytes)
 	}
 }
 
 // TestReadDuringCompaction checks that a segment is not recycled while a reader is using it.
 func TestReadDuringCompaction(t *testing.T) {
 	dir := t.TempDir() + "/log"
-	storage, err := newOpener(smallSegment, nil, func() (wal.FS, error) { return wal.DirFS(dir) })()
+	storage, err := newOpener(smallSegmentBytes, nil, func() (wal.FS, error) { return wal.DirFS(dir) })()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -282,7 +279,7 @@ func TestReadDuringCompaction(t *testing.T) {
 // TestInvalidWritesAreRejected checks that an invalid write returns an error without accessing the
 // disk.
 func TestInvalidWritesAreRejected(t *testing.T) {
-	first := raft.Write{Entries: rafttest.Entries(1, 5, 3, 10)}
+	initial := raft.Write{Entries: rafttest.Entries(1, 5, 3, 10)}
 	for name, w := range map[string]raft.Write{
 		"gap":                     {Entries: rafttest.Entries(5, 5, 1, 10)},
 		"overlap":                 {Entries: rafttest.Entries(3, 5, 1, 10)},
@@ -294,7 +291,7 @@ func TestInvalidWritesAreRejected(t *testing.T) {
 			Config:   raft.Config{Voters: make([]raft.Peer, 1)},
 		}},
 	} {
-		r := mustRun(t, 1, write(first))
+		r := mustRun(t, 1, write(initial))
 		ops := r.disk.Ops()
 		if err := r.log.Write([]raft.Write{{Hard: hardState(9, 9)}, w}); err == nil {
 			t.Errorf("%s: Write succeeded, want error", name)

@@ -14,13 +14,13 @@ const (
 	magic         = "lockdwal"
 	formatVersion = 1
 
-	segmentSuffix = ".wal"
-	spareSuffix   = ".spare"
-	retiredName   = "RETIRED"
+	segmentSuffix     = ".wal"
+	spareSuffix       = ".spare"
+	corruptMarkerName = "RETIRED"
 
-	// headerPage is the unit of a segment header's size. Most headers fit in one page.
-	headerPage        = 4096
-	maxHeaderBytes    = 32 * headerPage
+	// headerPageBytes is the unit of a segment header's size. Most headers fit in one page.
+	headerPageBytes   = 4096
+	maxHeaderBytes    = 32 * headerPageBytes
 	hardStateBytes    = 24
 	boundaryBytes     = 24 // excluding the configuration data
 	maxConfigBytes    = 96 << 10
@@ -49,7 +49,7 @@ const (
 	headerFlagsOffset          = 96
 	headerBaseLengthOffset     = 104
 	headerBaseOffset           = 108
-	headerFlagOrigin           = 1
+	headerFlagStartsLog        = 1
 	headerFlagFirstBatchSynced = 2
 )
 
@@ -88,7 +88,8 @@ type header struct {
 	prevBatch uint64   // last batch before this segment
 	base      boundary // last entry before this segment
 	hard      raft.HardState
-	origin    bool // the log starts here; older segments are obsolete
+	// startsLog reports that the log starts in this segment, so older segments are obsolete.
+	startsLog bool
 	// firstBatchSynced reports whether the first batch was synced before the file got its segment
 	// name. Such a batch cannot be torn.
 	firstBatchSynced bool
@@ -106,7 +107,7 @@ func spareName(serial uint64) string { return fmt.Sprintf("%016x%s", serial, spa
 // length returns the size of the encoded header, which is also the offset of the first record.
 func (h header) length() int64 {
 	n := headerBaseOffset + boundaryBytes + len(h.base.config.data)
-	return int64((n + headerPage - 1) / headerPage * headerPage)
+	return int64((n + headerPageBytes - 1) / headerPageBytes * headerPageBytes)
 }
 
 func (h header) encode() []byte {
@@ -122,8 +123,8 @@ func (h header) encode() []byte {
 	le.PutUint64(b[headerPrevBatchOffset:], h.prevBatch)
 	appendHardState(b[:headerHardStateOffset], h.hard)
 	var flags uint64
-	if h.origin {
-		flags |= headerFlagOrigin
+	if h.startsLog {
+		flags |= headerFlagStartsLog
 	}
 	if h.firstBatchSynced {
 		flags |= headerFlagFirstBatchSynced
@@ -138,7 +139,7 @@ func (h header) encode() []byte {
 // headerLength returns the length of a header, given its first page.
 func headerLength(b []byte) (int64, error) {
 	n := int64(binary.LittleEndian.Uint32(b[headerLengthOffset:]))
-	if n < headerPage || n > maxHeaderBytes || n%headerPage != 0 {
+	if n < headerPageBytes || n > maxHeaderBytes || n%headerPageBytes != 0 {
 		return 0, errHeaderChecksum
 	}
 	return n, nil
@@ -174,7 +175,7 @@ func decodeHeader(b []byte) (header, error) {
 		number:           le.Uint64(b[headerNumberOffset:]),
 		prevBatch:        le.Uint64(b[headerPrevBatchOffset:]),
 		hard:             decodeHardState(b[headerHardStateOffset:]),
-		origin:           flags&headerFlagOrigin != 0,
+		startsLog:        flags&headerFlagStartsLog != 0,
 		firstBatchSynced: flags&headerFlagFirstBatchSynced != 0,
 		base:             decodeBoundary(b[headerBaseOffset : headerBaseOffset+n]),
 	}
@@ -200,11 +201,11 @@ func (h header) seed() uint32 {
 	return crc32.Checksum(b[:], castagnoli)
 }
 
-func appendBoundary(b []byte, m boundary) []byte {
-	b = binary.LittleEndian.AppendUint64(b, uint64(m.Index))
-	b = binary.LittleEndian.AppendUint64(b, uint64(m.Term))
-	b = binary.LittleEndian.AppendUint64(b, uint64(m.config.index))
-	return append(b, m.config.data...)
+func appendBoundary(b []byte, bound boundary) []byte {
+	b = binary.LittleEndian.AppendUint64(b, uint64(bound.Index))
+	b = binary.LittleEndian.AppendUint64(b, uint64(bound.Term))
+	b = binary.LittleEndian.AppendUint64(b, uint64(bound.config.index))
+	return append(b, bound.config.data...)
 }
 
 // decodeBoundary is the inverse of appendBoundary. b must contain exactly one boundary and be at

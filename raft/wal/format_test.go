@@ -22,11 +22,8 @@ func goldenLog(t *testing.T) *runner {
 	t.Helper()
 	var steps []step
 	steps = append(steps, write(raft.Write{Reset: snapshotMeta(40, 2), Hard: hardState(3, 1)}))
-	config := raft.NewEntry(
-		raft.Position{Index: 41, Term: 3},
-		raft.KindConfig,
-		snapshotMeta(41, 3).Config.AppendBinary(nil),
-	)
+	config := raft.NewEntry(raft.Position{Index: 41, Term: 3}, raft.KindConfig,
+		snapshotMeta(41, 3).Config.AppendBinary(nil))
 	steps = append(steps,
 		write(raft.Write{Entries: append([]raft.Entry{config}, rafttest.Entries(42, 3, 3, 5)...)}),
 		write(raft.Write{TruncateFrom: 44, Hard: hardState(4, 2), Entries: rafttest.Entries(44, 4, 2, 3)}),
@@ -65,7 +62,7 @@ func TestFormatMatchesGolden(t *testing.T) {
 }
 
 // TestUnknownVersionIsRejected checks that a segment with a newer format version is rejected
-// without retiring the log.
+// without marking the log as corrupt.
 func TestUnknownVersionIsRejected(t *testing.T) {
 	r := goldenLog(t)
 	name := segments(t, r.disk)[1]
@@ -81,7 +78,7 @@ func TestUnknownVersionIsRejected(t *testing.T) {
 }
 
 // TestNewerEntryVersionIsRejected checks that an entry with a newer version is rejected without
-// retiring the log, so that the build that wrote it can still use the log.
+// marking the log as corrupt, so that the build that wrote it can still use the log.
 func TestNewerEntryVersionIsRejected(t *testing.T) {
 	r := goldenLog(t)
 	r.disk.Kill()
@@ -123,7 +120,7 @@ func TestLargestConfigRoundTrips(t *testing.T) {
 		}
 	}
 	r := mustRun(t, 1, write(raft.Write{Reset: m}), write(raft.Write{Entries: rafttest.Entries(10, 9, 3, 9000)}),
-		write(raft.Write{Entries: rafttest.Entries(13, 9, 3, 9000)}), step{compact: 15}, step{reopen: true})
+		write(raft.Write{Entries: rafttest.Entries(13, 9, 3, 9000)}), step{compactTo: 15}, step{reopen: true})
 	state, err := r.log.Load()
 	if err != nil {
 		t.Fatal(err)

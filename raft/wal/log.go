@@ -18,17 +18,18 @@ type Log struct {
 	spares   *sparePool
 
 	// These fields are accessed only by the writer.
-	batch     batch
-	next      logState // state after the Write in progress
+	batch batch
+	// nextState is the state after the Write in progress.
+	nextState logState
 	lastBatch uint64
 
 	mu sync.Mutex
 	// mu guards the fields below and the entry index of each segment. Only the writer modifies
-	// them, so it may read them without holding mu. The exception is failed, which readers also
+	// them, so it may read them without holding mu. The exception is fatalErr, which readers also
 	// set.
 	state    logState
 	segments []*segment // oldest first; the last is the active segment
-	failed   error
+	fatalErr error
 }
 
 func newLog(o Options) *Log {
@@ -57,21 +58,21 @@ func (l *Log) Load() (raft.State, error) {
 // atomic: after a crash, either all of ws is present or none of it.
 //
 // If a new segment cannot be created for lack of disk space, file descriptors or memory, the error
-// wraps [raft.ErrDiskFull] or [raft.ErrShortage] and the log is unchanged. The caller may retry but
-// should back off, because each attempt can briefly use up the remaining disk space. Any other
-// error is permanent and is returned by all later calls.
+// wraps [raft.ErrDiskFull] or [raft.ErrResourceExhausted] and the log is unchanged. The caller may
+// retry but should back off, because each attempt can briefly use up the remaining disk space. Any
+// other error is permanent and is returned by all later calls.
 func (l *Log) Write(ws []raft.Write) error {
 	if err := l.err(); err != nil {
 		return err
 	}
-	l.next.copyFrom(&l.state)
+	l.nextState.copyFrom(&l.state)
 	ws, isReset, err := l.skipToReset(ws)
 	if err != nil {
 		return l.fail(err)
 	}
-	hdr := header{base: l.next.end(), hard: l.next.hard, origin: isReset}
+	hdr := header{base: l.nextState.end(), hard: l.nextState.hard, startsLog: isReset}
 	l.batch.reset()
-	if err := l.batch.encode(ws, &l.next); err != nil {
+	if err := l.batch.encode(ws, &l.nextState); err != nil {
 		return l.fail(err)
 	}
 	records := l.batch.buf
@@ -80,10 +81,10 @@ func (l *Log) Write(ws []raft.Write) error {
 		return l.resetSegments(hdr, ws)
 	case len(records) == 0:
 		return nil
-	case !l.active().fits(len(records)):
+	case !l.activeSegment().fits(len(records)):
 		return l.rotate(hdr, ws)
 	}
-	s := l.active()
+	s := l.activeSegment()
 	l.batch.finish(s.checksumSeed, l.lastBatch+1)
 	if err := s.append(records); err != nil {
 		return l.fail(err)
@@ -92,9 +93,9 @@ func (l *Log) Write(ws []raft.Write) error {
 	return nil
 }
 
-// skipToReset finds the last write in ws that resets the log, applies the reset to l.next, and
-// returns the writes from that one on. Earlier writes contribute only their hard state. If there is
-// no reset, it returns ws unchanged.
+// skipToReset finds the last write in ws that resets the log, and applies the reset to l.nextState.
+// It returns that write and all later ones. Earlier writes contribute only their hard state. If
+// there is no reset, it returns ws unchanged.
 func (l *Log) skipToReset(ws []raft.Write) (rest []raft.Write, isReset bool, err error) {
 	for i, w := range slices.Backward(ws) {
 		if w.Reset.Index == 0 {
@@ -106,10 +107,10 @@ func (l *Log) skipToReset(ws []raft.Write) (rest []raft.Write, isReset bool, err
 		}
 		for _, w := range ws[:i] {
 			if w.Hard != (raft.HardState{}) {
-				l.next.hard = w.Hard
+				l.nextState.hard = w.Hard
 			}
 		}
-		l.next.reset(base)
+		l.nextState.reset(base)
 		return ws[i:], true, nil
 	}
 	return ws, false, nil
@@ -118,14 +119,14 @@ func (l *Log) skipToReset(ws []raft.Write) (rest []raft.Write, isReset bool, err
 // rotate writes the current batch to a new segment. It then seals the previous segment, so that
 // Open can detect the loss of the new one.
 func (l *Log) rotate(hdr header, ws []raft.Write) error {
-	prev, sealBatch := l.active(), l.lastBatch+1
+	prev, sealBatch := l.activeSegment(), l.lastBatch+1
 	if err := l.startNextSegment(hdr); err != nil {
 		return err
 	}
 	if err := prev.append(sealRecord(prev.checksumSeed, sealBatch, prev.number+1)); err != nil {
 		return l.fail(err)
 	}
-	l.publish(ws, l.active().end)
+	l.publish(ws, l.activeSegment().end)
 	l.spares.prepare()
 	return nil
 }
@@ -137,7 +138,7 @@ func (l *Log) resetSegments(hdr header, ws []raft.Write) error {
 	if err := l.startNextSegment(hdr); err != nil {
 		return err
 	}
-	l.publish(ws, l.active().end)
+	l.publish(ws, l.activeSegment().end)
 	l.mu.Lock()
 	obsolete := slices.Clone(l.segments[:numOld])
 	l.segments = slices.Delete(l.segments, 0, numOld)
@@ -151,10 +152,10 @@ func (l *Log) resetSegments(hdr header, ws []raft.Write) error {
 	return nil
 }
 
-// startNextSegment creates the next segment, containing the current batch. Errors other than a full
-// disk or a resource shortage fail the log permanently.
+// startNextSegment creates the next segment, containing the current batch. Errors other than a lack
+// of disk space, file descriptors or memory fail the log permanently.
 func (l *Log) startNextSegment(h header) error {
-	h.number = l.active().number + 1
+	h.number = l.activeSegment().number + 1
 	err := l.createSegment(h)
 	if errors.Is(err, raft.ErrDiskFull) || errors.Is(err, raft.ErrShortage) {
 		return err
@@ -178,11 +179,8 @@ func (l *Log) createSegment(h header) error {
 		err = s.append(records)
 	}
 	if err != nil {
-		return errors.Join(
-			fmt.Errorf("wal: create segment %s: %w", s.name(), wrapRetryable(err)),
-			f.file.Close(),
-			l.fs.Remove(f.name),
-		)
+		return errors.Join(fmt.Errorf("wal: create segment %s: %w", s.name(), wrapRetryable(err)), f.file.Close(),
+			l.fs.Remove(f.name))
 	}
 	if err = l.fs.Rename(f.name, s.name()); err == nil {
 		err = l.fs.SyncDir()
@@ -212,7 +210,7 @@ func (s *segment) append(records []byte) error {
 func (l *Log) publish(ws []raft.Write, offset int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	s, offsets := l.active(), l.batch.offsets
+	s, offsets := l.activeSegment(), l.batch.offsets
 	for i := range ws {
 		if from := ws[i].TruncateFrom; from != 0 {
 			for _, s := range l.segments {
@@ -228,40 +226,40 @@ func (l *Log) publish(ws []raft.Write, offset int64) {
 		l.lastBatch++
 		s.end = offset + int64(n)
 	}
-	l.state, l.next = l.next, l.state
+	l.state, l.nextState = l.nextState, l.state
 }
 
-func (l *Log) active() *segment { return l.segments[len(l.segments)-1] }
+func (l *Log) activeSegment() *segment { return l.segments[len(l.segments)-1] }
 
 // Read returns consecutive entries from lo through hi and verifies their checksums. It stops early
 // at the end of a segment or at maxBytes, but returns at least one entry. The entries are newly
 // allocated.
 func (l *Log) Read(lo, hi raft.Index, maxBytes int) ([]raft.Entry, error) {
-	p, err := l.acquireSpan(lo, hi, maxBytes)
+	sp, err := l.acquireSpan(lo, hi, maxBytes)
 	if err != nil {
 		return nil, err
 	}
-	entries, err := p.read()
+	entries, err := sp.read()
 	var corrupt *CorruptError
 	if errors.As(err, &corrupt) {
 		// Retry once in case the fault was in memory or on the bus. A second failure means that the
 		// data on disk is corrupt.
-		entries, err = p.read()
+		entries, err = sp.read()
 	}
 	if errors.As(err, &corrupt) {
-		err = l.fail(errors.Join(err, retire(l.fs, corrupt)))
+		err = l.fail(errors.Join(err, markCorrupt(l.fs, corrupt)))
 	}
-	return entries, errors.Join(err, l.release(p.segment))
+	return entries, errors.Join(err, l.releaseSegment(sp.segment))
 }
 
-// acquireSpan locates the requested entries and pins their segment. The caller must call release
-// for the segment.
+// acquireSpan locates the requested entries and pins their segment. The caller must call
+// releaseSegment afterward.
 func (l *Log) acquireSpan(lo, hi raft.Index, maxBytes int) (span, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
-	case l.failed != nil:
-		return span{}, l.failed
+	case l.fatalErr != nil:
+		return span{}, l.fatalErr
 	case lo <= l.state.base.Index:
 		return span{}, fmt.Errorf("wal: read entry %d: first index is %d: %w",
 			lo, l.state.base.Index+1, raft.ErrCompacted)
@@ -277,7 +275,7 @@ func (l *Log) acquireSpan(lo, hi raft.Index, maxBytes int) (span, error) {
 	return span{}, fmt.Errorf("wal: entry %d not found in any segment", lo)
 }
 
-func (l *Log) release(s *segment) error {
+func (l *Log) releaseSegment(s *segment) error {
 	l.mu.Lock()
 	s.readers--
 	unused := s.dropped && s.readers == 0
@@ -314,15 +312,15 @@ func (l *Log) Compact(upTo raft.Index) (raft.Position, error) {
 
 // discard removes or recycles a segment that is no longer part of the log.
 //
-// It syncs the directory before it returns, for two reasons. Segments must disappear in order, or a
-// crash could leave a gap. And the rename must be durable before the file is reused, or a crash
-// could restore the old name with new contents.
+// It syncs the directory before it returns, for two reasons. First, segments must disappear in
+// order, or a crash could leave a gap. Second, the rename must be durable before the file is
+// reused, or a crash could restore the old name with new contents.
 func (l *Log) discard(s *segment) error {
 	l.mu.Lock()
 	s.dropped = true
-	busy := s.readers > 0
+	hasReaders := s.readers > 0
 	l.mu.Unlock()
-	if busy {
+	if hasReaders {
 		return errors.Join(l.fs.Remove(s.name()), l.fs.SyncDir())
 	}
 	name := l.spares.reserve(s.size)
@@ -339,8 +337,8 @@ func (l *Log) discard(s *segment) error {
 // Close waits for a running preallocation to finish and closes all files.
 func (l *Log) Close() error {
 	l.mu.Lock()
-	closed := errors.Is(l.failed, ErrClosed)
-	l.failed = ErrClosed
+	closed := errors.Is(l.fatalErr, ErrClosed)
+	l.fatalErr = ErrClosed
 	segments := l.segments
 	l.segments = nil
 	l.mu.Unlock()
@@ -351,9 +349,9 @@ func (l *Log) Close() error {
 	for _, s := range segments {
 		l.mu.Lock()
 		s.dropped = true
-		busy := s.readers > 0
+		hasReaders := s.readers > 0
 		l.mu.Unlock()
-		if !busy {
+		if !hasReaders {
 			err = errors.Join(err, s.file.Close())
 		}
 	}
@@ -366,7 +364,7 @@ func (l *Log) Close() error {
 func (l *Log) err() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.failed
+	return l.fatalErr
 }
 
 // fail records err, which all later calls return. After a failed write or sync the contents of the
@@ -374,8 +372,8 @@ func (l *Log) err() error {
 func (l *Log) fail(err error) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.failed == nil {
-		l.failed = err
+	if l.fatalErr == nil {
+		l.fatalErr = err
 	}
 	return err
 }

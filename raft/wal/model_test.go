@@ -13,7 +13,7 @@ import (
 	"github.com/lockd/lockd/raft/wal"
 )
 
-const smallSegment = 16 << 10
+const smallSegmentBytes = 16 << 10
 
 // model is a simple reference implementation of the log's contents.
 type model struct {
@@ -26,9 +26,9 @@ func (m model) last() raft.Index { return raft.Index(len(m.entries)) }
 
 // step is one operation on a log: a write, a compaction or a reopen.
 type step struct {
-	writes  []raft.Write
-	compact raft.Index
-	reopen  bool
+	writes    []raft.Write
+	compactTo raft.Index
+	reopen    bool
 }
 
 func (m model) apply(s step) model {
@@ -45,7 +45,7 @@ func (m model) apply(s step) model {
 		}
 		m.entries = append(m.entries, w.Entries...)
 	}
-	m.base = max(m.base, s.compact)
+	m.base = max(m.base, s.compactTo)
 	return m
 }
 
@@ -93,8 +93,8 @@ func snapshotMeta(i raft.Index, term raft.Term) raft.SnapshotMeta {
 	}
 }
 
-// fullWorkload returns steps that exercise every operation of a log with segments of smallSegment
-// bytes.
+// fullWorkload returns steps that exercise every operation of a log with segments of
+// smallSegmentBytes bytes.
 func fullWorkload() []step {
 	steps := []step{
 		write(raft.Write{Hard: hardState(1, 7)}),
@@ -103,22 +103,13 @@ func fullWorkload() []step {
 	}
 	last := raft.Index(13)
 	appendEntries := func(term raft.Term, n, size int) {
-		steps = append(
-			steps,
-			write(raft.Write{Hard: hardState(term, 7), Entries: rafttest.Entries(last+1, term, n, size)}),
-		)
+		steps = append(steps,
+			write(raft.Write{Hard: hardState(term, 7), Entries: rafttest.Entries(last+1, term, n, size)}))
 		last += raft.Index(n)
 	}
 	replaceTail := func(term raft.Term, numTruncated raft.Index, n, size int) {
-		steps = append(
-			steps,
-			write(
-				raft.Write{
-					TruncateFrom: last + 1 - numTruncated,
-					Entries:      rafttest.Entries(last+1-numTruncated, term, n, size),
-				},
-			),
-		)
+		from := last + 1 - numTruncated
+		steps = append(steps, write(raft.Write{TruncateFrom: from, Entries: rafttest.Entries(from, term, n, size)}))
 		last += raft.Index(n) - numTruncated
 	}
 	for range 12 {
@@ -126,14 +117,14 @@ func fullWorkload() []step {
 	}
 	replaceTail(3, 7, 3, 200)
 	replaceTail(4, 25, 10, 900) // crosses a segment boundary
-	steps = append(steps, step{compact: 30})
+	steps = append(steps, step{compactTo: 30})
 	for range 10 {
 		appendEntries(5, 4, 900)
 	}
-	steps = append(steps, step{compact: last - 3}, step{reopen: true})
+	steps = append(steps, step{compactTo: last - 3}, step{reopen: true})
 	appendEntries(6, 30, 1500) // larger than a segment
 	appendEntries(6, 2, 10)
-	steps = append(steps, step{compact: last - 1},
+	steps = append(steps, step{compactTo: last - 1},
 		write(
 			raft.Write{Hard: hardState(8, 9)},
 			raft.Write{Reset: snapshotMeta(1000, 7), Entries: rafttest.Entries(1001, 8, 3, 600)}))
@@ -163,13 +154,16 @@ type runner struct {
 	log          *wal.Log
 	created      bool
 	tornTails    int
-	segmentBytes int64 // smallSegment if zero
+	segmentBytes int64 // smallSegmentBytes if zero
 }
 
 func (r *runner) options() wal.Options {
 	return wal.Options{
-		FS: r.disk, Identity: testIdentity, SegmentBytes: cmp.Or(r.segmentBytes, smallSegment), Background: runInline,
-		Events: wal.Events{TornTail: func(string, int64) { r.tornTails++ }},
+		FS:           r.disk,
+		Identity:     testIdentity,
+		SegmentBytes: cmp.Or(r.segmentBytes, smallSegmentBytes),
+		Background:   runInline,
+		Events:       wal.Events{TornTail: func(string, int64) { r.tornTails++ }},
 	}
 }
 
@@ -199,8 +193,8 @@ func (r *runner) execute(steps []step) (int, error) {
 			if err = r.log.Close(); err == nil {
 				err = r.open()
 			}
-		case s.compact > 0:
-			_, err = r.log.Compact(s.compact)
+		case s.compactTo > 0:
+			_, err = r.log.Compact(s.compactTo)
 		default:
 			err = r.log.Write(s.writes)
 		}
@@ -228,23 +222,23 @@ func mustStart(t *testing.T, r *runner, steps ...step) *runner {
 	return r
 }
 
-// checkRecovery reopens the log after a crash and returns the number of steps that it reflects.
-// That must be done, or done+1 if the interrupted step became durable.
-func (r *runner) checkRecovery(t *testing.T, models []model, done int) int {
+// checkRecovery reopens the log after a crash and returns the number of steps that the log
+// reflects. That number must be stepsDone, or stepsDone+1 if the interrupted step became durable.
+func (r *runner) checkRecovery(t *testing.T, models []model, stepsDone int) int {
 	t.Helper()
 	if err := r.open(); err != nil {
-		t.Fatalf("open after %d steps: %v", done, err)
+		t.Fatalf("open after %d steps: %v", stepsDone, err)
 	}
-	diff := models[done].diff(r.log)
+	diff := models[stepsDone].diff(r.log)
 	if diff == "" {
-		return done
+		return stepsDone
 	}
-	if done+1 < len(models) {
-		if models[done+1].diff(r.log) == "" {
-			return done + 1
+	if stepsDone+1 < len(models) {
+		if models[stepsDone+1].diff(r.log) == "" {
+			return stepsDone + 1
 		}
 	}
-	t.Fatalf("after %d acknowledged steps: %s", done, diff)
+	t.Fatalf("after %d acknowledged steps: %s", stepsDone, diff)
 	return 0
 }
 

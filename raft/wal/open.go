@@ -13,7 +13,7 @@ import (
 const DefaultSegmentBytes = 16 << 20
 
 // minSegmentBytes leaves one page for records after the header.
-const minSegmentBytes = 2 * headerPage
+const minSegmentBytes = 2 * headerPageBytes
 
 // Options configures a [Log].
 type Options struct {
@@ -61,8 +61,8 @@ func (o *Options) validateAndSetDefaults() error {
 	return nil
 }
 
-// Inspect reports whether fs contains a log and, if so, returns its identity. If the log is
-// retired, the error wraps [ErrRetired].
+// Inspect reports whether fs contains a log and, if so, returns its identity. If the log has been
+// marked as corrupt, the error wraps [ErrCorrupt].
 func Inspect(fs FS) (id Identity, exists bool, err error) {
 	files, err := listDir(fs)
 	if err != nil {
@@ -95,7 +95,7 @@ func Create(o Options) (*Log, error) {
 		return nil, err
 	}
 	l := newLog(o)
-	if err := l.createSegment(header{number: 1, origin: true}); err != nil {
+	if err := l.createSegment(header{number: 1, startsLog: true}); err != nil {
 		return nil, errors.Join(err, l.spares.close())
 	}
 	l.spares.prepare()
@@ -105,9 +105,9 @@ func Create(o Options) (*Log, error) {
 // Open opens an existing log and performs crash recovery. It reads the entire log, using a bounded
 // amount of memory.
 //
-// The error may wrap [ErrNoLog], [ErrIdentity], [ErrVersion] or [ErrRetired]. If this call detects
-// corruption, it retires the log and the error wraps a [CorruptError]. Any other error is an I/O
-// error and leaves the log unchanged.
+// The error may wrap [ErrNoLog], [ErrIdentity], [ErrVersion] or [ErrCorrupt]. If this call detects
+// corruption, it permanently disables the log, and the error wraps a [CorruptError]. Any other
+// error is an I/O error and leaves the log unchanged.
 func Open(o Options) (*Log, error) {
 	if err := o.validateAndSetDefaults(); err != nil {
 		return nil, err
@@ -129,7 +129,7 @@ func Open(o Options) (*Log, error) {
 		err = errors.Join(err, s.file.Close())
 	}
 	if corrupt, ok := errors.AsType[*CorruptError](err); ok {
-		err = errors.Join(err, retire(o.FS, corrupt))
+		err = errors.Join(err, markCorrupt(o.FS, corrupt))
 	}
 	return nil, err
 }
@@ -187,7 +187,7 @@ func (l *Log) openSegments(numbers []uint64) (last *segment, obsolete []string, 
 		if last == nil {
 			last = s
 		}
-		if s.origin {
+		if s.startsLog {
 			for _, n := range numbers[:i] {
 				obsolete = append(obsolete, segmentName(n))
 			}
@@ -213,14 +213,14 @@ func (l *Log) repairTail(last *segment, t tail) error {
 	}
 	buf := make([]byte, min(t.end-t.start, chunkBytes))
 	for offset := t.start; offset < t.end; {
-		part := buf[:min(t.end-offset, int64(len(buf)))]
-		if _, err := last.file.ReadAt(part, offset); err != nil {
+		chunk := buf[:min(t.end-offset, int64(len(buf)))]
+		if _, err := last.file.ReadAt(chunk, offset); err != nil {
 			return fmt.Errorf("read %s: %w", last.name(), err)
 		}
-		if _, err := last.file.WriteAt(part, offset); err != nil {
+		if _, err := last.file.WriteAt(chunk, offset); err != nil {
 			return fmt.Errorf("write %s: %w", last.name(), err)
 		}
-		offset += int64(len(part))
+		offset += int64(len(chunk))
 	}
 	if err := last.file.Sync(); err != nil {
 		return fmt.Errorf("sync %s: %w", last.name(), err)
@@ -248,8 +248,8 @@ func listDir(fs FS) (dirListing, error) {
 		}
 	}
 	slices.Sort(files.segments)
-	if slices.Contains(names, retiredName) {
-		return files, fmt.Errorf("%w (%s)", ErrRetired, retiredReason(fs))
+	if slices.Contains(names, corruptMarkerName) {
+		return files, fmt.Errorf("%w (%s)", ErrRetired, readCorruptMarker(fs))
 	}
 	return files, nil
 }
@@ -266,23 +266,23 @@ func removeAll(fs FS, names []string) error {
 	return fs.SyncDir()
 }
 
-// retire writes the RETIRED file, which permanently disables the log. If that fails, the next Open
+// markCorrupt writes a marker file that permanently disables the log. If that fails, the next Open
 // detects the same corruption again.
-func retire(fs FS, cause *CorruptError) error {
-	f, err := fs.Open(retiredName, true)
+func markCorrupt(fs FS, cause *CorruptError) error {
+	f, err := fs.Open(corruptMarkerName, true)
 	if err != nil {
-		return fmt.Errorf("wal: mark log as retired: %w", err)
+		return fmt.Errorf("wal: mark log as corrupt: %w", err)
 	}
 	_, err = f.WriteAt([]byte(cause.Error()+"\n"), 0)
 	if err := errors.Join(err, f.Sync(), f.Close(), fs.SyncDir()); err != nil {
-		return fmt.Errorf("wal: mark log as retired: %w", err)
+		return fmt.Errorf("wal: mark log as corrupt: %w", err)
 	}
 	return nil
 }
 
-// retiredReason returns the error text that retire stored in the RETIRED file.
-func retiredReason(fs FS) string {
-	f, err := fs.Open(retiredName, false)
+// readCorruptMarker returns the error text that markCorrupt stored in the marker file.
+func readCorruptMarker(fs FS) string {
+	f, err := fs.Open(corruptMarkerName, false)
 	if err != nil {
 		return err.Error()
 	}

@@ -13,13 +13,8 @@ import (
 // TestVoteSurvivesReset checks that the vote is preserved when a reset drops the only segment with
 // a record of it.
 func TestVoteSurvivesReset(t *testing.T) {
-	r := mustRun(
-		t,
-		1,
-		write(raft.Write{Hard: hardState(9, 3)}),
-		write(raft.Write{Reset: snapshotMeta(100, 8)}),
-		step{reopen: true},
-	)
+	r := mustRun(t, 1, write(raft.Write{Hard: hardState(9, 3)}), write(raft.Write{Reset: snapshotMeta(100, 8)}),
+		step{reopen: true})
 	want := model{}.apply(write(raft.Write{Reset: snapshotMeta(100, 8), Hard: hardState(9, 3)}))
 	if diff := want.diff(r.log); diff != "" {
 		t.Error(diff)
@@ -36,7 +31,7 @@ func TestVoteSurvivesCompaction(t *testing.T) {
 	for i := range raft.Index(20) {
 		steps = append(steps, write(raft.Write{Entries: rafttest.Entries(1+i*3, 2, 3, 800)}))
 	}
-	r := mustRun(t, 1, append(steps, step{compact: 60}, step{reopen: true})...)
+	r := mustRun(t, 1, append(steps, step{compactTo: 60}, step{reopen: true})...)
 	if state, err := r.log.Load(); err != nil || state.Hard != hardState(9, 3) || state.Base.Index == 0 {
 		t.Errorf("Load = %+v, %v; want the original hard state and a nonzero base", state, err)
 	}
@@ -83,13 +78,13 @@ func TestOtherIdentityIsRejected(t *testing.T) {
 // TestDirectoryIsLocked checks that a directory cannot be opened twice, even by the same process.
 func TestDirectoryIsLocked(t *testing.T) {
 	dir := t.TempDir() + "/log"
-	first, err := wal.DirFS(dir)
+	firstDir, err := wal.DirFS(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, err = wal.DirFS(dir)
 	requireErrorIs(t, "second", err, wal.ErrInUse)
-	l, err := wal.Create(wal.Options{FS: first, Identity: testIdentity})
+	l, err := wal.Create(wal.Options{FS: firstDir, Identity: testIdentity})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -98,11 +93,11 @@ func TestDirectoryIsLocked(t *testing.T) {
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
-	third, err := wal.DirFS(dir)
+	reopenedDir, err := wal.DirFS(dir)
 	if err != nil {
 		t.Fatalf("DirFS after Close: %v", err)
 	}
-	if err := third.Close(); err != nil {
+	if err := reopenedDir.Close(); err != nil {
 		t.Error(err)
 	}
 	if info, err := os.Stat(dir); err != nil || info.Mode().Perm() != 0o700 {

@@ -16,7 +16,7 @@ func randomStep(rng *rand.Rand, m model) step {
 	case n == 0:
 		return step{reopen: true}
 	case n < 4 && m.last() > m.base:
-		return step{compact: m.base + 1 + raft.Index(rng.Uint64N(uint64(m.last()-m.base)))}
+		return step{compactTo: m.base + 1 + raft.Index(rng.Uint64N(uint64(m.last()-m.base)))}
 	}
 	var s step
 	for range 1 + rng.IntN(3) {
@@ -41,11 +41,8 @@ func randomStep(rng *rand.Rand, m model) step {
 		w.Entries = rafttest.Entries(last+1, term, rng.IntN(8), size)
 		if rng.IntN(5) == 0 && len(w.Entries) > 0 {
 			pos := w.Entries[0].Position()
-			w.Entries[0] = raft.NewEntry(
-				pos,
-				raft.KindConfig,
-				snapshotMeta(pos.Index, pos.Term).Config.AppendBinary(nil),
-			)
+			w.Entries[0] = raft.NewEntry(pos, raft.KindConfig,
+				snapshotMeta(pos.Index, pos.Term).Config.AppendBinary(nil))
 		}
 		m = m.apply(write(w))
 		s.writes = append(s.writes, w)
@@ -83,11 +80,11 @@ func (r *runner) reboot(rng *rand.Rand, err error) error {
 	return err
 }
 
-// TestRandomFaults runs random workloads with power cuts, kills, sync failures, a full disk, and
-// descriptor and memory shortages, including during recovery. After each fault the log must contain
-// all acknowledged writes, and either all or none of the interrupted write.
+// TestRandomFaults runs random workloads with power cuts, kills, sync failures, a full disk, and a
+// lack of file descriptors or memory, including during recovery. After each fault the log must
+// contain all acknowledged writes, and either all or none of the interrupted write.
 func TestRandomFaults(t *testing.T) {
-	faults, diskFull, shortages := 0, 0, 0
+	faults, diskFullErrors, resourceErrors := 0, 0, 0
 	for seed := range uint64(150) {
 		rng := rand.New(rand.NewPCG(seed, 2))
 		r := &runner{disk: rafttest.NewDisk(seed)}
@@ -102,15 +99,12 @@ func TestRandomFaults(t *testing.T) {
 			case 2:
 				r.disk.FailSync(1 + rng.IntN(5))
 			case 3:
-				r.disk.SetCapacity(r.disk.Used() + rng.Int64N(2*smallSegment))
+				r.disk.SetCapacity(r.disk.Used() + rng.Int64N(2*smallSegmentBytes))
 			case 4, 5, 6:
 				r.disk.SetCapacity(0)
 			case 7, 8:
-				r.disk.FailCalls(
-					1+rng.IntN(20),
-					1+rng.IntN(20),
-					[]syscall.Errno{syscall.EMFILE, syscall.ENOMEM}[rng.IntN(2)],
-				)
+				r.disk.FailCalls(1+rng.IntN(20), 1+rng.IntN(20),
+					[]syscall.Errno{syscall.EMFILE, syscall.ENOMEM}[rng.IntN(2)])
 			}
 			s := randomStep(rng, m)
 			_, err := r.execute([]step{s})
@@ -119,10 +113,10 @@ func TestRandomFaults(t *testing.T) {
 				m = m.apply(s)
 				continue
 			case errors.Is(err, raft.ErrDiskFull):
-				diskFull++
+				diskFullErrors++
 				continue
 			case errors.Is(err, raft.ErrShortage):
-				shortages++
+				resourceErrors++
 				continue
 			}
 			faults++
@@ -137,9 +131,9 @@ func TestRandomFaults(t *testing.T) {
 			}
 		}
 	}
-	t.Logf("%d faults, %d disk-full errors, %d shortages", faults, diskFull, shortages)
-	if faults < 500 || diskFull < 200 || shortages < 50 {
-		t.Errorf("got %d faults, %d disk-full errors and %d shortages; want at least 500, 200 and 50",
-			faults, diskFull, shortages)
+	t.Logf("%d faults, %d disk-full errors, %d resource errors", faults, diskFullErrors, resourceErrors)
+	if faults < 500 || diskFullErrors < 200 || resourceErrors < 50 {
+		t.Errorf("got %d faults, %d disk-full errors and %d resource errors; want at least 500, 200 and 50",
+			faults, diskFullErrors, resourceErrors)
 	}
 }

@@ -12,11 +12,11 @@ const windowBytes = 256 << 10
 
 // record is a complete record with valid checksums.
 type record struct {
-	offset  int64 // offset of the record in the segment
-	batch   uint64
-	kind    byte
-	last    bool   // last record of its batch
-	payload []byte // valid until the next call to the scanner
+	offset    int64 // offset of the record in the segment
+	batch     uint64
+	kind      byte
+	endsBatch bool   // last record of its batch
+	payload   []byte // valid until the next call to the scanner
 }
 
 // scanner reads the records of a segment sequentially, using a bounded amount of memory.
@@ -65,11 +65,11 @@ func (s *scanner) next() (record, error) {
 		return record{}, recordError("record checksum mismatch")
 	}
 	r := record{
-		offset:  s.offset,
-		batch:   binary.LittleEndian.Uint64(raw[recordBatchOffset:]),
-		kind:    raw[recordKindOffset],
-		last:    raw[recordFlagsOffset]&recordFlagLast != 0,
-		payload: payload,
+		offset:    s.offset,
+		batch:     binary.LittleEndian.Uint64(raw[recordBatchOffset:]),
+		kind:      raw[recordKindOffset],
+		endsBatch: raw[recordFlagsOffset]&recordFlagLast != 0,
+		payload:   payload,
 	}
 	s.offset += align(recordHeaderBytes + size)
 	return r, nil
@@ -91,7 +91,7 @@ func checkRecordHeader(head []byte, seed uint32) (int64, error) {
 // highestBatch searches the rest of the segment for valid record headers and returns their highest
 // batch number, or 0 if there are none.
 func (s *scanner) highestBatch() (uint64, error) {
-	var highest uint64
+	var maxBatch uint64
 	for offset := s.offset; offset+recordHeaderBytes <= s.size; {
 		n := min(s.size-offset, windowBytes)
 		part, err := s.window(offset, n)
@@ -103,11 +103,11 @@ func (s *scanner) highestBatch() (uint64, error) {
 				continue
 			}
 			if _, err := checkRecordHeader(part, s.seed); err == nil {
-				highest = max(highest, binary.LittleEndian.Uint64(part[recordBatchOffset:]))
+				maxBatch = max(maxBatch, binary.LittleEndian.Uint64(part[recordBatchOffset:]))
 			}
 		}
 	}
-	return highest, nil
+	return maxBatch, nil
 }
 
 // window returns n bytes of the file, starting at offset. They are valid until the next call.
@@ -140,11 +140,11 @@ func findTail(s *segment) (tail, error) {
 	scan := newScanner(s)
 	t := tail{batch: s.prevBatch, start: scan.offset, end: scan.offset}
 	batch, complete, start := s.prevBatch, true, scan.offset
-	var invalid recordError
-	for invalid == "" {
+	var recordErr recordError
+	for recordErr == "" {
 		r, err := scan.nextInSequence(batch, complete)
 		if e, ok := errors.AsType[recordError](err); ok {
-			invalid = e
+			recordErr = e
 			continue
 		}
 		if err != nil {
@@ -156,32 +156,32 @@ func findTail(s *segment) (tail, error) {
 		if complete {
 			start = r.offset
 		}
-		batch, complete = r.batch, r.last
+		batch, complete = r.batch, r.endsBatch
 		if complete {
 			t = tail{batch: batch, start: start, end: scan.offset}
 		}
 	}
-	highest, err := scan.highestBatch()
+	maxBatch, err := scan.highestBatch()
 	if err != nil {
 		return tail{}, err
 	}
 	// A batch is written only after the previous one is durable. Therefore every batch before the
 	// highest one found must be complete.
-	durable := s.prevBatch
+	lastSyncedBatch := s.prevBatch
 	if s.firstBatchSynced {
-		durable++
+		lastSyncedBatch++
 	}
-	if highest > 0 {
-		durable = max(durable, highest-1)
+	if maxBatch > 0 {
+		lastSyncedBatch = max(lastSyncedBatch, maxBatch-1)
 	}
-	if t.batch < durable {
+	if t.batch < lastSyncedBatch {
 		return tail{}, &CorruptError{
 			s.name(),
 			scan.offset,
-			fmt.Sprintf("%s in batch %d, which was already synced", invalid, t.batch+1),
+			fmt.Sprintf("%s in batch %d, which was already synced", recordErr, t.batch+1),
 		}
 	}
-	t.torn = highest > 0 || !complete
+	t.torn = maxBatch > 0 || !complete
 	return t, nil
 }
 

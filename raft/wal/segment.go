@@ -64,7 +64,8 @@ type span struct {
 func (s *segment) span(lo, hi raft.Index, maxBytes int) span {
 	offsets := s.offsets[lo-s.first:]
 	start := int64(offsets[0])
-	// Truncated data between two live entries counts toward the length of the first.
+	// If entries were truncated, their bytes may lie between two live entries. They count toward
+	// the length of the earlier live entry.
 	length := func(k int) int64 {
 		if k+1 < len(offsets) {
 			return int64(offsets[k+1]) - start
@@ -81,20 +82,20 @@ func (s *segment) span(lo, hi raft.Index, maxBytes int) span {
 }
 
 // read reads the span's entries into a new buffer and verifies them.
-func (p span) read() ([]raft.Entry, error) {
-	buf := make([]byte, p.bytes)
-	start := p.offsets[0]
-	if n, err := p.segment.file.ReadAt(buf, int64(start)); n < len(buf) {
-		return nil, fmt.Errorf("wal: read %s: %w", p.segment.name(), err)
+func (sp span) read() ([]raft.Entry, error) {
+	buf := make([]byte, sp.bytes)
+	start := sp.offsets[0]
+	if n, err := sp.segment.file.ReadAt(buf, int64(start)); n < len(buf) {
+		return nil, fmt.Errorf("wal: read %s: %w", sp.segment.name(), err)
 	}
-	entries := make([]raft.Entry, len(p.offsets))
-	for k, offset := range p.offsets {
+	entries := make([]raft.Entry, len(sp.offsets))
+	for k, offset := range sp.offsets {
 		e, _, err := raft.ParseEntry(buf[offset-start:])
-		if err == nil && e.Index() != p.first+raft.Index(k) {
-			err = fmt.Errorf("found entry %d, expected entry %d", e.Index(), p.first+raft.Index(k))
+		if err == nil && e.Index() != sp.first+raft.Index(k) {
+			err = fmt.Errorf("found entry %d, expected entry %d", e.Index(), sp.first+raft.Index(k))
 		}
 		if err != nil {
-			return nil, &CorruptError{p.segment.name(), int64(offset), err.Error()}
+			return nil, &CorruptError{sp.segment.name(), int64(offset), err.Error()}
 		}
 		entries[k] = e
 	}
@@ -120,10 +121,10 @@ func (s *segment) readHeader(name string, number uint64) error {
 	if err != nil {
 		return fmt.Errorf("stat %s: %w", name, err)
 	}
-	if size < headerPage || size > maxSegmentBytes {
+	if size < headerPageBytes || size > maxSegmentBytes {
 		return &CorruptError{name, 0, fmt.Sprintf("invalid segment size of %d bytes", size)}
 	}
-	b := make([]byte, headerPage)
+	b := make([]byte, headerPageBytes)
 	if _, err := s.file.ReadAt(b, 0); err != nil {
 		return fmt.Errorf("read %s: %w", name, err)
 	}
@@ -161,13 +162,13 @@ func (s *segment) replay(state *replayState, upTo uint64) error {
 		if err == nil {
 			err = state.apply(s, r)
 		}
-		if invalid, ok := errors.AsType[recordError](err); ok {
-			return &CorruptError{s.name(), offset, string(invalid)}
+		if recordErr, ok := errors.AsType[recordError](err); ok {
+			return &CorruptError{s.name(), offset, string(recordErr)}
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", s.name(), err)
 		}
-		batch, complete = r.batch, r.last
+		batch, complete = r.batch, r.endsBatch
 	}
 	s.end = scan.offset
 	return nil

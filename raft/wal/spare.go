@@ -19,11 +19,11 @@ type sparePool struct {
 	background func(task func())
 	onError    func(error)
 
-	mu     sync.Mutex
-	ready  []spare
-	task   *preallocTask // pending or running preallocation, or nil
-	serial uint64
-	err    error // permanent error from a preallocation
+	mu        sync.Mutex
+	available []spare
+	task      *preallocTask // pending or running preallocation, or nil
+	serial    uint64
+	err       error // permanent error from a preallocation
 }
 
 // spare is a preallocated file with arbitrary contents.
@@ -41,7 +41,7 @@ type preallocTask struct {
 // prepare schedules the preallocation of a spare, unless one is available or already scheduled.
 func (s *sparePool) prepare() {
 	s.mu.Lock()
-	if len(s.ready) > 0 || s.task != nil {
+	if len(s.available) > 0 || s.task != nil {
 		s.mu.Unlock()
 		return
 	}
@@ -63,8 +63,8 @@ func (s *sparePool) run(t *preallocTask) {
 	s.mu.Lock()
 	switch {
 	case err == nil:
-		s.ready = append(s.ready, f)
-	case !isNoSpace(err) && !isShortage(err):
+		s.available = append(s.available, f)
+	case !isNoSpace(err) && !isResourceExhausted(err):
 		s.err = err
 	}
 	s.task = nil
@@ -96,10 +96,10 @@ func (s *sparePool) take(size int64) (spare, error) {
 	}
 	s.waitOrCancel()
 	s.mu.Lock()
-	err, n := s.err, len(s.ready)
+	err, n := s.err, len(s.available)
 	if err == nil && n > 0 {
-		f := s.ready[n-1]
-		s.ready = s.ready[:n-1]
+		f := s.available[n-1]
+		s.available = s.available[:n-1]
 		s.mu.Unlock()
 		return f, nil
 	}
@@ -115,7 +115,7 @@ func (s *sparePool) take(size int64) (spare, error) {
 func (s *sparePool) reserve(size int64) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if size != s.size || len(s.ready) >= maxSpares {
+	if size != s.size || len(s.available) >= maxSpares {
 		return ""
 	}
 	s.serial++
@@ -125,7 +125,7 @@ func (s *sparePool) reserve(size int64) string {
 func (s *sparePool) add(f spare) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.ready = append(s.ready, f)
+	s.available = append(s.available, f)
 }
 
 // allocate creates a zero-filled file. On failure it removes the file.
@@ -149,10 +149,10 @@ func (s *sparePool) close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var err error
-	for _, f := range s.ready {
+	for _, f := range s.available {
 		err = errors.Join(err, f.file.Close())
 	}
-	s.ready = nil
+	s.available = nil
 	return err
 }
 

@@ -35,7 +35,9 @@ type boundary struct {
 	config config
 }
 
-func (m boundary) equal(n boundary) bool { return m.Position == n.Position && m.config.equal(n.config) }
+func (b boundary) equal(other boundary) bool {
+	return b.Position == other.Position && b.config.equal(other.config)
+}
 
 // newBoundary converts snapshot metadata to a boundary.
 func newBoundary(m raft.SnapshotMeta) (boundary, error) {
@@ -49,99 +51,99 @@ func newBoundary(m raft.SnapshotMeta) (boundary, error) {
 }
 
 // snapshotMeta is the inverse of newBoundary.
-func (m boundary) snapshotMeta() (raft.SnapshotMeta, error) {
-	if len(m.config.data) == 0 {
-		return raft.SnapshotMeta{Position: m.Position}, nil
+func (b boundary) snapshotMeta() (raft.SnapshotMeta, error) {
+	if len(b.config.data) == 0 {
+		return raft.SnapshotMeta{Position: b.Position}, nil
 	}
-	c, err := raft.DecodeConfig(m.config.index, m.config.data)
-	return raft.SnapshotMeta{Position: m.Position, Config: c}, err
+	c, err := raft.DecodeConfig(b.config.index, b.config.data)
+	return raft.SnapshotMeta{Position: b.Position, Config: c}, err
 }
 
 func newLogState(hard raft.HardState, base boundary) logState {
-	t := logState{hard: hard}
-	t.reset(base)
-	return t
+	s := logState{hard: hard}
+	s.reset(base)
+	return s
 }
 
-func (t *logState) copyFrom(src *logState) {
-	runs, configs := append(t.runs[:0], src.runs...), append(t.configs[:0], src.configs...)
-	*t = *src
-	t.runs, t.configs = runs, configs
+func (s *logState) copyFrom(src *logState) {
+	runs, configs := append(s.runs[:0], src.runs...), append(s.configs[:0], src.configs...)
+	*s = *src
+	s.runs, s.configs = runs, configs
 }
 
 // term returns the term of entry i, which must be in the range [base, last].
-func (t *logState) term(i raft.Index) raft.Term {
-	n := sort.Search(len(t.runs), func(k int) bool { return t.runs[k].First > i })
+func (s *logState) term(i raft.Index) raft.Term {
+	n := sort.Search(len(s.runs), func(k int) bool { return s.runs[k].First > i })
 	if n == 0 {
-		return t.base.Term
+		return s.base.Term
 	}
-	return t.runs[n-1].Term
+	return s.runs[n-1].Term
 }
 
 // end returns the boundary at the last entry.
-func (t *logState) end() boundary {
-	return boundary{raft.Position{Index: t.last, Term: t.term(t.last)}, t.configs[len(t.configs)-1]}
+func (s *logState) end() boundary {
+	return boundary{raft.Position{Index: s.last, Term: s.term(s.last)}, s.configs[len(s.configs)-1]}
 }
 
-func (t *logState) append(e raft.Entry) error {
-	pos, end := e.Position(), t.end()
+func (s *logState) append(e raft.Entry) error {
+	pos, end := e.Position(), s.end()
 	if pos.Index != end.Index+1 || pos.Term < end.Term || pos.Term == 0 {
 		return fmt.Errorf("entry %d (term %d) cannot follow entry %d (term %d)",
 			pos.Index, pos.Term, end.Index, end.Term)
 	}
-	if pos.Term != end.Term || len(t.runs) == 0 {
-		t.runs = append(t.runs, raft.TermRun{First: pos.Index, Term: pos.Term})
+	if pos.Term != end.Term || len(s.runs) == 0 {
+		s.runs = append(s.runs, raft.TermRun{First: pos.Index, Term: pos.Term})
 	}
-	t.last = pos.Index
+	s.last = pos.Index
 	if e.Kind() == raft.KindConfig {
 		if len(e.Data()) > maxConfigBytes {
 			return fmt.Errorf("configuration in entry %d exceeds the maximum of %d bytes", pos.Index, maxConfigBytes)
 		}
-		t.configs = append(t.configs, config{pos.Index, bytes.Clone(e.Data())})
+		s.configs = append(s.configs, config{pos.Index, bytes.Clone(e.Data())})
 	}
 	return nil
 }
 
 // truncate removes the entries at or after from, which must be greater than the base index.
-func (t *logState) truncate(from raft.Index) {
-	t.last = min(t.last, from-1)
-	n := sort.Search(len(t.runs), func(k int) bool { return t.runs[k].First >= from })
-	t.runs = t.runs[:n]
-	for n := len(t.configs); n > 1 && t.configs[n-1].index >= from; n-- {
-		t.configs = t.configs[:n-1]
+func (s *logState) truncate(from raft.Index) {
+	s.last = min(s.last, from-1)
+	n := sort.Search(len(s.runs), func(k int) bool { return s.runs[k].First >= from })
+	s.runs = s.runs[:n]
+	for n := len(s.configs); n > 1 && s.configs[n-1].index >= from; n-- {
+		s.configs = s.configs[:n-1]
 	}
 }
 
 // reset removes all entries and sets a new base.
-func (t *logState) reset(base boundary) {
-	t.base, t.last, t.runs = base.Position, base.Index, t.runs[:0]
-	t.configs = append(t.configs[:0], base.config)
+func (s *logState) reset(base boundary) {
+	s.base, s.last, s.runs = base.Position, base.Index, s.runs[:0]
+	s.configs = append(s.configs[:0], base.config)
 }
 
 // compact removes the entries through upTo, which must be in the range [base, last].
-func (t *logState) compact(upTo raft.Index) {
-	t.base = raft.Position{Index: upTo, Term: t.term(upTo)}
-	numObsolete := sort.Search(len(t.configs)-1, func(k int) bool { return t.configs[k+1].index > upTo })
-	t.configs = slices.Delete(t.configs, 0, numObsolete)
-	if upTo == t.last {
-		t.runs = t.runs[:0]
+func (s *logState) compact(upTo raft.Index) {
+	s.base = raft.Position{Index: upTo, Term: s.term(upTo)}
+	numObsolete := sort.Search(len(s.configs)-1, func(k int) bool { return s.configs[k+1].index > upTo })
+	s.configs = slices.Delete(s.configs, 0, numObsolete)
+	if upTo == s.last {
+		s.runs = s.runs[:0]
 		return
 	}
-	n := sort.Search(len(t.runs), func(k int) bool { return t.runs[k].First > upTo+1 })
-	t.runs = slices.Delete(t.runs, 0, n-1)
-	t.runs[0].First = upTo + 1
+	n := sort.Search(len(s.runs), func(k int) bool { return s.runs[k].First > upTo+1 })
+	s.runs = slices.Delete(s.runs, 0, n-1)
+	s.runs[0].First = upTo + 1
 }
 
-// raftState converts t to the form that Load returns.
-func (t *logState) raftState() (raft.State, error) {
-	base, err := boundary{t.base, t.configs[0]}.snapshotMeta()
+// raftState converts s to the form that Load returns.
+func (s *logState) raftState() (raft.State, error) {
+	base, err := boundary{s.base, s.configs[0]}.snapshotMeta()
 	if err != nil {
 		return raft.State{}, fmt.Errorf("wal: decode base configuration: %w", err)
 	}
-	s := raft.State{Hard: t.hard, Base: base, Last: t.last, Runs: slices.Clone(t.runs)}
-	for _, c := range t.configs[1:] {
-		pos := raft.Position{Index: c.index, Term: t.term(c.index)}
-		s.Configs = append(s.Configs, raft.NewEntry(pos, raft.KindConfig, c.data))
+	state := raft.State{Hard: s.hard, Base: base, Last: s.last, Runs: slices.Clone(s.runs)}
+	for _, c := range s.configs[1:] {
+		pos := raft.Position{Index: c.index, Term: s.term(c.index)}
+		state.Configs = append(state.Configs, raft.NewEntry(pos, raft.KindConfig, c.data))
 	}
-	return s, nil
+	return state, nil
 }

@@ -63,10 +63,8 @@ func TestWriteDoesNotAllocate(t *testing.T) {
 	}
 	var batches [][]raft.Write
 	for i := range raft.Index(202) {
-		batches = append(
-			batches,
-			[]raft.Write{{Hard: hardState(raft.Term(i+1), 1), Entries: rafttest.Entries(i*64+1, 1, 64, 32)}},
-		)
+		batches = append(batches,
+			[]raft.Write{{Hard: hardState(raft.Term(i+1), 1), Entries: rafttest.Entries(i*64+1, 1, 64, 32)}})
 	}
 	write := func() {
 		if err := storage.Write(batches[0]); err != nil {

@@ -10,16 +10,16 @@ import (
 	"github.com/lockd/lockd/raft/wal"
 )
 
-// TestPreallocationShortageIsNotPermanent checks that a descriptor shortage during preallocation
-// does not fail later writes.
-func TestPreallocationShortageIsNotPermanent(t *testing.T) {
+// TestPreallocationFailureIsNotPermanent checks that running out of file descriptors during
+// preallocation does not fail later writes.
+func TestPreallocationFailureIsNotPermanent(t *testing.T) {
 	disk := rafttest.NewDisk(1)
 	var tasks []func()
 	var spareErrs []error
 	l, err := wal.Create(wal.Options{
 		FS:           disk,
 		Identity:     testIdentity,
-		SegmentBytes: smallSegment,
+		SegmentBytes: smallSegmentBytes,
 		Background:   func(task func()) { tasks = append(tasks, task) },
 		Events:       wal.Events{SpareFailed: func(err error) { spareErrs = append(spareErrs, err) }},
 	})
@@ -38,10 +38,11 @@ func TestPreallocationShortageIsNotPermanent(t *testing.T) {
 	}
 }
 
-// TestShortageAtEveryCall starts a brief resource shortage at each disk call of the full workload.
-// A descriptor shortage must never fail the log permanently: affected writes have no effect and
-// succeed on retry. A memory shortage may fail the log, but must not lose acknowledged data.
-func TestShortageAtEveryCall(t *testing.T) {
+// TestResourceExhaustionAtEveryCall briefly runs out of a resource at each disk call of the full
+// workload. A lack of file descriptors must never fail the log permanently: affected writes have no
+// effect and succeed on retry. A lack of memory may fail the log, but must not lose acknowledged
+// data.
+func TestResourceExhaustionAtEveryCall(t *testing.T) {
 	steps := fullWorkload()
 	models := expectedStates(steps)
 	for _, errno := range []syscall.Errno{syscall.EMFILE, syscall.ENOMEM} {
@@ -66,16 +67,17 @@ func TestShortageAtEveryCall(t *testing.T) {
 	}
 }
 
-// executeWithRetries executes all steps, retrying writes that are rejected because of a shortage
-// and reopening the log if it fails. It returns the number of retries and restarts.
+// executeWithRetries executes all steps. It retries writes that fail with
+// raft.ErrResourceExhausted, and reopens the log after other errors. It returns the number of
+// retries and restarts.
 func (r *runner) executeWithRetries(t *testing.T, steps []step, models []model) (retries, restarts int) {
 	t.Helper()
 	err := r.open()
-	for done := 0; ; {
+	for stepsDone := 0; ; {
 		if err == nil {
 			var executed int
-			executed, err = r.execute(steps[done:])
-			done += executed
+			executed, err = r.execute(steps[stepsDone:])
+			stepsDone += executed
 		}
 		switch {
 		case err == nil:
@@ -85,18 +87,18 @@ func (r *runner) executeWithRetries(t *testing.T, steps []step, models []model) 
 		case errors.Is(err, raft.ErrShortage) && r.log != nil:
 			retries, err = retries+1, nil
 			if retries > 20 {
-				t.Fatalf("step %d still fails after 20 retries", done)
+				t.Fatalf("step %d still fails after 20 retries", stepsDone)
 			}
 			continue
 		case errors.Is(err, syscall.EMFILE) && r.log != nil:
-			t.Fatalf("step %d: descriptor shortage failed the log permanently: %v", done, err)
+			t.Fatalf("step %d: running out of file descriptors failed the log permanently: %v", stepsDone, err)
 		}
 		restarts++
 		r.disk.Kill()
-		done = r.checkRecovery(t, models, done)
+		stepsDone = r.checkRecovery(t, models, stepsDone)
 		r.disk.Crash()
-		if got := r.checkRecovery(t, models, done); got != done {
-			t.Fatalf("recovered %d steps after the restart but %d after the power cut", done, got)
+		if got := r.checkRecovery(t, models, stepsDone); got != stepsDone {
+			t.Fatalf("recovered %d steps after the restart but %d after the power cut", stepsDone, got)
 		}
 		err = nil
 	}
