@@ -118,15 +118,13 @@ func measureRelease(t *testing.T, cluster *testcluster.Cluster, waiters int) int
 	defer func() { _ = raw.Close() }()
 	conn := &countingConn{Conn: raw}
 	c := &rawClient{t: t, conn: conn, r: wire.NewReader(conn, wire.MaxFrameSize), w: frames.NewWriter(raw)}
-	c.send(
-		&wire.Hello{
-			Magic:      wire.Magic,
-			MinVersion: wire.MinVersion,
-			MaxVersion: wire.MaxVersion,
-			Role:       wire.RoleClient,
-			Agent:      "raw-client",
-		},
-	)
+	c.send(&wire.Hello{
+		Magic:      wire.Magic,
+		MinVersion: wire.MinVersion,
+		MaxVersion: wire.MaxVersion,
+		Role:       wire.RoleClient,
+		Agent:      "raw-client",
+	})
 	if m, err := c.r.Read(); err != nil || m.Type() != (&wire.Welcome{}).Type() {
 		t.Fatalf("handshake: got %v, %v; want a Welcome", m, err)
 	}
@@ -142,16 +140,15 @@ func measureRelease(t *testing.T, cluster *testcluster.Cluster, waiters int) int
 	synctest.Wait()
 	before := conn.bytesRead
 	c.lastID++
-	c.send(
-		&wire.Release{
-			ID:      c.lastID,
-			Request: wire.Request{Session: holder, Seq: 2, Acked: 1},
-			Name:    "hot",
-			Token:   grant.Token,
-		},
-	)
+	c.send(&wire.Release{
+		ID:      c.lastID,
+		Request: wire.Request{Session: holder, Seq: 2, Acked: 1},
+		Name:    "hot",
+		Token:   grant.Token,
+	})
 	woken := 0
-	// With a TTL of ten minutes, the node sends no unrelated messages before this deadline.
+	// Read until the deadline. The sessions have a TTL of ten minutes, so the node sends no
+	// unrelated messages in that time.
 	if err := raw.SetReadDeadline(time.Now().Add(900 * time.Millisecond)); err != nil {
 		t.Fatal(err)
 	}

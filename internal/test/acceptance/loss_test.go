@@ -79,8 +79,9 @@ func TestPitfallSuspendedClientLosesLock(t *testing.T) {
 	})
 }
 
-// TestPitfallLateKeepAliveDoesNotReviveLock delays keepalive responses until the validity that they
-// confirm has passed. The lost lock must stay lost.
+// TestPitfallLateKeepAliveDoesNotReviveLock delays each keepalive response for longer than the
+// session TTL. The client must lose its lock, and the late responses must not make the lock valid
+// again.
 func TestPitfallLateKeepAliveDoesNotReviveLock(t *testing.T) {
 	runInBubble(t, func(t *testing.T, c *testcluster.Cluster) {
 		cl := dialFrom(t, c, "far", 3*time.Second)

@@ -51,7 +51,8 @@ func runHolder(spec string) error {
 	}
 	fmt.Println("held", l.Token())
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
-		lost := l.Context().Err() != nil // the first statement after a pause
+		// This is the first statement that runs after a pause.
+		lost := l.Context().Err() != nil
 		code, err := put(ctx, store, l.Token(), "holder")
 		fmt.Println("wrote", lost, code, err)
 	}
@@ -135,8 +136,8 @@ func TestPitfallPausedHolderIsFenced(t *testing.T) {
 	if err := holder.Process.Signal(syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
-	if got, want := expectLine("wrote"), fmt.Sprintf("wrote true %d <nil>",
-		http.StatusPreconditionFailed); got != want {
+	want := fmt.Sprintf("wrote true %d <nil>", http.StatusPreconditionFailed)
+	if got := expectLine("wrote"); got != want {
 		t.Errorf("after the pause: got %q, want %q", got, want)
 	}
 	if len(written) != 0 {

@@ -16,15 +16,17 @@ import (
 type actor struct {
 	*workload
 	*appHost
-	rand          *rand.Rand
-	parent        *claim          // The hold under which the actor runs, or nil.
+	rand *rand.Rand
+	// parent is the hold that the actor keeps while it acquires other locks, or nil.
+	parent        *claim
 	session       *client.Session // Nil selects the default session.
 	preferredName string          // A name that the actor prefers, or empty.
 }
 
 type operation func(a *actor, ctx context.Context)
 
-// acquisitions are the operations that can also run under another hold.
+// acquisitions returns the operations that acquire a lock. They can also run while the actor keeps
+// a parent hold.
 func acquisitions() []choice[operation] {
 	return []choice[operation]{
 		{"lock", 6, (*actor).lock},
@@ -52,8 +54,8 @@ func operations() []choice[operation] {
 // work runs random operations until end.
 func (a *actor) work(ctx context.Context, end time.Time) {
 	choices := operations()
-	for pause(ctx, upTo(a.rand, 150*time.Millisecond)) && time.Now().Before(end) {
-		choose(a.swarm, a.rand, choices).value(a, ctx)
+	for pause(ctx, randomDuration(a.rand, 150*time.Millisecond)) && time.Now().Before(end) {
+		choose(a.seed, a.rand, choices).value(a, ctx)
 	}
 }
 
@@ -64,7 +66,7 @@ func (a *actor) fork() *actor {
 	return &child
 }
 
-func (a *actor) chance(feature string) bool { return a.swarm.chance(a.rand, feature) }
+func (a *actor) chance(feature string) bool { return a.seed.chance(a.rand, feature) }
 
 // requestContext returns the context for one request. It sometimes starts a fault first, because
 // faults between requests rarely expose bugs.
@@ -73,10 +75,11 @@ func (a *actor) requestContext(ctx context.Context) (context.Context, context.Ca
 		a.startRandomClientFault(ctx, a.rand, a.host)
 	}
 	limit := oneOf(a.rand, 10*time.Millisecond, time.Second, 2*time.Second, 2*time.Second)
-	return context.WithTimeout(ctx, upTo(a.rand, limit))
+	return context.WithTimeout(ctx, randomDuration(a.rand, limit))
 }
 
-// do runs one request and checks its error against the access rules, unless verb is empty.
+// do runs one request and checks its result against the access rules. If verb is empty, the access
+// rules are not checked.
 func (a *actor) do(
 	ctx context.Context, action string, verb access.Verb, names []string, f func(context.Context) error,
 ) error {
@@ -116,88 +119,89 @@ func (a *actor) pickName(verb access.Verb) string {
 
 // request describes an acquisition, independently of the API that sends it.
 type request struct {
-	names      []string
-	mode       client.Mode
-	limit      int // Slots of a semaphore.
-	count      int // Slots requested; 0 means one.
-	priority   int
-	value      string
-	try        bool
-	lease      bool
-	minHold    time.Duration
-	tokenFloor uint64 // The granted token must be higher.
+	names    []string
+	mode     client.Mode
+	limit    int // Slots of a semaphore.
+	count    int // Slots requested; 0 means one.
+	priority int
+	value    string
+	try      bool
+	lease    bool
+	minHold  time.Duration
+	// prevToken is the highest token before the request. The granted token must be higher.
+	prevToken uint64
 }
 
 // newRequest returns a random request for one name.
 func (a *actor) newRequest() request {
-	q := request{names: []string{a.pickName(access.Hold)}, mode: client.ModeExclusive, try: a.chance("try")}
+	req := request{names: []string{a.pickName(access.Hold)}, mode: client.ModeExclusive, try: a.chance("try")}
 	switch {
-	case isSemaphore(q.names[0]):
-		q.mode, q.limit = client.ModeSlot, 3
+	case isSemaphore(req.names[0]):
+		req.mode, req.limit = client.ModeSlot, 3
 		if a.chance("slot count") {
-			q.count = 1 + a.rand.IntN(q.limit)
+			req.count = 1 + a.rand.IntN(req.limit)
 		}
-		if q.names[0] == largeSemaphore {
-			q.limit = 2 * largeSemaphoreHolders
+		if req.names[0] == largeSemaphore {
+			req.limit = 2 * largeSemaphoreHolders
 		}
 	case a.chance("shared"):
-		q.mode = client.ModeShared
+		req.mode = client.ModeShared
 	}
 	if a.chance("priority") {
-		q.priority = 1 + a.rand.IntN(3)
+		req.priority = 1 + a.rand.IntN(3)
 	}
 	if a.chance("initial value") {
-		q.value = fmt.Sprint("v", a.rand.IntN(100))
+		req.value = fmt.Sprint("v", a.rand.IntN(100))
 	}
-	q.tokenFloor = a.oracle.newestToken()
-	return q
+	req.prevToken = a.oracle.newestToken()
+	return req
 }
 
 // addNames extends a request to other names of the same kind.
-func (a *actor) addNames(q *request) {
+func (a *actor) addNames(req *request) {
 	for range 3 {
 		name := a.pickName(access.Hold)
-		if isSemaphore(name) == isSemaphore(q.names[0]) && !slices.Contains(q.names, name) {
-			q.names = append(q.names, name)
+		if isSemaphore(name) == isSemaphore(req.names[0]) && !slices.Contains(req.names, name) {
+			req.names = append(req.names, name)
 		}
 	}
 }
 
 // options returns the Go client's options for a request, plus some random ones.
-func (a *actor) options(q request) []client.Option {
-	options := []client.Option{client.Priority(q.priority), client.Value([]byte(q.value))}
+func (a *actor) options(req request) []client.Option {
+	options := []client.Option{client.Priority(req.priority), client.Value([]byte(req.value))}
 	add := func(use bool, option client.Option) {
 		if use {
 			options = append(options, option)
 		}
 	}
-	add(q.mode == client.ModeShared, client.Shared())
-	add(q.mode == client.ModeSlot, client.Slots(q.limit))
-	add(q.count > 0, client.SlotCount(q.count))
+	add(req.mode == client.ModeShared, client.Shared())
+	add(req.mode == client.ModeSlot, client.Slots(req.limit))
+	add(req.count > 0, client.SlotCount(req.count))
 	add(a.session != nil, client.InSession(a.session))
-	add(a.chance("maximum wait"), client.MaxWait(upTo(a.rand, 500*time.Millisecond)))
-	add(a.chance("lock-delay"), client.LockDelay(upTo(a.rand, 500*time.Millisecond)))
+	add(a.chance("maximum wait"), client.MaxWait(randomDuration(a.rand, 500*time.Millisecond)))
+	add(a.chance("lock-delay"), client.LockDelay(randomDuration(a.rand, 500*time.Millisecond)))
 	add(a.chance("stop on break"), client.StopOnBreak())
 	add(a.chance("on break"), client.OnBreak(func(*client.BrokenError) { a.count("break callback") }))
 	add(a.chance("on queued"), client.OnQueued(func(client.QueueInfo) { a.count("queued callback") }))
-	preparation := upTo(a.rand, 100*time.Millisecond)
+	preparation := randomDuration(a.rand, 100*time.Millisecond)
 	add(a.rand.IntN(2) == 0, client.Prepare(func(ctx context.Context) {
 		a.count("successor prepared")
 		pause(ctx, preparation)
 	}))
-	reenterable := len(q.names) == 1 && q.mode != client.ModeSlot && !q.lease
+	reenterable := len(req.names) == 1 && req.mode != client.ModeSlot && !req.lease
 	add(reenterable && a.rand.IntN(3) > 0, client.Reentrant())
 	return options
 }
 
 // acquire runs one acquisition and checks its error.
-func (a *actor) acquire(ctx context.Context, q request, f func(context.Context, ...client.Option) error) bool {
-	options := a.options(q)
+func (a *actor) acquire(ctx context.Context, req request, f func(context.Context, ...client.Option) error) bool {
+	options := a.options(req)
 	if a.parent != nil && a.chance("parent by token") {
 		// A child process has only its parent's token, not its context.
 		ctx, options = context.Background(), append(options, client.Parent(a.parent.token))
 	}
-	err := a.do(ctx, "acquire", access.Hold, q.names, func(ctx context.Context) error { return f(ctx, options...) })
+	err := a.do(ctx, "acquire", access.Hold, req.names, func(ctx context.Context) error { return f(ctx, options...) })
 	if deadlock, ok := errors.AsType[*client.DeadlockError](err); ok {
 		a.count("deadlock")
 		for _, step := range deadlock.Cycle {
@@ -206,8 +210,8 @@ func (a *actor) acquire(ctx context.Context, q request, f func(context.Context, 
 			}
 		}
 	}
-	if errors.Is(err, client.ErrAlreadyHeld) && !a.ancestorHolds(q.names) {
-		a.fail("already held", q.names[0], "%s: no ancestor holds %v, but: %v", a.host, q.names, err)
+	if errors.Is(err, client.ErrAlreadyHeld) && !a.ancestorHolds(req.names) {
+		a.fail("already held", req.names[0], "%s: no ancestor holds %v, but: %v", a.host, req.names, err)
 	}
 	return err == nil
 }
@@ -228,26 +232,26 @@ type goHold interface {
 	Context() context.Context
 }
 
-// claim registers a hold of the Go client with the oracle.
-func (a *actor) claim(q request, hold goHold, slot int) *claim {
+// registerClaim registers a hold of the Go client with the oracle.
+func (a *actor) registerClaim(req request, hold goHold, slot int) *claim {
 	c := &claim{
-		request: q, hold: hold, done: hold.Context().Done(), host: a.host, token: hold.Token(), slot: slot,
+		request: req, hold: hold, done: hold.Context().Done(), host: a.host, token: hold.Token(), slot: slot,
 		ttl: a.ttl, parent: a.parent,
 	}
-	if q.lease {
+	if req.lease {
 		c.ttl = maxLeaseTTL
 	} else {
-		c.hold = &graceAware{validity: hold}
+		c.hold = &gracePeriodValidity{validity: hold}
 	}
 	a.oracle.register(c)
 	return c
 }
 
-// holdClaim holds a claim for a random time. If the hold has been broken, it often continues for as
-// long as the client allows, like a job that would not have finished by itself.
+// holdClaim keeps a hold for a random time. If an operator has broken the hold, holdClaim usually
+// keeps it for as long as the client library allows, like a job that does not stop voluntarily.
 func (a *actor) holdClaim(ctx context.Context, c *claim) {
 	ctx = context.WithoutCancel(ctx)
-	pause(ctx, upTo(a.rand, time.Second/oneOf[time.Duration](a.rand, 1, 5, 5, 50)))
+	pause(ctx, randomDuration(a.rand, time.Second/oneOf[time.Duration](a.rand, 1, 5, 5, 50)))
 	if a.oracle.grantOf(c.token).broken && a.rand.IntN(4) > 0 {
 		a.awaitBreakEnd(ctx, c)
 	}
@@ -258,10 +262,10 @@ func (a *actor) holdClaim(ctx context.Context, c *claim) {
 func (a *actor) awaitBreakEnd(ctx context.Context, c *claim) {
 	deadline := time.Now().Add(max(c.ttl, maxGrace) + time.Second)
 	for c.hold.Err() == nil && time.Now().Before(deadline) {
-		pause(ctx, auditPeriod)
+		pause(ctx, checkInterval)
 	}
 	// A stuck holder does not even unlock, so the leader has to end the hold.
-	for stuck := a.chance("stuck holder"); stuck && time.Now().Before(deadline); pause(ctx, auditPeriod) {
-		stuck = a.oracle.grantOf(c.token).ended.IsZero()
+	for stuck := a.chance("stuck holder"); stuck && time.Now().Before(deadline); pause(ctx, checkInterval) {
+		stuck = a.oracle.grantOf(c.token).endedAt.IsZero()
 	}
 }

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// endedClaimTime is how long the ValidUntil of an ended hold is monitored.
-	endedClaimTime = 1500 * time.Millisecond
+	// endedClaimRetention is how long the oracle keeps checking ValidUntil after a hold has ended.
+	endedClaimRetention = 1500 * time.Millisecond
 	// timerSlack is the resolution of the timers that end a hold's context.
 	timerSlack = 2 * time.Millisecond
 )
@@ -24,14 +24,15 @@ type validity interface {
 	ValidUntil() time.Time
 }
 
-// graceAware extends a lock's validity through the grace period of a break. With StopOnBreak, Err
-// reports the break immediately, but the holder may continue its work until ValidUntil.
-type graceAware struct {
+// gracePeriodValidity treats a lock as valid during the grace period of a break. With StopOnBreak,
+// the lock's own Err method reports the break immediately, but the holder may continue its work
+// until ValidUntil.
+type gracePeriodValidity struct {
 	validity
 	ended atomic.Bool
 }
 
-func (g *graceAware) Err() error {
+func (g *gracePeriodValidity) Err() error {
 	err := g.validity.Err()
 	broken, ok := errors.AsType[*client.BrokenError](err)
 	if err == nil || ok && !broken.Until.IsZero() && !g.ended.Load() && time.Now().Before(g.ValidUntil()) {
@@ -53,8 +54,10 @@ type claim struct {
 	parent *claim        // The hold under whose context it was requested.
 
 	// The fields below are guarded by oracle.mu.
-	ended      time.Time // Time of the first audit that found it invalid.
-	finalUntil time.Time // ValidUntil at that audit.
+	// endedAt is the time at which checkAll first found the hold invalid.
+	endedAt time.Time
+	// finalValidUntil is the value of ValidUntil at endedAt.
+	finalValidUntil time.Time
 }
 
 func (c *claim) String() string {
@@ -77,7 +80,7 @@ func (c *claim) root() *claim {
 func (o *oracle) newestToken() uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.newest
+	return o.highestToken
 }
 
 // register starts monitoring a hold that was just returned to a client.
@@ -87,10 +90,10 @@ func (o *oracle) register(c *claim) {
 	o.w.trace("client: %v starts", c)
 	reentered := c.root() != c
 	o.w.countIf(reentered, "re-entry")
-	if c.token <= c.tokenFloor && !reentered {
-		o.w.fail("token order", c.names[0], "%v was requested after a client had received token %d", c, c.tokenFloor)
+	if c.token <= c.prevToken && !reentered {
+		o.w.fail("token order", c.names[0], "%v was requested after a client had received token %d", c, c.prevToken)
 	}
-	o.newest = max(o.newest, c.token)
+	o.highestToken = max(o.highestToken, c.token)
 	o.claims = append(o.claims, c)
 	if c.minHold > 0 {
 		o.minHoldClaims = append(o.minHoldClaims, c)
@@ -100,7 +103,7 @@ func (o *oracle) register(c *claim) {
 		return
 	}
 	o.checkLive(c)
-	// Every claim that is found valid below was also valid when c was checked above.
+	// Any claim that is valid now was also valid when c was checked above, so the two overlap.
 	for _, name := range c.names {
 		o.checkOverlap(name, o.validClaims(name))
 	}
@@ -116,23 +119,23 @@ func (o *oracle) validClaims(name string) (valid []*claim) {
 	return valid
 }
 
-// disown stops monitoring a lease whose holder passes the reference to another client.
-func (o *oracle) disown(c *claim) {
+// unregister stops monitoring a lease whose holder passes the reference to another client.
+func (o *oracle) unregister(c *claim) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.w.trace("client: %v is offered to other clients", c)
 	o.claims = slices.DeleteFunc(o.claims, func(other *claim) bool { return other == c })
 }
 
-// audit checks every claim and watcher. All other goroutines must be blocked.
-func (o *oracle) audit() {
+// checkAll checks every claim and watcher. All other goroutines must be blocked.
+func (o *oracle) checkAll() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, c := range o.claims {
 		o.checkValidity(c)
 	}
 	o.claims = slices.DeleteFunc(o.claims, func(c *claim) bool {
-		return !c.ended.IsZero() && time.Since(c.ended) > endedClaimTime
+		return !c.endedAt.IsZero() && time.Since(c.endedAt) > endedClaimRetention
 	})
 	for _, watcher := range o.watchers {
 		watcher.check()
@@ -169,19 +172,20 @@ func (o *oracle) checkValidity(c *claim) {
 	switch err := c.hold.Err(); {
 	case err == nil:
 		o.checkLive(c)
-	case c.ended.IsZero():
-		c.ended, c.finalUntil = now, until
+	case c.endedAt.IsZero():
+		c.endedAt, c.finalValidUntil = now, until
 		o.w.trace("client: %v has ended: %v", c, err)
-	case until.After(c.finalUntil):
+	case until.After(c.finalValidUntil):
 		o.w.fail("ValidUntil", c.names[0], "ValidUntil of %v advanced by %v after the hold had ended (%v)",
-			c, until.Sub(c.finalUntil), err)
+			c, until.Sub(c.finalValidUntil), err)
 	}
 }
 
-// checkLive checks that the log has not ended a valid claim, except by break --now within its TTL.
+// checkLive checks that the log has not ended a hold that its client still considers valid. The
+// exception is a hold that was broken with --now, which may remain valid for up to one TTL.
 func (o *oracle) checkLive(c *claim) {
 	g := o.grants[c.token]
-	if g == nil || g.ended.IsZero() || g.brokenNow && time.Since(g.ended) <= c.ttl {
+	if g == nil || g.endedAt.IsZero() || g.brokenNow && time.Since(g.endedAt) <= c.ttl {
 		return
 	}
 	reason := g.endReason.String()
@@ -189,7 +193,7 @@ func (o *oracle) checkLive(c *claim) {
 		reason = "broken with --now"
 	}
 	o.w.fail("valid after "+reason, c.names[0], "%v (TTL %v) is valid %v after the log ended it",
-		c, c.ttl, time.Since(g.ended))
+		c, c.ttl, time.Since(g.endedAt))
 }
 
 // checkOverlap checks that simultaneous claims are compatible. Claims that were broken with --now
@@ -212,7 +216,8 @@ func (o *oracle) checkOverlap(name string, valid []*claim) {
 		used, limit = used+max(c.count, 1), max(limit, g.limits[name])
 	}
 	if len(holders) > 1 && holders[0].mode == client.ModeSlot && used > limit {
-		o.w.fail("too many slots", name, "%d of %d slots of %s are held: %v", used, limit, name, holders)
+		o.w.fail("too many slots", name, "%d slots are held, but the limit is %d for %s: %v",
+			used, limit, name, holders)
 	}
 }
 
@@ -239,7 +244,8 @@ func (o *oracle) checkMinimumHolds() {
 		if g == nil || g.broken || g.handover || c.mode == client.ModeSlot {
 			continue
 		}
-		// In a legacy cluster, Unlock replaces the lease behind the lock with a shorter one.
+		// At the previous cluster version, the client emulates a minimum hold with a lease, and
+		// Unlock replaces that lease with a shorter one.
 		if successor := o.grants[g.successor]; successor != nil && successor.broken {
 			continue
 		}
@@ -247,8 +253,9 @@ func (o *oracle) checkMinimumHolds() {
 		for _, next := range o.grants {
 			conflicts := next.token > g.token && next.token != g.successor && slices.Contains(next.names, c.names[0]) &&
 				(next.mode != client.ModeShared || g.mode != client.ModeShared)
-			// Cluster time stops without a leader, and an entry can be applied long after its
-			// timestamp. The hold was too short only if both clocks agree.
+			// Cluster time stops while there is no leader, and an entry can be applied long after
+			// its timestamp. A hold therefore counts as too short only if both cluster time and
+			// fake time show that it was.
 			if elapsed := max(next.clock-g.clock, next.startTime.Sub(g.startTime)); conflicts && elapsed < c.minHold {
 				o.w.fail("minimum hold", c.names[0], "token %d was granted %v after %v, whose minimum is %v",
 					next.token, elapsed, c, c.minHold)

@@ -18,7 +18,8 @@ type watchEvent struct {
 	name     string
 	token    uint64
 	revision client.Revision
-	current  bool // It describes the state during a resync, not a change.
+	// isSnapshot is true if the event describes existing state during a resync, not a change.
+	isSnapshot bool
 }
 
 func (e watchEvent) String() string {
@@ -39,21 +40,23 @@ func (s holderSet) apply(e watchEvent) {
 
 // watchCheck compares the events that one watcher receives with the log.
 type watchCheck struct {
-	oracle  *oracle
-	label   string
-	name    string
-	prefix  bool
-	current bool // The watch starts with the current state.
+	oracle   *oracle
+	label    string
+	name     string
+	isPrefix bool
+	// withCurrentState is true if the watch starts with the current state.
+	withCurrentState bool
 
 	// The fields below are guarded by oracle.mu.
-	startTime  time.Time    // Zero until the watch has taken effect.
-	received   []watchEvent // Not checked yet.
-	positioned bool         // Whether next has been set.
-	next       int          // Index of the first undelivered event in oracle.events.
-	state      holderSet    // Non-nil during a resync.
-	stopped    bool         // The watch has ended with an error.
-	observing  bool         // Observe has reported at least once.
-	leader     uint64       // Token that Observe reported last.
+	startTime       time.Time    // Zero until the watch has taken effect.
+	uncheckedEvents []watchEvent // Not checked yet.
+	// hasPosition is true once nextEvent has been set.
+	hasPosition bool
+	nextEvent   int       // Index of the first undelivered event in oracle.events.
+	state       holderSet // Non-nil during a resync.
+	stopped     bool      // The watch has ended with an error.
+	observing   bool      // Observe has reported at least once.
+	leaderToken uint64    // Token that Observe reported last.
 }
 
 func (c *watchCheck) markStarted() {
@@ -67,13 +70,13 @@ func (c *watchCheck) markStarted() {
 func (c *watchCheck) receive(e watchEvent) {
 	c.oracle.mu.Lock()
 	defer c.oracle.mu.Unlock()
-	c.received = append(c.received, e)
+	c.uncheckedEvents = append(c.uncheckedEvents, e)
 }
 
 func (c *watchCheck) recordLeader(token uint64) {
 	c.oracle.mu.Lock()
 	defer c.oracle.mu.Unlock()
-	c.observing, c.leader = true, token
+	c.observing, c.leaderToken = true, token
 }
 
 func (c *watchCheck) stop() {
@@ -83,7 +86,7 @@ func (c *watchCheck) stop() {
 }
 
 func (c *watchCheck) matches(name string) bool {
-	return name == c.name || c.prefix && strings.HasPrefix(name, c.name)
+	return name == c.name || c.isPrefix && strings.HasPrefix(name, c.name)
 }
 
 // indexAfter returns the position of the first logged event after a revision.
@@ -97,8 +100,8 @@ func (c *watchCheck) indexAfter(r client.Revision) int {
 // nextExpected returns the position of the next event that the watcher must receive, or the end of
 // the log. A new watcher may also receive older events from a lagging node.
 func (c *watchCheck) nextExpected() int {
-	events, i := c.oracle.events, c.next
-	for i < len(events) && (!c.matches(events[i].name) || !c.positioned && !events[i].appliedAt.After(c.startTime)) {
+	events, i := c.oracle.events, c.nextEvent
+	for i < len(events) && (!c.matches(events[i].name) || !c.hasPosition && !events[i].appliedAt.After(c.startTime)) {
 		i++
 	}
 	return i
@@ -106,7 +109,7 @@ func (c *watchCheck) nextExpected() int {
 
 // check verifies the events received since the last call. The caller holds oracle.mu.
 func (c *watchCheck) check() {
-	for _, e := range c.received {
+	for _, e := range c.uncheckedEvents {
 		switch {
 		case e.kind == client.EventResync.String():
 			c.oracle.w.trace("%s: resync at %v", c.label, e)
@@ -121,7 +124,7 @@ func (c *watchCheck) check() {
 			c.checkEvent(e)
 		}
 	}
-	c.received = c.received[:0]
+	c.uncheckedEvents = c.uncheckedEvents[:0]
 }
 
 func (c *watchCheck) checkEvent(e watchEvent) {
@@ -134,17 +137,17 @@ func (c *watchCheck) checkEvent(e watchEvent) {
 	case i > expected:
 		w.fail("watch gap", events[expected].name, "%s skipped %v and received %v",
 			c.label, events[expected].watchEvent, e)
-	case c.positioned && i < expected:
+	case c.hasPosition && i < expected:
 		w.fail("watch repeat", e.name, "%s received %v again", c.label, e)
 	}
-	c.positioned, c.next = true, i+1
+	c.hasPosition, c.nextEvent = true, i+1
 }
 
 // checkState compares the holders that a resync delivered with the log at its final revision.
 func (c *watchCheck) checkState(end watchEvent) {
-	c.positioned, c.next = true, c.indexAfter(end.revision)
+	c.hasPosition, c.nextEvent = true, c.indexAfter(end.revision)
 	want := holderSet{}
-	for _, e := range c.oracle.events[:c.next] {
+	for _, e := range c.oracle.events[:c.nextEvent] {
 		if c.matches(e.name) {
 			want.apply(e.watchEvent)
 		}
@@ -162,13 +165,13 @@ func (c *watchCheck) describeLag() string {
 	c.oracle.mu.Lock()
 	defer c.oracle.mu.Unlock()
 	switch expected := c.nextExpected(); {
-	case c.stopped, c.observing && c.leader == 0:
+	case c.stopped, c.observing && c.leaderToken == 0:
 		return ""
 	case c.observing:
-		return fmt.Sprintf("%s still reports token %d as the leader of %s", c.label, c.leader, c.name)
+		return fmt.Sprintf("%s still reports token %d as the leader of %s", c.label, c.leaderToken, c.name)
 	case c.startTime.IsZero():
 		return c.label + " never started"
-	case c.state != nil || len(c.received) > 0:
+	case c.state != nil || len(c.uncheckedEvents) > 0:
 		return c.label + " did not complete its resync"
 	case expected < len(c.oracle.events):
 		return fmt.Sprintf("%s received neither %v nor a resync", c.label, c.oracle.events[expected].watchEvent)

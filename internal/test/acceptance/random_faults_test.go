@@ -47,7 +47,7 @@ var nodeFaults = []choice[nodeFault]{
 		return w.partition(node, w.nodeNames())
 	}},
 	{"hung node", 2, func(_ context.Context, w *workload, node int) func() {
-		peers := append(w.nodeNames(), w.pinned.host)
+		peers := append(w.nodeNames(), w.pinnedHost.host)
 		for _, h := range w.hosts {
 			peers = append(peers, h.host)
 		}
@@ -82,9 +82,9 @@ var nodeFaults = []choice[nodeFault]{
 	}},
 }
 
-// lastingFaults is the number of entries at the start of nodeFaults that keep one node out of the
-// cluster.
-const lastingFaults = 4
+// numOutageFaults is the number of entries at the start of nodeFaults that keep one node out of the
+// cluster until the fault ends.
+const numOutageFaults = 4
 
 func (w *workload) nodeNames() (names []string) {
 	w.eachNode(func(node string) { names = append(names, node) })
@@ -105,7 +105,7 @@ func (w *workload) partition(node int, peers []string) (heal func()) {
 		w.cluster.Net.Cut(name, peer)
 	}
 	return func() {
-		if w.swarm.stream("reset after a partition").IntN(3) > 0 {
+		if w.seed.newRand("reset after a partition").IntN(3) > 0 {
 			w.cluster.Net.Reset(name)
 		}
 		for _, peer := range peers {
@@ -127,8 +127,9 @@ func (w *workload) leaderOr(ctx context.Context, fallback int) int {
 // startRandomClientFault starts a client fault, which ends in the background. Most faults are
 // shorter than a session's validity, so that the session has to recover from them.
 func (w *workload) startRandomClientFault(ctx context.Context, r *rand.Rand, host string) {
-	duration := upTo(r, oneOf(r, 300*time.Millisecond, 700*time.Millisecond, 700*time.Millisecond, 3*time.Second))
-	w.startClientFault(ctx, choose(w.swarm, r, clientFaults), host, duration)
+	duration := randomDuration(r,
+		oneOf(r, 300*time.Millisecond, 700*time.Millisecond, 700*time.Millisecond, 3*time.Second))
+	w.startClientFault(ctx, choose(w.seed, r, clientFaults), host, duration)
 }
 
 func (w *workload) startClientFault(
@@ -162,26 +163,26 @@ func (w *workload) startNodeFault(ctx context.Context, fault choice[nodeFault], 
 func (w *workload) injectFaults(ctx context.Context, end time.Time) (recoverLast func()) {
 	var clients sync.WaitGroup
 	clients.Go(func() {
-		r, hosts := w.swarm.stream("client faults"), append([]*appHost{w.pinned}, w.hosts...)
-		for pause(ctx, upTo(r, 600*time.Millisecond)) && time.Now().Before(end) {
-			if w.swarm.chance(r, "random client faults") {
+		r, hosts := w.seed.newRand("client faults"), append([]*appHost{w.pinnedHost}, w.hosts...)
+		for pause(ctx, randomDuration(r, 600*time.Millisecond)) && time.Now().Before(end) {
+			if w.seed.chance(r, "random client faults") {
 				w.startRandomClientFault(ctx, r, oneOf(r, hosts...).host)
 			}
 		}
 	})
 	defer clients.Wait()
-	r := w.swarm.stream("node faults")
-	for pause(ctx, upTo(r, time.Second)) && time.Until(end) > 2*time.Second {
-		if w.swarm.weight("node faults") > 0 {
+	r := w.seed.newRand("node faults")
+	for pause(ctx, randomDuration(r, time.Second)) && time.Until(end) > 2*time.Second {
+		if w.seed.weight("node faults") > 0 {
 			node := r.IntN(nodeCount)
-			if w.swarm.chance(r, "target the leader") {
+			if w.seed.chance(r, "target the leader") {
 				node = w.leaderOr(ctx, node)
 			}
-			undo := w.startNodeFault(ctx, choose(w.swarm, r, nodeFaults), node)
-			pause(ctx, upTo(r, 2*time.Second))
+			undo := w.startNodeFault(ctx, choose(w.seed, r, nodeFaults), node)
+			pause(ctx, randomDuration(r, 2*time.Second))
 			undo()
 		}
 	}
 	w.cluster.WaitReady()
-	return w.startNodeFault(ctx, choose(w.swarm, r, nodeFaults[:lastingFaults]), w.pinned.node)
+	return w.startNodeFault(ctx, choose(w.seed, r, nodeFaults[:numOutageFaults]), w.pinnedHost.node)
 }

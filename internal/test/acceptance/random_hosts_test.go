@@ -33,7 +33,7 @@ type appHost struct {
 
 func (w *workload) newHost(t *testing.T, host string, role *role, node int) *appHost {
 	t.Helper()
-	r := w.swarm.stream(host)
+	r := w.seed.newRand(host)
 	h := &appHost{host: host, role: role, node: node, ttl: oneOf(r, time.Second, 2*time.Second, 3*time.Second)}
 	network := w.cluster.Net.Host(host)
 	w.eachNode(func(node string) { w.cluster.Net.Delay(node, host, hostLatency) })
@@ -59,7 +59,7 @@ func (w *workload) newHost(t *testing.T, host string, role *role, node int) *app
 		c.RequestTimeout = oneOf(r, 500*time.Millisecond, 2*time.Second)
 		c.Prefer = oneOf(r, client.PreferLeader, client.PreferLearners)
 		c.Suspended = func() time.Duration { return 0 } // The default reads the real clock.
-		if w.swarm.chance(r, "session grace") {
+		if w.seed.chance(r, "session grace") {
 			c.Grace = time.Second
 		}
 	})
@@ -67,20 +67,21 @@ func (w *workload) newHost(t *testing.T, host string, role *role, node int) *app
 }
 
 func (w *workload) credential(r *role) []byte {
-	if !w.secured {
+	if !w.hasAccessRules {
 		return nil
 	}
 	return []byte(r.name)
 }
 
-// tappedConn counts the frames that a client sends, and the connection resets that drop a response.
+// tappedConn is a connection that counts the frames that a client sends, and the connection resets
+// that drop a response.
 type tappedConn struct {
 	net.Conn
 	recorder *recorder
 
-	mu      sync.Mutex // guards the fields below
-	partial []byte     // The start of a frame that has not been written completely.
-	waiting bool       // A request was sent and nothing has been read since.
+	mu               sync.Mutex // guards the fields below
+	partialFrame     []byte     // The start of a frame that has not been written completely.
+	awaitingResponse bool       // A request was sent and nothing has been read since.
 }
 
 func (c *tappedConn) Write(b []byte) (int, error) {
@@ -88,14 +89,14 @@ func (c *tappedConn) Write(b []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	const lengthSize = 4
-	for c.partial = append(c.partial, b[:n]...); len(c.partial) > lengthSize; {
-		size := lengthSize + int(binary.BigEndian.Uint32(c.partial))
-		if len(c.partial) < size {
+	for c.partialFrame = append(c.partialFrame, b[:n]...); len(c.partialFrame) > lengthSize; {
+		size := lengthSize + int(binary.BigEndian.Uint32(c.partialFrame))
+		if len(c.partialFrame) < size {
 			break
 		}
-		kind := wire.Type(c.partial[lengthSize])
+		kind := wire.Type(c.partialFrame[lengthSize])
 		c.recorder.count("sent " + kind.String())
-		c.partial, c.waiting = c.partial[size:], c.waiting || isRequest(kind)
+		c.partialFrame, c.awaitingResponse = c.partialFrame[size:], c.awaitingResponse || isRequest(kind)
 	}
 	return n, err
 }
@@ -104,7 +105,7 @@ func (c *tappedConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.recorder.countIf(c.waiting && errors.Is(err, syscall.ECONNRESET), "response lost")
-	c.waiting = false
+	c.recorder.countIf(c.awaitingResponse && errors.Is(err, syscall.ECONNRESET), "response lost")
+	c.awaitingResponse = false
 	return n, err
 }

@@ -32,7 +32,7 @@ func (a *actor) send(ctx context.Context, method, path string, body any, header 
 		content = bytes.NewReader(encoded)
 		header.Set("Content-Type", "application/json")
 	}
-	if a.secured {
+	if a.hasAccessRules {
 		header.Set("Authorization", "Bearer "+a.role.name)
 	}
 	req, err := http.NewRequestWithContext(ctx, method, "http://"+a.cluster.Addresses(node).HTTP+path, content)
@@ -72,16 +72,16 @@ func (a *actor) exchange(ctx context.Context, method, path string, body, result 
 
 func lockPath(name string) string { return "/v1/locks/" + url.PathEscape(name) }
 
-// httpHold is the validity of a lease as the HTTP API documents it.
+// httpHold tracks the validity of a lease in the way that the HTTP API documentation prescribes.
 type httpHold struct {
-	mu    sync.Mutex // guards until
-	until time.Time
+	mu       sync.Mutex // guards deadline
+	deadline time.Time
 }
 
 func (h *httpHold) ValidUntil() time.Time {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.until
+	return h.deadline
 }
 
 func (h *httpHold) Err() error {
@@ -92,11 +92,11 @@ func (h *httpHold) Err() error {
 }
 
 // set changes the validity unless it has already ended.
-func (h *httpHold) set(until time.Time) {
+func (h *httpHold) set(deadline time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if time.Now().Before(h.until) {
-		h.until = until
+	if time.Now().Before(h.deadline) {
+		h.deadline = deadline
 	}
 }
 
@@ -107,43 +107,45 @@ type httpGrant struct {
 	Slot    *int
 	ValidMS int64 `json:"valid_ms"`
 
-	sent time.Time
-	hold *httpHold
+	sentAt time.Time
+	hold   *httpHold
 }
 
 func (g *httpGrant) validUntil() time.Time {
-	return g.sent.Add(time.Duration(g.ValidMS) * time.Millisecond)
+	return g.sentAt.Add(time.Duration(g.ValidMS) * time.Millisecond)
 }
 
 // httpRequest is an acquisition that can be sent more than once.
 type httpRequest struct {
 	request
-	body   map[string]any
-	reused bool // The ID was first used with another request, so rejection is expected.
+	body map[string]any
+	// reusesID is true if the ID was first used with a different request, so a rejection is
+	// expected.
+	reusesID bool
 }
 
 func (a *actor) newHTTPRequest(id string) httpRequest {
-	q := httpRequest{request: a.newRequest()}
-	q.lease = true
-	q.body = map[string]any{
-		"ttl": a.leaseTTL().String(), "identity": a.host, "shared": q.mode == client.ModeShared,
-		"slots": q.limit, "count": q.count, "priority": q.priority, "value": q.value,
+	req := httpRequest{request: a.newRequest()}
+	req.lease = true
+	req.body = map[string]any{
+		"ttl": a.leaseTTL().String(), "identity": a.host, "shared": req.mode == client.ModeShared,
+		"slots": req.limit, "count": req.count, "priority": req.priority, "value": req.value,
 	}
 	if id != "" {
-		q.body["id"] = id
+		req.body["id"] = id
 	}
-	if !q.try {
-		q.body["wait"] = upTo(a.rand, time.Second).String()
+	if !req.try {
+		req.body["wait"] = randomDuration(a.rand, time.Second).String()
 	}
-	return q
+	return req
 }
 
 // post sends an acquisition. It returns nil if the acquisition fails.
-func (a *actor) post(ctx context.Context, q httpRequest) (*httpGrant, *claim) {
-	g := &httpGrant{sent: time.Now()}
-	err := a.do(ctx, "HTTP acquire", access.Hold, q.names, func(ctx context.Context) error {
-		err := a.exchange(ctx, http.MethodPost, lockPath(q.names[0]), q.body, g)
-		if q.reused && errors.Is(err, client.ErrInvalid) {
+func (a *actor) post(ctx context.Context, req httpRequest) (*httpGrant, *claim) {
+	g := &httpGrant{sentAt: time.Now()}
+	err := a.do(ctx, "HTTP acquire", access.Hold, req.names, func(ctx context.Context) error {
+		err := a.exchange(ctx, http.MethodPost, lockPath(req.names[0]), req.body, g)
+		if req.reusesID && errors.Is(err, client.ErrInvalid) {
 			return errors.New(err.Error())
 		}
 		return err
@@ -152,8 +154,8 @@ func (a *actor) post(ctx context.Context, q httpRequest) (*httpGrant, *claim) {
 		return nil, nil
 	}
 	a.count("HTTP lease")
-	g.hold = &httpHold{until: g.validUntil()}
-	c := &claim{request: q.request, hold: g.hold, host: a.host, token: g.Token, slot: -1, ttl: maxLeaseTTL}
+	g.hold = &httpHold{deadline: g.validUntil()}
+	c := &claim{request: req.request, hold: g.hold, host: a.host, token: g.Token, slot: -1, ttl: maxLeaseTTL}
 	if g.Slot != nil {
 		c.slot = *g.Slot
 	}
@@ -167,24 +169,25 @@ func (a *actor) httpLease(ctx context.Context) {
 	if raw := a.newID(); a.rand.IntN(4) > 0 {
 		id = hex.EncodeToString(raw[:])
 	}
-	q := a.newHTTPRequest(id)
-	g, c := a.post(ctx, q)
+	req := a.newHTTPRequest(id)
+	g, c := a.post(ctx, req)
 	retried := g == nil && id != ""
 	if retried {
-		g, c = a.post(ctx, q)
+		g, c = a.post(ctx, req)
 	}
 	if g == nil {
 		return
 	}
 	grants := []*httpGrant{g}
-	// After a retry the first copy may still be in flight and obtain a second shared hold or slot.
+	// Do not reuse the ID after a retry. The first attempt may still be in flight and obtain a
+	// second shared hold or slot.
 	if id != "" && !retried {
-		grants = append(grants, a.reuseID(ctx, q, c, id)...)
+		grants = append(grants, a.reuseID(ctx, req, c, id)...)
 	}
 	a.holdClaim(ctx, c)
 	if a.chance("renewal") {
-		renewal := httpGrant{sent: time.Now()}
-		err := a.do(ctx, "HTTP renew", access.Hold, q.names, func(ctx context.Context) error {
+		renewal := httpGrant{sentAt: time.Now()}
+		err := a.do(ctx, "HTTP renew", access.Hold, req.names, func(ctx context.Context) error {
 			return a.exchange(ctx, http.MethodPut, g.URL, map[string]any{"ttl": a.leaseTTL().String()}, &renewal)
 		})
 		if err == nil {
@@ -196,28 +199,28 @@ func (a *actor) httpLease(ctx context.Context) {
 		g.hold.set(time.Now())
 	}
 	for _, g := range grants {
-		a.release(ctx, q.request, func(ctx context.Context) error {
+		a.release(ctx, req.request, func(ctx context.Context) error {
 			return a.exchange(ctx, http.MethodDelete, g.URL, nil, nil)
 		})
 	}
 }
 
 // reuseID sends the ID of a granted request again, with the same request or with a different one.
-func (a *actor) reuseID(ctx context.Context, q httpRequest, first *claim, id string) (grants []*httpGrant) {
+func (a *actor) reuseID(ctx context.Context, req httpRequest, first *claim, id string) (grants []*httpGrant) {
 	if a.rand.IntN(2) == 0 {
-		if g, _ := a.post(ctx, q); g != nil {
+		if g, _ := a.post(ctx, req); g != nil {
 			grants = append(grants, g)
 			a.countIf(g.Token == first.token, "HTTP id repeated")
 			if g.Token != first.token && first.hold.Err() == nil && !a.oracle.grantOf(first.token).broken {
-				a.fail("idempotency", q.names[0], "repeating the request for %v returned token %d", first, g.Token)
+				a.fail("idempotency", req.names[0], "repeating the request for %v returned token %d", first, g.Token)
 			}
 		}
 	}
 	if a.chance("reuse ID") {
 		other := a.fork()
-		other.preferredName = q.names[0]
+		other.preferredName = req.names[0]
 		different := other.newHTTPRequest(id)
-		different.reused, different.tokenFloor = true, q.tokenFloor
+		different.reusesID, different.prevToken = true, req.prevToken
 		a.count("HTTP id reused")
 		if g, _ := a.post(ctx, different); g != nil {
 			grants = append(grants, g)

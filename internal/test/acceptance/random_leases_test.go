@@ -36,29 +36,29 @@ func (a *actor) newID() (id [16]byte) {
 }
 
 func (a *actor) lease(ctx context.Context) {
-	q := a.newRequest()
-	q.lease = true
+	req := a.newRequest()
+	req.lease = true
 	acquire := a.client.AcquireLease
-	if q.try {
+	if req.try {
 		acquire = a.client.TryLease
 	}
 	var l *client.Lease
-	acquired := a.acquire(ctx, q, func(ctx context.Context, options ...client.Option) (err error) {
-		l, err = acquire(ctx, q.names[0], a.leaseTTL(), options...)
+	acquired := a.acquire(ctx, req, func(ctx context.Context, options ...client.Option) (err error) {
+		l, err = acquire(ctx, req.names[0], a.leaseTTL(), options...)
 		return err
 	})
 	if acquired {
-		a.useLease(ctx, q, l)
+		a.useLease(ctx, req, l)
 	}
 }
 
 // useLease holds and renews a lease, and then ends it in one of the possible ways.
-func (a *actor) useLease(ctx context.Context, q request, l *client.Lease) {
+func (a *actor) useLease(ctx context.Context, req request, l *client.Lease) {
 	slot := l.Slot()
-	if len(q.names) > 1 {
+	if len(req.names) > 1 {
 		slot = -1 // The number belongs to only one of the names.
 	}
-	c := a.claim(q, l, slot)
+	c := a.registerClaim(req, l, slot)
 	a.runChildren(l.Context(), c)
 	a.holdClaim(ctx, c)
 	handle := l
@@ -66,17 +66,17 @@ func (a *actor) useLease(ctx context.Context, q request, l *client.Lease) {
 	if byReference {
 		handle = a.client.Lease(l.Ref())
 	}
-	if a.chance("renewal") && a.renew(ctx, q, handle) {
+	if a.chance("renewal") && a.renew(ctx, req, handle) {
 		a.holdClaim(ctx, c)
 	}
 	switch {
 	case a.chance("takeover"):
-		a.takeOver(ctx, q, handle)
+		a.takeOver(ctx, req, handle)
 	case a.chance("offer lease"):
-		a.oracle.disown(c)
-		a.offer(leaseOffer{q, l.Ref()})
+		a.oracle.unregister(c)
+		a.offer(leaseOffer{req, l.Ref()})
 	case a.rand.IntN(8) > 0: // Otherwise the lease expires.
-		a.release(ctx, q, func(ctx context.Context) error {
+		a.release(ctx, req, func(ctx context.Context) error {
 			err := handle.Release(ctx)
 			a.countIf(err == nil && byReference, "lease released by reference")
 			return err
@@ -84,8 +84,8 @@ func (a *actor) useLease(ctx context.Context, q request, l *client.Lease) {
 	}
 }
 
-func (a *actor) renew(ctx context.Context, q request, l *client.Lease) bool {
-	err := a.do(ctx, "renew", access.Hold, q.names, func(ctx context.Context) error {
+func (a *actor) renew(ctx context.Context, req request, l *client.Lease) bool {
+	err := a.do(ctx, "renew", access.Hold, req.names, func(ctx context.Context) error {
 		return l.Renew(ctx, a.leaseTTL())
 	})
 	a.countIf(err == nil, "lease renewed")
@@ -93,31 +93,31 @@ func (a *actor) renew(ctx context.Context, q request, l *client.Lease) bool {
 }
 
 // takeOver replaces a lease with a new one. It retries once if the outcome is unknown.
-func (a *actor) takeOver(ctx context.Context, q request, old *client.Lease) {
-	q.tokenFloor = a.oracle.newestToken()
+func (a *actor) takeOver(ctx context.Context, req request, old *client.Lease) {
+	req.prevToken = a.oracle.newestToken()
 	var next *client.Lease
 	takeOver := func(ctx context.Context) (err error) {
 		next, err = old.TakeOver(ctx, a.leaseTTL())
 		return err
 	}
-	err := a.do(ctx, "take over", access.Hold, q.names, takeOver)
+	err := a.do(ctx, "take over", access.Hold, req.names, takeOver)
 	if e, ok := errors.AsType[*client.Error](err); ok && !e.Known {
-		err = a.do(ctx, "take over again", access.Hold, q.names, takeOver)
+		err = a.do(ctx, "take over again", access.Hold, req.names, takeOver)
 	}
 	if err != nil {
 		return
 	}
-	if !a.legacy && old.Slot() >= 0 && next.Slot() != old.Slot() {
-		a.fail("slot changed", q.names[0], "the takeover of token %d changed slot %d to %d",
+	if !a.useOldVersion && old.Slot() >= 0 && next.Slot() != old.Slot() {
+		a.fail("slot changed", req.names[0], "the takeover of token %d changed slot %d to %d",
 			old.Token(), old.Slot(), next.Slot())
 	}
-	a.useLease(ctx, q, next)
+	a.useLease(ctx, req, next)
 }
 
-// fillSemaphore fills a semaphore with more data than one response can list, and then uses that
-// semaphore. It is expensive, so only a few runs do it.
+// fillSemaphore gives a semaphore so many holders with large values that they do not fit in one
+// response, and then uses that semaphore. This is expensive, so only a few runs do it.
 func (a *actor) fillSemaphore(ctx context.Context) {
-	if a.swarm.stream("crowds").IntN(6) > 0 || !a.allowed(a.role, access.Hold, largeSemaphore) ||
+	if a.seed.newRand("crowds").IntN(6) > 0 || !a.allowed(a.role, access.Hold, largeSemaphore) ||
 		a.fillDone.Swap(true) {
 		return
 	}
@@ -140,7 +140,8 @@ func (a *actor) fillSemaphore(ctx context.Context) {
 	users.Wait()
 }
 
-// offer makes a lease available to any host. If there are too many offers, the lease expires.
+// offer makes a lease available to any host. If too many offers are pending, the offer is dropped
+// and the lease expires.
 func (a *actor) offer(o leaseOffer) {
 	select {
 	case a.offers <- o:
@@ -151,7 +152,7 @@ func (a *actor) offer(o leaseOffer) {
 // takeOffer renews, takes over or releases a lease that another actor offered.
 func (a *actor) takeOffer(ctx context.Context) {
 	var o leaseOffer
-	for more := true; more && (o.names == nil || !a.oracle.grantOf(o.ref.Token).ended.IsZero()); {
+	for more := true; more && (o.names == nil || !a.oracle.grantOf(o.ref.Token).endedAt.IsZero()); {
 		select {
 		case o = <-a.offers:
 		default:
@@ -161,7 +162,7 @@ func (a *actor) takeOffer(ctx context.Context) {
 	if o.names == nil {
 		return
 	}
-	o.ref.Name, o.tokenFloor = oneOf(a.rand, o.names...), 0
+	o.ref.Name, o.prevToken = oneOf(a.rand, o.names...), 0
 	l := a.client.Lease(o.ref)
 	switch a.rand.IntN(4) {
 	case 0:
@@ -175,28 +176,28 @@ func (a *actor) takeOffer(ctx context.Context) {
 	}
 }
 
-// leaseSeveral acquires a lease on several names and offers it. The Go client has no such call, so
-// it uses the protocol directly, as the Python client does.
+// leaseMultipleNames acquires a lease on several names and offers it to other actors. The Go client
+// has no such call, so this function uses the protocol directly, as the Python client does.
 func (a *actor) leaseMultipleNames(ctx context.Context) {
-	q := a.newRequest()
-	q.lease = true
-	a.addNames(&q)
+	req := a.newRequest()
+	req.lease = true
+	a.addNames(&req)
 	id := a.newID()
 	var token uint64
-	err := a.do(ctx, "acquire raw lease", access.Hold, q.names, func(ctx context.Context) (err error) {
+	err := a.do(ctx, "acquire raw lease", access.Hold, req.names, func(ctx context.Context) (err error) {
 		metadata, err := (&wire.Metadata{Identity: a.host}).Encode()
 		if err != nil {
 			return err
 		}
 		token, err = a.rawAcquire(ctx, &wire.Acquire{
-			ID: 2, Names: q.names, Mode: q.mode, Limit: uint32(q.limit), Count: uint32(q.count),
+			ID: 2, Names: req.names, Mode: req.mode, Limit: uint32(req.limit), Count: uint32(req.count),
 			Lease: id, LeaseTTL: a.leaseTTL(), Metadata: metadata,
 		})
 		return err
 	})
 	if err == nil {
-		a.countIf(len(q.names) > 1, "lease of several names")
-		a.offer(leaseOffer{q, client.LeaseRef{Name: q.names[0], ID: id, Token: token}})
+		a.countIf(len(req.names) > 1, "lease of several names")
+		a.offer(leaseOffer{req, client.LeaseRef{Name: req.names[0], ID: id, Token: token}})
 	}
 }
 

@@ -14,61 +14,61 @@ const maxGrace = 1500 * time.Millisecond
 
 // lock acquires a session lock, uses it and unlocks it.
 func (a *actor) lock(ctx context.Context) {
-	q := a.newRequest()
+	req := a.newRequest()
 	if a.chance("several names") {
-		a.addNames(&q)
+		a.addNames(&req)
 	}
 	if a.chance("minimum hold") && a.rand.IntN(2) == 0 {
-		q.minHold = upTo(a.rand, time.Second)
+		req.minHold = randomDuration(a.rand, time.Second)
 	}
 	var l *client.Lock
-	acquired := a.acquire(ctx, q, func(ctx context.Context, options ...client.Option) (err error) {
-		if q.minHold > 0 {
-			options = append(options, client.AtLeast(q.minHold))
+	acquired := a.acquire(ctx, req, func(ctx context.Context, options ...client.Option) (err error) {
+		if req.minHold > 0 {
+			options = append(options, client.AtLeast(req.minHold))
 		}
 		switch {
-		case len(q.names) > 1 && q.try:
-			l, err = a.client.TryLockAll(ctx, q.names, options...)
-		case len(q.names) > 1:
-			l, err = a.client.LockAll(ctx, q.names, options...)
-		case q.try:
-			l, err = a.client.TryLock(ctx, q.names[0], options...)
+		case len(req.names) > 1 && req.try:
+			l, err = a.client.TryLockAll(ctx, req.names, options...)
+		case len(req.names) > 1:
+			l, err = a.client.LockAll(ctx, req.names, options...)
+		case req.try:
+			l, err = a.client.TryLock(ctx, req.names[0], options...)
 		default:
-			l, err = a.client.Lock(ctx, q.names[0], options...)
+			l, err = a.client.Lock(ctx, req.names[0], options...)
 		}
 		return err
 	})
 	if acquired {
-		a.useLock(ctx, q, l)
-		a.release(ctx, q, l.Unlock)
+		a.useLock(ctx, req, l)
+		a.release(ctx, req, l.Unlock)
 	}
 }
 
 // useLock exercises the operations of a held lock, which may include handing it over.
-func (a *actor) useLock(ctx context.Context, q request, l *client.Lock) {
-	c := a.claim(q, l, l.Slot())
+func (a *actor) useLock(ctx context.Context, req request, l *client.Lock) {
+	c := a.registerClaim(req, l, l.Slot())
 	if a.chance("set value") {
-		_ = a.do(ctx, "set value", access.Hold, q.names, func(ctx context.Context) error {
+		_ = a.do(ctx, "set value", access.Hold, req.names, func(ctx context.Context) error {
 			return l.SetValue(ctx, fmt.Append(nil, "v", a.rand.IntN(100)))
 		})
 	}
 	a.runChildren(l.Context(), c)
 	a.holdClaim(ctx, c)
-	if q.mode != client.ModeExclusive || c.root() != c || a.oracle.queued(l.Name()) == 0 || a.rand.IntN(3) == 0 {
+	if req.mode != client.ModeExclusive || c.root() != c || a.oracle.waiterCount(l.Name()) == 0 || a.rand.IntN(3) == 0 {
 		return
 	}
-	_ = a.do(ctx, "hand over", access.Hold, q.names, func(ctx context.Context) error {
+	_ = a.do(ctx, "hand over", access.Hold, req.names, func(ctx context.Context) error {
 		var successor client.Waiter // The zero Waiter selects the first in the queue.
 		if info, err := a.client.Get(ctx, l.Name()); err == nil && len(info.Waiters) > 1 {
 			successor = oneOf(a.rand, info.Waiters...)
 		}
-		return l.HandOver(ctx, successor, upTo(a.rand, 200*time.Millisecond))
+		return l.HandOver(ctx, successor, randomDuration(a.rand, 200*time.Millisecond))
 	})
 }
 
 // release ends a hold. The client must finish the release in the background if the call times out.
-func (a *actor) release(ctx context.Context, q request, f func(context.Context) error) {
-	_ = a.do(context.WithoutCancel(ctx), "release", "", q.names, f)
+func (a *actor) release(ctx context.Context, req request, f func(context.Context) error) {
+	_ = a.do(context.WithoutCancel(ctx), "release", "", req.names, f)
 }
 
 // runChildren sometimes runs concurrent acquisitions under a hold's context, to a depth of two.
@@ -76,57 +76,58 @@ func (a *actor) runChildren(ctx context.Context, parent *claim) {
 	if parent.parent != nil && parent.parent.parent != nil || !a.chance("children") {
 		return
 	}
-	// The siblings compete for the parent's name, for a contended name or for a quiet one.
+	// The children compete for the parent's lock, for a lock that other actors also use, or for a
+	// lock that only children use.
 	focus := oneOf(a.rand, parent.names[0], a.pickName(access.Hold), parent.names[0][:2]+"child")
 	var children sync.WaitGroup
 	for range 1 + a.rand.IntN(3) {
 		child := a.fork()
 		child.parent, child.preferredName = parent, focus
-		children.Go(func() { choose(a.swarm, child.rand, acquisitions()).value(child, ctx) })
+		children.Go(func() { choose(a.seed, child.rand, acquisitions()).value(child, ctx) })
 	}
 	children.Wait()
 }
 
 func (a *actor) lockAtLeast(ctx context.Context) {
-	q := a.newRequest()
-	q.minHold = time.Second + upTo(a.rand, 500*time.Millisecond)
+	req := a.newRequest()
+	req.minHold = time.Second + randomDuration(a.rand, 500*time.Millisecond)
 	acquire := a.client.LockAtLeast
-	if q.try {
+	if req.try {
 		acquire = a.client.TryLockAtLeast
 	}
 	var l *client.PeriodLock
-	acquired := a.acquire(ctx, q, func(ctx context.Context, options ...client.Option) (err error) {
-		l, err = acquire(ctx, q.names[0], q.minHold, options...)
+	acquired := a.acquire(ctx, req, func(ctx context.Context, options ...client.Option) (err error) {
+		l, err = acquire(ctx, req.names[0], req.minHold, options...)
 		return err
 	})
 	if acquired {
-		c := a.claim(q, l, -1)
+		c := a.registerClaim(req, l, -1)
 		a.runChildren(l.Context(), c)
 		a.holdClaim(ctx, c)
-		a.release(ctx, q, l.Unlock)
+		a.release(ctx, req, l.Unlock)
 	}
 }
 
 // elect wins an election, with Campaign or with RunElection.
 func (a *actor) elect(ctx context.Context) {
-	q := a.newRequest()
-	if q.mode != client.ModeExclusive {
+	req := a.newRequest()
+	if req.mode != client.ModeExclusive {
 		return
 	}
 	lead := func(_ context.Context, l *client.Leadership) error {
 		a.count("elected")
-		a.useLock(ctx, q, l.Lock)
+		a.useLock(ctx, req, l.Lock)
 		return client.ErrStop
 	}
-	a.acquire(ctx, q, func(campaign context.Context, options ...client.Option) error {
+	a.acquire(ctx, req, func(campaign context.Context, options ...client.Option) error {
 		if a.rand.IntN(2) == 0 {
-			options = append(options, client.YieldAfter(upTo(a.rand, 300*time.Millisecond)))
-			return a.client.RunElection(campaign, q.names[0], client.Callbacks{Lead: lead}, options...)
+			options = append(options, client.YieldAfter(randomDuration(a.rand, 300*time.Millisecond)))
+			return a.client.RunElection(campaign, req.names[0], client.Callbacks{Lead: lead}, options...)
 		}
-		l, err := a.client.Campaign(campaign, q.names[0], []byte(q.value), options...)
+		l, err := a.client.Campaign(campaign, req.names[0], []byte(req.value), options...)
 		if err == nil {
 			_ = lead(ctx, l)
-			a.release(ctx, q, l.Resign)
+			a.release(ctx, req, l.Resign)
 		}
 		return err
 	})
@@ -145,8 +146,8 @@ func (a *actor) useSession(ctx context.Context) {
 	}
 	var user sync.WaitGroup
 	defer user.Wait()
-	user.Go(func() { choose(a.swarm, child.rand, acquisitions()).value(child, ctx) })
-	pause(ctx, upTo(a.rand, 300*time.Millisecond))
+	user.Go(func() { choose(a.seed, child.rand, acquisitions()).value(child, ctx) })
+	pause(ctx, randomDuration(a.rand, 300*time.Millisecond))
 	_ = a.do(ctx, "close session", "", []string{""}, child.session.Close)
 }
 
@@ -166,18 +167,20 @@ func (a *actor) breakHold(ctx context.Context) {
 		a.httpBreak(ctx, name, victim.token, options)
 		return
 	}
-	// Break also returns nil if a retry finds the hold gone, so the oracle checks the permissions.
+	// Break also returns nil if a retry finds that the hold has ended, so success does not prove a
+	// permission. The oracle checks the permission in the log.
 	_ = a.do(ctx, "break", "", []string{name}, func(ctx context.Context) error {
 		return a.client.Break(ctx, name, victim.token, options)
 	})
 }
 
 func (a *actor) breakOptions() client.BreakOptions {
-	// A legacy cluster keeps no durable record of a revocation, so --now has no time bound there.
-	if !a.legacy && a.rand.IntN(2) == 0 {
+	// The previous cluster version does not store revocations, so a holder may never learn of a
+	// break with --now.
+	if !a.useOldVersion && a.rand.IntN(2) == 0 {
 		return client.BreakOptions{Reason: a.host, Now: true}
 	}
-	return client.BreakOptions{Reason: a.host, Grace: upTo(a.rand, maxGrace)}
+	return client.BreakOptions{Reason: a.host, Grace: randomDuration(a.rand, maxGrace)}
 }
 
 func (a *actor) setSlots(ctx context.Context) {
@@ -188,13 +191,13 @@ func (a *actor) setSlots(ctx context.Context) {
 	}
 }
 
-// burst requests many locks concurrently while an operator breaks all of them. It is expensive, so
-// only a few runs do it.
+// burst requests many locks concurrently while an operator breaks all of them. This is expensive,
+// so only a few runs do it.
 func (a *actor) burst(ctx context.Context) {
 	if a.client.Session().ID() == (client.SessionID{}) || !a.allowed(a.role, access.Hold, "a/") {
 		return
 	}
-	if a.swarm.stream("bursts").IntN(5) > 1 || a.burstDone.Swap(true) {
+	if a.seed.newRand("bursts").IntN(5) > 1 || a.burstDone.Swap(true) {
 		return
 	}
 	names := make([]string, 66+a.rand.IntN(10))
@@ -205,8 +208,9 @@ func (a *actor) burst(ctx context.Context) {
 		}
 	}
 	if a.rand.IntN(4) > 0 {
-		// Lost responses let the revocations overtake the grants.
-		a.startClientFault(ctx, clientFaults[0], a.host, 100*time.Millisecond+upTo(a.rand, 300*time.Millisecond))
+		// Drop the responses, so that the client receives the revocations before the grants.
+		a.startClientFault(ctx, clientFaults[0], a.host,
+			100*time.Millisecond+randomDuration(a.rand, 300*time.Millisecond))
 	} else {
 		a.startRandomClientFault(ctx, a.rand, a.host)
 	}
@@ -217,7 +221,7 @@ func (a *actor) burst(ctx context.Context) {
 		holder := a.fork()
 		wg.Go(func() { holder.holdInBurst(ctx, names[i]) })
 	}
-	pause(ctx, 10*time.Millisecond+upTo(a.rand, 50*time.Millisecond))
+	pause(ctx, 10*time.Millisecond+randomDuration(a.rand, 50*time.Millisecond))
 	options, breaks := operator.breakOptions(), 0
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -233,7 +237,7 @@ func (a *actor) burst(ctx context.Context) {
 }
 
 func (a *actor) holdInBurst(ctx context.Context, name string) {
-	q := request{names: []string{name}, mode: client.ModeExclusive, tokenFloor: a.oracle.newestToken()}
+	req := request{names: []string{name}, mode: client.ModeExclusive, prevToken: a.oracle.newestToken()}
 	callCtx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	l, err := a.client.Lock(callCtx, name)
@@ -241,7 +245,7 @@ func (a *actor) holdInBurst(ctx context.Context, name string) {
 		a.trace("client: %s: acquire %s: error %v", a.host, name, err)
 		return
 	}
-	c := a.claim(q, l, -1)
+	c := a.registerClaim(req, l, -1)
 	pause(ctx, 100*time.Millisecond)
 	if a.oracle.grantOf(c.token).broken {
 		a.awaitBreakEnd(ctx, c)

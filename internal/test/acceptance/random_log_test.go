@@ -22,17 +22,17 @@ import (
 type oracle struct {
 	w *workload
 
-	mu       sync.Mutex // guards the fields below
-	table    *locktable.Table
-	hashes   map[uint64][16]byte // State hash by log index.
-	position [nodeCount]uint64   // Last index applied by each node.
-	events   []logEvent
-	grants   map[uint64]*grant // Keyed by token.
-	maxSlots map[string]int    // Highest limit that each semaphore has had.
+	mu          sync.Mutex // guards the fields below
+	table       *locktable.Table
+	hashes      map[uint64][16]byte // State hash by log index.
+	lastApplied [nodeCount]uint64   // Last index applied by each node.
+	events      []logEvent
+	grants      map[uint64]*grant // Keyed by token.
+	maxSlots    map[string]int    // Highest limit that each semaphore has had.
 
 	claims        []*claim // Claims that are valid or ended recently.
 	minHoldClaims []*claim // Claims with a minimum hold time.
-	newest        uint64   // Highest token returned to any client.
+	highestToken  uint64   // Highest token returned to any client.
 	watchers      []*watchCheck
 }
 
@@ -52,7 +52,8 @@ type grant struct {
 	limits    map[string]int // Slots of each name at the time of the grant.
 	clock     time.Duration  // Cluster time of the grant.
 	startTime time.Time
-	ended     time.Time // Zero while it is held.
+	// endedAt is zero while the lock is held.
+	endedAt   time.Time
 	endReason client.EndReason
 	broken    bool // A break of either kind was applied.
 	brokenNow bool
@@ -66,15 +67,15 @@ func newOracle(w *workload) *oracle {
 	}
 }
 
-// applied receives every entry that a node applies.
-func (o *oracle) applied(node int, e lockd.Entry) {
+// onApplied is called for every entry that a node applies.
+func (o *oracle) onApplied(node int, e lockd.Entry) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if last := o.position[node]; last != 0 && e.Index > last+1 {
+	if last := o.lastApplied[node]; last != 0 && e.Index > last+1 {
 		o.w.count("snapshot installed")
 		o.w.trace("fault: n%d skipped from index %d to %d with a snapshot", node+1, last, e.Index)
 	}
-	o.position[node] = e.Index
+	o.lastApplied[node] = e.Index
 	if hash, seen := o.hashes[e.Index]; seen {
 		if hash != e.Hash {
 			o.w.fail("divergence", "", "n%d has a different state at index %d", node+1, e.Index)
@@ -199,16 +200,17 @@ func (o *oracle) recordGrant(e *locktable.Event, host string) {
 	}
 }
 
-// recordEnd notes the end of a hold. Its holder must have stopped first, except after break --now.
+// recordEnd records the end of a hold. The holder must already consider the hold invalid, unless it
+// was broken with --now.
 func (o *oracle) recordEnd(e *locktable.Event) {
 	if view, _ := o.table.Lock(e.Name, 1); len(view.Holders) > 0 {
 		o.w.countIf(view.Holders[0].Ended == client.EndExpired, "lock-delay")
 	}
 	g := o.grants[e.Token]
-	if !g.ended.IsZero() {
+	if !g.endedAt.IsZero() {
 		return
 	}
-	g.ended, g.endReason = time.Now(), e.How
+	g.endedAt, g.endReason = time.Now(), e.How
 	o.w.count("ended: " + e.How.String())
 	for _, c := range o.claims {
 		if c.token == e.Token && c.hold.Err() == nil {
@@ -223,15 +225,15 @@ func (o *oracle) liveGrants(name string) (live []grant) {
 	defer o.mu.Unlock()
 	view, _ := o.table.Lock(name, 10)
 	for _, h := range view.Holders {
-		if g := o.grants[h.Token]; g != nil && g.ended.IsZero() {
+		if g := o.grants[h.Token]; g != nil && g.endedAt.IsZero() {
 			live = append(live, *g)
 		}
 	}
 	return live
 }
 
-// queued returns the number of waiters for a name.
-func (o *oracle) queued(name string) int {
+// waiterCount returns the number of waiters for a name.
+func (o *oracle) waiterCount(name string) int {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.table.Queued(name)

@@ -94,12 +94,13 @@ func (a *actor) read(ctx context.Context) {
 	}
 }
 
-// readWindow brackets a linearizable read of a name. Its result must include every hold that
-// lasted for the whole read, and no hold that had ended before the read.
+// readWindow records the state at the start of a linearizable read of one lock. The result of the
+// read must include every hold that lasted for the whole read, and no hold that had ended before
+// the read.
 type readWindow struct {
-	oracle *oracle
-	start  time.Time
-	before []*claim
+	oracle        *oracle
+	start         time.Time
+	claimsAtStart []*claim
 }
 
 func (o *oracle) startRead(name string) readWindow {
@@ -109,14 +110,14 @@ func (o *oracle) startRead(name string) readWindow {
 }
 
 // check verifies the tokens that a completed read reported as held.
-func (r readWindow) check(action, name string, held []uint64) {
-	for _, c := range r.before {
-		if !slices.Contains(held, c.token) && c.hold.Err() == nil && r.oracle.grantOf(c.token).ended.IsZero() {
+func (r readWindow) check(action, name string, heldTokens []uint64) {
+	for _, c := range r.claimsAtStart {
+		if !slices.Contains(heldTokens, c.token) && c.hold.Err() == nil && r.oracle.grantOf(c.token).endedAt.IsZero() {
 			r.oracle.w.fail("stale read", name, "%s omits %v, which was valid before and after it", action, c)
 		}
 	}
-	for _, token := range held {
-		if g := r.oracle.grantOf(token); !g.ended.IsZero() && g.ended.Before(r.start) {
+	for _, token := range heldTokens {
+		if g := r.oracle.grantOf(token); !g.endedAt.IsZero() && g.endedAt.Before(r.start) {
 			r.oracle.w.fail("stale read", name, "%s of %s reports the ended token %d", action, name, token)
 		}
 	}
@@ -129,14 +130,14 @@ func (a *actor) get(ctx context.Context, name string) error {
 		return err
 	}
 	a.checkVisible(info)
-	var held []uint64
+	var heldTokens []uint64
 	for _, h := range info.Holders {
 		if h.Ended == client.EndUnknown {
-			held = append(held, h.Token)
+			heldTokens = append(heldTokens, h.Token)
 		}
 	}
 	if len(info.Holders) == info.Held {
-		window.check("Get", name, held)
+		window.check("Get", name, heldTokens)
 	}
 	return nil
 }
@@ -144,7 +145,7 @@ func (a *actor) get(ctx context.Context, name string) error {
 func (a *actor) checkTokens(ctx context.Context, name string) error {
 	window := a.oracle.startRead(name)
 	tokens := []uint64{max(a.oracle.newestToken(), 1)}
-	for _, c := range window.before {
+	for _, c := range window.claimsAtStart {
 		tokens = append(tokens, c.token)
 	}
 	valid, err := a.client.ValidTokens(ctx, name, tokens)

@@ -66,7 +66,8 @@ func (r *recorder) hasFailed(kind string) bool {
 	return slices.ContainsFunc(r.failures, func(f failure) bool { return f.kind == kind })
 }
 
-// report prints each failure, and the faults and events of its lock that led to the first one.
+// report prints each failure. It then prints the trace that led to the first failure, limited to
+// faults and to events of the affected lock.
 func (r *recorder) report(t *testing.T) {
 	t.Helper()
 	r.mu.Lock()
@@ -90,33 +91,34 @@ func (r *recorder) report(t *testing.T) {
 	t.Logf("trace:\n%s", strings.Join(selected[max(len(selected)-limit, 0):], "\n"))
 }
 
-// coverage counts the effects that occurred in a batch of seeds. It is safe for concurrent use.
+// coverage counts how often each situation of interest occurred in a batch of seeds. It is safe for
+// concurrent use.
 type coverage struct {
 	mu     sync.Mutex // guards counts
 	counts map[string]int
 }
 
-func (r *recorder) count(effect string) {
+func (r *recorder) count(situation string) {
 	c := r.coverage
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.counts == nil {
 		c.counts = map[string]int{}
 	}
-	c.counts[effect]++
+	c.counts[situation]++
 }
 
-// countIf counts an effect if it occurred.
-func (r *recorder) countIf(occurred bool, effect string) {
+// countIf counts a situation if it occurred.
+func (r *recorder) countIf(occurred bool, situation string) {
 	if occurred {
-		r.count(effect)
+		r.count(situation)
 	}
 }
 
-// expectedEffects lists everything that a batch must exercise. The request types come from the
-// protocol's registry, so a new type fails the test until the workload sends it.
-func expectedEffects() []string {
-	effects := []string{
+// expectedSituations lists everything that a batch of seeds must exercise. The request types come
+// from the protocol's registry, so a new type fails the test until the workload sends it.
+func expectedSituations() []string {
+	situations := []string{
 		"sent " + wire.TypeKeepAlive.String(),
 		"readers together", "slot holders together", "several slots", "several names", "lease of several names",
 		"priority overtakes", "deadlock", "re-entry", "lock-delay", "value", "wait timed out", "minimum hold",
@@ -131,29 +133,30 @@ func expectedEffects() []string {
 		kind := wire.Type(i)
 		m, _ := wire.Decode(kind, []byte{0x91, 1}) // A body with only a request ID.
 		if _, unknown := m.(*wire.Unknown); !unknown && isRequest(kind) {
-			effects = append(effects, "sent "+kind.String())
+			situations = append(situations, "sent "+kind.String())
 		}
 	}
 	for _, f := range clientFaults {
-		effects = append(effects, "fault: "+f.name)
+		situations = append(situations, "fault: "+f.name)
 	}
 	for _, f := range nodeFaults {
-		effects = append(effects, "fault: "+f.name)
+		situations = append(situations, "fault: "+f.name)
 	}
-	return effects
+	return situations
 }
 
 func isRequest(kind wire.Type) bool { return (&wire.Unknown{Kind: kind}).IsRequest() }
 
-// check fails if an expected effect never occurred. Small batches may miss some by chance.
+// check fails the test if an expected situation never occurred. It skips the check for small
+// batches, which may miss some situations by chance.
 func (c *coverage) check(t *testing.T, first, seeds int) {
 	t.Helper()
 	var summary strings.Builder
-	for _, effect := range slices.Sorted(maps.Keys(c.counts)) {
-		fmt.Fprintf(&summary, "\n%8d %s", c.counts[effect], effect)
+	for _, situation := range slices.Sorted(maps.Keys(c.counts)) {
+		fmt.Fprintf(&summary, "\n%8d %s", c.counts[situation], situation)
 	}
 	if testing.Verbose() {
-		t.Logf("effects in %d seeds:%s", seeds, &summary)
+		t.Logf("situations in %d seeds:%s", seeds, &summary)
 	}
 	if t.Failed() {
 		return
@@ -162,9 +165,9 @@ func (c *coverage) check(t *testing.T, first, seeds int) {
 		t.Logf("coverage is checked only for the default seeds, or for at least %d", coverageSeeds)
 		return
 	}
-	for _, effect := range expectedEffects() {
-		if c.counts[effect] == 0 {
-			t.Errorf("%q never occurred in %d seeds", effect, seeds)
+	for _, situation := range expectedSituations() {
+		if c.counts[situation] == 0 {
+			t.Errorf("%q never occurred in %d seeds", situation, seeds)
 		}
 	}
 }

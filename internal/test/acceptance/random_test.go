@@ -22,19 +22,19 @@ const (
 	shortSeeds    = 8
 	coverageSeeds = 300 // Enough to exercise everything from any first seed.
 
-	nodeCount    = 3
-	workloadTime = 6 * time.Second  // Fake time during which operations start.
-	settleTime   = 40 * time.Second // Maximum fake time for the cluster to recover and drain.
-	auditPeriod  = 50 * time.Millisecond
+	nodeCount     = 3
+	workloadTime  = 6 * time.Second  // Fake time during which operations start.
+	settleTime    = 40 * time.Second // Maximum fake time for the cluster to recover and drain.
+	checkInterval = 50 * time.Millisecond
 )
 
 // TestRandomWorkload runs real nodes, Go clients and HTTP callers on fake time while the network
 // and the nodes fail. It compares the clients' observations with the replicated log.
 //
-// A seed selects the mix of operations, options and faults. It does not fix the goroutine schedule,
-// so a rare failure may need several runs to recur. LOCKD_SEED is the first seed and LOCKD_SEEDS is
-// the number of seeds. The batch stops after LOCKD_FAILURES failed seeds, by default 3.
-// LOCKD_TRACE=1 prints every seed's complete trace.
+// A seed selects the mix of operations, options and faults. It does not determine the goroutine
+// schedule, so a rare failure may need several runs to recur. LOCKD_SEED is the first seed and
+// LOCKD_SEEDS is the number of seeds. The test stops after LOCKD_FAILURES failed seeds, by default
+// 3. LOCKD_TRACE=1 prints every seed's complete trace.
 func TestRandomWorkload(t *testing.T) {
 	seeds := defaultSeeds
 	if testing.Short() {
@@ -42,7 +42,8 @@ func TestRandomWorkload(t *testing.T) {
 	}
 	first, seeds := testcluster.EnvInt(t, "LOCKD_SEED", 1), testcluster.EnvInt(t, "LOCKD_SEEDS", seeds)
 	maxFailures := testcluster.EnvInt(t, "LOCKD_FAILURES", 3)
-	// The live heap is small and allocation is fast, so the default would collect constantly.
+	// The live heap is small and allocation is fast, so with the default setting the garbage
+	// collector would run constantly.
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	rules := filepath.Join(t.TempDir(), "access.yaml")
 	if err := os.WriteFile(rules, accessRules(), 0o600); err != nil {
@@ -63,7 +64,7 @@ func TestRandomWorkload(t *testing.T) {
 						t.Logf("replay: make soak SUITE=random SEED=%d SEEDS=1", seed)
 					}
 				})
-				synctest.Test(t, func(t *testing.T) { newWorkload(t, swarm(seed), rules, &total).run(t) })
+				synctest.Test(t, func(t *testing.T) { newWorkload(t, runSeed(seed), rules, &total).run(t) })
 			})
 		}
 	})
@@ -73,21 +74,23 @@ func TestRandomWorkload(t *testing.T) {
 // workload is the state of one run: a cluster, its clients and the checks.
 type workload struct {
 	*recorder
-	swarm   swarm
-	cluster *testcluster.Cluster
-	secured bool // Access rules are in effect.
-	names   []string
-	hosts   []*appHost
-	oracle  *oracle
+	seed           runSeed
+	cluster        *testcluster.Cluster
+	hasAccessRules bool // Access rules are in effect.
+	names          []string
+	hosts          []*appHost
+	oracle         *oracle
 
-	// legacy keeps the cluster at the previous version, where the client emulates AtLeast.
-	legacy bool
+	// useOldVersion keeps the cluster at the previous cluster version, at which the client emulates
+	// AtLeast.
+	useOldVersion bool
 
-	// pinned runs a watcher that reaches only one node. That node is out of the cluster when the
-	// workload ends.
-	pinned *appHost
-	// httpNodes are the nodes that the other hosts send HTTP requests to. They may exclude the
-	// pinned node, whose API would otherwise write to the log as soon as the node is back.
+	// pinnedHost runs a watcher that can reach only one node. That node is out of the cluster when
+	// the workload ends.
+	pinnedHost *appHost
+	// httpNodes are the nodes that the other hosts send HTTP requests to. The list may exclude the
+	// node of pinnedHost, because that node's HTTP API would write to the log as soon as the node
+	// rejoins.
 	httpNodes []int
 
 	offers     chan leaseOffer // Leases that their holders have passed on by reference.
@@ -96,29 +99,29 @@ type workload struct {
 	background sync.WaitGroup  // Goroutines that end client network faults.
 }
 
-func newWorkload(t *testing.T, s swarm, rules string, total *coverage) *workload {
+func newWorkload(t *testing.T, s runSeed, rules string, total *coverage) *workload {
 	t.Helper()
-	r := s.stream("world")
+	r := s.newRand("world")
 	w := &workload{
-		recorder: &recorder{start: time.Now(), coverage: total}, swarm: s, secured: r.IntN(3) > 0,
+		recorder: &recorder{start: time.Now(), coverage: total}, seed: s, hasAccessRules: r.IntN(3) > 0,
 		names: s.lockNames(), offers: make(chan leaseOffer, 4),
-		legacy: r.IntN(6) == 0,
+		useOldVersion: r.IntN(6) == 0,
 	}
 	w.oracle = newOracle(w)
 	t.Cleanup(func() { w.report(t) })
 	retention := oneOf(r, 4, 4, 4, 32, 0)
 	options := []func(int, *lockd.Config){testcluster.BubbleHTTP, func(i int, c *lockd.Config) {
 		c.Heartbeat, c.DrainTimeout, c.LogRetention = 200*time.Millisecond, 3*time.Second, retention
-		c.Applied = func(e lockd.Entry) { w.oracle.applied(i, e) }
-		if w.legacy {
+		c.Applied = func(e lockd.Entry) { w.oracle.onApplied(i, e) }
+		if w.useOldVersion {
 			c.MaxClusterVersion = locktable.VersionAccounts
 		}
 	}}
-	if w.secured {
+	if w.hasAccessRules {
 		options = append(options, testcluster.BubbleAccess(t, rules))
 	}
 	w.cluster = testcluster.StartBubble(t, nodeCount, options...)
-	w.trace("run: access rules %t, legacy version %t, log retention %d", w.secured, w.legacy, retention)
+	w.trace("run: access rules %t, legacy version %t, log retention %d", w.hasAccessRules, w.useOldVersion, retention)
 	for i := range 3 + r.IntN(2) {
 		role := oneOf(r, roles...)
 		if i == 0 {
@@ -126,9 +129,9 @@ func newWorkload(t *testing.T, s swarm, rules string, total *coverage) *workload
 		}
 		w.hosts = append(w.hosts, w.newHost(t, fmt.Sprint(role.name, i), role, anyNode))
 	}
-	w.pinned = w.newHost(t, adminRole.name+"-watch", adminRole, r.IntN(nodeCount))
+	w.pinnedHost = w.newHost(t, adminRole.name+"-watch", adminRole, r.IntN(nodeCount))
 	for node := range nodeCount {
-		if node != w.pinned.node || r.IntN(3) == 0 {
+		if node != w.pinnedHost.node || r.IntN(3) == 0 {
 			w.httpNodes = append(w.httpNodes, node)
 		}
 	}
@@ -143,9 +146,9 @@ func (w *workload) run(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	observers.Go(func() {
-		for pause(ctx, auditPeriod) {
+		for pause(ctx, checkInterval) {
 			synctest.Wait()
-			w.oracle.audit()
+			w.oracle.checkAll()
 		}
 	})
 	watchers := w.startWatchers(ctx, &observers)
@@ -153,7 +156,7 @@ func (w *workload) run(t *testing.T) {
 	end := time.Now().Add(workloadTime)
 	for _, h := range w.hosts {
 		for i := range 2 {
-			a := &actor{workload: w, appHost: h, rand: w.swarm.stream(fmt.Sprint(h.host, "/", i))}
+			a := &actor{workload: w, appHost: h, rand: w.seed.newRand(fmt.Sprint(h.host, "/", i))}
 			workers.Go(func() { a.work(ctx, end) })
 		}
 	}
@@ -161,8 +164,8 @@ func (w *workload) run(t *testing.T) {
 	workers.Wait()
 	w.background.Wait()
 
-	// One node stays out of the cluster until the log is idle, so that no later entry can hide a
-	// stale watch.
+	// Keep one node out of the cluster until no more entries are written. A later entry could wake
+	// a stale watch on that node and hide the bug.
 	w.eventually(ctx, "leftover", w.oracle.describeLeftover)
 	pause(ctx, time.Second)
 	recoverLast()
@@ -176,7 +179,7 @@ func (w *workload) run(t *testing.T) {
 
 // eventually fails the run unless problem returns the empty string within settleTime.
 func (w *workload) eventually(ctx context.Context, kind string, problem func() string) {
-	for deadline := time.Now().Add(settleTime); ; pause(ctx, 2*auditPeriod) {
+	for deadline := time.Now().Add(settleTime); ; pause(ctx, 2*checkInterval) {
 		text := problem()
 		if text == "" || w.hasFailed(kind) {
 			return

@@ -17,25 +17,25 @@ import (
 	"github.com/lockd/lockd/internal/security/access"
 )
 
-// startWatchers starts watchers that run until ctx ends. Two run on hosts of the workload.
-// A third runs on the pinned host.
+// startWatchers starts three watchers that run until ctx ends. Two run on random hosts of the
+// workload, and the third runs on w.pinnedHost.
 func (w *workload) startWatchers(ctx context.Context, running *sync.WaitGroup) (checks []*watchCheck) {
-	r := w.swarm.stream("watchers")
-	hosts := []*appHost{oneOf(r, w.hosts...), oneOf(r, w.hosts...), w.pinned}
+	r := w.seed.newRand("watchers")
+	hosts := []*appHost{oneOf(r, w.hosts...), oneOf(r, w.hosts...), w.pinnedHost}
 	for i, h := range hosts {
-		a := &actor{workload: w, appHost: h, rand: w.swarm.stream(fmt.Sprint("watcher ", i))}
+		a := &actor{workload: w, appHost: h, rand: w.seed.newRand(fmt.Sprint("watcher ", i))}
 		watchFuncs := map[string]func(context.Context, *watchCheck){
 			"Go watch": a.watch, "HTTP watch": a.watchHTTP, "Observe": a.observe,
 		}
 		kind := oneOf(r, "Go watch", "Go watch", "Go watch", "HTTP watch", "HTTP watch", "Observe")
 		c := &watchCheck{
 			oracle: w.oracle, label: fmt.Sprintf("%s %d on %s", kind, i, h.host), name: a.pickName(access.Watch),
-			current: r.IntN(2) == 0,
+			withCurrentState: r.IntN(2) == 0,
 		}
 		if kind != "Observe" && r.IntN(2) == 0 {
-			c.name, c.prefix = c.name[:oneOf(r, 0, 2, 2)], true
+			c.name, c.isPrefix = c.name[:oneOf(r, 0, 2, 2)], true
 		}
-		delay := upTo(r, 2*time.Second)
+		delay := randomDuration(r, 2*time.Second)
 		running.Go(func() {
 			if pause(ctx, delay) {
 				watchFuncs[kind](ctx, c)
@@ -49,8 +49,9 @@ func (w *workload) startWatchers(ctx context.Context, running *sync.WaitGroup) (
 	return checks
 }
 
-// watchFailed checks the error that ended a watch. Only the access rules may end one early.
-func (a *actor) watchFailed(ctx context.Context, c *watchCheck, err error) {
+// handleWatchError checks the error that ended a watch. A watch may end early only because the
+// access rules forbid it.
+func (a *actor) handleWatchError(ctx context.Context, c *watchCheck, err error) {
 	forbidden := errors.Is(err, client.ErrForbidden) && !a.allowed(a.role, access.Watch, c.name)
 	if ctx.Err() == nil && !forbidden {
 		a.fail("watch error", "", "%s ended: %v", c.label, err)
@@ -58,23 +59,24 @@ func (a *actor) watchFailed(ctx context.Context, c *watchCheck, err error) {
 	c.stop()
 }
 
-// watch follows a Go watch. It sometimes stops and resumes after the last revision.
+// watch consumes events from the Go client's Watch. It sometimes stops and resumes after the last
+// revision.
 func (a *actor) watch(ctx context.Context, c *watchCheck) {
 	common := []client.WatchOption{client.OnStart(func() {
 		a.requirePermission(a.role, access.Watch, "watch", c.name)
 		c.markStarted()
 	})}
-	if c.prefix {
+	if c.isPrefix {
 		common = append(common, client.Prefix())
 	}
 	options := common
-	if c.current {
+	if c.withCurrentState {
 		options = append(options, client.Current())
 	}
-	for syncing := false; ; pause(ctx, upTo(a.rand, 500*time.Millisecond)) {
+	for syncing := false; ; pause(ctx, randomDuration(a.rand, 500*time.Millisecond)) {
 		for e, err := range a.client.Watch(ctx, c.name, options...) {
 			if err != nil {
-				a.watchFailed(ctx, c, err)
+				a.handleWatchError(ctx, c, err)
 				return
 			}
 			a.count("watch event")
@@ -94,7 +96,7 @@ func (a *actor) watch(ctx context.Context, c *watchCheck) {
 func (a *actor) observe(ctx context.Context, c *watchCheck) {
 	for leader, err := range a.client.Observe(ctx, c.name) {
 		if err != nil {
-			a.watchFailed(ctx, c, err)
+			a.handleWatchError(ctx, c, err)
 			return
 		}
 		a.requirePermission(a.role, access.Watch, "observe", c.name)
@@ -107,20 +109,20 @@ func (a *actor) observe(ctx context.Context, c *watchCheck) {
 // watchHTTP follows the event stream as a standard EventSource does.
 func (a *actor) watchHTTP(ctx context.Context, c *watchCheck) {
 	query := url.Values{"name": {c.name}}
-	if c.prefix {
+	if c.isPrefix {
 		query = url.Values{"prefix": {c.name}}
 	}
-	if c.current {
+	if c.withCurrentState {
 		query.Set("current", "true")
 	}
-	for lastID := ""; ctx.Err() == nil; pause(ctx, upTo(a.rand, 500*time.Millisecond)) {
+	for lastID := ""; ctx.Err() == nil; pause(ctx, randomDuration(a.rand, 500*time.Millisecond)) {
 		header := http.Header{}
 		if lastID != "" {
 			header.Set("Last-Event-ID", lastID)
 		}
 		resp, err := a.send(ctx, http.MethodGet, "/v1/watch?"+query.Encode(), nil, header)
 		if errors.Is(err, client.ErrForbidden) || errors.Is(err, client.ErrInvalid) {
-			a.watchFailed(ctx, c, err)
+			a.handleWatchError(ctx, c, err)
 			return
 		}
 		if err == nil {

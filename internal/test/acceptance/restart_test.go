@@ -46,16 +46,16 @@ func startRestartLoad(t *testing.T, c *testcluster.Cluster, seed uint64, ttl tim
 }
 
 // awaitGrant waits until one of the competing clients is granted a lock.
-func (s *restartLoad) awaitGrant() {
-	s.t.Helper()
+func (l *restartLoad) awaitGrant() {
+	l.t.Helper()
 	count := func() int {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		return s.grants
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		return l.grants
 	}
 	for before, polls := count(), 0; count() == before; polls++ {
 		if polls == 600 {
-			s.t.Fatal("timed out after 1m waiting for a grant")
+			l.t.Fatal("timed out after 1m waiting for a grant")
 		}
 		time.Sleep(100 * time.Millisecond)
 		synctest.Wait()
@@ -64,20 +64,20 @@ func (s *restartLoad) awaitGrant() {
 
 // finish stops the load, verifies that the lock and the lease are still held, and returns the
 // number of grants to the competing clients.
-func (s *restartLoad) finish() int64 {
-	s.t.Helper()
-	s.stop()
-	if err := s.lock.Err(); err != nil {
-		s.t.Errorf("the lock was lost: %v", err)
+func (l *restartLoad) finish() int64 {
+	l.t.Helper()
+	l.stop()
+	if err := l.lock.Err(); err != nil {
+		l.t.Errorf("the lock was lost: %v", err)
 	}
-	for name, token := range map[string]uint64{"kept": s.lock.Token(), "leased": s.lease.Token} {
-		if check, err := s.client.CheckToken(s.t.Context(), name, token); err != nil ||
+	for name, token := range map[string]uint64{"kept": l.lock.Token(), "leased": l.lease.Token} {
+		if check, err := l.client.CheckToken(l.t.Context(), name, token); err != nil ||
 			check.Validity != client.TokenValid {
-			s.t.Errorf("%s: CheckToken(%d) = %v, %v; want a valid token", name, token, check.Validity, err)
+			l.t.Errorf("%s: CheckToken(%d) = %v, %v; want a valid token", name, token, check.Validity, err)
 		}
 	}
-	mustUnlock(s.t, s.lock)
-	return int64(s.grants)
+	mustUnlock(l.t, l.lock)
+	return int64(l.grants)
 }
 
 // TestRollingRestart restarts one node at a time, as an upgrade does. Sessions with a TTL of three

@@ -40,17 +40,17 @@ func TestAnomalies(t *testing.T) {
 				}
 				planted++
 				s.h.sort()
-				v, err := Check(s.h, s.audits, Options{SearchLimit: 5 * time.Second})
+				result, err := Check(s.h, s.appliedLogs, Options{SearchLimit: 5 * time.Second})
 				if err != nil {
 					t.Fatal(err)
 				}
-				if v.Count > 0 {
+				if result.Count > 0 {
 					caught++
 				} else {
 					t.Errorf("seed %d: anomaly was not detected", seed)
 				}
 				found := map[string]bool{}
-				for _, x := range v.Violations {
+				for _, x := range result.Violations {
 					found[x.Check] = true
 				}
 				for check := range found {
@@ -96,20 +96,30 @@ func anomalies() []anomaly {
 			map[string]int{"model": 100, "validity": 80},
 		},
 		{"token decreases", (*sample).decreaseToken, 190, map[string]int{"tokens": 100, "model": 100}},
-		{"release missing from the log", (*sample).lostRelease, 190, map[string]int{"lost": 100}},
-		{"acknowledged log tail is lost", (*sample).lostLogTail, 190, map[string]int{"lost": 100}},
-		{"read returns a wrong holder", (*sample).wrongRead, 190, map[string]int{"model": 100}},
-		{"stale read", (*sample).staleRead, 150, map[string]int{"real time": 100}},
-		{"waiter is overtaken", (*sample).overtake, 190, map[string]int{"order": 100, "model": 100}},
-		{"early expiry", (*sample).earlyExpiry, 100, map[string]int{"expiry": 100}},
-		{"validity overlaps the next grant", (*sample).overlap, 160, map[string]int{"validity": 100, "search": 80}},
+		{"release missing from the log", (*sample).dropRelease, 190, map[string]int{"lost": 100}},
+		{"acknowledged log tail is lost", (*sample).dropLogTail, 190, map[string]int{"lost": 100}},
+		{"read returns a wrong holder", (*sample).falsifyRead, 190, map[string]int{"model": 100}},
+		{"stale read", (*sample).makeReadStale, 150, map[string]int{"real time": 100}},
+		{"waiter is overtaken", (*sample).overtakeWaiter, 190, map[string]int{"order": 100, "model": 100}},
+		{"early expiry", (*sample).expireEarly, 100, map[string]int{"expiry": 100}},
+		{
+			"validity overlaps the next grant",
+			(*sample).overlapHolds,
+			160,
+			map[string]int{"validity": 100, "search": 80},
+		},
 		{"request takes effect twice", (*sample).skipToken, 190, map[string]int{"model": 100}},
-		{"request has two outcomes", (*sample).twoOutcomes, 190, map[string]int{"single outcome": 100, "model": 100}},
-		{"states differ", (*sample).corruptHash, 200, map[string]int{"audits": 100}},
-		{"entries differ", (*sample).replaceEntry, 200, map[string]int{"audits": 100}},
-		{"entry missing from all audits", (*sample).dropEntry, 200, map[string]int{"audits": 100}},
-		{"lost increment", (*sample).lostIncrement, 190, map[string]int{"fencing": 100}},
-		{"resource accepts a stale token", (*sample).staleWrite, 190, map[string]int{"fencing": 100}},
+		{
+			"request has two outcomes",
+			(*sample).addSecondOutcome,
+			190,
+			map[string]int{"single outcome": 100, "model": 100},
+		},
+		{"states differ", (*sample).corruptHash, 200, map[string]int{"applied logs": 100}},
+		{"entries differ", (*sample).replaceEntry, 200, map[string]int{"applied logs": 100}},
+		{"entry missing from all applied logs", (*sample).dropEntry, 200, map[string]int{"applied logs": 100}},
+		{"lost increment", (*sample).loseIncrement, 190, map[string]int{"fencing": 100}},
+		{"resource accepts a stale token", (*sample).makeWriteStale, 190, map[string]int{"fencing": 100}},
 		{"rejected request is applied", (*sample).rejectAppliedRequest, 80, map[string]int{"rejected": 100}},
 		{"ended session is renewed", (*sample).renewEndedSession, 100, map[string]int{"model": 100}},
 		{"log order contradicts real time", (*sample).shiftReleaseEarlier, 180, map[string]int{"real time": 100}},
@@ -143,9 +153,9 @@ func (s *sample) reply(o *Operation) *wire.Reply {
 	return nil
 }
 
-// grantRejectedTry turns a rejected try-lock into a grant. If above is 0, the grant reuses the
-// current holder's token. Otherwise it receives a new token.
-func (s *sample) grantRejectedTry(r *rand.Rand, mode Mode, above uint64) bool {
+// grantRejectedTry turns a rejected try-lock into a grant. If tokenOffset is 0, the grant reuses
+// the current holder's token. Otherwise it receives a new token.
+func (s *sample) grantRejectedTry(r *rand.Rand, mode Mode, tokenOffset uint64) bool {
 	i := randomIndex(r, s.h.Operations, func(o *Operation) bool {
 		return o.Kind == Acquire && o.Outcome == Rejected && o.Mode == mode && len(o.Keys) == 1 &&
 			!o.Lease && o.Keys[0] != "shared" && s.holder(o) != nil
@@ -156,7 +166,7 @@ func (s *sample) grantRejectedTry(r *rand.Rand, mode Mode, above uint64) bool {
 	o := &s.h.Operations[i]
 	h := s.holder(o)
 	o.Outcome, o.Reason, o.Token, o.Until = OK, "", h.Token, o.Return+int64(500*time.Millisecond)
-	if above > 0 {
+	if tokenOffset > 0 {
 		// Use a token above all existing ones.
 		for j := range s.h.Operations {
 			o.Token = max(o.Token, s.h.Operations[j].Token+1)
@@ -209,9 +219,9 @@ func (s *sample) decreaseToken(r *rand.Rand) bool {
 	return true
 }
 
-// forEachCopy calls f for each audit's copy of the entry at index.
+// forEachCopy calls f for each applied log's copy of the entry at index.
 func (s *sample) forEachCopy(index uint64, f func(e *Entry)) {
-	for _, a := range s.audits {
+	for _, a := range s.appliedLogs {
 		for i := range a.Entries {
 			if a.Entries[i].Index == index {
 				f(&a.Entries[i])
@@ -220,7 +230,7 @@ func (s *sample) forEachCopy(index uint64, f func(e *Entry)) {
 	}
 }
 
-func (s *sample) lostRelease(r *rand.Rand) bool {
+func (s *sample) dropRelease(r *rand.Rand) bool {
 	i := randomIndex(r, s.h.Operations,
 		func(o *Operation) bool { return o.Kind == Release && o.Outcome == OK && !o.Lease })
 	if i < 0 {
@@ -230,9 +240,9 @@ func (s *sample) lostRelease(r *rand.Rand) bool {
 	return true
 }
 
-func (s *sample) lostLogTail(*rand.Rand) bool {
-	last := s.audits[0].Entries[len(s.audits[0].Entries)-1].Index
-	for _, a := range s.audits {
+func (s *sample) dropLogTail(*rand.Rand) bool {
+	last := s.appliedLogs[0].Entries[len(s.appliedLogs[0].Entries)-1].Index
+	for _, a := range s.appliedLogs {
 		a.Entries = slices.DeleteFunc(a.Entries, func(e Entry) bool { return e.Index > last-8 })
 	}
 	return true
@@ -250,7 +260,7 @@ func (s *sample) lockReply(r *rand.Rand, f func(*wire.LockReply) bool) *wire.Loc
 	return m
 }
 
-func (s *sample) wrongRead(r *rand.Rand) bool {
+func (s *sample) falsifyRead(r *rand.Rand) bool {
 	m := s.lockReply(r, func(m *wire.LockReply) bool { return m.Found && len(m.Lock.Holders) == 1 })
 	if m != nil {
 		m.Lock.Holders[0].Token -= 3
@@ -258,9 +268,9 @@ func (s *sample) wrongRead(r *rand.Rand) bool {
 	return m != nil
 }
 
-// staleRead makes a read report an index that precedes operations that completed before the read
-// started.
-func (s *sample) staleRead(r *rand.Rand) bool {
+// makeReadStale makes a read report an outdated log index. Operations with higher indexes had
+// completed before the read started.
+func (s *sample) makeReadStale(r *rand.Rand) bool {
 	m := s.lockReply(r, func(m *wire.LockReply) bool { return !m.Found && m.Index > 20 })
 	if m != nil {
 		m.Index = 3 // no lock is held at this index
@@ -268,8 +278,8 @@ func (s *sample) staleRead(r *rand.Rand) bool {
 	return m != nil
 }
 
-// overtake swaps the grants of two waiters for the same lock.
-func (s *sample) overtake(*rand.Rand) bool {
+// overtakeWaiter swaps the grants of two waiters for the same lock.
+func (s *sample) overtakeWaiter(*rand.Rand) bool {
 	t := buildTraffic(s.h.Frames)
 	for _, first := range t.commands {
 		for _, second := range t.commands {
@@ -304,7 +314,7 @@ func (s *sample) swapGrants(a, b *request) {
 // last keepalive. The index is 0 if no session with keepalives expired.
 func (s *sample) expiryEntry(r *rand.Rand) (index uint64, last renewal) {
 	t := buildTraffic(s.h.Frames)
-	i := randomIndex(r, s.audits[0].Entries, func(e *Entry) bool {
+	i := randomIndex(r, s.appliedLogs[0].Entries, func(e *Entry) bool {
 		cmd, err := locktable.Decode(e.Command)
 		x, ok := cmd.(*locktable.Expire)
 		return err == nil && ok && len(t.renewals[x.Lives[0]]) > 0
@@ -312,21 +322,21 @@ func (s *sample) expiryEntry(r *rand.Rand) (index uint64, last renewal) {
 	if i < 0 {
 		return 0, renewal{}
 	}
-	e := &s.audits[0].Entries[i]
+	e := &s.appliedLogs[0].Entries[i]
 	cmd, _ := locktable.Decode(e.Command)
 	x, _ := cmd.(*locktable.Expire)
 	list := t.renewals[x.Lives[0]]
 	return e.Index, list[len(list)-1]
 }
 
-func (s *sample) earlyExpiry(r *rand.Rand) bool {
+func (s *sample) expireEarly(r *rand.Rand) bool {
 	index, last := s.expiryEntry(r)
 	s.forEachCopy(index, func(e *Entry) { e.At = last.sent + int64(simTTL)*9/10 })
 	return index > 0
 }
 
-// overlap extends a holder's validity deadline past the start of the next hold.
-func (s *sample) overlap(r *rand.Rand) bool {
+// overlapHolds extends a holder's validity deadline past the start of the next hold.
+func (s *sample) overlapHolds(r *rand.Rand) bool {
 	ends := map[uint64]int64{}
 	for _, o := range s.h.Operations {
 		switch o.Kind {
@@ -368,8 +378,8 @@ func (s *sample) nextGrant(o *Operation, ends map[uint64]int64) *Operation {
 
 // skipToken makes the nodes' token counter advance twice at one entry.
 func (s *sample) skipToken(r *rand.Rand) bool {
-	from := s.audits[0].Entries[10+r.IntN(len(s.audits[0].Entries)-10)].Index
-	for _, a := range s.audits {
+	from := s.appliedLogs[0].Entries[10+r.IntN(len(s.appliedLogs[0].Entries)-10)].Index
+	for _, a := range s.appliedLogs {
 		for i := range a.Entries {
 			if a.Entries[i].Index >= from {
 				a.Entries[i].Token++
@@ -379,7 +389,7 @@ func (s *sample) skipToken(r *rand.Rand) bool {
 	return true
 }
 
-func (s *sample) twoOutcomes(r *rand.Rand) bool {
+func (s *sample) addSecondOutcome(r *rand.Rand) bool {
 	o := s.immediateGrant(r)
 	if o == nil {
 		return false
@@ -392,7 +402,7 @@ func (s *sample) twoOutcomes(r *rand.Rand) bool {
 }
 
 func (s *sample) randomEntry(r *rand.Rand) *Entry {
-	a := s.audits[0] // the first audit is complete
+	a := s.appliedLogs[0] // the first applied log is complete
 	return &a.Entries[5+r.IntN(len(a.Entries)/4)]
 }
 
@@ -409,13 +419,13 @@ func (s *sample) replaceEntry(r *rand.Rand) bool {
 
 func (s *sample) dropEntry(r *rand.Rand) bool {
 	index := s.randomEntry(r).Index
-	for _, a := range s.audits {
+	for _, a := range s.appliedLogs {
 		a.Entries = slices.DeleteFunc(a.Entries, func(e Entry) bool { return e.Index == index })
 	}
 	return true
 }
 
-func (s *sample) lostIncrement(r *rand.Rand) bool {
+func (s *sample) loseIncrement(r *rand.Rand) bool {
 	i := randomIndex(r, s.h.Operations,
 		func(o *Operation) bool { return o.Kind == Write && o.Outcome == OK && o.Before > 0 })
 	if i >= 0 {
@@ -424,7 +434,7 @@ func (s *sample) lostIncrement(r *rand.Rand) bool {
 	return i >= 0
 }
 
-func (s *sample) staleWrite(r *rand.Rand) bool {
+func (s *sample) makeWriteStale(r *rand.Rand) bool {
 	i := randomIndex(r, s.h.Operations,
 		func(o *Operation) bool { return o.Kind == Write && o.Outcome == OK && o.Order > 1 })
 	if i >= 0 {
@@ -436,7 +446,7 @@ func (s *sample) staleWrite(r *rand.Rand) bool {
 func (s *sample) rejectAppliedRequest(r *rand.Rand) bool {
 	t := buildTraffic(s.h.Frames)
 	i := randomIndex(r, t.commands, func(q **request) bool {
-		return len((*q).responses) == 0 && slices.ContainsFunc(s.audits[0].Entries, func(e Entry) bool {
+		return len((*q).responses) == 0 && slices.ContainsFunc(s.appliedLogs[0].Entries, func(e Entry) bool {
 			cmd, err := locktable.Decode(e.Command)
 			if err != nil {
 				return false

@@ -15,15 +15,15 @@ type Options struct {
 	// Faults counts, for each kind of fault, the injections that took effect. A count of 0 is a
 	// violation.
 	Faults map[string]int64
-	// Skewed lists the processes whose clocks drifted by more than 1% or stopped undetectably.
-	// Their validity deadlines are not checked, but their responses are still compared with the
-	// log.
+	// SkewedProcesses lists the processes whose clocks drifted by more than 1% or stopped
+	// undetectably. Their validity deadlines are not checked, but their responses are still
+	// compared with the log.
 	Skewed []string
-	// LeadersSkewed indicates that the clocks of nodes were skewed in the same way. It disables the
-	// checks of session expiry times.
+	// LeadersSkewed indicates that the clock of a leader may have drifted by more than 1% or
+	// stopped. It disables the checks of session expiry times.
 	LeadersSkewed bool
-	// Unfenced lists the resources that do not check fencing tokens, for control runs. Their lost
-	// updates are counted in [Result.Lost] and are not violations.
+	// UnfencedResources lists the resources that do not check fencing tokens, for control
+	// experiments. Their lost updates are counted in [Result.LostUpdates] and are not violations.
 	Unfenced []string
 	// ExpirySlack is how much later than guaranteed a session may expire, to allow for paused
 	// leaders and machines. If it is 0, late expiry is not checked.
@@ -31,11 +31,11 @@ type Options struct {
 	// Partitions lists the network partitions of a run that had no other faults. Processes that
 	// were never partitioned must not lose any hold or session during the run.
 	Partitions []Partition
-	// RecoveryTimeout is the time after each partition heals within which every process must be
+	// RecoveryTimeout is the maximum time from the end of a partition until every process has been
 	// granted a lock.
 	RecoveryTimeout time.Duration
-	// SearchLimit is the timeout for the linearizability search of one lock's history. The default
-	// is 10 seconds.
+	// SearchTimeout is the timeout for the linearizability search of one lock's history. The
+	// default is 10 seconds.
 	SearchLimit time.Duration
 	// Dir is the directory for visualizations of failed searches. If it is empty, none are written.
 	Dir string
@@ -56,7 +56,7 @@ type Result struct {
 	UnackedApplied int64 // requests without a response that are in the log
 	UnackedDropped int64 // requests without a response that are not in the log
 	Grants         int64 // grants that clients received
-	Writes         int64 // that resources accepted
+	Writes         int64 // writes that resources accepted
 	Lost           int64 // lost updates at unfenced resources
 
 	Entries   int64 // log entries
@@ -86,12 +86,12 @@ func (v Violation) String() string {
 }
 
 // Err returns an error that lists the retained violations, or nil if there are none.
-func (v *Result) Err() error {
-	if v.Count == 0 {
+func (r *Result) Err() error {
+	if r.Count == 0 {
 		return nil
 	}
-	errs := []error{fmt.Errorf("%d violations", v.Count)}
-	for _, x := range v.Violations {
+	errs := []error{fmt.Errorf("%d violations", r.Count)}
+	for _, x := range r.Violations {
 		errs = append(errs, errors.New(x.String()))
 	}
 	return errors.Join(errs...)
@@ -121,12 +121,12 @@ func (r *report) add(check, text string, details ...any) {
 	r.Violations = append(r.Violations, v)
 }
 
-// Check verifies that the client history and the audits of all nodes are consistent with each other
-// and with lockd's guarantees, and that the run meets o.Minimum. An error means that the check
-// could not be completed; callers must treat it as a failure.
-func Check(h *History, audits []*Audit, o Options) (*Result, error) {
+// Check verifies that the client history and the applied logs of all nodes are consistent with each
+// other and with lockd's guarantees, and that the run meets o.Minimum. An error means that the
+// check could not be completed; callers must treat it as a failure.
+func Check(h *History, appliedLogs []*AppliedLog, o Options) (*Result, error) {
 	r := &report{countByCheck: map[string]int{}}
-	log := mergeAudits(audits, r)
+	log := mergeAppliedLogs(appliedLogs, r)
 	r.Entries = int64(len(log))
 	countOperations(h, r)
 	t := buildTraffic(h.Frames)
@@ -138,7 +138,7 @@ func Check(h *History, audits []*Audit, o Options) (*Result, error) {
 		rp.checkRevocations()
 		rp.checkRealTime()
 		rp.checkExpiry(o)
-		rp.checkPartitions(h, audits, o)
+		rp.checkPartitions(h, appliedLogs, o)
 	}
 	checkTokens(grantsFromOperations(h.Operations), r)
 	checkTokens(grantsFromTraffic(t), r)

@@ -19,24 +19,24 @@ func TestCleanHistories(t *testing.T) {
 	n := numHistories(200)
 	for seed := range uint64(n) {
 		s := newGenerator(t, seed, 6, 3).run(numOperations)
-		v, err := Check(s.h, s.audits, Options{})
+		result, err := Check(s.h, s.appliedLogs, Options{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := v.Err(); err != nil {
+		if err := result.Err(); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
-		total.Grants += v.Grants
-		total.Writes += v.Writes
-		total.Unknown += v.Unknown
-		total.UnackedApplied += v.UnackedApplied
-		total.UnackedDropped += v.UnackedDropped
-		total.Responses += v.Responses
-		total.Reads += v.Reads
-		total.Renewals += v.Renewals
-		total.Expiries += v.Expiries
-		total.Searched += v.Searched
-		total.TooLong += v.TooLong
+		total.Grants += result.Grants
+		total.Writes += result.Writes
+		total.Unknown += result.Unknown
+		total.UnackedApplied += result.UnackedApplied
+		total.UnackedDropped += result.UnackedDropped
+		total.Responses += result.Responses
+		total.Reads += result.Reads
+		total.Renewals += result.Renewals
+		total.Expiries += result.Expiries
+		total.Searched += result.Searched
+		total.TooLong += result.TooLong
 	}
 	for category, count := range map[string]int64{
 		"grants": total.Grants, "writes": total.Writes, "unknown": total.Unknown, "reads": total.Reads,

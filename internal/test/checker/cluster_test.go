@@ -38,34 +38,34 @@ func TestCluster(t *testing.T) {
 				c.nodes.Net.Heal(host, c.nodes.Name(i))
 			}
 		}
-		v := c.stopAndCheck()
-		if err := v.Err(); err != nil {
+		result := c.stopAndCheck()
+		if err := result.Err(); err != nil {
 			t.Error(err)
 		}
-		if v.Expiries < 1 || v.Reads < 20 || v.Renewals < 50 || v.Responses < 500 {
-			t.Errorf("too little activity in the run: %+v", *v)
+		if result.Expiries < 1 || result.Reads < 20 || result.Renewals < 50 || result.Responses < 500 {
+			t.Errorf("too little activity in the run: %+v", *result)
 		}
-		t.Logf("%+v", *v)
+		t.Logf("%+v", *result)
 	})
 }
 
 // clusterRun is a test cluster with recording clients.
 type clusterRun struct {
-	t        *testing.T
-	dir      string
-	sleep    func(time.Duration) // advances the bubble's clock
-	nodes    *testcluster.Cluster
-	auditors []*Auditor
-	files    []string
-	stop     context.CancelFunc
-	workers  sync.WaitGroup
-	resource fencedCounter
+	t         *testing.T
+	dir       string
+	sleep     func(time.Duration) // advances the bubble's clock
+	nodes     *testcluster.Cluster
+	recorders []*EntryRecorder
+	files     []string
+	stop      context.CancelFunc
+	workers   sync.WaitGroup
+	resource  fencedCounter
 }
 
 // fencedCounter is a resource that rejects writes with stale fencing tokens.
 type fencedCounter struct {
-	mu                    sync.Mutex // guards the fields below
-	highest, value, order uint64
+	mu                            sync.Mutex // guards the fields below
+	highestToken, value, writeSeq uint64
 }
 
 func (f *fencedCounter) read() uint64 {
@@ -74,14 +74,14 @@ func (f *fencedCounter) read() uint64 {
 	return f.value
 }
 
-func (f *fencedCounter) write(token, value uint64) (order uint64, ok bool) {
+func (f *fencedCounter) write(token, value uint64) (writeSeq uint64, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if token < f.highest {
+	if token < f.highestToken {
 		return 0, false
 	}
-	f.highest, f.value, f.order = token, value, f.order+1
-	return f.order, true
+	f.highestToken, f.value, f.writeSeq = token, value, f.writeSeq+1
+	return f.writeSeq, true
 }
 
 func startRun(t *testing.T, clients int, sleep func(time.Duration)) *clusterRun {
@@ -89,14 +89,14 @@ func startRun(t *testing.T, clients int, sleep func(time.Duration)) *clusterRun 
 	start := time.Now()
 	clock := func() int64 { return int64(time.Since(start)) + 1 }
 	for i := range 3 {
-		a, err := OpenAuditor(filepath.Join(c.dir, fmt.Sprint("audit-", i)), fmt.Sprint("n", i))
+		a, err := OpenEntryRecorder(filepath.Join(c.dir, fmt.Sprint("applied-", i)), fmt.Sprint("n", i))
 		if err != nil {
 			t.Fatal(err)
 		}
 		a.UseClock(clock)
-		c.auditors = append(c.auditors, a)
+		c.recorders = append(c.recorders, a)
 	}
-	c.nodes = testcluster.StartBubble(t, 3, func(i int, cfg *lockd.Config) { cfg.Applied = c.auditors[i].Applied })
+	c.nodes = testcluster.StartBubble(t, 3, func(i int, cfg *lockd.Config) { cfg.Applied = c.recorders[i].Applied })
 	ctx, stop := context.WithCancel(t.Context())
 	c.stop = stop
 	for i := range clients {
@@ -234,12 +234,12 @@ func (c *clusterRun) write(r *Recorder, l *client.Lock, rng *rand.Rand) {
 			p.End(Rejected, "lost", nil)
 			return
 		}
-		order, ok := c.resource.write(l.Token(), value+1)
+		writeSeq, ok := c.resource.write(l.Token(), value+1)
 		if !ok {
 			p.End(Rejected, "stale", nil)
 			return
 		}
-		p.End(OK, "", func(o *Operation) { o.Before, o.Order = value, order })
+		p.End(OK, "", func(o *Operation) { o.Before, o.Order = value, writeSeq })
 	}
 }
 
@@ -278,20 +278,20 @@ func (c *clusterRun) stopAndCheck() *Result {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	var audits []*Audit
-	for i, a := range c.auditors {
-		audit, err := ReadAudit(filepath.Join(c.dir, fmt.Sprint("audit-", i)))
+	var appliedLogs []*AppliedLog
+	for i, a := range c.recorders {
+		appliedLog, err := ReadAppliedLog(filepath.Join(c.dir, fmt.Sprint("applied-", i)))
 		if err != nil {
 			c.t.Fatal(err)
 		}
-		audits = append(audits, audit)
+		appliedLogs = append(appliedLogs, appliedLog)
 		c.t.Cleanup(func() {
 			if err := a.Close(); err != nil {
 				c.t.Error(err)
 			}
 		})
 	}
-	v, err := Check(h, audits, Options{
+	result, err := Check(h, appliedLogs, Options{
 		Minimum: Minimum{
 			Operations: 500,
 			Grants:     200,
@@ -306,8 +306,8 @@ func (c *clusterRun) stopAndCheck() *Result {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	if slices.ContainsFunc(audits, func(a *Audit) bool { return len(a.Entries) == 0 }) {
-		c.t.Error("a node has an empty audit")
+	if slices.ContainsFunc(appliedLogs, func(a *AppliedLog) bool { return len(a.Entries) == 0 }) {
+		c.t.Error("a node has an empty applied log")
 	}
-	return v
+	return result
 }

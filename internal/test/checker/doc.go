@@ -17,8 +17,8 @@
 // cluster. The frames contain details that the client API hides: the log index, session and
 // sequence number of each request, and the send time of each keepalive.
 //
-// Each node has an [Auditor], installed as lockd.Config.Applied, which records every applied entry
-// and the resulting state hash.
+// Each node has an [EntryRecorder], installed as lockd.Config.Applied, which records every applied
+// entry and the resulting state hash. The file that it writes is the node's [AppliedLog].
 //
 // All timestamps are CLOCK_MONOTONIC nanoseconds, read directly from the kernel by [Now]. All
 // processes must therefore run on the same machine. Tests that skew the Go runtime's clock do not
@@ -26,11 +26,11 @@
 //
 // # Checking
 //
-// [Check] verifies linearizability without a search. The audits provide the order of all commands,
-// and replaying them through internal/test/model provides the expected responses. The model shares
-// only command and reply types with lockd/locktable. Check compares every response that a client
-// received with the model, and verifies that the log order is consistent with real time. If both
-// hold, the log is a valid linearization.
+// [Check] verifies linearizability without a search. The applied logs provide the order of all
+// commands, and replaying them through internal/test/model provides the expected responses. The
+// model shares only command and reply types with lockd/locktable. Check compares every response
+// that a client received with the model, and verifies that the log order is consistent with real
+// time. If both hold, the log is a valid linearization.
 //
 // Check also verifies several guarantees independently of the model: token order, mutual exclusion
 // of validity intervals, fencing, queue order, a single outcome per request, and expiry times. In

@@ -8,10 +8,12 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// checkExpiry checks that no session expired before its TTL had passed since its last confirmed
-// keepalive was sent. If o.ExpirySlack is set, it also checks that no session expired late. A
-// session must expire within its TTL plus one second, counted from its last keepalive or from the
-// start of the term that expired it, whichever is later.
+// checkExpiry checks that no session expired early. A session must last for its TTL, measured from
+// the send time of its last confirmed keepalive.
+//
+// If o.ExpirySlack is set, checkExpiry also checks that no session expired late. A session must
+// expire within its TTL plus one second. That time is measured from its last keepalive or from the
+// start of the current leader's term, whichever is later.
 func (rp *replayer) checkExpiry(o Options) {
 	if o.LeadersSkewed {
 		return
@@ -22,7 +24,7 @@ func (rp *replayer) checkExpiry(o Options) {
 			termStart[rp.log[i].Term] = rp.log[i].At
 		}
 	}
-	for ref, ended := range rp.ended {
+	for ref, ended := range rp.sessionEnds {
 		ttl, hasTTL := rp.traffic.ttls[ref.ID]
 		if ended.reason != locktable.Expired || !hasTTL {
 			continue

@@ -44,7 +44,7 @@ func checkWritePair(first, second *Operation, unfenced bool, r *report) {
 		r.add("fencing", fmt.Sprintf("resource %s accepted a token after a higher one", first.Keys[0]), first, second)
 	}
 	if second.Return < first.Call {
-		r.add("fencing", fmt.Sprintf("resource %s ordered a write after one that started when it had already completed",
+		r.add("fencing", fmt.Sprintf("resource %s applied two writes in the opposite of their real-time order",
 			first.Keys[0]), first, second)
 	}
 }

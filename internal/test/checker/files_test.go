@@ -70,11 +70,11 @@ func TestReadRejectsMalformedHistory(t *testing.T) {
 	}
 }
 
-// The audit covers three runs of a node, each of which was killed in the middle of a line.
-func TestReadTruncatedAudit(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "audit")
+// The applied log covers three runs of a node, each of which was killed in the middle of a line.
+func TestReadTruncatedAppliedLog(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "applied")
 	for run := range uint64(3) {
-		a, err := OpenAuditor(path, "n1")
+		a, err := OpenEntryRecorder(path, "n1")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -99,14 +99,14 @@ func TestReadTruncatedAudit(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	audit, err := ReadAudit(path)
+	appliedLog, err := ReadAppliedLog(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(audit.Entries) != 9 || audit.Node != "n1" {
-		t.Fatalf("got %d entries from node %s, want 9 from n1", len(audit.Entries), audit.Node)
+	if len(appliedLog.Entries) != 9 || appliedLog.Node != "n1" {
+		t.Fatalf("got %d entries from node %s, want 9 from n1", len(appliedLog.Entries), appliedLog.Node)
 	}
-	for i, e := range audit.Entries {
+	for i, e := range appliedLog.Entries {
 		run, n := uint64(i/3), uint64(i%3)
 		if e.Index != 10*run+n || e.Term != run || e.Token != n || len(e.Command) != 4 ||
 			e.Command[3] != byte(n) || e.Hash[15] != 1 || e.At != 77 {
@@ -118,18 +118,19 @@ func TestReadTruncatedAudit(t *testing.T) {
 		"1 1 1 1 00000000000000000000000000000000 .\n", // no node header
 		"node \"a\"\nnode \"b\"\n",
 	} {
-		if a, err := readAudit(strings.NewReader(text)); err == nil {
-			t.Errorf("readAudit(%q) = %+v, want an error", text, a)
+		if a, err := readAppliedLog(strings.NewReader(text)); err == nil {
+			t.Errorf("readAppliedLog(%q) = %+v, want an error", text, a)
 		}
 	}
 }
 
-// The tap reassembles frames however the stream is fragmented, and never records credentials.
-func TestTap(t *testing.T) {
+// A recordingConn reassembles frames however the stream is fragmented, and never records
+// credentials.
+func TestRecordingConn(t *testing.T) {
 	var b bytes.Buffer
 	r := NewRecorder(&b, "one")
 	local, remote := net.Pipe()
-	c := &tap{Conn: local, r: r, id: 4}
+	c := &recordingConn{Conn: local, r: r, id: 4}
 	var stream []byte
 	for _, m := range []wire.Message{
 		&wire.Hello{
@@ -226,42 +227,43 @@ func TestMinimumActivity(t *testing.T) {
 		"kinds":      {Minimum: Minimum{Kinds: map[Kind]int64{SetValue: 1}}},
 		"faults":     {Faults: map[string]int64{"kill": 3, "pause": 0}},
 	} {
-		v, err := Check(s.h, s.audits, o)
+		result, err := Check(s.h, s.appliedLogs, o)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if v.Count != 1 || v.Violations[0].Check != "traffic" {
-			t.Errorf("too few %s: got %v, want one traffic violation", name, v.Err())
+		if result.Count != 1 || result.Violations[0].Check != "traffic" {
+			t.Errorf("too few %s: got %v, want one traffic violation", name, result.Err())
 		}
 	}
-	if v, err := Check(&History{}, nil, Options{}); err != nil || v.Count == 0 {
-		t.Errorf("Check without audits = %+v, %v; want a violation", v, err)
+	if result, err := Check(&History{}, nil, Options{}); err != nil || result.Count == 0 {
+		t.Errorf("Check without applied logs = %+v, %v; want a violation", result, err)
 	}
 }
 
 // A search that times out is a violation.
 func TestSearchTimeout(t *testing.T) {
 	s := newGenerator(t, 1, 6, 3).run(numOperations)
-	v, err := Check(s.h, s.audits, Options{SearchLimit: time.Nanosecond, Dir: t.TempDir()})
+	result, err := Check(s.h, s.appliedLogs, Options{SearchLimit: time.Nanosecond, Dir: t.TempDir()})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if v.Count == 0 || v.Violations[0].Check != "search" || !strings.Contains(v.Violations[0].Text, "timed out") {
-		t.Errorf("got %v, want a search timeout violation", v.Err())
+	if result.Count == 0 || result.Violations[0].Check != "search" ||
+		!strings.Contains(result.Violations[0].Text, "timed out") {
+		t.Errorf("got %v, want a search timeout violation", result.Err())
 	}
 }
 
 // Lost updates at an unfenced resource are counted but are not violations. Here a paused holder
 // overwrites the next holder's update.
 func TestUnfencedResource(t *testing.T) {
-	write := func(process string, call int64, token, before, order uint64) Operation {
+	write := func(process string, call int64, token, previous, writeSeq uint64) Operation {
 		return Operation{
 			Process: process,
 			Kind:    Write,
 			Keys:    []string{"r"},
 			Token:   token,
-			Before:  before,
-			Order:   order,
+			Before:  previous,
+			Order:   writeSeq,
 			Call:    call,
 			Return:  call + 1,
 			Outcome: OK,
@@ -282,19 +284,19 @@ func TestUnfencedResource(t *testing.T) {
 func TestLateExpiry(t *testing.T) {
 	s := newGenerator(t, 3, 6, 3).run(numOperations)
 	planted := false
-	for i := range s.audits[0].Entries {
-		if formatCommand(s.audits[0].Entries[i].Command)[:2] == "Ex" {
-			s.forEachCopy(s.audits[0].Entries[i].Index, func(e *Entry) { e.At += int64(time.Minute) })
+	for i := range s.appliedLogs[0].Entries {
+		if formatCommand(s.appliedLogs[0].Entries[i].Command)[:2] == "Ex" {
+			s.forEachCopy(s.appliedLogs[0].Entries[i].Index, func(e *Entry) { e.At += int64(time.Minute) })
 			planted = true
 		}
 	}
 	for slack, want := range map[time.Duration]bool{0: false, 10 * time.Second: true} {
-		v, err := Check(s.h, s.audits, Options{ExpirySlack: slack})
+		result, err := Check(s.h, s.appliedLogs, Options{ExpirySlack: slack})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if !planted || v.Count > 0 != want {
-			t.Errorf("slack %v: got %v, want violation = %t", slack, v.Err(), want)
+		if !planted || result.Count > 0 != want {
+			t.Errorf("slack %v: got %v, want violation = %t", slack, result.Err(), want)
 		}
 	}
 }
@@ -346,12 +348,12 @@ func BenchmarkCheck(b *testing.B) {
 	s := newGenerator(b, 1, 50, 1000).run(n)
 	b.ResetTimer()
 	for b.Loop() {
-		v, err := Check(s.h, s.audits, Options{})
+		result, err := Check(s.h, s.appliedLogs, Options{})
 		if err != nil {
 			b.Fatal(err)
 		}
-		if v.Count > 0 {
-			b.Fatal(v.Err())
+		if result.Count > 0 {
+			b.Fatal(result.Err())
 		}
 	}
 	b.ReportMetric(n*float64(b.N)/b.Elapsed().Seconds(), "operations/s")

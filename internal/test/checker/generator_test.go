@@ -18,33 +18,33 @@ import (
 
 // sample is a generated run. It is correct until a test plants an anomaly in it.
 type sample struct {
-	h      *History
-	audits []*Audit
+	h           *History
+	appliedLogs []*AppliedLog
 }
 
 // generator produces samples. It runs simulated clients against a real lock table. The clients
 // acquire locks, write to resources, crash and lose responses. The generator shares no logic with
 // the checks.
 type generator struct {
-	t     testing.TB
-	rng   *rand.Rand
-	table *locktable.Table
-	index uint64
-	now   int64 // time of the last entry
-	audit []Entry
+	t          testing.TB
+	rng        *rand.Rand
+	table      *locktable.Table
+	index      uint64
+	now        int64 // time of the last entry
+	appliedLog []Entry
 
-	clients   []*simClient
-	processes int
-	ops       []Operation
-	frames    []Frame
-	requests  uint64
-	resources map[string]*resource
-	blocked   map[commandKey]*simClient
-	keys      int
-	minHold   time.Duration // used by every second session hold; requires cluster version 5
+	clients        []*simClient
+	processes      int
+	ops            []Operation
+	frames         []Frame
+	requests       uint64
+	resources      map[string]*resource
+	waitingClients map[commandKey]*simClient
+	keys           int
+	minHold        time.Duration // used by every second session hold; requires cluster version 5
 }
 
-type resource struct{ highest, value, order uint64 }
+type resource struct{ highestToken, value, writeSeq uint64 }
 
 // simClient is a simulated client. After a crash it is reused for a new process.
 type simClient struct {
@@ -54,7 +54,7 @@ type simClient struct {
 	seq             uint64
 	lastKeepAlive   int64 // send time of the last keepalive
 	keepAliveNumber uint64
-	until           int64 // validity deadline
+	validUntil      int64 // validity deadline
 	dead            bool
 	hold            *simHold
 	wait            *pendingWait
@@ -82,7 +82,7 @@ func newGenerator(t testing.TB, seed uint64, clients, keys int) *generator {
 	g := &generator{
 		t: t, rng: rand.New(rand.NewPCG(seed, 7)), table: locktable.NewTable(),
 		index: 1, now: int64(time.Hour), keys: keys,
-		resources: map[string]*resource{}, blocked: map[commandKey]*simClient{},
+		resources: map[string]*resource{}, waitingClients: map[commandKey]*simClient{},
 	}
 	incarnate := locktable.Encode(&locktable.Incarnate{Incarnation: [16]byte{1}, Seed: 5000})
 	if _, err := g.table.Apply(1, 1, incarnate); err != nil {
@@ -104,7 +104,7 @@ func (g *generator) recordEntry(command []byte) {
 	hash, _ := g.table.Hash()
 	binary.BigEndian.PutUint64(e.Hash[:8], hash[0])
 	binary.BigEndian.PutUint64(e.Hash[8:], hash[1])
-	g.audit = append(g.audit, e)
+	g.appliedLog = append(g.appliedLog, e)
 }
 
 func (g *generator) randomDelay(limit time.Duration) int64 { return 1 + g.rng.Int64N(int64(limit)) }
@@ -148,11 +148,11 @@ func outcomeOf(r locktable.Reply) wire.Outcome {
 // finishWait delivers a grant to a waiting client.
 func (g *generator) finishWait(e *locktable.Effect) {
 	id := commandKey{kind: wire.TypeAcquire, id: e.Session.ID, index: e.Session.Index, seq: e.Seq}
-	c := g.blocked[id]
+	c := g.waitingClients[id]
 	if c == nil || c.dead {
 		return
 	}
-	delete(g.blocked, id)
+	delete(g.waitingClients, id)
 	at := g.now + g.randomDelay(2*time.Millisecond)
 	g.addFrame(c, false, at,
 		&wire.WaitOver{Session: wireRef(c.ref), Seq: e.Seq, Index: e.Reply.Index, Outcome: outcomeOf(e.Reply)})
@@ -162,7 +162,7 @@ func (g *generator) finishWait(e *locktable.Effect) {
 
 func (g *generator) recordGrant(c *simClient, op int, at int64, req *wire.Acquire, token uint64) {
 	o := &g.ops[op]
-	o.Return, o.Outcome, o.Token, o.Until = at, OK, token, c.until
+	o.Return, o.Outcome, o.Token, o.Until = at, OK, token, c.validUntil
 	if c.hold = (&simHold{token, req.Names, req.Mode, req.Lease}); req.LeaseTTL > 0 {
 		o.Until = o.Call + int64(req.LeaseTTL)/100*90
 	}
@@ -197,7 +197,7 @@ func (g *generator) run(operations int) *sample {
 	}
 	h := &History{Operations: g.ops, Frames: g.frames}
 	h.sort()
-	return &sample{h: h, audits: g.audits()}
+	return &sample{h: h, appliedLogs: g.appliedLogs()}
 }
 
 // nextClient returns the client that is due first. A waiting client is due only for its next
@@ -213,14 +213,14 @@ func (c *simClient) due() int64 {
 	return c.idleAt
 }
 
-// audits returns the audits of three nodes. The first is complete, the second repeats some entries
-// as after a restart, and the third skips some as after a snapshot.
-func (g *generator) audits() []*Audit {
-	all := g.audit
+// appliedLogs returns the applied logs of three nodes. The first is complete, the second repeats
+// some entries as after a restart, and the third skips some as after a snapshot.
+func (g *generator) appliedLogs() []*AppliedLog {
+	all := g.appliedLog
 	half, third := len(all)/2, len(all)/3
 	restarted := slices.Concat(all[:half], all[third:])
 	skipped := slices.Concat(all[:third], all[half:])
-	return []*Audit{
+	return []*AppliedLog{
 		{Node: "n1", Entries: slices.Clone(all)},
 		{Node: "n2", Entries: restarted},
 		{Node: "n3", Entries: skipped},
@@ -242,11 +242,11 @@ func (g *generator) startClient(c *simClient) {
 	at := g.now + g.randomDelay(time.Millisecond)
 	g.addFrame(c, false, at, &wire.Reply{ID: open.ID, Index: reply.Index, Outcome: outcomeOf(reply)})
 	c.ref = session.Ref{ID: open.Session, Index: reply.Index}
-	c.idleAt, c.lastKeepAlive, c.until = at, call, call+int64(simValidity)
+	c.idleAt, c.lastKeepAlive, c.validUntil = at, call, call+int64(simValidity)
 }
 
 func (g *generator) keepAlive(c *simClient) {
-	if c.idleAt-g.audit[len(g.audit)-1].At > int64(simTTL) {
+	if c.idleAt-g.appliedLog[len(g.appliedLog)-1].At > int64(simTTL) {
 		g.apply(c.idleAt, &locktable.Tick{Term: 1})
 	}
 	c.keepAliveNumber++
@@ -254,25 +254,17 @@ func (g *generator) keepAlive(c *simClient) {
 	g.addFrame(c, true, sent, &wire.KeepAlive{Session: wireRef(c.ref), Number: c.keepAliveNumber})
 	c.lastKeepAlive, c.idleAt = sent, max(sent, g.now)+g.randomDelay(3*time.Millisecond)
 	g.now = max(g.now, c.idleAt-1)
-	g.addFrame(
-		c,
-		false,
-		c.idleAt,
-		&wire.KeepAliveResponse{
-			Session: wireRef(c.ref),
-			Number:  c.keepAliveNumber,
-			Result:  wire.Renewed,
-			Index:   g.index,
-		},
-	)
-	c.until = sent + int64(simValidity)
+	g.addFrame(c, false, c.idleAt, &wire.KeepAliveResponse{
+		Session: wireRef(c.ref), Number: c.keepAliveNumber, Result: wire.Renewed, Index: g.index,
+	})
+	c.validUntil = sent + int64(simValidity)
 }
 
 // crash terminates c, possibly with an acquire in flight.
 func (g *generator) crash(c *simClient) {
 	c.dead = true
 	if c.wait != nil {
-		delete(g.blocked,
+		delete(g.waitingClients,
 			commandKey{kind: wire.TypeAcquire, id: c.ref.ID, index: c.ref.Index, seq: c.wait.req.Request.Seq})
 	}
 	c.wait = nil
@@ -357,7 +349,7 @@ func (g *generator) acquire(c *simClient) {
 		g.recordGrant(c, opIndex, at, req, reply.Token)
 	case locktable.Queued:
 		c.wait = &pendingWait{opIndex, req}
-		g.blocked[commandKey{kind: wire.TypeAcquire, id: c.ref.ID, index: c.ref.Index, seq: c.seq}] = c
+		g.waitingClients[commandKey{kind: wire.TypeAcquire, id: c.ref.ID, index: c.ref.Index, seq: c.seq}] = c
 	case locktable.Held:
 		g.ops[opIndex].Return, g.ops[opIndex].Outcome, g.ops[opIndex].Reason = at, Rejected, "not acquired"
 	default:
@@ -466,9 +458,9 @@ func (g *generator) write(c *simClient) {
 		Return:  call + g.randomDelay(time.Millisecond),
 	})
 	g.now = max(g.now, o.Return)
-	if o.Token >= r.highest {
-		r.highest, r.value, r.order = o.Token, r.value+1, r.order+1
-		o.Outcome, o.Order = OK, r.order
+	if o.Token >= r.highestToken {
+		r.highestToken, r.value, r.writeSeq = o.Token, r.value+1, r.writeSeq+1
+		o.Outcome, o.Order = OK, r.writeSeq
 	}
 	g.ops = append(g.ops, o)
 	c.idleAt = o.Return

@@ -11,12 +11,12 @@ import (
 
 // observedGrant is a grant as observed by a client.
 type observedGrant struct {
-	process        string
-	keys           []string
-	token          uint64
-	call, received int64
-	reentrant      bool // may repeat the token of an earlier grant
-	detail         fmt.Stringer
+	process          string
+	keys             []string
+	token            uint64
+	call, receivedAt int64
+	reentrant        bool // may repeat the token of an earlier grant
+	detail           fmt.Stringer
 }
 
 // grantsFromOperations returns the grants that the client library reported.
@@ -47,13 +47,8 @@ func grantsFromTraffic(t *traffic) []observedGrant {
 		for _, resp := range req.responses {
 			if resp.outcome.Code == wire.Granted {
 				grants = append(grants, observedGrant{
-					req.process,
-					names,
-					resp.outcome.Token,
-					req.call,
-					resp.received,
-					false,
-					exchange{req, resp},
+					process: req.process, keys: names, token: resp.outcome.Token,
+					call: req.call, receivedAt: resp.received, detail: exchange{req, resp},
 				})
 				break
 			}
@@ -69,7 +64,8 @@ func checkTokens(grants []observedGrant, r *report) {
 	slices.SortStableFunc(grants, func(a, b observedGrant) int {
 		return cmp.Or(cmp.Compare(a.token, b.token), cmp.Compare(a.call, b.call))
 	})
-	var latest *observedGrant // the most recently requested grant with a lower token
+	// latest is the grant that was requested last among those with a lower token.
+	var latest *observedGrant
 	for i := range grants {
 		c := &grants[i]
 		if i > 0 && grants[i-1].token == c.token {
@@ -78,7 +74,7 @@ func checkTokens(grants []observedGrant, r *report) {
 			}
 			continue
 		}
-		if latest != nil && c.received < latest.call {
+		if latest != nil && c.receivedAt < latest.call {
 			r.add("tokens", fmt.Sprintf("token %d was granted before the lower token %d was requested",
 				c.token, latest.token),
 				c.detail, latest.detail)
@@ -114,10 +110,10 @@ func checkSingleOutcome(t *traffic, rp *replayer, r *report) {
 
 // queueEntry describes a granted acquire request for the queue order check.
 type queueEntry struct {
-	queued int64 // when the client received Queued; forever if it did not
-	call   int64
-	token  uint64
-	detail exchange
+	queuedAt int64 // when the client received Queued; forever if it did not
+	call     int64
+	token    uint64
+	detail   exchange
 }
 
 // checkQueueOrder checks that waiters are granted in FIFO order: a request sent after another was
@@ -130,11 +126,11 @@ func checkQueueOrder(t *traffic, r *report) {
 		if !ok {
 			continue
 		}
-		p := queueEntry{queued: forever, call: req.call}
+		p := queueEntry{queuedAt: forever, call: req.call}
 		for _, resp := range req.responses {
 			switch resp.outcome.Code { //nolint:exhaustive // other codes do not affect the order
 			case wire.Queued:
-				p.queued = min(p.queued, resp.received)
+				p.queuedAt = min(p.queuedAt, resp.received)
 			case wire.Granted:
 				p.token, p.detail = resp.outcome.Token, exchange{req, resp}
 			}
@@ -145,12 +141,12 @@ func checkQueueOrder(t *traffic, r *report) {
 		for _, name := range m.Names {
 			requests[name] = append(requests[name], p)
 		}
-		if p.queued < forever && len(m.Names) == 1 {
+		if p.queuedAt < forever && len(m.Names) == 1 {
 			waiters[m.Names[0]] = append(waiters[m.Names[0]], p)
 		}
 	}
 	for _, name := range sortedKeys(waiters) {
-		slices.SortFunc(waiters[name], func(resp, b queueEntry) int { return cmp.Compare(resp.queued, b.queued) })
+		slices.SortFunc(waiters[name], func(a, b queueEntry) int { return cmp.Compare(a.queuedAt, b.queuedAt) })
 		checkOvertaking(name, waiters[name], requests[name], r)
 	}
 }
@@ -160,7 +156,7 @@ func checkQueueOrder(t *traffic, r *report) {
 func checkOvertaking(name string, waiters, requests []queueEntry, r *report) {
 	var highest *queueEntry // the already queued waiter with the highest token
 	for i := range requests {
-		for len(waiters) > 0 && waiters[0].queued < requests[i].call {
+		for len(waiters) > 0 && waiters[0].queuedAt < requests[i].call {
 			if highest == nil || waiters[0].token > highest.token {
 				highest = &waiters[0]
 			}
@@ -196,7 +192,7 @@ func (rp *replayer) checkOperations(operations []Operation) {
 			}
 			if !o.Reentrant {
 				rp.points = append(rp.points,
-					point{index: g.index, rank: rankEffect, call: o.Call, received: o.Return, detail: o})
+					linearizationPoint{index: g.index, rank: rankEffect, call: o.Call, received: o.Return, detail: o})
 			}
 		case Release:
 			g, ok := rp.grants[o.Token]

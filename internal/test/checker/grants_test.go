@@ -12,7 +12,10 @@ import (
 // ended.
 func TestDelayedDuplicateOpen(t *testing.T) {
 	ref, ok := session.Ref{ID: session.ID{1}, Index: 10}, wire.Outcome{Code: wire.OK}
-	rp := &replayer{log: []Entry{{Entry: lockd.Entry{Index: 20}}}, ended: map[session.Ref]sessionEnd{ref: {offset: 0}}}
+	rp := &replayer{
+		log:         []Entry{{Entry: lockd.Entry{Index: 20}}},
+		sessionEnds: map[session.Ref]sessionEnd{ref: {offset: 0}},
+	}
 	for secondIndex, allowed := range map[uint64]bool{10: true, 15: false, 25: true} {
 		open := &request{
 			commandKey: commandKey{kind: wire.TypeOpen, id: ref.ID}, message: &wire.Open{Session: ref.ID},

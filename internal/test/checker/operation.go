@@ -16,10 +16,10 @@ const (
 	Acquire  Kind = "acquire"   // acquire locks, slots, a lease or a leadership
 	Release  Kind = "release"   // release the hold with Token
 	Renew    Kind = "renew"     // renew a lease
-	HandOver Kind = "hand-on"   // replace lease token Before with the new Token
+	HandOver Kind = "hand-on"   // replace lease token Previous with the new Token
 	SetValue Kind = "set-value" // publish a value as the leader of an election
 	Query    Kind = "query"     // read the current holder
-	Held     Kind = "held"      // at time Call, Token is valid until Until
+	Held     Kind = "held"      // at time Call, Token is valid until ValidUntil
 	Lost     Kind = "lost"      // the process detected the loss of Token
 	Write    Kind = "write"     // increment resource Keys[0], fenced by Token
 )
@@ -71,15 +71,15 @@ type Operation struct {
 	// Index is the log index, if the response included it.
 	Index uint64 `json:"index,omitempty"`
 
-	// Until is the hold's validity deadline at the end of the operation. A hold is considered valid
-	// from the Return of its Acquire to the latest recorded Until, but not beyond the start of its
-	// Release or a Lost record.
+	// ValidUntil is the hold's validity deadline at the end of the operation. A hold is considered
+	// valid from the end of its Acquire to the latest recorded ValidUntil. It stops being valid
+	// earlier if its Release starts or a Lost record is written.
 	Until int64 `json:"until,omitempty"`
 
-	// Before is the value that a Write read and then incremented. For a HandOver it is the old
+	// Previous is the value that a Write read and then incremented. For a HandOver it is the old
 	// token.
 	Before uint64 `json:"before,omitempty"`
-	// Order is the 1-based position of an accepted Write among all writes that the resource
+	// WriteSeq is the 1-based position of an accepted Write among all writes that the resource
 	// accepted.
 	Order uint64 `json:"order,omitempty"`
 }

@@ -14,8 +14,10 @@ import (
 // Partition describes a period during which a minority of the nodes, together with some client
 // processes, was isolated from the rest.
 type Partition struct {
-	From, To  int64    // when the last link was cut and the first was healed
-	Nodes     []string // minority nodes, named as in their audits
+	// Start is the time at which the last link was cut. End is the time at which the first link was
+	// restored.
+	From, To  int64
+	Nodes     []string // minority nodes, named as in their applied logs
 	Processes []string // client processes on the minority side
 	// OneWay is set if messages from the majority still reached the minority, whose clients may
 	// then observe the majority's decisions.
@@ -32,12 +34,13 @@ type PartitionResult struct {
 	// ObservedGrants counts the majority's grants that reached minority clients in a one-way
 	// partition.
 	ObservedGrants int64
-	// Lost counts the holds of minority clients that ended because their validity deadline passed.
+	// ExpiredHolds counts the holds of minority clients that ended because their validity deadline
+	// passed.
 	Lost int64
-	// HandOvers counts the lost holds whose locks were granted to majority clients before the
+	// HandOvers counts the expired holds whose locks were granted to majority clients before the
 	// partition healed.
 	HandOvers int64
-	// MinHandOverGap is the shortest time from the validity deadline of a lost hold to the next
+	// MinHandOverGap is the shortest time from the validity deadline of an expired hold to the next
 	// grant.
 	MinHandOverGap time.Duration
 	// Grants counts the grants to majority clients during the partition.
@@ -46,9 +49,9 @@ type PartitionResult struct {
 	RecoveryTime time.Duration
 }
 
-// partitionSlack is the maximum time after a cut at which a response to an earlier decision may
-// arrive. It is also the maximum time by which the majority may lag behind the first node that
-// applies an entry.
+// partitionSlack allows for two kinds of delay. A response that was sent before the partition may
+// arrive this long after the partition starts. The majority may also apply an entry this long after
+// the first node applies it.
 const partitionSlack = int64(time.Second)
 
 // partitionCheck holds the state for checking one partition.
@@ -60,9 +63,9 @@ type partitionCheck struct {
 
 	majorityApplied map[uint64]int64 // earliest time a majority node applied each index
 	intervals       []*holdInterval
-	released        map[uint64]int64 // start time of the release, by token
-	byKey           map[string][]uint64
-	owner           map[uint64]string // process that received the grant, by token
+	releasedAt      map[uint64]int64 // start time of the release, by token
+	tokensByKey     map[string][]uint64
+	processByToken  map[uint64]string // process that received the grant, by token
 }
 
 // checkPartitions checks the following properties for each partition:
@@ -70,38 +73,38 @@ type partitionCheck struct {
 //   - A hold of a minority client passes its validity deadline before the lock is granted again.
 //   - The majority keeps granting locks, and its clients lose no holds or sessions.
 //   - Every process is granted a lock soon after the partition heals.
-func (rp *replayer) checkPartitions(h *History, audits []*Audit, o Options) {
+func (rp *replayer) checkPartitions(h *History, appliedLogs []*AppliedLog, o Options) {
 	if len(o.Partitions) == 0 {
 		return
 	}
 	base := &partitionCheck{
-		replayer:  rp,
-		intervals: holdIntervals(h.Operations, sessionDeadlines(rp.traffic)),
-		released:  map[uint64]int64{},
-		byKey:     map[string][]uint64{},
-		owner:     map[uint64]string{},
+		replayer:       rp,
+		intervals:      holdIntervals(h.Operations, sessionDeadlines(rp.traffic)),
+		releasedAt:     map[uint64]int64{},
+		tokensByKey:    map[string][]uint64{},
+		processByToken: map[uint64]string{},
 	}
 	slices.SortFunc(base.intervals, func(a, b *holdInterval) int { return cmp.Compare(a.token, b.token) })
 	for i := range h.Operations {
 		switch op := &h.Operations[i]; {
-		case op.Kind == Release && base.released[op.Token] == 0:
-			base.released[op.Token] = op.Call
+		case op.Kind == Release && base.releasedAt[op.Token] == 0:
+			base.releasedAt[op.Token] = op.Call
 		case op.Kind == Acquire && op.Outcome == OK:
-			base.owner[op.Token] = op.Process
+			base.processByToken[op.Token] = op.Process
 		}
 	}
 	for token, g := range rp.grants {
 		for _, name := range g.names {
-			base.byKey[name] = append(base.byKey[name], token)
+			base.tokensByKey[name] = append(base.tokensByKey[name], token)
 		}
 	}
-	for _, tokens := range base.byKey {
+	for _, tokens := range base.tokensByKey {
 		slices.Sort(tokens)
 	}
 	for _, part := range o.Partitions {
 		p := *base
 		p.Partition = part
-		p.checkCommits(audits)
+		p.checkCommits(appliedLogs)
 		p.checkGrants(h.Operations)
 		p.checkRenewals()
 		p.checkHandOvers()
@@ -137,8 +140,8 @@ func (p *partitionCheck) grantEntry(token uint64) (index uint64, at int64) {
 	return g.index, p.log[g.index-p.log[0].Index].At
 }
 
-// appliedByMajority reports whether a majority node applied the entry no later than partitionSlack
-// after it was observed elsewhere.
+// appliedByMajority reports whether a node on the majority side had applied the entry by the time
+// observed+partitionSlack.
 func (p *partitionCheck) appliedByMajority(index uint64, observed int64) bool {
 	at, ok := p.majorityApplied[index]
 	return ok && at <= observed+partitionSlack
@@ -146,9 +149,9 @@ func (p *partitionCheck) appliedByMajority(index uint64, observed int64) bool {
 
 // checkCommits checks that the minority commits nothing on its own: every entry applied during the
 // partition must also be applied by a majority node.
-func (p *partitionCheck) checkCommits(audits []*Audit) {
+func (p *partitionCheck) checkCommits(appliedLogs []*AppliedLog) {
 	p.majorityApplied = map[uint64]int64{}
-	for _, a := range audits {
+	for _, a := range appliedLogs {
 		if slices.Contains(p.Nodes, a.Node) {
 			continue
 		}
@@ -214,28 +217,28 @@ func (p *partitionCheck) checkRenewals() {
 // validity deadline.
 func (p *partitionCheck) checkHandOvers() {
 	for _, iv := range p.intervals {
-		if !p.isMinority(iv.process) || iv.mode != Exclusive || iv.to <= p.From || iv.from >= p.To {
+		if !p.isMinority(iv.process) || iv.mode != Exclusive || iv.end <= p.From || iv.start >= p.To {
 			continue
 		}
-		released, ok := p.released[iv.token]
-		expired := (!ok || released > iv.to) && iv.to <= p.To // ended only by its validity deadline
+		released, ok := p.releasedAt[iv.token]
+		expired := (!ok || released > iv.end) && iv.end <= p.To // ended only by its validity deadline
 		if expired {
 			p.Lost++
 		}
 		for _, key := range iv.keys {
-			tokens := p.byKey[key]
+			tokens := p.tokensByKey[key]
 			next, _ := slices.BinarySearch(tokens, iv.token+1)
 			if next == len(tokens) {
 				continue
 			}
 			index, at := p.grantEntry(tokens[next])
-			if at < iv.to {
+			if at < iv.end {
 				p.fail(fmt.Sprintf("%s was granted again while a minority client still held it", key),
 					intervalHeap{iv}, nodeEntry{"log", &p.log[index-p.log[0].Index]})
 				continue
 			}
-			if owner := p.owner[tokens[next]]; expired && at <= p.To && owner != "" && !p.isMinority(owner) {
-				if gap := time.Duration(at - iv.to); p.HandOvers == 0 || gap < p.MinHandOverGap {
+			if owner := p.processByToken[tokens[next]]; expired && at <= p.To && owner != "" && !p.isMinority(owner) {
+				if gap := time.Duration(at - iv.end); p.HandOvers == 0 || gap < p.MinHandOverGap {
 					p.MinHandOverGap = gap
 				}
 				p.HandOvers++
@@ -292,7 +295,7 @@ func (rp *replayer) checkUnpartitionedClients(ops []Operation, partitions []Part
 			continue
 		}
 		ref := session.Ref{ID: m.Session, Index: req.responses[0].index}
-		if ended, hasEnded := rp.ended[ref]; hasEnded && ended.reason == locktable.Expired {
+		if ended, hasEnded := rp.sessionEnds[ref]; hasEnded && ended.reason == locktable.Expired {
 			rp.report.add("partition", fmt.Sprintf("session %v of unpartitioned client %s expired", ref, req.process),
 				nodeEntry{"log", &rp.log[ended.offset]})
 		}

@@ -15,17 +15,17 @@ import (
 // partitionRun is a synthetic run of five nodes in which n1, n2 and the client "minority" are
 // partitioned for ten seconds.
 type partitionRun struct {
-	history *History
-	audits  []*Audit // n1 to n5
-	rp      *replayer
-	opts    Options
+	history     *History
+	appliedLogs []*AppliedLog // n1 to n5
+	rp          *replayer
+	opts        Options
 }
 
 const second = int64(time.Second)
 
-// at converts milliseconds since the start of the run to a timestamp. The partition lasts from
-// 10,000 to 20,000.
-func at(ms int64) int64 { return second + ms*int64(time.Millisecond) }
+// atMillis converts milliseconds since the start of the run to a timestamp. The partition lasts
+// from 10,000 to 20,000 ms.
+func atMillis(ms int64) int64 { return second + ms*int64(time.Millisecond) }
 
 var majorityRef, minorityRef = session.Ref{ID: session.ID{1}, Index: 1}, session.Ref{ID: session.ID{2}, Index: 1}
 
@@ -35,30 +35,35 @@ func newPartitionRun() *partitionRun {
 	p := &partitionRun{
 		history: &History{},
 		rp: &replayer{
-			report: &report{countByCheck: map[string]int{}},
-			ended:  map[session.Ref]sessionEnd{},
-			grants: map[uint64]*grant{},
+			report:      &report{countByCheck: map[string]int{}},
+			sessionEnds: map[session.Ref]sessionEnd{},
+			grants:      map[uint64]*grant{},
 		},
 	}
 	p.opts = Options{
 		RecoveryTimeout: 5 * time.Second,
 		Partitions: []Partition{
-			{From: at(10_000), To: at(20_000), Nodes: []string{"n1", "n2"}, Processes: []string{"minority"}},
+			{
+				From:      atMillis(10_000),
+				To:        atMillis(20_000),
+				Nodes:     []string{"n1", "n2"},
+				Processes: []string{"minority"},
+			},
 		},
 	}
 	for _, name := range []string{"n1", "n2", "n3", "n4", "n5"} {
-		p.audits = append(p.audits, &Audit{Node: name})
+		p.appliedLogs = append(p.appliedLogs, &AppliedLog{Node: name})
 	}
 	p.addEntry(8900, 8910, 8920)
 	p.addGrant("a", "minority", 8800, 9000, 12_000)
 	p.addOperation(Operation{
-		Process: "minority", Kind: Lost, Token: 1, Call: at(12_000), Return: at(12_000), Outcome: OK,
+		Process: "minority", Kind: Lost, Token: 1, Call: atMillis(12_000), Return: atMillis(12_000), Outcome: OK,
 	})
-	p.addOperation(Operation{Process: "minority", Kind: Release, Token: 1, Call: at(12_010)})
+	p.addOperation(Operation{Process: "minority", Kind: Release, Token: 1, Call: atMillis(12_010)})
 	p.addEntry(14_000, 14_010, 20_300)
 	p.addGrant("a", "majority", 9500, 14_050, 18_000)
 	p.addOperation(Operation{
-		Process: "majority", Kind: Release, Token: 2, Call: at(14_500), Return: at(14_600), Outcome: OK,
+		Process: "majority", Kind: Release, Token: 2, Call: atMillis(14_500), Return: atMillis(14_600), Outcome: OK,
 	})
 	p.addEntry(20_400, 20_410, 20_500)
 	p.addGrant("b", "minority", 11_000, 20_700, 24_000)
@@ -69,7 +74,7 @@ func newPartitionRun() *partitionRun {
 			{process: "majority", message: &wire.Open{Session: majorityRef.ID}, responses: []response{{index: 1}}},
 		},
 		renewals: map[session.Ref][]renewal{
-			minorityRef: {{process: "minority", sent: at(9900), received: at(9950), status: wire.Renewed}},
+			minorityRef: {{process: "minority", sent: atMillis(9900), received: atMillis(9950), status: wire.Renewed}},
 		},
 	}
 	return p
@@ -82,11 +87,11 @@ func (p *partitionRun) addOperation(o Operation) {
 // addEntry appends a log entry. The arguments are the times at which it is applied by the first
 // node, by the majority and by the minority.
 func (p *partitionRun) addEntry(first, majority, minority int64) {
-	e := Entry{Entry: lockd.Entry{Index: uint64(len(p.rp.log) + 1), Term: 1}, At: at(first)}
+	e := Entry{Entry: lockd.Entry{Index: uint64(len(p.rp.log) + 1), Term: 1}, At: atMillis(first)}
 	p.rp.log = append(p.rp.log, e)
-	for i, a := range p.audits {
-		if e.At = at(majority); i < 2 {
-			e.At = at(minority)
+	for i, a := range p.appliedLogs {
+		if e.At = atMillis(majority); i < 2 {
+			e.At = atMillis(minority)
 		}
 		a.Entries = append(a.Entries, e)
 	}
@@ -102,16 +107,16 @@ func (p *partitionRun) addGrant(key, process string, call, ret, until int64) {
 		Keys:    []string{key},
 		Mode:    Exclusive,
 		Token:   token,
-		Call:    at(call),
-		Return:  at(ret),
-		Until:   at(until),
+		Call:    atMillis(call),
+		Return:  atMillis(ret),
+		Until:   atMillis(until),
 		Outcome: OK,
 	})
 }
 
 func (p *partitionRun) check() *Result {
 	p.history.sort()
-	p.rp.checkPartitions(p.history, p.audits, p.opts)
+	p.rp.checkPartitions(p.history, p.appliedLogs, p.opts)
 	checkMinimum(p.opts, p.rp.report)
 	return &p.rp.report.Result
 }
@@ -129,8 +134,8 @@ func (p *partitionRun) find(match func(Operation) bool) *Operation {
 func TestPartition(t *testing.T) {
 	p := newPartitionRun()
 	p.opts.Minimum.HandOvers = 1
-	v := p.check()
-	if err := v.Err(); err != nil {
+	result := p.check()
+	if err := result.Err(); err != nil {
 		t.Fatal(err)
 	}
 	want := PartitionResult{
@@ -141,7 +146,7 @@ func TestPartition(t *testing.T) {
 		Grants:         1,
 		RecoveryTime:   time.Second,
 	}
-	if got := v.Partitions[0]; got != want {
+	if got := result.Partitions[0]; got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
@@ -155,11 +160,11 @@ func TestPartitionAllowedGrants(t *testing.T) {
 	p.addGrant("d", "minority", 9000, 15_030, 16_000)
 	p.addEntry(10_200, 13_000, 10_200)
 	p.addGrant("e", "minority", 9000, 10_300, 11_000)
-	v := p.check()
-	if err := v.Err(); err != nil {
+	result := p.check()
+	if err := result.Err(); err != nil {
 		t.Fatal(err)
 	}
-	if got := v.Partitions[0]; got.ObservedGrants != 1 || got.LateGrants != 1 {
+	if got := result.Partitions[0]; got.ObservedGrants != 1 || got.LateGrants != 1 {
 		t.Errorf("got %+v, want one observed grant and one late grant", got)
 	}
 }
@@ -175,12 +180,12 @@ func TestPartitionAnomalies(t *testing.T) {
 		}},
 		{"majority never applies an entry", "applied only by the minority", func(p *partitionRun) {
 			p.addEntry(15_000, 0, 15_000)
-			for _, a := range p.audits[2:] {
+			for _, a := range p.appliedLogs[2:] {
 				a.Entries = a.Entries[:len(a.Entries)-1]
 			}
 		}},
 		{"minority grants a lock", "minority client received a grant", func(p *partitionRun) {
-			p.acquire(3).Return = at(15_000)
+			p.acquire(3).Return = atMillis(15_000)
 		}},
 		{"grant crosses a two-way partition", "minority client received a grant", func(p *partitionRun) {
 			p.addEntry(15_000, 15_010, 20_200)
@@ -188,21 +193,21 @@ func TestPartitionAnomalies(t *testing.T) {
 		}},
 		{"minority grants a lock in a one-way partition", "minority client received a grant", func(p *partitionRun) {
 			p.opts.Partitions[0].OneWay = true
-			p.acquire(3).Return = at(15_000)
+			p.acquire(3).Return = atMillis(15_000)
 		}},
 		{"minority confirms a keepalive", "was renewed", func(p *partitionRun) {
 			p.rp.traffic.renewals[minorityRef] = append(p.rp.traffic.renewals[minorityRef],
-				renewal{process: "minority", sent: at(9900), received: at(15_000), status: wire.Renewed})
+				renewal{process: "minority", sent: atMillis(9900), received: atMillis(15_000), status: wire.Renewed})
 		}},
 		{"minority confirms a keepalive sent after a one-way cut", "was renewed", func(p *partitionRun) {
 			p.opts.Partitions[0].OneWay = true
 			p.rp.traffic.renewals[minorityRef] = append(p.rp.traffic.renewals[minorityRef],
-				renewal{process: "minority", sent: at(10_500), received: at(15_000), status: wire.Renewed})
+				renewal{process: "minority", sent: atMillis(10_500), received: atMillis(15_000), status: wire.Renewed})
 		}},
 		{"handover before the validity deadline", "still held it", func(p *partitionRun) {
-			p.acquire(1).Until = at(14_001)
-			p.find(func(o Operation) bool { return o.Kind == Lost }).Call = at(14_001)
-			p.find(func(o Operation) bool { return o.Kind == Release }).Call = at(14_001)
+			p.acquire(1).Until = atMillis(14_001)
+			p.find(func(o Operation) bool { return o.Kind == Lost }).Call = atMillis(14_001)
+			p.find(func(o Operation) bool { return o.Kind == Release }).Call = atMillis(14_001)
 		}},
 		{"no handover", "got 0 handovers", func(p *partitionRun) {
 			delete(p.rp.grants, 2)
@@ -215,36 +220,38 @@ func TestPartitionAnomalies(t *testing.T) {
 			p.opts.Partitions[0].OneWay = true
 		}},
 		{"handover after a release", "got 0 handovers", func(p *partitionRun) {
-			p.addOperation(Operation{Process: "minority", Kind: Release, Token: 1, Call: at(11_000)})
+			p.addOperation(Operation{Process: "minority", Kind: Release, Token: 1, Call: atMillis(11_000)})
 		}},
 		{"slow recovery", "no grant within", func(p *partitionRun) {
-			p.acquire(3).Return = at(25_001)
+			p.acquire(3).Return = atMillis(25_001)
 		}},
 		{"no recovery", "no grant within", func(p *partitionRun) {
 			p.acquire(4).Outcome = Unknown
 		}},
 		{"majority client loses a hold", "lost a hold", func(p *partitionRun) {
 			p.addOperation(Operation{
-				Process: "majority", Kind: Lost, Token: 2, Call: at(14_200), Return: at(14_200), Outcome: OK,
+				Process: "majority", Kind: Lost, Token: 2,
+				Call: atMillis(14_200), Return: atMillis(14_200), Outcome: OK,
 			})
 		}},
 		{"majority session expires", "of unpartitioned client", func(p *partitionRun) {
-			p.rp.ended[majorityRef] = sessionEnd{offset: 1, reason: locktable.Expired}
+			p.rp.sessionEnds[majorityRef] = sessionEnd{offset: 1, reason: locktable.Expired}
 		}},
 		{"minority clients are idle", "no minority client attempted", func(p *partitionRun) {
-			p.acquire(3).Call = at(20_001)
+			p.acquire(3).Call = atMillis(20_001)
 		}},
 		{"majority grants nothing", "no majority client received", func(p *partitionRun) {
-			p.acquire(2).Return = at(20_001)
+			p.acquire(2).Return = atMillis(20_001)
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			p := newPartitionRun()
 			p.opts.Minimum.HandOvers = 1
 			c.plant(p)
-			v := p.check()
-			if !slices.ContainsFunc(v.Violations, func(x Violation) bool { return strings.Contains(x.Text, c.want) }) {
-				t.Errorf("got %v, want a violation containing %q", v.Err(), c.want)
+			result := p.check()
+			if !slices.ContainsFunc(result.Violations,
+				func(x Violation) bool { return strings.Contains(x.Text, c.want) }) {
+				t.Errorf("got %v, want a violation containing %q", result.Err(), c.want)
 			}
 		})
 	}

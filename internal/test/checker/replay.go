@@ -26,10 +26,10 @@ type replayer struct {
 	model        *model.Model
 	firstIndex   map[commandKey]uint64 // index at which each command first appears
 	outcomes     map[commandKey][]locktable.Reply
-	ended        map[session.Ref]sessionEnd
+	sessionEnds  map[session.Ref]sessionEnd
 	grants       map[uint64]*grant // by token
-	points       []point
-	revoked      []locktable.Revocation // revocations of session holds
+	points       []linearizationPoint
+	revocations  []locktable.Revocation // revocations of session holds
 }
 
 // grant is a grant found in the log.
@@ -45,16 +45,16 @@ type sessionEnd struct {
 	reason locktable.EndReason
 }
 
-// point is the linearization point of a client operation: its position in the log, together with
-// its real-time interval.
-type point struct {
+// linearizationPoint is the position of a client operation in the log, together with the
+// operation's real-time interval.
+type linearizationPoint struct {
 	index          uint64
 	rank           rank
 	call, received int64 // received is forever if there was no response
 	detail         fmt.Stringer
 }
 
-// rank orders the points that have the same log index.
+// rank orders the linearization points that have the same log index.
 type rank uint8
 
 const (
@@ -67,19 +67,20 @@ const (
 // the replay cannot start.
 func replay(log []Entry, t *traffic, r *report) *replayer {
 	rp := &replayer{
-		report:     r,
-		traffic:    t,
-		log:        log,
-		firstIndex: map[commandKey]uint64{},
-		outcomes:   map[commandKey][]locktable.Reply{},
-		ended:      map[session.Ref]sessionEnd{},
-		grants:     map[uint64]*grant{},
+		report:      r,
+		traffic:     t,
+		log:         log,
+		firstIndex:  map[commandKey]uint64{},
+		outcomes:    map[commandKey][]locktable.Reply{},
+		sessionEnds: map[session.Ref]sessionEnd{},
+		grants:      map[uint64]*grant{},
 	}
 	if len(log) == 0 {
 		return nil
 	}
 	if len(log[0].Command) > 0 {
-		r.add("model", fmt.Sprintf("audits are incomplete: they start at entry %d, which is a command", log[0].Index))
+		r.add("model",
+			fmt.Sprintf("applied logs are incomplete: they start at entry %d, which is a command", log[0].Index))
 		return nil
 	}
 	if !rp.decode() {
@@ -106,10 +107,10 @@ func replay(log []Entry, t *traffic, r *report) *replayer {
 // isComplete reports whether the whole log was replayed.
 func (rp *replayer) isComplete() bool { return rp.lastReplayed == rp.log[len(rp.log)-1].Index }
 
-// endedBetween reports whether the session opened at the lower of two indexes had ended by the
-// higher one.
+// endedBetween reports whether the session that was opened at index min(a, b) had ended by index
+// max(a, b).
 func (rp *replayer) endedBetween(id session.ID, a, b uint64) bool {
-	e, ok := rp.ended[session.Ref{ID: id, Index: min(a, b)}]
+	e, ok := rp.sessionEnds[session.Ref{ID: id, Index: min(a, b)}]
 	return ok && rp.log[e.offset].Index <= max(a, b)
 }
 
@@ -171,7 +172,7 @@ func (rp *replayer) applyEntry(i int) bool {
 		case locktable.Revoked:
 			rp.recordRevocation(e.Index, &x)
 		case locktable.Ended:
-			rp.ended[x.Session] = sessionEnd{i, x.How}
+			rp.sessionEnds[x.Session] = sessionEnd{i, x.How}
 		}
 	}
 	for token := prevCounter + 1; token <= rp.model.Counter(); token++ {
@@ -199,7 +200,7 @@ func (rp *replayer) checkRead(op *readOp) {
 	if !op.stale {
 		rp.report.Reads++
 		rp.points = append(rp.points,
-			point{index: op.index, rank: rankRead, call: op.call, received: op.received, detail: op})
+			linearizationPoint{index: op.index, rank: rankRead, call: op.call, received: op.received, detail: op})
 	}
 	switch query := op.request.(type) {
 	case *wire.Get:
@@ -260,7 +261,7 @@ func (rp *replayer) checkResponses() {
 			case resp.index <= rp.lastReplayed && index <= rp.lastReplayed && !matchesModel(resp, replies):
 				rp.report.add("model", "response differs from the model", req, resp, fmt.Sprintf("model: %+v", replies))
 			}
-			p := point{index: index, call: req.call, received: resp.received, detail: exchange{req, resp}}
+			p := linearizationPoint{index: index, call: req.call, received: resp.received, detail: exchange{req, resp}}
 			if (i > 0 || req.kind == wire.TypeAcquire) && resp.index > index {
 				p.index, p.rank = resp.index, rankEffect
 			}
@@ -285,7 +286,7 @@ func (rp *replayer) checkUnacked(req *request, index uint64, inLog bool) {
 		return
 	}
 	rp.report.UnackedApplied++
-	rp.points = append(rp.points, point{index: index, call: req.call, received: forever, detail: req})
+	rp.points = append(rp.points, linearizationPoint{index: index, call: req.call, received: forever, detail: req})
 	if req.rejections == req.attempts {
 		rp.report.add("rejected", "request is in the log, but every attempt was rejected as having no effect",
 			req, fmt.Sprintf("entry %d", index))
@@ -318,14 +319,14 @@ func matchesModel(resp response, replies []locktable.Reply) bool {
 // checkSessions compares keepalive responses and SessionEnded events with the log.
 func (rp *replayer) checkSessions() {
 	for ref, list := range rp.traffic.renewals {
-		ended, hasEnded := rp.ended[ref]
+		ended, hasEnded := rp.sessionEnds[ref]
 		for i := range list {
 			ka := &list[i]
 			if ka.received == 0 {
 				continue
 			}
 			rp.report.Responses++
-			rp.points = append(rp.points, point{
+			rp.points = append(rp.points, linearizationPoint{
 				index:    ka.index,
 				rank:     rankRead,
 				call:     ka.sent,
@@ -347,7 +348,7 @@ func (rp *replayer) checkSessions() {
 	}
 	for _, x := range rp.traffic.endEvents {
 		rp.report.Responses++
-		ended, hasEnded := rp.ended[x.ref]
+		ended, hasEnded := rp.sessionEnds[x.ref]
 		if x.index <= rp.lastReplayed && !hasEnded ||
 			hasEnded && (rp.log[ended.offset].Index != x.index || uint8(ended.reason) != uint8(x.reason)) {
 			text := fmt.Sprintf(
@@ -373,10 +374,11 @@ func (r sessionRenewal) String() string {
 // checkRealTime checks that the log order is consistent with real time: an operation that completed
 // before another started must precede it in the log.
 func (rp *replayer) checkRealTime() {
-	slices.SortStableFunc(rp.points, func(a, b point) int {
+	slices.SortStableFunc(rp.points, func(a, b linearizationPoint) int {
 		return cmp.Or(cmp.Compare(a.index, b.index), cmp.Compare(a.rank, b.rank), cmp.Compare(a.call, b.call))
 	})
-	var latest *point // the preceding point that started last
+	// latest is the operation that started last among those earlier in the log.
+	var latest *linearizationPoint
 	for i := range rp.points {
 		p := &rp.points[i]
 		if latest != nil && p.received < latest.call {

@@ -7,11 +7,11 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// checkRevocations checks that a client receives a revocation before any keepalive confirmation
-// whose index is at or after the revocation's.
+// checkRevocations checks that a client learns of a revocation in time. The client must receive the
+// revocation before any keepalive response whose log index is at or after the revocation's.
 func (rp *replayer) checkRevocations() {
-	for _, r := range rp.revoked {
-		received, ok := rp.traffic.revoked[r.Token]
+	for _, r := range rp.revocations {
+		received, ok := rp.traffic.revokedAt[r.Token]
 		for i := range rp.traffic.renewals[r.Session] {
 			ka := &rp.traffic.renewals[r.Session][i]
 			if ka.received != 0 && ka.status == wire.Renewed && ka.index >= r.Index && (!ok || ka.received < received) {
@@ -29,6 +29,6 @@ func (rp *replayer) checkRevocations() {
 // 5, where a restarted node may fail to send the revocation.
 func (rp *replayer) recordRevocation(index uint64, e *locktable.Effect) {
 	if e.Session != (wire.Ref{}) && rp.model.Version() >= locktable.VersionMinHold {
-		rp.revoked = append(rp.revoked, locktable.Revocation{Session: e.Session, Token: e.Token, Index: index})
+		rp.revocations = append(rp.revocations, locktable.Revocation{Session: e.Session, Token: e.Token, Index: index})
 	}
 }

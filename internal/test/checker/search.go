@@ -14,21 +14,21 @@ import (
 
 // Limits of the linearizability search, whose running time is exponential in the worst case.
 const (
-	maxSearchOperations = 200
-	maxSearchProcesses  = 10
-	defaultSearchLimit  = 10 * time.Second
+	maxSearchOperations  = 200
+	maxSearchProcesses   = 10
+	defaultSearchTimeout = 10 * time.Second
 )
 
 // step is an operation on one lock in the linearizability search. A hold that was never released
 // has an implicit end step at some time after its validity deadline.
 type step struct {
-	kind     stepKind
-	token    uint64
-	oldToken uint64 // old token, for stepHandOver
-	mode     Mode
-	limit    int
-	known    map[uint64]bool // tokens that appear in the history, for stepQuery
-	op       *Operation      // nil for an implicit end
+	kind        stepKind
+	token       uint64
+	oldToken    uint64 // old token, for stepHandOver
+	mode        Mode
+	limit       int
+	knownTokens map[uint64]bool // tokens that appear in the history, for stepQuery
+	op          *Operation      // nil for an implicit end
 }
 
 type stepKind uint8
@@ -48,8 +48,8 @@ type holder struct {
 
 // lockState is the state of a lock in the search.
 type lockState struct {
-	highest uint64
-	holders []holder
+	highestToken uint64
+	holders      []holder
 }
 
 // checkLinearizability uses Porcupine to search for a linearization of each lock's operations. It
@@ -76,7 +76,7 @@ func checkLinearizability(h *History, minHoldTokens map[uint64]bool, o Options, 
 			continue
 		}
 		r.Searched++
-		result, info := porcupine.CheckOperationsVerbose(lockModel, steps, cmp.Or(o.SearchLimit, defaultSearchLimit))
+		result, info := porcupine.CheckOperationsVerbose(lockModel, steps, cmp.Or(o.SearchLimit, defaultSearchTimeout))
 		if result == porcupine.Ok {
 			continue
 		}
@@ -100,8 +100,8 @@ func checkLinearizability(h *History, minHoldTokens map[uint64]bool, o Options, 
 	return nil
 }
 
-// deferEnds allows the end of each hold with a minimum hold time to take effect after its release
-// has returned.
+// deferEnds adjusts the release steps of holds that have a minimum hold time. Such a hold may end
+// at any time after its release has started, even after the release has returned.
 func deferEnds(steps []porcupine.Operation, minHoldTokens map[uint64]bool) {
 	for i := range steps {
 		if x, _ := steps[i].Input.(step); x.kind == stepEnd && minHoldTokens[x.token] {
@@ -123,22 +123,22 @@ func writeVisualization(path string, info porcupine.LinearizationInfo) error {
 
 // stepBuilder converts the operations on one lock to steps.
 type stepBuilder struct {
-	steps       []porcupine.Operation
-	clients     map[string]int
-	known       map[uint64]bool  // tokens that appear in the history
-	released    map[uint64]bool  // tokens that were released or handed over
-	earliestEnd map[uint64]int64 // earliest time at which each hold can end implicitly
-	reentries   map[uint64]int   // reentrant acquires that are not yet released
+	steps          []porcupine.Operation
+	clients        map[string]int
+	knownTokens    map[uint64]bool  // tokens that appear in the history
+	releasedTokens map[uint64]bool  // tokens that were released or handed over
+	earliestEnd    map[uint64]int64 // earliest time at which each hold can end implicitly
+	reentries      map[uint64]int   // reentrant acquires that are not yet released
 }
 
 // buildSteps returns the steps for one lock's operations and the number of processes involved.
 func buildSteps(operations []*Operation, skewed []string) ([]porcupine.Operation, int) {
 	s := &stepBuilder{
-		clients:     map[string]int{},
-		known:       map[uint64]bool{},
-		released:    map[uint64]bool{},
-		earliestEnd: map[uint64]int64{},
-		reentries:   map[uint64]int{},
+		clients:        map[string]int{},
+		knownTokens:    map[uint64]bool{},
+		releasedTokens: map[uint64]bool{},
+		earliestEnd:    map[uint64]int64{},
+		reentries:      map[uint64]int{},
 	}
 	for _, o := range operations {
 		if _, ok := s.clients[o.Process]; !ok {
@@ -154,7 +154,7 @@ func buildSteps(operations []*Operation, skewed []string) ([]porcupine.Operation
 		}
 	}
 	for i, token := range slices.Sorted(maps.Keys(s.earliestEnd)) {
-		if !s.released[token] {
+		if !s.releasedTokens[token] {
 			end := step{kind: stepEnd, token: token}
 			s.steps = append(s.steps, porcupine.Operation{
 				ClientId: len(s.clients) + i,
@@ -167,9 +167,9 @@ func buildSteps(operations []*Operation, skewed []string) ([]porcupine.Operation
 	return s.steps, len(s.clients)
 }
 
-// addUnconfirmed handles an operation that did not succeed. A release or handover may have ended
-// the hold anyway, so the implicit end may occur from its start onward.
-func (s *stepBuilder) addUnconfirmed(o *Operation) {
+// addUnconfirmed handles an operation that did not succeed. A failed release or handover may still
+// have ended the hold, so the hold may end at any time after that operation started.
+func (b *stepBuilder) addUnconfirmed(o *Operation) {
 	token := o.Token
 	switch o.Kind {
 	case HandOver:
@@ -178,44 +178,44 @@ func (s *stepBuilder) addUnconfirmed(o *Operation) {
 	default:
 		return
 	}
-	if until, held := s.earliestEnd[token]; held {
-		s.earliestEnd[token] = min(until, o.Call)
+	if until, held := b.earliestEnd[token]; held {
+		b.earliestEnd[token] = min(until, o.Call)
 	}
 }
 
-func (s *stepBuilder) addSuccessful(o *Operation) {
-	x := step{token: o.Token, mode: o.Mode, limit: o.Limit, known: s.known, op: o}
+func (b *stepBuilder) addSuccessful(o *Operation) {
+	x := step{token: o.Token, mode: o.Mode, limit: o.Limit, knownTokens: b.knownTokens, op: o}
 	call := o.Call
 	switch o.Kind {
 	case Acquire:
-		if s.known[o.Token] && o.Reentrant {
-			s.reentries[o.Token]++
+		if b.knownTokens[o.Token] && o.Reentrant {
+			b.reentries[o.Token]++
 			return
 		}
 		x.kind = stepGrant
-		s.known[o.Token], s.earliestEnd[o.Token] = true, o.Call
+		b.knownTokens[o.Token], b.earliestEnd[o.Token] = true, o.Call
 	case HandOver:
 		x.kind, x.oldToken = stepHandOver, o.Before
-		s.known[o.Token], s.earliestEnd[o.Token], s.released[o.Before] = true, o.Call, true
+		b.knownTokens[o.Token], b.earliestEnd[o.Token], b.releasedTokens[o.Before] = true, o.Call, true
 	case Release:
-		if s.reentries[o.Token] > 0 {
-			s.reentries[o.Token]--
+		if b.reentries[o.Token] > 0 {
+			b.reentries[o.Token]--
 			return
 		}
 		x.kind = stepEnd
-		s.released[o.Token] = true
+		b.releasedTokens[o.Token] = true
 		// Releasing an expired lease succeeds if an earlier attempt with an unknown outcome may
 		// have released it.
 		if o.Lease {
-			call = min(call, s.earliestEnd[o.Token])
+			call = min(call, b.earliestEnd[o.Token])
 		}
 	case Query:
 		x.kind = stepQuery
 	default:
 		return
 	}
-	s.steps = append(s.steps,
-		porcupine.Operation{ClientId: s.clients[o.Process], Input: x, Call: call, Return: o.Return})
+	b.steps = append(b.steps,
+		porcupine.Operation{ClientId: b.clients[o.Process], Input: x, Call: call, Return: o.Return})
 }
 
 // lockModel is the sequential specification of a single lock.
@@ -242,7 +242,7 @@ var lockModel = porcupine.Model{
 }
 
 func (s lockState) equal(other lockState) bool {
-	return s.highest == other.highest && slices.Equal(s.holders, other.holders)
+	return s.highestToken == other.highestToken && slices.Equal(s.holders, other.holders)
 }
 
 func (s lockState) index(token uint64) int {
@@ -253,7 +253,7 @@ func (s lockState) index(token uint64) int {
 func (s lockState) apply(x step) (bool, lockState) {
 	switch x.kind {
 	case stepGrant:
-		if x.token <= s.highest || !s.admits(x.mode, x.limit) {
+		if x.token <= s.highestToken || !s.admits(x.mode, x.limit) {
 			return false, s
 		}
 		return true, lockState{x.token, append(slices.Clone(s.holders), holder{x.token, x.mode})}
@@ -262,10 +262,10 @@ func (s lockState) apply(x step) (bool, lockState) {
 		if i < 0 {
 			return false, s
 		}
-		return true, lockState{s.highest, slices.Delete(slices.Clone(s.holders), i, i+1)}
+		return true, lockState{s.highestToken, slices.Delete(slices.Clone(s.holders), i, i+1)}
 	case stepHandOver:
 		i := s.index(x.oldToken)
-		if i < 0 || x.token <= s.highest {
+		if i < 0 || x.token <= s.highestToken {
 			return false, s
 		}
 		next := lockState{x.token, slices.Clone(s.holders)}
@@ -274,7 +274,7 @@ func (s lockState) apply(x step) (bool, lockState) {
 	default:
 		// A token that is not in the history was granted to a client that never received the
 		// response, so the query cannot be checked.
-		if x.known[x.token] || x.token == 0 {
+		if x.knownTokens[x.token] || x.token == 0 {
 			newest := uint64(0)
 			for _, h := range s.holders {
 				newest = max(newest, h.token)

@@ -27,12 +27,12 @@ func (r *Recorder) Dial(
 		if err != nil {
 			return nil, err
 		}
-		return &tap{Conn: c, r: r, id: r.nextID()}, nil
+		return &recordingConn{Conn: c, r: r, id: r.nextID()}, nil
 	}
 }
 
-// tap is a connection that records its frames.
-type tap struct {
+// recordingConn is a connection that records its frames.
+type recordingConn struct {
 	net.Conn
 
 	r  *Recorder
@@ -41,15 +41,15 @@ type tap struct {
 	in, out frameSplitter
 }
 
-func (t *tap) Read(b []byte) (int, error) {
-	n, err := t.Conn.Read(b)
-	t.in.add(b[:n], func(frame []byte) { t.r.writeFrame(t.id, '<', t.r.clock(), frame) })
+func (c *recordingConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	c.in.add(b[:n], func(frame []byte) { c.r.writeFrame(c.id, '<', c.r.clock(), frame) })
 	return n, err
 }
 
-func (t *tap) Write(b []byte) (int, error) {
-	t.out.add(b, func(frame []byte) { t.r.writeFrame(t.id, '>', t.r.clock(), frame) })
-	return t.Conn.Write(b)
+func (c *recordingConn) Write(b []byte) (int, error) {
+	c.out.add(b, func(frame []byte) { c.r.writeFrame(c.id, '>', c.r.clock(), frame) })
+	return c.Conn.Write(b)
 }
 
 // frameSplitter splits one direction of a connection into frames.
@@ -87,7 +87,7 @@ func (s *frameSplitter) add(b []byte, onFrame func(frame []byte)) {
 
 // shouldRecord reports whether messages of type t concern locks or sessions. Handshake messages
 // must not be recorded, because they contain credentials.
-func shouldRecord(t wire.Type) bool {
-	return t != wire.TypeHello && t != wire.TypeWelcome && t != wire.TypeGoodbye &&
-		t != wire.TypeNodes && t != wire.TypeNoQuorum
+func shouldRecord(c wire.Type) bool {
+	return c != wire.TypeHello && c != wire.TypeWelcome && c != wire.TypeGoodbye &&
+		c != wire.TypeNodes && c != wire.TypeNoQuorum
 }

@@ -20,9 +20,9 @@ type traffic struct {
 	renewals  map[session.Ref][]renewal
 	endEvents []endEvent // SessionEnded events
 	ttls      map[session.ID]time.Duration
-	// revoked maps the token of a session hold to the time at which its revocation was first
+	// revokedAt maps the token of a session hold to the time at which its revocation was first
 	// received.
-	revoked map[uint64]int64
+	revokedAt map[uint64]int64
 }
 
 // commandKey identifies a command. All retries of a command have the same key. Session requests are
@@ -94,7 +94,7 @@ func buildTraffic(frames []Frame) *traffic {
 		renewals: map[session.Ref][]renewal{},
 		ttls:     map[session.ID]time.Duration{},
 	}
-	t.revoked = map[uint64]int64{}
+	t.revokedAt = map[uint64]int64{}
 	inFlight := map[callID]*request{}
 	reads := map[callID]*readOp{}
 	for i := range frames {
@@ -105,7 +105,7 @@ func buildTraffic(frames []Frame) *traffic {
 			t.addResponse(f, inFlight, reads)
 		}
 	}
-	slices.SortStableFunc(t.reads, func(resp, b *readOp) int { return cmp.Compare(resp.index, b.index) })
+	slices.SortStableFunc(t.reads, func(a, b *readOp) int { return cmp.Compare(a.index, b.index) })
 	return t
 }
 
@@ -160,8 +160,8 @@ func (t *traffic) addResponse(f *Frame, inFlight map[callID]*request, reads map[
 	case *wire.TokensReply:
 		t.finishRead(f, m.ID, m.Index, reads)
 	case *wire.Revoked:
-		if _, seen := t.revoked[m.Token]; !seen && !m.Pending {
-			t.revoked[m.Token] = f.At
+		if _, seen := t.revokedAt[m.Token]; !seen && !m.Pending {
+			t.revokedAt[m.Token] = f.At
 		}
 	case *wire.SessionEnded:
 		t.endEvents = append(t.endEvents, endEvent{f.Process, f.At, sessionRef(m.Session), m.EndReason, m.Index})

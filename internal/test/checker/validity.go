@@ -15,13 +15,13 @@ import (
 
 // holdInterval is the interval during which a process considered a hold valid.
 type holdInterval struct {
-	token    uint64
-	process  string
-	keys     []string
-	mode     Mode
-	limit    int
-	from, to int64
-	evidence []*Operation
+	token      uint64
+	process    string
+	keys       []string
+	mode       Mode
+	limit      int
+	start, end int64
+	evidence   []*Operation
 }
 
 // checkValidity checks that the validity intervals of conflicting holds never overlap. The
@@ -29,7 +29,7 @@ type holdInterval struct {
 func checkValidity(h *History, t *traffic, skewed []string, r *report) {
 	byKey := map[string][]*holdInterval{}
 	for _, iv := range holdIntervals(h.Operations, sessionDeadlines(t)) {
-		if slices.Contains(skewed, iv.process) || iv.to <= iv.from {
+		if slices.Contains(skewed, iv.process) || iv.end <= iv.start {
 			continue
 		}
 		for _, key := range iv.keys {
@@ -39,7 +39,7 @@ func checkValidity(h *History, t *traffic, skewed []string, r *report) {
 	for _, key := range sortedKeys(byKey) {
 		list := byKey[key]
 		slices.SortFunc(list, func(a, b *holdInterval) int {
-			return cmp.Or(cmp.Compare(a.from, b.from), cmp.Compare(a.token, b.token))
+			return cmp.Or(cmp.Compare(a.start, b.start), cmp.Compare(a.token, b.token))
 		})
 		checkOverlaps(key, list, r)
 	}
@@ -69,13 +69,14 @@ func sessionDeadlines(t *traffic) map[uint64]int64 {
 	return byToken
 }
 
-// sessionDeadline returns the final validity deadline of a session whose Open was sent and
-// confirmed at the given times. It returns 0 if the confirmation arrived too late.
-func (t *traffic) sessionDeadline(ref session.Ref, sent, opened int64) int64 {
+// sessionDeadline returns the final validity deadline of a session. The session's Open request was
+// sent at sentAt and confirmed at confirmedAt. The result is 0 if the confirmation arrived too
+// late.
+func (t *traffic) sessionDeadline(ref session.Ref, sentAt, confirmedAt int64) int64 {
 	ttl := t.ttls[ref.ID]
 	validFor := int64(ttl/100*99 - min(ttl/10, time.Second))
-	until := sent + validFor
-	if opened > until {
+	until := sentAt + validFor
+	if confirmedAt > until {
 		return 0
 	}
 	list := slices.Clone(t.renewals[ref])
@@ -120,8 +121,8 @@ func holdIntervals(operations []Operation, deadlines map[uint64]int64) []*holdIn
 					keys:    o.Keys,
 					mode:    o.Mode,
 					limit:   o.Limit,
-					from:    o.Return,
-					to:      deadlines[o.Token],
+					start:   o.Return,
+					end:     deadlines[o.Token],
 				}
 				if prev := byToken[o.Before]; o.Kind == HandOver && prev != nil {
 					iv.keys, iv.mode, iv.limit = prev.keys, prev.mode, prev.limit
@@ -133,13 +134,13 @@ func holdIntervals(operations []Operation, deadlines map[uint64]int64) []*holdIn
 			continue
 		}
 		if iv != nil && o.Until > 0 {
-			iv.to = max(iv.to, o.Until)
+			iv.end = max(iv.end, o.Until)
 			iv.evidence = append(iv.evidence[:min(1, len(iv.evidence))], o) // keep the first and the last
 		}
 	}
 	for token, at := range ends {
 		if iv := byToken[token]; iv != nil {
-			iv.to = min(iv.to, at)
+			iv.end = min(iv.end, at)
 		}
 	}
 	return slices.Collect(maps.Values(byToken))
@@ -158,23 +159,23 @@ func checkOverlaps(key string, list []*holdInterval, r *report) {
 			conflict = lastExclusive
 		case Slot:
 			conflict = lastExclusive
-			for len(slots) > 0 && slots[0].to <= iv.from {
+			for len(slots) > 0 && slots[0].end <= iv.start {
 				heap.Pop(&slots)
 			}
 			if heap.Push(&slots, iv); iv.limit > 0 && len(slots) > iv.limit {
 				r.add("validity", fmt.Sprintf("%d holders share the %d slots of %s at %s",
-					len(slots), iv.limit, key, formatTime(iv.from)), slots)
+					len(slots), iv.limit, key, formatTime(iv.start)), slots)
 			}
 		case Exclusive:
 		}
-		if conflict != nil && conflict.to > iv.from {
-			r.add("validity", fmt.Sprintf("conflicting holds on %s at %s", key, formatTime(iv.from)),
+		if conflict != nil && conflict.end > iv.start {
+			r.add("validity", fmt.Sprintf("conflicting holds on %s at %s", key, formatTime(iv.start)),
 				intervalHeap{conflict, iv})
 		}
-		if last == nil || iv.to > last.to {
+		if last == nil || iv.end > last.end {
 			last = iv
 		}
-		if iv.mode != Shared && iv.mode != Slot && (lastExclusive == nil || iv.to > lastExclusive.to) {
+		if iv.mode != Shared && iv.mode != Slot && (lastExclusive == nil || iv.end > lastExclusive.end) {
 			lastExclusive = iv
 		}
 	}
@@ -184,7 +185,7 @@ func checkOverlaps(key string, list []*holdInterval, r *report) {
 type intervalHeap []*holdInterval
 
 func (h intervalHeap) Len() int           { return len(h) }
-func (h intervalHeap) Less(i, j int) bool { return h[i].to < h[j].to }
+func (h intervalHeap) Less(i, j int) bool { return h[i].end < h[j].end }
 func (h intervalHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
 func (h *intervalHeap) Push(x any) {
 	added, _ := x.(*holdInterval)
@@ -201,7 +202,7 @@ func (h intervalHeap) String() string {
 	var lines []string
 	for _, iv := range h {
 		lines = append(lines, fmt.Sprintf("%s holds token %d (%s) from %s to %s",
-			iv.process, iv.token, iv.mode, formatTime(iv.from), formatTime(iv.to)))
+			iv.process, iv.token, iv.mode, formatTime(iv.start), formatTime(iv.end)))
 		for _, o := range iv.evidence {
 			lines = append(lines, "    as of "+o.String())
 		}

@@ -34,9 +34,12 @@ func TestCensusCountsEachContainerOnce(t *testing.T) {
 	pointee := &fixture{queue: make(chan int, 5)}
 	pointee.queue <- 1
 	outer := &fixture{
-		table: map[string]*fixture{"a": inner, "b": inner}, bytes: make([]byte,
-			7), nested: map[int][]string{1: {"x", "y"}, 2: {"z"}},
-		shared: inner, any: []int{1, 2, 3}, ctx: ctx,
+		table:  map[string]*fixture{"a": inner, "b": inner},
+		bytes:  make([]byte, 7),
+		nested: map[int][]string{1: {"x", "y"}, 2: {"z"}},
+		shared: inner,
+		any:    []int{1, 2, 3},
+		ctx:    ctx,
 	}
 	outer.pointer.Store(pointee)
 	outer.shared.shared = outer // a cycle

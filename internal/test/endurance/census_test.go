@@ -222,26 +222,26 @@ type series struct {
 type seriesSet map[string][]float64
 
 // add appends a census. A name that is missing from a census has a count of zero.
-func (c seriesSet) add(counts census) {
+func (set seriesSet) add(counts census) {
 	samples := 0
-	for _, values := range c {
+	for _, values := range set {
 		samples = len(values)
 		break
 	}
 	for name := range counts {
-		if c[name] == nil {
-			c[name] = make([]float64, samples)
+		if set[name] == nil {
+			set[name] = make([]float64, samples)
 		}
 	}
-	for name, values := range c {
-		c[name] = append(values, float64(counts[name]))
+	for name, values := range set {
+		set[name] = append(values, float64(counts[name]))
 	}
 }
 
 // since returns all series, sorted by name, starting at the census with index first.
-func (c seriesSet) since(first int) (list []series) {
-	for _, name := range slices.Sorted(maps.Keys(c)) {
-		list = append(list, series{name, c[name][first:]})
+func (set seriesSet) since(first int) (list []series) {
+	for _, name := range slices.Sorted(maps.Keys(set)) {
+		list = append(list, series{name, set[name][first:]})
 	}
 	return list
 }
@@ -249,10 +249,10 @@ func (c seriesSet) since(first int) (list []series) {
 // increase returns the increase of the trend line from the first sample to the last. The slope is
 // the median of the slopes between all pairs of samples (the Theil-Sen estimator), so a single
 // outlier has no effect.
-func (c series) increase() float64 {
+func (s series) increase() float64 {
 	var slopes []float64
-	for i, a := range c.values {
-		for j, b := range c.values[i+1:] {
+	for i, a := range s.values {
+		for j, b := range s.values[i+1:] {
 			slopes = append(slopes, (b-a)/float64(j+1))
 		}
 	}
@@ -260,23 +260,23 @@ func (c series) increase() float64 {
 		return 0
 	}
 	slices.Sort(slopes)
-	return slopes[len(slopes)/2] * float64(len(c.values)-1)
+	return slopes[len(slopes)/2] * float64(len(s.values)-1)
 }
 
-func (c series) mean() float64 {
+func (s series) mean() float64 {
 	sum := 0.0
-	for _, v := range c.values {
+	for _, v := range s.values {
 		sum += v
 	}
-	return sum / math.Max(1, float64(len(c.values)))
+	return sum / math.Max(1, float64(len(s.values)))
 }
 
 // An increase within these limits is not reported as growth.
 const (
 	countSlack = 8.0      // elements
 	byteSlack  = 16 << 10 // bytes in the byte slices of one field
-	// heapSlack allows for log entries that share the buffer of their message, up to 1 MiB, until
-	// each node's log has dropped the last of them.
+	// heapSlack allows for log entries that share the buffer of the message that delivered them.
+	// Such a buffer, of up to 1 MiB, stays allocated until the node has dropped all its entries.
 	heapSlack         = 3 << 20
 	relativeSlack     = 0.03 // relative to the mean
 	relativeHeapSlack = 0.10
@@ -286,21 +286,21 @@ const (
 // the heap size, the minimum of the last third of the samples must also exceed the maximum of the
 // first third. This excludes counts that merely oscillate, such as the length of a list that is
 // periodically compacted.
-func (c series) isGrowing() bool {
-	if c.name == heapSeries {
-		return c.increase() > math.Max(heapSlack, relativeHeapSlack*c.mean())
+func (s series) isGrowing() bool {
+	if s.name == heapSeries {
+		return s.increase() > math.Max(heapSlack, relativeHeapSlack*s.mean())
 	}
-	third := max(1, len(c.values)/3)
-	first, last := c.values[:third], c.values[len(c.values)-third:]
+	third := max(1, len(s.values)/3)
+	first, last := s.values[:third], s.values[len(s.values)-third:]
 	slack := countSlack
-	if strings.HasSuffix(c.name, bytesSuffix) {
+	if strings.HasSuffix(s.name, bytesSuffix) {
 		slack = byteSlack
 	}
-	return c.increase() > math.Max(slack, relativeSlack*c.mean()) && slices.Min(last) > slices.Max(first)
+	return s.increase() > math.Max(slack, relativeSlack*s.mean()) && slices.Min(last) > slices.Max(first)
 }
 
 // String summarizes the series.
-func (c series) String() string {
+func (s series) String() string {
 	return fmt.Sprintf("%s: first %.0f, last %.0f, min %.0f, max %.0f, increase %.1f",
-		c.name, c.values[0], c.values[len(c.values)-1], slices.Min(c.values), slices.Max(c.values), c.increase())
+		s.name, s.values[0], s.values[len(s.values)-1], slices.Min(s.values), slices.Max(s.values), s.increase())
 }

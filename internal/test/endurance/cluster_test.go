@@ -17,27 +17,30 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// auditDirEnv is the environment variable that names the directory in which each node records the
-// entries that it applies.
-const auditDirEnv = "LOCKD_AUDIT_DIR"
+// appliedLogDirEnv is the environment variable that names the directory in which each node records
+// the entries that it applies.
+const appliedLogDirEnv = "LOCKD_AUDIT_DIR"
 
-// configureAudit makes a node record its applied entries if auditDirEnv is set.
-func configureAudit(c *lockd.Config) error {
-	dir := os.Getenv(auditDirEnv)
+// configureRecording makes a node record its applied entries if appliedLogDirEnv is set.
+func configureRecording(c *lockd.Config) error {
+	dir := os.Getenv(appliedLogDirEnv)
 	if dir == "" {
 		return nil
 	}
-	a, err := checker.OpenAuditor(filepath.Join(dir, c.Name), c.Name)
+	a, err := checker.OpenEntryRecorder(filepath.Join(dir, c.Name), c.Name)
 	if err == nil {
 		c.Applied = a.Applied
 	}
 	return err
 }
 
-// startAudited starts one node for each of the hosts. The nodes record the entries that they apply.
-// checkAgreement verifies that all nodes applied the same entry at each index and reached the same
-// state.
-func startAudited(t *testing.T, hosts ...testcluster.Placement) (c *testcluster.Processes, checkAgreement func()) {
+// startRecordingCluster starts one node for each of the hosts. The nodes record the entries that
+// they apply. The returned function verifies that all nodes applied the same entry at each index
+// and reached the same state.
+func startRecordingCluster(
+	t *testing.T,
+	hosts ...testcluster.Placement,
+) (c *testcluster.Processes, checkAgreement func()) {
 	t.Helper()
 	dir := t.TempDir()
 	for i := range hosts {
@@ -47,7 +50,7 @@ func startAudited(t *testing.T, hosts ...testcluster.Placement) (c *testcluster.
 		}
 		hosts[i].Command = func(ctx context.Context, name string, args ...string) *exec.Cmd {
 			cmd := command(ctx, name, args...)
-			cmd.Env = append(os.Environ(), auditDirEnv+"="+dir)
+			cmd.Env = append(os.Environ(), appliedLogDirEnv+"="+dir)
 			return cmd
 		}
 	}
@@ -55,12 +58,12 @@ func startAudited(t *testing.T, hosts ...testcluster.Placement) (c *testcluster.
 		t.Helper()
 		files, err := filepath.Glob(filepath.Join(dir, "*"))
 		if err != nil || len(files) < 2 {
-			t.Fatalf("got %d audit files and error %v, want at least 2 files", len(files), err)
+			t.Fatalf("got %d applied logs and error %v, want at least 2 files", len(files), err)
 		}
 		first := map[uint64]checker.Entry{}
 		compared := 0
 		for _, file := range files {
-			a, err := checker.ReadAudit(file)
+			a, err := checker.ReadAppliedLog(file)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -80,7 +83,8 @@ func startAudited(t *testing.T, hosts ...testcluster.Placement) (c *testcluster.
 		if compared < grantsPerRound {
 			t.Fatalf("compared only %d entries, want at least one round of grants", compared)
 		}
-		t.Logf("%d entries and %d further applications of them, all with the same state", len(first), compared)
+		t.Logf("%d entries; compared %d copies from other nodes or restarts, and all states matched",
+			len(first), compared)
 	}
 }
 

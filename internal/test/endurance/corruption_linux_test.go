@@ -40,8 +40,9 @@ var corruptions = []corruption{
 	{"replaced with an old copy", nil},
 }
 
-// flipBit flips one bit of a random nonzero byte. The range from and to is given in fractions of
-// the file size. Zero bytes are skipped because they may be unused space.
+// flipBit flips one bit of a random nonzero byte. The byte is chosen between the offsets from and
+// to, which are fractions of the file size. Zero bytes are skipped because they may be unused
+// space.
 func flipBit(path string, rng *rand.Rand, from, to float64) error {
 	b, err := os.ReadFile(path)
 	if err != nil {
@@ -88,14 +89,14 @@ func filesByKind(t *testing.T, dataDir string) map[string]string {
 	return files
 }
 
-// copyTree replaces to with an exact copy of from, preserving sparse files.
-func copyTree(t *testing.T, from, to string) {
+// copyTree replaces dst with an exact copy of src, preserving sparse files.
+func copyTree(t *testing.T, src, dst string) {
 	t.Helper()
-	if err := os.RemoveAll(to); err != nil {
+	if err := os.RemoveAll(dst); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := exec.CommandContext(t.Context(), "cp", "-a", from, to).CombinedOutput(); err != nil {
-		t.Fatalf("copy %s: %v: %s", from, err, out)
+	if out, err := exec.CommandContext(t.Context(), "cp", "-a", src, dst).CombinedOutput(); err != nil {
+		t.Fatalf("copy %s: %v: %s", src, err, out)
 	}
 }
 
@@ -106,7 +107,7 @@ func copyTree(t *testing.T, from, to string) {
 func TestDiskCorruptFiles(t *testing.T) {
 	testdisk.RequireRoot(t)
 	home := t.TempDir()
-	cluster, checkAgreement := startAudited(t, testcluster.Placement{}, testcluster.Placement{},
+	cluster, checkAgreement := startRecordingCluster(t, testcluster.Placement{}, testcluster.Placement{},
 		testcluster.Placement{Dir: home})
 	l := newGrantLog()
 	reader := newClient(t, cluster.Endpoints())
@@ -159,7 +160,8 @@ type victimNode struct {
 }
 
 // corrupt kills the node, corrupts one of its files and restarts it. If the node fails to start,
-// corrupt restores its previous files. That is safe because the node has sent no messages since.
+// corrupt restores the uncorrupted files. That is safe because the node has sent no messages since
+// it was killed.
 func (v *victimNode) corrupt(kind string, c corruption, rng *rand.Rand) {
 	v.t.Helper()
 	v.cluster.Kill(v.node)

@@ -44,18 +44,18 @@ func TestRestartsDoNotLeakDescriptors(t *testing.T) {
 	// Each start adds a table file, which remains until the store is compacted.
 	baseline["descriptor of N.sst"] += 3 * n
 	baseline["mapping of N.sst"] += 3 * n
-	// A store reserves this many descriptors, once they are available, in case the process runs
-	// out.
+	// Each store keeps this many spare descriptors open, for use when the process reaches its
+	// descriptor limit.
 	const reserve = 32
 	baseline["descriptor of state"] += 3 * reserve
 	for range n {
 		round()
 	}
 	slack := max(2, n) // one leak per restart would add 3*n
-	grown := awaitBaseline(t, baseline, slack)
+	excess := awaitBaseline(t, baseline, slack)
 	t.Logf("%d restarts; baseline: %v", 3*n, baseline)
-	if grown != "" {
-		t.Errorf("after %d restarts, these counts exceed the baseline by more than %d: %s", 3*n, slack, grown)
+	if excess != "" {
+		t.Errorf("after %d restarts, these counts exceed the baseline by more than %d: %s", 3*n, slack, excess)
 	}
 }
 
@@ -139,25 +139,25 @@ func fileKind(target string) string {
 
 // awaitBaseline waits until no resource count exceeds its baseline by more than slack. On timeout,
 // it returns a description of the counts that still do.
-func awaitBaseline(t *testing.T, baseline census, slack int) (grown string) {
+func awaitBaseline(t *testing.T, baseline census, slack int) (excess string) {
 	t.Helper()
 	ticker := time.NewTicker(100 * time.Millisecond)
 	defer ticker.Stop()
 	ctx, cancel := context.WithTimeout(t.Context(), operationTimeout)
 	defer cancel()
 	for {
-		grown = ""
+		excess = ""
 		for name, n := range countResources(t) {
 			if n > baseline[name]+slack {
-				grown += fmt.Sprintf("\n%s: got %d, baseline %d", name, n, baseline[name])
+				excess += fmt.Sprintf("\n%s: got %d, baseline %d", name, n, baseline[name])
 			}
 		}
 		select {
 		case <-ticker.C:
 		case <-ctx.Done():
-			return grown
+			return excess
 		}
-		if grown == "" {
+		if excess == "" {
 			return ""
 		}
 	}

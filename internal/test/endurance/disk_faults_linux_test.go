@@ -39,10 +39,10 @@ func TestDiskIOErrorStopsNode(t *testing.T) {
 				f := faultfs.Mount(t, t.TempDir())
 				disks, hosts = append(disks, f), append(hosts, testcluster.Placement{Dir: f.Dir})
 			}
-			cluster, checkAgreement := startAudited(t, hosts...)
+			cluster, checkAgreement := startRecordingCluster(t, hosts...)
 			l := newGrantLog()
 			reader := newClient(t, cluster.Endpoints())
-			stop := l.startWorkers(t, cluster.Endpoints(), workers)
+			stop := l.startWorkers(t, cluster.Endpoints(), numWorkers)
 			defer stop()
 			<-l.nextRound()
 			victim := awaitLeader(t, cluster)
@@ -108,11 +108,11 @@ func awaitDiskErrorExit(t *testing.T, c *testcluster.Processes, i int) {
 func TestDiskTransientFsyncErrorStopsNode(t *testing.T) {
 	t.Parallel()
 	disk, backing := testdisk.Thin(t, 700, "400m")
-	cluster, checkAgreement := startAudited(t, testcluster.Placement{Dir: disk.Dir},
+	cluster, checkAgreement := startRecordingCluster(t, testcluster.Placement{Dir: disk.Dir},
 		testcluster.Placement{}, testcluster.Placement{})
 	l := newGrantLog()
 	reader := newClient(t, cluster.Endpoints())
-	stop := l.startWorkers(t, cluster.Endpoints(), workers)
+	stop := l.startWorkers(t, cluster.Endpoints(), numWorkers)
 	defer stop()
 	<-l.nextRound()
 	backing.Fill(t)
@@ -143,11 +143,11 @@ func restartAndVerify(t *testing.T, cluster *testcluster.Processes, l *grantLog,
 func TestDiskPermanentErrorStopsNode(t *testing.T) {
 	t.Parallel()
 	disk := testdisk.Ext4(t, 700)
-	cluster, checkAgreement := startAudited(t, testcluster.Placement{Dir: disk.Dir},
+	cluster, checkAgreement := startRecordingCluster(t, testcluster.Placement{Dir: disk.Dir},
 		testcluster.Placement{}, testcluster.Placement{})
 	l := newGrantLog()
 	reader := newClient(t, cluster.Endpoints())
-	stop := l.startWorkers(t, cluster.Endpoints(), workers)
+	stop := l.startWorkers(t, cluster.Endpoints(), numWorkers)
 	defer stop()
 	<-l.nextRound()
 	disk.CutPower(t)
@@ -163,10 +163,11 @@ func TestDiskPermanentErrorStopsNode(t *testing.T) {
 func TestDiskBitFlipOnReadStopsNode(t *testing.T) {
 	testdisk.RequireRoot(t)
 	f := faultfs.Mount(t, t.TempDir())
-	cluster, _ := startAudited(t, testcluster.Placement{Dir: f.Dir}, testcluster.Placement{}, testcluster.Placement{})
+	cluster, _ := startRecordingCluster(t, testcluster.Placement{Dir: f.Dir}, testcluster.Placement{},
+		testcluster.Placement{})
 	l := newGrantLog()
 	reader := newClient(t, cluster.Endpoints())
-	stop := l.startWorkers(t, cluster.Endpoints(), workers)
+	stop := l.startWorkers(t, cluster.Endpoints(), numWorkers)
 	defer stop()
 	<-l.nextRound()
 	cluster.Kill(0)
@@ -211,7 +212,7 @@ func TestDiskSlowLeaderKeepsSessions(t *testing.T) {
 		held = append(held, lock)
 	}
 	l := newGrantLog()
-	stop := l.startWorkers(t, cluster.Endpoints(), 6*workers) // many requests share each fsync
+	stop := l.startWorkers(t, cluster.Endpoints(), 6*numWorkers) // many requests share each fsync
 	defer stop()
 	for _, slowDown := range []func(i int) (restore func()){
 		func(i int) func() {
@@ -253,10 +254,10 @@ func TestDiskFullOnEachNode(t *testing.T) {
 		d := testdisk.Ext4(t, 700)
 		disks, hosts = append(disks, d), append(hosts, testcluster.Placement{Dir: d.Dir})
 	}
-	cluster, checkAgreement := startAudited(t, hosts...)
+	cluster, checkAgreement := startRecordingCluster(t, hosts...)
 	l := newGrantLog()
 	reader := newClient(t, cluster.Endpoints())
-	stop := l.startWorkers(t, cluster.Endpoints(), workers)
+	stop := l.startWorkers(t, cluster.Endpoints(), numWorkers)
 	defer stop()
 	<-l.nextRound()
 	for i, d := range disks {

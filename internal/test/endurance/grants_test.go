@@ -18,18 +18,18 @@ const grantsPerRound = 400
 
 // A grantLog generates load and records the grants that the cluster has acknowledged.
 type grantLog struct {
-	mu      sync.Mutex // guards the fields below
-	held    map[string]uint64
-	leases  map[string]client.LeaseRef
-	newest  uint64 // highest acknowledged token
-	grants  int
-	paused  bool          // new grants are not recorded
-	reached chan struct{} // closed when grants reaches goal
-	goal    int
+	mu           sync.Mutex // guards the fields below
+	heldTokens   map[string]uint64
+	leases       map[string]client.LeaseRef
+	highestToken uint64 // highest acknowledged token
+	grants       int
+	paused       bool          // new grants are not recorded
+	goalReached  chan struct{} // closed when grants reaches goal
+	goal         int
 }
 
 func newGrantLog() *grantLog {
-	return &grantLog{held: map[string]uint64{}, leases: map[string]client.LeaseRef{}}
+	return &grantLog{heldTokens: map[string]uint64{}, leases: map[string]client.LeaseRef{}}
 }
 
 // nextRound resumes recording and returns a channel that is closed after another grantsPerRound
@@ -37,8 +37,8 @@ func newGrantLog() *grantLog {
 func (l *grantLog) nextRound() <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.paused, l.goal, l.reached = false, l.grants+grantsPerRound, make(chan struct{})
-	return l.reached
+	l.paused, l.goal, l.goalReached = false, l.grants+grantsPerRound, make(chan struct{})
+	return l.goalReached
 }
 
 // pauseRecording ignores all grants until the next call of nextRound.
@@ -51,24 +51,25 @@ func (l *grantLog) pauseRecording() {
 func (l *grantLog) newestToken() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.newest
+	return l.highestToken
 }
 
-// recordGrant checks that token is above floor, which is the highest token at the time of the
+// recordGrant checks that token is above prevToken, which is the highest token at the time of the
 // request. Unless recording is paused, it counts the grant and calls record with mu held.
-func (l *grantLog) recordGrant(floor, token uint64, record func()) error {
+func (l *grantLog) recordGrant(prevToken, token uint64, record func()) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if token <= floor {
-		return fmt.Errorf("got token %d, want one above %d, which was acknowledged before the request", token, floor)
+	if token <= prevToken {
+		return fmt.Errorf("got token %d, want one above %d, which was acknowledged before the request",
+			token, prevToken)
 	}
 	if l.paused {
 		return nil
 	}
 	record()
-	l.newest = max(l.newest, token)
+	l.highestToken = max(l.highestToken, token)
 	if l.grants++; l.grants == l.goal {
-		close(l.reached)
+		close(l.goalReached)
 	}
 	return nil
 }
@@ -76,7 +77,7 @@ func (l *grantLog) recordGrant(floor, token uint64, record func()) error {
 func (l *grantLog) forget(name string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	delete(l.held, name)
+	delete(l.heldTokens, name)
 }
 
 // runWorker acquires locks and leases with unique names until ctx is canceled. It releases every
@@ -100,19 +101,20 @@ func (l *grantLog) runWorker(ctx context.Context, c *client.Client, worker strin
 }
 
 func (l *grantLog) step(ctx context.Context, c *client.Client, name string, n int) error {
-	floor := l.newestToken()
+	prevToken := l.newestToken()
 	if n%5 == 4 {
 		lease, err := c.AcquireLease(ctx, name, time.Hour)
 		if err != nil {
 			return err
 		}
-		return l.recordGrant(floor, lease.Token(), func() { l.leases[name] = lease.Ref() })
+		return l.recordGrant(prevToken, lease.Token(), func() { l.leases[name] = lease.Ref() })
 	}
 	lock, err := c.Lock(ctx, name)
 	if err != nil {
 		return err
 	}
-	if err := l.recordGrant(floor, lock.Token(), func() { l.held[name] = lock.Token() }); err != nil || n%3 != 0 {
+	if err := l.recordGrant(prevToken, lock.Token(), func() { l.heldTokens[name] = lock.Token() }); err != nil ||
+		n%3 != 0 {
 		return err
 	}
 	l.forget(name) // the state is unknown until Unlock returns
@@ -124,8 +126,8 @@ func (l *grantLog) check(ctx context.Context, t *testing.T, c *client.Client) {
 	t.Helper()
 	l.mu.Lock()
 	var want []client.NamedToken
-	for _, name := range slices.Sorted(maps.Keys(l.held)) {
-		want = append(want, client.NamedToken{Name: name, Token: l.held[name]})
+	for _, name := range slices.Sorted(maps.Keys(l.heldTokens)) {
+		want = append(want, client.NamedToken{Name: name, Token: l.heldTokens[name]})
 	}
 	for _, name := range slices.Sorted(maps.Keys(l.leases)) {
 		want = append(want, client.NamedToken{Name: name, Token: l.leases[name].Token})
@@ -154,7 +156,7 @@ func (l *grantLog) check(ctx context.Context, t *testing.T, c *client.Client) {
 func (l *grantLog) isHeld(n client.NamedToken) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.held[n.Name] == n.Token || l.leases[n.Name].Token == n.Token
+	return l.heldTokens[n.Name] == n.Token || l.leases[n.Name].Token == n.Token
 }
 
 // startWorkers runs the given number of workers, each with its own client, until stop is called.

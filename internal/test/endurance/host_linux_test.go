@@ -82,10 +82,10 @@ func readCgroupFile(t *testing.T, dir, name string) string {
 // Once limitHit returns true, it kills and restarts that node.
 func testConstrainedHost(t *testing.T, constrained testcluster.Placement, limitHit func() bool) {
 	t.Helper()
-	cluster, checkAgreement := startAudited(t, testcluster.Placement{}, testcluster.Placement{}, constrained)
+	cluster, checkAgreement := startRecordingCluster(t, testcluster.Placement{}, testcluster.Placement{}, constrained)
 	l := newGrantLog()
 	reader := newClient(t, cluster.Endpoints())
-	stop := l.startWorkers(t, cluster.Endpoints(), workers)
+	stop := l.startWorkers(t, cluster.Endpoints(), numWorkers)
 	defer stop()
 	<-l.nextRound()
 	<-l.nextRound()
@@ -133,10 +133,10 @@ func TestHostUptimeChangesAcrossRestarts(t *testing.T) {
 		t.Fatalf("got uptimes of %.0fs and %.0fs, want a difference of at least 900,000s", first, second)
 	}
 	host := testcluster.Placement{Command: command}
-	cluster, checkAgreement := startAudited(t, host, host, host)
+	cluster, checkAgreement := startRecordingCluster(t, host, host, host)
 	l := newGrantLog()
 	reader := newClient(t, cluster.Endpoints())
-	stop := l.startWorkers(t, cluster.Endpoints(), workers)
+	stop := l.startWorkers(t, cluster.Endpoints(), numWorkers)
 	defer stop()
 	for range 3 {
 		<-l.nextRound()

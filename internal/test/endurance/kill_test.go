@@ -8,10 +8,10 @@ import (
 	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
-func TestMain(m *testing.M) { testcluster.Main(m, configureAudit, configureBusy) }
+func TestMain(m *testing.M) { testcluster.Main(m, configureRecording, configureBusy) }
 
-// workers is the number of concurrent clients in a load.
-const workers = 8
+// numWorkers is the number of concurrent clients in a load.
+const numWorkers = 8
 
 // envCount returns the positive integer in an environment variable, or fallback if the variable is
 // not set.
@@ -34,7 +34,7 @@ func TestKillAll(t *testing.T) {
 	cluster := testcluster.StartProcesses(t, 3)
 	l := newGrantLog()
 	reader := newClient(t, cluster.Endpoints())
-	stop := l.startWorkers(t, cluster.Endpoints(), workers)
+	stop := l.startWorkers(t, cluster.Endpoints(), numWorkers)
 	defer stop()
 	n := envCount(t, "LOCKD_KILLS", 3)
 	for range n {

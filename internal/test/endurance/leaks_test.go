@@ -97,33 +97,33 @@ func (lt *leakTest) totalChanges() (n int) {
 func (lt *leakTest) changeLeader(kind string) {
 	lt.t.Helper()
 	const downtime = 8 * time.Second
-	old, term := lt.leader()
-	if old == stableNode {
+	oldLeader, term := lt.leader()
+	if oldLeader == stableNode {
 		lt.stableLeaderCount++
 		if kind == "crashed" || kind == "stopped" { // pick another node to stop
-			lt.transferLeadership(old)
-			lt.awaitNewLeader(old, term, "transferred")
-			old, term = lt.leader()
+			lt.transferLeadership(oldLeader)
+			lt.awaitNewLeader(oldLeader, term, "transferred")
+			oldLeader, term = lt.leader()
 		}
 	}
 	switch kind {
 	case "transferred":
-		lt.transferLeadership(old)
+		lt.transferLeadership(oldLeader)
 	case "partitioned":
-		lt.forEachLink(old, lt.cluster.Net.Cut)
+		lt.forEachLink(oldLeader, lt.cluster.Net.Cut)
 	case "crashed":
-		lt.cluster.Crash(old)
-		lt.cluster.Net.Reset(lt.cluster.Name(old))
+		lt.cluster.Crash(oldLeader)
+		lt.cluster.Net.Reset(lt.cluster.Name(oldLeader))
 	case "stopped":
-		lt.cluster.Stop(old)
+		lt.cluster.Stop(oldLeader)
 	}
-	lt.awaitNewLeader(old, term, kind)
+	lt.awaitNewLeader(oldLeader, term, kind)
 	sleep(downtime)
 	if kind == "partitioned" {
-		lt.forEachLink(old, lt.cluster.Net.Heal)
+		lt.forEachLink(oldLeader, lt.cluster.Net.Heal)
 	}
-	if !lt.cluster.Running(old) {
-		lt.cluster.Run(old)
+	if !lt.cluster.Running(oldLeader) {
+		lt.cluster.Run(oldLeader)
 	}
 	lt.cluster.WaitReady()
 }
@@ -136,11 +136,11 @@ func (lt *leakTest) transferLeadership(i int) {
 }
 
 // awaitNewLeader waits until a node other than old is the leader in a later term.
-func (lt *leakTest) awaitNewLeader(old int, term uint64, kind string) {
+func (lt *leakTest) awaitNewLeader(oldLeader int, term uint64, kind string) {
 	lt.t.Helper()
-	lt.await(fmt.Sprintf("a new leader after %s was %s", lt.cluster.Name(old), kind), func() bool {
+	lt.await(fmt.Sprintf("a new leader after %s was %s", lt.cluster.Name(oldLeader), kind), func() bool {
 		i, newTerm := lt.leader()
-		return i >= 0 && i != old && newTerm > term
+		return i >= 0 && i != oldLeader && newTerm > term
 	})
 }
 
@@ -245,12 +245,12 @@ const (
 	historyLockOverhead = 288 // a lock in the history, typically with one hold
 )
 
-// bounded lists the containers that grow to a limit and are then trimmed, so that their size
-// oscillates over hours. It maps a census name to the maximum total on all three nodes.
+// containerLimits lists the containers that grow to a limit and are then trimmed, so that their
+// size oscillates over hours. It maps a census name to the maximum total on all three nodes.
 //
 // A node compacts its log at 112,500 entries, which is 100,000 plus one eighth. It also caches the
 // end of the log and the first index of each term.
-var bounded = map[string]int{
+var containerLimits = map[string]int{
 	logEntries:               3 * 112_600,
 	logCache:                 3 * 112_600,
 	logBytes:                 3 * 112_600 * 200,
@@ -264,16 +264,17 @@ var bounded = map[string]int{
 	historyLocks:             3 * 10 << 20 / historyLockOverhead,
 	"history.wallClock.eras": 3 * 64,
 
-	"server.keepAliveBatcher.batchOrder": 3 * 4096, // ten minutes' worth, if the oldest gets no response
+	// A node keeps up to ten minutes of batches if the oldest one gets no response.
+	"server.keepAliveBatcher.batchOrder": 3 * 4096,
 
 	// The load leaves tombstones for five names. The list is compacted when it has more than 32
 	// gaps.
 	"locktable.orderedList[github.com/lockd/lockd/lockd/locktable.tombstone].items": 3 * (5 + 33),
 }
 
-// checkGrowth fails the test if any series has grown. It ignores the samples before number first,
-// counting from 1.
-func (lt *leakTest) checkGrowth(first int) {
+// checkGrowth fails the test if any series has grown. It considers only the samples from
+// firstSample onward, counting from 1.
+func (lt *leakTest) checkGrowth(firstSample int) {
 	lt.t.Helper()
 	for _, kind := range changeKinds {
 		if lt.changes[kind] == 0 {
@@ -285,14 +286,14 @@ func (lt *leakTest) checkGrowth(first int) {
 			lt.cluster.Name(stableNode), lt.stableLeaderCount, lt.totalChanges())
 	}
 	var grown []series
-	all := lt.series.since(first - 1)
-	for name := range bounded {
+	all := lt.series.since(firstSample - 1)
+	for name := range containerLimits {
 		if censusEnabled && !slices.ContainsFunc(all, func(c series) bool { return c.name == name }) {
 			lt.t.Errorf("the census has no entry %s; update the name if the field was renamed", name)
 		}
 	}
 	for _, c := range all {
-		if limit, ok := bounded[c.name]; ok {
+		if limit, ok := containerLimits[c.name]; ok {
 			if got := slices.Max(c.values); got > float64(limit) {
 				lt.t.Errorf("%v; want at most %d", c, limit)
 			}
@@ -304,7 +305,7 @@ func (lt *leakTest) checkGrowth(first int) {
 		lt.t.Errorf("possible leak: %v: %v", c, c.values)
 	}
 	lt.t.Logf("changes: %v; %s was the leader %d times; %d series of %d samples; from sample %d, %d series grew",
-		lt.changes, lt.cluster.Name(stableNode), lt.stableLeaderCount, len(all), lt.samples, first, len(grown))
+		lt.changes, lt.cluster.Name(stableNode), lt.stableLeaderCount, len(all), lt.samples, firstSample, len(grown))
 	if os.Getenv("LOCKD_CENSUS") != "" {
 		for _, c := range all {
 			lt.t.Log(c)

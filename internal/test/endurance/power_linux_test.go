@@ -23,7 +23,7 @@ func TestDiskPowerCutOnAllNodes(t *testing.T) {
 	cluster := testcluster.StartProcesses(t, 3, dirs...)
 	l := newGrantLog()
 	reader := newClient(t, cluster.Endpoints())
-	stop := l.startWorkers(t, cluster.Endpoints(), workers)
+	stop := l.startWorkers(t, cluster.Endpoints(), numWorkers)
 	defer stop()
 	n := envCount(t, "LOCKD_POWER_CUTS", 3)
 	for range n {

@@ -24,16 +24,16 @@ type busyClients struct {
 }
 
 // recordIncident records a client error that occurred between from and now.
-func (h *busyClients) recordIncident(from time.Time, description string) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.incidents = append(h.incidents, incident{description, from, time.Now(), clientTolerance})
+func (b *busyClients) recordIncident(from time.Time, description string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.incidents = append(b.incidents, incident{description, from, time.Now(), clientTolerance})
 }
 
-func (h *busyClients) recordedIncidents() []incident {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return slices.Clone(h.incidents)
+func (b *busyClients) recordedIncidents() []incident {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return slices.Clone(b.incidents)
 }
 
 func startBusyClients(t *testing.T, endpoints []string) *busyClients {
@@ -110,11 +110,11 @@ func lockAndUnlock(c *client.Client, name string) error {
 
 // finish stops the load and returns the number of lock and unlock pairs. It verifies that the
 // cluster still has every lock that its client has not reported as lost.
-func (h *busyClients) finish(t *testing.T) int64 {
+func (b *busyClients) finish(t *testing.T) int64 {
 	t.Helper()
-	pairs := h.stop()
-	for _, l := range h.held {
-		check, err := h.reader.CheckToken(t.Context(), l.Name(), l.Token())
+	pairs := b.stop()
+	for _, l := range b.held {
+		check, err := b.reader.CheckToken(t.Context(), l.Name(), l.Token())
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -38,8 +38,8 @@ const (
 	// keepalive.
 	clientTolerance = busyTTL * 2 / 3
 
-	// neverExplained is the tolerance of an incident that always fails the test.
-	neverExplained = time.Duration(math.MaxInt64)
+	// neverTolerated is the tolerance of an incident that fails the test regardless of any stall.
+	neverTolerated = time.Duration(math.MaxInt64)
 )
 
 // These are the names of the node metrics that the test reads.
@@ -60,8 +60,9 @@ const (
 // TestBusyNodesKeepLeader runs CPU-bound goroutines in the process of every node, and periodically
 // suspends one or two nodes for a moment.
 //
-// The test always fails if a member leaves the Raft configuration, or if a failure hint causes a
-// leader change. Such a leader is elected before its voters' election timeouts have expired.
+// The test always fails if a member leaves the Raft configuration. It also fails if a leader is
+// elected before the voters' election timeouts have expired, which happens when a node wrongly
+// reports the old leader as failed (a failure hint).
 //
 // The following incidents fail the test unless a sufficiently long stall explains them:
 //   - A leader change requires a stall as long as the election timeout.
@@ -179,7 +180,7 @@ func (mon *monitor) awaitMembers() {
 	}
 }
 
-// badConfigPrefix starts the result of membershipProblem if a Raft configuration is wrong.
+// badConfigPrefix is the prefix of membershipProblem's result if a Raft configuration is wrong.
 const badConfigPrefix = "unexpected Raft configuration"
 
 // membershipProblem describes the first node whose gossip members or Raft configuration are
@@ -237,7 +238,7 @@ func (mon *monitor) poll() {
 	}
 	switch {
 	case strings.HasPrefix(problem, badConfigPrefix):
-		record(problem, neverExplained)
+		record(problem, neverTolerated)
 	case problem != "":
 		record(problem, gossipTolerance)
 	}
@@ -246,7 +247,7 @@ func (mon *monitor) poll() {
 		switch name, _, _ := strings.Cut(key, "{"); {
 		case n == before[key]:
 		case name == metricElectionsWon:
-			tolerance := neverExplained
+			tolerance := neverTolerated
 			if key == fmt.Sprintf("%s{lockd_cause=%q}", metricElectionsWon, raft.CauseTimeout) &&
 				after[metricEarlyVotes] == before[metricEarlyVotes] {
 				tolerance = lockd.DefaultElection
@@ -346,7 +347,7 @@ func classifyIncidents(incidents []incident, stalls []stall) (explained, unexpla
 		text := fmt.Sprintf("%s to %s: %s",
 			e.from.UTC().Format("15:04:05.000"), e.to.UTC().Format("15:04:05.000"), e.description)
 		explains := func(s stall) bool {
-			return e.tolerance < neverExplained && s.duration() >= e.tolerance &&
+			return e.tolerance < neverTolerated && s.duration() >= e.tolerance &&
 				s.start.Before(e.to) && s.end.After(e.from.Add(-2*e.tolerance))
 		}
 		if i := slices.IndexFunc(stalls, explains); i >= 0 {
@@ -358,8 +359,8 @@ func classifyIncidents(incidents []incident, stalls []stall) (explained, unexpla
 	return explained, unexplained
 }
 
-// TestBusyIncidentClassification checks which stalls explain an incident. The stall behind a leader
-// change may have ended before the last poll that still saw the old leader.
+// TestBusyIncidentClassification checks which stalls explain an incident. A stall may explain a
+// leader change even if it ended shortly before the change was observed.
 func TestBusyIncidentClassification(t *testing.T) {
 	timeAt := func(ms int) time.Time { return time.UnixMilli(1e12 + int64(ms)) }
 	leaderChange := incident{
@@ -369,7 +370,7 @@ func TestBusyIncidentClassification(t *testing.T) {
 		tolerance:   time.Second,
 	}
 	dead := incident{description: "dead", from: timeAt(10_000), to: timeAt(10_500), tolerance: 2 * time.Second}
-	hinted := incident{description: "hinted", from: timeAt(10_000), to: timeAt(10_500), tolerance: neverExplained}
+	hinted := incident{description: "hinted", from: timeAt(10_000), to: timeAt(10_500), tolerance: neverTolerated}
 	for name, test := range map[string]struct {
 		stalls    []stall
 		explained []incident

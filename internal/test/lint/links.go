@@ -7,8 +7,8 @@ import (
 )
 
 var (
-	link      = regexp.MustCompile(`\]\(([^)\s]+)\)`)
-	notAnchor = regexp.MustCompile(`[^\p{L}\p{N}_ -]`)
+	linkPattern    = regexp.MustCompile(`\]\(([^)\s]+)\)`)
+	nonAnchorChars = regexp.MustCompile(`[^\p{L}\p{N}_ -]`)
 )
 
 // Links reports Markdown links to a file, directory or heading that does not exist. It does not
@@ -19,17 +19,15 @@ func Links(t *Tree) []Finding {
 		if path.Ext(f.Path) != ".md" {
 			continue
 		}
-		fenced := false
+		inCodeBlock := false
 		for i, line := range strings.Split(string(f.Data), "\n") {
 			if strings.HasPrefix(line, "```") {
-				fenced = !fenced
+				inCodeBlock = !inCodeBlock
 			}
-			for _, m := range link.FindAllStringSubmatch(line, -1) {
-				if !fenced && !strings.Contains(m[1], "://") && !t.linkExists(f, m[1]) {
-					findings = append(
-						findings,
-						Finding{File: f.Path, Line: i + 1, Text: "links to " + m[1] + ", which does not exist"},
-					)
+			for _, m := range linkPattern.FindAllStringSubmatch(line, -1) {
+				if !inCodeBlock && !strings.Contains(m[1], "://") && !t.linkExists(f, m[1]) {
+					findings = append(findings,
+						Finding{File: f.Path, Line: i + 1, Text: "links to " + m[1] + ", which does not exist"})
 				}
 			}
 		}
@@ -37,12 +35,13 @@ func Links(t *Tree) []Finding {
 	return findings
 }
 
-// linkExists reports whether the link target to, relative to the document from, exists.
-func (t *Tree) linkExists(from *File, to string) bool {
-	name, heading, _ := strings.Cut(to, "#")
-	target := from
+// linkExists reports whether link, which is relative to the document doc, points to an existing
+// target.
+func (t *Tree) linkExists(doc *File, link string) bool {
+	name, heading, _ := strings.Cut(link, "#")
+	target := doc
 	if name != "" {
-		name = path.Join(from.Dir(), name)
+		name = path.Join(doc.Dir(), name)
 		if target = t.File(name); target == nil {
 			return heading == "" && t.hasDir(name)
 		}
@@ -66,11 +65,8 @@ func (f *File) hasHeading(anchor string) bool {
 		if title == line {
 			continue
 		}
-		if title = notAnchor.ReplaceAllString(strings.ToLower(strings.TrimSpace(title)), ""); strings.ReplaceAll(
-			title,
-			" ",
-			"-",
-		) == anchor {
+		title = nonAnchorChars.ReplaceAllString(strings.ToLower(strings.TrimSpace(title)), "")
+		if strings.ReplaceAll(title, " ", "-") == anchor {
 			return true
 		}
 	}

@@ -28,10 +28,8 @@ func PackageDocs(t *Tree) []Finding {
 			findings = append(findings, checkPackageDoc(t, f)...)
 		}
 		if documented != 1 {
-			findings = append(
-				findings,
-				Finding{File: dir, Text: fmt.Sprintf("%d package comments; write one", documented)},
-			)
+			findings = append(findings,
+				Finding{File: dir, Text: fmt.Sprintf("%d package comments; write one", documented)})
 		}
 	}
 	return findings

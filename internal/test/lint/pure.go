@@ -20,20 +20,20 @@ import (
 	"strings"
 )
 
-// A Machine is a deterministic package, or the deterministic files of a package.
+// A PurePackage is a package that must be deterministic, either entirely or in some of its files.
 type Machine struct {
 	Dir string
-	// Pure reports whether the file with this base name must be deterministic. If it is nil, all
-	// files must be.
+	// IsPureFile reports whether the file with this base name must be deterministic. If it is nil,
+	// all files must be.
 	Pure    func(name string) bool
 	Imports []string // allowed in addition to pureImports
 }
 
-// Machines returns the deterministic parts of lockd. Simulators replay them from a seed, and all
-// replicas must reach the same state.
+// PurePackages returns the parts of lockd that must be deterministic, because simulators replay
+// them from a seed and all replicas must reach the same state.
 func Machines() []Machine {
 	return []Machine{
-		{Dir: "raft", Pure: func(name string) bool { return !isDriver(name) }},
+		{Dir: "raft", Pure: func(name string) bool { return !isRaftNodeFile(name) }},
 		{Dir: "session", Imports: []string{"crypto/sha256"}},
 		{
 			Dir: "lockd/locktable",
@@ -48,7 +48,7 @@ func Machines() []Machine {
 	}
 }
 
-// pureImports lists the packages that are deterministic, apart from the names in impure.
+// pureImports lists the packages that are deterministic, apart from the names in impureNames.
 var pureImports = []string{
 	"bytes",
 	"cmp",
@@ -68,23 +68,14 @@ var pureImports = []string{
 	"time",
 }
 
-// impure lists the nondeterministic functions and variables of the packages in pureImports.
-var impure = map[string][]string{
+// impureNames lists the nondeterministic functions and variables of the packages in pureImports.
+var impureNames = map[string][]string{
 	"fmt":  {"Print", "Printf", "Println", "Scan", "Scanf", "Scanln"},
 	"iter": {"Pull", "Pull2"},
 	"maps": {"All", "Keys", "Values", "DeleteFunc", "EqualFunc"},
 	"time": {
-		"Now",
-		"Since",
-		"Until",
-		"Sleep",
-		"After",
-		"AfterFunc",
-		"NewTimer",
-		"NewTicker",
-		"Tick",
-		"Local",
-		"LoadLocation",
+		"Now", "Since", "Until", "Sleep", "After", "AfterFunc", "NewTimer", "NewTicker", "Tick",
+		"Local", "LoadLocation",
 	},
 }
 
@@ -104,7 +95,7 @@ func Pure(ctx context.Context, t *Tree, m Machine) ([]Finding, error) {
 	if len(files) == 0 {
 		return nil, fmt.Errorf("no Go file in %s", m.Dir)
 	}
-	c := pureChecker{tree: t, machine: m, info: &types.Info{
+	c := pureChecker{tree: t, pkg: m, info: &types.Info{
 		Types: make(map[ast.Expr]types.TypeAndValue),
 		Uses:  make(map[*ast.Ident]types.Object),
 	}}
@@ -142,13 +133,13 @@ func exportData(ctx context.Context, root, dir string) (map[string]string, error
 
 type pureChecker struct {
 	tree     *Tree
-	machine  Machine
+	pkg      Machine
 	info     *types.Info
 	findings []Finding
 }
 
 func (c *pureChecker) isPure(p token.Pos) bool {
-	return c.machine.Pure == nil || c.machine.Pure(path.Base(c.tree.fset.Position(p).Filename))
+	return c.pkg.Pure == nil || c.pkg.Pure(path.Base(c.tree.fset.Position(p).Filename))
 }
 
 // report records a finding, unless the same line already has an identical one.
@@ -161,7 +152,7 @@ func (c *pureChecker) report(n ast.Node, format string, args ...any) {
 func (c *pureChecker) checkFile(f *ast.File) {
 	for _, spec := range f.Imports {
 		name, err := strconv.Unquote(spec.Path.Value)
-		if err != nil || !slices.Contains(pureImports, name) && !slices.Contains(c.machine.Imports, name) {
+		if err != nil || !slices.Contains(pureImports, name) && !slices.Contains(c.pkg.Imports, name) {
 			c.report(spec, "imports %s, which is not deterministic", spec.Path.Value)
 		}
 		if spec.Name != nil && spec.Name.Name == "." {
@@ -203,16 +194,12 @@ func (c *pureChecker) checkIdent(n *ast.Ident, stack []ast.Node) {
 		if _, ok := obj.(*types.Builtin); ok && (n.Name == "print" || n.Name == "println") {
 			c.report(n, "writes to standard error")
 		}
-	case obj.Pkg().Path() == c.machine.Dir:
+	case obj.Pkg().Path() == c.pkg.Dir:
 		if obj.Pos().IsValid() && !c.isPure(obj.Pos()) {
-			c.report(
-				n,
-				"uses %s, which is declared in the nondeterministic file %s",
-				n.Name,
-				path.Base(c.tree.fset.Position(obj.Pos()).Filename),
-			)
+			c.report(n, "uses %s, which is declared in the nondeterministic file %s",
+				n.Name, path.Base(c.tree.fset.Position(obj.Pos()).Filename))
 		}
-	case obj.Parent() == obj.Pkg().Scope() && slices.Contains(impure[obj.Pkg().Path()], n.Name):
+	case obj.Parent() == obj.Pkg().Scope() && slices.Contains(impureNames[obj.Pkg().Path()], n.Name):
 		if obj.Pkg().Path() != "maps" || !c.isSorted(stack) {
 			c.report(n, "uses %s.%s, which is not deterministic", obj.Pkg().Name(), n.Name)
 		}

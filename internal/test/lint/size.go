@@ -44,12 +44,12 @@ func CommentWidth(t *Tree) []Finding {
 	return findings
 }
 
-// CoreLength reports a raft.Core that exceeds maxCoreLines. The core consists of the files in raft/
-// other than the driver's.
+// CoreLength reports a finding if the source of raft.Core exceeds maxCoreLines. That source
+// consists of the files in raft/ that are not part of raft.Node.
 func CoreLength(t *Tree) []Finding {
 	var lines int
 	for _, f := range t.Files {
-		if f.Syntax != nil && f.Dir() == "raft" && !f.IsTest() && !isDriver(f.Path) {
+		if f.Syntax != nil && f.Dir() == "raft" && !f.IsTest() && !isRaftNodeFile(f.Path) {
 			lines += f.Lines()
 		}
 	}
@@ -59,9 +59,10 @@ func CoreLength(t *Tree) []Finding {
 	return []Finding{{File: "raft", Text: fmt.Sprintf("the core has %d lines; the maximum is %d", lines, maxCoreLines)}}
 }
 
-// isDriver reports whether a file of package raft is part of raft.Node, which may use goroutines
-// and clocks. deprecated.go counts as such a file, because it includes aliases for the driver.
-func isDriver(name string) bool {
+// isRaftNodeFile reports whether a file of package raft is part of raft.Node, which may use
+// goroutines and clocks. deprecated.go counts as such a file, because some of its aliases refer to
+// declarations in those files.
+func isRaftNodeFile(name string) bool {
 	base := path.Base(name)
 	return strings.HasPrefix(base, "node") || base == "deprecated.go"
 }

@@ -21,10 +21,10 @@ type Row struct {
 	Cells []string
 }
 
-// rows returns the rows of every table whose last column has one of these titles.
-func rows(f *File, titles ...string) []Row {
+// tableRows returns the rows of every table whose last column has one of these titles.
+func tableRows(f *File, titles ...string) []Row {
 	var result []Row
-	var inTable, wanted bool
+	var inTable, titleMatches bool
 	for i, line := range strings.Split(string(f.Data), "\n") {
 		line = strings.TrimSpace(line)
 		if !strings.HasPrefix(line, "|") {
@@ -40,13 +40,12 @@ func rows(f *File, titles ...string) []Row {
 		}
 		if !inTable {
 			last := cells[len(cells)-1]
-			inTable, wanted = true, slices.ContainsFunc(
-				titles,
-				func(title string) bool { return strings.EqualFold(last, title) },
-			)
+			inTable = true
+			titleMatches = slices.ContainsFunc(titles,
+				func(title string) bool { return strings.EqualFold(last, title) })
 			continue
 		}
-		if wanted {
+		if titleMatches {
 			result = append(result, Row{Line: i + 1, Cells: cells})
 		}
 	}
@@ -54,54 +53,44 @@ func rows(f *File, titles ...string) []Row {
 }
 
 var (
-	testName = regexp.MustCompile(`\b(?:Test|Fuzz|Benchmark|Example)[A-Z0-9_]\w*(?:/[\w.-]+)*`)
-	fileName = regexp.MustCompile(`[\w./-]*\btestdata/[\w./-]+`)
-	linkTo   = regexp.MustCompile(`\]\([^)]*\)`)
+	testNamePattern     = regexp.MustCompile(`\b(?:Test|Fuzz|Benchmark|Example)[A-Z0-9_]\w*(?:/[\w.-]+)*`)
+	testdataPathPattern = regexp.MustCompile(`[\w./-]*\btestdata/[\w./-]+`)
+	linkTargetPattern   = regexp.MustCompile(`\]\([^)]*\)`)
 )
 
 // Tables checks the tables in docs/testing.md whose last column is titled Test or Tests. It reports
-// rows that list no test or script, or one that does not exist. A subtest name must match a
-// testdata file or a string literal in a test.
+// each row that lists neither a test nor a script, and each listed test or script that does not
+// exist. A subtest name must match a testdata file or a string literal in a test.
 func Tables(t *Tree) []Finding {
 	doc := t.File(testingDoc)
 	if doc == nil {
-		return []Finding{{File: testingDoc, Text: "is missing"}}
+		return []Finding{{File: testingDoc, Text: "file is missing"}}
 	}
-	valid := t.testNames()
+	knownNames := t.testNames()
 	var findings []Finding
-	for _, row := range rows(doc, "test", "tests") {
-		cell := linkTo.ReplaceAllString(row.Cells[len(row.Cells)-1], "]")
-		scripts := fileName.FindAllString(cell, -1)
-		names := testName.FindAllString(fileName.ReplaceAllString(cell, ""), -1)
+	for _, row := range tableRows(doc, "test", "tests") {
+		cell := linkTargetPattern.ReplaceAllString(row.Cells[len(row.Cells)-1], "]")
+		scripts := testdataPathPattern.FindAllString(cell, -1)
+		names := testNamePattern.FindAllString(testdataPathPattern.ReplaceAllString(cell, ""), -1)
 		if len(scripts)+len(names) == 0 {
-			findings = append(
-				findings,
-				Finding{File: doc.Path, Line: row.Line, Text: "row " + row.Cells[0] + " names no test"},
-			)
+			findings = append(findings,
+				Finding{File: doc.Path, Line: row.Line, Text: "row " + row.Cells[0] + " names no test"})
 		}
 		for _, name := range scripts {
-			if !t.hasSuffix(strings.TrimRight(name, ".")) {
-				findings = append(
-					findings,
-					Finding{
-						File: doc.Path,
-						Line: row.Line,
-						Text: "row " + row.Cells[0] + " names " + name + ", which does not exist",
-					},
-				)
+			if !t.hasPathSuffix(strings.TrimRight(name, ".")) {
+				findings = append(findings, Finding{
+					File: doc.Path, Line: row.Line,
+					Text: "row " + row.Cells[0] + " names " + name + ", which does not exist",
+				})
 			}
 		}
 		for _, name := range names {
 			for part := range strings.SplitSeq(name, "/") {
-				if !valid[part] {
-					findings = append(
-						findings,
-						Finding{
-							File: doc.Path,
-							Line: row.Line,
-							Text: "row " + row.Cells[0] + " names " + name + ", which does not exist",
-						},
-					)
+				if !knownNames[part] {
+					findings = append(findings, Finding{
+						File: doc.Path, Line: row.Line,
+						Text: "row " + row.Cells[0] + " names " + name + ", which does not exist",
+					})
 					break
 				}
 			}
@@ -110,8 +99,8 @@ func Tables(t *Tree) []Finding {
 	return findings
 }
 
-// hasSuffix reports whether the path of any file equals name or ends with it.
-func (t *Tree) hasSuffix(name string) bool {
+// hasPathSuffix reports whether the path of any file equals name or ends with it.
+func (t *Tree) hasPathSuffix(name string) bool {
 	for _, f := range t.Files {
 		if f.Path == name || strings.HasSuffix(f.Path, "/"+name) {
 			return true
@@ -123,18 +112,18 @@ func (t *Tree) hasSuffix(name string) bool {
 // testNames returns the names of all tests and all possible subtest names. The latter are the names
 // of testdata files and the string literals in tests, with spaces replaced as package testing does.
 func (t *Tree) testNames() map[string]bool {
-	valid := make(map[string]bool)
+	knownNames := make(map[string]bool)
 	for _, f := range t.Files {
 		if strings.Contains(f.Path, "testdata/") {
-			valid[path.Base(f.Path)] = true
-			valid[strings.TrimSuffix(path.Base(f.Path), path.Ext(f.Path))] = true
+			knownNames[path.Base(f.Path)] = true
+			knownNames[strings.TrimSuffix(path.Base(f.Path), path.Ext(f.Path))] = true
 		}
 		if f.Syntax == nil {
 			continue
 		}
 		for _, d := range f.Syntax.Decls {
-			if fn, ok := d.(*ast.FuncDecl); ok && fn.Recv == nil && testName.MatchString(fn.Name.Name) {
-				valid[fn.Name.Name] = true
+			if fn, ok := d.(*ast.FuncDecl); ok && fn.Recv == nil && testNamePattern.MatchString(fn.Name.Name) {
+				knownNames[fn.Name.Name] = true
 			}
 		}
 		if !f.IsTest() {
@@ -143,16 +132,16 @@ func (t *Tree) testNames() map[string]bool {
 		ast.Inspect(f.Syntax, func(n ast.Node) bool {
 			if lit, ok := n.(*ast.BasicLit); ok && lit.Kind == token.STRING {
 				if s, err := strconv.Unquote(lit.Value); err == nil {
-					valid[strings.ReplaceAll(s, " ", "_")] = true
+					knownNames[strings.ReplaceAll(s, " ", "_")] = true
 				}
 			}
 			return true
 		})
 	}
-	return valid
+	return knownNames
 }
 
-var stage = regexp.MustCompile(`(?m)^stage\s+(\S+)\s+(\d+)\s+(\d+)\s`)
+var stagePattern = regexp.MustCompile(`(?m)^stage\s+(\S+)\s+(\d+)\s+(\d+)\s`)
 
 // Stages reports differences between the stages in .ci/run and the table in docs/testing.md. The
 // table's first column is the stage, and its last column is the budget in seconds.
@@ -163,19 +152,17 @@ func Stages(t *Tree) []Finding {
 	}
 	budgets := make(map[string]string)
 	var findings []Finding
-	for _, m := range stage.FindAllSubmatchIndex(script.Data, -1) {
+	for _, m := range stagePattern.FindAllSubmatchIndex(script.Data, -1) {
 		name, budget := string(script.Data[m[2]:m[3]]), string(script.Data[m[4]:m[5]])
 		if _, ok := budgets[name]; ok {
 			line := 1 + bytes.Count(script.Data[:m[0]], []byte("\n"))
-			findings = append(
-				findings,
-				Finding{File: script.Path, Line: line, Text: "stage " + name + " is defined twice"},
-			)
+			findings = append(findings,
+				Finding{File: script.Path, Line: line, Text: "stage " + name + " is defined twice"})
 		}
 		budgets[name] = budget
 	}
 	documented := make(map[string]bool)
-	for _, row := range rows(doc, "budget") {
+	for _, row := range tableRows(doc, "budget") {
 		name, budget := strings.Trim(row.Cells[0], "`"), row.Cells[len(row.Cells)-1]
 		documented[name] = true
 		if budgets[name]+" s" != budget {
@@ -185,12 +172,10 @@ func Stages(t *Tree) []Finding {
 			})
 		}
 	}
-	for _, m := range stage.FindAllSubmatch(script.Data, -1) {
+	for _, m := range stagePattern.FindAllSubmatch(script.Data, -1) {
 		if !documented[string(m[1])] {
-			findings = append(
-				findings,
-				Finding{File: testingDoc, Text: "stage " + string(m[1]) + " of .ci/run is not documented"},
-			)
+			findings = append(findings,
+				Finding{File: testingDoc, Text: "stage " + string(m[1]) + " of .ci/run is not documented"})
 		}
 	}
 	return findings

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// testSupport lists non-test packages whose code runs inside tests.
-var testSupport = []string{"raft/rafttest", "raft/memnet", "internal/test/fakenet", "internal/test/sim"}
+// testSupportDirs lists non-test packages whose code runs inside tests.
+var testSupportDirs = []string{"raft/rafttest", "raft/memnet", "internal/test/fakenet", "internal/test/sim"}
 
 // Sleeps reports tests that sleep in real time. Sleeping is how a testing/synctest bubble advances
 // its clock, so it is allowed in:
@@ -17,15 +17,13 @@ func Sleeps(t *Tree) []Finding {
 	var findings []Finding
 	bubbles := bubbleHelpers(t)
 	for _, f := range t.Files {
-		if f.Syntax == nil || !f.IsTest() && !slices.Contains(testSupport, f.Dir()) {
+		if f.Syntax == nil || !f.IsTest() && !slices.Contains(testSupportDirs, f.Dir()) {
 			continue
 		}
 		ast.PreorderStack(f.Syntax, nil, func(n ast.Node, stack []ast.Node) bool {
 			if call := sleepCall(n); call != "" && !isTimeout(stack) && !inBubble(stack, bubbles[f.Dir()]) {
-				findings = append(
-					findings,
-					t.finding(n, "%s outside a synctest bubble: wait for the event instead", call),
-				)
+				findings = append(findings,
+					t.finding(n, "%s outside a synctest bubble: wait for the event instead", call))
 			}
 			return true
 		})
@@ -73,8 +71,8 @@ func isTimeout(stack []ast.Node) bool {
 // bubbleHelpers returns, for each directory, the test helpers that call synctest.Test, directly or
 // through one other helper.
 func bubbleHelpers(t *Tree) map[string][]string {
-	direct := helpers(t, func(_ string, body *ast.BlockStmt) bool { return callsSynctest(body, "Test") })
-	return helpers(t, func(dir string, body *ast.BlockStmt) bool {
+	direct := findHelpers(t, func(_ string, body *ast.BlockStmt) bool { return callsSynctest(body, "Test") })
+	return findHelpers(t, func(dir string, body *ast.BlockStmt) bool {
 		for n := range ast.Preorder(body) {
 			if call, ok := n.(*ast.CallExpr); ok {
 				if name, ok := call.Fun.(*ast.Ident); ok && slices.Contains(direct[dir], name.Name) {
@@ -86,8 +84,9 @@ func bubbleHelpers(t *Tree) map[string][]string {
 	})
 }
 
-// helpers returns, for each directory, the matching functions in test files that are not tests.
-func helpers(t *Tree, match func(dir string, body *ast.BlockStmt) bool) map[string][]string {
+// findHelpers returns, for each directory, the functions in test files that satisfy match and are
+// not tests themselves.
+func findHelpers(t *Tree, match func(dir string, body *ast.BlockStmt) bool) map[string][]string {
 	found := make(map[string][]string)
 	for _, f := range t.Files {
 		if f.Syntax == nil || !f.IsTest() {
@@ -140,8 +139,8 @@ func callsSynctest(body *ast.BlockStmt, name string) bool {
 	return found
 }
 
-// Assertions reports tests that cannot fail because they neither call a failing method of their
-// *testing.T or *testing.F nor pass it to another function.
+// Assertions reports tests that cannot fail. A test can fail only if it calls a method such as
+// Error or Fatal, or passes its *testing.T or *testing.F to another function.
 func Assertions(t *Tree) []Finding {
 	var findings []Finding
 	for _, f := range t.Files {
@@ -193,7 +192,7 @@ func canFail(fn *ast.FuncDecl) bool {
 func Skips(t *Tree) []Finding {
 	var findings []Finding
 	for _, f := range t.Files {
-		if f.Syntax == nil || !f.IsTest() && !slices.Contains(testSupport, f.Dir()) {
+		if f.Syntax == nil || !f.IsTest() && !slices.Contains(testSupportDirs, f.Dir()) {
 			continue
 		}
 		ast.PreorderStack(f.Syntax, nil, func(n ast.Node, stack []ast.Node) bool {

@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// forbidden lists text that must not appear in the repository. The patterns use character classes
-// so that they do not match their own source.
-var forbidden = []struct {
+// forbiddenPatterns lists text that must not appear in the repository. The patterns use character
+// classes so that they do not match their own source.
+var forbiddenPatterns = []struct {
 	pattern *regexp.Regexp
 	reason  string
 }{
@@ -31,12 +31,10 @@ func ForbiddenText(t *Tree) []Finding {
 			continue
 		}
 		for i, line := range bytes.Split(f.Data, []byte("\n")) {
-			for _, w := range forbidden {
+			for _, w := range forbiddenPatterns {
 				if m := w.pattern.Find(line); m != nil {
-					findings = append(
-						findings,
-						Finding{File: f.Path, Line: i + 1, Text: "contains " + quote(m) + ": " + w.reason},
-					)
+					findings = append(findings,
+						Finding{File: f.Path, Line: i + 1, Text: "contains " + quote(m) + ": " + w.reason})
 				}
 			}
 		}
@@ -46,10 +44,11 @@ func ForbiddenText(t *Tree) []Finding {
 
 func quote(b []byte) string { return `"` + strings.TrimSpace(string(b)) + `"` }
 
-var citation = regexp.MustCompile(`(https?://\S*)|[\w./-]*\w\.md\b`)
+var citationPattern = regexp.MustCompile(`(https?://\S*)|[\w./-]*\w\.md\b`)
 
-// Citations reports Markdown file names, in documents and Go source, that do not exist. A name may
-// be relative to the repository root, to docs/ or to the citing file. URLs are not checked.
+// Citations reports references to Markdown files that do not exist. It searches documents and Go
+// source. A file name may be relative to the repository root, to docs/ or to the file that contains
+// the reference. URLs are not checked.
 func Citations(t *Tree) []Finding {
 	var findings []Finding
 	for _, f := range t.Files {
@@ -57,12 +56,10 @@ func Citations(t *Tree) []Finding {
 			continue
 		}
 		for i, line := range bytes.Split(f.Data, []byte("\n")) {
-			for _, m := range citation.FindAll(line, -1) {
+			for _, m := range citationPattern.FindAll(line, -1) {
 				if name := string(m); !strings.Contains(name, "://") && !t.citationExists(f, name) {
-					findings = append(
-						findings,
-						Finding{File: f.Path, Line: i + 1, Text: "cites " + name + ", which does not exist"},
-					)
+					findings = append(findings,
+						Finding{File: f.Path, Line: i + 1, Text: "cites " + name + ", which does not exist"})
 				}
 			}
 		}

@@ -52,8 +52,8 @@ type Tree struct {
 	fset  *token.FileSet
 }
 
-// ignored lists the paths that Load skips: build output and intentionally invalid samples.
-var ignored = []string{
+// ignoredPaths lists the paths that Load skips: build output and intentionally invalid samples.
+var ignoredPaths = []string{
 	".git", ".cache", "bin", "data", "node_modules", "client/typescript/build", "client/typescript/dist",
 	"internal/test/lint/testdata", "internal/test/mutants/testdata",
 }
@@ -71,13 +71,13 @@ func Load(root string) (*Tree, error) {
 		}
 		rel = filepath.ToSlash(rel)
 		if entry.IsDir() {
-			if slices.Contains(ignored, rel) || strings.HasSuffix(rel, "testdata/fuzz") {
+			if slices.Contains(ignoredPaths, rel) || strings.HasSuffix(rel, "testdata/fuzz") {
 				return fs.SkipDir
 			}
 			return nil
 		}
 		// .git is a file in a linked worktree.
-		if !entry.Type().IsRegular() || slices.Contains(ignored, rel) {
+		if !entry.Type().IsRegular() || slices.Contains(ignoredPaths, rel) {
 			return nil
 		}
 		return t.read(rel)
@@ -93,7 +93,8 @@ func (t *Tree) read(rel string) error {
 	if err != nil {
 		return fmt.Errorf("load the tree: %w", err)
 	}
-	if bytes.IndexByte(data, 0) >= 0 { // record a binary file only as a link target
+	// Keep the path of a binary file, because links may point to it, but drop its contents.
+	if bytes.IndexByte(data, 0) >= 0 {
 		data = nil
 	}
 	f := &File{Path: rel, Data: data}

@@ -10,8 +10,8 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// advancedOneIn returns n such that one in n commands is an advanced command. These are rare before
-// cluster version 3, where they are rejected.
+// advancedOneIn returns n such that one in n commands comes from advancedCommand. Such commands are
+// rare before cluster version 3, which is the first version that accepts them.
 func (h *history) advancedOneIn() int {
 	if h.model.Version() < locktable.VersionBreak {
 		return 60
@@ -24,13 +24,13 @@ func (h *history) advancedOneIn() int {
 func (h *history) addAdvancedOptions(t *rapid.T, a *locktable.Acquire) {
 	a.Priority = pick(t, "priority", []uint8{0, 0, 0, 0, 1, 1, 2, locktable.MaxPriority})
 	if a.Mode == locktable.Slot {
-		a.Limit += uint32(roll(t, "more slots", 2))
-		a.Count = uint32(roll(t, "count", int(a.Limit)+1))
+		a.Limit += uint32(randomInt(t, "more slots", 2))
+		a.Count = uint32(randomInt(t, "count", int(a.Limit)+1))
 	}
-	if roll(t, "parent", 3) > 0 {
+	if randomInt(t, "parent", 3) > 0 {
 		a.Parent = h.randomToken(t)
 	}
-	switch roll(t, "wrong", 60) {
+	switch randomInt(t, "wrong", 60) {
 	case 58:
 		a.Priority = locktable.MaxPriority + 1
 	case 59:
@@ -45,9 +45,9 @@ func (h *history) addMinHold(t *rapid.T, a *locktable.Acquire) {
 	if h.model.Version() < locktable.VersionMinHold || a.LeaseTTL > 0 {
 		oneIn = 60
 	}
-	if roll(t, "minimum", oneIn) == 1 {
+	if randomInt(t, "minimum", oneIn) == 1 {
 		a.MinHold = pick(t, "min hold", []time.Duration{time.Second, 3 * time.Second, 10 * time.Second, time.Minute})
-		if roll(t, "too long", 40) == 39 {
+		if randomInt(t, "too long", 40) == 39 {
 			a.MinHold = locktable.MaxMinHold + 1
 		}
 	}
@@ -64,10 +64,10 @@ func (h *history) copyLease(t *rapid.T, a *locktable.Acquire) {
 		if !ok || b.LeaseTTL == 0 || b.Mode == locktable.Exclusive {
 			continue
 		}
-		if roll(t, "copy", 3) == 2 {
+		if randomInt(t, "copy", 3) == 2 {
 			a.Mode, a.Limit, a.Count, a.LeaseID, a.LeaseTTL = b.Mode, b.Limit, b.Count, b.LeaseID, b.LeaseTTL
 			a.Reentrant, a.MinHold = false, 0
-			if roll(t, "other names", 3) < 2 {
+			if randomInt(t, "other names", 3) < 2 {
 				a.Names = b.Names
 			}
 		}
@@ -75,24 +75,24 @@ func (h *history) copyLease(t *rapid.T, a *locktable.Acquire) {
 	}
 }
 
-// advancedCommand returns a random command that breaks or hands over a hold or changes a slot
-// limit, or a follow-up by the lock's holder or waiter. It usually targets an existing holder or
-// waiter.
+// advancedCommand returns a random command that breaks a hold, hands it over or changes a slot
+// limit. It may also return a holder's or waiter's reaction to such a command. The command usually
+// targets an existing holder or waiter.
 func (h *history) advancedCommand(t *rapid.T) locktable.Command {
 	name := h.randomName(t)
 	view, _ := h.model.Lock(name)
 	switch {
-	case view.Limit > 1 && len(view.Waiters) > 0 && roll(t, "fewer", 2) == 1:
+	case view.Limit > 1 && len(view.Waiters) > 0 && randomInt(t, "fewer", 2) == 1:
 		return &locktable.SetSlots{Name: name, Limit: view.Limit - 1}
-	case roll(t, "slots", 8) == 7:
+	case randomInt(t, "slots", 8) == 7:
 		return &locktable.SetSlots{
 			Name:  pick(t, "semaphore", []string{"c", "c", "c", "c", "c", name}),
-			Limit: uint32(roll(t, "number", 5)),
+			Limit: uint32(randomInt(t, "number", 5)),
 		}
 	}
 	holder := locktable.Holder{Token: h.randomToken(t), Session: h.randomSession(t)}
-	waiter := locktable.Waiter{Session: h.randomSession(t), Seq: uint64(roll(t, "target", 4))}
-	if roll(t, "arbitrary target", 12) != 11 {
+	waiter := locktable.Waiter{Session: h.randomSession(t), Seq: uint64(randomInt(t, "target", 4))}
+	if randomInt(t, "arbitrary target", 12) != 11 {
 		if len(view.Holders) == 0 {
 			return h.acquire(t, h.request(t))
 		}
@@ -102,7 +102,7 @@ func (h *history) advancedCommand(t *rapid.T) locktable.Command {
 		}
 	}
 	if holder.Lease != (session.ID{}) {
-		switch roll(t, "lease", 3) {
+		switch randomInt(t, "lease", 3) {
 		case 0:
 			return &locktable.RenewLease{Name: name, ID: holder.Lease, Token: holder.Token, TTL: h.randomLeaseTTL(t)}
 		case 1:
@@ -117,14 +117,14 @@ func (h *history) advancedCommand(t *rapid.T) locktable.Command {
 			return h.breakHold(t, name, holder.Token)
 		}
 	}
-	switch n := roll(t, "action", 16); {
+	switch n := randomInt(t, "action", 16); {
 	case n < 3:
 		return h.breakHold(t, name, holder.Token)
 	case n < 5 && h.model.Version() >= locktable.VersionBreak:
 		return &locktable.EndBroken{Term: h.randomTerm(t), Name: name, Token: holder.Token}
 	case n < 8:
 		return &locktable.Release{Request: h.requestFor(t, holder.Session), Name: name, Token: holder.Token}
-	case len(view.Waiters) == 0 && roll(t, "no waiter", 8) != 7 || roll(t, "extra acquire", 4) == 3:
+	case len(view.Waiters) == 0 && randomInt(t, "no waiter", 8) != 7 || randomInt(t, "extra acquire", 4) == 3:
 		a := h.acquire(t, h.requestFor(t, holder.Session))
 		if a.Owner = holder.Owner; view.Limit > 0 {
 			a.Names, a.Mode, a.Limit, a.Reentrant = []string{name}, locktable.Slot, view.Limit, false
@@ -132,7 +132,7 @@ func (h *history) advancedCommand(t *rapid.T) locktable.Command {
 		return a
 	case n < 12:
 		c := &locktable.Nominate{Request: h.requestFor(t, holder.Session), Name: name, Token: holder.Token}
-		if roll(t, "named successor", 3) > 0 {
+		if randomInt(t, "named successor", 3) > 0 {
 			c.Successor, c.Waiter = waiter.Session.Index, waiter.Seq
 		}
 		return c
@@ -143,10 +143,10 @@ func (h *history) advancedCommand(t *rapid.T) locktable.Command {
 
 func (h *history) breakHold(t *rapid.T, name string, token uint64) locktable.Command {
 	c := &locktable.Break{
-		Name: name, Token: token, By: "an operator", Now: roll(t, "now", 4) == 3,
+		Name: name, Token: token, By: "an operator", Now: randomInt(t, "now", 4) == 3,
 		Grace: pick(t, "grace", []time.Duration{time.Second, 0, 3 * time.Second, 20 * time.Second}),
 	}
-	switch roll(t, "wrong", 40) {
+	switch randomInt(t, "wrong", 40) {
 	case 37:
 		c.Grace = locktable.MaxBreakGrace + 1
 	case 38:

@@ -54,19 +54,20 @@ func (m *Model) breakHold(cmd *locktable.Break) locktable.Reply {
 	m.cleanUp(cmd.Name)
 	h := m.findHold(cmd.Name, cmd.Token)
 	switch {
-	case h == nil || !m.valid(h):
+	case h == nil || !m.isValid(h):
 		r := locktable.Reply{Code: locktable.Gone}
 		if l := m.locks[cmd.Name]; l != nil {
 			r.Token = m.newestToken(l)
 		}
 		return r
 	case cmd.Now:
-		h.delay = 0
+		h.lockDelay = 0
 		m.breakNow(h)
-	case h.retainedAs != locktable.NotEnded:
+	case h.originalEndReason != locktable.NotEnded:
 		m.breakNow(h)
-	case h.broken == nil || addSaturating(m.clock, cmd.Grace) < addSaturating(h.broken.At, h.broken.Grace):
-		h.broken = &locktable.BreakMark{By: cmd.By, Reason: cmd.Reason, Grace: cmd.Grace, At: m.clock}
+	case h.pendingBreak == nil ||
+		addSaturating(m.clock, cmd.Grace) < addSaturating(h.pendingBreak.At, h.pendingBreak.Grace):
+		h.pendingBreak = &locktable.BreakMark{By: cmd.By, Reason: cmd.Reason, Grace: cmd.Grace, At: m.clock}
 		for _, name := range h.names {
 			m.emit(locktable.Effect{Kind: locktable.Breaking, Session: h.sessionRef(), Name: name, Token: h.token})
 		}
@@ -77,7 +78,7 @@ func (m *Model) breakHold(cmd *locktable.Break) locktable.Reply {
 func (m *Model) endBroken(cmd *locktable.EndBroken) locktable.Reply {
 	m.cleanUp(cmd.Name)
 	h := m.findHold(cmd.Name, cmd.Token)
-	if h == nil || h.session == nil || !m.valid(h) || h.broken == nil {
+	if h == nil || h.session == nil || !m.isValid(h) || h.pendingBreak == nil {
 		return locktable.Reply{Code: locktable.Gone}
 	}
 	m.breakNow(h)
@@ -96,12 +97,12 @@ func (m *Model) breakNow(h *hold) {
 		}
 	}
 	m.endHold(h, locktable.Broken, m.clock)
-	m.promoteFreed()
+	m.grantFreedLocks()
 }
 
 func (m *Model) nominate(cmd *locktable.Nominate) locktable.Reply {
-	s, reply, run := m.startRequest(&cmd.Request, "nominate", cmd.Token, cmd.Name)
-	if !run {
+	s, reply, isNew := m.startRequest(&cmd.Request, "nominate", cmd.Token, cmd.Name)
+	if !isNew {
 		return reply
 	}
 	h := m.findSessionHold(s, cmd.Name, cmd.Token)
@@ -125,14 +126,14 @@ func (m *Model) ready(cmd *locktable.Ready) locktable.Reply {
 	if cmd.Target == 0 {
 		return locktable.Reply{Code: locktable.Invalid}
 	}
-	s, reply, run := m.startRequest(&cmd.Request, "ready", cmd.Target)
-	if !run {
+	s, reply, isNew := m.startRequest(&cmd.Request, "ready", cmd.Target)
+	if !isNew {
 		return reply
 	}
 	if w := s.waiters[cmd.Target]; w != nil && m.isWaiting(w) {
 		for _, name := range w.req.Names {
 			for _, h := range m.locks[name].holders {
-				if m.valid(h) && h.successor == w {
+				if m.isValid(h) && h.successor == w {
 					m.emit(locktable.Effect{
 						Kind:    locktable.SuccessorReady,
 						Session: h.sessionRef(),
@@ -164,6 +165,6 @@ func (m *Model) handOver(h *hold) bool {
 	}
 	m.endHold(h, locktable.HandedOver, m.clock)
 	m.grantWaiter(w)
-	m.promoteFreed()
+	m.grantFreedLocks()
 	return true
 }

@@ -29,24 +29,24 @@ func (m *Model) schedule(d deadline) {
 // scheduleHoldEnd schedules the end of a lease or lock-delay. The deadline has no effect if the
 // hold has been renewed or removed by the time it fires.
 func (m *Model) scheduleHoldEnd(h *hold, at time.Duration) {
-	h.until = at
+	h.endTime = at
 	m.schedule(deadline{at, h.index, h.token, func() {
-		if m.holds[h.token] == h && h.until == at {
+		if m.holds[h.token] == h && h.endTime == at {
 			reason := locktable.Expired
-			if h.broken != nil {
+			if h.pendingBreak != nil {
 				reason = locktable.Broken
 			}
-			if h.retainedAs != locktable.NotEnded {
-				h.delay = 0
+			if h.originalEndReason != locktable.NotEnded {
+				h.lockDelay = 0
 			}
-			m.endHold(h, cmp.Or(h.delayReason, h.retainedAs, reason), at)
+			m.endHold(h, cmp.Or(h.delayReason, h.originalEndReason, reason), at)
 		}
 	}})
 }
 
 // scheduleTimeout schedules the timeout of a waiter.
 func (m *Model) scheduleTimeout(w *waiter) {
-	m.schedule(deadline{w.until, w.index, 0, func() {
+	m.schedule(deadline{w.deadline, w.index, 0, func() {
 		switch {
 		case w.outcome.Code != 0 || w.session.waiters[w.seq] != w:
 		case w.session.endReason != locktable.NotEnded:
@@ -64,7 +64,7 @@ func (m *Model) fireDue() {
 		m.deadlines = m.deadlines[1:]
 		m.now = max(m.now, d.at)
 		d.fire()
-		m.promoteFreed()
+		m.grantFreedLocks()
 	}
 	m.now = m.clock
 }

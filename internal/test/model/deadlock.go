@@ -6,22 +6,22 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// node is a vertex of the wait-for graph. It is either a *waiter, or a *hold, which waits for the
+// vertex is a vertex of the wait-for graph. It is either a *waiter or a *hold. A hold waits for the
 // requests that name it as their parent.
-type node any
+type vertex any
 
 // blockedSet is the set of waiters and holds that can never make progress.
 type blockedSet struct {
-	m       *Model
-	waiters []*waiter // all waiters, blocked or not
-	nodes   map[node]bool
+	m        *Model
+	waiters  []*waiter // all waiters, blocked or not
+	vertices map[vertex]bool
 }
 
 // findBlocked computes the blocked set. It starts with all waiters and holds, and repeatedly
 // removes those that can make progress. The extra waiters are treated as if they were already
 // queued.
 func (m *Model) findBlocked(extra ...*waiter) *blockedSet {
-	s := &blockedSet{m: m, waiters: extra, nodes: map[node]bool{}}
+	s := &blockedSet{m: m, waiters: extra, vertices: map[vertex]bool{}}
 	for _, sess := range m.sessions {
 		for _, w := range sess.waiters {
 			if m.isWaiting(w) {
@@ -30,25 +30,25 @@ func (m *Model) findBlocked(extra ...*waiter) *blockedSet {
 		}
 	}
 	for _, w := range s.waiters {
-		s.nodes[w] = true
+		s.vertices[w] = true
 	}
 	for _, h := range m.holds {
-		s.nodes[h] = true
+		s.vertices[h] = true
 	}
-	for prevSize := -1; prevSize != len(s.nodes); {
-		prevSize = len(s.nodes)
-		for n := range s.nodes {
+	for prevSize := -1; prevSize != len(s.vertices); {
+		prevSize = len(s.vertices)
+		for n := range s.vertices {
 			if len(s.blockers(n)) == 0 {
-				delete(s.nodes, n)
+				delete(s.vertices, n)
 			}
 		}
 	}
 	return s
 }
 
-// blockers returns the blocked nodes that prevent n from making progress.
-func (s *blockedSet) blockers(n node) []node {
-	var result []node
+// blockers returns the blocked vertices that prevent n from making progress.
+func (s *blockedSet) blockers(n vertex) []vertex {
+	var result []vertex
 	switch n := n.(type) {
 	case *hold:
 		return s.children(n)
@@ -62,14 +62,14 @@ func (s *blockedSet) blockers(n node) []node {
 	return result
 }
 
-// children returns the blocked nodes that must finish before h is released. Leases and lock-delays
-// have no children, because they expire on their own.
-func (s *blockedSet) children(h *hold) []node {
-	if h.session == nil || !s.m.valid(h) {
+// children returns the blocked vertices that must finish before h is released. Leases and
+// lock-delays have no children, because they expire on their own.
+func (s *blockedSet) children(h *hold) []vertex {
+	if h.session == nil || !s.m.isValid(h) {
 		return nil
 	}
-	var result []node
-	for n := range s.nodes {
+	var result []vertex
+	for n := range s.vertices {
 		switch child := n.(type) {
 		case *hold:
 			if child.parent == h.token {
@@ -84,18 +84,18 @@ func (s *blockedSet) children(h *hold) []node {
 	return result
 }
 
-// blockersAt returns the blocked nodes that keep w from acquiring l. It returns nil if the
-// unblocked nodes will free enough slots.
-func (s *blockedSet) blockersAt(l *lock, w *waiter) []node {
-	var result []node
+// blockersAt returns the blocked vertices that keep w from acquiring l. It returns nil if the
+// unblocked vertices will free enough slots.
+func (s *blockedSet) blockersAt(l *lock, w *waiter) []vertex {
+	var result []vertex
 	count := 0
-	consider := func(n node, mode locktable.Mode, slots int) {
-		if s.nodes[n] && (w.req.Mode != locktable.Shared || mode == locktable.Exclusive) {
+	consider := func(n vertex, mode locktable.Mode, slots int) {
+		if s.vertices[n] && (w.req.Mode != locktable.Shared || mode == locktable.Exclusive) {
 			result, count = append(result, n), count+slots
 		}
 	}
 	for _, h := range l.holders {
-		consider(h, h.mode, h.count)
+		consider(h, h.mode, h.slotCount)
 	}
 	for _, o := range s.waiters {
 		if o.before(w.queuePos) && slices.Contains(o.req.Names, l.name) {
@@ -108,10 +108,10 @@ func (s *blockedSet) blockersAt(l *lock, w *waiter) []node {
 	return result
 }
 
-// onCycle reports whether w transitively waits for itself. It returns false for a waiter that is
+// isOnCycle reports whether w transitively waits for itself. It returns false for a waiter that is
 // merely queued behind a deadlock.
-func (s *blockedSet) onCycle(w *waiter) bool {
-	if !s.nodes[w] {
+func (s *blockedSet) isOnCycle(w *waiter) bool {
+	if !s.vertices[w] {
 		return false
 	}
 	reached := s.blockers(w)
@@ -122,5 +122,5 @@ func (s *blockedSet) onCycle(w *waiter) bool {
 			}
 		}
 	}
-	return slices.Contains(reached, node(w))
+	return slices.Contains(reached, vertex(w))
 }

@@ -23,7 +23,7 @@ func TestDeadlocks(t *testing.T) {
 	counts := map[string]int{}
 	rapid.Check(t, func(t *rapid.T) {
 		w := newNestedWorkload(t)
-		for range 4 + roll(t, "entries", 24) {
+		for range 4 + randomInt(t, "entries", 24) {
 			counts[w.step(t)]++
 		}
 	})
@@ -38,16 +38,16 @@ func TestDeadlocks(t *testing.T) {
 // nestedWorkload issues random acquire requests, many of them with a parent hold. It releases a
 // hold only after all of its children have finished.
 type nestedWorkload struct {
-	table    *locktable.Table
-	index    uint64
-	sessions []session.Ref
-	seq      uint64
-	limits   map[string]uint32 // slot limit by lock name; 0 for a read-write lock
-	claims   []*claim
+	table        *locktable.Table
+	index        uint64
+	sessions     []session.Ref
+	seq          uint64
+	limits       map[string]uint32 // slot limit by lock name; 0 for a read-write lock
+	acquisitions []*acquisition
 }
 
-// claim is a queued or granted acquire request.
-type claim struct {
+// acquisition is a queued or granted acquire request.
+type acquisition struct {
 	req   *locktable.Acquire
 	index uint64
 	token uint64 // 0 while queued
@@ -75,8 +75,8 @@ func (w *nestedWorkload) apply(t *rapid.T, cmd locktable.Command) locktable.Repl
 	t.Logf("%d: %T %+v → %v", w.index, cmd, cmd, applied.Reply.Code)
 	for _, e := range applied.Effects {
 		if e.Kind == locktable.WaitEnded {
-			i := slices.IndexFunc(w.claims, func(x *claim) bool { return x.req.Seq == e.Seq })
-			w.claims[i].token = e.Reply.Token
+			i := slices.IndexFunc(w.acquisitions, func(x *acquisition) bool { return x.req.Seq == e.Seq })
+			w.acquisitions[i].token = e.Reply.Token
 		}
 	}
 	return applied.Reply
@@ -85,28 +85,30 @@ func (w *nestedWorkload) apply(t *rapid.T, cmd locktable.Command) locktable.Repl
 // step applies one random command and returns the name of its outcome.
 func (w *nestedWorkload) step(t *rapid.T) string {
 	held := w.snapshot().held
-	switch n := roll(t, "step", 12); {
+	switch n := randomInt(t, "step", 12); {
 	case n > 9:
 		return w.setSlots(t)
 	case n > 7 && len(held) > 0:
 		return w.release(t, pick(t, "released", held))
 	}
 	a := &locktable.Acquire{
-		Request: w.request(pick(t, "session", w.sessions)), Owner: w.seq, Wait: locktable.Forever, Priority: pick(t,
-			"priority", []uint8{0, 0, 0, 1, 2}),
-		Mode:  pick(t, "mode", []locktable.Mode{locktable.Exclusive, locktable.Exclusive, locktable.Shared}),
-		Names: pick(t, "names", [][]string{{"a"}, {"b"}, {"a", "b"}, {"c"}, {"d"}, {"d"}, {"e"}, {"e"}, {"d", "e"}}),
+		Request:  w.request(pick(t, "session", w.sessions)),
+		Owner:    w.seq,
+		Wait:     locktable.Forever,
+		Priority: pick(t, "priority", []uint8{0, 0, 0, 1, 2}),
+		Mode:     pick(t, "mode", []locktable.Mode{locktable.Exclusive, locktable.Exclusive, locktable.Shared}),
+		Names:    pick(t, "names", [][]string{{"a"}, {"b"}, {"a", "b"}, {"c"}, {"d"}, {"d"}, {"e"}, {"e"}, {"d", "e"}}),
 	}
 	if w.limits[a.Names[0]] > 0 {
-		a.Mode, a.Limit, a.Count = locktable.Slot, 4, 1+uint32(roll(t, "count", 3))
+		a.Mode, a.Limit, a.Count = locktable.Slot, 4, 1+uint32(randomInt(t, "count", 3))
 	}
-	if len(held) > 0 && roll(t, "has parent", 4) > 0 {
+	if len(held) > 0 && randomInt(t, "has parent", 4) > 0 {
 		a.Parent = pick(t, "parent", held).token
 	}
-	if roll(t, "lease", 8) == 7 {
+	if randomInt(t, "lease", 8) == 7 {
 		a.LeaseID, a.LeaseTTL = session.ID{9, byte(w.seq), byte(w.seq >> 8)}, locktable.MaxLeaseTTL
 	}
-	return w.acquire(t, &claim{req: a, index: w.index + 1})
+	return w.acquire(t, &acquisition{req: a, index: w.index + 1})
 }
 
 func (w *nestedWorkload) request(ref session.Ref) locktable.Request {
@@ -114,9 +116,9 @@ func (w *nestedWorkload) request(ref session.Ref) locktable.Request {
 	return locktable.Request{Session: ref, Seq: w.seq, Acked: w.seq - 1}
 }
 
-func (w *nestedWorkload) acquire(t *rapid.T, x *claim) string {
+func (w *nestedWorkload) acquire(t *rapid.T, x *acquisition) string {
 	reply := w.apply(t, x.req)
-	w.claims = append(w.claims, x)
+	w.acquisitions = append(w.acquisitions, x)
 	switch reply.Code { //nolint:exhaustive // other codes fail the test below
 	case locktable.Granted:
 		x.token = reply.Token
@@ -128,7 +130,7 @@ func (w *nestedWorkload) acquire(t *rapid.T, x *claim) string {
 		if w.snapshot().canGrant(x) {
 			t.Fatalf("entry %d was rejected as a deadlock, but the request can be granted", w.index)
 		}
-		w.claims = w.claims[:len(w.claims)-1]
+		w.acquisitions = w.acquisitions[:len(w.acquisitions)-1]
 		return "rejected"
 	}
 	t.Fatalf("entry %d: unexpected result %v", w.index, reply.Code)
@@ -137,18 +139,18 @@ func (w *nestedWorkload) acquire(t *rapid.T, x *claim) string {
 
 // release releases x unless it has children. Half of the time it first nominates a waiter as the
 // successor.
-func (w *nestedWorkload) release(t *rapid.T, x *claim) string {
+func (w *nestedWorkload) release(t *rapid.T, x *acquisition) string {
 	if !w.snapshot().canRelease(x) {
 		return "has children"
 	}
-	w.claims = slices.DeleteFunc(w.claims, func(other *claim) bool { return other == x })
+	w.acquisitions = slices.DeleteFunc(w.acquisitions, func(other *acquisition) bool { return other == x })
 	name, outcome := x.req.Names[0], "released"
 	if x.req.LeaseTTL > 0 {
 		w.apply(t, &locktable.ReleaseLease{Name: name, ID: x.req.LeaseID, Token: x.token})
 		return outcome
 	}
 	view, _ := w.table.Lock(name, 100)
-	if x.req.Mode == locktable.Exclusive && len(view.Waiters) > 0 && roll(t, "nominate", 2) == 1 {
+	if x.req.Mode == locktable.Exclusive && len(view.Waiters) > 0 && randomInt(t, "nominate", 2) == 1 {
 		next := pick(t, "successor", view.Waiters)
 		w.apply(t, &locktable.Nominate{
 			Request:   w.request(x.req.Session),
@@ -172,7 +174,8 @@ func (w *nestedWorkload) setSlots(t *rapid.T) string {
 		w.checkNoDeadlock(t)
 		return "slots set"
 	}
-	if state := w.snapshot(); !slices.ContainsFunc(w.claims, func(x *claim) bool { return !state.canGrant(x) }) {
+	if state := w.snapshot(); !slices.ContainsFunc(w.acquisitions,
+		func(x *acquisition) bool { return !state.canGrant(x) }) {
 		t.Fatalf("entry %d was rejected as a deadlock, but every waiter can be granted", w.index)
 	}
 	w.limits[name] = oldLimit
@@ -182,7 +185,7 @@ func (w *nestedWorkload) setSlots(t *rapid.T) string {
 // checkNoDeadlock fails the test if any waiter can never be granted.
 func (w *nestedWorkload) checkNoDeadlock(t *rapid.T) {
 	state := w.snapshot()
-	for _, x := range w.claims {
+	for _, x := range w.acquisitions {
 		if !state.canGrant(x) {
 			t.Fatalf("after entry %d, the request of entry %d is deadlocked", w.index, x.index)
 		}
@@ -193,19 +196,19 @@ func (w *nestedWorkload) checkNoDeadlock(t *rapid.T) {
 // search.
 type searchState struct {
 	*nestedWorkload
-	held, waiting []*claim // waiting is in queue order
+	held, waiting []*acquisition // waiting is in queue order
 }
 
 func (w *nestedWorkload) snapshot() searchState {
 	s := searchState{nestedWorkload: w}
-	for _, x := range w.claims {
+	for _, x := range w.acquisitions {
 		if x.token != 0 {
 			s.held = append(s.held, x)
 		} else {
 			s.waiting = append(s.waiting, x)
 		}
 	}
-	slices.SortFunc(s.waiting, func(a, b *claim) int {
+	slices.SortFunc(s.waiting, func(a, b *acquisition) int {
 		return cmp.Or(cmp.Compare(b.req.Priority, a.req.Priority), cmp.Compare(a.index, b.index))
 	})
 	return s
@@ -213,17 +216,17 @@ func (w *nestedWorkload) snapshot() searchState {
 
 // canRelease reports whether x can be released, which requires that it is a lease or has no
 // children.
-func (s searchState) canRelease(x *claim) bool {
-	// A claim that is granted during the search has no token and therefore no children.
-	isChild := func(child *claim) bool { return x.token != 0 && child.req.Parent == x.token }
+func (s searchState) canRelease(x *acquisition) bool {
+	// A request that is granted during the search has no token and therefore no children.
+	isChild := func(child *acquisition) bool { return x.token != 0 && child.req.Parent == x.token }
 	return x.req.LeaseTTL > 0 || !slices.ContainsFunc(s.held, isChild) && !slices.ContainsFunc(s.waiting, isChild)
 }
 
 // canGrant reports whether some order of releases leads to a grant of goal.
-func (s searchState) canGrant(goal *claim) bool {
+func (s searchState) canGrant(goal *acquisition) bool {
 	visited := map[string]bool{}
-	var try func(s searchState) bool
-	try = func(s searchState) bool {
+	var search func(s searchState) bool
+	search = func(s searchState) bool {
 		s = s.grantAll()
 		if !slices.Contains(s.waiting, goal) {
 			return true
@@ -235,18 +238,18 @@ func (s searchState) canGrant(goal *claim) bool {
 		visited[key] = true
 		for i, x := range s.held {
 			if s.canRelease(x) &&
-				try(searchState{s.nestedWorkload, slices.Concat(s.held[:i], s.held[i+1:]), s.waiting}) {
+				search(searchState{s.nestedWorkload, slices.Concat(s.held[:i], s.held[i+1:]), s.waiting}) {
 				return true
 			}
 		}
 		return false
 	}
-	return try(s)
+	return search(s)
 }
 
 func (s searchState) key() string {
-	key := make([]byte, len(s.claims))
-	for i, x := range s.claims {
+	key := make([]byte, len(s.acquisitions))
+	for i, x := range s.acquisitions {
 		if slices.Contains(s.held, x) {
 			key[i] = 1
 		} else if slices.Contains(s.waiting, x) {
@@ -268,15 +271,15 @@ func (s searchState) grantAll() searchState {
 	return s
 }
 
-func (s searchState) admits(x *claim, name string, ahead []*claim) bool {
-	taken := 0
-	for _, others := range [...][]*claim{s.held, ahead} {
+func (s searchState) admits(x *acquisition, name string, ahead []*acquisition) bool {
+	usedSlots := 0
+	for _, others := range [...][]*acquisition{s.held, ahead} {
 		for _, other := range others {
 			if slices.Contains(other.req.Names, name) &&
 				(x.req.Mode != locktable.Shared || other.req.Mode == locktable.Exclusive) {
-				taken += int(max(other.req.Count, 1))
+				usedSlots += int(max(other.req.Count, 1))
 			}
 		}
 	}
-	return taken == 0 || x.req.Mode == locktable.Slot && taken+int(x.req.Count) <= int(s.limits[name])
+	return usedSlots == 0 || x.req.Mode == locktable.Slot && usedSlots+int(x.req.Count) <= int(s.limits[name])
 }

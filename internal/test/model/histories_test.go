@@ -32,7 +32,7 @@ func TestHistories(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		h := newHistory(t)
 		h.counts = counts
-		for range 1 + roll(t, "entries", 120) {
+		for range 1 + randomInt(t, "entries", 120) {
 			h.step(t)
 		}
 	})
@@ -91,32 +91,36 @@ func newHistory(t *rapid.T) *history {
 	return h
 }
 
-// roll returns a random number in [0, n). Unlike rapid's generators it is unbiased, but it still
-// shrinks toward 0.
-func roll(t *rapid.T, label string, n int) int { return int(rapid.Uint64().Draw(t, label) % uint64(n)) }
+// randomInt returns a random number in [0, n). Unlike rapid's generators it is unbiased, but it
+// still shrinks toward 0.
+func randomInt(t *rapid.T, label string, n int) int {
+	return int(rapid.Uint64().Draw(t, label) % uint64(n))
+}
 
-func pick[T any](t *rapid.T, label string, values []T) T { return values[roll(t, label, len(values))] }
+func pick[T any](t *rapid.T, label string, values []T) T {
+	return values[randomInt(t, label, len(values))]
+}
 
 // step applies one random command. It sometimes first advances the clock, reloads the table from
 // its records, or starts a new term.
 func (h *history) step(t *rapid.T) {
-	switch roll(t, "time", 16) {
+	switch randomInt(t, "time", 16) {
 	case 15:
 		h.clock += 40 * time.Second
-		if roll(t, "long", 8) == 7 {
+		if randomInt(t, "long", 8) == 7 {
 			h.clock += locktable.RevocationRetention - time.Minute
 		}
 	case 11, 12, 13, 14:
-		h.clock += time.Duration(roll(t, "ms", 2501)) * time.Millisecond
+		h.clock += time.Duration(randomInt(t, "ms", 2501)) * time.Millisecond
 	}
-	if roll(t, "restart", 16) == 15 {
+	if randomInt(t, "restart", 16) == 15 {
 		h.restart(t)
 	}
-	if roll(t, "election", 16) == 15 {
+	if randomInt(t, "election", 16) == 15 {
 		h.term++
 	}
 	cmd := h.randomCommand(t)
-	if roll(t, "repeat", 10) == 9 && len(h.commands) > 0 {
+	if randomInt(t, "repeat", 10) == 9 && len(h.commands) > 0 {
 		cmd = pick(t, "duplicate", h.commands) // a delayed duplicate
 	} else {
 		h.maybeSetAccount(t, cmd)
@@ -125,17 +129,17 @@ func (h *history) step(t *rapid.T) {
 }
 
 func (h *history) randomCommand(t *rapid.T) locktable.Command {
-	if roll(t, "advanced", h.advancedOneIn()) == 1 {
+	if randomInt(t, "advanced", h.advancedOneIn()) == 1 {
 		return h.advancedCommand(t)
 	}
-	switch n := roll(t, "command", 100); {
+	switch n := randomInt(t, "command", 100); {
 	case n < 4:
 		return h.open(t)
 	case n < 5:
 		return &locktable.Close{Session: h.randomSession(t)}
 	case n < 9:
-		e := &locktable.Expire{Term: h.randomTerm(t), Waiters: roll(t, "waiters", 2) == 1}
-		for range roll(t, "sessions", 3) * roll(t, "any", 2) {
+		e := &locktable.Expire{Term: h.randomTerm(t), Waiters: randomInt(t, "waiters", 2) == 1}
+		for range randomInt(t, "sessions", 3) * randomInt(t, "any", 2) {
 			e.Lives = append(e.Lives, h.randomSession(t))
 		}
 		return e
@@ -143,19 +147,22 @@ func (h *history) randomCommand(t *rapid.T) locktable.Command {
 		return &locktable.EndEmbargo{Term: h.randomTerm(t)}
 	case n < 15:
 		return &locktable.Tick{Term: h.randomTerm(t)}
-	case n < 16 && roll(t, "upgrade", 4) == 0:
-		return &locktable.Upgrade{Term: h.randomTerm(t), Version: 1 + uint64(roll(t, "version", locktable.MaxVersion))}
+	case n < 16 && randomInt(t, "upgrade", 4) == 0:
+		return &locktable.Upgrade{
+			Term:    h.randomTerm(t),
+			Version: 1 + uint64(randomInt(t, "version", locktable.MaxVersion)),
+		}
 	case n < 16:
 		embargo := pick(t, "pause", []time.Duration{-1, 0, time.Second})
 		return &locktable.Incarnate{
-			Incarnation: [16]byte{0: byte(roll(t, "incarnation", 9))}, Seed: 5000, Wait: embargo,
-			Exact: roll(t, "exact", 2) == 1, ResetEmbargo: roll(t, "reset", 2) == 1,
+			Incarnation: [16]byte{0: byte(randomInt(t, "incarnation", 9))}, Seed: 5000, Wait: embargo,
+			Exact: randomInt(t, "exact", 2) == 1, ResetEmbargo: randomInt(t, "reset", 2) == 1,
 		}
 	case n < 35:
 		return &locktable.Release{Request: h.request(t), Name: h.randomName(t), Token: h.randomToken(t)}
 	case n < 46:
 		c := &locktable.Cancel{Request: h.request(t), Name: h.randomName(t)}
-		c.Target = c.Seq + 1 - min(c.Seq+1, uint64(roll(t, "back", 6)))
+		c.Target = c.Seq + 1 - min(c.Seq+1, uint64(randomInt(t, "back", 6)))
 		return c
 	case n < 50:
 		return &locktable.SetValue{
@@ -192,20 +199,22 @@ var accounts = []string{"billing", "mail"}
 // maybeSetAccount sometimes assigns cmd to an account, with quotas that are low enough to be
 // reached.
 func (h *history) maybeSetAccount(t *rapid.T, cmd locktable.Command) {
-	if h.model.Version() < locktable.VersionAccounts && roll(t, "account before upgrade", 60) > 0 ||
-		roll(t, "account", 3) == 0 {
+	if h.model.Version() < locktable.VersionAccounts && randomInt(t, "account before upgrade", 60) > 0 ||
+		randomInt(t, "account", 3) == 0 {
 		return
 	}
-	limit := func(label string, n int) uint32 { return uint32(max(roll(t, label, 3*n)-n, 0)) }
+	limit := func(label string, n int) uint32 { return uint32(max(randomInt(t, label, 3*n)-n, 0)) }
 	locktable.SetAccount(cmd, &locktable.Account{
-		Name: pick(t, "account name", accounts), Sessions: limit("sessions", 4), Holds: limit("holds",
-			9), Waits: limit("waits", 4),
+		Name:     pick(t, "account name", accounts),
+		Sessions: limit("sessions", 4),
+		Holds:    limit("holds", 9),
+		Waits:    limit("waits", 4),
 	})
 }
 
 func (h *history) open(t *rapid.T) locktable.Command {
 	return &locktable.Open{
-		ID:    session.ID{15: byte((1 + roll(t, "id", 31)) % 4)}, // includes the zero ID
+		ID:    session.ID{15: byte((1 + randomInt(t, "id", 31)) % 4)}, // includes the zero ID
 		TTL:   pick(t, "ttl", []time.Duration{time.Second, 15 * time.Second, session.MaxTTL}),
 		Grace: pick(t, "grace", []time.Duration{0, 0, time.Second}),
 	}
@@ -217,36 +226,36 @@ func (h *history) acquire(t *rapid.T, req locktable.Request) *locktable.Acquire 
 		Mode: pick(t, "mode", []locktable.Mode{locktable.Exclusive, locktable.Exclusive, locktable.Shared}),
 		Wait: pick(t, "wait", []time.Duration{0, time.Second, 3 * time.Second, locktable.Forever, locktable.Forever}),
 	}
-	if roll(t, "several", 4) == 0 {
+	if randomInt(t, "several", 4) == 0 {
 		a.Names = pick(t, "names",
 			[][]string{{"a", "b"}, {"b", "a"}, {"b", "c"}, {"a", "b", "c"}, {"a", "c"}, {"a", "a"}, {}})
 	} else {
 		a.Names = []string{h.randomName(t)}
 	}
 	// Lock "c" is usually a semaphore, and the others usually are not.
-	if (a.Names != nil && slices.Contains(a.Names, "c")) != (roll(t, "kind", 10) == 9) {
-		a.Mode, a.Limit = locktable.Slot, uint32((1 + roll(t, "limit", 2)))
+	if (a.Names != nil && slices.Contains(a.Names, "c")) != (randomInt(t, "kind", 10) == 9) {
+		a.Mode, a.Limit = locktable.Slot, uint32((1 + randomInt(t, "limit", 2)))
 	}
-	switch roll(t, "option", 9) {
+	switch randomInt(t, "option", 9) {
 	case 0, 5:
 		a.Reentrant = true
-		if last := len(h.commands); last > 0 && roll(t, "repeat last", 2) == 0 {
+		if last := len(h.commands); last > 0 && randomInt(t, "repeat last", 2) == 0 {
 			// Repeat the previous request, possibly from the same session.
 			if prev, ok := h.commands[last-1].(*locktable.Acquire); ok {
 				a.Names, a.Mode, a.Limit, a.Owner = prev.Names, prev.Mode, prev.Limit, prev.Owner
 			}
 		}
 	case 1, 2:
-		a.Delay = time.Duration((1 + roll(t, "delay", 20))) * 100 * time.Millisecond
+		a.Delay = time.Duration((1 + randomInt(t, "delay", 20))) * 100 * time.Millisecond
 	case 3, 8:
 		a.LeaseTTL = h.randomLeaseTTL(t)
-		if a.LeaseTTL > 0 || h.table.Version() > 1 && roll(t, "lease without ttl", 4) == 0 {
+		if a.LeaseTTL > 0 || h.table.Version() > 1 && randomInt(t, "lease without ttl", 4) == 0 {
 			a.LeaseID = h.randomLeaseID(t)
 		}
 	case 4:
 		a.Value = []byte{1, 2}
 	}
-	if roll(t, "advanced options", 30) > 0 == (h.model.Version() >= locktable.VersionBreak) {
+	if randomInt(t, "advanced options", 30) > 0 == (h.model.Version() >= locktable.VersionBreak) {
 		h.addAdvancedOptions(t, a)
 	}
 	h.addMinHold(t, a)
@@ -260,17 +269,17 @@ func (h *history) request(t *rapid.T) locktable.Request { return h.requestFor(t,
 
 func (h *history) requestFor(t *rapid.T, ref session.Ref) locktable.Request {
 	seq := h.seqs[ref] + 1
-	if roll(t, "jump", 8) == 0 {
+	if randomInt(t, "jump", 8) == 0 {
 		seq = rapid.Uint64Range(max(seq, 4)-3, seq+2).Draw(t, "seq")
 	}
 	req := locktable.Request{Session: ref, Seq: seq}
 	if rapid.Bool().Draw(t, "ack") {
 		req.Acked = seq - min(seq, rapid.Uint64Range(1, 6).Draw(t, "behind"))
 	}
-	for range roll(t, "seen", 3) {
+	for range randomInt(t, "seen", 3) {
 		req.Seen = append(req.Seen, seq-min(seq, rapid.Uint64Range(0, 6).Draw(t, "seen offset")))
 	}
-	if roll(t, "far", 61) == 60 {
+	if randomInt(t, "far", 61) == 60 {
 		req.Seq += session.MaxWindow
 	} else {
 		h.seqs[ref] = max(h.seqs[ref], seq)
@@ -281,7 +290,7 @@ func (h *history) requestFor(t *rapid.T, ref session.Ref) locktable.Request {
 // randomSession returns a random session, usually a live one.
 func (h *history) randomSession(t *rapid.T) session.Ref {
 	live := slices.Collect(h.model.LiveParams())
-	if len(live) == 0 || roll(t, "any session", 12) == 11 {
+	if len(live) == 0 || randomInt(t, "any session", 12) == 11 {
 		return pick(t, "session", h.sessions)
 	}
 	return pick(t, "live session", live).Life
@@ -289,13 +298,13 @@ func (h *history) randomSession(t *rapid.T) session.Ref {
 
 func (h *history) randomToken(t *rapid.T) uint64 {
 	last := len(h.tokens) - 1
-	return h.tokens[last-roll(t, "token", min(last, 4)+1)]
+	return h.tokens[last-randomInt(t, "token", min(last, 4)+1)]
 }
 
 func (h *history) randomName(t *rapid.T) string { return pick(t, "name", names) }
 
 func (h *history) randomLeaseID(t *rapid.T) session.ID {
-	return session.ID{0: byte(1+roll(t, "lease", 4)) % 4}
+	return session.ID{0: byte(1+randomInt(t, "lease", 4)) % 4}
 }
 
 func (h *history) randomLeaseTTL(t *rapid.T) time.Duration {
@@ -303,7 +312,7 @@ func (h *history) randomLeaseTTL(t *rapid.T) time.Duration {
 }
 
 func (h *history) randomTerm(t *rapid.T) uint64 {
-	if roll(t, "other term", 10) == 0 {
+	if randomInt(t, "other term", 10) == 0 {
 		return h.term - 1
 	}
 	return h.term
@@ -313,7 +322,7 @@ func (h *history) randomTerm(t *rapid.T) uint64 {
 func (h *history) apply(t *rapid.T, cmd locktable.Command) {
 	h.index++
 	stamp := h.clock
-	if roll(t, "old stamp", 10) == 9 {
+	if randomInt(t, "old stamp", 10) == 9 {
 		stamp = h.clock / 2
 	}
 	data := locktable.Encode(cmd)
@@ -394,8 +403,8 @@ func (h *history) compare(t *rapid.T, desc entry) {
 		t.Fatalf("%v: got clock %v and counter %d, want %v and %d",
 			desc, h.table.Clock(), h.table.Counter(), h.model.Clock(), h.model.Counter())
 	}
-	if got, want := slices.Collect(h.table.LiveSessions()), slices.Collect(h.model.LiveParams()); !slices.Equal(got,
-		want) {
+	got, want := slices.Collect(h.table.LiveSessions()), slices.Collect(h.model.LiveParams())
+	if !slices.Equal(got, want) {
 		t.Fatalf("%v: sessions differ (-model +table):\n%s", desc, diff(want, got))
 	}
 	for s := range h.model.LiveParams() {

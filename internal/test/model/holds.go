@@ -21,8 +21,8 @@ var endSeverity = []locktable.EndReason{
 
 // grant assigns the next token to h and adds it to its locks. A positive leaseTTL makes it a lease.
 func (m *Model) grant(h *hold, leaseTTL time.Duration) locktable.Reply {
-	m.counter++
-	h.token, h.index, h.levels = m.counter, m.index, 1
+	m.lastToken++
+	h.token, h.index, h.reentryDepth = m.lastToken, m.index, 1
 	m.holds[h.token] = h
 	r := locktable.Reply{Code: locktable.Granted, Index: m.index, Token: h.token}
 	if leaseTTL > 0 {
@@ -31,7 +31,7 @@ func (m *Model) grant(h *hold, leaseTTL time.Duration) locktable.Reply {
 		}
 		h.session = nil
 		m.scheduleHoldEnd(h, addSaturating(m.clock, leaseTTL))
-		r.Deadline = h.until
+		r.Deadline = h.endTime
 	} else {
 		h.session.holds[h.token] = h
 	}
@@ -55,7 +55,8 @@ func (m *Model) grant(h *hold, leaseTTL time.Duration) locktable.Reply {
 	return r
 }
 
-// floor returns the floor to report with a grant that was requested through name.
+// floor returns the floor (the lowest token that is still valid) to report with a grant of h. The
+// request was made for the named lock.
 func (m *Model) floor(h *hold, name string) uint64 {
 	floor := m.locks[name].floor
 	if m.version >= locktable.VersionMinHold {
@@ -75,15 +76,15 @@ func (m *Model) grantWaiter(w *waiter) {
 // newHold returns the hold that an acquire request describes.
 func (m *Model) newHold(s *sessionState, a *locktable.Acquire) *hold {
 	h := &hold{
-		session: s,
-		owner:   a.Owner,
-		names:   a.Names,
-		mode:    a.Mode,
-		delay:   a.Delay,
-		lease:   a.LeaseID,
-		value:   a.Value,
-		count:   slotCount(a),
-		parent:  a.Parent,
+		session:   s,
+		owner:     a.Owner,
+		names:     a.Names,
+		mode:      a.Mode,
+		lockDelay: a.Delay,
+		lease:     a.LeaseID,
+		value:     a.Value,
+		slotCount: slotCount(a),
+		parent:    a.Parent,
 	}
 	m.extendMinHold(h, a.MinHold)
 	return h
@@ -107,21 +108,21 @@ func (m *Model) emitChanged(names []string) {
 // newestToken returns the highest token among the valid holds of l, or 0 if there are none.
 func (m *Model) newestToken(l *lock) uint64 {
 	for _, h := range slices.Backward(l.holders) {
-		if m.valid(h) {
+		if m.isValid(h) {
 			return h.token
 		}
 	}
 	return 0
 }
 
-// endHold ends h as of the cluster time at. After an abnormal end, the hold stays in place without
+// endHold ends h at the given cluster time. After an abnormal end, the hold stays in place without
 // a holder until its lock-delay has passed.
 func (m *Model) endHold(h *hold, reason locktable.EndReason, at time.Duration) {
-	if m.retain(h, reason, at) {
+	if m.retainForMinHold(h, reason, at) {
 		return
 	}
-	if h.broken != nil && !isAbnormal(reason) {
-		reason, h.delay = locktable.Broken, 0 // the holder complied with the break
+	if h.pendingBreak != nil && !isAbnormal(reason) {
+		reason, h.lockDelay = locktable.Broken, 0 // the holder complied with the break
 	}
 	inLockDelay := h.delayReason != locktable.NotEnded
 	if h.session == nil && !inLockDelay {
@@ -133,9 +134,9 @@ func (m *Model) endHold(h *hold, reason locktable.EndReason, at time.Duration) {
 	if h.session != nil {
 		delete(h.session.holds, h.token)
 	}
-	if until := addSaturating(at, h.delay); !inLockDelay && isAbnormal(reason) && h.delay > 0 && m.now < until {
-		h.session, h.delayReason, h.value, h.broken = nil, reason, nil, nil
-		h.retainedAs = locktable.NotEnded
+	if until := addSaturating(at, h.lockDelay); !inLockDelay && isAbnormal(reason) && h.lockDelay > 0 && m.now < until {
+		h.session, h.delayReason, h.value, h.pendingBreak = nil, reason, nil, nil
+		h.originalEndReason = locktable.NotEnded
 		m.scheduleHoldEnd(h, until)
 	} else {
 		for _, name := range h.names {

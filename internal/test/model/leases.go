@@ -16,7 +16,7 @@ func validLeaseTTL(ttl time.Duration) bool {
 func (m *Model) findLease(name string, id session.ID, token uint64) *hold {
 	m.cleanUp(name)
 	if h := m.findHold(name, token); h != nil && h.session == nil && h.lease == id &&
-		id != (session.ID{}) && m.valid(h) {
+		id != (session.ID{}) && m.isValid(h) {
 		return h
 	}
 	return nil
@@ -43,13 +43,13 @@ func (m *Model) renewLease(cmd *locktable.RenewLease) locktable.Reply {
 		return locktable.Reply{Code: locktable.Gone}
 	}
 	until := addSaturating(m.clock, cmd.TTL)
-	if h.broken != nil && until > addSaturating(h.broken.At, h.broken.Grace) {
-		return locktable.Reply{Code: locktable.BeingBroken, Token: h.token, Deadline: h.until}
+	if h.pendingBreak != nil && until > addSaturating(h.pendingBreak.At, h.pendingBreak.Grace) {
+		return locktable.Reply{Code: locktable.BeingBroken, Token: h.token, Deadline: h.endTime}
 	}
-	if until > h.until {
+	if until > h.endTime {
 		m.scheduleHoldEnd(h, until)
 	}
-	return locktable.Reply{Code: locktable.OK, Token: h.token, Deadline: h.until}
+	return locktable.Reply{Code: locktable.OK, Token: h.token, Deadline: h.endTime}
 }
 
 func (m *Model) releaseLease(cmd *locktable.ReleaseLease) locktable.Reply {
@@ -71,10 +71,10 @@ func (m *Model) takeLease(cmd *locktable.TakeLease) locktable.Reply {
 	switch {
 	case old == nil:
 		return m.replayTakeLease(cmd, previous)
-	case m.clock < m.embargo:
+	case m.clock < m.embargoEnd:
 		return locktable.Reply{Code: locktable.Embargo}
-	case old.broken != nil:
-		return locktable.Reply{Code: locktable.BeingBroken, Token: old.token, Deadline: old.until}
+	case old.pendingBreak != nil:
+		return locktable.Reply{Code: locktable.BeingBroken, Token: old.token, Deadline: old.endTime}
 	case m.isDuplicateLease(old.names, cmd.NewID):
 		return locktable.Reply{Code: locktable.AlreadyHeld}
 	}
@@ -94,16 +94,16 @@ func (m *Model) takeLease(cmd *locktable.TakeLease) locktable.Reply {
 		slots = old.slots
 	}
 	r := m.grant(&hold{
-		owner:     old.owner,
-		names:     old.names,
-		mode:      old.mode,
-		delay:     old.delay,
-		lease:     cmd.NewID,
-		takenFrom: old.token,
-		value:     old.value,
-		count:     old.count,
-		account:   account,
-		slots:     slots,
+		owner:         old.owner,
+		names:         old.names,
+		mode:          old.mode,
+		lockDelay:     old.lockDelay,
+		lease:         cmd.NewID,
+		previousToken: old.token,
+		value:         old.value,
+		slotCount:     old.slotCount,
+		account:       account,
+		slots:         slots,
 	}, cmd.TTL)
 	r.Previous = previous
 	return r
@@ -114,10 +114,10 @@ func (m *Model) takeLease(cmd *locktable.TakeLease) locktable.Reply {
 func (m *Model) replayTakeLease(cmd *locktable.TakeLease, previous locktable.Ending) locktable.Reply {
 	if l := m.locks[cmd.Name]; l != nil {
 		for _, h := range l.holders {
-			if h.takenFrom == cmd.Token && h.lease == cmd.NewID && m.valid(h) {
+			if h.previousToken == cmd.Token && h.lease == cmd.NewID && m.isValid(h) {
 				return locktable.Reply{
 					Code: locktable.Granted, Index: h.index, Token: h.token, Floor: m.floor(h, cmd.Name),
-					Deadline: h.until, Previous: previous, Slot: h.slot(),
+					Deadline: h.endTime, Previous: previous, Slot: h.slot(),
 				}
 			}
 		}

@@ -9,8 +9,9 @@ import (
 )
 
 // TestLockDelaysEndingTogether covers a request that waits for two locks whose lock-delays end at
-// the same time. The end of the first delay grants the request, because the second is also due. The
-// grant must take into account how the previous holds of both locks ended.
+// the same time. The request is granted as soon as the first lock-delay is processed, because the
+// second one has also passed. The grant must take into account how the previous holds of both locks
+// ended.
 func TestLockDelaysEndingTogether(t *testing.T) {
 	table := locktable.NewTable()
 	index := uint64(0)
@@ -31,14 +32,11 @@ func TestLockDelaysEndingTogether(t *testing.T) {
 	}
 	acquire := func(ref session.Ref, wait, delay time.Duration, names ...string) locktable.Command {
 		return &locktable.Acquire{
-			Request: locktable.Request{
-				Session: ref,
-				Seq:     1,
-			},
-			Names: names,
-			Mode:  locktable.Exclusive,
-			Wait:  wait,
-			Delay: delay,
+			Request: locktable.Request{Session: ref, Seq: 1},
+			Names:   names,
+			Mode:    locktable.Exclusive,
+			Wait:    wait,
+			Delay:   delay,
 		}
 	}
 	first, second, third := open(1), open(2), open(3)

@@ -6,26 +6,26 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// valid reports whether h belongs to a live session or is an unexpired lease.
-func (m *Model) valid(h *hold) bool {
+// isValid reports whether h belongs to a live session or is an unexpired lease.
+func (m *Model) isValid(h *hold) bool {
 	if h.session != nil {
 		return h.session.endReason == locktable.NotEnded
 	}
-	return h.delayReason == locktable.NotEnded && m.now < h.until
+	return h.delayReason == locktable.NotEnded && m.now < h.endTime
 }
 
-// blocks reports whether h keeps its locks unavailable, because it is valid or within its
-// lock-delay or minimum hold.
-func (m *Model) blocks(h *hold) bool {
+// blocksLocks reports whether h keeps its locks unavailable. That is the case while h is valid, and
+// during its lock-delay or minimum hold time.
+func (m *Model) blocksLocks(h *hold) bool {
 	switch {
-	case m.valid(h):
+	case m.isValid(h):
 		return true
 	case h.session != nil:
 		return m.now < h.blockedUntil()
-	case h.delayReason != locktable.NotEnded, h.retainedAs != locktable.NotEnded:
-		return m.now < h.until
+	case h.delayReason != locktable.NotEnded, h.originalEndReason != locktable.NotEnded:
+		return m.now < h.endTime
 	default:
-		return m.now < addSaturating(h.until, h.delay)
+		return m.now < addSaturating(h.endTime, h.lockDelay)
 	}
 }
 
@@ -34,15 +34,15 @@ func isAbnormal(reason locktable.EndReason) bool {
 }
 
 func (m *Model) isWaiting(w *waiter) bool {
-	return w.outcome.Code == 0 && w.session.endReason == locktable.NotEnded && m.now < w.until
+	return w.outcome.Code == 0 && w.session.endReason == locktable.NotEnded && m.now < w.deadline
 }
 
-// holdCounts and waiterCounts report whether a hold or waiter is considered when deciding a grant.
-// In cluster version 1 it stops counting when it ends. From version 2 on, it counts until it is
-// removed.
+// isHoldCounted and isWaiterCounted report whether a hold or waiter is taken into account when
+// deciding a grant. In cluster version 1, a hold or waiter is ignored as soon as it ends. From
+// version 2 on, it is counted until it is removed.
 
-func (m *Model) holdCounts(h *hold) bool     { return m.version > 1 || m.blocks(h) }
-func (m *Model) waiterCounts(w *waiter) bool { return m.version > 1 || m.isWaiting(w) }
+func (m *Model) isHoldCounted(h *hold) bool     { return m.version > 1 || m.blocksLocks(h) }
+func (m *Model) isWaiterCounted(w *waiter) bool { return m.version > 1 || m.isWaiting(w) }
 
 // occupancy summarizes the holders and earlier waiters that are ahead of a request.
 type occupancy struct {
@@ -50,9 +50,9 @@ type occupancy struct {
 	exclusive bool
 }
 
-func (a *occupancy) add(mode locktable.Mode, count int) {
-	a.count += count
-	a.exclusive = a.exclusive || mode == locktable.Exclusive
+func (o *occupancy) add(mode locktable.Mode, count int) {
+	o.count += count
+	o.exclusive = o.exclusive || mode == locktable.Exclusive
 }
 
 // slotCount returns the number of slots that req needs. A request for a read-write lock counts as
@@ -61,50 +61,50 @@ func slotCount(req *locktable.Acquire) int { return int(max(req.Count, 1)) }
 
 // admits reports whether req can be granted without delaying any holder or waiter ahead of it. A
 // request for more slots than the limit is granted when nothing is ahead of it.
-func (a *occupancy) admits(req *locktable.Acquire, limit uint32) bool {
+func (o *occupancy) admits(req *locktable.Acquire, limit uint32) bool {
 	switch req.Mode {
 	case locktable.Exclusive:
-		return a.count == 0
+		return o.count == 0
 	case locktable.Shared:
-		return !a.exclusive
+		return !o.exclusive
 	default:
-		return a.count == 0 || a.count+slotCount(req) <= int(limit)
+		return o.count == 0 || o.count+slotCount(req) <= int(limit)
 	}
 }
 
 // admitsNone reports whether no further request of any mode can be granted.
-func (a *occupancy) admitsNone(limit uint32) bool {
-	return a.exclusive || limit > 0 && a.count >= int(limit)
+func (o *occupancy) admitsNone(limit uint32) bool {
+	return o.exclusive || limit > 0 && o.count >= int(limit)
 }
 
 // holderOccupancy returns the occupancy of the holders of l.
 func (m *Model) holderOccupancy(l *lock) occupancy {
-	var a occupancy
+	var o occupancy
 	for _, h := range l.holders {
-		if m.holdCounts(h) {
-			a.add(h.mode, h.count)
+		if m.isHoldCounted(h) {
+			o.add(h.mode, h.slotCount)
 		}
 	}
-	return a
+	return o
 }
 
 // canGrant reports whether l can grant req at queue position pos now. A lock with deferred grants
 // does not grant to other requests.
 func (m *Model) canGrant(l *lock, req *locktable.Acquire, pos queuePos) bool {
-	a := m.holderOccupancy(l)
+	o := m.holderOccupancy(l)
 	for _, w := range l.queue {
-		if w.before(pos) && m.waiterCounts(w) {
-			a.add(w.req.Mode, slotCount(w.req))
+		if w.before(pos) && m.isWaiterCounted(w) {
+			o.add(w.req.Mode, slotCount(w.req))
 		}
 	}
-	return !slices.Contains(m.deferred, l) && a.admits(req, l.limit)
+	return !slices.Contains(m.deferredLocks, l) && o.admits(req, l.limit)
 }
 
 // slotsAhead returns the total slot count of the waiters ahead of pos.
 func (m *Model) slotsAhead(l *lock, pos queuePos) int {
 	n := 0
 	for _, w := range l.queue {
-		if w.before(pos) && m.waiterCounts(w) {
+		if w.before(pos) && m.isWaiterCounted(w) {
 			n += slotCount(w.req)
 		}
 	}
@@ -114,58 +114,58 @@ func (m *Model) slotsAhead(l *lock, pos queuePos) int {
 func (m *Model) queueLen(l *lock) int {
 	n := 0
 	for _, w := range l.queue {
-		if m.waiterCounts(w) {
+		if m.isWaiterCounted(w) {
 			n++
 		}
 	}
 	return n
 }
 
-// markFreed schedules l for promotion. It must be called before a hold or waiter is removed from l,
-// because it records the first waiter that is blocked at that point.
+// markFreed schedules l for grantFreedLocks. It must be called before a hold or waiter is removed
+// from l, because it records the first waiter that is blocked at that point.
 func (m *Model) markFreed(l *lock) {
-	if slices.Contains(m.freed, l) {
+	if slices.Contains(m.freedLocks, l) {
 		return
 	}
-	m.freed = append(m.freed, l)
-	if slices.Contains(m.deferred, l) {
+	m.freedLocks = append(m.freedLocks, l)
+	if slices.Contains(m.deferredLocks, l) {
 		return
 	}
 	l.firstBlocked = queuePos{index: m.index}
-	a := m.holderOccupancy(l)
+	o := m.holderOccupancy(l)
 	for _, w := range l.queue {
-		if !a.admits(w.req, l.limit) {
+		if !o.admits(w.req, l.limit) {
 			l.firstBlocked = w.queuePos
 			return
 		}
-		if m.waiterCounts(w) {
-			a.add(w.req.Mode, slotCount(w.req))
+		if m.isWaiterCounted(w) {
+			o.add(w.req.Mode, slotCount(w.req))
 		}
 	}
 }
 
-// promoteFreed grants the eligible waiters of each freed lock in order, and deletes the locks that
-// are no longer in use.
-func (m *Model) promoteFreed() {
-	for len(m.freed) > 0 {
-		l := m.freed[0]
-		m.freed = m.freed[1:]
-		m.promote(l)
+// grantFreedLocks grants the eligible waiters of each freed lock in order, and deletes the locks
+// that are no longer in use.
+func (m *Model) grantFreedLocks() {
+	for len(m.freedLocks) > 0 {
+		l := m.freedLocks[0]
+		m.freedLocks = m.freedLocks[1:]
+		m.grantWaiters(l)
 		m.deleteIfUnused(l)
 	}
 }
 
-// promote scans the queue of l and grants each eligible waiter. During an embargo it defers the
-// grants.
-func (m *Model) promote(l *lock) {
+// grantWaiters scans the queue of l and grants each eligible waiter. During an embargo, when the
+// cluster must not grant locks, it defers the grants.
+func (m *Model) grantWaiters(l *lock) {
 	// Copy l.firstBlocked, because rejecting a waiter changes it.
-	a, firstBlocked := m.holderOccupancy(l), l.firstBlocked
-	for i := 0; i < len(l.queue) && !a.admitsNone(l.limit); {
+	o, firstBlocked := m.holderOccupancy(l), l.firstBlocked
+	for i := 0; i < len(l.queue) && !o.admitsNone(l.limit); {
 		w := l.queue[i]
-		if m.isWaiting(w) && a.admits(w.req, l.limit) && (m.version < 2 || !w.before(firstBlocked)) {
-			if m.clock < m.embargo {
-				if !slices.Contains(m.deferred, l) {
-					m.deferred, l.firstBlocked = append(m.deferred, l), w.queuePos
+		if m.isWaiting(w) && o.admits(w.req, l.limit) && (m.version < 2 || !w.before(firstBlocked)) {
+			if m.clock < m.embargoEnd {
+				if !slices.Contains(m.deferredLocks, l) {
+					m.deferredLocks, l.firstBlocked = append(m.deferredLocks, l), w.queuePos
 				}
 				return
 			}
@@ -175,12 +175,12 @@ func (m *Model) promote(l *lock) {
 					continue
 				}
 				m.grantWaiter(w) // removes w from the queue
-				a.add(w.req.Mode, slotCount(w.req))
+				o.add(w.req.Mode, slotCount(w.req))
 				continue
 			}
 		}
-		if i++; m.waiterCounts(w) {
-			a.add(w.req.Mode, slotCount(w.req))
+		if i++; m.isWaiterCounted(w) {
+			o.add(w.req.Mode, slotCount(w.req))
 		}
 	}
 }
@@ -195,14 +195,14 @@ func (m *Model) otherLocksCanGrant(w *waiter, except *lock) bool {
 	return true
 }
 
-// deleteIfUnused deletes l if it has no holders, no waiters and no fixed slot limit. If its last
-// hold ended abnormally, the reason is saved for the next holder.
+// deleteIfUnused deletes l if it has no holders, no waiters and no slot limit set by SetSlots. If
+// its last hold ended abnormally, the reason is saved for the next holder.
 func (m *Model) deleteIfUnused(l *lock) {
-	if m.locks[l.name] != l || len(l.holders)+len(l.queue) > 0 || l.fixed {
+	if m.locks[l.name] != l || len(l.holders)+len(l.queue) > 0 || l.hasExplicitLimit {
 		return
 	}
 	delete(m.locks, l.name)
-	m.deferred = without(m.deferred, l)
+	m.deferredLocks = without(m.deferredLocks, l)
 	if isAbnormal(l.lastEnd.How) {
 		m.endings[l.name] = l.lastEnd
 	}
@@ -212,7 +212,7 @@ func (m *Model) deleteIfUnused(l *lock) {
 // deferred grants. It is called before a command accesses the lock.
 func (m *Model) cleanUp(name string) {
 	l := m.locks[name]
-	if l == nil || len(m.endedSessions)+len(m.deferred) == 0 {
+	if l == nil || len(m.endedSessions)+len(m.deferredLocks) == 0 {
 		return
 	}
 	for _, h := range slices.Clone(l.holders) {
@@ -225,8 +225,8 @@ func (m *Model) cleanUp(name string) {
 			m.dropWaiter(w)
 		}
 	}
-	m.promoteFreed()
-	if slices.Contains(m.deferred, l) && m.clock >= m.embargo {
+	m.grantFreedLocks()
+	if slices.Contains(m.deferredLocks, l) && m.clock >= m.embargoEnd {
 		m.grantDeferred(l)
 	}
 }
@@ -234,8 +234,8 @@ func (m *Model) cleanUp(name string) {
 // grantDeferred performs the grants of l that were deferred by an embargo.
 func (m *Model) grantDeferred(l *lock) {
 	m.markFreed(l)
-	m.deferred = without(m.deferred, l)
-	m.promoteFreed()
+	m.deferredLocks = without(m.deferredLocks, l)
+	m.grantFreedLocks()
 }
 
 // getOrCreateLock returns the named lock, creating it if necessary.
@@ -253,10 +253,11 @@ func (m *Model) getOrCreateLock(name string, limit uint32) *lock {
 	return l
 }
 
-// initFloor sets the initial floor of a new lock to the most recently granted token. It does
-// nothing if the floor is already set.
+// initFloor sets the floor of a new lock to the most recently granted token. The floor is the
+// lowest token that a fenced resource should still accept. initFloor does nothing if the floor is
+// already set.
 func (m *Model) initFloor(l *lock) {
 	if !l.hasFloor {
-		l.floor, l.hasFloor = m.counter, true
+		l.floor, l.hasFloor = m.lastToken, true
 	}
 }

@@ -9,7 +9,7 @@ import (
 // extendMinHold keeps the locks of a session hold unavailable for at least minHold from now.
 func (m *Model) extendMinHold(h *hold, minHold time.Duration) {
 	if minHold > 0 {
-		h.minUntil = max(h.minUntil, addSaturating(m.clock, minHold))
+		h.minHoldEnd = max(h.minHoldEnd, addSaturating(m.clock, minHold))
 	}
 }
 
@@ -17,7 +17,7 @@ func (m *Model) extendMinHold(h *hold, minHold time.Duration) {
 // minimum hold time.
 func (m *Model) Retained(token uint64) bool {
 	h := m.holds[token]
-	return h != nil && h.retainedAs != locktable.NotEnded
+	return h != nil && h.originalEndReason != locktable.NotEnded
 }
 
 // blockedUntil returns the time until which the hold of an ended session keeps its locks
@@ -25,27 +25,27 @@ func (m *Model) Retained(token uint64) bool {
 func (h *hold) blockedUntil() time.Duration {
 	until := h.session.endedAt
 	if isAbnormal(h.session.endReason) {
-		until = addSaturating(until, h.delay)
+		until = addSaturating(until, h.lockDelay)
 	}
-	if h.broken == nil {
-		until = max(until, h.minUntil)
+	if h.pendingBreak == nil {
+		until = max(until, h.minHoldEnd)
 	}
 	return until
 }
 
-// retain converts an ending session hold into a lease if its minimum hold time outlasts its
-// lock-delay. It reports whether the hold was converted.
-func (m *Model) retain(h *hold, reason locktable.EndReason, at time.Duration) bool {
+// retainForMinHold converts an ending session hold into a lease if its minimum hold time outlasts
+// its lock-delay. It reports whether the hold was converted.
+func (m *Model) retainForMinHold(h *hold, reason locktable.EndReason, at time.Duration) bool {
 	switch {
 	case h.session == nil,
-		h.broken != nil,
+		h.pendingBreak != nil,
 		reason == locktable.Broken,
 		reason == locktable.HandedOver,
-		h.minUntil <= m.now:
+		h.minHoldEnd <= m.now:
 		return false
 	case !isAbnormal(reason):
-		h.delay = 0
-	case addSaturating(at, h.delay) >= h.minUntil:
+		h.lockDelay = 0
+	case addSaturating(at, h.lockDelay) >= h.minHoldEnd:
 		return false
 	}
 	id := h.session.Life.ID
@@ -53,8 +53,8 @@ func (m *Model) retain(h *hold, reason locktable.EndReason, at time.Duration) bo
 		id[15-i] ^= byte(h.token >> (8 * i))
 	}
 	delete(h.session.holds, h.token)
-	h.lease, h.account, h.retainedAs = id.Fingerprint(), h.session.account, reason
-	h.session, h.levels, h.parent, h.successor = nil, 1, 0, nil
-	m.scheduleHoldEnd(h, h.minUntil)
+	h.lease, h.account, h.originalEndReason = id.Fingerprint(), h.session.account, reason
+	h.session, h.reentryDepth, h.parent, h.successor = nil, 1, 0, nil
+	m.scheduleHoldEnd(h, h.minHoldEnd)
 	return true
 }

@@ -10,12 +10,12 @@ import (
 
 // Model is the state of the reference state machine.
 type Model struct {
-	index, counter uint64
-	clock          time.Duration
-	now            time.Duration // equals clock, except while a deadline fires
-	embargo        time.Duration
-	incarnation    [16]byte
-	version        uint64 // cluster version
+	index, lastToken uint64
+	clock            time.Duration
+	now              time.Duration // equals clock, except while a deadline fires
+	embargoEnd       time.Duration
+	incarnation      [16]byte
+	version          uint64 // cluster version
 
 	sessions      map[session.ID]*sessionState
 	endedSessions []*sessionState // ended sessions that are not yet cleaned up
@@ -25,10 +25,13 @@ type Model struct {
 	endings   map[string]locktable.Ending
 	deadlines []deadline // in firing order
 
-	requestKey string  // identifies the request being executed
-	freed      []*lock // locks that lost a hold or waiter and need promotion
-	deferred   []*lock // locks with grants that an embargo has deferred
-	effects    []locktable.Effect
+	requestKey string // identifies the request being executed
+	// freedLocks lists the locks that have lost a hold or waiter, and whose queues must be scanned
+	// for grants.
+	freedLocks []*lock
+	// deferredLocks lists the locks whose grants are deferred until the embargo ends.
+	deferredLocks []*lock
+	effects       []locktable.Effect
 }
 
 // sessionState is the state of a session.
@@ -51,12 +54,14 @@ type result struct {
 	requestKey string // identifies the request; empty if unknown
 }
 
-// lock is the state of a lock that has holders, waiters or a fixed slot limit.
+// lock is the state of a lock that has holders, waiters or a slot limit set by SetSlots.
 type lock struct {
-	name         string
-	limit        uint32 // number of slots; 0 for a read-write lock
-	fixed        bool   // the limit was set by SetSlots
-	limitLapsing bool   // the fixed limit was removed but applies until the lock is unused
+	name             string
+	limit            uint32 // number of slots; 0 for a read-write lock
+	hasExplicitLimit bool   // the limit was set by SetSlots
+	// limitRemoved is true if SetSlots has removed the limit. The old limit still applies until the
+	// lock is unused.
+	limitRemoved bool
 	floor        uint64
 	hasFloor     bool
 	lastEnd      locktable.Ending
@@ -67,39 +72,39 @@ type lock struct {
 
 // hold is a grant to a session or a lease, or the lock-delay that remains after one.
 type hold struct {
-	token, index uint64
-	session      *sessionState // nil for a lease or a lock-delay
-	owner        uint64
-	names        []string
-	mode         locktable.Mode
-	levels       int
-	delay        time.Duration
-	lease        session.ID
-	account      string        // set for leases only
-	until        time.Duration // end of the lease or lock-delay
-	takenFrom    uint64
-	delayReason  locktable.EndReason // end reason, if only the lock-delay remains
-	value        []byte
-	count        int // number of slots
+	token, index  uint64
+	session       *sessionState // nil for a lease or a lock-delay
+	owner         uint64
+	names         []string
+	mode          locktable.Mode
+	reentryDepth  int
+	lockDelay     time.Duration
+	lease         session.ID
+	account       string        // set for leases only
+	endTime       time.Duration // end of the lease or lock-delay
+	previousToken uint64
+	delayReason   locktable.EndReason // end reason, if only the lock-delay remains
+	value         []byte
+	slotCount     int // number of slots
 	// slots lists the slot numbers in each lock. Holds granted before cluster version 3 have none.
-	slots     map[string][]uint32
-	parent    uint64 // token of the parent hold
-	broken    *locktable.BreakMark
-	successor *waiter
-	minUntil  time.Duration // end of a session hold's minimum hold time
-	// retainedAs is the end reason of the original session hold if this lease only enforces its
-	// minimum hold time.
-	retainedAs locktable.EndReason
+	slots        map[string][]uint32
+	parent       uint64 // token of the parent hold
+	pendingBreak *locktable.BreakMark
+	successor    *waiter
+	minHoldEnd   time.Duration // end of a session hold's minimum hold time
+	// originalEndReason is set if this lease exists only to enforce the minimum hold time of a
+	// session hold. It is the reason why that session hold ended.
+	originalEndReason locktable.EndReason
 }
 
 // waiter is a queued acquire request.
 type waiter struct {
 	queuePos
-	seq     uint64
-	session *sessionState
-	req     *locktable.Acquire
-	until   time.Duration
-	outcome locktable.Reply // Code is 0 until the wait is resolved
+	seq      uint64
+	session  *sessionState
+	req      *locktable.Acquire
+	deadline time.Duration
+	outcome  locktable.Reply // Code is 0 until the wait is resolved
 }
 
 // queuePos is a position in a queue. Waiters are ordered by descending priority and then by log

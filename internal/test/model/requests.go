@@ -12,9 +12,9 @@ import (
 )
 
 // startRequest processes the acknowledgments in a request header and deduplicates the request. The
-// key values identify the operation. If run is false, the caller must return reply without
+// values in key identify the operation. If isNew is false, the caller must return reply without
 // executing the request.
-func (m *Model) startRequest(cmd *locktable.Request, key ...any) (s *sessionState, reply locktable.Reply, run bool) {
+func (m *Model) startRequest(cmd *locktable.Request, key ...any) (s *sessionState, reply locktable.Reply, isNew bool) {
 	if m.requestKey = ""; m.version > 1 {
 		m.requestKey = fmt.Sprint(key...)
 	}
@@ -34,11 +34,11 @@ func (m *Model) startRequest(cmd *locktable.Request, key ...any) (s *sessionStat
 		// A different request already used this sequence number.
 		return s, locktable.Reply{Code: locktable.Invalid}, false
 	}
-	reply, run = m.checkSeq(s, cmd.Seq)
-	return s, reply, run
+	reply, isNew = m.checkSeq(s, cmd.Seq)
+	return s, reply, isNew
 }
 
-func (m *Model) checkSeq(s *sessionState, seq uint64) (reply locktable.Reply, run bool) {
+func (m *Model) checkSeq(s *sessionState, seq uint64) (reply locktable.Reply, isNew bool) {
 	if w := s.waiters[seq]; w != nil {
 		return m.waiterStatus(w), false
 	}
@@ -80,16 +80,16 @@ func (m *Model) storeReply(s *sessionState, seq uint64, r locktable.Reply) lockt
 }
 
 func (m *Model) acquire(a *locktable.Acquire) locktable.Reply {
-	if !wellFormed(a) || m.version > 1 && a.LeaseTTL == 0 && a.LeaseID != (session.ID{}) {
+	if !isWellFormed(a) || m.version > 1 && a.LeaseTTL == 0 && a.LeaseID != (session.ID{}) {
 		return locktable.Reply{Code: locktable.Invalid}
 	}
-	if a.Parent > m.counter {
+	if a.Parent > m.lastToken {
 		withoutParent := *a
 		withoutParent.Parent = 0
 		a = &withoutParent
 	}
-	s, reply, run := m.startRequest(&a.Request, "acquire", a.Mode, a.Names)
-	if !run {
+	s, reply, isNew := m.startRequest(&a.Request, "acquire", a.Mode, a.Names)
+	if !isNew {
 		if h := m.findHold(a.Names[0], reply.Token); reply.Code == locktable.Granted && h != nil {
 			reply.Slot = h.slot()
 		}
@@ -105,7 +105,7 @@ func (m *Model) acquire(a *locktable.Acquire) locktable.Reply {
 		return m.storeReply(s, a.Seq, reply)
 	}
 	pos := queuePos{a.Priority, m.index}
-	admitted := m.clock >= m.embargo
+	admitted := m.clock >= m.embargoEnd
 	for _, name := range a.Names {
 		l := m.locks[name]
 		admitted = admitted && (l == nil || m.canGrant(l, a, pos))
@@ -115,7 +115,7 @@ func (m *Model) acquire(a *locktable.Acquire) locktable.Reply {
 	}
 	if !admitted && a.Wait == 0 {
 		r := locktable.Reply{Code: locktable.Held}
-		if l := m.locks[a.Names[0]]; m.clock < m.embargo {
+		if l := m.locks[a.Names[0]]; m.clock < m.embargoEnd {
 			r.Code = locktable.Embargo
 		} else if l != nil {
 			r.Ahead = m.queueLen(l)
@@ -125,8 +125,8 @@ func (m *Model) acquire(a *locktable.Acquire) locktable.Reply {
 	if !admitted && a.For != nil && a.For.Waits > 0 && m.usage(s.account).Waits >= int(a.For.Waits) {
 		return m.storeReply(s, a.Seq, locktable.Reply{Code: locktable.WaitQuota})
 	}
-	w := &waiter{queuePos: pos, seq: a.Seq, session: s, req: a, until: addSaturating(m.clock, a.Wait)}
-	if !admitted && m.findBlocked(w).onCycle(w) {
+	w := &waiter{queuePos: pos, seq: a.Seq, session: s, req: a, deadline: addSaturating(m.clock, a.Wait)}
+	if !admitted && m.findBlocked(w).isOnCycle(w) {
 		return m.storeReply(s, a.Seq, locktable.Reply{Code: locktable.Deadlock})
 	}
 	for _, name := range a.Names {
@@ -143,7 +143,7 @@ func validName(name string) bool {
 		!strings.ContainsFunc(name, unicode.IsControl)
 }
 
-func wellFormed(a *locktable.Acquire) bool {
+func isWellFormed(a *locktable.Acquire) bool {
 	for i, name := range a.Names {
 		if !validName(name) || slices.Contains(a.Names[:i], name) {
 			return false
@@ -175,7 +175,7 @@ func (m *Model) immediateReply(s *sessionState, a *locktable.Acquire) (locktable
 		if l == nil {
 			continue
 		}
-		if l.limit != a.Limit && (!l.fixed && !l.limitLapsing || a.Limit == 0) {
+		if l.limit != a.Limit && (!l.hasExplicitLimit && !l.limitRemoved || a.Limit == 0) {
 			return locktable.Reply{Code: locktable.WrongKind}, true
 		}
 		records := 0
@@ -187,7 +187,7 @@ func (m *Model) immediateReply(s *sessionState, a *locktable.Acquire) (locktable
 				continue
 			}
 			if a.Reentrant && h.mode == a.Mode && len(h.names) == 1 {
-				h.levels++
+				h.reentryDepth++
 				m.extendMinHold(h, a.MinHold)
 				return locktable.Reply{Code: locktable.Reentered, Token: h.token, Floor: l.floor}, true
 			}
@@ -217,7 +217,7 @@ func (m *Model) enqueue(w *waiter) locktable.Reply {
 		l := m.locks[name]
 		r.Ahead = max(r.Ahead, m.slotsAhead(l, w.queuePos))
 		m.initFloor(l)
-		if m.clock < m.embargo {
+		if m.clock < m.embargoEnd {
 			m.markFreed(l)
 		}
 	}
@@ -234,7 +234,7 @@ func (m *Model) enqueue(w *waiter) locktable.Reply {
 	}
 	w.session.waiters[w.seq] = w
 	m.scheduleTimeout(w)
-	m.promoteFreed()
+	m.grantFreedLocks()
 	return r
 }
 
@@ -256,15 +256,15 @@ func (m *Model) findSessionHold(s *sessionState, name string, token uint64) *hol
 }
 
 func (m *Model) release(cmd *locktable.Release) locktable.Reply {
-	s, reply, run := m.startRequest(&cmd.Request, "release", cmd.Token, cmd.Name)
-	if !run {
+	s, reply, isNew := m.startRequest(&cmd.Request, "release", cmd.Token, cmd.Name)
+	if !isNew {
 		return reply
 	}
 	h := m.findSessionHold(s, cmd.Name, cmd.Token)
 	if h == nil {
 		return m.storeReply(s, cmd.Seq, locktable.Reply{Code: locktable.NotHeld})
 	}
-	if h.levels > 1 || !m.handOver(h) {
+	if h.reentryDepth > 1 || !m.handOver(h) {
 		m.releaseLevel(h)
 	}
 	return m.storeReply(s, cmd.Seq, locktable.Reply{Code: locktable.OK, Token: cmd.Token})
@@ -272,22 +272,22 @@ func (m *Model) release(cmd *locktable.Release) locktable.Reply {
 
 // releaseLevel undoes one reentrant acquire of h and releases the hold if that was the last one.
 func (m *Model) releaseLevel(h *hold) {
-	if h.levels--; h.levels == 0 {
+	if h.reentryDepth--; h.reentryDepth == 0 {
 		m.releaseHold(h)
 	}
 }
 
 func (m *Model) releaseHold(h *hold) {
 	m.endHold(h, locktable.Released, m.clock)
-	m.promoteFreed()
+	m.grantFreedLocks()
 }
 
 func (m *Model) cancel(cmd *locktable.Cancel) locktable.Reply {
 	if cmd.Target == 0 || cmd.Target == cmd.Seq {
 		return locktable.Reply{Code: locktable.Invalid}
 	}
-	s, reply, run := m.startRequest(&cmd.Request, "cancel", cmd.Target, cmd.Name)
-	if !run {
+	s, reply, isNew := m.startRequest(&cmd.Request, "cancel", cmd.Target, cmd.Name)
+	if !isNew {
 		return reply
 	}
 	if w := s.waiters[cmd.Target]; w != nil {
@@ -296,10 +296,10 @@ func (m *Model) cancel(cmd *locktable.Cancel) locktable.Reply {
 		}
 		if reply = m.waiterStatus(w); reply.Code == locktable.Queued {
 			m.failWaiter(w, locktable.Cancelled)
-			m.promoteFreed()
+			m.grantFreedLocks()
 			reply = w.outcome
 		}
-	} else if reply, run = m.checkSeq(s, cmd.Target); run {
+	} else if reply, isNew = m.checkSeq(s, cmd.Target); isNew {
 		reply = m.storeCanceled(s, cmd.Target, 0)
 	}
 	h := m.holds[reply.Token]
@@ -310,8 +310,8 @@ func (m *Model) cancel(cmd *locktable.Cancel) locktable.Reply {
 	switch reply.Code { //nolint:exhaustive // other outcomes leave nothing to undo
 	case locktable.Granted:
 		m.cleanUp(cmd.Name)
-		if h := m.findHold(cmd.Name, reply.Token); h != nil && m.valid(h) && (h.session == s || h.session == nil) {
-			h.minUntil = 0
+		if h := m.findHold(cmd.Name, reply.Token); h != nil && m.isValid(h) && (h.session == s || h.session == nil) {
+			h.minHoldEnd = 0
 			m.releaseHold(h)
 		}
 	case locktable.Reentered:
@@ -335,8 +335,8 @@ func (m *Model) setValue(cmd *locktable.SetValue) locktable.Reply {
 	if len(cmd.Value) > locktable.MaxValueLen {
 		return locktable.Reply{Code: locktable.Invalid}
 	}
-	s, reply, run := m.startRequest(&cmd.Request, "set value", cmd.Token, cmd.Name)
-	if !run {
+	s, reply, isNew := m.startRequest(&cmd.Request, "set value", cmd.Token, cmd.Name)
+	if !isNew {
 		return reply
 	}
 	h := m.findSessionHold(s, cmd.Name, cmd.Token)

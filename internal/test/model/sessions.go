@@ -76,9 +76,10 @@ func (m *Model) endSession(s *sessionState, reason locktable.EndReason) {
 	m.emit(locktable.Effect{Kind: locktable.Ended, Session: s.Life, How: reason})
 }
 
-// cleanUpSessions removes the holds and waiters of ended sessions and then promotes waiters.
-// Sessions are processed in the order in which they ended, and then in the order in which they were
-// opened. Their records are removed in creation order.
+// cleanUpSessions removes the holds and waiters of ended sessions, and then grants the freed locks
+// to their waiters. Sessions are processed in the order in which they ended. Those that ended
+// together are processed in the order in which they were opened. The records of a session are
+// removed in creation order.
 func (m *Model) cleanUpSessions() {
 	slices.SortFunc(m.endedSessions, func(a, b *sessionState) int {
 		return cmp.Or(cmp.Compare(a.endIndex, b.endIndex), cmp.Compare(a.Life.Index, b.Life.Index))
@@ -102,12 +103,12 @@ func (m *Model) cleanUpSessions() {
 		}
 	}
 	m.endedSessions = nil
-	m.promoteFreed()
+	m.grantFreedLocks()
 }
 
 func (m *Model) tick() {
-	for m.clock >= m.embargo && len(m.deferred) > 0 {
-		m.grantDeferred(m.deferred[0])
+	for m.clock >= m.embargoEnd && len(m.deferredLocks) > 0 {
+		m.grantDeferred(m.deferredLocks[0])
 	}
 	m.cleanUpSessions()
 }
@@ -116,24 +117,24 @@ func (m *Model) endEmbargo() locktable.Reply {
 	if m.version < locktable.VersionMinHold {
 		return locktable.Reply{Code: locktable.Invalid}
 	}
-	m.embargo = min(m.embargo, m.clock)
+	m.embargoEnd = min(m.embargoEnd, m.clock)
 	m.tick()
 	return locktable.Reply{Code: locktable.OK}
 }
 
-// incarnate starts a new cluster incarnation from the state of a backup. It ends all sessions and
-// starts an embargo.
+// incarnate starts a new cluster incarnation, as a restore from a backup does. It ends all sessions
+// and starts an embargo, during which no locks are granted.
 func (m *Model) incarnate(c *locktable.Incarnate) locktable.Reply {
 	switch c.Incarnation {
 	case [16]byte{}:
 		return locktable.Reply{Code: locktable.Invalid}
 	case m.incarnation:
-		return locktable.Reply{Code: locktable.OK, Token: m.counter}
+		return locktable.Reply{Code: locktable.OK, Token: m.lastToken}
 	}
-	first := m.counter == 0 && m.incarnation == [16]byte{}
-	seed := max(c.Seed, m.counter)
+	first := m.lastToken == 0 && m.incarnation == [16]byte{}
+	seed := max(c.Seed, m.lastToken)
 	if !first && !c.Exact {
-		seed = max(seed, m.counter+1<<42)
+		seed = max(seed, m.lastToken+1<<42)
 	}
 	if seed > locktable.MaxSeed {
 		return locktable.Reply{Code: locktable.Invalid}
@@ -147,11 +148,11 @@ func (m *Model) incarnate(c *locktable.Incarnate) locktable.Reply {
 			}
 		}
 		if c.ResetEmbargo {
-			m.embargo = 0
+			m.embargoEnd = 0
 		}
-		m.embargo = max(m.embargo, addSaturating(m.clock, embargo))
+		m.embargoEnd = max(m.embargoEnd, addSaturating(m.clock, embargo))
 	}
-	m.counter, m.incarnation = seed, c.Incarnation
+	m.lastToken, m.incarnation = seed, c.Incarnation
 	// Sessions that ended in the previous incarnation and are not yet cleaned up are treated as
 	// ending now, together with the live ones.
 	for _, s := range m.endedSessions {
@@ -160,5 +161,5 @@ func (m *Model) incarnate(c *locktable.Incarnate) locktable.Reply {
 	for params := range m.LiveParams() {
 		m.endSession(m.sessions[params.Life.ID], locktable.Forgotten)
 	}
-	return locktable.Reply{Code: locktable.OK, Token: m.counter}
+	return locktable.Reply{Code: locktable.OK, Token: m.lastToken}
 }

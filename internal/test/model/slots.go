@@ -15,7 +15,7 @@ func (m *Model) assignSlots(h *hold, l *lock) {
 	if h.slots == nil {
 		h.slots = map[string][]uint32{}
 	}
-	for n := uint32(0); len(h.slots[l.name]) < h.count; n++ {
+	for n := uint32(0); len(h.slots[l.name]) < h.slotCount; n++ {
 		if !slices.ContainsFunc(l.holders, func(other *hold) bool { return slices.Contains(other.slots[l.name], n) }) {
 			h.slots[l.name] = append(h.slots[l.name], n)
 		}
@@ -37,10 +37,10 @@ func (m *Model) setSlots(cmd *locktable.SetSlots) locktable.Reply {
 	m.cleanUp(cmd.Name)
 	l := m.locks[cmd.Name]
 	switch {
-	case cmd.Limit == 0 && (l == nil || !l.fixed):
+	case cmd.Limit == 0 && (l == nil || !l.hasExplicitLimit):
 		return locktable.Reply{Code: locktable.Gone}
 	case cmd.Limit == 0:
-		l.fixed, l.limitLapsing = false, true
+		l.hasExplicitLimit, l.limitRemoved = false, true
 		m.deleteIfUnused(l)
 		return locktable.Reply{Code: locktable.OK}
 	case l == nil:
@@ -51,13 +51,13 @@ func (m *Model) setSlots(cmd *locktable.SetSlots) locktable.Reply {
 	}
 	oldLimit := l.limit
 	l.limit = cmd.Limit
-	if cmd.Limit < oldLimit && slices.ContainsFunc(l.queue, m.findBlocked().onCycle) {
+	if cmd.Limit < oldLimit && slices.ContainsFunc(l.queue, m.findBlocked().isOnCycle) {
 		l.limit = oldLimit
 		return locktable.Reply{Code: locktable.Deadlock}
 	}
 	l.limit = oldLimit
 	m.markFreed(l)
-	l.limit, l.fixed, l.limitLapsing = cmd.Limit, true, false
-	m.promoteFreed()
+	l.limit, l.hasExplicitLimit, l.limitRemoved = cmd.Limit, true, false
+	m.grantFreedLocks()
 	return locktable.Reply{Code: locktable.OK}
 }

@@ -17,8 +17,8 @@ func (m *Model) Clock() time.Duration { return m.clock }
 // Version returns the cluster version.
 func (m *Model) Version() uint64 { return m.version }
 
-// Counter returns the most recently granted token.
-func (m *Model) Counter() uint64 { return m.counter }
+// LastToken returns the most recently granted token.
+func (m *Model) Counter() uint64 { return m.lastToken }
 
 // LiveParams returns an iterator over the parameters of the live sessions, in the order in which
 // they were opened.
@@ -34,7 +34,8 @@ func (m *Model) LiveParams() iter.Seq[session.Params] {
 	}
 }
 
-// Names returns the sorted names of the locks that have holders, waiters or a fixed slot limit.
+// Names returns the sorted names of the locks that have holders, waiters or a slot limit set by
+// SetSlots.
 func (m *Model) Names() []string {
 	var names []string
 	for name := range m.locks {
@@ -52,12 +53,12 @@ func (m *Model) Lock(name string) (v locktable.View, ok bool) {
 	if l == nil {
 		return v, false
 	}
-	v = locktable.View{Name: name, Limit: l.limit, Fixed: l.fixed, Floor: l.floor, Queue: m.queueLen(l)}
+	v = locktable.View{Name: name, Limit: l.limit, Fixed: l.hasExplicitLimit, Floor: l.floor, Queue: m.queueLen(l)}
 	for _, h := range l.holders {
-		if m.holdCounts(h) {
+		if m.isHoldCounted(h) {
 			v.Held++
 		}
-		if m.blocks(h) {
+		if m.blocksLocks(h) {
 			v.Holders = append(v.Holders, holderView(h, name))
 		}
 	}
@@ -68,7 +69,7 @@ func (m *Model) Lock(name string) (v locktable.View, ok bool) {
 				Seq:      w.seq,
 				Owner:    w.req.Owner,
 				Mode:     w.req.Mode,
-				Until:    w.until,
+				Until:    w.deadline,
 				Names:    w.req.Names,
 				Value:    w.req.Value,
 				Priority: w.priority,
@@ -76,7 +77,7 @@ func (m *Model) Lock(name string) (v locktable.View, ok bool) {
 			})
 		}
 	}
-	if len(v.Holders)+len(v.Waiters) == 0 && !l.fixed {
+	if len(v.Holders)+len(v.Waiters) == 0 && !l.hasExplicitLimit {
 		return locktable.View{}, false
 	}
 	return v, true
@@ -87,14 +88,14 @@ func holderView(h *hold, name string) locktable.Holder {
 		Token:  h.token,
 		Owner:  h.owner,
 		Mode:   h.mode,
-		Levels: h.levels,
+		Levels: h.reentryDepth,
 		Names:  h.names,
 		Lease:  h.lease,
-		Until:  h.until,
+		Until:  h.endTime,
 		Ended:  h.delayReason,
 		Value:  h.value,
 		Slots:  h.slots[name],
-		Broken: h.broken,
+		Broken: h.pendingBreak,
 	}
 	if h.session != nil && h.session.endReason == locktable.NotEnded {
 		v.Session = h.session.Life
@@ -104,7 +105,7 @@ func holderView(h *hold, name string) locktable.Holder {
 	return v
 }
 
-// Hold returns the lock names of the hold with this token, or nil if there is no such hold.
+// HoldNames returns the lock names of the hold with this token, or nil if there is no such hold.
 func (m *Model) Hold(token uint64) []string {
 	if h := m.holds[token]; h != nil {
 		return h.names
@@ -126,7 +127,7 @@ func (m *Model) Revocations(id session.ID) []locktable.Revocation {
 // CheckToken returns the validity of a token for the named lock.
 func (m *Model) CheckToken(name string, token uint64) locktable.Validity {
 	switch h := m.findHold(name, token); {
-	case h != nil && m.valid(h):
+	case h != nil && m.isValid(h):
 		return locktable.Valid
 	case m.locks[name] != nil && m.newestToken(m.locks[name]) != 0:
 		return locktable.StaleToken

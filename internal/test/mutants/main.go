@@ -1,8 +1,9 @@
-// Mutants plants bugs in the source, one at a time, and checks that a test catches each of them.
+// Mutants plants bugs in the source, one at a time, and checks that a test catches each of them. A
+// planted bug is called a mutant.
 //
 //	go run ./internal/test/mutants [-list] [-only NAME] [-table DIR] [-part i/n] [-j n] [root]
 //
-// The bugs are listed in the repository's mutants.txt files, one stanza each:
+// The mutants are listed in the repository's mutants.txt files. Each entry has this form:
 //
 //	mutant: sum-subtracts
 //	in: sum.go Sum
@@ -17,7 +18,7 @@
 //
 // The mutated file reaches the compiler through an overlay, so the source tree is not modified.
 // Each test must first pass without its mutant. A mutant is caught if the test then fails. The
-// command fails if a mutant survives, does not compile, or makes its test hang.
+// command fails if a mutant is not caught, does not compile, or makes its test hang.
 package main
 
 import (
@@ -45,10 +46,10 @@ func main() {
 // run executes the command with the given arguments.
 func run(ctx context.Context, args []string, out io.Writer) error {
 	flags := flag.NewFlagSet("mutants", flag.ContinueOnError)
-	list := flags.Bool("list", false, "validate and list the mutants without running them")
-	only := flags.String("only", "", "run only the mutant with this name")
-	table := flags.String("table", "", "run only the mutants in this directory's mutants.txt")
-	part := flags.String("part", "0/1", "run shard `i/n` of the mutants, where i starts at 0")
+	listOnly := flags.Bool("list", false, "validate and list the mutants without running them")
+	name := flags.String("only", "", "run only the mutant with this name")
+	dir := flags.String("table", "", "run only the mutants in this directory's mutants.txt")
+	part := flags.String("part", "0/1", "split the mutants into n parts and run only part `i/n`, counting from 0")
 	jobs := flags.Int("j", runtime.NumCPU(), "number of mutants to run in parallel")
 	if err := flags.Parse(args); err != nil {
 		return err
@@ -57,15 +58,15 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	if flags.NArg() > 0 {
 		root = flags.Arg(0)
 	}
-	all, err := find(root)
+	all, err := loadMutants(root)
 	if err != nil {
 		return err
 	}
-	selected, err := filter(all, *only, *table, *part)
+	selected, err := filter(all, *name, *dir, *part)
 	if err != nil {
 		return err
 	}
-	if *list {
+	if *listOnly {
 		for _, m := range selected {
 			fmt.Fprintf(out, "%-40s %s: %s\n", m.name, m.file, strings.Join(m.test, " "))
 		}
@@ -75,19 +76,19 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 }
 
 // filter returns the mutants selected by the -only, -table and -part flags.
-func filter(all []mutant, only, table, part string) ([]mutant, error) {
+func filter(all []mutant, name, dir, part string) ([]mutant, error) {
 	var i, n int
 	if _, err := fmt.Sscanf(part, "%d/%d", &i, &n); err != nil || n < 1 || i < 0 || i >= n {
-		return nil, fmt.Errorf("invalid part %q: want i/n with 0 <= i < n", part)
+		return nil, fmt.Errorf("invalid -part value %q: want i/n with 0 <= i < n", part)
 	}
 	var selected []mutant
 	for k, m := range all {
-		if m.name == only || only == "" && k%n == i && (table == "" || m.table == path.Clean(table)) {
+		if m.name == name || name == "" && k%n == i && (dir == "" || m.dir == path.Clean(dir)) {
 			selected = append(selected, m)
 		}
 	}
 	if len(selected) == 0 {
-		return nil, fmt.Errorf("none of the %d mutants is selected", len(all))
+		return nil, fmt.Errorf("the flags select none of the %d mutants", len(all))
 	}
 	return selected, nil
 }

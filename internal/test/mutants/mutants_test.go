@@ -7,16 +7,16 @@ import (
 	"testing"
 )
 
-// toy copies the sample module to a temporary directory. A non-empty table replaces its
-// mutants.txt.
-func toy(t *testing.T, table string) string {
+// copySampleModule copies the sample module to a temporary directory and returns that directory. If
+// mutantsText is not empty, it replaces the contents of the module's mutants.txt.
+func copySampleModule(t *testing.T, mutantsText string) string {
 	t.Helper()
 	root := t.TempDir()
 	if err := os.CopyFS(root, os.DirFS("testdata/toy")); err != nil {
 		t.Fatal(err)
 	}
-	if table != "" {
-		if err := os.WriteFile(filepath.Join(root, "mutants.txt"), []byte(table), 0o600); err != nil {
+	if mutantsText != "" {
+		if err := os.WriteFile(filepath.Join(root, "mutants.txt"), []byte(mutantsText), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -49,28 +49,28 @@ func TestAllCaught(t *testing.T) {
 	}
 }
 
-const stanza = "mutant: m\nin: sum.go Sum\n"
+const entryHeader = "mutant: m\nin: sum.go Sum\n"
 
 func TestUncaughtOutcomes(t *testing.T) {
 	const change = "old: sum += n\nnew: sum -= n"
 	for _, c := range []struct {
-		name  string
-		table string
-		want  outcome
+		name        string
+		mutantsText string
+		want        outcome
 	}{
 		{"survives", "test: go test . -run TestSum\nold: return sum\nnew: return sum + 0\n", survived},
 		{"too few seeds", "test: go test . -run TestSeeds\nseeds: 6\n" + change, survived},
 		{"does not compile", "test: go test . -run TestSum\n" + change + "; sum += m\n", buildFailed},
 		{"hangs", "test: go test . -run TestSum -timeout=1s\n" + change + "; select {}\n", hung},
-		{"no such test", "test: go test . -run TestGone\n" + change, empty},
+		{"no such test", "test: go test . -run TestGone\n" + change, noTestMatched},
 		{"no such flag", "test: go test . -gone\n" + change, baselineFailed},
 		{"fails anyway", "test: go test . -run TestAlwaysFails\n" + change, baselineFailed},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var out strings.Builder
-			err := run(t.Context(), []string{toy(t, stanza+c.table)}, &out)
+			err := run(t.Context(), []string{copySampleModule(t, entryHeader+c.mutantsText)}, &out)
 			if (err == nil) != (c.want == caught) {
-				t.Errorf("unexpected result: err = %v", err)
+				t.Errorf("got error %v, want an error unless the mutant is caught", err)
 			}
 			if !strings.Contains("\n"+out.String(), "\n"+string(c.want)+" ") {
 				t.Errorf("want outcome %s, got:\n%s", c.want, &out)
@@ -79,28 +79,31 @@ func TestUncaughtOutcomes(t *testing.T) {
 	}
 }
 
-func TestBadTables(t *testing.T) {
-	const rest = "test: go test .\nold: sum += n\nnew:\n"
-	for _, c := range []struct{ name, table, want string }{
-		{"old text not found", stanza + "test: go test .\nold: sum -= n\n", "occurs 0 times in sum.go Sum"},
-		{"in another function", "mutant: m\nin: sum.go Product\n" + rest, "occurs 0 times in sum.go Product"},
-		{"twice", stanza + "test: go test .\nold: }\n", "occurs 2 times in sum.go Sum"},
-		{"missing function", "mutant: m\nin: sum.go List.Sum\n" + rest, "has no function List.Sum"},
-		{"missing file", "mutant: m\nin: gone.go\n" + rest, "gone.go"},
-		{"test file", "mutant: m\nin: sum_test.go\n" + rest, "mutates a test"},
-		{"no change", stanza + "test: go test .\nold: sum += n\nnew: sum += n\n", "old and new are identical"},
-		{"no old", stanza + "test: go test .\nnew: sum += n\n", "mutant, in and old are required"},
-		{"no go test", stanza + strings.Replace(rest, "go test", "rm -r", 1), "test must start with go test"},
-		{"open quote", stanza + strings.Replace(rest, "test .", "test . -run 'x", 1), "unterminated quote"},
-		{"bad seeds", stanza + "seeds: few\n" + rest, "mutants.txt:3: mutant m"},
-		{"unknown key", stanza + "hunk: 1\n" + rest, `unknown key "hunk"`},
-		{"no key", stanza + "nothing\n" + rest, "is not key: value"},
+func TestInvalidMutantsFiles(t *testing.T) {
+	const entryBody = "test: go test .\nold: sum += n\nnew:\n"
+	for _, c := range []struct{ name, mutantsText, want string }{
+		{"old text not found", entryHeader + "test: go test .\nold: sum -= n\n", "occurs 0 times in sum.go Sum"},
+		{"in another function", "mutant: m\nin: sum.go Product\n" + entryBody, "occurs 0 times in sum.go Product"},
+		{"twice", entryHeader + "test: go test .\nold: }\n", "occurs 2 times in sum.go Sum"},
+		{"missing function", "mutant: m\nin: sum.go List.Sum\n" + entryBody, "has no function List.Sum"},
+		{"missing file", "mutant: m\nin: gone.go\n" + entryBody, "gone.go"},
+		{"test file", "mutant: m\nin: sum_test.go\n" + entryBody, "mutates a test file"},
+		{"no change", entryHeader + "test: go test .\nold: sum += n\nnew: sum += n\n", "old and new are identical"},
+		{"no old", entryHeader + "test: go test .\nnew: sum += n\n", `"in" and "old" are required`},
+		{"no go test", entryHeader + strings.Replace(entryBody, "go test", "rm -r", 1), "test must start with go test"},
+		{"open quote", entryHeader + strings.Replace(entryBody, "test .", "test . -run 'x", 1), "unterminated quote"},
+		{"bad seeds", entryHeader + "seeds: few\n" + entryBody, "mutants.txt:3: mutant m"},
+		{"unknown key", entryHeader + "hunk: 1\n" + entryBody, `unknown key "hunk"`},
+		{"no key", entryHeader + "nothing\n" + entryBody, "want key: value"},
 		{"no mutant", "in: sum.go\n", "appears before the first mutant"},
-		{"same name", stanza + rest + "\n" + stanza + rest, "mutants.txt:7: mutant m is already defined at"},
-		{"nothing", "# nothing\n", "none of the 0 mutants is selected"},
+		{
+			"same name", entryHeader + entryBody + "\n" + entryHeader + entryBody,
+			"mutants.txt:7: mutant m is already defined at",
+		},
+		{"nothing", "# nothing\n", "the flags select none of the 0 mutants"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			err := run(t.Context(), []string{"-list", toy(t, c.table)}, &strings.Builder{})
+			err := run(t.Context(), []string{"-list", copySampleModule(t, c.mutantsText)}, &strings.Builder{})
 			if err == nil || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("got error %v, want it to contain %q", err, c.want)
 			}
@@ -108,8 +111,8 @@ func TestBadTables(t *testing.T) {
 	}
 }
 
-// TestParts checks that the shards cover every mutant exactly once.
-func TestParts(t *testing.T) {
+// TestPartFlag checks that the parts selected by -part together cover every mutant exactly once.
+func TestPartFlag(t *testing.T) {
 	list := func(args ...string) string {
 		t.Helper()
 		var out strings.Builder
@@ -125,18 +128,18 @@ func TestParts(t *testing.T) {
 	first, second := list("-part", "0/2"), list("-part", "1/2")
 	lines := strings.SplitAfter(all, "\n")
 	if first != lines[0]+lines[2] || second != lines[1] {
-		t.Errorf("unexpected shards:\n%sand\n%s", first, second)
+		t.Errorf("-part 0/2 and -part 1/2 must list alternate mutants, got:\n%sand\n%s", first, second)
 	}
 	if got := list("-only", "panics"); got != lines[1] {
-		t.Errorf("-only panics lists\n%s", got)
+		t.Errorf("-only panics: want only that mutant, got:\n%s", got)
 	}
 	for _, part := range []string{"2/2", "-1/2", "0/0", "x", "1"} {
 		if err := run(t.Context(), []string{"-part", part, "testdata/toy"}, &strings.Builder{}); err == nil {
-			t.Errorf("invalid part %s was accepted", part)
+			t.Errorf("-part %s succeeded, want an error", part)
 		}
 	}
 	if err := run(t.Context(), []string{"-only", "gone", "testdata/toy"}, &strings.Builder{}); err == nil {
-		t.Error("unknown mutant was accepted")
+		t.Error("-only with an unknown mutant succeeded, want an error")
 	}
 }
 
@@ -147,6 +150,6 @@ func TestTableFlag(t *testing.T) {
 		t.Errorf("%v: %s", err, &out)
 	}
 	if err := run(t.Context(), []string{"-list", "-table", "gone", "testdata/toy"}, &out); err == nil {
-		t.Error("unknown table was accepted")
+		t.Error("-table with an unknown directory succeeded, want an error")
 	}
 }

@@ -29,7 +29,7 @@ const (
 	survived       outcome = "SURVIVED"  // the test passed
 	buildFailed    outcome = "NO BUILD"  // the mutant does not compile
 	hung           outcome = "HUNG"      // the test timed out
-	empty          outcome = "NO TEST"   // the command matches no test
+	noTestMatched  outcome = "NO TEST"   // the command matches no test
 	baselineFailed outcome = "NOT CLEAN" // the test fails without the mutant
 )
 
@@ -60,21 +60,21 @@ func (r *runner) run(ctx context.Context, mutants []mutant) (err error) {
 	}
 	results := make([]result, len(mutants))
 	r.parallel(len(mutants), func(i int) {
-		results[i] = r.plant(ctx, dir, i, mutants[i])
+		results[i] = r.testMutant(ctx, dir, i, mutants[i])
 		r.print(mutants[i], results[i])
 	})
 	if err := context.Cause(ctx); err != nil {
 		return err
 	}
-	escaped := 0
+	uncaught := 0
 	for _, res := range results {
 		if res.outcome != caught {
-			escaped++
+			uncaught++
 		}
 	}
-	r.printf("%d mutants, %d caught\n", len(mutants), len(mutants)-escaped)
-	if escaped > 0 {
-		return fmt.Errorf("%d of %d mutants were not caught", escaped, len(mutants))
+	r.printf("%d mutants, %d caught\n", len(mutants), len(mutants)-uncaught)
+	if uncaught > 0 {
+		return fmt.Errorf("%d of %d mutants were not caught", uncaught, len(mutants))
 	}
 	return nil
 }
@@ -98,24 +98,25 @@ func (r *runner) parallel(n int, f func(i int)) {
 }
 
 // checkBaseline runs every distinct test once without a mutant, because a test that always fails
-// proves nothing. One seed is enough: the regular test runs use more.
+// proves nothing. It runs randomized tests with only one seed, because the regular test suite
+// already runs them with more.
 func (r *runner) checkBaseline(ctx context.Context, mutants []mutant) error {
-	var distinct []mutant
+	var distinctTests []mutant
 	for _, m := range mutants {
-		if !slices.ContainsFunc(distinct, func(other mutant) bool { return slices.Equal(other.test, m.test) }) {
+		if !slices.ContainsFunc(distinctTests, func(other mutant) bool { return slices.Equal(other.test, m.test) }) {
 			m.seeds = min(m.seeds, 1)
-			distinct = append(distinct, m)
+			distinctTests = append(distinctTests, m)
 		}
 	}
-	errs := make([]error, len(distinct))
-	r.parallel(len(distinct), func(i int) {
-		m, start := distinct[i], time.Now()
-		got, output := r.test(ctx, m, "")
+	errs := make([]error, len(distinctTests))
+	r.parallel(len(distinctTests), func(i int) {
+		m, start := distinctTests[i], time.Now()
+		got, output := r.runTest(ctx, m, "")
 		if got == survived { // the test passed
 			r.printf("%-10s %6.1fs  %s\n", "clean", time.Since(start).Seconds(), strings.Join(m.test, " "))
 			return
 		}
-		if got != empty {
+		if got != noTestMatched {
 			got = baselineFailed
 		}
 		r.print(m, result{got, time.Since(start), output})
@@ -131,19 +132,20 @@ func (r *runner) printf(format string, args ...any) {
 	fmt.Fprintf(r.out, format, args...)
 }
 
-// plant runs the test of one mutant with the mutant in place.
-func (r *runner) plant(ctx context.Context, dir string, i int, m mutant) result {
+// testMutant runs the test of one mutant with the mutant in place.
+func (r *runner) testMutant(ctx context.Context, dir string, i int, m mutant) result {
 	start := time.Now()
-	overlay, err := r.overlay(dir, i, m)
+	overlay, err := r.writeOverlay(dir, i, m)
 	if err != nil {
 		return result{buildFailed, 0, err.Error()}
 	}
-	got, output := r.test(ctx, m, overlay)
+	got, output := r.runTest(ctx, m, overlay)
 	return result{got, time.Since(start), output}
 }
 
-// overlay writes the mutated file and a go build overlay for it, and returns the overlay's path.
-func (r *runner) overlay(dir string, i int, m mutant) (string, error) {
+// writeOverlay writes the mutated file and a go build overlay for it, and returns the overlay's
+// path.
+func (r *runner) writeOverlay(dir string, i int, m mutant) (string, error) {
 	text, err := m.apply(r.root)
 	if err != nil {
 		return "", err
@@ -164,7 +166,7 @@ func (r *runner) overlay(dir string, i int, m mutant) (string, error) {
 	return name, os.WriteFile(name, overlay, 0o600)
 }
 
-func (r *runner) test(ctx context.Context, m mutant, overlay string) (outcome, string) {
+func (r *runner) runTest(ctx context.Context, m mutant, overlay string) (outcome, string) {
 	args := []string{"test", "-count=1", "-vet=off", "-timeout=" + testTimeout.String()}
 	cmd := exec.CommandContext(ctx, "go", append(args, m.test[2:]...)...)
 	cmd.Dir = r.root
@@ -182,10 +184,10 @@ func (r *runner) test(ctx context.Context, m mutant, overlay string) (outcome, s
 }
 
 var (
-	timedOut = regexp.MustCompile(`(?m)^panic: test timed out after`)
-	noBuild  = regexp.MustCompile(`(?m)^FAIL\s.*\[(build|setup) failed\]$`)
-	noTest   = regexp.MustCompile(`(?m)\[(no tests to run|no test files)\]$`)
-	failure  = regexp.MustCompile(`(?m)^(--- FAIL|panic:|fatal error:|FAIL\s)`)
+	timeoutPattern      = regexp.MustCompile(`(?m)^panic: test timed out after`)
+	buildFailurePattern = regexp.MustCompile(`(?m)^FAIL\s.*\[(build|setup) failed\]$`)
+	noTestPattern       = regexp.MustCompile(`(?m)\[(no tests to run|no test files)\]$`)
+	testFailurePattern  = regexp.MustCompile(`(?m)^(--- FAIL|panic:|fatal error:|FAIL\s)`)
 )
 
 // classify derives the outcome from the result of go test. The order of the cases matters, because
@@ -193,13 +195,13 @@ var (
 func classify(err error, output string) outcome {
 	_, ran := errors.AsType[*exec.ExitError](err)
 	switch {
-	case err == nil && noTest.MatchString(output):
-		return empty
+	case err == nil && noTestPattern.MatchString(output):
+		return noTestMatched
 	case err == nil:
 		return survived
-	case !ran || noBuild.MatchString(output) || !failure.MatchString(output):
+	case !ran || buildFailurePattern.MatchString(output) || !testFailurePattern.MatchString(output):
 		return buildFailed
-	case timedOut.MatchString(output):
+	case timeoutPattern.MatchString(output):
 		return hung
 	default:
 		return caught

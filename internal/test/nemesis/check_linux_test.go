@@ -13,7 +13,8 @@ import (
 	"github.com/lockd/lockd/internal/test/testdisk"
 )
 
-// The minimum activity of a scenario of scenarioLength. It is scaled down for shorter scenarios.
+// These constants are the minimum activity of a scenario that lasts scenarioLength. They are scaled
+// down for shorter scenarios.
 const (
 	minOperations = 2500
 	minGrants     = 800
@@ -33,7 +34,7 @@ func minOperationsByKind() map[checker.Kind]int64 {
 	}
 }
 
-// checkHistory runs the checker on the histories and audit files in dir. The options function
+// checkHistory runs the checker on the histories and applied logs in dir. The options function
 // receives the names of the recording processes and returns the checker's options.
 func checkHistory(dir string, options func(processes []string) checker.Options) (*checker.Result, error) {
 	files, err := filepath.Glob(filepath.Join(dir, "history-*"))
@@ -44,13 +45,13 @@ func checkHistory(dir string, options func(processes []string) checker.Options) 
 	if err != nil {
 		return nil, err
 	}
-	var audits []*checker.Audit
+	var appliedLogs []*checker.AppliedLog
 	for i := range clusterSize {
-		audit, err := checker.ReadAudit(auditFile(dir, i))
+		appliedLog, err := checker.ReadAppliedLog(appliedLogPath(dir, i))
 		if err != nil {
 			return nil, err
 		}
-		audits = append(audits, audit)
+		appliedLogs = append(appliedLogs, appliedLog)
 	}
 	var processes []string
 	for _, f := range files {
@@ -58,14 +59,14 @@ func checkHistory(dir string, options func(processes []string) checker.Options) 
 	}
 	o := options(processes)
 	o.SearchLimit, o.Dir = 10*time.Second, dir
-	return checker.Check(h, audits, o)
+	return checker.Check(h, appliedLogs, o)
 }
 
 // checkerOptions returns the requirements that a scenario with this plan must meet.
 func (p plan) checkerOptions(processes []string, hits map[faultKind]int64) checker.Options {
 	driftExceeded, leaderSkewed := p.clockViolations()
-	// Either no process or every process counts as skewed, because a leader with a fast clock
-	// expires all sessions early.
+	// If the plan exceeds the drift limit, all processes count as skewed, because a leader with a
+	// fast clock expires every session early. Otherwise none of them does.
 	if !driftExceeded {
 		processes = nil
 	}

@@ -9,10 +9,11 @@ import (
 	"time"
 )
 
-// TestNemesisControl verifies that the workload can detect lost updates. It pauses a worker between
-// the read and the write of a counter until another client has acquired the lock and written.
-// Without fencing, updates must be lost; otherwise the scenarios would prove nothing about fencing.
-// With fencing, every late write must be rejected and no update lost.
+// TestNemesisControl is a control experiment that verifies that the workload can detect lost
+// updates. It pauses a worker between the read and the write of a counter. The worker resumes after
+// another client has acquired the lock and written the counter. Without fencing, updates must be
+// lost; otherwise the scenarios would prove nothing about fencing. With fencing, every late write
+// must be rejected, and no update may be lost.
 func TestNemesisControl(t *testing.T) {
 	requireNemesis(t)
 	const lateWrites = 3
@@ -35,7 +36,7 @@ func TestNemesisControl(t *testing.T) {
 					continue // the worker wrote before it was paused
 				}
 				if late.stale != fenced {
-					t.Errorf("late write = %+v, want it rejected exactly if the register is fenced", *late)
+					t.Errorf("late write = %+v, want it rejected if and only if the register is fenced", *late)
 				}
 				n++
 			}

@@ -11,7 +11,7 @@
 // counters. They switch to new lock names every few seconds, which keeps the history of each name
 // short. After the last fault is healed, the cluster must recover within fixed timeouts: every node
 // is ready, every client acquires one more lock, and every queue drains. Finally the checker
-// verifies the clients' histories and the nodes' audit files.
+// verifies the clients' histories and the nodes' applied logs.
 //
 // A scenario fails on a violation, an inconclusive check, too little traffic, too many faults
 // without effect, an unexpected process exit or a leaked resource.

@@ -34,20 +34,20 @@ type kindInfo struct {
 }
 
 const (
-	loss      faultKind = "loss"
-	delay     faultKind = "delay"
-	duplicate faultKind = "duplicate"
-	reorder   faultKind = "reorder"
-	corrupt   faultKind = "corrupt"
-	bandwidth faultKind = "bandwidth"
-	reset     faultKind = "reset"
+	packetLoss        faultKind = "loss"
+	packetDelay       faultKind = "delay"
+	packetDuplication faultKind = "duplicate"
+	packetReordering  faultKind = "reorder"
+	packetCorruption  faultKind = "corrupt"
+	bandwidthLimit    faultKind = "bandwidth"
+	connectionReset   faultKind = "reset"
 
-	split     faultKind = "split"
-	oneWay    faultKind = "one-way cut"
-	isolation faultKind = "isolated node"
-	bridge    faultKind = "bridge partition"
-	clientCut faultKind = "isolated client"
-	halfOpen  faultKind = "half-open"
+	networkSplit        faultKind = "split"
+	oneWayCut           faultKind = "one-way cut"
+	nodeIsolation       faultKind = "isolated node"
+	bridgePartition     faultKind = "bridge partition"
+	clientIsolation     faultKind = "isolated client"
+	halfOpenConnections faultKind = "half-open"
 
 	killNode     faultKind = "kill node"
 	killLeader   faultKind = "kill leader"
@@ -76,20 +76,20 @@ const (
 func allKinds() []kindInfo {
 	const s = time.Second
 	return []kindInfo{
-		{kind: loss, category: linkFaults, minDuration: 3 * s, maxDuration: 7 * s},
-		{kind: delay, category: linkFaults, minDuration: 3 * s, maxDuration: 7 * s},
-		{kind: duplicate, category: linkFaults, minDuration: 3 * s, maxDuration: 6 * s},
-		{kind: reorder, category: linkFaults, minDuration: 3 * s, maxDuration: 6 * s},
-		{kind: corrupt, category: linkFaults, minDuration: 3 * s, maxDuration: 6 * s},
-		{kind: bandwidth, category: linkFaults, minDuration: 3 * s, maxDuration: 7 * s},
-		{kind: reset, category: linkFaults, minDuration: 2 * s, maxDuration: 4 * s},
+		{kind: packetLoss, category: linkFaults, minDuration: 3 * s, maxDuration: 7 * s},
+		{kind: packetDelay, category: linkFaults, minDuration: 3 * s, maxDuration: 7 * s},
+		{kind: packetDuplication, category: linkFaults, minDuration: 3 * s, maxDuration: 6 * s},
+		{kind: packetReordering, category: linkFaults, minDuration: 3 * s, maxDuration: 6 * s},
+		{kind: packetCorruption, category: linkFaults, minDuration: 3 * s, maxDuration: 6 * s},
+		{kind: bandwidthLimit, category: linkFaults, minDuration: 3 * s, maxDuration: 7 * s},
+		{kind: connectionReset, category: linkFaults, minDuration: 2 * s, maxDuration: 4 * s},
 
-		{kind: split, category: partitionFaults, minDuration: 2 * s, maxDuration: 6 * s},
-		{kind: oneWay, category: partitionFaults, minDuration: 2 * s, maxDuration: 6 * s},
-		{kind: isolation, category: partitionFaults, minDuration: 2 * s, maxDuration: 6 * s},
-		{kind: bridge, category: partitionFaults, minDuration: 2 * s, maxDuration: 6 * s},
-		{kind: clientCut, category: partitionFaults, minDuration: 2 * s, maxDuration: 6 * s},
-		{kind: halfOpen, category: partitionFaults, minDuration: 2 * s, maxDuration: 4 * s},
+		{kind: networkSplit, category: partitionFaults, minDuration: 2 * s, maxDuration: 6 * s},
+		{kind: oneWayCut, category: partitionFaults, minDuration: 2 * s, maxDuration: 6 * s},
+		{kind: nodeIsolation, category: partitionFaults, minDuration: 2 * s, maxDuration: 6 * s},
+		{kind: bridgePartition, category: partitionFaults, minDuration: 2 * s, maxDuration: 6 * s},
+		{kind: clientIsolation, category: partitionFaults, minDuration: 2 * s, maxDuration: 6 * s},
+		{kind: halfOpenConnections, category: partitionFaults, minDuration: 2 * s, maxDuration: 4 * s},
 
 		{kind: killNode, category: nodeFaults, minDuration: s / 2, maxDuration: 3 * s},
 		{kind: killLeader, category: nodeFaults, minDuration: s / 2, maxDuration: 3 * s},

@@ -12,13 +12,13 @@ import (
 // number of packets, processes or writes that it affected.
 func (tb *testbed) inject(f fault) (heal func() int64, err error) {
 	switch f.kind {
-	case loss, delay, duplicate, reorder, corrupt, bandwidth:
+	case packetLoss, packetDelay, packetDuplication, packetReordering, packetCorruption, bandwidthLimit:
 		return tb.degradeLinks(f)
-	case reset:
+	case connectionReset:
 		return tb.resetConnections(f)
-	case split, oneWay, isolation, bridge, clientCut:
+	case networkSplit, oneWayCut, nodeIsolation, bridgePartition, clientIsolation:
 		return tb.partition(f)
-	case halfOpen:
+	case halfOpenConnections:
 		return tb.isolateAndKill(f)
 	case killNode, killLeader, killMinority, killAll:
 		return tb.crashNodes(f)

@@ -8,37 +8,39 @@ import (
 	"github.com/lockd/lockd/internal/test/checker"
 )
 
-// requestTimeout limits the wait for a release, renewal, takeover or proclamation. The client
-// library continues a release in the background.
+// requestTimeout is the timeout of every request other than an acquire. If a release times out, the
+// client library keeps retrying it in the background.
 const requestTimeout = 3 * time.Second
 
 // acquireFunc has the signature of Client.Lock.
 type acquireFunc func(ctx context.Context, name string, opts ...client.Option) (*client.Lock, error)
 
-// hold is a lock or lease that an actor has acquired.
+// hold is a lock or lease that an actor has acquired. It lets jobs treat both kinds alike.
 type hold struct {
 	checker.Hold
 	keys         []string
 	token, floor uint64
 	ctx          context.Context //nolint:containedctx // canceled when the hold ends
-	leased       bool
+	isLease      bool
 	unlock       func(context.Context) error
 }
 
+// operation returns a history record of kind k that refers to h.
 func (h *hold) operation(k checker.Kind) checker.Operation {
-	return checker.Operation{Kind: k, Keys: h.keys, Token: h.token, Lease: h.leased}
+	return checker.Operation{Kind: k, Keys: h.keys, Token: h.token, Lease: h.isLease}
 }
 
-// acquire requests a lock and records the operation.
+// acquire requests a lock by calling acquireLock, and records the request and its result in the
+// history.
 func (a *actor) acquire(
 	ctx context.Context,
 	op checker.Operation,
-	acquire acquireFunc,
+	acquireLock acquireFunc,
 	opts ...client.Option,
 ) (*hold, error) {
 	op.Kind = checker.Acquire
 	pending := a.recorder.Begin(op)
-	l, err := acquire(ctx, op.Keys[0], opts...)
+	l, err := acquireLock(ctx, op.Keys[0], opts...)
 	if err != nil {
 		pending.Done(err)
 		return nil, err
@@ -48,7 +50,8 @@ func (a *actor) acquire(
 	return h, nil
 }
 
-// recordGrant records a grant. The clocks cannot jump during the call.
+// recordGrant records in the history that h was granted. It holds clockMu, so that an injected
+// clock jump cannot distort the recorded validity deadline.
 func (a *actor) recordGrant(pending *checker.Pending, h *hold) {
 	a.clockMu.RLock()
 	defer a.clockMu.RUnlock()
@@ -56,7 +59,7 @@ func (a *actor) recordGrant(pending *checker.Pending, h *hold) {
 	pending.Granted(h, nil)
 }
 
-// recordValidity records the current validity deadline of a hold.
+// recordValidity records the current validity deadline of h in the history, unless h has ended.
 func (a *actor) recordValidity(h *hold) {
 	a.clockMu.RLock()
 	defer a.clockMu.RUnlock()
@@ -65,12 +68,13 @@ func (a *actor) recordValidity(h *hold) {
 	}
 }
 
-// holdFor keeps a hold for d or until it is lost.
+// holdFor waits for d, or until h is lost, and periodically records that h is still valid. If h is
+// lost, it records the loss.
 func (a *actor) holdFor(ctx context.Context, h *hold, d time.Duration) {
-	const step = 300 * time.Millisecond
+	const recordInterval = 300 * time.Millisecond
 	for d > 0 && ctx.Err() == nil && h.ctx.Err() == nil {
-		sleep(h.ctx, min(d, step))
-		d -= step
+		sleep(h.ctx, min(d, recordInterval))
+		d -= recordInterval
 		a.recordValidity(h)
 	}
 	if h.ctx.Err() != nil {
@@ -78,7 +82,7 @@ func (a *actor) holdFor(ctx context.Context, h *hold, d time.Duration) {
 	}
 }
 
-// release releases a hold and records the operation.
+// release releases h and records the request and its result in the history.
 func (a *actor) release(ctx context.Context, h *hold) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()

@@ -13,8 +13,10 @@ import (
 )
 
 const (
-	keysPerFamily = 3 // lock names per job type, group and epoch
-	slotLimit     = 3
+	// keysPerJobType is the number of lock names that each job type uses in one worker group and
+	// epoch. An epoch is the period after which clients switch to new names.
+	keysPerJobType = 3
+	slotLimit      = 3
 )
 
 // actor is one client of a worker. It is used by a single goroutine.
@@ -35,13 +37,13 @@ type job struct {
 func jobs() []job {
 	return []job{
 		{"lock", 5, (*actor).lock},
-		{"try", 3, (*actor).try},
-		{"shared", 4, (*actor).shared},
-		{"slots", 3, (*actor).slots},
-		{"multi", 3, (*actor).multi},
-		{"lease", 4, (*actor).lease},
-		{"election", 3, (*actor).election},
-		{"counter", 5, (*actor).counter},
+		{"try", 3, (*actor).tryLock},
+		{"shared", 4, (*actor).lockShared},
+		{"slots", 3, (*actor).lockSlot},
+		{"multi", 3, (*actor).lockMultiple},
+		{"lease", 4, (*actor).useLease},
+		{"election", 3, (*actor).runElection},
+		{"counter", 5, (*actor).incrementCounter},
 		{"query", 2, (*actor).query},
 	}
 }
@@ -56,7 +58,7 @@ func (a *actor) enabledJobs() []job {
 	if a.config.OnlyJob == "" {
 		return all
 	}
-	all = append(all, job{longHoldJob, 1, (*actor).longHold})
+	all = append(all, job{longHoldJob, 1, (*actor).holdLong})
 	return slices.DeleteFunc(all, func(j job) bool { return j.name != a.config.OnlyJob })
 }
 
@@ -91,10 +93,13 @@ func (a *actor) acquireFinalLock(ctx context.Context) error {
 }
 
 // randomKey returns a random lock name of the current epoch.
-func (a *actor) randomKey(family string) string { return a.keyName(family, a.rng.IntN(keysPerFamily)) }
+func (a *actor) randomKey(jobType string) string {
+	return a.keyName(jobType, a.rng.IntN(keysPerJobType))
+}
 
-func (a *actor) keyName(family string, n int) string {
-	return fmt.Sprintf("e%d/g%d/%s/%d", (checker.Now()-a.config.Start)/int64(a.config.Epoch), a.config.Group, family, n)
+func (a *actor) keyName(jobType string, n int) string {
+	return fmt.Sprintf("e%d/g%d/%s/%d",
+		(checker.Now()-a.config.Start)/int64(a.config.Epoch), a.config.Group, jobType, n)
 }
 
 // randomTimeout returns how long a job waits for its lock. Some timeouts are short, to exercise
@@ -119,12 +124,12 @@ func (a *actor) lock(ctx context.Context) {
 	a.holdBriefly(ctx, checker.Operation{Keys: []string{a.randomKey("lock")}, Mode: checker.Exclusive}, a.client.Lock)
 }
 
-func (a *actor) try(ctx context.Context) {
+func (a *actor) tryLock(ctx context.Context) {
 	a.holdBriefly(ctx, checker.Operation{Keys: []string{a.randomKey("lock")}, Mode: checker.Exclusive, Try: true},
 		a.client.TryLock)
 }
 
-func (a *actor) shared(ctx context.Context) {
+func (a *actor) lockShared(ctx context.Context) {
 	if keys := []string{a.randomKey("shared")}; a.rng.IntN(3) == 0 {
 		a.holdBriefly(ctx, checker.Operation{Keys: keys, Mode: checker.Exclusive}, a.client.Lock)
 	} else {
@@ -132,21 +137,21 @@ func (a *actor) shared(ctx context.Context) {
 	}
 }
 
-func (a *actor) slots(ctx context.Context) {
+func (a *actor) lockSlot(ctx context.Context) {
 	a.holdBriefly(ctx, checker.Operation{Keys: []string{a.randomKey("slots")}, Mode: checker.Slot, Limit: slotLimit},
 		a.client.Lock, client.Slots(slotLimit))
 }
 
-// multi acquires one or two locks from a small set, so that single and multi-lock requests
-// conflict.
-func (a *actor) multi(ctx context.Context) {
+// lockMultiple acquires one or two locks from a small set, so that single-lock and multi-lock
+// requests conflict.
+func (a *actor) lockMultiple(ctx context.Context) {
 	if a.rng.IntN(3) == 0 {
 		a.holdBriefly(ctx, checker.Operation{Keys: []string{a.randomKey("multi")}, Mode: checker.Exclusive},
 			a.client.Lock)
 		return
 	}
 	var keys []string
-	for _, n := range a.rng.Perm(keysPerFamily)[:2] {
+	for _, n := range a.rng.Perm(keysPerJobType)[:2] {
 		keys = append(keys, a.keyName("multi", n))
 	}
 	a.holdBriefly(ctx, checker.Operation{Keys: keys, Mode: checker.Exclusive},
@@ -190,8 +195,8 @@ func (a *actor) query(ctx context.Context) {
 	}
 }
 
-// counter increments a register under a lock, using the lock's fencing token.
-func (a *actor) counter(ctx context.Context) {
+// incrementCounter increments a register under a lock, using the lock's fencing token.
+func (a *actor) incrementCounter(ctx context.Context) {
 	key := a.randomKey("counter")
 	waitCtx, cancel := context.WithTimeout(ctx, a.randomTimeout())
 	defer cancel()
@@ -203,12 +208,12 @@ func (a *actor) counter(ctx context.Context) {
 	_ = a.release(ctx, h) // the error is in the history
 }
 
-// longHoldKeys is the number of lock names that longHold chooses from.
+// longHoldKeys is the number of lock names that holdLong chooses from.
 const longHoldKeys = 6
 
-// longHold acquires a lock and increments its counter. After a long time it increments the counter
+// holdLong acquires a lock and increments its counter. After a long time it increments the counter
 // again, even if the lock has been lost.
-func (a *actor) longHold(ctx context.Context) {
+func (a *actor) holdLong(ctx context.Context) {
 	maxHold := a.config.MaxHold
 	key := a.keyName(longHoldJob, a.rng.IntN(longHoldKeys))
 	waitCtx, cancel := context.WithTimeout(ctx, maxHold+time.Duration(a.rng.Int64N(int64(maxHold))))
@@ -228,9 +233,9 @@ func (a *actor) longHold(ctx context.Context) {
 func (a *actor) increment(ctx context.Context, h *hold, key string) {
 	req := registerRequest{Name: key, Floor: h.floor, Token: h.token}
 	pending := a.recorder.Begin(checker.Operation{Kind: checker.Write, Keys: []string{key}, Token: h.token})
-	read, err := a.register.do(ctx, req)
-	if err != nil || read.Stale {
-		pending.End(checker.Rejected, fmt.Sprintf("read failed: %v, stale %t", err, read.Stale), nil)
+	readResp, err := a.register.do(ctx, req)
+	if err != nil || readResp.Stale {
+		pending.End(checker.Rejected, fmt.Sprintf("read failed: %v, stale %t", err, readResp.Stale), nil)
 		return
 	}
 	thinkTime := a.config.ThinkTime
@@ -242,16 +247,16 @@ func (a *actor) increment(ctx context.Context, h *hold, key string) {
 		pending.End(checker.Rejected, "lock lost", nil)
 		return
 	}
-	req.Write, req.Value = true, read.Value+1
-	written, err := a.register.do(ctx, req)
+	req.Write, req.Value = true, readResp.Value+1
+	writeResp, err := a.register.do(ctx, req)
 	outcome, reason := checker.OK, ""
 	switch {
 	case err != nil:
 		outcome, reason = checker.Unknown, err.Error()
-	case written.Stale:
+	case writeResp.Stale:
 		outcome, reason = checker.Rejected, "stale"
 	}
-	pending.End(outcome, reason, func(op *checker.Operation) { op.Before, op.Order = read.Value, written.Order })
+	pending.End(outcome, reason, func(op *checker.Operation) { op.Before, op.Order = readResp.Value, writeResp.Order })
 }
 
 // sleep waits for d or until ctx is canceled.

@@ -12,9 +12,9 @@ import (
 // leaseTTL is the TTL of the leases that jobs acquire.
 const leaseTTL = time.Second
 
-// lease acquires a lease, sometimes renews it or takes it over, and then releases it or lets it
+// useLease acquires a lease, sometimes renews it or takes it over, and then releases it or lets it
 // expire.
-func (a *actor) lease(ctx context.Context) {
+func (a *actor) useLease(ctx context.Context) {
 	op := checker.Operation{
 		Kind:  checker.Acquire,
 		Keys:  []string{a.randomKey("lease")},
@@ -52,13 +52,13 @@ func (a *actor) lease(ctx context.Context) {
 // recordLease records the grant of a lease and returns its hold.
 func (a *actor) recordLease(pending *checker.Pending, l *client.Lease, keys []string) *hold {
 	h := &hold{
-		Hold:   l,
-		keys:   keys,
-		token:  l.Token(),
-		floor:  l.Floor(),
-		ctx:    l.Context(),
-		leased: true,
-		unlock: l.Release,
+		Hold:    l,
+		keys:    keys,
+		token:   l.Token(),
+		floor:   l.Floor(),
+		ctx:     l.Context(),
+		isLease: true,
+		unlock:  l.Release,
 	}
 	a.recordGrant(pending, h)
 	return h
@@ -92,8 +92,8 @@ func (a *actor) takeOver(ctx context.Context, l *client.Lease, h *hold) *hold {
 	return a.recordLease(pending, next, h.keys)
 }
 
-// election campaigns, sometimes proclaims a value, and resigns.
-func (a *actor) election(ctx context.Context) {
+// runElection campaigns, sometimes proclaims a value, and resigns.
+func (a *actor) runElection(ctx context.Context) {
 	key := a.randomKey("election")
 	waitCtx, cancel := context.WithTimeout(ctx, a.randomTimeout())
 	defer cancel()

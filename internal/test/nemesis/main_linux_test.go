@@ -12,8 +12,8 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// auditEnv names the environment variable with the path of a node's audit file.
-const auditEnv = "LOCKD_TEST_AUDIT"
+// appliedLogEnv names the environment variable with the path of a node's applied log.
+const appliedLogEnv = "LOCKD_TEST_AUDIT"
 
 // relayEnv names the environment variable with a node's Config.Relay.
 const relayEnv = "LOCKD_TEST_RELAY"
@@ -33,13 +33,13 @@ func TestMain(m *testing.M) {
 
 // configureNode makes a node record the entries that it applies, and lets the test skew its clocks.
 func configureNode(c *lockd.Config) error {
-	auditor, err := checker.OpenAuditor(os.Getenv(auditEnv), c.Name)
+	recorder, err := checker.OpenEntryRecorder(os.Getenv(appliedLogEnv), c.Name)
 	if err != nil {
 		return err
 	}
 	c.Relay = lockd.Relay(os.Getenv(relayEnv))
 	c.Applied = func(e lockd.Entry) {
-		auditor.Applied(e)
+		recorder.Applied(e)
 	}
 	go func() { _ = serveClock(clockskew.Set) }()
 	return nil

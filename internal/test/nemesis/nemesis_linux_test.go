@@ -16,11 +16,11 @@ import (
 
 // totals accumulates the statistics of all scenarios.
 type totals struct {
-	scenarios  int64
-	operations int64
-	grants     int64
-	unknown    int64
-	hits       map[faultKind]int64
+	scenarios       int64
+	operations      int64
+	grants          int64
+	unknownOutcomes int64
+	hits            map[faultKind]int64
 }
 
 // requireNemesis skips the test unless LOCKD_NEMESIS is set. It fails the test if the binary cannot
@@ -76,7 +76,7 @@ func TestNemesis(t *testing.T) {
 		}
 	}
 	t.Logf("%d scenarios, %d operations (%d with unknown outcome), %d grants; fault hits: %v",
-		total.scenarios, total.operations, total.unknown, total.grants, total.hits)
+		total.scenarios, total.operations, total.unknownOutcomes, total.grants, total.hits)
 }
 
 // artifactDir returns a temporary directory that is kept if the test fails.
@@ -120,13 +120,14 @@ func runScenario(t *testing.T, p plan, total *totals) {
 	if err := errors.Join(recoveryErr, tb.checkLogs()); err != nil {
 		t.Error(err)
 	}
-	// One fault can mask another: an isolated node writes nothing to its hung disk. Hits of every
-	// kind are therefore required only over a whole block of scenarios.
-	for _, f := range run.ineffective {
+	// One fault can mask another. For example, an isolated node writes nothing to its hung disk.
+	// TestNemesis therefore requires each fault kind to have an effect only once in blockSize
+	// scenarios.
+	for _, f := range run.ineffectiveFaults {
 		t.Logf("fault had no effect: %s", f)
 	}
-	if len(run.ineffective) > len(p.faults)/3 {
-		t.Errorf("%d of %d faults had no effect, want at most a third", len(run.ineffective), len(p.faults))
+	if len(run.ineffectiveFaults) > len(p.faults)/3 {
+		t.Errorf("%d of %d faults had no effect, want at most a third", len(run.ineffectiveFaults), len(p.faults))
 	}
 	if recoveryErr != nil {
 		return // the histories are incomplete
@@ -173,7 +174,7 @@ func (tb *testbed) report(result *checker.Result, run *planRunner, total *totals
 	total.scenarios++
 	total.operations += result.Operations
 	total.grants += result.Grants
-	total.unknown += result.Unknown
+	total.unknownOutcomes += result.Unknown
 	for k, n := range run.hits {
 		total.hits[k] += n
 	}

@@ -18,18 +18,19 @@ type networkFault struct {
 
 // network combines the effects of concurrent faults on the same links.
 type network struct {
-	lab     *netlab.Lab
-	hosts   int
-	applied map[link]netlab.Link
-	active  []*networkFault
+	lab          *netlab.Lab
+	hosts        int
+	linkConfigs  map[link]netlab.Link
+	activeFaults []*networkFault
 }
 
 func newNetwork(lab *netlab.Lab, hosts int) *network {
-	return &network{lab: lab, hosts: hosts, applied: map[link]netlab.Link{}}
+	return &network{lab: lab, hosts: hosts, linkConfigs: map[link]netlab.Link{}}
 }
 
 // addFault applies change to the links. The returned function heals the fault and returns the
-// number of packets that it affected, according to the counter that count selects.
+// number of packets that the fault affected. The count function extracts that number from a link's
+// statistics.
 func (n *network) addFault(
 	links []link,
 	count func(netlab.Stats) int64,
@@ -43,10 +44,10 @@ func (n *network) addFault(
 		return packets
 	}
 	before := total()
-	n.active = append(n.active, nf)
+	n.activeFaults = append(n.activeFaults, nf)
 	n.apply()
 	return func() int64 {
-		n.active = slices.DeleteFunc(n.active, func(other *networkFault) bool { return other == nf })
+		n.activeFaults = slices.DeleteFunc(n.activeFaults, func(other *networkFault) bool { return other == nf })
 		n.apply()
 		return total() - before
 	}
@@ -54,7 +55,7 @@ func (n *network) addFault(
 
 func (n *network) apply() {
 	next := map[link]netlab.Link{}
-	for _, nf := range n.active {
+	for _, nf := range n.activeFaults {
 		for _, l := range nf.links {
 			config := next[l]
 			nf.change(&config)
@@ -63,12 +64,12 @@ func (n *network) apply() {
 	}
 	for from := range n.hosts {
 		for to := range n.hosts {
-			if l := (link{from, to}); from != to && n.applied[l] != next[l] {
+			if l := (link{from, to}); from != to && n.linkConfigs[l] != next[l] {
 				n.lab.Set(from, to, next[l])
 			}
 		}
 	}
-	n.applied = next
+	n.linkConfigs = next
 }
 
 // linksBetween returns the links in both directions between two disjoint sets of hosts.
@@ -126,24 +127,24 @@ func (tb *testbed) degradeLinks(f fault) (func() int64, error) {
 	}
 	scale := func(lo, hi float64) float64 { return lo + f.severity*(hi-lo) }
 	switch f.kind {
-	case loss:
+	case packetLoss:
 		return inject(func(s netlab.Stats) int64 { return s.Lost },
 			func(config *netlab.Link) { config.Loss = scale(0.02, 0.25) })
-	case delay:
+	case packetDelay:
 		return inject(func(s netlab.Stats) int64 { return s.Delayed }, func(config *netlab.Link) {
 			config.Delay = time.Duration(scale(float64(2*time.Millisecond), float64(80*time.Millisecond)))
 			config.Jitter = config.Delay / 2
 		})
-	case duplicate:
+	case packetDuplication:
 		return inject(func(s netlab.Stats) int64 { return s.Duplicated },
 			func(config *netlab.Link) { config.Duplicate = scale(0.05, 0.5) })
-	case reorder:
+	case packetReordering:
 		return inject(func(s netlab.Stats) int64 { return s.Reordered },
 			func(config *netlab.Link) { config.Reorder = scale(0.02, 0.3) })
-	case corrupt:
+	case packetCorruption:
 		return inject(func(s netlab.Stats) int64 { return s.Corrupted },
 			func(config *netlab.Link) { config.Corrupt = scale(0.01, 0.1) })
-	default: // bandwidth
+	default: // bandwidthLimit
 		return inject(func(s netlab.Stats) int64 { return s.Delayed },
 			func(config *netlab.Link) { config.Rate = int64(scale(200_000, 20_000)) })
 	}
@@ -173,32 +174,32 @@ func (tb *testbed) partition(f fault) (func() int64, error) {
 		target = leader
 	}
 	switch f.kind {
-	case split: // bits of the seed assign each worker to a side
+	case networkSplit: // bits of the seed assign each worker to a side
 		sides := [2][]int{members[:2], members[2:]}
 		for i, w := range tb.workerHosts() {
 			side := f.seed >> (10 + i) & 1
 			sides[side] = append(slices.Clone(sides[side]), w)
 		}
 		return tb.cutLinks(linksBetween(sides[0], sides[1])), nil
-	case oneWay:
+	case oneWayCut:
 		links := linksBetween([]int{target}, without(tb.faultableHosts(), target))
 		if f.seed>>9&1 == 0 {
 			links = linksBetween([]int{target}, without(members, target))
 		}
 		outgoing := f.seed>>10&1 == 0
 		return tb.cutLinks(slices.DeleteFunc(links, func(l link) bool { return (l.from == target) != outgoing })), nil
-	case isolation:
+	case nodeIsolation:
 		return tb.cutLinks(linksBetween([]int{target}, without(tb.faultableHosts(), target))), nil
-	case bridge: // the remaining nodes reach both sides
+	case bridgePartition: // the remaining nodes reach both sides
 		return tb.cutLinks(linksBetween(members[:2], members[2:4])), nil
-	default: // clientCut
+	default: // clientIsolation
 		w := tb.workerHosts()[f.seed%workerCount]
 		return tb.cutLinks(linksBetween([]int{w}, members)), nil
 	}
 }
 
-// isolateAndKill kills a node behind a cut, which leaves its peers and clients with half-open
-// connections.
+// isolateAndKill cuts all links of a node and then kills it. Its peers and clients are left with
+// half-open connections.
 func (tb *testbed) isolateAndKill(f fault) (func() int64, error) {
 	target, err := tb.pickNode(f)
 	if err != nil {

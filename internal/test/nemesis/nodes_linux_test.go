@@ -99,7 +99,7 @@ func (tb *testbed) fetchStatus(i int, s *lockd.NodeStatus) error {
 	return json.Unmarshal(body, s)
 }
 
-// claim protects nodes from other faults until unclaim is called.
+// claim reserves nodes for one fault, so that no other fault targets them until unclaim is called.
 func (tb *testbed) claim(nodes ...int) {
 	for _, i := range nodes {
 		tb.claimed[i] = true

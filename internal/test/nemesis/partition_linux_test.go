@@ -18,7 +18,8 @@ import (
 const (
 	// minPartitionTime is the default and minimum duration of each partition.
 	minPartitionTime = 6 * time.Second
-	// longPartitionTime is the duration from which the isolated clients use the regular sessionTTL.
+	// longPartitionTime is the shortest partition for which the isolated clients use the regular
+	// sessionTTL. In shorter partitions they use a shorter TTL.
 	longPartitionTime = 20 * time.Second
 	// majorityTTL is the session TTL of clients that are never isolated. It allows for an election
 	// and a reconnect.
@@ -50,16 +51,17 @@ func partitionCases() []partitionCase {
 // partitionTest is the state of TestHostPartition.
 type partitionTest struct {
 	*testbed
-	reader    *client.Client // runs on controlHost
-	duration  time.Duration  // length of each partition
-	completed []checker.Partition
-	hits      map[string]int64 // dropped packets by case name
+	reader              *client.Client // runs on controlHost
+	duration            time.Duration  // length of each partition
+	completedPartitions []checker.Partition
+	hits                map[string]int64 // dropped packets by case name
 }
 
-// TestHostPartition isolates a series of minorities, in one or both directions, for LOCKD_PARTITION
-// each. Clients on both sides hold and wait for locks. The minority must grant nothing, and its
-// clients must abandon their holds before the locks are granted again. The majority must make
-// progress, and the minority must rejoin without intervention.
+// TestHostPartition isolates several different minorities in turn, in one or both directions.
+// LOCKD_PARTITION sets the duration of each partition. Clients on both sides hold and wait for
+// locks. The minority must grant nothing, and its clients must abandon their holds before the locks
+// are granted again. The majority must make progress, and the minority must rejoin without
+// intervention.
 func TestHostPartition(t *testing.T) {
 	netlab.RequireRoot(t)
 	duration := minPartitionTime
@@ -170,7 +172,7 @@ func (p *partitionTest) runCase(tc partitionCase) error {
 	part.To = checker.Now()
 	p.hits[tc.name] = heal()
 	p.logEvent("healed after dropping %d packets", p.hits[tc.name])
-	p.completed = append(p.completed, part)
+	p.completedPartitions = append(p.completedPartitions, part)
 	start := time.Now()
 	err = p.waitConverged()
 	p.t.Logf("%s: isolated %v, dropped %d packets, converged after %v",
@@ -185,7 +187,7 @@ func (p *partitionTest) isContended() bool {
 	defer cancel()
 	prefix := p.workers[0].config.Name + "/"
 	inMinority := func(info client.Person) bool { return strings.HasPrefix(info.Identity, prefix) }
-	held, waited := 0, 0
+	contendedHolds, minorityWaits := 0, 0
 	for l, err := range p.reader.List(ctx, "") {
 		if err != nil {
 			return false
@@ -196,28 +198,28 @@ func (p *partitionTest) isContended() bool {
 		}
 		isMinorityWaiter := func(w client.Waiter) bool { return inMinority(w.Person) }
 		if slices.ContainsFunc(info.Waiters, isMinorityWaiter) {
-			waited++
+			minorityWaits++
 		}
 		if slices.ContainsFunc(info.Holders, func(h client.Holder) bool { return inMinority(h.Person) }) &&
 			slices.ContainsFunc(info.Waiters, func(w client.Waiter) bool { return !isMinorityWaiter(w) }) {
-			held++
+			contendedHolds++
 		}
 	}
-	return held >= 2 && waited >= 1
+	return contendedHolds >= 2 && minorityWaits >= 1
 }
 
 // checkResults verifies the recorded histories and logs their statistics.
 func (p *partitionTest) checkResults() {
 	t := p.t
 	t.Helper()
-	rounds := int64(len(p.completed))
+	rounds := int64(len(p.completedPartitions))
 	result, err := checkHistory(p.dir, func([]string) checker.Options {
 		return checker.Options{
 			Minimum: checker.Minimum{
 				Operations: 40 * rounds, Grants: 12 * rounds, Writes: 12 * rounds, Searched: 1, HandOvers: rounds / 2,
 				Kinds: map[checker.Kind]int64{checker.Acquire: 20 * rounds, checker.Release: 12 * rounds},
 			},
-			Faults: p.hits, Partitions: p.completed, RecoveryTimeout: finalLockTimeout,
+			Faults: p.hits, Partitions: p.completedPartitions, RecoveryTimeout: finalLockTimeout,
 		}
 	})
 	if err != nil {

@@ -75,8 +75,9 @@ func (c category) schedule(seed uint64, length time.Duration, rng *rand.Rand) []
 	}
 }
 
-// assignedKinds returns the scenario's share of a category's kinds. The kinds are shuffled once per
-// block and distributed among its scenarios.
+// assignedKinds returns the fault kinds of category c that the scenario with this seed must
+// include. The kinds are shuffled and distributed among each group of blockSize consecutive
+// scenarios.
 func (c category) assignedKinds(seed uint64) []kindInfo {
 	kinds := c.kinds()
 	rng := rand.New(rand.NewPCG((seed+blockSize-1)/blockSize, uint64(c)+2))

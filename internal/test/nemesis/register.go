@@ -32,16 +32,16 @@ type registerResponse struct {
 }
 
 // registerServer stores named counters. It is the resource that the locks protect, and runs in the
-// test process. If fenced, it checks the token of every request. That includes reads, because after
-// a holder has read a value, no earlier holder may write it.
+// test process. If fenced is true, it checks the token of every request. That includes reads,
+// because once a holder has read a value, an earlier holder must no longer be able to write it.
 type registerServer struct {
 	fenced bool
 	gate   guard.Gate
 
-	mu      sync.Mutex // guards the fields below
-	values  map[string]registerResponse
-	stale   int64
-	watcher chan<- observedRequest // nil unless watch was called
+	mu            sync.Mutex // guards the fields below
+	values        map[string]registerResponse
+	staleRequests int64
+	watcher       chan<- observedRequest // nil unless watch was called
 }
 
 // observedRequest is a request that the server has handled.
@@ -91,7 +91,7 @@ func (r *registerServer) handle(host string, req registerRequest) registerRespon
 	resp := r.values[req.Name]
 	switch {
 	case r.fenced && r.gate.Admit(req.Name, req.Floor, req.Token) != nil:
-		r.stale++
+		r.staleRequests++
 		resp.Stale = true
 	case req.Write:
 		resp = registerResponse{Value: req.Value, Order: resp.Order + 1}
@@ -116,7 +116,8 @@ func (r *registerServer) watch() <-chan observedRequest {
 }
 
 // stats returns the numbers of accepted writes, lost updates and rejected requests. Every write
-// adds one to the value that it read, so the lost updates are the writes minus the values.
+// adds one to the value that it read, so the number of lost updates is the number of writes minus
+// the sum of the counters.
 func (r *registerServer) stats() (writes, lost, stale int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -124,7 +125,7 @@ func (r *registerServer) stats() (writes, lost, stale int64) {
 		writes += int64(v.Order)
 		lost += int64(v.Order) - int64(v.Value)
 	}
-	return writes, lost, r.stale
+	return writes, lost, r.staleRequests
 }
 
 // registerClient is a connection to the register server. It is not safe for concurrent use.

@@ -36,7 +36,7 @@ func TestRegisterRejectsStaleWrite(t *testing.T) {
 		second := do(&current, registerRequest{Name: "x", Floor: 6, Token: 6})
 		late := increment(&former, 5, first)
 		if late.Stale != fenced {
-			t.Errorf("fenced=%t: former holder's write = %+v, want it rejected exactly if fenced", fenced, late)
+			t.Errorf("fenced=%t: former holder's write = %+v, want it rejected if and only if fenced", fenced, late)
 		}
 		if resp := increment(&current, 6, second); resp.Stale || resp.Value != 1 {
 			t.Errorf("fenced=%t: current holder's write = %+v, want value 1", fenced, resp)

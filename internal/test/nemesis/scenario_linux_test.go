@@ -17,9 +17,9 @@ type step struct {
 // planRunner executes a plan in a single goroutine.
 type planRunner struct {
 	*testbed
-	steps       []step // sorted by time
-	hits        map[faultKind]int64
-	ineffective []fault // faults that had no hits
+	steps             []step // sorted by time
+	hits              map[faultKind]int64
+	ineffectiveFaults []fault // faults that had no hits
 }
 
 // runPlan injects and heals the plan's faults on schedule. It returns when all are healed.
@@ -72,7 +72,7 @@ func (r *planRunner) healNow(s step) {
 	r.logEvent("heal %s: %d hits", s.fault, hits)
 	r.hits[s.fault.kind] += hits
 	if hits == 0 {
-		r.ineffective = append(r.ineffective, s.fault)
+		r.ineffectiveFaults = append(r.ineffectiveFaults, s.fault)
 	}
 }
 

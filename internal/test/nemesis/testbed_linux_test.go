@@ -109,7 +109,7 @@ func (tb *testbed) startNodes(relays bool) {
 			Dir: disk.Dir, Host: tb.lab.Addr(i).String(), Log: filepath.Join(tb.dir, fmt.Sprintf("n%d.log", i+1)),
 			Command: func(ctx context.Context, name string, args ...string) *exec.Cmd {
 				cmd := tb.lab.Command(ctx, i, name, args...)
-				cmd.Env = append(cmd.Environ(), auditEnv+"="+auditFile(tb.dir, i))
+				cmd.Env = append(cmd.Environ(), appliedLogEnv+"="+appliedLogPath(tb.dir, i))
 				if relays {
 					cmd.Env = append(cmd.Env, relayEnv+"="+string(lockd.RelayOn))
 				}
@@ -128,8 +128,10 @@ func (tb *testbed) startNodes(relays bool) {
 	tb.cluster = testcluster.StartAt(tb.t, placements)
 }
 
-// auditFile returns the path of the file in which node i records the entries that it applies.
-func auditFile(dir string, i int) string { return filepath.Join(dir, fmt.Sprintf("audit-n%d", i+1)) }
+// appliedLogPath returns the path of the file in which node i records the entries that it applies.
+func appliedLogPath(dir string, i int) string {
+	return filepath.Join(dir, fmt.Sprintf("applied-n%d", i+1))
+}
 
 func (tb *testbed) serveRegisters() string {
 	tb.t.Helper()

@@ -23,7 +23,7 @@ const (
 	// finalLockTimeout is the time in which every client must acquire one more lock after all
 	// faults are healed.
 	finalLockTimeout = 30 * time.Second
-	// closeTimeout is the time in which it must then close its session.
+	// closeTimeout is the time in which a client must close its session after that final lock.
 	closeTimeout = 15 * time.Second
 )
 
@@ -41,7 +41,8 @@ type workerConfig struct {
 	Epoch     time.Duration // interval at which clients switch to new lock names
 	OnlyJob   string        // the only job to run; empty runs the regular mix
 	ThinkTime time.Duration // delay between a counter's read and write
-	MaxHold   time.Duration // maximum hold time of the longHold job
+	// MaxHold is the maximum hold time of the "longhold" job.
+	MaxHold time.Duration
 	// SkipLockCheck makes clients always write to the register without checking that they still
 	// hold the lock. By default they skip the check half of the time.
 	SkipLockCheck bool

@@ -10,12 +10,13 @@ import (
 // detectionTime is the maximum time for a leader to detect that a node has failed or recovered.
 const detectionTime = 5 * time.Second
 
-// checkAutopilot checks one change of the configuration. It skips changes by the operator.
-func (h *harness) checkAutopilot(before, after view) {
+// checkAutopilot checks that autopilot's change from one configuration to the next is safe. It
+// skips changes that the operator made.
+func (h *harness) checkAutopilot(before, after clusterView) {
 	change := describe(before.nodes) + " -> " + describe(after.nodes)
 	for _, old := range before.nodes {
 		current, member := after.find(old.ID)
-		if !member && h.removed[old.ID] {
+		if !member && h.removedIDs[old.ID] {
 			return
 		}
 		if m := h.machineOf(old.ID); m != nil && m.reachable() && time.Since(m.changedAt) > detectionTime &&
@@ -26,7 +27,8 @@ func (h *harness) checkAutopilot(before, after view) {
 	if len(before.nodes) == 0 {
 		return
 	}
-	// While a voter is dead, a larger quorum makes the cluster depend on the new voter as well.
+	// If the quorum grows while a voter is dead, the cluster cannot make progress without the new
+	// voter.
 	isDead := func(n lockd.NodeState) bool { return time.Since(h.lastHealthy[n.ID]) > detectionTime }
 	if after.quorum() > before.quorum() && slices.ContainsFunc(votersOf(after.nodes), isDead) {
 		h.fail("fault tolerance lowered", "the quorum grew while a voter is dead: %s", change)
@@ -38,7 +40,7 @@ func (h *harness) checkAutopilot(before, after view) {
 	}
 }
 
-func (v view) quorum() int { return len(votersOf(v.nodes))/2 + 1 }
+func (v clusterView) quorum() int { return len(votersOf(v.nodes))/2 + 1 }
 
 // machineOf returns the machine whose disk belongs to a node, or nil.
 func (h *harness) machineOf(id string) *machine {
@@ -49,7 +51,7 @@ func (h *harness) machineOf(id string) *machine {
 }
 
 // healthyVoters counts the voters that are running and connected.
-func (h *harness) healthyVoters(v view) (n int) {
+func (h *harness) healthyVoters(v clusterView) (n int) {
 	for _, voter := range votersOf(v.nodes) {
 		if m := h.machineOf(voter.ID); m != nil && m.reachable() {
 			n++
@@ -59,4 +61,4 @@ func (h *harness) healthyVoters(v view) (n int) {
 }
 
 // faultTolerance returns the number of additional voters that can fail without a loss of quorum.
-func (h *harness) faultTolerance(v view) int { return h.healthyVoters(v) - v.quorum() }
+func (h *harness) faultTolerance(v clusterView) int { return h.healthyVoters(v) - v.quorum() }

@@ -16,27 +16,29 @@ import (
 
 // backup is a snapshot file.
 type backup struct {
-	path  string
-	acked []string // The leases that were acknowledged before the backup started.
+	path string
+	// ackedLeases lists the leases that were acknowledged before the backup started.
+	ackedLeases []string
 }
 
 // backUpAny saves a snapshot on any running node. It prefers nodes that are likely to be behind.
 func (h *harness) backUpAny() bool {
-	machines := filter(h.running(), func(m *machine) bool { return m.retired || m.isolated })
-	if len(machines) == 0 || h.chance(4) {
+	machines := filter(h.running(), func(m *machine) bool { return m.decommissioned || m.isolated })
+	if len(machines) == 0 || h.oneIn(4) {
 		machines = h.running()
 	}
 	h.backUp(oneOf(h.rand, machines...))
 	return true
 }
 
-// backUp saves a snapshot on a machine. It must succeed on a member of a settled cluster.
+// backUp saves a snapshot on a machine. Saving must succeed if the machine is a member and no fault
+// or procedure is in progress.
 func (h *harness) backUp(m *machine) {
 	node := m.node
 	if node == nil {
 		return
 	}
-	b, token := backup{path: h.newPath("backup"), acked: slices.Clone(h.acked)}, h.clients.highestToken()
+	b, token := backup{path: h.newPath("backup"), ackedLeases: slices.Clone(h.ackedLeases)}, h.clients.highestToken()
 	ctx, cancel := context.WithTimeout(h.t.Context(), 5*time.Second)
 	defer cancel()
 	var data bytes.Buffer
@@ -44,7 +46,7 @@ func (h *harness) backUp(m *machine) {
 	h.await(func() { err = node.SaveSnapshot(ctx, &data) })
 	h.trace("back up %s: error %v", m, err)
 	if err != nil {
-		if h.settled && !m.retired {
+		if h.settled && !m.decommissioned {
 			h.abort("procedure incomplete", "back up %s: %v", m, err)
 		}
 		return
@@ -55,9 +57,9 @@ func (h *harness) backUp(m *machine) {
 	switch info, err := lockd.Inspect(b.path); {
 	case err != nil:
 		h.fail("invalid backup", "from %s: %v", m, err)
-	case info.Token < token || info.Locks < len(b.acked):
+	case info.Token < token || info.Locks < len(b.ackedLeases):
 		h.fail("stale backup", "%s saved %d locks up to token %d, but %d leases and token %d were acknowledged",
-			m, info.Locks, info.Token, len(b.acked), token)
+			m, info.Locks, info.Token, len(b.ackedLeases), token)
 	default:
 		h.backups = append(h.backups, b)
 	}
@@ -74,24 +76,24 @@ func (h *harness) restore() bool {
 		return false
 	}
 	b := oneOf(h.rand, h.backups...)
-	h.trace("restore a backup with %d leases", len(b.acked))
+	h.trace("restore a backup with %d leases", len(b.ackedLeases))
 	h.endGeneration(nil)
-	if h.chance(4) {
+	if h.oneIn(4) {
 		for _, old := range h.inService() {
-			h.retire(old)
+			h.decommission(old)
 			h.newMachine().flags.nonVoter = old.flags.nonVoter
 		}
 	}
-	first := oneOf(h.rand, h.candidates()...)
+	first := oneOf(h.rand, h.voterCandidates()...)
 	var list []lockd.Member
-	if h.oldManual { // The restored cluster is static, and it starts on the first node of the list.
-		voters := h.candidates()
+	if h.useOldManual { // The restored cluster is static, and it starts on the first node of the list.
+		voters := h.voterCandidates()
 		if h.declaredSize > 0 {
 			voters = voters[:min(len(voters), h.declaredSize)]
 		}
 		first = slices.MinFunc(voters, func(a, b *machine) int { return strings.Compare(a.flags.name, b.flags.name) })
 		list = membersOf(voters)
-		h.list, h.bootstrapExpect = list, 0
+		h.initialCluster, h.bootstrapExpect = list, 0
 	}
 	h.configureAll()
 	first.disk = h.newDisk(true)
@@ -101,7 +103,7 @@ func (h *harness) restore() bool {
 	if err != nil {
 		h.abort("procedure incomplete", "%v", err)
 	}
-	h.acked = slices.Clone(b.acked)
+	h.ackedLeases = slices.Clone(b.ackedLeases)
 	h.startGeneration(first)
 	return true
 }
@@ -115,26 +117,27 @@ func (h *harness) recoverCluster() bool {
 	if _, err := lockd.Recover(h.t.Context(), options); err != nil {
 		h.abort("procedure incomplete", "%v", err)
 	}
-	h.acked = h.acked[:survivor.disk.acked]
+	h.ackedLeases = h.ackedLeases[:survivor.disk.ackedCount]
 	survivor.disk = &disk{dir: survivor.disk.dir, generation: h.generation}
-	if h.oldManual {
-		h.gossip, h.list, h.bootstrapExpect = true, nil, 0
+	if h.useOldManual {
+		h.gossip, h.initialCluster, h.bootstrapExpect = true, nil, 0
 	}
 	h.configureAll()
-	if h.oldManual { // The survivor starts with --listen-gossip only.
+	if h.useOldManual { // The survivor starts with --listen-gossip only.
 		survivor.flags.join = nil
 	}
 	h.startGeneration(survivor)
 	return true
 }
 
-// pickSurvivor returns a member that has a real data directory. The member may be behind. If there
-// is none, it replaces a disk first.
+// pickSurvivor returns a member whose data directory is on the real file system. The member may lag
+// behind the leader. If there is no such member, pickSurvivor first gives a machine a real data
+// directory.
 func (h *harness) pickSurvivor() *machine {
 	for {
 		h.sleep(observePeriod)
-		machines := filter(h.candidates(), func(m *machine) bool {
-			return m.disk.dir != "" && m.disk.acked > 0 && m.disk.admitted && !m.disk.soleVoter && h.isMember(m)
+		machines := filter(h.voterCandidates(), func(m *machine) bool {
+			return m.disk.dir != "" && m.disk.ackedCount > 0 && m.disk.wasMember && !m.disk.soleVoter && h.isMember(m)
 		})
 		switch {
 		case len(machines) > 0:
@@ -142,43 +145,44 @@ func (h *harness) pickSurvivor() *machine {
 		case !h.settled:
 			h.settle()
 		default:
-			h.requireJoin()
-			m := oneOf(h.rand, h.candidates()...)
+			h.enableJoin()
+			m := oneOf(h.rand, h.voterCandidates()...)
 			h.wipe(m)
-			h.configure(m, len(m.flags.list) > 0)
+			h.configure(m, len(m.flags.initialCluster) > 0)
 			m.disk = h.newDisk(true)
 			h.settle()
 		}
 	}
 }
 
-// endGeneration stops all nodes and wipes every machine except keep.
+// endGeneration stops all nodes and wipes every machine except keep. A generation is the lifetime
+// of a cluster between two restores or recoveries.
 func (h *harness) endGeneration(keep *machine) {
 	h.observe()
 	h.crashAll()
 	h.generation++
-	h.view, h.tolerance = view{}, 0
-	clear(h.failed)
+	h.view, h.maxFailedPositions = clusterView{}, 0
+	clear(h.failedPositions)
 	for _, m := range h.machines {
 		h.setIsolated(m, false)
 		if m != keep {
 			h.wipe(m)
 		}
 	}
-	h.sleep(h.upTo(time.Second))
+	h.sleep(h.randomDuration(time.Second))
 }
 
 // configureAll updates the config file of every machine in service.
 func (h *harness) configureAll() {
 	for _, m := range h.inService() {
-		h.configure(m, h.gossip || h.oldManual || len(m.flags.list) > 0)
+		h.configure(m, h.gossip || h.useOldManual || len(m.flags.initialCluster) > 0)
 	}
 }
 
-// startGeneration starts a restored or recovered node and the empty nodes. The new cluster
-// must contain every lease in h.acked.
+// startGeneration starts a restored or recovered node and the empty nodes. The new cluster must
+// contain every lease in h.ackedLeases.
 func (h *harness) startGeneration(first *machine) {
-	if machines := h.inService(); len(machines) == 3 && h.chance(2) {
+	if machines := h.inService(); len(machines) == 3 && h.oneIn(2) {
 		h.startAll(machines) // Two empty nodes cannot form a cluster, so any order is safe.
 	} else {
 		h.startAll([]*machine{first})
@@ -201,7 +205,7 @@ func (h *harness) startGeneration(first *machine) {
 	if err != nil {
 		h.abort("unavailable", "list the locks: %v", err)
 	}
-	missing := slices.DeleteFunc(slices.Clone(h.acked), func(name string) bool { return held[name] })
+	missing := slices.DeleteFunc(slices.Clone(h.ackedLeases), func(name string) bool { return held[name] })
 	if len(missing) > 0 {
 		h.fail("leases lost", "the new cluster lacks %v", missing)
 	}

@@ -14,22 +14,25 @@ import (
 )
 
 const (
-	anchorLock   = "anchor" // Held from the start, so it is in every backup.
-	workerLock   = "job"    // The lock for which the workers compete.
-	sessionTTL   = 4 * time.Second
-	leaseTTL     = 24 * time.Hour
-	probeTimeout = time.Second
-	serveTimeout = 20 * time.Second // It covers an election, and the wait after a restore.
+	// permanentLock is leased at the start and never released, so every backup contains it.
+	permanentLock = "anchor"
+	workerLock    = "job" // The lock for which the workers compete.
+	sessionTTL    = 4 * time.Second
+	leaseTTL      = 24 * time.Hour
+	probeTimeout  = time.Second
+	// serveTimeout is long enough for an election and for the period after a restore in which no
+	// locks are granted.
+	serveTimeout = 20 * time.Second
 )
 
 // clients is the state that all clients share. It is safe for concurrent use.
 type clients struct {
-	mu        sync.Mutex // Guards the fields below.
-	endpoints []string   // The endpoints that new clients are configured with.
-	tls       *tls.Config
-	maxToken  uint64       // The highest token that was acknowledged.
-	holder    *client.Lock // The latest grant of workerLock.
-	leases    int          // The number of lease names that were used.
+	mu         sync.Mutex // Guards the fields below.
+	endpoints  []string   // The endpoints that new clients are configured with.
+	tls        *tls.Config
+	maxToken   uint64       // The highest token that was acknowledged.
+	holder     *client.Lock // The latest grant of workerLock.
+	leaseCount int          // The number of lease names that were used.
 }
 
 func (c *clients) highestToken() uint64 {
@@ -38,12 +41,12 @@ func (c *clients) highestToken() uint64 {
 	return c.maxToken
 }
 
-// publishEndpoints updates the endpoints for new clients. A retired machine stays in the list while
-// it runs.
+// publishEndpoints updates the endpoints for new clients. A decommissioned machine stays in the
+// list as long as it is running.
 func (h *harness) publishEndpoints() {
 	var list []string
 	for _, m := range h.machines {
-		if !m.retired || m.node != nil {
+		if !m.decommissioned || m.node != nil {
 			list = append(list, m.endpoint())
 		}
 	}
@@ -85,42 +88,42 @@ func (h *harness) withClient(
 	return f(ctx, c)
 }
 
-// checkToken records a grant and checks that its token is above floor, which is the highest token
-// that was acknowledged before the request was sent.
-func (h *harness) checkToken(name string, token, floor uint64) {
-	if token <= floor {
-		h.fail("token decreased", "%s was granted with token %d after token %d", name, token, floor)
+// checkToken records a grant and checks that its token is above prevToken, which is the highest
+// token that was acknowledged before the request was sent.
+func (h *harness) checkToken(name string, token, prevToken uint64) {
+	if token <= prevToken {
+		h.fail("token decreased", "%s was granted with token %d after token %d", name, token, prevToken)
 	}
 	h.clients.mu.Lock()
 	defer h.clients.mu.Unlock()
 	h.clients.maxToken = max(h.clients.maxToken, token)
 }
 
-func (h *harness) acquireAnchor() {
+func (h *harness) acquirePermanentLock() {
 	var err error
 	h.await(func() {
 		err = h.withClient("", serveTimeout, func(ctx context.Context, c *client.Client) error {
-			_, err := c.AcquireLease(ctx, anchorLock, leaseTTL)
+			_, err := c.AcquireLease(ctx, permanentLock, leaseTTL)
 			return err
 		})
 	})
 	if err != nil {
 		h.abort("unavailable", "the new cluster does not serve requests: %v", err)
 	}
-	h.acked = append(h.acked, anchorLock)
+	h.ackedLeases = append(h.ackedLeases, permanentLock)
 }
 
-// acquireNew acquires a lease that has not been used before and returns its name.
-func (h *harness) acquireNew(ctx context.Context, c *client.Client) (string, error) {
+// acquireNewLease acquires a lease on a name that has not been used before, and returns that name.
+func (h *harness) acquireNewLease(ctx context.Context, c *client.Client) (string, error) {
 	h.clients.mu.Lock()
-	h.clients.leases++
-	name, floor := fmt.Sprint("lease/", h.clients.leases), h.clients.maxToken
+	h.clients.leaseCount++
+	name, prevToken := fmt.Sprint("lease/", h.clients.leaseCount), h.clients.maxToken
 	h.clients.mu.Unlock()
 	lease, err := c.AcquireLease(ctx, name, leaseTTL)
 	if err != nil {
 		return "", err
 	}
-	h.checkToken(name, lease.Token(), floor)
+	h.checkToken(name, lease.Token(), prevToken)
 	return name, nil
 }
 
@@ -132,18 +135,18 @@ func (h *harness) check() {
 	var err error
 	h.await(func() {
 		err = h.withClient("", serveTimeout, func(ctx context.Context, c *client.Client) (err error) {
-			name, err = h.acquireNew(ctx, c)
+			name, err = h.acquireNewLease(ctx, c)
 			return err
 		})
 	})
 	if err != nil {
 		h.abort("unavailable", "no grant for %v with a healthy majority: %v", serveTimeout, err)
 	}
-	h.acked = append(h.acked, name)
+	h.ackedLeases = append(h.ackedLeases, name)
 }
 
-// probeEndpoints requests the anchor lease and a new lease through each running node. Every member
-// of a settled cluster must respond.
+// probeEndpoints requests permanentLock and a new lease through each running node. If h.settled is
+// true, every member must respond.
 func (h *harness) probeEndpoints() {
 	machines := h.running()
 	names, errs := make([]string, len(machines)), make([]error, len(machines))
@@ -160,8 +163,8 @@ func (h *harness) probeEndpoints() {
 	})
 	for i, m := range machines {
 		if errs[i] == nil {
-			h.acked = append(h.acked, names[i])
-		} else if h.settled && !m.retired {
+			h.ackedLeases = append(h.ackedLeases, names[i])
+		} else if h.settled && !m.decommissioned {
 			h.fail("unavailable", "%s does not serve requests: %v", m, errs[i])
 		}
 	}
@@ -169,13 +172,14 @@ func (h *harness) probeEndpoints() {
 
 func (h *harness) probe(endpoint string, timeout time.Duration) (name string, err error) {
 	err = h.withClient(endpoint, timeout, func(ctx context.Context, c *client.Client) error {
-		lease, err := c.TryLease(ctx, anchorLock, leaseTTL)
+		lease, err := c.TryLease(ctx, permanentLock, leaseTTL)
 		if err == nil {
-			h.fail("conflicting grant", "%s granted the anchor lease again, with token %d", endpoint, lease.Token())
+			h.fail("conflicting grant", "%s granted the permanently held lease again, with token %d",
+				endpoint, lease.Token())
 		} else if !errors.Is(err, client.ErrNotAcquired) {
 			return err
 		}
-		name, err = h.acquireNew(ctx, c)
+		name, err = h.acquireNewLease(ctx, c)
 		return err
 	})
 	return name, err
@@ -201,7 +205,7 @@ func (h *harness) startWorkers() (stop func()) {
 
 // work acquires workerLock and holds it until ctx ends or the lock is lost.
 func (h *harness) work(ctx context.Context, c *client.Client) error {
-	floor := h.clients.highestToken()
+	prevToken := h.clients.highestToken()
 	lock, err := c.Lock(ctx, workerLock)
 	if err != nil {
 		return err
@@ -211,12 +215,12 @@ func (h *harness) work(ctx context.Context, c *client.Client) error {
 	h.clients.holder = lock
 	h.clients.mu.Unlock()
 	if previous != nil {
-		floor = max(floor, previous.Token())
+		prevToken = max(prevToken, previous.Token())
 		if previous.Err() == nil && lock.Err() == nil {
 			h.fail("conflicting grant", "tokens %d and %d hold the same lock", previous.Token(), lock.Token())
 		}
 	}
-	h.checkToken(workerLock, lock.Token(), floor)
+	h.checkToken(workerLock, lock.Token(), prevToken)
 	select {
 	case <-ctx.Done():
 	case <-lock.Context().Done():

@@ -12,21 +12,24 @@ import (
 )
 
 const (
-	subnet       = "10.0.0."
-	realDiskOdds = 20 // One new disk in this many is a real directory.
+	subnet = "10.0.0."
+	// realDiskOneIn is n such that one in n new disks is a real directory.
+	realDiskOneIn = 20
 )
 
 // machine is a host with a config file and a data directory.
 type machine struct {
 	host string
-	// seat identifies the machine's position in the cluster. A replacement inherits the seat of its
-	// predecessor. See harness.tolerance.
-	seat  int
-	flags flags
-	disk  *disk
+	// position identifies the machine's place in the cluster. A replacement inherits the position
+	// of its predecessor. See harness.maxFailedPositions.
+	position int
+	flags    flags
+	disk     *disk
 
-	retired  bool // The machine is not meant to be in the cluster. It may still run.
-	isolated bool // Clients reach the machine, but other machines do not.
+	// decommissioned is true if the machine should no longer be in the cluster. It may still be
+	// running.
+	decommissioned bool
+	isolated       bool // Clients reach the machine, but other machines do not.
 
 	node      *testcluster.Instance // It is nil while the machine is stopped.
 	status    lockd.NodeStatus      // The latest status of the node.
@@ -43,17 +46,19 @@ func (m *machine) endpoint() string { return m.host + ":7400" }
 
 func (m *machine) reachable() bool { return m.node != nil && !m.isolated }
 
-// disk is a data directory. Most are in memory, because a real one costs as much CPU time as
-// running a cluster for a minute of fake time. Restore and Recover need real ones.
+// disk is a data directory. Most disks are in memory, because a real directory costs as much CPU
+// time as running a cluster for a minute of fake time. Restore and Recover need real directories.
 type disk struct {
 	dir    string
 	memory *lockd.MemoryDisk
 
 	generation int
 	id         string // The ID of its node, or empty if the node has not found a cluster.
-	admitted   bool   // Its node has been a member.
-	soleVoter  bool   // Its node is the only voter in its own configuration.
-	acked      int    // The number of leases in harness.acked that it is known to contain.
+	// wasMember is true if the disk's node has ever been a member.
+	wasMember bool
+	soleVoter bool // Its node is the only voter in its own configuration.
+	// ackedCount is the number of leases in harness.ackedLeases that the disk is known to contain.
+	ackedCount int
 
 	// The machine and the flags with which an old disk last ran.
 	machine *machine
@@ -77,8 +82,8 @@ func (h *harness) newDisk(onFiles bool) *disk {
 // newMachine adds a machine with an empty disk to the inventory.
 func (h *harness) newMachine() *machine {
 	n := len(h.machines) + 1
-	m := &machine{host: fmt.Sprint(subnet, n), seat: n, flags: flags{name: fmt.Sprint("n", n)}}
-	m.disk = h.newDisk(h.chance(realDiskOdds))
+	m := &machine{host: fmt.Sprint(subnet, n), position: n, flags: flags{name: fmt.Sprint("n", n)}}
+	m.disk = h.newDisk(h.oneIn(realDiskOneIn))
 	for _, other := range h.machines {
 		h.net.Delay(m.host, other.host, h.latency)
 		if other.isolated {
@@ -94,15 +99,15 @@ func filter(machines []*machine, keep func(*machine) bool) []*machine {
 }
 
 func (h *harness) inService() []*machine {
-	return filter(h.machines, func(m *machine) bool { return !m.retired })
+	return filter(h.machines, func(m *machine) bool { return !m.decommissioned })
 }
 
 func (h *harness) running() []*machine {
 	return filter(h.machines, func(m *machine) bool { return m.node != nil })
 }
 
-// candidates returns the machines in service that may vote.
-func (h *harness) candidates() []*machine {
+// voterCandidates returns the machines in service that are allowed to vote.
+func (h *harness) voterCandidates() []*machine {
 	return filter(h.inService(), func(m *machine) bool { return !m.flags.nonVoter })
 }
 
@@ -136,11 +141,11 @@ func (h *harness) startAll(machines []*machine) {
 	gap := oneOf(h.rand, time.Millisecond, 2*time.Second)
 	for _, m := range h.shuffled(machines) {
 		h.start(m)
-		h.sleep(h.upTo(gap))
+		h.sleep(h.randomDuration(gap))
 	}
-	if h.chance(5) {
+	if h.oneIn(5) {
 		m := oneOf(h.rand, machines...)
-		h.sleep(h.upTo(2 * time.Second))
+		h.sleep(h.randomDuration(2 * time.Second))
 		h.stop(m, false)
 		h.start(m)
 	}
@@ -180,18 +185,18 @@ func (h *harness) crashAll() {
 // later.
 func (h *harness) wipe(m *machine) {
 	h.stop(m, false)
-	if old := m.disk; old.admitted && !slices.Contains(h.oldDisks, old) {
+	if old := m.disk; old.wasMember && !slices.Contains(h.oldDisks, old) {
 		old.machine, old.flags = m, m.flags
 		h.oldDisks = append(h.oldDisks, old)
 	}
-	m.disk = h.newDisk(h.chance(realDiskOdds))
+	m.disk = h.newDisk(h.oneIn(realDiskOneIn))
 }
 
-// retire stops a machine and takes it out of the inventory.
-func (h *harness) retire(m *machine) {
+// decommission stops a machine and takes it out of the inventory.
+func (h *harness) decommission(m *machine) {
 	h.wipe(m)
 	h.setIsolated(m, false)
-	m.retired = true
+	m.decommissioned = true
 }
 
 func (h *harness) setIsolated(m *machine, isolated bool) {
@@ -213,19 +218,21 @@ func (h *harness) setIsolated(m *machine, isolated bool) {
 }
 
 // mayFail reports whether a majority would remain healthy if the machine failed.
-func (h *harness) mayFail(m *machine) bool { return h.failed[m.seat] || len(h.failed) < h.tolerance }
+func (h *harness) mayFail(m *machine) bool {
+	return h.failedPositions[m.position] || len(h.failedPositions) < h.maxFailedPositions
+}
 
-// pickVictim selects a machine that may fail and records its failure. It prefers a standalone node,
-// because few deployments have one.
+// pickVictim selects a machine that may fail and records its failure. It prefers a node whose flags
+// refer to no other node, because few deployments have such a node.
 func (h *harness) pickVictim() *machine {
 	if !slices.ContainsFunc(h.inService(), h.mayFail) {
 		h.settle()
 	}
 	choices := filter(h.inService(), h.mayFail)
 	m := oneOf(h.rand, choices...)
-	if i := slices.IndexFunc(choices, func(m *machine) bool { return m.flags.standalone() }); i >= 0 && h.chance(2) {
+	if i := slices.IndexFunc(choices, func(m *machine) bool { return m.flags.isStandalone() }); i >= 0 && h.oneIn(2) {
 		m = choices[i]
 	}
-	h.failed[m.seat] = true
+	h.failedPositions[m.position] = true
 	return m
 }

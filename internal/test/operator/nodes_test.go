@@ -14,15 +14,15 @@ const maxInService = 7
 
 func (h *harness) restart() bool {
 	m := h.pickVictim()
-	h.stop(m, h.chance(2))
-	h.sleep(h.upTo(3 * time.Second))
+	h.stop(m, h.oneIn(2))
+	h.sleep(h.randomDuration(3 * time.Second))
 	h.start(m)
 	return true
 }
 
 // stopOne stops a machine until a later step starts it.
 func (h *harness) stopOne() bool {
-	h.stop(h.pickVictim(), h.chance(2))
+	h.stop(h.pickVictim(), h.oneIn(2))
 	return true
 }
 
@@ -31,8 +31,8 @@ func (h *harness) isolateOne() bool {
 	return true
 }
 
-// transfer moves the leadership, which restarts autopilot's timers.
-func (h *harness) transfer() bool {
+// transferLeadership moves the leadership, which restarts autopilot's timers.
+func (h *harness) transferLeadership() bool {
 	if h.healthyVoters(h.view) < 2 {
 		return false
 	}
@@ -46,38 +46,41 @@ func (h *harness) transfer() bool {
 
 // powerOutage crashes all machines and starts them again with their disks.
 func (h *harness) powerOutage() bool {
-	// Empty nodes that reach no member cannot be distinguished from a new cluster.
+	// Finish pending joins first. An empty node that cannot reach any member would assume that it
+	// belongs to a new cluster.
 	if slices.ContainsFunc(h.inService(), func(m *machine) bool { return m.disk.id == "" }) {
 		h.settle()
 	}
 	h.trace("power outage")
 	machines := h.running()
 	h.crashAll()
-	h.sleep(h.upTo(5 * time.Second))
+	h.sleep(h.randomDuration(5 * time.Second))
 	h.startAll(machines)
 	return true
 }
 
 // loseDisk restarts a machine with an empty directory and unchanged flags.
 func (h *harness) loseDisk() bool {
-	h.requireJoin()
+	h.enableJoin()
 	m := h.pickVictim()
 	h.trace("%s loses its disk", m)
-	if m.flags.standalone() {
-		// Only the connections of its cluster distinguish this node from a new single-node cluster.
+	if m.flags.isStandalone() {
+		// A wiped standalone node looks like a new single-node cluster, unless the other members
+		// connect to it.
 		h.setIsolated(m, false)
 		if h.observe(); h.declaredSize > 0 && (m.node == nil || m.status.Leader == "") || !h.isMember(m) {
 			h.configure(m, false)
 		}
 	}
 	h.wipe(m)
-	h.sleep(h.upTo(3 * time.Second))
+	h.sleep(h.randomDuration(3 * time.Second))
 	h.start(m)
 	return true
 }
 
-// startOldDisk starts an old directory with its old flags. A machine that is in service returns to
-// its current directory afterward. A retired machine keeps running.
+// startOldDisk starts a machine with a previous data directory and the flags that it had then. A
+// machine that is in service returns to its current directory afterward. A decommissioned machine
+// keeps running.
 func (h *harness) startOldDisk() bool {
 	disks := slices.DeleteFunc(slices.Clone(h.oldDisks), func(d *disk) bool { return !h.mayStartOldDisk(d) })
 	if len(disks) == 0 {
@@ -85,10 +88,11 @@ func (h *harness) startOldDisk() bool {
 	}
 	old := oneOf(h.rand, disks...)
 	m := old.machine
-	if m.retired {
+	if m.decommissioned {
 		m.disk, m.flags = old, old.flags
 		h.start(m)
-		if h.isMember(m) { // Its replacement is in progress, so one seat has two running machines.
+		// The machine is still being replaced, so two machines now run in one position.
+		if h.isMember(m) {
 			h.returnedID = old.id
 			h.pause()
 			h.check()
@@ -96,73 +100,73 @@ func (h *harness) startOldDisk() bool {
 		}
 		return true
 	}
-	h.failed[m.seat] = true
-	h.stop(m, h.chance(2))
+	h.failedPositions[m.position] = true
+	h.stop(m, h.oneIn(2))
 	disk, flags := m.disk, m.flags
 	m.disk, m.flags = old, old.flags
 	h.start(m)
 	h.pause()
 	h.check()
 	h.backUp(m)
-	h.stop(m, h.chance(2))
+	h.stop(m, h.oneIn(2))
 	m.disk, m.flags = disk, flags
 	h.start(m)
 	return true
 }
 
-// mayStartOldDisk reports whether an old disk can start now. It prevents a majority of a previous
-// generation from running, because that cluster would serve requests again. The manual forbids
-// this, and lockd cannot prevent it.
+// mayStartOldDisk reports whether an old disk can start now. It prevents a majority of a cluster
+// from before a restore or recovery from running, because that old cluster would serve requests
+// again. The manual forbids this situation, and lockd cannot prevent it.
 func (h *harness) mayStartOldDisk(d *disk) bool {
-	if m := d.machine; m.retired && m.node != nil || !m.retired && !h.mayFail(m) {
+	if m := d.machine; m.decommissioned && m.node != nil || !m.decommissioned && !h.mayFail(m) {
 		return false
 	}
 	sameCluster := func(m *machine) bool { return m.disk.generation == d.generation }
 	return d.generation == h.generation || !d.soleVoter && !slices.ContainsFunc(h.running(), sameCluster)
 }
 
-func (h *harness) add() bool {
+func (h *harness) addNode() bool {
 	if len(h.inService()) >= maxInService-1 {
 		return false
 	}
-	h.requireJoin()
+	h.enableJoin()
 	m := h.newMachine()
-	m.flags.nonVoter = h.chance(4)
+	m.flags.nonVoter = h.oneIn(4)
 	h.trace("add %s", m)
 	h.provision(m)
 	return true
 }
 
-// reuseRetired adds up to three retired machines again, with empty directories.
-func (h *harness) reuseRetired() bool {
-	machines := filter(h.machines, func(m *machine) bool { return m.retired })
+// reuseMachines adds up to three decommissioned machines again, with empty directories.
+func (h *harness) reuseMachines() bool {
+	machines := filter(h.machines, func(m *machine) bool { return m.decommissioned })
 	machines = machines[:min(len(machines), 3, maxInService-len(h.inService()))]
 	if len(machines) == 0 {
 		return false
 	}
-	h.requireJoin()
-	if len(h.failed) > 0 {
+	h.enableJoin()
+	if len(h.failedPositions) > 0 {
 		h.settle() // Complete the replacement of these machines first.
 	}
 	for _, m := range machines {
-		h.retire(m)
+		h.decommission(m)
 		if slices.ContainsFunc(h.inService(), func(other *machine) bool { return other.flags.name == m.flags.name }) {
 			m.flags.name = h.newName()
 		}
-		m.retired, m.seat = false, -slices.Index(h.machines, m)-1
+		m.decommissioned, m.position = false, -slices.Index(h.machines, m)-1
 		h.trace("reuse %s", m)
 	}
 	h.provision(machines...)
 	return true
 }
 
-func (h *harness) remove() bool {
-	machines := filter(h.inService(), func(m *machine) bool { return m.flags.nonVoter || len(h.candidates()) > 3 })
+func (h *harness) removeNode() bool {
+	machines := filter(h.inService(), func(m *machine) bool { return m.flags.nonVoter || len(h.voterCandidates()) > 3 })
 	if len(machines) == 0 {
 		return false
 	}
 	m := oneOf(h.rand, machines...)
-	othersFailed := len(h.failed) > 1 || len(h.failed) == 1 && !h.failed[m.seat]
+	othersFailed := len(h.failedPositions) > 1 || len(h.failedPositions) == 1 && !h.failedPositions[m.position]
 	if othersFailed || !h.isMember(m) || len(h.view.nodes) != len(h.inService()) || h.healthyVoters(h.view) < 3 {
 		h.settle()
 	}
@@ -183,42 +187,42 @@ func (h *harness) removeMachine(m *machine) {
 		}
 		return fmt.Sprintf("%s is still a member", m)
 	})
-	m.retired = true
-	delete(h.failed, m.seat)
-	h.tolerance = min(h.tolerance, (len(votersOf(h.view.nodes))-1)/2)
-	if h.chance(2) {
-		h.retire(m)
+	m.decommissioned = true
+	delete(h.failedPositions, m.position)
+	h.maxFailedPositions = min(h.maxFailedPositions, (len(votersOf(h.view.nodes))-1)/2)
+	if h.oneIn(2) {
+		h.decommission(m)
 	}
 	h.inventoryChanged()
 }
 
-// replace replaces a dead node with one that has a new name, a new machine or both.
-func (h *harness) replace() bool {
-	h.requireJoin()
+// replaceNode replaces a dead node with one that has a new name, a new machine or both.
+func (h *harness) replaceNode() bool {
+	h.enableJoin()
 	old := h.pickVictim()
 	h.trace("replace %s", old)
 	m := old
-	if h.chance(4) {
+	if h.oneIn(4) {
 		h.wipe(m)
 		m.flags.name = h.newName()
 	} else {
-		h.retire(old)
+		h.decommission(old)
 		m = h.newMachine()
-		m.seat, m.flags.nonVoter = old.seat, old.flags.nonVoter
+		m.position, m.flags.nonVoter = old.position, old.flags.nonVoter
 		m.flags.name = oneOf(h.rand, m.flags.name, old.flags.name)
 	}
-	h.sleep(h.upTo(3 * time.Second))
+	h.sleep(h.randomDuration(3 * time.Second))
 	h.provision(m)
 	return true
 }
 
-// move adds three new machines and then removes all old ones.
-func (h *harness) move() bool {
+// moveCluster adds three new machines and then removes all old ones.
+func (h *harness) moveCluster() bool {
 	old := h.inService()
 	if len(old)+3 > maxInService || h.declaredSize > 3 {
 		return false
 	}
-	h.requireJoin()
+	h.enableJoin()
 	h.settle()
 	h.trace("move to new machines")
 	h.provision(h.newMachine(), h.newMachine(), h.newMachine())
@@ -229,24 +233,24 @@ func (h *harness) move() bool {
 	return true
 }
 
-// requireJoin prepares a static cluster for membership changes. The 0.2.0 manual adds --join to
-// every node for that. The current manual needs no preparation.
-func (h *harness) requireJoin() {
-	if !h.oldManual || h.gossip {
+// enableJoin prepares a static cluster for membership changes. The 0.2.0 manual requires adding
+// --join to every node. The current manual needs no preparation.
+func (h *harness) enableJoin() {
+	if !h.useOldManual || h.gossip {
 		return
 	}
 	h.settle()
-	h.gossip, h.list = true, h.inService()[0].flags.list
+	h.gossip, h.initialCluster = true, h.inService()[0].flags.initialCluster
 	h.rollingRestart("add --join", func(m *machine) { h.configure(m, true) })
 }
 
 func (h *harness) enableGossipKey() bool {
-	if !h.gossip || h.key != "" {
+	if !h.gossip || h.gossipKey != "" {
 		return false
 	}
 	h.settle()
-	h.key = gossipKey
-	h.rollingRestart("enable a gossip key", func(m *machine) { m.flags.key = h.key })
+	h.gossipKey = gossipKey
+	h.rollingRestart("enable a gossip key", func(m *machine) { m.flags.gossipKey = h.gossipKey })
 	return true
 }
 
@@ -259,7 +263,7 @@ func (h *harness) rollingRestart(purpose string, change func(*machine)) {
 		change(m)
 		h.start(m)
 		h.waitUntil(func() string { return h.healthProblem(m) })
-		if h.declaredSize > 0 && h.chance(4) {
+		if h.declaredSize > 0 && h.oneIn(4) {
 			h.sleep(replaceAfter + detectionTime)
 		}
 		h.check()

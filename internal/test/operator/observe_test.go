@@ -13,8 +13,8 @@ import (
 // observePeriod is shorter than autopilot's period, so each of its changes is seen separately.
 const observePeriod = 333 * time.Millisecond
 
-// view is the configuration of the cluster as its leader reports it.
-type view struct {
+// clusterView is the configuration of the cluster as its leader reports it.
+type clusterView struct {
 	cluster string
 	term    uint64
 	commit  uint64
@@ -22,7 +22,7 @@ type view struct {
 	leader  *machine // It is nil if no reachable machine is the leader now.
 }
 
-func (v view) find(id string) (lockd.NodeState, bool) {
+func (v clusterView) find(id string) (lockd.NodeState, bool) {
 	if i := slices.IndexFunc(v.nodes, func(n lockd.NodeState) bool { return n.ID == id }); i >= 0 {
 		return v.nodes[i], true
 	}
@@ -100,7 +100,7 @@ func (h *harness) observe() {
 	}
 	for _, m := range h.running() {
 		if h.view.leader != nil && m.status.Cluster == h.view.cluster && m.status.Applied >= h.view.commit {
-			m.disk.acked = len(h.acked)
+			m.disk.ackedCount = len(h.ackedLeases)
 		}
 	}
 }
@@ -111,8 +111,8 @@ func (h *harness) readStatus(m *machine) {
 		return
 	}
 	m.disk.id = m.status.ID
-	self, member := view{nodes: m.status.Nodes}.find(m.disk.id)
-	m.disk.admitted = m.disk.admitted || member
+	self, member := clusterView{nodes: m.status.Nodes}.find(m.disk.id)
+	m.disk.wasMember = m.disk.wasMember || member
 	m.disk.soleVoter = self.Voter && len(votersOf(m.status.Nodes)) == 1
 	if !m.isolated {
 		h.lastHealthy[m.disk.id] = time.Now()
@@ -138,24 +138,31 @@ func (h *harness) observeLeader(m *machine) {
 		return
 	}
 	s, before := m.status, h.view
-	h.view = view{cluster: s.Cluster, term: s.Term, commit: max(before.commit, s.Commit), nodes: s.Nodes, leader: m}
+	h.view = clusterView{
+		cluster: s.Cluster,
+		term:    s.Term,
+		commit:  max(before.commit, s.Commit),
+		nodes:   s.Nodes,
+		leader:  m,
+	}
 	if describe(before.nodes) != describe(s.Nodes) {
 		h.trace("    leader %s has members %s", m, describe(s.Nodes))
 		h.checkAutopilot(before, h.view)
 	}
 }
 
-// handleExit handles a node that exited by itself. Only the 0.2.0 manual has flags with which a
-// wiped node may exit. The operator then follows the error's advice and uses --join.
+// handleExit handles a node that exited by itself. That is expected only of a wiped node that is
+// configured according to the 0.2.0 manual. The operator then follows the advice in the error
+// message and uses --join.
 func (h *harness) handleExit(m *machine, err error) {
 	h.trace("%s exited: %v", m, err)
 	m.node = nil
 	h.markChanged(m)
-	if !h.oldManual || !errors.Is(err, lockd.ErrWiped) {
+	if !h.useOldManual || !errors.Is(err, lockd.ErrWiped) {
 		h.fail("unexpected exit", "%s: %v", m, err)
 		h.t.FailNow()
 	}
-	if !m.retired {
+	if !m.decommissioned {
 		m.disk = h.newDisk(false)
 		h.configure(m, false)
 	}

@@ -26,10 +26,10 @@ const (
 
 // TestOperator applies random sequences of procedures to a cluster.
 //
-// LOCKD_SEED is the first seed and LOCKD_SEEDS is the number of seeds. A seed does not fix the
-// goroutine schedule or the node IDs, so a rare failure may need several runs to recur. The batch
-// stops after LOCKD_FAILURES failed seeds, by default 3. LOCKD_TRACE=1 prints the steps of every
-// seed together with the logs of the nodes.
+// LOCKD_SEED is the first seed and LOCKD_SEEDS is the number of seeds. A seed does not determine
+// the goroutine schedule or the node IDs, so a rare failure may need several runs to recur. The
+// test stops after LOCKD_FAILURES failed seeds, by default 3. LOCKD_TRACE=1 prints the steps of
+// every seed together with the logs of the nodes.
 func TestOperator(t *testing.T) {
 	seeds := defaultSeeds
 	if testing.Short() {
@@ -37,7 +37,8 @@ func TestOperator(t *testing.T) {
 	}
 	first, seeds := testcluster.EnvInt(t, "LOCKD_SEED", 1), testcluster.EnvInt(t, "LOCKD_SEEDS", seeds)
 	maxFailures := testcluster.EnvInt(t, "LOCKD_FAILURES", 3)
-	// The live heap is small and allocation is fast, so the default would collect constantly.
+	// The live heap is small and allocation is fast, so with the default setting the garbage
+	// collector would run constantly.
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	var completed sync.Map // The names of the procedures that ran.
 	var failed atomic.Int32
@@ -72,9 +73,19 @@ func runSeed(t *testing.T, seed uint64, completed *sync.Map) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(start))
 		h := &harness{
-			t: t, rand: rand.New(rand.NewPCG(seed, 0)), net: fakenet.New(), root: t.TempDir(),
-			report: &report{t: t, start: start, verbose: os.Getenv("LOCKD_TRACE") != "", failed: map[string]bool{}},
-			failed: map[int]bool{}, removed: map[string]bool{}, lastHealthy: map[string]time.Time{},
+			t:    t,
+			rand: rand.New(rand.NewPCG(seed, 0)),
+			net:  fakenet.New(),
+			root: t.TempDir(),
+			report: &report{
+				t:            t,
+				start:        start,
+				verbose:      os.Getenv("LOCKD_TRACE") != "",
+				failureKinds: map[string]bool{},
+			},
+			failedPositions: map[int]bool{},
+			removedIDs:      map[string]bool{},
+			lastHealthy:     map[string]time.Time{},
 		}
 		defer h.print()
 		defer time.Sleep(time.Minute) // Let memberlist's last probes time out.
@@ -97,30 +108,32 @@ type harness struct {
 	nameCount int    // The number of calls of newName.
 	clients   clients
 
-	machines []*machine // Every machine that was ever used.
-	oldDisks []*disk    // Data directories that were replaced by wipe.
-	backups  []backup
-	acked    []string // The leases that the cluster must contain.
+	machines    []*machine // Every machine that was ever used.
+	oldDisks    []*disk    // Data directories that were replaced by wipe.
+	backups     []backup
+	ackedLeases []string // The leases that the cluster must contain.
 
 	generation  int                  // The number of restores and recoveries so far.
-	view        view                 // The latest configuration that a leader reported.
-	removed     map[string]bool      // The IDs of the nodes that the operator removed.
+	view        clusterView          // The latest configuration that a leader reported.
+	removedIDs  map[string]bool      // The IDs of the nodes that the operator removed.
 	returnedID  string               // The last member that restarted during its replacement.
 	lastHealthy map[string]time.Time // The last time each node ID was running and connected.
 
-	// tolerance is the maximum number of seats that may fail between two calls of settle. They are
-	// always a minority, so the cluster must serve requests no matter how or how often they fail.
-	tolerance int
-	failed    map[int]bool
-	settled   bool // No machine has changed since settle.
+	// maxFailedPositions is the maximum number of machine positions that may fail between two calls
+	// of settle. It is always a minority, so the cluster must serve requests no matter how or how
+	// often those positions fail.
+	maxFailedPositions int
+	failedPositions    map[int]bool
+	// settled is true if no machine has changed since the last call of settle.
+	settled bool
 }
 
 // procedure is one kind of step.
 type procedure struct {
-	name   string
-	weight int
-	run    func(*harness) bool // It returns false if the procedure does not apply now.
-	next   []string            // Risky follow-up procedures, which are chosen more often.
+	name      string
+	weight    int
+	run       func(*harness) bool // It returns false if the procedure does not apply now.
+	followUps []string            // Risky follow-up procedures, which are chosen more often.
 }
 
 func procedures() []procedure {
@@ -130,15 +143,15 @@ func procedures() []procedure {
 		{"restart", 2, (*harness).restart, nil},
 		{"stop", 2, (*harness).stopOne, nil},
 		{"isolate", 2, (*harness).isolateOne, []string{backUp}},
-		{"transfer leadership", 1, (*harness).transfer, nil},
+		{"transfer leadership", 1, (*harness).transferLeadership, nil},
 		{"power outage", 2, (*harness).powerOutage, nil},
 		{loseDisk, 4, (*harness).loseDisk, []string{loseDisk, startOldDisk}},
 		{startOldDisk, 3, (*harness).startOldDisk, nil},
-		{"add", 2, (*harness).add, nil},
-		{"remove", 3, (*harness).remove, []string{backUp}},
-		{"replace", 3, (*harness).replace, []string{loseDisk, startOldDisk}},
-		{"move", 2, (*harness).move, []string{reuse}},
-		{reuse, 2, (*harness).reuseRetired, nil},
+		{"add", 2, (*harness).addNode, nil},
+		{"remove", 3, (*harness).removeNode, []string{backUp}},
+		{"replace", 3, (*harness).replaceNode, []string{loseDisk, startOldDisk}},
+		{"move", 2, (*harness).moveCluster, []string{reuse}},
+		{reuse, 2, (*harness).reuseMachines, nil},
 		{backUp, 3, (*harness).backUpAny, nil},
 		{"restore", 2, (*harness).restore, []string{startOldDisk}},
 		{"recover", 2, (*harness).recoverCluster, []string{loseDisk}},
@@ -158,13 +171,14 @@ func (h *harness) runSteps(seed uint64, completed *sync.Map) {
 	}
 	var p procedure
 	for step := range uint64(stepsPerSeed) {
-		// Retries depend on the schedule. A stream per step keeps them from changing later steps.
+		// The number of retries depends on the goroutine schedule. Each step has its own random
+		// source, so that retries do not change later steps.
 		h.rand = rand.New(rand.NewPCG(seed, step+1))
-		p = h.runStep(choices, p.next)
+		p = h.runStep(choices, p.followUps)
 		h.check()
 		completed.Store(p.name, true)
 		h.trace("-- step %d done: %s", step+1, p.name)
-		if h.chance(4) {
+		if h.oneIn(4) {
 			h.settle()
 		} else {
 			h.pause()
@@ -177,7 +191,7 @@ func (h *harness) runSteps(seed uint64, completed *sync.Map) {
 // runStep runs one procedure that applies now. It often selects one of the preferred ones.
 func (h *harness) runStep(choices []procedure, preferred []string) procedure {
 	p := oneOf(h.rand, choices...)
-	if len(preferred) > 0 && h.chance(2) {
+	if len(preferred) > 0 && h.oneIn(2) {
 		name := oneOf(h.rand, preferred...)
 		p = choices[slices.IndexFunc(choices, func(p procedure) bool { return p.name == name })]
 	}
@@ -190,13 +204,13 @@ func (h *harness) runStep(choices []procedure, preferred []string) procedure {
 // pause lets autopilot work for a random time. The durations are concentrated near its deadlines.
 func (h *harness) pause() {
 	base := oneOf(h.rand, 0, 0, 2*time.Second, stableTime-time.Second, stableTime+2*time.Second, replaceAfter)
-	h.sleep(base + h.upTo(2*time.Second))
+	h.sleep(base + h.randomDuration(2*time.Second))
 }
 
-// chance returns true once in n calls on average.
-func (h *harness) chance(n int) bool { return h.rand.IntN(n) == 0 }
+// oneIn returns true once in n calls on average.
+func (h *harness) oneIn(n int) bool { return h.rand.IntN(n) == 0 }
 
-func (h *harness) upTo(d time.Duration) time.Duration {
+func (h *harness) randomDuration(d time.Duration) time.Duration {
 	return time.Millisecond + time.Duration(h.rand.Int64N(int64(d))).Truncate(time.Millisecond)
 }
 
@@ -208,9 +222,9 @@ type report struct {
 	start   time.Time
 	verbose bool
 
-	mu     sync.Mutex // Guards the fields below.
-	lines  []string
-	failed map[string]bool // The kinds of failure that were reported.
+	mu           sync.Mutex // Guards the fields below.
+	lines        []string
+	failureKinds map[string]bool // The kinds of failure that were reported.
 }
 
 func (r *report) trace(format string, args ...any) {
@@ -228,8 +242,8 @@ func (r *report) Write(line []byte) (int, error) {
 // fail reports the first failure of each kind. The seed continues.
 func (r *report) fail(kind, format string, args ...any) {
 	r.mu.Lock()
-	repeated := r.failed[kind]
-	r.failed[kind] = true
+	repeated := r.failureKinds[kind]
+	r.failureKinds[kind] = true
 	r.mu.Unlock()
 	if !repeated {
 		text := kind + ": " + fmt.Sprintf(format, args...)

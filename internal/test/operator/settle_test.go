@@ -12,11 +12,11 @@ import (
 // procedureTimeout limits the fake time that any wait of a procedure may take.
 const procedureTimeout = 90 * time.Second
 
-// waitUntil waits for pending to return the empty string. It aborts the seed after
-// procedureTimeout.
-func (h *harness) waitUntil(pending func() string) {
+// waitUntil polls pendingReason until it returns the empty string. After procedureTimeout, it
+// aborts the seed with the last reason.
+func (h *harness) waitUntil(pendingReason func() string) {
 	for deadline := time.Now().Add(procedureTimeout); ; h.sleep(observePeriod) {
-		reason := pending()
+		reason := pendingReason()
 		if reason == "" {
 			return
 		}
@@ -34,13 +34,13 @@ func (h *harness) settle() {
 	h.trace("settle")
 	for _, m := range h.machines {
 		h.setIsolated(m, false)
-		if m.retired && (h.isMember(m) || h.chance(3)) {
-			h.retire(m)
+		if m.decommissioned && (h.isMember(m) || h.oneIn(3)) {
+			h.decommission(m)
 		}
 	}
 	h.waitUntil(h.repair)
-	clear(h.failed)
-	h.tolerance, h.settled = (len(votersOf(h.view.nodes))-1)/2, true
+	clear(h.failedPositions)
+	h.maxFailedPositions, h.settled = (len(votersOf(h.view.nodes))-1)/2, true
 	h.trace("settled")
 }
 
@@ -58,65 +58,65 @@ func (h *harness) repair() string {
 		if h.isMember(m) {
 			continue
 		}
-		if m.disk.admitted && h.declaredSize > 0 {
+		if m.disk.wasMember && h.declaredSize > 0 {
 			h.trace("autopilot removed %s", m)
 			h.wipe(m)
-			h.configure(m, len(m.flags.list) > 0)
+			h.configure(m, len(m.flags.initialCluster) > 0)
 		}
 		return fmt.Sprintf("%s is not a member", m)
 	}
-	want := len(h.candidates())
+	want := len(h.voterCandidates())
 	if h.declaredSize > 0 {
 		want = min(want, h.declaredSize)
 	}
-	if pending := h.removeLeftovers(want); pending != "" {
-		return pending
+	if pendingReason := h.removeDeadMembers(want); pendingReason != "" {
+		return pendingReason
 	}
 	if voters := len(votersOf(h.view.nodes)); voters != want {
 		return fmt.Sprintf("the cluster has %d voters, want %d", voters, want)
 	}
 	for _, m := range h.inService() {
-		if pending := h.healthProblem(m); pending != "" {
-			return pending
+		if pendingReason := h.healthProblem(m); pendingReason != "" {
+			return pendingReason
 		}
 	}
 	return ""
 }
 
-// removeLeftovers removes a member that no longer exists, once its vote is not needed. In the
-// current manual, autopilot removes a member whose name a new node has taken, unless the member
-// was running when the new node was admitted.
-func (h *harness) removeLeftovers(wantVoters int) (pending string) {
+// removeDeadMembers removes a member whose node no longer exists, once its vote is not needed.
+// Under the current manual, the operator leaves a member to autopilot if a new node has taken its
+// name. The exception is a member that was running when the new node was admitted.
+func (h *harness) removeDeadMembers(wantVoters int) (pendingReason string) {
 	for _, n := range h.view.nodes {
 		if h.machineOf(n.ID) != nil {
 			continue
 		}
-		pending = fmt.Sprintf("the dead node %s is still a member", describe([]lockd.NodeState{n}))
+		pendingReason = fmt.Sprintf("the dead node %s is still a member", describe([]lockd.NodeState{n}))
 		superseded := slices.ContainsFunc(h.inService(), func(m *machine) bool { return m.flags.name == n.Name })
-		manual := h.oldManual || !superseded || n.ID == h.returnedID
-		if manual && (!n.Voter || h.healthyVoters(h.view) >= wantVoters) {
+		needsManualRemoval := h.useOldManual || !superseded || n.ID == h.returnedID
+		if needsManualRemoval && (!n.Voter || h.healthyVoters(h.view) >= wantVoters) {
 			if err := h.removeMember(n.ID); err != nil {
-				pending += ": " + err.Error()
+				pendingReason += ": " + err.Error()
 			}
 			break
 		}
 	}
-	return pending
+	return pendingReason
 }
 
 func (h *harness) removeMember(id string) error {
-	h.removed[id] = true
+	h.removedIDs[id] = true
 	return h.command(lockd.CommandRemove, id)
 }
 
 // command runs a "lockd cluster" command on a random member.
 func (h *harness) command(kind lockd.CommandKind, id string) (err error) {
-	via := oneOf(h.rand, filter(h.machines, func(m *machine) bool { return m.reachable() && h.isMember(m) })...)
-	node := via.node
+	member := oneOf(h.rand, filter(h.machines, func(m *machine) bool { return m.reachable() && h.isMember(m) })...)
+	node := member.node
 	ctx, cancel := context.WithTimeout(h.t.Context(), 15*time.Second)
 	defer cancel()
 	h.await(func() { _, err = node.Execute(ctx, lockd.ClusterCommand{Kind: kind, Node: id}) })
-	h.trace("cluster %s %s on %s: error %v", kind, shortID(id), via, err)
+	h.trace("cluster %s %s on %s: error %v", kind, shortID(id), member, err)
 	h.observe()
 	return err
 }

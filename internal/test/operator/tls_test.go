@@ -7,7 +7,7 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// tlsStage is the number of rolling restarts that a node has had toward enforcing TLS.
+// tlsStage is a node's progress in enabling TLS. Each rolling restart advances it by one stage.
 type tlsStage int
 
 const (
@@ -17,10 +17,10 @@ const (
 	tlsRequire
 )
 
-// enableTLS enables TLS with three rolling restarts. The clients switch to TLS after the first.
-// Handshakes double the cost of a seed, so the procedure is usually skipped.
+// enableTLS enables TLS with three rolling restarts. The clients switch to TLS after the first
+// restart. Handshakes double the CPU time of a seed, so the procedure is usually skipped.
 func (h *harness) enableTLS() bool {
-	if h.tls != tlsOff || h.oldManual || !h.chance(3) {
+	if h.tls != tlsOff || h.useOldManual || !h.oneIn(3) {
 		return false
 	}
 	h.settle()

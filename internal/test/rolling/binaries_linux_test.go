@@ -45,8 +45,9 @@ func binaryAt(t *testing.T, commit string) string {
 	return path
 }
 
-// buildCommit builds the binary of a commit next to the current one. With -trimpath, the build
-// cache does not depend on the directory, so later runs and other clones only link.
+// buildCommit builds the lockd binary of a commit, in a subdirectory next to currentBinary. The
+// -trimpath flag makes cached packages independent of the source directory, so later test runs only
+// have to link the binary.
 func buildCommit(ctx context.Context, commit string) (string, error) {
 	dir, err := os.MkdirTemp(filepath.Dir(currentBinary), "old-")
 	if err != nil {

@@ -15,119 +15,140 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// A binary is a release of lockd or the current build.
+// A binary is a lockd executable: either a released version or the current build.
 type binary struct {
 	releases.Release
 	path string
 }
 
-// A pairing selects the binaries of one run of a scenario.
+// A pairing is the CLI binary and the server binary that one run of a scenario uses.
 type pairing struct{ cli, server binary }
 
 func (p pairing) String() string { return "cli=" + p.cli.Version + ",server=" + p.server.Version }
 
-// A scenario is a sequence of command lines. The behavior of the released binaries defines its
-// expected results.
+// A scenario is a sequence of command lines. It has no fixed expected results. Instead, its results
+// with the released binaries are the reference for the current build.
 type scenario struct {
-	name  string
-	run   func(*shell)
-	since string // first release that has these commands; empty for all
-	idle  bool   // most of its time is spent waiting for timers
+	name string
+	run  func(*shell)
+	// minVersion is the first version that has the scenario's commands. If it is empty, all
+	// versions have them.
+	minVersion string
+	// mostlyIdle is true if the scenario spends most of its time waiting for timers.
+	mostlyIdle bool
 
-	// brokenIn maps a release to the reason why its behavior is wrong. Such a release is left out,
-	// and the other releases define the results.
-	brokenIn map[string]string
+	// knownBugs maps a version to a description of a bug that the scenario triggers in it. The
+	// current build is not compared with those versions.
+	knownBugs map[string]string
 }
 
-// A correction is an intended difference between the CLI of a release and the current one.
+// A correction is an intentional difference between the CLI of a released version and the current
+// CLI. It rewrites one recorded result of that version to the value that is expected now.
 type correction struct {
-	release     string
-	step        string // regular expression; empty for every step
+	version string
+	// stepPattern is a regular expression that selects the steps to correct. If it is empty, it
+	// selects every step.
+	stepPattern string
 	field       string
-	pattern     string // regular expression for the part of the value to replace
-	replacement string
-	reason      string
+	// valuePattern is a regular expression that matches the part of the value to replace.
+	valuePattern string
+	replacement  string
+	reason       string
 }
 
+// zeroID is the text form of an all-zero 16-byte ID.
 const zeroID = "00000000000000000000000000000000"
 
 var corrections = []correction{
 	{
-		release: "0.2.0", field: "$LOCKD_SESSION", pattern: zeroID, replacement: ownSession,
-		reason: "0.2.0 never set the session ID",
+		version: "0.2.0", field: "$LOCKD_SESSION", valuePattern: zeroID, replacement: ownSession,
+		reason: "0.2.0 always set LOCKD_SESSION to the zero ID",
 	},
 	{
-		release: "0.2.0", step: `^lockd session show \$SESSION$`, field: "exit",
-		pattern: "exit status 1", replacement: "exit status 0", reason: "0.2.0 never set the session ID",
+		version:      "0.2.0",
+		stepPattern:  `^lockd session show \$SESSION$`,
+		field:        "exit",
+		valuePattern: "exit status 1",
+		replacement:  "exit status 0",
+		reason:       "0.2.0 always set LOCKD_SESSION to the zero ID, so the session was not found",
 	},
 	{
-		release:     "0.1.0",
-		step:        "^lockd lock a --ttl 1ms",
-		field:       "exit",
-		pattern:     "exit status 1",
-		replacement: "exit status 2",
-		reason:      "a TTL out of range is a usage error, as 0.2.0 already reports it",
+		version:      "0.1.0",
+		stepPattern:  "^lockd lock a --ttl 1ms",
+		field:        "exit",
+		valuePattern: "exit status 1",
+		replacement:  "exit status 2",
+		reason:       "an out-of-range TTL is a usage error (exit status 2) since 0.2.0",
 	},
 	{
-		release: "0.2.0", step: `^lockd watch .* \| object( \(run 2\))?$`, field: "json0.revision",
-		pattern: "[0-9a-f]{32}", replacement: zeroID,
-		reason: "resuming from an event before \"current\" skipped the remaining state",
+		version: "0.2.0", stepPattern: `^lockd watch .* \| object( \(run 2\))?$`, field: "json0.revision",
+		valuePattern: "[0-9a-f]{32}", replacement: zeroID,
+		reason: "events that describe the initial state now have a zero revision, " +
+			"because resuming from one of them skipped the rest of that state",
 	},
 	{
-		release: "0.2.0", step: `^lockd watch .* \| line( \(run 2\))?$`, field: "stdout",
-		pattern: "[0-9a-f]{32}-", replacement: zeroID + "-", reason: "LOCKD_EVENT_REVISION is the same revision",
+		version:      "0.2.0",
+		stepPattern:  `^lockd watch .* \| line( \(run 2\))?$`,
+		field:        "stdout",
+		valuePattern: "[0-9a-f]{32}-",
+		replacement:  zeroID + "-",
+		reason:       "LOCKD_EVENT_REVISION is also zero for events that describe the initial state",
 	},
 }
 
-// corrected returns the transcript of a release with its corrections applied.
-func applyCorrections(t *testing.T, release string, old transcript) transcript {
+// applyCorrections returns a copy of a version's transcript with that version's corrections
+// applied.
+func applyCorrections(t *testing.T, version string, results transcript) transcript {
 	t.Helper()
-	old = slices.Clone(old)
+	results = slices.Clone(results)
 	for _, c := range corrections {
-		step, pattern := regexp.MustCompile(c.step), regexp.MustCompile(c.pattern)
-		for i, r := range old {
-			if c.release == release && r.field == c.field && step.MatchString(r.step) && pattern.MatchString(r.value) {
-				old[i].value = pattern.ReplaceAllLiteralString(r.value, c.replacement)
-				t.Logf("%s: %s must be %s: %s", r.step, r.field, old[i].value, c.reason)
+		step, pattern := regexp.MustCompile(c.stepPattern), regexp.MustCompile(c.valuePattern)
+		for i, r := range results {
+			if c.version == version && r.field == c.field && step.MatchString(r.step) && pattern.MatchString(r.value) {
+				results[i].value = pattern.ReplaceAllLiteralString(r.value, c.replacement)
+				t.Logf("%s: expecting %s to be %s, because %s", r.step, r.field, results[i].value, c.reason)
 			}
 		}
 	}
-	return old
+	return results
 }
 
-// TestReleasedCLI runs the same command lines with each release and with the current build, and
-// compares exit codes, output for scripts and the environment of commands by value. It also runs
-// each released CLI against the current server, and the current CLI against each released server.
+// TestReleasedCLI checks that the current build is compatible with every released version. It runs
+// the same command lines with both, and compares the exit codes, the machine-readable output and
+// the environment variables that child commands receive. It also runs each released CLI against the
+// current server, and the current CLI against each released server.
 func TestReleasedCLI(t *testing.T) {
-	// Child processes inherit ignored signals, as under nohup, but not handlers.
+	// If this process ignores a signal, as it does under nohup, its children ignore the signal too.
+	// Installing a handler gives the children the default behavior.
 	for _, sig := range []os.Signal{syscall.SIGINT, syscall.SIGHUP} {
 		if signal.Ignored(sig) {
 			signal.Notify(make(chan os.Signal, 1), sig)
 		}
 	}
-	var released []binary
+	var releasedBinaries []binary
 	for _, r := range releases.All(t) {
 		requireCommit(t, r.Commit)
-		released = append(released, binary{r, binaryAt(t, r.Commit)})
+		releasedBinaries = append(releasedBinaries, binary{r, binaryAt(t, r.Commit)})
 	}
-	// The pairings of one scenario saturate the CPUs, so only idle scenarios run concurrently.
-	var busy sync.Mutex
+	// One scenario runs all its pairings at the same time, which uses all CPUs. Scenarios therefore
+	// run one at a time, except for those that are mostly idle.
+	var cpuMu sync.Mutex
 	var group sync.WaitGroup
 	baselines := make([]map[string]transcript, len(scenarios))
 	for i, sc := range scenarios {
 		group.Go(func() {
-			if !sc.idle {
-				busy.Lock()
-				defer busy.Unlock()
+			if !sc.mostlyIdle {
+				cpuMu.Lock()
+				defer cpuMu.Unlock()
 			}
-			t.Run(sc.name, func(t *testing.T) { baselines[i] = sc.compare(t, released) })
+			t.Run(sc.name, func(t *testing.T) { baselines[i] = sc.compare(t, releasedBinaries) })
 		})
 	}
 	group.Wait()
 	if slices.ContainsFunc(baselines, func(b map[string]transcript) bool { return b == nil }) {
 		return // a scenario has failed or was excluded by -run
 	}
-	for _, b := range released {
+	for _, b := range releasedBinaries {
 		var steps strings.Builder
 		for _, baseline := range baselines {
 			for _, r := range baseline[b.Version] {
@@ -140,36 +161,39 @@ func TestReleasedCLI(t *testing.T) {
 	}
 }
 
-// compare runs the scenario in every pairing and reports differences from the releases. It returns
-// the transcript of each release.
-func (sc scenario) compare(t *testing.T, released []binary) map[string]transcript {
+// compare runs the scenario with every pairing, and fails the test if the results differ from those
+// of a released version. It returns the transcript of each released version.
+func (sc scenario) compare(t *testing.T, releasedBinaries []binary) map[string]transcript {
 	current := binary{releases.Release{Version: "current", ClusterVersion: locktable.MaxVersion}, currentBinary}
-	if sc.since != "" {
-		released = released[slices.IndexFunc(released, func(b binary) bool { return b.Version == sc.since }):]
+	if sc.minVersion != "" {
+		first := slices.IndexFunc(releasedBinaries, func(b binary) bool { return b.Version == sc.minVersion })
+		releasedBinaries = releasedBinaries[first:]
 	}
-	released = slices.DeleteFunc(slices.Clone(released), func(b binary) bool {
-		reason, broken := sc.brokenIn[b.Version]
-		if broken {
-			t.Logf("not compared with %s: %s", b.Version, reason)
+	releasedBinaries = slices.DeleteFunc(slices.Clone(releasedBinaries), func(b binary) bool {
+		reason, hasBug := sc.knownBugs[b.Version]
+		if hasBug {
+			t.Logf("skipping the comparison with %s, which has a known bug: %s", b.Version, reason)
 		}
-		return broken
+		return hasBug
 	})
 	pairings := []pairing{{current, current}}
-	for _, old := range released {
-		pairings = append(pairings, pairing{old, old}, pairing{old, current}, pairing{current, old})
+	for _, oldBinary := range releasedBinaries {
+		pairings = append(pairings, pairing{oldBinary, oldBinary}, pairing{oldBinary, current},
+			pairing{current, oldBinary})
 	}
 	transcripts := sc.runAll(t, pairings)
 	if len(transcripts) < len(pairings) {
-		t.Fatal("not every pairing finished")
+		t.Fatal("the scenario did not finish with every pairing")
 	}
 	baselines := map[string]transcript{}
-	for _, old := range released {
-		baseline := transcripts[pairing{old, old}]
-		baselines[old.Version] = baseline
-		want := map[binary]transcript{old: baseline, current: applyCorrections(t, old.Version, baseline)}
-		for _, p := range []pairing{{current, current}, {old, current}, {current, old}} {
-			if found := transcripts[p].differences(want[p.cli]); len(found) > 0 {
-				t.Errorf("%v differs from %s:\n%s", p, old.Version, strings.Join(found, "\n"))
+	for _, oldBinary := range releasedBinaries {
+		baseline := transcripts[pairing{oldBinary, oldBinary}]
+		baselines[oldBinary.Version] = baseline
+		want := map[binary]transcript{oldBinary: baseline, current: applyCorrections(t, oldBinary.Version, baseline)}
+		for _, p := range []pairing{{current, current}, {oldBinary, current}, {current, oldBinary}} {
+			if diffs := transcripts[p].differences(want[p.cli]); len(diffs) > 0 {
+				t.Errorf("results of %v differ from those of version %s:\n%s",
+					p, oldBinary.Version, strings.Join(diffs, "\n"))
 			}
 		}
 	}
@@ -199,7 +223,9 @@ func (sc scenario) runAll(t *testing.T, pairings []pairing) map[pairing]transcri
 // helpCommand matches a line of a help text that lists a subcommand.
 var helpCommand = regexp.MustCompile(`(?m)^  ([a-z][a-z-]*)   *[a-zA-Z]`)
 
-// checkCoverage verifies that steps contains every subcommand of a command of a release.
+// checkCoverage verifies that the scenarios ran every subcommand of command that b's help text
+// lists. The steps argument contains all command lines that they ran. If command is empty, the
+// top-level commands are checked.
 func checkCoverage(t *testing.T, b binary, command, steps string) {
 	t.Helper()
 	out, err := exec.CommandContext(t.Context(), b.path, strings.Fields("help "+command)...).Output()
@@ -208,7 +234,7 @@ func checkCoverage(t *testing.T, b binary, command, steps string) {
 	}
 	subcommands := helpCommand.FindAllStringSubmatch(string(out), -1)
 	if len(subcommands) == 0 && !strings.Contains(steps, "lockd "+command+" ") {
-		t.Errorf("no scenario runs lockd %s of %s", command, b.Version)
+		t.Errorf("no scenario runs \"lockd %s\", which exists in version %s", command, b.Version)
 	}
 	for _, match := range subcommands {
 		checkCoverage(t, b, strings.TrimSpace(command+" "+match[1]), steps)

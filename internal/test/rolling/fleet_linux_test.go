@@ -47,7 +47,8 @@ func buildAndRun(m *testing.M) int {
 
 // build builds the lockd binary of the module that contains dir and writes it to path.
 func build(ctx context.Context, dir, path string) error {
-	// Without version stamps, this build reports the same build name as the releases.
+	// Omit version control information, so that this binary reports the same build name as the
+	// binaries of released versions.
 	cmd := exec.CommandContext(ctx, "go", "build", "-buildvcs=false", fastLink, "-o", path,
 		"github.com/lockd/lockd/cmd/lockd")
 	cmd.Dir = dir
@@ -114,10 +115,8 @@ func newFleet(t testing.TB, n int, gossip bool) *fleet {
 	flags := []string{"--initial-cluster", strings.Join(list, ",")}
 	if gossip {
 		flags = []string{
-			"--join",
-			strings.Join(seeds, ","),
-			"--bootstrap-expect",
-			fmt.Sprint(n),
+			"--join", strings.Join(seeds, ","),
+			"--bootstrap-expect", fmt.Sprint(n),
 			"--leave-on-terminate=false",
 		}
 	}
@@ -142,22 +141,19 @@ func (f *fleet) bootstrap() {
 func (f *fleet) add(name string, flags ...string) *machine {
 	f.t.Helper()
 	m := &machine{
-		name: name, host: f.reserveLoopback(), dir: filepath.Join(f.dir,
-			name), logFile: filepath.Join(f.dir, name+".log"), binaryPath: currentBinary,
+		name:       name,
+		host:       f.reserveLoopback(),
+		dir:        filepath.Join(f.dir, name),
+		logFile:    filepath.Join(f.dir, name+".log"),
+		binaryPath: currentBinary,
 	}
 	m.flags = []string{
-		"--name",
-		m.name,
-		"--data-dir",
-		m.dir,
-		"--min-free",
-		"32MiB",
-		"--listen-client",
-		m.clientAddr(),
-		"--listen-raft",
-		m.address("7401"),
-		"--listen-http",
-		m.httpAddr(),
+		"--name", m.name,
+		"--data-dir", m.dir,
+		"--min-free", "32MiB",
+		"--listen-client", m.clientAddr(),
+		"--listen-raft", m.address("7401"),
+		"--listen-http", m.httpAddr(),
 	}
 	if f.keyFile != "" {
 		m.flags = append(m.flags, "--listen-gossip", m.address("7402"), "--gossip-key-file", f.keyFile)
@@ -167,8 +163,8 @@ func (f *fleet) add(name string, flags ...string) *machine {
 	return m
 }
 
-// reserveLoopback returns a random loopback address that no other test uses. Tests reserve an
-// address by listening on its port 7399 until they end.
+// reserveLoopback returns a random loopback address that no other test uses. It reserves the
+// address by listening on port 7399 until the test ends.
 func (f *fleet) reserveLoopback() string {
 	f.t.Helper()
 	const maxAttempts = 100
@@ -332,8 +328,8 @@ func (f *fleet) get(m *machine, path string, result any) error {
 	return json.Unmarshal(b, result)
 }
 
-// awaitVoters waits until each of the given machines reports that they are the only members and
-// that all of them are voters.
+// awaitVoters waits until each of the given machines reports that the cluster consists of exactly
+// these machines, and that all of them are voters.
 func (f *fleet) awaitVoters(voters ...*machine) {
 	f.t.Helper()
 	var want []string
@@ -364,7 +360,7 @@ func (f *fleet) awaitVoters(voters ...*machine) {
 	}
 }
 
-// leader waits until the first of the machines reports one of them as the leader, and returns that
+// leader waits until machines[0] reports one of the machines as the leader, and returns that
 // leader.
 func (f *fleet) leader(machines []*machine) *machine {
 	f.t.Helper()

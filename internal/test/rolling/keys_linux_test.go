@@ -29,27 +29,27 @@ func TestKeysRotateUnderLoad(t *testing.T) {
 	f := newFleet(t, 5, true)
 	f.bootstrap()
 	f.awaitMembers(f.machines, f.machines...)
-	before := f.failureCounters()
+	countersBefore := f.failureCounters()
 	l := startLoad(t, clientAddrs(f.machines))
 	stopMonitor := f.monitorMembers()
 	l.awaitProgress()
-	old := f.readKey()
+	oldKey := f.readKey()
 	var keyring []byte
 	for round := range n {
 		nodeForStep := func(step int) *machine { return f.machines[(round+step)%len(f.machines)] }
 		if round == n-1 {
 			keyring = f.readKeyring(f.machines[4])
 		}
-		old = f.readKey()
-		next := f.newKey()
-		f.mustRunKeyring(nodeForStep(0), next.String(), "install")
+		oldKey = f.readKey()
+		newKey := f.newKey()
+		f.mustRunKeyring(nodeForStep(0), newKey.String(), "install")
 		l.awaitProgress()
-		f.mustRunKeyring(nodeForStep(1), "", "use", next.ID().String())
+		f.mustRunKeyring(nodeForStep(1), "", "use", newKey.ID().String())
 		l.awaitProgress()
-		f.mustRunKeyring(nodeForStep(2), "", "remove", old.ID().String())
+		f.mustRunKeyring(nodeForStep(2), "", "remove", oldKey.ID().String())
 		l.awaitProgress()
-		f.writeKey(next)
-		f.checkOnlyKey(next, nodeForStep(3))
+		f.writeKey(newKey)
+		f.checkOnlyKey(newKey, nodeForStep(3))
 	}
 	for _, text := range stopMonitor() {
 		t.Error(text)
@@ -57,11 +57,11 @@ func TestKeysRotateUnderLoad(t *testing.T) {
 	for name, count := range f.failureCounters() {
 		// When other tests run concurrently, a stalled leader can be replaced. Elections are
 		// therefore checked only in the soak suite, which runs alone.
-		if count != before[name] && (soakRounds(t) > 0 || name != "lockd_raft_elections_won_total") {
-			t.Errorf("%s changed from %v to %v, want no change", name, before[name], count)
+		if count != countersBefore[name] && (soakRounds(t) > 0 || name != "lockd_raft_elections_won_total") {
+			t.Errorf("%s changed from %v to %v, want no change", name, countersBefore[name], count)
 		}
 	}
-	f.checkOldKeyCannotJoin(old)
+	f.checkOldKeyCannotJoin(oldKey)
 	f.checkOldKeyringIsRejected(f.machines[4], keyring)
 	l.awaitProgress()
 	requests := l.finish()
@@ -82,39 +82,39 @@ func TestKeysInterruptedRotation(t *testing.T) {
 	f := newFleet(t, 3, true)
 	f.bootstrap()
 	f.awaitMembers(f.machines, f.machines...)
-	old, next := f.readKey(), f.newKey()
-	down, hung := f.machines[2], f.machines[1]
+	oldKey, newKey := f.readKey(), f.newKey()
+	stoppedNode, suspendedNode := f.machines[2], f.machines[1]
 	for _, step := range []struct {
 		stdin string
 		args  []string
 	}{
-		{next.String(), []string{"install"}},
-		{"", []string{"use", next.ID().String()}},
-		{"", []string{"remove", old.ID().String()}},
+		{newKey.String(), []string{"install"}},
+		{"", []string{"use", newKey.ID().String()}},
+		{"", []string{"remove", oldKey.ID().String()}},
 	} {
-		f.terminate(down)
-		f.awaitStatus(f.machines[0], down, "left")
-		f.checkKeyringFails(step.stdin, step.args, down.name)
-		f.start(down)
-		f.awaitHealthy(down)
+		f.terminate(stoppedNode)
+		f.awaitStatus(f.machines[0], stoppedNode, "left")
+		f.checkKeyringFails(step.stdin, step.args, stoppedNode.name)
+		f.start(stoppedNode)
+		f.awaitHealthy(stoppedNode)
 		f.awaitMembers(f.machines, f.machines...)
 
 		if soak || step.args[0] == "use" {
-			f.signal(hung, syscall.SIGSTOP)
-			// The command fails at the latest when the node is declared dead.
-			f.checkKeyringFails(step.stdin, step.args, hung.name)
-			f.signal(hung, syscall.SIGCONT)
-			f.awaitHealthy(hung)
+			f.signal(suspendedNode, syscall.SIGSTOP)
+			// The command cannot hang, because it fails once the node is declared dead.
+			f.checkKeyringFails(step.stdin, step.args, suspendedNode.name)
+			f.signal(suspendedNode, syscall.SIGCONT)
+			f.awaitHealthy(suspendedNode)
 			f.awaitMembers(f.machines, f.machines...)
 		}
 
 		f.mustRunKeyring(f.machines[0], step.stdin, step.args...)
 		if step.args[0] == "install" {
-			f.writeKey(next) // nodes can now start with either key
+			f.writeKey(newKey) // nodes can now start with either key
 		}
 	}
-	f.checkOnlyKey(next, f.machines[1])
-	f.checkOldKeyFileIsRejected(down, old)
+	f.checkOnlyKey(newKey, f.machines[1])
+	f.checkOldKeyFileIsRejected(stoppedNode, oldKey)
 }
 
 // mustRunKeyring runs a "lockd keyring" command on a node and fails the test if it does not
@@ -394,19 +394,19 @@ func (f *fleet) logSize(m *machine) int64 {
 	return info.Size()
 }
 
-// checkOldKeyCannotJoin starts a new node with an old key. The node must not become a member, and
-// both it and its seed must log the reason.
-func (f *fleet) checkOldKeyCannotJoin(old membership.Key) {
+// checkOldKeyCannotJoin starts a new node with an old key. The node must not become a member. Both
+// the new node and the member that it contacts must log the reason.
+func (f *fleet) checkOldKeyCannotJoin(oldKey membership.Key) {
 	f.t.Helper()
 	members, seed := slices.Clone(f.machines), f.machines[0]
 	offset := f.logSize(seed)
 	path := filepath.Join(f.dir, "old.key")
-	if err := os.WriteFile(path, []byte(old.String()), 0o600); err != nil {
+	if err := os.WriteFile(path, []byte(oldKey.String()), 0o600); err != nil {
 		f.t.Fatal(err)
 	}
 	m := f.add("late", "--join", seed.address("7402"), "--gossip-key-file", path)
 	f.start(m)
-	f.awaitLog(m, 0, seed.address("7402"), "different gossip key", old.ID().String())
+	f.awaitLog(m, 0, seed.address("7402"), "different gossip key", oldKey.ID().String())
 	f.awaitLog(seed, offset, "gossip join rejected", "different gossip key")
 	for _, observer := range members {
 		if statuses, err := f.statuses(observer); err != nil || statuses[m.name] != "" {
@@ -419,12 +419,12 @@ func (f *fleet) checkOldKeyCannotJoin(old membership.Key) {
 }
 
 // checkOldKeyringIsRejected restarts a node with its keyring from before the rotation. The node
-// remains a voter but must not rejoin gossip, and both sides must log the reason. It must rejoin
-// once its current keyring is restored.
+// remains a voter but must not rejoin gossip, and both the node and its peers must log the reason.
+// The node must rejoin once its current keyring is restored.
 func (f *fleet) checkOldKeyringIsRejected(m *machine, keyring []byte) {
 	f.t.Helper()
 	others := slices.DeleteFunc(slices.Clone(f.machines), func(o *machine) bool { return o == m })
-	current := f.readKeyring(m)
+	currentKeyring := f.readKeyring(m)
 	f.terminate(m)
 	f.writeKeyring(m, keyring)
 	// Use others[1], because the log of others[0] already has such lines from
@@ -441,7 +441,7 @@ func (f *fleet) checkOldKeyringIsRejected(m *machine, keyring []byte) {
 		}
 	}
 	f.terminate(m)
-	f.writeKeyring(m, current)
+	f.writeKeyring(m, currentKeyring)
 	f.start(m)
 	f.awaitHealthy(m)
 	f.awaitMembers(others, f.machines...)
@@ -460,18 +460,18 @@ func (f *fleet) startWithoutKeyFile(m *machine) {
 
 // checkOldKeyFileIsRejected restarts a node with the key file from before the rotation. The node
 // must exit and log the remedy.
-func (f *fleet) checkOldKeyFileIsRejected(m *machine, old membership.Key) {
+func (f *fleet) checkOldKeyFileIsRejected(m *machine, oldKey membership.Key) {
 	f.t.Helper()
 	f.terminate(m)
-	current := f.readKey()
-	f.writeKey(old)
+	currentKey := f.readKey()
+	f.writeKey(oldKey)
 	offset := f.logSize(m)
 	f.start(m)
 	if err := f.awaitExit(m); err == nil {
 		f.t.Error("a node whose key file is not in its keyring exited with status 0, want an error")
 	}
-	f.awaitLog(m, offset, old.ID().String(), "lockd keyring")
-	f.writeKey(current)
+	f.awaitLog(m, offset, oldKey.ID().String(), "lockd keyring")
+	f.writeKey(currentKey)
 	f.start(m)
 	f.awaitHealthy(m)
 }

@@ -44,7 +44,8 @@ func (l *load) lockSlot(ctx context.Context, c *client.Client, priority int) {
 	l.request(ctx, "unlock", lock.Unlock)
 }
 
-// breakHold breaks its own hold with a grace period, and releases it after the notification.
+// breakHold acquires a lock and then breaks that hold, which asks the holder to release it within a
+// grace period. It releases the lock when the notification arrives.
 func (l *load) breakHold(ctx context.Context, c *client.Client) {
 	const name, reason = "broken", "upgrade test"
 	notified := make(chan string, 1)

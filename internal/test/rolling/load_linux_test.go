@@ -33,16 +33,16 @@ type load struct {
 	cancel    context.CancelFunc
 	wg        sync.WaitGroup
 	clients   []*client.Client
-	holders   []*holder
+	longHolds []*longHold
 
-	mu         sync.Mutex // guards the fields below
-	sections   map[string]*criticalSection
-	counts     map[string]int64
-	maxLatency map[string]time.Duration
-	failures   []string
-	total      int64
-	reached    chan struct{} // closed when total reaches goal
-	goal       int64
+	mu            sync.Mutex // guards the fields below
+	sections      map[string]*criticalSection
+	counts        map[string]int64
+	maxLatency    map[string]time.Duration
+	failures      []string
+	totalRequests int64
+	goalReached   chan struct{} // closed when total reaches goal
+	goal          int64
 }
 
 // A criticalSection tracks the holder and the latest token of an exclusive lock.
@@ -51,8 +51,8 @@ type criticalSection struct {
 	lastToken atomic.Uint64
 }
 
-// A holder is a lock that is held for the entire test.
-type holder struct {
+// A longHold is a lock that is held for the entire test.
+type longHold struct {
 	kind        string
 	name        string
 	lock        *client.Lock
@@ -90,17 +90,17 @@ func startLoadWithTimeouts(
 	ctx, cancel := context.WithCancel(t.Context())
 	l.cancel = cancel
 	t.Cleanup(l.stop)
-	l.acquireHolders()
-	for _, h := range l.holders {
+	l.acquireLongHolds()
+	for _, h := range l.longHolds {
 		l.wg.Go(func() { l.monitor(ctx, h) })
 	}
 	for i := range 3 {
 		a, b := l.newClient(), l.newClient()
-		private, shared := fmt.Sprintf("own/%d", i), fmt.Sprintf("shared/%d", i%2)
-		l.repeat(ctx, func() { l.lockAndUnlock(ctx, a, private) })
+		privateName, sharedName := fmt.Sprintf("own/%d", i), fmt.Sprintf("shared/%d", i%2)
+		l.repeat(ctx, func() { l.lockAndUnlock(ctx, a, privateName) })
 		l.repeat(ctx, func() { l.lockAndUnlock(ctx, a, "contended") })
 		l.repeat(ctx, func() { l.lockAndUnlock(ctx, b, "contended") })
-		l.repeat(ctx, func() { l.tryLock(ctx, b, shared) })
+		l.repeat(ctx, func() { l.tryLock(ctx, b, sharedName) })
 		l.repeat(ctx, func() { l.lockBoth(ctx, a) })
 	}
 	c := l.newClient()
@@ -158,10 +158,10 @@ func (l *load) request(ctx context.Context, op string, f func(ctx context.Contex
 	defer l.mu.Unlock()
 	l.counts[op]++
 	l.maxLatency[op] = max(l.maxLatency[op], latency)
-	l.total++
-	if l.reached != nil && l.total >= l.goal {
-		close(l.reached)
-		l.reached = nil
+	l.totalRequests++
+	if l.goalReached != nil && l.totalRequests >= l.goal {
+		close(l.goalReached)
+		l.goalReached = nil
 	}
 	if err != nil {
 		l.failures = append(l.failures,
@@ -274,7 +274,7 @@ func (l *load) campaign(ctx context.Context, c *client.Client) {
 }
 
 func (l *load) read(ctx context.Context, c *client.Client) {
-	h := l.holders[int(time.Now().UnixNano())%len(l.holders)]
+	h := l.longHolds[int(time.Now().UnixNano())%len(l.longHolds)]
 	send := func(op string, f func(ctx context.Context) error) {
 		if ctx.Err() == nil {
 			l.request(ctx, op, f)
@@ -303,15 +303,15 @@ func (l *load) read(ctx context.Context, c *client.Client) {
 			}
 			n++
 		}
-		if n != len(l.holders) {
-			return fmt.Errorf("List returned %d locks, want %d", n, len(l.holders))
+		if n != len(l.longHolds) {
+			return fmt.Errorf("List returned %d locks, want %d", n, len(l.longHolds))
 		}
 		return nil
 	})
 }
 
-// acquireHolders acquires one lock of each kind, to be held for the entire test.
-func (l *load) acquireHolders() {
+// acquireLongHolds acquires one lock of each kind, to be held for the entire test.
+func (l *load) acquireLongHolds() {
 	l.t.Helper()
 	ctx := l.t.Context()
 	c := l.newClient()
@@ -320,7 +320,7 @@ func (l *load) acquireHolders() {
 		if err != nil {
 			l.t.Fatal(err)
 		}
-		h := &holder{
+		h := &longHold{
 			kind:    kind,
 			name:    name,
 			lock:    lock,
@@ -329,7 +329,7 @@ func (l *load) acquireHolders() {
 			lost:    lock.Context().Done(),
 		}
 		h.minValidity.Store(int64(l.ttl))
-		l.holders = append(l.holders, h)
+		l.longHolds = append(l.longHolds, h)
 	}
 	add("exclusive", "held/exclusive", func() (*client.Lock, error) { return c.Lock(ctx, "held/exclusive") })
 	add("shared", "held/shared", func() (*client.Lock, error) { return c.Lock(ctx, "held/shared", client.Shared()) })
@@ -346,9 +346,9 @@ func (l *load) acquireHolders() {
 		func() (*client.Lock, error) { return other.LockAll(ctx, []string{"held/all/a"}) })
 }
 
-// monitor records the loss of a holder's lock and its minimum remaining validity until ctx is
-// canceled.
-func (l *load) monitor(ctx context.Context, h *holder) {
+// monitor watches h until ctx is canceled. It records a failure if the lock is lost, and tracks the
+// shortest remaining validity that it observes.
+func (l *load) monitor(ctx context.Context, h *longHold) {
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for {
@@ -357,7 +357,8 @@ func (l *load) monitor(ctx context.Context, h *holder) {
 			l.fail("the %s lock %s was lost: %v", h.kind, h.name, context.Cause(h.lock.Context()))
 			return
 		case <-ctx.Done():
-			if h.lock.Context().Err() == nil { // otherwise the first case must report the loss
+			// If the lock was also lost, keep looping so that the first case reports it.
+			if h.lock.Context().Err() == nil {
 				return
 			}
 		case <-tick.C:
@@ -371,7 +372,7 @@ func (l *load) awaitProgress() {
 	l.t.Helper()
 	l.mu.Lock()
 	reached := make(chan struct{})
-	l.reached, l.goal = reached, l.total+requestsPerStep
+	l.goalReached, l.goal = reached, l.totalRequests+requestsPerStep
 	l.mu.Unlock()
 	timer := time.NewTimer(stepTimeout)
 	defer timer.Stop()
@@ -389,12 +390,12 @@ func (l *load) stop() {
 }
 
 // finish stops the load and returns the number of requests. It fails the test if any request
-// failed, or if a holder no longer has its original session and token.
+// failed, or if one of l.longHolds no longer has its original session and token.
 func (l *load) finish() (requests int64) {
 	l.t.Helper()
 	l.stop()
-	for _, h := range l.holders {
-		l.checkHolder(h)
+	for _, h := range l.longHolds {
+		l.checkStillHeld(h)
 		l.request(l.t.Context(), "unlock", h.lock.Unlock)
 	}
 	for _, c := range l.clients {
@@ -404,20 +405,20 @@ func (l *load) finish() (requests int64) {
 	defer l.mu.Unlock()
 	if len(l.failures) > 0 {
 		l.t.Errorf("%d of %d requests failed:\n%s",
-			len(l.failures), l.total, strings.Join(l.failures[:min(len(l.failures), 40)], "\n"))
+			len(l.failures), l.totalRequests, strings.Join(l.failures[:min(len(l.failures), 40)], "\n"))
 	}
 	for _, op := range slices.Sorted(maps.Keys(l.counts)) {
 		l.t.Logf("%-14s %7d requests, maximum latency %v", op, l.counts[op], l.maxLatency[op].Round(time.Millisecond))
 	}
-	for _, h := range l.holders {
+	for _, h := range l.longHolds {
 		l.t.Logf("%-14s minimum remaining validity %v",
 			h.kind, time.Duration(h.minValidity.Load()).Round(time.Millisecond))
 	}
-	return l.total
+	return l.totalRequests
 }
 
-// checkHolder verifies that both the client and the cluster still consider h's lock held.
-func (l *load) checkHolder(h *holder) {
+// checkStillHeld verifies that both the client and the cluster still consider h's lock held.
+func (l *load) checkStillHeld(h *longHold) {
 	l.t.Helper()
 	if err := h.lock.Err(); err != nil {
 		l.fail("the %s lock %s is no longer held: %v", h.kind, h.name, err)

@@ -26,14 +26,14 @@ func TestLoadDetectsFailures(t *testing.T) {
 	exit := l.enter(lock, "planted")
 	l.enter(lock, "planted") // a second holder
 	f.kill(f.machines[0])
-	for _, h := range l.holders {
+	for _, h := range l.longHolds {
 		<-h.lost // detected by the client's own clock
 	}
 	<-lock.Context().Done()
 	exit()
 	l.enter(lock, "planted") // a reused token
 	l.stop()
-	for _, h := range l.holders {
+	for _, h := range l.longHolds {
 		if err := h.lock.Err(); !errors.Is(err, client.ErrLockLost) {
 			t.Errorf("%s: %v", h.name, err)
 		}

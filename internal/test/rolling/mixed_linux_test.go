@@ -25,9 +25,9 @@ func supportsGossip(t *testing.T, path string) bool {
 	return bytes.Contains(out, []byte("--bootstrap-expect"))
 }
 
-// TestMixedVersionUpgrade upgrades a cluster under load, rolls it back and upgrades it again, so
-// that old and new nodes follow old and new leaders and serve old and new clients. LOCKD_OLD is the
-// commit to start from, or "releases" for every release.
+// TestMixedVersionUpgrade upgrades a cluster under load, rolls it back and upgrades it again. This
+// covers every combination of old and new leaders, followers and clients. LOCKD_OLD is the commit
+// to upgrade from, or "releases" to test each released version.
 func TestMixedVersionUpgrade(t *testing.T) {
 	commit := os.Getenv("LOCKD_OLD")
 	if commit == "" {
@@ -46,14 +46,14 @@ func TestMixedVersionUpgrade(t *testing.T) {
 }
 
 func testUpgradeFrom(t *testing.T, release releases.Release) {
-	old := binaryAt(t, release.Commit)
+	oldBinary := binaryAt(t, release.Commit)
 	size := 5
 	if testing.Short() {
 		size = 3
 	}
-	mf := &mixedFleet{fleet: newFleet(t, size, supportsGossip(t, old)), oldBinary: old}
+	mf := &mixedFleet{fleet: newFleet(t, size, supportsGossip(t, oldBinary)), oldBinary: oldBinary}
 	for _, m := range mf.machines {
-		m.binaryPath = old
+		m.binaryPath = oldBinary
 		mf.start(m)
 	}
 	for _, m := range mf.machines {
@@ -67,31 +67,32 @@ func testUpgradeFrom(t *testing.T, release releases.Release) {
 	mf.load.awaitProgress()
 
 	mf.restartFollowerWith(currentBinary)
-	mf.transferLeadership(mf.machinesRunning(old)[0])
-	for len(mf.machinesRunning(old)) > 1 {
-		mf.restartWith(mf.machinesRunning(old)[0], currentBinary)
+	mf.transferLeadership(mf.machinesRunning(oldBinary)[0])
+	for len(mf.machinesRunning(oldBinary)) > 1 {
+		mf.restartWith(mf.machinesRunning(oldBinary)[0], currentBinary)
 	}
 	mf.transferLeadership(mf.machinesRunning(currentBinary)[0])
-	last := mf.machinesRunning(old)[0]
-	version := mf.awaitHeldBack(last)
+	lastOldNode := mf.machinesRunning(oldBinary)[0]
+	version := mf.awaitUpgradeBlockedBy(lastOldNode)
 	if release.ClusterVersion != 0 && version != release.ClusterVersion {
 		t.Fatalf("cluster version = %d, want %d", version, release.ClusterVersion)
 	}
 
-	// One node with --max-cluster-version keeps the rollback possible; see docs/upgrade.md.
-	flags := last.flags
-	last.flags = append(slices.Clone(flags), "--max-cluster-version", fmt.Sprint(version))
-	mf.restartWith(last, currentBinary)
-	last.flags = flags
-	if got := mf.awaitHeldBack(last); got != version {
+	// Rollback remains possible as long as one node runs with --max-cluster-version; see
+	// docs/upgrade.md.
+	flags := lastOldNode.flags
+	lastOldNode.flags = append(slices.Clone(flags), "--max-cluster-version", fmt.Sprint(version))
+	mf.restartWith(lastOldNode, currentBinary)
+	lastOldNode.flags = flags
+	if got := mf.awaitUpgradeBlockedBy(lastOldNode); got != version {
 		t.Fatalf("cluster version = %d despite --max-cluster-version %d", got, version)
 	}
-	mf.restartFollowerWith(old)
+	mf.restartFollowerWith(oldBinary)
 	for len(mf.machinesRunning(currentBinary)) > 0 {
-		mf.restartWith(mf.machinesRunning(currentBinary)[0], old)
+		mf.restartWith(mf.machinesRunning(currentBinary)[0], oldBinary)
 	}
-	for len(mf.machinesRunning(old)) > 0 {
-		mf.restartWith(mf.machinesRunning(old)[0], currentBinary)
+	for len(mf.machinesRunning(oldBinary)) > 0 {
+		mf.restartWith(mf.machinesRunning(oldBinary)[0], currentBinary)
 	}
 	for _, m := range mf.machines {
 		mf.awaitVersion(m, locktable.MaxVersion)
@@ -157,12 +158,13 @@ func (mf *mixedFleet) transferLeadership(m *machine) {
 	mf.load.awaitProgress()
 }
 
-// awaitHeldBack waits until the leader, which must run the new binary, reports m as the only node
-// that holds the cluster version back. It returns that version.
-func (mf *mixedFleet) awaitHeldBack(m *machine) uint64 {
+// awaitUpgradeBlockedBy waits until the leader reports m as the only node that prevents an increase
+// of the cluster version. It returns the current cluster version. The leader must run the current
+// binary.
+func (mf *mixedFleet) awaitUpgradeBlockedBy(m *machine) uint64 {
 	mf.t.Helper()
 	var s lockd.NodeStatus
-	mf.await(m.name+" holds the cluster version back", func() error {
+	mf.await(m.name+" is the only node that blocks the version upgrade", func() error {
 		s = lockd.NodeStatus{}
 		if err := mf.get(mf.leader(mf.machines), "/status", &s); err != nil {
 			return err

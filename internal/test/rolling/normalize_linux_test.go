@@ -13,8 +13,8 @@ import (
 	"github.com/lockd/lockd/membership"
 )
 
-// recordOutput records standard output: each field if it is a sequence of JSON objects or arrays,
-// and otherwise the text.
+// recordOutput records the standard output of a step. If the output is a sequence of JSON objects
+// or arrays, each field is recorded separately. Other output is recorded as text.
 func (s *shell) recordOutput(step, out string) {
 	s.t.Helper()
 	if !strings.HasPrefix(out, "{") && !strings.HasPrefix(out, "[") {
@@ -37,15 +37,15 @@ var proseFields = []string{"done", "text", "quorum", "state", "autopilot_why"}
 
 func (s *shell) recordJSON(step, path string, v any) {
 	name := path[strings.LastIndex(path, ".")+1:]
-	if slices.Contains(proseFields, name) || slices.Contains(s.ignored, name) {
+	if slices.Contains(proseFields, name) || slices.Contains(s.ignoredFields, name) {
 		s.record(step, path, fmt.Sprintf("<%T>", v))
 		return
 	}
 	switch v := v.(type) {
 	case map[string]any:
 		s.record(step, path, "<object>")
-		// Only a new leader reports a reason. On a slow machine, the leader may no longer be new by
-		// now.
+		// The autopilot_why field is reported only while the leader is newly elected. On a slow
+		// machine that period may be over, so add the field to keep the runs comparable.
 		if v["autopilot"] == "nothing" && time.Since(s.startTime) >= membership.DefaultPolicy().Stable {
 			v["autopilot_why"] = ""
 		}
@@ -66,11 +66,11 @@ func (s *shell) recordJSON(step, path string, v any) {
 	}
 }
 
-// precision is the rounding of times and measured durations. Scenarios use multiples of it and run
-// for much less than half of it.
+// precision is the unit to which times and measured durations are rounded. The durations that
+// scenarios configure are multiples of it, and a scenario runs for much less than half of it.
 const precision = 5 * time.Minute
 
-// maxWaiters is the most requests that a scenario queues on one lock at a time.
+// maxWaiters is the maximum number of requests that a scenario queues on one lock at a time.
 const maxWaiters = 2
 
 // normalizeNumber returns the value to record for a numeric JSON field.
@@ -81,17 +81,18 @@ func (s *shell) normalizeNumber(name string, v json.Number) string {
 	case name == "pid":
 		return s.processName(v.String())
 	case slices.Contains([]string{"index", "commit", "applied"}, name) && n > 0:
-		return "<log index>" // a release may write other internal entries
+		// The index varies, because versions write different internal entries.
+		return "<log index>"
 	case name == "term" && n > 0 && uint64(n) == s.term:
 		return "<term of the node>" // a slow disk causes additional elections
 	case strings.HasSuffix(name, "_ms") && name != "ttl_ms" && name != "grace_ms":
 		d := time.Duration(n) * time.Millisecond
-		future := slices.Contains([]string{"left_ms", "wait_ms", "expected_ms"}, name)
+		isFutureTime := slices.Contains([]string{"left_ms", "wait_ms", "expected_ms"}, name)
 		limit := time.Since(s.startTime)
 		if name == "waited_ms" { // lockd top adds up the waits of all requests
 			limit *= maxWaiters
 		}
-		if !future && d >= 0 && d <= limit {
+		if !isFutureTime && d >= 0 && d <= limit {
 			return "<at most the time since the start>"
 		}
 		return fmt.Sprintf("<about %v>", d.Round(precision))
@@ -111,7 +112,8 @@ var (
 	revision  = regexp.MustCompile(`\b([0-9a-f]{32})-\d+`)
 )
 
-// record adds a result. It replaces paths, addresses, process IDs and times with their meaning.
+// record adds a result. It replaces paths, addresses, process IDs and times with placeholders that
+// are the same in every run.
 func (s *shell) record(step, field, value string) {
 	value = timestamp.ReplaceAllStringFunc(value, func(text string) string {
 		parsed, err := time.Parse(time.RFC3339, text)
@@ -125,7 +127,7 @@ func (s *shell) record(step, field, value string) {
 	for _, m := range s.machines {
 		value = strings.ReplaceAll(value, m.host+":", "<"+m.name+">:")
 	}
-	value = s.identity.ReplaceAllStringFunc(value, func(text string) string {
+	value = s.identityPattern.ReplaceAllStringFunc(value, func(text string) string {
 		return "<host>:" + s.processName(text[strings.LastIndex(text, ":")+1:])
 	})
 	s.results = append(s.results, result{step, field, value})

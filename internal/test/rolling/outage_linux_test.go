@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// maxRecoveryTime is the maximum time from the start of the node that completes a quorum to the
-	// first grant. Only make soak SUITE=outage enforces it.
+	// maxRecoveryTime is the maximum time until the first grant, measured from the moment that a
+	// quorum of nodes has been started. Only make soak SUITE=outage enforces it.
 	maxRecoveryTime = 5 * time.Second
 	// longTTL is a session TTL that outlasts an outage.
 	longTTL = time.Minute
@@ -82,8 +82,8 @@ func (f *fleet) stopAll(signal syscall.Signal) {
 }
 
 // startAll starts all nodes in the given order, waiting for gap between starts. It returns the time
-// from the start of the node that completes a quorum to the first grant. If gap is positive, the
-// remaining nodes start only after that grant.
+// until the first grant, measured from the moment that a quorum has been started. If gap is
+// positive, the remaining nodes start only after that grant.
 func (f *fleet) startAll(t *testing.T, order []int, gap time.Duration) (elapsed time.Duration) {
 	t.Helper()
 	quorum := len(order)/2 + 1
@@ -170,11 +170,11 @@ func startOutageLoad(t *testing.T, endpoints []string) *outageLoad {
 }
 
 // check verifies that the clients and the cluster still have all locks, leases and sessions.
-func (s *outageLoad) check(t *testing.T) {
+func (ol *outageLoad) check(t *testing.T) {
 	t.Helper()
 	checkHeld := func(name string, token uint64, err error) {
 		t.Helper()
-		check, checkErr := s.reader.CheckToken(t.Context(), name, token)
+		check, checkErr := ol.reader.CheckToken(t.Context(), name, token)
 		if checkErr != nil {
 			t.Fatal(checkErr)
 		}
@@ -183,31 +183,31 @@ func (s *outageLoad) check(t *testing.T) {
 				name, err, token, check.Validity, check.Newest)
 		}
 	}
-	for _, l := range s.locks {
+	for _, l := range ol.locks {
 		checkHeld(l.Name(), l.Token(), l.Err())
 	}
-	for _, l := range s.leases {
+	for _, l := range ol.leases {
 		checkHeld(l.Ref().Name, l.Token(), nil)
 	}
-	for id := range s.sessions {
-		if _, err := s.reader.SessionInfo(t.Context(), id); err != nil {
+	for id := range ol.sessions {
+		if _, err := ol.reader.SessionInfo(t.Context(), id); err != nil {
 			t.Errorf("session %v: %v", id, err)
 		}
 	}
 }
 
 // finish stops the load, checks that no request failed, and returns the number of requests.
-func (s *outageLoad) finish(t *testing.T) int64 {
+func (ol *outageLoad) finish(t *testing.T) int64 {
 	t.Helper()
-	s.load.stop()
-	s.check(t)
-	for _, text := range s.load.failures {
+	ol.load.stop()
+	ol.check(t)
+	for _, text := range ol.load.failures {
 		t.Error(text)
 	}
-	for _, c := range s.load.clients {
+	for _, c := range ol.load.clients {
 		if err := c.Close(t.Context()); err != nil {
 			t.Error(err)
 		}
 	}
-	return s.load.total
+	return ol.load.totalRequests
 }

@@ -11,20 +11,21 @@ import (
 )
 
 // A successorFunc prepares the empty node that replaces a dead one.
-type successorFunc func(f *fleet, dead *machine, survivors []*machine) *machine
+type successorFunc func(f *fleet, deadNode *machine, survivors []*machine) *machine
 
-// sameFlags reuses the dead node's machine with an empty data directory.
-func reuseMachine(f *fleet, dead *machine, _ []*machine) *machine {
-	if err := os.RemoveAll(dead.dir); err != nil {
+// reuseMachine reuses the dead node's machine and flags, with an empty data directory.
+func reuseMachine(f *fleet, deadNode *machine, _ []*machine) *machine {
+	if err := os.RemoveAll(deadNode.dir); err != nil {
 		f.t.Fatal(err)
 	}
-	return dead
+	return deadNode
 }
 
-// extendedList adds a machine whose --initial-cluster is the original list and its own entry.
-func extendInitialCluster(f *fleet, dead *machine, _ []*machine) *machine {
+// extendInitialCluster adds a machine whose --initial-cluster consists of the original list plus
+// the new machine.
+func extendInitialCluster(f *fleet, deadNode *machine, _ []*machine) *machine {
 	m := f.add("n4")
-	list := dead.flags[slices.Index(dead.flags, "--initial-cluster")+1]
+	list := deadNode.flags[slices.Index(deadNode.flags, "--initial-cluster")+1]
 	m.flags = append(m.flags, "--initial-cluster", list+","+m.name+"="+m.address("7401"))
 	return m
 }
@@ -62,9 +63,9 @@ func forEachReplacement(t *testing.T, test func(t *testing.T, r replacement)) {
 	}
 }
 
-// TestReplaceDeadNode replaces a killed node of an --initial-cluster cluster under load. No request
-// may fail, the locks that are held throughout keep their sessions and tokens, and the survivors
-// are not restarted.
+// TestReplaceDeadNode kills and replaces a node under load, in a cluster that was created with
+// --initial-cluster. No request may fail, the locks that are held throughout must keep their
+// sessions and tokens, and the surviving nodes must not restart.
 func TestReplaceDeadNode(t *testing.T) {
 	forEachReplacement(t, func(t *testing.T, r replacement) {
 		t.Helper()
@@ -87,31 +88,32 @@ type replacement struct {
 func (r replacement) run(mf *mixedFleet) *machine {
 	mf.t.Helper()
 	mf.load.awaitProgress()
-	dead := r.victim(mf.fleet, mf.machines)
-	survivors := slices.DeleteFunc(slices.Clone(mf.machines), func(m *machine) bool { return m == dead })
+	deadNode := r.victim(mf.fleet, mf.machines)
+	survivors := slices.DeleteFunc(slices.Clone(mf.machines), func(m *machine) bool { return m == deadNode })
 	before := mf.processes(survivors)
-	mf.kill(dead)
+	mf.kill(deadNode)
 	mf.load.awaitProgress()
 
-	next := r.successor(mf.fleet, dead, survivors)
-	mf.machines = append(slices.Clone(survivors), next)
+	newNode := r.successor(mf.fleet, deadNode, survivors)
+	mf.machines = append(slices.Clone(survivors), newNode)
 	started := time.Now()
-	mf.start(next)
-	mf.awaitReady(next)
-	mf.awaitPromotion(next)
-	mf.t.Logf("%s is a voter %v after its start", next.name, time.Since(started).Round(100*time.Millisecond))
+	mf.start(newNode)
+	mf.awaitReady(newNode)
+	mf.awaitPromotion(newNode)
+	mf.t.Logf("%s became a voter %v after it was started",
+		newNode.name, time.Since(started).Round(100*time.Millisecond))
 	mf.load.awaitProgress()
-	if next.name != dead.name {
-		mf.must(mf.run("cluster", "remove", dead.name, "--http", survivors[0].httpAddr()))
+	if newNode.name != deadNode.name {
+		mf.must(mf.run("cluster", "remove", deadNode.name, "--http", survivors[0].httpAddr()))
 	}
 	mf.awaitHealthyVoters()
-	mf.transferLeadership(next)
+	mf.transferLeadership(newNode)
 	mf.awaitHealthyVoters()
 
 	if after := mf.processes(survivors); !slices.Equal(after, before) {
 		mf.t.Errorf("surviving processes = %q, want %q", after, before)
 	}
-	return next
+	return newNode
 }
 
 // follower returns one of the machines that is not the leader.

@@ -11,8 +11,8 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// fixedListRelease returns release 0.2.0, the last one whose --initial-cluster list cannot change
-// for an existing data directory.
+// fixedListRelease returns version 0.2.0. It is the last version that does not allow
+// --initial-cluster to change once the data directory exists.
 func fixedListRelease(t *testing.T) releases.Release {
 	t.Helper()
 	all := releases.All(t)
@@ -24,8 +24,8 @@ func fixedListRelease(t *testing.T) releases.Release {
 	return all[i]
 }
 
-// TestReplaceDeadNodeAfterUpgrade replaces a node of a cluster that 0.2.0 created and that was
-// upgraded with --max-cluster-version. It then rolls all nodes back, and upgrades them again.
+// TestReplaceDeadNodeAfterUpgrade creates a cluster with version 0.2.0, upgrades it with
+// --max-cluster-version, and replaces a node. It then rolls all nodes back and upgrades them again.
 // The load runs throughout.
 func TestReplaceDeadNodeAfterUpgrade(t *testing.T) {
 	forEachReplacement(t, func(t *testing.T, r replacement) {
@@ -61,8 +61,9 @@ func TestReplaceDeadNodeAfterUpgrade(t *testing.T) {
 	})
 }
 
-// rollBack restarts all nodes with 0.2.0. That release opens the directory of a node that has
-// joined a running cluster only without --initial-cluster.
+// rollBack restarts all nodes with version 0.2.0. The argument is the node that joined the running
+// cluster. Version 0.2.0 rejects that node's data directory if --initial-cluster is set, so
+// rollBack removes the flag.
 func (mf *mixedFleet) rollBack(joined *machine) {
 	mf.t.Helper()
 	if slices.Contains(joined.flags, "--initial-cluster") {
@@ -95,8 +96,9 @@ func withoutFlag(flags []string, name string) []string {
 	return slices.Concat(flags[:i], flags[i+2:])
 }
 
-// TestMixedBootstrap creates a cluster from a list of 0.2.0 nodes and current nodes. The first
-// listed node, which creates the cluster, runs one build and the other nodes run the other.
+// TestMixedBootstrap creates a cluster from a mix of 0.2.0 nodes and current nodes. The first node
+// in --initial-cluster creates the cluster. It runs one of the two versions, and the remaining
+// nodes run the other version.
 func TestMixedBootstrap(t *testing.T) {
 	if os.Getenv("LOCKD_OLD") == "" {
 		t.Skip("builds release 0.2.0; run make soak SUITE=upgrade")

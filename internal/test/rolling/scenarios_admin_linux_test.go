@@ -8,14 +8,15 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// gossipFlags returns the flags with which a node gossips under a fixed key. It also limits the
-// cluster version to the CLI's version, because the CLI cannot read the files of a later one.
+// gossipFlags returns the flags that enable gossip on a node, with a constant key. If the CLI is
+// older than the server, the flags also limit the cluster version to the highest one that the CLI
+// supports, because the CLI cannot read files of a later version.
 func (s *shell) gossipFlags(m *machine) []string {
-	s.write(m.name+".key", "bG9ja2QgdGVzdCBrZXksIDMyIGJ5dGVzIGxvbmcuLi4=\n")
+	s.writeFile(m.name+".key", "bG9ja2QgdGVzdCBrZXksIDMyIGJ5dGVzIGxvbmcuLi4=\n")
 	flags := []string{"--listen-gossip", m.address("7402"), "--gossip-key-file", filepath.Join(s.dir, m.name+".key")}
 	if s.cli.ClusterVersion < s.server.ClusterVersion {
-		s.version = s.cli.ClusterVersion
-		flags = append(flags, "--max-cluster-version", fmt.Sprint(s.version))
+		s.clusterVersion = s.cli.ClusterVersion
+		flags = append(flags, "--max-cluster-version", fmt.Sprint(s.clusterVersion))
 	}
 	return flags
 }
@@ -33,10 +34,10 @@ func nodeScenario(s *shell) {
 	s.run("lockd cluster members -o json")
 	s.recordExitCodes("lockd keyring generate", "lockd doctor --unknown")
 
-	s.write("new.key", "YW5vdGhlciB0ZXN0IGtleSwgMzIgYnl0ZXMgbG9uZy4=\n")
-	first := identifier.FindString(s.run("lockd keyring list -o json"))
+	s.writeFile("new.key", "YW5vdGhlciB0ZXN0IGtleSwgMzIgYnl0ZXMgbG9uZy4=\n")
+	first := identifierPattern.FindString(s.run("lockd keyring list -o json"))
 	s.run("lockd keyring install -o json <new.key")
-	s.set("FIRST", first)
+	s.setVariable("FIRST", first)
 	s.recordExitCodes(
 		"lockd keyring remove $FIRST", "lockd keyring use 0123456789abcdef",
 		"lockd keyring use e8a0b66bd74f9575", "lockd keyring remove $FIRST", // the ID of new.key
@@ -63,8 +64,8 @@ func membershipScenario(s *shell) {
 		s.fleet.start(m)
 		s.await(m.name+" is alive", func() error { return s.get(m, "/health", nil) })
 	}
-	s.set("SEED", first.address("7402"))
-	s.set("SECOND", second.httpAddr())
+	s.setVariable("SEED", first.address("7402"))
+	s.setVariable("SECOND", second.httpAddr())
 	s.run("lockd cluster init -o json")
 	s.awaitReady(first)
 	s.recordExitCodes("lockd cluster demote n1")
@@ -80,7 +81,8 @@ func membershipScenario(s *shell) {
 	s.retryUntilSuccess("lockd cluster transfer n2")
 	s.retryUntilSuccess("lockd cluster transfer n1")
 	s.retryUntilSuccess("lockd cluster demote n2")
-	s.awaitStored(first, second) // recover reports the voters in the log on disk
+	// "lockd cluster recover" reports the voters that it finds in the log on disk.
+	s.awaitStored(first, second)
 	s.run("lockd cluster members -o json", "gossip")
 	s.kill(second)
 	s.run("lockd cluster remove n2 -o json")

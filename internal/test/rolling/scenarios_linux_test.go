@@ -8,32 +8,34 @@ import (
 	"github.com/lockd/lockd/client/go"
 )
 
+// scenarios lists the command sequences that TestReleasedCLI runs.
 var scenarios = []scenario{
 	{name: "usage", run: usageScenario},
 	{name: "lock", run: lockScenario},
 	{name: "modes", run: modesScenario},
 	{name: "signals", run: signalsScenario},
-	{name: "loss", run: lossScenario, idle: true},
+	{name: "loss", run: lossScenario, mostlyIdle: true},
 	{name: "elect", run: electScenario},
 	{name: "lease", run: leaseScenario},
-	{name: "node", run: nodeScenario, idle: true},
-	{name: "membership", run: membershipScenario, idle: true},
-	{name: "follow-up", run: followUpScenario, brokenIn: map[string]string{
-		"0.2.0": "it reported a follow-up in the background as a deadlock",
+	{name: "node", run: nodeScenario, mostlyIdle: true},
+	{name: "membership", run: membershipScenario, mostlyIdle: true},
+	{name: "follow-up", run: backgroundJobScenario, knownBugs: map[string]string{
+		"0.2.0": "a background job that waited for its parent's lock was reported as a deadlock",
 	}},
-	{name: "parent", run: parentScenario, brokenIn: map[string]string{
-		"0.2.0": "it ignored a signal that the command sent to its parent",
+	{name: "parent", run: parentSignalScenario, knownBugs: map[string]string{
+		"0.2.0": "lockd ignored a signal that its child command sent to it",
 	}},
-	{name: "queues", run: queuesScenario, since: "0.2.0"},
-	{name: "break", run: breakScenario, since: "0.2.0"},
-	{name: "watch", run: watchScenario, since: "0.2.0"},
-	{name: "scripts", run: scriptsScenario, since: "0.2.0"},
-	{name: "access", run: accessScenario, since: "0.2.0"},
+	{name: "queues", run: queuesScenario, minVersion: "0.2.0"},
+	{name: "break", run: breakScenario, minVersion: "0.2.0"},
+	{name: "watch", run: watchScenario, minVersion: "0.2.0"},
+	{name: "scripts", run: scriptsScenario, minVersion: "0.2.0"},
+	{name: "access", run: accessScenario, minVersion: "0.2.0"},
 }
 
+// usageScenario covers help texts, invalid arguments and unreachable servers.
 func usageScenario(s *shell) {
 	s.serveInMemory()
-	s.write("not-executable", "")
+	s.writeFile("not-executable", "")
 	s.recordExitCodes(
 		"lockd help", "lockd help lock", "lockd lock --help", "lockd unknown", "lockd ls --unknown", "lockd ls -o xml",
 		"lockd completion bash", "lockd completion zsh", "lockd completion fish", "lockd completion unknown",
@@ -52,6 +54,7 @@ func usageScenario(s *shell) {
 	s.run("lockd version -o json", "version", "go", "commit", "formats")
 }
 
+// lockScenario covers "lockd lock" and the commands that inspect locks and sessions.
 func lockScenario(s *shell) {
 	s.serveInMemory()
 	s.run("lockd show job -o json")
@@ -82,13 +85,14 @@ func lockScenario(s *shell) {
 	first.finish()
 	second.awaitGrant()
 	s.run("lockd show job --stale -o json")
-	s.set("HOLDER", s.sessionOf("job", s.variable("TOKEN")))
+	s.setVariable("HOLDER", s.sessionOf("job", s.variable("TOKEN")))
 	s.run("lockd session show $HOLDER -o json")
 	second.finish()
 	s.run("lockd check-token job $TOKEN")
 	s.run("lockd session list -o json")
 }
 
+// modesScenario covers shared locks, semaphores, multi-lock requests and nested locks.
 func modesScenario(s *shell) {
 	s.serveInMemory()
 	holds := []*process{
@@ -115,6 +119,7 @@ func modesScenario(s *shell) {
 		"pairs", "pairs_per_second", "p50_ms", "p90_ms", "p99_ms", "p999_ms", "max_ms")
 }
 
+// signalsScenario covers the signals that holders and waiters receive.
 func signalsScenario(s *shell) {
 	s.serveInMemory()
 	for _, sig := range []syscall.Signal{syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGUSR1} {
@@ -142,12 +147,13 @@ func signalsScenario(s *shell) {
 	s.run("lockd ls -o json")
 }
 
-// lossScenario covers a killed holder and a node that restarts without its state.
+// lossScenario covers two ways to lose a lock: the holder is killed, or the node restarts without
+// its state.
 func lossScenario(s *shell) {
 	s.serveInMemory()
-	killed := s.start("lockd lock delayed --ttl 10m --grace 3s --lock-delay 1m")
-	killed.readLine()
-	killed.stop(syscall.SIGKILL)
+	killedHolder := s.start("lockd lock delayed --ttl 10m --grace 3s --lock-delay 1m")
+	killedHolder.readLine()
+	killedHolder.stop(syscall.SIGKILL)
 	s.awaitLock("delayed", "is in its lock-delay", func(l client.LockInfo) bool {
 		return len(l.Holders) == 1 && l.Holders[0].Ended != client.EndUnknown
 	})
@@ -163,6 +169,7 @@ func lossScenario(s *shell) {
 	}
 }
 
+// electScenario covers leader elections.
 func electScenario(s *shell) {
 	s.serveInMemory()
 	s.run("lockd leader scheduler")
@@ -182,28 +189,29 @@ func electScenario(s *shell) {
 	s.run("lockd leader scheduler -o json")
 }
 
+// leaseScenario covers acquiring, renewing, taking over and releasing leases.
 func leaseScenario(s *shell) {
 	s.serveInMemory()
-	s.set("OLD", s.run("lockd lease acquire backup --ttl 2h --value v"))
+	s.setVariable("OLD", s.run("lockd lease acquire backup --ttl 2h --value v"))
 	s.run("lockd lease show $OLD -o json")
 	s.run("lockd lease acquire backup --try")
 	s.run("lockd lease acquire backup --wait 50ms -E 9")
 	s.recordExitCodes("lockd lock backup -n -- true", "lockd lease renew $OLD", "lockd lease show $OLD")
 	s.run("lockd lease renew $OLD --ttl 3h -o json")
-	s.set("NEW", s.run("lockd lease take $OLD --ttl 4h"))
+	s.setVariable("NEW", s.run("lockd lease take $OLD --ttl 4h"))
 	s.run("lockd show backup -o json")
 	s.recordExitCodes("lockd lease renew $OLD", "lockd lease show $OLD", "lockd lease release $OLD")
 	s.run("lockd lease release $NEW")
 	s.recordExitCodes("lockd lease release $NEW", "lockd lease take $NEW")
 	s.run("lockd lease acquire gpu --slots 2 -o json")
-	s.set("SHARED", s.run("lockd lease acquire config --shared"))
+	s.setVariable("SHARED", s.run("lockd lease acquire config --shared"))
 	s.run("lockd lease take $SHARED -o json")
 	s.run("lockd ls -o json")
 }
 
-// followUpScenario queues a second job in the background of the first. The first job ends when the
-// second one waits or has failed.
-func followUpScenario(s *shell) {
+// backgroundJobScenario runs a job that holds a lock and starts a second job in the background,
+// which requests the same lock. The first job exits once the second job is queued or has failed.
+func backgroundJobScenario(s *shell) {
 	s.serveInMemory()
 	first := s.start(`lockd lock job -c '(lockd lock job -- true; echo $? >result) >/dev/null 2>&1 & ` +
 		`read line; exit 0'`)
@@ -213,21 +221,23 @@ func followUpScenario(s *shell) {
 	s.run("cat result")
 }
 
-// parentScenario sends TERM from the command to its parent, which must forward it.
-func parentScenario(s *shell) {
+// parentSignalScenario runs a command that sends SIGTERM to its parent, the lockd process. lockd
+// must forward the signal to the command.
+func parentSignalScenario(s *shell) {
 	s.serveInMemory()
 	s.recordExitCodes(
 		`lockd lock job -c 'kill -TERM $PPID; exec sleep 20'`, `lockd elect job -c 'kill -TERM $PPID; exec sleep 20'`,
 	)
 }
 
+// queuesScenario covers priorities, slot limits and the commands that explain a queue.
 func queuesScenario(s *shell) {
 	s.serveInMemory()
 	s.run("lockd why job -o json")
 	holder := s.hold("lockd lock job")
-	low := s.start(`lockd lock job --value low -c "$HOLD"`)
+	lowPriority := s.start(`lockd lock job --value low -c "$HOLD"`)
 	s.awaitWaiters("job", 1)
-	high := s.start(`lockd lock job --value high --priority 9 -c "$HOLD"`)
+	highPriority := s.start(`lockd lock job --value high --priority 9 -c "$HOLD"`)
 	s.awaitWaiters("job", 2)
 	s.run("lockd show job -o json")
 	s.run("lockd why job -o json")
@@ -235,23 +245,24 @@ func queuesScenario(s *shell) {
 	s.run("lockd ls --older-than 1h -o json")
 	s.run("lockd top --once -o json")
 	holder.finish()
-	high.awaitGrant().finish()
-	low.awaitGrant().finish()
+	highPriority.awaitGrant().finish()
+	lowPriority.awaitGrant().finish()
 	s.run("lockd history job -o json")
 
-	two := s.hold("lockd lock gpu --slots 3 --take 2")
-	one := s.hold("lockd lock gpu --slots 3")
+	twoSlots := s.hold("lockd lock gpu --slots 3 --take 2")
+	oneSlot := s.hold("lockd lock gpu --slots 3")
 	s.run("lockd slots gpu 5 -o json")
 	s.run("lockd show gpu -o json")
 	s.recordExitCodes("lockd slots gpu reset", "lockd slots gpu x", "lockd lock gpu --priority 101 -- true")
-	two.finish()
-	one.finish()
+	twoSlots.finish()
+	oneSlot.finish()
 	s.recordExitCodes(
 		"lockd history unused --at 02:00", "lockd lock self -- lockd lock self -- true",
 		"lockd lock self -c 'lockd lock self -- true; exit $?'",
 	)
 }
 
+// breakScenario covers "lockd break", which forces a holder to give up its lock.
 func breakScenario(s *shell) {
 	s.serveInMemory()
 	s.recordExitCodes("lockd break job", "lockd break")
@@ -264,12 +275,13 @@ func breakScenario(s *shell) {
 	holder := s.hold("lockd lock job")
 	s.run("lockd break job --now --token $TOKEN -o json")
 	holder.wait()
-	next := s.start("lockd lock job --ttl 10m -o json")
-	next.recordObject()
-	next.stop(syscall.SIGTERM)
+	nextHolder := s.start("lockd lock job --ttl 10m -o json")
+	nextHolder.recordObject()
+	nextHolder.stop(syscall.SIGTERM)
 	s.run("lockd history job -o json")
 }
 
+// watchScenario covers the event streams of "lockd watch" and "lockd leader --follow".
 func watchScenario(s *shell) {
 	s.serveInMemory()
 	holder := s.hold("lockd elect job --value one")
@@ -279,7 +291,7 @@ func watchScenario(s *shell) {
 		`echo $LOCKD_EVENT_HOST:${LOCKD_EVENT_PID?}'`)
 	leaders := s.start("lockd leader job --follow")
 	leaders.recordLine()
-	for range 3 { // resync, granted, current
+	for range 3 { // The watch starts with three events: "resync", "granted" and "current".
 		events.recordObject()
 		command.recordLine()
 	}
@@ -288,11 +300,14 @@ func watchScenario(s *shell) {
 	command.recordLine()
 	leaders.recordLine()
 	events.stop(syscall.SIGINT)
-	command.stop(syscall.SIGKILL) // its exit code after TERM depends on whether the command still runs
+	// Use SIGKILL, because the exit code after SIGTERM depends on whether the child command is
+	// still running.
+	command.stop(syscall.SIGKILL)
 	leaders.stop(syscall.SIGTERM)
 	s.recordExitCodes("lockd watch job --after x")
 }
 
+// scriptsScenario covers the options and commands that are meant for shell scripts.
 func scriptsScenario(s *shell) {
 	s.serveInMemory()
 	s.run(`sh -c 'token=$(lockd lock job --for $$) && lockd check-token job $token'`)
@@ -306,16 +321,17 @@ func scriptsScenario(s *shell) {
 	)
 }
 
+// accessScenario covers credentials, permissions and quotas.
 func accessScenario(s *shell) {
-	s.write("billing.credential", "a credential for the test of released commands\n")
+	s.writeFile("billing.credential", "a credential for the test of released commands\n")
 	hash := strings.TrimSpace(s.run("lockd access credential billing.credential"))
-	s.write("access.yaml", "identities:\n  billing:\n    credentials: ["+hash+"]\n"+
+	s.writeFile("access.yaml", "identities:\n  billing:\n    credentials: ["+hash+"]\n"+
 		"    may: [{ hold: billing/ }]\n    at_most: { holds: 1 }\n")
 	s.serveInMemory("--access-file", filepath.Join(s.dir, "access.yaml"))
 	s.run("lockd access check --access-file access.yaml billing hold billing/a -o json")
 	s.run("lockd access check --access-file access.yaml billing break billing/a -o json")
 	s.recordExitCodes("lockd lock billing/a -- true", "lockd ls")
-	s.set("LOCKD_CREDENTIAL_FILE", "billing.credential")
+	s.setVariable("LOCKD_CREDENTIAL_FILE", "billing.credential")
 	holder := s.hold("lockd lock billing/a")
 	s.run("lockd access usage -o json", "connections", "requests_per_second")
 	s.recordExitCodes("lockd lock other -- true", "lockd lock billing/b -- true", "lockd break billing/a")

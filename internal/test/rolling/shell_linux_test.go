@@ -27,15 +27,18 @@ import (
 type shell struct {
 	*fleet
 	pairing
-	version   uint64 // cluster version that serve waits for
-	term      uint64 // Raft term of the node that serve started last
-	startTime time.Time
-	env       []string
-	identity  *regexp.Regexp // matches a default client identity, host:pid
-	pids      []string       // IDs of the recorded processes, in order
-	runCounts map[string]int // number of runs of each command line
-	ignored   []string       // JSON fields of the current step whose values are not recorded
-	results   transcript
+	// clusterVersion is the cluster version that the serve method waits for.
+	clusterVersion uint64
+	// term is the Raft term of the most recently started node.
+	term            uint64
+	startTime       time.Time
+	env             []string
+	identityPattern *regexp.Regexp // matches a default client identity, host:pid
+	pids            []string       // IDs of the recorded processes, in order
+	runCounts       map[string]int // number of runs of each command line
+	// ignoredFields lists the JSON fields of the current step whose values are not recorded.
+	ignoredFields []string
+	results       transcript
 }
 
 // newShell returns a shell whose lockd command is the CLI of p. Its commands go to node n1, which
@@ -47,8 +50,8 @@ func newShell(t *testing.T, p pairing) *shell {
 		t.Fatal(err)
 	}
 	s := &shell{
-		fleet: newFleet(t, 0, false), pairing: p, version: p.server.ClusterVersion, startTime: time.Now(),
-		runCounts: map[string]int{}, identity: regexp.MustCompile(`\b` + regexp.QuoteMeta(host) + `:\d+`),
+		fleet: newFleet(t, 0, false), pairing: p, clusterVersion: p.server.ClusterVersion, startTime: time.Now(),
+		runCounts: map[string]int{}, identityPattern: regexp.MustCompile(`\b` + regexp.QuoteMeta(host) + `:\d+`),
 	}
 	if err := os.Symlink(p.cli.path, filepath.Join(s.dir, "lockd")); err != nil {
 		t.Fatal(err)
@@ -58,20 +61,21 @@ func newShell(t *testing.T, p pairing) *shell {
 		"PATH=" + s.dir + ":" + os.Getenv("PATH"), "HOME=" + s.dir, "LOCKD_TIMEOUT=1m",
 		"LOCKD_ENDPOINTS=" + m.clientAddr(), "LOCKD_HTTP=" + m.httpAddr(),
 		"NODE=" + m.clientAddr(), "CLOSED=" + m.address("7398"),
-		// A command that saves its environment, prints its token and runs until its input ends.
+		// $HOLD is a command that saves its environment, prints its token and runs until its input
+		// ends.
 		`HOLD=env -0 >env.$LOCKD_TOKEN; echo $LOCKD_TOKEN; read line; exit 0`,
 	}
 	return s
 }
 
-// serve starts a node with additional flags and waits until it has cluster version s.version.
+// serve starts a node with additional flags and waits until it has reached s.clusterVersion.
 func (s *shell) serve(m *machine, flags ...string) {
 	s.t.Helper()
 	m.binaryPath, m.flags = s.server.path, append(m.flags, flags...)
 	s.fleet.start(m)
 	s.awaitReady(m)
-	if s.version > 1 { // 0.1.0 does not report its version
-		s.awaitVersion(m, s.version)
+	if s.clusterVersion > 1 { // 0.1.0 does not report its version
+		s.awaitVersion(m, s.clusterVersion)
 	}
 	var status lockd.NodeStatus
 	s.await("the status of "+m.name, func() error { return s.get(m, "/status", &status) })
@@ -89,11 +93,13 @@ func (s *shell) serveInMemory(flags ...string) {
 	s.serve(m, flags...)
 }
 
-// set sets a variable for later command lines.
-func (s *shell) set(name, value string) { s.env = append(s.env, name+"="+strings.TrimSpace(value)) }
+// setVariable sets a variable for later command lines.
+func (s *shell) setVariable(name, value string) {
+	s.env = append(s.env, name+"="+strings.TrimSpace(value))
+}
 
-// write creates a file in the working directory.
-func (s *shell) write(name, text string) {
+// writeFile creates a file in the working directory.
+func (s *shell) writeFile(name, text string) {
 	s.t.Helper()
 	if err := os.WriteFile(filepath.Join(s.dir, name), []byte(text), 0o600); err != nil {
 		s.t.Fatal(err)
@@ -110,15 +116,16 @@ func (s *shell) variable(name string) (value string) {
 	return value
 }
 
-// step returns a unique name for one run of a command line.
-func (s *shell) step(line string) string {
+// stepName returns a unique name for one run of a command line.
+func (s *shell) stepName(line string) string {
 	if s.runCounts[line]++; s.runCounts[line] > 1 {
 		return fmt.Sprintf("%s (run %d)", line, s.runCounts[line])
 	}
 	return line
 }
 
-// command prepares a simple shell command. The shell execs it, so the process ID is the command's.
+// command returns an exec.Cmd that runs line. /bin/sh replaces itself with the command, so the
+// process ID belongs to the command and not to the shell.
 func (s *shell) command(line string) *exec.Cmd {
 	ctx, cancel := context.WithTimeout(s.t.Context(), 2*stepTimeout)
 	s.t.Cleanup(cancel)
@@ -140,7 +147,7 @@ type process struct {
 // start starts a command in the background.
 func (s *shell) start(line string) *process {
 	s.t.Helper()
-	p := &process{s: s, step: s.step(line), cmd: s.command(line)}
+	p := &process{s: s, step: s.stepName(line), cmd: s.command(line)}
 	check := func(err error) {
 		if err != nil {
 			s.t.Fatalf("%s: %v", line, err)
@@ -167,16 +174,16 @@ func (s *shell) start(line string) *process {
 	return p
 }
 
-// run runs a command and records its exit code and output, which it returns. For the JSON fields
-// named by ignored, only the type is recorded.
-func (s *shell) run(line string, ignored ...string) string {
+// run runs a command, records its exit code and output, and returns the output. For the JSON fields
+// in ignoredFields, only the type is recorded.
+func (s *shell) run(line string, ignoredFields ...string) string {
 	s.t.Helper()
 	p := s.start(line)
 	_ = p.stdin.Close()
 	out := p.wait()
-	s.ignored = ignored
+	s.ignoredFields = ignoredFields
 	s.recordOutput(p.step, out)
-	s.ignored = nil
+	s.ignoredFields = nil
 	return out
 }
 
@@ -230,7 +237,8 @@ func (s *shell) hold(line string) *process {
 	return s.start(line + ` -c "$HOLD"`).awaitGrant()
 }
 
-// ownSession replaces the value of LOCKD_SESSION if show reports it as the holder's session.
+// ownSession is the placeholder that is recorded for LOCKD_SESSION if the variable matches the
+// holder's session in the output of "lockd show".
 const ownSession = "<session of the holder>"
 
 // awaitGrant waits until $HOLD runs, records its environment and sets $TOKEN and $SESSION from it.
@@ -246,8 +254,8 @@ func (p *process) awaitGrant() *process {
 		name, value, _ := strings.Cut(v, "=")
 		env[name] = value
 	}
-	s.set("TOKEN", env["LOCKD_TOKEN"])
-	s.set("SESSION", env["LOCKD_SESSION"])
+	s.setVariable("TOKEN", env["LOCKD_TOKEN"])
+	s.setVariable("SESSION", env["LOCKD_SESSION"])
 	name, _, _ := strings.Cut(env["LOCKD_LOCK"], "\n")
 	if env["LOCKD_SESSION"] == s.sessionOf(name, env["LOCKD_TOKEN"]) {
 		env["LOCKD_SESSION"] = ownSession
@@ -260,7 +268,7 @@ func (p *process) awaitGrant() *process {
 	return p
 }
 
-// sessionOf returns the session that show reports for the hold with a token.
+// sessionOf returns the session that "lockd show" reports for the hold with the given token.
 func (s *shell) sessionOf(name, token string) string {
 	s.t.Helper()
 	var lock struct {
@@ -282,7 +290,7 @@ func (s *shell) sessionOf(name, token string) string {
 	return ""
 }
 
-// line returns the next line of output.
+// readLine returns the next line of output.
 func (p *process) readLine() string {
 	p.s.t.Helper()
 	line, err := p.stdout.ReadString('\n')
@@ -295,7 +303,7 @@ func (p *process) readLine() string {
 // recordLine records the next line of output.
 func (p *process) recordLine() {
 	p.s.t.Helper()
-	p.s.recordOutput(p.s.step(p.step+" | line"), p.readLine())
+	p.s.recordOutput(p.s.stepName(p.step+" | line"), p.readLine())
 }
 
 // recordObject records the next JSON object of the output, which may span lines.
@@ -305,7 +313,7 @@ func (p *process) recordObject() {
 	for !json.Valid([]byte(text)) {
 		text += p.readLine()
 	}
-	p.s.recordOutput(p.s.step(p.step+" | object"), text)
+	p.s.recordOutput(p.s.stepName(p.step+" | object"), text)
 }
 
 // wait records the exit code and returns the remaining output.

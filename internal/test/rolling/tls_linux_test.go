@@ -24,7 +24,9 @@ type securityRollout struct {
 	clientTLS atomic.Pointer[tls.Config] // used by the next connection of each client; nil for plaintext
 	restarts  int
 
-	anonymous, app *tls.Config // client configurations without and with a certificate
+	// tlsWithoutCert and tlsWithCert are the client configurations without and with a client
+	// certificate.
+	tlsWithoutCert, tlsWithCert *tls.Config
 }
 
 // TestRestartEnablesSecurity enables TLS, client certificates, access rules and a gossip key by
@@ -54,29 +56,29 @@ func TestRestartEnablesSecurity(t *testing.T) {
 	}
 }
 
-func (s *securityRollout) enableTLS() {
-	s.restartAll("allow")
-	s.awaitStatusText("client port, no TLS")
-	s.clientTLS.Store(s.anonymous)
-	s.restartAll("prefer")
-	s.awaitStatusText("no client has connected without TLS")
-	s.restartAll("require")
-	s.checkRejected("requires TLS")
+func (r *securityRollout) enableTLS() {
+	r.restartAll("allow")
+	r.awaitStatusText("client port, no TLS")
+	r.clientTLS.Store(r.tlsWithoutCert)
+	r.restartAll("prefer")
+	r.awaitStatusText("no client has connected without TLS")
+	r.restartAll("require")
+	r.checkRejected("requires TLS")
 }
 
-func (s *securityRollout) enableClientCertificatesAndRules() {
-	clientCA := []string{"--tls-client-ca", s.path("ca.pem")}
-	s.restartAll("optional-client-cert", clientCA...)
-	s.awaitStatusText("client port, no certificate")
-	s.clientTLS.Store(s.app)
-	s.restartAll("require", clientCA...)
-	s.checkRejected("certificate", "--cacert", s.path("ca.pem"))
+func (r *securityRollout) enableClientCertificatesAndRules() {
+	clientCA := []string{"--tls-client-ca", r.path("ca.pem")}
+	r.restartAll("optional-client-cert", clientCA...)
+	r.awaitStatusText("client port, no certificate")
+	r.clientTLS.Store(r.tlsWithCert)
+	r.restartAll("require", clientCA...)
+	r.checkRejected("certificate", "--cacert", r.path("ca.pem"))
 
 	rules := "identities:\n  app: { certificates: [app], may: [{ hold: '' }] }\n"
-	if err := os.WriteFile(s.path("access.yaml"), []byte(rules), 0o600); err != nil {
-		s.t.Fatal(err)
+	if err := os.WriteFile(r.path("access.yaml"), []byte(rules), 0o600); err != nil {
+		r.t.Fatal(err)
 	}
-	s.restartAll("require", append(clientCA, "--access-file", s.path("access.yaml"))...)
+	r.restartAll("require", append(clientCA, "--access-file", r.path("access.yaml"))...)
 }
 
 // startSecurityRollout starts three nodes without any security setting, and puts them under load.
@@ -100,10 +102,10 @@ func startSecurityRollout(t *testing.T, gossip bool) *securityRollout {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.anonymous = &tls.Config{RootCAs: x509.NewCertPool()}
-	s.anonymous.RootCAs.AppendCertsFromPEM(ca)
-	s.app = s.anonymous.Clone()
-	s.app.Certificates = []tls.Certificate{pair}
+	s.tlsWithoutCert = &tls.Config{RootCAs: x509.NewCertPool()}
+	s.tlsWithoutCert.RootCAs.AppendCertsFromPEM(ca)
+	s.tlsWithCert = s.tlsWithoutCert.Clone()
+	s.tlsWithCert.Certificates = []tls.Certificate{pair}
 
 	s.bootstrap()
 	s.load = startLoad(t, clientAddrs(s.machines), func(c *client.Config) { c.Dial = s.dial })
@@ -111,11 +113,12 @@ func startSecurityRollout(t *testing.T, gossip bool) *securityRollout {
 	return s
 }
 
-func (s *securityRollout) path(name string) string { return filepath.Join(s.dir, name) }
+func (r *securityRollout) path(name string) string { return filepath.Join(r.dir, name) }
 
-// dial lets a client change its protocol without losing its session.
-func (s *securityRollout) dial(ctx context.Context, address string) (net.Conn, error) {
-	if config := s.clientTLS.Load(); config != nil {
+// dial connects with the current s.clientTLS, so that a client can switch between plaintext and TLS
+// without losing its session.
+func (r *securityRollout) dial(ctx context.Context, address string) (net.Conn, error) {
+	if config := r.clientTLS.Load(); config != nil {
 		return (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", address)
 	}
 	return new(net.Dialer).DialContext(ctx, "tcp", address)
@@ -123,31 +126,31 @@ func (s *securityRollout) dial(ctx context.Context, address string) (net.Conn, e
 
 // restartAll restarts each node in turn with a TLS mode and additional flags. An empty mode
 // disables TLS.
-func (s *securityRollout) restartAll(mode string, flags ...string) {
-	s.t.Helper()
-	for _, m := range s.machines {
-		m.flags = slices.Concat(s.baseFlags[m], flags)
+func (r *securityRollout) restartAll(mode string, flags ...string) {
+	r.t.Helper()
+	for _, m := range r.machines {
+		m.flags = slices.Concat(r.baseFlags[m], flags)
 		if mode != "" {
-			m.flags = append(m.flags, "--tls-mode", mode, "--tls-ca", s.path("ca.pem"),
-				"--tls-cert", s.path(m.name+".pem"), "--tls-key", s.path(m.name+".key"))
+			m.flags = append(m.flags, "--tls-mode", mode, "--tls-ca", r.path("ca.pem"),
+				"--tls-cert", r.path(m.name+".pem"), "--tls-key", r.path(m.name+".key"))
 		}
-		s.terminate(m)
-		s.load.awaitProgress()
-		s.start(m)
-		s.awaitHealthy(m)
-		s.load.awaitProgress()
-		s.restarts++
+		r.terminate(m)
+		r.load.awaitProgress()
+		r.start(m)
+		r.awaitHealthy(m)
+		r.load.awaitProgress()
+		r.restarts++
 	}
 }
 
 // awaitStatusText waits until the output of "lockd cluster status" contains want on at least one
 // node.
-func (s *securityRollout) awaitStatusText(want string) {
-	s.t.Helper()
-	s.await("lockd cluster status", func() error {
+func (r *securityRollout) awaitStatusText(want string) {
+	r.t.Helper()
+	r.await("lockd cluster status", func() error {
 		var words []string
-		for _, m := range s.machines {
-			out, err := s.run("cluster", "status", "--http", m.httpAddr())
+		for _, m := range r.machines {
+			out, err := r.run("cluster", "status", "--http", m.httpAddr())
 			if err != nil {
 				return err
 			}
@@ -162,12 +165,12 @@ func (s *securityRollout) awaitStatusText(want string) {
 
 // checkRejected checks that "lockd ls" with the given flags fails on every node with an error that
 // contains want.
-func (s *securityRollout) checkRejected(want string, flags ...string) {
-	s.t.Helper()
-	for _, m := range s.machines {
-		_, err := s.run(append([]string{"ls", "--timeout", "1s", "-e", m.clientAddr()}, flags...)...)
+func (r *securityRollout) checkRejected(want string, flags ...string) {
+	r.t.Helper()
+	for _, m := range r.machines {
+		_, err := r.run(append([]string{"ls", "--timeout", "1s", "-e", m.clientAddr()}, flags...)...)
 		if err == nil || !strings.Contains(err.Error(), want) {
-			s.t.Errorf("lockd ls %v on %s: got %v, want an error containing %q", flags, m.name, err, want)
+			r.t.Errorf("lockd ls %v on %s: got %v, want an error containing %q", flags, m.name, err, want)
 		}
 	}
 }

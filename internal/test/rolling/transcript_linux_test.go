@@ -22,8 +22,8 @@ type result struct {
 	value string
 }
 
-// identifier matches the values that are random in each run: node IDs, tokens and other IDs.
-var identifier = regexp.MustCompile(`\b\d+\.[0-9a-f]{12,16}\b|\b[0-9a-f]{12,}\b`)
+// identifierPattern matches the values that are random in each run: node IDs, tokens and other IDs.
+var identifierPattern = regexp.MustCompile(`\b\d+\.[0-9a-f]{12,16}\b|\b[0-9a-f]{12,}\b`)
 
 // differences describes the results of old that are missing or different in t. Additional results
 // in t are allowed.
@@ -35,53 +35,54 @@ func (t transcript) differences(old transcript) []string {
 	for _, r := range t {
 		values[[2]string{r.step, r.field}] = r.value
 	}
-	var found []string
-	ids := renaming{}
+	var diffs []string
+	ids := idMapping{}
 	for _, r := range old {
 		switch value, ok := values[[2]string{r.step, r.field}]; {
 		case !ok:
-			found = append(found, fmt.Sprintf("%s: %s is missing, was %s", r.step, r.field, r.value))
+			diffs = append(diffs, fmt.Sprintf("%s: %s is missing, was %s", r.step, r.field, r.value))
 		case !ids.matches(r.value, value):
-			found = append(found, fmt.Sprintf("%s: %s is %s, was %s", r.step, r.field, value, r.value))
+			diffs = append(diffs, fmt.Sprintf("%s: %s is %s, was %s", r.step, r.field, value, r.value))
 		}
 	}
-	return found
+	return diffs
 }
 
-// A renaming maps the identifiers of one run to those of another, one to one.
-type renaming map[string]string
+// An idMapping is a one-to-one mapping from the identifiers of one run to those of another run.
+type idMapping map[string]string
 
 // matches reports whether two values are equal apart from consistently renamed identifiers.
-func (r renaming) matches(old, value string) bool {
-	if identifier.ReplaceAllString(old, "\x00") != identifier.ReplaceAllString(value, "\x00") {
+func (m idMapping) matches(old, value string) bool {
+	if identifierPattern.ReplaceAllString(old, "\x00") != identifierPattern.ReplaceAllString(value, "\x00") {
 		return false
 	}
-	ids := identifier.FindAllString(value, -1)
-	for i, from := range identifier.FindAllString(old, -1) {
-		if !r.add(from, ids[i]) {
+	ids := identifierPattern.FindAllString(value, -1)
+	for i, oldID := range identifierPattern.FindAllString(old, -1) {
+		if !m.add(oldID, ids[i]) {
 			return false
 		}
 	}
 	return true
 }
 
-// add records that from is renamed to to, and reports whether that agrees with all earlier pairs.
-func (r renaming) add(from, to string) bool {
-	if previous, ok := r[from]; ok {
-		return previous == to
+// add records that oldID corresponds to newID, and reports whether that is consistent with all
+// earlier pairs.
+func (m idMapping) add(oldID, newID string) bool {
+	if previous, ok := m[oldID]; ok {
+		return previous == newID
 	}
-	if strings.Trim(from, "0") == "" || strings.Trim(to, "0") == "" {
-		return from == to // an all-zero ID is not random
+	if strings.Trim(oldID, "0") == "" || strings.Trim(newID, "0") == "" {
+		return oldID == newID // an all-zero ID is not random
 	}
-	if slices.Contains(slices.Collect(maps.Values(r)), to) {
+	if slices.Contains(slices.Collect(maps.Values(m)), newID) {
 		return false
 	}
-	for otherFrom, otherTo := range r {
-		if compareTokens(from, otherFrom)*compareTokens(to, otherTo) < 0 {
+	for otherOldID, otherNewID := range m {
+		if compareTokens(oldID, otherOldID)*compareTokens(newID, otherNewID) < 0 {
 			return false
 		}
 	}
-	r[from] = to
+	m[oldID] = newID
 	return true
 }
 

@@ -2,22 +2,22 @@ package sim
 
 import "time"
 
-// maxClients is a node's limit on client connections. Only the idle connections of
-// fillWithIdleConns count toward it.
+// maxClients is a node's limit on client connections. Only the idle connections that
+// fillWithIdleConns opens count toward the limit.
 const maxClients = 4
 
-// connID identifies a connection by the process that opened it: a node that forwards requests or,
-// if nodeIndex is -1, an idle client.
+// connID identifies a connection by the process that opened it. That process is a node that
+// forwards requests, or an idle client if nodeIndex is -1.
 type connID struct{ nodeIndex, boot int }
 
-// isSaturated reports whether idle connections use up the client limit of the given node. After the
-// faults end, the idle connections are closed if the node is the only cluster member, because no
-// other node could serve the clients that it rejects.
+// isSaturated reports whether idle connections use up the client limit of the given node. A node
+// that is the only cluster member is no longer saturated after the faults end, because its clients
+// would have no other node to connect to.
 func (s *simulation) isSaturated(nodeIndex int) bool {
-	if s.healed && s.isOnlyMember(nodeIndex) {
+	if s.faultsEnded && s.isOnlyMember(nodeIndex) {
 		return false
 	}
-	return s.config.saturated && nodeIndex == 0 && s.swarm.Voters > 2
+	return s.config.saturateNode && nodeIndex == 0 && s.raftOptions.Voters > 2
 }
 
 // isOnlyMember reports whether the given node is the only member of the cluster. That happens when
@@ -29,34 +29,34 @@ func (s *simulation) isOnlyMember(nodeIndex int) bool {
 
 // fillWithIdleConns exhausts the client limit of a saturated node at startup, before any peer
 // connects.
-func (n *server) fillWithIdleConns() {
-	if !n.isSaturated(n.nodeIndex) {
+func (srv *server) fillWithIdleConns() {
+	if !srv.isSaturated(srv.nodeIndex) {
 		return
 	}
-	n.hit("client limit reached")
+	srv.countEvent("client limit reached")
 	for i := range 2 * maxClients {
 		c := connID{-1, i}
-		n.admission.Enter(c, n.clockTime())
-		n.admission.Client(c, false)
+		srv.admission.Enter(c, srv.clockTime())
+		srv.admission.Client(c, false)
 	}
 }
 
 // admitPeerMessage reports whether the node admits the connection on which another node sends msg.
 // Responses are always admitted, because they arrive on a connection that this node opened.
-func (n *server) admitPeerMessage(from connID, msg any) bool {
+func (srv *server) admitPeerMessage(from connID, msg any) bool {
 	switch msg.(type) {
 	case forwardRequest, digest, disconnectReport:
 	default:
 		return true
 	}
-	if !n.peerConns[from] {
-		n.admission.Enter(from, n.clockTime())
-		replaced, ok := n.admission.Node(from, uint64(from.nodeIndex), true)
-		n.peerConns[from] = ok
-		delete(n.peerConns, replaced)
+	if !srv.peerConns[from] {
+		srv.admission.Enter(from, srv.clockTime())
+		replaced, ok := srv.admission.Node(from, uint64(from.nodeIndex), true)
+		srv.peerConns[from] = ok
+		delete(srv.peerConns, replaced)
 	}
-	return n.peerConns[from]
+	return srv.peerConns[from]
 }
 
 // clockTime returns the virtual time as a time.Time, which the admission code requires.
-func (n *server) clockTime() time.Time { return time.Time{}.Add(n.now) }
+func (srv *server) clockTime() time.Time { return time.Time{}.Add(srv.now) }

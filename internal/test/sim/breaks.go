@@ -9,11 +9,11 @@ import (
 // useAdvancedFeature randomly decides whether a worker uses a feature such as a break or a
 // priority. It returns false after the faults end, so that every worker can acquire a lock.
 func (env *environment) useAdvancedFeature() bool {
-	return env.opts.advancedRate > 0 && !env.healed && env.chance(env.opts.advancedRate)
+	return env.opts.advancedRate > 0 && !env.faultsEnded && env.chance(env.opts.advancedRate)
 }
 
-// breakHold breaks a random hold, as an operator would after inspecting the lock. It prefers the
-// hold of an unreachable client.
+// breakHold sends a request to break (forcibly end) a random hold, as an operator would. It prefers
+// the hold of an unreachable client.
 func (p *clientProcess) breakHold() {
 	env := p.env
 	names := env.oracle.table.Names("")
@@ -29,17 +29,22 @@ func (p *clientProcess) breakHold() {
 	if hold := env.unreachableHold(); hold != nil {
 		name, token = hold.job.names[0], hold.token
 	}
-	cmd := &locktable.Break{Name: name, Token: token, Grace: env.between(0, 2*env.opts.ttl), Now: env.rand.IntN(4) == 0}
+	cmd := &locktable.Break{
+		Name:  name,
+		Token: token,
+		Grace: env.randomDuration(0, 2*env.opts.ttl),
+		Now:   env.rand.IntN(4) == 0,
+	}
 	if env.rand.IntN(2) == 0 {
 		cmd.Grace /= 20
 	}
-	env.oracle.broken[token] = true
+	env.oracle.brokenTokens[token] = true
 	if cmd.Now {
-		env.oracle.forceBroken[token] = true
+		env.oracle.forceBrokenTokens[token] = true
 	}
 	p.call(sessionlessRequest{command: cmd}, func(resp *sessionlessResponse) {
 		if resp.reply.Code == locktable.OK {
-			env.hit("break")
+			env.countEvent("break")
 		}
 	})
 }
@@ -60,19 +65,19 @@ func (p *clientProcess) handleBreak(e clientcore.Effect) {
 	env := p.env
 	switch e := e.(type) {
 	case clientcore.Breaking:
-		env.hit("break notification received")
+		env.countEvent("break notification received")
 		for _, hold := range p.holds {
 			if hold.call == e.Call {
-				hold.until = e.Until
+				hold.breakDeadline = e.Until
 			}
 		}
 	case clientcore.Ended:
-		if !env.oracle.broken[e.Token] {
+		if !env.oracle.brokenTokens[e.Token] {
 			env.fail("client %d: hold with token %d ended, but no break was requested", p.id, e.Token)
 		}
 		p.removeHold(e.Call)
 		if !e.Release { // otherwise the worker releases the hold
-			env.hit("hold broken")
+			env.countEvent("hold broken")
 			p.finishCall(e.Call)
 		}
 	}
@@ -80,14 +85,14 @@ func (p *clientProcess) handleBreak(e clientcore.Effect) {
 
 // sendRevocations sends a session's revocations and pending breaks to a newly subscribed
 // connection.
-func (n *server) sendRevocations(c *clientConn, id session.ID) {
-	n.replica.View(func(t *locktable.Table) {
+func (srv *server) sendRevocations(c *clientConn, id session.ID) {
+	srv.replica.View(func(t *locktable.Table) {
 		for r := range t.Revocations(id) {
-			n.hit("revocation sent on a new connection")
+			srv.countEvent("revocation sent on a new connection")
 			c.sendToClient(clientcore.Revoked{Ref: clientRef(r.Session), Token: r.Token})
 		}
 		for b := range t.BrokenOf(id) {
-			n.hit("break notification sent on a new connection")
+			srv.countEvent("break notification sent on a new connection")
 			c.sendToClient(clientcore.Revoked{
 				Ref: clientRef(b.Session), Token: b.Token, Pending: true, Grace: b.Grace,
 			})
@@ -97,32 +102,34 @@ func (n *server) sendRevocations(c *clientConn, id session.ID) {
 
 // notifyRevoked notifies the subscribers of a session that one of its holds is being broken or has
 // been revoked.
-func (n *server) notifyRevoked(e locktable.Effect, table *locktable.Table) {
+func (srv *server) notifyRevoked(e locktable.Effect, table *locktable.Table) {
 	m := clientcore.Revoked{Ref: clientRef(e.Session), Token: e.Token, ClusterTime: table.Clock()}
 	if e.Kind == locktable.Breaking {
 		b, _ := table.BreakOf(e.Name, e.Token)
 		m.Pending, m.Grace = true, b.Grace
 	}
-	for _, c := range n.subscribers[e.Session.ID] {
+	for _, c := range srv.subscribers[e.Session.ID] {
 		c.sendToClient(m)
 	}
 }
 
 // endBroken proposes the commands that end broken holds whose deadline has passed.
-func (n *server) endBroken(ends []*locktable.EndBroken) {
-	core := n.core
+func (srv *server) endBroken(ends []*locktable.EndBroken) {
+	core := srv.core
 	for _, end := range ends {
-		n.proposeInternal(core, end, func(error) { core.EndBrokenDone(n.node.Clock(), end.Token) })
+		srv.proposeInternal(core, end, func(error) { core.EndBrokenDone(srv.node.Clock(), end.Token) })
 	}
 }
 
-// reliesOn reports whether p considers hold valid and is entitled to. An immediate break voids the
-// guarantee, because it does not wait for the holder.
+// reliesOn reports whether p considers hold valid and the mutual exclusion guarantee applies to the
+// hold. The guarantee does not apply after an immediate break, which does not wait for the holder
+// to stop.
 func (o *oracle) reliesOn(p *clientProcess, hold *localHold) bool {
-	return !o.forceBroken[hold.token] && p.isHoldValid(hold)
+	return !o.forceBrokenTokens[hold.token] && p.isHoldValid(hold)
 }
 
-// checkRevoked fails if a client still relies on a hold one TTL after a break ended it.
+// checkRevoked fails the run if a client still relies on a hold one TTL after a break ended that
+// hold.
 func (o *oracle) checkRevoked(p *clientProcess, hold *localHold) {
 	if at, ok := o.revokedAt[hold.token]; ok && o.env.now > at+o.env.opts.ttl && p.isHoldValid(hold) {
 		o.env.fail("client %d still holds token %d, which was revoked %v ago", p.id, hold.token, o.env.now-at)
@@ -131,9 +138,9 @@ func (o *oracle) checkRevoked(p *clientProcess, hold *localHold) {
 
 // downgrade removes the options from cmd that this node's cluster version does not support. It
 // reports whether the resulting command is supported.
-func (n *server) downgrade(cmd locktable.Command) bool {
+func (srv *server) downgrade(cmd locktable.Command) bool {
 	var version uint64
-	n.replica.View(func(t *locktable.Table) { version = t.Version() })
+	srv.replica.View(func(t *locktable.Table) { version = t.Version() })
 	if a, ok := cmd.(*locktable.Acquire); ok && locktable.RequiredVersion(a) > version {
 		a.MinHold = 0 // a real client would fall back to a lease
 		if locktable.RequiredVersion(a) > version {

@@ -11,9 +11,10 @@ import (
 // clientProcess simulates an application that uses lockd. It consists of the production client
 // state machine, its connections, and workers that acquire locks.
 type clientProcess struct {
-	env         *environment
-	id          int
-	boot        int // number of earlier processes with this id
+	env *environment
+	id  int
+	// boot is the number of times that this client has been restarted.
+	boot        int
 	alive       bool
 	exiting     bool // the process is closing its session
 	clock       clock
@@ -41,14 +42,14 @@ type localHold struct {
 	ref   clientcore.Ref
 	job   job
 	token uint64
-	// until is the time on the client's clock at which a break ends the hold, or 0 if the hold is
-	// not being broken.
-	until time.Duration
+	// breakDeadline is the time on the client's clock at which a break ends the hold, or 0 if the
+	// hold is not being broken.
+	breakDeadline time.Duration
 }
 
 func newClientProcess(env *environment, id int) *clientProcess {
 	p := &clientProcess{env: env, id: id, nextWake: never}
-	p.clock = clock{base: env.between(0, time.Hour), drift: env.randomDrift()}
+	p.clock = clock{base: env.randomDuration(0, time.Hour), drift: env.randomDrift()}
 	p.start()
 	return p
 }
@@ -101,7 +102,7 @@ func (p *clientProcess) exit() {
 	if !p.alive || p.exiting {
 		return
 	}
-	p.env.hit("client exit")
+	p.env.countEvent("client exit")
 	p.exiting = true
 	p.post(func(now time.Duration) { p.core.Close(now) })
 }
@@ -109,7 +110,7 @@ func (p *clientProcess) exit() {
 // finishExit terminates a process whose session has been closed and schedules its restart.
 func (p *clientProcess) finishExit() {
 	p.kill()
-	p.env.after(p.env.between(0, p.env.opts.ttl), func() {
+	p.env.runAfter(p.env.randomDuration(0, p.env.opts.ttl), func() {
 		if !p.alive && !p.env.oracle.windingDown {
 			p.start()
 		}
@@ -126,7 +127,7 @@ func (p *clientProcess) post(fn func(now time.Duration)) {
 		p.inbox = append(p.inbox, fn)
 		return
 	}
-	fn(p.clock.at(p.env.now))
+	fn(p.clock.readAt(p.env.now))
 	p.processOutput()
 }
 
@@ -142,18 +143,18 @@ func (p *clientProcess) pause(d time.Duration, suspend bool) {
 	}
 	p.env.tracef("client %d pauses for %v, suspended: %t", p.id, d, suspend)
 	boot := p.boot
-	p.env.after(d, func() {
+	p.env.runAfter(d, func() {
 		if p.boot != boot || !p.alive {
 			return
 		}
-		var missed time.Duration
+		var suspendedTime time.Duration
 		if p.clock.stopped {
-			missed = p.clock.start(p.env.now)
+			suspendedTime = p.clock.start(p.env.now)
 		}
 		waiting := p.inbox
 		p.inbox = nil
-		if missed > 0 {
-			p.post(func(now time.Duration) { p.core.Suspended(now, missed) })
+		if suspendedTime > 0 {
+			p.post(func(now time.Duration) { p.core.Suspended(now, suspendedTime) })
 		}
 		for _, fn := range waiting {
 			p.post(fn)
@@ -189,11 +190,11 @@ func (p *clientProcess) onDisconnect(c *conn) {
 	})
 }
 
-// dial connects the given slot to a random node, retrying until it succeeds. The two slots never
-// connect to the same node.
+// dial connects one of the client's two connection slots to a random node, retrying until it
+// succeeds. The two slots never connect to the same node.
 func (p *clientProcess) dial(slot clientcore.ConnID) {
 	env, boot := p.env, p.boot
-	env.after(env.between(time.Millisecond, 50*time.Millisecond), func() {
+	env.runAfter(env.randomDuration(time.Millisecond, 50*time.Millisecond), func() {
 		if p.boot != boot || !p.slotEnabled[slot] || p.conns[slot] != nil {
 			return
 		}
@@ -212,7 +213,7 @@ func (p *clientProcess) dial(slot clientcore.ConnID) {
 			env.tracef("client %d connects slot %d to %v", p.id, slot, n)
 			p.conns[slot] = c
 			if slot == 1 {
-				env.hit("second connection")
+				env.countEvent("second connection")
 			}
 			p.core.Connected(now, slot)
 		})
@@ -240,7 +241,7 @@ func (p *clientProcess) scheduleWake(at time.Duration) {
 	}
 	p.nextWake = at
 	boot := p.boot
-	p.env.at(at, func() {
+	p.env.runAt(at, func() {
 		if p.boot != boot || p.nextWake != at {
 			return
 		}
@@ -267,8 +268,8 @@ func (p *clientProcess) handleEffect(e clientcore.Effect) {
 		env.tracef("client %d opened session %x@%d", p.id, e.Ref.ID[8:], e.Ref.Index)
 	case clientcore.Lost:
 		env.tracef("client %d lost session %x@%d: %v", p.id, e.Ref.ID[8:], e.Ref.Index, e.Cause)
-		env.hit("session lost")
-		if env.healed && env.now > env.oracle.settledAt {
+		env.countEvent("session lost")
+		if env.faultsEnded && env.now > env.oracle.settledAt {
 			env.fail("client %d lost session %x@%d after the faults ended: %v",
 				p.id, e.Ref.ID[8:], e.Ref.Index, e.Cause)
 		}
@@ -283,7 +284,7 @@ func (p *clientProcess) handleEffect(e clientcore.Effect) {
 	case clientcore.Breaking, clientcore.Ended:
 		p.handleBreak(e)
 	case clientcore.Jeopardy:
-		env.hit("jeopardy")
+		env.countEvent("jeopardy")
 	case clientcore.Closed:
 		if !p.exiting {
 			env.fail("client %d: core closed unexpectedly: %v", p.id, e.Reason)
@@ -306,9 +307,9 @@ func (p *clientProcess) send(slot clientcore.ConnID, msg clientcore.Message) {
 			p.keepAliveSent[msg.Ref] = map[uint64]time.Duration{}
 		}
 		p.keepAliveSent[msg.Ref][msg.Number] = p.env.now
-		if !p.env.healed && p.env.opts.pauseInterval > 0 && p.env.chance(2) {
-			p.env.hit("client pause")
-			p.pause(p.env.between(0, 2*p.env.opts.ttl), false)
+		if !p.env.faultsEnded && p.env.opts.pauseInterval > 0 && p.env.chance(2) {
+			p.env.countEvent("client pause")
+			p.pause(p.env.randomDuration(0, 2*p.env.opts.ttl), false)
 		}
 	}
 	p.transmit(c, msg)
@@ -317,8 +318,8 @@ func (p *clientProcess) send(slot clientcore.ConnID, msg clientcore.Message) {
 // transmit sends msg on c as soon as the process is not paused.
 func (p *clientProcess) transmit(c *conn, msg any) {
 	boot := p.boot
-	p.env.at(max(p.pausedUntil, p.env.now), func() {
-		if p.boot == boot && !c.broken {
+	p.env.runAt(max(p.pausedUntil, p.env.now), func() {
+		if p.boot == boot && !c.failed {
 			c.sendToServer(msg)
 		}
 	})
@@ -328,14 +329,14 @@ func (p *clientProcess) transmit(c *conn, msg any) {
 // running during a suspend.
 func (p *clientProcess) bootTime() time.Duration {
 	c := clock{base: p.clock.base, drift: p.clock.drift}
-	return c.at(p.env.now)
+	return c.readAt(p.env.now)
 }
 
 // isSessionValid reports whether the client would consider its session valid if it read its clocks
 // now.
 func (p *clientProcess) isSessionValid() bool {
 	until, ok := p.core.ValidUntil()
-	now := p.clock.at(p.env.now)
+	now := p.clock.readAt(p.env.now)
 	if p.clock.stopped { // CLOCK_BOOTTIME keeps running
 		now += p.env.now - p.clock.stoppedAt
 	}
@@ -344,11 +345,11 @@ func (p *clientProcess) isSessionValid() bool {
 
 // isHoldValid reports whether the client would consider hold valid if it read its clocks now.
 func (p *clientProcess) isHoldValid(hold *localHold) bool {
-	now := p.clock.at(p.env.now)
+	now := p.clock.readAt(p.env.now)
 	if p.clock.stopped {
 		now += p.env.now - p.clock.stoppedAt
 	}
-	return p.isSessionValid() && (hold.until == 0 || now < hold.until)
+	return p.isSessionValid() && (hold.breakDeadline == 0 || now < hold.breakDeadline)
 }
 
 func (p *clientProcess) onAcquired(e clientcore.Acquired) {

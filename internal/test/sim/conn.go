@@ -7,19 +7,19 @@ import (
 )
 
 // conn is a simulated connection between a client process and a server. It delivers messages
-// reliably and in order in each direction until it breaks. The two ends detect a break
+// reliably and in order in each direction until it fails. The two ends detect the failure
 // independently.
 type conn struct {
-	env     *environment
-	process *clientProcess
-	slot    clientcore.ConnID
-	server  *endpoint
-	broken  bool
-	closed  bool             // the server has closed its end
-	arrival [2]time.Duration // delivery time of the latest message, by direction
+	env          *environment
+	process      *clientProcess
+	slot         clientcore.ConnID
+	server       *endpoint
+	failed       bool
+	closed       bool             // the server has closed its end
+	lastDelivery [2]time.Duration // delivery time of the latest message, by direction
 }
 
-// Directions of a connection, used as indexes into conn.arrival.
+// Directions of a connection, used as indexes into conn.lastDelivery.
 const (
 	toServer = 0
 	toClient = 1
@@ -28,14 +28,14 @@ const (
 // transmit schedules deliver after a random delay, preserving the order of messages in the given
 // direction.
 func (c *conn) transmit(direction int, deliver func()) {
-	at := c.env.now + c.env.between(20*time.Microsecond, c.env.opts.maxLatency)
-	if !c.env.healed && c.env.chance(c.env.opts.stallRate) {
-		c.env.hit("connection stalled")
-		at += c.env.between(0, c.env.opts.maxStall)
+	at := c.env.now + c.env.randomDuration(20*time.Microsecond, c.env.opts.maxLatency)
+	if !c.env.faultsEnded && c.env.chance(c.env.opts.stallRate) {
+		c.env.countEvent("connection stalled")
+		at += c.env.randomDuration(0, c.env.opts.maxStall)
 	}
-	c.arrival[direction] = max(c.arrival[direction], at)
-	c.env.at(c.arrival[direction], func() {
-		if !c.broken {
+	c.lastDelivery[direction] = max(c.lastDelivery[direction], at)
+	c.env.runAt(c.lastDelivery[direction], func() {
+		if !c.failed {
 			deliver()
 		}
 	})
@@ -54,29 +54,29 @@ func (c *conn) sendToClient(msg any) {
 	c.transmit(toClient, func() { c.process.receive(c, msg) })
 }
 
-// sever breaks the connection. Messages in flight are lost, and each end detects the break after
-// its own random delay.
+// sever makes the connection fail. Messages in flight are lost, and each end detects the failure
+// after its own random delay.
 func (c *conn) sever() {
-	if c.broken {
+	if c.failed {
 		return
 	}
-	c.broken = true
+	c.failed = true
 	env := c.env
 	env.tracef("connection %d of client %d breaks", c.slot, c.process.id)
-	env.after(env.between(0, env.opts.maxDetectDelay), func() { c.process.onDisconnect(c) })
-	env.after(env.between(0, env.opts.maxDetectDelay), func() { c.server.receive(c, nil) })
+	env.runAfter(env.randomDuration(0, env.opts.maxDetectDelay), func() { c.process.onDisconnect(c) })
+	env.runAfter(env.randomDuration(0, env.opts.maxDetectDelay), func() { c.server.receive(c, nil) })
 }
 
 // hangUp closes the connection from the server side. The client receives all earlier messages
 // before it sees the disconnect.
 func (c *conn) hangUp() {
-	if c.broken || c.closed {
+	if c.failed || c.closed {
 		return
 	}
 	c.closed = true
 	c.env.tracef("server closes the connection of client %d in slot %d", c.process.id, c.slot)
 	c.transmit(toClient, func() {
-		c.broken = true
+		c.failed = true
 		c.process.onDisconnect(c)
 	})
 }

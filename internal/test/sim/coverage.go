@@ -7,8 +7,8 @@ import (
 	"github.com/lockd/lockd/raft/rafttest"
 )
 
-// Expected returns the names of the faults and rare code paths that a large batch of seeds must
-// exercise at least once.
+// ExpectedEvents returns the names of the faults and rare code paths that a large batch of seeds
+// must exercise at least once.
 func Expected() []string {
 	want := []string{
 		// Clients and their connections.

@@ -47,5 +47,5 @@
 //
 // [Run] simulates one seed. The seed determines the options and all events, so a run can be
 // replayed exactly. The tests run many seeds and print the replay command on failure. A large batch
-// of seeds also fails if an event in [Expected] never occurred.
+// of seeds also fails if an event in [ExpectedEvents] never occurred.
 package sim

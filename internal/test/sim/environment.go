@@ -10,20 +10,21 @@ import (
 // environment holds everything in a run except the nodes: virtual time, the event queue, the random
 // source, the client processes and the oracle.
 type environment struct {
-	opts      clientOptions
-	rand      *rand.Rand
-	endpoints []*endpoint
-	processes []*clientProcess
-	oracle    *oracle
-	stats     Stats
-	healed    bool  // fault injection has ended
-	err       error // first failure
+	opts        clientOptions
+	rand        *rand.Rand
+	endpoints   []*endpoint
+	processes   []*clientProcess
+	oracle      *oracle
+	stats       Stats
+	faultsEnded bool  // fault injection has ended
+	err         error // first failure
 
-	now     time.Duration // virtual time; nodes and clients read their own clocks instead
-	queue   eventQueue
-	seq     uint64
-	trace   trace
-	stalled int // events since virtual time last advanced
+	now   time.Duration // virtual time; nodes and clients read their own clocks instead
+	queue eventQueue
+	seq   uint64
+	trace trace
+	// eventsAtNow is the number of events that have run since virtual time last advanced.
+	eventsAtNow int
 }
 
 // newEnvironment returns an environment without endpoints or client processes.
@@ -40,8 +41,8 @@ func (env *environment) startClients() {
 	}
 }
 
-// maxEventsPerInstant is the number of events at the same virtual time above which a run is
-// considered livelocked.
+// maxEventsPerInstant is the maximum number of events that may run without advancing virtual time.
+// A run that exceeds it is considered livelocked.
 const maxEventsPerInstant = 100_000
 
 // event is a function that is scheduled at a virtual time. Events with the same time run in the
@@ -87,17 +88,17 @@ func (q *eventQueue) pop() event {
 	return first
 }
 
-// after schedules fn to run after d.
-func (env *environment) after(d time.Duration, fn func()) { env.at(env.now+d, fn) }
+// runAfter schedules fn to run after d.
+func (env *environment) runAfter(d time.Duration, fn func()) { env.runAt(env.now+d, fn) }
 
-// at schedules fn to run at the given virtual time.
-func (env *environment) at(at time.Duration, fn func()) {
+// runAt schedules fn to run at the given virtual time.
+func (env *environment) runAt(at time.Duration, fn func()) {
 	env.seq++
 	env.queue.push(event{at: max(at, env.now), seq: env.seq, fn: fn})
 }
 
-// next returns the time of the next event. It reports false if the queue is empty.
-func (env *environment) next() (at time.Duration, ok bool) {
+// nextEventTime returns the time of the next event. It reports false if the queue is empty.
+func (env *environment) nextEventTime() (at time.Duration, ok bool) {
 	if len(env.queue) == 0 {
 		return 0, false
 	}
@@ -107,7 +108,7 @@ func (env *environment) next() (at time.Duration, ok bool) {
 // advance moves virtual time forward to now without running any events.
 func (env *environment) advance(now time.Duration) {
 	if now > env.now {
-		env.now, env.stalled = now, 0
+		env.now, env.eventsAtNow = now, 0
 	}
 }
 
@@ -115,8 +116,8 @@ func (env *environment) advance(now time.Duration) {
 func (env *environment) step() {
 	e := env.queue.pop()
 	env.advance(e.at)
-	if env.stalled++; env.stalled > maxEventsPerInstant {
-		env.fail("livelock: %d events without advancing virtual time", env.stalled)
+	if env.eventsAtNow++; env.eventsAtNow > maxEventsPerInstant {
+		env.fail("livelock: %d events without advancing virtual time", env.eventsAtNow)
 		return
 	}
 	e.fn()
@@ -136,8 +137,8 @@ func (env *environment) repeat(mean time.Duration, fn func()) {
 	if mean == 0 {
 		return
 	}
-	env.after(env.between(0, 2*mean), func() {
-		if !env.healed {
+	env.runAfter(env.randomDuration(0, 2*mean), func() {
+		if !env.faultsEnded {
 			fn()
 			env.repeat(mean, fn)
 		}
@@ -151,14 +152,14 @@ func (env *environment) fail(format string, args ...any) {
 	}
 }
 
-// hit counts one occurrence of a fault or rare code path.
-func (env *environment) hit(kind string) { env.stats.Faults[kind]++ }
+// countEvent counts one occurrence of a fault or rare code path.
+func (env *environment) countEvent(kind string) { env.stats.Faults[kind]++ }
 
 // chance returns true with probability permille/1000.
 func (env *environment) chance(permille int) bool { return env.rand.IntN(1000) < permille }
 
-// between returns a random duration in the closed interval [lo, hi].
-func (env *environment) between(lo, hi time.Duration) time.Duration {
+// randomDuration returns a random duration in the closed interval [lo, hi].
+func (env *environment) randomDuration(lo, hi time.Duration) time.Duration {
 	return lo + time.Duration(env.rand.Int64N(int64(hi-lo)+1))
 }
 
@@ -180,9 +181,9 @@ func (env *environment) tail() string { return env.trace.tail() }
 
 // trace holds an FNV-1a hash of all trace lines and a ring buffer of the most recent ones.
 type trace struct {
-	hash uint64
-	last []string
-	next int
+	hash        uint64
+	recentLines []string
+	next        int
 }
 
 // traceLines is the number of trace lines in a failure report.
@@ -199,14 +200,15 @@ func (t *trace) add(now time.Duration, logLine func(string), format string, args
 	if logLine != nil {
 		logLine(line)
 	}
-	if len(t.last) < traceLines {
-		t.last = append(t.last, line)
+	if len(t.recentLines) < traceLines {
+		t.recentLines = append(t.recentLines, line)
 		return
 	}
-	t.last[t.next] = line
+	t.recentLines[t.next] = line
 	t.next = (t.next + 1) % traceLines
 }
 
 func (t *trace) tail() string {
-	return strings.Join(append(t.last[t.next:len(t.last):len(t.last)], t.last[:t.next]...), "\n")
+	return strings.Join(append(t.recentLines[t.next:len(t.recentLines):len(t.recentLines)], t.recentLines[:t.next]...),
+		"\n")
 }

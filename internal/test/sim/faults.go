@@ -2,27 +2,27 @@ package sim
 
 import "time"
 
-// scheduleFaults schedules the faults of client processes and their connections. They recur until
-// the environment is healed.
+// scheduleFaults schedules the faults of client processes and their connections. The faults recur
+// until env.faultsEnded is set.
 func (env *environment) scheduleFaults() {
 	o := &env.opts
 	maxDuration := 2 * o.ttl
 	randomProcess := func() *clientProcess { return env.processes[env.rand.IntN(len(env.processes))] }
 	env.repeat(o.disconnectInterval, func() {
 		if c := randomProcess().conns[env.rand.IntN(2)]; c != nil {
-			env.hit("break")
+			env.countEvent("break")
 			c.sever()
 		}
 	})
 	env.repeat(o.pauseInterval, func() {
-		env.hit("client pause")
-		randomProcess().pause(env.between(0, maxDuration), false)
+		env.countEvent("client pause")
+		randomProcess().pause(env.randomDuration(0, maxDuration), false)
 	})
 	env.repeat(o.suspendInterval, func() {
-		env.hit("client suspend")
-		randomProcess().pause(env.between(0, maxDuration), true)
+		env.countEvent("client suspend")
+		randomProcess().pause(env.randomDuration(0, maxDuration), true)
 	})
-	env.repeat(o.killInterval, func() { env.kill(randomProcess(), env.between(0, maxDuration)) })
+	env.repeat(o.killInterval, func() { env.kill(randomProcess(), env.randomDuration(0, maxDuration)) })
 	env.repeat(o.exitInterval, func() { randomProcess().exit() })
 }
 
@@ -31,9 +31,9 @@ func (env *environment) kill(p *clientProcess, d time.Duration) {
 	if !p.alive {
 		return
 	}
-	env.hit("client kill")
+	env.countEvent("client kill")
 	p.kill()
-	env.after(d, func() {
+	env.runAfter(d, func() {
 		if !p.alive && !env.oracle.windingDown {
 			p.start()
 		}

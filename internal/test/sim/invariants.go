@@ -23,8 +23,8 @@ func (o *oracle) checkReply(cmd locktable.Command, r locktable.Reply) {
 	case locktable.SessionUnknown, locktable.Stale:
 		return // not an outcome; checkResponse verifies these codes
 	case locktable.Queued:
-		if c, ok := cmd.(*locktable.Acquire); ok && o.queued[id] == nil {
-			o.queued[id] = c
+		if c, ok := cmd.(*locktable.Acquire); ok && o.queuedRequests[id] == nil {
+			o.queuedRequests[id] = c
 		}
 		if prev, ok := o.outcomes[id]; ok {
 			o.env.fail("request %d of %v is queued, but it already ended with code %d", req.Seq, req.Session, prev.Code)
@@ -46,7 +46,7 @@ func (o *oracle) checkReply(cmd locktable.Command, r locktable.Reply) {
 		}
 	case *locktable.Release:
 		if o.model.Retained(c.Token) {
-			o.env.hit("hold retained")
+			o.env.countEvent("hold retained")
 		}
 	case *locktable.Cancel:
 		o.checkCancel(requestID{req.Session, c.Target}, r)
@@ -77,7 +77,7 @@ func (o *oracle) checkEffect(e locktable.Effect) {
 			return
 		}
 		o.outcomes[id] = e.Reply
-		c := o.queued[id]
+		c := o.queuedRequests[id]
 		if c == nil {
 			o.env.fail("wait ended for request %d of %v, which was never queued", e.Seq, e.Session)
 			return
@@ -86,10 +86,10 @@ func (o *oracle) checkEffect(e locktable.Effect) {
 			o.checkGrant(id, c, e.Reply.Token)
 		}
 	case locktable.Opened:
-		if o.ended[e.Session] == locktable.Forgotten {
+		if o.endReasons[e.Session] == locktable.Forgotten {
 			// The lost cluster opened this session at the same log index. The client never received
 			// the response and retried on the restored cluster.
-			delete(o.ended, e.Session)
+			delete(o.endReasons, e.Session)
 		}
 		params, _, _ := o.table.Session(e.Session)
 		o.renewalPeriods[e.Session] = params.TTL
@@ -110,7 +110,7 @@ func (o *oracle) checkRevocation(e locktable.Effect) {
 	if e.Session != (session.Ref{}) || e.How != locktable.Expired {
 		return
 	}
-	o.env.hit("lease expired")
+	o.env.countEvent("lease expired")
 	if until := o.leaseDeadlines[e.Token]; o.env.now < until {
 		o.env.fail("lease %d on %s expired %v early", e.Token, e.Name, until-o.env.now)
 	}
@@ -126,17 +126,17 @@ func (o *oracle) recordLeaseRenewal(token uint64, sent, ttl time.Duration) {
 // its client considers it valid.
 func (o *oracle) checkSessionEnd(e locktable.Effect) {
 	env, ref := o.env, e.Session
-	if reason, ok := o.ended[ref]; ok {
+	if reason, ok := o.endReasons[ref]; ok {
 		env.fail("session %v ended twice, first with reason %d", ref, reason)
 	}
-	o.ended[ref] = e.How
+	o.endReasons[ref] = e.How
 	env.tracef("session %x@%d ends with reason %d", ref.ID[8:], ref.Index, e.How)
 	if e.How != locktable.Expired {
 		return
 	}
-	env.hit("session expired")
+	env.countEvent("session expired")
 	period := o.renewalPeriods[ref]
-	if sent, ok := o.renewed[ref]; ok && env.now < sent+period-period/100 {
+	if sent, ok := o.lastConfirmedKeepAlive[ref]; ok && env.now < sent+period-period/100 {
 		env.fail("session %v expired only %v after a confirmed keepalive was sent", ref, env.now-sent)
 	}
 	if p := env.sessionOwner(ref); p != nil {
@@ -157,7 +157,7 @@ func (env *environment) sessionOwner(ref session.Ref) *clientProcess {
 // checkGrant checks that a grant goes to a live session, has an increasing token, and preserves
 // mutual exclusion.
 func (o *oracle) checkGrant(id requestID, c *locktable.Acquire, token uint64) {
-	if reason, ok := o.ended[id.ref]; ok {
+	if reason, ok := o.endReasons[id.ref]; ok {
 		o.env.fail("request %d is granted to session %v, which ended with reason %v", id.seq, id.ref, reason)
 	}
 	o.checkTokenIncreases(token)
@@ -208,7 +208,7 @@ func (o *oracle) checkMutualExclusion(name string, token uint64, mode locktable.
 			}
 		}
 		for _, l := range p.leases {
-			if p.isLeaseValid(l) && !o.forceBroken[l.token] {
+			if p.isLeaseValid(l) && !o.forceBrokenTokens[l.token] {
 				checkConflict(p, l.token, &l.job)
 			}
 		}
@@ -219,7 +219,7 @@ func (o *oracle) checkMutualExclusion(name string, token uint64, mode locktable.
 // table.
 func (o *oracle) checkClientHolds() {
 	checkValid := func(p *clientProcess, token uint64, j *job) {
-		if j.cluster != o.clusters {
+		if j.incarnation != o.incarnations {
 			return // granted by a cluster that has been lost
 		}
 		for _, n := range j.names {
@@ -236,7 +236,7 @@ func (o *oracle) checkClientHolds() {
 			}
 		}
 		for _, l := range p.leases {
-			if p.isLeaseValid(l) && !o.forceBroken[l.token] {
+			if p.isLeaseValid(l) && !o.forceBrokenTokens[l.token] {
 				checkValid(p, l.token, &l.job)
 			}
 		}
@@ -248,14 +248,14 @@ func (o *oracle) checkResponse(ref session.Ref, seq uint64, r locktable.Reply) {
 	id := requestID{ref, seq}
 	switch r.Code { //nolint:exhaustive // all other codes are final outcomes
 	case locktable.SessionUnknown:
-		if _, opened := o.renewalPeriods[ref]; opened && o.ended[ref] == locktable.NotEnded {
+		if _, opened := o.renewalPeriods[ref]; opened && o.endReasons[ref] == locktable.NotEnded {
 			o.env.fail("got SessionUnknown for live session %v", ref)
 		}
 		return
 	case locktable.Stale:
 		return
 	case locktable.Queued:
-		if o.queued[id] == nil {
+		if o.queuedRequests[id] == nil {
 			o.env.fail("got Queued for request %d of %v, which was never queued", seq, ref)
 		}
 		return
@@ -275,19 +275,19 @@ func (p *clientProcess) checkSession() {
 	}
 	// Clients are not notified when all nodes are lost. Their validity deadlines pass during the
 	// embargo of the restored cluster.
-	if reason, ended := p.env.oracle.ended[sessionRef(ref)]; ended && reason != locktable.Forgotten &&
+	if reason, ended := p.env.oracle.endReasons[sessionRef(ref)]; ended && reason != locktable.Forgotten &&
 		(reason != locktable.Closed || len(p.holds) > 0) {
 		until, _ := p.core.ValidUntil()
 		p.env.fail("client %d considers session %x@%d valid for another %v, but it ended with reason %v",
 			p.id, ref.ID[8:], ref.Index,
-			until-p.clock.at(p.env.now), reason)
+			until-p.clock.readAt(p.env.now), reason)
 	}
 }
 
 // checkKeepAliveResponse checks a leader's response to a keepalive and records a confirmed renewal.
 func (o *oracle) checkKeepAliveResponse(resp session.Response) {
 	if _, opened := o.renewalPeriods[resp.Life]; resp.Verdict == session.Unknown && opened &&
-		o.ended[resp.Life] == locktable.NotEnded {
+		o.endReasons[resp.Life] == locktable.NotEnded {
 		o.env.fail("leader reported live session %v as unknown", resp.Life)
 	}
 	p := o.env.sessionOwner(resp.Life)
@@ -295,6 +295,6 @@ func (o *oracle) checkKeepAliveResponse(resp session.Response) {
 		return
 	}
 	if sent, ok := p.keepAliveSent[clientRef(resp.Life)][resp.Number]; ok {
-		o.renewed[resp.Life] = max(o.renewed[resp.Life], sent)
+		o.lastConfirmedKeepAlive[resp.Life] = max(o.lastConfirmedKeepAlive[resp.Life], sent)
 	}
 }

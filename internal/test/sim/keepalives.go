@@ -8,7 +8,8 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// Keepalive batching parameters. They have the same values as in the real server.
+// Keepalive batching parameters. They have the same values as in the real server. A digest is a
+// message that carries one batch of keepalives from a node to the leader.
 const (
 	digestInterval = 100 * time.Millisecond // minimum time between two digests
 	// quorumTimeout is how long a keepalive may stay unconfirmed before clients receive NoQuorum.
@@ -21,14 +22,14 @@ const (
 // batches, and relays the leader's responses. It models the batching in internal/frontend/server,
 // which depends on timers and mutexes and therefore cannot run in the simulator.
 type keepAliveBatcher struct {
-	unsent         []pendingKeepAlive // latest unsent keepalive of each session
-	unreported     []session.Ref      // sessions whose disconnect is not yet reported
-	lastFlush      time.Duration
-	flushScheduled bool
-	lastBatchID    uint64
-	batches        map[uint64]*batch
-	batchIDs       []uint64 // keys of batches, oldest first
-	held           []heldBatch
+	unsentKeepAlives      []pendingKeepAlive // latest unsent keepalive of each session
+	unreportedDisconnects []session.Ref      // sessions whose disconnect is not yet reported
+	lastFlush             time.Duration
+	flushScheduled        bool
+	lastBatchID           uint64
+	batches               map[uint64]*batch
+	batchIDs              []uint64 // keys of batches, oldest first
+	heldBatches           []heldBatch
 	// unconfirmedSince is the arrival time of the oldest keepalive that no quorum round has
 	// confirmed, or zero if all are confirmed.
 	unconfirmedSince time.Duration
@@ -37,10 +38,10 @@ type keepAliveBatcher struct {
 
 // pendingKeepAlive is a keepalive that a node has received and not yet responded to.
 type pendingKeepAlive struct {
-	ref      session.Ref
-	number   uint64
-	received time.Duration // on the node's clock
-	client   *clientConn
+	ref        session.Ref
+	number     uint64
+	receivedAt time.Duration // on the node's clock
+	client     *clientConn
 }
 
 // batch is a group of keepalives that was passed to the leader. It either holds the keepalives of
@@ -87,40 +88,42 @@ type (
 
 // queueKeepAlive adds a client's keepalive to the next digest. Only the keepalive with the highest
 // number is kept for each session.
-func (n *server) queueKeepAlive(c *clientConn, ka clientcore.KeepAlive) {
+func (srv *server) queueKeepAlive(c *clientConn, ka clientcore.KeepAlive) {
 	ref := sessionRef(ka.Ref)
-	n.unreported = slices.DeleteFunc(n.unreported, func(r session.Ref) bool { return r == ref })
-	if n.unconfirmedSince == 0 {
-		n.unconfirmedSince = n.now
+	srv.unreportedDisconnects = slices.DeleteFunc(srv.unreportedDisconnects,
+		func(r session.Ref) bool { return r == ref })
+	if srv.unconfirmedSince == 0 {
+		srv.unconfirmedSince = srv.now
 	}
-	k := pendingKeepAlive{ref, ka.Number, n.node.Clock(), c}
-	if i := slices.IndexFunc(n.unsent, func(other pendingKeepAlive) bool { return other.ref == ref }); i < 0 {
-		n.unsent = append(n.unsent, k)
-	} else if n.unsent[i].number < k.number {
-		n.unsent[i] = k
+	k := pendingKeepAlive{ref, ka.Number, srv.node.Clock(), c}
+	if i := slices.IndexFunc(srv.unsentKeepAlives,
+		func(other pendingKeepAlive) bool { return other.ref == ref }); i < 0 {
+		srv.unsentKeepAlives = append(srv.unsentKeepAlives, k)
+	} else if srv.unsentKeepAlives[i].number < k.number {
+		srv.unsentKeepAlives[i] = k
 	}
-	n.scheduleFlush()
+	srv.scheduleFlush()
 }
 
 // queueDisconnects queues a report that the connection of the given sessions has closed. The report
 // is sent after the keepalives that arrived on that connection.
-func (n *server) queueDisconnects(refs []session.Ref) {
-	n.unreported = append(n.unreported, refs...)
-	n.scheduleFlush()
+func (srv *server) queueDisconnects(refs []session.Ref) {
+	srv.unreportedDisconnects = append(srv.unreportedDisconnects, refs...)
+	srv.scheduleFlush()
 }
 
 // scheduleFlush sends the queued keepalives and disconnects immediately, or sets a timer if the
 // previous digest was sent less than digestInterval ago.
-func (n *server) scheduleFlush() {
+func (srv *server) scheduleFlush() {
 	switch {
-	case len(n.unsent)+len(n.unreported) == 0, n.flushScheduled:
-	case n.now-n.lastFlush >= digestInterval:
-		n.flushKeepAlives()
+	case len(srv.unsentKeepAlives)+len(srv.unreportedDisconnects) == 0, srv.flushScheduled:
+	case srv.now-srv.lastFlush >= digestInterval:
+		srv.flushKeepAlives()
 	default:
-		n.flushScheduled = true
-		n.node.After(n.lastFlush+digestInterval-n.now, "digest", func() {
-			n.flushScheduled = false
-			n.flushKeepAlives()
+		srv.flushScheduled = true
+		srv.node.After(srv.lastFlush+digestInterval-srv.now, "digest", func() {
+			srv.flushScheduled = false
+			srv.flushKeepAlives()
 		})
 	}
 }
@@ -131,86 +134,86 @@ func keeperNodeID(nodeIndex int) uint64 { return uint64(nodeIndex) + 1 }
 
 // flushKeepAlives sends the queued keepalives and disconnects to the leader. They stay queued if
 // the leader is unknown.
-func (n *server) flushKeepAlives() {
-	leader := int(n.softState.Leader.Node) - 1
-	if n.core == nil && (leader < 0 || leader == n.nodeIndex) {
+func (srv *server) flushKeepAlives() {
+	leader := int(srv.softState.Leader.Node) - 1
+	if srv.core == nil && (leader < 0 || leader == srv.nodeIndex) {
 		return
 	}
-	n.lastFlush = n.now
-	if len(n.unsent) > 0 {
-		batchID := n.addBatch(&batch{keepAlives: n.unsent})
-		keepAlives := make([]session.KeepAlive, len(n.unsent))
-		for i, k := range n.unsent {
+	srv.lastFlush = srv.now
+	if len(srv.unsentKeepAlives) > 0 {
+		batchID := srv.addBatch(&batch{keepAlives: srv.unsentKeepAlives})
+		keepAlives := make([]session.KeepAlive, len(srv.unsentKeepAlives))
+		for i, k := range srv.unsentKeepAlives {
 			keepAlives[i] = session.KeepAlive{
 				Life:   k.ref,
 				Number: k.number,
-				Age:    (n.node.Clock() - k.received).Truncate(time.Millisecond),
+				Age:    (srv.node.Clock() - k.receivedAt).Truncate(time.Millisecond),
 				From:   batchID,
-				Node:   keeperNodeID(n.nodeIndex),
+				Node:   keeperNodeID(srv.nodeIndex),
 			}
 		}
-		n.unsent = nil
-		if n.core != nil {
-			n.submitKeepAlives(keepAlives)
+		srv.unsentKeepAlives = nil
+		if srv.core != nil {
+			srv.submitKeepAlives(keepAlives)
 		} else {
-			n.send(leader, digest{origin{n.nodeIndex, n.boot, 0}, batchID, keepAlives})
+			srv.send(leader, digest{origin{srv.nodeIndex, srv.boot, 0}, batchID, keepAlives})
 		}
 	}
-	if refs := n.unreported; len(refs) > 0 {
-		n.unreported = nil
-		if n.core != nil {
-			n.handleDisconnectReport(disconnectReport{n.nodeIndex, refs})
+	if refs := srv.unreportedDisconnects; len(refs) > 0 {
+		srv.unreportedDisconnects = nil
+		if srv.core != nil {
+			srv.handleDisconnectReport(disconnectReport{srv.nodeIndex, refs})
 		} else {
-			n.send(leader, disconnectReport{n.nodeIndex, refs})
+			srv.send(leader, disconnectReport{srv.nodeIndex, refs})
 		}
 	}
 }
 
 // addBatch stores b until its responses arrive and returns its ID. It evicts the oldest batch if
 // there are more than maxBatches.
-func (n *server) addBatch(b *batch) uint64 {
-	n.lastBatchID++
-	n.batches[n.lastBatchID] = b
-	if n.batchIDs = append(n.batchIDs, n.lastBatchID); len(n.batchIDs) > maxBatches {
-		delete(n.batches, n.batchIDs[0])
-		n.batchIDs = n.batchIDs[1:]
+func (srv *server) addBatch(b *batch) uint64 {
+	srv.lastBatchID++
+	srv.batches[srv.lastBatchID] = b
+	if srv.batchIDs = append(srv.batchIDs, srv.lastBatchID); len(srv.batchIDs) > maxBatches {
+		delete(srv.batches, srv.batchIDs[0])
+		srv.batchIDs = srv.batchIDs[1:]
 	}
-	return n.lastBatchID
+	return srv.lastBatchID
 }
 
 // handleDigest processes the keepalives of another node's clients if this node is the leader.
-func (n *server) handleDigest(m digest) {
-	if n.core == nil {
+func (srv *server) handleDigest(m digest) {
+	if srv.core == nil {
 		return // the clients will send new keepalives
 	}
-	batchID := n.addBatch(&batch{from: &m.from, remoteID: m.batch})
+	batchID := srv.addBatch(&batch{from: &m.from, remoteID: m.batch})
 	keepAlives := slices.Clone(m.keepAlives)
 	for i := range keepAlives {
 		keepAlives[i].From = batchID
 	}
-	n.submitKeepAlives(keepAlives)
+	srv.submitKeepAlives(keepAlives)
 }
 
-func (n *server) submitKeepAlives(keepAlives []session.KeepAlive) {
-	n.core.KeepAlive(n.node.Clock(), keepAlives)
+func (srv *server) submitKeepAlives(keepAlives []session.KeepAlive) {
+	srv.core.KeepAlive(srv.node.Clock(), keepAlives)
 	for _, ka := range keepAlives {
-		n.expiryMonitor.recordKeepAlive(ka, n.activeTime())
+		srv.expiryMonitor.recordKeepAlive(ka, srv.activeTime())
 	}
-	n.scheduleNextStep()
+	srv.scheduleNextStep()
 }
 
-func (n *server) handleDisconnectReport(m disconnectReport) {
-	if n.core == nil {
+func (srv *server) handleDisconnectReport(m disconnectReport) {
+	if srv.core == nil {
 		return
 	}
-	n.hit("disconnect reported")
-	n.core.Disconnected(n.node.Clock(), keeperNodeID(m.nodeIndex), m.refs)
-	n.scheduleNextStep()
+	srv.countEvent("disconnect reported")
+	srv.core.Disconnected(srv.node.Clock(), keeperNodeID(m.nodeIndex), m.refs)
+	srv.scheduleNextStep()
 }
 
 // routeKeepAliveResponses groups the responses of the local Keeper by batch and read index, and
 // sends each group to the node that created the batch.
-func (n *server) routeKeepAliveResponses(clock time.Duration, responses []session.Response) {
+func (srv *server) routeKeepAliveResponses(clock time.Duration, responses []session.Response) {
 	for len(responses) > 0 {
 		batchID, index := responses[0].From, responses[0].ReadIndex
 		k := 1
@@ -220,31 +223,31 @@ func (n *server) routeKeepAliveResponses(clock time.Duration, responses []sessio
 		group := slices.Clone(responses[:k])
 		responses = responses[k:]
 		for _, resp := range group {
-			n.oracle.checkKeepAliveResponse(resp)
+			srv.oracle.checkKeepAliveResponse(resp)
 			if resp.Verdict == session.NotRenewed {
-				n.hit("session not renewed")
+				srv.countEvent("session not renewed")
 			}
 		}
-		b := n.batches[batchID]
+		b := srv.batches[batchID]
 		if b == nil {
 			continue
 		}
-		m := digestResponse{boot: n.boot, batch: batchID, index: index, clock: clock, responses: group}
+		m := digestResponse{boot: srv.boot, batch: batchID, index: index, clock: clock, responses: group}
 		if b.from == nil {
-			n.handleDigestResponse(m)
+			srv.handleDigestResponse(m)
 			continue
 		}
 		m.boot, m.batch = b.from.boot, b.remoteID
-		n.send(b.from.nodeIndex, m)
+		srv.send(b.from.nodeIndex, m)
 	}
 }
 
 // handleDigestResponse processes the leader's response to a batch of local keepalives. It responds
 // only to the keepalives in that batch, because the leader has not confirmed later keepalives of
 // the same sessions.
-func (n *server) handleDigestResponse(m digestResponse) {
-	b := n.batches[m.batch]
-	if b == nil || b.from != nil || m.boot != n.boot {
+func (srv *server) handleDigestResponse(m digestResponse) {
+	b := srv.batches[m.batch]
+	if b == nil || b.from != nil || m.boot != srv.boot {
 		return
 	}
 	h := heldBatch{index: m.index, clock: m.clock}
@@ -256,28 +259,28 @@ func (n *server) handleDigestResponse(m digestResponse) {
 			b.keepAlives = slices.Delete(b.keepAlives, i, i+1)
 		}
 	}
-	n.unconfirmedSince = 0
-	if len(n.unsent) > 0 {
-		n.unconfirmedSince = n.now
+	srv.unconfirmedSince = 0
+	if len(srv.unsentKeepAlives) > 0 {
+		srv.unconfirmedSince = srv.now
 	}
-	n.deliverOrHold(h)
+	srv.deliverOrHold(h)
 }
 
 // deliverOrHold delivers h once the node has applied its read index. The delay ensures that a
 // client receives the earlier events of its session before the keepalive response.
-func (n *server) deliverOrHold(h heldBatch) {
-	if uint64(n.lastApplied.Index) < h.index {
-		n.hit("response held for its read index")
-		n.held = append(n.held, h)
+func (srv *server) deliverOrHold(h heldBatch) {
+	if uint64(srv.lastApplied.Index) < h.index {
+		srv.countEvent("response held for its read index")
+		srv.heldBatches = append(srv.heldBatches, h)
 		return
 	}
-	n.deliver(h)
+	srv.deliver(h)
 }
 
-func (n *server) deliver(h heldBatch) {
+func (srv *server) deliver(h heldBatch) {
 	// Keepalive responses count as progress, because there may be no other responses during an
 	// embargo.
-	n.simulation.responses += len(h.responses)
+	srv.simulation.responses += len(h.responses)
 	for _, resp := range h.responses {
 		resp.client.sendToClient(clientcore.KeepAliveResponse{
 			Ref:         clientRef(resp.ref),
@@ -286,7 +289,7 @@ func (n *server) deliver(h heldBatch) {
 			ClusterTime: h.clock,
 		})
 		if resp.status == session.Unknown {
-			n.dropSubscribers(resp.ref.ID)
+			srv.dropSubscribers(resp.ref.ID)
 		}
 	}
 }
@@ -296,27 +299,28 @@ var keepAliveCodes = map[session.Confirmation]clientcore.Code{
 }
 
 // deliverHeld delivers the held responses whose read index has been applied.
-func (n *server) deliverHeld() {
-	for len(n.held) > 0 && uint64(n.lastApplied.Index) >= n.held[0].index {
-		h := n.held[0]
-		n.held = n.held[1:]
-		n.deliver(h)
+func (srv *server) deliverHeld() {
+	for len(srv.heldBatches) > 0 && uint64(srv.lastApplied.Index) >= srv.heldBatches[0].index {
+		h := srv.heldBatches[0]
+		srv.heldBatches = srv.heldBatches[1:]
+		srv.deliver(h)
 	}
 }
 
 // monitorQuorum periodically sends NoQuorum to clients with sessions while keepalives remain
 // unconfirmed for longer than quorumTimeout.
-func (n *server) monitorQuorum() {
-	n.node.After(quorumTimeout/4, "quorum check", func() {
-		if n.unconfirmedSince > 0 && n.now-n.unconfirmedSince > quorumTimeout && n.now-n.lastNoQuorum > quorumTimeout {
-			n.lastNoQuorum = n.now
-			n.hit("no quorum")
-			for _, c := range n.clients {
+func (srv *server) monitorQuorum() {
+	srv.node.After(quorumTimeout/4, "quorum check", func() {
+		if srv.unconfirmedSince > 0 && srv.now-srv.unconfirmedSince > quorumTimeout &&
+			srv.now-srv.lastNoQuorum > quorumTimeout {
+			srv.lastNoQuorum = srv.now
+			srv.countEvent("no quorum")
+			for _, c := range srv.clients {
 				if len(c.sessions) > 0 {
 					c.sendToClient(clientcore.NoQuorum{})
 				}
 			}
 		}
-		n.monitorQuorum()
+		srv.monitorQuorum()
 	})
 }

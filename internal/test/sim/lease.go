@@ -35,7 +35,7 @@ type lockToken struct {
 // current attempt.
 type sessionlessCall struct {
 	msg          sessionlessRequest
-	sent         time.Duration // send time in virtual time
+	sentAt       time.Duration // send time in virtual time
 	sentBootTime time.Duration // send time on the client's boot clock
 	minIndex     uint64        // last committed index at the send time
 	onResponse   func(*sessionlessResponse)
@@ -63,7 +63,7 @@ func (p *clientProcess) attempt(call *sessionlessCall) {
 		call.number = p.lastAttempt
 		msg := call.msg
 		msg.number = call.number
-		call.sent, call.sentBootTime, call.minIndex = env.now, p.bootTime(), env.oracle.index()
+		call.sentAt, call.sentBootTime, call.minIndex = env.now, p.bootTime(), env.oracle.index()
 		p.sessionlessCalls[call.number] = call
 		p.transmit(c, &msg)
 	}
@@ -92,30 +92,30 @@ type lease struct {
 	job   job
 	token uint64
 	ttl   time.Duration
-	// until is the validity deadline on the client's boot clock, or 0 before the first confirmed
-	// renewal.
-	until time.Duration
+	// validUntil is the validity deadline on the client's boot clock, or 0 before the first
+	// confirmed renewal.
+	validUntil time.Duration
 }
 
-// extend advances the validity deadline after a renewal that was sent at the given time is
-// confirmed. The deadline never moves back.
-func (l *lease) extend(sent time.Duration) {
+// extend advances the validity deadline after a confirmed renewal. The argument is the time at
+// which the renewal was sent. The deadline never moves back.
+func (l *lease) extend(sentAt time.Duration) {
 	margin := min(l.ttl/10, time.Second)
-	l.until = max(l.until, sent+l.ttl/100*99-margin)
+	l.validUntil = max(l.validUntil, sentAt+l.ttl/100*99-margin)
 }
 
 // isLeaseValid reports whether the client considers l valid now.
-func (p *clientProcess) isLeaseValid(l *lease) bool { return p.alive && p.bootTime() < l.until }
+func (p *clientProcess) isLeaseValid(l *lease) bool { return p.alive && p.bootTime() < l.validUntil }
 
-// onLeaseGranted starts managing a lease that an acquire call was granted. The time of the grant is
-// unknown, so the lease is not considered valid until its first renewal.
+// onLeaseGranted starts managing a newly granted lease. The client does not know exactly when the
+// lease was granted, so it does not consider the lease valid until the first renewal.
 func (wk *worker) onLeaseGranted(e clientcore.Acquired) {
 	p, env := wk.p, wk.p.env
 	env.stats.Grants++
 	l := &lease{name: wk.job.names[0], job: wk.job, token: e.Token, ttl: wk.job.leaseTTL}
 	env.tracef("client %d acquires a lease on %v with token %d", p.id, wk.job.names, e.Token)
 	delete(p.calls, e.Call)
-	if env.healed {
+	if env.faultsEnded {
 		wk.grants++
 	}
 	if wk.abandoned {
@@ -138,7 +138,7 @@ func (p *clientProcess) removeLease(l *lease) {
 
 func (p *clientProcess) renew(l *lease) {
 	env := p.env
-	cluster := env.oracle.clusters
+	cluster := env.oracle.incarnations
 	call := &sessionlessCall{
 		msg: sessionlessRequest{
 			command: &locktable.RenewLease{Name: l.name, ID: l.job.leaseID, Token: l.token, TTL: l.ttl},
@@ -146,20 +146,20 @@ func (p *clientProcess) renew(l *lease) {
 	}
 	call.onResponse = func(resp *sessionlessResponse) {
 		if resp.reply.Code == locktable.BeingBroken {
-			env.hit("renewal of a broken lease rejected")
+			env.countEvent("renewal of a broken lease rejected")
 			p.after(2*l.ttl, func(time.Duration) { p.removeLease(l) }) // valid until it expires
 			return
 		}
 		if resp.reply.Code != locktable.OK {
-			env.hit("lease lost")
+			env.countEvent("lease lost")
 			p.removeLease(l)
 			return
 		}
-		env.hit("lease renewed")
-		l.job.cluster = cluster
+		env.countEvent("lease renewed")
+		l.job.incarnation = cluster
 		l.extend(call.sentBootTime)
-		env.oracle.recordLeaseRenewal(l.token, call.sent, l.ttl)
-		p.after(env.between(0, l.ttl), func(time.Duration) { p.stepLease(l) })
+		env.oracle.recordLeaseRenewal(l.token, call.sentAt, l.ttl)
+		p.after(env.randomDuration(0, l.ttl), func(time.Duration) { p.stepLease(l) })
 	}
 	p.attempt(call)
 }
@@ -175,7 +175,7 @@ func (p *clientProcess) stepLease(l *lease) {
 		p.removeLease(l)
 		p.releaseLease(l)
 	case n == 1:
-		env.hit("lease abandoned")
+		env.countEvent("lease abandoned")
 		p.removeLease(l) // like a job that exits without releasing its lease
 	case n == 2:
 		p.removeLease(l) // the successor may take the lease over immediately
@@ -193,7 +193,7 @@ func (p *clientProcess) releaseLease(l *lease) {
 	p.call(sessionlessRequest{command: &locktable.ReleaseLease{Name: l.name, ID: l.job.leaseID, Token: l.token}},
 		func(resp *sessionlessResponse) {
 			if resp.reply.Code == locktable.OK {
-				p.env.hit("lease released")
+				p.env.countEvent("lease released")
 			}
 		})
 }
@@ -205,15 +205,15 @@ func (p *clientProcess) takeOver(l *lease) {
 		return
 	}
 	next := *l
-	next.job.leaseID, next.until = env.randomID(), 0
+	next.job.leaseID, next.validUntil = env.randomID(), 0
 	cmd := &locktable.TakeLease{Name: l.name, ID: l.job.leaseID, Token: l.token, NewID: next.job.leaseID, TTL: l.ttl}
 	p.post(func(time.Duration) {
 		p.call(sessionlessRequest{command: cmd}, func(resp *sessionlessResponse) {
 			if resp.reply.Code != locktable.Granted {
-				env.hit("lease takeover rejected")
+				env.countEvent("lease takeover rejected")
 				return
 			}
-			env.hit("lease taken over")
+			env.countEvent("lease taken over")
 			next.token = resp.reply.Token
 			p.addLease(&next)
 		})
@@ -234,7 +234,7 @@ func (p *clientProcess) checkTokens() {
 		},
 	}
 	call.onResponse = func(resp *sessionlessResponse) {
-		env.hit("tokens checked")
+		env.countEvent("tokens checked")
 		if resp.index < call.minIndex {
 			env.fail("client %d: stale token check at index %d, but index %d was applied before the request was sent",
 				p.id, resp.index, call.minIndex)

@@ -25,20 +25,21 @@ type options struct {
 	maxFlushDelay   time.Duration // maximum time before a checkpoint flush starts
 	flushCrashRate  int
 	backupInterval  time.Duration // mean time between backups; 0 disables them
-	// restore causes all nodes to be lost at the end of the fault phase. The cluster is then
-	// restored from a backup.
-	restore bool
-	// saturated causes idle connections to use up one node's client limit, even after a restart.
-	saturated bool
+	// restoreFromBackup causes all nodes to be lost at the end of the fault phase. The cluster is
+	// then restored from a backup.
+	restoreFromBackup bool
+	// saturateNode causes idle connections to use up one node's client limit, even after a restart.
+	saturateNode bool
 }
 
 // clientOptions configures the workload and the faults of the client processes. Rates are per
 // 1,000.
 type clientOptions struct {
-	clients, workers, names int
+	clients, workers, lockCount int
 
-	ttl            time.Duration
-	graceRate      int           // rate of clients that release their locks on disconnect
+	ttl time.Duration
+	// graceRate is the rate of clients that configure a disconnect grace period.
+	graceRate      int
 	maxDrift       int           // maximum clock drift in parts per million, up to 4,900
 	maxLatency     time.Duration // maximum latency between a client and a node
 	maxDetectDelay time.Duration // maximum time to detect a broken connection
@@ -68,7 +69,7 @@ func (o *clientOptions) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b,
 		"clients=%d workers=%d names=%d ttl=%v grace=%d drift=%dppm latency=%v detect=%v stall=%d max-stall=%v",
-		o.clients, o.workers, o.names, o.ttl, o.graceRate, o.maxDrift, o.maxLatency, o.maxDetectDelay, o.stallRate,
+		o.clients, o.workers, o.lockCount, o.ttl, o.graceRate, o.maxDrift, o.maxLatency, o.maxDetectDelay, o.stallRate,
 		o.maxStall)
 	fmt.Fprintf(&b, " disconnect=%v client-pause=%v suspend=%v kill=%v exit=%v",
 		o.disconnectInterval, o.pauseInterval, o.suspendInterval, o.killInterval, o.exitInterval)
@@ -87,7 +88,7 @@ func randomOptions(seed uint64, rng *rand.Rand) options {
 		client: clientOptions{
 			clients:        2 + rng.IntN(4),
 			workers:        1 + rng.IntN(3),
-			names:          1 + rng.IntN(3),
+			lockCount:      1 + rng.IntN(3),
 			ttl:            pickDuration(session.MinTTL, session.MinTTL, 1500*ms, 3*s, 6*s),
 			graceRate:      pickInt(0, 0, 300, 1000),
 			maxDrift:       pickInt(0, 500, 4_900),
@@ -111,7 +112,7 @@ func randomOptions(seed uint64, rng *rand.Rand) options {
 		maxProposeDelay: pickDuration(100*time.Microsecond, 5*ms, 300*ms),
 		maxFlushDelay:   pickDuration(0, 10*ms, s),
 		flushCrashRate:  pickInt(0, 0, 2, 50),
-		saturated:       seed%4 == 0,
+		saturateNode:    seed%4 == 0,
 	}
 	client := &o.client
 	for _, interval := range []*time.Duration{
@@ -133,23 +134,24 @@ func randomOptions(seed uint64, rng *rand.Rand) options {
 		client.clients, client.workers = min(client.clients, 3), 1
 		client.ttl, client.maxThinkTime = max(client.ttl, 3*s), max(client.maxThinkTime, 50*ms)
 	}
-	// If the log retains a single entry, a lagging node needs a snapshot and cannot respond to
-	// keepalives until it has installed it. If the node also applies entries one at a time, it
-	// falls behind repeatedly. Both cases need a longer TTL.
+	// If the log retains only one entry, a lagging node needs a snapshot and cannot respond to
+	// keepalives until it has installed the snapshot, so sessions need a longer TTL. If the node
+	// also applies entries one at a time, it falls behind repeatedly, and the TTL must be longer
+	// still.
 	if o.raft.KeepEntries == 1 {
 		client.ttl = max(client.ttl, 3*s)
 		if o.raft.MaxApplyBytes == 1 {
 			client.ttl = max(client.ttl, 10*s)
 		}
 	}
-	// Raft normally deposes an isolated leader so quickly that the mistakes of a stale leader stay
-	// hidden. To expose them, some seeds use a long election timeout and inject only leadership
-	// transfers, some of which the old leader does not notice.
+	// Raft normally deposes an isolated leader so quickly that bugs in a stale leader have no
+	// effect. To expose such bugs, some seeds use a long election timeout and inject no faults
+	// except leadership transfers. The old leader does not notice some of those transfers.
 	if seed%4 == 1 {
 		o.raft.Voters, o.raft.Election = max(o.raft.Voters, 3), max(o.raft.Election, 16*o.raft.Heartbeat)
 		o.raft.Faults, o.raft.FaultEvery, o.raft.FaultLasts = map[string]bool{rafttest.FaultTransfer: true}, 500*ms, 2*s
 	}
-	if o.restore = rng.IntN(5) == 0; o.restore {
+	if o.restoreFromBackup = rng.IntN(5) == 0; o.restoreFromBackup {
 		o.backupInterval = pickDuration(s, 5*s)
 		o.raft.Duration /= 2
 	}
@@ -161,5 +163,5 @@ func (o *options) String() string {
 	return fmt.Sprintf("%v drop=%d duplicate=%d late=%d peer-latency=%v propose=%v flush=%v crash-in-flush=%d "+
 		"backup=%v restore=%t saturated=%t raft=%v",
 		&o.client, o.dropRate, o.duplicateRate, o.lateRate, o.maxPeerLatency, o.maxProposeDelay, o.maxFlushDelay,
-		o.flushCrashRate, o.backupInterval, o.restore, o.saturated, o.raft)
+		o.flushCrashRate, o.backupInterval, o.restoreFromBackup, o.saturateNode, o.raft)
 }

@@ -15,29 +15,29 @@ type oracle struct {
 	env   *environment
 	table *locktable.Table
 	model *model.Model
-	// clusters counts the cluster incarnations. Holds granted by an earlier incarnation may be
-	// missing from table.
-	clusters int
-	log      []logEntry     // committed entries, starting at index 1
-	hashes   []session.Hash // state hash after each entry of log
+	// incarnations counts how often a cluster has been created, either initially or from a backup.
+	// Holds granted before the latest restore may be missing from table.
+	incarnations int
+	log          []logEntry     // committed entries, starting at index 1
+	hashes       []session.Hash // state hash after each entry of log
 
-	lastToken uint64 // most recently granted token
-	ended     map[session.Ref]locktable.EndReason
+	lastToken  uint64 // most recently granted token
+	endReasons map[session.Ref]locktable.EndReason
 	// renewalPeriods records how long one confirmed keepalive keeps each session alive.
 	renewalPeriods map[session.Ref]time.Duration
 	// outcomes records the final outcome of each request.
-	outcomes map[requestID]locktable.Reply
-	queued   map[requestID]*locktable.Acquire
-	// renewed records, for each session, the virtual time at which its latest confirmed keepalive
-	// was sent.
-	renewed map[session.Ref]time.Duration
+	outcomes       map[requestID]locktable.Reply
+	queuedRequests map[requestID]*locktable.Acquire
+	// lastConfirmedKeepAlive records, for each session, the virtual time at which its latest
+	// confirmed keepalive was sent.
+	lastConfirmedKeepAlive map[session.Ref]time.Duration
 	// leaseDeadlines maps a lease's token to the earliest virtual time at which it may expire.
 	leaseDeadlines map[uint64]time.Duration
-	// broken is the set of tokens for which a break was requested.
-	broken map[uint64]bool
-	// forceBroken is the subset of broken whose break was immediate. These holds may overlap with
-	// the next holder's.
-	forceBroken map[uint64]bool
+	// brokenTokens is the set of tokens for which a break was requested.
+	brokenTokens map[uint64]bool
+	// forceBrokenTokens is the subset of brokenTokens whose break was immediate. These holds may
+	// overlap with the next hold of the same lock.
+	forceBrokenTokens map[uint64]bool
 
 	// revokedAt maps a token to the virtual time at which its revocation was committed.
 	revokedAt map[uint64]time.Duration
@@ -59,19 +59,19 @@ type logEntry struct {
 
 func newOracle(env *environment) *oracle {
 	return &oracle{
-		env:            env,
-		table:          locktable.NewTable(),
-		model:          model.New(),
-		ended:          map[session.Ref]locktable.EndReason{},
-		renewalPeriods: map[session.Ref]time.Duration{},
-		outcomes:       map[requestID]locktable.Reply{},
-		queued:         map[requestID]*locktable.Acquire{},
-		renewed:        map[session.Ref]time.Duration{},
-		leaseDeadlines: map[uint64]time.Duration{},
-		broken:         map[uint64]bool{},
-		forceBroken:    map[uint64]bool{},
-		revokedAt:      map[uint64]time.Duration{},
-		settledAt:      never,
+		env:                    env,
+		table:                  locktable.NewTable(),
+		model:                  model.New(),
+		endReasons:             map[session.Ref]locktable.EndReason{},
+		renewalPeriods:         map[session.Ref]time.Duration{},
+		outcomes:               map[requestID]locktable.Reply{},
+		queuedRequests:         map[requestID]*locktable.Acquire{},
+		lastConfirmedKeepAlive: map[session.Ref]time.Duration{},
+		leaseDeadlines:         map[uint64]time.Duration{},
+		brokenTokens:           map[uint64]bool{},
+		forceBrokenTokens:      map[uint64]bool{},
+		revokedAt:              map[uint64]time.Duration{},
+		settledAt:              never,
 	}
 }
 
@@ -79,7 +79,7 @@ func newOracle(env *environment) *oracle {
 func (o *oracle) index() uint64 { return uint64(len(o.log)) }
 
 // hasEnded reports whether the session has ended.
-func (o *oracle) hasEnded(ref session.Ref) bool { return o.ended[ref] != locktable.NotEnded }
+func (o *oracle) hasEnded(ref session.Ref) bool { return o.endReasons[ref] != locktable.NotEnded }
 
 // commit appends and applies the next entry. Entries that are not commands have nil data.
 func (o *oracle) commit(term uint64, data []byte) {
@@ -102,7 +102,7 @@ func (o *oracle) bootstrap(index, term uint64, data []byte) {
 		o.env.fail("cluster bootstrapped at index %d, but the last committed index is %d", index, o.index())
 		return
 	}
-	o.clusters++
+	o.incarnations++
 	o.commit(term, data)
 }
 
@@ -133,11 +133,11 @@ func (o *oracle) rollBack(index uint64) {
 	}
 	o.log, o.hashes = slices.Clip(log), o.hashes[:len(log):len(log)]
 	for params := range o.table.LiveSessions() {
-		delete(o.ended, params.Life) // the restore revives the session and ends it again
+		delete(o.endReasons, params.Life) // the restore revives the session and ends it again
 	}
 	for ref := range o.renewalPeriods {
-		if _, _, exists := o.table.Session(ref); !exists && o.ended[ref] == locktable.NotEnded {
-			o.ended[ref] = locktable.Forgotten
+		if _, _, exists := o.table.Session(ref); !exists && o.endReasons[ref] == locktable.NotEnded {
+			o.endReasons[ref] = locktable.Forgotten
 		}
 	}
 	clear(o.leaseDeadlines)
@@ -191,7 +191,8 @@ func (o *oracle) apply(index, term uint64, data []byte) {
 // checkAgainstModel applies cmd to the reference model and checks that the reply and effects match
 // the table's. This verifies the order of grants and that each request has one outcome.
 func (o *oracle) checkAgainstModel(index, term uint64, cmd locktable.Command, got locktable.Applied) {
-	stamp := o.table.Clock() // equals the entry's stamp unless the clock was later
+	// The table's clock is the entry's timestamp, unless the clock was already past that time.
+	stamp := o.table.Clock()
 	reply, effects := o.model.Apply(index, term, cmd, stamp)
 	if reply != got.Reply || !slices.Equal(effects, got.Effects) {
 		o.env.fail("entry %d, %s: got reply %+v with effects %+v, want the model's %+v with %+v",

@@ -23,7 +23,7 @@ var epoch = time.Date(2026, time.January, 1, 0, 0, 0, 0, time.UTC)
 
 func (s *simulation) wallTime(at time.Duration) time.Time { return epoch.Add(at) }
 
-// Found implements rafttest.Bootstrapper. It bootstraps a new cluster incarnation, starting from the
+// Found implements rafttest.Bootstrapper. It creates the initial state of a new cluster, from the
 // backup if there is one.
 func (s *simulation) Found(n *rafttest.Node, first raft.Config) (raft.SnapshotMeta, error) {
 	m := s.machines[n.ID()]
@@ -87,7 +87,7 @@ func (s *simulation) saveBackup() {
 		s.fail("%v: %v", n, err)
 		return
 	}
-	s.hit("backup")
+	s.countEvent("backup")
 	s.backup = &backup{meta: snapshot.Mark(), stream: stream, savedAt: s.now}
 }
 
@@ -97,18 +97,19 @@ func (s *simulation) prepareRestore() bool {
 	if s.backup == nil || s.err != nil {
 		return false
 	}
-	s.hit("restore")
+	s.countEvent("restore")
 	s.tracef("all nodes lost; restoring the backup at index %d", s.backup.meta.Index)
-	downtime := s.between(0, s.opts.ttl)
+	downtime := s.randomDuration(0, s.opts.ttl)
 	s.embargo = -1
-	// Stay down until every hold has expired, which makes the embargo unnecessary.
+	// In half of the runs, stay down until every hold has expired. The restored cluster then needs
+	// no embargo (the period in which it grants no locks).
 	if s.chance(500) {
-		s.hit("restore without embargo")
+		s.countEvent("restore without embargo")
 		downtime, s.embargo = 2*s.opts.ttl+2*s.opts.maxLeaseTTL()+time.Second, 0
 	}
 	s.run(s.now + downtime)
 	s.generation++
-	s.offset = s.now
+	s.clusterStartTime = s.now
 	clear(s.machines)
 	s.oracle.rollBack(uint64(s.backup.meta.Index))
 	return s.err == nil

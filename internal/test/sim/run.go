@@ -30,13 +30,13 @@ func Run(seed uint64, logLine func(string)) Result {
 	opts.client.trace = logLine
 	s := &simulation{
 		config:      opts,
-		swarm:       opts.raft,
+		raftOptions: opts.raft,
 		environment: newEnvironment(opts.client, rng),
 		machines:    map[raft.PeerID]*stateMachine{},
 	}
 	r := Result{Options: opts.String(), Raft: rafttest.Coverage{}, WAL: opts.raft.WAL}
-	runCluster := func(swarm rafttest.Swarm, loseAllNodes bool) {
-		report := rafttest.RunWith(swarm, s, rafttest.SimOptions{Beside: s, Lost: loseAllNodes})
+	runCluster := func(raftOptions rafttest.Swarm, loseAllNodes bool) {
+		report := rafttest.RunWith(raftOptions, s, rafttest.SimOptions{Beside: s, Lost: loseAllNodes})
 		r.Raft.Add(report.Coverage)
 		r.Steps += report.Steps
 		r.Virtual += report.Time
@@ -48,8 +48,8 @@ func Run(seed uint64, logLine func(string)) Result {
 			r.Tail = s.tail() + "\nlast Raft events:\n" + strings.Join(report.Trace, "\n")
 		}
 	}
-	runCluster(opts.raft, opts.restore)
-	if r.Err == nil && opts.restore && s.prepareRestore() {
+	runCluster(opts.raft, opts.restoreFromBackup)
+	if r.Err == nil && opts.restoreFromBackup && s.prepareRestore() {
 		next := opts.raft
 		next.Seed += 1 << 32
 		runCluster(next, false)

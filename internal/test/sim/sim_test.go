@@ -28,27 +28,28 @@ func envUint(t *testing.T, name string, fallback uint64) uint64 {
 	return n
 }
 
-// coverageSeeds is the minimum batch size for which every event in sim.Expected must occur.
+// coverageSeeds is the minimum number of seeds in which every event in sim.ExpectedEvents must
+// occur.
 const coverageSeeds = 500
 
 // totals accumulates the results of many runs.
 type totals struct {
-	stats    sim.Stats
-	coverage rafttest.Coverage // service and Raft events
-	seeds    int
-	steps    int
-	virtual  time.Duration
+	stats       sim.Stats
+	coverage    rafttest.Coverage // service and Raft events
+	seeds       int
+	steps       int
+	virtualTime time.Duration
 }
 
-func (s *totals) add(r sim.Result) {
-	s.stats.Commits += r.Stats.Commits
-	s.stats.Grants += r.Stats.Grants
-	s.stats.Rounds += r.Stats.Rounds
-	s.coverage.Add(r.Stats.Faults)
-	s.coverage.Add(r.Raft)
-	s.seeds++
-	s.steps += r.Steps
-	s.virtual += r.Virtual
+func (t *totals) add(r sim.Result) {
+	t.stats.Commits += r.Stats.Commits
+	t.stats.Grants += r.Stats.Grants
+	t.stats.Rounds += r.Stats.Rounds
+	t.coverage.Add(r.Stats.Faults)
+	t.coverage.Add(r.Raft)
+	t.seeds++
+	t.steps += r.Steps
+	t.virtualTime += r.Virtual
 }
 
 // TestSimSeeds runs LOCKD_SEEDS seeds, starting at LOCKD_SEED. With LOCKD_TRACE=1 it logs their
@@ -87,7 +88,7 @@ func TestSimSeeds(t *testing.T) {
 	if !t.Failed() {
 		t.Logf(
 			"%d seeds, %v of virtual time, %d events, %d commits, %d grants, %d quorum rounds in %v: %.0f events/s\n%v",
-			total.seeds, total.virtual.Round(time.Second), total.steps, total.stats.Commits, total.stats.Grants,
+			total.seeds, total.virtualTime.Round(time.Second), total.steps, total.stats.Commits, total.stats.Grants,
 			total.stats.Rounds, elapsed.Round(time.Millisecond), float64(total.steps)/elapsed.Seconds(), total.coverage)
 		if missing := total.coverage.Missing(sim.Expected()); seeds >= coverageSeeds && len(missing) > 0 {
 			t.Errorf("events that never occurred in %d seeds: %s", seeds, strings.Join(missing, "; "))

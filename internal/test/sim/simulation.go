@@ -15,18 +15,18 @@ import (
 // package's events to those of Raft.
 type simulation struct {
 	*environment
-	config options
-	swarm  rafttest.Swarm
+	config      options
+	raftOptions rafttest.Swarm
 
 	cluster   *rafttest.Sim
 	machines  map[raft.PeerID]*stateMachine
 	responses int // responses to client requests and keepalives
 	boots     int // number of node processes started
 
-	generation int           // number of restores
-	offset     time.Duration // virtual time at which the current cluster started
-	backup     *backup
-	embargo    time.Duration // embargo after a restore; negative selects the default
+	generation       int           // number of restores
+	clusterStartTime time.Duration // virtual time at which the current cluster started
+	backup           *backup
+	embargo          time.Duration // embargo after a restore; negative selects the default
 
 	phase          int           // current phase of the final checks
 	phaseStart     time.Duration // when that phase started
@@ -62,12 +62,12 @@ func (s *simulation) Begin(cluster *rafttest.Sim) {
 
 // Next implements rafttest.Timeline.
 func (s *simulation) Next() (at time.Duration, ok bool) {
-	at, ok = s.next()
-	return at - s.offset, ok
+	at, ok = s.nextEventTime()
+	return at - s.clusterStartTime, ok
 }
 
 // Advance implements rafttest.Timeline.
-func (s *simulation) Advance(now time.Duration) { s.advance(now + s.offset) }
+func (s *simulation) Advance(now time.Duration) { s.advance(now + s.clusterStartTime) }
 
 // Answered implements rafttest.Workload.
 func (s *simulation) Answered() int { return s.responses }
@@ -87,11 +87,11 @@ func (s *simulation) serverAt(nodeIndex int) *server {
 // its restore.
 func (s *simulation) isUp(nodeIndex int) bool {
 	m := s.machines[s.cluster.Nodes()[nodeIndex].ID()]
-	return m != nil && m.server.up
+	return m != nil && m.server.running
 }
 
 // endpoint is the address of a node as clients see it. It stays the same when the node is replaced
-// by one with a new identity.
+// by one with a new node ID.
 type endpoint struct {
 	sim       *simulation
 	nodeIndex int
@@ -122,54 +122,54 @@ func (e *endpoint) receive(c *conn, msg any) {
 
 // send sends msg to another node. The message may be dropped, duplicated or delayed, and therefore
 // reordered.
-func (n *server) send(to int, msg any) {
+func (srv *server) send(to int, msg any) {
 	copies := 1
-	if !n.healed {
+	if !srv.faultsEnded {
 		switch {
-		case n.chance(n.config.dropRate):
-			n.hit("service message dropped")
+		case srv.chance(srv.config.dropRate):
+			srv.countEvent("service message dropped")
 			return
-		case n.chance(n.config.duplicateRate):
-			n.hit("service message duplicated")
+		case srv.chance(srv.config.duplicateRate):
+			srv.countEvent("service message duplicated")
 			copies = 2
 		}
 	}
-	from, generation, source := n.nodeIndex, n.generation, connID{n.nodeIndex, n.boot}
+	from, generation, source := srv.nodeIndex, srv.generation, connID{srv.nodeIndex, srv.boot}
 	for range copies {
-		n.after(n.randomLatency(), func() {
-			if n.generation != generation {
+		srv.runAfter(srv.randomLatency(), func() {
+			if srv.generation != generation {
 				return // messages from the cluster before a restore are rejected
 			}
 			// A partition drops only the messages that arrive while it lasts, so a delayed message
 			// may survive it.
 			switch {
-			case from != to && !n.cluster.World.Network().Reaches(raft.NodeID(from+1), raft.NodeID(to+1)):
-				n.hit("service message dropped by a partition")
-			case !n.serverAt(to).admitPeerMessage(source, msg):
-				n.hit("peer connection rejected")
+			case from != to && !srv.cluster.World.Network().Reaches(raft.NodeID(from+1), raft.NodeID(to+1)):
+				srv.countEvent("service message dropped by a partition")
+			case !srv.serverAt(to).admitPeerMessage(source, msg):
+				srv.countEvent("peer connection rejected")
 			default:
-				n.serverAt(to).receive(msg)
+				srv.serverAt(to).receive(msg)
 			}
 		})
 	}
 }
 
 // randomLatency returns a random delay for a message between nodes.
-func (n *server) randomLatency() time.Duration {
-	if !n.healed && n.chance(n.config.lateRate) {
-		n.hit("service message delayed")
-		return n.between(0, n.opts.maxStall)
+func (srv *server) randomLatency() time.Duration {
+	if !srv.faultsEnded && srv.chance(srv.config.lateRate) {
+		srv.countEvent("service message delayed")
+		return srv.randomDuration(0, srv.opts.maxStall)
 	}
-	return n.between(50*time.Microsecond, n.config.maxPeerLatency)
+	return srv.randomDuration(50*time.Microsecond, srv.config.maxPeerLatency)
 }
 
 // Calm implements rafttest.Workload. It is called when the last fault has ended.
 func (s *simulation) Calm() {
-	s.healed = true
+	s.faultsEnded = true
 	s.tracef("faults end")
 	// Reduce the load, so that a lagging peer can catch up even if its replication window is one
 	// small message.
-	s.opts.maxThinkTime = max(s.opts.maxThinkTime, 8*s.swarm.Heartbeat)
+	s.opts.maxThinkTime = max(s.opts.maxThinkTime, 8*s.raftOptions.Heartbeat)
 	s.restartClients()
 }
 
@@ -220,7 +220,8 @@ func (s *simulation) checkExpired() error {
 	o := &s.opts
 	// The guarantee allows one second for message delays. Simulated delays can be longer, so they
 	// are added.
-	bound := o.ttl + o.ttl/50 + time.Second + digestInterval + 6*s.config.maxPeerLatency + 400*s.swarm.Heartbeat/20
+	bound := o.ttl + o.ttl/50 + time.Second + digestInterval + 6*s.config.maxPeerLatency +
+		400*s.raftOptions.Heartbeat/20
 	if s.now < s.phaseStart+bound {
 		return errors.New("waiting for the sessions of killed clients to expire")
 	}

@@ -21,7 +21,7 @@ type stateMachine struct {
 	replica *replica.Replica
 	server  *server
 
-	unflushed int // entries applied since the last flush
+	unflushedEntries int // entries applied since the last flush
 }
 
 var _ rafttest.Process = (*stateMachine)(nil)
@@ -51,9 +51,9 @@ func (m *stateMachine) open() {
 		m.sim.fail("%v: %v", m.node, err)
 		return
 	}
-	m.replica, m.unflushed = r, 0
+	m.replica, m.unflushedEntries = r, 0
 	if r.Corruption() != nil {
-		m.sim.hit("checkpoint corrupt")
+		m.sim.countEvent("checkpoint corrupt")
 	}
 }
 
@@ -70,12 +70,12 @@ func (m *stateMachine) Apply(b raft.Batch) {
 		m.sim.oracle.commit(uint64(e.Term()), data)
 	}
 	m.replica.Apply(b)
-	m.unflushed += len(b.Entries)
+	m.unflushedEntries += len(b.Entries)
 	switch {
-	case m.unflushed >= maxUnflushed, m.sim.healed && m.unflushed >= maxUnflushedHealed:
+	case m.unflushedEntries >= maxUnflushed, m.sim.faultsEnded && m.unflushedEntries >= maxUnflushedHealed:
 		m.flush()
-	case m.sim.rand.Float64() < m.sim.swarm.Flush:
-		m.node.After(m.sim.between(0, m.sim.config.maxFlushDelay), "flush", m.flushOrCrash)
+	case m.sim.rand.Float64() < m.sim.raftOptions.Flush:
+		m.node.After(m.sim.randomDuration(0, m.sim.config.maxFlushDelay), "flush", m.flushOrCrash)
 	}
 }
 
@@ -88,7 +88,7 @@ func (m *stateMachine) onApplied(a replica.Applied) {
 // flushOrCrash flushes the checkpoint. Occasionally it crashes the node just before or after the
 // write.
 func (m *stateMachine) flushOrCrash() {
-	if m.sim.cluster == nil || !m.sim.chance(m.sim.config.flushCrashRate) || m.sim.healed {
+	if m.sim.cluster == nil || !m.sim.chance(m.sim.config.flushCrashRate) || m.sim.faultsEnded {
 		m.flush()
 		return
 	}
@@ -100,18 +100,18 @@ func (m *stateMachine) flushOrCrash() {
 	err := m.replica.Flush()
 	m.media.Crash = nil
 	if errors.Is(err, checkpoint.ErrCrashed) {
-		m.sim.hit("crash during a checkpoint flush")
-		m.sim.cluster.CrashNode(m.node, m.sim.between(0, m.sim.opts.ttl))
+		m.sim.countEvent("crash during a checkpoint flush")
+		m.sim.cluster.CrashNode(m.node, m.sim.randomDuration(0, m.sim.opts.ttl))
 	}
 }
 
 func (m *stateMachine) flush() {
-	m.unflushed = 0
+	m.unflushedEntries = 0
 	if err := m.replica.Flush(); err != nil && !errors.Is(err, checkpoint.ErrCrashed) {
 		m.sim.fail("%v: %v", m.node, err)
 		return
 	}
-	m.sim.hit("checkpoint flushed")
+	m.sim.countEvent("checkpoint flushed")
 }
 
 // Mark implements raft.StateMachine.

@@ -71,7 +71,7 @@ func (env *environment) toClientCode(c locktable.Code) clientcore.Code {
 	case locktable.SessionUnknown:
 		return clientcore.SessionUnknown
 	case locktable.Deadlock:
-		env.hit("deadlock")
+		env.countEvent("deadlock")
 	case locktable.WindowFull, locktable.Invalid:
 		env.fail("unexpected result code %v", c)
 	}

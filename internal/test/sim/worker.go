@@ -22,11 +22,12 @@ type job struct {
 	election bool
 	leaseTTL time.Duration // TTL of the lease; 0 for a session hold
 	leaseID  session.ID
-	cluster  int // value of oracle.clusters at the time of the grant
-	priority uint8
-	parent   uint64
-	minHold  time.Duration
-	nominate bool // selects Nominate instead of SetValue
+	// incarnation is the value of oracle.incarnations at the time of the grant.
+	incarnation int
+	priority    uint8
+	parent      uint64
+	minHold     time.Duration
+	nominate    bool // selects Nominate instead of SetValue
 }
 
 // worker acquires and releases locks in a loop within a client process.
@@ -42,25 +43,25 @@ type worker struct {
 
 func newWorker(p *clientProcess, number int) *worker {
 	wk := &worker{p: p, number: number}
-	wk.think()
+	wk.scheduleAcquire()
 	return wk
 }
 
 // after runs fn in the process after d, unless the process has terminated by then.
 func (p *clientProcess) after(d time.Duration, fn func(now time.Duration)) {
 	boot := p.boot
-	p.env.after(d, func() {
+	p.env.runAfter(d, func() {
 		if p.boot == boot {
 			p.post(fn)
 		}
 	})
 }
 
-// think schedules the next acquire after a random idle time.
-func (wk *worker) think() {
+// scheduleAcquire schedules the next acquire after a random idle time.
+func (wk *worker) scheduleAcquire() {
 	wk.call = 0
 	boot, iteration := wk.p.boot, wk.iterations
-	wk.p.env.after(wk.p.env.between(0, wk.p.env.opts.maxThinkTime), func() {
+	wk.p.env.runAfter(wk.p.env.randomDuration(0, wk.p.env.opts.maxThinkTime), func() {
 		if wk.p.boot == boot && wk.iterations == iteration && !wk.p.env.oracle.windingDown {
 			wk.p.post(func(now time.Duration) { wk.acquire(now) })
 		}
@@ -88,7 +89,7 @@ func (wk *worker) acquire(now time.Duration) {
 			wk.job.parent = wk.p.holds[env.rand.IntN(len(wk.p.holds))].token
 		}
 		if wk.job.leaseTTL == 0 && env.rand.IntN(3) == 0 {
-			wk.job.minHold = env.between(time.Millisecond, env.opts.ttl)
+			wk.job.minHold = env.randomDuration(time.Millisecond, env.opts.ttl)
 		}
 	}
 	wk.job.owner = uint64(wk.number)<<32 | wk.iterations
@@ -97,7 +98,7 @@ func (wk *worker) acquire(now time.Duration) {
 	case 0:
 		op.Kind = clientcore.OpTry
 	case 1:
-		op.Wait = env.between(time.Millisecond, 2*env.opts.ttl)
+		op.Wait = env.randomDuration(time.Millisecond, 2*env.opts.ttl)
 	}
 	id, err := wk.p.core.Do(now, op)
 	if err != nil {
@@ -108,33 +109,33 @@ func (wk *worker) acquire(now time.Duration) {
 	wk.p.calls[id] = wk
 	if env.chance(env.opts.abandonRate) {
 		maxDelay := []time.Duration{10 * time.Millisecond, 300 * time.Millisecond, env.opts.ttl}[env.rand.IntN(3)]
-		wk.p.after(env.between(0, maxDelay), func(now time.Duration) { wk.abandon(now, id) })
+		wk.p.after(env.randomDuration(0, maxDelay), func(now time.Duration) { wk.abandon(now, id) })
 	}
 }
 
 // randomJob generates the parameters of an acquire request. A given name is always used either as a
 // semaphore or as a read-write lock.
 func (env *environment) randomJob() job {
-	first := env.rand.IntN(env.opts.names)
+	first := env.rand.IntN(env.opts.lockCount)
 	j := job{names: []string{lockName(first)}, mode: locktable.Exclusive}
 	switch {
 	case first == 2:
 		j.mode, j.limit = locktable.Slot, 2
-	case env.opts.names > 1 && env.rand.IntN(5) == 0:
+	case env.opts.lockCount > 1 && env.rand.IntN(5) == 0:
 		j.names = []string{lockName(0), lockName(1)}
 	}
 	if j.mode == locktable.Exclusive && env.rand.IntN(4) == 0 {
 		j.mode = locktable.Shared
 	}
 	if env.rand.IntN(4) == 0 {
-		j.delay = env.between(0, time.Second)
+		j.delay = env.randomDuration(0, time.Second)
 	}
 	switch {
 	case env.opts.electionRate > 0 && env.chance(env.opts.electionRate):
-		env.hit("campaign")
+		env.countEvent("campaign")
 		return job{names: []string{"election"}, mode: locktable.Exclusive, value: []byte{byte(first)}, election: true}
 	case env.opts.leaseRate > 0 && env.chance(env.opts.leaseRate):
-		j.leaseTTL = env.between(locktable.MinLeaseTTL, env.opts.maxLeaseTTL())
+		j.leaseTTL = env.randomDuration(locktable.MinLeaseTTL, env.opts.maxLeaseTTL())
 		j.leaseID = env.randomID()
 		if env.rand.IntN(2) == 0 {
 			j.names = []string{"lease"}
@@ -159,7 +160,7 @@ func (wk *worker) abandon(now time.Duration, id clientcore.CallID) {
 	if wk.call != id || wk.p.exiting {
 		return
 	}
-	wk.p.env.hit("call abandoned")
+	wk.p.env.countEvent("call abandoned")
 	wk.p.removeHold(id)
 	wk.abandoned = true
 	// The session may have been lost just now, in which case a Lost effect follows.
@@ -173,8 +174,8 @@ func (wk *worker) abandon(now time.Duration, id clientcore.CallID) {
 func (wk *worker) onAcquired(hold *localHold) {
 	env := wk.p.env
 	env.stats.Grants++
-	hold.job.cluster = env.oracle.clusters
-	if env.healed {
+	hold.job.incarnation = env.oracle.incarnations
+	if env.faultsEnded {
 		wk.grants++
 	}
 	if env.rand.IntN(8) == 0 || hold.job.election {
@@ -187,7 +188,7 @@ func (wk *worker) onAcquired(hold *localHold) {
 	if env.useAdvancedFeature() {
 		maxHold = 4 * env.opts.ttl // long enough for a break to end the hold
 	}
-	wk.p.after(env.between(0, maxHold), func(now time.Duration) { wk.release(now, hold.call) })
+	wk.p.after(env.randomDuration(0, maxHold), func(now time.Duration) { wk.release(now, hold.call) })
 }
 
 func (wk *worker) publish(now time.Duration, hold *localHold) {
@@ -231,6 +232,6 @@ func (wk *worker) release(now time.Duration, call clientcore.CallID) {
 // onCallDone starts the next iteration if id is the worker's current call.
 func (wk *worker) onCallDone(id clientcore.CallID) {
 	if wk.call == id {
-		wk.think()
+		wk.scheduleAcquire()
 	}
 }

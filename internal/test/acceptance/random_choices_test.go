@@ -11,24 +11,25 @@ import (
 	"github.com/lockd/lockd/internal/security/access"
 )
 
-// swarm is a seed. It assigns every feature its own weight, often zero, so that each run stresses a
-// different combination (Groce et al., "Swarm Testing", ISSTA 2012).
-type swarm uint64
+// runSeed is the seed of one run. It assigns every feature its own weight, often zero, so that each
+// run stresses a different combination of features (Groce et al., "Swarm Testing", ISSTA 2012).
+type runSeed uint64
 
-// stream returns a random number generator that depends only on the seed and the label.
-func (s swarm) stream(label string) *rand.Rand {
+// newRand returns a random number generator that depends only on the seed and the label.
+func (s runSeed) newRand(label string) *rand.Rand {
 	h := fnv.New64a()
 	h.Write([]byte(label))
 	return rand.New(rand.NewPCG(uint64(s), h.Sum64()))
 }
 
 // weight returns the weight of a feature in this run: 0, 1 or 4.
-func (s swarm) weight(feature string) int { return oneOf(s.stream(feature), 0, 1, 1, 4) }
+func (s runSeed) weight(feature string) int { return oneOf(s.newRand(feature), 0, 1, 1, 4) }
 
 // chance reports whether one operation uses a feature.
-func (s swarm) chance(r *rand.Rand, feature string) bool { return r.IntN(6) < s.weight(feature) }
+func (s runSeed) chance(r *rand.Rand, feature string) bool { return r.IntN(6) < s.weight(feature) }
 
-// choice is an alternative with a base weight, which the swarm multiplies.
+// choice is an alternative with a base weight. In each run, the base weight is multiplied by
+// runSeed.weight.
 type choice[T any] struct {
 	name   string
 	weight int
@@ -36,7 +37,7 @@ type choice[T any] struct {
 }
 
 // choose picks an alternative. The first one is never disabled.
-func choose[T any](s swarm, r *rand.Rand, choices []choice[T]) choice[T] {
+func choose[T any](s runSeed, r *rand.Rand, choices []choice[T]) choice[T] {
 	chosen, total := choices[0], choices[0].weight
 	for _, c := range choices[1:] {
 		weight := c.weight * s.weight(c.name)
@@ -49,14 +50,14 @@ func choose[T any](s swarm, r *rand.Rand, choices []choice[T]) choice[T] {
 
 func oneOf[T any](r *rand.Rand, values ...T) T { return values[r.IntN(len(values))] }
 
-// upTo returns a whole number of milliseconds from 1 ms to limit.
-func upTo(r *rand.Rand, limit time.Duration) time.Duration {
+// randomDuration returns a whole number of milliseconds from 1 ms to limit.
+func randomDuration(r *rand.Rand, limit time.Duration) time.Duration {
 	return time.Duration(1+r.Int64N(limit.Milliseconds())) * time.Millisecond
 }
 
 // lockNames returns the names that the run contends for. Semaphores end in "sem".
-func (s swarm) lockNames() []string {
-	return oneOf(s.stream("names"),
+func (s runSeed) lockNames() []string {
+	return oneOf(s.newRand("names"),
 		[]string{"a/x", "b/x"},
 		[]string{"a/x", "b/x", "a/sem"},
 		[]string{"a/x", "a/sem", "b/sem"},
@@ -117,7 +118,7 @@ func accessRules() []byte {
 
 // allowed reports whether a role has a permission on all of the names in this run.
 func (w *workload) allowed(r *role, verb access.Verb, names ...string) bool {
-	return !w.secured || !slices.ContainsFunc(names, func(name string) bool { return !r.allows(verb, name) })
+	return !w.hasAccessRules || !slices.ContainsFunc(names, func(name string) bool { return !r.allows(verb, name) })
 }
 
 // requirePermission is called after an action has succeeded. It fails the run if the role lacks the

@@ -22,15 +22,17 @@ type mutant struct {
 	function string   // Function or Type.Method; empty for the whole file
 	test     []string // the go test command line
 	seeds    int      // 0 uses the test's default
-	old      string   // must occur exactly once in the function
-	new      string   // may be empty
-	position string   // file and line of the stanza
-	table    string   // directory of the table, relative to the root
+	oldText  string   // must occur exactly once in the function
+	newText  string   // may be empty
+	// position is the file and line at which the mutant is defined.
+	position string
+	// dir is the directory of that mutants.txt file, relative to the repository root.
+	dir string
 }
 
-// find reads every mutants.txt below root and checks that each mutant applies to the current
+// loadMutants reads every mutants.txt below root and checks that each mutant applies to the current
 // source.
-func find(root string) ([]mutant, error) {
+func loadMutants(root string) ([]mutant, error) {
 	var all []mutant
 	err := filepath.WalkDir(root, func(name string, entry fs.DirEntry, err error) error {
 		switch {
@@ -48,7 +50,7 @@ func find(root string) ([]mutant, error) {
 		parsed, err := parse(name, string(data))
 		dir, relErr := filepath.Rel(root, filepath.Dir(name))
 		for i := range parsed {
-			parsed[i].table = filepath.ToSlash(dir)
+			parsed[i].dir = filepath.ToSlash(dir)
 		}
 		err = errors.Join(err, relErr)
 		all = append(all, parsed...)
@@ -76,8 +78,8 @@ func isModule(dir string) bool {
 	return err == nil
 }
 
-// parse parses a mutants.txt file. Each stanza starts with a "mutant:" line. Lines that start with
-// # are comments.
+// parse parses a mutants.txt file. Each entry starts with a "mutant:" line. Lines that start with #
+// are comments.
 func parse(name, text string) ([]mutant, error) {
 	var all []mutant
 	for i, line := range strings.Split(text, "\n") {
@@ -89,7 +91,7 @@ func parse(name, text string) ([]mutant, error) {
 		value = strings.TrimSpace(value)
 		switch {
 		case !ok:
-			return nil, fmt.Errorf("%s: %q is not key: value", position, line)
+			return nil, fmt.Errorf("%s: invalid line %q, want key: value", position, line)
 		case key == "mutant":
 			all = append(all, mutant{name: value, position: position})
 			continue
@@ -114,13 +116,13 @@ func (m *mutant) set(key, value string) (err error) {
 	case "in":
 		m.file, m.function, _ = strings.Cut(value, " ")
 	case "test":
-		m.test, err = fields(value)
+		m.test, err = splitCommand(value)
 	case "seeds":
 		m.seeds, err = strconv.Atoi(value)
 	case "old":
-		m.old = value
+		m.oldText = value
 	case "new":
-		m.new = value
+		m.newText = value
 	default:
 		err = fmt.Errorf("unknown key %q", key)
 	}
@@ -129,13 +131,13 @@ func (m *mutant) set(key, value string) (err error) {
 
 func (m *mutant) validate() error {
 	switch {
-	case m.name == "" || m.file == "" || m.old == "":
-		return errors.New("mutant, in and old are required")
+	case m.name == "" || m.file == "" || m.oldText == "":
+		return errors.New("the keys \"mutant\", \"in\" and \"old\" are required")
 	case len(m.test) < 3 || m.test[0] != "go" || m.test[1] != "test":
 		return errors.New("test must start with go test and specify a package")
 	case strings.HasSuffix(m.file, "_test.go"):
-		return errors.New("mutates a test")
-	case m.old == m.new:
+		return errors.New("mutates a test file, which is not allowed")
+	case m.oldText == m.newText:
 		return errors.New("old and new are identical")
 	case m.seeds < 0:
 		return errors.New("seeds must not be negative")
@@ -150,21 +152,21 @@ func (m *mutant) apply(root string) (string, error) {
 		return "", fmt.Errorf("%s: mutant %s: %w", m.position, m.name, err)
 	}
 	text := string(data)
-	from, to, err := m.extent(text)
+	from, to, err := m.functionRange(text)
 	if err != nil {
 		return "", fmt.Errorf("%s: mutant %s: %w", m.position, m.name, err)
 	}
-	matches := oldTextPattern(m.old).FindAllStringIndex(text[from:to], -1)
+	matches := oldTextPattern(m.oldText).FindAllStringIndex(text[from:to], -1)
 	if len(matches) != 1 {
 		return "", fmt.Errorf("%s: mutant %s: old text occurs %d times in %s %s, want 1",
 			m.position, m.name, len(matches), m.file, m.function)
 	}
-	return text[:from+matches[0][0]] + m.new + text[from+matches[0][1]:], nil
+	return text[:from+matches[0][0]] + m.newText + text[from+matches[0][1]:], nil
 }
 
-// wrapPoints makes a quoted pattern accept the line breaks, alignment and trailing commas that
-// wrapping a long line adds.
-var wrapPoints = strings.NewReplacer(
+// allowWrapping rewrites the result of regexp.QuoteMeta so that it also matches the line breaks,
+// alignment and trailing commas that wrapping a long line adds.
+var allowWrapping = strings.NewReplacer(
 	" ", `\s+`,
 	`\(`, `\((?:\n\s*)?`, `\)`, `(?:,\n\s*)?\)`,
 	`\{`, `\{(?:\n\s*)?`, `\}`, `(?:,\n\s*)?\}`,
@@ -172,11 +174,12 @@ var wrapPoints = strings.NewReplacer(
 
 // oldTextPattern returns a pattern that matches old, even if the source wraps it.
 func oldTextPattern(old string) *regexp.Regexp {
-	return regexp.MustCompile(wrapPoints.Replace(regexp.QuoteMeta(strings.Join(strings.Fields(old), " "))))
+	return regexp.MustCompile(allowWrapping.Replace(regexp.QuoteMeta(strings.Join(strings.Fields(old), " "))))
 }
 
-// extent returns the byte range of m's function in text, or the whole text if m has no function.
-func (m *mutant) extent(text string) (from, to int, err error) {
+// functionRange returns the byte range of m's function in text. If m names no function, the range
+// is the whole text.
+func (m *mutant) functionRange(text string) (from, to int, err error) {
 	if m.function == "" {
 		return 0, len(text), nil
 	}
@@ -208,8 +211,8 @@ func funcName(f *ast.FuncDecl) string {
 	return fmt.Sprintf("%s.%s", recv, f.Name.Name)
 }
 
-// fields splits a command line at spaces, except within single quotes.
-func fields(command string) ([]string, error) {
+// splitCommand splits a command line at spaces, except within single quotes.
+func splitCommand(command string) ([]string, error) {
 	var words []string
 	for i, part := range strings.Split(command, "'") {
 		if i%2 == 1 {

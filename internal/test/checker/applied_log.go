@@ -15,10 +15,10 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// Auditor records the log entries that a node applies. Set lockd.Config.Applied to its Applied
-// method. Each entry is recorded with a single write, so killing the node loses no entry that it
-// has acknowledged to a client.
-type Auditor struct {
+// EntryRecorder records the log entries that a node applies. Set lockd.Config.Applied to its
+// Applied method. Each entry is recorded with a single write, so killing the node loses no entry
+// that it has acknowledged to a client.
+type EntryRecorder struct {
 	clock func() int64
 
 	mu   sync.Mutex // guards the fields below
@@ -27,14 +27,14 @@ type Auditor struct {
 	err  error
 }
 
-// OpenAuditor returns an Auditor for the named node. It appends to the file at path, preserving the
-// records of earlier runs of the node.
-func OpenAuditor(path, node string) (*Auditor, error) {
+// OpenEntryRecorder returns an EntryRecorder for the named node. It appends to the file at path,
+// preserving the records of earlier runs of the node.
+func OpenEntryRecorder(path, node string) (*EntryRecorder, error) {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("checker: %w", err)
 	}
-	a := &Auditor{clock: Now, file: f}
+	a := &EntryRecorder{clock: Now, file: f}
 	// Start with a newline, because the previous run may have left a partial line.
 	if _, err := fmt.Fprintf(f, "\nnode %q\n", node); err != nil {
 		return nil, fmt.Errorf("checker: %w", errors.Join(err, f.Close()))
@@ -42,31 +42,31 @@ func OpenAuditor(path, node string) (*Auditor, error) {
 	return a, nil
 }
 
-// UseClock replaces [Now] as the Auditor's clock, for use in simulations. It must be called before
-// any other method.
-func (a *Auditor) UseClock(clock func() int64) { a.clock = clock }
+// UseClock replaces [Now] as the EntryRecorder's clock, for use in simulations. It must be called
+// before any other method.
+func (a *EntryRecorder) UseClock(clock func() int64) { a.clock = clock }
 
 // Applied records an entry. It is safe for concurrent use.
-func (a *Auditor) Applied(e lockd.Entry) {
+func (a *EntryRecorder) Applied(e lockd.Entry) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	b := appendEntry(a.line[:0], &Entry{Entry: e, At: a.clock()})
 	a.line = b
 	if _, err := a.file.Write(b); err != nil && a.err == nil {
-		a.err = fmt.Errorf("checker: write audit: %w", err)
+		a.err = fmt.Errorf("checker: write applied log: %w", err)
 	}
 }
 
 // Close closes the file. The returned error includes the first write error, if any.
-func (a *Auditor) Close() error {
+func (a *EntryRecorder) Close() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return errors.Join(a.err, a.file.Close())
 }
 
-// Audit lists the entries that one node applied, in the order in which it recorded them. Indexes
-// may repeat after a restart and skip ahead after a snapshot is installed.
-type Audit struct {
+// AppliedLog lists the entries that one node applied, in the order in which it recorded them.
+// Indexes may repeat after a restart and skip ahead after a snapshot is installed.
+type AppliedLog struct {
 	Node    string
 	Entries []Entry
 }
@@ -77,7 +77,7 @@ type Entry struct {
 	At int64 // time at which the entry was applied
 }
 
-// appendEntry appends the audit line for e to b.
+// appendEntry appends the line for e to b.
 func appendEntry(b []byte, e *Entry) []byte {
 	b = strconv.AppendUint(b, e.Index, 10)
 	b = strconv.AppendUint(append(b, ' '), e.Term, 10)
@@ -88,22 +88,22 @@ func appendEntry(b []byte, e *Entry) []byte {
 	return append(b, " .\n"...) // the period marks the line as complete
 }
 
-// ReadAudit reads a file written by an [Auditor]. It ignores a truncated line at the end of each
-// run of the node.
-func ReadAudit(path string) (*Audit, error) {
+// ReadAppliedLog reads a file written by an [EntryRecorder]. It ignores a truncated line at the end
+// of each run of the node.
+func ReadAppliedLog(path string) (*AppliedLog, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, fmt.Errorf("checker: %w", err)
 	}
-	a, err := readAudit(f)
+	a, err := readAppliedLog(f)
 	if err = errors.Join(err, f.Close()); err != nil {
-		return nil, fmt.Errorf("checker: read audit %s: %w", path, err)
+		return nil, fmt.Errorf("checker: read applied log %s: %w", path, err)
 	}
 	return a, nil
 }
 
-func readAudit(src io.Reader) (*Audit, error) {
-	a := &Audit{}
+func readAppliedLog(src io.Reader) (*AppliedLog, error) {
+	a := &AppliedLog{}
 	var truncatedErr error
 	err := eachLine(src, func(lineNum int, line string, complete bool) error {
 		switch {
@@ -113,7 +113,7 @@ func readAudit(src io.Reader) (*Audit, error) {
 				return nil //nolint:nilerr // the node was killed while writing the header
 			}
 			if a.Node != "" && a.Node != name {
-				return fmt.Errorf("line %d: header names node %q, but earlier lines belong to %q",
+				return fmt.Errorf("line %d: found a header for node %q, but earlier lines belong to node %q",
 					lineNum, name, a.Node)
 			}
 			a.Node, truncatedErr = name, nil
