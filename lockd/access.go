@@ -36,8 +36,9 @@ func (s *Server) ReloadAccess() error {
 	return nil
 }
 
-// handler returns the handler of the HTTP port. With access rules, only a local request to a port
-// that trusts loopback is exempt from them. The API below /v1 applies the rules to every request.
+// handler returns the handler of the HTTP port. If the node has access rules, they apply to every
+// admin request, except for local requests when the port trusts loopback. The API below /v1 always
+// applies the rules.
 func (n *node) handler() http.Handler {
 	h := n.adminHandler()
 	if n.access != nil {
@@ -57,8 +58,9 @@ func (n *node) handler() http.Handler {
 	return tlsmux.Handler(h)
 }
 
-// rules returns a function that returns the current access rules, or nil if the node has none.
-func (n *node) rules() func() *access.Rules {
+// rulesFunc returns a function that returns the current access rules. It returns nil if the node
+// has no rules.
+func (n *node) rulesFunc() func() *access.Rules {
 	if n.access == nil {
 		return nil
 	}
@@ -85,8 +87,8 @@ func (n *node) openAccess() (err error) {
 	return nil
 }
 
-// httpUsesTLS reports whether the HTTP port uses TLS. It does if the client port does and every
-// admin request needs a credential or certificate.
+// httpUsesTLS reports whether the HTTP port uses TLS. That is the case if the client port uses TLS
+// and every admin request needs a credential or certificate.
 func (n *node) httpUsesTLS() bool {
 	return n.access != nil && n.config.ClientTLS != nil && !n.trustsLoopback()
 }
@@ -100,8 +102,9 @@ func (n *node) httpTLS() *tls.Config {
 	return optionalCertificates(n.config.ClientTLS, n.config.TLSMode)
 }
 
-// reportedHTTP returns the HTTP address for Status responses on the client port. Its scheme lets
-// admin commands require TLS instead of detecting it over an unauthenticated connection.
+// reportedHTTP returns the HTTP address for Status responses on the client port. The address starts
+// with https:// if the port requires TLS, so that the CLI does not have to detect TLS over an
+// unauthenticated connection.
 func (n *node) reportedHTTP() string {
 	switch {
 	case n.httpListener == nil:
@@ -119,14 +122,15 @@ func (n *node) trustsLoopback() bool {
 }
 
 // optionalCertificates returns a copy of c that also accepts clients without a certificate, such as
-// probes and clients with a credential. Only a transitional mode relaxes RequireAnyClientCert,
-// because the program's own verification callback may rely on it.
+// health probes and clients with a credential. It relaxes RequireAnyClientCert only in a
+// transitional TLS mode, because the embedding program's verification callback may rely on that
+// setting.
 func optionalCertificates(c *tls.Config, mode TLSMode) *tls.Config {
 	relaxed := c.Clone()
 	if relaxed.ClientAuth == tls.RequireAndVerifyClientCert {
 		relaxed.ClientAuth = tls.VerifyClientCertIfGiven
 	}
-	if relaxed.ClientAuth == tls.RequireAnyClientCert && mode.transitional() {
+	if relaxed.ClientAuth == tls.RequireAnyClientCert && mode.isTransitional() {
 		relaxed.ClientAuth = tls.RequestClientCert
 	}
 	if getConfig := relaxed.GetConfigForClient; getConfig != nil {
@@ -160,13 +164,13 @@ func (n *node) checkNode(conn net.Conn) error {
 
 // identify authenticates an HTTP request by its bearer credential or client certificate.
 func (n *node) identify(r *http.Request) (*access.Identity, error) {
-	var p access.AuthInfo
+	var auth access.AuthInfo
 	if credential, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer "); ok {
 		hash := access.HashOf([]byte(credential))
-		p.Credential = &hash
+		auth.Credential = &hash
 	}
-	p.Names = certificateNames(r)
-	return n.access.Rules().Identify(p)
+	auth.Names = certificateNames(r)
+	return n.access.Rules().Identify(auth)
 }
 
 // certificateNames returns the names in the verified client certificate of a request, if any.

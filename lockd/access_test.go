@@ -72,25 +72,25 @@ func TestHTTPPortWithRules(t *testing.T) {
 	if err := os.WriteFile(rules, []byte(file), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	identity, authority := newSelfSignedCert(t)
-	serverTLS := identity.Clone()
-	serverTLS.ClientAuth, serverTLS.ClientCAs = tls.RequireAndVerifyClientCert, authority
+	certConfig, caPool := newSelfSignedCert(t)
+	serverTLS := certConfig.Clone()
+	serverTLS.ClientAuth, serverTLS.ClientCAs = tls.RequireAndVerifyClientCert, caPool
 	var mu sync.Mutex
-	var audited []string
+	var auditLines []string
 	cluster := testcluster.Start(t, 1, testcluster.OpenHTTP, func(_ int, c *lockd.Config) {
 		c.DataDir, c.Memory, c.AccessFile, c.ClientTLS = "", true, rules, serverTLS
 		c.Pprof, c.Metrics = true, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 		c.Audit = func(r lockd.AuditRecord) {
 			mu.Lock()
 			defer mu.Unlock()
-			audited = append(audited, r.Identity+" "+r.Request+" "+r.Outcome)
+			auditLines = append(auditLines, r.Identity+" "+r.Request+" "+r.Outcome)
 		}
 	})
 	baseURL := "https://" + cluster.Addresses(0).HTTP
-	browser := http.Client{
-		Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: authority, MinVersion: tls.VersionTLS13}},
+	httpClient := http.Client{
+		Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: caPool, MinVersion: tls.VersionTLS13}},
 	}
-	defer browser.CloseIdleConnections()
+	defer httpClient.CloseIdleConnections()
 	request := func(method, path, credential string) (int, string) {
 		t.Helper()
 		r, err := http.NewRequestWithContext(t.Context(), method, baseURL+path, strings.NewReader("{}"))
@@ -101,7 +101,7 @@ func TestHTTPPortWithRules(t *testing.T) {
 		if credential != "" {
 			r.Header.Set("Authorization", "Bearer "+credential)
 		}
-		resp, err := browser.Do(r)
+		resp, err := httpClient.Do(r)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -131,13 +131,13 @@ func TestHTTPPortWithRules(t *testing.T) {
 		}
 		// Each path supports only one of these methods.
 		for _, method := range []string{http.MethodGet, http.MethodPost} {
-			team := http.StatusForbidden
+			wantTeamStatus := http.StatusForbidden
 			if permission.Permission == "see" && method == http.MethodGet {
-				team = http.StatusOK
+				wantTeamStatus = http.StatusOK
 			}
 			for credential, want := range map[string]int{
 				"": http.StatusUnauthorized, "wrong": http.StatusUnauthorized,
-				"team": team, "other": http.StatusForbidden,
+				"team": wantTeamStatus, "other": http.StatusForbidden,
 			} {
 				if status, _ := request(method, path, credential); status != want &&
 					(permission.Permission != "see" || method == http.MethodGet) {
@@ -152,11 +152,11 @@ func TestHTTPPortWithRules(t *testing.T) {
 			}
 		}
 	}
-	robotTLS := identity.Clone()
-	robotTLS.RootCAs = authority
-	robot := http.Client{Transport: &http.Transport{TLSClientConfig: robotTLS}}
-	defer robot.CloseIdleConnections()
-	resp, err := robot.Get(baseURL + "/status")
+	certClientTLS := certConfig.Clone()
+	certClientTLS.RootCAs = caPool
+	certClient := http.Client{Transport: &http.Transport{TLSClientConfig: certClientTLS}}
+	defer certClient.CloseIdleConnections()
+	resp, err := certClient.Get(baseURL + "/status")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -170,7 +170,7 @@ func TestHTTPPortWithRules(t *testing.T) {
 			t.Errorf("GET /v1/locks with credential %q: got %d %s, want %d", credential, status, text, want)
 		}
 	}
-	if resp, err = robot.Get(baseURL + "/v1/me"); err != nil {
+	if resp, err = certClient.Get(baseURL + "/v1/me"); err != nil {
 		t.Fatal(err)
 	}
 	text, err := io.ReadAll(resp.Body)
@@ -178,19 +178,19 @@ func TestHTTPPortWithRules(t *testing.T) {
 		t.Errorf("GET /v1/me with a certificate: got %s, want identity robot", text)
 	}
 	mu.Lock()
-	all := strings.Join(audited, "\n")
+	auditLog := strings.Join(auditLines, "\n")
 	mu.Unlock()
 	for _, want := range []string{
 		"team GET /snapshot Forbidden", " POST /cluster/order Unauthorized",
 		"oncall POST /doctor OK", "oncall GET /snapshot OK",
 	} {
-		if !strings.Contains(all, want) {
-			t.Errorf("audit log does not contain %q:\n%s", want, all)
+		if !strings.Contains(auditLog, want) {
+			t.Errorf("audit log does not contain %q:\n%s", want, auditLog)
 		}
 	}
-	// A snapshot contains secrets, so it is the only permitted read that is audited.
-	if strings.Contains(all, "GET /health") || strings.Count(all, "oncall GET") != 1 {
-		t.Errorf("audit log contains permitted reads other than the snapshot:\n%s", all)
+	// A snapshot contains secrets, so its download is the only successful read that is audited.
+	if strings.Contains(auditLog, "GET /health") || strings.Count(auditLog, "oncall GET") != 1 {
+		t.Errorf("audit log contains permitted reads other than the snapshot:\n%s", auditLog)
 	}
 
 	if err := os.WriteFile(rules, []byte("identities: {}"), 0o600); err != nil {
@@ -208,7 +208,7 @@ func TestHTTPPortWithRules(t *testing.T) {
 // caller may not see, and that a wait is canceled when its permission is revoked.
 func TestAccessRulesApplyToDeadlocksAndWaiters(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "access.yaml")
-	allow := func(prefixesForB string) {
+	writeRules := func(prefixesForB string) {
 		t.Helper()
 		text := fmt.Sprintf(`identities:
   a: { credentials: ['%v'], may: [{ hold: '' }] }
@@ -218,7 +218,7 @@ func TestAccessRulesApplyToDeadlocksAndWaiters(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	allow("both/, own/")
+	writeRules("both/, own/")
 	server, endpoint, _, _ := runNode(
 		t,
 		lockd.Config{
@@ -240,7 +240,7 @@ func TestAccessRulesApplyToDeadlocksAndWaiters(t *testing.T) {
 		t.Cleanup(func() { _ = c.Close(context.WithoutCancel(ctx)) })
 		return c
 	}
-	a, other, b := clientFor("a"), clientFor("a"), clientFor("b")
+	a, secondA, b := clientFor("a"), clientFor("a"), clientFor("b")
 	lock := func(c *client.Client, name string) *client.Lock {
 		t.Helper()
 		l, err := c.Lock(ctx, name)
@@ -249,8 +249,8 @@ func TestAccessRulesApplyToDeadlocksAndWaiters(t *testing.T) {
 		}
 		return l
 	}
-	// Returns once queued.
-	wait := func(ctx context.Context, c *client.Client, name string) <-chan error {
+	// startWaiter requests a lock in the background, and returns once the request is queued.
+	startWaiter := func(ctx context.Context, c *client.Client, name string) <-chan error {
 		t.Helper()
 		result := make(chan error, 1)
 		go func() {
@@ -272,17 +272,17 @@ func TestAccessRulesApplyToDeadlocksAndWaiters(t *testing.T) {
 		}
 		upgraded = status.ClusterVersion >= locktable.MaxVersion
 	}
-	first, second, third := lock(a, "both/1"), lock(other, "secret"), lock(b, "both/2")
-	wait(second.Context(), other, "both/2")
-	wait(first.Context(), a, "secret")
+	first, second, third := lock(a, "both/1"), lock(secondA, "secret"), lock(b, "both/2")
+	startWaiter(second.Context(), secondA, "both/2")
+	startWaiter(first.Context(), a, "secret")
 	_, err := b.Lock(third.Context(), "both/1")
 	if !errors.Is(err, client.ErrDeadlock) || !strings.Contains(err.Error(), "a lock hidden by access rules") ||
 		strings.Contains(err.Error(), "secret") {
 		t.Errorf("got error %v, want a deadlock that hides the lock name", err)
 	}
 
-	waitErr := wait(ctx, b, "both/1")
-	allow("own/")
+	waitErr := startWaiter(ctx, b, "both/1")
+	writeRules("own/")
 	if err := server.ReloadAccess(); err != nil {
 		t.Fatal(err)
 	}
@@ -292,7 +292,7 @@ func TestAccessRulesApplyToDeadlocksAndWaiters(t *testing.T) {
 	if err := first.Unlock(ctx); err != nil {
 		t.Fatal(err)
 	}
-	lock(other, "both/1") // succeeds only if b has left the queue
+	lock(secondA, "both/1") // succeeds only if b has left the queue
 }
 
 // TestClientCertificateIdentity checks that a certificate authenticates a client, and that a
@@ -306,13 +306,13 @@ func TestClientCertificateIdentity(t *testing.T) {
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	identity, authority := newSelfSignedCert(t)
-	node, clientTLS := identity.Clone(), identity.Clone()
-	node.ClientAuth, node.ClientCAs, clientTLS.RootCAs = tls.VerifyClientCertIfGiven, authority, authority
+	certConfig, caPool := newSelfSignedCert(t)
+	serverTLS, clientTLS := certConfig.Clone(), certConfig.Clone()
+	serverTLS.ClientAuth, serverTLS.ClientCAs, clientTLS.RootCAs = tls.VerifyClientCertIfGiven, caPool, caPool
 	_, endpoint, _, _ := runNode(t, lockd.Config{
 		Memory:       true,
 		AccessFile:   file,
-		ClientTLS:    node,
+		ClientTLS:    serverTLS,
 		ListenClient: "127.0.0.1:0",
 		ListenRaft:   "127.0.0.1:0",
 		ListenHTTP:   lockd.Off,
@@ -327,7 +327,7 @@ func TestClientCertificateIdentity(t *testing.T) {
 		{"certificate", client.Config{TLS: clientTLS}, nil},
 		{"both", client.Config{TLS: clientTLS, Credential: []byte("read")}, client.ErrForbidden},
 		{
-			"neither", client.Config{TLS: &tls.Config{RootCAs: authority, MinVersion: tls.VersionTLS13}},
+			"neither", client.Config{TLS: &tls.Config{RootCAs: caPool, MinVersion: tls.VersionTLS13}},
 			client.ErrUnauthenticated,
 		},
 	} {

@@ -40,20 +40,20 @@ func (sim *simCluster) awaitAddress(name, address string) {
 // TestRaftAddressChange restarts a follower and then the leader at new Raft addresses, and checks
 // that the other nodes learn them, both with and without gossip.
 func TestRaftAddressChange(t *testing.T) {
-	static := func(c *lockd.Config) {
+	withoutGossip := func(c *lockd.Config) {
 		c.Join, c.ListenGossip = nil, lockd.Off
 		for i := range 3 {
 			c.InitialCluster = append(c.InitialCluster,
 				lockd.Member{Name: fmt.Sprintf("n%d", i+1), Raft: hostIP(i) + ":7401"})
 		}
 	}
-	for name, option := range map[string]func(c *lockd.Config){"gossip": bootstrapExpect(3), "static": static} {
+	for name, option := range map[string]func(c *lockd.Config){"gossip": bootstrapExpect(3), "static": withoutGossip} {
 		t.Run(name, func(t *testing.T) {
 			withSimCluster(t, func(t *testing.T, sim *simCluster) {
 				for range 3 {
 					sim.run(sim.add(option))
 				}
-				sim.await("n1 n2 n3", sim.nodes...)
+				sim.awaitMembers("n1 n2 n3", sim.nodes...)
 				move := func(n *simNode, host int) {
 					t.Helper()
 					n.crash()
@@ -62,7 +62,7 @@ func TestRaftAddressChange(t *testing.T) {
 					sim.run(n)
 					time.Sleep(5 * time.Second)
 					sim.awaitAddress(n.config.Name, n.config.ListenRaft)
-					sim.await("n1 n2 n3", sim.nodes...)
+					sim.awaitMembers("n1 n2 n3", sim.nodes...)
 				}
 				follower, leader := -1, -1
 				for i, n := range sim.nodes {

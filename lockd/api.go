@@ -41,9 +41,9 @@ func (n *node) openAPI() {
 
 // leases implements httpapi.Options.Leases.
 func (n *node) leases(ctx context.Context, name string, id session.ID) ([]httpapi.Lease, error) {
-	found, err := n.clients.Leases(ctx, name, id)
+	tableLeases, err := n.clients.Leases(ctx, name, id)
 	var leases []httpapi.Lease
-	for _, l := range found {
+	for _, l := range tableLeases {
 		leases = append(leases, httpapi.Lease{
 			Token: l.Token, Names: l.Names, Mode: l.Mode, Limit: int(l.Limit), AnyLimit: l.AnyLimit, Count: l.Count,
 			Slots: l.Slots, Previous: l.Last.How,
@@ -56,7 +56,7 @@ func (n *node) leases(ctx context.Context, name string, id session.ID) ([]httpap
 // requires certificates, it returns an error unless the request has a certificate or a credential,
 // or comes from loopback.
 func (n *node) apiCertNames(r *http.Request) (names []string, err error) {
-	if n.isAuthenticated(r) || n.config.TLSMode.transitional() || !requiresCertificates(n.config.ClientTLS) {
+	if n.isAuthenticated(r) || n.config.TLSMode.isTransitional() || !requiresCertificates(n.config.ClientTLS) {
 		return certificateNames(r), nil
 	}
 	if n.access == nil {

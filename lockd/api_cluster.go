@@ -14,9 +14,9 @@ type clusterReport struct {
 	Restricted bool           `json:"restricted,omitempty"` // the caller lacks the admin permission
 }
 
-// publicStatus is the part of NodeStatus that is also available without the admin permission, from
-// the client port or /metrics. It lists its fields explicitly so that a new field of NodeStatus
-// stays private.
+// publicStatus contains the fields of NodeStatus that a caller without the admin permission can
+// already read from the client port or /metrics. It lists its fields explicitly so that a new field
+// of NodeStatus stays private.
 type publicStatus struct {
 	Node     string       `json:"node"`
 	Version  string       `json:"version"`
@@ -27,9 +27,9 @@ type publicStatus struct {
 	GrantsIn int64        `json:"grants_in_ms,omitempty"`
 	Locks    int          `json:"locks"`
 	Sessions int          `json:"sessions"`
-	// Set only if the caller may see all locks.
+	// Holds is set only if the caller may see all locks.
 	Holds *int `json:"holds,omitempty"`
-	// Set only if the caller may see all locks.
+	// Waiters is set only if the caller may see all locks.
 	Waiters        *int   `json:"waiters,omitempty"`
 	ClusterVersion uint64 `json:"cluster_version"`
 }

@@ -40,19 +40,19 @@ func TestApplied(t *testing.T) {
 		byIndex := map[uint64]lockd.Entry{}
 		acquires := 0
 		for i, entries := range reported {
-			last := uint64(0)
+			lastIndex := uint64(0)
 			for _, e := range entries {
-				if last > 0 && e.Index > last+1 {
-					t.Errorf("node %d reported entry %d after entry %d", i, e.Index, last)
+				if lastIndex > 0 && e.Index > lastIndex+1 {
+					t.Errorf("node %d reported entry %d after entry %d", i, e.Index, lastIndex)
 				}
-				last = e.Index
-				first, seen := byIndex[e.Index]
+				lastIndex = e.Index
+				firstReport, seen := byIndex[e.Index]
 				if !seen {
 					byIndex[e.Index] = e
 				}
-				if seen && (e.Term != first.Term || e.Hash != first.Hash || e.Token != first.Token ||
-					string(e.Command) != string(first.Command)) {
-					t.Errorf("node %d reported %+v, but another node reported %+v", i, e, first)
+				if seen && (e.Term != firstReport.Term || e.Hash != firstReport.Hash || e.Token != firstReport.Token ||
+					string(e.Command) != string(firstReport.Command)) {
+					t.Errorf("node %d reported %+v, but another node reported %+v", i, e, firstReport)
 				}
 				if len(e.Command) == 0 || seen {
 					continue
@@ -67,8 +67,8 @@ func TestApplied(t *testing.T) {
 					}
 				}
 			}
-			if byIndex[last+1].Index != 0 {
-				t.Errorf("node %d reported no entries after %d", i, last)
+			if byIndex[lastIndex+1].Index != 0 {
+				t.Errorf("node %d reported no entries after %d", i, lastIndex)
 			}
 		}
 		if acquires != 2 {

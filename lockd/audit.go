@@ -73,8 +73,9 @@ func (n *node) auditHTTP(h http.Handler) http.Handler {
 		isCommand := r.Method == http.MethodPost && !strings.HasPrefix(r.URL.Path, httpapi.Prefix)
 		isDownload := r.Method == http.MethodGet && r.URL.Path == "/snapshot"
 		identity, outcome := n.identityName(r), "Aborted" // the rules can change during a download
-		// Defer the record: the handler of an interrupted download panics, but the caller has
-		// already received some of the secrets in the snapshot.
+		// Write the record in a deferred call. The handler of an interrupted download panics, but
+		// the download must be audited because the caller has already received some of the secrets
+		// in the snapshot.
 		defer func() {
 			denied := recorder.status == http.StatusUnauthorized || recorder.status == http.StatusForbidden
 			if denied || isCommand || isDownload {
@@ -115,8 +116,9 @@ var (
 	hexadecimalID  = regexp.MustCompile(`[[:xdigit:]]{20,}`) // longer than any token
 )
 
-// redactPath removes lease IDs from a URL path, including a mistyped one that matches no route. A
-// lock name can contain a hash, so only complete lease references are removed from lock paths.
+// redactPath removes lease IDs from a URL path, even if the path is mistyped and matches no route.
+// A lock name can contain a hexadecimal hash, so only complete lease references are removed from
+// lock paths.
 func redactPath(path string) string {
 	if strings.HasPrefix(path, httpapi.Prefix+"locks/") {
 		return leaseReference.ReplaceAllString(path, "REDACTED$1")

@@ -16,12 +16,12 @@ import (
 func blockDial(address string, enabled *atomic.Bool) func(*lockd.Config) {
 	return func(c *lockd.Config) {
 		dial := c.Dial
-		c.Dial = func(ctx context.Context, to string) (net.Conn, error) {
-			if to == address && enabled.Load() {
+		c.Dial = func(ctx context.Context, dialed string) (net.Conn, error) {
+			if dialed == address && enabled.Load() {
 				<-ctx.Done()
 				return nil, context.Cause(ctx)
 			}
-			return dial(ctx, to)
+			return dial(ctx, dialed)
 		}
 	}
 }
@@ -31,8 +31,9 @@ func blockDial(address string, enabled *atomic.Bool) func(*lockd.Config) {
 func TestAbortedBootstrapReleasesParticipant(t *testing.T) {
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		var blockThird, blockCoordinator atomic.Bool
-		coordinator, participant, third := sim.add(blockDial(hostIP(2)+":7401",
-			&blockThird)), sim.add(blockDial(hostIP(0)+":7401", &blockCoordinator)), sim.add()
+		coordinator := sim.add(blockDial(hostIP(2)+":7401", &blockThird))
+		participant := sim.add(blockDial(hostIP(0)+":7401", &blockCoordinator))
+		third := sim.add()
 		for _, n := range sim.nodes {
 			sim.run(n)
 		}
@@ -48,12 +49,12 @@ func TestAbortedBootstrapReleasesParticipant(t *testing.T) {
 		if err := coordinator.server.Init(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		sim.await("n1 n3", coordinator, third)
+		sim.awaitMembers("n1 n3", coordinator, third)
 		blockCoordinator.Store(true) // n2 discovers the cluster before it can query the coordinator
 		sim.run(participant)
 		time.Sleep(10 * time.Second)
 		blockCoordinator.Store(false)
-		sim.await("n1 n2 n3", sim.nodes...)
+		sim.awaitMembers("n1 n2 n3", sim.nodes...)
 	})
 }
 
@@ -81,7 +82,8 @@ func TestCoordinatorChangesAddress(t *testing.T) {
 		}
 		blockThird.Store(false)
 		coordinator.config.ListenRaft = hostIP(0) + ":7501"
-		for range 2 { // on the second start, the bootstrap is no longer stored
+		// From the second start on, the node no longer has the interrupted bootstrap on its disk.
+		for range 2 {
 			sim.run(coordinator)
 			time.Sleep(5 * time.Second)
 			coordinator.crash()
@@ -91,7 +93,7 @@ func TestCoordinatorChangesAddress(t *testing.T) {
 		if err := coordinator.server.Init(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		sim.await("n1 n2 n3", sim.nodes...)
+		sim.awaitMembers("n1 n2 n3", sim.nodes...)
 	})
 }
 
@@ -104,15 +106,15 @@ func TestInitWaitsForSeeds(t *testing.T) {
 		if err := sim.nodes[0].server.Init(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		sim.await("n1", sim.nodes...)
+		sim.awaitMembers("n1", sim.nodes...)
 		sim.net.Delay(hostIP(0), hostIP(1), 100*time.Millisecond)
-		late := sim.add()
-		sim.run(late)
+		newNode := sim.add()
+		sim.run(newNode)
 		synctest.Wait() // the first request to a seed is now in flight
-		if err := late.server.Init(t.Context()); err == nil ||
+		if err := newNode.server.Init(t.Context()); err == nil ||
 			!strings.Contains(err.Error(), "already belongs to a cluster") {
 			t.Errorf("Init on a new node: got %v, want an error that the cluster exists", err)
 		}
-		sim.await("n1 n2", sim.nodes...)
+		sim.awaitMembers("n1 n2", sim.nodes...)
 	})
 }

@@ -18,7 +18,7 @@ func TestCrossOriginRequestsAreRejected(t *testing.T) {
 		"GET /status", "GET /metrics", "GET /snapshot", "POST /cluster/order", "GET /v1/locks", "POST /v1/locks/a",
 	} {
 		method, path, _ := strings.Cut(route, " ")
-		for _, from := range []struct{ host, origin string }{
+		for _, source := range []struct{ host, origin string }{
 			{"", "http://evil.example"},
 			{"evil.example", "http://evil.example"},
 		} {
@@ -27,8 +27,8 @@ func TestCrossOriginRequestsAreRejected(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			r.Host = from.host
-			r.Header.Set("Origin", from.origin)
+			r.Host = source.host
+			r.Header.Set("Origin", source.origin)
 			r.Header.Set("Content-Type", "application/json")
 			resp, err := http.DefaultClient.Do(r)
 			if err != nil {
@@ -36,7 +36,7 @@ func TestCrossOriginRequestsAreRejected(t *testing.T) {
 			}
 			text, err := io.ReadAll(resp.Body)
 			if _ = resp.Body.Close(); err != nil || resp.StatusCode != http.StatusForbidden {
-				t.Errorf("%s from %+v: got %s %s, want 403", route, from, resp.Status, text)
+				t.Errorf("%s from %+v: got %s %s, want 403", route, source, resp.Status, text)
 			}
 		}
 	}
@@ -45,11 +45,11 @@ func TestCrossOriginRequestsAreRejected(t *testing.T) {
 // TestAPIRequiresCertificateForRemoteRequests checks that the API requires a certificate if the
 // client port does, except for requests from loopback.
 func TestAPIRequiresCertificateForRemoteRequests(t *testing.T) {
-	identity, authority := newSelfSignedCert(t)
-	identity.ClientAuth, identity.ClientCAs = tls.RequireAndVerifyClientCert, authority
+	certConfig, caPool := newSelfSignedCert(t)
+	certConfig.ClientAuth, certConfig.ClientCAs = tls.RequireAndVerifyClientCert, caPool
 	server, _, _, _ := runNode(t, lockd.Config{
 		Memory:       true,
-		ClientTLS:    identity,
+		ClientTLS:    certConfig,
 		ListenClient: "127.0.0.1:0",
 		ListenRaft:   "127.0.0.1:0",
 		ListenHTTP:   "127.0.0.1:0",
@@ -78,8 +78,8 @@ func TestAPIRequiresCertificateForRemoteRequests(t *testing.T) {
 func TestRemoteAPIIsReadOnlyWithoutRules(t *testing.T) {
 	c := testcluster.Start(t, 1)
 	for _, test := range []struct {
-		route, from string
-		want        int
+		route, forwardedFor string
+		want                int
 	}{
 		{"GET /v1/locks", "192.0.2.1", http.StatusOK},
 		{"POST /v1/tokens:check", "192.0.2.1", http.StatusBadRequest},
@@ -95,15 +95,15 @@ func TestRemoteAPIIsReadOnlyWithoutRules(t *testing.T) {
 			t.Fatal(err)
 		}
 		r.Header.Set("Content-Type", "application/json")
-		if test.from != "" {
-			r.Header.Set("X-Forwarded-For", test.from)
+		if test.forwardedFor != "" {
+			r.Header.Set("X-Forwarded-For", test.forwardedFor)
 		}
 		resp, err := http.DefaultClient.Do(r)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if _ = resp.Body.Close(); resp.StatusCode != test.want {
-			t.Errorf("%s from %q: got %s, want %d", test.route, test.from, resp.Status, test.want)
+			t.Errorf("%s from %q: got %s, want %d", test.route, test.forwardedFor, resp.Status, test.want)
 		}
 	}
 }

@@ -95,7 +95,7 @@ func TestLeakLeavesCapacityForOtherClients(t *testing.T) {
 					return c
 				}
 				leaker, value := connect(), client.Value(make([]byte, 4<<10))
-				early, err := connect().TryLease(t.Context(), "early", time.Hour)
+				existingLease, err := connect().TryLease(t.Context(), "early", time.Hour)
 				for n := 0; err == nil && n < 1000; n++ {
 					if leak.newSessions && n%50 == 0 {
 						leaker = connect()
@@ -109,19 +109,19 @@ func TestLeakLeavesCapacityForOtherClients(t *testing.T) {
 				if !errors.Is(err, client.ErrStateFull) {
 					t.Fatalf("leaking client: got %v, want ErrStateFull", err)
 				}
-				if _, err := early.TakeOver(t.Context(), time.Hour); err != nil {
+				if _, err := existingLease.TakeOver(t.Context(), time.Hour); err != nil {
 					t.Errorf("taking over an existing lease: %v", err)
 				}
-				other := connect()
-				if _, err := other.TryLock(t.Context(), "lock"); err != nil {
+				otherClient := connect()
+				if _, err := otherClient.TryLock(t.Context(), "lock"); err != nil {
 					t.Errorf("TryLock by another client: %v", err)
 				}
-				if _, err := other.TryLease(t.Context(), "lease", time.Hour); (err != nil) != leak.newSessions {
+				if _, err := otherClient.TryLease(t.Context(), "lease", time.Hour); (err != nil) != leak.newSessions {
 					t.Errorf("TryLease by another client: got %v, want an error only if many sessions leak", err)
 				}
 				err = nil
 				for n := 0; err == nil && n < 50; n++ {
-					_, err = other.TryLock(t.Context(), fmt.Sprint("lock/", n), value)
+					_, err = otherClient.TryLock(t.Context(), fmt.Sprint("lock/", n), value)
 				}
 				if !errors.Is(err, client.ErrStateFull) {
 					t.Errorf("after exhausting the reserve: got %v, want ErrStateFull", err)

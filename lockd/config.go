@@ -41,8 +41,9 @@ const (
 	DefaultDrainTimeout = 10 * time.Second
 	DefaultHeartbeat    = 60 * time.Millisecond
 	DefaultElection     = time.Second
-	// DefaultWaitFor is the default embargo after a restore or recovery. It is long enough for
-	// every session of the old cluster to expire.
+	// DefaultWaitFor is the default length of the embargo, the period after a restore or recovery
+	// during which no locks are granted. It is long enough for every session of the old cluster to
+	// expire.
 	DefaultWaitFor = session.MaxTTL
 )
 
@@ -86,14 +87,14 @@ type Config struct {
 	Disk *MemoryDisk
 
 	// InitialCluster lists all nodes of a new cluster and must be the same on each of them. It is
-	// empty for a single node. An empty node joins a running cluster if any listed node belongs to
-	// one. The list may change later, except for this node's own entry.
+	// empty for a single node. A node with an empty data directory joins a running cluster if any
+	// listed node belongs to one. The list may change later, except for this node's own entry.
 	InitialCluster []Member
 
 	// Join lists seeds in the format of membership.ParseSeed: gossip or Raft addresses of other
-	// nodes. An empty node without InitialCluster waits until it finds a cluster and then requests
-	// admission, or until Server.Init creates one. With InitialCluster, the seeds are additional
-	// addresses.
+	// nodes. Without InitialCluster, a node with an empty data directory waits until it finds a
+	// cluster to join or until Server.Init creates one. With InitialCluster, the seeds are
+	// additional addresses at which to look for the cluster.
 	Join []string
 
 	// BootstrapExpect is the number of nodes that form a new cluster via Join. The cluster is
@@ -202,26 +203,27 @@ type Config struct {
 	LockClasses []string
 
 	// MaxClusterVersion prevents the cluster version from being raised above this value, so that
-	// the nodes can be rolled back to an earlier release. It has no effect if the cluster version
-	// is already higher. If it is zero, the version is raised as soon as every member supports the
-	// next one.
+	// the nodes can be rolled back to an earlier version of lockd. It has no effect if the cluster
+	// version is already higher. If it is zero, the cluster version is raised as soon as every
+	// member supports the next one.
 	MaxClusterVersion uint64
 
 	// MaxState is the memory budget of the replicated state in bytes. The leader rejects requests
-	// that exceed it, so set the same value on all nodes. The default is 40% of the memory limit,
-	// or less on a volume of up to 512 MiB if MinFree has its default value.
+	// that exceed it, so set the same value on all nodes. The default is 40% of the memory limit.
+	// The default can be lower if the data volume has at most 512 MiB and MinFree has its default
+	// value.
 	MaxState uint64
 
 	// MinFree is the free disk space, in bytes, below which requests that add state are rejected.
 	// It defaults to DefaultMinFreeFor(DataDir).
 	MinFree uint64
 
-	// TokenFloor is the first fencing token of a new cluster incarnation. Set it if the wall clock
-	// is unreliable. If it is zero, the first token is derived from the clock.
+	// TokenFloor is the first fencing token of a new, restored or recovered cluster. Set it if the
+	// wall clock is unreliable. If it is zero, the first token is derived from the clock.
 	TokenFloor uint64
 
-	// NoWait skips the embargo after a restore, so that locks are granted immediately. Set it only
-	// if the old cluster is known to be stopped.
+	// NoWait makes the cluster grant locks immediately after a restore, instead of waiting for the
+	// old cluster's sessions to expire. Set it only if the old cluster is known to be stopped.
 	NoWait bool
 
 	// DrainTimeout is the maximum duration of a graceful shutdown. It defaults to
@@ -294,8 +296,11 @@ type Addresses struct {
 func (c *Config) Validate() error {
 	cfg := c.withDefaults()
 	errs := []error{
-		checkName("Name", cfg.Name), checkName("ClusterName",
-			cfg.ClusterName), cfg.checkStorage(), cfg.checkMembers(), metrics.CheckClasses(cfg.LockClasses),
+		checkName("Name", cfg.Name),
+		checkName("ClusterName", cfg.ClusterName),
+		cfg.checkStorage(),
+		cfg.checkMembers(),
+		metrics.CheckClasses(cfg.LockClasses),
 	}
 	errs = append(errs, checkAddress("ListenClient", cfg.ListenClient),
 		checkAddress("ListenRaft", cfg.ListenRaft), cfg.checkMembership())
@@ -331,10 +336,8 @@ func (c *Config) Validate() error {
 	}
 	errs = append(errs, cfg.checkTLSMode())
 	if cfg.ClientTLS != nil && cfg.PeerTLS == nil && cfg.isMultiNode() {
-		errs = append(
-			errs,
-			errors.New("PeerTLS is required with ClientTLS, because nodes connect to each other's client port"),
-		)
+		errs = append(errs,
+			errors.New("PeerTLS is required with ClientTLS, because nodes connect to each other's client port"))
 	}
 	return errors.Join(errs...)
 }

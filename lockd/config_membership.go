@@ -65,11 +65,9 @@ func (c *Config) checkMembership() error {
 		errs = append(errs, errors.New("BootstrapExpect and InitialCluster are mutually exclusive"))
 	}
 	if c.DeclaredSize < 0 || c.DeclaredSize > raft.MaxVoters || c.ReplaceAfter < 0 {
-		errs = append(
-			errs,
+		errs = append(errs,
 			fmt.Errorf("DeclaredSize %d must be between 0 and %d, and ReplaceAfter %v must not be negative",
-				c.DeclaredSize, raft.MaxVoters, c.ReplaceAfter),
-		)
+				c.DeclaredSize, raft.MaxVoters, c.ReplaceAfter))
 	}
 	errs = append(errs, c.checkGossip())
 	if c.discoversCluster() {

@@ -10,13 +10,13 @@ import (
 )
 
 func TestValidateRejectsInvalidConfig(t *testing.T) {
-	three := []lockd.Member{{Name: "n1", Raft: "h:1"}, {Name: "n2", Raft: "h:2"}, {Name: "n3", Raft: "h:3"}}
+	threeMembers := []lockd.Member{{Name: "n1", Raft: "h:1"}, {Name: "n2", Raft: "h:2"}, {Name: "n3", Raft: "h:3"}}
 	for want, c := range map[string]lockd.Config{
 		"DataDir is required":                       {},
 		"DataDir and Memory are mutually exclusive": {DataDir: "x", Memory: true},
 		"Disk requires Memory":                      {DataDir: "x", Disk: &lockd.MemoryDisk{}},
-		"Name is required":                          {Memory: true, InitialCluster: three},
-		`"n4" is not in InitialCluster`:             {Memory: true, InitialCluster: three, Name: "n4"},
+		"Name is required":                          {Memory: true, InitialCluster: threeMembers},
+		`"n4" is not in InitialCluster`:             {Memory: true, InitialCluster: threeMembers, Name: "n4"},
 		`InitialCluster lists "n1" twice`: {
 			Memory: true, Name: "n1",
 			InitialCluster: []lockd.Member{{Name: "n1", Raft: "h:1"}, {Name: "n1", Raft: "h:2"}},
@@ -38,11 +38,11 @@ func TestValidateRejectsInvalidConfig(t *testing.T) {
 		},
 		"TokenFloor": {Memory: true, TokenFloor: 1 << 60},
 		"PeerTLS is required": {
-			Memory: true, InitialCluster: three, Name: "n1", ClientTLS: &tls.Config{},
+			Memory: true, InitialCluster: threeMembers, Name: "n1", ClientTLS: &tls.Config{},
 		},
 		`LockClasses lists "jobs/" twice`: {Memory: true, LockClasses: []string{"jobs/", "jobs/"}},
 		"set --advertise-client ": {
-			Memory: true, InitialCluster: three, Name: "n1", ListenClient: "0.0.0.0:7400",
+			Memory: true, InitialCluster: threeMembers, Name: "n1", ListenClient: "0.0.0.0:7400",
 		},
 		"ListenRaft has 305 bytes":          {Memory: true, ListenRaft: strings.Repeat("x", 300) + ":7401"},
 		"DrainTimeout must not be negative": {Memory: true, DrainTimeout: -1},

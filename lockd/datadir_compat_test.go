@@ -27,8 +27,9 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// oldDirs contains NAME.tar.gz, a data directory, and NAME.json, its expected contents, for each
-// release. CONTRIBUTING.md describes how to add one.
+// oldDirs is the directory with the test data of each published lockd version: NAME.tar.gz is a
+// data directory, and NAME.json describes its expected contents. CONTRIBUTING.md describes how to
+// add a version.
 const oldDirs = "testdata/datadirs"
 
 const oldGossipKey = "bG9ja2QgdGVzdCBrZXksIDMyIGJ5dGVzIGxvbmcuLi4="
@@ -44,7 +45,7 @@ type storedState struct {
 	Sessions []client.SessionID
 	Newest   uint64 // highest token
 
-	// The remaining fields are empty for releases before cluster version 4.
+	// The remaining fields are empty for lockd versions before cluster version 4.
 	Accounts  map[string]client.Quota // usage by identity
 	Scenarios []string                // name prefixes that were passed to fillQueues
 }
@@ -140,32 +141,32 @@ func readState(t *testing.T, server *lockd.Server, c *client.Client, names []str
 		state.Sessions = append(state.Sessions, info.ID)
 	}
 	slices.SortFunc(state.Sessions, func(a, b client.SessionID) int { return bytes.Compare(a[:], b[:]) })
-	state.Accounts = accounts(t, c, server.Addresses().Client)
+	state.Accounts = accountUsage(t, c, server.Addresses().Client)
 	return state
 }
 
-// accounts returns the replicated usage of each identity that has any.
-func accounts(t *testing.T, c *client.Client, endpoint string) map[string]client.Quota {
+// accountUsage returns the replicated usage of each identity that has sessions or holds.
+func accountUsage(t *testing.T, c *client.Client, endpoint string) map[string]client.Quota {
 	t.Helper()
 	status, err := c.Status(t.Context(), endpoint)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var all map[string]client.Quota
+	var usage map[string]client.Quota
 	for _, id := range status.Usage.Identities {
 		if id.Has.Sessions+id.Has.Holds == 0 {
 			continue
 		}
-		if all == nil {
-			all = map[string]client.Quota{}
+		if usage == nil {
+			usage = map[string]client.Quota{}
 		}
-		all[id.Name] = client.Quota{Sessions: id.Has.Sessions, Holds: id.Has.Holds, Waits: id.Has.Waits}
+		usage[id.Name] = client.Quota{Sessions: id.Has.Sessions, Holds: id.Has.Holds, Waits: id.Has.Waits}
 	}
-	return all
+	return usage
 }
 
-// TestOldDataDirectories opens the data directory of each release and verifies that every lock,
-// lease and session is unchanged and usable.
+// TestOldDataDirectories opens the data directory of each published lockd version and verifies that
+// every lock, lease and session is unchanged and usable.
 func TestOldDataDirectories(t *testing.T) {
 	for _, release := range releases.All(t) {
 		t.Run(release.Version, func(t *testing.T) {
@@ -181,16 +182,17 @@ func TestOldDataDirectories(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "data")
 			unpack(t, archive, dir)
 			checkSnapshot(t, dir, release.ClusterVersion)
-			for range 2 { // first as the release wrote it, then as this build left it
+			// Open the directory as the old version wrote it, and then as this build left it.
+			for range 2 {
 				checkStoredState(t, dir, want)
 			}
 			dir = filepath.Join(t.TempDir(), "data")
 			unpack(t, archive, dir)
-			tables, err := filepath.Glob(filepath.Join(dir, "state", "sm-*", "*.sst"))
-			if err != nil || len(tables) == 0 {
-				t.Fatalf("got checkpoint tables %v, %v; want at least one", tables, err)
+			sstFiles, err := filepath.Glob(filepath.Join(dir, "state", "sm-*", "*.sst"))
+			if err != nil || len(sstFiles) == 0 {
+				t.Fatalf("got checkpoint tables %v, %v; want at least one", sstFiles, err)
 			}
-			for _, path := range tables { // force recovery from the snapshot and the log
+			for _, path := range sstFiles { // force recovery from the snapshot and the log
 				if err := os.Remove(path); err != nil {
 					t.Fatal(err)
 				}
@@ -218,12 +220,12 @@ func checkSnapshot(t *testing.T, dir string, version uint64) {
 		t.Fatal(err)
 	}
 	var loader *locktable.Loader
-	stored, formats := map[string]string{}, map[string]bool{}
+	storedRecords, formats := map[string]string{}, map[string]bool{}
 	head, err := checkpoint.ReadStream(bytes.NewReader(b), func(h checkpoint.Head) (err error) {
 		loader, err = locktable.NewLoader(uint64(h.Index), uint64(h.Term), h.Meta)
 		return err
 	}, func(r checkpoint.Record) error {
-		stored[string(r.Key)] = string(r.Value)
+		storedRecords[string(r.Key)] = string(r.Value)
 		formats[fmt.Sprintf("%c%d", r.Key[0], r.Value[0])] = true
 		return loader.Add(locktable.Record{Key: r.Key, Value: r.Value})
 	})
@@ -244,11 +246,11 @@ func checkSnapshot(t *testing.T, dir string, version uint64) {
 			}
 		}
 	}
-	encoded := map[string]string{}
+	encodedRecords := map[string]string{}
 	for _, r := range table.All().Records {
-		encoded[string(r.Key)] = string(r.Value)
+		encodedRecords[string(r.Key)] = string(r.Value)
 	}
-	if diff := cmp.Diff(stored, encoded); diff != "" {
+	if diff := cmp.Diff(storedRecords, encodedRecords); diff != "" {
 		t.Errorf("records differ (-stored +encoded):\n%s", diff)
 	}
 	if version >= locktable.VersionBreak {
@@ -256,8 +258,8 @@ func checkSnapshot(t *testing.T, dir string, version uint64) {
 	}
 }
 
-// checkHandover releases a stored hold and verifies that its nominee is granted the lock. It works
-// on the table because no client has the stored session.
+// checkHandover releases a stored hold and verifies that its nominee is granted the lock. It
+// applies the command directly to the lock table, because no client owns the stored session.
 func checkHandover(t *testing.T, table *locktable.Table, name string) {
 	t.Helper()
 	before, _ := table.Lock(name, 1)
@@ -332,8 +334,9 @@ func checkStoredState(t *testing.T, dir string, want storedState) {
 	}
 }
 
-// checkParent verifies the stored parent of a wait, which only deadlock detection reveals. A child
-// of "parent" waits for "blocker", so the reverse wait closes a cycle.
+// checkParent verifies the stored parent of a waiter, which only deadlock detection reveals. A
+// child of "parent" waits for "blocker", so a child of "blocker" that waits for "parent" closes a
+// cycle.
 func checkParent(t *testing.T, c *client.Client, prefix string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -19,8 +19,8 @@ import (
 	"github.com/lockd/lockd/raft/wal"
 )
 
-// unpackAnyRelease unpacks one of the stored data directories and returns its path.
-func unpackAnyRelease(t *testing.T) (dir string) {
+// unpackAnyDataDir unpacks one of the stored data directories and returns its path.
+func unpackAnyDataDir(t *testing.T) (dir string) {
 	t.Helper()
 	archives, err := filepath.Glob(filepath.Join(oldDirs, "*.tar.gz"))
 	if err != nil || len(archives) == 0 {
@@ -72,17 +72,17 @@ func TestNewerDataDirectoryIsRejected(t *testing.T) {
 		"changed field type": {`"format": 1,`, `"format": 2, "members": "by reference",`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			dir := unpackAnyRelease(t)
+			dir := unpackAnyDataDir(t)
 			path := filepath.Join(dir, "node.json")
 			b, err := os.ReadFile(path)
 			if err != nil {
 				t.Fatal(err)
 			}
-			newer := strings.Replace(strings.Replace(string(b), `"members": null,`, "", 1), change[0], change[1], 1)
-			if newer == string(b) {
+			newerJSON := strings.Replace(strings.Replace(string(b), `"members": null,`, "", 1), change[0], change[1], 1)
+			if newerJSON == string(b) {
 				t.Fatalf("no text to replace in %s", b)
 			}
-			if err := os.WriteFile(path, []byte(newer), 0o600); err != nil {
+			if err := os.WriteFile(path, []byte(newerJSON), 0o600); err != nil {
 				t.Fatal(err)
 			}
 			before := readFiles(t, dir)
@@ -100,7 +100,7 @@ func TestNewerDataDirectoryIsRejected(t *testing.T) {
 // TestNewerCommandStopsNode checks that a node stops at a committed command from a newer version.
 // Skipping the command would make its state diverge from that of the nodes that apply it.
 func TestNewerCommandStopsNode(t *testing.T) {
-	dir := unpackAnyRelease(t)
+	dir := unpackAnyDataDir(t)
 	index := appendCommand(t, dir, []byte{locktable.CommandVersion + 1, 1, 0, 0, 0, 0, 0, 0, 0, 0})
 	for range 2 {
 		msg := runUntilError(t, dir)

@@ -31,7 +31,8 @@ func TestWriteDataDirectory(t *testing.T) {
 		t.Skip("writes testdata; set LOCKD_WRITE_DATADIR=NAME")
 	}
 	if host, err := os.Hostname(); err != nil || host != storedHost {
-		t.Fatalf("the host name is stored; run this test under: unshare -u sh -c 'hostname %s; ...'", storedHost)
+		t.Fatalf("the data directory records the host name; run this test under: unshare -u sh -c 'hostname %s; ...'",
+			storedHost)
 	}
 	dir := filepath.Join(t.TempDir(), "data")
 	w := &dirWriter{t: t}
@@ -43,7 +44,7 @@ func TestWriteDataDirectory(t *testing.T) {
 
 	_, _, stop = w.start(withAccessRules(t, oldConfig(dir)), "second")
 	w.lock("account/lock")
-	w.wait("account/lock")
+	w.addWaiter("account/lock")
 	w.lease("account/lease")
 	stop() // a graceful stop writes the checkpoint
 	if err := os.Remove(filepath.Join(dir, "state", "kept.snapshot")); !errors.Is(err, fs.ErrNotExist) {
@@ -61,8 +62,8 @@ func TestWriteDataDirectory(t *testing.T) {
 	w.must(err)
 	b = bytes.ReplaceAll(b, []byte(`{"Name":`), []byte("\n"+`{"Name":`)) // one lock per line
 	path := filepath.Join(oldDirs, name)
-	writeNew(t, path+".json", append(b, '\n'))
-	writeNew(t, path+".tar.gz", pack(t, dir))
+	writeNewFile(t, path+".json", append(b, '\n'))
+	writeNewFile(t, path+".tar.gz", pack(t, dir))
 }
 
 // dirWriter fills a node with every kind of state, and records the names that it used.
@@ -130,8 +131,8 @@ func (w *dirWriter) lease(name string, opts ...client.Option) *client.Lease {
 	return lease
 }
 
-// newSession returns an option for a new session. The session holds a lock, because a session that
-// only waits ends when its connection closes.
+// newSession returns an option for a new session. The session holds a lock, because a session with
+// waiters but no holds would end when its connection closes.
 func (w *dirWriter) newSession() client.Option {
 	w.t.Helper()
 	s, err := w.client.NewSession(w.t.Context(), client.SessionConfig{TTL: 10 * time.Minute})
@@ -140,8 +141,8 @@ func (w *dirWriter) newSession() client.Option {
 	return client.InSession(s)
 }
 
-// queue runs request in a new session and returns when the request is queued.
-func (w *dirWriter) queue(request func(context.Context, []client.Option), opts ...client.Option) {
+// enqueue runs request in a new session and returns when the request is queued.
+func (w *dirWriter) enqueue(request func(context.Context, []client.Option), opts ...client.Option) {
 	w.t.Helper()
 	queued := make(chan struct{})
 	signal := sync.OnceFunc(func() { close(queued) })
@@ -150,10 +151,10 @@ func (w *dirWriter) queue(request func(context.Context, []client.Option), opts .
 	<-queued
 }
 
-func (w *dirWriter) wait(name string, opts ...client.Option) {
+func (w *dirWriter) addWaiter(name string, opts ...client.Option) {
 	w.t.Helper()
 	c := w.client
-	w.queue(func(ctx context.Context, opts []client.Option) { _, _ = c.Lock(ctx, name, opts...) }, opts...)
+	w.enqueue(func(ctx context.Context, opts []client.Option) { _, _ = c.Lock(ctx, name, opts...) }, opts...)
 }
 
 // fillHolds creates the holds and waits of cluster versions 1 and 2.
@@ -162,7 +163,7 @@ func (w *dirWriter) fillHolds() {
 	w.lock("exclusive", client.Value([]byte("a value")), client.LockDelay(time.Minute))
 	w.lock("shared", client.Shared())
 	w.lock("queue")
-	w.wait("queue")
+	w.addWaiter("queue")
 	released, err := c.Lock(ctx, "released") // no record keeps its token
 	w.must(err)
 	w.must(released.Unlock(ctx))
@@ -171,17 +172,17 @@ func (w *dirWriter) fillHolds() {
 	names := []string{"several/a", "several/b"}
 	_, err = c.LockAll(ctx, names)
 	w.must(err)
-	w.queue(func(ctx context.Context, opts []client.Option) { _, _ = c.LockAll(ctx, names, opts...) })
+	w.enqueue(func(ctx context.Context, opts []client.Option) { _, _ = c.LockAll(ctx, names, opts...) })
 	w.track("election", "several/a", "several/b")
 
 	w.lease("lease/shared", client.Shared())
 	w.lease("lease")
-	w.queue(func(ctx context.Context, opts []client.Option) {
+	w.enqueue(func(ctx context.Context, opts []client.Option) {
 		_, _ = c.AcquireLease(ctx, "lease", time.Hour, opts...)
 	})
-	taken, err := w.lease("lease/taken").TakeOver(ctx, 30*24*time.Hour)
+	takenLease, err := w.lease("lease/taken").TakeOver(ctx, 30*24*time.Hour)
 	w.must(err)
-	w.leases[len(w.leases)-1] = taken.Ref()
+	w.leases[len(w.leases)-1] = takenLease.Ref()
 }
 
 // fillQueues creates the state of cluster version 3, under a name prefix.
@@ -189,20 +190,20 @@ func (w *dirWriter) fillQueues(prefix string) {
 	ctx, c := w.t.Context(), w.client
 	w.scenarios = append(w.scenarios, prefix)
 
-	pending := client.BreakOptions{By: "operator", Reason: "stuck", Grace: 20 * time.Hour}
-	w.must(c.Break(ctx, prefix+"breaking", w.lock(prefix+"breaking").Token(), pending))
+	gracefulBreak := client.BreakOptions{By: "operator", Reason: "stuck", Grace: 20 * time.Hour}
+	w.must(c.Break(ctx, prefix+"breaking", w.lock(prefix+"breaking").Token(), gracefulBreak))
 	broken, err := c.Lock(ctx, prefix+"broken") // leaves a tombstone
 	w.must(err)
 	w.must(c.Break(ctx, prefix+"broken", broken.Token(), client.BreakOptions{Now: true}))
 
 	w.lock(prefix + "priority")
-	w.wait(prefix+"priority", client.Priority(1))
-	w.wait(prefix+"priority", client.Priority(70))
+	w.addWaiter(prefix+"priority", client.Priority(1))
+	w.addWaiter(prefix+"priority", client.Priority(70))
 
 	w.lock(prefix+"slots", client.Slots(4))
 	w.lease(prefix+"slots", client.Slots(4))
 	w.lock(prefix+"slots", client.Slots(4), client.SlotCount(2))
-	w.wait(prefix+"slots", client.Slots(4), client.SlotCount(3))
+	w.addWaiter(prefix+"slots", client.Slots(4), client.SlotCount(3))
 	for _, name := range []string{prefix + "resized", prefix + "reset"} {
 		w.lock(name, client.Slots(2))
 		w.must(c.SetSlots(ctx, name, 5))
@@ -212,14 +213,14 @@ func (w *dirWriter) fillQueues(prefix string) {
 	parent := client.Parent(w.lock(prefix+"parent", w.newSession()).Token())
 	w.lock(prefix+"child", parent, w.newSession())
 	w.lock(prefix+"blocker", w.newSession())
-	w.wait(prefix+"blocker", parent)
+	w.addWaiter(prefix+"blocker", parent)
 
-	outgoing := w.lock(prefix + "handover")
-	w.wait(prefix+"handover", client.Value([]byte("first in line")))
-	w.wait(prefix+"handover", client.Value([]byte("nominee")))
+	currentHolder := w.lock(prefix + "handover")
+	w.addWaiter(prefix+"handover", client.Value([]byte("first in line")))
+	w.addWaiter(prefix+"handover", client.Value([]byte("nominee")))
 	info, err := c.Get(ctx, prefix+"handover")
 	w.must(err)
-	w.must(outgoing.Nominate(ctx, info.Waiters[1]))
+	w.must(currentHolder.Nominate(ctx, info.Waiters[1]))
 }
 
 // awaitBackup waits until the node has written a backup copy of its checkpoint.
@@ -239,7 +240,7 @@ func awaitBackup(t *testing.T, dir string) {
 	}
 }
 
-func writeNew(t *testing.T, path string, b []byte) {
+func writeNewFile(t *testing.T, path string, b []byte) {
 	t.Helper()
 	const maxBytes = 200 << 10
 	if len(b) > maxBytes {

@@ -21,9 +21,9 @@ import (
 type Diagnostics struct {
 	Node     string        `json:"node"`
 	Version  string        `json:"version"`
-	Listens  Addresses     `json:"listens"`
-	Election time.Duration `json:"election_timeout_ns"`
-	Joined   bool          `json:"joined"` // the node has joined a cluster
+	Listens  Addresses     `json:"listens"`             // listen addresses
+	Election time.Duration `json:"election_timeout_ns"` // Raft election timeout
+	Joined   bool          `json:"joined"`              // the node has joined a cluster
 	Host     Host          `json:"host"`
 	Peers    []PeerCheck   `json:"peers"` // sorted by name
 	Budgets  []Budget      `json:"budgets,omitempty"`
@@ -69,17 +69,17 @@ func MemoryLimit() uint64 { return host.MemoryLimit() }
 // nodeInfo returns the clock readings and versions that this node reports to its peers.
 func (n *node) nodeInfo() *peers.NodeInfo {
 	now := time.Now()
-	r := &peers.NodeInfo{
+	info := &peers.NodeInfo{
 		Wall:                now,
-		Uptime:              now.Sub(n.started),
+		Uptime:              now.Sub(n.startTime),
 		Version:             version(),
-		Peer:                n.self,
+		Peer:                n.peerID,
 		MaxSupportedVersion: locktable.MaxVersion,
 		MaxAllowedVersion:   n.config.MaxClusterVersion,
 		Rules:               n.rulesChecksum(),
 	}
-	n.state.View(func(t *locktable.Table) { r.ClusterVersion = t.Version() })
-	return r
+	n.state.View(func(t *locktable.Table) { info.ClusterVersion = t.Version() })
+	return info
 }
 
 // Diagnose inspects the host and probes every other node, which takes a few seconds. It writes a
@@ -97,7 +97,7 @@ const diagnosticsTimeout = 20 * time.Second
 func (n *node) diagnose(ctx context.Context) (*Diagnostics, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, diagnosticsTimeout, admin.ErrTimeout)
 	defer cancel()
-	c := &Diagnostics{
+	report := &Diagnostics{
 		Node:     n.config.Name,
 		Version:  version(),
 		Listens:  n.listenAddresses(),
@@ -106,27 +106,27 @@ func (n *node) diagnose(ctx context.Context) (*Diagnostics, error) {
 		Rules:    n.rulesChecksum(),
 	}
 	if cert := serverCertificate(n.config.ClientTLS); cert != nil {
-		c.CertificateFrom, c.CertificateUntil = cert.NotBefore, cert.NotAfter
+		report.CertificateFrom, report.CertificateUntil = cert.NotBefore, cert.NotAfter
 	}
-	if c.Joined {
-		c.Budgets = n.budget.All(n.clients)
+	if report.Joined {
+		report.Budgets = n.budget.All(n.clients)
 	}
-	checker := peers.Checker{Self: n.self, Directory: n.directory, Dial: n.config.Dial, Gossip: n.gossip}
+	checker := peers.Checker{Self: n.peerID, Directory: n.directory, Dial: n.config.Dial, Gossip: n.gossip}
 	var members raft.Config
-	if c.Joined {
+	if report.Joined {
 		s, _, err := n.raft.Status(ctx)
 		if err != nil {
 			return nil, err
 		}
 		members, checker.Transport = s.Config, n.transport
 	}
-	c.Peers = checker.Check(ctx, members)
+	report.Peers = checker.Check(ctx, members)
 	// Test the disk last, because its load would distort the clock measurements.
-	c.Host = CheckHost(ctx, n.config.DataDir)
-	if c.Host.Disk.Path != "" {
-		c.Host.Disk.Mark = n.config.MinFree
+	report.Host = CheckHost(ctx, n.config.DataDir)
+	if report.Host.Disk.Path != "" {
+		report.Host.Disk.Mark = n.config.MinFree // free space threshold
 	}
-	return c, nil
+	return report, nil
 }
 
 // currentTLSConfig returns the configuration that a server with config c would use for a new

@@ -54,7 +54,7 @@ func TestDiagnoseProbesGossipPorts(t *testing.T) {
 		for range 3 {
 			sim.run(sim.add(bootstrapExpect(3)))
 		}
-		sim.await("n1 n2 n3", sim.nodes...)
+		sim.awaitMembers("n1 n2 n3", sim.nodes...)
 		diagnose := func() *lockd.Diagnostics {
 			t.Helper()
 			c, err := sim.nodes[0].server.Diagnose(t.Context())

@@ -11,9 +11,9 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// EndWait ends the wait after a restore or recovery, so that the cluster grants locks, and returns
-// a description of the result. It succeeds without a change if there is no wait. Ending a wait
-// requires cluster version 5.
+// EndWait ends the embargo, the period after a restore or recovery during which the cluster grants
+// no locks. It returns a description of the result. If there is no embargo, it succeeds without a
+// change. Ending an embargo requires cluster version 5.
 //
 // The caller must ensure that no client still relies on a lock or lease of the old cluster.
 func (s *Server) EndWait(ctx context.Context) (string, error) {
@@ -21,14 +21,15 @@ func (s *Server) EndWait(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return n.endWait(ctx)
+	return n.endEmbargo(ctx)
 }
 
-func (n *node) endWait(ctx context.Context) (string, error) {
+func (n *node) endEmbargo(ctx context.Context) (string, error) {
 	if err := n.catchUp(ctx); err != nil {
 		return "", err
 	}
-	// Check here too, because a leader that runs an older release cannot explain the failure.
+	// Check the cluster version here too, because a leader that runs an older lockd version would
+	// fail without a useful error message.
 	var remaining time.Duration
 	var err error
 	n.state.View(func(t *locktable.Table) { remaining, err = t.EmbargoLeft(), leader.CheckEndWait(t) })
@@ -44,14 +45,14 @@ func (n *node) endWait(ctx context.Context) (string, error) {
 // serveEndWait handles POST /cluster/end-wait.
 func (n *node) serveEndWait(ctx context.Context, _ struct{}) (CommandResult, error) {
 	auditAdmin(ctx, AuditDetails{Action: string(CommandEndWait)})
-	result, err := n.endWait(ctx)
+	result, err := n.endEmbargo(ctx)
 	return CommandResult{result}, setErrorCode(ctx, err)
 }
 
 // applyRestoreSettings handles Config.NoWait and Config.TokenFloor on a node of an existing
 // cluster, and logs a warning about a setting that has no effect.
 //
-// NoWait ends the wait only on the node that was restored or recovered. On any other node, the
+// NoWait ends the embargo only on the node that was restored or recovered. On any other node, the
 // setting may be left over from an earlier restore, and must not override the operator's current
 // choice.
 func (n *node) applyRestoreSettings(ctx context.Context) {
@@ -83,17 +84,17 @@ func (n *node) applyRestoreSettings(ctx context.Context) {
 		n.log.Warn("--no-wait applies only to the node that was restored; to end the wait, run lockd cluster end-wait",
 			slog.Duration("remaining", remaining))
 	default:
-		n.endWaitAtStart(ctx)
+		n.endEmbargoAtStart(ctx)
 	}
 }
 
-// endWaitAtStart retries endWait until it succeeds or ctx is done. Retries are needed because the
-// leader may raise the cluster version only some time after startup.
-func (n *node) endWaitAtStart(ctx context.Context) {
+// endEmbargoAtStart retries endEmbargo until it succeeds or ctx is done. Retries are needed because
+// the leader may raise the cluster version only some time after startup.
+func (n *node) endEmbargoAtStart(ctx context.Context) {
 	retry := time.NewTicker(time.Second)
 	defer retry.Stop()
 	for lastLogged := ""; ; {
-		result, err := n.endWait(ctx)
+		result, err := n.endEmbargo(ctx)
 		if err == nil {
 			n.log.Warn("--no-wait has ended the wait after the restore", slog.String("result", result))
 			if n.config.Audit != nil {

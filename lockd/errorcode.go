@@ -7,7 +7,7 @@ import (
 	"github.com/lockd/lockd/internal/cluster/peers"
 )
 
-// An ErrorCode identifies the cause of a cluster error independently of its message. Later releases
+// An ErrorCode identifies the cause of a cluster error independently of its message. Later versions
 // may add codes; treat an unknown code like an empty one.
 type ErrorCode = peers.ErrorCode
 
@@ -33,7 +33,7 @@ const ErrorCodeHeader = "Lockd-Error-Code"
 func ErrorCodeOf(err error) ErrorCode { return peers.CodeOf(err) }
 
 // ResponseErrorCode returns the code of an error response from a node's HTTP port, or the empty
-// code if it has none. Releases up to 0.2.0 do not set [ErrorCodeHeader], so without that header
+// code if it has none. Versions up to 0.2.0 do not set [ErrorCodeHeader], so without that header
 // the code is derived from the body.
 func ResponseErrorCode(header http.Header, body string) ErrorCode {
 	if code := header.Get(ErrorCodeHeader); code != "" {

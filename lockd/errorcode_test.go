@@ -12,7 +12,7 @@ import (
 )
 
 // checkErrorCode sends a GET request to n3 and checks the error code of the response. It also
-// checks that the body alone identifies the error, which the CLIs of old releases rely on.
+// checks that the body alone identifies the error, which older versions of the CLI rely on.
 func checkErrorCode(t *testing.T, c *testcluster.Cluster, path string, want lockd.ErrorCode) {
 	t.Helper()
 	resp, err := requestN3(t, c, http.MethodGet, path, "")
@@ -72,9 +72,9 @@ func TestErrorCodeOfUnreachableSeed(t *testing.T) {
 func TestErrorCodeOfTLSMismatch(t *testing.T) {
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		p := newPKI(t)
-		sim.startThree(p.stage(lockd.TLSRequire))
+		sim.startThree(p.withMode(lockd.TLSRequire))
 		member, joining := sim.nodes[2], sim.add()
-		sim.restartWith(member, p.stage(noTLS))
+		sim.restartWith(member, p.withMode(noTLS))
 		sim.run(joining)
 		time.Sleep(4 * time.Second)
 		if s := sim.status(joining); s.WaitsCode != lockd.CodeTLSMismatch {

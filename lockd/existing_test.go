@@ -33,12 +33,13 @@ func (sim *simCluster) saveAndStop() string {
 	return file.Name()
 }
 
-// restore creates a data directory from a snapshot for a stopped node. list may be nil.
-func (sim *simCluster) restore(n *simNode, snapshot string, list []lockd.Member) {
+// restore creates a data directory from a snapshot for a stopped node. initialCluster may be nil.
+func (sim *simCluster) restore(n *simNode, snapshot string, initialCluster []lockd.Member) {
 	sim.t.Helper()
 	n.config.Memory, n.config.Disk, n.config.DataDir = false, nil, filepath.Join(sim.t.TempDir(), "data")
 	_, err := lockd.Restore(sim.t.Context(), lockd.RestoreOptions{
-		Snapshot: snapshot, Name: n.config.Name, DataDir: n.config.DataDir, InitialCluster: list, NoWait: true,
+		Snapshot: snapshot, Name: n.config.Name, DataDir: n.config.DataDir,
+		InitialCluster: initialCluster, NoWait: true,
 		TokenFloor: n.config.TokenFloor,
 	})
 	if err != nil {
@@ -48,22 +49,22 @@ func (sim *simCluster) restore(n *simNode, snapshot string, list []lockd.Member)
 
 func TestTwoRestoredNodesCreateNoCluster(t *testing.T) {
 	for name, test := range map[string]struct {
-		topology func(*lockd.Config)
-		withList bool
+		topology           func(*lockd.Config)
+		withInitialCluster bool
 	}{
-		"gossip":            {topology: bootstrapExpect(3)},
-		"static":            {topology: staticCluster(3)},
-		"restored for list": {topology: staticCluster(3), withList: true},
+		"gossip":                       {topology: bootstrapExpect(3)},
+		"static":                       {topology: staticCluster(3)},
+		"restored with InitialCluster": {topology: staticCluster(3), withInitialCluster: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withThreeNodes(t, test.topology, func(t *testing.T, sim *simCluster) {
-				old, snapshot := sim.clusters()[0], sim.saveAndStop()
+				oldCluster, snapshot := sim.clusters()[0], sim.saveAndStop()
 				for _, n := range sim.nodes[:2] {
-					var list []lockd.Member
-					if test.withList {
-						list = n.config.InitialCluster
+					var initialCluster []lockd.Member
+					if test.withInitialCluster {
+						initialCluster = n.config.InitialCluster
 					}
-					sim.restore(n, snapshot, list)
+					sim.restore(n, snapshot, initialCluster)
 				}
 				for _, n := range sim.nodes {
 					sim.run(n)
@@ -78,9 +79,9 @@ func TestTwoRestoredNodesCreateNoCluster(t *testing.T) {
 				second := sim.nodes[1]
 				second.config.Memory, second.config.DataDir = true, ""
 				sim.wipe(second)
-				sim.await("n1 n2 n3", sim.nodes...)
-				if sim.clusters()[0] == old {
-					t.Errorf("the restored cluster has the ID of the old one, %s", old)
+				sim.awaitMembers("n1 n2 n3", sim.nodes...)
+				if sim.clusters()[0] == oldCluster {
+					t.Errorf("the restored cluster has the ID of the old one, %s", oldCluster)
 				}
 			})
 		})
@@ -109,7 +110,7 @@ func TestRestoredNodeWaitsForARunningCluster(t *testing.T) {
 				for _, n := range sim.nodes {
 					sim.run(n)
 				}
-				sim.await("n1 n2 n3", sim.nodes...)
+				sim.awaitMembers("n1 n2 n3", sim.nodes...)
 				restored := sim.add(option)
 				sim.restore(restored, snapshot, nil)
 				sim.run(restored)
@@ -117,7 +118,7 @@ func TestRestoredNodeWaitsForARunningCluster(t *testing.T) {
 				for _, n := range sim.nodes[:3] {
 					n.crash()
 				}
-				sim.await("n4", restored)
+				sim.awaitMembers("n4", restored)
 			})
 		})
 	}
@@ -130,7 +131,7 @@ func TestImmediateReplacementAtAnotherAddress(t *testing.T) {
 		sim.nodes[2].crash()
 		replacement := sim.add(func(c *lockd.Config) { c.Name, c.Join = "n3", []string{hostIP(0)} })
 		sim.run(replacement)
-		sim.await("n1 n2 n3", sim.nodes[0], sim.nodes[1], replacement)
+		sim.awaitMembers("n1 n2 n3", sim.nodes[0], sim.nodes[1], replacement)
 	})
 }
 
@@ -158,7 +159,8 @@ func TestUnconfiguredNodeYieldsToAClusterWithAnotherName(t *testing.T) {
 	}
 }
 
-// A seed that does not respond delays the probes of the other seeds, but not gossip.
+// An unresponsive seed delays the probes of the other seeds, but does not delay gossip. The new
+// node must still not commit itself to a cluster that has no leader.
 func TestSlowSeedDoesNotBindToAClusterWithoutLeader(t *testing.T) {
 	withThreeNodes(t, bootstrapExpect(3), func(_ *testing.T, sim *simCluster) {
 		sim.nodes[1].crash()
@@ -177,9 +179,9 @@ func aliasOf(i int) string { return hostIP(i) + ":17402" }
 
 func TestMappedGossipPortIsNoMismatch(t *testing.T) {
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
-		secure := newPKI(t).stage("")
+		withTLS := newPKI(t).withMode("")
 		for range 3 {
-			sim.run(sim.add(secure, bootstrapExpect(3), func(c *lockd.Config) {
+			sim.run(sim.add(withTLS, bootstrapExpect(3), func(c *lockd.Config) {
 				dial := c.Dial
 				c.Join = []string{aliasOf(0), aliasOf(1), aliasOf(2)}
 				c.Dial = func(ctx context.Context, address string) (net.Conn, error) {
@@ -187,17 +189,17 @@ func TestMappedGossipPortIsNoMismatch(t *testing.T) {
 				}
 			}))
 		}
-		sim.await("n1 n2 n3", sim.nodes...)
+		sim.awaitMembers("n1 n2 n3", sim.nodes...)
 		sim.wantNoMismatch()
 	})
 }
 
 func TestNodeWithARaftSeedGossips(t *testing.T) {
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
-		secure := newPKI(t).stage("")
-		sim.startThree(secure)
-		sim.run(sim.add(secure, func(c *lockd.Config) { c.Join = []string{hostIP(0) + ":7401"} }))
-		sim.await("n1 n2 n3 n4", sim.nodes...)
+		withTLS := newPKI(t).withMode("")
+		sim.startThree(withTLS)
+		sim.run(sim.add(withTLS, func(c *lockd.Config) { c.Join = []string{hostIP(0) + ":7401"} }))
+		sim.awaitMembers("n1 n2 n3 n4", sim.nodes...)
 		sim.wantNoMismatch()
 		if members, err := sim.nodes[3].server.GossipMembers(); err != nil || len(members) != 4 {
 			t.Errorf("gossip members = %+v, %v; want 4", members, err)
@@ -236,7 +238,7 @@ func TestGossipStopsDialingARaftSeed(t *testing.T) {
 		for _, start := range []string{"first start", "restart"} {
 			n.crash()
 			sim.run(n)
-			sim.await("n1 n2 n3 n4", sim.nodes...)
+			sim.awaitMembers("n1 n2 n3 n4", sim.nodes...)
 			time.Sleep(2 * time.Second)
 			before := streams.Load()
 			time.Sleep(5 * time.Second)
@@ -251,13 +253,16 @@ func TestGossipStopsDialingARaftSeed(t *testing.T) {
 
 func TestGossipPortOfAnotherClusterDoesNotBlockBootstrap(t *testing.T) {
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
-		other := hostIP(0) + ":7502"
+		otherGossipAddr := hostIP(0) + ":7502"
 		sim.run(
-			sim.add(func(c *lockd.Config) { c.ClusterName, c.ListenGossip, c.Join = "other", other, []string{other} }),
+			sim.add(func(c *lockd.Config) {
+				c.ClusterName, c.ListenGossip, c.Join = "other", otherGossipAddr, []string{otherGossipAddr}
+			}),
 		)
-		n := sim.add(newPKI(t).stage(""), bootstrapExpect(1), func(c *lockd.Config) { c.Join = []string{other} })
+		n := sim.add(newPKI(t).withMode(""), bootstrapExpect(1),
+			func(c *lockd.Config) { c.Join = []string{otherGossipAddr} })
 		sim.run(n)
-		sim.await("n2", n)
+		sim.awaitMembers("n2", n)
 	})
 }
 

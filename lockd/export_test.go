@@ -28,9 +28,9 @@ func (d *MemoryDisk) BootstrapState() BootstrapState {
 
 func formatClusterID(c [16]byte) string { return nodestore.ClusterID(c).String() }
 
-// Crash returns a function that reverts the stored identity to its current value. A node that
-// really crashed could not have made the writes that it makes while the test shuts it down.
+// Crash returns a function that reverts the stored identity to its current value. A test calls it
+// to discard the writes that a node makes during shutdown, which a real crash would have prevented.
 func (d *MemoryDisk) Crash() (undo func()) {
-	before, _ := d.store.Load()
-	return func() { _ = d.store.Save(before) }
+	savedIdentity, _ := d.store.Load()
+	return func() { _ = d.store.Save(savedIdentity) }
 }

@@ -63,8 +63,8 @@ func adviceFor(err error, c *Config, hasPeers bool) string {
 	case errors.Is(err, ErrWiped):
 		return "If the previous data directory still exists, start the node with it. Otherwise add --join " +
 			"with the address of any member, and the node replaces its predecessor."
-	case errors.Is(err, locktable.ErrCommand), errors.Is(err, locktable.ErrVersion), errors.Is(err,
-		wal.ErrVersion), errors.Is(err, checkpoint.ErrVersion):
+	case errors.Is(err, locktable.ErrCommand), errors.Is(err, locktable.ErrVersion),
+		errors.Is(err, wal.ErrVersion), errors.Is(err, checkpoint.ErrVersion):
 		return "This data was written by a newer version of lockd. " +
 			"No data is lost: start the node with that version or a later one."
 	case errors.Is(err, syscall.EROFS):

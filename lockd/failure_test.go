@@ -14,7 +14,7 @@ import (
 // TestAdviceForLostLog checks that the advice for a lost log matches the topology: restore a single
 // node, and replace a member of a larger cluster.
 func TestAdviceForLostLog(t *testing.T) {
-	three := []Member{{Name: "n1", Raft: "h:1"}, {Name: "n2", Raft: "h:2"}, {Name: "n3", Raft: "h:3"}}
+	threeMembers := []Member{{Name: "n1", Raft: "h:1"}, {Name: "n2", Raft: "h:2"}, {Name: "n3", Raft: "h:3"}}
 	suggestsRestore := func(advice string) bool {
 		return strings.Contains(advice, "lockd snapshot restore d --replace --name n2")
 	}
@@ -28,12 +28,12 @@ func TestAdviceForLostLog(t *testing.T) {
 		matches  func(string) bool
 		wantText string
 	}{
-		"alone":                  {Config{}, false, suggestsRestore, ""},
+		"single node":            {Config{}, false, suggestsRestore, ""},
 		"found by gossip":        {Config{Join: []string{"h"}}, true, suggestsReplacement, "same settings"},
 		"joined by others":       {Config{}, true, suggestsReplacement, "with --join"},
-		"static, without gossip": {Config{InitialCluster: three}, true, suggestsReplacement, "same settings"},
+		"static, without gossip": {Config{InitialCluster: threeMembers}, true, suggestsReplacement, "same settings"},
 		"static, with gossip": {
-			Config{InitialCluster: three, Join: []string{"h"}}, true, suggestsReplacement, "same settings",
+			Config{InitialCluster: threeMembers, Join: []string{"h"}}, true, suggestsReplacement, "same settings",
 		},
 	} {
 		c.config.Name, c.config.DataDir = "n2", "d"

@@ -111,8 +111,8 @@ func TestFullDiskRejectsOnlyGrowth(t *testing.T) {
 	}
 }
 
-// A leader with free space must reject growth if the disks of a majority are full, because it needs
-// them to commit.
+// If a majority of the nodes have full disks, the leader must reject requests that add state, even
+// if its own disk has free space. It needs that majority to commit.
 func TestLeaderRejectsGrowthIfMajorityIsFull(t *testing.T) {
 	c := testcluster.Start(t, 3, func(i int, c *lockd.Config) {
 		if i > 0 {

@@ -26,7 +26,7 @@ func (n *node) openGossip(ctx context.Context) error {
 	if c.ListenGossip == Off {
 		return nil
 	}
-	ring, err := c.keyring()
+	keyring, err := c.keyring()
 	if err != nil {
 		return err
 	}
@@ -53,7 +53,7 @@ func (n *node) openGossip(ctx context.Context) error {
 		Packets:     packets,
 		Streams:     streams,
 		Dial:        c.Dial,
-		Keyring:     ring,
+		Keyring:     keyring,
 		Profile:     c.GossipProfile,
 		Logger:      n.log,
 		Events:      membership.Events{Suspect: n.onSuspect},
@@ -117,13 +117,13 @@ func (c *Config) keyring() (*membership.Keyring, error) {
 		}
 		return membership.NewKeyring(initialKey)
 	}
-	ring, err := membership.OpenKeyring(filepath.Join(c.DataDir, keyringName), initialKey)
+	keyring, err := membership.OpenKeyring(filepath.Join(c.DataDir, keyringName), initialKey)
 	if errors.Is(err, fs.ErrNotExist) {
 		c.Logger.Warn("gossip is not encrypted, so any host that can reach the port can impersonate a node; " +
 			"see \"lockd keyring\"")
 		return nil, nil //nolint:nilnil // no key, no ring
 	}
-	return ring, err
+	return keyring, err
 }
 
 // onSuspect passes a gossip suspicion to Raft as a failure hint. It drops the suspicion if this

@@ -21,11 +21,11 @@ type lossyPacketConn struct {
 }
 
 // WriteTo implements net.PacketConn.
-func (c lossyPacketConn) WriteTo(b []byte, to net.Addr) (int, error) {
+func (c lossyPacketConn) WriteTo(b []byte, target net.Addr) (int, error) {
 	if c.blocked.Load() {
 		return len(b), nil
 	}
-	return c.PacketConn.WriteTo(b, to)
+	return c.PacketConn.WriteTo(b, target)
 }
 
 var errGossipBlocked = errors.New("gossip is blocked")
@@ -40,8 +40,8 @@ func blockableGossip(blocked []atomic.Bool, i int) func(*lockd.Config) {
 			return lossyPacketConn{p, &blocked[i]}, err
 		}
 		c.Dial = func(ctx context.Context, address string) (net.Conn, error) {
-			for to := range blocked {
-				if (blocked[i].Load() || blocked[to].Load()) && address == hostIP(to)+":7402" {
+			for target := range blocked {
+				if (blocked[i].Load() || blocked[target].Load()) && address == hostIP(target)+":7402" {
 					return nil, errGossipBlocked
 				}
 			}
@@ -59,9 +59,9 @@ func TestGossipFailureDoesNotAffectRaft(t *testing.T) {
 		for i := range 3 {
 			sim.run(sim.add(bootstrapExpect(3), blockableGossip(blocked, i), withDeclaredSize))
 		}
-		sim.await("n1 n2 n3", sim.nodes...)
+		sim.awaitMembers("n1 n2 n3", sim.nodes...)
 		sim.run(sim.add(blockableGossip(blocked, 3), withDeclaredSize))
-		sim.await("n1 n2 n3 (n4)", sim.nodes...)
+		sim.awaitMembers("n1 n2 n3 (n4)", sim.nodes...)
 		time.Sleep(30 * time.Second) // n4 becomes eligible for promotion
 
 		c, err := client.New(
@@ -75,7 +75,7 @@ func TestGossipFailureDoesNotAffectRaft(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		before := sim.status(sim.nodes[0])
+		initial := sim.status(sim.nodes[0])
 		countFailed := func(observer int) (n int) {
 			members, err := sim.nodes[observer].server.GossipMembers()
 			if err != nil {
@@ -88,16 +88,16 @@ func TestGossipFailureDoesNotAffectRaft(t *testing.T) {
 			}
 			return n
 		}
-		leader := slices.IndexFunc(sim.nodes, func(n *simNode) bool { return n.config.Name == before.Leader })
+		leader := slices.IndexFunc(sim.nodes, func(n *simNode) bool { return n.config.Name == initial.Leader })
 		checkUnchanged := func(stage string) {
 			time.Sleep(time.Minute)
 			synctest.Wait()
 			for _, n := range sim.nodes {
-				if s := sim.status(n); s.Term != before.Term || s.Leader != before.Leader ||
+				if s := sim.status(n); s.Term != initial.Term || s.Leader != initial.Leader ||
 					sim.members(n) != "n1 n2 n3 (n4)" || s.Sessions != 1 {
 					t.Errorf("%s blocked: %s has leader %s in term %d (was %s in term %d), "+
 						"members %s, %d sessions; want no change", stage, n.config.Name,
-						s.Leader, s.Term, before.Leader, before.Term, sim.members(n), s.Sessions)
+						s.Leader, s.Term, initial.Leader, initial.Term, sim.members(n), s.Sessions)
 				}
 			}
 		}

@@ -53,8 +53,8 @@ func TestHealth(t *testing.T) {
 	})
 }
 
-// A new leader measures the time since the last contact from its election. That must not make a
-// crashed member appear healthy.
+// A new leader has no contact times for the members, so it counts from the time of its election.
+// That must not make a crashed member appear healthy.
 func TestNewLeaderReportsCrashedMemberUnhealthy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.StartBubble(t, 3)
@@ -71,8 +71,8 @@ func TestNewLeaderReportsCrashedMemberUnhealthy(t *testing.T) {
 	})
 }
 
-// A new leader must not count a crashed member toward the quorum when it removes a live one,
-// because the cluster would become unavailable.
+// Before a new leader removes a live member, it checks that a quorum remains. It must not count a
+// crashed member toward that quorum, or the cluster would become unavailable.
 func TestNewLeaderProtectsQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.StartBubble(t, 3)
@@ -80,14 +80,15 @@ func TestNewLeaderProtectsQuorum(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		old := slices.IndexFunc(h.Servers, func(s lockd.ServerHealth) bool { return s.Name == h.Leader })
-		next := (old + 1) % 3
-		c.Crash((old + 2) % 3)
-		if _, err := c.Server(old).Execute(t.Context(),
-			lockd.ClusterCommand{Kind: lockd.CommandTransfer, Node: c.Name(next)}); err != nil {
+		oldLeader := slices.IndexFunc(h.Servers, func(s lockd.ServerHealth) bool { return s.Name == h.Leader })
+		newLeader := (oldLeader + 1) % 3
+		c.Crash((oldLeader + 2) % 3)
+		if _, err := c.Server(oldLeader).Execute(t.Context(),
+			lockd.ClusterCommand{Kind: lockd.CommandTransfer, Node: c.Name(newLeader)}); err != nil {
 			t.Fatal(err)
 		}
-		_, err = c.Server(old).Execute(t.Context(), lockd.ClusterCommand{Kind: lockd.CommandRemove, Node: c.Name(old)})
+		remove := lockd.ClusterCommand{Kind: lockd.CommandRemove, Node: c.Name(oldLeader)}
+		_, err = c.Server(oldLeader).Execute(t.Context(), remove)
 		if err == nil || !strings.Contains(err.Error(), "use --force") {
 			t.Errorf("removing one of the two live nodes: got %v, want a quorum error", err)
 		}

@@ -39,49 +39,49 @@ func TestJoin(t *testing.T) {
 			sim.run(sim.add(seededWith(i)))
 		}
 		time.Sleep(3 * time.Second)
-		first, second, idle := sim.nodes[0], sim.nodes[1], sim.nodes[2]
+		first, second, joiner := sim.nodes[0], sim.nodes[1], sim.nodes[2]
 		_, err := sim.joinAt(second, 0)
 		wantError(t, "seed without a cluster", err, "has no cluster either", "lockd cluster init")
 		if err := first.server.Init(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		sim.await("n1 n2", first, second) // n2 joins because the failed Join connected it to n1
-		_, err = sim.joinAt(idle, 8)
+		sim.awaitMembers("n1 n2", first, second) // n2 joins because the failed Join connected it to n1
+		_, err = sim.joinAt(joiner, 8)
 		wantError(t, "unreachable seed", err, "no node is met there", hostIP(8)+":7402")
-		_, err = sim.joinAt(idle, 2)
+		_, err = sim.joinAt(joiner, 2)
 		wantError(t, "own address", err, "this node itself")
-		_, err = idle.server.Join(t.Context(), "a b")
+		_, err = joiner.server.Join(t.Context(), "a b")
 		wantError(t, "invalid address", err, "host:port")
-		if s := sim.status(idle); s.Cluster != "" || !strings.Contains(s.Waits, "no cluster was found") {
+		if s := sim.status(joiner); s.Cluster != "" || !strings.Contains(s.Waits, "no cluster was found") {
 			t.Errorf("got status %+v, want a node that waits for a cluster", s)
 		}
-		result, err := sim.joinAt(idle, 1)
+		result, err := sim.joinAt(joiner, 1)
 		if err != nil || !strings.HasPrefix(result, "n3 is now a member of cluster "+sim.status(first).Cluster) {
 			t.Fatalf("Join = %q, %v; want a new membership", result, err)
 		}
 		for i := range 2 {
-			if result, err = sim.joinAt(idle, i); err != nil ||
+			if result, err = sim.joinAt(joiner, i); err != nil ||
 				result != "n3 is already a member of cluster "+sim.status(first).Cluster {
 				t.Errorf("repeated Join = %q, %v; want an existing membership", result, err)
 			}
 		}
-		sim.await("n1 n2 n3", first, second, idle)
+		sim.awaitMembers("n1 n2 n3", first, second, joiner)
 
-		other := sim.nodes[3]
-		if err := other.server.Init(t.Context()); err != nil {
+		otherClusterNode := sim.nodes[3]
+		if err := otherClusterNode.server.Init(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second) // gossip announces the new cluster shortly after Init returns
-		_, err = sim.joinAt(idle, 3)
+		_, err = sim.joinAt(joiner, 3)
 		wantError(t, "seed in another cluster", err, "belongs to cluster", sim.status(first).Cluster,
-			sim.status(other).Cluster)
+			sim.status(otherClusterNode).Cluster)
 		if _, err := first.server.Execute(t.Context(),
 			lockd.ClusterCommand{Kind: lockd.CommandRemove, Node: "n3"}); err != nil {
 			t.Fatal(err)
 		}
-		sim.await("n1 n2", first, second)
+		sim.awaitMembers("n1 n2", first, second)
 		time.Sleep(time.Second) // wait for the next autopilot iteration
-		_, err = sim.joinAt(idle, 0)
+		_, err = sim.joinAt(joiner, 0)
 		wantError(t, "removed node", err, "belongs to cluster "+sim.status(first).Cluster,
 			"it was removed", "empty data directory")
 	})
@@ -92,7 +92,7 @@ func TestJoin(t *testing.T) {
 func TestUnadmittedNodeReportsReason(t *testing.T) {
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		sim.run(sim.add(bootstrapExpect(1)))
-		sim.await("n1", sim.nodes[0])
+		sim.awaitMembers("n1", sim.nodes[0])
 		unreachable := sim.add(seededWith(0), func(c *lockd.Config) { c.AdvertiseRaft = hostIP(8) + ":7401" })
 		sim.run(unreachable)
 		time.Sleep(5 * time.Second)
@@ -122,6 +122,6 @@ func TestJoinRejectsMismatchedNodes(t *testing.T) {
 			_, err := sim.joinAt(sim.nodes[i], 0)
 			wantError(t, sim.nodes[i].config.Name, err, want)
 		}
-		sim.await("n1", sim.nodes[0])
+		sim.awaitMembers("n1", sim.nodes[0])
 	})
 }

@@ -88,11 +88,11 @@ func withLearners(t *testing.T, f func(t *testing.T, c *learnerFixture)) {
 		for range 3 {
 			sim.run(sim.add(bootstrapExpect(3)))
 		}
-		sim.await("n1 n2 n3", sim.nodes...)
+		sim.awaitMembers("n1 n2 n3", sim.nodes...)
 		for range 2 {
 			sim.run(sim.add(func(c *lockd.Config) { c.NonVoter = true }))
 		}
-		sim.await("n1 n2 n3 (n4) (n5)", sim.nodes...)
+		sim.awaitMembers("n1 n2 n3 (n4) (n5)", sim.nodes...)
 		isLeader := func(n *simNode) bool { return sim.status(n).Leader == n.config.Name }
 		c := &learnerFixture{
 			simCluster: sim, learners: sim.nodes[3:], leader: sim.nodes[slices.IndexFunc(sim.nodes, isLeader)],
@@ -177,9 +177,9 @@ func TestClientsRebalanceAcrossLearners(t *testing.T) {
 // client's only endpoint is a voter.
 func TestLearnersServeReadsAndWatches(t *testing.T) {
 	withLearners(t, func(t *testing.T, c *learnerFixture) {
-		checkOnLearners := func(stage string, extra int) {
+		checkOnLearners := func(stage string, extraConns int) {
 			t.Helper()
-			if conns := c.connsAfter(0, c.learners...); conns[0]+conns[1] != numClients+extra {
+			if conns := c.connsAfter(0, c.learners...); conns[0]+conns[1] != numClients+extraConns {
 				t.Errorf("%s: learners have %v connections, want all clients", stage, conns)
 			}
 		}

@@ -19,7 +19,7 @@ import (
 // TestLimitsAreDocumented compares the tables in docs/limits.md with the code, and regenerates them
 // if REWRITE=1 is set.
 func TestLimitsAreDocumented(t *testing.T) {
-	table := func(header string, rows [][]any) string {
+	formatTable := func(header string, rows [][]any) string {
 		var b strings.Builder
 		b.WriteString(header)
 		for _, r := range rows {
@@ -32,7 +32,7 @@ func TestLimitsAreDocumented(t *testing.T) {
 	}
 	l := server.DefaultLimits()
 	docgen.Check(t, "../docs/limits.md", "node",
-		table("| Node limit | Default | Setting | When exceeded |\n|---|---|---|---|\n", [][]any{
+		formatTable("| Node limit | Default | Setting | When exceeded |\n|---|---|---|---|\n", [][]any{
 			{
 				"Memory for locks, sessions and waiters",
 				"40% of the process memory limit",
@@ -61,7 +61,7 @@ func TestLimitsAreDocumented(t *testing.T) {
 			{"HTTP watches (half of this per caller)", httpapi.MaxWatches, "", "HTTP 503"},
 		}))
 	docgen.Check(t, "../docs/limits.md", "request",
-		table("| Request limit | Value | When exceeded |\n|---|---|---|\n", [][]any{
+		formatTable("| Request limit | Value | When exceeded |\n|---|---|---|\n", [][]any{
 			{"Lock name length in bytes", locktable.MaxNameLen, wire.Malformed},
 			{"Lock names per request", locktable.MaxNames, wire.Malformed},
 			{"Value size", byteSize(locktable.MaxValueLen), wire.Malformed},
@@ -82,7 +82,7 @@ func TestLimitsAreDocumented(t *testing.T) {
 			{"Tokens per check", wire.MaxTokens, wire.Malformed},
 		}))
 	docgen.Check(t, "../docs/limits.md", "state",
-		table("| State limit | Value | When exceeded |\n|---|---|---|\n", [][]any{
+		formatTable("| State limit | Value | When exceeded |\n|---|---|---|\n", [][]any{
 			{
 				"Holds per session, including leases that it acquired",
 				locktable.MaxSessionHolds,

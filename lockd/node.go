@@ -46,19 +46,19 @@ type raftHandle struct{ *raft.Node }
 
 // node holds the components of a running Server, in the order of their creation.
 type node struct {
-	config  *Config
-	log     *slog.Logger
-	metrics *metrics.Metrics
-	bootID  uint64
-	started time.Time
-	fail    context.CancelCauseFunc // stops the node immediately
+	config    *Config
+	log       *slog.Logger
+	metrics   *metrics.Metrics
+	bootID    uint64
+	startTime time.Time
+	fail      context.CancelCauseFunc // stops the node immediately
 
-	nodeStore nodestore.Store
-	id        nodestore.Identity // completed by join
-	self      raft.PeerID        // equal to id.Peer()
-	store     checkpoint.Store
-	state     *replica.Replica
-	budget    *budget.State
+	nodeStore   nodestore.Store
+	id          nodestore.Identity // completed by join
+	peerID      raft.PeerID        // equal to id.Peer()
+	checkpoints checkpoint.Store
+	state       *replica.Replica
+	budget      *budget.State
 
 	clientListener, httpListener net.Listener
 	access                       *access.File // nil without access rules
@@ -98,7 +98,7 @@ func newNode(c *Config, fail context.CancelCauseFunc) *node {
 		config:       c,
 		log:          c.Logger,
 		bootID:       rand.Uint64(),
-		started:      time.Now(),
+		startTime:    time.Now(),
 		fail:         fail,
 		role:         cluster.NewRoleTracker(),
 		initRequests: make(bootstrap.InitRequests),
@@ -119,7 +119,7 @@ func (n *node) open(ctx context.Context) (err error) {
 	if n.id, err = nodestore.LoadOrCreateIdentity(n.nodeStore, n.config.identityConfig()); err != nil {
 		return err
 	}
-	n.self = n.id.Peer()
+	n.peerID = n.id.Peer()
 	// A recovered node is checked even without Config.Join, because other nodes will join it.
 	if n.id.Joins && len(n.config.InitialCluster) == 0 {
 		err := errors.Join(checkAdvertised("AdvertiseRaft", n.config.AdvertiseRaft, n.config.ListenRaft),
@@ -128,11 +128,11 @@ func (n *node) open(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if n.store, err = n.nodeStore.OpenCheckpoint(n.id, n.log); err != nil {
+	if n.checkpoints, err = n.nodeStore.OpenCheckpoint(n.id, n.log); err != nil {
 		return err
 	}
 	n.state, err = replica.Open(replica.Options{
-		Store:       n.store,
+		Store:       n.checkpoints,
 		Logger:      n.log,
 		Events:      n.metrics.ReplicaEvents(),
 		Applied:     n.onApplied,
@@ -198,7 +198,8 @@ func openNodeStore(c *Config) (nodestore.Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Check again under the lock; it may have been moved.
+	// Check again now that the directory is locked, because a concurrent restore or recovery may
+	// have been interrupted since the first check.
 	if err := recovery.CheckInterrupted(c.DataDir); err != nil {
 		return nil, errors.Join(err, dir.Close())
 	}
@@ -222,8 +223,8 @@ func (n *node) close() error {
 			}
 		}
 	}
-	if n.store != nil {
-		err = errors.Join(err, n.store.Close())
+	if n.checkpoints != nil {
+		err = errors.Join(err, n.checkpoints.Close())
 	}
 	if n.nodeStore != nil {
 		err = errors.Join(err, n.nodeStore.Close())
@@ -268,7 +269,7 @@ func (n *node) join(ctx context.Context) error {
 		return err
 	}
 	n.id, n.transport, n.raftAddress, n.monitor = result.Identity, result.Transport, result.Address, result.Monitor
-	if err := n.assemble(result); err != nil {
+	if err := n.createComponents(result); err != nil {
 		return errors.Join(err, result.Close())
 	}
 	self := n.id.Peer()
@@ -324,14 +325,16 @@ func (n *node) join(ctx context.Context) error {
 	return nil
 }
 
-// assemble creates the components that Raft drives.
-func (n *node) assemble(result *bootstrap.Result) (err error) {
+// createComponents creates the components that Raft drives.
+func (n *node) createComponents(result *bootstrap.Result) (err error) {
 	n.leader = leader.New(leader.Options{
-		Raft:    &n.raft,
-		State:   n.state,
-		Logger:  n.log,
-		Events:  n.metrics.LeaderEvents(),
-		Respond: func(clock time.Duration, responses []session.Response) { n.clients.DeliverKeepAlives(clock, responses) },
+		Raft:   &n.raft,
+		State:  n.state,
+		Logger: n.log,
+		Events: n.metrics.LeaderEvents(),
+		Respond: func(clock time.Duration, responses []session.Response) {
+			n.clients.DeliverKeepAlives(clock, responses)
+		},
 	})
 	n.directory.SetConfig(raft.Config{Voters: result.Voters})
 	n.disk = budget.NewDisk(budget.DiskOptions{
@@ -364,7 +367,7 @@ func (n *node) assemble(result *bootstrap.Result) (err error) {
 		Nodes:               n.directory.Nodes,
 		CheckGrowth:         n.checkGrowth,
 		CheckNode:           n.checkNode,
-		Access:              n.rules(),
+		Access:              n.rulesFunc(),
 		Budgets:             n.budgets,
 		UpgradeBlockers:     func() []string { return n.cluster.IncompatibleMembers() },
 		IncompatibleMembers: func() []string { return n.cluster.UpgradeBlockers() },
@@ -376,8 +379,8 @@ func (n *node) assemble(result *bootstrap.Result) (err error) {
 	return err
 }
 
-// onApplied notifies the components of an applied entry. It is called only after Raft has started,
-// so all components exist. The same is true of onSnapshotInstalled.
+// onApplied notifies the components of an applied entry. Like onSnapshotInstalled, it is called
+// only after Raft has started, so all components exist.
 func (n *node) onApplied(a replica.Applied) {
 	n.relayPolicy.updateVersion(a.Table)
 	n.budget.SetUsed(uint64(a.Table.Size()))

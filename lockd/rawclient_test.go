@@ -21,7 +21,7 @@ type rawClient struct {
 	conn    net.Conn
 	r       *wire.Reader
 	w       *frames.Writer
-	id      uint64
+	lastID  uint64
 	events  []wire.Message // received messages that were not responses
 	welcome *wire.Welcome
 }
@@ -92,8 +92,8 @@ func (c *rawClient) read(timeout time.Duration) (wire.Message, error) {
 // roundTrip sends a request and returns its response: a *wire.Reply, *wire.Failure or
 // *wire.LockReply.
 func (c *rawClient) roundTrip(request func(id uint64) wire.Message) (wire.Message, error) {
-	c.id++
-	if err := c.send(request(c.id)); err != nil {
+	c.lastID++
+	if err := c.send(request(c.lastID)); err != nil {
 		return nil, err
 	}
 	for {
@@ -110,15 +110,15 @@ func (c *rawClient) roundTrip(request func(id uint64) wire.Message) (wire.Messag
 		case *wire.LockReply:
 			id = m.ID
 		}
-		if id == c.id {
+		if id == c.lastID {
 			return m, nil
 		}
 		c.events = append(c.events, m)
 	}
 }
 
-// command sends a command and fails the test unless the response is a Reply.
-func (c *rawClient) command(request func(id uint64) wire.Message) *wire.Reply {
+// mustRoundTrip sends a request and fails the test unless the response is a Reply.
+func (c *rawClient) mustRoundTrip(request func(id uint64) wire.Message) *wire.Reply {
 	c.t.Helper()
 	m, err := c.roundTrip(request)
 	if err != nil {
@@ -135,7 +135,7 @@ func (c *rawClient) open(n uint64, ttl time.Duration) wire.Ref {
 	c.t.Helper()
 	var id wire.ID
 	binary.BigEndian.PutUint64(id[:], n)
-	reply := c.command(func(i uint64) wire.Message { return &wire.Open{ID: i, Session: id, TTL: ttl} })
+	reply := c.mustRoundTrip(func(i uint64) wire.Message { return &wire.Open{ID: i, Session: id, TTL: ttl} })
 	if reply.Outcome.Code != wire.OK {
 		c.t.Fatalf("Open: got %v, want OK", reply.Outcome.Code)
 	}
@@ -144,7 +144,7 @@ func (c *rawClient) open(n uint64, ttl time.Duration) wire.Ref {
 
 func (c *rawClient) acquire(ref wire.Ref, seq uint64, name string, wait time.Duration) wire.Outcome {
 	c.t.Helper()
-	return c.command(func(i uint64) wire.Message {
+	return c.mustRoundTrip(func(i uint64) wire.Message {
 		return &wire.Acquire{
 			ID:      i,
 			Request: wire.Request{Session: ref, Seq: seq, Acked: seq - 1},
@@ -158,7 +158,7 @@ func (c *rawClient) acquire(ref wire.Ref, seq uint64, name string, wait time.Dur
 
 func (c *rawClient) release(ref wire.Ref, seq uint64, name string, token uint64) wire.Code {
 	c.t.Helper()
-	return c.command(func(i uint64) wire.Message {
+	return c.mustRoundTrip(func(i uint64) wire.Message {
 		return &wire.Release{
 			ID:      i,
 			Request: wire.Request{Session: ref, Seq: seq, Acked: seq - 1},

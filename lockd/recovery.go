@@ -15,12 +15,13 @@ type RestoreOptions = recovery.RestoreOptions
 // Restored is the result of [Restore].
 type Restored = recovery.Restored
 
-// Restore creates the data directory of the first node of a new cluster from a snapshot. The
-// cluster has the snapshot's leases and higher tokens, but none of its sessions or their locks.
+// Restore creates the data directory of the first node of a new cluster from a snapshot. The new
+// cluster keeps the snapshot's leases, but not its sessions or their locks. It issues higher tokens
+// than the old cluster.
 //
 // Restore works offline, on one node. Start that node afterward with its usual configuration, and
-// then the other nodes with empty directories. If the snapshot were restored on every node, a
-// node that is restored a second time could vote twice.
+// then the other nodes with empty directories. Do not restore the snapshot on every node: a node
+// that is restored a second time could vote twice.
 //
 // Restore needs write access only to DataDir. After a crash, call it again; no node starts from a
 // partly restored directory.
@@ -65,15 +66,15 @@ var (
 // Recover turns the data directory of one surviving node into the first node of a new cluster,
 // after the old cluster has permanently lost its majority. The new state includes every entry in
 // the node's log, committed or not; entries that only other nodes had are lost. As after [Restore],
-// leases and values are kept, all sessions and their locks end, tokens continue above the old ones,
-// and nothing is granted during a wait.
+// leases and values are kept, all sessions and their locks end, and tokens continue above the old
+// ones. The new cluster grants no locks during an initial period, the embargo.
 //
 // Start the node with its usual configuration, and then the other nodes with empty directories. The
 // new cluster has its own ID, so it admits no node that still has old data.
 //
 // Recover needs write access only to DataDir, memory for the whole state, and disk space for a copy
-// of it. The old files are kept; see Recovery.Before. After a crash, either the old node is intact,
-// or no node starts in the directory until another call has completed the recovery.
+// of it. The old files are kept; see Recovery.Before. If Recover crashes, either the old data is
+// still intact, or the directory is unusable until another call completes the recovery.
 func Recover(ctx context.Context, o RecoverOptions) (Recovery, error) {
 	result, err := recovery.Recover(ctx, o)
 	if err != nil {

@@ -28,8 +28,8 @@ func (r Relay) validate() error {
 }
 
 // relayPolicy decides which members the leader must contact directly. Voters are contacted directly
-// unless the mode is RelayOn, because commits wait for them. Nothing is relayed at the first
-// cluster version, because nodes of the first release do not support relayed messages.
+// unless the mode is RelayOn, because commits wait for them. Nothing is relayed at cluster version
+// 1, because the first version of lockd does not support relayed messages.
 type relayPolicy struct {
 	mode      Relay
 	supported atomic.Bool // every member supports relayed messages

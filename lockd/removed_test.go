@@ -127,7 +127,7 @@ func TestRemovedNodeServesNothing(t *testing.T) {
 func checkRemoved(t *testing.T, c *testcluster.Cluster) {
 	t.Helper()
 	if s := statusOf(t, c.Server(2)); !strings.HasPrefix(s.Removed, lockd.RemovedText) {
-		t.Errorf("Status.Removed = %q", s.Removed)
+		t.Errorf("Status.Removed = %q, want the removal message", s.Removed)
 	}
 	_, err := c.Server(2).Execute(t.Context(), lockd.ClusterCommand{Kind: lockd.CommandRemove, Node: "n2"})
 	wantError(t, "a cluster command", err, lockd.RemovedText)
@@ -196,7 +196,7 @@ func TestRemovalEndsHTTPWaitsAndWatches(t *testing.T) {
 		mustExecute(t, c.Server(0), lockd.CommandRemove, "n3")
 		time.Sleep(3 * time.Second)
 		if len(ended) != 2 {
-			t.Errorf("%d of 2 requests have ended", len(ended))
+			t.Errorf("%d of 2 requests have ended, want both", len(ended))
 		}
 		time.Sleep(time.Minute)
 		if err := lock.Unlock(t.Context()); err != nil {
@@ -212,7 +212,7 @@ func TestNodeWithoutQuorumIsNotRemoved(t *testing.T) {
 		c.Crash(1)
 		time.Sleep(10 * time.Second)
 		if s := statusOf(t, c.Server(2)); s.Removed != "" {
-			t.Errorf("Status.Removed = %q", s.Removed)
+			t.Errorf("Status.Removed = %q, want it empty", s.Removed)
 		}
 	})
 }
@@ -222,7 +222,7 @@ func TestKeyRotationExcludesRemovedNode(t *testing.T) {
 		for range 3 {
 			sim.run(sim.add(bootstrapExpect(3), func(c *lockd.Config) { c.GossipKey = strings.Repeat("A", 43) + "=" }))
 		}
-		sim.await("n1 n2 n3", sim.nodes...)
+		sim.awaitMembers("n1 n2 n3", sim.nodes...)
 		mustExecute(t, sim.nodes[0].server, lockd.CommandRemove, "n3")
 		time.Sleep(4 * time.Second)
 		install := lockd.KeyCommand{Kind: lockd.KeyInstall, Key: strings.Repeat("B", 42) + "A="}
@@ -243,28 +243,28 @@ func TestKeyRotationExcludesRemovedNode(t *testing.T) {
 	})
 }
 
-// All members that the old directory lists have been removed, so the node can find the cluster only
-// via gossip.
+// A removed node restarts with its old data directory. All other members that the directory lists
+// have been removed too, so the node can find the cluster only via gossip.
 func TestOldDirectoryReturnsAfterItsReplacement(t *testing.T) {
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		first := sim.add(bootstrapExpect(1))
-		old := sim.add(func(c *lockd.Config) { c.NonVoter = true })
+		oldNode := sim.add(func(c *lockd.Config) { c.NonVoter = true })
 		sim.run(first)
-		sim.run(old)
-		sim.await("n1 (n2)", first, old)
-		old.crash()
+		sim.run(oldNode)
+		sim.awaitMembers("n1 (n2)", first, oldNode)
+		oldNode.crash()
 		mustExecute(t, first.server, lockd.CommandRemove, "n2")
 		replacement := sim.add(func(c *lockd.Config) { c.Name = "n2" })
 		sim.run(replacement)
-		sim.await("n1 n2", first, replacement)
+		sim.awaitMembers("n1 n2", first, replacement)
 		mustExecute(t, first.server, lockd.CommandRemove, "n1")
-		sim.await("n2", replacement)
+		sim.awaitMembers("n2", replacement)
 		first.crash()
 
-		old.config.Join = []string{hostIP(2)}
-		sim.run(old)
+		oldNode.config.Join = []string{hostIP(2)}
+		sim.run(oldNode)
 		time.Sleep(10 * time.Second)
-		if s := sim.status(old); s.Removed == "" {
+		if s := sim.status(oldNode); s.Removed == "" {
 			t.Errorf("the old node does not report its removal: %+v", s)
 		}
 		if s := sim.status(replacement); s.Role != "leader" || len(s.Nodes) != 1 {
@@ -273,38 +273,38 @@ func TestOldDirectoryReturnsAfterItsReplacement(t *testing.T) {
 	})
 }
 
-// withSpare starts three voters and the learner n4, and returns the ID of n3.
-func withSpare(t *testing.T, sim *simCluster) (dead string) {
+// startWithSpareLearner starts three voters and the learner n4, and returns the ID of n3.
+func startWithSpareLearner(t *testing.T, sim *simCluster) (n3ID string) {
 	t.Helper()
 	for range 3 {
 		sim.run(sim.add(bootstrapExpect(3)))
 	}
-	sim.await("n1 n2 n3", sim.nodes...)
+	sim.awaitMembers("n1 n2 n3", sim.nodes...)
 	mustExecute(t, sim.nodes[0].server, lockd.CommandTransfer, "n1")
-	dead = sim.status(sim.nodes[2]).ID
+	n3ID = sim.status(sim.nodes[2]).ID
 	sim.run(sim.add(func(c *lockd.Config) { c.NonVoter = true }))
-	sim.await("n1 n2 n3 (n4)", sim.nodes[0])
-	return dead
+	sim.awaitMembers("n1 n2 n3 (n4)", sim.nodes[0])
+	return n3ID
 }
 
 func TestPromotionDemotesDeadVoter(t *testing.T) {
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
-		dead := withSpare(t, sim)
+		n3ID := startWithSpareLearner(t, sim)
 		sim.nodes[2].crash()
 		time.Sleep(2 * time.Second)
-		if result := mustExecute(t, sim.nodes[1].server, lockd.CommandPromote,
-			"n4"); !strings.Contains(result, "remove "+dead) {
+		result := mustExecute(t, sim.nodes[1].server, lockd.CommandPromote, "n4")
+		if !strings.Contains(result, "remove "+n3ID) {
 			t.Errorf("result = %q, want the command that removes n3", result)
 		}
 		if members := sim.members(sim.nodes[0]); members != "n1 n2 (n3) n4" {
 			t.Errorf("members = %s, want n3 demoted", members)
 		}
-		if result := mustExecute(t, sim.nodes[0].server, lockd.CommandRemove,
-			"n3"); strings.Contains(result, "Warning") {
-			t.Errorf("removing the dead learner: %q", result)
+		result = mustExecute(t, sim.nodes[0].server, lockd.CommandRemove, "n3")
+		if strings.Contains(result, "Warning") {
+			t.Errorf("removing the dead learner: got %q, want no warning", result)
 		}
-		if result := mustExecute(t, sim.nodes[0].server, lockd.CommandDemote,
-			"n4"); !strings.Contains(result, "from 1 to 0") {
+		result = mustExecute(t, sim.nodes[0].server, lockd.CommandDemote, "n4")
+		if !strings.Contains(result, "from 1 to 0") {
 			t.Errorf("demoting one of three voters: %q, want a warning", result)
 		}
 	})
@@ -312,7 +312,7 @@ func TestPromotionDemotesDeadVoter(t *testing.T) {
 
 func TestDeadLearnerIsNotPromoted(t *testing.T) {
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
-		withSpare(t, sim)
+		startWithSpareLearner(t, sim)
 		sim.nodes[3].crash()
 		time.Sleep(2 * time.Second)
 		_, err := sim.nodes[0].server.Execute(t.Context(), lockd.ClusterCommand{Kind: lockd.CommandPromote, Node: "n4"})
@@ -320,8 +320,8 @@ func TestDeadLearnerIsNotPromoted(t *testing.T) {
 	})
 }
 
-// A removed node must report a request as not executed. Otherwise the client would misinterpret
-// "not held" from the next node as the result of its own first attempt.
+// A removed node must report a request as not executed. Otherwise the client would retry on the
+// next node, receive "not held", and conclude that its first attempt had succeeded.
 func TestClientThatStartsAtRemovedNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.StartBubble(t, 3)
@@ -336,8 +336,8 @@ func TestClientThatStartsAtRemovedNode(t *testing.T) {
 	})
 }
 
-// The index of the configuration does not change when a new leader overwrites an uncommitted
-// configuration with another one at the same index.
+// A new leader can overwrite an uncommitted Raft configuration with a different one at the same log
+// index. Nodes must detect the change although the index stays the same.
 func TestUncommittedRemovalIsOverwrittenAtSameIndex(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.StartBubble(t, 5)
@@ -369,7 +369,7 @@ func TestUncommittedRemovalIsOverwrittenAtSameIndex(t *testing.T) {
 
 		// The isolated leader appends some entries and the removal of n4.
 		const entries = 8
-		last := statusOf(t, c.Server(0)).Commit + entries
+		lastIndex := statusOf(t, c.Server(0)).Commit + entries
 		others := []string{"n2", "n3", "n4", "n5"}
 		for _, other := range others {
 			c.Net.Cut("n1", other)
@@ -386,15 +386,16 @@ func TestUncommittedRemovalIsOverwrittenAtSameIndex(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		mustExecute(t, c.Server(1), lockd.CommandTransfer, "n2")
 		time.Sleep(100 * time.Millisecond)
-		for statusOf(t, c.Server(1)).Commit < last && ctx.Err() == nil {
+		for statusOf(t, c.Server(1)).Commit < lastIndex && ctx.Err() == nil {
 			_ = appendEntry(ctx, second)
 		}
 		mustExecute(t, c.Server(1), lockd.CommandRemove, "n5")
-		if index := statusOf(t, c.Server(1)).Commit; index != last+1 {
-			t.Fatalf("the second removal has index %d, want %d", index, last+1)
+		if index := statusOf(t, c.Server(1)).Commit; index != lastIndex+1 {
+			t.Fatalf("the second removal has index %d, want %d", index, lastIndex+1)
 		}
 
-		c.Net.Reset("n1") // drops the delayed appends, so that a single one replaces the log
+		// Drop the delayed append messages, so that a single message replaces the log.
+		c.Net.Reset("n1")
 		for _, other := range others {
 			c.Net.Heal("n1", other)
 		}

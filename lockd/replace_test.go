@@ -39,7 +39,7 @@ func withThreeNodes(t *testing.T, topology func(*lockd.Config), f func(t *testin
 				}
 			}))
 		}
-		sim.await("n1 n2 n3", sim.nodes...)
+		sim.awaitMembers("n1 n2 n3", sim.nodes...)
 		time.Sleep(5 * time.Second)
 		f(t, sim)
 	})
@@ -96,10 +96,10 @@ func TestWipedNodesReplaceTheirPredecessors(t *testing.T) {
 					sim.wipe(n)
 					time.Sleep(7 * time.Second)
 					sim.wipe(n) // the second wipe occurs while the node is a learner
-					sim.await("n1 n2 n3", sim.nodes...)
+					sim.awaitMembers("n1 n2 n3", sim.nodes...)
 					n.crash()
 					sim.run(n)
-					sim.await("n1 n2 n3", sim.nodes...)
+					sim.awaitMembers("n1 n2 n3", sim.nodes...)
 				}
 				if got := sim.clusters(); !slices.Equal(got, cluster) {
 					t.Errorf("clusters = %v, want %v", got, cluster)
@@ -110,20 +110,20 @@ func TestWipedNodesReplaceTheirPredecessors(t *testing.T) {
 }
 
 func TestNewNodeReplacesDeadVoter(t *testing.T) {
-	for name, test := range map[string]struct{ cluster, added func(*lockd.Config) }{
+	for name, test := range map[string]struct{ topology, added func(*lockd.Config) }{
 		"list":         {staticCluster(3), staticCluster(4)},
 		"default port": {staticCluster(3), func(*lockd.Config) {}},
 		"Raft port":    {staticCluster(3), func(c *lockd.Config) { c.Join = []string{hostIP(1) + ":7401"} }},
 		"gossip":       {bootstrapExpect(3), bootstrapExpect(3)},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withThreeNodes(t, test.cluster, func(_ *testing.T, sim *simCluster) {
+			withThreeNodes(t, test.topology, func(_ *testing.T, sim *simCluster) {
 				sim.nodes[2].crash()
 				added := sim.add(test.added)
 				sim.run(added)
-				sim.await("n1 n2 (n3) n4", sim.nodes[:2]...)
+				sim.awaitMembers("n1 n2 (n3) n4", sim.nodes[:2]...)
 				sim.execute(added, lockd.CommandRemove, "n3")
-				sim.await("n1 n2 n4", sim.nodes[0], sim.nodes[1], added)
+				sim.awaitMembers("n1 n2 n4", sim.nodes[0], sim.nodes[1], added)
 			})
 		})
 	}
@@ -136,7 +136,7 @@ func TestInitialClusterMayGrowAfterBootstrap(t *testing.T) {
 		sim.nodes[0].crash()
 		staticCluster(4)(&sim.nodes[0].config)
 		sim.run(sim.nodes[0])
-		sim.await("n1 n2 n3 (n4)", sim.nodes...)
+		sim.awaitMembers("n1 n2 n3 (n4)", sim.nodes...)
 	})
 }
 
@@ -144,40 +144,40 @@ func TestRunningMemberIsNotReplaced(t *testing.T) {
 	withThreeNodes(t, staticCluster(3), func(_ *testing.T, sim *simCluster) {
 		duplicate := sim.add(staticCluster(3),
 			func(c *lockd.Config) { c.Name, c.InitialCluster[2].Raft = "n3", c.ListenRaft })
-		original := sim.status(sim.nodes[2]).ID
+		originalID := sim.status(sim.nodes[2]).ID
 		sim.run(duplicate)
 		time.Sleep(time.Minute)
 		if nodes := sim.status(sim.nodes[0]).Nodes; len(nodes) != 3 ||
-			!slices.ContainsFunc(nodes, func(n lockd.NodeState) bool { return n.ID == original }) {
+			!slices.ContainsFunc(nodes, func(n lockd.NodeState) bool { return n.ID == originalID }) {
 			sim.t.Fatalf("members = %+v, want the original three", nodes)
 		}
 		sim.nodes[2].crash()
-		sim.await("n1 n2 n3", sim.nodes[0], sim.nodes[1], duplicate)
+		sim.awaitMembers("n1 n2 n3", sim.nodes[0], sim.nodes[1], duplicate)
 	})
 }
 
 func TestEmptyListedNodesFindTheMovedCluster(t *testing.T) {
-	both := func(c *lockd.Config) {
+	withListAndGossip := func(c *lockd.Config) {
 		staticCluster(3)(c)
 		c.Join, c.ListenGossip = []string{hostIP(0), hostIP(3)}, strings.Replace(c.ListenRaft, ":7401", ":7402", 1)
 	}
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		for range 3 {
-			sim.run(sim.add(both))
+			sim.run(sim.add(withListAndGossip))
 		}
-		sim.await("n1 n2 n3", sim.nodes...)
-		moved := sim.add()
-		sim.run(moved)
-		sim.await("n1 n2 n3 n4", sim.nodes...)
-		sim.execute(moved, lockd.CommandTransfer, "n4")
+		sim.awaitMembers("n1 n2 n3", sim.nodes...)
+		newNode := sim.add()
+		sim.run(newNode)
+		sim.awaitMembers("n1 n2 n3 n4", sim.nodes...)
+		sim.execute(newNode, lockd.CommandTransfer, "n4")
 		for _, n := range sim.nodes[:3] {
-			sim.execute(moved, lockd.CommandRemove, n.config.Name)
+			sim.execute(newNode, lockd.CommandRemove, n.config.Name)
 			n.crash()
 		}
 		for _, n := range sim.nodes[:3] {
 			sim.wipe(n)
 		}
-		sim.await("n1 n2 n3 n4", sim.nodes...)
+		sim.awaitMembers("n1 n2 n3 n4", sim.nodes...)
 	})
 }
 
@@ -185,7 +185,7 @@ func TestEmptyNodesWaitForAClusterWithoutLeader(t *testing.T) {
 	for name, topology := range topologies {
 		t.Run(name, func(t *testing.T) {
 			withThreeNodes(t, topology, func(t *testing.T, sim *simCluster) {
-				old := sim.clusters()[0]
+				oldCluster := sim.clusters()[0]
 				sim.nodes[0].crash()
 				sim.nodes[1].crash()
 				time.Sleep(5 * time.Second)
@@ -198,9 +198,9 @@ func TestEmptyNodesWaitForAClusterWithoutLeader(t *testing.T) {
 				for _, n := range sim.nodes {
 					sim.wipe(n)
 				}
-				sim.await("n1 n2 n3", sim.nodes...)
-				if sim.clusters()[0] == old {
-					t.Errorf("the new cluster has the ID of the old one, %s", old)
+				sim.awaitMembers("n1 n2 n3", sim.nodes...)
+				if sim.clusters()[0] == oldCluster {
+					t.Errorf("the new cluster has the ID of the old one, %s", oldCluster)
 				}
 			})
 		})
@@ -233,13 +233,14 @@ func TestUnconfiguredNodeCreatesNoSecondCluster(t *testing.T) {
 				n.config.Ready = nil
 				staticCluster(3)(&n.config)
 				sim.run(n)
-				sim.await("n1 n2 n3", sim.nodes...)
+				sim.awaitMembers("n1 n2 n3", sim.nodes...)
 			})
 		})
 	}
 }
 
-// startPartitioned wipes node i, and isolates it from the other nodes for a while.
+// startPartitioned wipes and restarts node i, and isolates it from the other nodes for the duration
+// d.
 func (sim *simCluster) startPartitioned(i int, d time.Duration) {
 	for j := range sim.nodes {
 		if j != i {
@@ -265,7 +266,7 @@ func TestOlderSingleNodeReportsAConflict(t *testing.T) {
 		sim.execute(sim.nodes[0], lockd.CommandRemove, "n3")
 		time.Sleep(20 * time.Second)
 		if got := sim.status(n).Conflict; got != "" {
-			t.Errorf("conflict after the removal = %q", got)
+			t.Errorf("conflict after the removal = %q, want none", got)
 		}
 	})
 }
@@ -284,16 +285,18 @@ func TestRaftPortAdmissionRequiresTheGossipKey(t *testing.T) {
 			gossipKey(1)(&n.config)
 			n.config.Join = []string{hostIP(0) + ":7401"}
 			sim.run(n)
-			sim.await("n1 n2 n3 n4", sim.nodes...)
+			sim.awaitMembers("n1 n2 n3 n4", sim.nodes...)
 		})
 }
 
 func TestIntroducingAGossipKeyEvictsNoVoter(t *testing.T) {
-	sized := func(c *lockd.Config) { c.BootstrapExpect, c.DeclaredSize, c.ReplaceAfter = 3, 3, 10*time.Second }
-	withThreeNodes(t, sized, func(t *testing.T, sim *simCluster) {
+	withDeclaredSize := func(c *lockd.Config) {
+		c.BootstrapExpect, c.DeclaredSize, c.ReplaceAfter = 3, 3, 10*time.Second
+	}
+	withThreeNodes(t, withDeclaredSize, func(t *testing.T, sim *simCluster) {
 		sim.execute(sim.nodes[0], lockd.CommandTransfer, "n1")
-		sim.run(sim.add(sized))
-		sim.await("n1 n2 n3 (n4)", sim.nodes...)
+		sim.run(sim.add(withDeclaredSize))
+		sim.awaitMembers("n1 n2 n3 (n4)", sim.nodes...)
 		n := sim.nodes[2]
 		n.stop() // a graceful stop also leaves gossip
 		if err := <-n.runErr; err != nil && !errors.Is(err, context.Canceled) {
@@ -302,7 +305,7 @@ func TestIntroducingAGossipKeyEvictsNoVoter(t *testing.T) {
 		gossipKey(1)(&n.config)
 		sim.run(n)
 		time.Sleep(time.Minute)
-		sim.await("n1 n2 n3 (n4)", sim.nodes...)
+		sim.awaitMembers("n1 n2 n3 (n4)", sim.nodes...)
 		if h, err := n.server.Health(t.Context()); err != nil || h.Healthy != 3 {
 			t.Errorf("health = %+v, %v; want 3 healthy voters", h, err)
 		}
@@ -317,6 +320,6 @@ func TestJoinAcceptsARaftAddress(t *testing.T) {
 		if _, err := n.server.Join(t.Context(), hostIP(0)+":7401"); err != nil {
 			t.Fatal(err)
 		}
-		sim.await("n1 n2 n3 n4", sim.nodes...)
+		sim.awaitMembers("n1 n2 n3 n4", sim.nodes...)
 	})
 }

@@ -92,7 +92,7 @@ func (n *node) serve(ctx, nodeCtx, serveCtx context.Context, tasks *taskGroup, s
 	tasks.start(serveCtx, "disk monitor", func(ctx context.Context) error { return n.disk.Run(ctx, n.raft.Node) })
 	tasks.start(serveCtx, "budget monitor",
 		func(ctx context.Context) error { return n.budget.Watch(ctx, n.clients, n.log) })
-	tasks.start(serveCtx, "role monitor", n.followRole)
+	tasks.start(serveCtx, "role monitor", n.monitorRole)
 	tasks.start(serveCtx, "leader monitor", n.cluster.LogLeaderLoss)
 	tasks.start(serveCtx, "removal monitor", func(ctx context.Context) error {
 		return n.cluster.WatchRemoval(ctx, n.onRemovalChange)
@@ -166,25 +166,25 @@ func (n *node) onRemovalChange(removal error) {
 	}
 }
 
-// followRole logs changes of the node's role, except for repeated pre-votes, and passes each new
-// configuration to the components that depend on it.
+// monitorRole logs changes of the node's role, except for repeated pre-votes, and passes each new
+// Raft configuration to the components that depend on it.
 //
-// A leader can overwrite an uncommitted configuration with another one at the same index. The
-// configuration is therefore also compared in each new term, which happens before this node can
-// become the leader.
-func (n *node) followRole(ctx context.Context) error {
-	var last, logged raft.SoftState
+// A leader can overwrite an uncommitted configuration with another one at the same index, so
+// comparing indexes is not enough. monitorRole also compares the contents whenever the term
+// changes. That covers the moment before this node becomes the leader.
+func (n *node) monitorRole(ctx context.Context) error {
+	var lastState, loggedState raft.SoftState
 	var config raft.Config
 	for {
 		state, changed := n.role.Get()
 		current := raft.SoftState{Role: state.Role, Term: state.Term, Leader: state.Leader}
-		if current != logged && state.Role != raft.PreCandidate {
-			logged = current
+		if current != loggedState && state.Role != raft.PreCandidate {
+			loggedState = current
 			n.log.Info("role changed", slog.String("role", state.Role.String()),
 				slog.Uint64("term", uint64(state.Term)),
 				slog.String("leader", n.directory.Name(state.Leader)))
 		}
-		if state.Config != last.Config || state.Term != last.Term {
+		if state.Config != lastState.Config || state.Term != lastState.Term {
 			s, _, err := n.raft.Status(ctx)
 			if err == nil && !bytes.Equal(s.Config.AppendBinary(nil), config.AppendBinary(nil)) {
 				config = s.Config
@@ -198,7 +198,7 @@ func (n *node) followRole(ctx context.Context) error {
 				}
 			}
 		}
-		last = state
+		lastState = state
 		select {
 		case <-changed:
 		case <-ctx.Done():

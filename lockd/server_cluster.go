@@ -115,7 +115,8 @@ const (
 	CommandPromote  = peers.CommandPromote  // promote a learner to voter
 	CommandDemote   = peers.CommandDemote   // demote a voter to learner
 	CommandTransfer = peers.CommandTransfer // transfer leadership to the named voter, or to any voter
-	CommandEndWait  = peers.CommandEndWait  // end the wait after a restore; see [Server.EndWait]
+	// CommandEndWait ends the embargo after a restore; see [Server.EndWait].
+	CommandEndWait = peers.CommandEndWait
 )
 
 // ErrNode is wrapped by the error of a cluster command whose node name is unknown or ambiguous.

@@ -27,16 +27,16 @@ func dialTCP(ctx context.Context, address string) (net.Conn, error) {
 // report the same state.
 func checkLockHandoff(t *testing.T, dial func(context.Context, string) (net.Conn, error), endpoints []string) {
 	t.Helper()
-	first, last := connect(t, dial, endpoints[0]), connect(t, dial, endpoints[len(endpoints)-1])
-	a, b := first.open(1, 10*time.Second), last.open(2, 10*time.Second)
-	held := first.acquire(a, 1, "jobs/nightly", 0)
+	firstClient, lastClient := connect(t, dial, endpoints[0]), connect(t, dial, endpoints[len(endpoints)-1])
+	a, b := firstClient.open(1, 10*time.Second), lastClient.open(2, 10*time.Second)
+	held := firstClient.acquire(a, 1, "jobs/nightly", 0)
 	if held.Code != wire.Granted || held.Token == 0 {
 		t.Fatalf("first Acquire: got %+v, want a grant with a token", held)
 	}
-	if got := last.acquire(b, 1, "jobs/nightly", 0); got.Code != wire.Held {
+	if got := lastClient.acquire(b, 1, "jobs/nightly", 0); got.Code != wire.Held {
 		t.Fatalf("Acquire of a held lock without waiting: got %v, want Held", got.Code)
 	}
-	if got := last.acquire(b, 2, "jobs/nightly", wire.Forever); got.Code != wire.Queued {
+	if got := lastClient.acquire(b, 2, "jobs/nightly", wire.Forever); got.Code != wire.Queued {
 		t.Fatalf("Acquire of a held lock with waiting: got %v, want Queued", got.Code)
 	}
 	for i, address := range endpoints {
@@ -46,19 +46,19 @@ func checkLockHandoff(t *testing.T, dial func(context.Context, string) (net.Conn
 			t.Errorf("Get via node %d: got %+v, want one holder with token %d and one waiter", i, got.Lock, held.Token)
 		}
 	}
-	if resp := first.keepAlive(a); resp.Result != 1 {
+	if resp := firstClient.keepAlive(a); resp.Result != 1 {
 		t.Errorf("KeepAlive via the first node: got status %d, want renewed", resp.Result)
 	}
-	if resp := last.keepAlive(b); resp.Result != 1 {
+	if resp := lastClient.keepAlive(b); resp.Result != 1 {
 		t.Errorf("KeepAlive via the last node: got status %d, want renewed", resp.Result)
 	}
-	if code := first.release(a, 2, "jobs/nightly", held.Token); code != wire.OK {
+	if code := firstClient.release(a, 2, "jobs/nightly", held.Token); code != wire.OK {
 		t.Fatalf("Release: got %v, want OK", code)
 	}
-	waitOver, _ := last.awaitEvent(10*time.Second,
+	waitEnded, _ := lastClient.awaitEvent(10*time.Second,
 		func(m wire.Message) bool { _, ok := m.(*wire.WaitOver); return ok }).(*wire.WaitOver)
-	if waitOver.Outcome.Code != wire.Granted || waitOver.Outcome.Token <= held.Token {
-		t.Errorf("got wait outcome %+v, want a grant with a token above %d", waitOver.Outcome, held.Token)
+	if waitEnded.Outcome.Code != wire.Granted || waitEnded.Outcome.Token <= held.Token {
+		t.Errorf("got wait outcome %+v, want a grant with a token above %d", waitEnded.Outcome, held.Token)
 	}
 }
 
@@ -133,20 +133,21 @@ func TestRemovalIsLoggedOnce(t *testing.T) {
 	})
 }
 
-// A partitioned node must log the loss and the return of its leader. It must log neither if the
-// leader returns while the node is still diagnosing the loss.
+// A partitioned node must log when it loses its leader and when it has a leader again. If the
+// partition heals while the node is still diagnosing the loss, it must log neither message.
 func TestLeaderLossIsLogged(t *testing.T) {
 	for _, test := range []struct {
-		until time.Duration // since the start; the node checks for a leader every 10 s
-		want  []string
+		// healAfter is measured from the start. The node checks for a leader every 10 s.
+		healAfter time.Duration
+		want      []string
 	}{
-		{until: time.Minute, want: []string{"no leader", "a leader again"}},
-		{until: 20300 * time.Millisecond},
-		{until: 21 * time.Second},
+		{healAfter: time.Minute, want: []string{"no leader", "a leader again"}},
+		{healAfter: 20300 * time.Millisecond},
+		{healAfter: 21 * time.Second},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var log bytes.Buffer // the handler serializes writes
-			heal := time.After(test.until)
+			heal := time.After(test.healAfter)
 			c := testcluster.StartBubble(t, 3, func(i int, c *lockd.Config) {
 				if i == 2 {
 					c.Logger = slog.New(slog.NewTextHandler(&log, nil))
@@ -170,7 +171,7 @@ func TestLeaderLossIsLogged(t *testing.T) {
 			}
 			if !slices.Equal(messages, test.want) {
 				t.Errorf("partitioned until %v: got log messages %q, want %q:\n%s",
-					test.until, messages, test.want, &log)
+					test.healAfter, messages, test.want, &log)
 			}
 		})
 	}
@@ -210,18 +211,18 @@ func TestSessionExpiresWithoutKeepalives(t *testing.T) {
 		const ttl = 5 * time.Second
 		c := testcluster.StartBubble(t, 3)
 		dial := c.Net.Host("client").Dial
-		silent, waiter := connect(t, dial, c.Endpoints()[0]), connect(t, dial, c.Endpoints()[1])
-		a, b := silent.open(1, ttl), waiter.open(2, time.Minute)
-		opened := time.Now()
-		silent.acquire(a, 1, "x", 0)
+		idleClient, waiter := connect(t, dial, c.Endpoints()[0]), connect(t, dial, c.Endpoints()[1])
+		a, b := idleClient.open(1, ttl), waiter.open(2, time.Minute)
+		openedAt := time.Now()
+		idleClient.acquire(a, 1, "x", 0)
 		waiter.acquire(b, 1, "x", wire.Forever)
-		waitOver, _ := waiter.awaitEvent(ttl+2*time.Second,
+		waitEnded, _ := waiter.awaitEvent(ttl+2*time.Second,
 			func(m wire.Message) bool { _, ok := m.(*wire.WaitOver); return ok }).(*wire.WaitOver)
-		if elapsed := time.Since(opened); elapsed < ttl-100*time.Millisecond || elapsed > ttl+300*time.Millisecond {
+		if elapsed := time.Since(openedAt); elapsed < ttl-100*time.Millisecond || elapsed > ttl+300*time.Millisecond {
 			t.Errorf("lock was granted after %v, want the TTL of %v plus at most 300ms", elapsed, ttl)
 		}
-		if waitOver.Outcome.Code != wire.Granted || waitOver.Outcome.Previous.How != locktypes.Expired {
-			t.Errorf("got wait outcome %+v, want a grant after an expired hold", waitOver.Outcome)
+		if waitEnded.Outcome.Code != wire.Granted || waitEnded.Outcome.Previous.How != locktypes.Expired {
+			t.Errorf("got wait outcome %+v, want a grant after an expired hold", waitEnded.Outcome)
 		}
 	})
 }
@@ -233,12 +234,12 @@ func TestGracefulStopOfTheLeader(t *testing.T) {
 		leader := leaderOf(t, c)
 		client := connect(t, c.Net.Host("client").Dial, c.Endpoints()[(leader+1)%3])
 		ref := client.open(1, time.Minute)
-		before := time.Now()
+		start := time.Now()
 		c.Stop(leader)
 		if got := client.acquire(ref, 1, "a", 0); got.Code != wire.Granted {
 			t.Errorf("Acquire after the leader stopped: got %v, want Granted", got.Code)
 		}
-		if elapsed := time.Since(before); elapsed > 700*time.Millisecond {
+		if elapsed := time.Since(start); elapsed > 700*time.Millisecond {
 			t.Errorf("stopping the leader and acquiring a lock took %v, want at most 700ms", elapsed)
 		}
 	})
@@ -250,7 +251,7 @@ func TestTransferLeadership(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.StartBubble(t, 3)
 		leader := leaderOf(t, c)
-		before := time.Now()
+		start := time.Now()
 		for i := range 3 {
 			if i != leader {
 				if err := c.Server(i).TransferLeadership(t.Context()); err != nil {
@@ -267,7 +268,7 @@ func TestTransferLeadership(t *testing.T) {
 		if got := leaderOf(t, c); got == leader {
 			t.Errorf("%s is still the leader", c.Name(got))
 		}
-		if elapsed := time.Since(before); elapsed > 300*time.Millisecond {
+		if elapsed := time.Since(start); elapsed > 300*time.Millisecond {
 			t.Errorf("transfer took %v, want at most 300ms", elapsed)
 		}
 		single := testcluster.StartBubble(t, 1)
@@ -289,10 +290,10 @@ func TestGracefulStopSendsGoodbye(t *testing.T) {
 		c := testcluster.StartBubble(t, 1)
 		client := connect(t, c.Net.Host("client").Dial, c.Endpoints()[0])
 		c.Stop(0)
-		bye, _ := client.awaitEvent(time.Second,
+		goodbye, _ := client.awaitEvent(time.Second,
 			func(m wire.Message) bool { _, ok := m.(*wire.Goodbye); return ok }).(*wire.Goodbye)
-		if bye.Code != wire.ShuttingDown {
-			t.Errorf("got Goodbye code %v, want ShuttingDown", bye.Code)
+		if goodbye.Code != wire.ShuttingDown {
+			t.Errorf("got Goodbye code %v, want ShuttingDown", goodbye.Code)
 		}
 	})
 }

@@ -76,7 +76,7 @@ func TestSaveSnapshotFailsOnStaleNode(t *testing.T) {
 						c.Net.Cut(name, other)
 					}
 				}
-				acknowledged := leaseVia(t, c, 1, "a")
+				ackedIndex := leaseVia(t, c, 1, "a")
 
 				var b bytes.Buffer
 				err := c.Server(test.node).SaveSnapshot(t.Context(), &b)
@@ -86,8 +86,8 @@ func TestSaveSnapshotFailsOnStaleNode(t *testing.T) {
 				if err := c.Server(test.node).SaveStaleSnapshot(t.Context(), &b); err != nil {
 					t.Fatal(err)
 				}
-				if index := snapshotIndex(t, &b); index >= acknowledged {
-					t.Errorf("the stale snapshot has index %d, want less than %d", index, acknowledged)
+				if index := snapshotIndex(t, &b); index >= ackedIndex {
+					t.Errorf("the stale snapshot has index %d, want less than %d", index, ackedIndex)
 				}
 			})
 		})
@@ -98,13 +98,13 @@ func TestSaveSnapshotWaitsForLaggingNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startWithLeaderN1(t)
 		c.Net.Delay("n1", "n3", 100*time.Millisecond)
-		acknowledged := leaseVia(t, c, 0, "a")
+		ackedIndex := leaseVia(t, c, 0, "a")
 		var b bytes.Buffer
 		if err := c.Server(2).SaveSnapshot(t.Context(), &b); err != nil {
 			t.Fatal(err)
 		}
-		if index := snapshotIndex(t, &b); index < acknowledged {
-			t.Errorf("the snapshot has index %d, want at least %d", index, acknowledged)
+		if index := snapshotIndex(t, &b); index < ackedIndex {
+			t.Errorf("the snapshot has index %d, want at least %d", index, ackedIndex)
 		}
 	})
 }

@@ -28,9 +28,7 @@ func TestGossipMethodsFailDuringStartup(t *testing.T) {
 			ListenGossip: "10.0.0.1:7402",
 			Join:         []string{"10.0.0.2"},
 			Dial:         host.Dial,
-			ListenPacket: func(_ context.Context, address string) (net.PacketConn,
-				error,
-			) {
+			ListenPacket: func(_ context.Context, address string) (net.PacketConn, error) {
 				return host.ListenPacket(address)
 			},
 			Listen: func(ctx context.Context, address string) (net.Listener, error) {

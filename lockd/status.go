@@ -72,27 +72,29 @@ func (n *node) checkReady(ctx context.Context) error {
 
 // NodeStatus describes a node and its view of the cluster. It is the response of /status.
 type NodeStatus struct {
-	Node        string    `json:"node"`
-	ID          string    `json:"id"` // peer ID: node ID and data directory incarnation
+	Node string `json:"node"`
+	// ID is the peer ID: the node ID and the random ID of its data directory.
+	ID          string    `json:"id"`
 	Cluster     string    `json:"cluster"`
-	Incarnation string    `json:"incarnation"`
+	Incarnation string    `json:"incarnation"` // changes with each restore or recovery
 	Version     string    `json:"version"`
 	Started     time.Time `json:"started"`
 	Role        string    `json:"role"` // leader, follower, candidate or learner
 	Term        uint64    `json:"term"`
-	// Leader's name; empty if there is no leader.
+	// Leader is the name of the leader, or empty if there is none.
 	Leader   string      `json:"leader"`
 	LeaderID string      `json:"leader_id,omitempty"` // distinguishes members with the same name
 	Nodes    []NodeState `json:"nodes"`
 	Applied  uint64      `json:"applied"`
 	Commit   uint64      `json:"commit"`
 	Clock    string      `json:"cluster_time"`
-	GrantsIn int64       `json:"grants_in_ms,omitempty"` // remaining embargo after a restore
-	Locks    int         `json:"locks"`
-	Holds    int         `json:"holds"`
-	Waiters  int         `json:"waiters"`
-	Sessions int         `json:"sessions"`
-	Disk     DiskState   `json:"disk"`
+	// GrantsIn is the time in milliseconds until a restored cluster starts to grant locks.
+	GrantsIn int64     `json:"grants_in_ms,omitempty"`
+	Locks    int       `json:"locks"`
+	Holds    int       `json:"holds"`
+	Waiters  int       `json:"waiters"`
+	Sessions int       `json:"sessions"`
+	Disk     DiskState `json:"disk"`
 	// State is the memory usage of locks, sessions and waiters, and its limit on this node.
 	State StateSize `json:"state"`
 	// Budgets lists the node's resource usage. A request that would exceed a budget is rejected or
@@ -121,8 +123,8 @@ type NodeStatus struct {
 	Client string `json:"client,omitempty"`
 	// InitialCluster lists the names in Config.InitialCluster while the node has no cluster.
 	InitialCluster []string `json:"initial_cluster,omitempty"`
-	// RestoreBlocked reports whether the node was restored and is waiting for the node that Waits
-	// names to stop.
+	// RestoreBlocked reports whether the node was restored and cannot start because another node is
+	// still running. Waits names that node.
 	RestoreBlocked bool `json:"restore_blocked,omitempty"`
 	// Conflict describes another running cluster that expects a member at this node's Raft address.
 	// It is empty if there is none.
@@ -154,13 +156,13 @@ type Budget = budget.Budget
 // DiskState describes the file system of the data directory. It is zero for an in-memory node.
 type DiskState struct {
 	Free uint64 `json:"free_bytes"`
-	Mark uint64 `json:"mark_bytes"` // value of Config.MinFree
+	Mark uint64 `json:"mark_bytes"` // free space threshold; see Config.MinFree
 	Full bool   `json:"full"`
 }
 
 // status implements Server.Status.
 func (n *node) status(ctx context.Context) (NodeStatus, error) {
-	s := NodeStatus{Node: n.config.Name, Version: version(), Started: n.started, Role: "starting"}
+	s := NodeStatus{Node: n.config.Name, Version: version(), Started: n.startTime, Role: "starting"}
 	s.TLS, s.Mismatches = n.tlsStatus(), n.mismatches()
 	if n.hasOpened() {
 		s.Client = n.advertisedClient()
@@ -187,13 +189,8 @@ func (n *node) status(ctx context.Context) (NodeStatus, error) {
 		s.LeaderID = raftStatus.Leader.String()
 	}
 	s.Role, s.Term, s.Leader = roleName(raftStatus), uint64(raftStatus.Term), n.directory.Name(raftStatus.Leader)
-	s.Applied, s.Commit, s.Nodes, s.Disk = uint64(
-		applied,
-	), uint64(
-		raftStatus.Commit,
-	), n.nodeStates(
-		raftStatus,
-	), n.diskState()
+	s.Applied, s.Commit = uint64(applied), uint64(raftStatus.Commit)
+	s.Nodes, s.Disk = n.nodeStates(raftStatus), n.diskState()
 	if err := n.cluster.Removal(); err != nil {
 		s.Removed = err.Error()
 	}

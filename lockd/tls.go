@@ -33,14 +33,14 @@ const (
 	TLSRequire TLSMode = "require"
 )
 
-func (m TLSMode) transitional() bool     { return m != "" && m != TLSRequire }
+func (m TLSMode) isTransitional() bool   { return m != "" && m != TLSRequire }
 func (m TLSMode) acceptsPlaintext() bool { return m == TLSAllow || m == TLSPrefer }
 
 // TLSStatus describes a node in a TLSMode other than TLSRequire.
 type TLSStatus struct {
 	Mode TLSMode `json:"mode"`
-	// InsecureClients lists the clients that TLSRequire would have rejected since the node started,
-	// newest first. It has at most 64 entries.
+	// InsecureClients lists the clients that have connected since the node started and that
+	// TLSRequire would reject. It has at most 64 entries, newest first.
 	InsecureClients []InsecureClient `json:"insecure_clients"`
 }
 
@@ -49,7 +49,7 @@ type InsecureClient = tlsmux.Client
 
 func (c *Config) checkTLSMode() error {
 	switch m := c.TLSMode; {
-	case !m.transitional():
+	case !m.isTransitional():
 	case !m.acceptsPlaintext() && m != TLSOptionalClientCert:
 		return fmt.Errorf("TLSMode %q is not allow, prefer, optional-client-cert or require", m)
 	case c.ClientTLS == nil && c.RaftTLS == nil:
@@ -67,8 +67,8 @@ func (c *Config) acceptsPlaintextNodes() bool {
 }
 
 // checkAdmitsNodes returns an error if the node protects its client port but cannot authenticate
-// other nodes. Validate permits that only for a single node, which must then admit no member,
-// because a member receives the entire state.
+// other nodes. Validate permits such a configuration only for a single node. That node must not
+// admit other members, because a member receives the entire state.
 func (c *Config) checkAdmitsNodes() error {
 	if c.AccessFile != "" && c.CheckNode == nil || c.ClientTLS != nil && c.PeerTLS == nil {
 		return errors.New("the leader has TLS or access rules, but cannot authenticate nodes: restart it with --tls-ca")
@@ -80,7 +80,7 @@ func (c *Config) checkAdmitsNodes() error {
 // listeners handle TLS.
 func (n *node) applyTLSMode() {
 	mode := n.config.TLSMode
-	if !mode.transitional() {
+	if !mode.isTransitional() {
 		n.clientTLS = n.config.ClientTLS
 		return
 	}
@@ -105,7 +105,7 @@ func (n *node) applyTLSMode() {
 // trackInsecureHTTP records the HTTP requests that TLSRequire would reject. It ignores the health
 // endpoints, because the CLI requests them in plaintext to detect whether the port uses TLS.
 func (n *node) trackInsecureHTTP(h http.Handler) http.Handler {
-	if !n.config.TLSMode.transitional() {
+	if !n.config.TLSMode.isTransitional() {
 		return h
 	}
 	usesTLS, needsCertificates := n.httpUsesTLS(), requiresCertificates(n.config.ClientTLS)
@@ -130,13 +130,13 @@ func requiresCertificates(c *tls.Config) bool {
 // isAuthenticated reports whether an API request is local or has a verified certificate or a
 // credential.
 func (n *node) isAuthenticated(r *http.Request) bool {
-	credential := n.access != nil && strings.HasPrefix(r.Header.Get("Authorization"), "Bearer ")
-	return len(certificateNames(r)) > 0 || credential || admin.IsLocal(r)
+	hasCredential := n.access != nil && strings.HasPrefix(r.Header.Get("Authorization"), "Bearer ")
+	return len(certificateNames(r)) > 0 || hasCredential || admin.IsLocal(r)
 }
 
 // tlsStatus returns nil unless the node is in a transitional mode.
 func (n *node) tlsStatus() *TLSStatus {
-	if !n.config.TLSMode.transitional() {
+	if !n.config.TLSMode.isTransitional() {
 		return nil
 	}
 	return &TLSStatus{Mode: n.config.TLSMode, InsecureClients: n.insecureClients.List()}

@@ -28,10 +28,10 @@ const noTLS lockd.TLSMode = "off"
 
 // pki is a CA with one certificate for all nodes and one for the client "app".
 type pki struct {
-	t              *testing.T
-	dir            string
-	nodes, clients *certs.Store
-	anonymous, app *tls.Config // for clients without and with a certificate
+	t                      *testing.T
+	dir                    string
+	nodeCerts, clientCerts *certs.Store
+	anonymousTLS, appTLS   *tls.Config // for clients without and with a certificate
 }
 
 func newPKI(t *testing.T) *pki {
@@ -45,19 +45,21 @@ func newPKI(t *testing.T) *pki {
 	app, err := authority.IssueClient("app", notAfter)
 	p.must(err)
 	o := certs.Options{
-		Cert: p.file("node.pem", node.CertPEM), Key: p.file("node.key", node.KeyPEM), CA: p.file("ca.pem", ca.CertPEM),
+		Cert: p.writeFile("node.pem", node.CertPEM),
+		Key:  p.writeFile("node.key", node.KeyPEM),
+		CA:   p.writeFile("ca.pem", ca.CertPEM),
 	}
-	p.clients, err = certs.Open(o)
+	p.clientCerts, err = certs.Open(o)
 	p.must(err)
 	o.Node = certs.NodeName(lockd.DefaultClusterName)
-	p.nodes, err = certs.Open(o)
+	p.nodeCerts, err = certs.Open(o)
 	p.must(err)
 	pair, err := tls.X509KeyPair(app.CertPEM, app.KeyPEM)
 	p.must(err)
-	p.anonymous = &tls.Config{RootCAs: x509.NewCertPool(), ServerName: "node"}
-	p.anonymous.RootCAs.AddCert(ca.Certificate)
-	p.app = p.anonymous.Clone()
-	p.app.Certificates = []tls.Certificate{pair}
+	p.anonymousTLS = &tls.Config{RootCAs: x509.NewCertPool(), ServerName: "node"}
+	p.anonymousTLS.RootCAs.AddCert(ca.Certificate)
+	p.appTLS = p.anonymousTLS.Clone()
+	p.appTLS.Certificates = []tls.Certificate{pair}
 	return p
 }
 
@@ -68,26 +70,27 @@ func (p *pki) must(err error) {
 	}
 }
 
-func (p *pki) file(name string, content []byte) string {
+func (p *pki) writeFile(name string, content []byte) string {
 	p.t.Helper()
 	path := filepath.Join(p.dir, name)
 	p.must(os.WriteFile(path, content, 0o600))
 	return path
 }
 
-// stage returns an option that configures mutual TLS on every port as "lockd serve" does.
-func (p *pki) stage(mode lockd.TLSMode) func(*lockd.Config) {
+// withMode returns an option that configures mutual TLS on every port as "lockd serve" does, in the
+// given TLS mode.
+func (p *pki) withMode(mode lockd.TLSMode) func(*lockd.Config) {
 	return func(c *lockd.Config) {
 		c.TLSMode, c.ClientTLS, c.RaftTLS, c.PeerTLS, c.CheckNode = "", nil, nil, nil, nil
 		if mode == noTLS {
 			return
 		}
 		var err error
-		c.ClientTLS, err = p.clients.Server(p.nodes)
+		c.ClientTLS, err = p.clientCerts.Server(p.nodeCerts)
 		p.must(err)
-		c.RaftTLS, err = p.nodes.Peer()
+		c.RaftTLS, err = p.nodeCerts.Peer()
 		p.must(err)
-		c.TLSMode, c.PeerTLS, c.CheckNode = mode, c.RaftTLS, p.nodes.CheckNode
+		c.TLSMode, c.PeerTLS, c.CheckNode = mode, c.RaftTLS, p.nodeCerts.CheckNode
 	}
 }
 
@@ -100,7 +103,7 @@ func (sim *simCluster) startThree(options ...func(*lockd.Config)) {
 			c.Join = []string{hostIP(0), hostIP(1), hostIP(2)}
 		})...))
 	}
-	sim.await("n1 n2 n3", sim.nodes...)
+	sim.awaitMembers("n1 n2 n3", sim.nodes...)
 }
 
 // restartWith stops a node gracefully and starts it with a changed configuration.
@@ -172,13 +175,13 @@ func TestTLSIsEnabledAndDisabledByRollingRestarts(t *testing.T) {
 		p := newPKI(t)
 		sim.startThree()
 		// The holder has one session throughout and switches protocol at its next reconnection.
-		protocol := make(chan *tls.Config, 1)
-		protocol <- nil
+		holderTLS := make(chan *tls.Config, 1)
+		holderTLS <- nil
 		holder, err := client.New(client.Config{
 			Endpoints: []string{sim.nodes[0].config.ListenClient},
 			Dial: func(ctx context.Context, address string) (net.Conn, error) {
-				config := <-protocol
-				protocol <- config
+				config := <-holderTLS
+				holderTLS <- config
 				return sim.dialFrom("holder", config)(ctx, address)
 			},
 		})
@@ -191,17 +194,17 @@ func TestTLSIsEnabledAndDisabledByRollingRestarts(t *testing.T) {
 			client *tls.Config
 		}{
 			{lockd.TLSAllow, nil},
-			{lockd.TLSPrefer, p.app},
-			{lockd.TLSRequire, p.app},
-			{lockd.TLSPrefer, p.app},
+			{lockd.TLSPrefer, p.appTLS},
+			{lockd.TLSRequire, p.appTLS},
+			{lockd.TLSPrefer, p.appTLS},
 			{lockd.TLSAllow, nil},
 			{noTLS, nil},
 		} {
-			<-protocol
-			protocol <- step.client
+			<-holderTLS
+			holderTLS <- step.client
 			for i, n := range sim.nodes {
-				sim.restartWith(n, p.stage(step.mode))
-				sim.await("n1 n2 n3", sim.nodes...)
+				sim.restartWith(n, p.withMode(step.mode))
+				sim.awaitMembers("n1 n2 n3", sim.nodes...)
 				// A write through each node checks forwarding between different stages.
 				for j, via := range sim.nodes {
 					c := connect(t, sim.dialFrom("app", step.client), via.config.ListenClient)
@@ -222,9 +225,9 @@ func TestTLSIsEnabledAndDisabledByRollingRestarts(t *testing.T) {
 
 func TestTLSModesAdmitAndReportClients(t *testing.T) {
 	for _, test := range []struct {
-		mode                 lockd.TLSMode
-		plaintext, anonymous bool
-		insecure             []string
+		mode                               lockd.TLSMode
+		acceptsPlaintext, acceptsAnonymous bool
+		wantInsecure                       []string
 	}{
 		{lockd.TLSAllow, true, true, []string{"app client certificate", "app client tls", "browser http certificate"}},
 		{lockd.TLSPrefer, true, true, []string{"app client certificate", "app client tls", "browser http certificate"}},
@@ -234,19 +237,20 @@ func TestTLSModesAdmitAndReportClients(t *testing.T) {
 		t.Run(string(test.mode), func(t *testing.T) {
 			withSimCluster(t, func(t *testing.T, sim *simCluster) {
 				p := newPKI(t)
-				sim.startThree(p.stage(test.mode))
+				sim.startThree(p.withMode(test.mode))
 				for _, n := range sim.nodes { // the leader also has connections from nodes, which are not clients
 					acceptsHello := func(config *tls.Config) bool {
 						return sim.acceptsHello(n, wire.RoleClient, config, wire.ID{})
 					}
-					got := []bool{acceptsHello(nil), acceptsHello(p.anonymous), acceptsHello(p.app)}
-					if want := []bool{test.plaintext, test.anonymous, true}; !cmp.Equal(got, want) {
+					got := []bool{acceptsHello(nil), acceptsHello(p.anonymousTLS), acceptsHello(p.appTLS)}
+					if want := []bool{test.acceptsPlaintext, test.acceptsAnonymous, true}; !cmp.Equal(got, want) {
 						t.Errorf("accepts plaintext, TLS, mutual TLS: %v, want %v", got, want)
 					}
-					if status, body := sim.httpGet(n, "/v1/locks", nil); (status == http.StatusOK) != test.anonymous {
+					status, body := sim.httpGet(n, "/v1/locks", nil)
+					if (status == http.StatusOK) != test.acceptsAnonymous {
 						t.Errorf("API request without a certificate: %d %s", status, body)
 					}
-					if diff := cmp.Diff(test.insecure, insecureClients(sim.status(n))); diff != "" {
+					if diff := cmp.Diff(test.wantInsecure, insecureClients(sim.status(n))); diff != "" {
 						t.Errorf("insecure clients of %s (-want +got):\n%s", n.config.Name, diff)
 					}
 				}
@@ -268,18 +272,21 @@ func insecureClients(s lockd.NodeStatus) (list []string) {
 func TestAccessRulesRejectPlaintextNodes(t *testing.T) {
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		p := newPKI(t)
-		rules := p.file("access.yaml", []byte("identities:\n  app: { certificates: [app], may: [{ admin: true }] }\n"))
-		sim.startThree(p.stage(lockd.TLSPrefer), func(c *lockd.Config) { c.AccessFile = rules })
+		rules := p.writeFile("access.yaml",
+			[]byte("identities:\n  app: { certificates: [app], may: [{ admin: true }] }\n"))
+		sim.startThree(p.withMode(lockd.TLSPrefer), func(c *lockd.Config) { c.AccessFile = rules })
 		n := sim.nodes[0]
 		cluster := connect(t, sim.dialFrom("app", nil), n.config.ListenClient).welcome.Cluster
 		acceptsHello := func(config *tls.Config) bool { return sim.acceptsHello(n, wire.RoleNode, config, cluster) }
-		got := []bool{acceptsHello(nil), acceptsHello(p.anonymous), acceptsHello(p.app), acceptsHello(n.config.PeerTLS)}
+		got := []bool{
+			acceptsHello(nil), acceptsHello(p.anonymousTLS), acceptsHello(p.appTLS), acceptsHello(n.config.PeerTLS),
+		}
 		if want := []bool{false, false, false, true}; !cmp.Equal(got, want) {
 			t.Errorf("accepts a node by plaintext, TLS, client certificate, node certificate: %v, want %v", got, want)
 		}
 
 		// The HTTP port accepts both protocols and identifies clients by their certificates.
-		for config, want := range map[*tls.Config]int{nil: 401, p.anonymous: 401, p.app: 200} {
+		for config, want := range map[*tls.Config]int{nil: 401, p.anonymousTLS: 401, p.appTLS: 200} {
 			if status, body := sim.httpGet(n, "/status", config); status != want {
 				t.Errorf("/status: %d %s, want %d", status, body, want)
 			}
@@ -290,10 +297,10 @@ func TestAccessRulesRejectPlaintextNodes(t *testing.T) {
 		}
 
 		// The Raft port rejects a node that dials in plaintext.
-		plain := sim.nodes[2]
-		sim.restartWith(plain, func(c *lockd.Config) { c.AccessFile, c.TLSMode = "", lockd.TLSAllow })
+		plaintextNode := sim.nodes[2]
+		sim.restartWith(plaintextNode, func(c *lockd.Config) { c.AccessFile, c.TLSMode = "", lockd.TLSAllow })
 		time.Sleep(3 * time.Second)
-		wantMismatch(sim, plain, "the peer requires TLS")
+		wantMismatch(sim, plaintextNode, "the peer requires TLS")
 	})
 }
 
@@ -302,12 +309,12 @@ func TestHTTPPortKeepsRequireAnyClientCert(t *testing.T) {
 		p := newPKI(t)
 		pair, err := tls.LoadX509KeyPair(filepath.Join(p.dir, "node.pem"), filepath.Join(p.dir, "node.key"))
 		p.must(err)
-		rules := p.file("access.yaml", []byte("anonymous: { may: [{ admin: true }] }\n"))
-		sim.startThree(p.stage(lockd.TLSRequire), func(c *lockd.Config) {
+		rules := p.writeFile("access.yaml", []byte("anonymous: { may: [{ admin: true }] }\n"))
+		sim.startThree(p.withMode(lockd.TLSRequire), func(c *lockd.Config) {
 			c.AccessFile = rules
 			c.ClientTLS = &tls.Config{Certificates: []tls.Certificate{pair}, ClientAuth: tls.RequireAnyClientCert}
 		})
-		for config, want := range map[*tls.Config]int{p.anonymous: 0, p.app: http.StatusOK} {
+		for config, want := range map[*tls.Config]int{p.anonymousTLS: 0, p.appTLS: http.StatusOK} {
 			if status, body := sim.httpGet(sim.nodes[0], "/status", config); status != want {
 				t.Errorf("/status: %d %s, want %d", status, body, want)
 			}
@@ -326,38 +333,38 @@ func TestMismatchesAreNamedOnBothSides(t *testing.T) {
 	const key = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA="
 	for _, test := range []struct {
 		name                string
-		from, to            lockd.TLSMode
+		oldMode, newMode    lockd.TLSMode
 		otherCA             bool
 		gossipKey           string
 		wantLocal, wantPeer string
 	}{
 		{
-			name: "TLS", from: noTLS, to: lockd.TLSRequire,
+			name: "TLS", oldMode: noTLS, newMode: lockd.TLSRequire,
 			wantLocal: "peer does not use TLS", wantPeer: "peer requires TLS",
 		},
 		{
-			name: "plaintext", from: lockd.TLSRequire, to: noTLS,
+			name: "plaintext", oldMode: lockd.TLSRequire, newMode: noTLS,
 			wantLocal: "the peer requires TLS", wantPeer: "does not use TLS",
 		},
 		{
-			name: "skip", from: lockd.TLSAllow, to: lockd.TLSRequire,
+			name: "skip", oldMode: lockd.TLSAllow, newMode: lockd.TLSRequire,
 			wantLocal: "without TLS", wantPeer: "peer requires TLS",
 		},
 		{name: "CA", otherCA: true, wantLocal: "unknown CA", wantPeer: "unknown CA"},
 		{
-			name: "gossip key", from: noTLS, to: noTLS, gossipKey: key,
+			name: "gossip key", oldMode: noTLS, newMode: noTLS, gossipKey: key,
 			wantLocal: "uses gossip key", wantPeer: "no gossip key",
 		},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			withSimCluster(t, func(t *testing.T, sim *simCluster) {
 				p := newPKI(t)
-				sim.startThree(p.stage(test.from))
+				sim.startThree(p.withMode(test.oldMode))
 				if test.otherCA {
 					p = newPKI(t)
 				}
 				n := sim.nodes[2]
-				sim.restartWith(n, func(c *lockd.Config) { p.stage(test.to)(c); c.GossipKey = test.gossipKey })
+				sim.restartWith(n, func(c *lockd.Config) { p.withMode(test.newMode)(c); c.GossipKey = test.gossipKey })
 				time.Sleep(4 * time.Second)
 				wantMismatch(sim, n, test.wantLocal)
 				wantMismatch(sim, sim.nodes[0], test.wantPeer)
@@ -375,7 +382,7 @@ func TestMismatchesAreNamedOnBothSides(t *testing.T) {
 func TestJoiningNodeNamesMismatches(t *testing.T) {
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		p := newPKI(t)
-		sim.startThree(p.stage(lockd.TLSRequire))
+		sim.startThree(p.withMode(lockd.TLSRequire))
 		plaintext, otherName := sim.add(), sim.add(func(c *lockd.Config) { c.ClusterName = "other" })
 		sim.run(plaintext)
 		sim.run(otherName)
@@ -391,11 +398,11 @@ func TestJoiningNodeNamesMismatches(t *testing.T) {
 func TestProtectedSingleNodeAdmitsNoUnauthenticatedNode(t *testing.T) {
 	for name, protect := range map[string]func(*pki, *lockd.Config){
 		"access rules": func(p *pki, c *lockd.Config) {
-			c.AccessFile = p.file("access.yaml", []byte("anonymous: { may: [{ see: public/ }] }\n"))
+			c.AccessFile = p.writeFile("access.yaml", []byte("anonymous: { may: [{ see: public/ }] }\n"))
 		},
 		"client certificates": func(p *pki, c *lockd.Config) {
 			var err error
-			c.ClientTLS, err = p.clients.Server(nil)
+			c.ClientTLS, err = p.clientCerts.Server(nil)
 			p.must(err)
 		},
 	} {
@@ -406,7 +413,7 @@ func TestProtectedSingleNodeAdmitsNoUnauthenticatedNode(t *testing.T) {
 					protect(newPKI(t), c)
 				})
 				sim.run(single)
-				sim.await("n1", single)
+				sim.awaitMembers("n1", single)
 				joiner := sim.add(func(c *lockd.Config) {
 					c.Join, c.ListenHTTP = []string{single.config.ListenRaft}, hostIP(1)+":7403"
 				})

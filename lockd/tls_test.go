@@ -27,9 +27,7 @@ func newSelfSignedCert(t *testing.T) (*tls.Config, *x509.CertPool) {
 	}
 	now := time.Now()
 	template := &x509.Certificate{
-		SerialNumber: big.NewInt(
-			1,
-		),
+		SerialNumber:          big.NewInt(1),
 		Subject:               pkix.Name{CommonName: "lockd test"},
 		NotBefore:             now.Add(-time.Hour),
 		NotAfter:              now.Add(time.Hour),
@@ -57,15 +55,15 @@ func newSelfSignedCert(t *testing.T) (*tls.Config, *x509.CertPool) {
 
 // TestTLSOnEveryPort uses mutual TLS for clients, for forwarding between nodes, and for Raft.
 func TestTLSOnEveryPort(t *testing.T) {
-	identity, authority := newSelfSignedCert(t)
-	mutual := identity.Clone()
-	mutual.ClientAuth, mutual.ClientCAs, mutual.RootCAs = tls.RequireAndVerifyClientCert, authority, authority
-	dialer := identity.Clone()
-	dialer.RootCAs = authority
+	certConfig, caPool := newSelfSignedCert(t)
+	mutualTLS := certConfig.Clone()
+	mutualTLS.ClientAuth, mutualTLS.ClientCAs, mutualTLS.RootCAs = tls.RequireAndVerifyClientCert, caPool, caPool
+	clientTLS := certConfig.Clone()
+	clientTLS.RootCAs = caPool
 	c := testcluster.Start(t, 3,
-		func(_ int, c *lockd.Config) { c.ClientTLS, c.RaftTLS, c.PeerTLS = mutual, mutual, dialer })
+		func(_ int, c *lockd.Config) { c.ClientTLS, c.RaftTLS, c.PeerTLS = mutualTLS, mutualTLS, clientTLS })
 	checkLockHandoff(t, func(ctx context.Context, address string) (net.Conn, error) {
-		return (&tls.Dialer{Config: dialer}).DialContext(ctx, "tcp", address)
+		return (&tls.Dialer{Config: clientTLS}).DialContext(ctx, "tcp", address)
 	}, c.Endpoints())
 
 	conn, err := dialTCP(t.Context(), c.Endpoints()[0])

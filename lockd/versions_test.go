@@ -41,9 +41,10 @@ func TestClusterVersionIsRaisedWhenAllSupportIt(t *testing.T) {
 		for range 2 {
 			sim.run(sim.add(bootstrapExpect(3)))
 		}
-		pinned := sim.add(bootstrapExpect(3), func(c *lockd.Config) { c.MaxClusterVersion = locktable.VersionFirst })
-		sim.run(pinned)
-		sim.await("n1 n2 n3", sim.nodes...)
+		pinnedNode := sim.add(bootstrapExpect(3),
+			func(c *lockd.Config) { c.MaxClusterVersion = locktable.VersionFirst })
+		sim.run(pinnedNode)
+		sim.awaitMembers("n1 n2 n3", sim.nodes...)
 		wantBlockedBy := func(reason string, nodes ...*simNode) {
 			t.Helper()
 			time.Sleep(20 * time.Second)
@@ -57,10 +58,10 @@ func TestClusterVersionIsRaisedWhenAllSupportIt(t *testing.T) {
 			}
 		}
 		wantBlockedBy("n3: configured to stay at cluster version 1", sim.nodes...)
-		pinned.crash()
+		pinnedNode.crash()
 		wantBlockedBy("n3: not responding", sim.nodes[:2]...)
-		pinned.config.MaxClusterVersion = 0
-		sim.run(pinned)
+		pinnedNode.config.MaxClusterVersion = 0
+		sim.run(pinnedNode)
 		sim.awaitVersion(locktable.MaxVersion, sim.nodes...)
 		for _, n := range sim.nodes {
 			if s := sim.status(n); len(s.HeldBackBy) > 0 {
@@ -68,10 +69,10 @@ func TestClusterVersionIsRaisedWhenAllSupportIt(t *testing.T) {
 			}
 		}
 
-		// No effect now.
-		late := sim.add(func(c *lockd.Config) { c.MaxClusterVersion = locktable.VersionFirst })
-		sim.run(late)
-		sim.await("n1 n2 n3 n4", sim.nodes...)
+		// MaxClusterVersion has no effect on a node that joins after the version was raised.
+		newNode := sim.add(func(c *lockd.Config) { c.MaxClusterVersion = locktable.VersionFirst })
+		sim.run(newNode)
+		sim.awaitMembers("n1 n2 n3 n4", sim.nodes...)
 		sim.awaitVersion(locktable.MaxVersion, sim.nodes...)
 	})
 }

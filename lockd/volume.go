@@ -10,7 +10,8 @@ import (
 )
 
 // DefaultMinFreeFor returns the default of Config.MinFree for a data directory, which need not
-// exist yet: a quarter of its volume, at least 24 MiB and at most [DefaultMinFree].
+// exist yet. The default is a quarter of the size of the directory's volume, but at least 24 MiB
+// and at most [DefaultMinFree].
 func DefaultMinFreeFor(dataDir string) uint64 { return checkpoint.LimitsFor(dataDir).MinFree }
 
 // volumeLimits returns the limits that scale with the size of the data volume.

@@ -8,8 +8,9 @@ import (
 	"github.com/lockd/lockd/internal/cluster/peers"
 )
 
-// warning returns the problems that /ready reports with status 200. A full disk is one of them: an
-// unready node would be taken out of service, and clients could no longer release their locks.
+// warning returns the problems that /ready reports with status 200. A full disk is only a warning,
+// because an unready node would be taken out of service and clients could no longer release their
+// locks.
 func (n *node) warning() error { return errors.Join(n.disk.CheckGrowth(), n.mismatchError()) }
 
 // mismatches describes the peers whose security settings are incompatible with this node's.

@@ -31,7 +31,7 @@ func TestBurstIsSpreadOverIterations(t *testing.T) {
 		if out.Round > 0 {
 			k.RoundDone(out.Round, 1)
 		}
-		if more := len(out.Answers)+len(out.Expire) > 0 && out.Wake == now; !more {
+		if hasMore := len(out.Answers)+len(out.Expire) > 0 && out.Wake == now; !hasMore {
 			now += session.MaxLoopInterval
 		}
 		return out

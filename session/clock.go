@@ -32,32 +32,34 @@ const (
 type clock struct {
 	// lastStep is the monotonic time of the last iteration.
 	lastStep time.Duration
-	// slowStreak is the number of consecutive intervals, up to lastStep, that were longer than
+	// slowIterations is the number of consecutive intervals, up to lastStep, that were longer than
 	// MaxCountedInterval.
-	slowStreak int
-	// counted is the counted time as of lastStep.
-	counted time.Duration
-	// highWater is the largest value that at has returned.
+	slowIterations int
+	// countedTime is the counted time as of lastStep.
+	countedTime time.Duration
+	// highWater is the largest value that countedAt has returned.
 	highWater time.Duration
 	// offset is cluster time minus counted time. It is set once per term.
 	offset time.Duration
 }
 
-// at returns the counted time at the monotonic time now. The time since the last iteration may
-// still be discarded, so at includes at most MaxLoopInterval of it. The result never decreases.
-func (c *clock) at(now time.Duration) time.Duration {
-	c.highWater = max(c.highWater, c.counted+min(max(now-c.lastStep, 0), MaxLoopInterval))
+// countedAt returns the counted time at the monotonic time now. The time since the last iteration
+// may still be discarded, so the result includes at most MaxLoopInterval of it. The result never
+// decreases.
+func (c *clock) countedAt(now time.Duration) time.Duration {
+	c.highWater = max(c.highWater, c.countedTime+min(max(now-c.lastStep, 0), MaxLoopInterval))
 	return c.highWater
 }
 
-// upperBound returns the largest counted time that the monotonic time now can turn out to have.
+// upperBound returns the largest counted time that a later iteration could assign to the monotonic
+// time now.
 func (c *clock) upperBound(now time.Duration) time.Duration {
-	return max(c.at(now), c.counted+min(now-c.lastStep, c.intervalLimit()))
+	return max(c.countedAt(now), c.countedTime+min(now-c.lastStep, c.intervalLimit()))
 }
 
-// intervalLimit returns how much of the time since the last iteration can count.
+// intervalLimit returns the maximum amount of time since the last iteration that can be counted.
 func (c *clock) intervalLimit() time.Duration {
-	if c.slowStreak >= maxSlowIterations {
+	if c.slowIterations >= maxSlowIterations {
 		return maxCountedWhenSlow
 	}
 	return MaxCountedInterval
@@ -70,44 +72,47 @@ func (c *clock) step(now time.Duration) {
 		return // after a small backward jump, wait for the monotonic clock to catch up
 	}
 	c.lastStep = now
-	if elapsed <= MaxCountedInterval || c.slowStreak >= maxSlowIterations {
-		c.counted += min(max(elapsed, 0), c.intervalLimit())
+	if elapsed <= MaxCountedInterval || c.slowIterations >= maxSlowIterations {
+		c.countedTime += min(max(elapsed, 0), c.intervalLimit())
 	}
-	if c.slowStreak++; elapsed <= MaxCountedInterval {
-		c.slowStreak = 0
+	if c.slowIterations++; elapsed <= MaxCountedInterval {
+		c.slowIterations = 0
 	}
 }
 
-// toMonotonic returns the earliest monotonic time at which the counted time reaches at, assuming
-// that no iteration is late.
-func (c *clock) toMonotonic(at time.Duration) time.Duration { return c.lastStep + at - c.counted }
+// toMonotonic returns the earliest monotonic time at which the counted time reaches target,
+// assuming that no iteration is late.
+func (c *clock) toMonotonic(target time.Duration) time.Duration {
+	return c.lastStep + target - c.countedTime
+}
 
-// A leader is unfit if its loop was stalled for more than half of a measurement window.
+// A leader should transfer leadership if its loop was stalled for more than half of a measurement
+// window.
 const (
-	unfitWindow = 10 * time.Second
-	// minUnfitStalls is the minimum number of stalls in a window. It distinguishes a chronically
-	// slow leader from one that had a long pause.
-	minUnfitStalls = 4
+	stallWindow = 10 * time.Second
+	// minStallsPerWindow is the minimum number of stalls in such a window. It distinguishes a
+	// chronically slow leader from one that had a single long pause.
+	minStallsPerWindow = 4
 )
 
-// stallDetector measures how long the loop was stalled, to detect an unfit leader.
+// stallDetector measures how long the loop was stalled, to detect a leader that is too slow.
 type stallDetector struct {
 	lastStep, windowStart time.Duration // monotonic times
-	stalled               time.Duration
+	stalledTime           time.Duration
 	stalls                int
-	unfit                 bool
+	tooSlow               bool
 }
 
 func (d *stallDetector) step(now time.Duration) {
 	if elapsed := now - d.lastStep; elapsed > StallThreshold {
-		d.stalled += elapsed
+		d.stalledTime += elapsed
 		d.stalls++
 	}
 	d.lastStep = now
 	window := now - d.windowStart
-	if window >= 0 && window < unfitWindow {
+	if window >= 0 && window < stallWindow {
 		return
 	}
-	d.unfit = d.stalls >= minUnfitStalls && 2*d.stalled > window
-	d.windowStart, d.stalled, d.stalls = now, 0, 0
+	d.tooSlow = d.stalls >= minStallsPerWindow && 2*d.stalledTime > window
+	d.windowStart, d.stalledTime, d.stalls = now, 0, 0
 }

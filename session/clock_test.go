@@ -13,33 +13,33 @@ const ms = time.Millisecond
 
 // validityDeadline returns the time until which a client may assume that it holds its locks, given
 // the send time of a confirmed keepalive. See level 1 in client/README.md.
-func validityDeadline(sent, ttl time.Duration) time.Duration {
-	return sent + ttl/100*99 - min(ttl/10, time.Second)
+func validityDeadline(sentAt, ttl time.Duration) time.Duration {
+	return sentAt + ttl/100*99 - min(ttl/10, time.Second)
 }
 
-// jumpyClock is a monotonic clock that jumps at random.
-type jumpyClock struct {
+// jumpingClock is a monotonic clock that jumps at random.
+type jumpingClock struct {
 	interval         time.Duration // mean time between jumps; 0 means no jumps
 	minJump, maxJump time.Duration
-	next, offset     time.Duration
+	nextJump, offset time.Duration
 }
 
-func (c *jumpyClock) at(r *rand.Rand, realTime time.Duration) time.Duration {
-	for c.interval > 0 && realTime >= c.next {
-		if c.next > 0 {
+func (c *jumpingClock) read(r *rand.Rand, realTime time.Duration) time.Duration {
+	for c.interval > 0 && realTime >= c.nextJump {
+		if c.nextJump > 0 {
 			c.offset += c.minJump + time.Duration(r.Int64N(int64(c.maxJump-c.minJump)+1))
 		}
-		c.next += c.interval/2 + time.Duration(r.Int64N(int64(c.interval)))
+		c.nextJump += c.interval/2 + time.Duration(r.Int64N(int64(c.interval)))
 	}
 	return realTime + c.offset
 }
 
-// TestClockJumpsDoNotExpireSessionEarly drives a Keeper from a clock that jumps, until the session
-// of a client that stopped sending keepalives expires. The session must outlast the client's
-// validity deadline. Leases expire by cluster time, so cluster time must not gain more on real time
+// TestClockJumpsDoNotExpireSessionEarly drives a Keeper from a clock that jumps. A client stops
+// sending keepalives, and its session must not expire before the client's validity deadline. The
+// test also checks that cluster time, by which leases expire, never gets ahead of real time by more
 // than the safety margin of the shortest lease.
 func TestClockJumpsDoNotExpireSessionEarly(t *testing.T) {
-	for name, clock := range map[string]jumpyClock{
+	for name, clock := range map[string]jumpingClock{
 		"none":                   {},
 		"occasional small jumps": {interval: 800 * ms, maxJump: 45 * ms},
 		"frequent large jumps":   {interval: 100 * ms, minJump: 71 * ms, maxJump: time.Hour},
@@ -59,34 +59,34 @@ func TestClockJumpsDoNotExpireSessionEarly(t *testing.T) {
 
 // checkExpiry simulates a client that sends keepalives for a while and then stops. It returns an
 // error if the session expires before the client's validity deadline.
-func checkExpiry(r *rand.Rand, clock jumpyClock, ttl time.Duration) error {
+func checkExpiry(r *rand.Rand, clock jumpingClock, ttl time.Duration) error {
 	s := session.Params{Life: session.Ref{ID: session.ID{1}, Index: 1}, TTL: ttl}
-	k := session.NewKeeper(1, clock.at(r, 0))
-	k.Start(clock.at(r, 0), 0, func(yield func(session.Params) bool) { yield(s) })
+	k := session.NewKeeper(1, clock.read(r, 0))
+	k.Start(clock.read(r, 0), 0, func(yield func(session.Params) bool) { yield(s) })
 	lastSent := ttl + time.Duration(r.Int64N(int64(ttl/ms)))*ms
-	// minAhead is the minimum of cluster time minus real time in the current second.
-	wake, minAhead := time.Duration(0), time.Duration(0)
+	// minSkew is the minimum of cluster time minus real time in the current second.
+	wakeAt, minSkew := time.Duration(0), time.Duration(0)
 	for realTime, number := time.Duration(0), uint64(0); realTime < 20*ttl; realTime += ms {
-		now := clock.at(r, realTime)
+		now := clock.read(r, realTime)
 		if realTime <= lastSent && (lastSent-realTime)%(ttl/5).Truncate(ms) == 0 {
 			number++
 			// The forwarding node's clock is arbitrary.
 			age := time.Duration(r.Int64N(int64(session.MaxTTL)))
 			k.KeepAlive(now, session.KeepAlive{Life: s.Life, Number: number, Age: age})
 		}
-		ahead := k.Stamp(now) - realTime
-		if minAhead = min(minAhead, ahead); realTime%time.Second == 0 {
-			minAhead = ahead
+		skew := k.Stamp(now) - realTime
+		if minSkew = min(minSkew, skew); realTime%time.Second == 0 {
+			minSkew = skew
 		}
-		if ahead-minAhead > 100*ms {
-			return fmt.Errorf("cluster time gained %v on real time within one second", ahead-minAhead)
+		if skew-minSkew > 100*ms {
+			return fmt.Errorf("cluster time gained %v on real time within one second", skew-minSkew)
 		}
-		if now < wake && r.IntN(40) > 0 {
+		if now < wakeAt && r.IntN(40) > 0 {
 			continue
 		}
 		k.Step(now)
 		out := k.Output(now, 1, session.Work{})
-		wake = out.Wake
+		wakeAt = out.Wake
 		if out.Round > 0 {
 			k.RoundDone(out.Round, 1)
 		}

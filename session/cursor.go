@@ -19,21 +19,21 @@ var (
 // and length-prefixed byte strings. After the first error, all reads return zero values and Close
 // returns that error. A Cursor does not allocate.
 type Cursor struct {
-	rest []byte
-	err  error
+	unread []byte
+	err    error
 }
 
 // NewCursor returns a Cursor positioned at the start of b. It does not copy b.
-func NewCursor(b []byte) Cursor { return Cursor{rest: b} }
+func NewCursor(b []byte) Cursor { return Cursor{unread: b} }
 
 // Byte reads one byte.
 func (c *Cursor) Byte() byte {
-	if len(c.rest) == 0 {
+	if len(c.unread) == 0 {
 		c.fail(ErrShort)
 		return 0
 	}
-	v := c.rest[0]
-	c.rest = c.rest[1:]
+	v := c.unread[0]
+	c.unread = c.unread[1:]
 	return v
 }
 
@@ -48,7 +48,7 @@ func (c *Cursor) Bool() bool {
 
 // Uint reads an unsigned varint. A value above limit is an error.
 func (c *Cursor) Uint(limit uint64) uint64 {
-	v, n := binary.Uvarint(c.rest)
+	v, n := binary.Uvarint(c.unread)
 	if n <= 0 {
 		c.fail(ErrShort)
 		return 0
@@ -57,7 +57,7 @@ func (c *Cursor) Uint(limit uint64) uint64 {
 		c.fail(ErrRange)
 		return 0
 	}
-	c.rest = c.rest[n:]
+	c.unread = c.unread[n:]
 	return v
 }
 
@@ -70,25 +70,25 @@ func (c *Cursor) Duration() time.Duration { return time.Duration(c.Uint(math.Max
 // Bytes reads a length-prefixed byte string of at most limit bytes. The result aliases the input.
 func (c *Cursor) Bytes(limit int) []byte {
 	n := c.Uint(uint64(limit))
-	if n > uint64(len(c.rest)) {
+	if n > uint64(len(c.unread)) {
 		c.fail(ErrShort)
 		return nil
 	}
 	if n == 0 {
 		return nil
 	}
-	v := c.rest[:n:n]
-	c.rest = c.rest[n:]
+	v := c.unread[:n:n]
+	c.unread = c.unread[n:]
 	return v
 }
 
 // Fixed reads exactly len(v) bytes into v.
 func (c *Cursor) Fixed(v []byte) {
-	if len(c.rest) < len(v) {
+	if len(c.unread) < len(v) {
 		c.fail(ErrShort)
 		return
 	}
-	c.rest = c.rest[copy(v, c.rest):]
+	c.unread = c.unread[copy(v, c.unread):]
 }
 
 // Ref reads a session ref.
@@ -104,8 +104,8 @@ func (c *Cursor) Failed() bool { return c.err != nil }
 
 // Close returns the first error, or an error that wraps ErrTrailing if unread bytes remain.
 func (c *Cursor) Close() error {
-	if c.err == nil && len(c.rest) > 0 {
-		return fmt.Errorf("%w: %d", ErrTrailing, len(c.rest))
+	if c.err == nil && len(c.unread) > 0 {
+		return fmt.Errorf("%w: %d", ErrTrailing, len(c.unread))
 	}
 	return c.err
 }
@@ -114,7 +114,7 @@ func (c *Cursor) fail(err error) {
 	if c.err == nil {
 		c.err = err
 	}
-	c.rest = nil
+	c.unread = nil
 }
 
 // AppendDuration appends d in the format of [Cursor.Duration]. The duration must not be negative.

@@ -9,15 +9,15 @@ const (
 	// tickInterval ensures that cluster time advances at least once a second while a deadline is
 	// pending.
 	tickInterval = time.Second - MaxLoopInterval
-	// proposalRetry is how long the Keeper waits for a proposal to be applied before it proposes
-	// again.
-	proposalRetry = 500 * time.Millisecond
-	// roundRetry is how long the Keeper waits for a quorum round before it starts another.
-	roundRetry = 125 * time.Millisecond
+	// proposalRetryInterval is how long the Keeper waits for a proposal to be applied before it
+	// proposes again.
+	proposalRetryInterval = 500 * time.Millisecond
+	// roundRetryInterval is how long the Keeper waits for a quorum round before it starts another.
+	roundRetryInterval = 125 * time.Millisecond
 
-	// leeway is added to every TTL and grace period. It absorbs two jumps of the leader's clock
+	// jumpMargin is added to every TTL and grace period. It absorbs two jumps of the leader's clock
 	// that are too small to detect, so that they do not use up the client's safety margin.
-	leeway = 2 * MaxCountedInterval
+	jumpMargin = 2 * MaxCountedInterval
 )
 
 // abandonTimeout is the time after a disconnect at which a session that has sent no keepalive is
@@ -25,8 +25,8 @@ const (
 // and immediately after it reconnects.
 const abandonTimeout = time.Second
 
-// dualConnWindow is the maximum interval between keepalives from two different nodes for which the
-// client is assumed to be connected to both.
+// dualConnWindow detects a client with two connections. If keepalives of one session arrive from
+// two different nodes within this interval, the client is assumed to be connected to both.
 const dualConnWindow = 500 * time.Millisecond
 
 // noKeepAliveYet is the node ID recorded for a session that has sent no keepalive since the leader
@@ -38,20 +38,22 @@ const noKeepAliveYet = ^uint64(0)
 // get no response, and their clients retry.
 const maxPendingKeepAlives = 1 << 18
 
-// maxPerIteration limits the number of timers, of responses and of expirations that one iteration
-// processes. Any remainder is handled by further iterations, which follow immediately. This lets
-// the loop receive keepalives during a burst of any size.
+// maxPerIteration limits how many timers, responses and expirations one iteration processes. Any
+// remainder is handled by further iterations, which follow immediately. This lets the loop receive
+// keepalives during a burst of any size.
 const maxPerIteration = 4096
 
-// maxStaleTimers is the number by which the timers of ended sessions may outnumber the live
-// sessions before the heap is compacted. Without compaction, each would remain for its TTL.
+// maxStaleTimers limits the timers of ended sessions. The heap is compacted when they outnumber the
+// live sessions by more than this. Without compaction, each timer would remain for its session's
+// TTL.
 const maxStaleTimers = 1024
 
-// never is later than any deadline.
-const never = time.Duration(1<<63 - 1)
+// infiniteTime is later than any deadline.
+const infiniteTime = time.Duration(1<<63 - 1)
 
 // KeepAlive is a client's keepalive, as forwarded to the leader by a node.
 type KeepAlive struct {
+	// Life is the ref of the session to keep alive.
 	Life Ref
 	// Number increases with each keepalive of the session. The response repeats it.
 	Number uint64
@@ -78,11 +80,12 @@ const (
 // Confirmation is the result of a keepalive.
 type Confirmation uint8
 
-// Response is the leader's response to a keepalive. A node forwards it to the client only after it
-// has applied ReadIndex and sent the session's own events, and only for keepalives that were part
-// of the batch.
+// Response is the leader's response to a keepalive. Before a node forwards it to the client, the
+// node must apply the log up to ReadIndex and send the session's pending events. A node forwards
+// only the responses to keepalives from its own batch.
 type Response struct {
 	KeepAlive
+	// Verdict is the result of the keepalive.
 	Verdict Confirmation
 	// ReadIndex is the read index of the quorum round that confirmed the keepalive. It may be
 	// higher if the result is Unknown.
@@ -108,9 +111,9 @@ type Output struct {
 	// only, using as many entries as the limit per entry requires.
 	Expire []Ref
 	// Deserted lists the abandoned sessions: those that were disconnected and have sent no
-	// keepalive since. Each is reported once. The caller proposes, in the Keeper's term only, to
-	// end those that wait for a lock and hold none. This spares the waiters behind them a delay of
-	// a full TTL.
+	// keepalive since. Each is reported once. The caller proposes to end the sessions that wait for
+	// a lock and hold none, in the Keeper's term only. The waiters behind them then need not wait
+	// for a full TTL.
 	Deserted []Ref
 	// Tick requests a Tick command, to be proposed in the Keeper's term only.
 	Tick bool
@@ -148,33 +151,33 @@ type Keeper struct {
 	// deferred holds the confirmed keepalives of unknown sessions. They wait for the read index to
 	// be applied, because their sessions may still appear.
 	deferred []pendingKeepAlive
-	rounds   rounds
+	rounds   roundTracker
 
 	tickAt    time.Duration // counted time at which the last tick was proposed
 	tickStamp time.Duration // cluster time of the last tick
 
-	responses []Response
-	expire    []Ref
-	abandoned []Ref
+	responses     []Response
+	expiredRefs   []Ref
+	abandonedRefs []Ref
 }
 
 // disconnect records that a session's connection closed.
 type disconnect struct {
-	s  *sessionState
-	at time.Duration
+	session *sessionState
+	at      time.Duration
 }
 
 // sessionState is the Keeper's state for one live session.
 type sessionState struct {
 	params Params
-	// deadline is the time of the last keepalive plus TTL plus leeway. It never decreases.
+	// deadline is the time of the last keepalive plus TTL plus jumpMargin. It never decreases.
 	deadline time.Duration
-	// graceDeadline is the time of the disconnect plus the grace period plus leeway. It equals the
-	// constant never if there has been no disconnect since the last keepalive.
+	// graceDeadline is the time of the disconnect plus the grace period plus jumpMargin. It is
+	// infiniteTime if there has been no disconnect since the last keepalive.
 	graceDeadline time.Duration
-	// timer is the time of the session's earliest entry in the timer heap. It is at most due(),
-	// unless the session is overdue.
-	timer time.Duration
+	// timerAt is the time of the session's earliest entry in the timer heap. It is at most
+	// expiresAt(), unless the session is overdue.
+	timerAt time.Duration
 	// round is the first quorum round that started after the session became overdue, or 0 if none
 	// has started yet.
 	round uint64
@@ -185,14 +188,14 @@ type sessionState struct {
 	// secondNode is the other node of a client that has two connections, or 0.
 	secondNode uint64
 	// disconnectedAt is the time of the disconnect. It is 0 if there has been none since the last
-	// keepalive, and the constant never after the session has been reported as abandoned.
+	// keepalive, and infiniteTime after the session has been reported as abandoned.
 	disconnectedAt time.Duration
 	// expiring is set when an Expire is proposed. It is never cleared within a term.
 	expiring bool
 	ended    bool
 }
 
-func (s *sessionState) due() time.Duration { return min(s.deadline, s.graceDeadline) }
+func (s *sessionState) expiresAt() time.Duration { return min(s.deadline, s.graceDeadline) }
 
 // recordNode records the node that forwarded a keepalive. The interval is the time since the
 // previous keepalive.
@@ -223,13 +226,13 @@ type pendingKeepAlive struct {
 	round uint64 // first round that started after its arrival, or 0 if none has yet
 }
 
-// rounds tracks the quorum rounds, which the Keeper numbers consecutively. Acknowledging a round
-// also acknowledges all earlier ones.
-type rounds struct {
-	started   uint64
-	startedAt time.Duration // counted time
-	done      uint64
-	readIndex uint64 // read index of round done
+// roundTracker tracks the quorum rounds, which the Keeper numbers consecutively. Acknowledging a
+// round also acknowledges all earlier ones.
+type roundTracker struct {
+	lastStarted uint64
+	startedAt   time.Duration // counted time
+	lastAcked   uint64
+	readIndex   uint64 // read index of round lastAcked
 }
 
 // NewKeeper returns a Keeper for the leader of the given term. It queues keepalives until Start is
@@ -249,11 +252,11 @@ func (k *Keeper) Term() uint64 { return k.term }
 // time and the live sessions of that state. Before that point, an entry from an earlier term can
 // still end a session.
 func (k *Keeper) Start(now, clusterTime time.Duration, sessions iter.Seq[Params]) {
-	at := k.clock.at(now)
-	k.clock.offset = clusterTime - at
+	countedNow := k.clock.countedAt(now)
+	k.clock.offset = clusterTime - countedNow
 	k.started = true
 	for params := range sessions {
-		k.add(at, params)
+		k.addSession(countedNow, params)
 		k.sessions[params.Life].node = noKeepAliveYet
 	}
 }
@@ -269,17 +272,17 @@ func (k *Keeper) Stamp(now time.Duration) time.Duration {
 	if !k.started {
 		return 0
 	}
-	return k.clock.at(now) + k.clock.offset
+	return k.clock.countedAt(now) + k.clock.offset
 }
 
 // After returns the deadline that lies d after now, for use with [Keeper.Passed]. As with a session
 // deadline, neither a pause of the loop nor a clock jump can make it pass early.
 func (k *Keeper) After(now, d time.Duration) time.Duration {
-	return k.clock.upperBound(now) + d + leeway
+	return k.clock.upperBound(now) + d + jumpMargin
 }
 
 // Passed reports whether deadline had passed at the last call to Step.
-func (k *Keeper) Passed(deadline time.Duration) bool { return k.clock.counted >= deadline }
+func (k *Keeper) Passed(deadline time.Duration) bool { return k.clock.countedTime >= deadline }
 
 // KeepAlive records a keepalive. The caller must read now after receiving the message, so that the
 // TTL never starts before the client sent it.
@@ -288,10 +291,10 @@ func (k *Keeper) Passed(deadline time.Duration) bool { return k.clock.counted >=
 // therefore cannot expire a session.
 func (k *Keeper) KeepAlive(now time.Duration, ka KeepAlive) {
 	if s := k.sessions[ka.Life]; s != nil {
-		previous := s.deadline
-		s.deadline = max(s.deadline, k.clock.upperBound(now)+s.params.TTL+leeway)
-		s.recordNode(ka.Node, s.deadline-previous)
-		s.graceDeadline, s.disconnectedAt = never, 0
+		oldDeadline := s.deadline
+		s.deadline = max(s.deadline, k.clock.upperBound(now)+s.params.TTL+jumpMargin)
+		s.recordNode(ka.Node, s.deadline-oldDeadline)
+		s.graceDeadline, s.disconnectedAt = infiniteTime, 0
 	}
 	if len(k.pending)+len(k.deferred) < maxPendingKeepAlives {
 		k.pending = append(k.pending, pendingKeepAlive{KeepAlive: ka})
@@ -312,23 +315,23 @@ func (k *Keeper) DisconnectedFrom(now time.Duration, ref Ref, node uint64) {
 		return
 	}
 	if s.removeNode(node) && s.disconnectedAt == 0 {
-		s.disconnectedAt = max(k.clock.at(now), 1)
+		s.disconnectedAt = max(k.clock.countedAt(now), 1)
 		k.disconnects = append(k.disconnects, disconnect{s, s.disconnectedAt})
 	}
-	if s.params.Grace == 0 || s.graceDeadline != never {
+	if s.params.Grace == 0 || s.graceDeadline != infiniteTime {
 		return
 	}
-	s.graceDeadline = k.clock.at(now) + s.params.Grace + leeway
-	if s.graceDeadline < s.timer && s.timer != never {
+	s.graceDeadline = k.clock.countedAt(now) + s.params.Grace + jumpMargin
+	if s.graceDeadline < s.timerAt && s.timerAt != infiniteTime {
 		k.timers.push(timer{at: s.graceDeadline, session: s})
-		s.timer = s.graceDeadline
+		s.timerAt = s.graceDeadline
 	}
 }
 
 // Opened records that an applied entry opened a session.
 func (k *Keeper) Opened(now time.Duration, params Params) {
 	if k.started {
-		k.add(k.clock.at(now), params)
+		k.addSession(k.clock.countedAt(now), params)
 	}
 }
 
@@ -343,19 +346,19 @@ func (k *Keeper) Ended(ref Ref) {
 	}
 }
 
-// RoundDone records that a quorum acknowledged the round with the given read index.
+// RoundDone records that a quorum acknowledged the given round, and that round's read index.
 func (k *Keeper) RoundDone(round, readIndex uint64) {
-	if round > k.rounds.done && round <= k.rounds.started {
-		k.rounds.done, k.rounds.readIndex = round, readIndex
+	if round > k.rounds.lastAcked && round <= k.rounds.lastStarted {
+		k.rounds.lastAcked, k.rounds.readIndex = round, readIndex
 	}
 }
 
-func (k *Keeper) add(at time.Duration, params Params) {
+func (k *Keeper) addSession(countedNow time.Duration, params Params) {
 	if k.sessions[params.Life] != nil {
 		return
 	}
-	s := &sessionState{params: params, deadline: at + params.TTL + leeway, graceDeadline: never}
-	s.timer = s.deadline
+	s := &sessionState{params: params, deadline: countedNow + params.TTL + jumpMargin, graceDeadline: infiniteTime}
+	s.timerAt = s.deadline
 	k.sessions[params.Life] = s
-	k.timers.push(timer{at: s.timer, session: s})
+	k.timers.push(timer{at: s.timerAt, session: s})
 }

@@ -19,8 +19,8 @@ func (id ID) Private() ID {
 	return id
 }
 
-// Fingerprint returns a one-way hash of id for clients that must not use the ID itself. A client
-// that has the ID can compute the same fingerprint.
+// Fingerprint returns a one-way hash of id. Nodes show it to clients that must not learn the ID
+// itself. A client that has the ID can compute the same fingerprint.
 func (id ID) Fingerprint() ID {
 	sum := sha256.Sum256(id[:])
 	copy(id[:], publicPrefix)
@@ -28,8 +28,9 @@ func (id ID) Fingerprint() ID {
 	return id
 }
 
-// RetainedLease returns the ID of the lease that enforces the minimum hold time of the session's
-// hold with the given token. It is as hard to guess as the session ID and does not reveal it.
+// RetainedLease returns a lease ID for the session's hold with the given token. If the hold ends
+// before its minimum hold time, it continues as a lease with this ID. The result is as hard to
+// guess as the session ID and does not reveal it.
 func (id ID) RetainedLease(token uint64) ID {
 	binary.BigEndian.PutUint64(id[8:], binary.BigEndian.Uint64(id[8:])^token)
 	return id.Fingerprint()
@@ -46,8 +47,9 @@ func (r Ref) Public() ID {
 	return r.ID
 }
 
-// PublicRef returns the ref that queries report for the session. An ID that already has the public
-// prefix is replaced too, because a client could choose such an ID to impersonate another session.
+// PublicRef returns the ref that queries report for the session. It replaces a private ID with a
+// derived one. It also replaces an ID that already has the public prefix, because a client could
+// choose such an ID to impersonate another session.
 func (r Ref) PublicRef() Ref {
 	if r.ID.hasPrefix(publicPrefix) {
 		return Ref{ID: r.derivePublicID(), Index: r.Index}

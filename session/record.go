@@ -53,17 +53,15 @@ func (t *Table[H]) LoadRecord(index uint64, record []byte) (*Session[H], error) 
 	s.metadata = slices.Clone(c.Bytes(MaxMetadata))
 	s.end = End{How: c.Byte(), Index: c.Uint64(), Clock: c.Duration()}
 	s.window.acked = c.Uint64()
-	last := uint64(0)
+	lastOffset := uint64(0)
 	for range c.Uint(MaxWindow) {
 		offset := c.Uint(MaxWindow)
-		if c.Failed() || offset <= last {
+		if c.Failed() || offset <= lastOffset {
 			break
 		}
-		last = offset
-		s.window.results = append(
-			s.window.results,
-			storedResult{s.window.acked + offset, NewResult(c.Bytes(MaxResult))},
-		)
+		lastOffset = offset
+		result := storedResult{s.window.acked + offset, NewResult(c.Bytes(MaxResult))}
+		s.window.results = append(s.window.results, result)
 	}
 	if err := c.Close(); err != nil {
 		return nil, fmt.Errorf("session %d: decode record: %w", index, err)

@@ -38,7 +38,7 @@ import (
 //	stamp                    print the cluster time
 func TestScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata/scripts", func(t *testing.T, path string) {
-		h := &harness{t: t, sessions: make(map[string]session.Params), quorum: true}
+		h := &harness{t: t, sessions: make(map[string]session.Params), hasQuorum: true}
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			h.t = t
 			h.out.Reset()
@@ -58,7 +58,7 @@ type harness struct {
 	now       time.Duration
 	keeper    *session.Keeper
 	sessions  map[string]session.Params
-	quorum    bool
+	hasQuorum bool
 	autoApply bool
 	round     uint64
 	readIndex uint64
@@ -104,85 +104,85 @@ func argValue(words []string, key string) string {
 	return ""
 }
 
-func (h *harness) execute(a []string) {
+func (h *harness) execute(words []string) {
 	h.t.Helper()
-	switch a[0] {
+	switch words[0] {
 	case "leader":
-		h.keeper = session.NewKeeper(h.parseUint(argValue(a, "term")), h.now)
+		h.keeper = session.NewKeeper(h.parseUint(argValue(words, "term")), h.now)
 		h.round = 0
 	case "start":
 		var live []session.Params
-		for name := range strings.SplitSeq(strings.Join(a[1:], ""), ",") {
+		for name := range strings.SplitSeq(strings.Join(words[1:], ""), ",") {
 			if name != "" {
 				live = append(live, h.params(name))
 			}
 		}
 		h.keeper.Start(h.now, h.work.Clock, slices.Values(live))
 	case "session":
-		s := h.params(a[1])
-		s.TTL = h.parseDuration(argValue(a, "ttl"))
-		if grace := argValue(a, "grace"); grace != "" {
+		s := h.params(words[1])
+		s.TTL = h.parseDuration(argValue(words, "ttl"))
+		if grace := argValue(words, "grace"); grace != "" {
 			s.Grace = h.parseDuration(grace)
 		}
-		h.sessions[a[1]] = s
+		h.sessions[words[1]] = s
 	case "run":
-		for end := h.now + h.parseDuration(a[1]); h.now < end; {
+		for end := h.now + h.parseDuration(words[1]); h.now < end; {
 			h.now += 20 * time.Millisecond
 			h.step()
 		}
 	case "step":
 		h.step()
 	case "pause":
-		h.now += h.parseDuration(a[1])
+		h.now += h.parseDuration(words[1])
 	case "quorum":
-		h.quorum = a[1] == "on"
+		h.hasQuorum = words[1] == "on"
 	case "ack":
 		h.keeper.RoundDone(h.round, h.readIndex)
 	case "applied":
-		h.applied = h.parseUint(a[1])
+		h.applied = h.parseUint(words[1])
 	case "read":
-		h.readIndex = h.parseUint(a[1])
+		h.readIndex = h.parseUint(words[1])
 	case "apply":
-		h.autoApply = a[1] == "on"
+		h.autoApply = words[1] == "on"
 	case "work":
-		h.setWork(a)
+		h.setWork(words)
 	case "stamp":
 		fmt.Fprintf(&h.out, "  %s\n", h.keeper.Stamp(h.now))
 	default:
-		h.executeSessionCommand(a)
+		h.executeSessionCommand(words)
 	}
 }
 
-func (h *harness) setWork(a []string) {
+func (h *harness) setWork(words []string) {
 	clock := h.work.Clock
-	h.work = session.Work{Clock: clock, Left: slices.Contains(a, "left")}
-	if next := argValue(a, "next"); next != "" {
+	h.work = session.Work{Clock: clock, Left: slices.Contains(words, "left")}
+	if next := argValue(words, "next"); next != "" {
 		h.work.Pending, h.work.Next = true, h.parseDuration(next)
 	}
-	if clock := argValue(a, "clock"); clock != "" {
+	if clock := argValue(words, "clock"); clock != "" {
 		h.work.Clock = h.parseDuration(clock)
 	}
 }
 
-func (h *harness) executeSessionCommand(a []string) {
+func (h *harness) executeSessionCommand(words []string) {
 	h.t.Helper()
-	s := h.params(a[1])
-	switch a[0] {
+	s := h.params(words[1])
+	switch words[0] {
 	case "ka":
-		ka := session.KeepAlive{Life: s.Life, Number: h.parseUint(a[2])}
-		if age := argValue(a, "age"); age != "" {
+		ka := session.KeepAlive{Life: s.Life, Number: h.parseUint(words[2])}
+		if age := argValue(words, "age"); age != "" {
 			ka.Age = h.parseDuration(age)
 		}
-		if from := argValue(a, "from"); from != "" {
+		if from := argValue(words, "from"); from != "" {
 			ka.From = h.parseUint(from)
 		}
-		if node := argValue(a, "node"); node != "" {
+		if node := argValue(words, "node"); node != "" {
 			ka.Node = h.parseUint(node)
 		}
 		h.keeper.KeepAlive(h.now, ka)
 	case "disconnect":
 		node := uint64(0)
-		if name := argValue(a, "node"); name != "" {
+		if name := argValue(words, "node"); name != "" {
 			node = h.parseUint(name)
 		}
 		h.keeper.DisconnectedFrom(h.now, s.Life, node)
@@ -191,7 +191,7 @@ func (h *harness) executeSessionCommand(a []string) {
 	case "ended":
 		h.keeper.Ended(s.Life)
 	default:
-		h.t.Fatalf("unknown command: %q", a)
+		h.t.Fatalf("unknown command: %q", words)
 	}
 }
 
@@ -199,27 +199,27 @@ func (h *harness) executeSessionCommand(a []string) {
 // started in the previous iteration.
 func (h *harness) step() {
 	h.keeper.Step(h.now)
-	if h.quorum {
+	if h.hasQuorum {
 		h.keeper.RoundDone(h.round, h.readIndex)
 	}
 	out := h.keeper.Output(h.now, h.applied, h.work)
 	logf := func(format string, args ...any) {
 		fmt.Fprintf(&h.out, "  %s "+format+"\n", append([]any{h.now}, args...)...)
 	}
-	for _, a := range out.Answers {
+	for _, resp := range out.Answers {
 		result := [...]string{
 			session.Renewed: "renewed", session.NotRenewed: "not renewed", session.Unknown: "unknown",
-		}[a.Verdict]
-		logf("%s %d from %d: %s at %d", h.name(a.Life), a.Number, a.From, result, a.ReadIndex)
+		}[resp.Verdict]
+		logf("%s %d from %d: %s at %d", h.sessionName(resp.Life), resp.Number, resp.From, result, resp.ReadIndex)
 	}
 	for _, ref := range out.Expire {
-		logf("expire %s in term %d", h.name(ref), h.keeper.Term())
+		logf("expire %s in term %d", h.sessionName(ref), h.keeper.Term())
 		if h.autoApply {
 			h.keeper.Ended(ref)
 		}
 	}
 	for _, ref := range out.Deserted {
-		logf("%s is abandoned", h.name(ref))
+		logf("%s is abandoned", h.sessionName(ref))
 	}
 	if out.Round != 0 {
 		h.round = out.Round
@@ -239,7 +239,7 @@ func (h *harness) step() {
 	}
 }
 
-func (h *harness) name(ref session.Ref) string {
+func (h *harness) sessionName(ref session.Ref) string {
 	for name, s := range h.sessions {
 		if s.Life == ref {
 			return name

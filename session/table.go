@@ -10,6 +10,7 @@ import (
 
 // Params holds the session parameters that the Keeper needs.
 type Params struct {
+	// Life is the session's ref.
 	Life Ref
 	TTL  time.Duration
 	// Grace is the disconnect grace period. If it is 0, a disconnect does not expire the session.
@@ -19,6 +20,7 @@ type Params struct {
 // Session is one instance of a session. H is the type of the data that the owner of the Table
 // attaches to it.
 type Session[H any] struct {
+	// Held is the owner's data. The lock table stores the session's holds and waiters here.
 	Held H
 
 	params        Params
@@ -63,10 +65,10 @@ func NewTable[H any]() *Table[H] {
 	return &Table[H]{live: make(map[ID]*Session[H]), byIndex: make(map[uint64]*Session[H])}
 }
 
-// Open returns the live session with the given ID, or creates one with the given opening index. The
-// fresh result reports whether it created the session. Open retains metadata without copying it.
-// Each index may open at most one session.
-func (t *Table[H]) Open(index uint64, id ID, ttl, grace time.Duration, metadata []byte) (s *Session[H], fresh bool) {
+// Open returns the live session with the given ID. If there is none, it creates one with the given
+// opening index, which is the index of the log entry that opens it. Open retains metadata without
+// copying it. Each index may open at most one session.
+func (t *Table[H]) Open(index uint64, id ID, ttl, grace time.Duration, metadata []byte) (s *Session[H], created bool) {
 	if s := t.live[id]; s != nil {
 		return s, false
 	}
@@ -150,10 +152,10 @@ func (t *Table[H]) Len() (live, ended int) { return len(t.live), len(t.ended) }
 // Live returns an iterator over the live sessions in the order in which they were opened. The table
 // may be modified during iteration.
 func (t *Table[H]) Live() iter.Seq[*Session[H]] {
-	ordered := slices.SortedFunc(maps.Values(t.live), func(a, b *Session[H]) int {
+	sorted := slices.SortedFunc(maps.Values(t.live), func(a, b *Session[H]) int {
 		return cmp.Compare(a.params.Life.Index, b.params.Life.Index)
 	})
-	return slices.Values(ordered)
+	return slices.Values(sorted)
 }
 
 // LiveParams is like [Table.Live], but yields the parameters of each session for [Keeper.Start].

@@ -63,11 +63,11 @@ func (h *timerHeap) pop() timer {
 
 // compact returns a new heap without the timers that were superseded or whose sessions have ended.
 func (h timerHeap) compact() timerHeap {
-	var kept timerHeap
+	var compacted timerHeap
 	for _, t := range h {
-		if !t.session.ended && t.at == t.session.timer {
-			kept.push(t)
+		if !t.session.ended && t.at == t.session.timerAt {
+			compacted.push(t)
 		}
 	}
-	return kept
+	return compacted
 }

@@ -20,10 +20,8 @@ func TestTimersOfEndedSessionsAreDropped(t *testing.T) {
 			t.Fatalf("got %d timers for %d sessions, want at most 2*maxStaleTimers", len(k.timers), len(k.sessions))
 		}
 	}
-	if !slices.ContainsFunc(
-		k.timers,
-		func(x timer) bool { return x.session.params.Life.Index == 1 && x.at == ttl+leeway },
-	) {
+	isLiveTimer := func(x timer) bool { return x.session.params.Life.Index == 1 && x.at == ttl+jumpMargin }
+	if !slices.ContainsFunc(k.timers, isLiveTimer) {
 		t.Fatal("the live session has no timer")
 	}
 }

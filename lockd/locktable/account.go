@@ -10,14 +10,14 @@ import (
 )
 
 // Account identifies the caller of a command and carries the caller's quotas. A quota of 0 means
-// unlimited. Lowering a quota does not end existing sessions, holds or waits. Accounts require
+// unlimited. Lowering a quota does not end existing sessions, holds or waiters. Accounts require
 // cluster version 4.
 type Account struct {
 	// Name is the caller's identity, 1 to MaxAccountLen bytes long.
 	Name string
 	// Sessions is the maximum number of live sessions.
 	Sessions uint32
-	// Holds is the maximum number of session holds and leases. Waits count toward it too, because
+	// Holds is the maximum number of session holds and leases. Waiters count toward it too, because
 	// they may be granted.
 	Holds uint32
 	// Waits is the maximum number of queued requests.
@@ -27,15 +27,15 @@ type Account struct {
 // SetAccount attributes a client's command to an account.
 func SetAccount(cmd Command, a *Account) { cmd.header().For = a }
 
-// AccountUsage is the current number of sessions, holds and waits of an account.
+// AccountUsage is the current number of sessions, holds and waiters of an account.
 type AccountUsage struct {
 	Name                   string
 	Sessions, Holds, Waits int
 }
 
 // account tracks the usage of an Account, which consists of its live sessions, their holds and
-// waits, and its leases. It is removed when the usage drops to zero. It is derived from the records
-// and is not stored.
+// waiters, and its leases. It is removed when the usage drops to zero. It is derived from the
+// records and is not stored.
 type account struct{ AccountUsage }
 
 // Accounts iterates over the accounts with nonzero usage, sorted by name.
@@ -80,8 +80,8 @@ func (t *Table) addSessionUsage(c *clientSession, holds, waits int) {
 	}
 }
 
-// leaveAccount subtracts a session and its holds and waits from the usage of its account.
-func (t *Table) leaveAccount(c *clientSession) {
+// subtractSessionUsage subtracts a session and its holds and waiters from the usage of its account.
+func (t *Table) subtractSessionUsage(c *clientSession) {
 	t.addUsage(c.Held.account, -1, -c.Held.holds, -c.Held.queued)
 }
 
@@ -90,29 +90,29 @@ func (t *Table) leaveAccount(c *clientSession) {
 // identity.
 //
 // assignAccount returns false if a move from another account would exceed the new account's quotas.
-// Without that check, a client with two accounts could bypass the quotas of one by repeatedly
-// acquiring through the other.
-func (t *Table) assignAccount(c *clientSession, to *Account) bool {
-	from := c.Held.account
-	if to == nil || from != nil && from.Name == to.Name {
+// Without that check, a client with two accounts could bypass the quotas of the first account by
+// acquiring locks under the second and then moving the session.
+func (t *Table) assignAccount(c *clientSession, target *Account) bool {
+	current := c.Held.account
+	if target == nil || current != nil && current.Name == target.Name {
 		return true
 	}
-	if from != nil && !to.allows(t.accountByName(to.Name), c.Held.holds, c.Held.queued) {
+	if current != nil && !target.allows(t.accountByName(target.Name), c.Held.holds, c.Held.queued) {
 		return false
 	}
-	t.leaveAccount(c)
-	c.Held.account = t.accountByName(to.Name)
+	t.subtractSessionUsage(c)
+	c.Held.account = t.accountByName(target.Name)
 	t.addUsage(c.Held.account, 1, c.Held.holds, c.Held.queued)
 	t.touch(&c.Held)
 	return true
 }
 
 // allows reports whether the quotas permit one more session with the given numbers of holds and
-// waits, in addition to the current usage.
+// waiters, in addition to the current usage.
 func (a *Account) allows(usage *account, holds, waits int) bool {
-	within := func(n int, quota uint32) bool { return quota == 0 || n <= int(quota) }
-	return within(usage.Sessions+1, a.Sessions) && within(usage.Holds+usage.Waits+holds+waits, a.Holds) &&
-		within(usage.Waits+waits, a.Waits)
+	withinQuota := func(n int, quota uint32) bool { return quota == 0 || n <= int(quota) }
+	return withinQuota(usage.Sessions+1, a.Sessions) && withinQuota(usage.Holds+usage.Waits+holds+waits, a.Holds) &&
+		withinQuota(usage.Waits+waits, a.Waits)
 }
 
 // atHoldQuota reports whether the account has reached its hold quota. A nil account has no usage.
@@ -129,7 +129,7 @@ func appendAccount(b []byte, a *Account) []byte {
 }
 
 // account decodes the output of appendAccount into a. Consecutive commands often have the same
-// account, so it reuses a.Name if possible to avoid an allocation.
+// account, so the method keeps the string in a.Name if it is unchanged. This avoids an allocation.
 func (r *reader) account(a *Account) {
 	if name := r.Bytes(MaxAccountLen); string(name) != a.Name {
 		a.Name = string(name)

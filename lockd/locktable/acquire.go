@@ -33,9 +33,9 @@ func (t *Table) requestFingerprint(k kind, number uint64, names ...string) uint3
 const fingerprintMultiplier = 0x9e3779b97f4a7c15
 
 // startRequest finds the session of a request, processes the request's acknowledgments and checks
-// its sequence number. If run is false, the caller must return reply, which is an error or the
+// its sequence number. If isNew is false, the caller must return reply, which is an error or the
 // result of an earlier attempt.
-func (t *Table) startRequest(req *Request, fingerprint uint32) (c *clientSession, reply Reply, run bool) {
+func (t *Table) startRequest(req *Request, fingerprint uint32) (c *clientSession, reply Reply, isNew bool) {
 	t.fingerprint = fingerprint
 	c = t.sessions.Find(req.Session)
 	if c == nil {
@@ -44,29 +44,30 @@ func (t *Table) startRequest(req *Request, fingerprint uint32) (c *clientSession
 	acknowledged := c.Acknowledge(req.Acked)
 	for _, seq := range req.Seen {
 		if w := c.Held.bySeq[seq]; w != nil && w.outcome.Code != 0 {
-			t.dropWait(w)
+			t.dropWaiter(w)
 		}
 	}
-	reply, run = t.checkSeq(c, req.Seq, fingerprint)
-	if acknowledged && !run {
+	reply, isNew = t.checkSeq(c, req.Seq, fingerprint)
+	if acknowledged && !isNew {
 		t.touch(&c.Held)
 	}
-	return c, reply, run
+	return c, reply, isNew
 }
 
-// checkSeq reports whether the request with this sequence number must be executed. A retry of a
-// queued request returns the outcome or the current queue position of the wait. A reused sequence
-// number is treated as a retry unless both requests have fingerprints and these differ.
-func (t *Table) checkSeq(c *clientSession, seq uint64, fingerprint uint32) (reply Reply, run bool) {
+// checkSeq reports whether the request with this sequence number is new and must be executed. For a
+// retry of a queued request, it returns the waiter's outcome or current queue position. A reused
+// sequence number counts as a retry, unless the two requests have different nonzero fingerprints.
+func (t *Table) checkSeq(c *clientSession, seq uint64, fingerprint uint32) (reply Reply, isNew bool) {
 	stored, status := c.CheckSeq(seq)
 	if status == session.Duplicate {
-		var original uint32
-		if reply, original = decodeResult(stored); fingerprint != 0 && original != 0 && fingerprint != original {
+		var storedFingerprint uint32
+		reply, storedFingerprint = decodeResult(stored)
+		if fingerprint != 0 && storedFingerprint != 0 && fingerprint != storedFingerprint {
 			return Reply{Code: Invalid}, false
 		}
 	}
 	if w := c.Held.bySeq[seq]; w != nil {
-		return t.waitStatus(w), false
+		return t.waiterStatus(w), false
 	}
 	switch status {
 	case session.Fresh:
@@ -83,8 +84,8 @@ func (t *Table) checkSeq(c *clientSession, seq uint64, fingerprint uint32) (repl
 	return Reply{Code: Stale}, false
 }
 
-// waitStatus returns the outcome of a wait, or a Queued reply with its queue position.
-func (t *Table) waitStatus(w *wait) Reply {
+// waiterStatus returns the outcome of a waiter, or a Queued reply with its queue position.
+func (t *Table) waiterStatus(w *waiter) Reply {
 	for i := 0; i < len(w.locks); i++ {
 		t.cleanUp(w.locks[i])
 	}
@@ -105,11 +106,11 @@ func (t *Table) saveReply(c *clientSession, seq uint64, r Reply) Reply {
 }
 
 func (t *Table) acquire(a *Acquire) Reply {
-	if a.Parent > t.counter {
+	if a.Parent > t.lastToken {
 		a.Parent = 0 // The token was issued by a different cluster.
 	}
-	c, reply, run := t.startRequest(&a.Request, t.requestFingerprint(kindAcquire, uint64(a.Mode), a.Names...))
-	if !run {
+	c, reply, isNew := t.startRequest(&a.Request, t.requestFingerprint(kindAcquire, uint64(a.Mode), a.Names...))
+	if !isNew {
 		return t.withSlot(reply, a.Names[0])
 	}
 	if !t.assignAccount(c, a.For) {
@@ -119,12 +120,12 @@ func (t *Table) acquire(a *Acquire) Reply {
 	if reply, done := t.checkAcquire(c, a); done {
 		return t.saveReply(c, a.Seq, reply)
 	}
-	admitted := t.clock >= t.embargo && t.admitsAll(a)
-	if admitted && t.leaseIDInUse(t.found, a.LeaseID) {
+	admitted := t.clock >= t.embargoEnd && t.admitsAll(a)
+	if admitted && t.leaseIDInUse(t.requestedLocks, a.LeaseID) {
 		return t.saveReply(c, a.Seq, Reply{Code: AlreadyHeld})
 	}
 	if !admitted {
-		if reply, done := t.checkWait(c, a); done {
+		if reply, done := t.checkCanQueue(c, a); done {
 			return t.saveReply(c, a.Seq, reply)
 		}
 		if t.cycle = t.findCycle(c, a); t.cycle != nil {
@@ -132,16 +133,16 @@ func (t *Table) acquire(a *Acquire) Reply {
 		}
 	}
 	for i, name := range a.Names {
-		t.found[i] = t.getOrCreateLock(name, a.Limit)
+		t.requestedLocks[i] = t.getOrCreateLock(name, a.Limit)
 	}
 	if !admitted {
-		return t.saveReply(c, a.Seq, t.enqueue(c, a, t.found))
+		return t.saveReply(c, a.Seq, t.enqueue(c, a, t.requestedLocks))
 	}
-	x := newHoldExtra(t.found, a.Delay, a.LeaseID, a.LeaseTTL, slices.Clone(a.Value),
+	x := newHoldExtra(t.requestedLocks, a.Delay, a.LeaseID, a.LeaseTTL, slices.Clone(a.Value),
 		slices.Clone(a.Metadata), newHoldDetails(a.Count, a.Parent))
-	x = t.withMinimum(x, c, a.MinHold)
-	t.recordWaitTime(t.found[0].name, 0, Granted)
-	return t.saveReply(c, a.Seq, t.grant(c, a.Owner, a.Mode, t.found, x))
+	x = t.withMinHold(x, c, a.MinHold)
+	t.recordWaitTime(t.requestedLocks[0].name, 0, Granted)
+	return t.saveReply(c, a.Seq, t.grant(c, a.Owner, a.Mode, t.requestedLocks, x))
 }
 
 // withSlot adds the slot number to a replayed reply, because stored replies do not include it.
@@ -154,27 +155,27 @@ func (t *Table) withSlot(r Reply, name string) Reply {
 	return r
 }
 
-// findLocks cleans up the named locks and stores them in t.found. The element for a lock that does
-// not exist is nil.
+// findLocks cleans up the named locks and stores them in t.requestedLocks. The element for a lock
+// that does not exist is nil.
 func (t *Table) findLocks(names []string) {
-	if t.hasObsolete() || t.deferred.len() > 0 {
+	if t.hasObsolete() || t.deferredLocks.len() > 0 {
 		for _, name := range names {
 			if l := t.locks[name]; l != nil {
 				t.cleanUp(l)
 			}
 		}
 	}
-	t.found = t.found[:0]
+	t.requestedLocks = t.requestedLocks[:0]
 	for _, name := range names {
-		t.found = append(t.found, t.locks[name])
+		t.requestedLocks = append(t.requestedLocks, t.locks[name])
 	}
 }
 
-// checkAcquire handles the requests that can be neither granted nor queued: those for the wrong
-// kind of lock, by an owner that already holds or waits for the lock, or beyond a limit. It also
-// handles reentrant requests. It returns true if the reply is final.
+// checkAcquire handles reentrant requests, and rejects the requests that can be neither granted nor
+// queued. A request is rejected if it is for the wrong kind of lock, if its owner already holds or
+// waits for the lock, or if it exceeds a limit. The second result is true if the reply is final.
 func (t *Table) checkAcquire(c *clientSession, a *Acquire) (Reply, bool) {
-	for _, l := range t.found {
+	for _, l := range t.requestedLocks {
 		if l == nil {
 			continue
 		}
@@ -189,9 +190,9 @@ func (t *Table) checkAcquire(c *clientSession, a *Acquire) (Reply, bool) {
 		}
 		n, h, w := l.sessionRecords(c, a.Owner)
 		if a.Mode != Slot && h != nil {
-			if a.Reentrant && h.mode == a.Mode && len(h.extras().rest) == 0 {
+			if a.Reentrant && h.mode == a.Mode && len(h.extras().otherLocks) == 0 {
 				h.levels++
-				h.extra = t.withMinimum(h.extra, c, a.MinHold)
+				h.extra = t.withMinHold(h.extra, c, a.MinHold)
 				t.touch(h)
 				return Reply{Code: Reentered, Token: h.token, Floor: l.floor()}, true
 			}
@@ -204,7 +205,7 @@ func (t *Table) checkAcquire(c *clientSession, a *Acquire) (Reply, bool) {
 			return Reply{Code: TooManyHere}, true
 		}
 	}
-	if c.Held.holds+c.Held.waits+c.Held.leases >= MaxSessionHolds {
+	if c.Held.holds+c.Held.waiters+c.Held.leases >= MaxSessionHolds {
 		return Reply{Code: TooManyHolds}, true
 	}
 	if c.Held.account.atHoldQuota(a.For) {
@@ -220,7 +221,7 @@ func (t *Table) inUse(l *lock) bool {
 		return true
 	}
 	if l.shared == nil {
-		return t.blocks(l.sole)
+		return t.blocks(l.soleHold)
 	}
 	for h := range l.shared.holders.all {
 		if t.blocks(h) {
@@ -235,25 +236,25 @@ func (t *Table) inUse(l *lock) bool {
 	return false
 }
 
-// checkWait returns a rejection and true if a request that cannot be granted immediately cannot be
-// queued either.
-func (t *Table) checkWait(c *clientSession, a *Acquire) (Reply, bool) {
+// checkCanQueue checks a request that cannot be granted immediately. If the request cannot be
+// queued either, it returns the rejection and true.
+func (t *Table) checkCanQueue(c *clientSession, a *Acquire) (Reply, bool) {
 	if a.Wait == 0 {
 		r := Reply{Code: Held}
-		if t.clock < t.embargo {
+		if t.clock < t.embargoEnd {
 			r.Code = Embargo
-		} else if l := t.found[0]; l != nil {
+		} else if l := t.requestedLocks[0]; l != nil {
 			r.Ahead = t.queueLen(l)
 		}
 		return r, true
 	}
-	if c.Held.waits >= MaxSessionWaits {
+	if c.Held.waiters >= MaxSessionWaits {
 		return Reply{Code: TooManyWaits}, true
 	}
 	if a.For != nil && a.For.Waits > 0 && c.Held.account.Waits >= int(a.For.Waits) {
 		return Reply{Code: WaitQuota}, true
 	}
-	for _, l := range t.found {
+	for _, l := range t.requestedLocks {
 		if l != nil && l.shared != nil && l.shared.queue.len() >= MaxWaiters {
 			return Reply{Code: TooManyWaiters}, true
 		}
@@ -261,9 +262,9 @@ func (t *Table) checkWait(c *clientSession, a *Acquire) (Reply, bool) {
 	return Reply{}, false
 }
 
-// admitsAll reports whether every lock in t.found can grant the new request immediately.
+// admitsAll reports whether every lock in t.requestedLocks can grant the new request immediately.
 func (t *Table) admitsAll(a *Acquire) bool {
-	for _, l := range t.found {
+	for _, l := range t.requestedLocks {
 		if l != nil && !t.admits(l, a, makePosition(a.Priority, t.index)) {
 			return false
 		}

@@ -19,7 +19,7 @@ type pairBench struct {
 	seq   uint64
 }
 
-func newPairBench(b *testing.B, held int) *pairBench {
+func newPairBench(b *testing.B, numHeld int) *pairBench {
 	b.Helper()
 	p := &pairBench{b: b, table: locktable.NewTable()}
 	p.apply(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.MaxVersion}))
@@ -27,7 +27,7 @@ func newPairBench(b *testing.B, held int) *pairBench {
 		ID:    session.ID{1},
 		Index: p.apply(locktable.Encode(&locktable.Open{ID: session.ID{1}, TTL: time.Minute})).Index,
 	}
-	for i := range held {
+	for i := range numHeld {
 		p.apply(p.acquire(fmt.Sprintf("held/%011d", i)))
 		if p.table.Full() {
 			p.table.Cut()
@@ -167,19 +167,19 @@ func BenchmarkHeldLockBytes(b *testing.B) {
 
 // BenchmarkLoad measures rebuilding a Table with a million held locks from its records.
 func BenchmarkLoad(b *testing.B) {
-	all := newPairBench(b, 1_000_000).table.All()
+	state := newPairBench(b, 1_000_000).table.All()
 	b.ResetTimer()
 	for range b.N {
-		ref, err := locktable.NewLoader(all.Index, all.Term, all.Meta)
+		loader, err := locktable.NewLoader(state.Index, state.Term, state.Meta)
 		if err != nil {
 			b.Fatal(err)
 		}
-		for _, r := range all.Records {
-			if err := ref.Add(r); err != nil {
+		for _, r := range state.Records {
+			if err := loader.Add(r); err != nil {
 				b.Fatal(err)
 			}
 		}
-		if _, err := ref.Done(all.Hash, all.Count); err != nil {
+		if _, err := loader.Done(state.Hash, state.Count); err != nil {
 			b.Fatal(err)
 		}
 	}
@@ -189,14 +189,14 @@ func BenchmarkLoad(b *testing.B) {
 // also reports the longest call to Read, which is the longest time that an entry would be delayed.
 func BenchmarkUsage(b *testing.B) {
 	p := newPairBench(b, 1_000_000)
-	var longest time.Duration
+	var longestRead time.Duration
 	for b.Loop() {
 		u := locktable.NewUsage(func([]byte) string { return "" })
 		for more := true; more; {
 			start := time.Now()
 			more = u.Read(p.table, 1000)
-			longest = max(longest, time.Since(start))
+			longestRead = max(longestRead, time.Since(start))
 		}
 	}
-	b.ReportMetric(float64(longest.Microseconds()), "longest-µs")
+	b.ReportMetric(float64(longestRead.Microseconds()), "longest-µs")
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// names returns n names that consist of prefix and a number, counting up from first.
-func names(prefix string, first, n int) []string {
+// numberedNames returns n names that consist of prefix and a number, counting up from first.
+func numberedNames(prefix string, first, n int) []string {
 	list := make([]string, n)
 	for i := range list {
 		list[i] = fmt.Sprint(prefix, first+i)
@@ -19,22 +19,23 @@ func names(prefix string, first, n int) []string {
 	return list
 }
 
-// A session with many multi-lock waits expires. Each wait is one record, but removing it leaves all
-// but one of its locks empty. Removing those locks must not exceed the entry limits.
+// A session with many multi-lock waiters expires. Each waiter is one record, but removing it leaves
+// all but one of its locks empty. Removing those locks must not exceed the entry limits.
 func TestExpiredMultiLockWaitsAreRemovedIncrementally(t *testing.T) {
 	fx := newFixture(t)
-	holder, expired := fx.open(), fx.open()
+	holder, expiredSession := fx.open(), fx.open()
 	const waits = 600
 	for i := range waits {
 		held := fmt.Sprint("held/", i/locktable.MaxRecordsPerName)
 		if i%locktable.MaxRecordsPerName == 0 {
 			fx.expect(fx.acquire(holder, locktable.Exclusive, 0, held).Code, locktable.Granted)
 		}
-		requested := append(names("free/", i*locktable.MaxNames, locktable.MaxNames-1), held)
-		fx.expect(fx.acquire(expired, locktable.Exclusive, locktable.Forever, requested...).Code, locktable.Queued)
+		requested := append(numberedNames("free/", i*locktable.MaxNames, locktable.MaxNames-1), held)
+		reply := fx.acquire(expiredSession, locktable.Exclusive, locktable.Forever, requested...)
+		fx.expect(reply.Code, locktable.Queued)
 		fx.table.Cut()
 	}
-	fx.apply(&locktable.Expire{Term: 1, Lives: []session.Ref{expired}})
+	fx.apply(&locktable.Expire{Term: 1, Lives: []session.Ref{expiredSession}})
 	fx.checkEntryLimits()
 	fx.tickAll()
 	if locks, _, _ := fx.table.Len(); locks != (waits+locktable.MaxRecordsPerName-1)/locktable.MaxRecordsPerName {
@@ -42,23 +43,24 @@ func TestExpiredMultiLockWaitsAreRemovedIncrementally(t *testing.T) {
 	}
 }
 
-// Removing each wait of an expired session frees many locks whose next waiter is still blocked on
+// Removing each waiter of an expired session frees many locks whose next waiter is still blocked on
 // another lock. Scanning these locks must not exceed the entry limits.
 func TestExpiredWaitersAheadOfBlockedWaiters(t *testing.T) {
 	fx := newFixture(t)
-	holder, expired, next := fx.open(), fx.open(), fx.open()
+	holder, expiredSession, nextSession := fx.open(), fx.open(), fx.open()
 	const waits = 200
 	for i := range waits {
 		held := fmt.Sprint("held/", i/locktable.MaxRecordsPerName)
 		if i%locktable.MaxRecordsPerName == 0 {
 			fx.expect(fx.acquire(holder, locktable.Exclusive, 0, held).Code, locktable.Granted)
 		}
-		requested := append(names("free/", i*locktable.MaxNames, locktable.MaxNames-1), held)
-		fx.expect(fx.acquire(expired, locktable.Exclusive, locktable.Forever, requested...).Code, locktable.Queued)
-		fx.expect(fx.acquire(next, locktable.Exclusive, locktable.Forever, requested...).Code, locktable.Queued)
+		requested := append(numberedNames("free/", i*locktable.MaxNames, locktable.MaxNames-1), held)
+		reply := fx.acquire(expiredSession, locktable.Exclusive, locktable.Forever, requested...)
+		fx.expect(reply.Code, locktable.Queued)
+		fx.expect(fx.acquire(nextSession, locktable.Exclusive, locktable.Forever, requested...).Code, locktable.Queued)
 		fx.table.Cut()
 	}
-	fx.apply(&locktable.Expire{Term: 1, Lives: []session.Ref{expired}})
+	fx.apply(&locktable.Expire{Term: 1, Lives: []session.Ref{expiredSession}})
 	fx.checkEntryLimits()
 	fx.tickAll()
 	if _, got := fx.table.Totals(); got != waits {
@@ -70,29 +72,29 @@ func TestExpiredWaitersAheadOfBlockedWaiters(t *testing.T) {
 // locks, all of which need a tombstone.
 func TestAcquireOverManyExpiredMultiLockHolds(t *testing.T) {
 	fx := newV1Fixture(t)
-	expired, next := fx.open(), fx.open()
+	expiredSession, nextSession := fx.open(), fx.open()
 	for i := range 1 << 16 / locktable.MaxNames { // Fill the table with tombstones.
-		batch := names("old/", i*locktable.MaxNames, locktable.MaxNames)
-		fx.expect(fx.acquire(expired, locktable.Exclusive, 0, batch...).Code, locktable.Granted)
+		batch := numberedNames("old/", i*locktable.MaxNames, locktable.MaxNames)
+		fx.expect(fx.acquire(expiredSession, locktable.Exclusive, 0, batch...).Code, locktable.Granted)
 		fx.table.Cut()
 	}
-	fx.apply(&locktable.Expire{Term: 1, Lives: []session.Ref{expired}})
+	fx.apply(&locktable.Expire{Term: 1, Lives: []session.Ref{expiredSession}})
 	fx.checkEntryLimits()
 	fx.tickAll()
 
-	expired = fx.open()
+	expiredSession = fx.open()
 	var requested []string
 	for i := range 600 {
-		all := names("new/", i*locktable.MaxNames, locktable.MaxNames)
-		fx.expect(fx.acquire(expired, locktable.Exclusive, 0, all...).Code, locktable.Granted)
+		all := numberedNames("new/", i*locktable.MaxNames, locktable.MaxNames)
+		fx.expect(fx.acquire(expiredSession, locktable.Exclusive, 0, all...).Code, locktable.Granted)
 		if i >= 600-locktable.MaxNames {
 			requested = append(requested, all[0])
 		}
 		fx.table.Cut()
 	}
-	fx.apply(&locktable.Expire{Term: 1, Lives: []session.Ref{expired}})
+	fx.apply(&locktable.Expire{Term: 1, Lives: []session.Ref{expiredSession}})
 	fx.checkEntryLimits()
-	reply := fx.acquire(next, locktable.Exclusive, 0, requested...)
+	reply := fx.acquire(nextSession, locktable.Exclusive, 0, requested...)
 	fx.expect(reply.Code, locktable.Granted)
 	fx.checkEntryLimits()
 	fx.tickAll()
@@ -106,13 +108,13 @@ func TestAcquireOverManyExpiredMultiLockHolds(t *testing.T) {
 func TestExpiredMultiLockReadersAreRemovedIncrementally(t *testing.T) {
 	fx := newFixture(t)
 	for range 3 {
-		expired := fx.open()
+		expiredSession := fx.open()
 		for i := range 1 << 16 / locktable.MaxNames {
-			batch := names("old/", i*locktable.MaxNames, locktable.MaxNames)
-			fx.expect(fx.acquire(expired, locktable.Shared, 0, batch...).Code, locktable.Granted)
+			batch := numberedNames("old/", i*locktable.MaxNames, locktable.MaxNames)
+			fx.expect(fx.acquire(expiredSession, locktable.Shared, 0, batch...).Code, locktable.Granted)
 			fx.table.Cut()
 		}
-		fx.apply(&locktable.Expire{Term: 1, Lives: []session.Ref{expired}})
+		fx.apply(&locktable.Expire{Term: 1, Lives: []session.Ref{expiredSession}})
 		fx.checkEntryLimits()
 		fx.tickAll()
 	}
@@ -137,8 +139,8 @@ func TestLargestRequestAfterLargeGrants(t *testing.T) {
 			Metadata: make([]byte, session.MaxMetadata),
 		}
 	}
-	long := names(strings.Repeat("n", locktable.MaxNameLen-3), 100, locktable.MaxNames)
-	for _, name := range long {
+	longNames := numberedNames(strings.Repeat("n", locktable.MaxNameLen-3), 100, locktable.MaxNames)
+	for _, name := range longNames {
 		fx.expect(fx.apply(lease(locktable.Exclusive, 0, 0, name)).Reply.Code, locktable.Granted)
 	}
 	fx.clock = time.Second
@@ -150,7 +152,7 @@ func TestLargestRequestAfterLargeGrants(t *testing.T) {
 	}
 	fx.table.Cut()
 	fx.clock = 2 * time.Second
-	applied := fx.apply(lease(locktable.Exclusive, 0, locktable.MaxValueLen, long...))
+	applied := fx.apply(lease(locktable.Exclusive, 0, locktable.MaxValueLen, longNames...))
 	fx.expect(applied.Reply.Code, locktable.Granted)
 	if len(finishedWaits(applied.Effects)) == 0 {
 		t.Fatal("no waiter was granted before the command")
@@ -159,46 +161,48 @@ func TestLargestRequestAfterLargeGrants(t *testing.T) {
 	fx.tickAll()
 }
 
-// An expired session still has a record on "y" when "x" is released. A request for both locks must
-// not overtake an earlier waiter for "y", and its reply must report the expired hold.
+// The hold of an expired session on "y" has not been removed yet when "x" is released. A request
+// for both locks must not overtake an earlier waiter for "y", and its reply must report the expired
+// hold.
 func TestGrantAfterObsoleteHoldKeepsQueueOrder(t *testing.T) {
 	for _, test := range []struct {
 		name          string
 		mode          locktable.Mode
 		earlierWaiter bool // another request waits for y first
-		order         []int
+		wantOrder     []int
 	}{
 		{"alone", locktable.Exclusive, false, []int{2}},
-		{"behind another", locktable.Shared, true, []int{1, 2}},
+		{"behind an earlier waiter", locktable.Shared, true, []int{1, 2}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			fx := newFixture(t)
-			holder, expired := fx.open(), fx.open()
+			holder, expiredSession := fx.open(), fx.open()
 			waiters := []session.Ref{1: fx.open(), 2: fx.open()}
-			for _, name := range names("dead/", 0, 2*locktable.MaxEntryRecords) {
-				fx.expect(fx.acquire(expired, locktable.Exclusive, 0, name).Code, locktable.Granted)
+			for _, name := range numberedNames("dead/", 0, 2*locktable.MaxEntryRecords) {
+				fx.expect(fx.acquire(expiredSession, locktable.Exclusive, 0, name).Code, locktable.Granted)
 				fx.table.Cut()
 			}
 			fx.expect(fx.acquire(holder, locktable.Exclusive, 0, "x").Code, locktable.Granted)
 			x := fx.table.Counter()
-			fx.expect(fx.acquire(expired, locktable.Exclusive, 0, "y").Code, locktable.Granted)
-			last := locktable.Ending{How: locktable.Expired, Token: fx.table.Counter()}
+			fx.expect(fx.acquire(expiredSession, locktable.Exclusive, 0, "y").Code, locktable.Granted)
+			wantPrevious := locktable.Ending{How: locktable.Expired, Token: fx.table.Counter()}
 			if test.earlierWaiter {
 				fx.expect(fx.acquire(waiters[1], test.mode, locktable.Forever, "y").Code, locktable.Queued)
 			}
 			fx.expect(fx.acquire(waiters[2], test.mode, locktable.Forever, "x", "y").Code, locktable.Queued)
-			finished := finishedWaits(fx.apply(&locktable.Expire{Term: 1, Lives: []session.Ref{expired}}).Effects)
+			expire := &locktable.Expire{Term: 1, Lives: []session.Ref{expiredSession}}
+			finished := finishedWaits(fx.apply(expire).Effects)
 			release := &locktable.Release{Request: fx.request(holder), Name: "x", Token: x}
 			finished = append(finished, finishedWaits(fx.apply(release).Effects)...)
 			for fx.table.Work().Left {
 				finished = append(finished, finishedWaits(fx.apply(&locktable.Tick{Term: 1}).Effects)...)
 			}
-			if len(finished) != len(test.order) {
-				t.Fatalf("got %d finished waits, want %d: %+v", len(finished), len(test.order), finished)
+			if len(finished) != len(test.wantOrder) {
+				t.Fatalf("got %d finished waits, want %d: %+v", len(finished), len(test.wantOrder), finished)
 			}
 			for i, e := range finished {
-				if e.Session != waiters[test.order[i]] || e.Reply.Code != locktable.Granted ||
-					e.Reply.Previous != last {
+				if e.Session != waiters[test.wantOrder[i]] || e.Reply.Code != locktable.Granted ||
+					e.Reply.Previous != wantPrevious {
 					t.Errorf("finished wait %d = %+v, want a grant in queue order that reports the expired hold", i, e)
 				}
 			}
@@ -234,8 +238,8 @@ func TestLeasesCountAgainstSession(t *testing.T) {
 	fx.apply(&locktable.ReleaseLease{Name: "a", ID: session.ID{1}, Token: a}) // grants the waiter
 	checkCount(3)
 	store := newMemStore()
-	store.last = fx.table.All()
-	for _, record := range store.last.Records {
+	store.lastChanges = fx.table.All()
+	for _, record := range store.lastChanges.Records {
 		store.records[string(record.Key)] = record.Value
 	}
 	fx.table = store.load(t)
@@ -243,7 +247,7 @@ func TestLeasesCountAgainstSession(t *testing.T) {
 	fx.apply(&locktable.TakeLease{Name: "b", ID: session.ID{1}, Token: b, NewID: session.ID{2}, TTL: time.Minute})
 	checkCount(2)
 
-	fx.table.AddLeaseCount(ref, locktable.MaxSessionHolds-4) // The finished wait counts too.
+	fx.table.AddLeaseCount(ref, locktable.MaxSessionHolds-4) // The finished waiter counts too.
 	fx.expect(fx.acquire(ref, locktable.Exclusive, 0, "d").Code, locktable.Granted)
 	fx.expect(lease("e", 0).Code, locktable.TooManyHolds)
 	fx.expect(fx.acquire(ref, locktable.Exclusive, 0, "e").Code, locktable.TooManyHolds)

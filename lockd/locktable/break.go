@@ -10,26 +10,26 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// Break forcibly ends the hold with the given token. It requires cluster version 3 and no session,
-// and it is safe to retry.
+// Break forcibly ends the hold with the given token, at an operator's request. It requires cluster
+// version 3. It does not need a session and is safe to retry.
 //
-// The holder of a session hold is notified immediately and has the grace period to release the
-// lock. After that the leader proposes an [EndBroken]. A lease cannot be renewed beyond the grace
-// period, and ends when it expires.
+// If the hold belongs to a session, the holder is notified immediately and has the grace period to
+// release the lock. When that period ends, the leader proposes an [EndBroken]. If the hold is a
+// lease, it cannot be renewed beyond the grace period, and ends when it expires.
 type Break struct {
 	Header
 	Name string
 	// Token is the token of the hold that the operator inspected. It prevents a later hold from
 	// being broken by mistake.
 	Token uint64
-	// By identifies the operator in at most MaxByLen bytes.
+	// By is the name of the operator, at most MaxOperatorLen bytes long.
 	By string
 	// Reason explains the break in at most MaxReasonLen bytes.
 	Reason string
 	// Grace is how long the holder has to release the lock, at most MaxBreakGrace.
 	Grace time.Duration
-	// Now ends the hold in this entry, even though the holder may still assume that it holds the
-	// lock.
+	// Now makes the break immediate. The hold ends in this entry, even though the holder may still
+	// assume that it holds the lock.
 	Now bool
 }
 
@@ -91,8 +91,8 @@ type BrokenHold struct {
 // Breaking iterates over the holds that await an [EndBroken], in token order.
 func (t *Table) Breaking() iter.Seq[BrokenHold] {
 	return func(yield func(BrokenHold) bool) {
-		for _, token := range slices.Sorted(maps.Keys(t.broken)) {
-			if !yield(t.broken[token].brokenView()) {
+		for _, token := range slices.Sorted(maps.Keys(t.brokenHolds)) {
+			if !yield(t.brokenHolds[token].brokenView()) {
 				return
 			}
 		}
@@ -105,14 +105,14 @@ func (h *hold) brokenView() BrokenHold {
 		Token:     h.token,
 		Session:   h.session.Ref(),
 		TTL:       h.session.Params().TTL,
-		BreakMark: *h.details().broken,
+		BreakMark: *h.details().breakMark,
 	}
 }
 
 // BrokenHold returns the hold with the given token. If that hold does not await an [EndBroken], ok
 // is false.
 func (t *Table) BrokenHold(token uint64) (b BrokenHold, ok bool) {
-	if h := t.broken[token]; h != nil {
+	if h := t.brokenHolds[token]; h != nil {
 		return h.brokenView(), true
 	}
 	return BrokenHold{}, false
@@ -126,10 +126,10 @@ func (t *Table) BreakOf(name string, token uint64) (b BreakMark, ok bool) {
 		return BreakMark{}, false
 	}
 	h := l.holder(token)
-	if h == nil || h.details().broken == nil {
+	if h == nil || h.details().breakMark == nil {
 		return BreakMark{}, false
 	}
-	return *h.details().broken, true
+	return *h.details().breakMark, true
 }
 
 // BrokenOf iterates over the holds of a live session that await an [EndBroken]. Servers call it for
@@ -138,10 +138,10 @@ func (t *Table) BreakOf(name string, token uint64) (b BreakMark, ok bool) {
 func (t *Table) BrokenOf(id session.ID) iter.Seq[BrokenHold] {
 	return func(yield func(BrokenHold) bool) {
 		c := t.sessions.FindByID(id)
-		if c == nil || len(t.broken) == 0 {
+		if c == nil || len(t.brokenHolds) == 0 {
 			return
 		}
-		if c.Held.holds > len(t.broken) {
+		if c.Held.holds > len(t.brokenHolds) {
 			for b := range t.Breaking() {
 				if b.Session == c.Ref() && !yield(b) {
 					return
@@ -150,7 +150,7 @@ func (t *Table) BrokenOf(id session.ID) iter.Seq[BrokenHold] {
 			return
 		}
 		for h := c.Held.firstHold; h != nil; h = h.next {
-			if t.broken[h.token] != nil && !yield(h.brokenView()) {
+			if t.brokenHolds[h.token] != nil && !yield(h.brokenView()) {
 				return
 			}
 		}
@@ -169,19 +169,20 @@ func (t *Table) breakHold(cmd *Break) Reply {
 	if cmd.Now && h.extra != nil {
 		h.extra.delay = 0
 	}
-	// A retained hold has no holder, so no grace period applies.
-	if h.retained() {
-		h.mutableDetails().broken = &BreakMark{By: cmd.By, Reason: cmd.Reason, At: t.clock}
+	// A hold that is retained only for its minimum hold time has no holder, so no grace period
+	// applies.
+	if h.isRetained() {
+		h.mutableDetails().breakMark = &BreakMark{By: cmd.By, Reason: cmd.Reason, At: t.clock}
 	}
-	if cmd.Now || h.retained() {
+	if cmd.Now || h.isRetained() {
 		t.endBroken(h)
 		return Reply{Code: OK, Token: cmd.Token}
 	}
 	s := h.mutableDetails()
-	if s.broken != nil && s.broken.At+s.broken.Grace <= t.clock+cmd.Grace {
+	if s.breakMark != nil && s.breakMark.At+s.breakMark.Grace <= t.clock+cmd.Grace {
 		return Reply{Code: OK, Token: cmd.Token} // An earlier break ends the hold at least as soon.
 	}
-	s.broken = &BreakMark{By: cmd.By, Reason: cmd.Reason, Grace: cmd.Grace, At: t.clock}
+	s.breakMark = &BreakMark{By: cmd.By, Reason: cmd.Reason, Grace: cmd.Grace, At: t.clock}
 	t.indexBroken(h)
 	t.touch(h)
 	t.addDirtyBytes(len(cmd.By) + len(cmd.Reason))
@@ -204,21 +205,21 @@ func (t *Table) findValidHold(name string, token uint64) *hold {
 	return nil
 }
 
-// indexBroken adds a broken session hold to t.broken, so that the leader can find it and propose an
-// EndBroken. A broken lease is not indexed, because it expires by itself.
+// indexBroken adds a broken session hold to t.brokenHolds, so that the leader can find it and
+// propose an EndBroken. A broken lease is not indexed, because it expires by itself.
 func (t *Table) indexBroken(h *hold) {
-	if h.session == nil || h.details().broken == nil {
+	if h.session == nil || h.details().breakMark == nil {
 		return
 	}
-	if t.broken == nil {
-		t.broken = make(map[uint64]*hold)
+	if t.brokenHolds == nil {
+		t.brokenHolds = make(map[uint64]*hold)
 	}
-	t.broken[h.token] = h
+	t.brokenHolds[h.token] = h
 }
 
 func (t *Table) finishBreak(cmd *EndBroken) Reply {
 	h := t.findValidHold(cmd.Name, cmd.Token)
-	if h == nil || t.broken[h.token] == nil {
+	if h == nil || t.brokenHolds[h.token] == nil {
 		return Reply{Code: Gone}
 	}
 	t.endBroken(h)
@@ -232,12 +233,12 @@ func (t *Table) endBroken(h *hold) {
 		t.recordRevocation(h)
 	}
 	t.endHold(h, Broken, t.clock)
-	t.promoteFreed()
+	t.processFreed()
 }
 
 // renewalExceedsGrace reports whether the lease is being broken and a renewal for ttl would extend
 // it beyond the grace period.
 func (t *Table) renewalExceedsGrace(h *hold, ttl time.Duration) bool {
-	b := h.details().broken
+	b := h.details().breakMark
 	return b != nil && addSaturating(t.clock, ttl) > addSaturating(b.At, b.Grace)
 }

@@ -13,21 +13,21 @@ import (
 // with few holds and for one with many.
 func TestBrokenOf(t *testing.T) {
 	fx := newFixture(t)
-	few, many := fx.open(), fx.open()
+	smallSession, largeSession := fx.open(), fx.open()
 	want := map[session.Ref][]uint64{}
-	hold := func(ref session.Ref, n, broken int) {
+	acquireAndBreak := func(ref session.Ref, n, numBroken int) {
 		for i := range n {
 			name := fmt.Sprint(ref.Index, "/", i)
 			token := fx.acquire(ref, locktable.Exclusive, 0, name).Token
-			if i < broken {
+			if i < numBroken {
 				fx.expect(fx.apply(&locktable.Break{Name: name, Token: token}).Reply.Code, locktable.OK)
 				want[ref] = append(want[ref], token)
 			}
 		}
 	}
-	hold(many, 50, 20)
-	hold(few, 3, 2)
-	for _, ref := range []session.Ref{few, many} {
+	acquireAndBreak(largeSession, 50, 20)
+	acquireAndBreak(smallSession, 3, 2)
+	for _, ref := range []session.Ref{smallSession, largeSession} {
 		var got []uint64
 		for b := range fx.table.BrokenOf(ref.ID) {
 			got = append(got, b.Token)

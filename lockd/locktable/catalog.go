@@ -71,10 +71,10 @@ func (c *catalog) insert(l *lock) {
 		return
 	case len(c.pages[page]) == catalogPageSize:
 		const half = catalogPageSize / 2
-		full := c.pages[page]
-		c.pages = slices.Insert(c.pages, page+1, append(make([]*lock, 0, catalogPageSize), full[half:]...))
-		clear(full[half:])
-		c.pages[page] = full[:half]
+		fullPage := c.pages[page]
+		c.pages = slices.Insert(c.pages, page+1, append(make([]*lock, 0, catalogPageSize), fullPage[half:]...))
+		clear(fullPage[half:])
+		c.pages[page] = fullPage[:half]
 		if offset > half {
 			page, offset = page+1, offset-half
 		}
@@ -89,36 +89,36 @@ func (c *catalog) removeFromPage(l *lock) {
 	if !found {
 		return
 	}
-	rest := slices.Delete(c.pages[page], offset, offset+1)
-	c.pages[page] = rest
-	if len(rest) > catalogPageSize/4 {
+	remaining := slices.Delete(c.pages[page], offset, offset+1)
+	c.pages[page] = remaining
+	if len(remaining) > catalogPageSize/4 {
 		return
 	}
 	next := page + 1
 	switch {
-	case len(rest) == 0:
+	case len(remaining) == 0:
 		c.pages = slices.Delete(c.pages, page, next)
-	case next < len(c.pages) && len(rest)+len(c.pages[next]) <= catalogPageSize/2:
-		c.pages[page] = append(rest, c.pages[next]...)
+	case next < len(c.pages) && len(remaining)+len(c.pages[next]) <= catalogPageSize/2:
+		c.pages[page] = append(remaining, c.pages[next]...)
 		c.pages = slices.Delete(c.pages, next, next+1)
 	}
 }
 
-// reset replaces the contents of the catalog with all, which must be sorted by name.
-func (c *catalog) reset(all []*lock) {
+// reset replaces the contents of the catalog with locks, which must be sorted by name.
+func (c *catalog) reset(locks []*lock) {
 	*c = catalog{}
-	for page := range slices.Chunk(all, catalogPageSize) {
+	for page := range slices.Chunk(locks, catalogPageSize) {
 		c.pages = append(c.pages, slices.Clone(page))
 	}
-	for _, l := range all {
+	for _, l := range locks {
 		l.paged = true
 	}
 }
 
 func byName(a, b *lock) int { return strings.Compare(a.name, b.name) }
 
-// from iterates in order over the locks whose names are at least name.
-func (c *catalog) from(name string) func(yield func(*lock) bool) {
+// allFrom iterates in order over the locks whose names are at least name.
+func (c *catalog) allFrom(name string) func(yield func(*lock) bool) {
 	return func(yield func(*lock) bool) {
 		buffered := slices.DeleteFunc(slices.Clone(c.buffer), func(l *lock) bool { return l.removed || l.name < name })
 		slices.SortFunc(buffered, byName)

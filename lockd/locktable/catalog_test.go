@@ -10,21 +10,21 @@ import (
 // TestCatalogMatchesSortedSlice adds and removes locks in several orders and compares the catalog
 // with a sorted slice.
 func TestCatalogMatchesSortedSlice(t *testing.T) {
-	const names = 6000
+	const numNames = 6000
 	orders := map[string]func(rng *rand.Rand) []int{
-		"rising": func(*rand.Rand) (list []int) {
-			for i := range names {
+		"ascending": func(*rand.Rand) (list []int) {
+			for i := range numNames {
 				list = append(list, i)
 			}
 			return list
 		},
-		"falling": func(*rand.Rand) (list []int) {
-			for i := range names {
-				list = append(list, names-1-i)
+		"descending": func(*rand.Rand) (list []int) {
+			for i := range numNames {
+				list = append(list, numNames-1-i)
 			}
 			return list
 		},
-		"random": func(rng *rand.Rand) []int { return rng.Perm(names) },
+		"random": func(rng *rand.Rand) []int { return rng.Perm(numNames) },
 	}
 	for name, order := range orders {
 		rng := rand.New(rand.NewPCG(1, 2))
@@ -38,9 +38,9 @@ func TestCatalogMatchesSortedSlice(t *testing.T) {
 		}
 		slices.Sort(want)
 		checkCatalog(t, name, &c, want)
-		if full := float64(names) / float64(len(c.pages)*catalogPageSize); name == "rising" && full < 0.9 ||
-			full < 0.4 {
-			t.Errorf("%s: page fill ratio is %.2f, want at least 0.4 (0.9 for rising names)", name, full)
+		fillRatio := float64(numNames) / float64(len(c.pages)*catalogPageSize)
+		if name == "ascending" && fillRatio < 0.9 || fillRatio < 0.4 {
+			t.Errorf("%s: page fill ratio is %.2f, want at least 0.4 (0.9 for ascending names)", name, fillRatio)
 		}
 		for n, i := range order(rng) {
 			locks[i].removed = true
@@ -60,19 +60,19 @@ func TestCatalogMatchesSortedSlice(t *testing.T) {
 
 func checkCatalog(t *testing.T, label string, c *catalog, want []string) {
 	t.Helper()
-	for _, from := range []string{"", "02999x", "99999"} {
+	for _, startName := range []string{"", "02999x", "99999"} {
 		var got []string
-		for l := range c.from(from) {
+		for l := range c.allFrom(startName) {
 			got = append(got, l.name)
 		}
-		index, _ := slices.BinarySearch(want, from)
+		index, _ := slices.BinarySearch(want, startName)
 		if !slices.Equal(got, want[index:]) {
-			t.Fatalf("%s: from(%q) returned %d names, want %d", label, from, len(got), len(want)-index)
+			t.Fatalf("%s: allFrom(%q) returned %d names, want %d", label, startName, len(got), len(want)-index)
 		}
 	}
 	var rebuilt catalog
 	var all []*lock
-	for l := range c.from("") {
+	for l := range c.allFrom("") {
 		all = append(all, l)
 	}
 	copies := make([]*lock, len(all))
@@ -81,7 +81,7 @@ func checkCatalog(t *testing.T, label string, c *catalog, want []string) {
 	}
 	rebuilt.reset(copies)
 	n := 0
-	for l := range rebuilt.from("") {
+	for l := range rebuilt.allFrom("") {
 		if l.name != want[n] {
 			t.Fatalf("%s: after reset, got unexpected name %q at index %d", label, l.name, n)
 		}

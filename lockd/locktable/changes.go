@@ -51,7 +51,8 @@ type row interface {
 
 // rowState is the change tracking state of one record.
 type rowState struct {
-	hash      session.Hash // the record's term in changeTracker.sum, if hashed is set
+	// hash is the record's contribution to changeTracker.sum. It is valid if hashed is set.
+	hash      session.Hash
 	hashed    bool
 	dirty     bool // the record is in changeTracker.dirty
 	hashStale bool // the record is in changeTracker.stale
@@ -135,7 +136,8 @@ func encodeRow(r row) Record {
 	return Record{Key: b[:n:n], Value: b[n:]}
 }
 
-// Full reports whether the caller should call [Table.Cut] before it applies the next entry.
+// Full reports whether the change set has reached its size limit. The caller should then call
+// [Table.Cut] before it applies the next entry.
 func (t *Table) Full() bool {
 	return len(t.changes.dirty) >= maxChangeSetRecords || t.changes.bytes >= maxChangeSetBytes
 }
@@ -209,7 +211,7 @@ func (t *Table) All() Changes {
 		for h := c.Held.firstHold; h != nil; h = h.next {
 			add(h)
 		}
-		for w := c.Held.firstWait; w != nil; w = w.next {
+		for w := c.Held.firstWaiter; w != nil; w = w.next {
 			add(w)
 		}
 	}
@@ -224,7 +226,7 @@ func (t *Table) All() Changes {
 			shared = append(shared, l.shared)
 		}
 	}
-	slices.SortFunc(shared, func(d, b *sharedState) int { return strings.Compare(d.lock.name, b.lock.name) })
+	slices.SortFunc(shared, func(a, b *sharedState) int { return strings.Compare(a.lock.name, b.lock.name) })
 	for _, s := range shared {
 		add(s)
 	}
@@ -234,6 +236,6 @@ func (t *Table) All() Changes {
 	for m := range t.tombstones.order.all {
 		add(m)
 	}
-	slices.SortFunc(all.Records, func(d, b Record) int { return bytes.Compare(d.Key, b.Key) })
+	slices.SortFunc(all.Records, func(a, b Record) int { return bytes.Compare(a.Key, b.Key) })
 	return all
 }

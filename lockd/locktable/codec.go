@@ -89,10 +89,10 @@ func (d *decoder) decode(data []byte, intern func([]byte) string) (Command, erro
 		r.account(&d.account)
 		head.For, k = &d.account, kind(r.Byte())
 	}
-	if int(k) >= len(commandTypes) || commandTypes[k].target == nil {
+	if int(k) >= len(commandTypes) || commandTypes[k].decodeTarget == nil {
 		return nil, fmt.Errorf("%w: unknown kind %d", ErrCommand, k)
 	}
-	cmd := commandTypes[k].target(d)
+	cmd := commandTypes[k].decodeTarget(d)
 	cmd.read(r)
 	if err := r.Close(); err != nil {
 		return nil, fmt.Errorf("%w: kind %d: %w", ErrCommand, k, err)

@@ -84,29 +84,29 @@ func (c *Incarnate) appendTo(b []byte) []byte {
 	b = binary.AppendUvarint(b, c.Seed)
 	var flags byte
 	if c.Wait < 0 {
-		flags |= waitByDefault
+		flags |= flagDefaultEmbargo
 	}
 	if c.Exact {
-		flags |= exactSeed
+		flags |= flagExactSeed
 	}
 	if c.ResetEmbargo {
-		flags |= resetEmbargo
+		flags |= flagResetEmbargo
 	}
 	return session.AppendDuration(append(b, flags), max(c.Wait, 0))
 }
 
 const (
-	waitByDefault = 1 << iota
-	exactSeed
-	resetEmbargo
+	flagDefaultEmbargo = 1 << iota
+	flagExactSeed
+	flagResetEmbargo
 )
 
 func (c *Incarnate) read(r *reader) {
 	r.Fixed(c.Incarnation[:])
 	c.Seed = r.Uint64()
-	flags := r.Uint(waitByDefault | exactSeed | resetEmbargo)
-	c.Wait, c.Exact, c.ResetEmbargo = r.Duration(), flags&exactSeed != 0, flags&resetEmbargo != 0
-	if flags&waitByDefault != 0 {
+	flags := r.Uint(flagDefaultEmbargo | flagExactSeed | flagResetEmbargo)
+	c.Wait, c.Exact, c.ResetEmbargo = r.Duration(), flags&flagExactSeed != 0, flags&flagResetEmbargo != 0
+	if flags&flagDefaultEmbargo != 0 {
 		c.Wait = -1
 	}
 }

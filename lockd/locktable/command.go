@@ -40,8 +40,8 @@ type Request struct {
 	Seq uint64
 	// Acked acknowledges the replies to all requests up to and including this sequence number.
 	Acked uint64
-	// Seen lists the sequence numbers of up to MaxSeen waits whose outcomes the client has
-	// received. The table removes the records of these waits.
+	// Seen lists the sequence numbers of queued requests whose outcomes the client has received, at
+	// most MaxAckedWaiters. The table removes the records of these waiters.
 	Seen []uint64
 }
 
@@ -86,8 +86,8 @@ type Expire struct {
 	Term uint64
 	// Lives lists the sessions to end, at most MaxExpireSessions.
 	Lives []session.Ref
-	// Waiters restricts the command to sessions that have waits but no holds, and ends them as
-	// Closed. It may be set from cluster version 2 on.
+	// Waiters restricts the command to sessions that have waiters but no holds. It ends them with
+	// the reason Closed. The field requires cluster version 2.
 	Waiters bool
 }
 
@@ -98,9 +98,9 @@ type Tick struct {
 	Term uint64
 }
 
-// Incarnate starts an incarnation of the cluster when the cluster is created, restored or
-// recovered. It ends all sessions, keeps all leases and reseeds the token counter. Repeating the
-// current incarnation has no effect.
+// Incarnate starts a new incarnation of the cluster, which happens when the cluster is created,
+// restored or recovered. It ends all sessions, keeps all leases and reseeds the token counter. A
+// command with the ID of the current incarnation has no effect.
 //
 // Incarnate never appears in the log. The node that creates the cluster applies it, and the other
 // nodes receive the resulting state.
@@ -114,11 +114,11 @@ type Incarnate struct {
 	// embargo lasts for the longest session TTL, but at least MinEmbargo. The first incarnation of
 	// an empty table has no embargo.
 	Wait time.Duration
-	// Exact disables the safety gap. Without it, the counter is set to Seed or to 2^42 above its
-	// old value, whichever is higher. The counter never decreases.
+	// Exact sets the token counter to Seed. If Exact is false, the counter is also raised to at
+	// least 2^42 above its old value, as a safety gap. The counter never decreases.
 	Exact bool
-	// ResetEmbargo discards the remaining wait of an earlier incarnation. Otherwise the longer of
-	// the two waits applies.
+	// ResetEmbargo discards the remaining embargo of an earlier incarnation. If it is false, the
+	// longer of the old and the new embargo applies.
 	ResetEmbargo bool
 }
 
@@ -163,8 +163,9 @@ type Acquire struct {
 	// and its hold have ended. It is used for deadlock detection. Zero means no parent.
 	Parent uint64
 
-	// MinHold is how long the names stay taken after the grant, even if the hold is released or its
-	// session ends sooner. Zero means no minimum. It requires cluster version 5 and a session hold.
+	// MinHold is the minimum hold time: how long the locks stay unavailable after the grant, even
+	// if the hold is released or its session ends sooner. Zero means no minimum. It requires
+	// cluster version 5 and cannot be used with a lease.
 	MinHold time.Duration
 }
 

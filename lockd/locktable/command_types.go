@@ -9,8 +9,8 @@ type kind uint8
 type commandType struct {
 	// version is the cluster version that the command requires.
 	version uint64
-	// target returns the value to decode the command into.
-	target func(d *decoder) decodable
+	// decodeTarget returns the value to decode the command into.
+	decodeTarget func(d *decoder) decodable
 }
 
 // commandTypes describes every kind of command, in numeric order. The frequent commands are decoded

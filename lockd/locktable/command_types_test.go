@@ -17,8 +17,8 @@ import (
 func TestEveryCommandIsRegistered(t *testing.T) {
 	decodable := make(map[string]bool)
 	for _, row := range commandTypes {
-		if row.target != nil {
-			if typ := reflect.TypeOf(row.target(new(decoder))); typ.Kind() == reflect.Pointer {
+		if row.decodeTarget != nil {
+			if typ := reflect.TypeOf(row.decodeTarget(new(decoder))); typ.Kind() == reflect.Pointer {
 				decodable[typ.Elem().Name()] = true
 			}
 		}
@@ -36,7 +36,7 @@ func TestEveryCommandIsRegistered(t *testing.T) {
 	for name, k := range kinds {
 		switch {
 		case k == kindWithAccount:
-		case int(k) >= len(commandTypes) || commandTypes[k].target == nil:
+		case int(k) >= len(commandTypes) || commandTypes[k].decodeTarget == nil:
 			t.Errorf("%s has no row in commandTypes", name)
 		case commandTypes[k].version < VersionFirst || commandTypes[k].version > MaxVersion:
 			t.Errorf("%s requires version %d, want %d to %d", name, commandTypes[k].version, VersionFirst, MaxVersion)
@@ -49,10 +49,10 @@ func TestCommandTypesMatchKinds(t *testing.T) {
 	for i, row := range commandTypes {
 		k := kind(i)
 		// The kind of an Acquire depends on its fields, which are still zero here.
-		if row.target == nil || k == kindAcquireWithOptions || k == kindAcquireWithMinHold {
+		if row.decodeTarget == nil || k == kindAcquireWithOptions || k == kindAcquireWithMinHold {
 			continue
 		}
-		if cmd := row.target(new(decoder)); cmd.kind() != k {
+		if cmd := row.decodeTarget(new(decoder)); cmd.kind() != k {
 			t.Errorf("row %d decodes into %T, which has kind %d", k, cmd, cmd.kind())
 		}
 	}

@@ -13,12 +13,12 @@ import (
 // TestCorruptRecordsNeverPanic corrupts each byte of each record in turn, and loads the result with
 // a matching hash. A state that loads may be wrong, but neither loading nor using it may panic.
 func TestCorruptRecordsNeverPanic(t *testing.T) {
-	all := sampleState(t)
-	loaded := 0
-	for i := range len(all.Records) + 1 {
+	state := sampleState(t)
+	numLoaded := 0
+	for i := range len(state.Records) + 1 {
 		for offset := 0; ; offset++ {
-			corrupt := slices.Clone(all.Records)
-			meta := all.Meta
+			corrupt := slices.Clone(state.Records)
+			meta := state.Meta
 			value := &meta
 			if i < len(corrupt) {
 				value = &corrupt[i].Value
@@ -26,23 +26,23 @@ func TestCorruptRecordsNeverPanic(t *testing.T) {
 			if offset == len(*value) {
 				break
 			}
-			for _, flip := range []byte{1, 0x40, 0xff} {
+			for _, mask := range []byte{1, 0x40, 0xff} {
 				*value = bytes.Clone(*value)
-				(*value)[offset] ^= flip
-				if table := load(corrupt, meta); table != nil {
-					loaded++
+				(*value)[offset] ^= mask
+				if table := tryLoad(corrupt, meta); table != nil {
+					numLoaded++
 					exerciseTable(t, table)
 				}
-				(*value)[offset] ^= flip
+				(*value)[offset] ^= mask
 			}
 		}
 	}
-	if loaded < 100 {
-		t.Fatalf("only %d corrupt states loaded, want at least 100", loaded)
+	if numLoaded < 100 {
+		t.Fatalf("only %d corrupt states loaded, want at least 100", numLoaded)
 	}
 }
 
-func load(records []locktable.Record, meta []byte) *locktable.Table {
+func tryLoad(records []locktable.Record, meta []byte) *locktable.Table {
 	l, err := locktable.NewLoader(1000, 1, meta)
 	if err != nil {
 		return nil

@@ -7,13 +7,17 @@ import (
 )
 
 // This file implements deadlock detection from cluster version 5 on. See deadlock.go for the
-// definition of a deadlock and for the search of earlier versions.
+// definitions of a deadlock and of the dependency graph, and for the search of earlier versions.
 //
-// The search does not depend on the length of a queue. A waiter for one slot or one lock depends
-// only on nodes that the conflicting waiters behind it depend on too, so the search skips it. It
-// also skips holds without children, which can always be released. Any part of the dependency graph
-// contains only real deadlocks, so the search starts with the smallest part and widens it as
-// needed.
+// The cost of the search does not depend on the length of a queue, because it skips two kinds of
+// vertices:
+//
+//   - A waiter for a single lock or a single slot. The conflicting waiters behind it have all of
+//     its dependencies too, so it adds no new ones.
+//   - A hold without children, which can always be released.
+//
+// A deadlock in a subgraph is also a deadlock in the whole graph. The search therefore starts with
+// a small subgraph, and expands its scope only if it finds no deadlock there.
 //
 // All work counts toward Cost.Steps. A search that exceeds its budget reports no deadlock.
 
@@ -22,7 +26,8 @@ const (
 	// MaxEntrySteps is reserved for the command.
 	maxSearchSteps = MaxEntrySteps - 4*MaxNames
 
-	// maxParentScan is how many of a session's newest holds are checked to avoid a search.
+	// maxParentScan is the number of a session's newest holds that ancestorsUncontended checks to
+	// rule out a cycle without a search.
 	maxParentScan = 16
 )
 
@@ -30,31 +35,31 @@ const (
 type scope uint8
 
 const (
-	scopeHolders scope = iota // children of holds, and the last writer ahead of a reader
-	scopeMulti                // also waiters for several locks
-	scopeWide                 // also waiters for several slots, which matter only for counting slots
+	scopeHolders   scope = iota // children of holds, and the last writer ahead of a reader
+	scopeMultiLock              // also waiters for several locks
+	scopeMultiSlot              // also waiters for several slots, which matter only for counting slots
 )
 
 // cycleSearch determines whether a request depends on itself.
 type cycleSearch struct {
 	t       *Table
-	request *wait
+	request *waiter
 	queued  bool // the request is already in its queues
 
-	scope     scope
-	exhausted bool // the step budget is used up
-	sawSlots  bool // the search followed a dependency on a semaphore
-	reached   map[node]bool
-	order     []dependency
-	// visited records for each lock the queue position up to which its holders and waiters were
-	// followed.
-	visited map[*lock]position
-	stuck   *stuckSet // restricts the search if not nil
+	scope      scope
+	exhausted  bool // the step budget is used up
+	sawSlots   bool // the search followed a dependency on a semaphore
+	reached    map[vertex]bool
+	visitOrder []dependency
+	// followedUpTo records, for each lock, the queue position up to which the search has followed
+	// its waiters. If a lock has an entry, its holders have been followed too.
+	followedUpTo map[*lock]position
+	stuck        *stuckSet // restricts the search if not nil
 }
 
-// findLimitCycle returns a deadlock cycle that includes one of the lock's waiters with the current
-// number of slots, or nil. A cycle can enter the queue only at a waiter with a parent or with other
-// locks.
+// findLimitCycle returns a deadlock cycle that includes one of the lock's waiters, given the lock's
+// current number of slots. It returns nil if there is none. A cycle can enter the queue only at a
+// waiter that has a parent or also waits for other locks.
 func (t *Table) findLimitCycle(l *lock) []DeadlockStep {
 	if len(t.children) == 0 {
 		return nil
@@ -86,66 +91,66 @@ func (s *cycleSearch) spend(n int) bool {
 
 // find returns the cycle through the request, or nil.
 func (s *cycleSearch) find() []DeadlockStep {
-	for s.scope = scopeHolders; s.scope <= scopeWide && !s.exhausted; s.scope++ {
+	for s.scope = scopeHolders; s.scope <= scopeMultiSlot && !s.exhausted; s.scope++ {
 		s.stuck = nil
-		last := s.search()
-		if last < 0 && s.scope == scopeMulti {
-			break // Waiters for several slots lead to no further nodes.
+		cycleEnd := s.search()
+		if cycleEnd < 0 && s.scope == scopeMultiLock {
+			break // Waiters for several slots lead to no further vertices.
 		}
-		if last >= 0 && s.sawSlots {
+		if cycleEnd >= 0 && s.sawSlots {
 			// A cycle through slots is a deadlock only if no other holder can free enough of them.
 			if s.stuck = s.findStuck(); s.stuck == nil {
 				continue
 			}
-			last = s.search()
+			cycleEnd = s.search()
 		}
-		if last >= 0 {
-			return cycleThrough(s.request, s.order, last)
+		if cycleEnd >= 0 {
+			return cycleThrough(s.request, s.visitOrder, cycleEnd)
 		}
 	}
 	return nil
 }
 
-// search follows dependencies breadth first. It returns the index in s.order of the dependency that
-// leads back to the request, or -1.
+// search follows dependencies breadth first. It returns the index in s.visitOrder of the dependency
+// that leads back to the request, or -1.
 func (s *cycleSearch) search() int {
-	s.reached, s.order, s.visited, s.sawSlots = map[node]bool{}, nil, map[*lock]position{}, false
-	found := -1
-	s.followWait(-1, s.request)
-	for i := 0; i < len(s.order) && !s.exhausted; i++ {
-		switch n := s.order[i].node; {
-		case n.wait == s.request:
-			if found = i; !s.sawSlots || s.stuck != nil {
-				return found
+	s.reached, s.visitOrder, s.followedUpTo, s.sawSlots = map[vertex]bool{}, nil, map[*lock]position{}, false
+	cycleEnd := -1
+	s.followWaiter(-1, s.request)
+	for i := 0; i < len(s.visitOrder) && !s.exhausted; i++ {
+		switch n := s.visitOrder[i].vertex; {
+		case n.waiter == s.request:
+			if cycleEnd = i; !s.sawSlots || s.stuck != nil {
+				return cycleEnd
 			}
-		case n.wait != nil:
-			s.followWait(i, n.wait)
+		case n.waiter != nil:
+			s.followWaiter(i, n.waiter)
 		default:
 			for _, child := range s.childrenOf(n.hold) {
-				s.reach(dependency{node: child, from: i})
+				s.visit(dependency{vertex: child, fromIndex: i})
 			}
 		}
 	}
-	return found
+	return cycleEnd
 }
 
-// reach adds a dependency to the search unless its node was reached before or cannot be stuck.
-func (s *cycleSearch) reach(next dependency) {
-	if s.mayBeStuck(next.node) && !s.reached[next.node] {
-		s.reached[next.node] = true
-		s.order = append(s.order, next)
+// visit adds a dependency to the search, unless its vertex was reached before or cannot be stuck.
+func (s *cycleSearch) visit(next dependency) {
+	if s.mayBeStuck(next.vertex) && !s.reached[next.vertex] {
+		s.reached[next.vertex] = true
+		s.visitOrder = append(s.visitOrder, next)
 	}
 }
 
-func (s *cycleSearch) mayBeStuck(n node) bool {
+func (s *cycleSearch) mayBeStuck(n vertex) bool {
 	switch h := n.hold; {
 	case s.stuck != nil:
-		return s.stuck.nodes[n]
+		return s.stuck.vertices[n]
 	case h != nil:
 		// Any client can release a lease, so its children do not block it.
 		return h.session != nil && h.session.Alive() && (len(s.t.children[h.token]) > 0 || s.isNewParent(h))
 	default:
-		return n.wait == s.request || s.t.isWaiting(n.wait)
+		return n.waiter == s.request || s.t.isWaiting(n.waiter)
 	}
 }
 
@@ -154,82 +159,82 @@ func (s *cycleSearch) isNewParent(h *hold) bool {
 	return !s.queued && s.request.extras().parent == h.token
 }
 
-// childrenOf returns the holds and waits that must end before h is released.
-func (s *cycleSearch) childrenOf(h *hold) []node {
+// childrenOf returns the holds and waiters that must end before h is released.
+func (s *cycleSearch) childrenOf(h *hold) []vertex {
 	if !s.spend(len(s.t.children[h.token])) {
 		return nil
 	}
 	children := s.t.children.sorted(h.token)
 	if s.isNewParent(h) {
-		children = slices.Insert(children, 0, node{wait: s.request})
+		children = slices.Insert(children, 0, vertex{waiter: s.request})
 	}
 	return children
 }
 
-// followWait reaches the nodes that block w.
-func (s *cycleSearch) followWait(from int, w *wait) {
+// followWaiter visits the vertices that block w.
+func (s *cycleSearch) followWaiter(fromIndex int, w *waiter) {
 	for _, l := range w.locks {
-		if l == nil || !s.spend(1) || s.stuck != nil && !s.stuck.blocked[waitOnLock{w, l}] {
+		if l == nil || !s.spend(1) || s.stuck != nil && !s.stuck.blocked[waiterOnLock{w, l}] {
 			continue
 		}
-		reach := func(n node) { s.reach(dependency{node: n, from: from, lock: l}) }
+		visit := func(n vertex) { s.visit(dependency{vertex: n, fromIndex: fromIndex, lock: l}) }
 		s.sawSlots = s.sawSlots || w.mode == Slot
 		if w.mode == Shared {
-			s.followReader(w, l, reach)
+			s.followReader(w, l, visit)
 		} else {
-			s.followWriter(w, l, reach)
+			s.followWriter(w, l, visit)
 		}
 		if r := s.request; r.pos < w.pos && (w.mode != Shared || r.mode == Exclusive) && r.waitsFor(l) {
-			reach(node{wait: r})
+			visit(vertex{waiter: r})
 		}
 	}
 }
 
-// followReader reaches the exclusive holder of l and the last writer ahead of w. That writer
-// depends on all earlier ones.
-func (s *cycleSearch) followReader(w *wait, l *lock, reach func(node)) {
+// followReader visits the exclusive holder of l and the last writer ahead of w. That writer depends
+// on all earlier writers.
+func (s *cycleSearch) followReader(w *waiter, l *lock, visit func(vertex)) {
 	if l.shared == nil {
-		reach(node{hold: l.sole})
+		visit(vertex{hold: l.soleHold})
 		return
 	}
 	if h := l.shared.holders.first(); h != nil && h.mode == Exclusive {
-		reach(node{hold: h})
+		visit(vertex{hold: h})
 	}
 	writer := l.shared.queue.writerBefore(w.pos)
 	for writer != nil && !s.t.isWaiting(writer) && s.spend(1) {
 		writer = l.shared.queue.writerBefore(writer.pos)
 	}
 	if writer != nil {
-		reach(node{wait: writer})
+		visit(vertex{waiter: writer})
 	}
 }
 
-// followWriter handles an exclusive or slot request. It reaches the holders of l and the waiters in
+// followWriter handles an exclusive or slot request. It visits the holders of l and the waiters in
 // scope that are ahead of w, except for those that were already followed.
-func (s *cycleSearch) followWriter(w *wait, l *lock, reach func(node)) {
-	done, visited := s.visited[l]
-	s.visited[l] = max(done, w.pos)
+func (s *cycleSearch) followWriter(w *waiter, l *lock, visit func(vertex)) {
+	followedPos, visited := s.followedUpTo[l]
+	s.followedUpTo[l] = max(followedPos, w.pos)
 	if !visited {
-		s.followHolders(l, reach)
+		s.followHolders(l, visit)
 	}
 	if l.shared == nil {
 		return
 	}
-	for waiters := range l.shared.queue.indexed(s.scope) {
-		for pos, ahead := range waiters.allAfter(done) {
+	for waiters := range l.shared.queue.indexedWaiters(s.scope) {
+		for pos, earlierWaiter := range waiters.allAfter(followedPos) {
 			if pos >= w.pos || !s.spend(1) {
 				break
 			}
-			reach(node{wait: ahead})
+			visit(vertex{waiter: earlierWaiter})
 		}
 	}
 }
 
-// followHolders reaches the holders of l that have children. It iterates over the holders or over
+// followHolders visits the holders of l that have children. It iterates over the holders or over
 // all parents in the table, whichever are fewer.
-func (s *cycleSearch) followHolders(l *lock, reach func(node)) {
+func (s *cycleSearch) followHolders(l *lock, visit func(vertex)) {
 	if l.shared == nil {
-		reach(node{hold: l.sole})
+		visit(vertex{hold: l.soleHold})
 		return
 	}
 	holders, parents := l.shared.holders.len(), len(s.t.children)
@@ -238,22 +243,26 @@ func (s *cycleSearch) followHolders(l *lock, reach func(node)) {
 	}
 	if holders <= parents {
 		for h := range l.shared.holders.all {
-			reach(node{hold: h})
+			visit(vertex{hold: h})
 		}
 		return
 	}
 	for _, token := range append(slices.Sorted(maps.Keys(s.t.children)), s.request.extras().parent) {
 		if h := l.holder(token); h != nil {
-			reach(node{hold: h})
+			visit(vertex{hold: h})
 		}
 	}
 }
 
-// indexed iterates over the waitIndex lists of the queue that are in scope.
-func (q *queue) indexed(sc scope) iter.Seq[*orderedList[wait]] {
-	return func(yield func(*orderedList[wait]) bool) {
+// indexedWaiters iterates over the waiterIndex lists of the queue that are in scope.
+func (q *queue) indexedWaiters(sc scope) iter.Seq[*orderedList[waiter]] {
+	return func(yield func(*orderedList[waiter]) bool) {
 		for l := range q.levels {
-			if x := l.index; x != nil && (sc >= scopeMulti && !yield(&x.multi) || sc >= scopeWide && !yield(&x.wide)) {
+			x := l.index
+			if x == nil {
+				continue
+			}
+			if sc >= scopeMultiLock && !yield(&x.multiLock) || sc >= scopeMultiSlot && !yield(&x.multiSlot) {
 				return
 			}
 		}
@@ -261,7 +270,7 @@ func (q *queue) indexed(sc scope) iter.Seq[*orderedList[wait]] {
 }
 
 // writerBefore returns the last exclusive waiter ahead of position p, or nil.
-func (q *queue) writerBefore(p position) (last *wait) {
+func (q *queue) writerBefore(p position) (last *waiter) {
 	for l := range q.levels {
 		if w := l.writers.previous(p); w != nil {
 			last = w

@@ -7,9 +7,9 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// waitFor applies an Acquire without a timeout in a new session, and checks the reply code and the
-// step limit.
-func (fx *fixture) waitFor(a locktable.Acquire, want locktable.Code) locktable.Reply {
+// acquireInNewSession applies an Acquire without a timeout in a new session, and checks the reply
+// code and the step limit.
+func (fx *fixture) acquireInNewSession(a locktable.Acquire, want locktable.Code) locktable.Reply {
 	fx.t.Helper()
 	a.Request, a.Wait = fx.request(fx.open()), locktable.Forever
 	reply := fx.apply(&a).Reply
@@ -44,15 +44,17 @@ func newFixtureAtVersion(t *testing.T, version uint64) *fixture {
 	return fx
 }
 
-// closeCycle builds a cycle of two requests through the lock "a" and a queue of n waiters.
+// closeCycle builds a cycle of two requests through the lock "a" and a queue of n waiters. It
+// returns the cost of the request that closes the cycle.
 func (fx *fixture) closeCycle(holder, waiter locktable.Acquire, n int, want locktable.Code) locktable.Cost {
 	fx.t.Helper()
-	a, b := fx.waitFor(holder, locktable.Granted), fx.waitFor(exclusiveOn("b"), locktable.Granted)
+	a := fx.acquireInNewSession(holder, locktable.Granted)
+	b := fx.acquireInNewSession(exclusiveOn("b"), locktable.Granted)
 	for range n {
-		fx.waitFor(waiter, locktable.Queued)
+		fx.acquireInNewSession(waiter, locktable.Queued)
 	}
-	fx.waitFor(childOf(a, exclusiveOn("b")), locktable.Queued)
-	fx.waitFor(childOf(b, waiter), want)
+	fx.acquireInNewSession(childOf(a, exclusiveOn("b")), locktable.Queued)
+	fx.acquireInNewSession(childOf(b, waiter), want)
 	return fx.table.Cost()
 }
 
@@ -65,17 +67,18 @@ func TestDeadlockIsFoundBehindAnyQueue(t *testing.T) {
 		"several slots": {slotsOn(3, 2, "a"), slotsOn(3, 2, "a")},
 	} {
 		t.Run(name, func(t *testing.T) {
-			few := newFixture(t).closeCycle(c[0], c[1], 10, locktable.Deadlock)
-			many := newFixture(t).closeCycle(c[0], c[1], 1000, locktable.Deadlock)
-			if few.Steps == 0 || many.Steps != few.Steps {
-				t.Errorf("%d steps behind 10 waiters and %d behind 1000, want equal and nonzero", few.Steps, many.Steps)
+			shortQueueCost := newFixture(t).closeCycle(c[0], c[1], 10, locktable.Deadlock)
+			longQueueCost := newFixture(t).closeCycle(c[0], c[1], 1000, locktable.Deadlock)
+			if shortQueueCost.Steps == 0 || longQueueCost.Steps != shortQueueCost.Steps {
+				t.Errorf("%d steps behind 10 waiters and %d behind 1000, want equal and nonzero",
+					shortQueueCost.Steps, longQueueCost.Steps)
 			}
 		})
 	}
 }
 
-// TestOldVersionsKeepTheirDeadlockSearch checks results that must match release 0.2.0. Its search
-// counts no steps, and it misses a deadlock on slots behind a long queue.
+// TestOldVersionsKeepTheirDeadlockSearch checks that cluster versions 3 and 4 keep the results of
+// lockd 0.2.0. That search counts no steps, and it misses a deadlock on slots behind a long queue.
 func TestOldVersionsKeepTheirDeadlockSearch(t *testing.T) {
 	slot := slotsOn(1, 1, "a")
 	for _, version := range []uint64{locktable.VersionBreak, locktable.VersionAccounts} {
@@ -102,7 +105,7 @@ func TestDeadlockThroughOtherWaiters(t *testing.T) {
 		"several names": {
 			exclusiveOn("a"), requests{exclusiveOn("a", "c")}, exclusiveOn("c"), locktable.Deadlock,
 		},
-		"behind a wide waiter": {
+		"behind a multi-slot waiter": {
 			slotsOn(2, 1, "a"), requests{slotsOn(2, 2, "a")}, slotsOn(2, 1, "a"), locktable.Deadlock,
 		},
 		"a slot becomes free": {
@@ -112,15 +115,16 @@ func TestDeadlockThroughOtherWaiters(t *testing.T) {
 		for _, version := range []uint64{locktable.VersionAccounts, locktable.MaxVersion} {
 			t.Run(fmt.Sprint(name, "/", version), func(t *testing.T) {
 				fx := newFixtureAtVersion(t, version)
-				a, b := fx.waitFor(c.holder, locktable.Granted), fx.waitFor(exclusiveOn("b"), locktable.Granted)
+				a := fx.acquireInNewSession(c.holder, locktable.Granted)
+				b := fx.acquireInNewSession(exclusiveOn("b"), locktable.Granted)
 				if c.holder.Mode == locktable.Slot {
-					fx.waitFor(c.holder, locktable.Granted)
+					fx.acquireInNewSession(c.holder, locktable.Granted)
 				}
 				for _, w := range c.waiters {
-					fx.waitFor(w, locktable.Queued)
+					fx.acquireInNewSession(w, locktable.Queued)
 				}
-				fx.waitFor(childOf(a, exclusiveOn("b")), locktable.Queued)
-				fx.waitFor(childOf(b, c.request), c.want)
+				fx.acquireInNewSession(childOf(a, exclusiveOn("b")), locktable.Queued)
+				fx.acquireInNewSession(childOf(b, c.request), c.want)
 			})
 		}
 	}
@@ -129,14 +133,14 @@ func TestDeadlockThroughOtherWaiters(t *testing.T) {
 // TestDeadlockSearchStopsAtItsBudget searches a graph that is larger than one entry may visit.
 func TestDeadlockSearchStopsAtItsBudget(t *testing.T) {
 	fx := newFixture(t)
-	fx.waitFor(exclusiveOn("a"), locktable.Granted)
-	parent := fx.waitFor(exclusiveOn("b"), locktable.Granted)
-	fx.waitFor(exclusiveOn("b"), locktable.Queued)
-	wide := exclusiveOn(append(names("n/", 0, locktable.MaxNames-1), "a")...)
+	fx.acquireInNewSession(exclusiveOn("a"), locktable.Granted)
+	parent := fx.acquireInNewSession(exclusiveOn("b"), locktable.Granted)
+	fx.acquireInNewSession(exclusiveOn("b"), locktable.Queued)
+	multiLock := exclusiveOn(append(numberedNames("n/", 0, locktable.MaxNames-1), "a")...)
 	for range 300 {
-		fx.waitFor(wide, locktable.Queued)
+		fx.acquireInNewSession(multiLock, locktable.Queued)
 	}
-	fx.waitFor(childOf(parent, exclusiveOn("a")), locktable.Queued)
+	fx.acquireInNewSession(childOf(parent, exclusiveOn("a")), locktable.Queued)
 	if steps := fx.table.Cost().Steps; steps < locktable.MaxEntrySteps/2 {
 		t.Errorf("the search took %d steps, too few to reach its budget", steps)
 	}

@@ -6,13 +6,13 @@ import (
 )
 
 // deadline is the cluster time at which a lease expires, a lock-delay ends or a wait times out.
-// Exactly one of hold and wait is set.
+// Exactly one of hold and waiter is set.
 type deadline struct {
 	at        time.Duration
-	index     uint64 // index of the entry that created the hold or wait
-	token     uint64 // token of the hold; 0 for a wait
+	index     uint64 // index of the entry that created the hold or waiter
+	token     uint64 // token of the hold; 0 for a waiter
 	hold      *hold
-	wait      *wait
+	waiter    *waiter
 	heapIndex int
 	inHeap    bool
 }
@@ -97,8 +97,9 @@ func (h deadlineHeap) swap(i, j int) {
 }
 
 // fireDeadlines fires the deadlines that have passed, in heap order, as far as the entry's budget
-// allows. Each deadline is processed as of its own time. A waiter whose lock was freed before its
-// timeout is therefore granted even if both deadlines fire in the same entry.
+// allows. Each deadline is processed as if the clock showed its time. If a lease expires before the
+// timeout of a waiter for its lock, the waiter is therefore granted, even if both deadlines fire in
+// the same entry.
 func (t *Table) fireDeadlines() {
 	for d := t.deadlines.first(); d != nil && d.at <= t.clock && t.hasBudget(deadlineBudget); d = t.deadlines.first() {
 		t.fire(d)
@@ -112,9 +113,9 @@ func (t *Table) fire(d *deadline) {
 	if d.hold != nil {
 		t.expireHold(d.hold)
 	} else {
-		t.dropObsoleteWait(d.wait)
+		t.dropObsoleteWaiter(d.waiter)
 	}
-	t.promoteFreed()
+	t.processFreed()
 }
 
 // expireHold ends a lease or a lock-delay whose deadline has passed.
@@ -123,41 +124,42 @@ func (t *Table) expireHold(h *hold) {
 	if reason == NotEnded {
 		reason, _ = t.endOf(h)
 	}
-	if h.retained() {
+	if h.isRetained() {
 		h.extra.delay = 0 // The lock-delay started when the session ended and has elapsed.
 	}
-	t.endHold(h, reason, h.extra.until)
+	t.endHold(h, reason, h.extra.expiresAt)
 }
 
-// dropObsoleteWait removes a wait from its queues because it timed out or its session has ended.
-func (t *Table) dropObsoleteWait(w *wait) {
+// dropObsoleteWaiter removes a waiter from its queues because it timed out or its session has
+// ended.
+func (t *Table) dropObsoleteWaiter(w *waiter) {
 	if w.session.Alive() {
-		t.failWait(w, TimedOut)
+		t.failWaiter(w, TimedOut)
 	} else {
-		t.dropWait(w)
+		t.dropWaiter(w)
 	}
 }
 
-// cleanUp prepares a lock for a command by removing its obsolete records and making its deferred
-// grants, as far as the entry's budget allows.
+// cleanUp prepares a lock for a command. It removes the lock's obsolete records and performs its
+// deferred grants, as far as the entry's budget allows.
 func (t *Table) cleanUp(l *lock) {
 	first := t.deadlines.first()
-	due, ended := first != nil && first.at <= t.clock, t.sessions.OldestEnded() != nil
+	hasDueDeadlines, hasEndedSessions := first != nil && first.at <= t.clock, t.sessions.OldestEnded() != nil
 	switch {
 	case t.version == VersionFirst:
-		t.removeObsoleteV1(l, due, ended)
-	case due || ended:
+		t.removeObsoleteV1(l, hasDueDeadlines, hasEndedSessions)
+	case hasDueDeadlines || hasEndedSessions:
 		t.removeObsolete(l)
 	}
-	if s := l.shared; s != nil && s.deferredKey != 0 && t.clock >= t.embargo && t.hasBudget(cleanupBudget) {
+	if s := l.shared; s != nil && s.deferredKey != 0 && t.clock >= t.embargoEnd && t.hasBudget(cleanupBudget) {
 		t.markFreed(l)
 		t.clearDeferred(l)
-		t.promoteFreed()
+		t.processFreed()
 	}
 }
 
 func (t *Table) removeObsolete(l *lock) {
-	end := func(h *hold) {
+	endIfObsolete := func(h *hold) {
 		t.cost.Steps++
 		if d := h.extras().deadline; d != nil && d.at <= t.clock {
 			t.expireHold(h)
@@ -165,20 +167,20 @@ func (t *Table) removeObsolete(l *lock) {
 			t.endIfOrphaned(h)
 		}
 	}
-	if l.sole != nil && t.hasBudget(cleanupBudget) {
-		end(l.sole)
+	if l.soleHold != nil && t.hasBudget(cleanupBudget) {
+		endIfObsolete(l.soleHold)
 	}
 	if s := l.shared; s != nil {
 		for h := s.holders.first(); h != nil && t.hasBudget(cleanupBudget); h = s.holders.after(h.token) {
-			end(h)
+			endIfObsolete(h)
 		}
 		for w := s.queue.first(); w != nil && t.hasBudget(cleanupBudget); w = s.queue.after(w.pos) {
 			if t.cost.Steps++; !t.isWaiting(w) {
-				t.dropObsoleteWait(w)
+				t.dropObsoleteWaiter(w)
 			}
 		}
 	}
-	t.promoteFreed()
+	t.processFreed()
 }
 
 // endIfOrphaned ends a hold if its session has ended.

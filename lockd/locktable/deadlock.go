@@ -8,11 +8,13 @@ import (
 
 // This file detects requests that would wait forever.
 //
-// A request depends on the conflicting holders of its locks and on the conflicting waiters ahead of
-// it. A hold depends on its children, which are the holds and waits that name it as their parent. A
-// request is deadlocked if its dependencies lead back to it. With slots a cycle is not sufficient,
-// because any holder that can proceed may free a slot, so the search also determines which nodes
-// are stuck.
+// The vertices of the dependency graph are holds and waiters. A waiter depends on the conflicting
+// holders of its locks and on the conflicting waiters ahead of it. A hold depends on its children,
+// which are the holds and waiters that name it as their parent. A request is deadlocked if its
+// dependencies lead back to it.
+//
+// For a semaphore, a cycle is not sufficient, because any holder that can proceed may free a slot.
+// The search then also determines which vertices are stuck, meaning that they can never proceed.
 //
 // The search in this file serves cluster versions 3 and 4 and must keep their results. It does not
 // add to Cost.Steps, because that would change the budget that remains for the rest of the entry.
@@ -22,56 +24,57 @@ import (
 // the request is queued.
 const maxEdges = 10_000
 
-// node is a vertex of the dependency graph. Exactly one of its fields is set.
-type node struct {
-	wait *wait
-	hold *hold
+// vertex is a hold or a waiter in the dependency graph. Exactly one of its fields is set.
+type vertex struct {
+	waiter *waiter
+	hold   *hold
 }
 
 // legacySearch is the deadlock search of cluster versions 3 and 4.
 type legacySearch struct {
 	t       *Table
-	request *wait
+	request *waiter
 	queued  bool // the request is already in its queues
 
-	edges    int
-	sawSlots bool // the search followed a dependency on a semaphore
-	reached  map[node]bool
-	order    []dependency
-	seen     map[*lock]visitedPositions
-	stuck    map[node]bool // restricts the search if not nil
+	edges        int
+	sawSlots     bool // the search followed a dependency on a semaphore
+	reached      map[vertex]bool
+	visitOrder   []dependency
+	followedUpTo map[*lock]visitedPositions
+	stuck        map[vertex]bool // restricts the search if not nil
 }
 
-// visitedPositions records the queue positions up to which a search has followed all waiters of a
-// lock and its exclusive waiters.
+// visitedPositions records the queue positions up to which a search has followed the waiters of a
+// lock. It has one position for all waiters and one for the exclusive waiters.
 type visitedPositions struct{ all, writers position }
 
-// dependency is a node together with the edge by which the search reached it.
+// dependency is a vertex together with the edge by which the search reached it.
 type dependency struct {
-	node
-	from int   // index of the dependent node in the search order; -1 for the request
-	lock *lock // lock on which the dependent wait is blocked; nil for the child of a hold
+	vertex
+	fromIndex int   // index of the dependent vertex in the search order; -1 for the request
+	lock      *lock // lock on which the dependent waiter is blocked; nil for the child of a hold
 }
 
 // findCycle returns the cycle that queuing the request would close, or nil. Other requests can
 // depend on a new one only if it has a parent or overtakes them.
 func (t *Table) findCycle(c *clientSession, a *Acquire) []DeadlockStep {
 	if a.Parent == 0 && len(t.children) == 0 {
-		// Waits depend only on earlier waits and on holds, so a cycle requires a parent.
+		// Waiters depend only on earlier waiters and on holds, so a cycle requires a parent.
 		return nil
 	}
 	if !t.overtakes(a.Priority) && t.parentUncontended(c, a.Parent) {
 		return nil
 	}
 	if t.version >= VersionMinHold {
-		return (&cycleSearch{t: t, request: t.pendingWait(c, a)}).find()
+		return (&cycleSearch{t: t, request: t.pendingWaiter(c, a)}).find()
 	}
-	return (&legacySearch{t: t, request: t.pendingWait(c, a)}).find()
+	return (&legacySearch{t: t, request: t.pendingWaiter(c, a)}).find()
 }
 
-// overtakes reports whether a new request of this priority would be ahead of a waiter in t.found.
+// overtakes reports whether a new request of this priority would be ahead of a waiter in
+// t.requestedLocks.
 func (t *Table) overtakes(priority uint8) bool {
-	return priority > 0 && slices.ContainsFunc(t.found, func(l *lock) bool {
+	return priority > 0 && slices.ContainsFunc(t.requestedLocks, func(l *lock) bool {
 		return l != nil && l.shared != nil && l.shared.queue.after(makePosition(priority, t.index)) != nil
 	})
 }
@@ -88,18 +91,19 @@ func (t *Table) parentUncontended(c *clientSession, parent uint64) bool {
 	return uncontended
 }
 
-// pendingWait returns a wait for the request and the locks in t.found, without queuing it.
-func (t *Table) pendingWait(c *clientSession, a *Acquire) *wait {
-	return &wait{
-		pos: makePosition(a.Priority, t.index), session: c, seq: a.Seq, owner: a.Owner, locks: t.found, mode: a.Mode,
-		count: a.Count, extra: newWaitExtra(waitExtra{parent: a.Parent}), metadata: a.Metadata,
+// pendingWaiter returns a waiter for the request and t.requestedLocks, without queuing it.
+func (t *Table) pendingWaiter(c *clientSession, a *Acquire) *waiter {
+	return &waiter{
+		pos: makePosition(a.Priority, t.index), session: c, seq: a.Seq, owner: a.Owner,
+		locks: t.requestedLocks, mode: a.Mode,
+		count: a.Count, extra: newWaiterExtra(waiterExtra{parent: a.Parent}), metadata: a.Metadata,
 	}
 }
 
-// ancestorsUncontended reports whether the session's hold with this token and all its ancestors
-// have no waiters and hold none of t.found. That is the usual case, and it rules out a cycle
-// through the parent. It checks at most limit of the newest holds, and returns the number of steps
-// taken.
+// ancestorsUncontended reports whether the session's hold with this token and all its ancestors are
+// uncontended: their locks have no waiters, and none of those locks is in t.requestedLocks. That is
+// the usual case, and it rules out a cycle through the parent. The function checks at most limit of
+// the newest holds, and also returns the number of steps taken.
 func (t *Table) ancestorsUncontended(c *clientSession, token uint64, limit int) (uncontended bool, steps int) {
 	h := c.Held.lastHold
 	for n := 0; token != 0; n++ {
@@ -108,7 +112,7 @@ func (t *Table) ancestorsUncontended(c *clientSession, token uint64, limit int) 
 		}
 		if steps++; h.token == token {
 			for l := range h.locks {
-				if steps++; l.shared != nil && l.shared.queue.len() > 0 || slices.Contains(t.found, l) {
+				if steps++; l.shared != nil && l.shared.queue.len() > 0 || slices.Contains(t.requestedLocks, l) {
 					return false, steps
 				}
 			}
@@ -120,109 +124,109 @@ func (t *Table) ancestorsUncontended(c *clientSession, token uint64, limit int) 
 }
 
 // find returns the cycle through the request, or nil.
-func (d *legacySearch) find() []DeadlockStep {
-	last := d.search()
-	if last >= 0 && d.sawSlots {
-		if !d.findStuck() {
+func (s *legacySearch) find() []DeadlockStep {
+	cycleEnd := s.search()
+	if cycleEnd >= 0 && s.sawSlots {
+		if !s.findStuck() {
 			return nil
 		}
-		last = d.search()
+		cycleEnd = s.search()
 	}
-	if last < 0 {
+	if cycleEnd < 0 {
 		return nil
 	}
-	return cycleThrough(d.request, d.order, last)
+	return cycleThrough(s.request, s.visitOrder, cycleEnd)
 }
 
-// search follows dependencies breadth first. It returns the index in d.order of the dependency that
-// leads back to the request, or -1 if there is none or the search exceeds maxEdges.
-func (d *legacySearch) search() (found int) {
-	d.reached, d.order, d.seen, found = make(map[node]bool), nil, make(map[*lock]visitedPositions), -1
-	d.follow(-1, d.request)
-	for i := 0; i < len(d.order); i++ {
-		if d.edges > maxEdges {
+// search follows dependencies breadth first. It returns the index in s.visitOrder of the dependency
+// that leads back to the request, or -1 if there is none or the search exceeds maxEdges.
+func (s *legacySearch) search() (cycleEnd int) {
+	s.reached, s.visitOrder, s.followedUpTo, cycleEnd = make(map[vertex]bool), nil, make(map[*lock]visitedPositions), -1
+	s.follow(-1, s.request)
+	for i := 0; i < len(s.visitOrder); i++ {
+		if s.edges > maxEdges {
 			return -1
 		}
-		n := d.order[i].node
-		if n.wait == d.request {
-			if found = i; !d.sawSlots || d.stuck != nil {
-				return found
+		n := s.visitOrder[i].vertex
+		if n.waiter == s.request {
+			if cycleEnd = i; !s.sawSlots || s.stuck != nil {
+				return cycleEnd
 			}
 			continue
 		}
-		if n.wait != nil {
-			d.follow(i, n.wait)
+		if n.waiter != nil {
+			s.follow(i, n.waiter)
 			continue
 		}
-		for _, child := range d.childrenOf(n.hold) {
-			d.reach(dependency{node: child, from: i})
+		for _, child := range s.childrenOf(n.hold) {
+			s.visit(dependency{vertex: child, fromIndex: i})
 		}
 	}
-	return found
+	return cycleEnd
 }
 
-func (d *legacySearch) reach(next dependency) {
-	d.edges++
-	if d.reached[next.node] || d.stuck != nil && !d.stuck[next.node] || d.isObsolete(next.node) {
+func (s *legacySearch) visit(next dependency) {
+	s.edges++
+	if s.reached[next.vertex] || s.stuck != nil && !s.stuck[next.vertex] || s.isObsolete(next.vertex) {
 		return
 	}
-	d.reached[next.node] = true
-	d.order = append(d.order, next)
+	s.reached[next.vertex] = true
+	s.visitOrder = append(s.visitOrder, next)
 }
 
-// isObsolete reports whether the node blocks no request permanently even though its record still
-// exists, because its session has ended or its deadline has passed.
-func (d *legacySearch) isObsolete(n node) bool {
+// isObsolete reports whether the vertex has a session that has ended or a deadline that has passed.
+// Its record still exists, but it cannot block a request permanently.
+func (s *legacySearch) isObsolete(n vertex) bool {
 	if n.hold != nil {
-		return !d.t.isValid(n.hold)
+		return !s.t.isValid(n.hold)
 	}
-	return n.wait != d.request && !d.t.isWaiting(n.wait)
+	return n.waiter != s.request && !s.t.isWaiting(n.waiter)
 }
 
-// follow reaches the nodes that block w.
-func (d *legacySearch) follow(from int, w *wait) {
+// follow visits the vertices that block w.
+func (s *legacySearch) follow(fromIndex int, w *waiter) {
 	for _, l := range w.locks {
 		if l == nil {
 			continue // The lock is not in use.
 		}
-		seen := d.seen[l]
-		if w.pos <= seen.all || w.mode == Shared && w.pos <= seen.writers {
+		followed := s.followedUpTo[l]
+		if w.pos <= followed.all || w.mode == Shared && w.pos <= followed.writers {
 			continue
 		}
-		d.sawSlots = d.sawSlots || w.mode == Slot
-		for n := range d.blockers(w, l) {
-			if d.reach(dependency{node: n, from: from, lock: l}); d.edges > maxEdges {
+		s.sawSlots = s.sawSlots || w.mode == Slot
+		for n := range s.blockers(w, l) {
+			if s.visit(dependency{vertex: n, fromIndex: fromIndex, lock: l}); s.edges > maxEdges {
 				return
 			}
 		}
 		if w.mode == Shared {
-			seen.writers = w.pos
+			followed.writers = w.pos
 		} else {
-			seen.all = w.pos
+			followed.all = w.pos
 		}
-		d.seen[l] = seen
+		s.followedUpTo[l] = followed
 	}
 }
 
-// blockers iterates over the holds and waits that block w on one of its locks, with their widths.
-// It does not visit the readers ahead of a reader, because maxEdges would not limit that work.
-func (d *legacySearch) blockers(w *wait, l *lock) func(yield func(node, int) bool) {
-	return func(yield func(node, int) bool) {
-		excludes := func(mode Mode) bool { return w.mode != Shared || mode == Exclusive }
+// blockers iterates over the holds and waiters that block w on lock l, with their slot counts. If w
+// is a reader, it skips the readers ahead of w, because maxEdges would not limit that work.
+func (s *legacySearch) blockers(w *waiter, l *lock) func(yield func(vertex, int) bool) {
+	return func(yield func(vertex, int) bool) {
+		conflictsWith := func(mode Mode) bool { return w.mode != Shared || mode == Exclusive }
 		if l.shared == nil {
-			yield(node{hold: l.sole}, 1)
+			yield(vertex{hold: l.soleHold}, 1)
 			return
 		}
 		for h := range l.shared.holders.all {
-			if !excludes(h.mode) {
+			if !conflictsWith(h.mode) {
 				break // All holders are readers.
 			}
-			if !yield(node{hold: h}, h.width()) {
+			if !yield(vertex{hold: h}, h.slotCount()) {
 				return
 			}
 		}
-		if r := d.request; !d.queued && r != w && r.pos < w.pos && excludes(r.mode) &&
-			r.waitsFor(l) && !yield(node{wait: r}, r.width()) {
+		if r := s.request; !s.queued && r != w && r.pos < w.pos && conflictsWith(r.mode) &&
+			r.waitsFor(l) && !yield(vertex{waiter: r}, r.slotCount()) {
 			return
 		}
 		for level := range l.shared.queue.levels {
@@ -230,8 +234,8 @@ func (d *legacySearch) blockers(w *wait, l *lock) func(yield func(node, int) boo
 			if w.mode == Shared {
 				conflicting = &level.writers
 			}
-			for ahead := range conflicting.all {
-				if ahead.pos >= w.pos || !yield(node{wait: ahead}, ahead.width()) {
+			for earlierWaiter := range conflicting.all {
+				if earlierWaiter.pos >= w.pos || !yield(vertex{waiter: earlierWaiter}, earlierWaiter.slotCount()) {
 					return
 				}
 			}
@@ -239,84 +243,85 @@ func (d *legacySearch) blockers(w *wait, l *lock) func(yield func(node, int) boo
 	}
 }
 
-// childrenOf returns the holds and waits that must end before h is released. It returns nil for a
+// childrenOf returns the holds and waiters that must end before h is released. It returns nil for a
 // lease, because any client can release a lease.
-func (d *legacySearch) childrenOf(h *hold) []node {
+func (s *legacySearch) childrenOf(h *hold) []vertex {
 	if h.session == nil {
 		return nil
 	}
-	if n := len(d.t.children[h.token]); n > maxEdges {
-		d.edges += n
+	if n := len(s.t.children[h.token]); n > maxEdges {
+		s.edges += n
 		return nil
 	}
-	children := d.t.children.sorted(h.token)
-	if !d.queued && d.request.extras().parent == h.token {
-		children = append(children, node{wait: d.request})
+	children := s.t.children.sorted(h.token)
+	if !s.queued && s.request.extras().parent == h.token {
+		children = append(children, vertex{waiter: s.request})
 	}
 	return children
 }
 
-// findStuck computes d.stuck and reports whether the request is stuck. It starts with all reached
-// nodes stuck and removes those that can proceed until nothing changes.
-func (d *legacySearch) findStuck() bool {
-	d.stuck = map[node]bool{{wait: d.request}: true}
-	for _, n := range d.order {
-		d.stuck[n.node] = true
+// findStuck computes s.stuck and reports whether the request is stuck. It first assumes that all
+// reached vertices are stuck. It then repeatedly removes those that can proceed, until nothing
+// changes.
+func (s *legacySearch) findStuck() bool {
+	s.stuck = map[vertex]bool{{waiter: s.request}: true}
+	for _, n := range s.visitOrder {
+		s.stuck[n.vertex] = true
 	}
 	steps := 0
 	for changed := true; changed; {
 		changed = false
-		for _, next := range slices.Backward(d.order) { // Later nodes tend to have no dependencies.
-			n := next.node
-			if steps += len(d.order); steps > 10*maxEdges {
+		for _, next := range slices.Backward(s.visitOrder) { // Later vertices tend to have no dependencies.
+			n := next.vertex
+			if steps += len(s.visitOrder); steps > 10*maxEdges {
 				return false
 			}
-			if d.stuck[n] && !d.remainsStuck(n) {
-				d.stuck[n], changed = false, true
+			if s.stuck[n] && !s.remainsStuck(n) {
+				s.stuck[n], changed = false, true
 			}
 		}
 	}
-	return d.stuck[node{wait: d.request}]
+	return s.stuck[vertex{waiter: s.request}]
 }
 
-// remainsStuck reports whether n is blocked by the nodes that are currently in d.stuck.
-func (d *legacySearch) remainsStuck(n node) bool {
+// remainsStuck reports whether n is blocked by the vertices that are currently in s.stuck.
+func (s *legacySearch) remainsStuck(n vertex) bool {
 	if n.hold != nil {
-		for _, child := range d.childrenOf(n.hold) {
-			if d.stuck[child] {
+		for _, child := range s.childrenOf(n.hold) {
+			if s.stuck[child] {
 				return true
 			}
 		}
 		return false
 	}
-	w := n.wait
+	w := n.waiter
 	for _, l := range w.locks {
 		if l == nil {
 			continue
 		}
-		taken := 0
-		for blocker, width := range d.blockers(w, l) {
-			if d.stuck[blocker] {
-				taken += width
+		takenSlots := 0
+		for blocker, slotCount := range s.blockers(w, l) {
+			if s.stuck[blocker] {
+				takenSlots += slotCount
 			}
 		}
-		if taken > 0 && (w.mode != Slot || !(tally{holders: taken}).admits(Slot, l.limit, w.width())) {
+		if takenSlots > 0 && (w.mode != Slot || !(tally{holders: takenSlots}).admits(Slot, l.limit, w.slotCount())) {
 			return true
 		}
 	}
 	return false
 }
 
-// cycleThrough returns the waits on the path from the request to order[last], in that order.
-func cycleThrough(request *wait, order []dependency, last int) (steps []DeadlockStep) {
-	for i := last; i >= 0; i = order[i].from {
+// cycleThrough returns the waiters on the path from the request to order[cycleEnd], in that order.
+func cycleThrough(request *waiter, order []dependency, cycleEnd int) (steps []DeadlockStep) {
+	for i := cycleEnd; i >= 0; i = order[i].fromIndex {
 		dep := order[i]
 		if dep.lock == nil {
 			continue
 		}
 		w := request
-		if dep.from >= 0 {
-			w = order[dep.from].wait
+		if dep.fromIndex >= 0 {
+			w = order[dep.fromIndex].waiter
 		}
 		steps = append(steps, DeadlockStep{
 			Session:  w.session.Ref(),
@@ -329,27 +334,28 @@ func cycleThrough(request *wait, order []dependency, last int) (steps []Deadlock
 	return steps
 }
 
-// findCycleAfterResize returns a deadlock cycle that includes one of the lock's waiters with the
-// current number of slots, or nil. It selects the search by cluster version.
+// findCycleAfterResize returns a deadlock cycle that includes one of the lock's waiters, given the
+// lock's new number of slots. It returns nil if there is none. It selects the search by cluster
+// version.
 func (t *Table) findCycleAfterResize(l *lock) []DeadlockStep {
 	if t.version >= VersionMinHold {
 		return t.findLimitCycle(l)
 	}
 	edges := 0
 	for w := range l.shared.queue.all {
-		d := &legacySearch{t: t, request: w, queued: true, edges: edges}
-		if cycle := d.find(); cycle != nil {
+		s := &legacySearch{t: t, request: w, queued: true, edges: edges}
+		if cycle := s.find(); cycle != nil {
 			return cycle
 		}
-		if edges = d.edges; edges > maxEdges {
+		if edges = s.edges; edges > maxEdges {
 			return nil
 		}
 	}
 	return nil
 }
 
-// DeadlockStep describes one waiter in a deadlock cycle. The waiter in the next step holds the lock
-// Name or is ahead in its queue. The last step is followed by the first.
+// DeadlockStep describes one waiter in a deadlock cycle. It waits for the lock Name, which the
+// client in the next step holds or has requested earlier. The last step is followed by the first.
 type DeadlockStep struct {
 	Session  session.Ref
 	Owner    uint64

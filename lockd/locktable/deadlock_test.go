@@ -15,7 +15,7 @@ func TestUncontendedParentSkipsDeadlockSearch(t *testing.T) {
 		fx.expect(fx.acquire(fx.open(), locktable.Exclusive, locktable.Forever, "hot").Code, locktable.Queued)
 	}
 	ref := fx.open()
-	outer := fx.acquire(ref, locktable.Exclusive, 0, "outer")
+	outerHold := fx.acquire(ref, locktable.Exclusive, 0, "outer")
 	enqueue := func(parent uint64) {
 		req := fx.request(ref)
 		fx.expect(fx.apply(&locktable.Acquire{
@@ -27,9 +27,10 @@ func TestUncontendedParentSkipsDeadlockSearch(t *testing.T) {
 			Parent:  parent,
 		}).Reply.Code, locktable.Queued)
 	}
-	plain, nested := testing.AllocsPerRun(20, func() { enqueue(0) }), testing.AllocsPerRun(20,
-		func() { enqueue(outer.Token) })
-	if nested > plain+10 {
-		t.Errorf("got %v allocations with a parent, want at most 10 more than the %v without one", nested, plain)
+	plainAllocs := testing.AllocsPerRun(20, func() { enqueue(0) })
+	nestedAllocs := testing.AllocsPerRun(20, func() { enqueue(outerHold.Token) })
+	if nestedAllocs > plainAllocs+10 {
+		t.Errorf("got %v allocations with a parent, want at most 10 more than the %v without one",
+			nestedAllocs, plainAllocs)
 	}
 }

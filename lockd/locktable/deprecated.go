@@ -6,7 +6,7 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// This file keeps the names of release 0.2.0 that have been replaced.
+// This file keeps the names from lockd 0.2.0 that have been replaced.
 
 // How is the former name of [EndReason].
 //
@@ -33,14 +33,14 @@ const AccountMax = MaxAccountLen
 // Deprecated: Use BreakStarted instead.
 const BreakBegan = BreakStarted
 
-// ByMax is the former name of [MaxByLen].
+// ByMax is the former name of [MaxOperatorLen].
 //
-// Deprecated: Use MaxByLen instead.
+// Deprecated: Use MaxOperatorLen instead.
 const ByMax = MaxByLen
 
-// CountMax is the former name of [MaxCount].
+// CountMax is the former name of [MaxRequestSlots].
 //
-// Deprecated: Use MaxCount instead.
+// Deprecated: Use MaxRequestSlots instead.
 const CountMax = MaxCount
 
 // DelayMax is the former name of [MaxLockDelay].
@@ -158,9 +158,9 @@ const RecordsPerNameMax = MaxRecordsPerName
 // Deprecated: Use MaxSeed instead.
 const SeedMax = MaxSeed
 
-// SeenMax is the former name of [MaxSeen].
+// SeenMax is the former name of [MaxAckedWaiters].
 //
-// Deprecated: Use MaxSeen instead.
+// Deprecated: Use MaxAckedWaiters instead.
 const SeenMax = MaxSeen
 
 // SlotsMax is the former name of [MaxSlots].

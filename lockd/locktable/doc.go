@@ -40,7 +40,7 @@
 //
 // Every command carries the cluster time at which the leader proposed it. Apply first advances the
 // table's clock to that time. The clock never moves backward, and it is the only source of time for
-// the rest of the entry. Apply then fires the expired deadlines of leases, lock-delays and waits,
+// the rest of the entry. Apply then fires the expired deadlines of leases, lock-delays and waiters,
 // ordered by time and entry index, as far as the entry's budget allows. Finally it executes the
 // command.
 //
@@ -50,7 +50,7 @@
 // # Obsolete records
 //
 // A record becomes obsolete when its session ends or its deadline passes. From that moment an
-// obsolete wait is never granted, and the token of an obsolete hold is invalid. The record may
+// obsolete waiter is never granted, and the token of an obsolete hold is invalid. The record may
 // remain for a few more entries and blocks other requests until it is removed. A command first
 // removes the obsolete records of the locks that it names.
 //
@@ -63,7 +63,7 @@
 // which work is deferred, so it depends only on the replicated state.
 //
 // When a lock is freed, the table examines only the waiters that the lock did not admit before.
-// Each wait is therefore examined once for each of its names, regardless of the length of the
+// Each waiter is therefore examined once for each of its names, regardless of the length of the
 // queue.
 //
 // # Slots
@@ -80,7 +80,7 @@
 //
 // # Records
 //
-// The state is a set of records: sessions, holds, waits, revocations, tombstones and the shared
+// The state is a set of records: sessions, holds, waiters, revocations, tombstones and the shared
 // state of locks. [Table.Cut] returns the encoded records that changed since the last Cut, and a
 // [Loader] builds a Table from records. [Table.Hash] sums the hashes of all records, the clock and
 // the counters. All nodes have the same hash at the same log index.

@@ -5,9 +5,10 @@ import (
 	"time"
 )
 
-// EndEmbargo ends the embargo after a restore or recovery, so that locks are granted again. The
-// leader proposes it at an operator's request. It requires cluster version 5, and it is ignored if
-// Term is not the term of its entry. Without an embargo it has the effect of a [Tick].
+// EndEmbargo ends the embargo, the period after a restore or recovery during which no locks are
+// granted. The leader proposes it at an operator's request. It requires cluster version 5, and it
+// is ignored if Term is not the term of its entry. If there is no embargo, it has the effect of a
+// [Tick].
 type EndEmbargo struct {
 	Header
 	Term uint64
@@ -23,9 +24,9 @@ func (c *EndEmbargo) appendTo(b []byte) []byte { return binary.AppendUvarint(b, 
 func (c *EndEmbargo) read(r *reader) { c.Term = r.Uint64() }
 
 // EmbargoLeft returns the cluster time that remains until locks are granted, or zero.
-func (t *Table) EmbargoLeft() time.Duration { return max(t.embargo-t.clock, 0) }
+func (t *Table) EmbargoLeft() time.Duration { return max(t.embargoEnd-t.clock, 0) }
 
 func (t *Table) endEmbargo() Reply {
-	t.embargo = min(t.embargo, t.clock)
+	t.embargoEnd = min(t.embargoEnd, t.clock)
 	return t.tick()
 }

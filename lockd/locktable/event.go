@@ -30,8 +30,8 @@ const (
 	SlotsSet EventKind = 7
 )
 
-// Event describes a change to one lock, for delivery to watchers. A hold or wait with several names
-// produces one event per name. The data that an Event references is never modified.
+// Event describes a change to one lock, for delivery to watchers. A hold or waiter with several
+// names produces one event per name. The data that an Event references is never modified.
 type Event struct {
 	Kind     EventKind
 	Name     string
@@ -41,10 +41,10 @@ type Event struct {
 	Mode     Mode
 	Since    time.Duration // cluster time at which the hold or wait started
 	Waited   time.Duration // time spent in the queue; set for HoldStarted
-	Token    uint64        // token of the hold; 0 for a wait
+	Token    uint64        // token of the hold; 0 for a waiter
 	Seq      uint64        // sequence number of the queued Acquire; 0 for a hold
 	How      EndReason     // end reason; set for HoldEnded
-	Code     Code          // outcome of the wait; set for WaitFailed
+	Code     Code          // outcome of the waiter; set for WaitFailed
 	Value    []byte
 	Metadata []byte     // metadata of the request, or of its session if it has none
 	Slots    uint32     // new number of slots; set for SlotsSet
@@ -64,7 +64,7 @@ func (t *Table) emitHoldEvent(kind EventKind, h *hold, reason EndReason, at time
 		How:      reason,
 		Value:    x.value,
 		Metadata: x.metadata,
-		Broken:   h.details().broken,
+		Broken:   h.details().breakMark,
 	}
 	if h.session != nil {
 		e.Session, e.Metadata = h.session.Ref(), effectiveMetadata(x.metadata, h.session)
@@ -79,8 +79,8 @@ func (t *Table) emitSlotsEvent(l *lock) {
 	t.events = append(t.events, Event{Kind: SlotsSet, Name: l.name, At: t.now, Mode: Slot, Slots: l.limit})
 }
 
-// emitWaitEvent emits an event for each lock of a wait.
-func (t *Table) emitWaitEvent(kind EventKind, w *wait, code Code) {
+// emitWaitEvent emits an event for each lock of a waiter.
+func (t *Table) emitWaitEvent(kind EventKind, w *waiter, code Code) {
 	e := Event{
 		Kind:     kind,
 		At:       t.now,

@@ -57,10 +57,10 @@ func (w watcher) applyEvents(t *testing.T, events []locktable.Event) {
 	}
 }
 
-// compare checks that the reconstructed state matches the table for the locks in the last events.
-func (w watcher) compare(t *testing.T, table *locktable.Table, last []locktable.Event) {
+// compare checks that the reconstructed state matches the table for the locks that events name.
+func (w watcher) compare(t *testing.T, table *locktable.Table, events []locktable.Event) {
 	t.Helper()
-	for _, e := range last {
+	for _, e := range events {
 		name, fromEvents := e.Name, w.holders[e.Name]
 		v, _ := table.Lock(name, 1000)
 		holders, waiters := map[uint64]string{}, map[request]bool{}
@@ -110,7 +110,7 @@ func TestEventsOnSessionExpiry(t *testing.T) {
 	} {
 		env.runLine(line)
 	}
-	applied := env.apply(env.command(parse("expire A")))
+	applied := env.apply(env.command(parseLine("expire A")))
 	var kinds []locktable.EventKind
 	for _, e := range applied.Events {
 		kinds = append(kinds, e.Kind)

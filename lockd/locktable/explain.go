@@ -29,14 +29,14 @@ type Explanation struct {
 	Elsewhere []string
 }
 
-// Explain reports what would prevent the request from being granted its first name now. It does not
-// modify the table.
+// Explain reports what currently prevents the request from acquiring the first lock that it names.
+// It does not modify the table.
 func (t *Table) Explain(a *Acquire) Explanation {
 	l := t.locks[a.Names[0]]
 	pos := makePosition(a.Priority, t.index+1)
 	switch {
-	case t.clock < t.embargo:
-		return Explanation{Obstacle: Embargoed, Until: t.embargo}
+	case t.clock < t.embargoEnd:
+		return Explanation{Obstacle: Embargoed, Until: t.embargoEnd}
 	case l == nil || !t.inUse(l):
 		return Explanation{Obstacle: NoObstacle}
 	case !l.matchesKind(a.Limit):
@@ -58,7 +58,7 @@ func (t *Table) explainHolders(l *lock) Explanation {
 			return
 		}
 		x := h.extras()
-		until := x.until // end of the lease or lock-delay
+		until := x.expiresAt // end of the lease or lock-delay
 		if t.isValid(h) {
 			result.Obstacle = HeldByOthers
 		} else if x.endReason == NotEnded {
@@ -70,7 +70,7 @@ func (t *Table) explainHolders(l *lock) Explanation {
 		result.Until = max(result.Until, until)
 	}
 	if l.shared == nil {
-		visit(l.sole)
+		visit(l.soleHold)
 	} else {
 		for h := range l.shared.holders.all {
 			visit(h)
@@ -82,8 +82,8 @@ func (t *Table) explainHolders(l *lock) Explanation {
 	return result
 }
 
-// otherBlockingLocks returns the names of the other locks that block the first waiter that
-// conflicts with a request at position pos.
+// otherBlockingLocks finds the first waiter that conflicts with a request at position pos. It
+// returns the names of the locks other than l that block that waiter.
 func (t *Table) otherBlockingLocks(l *lock, mode Mode, pos position) (names []string) {
 	w := l.shared.queue.first()
 	if mode == Shared {

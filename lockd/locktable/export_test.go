@@ -8,10 +8,11 @@ func (t *Table) LeaseCount(ref session.Ref) int { return t.sessions.Find(ref).He
 // AddLeaseCount adds n to the number of leases that count against a session.
 func (t *Table) AddLeaseCount(ref session.Ref, n int) { t.sessions.Find(ref).Held.leases += n }
 
-// StrandedWaiter returns a waiter that would never be granted, because all its locks admit it and
-// none of them has a deferred scan that includes it. It returns nil if there is no such waiter.
+// StrandedWaiter returns a waiter that is eligible for a grant but would never get it: all its
+// locks admit it, but none of them has a deferred scan that includes it. It returns nil if there is
+// no such waiter.
 func (t *Table) StrandedWaiter() *Waiter {
-	if t.clock < t.embargo || t.hasObsoleteV1() {
+	if t.clock < t.embargoEnd || t.hasObsoleteV1() {
 		return nil
 	}
 	for _, l := range t.locks {

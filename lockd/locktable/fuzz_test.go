@@ -19,9 +19,9 @@ const (
 	fuzzAllocFactor = 16
 )
 
-// allocated returns the approximate number of bytes that f allocates. It takes the minimum of
+// allocatedBytes returns the approximate number of bytes that f allocates. It takes the minimum of
 // several runs, because the fuzzer allocates concurrently.
-func allocated(f func()) uint64 {
+func allocatedBytes(f func()) uint64 {
 	lowest := uint64(math.MaxUint64)
 	for range 5 {
 		sample := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
@@ -36,10 +36,10 @@ func allocated(f func()) uint64 {
 	return lowest
 }
 
-func checkAllocated(t *testing.T, input int, n uint64) {
+func checkAllocated(t *testing.T, inputLen int, n uint64) {
 	t.Helper()
-	if n > fuzzAllocBase+uint64(fuzzAllocFactor*input) {
-		t.Fatalf("%d bytes of input allocated %d bytes, more than the bound", input, n)
+	if n > fuzzAllocBase+uint64(fuzzAllocFactor*inputLen) {
+		t.Fatalf("%d bytes of input allocated %d bytes, more than the bound", inputLen, n)
 	}
 }
 
@@ -52,7 +52,7 @@ func FuzzDecode(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte) {
 		var cmd locktable.Command
 		var err error
-		checkAllocated(t, len(data), allocated(func() { cmd, err = locktable.Decode(data) }))
+		checkAllocated(t, len(data), allocatedBytes(func() { cmd, err = locktable.Decode(data) }))
 		if err != nil {
 			if !errors.Is(err, locktable.ErrCommand) {
 				t.Fatal(err)
@@ -107,16 +107,16 @@ func FuzzApply(f *testing.F) {
 // FuzzLoad checks that loading arbitrary records with a matching hash never panics or exceeds the
 // allocation bound.
 func FuzzLoad(f *testing.F) {
-	all := sampleState(f)
+	state := sampleState(f)
 	join := func(r locktable.Record) ([]byte, uint8) {
 		return append(bytes.Clone(r.Key), r.Value...), uint8(len(r.Key))
 	}
-	for i, r := range all.Records {
+	for i, r := range state.Records {
 		first, firstKeyLen := join(r)
-		second, secondKeyLen := join(all.Records[(i*7+3)%len(all.Records)])
-		f.Add(all.Meta, first, firstKeyLen, second, secondKeyLen)
+		second, secondKeyLen := join(state.Records[(i*7+3)%len(state.Records)])
+		f.Add(state.Meta, first, firstKeyLen, second, secondKeyLen)
 	}
-	// Meta record of a later version.
+	// This seed has a meta record with an unknown version.
 	f.Add([]byte{48}, []byte("0"), uint8(1), []byte("0"), uint8(1))
 	f.Fuzz(func(t *testing.T, meta, first []byte, firstKeyLen uint8, second []byte, secondKeyLen uint8) {
 		var err error
@@ -126,7 +126,7 @@ func FuzzLoad(f *testing.F) {
 				return
 			}
 			hash, count := session.Digest(append([]byte{locktable.MetaKey}, meta...)), 0
-			for _, r := range []locktable.Record{split(first, firstKeyLen), split(second, secondKeyLen)} {
+			for _, r := range []locktable.Record{splitRecord(first, firstKeyLen), splitRecord(second, secondKeyLen)} {
 				if err = l.Add(r); err != nil {
 					return
 				}
@@ -135,7 +135,7 @@ func FuzzLoad(f *testing.F) {
 			}
 			_, err = l.Done(hash, count)
 		}
-		checkAllocated(t, len(meta)+len(first)+len(second), allocated(load))
+		checkAllocated(t, len(meta)+len(first)+len(second), allocatedBytes(load))
 		if err != nil && !errors.Is(err, locktable.ErrCorrupt) && !errors.Is(err, locktable.ErrVersion) {
 			t.Fatal(err)
 		}
@@ -198,7 +198,7 @@ func sampleState(t testing.TB) locktable.Changes {
 	return fx.table.All()
 }
 
-func split(b []byte, keyLen uint8) locktable.Record {
+func splitRecord(b []byte, keyLen uint8) locktable.Record {
 	n := min(len(b), int(keyLen))
 	return locktable.Record{Key: b[:n], Value: b[n:]}
 }

@@ -21,10 +21,10 @@ import (
 func TestGoldenCommands(t *testing.T) {
 	env := newScriptEnv(t)
 	env.clock, env.term = 7*time.Second, 3
-	env.sessions["S"] = session.Ref{ID: id("session-of-S"), Index: 300}
+	env.sessions["S"] = session.Ref{ID: idFromName("session-of-S"), Index: 300}
 	datadriven.RunTest(t, "testdata/golden/commands.txt", func(t *testing.T, d *datadriven.TestData) string {
 		env.t = t
-		cmd := env.command(parse(d.Input))
+		cmd := env.command(parseLine(d.Input))
 		data := locktable.Encode(cmd)
 		decoded, err := locktable.Decode(data)
 		if err != nil {

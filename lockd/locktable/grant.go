@@ -1,9 +1,9 @@
 package locktable
 
-// This file determines which holds and waits are in effect and which waiters can be granted.
+// This file determines which holds and waiters are in effect and which waiters can be granted.
 //
 // A record is obsolete if its session has ended or its deadline is not after t.now. An obsolete
-// hold is not valid and an obsolete wait is not granted, even though the record may still exist.
+// hold is not valid and an obsolete waiter is not granted, even though the record may still exist.
 
 // isValid reports whether the hold belongs to a live session or is an unexpired lease.
 func (t *Table) isValid(h *hold) bool {
@@ -11,17 +11,18 @@ func (t *Table) isValid(h *hold) bool {
 		return h.session.Alive()
 	}
 	x := h.extras()
-	return x.endReason == NotEnded && t.now < x.until
+	return x.endReason == NotEnded && t.now < x.expiresAt
 }
 
-// blocks reports whether the hold is valid, or its lock-delay or minimum has not passed.
+// blocks reports whether the hold blocks other requests. It does while it is valid, and until its
+// lock-delay and its minimum hold time have passed.
 func (t *Table) blocks(h *hold) bool {
 	if t.isValid(h) {
 		return true
 	}
 	x := h.extras()
 	if h.session == nil && x.endReason != NotEnded {
-		return t.now < x.until
+		return t.now < x.expiresAt
 	}
 	return t.now < t.blockedUntil(h)
 }
@@ -31,10 +32,10 @@ func isAbnormal(reason EndReason) bool {
 	return reason == Expired || reason == Forgotten || reason == Broken
 }
 
-// isWaiting reports whether the wait has no outcome, belongs to a live session and has not timed
+// isWaiting reports whether the waiter has no outcome, belongs to a live session and has not timed
 // out.
-func (t *Table) isWaiting(w *wait) bool {
-	return w.outcome.Code == 0 && w.session.Alive() && t.now < w.until
+func (t *Table) isWaiting(w *waiter) bool {
+	return w.outcome.Code == 0 && w.session.Alive() && t.now < w.timeoutAt
 }
 
 // hasObsolete reports whether the table may contain obsolete records.
@@ -45,23 +46,23 @@ func (t *Table) hasObsolete() bool {
 
 // tally summarizes the holders of one lock and the waiters ahead of a request.
 type tally struct {
-	holders   int  // number of holders, or of taken slots for a semaphore
-	exclusive bool // a holder is exclusive
-	ahead     int  // number of waiters, or of requested slots for a semaphore
-	writers   bool // a waiter is exclusive
-	orphans   bool // ended sessions have records whose removal will unblock waiters
+	holders      int  // number of holders, or of taken slots for a semaphore
+	hasExclusive bool // a holder is exclusive
+	waiters      int  // number of waiters, or of requested slots for a semaphore
+	hasWriter    bool // a waiter is exclusive
+	hasOrphans   bool // ended sessions have records whose removal will unblock waiters
 }
 
 // admits reports whether a lock with this tally can grant a request. A request for more slots than
-// the limit is granted once it has the lock to itself.
+// the limit is granted only if there are no holders and no waiters ahead of it.
 func (n tally) admits(mode Mode, limit uint32, slots int) bool {
 	switch mode {
 	case Exclusive:
-		return n.holders == 0 && n.ahead == 0
+		return n.holders == 0 && n.waiters == 0
 	case Shared:
-		return !n.exclusive && !n.writers
+		return !n.hasExclusive && !n.hasWriter
 	default:
-		taken := n.holders + n.ahead
+		taken := n.holders + n.waiters
 		return taken == 0 || taken+slots <= int(limit)
 	}
 }
@@ -69,16 +70,16 @@ func (n tally) admits(mode Mode, limit uint32, slots int) bool {
 // tallyHolders returns a tally of the holds that block other requests for the lock.
 func (t *Table) tallyHolders(l *lock) (n tally) {
 	if l.shared == nil {
-		if l.sole != nil && (t.version > VersionFirst || t.blocks(l.sole)) {
-			n.holders, n.exclusive = 1, true
+		if l.soleHold != nil && (t.version > VersionFirst || t.blocks(l.soleHold)) {
+			n.holders, n.hasExclusive = 1, true
 		}
 		return n
 	}
 	if t.hasObsoleteV1() {
 		return t.tallyHoldersV1(l)
 	}
-	if n.holders = l.shared.taken(); n.holders > 0 {
-		n.exclusive = l.shared.holders.first().mode == Exclusive
+	if n.holders = l.shared.slotsInUse(); n.holders > 0 {
+		n.hasExclusive = l.shared.holders.first().mode == Exclusive
 	}
 	return n
 }
@@ -97,13 +98,13 @@ func (t *Table) admits(l *lock, a *Acquire, pos position) bool {
 	n := t.tallyHolders(l)
 	if s != nil {
 		writer := s.queue.firstWriter()
-		n.ahead, n.writers = s.queue.widthBefore(pos), writer != nil && writer.pos < pos
+		n.waiters, n.hasWriter = s.queue.slotsBefore(pos), writer != nil && writer.pos < pos
 	}
 	return n.admits(a.Mode, l.limit, int(max(a.Count, 1)))
 }
 
 // admits reports whether the holders of the lock and the waiters ahead of w allow w to be granted.
-func (s *sharedState) admits(w *wait) bool {
+func (s *sharedState) admits(w *waiter) bool {
 	holder := s.holders.first()
 	switch w.mode {
 	case Exclusive:
@@ -112,17 +113,19 @@ func (s *sharedState) admits(w *wait) bool {
 		writer := s.queue.firstWriter()
 		return (holder == nil || holder.mode != Exclusive) && (writer == nil || writer.pos > w.pos)
 	default:
-		return tally{holders: s.taken(), ahead: s.queue.widthBefore(w.pos)}.admits(Slot, s.lock.limit, w.width())
+		n := tally{holders: s.slotsInUse(), waiters: s.queue.slotsBefore(w.pos)}
+		return n.admits(Slot, s.lock.limit, w.slotCount())
 	}
 }
 
-// firstBlocked returns the position of the first waiter that the lock does not admit, or next if it
-// admits all of them. The lock admits no waiter behind that position.
-func (s *sharedState) firstBlocked(next position) position {
+// firstBlocked returns the position of the first waiter that the lock does not admit, or endPos if
+// it admits all of them. The lock admits no waiter behind that position.
+func (s *sharedState) firstBlocked(endPos position) position {
 	w := s.queue.first()
 	if s.lock.limit > 0 {
-		if w = s.queue.firstExceeding(max(int(s.lock.limit)-s.taken(), 0)); w != nil && s.admits(w) {
-			w = s.queue.after(w.pos) // The waiter exceeds the limit but has the lock to itself.
+		if w = s.queue.firstExceeding(max(int(s.lock.limit)-s.slotsInUse(), 0)); w != nil && s.admits(w) {
+			// The waiter exceeds the limit, but is admitted because no slots are in use.
+			w = s.queue.after(w.pos)
 		}
 	} else if holder := s.holders.first(); holder == nil || holder.mode != Exclusive {
 		if w = s.queue.firstWriter(); w != nil && s.admits(w) {
@@ -130,29 +133,29 @@ func (s *sharedState) firstBlocked(next position) position {
 		}
 	}
 	if w == nil {
-		return next
+		return endPos
 	}
 	return w.pos
 }
 
-// admittedExcept reports whether all locks of the wait can grant it. It skips the lock except.
-func (t *Table) admittedExcept(w *wait, except *lock) bool {
+// admittedExcept reports whether all locks of the waiter, other than skipLock, can grant it.
+func (t *Table) admittedExcept(w *waiter, skipLock *lock) bool {
 	for _, l := range w.locks {
-		if l != except && (l.shared.deferredKey != 0 && w.pos >= l.shared.scanFrom || !l.shared.admits(w)) {
+		if l != skipLock && (l.shared.deferredKey != 0 && w.pos >= l.shared.scanFrom || !l.shared.admits(w)) {
 			return false
 		}
 	}
 	return true
 }
 
-// markFreed schedules the lock for promoteFreed. It must be called before a hold or wait is removed
-// from the lock, because it records which waiters are still blocked.
+// markFreed schedules the lock for processFreed. It must be called before a hold or waiter is
+// removed from the lock, because it records which waiters were blocked before the removal.
 func (t *Table) markFreed(l *lock) {
 	s := l.shared
 	if !l.freed {
 		l.freed = true
-		t.freed = append(t.freed, l)
-		t.unscanned++
+		t.freedLocks = append(t.freedLocks, l)
+		t.unscannedLocks++
 		if s.deferredKey == 0 {
 			s.scanFrom = s.firstBlocked(makePosition(0, t.index))
 		}
@@ -162,61 +165,64 @@ func (t *Table) markFreed(l *lock) {
 	}
 }
 
-// promoteFreed grants the waiters of the locks in t.freed and removes the locks that are empty.
-func (t *Table) promoteFreed() {
-	if len(t.freed) == 0 {
+// processFreed grants the waiters of the locks in t.freedLocks and removes the locks that are
+// empty.
+func (t *Table) processFreed() {
+	if len(t.freedLocks) == 0 {
 		return
 	}
-	from := t.scanStartV1()
-	for i := 0; i < len(t.freed); i++ {
-		l := t.freed[i]
-		t.freed[i], l.freed = nil, false
+	startPos := t.scanStartV1()
+	for i := 0; i < len(t.freedLocks); i++ {
+		l := t.freedLocks[i]
+		t.freedLocks[i], l.freed = nil, false
 		if l.removed {
 			continue
 		}
-		t.unscanned--
+		t.unscannedLocks--
 		t.cost.Steps++
 		if t.hasObsoleteV1() {
-			t.promoteV1(l)
+			t.grantWaitersV1(l)
 		} else {
-			t.promote(l, min(from, l.shared.scanFrom))
+			t.grantWaiters(l, min(startPos, l.shared.scanFrom))
 		}
-		if l.empty() && !l.removed {
-			t.removeLock(l, l.shared.last)
+		if l.isEmpty() && !l.removed {
+			t.removeLock(l, l.shared.lastEnd)
 		}
 	}
-	t.freed, t.unscanned = t.freed[:0], 0
+	t.freedLocks, t.unscannedLocks = t.freedLocks[:0], 0
 }
 
 // removeIfEmpty removes each of the given freed locks if it is empty. Cluster version 1 leaves this
-// to promoteFreed.
+// to processFreed.
 func (t *Table) removeIfEmpty(locks ...*lock) {
 	for _, l := range locks {
-		if t.version > VersionFirst && l.empty() {
-			t.unscanned--
-			t.removeLock(l, l.shared.last)
+		if t.version > VersionFirst && l.isEmpty() {
+			t.unscannedLocks--
+			t.removeLock(l, l.shared.lastEnd)
 		}
 	}
 }
 
-// promote grants the waiters of a lock in order, starting at position from, until one has to wait.
-// It rejects waiters that would duplicate a lease ID. A request that still waits for another of its
-// names blocks the conflicting requests behind it.
-func (t *Table) promote(l *lock, from position) {
+// grantWaiters grants the waiters of a lock in order, starting at position startPos, until it
+// reaches a waiter that the lock does not admit. It rejects waiters that would duplicate a lease
+// ID. A request that still waits for another of its names blocks the conflicting requests behind
+// it.
+func (t *Table) grantWaiters(l *lock, startPos position) {
 	s := l.shared
-	next := s.queue.atOrAfter(from)
+	next := s.queue.atOrAfter(startPos)
 	if t.version == VersionFirst {
-		// Version 1 defers a lock that admits any waiter, even if it admitted that waiter before.
+		// Version 1 defers the grants of a lock that admits any waiter, including a waiter that the
+		// lock admitted before it was freed.
 		next = s.queue.first()
 	}
 	if next == nil || !s.admits(next) {
 		return
 	}
-	if t.clock < t.embargo || !t.hasBudget(grantBudget) {
+	if t.clock < t.embargoEnd || !t.hasBudget(grantBudget) {
 		t.deferGrants(l, next.pos)
 		return
 	}
-	for w := s.queue.atOrAfter(from); w != nil && s.admits(w); w = s.queue.after(w.pos) {
+	for w := s.queue.atOrAfter(startPos); w != nil && s.admits(w); w = s.queue.after(w.pos) {
 		if !t.hasBudget(grantBudget) {
 			t.deferGrants(l, w.pos)
 			return
@@ -225,38 +231,38 @@ func (t *Table) promote(l *lock, from position) {
 		if !t.isWaiting(w) || !t.admittedExcept(w, l) {
 			continue
 		}
-		if t.leaseIDInUse(w.locks, w.extras().lease) {
-			t.failWait(w, AlreadyHeld)
+		if t.leaseIDInUse(w.locks, w.extras().leaseID) {
+			t.failWaiter(w, AlreadyHeld)
 		} else {
-			t.grantWait(w)
+			t.grantWaiter(w)
 		}
 	}
 }
 
-// deferGrants records that the waiters of the lock, starting at position from, may be grantable but
-// must be left to a later entry.
-func (t *Table) deferGrants(l *lock, from position) {
+// deferGrants records that the waiters of the lock, starting at position startPos, may be grantable
+// but must be left to a later entry.
+func (t *Table) deferGrants(l *lock, startPos position) {
 	if s := l.shared; s.deferredKey == 0 {
 		if t.version == VersionFirst {
-			from = 0
+			startPos = 0
 		}
-		s.deferredKey, s.scanFrom = t.nextOrdinal(), from
-		t.deferred.push(s.deferredKey, s)
+		s.deferredKey, s.scanFrom = t.nextOrdinal(), startPos
+		t.deferredLocks.push(s.deferredKey, s)
 		t.touch(s)
 	}
 }
 
 func (t *Table) clearDeferred(l *lock) {
 	if s := l.shared; s != nil && s.deferredKey != 0 {
-		t.deferred.remove(s.deferredKey)
+		t.deferredLocks.remove(s.deferredKey)
 		s.deferredKey = 0
 		t.touch(s)
 	}
 }
 
 // removeLock removes an empty lock from the table. If its last hold ended abnormally, a tombstone
-// preserves that ending.
-func (t *Table) removeLock(l *lock, last Ending) {
+// preserves the end reason for the next holder.
+func (t *Table) removeLock(l *lock, lastEnd Ending) {
 	l.removed = true
 	delete(t.locks, l.name)
 	t.catalog.remove(l)
@@ -264,7 +270,7 @@ func (t *Table) removeLock(l *lock, last Ending) {
 		t.clearDeferred(l)
 		t.touch(l.shared)
 	}
-	if isAbnormal(last.How) {
-		t.addTombstone(l.name, last)
+	if isAbnormal(lastEnd.How) {
+		t.addTombstone(l.name, lastEnd)
 	}
 }

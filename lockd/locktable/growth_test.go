@@ -24,7 +24,7 @@ func TestCostDoesNotGrow(t *testing.T) {
 // as much.
 func TestCostGrowsWithNames(t *testing.T) {
 	few, many := newBusyTable(t, 100), newBusyTable(t, 100)
-	few.names, many.names = 6, 60
+	few.numNames, many.numNames = 6, 60
 	manyCosts := many.costs()
 	for i, m := range few.costs() {
 		if a, b := m.cost, manyCosts[i].cost; costExceeds(a, b, 10) {
@@ -60,11 +60,11 @@ func costExceeds(a, b locktable.Cost, factor int) bool {
 // busyTable is a table with on the order of n sessions, locks, holders and waiters.
 type busyTable struct {
 	*fixture
-	n       int
-	names   int           // number of names in each measured request
-	largest session.Ref   // session with n holds and many waits
-	hot     []session.Ref // the n sessions that wait for "hot", in queue order
-	results []measurement
+	n              int
+	numNames       int           // number of names in each measured request
+	largestSession session.Ref   // session with n holds and many waiters
+	hotWaiters     []session.Ref // the n sessions that wait for "hot", in queue order
+	results        []measurement
 }
 
 type measurement struct {
@@ -74,18 +74,18 @@ type measurement struct {
 
 func newBusyTable(t *testing.T, n int) *busyTable {
 	t.Helper()
-	b := &busyTable{fixture: newFixture(t), n: n, names: 1}
-	b.largest = b.open()
-	b.expect(b.acquire(b.largest, locktable.Exclusive, 0, "hot").Code, locktable.Granted)
-	b.expect(b.acquire(b.largest, locktable.Exclusive, 0, "written").Code, locktable.Granted)
+	b := &busyTable{fixture: newFixture(t), n: n, numNames: 1}
+	b.largestSession = b.open()
+	b.expect(b.acquire(b.largestSession, locktable.Exclusive, 0, "hot").Code, locktable.Granted)
+	b.expect(b.acquire(b.largestSession, locktable.Exclusive, 0, "written").Code, locktable.Granted)
 	for i := range n {
 		ref := b.open()
-		b.hot = append(b.hot, ref)
+		b.hotWaiters = append(b.hotWaiters, ref)
 		b.expect(b.acquire(ref, locktable.Exclusive, time.Hour, "hot").Code, locktable.Queued)
 		b.expect(b.acquire(ref, locktable.Shared, 0, "read").Code, locktable.Granted)
 		b.expect(b.acquire(ref, locktable.Shared, time.Hour, "read", "written").Code, locktable.Queued)
-		b.expect(b.acquire(b.largest, locktable.Exclusive, 0, fmt.Sprint("held/", i)).Code, locktable.Granted)
-		b.expect(b.acquire(b.largest, locktable.Exclusive, time.Hour, fmt.Sprint("held/", i), "hot").Code,
+		b.expect(b.acquire(b.largestSession, locktable.Exclusive, 0, fmt.Sprint("held/", i)).Code, locktable.Granted)
+		b.expect(b.acquire(b.largestSession, locktable.Exclusive, time.Hour, fmt.Sprint("held/", i), "hot").Code,
 			map[bool]locktable.Code{
 				true: locktable.Queued, false: locktable.TooManyHere,
 			}[i < locktable.MaxRecordsPerName-1])
@@ -106,7 +106,7 @@ func (b *busyTable) measure(entry string, cmd locktable.Command, code locktable.
 
 func (b *busyTable) costs() []measurement {
 	b.t.Helper()
-	free := names("free/", 100, b.names)
+	freeNames := numberedNames("free/", 100, b.numNames)
 	leaseID := session.ID{7}
 	ref := session.Ref{ID: session.ID{9}}
 	ref.Index = b.measure("open", &locktable.Open{ID: ref.ID, TTL: time.Minute}, locktable.OK).Index
@@ -114,40 +114,45 @@ func (b *busyTable) costs() []measurement {
 		req := b.request(ref)
 		return &locktable.Acquire{Request: req, Names: names, Mode: mode, Wait: wait, Owner: req.Seq}
 	}
-	held := b.measure("acquire", newAcquire(locktable.Exclusive, 0, free...), locktable.Granted)
-	set := &locktable.SetValue{Request: b.request(ref), Name: free[0], Token: held.Token, Value: []byte("x")}
-	b.measure("set a value", set, locktable.OK)
-	b.measure("release", &locktable.Release{Request: b.request(ref), Name: free[0], Token: held.Token}, locktable.OK)
-	b.measure("try", newAcquire(locktable.Exclusive, 0, append(free, "hot")...), locktable.Held)
+	held := b.measure("acquire", newAcquire(locktable.Exclusive, 0, freeNames...), locktable.Granted)
+	setValue := &locktable.SetValue{Request: b.request(ref), Name: freeNames[0], Token: held.Token, Value: []byte("x")}
+	b.measure("set a value", setValue, locktable.OK)
+	b.measure("release", &locktable.Release{Request: b.request(ref), Name: freeNames[0], Token: held.Token},
+		locktable.OK)
+	b.measure("try", newAcquire(locktable.Exclusive, 0, append(freeNames, "hot")...), locktable.Held)
 
-	waiting := newAcquire(locktable.Shared, time.Hour, append(free, "read", "written")...)
-	b.measure("wait", waiting, locktable.Queued)
-	b.measure("wait again", waiting, locktable.Queued)
-	b.measure("cancel", &locktable.Cancel{Request: b.request(ref), Target: waiting.Seq, Name: "read"},
+	queuedAcquire := newAcquire(locktable.Shared, time.Hour, append(freeNames, "read", "written")...)
+	b.measure("wait", queuedAcquire, locktable.Queued)
+	b.measure("wait again", queuedAcquire, locktable.Queued)
+	b.measure("cancel", &locktable.Cancel{Request: b.request(ref), Target: queuedAcquire.Seq, Name: "read"},
 		locktable.Cancelled)
-	b.expect(b.apply(newAcquire(locktable.Shared, time.Second, append(free, "read", "written")...)).Reply.Code,
+	b.expect(b.apply(newAcquire(locktable.Shared, time.Second, append(freeNames, "read", "written")...)).Reply.Code,
 		locktable.Queued)
 	b.clock += 2 * time.Second
 	b.measure("time out a wait", &locktable.Tick{Term: 1}, locktable.OK)
 
-	lease := newAcquire(locktable.Exclusive, 0, free...)
+	lease := newAcquire(locktable.Exclusive, 0, freeNames...)
 	lease.LeaseID, lease.LeaseTTL = leaseID, time.Minute
 	token := b.measure("acquire a lease", lease, locktable.Granted).Token
-	b.measure("renew a lease", &locktable.RenewLease{Name: free[0], ID: leaseID, Token: token, TTL: time.Hour},
+	b.measure("renew a lease", &locktable.RenewLease{Name: freeNames[0], ID: leaseID, Token: token, TTL: time.Hour},
 		locktable.OK)
-	take := &locktable.TakeLease{Name: free[0], ID: leaseID, Token: token, NewID: session.ID{8}, TTL: time.Minute}
-	token = b.measure("take over a lease", take, locktable.Granted).Token
-	b.measure("retry the takeover", take, locktable.Granted)
-	b.measure("release a lease", &locktable.ReleaseLease{Name: free[0], ID: take.NewID, Token: token}, locktable.OK)
-	lease = newAcquire(locktable.Exclusive, 0, free...)
+	takeLease := &locktable.TakeLease{
+		Name: freeNames[0], ID: leaseID, Token: token, NewID: session.ID{8}, TTL: time.Minute,
+	}
+	token = b.measure("take over a lease", takeLease, locktable.Granted).Token
+	b.measure("retry the takeover", takeLease, locktable.Granted)
+	b.measure("release a lease", &locktable.ReleaseLease{Name: freeNames[0], ID: takeLease.NewID, Token: token},
+		locktable.OK)
+	lease = newAcquire(locktable.Exclusive, 0, freeNames...)
 	lease.LeaseID, lease.LeaseTTL = leaseID, time.Second
 	b.expect(b.apply(lease).Reply.Code, locktable.Granted)
 	b.clock += 2 * time.Second
 	b.measure("expire a lease", &locktable.Tick{Term: 1}, locktable.OK)
 
-	b.measure("hand over", &locktable.Release{Request: b.request(b.largest), Name: "hot", Token: 1}, locktable.OK)
-	b.expect(b.apply(newAcquire(locktable.Exclusive, 0, free...)).Reply.Code, locktable.Granted)
-	b.measure("expire the holder", &locktable.Expire{Term: 1, Lives: []session.Ref{b.hot[0]}}, locktable.OK)
+	b.measure("hand over", &locktable.Release{Request: b.request(b.largestSession), Name: "hot", Token: 1},
+		locktable.OK)
+	b.expect(b.apply(newAcquire(locktable.Exclusive, 0, freeNames...)).Reply.Code, locktable.Granted)
+	b.measure("expire the holder", &locktable.Expire{Term: 1, Lives: []session.Ref{b.hotWaiters[0]}}, locktable.OK)
 	b.measure("close a session", &locktable.Close{Session: ref}, locktable.OK)
 	return b.results
 }
@@ -165,22 +170,22 @@ func TestCostWithPrioritiesDoesNotGrow(t *testing.T) {
 	} {
 		costs := func(n int) []locktable.Cost {
 			fx := newFixture(t)
-			parent := fx.waitFor(exclusiveOn("parent"), locktable.Granted)
-			fx.waitFor(exclusiveOn("parent"), locktable.Queued)
-			fx.waitFor(childOf(parent, exclusiveOn("child")), locktable.Granted)
-			fx.waitFor(c.holder, locktable.Granted)
+			parent := fx.acquireInNewSession(exclusiveOn("parent"), locktable.Granted)
+			fx.acquireInNewSession(exclusiveOn("parent"), locktable.Queued)
+			fx.acquireInNewSession(childOf(parent, exclusiveOn("child")), locktable.Granted)
+			fx.acquireInNewSession(c.holder, locktable.Granted)
 			for i := 0; c.holder.Mode == locktable.Shared && i < n; i++ {
-				fx.waitFor(c.holder, locktable.Granted)
+				fx.acquireInNewSession(c.holder, locktable.Granted)
 			}
-			fx.waitFor(c.waiter, locktable.Queued)
-			urgent := c.waiter
-			urgent.Priority = 1
+			fx.acquireInNewSession(c.waiter, locktable.Queued)
+			highPriority := c.waiter
+			highPriority.Priority = 1
 			for range n {
-				fx.waitFor(urgent, locktable.Queued)
+				fx.acquireInNewSession(highPriority, locktable.Queued)
 			}
-			plain := fx.table.Cost()
-			fx.waitFor(childOf(parent, urgent), locktable.Queued)
-			return []locktable.Cost{plain, fx.table.Cost()}
+			plainCost := fx.table.Cost()
+			fx.acquireInNewSession(childOf(parent, highPriority), locktable.Queued)
+			return []locktable.Cost{plainCost, fx.table.Cost()}
 		}
 		few, many := costs(100), costs(1000)
 		for i := range few {

@@ -48,7 +48,7 @@ func (c *Nominate) read(r *reader) {
 const kindReady kind = 19
 
 func (*Ready) kind() kind             { return kindReady }
-func (c *Ready) apply(t *Table) Reply { return t.ready(c) }
+func (c *Ready) apply(t *Table) Reply { return t.reportReady(c) }
 
 func (c *Ready) appendTo(b []byte) []byte {
 	return binary.AppendUvarint(appendRequest(b, &c.Request), c.Target)
@@ -60,8 +60,8 @@ func (c *Ready) read(r *reader) {
 }
 
 func (t *Table) nominate(cmd *Nominate) Reply {
-	c, reply, run := t.startRequest(&cmd.Request, t.requestFingerprint(kindNominate, cmd.Token, cmd.Name))
-	if !run {
+	c, reply, isNew := t.startRequest(&cmd.Request, t.requestFingerprint(kindNominate, cmd.Token, cmd.Name))
+	if !isNew {
 		return reply
 	}
 	h := t.findSessionHold(c, cmd.Name, cmd.Token)
@@ -84,7 +84,7 @@ func (t *Table) nominate(cmd *Nominate) Reply {
 
 // findNominee returns the waiter that the command selects, or nil if it is not waiting for the
 // lock.
-func (t *Table) findNominee(cmd *Nominate) *wait {
+func (t *Table) findNominee(cmd *Nominate) *waiter {
 	l := t.locks[cmd.Name]
 	if l.shared == nil {
 		return nil
@@ -92,15 +92,15 @@ func (t *Table) findNominee(cmd *Nominate) *wait {
 	if cmd.Successor == 0 {
 		return l.shared.queue.first()
 	}
-	w := t.findWait(cmd.Successor, cmd.Waiter)
+	w := t.findWaiter(cmd.Successor, cmd.Waiter)
 	if w == nil || !w.waitsFor(l) {
 		return nil
 	}
 	return w
 }
 
-// findWait returns the active wait with the given session index and sequence number, or nil.
-func (t *Table) findWait(sessionIndex, seq uint64) *wait {
+// findWaiter returns the active waiter with the given session index and sequence number, or nil.
+func (t *Table) findWaiter(sessionIndex, seq uint64) *waiter {
 	c := t.sessions.At(sessionIndex)
 	if c == nil {
 		return nil
@@ -111,14 +111,14 @@ func (t *Table) findWait(sessionIndex, seq uint64) *wait {
 	return nil
 }
 
-func (w *wait) waitsFor(l *lock) bool { return slices.Contains(w.locks, l) }
+func (w *waiter) waitsFor(l *lock) bool { return slices.Contains(w.locks, l) }
 
-func (t *Table) ready(cmd *Ready) Reply {
-	c, reply, run := t.startRequest(&cmd.Request, t.requestFingerprint(kindReady, cmd.Target, ""))
-	if !run {
+func (t *Table) reportReady(cmd *Ready) Reply {
+	c, reply, isNew := t.startRequest(&cmd.Request, t.requestFingerprint(kindReady, cmd.Target, ""))
+	if !isNew {
 		return reply
 	}
-	w := t.findWait(c.Ref().Index, cmd.Target)
+	w := t.findWaiter(c.Ref().Index, cmd.Target)
 	if w == nil {
 		return t.saveReply(c, cmd.Seq, Reply{Code: Gone})
 	}
@@ -134,17 +134,17 @@ func (t *Table) ready(cmd *Ready) Reply {
 
 // successorOf returns the nominated successor of a hold, or nil if there is none or it is no longer
 // waiting.
-func (t *Table) successorOf(h *hold) *wait {
+func (t *Table) successorOf(h *hold) *waiter {
 	s := h.details()
 	if s.successor == 0 {
 		return nil
 	}
-	return t.findWait(s.successor, s.successorSeq)
+	return t.findWaiter(s.successor, s.successorSeq)
 }
 
 // handOver ends a hold and grants its locks to the nominated successor, ahead of all other waiters.
-// If the successor cannot be granted immediately, handOver changes nothing and returns false, and
-// the normal queue order applies.
+// If the successor's request cannot be granted immediately, handOver changes nothing and returns
+// false. The normal queue order then applies.
 func (t *Table) handOver(h *hold) bool {
 	w := t.successorOf(h)
 	if w == nil {
@@ -159,11 +159,11 @@ func (t *Table) handOver(h *hold) bool {
 			return false
 		}
 	}
-	if !overlaps || t.leaseIDInUse(w.locks, w.extras().lease) {
+	if !overlaps || t.leaseIDInUse(w.locks, w.extras().leaseID) {
 		return false
 	}
 	t.endHold(h, HandedOver, t.clock)
-	t.grantWait(w)
-	t.promoteFreed()
+	t.grantWaiter(w)
+	t.processFreed()
 	return true
 }

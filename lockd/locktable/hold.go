@@ -17,15 +17,15 @@ func (t *Table) getOrCreateLock(name string, limit uint32) *lock {
 	t.locks[name] = l
 	t.catalog.add(l)
 	if last := t.takeTombstone(name); last.How != NotEnded {
-		t.ensureShared(l).last = last
+		t.ensureShared(l).lastEnd = last
 	}
 	return l
 }
 
 func (t *Table) ensureShared(l *lock) *sharedState {
 	if l.shared == nil {
-		sole := l.sole
-		l.ensureShared(t.counter)
+		sole := l.soleHold
+		l.ensureShared(t.lastToken)
 		t.touch(l.shared)
 		if sole != nil {
 			t.updateMemory(sole)
@@ -42,28 +42,28 @@ func newHoldExtra(
 	lease session.ID,
 	ttl time.Duration,
 	value, metadata []byte,
-	s *holdDetails,
+	details *holdDetails,
 ) *holdExtra {
-	if len(locks) == 1 && delay == 0 && ttl == 0 && len(value)+len(metadata) == 0 && s == nil {
+	if len(locks) == 1 && delay == 0 && ttl == 0 && len(value)+len(metadata) == 0 && details == nil {
 		return nil
 	}
 	return &holdExtra{
-		rest:     slices.Clone(locks[1:]),
-		delay:    delay,
-		lease:    lease,
-		ttl:      ttl,
-		value:    value,
-		metadata: metadata,
-		details:  s,
+		otherLocks: slices.Clone(locks[1:]),
+		delay:      delay,
+		leaseID:    lease,
+		ttl:        ttl,
+		value:      value,
+		metadata:   metadata,
+		details:    details,
 	}
 }
 
 // grant creates a hold on the given locks. The caller must have checked that all of them admit it.
 func (t *Table) grant(c *clientSession, owner uint64, mode Mode, locks []*lock, x *holdExtra) Reply {
-	t.counter++
+	t.lastToken++
 	t.holds++
 	h := &hold{
-		token:   t.counter,
+		token:   t.lastToken,
 		index:   t.index,
 		session: c,
 		owner:   owner,
@@ -89,24 +89,24 @@ func (t *Table) grant(c *clientSession, owner uint64, mode Mode, locks []*lock, 
 	} else {
 		c.Held.linkHold(h)
 		t.addSessionUsage(c, 1, 0)
-		t.children.add(h.details().parent, node{hold: h})
+		t.children.add(h.details().parent, vertex{hold: h})
 	}
 	if mode == Slot && t.version >= VersionBreak {
-		t.numberSlots(h)
+		t.assignSlots(h)
 		r.Slot = h.slot
 	}
 	for _, l := range locks {
-		if mode != Exclusive || l.sole != nil {
+		if mode != Exclusive || l.soleHold != nil {
 			t.ensureShared(l)
 		}
 		if s := l.shared; s != nil {
-			if last := t.lastEnding(s); moreSevere(last.How, r.Previous.How) {
+			if last := t.lastHoldEnd(s); moreSevere(last.How, r.Previous.How) {
 				r.Previous = last
 			}
 			if mode == Exclusive {
 				s.floor = h.token
 			}
-			s.newest = h.token
+			s.newestToken = h.token
 			r.Behind = max(r.Behind, t.queueLen(l))
 			t.touch(s)
 		}
@@ -122,10 +122,10 @@ func (t *Table) grant(c *clientSession, owner uint64, mode Mode, locks []*lock, 
 	return r
 }
 
-// lastEnding returns how the lock's most recent hold ended. At cluster version 1 it also considers
+// lastHoldEnd returns how the lock's most recent hold ended. At cluster version 1 it also considers
 // the holds of ended sessions that have not been removed yet.
-func (t *Table) lastEnding(s *sharedState) Ending {
-	last := s.last
+func (t *Table) lastHoldEnd(s *sharedState) Ending {
+	last := s.lastEnd
 	if !t.hasObsoleteV1() {
 		return last
 	}
@@ -141,14 +141,14 @@ func (t *Table) lastEnding(s *sharedState) Ending {
 	return last
 }
 
-// floor returns the lowest token that was held at the time of the lock's last grant. No hold with a
-// lower token remains, either of this lock or of an earlier lock with the same name. At cluster
-// version 1, only exclusive grants raise the floor.
+// floor returns the lock's token floor: the lowest token among its holders at the time of its last
+// grant. All holds with lower tokens have ended, including those of an earlier lock with the same
+// name. At cluster version 1, only exclusive grants raise the floor.
 func (l *lock) floor() uint64 {
 	if l.shared != nil {
 		return l.shared.floor
 	}
-	return l.sole.token
+	return l.soleHold.token
 }
 
 // floorOf returns the floor to report with a grant that was requested through l. From cluster
@@ -186,43 +186,43 @@ func (t *Table) queueLen(l *lock) (n int) {
 	return n
 }
 
-// endHold ends a hold as of the cluster time at. A hold whose minimum has not passed is retained
-// instead. A hold that ended abnormally keeps its names, in the same mode, until its lock-delay has
-// passed.
-func (t *Table) endHold(h *hold, reason EndReason, at time.Duration) {
-	if t.mustRetain(h, reason, at) {
+// endHold ends a hold as of the cluster time endTime. If its minimum hold time has not passed,
+// endHold retains the hold as a lease; see retain. A hold that ended abnormally keeps its locks, in
+// the same mode, until its lock-delay has passed.
+func (t *Table) endHold(h *hold, reason EndReason, endTime time.Duration) {
+	if t.mustRetain(h, reason, endTime) {
 		t.retain(h, reason)
 		return
 	}
 	x := h.extras()
 	t.cancelDeadline(&x.deadline)
 	inLockDelay := x.endReason != NotEnded
-	until, delayed := addSaturating(at, x.delay), x.delay > 0 && isAbnormal(reason)
-	if h.details().broken != nil && !isAbnormal(reason) {
+	delayEnd, needsDelay := addSaturating(endTime, x.delay), x.delay > 0 && isAbnormal(reason)
+	if h.details().breakMark != nil && !isAbnormal(reason) {
 		reason = Broken // The holder released the lock in response to a break.
 	}
 	if !inLockDelay {
-		t.emitHoldEvent(HoldEnded, h, reason, at)
+		t.emitHoldEvent(HoldEnded, h, reason, endTime)
 	}
 	if h.session == nil && !inLockDelay {
 		t.notifyRevoked(h, reason)
 	}
-	if !inLockDelay && delayed && t.now < until {
-		t.startLockDelay(h, reason, until)
+	if !inLockDelay && needsDelay && t.now < delayEnd {
+		t.startLockDelay(h, reason, delayEnd)
 	} else {
 		t.removeHold(h, Ending{How: reason, Token: h.token})
 	}
 	if !inLockDelay {
-		t.recordHoldTime(h, at, reason)
+		t.recordHoldTime(h, endTime, reason)
 		t.notifyChanged(h)
 	}
 }
 
-func (t *Table) startLockDelay(h *hold, reason EndReason, until time.Duration) {
+func (t *Table) startLockDelay(h *hold, reason EndReason, delayEnd time.Duration) {
 	for l := range h.locks {
 		if s := l.shared; s != nil {
 			s.unindexHold(h)
-			s.last = Ending{How: reason, Token: h.token}
+			s.lastEnd = Ending{How: reason, Token: h.token}
 			t.touch(s)
 		}
 	}
@@ -234,14 +234,14 @@ func (t *Table) startLockDelay(h *hold, reason EndReason, until time.Duration) {
 	t.unindexLease(h)
 	t.clearHolderState(h)
 	h.session, x.endReason, x.ttl, x.value, x.metadata = nil, reason, 0, nil, nil
-	t.setHoldDeadline(h, until)
+	t.setHoldDeadline(h, delayEnd)
 	t.touch(h)
 }
 
 // unindexLease removes a lease from the indexes and from the counts of its account and its session.
 func (t *Table) unindexLease(h *hold) {
 	x := h.extra
-	delete(t.takenOver, x.takenFrom)
+	delete(t.takeovers, x.takenFrom)
 	t.leaseIDs.add(h, -1)
 	t.addUsage(x.account, 0, -1, 0)
 	x.account = nil
@@ -254,7 +254,7 @@ func (t *Table) unindexLease(h *hold) {
 }
 
 // removeHold removes a hold from its locks and its session.
-func (t *Table) removeHold(h *hold, ending Ending) {
+func (t *Table) removeHold(h *hold, end Ending) {
 	if h.extra != nil {
 		t.unindexLease(h)
 		t.clearHolderState(h)
@@ -265,12 +265,12 @@ func (t *Table) removeHold(h *hold, ending Ending) {
 	for l := range h.locks {
 		if s := l.shared; s != nil {
 			t.markFreed(l)
-			s.last = ending
+			s.lastEnd = end
 			t.touch(s)
 		}
 		l.remove(h)
 		if l.shared == nil {
-			t.removeLock(l, ending)
+			t.removeLock(l, end)
 		} else {
 			t.removeIfEmpty(l)
 		}
@@ -298,13 +298,13 @@ func (t *Table) notifyRevoked(h *hold, reason EndReason) {
 // setHoldDeadline schedules the end of a hold's lease or lock-delay.
 func (t *Table) setHoldDeadline(h *hold, at time.Duration) {
 	x := h.extra
-	x.until = at
+	x.expiresAt = at
 	x.deadline = &deadline{at: at, index: h.index, token: h.token, hold: h}
 	t.deadlines.add(x.deadline)
 }
 
 func (t *Table) cancelDeadline(d **deadline) {
-	// Do not write to *d in this case. It may point into emptyHoldExtra, which all tables share.
+	// Do not write to *d if it is nil. It may be a field of emptyHoldExtra, which all tables share.
 	if *d == nil {
 		return
 	}
@@ -314,28 +314,28 @@ func (t *Table) cancelDeadline(d **deadline) {
 	*d = nil
 }
 
-func (h *holdings) linkHold(held *hold) {
-	held.prev = h.lastHold
-	if held.prev == nil {
-		h.firstHold = held
+func (h *holdings) linkHold(x *hold) {
+	x.prev = h.lastHold
+	if x.prev == nil {
+		h.firstHold = x
 	} else {
-		held.prev.next = held
+		x.prev.next = x
 	}
-	h.lastHold = held
+	h.lastHold = x
 	h.holds++
 }
 
-func (h *holdings) unlinkHold(held *hold) {
-	if held.prev == nil {
-		h.firstHold = held.next
+func (h *holdings) unlinkHold(x *hold) {
+	if x.prev == nil {
+		h.firstHold = x.next
 	} else {
-		held.prev.next = held.next
+		x.prev.next = x.next
 	}
-	if held.next == nil {
-		h.lastHold = held.prev
+	if x.next == nil {
+		h.lastHold = x.prev
 	} else {
-		held.next.prev = held.prev
+		x.next.prev = x.prev
 	}
-	held.prev, held.next = nil, nil
+	x.prev, x.next = nil, nil
 	h.holds--
 }

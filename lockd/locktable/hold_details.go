@@ -14,22 +14,26 @@ type holdDetails struct {
 	count        uint32     // number of slots held in each lock; 0 means 1
 	slots        []uint32   // slot numbers from 1, grouped by lock; nil if there is only one
 	parent       uint64     // see Acquire.Parent
-	broken       *BreakMark // nil unless the hold is being broken
+	breakMark    *BreakMark // nil unless the hold is being broken
 	successor    uint64     // session index of the nominated waiter; 0 if there is none
 	successorSeq uint64     // sequence number of the nominated waiter's Acquire
 
-	minUntil   time.Duration // cluster time at which a session hold's minimum passes, or 0
-	retainedAs EndReason     // end reason of a retained hold; NotEnded for other holds
+	// minHoldEnd is the cluster time at which a session hold's minimum hold time passes, or 0.
+	minHoldEnd time.Duration
+	// retainedReason is the end reason of a hold that is retained for its minimum hold time. It is
+	// NotEnded for other holds.
+	retainedReason EndReason
 }
 
 var emptyHoldDetails holdDetails
 
-func (s *holdDetails) isZero() bool {
-	return s.count == 0 && s.slots == nil && s.parent == 0 && s.broken == nil && s.successor == 0 && !s.hasMinimum()
+func (d *holdDetails) isZero() bool {
+	return d.count == 0 && d.slots == nil && d.parent == 0 && d.breakMark == nil && d.successor == 0 && !d.hasMinHold()
 }
 
-// hasMinimum reports whether a field that requires cluster version 5 is set.
-func (s *holdDetails) hasMinimum() bool { return s.minUntil != 0 || s.retainedAs != NotEnded }
+// hasMinHold reports whether the hold has a minimum hold time or is being retained for one. Such a
+// hold requires cluster version 5.
+func (d *holdDetails) hasMinHold() bool { return d.minHoldEnd != 0 || d.retainedReason != NotEnded }
 
 // details returns the details of the hold, or their zero values if it has none. The result must not
 // be modified.
@@ -51,26 +55,26 @@ func (h *hold) mutableDetails() *holdDetails {
 	return h.extra.details
 }
 
-// width returns the number of slots that the hold has in each of its locks.
-func (h *hold) width() int { return int(max(h.details().count, 1)) }
+// slotCount returns the number of slots that the hold has in each of its locks.
+func (h *hold) slotCount() int { return int(max(h.details().count, 1)) }
 
-// width returns the number of slots that the wait requests in each of its locks.
-func (w *wait) width() int { return int(max(w.count, 1)) }
+// slotCount returns the number of slots that the waiter has requested in each of its locks.
+func (w *waiter) slotCount() int { return int(max(w.count, 1)) }
 
-// index returns the index of the entry that queued the wait.
-func (w *wait) index() uint64 { return indexOf(w.pos) }
+// index returns the index of the entry that queued the waiter.
+func (w *waiter) index() uint64 { return indexOf(w.pos) }
 
 // clearHolderState clears the details that apply only while a hold has a holder. The hold keeps its
 // slots.
 func (t *Table) clearHolderState(h *hold) {
-	s := h.extra.details
-	if s == nil {
+	d := h.extra.details
+	if d == nil {
 		return
 	}
-	t.children.remove(s.parent, node{hold: h})
-	delete(t.broken, h.token)
-	s.parent, s.broken, s.successor, s.successorSeq = 0, nil, 0, 0
-	s.minUntil, s.retainedAs = 0, NotEnded
+	t.children.remove(d.parent, vertex{hold: h})
+	delete(t.brokenHolds, h.token)
+	d.parent, d.breakMark, d.successor, d.successorSeq = 0, nil, 0, 0
+	d.minHoldEnd, d.retainedReason = 0, NotEnded
 }
 
 // newHoldDetails returns the details for a new hold, or nil if it needs none.
@@ -81,39 +85,39 @@ func newHoldDetails(count uint32, parent uint64) *holdDetails {
 	return &holdDetails{count: count, parent: parent}
 }
 
-// childIndex maps the token of a hold to the holds and waits that name it as their parent. See
+// childIndex maps the token of a hold to the holds and waiters that name it as their parent. See
 // Acquire.Parent.
-type childIndex map[uint64]map[node]struct{}
+type childIndex map[uint64]map[vertex]struct{}
 
-func (c childIndex) add(parent uint64, n node) {
+func (c childIndex) add(parent uint64, v vertex) {
 	if parent == 0 {
 		return
 	}
 	if c[parent] == nil {
-		c[parent] = make(map[node]struct{})
+		c[parent] = make(map[vertex]struct{})
 	}
-	c[parent][n] = struct{}{}
+	c[parent][v] = struct{}{}
 }
 
-func (c childIndex) remove(parent uint64, n node) {
-	delete(c[parent], n)
+func (c childIndex) remove(parent uint64, v vertex) {
+	delete(c[parent], v)
 	if len(c[parent]) == 0 {
 		delete(c, parent)
 	}
 }
 
 // sorted returns the children of a hold in the order of their creation.
-func (c childIndex) sorted(parent uint64) []node {
-	return slices.SortedFunc(maps.Keys(c[parent]), func(a, b node) int {
+func (c childIndex) sorted(parent uint64) []vertex {
+	return slices.SortedFunc(maps.Keys(c[parent]), func(a, b vertex) int {
 		indexA, tokenA := a.creationOrder()
 		indexB, tokenB := b.creationOrder()
 		return cmp.Or(cmp.Compare(indexA, indexB), cmp.Compare(tokenA, tokenB))
 	})
 }
 
-func (n node) creationOrder() (index, token uint64) {
-	if n.hold != nil {
-		return n.hold.index, n.hold.token
+func (v vertex) creationOrder() (index, token uint64) {
+	if v.hold != nil {
+		return v.hold.index, v.hold.token
 	}
-	return n.wait.index(), 0
+	return v.waiter.index(), 0
 }

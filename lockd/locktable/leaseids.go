@@ -2,10 +2,10 @@ package locktable
 
 import "github.com/lockd/lockd/session"
 
-// From cluster version 5 on, a lock does not grant a lease whose ID one of its leases already has.
-// The request ends with AlreadyHeld at the point at which it would have been granted. The reply has
-// no token, so the requester cannot mistake the existing lease for its own, and a Cancel of the
-// request does not release that lease.
+// From cluster version 5 on, lease IDs are unique within a lock. A request with a duplicate ID
+// fails with AlreadyHeld when it would otherwise have been granted. The reply has no token, so the
+// requester cannot mistake the existing lease for its own, and a Cancel of the request does not
+// release that lease.
 
 // leaseKey identifies a lease ID on one lock.
 type leaseKey struct {
@@ -27,7 +27,7 @@ func (ids leaseIDs) add(h *hold, delta int) {
 		return
 	}
 	for l := range h.locks {
-		key := leaseKey{l, h.extra.lease}
+		key := leaseKey{l, h.extra.leaseID}
 		if ids[key] += delta; ids[key] == 0 {
 			delete(ids, key)
 		}

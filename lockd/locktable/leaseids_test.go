@@ -8,20 +8,21 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// One release admits more duplicates than an entry may reject. The remaining ones must be rejected
-// by later entries, and must not strand the waiter behind them.
+// A single release unblocks more requests with a duplicate lease ID than one entry can reject.
+// Later entries must reject the remaining duplicates, and must then grant the waiter behind them.
 func TestManyDuplicateLeasesAreRejectedInSteps(t *testing.T) {
-	for _, test := range []struct{ copies, extraNames int }{
+	for _, test := range []struct{ duplicates, extraNames int }{
 		{2 * locktable.MaxEntryRecords, 0},
 		{100, locktable.MaxNames - 1},
 	} {
 		fx := newFixture(t)
 		writer := fx.open()
 		token := fx.acquire(writer, locktable.Exclusive, 0, "x").Token
-		for i := range test.copies {
+		for i := range test.duplicates {
 			fx.expect(fx.apply(&locktable.Acquire{
-				Request: fx.request(fx.open()), Names: append(names("own/", i*test.extraNames, test.extraNames), "x"),
-				Mode: locktable.Shared, Wait: locktable.Forever, LeaseID: session.ID{1}, LeaseTTL: time.Hour,
+				Request: fx.request(fx.open()),
+				Names:   append(numberedNames("own/", i*test.extraNames, test.extraNames), "x"),
+				Mode:    locktable.Shared, Wait: locktable.Forever, LeaseID: session.ID{1}, LeaseTTL: time.Hour,
 			}).Reply.Code, locktable.Queued)
 		}
 		fx.expect(fx.acquire(fx.open(), locktable.Shared, locktable.Forever, "x").Code, locktable.Queued)

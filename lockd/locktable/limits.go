@@ -37,12 +37,12 @@ const (
 	// MaxSessionHolds is the maximum number of holds of one session, including the leases that it
 	// acquired.
 	MaxSessionHolds = 1_000_000
-	// MaxSessionWaits is the maximum number of waits of one session, including finished waits that
-	// the client has not acknowledged.
+	// MaxSessionWaits is the maximum number of waiters of one session, including finished waiters
+	// that the client has not acknowledged.
 	MaxSessionWaits = 100_000
 	// MaxWaiters is the maximum number of waiters for one lock.
 	MaxWaiters = 200_000
-	// MaxRecordsPerName is the maximum number of holds and waits of one session on one lock.
+	// MaxRecordsPerName is the maximum number of holds and waiters of one session on one lock.
 	MaxRecordsPerName = 64
 )
 

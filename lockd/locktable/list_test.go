@@ -46,17 +46,17 @@ func TestNamesPagination(t *testing.T) {
 	for _, prefix := range []string{"", "a", "b/", "b/1", "c/2999", "d"} {
 		matching := slices.DeleteFunc(slices.Clone(want),
 			func(name string) bool { return !strings.HasPrefix(name, prefix) })
-		var paged []string
-		for after := ""; ; after = paged[len(paged)-1] {
+		var pagedNames []string
+		for after := ""; ; after = pagedNames[len(pagedNames)-1] {
 			page := table.NamesAfter(prefix, after, 7)
-			paged = append(paged, page...)
+			pagedNames = append(pagedNames, page...)
 			if len(page) < 7 {
 				break
 			}
 		}
-		if !slices.Equal(paged, matching) || !slices.Equal(table.Names(prefix), matching) {
+		if !slices.Equal(pagedNames, matching) || !slices.Equal(table.Names(prefix), matching) {
 			t.Errorf("prefix %q: got %d names in pages and %d in one call, want %d",
-				prefix, len(paged), len(table.Names(prefix)), len(matching))
+				prefix, len(pagedNames), len(table.Names(prefix)), len(matching))
 		}
 	}
 }
@@ -64,7 +64,7 @@ func TestNamesPagination(t *testing.T) {
 // Paging through the sessions returns all live sessions, and the allocations per page do not grow
 // with the number of sessions.
 func TestSessionsPagination(t *testing.T) {
-	page := func(n int) float64 {
+	allocsPerPage := func(n int) float64 {
 		fx := newFixture(t)
 		var want, got []session.Ref
 		for range n {
@@ -74,7 +74,7 @@ func TestSessionsPagination(t *testing.T) {
 			fx.apply(&locktable.Close{Session: ref})
 		}
 		want = slices.Delete(want, n/4, n/2)
-		next := func(after uint64) (refs []session.Ref) {
+		nextPage := func(after uint64) (refs []session.Ref) {
 			for params := range fx.table.LiveSessionsAfter(after) {
 				if refs = append(refs, params.Life); len(refs) == 7 {
 					break
@@ -82,26 +82,26 @@ func TestSessionsPagination(t *testing.T) {
 			}
 			return refs
 		}
-		for refs := next(0); len(refs) > 0; refs = next(refs[len(refs)-1].Index) {
+		for refs := nextPage(0); len(refs) > 0; refs = nextPage(refs[len(refs)-1].Index) {
 			got = append(got, refs...)
 		}
 		if !slices.Equal(got, want) {
 			t.Fatalf("got %d sessions, want %d in the order of opening", len(got), len(want))
 		}
-		if refs := next(math.MaxUint64); len(refs) > 0 {
+		if refs := nextPage(math.MaxUint64); len(refs) > 0 {
 			t.Fatalf("got %d sessions after the maximum index, want 0", len(refs))
 		}
 		if ref, ok := fx.table.SessionByID(want[0].ID); !ok || ref != want[0] {
 			t.Errorf("lookup of session %v by ID returned %v", want[0], ref)
 		}
-		return testing.AllocsPerRun(10, func() { next(want[n/3].Index) })
+		return testing.AllocsPerRun(10, func() { nextPage(want[n/3].Index) })
 	}
-	if few, many := page(100), page(1000); many > few {
+	if few, many := allocsPerPage(100), allocsPerPage(1000); many > few {
 		t.Errorf("allocations per page grew from %v with 100 sessions to %v with 1,000", few, many)
 	}
 }
 
-// Holds and waits without their own metadata report the metadata of their session.
+// Holds and waiters without their own metadata report the metadata of their session.
 func TestMetadataDefaultsToSession(t *testing.T) {
 	fx := newFixture(t)
 	id := session.ID{7}

@@ -19,9 +19,9 @@ var ErrCorrupt = errors.New("corrupt lock table")
 // Loader builds a Table from the records of a checkpoint or snapshot. The records can be added in
 // any order.
 type Loader struct {
-	table *Table
-	holds []loadedHold
-	waits []loadedWait
+	table   *Table
+	holds   []loadedHold
+	waiters []loadedWaiter
 
 	revocations []*revocation
 }
@@ -33,8 +33,8 @@ type loadedHold struct {
 	names        []string
 }
 
-type loadedWait struct {
-	*wait
+type loadedWaiter struct {
+	*waiter
 	sessionIndex uint64
 	names        []string
 }
@@ -74,7 +74,7 @@ func (l *Loader) Add(r Record) error {
 	s.hash, s.hashed, s.saved = session.Digest(t.changes.scratch), true, true
 	t.changes.sum = t.changes.sum.Plus(s.hash)
 	t.changes.count++
-	// The size of a hold or wait depends on its locks, which Done resolves.
+	// The size of a hold or waiter depends on its locks, which Done resolves.
 	if r.Key[0] != keyHold && r.Key[0] != keyWait {
 		t.updateMemory(row)
 	}
@@ -92,7 +92,7 @@ func (l *Loader) read(r Record) (row, error) {
 	case keyHold:
 		return l.readHold(key, c)
 	case keyWait:
-		return l.readWait(key, c)
+		return l.readWaiter(key, c)
 	case keyLock:
 		return l.readLock(string(key), c)
 	case keyRevocation:
@@ -168,7 +168,7 @@ func (l *Loader) readHold(key []byte, c session.Cursor) (row, error) {
 		return nil, err
 	}
 	v := c.Byte()
-	if v < recordVersion || v > holdWithMinimum {
+	if v < recordVersion || v > holdWithMinHold {
 		return nil, fmt.Errorf("unknown record version %d", v)
 	}
 	loaded := loadedHold{hold: h}
@@ -178,8 +178,8 @@ func (l *Loader) readHold(key []byte, c session.Cursor) (row, error) {
 	loaded.names = readNames(&c)
 	if c.Bool() {
 		x := &holdExtra{delay: c.Duration()}
-		c.Fixed(x.lease[:])
-		x.ttl, x.until, x.takenFrom, x.endReason = c.Duration(), c.Duration(), c.Uint64(), readEndReason(&c)
+		c.Fixed(x.leaseID[:])
+		x.ttl, x.expiresAt, x.takenFrom, x.endReason = c.Duration(), c.Duration(), c.Uint64(), readEndReason(&c)
 		x.value, x.metadata = bytes.Clone(c.Bytes(MaxValueLen)), bytes.Clone(c.Bytes(session.MaxMetadata))
 		if v >= holdWithAcquirer {
 			x.acquirer = c.Uint64()
@@ -192,7 +192,7 @@ func (l *Loader) readHold(key []byte, c session.Cursor) (row, error) {
 		if !s.isZero() && h.extra != nil {
 			h.extra.details = s
 		}
-		if n := h.width() * len(loaded.names); h.slot == 0 && s.slots != nil ||
+		if n := h.slotCount() * len(loaded.names); h.slot == 0 && s.slots != nil ||
 			h.slot != 0 && max(len(s.slots), 1) != n || slices.Contains(s.slots, 0) {
 			return nil, session.ErrRange
 		}
@@ -213,23 +213,24 @@ func (l *Loader) readHold(key []byte, c session.Cursor) (row, error) {
 	return h, nil
 }
 
-// readHoldTail reads the account and the minimum at the end of a hold record of version v.
+// readHoldTail reads the account and the minimum hold time at the end of a hold record of version
+// v.
 func (l *Loader) readHoldTail(h *hold, v byte, c *session.Cursor) error {
 	if h.extra == nil || h.extra.endReason != NotEnded {
 		return session.ErrRange
 	}
-	lease := h.extra.ttl != 0
+	isLease := h.extra.ttl != 0
 	if name := string(c.Bytes(MaxAccountLen)); name != "" || v == holdWithAccount {
-		if name == "" || !lease {
+		if name == "" || !isLease {
 			return session.ErrRange
 		}
 		h.extra.account = l.table.accountByName(name)
 		l.table.addUsage(h.extra.account, 0, 1, 0)
 	}
-	if v == holdWithMinimum {
+	if v == holdWithMinHold {
 		s := h.mutableDetails()
-		s.minUntil, s.retainedAs = c.Duration(), readEndReason(c)
-		if lease != h.retained() || lease != (s.minUntil == 0) {
+		s.minHoldEnd, s.retainedReason = c.Duration(), readEndReason(c)
+		if isLease != h.isRetained() || isLease != (s.minHoldEnd == 0) {
 			return session.ErrRange
 		}
 	}
@@ -250,7 +251,7 @@ func readHoldDetails(c *session.Cursor) *holdDetails {
 	}
 	s.parent, s.successor, s.successorSeq = c.Uint64(), c.Uint64(), c.Uint64()
 	if c.Bool() {
-		s.broken = &BreakMark{
+		s.breakMark = &BreakMark{
 			By:     string(c.Bytes(MaxByLen)),
 			Reason: string(c.Bytes(MaxReasonLen)),
 			Grace:  c.Duration(),
@@ -260,32 +261,32 @@ func readHoldDetails(c *session.Cursor) *holdDetails {
 	return s
 }
 
-func (l *Loader) readWait(key []byte, c session.Cursor) (row, error) {
-	w := &wait{}
-	loaded := loadedWait{wait: w}
+func (l *Loader) readWaiter(key []byte, c session.Cursor) (row, error) {
+	w := &waiter{}
+	loaded := loadedWaiter{waiter: w}
 	if err := parseKey(key, &loaded.sessionIndex, &w.seq); err != nil {
 		return nil, err
 	}
 	v := c.Byte()
-	if v < recordVersion || v > waitWithMinimum {
+	if v < recordVersion || v > waiterWithMinHold {
 		return nil, fmt.Errorf("unknown record version %d", v)
 	}
-	index, priority, x := c.Uint64(), uint8(0), waitExtra{}
+	index, priority, x := c.Uint64(), uint8(0), waiterExtra{}
 	if finished := c.Bool(); finished {
 		w.outcome = readOutcome(&c)
 	} else {
 		w.mode, w.owner = Mode(c.Byte()), c.Uint64()
-		w.since, w.until, w.delay = c.Duration(), c.Duration(), c.Duration()
-		c.Fixed(x.lease[:])
+		w.since, w.timeoutAt, w.delay = c.Duration(), c.Duration(), c.Duration()
+		c.Fixed(x.leaseID[:])
 		x.ttl = c.Duration()
 		w.value, w.metadata = bytes.Clone(c.Bytes(MaxValueLen)), bytes.Clone(c.Bytes(session.MaxMetadata))
 		if loaded.names = readNames(&c); len(loaded.names) == 0 && !c.Failed() {
 			return nil, session.ErrRange
 		}
-		if v >= waitWithOptions {
+		if v >= waiterWithOptions {
 			priority, w.count, x.parent = uint8(c.Uint(MaxPriority)), uint32(c.Uint(MaxSlots)), c.Uint64()
 		}
-		if v == waitWithMinimum {
+		if v == waiterWithMinHold {
 			if x.minHold = c.Duration(); x.ttl != 0 {
 				return nil, session.ErrRange
 			}
@@ -294,8 +295,8 @@ func (l *Loader) readWait(key []byte, c session.Cursor) (row, error) {
 	if err := c.Close(); err != nil {
 		return nil, err
 	}
-	w.pos, w.extra = makePosition(priority, index), newWaitExtra(x)
-	l.waits = append(l.waits, loaded)
+	w.pos, w.extra = makePosition(priority, index), newWaiterExtra(x)
+	l.waiters = append(l.waiters, loaded)
 	return w, nil
 }
 
@@ -318,8 +319,8 @@ func (l *Loader) readLock(name string, c session.Cursor) (row, error) {
 	k.shared = &sharedState{
 		lock:        k,
 		floor:       c.Uint64(),
-		newest:      c.Uint64(),
-		last:        Ending{How: readEndReason(&c), Token: c.Uint64()},
+		newestToken: c.Uint64(),
+		lastEnd:     Ending{How: readEndReason(&c), Token: c.Uint64()},
 		deferredKey: c.Uint64(),
 		scanFrom:    scanFrom,
 	}
@@ -337,7 +338,7 @@ func (l *Loader) readTombstone(name string, c session.Cursor) (row, error) {
 	if err := readRecordVersion(&c); err != nil {
 		return nil, err
 	}
-	m := &tombstone{name: name, ending: Ending{How: readEndReason(&c), Token: c.Uint64()}, key: c.Uint64()}
+	m := &tombstone{name: name, lastEnd: Ending{How: readEndReason(&c), Token: c.Uint64()}, key: c.Uint64()}
 	if err := c.Close(); err != nil {
 		return nil, err
 	}
@@ -362,9 +363,9 @@ func (l *Loader) Done(hash session.Hash, count int) (*Table, error) {
 			return nil, fmt.Errorf("%w: hold %d: %w", ErrCorrupt, h.token, err)
 		}
 	}
-	slices.SortFunc(l.waits, func(a, b loadedWait) int { return cmp.Compare(a.index(), b.index()) })
-	for _, w := range l.waits {
-		if err := l.attachWait(w); err != nil {
+	slices.SortFunc(l.waiters, func(a, b loadedWaiter) int { return cmp.Compare(a.index(), b.index()) })
+	for _, w := range l.waiters {
+		if err := l.attachWaiter(w); err != nil {
 			return nil, fmt.Errorf("%w: wait %d of session %d: %w", ErrCorrupt, w.seq, w.sessionIndex, err)
 		}
 	}
@@ -387,10 +388,10 @@ func (l *Loader) attachHold(loaded loadedHold) error {
 		}
 		h.session.Held.linkHold(h)
 		t.addSessionUsage(h.session, 1, 0)
-		t.children.add(h.details().parent, node{hold: h})
+		t.children.add(h.details().parent, vertex{hold: h})
 		t.indexBroken(h)
 	} else {
-		t.setHoldDeadline(h, h.extra.until)
+		t.setHoldDeadline(h, h.extra.expiresAt)
 		t.indexTakeover(h)
 		if c := t.sessions.At(h.extra.acquirer); c != nil {
 			c.Held.leases++
@@ -402,7 +403,7 @@ func (l *Loader) attachHold(loaded loadedHold) error {
 			k = &lock{name: name}
 			t.locks[name] = k
 		}
-		if k.shared == nil && (k.sole != nil || h.mode != Exclusive) {
+		if k.shared == nil && (k.soleHold != nil || h.mode != Exclusive) {
 			return errNoLock
 		}
 		if i == 0 {
@@ -410,7 +411,7 @@ func (l *Loader) attachHold(loaded loadedHold) error {
 		} else if h.extra == nil {
 			return session.ErrRange
 		} else {
-			h.extra.rest = append(h.extra.rest, k)
+			h.extra.otherLocks = append(h.extra.otherLocks, k)
 		}
 		k.add(h)
 	}
@@ -420,12 +421,12 @@ func (l *Loader) attachHold(loaded loadedHold) error {
 	return nil
 }
 
-func (l *Loader) attachWait(loaded loadedWait) error {
-	w := loaded.wait
+func (l *Loader) attachWaiter(loaded loadedWaiter) error {
+	w := loaded.waiter
 	if w.session = l.table.sessions.At(loaded.sessionIndex); w.session == nil {
 		return errNoSession
 	}
-	w.session.Held.linkWait(w)
+	w.session.Held.linkWaiter(w)
 	defer l.table.updateMemory(w)
 	if w.outcome.Code != 0 {
 		return nil
@@ -442,9 +443,9 @@ func (l *Loader) attachWait(loaded loadedWait) error {
 	}
 	w.session.Held.queued++
 	l.table.addSessionUsage(w.session, 0, 1)
-	l.table.children.add(w.extras().parent, node{wait: w})
-	l.table.waits++
-	l.table.setWaitDeadline(w)
+	l.table.children.add(w.extras().parent, vertex{waiter: w})
+	l.table.waiters++
+	l.table.setWaiterDeadline(w)
 	return nil
 }
 
@@ -452,17 +453,17 @@ func (l *Loader) attachWait(loaded loadedWait) error {
 func (l *Loader) finish() error {
 	t := l.table
 	for c := range t.sessions.All() {
-		t.opened.push(c.Ref().Index, &c.Held)
+		t.sessionsByIndex.push(c.Ref().Index, &c.Held)
 	}
-	all := make([]*lock, 0, len(t.locks))
+	locks := make([]*lock, 0, len(t.locks))
 	for _, k := range t.locks {
-		all = append(all, k)
+		locks = append(locks, k)
 	}
-	slices.SortFunc(all, byName)
-	t.catalog.reset(all)
+	slices.SortFunc(locks, byName)
+	t.catalog.reset(locks)
 	var deferred []*sharedState
-	for _, k := range all {
-		if k.shared != nil && (k.shared.deferredKey != 0 || k.empty()) {
+	for _, k := range locks {
+		if k.shared != nil && (k.shared.deferredKey != 0 || k.isEmpty()) {
 			deferred = append(deferred, k.shared)
 		}
 	}
@@ -470,17 +471,17 @@ func (l *Loader) finish() error {
 		return cmp.Or(cmp.Compare(a.deferredKey, b.deferredKey), strings.Compare(a.lock.name, b.lock.name))
 	})
 	for _, s := range deferred {
-		if s.lock.empty() {
+		if s.lock.isEmpty() {
 			return fmt.Errorf("%w: lock %q has no holders or waiters", ErrCorrupt, s.lock.name)
 		}
-		t.deferred.push(s.deferredKey, s)
+		t.deferredLocks.push(s.deferredKey, s)
 	}
-	stones := make([]*tombstone, 0, len(t.tombstones.byName))
+	sortedTombstones := make([]*tombstone, 0, len(t.tombstones.byName))
 	for _, m := range t.tombstones.byName {
-		stones = append(stones, m)
+		sortedTombstones = append(sortedTombstones, m)
 	}
-	slices.SortFunc(stones, func(a, b *tombstone) int { return cmp.Compare(a.key, b.key) })
-	for _, m := range stones {
+	slices.SortFunc(sortedTombstones, func(a, b *tombstone) int { return cmp.Compare(a.key, b.key) })
+	for _, m := range sortedTombstones {
 		t.tombstones.order.push(m.key, m)
 	}
 	return nil

@@ -15,73 +15,74 @@ import (
 // keeps it until the lock is removed.
 type lock struct {
 	name string
-	// sole is the exclusive holder if shared is nil.
-	sole   *hold
-	shared *sharedState
+	// soleHold is the exclusive holder if shared is nil.
+	soleHold *hold
+	shared   *sharedState
 	// limit is the number of slots, or 0 for a read-write lock.
 	limit uint32
 	// fixed indicates that SetSlots set limit. A fixed limit overrides the limits in requests and
 	// keeps the lock in existence.
 	fixed bool
-	// fixedUntilIdle indicates that a fixed limit was cleared but still applies until the lock is
-	// no longer in use.
+	// fixedUntilIdle indicates that SetSlots has cleared a fixed limit. That limit still applies
+	// until the lock has no holders and no waiters.
 	fixedUntilIdle bool
 	removed        bool // the lock was removed from the Table
-	freed          bool // the lock is in Table.freed
+	freed          bool // the lock is in Table.freedLocks
 	paged          bool // the lock is on a page of the catalog
 }
 
 // sharedState is the state of a lock beyond a single exclusive holder: further holders, waiters,
 // and information about earlier holds. It is stored as a separate record.
 type sharedState struct {
-	lock    *lock
-	holders orderedList[hold] // by token
-	queue   queue
-	members map[*clientSession]*member
-	slots   *slotSet // nil unless a slot has been granted
+	lock      *lock
+	holders   orderedList[hold] // by token
+	queue     queue
+	bySession map[*clientSession]*sessionEntries
+	slots     *slotSet // nil unless a slot has been granted
 
 	// floor is the result of lock.floor. Before the first grant, it is the value that the token
 	// counter had when the lock was created.
 	floor uint64
-	// newest is the token of the last grant.
-	newest uint64
-	// last describes how the most recently ended hold ended.
-	last Ending
-	// deferredKey is the lock's key in Table.deferred, or 0 if the lock has no deferred grants.
+	// newestToken is the token of the last grant.
+	newestToken uint64
+	// lastEnd describes how the most recently ended hold ended.
+	lastEnd Ending
+	// deferredKey is the lock's key in Table.deferredLocks, or 0 if the lock has no deferred
+	// grants.
 	deferredKey uint64
 	// scanFrom is the position of the first waiter that the lock did not admit before it was freed.
-	// It is valid while the lock is in Table.freed or Table.deferred.
+	// It is valid while the lock is in Table.freedLocks or Table.deferredLocks.
 	scanFrom position
 	row      rowState
 }
 
-// member lists the holds and waits of one session on a lock with shared state.
-type member struct {
-	holds []*hold
-	waits []*wait
+// sessionEntries lists the holds and waiters of one session on a lock with shared state.
+type sessionEntries struct {
+	holds   []*hold
+	waiters []*waiter
 }
 
-// memberIndexThreshold is the number of holders and waiters at which a lock starts to index them by
-// session. Below it, no session can have reached MaxRecordsPerName.
-const memberIndexThreshold = MaxRecordsPerName
+// sessionIndexThreshold is the number of holders and waiters at which a lock starts to index them
+// by session. Below it, no session can have reached MaxRecordsPerName.
+const sessionIndexThreshold = MaxRecordsPerName
 
 // holdings is the lock table's state for one session. Its holds and waits form two doubly linked
 // lists in the order of creation.
 type holdings struct {
-	session             *clientSession
-	firstHold, lastHold *hold
-	firstWait, lastWait *wait
-	holds, waits        int
-	queued              int              // number of waits without an outcome
-	leases              int              // number of current leases that the session acquired
-	bySeq               map[uint64]*wait // includes finished waits until they are acknowledged
-	revocations         []*revocation    // oldest first
-	account             *account         // nil if the session has no account
-	removed             bool
-	row                 rowState
+	session                 *clientSession
+	firstHold, lastHold     *hold
+	firstWaiter, lastWaiter *waiter
+	holds, waiters          int
+	queued                  int                // number of waiters without an outcome
+	leases                  int                // number of current leases that the session acquired
+	bySeq                   map[uint64]*waiter // includes finished waiters until they are acknowledged
+	revocations             []*revocation      // oldest first
+	account                 *account           // nil if the session has no account
+	removed                 bool
+	row                     rowState
 }
 
-// clientSession is a session together with its holds and waits, which are in the field Held.
+// clientSession is a session together with its holds and waiters, which are in the field Held.
 type clientSession = session.Session[holdings]
 
 // hold is one grant of one or more locks under a single token.
@@ -104,19 +105,19 @@ type hold struct {
 
 // holdExtra contains the fields that most holds do not need.
 type holdExtra struct {
-	rest      []*lock // all locks after the first
-	delay     time.Duration
-	lease     session.ID
-	ttl       time.Duration // TTL of the lease; 0 if the hold is not a lease
-	until     time.Duration // cluster time at which the lease or the lock-delay ends
-	takenFrom uint64        // token of the lease that this lease took over
-	acquirer  uint64        // index of the session that the lease counts against, or 0
-	account   *account      // account that the lease counts against
-	endReason EndReason     // end reason if only the lock-delay remains, otherwise NotEnded
-	value     []byte
-	metadata  []byte
-	deadline  *deadline
-	details   *holdDetails
+	otherLocks []*lock // all locks after the first
+	delay      time.Duration
+	leaseID    session.ID
+	ttl        time.Duration // TTL of the lease; 0 if the hold is not a lease
+	expiresAt  time.Duration // cluster time at which the lease or the lock-delay ends
+	takenFrom  uint64        // token of the lease that this lease took over
+	acquirer   uint64        // index of the session that the lease counts against, or 0
+	account    *account      // account that the lease counts against
+	endReason  EndReason     // end reason if only the lock-delay remains, otherwise NotEnded
+	value      []byte
+	metadata   []byte
+	deadline   *deadline
+	details    *holdDetails
 }
 
 var emptyHoldExtra holdExtra
@@ -135,62 +136,62 @@ func (h *hold) locks(yield func(*lock) bool) {
 	if !yield(h.lock) {
 		return
 	}
-	for _, l := range h.extras().rest {
+	for _, l := range h.extras().otherLocks {
 		if !yield(l) {
 			return
 		}
 	}
 }
 
-// wait is a queued Acquire request. After the request leaves the queues of its locks, the wait
+// waiter is a queued Acquire request. After the request leaves the queues of its locks, the waiter
 // stores the outcome until the client acknowledges it in Request.Seen.
-type wait struct {
+type waiter struct {
 	pos         position
 	session     *clientSession
 	seq         uint64
 	owner       uint64
-	locks       []*lock // nil once the wait has an outcome
+	locks       []*lock // nil once the waiter has an outcome
 	since       time.Duration
-	until       time.Duration // cluster time at which the wait times out, or Forever
+	timeoutAt   time.Duration // cluster time at which the wait times out, or Forever
 	mode        Mode
-	lastBlocker uint8  // index in locks of the last lock that blocked the wait; version 1 only
+	lastBlocker uint8  // index in locks of the last lock that blocked the waiter; version 1 only
 	count       uint32 // number of slots requested in each lock; 0 means 1
 	delay       time.Duration
-	extra       *waitExtra
+	extra       *waiterExtra
 	value       []byte
 	metadata    []byte
 	outcome     Reply // Code is 0 while the request is queued
 	deadline    *deadline
 	removed     bool
 
-	prev, next *wait // links in the session's list of waits
+	prev, next *waiter // links in the session's list of waiters
 	row        rowState
 }
 
-// waitExtra contains the fields that most waits do not need.
-type waitExtra struct {
-	lease   session.ID
+// waiterExtra contains the fields that most waiters do not need.
+type waiterExtra struct {
+	leaseID session.ID
 	ttl     time.Duration // TTL of the requested lease; 0 if the request is not for a lease
 	parent  uint64        // see Acquire.Parent
 	minHold time.Duration // see Acquire.MinHold
 }
 
-var emptyWaitExtra waitExtra
+var emptyWaiterExtra waiterExtra
 
-func newWaitExtra(x waitExtra) *waitExtra {
-	if x == emptyWaitExtra {
+func newWaiterExtra(x waiterExtra) *waiterExtra {
+	if x == emptyWaiterExtra {
 		return nil
 	}
-	y := new(waitExtra)
+	y := new(waiterExtra)
 	*y = x
 	return y
 }
 
-// extras returns the optional fields of the wait, or their zero values if it has none. The result
+// extras returns the optional fields of the waiter, or their zero values if it has none. The result
 // must not be modified.
-func (w *wait) extras() *waitExtra {
+func (w *waiter) extras() *waiterExtra {
 	if w.extra == nil {
-		return &emptyWaitExtra
+		return &emptyWaiterExtra
 	}
 	return w.extra
 }
@@ -198,7 +199,7 @@ func (w *wait) extras() *waitExtra {
 func (l *lock) add(h *hold) {
 	s := l.shared
 	if s == nil {
-		l.sole = h
+		l.soleHold = h
 		return
 	}
 	s.holders.push(h.token, h)
@@ -208,15 +209,15 @@ func (l *lock) add(h *hold) {
 	if h.session == nil {
 		return
 	}
-	if m := s.memberForAdd(h.session); m != nil {
-		m.holds = append(m.holds, h)
+	if entries := s.entriesForAdd(h.session); entries != nil {
+		entries.holds = append(entries.holds, h)
 	}
 }
 
 func (l *lock) remove(h *hold) {
 	s := l.shared
 	if s == nil {
-		l.sole = nil
+		l.soleHold = nil
 		return
 	}
 	s.holders.remove(h.token)
@@ -226,37 +227,36 @@ func (l *lock) remove(h *hold) {
 	s.unindexHold(h)
 }
 
-// unindexHold removes a hold from the members index when the hold ends or is detached from its
-// session.
+// unindexHold removes a hold from bySession when the hold ends or is detached from its session.
 func (s *sharedState) unindexHold(h *hold) {
-	if m := s.members[h.session]; m != nil && h.session != nil {
-		m.holds = without(m.holds, h)
-		s.removeMemberIfEmpty(h.session, m)
+	if entries := s.bySession[h.session]; entries != nil && h.session != nil {
+		entries.holds = removeElement(entries.holds, h)
+		s.removeEntriesIfEmpty(h.session, entries)
 	}
 }
 
-func (s *sharedState) enqueue(w *wait) {
+func (s *sharedState) enqueue(w *waiter) {
 	s.queue.push(w)
-	if m := s.memberForAdd(w.session); m != nil {
-		m.waits = append(m.waits, w)
+	if entries := s.entriesForAdd(w.session); entries != nil {
+		entries.waiters = append(entries.waiters, w)
 	}
 }
 
-func (s *sharedState) dequeue(w *wait) {
+func (s *sharedState) dequeue(w *waiter) {
 	s.queue.remove(w)
-	if m := s.members[w.session]; m != nil {
-		m.waits = without(m.waits, w)
-		s.removeMemberIfEmpty(w.session, m)
+	if entries := s.bySession[w.session]; entries != nil {
+		entries.waiters = removeElement(entries.waiters, w)
+		s.removeEntriesIfEmpty(w.session, entries)
 	}
 }
 
-func (s *sharedState) removeMemberIfEmpty(c *clientSession, m *member) {
-	if len(m.holds)+len(m.waits) == 0 {
-		delete(s.members, c)
+func (s *sharedState) removeEntriesIfEmpty(c *clientSession, entries *sessionEntries) {
+	if len(entries.holds)+len(entries.waiters) == 0 {
+		delete(s.bySession, c)
 	}
 }
 
-func without[T comparable](list []T, elem T) []T {
+func removeElement[T comparable](list []T, elem T) []T {
 	for i, x := range list {
 		if x == elem {
 			return append(list[:i], list[i+1:]...)
@@ -265,50 +265,50 @@ func without[T comparable](list []T, elem T) []T {
 	return list
 }
 
-// memberForAdd returns the member to which the caller must add a new hold or wait, or nil if the
-// caller has nothing to add. The lock has no index below memberIndexThreshold. When it reaches that
-// size, memberForAdd builds the index from the holders and the queue, which already include the new
-// record.
-func (s *sharedState) memberForAdd(c *clientSession) *member {
-	if s.members == nil {
-		if s.holders.len()+s.queue.len() < memberIndexThreshold {
+// entriesForAdd returns the bySession entry to which the caller must add a new hold or waiter, or
+// nil if the caller has nothing to add. The lock has no index below sessionIndexThreshold. When the
+// lock reaches that size, entriesForAdd builds the index from the holders and the queue, which
+// already include the new record.
+func (s *sharedState) entriesForAdd(c *clientSession) *sessionEntries {
+	if s.bySession == nil {
+		if s.holders.len()+s.queue.len() < sessionIndexThreshold {
 			return nil
 		}
-		s.members = make(map[*clientSession]*member)
+		s.bySession = make(map[*clientSession]*sessionEntries)
 		for h := range s.holders.all {
 			if h.session != nil {
-				m := s.getOrCreateMember(h.session)
-				m.holds = append(m.holds, h)
+				entries := s.getOrCreateEntries(h.session)
+				entries.holds = append(entries.holds, h)
 			}
 		}
 		for w := range s.queue.all {
-			m := s.getOrCreateMember(w.session)
-			m.waits = append(m.waits, w)
+			entries := s.getOrCreateEntries(w.session)
+			entries.waiters = append(entries.waiters, w)
 		}
 		return nil
 	}
-	return s.getOrCreateMember(c)
+	return s.getOrCreateEntries(c)
 }
 
-func (s *sharedState) getOrCreateMember(c *clientSession) *member {
-	m := s.members[c]
-	if m == nil {
-		m = &member{}
-		s.members[c] = m
+func (s *sharedState) getOrCreateEntries(c *clientSession) *sessionEntries {
+	entries := s.bySession[c]
+	if entries == nil {
+		entries = &sessionEntries{}
+		s.bySession[c] = entries
 	}
-	return m
+	return entries
 }
 
 // ensureShared returns the lock's shared state, creating it if necessary.
 func (l *lock) ensureShared(floor uint64) *sharedState {
 	if l.shared == nil {
-		l.shared = &sharedState{lock: l, floor: floor, newest: floor}
-		if h := l.sole; h != nil {
-			l.shared.floor, l.shared.newest = h.token, h.token
+		l.shared = &sharedState{lock: l, floor: floor, newestToken: floor}
+		if h := l.soleHold; h != nil {
+			l.shared.floor, l.shared.newestToken = h.token, h.token
 			if reason := h.extras().endReason; reason != NotEnded {
-				l.shared.last = Ending{How: reason, Token: h.token}
+				l.shared.lastEnd = Ending{How: reason, Token: h.token}
 			}
-			l.sole = nil
+			l.soleHold = nil
 			l.add(h)
 		}
 	}
@@ -320,20 +320,21 @@ func (l *lock) holder(token uint64) *hold {
 	if l.shared != nil {
 		return l.shared.holders.get(token)
 	}
-	if l.sole != nil && l.sole.token == token {
-		return l.sole
+	if l.soleHold != nil && l.soleHold.token == token {
+		return l.soleHold
 	}
 	return nil
 }
 
-// empty reports whether the lock has no holds, no waiters and no fixed limit.
-func (l *lock) empty() bool {
-	return l.sole == nil && !l.fixed && (l.shared == nil || l.shared.holders.len() == 0 && l.shared.queue.len() == 0)
+// isEmpty reports whether the lock has no holds, no waiters and no fixed limit.
+func (l *lock) isEmpty() bool {
+	return l.soleHold == nil && !l.fixed &&
+		(l.shared == nil || l.shared.holders.len() == 0 && l.shared.queue.len() == 0)
 }
 
-// sessionRecords returns the number of holds and waits that the session has on the lock, and the
-// hold and the wait of the given owner, if any.
-func (l *lock) sessionRecords(c *clientSession, owner uint64) (n int, h *hold, w *wait) {
+// sessionRecords returns the number of holds and waiters that the session has on the lock, and the
+// hold and the waiter of the given owner, if any.
+func (l *lock) sessionRecords(c *clientSession, owner uint64) (n int, h *hold, w *waiter) {
 	count := func(x *hold) {
 		if x.session == c {
 			n++
@@ -343,23 +344,23 @@ func (l *lock) sessionRecords(c *clientSession, owner uint64) (n int, h *hold, w
 		}
 	}
 	if l.shared == nil {
-		if l.sole != nil {
-			count(l.sole)
+		if l.soleHold != nil {
+			count(l.soleHold)
 		}
 		return n, h, nil
 	}
-	holds, waits := l.shared.holders.all, l.shared.queue.all
-	if l.shared.members != nil {
-		m := l.shared.members[c]
-		if m == nil {
+	holds, waiters := l.shared.holders.all, l.shared.queue.all
+	if l.shared.bySession != nil {
+		entries := l.shared.bySession[c]
+		if entries == nil {
 			return 0, nil, nil
 		}
-		holds, waits = slices.Values(m.holds), slices.Values(m.waits)
+		holds, waiters = slices.Values(entries.holds), slices.Values(entries.waiters)
 	}
 	for x := range holds {
 		count(x)
 	}
-	for x := range waits {
+	for x := range waiters {
 		if x.session == c {
 			n++
 			if x.owner == owner {

@@ -46,20 +46,19 @@ func (t *Table) LeasesByID(name string, id session.ID) []Lease {
 	}
 	var leases []Lease
 	add := func(h *hold, last Ending) {
-		if h.extras().lease == id && t.isValid(h) {
+		if h.extras().leaseID == id && t.isValid(h) {
 			leases = append(leases, Lease{
-				Holder: t.appendHolder(nil, l, h)[0], Count: h.width(), Limit: l.limit, AnyLimit: l.fixed ||
-					l.fixedUntilIdle,
-				Last: last,
+				Holder: t.appendHolder(nil, l, h)[0], Count: h.slotCount(), Limit: l.limit,
+				AnyLimit: l.fixed || l.fixedUntilIdle, Last: last,
 			})
 		}
 	}
 	if l.shared == nil {
-		add(l.sole, Ending{})
+		add(l.soleHold, Ending{})
 		return leases
 	}
 	for h := range l.shared.holders.all {
-		add(h, l.shared.last)
+		add(h, l.shared.lastEnd)
 	}
 	return leases
 }

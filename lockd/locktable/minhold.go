@@ -2,17 +2,19 @@ package locktable
 
 import "time"
 
-// This file implements Acquire.MinHold, which requires cluster version 5.
+// This file implements minimum hold times (Acquire.MinHold), which require cluster version 5.
 //
-// A hold with a minimum is an ordinary session hold until it is released or its session ends. If
-// the minimum has not passed by then, the hold is retained: it becomes a lease without an owner,
-// with the same token and slot numbers, that expires when the minimum passes. Only then is the end
-// of the hold reported. A break, a handover or a Cancel ends a hold regardless of its minimum.
+// A hold with a minimum hold time is an ordinary session hold until it is released or its session
+// ends. If that happens too early, the hold is retained: it becomes a lease without an owner, with
+// the same token and slot numbers. The lease expires when the minimum hold time has passed, and the
+// end of the hold is reported at that point. A break, a handover or a Cancel ends a hold regardless
+// of its minimum hold time.
 
-// withMinimum extends the minimum in x, which may be nil, to at least minHold from now. It also
-// copies the session's metadata, because a retained hold outlives the session. Copying it here
-// charges the bytes to the Acquire, which a full node can reject, and not to the Release.
-func (t *Table) withMinimum(x *holdExtra, c *clientSession, minHold time.Duration) *holdExtra {
+// withMinHold extends the minimum hold time in x, which may be nil, to at least minHold from now.
+// It also copies the session's metadata, because a retained hold outlives the session. The copy is
+// made now so that its bytes are charged to the Acquire, which a node that is out of memory can
+// reject. A Release cannot be rejected.
+func (t *Table) withMinHold(x *holdExtra, c *clientSession, minHold time.Duration) *holdExtra {
 	if minHold == 0 {
 		return x
 	}
@@ -22,37 +24,39 @@ func (t *Table) withMinimum(x *holdExtra, c *clientSession, minHold time.Duratio
 	if x.details == nil {
 		x.details = &holdDetails{}
 	}
-	x.details.minUntil = max(x.details.minUntil, addSaturating(t.clock, minHold))
+	x.details.minHoldEnd = max(x.details.minHoldEnd, addSaturating(t.clock, minHold))
 	x.metadata = effectiveMetadata(x.metadata, c)
 	t.addDirtyBytes(len(x.metadata))
 	return x
 }
 
-// minimum returns the cluster time until which a session hold would be retained, or zero.
-func (h *hold) minimum() time.Duration {
-	if s := h.details(); s.broken == nil {
-		return s.minUntil
+// retainUntil returns the cluster time until which a session hold would be retained, or zero.
+func (h *hold) retainUntil() time.Duration {
+	if s := h.details(); s.breakMark == nil {
+		return s.minHoldEnd
 	}
 	return 0
 }
 
-// retained reports whether h is a lease that only enforces the minimum of a former session hold.
-func (h *hold) retained() bool { return h.details().retainedAs != NotEnded }
+// isRetained reports whether h is a lease that exists only to enforce the minimum hold time of a
+// former session hold.
+func (h *hold) isRetained() bool { return h.details().retainedReason != NotEnded }
 
-// mustRetain reports whether a hold that ended at the given time has a minimum that outlasts both
-// the present and its lock-delay.
-func (t *Table) mustRetain(h *hold, reason EndReason, at time.Duration) bool {
-	until := h.minimum()
-	if until <= t.now || reason == Broken || reason == HandedOver {
+// mustRetain reports whether a hold that ended at endTime must be retained. That is the case if its
+// minimum hold time has not passed yet and lasts longer than its lock-delay.
+func (t *Table) mustRetain(h *hold, reason EndReason, endTime time.Duration) bool {
+	minHoldEnd := h.retainUntil()
+	if minHoldEnd <= t.now || reason == Broken || reason == HandedOver {
 		return false
 	}
-	return !isAbnormal(reason) || addSaturating(at, h.extra.delay) < until
+	return !isAbnormal(reason) || addSaturating(endTime, h.extra.delay) < minHoldEnd
 }
 
-// retain converts a session hold into a lease that expires when its minimum passes. The lease
-// counts against the quotas of the session and its account, like any lease the session acquired.
+// retain converts a session hold into a lease that expires when its minimum hold time has passed.
+// The lease counts against the quotas of the session and its account, like any lease that the
+// session acquired.
 func (t *Table) retain(h *hold, reason EndReason) {
-	c, x, until := h.session, h.extra, h.minimum()
+	c, x, minHoldEnd := h.session, h.extra, h.retainUntil()
 	for l := range h.locks {
 		if l.shared != nil {
 			l.shared.unindexHold(h)
@@ -62,36 +66,37 @@ func (t *Table) retain(h *hold, reason EndReason) {
 	t.addSessionUsage(c, -1, 0)
 	t.clearHolderState(h)
 	h.session, h.levels = nil, 1
-	x.details.retainedAs = reason
-	x.lease, x.ttl = c.Ref().ID.RetainedLease(h.token), until-h.since
+	x.details.retainedReason = reason
+	x.leaseID, x.ttl = c.Ref().ID.RetainedLease(h.token), minHoldEnd-h.since
 	if !isAbnormal(reason) {
 		x.delay = 0
 	}
 	x.acquirer = c.Ref().Index
 	c.Held.leases++
 	if a := c.Held.account; a != nil {
-		// The account of an ended session may have been replaced.
+		// Look the account up again. If the session has ended, its account may have been removed
+		// from the table and created again.
 		x.account = t.accountByName(a.Name)
 		t.addUsage(x.account, 0, 1, 0)
 	}
 	t.leaseIDs.add(h, 1)
-	t.setHoldDeadline(h, until)
+	t.setHoldDeadline(h, minHoldEnd)
 	t.touch(h)
 }
 
-// dropMinimum lets the hold end without being retained.
-func (h *hold) dropMinimum() {
-	if h.details().minUntil != 0 {
-		h.extra.details.minUntil = 0
+// clearMinHold lets the hold end without being retained.
+func (h *hold) clearMinHold() {
+	if h.details().minHoldEnd != 0 {
+		h.extra.details.minHoldEnd = 0
 	}
 }
 
-// blockedUntil returns the cluster time until which an invalid hold, whose end has not been
-// processed yet, blocks its locks because of its lock-delay or its minimum.
+// blockedUntil returns the cluster time until which an invalid hold blocks its locks because of its
+// lock-delay or its minimum hold time. It applies to a hold whose end has not been processed yet.
 func (t *Table) blockedUntil(h *hold) time.Duration {
-	reason, at := t.endOf(h)
-	if isAbnormal(reason) && !h.retained() {
-		at = addSaturating(at, h.extras().delay)
+	reason, endTime := t.endOf(h)
+	if isAbnormal(reason) && !h.isRetained() {
+		endTime = addSaturating(endTime, h.extras().delay)
 	}
-	return max(at, h.minimum())
+	return max(endTime, h.retainUntil())
 }

@@ -8,8 +8,9 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// A full node rejects an Acquire but never a Release, so the session metadata that a hold with a
-// minimum keeps must count from the moment its request is queued.
+// A hold with a minimum hold time keeps a copy of its session's metadata. A node that is out of
+// memory can reject an Acquire but never a Release, so the copy must be counted when the request is
+// queued.
 func TestMinHoldMetadataIsChargedWhenQueued(t *testing.T) {
 	fx := newFixture(t)
 	writer := fx.open()
@@ -22,13 +23,13 @@ func TestMinHoldMetadataIsChargedWhenQueued(t *testing.T) {
 			Wait: locktable.Forever, MinHold: time.Hour,
 		}).Reply.Code, locktable.Queued)
 	}
-	before := fx.table.Size()
+	sizeBefore := fx.table.Size()
 	fx.expect(fx.apply(&locktable.Release{Request: fx.request(writer), Name: "a", Token: token}).Reply.Code,
 		locktable.OK)
 	if holds, _ := fx.table.Totals(); holds != 10 {
 		t.Fatalf("%d holds after the release, want 10", holds)
 	}
-	if growth := fx.table.Size() - before; growth >= session.MaxMetadata {
-		t.Errorf("the release added %d bytes to the state", growth)
+	if growth := fx.table.Size() - sizeBefore; growth >= session.MaxMetadata {
+		t.Errorf("the release added %d bytes to the state, want less than the size of the metadata", growth)
 	}
 }

@@ -34,15 +34,16 @@ func TestOrderedListMatchesSortedSlice(t *testing.T) {
 	}
 }
 
-// TestQueueMatchesSortedSlice does the same for short and long queues.
+// TestQueueMatchesSortedSlice performs random insertions and removals on short and long queues, and
+// compares each queue with a sorted slice.
 func TestQueueMatchesSortedSlice(t *testing.T) {
 	for seed := range uint64(60) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		var q queue
-		var want []*wait
+		var want []*waiter
 		for step := range uint64(1500) {
 			if rng.IntN(100) < 40+int(seed) || len(want) == 0 {
-				w := &wait{pos: makePosition(0, 1+step), mode: Mode(1 + rng.IntN(2))}
+				w := &waiter{pos: makePosition(0, 1+step), mode: Mode(1 + rng.IntN(2))}
 				q.push(w)
 				want = append(want, w)
 			} else {
@@ -58,22 +59,22 @@ func TestQueueMatchesSortedSlice(t *testing.T) {
 	}
 }
 
-func checkQueue(t *testing.T, q *queue, want []*wait, p position) {
+func checkQueue(t *testing.T, q *queue, want []*waiter, p position) {
 	t.Helper()
-	at := func(i int) *wait {
+	waiterAt := func(i int) *waiter {
 		if i < 0 || i >= len(want) {
 			return nil
 		}
 		return want[i]
 	}
-	i, _ := slices.BinarySearchFunc(want, p, func(w *wait, p position) int { return cmp.Compare(w.pos, p) })
-	writers := slices.DeleteFunc(slices.Clone(want), func(w *wait) bool { return w.mode != Exclusive })
-	if q.len() != len(want) || q.widthBefore(p) != i || q.atOrAfter(p) != at(i) ||
-		q.firstExceeding(i) != at(i) || q.first() != at(0) ||
+	i, _ := slices.BinarySearchFunc(want, p, func(w *waiter, p position) int { return cmp.Compare(w.pos, p) })
+	writers := slices.DeleteFunc(slices.Clone(want), func(w *waiter) bool { return w.mode != Exclusive })
+	if q.len() != len(want) || q.slotsBefore(p) != i || q.atOrAfter(p) != waiterAt(i) ||
+		q.firstExceeding(i) != waiterAt(i) || q.first() != waiterAt(0) ||
 		!slices.Equal(slices.Collect(q.writers.all), writers) {
-		t.Fatalf("position %d among %d waiters: widthBefore = %d, atOrAfter = %+v, firstExceeding = %+v; "+
-			"want index %d, waiter %+v", p, len(want), q.widthBefore(p),
-			q.atOrAfter(p), q.firstExceeding(i), i, at(i))
+		t.Fatalf("position %d among %d waiters: slotsBefore = %d, atOrAfter = %+v, firstExceeding = %+v; "+
+			"want index %d, waiter %+v", p, len(want), q.slotsBefore(p),
+			q.atOrAfter(p), q.firstExceeding(i), i, waiterAt(i))
 	}
 }
 
@@ -93,21 +94,21 @@ func checkList(t *testing.T, l *orderedList[uint64], want []uint64, k uint64) {
 		return *x
 	}
 	i, found := slices.BinarySearch(want, k)
-	at := func(i int) uint64 {
+	valueAt := func(i int) uint64 {
 		if i < 0 || i >= len(want) {
 			return 0
 		}
 		return want[i]
 	}
-	after := i
+	afterIndex := i
 	if found {
-		after++
+		afterIndex++
 	}
 	for name, pair := range map[string][2]uint64{
-		"first":    {value(l.first()), at(0)},
-		"last":     {value(l.last()), at(len(want) - 1)},
-		"after":    {value(l.after(k)), at(after)},
-		"previous": {value(l.previous(k)), at(i - 1)},
+		"first":    {value(l.first()), valueAt(0)},
+		"last":     {value(l.last()), valueAt(len(want) - 1)},
+		"after":    {value(l.after(k)), valueAt(afterIndex)},
+		"previous": {value(l.previous(k)), valueAt(i - 1)},
 		"get":      {value(l.get(k)), map[bool]uint64{true: k}[found]},
 	} {
 		if pair[0] != pair[1] {

@@ -8,8 +8,9 @@ type position = uint64
 const maxPosition position = 1<<64 - 1
 
 // The low indexBits bits of a position hold the entry index. The high bits hold lowestLevel minus
-// the priority, which is never 0. A stored position whose high bits are 0 can therefore represent
-// priority 0, the only priority before cluster version 3.
+// the priority, so they are never 0. The stored form uses the spare value 0 for priority 0. That
+// keeps it compatible with cluster versions before 3, which had no priorities and stored only the
+// index.
 const (
 	indexBits   = 56
 	lowestLevel = MaxPriority + 1

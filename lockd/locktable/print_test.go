@@ -120,26 +120,27 @@ func modeName(m locktable.Mode) string {
 	return [...]string{locktable.Exclusive: "exclusive", locktable.Shared: "shared", locktable.Slot: "slot"}[m]
 }
 
-// memStore is an in-memory checkpoint. It contains all records that were cut, and the meta record.
+// memStore is an in-memory checkpoint. It contains all records that Table.Cut returned, and the
+// meta record.
 type memStore struct {
-	records map[string][]byte
-	last    locktable.Changes
+	records     map[string][]byte
+	lastChanges locktable.Changes
 }
 
 func newMemStore() *memStore { return &memStore{records: make(map[string][]byte)} }
 
-// save cuts the changes of an entry, and checks that a Table rebuilt from the store matches the
+// save stores the changes of an entry, and checks that a Table rebuilt from the store matches the
 // original.
 func (s *memStore) save(t *testing.T, table *locktable.Table) {
 	t.Helper()
-	s.cut(t, table)
+	s.storeChanges(t, table)
 	s.check(t, table)
 }
 
-func (s *memStore) cut(t *testing.T, table *locktable.Table) {
+func (s *memStore) storeChanges(t *testing.T, table *locktable.Table) {
 	t.Helper()
 	c := table.Cut()
-	if c.Index == s.last.Index+1 && len(c.Records) > locktable.MaxEntryRecords {
+	if c.Index == s.lastChanges.Index+1 && len(c.Records) > locktable.MaxEntryRecords {
 		t.Fatalf("entry %d changed %d records, more than the maximum", c.Index, len(c.Records))
 	}
 	for _, r := range c.Records {
@@ -149,7 +150,7 @@ func (s *memStore) cut(t *testing.T, table *locktable.Table) {
 			s.records[string(r.Key)] = r.Value
 		}
 	}
-	s.last = c
+	s.lastChanges = c
 }
 
 func (s *memStore) check(t *testing.T, table *locktable.Table) {
@@ -166,7 +167,7 @@ func (s *memStore) check(t *testing.T, table *locktable.Table) {
 
 func (s *memStore) load(t *testing.T) *locktable.Table {
 	t.Helper()
-	loader, err := locktable.NewLoader(s.last.Index, s.last.Term, s.last.Meta)
+	loader, err := locktable.NewLoader(s.lastChanges.Index, s.lastChanges.Term, s.lastChanges.Meta)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -181,7 +182,7 @@ func (s *memStore) load(t *testing.T) *locktable.Table {
 			t.Fatal(err)
 		}
 	}
-	table, err := loader.Done(s.last.Hash, s.last.Count)
+	table, err := loader.Done(s.lastChanges.Hash, s.lastChanges.Count)
 	if err != nil {
 		t.Fatal(err)
 	}

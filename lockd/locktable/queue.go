@@ -9,8 +9,8 @@ import (
 // queue holds the waiters of a lock in position order, with one level per priority. The cost of a
 // query is at most logarithmic in the number of waiters and linear in the number of levels.
 type queue struct {
-	level                // priority 0, which is the last level
-	higher *higherLevels // nil for nearly all locks
+	level                      // priority 0, which is the last level
+	higherLevels *higherLevels // nil for nearly all locks
 }
 
 // higherLevels contains the non-empty levels above priority 0, highest priority first.
@@ -18,19 +18,21 @@ type higherLevels []*level
 
 // level holds the waiters of one priority.
 type level struct {
-	orderedList[wait]
-	writers orderedList[wait] // the subset of exclusive waiters
-	widths  fenwickTree       // prefix sums of the waiters' widths; nil for a short list
-	index   *waitIndex        // for deadlock detection; nil if the level is empty
+	orderedList[waiter]
+	writers orderedList[waiter] // the subset of exclusive waiters
+	// slotSums has the prefix sums of the waiters' slot counts. It is nil for a short list.
+	slotSums fenwickTree
+	index    *waiterIndex // for deadlock detection; nil if the level is empty
 }
 
-// maxLinearScan is the maximum length of a level whose widths are summed without a Fenwick tree.
+// maxLinearScan is the maximum length of a level whose slot counts are summed without a Fenwick
+// tree.
 const maxLinearScan = 64
 
 // levels iterates over the levels, highest priority first.
 func (q *queue) levels(yield func(*level) bool) {
-	if q.higher != nil {
-		for _, l := range *q.higher {
+	if q.higherLevels != nil {
+		for _, l := range *q.higherLevels {
 			if !yield(l) {
 				return
 			}
@@ -44,29 +46,29 @@ func (q *queue) levelOf(p position) *level {
 	if priorityOf(p) == 0 {
 		return &q.level
 	}
-	if q.higher == nil {
-		q.higher = new(higherLevels)
+	if q.higherLevels == nil {
+		q.higherLevels = new(higherLevels)
 	}
-	i, found := slices.BinarySearchFunc(*q.higher, p, func(l *level, p position) int {
+	i, found := slices.BinarySearchFunc(*q.higherLevels, p, func(l *level, p position) int {
 		return int(priorityOf(p)) - int(priorityOf(l.last().pos))
 	})
 	if !found {
-		*q.higher = slices.Insert(*q.higher, i, new(level))
+		*q.higherLevels = slices.Insert(*q.higherLevels, i, new(level))
 	}
-	return (*q.higher)[i]
+	return (*q.higherLevels)[i]
 }
 
-func (q *queue) push(w *wait) { q.levelOf(w.pos).push(w) }
+func (q *queue) push(w *waiter) { q.levelOf(w.pos).push(w) }
 
-func (q *queue) remove(w *wait) {
+func (q *queue) remove(w *waiter) {
 	l := q.levelOf(w.pos)
 	l.remove(w)
 	if l.len() > 0 || l == &q.level {
 		return
 	}
-	*q.higher = slices.DeleteFunc(*q.higher, func(other *level) bool { return other == l })
-	if len(*q.higher) == 0 {
-		q.higher = nil
+	*q.higherLevels = slices.DeleteFunc(*q.higherLevels, func(other *level) bool { return other == l })
+	if len(*q.higherLevels) == 0 {
+		q.higherLevels = nil
 	}
 }
 
@@ -77,10 +79,10 @@ func (q *queue) len() (n int) {
 	return n
 }
 
-func (q *queue) first() *wait { return q.atOrAfter(0) }
+func (q *queue) first() *waiter { return q.atOrAfter(0) }
 
 // atOrAfter returns the first waiter at or behind position p, or nil.
-func (q *queue) atOrAfter(p position) *wait {
+func (q *queue) atOrAfter(p position) *waiter {
 	for l := range q.levels {
 		if w := l.atOrAfter(p); w != nil {
 			return w
@@ -90,10 +92,10 @@ func (q *queue) atOrAfter(p position) *wait {
 }
 
 // after returns the first waiter behind position p, or nil.
-func (q *queue) after(p position) *wait { return q.atOrAfter(p + 1) }
+func (q *queue) after(p position) *waiter { return q.atOrAfter(p + 1) }
 
 // all iterates over the waiters in order. The queue must not be modified during the iteration.
-func (q *queue) all(yield func(*wait) bool) {
+func (q *queue) all(yield func(*waiter) bool) {
 	for l := range q.levels {
 		for w := range l.all {
 			if !yield(w) {
@@ -104,8 +106,8 @@ func (q *queue) all(yield func(*wait) bool) {
 }
 
 // allAfter iterates over the waiters behind position p, with their positions.
-func (q *queue) allAfter(p position) iter.Seq2[position, *wait] {
-	return func(yield func(position, *wait) bool) {
+func (q *queue) allAfter(p position) iter.Seq2[position, *waiter] {
+	return func(yield func(position, *waiter) bool) {
 		for l := range q.levels {
 			for pos, w := range l.allAfter(p) {
 				if !yield(pos, w) {
@@ -117,7 +119,7 @@ func (q *queue) allAfter(p position) iter.Seq2[position, *wait] {
 }
 
 // firstWriter returns the first exclusive waiter, or nil.
-func (q *queue) firstWriter() *wait {
+func (q *queue) firstWriter() *waiter {
 	for l := range q.levels {
 		if w := l.writers.first(); w != nil {
 			return w
@@ -126,97 +128,98 @@ func (q *queue) firstWriter() *wait {
 	return nil
 }
 
-// widthBefore returns the total width of the waiters ahead of position p. The width of a waiter is
-// the number of slots that it requests, or 1 for a read-write lock.
-func (q *queue) widthBefore(p position) (n int) {
+// slotsBefore returns the total number of slots that the waiters ahead of position p have
+// requested. A waiter for a read-write lock counts as one slot.
+func (q *queue) slotsBefore(p position) (n int) {
 	for l := range q.levels {
-		n += l.widthBefore(p)
+		n += l.slotsBefore(p)
 	}
 	return n
 }
 
-// firstExceeding returns the first waiter at which the cumulative width exceeds n, or nil.
-func (q *queue) firstExceeding(n int) *wait {
+// firstExceeding returns the first waiter at which the running total of requested slots exceeds n,
+// or nil.
+func (q *queue) firstExceeding(n int) *waiter {
 	for l := range q.levels {
 		if w := l.firstExceeding(n); w != nil {
 			return w
 		}
-		n -= l.widthBefore(maxPosition)
+		n -= l.slotsBefore(maxPosition)
 	}
 	return nil
 }
 
-func (q *level) push(w *wait) {
-	q.orderedList.push(w.pos, w)
-	q.index = q.index.add(w)
+func (l *level) push(w *waiter) {
+	l.orderedList.push(w.pos, w)
+	l.index = l.index.add(w)
 	if w.mode == Exclusive {
-		q.writers.push(w.pos, w)
+		l.writers.push(w.pos, w)
 	}
-	if q.widths != nil {
-		q.widths.push(w.width())
-	} else if len(q.items) > maxLinearScan {
-		q.compact()
-		q.rebuildWidths()
+	if l.slotSums != nil {
+		l.slotSums.push(w.slotCount())
+	} else if len(l.items) > maxLinearScan {
+		l.compact()
+		l.rebuildSlotSums()
 	}
 }
 
-func (q *level) remove(w *wait) {
-	i, compacted := q.orderedList.remove(w.pos)
-	q.index = q.index.remove(w)
+func (l *level) remove(w *waiter) {
+	i, compacted := l.orderedList.remove(w.pos)
+	l.index = l.index.remove(w)
 	if w.mode == Exclusive {
-		q.writers.remove(w.pos)
+		l.writers.remove(w.pos)
 	}
 	if compacted {
-		q.rebuildWidths()
-	} else if q.widths != nil {
-		q.widths.remove(i, w.width())
-		q.widths = q.widths[:len(q.items)] // The list has dropped its trailing gaps.
+		l.rebuildSlotSums()
+	} else if l.slotSums != nil {
+		l.slotSums.subtract(i, w.slotCount())
+		l.slotSums = l.slotSums[:len(l.items)] // The list has dropped its trailing gaps.
 	}
 }
 
-// rebuildWidths rebuilds the Fenwick tree. The list must have no gaps.
-func (q *level) rebuildWidths() {
-	q.widths = q.widths[:0]
-	if len(q.items) <= maxLinearScan {
-		q.widths = nil
+// rebuildSlotSums rebuilds the Fenwick tree. The list must have no gaps.
+func (l *level) rebuildSlotSums() {
+	l.slotSums = l.slotSums[:0]
+	if len(l.items) <= maxLinearScan {
+		l.slotSums = nil
 		return
 	}
-	for _, it := range q.items {
-		q.widths.push(it.value.width())
+	for _, it := range l.items {
+		l.slotSums.push(it.value.slotCount())
 	}
 }
 
-func (q *level) atOrAfter(p position) *wait {
-	i := q.search(p)
-	if q.widths == nil || i == len(q.items) || q.items[i].value != nil {
-		return q.orderedList.atOrAfter(p)
+func (l *level) atOrAfter(p position) *waiter {
+	i := l.search(p)
+	if l.slotSums == nil || i == len(l.items) || l.items[i].value != nil {
+		return l.orderedList.atOrAfter(p)
 	}
 	// Use the tree to skip a run of gaps in logarithmic time.
-	return q.items[q.widths.search(q.widths.sumBefore(i))].value
+	return l.items[l.slotSums.search(l.slotSums.sumBefore(i))].value
 }
 
-func (q *level) widthBefore(p position) (n int) {
-	end := q.search(p)
-	if q.widths != nil {
-		return q.widths.sumBefore(end)
+func (l *level) slotsBefore(p position) (n int) {
+	end := l.search(p)
+	if l.slotSums != nil {
+		return l.slotSums.sumBefore(end)
 	}
-	for _, it := range q.items[q.head:end] {
+	for _, it := range l.items[l.head:end] {
 		if it.value != nil {
-			n += it.value.width()
+			n += it.value.slotCount()
 		}
 	}
 	return n
 }
 
-func (q *level) firstExceeding(n int) *wait {
-	if q.widths != nil {
-		if i := q.widths.search(n); i < len(q.items) {
-			return q.items[i].value
+func (l *level) firstExceeding(n int) *waiter {
+	if l.slotSums != nil {
+		if i := l.slotSums.search(n); i < len(l.items) {
+			return l.items[i].value
 		}
 		return nil
 	}
-	for w := range q.all {
-		if n -= w.width(); n < 0 {
+	for w := range l.all {
+		if n -= w.slotCount(); n < 0 {
 			return w
 		}
 	}
@@ -230,34 +233,34 @@ type fenwickTree []int
 func lowestBit(i int) int { return i & -i }
 
 // push appends the value n.
-func (r *fenwickTree) push(n int) {
-	i := len(*r) + 1
-	for below := 1; below < lowestBit(i); below <<= 1 {
-		n += (*r)[i-below-1]
+func (t *fenwickTree) push(n int) {
+	i := len(*t) + 1
+	for span := 1; span < lowestBit(i); span <<= 1 {
+		n += (*t)[i-span-1]
 	}
-	*r = append(*r, n)
+	*t = append(*t, n)
 }
 
-// remove subtracts n from the value at index.
-func (r fenwickTree) remove(index, n int) {
-	for i := index + 1; i <= len(r); i += lowestBit(i) {
-		r[i-1] -= n
+// subtract subtracts n from the value at index.
+func (t fenwickTree) subtract(index, n int) {
+	for i := index + 1; i <= len(t); i += lowestBit(i) {
+		t[i-1] -= n
 	}
 }
 
 // sumBefore returns the sum of the values before index.
-func (r fenwickTree) sumBefore(index int) (n int) {
+func (t fenwickTree) sumBefore(index int) (n int) {
 	for i := index; i > 0; i -= lowestBit(i) {
-		n += r[i-1]
+		n += t[i-1]
 	}
 	return n
 }
 
 // search returns the first index at which the inclusive prefix sum exceeds n.
-func (r fenwickTree) search(n int) (index int) {
-	for step := 1 << bits.Len(uint(len(r))); step > 0; step >>= 1 {
-		if next := index + step; next <= len(r) && r[next-1] <= n {
-			index, n = next, n-r[next-1]
+func (t fenwickTree) search(n int) (index int) {
+	for step := 1 << bits.Len(uint(len(t))); step > 0; step >>= 1 {
+		if next := index + step; next <= len(t) && t[next-1] <= n {
+			index, n = next, n-t[next-1]
 		}
 	}
 	return index

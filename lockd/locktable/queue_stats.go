@@ -21,10 +21,10 @@ func (t *Table) Queued(name string) int {
 // for each.
 func (t *Table) Queues() iter.Seq2[string, int] {
 	return func(yield func(string, int) bool) {
-		if t.waits == 0 {
+		if t.waiters == 0 {
 			return
 		}
-		for l := range t.catalog.from("") {
+		for l := range t.catalog.allFrom("") {
 			if n := t.Queued(l.name); n > 0 && !yield(l.name, n) {
 				return
 			}
@@ -41,11 +41,11 @@ func (t *Table) Ahead(name string, ref session.Ref) int {
 		return 0
 	}
 	if c := t.sessions.Find(ref); c != nil {
-		for w := c.Held.firstWait; w != nil; w = w.next {
-			if slices.Contains(w.locks, l) { // A finished wait has no locks.
-				return l.shared.queue.widthBefore(w.pos)
+		for w := c.Held.firstWaiter; w != nil; w = w.next {
+			if slices.Contains(w.locks, l) { // A finished waiter has no locks.
+				return l.shared.queue.slotsBefore(w.pos)
 			}
 		}
 	}
-	return l.shared.queue.widthBefore(maxPosition)
+	return l.shared.queue.slotsBefore(maxPosition)
 }

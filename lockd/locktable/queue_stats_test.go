@@ -44,11 +44,11 @@ func TestQueues(t *testing.T) {
 		}
 	}
 	env.clock += time.Second
-	if events := env.apply(env.command(parse("release A 3 x token=1"))).Events; len(events) != 1 ||
+	if events := env.apply(env.command(parseLine("release A 3 x token=1"))).Events; len(events) != 1 ||
 		events[0].Waited != 0 {
 		t.Errorf("got events %+v, want only the end of the hold", events) // B is still waiting for y.
 	}
-	events := env.apply(env.command(parse("release A 4 y token=2"))).Events
+	events := env.apply(env.command(parseLine("release A 4 y token=2"))).Events
 	if len(events) != 3 || events[1].Waited != time.Second || events[2].Waited != time.Second {
 		t.Errorf("got events %+v, want the end of the hold and two grants that waited 1s", events)
 	}

@@ -32,12 +32,12 @@ func newCommandGen(seed uint64, table func() *locktable.Table) *commandGen {
 	return gen
 }
 
-func (gen *commandGen) pick(n int) int { return gen.rng.IntN(n) }
+func (gen *commandGen) intN(n int) int { return gen.rng.IntN(n) }
 
 func (gen *commandGen) names() []string {
 	n := 1
-	if gen.pick(4) == 0 {
-		n = 1 + gen.pick(4)
+	if gen.intN(4) == 0 {
+		n = 1 + gen.intN(4)
 	}
 	var names []string
 	for _, i := range gen.rng.Perm(8)[:n] {
@@ -46,21 +46,21 @@ func (gen *commandGen) names() []string {
 	return names
 }
 
-func (gen *commandGen) id() session.ID { return session.ID{0: byte(1 + gen.pick(6))} }
+func (gen *commandGen) id() session.ID { return session.ID{0: byte(1 + gen.intN(6))} }
 
 func (gen *commandGen) request() locktable.Request {
-	ref := gen.sessions[gen.pick(len(gen.sessions))]
-	if gen.pick(8) > 0 {
-		ref = gen.sessions[max(0, len(gen.sessions)-1-gen.pick(6))]
+	ref := gen.sessions[gen.intN(len(gen.sessions))]
+	if gen.intN(8) > 0 {
+		ref = gen.sessions[max(0, len(gen.sessions)-1-gen.intN(6))]
 	}
-	if gen.pick(5) > 0 {
+	if gen.intN(5) > 0 {
 		gen.seqs[ref]++
 	}
 	req := locktable.Request{Session: ref, Seq: max(gen.seqs[ref], 1)}
-	if gen.pick(2) == 0 {
+	if gen.intN(2) == 0 {
 		req.Acked = req.Seq - min(req.Seq, 1+gen.rng.Uint64N(6))
 	}
-	for range gen.pick(3) {
+	for range gen.intN(3) {
 		req.Seen = append(req.Seen, req.Seq-min(req.Seq, gen.rng.Uint64N(8)))
 	}
 	return req
@@ -73,36 +73,36 @@ func (gen *commandGen) acquire() locktable.Command {
 		Mode:    locktable.Exclusive,
 		Owner:   gen.rng.Uint64N(4),
 		Wait:    locktable.Forever,
-		Value:   make([]byte, gen.pick(20)),
+		Value:   make([]byte, gen.intN(20)),
 	}
-	switch gen.pick(6) {
+	switch gen.intN(6) {
 	case 0, 1:
 		a.Mode = locktable.Shared
 	case 2:
 		a.Mode, a.Limit = locktable.Slot, 2
 	}
-	switch gen.pick(3) {
+	switch gen.intN(3) {
 	case 0:
 		a.Wait = 0
 	case 1:
-		a.Wait = time.Duration(1+gen.pick(10)) * time.Second
+		a.Wait = time.Duration(1+gen.intN(10)) * time.Second
 	}
-	a.Delay = time.Duration(max(gen.pick(10)-5, 0)) * time.Second
-	a.Reentrant = len(a.Names) == 1 && gen.pick(3) == 0
-	if gen.pick(4) == 0 {
-		a.Reentrant, a.LeaseID, a.LeaseTTL = false, gen.id(), time.Duration(1+gen.pick(8))*time.Second
+	a.Delay = time.Duration(max(gen.intN(10)-5, 0)) * time.Second
+	a.Reentrant = len(a.Names) == 1 && gen.intN(3) == 0
+	if gen.intN(4) == 0 {
+		a.Reentrant, a.LeaseID, a.LeaseTTL = false, gen.id(), time.Duration(1+gen.intN(8))*time.Second
 	}
 	if gen.upgraded {
 		a.Owner = 1 + gen.rng.Uint64N(3)
-		a.Priority = uint8(max(gen.pick(6)-3, 0))
+		a.Priority = uint8(max(gen.intN(6)-3, 0))
 		if a.Mode == locktable.Slot {
-			a.Count = uint32(gen.pick(3))
+			a.Count = uint32(gen.intN(3))
 		}
-		if gen.pick(3) == 0 {
+		if gen.intN(3) == 0 {
 			a.Parent = gen.token()
 		}
-		if a.LeaseTTL == 0 && gen.pick(3) == 0 {
-			a.MinHold = time.Duration(1+gen.pick(20)) * time.Second
+		if a.LeaseTTL == 0 && gen.intN(3) == 0 {
+			a.MinHold = time.Duration(1+gen.intN(20)) * time.Second
 		}
 	}
 	return a
@@ -110,23 +110,23 @@ func (gen *commandGen) acquire() locktable.Command {
 
 // v3Command returns a command that requires cluster version 3.
 func (gen *commandGen) v3Command(name string) locktable.Command {
-	switch gen.pick(8) {
+	switch gen.intN(8) {
 	case 0, 1:
 		return &locktable.Break{
 			Name:   name,
 			Token:  gen.token(),
 			By:     "ops",
 			Reason: name,
-			Grace:  time.Duration(gen.pick(20)) * time.Second,
-			Now:    gen.pick(4) == 0,
+			Grace:  time.Duration(gen.intN(20)) * time.Second,
+			Now:    gen.intN(4) == 0,
 		}
 	case 2, 3:
 		return &locktable.EndBroken{Term: 1, Name: name, Token: gen.token()}
 	case 4:
-		return &locktable.SetSlots{Name: name, Limit: uint32(gen.pick(5))}
+		return &locktable.SetSlots{Name: name, Limit: uint32(gen.intN(5))}
 	case 5, 6:
 		n := &locktable.Nominate{Request: gen.request(), Name: name, Token: gen.token()}
-		if gen.pick(2) == 0 {
+		if gen.intN(2) == 0 {
 			waiter := gen.request()
 			n.Successor, n.Waiter = waiter.Session.Index, waiter.Seq
 		}
@@ -139,14 +139,14 @@ func (gen *commandGen) v3Command(name string) locktable.Command {
 
 func (gen *commandGen) command() locktable.Command {
 	gen.clock += time.Duration(gen.rng.ExpFloat64() * float64(400*time.Millisecond))
-	if len(gen.sessions) == 0 || gen.pick(20) == 0 {
-		return &locktable.Open{ID: gen.id(), TTL: time.Duration(1+gen.pick(20)) * time.Second}
+	if len(gen.sessions) == 0 || gen.intN(20) == 0 {
+		return &locktable.Open{ID: gen.id(), TTL: time.Duration(1+gen.intN(20)) * time.Second}
 	}
-	name := fmt.Sprintf("n%d", gen.pick(8))
-	if gen.upgraded && gen.pick(6) == 0 {
+	name := fmt.Sprintf("n%d", gen.intN(8))
+	if gen.upgraded && gen.intN(6) == 0 {
 		return gen.v3Command(name)
 	}
-	switch k := gen.pick(100); {
+	switch k := gen.intN(100); {
 	case k < 50:
 		return gen.acquire()
 	case k < 70:
@@ -160,14 +160,14 @@ func (gen *commandGen) command() locktable.Command {
 			Name:    name,
 			Token:   gen.token(),
 			LeaseID: gen.id(),
-			Value:   make([]byte, gen.pick(50)),
+			Value:   make([]byte, gen.intN(50)),
 		}
 	case k < 87:
 		return &locktable.RenewLease{
 			Name:  name,
 			ID:    gen.id(),
 			Token: gen.token(),
-			TTL:   time.Duration(1+gen.pick(9)) * time.Second,
+			TTL:   time.Duration(1+gen.intN(9)) * time.Second,
 		}
 	case k < 89:
 		return &locktable.ReleaseLease{Name: name, ID: gen.id(), Token: gen.token()}
@@ -177,16 +177,16 @@ func (gen *commandGen) command() locktable.Command {
 			ID:    gen.id(),
 			Token: gen.token(),
 			NewID: gen.id(),
-			TTL:   time.Duration(1+gen.pick(9)) * time.Second,
+			TTL:   time.Duration(1+gen.intN(9)) * time.Second,
 		}
 	case k < 94:
 		return &locktable.Expire{Term: 1, Lives: []session.Ref{gen.request().Session, gen.request().Session}}
 	case k < 95:
 		return &locktable.Close{Session: gen.request().Session}
-	case k < 99 || gen.pick(20) > 0:
+	case k < 99 || gen.intN(20) > 0:
 		return &locktable.Tick{Term: 1}
 	}
-	return &locktable.Incarnate{Incarnation: [16]byte(gen.id()), Wait: time.Duration(gen.pick(5)-1) * time.Second}
+	return &locktable.Incarnate{Incarnation: [16]byte(gen.id()), Wait: time.Duration(gen.intN(5)-1) * time.Second}
 }
 
 // next returns the next encoded entry.
@@ -242,8 +242,8 @@ func TestRebuiltTableMatchesOriginal(t *testing.T) {
 				}
 			}
 			checkLocks(t, live)
-			store.cut(t, rebuilt)
-			if gen.pick(10) == 0 {
+			store.storeChanges(t, rebuilt)
+			if gen.intN(10) == 0 {
 				rebuilt = store.load(t)
 			}
 			wantHash, _ := live.Hash()
@@ -254,9 +254,10 @@ func TestRebuiltTableMatchesOriginal(t *testing.T) {
 				t.Fatalf("seed %d, entry %d: size is %d, but %d after rebuilding",
 					seed, index, live.Size(), rebuilt.Size())
 			}
-			if got, want := slices.Collect(rebuilt.Accounts()), slices.Collect(live.Accounts()); !slices.Equal(got,
-				want) {
-				t.Fatalf("seed %d, entry %d: accounts are %v, but %v after rebuilding", seed, index, want, got)
+			gotUsage, wantUsage := slices.Collect(rebuilt.Accounts()), slices.Collect(live.Accounts())
+			if !slices.Equal(gotUsage, wantUsage) {
+				t.Fatalf("seed %d, entry %d: accounts are %v, but %v after rebuilding",
+					seed, index, wantUsage, gotUsage)
 			}
 			holds, waits := live.Totals()
 			if h, w := rebuilt.Totals(); h != holds || w != waits {
@@ -268,10 +269,11 @@ func TestRebuiltTableMatchesOriginal(t *testing.T) {
 	}
 }
 
-// TestRebuiltTableDefersSameWork repeats the comparison with bursts of commands, which cause
-// entries to defer work. The amount of deferred work must not depend on when a node restarted.
+// TestRebuiltTableDefersSameWork compares a rebuilt table with the original during bursts of
+// commands, which cause entries to defer work. The amount of deferred work must not depend on when
+// a node restarted.
 func TestRebuiltTableDefersSameWork(t *testing.T) {
-	deferred := 0
+	numDeferred := 0
 	for seed := range uint64(6) {
 		rebuilt, store := locktable.NewTable(), newMemStore()
 		h := newHistory(t, seed)
@@ -290,16 +292,17 @@ func TestRebuiltTableDefersSameWork(t *testing.T) {
 				t.Fatalf("seed %d, entry %d: hash %s and cost %+v, but %s and %+v after rebuilding",
 					seed, h.index, wantHash, h.table.Cost(), gotHash, rebuilt.Cost())
 			}
-			if got, want := slices.Collect(rebuilt.Accounts()), slices.Collect(h.table.Accounts()); !slices.Equal(got,
-				want) {
-				t.Fatalf("seed %d, entry %d: accounts are %v, but %v after rebuilding", seed, h.index, want, got)
+			gotUsage, wantUsage := slices.Collect(rebuilt.Accounts()), slices.Collect(h.table.Accounts())
+			if !slices.Equal(gotUsage, wantUsage) {
+				t.Fatalf("seed %d, entry %d: accounts are %v, but %v after rebuilding",
+					seed, h.index, wantUsage, gotUsage)
 			}
 			if cost := h.table.Cost(); h.table.Version() > locktable.VersionFirst &&
 				cost.Steps > locktable.MaxEntrySteps {
 				t.Fatalf("seed %d, entry %d: cost %+v exceeds the maximum number of steps", seed, h.index, cost)
 			}
-			if store.cut(t, rebuilt); h.table.Work().Left {
-				deferred++
+			if store.storeChanges(t, rebuilt); h.table.Work().Left {
+				numDeferred++
 			}
 			if h.oneIn(100) {
 				rebuilt = store.load(t)
@@ -319,8 +322,8 @@ func TestRebuiltTableDefersSameWork(t *testing.T) {
 			}
 		}
 	}
-	if deferred < 100 {
-		t.Errorf("only %d entries deferred work, want at least 100", deferred)
+	if numDeferred < 100 {
+		t.Errorf("only %d entries deferred work, want at least 100", numDeferred)
 	}
 }
 
@@ -330,7 +333,7 @@ func (h *history) v3Command() locktable.Command {
 	name := g.acquire.Names[h.rng.IntN(len(g.acquire.Names))]
 	switch h.rng.IntN(12) {
 	case 0:
-		return &locktable.Break{Name: name, Token: g.token, By: "ops", Grace: h.seconds(20), Now: h.oneIn(3)}
+		return &locktable.Break{Name: name, Token: g.token, By: "ops", Grace: h.randomSeconds(20), Now: h.oneIn(3)}
 	case 1:
 		return &locktable.EndBroken{Term: h.term, Name: name, Token: g.token}
 	case 2, 3:
@@ -339,16 +342,16 @@ func (h *history) v3Command() locktable.Command {
 			Limit: []uint32{0, 1, 2, 3, 40, 41, 100, 500}[h.rng.IntN(8)],
 		}
 	case 4:
-		n := &locktable.Nominate{Request: h.request(g.session), Name: name, Token: g.token}
+		n := &locktable.Nominate{Request: h.randomRequest(g.session), Name: name, Token: g.token}
 		if h.oneIn(2) {
 			ref := h.randomSession()
 			n.Successor, n.Waiter = ref.Index, h.seqs[ref]-min(h.seqs[ref], h.rng.Uint64N(4))
 		}
 		return n
 	case 5:
-		return &locktable.Release{Request: h.request(g.session), Name: name, Token: g.token}
+		return &locktable.Release{Request: h.randomRequest(g.session), Name: name, Token: g.token}
 	default:
-		a := h.acquire()
+		a := h.randomAcquire()
 		a.Priority = uint8(max(0, h.rng.IntN(6)-2))
 		if a.Mode == locktable.Slot && a.Limit > 0 && h.oneIn(2) {
 			a.Count = uint32(h.rng.IntN(int(min(a.Limit, 12))))
@@ -357,7 +360,7 @@ func (h *history) v3Command() locktable.Command {
 			a.Parent = h.randomGrant().token
 		}
 		if a.LeaseTTL == 0 && h.oneIn(3) {
-			a.MinHold = h.seconds(20)
+			a.MinHold = h.randomSeconds(20)
 		}
 		return a
 	}
@@ -387,8 +390,8 @@ func checkLocks(t *testing.T, table *locktable.Table) {
 			if h.Mode == locktable.Exclusive && v.Held != 1 || (h.Mode == locktable.Slot) != (v.Limit > 0) {
 				t.Fatalf("lock %s has conflicting holders: %+v", name, v.Holders)
 			}
-			if got := table.CheckToken(name,
-				h.Token).Validity == locktable.Valid; got != (h.Ended == locktable.NotEnded) {
+			got := table.CheckToken(name, h.Token).Validity == locktable.Valid
+			if got != (h.Ended == locktable.NotEnded) {
 				t.Fatalf("token %d of %s: valid = %t, but the end reason is %s", h.Token, name, got, h.Ended)
 			}
 		}
@@ -396,13 +399,13 @@ func checkLocks(t *testing.T, table *locktable.Table) {
 		if v.Limit > 0 && v.Held > int(v.Limit) && table.Version() < 3 {
 			t.Fatalf("lock %s has %d holders, more than its limit", name, v.Held)
 		}
-		numbers := make(map[uint32]bool)
+		usedSlots := make(map[uint32]bool)
 		for _, h := range v.Holders {
 			for _, n := range h.Slots {
-				if numbers[n] {
+				if usedSlots[n] {
 					t.Fatalf("slot %d of %s is held twice: %+v", n, name, v.Holders)
 				}
-				numbers[n] = true
+				usedSlots[n] = true
 			}
 		}
 		if v.Held == 0 && len(v.Waiters) > 0 && len(v.Waiters[0].Names) == 1 && !work.Left && work.Clock >= embargo {

@@ -37,7 +37,7 @@ const (
 	holdWithAcquirer = 2 // adds the acquiring session if the hold has a holdExtra
 	holdWithDetails  = 3 // adds the slot number and the fields of cluster version 3
 	holdWithAccount  = 4 // adds the account of a lease
-	holdWithMinimum  = 5 // adds the minimum, and allows an empty account
+	holdWithMinHold  = 5 // adds the minimum hold time, and allows an empty account
 )
 
 func (h *hold) appendValue(b []byte) []byte {
@@ -53,8 +53,8 @@ func (h *hold) appendValue(b []byte) []byte {
 	if x.account != nil {
 		version = holdWithAccount
 	}
-	if s.hasMinimum() {
-		version = holdWithMinimum
+	if s.hasMinHold() {
+		version = holdWithMinHold
 	}
 	b = append(b, version, byte(h.mode))
 	b = binary.AppendUvarint(b, h.index)
@@ -62,7 +62,7 @@ func (h *hold) appendValue(b []byte) []byte {
 	b = binary.AppendUvarint(b, h.owner)
 	b = session.AppendDuration(b, h.since)
 	b = binary.AppendUvarint(b, uint64(h.levels))
-	b = binary.AppendUvarint(b, uint64(1+len(x.rest)))
+	b = binary.AppendUvarint(b, uint64(1+len(x.otherLocks)))
 	for l := range h.locks {
 		b = session.AppendBytes(b, l.name)
 	}
@@ -80,17 +80,17 @@ func (h *hold) appendValue(b []byte) []byte {
 		}
 		b = session.AppendBytes(b, name)
 	}
-	if version == holdWithMinimum {
-		b = append(session.AppendDuration(b, s.minUntil), byte(s.retainedAs))
+	if version == holdWithMinHold {
+		b = append(session.AppendDuration(b, s.minHoldEnd), byte(s.retainedReason))
 	}
 	return b
 }
 
 func (x *holdExtra) appendTo(b []byte, version byte) []byte {
 	b = session.AppendDuration(b, x.delay)
-	b = append(b, x.lease[:]...)
+	b = append(b, x.leaseID[:]...)
 	b = session.AppendDuration(b, x.ttl)
-	b = session.AppendDuration(b, x.until)
+	b = session.AppendDuration(b, x.expiresAt)
 	b = binary.AppendUvarint(b, x.takenFrom)
 	b = append(b, byte(x.endReason))
 	b = session.AppendBytes(b, x.value)
@@ -101,18 +101,18 @@ func (x *holdExtra) appendTo(b []byte, version byte) []byte {
 	return b
 }
 
-func (s *holdDetails) appendTo(b []byte) []byte {
-	b = binary.AppendUvarint(b, uint64(s.count))
-	b = binary.AppendUvarint(b, uint64(len(s.slots)))
-	for _, n := range s.slots {
+func (d *holdDetails) appendTo(b []byte) []byte {
+	b = binary.AppendUvarint(b, uint64(d.count))
+	b = binary.AppendUvarint(b, uint64(len(d.slots)))
+	for _, n := range d.slots {
 		b = binary.AppendUvarint(b, uint64(n))
 	}
-	b = binary.AppendUvarint(b, s.parent)
-	b = binary.AppendUvarint(binary.AppendUvarint(b, s.successor), s.successorSeq)
-	b = session.AppendBool(b, s.broken != nil)
-	if s.broken != nil {
-		b = session.AppendBytes(session.AppendBytes(b, s.broken.By), s.broken.Reason)
-		b = session.AppendDuration(session.AppendDuration(b, s.broken.Grace), s.broken.At)
+	b = binary.AppendUvarint(b, d.parent)
+	b = binary.AppendUvarint(binary.AppendUvarint(b, d.successor), d.successorSeq)
+	b = session.AppendBool(b, d.breakMark != nil)
+	if d.breakMark != nil {
+		b = session.AppendBytes(session.AppendBytes(b, d.breakMark.By), d.breakMark.Reason)
+		b = session.AppendDuration(session.AppendDuration(b, d.breakMark.Grace), d.breakMark.At)
 	}
 	return b
 }
@@ -124,33 +124,33 @@ func sessionIndex(c *clientSession) uint64 {
 	return c.Ref().Index
 }
 
-func (w *wait) state() *rowState { return &w.row }
-func (w *wait) exists() bool     { return !w.removed }
+func (w *waiter) state() *rowState { return &w.row }
+func (w *waiter) exists() bool     { return !w.removed }
 
-func (w *wait) appendKey(b []byte) []byte {
+func (w *waiter) appendKey(b []byte) []byte {
 	return binary.BigEndian.AppendUint64(appendKey64(b, keyWait, w.session.Ref().Index), w.seq)
 }
 
-// waitWithOptions is the version of a wait record that adds the priority, count and parent of
+// waiterWithOptions is the version of a waiter record that adds the priority, count and parent of
 // cluster version 3.
-const waitWithOptions = 2
+const waiterWithOptions = 2
 
-// waitWithMinimum is the version that adds the minimum hold time to a waitWithOptions record.
-const waitWithMinimum = 3
+// waiterWithMinHold is the version that adds the minimum hold time to a waiterWithOptions record.
+const waiterWithMinHold = 3
 
-// hasOptions reports whether the record of the wait needs the fields of waitWithOptions.
-func (w *wait) hasOptions() bool {
+// hasOptions reports whether the record of the waiter needs the fields of waiterWithOptions.
+func (w *waiter) hasOptions() bool {
 	return w.outcome.Code == 0 &&
 		(priorityOf(w.pos) > 0 || w.count > 0 || w.extras().parent != 0 || w.extras().minHold != 0)
 }
 
-func (w *wait) appendValue(b []byte) []byte {
+func (w *waiter) appendValue(b []byte) []byte {
 	x, hasOptions := w.extras(), w.hasOptions()
 	switch {
 	case hasOptions && x.minHold != 0:
-		b = append(b, waitWithMinimum)
+		b = append(b, waiterWithMinHold)
 	case hasOptions:
-		b = append(b, waitWithOptions)
+		b = append(b, waiterWithOptions)
 	default:
 		b = append(b, recordVersion)
 	}
@@ -162,9 +162,9 @@ func (w *wait) appendValue(b []byte) []byte {
 	b = append(b, byte(w.mode))
 	b = binary.AppendUvarint(b, w.owner)
 	b = session.AppendDuration(b, w.since)
-	b = session.AppendDuration(b, w.until)
+	b = session.AppendDuration(b, w.timeoutAt)
 	b = session.AppendDuration(b, w.delay)
-	b = append(b, x.lease[:]...)
+	b = append(b, x.leaseID[:]...)
 	b = session.AppendDuration(b, x.ttl)
 	b = session.AppendBytes(b, w.value)
 	b = session.AppendBytes(b, w.metadata)
@@ -187,8 +187,8 @@ func (s *sharedState) exists() bool     { return !s.lock.removed }
 
 func (s *sharedState) appendKey(b []byte) []byte { return append(append(b, keyLock), s.lock.name...) }
 
-// Later versions of the sharedState record. All of them add scanFrom. The last two also encode the
-// lock's flag of the same name.
+// Later versions of the sharedState record. All of them add scanFrom. The versions sharedFixed and
+// sharedFixedUntilIdle also mean that lock.fixed or lock.fixedUntilIdle is set.
 const (
 	sharedDeferred       = 2
 	sharedFixed          = 3
@@ -212,9 +212,9 @@ func (s *sharedState) appendValue(b []byte) []byte {
 	}
 	b = binary.AppendUvarint(b, uint64(s.lock.limit))
 	b = binary.AppendUvarint(b, s.floor)
-	b = binary.AppendUvarint(b, s.newest)
-	b = append(b, byte(s.last.How))
-	b = binary.AppendUvarint(b, s.last.Token)
+	b = binary.AppendUvarint(b, s.newestToken)
+	b = append(b, byte(s.lastEnd.How))
+	b = binary.AppendUvarint(b, s.lastEnd.Token)
 	return binary.AppendUvarint(b, s.deferredKey)
 }
 
@@ -223,8 +223,8 @@ func (t *tombstone) exists() bool              { return !t.removed }
 func (t *tombstone) appendKey(b []byte) []byte { return append(append(b, keyTombstone), t.name...) }
 
 func (t *tombstone) appendValue(b []byte) []byte {
-	b = append(b, recordVersion, byte(t.ending.How))
-	b = binary.AppendUvarint(b, t.ending.Token)
+	b = append(b, recordVersion, byte(t.lastEnd.How))
+	b = binary.AppendUvarint(b, t.lastEnd.Token)
 	return binary.AppendUvarint(b, t.key)
 }
 
@@ -267,10 +267,10 @@ func decodeResult(stored session.Result) (r Reply, fingerprint uint32) {
 	return r, binary.BigEndian.Uint32(b[:])
 }
 
-// addSaturating returns from+length, or Forever if the sum would exceed it.
-func addSaturating(from, length time.Duration) time.Duration {
-	if length >= Forever-from {
+// addSaturating returns start+length, or Forever if the sum would exceed it.
+func addSaturating(start, length time.Duration) time.Duration {
+	if length >= Forever-start {
 		return Forever
 	}
-	return from + length
+	return start + length
 }

@@ -10,7 +10,7 @@ import (
 // findLock cleans up the named lock and returns it, or nil if it does not exist.
 func (t *Table) findLock(name string) *lock {
 	l := t.locks[name]
-	if l == nil || !t.hasObsolete() && t.deferred.len() == 0 {
+	if l == nil || !t.hasObsolete() && t.deferredLocks.len() == 0 {
 		return l
 	}
 	t.cleanUp(l)
@@ -31,8 +31,8 @@ func (t *Table) findSessionHold(c *clientSession, name string, token uint64) *ho
 }
 
 func (t *Table) release(cmd *Release) Reply {
-	c, reply, run := t.startRequest(&cmd.Request, t.requestFingerprint(kindRelease, cmd.Token, cmd.Name))
-	if !run {
+	c, reply, isNew := t.startRequest(&cmd.Request, t.requestFingerprint(kindRelease, cmd.Token, cmd.Name))
+	if !isNew {
 		return reply
 	}
 	h := t.findSessionHold(c, cmd.Name, cmd.Token)
@@ -54,29 +54,29 @@ func (t *Table) releaseLevel(h *hold) {
 		return
 	}
 	t.endHold(h, Released, t.clock)
-	t.promoteFreed()
+	t.processFreed()
 }
 
 // cancel undoes another request of the session. The Cancel and the grant are both log entries, so
 // they cannot race.
 func (t *Table) cancel(cmd *Cancel) Reply {
-	c, reply, run := t.startRequest(&cmd.Request, t.requestFingerprint(kindCancel, cmd.Target, cmd.Name))
-	if !run {
+	c, reply, isNew := t.startRequest(&cmd.Request, t.requestFingerprint(kindCancel, cmd.Target, cmd.Name))
+	if !isNew {
 		return reply
 	}
 	if w := c.Held.bySeq[cmd.Target]; w != nil {
 		if w.outcome.Code == 0 && t.version > VersionFirst && !containsName(cmd.Name, slices.Values(w.locks)) {
 			return t.saveReply(c, cmd.Seq, Reply{Code: Invalid})
 		}
-		reply = t.waitStatus(w)
+		reply = t.waiterStatus(w)
 		if reply.Code == Queued {
-			t.failWait(w, Cancelled)
-			t.promoteFreed()
+			t.failWaiter(w, Cancelled)
+			t.processFreed()
 			reply = w.outcome
 		}
-	} else if reply, run = t.checkSeq(c, cmd.Target, 0); run {
-		// The Cancel overtook its target. Store a result for the target, so that the target is not
-		// executed when it arrives.
+	} else if reply, isNew = t.checkSeq(c, cmd.Target, 0); isNew {
+		// The Cancel arrived before its target. Store a result for the target, so that the target
+		// is not executed when it arrives.
 		fingerprint := t.fingerprint
 		t.fingerprint = 0 // The target's fingerprint is unknown.
 		reply = t.saveReply(c, cmd.Target, Reply{Code: Cancelled})
@@ -107,14 +107,14 @@ func containsName(name string, locks iter.Seq[*lock]) bool {
 // nameMismatch reports whether the session has a hold with this token that does not include the
 // name. It searches only the newest holds, and counts them as steps from cluster version 5 on.
 func (t *Table) nameMismatch(c *clientSession, name string, token uint64) bool {
-	held, n := c.Held.lastHold, 0
-	for ; held != nil && held.token > token && n < MaxEntryRecords; n++ {
-		held = held.prev
+	h, n := c.Held.lastHold, 0
+	for ; h != nil && h.token > token && n < MaxEntryRecords; n++ {
+		h = h.prev
 	}
 	if t.version >= VersionMinHold {
 		t.cost.Steps += n
 	}
-	return held != nil && held.token == token && !containsName(name, held.locks)
+	return h != nil && h.token == token && !containsName(name, h.locks)
 }
 
 // undoGrant ends the hold that a canceled request created, but never a newer hold. The token is
@@ -126,9 +126,9 @@ func (t *Table) undoGrant(c *clientSession, name string, token uint64) {
 	}
 	h := l.holder(token)
 	if h != nil && t.isValid(h) && (h.session == c || h.session == nil) {
-		h.dropMinimum()
+		h.clearMinHold()
 		t.endHold(h, Released, t.clock)
-		t.promoteFreed()
+		t.processFreed()
 	}
 }
 
@@ -144,8 +144,8 @@ func (t *Table) undoReentry(c *clientSession, cmd *Cancel, token uint64) Reply {
 }
 
 func (t *Table) setValue(cmd *SetValue) Reply {
-	c, reply, run := t.startRequest(&cmd.Request, t.requestFingerprint(kindSetValue, cmd.Token, cmd.Name))
-	if !run {
+	c, reply, isNew := t.startRequest(&cmd.Request, t.requestFingerprint(kindSetValue, cmd.Token, cmd.Name))
+	if !isNew {
 		return reply
 	}
 	h := t.findSessionHold(c, cmd.Name, cmd.Token)
@@ -173,7 +173,7 @@ func (t *Table) findLease(name string, id session.ID, token uint64) *hold {
 		return nil
 	}
 	h := l.holder(token)
-	if h == nil || h.session != nil || h.extras().lease != id || !t.isValid(h) {
+	if h == nil || h.session != nil || h.extras().leaseID != id || !t.isValid(h) {
 		return nil
 	}
 	return h
@@ -185,14 +185,14 @@ func (t *Table) renewLease(cmd *RenewLease) Reply {
 		return Reply{Code: Gone}
 	}
 	if t.renewalExceedsGrace(h, cmd.TTL) {
-		return Reply{Code: BeingBroken, Token: h.token, Deadline: h.extra.until}
+		return Reply{Code: BeingBroken, Token: h.token, Deadline: h.extra.expiresAt}
 	}
-	if until := addSaturating(t.clock, cmd.TTL); until > h.extra.until {
-		h.extra.until = until
-		t.deadlines.move(h.extra.deadline, until)
+	if expiresAt := addSaturating(t.clock, cmd.TTL); expiresAt > h.extra.expiresAt {
+		h.extra.expiresAt = expiresAt
+		t.deadlines.move(h.extra.deadline, expiresAt)
 		t.touch(h)
 	}
-	return Reply{Code: OK, Token: h.token, Deadline: h.extra.until}
+	return Reply{Code: OK, Token: h.token, Deadline: h.extra.expiresAt}
 }
 
 func (t *Table) releaseLease(cmd *ReleaseLease) Reply {
@@ -201,64 +201,64 @@ func (t *Table) releaseLease(cmd *ReleaseLease) Reply {
 		return Reply{Code: Gone}
 	}
 	t.endHold(h, Released, t.clock)
-	t.promoteFreed()
+	t.processFreed()
 	return Reply{Code: OK, Token: cmd.Token}
 }
 
 // takeLease transfers a lease to a new holder. The grant bypasses the queue, because the locks are
 // never free.
 func (t *Table) takeLease(cmd *TakeLease) Reply {
-	old := t.findLease(cmd.Name, cmd.ID, cmd.Token)
-	if old == nil {
+	oldLease := t.findLease(cmd.Name, cmd.ID, cmd.Token)
+	if oldLease == nil {
 		return t.replayTakeover(cmd)
 	}
-	if t.clock < t.embargo {
+	if t.clock < t.embargoEnd {
 		return Reply{Code: Embargo}
 	}
-	if old.details().broken != nil {
-		return Reply{Code: BeingBroken, Token: old.token, Deadline: old.extra.until}
+	if oldLease.details().breakMark != nil {
+		return Reply{Code: BeingBroken, Token: oldLease.token, Deadline: oldLease.extra.expiresAt}
 	}
-	locks := slices.Collect(old.locks)
+	locks := slices.Collect(oldLease.locks)
 	if t.leaseIDInUse(locks, cmd.NewID) {
 		return Reply{Code: AlreadyHeld}
 	}
-	oldAccount := old.extra.account
+	oldAccount := oldLease.extra.account
 	if cmd.For != nil && (oldAccount == nil || oldAccount.Name != cmd.For.Name) &&
 		t.accounts[cmd.For.Name].atHoldQuota(cmd.For) {
 		return Reply{Code: HoldQuota}
 	}
-	x := newHoldExtra(locks, old.extra.delay, cmd.NewID, cmd.TTL, old.extra.value,
-		slices.Clone(cmd.Metadata), newHoldDetails(old.details().count, 0))
-	x.takenFrom = old.token
+	x := newHoldExtra(locks, oldLease.extra.delay, cmd.NewID, cmd.TTL, oldLease.extra.value,
+		slices.Clone(cmd.Metadata), newHoldDetails(oldLease.details().count, 0))
+	x.takenFrom = oldLease.token
 	if t.version >= VersionMinHold {
-		x.inheritSlots(old)
+		x.inheritSlots(oldLease)
 	}
-	t.cancelDeadline(&old.extra.deadline)
-	t.unindexLease(old)
+	t.cancelDeadline(&oldLease.extra.deadline)
+	t.unindexLease(oldLease)
 	if x.account = oldAccount; cmd.For != nil {
 		x.account = t.accountByName(cmd.For.Name)
 	}
-	t.notifyRevoked(old, HandedOver)
-	t.recordHoldTime(old, t.clock, HandedOver)
-	t.emitHoldEvent(HoldEnded, old, HandedOver, t.clock)
-	old.removed = true
+	t.notifyRevoked(oldLease, HandedOver)
+	t.recordHoldTime(oldLease, t.clock, HandedOver)
+	t.emitHoldEvent(HoldEnded, oldLease, HandedOver, t.clock)
+	oldLease.removed = true
 	t.holds--
-	t.touch(old)
+	t.touch(oldLease)
 	for _, l := range locks {
-		l.remove(old)
+		l.remove(oldLease)
 		if l.shared != nil {
-			l.shared.last = Ending{How: HandedOver, Token: old.token}
+			l.shared.lastEnd = Ending{How: HandedOver, Token: oldLease.token}
 		}
 	}
-	r := t.grant(nil, old.owner, old.mode, locks, x)
-	r.Previous = Ending{How: HandedOver, Token: old.token}
+	r := t.grant(nil, oldLease.owner, oldLease.mode, locks, x)
+	r.Previous = Ending{How: HandedOver, Token: oldLease.token}
 	return r
 }
 
 // indexTakeover indexes a lease that resulted from a takeover, for replayTakeover.
 func (t *Table) indexTakeover(h *hold) {
-	if from := h.extra.takenFrom; from != 0 {
-		t.takenOver[from] = h
+	if oldToken := h.extra.takenFrom; oldToken != 0 {
+		t.takeovers[oldToken] = h
 	}
 }
 
@@ -268,12 +268,13 @@ func (t *Table) replayTakeover(cmd *TakeLease) Reply {
 	if l == nil {
 		return Reply{Code: Gone}
 	}
-	h := t.takenOver[cmd.Token]
-	if h == nil || l.holder(h.token) != h || h.extra.lease != cmd.NewID || !t.isValid(h) {
+	h := t.takeovers[cmd.Token]
+	if h == nil || l.holder(h.token) != h || h.extra.leaseID != cmd.NewID || !t.isValid(h) {
 		return Reply{Code: Gone}
 	}
 	return Reply{
-		Code: Granted, Index: h.index, Token: h.token, Floor: t.floorOf(h, l), Deadline: h.extra.until, Slot: h.slot,
+		Code: Granted, Index: h.index, Token: h.token, Floor: t.floorOf(h, l),
+		Deadline: h.extra.expiresAt, Slot: h.slot,
 		Previous: Ending{How: HandedOver, Token: cmd.Token},
 	}
 }

@@ -22,7 +22,8 @@ const (
 	// Queued means that the request is waiting. Its outcome is reported by a WaitEnded effect and
 	// returned to retries.
 	Queued Code = 4
-	// Held means that a request without a wait time was blocked by a holder or an earlier waiter.
+	// Held means that the request did not allow waiting, and a holder or an earlier waiter blocked
+	// it.
 	Held Code = 5
 	// TimedOut means that the wait time elapsed.
 	TimedOut Code = 6
@@ -46,7 +47,7 @@ const (
 	WindowFull Code = 14
 	// Invalid means that a field of the command is invalid.
 	Invalid Code = 15
-	// Embargo means that this incarnation of the cluster does not grant locks yet.
+	// Embargo means that the cluster does not grant locks yet after a restore or recovery.
 	Embargo Code = 16
 	// TooManyHolds means that the session has reached MaxSessionHolds.
 	TooManyHolds Code = 17
@@ -54,7 +55,8 @@ const (
 	TooManyWaits Code = 18
 	// TooManyWaiters means that the lock has reached MaxWaiters.
 	TooManyWaiters Code = 19
-	// TooManyHere means that the session has reached MaxRecordsPerName on this lock.
+	// TooManyRecords means that the session already has MaxRecordsPerName holds and waiters on this
+	// lock.
 	TooManyHere Code = 20
 	// Ignored means that the command had no effect, usually because the leader created it in a
 	// different term than that of its entry.
@@ -66,7 +68,7 @@ const (
 	BeingBroken Code = 23
 	// SessionQuota means that the account has reached its session quota.
 	SessionQuota Code = 24
-	// HoldQuota means that the account has reached its hold quota, which includes waits.
+	// HoldQuota means that the account has reached its hold quota, which includes waiters.
 	HoldQuota Code = 25
 	// WaitQuota means that the account has reached its wait quota.
 	WaitQuota Code = 26
@@ -86,7 +88,7 @@ const (
 	Forgotten  = locktypes.Forgotten
 )
 
-// Ending describes how an earlier hold of a lock ended.
+// HoldEnd describes how an earlier hold of a lock ended.
 type Ending = locktypes.Ending
 
 // Reply is the result of one command. A retry gets the same reply, except for Ahead and Behind,
@@ -114,8 +116,9 @@ type Reply struct {
 	// Behind is the number of waiters that remain after a grant, in the longest of the hold's
 	// queues.
 	Behind int
-	// Previous describes how the hold before a grant ended. For several names it is the most severe
-	// ending. For example, Expired takes precedence over Closed, and Closed over Released.
+	// Previous describes how the lock's previous hold ended. It is set for a grant. For several
+	// names it has the most severe end reason. For example, Expired takes precedence over Closed,
+	// and Closed over Released.
 	Previous Ending
 }
 
@@ -161,7 +164,7 @@ type Effect struct {
 	Token uint64
 	// How is the end reason. It is set for Ended and Revoked.
 	How EndReason
-	// Reply is the outcome of the wait. It is set for WaitEnded.
+	// Reply is the outcome of the waiter. It is set for WaitEnded.
 	Reply Reply
 }
 
@@ -169,11 +172,11 @@ type Effect struct {
 // How is set. An immediate grant is reported as a wait with zero duration.
 //
 // When a session ends, each of its holds is reported when its record is removed, with a duration
-// that stops at the end of the session. The session's waits are not reported.
+// that stops at the end of the session. The session's waiters are not reported.
 type Timing struct {
-	Name string // first name of the wait or hold
+	Name string // first name of the waiter or hold
 	Took time.Duration
-	Code Code      // outcome of a wait: Granted, TimedOut, Cancelled or AlreadyHeld
+	Code Code      // outcome of a waiter: Granted, TimedOut, Cancelled or AlreadyHeld
 	How  EndReason // end reason of a hold
 }
 

@@ -14,17 +14,18 @@ import (
 // RevocationRetention is how long, in cluster time, a [Revocation] is kept while its session is
 // live.
 //
-// A node sends a session's revocations before it confirms a keepalive. One TTL after a revocation
-// was committed, the client has therefore either received it or lost its session. The retention is
-// much longer than the maximum TTL because it counts from the entry's timestamp, and keepalives are
-// still confirmed between the timestamp and the commit.
+// A node sends a session's revocations before it confirms a keepalive. Within one TTL of the
+// commit, the client has therefore either received a revocation or lost its session.
+//
+// The retention period is much longer than the maximum TTL because it starts at the entry's
+// timestamp. The commit can be considerably later, and nodes keep confirming keepalives in between.
 const RevocationRetention = 3 * session.MaxTTL
 
 // revocationsPerEntry is the maximum number of expired revocations that one entry removes. An entry
 // adds at most one.
 const revocationsPerEntry = 8
 
-// Revocation records that a break ended a hold of a session that is still alive.
+// Revocation records that an operator's [Break] ended a hold of a session that is still alive.
 type Revocation struct {
 	Session session.Ref
 	Name    string // first name of the hold
@@ -137,16 +138,16 @@ func (l *Loader) readRevocation(key []byte, c session.Cursor) (row, error) {
 // attachRevocations attaches the loaded revocations to their sessions.
 func (l *Loader) attachRevocations() error {
 	slices.SortFunc(l.revocations, func(a, b *revocation) int { return cmp.Compare(a.Index, b.Index) })
-	var previous uint64
+	var previousIndex uint64
 	for _, r := range l.revocations {
 		c := l.table.sessions.At(r.Session.Index)
 		switch {
 		case c == nil:
 			return fmt.Errorf("%w: revocation %d: %w", ErrCorrupt, r.Index, errNoSession)
-		case r.Index <= previous || r.Index > l.table.index:
+		case r.Index <= previousIndex || r.Index > l.table.index:
 			return fmt.Errorf("%w: revocation %d: %w", ErrCorrupt, r.Index, session.ErrRange)
 		}
-		previous, r.Session = r.Index, c.Ref()
+		previousIndex, r.Session = r.Index, c.Ref()
 		l.table.addRevocation(c, r)
 	}
 	return nil

@@ -72,8 +72,8 @@ func (fx *fixture) expect(got, want locktable.Code) {
 	}
 }
 
-// checkEntryLimits cuts the changes, checks them against the limits for one entry, and returns the
-// number of changed records.
+// checkEntryLimits calls Table.Cut, checks the changes against the limits for one entry, and
+// returns the number of changed records.
 func (fx *fixture) checkEntryLimits() int {
 	fx.t.Helper()
 	records, bytes := fx.table.Cut().Records, 0
@@ -132,8 +132,8 @@ func TestReleaseGrantsOneOfManyWaiters(t *testing.T) {
 		if len(finished) != 1 || finished[0].Session != queue[i] || len(applied.Effects) != 3 {
 			t.Fatalf("release %d: got effects %+v, want 3 with one grant to the next waiter", i, applied.Effects)
 		}
-		// The changed records are the old hold, the new hold, the wait, the lock and the releasing
-		// session. The old hold is included only if it existed at the previous cut.
+		// The changed records are the old hold, the new hold, the waiter, the lock and the
+		// releasing session. The old hold is included only if it existed at the previous cut.
 		if n := fx.checkEntryLimits(); n > 5 {
 			t.Fatalf("release %d changed %d records, want at most 5", i, n)
 		}
@@ -145,15 +145,15 @@ func TestReleaseGrantsOneOfManyWaiters(t *testing.T) {
 func TestHugeSessionExpiresIncrementally(t *testing.T) {
 	const holds = 200_000
 	fx := newFixture(t)
-	big, other := fx.open(), fx.open()
+	bigSession, otherSession := fx.open(), fx.open()
 	for i := range holds {
-		fx.expect(fx.acquire(big, locktable.Exclusive, 0, fmt.Sprint("big/", i)).Code, locktable.Granted)
+		fx.expect(fx.acquire(bigSession, locktable.Exclusive, 0, fmt.Sprint("big/", i)).Code, locktable.Granted)
 		if fx.table.Full() {
 			fx.table.Cut()
 		}
 	}
 	fx.table.Cut()
-	fx.apply(&locktable.Expire{Term: 1, Lives: []session.Ref{big}})
+	fx.apply(&locktable.Expire{Term: 1, Lives: []session.Ref{bigSession}})
 	fx.checkEntryLimits()
 	ticks := 0
 	for ; fx.table.Work().Left; ticks++ {
@@ -161,7 +161,7 @@ func TestHugeSessionExpiresIncrementally(t *testing.T) {
 		fx.checkEntryLimits()
 		// Between ticks, other sessions can acquire the locks of the expired session.
 		name := fmt.Sprint("big/", holds-1-ticks)
-		reply := fx.acquire(other, locktable.Exclusive, 0, name)
+		reply := fx.acquire(otherSession, locktable.Exclusive, 0, name)
 		fx.expect(reply.Code, locktable.Granted)
 		if reply.Previous.How != locktable.Expired {
 			t.Fatalf("%s: previous hold ended as %s, want expired", name, reply.Previous.How)
@@ -184,7 +184,7 @@ func TestHugeSessionExpiresIncrementally(t *testing.T) {
 func TestManyReadersAreGrantedIncrementallyInOrder(t *testing.T) {
 	const readers = 5000
 	fx := newFixture(t)
-	writer, late := fx.open(), fx.open()
+	writer, lateReader := fx.open(), fx.open()
 	fx.expect(fx.acquire(writer, locktable.Exclusive, 0, "x").Code, locktable.Granted)
 	var order []session.Ref
 	var ref session.Ref
@@ -201,17 +201,17 @@ func TestManyReadersAreGrantedIncrementallyInOrder(t *testing.T) {
 	for _, record := range all.Records {
 		store.records[string(record.Key)] = record.Value
 	}
-	store.last = all
+	store.lastChanges = all
 	var granted []session.Ref
 	collect := func(effects []locktable.Effect) {
 		for _, e := range finishedWaits(effects) {
 			granted = append(granted, e.Session)
 		}
-		store.cut(t, fx.table)
+		store.storeChanges(t, fx.table)
 	}
 	collect(fx.apply(&locktable.Release{Request: fx.request(writer), Name: "x", Token: 1}).Effects)
 	// A new request must not overtake the waiters whose grants are deferred.
-	req := fx.request(late)
+	req := fx.request(lateReader)
 	applied := fx.apply(&locktable.Acquire{Request: req, Names: []string{"x"}, Mode: locktable.Shared})
 	fx.expect(applied.Reply.Code, locktable.Held)
 	collect(applied.Effects)
@@ -244,9 +244,9 @@ func TestManyLeasesExpireTogether(t *testing.T) {
 	fx.table.Cut()
 	fx.clock = time.Minute
 	// A lease is invalid after its deadline, even if the deadline has not fired yet.
-	last := fmt.Sprint("l/", leases-1)
-	fx.expect(fx.apply(&locktable.RenewLease{Name: last, ID: session.ID{1}, Token: leases, TTL: time.Hour}).Reply.Code,
-		locktable.Gone)
+	lastName := fmt.Sprint("l/", leases-1)
+	renew := &locktable.RenewLease{Name: lastName, ID: session.ID{1}, Token: leases, TTL: time.Hour}
+	fx.expect(fx.apply(renew).Reply.Code, locktable.Gone)
 	fx.checkEntryLimits()
 	if c := fx.table.CheckToken("l/9999", 10_000); c.Validity != locktable.Free {
 		t.Fatalf("token of an expired lease is %s, want free", c.Validity)
@@ -265,28 +265,28 @@ func TestManyNamesNeverDeadlock(t *testing.T) {
 	const names, clients = 10_000, 500
 	fx := newFixture(t)
 	rng := rand.New(rand.NewPCG(1, 2))
-	type holding struct {
+	type heldLock struct {
 		ref  session.Ref
 		name string
 	}
-	held := make(map[uint64]holding)
-	first := make(map[session.Ref]string)
+	held := make(map[uint64]heldLock)
+	firstName := make(map[session.Ref]string)
 	for range clients {
 		s := fx.open()
 		var requested []string
 		for _, n := range rng.Perm(names)[:locktable.MaxNames] {
 			requested = append(requested, fmt.Sprint("n/", n))
 		}
-		first[s] = requested[0]
+		firstName[s] = requested[0]
 		reply := fx.acquire(s, locktable.Exclusive, locktable.Forever, requested...)
 		if reply.Code == locktable.Granted {
-			held[reply.Token] = holding{s, requested[0]}
+			held[reply.Token] = heldLock{s, requested[0]}
 		} else {
 			fx.expect(reply.Code, locktable.Queued)
 		}
 	}
 	fx.table.Cut()
-	done := 0
+	numReleased := 0
 	for len(held) > 0 {
 		tokens := make([]uint64, 0, len(held))
 		for token := range held {
@@ -298,17 +298,17 @@ func TestManyNamesNeverDeadlock(t *testing.T) {
 		delete(held, token)
 		applied := fx.apply(&locktable.Release{Request: fx.request(h.ref), Name: h.name, Token: token})
 		fx.expect(applied.Reply.Code, locktable.OK)
-		done++
+		numReleased++
 		for _, e := range finishedWaits(applied.Effects) {
-			held[e.Reply.Token] = holding{e.Session, first[e.Session]}
+			held[e.Reply.Token] = heldLock{e.Session, firstName[e.Session]}
 		}
 		if fx.checkEntryLimits(); fx.table.Work().Left {
 			t.Fatalf("entry %d deferred work, want none", fx.index)
 		}
 	}
-	if locks, _, _ := fx.table.Len(); done != clients || locks != 0 {
+	if locks, _, _ := fx.table.Len(); numReleased != clients || locks != 0 {
 		t.Fatalf("%d of %d clients were granted and %d locks remain, want all granted and no locks",
-			done, clients, locks)
+			numReleased, clients, locks)
 	}
 }
 
@@ -316,17 +316,17 @@ func TestManyNamesNeverDeadlock(t *testing.T) {
 // the cleanup keeps its queue position and is granted as soon as it reaches the front.
 func TestAcquireDuringSessionCleanup(t *testing.T) {
 	fx := newFixture(t)
-	expired, next, last := fx.open(), fx.open(), fx.open()
-	all := names("x/", 0, locktable.MaxNames)
+	expired, nextSession, lastSession := fx.open(), fx.open(), fx.open()
+	lockNames := numberedNames("x/", 0, locktable.MaxNames)
 	for i := range 20 {
-		batch := names("dead/", i*locktable.MaxNames, locktable.MaxNames)
+		batch := numberedNames("dead/", i*locktable.MaxNames, locktable.MaxNames)
 		fx.expect(fx.acquire(expired, locktable.Exclusive, 0, batch...).Code, locktable.Granted)
 	}
-	fx.expect(fx.acquire(expired, locktable.Exclusive, 0, all...).Code, locktable.Granted)
+	fx.expect(fx.acquire(expired, locktable.Exclusive, 0, lockNames...).Code, locktable.Granted)
 	for range locktable.MaxRecordsPerName - 1 {
-		fx.expect(fx.acquire(expired, locktable.Exclusive, locktable.Forever, all...).Code, locktable.Queued)
+		fx.expect(fx.acquire(expired, locktable.Exclusive, locktable.Forever, lockNames...).Code, locktable.Queued)
 	}
-	fx.expect(fx.acquire(next, locktable.Shared, locktable.Forever, all...).Code, locktable.Queued)
+	fx.expect(fx.acquire(nextSession, locktable.Shared, locktable.Forever, lockNames...).Code, locktable.Queued)
 	fx.table.Cut()
 	var finished []locktable.Effect
 	apply := func(cmd locktable.Command) {
@@ -334,14 +334,16 @@ func TestAcquireDuringSessionCleanup(t *testing.T) {
 		fx.checkEntryLimits()
 	}
 	apply(&locktable.Expire{Term: 1, Lives: []session.Ref{expired}})
-	apply(&locktable.Acquire{Request: fx.request(last), Names: all, Mode: locktable.Exclusive, Wait: locktable.Forever})
+	apply(&locktable.Acquire{
+		Request: fx.request(lastSession), Names: lockNames, Mode: locktable.Exclusive, Wait: locktable.Forever,
+	})
 	for fx.table.Work().Left {
 		apply(&locktable.Tick{Term: 1})
 	}
-	if len(finished) != 1 || finished[0].Session != next || finished[0].Reply.Code != locktable.Granted {
+	if len(finished) != 1 || finished[0].Session != nextSession || finished[0].Reply.Code != locktable.Granted {
 		t.Fatalf("got %d finished waits, want one grant to the first live waiter: %+v", len(finished), finished)
 	}
-	release := &locktable.Release{Request: fx.request(next), Name: all[0], Token: finished[0].Reply.Token}
+	release := &locktable.Release{Request: fx.request(nextSession), Name: lockNames[0], Token: finished[0].Reply.Token}
 	fx.expect(fx.apply(release).Reply.Code, locktable.OK)
 	if held, waits := fx.table.Totals(); held != 1 || waits != 0 {
 		t.Fatalf("got %d holds and %d waits, want 1 and 0", held, waits)
@@ -349,10 +351,10 @@ func TestAcquireDuringSessionCleanup(t *testing.T) {
 }
 
 // Many sessions that wait for one lock expire within a few entries. Cluster version 1 must skip
-// their waits while the lock remains in use.
+// their waiters while the lock remains in use.
 func TestManyExpiredWaitersAreSkipped(t *testing.T) {
 	fx := newV1Fixture(t)
-	holder, next := fx.open(), fx.open()
+	holder, nextSession := fx.open(), fx.open()
 	fx.expect(fx.acquire(holder, locktable.Exclusive, 0, "x").Code, locktable.Granted)
 	var expired []session.Ref
 	for range 4 * locktable.MaxExpireSessions {
@@ -360,17 +362,17 @@ func TestManyExpiredWaitersAreSkipped(t *testing.T) {
 		fx.expect(fx.acquire(s, locktable.Exclusive, locktable.Forever, "x").Code, locktable.Queued)
 		expired = append(expired, s)
 	}
-	fx.expect(fx.acquire(next, locktable.Exclusive, locktable.Forever, "x").Code, locktable.Queued)
+	fx.expect(fx.acquire(nextSession, locktable.Exclusive, locktable.Forever, "x").Code, locktable.Queued)
 	fx.table.Cut()
-	for part := range slices.Chunk(expired, locktable.MaxExpireSessions) {
-		fx.apply(&locktable.Expire{Term: 1, Lives: part})
+	for batch := range slices.Chunk(expired, locktable.MaxExpireSessions) {
+		fx.apply(&locktable.Expire{Term: 1, Lives: batch})
 		fx.checkEntryLimits()
 	}
-	if v, _ := fx.table.Lock("x", 10); v.Queue != 1 || len(v.Waiters) != 1 || v.Waiters[0].Session != next {
+	if v, _ := fx.table.Lock("x", 10); v.Queue != 1 || len(v.Waiters) != 1 || v.Waiters[0].Session != nextSession {
 		t.Fatalf("got %d waiters (%+v), want only the live one", v.Queue, v.Waiters)
 	}
 	finished := finishedWaits(fx.apply(&locktable.Release{Request: fx.request(holder), Name: "x", Token: 1}).Effects)
-	if len(finished) != 1 || finished[0].Session != next {
+	if len(finished) != 1 || finished[0].Session != nextSession {
 		t.Fatalf("release finished waits %+v, want only the live waiter", finished)
 	}
 	fx.checkEntryLimits()
@@ -384,7 +386,7 @@ func TestManyExpiredWaitersAreSkipped(t *testing.T) {
 // to be acquired as a different kind of lock.
 func TestObsoleteLockCanChangeKind(t *testing.T) {
 	fx := newV1Fixture(t)
-	next := fx.open()
+	nextSession := fx.open()
 	var expired []session.Ref
 	for range 20 {
 		s := fx.open()
@@ -402,21 +404,23 @@ func TestObsoleteLockCanChangeKind(t *testing.T) {
 		}
 	}
 	req := fx.request(expired[0])
-	extra := &locktable.Acquire{Request: req, Names: []string{"x"}, Mode: locktable.Slot, Limit: 5000, Owner: req.Seq}
-	fx.expect(fx.apply(extra).Reply.Code, locktable.TooManyHere)
-	fx.expect(fx.acquire(next, locktable.Exclusive, 0, "x").Code, locktable.WrongKind)
+	extraAcquire := &locktable.Acquire{
+		Request: req, Names: []string{"x"}, Mode: locktable.Slot, Limit: 5000, Owner: req.Seq,
+	}
+	fx.expect(fx.apply(extraAcquire).Reply.Code, locktable.TooManyHere)
+	fx.expect(fx.acquire(nextSession, locktable.Exclusive, 0, "x").Code, locktable.WrongKind)
 	fx.table.Cut()
 	fx.apply(&locktable.Expire{Term: 1, Lives: expired})
 	fx.checkEntryLimits()
 	if _, ok := fx.table.Lock("x", 1); ok {
 		t.Fatal("the lock exists after all its holders expired")
 	}
-	fx.expect(fx.acquire(next, locktable.Exclusive, 0, "x").Code, locktable.Granted)
+	fx.expect(fx.acquire(nextSession, locktable.Exclusive, 0, "x").Code, locktable.Granted)
 	fx.checkEntryLimits()
-	fx.expect(fx.acquire(next, locktable.Shared, 0, "x").Code, locktable.Held)
+	fx.expect(fx.acquire(nextSession, locktable.Shared, 0, "x").Code, locktable.Held)
 	fx.tickAll()
 	v, ok := fx.table.Lock("x", 5)
-	if !ok || v.Held != 1 || v.Limit != 0 || v.Holders[0].Session != next {
+	if !ok || v.Held != 1 || v.Limit != 0 || v.Holders[0].Session != nextSession {
 		t.Fatalf("got lock %+v, want a read-write lock with only the new holder", v)
 	}
 	store := newMemStore()
@@ -424,7 +428,7 @@ func TestObsoleteLockCanChangeKind(t *testing.T) {
 	for _, record := range all.Records {
 		store.records[string(record.Key)] = record.Value
 	}
-	store.last = all
+	store.lastChanges = all
 	store.check(t, fx.table)
 }
 
@@ -464,9 +468,10 @@ func TestGrantsWithLargeValuesRespectByteLimit(t *testing.T) {
 	}
 }
 
-// A change set that is cut as soon as it is full fits into one transaction of the checkpoint store.
+// A change set fits into one transaction of the checkpoint store if Cut is called as soon as the
+// set is full.
 func TestFullSetFitsOneTransaction(t *testing.T) {
-	const transaction = 1_260_000
+	const maxTransactionBytes = 1_260_000
 	fx := newFixture(t)
 	rng := rand.New(rand.NewPCG(3, 3))
 	var sessions []session.Ref
@@ -502,7 +507,7 @@ func TestFullSetFitsOneTransaction(t *testing.T) {
 		for _, record := range fx.table.Cut().Records {
 			bytes += len(record.Key) + len(record.Value)
 		}
-		if bytes > transaction {
+		if bytes > maxTransactionBytes {
 			t.Fatalf("a full change set has %d bytes, more than fit into a transaction", bytes)
 		}
 		sessions[rng.IntN(len(sessions))] = fx.open()

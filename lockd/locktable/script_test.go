@@ -93,7 +93,7 @@ type scriptEnv struct {
 	clock    time.Duration
 	sessions map[string]session.Ref
 	store    *memStore
-	watch    watcher
+	watcher  watcher
 }
 
 func newScriptEnv(t *testing.T) *scriptEnv {
@@ -104,11 +104,11 @@ func newScriptEnv(t *testing.T) *scriptEnv {
 		term:     1,
 		sessions: make(map[string]session.Ref),
 		store:    newMemStore(),
-		watch:    newWatcher(),
+		watcher:  newWatcher(),
 	}
 }
 
-func id(name string) (id session.ID) {
+func idFromName(name string) (id session.ID) {
 	copy(id[:], name)
 	return id
 }
@@ -119,7 +119,7 @@ type args struct {
 	pairs map[string]string
 }
 
-func parse(line string) args {
+func parseLine(line string) args {
 	a := args{pairs: make(map[string]string)}
 	for word := range strings.FieldsSeq(line) {
 		if key, value, ok := strings.Cut(word, "="); ok {
@@ -158,7 +158,7 @@ func (env *scriptEnv) duration(s string, fallback time.Duration) time.Duration {
 }
 
 func (env *scriptEnv) runLine(line string) string {
-	a := parse(line)
+	a := parseLine(line)
 	switch a.words[0] {
 	case "time":
 		env.clock = env.duration(a.words[1], 0)
@@ -178,7 +178,7 @@ func (env *scriptEnv) runLine(line string) string {
 		return fmt.Sprintf("%s: %s until=%s elsewhere=%s",
 			line, explanation.Obstacle, explanation.Until, strings.Join(explanation.Elsewhere, ","))
 	case "revocations":
-		for r := range env.table.Revocations(id(a.words[1])) {
+		for r := range env.table.Revocations(idFromName(a.words[1])) {
 			line += fmt.Sprintf("\n    %s token=%d at=%s @%d", r.Name, r.Token, r.At, r.Index)
 		}
 		return line
@@ -246,9 +246,9 @@ func (env *scriptEnv) acquireMany(a args) string {
 		if err != nil || applied.Reply.Code != locktable.Granted {
 			env.t.Fatalf("acquire %s: got %v, %v; want granted", c.Names[0], applied.Reply.Code, err)
 		}
-		env.watch.applyEvents(env.t, applied.Events)
+		env.watcher.applyEvents(env.t, applied.Events)
 	}
-	env.store.cut(env.t, env.table)
+	env.store.storeChanges(env.t, env.table)
 	return fmt.Sprintf("%d granted", n)
 }
 
@@ -271,10 +271,10 @@ func (env *scriptEnv) apply(cmd locktable.Command) locktable.Applied {
 		env.t.Errorf("entry %d: Explain reported no obstacle for %s, but the reply is %v",
 			env.index, a.Names[0], applied.Reply.Code)
 	}
-	env.watch.applyEvents(env.t, applied.Events)
-	env.watch.removeGranted(applied.Effects)
+	env.watcher.applyEvents(env.t, applied.Events)
+	env.watcher.removeGranted(applied.Effects)
 	if !env.table.Work().Left {
-		env.watch.compare(env.t, env.table, applied.Events)
+		env.watcher.compare(env.t, env.table, applied.Events)
 	}
 	env.store.save(env.t, env.table)
 	return applied
@@ -282,11 +282,11 @@ func (env *scriptEnv) apply(cmd locktable.Command) locktable.Applied {
 
 func (env *scriptEnv) session(name string) session.Ref {
 	env.t.Helper()
-	l, ok := env.sessions[name]
+	ref, ok := env.sessions[name]
 	if !ok {
 		env.t.Fatalf("session %q was not opened", name)
 	}
-	return l
+	return ref
 }
 
 func (env *scriptEnv) termOf(a args) uint64 {
@@ -312,7 +312,7 @@ func (env *scriptEnv) parseCommand(a args) locktable.Command {
 	switch a.words[0] {
 	case "open":
 		return &locktable.Open{
-			ID:    id(a.words[1]),
+			ID:    idFromName(a.words[1]),
 			TTL:   env.duration(a.pairs["ttl"], 15*time.Second),
 			Grace: env.duration(a.pairs["grace"], 0),
 		}
@@ -332,19 +332,23 @@ func (env *scriptEnv) parseCommand(a args) locktable.Command {
 		return &locktable.Upgrade{Term: env.termOf(a), Version: env.number(a.words[1])}
 	case "incarnate":
 		return &locktable.Incarnate{
-			Incarnation: id(a.words[1]), Seed: env.number(a.pairs["seed"]), Wait: env.duration(a.pairs["wait"],
-				-1), Exact: a.has("exact"),
+			Incarnation:  idFromName(a.words[1]),
+			Seed:         env.number(a.pairs["seed"]),
+			Wait:         env.duration(a.pairs["wait"], -1),
+			Exact:        a.has("exact"),
 			ResetEmbargo: a.has("reset"),
 		}
 	case "renew":
 		return &locktable.RenewLease{
-			ID:    id(a.words[1]),
+			ID:    idFromName(a.words[1]),
 			Name:  a.words[2],
 			Token: env.number(a.pairs["token"]),
 			TTL:   env.duration(a.pairs["ttl"], 0),
 		}
 	case "unlease":
-		return &locktable.ReleaseLease{ID: id(a.words[1]), Name: a.words[2], Token: env.number(a.pairs["token"])}
+		return &locktable.ReleaseLease{
+			ID: idFromName(a.words[1]), Name: a.words[2], Token: env.number(a.pairs["token"]),
+		}
 	case "break":
 		return &locktable.Break{
 			Name: a.words[1], Token: env.number(a.pairs["token"]), By: a.pairs["by"], Reason: a.pairs["reason"],
@@ -356,8 +360,9 @@ func (env *scriptEnv) parseCommand(a args) locktable.Command {
 		return &locktable.SetSlots{Name: a.words[1], Limit: uint32(env.number(a.words[2]))}
 	case "take":
 		return &locktable.TakeLease{
-			ID: id(a.words[1]), Name: a.words[2], Token: env.number(a.pairs["token"]), NewID: id(a.pairs["new"]),
-			TTL: env.duration(a.pairs["ttl"], 0),
+			ID: idFromName(a.words[1]), Name: a.words[2], Token: env.number(a.pairs["token"]),
+			NewID: idFromName(a.pairs["new"]),
+			TTL:   env.duration(a.pairs["ttl"], 0),
 		}
 	}
 	return env.requestCommand(a)
@@ -398,7 +403,7 @@ func (env *scriptEnv) requestCommand(a args) locktable.Command {
 			Value:   []byte(a.words[4]),
 		}
 		if l := a.pairs["lease"]; l != "" {
-			v.LeaseID = id(l)
+			v.LeaseID = idFromName(l)
 		}
 		return v
 	}
@@ -408,10 +413,14 @@ func (env *scriptEnv) requestCommand(a args) locktable.Command {
 
 func (env *scriptEnv) acquire(a args, req locktable.Request) locktable.Command {
 	c := &locktable.Acquire{
-		Request: req, Names: strings.Split(a.words[3],
-			","), Mode: locktable.Exclusive, Wait: env.duration(a.pairs["wait"], locktable.Forever),
-		Owner: env.number(a.pairs["owner"]), Reentrant: a.has("reentrant"), Delay: env.duration(a.pairs["delay"], 0),
-		Value: []byte(a.pairs["value"]),
+		Request:   req,
+		Names:     strings.Split(a.words[3], ","),
+		Mode:      locktable.Exclusive,
+		Wait:      env.duration(a.pairs["wait"], locktable.Forever),
+		Owner:     env.number(a.pairs["owner"]),
+		Reentrant: a.has("reentrant"),
+		Delay:     env.duration(a.pairs["delay"], 0),
+		Value:     []byte(a.pairs["value"]),
 	}
 	if c.Owner == 0 {
 		c.Owner = req.Seq
@@ -431,7 +440,7 @@ func (env *scriptEnv) acquire(a args, req locktable.Request) locktable.Command {
 	}
 	if lease := a.pairs["lease"]; lease != "" {
 		name, ttl, _ := strings.Cut(lease, ":")
-		c.LeaseID, c.LeaseTTL = id(name), env.duration(ttl, 0)
+		c.LeaseID, c.LeaseTTL = idFromName(name), env.duration(ttl, 0)
 	}
 	return c
 }

@@ -15,7 +15,7 @@ func (t *Table) open(cmd *Open) Reply {
 	c, created := t.sessions.Open(t.index, cmd.ID, cmd.TTL, cmd.Grace, slices.Clone(cmd.Metadata))
 	if created {
 		c.Held.session = c
-		t.opened.push(t.index, &c.Held)
+		t.sessionsByIndex.push(t.index, &c.Held)
 		t.assignAccount(c, cmd.For)
 		t.touch(&c.Held)
 		t.addEffect(Effect{Kind: Opened, Session: c.Ref()})
@@ -57,10 +57,10 @@ func (t *Table) OnlyWaits(ref session.Ref) bool {
 	return c != nil && c.Held.onlyWaits()
 }
 
-// endSession marks a session as ended. Its holds and waits become obsolete immediately, and
+// endSession marks a session as ended. Its holds and waiters become obsolete immediately, and
 // collectEnded removes their records.
 func (t *Table) endSession(c *clientSession, reason EndReason) {
-	t.leaveAccount(c)
+	t.subtractSessionUsage(c)
 	t.sessions.End(c, session.End{How: uint8(reason), Index: t.index, Clock: t.clock})
 	t.touch(&c.Held)
 	t.addEffect(Effect{Kind: Ended, Session: c.Ref(), How: reason})
@@ -75,23 +75,23 @@ func (t *Table) collectEnded() {
 		if c == nil {
 			break
 		}
-		h, w := c.Held.firstHold, c.Held.firstWait
+		h, w := c.Held.firstHold, c.Held.firstWaiter
 		switch {
 		case h != nil && (w == nil || h.index <= w.index()):
 			t.endIfOrphaned(h)
 		case w != nil:
-			t.dropWait(w)
+			t.dropWaiter(w)
 		case len(c.Held.revocations) > 0:
 			t.dropOldestRevocation(c)
 		default:
 			c.Held.removed = true
 			t.touch(&c.Held)
-			t.opened.remove(c.Ref().Index)
+			t.sessionsByIndex.remove(c.Ref().Index)
 			t.sessions.Forget()
 		}
-		t.promoteBatchV1()
+		t.processFreedBatchV1()
 	}
-	t.promoteFreed()
+	t.processFreed()
 }
 
 // endOf returns the end reason and end time of a hold that is no longer valid.
@@ -100,49 +100,50 @@ func (t *Table) endOf(h *hold) (EndReason, time.Duration) {
 		e := h.session.End()
 		return EndReason(e.How), e.Clock
 	}
-	if h.retained() {
-		return h.details().retainedAs, h.extra.until
+	if h.isRetained() {
+		return h.details().retainedReason, h.extra.expiresAt
 	}
-	if h.details().broken != nil {
-		return Broken, h.extra.until // The lease expired because the break prevented its renewal.
+	if h.details().breakMark != nil {
+		return Broken, h.extra.expiresAt // The lease expired because the break prevented its renewal.
 	}
-	return Expired, h.extras().until
+	return Expired, h.extras().expiresAt
 }
 
-// incarnate starts an incarnation of the cluster. Repeating the current one changes nothing.
+// incarnate starts a new incarnation of the cluster; see [Incarnate]. It changes nothing if the
+// command has the ID of the current incarnation.
 func (t *Table) incarnate(cmd *Incarnate) Reply {
 	if cmd.Incarnation == t.incarnation {
-		return Reply{Code: OK, Token: t.counter}
+		return Reply{Code: OK, Token: t.lastToken}
 	}
-	first := t.counter == 0 && t.incarnation == [16]byte{}
-	seed := max(cmd.Seed, t.counter)
-	if !first && !cmd.Exact {
-		seed = max(seed, t.counter+tokenGap)
+	isFirst := t.lastToken == 0 && t.incarnation == [16]byte{}
+	seed := max(cmd.Seed, t.lastToken)
+	if !isFirst && !cmd.Exact {
+		seed = max(seed, t.lastToken+tokenGap)
 	}
 	if seed > MaxSeed {
 		return Reply{Code: Invalid}
 	}
-	if !first {
-		wait := cmd.Wait
-		if wait < 0 {
-			wait = MinEmbargo
+	if !isFirst {
+		embargo := cmd.Wait
+		if embargo < 0 {
+			embargo = MinEmbargo
 			for params := range t.sessions.LiveParams() {
-				wait = max(wait, params.TTL)
+				embargo = max(embargo, params.TTL)
 			}
 		}
 		if cmd.ResetEmbargo {
-			t.embargo = 0
+			t.embargoEnd = 0
 		}
-		t.embargo = max(t.embargo, addSaturating(t.clock, wait))
+		t.embargoEnd = max(t.embargoEnd, addSaturating(t.clock, embargo))
 	}
-	t.counter, t.incarnation = seed, cmd.Incarnation
+	t.lastToken, t.incarnation = seed, cmd.Incarnation
 	t.incarnationEnd = session.End{How: uint8(Forgotten), Index: t.index, Clock: t.clock}
 	for params := range t.sessions.LiveParams() {
 		t.addEffect(Effect{Kind: Ended, Session: params.Life, How: Forgotten})
 	}
 	for c := range t.sessions.Live() {
-		t.leaveAccount(c)
+		t.subtractSessionUsage(c)
 	}
 	t.sessions.EndAll(t.incarnationEnd)
-	return Reply{Code: OK, Token: t.counter}
+	return Reply{Code: OK, Token: t.lastToken}
 }

@@ -8,8 +8,8 @@ const (
 	holdMemory        = 132
 	holdExtraMemory   = 176
 	deadlineMemory    = 64
-	waitMemory        = 430
-	queueEntryMemory  = 140 // per queue that a wait is in
+	waiterMemory      = 430
+	queueEntryMemory  = 140 // per queue that a waiter is in
 	lockMemory        = 110
 	sharedStateMemory = 290
 	tombstoneMemory   = 170
@@ -54,13 +54,13 @@ func (h *hold) size() (encoded, memory int) {
 		if x.account != nil {
 			encoded += 96 + len(x.account.Name)
 		}
-		if x.until > 0 {
+		if x.expiresAt > 0 {
 			memory += deadlineMemory
 		}
 		if h.needsLeaseIndex() {
-			memory += leaseIDMemory * (1 + len(x.rest))
+			memory += leaseIDMemory * (1 + len(x.otherLocks))
 		}
-		for _, l := range x.rest {
+		for _, l := range x.otherLocks {
 			encoded += len(l.name) + 2
 			memory += l.memory()
 		}
@@ -71,10 +71,10 @@ func (h *hold) size() (encoded, memory int) {
 	if s := h.details(); !s.isZero() {
 		// A slot number uses up to 5 bytes encoded, and 4 bytes plus overhead in memory.
 		payload := 5 * len(s.slots)
-		if s.broken != nil {
-			payload += 64 + len(s.broken.By) + len(s.broken.Reason)
+		if s.breakMark != nil {
+			payload += 64 + len(s.breakMark.By) + len(s.breakMark.Reason)
 		}
-		if s.hasMinimum() {
+		if s.hasMinHold() {
 			encoded += 16
 		}
 		encoded, memory = encoded+80+payload, memory+holdDetailsMemory+payload
@@ -97,9 +97,9 @@ func (l *lock) memory() int {
 	return lockMemory + len(l.name)
 }
 
-func (w *wait) size() (encoded, memory int) {
+func (w *waiter) size() (encoded, memory int) {
 	payload := len(w.value) + len(w.metadata)
-	encoded, memory = 160+payload, waitMemory+payload+queueEntryMemory*len(w.locks)
+	encoded, memory = 160+payload, waiterMemory+payload+queueEntryMemory*len(w.locks)
 	for _, l := range w.locks {
 		encoded += len(l.name) + 2
 	}

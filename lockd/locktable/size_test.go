@@ -15,7 +15,7 @@ import (
 // the heap.
 func TestSizeMatchesHeap(t *testing.T) {
 	name := func(i int) string { return fmt.Sprintf("name/%011d", i) }
-	locks := func(mode locktable.Mode, names int) func(*fixture, int) {
+	fillLocks := func(mode locktable.Mode, names int) func(*fixture, int) {
 		return func(fx *fixture, n int) {
 			ref := fx.open()
 			for i := range n / names {
@@ -27,7 +27,7 @@ func TestSizeMatchesHeap(t *testing.T) {
 			}
 		}
 	}
-	leases := func(value int) func(*fixture, int) {
+	fillLeases := func(value int) func(*fixture, int) {
 		return func(fx *fixture, n int) {
 			ref := fx.open()
 			for i := range n {
@@ -42,7 +42,7 @@ func TestSizeMatchesHeap(t *testing.T) {
 			}
 		}
 	}
-	waiters := func(sessions, names int) func(*fixture, int) {
+	fillWaiters := func(sessions, names int) func(*fixture, int) {
 		return func(fx *fixture, n int) {
 			all := make([]string, names)
 			for i := range all {
@@ -58,15 +58,15 @@ func TestSizeMatchesHeap(t *testing.T) {
 			}
 		}
 	}
-	acquires := func(newAcquire func(i int, outer uint64) *locktable.Acquire) func(*fixture, int) {
+	fillWith := func(newAcquire func(i int, parent uint64) *locktable.Acquire) func(*fixture, int) {
 		return func(fx *fixture, n int) {
 			ref := fx.open()
 			for i := range n {
-				outer := uint64(0)
+				parent := uint64(0)
 				if i%2 > 0 {
-					outer = fx.table.Counter()
+					parent = fx.table.Counter()
 				}
-				a := newAcquire(i, outer)
+				a := newAcquire(i, parent)
 				if a.Request = fx.request(ref); a.Wait > 0 && i%50 == 0 {
 					ref = fx.open()
 				}
@@ -79,17 +79,17 @@ func TestSizeMatchesHeap(t *testing.T) {
 		n    int
 		fill func(fx *fixture, n int)
 	}{
-		{"locks, half of them with a parent", 20_000, acquires(func(i int, outer uint64) *locktable.Acquire {
-			return &locktable.Acquire{Names: []string{name(i)}, Mode: locktable.Exclusive, Parent: outer}
+		{"locks, half of them with a parent", 20_000, fillWith(func(i int, parent uint64) *locktable.Acquire {
+			return &locktable.Acquire{Names: []string{name(i)}, Mode: locktable.Exclusive, Parent: parent}
 		})},
-		{"semaphores with one slot", 20_000, acquires(func(i int, _ uint64) *locktable.Acquire {
+		{"semaphores with one slot", 20_000, fillWith(func(i int, _ uint64) *locktable.Acquire {
 			return &locktable.Acquire{Names: []string{name(i)}, Mode: locktable.Slot, Limit: 1}
 		})},
-		{"semaphores with 1,000 held slots", 2000, acquires(func(i int, _ uint64) *locktable.Acquire {
+		{"semaphores with 1,000 held slots", 2000, fillWith(func(i int, _ uint64) *locktable.Acquire {
 			return &locktable.Acquire{Names: []string{name(i)}, Mode: locktable.Slot, Limit: 1000, Count: 1000}
 		})},
 		{"resized semaphores and broken holds", 10_000, func(fx *fixture, n int) {
-			locks(locktable.Exclusive, 1)(fx, n/2)
+			fillLocks(locktable.Exclusive, 1)(fx, n/2)
 			for i := range n / 2 {
 				token := fx.table.Counter() - uint64(n/2-i-1)
 				fx.apply(&locktable.Break{Name: name(i), Token: token, By: "operator", Reason: name(i)})
@@ -101,22 +101,22 @@ func TestSizeMatchesHeap(t *testing.T) {
 				fx.open()
 			}
 		}},
-		{"locks", 20_000, locks(locktable.Exclusive, 1)},
-		{"shared locks", 20_000, locks(locktable.Shared, 1)},
-		{"locks in holds of 8 names", 20_000, locks(locktable.Exclusive, 8)},
-		{"leases", 20_000, leases(0)},
-		{"shared leases of one lock", 20_000, acquires(func(i int, _ uint64) *locktable.Acquire {
+		{"locks", 20_000, fillLocks(locktable.Exclusive, 1)},
+		{"shared locks", 20_000, fillLocks(locktable.Shared, 1)},
+		{"locks in holds of 8 names", 20_000, fillLocks(locktable.Exclusive, 8)},
+		{"leases", 20_000, fillLeases(0)},
+		{"shared leases of one lock", 20_000, fillWith(func(i int, _ uint64) *locktable.Acquire {
 			return &locktable.Acquire{
-				Names: []string{"a"}, Mode: locktable.Shared, LeaseID: id(fmt.Sprint(i)), LeaseTTL: time.Hour,
+				Names: []string{"a"}, Mode: locktable.Shared, LeaseID: idFromName(fmt.Sprint(i)), LeaseTTL: time.Hour,
 			}
 		})},
-		{"leases with values of 1 KB", 10_000, leases(1000)},
-		{"leases with values of 33 KB", 500, leases(33_000)},
-		{"waiters in separate sessions", 20_000, waiters(20_000, 1)},
-		{"waiters in 500 sessions", 20_000, waiters(500, 1)},
-		{"waiters for 32 names", 1000, waiters(1000, 32)},
+		{"leases with values of 1 KB", 10_000, fillLeases(1000)},
+		{"leases with values of 33 KB", 500, fillLeases(33_000)},
+		{"waiters in separate sessions", 20_000, fillWaiters(20_000, 1)},
+		{"waiters in 500 sessions", 20_000, fillWaiters(500, 1)},
+		{"waiters for 32 names", 1000, fillWaiters(1000, 32)},
 		{"tombstones", 20_000, func(fx *fixture, n int) {
-			locks(locktable.Exclusive, 50)(fx, n)
+			fillLocks(locktable.Exclusive, 50)(fx, n)
 			for params := range fx.table.LiveSessions() {
 				fx.apply(&locktable.Expire{Term: 1, Lives: []session.Ref{params.Life}})
 			}
@@ -150,12 +150,12 @@ func heapAlloc() int {
 // prefixes adds up to the size of the locks.
 func TestUsage(t *testing.T) {
 	fx := newFixture(t)
-	few, many, waits := fx.open(), fx.open(), fx.open()
-	empty := fx.table.Size()
+	smallHolder, largeHolder, waiter := fx.open(), fx.open(), fx.open()
+	emptySize := fx.table.Size()
 	for i := range 300 {
-		fx.acquire(many, locktable.Exclusive, 0, fmt.Sprint("jobs/", i))
+		fx.acquire(largeHolder, locktable.Exclusive, 0, fmt.Sprint("jobs/", i))
 		fx.apply(&locktable.Acquire{
-			Request:  fx.request(many),
+			Request:  fx.request(largeHolder),
 			Names:    []string{fmt.Sprint("lease", i)},
 			Mode:     locktable.Exclusive,
 			LeaseID:  session.ID{1},
@@ -163,9 +163,9 @@ func TestUsage(t *testing.T) {
 			Metadata: []byte("host"),
 		})
 	}
-	fx.acquire(few, locktable.Exclusive, 0, "a:1", "jobs/x")
+	fx.acquire(smallHolder, locktable.Exclusive, 0, "a:1", "jobs/x")
 	for range 50 {
-		fx.acquire(waits, locktable.Exclusive, time.Hour, "a:1")
+		fx.acquire(waiter, locktable.Exclusive, time.Hour, "a:1")
 	}
 	u := locktable.NewUsage(func(m []byte) string { return string(m) })
 	steps := 1
@@ -181,13 +181,13 @@ func TestUsage(t *testing.T) {
 		sum += n
 	}
 	// The sum may be slightly lower, because the sessions have grown too.
-	if size := fx.table.Size() - empty; sum > size || sum < size*9/10 {
+	if size := fx.table.Size() - emptySize; sum > size || sum < size*9/10 {
 		t.Errorf("total usage of all prefixes = %d, want about %d", sum, size)
 	}
 	if hosts, _ := u.Hosts(2); !slices.Equal(hosts, []string{"host"}) {
 		t.Errorf("got top hosts %v, want [host]", hosts)
 	}
-	if sessions, _ := u.Sessions(2); !slices.Equal(sessions, []session.Ref{many, waits}) {
+	if sessions, _ := u.Sessions(2); !slices.Equal(sessions, []session.Ref{largeHolder, waiter}) {
 		t.Errorf("got top sessions %v, want the large holder and then the waiter", sessions)
 	}
 }
@@ -205,18 +205,18 @@ func TestUsageResumesAndSamples(t *testing.T) {
 		steps++
 	}
 	_, bytes := u.Prefixes(1)
-	whole := locktable.NewUsage(func(m []byte) string { return string(m) })
-	whole.Read(fx.table, 1<<20)
-	if _, want := whole.Prefixes(1); steps != 51 || !slices.Equal(bytes, want) {
+	fullScan := locktable.NewUsage(func(m []byte) string { return string(m) })
+	fullScan.Read(fx.table, 1<<20)
+	if _, want := fullScan.Prefixes(1); steps != 51 || !slices.Equal(bytes, want) {
 		t.Errorf("got usage %v in %d steps, want %v in 51", bytes, steps, want)
 	}
 
-	const many = 20_000
-	big := fx.open()
-	for i := range many {
+	const numSessions = 20_000
+	bigSession := fx.open()
+	for i := range numSessions {
 		fx.acquire(fx.open(), locktable.Exclusive, 0, fmt.Sprintf("%c%d/x", 'a'+i%26, i))
 		if i%10 == 0 {
-			fx.acquire(big, locktable.Exclusive, 0, fmt.Sprint("often/", i))
+			fx.acquire(bigSession, locktable.Exclusive, 0, fmt.Sprint("often/", i))
 		}
 	}
 	u = locktable.NewUsage(func(m []byte) string { return string(m) })
@@ -225,7 +225,7 @@ func TestUsageResumesAndSamples(t *testing.T) {
 	}
 	prefixes, bytes := u.Prefixes(1 << 20)
 	sessions, _ := u.Sessions(1 << 20)
-	if len(prefixes) > 1<<15 || len(sessions) > 1<<15 || prefixes[0] != "often/" || sessions[0] != big {
+	if len(prefixes) > 1<<15 || len(sessions) > 1<<15 || prefixes[0] != "often/" || sessions[0] != bigSession {
 		t.Errorf("got %d prefixes (top: %v) and %d sessions (top: %v), want a sample led by the top consumer",
 			len(prefixes), prefixes[:2], len(sessions), sessions[:2])
 	}

@@ -10,13 +10,13 @@ import (
 
 // SetSlots changes the number of slots of a semaphore, even while it is in use. The new number
 // overrides the limit in later requests. If it is lower than the number of slots in use, the lock
-// grants nothing until enough slots are released. The command requires cluster version 3 and no
-// session, and it is safe to retry.
+// grants nothing until enough slots are released. The command requires cluster version 3. It does
+// not need a session and is safe to retry.
 type SetSlots struct {
 	Header
 	Name string
-	// Limit is the new number of slots, from 1 to MaxSlots. Zero removes the override, so that the
-	// first request after the lock becomes idle determines the number again.
+	// Limit is the new number of slots, from 1 to MaxSlots. Zero removes the override. The current
+	// number then stays in effect until the lock is idle, and the next request sets a new one.
 	Limit uint32
 }
 
@@ -33,18 +33,18 @@ func (c *SetSlots) read(r *reader) { c.Name, c.Limit = r.name(), uint32(r.Uint(M
 
 // slotSet tracks the slots of a semaphore that are in use. Slots are numbered from 1.
 type slotSet struct {
-	taken     int      // includes the unnumbered slots granted before cluster version 3
-	used      []uint64 // bitmap of the slot numbers in use
+	usedCount int      // includes the unnumbered slots granted before cluster version 3
+	bitmap    []uint64 // bitmap of the slot numbers in use
 	firstFree int      // used[:firstFree] has no free numbers
 }
 
-// next returns the n lowest free slot numbers.
-func (s *slotSet) next(n int) []uint32 {
+// lowestFree returns the n lowest free slot numbers.
+func (s *slotSet) lowestFree(n int) []uint32 {
 	numbers := make([]uint32, 0, n)
 	for i := s.firstFree; len(numbers) < n; i++ {
 		free := ^uint64(0)
-		if i < len(s.used) {
-			free = ^s.used[i]
+		if i < len(s.bitmap) {
+			free = ^s.bitmap[i]
 		}
 		for ; free != 0 && len(numbers) < n; free &= free - 1 {
 			numbers = append(numbers, uint32(i*64+bits.TrailingZeros64(free)+1))
@@ -56,12 +56,12 @@ func (s *slotSet) next(n int) []uint32 {
 func (s *slotSet) take(numbers []uint32) {
 	for _, n := range numbers {
 		i := int(n-1) / 64
-		for i >= len(s.used) {
-			s.used = append(s.used, 0)
+		for i >= len(s.bitmap) {
+			s.bitmap = append(s.bitmap, 0)
 		}
-		s.used[i] |= 1 << ((n - 1) % 64)
+		s.bitmap[i] |= 1 << ((n - 1) % 64)
 	}
-	for s.firstFree < len(s.used) && s.used[s.firstFree] == ^uint64(0) {
+	for s.firstFree < len(s.bitmap) && s.bitmap[s.firstFree] == ^uint64(0) {
 		s.firstFree++
 	}
 }
@@ -69,15 +69,16 @@ func (s *slotSet) take(numbers []uint32) {
 func (s *slotSet) release(numbers []uint32) {
 	for _, n := range numbers {
 		i := int(n-1) / 64
-		s.used[i] &^= 1 << ((n - 1) % 64)
+		s.bitmap[i] &^= 1 << ((n - 1) % 64)
 		s.firstFree = min(s.firstFree, i)
 	}
 }
 
-// taken returns the number of slots in use for a semaphore, and the number of holders otherwise.
-func (s *sharedState) taken() int {
+// slotsInUse returns the number of slots in use for a semaphore, and the number of holders for any
+// other lock.
+func (s *sharedState) slotsInUse() int {
 	if s.lock.limit > 0 && s.slots != nil {
-		return s.slots.taken
+		return s.slots.usedCount
 	}
 	return s.holders.len()
 }
@@ -87,51 +88,51 @@ func (s *sharedState) takeSlots(h *hold) {
 	if s.slots == nil {
 		s.slots = &slotSet{}
 	}
-	s.slots.taken += h.width()
+	s.slots.usedCount += h.slotCount()
 	s.slots.take(h.slotsOf(s.lock))
 }
 
 func (s *sharedState) releaseSlots(h *hold) {
-	s.slots.taken -= h.width()
+	s.slots.usedCount -= h.slotCount()
 	s.slots.release(h.slotsOf(s.lock))
 }
 
-// numberSlots assigns slot numbers to a new hold. It uses the inherited numbers if there are any,
+// assignSlots assigns slot numbers to a new hold. It uses the inherited numbers if there are any,
 // and otherwise the lowest free numbers of each lock.
-func (t *Table) numberSlots(h *hold) {
-	all := h.details().slots
-	if all != nil {
+func (t *Table) assignSlots(h *hold) {
+	numbers := h.details().slots
+	if numbers != nil {
 		h.mutableDetails().slots = nil
 	} else {
-		all = t.lowestFreeSlots(h)
+		numbers = t.lowestFreeSlots(h)
 	}
-	h.slot = all[0]
-	if len(all) > 1 {
-		h.mutableDetails().slots = all
+	h.slot = numbers[0]
+	if len(numbers) > 1 {
+		h.mutableDetails().slots = numbers
 	}
 }
 
-func (t *Table) lowestFreeSlots(h *hold) (all []uint32) {
+func (t *Table) lowestFreeSlots(h *hold) (numbers []uint32) {
 	for l := range h.locks {
 		s := t.ensureShared(l)
 		if s.slots == nil {
 			s.slots = &slotSet{}
 		}
-		all = append(all, s.slots.next(h.width())...)
+		numbers = append(numbers, s.slots.lowestFree(h.slotCount())...)
 	}
-	return all
+	return numbers
 }
 
 // inheritSlots passes the slot numbers of a lease, if it has any, to the hold that takes it over.
-func (x *holdExtra) inheritSlots(old *hold) {
-	if old.slot == 0 {
+func (x *holdExtra) inheritSlots(oldLease *hold) {
+	if oldLease.slot == 0 {
 		return
 	}
 	if x.details == nil {
 		x.details = &holdDetails{}
 	}
-	for l := range old.locks {
-		x.details.slots = append(x.details.slots, old.slotsOf(l)...)
+	for l := range oldLease.locks {
+		x.details.slots = append(x.details.slots, oldLease.slotsOf(l)...)
 	}
 }
 
@@ -140,15 +141,15 @@ func (h *hold) slotsOf(l *lock) []uint32 {
 	if h.slot == 0 {
 		return nil
 	}
-	all := h.details().slots
-	if all == nil {
+	numbers := h.details().slots
+	if numbers == nil {
 		return []uint32{h.slot}
 	}
 	i := 0
 	if l != h.lock {
-		i = h.width() * (1 + slices.Index(h.extra.rest, l))
+		i = h.slotCount() * (1 + slices.Index(h.extra.otherLocks, l))
 	}
-	return all[i : i+h.width()]
+	return numbers[i : i+h.slotCount()]
 }
 
 // matchesKind reports whether the lock is compatible with the limit in a request. If SetSlots has
@@ -176,7 +177,7 @@ func (t *Table) setSlots(cmd *SetSlots) Reply {
 	if l.limit < oldLimit {
 		if t.cycle = t.findCycleAfterResize(l); t.cycle != nil {
 			l.limit, l.fixed = oldLimit, wasFixed
-			t.promoteFreed()
+			t.processFreed()
 			return Reply{Code: Deadlock}
 		}
 		if s.deferredKey != 0 {
@@ -188,6 +189,6 @@ func (t *Table) setSlots(cmd *SetSlots) Reply {
 	l.fixedUntilIdle = !l.fixed
 	t.touch(s)
 	t.emitSlotsEvent(l)
-	t.promoteFreed()
+	t.processFreed()
 	return Reply{Code: OK}
 }

@@ -12,46 +12,47 @@ import (
 type Table struct {
 	index, term    uint64        // last applied entry
 	clock          time.Duration // cluster time; never decreases
-	counter        uint64        // last token issued
+	lastToken      uint64        // last token issued
 	version        uint64        // cluster version; never decreases
 	incarnation    [16]byte
-	embargo        time.Duration // cluster time before which no locks are granted
+	embargoEnd     time.Duration // cluster time before which no locks are granted
 	incarnationEnd session.End   // end record of the sessions of the previous incarnation
 
-	sessions    *session.Table[holdings]
-	opened      orderedList[holdings] // the same sessions, ordered by index
-	locks       map[string]*lock
-	catalog     catalog // the same locks, ordered by name
-	deadlines   deadlineHeap
-	deferred    orderedList[sharedState] // locks with deferred grants, by deferredKey
-	tombstones  tombstones
-	broken      map[uint64]*hold        // session holds that await an EndBroken, by token
-	revocations orderedList[revocation] // by entry index
-	takenOver   map[uint64]*hold        // leases by the token that they took over
-	leaseIDs    leaseIDs
-	children    childIndex
-	accounts    map[string]*account
-	size        int // see Size
-	holds       int // number of holds, including lock-delays
-	waits       int // number of queued waits
+	sessions        *session.Table[holdings]
+	sessionsByIndex orderedList[holdings] // the same sessions, ordered by index
+	locks           map[string]*lock
+	catalog         catalog // the same locks, ordered by name
+	deadlines       deadlineHeap
+	deferredLocks   orderedList[sharedState] // locks with deferred grants, by deferredKey
+	tombstones      tombstones
+	brokenHolds     map[uint64]*hold        // session holds that await an EndBroken, by token
+	revocations     orderedList[revocation] // by entry index
+	// takeovers maps the token of a lease that was taken over to the lease that replaced it.
+	takeovers map[uint64]*hold
+	leaseIDs  leaseIDs
+	children  childIndex
+	accounts  map[string]*account
+	size      int // see Size
+	holds     int // number of holds, including lock-delays
+	waiters   int // number of queued waiters
 
 	// The following fields are valid only while an entry is being applied.
 	//
 	// now is the time up to which deadlines count as passed. It equals clock, except while a
 	// deadline is firing, when it is the time of that deadline.
-	now         time.Duration
-	freed       []*lock // locks that lost a hold or wait and must be scanned
-	unscanned   int     // number of freed locks whose scan may still change a record
-	cost        Cost
-	ordinals    uint64
-	effects     []Effect
-	timings     []Timing
-	events      []Event
-	found       []*lock        // locks of the current Acquire; see findLocks
-	fingerprint uint32         // see requestFingerprint
-	cycle       []DeadlockStep // the cycle if the reply is Deadlock
-	decoder     decoder
-	intern      func([]byte) string
+	now            time.Duration
+	freedLocks     []*lock // locks that lost a hold or waiter and must be scanned
+	unscannedLocks int     // number of freed locks whose scan may still change a record
+	cost           Cost
+	lastOrdinal    uint64
+	effects        []Effect
+	timings        []Timing
+	events         []Event
+	requestedLocks []*lock        // locks of the current Acquire; see findLocks
+	fingerprint    uint32         // see requestFingerprint
+	cycle          []DeadlockStep // the cycle if the reply is Deadlock
+	decoder        decoder
+	intern         func([]byte) string
 
 	changes changeTracker
 }
@@ -68,11 +69,11 @@ func (t *Table) Cost() Cost { return t.cost }
 
 // Budgets for the phases of an entry: firing deadlines, cleaning up the locks that the command
 // names, and granting waiters. A phase starts another unit of work only while the entry has changed
-// fewer records than its budget, so each phase leaves capacity for the later ones.
+// fewer records than the phase's budget, so each phase leaves capacity for the later ones.
 //
-// The margin between the last budget and MaxEntryRecords fits the largest unit of work and the
-// command itself. The largest unit is the end of a hold with MaxNames names that leaves a tombstone
-// for each.
+// The margin between grantBudget and MaxEntryRecords is enough for the command itself and the
+// largest unit of work. That unit is ending a hold with MaxNames names and adding a tombstone for
+// each name.
 const (
 	deadlineBudget = MaxEntryRecords * 4 / 10
 	cleanupBudget  = MaxEntryRecords * 5 / 10
@@ -89,7 +90,7 @@ func NewTable() *Table {
 		version:    VersionFirst,
 		sessions:   session.NewTable[holdings](),
 		locks:      make(map[string]*lock),
-		takenOver:  make(map[uint64]*hold),
+		takeovers:  make(map[uint64]*hold),
 		leaseIDs:   make(leaseIDs),
 		children:   make(childIndex),
 		accounts:   make(map[string]*account),
@@ -135,7 +136,7 @@ func (t *Table) Apply(index, term uint64, data []byte) (Applied, error) {
 	}
 	clear(t.timings)
 	t.effects, t.timings, t.events = t.effects[:0], t.timings[:0], t.events[:0]
-	t.cost, t.ordinals, t.cycle = Cost{}, 0, nil
+	t.cost, t.lastOrdinal, t.cycle = Cost{}, 0, nil
 	if leaderTerm := termOf(cmd); leaderTerm != 0 && leaderTerm != term {
 		return Applied{Reply: Reply{Code: Ignored, Index: index}}, nil
 	}
@@ -199,11 +200,11 @@ func (t *Table) execute(cmd Command) Reply {
 // tick continues deferred work. It grants waiters first and then removes the records of ended
 // sessions.
 func (t *Table) tick() Reply {
-	for t.clock >= t.embargo && t.deferred.len() > 0 && t.hasBudget(grantBudget) {
-		l := t.deferred.first().lock
+	for t.clock >= t.embargoEnd && t.deferredLocks.len() > 0 && t.hasBudget(grantBudget) {
+		l := t.deferredLocks.first().lock
 		t.markFreed(l)
 		t.clearDeferred(l)
-		t.promoteFreed()
+		t.processFreed()
 	}
 	t.collectEnded()
 	return Reply{Code: OK}
@@ -218,20 +219,20 @@ func (t *Table) Work() session.Work {
 		w.Left = w.Left || first.at <= t.clock
 	}
 	switch {
-	case t.clock >= t.embargo:
-		w.Left = w.Left || t.deferred.len() > 0
-	case !w.Pending || t.embargo < w.Next:
-		w.Pending, w.Next = true, t.embargo
+	case t.clock >= t.embargoEnd:
+		w.Left = w.Left || t.deferredLocks.len() > 0
+	case !w.Pending || t.embargoEnd < w.Next:
+		w.Pending, w.Next = true, t.embargoEnd
 	}
 	return w
 }
 
-// hasBudget reports whether the entry is still below the given number of changed records, the
-// corresponding number of steps and byteBudget. Cluster version 1 does not limit steps or reserve
-// records for freed locks.
+// hasBudget reports whether the entry may do more work. It must have changed fewer than the given
+// number of records, taken fewer than the corresponding number of steps, and written fewer than
+// byteBudget bytes. Cluster version 1 does not limit steps or reserve records for freed locks.
 func (t *Table) hasBudget(records int) bool {
 	c := &t.cost
-	if t.version > VersionFirst && (c.Records+t.unscanned >= records || c.Steps >= stepsPerRecord*records) {
+	if t.version > VersionFirst && (c.Records+t.unscannedLocks >= records || c.Steps >= stepsPerRecord*records) {
 		return false
 	}
 	return c.Records < records && c.Bytes < byteBudget
@@ -240,8 +241,8 @@ func (t *Table) hasBudget(records int) bool {
 // nextOrdinal returns a number that is greater than all previous results, in this entry and in
 // earlier ones.
 func (t *Table) nextOrdinal() uint64 {
-	t.ordinals++
-	return t.index<<ordinalBits | t.ordinals
+	t.lastOrdinal++
+	return t.index<<ordinalBits | t.lastOrdinal
 }
 
 // ordinalBits is wide enough to number all records that one entry can change.
@@ -249,14 +250,14 @@ const ordinalBits = 12
 
 func (t *Table) addEffect(e Effect) { t.effects = append(t.effects, e) }
 
-// recordWaitTime reports the duration of a wait in the entry's timings.
-func (t *Table) recordWaitTime(name string, took time.Duration, code Code) {
-	t.timings = append(t.timings, Timing{Name: name, Took: max(took, 0), Code: code})
+// recordWaitTime reports a waiter's time in the queue in the entry's timings.
+func (t *Table) recordWaitTime(name string, duration time.Duration, code Code) {
+	t.timings = append(t.timings, Timing{Name: name, Took: max(duration, 0), Code: code})
 }
 
-// recordHoldTime reports the duration of a hold that ended at the cluster time until.
-func (t *Table) recordHoldTime(h *hold, until time.Duration, reason EndReason) {
-	t.timings = append(t.timings, Timing{Name: h.lock.name, Took: max(until-h.since, 0), How: reason})
+// recordHoldTime reports the duration of a hold that ended at the cluster time endTime.
+func (t *Table) recordHoldTime(h *hold, endTime time.Duration, reason EndReason) {
+	t.timings = append(t.timings, Timing{Name: h.lock.name, Took: max(endTime-h.since, 0), How: reason})
 }
 
 // notifyChanged adds a Changed effect for each lock of a hold.
@@ -269,8 +270,8 @@ func (t *Table) notifyChanged(h *hold) {
 // newestHolder returns the token of the lock's newest valid hold, or 0 if there is none.
 func (t *Table) newestHolder(l *lock) uint64 {
 	if l.shared == nil {
-		if l.sole != nil && t.isValid(l.sole) {
-			return l.sole.token
+		if l.soleHold != nil && t.isValid(l.soleHold) {
+			return l.soleHold.token
 		}
 		return 0
 	}

@@ -8,9 +8,10 @@ import (
 
 // Tokens must increase over the whole history of a cluster. That includes restoring a snapshot
 // twice, restoring an older snapshot, and restoring on another machine with no record of later
-// grants. Time is the only reference that these cases share, so the seed of an incarnation is
-// derived from the wall clock of the node that creates it. Seeds grow faster than a cluster can
-// issue tokens, so no incarnation reaches the seed of a later one.
+// grants. Time is the only reference that these cases share. Each incarnation of the cluster (a
+// new, restored or recovered cluster) therefore starts its tokens at a seed that is derived from
+// the wall clock. Seeds grow faster than a cluster can issue tokens, so no incarnation reaches the
+// seed of a later one.
 //
 // This scheme depends on wall clocks in two ways:
 //
@@ -19,11 +20,11 @@ import (
 //     its embargo has passed. Clocks may therefore differ by almost the length of the embargo.
 //     Without an embargo they must be accurate.
 //   - TokenSeed rejects a clock that is behind the build time, the time of the last write, or the
-//     newest token, which also represents a time. The operator must then specify the highest token.
+//     time that corresponds to the newest token. The operator must then specify the highest token.
 //
-// The first release (commit 041f25d) counted from 2020. After a restore, it started 2^42 tokens
-// (twelve days) above the snapshot's counter if that was higher. Counting from 2015 stays above 150
-// consecutive restores by that release.
+// The first version of lockd (commit 041f25d) counted time from 2020. After a restore, it raised
+// the counter by at least 2^42 tokens, which corresponds to twelve days. The current version counts
+// from 2015, so its seeds exceed the tokens of that version even after 150 consecutive restores.
 
 // seedShift reserves about four million tokens for each second since tokenEpoch.
 const seedShift = 22

@@ -20,15 +20,16 @@ import (
 // records and extrapolates.
 type Usage struct {
 	lock         *lock  // last lock read
-	token, pos   uint64 // last hold and last wait read in that lock
+	token, pos   uint64 // last hold and last waiter read in that lock
 	lockRead     bool   // the lock's own record has been read
 	sessionIndex uint64 // index of the last session read; sessions follow the locks
 
-	interval, visited int // one in every interval visited records is sampled
-	hostOf            func(metadata []byte) string
-	prefixes          map[string]int
-	sessions          map[session.Ref]int
-	hosts             map[string]int
+	// One record is sampled per sampleInterval visited records.
+	sampleInterval, numVisited int
+	hostOf                     func(metadata []byte) string
+	prefixes                   map[string]int
+	sessions                   map[session.Ref]int
+	hosts                      map[string]int
 }
 
 // maxSamples is the maximum number of sampled records. It is enough to measure a 1% share of the
@@ -36,7 +37,7 @@ type Usage struct {
 const maxSamples = 1 << 15
 
 // NewUsage returns an empty Usage. The function hostOf extracts the host name from the metadata of
-// a session, hold or wait, and returns "" if there is none.
+// a session, hold or waiter, and returns "" if there is none.
 func NewUsage(hostOf func(metadata []byte) string) *Usage {
 	return &Usage{
 		hostOf:   hostOf,
@@ -49,14 +50,14 @@ func NewUsage(hostOf func(metadata []byte) string) *Usage {
 // Read reads up to the given number of records, continuing after the previous call. It reports
 // whether more records remain.
 func (u *Usage) Read(t *Table, records int) (more bool) {
-	after := ""
-	if u.interval == 0 {
+	startName := ""
+	if u.sampleInterval == 0 {
 		live, ended := t.sessions.Len()
-		u.interval = 1 + (t.holds+t.waits+live+ended)/maxSamples
+		u.sampleInterval = 1 + (t.holds+t.waiters+live+ended)/maxSamples
 	} else if u.lock != nil {
-		after = u.lock.name
+		startName = u.lock.name
 	}
-	for l := range t.catalog.from(after) {
+	for l := range t.catalog.allFrom(startName) {
 		if l != u.lock {
 			u.lock, u.token, u.pos, u.lockRead = l, 0, 0, false
 		}
@@ -64,7 +65,7 @@ func (u *Usage) Read(t *Table, records int) (more bool) {
 			return true
 		}
 	}
-	for index, s := range t.opened.allAfter(u.sessionIndex) {
+	for index, s := range t.sessionsByIndex.allAfter(u.sessionIndex) {
 		if records--; records < 0 {
 			return true
 		}
@@ -79,18 +80,18 @@ func (u *Usage) Read(t *Table, records int) (more bool) {
 // sampleNext reports whether the next record belongs to the sample. Measuring a record takes about
 // ten times as long as skipping it.
 func (u *Usage) sampleNext() bool {
-	u.visited++
-	return u.visited%u.interval == 0
+	u.numVisited++
+	return u.numVisited%u.sampleInterval == 0
 }
 
-// readLock reads up to the given number of unread records of a lock, and returns the unused part of
-// that number. A hold or wait with several names is attributed to its first name.
+// readLock reads up to the given number of unread records of a lock, and returns how many more
+// records may be read. A hold or waiter with several names is attributed to its first name.
 func (u *Usage) readLock(t *Table, l *lock, records int) (remaining int) {
 	if l.shared == nil {
-		if l.sole.token > u.token {
-			u.token = l.sole.token
+		if l.soleHold.token > u.token {
+			u.token = l.soleHold.token
 			records--
-			u.addHold(t, l, l.sole)
+			u.addHold(t, l, l.soleHold)
 		}
 		return records
 	}
@@ -135,7 +136,7 @@ func (u *Usage) addHold(t *Table, l *lock, h *hold) {
 
 // addLockRecord attributes a record to the prefix of its lock, and to its session and host.
 func (u *Usage) addLockRecord(l *lock, row *rowState, c *clientSession, metadata []byte) {
-	u.prefixes[prefixOf(l.name)] += int(row.memory) * u.interval
+	u.prefixes[prefixOf(l.name)] += int(row.memory) * u.sampleInterval
 	if len(metadata) == 0 && c != nil {
 		metadata = c.Metadata()
 	}
@@ -144,7 +145,7 @@ func (u *Usage) addLockRecord(l *lock, row *rowState, c *clientSession, metadata
 
 // add attributes a record to its session and host.
 func (u *Usage) add(row *rowState, c *clientSession, metadata []byte) {
-	bytes := int(row.memory) * u.interval
+	bytes := int(row.memory) * u.sampleInterval
 	if c != nil {
 		u.sessions[c.Ref()] += bytes
 	}
@@ -165,24 +166,24 @@ func prefixOf(name string) string {
 // Prefixes returns up to limit name prefixes with the highest memory usage, in descending order,
 // and the usage of each in bytes.
 func (u *Usage) Prefixes(limit int) ([]string, []int) {
-	return largest(u.prefixes, limit, strings.Compare)
+	return topConsumers(u.prefixes, limit, strings.Compare)
 }
 
 // Sessions is like [Usage.Prefixes] for sessions. The usage of a session includes the leases that
 // it acquired.
 func (u *Usage) Sessions(limit int) ([]session.Ref, []int) {
-	return largest(u.sessions, limit, byIndex)
+	return topConsumers(u.sessions, limit, byIndex)
 }
 
 // Hosts is like [Usage.Prefixes] for hosts. The usage of a host includes the leases of clients that
 // have exited.
 func (u *Usage) Hosts(limit int) ([]string, []int) {
-	return largest(u.hosts, limit, strings.Compare)
+	return topConsumers(u.hosts, limit, strings.Compare)
 }
 
 func byIndex(a, b session.Ref) int { return cmp.Compare(a.Index, b.Index) }
 
-func largest[K comparable](usage map[K]int, limit int, compare func(a, b K) int) (keys []K, bytes []int) {
+func topConsumers[K comparable](usage map[K]int, limit int, compare func(a, b K) int) (keys []K, bytes []int) {
 	for k := range usage {
 		keys = append(keys, k)
 	}

@@ -60,15 +60,15 @@ func (c *Acquire) validate(version uint64) error {
 	if err := validateNames(c.Names); err != nil {
 		return err
 	}
-	slots, lease := c.Mode == Slot, c.LeaseTTL != 0
+	isSlotMode, isLease := c.Mode == Slot, c.LeaseTTL != 0
 	switch {
 	case c.Seq == 0:
 		return errors.New("request.seq: must not be 0; sequence numbers start at 1")
 	case c.Mode < Exclusive || c.Mode > Slot:
 		return fmt.Errorf("mode: %d is not 1 (exclusive), 2 (shared) or 3 (slot)", c.Mode)
-	case slots && (c.Limit == 0 || c.Limit > MaxSlots):
+	case isSlotMode && (c.Limit == 0 || c.Limit > MaxSlots):
 		return fmt.Errorf("limit: %d is not between 1 and %d", c.Limit, MaxSlots)
-	case !slots && c.Limit != 0:
+	case !isSlotMode && c.Limit != 0:
 		return fmt.Errorf("limit: %d is not allowed; only slot mode has a limit", c.Limit)
 	case c.Wait > MaxWait && c.Wait != Forever:
 		return fmt.Errorf("wait: %v exceeds the maximum of %v; use 2^63-1 to wait indefinitely", c.Wait, MaxWait)
@@ -80,15 +80,15 @@ func (c *Acquire) validate(version uint64) error {
 		return fmt.Errorf("count: %d exceeds the limit (%d) or the maximum of %d", c.Count, c.Limit, MaxCount)
 	case c.MinHold > MaxMinHold:
 		return fmt.Errorf("min_hold: %v exceeds the maximum of %v", c.MinHold, MaxMinHold)
-	case c.MinHold > 0 && lease:
+	case c.MinHold > 0 && isLease:
 		return errors.New("min_hold: a lease cannot have a minimum hold time")
-	case c.Reentrant && (len(c.Names) > 1 || lease || slots):
+	case c.Reentrant && (len(c.Names) > 1 || isLease || isSlotMode):
 		return errors.New("reentrant: not supported for multiple locks, leases or slots")
-	case lease && c.LeaseID == session.ID{}:
+	case isLease && c.LeaseID == session.ID{}:
 		return errors.New("lease: must not be all zeros; " + randomIDHint)
-	case version > VersionFirst && !lease && c.LeaseID != session.ID{}:
+	case version > VersionFirst && !isLease && c.LeaseID != session.ID{}:
 		return errors.New("lease_ttl: required if lease is set; without a TTL the hold would end with the session")
-	case lease:
+	case isLease:
 		if err := validateLeaseTTL("lease_ttl", c.LeaseTTL); err != nil {
 			return err
 		}

@@ -20,9 +20,9 @@ func TestValidate(t *testing.T) {
 	}
 	id, tooLarge := session.ID{1}, make([]byte, locktable.MaxValueLen+1)
 	for _, tt := range []struct {
-		field string // empty if the command is valid
-		since uint64 // first cluster version that rejects the command
-		cmd   locktable.Command
+		field      string // empty if the command is valid
+		minVersion uint64 // first cluster version that rejects the command
+		cmd        locktable.Command
 	}{
 		{"", 0, &locktable.Open{ID: id, TTL: time.Minute}},
 		{"session", 2, &locktable.Open{TTL: time.Minute}},
@@ -73,7 +73,7 @@ func TestValidate(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			got, want := applied.Reply.Code == locktable.Invalid, tt.field != "" && version >= tt.since
+			got, want := applied.Reply.Code == locktable.Invalid, tt.field != "" && version >= tt.minVersion
 			if got != want {
 				t.Errorf("%T, field %q, version %d: rejected = %t, want %t", tt.cmd, tt.field, version, got, want)
 			}

@@ -27,7 +27,7 @@ const (
 	// VersionMinHold adds minimum hold times, records of revoked holds, unique lease IDs and
 	// EndEmbargo.
 	VersionMinHold = 5
-	// MaxVersion is the newest version that this build supports.
+	// MaxVersion is the newest cluster version that this build supports.
 	MaxVersion = 5
 )
 
@@ -59,7 +59,7 @@ func (t *Table) Version() uint64 { return t.version }
 
 func (t *Table) upgrade(c *Upgrade) Reply {
 	if t.hasObsoleteV1() {
-		// Version 1 may have passed over waiters because of obsolete records, so these must be
+		// Version 1 may have skipped waiters because of obsolete records. Those records must be
 		// removed before the upgrade.
 		return Reply{Code: Ignored}
 	}
@@ -74,9 +74,9 @@ func checkVersion(v uint64) error {
 	return nil
 }
 
-// Versions of the meta record. The second adds the cluster version. The first is written as long as
-// the cluster version is [VersionFirst], so that builds without cluster versions can still load the
-// state.
+// Versions of the meta record. metaWithVersion adds the cluster version. metaOriginal is written as
+// long as the cluster version is [VersionFirst], so that builds without cluster versions can still
+// load the state.
 const (
 	metaOriginal    = 1
 	metaWithVersion = 2
@@ -89,9 +89,9 @@ func (t *Table) appendMeta(b []byte) []byte {
 		b = binary.AppendUvarint(append(b, metaWithVersion), t.version)
 	}
 	b = session.AppendDuration(b, t.clock)
-	b = binary.AppendUvarint(b, t.counter)
+	b = binary.AppendUvarint(b, t.lastToken)
 	b = append(b, t.incarnation[:]...)
-	b = session.AppendDuration(b, t.embargo)
+	b = session.AppendDuration(b, t.embargoEnd)
 	b = append(b, t.incarnationEnd.How)
 	b = binary.AppendUvarint(b, t.incarnationEnd.Index)
 	return session.AppendDuration(b, t.incarnationEnd.Clock)
@@ -109,9 +109,9 @@ func (t *Table) readMeta(meta []byte) error {
 	default:
 		return fmt.Errorf("%w: unknown meta record version %d", ErrVersion, v)
 	}
-	t.clock, t.counter = c.Duration(), c.Uint64()
+	t.clock, t.lastToken = c.Duration(), c.Uint64()
 	c.Fixed(t.incarnation[:])
-	t.embargo = c.Duration()
+	t.embargoEnd = c.Duration()
 	t.incarnationEnd = session.End{How: uint8(readEndReason(&c)), Index: c.Uint64(), Clock: c.Duration()}
 	if err := c.Close(); err != nil {
 		return fmt.Errorf("%w: meta: %w", ErrCorrupt, err)

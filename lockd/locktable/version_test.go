@@ -11,9 +11,8 @@ import (
 // ErrVersion and not ErrCorrupt.
 func TestNewerClusterVersion(t *testing.T) {
 	table := locktable.NewTable()
-	if _, err := table.Apply(1, 1,
-		locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.MaxVersion + 1})); !errors.Is(err,
-		locktable.ErrVersion) {
+	upgrade := locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.MaxVersion + 1})
+	if _, err := table.Apply(1, 1, upgrade); !errors.Is(err, locktable.ErrVersion) {
 		t.Errorf("Apply returned %v, want ErrVersion", err)
 	}
 	if index, _ := table.Index(); index != 0 {
@@ -21,8 +20,8 @@ func TestNewerClusterVersion(t *testing.T) {
 	}
 	// The trailing bytes have an unknown format.
 	meta := []byte{2, locktable.MaxVersion + 1, 0xff, 0xff}
-	if _, err := locktable.NewLoader(1, 1, meta); !errors.Is(err, locktable.ErrVersion) ||
-		errors.Is(err, locktable.ErrCorrupt) {
+	_, err := locktable.NewLoader(1, 1, meta)
+	if !errors.Is(err, locktable.ErrVersion) || errors.Is(err, locktable.ErrCorrupt) {
 		t.Errorf("NewLoader returned %v, want only ErrVersion", err)
 	}
 }

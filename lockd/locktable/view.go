@@ -80,9 +80,9 @@ type View struct {
 	Waiters []Waiter // in queue order, truncated to the requested limit
 	Held    int      // total number of holds, including those in their lock-delay
 	Queue   int      // total number of waiters
-	Floor   uint64
-	Newest  uint64
-	Last    Ending
+	Floor   uint64   // lowest token that a fenced resource should accept
+	Newest  uint64   // token of the last grant
+	Last    Ending   // how the most recently ended hold ended
 }
 
 // Index returns the index and the term of the last applied entry.
@@ -92,12 +92,12 @@ func (t *Table) Index() (index, term uint64) { return t.index, t.term }
 func (t *Table) Clock() time.Duration { return t.clock }
 
 // Counter returns the last token that was granted.
-func (t *Table) Counter() uint64 { return t.counter }
+func (t *Table) Counter() uint64 { return t.lastToken }
 
-// Incarnation returns the ID of the cluster's incarnation and the cluster time at which its embargo
-// ends.
+// Incarnation returns the ID of the cluster's incarnation, which changes with each restore or
+// recovery. It also returns the cluster time at which the embargo ends and locks are granted again.
 func (t *Table) Incarnation() (incarnation [16]byte, embargo time.Duration) {
-	return t.incarnation, t.embargo
+	return t.incarnation, t.embargoEnd
 }
 
 // LiveSessions iterates over the live sessions in the order in which they were opened. It provides
@@ -111,7 +111,7 @@ func (t *Table) LiveSessionsAfter(index uint64) iter.Seq[session.Params] {
 		if index == math.MaxUint64 {
 			return
 		}
-		for s := t.opened.atOrAfter(index + 1); s != nil; s = t.opened.after(s.session.Ref().Index) {
+		for s := t.sessionsByIndex.atOrAfter(index + 1); s != nil; s = t.sessionsByIndex.after(s.session.Ref().Index) {
 			if s.session.Alive() && !yield(s.session.Params()) {
 				return
 			}
@@ -146,14 +146,14 @@ func (t *Table) Session(ref session.Ref) (params session.Params, metadata []byte
 	return c.Params(), c.Metadata(), true
 }
 
-// SessionTotal returns the total number of holds, waits and leases of a session, or 0 if the
+// SessionTotal returns the total number of holds, waiters and leases of a session, or 0 if the
 // session is unknown.
 func (t *Table) SessionTotal(ref session.Ref) int {
 	c := t.sessions.Find(ref)
 	if c == nil {
 		return 0
 	}
-	return c.Held.holds + c.Held.waits + c.Held.leases
+	return c.Held.holds + c.Held.waiters + c.Held.leases
 }
 
 // IsDuplicate reports whether cmd is a retry of an Open, Acquire or SetValue that was already
@@ -186,9 +186,9 @@ func (t *Table) Len() (locks, live, ended int) {
 	return len(t.locks), live, ended
 }
 
-// Totals returns the numbers of holds and of queued waits. Those of ended sessions count until
+// Totals returns the numbers of holds and of queued waiters. Those of ended sessions count until
 // their records are removed, and an ended hold counts until its lock-delay has passed.
-func (t *Table) Totals() (holds, waits int) { return t.holds, t.waits }
+func (t *Table) Totals() (holds, waits int) { return t.holds, t.waiters }
 
 // CheckToken reports whether a fencing token is valid for the named lock.
 func (t *Table) CheckToken(name string, token uint64) Check {
@@ -198,9 +198,9 @@ func (t *Table) CheckToken(name string, token uint64) Check {
 	}
 	check := Check{Validity: Free, Floor: l.floor()}
 	if l.shared != nil {
-		check.Newest = l.shared.newest
+		check.Newest = l.shared.newestToken
 	} else {
-		check.Newest = l.sole.token
+		check.Newest = l.soleHold.token
 	}
 	if h := l.holder(token); h != nil && t.isValid(h) {
 		check.Validity = Valid
@@ -226,10 +226,10 @@ func (t *Table) Lock(name string, limit int) (v View, ok bool) {
 		Queue: t.queueLen(l),
 	}
 	if l.shared == nil {
-		v.Newest = l.sole.token
-		v.Holders = t.appendHolder(v.Holders, l, l.sole)
+		v.Newest = l.soleHold.token
+		v.Holders = t.appendHolder(v.Holders, l, l.soleHold)
 	} else {
-		v.Newest, v.Last = l.shared.newest, l.shared.last
+		v.Newest, v.Last = l.shared.newestToken, l.shared.lastEnd
 		for h := range l.shared.holders.all {
 			if len(v.Holders) >= limit {
 				break
@@ -259,12 +259,12 @@ func (t *Table) appendHolder(list []Holder, l *lock, h *hold) []Holder {
 		Mode:     h.mode,
 		Since:    h.since,
 		Levels:   int(h.levels),
-		Lease:    x.lease,
-		Until:    x.until,
+		Lease:    x.leaseID,
+		Until:    x.expiresAt,
 		Ended:    x.endReason,
 		Value:    x.value,
 		Metadata: x.metadata,
-		Broken:   h.details().broken,
+		Broken:   h.details().breakMark,
 	}
 	for _, n := range h.slotsOf(l) {
 		v.Slots = append(v.Slots, n-1)
@@ -282,26 +282,27 @@ func (t *Table) appendHolder(list []Holder, l *lock, h *hold) []Holder {
 	return append(list, v)
 }
 
-// effectiveMetadata returns the metadata of a hold or wait, or that of its session if own is empty.
-func effectiveMetadata(own []byte, c *clientSession) []byte {
-	if len(own) > 0 {
-		return own
+// effectiveMetadata returns the metadata of a hold or waiter, or that of its session if it has
+// none.
+func effectiveMetadata(metadata []byte, c *clientSession) []byte {
+	if len(metadata) > 0 {
+		return metadata
 	}
 	return c.Metadata()
 }
 
-func waiterView(w *wait) Waiter {
+func waiterView(w *waiter) Waiter {
 	v := Waiter{
 		Session:  w.session.Ref(),
 		Seq:      w.seq,
 		Owner:    w.owner,
 		Mode:     w.mode,
 		Since:    w.since,
-		Until:    w.until,
+		Until:    w.timeoutAt,
 		Value:    w.value,
 		Metadata: effectiveMetadata(w.metadata, w.session),
 		Priority: priorityOf(w.pos),
-		Count:    w.width(),
+		Count:    w.slotCount(),
 	}
 	for _, l := range w.locks {
 		v.Names = append(v.Names, l.name)
@@ -312,12 +313,12 @@ func waiterView(w *wait) Waiter {
 // Names returns the sorted names of all locks with the given prefix.
 func (t *Table) Names(prefix string) []string { return t.NamesAfter(prefix, "", len(t.locks)) }
 
-// NamesAfter returns up to limit lock names that have the given prefix and sort after the name
-// after, in order. It examines only the locks that it returns and locks that contain only obsolete
-// records.
+// NamesAfter returns up to limit lock names with the given prefix, in sorted order, starting with
+// the first name that is greater than after. It examines only the locks that it returns and locks
+// that contain only obsolete records.
 func (t *Table) NamesAfter(prefix, after string, limit int) []string {
 	var names []string
-	for l := range t.catalog.from(max(prefix, after)) {
+	for l := range t.catalog.allFrom(max(prefix, after)) {
 		if len(names) >= limit || !strings.HasPrefix(l.name, prefix) {
 			break
 		}

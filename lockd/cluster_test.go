@@ -92,11 +92,11 @@ func (n *simNode) crash() {
 }
 
 func (sim *simCluster) close() {
-	var closing sync.WaitGroup
+	var wg sync.WaitGroup
 	for _, n := range sim.nodes {
-		closing.Go(n.crash)
+		wg.Go(n.crash)
 	}
-	closing.Wait()
+	wg.Wait()
 	for _, n := range sim.nodes {
 		if n.failure != nil {
 			sim.t.Errorf("%s: %v", n.config.Name, n.failure)
@@ -124,16 +124,15 @@ func (sim *simCluster) members(n *simNode) string {
 			list = append(list, "("+name+")")
 		}
 	}
-	slices.SortFunc(
-		list,
-		func(a, b string) int { return strings.Compare(strings.Trim(a, "()"), strings.Trim(b, "()")) },
-	)
+	slices.SortFunc(list, func(a, b string) int {
+		return strings.Compare(strings.Trim(a, "()"), strings.Trim(b, "()"))
+	})
 	return strings.Join(list, " ")
 }
 
-// await waits until the given nodes have a leader, belong to the same cluster, and report the
-// wanted members.
-func (sim *simCluster) await(want string, nodes ...*simNode) {
+// awaitMembers waits until the given nodes have a leader, belong to the same cluster, and report
+// the wanted members.
+func (sim *simCluster) awaitMembers(want string, nodes ...*simNode) {
 	sim.t.Helper()
 	var problems string
 	for range 600 {
@@ -175,13 +174,13 @@ func TestBootstrapExpectWithFiveNodes(t *testing.T) {
 		for range 5 {
 			sim.run(sim.add(bootstrapExpect(5)))
 		}
-		sim.await("n1 n2 n3 n4 n5", sim.nodes...)
+		sim.awaitMembers("n1 n2 n3 n4 n5", sim.nodes...)
 		if c := sim.clusters(); len(c) != 1 {
 			t.Errorf("got clusters %v, want one", c)
 		}
 		sim.nodes[2].crash()
 		sim.run(sim.nodes[2])
-		sim.await("n1 n2 n3 n4 n5", sim.nodes...)
+		sim.awaitMembers("n1 n2 n3 n4 n5", sim.nodes...)
 	})
 }
 
@@ -197,18 +196,18 @@ func TestInitCreatesClusterAndOthersJoin(t *testing.T) {
 		if err := sim.nodes[1].server.Init(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		sim.await("n1 n2 n3 n4 n5", sim.nodes...)
+		sim.awaitMembers("n1 n2 n3 n4 n5", sim.nodes...)
 		for _, n := range sim.nodes {
 			if err := n.server.Init(t.Context()); err == nil ||
 				!strings.Contains(err.Error(), "already belongs to a cluster") {
 				t.Errorf("second Init on %s: got %v, want an error that the cluster exists", n.config.Name, err)
 			}
 		}
-		late := sim.add(func(c *lockd.Config) { c.NonVoter = true })
-		sim.run(late)
-		sim.await("n1 n2 n3 n4 n5 (n6)", sim.nodes...)
+		learner := sim.add(func(c *lockd.Config) { c.NonVoter = true })
+		sim.run(learner)
+		sim.awaitMembers("n1 n2 n3 n4 n5 (n6)", sim.nodes...)
 		time.Sleep(time.Minute)
-		sim.await("n1 n2 n3 n4 n5 (n6)", sim.nodes...)
+		sim.awaitMembers("n1 n2 n3 n4 n5 (n6)", sim.nodes...)
 	})
 }
 
@@ -244,7 +243,7 @@ func TestRacingStartsFormOneCluster(t *testing.T) {
 					}
 				}
 				if n == size {
-					sim.await("n1 n2 n3", sim.nodes...)
+					sim.awaitMembers("n1 n2 n3", sim.nodes...)
 				}
 				for range 20 {
 					time.Sleep(time.Second)
@@ -262,7 +261,7 @@ func TestClusterCommands(t *testing.T) {
 		for range 3 {
 			sim.run(sim.add(bootstrapExpect(3)))
 		}
-		sim.await("n1 n2 n3", sim.nodes...)
+		sim.awaitMembers("n1 n2 n3", sim.nodes...)
 		execute := func(i int, kind lockd.CommandKind, node string) error {
 			result, err := sim.nodes[i].server.Execute(t.Context(), lockd.ClusterCommand{Kind: kind, Node: node})
 			if err == nil && result == "" {
@@ -280,7 +279,7 @@ func TestClusterCommands(t *testing.T) {
 			t.Errorf("removing an unknown node: got %v, want ErrNode", err)
 		}
 		sim.run(sim.add())
-		sim.await("n1 n2 n3 n4", sim.nodes...)
+		sim.awaitMembers("n1 n2 n3 n4", sim.nodes...)
 		if err := execute(0, lockd.CommandDemote, "n2"); err != nil {
 			t.Fatal(err)
 		}
@@ -290,9 +289,9 @@ func TestClusterCommands(t *testing.T) {
 		if err := execute(3, lockd.CommandRemove, "n1"); err != nil {
 			t.Fatal(err)
 		}
-		sim.await("n2 n3 n4", sim.nodes[1:]...)
+		sim.awaitMembers("n2 n3 n4", sim.nodes[1:]...)
 		time.Sleep(time.Minute) // the removed node must not rejoin
-		sim.await("n2 n3 n4", sim.nodes[1:]...)
+		sim.awaitMembers("n2 n3 n4", sim.nodes[1:]...)
 		if _, err := sim.nodes[0].server.Health(t.Context()); err == nil ||
 			!strings.Contains(err.Error(), lockd.RemovedText) {
 			t.Errorf("Health on the removed node: got %v, want a removal error", err)
@@ -307,6 +306,6 @@ func TestClusterCommands(t *testing.T) {
 		if err := execute(2, lockd.CommandRemove, "n2"); err != nil {
 			t.Error(err)
 		}
-		sim.await("n3 n4", sim.nodes[2:]...)
+		sim.awaitMembers("n3 n4", sim.nodes[2:]...)
 	})
 }

@@ -10,7 +10,7 @@ import (
 // maybeInjectFault injects a fault at random, with a higher probability while a bootstrap is in
 // progress.
 func (r *race) maybeInjectFault(result *raceResult) {
-	chance := r.faultRate
+	probability := r.faultRate
 	inProgress, allJoined := false, true
 	for _, n := range r.raceNodes[:numRaceNodes] {
 		s := n.config.Disk.BootstrapState()
@@ -18,9 +18,9 @@ func (r *race) maybeInjectFault(result *raceResult) {
 		allJoined = allJoined && s.Cluster != ""
 	}
 	if inProgress {
-		chance *= 4
+		probability *= 4
 	}
-	if allJoined || r.rng.Float64() >= chance {
+	if allJoined || r.rng.Float64() >= probability {
 		return
 	}
 	if r.injectFault() {
@@ -41,13 +41,13 @@ func (r *race) injectFault() bool {
 				n = candidate
 			}
 		}
-		if !n.up || !r.mayCrash(n) {
+		if !n.isUp || !r.mayCrash(n) {
 			return false
 		}
 		n.crash(r.randDuration(maxDuration), false)
 		r.count("crash")
 	case kind == 3:
-		if !n.up || !r.mayCrash(n) || !r.mayWipe(n) {
+		if !n.isUp || !r.mayCrash(n) || !r.mayWipe(n) {
 			return false
 		}
 		r.wipesLeft--
@@ -65,14 +65,14 @@ func (r *race) injectFault() bool {
 		}
 		r.count("partition")
 	case kind == 5:
-		r.cut(n.i, other.i, time.Now().Add(r.randDuration(maxDuration)), r.net.Cut)
+		r.cut(n.index, other.index, time.Now().Add(r.randDuration(maxDuration)), r.net.Cut)
 		r.count("link cut")
 	case kind == 6:
-		r.cut(n.i, other.i, time.Now().Add(r.randDuration(maxDuration)), r.net.CutOneWay)
+		r.cut(n.index, other.index, time.Now().Add(r.randDuration(maxDuration)), r.net.CutOneWay)
 		r.count("one-way cut")
 	default:
-		if n.i != other.i {
-			r.net.Delay(hostIP(n.i), hostIP(other.i), r.randDuration(raceDelay))
+		if n.index != other.index {
+			r.net.Delay(hostIP(n.index), hostIP(other.index), r.randDuration(maxRaceDelay))
 		}
 		r.count("delay")
 	}
@@ -82,24 +82,25 @@ func (r *race) injectFault() bool {
 // mayCrash reports whether n may be crashed. If two operators call Init, their nodes must stay up
 // until both have a cluster.
 func (r *race) mayCrash(n *raceNode) bool {
-	return r.callerMayFail || !slices.Contains(r.callers, n.i) || r.callersJoined()
+	return r.callerMayFail || !slices.Contains(r.initCallers, n.index) || r.callersJoined()
 }
 
 func (r *race) callersJoined() bool {
-	return !slices.ContainsFunc(r.callers,
+	return !slices.ContainsFunc(r.initCallers,
 		func(i int) bool { return r.raceNodes[i].config.Disk.BootstrapState().Cluster == "" })
 }
 
-// mayWipe reports whether n may lose its disk. A node that coordinates a bootstrap or has a cluster
-// may not, and neither may a node whose stored state others could already depend on.
+// mayWipe reports whether n may lose its disk. It may not if it coordinates a bootstrap or has a
+// cluster, or if other nodes could already depend on its stored state.
 func (r *race) mayWipe(n *raceNode) bool {
 	s := n.config.Disk.BootstrapState()
 	switch {
-	case r.wipesLeft == 0 || n.coordinator || s.IsCoordinator || s.Cluster != "" || slices.Contains(r.callers, n.i):
+	case r.wipesLeft == 0 || n.wasCoordinator || s.IsCoordinator || s.Cluster != "" ||
+		slices.Contains(r.initCallers, n.index):
 		return false
-	case r.method == byList:
+	case r.method == methodInitialCluster:
 		return slices.ContainsFunc(r.raceNodes[:numRaceNodes], func(n *raceNode) bool { return !n.everStarted })
-	case r.method == byInit:
+	case r.method == methodInit:
 		return r.countOf("init call") == 0
 	}
 	return true
@@ -108,12 +109,12 @@ func (r *race) mayWipe(n *raceNode) bool {
 // cut disconnects two nodes until the given time. It never separates two nodes on which Init may
 // still create a cluster.
 func (r *race) cut(i, j int, until time.Time, cutLink func(a, b string)) {
-	both := slices.Contains(r.callers, i) && slices.Contains(r.callers, j)
-	if i == j || both && !r.callersJoined() {
+	bothCallInit := slices.Contains(r.initCallers, i) && slices.Contains(r.initCallers, j)
+	if i == j || bothCallInit && !r.callersJoined() {
 		return
 	}
 	r.logf("cut n%d from n%d until %s", i+1, j+1, until.Format("04:05.000"))
-	r.cuts[pair(i, j)] = until
+	r.cuts[nodePair(i, j)] = until
 	cutLink(hostIP(i), hostIP(j))
 }
 
@@ -131,24 +132,24 @@ func (r *race) repair(result *raceResult) {
 	}
 	// BootstrapExpect requires an exact number of nodes, so stop the surplus nodes until a cluster
 	// exists.
-	if r.expect == 0 || r.expect == numRaceNodes {
+	if r.expectedNodes == 0 || r.expectedNodes == numRaceNodes {
 		return
 	}
-	for deadline := time.Now().Add(raceSettle); time.Now().Before(deadline) &&
+	for deadline := time.Now().Add(raceRecoveryTime); time.Now().Before(deadline) &&
 		(r.anyPrepared() || !r.allDiscovered()) && !r.hasCluster(); r.tick() {
 		r.step(result) // let pending bootstraps and discovery finish first
 	}
 	if r.hasCluster() {
 		return
 	}
-	surplus := numRaceNodes - r.expect
+	surplus := numRaceNodes - r.expectedNodes
 	for _, n := range r.raceNodes[:numRaceNodes] {
 		if surplus > 0 {
 			surplus--
 			n.crash(time.Hour, false)
 		}
 	}
-	for deadline := time.Now().Add(raceSettle); time.Now().Before(deadline) && !r.hasCluster(); r.tick() {
+	for deadline := time.Now().Add(raceRecoveryTime); time.Now().Before(deadline) && !r.hasCluster(); r.tick() {
 		r.step(result)
 	}
 	r.healAndStartAll(result)
@@ -189,11 +190,11 @@ func (r *race) healAndStartAll(result *raceResult) {
 		r.heal(p)
 	}
 	for _, n := range r.raceNodes {
-		if !n.up {
+		if !n.isUp {
 			n.startAt = time.Now()
 		}
 	}
-	for slices.ContainsFunc(r.raceNodes, func(n *raceNode) bool { return !n.up }) {
+	for slices.ContainsFunc(r.raceNodes, func(n *raceNode) bool { return !n.isUp }) {
 		r.step(result)
 		r.tick()
 	}
@@ -201,10 +202,10 @@ func (r *race) healAndStartAll(result *raceResult) {
 
 const bridgeNode = 2 // index of the node that switches sides; see setUpBridge
 
-// setUpBridge partitions the network so that the first three nodes can only reach each other.
-// Later, switchBridge crashes the third node and restarts it on the side of the other two, ideally
-// after the first two have created a cluster but before the third has learned of it. Its prepared
-// state must then prevent a second bootstrap.
+// setUpBridge partitions the network so that the first three nodes can only reach each other. The
+// third node is the bridge: switchBridge later crashes it and restarts it in the partition of the
+// last two nodes. The ideal moment is after the first two nodes have created a cluster, but before
+// the bridge has learned of it. The bridge's prepared state must then prevent a second bootstrap.
 func (r *race) setUpBridge(startSpread time.Duration) {
 	r.faultRate = 0
 	r.bridgeSwitchAt = time.Now().Add(startSpread/2 + r.randDuration(3*time.Second))
@@ -222,7 +223,7 @@ func (r *race) switchBridge(result *raceResult) {
 	createdWithoutBridge := n.config.Disk.BootstrapState().Cluster == "" &&
 		slices.ContainsFunc(r.raceNodes[:bridgeNode],
 			func(n *raceNode) bool { return n.config.Disk.BootstrapState().Cluster != "" })
-	if r.bridgeSwitchAt.IsZero() || time.Now().Before(r.bridgeSwitchAt) && !createdWithoutBridge || !n.up {
+	if r.bridgeSwitchAt.IsZero() || time.Now().Before(r.bridgeSwitchAt) && !createdWithoutBridge || !n.isUp {
 		return
 	}
 	r.bridgeSwitchAt = time.Time{}
@@ -231,7 +232,7 @@ func (r *race) switchBridge(result *raceResult) {
 		case i < bridgeNode:
 			r.cut(i, bridgeNode, time.Now().Add(time.Minute), r.net.Cut)
 		case i > bridgeNode:
-			r.heal(pair(i, bridgeNode))
+			r.heal(nodePair(i, bridgeNode))
 		}
 	}
 	n.crash(r.randDuration(time.Second), false)

@@ -23,65 +23,67 @@ import (
 const (
 	numRaceNodes = 5                     // nodes that must form one cluster
 	raceTick     = 20 * time.Millisecond // interval between disk checks and fault injections
-	// raceSettle is the time allowed after the faults end for all nodes to become voters. It covers
-	// discovery, admission and autopilot's 10 s stabilization period.
-	raceSettle = 90 * time.Second
-	raceDelay  = 100 * time.Millisecond // maximum network delay
+	// raceRecoveryTime is the time allowed for all nodes to become voters once the faults have
+	// ended. It covers discovery, admission and autopilot's 10 s stabilization period.
+	raceRecoveryTime = 90 * time.Second
+	maxRaceDelay     = 100 * time.Millisecond // maximum network delay
 )
 
 // Bootstrap methods.
 const (
-	byList   = "list"
-	byInit   = "init"
-	byExpect = "expect"
+	methodInitialCluster = "list"
+	methodInit           = "init"
+	methodExpect         = "expect"
 )
 
-// race is one randomized cluster formation in a synctest bubble. A seed determines its crashes,
-// partitions and misconfigurations. The faults stay within the documented guarantees: lockd cannot
-// prevent two operators from creating separate clusters on the two sides of a partition.
+// race is one randomized cluster bootstrap in a synctest bubble. A random seed determines its
+// crashes, partitions and misconfigurations. It injects only faults that lockd is documented to
+// tolerate. For example, lockd cannot prevent two operators from creating separate clusters on the
+// two sides of a partition.
 type race struct {
 	*simCluster
 	rng           *rand.Rand
 	method        string
-	expect        int
-	callers       []int // nodes on which an operator calls Init
+	expectedNodes int
+	initCallers   []int // nodes on which an operator calls Init
 	callerMayFail bool  // there is only one caller, so it may be crashed and partitioned
 	raceNodes     []*raceNode
 	cuts          map[[2]int]time.Time
 	wipesLeft     int
 
-	mu             sync.Mutex // guards the state that operators and loggers write
-	log            []string
-	incarnations   map[string]string // node names by the cluster incarnation that they served
-	counts         map[string]int64
-	violated       bool
-	faultRate      float64 // probability of a fault per tick
-	bridged        bool    // see setUpBridge
-	bridgeSwitchAt time.Time
+	mu                sync.Mutex // guards the state that operators and loggers write
+	log               []string
+	incarnations      map[string]string // node names by the cluster incarnation that they served
+	counts            map[string]int64
+	violationReported bool
+	faultRate         float64 // probability of a fault per tick
+	hasBridge         bool    // see setUpBridge
+	bridgeSwitchAt    time.Time
 }
 
 // raceNode is a node in a race.
 type raceNode struct {
 	*simNode
-	r           *race
-	i           int
-	startAt     time.Time
-	up          bool
-	everStarted bool          // the node has been started at least once
-	coordinator bool          // other nodes may be prepared for its bootstrap
-	crashDone   chan struct{} // closed when a pending crash has completed
-	misconfig   string        // description of the wrong setting, if any
-	key         string
-	fixConfig   func(*lockd.Config) // corrects the setting; if nil, the node must never join
+	r              *race
+	index          int
+	startAt        time.Time
+	isUp           bool
+	everStarted    bool          // the node has been started at least once
+	wasCoordinator bool          // other nodes may be prepared for its bootstrap
+	crashDone      chan struct{} // closed when a pending crash has completed
+	misconfig      string        // description of the wrong setting, if any
+	key            string
+	fixConfig      func(*lockd.Config) // corrects the setting; if nil, the node must never join
 }
 
 // raceResult summarizes a race.
 type raceResult struct {
-	method        string
-	contended     bool // bootstraps overlapped, or a fault was injected during formation
+	method string
+	// contended is set if bootstraps overlapped or a fault was injected during a bootstrap.
+	contended     bool
 	concurrent    bool // two nodes coordinated bootstraps concurrently
 	counts        map[string]int64
-	formationTime time.Duration // from the end of the faults until all nodes were voters
+	bootstrapTime time.Duration // from the end of the faults until all nodes were voters
 }
 
 // raceSeeds returns the number of races and the first seed. LOCKD_FORMING or LOCKD_SEEDS overrides
@@ -102,9 +104,9 @@ func raceSeeds(t *testing.T, defaultCount int) (n, first uint64) {
 	return max(1, envUint("LOCKD_FORMING", envUint("LOCKD_SEEDS", uint64(defaultCount)))), envUint("LOCKD_SEED", 1)
 }
 
-// TestFormingRaces checks that five nodes form exactly one cluster under any interleaving of
+// TestBootstrapRaces checks that five nodes create exactly one cluster under any interleaving of
 // starts, crashes, partitions and Init calls.
-func TestFormingRaces(t *testing.T) {
+func TestBootstrapRaces(t *testing.T) {
 	defaultCount := 12
 	if testing.Short() {
 		defaultCount = 3
@@ -113,12 +115,12 @@ func TestFormingRaces(t *testing.T) {
 	n = min(n, 100_000)
 	var total int64
 	counts, methods := map[string]int64{}, map[string]int64{}
-	var worst time.Duration
+	var maxBootstrapTime time.Duration
 	for seed := first; seed < first+n; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			total++
 			result := runRace(t, seed)
-			worst = max(worst, result.formationTime)
+			maxBootstrapTime = max(maxBootstrapTime, result.bootstrapTime)
 			methods[result.method]++
 			if result.contended {
 				methods[result.method+", raced"]++
@@ -131,9 +133,10 @@ func TestFormingRaces(t *testing.T) {
 			}
 		})
 	}
-	t.Logf("%d races: %v; faults: %v; longest time from repair to five voters: %v", total, methods, counts, worst)
+	t.Logf("%d races: %v; faults: %v; longest time from repair to five voters: %v",
+		total, methods, counts, maxBootstrapTime)
 	if total >= 100 {
-		for _, method := range []string{byList, byInit, byExpect} {
+		for _, method := range []string{methodInitialCluster, methodInit, methodExpect} {
 			if 2*methods[method+", raced"] < methods[method] {
 				t.Errorf("%d races used method %s, but only %d were contended; want at least half",
 					methods[method], method, methods[method+", raced"])
@@ -159,11 +162,14 @@ func runRace(t *testing.T, seed uint64) (result raceResult) {
 func newRace(t *testing.T, sim *simCluster, seed uint64) *race {
 	t.Helper()
 	r := &race{
-		simCluster: sim, rng: rand.New(rand.NewPCG(seed,
-			6)), cuts: map[[2]int]time.Time{}, incarnations: map[string]string{}, counts: map[string]int64{},
+		simCluster:   sim,
+		rng:          rand.New(rand.NewPCG(seed, 6)),
+		cuts:         map[[2]int]time.Time{},
+		incarnations: map[string]string{},
+		counts:       map[string]int64{},
 	}
 	r.faultRate = []float64{0.003, 0.01, 0.04}[r.rng.IntN(3)]
-	r.method = []string{byList, byInit, byExpect, byExpect}[r.rng.IntN(4)]
+	r.method = []string{methodInitialCluster, methodInit, methodExpect, methodExpect}[r.rng.IntN(4)]
 	r.createNodes()
 	now := time.Now()
 	startSpread := []time.Duration{1, 50 * time.Millisecond, time.Second, 4 * time.Second}[r.rng.IntN(4)]
@@ -173,13 +179,13 @@ func newRace(t *testing.T, sim *simCluster, seed uint64) *race {
 	}
 	for i := range r.raceNodes {
 		for j := range i {
-			r.net.Delay(hostIP(i), hostIP(j), r.randDuration(raceDelay))
+			r.net.Delay(hostIP(i), hostIP(j), r.randDuration(maxRaceDelay))
 		}
 	}
-	if r.bridged {
+	if r.hasBridge {
 		r.setUpBridge(startSpread)
 	}
-	r.logf("method %s, expect %d, callers %v, starts within %v", r.method, r.expect, r.callers, startSpread)
+	r.logf("method %s, expect %d, callers %v, starts within %v", r.method, r.expectedNodes, r.initCallers, startSpread)
 	return r
 }
 
@@ -190,19 +196,19 @@ func (r *race) randDuration(d time.Duration) time.Duration {
 // createNodes creates the nodes with a random configuration.
 func (r *race) createNodes() {
 	key := membership.NewKey().String()
-	r.expect = 0
+	r.expectedNodes = 0
 	switch r.method {
-	case byExpect:
-		r.expect = 3 + r.rng.IntN(3) // a majority, so any two sets of this size overlap
-		r.bridged = r.expect == 3 && r.rng.IntN(3) > 0
-		if r.expect == numRaceNodes && r.rng.IntN(3) == 0 {
-			r.callers, r.callerMayFail = []int{r.rng.IntN(numRaceNodes)}, true
+	case methodExpect:
+		r.expectedNodes = 3 + r.rng.IntN(3) // a majority, so any two sets of this size overlap
+		r.hasBridge = r.expectedNodes == 3 && r.rng.IntN(3) > 0
+		if r.expectedNodes == numRaceNodes && r.rng.IntN(3) == 0 {
+			r.initCallers, r.callerMayFail = []int{r.rng.IntN(numRaceNodes)}, true
 		}
-	case byInit:
-		r.callers = r.rng.Perm(numRaceNodes)[:1+r.rng.IntN(2)]
-		r.callerMayFail = len(r.callers) == 1
+	case methodInit:
+		r.initCallers = r.rng.Perm(numRaceNodes)[:1+r.rng.IntN(2)]
+		r.callerMayFail = len(r.initCallers) == 1
 	}
-	if r.expect == 0 || r.expect == numRaceNodes {
+	if r.expectedNodes == 0 || r.expectedNodes == numRaceNodes {
 		r.wipesLeft = 1
 	}
 	var list []lockd.Member
@@ -211,8 +217,8 @@ func (r *race) createNodes() {
 	}
 	for i := range numRaceNodes {
 		r.raceNodes = append(r.raceNodes, r.newNode(i, key, func(c *lockd.Config) {
-			c.Join, c.BootstrapExpect = r.seeds(i), r.expect
-			if r.method == byList {
+			c.Join, c.BootstrapExpect = r.seeds(i), r.expectedNodes
+			if r.method == methodInitialCluster {
 				c.InitialCluster = list
 			}
 		}))
@@ -226,15 +232,15 @@ func (r *race) createNodes() {
 // selection of the rest. The callers are required because a node must be able to discover every
 // node that may create a cluster.
 func (r *race) seeds(i int) []string {
-	indexes := append([]int{r.rng.IntN(2)}, r.callers...)
+	indexes := append([]int{r.rng.IntN(2)}, r.initCallers...)
 	if i < 2 {
 		indexes = append(indexes, 1-i)
 	}
-	if r.bridged {
+	if r.hasBridge {
 		indexes = append(indexes, bridgeNode)
 	}
 	for j := range numRaceNodes {
-		if r.rng.IntN(3) == 0 || r.bridged && i == bridgeNode {
+		if r.rng.IntN(3) == 0 || r.hasBridge && i == bridgeNode {
 			indexes = append(indexes, j)
 		}
 	}
@@ -251,7 +257,7 @@ func (r *race) newNode(i int, key string, options ...func(*lockd.Config)) *raceN
 		c.GossipKey, c.ListenGossip = key, hostIP(i)+":7402"
 		c.Logger = slog.New(&raceLog{r: r, Handler: slog.DiscardHandler, nodeName: c.Name})
 	}}, options...)...)
-	return &raceNode{simNode: n, r: r, i: i, key: key}
+	return &raceNode{simNode: n, r: r, index: i, key: key}
 }
 
 // addMisconfiguration adds a node with a wrong setting, or gives one of the five nodes a wrong
@@ -259,7 +265,7 @@ func (r *race) newNode(i int, key string, options ...func(*lockd.Config)) *raceN
 func (r *race) addMisconfiguration(key string) {
 	i := len(r.raceNodes)
 	withSeeds := func(c *lockd.Config) {
-		c.BootstrapExpect, c.Join = r.expect, []string{hostIP(0), hostIP(1), hostIP(2)}
+		c.BootstrapExpect, c.Join = r.expectedNodes, []string{hostIP(0), hostIP(1), hostIP(2)}
 	}
 	switch kind := r.rng.IntN(3); {
 	case kind == 0:
@@ -269,10 +275,10 @@ func (r *race) addMisconfiguration(key string) {
 		r.raceNodes = append(r.raceNodes,
 			r.newNode(i, key, withSeeds, func(c *lockd.Config) { c.ClusterName = "another" }))
 		r.raceNodes[i].misconfig = "another cluster name"
-	case r.method == byExpect:
+	case r.method == methodExpect:
 		n := r.raceNodes[r.rng.IntN(numRaceNodes)]
-		n.misconfig, n.config.BootstrapExpect = "another number", r.expect+1
-		n.fixConfig = func(c *lockd.Config) { c.BootstrapExpect = r.expect }
+		n.misconfig, n.config.BootstrapExpect = "another number", r.expectedNodes+1
+		n.fixConfig = func(c *lockd.Config) { c.BootstrapExpect = r.expectedNodes }
 	default:
 		return
 	}
@@ -350,14 +356,11 @@ func (r *race) cleanup() {
 func (r *race) run() (result raceResult) {
 	ctx, stop := context.WithCancel(r.t.Context())
 	var operators sync.WaitGroup
-	first := r.randDuration(5 * time.Second)
-	for _, i := range r.callers {
-		wait, retryInterval := first+r.randDuration(
-			300*time.Millisecond,
-		), 50*time.Millisecond+r.randDuration(
-			2*time.Second,
-		)
-		operators.Go(func() { r.operate(ctx, r.raceNodes[i], wait, retryInterval) })
+	baseDelay := r.randDuration(5 * time.Second)
+	for _, i := range r.initCallers {
+		initialDelay := baseDelay + r.randDuration(300*time.Millisecond)
+		retryInterval := 50*time.Millisecond + r.randDuration(2*time.Second)
+		operators.Go(func() { r.initUntilCreated(ctx, r.raceNodes[i], initialDelay, retryInterval) })
 	}
 	faultPeriod := 3*time.Second + r.randDuration(9*time.Second)
 	for deadline := time.Now().Add(faultPeriod); time.Now().Before(deadline); r.tick() {
@@ -365,9 +368,9 @@ func (r *race) run() (result raceResult) {
 		r.maybeInjectFault(&result)
 	}
 	r.repair(&result)
-	healed := time.Now()
-	r.await(&result)
-	result.formationTime = time.Since(healed)
+	repairedAt := time.Now()
+	r.awaitCluster(&result)
+	result.bootstrapTime = time.Since(repairedAt)
 	stop()
 	operators.Wait()
 	r.verify()
@@ -375,9 +378,9 @@ func (r *race) run() (result raceResult) {
 	return result
 }
 
-// operate calls Init on a node until a cluster exists.
-func (r *race) operate(ctx context.Context, n *raceNode, wait, retryInterval time.Duration) {
-	for pause := wait; ; pause = retryInterval {
+// initUntilCreated simulates an operator by calling Init on a node until a cluster exists.
+func (r *race) initUntilCreated(ctx context.Context, n *raceNode, initialDelay, retryInterval time.Duration) {
+	for pause := initialDelay; ; pause = retryInterval {
 		select {
 		case <-ctx.Done():
 			return
@@ -400,7 +403,7 @@ func (r *race) operate(ctx context.Context, n *raceNode, wait, retryInterval tim
 func (n *raceNode) running() *lockd.Server {
 	n.r.mu.Lock()
 	defer n.r.mu.Unlock()
-	if !n.up {
+	if !n.isUp {
 		return nil
 	}
 	return n.server
@@ -411,34 +414,34 @@ func (n *raceNode) start() {
 	n.r.mu.Lock()
 	defer n.r.mu.Unlock()
 	n.r.simCluster.run(n.simNode)
-	n.up, n.everStarted = true, true
+	n.isUp, n.everStarted = true, true
 }
 
 // crash stops the node as if its process had been killed. Nothing that it does while it shuts down
 // reaches its disk or the network.
-func (n *raceNode) crash(down time.Duration, wipe bool) {
-	n.r.logf("crash %s for %v, wiped: %v", n.config.Name, down, wipe)
+func (n *raceNode) crash(downtime time.Duration, wipe bool) {
+	n.r.logf("crash %s for %v, wiped: %v", n.config.Name, downtime, wipe)
 	n.r.observe(n)
 	n.r.mu.Lock()
-	n.up = false
+	n.isUp = false
 	n.r.mu.Unlock()
 	undo := n.config.Disk.Crash()
 	for j := range n.r.raceNodes {
-		if j != n.i {
-			n.r.net.Cut(hostIP(n.i), hostIP(j))
+		if j != n.index {
+			n.r.net.Cut(hostIP(n.index), hostIP(j))
 		}
 	}
 	crashDone := make(chan struct{})
 	n.crashDone = crashDone
-	n.startAt = time.Now().Add(down)
+	n.startAt = time.Now().Add(downtime)
 	go func() {
 		defer close(crashDone)
 		n.simNode.crash()
 		undo()
-		n.r.net.Reset(hostIP(n.i))
+		n.r.net.Reset(hostIP(n.index))
 	}()
 	if wipe {
-		n.coordinator = false
+		n.wasCoordinator = false
 		n.config.Disk = &lockd.MemoryDisk{}
 	}
 }
@@ -451,13 +454,13 @@ func (n *raceNode) awaitCrash() {
 	<-n.crashDone
 	n.crashDone = nil
 	for j := range n.r.raceNodes {
-		if _, cut := n.r.cuts[pair(n.i, j)]; j != n.i && !cut && n.r.raceNodes[j].crashDone == nil {
-			n.r.net.Heal(hostIP(n.i), hostIP(j))
+		if _, cut := n.r.cuts[nodePair(n.index, j)]; j != n.index && !cut && n.r.raceNodes[j].crashDone == nil {
+			n.r.net.Heal(hostIP(n.index), hostIP(j))
 		}
 	}
 }
 
-func pair(i, j int) [2]int { return [2]int{min(i, j), max(i, j)} }
+func nodePair(i, j int) [2]int { return [2]int{min(i, j), max(i, j)} }
 
 // tick advances the fake clock by raceTick.
 func (r *race) tick() {
@@ -469,7 +472,7 @@ func (r *race) tick() {
 func (r *race) step(result *raceResult) {
 	now := time.Now()
 	for _, n := range r.raceNodes {
-		if n.up || now.Before(n.startAt) {
+		if n.isUp || now.Before(n.startAt) {
 			continue
 		}
 		select {
@@ -509,11 +512,11 @@ func (r *race) checkDisks(result *raceResult) {
 		}
 		if s.IsCoordinator && s.Cluster == "" {
 			coordinators++
-			n.coordinator = true
+			n.wasCoordinator = true
 		}
 	}
-	if len(clusters) > 1 && !r.violated {
-		r.violated = true
+	if len(clusters) > 1 && !r.violationReported {
+		r.violationReported = true
 		r.t.Errorf("got clusters %v, want at most one", clusters)
 		r.logf("two clusters: %v", clusters)
 	}
@@ -534,24 +537,24 @@ func (r *race) observe(n *raceNode) lockd.NodeStatus {
 	}
 	if strings.Trim(status.Incarnation, "0") != "" {
 		r.incarnations[status.Incarnation] += " " + n.config.Name
-		if len(r.incarnations) > 1 && !r.violated {
-			r.violated = true
+		if len(r.incarnations) > 1 && !r.violationReported {
+			r.violationReported = true
 			r.t.Errorf("got cluster incarnations %v, want at most one", r.incarnations)
 		}
 	}
 	return status
 }
 
-// await waits until all nodes are voters of one cluster and agree on its leader.
-func (r *race) await(result *raceResult) {
+// awaitCluster waits until all nodes are voters of one cluster and agree on its leader.
+func (r *race) awaitCluster(result *raceResult) {
 	r.t.Helper()
-	var missing []string
-	for deadline := time.Now().Add(raceSettle); time.Now().Before(deadline); {
+	var problems []string
+	for deadline := time.Now().Add(raceRecoveryTime); time.Now().Before(deadline); {
 		for range 10 {
 			r.tick()
 			r.step(result)
 		}
-		missing = nil
+		problems = nil
 		leaders := map[string]bool{}
 		for _, n := range r.raceNodes[:numRaceNodes] {
 			s := r.observe(n)
@@ -560,15 +563,15 @@ func (r *race) await(result *raceResult) {
 			leaders[s.Leader+" of "+s.Cluster] = true
 			// A leader is reported by ID until its name is known.
 			if !voter || s.Leader == "" || len(leaders) > 1 {
-				missing = append(missing,
+				problems = append(problems,
 					fmt.Sprintf("%s has role %s, cluster %q, leader %q", n.config.Name, s.Role, s.Cluster, s.Leader))
 			}
 		}
-		if missing == nil {
+		if problems == nil {
 			return
 		}
 	}
-	r.t.Errorf("cluster is incomplete %v after the repair: %s", raceSettle, strings.Join(missing, "; "))
+	r.t.Errorf("cluster is incomplete %v after the repair: %s", raceRecoveryTime, strings.Join(problems, "; "))
 }
 
 // verify acquires a lock via each member, and checks that misconfigured nodes did not join.

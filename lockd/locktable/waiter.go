@@ -9,20 +9,20 @@ import (
 
 // enqueue adds a request to the queues of all its locks.
 func (t *Table) enqueue(c *clientSession, a *Acquire, locks []*lock) Reply {
-	w := &wait{
-		pos: makePosition(a.Priority,
-			t.index), session: c, seq: a.Seq, owner: a.Owner, locks: slices.Clone(locks), since: t.clock,
-		until: addSaturating(t.clock, a.Wait), mode: a.Mode, delay: a.Delay,
+	w := &waiter{
+		pos: makePosition(a.Priority, t.index), session: c, seq: a.Seq, owner: a.Owner,
+		locks: slices.Clone(locks), since: t.clock,
+		timeoutAt: addSaturating(t.clock, a.Wait), mode: a.Mode, delay: a.Delay,
 		value: slices.Clone(a.Value), metadata: slices.Clone(a.Metadata), count: a.Count,
-		extra: newWaitExtra(waitExtra{lease: a.LeaseID, ttl: a.LeaseTTL, parent: a.Parent, minHold: a.MinHold}),
+		extra: newWaiterExtra(waiterExtra{leaseID: a.LeaseID, ttl: a.LeaseTTL, parent: a.Parent, minHold: a.MinHold}),
 	}
 	if a.MinHold > 0 {
-		w.metadata = effectiveMetadata(w.metadata, c) // See withMinimum.
+		w.metadata = effectiveMetadata(w.metadata, c) // See withMinHold.
 	}
 	r := Reply{Code: Queued, Index: t.index}
 	for _, l := range locks {
 		s := t.ensureShared(l)
-		if t.clock < t.embargo {
+		if t.clock < t.embargoEnd {
 			t.markFreed(l)
 		}
 		s.enqueue(w)
@@ -33,70 +33,70 @@ func (t *Table) enqueue(c *clientSession, a *Acquire, locks []*lock) Reply {
 		}
 	}
 	r.Ahead = t.waitersAhead(w)
-	t.children.add(a.Parent, node{wait: w})
-	c.Held.linkWait(w)
+	t.children.add(a.Parent, vertex{waiter: w})
+	c.Held.linkWaiter(w)
 	c.Held.queued++
 	t.addSessionUsage(c, 0, 1)
-	t.waits++
-	t.setWaitDeadline(w)
+	t.waiters++
+	t.setWaiterDeadline(w)
 	t.touch(w)
 	t.emitWaitEvent(WaitStarted, w, 0)
-	t.promoteFreed()
+	t.processFreed()
 	return r
 }
 
-func (t *Table) setWaitDeadline(w *wait) {
-	if w.until != Forever {
-		w.deadline = &deadline{at: w.until, index: w.index(), wait: w}
+func (t *Table) setWaiterDeadline(w *waiter) {
+	if w.timeoutAt != Forever {
+		w.deadline = &deadline{at: w.timeoutAt, index: w.index(), waiter: w}
 		t.deadlines.add(w.deadline)
 	}
 }
 
-// grantWait grants a wait. The caller must have checked that all its locks admit it.
-func (t *Table) grantWait(w *wait) {
+// grantWaiter grants a waiter. The caller must have checked that all its locks admit it.
+func (t *Table) grantWaiter(w *waiter) {
 	locks := w.locks
-	x := newHoldExtra(locks, w.delay, w.extras().lease, w.extras().ttl, w.value, w.metadata,
+	x := newHoldExtra(locks, w.delay, w.extras().leaseID, w.extras().ttl, w.value, w.metadata,
 		newHoldDetails(w.count, w.extras().parent))
-	x = t.withMinimum(x, w.session, w.extras().minHold)
-	t.leaveQueues(w)
+	x = t.withMinHold(x, w.session, w.extras().minHold)
+	t.removeFromQueues(w)
 	r := t.grant(w.session, w.owner, w.mode, locks, x)
 	for i := range locks { // The grant emitted the most recent events.
 		t.events[len(t.events)-1-i].Waited = t.now - w.since
 	}
-	t.finishWait(w, r)
+	t.finishWaiter(w, r)
 }
 
-// failWait ends a wait without a grant. The caller must call promoteFreed to grant the waiters
+// failWaiter ends a waiter without a grant. The caller must call processFreed to grant the waiters
 // behind it.
-func (t *Table) failWait(w *wait, code Code) {
+func (t *Table) failWaiter(w *waiter, code Code) {
 	t.emitWaitEvent(WaitFailed, w, code)
-	t.withdraw(w)
-	t.finishWait(w, Reply{Code: code, Index: t.index})
+	t.withdrawWaiter(w)
+	t.finishWaiter(w, Reply{Code: code, Index: t.index})
 }
 
-// withdraw removes a wait that is not being granted from its queues, and marks its locks as freed.
-func (t *Table) withdraw(w *wait) {
+// withdrawWaiter removes a waiter from its queues without a grant, and marks its locks as freed.
+func (t *Table) withdrawWaiter(w *waiter) {
 	for _, l := range w.locks {
 		t.markFreed(l)
 	}
-	t.leaveQueues(w)
+	t.removeFromQueues(w)
 	t.removeIfEmpty(w.locks...)
 }
 
-func (t *Table) leaveQueues(w *wait) {
+func (t *Table) removeFromQueues(w *waiter) {
 	t.cancelDeadline(&w.deadline)
-	t.waits--
+	t.waiters--
 	w.session.Held.queued--
 	t.addSessionUsage(w.session, 0, -1)
-	t.children.remove(w.extras().parent, node{wait: w})
+	t.children.remove(w.extras().parent, vertex{waiter: w})
 	for _, l := range w.locks {
 		l.shared.dequeue(w)
 	}
 }
 
-// finishWait stores the outcome of a wait in its record, where it remains until the client
+// finishWaiter stores the outcome of a waiter in its record, where it remains until the client
 // acknowledges it in Request.Seen.
-func (t *Table) finishWait(w *wait, r Reply) {
+func (t *Table) finishWaiter(w *waiter, r Reply) {
 	t.addEffect(Effect{Kind: WaitEnded, Session: w.session.Ref(), Seq: w.seq, Reply: r})
 	t.recordWaitTime(w.locks[0].name, t.now-w.since, r.Code)
 	r.Behind, r.Slot = 0, 0 // These fields are not stored.
@@ -104,57 +104,59 @@ func (t *Table) finishWait(w *wait, r Reply) {
 	t.touch(w)
 }
 
-// dropWait deletes the record of a wait whose outcome was acknowledged or whose session has ended.
-func (t *Table) dropWait(w *wait) {
+// dropWaiter deletes the record of a waiter whose outcome was acknowledged or whose session has
+// ended.
+func (t *Table) dropWaiter(w *waiter) {
 	if w.outcome.Code == 0 {
 		t.emitWaitEvent(WaitFailed, w, SessionUnknown)
-		t.withdraw(w)
+		t.withdrawWaiter(w)
 	}
 	w.removed = true
-	w.session.Held.unlinkWait(w)
+	w.session.Held.unlinkWaiter(w)
 	t.touch(w)
 }
 
-// waitersAhead returns the total width of the waiters ahead of w in the longest of its queues.
-func (t *Table) waitersAhead(w *wait) (n int) {
+// waitersAhead returns the number of waiters ahead of w in the longest of its queues. A waiter for
+// several slots counts once per slot.
+func (t *Table) waitersAhead(w *waiter) (n int) {
 	for _, l := range w.locks {
 		if t.hasObsoleteV1() {
-			n = max(n, t.tallyAheadV1(l, w).ahead)
+			n = max(n, t.tallyAheadV1(l, w).waiters)
 		} else {
-			n = max(n, l.shared.queue.widthBefore(w.pos))
+			n = max(n, l.shared.queue.slotsBefore(w.pos))
 		}
 	}
 	return n
 }
 
-func (h *holdings) linkWait(w *wait) {
-	w.prev = h.lastWait
+func (h *holdings) linkWaiter(w *waiter) {
+	w.prev = h.lastWaiter
 	if w.prev == nil {
-		h.firstWait = w
+		h.firstWaiter = w
 	} else {
 		w.prev.next = w
 	}
-	h.lastWait = w
-	h.waits++
+	h.lastWaiter = w
+	h.waiters++
 	if h.bySeq == nil {
-		h.bySeq = make(map[uint64]*wait)
+		h.bySeq = make(map[uint64]*waiter)
 	}
 	h.bySeq[w.seq] = w
 }
 
-func (h *holdings) unlinkWait(w *wait) {
+func (h *holdings) unlinkWaiter(w *waiter) {
 	if w.prev == nil {
-		h.firstWait = w.next
+		h.firstWaiter = w.next
 	} else {
 		w.prev.next = w.next
 	}
 	if w.next == nil {
-		h.lastWait = w.prev
+		h.lastWaiter = w.prev
 	} else {
 		w.next.prev = w.prev
 	}
 	w.prev, w.next = nil, nil
-	h.waits--
+	h.waiters--
 	delete(h.bySeq, w.seq)
 }
 
@@ -165,7 +167,7 @@ func (t *Table) WaitsOf(id session.ID) iter.Seq[string] {
 		if c == nil {
 			return
 		}
-		for w := c.Held.firstWait; w != nil; w = w.next {
+		for w := c.Held.firstWaiter; w != nil; w = w.next {
 			for _, l := range w.locks {
 				if w.outcome.Code == 0 && !yield(l.name) {
 					return
