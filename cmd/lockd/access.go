@@ -48,8 +48,9 @@ lockd access credential billing.credential`,
 				Name:      "check",
 				Usage:     "Check whether an identity has a permission",
 				UsageText: "lockd access check [flags] IDENTITY VERB [NAME]",
-				Description: `VERB is see, watch, hold, break or admin. Without NAME, the check applies to all
-locks. Exits with 0 if a rule grants the permission, and with 1 otherwise.
+				Description: `VERB is the permission to check: see, watch, hold, break or admin. NAME is a
+lock; without it, the check applies to all locks. Exits with 0 if a rule grants
+the permission, and with 1 otherwise.
 
 Examples:
 lockd access check --access-file access.yaml billing hold billing/invoices
@@ -64,8 +65,8 @@ lockd access check --access-file access.yaml oncall admin`,
 				Usage:     "Show the usage and quotas of each identity",
 				UsageText: "lockd access usage [flags]",
 				Description: `Connections are counted on the responding node; all other figures are
-cluster-wide. Callers with the "see" permission on all locks get every identity.
-Other callers get only their own.
+cluster-wide. A caller with the "see" permission on all locks gets the usage of
+every identity. Any other caller gets only its own usage.
 
 Examples:
 lockd access usage
@@ -122,7 +123,7 @@ type identityView struct {
 	Identity string    `json:"identity"`
 	Sessions quotaView `json:"sessions"`
 	Holds    quotaView `json:"holds"`
-	Waits    quotaView `json:"waits"`
+	Waiters  quotaView `json:"waits"`
 	Requests quotaView `json:"requests_per_second"`
 
 	Connections quotaView `json:"connections"` // on the responding node only
@@ -148,16 +149,17 @@ func (c *cmdContext) printIdentities(identities []client.IdentityUsage) error {
 	l := c.NewList("identity", "SESSIONS", "HOLDS", "WAITS", "REQUESTS/S", "CONNECTIONS")
 	l.EmptyMessage = "the node has no access rules"
 	for _, i := range identities {
+		usage, quota := i.Has, i.May
 		view := identityView{
 			i.Name,
-			quotaView{i.Has.Sessions, i.May.Sessions},
-			quotaView{i.Has.Holds, i.May.Holds},
-			quotaView{i.Has.Waits, i.May.Waits},
-			quotaView{i.Has.Requests, i.May.Requests},
-			quotaView{i.Has.Connections, i.May.Connections},
+			quotaView{usage.Sessions, quota.Sessions},
+			quotaView{usage.Holds, quota.Holds},
+			quotaView{usage.Waits, quota.Waits},
+			quotaView{usage.Requests, quota.Requests},
+			quotaView{usage.Connections, quota.Connections},
 		}
 		if err := l.Add(view, i.Name, view.Sessions.String(), view.Holds.String(),
-			view.Waits.String(), view.Requests.String(),
+			view.Waiters.String(), view.Requests.String(),
 			view.Connections.String()); err != nil {
 			return err
 		}

@@ -58,13 +58,14 @@ func TestCommandPermissions(t *testing.T) {
 	skipIfShort(t)
 	permissions := docgen.Permissions(t, docPath("security.md"), "Commands")
 	maps.DeleteFunc(permissions,
-		func(_ string, need docgen.Requirement) bool { return need.Scope == "without a cluster" })
-	with, without := func(command string) string { return "with:" + command },
-		func(command string) string { return "without:" + command }
+		func(_ string, requirement docgen.Requirement) bool { return requirement.Scope == "without a cluster" })
+	allowedIdentity := func(command string) string { return "with:" + command }
+	deniedIdentity := func(command string) string { return "without:" + command }
 	rules := "identities:\n" + identityYAML("holder", "hold: ''")
-	for command, need := range permissions {
-		required, others := grantsFor(need)
-		rules += identityYAML(with(command), required) + identityYAML(without(command), others)
+	for command, requirement := range permissions {
+		requiredGrant, otherGrants := grantsFor(requirement)
+		rules += identityYAML(allowedIdentity(command), requiredGrant) +
+			identityYAML(deniedIdentity(command), otherGrants)
 	}
 	file := writeFile(t, "access.yaml", rules)
 	node := testcluster.Start(t, 1, testcluster.OpenHTTP,
@@ -72,39 +73,39 @@ func TestCommandPermissions(t *testing.T) {
 	t.Setenv("LOCKD_ENDPOINTS", node.Addresses(0).Client)
 	t.Setenv("LOCKD_HTTP", node.Addresses(0).HTTP)
 	examples := exampleCommands(t, node.Addresses(0).Client)
-	for command, need := range permissions {
+	for command, requirement := range permissions {
 		args := cmp.Or(examples[command], command)
-		if need.Permission != "none" {
-			stderr, code := runAs(t, without(command), args)
-			if code != exit.Denied || !strings.Contains(stderr, " "+need.Permission) {
+		if requirement.Permission != "none" {
+			stderr, code := runAs(t, deniedIdentity(command), args)
+			if code != exit.Denied || !strings.Contains(stderr, " "+requirement.Permission) {
 				t.Errorf("lockd %s without the %s permission: got exit code %d, stderr: %s; want it to be denied",
-					args, need.Permission, code, stderr)
+					args, requirement.Permission, code, stderr)
 			}
 		}
-		stderr, code := runAs(t, with(command), args)
+		stderr, code := runAs(t, allowedIdentity(command), args)
 		if code == exit.Denied || code == exit.Usage || code == exit.Unavailable {
 			t.Errorf("lockd %s with the %s permission: unexpected exit code %d, stderr: %s",
-				args, need.Permission, code, stderr)
+				args, requirement.Permission, code, stderr)
 		}
 	}
 }
 
 // grantsFor returns two lists of grants in access rule syntax: the required permission, and all
 // permissions that do not imply it.
-func grantsFor(need docgen.Requirement) (required, others string) {
+func grantsFor(requirement docgen.Requirement) (requiredGrant, otherGrants string) {
 	list := []string{"watch: ''", "hold: ''", "break: ''", "admin: true"}
-	others = strings.Join(slices.DeleteFunc(list, func(g string) bool {
-		return strings.HasPrefix(g, need.Permission) || need.Permission == "see" && g != "admin: true"
+	otherGrants = strings.Join(slices.DeleteFunc(list, func(g string) bool {
+		return strings.HasPrefix(g, requirement.Permission) || requirement.Permission == "see" && g != "admin: true"
 	}), ", ")
-	switch scope, _ := strings.CutPrefix(need.Scope, "for "); {
-	case need.Permission == "none":
-		return "", others
-	case need.Permission == "admin":
-		return "admin: true", others
+	switch scope, _ := strings.CutPrefix(requirement.Scope, "for "); {
+	case requirement.Permission == "none":
+		return "", otherGrants
+	case requirement.Permission == "admin":
+		return "admin: true", otherGrants
 	case scope == "all locks":
-		return need.Permission + ": ''", need.Permission + ": a/, " + others
+		return requirement.Permission + ": ''", requirement.Permission + ": a/, " + otherGrants
 	default:
-		return fmt.Sprintf("%s: '%s'", need.Permission, cmp.Or(scope, "a/")), others
+		return fmt.Sprintf("%s: '%s'", requirement.Permission, cmp.Or(scope, "a/")), otherGrants
 	}
 }
 
@@ -124,21 +125,20 @@ func exampleCommands(t *testing.T, endpoint string) map[string]string {
 	}
 	// Close may fail because a test case breaks one of the locks.
 	t.Cleanup(func() { _ = c.Close(context.WithoutCancel(t.Context())) })
-	held := mustLock(t, c, "a/held")
+	heldLock := mustLock(t, c, "a/held")
 	mustLock(t, c, "a/broken")
 	examples := map[string]string{
-		"lock":          "lock a/free",
-		"elect":         "elect a/free -- true",
-		"bench":         "bench --clients 1 --time 1ms",
-		"bench --lock":  "bench --lock a/hot --clients 9 --time 1ms",
-		"lease acquire": "lease acquire a/new",
-		"break":         "break a/broken --now",
-		"slots":         "slots a/gpu 2",
-		"ls":            "ls a/",
-		"watch":         "watch a/ --prefix --current -o json",
-		"check-token": fmt.Sprintf("check-token a/held %d",
-			held.Token()),
-		"session show":    "session show " + held.Session().ID().String(),
+		"lock":            "lock a/free",
+		"elect":           "elect a/free -- true",
+		"bench":           "bench --clients 1 --time 1ms",
+		"bench --lock":    "bench --lock a/hot --clients 9 --time 1ms",
+		"lease acquire":   "lease acquire a/new",
+		"break":           "break a/broken --now",
+		"slots":           "slots a/gpu 2",
+		"ls":              "ls a/",
+		"watch":           "watch a/ --prefix --current -o json",
+		"check-token":     fmt.Sprintf("check-token a/held %d", heldLock.Token()),
+		"session show":    "session show " + heldLock.Session().ID().String(),
 		"cluster join":    "cluster join " + endpoint,
 		"keyring use":     "keyring use 1f2e3d4c5b6a7988",
 		"keyring remove":  "keyring remove 1f2e3d4c5b6a7988",

@@ -19,10 +19,10 @@ func TestAccessCommands(t *testing.T) {
 	t.Parallel()
 	credential := filepath.Join(t.TempDir(), "team.credential")
 	hash, _, code := runSubprocess(t, "", "access", "credential", credential)
-	again, _, _ := runSubprocess(t, "", "access", "credential", credential)
-	if code != 0 || again != hash || !strings.HasPrefix(hash, "sha256:") {
+	secondHash, _, _ := runSubprocess(t, "", "access", "credential", credential)
+	if code != 0 || secondHash != hash || !strings.HasPrefix(hash, "sha256:") {
 		t.Fatalf("access credential: got exit code %d and hashes %q and %q, want 0 and the same SHA-256 hash twice",
-			code, hash, again)
+			code, hash, secondHash)
 	}
 	if info, err := os.Stat(credential); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("stat credential file: got %v, %v; want mode 0600", info, err)
@@ -57,11 +57,11 @@ func TestAccessCommands(t *testing.T) {
 	endpoint, _ := waitForLog(t, log, "serving")["client"].(string)
 	_, stderr, code = runSubprocess(t, endpoint, "lock", "jobs/a", "--", "true")
 	if code != exit.Denied || !strings.Contains(stderr, "add --credential-file") {
-		t.Errorf("without a credential: %d, %s", code, stderr)
+		t.Errorf("without a credential: got exit code %d, want a denial; stderr: %s", code, stderr)
 	}
 	_, stderr, code = runSubprocess(t, endpoint, "--credential-file", credential, "lock", "jobs/a", "--", "true")
 	if code != 0 {
-		t.Errorf("with the credential: %d, %s", code, stderr)
+		t.Errorf("with the credential: got exit code %d, want 0; stderr: %s", code, stderr)
 	}
 	p.signal(syscall.SIGTERM)
 	if code := p.exitCode(); code != 0 {

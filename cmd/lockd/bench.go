@@ -35,7 +35,7 @@ lockd bench --clients 64 --time 30s
 lockd bench --clients 16 --lock hot      # one contended lock`,
 		Flags: []cli.Flag{
 			&cli.IntFlag{Name: "clients", Value: 16, Usage: "Run `N` concurrent clients"},
-			&cli.DurationFlag{Name: "time", Value: 10 * time.Second, Usage: "Benchmark `DURATION`"},
+			&cli.DurationFlag{Name: "time", Value: 10 * time.Second, Usage: "Run the benchmark for `DURATION`"},
 			&cli.StringFlag{
 				Name:        "lock",
 				Usage:       "Contend for the single lock `NAME`",
@@ -48,16 +48,16 @@ lockd bench --clients 16 --lock hot      # one contended lock`,
 
 // benchResult is the JSON output of "lockd bench". A pair is one acquire and one release.
 type benchResult struct {
-	Clients int     `json:"clients"`
-	Took    int64   `json:"took_ms"`
-	Pairs   uint64  `json:"pairs"`
-	Rate    float64 `json:"pairs_per_second"`
-	Errors  int     `json:"errors"`
-	P50     float64 `json:"p50_ms"`
-	P90     float64 `json:"p90_ms"`
-	P99     float64 `json:"p99_ms"`
-	P999    float64 `json:"p999_ms"`
-	Max     float64 `json:"max_ms"`
+	Clients       int     `json:"clients"`
+	ElapsedMillis int64   `json:"took_ms"`
+	Pairs         uint64  `json:"pairs"`
+	Rate          float64 `json:"pairs_per_second"`
+	Errors        int     `json:"errors"`
+	P50           float64 `json:"p50_ms"`
+	P90           float64 `json:"p90_ms"`
+	P99           float64 `json:"p99_ms"`
+	P999          float64 `json:"p999_ms"`
+	Max           float64 `json:"max_ms"`
 }
 
 // benchRun accumulates the measurements of all clients.
@@ -80,9 +80,9 @@ func runBench(ctx context.Context, c *cmdContext) error {
 	if duration <= 0 {
 		return c.usageErrorf("invalid --time %v: must be positive", duration)
 	}
-	names, salt := make([]string, n), rand.Uint64()
+	names, runID := make([]string, n), rand.Uint64()
 	for i := range names {
-		names[i] = cmp.Or(c.flags.String("lock"), fmt.Sprintf("bench/%d/%d", salt, i))
+		names[i] = cmp.Or(c.flags.String("lock"), fmt.Sprintf("bench/%d/%d", runID, i))
 	}
 	clients, err := c.benchClients(ctx, names)
 	defer func() {
@@ -199,18 +199,16 @@ func (c *cmdContext) printBench(r *benchRun, clients int, elapsed time.Duration)
 	defer r.mu.Unlock()
 	pairs := r.pairs.Load()
 	result := benchResult{
-		Clients: clients,
-		Took:    apitypes.Milliseconds(elapsed),
-		Pairs:   pairs,
-		Rate:    math.Round(float64(pairs) / elapsed.Seconds()),
-		Errors:  len(r.errs),
-		P50: r.latencies.quantile(
-			0.5,
-		),
-		P90:  r.latencies.quantile(0.9),
-		P99:  r.latencies.quantile(0.99),
-		P999: r.latencies.quantile(0.999),
-		Max:  r.latencies.quantile(1),
+		Clients:       clients,
+		ElapsedMillis: apitypes.Milliseconds(elapsed),
+		Pairs:         pairs,
+		Rate:          math.Round(float64(pairs) / elapsed.Seconds()),
+		Errors:        len(r.errs),
+		P50:           r.latencies.quantile(0.5),
+		P90:           r.latencies.quantile(0.9),
+		P99:           r.latencies.quantile(0.99),
+		P999:          r.latencies.quantile(0.999),
+		Max:           r.latencies.quantile(1),
 	}
 	var err error
 	if c.JSON {
@@ -248,13 +246,13 @@ func (h *histogram) merge(other *histogram) {
 // quantile returns the upper bound of the bucket that contains quantile q, in milliseconds. It
 // returns 0 for an empty histogram.
 func (h *histogram) quantile(q float64) float64 {
-	var total, seen uint64
+	var total, cumulativeCount uint64
 	for _, n := range h {
 		total += n
 	}
 	for i, n := range h {
-		seen += n
-		if n > 0 && float64(seen) >= q*float64(total) {
+		cumulativeCount += n
+		if n > 0 && float64(cumulativeCount) >= q*float64(total) {
 			return math.Round(math.Pow(bucketGrowth, float64(i+1))) / 1000
 		}
 	}

@@ -22,10 +22,13 @@ func (p *program) breakCommand() *cli.Command {
 		Category:  groupLockAdmin,
 		Usage:     "Revoke a lock from its holder",
 		UsageText: "lockd break NAME [flags]",
-		Description: `Notifies the holder and waits until the lock is free. The lock is freed when the
-holder exits or the grace period ends, but never before the holder is guaranteed
-to have noticed, which can take one session TTL. A command that runs under
-"lockd lock" or "lockd elect" receives SIGTERM immediately.
+		Description: `Breaking a lock takes it away from its current holder. This command notifies the
+holder and waits until the lock is free. If the holder is a command that runs
+under "lockd lock" or "lockd elect", it receives SIGTERM immediately.
+
+The lock is freed when the holder exits or the grace period ends. A holder that
+does not respond keeps the lock at least until it is guaranteed to have noticed
+the break, which can take one session TTL.
 
 Only the current hold, or the hold selected by --token, is broken. The next
 holder is notified that the previous hold was broken.
@@ -47,7 +50,7 @@ lockd break gpu --token 97123 --grace 5m`,
 			&cli.Uint64Flag{
 				Name:        "token",
 				Usage:       "Break only the hold with this fencing `TOKEN`",
-				DefaultText: "the only hold",
+				DefaultText: "the current hold, if there is only one",
 			},
 			&cli.BoolFlag{Name: "no-wait", Usage: "Do not wait for the lock to become free"},
 		},
@@ -99,7 +102,7 @@ func runBreak(ctx context.Context, c *cmdContext) error {
 }
 
 // operatorName returns user@host for the user who runs the program, or for the user who invoked
-// sudo. It returns "" if either part is unknown.
+// sudo. It returns "" if the user name or the host name is unknown.
 func operatorName() string {
 	name := cmp.Or(os.Getenv("SUDO_USER"), os.Getenv("USER"), os.Getenv("LOGNAME"))
 	host, err := os.Hostname()

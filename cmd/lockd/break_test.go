@@ -12,8 +12,8 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
 )
 
-// TestBreakNowKillsCommandIgnoringTerm checks that an immediate break kills the command after its
-// stop time, even if a break with a long grace period is in progress.
+// TestBreakNowKillsCommandIgnoringTerm checks that "break --now" kills the command after
+// --stop-time, even if an earlier break has given it a long grace period.
 func TestBreakNowKillsCommandIgnoringTerm(t *testing.T) {
 	t.Parallel()
 	endpoint, c := startServerAndClient(t)
@@ -44,8 +44,8 @@ func TestBreakNowKillsCommandIgnoringTerm(t *testing.T) {
 	}
 }
 
-// TestBreakAllowsCleanup checks that the command may run for its stop time after an immediate
-// break, and for the whole grace period after a graceful break.
+// TestBreakAllowsCleanup checks that the command has time to clean up: --stop-time after an
+// immediate break, and the whole grace period after a graceful break.
 func TestBreakAllowsCleanup(t *testing.T) {
 	t.Parallel()
 	endpoint, c := startServerAndClient(t)

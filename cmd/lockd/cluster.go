@@ -24,24 +24,27 @@ host.
 To add a node, start it with an empty data directory and either --join with the
 address of any member, or the --initial-cluster list plus the new node. It joins
 as a learner and is promoted once it has caught up. To replace a lost node,
-start an empty one with the same name and flags. The other nodes do not need a
-restart.
+start a node with the same name and flags and an empty data directory. The other
+nodes do not need a restart.
 
 Examples:
 lockd -e n1,n2,n3 cluster status
 lockd cluster remove n3
 lockd cluster transfer n2`
 
-const promoteHelp = `If a voter is unreachable and the quorum would grow, or if it has the same name
-or address as NODE, that voter becomes a learner in the same change.
+const promoteHelp = `A learner replicates the log but does not vote. This command makes NODE a voter.
+
+The same change demotes an unreachable voter to learner in two cases: if the
+promotion would otherwise increase the quorum size, or if the unreachable voter
+has the same name or address as NODE.
 
 Examples:
 lockd cluster promote n4`
 
 const removeHelp = `A removed node can return only as a new node, with an empty data directory. To
-replace a node under the same name, do not remove it: start the empty node, and
-the leader removes its predecessor. If two members have the same name, NODE must
-be the ID from lockd cluster members -o json.
+replace a node under the same name, do not remove it: start a node with an empty
+data directory, and the leader removes the old one. If two members have the same
+name, NODE must be the ID from lockd cluster members -o json.
 
 Examples:
 lockd cluster remove n3`
@@ -82,7 +85,7 @@ lockd cluster init`,
 			clusterStatusCommand(p),
 			{
 				Name:      "join",
-				Usage:     "Join a waiting node to an existing cluster",
+				Usage:     "Add a node that has no cluster yet to an existing cluster",
 				UsageText: "lockd cluster join ADDRESS [flags]",
 				Description: `Run it on the host of the new node, which must have been started with --join or
 --bootstrap-expect. ADDRESS is the gossip address of any member. The leader adds
@@ -107,7 +110,8 @@ lockd cluster members -o json`,
 			adminCommand(
 				"demote",
 				"Demote a voter to learner",
-				`Autopilot promotes the node again unless it was started with --non-voter.
+				`Autopilot, the leader's automatic membership management, promotes the node again
+unless the node was started with --non-voter.
 
 Examples:
 lockd cluster demote n4`,
@@ -135,7 +139,7 @@ func runClusterInit(ctx context.Context, c *cmdContext) error {
 	if _, err := c.args(); err != nil {
 		return err
 	}
-	return c.printResult(c.admin.Change(ctx, adminclient.ToInit, "create a cluster", "/cluster/init", struct{}{}))
+	return c.printResult(c.admin.Change(ctx, adminclient.PurposeInit, "create a cluster", "/cluster/init", struct{}{}))
 }
 
 func runAdminCommand(ctx context.Context, c *cmdContext, kind lockd.OrderKind) error {
@@ -151,7 +155,7 @@ func runAdminCommand(ctx context.Context, c *cmdContext, kind lockd.OrderKind) e
 	if kind == lockd.OrderTransfer {
 		action = "transfer leadership to " + cmp.Or(request.Node, "any voter")
 	}
-	return c.printResult(c.admin.Change(ctx, adminclient.ToChange, action, "/cluster/order", request))
+	return c.printResult(c.admin.Change(ctx, adminclient.PurposeChange, action, "/cluster/order", request))
 }
 
 // printResult prints the result of an admin command, or returns err if it is not nil.
@@ -168,14 +172,14 @@ func (c *cmdContext) printResult(result lockd.OrderDone, err error) error {
 
 // memberView is one row of "lockd cluster members".
 type memberView struct {
-	Name   string `json:"name"`
-	ID     string `json:"id"`
-	Role   string `json:"role"` // leader, voter, learner, joining or none
-	Raft   string `json:"raft"`
-	Client string `json:"client"`
-	Gossip string `json:"gossip"` // alive, failed or left; empty if unknown
-	Zone   string `json:"zone,omitempty"`
-	Build  string `json:"build,omitempty"`
+	Name         string `json:"name"`
+	ID           string `json:"id"`
+	Role         string `json:"role"` // leader, voter, learner, joining or none
+	RaftAddr     string `json:"raft"`
+	ClientAddr   string `json:"client"`
+	GossipStatus string `json:"gossip"` // alive, failed or left; empty if unknown
+	Zone         string `json:"zone,omitempty"`
+	Version      string `json:"build,omitempty"`
 }
 
 func runClusterMembers(ctx context.Context, c *cmdContext) error {
@@ -185,8 +189,8 @@ func runClusterMembers(ctx context.Context, c *cmdContext) error {
 	if err := c.admin.SelectToRead(ctx); err != nil {
 		return err
 	}
-	if removed := c.admin.Target.Status.Removed; removed != "" {
-		return &exit.Error{Code: exit.Unavailable, Err: errors.New(removed), Hint: "select a member with -e"}
+	if removalMessage := c.admin.Target.Status.Removed; removalMessage != "" {
+		return &exit.Error{Code: exit.Unavailable, Err: errors.New(removalMessage), Hint: "select a member with -e"}
 	}
 	var gossip []lockd.GossipMember
 	if err := c.admin.DoJSON(ctx, http.MethodGet, "/gossip", nil, &gossip); err != nil {
@@ -194,8 +198,8 @@ func runClusterMembers(ctx context.Context, c *cmdContext) error {
 	}
 	l := c.NewList("node", "ROLE", "raft", "client", "GOSSIP", "ZONE", "BUILD")
 	for _, m := range mergeMembers(c.admin.Target.Status, gossip) {
-		if err := l.Add(m, m.Name, m.Role, m.Raft, m.Client, output.OrDash(m.Gossip), output.OrDash(m.Zone),
-			output.OrDash(m.Build)); err != nil {
+		if err := l.Add(m, m.Name, m.Role, m.RaftAddr, m.ClientAddr,
+			output.OrDash(m.GossipStatus), output.OrDash(m.Zone), output.OrDash(m.Version)); err != nil {
 			return err
 		}
 	}
@@ -205,9 +209,9 @@ func runClusterMembers(ctx context.Context, c *cmdContext) error {
 // mergeMembers combines the Raft configuration with the gossip member list, sorted by name.
 func mergeMembers(s lockd.NodeStatus, gossip []lockd.GossipMember) (members []memberView) {
 	for _, n := range s.Nodes {
-		m := memberView{Name: n.Name, ID: n.ID, Role: "learner", Raft: n.Raft, Client: n.Client}
+		m := memberView{Name: n.Name, ID: n.ID, Role: "learner", RaftAddr: n.Raft, ClientAddr: n.Client}
 		switch {
-		case n.ID == s.LeaderID || s.LeaderID == "" && n.Name == s.Leader: // Releases up to 0.2.0 omit the ID.
+		case n.ID == s.LeaderID || s.LeaderID == "" && n.Name == s.Leader: // Versions up to 0.2.0 omit the ID.
 			m.Role = "leader"
 		case n.Voter:
 			m.Role = "voter"
@@ -221,13 +225,14 @@ func mergeMembers(s lockd.NodeStatus, gossip []lockd.GossipMember) (members []me
 			if g.Joining {
 				role = "joining"
 			}
-			members = append(members, memberView{Name: g.Name, ID: g.ID, Role: role, Raft: g.Raft, Client: g.Client})
+			members = append(members,
+				memberView{Name: g.Name, ID: g.ID, Role: role, RaftAddr: g.Raft, ClientAddr: g.Client})
 			i = len(members) - 1
 		}
 		m := &members[i]
-		m.Gossip, m.Zone, m.Build = g.Status, g.Zone, g.Build
-		if m.Client == "" {
-			m.Client = g.Client
+		m.GossipStatus, m.Zone, m.Version = g.Status, g.Zone, g.Build
+		if m.ClientAddr == "" {
+			m.ClientAddr = g.Client
 		}
 	}
 	slices.SortFunc(members, func(a, b memberView) int { return strings.Compare(a.Name+a.ID, b.Name+b.ID) })
@@ -239,7 +244,7 @@ func runClusterJoin(ctx context.Context, c *cmdContext) error {
 	if err != nil {
 		return err
 	}
-	result, err := c.admin.Change(ctx, adminclient.ToJoin, "join "+args[0], "/cluster/join",
+	result, err := c.admin.Change(ctx, adminclient.PurposeJoin, "join "+args[0], "/cluster/join",
 		lockd.JoinOrder{Seed: args[0]})
 	if adminclient.ErrorCode(err) == lockd.CodeSeedUnreachable {
 		err = &exit.Error{
@@ -253,12 +258,13 @@ func runClusterJoin(ctx context.Context, c *cmdContext) error {
 
 func endWaitCommand(p *program) *cli.Command {
 	return &cli.Command{
-		Name: "end-wait", Usage: "End the embargo after a restore or recovery",
+		Name: "end-wait", Usage: "Start granting locks early after a restore or recovery",
 		UsageText: "lockd cluster end-wait [flags]",
-		Description: `A restored or recovered cluster grants no locks until those of the old cluster
-have expired. This command ends that embargo immediately. Run it only if no
-client still relies on a lock or lease of the old cluster. It requires cluster
-version 5, and has no effect if there is no embargo.
+		Description: `A restored or recovered cluster grants no locks until the locks of the old
+cluster have expired. That period is called the embargo, and this command ends
+it immediately. Run it only if no client still relies on a lock or lease of the
+old cluster. It requires cluster version 5, and has no effect if there is no
+embargo.
 
 Examples:
 lockd cluster end-wait`,
@@ -267,9 +273,10 @@ lockd cluster end-wait`,
 			if _, err := c.args(); err != nil {
 				return err
 			}
-			result, err := c.admin.Change(ctx, adminclient.ToChange, "end the wait", "/cluster/end-wait", struct{}{})
+			result, err := c.admin.Change(ctx, adminclient.PurposeChange,
+				"end the embargo", "/cluster/end-wait", struct{}{})
 			if e, ok := errors.AsType[*adminclient.ResponseError](err); ok && e.StatusCode == http.StatusNotFound {
-				err = fmt.Errorf("%s runs a release that cannot end the wait: "+
+				err = fmt.Errorf("%s runs a version that cannot end the embargo: "+
 					"upgrade all nodes, or restore a snapshot with --no-wait", c.admin.Target)
 			}
 			return c.printResult(result, err)

@@ -43,7 +43,7 @@ func runClusterHealth(ctx context.Context, c *cmdContext) error {
 	if err := c.admin.DoJSON(ctx, http.MethodGet, "/cluster/health", nil, &h); err != nil {
 		return err
 	}
-	healthy := h.Margin >= 0
+	healthy := h.Margin >= 0 // a negative margin means that the quorum is lost
 	for _, s := range h.Servers {
 		healthy = healthy && s.Fit
 	}
@@ -80,11 +80,14 @@ func (c *cmdContext) printHealth(h lockd.ClusterHealth) error {
 
 // healthState returns the state of a node and how long it has been in that state.
 func healthState(s lockd.ServerHealth) string {
+	isHealthy := s.Fit
+	timeHealthy := time.Duration(s.Healthy) * time.Millisecond
+	timeUnreachable := time.Duration(s.Silent) * time.Millisecond
 	switch {
-	case s.Fit:
-		return "healthy, " + apitypes.ApproxDuration(time.Duration(s.Healthy)*time.Millisecond)
-	case s.Silent > 0:
-		return "unreachable, " + apitypes.ApproxDuration(time.Duration(s.Silent)*time.Millisecond)
+	case isHealthy:
+		return "healthy, " + apitypes.ApproxDuration(timeHealthy)
+	case timeUnreachable > 0:
+		return "unreachable, " + apitypes.ApproxDuration(timeUnreachable)
 	}
 	return "unhealthy"
 }

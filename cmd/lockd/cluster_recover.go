@@ -25,15 +25,15 @@ func recoverCommand(p *program) *cli.Command {
 		Usage:     "Recover a cluster that has lost its quorum",
 		UsageText: "lockd cluster recover [flags]",
 		Description: `Use this command only if a majority of the voters is permanently lost. Stop all
-nodes, and run it on the survivor with the longest log; it shows the last entry
-before it asks for confirmation. The node becomes the first node of a new
-cluster and keeps every entry in its log. Entries that only other nodes had are
-lost.
+nodes, and run it on the surviving node with the longest log. The command shows
+that node's last log entry before it asks for confirmation. The node becomes the
+first node of a new cluster and keeps every entry in its log. Entries that only
+other nodes had are lost.
 
-All sessions end, leases and values are kept, and every new token is higher than
-all old ones. The old files are kept. Start the node with its usual
-configuration, and then the others with empty data directories. Never start a
-node with its old data again.
+All sessions end, leases and values are kept, and every new fencing token is
+higher than all old ones. The old files are kept. Afterward, start the recovered
+node with its usual configuration, and then the other nodes with empty data
+directories. Never start a node with its old data again.
 
 ` + embargoHelp + `
 
@@ -66,7 +66,7 @@ func (c *cmdContext) recoverCluster(ctx context.Context) error {
 		DataDir: settings.DataDir, TokenFloor: settings.TokenFloor,
 		Confirm: func(r lockd.Recovery) error { return c.confirmRecovery(ctx, r) },
 	}
-	if options.WaitFor, options.NoWait, err = c.embargo(settings.NoWait); err != nil {
+	if options.WaitFor, options.NoWait, err = c.parseEmbargo(settings.NoWait); err != nil {
 		return err
 	}
 	if c.Verbose {
@@ -79,12 +79,21 @@ func (c *cmdContext) recoverCluster(ctx context.Context) error {
 	c.Warn(result.Warnings...)
 	if c.JSON {
 		return c.PrintJSON(recoveryView{
-			result.Name, result.ClusterName, options.DataDir, result.Before, append([]string{},
-				result.Voters...), result.Index, result.Term,
-			result.Locks, result.Token, result.Seed, result.Wait, apitypes.Milliseconds(result.WaitFor),
+			Name:          result.Name,
+			ClusterName:   result.ClusterName,
+			DataDir:       options.DataDir,
+			OldDataDir:    result.Before,
+			OldVoters:     append([]string{}, result.Voters...),
+			Index:         result.Index,
+			Term:          result.Term,
+			Locks:         result.Locks,
+			NewestToken:   result.Token,
+			TokenSeed:     result.Seed,
+			HasEmbargo:    result.Wait,
+			EmbargoMillis: apitypes.Milliseconds(result.WaitFor),
 		})
 	}
-	c.Infof("recovered %s as node %s of a new cluster %q: index %d, tokens above %d",
+	c.Infof("recovered %s as node %s of a new cluster %q at index %d; new fencing tokens start above %d",
 		options.DataDir, result.Name, result.ClusterName, result.Index, result.Seed)
 	c.printEmbargo(result.WaitFor, result.GrantsIn)
 	c.printNextSteps(result.Name, result.Before)
@@ -93,18 +102,18 @@ func (c *cmdContext) recoverCluster(ctx context.Context) error {
 
 // recoveryView is the JSON output of "lockd cluster recover".
 type recoveryView struct {
-	Name    string   `json:"name"`
-	Cluster string   `json:"cluster_name"`
-	DataDir string   `json:"data_dir"`
-	Before  string   `json:"old_data_dir"`
-	Voters  []string `json:"old_voters"`
-	Index   uint64   `json:"index"`
-	Term    uint64   `json:"term"`
-	Locks   int      `json:"locks"`
-	Token   uint64   `json:"newest_token"`
-	Seed    uint64   `json:"tokens_above"`
-	Wait    bool     `json:"waits"`
-	WaitFor int64    `json:"wait_ms"`
+	Name          string   `json:"name"`
+	ClusterName   string   `json:"cluster_name"`
+	DataDir       string   `json:"data_dir"`
+	OldDataDir    string   `json:"old_data_dir"`
+	OldVoters     []string `json:"old_voters"`
+	Index         uint64   `json:"index"`
+	Term          uint64   `json:"term"`
+	Locks         int      `json:"locks"`
+	NewestToken   uint64   `json:"newest_token"`
+	TokenSeed     uint64   `json:"tokens_above"`
+	HasEmbargo    bool     `json:"waits"`
+	EmbargoMillis int64    `json:"wait_ms"`
 }
 
 // confirmRecovery describes the old cluster and requests confirmation, unless --yes is set.
@@ -154,10 +163,10 @@ and renewals are lost. No node may run with its old data again.
 	return nil
 }
 
-// laterTermNote returns a message suffix if the node has seen a later term than that of its last
-// log entry.
+// laterTermNote returns a message suffix if the node has seen a Raft term that is higher than the
+// term of its last log entry.
 func laterTermNote(r lockd.Recovery) string {
-	if r.Heard > r.Term {
+	if highestSeenTerm := r.Heard; highestSeenTerm > r.Term {
 		return ": later elections took place, so another survivor may have a longer log"
 	}
 	return ""

@@ -54,12 +54,12 @@ func TestClusterRecover(t *testing.T) {
 	if _, err := os.Stat(backup); err != nil {
 		t.Errorf("stat backup after the recovery: %v", err)
 	}
-	one := testcluster.Start(t, 1, func(_ int, c *lockd.Config) { c.Name, c.DataDir = "n3", dir })
-	_, stderr, code = runSubprocess(t, one.Addresses(0).Client, "lease", "renew", strings.TrimSpace(ref))
+	recoveredCluster := testcluster.Start(t, 1, func(_ int, c *lockd.Config) { c.Name, c.DataDir = "n3", dir })
+	_, stderr, code = runSubprocess(t, recoveredCluster.Addresses(0).Client, "lease", "renew", strings.TrimSpace(ref))
 	if code != 0 {
 		t.Errorf("renew the lease after the recovery: %s", stderr)
 	}
-	one.Stop(0)
+	recoveredCluster.Stop(0)
 	_, stderr, code = runSubprocess(t, "", "cluster", "recover", "--data-dir", dir, "--yes")
 	if code != exit.Failure || !strings.Contains(stderr, "the only voter") {
 		t.Errorf("second recovery: got exit code %d (want %d), stderr: %s", code, exit.Failure, stderr)

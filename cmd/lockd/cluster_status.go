@@ -25,8 +25,8 @@ func clusterStatusCommand(p *program) *cli.Command {
 		Name: "status", Usage: "Show a cluster overview and any problems", UsageText: "lockd cluster status [flags]",
 		Description: `Shows the leader, the failure tolerance, the state of each node, and advice for
 each problem. Exits with 1 if there is a problem, such as endpoints that belong
-to different clusters, and with 69 if the node has no cluster or the cluster has
-no leader.
+to different clusters. Exits with 69 if the node has no cluster or the cluster
+has no leader.
 
 Examples:
 lockd cluster status
@@ -37,16 +37,18 @@ lockd -e n1,n2,n3 cluster status -o json`,
 
 // clusterView is the output of "lockd cluster status".
 type clusterView struct {
-	Cluster  string             `json:"cluster"` // empty if the responding node has no cluster
-	Via      string             `json:"asked"`   // name of the responding node
-	Leader   string             `json:"leader"`  // empty if unknown
-	Term     uint64             `json:"term"`
-	Quorum   string             `json:"quorum"` // see jsonQuorum
-	Margin   *int               `json:"margin"` // voter failures tolerated; nil if unknown
-	Nodes    []memberHealthView `json:"nodes"`
-	Findings []doctor.Finding   `json:"wrong"`
+	Cluster        string `json:"cluster"` // empty if the responding node has no cluster
+	RespondingNode string `json:"asked"`
+	Leader         string `json:"leader"` // empty if unknown
+	Term           uint64 `json:"term"`
+	Quorum         string `json:"quorum"` // see jsonQuorum
+	// FailureTolerance is the number of further voters that may fail. It is nil if unknown.
+	FailureTolerance *int               `json:"margin"`
+	Nodes            []memberHealthView `json:"nodes"`
+	Findings         []doctor.Finding   `json:"wrong"`
 
-	quorumText string // Quorum as worded in the table
+	// quorumText is the wording of Quorum in the table output.
+	quorumText string
 }
 
 // memberHealthView is a member together with the leader's view of its health.
@@ -54,23 +56,24 @@ type memberHealthView struct {
 	memberView
 	// State is the result of jsonNodeState. It is empty if there is no leader.
 	State string `json:"state"`
-	// Contact is the time since the leader's last contact with the member. It is negative if there
-	// has been no contact or there is no leader.
-	Contact int64 `json:"last_contact_ms"`
-	// Behind is the number of log entries that the member lacks.
-	Behind uint64 `json:"behind"`
+	// LastContactMillis is the time since the leader's last contact with the member. It is negative
+	// if there has been no contact or there is no leader.
+	LastContactMillis int64 `json:"last_contact_ms"`
+	// LogLag is the number of log entries that the member lacks.
+	LogLag uint64 `json:"behind"`
 	// Relay is the node via which the leader reaches the member. It is empty for a direct
 	// connection.
 	Relay string `json:"relay,omitempty"`
 
-	stateText string // State as worded in the table
+	// stateText is the wording of State in the table output.
+	stateText string
 }
 
 func runClusterStatus(ctx context.Context, c *cmdContext) error {
 	if _, err := c.args(); err != nil {
 		return err
 	}
-	if err := c.admin.Select(ctx, adminclient.ToDiagnose); err != nil {
+	if err := c.admin.Select(ctx, adminclient.PurposeDiagnose); err != nil {
 		return err
 	}
 	s := c.admin.Target.Status
@@ -89,11 +92,11 @@ func runClusterStatus(ctx context.Context, c *cmdContext) error {
 		healthErr = c.admin.DoJSON(ctx, http.MethodGet, "/cluster/health", nil, &h)
 	}
 	view := newClusterView(s, gossip, h, healthErr)
-	split := &doctor.Report{}
-	if len(c.admin.Probes.InCluster(c.admin.Target.ID())) > 0 || c.admin.Target.Waiting() {
-		split.CheckEndpoints(c.admin.Probes.Describe())
+	endpointReport := &doctor.Report{}
+	if len(c.admin.Probes.InCluster(c.admin.Target.ID())) > 0 || c.admin.Target.HasNoCluster() {
+		endpointReport.CheckEndpoints(c.admin.Probes.Describe())
 	}
-	view.Findings = append(append([]doctor.Finding{}, split.Findings...), view.Findings...)
+	view.Findings = append(append([]doctor.Finding{}, endpointReport.Findings...), view.Findings...)
 	if err := c.printCluster(view); err != nil {
 		return err
 	}
@@ -106,8 +109,8 @@ func runClusterStatus(ctx context.Context, c *cmdContext) error {
 	return nil
 }
 
-// newClusterView combines a node's status, its gossip members and the leader's health report. If h
-// is nil, healthErr is the reason.
+// newClusterView combines a node's status, its gossip members and the leader's health report h. If
+// h is nil, healthErr is the error from the request for that report.
 func newClusterView(
 	s lockd.NodeStatus,
 	gossip []lockd.GossipMember,
@@ -115,14 +118,14 @@ func newClusterView(
 	healthErr error,
 ) clusterView {
 	view := clusterView{
-		Cluster:    s.Cluster,
-		Via:        s.Node,
-		Leader:     s.Leader,
-		Term:       s.Term,
-		Quorum:     jsonQuorum(nil),
-		Nodes:      []memberHealthView{},
-		Findings:   []doctor.Finding{},
-		quorumText: "unknown",
+		Cluster:        s.Cluster,
+		RespondingNode: s.Node,
+		Leader:         s.Leader,
+		Term:           s.Term,
+		Quorum:         jsonQuorum(nil),
+		Nodes:          []memberHealthView{},
+		Findings:       []doctor.Finding{},
+		quorumText:     "unknown",
 	}
 	report := &doctor.Report{}
 	report.CheckOtherClusters(s, gossip)
@@ -131,25 +134,25 @@ func newClusterView(
 		report.AddProblem("cluster", s.Node, doctor.JoinAdvice(s, gossip), "not in a cluster yet: %s",
 			output.OrDash(s.Waits))
 	case h != nil:
-		view.Leader, view.Term, view.Margin = h.Leader, h.Term, &h.Margin
+		view.Leader, view.Term, view.FailureTolerance = h.Leader, h.Term, &h.Margin
 		view.Quorum, view.quorumText = jsonQuorum(h), doctor.FormatQuorum(h)
 		report.CheckQuorum(h, nil)
 	default:
 		report.CheckQuorum(nil, healthErr)
 	}
 	for _, m := range mergeMembers(s, gossip) {
-		foreign := slices.ContainsFunc(gossip, func(g lockd.GossipMember) bool {
-			return g.ID == m.ID && doctor.IsForeign(s, g)
+		inOtherCluster := slices.ContainsFunc(gossip, func(g lockd.GossipMember) bool {
+			return g.ID == m.ID && doctor.InOtherCluster(s, g)
 		})
-		if m.Role == "none" && m.Gossip != "alive" {
+		if m.Role == "none" && m.GossipStatus != "alive" {
 			continue // removed and no longer running
 		}
-		if m.Name == s.Node && m.Build == "" {
-			m.Build = s.Version
+		if m.Name == s.Node && m.Version == "" {
+			m.Version = s.Version
 		}
 		view.Nodes = append(view.Nodes, newMemberHealthView(m, h))
-		if m.Name != s.Node && !foreign && h != nil { // without a leader, the member list may be outdated
-			report.CheckNonMember(m.Name, m.Role, m.Gossip)
+		if m.Name != s.Node && !inOtherCluster && h != nil { // without a leader, the member list may be outdated
+			report.CheckNonMember(m.Name, m.Role, m.GossipStatus)
 		}
 	}
 	report.CheckDuplicateNames(s.Nodes)
@@ -170,14 +173,14 @@ func newClusterView(
 }
 
 func newMemberHealthView(m memberView, h *lockd.ClusterHealth) memberHealthView {
-	view := memberHealthView{memberView: m, Contact: -1}
+	view := memberHealthView{memberView: m, LastContactMillis: -1}
 	if h == nil {
 		return view
 	}
 	for _, s := range h.Servers {
 		if s.ID == m.ID {
 			view.Role, view.State, view.stateText = s.Role, jsonNodeState(s), healthState(s)
-			view.Contact, view.Behind, view.Relay = s.Contact, s.Behind, s.Relay
+			view.LastContactMillis, view.LogLag, view.Relay = s.Contact, s.Behind, s.Relay
 		}
 	}
 	return view
@@ -188,8 +191,8 @@ func newMemberHealthView(m memberView, h *lockd.ClusterHealth) memberHealthView 
 func groupByVersion(nodes []memberHealthView) map[string][]string {
 	groups := map[string][]string{}
 	for _, n := range nodes {
-		if n.Build != "" && n.Gossip != "left" {
-			groups[n.Build] = append(groups[n.Build], n.Name)
+		if n.Version != "" && n.GossipStatus != "left" {
+			groups[n.Version] = append(groups[n.Version], n.Name)
 		}
 	}
 	return groups
@@ -206,24 +209,24 @@ func (c *cmdContext) printCluster(s clusterView) error {
 	}
 	const header = "cluster  %s\nleader   %s\nquorum   %s\nvia      %s (%s)\n\n"
 	_, err := fmt.Fprintf(c.Stdout, header, output.OrDash(s.Cluster), leader, s.quorumText,
-		output.Sanitize(s.Via), c.admin.Target.Address)
+		output.Sanitize(s.RespondingNode), c.admin.Target.Address)
 	if err != nil {
 		return err
 	}
 	l := c.NewList("node", "ROLE", "STATE", "CONTACT", "BEHIND", "GOSSIP", "build")
 	for _, n := range s.Nodes {
-		contact, behind := "-", "-"
+		contact, logLag := "-", "-"
 		if n.State != "" {
-			behind = strconv.FormatUint(n.Behind, 10)
+			logLag = strconv.FormatUint(n.LogLag, 10)
 		}
-		if n.Contact >= 0 && n.Role != "leader" {
-			contact = apitypes.ApproxDuration(time.Duration(n.Contact) * time.Millisecond)
+		if n.LastContactMillis >= 0 && n.Role != "leader" {
+			contact = apitypes.ApproxDuration(time.Duration(n.LastContactMillis) * time.Millisecond)
 		}
 		if n.Relay != "" {
 			contact += " via " + n.Relay
 		}
-		if err := l.Add(n, n.Name, n.Role, output.OrDash(n.stateText), contact, behind, output.OrDash(n.Gossip),
-			output.OrDash(n.Build)); err != nil {
+		if err := l.Add(n, n.Name, n.Role, output.OrDash(n.stateText), contact, logLag, output.OrDash(n.GossipStatus),
+			output.OrDash(n.Version)); err != nil {
 			return err
 		}
 	}

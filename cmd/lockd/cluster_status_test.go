@@ -36,11 +36,11 @@ func TestClusterStatus(t *testing.T) {
 	http := c.Addresses(0).HTTP
 	waitFor(t, "all nodes to be healthy", func() bool {
 		s, code := runClusterStatusJSON(t, http)
-		return code == 0 && s.Margin != nil && *s.Margin == 1
+		return code == 0 && s.FailureTolerance != nil && *s.FailureTolerance == 1
 	})
 	s, _ := runClusterStatusJSON(t, http)
 	if len(s.Nodes) != 3 || s.Leader == "" || s.Term == 0 || len(s.Cluster) != 32 ||
-		s.Via != "n1" || len(s.Findings) != 0 {
+		s.RespondingNode != "n1" || len(s.Findings) != 0 {
 		t.Errorf("healthy cluster: unexpected status %+v", s)
 	}
 	for _, n := range s.Nodes {

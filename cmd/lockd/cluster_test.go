@@ -53,29 +53,29 @@ func TestClusterJoin(t *testing.T) {
 		return s.Addresses().HTTP
 	}
 	var firstConfig, secondConfig lockd.Config
-	first, second := startNode("n1", &firstConfig), startNode("n2", &secondConfig)
-	s, code := runClusterStatusJSON(t, second)
+	firstHTTP, secondHTTP := startNode("n1", &firstConfig), startNode("n2", &secondConfig)
+	s, code := runClusterStatusJSON(t, secondHTTP)
 	if code != exit.Unavailable || s.Cluster != "" || len(s.Findings) == 0 ||
 		!strings.Contains(s.Findings[0].Advice, "lockd cluster join") {
 		t.Errorf("before the join: got exit code %d and status %+v, want 69 and advice to join", code, s)
 	}
-	_, stderr, code := runSubprocess(t, "", "cluster", "join", "--http", second, "127.0.0.1:1")
+	_, stderr, code := runSubprocess(t, "", "cluster", "join", "--http", secondHTTP, "127.0.0.1:1")
 	if code != exit.Failure || !strings.Contains(stderr, "127.0.0.1:1") || !strings.Contains(stderr, "gossip address") {
 		t.Errorf("unreachable seed: got exit code %d (want %d), stderr: %s", code, exit.Failure, stderr)
 	}
-	if _, stderr, code := runSubprocess(t, "", "cluster", "join", "--http", second); code != exit.Usage {
+	if _, stderr, code := runSubprocess(t, "", "cluster", "join", "--http", secondHTTP); code != exit.Usage {
 		t.Errorf("missing address: got exit code %d (want %d), stderr: %s", code, exit.Usage, stderr)
 	}
-	if _, stderr, code := runSubprocess(t, "", "cluster", "init", "--http", first); code != 0 {
+	if _, stderr, code := runSubprocess(t, "", "cluster", "init", "--http", firstHTTP); code != 0 {
 		t.Fatalf("init: got exit code %d (want 0), stderr: %s", code, stderr)
 	}
 	for _, wantText := range []string{"now a member of cluster ", "already a member of cluster "} {
-		_, stderr, code := runSubprocess(t, "", "cluster", "join", "--http", second, firstConfig.ListenGossip)
+		_, stderr, code := runSubprocess(t, "", "cluster", "join", "--http", secondHTTP, firstConfig.ListenGossip)
 		if code != 0 || !strings.Contains(stderr, wantText) {
 			t.Errorf("join: got exit code %d, stderr: %s; want 0 and %q", code, stderr, wantText)
 		}
 	}
-	s, code = runClusterStatusJSON(t, second)
+	s, code = runClusterStatusJSON(t, secondHTTP)
 	checkFinding(t, "unencrypted gossip", &doctor.Report{Findings: s.Findings}, "keys", doctor.Warning, "not encrypted")
 	if code != 0 || len(s.Nodes) != 2 || s.Leader != "n1" {
 		t.Errorf("after the join: got exit code %d and status %+v, want 0 and two nodes with leader n1", code, s)
@@ -83,7 +83,7 @@ func TestClusterJoin(t *testing.T) {
 }
 
 // TestClusterJoinHintDependsOnErrorCode checks that the hint is independent of the error message.
-// Releases up to 0.2.0 send no code, so their message is still recognized.
+// Versions up to 0.2.0 send no code, so their message is still recognized.
 func TestClusterJoinHintDependsOnErrorCode(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {

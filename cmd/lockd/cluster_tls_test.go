@@ -17,15 +17,15 @@ import (
 // if TLS is configured, and that each misconfiguration has its own error.
 func TestHTTPPortWithTLS(t *testing.T) {
 	t.Parallel()
-	reject := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	rejectHandler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("WWW-Authenticate", "Bearer")
 		http.Error(w, "received: "+r.Header.Get("Authorization"), http.StatusUnauthorized)
 	})
-	secured, plain := httptest.NewTLSServer(reject), httptest.NewServer(reject)
-	t.Cleanup(secured.Close)
-	t.Cleanup(plain.Close)
+	tlsServer, plainServer := httptest.NewTLSServer(rejectHandler), httptest.NewServer(rejectHandler)
+	t.Cleanup(tlsServer.Close)
+	t.Cleanup(plainServer.Close)
 	ca := writeFile(t, "ca.pem",
-		string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: secured.Certificate().Raw})))
+		string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: tlsServer.Certificate().Raw})))
 	credential := writeFile(t, "credential", "secret\n")
 	for _, test := range []struct {
 		http     string
@@ -34,27 +34,27 @@ func TestHTTPPortWithTLS(t *testing.T) {
 		wantText string
 	}{
 		{
-			secured.URL,
+			tlsServer.URL,
 			[]string{"--cacert", ca, "--credential-file", credential},
 			exit.Denied,
 			"received: Bearer secret\n       the credential is not in",
 		},
-		{plain.URL, []string{"--credential-file", credential}, exit.Denied, "received: Bearer secret\n"},
-		{plain.URL, []string{"--cacert", ca, "--credential-file", credential}, exit.Denied, "received:\n"},
-		{plain.URL, []string{"--credential-file", "missing"}, exit.Failure, "credential: open missing"},
-		{secured.URL, nil, exit.Unavailable, "an untrusted CA"},
+		{plainServer.URL, []string{"--credential-file", credential}, exit.Denied, "received: Bearer secret\n"},
+		{plainServer.URL, []string{"--cacert", ca, "--credential-file", credential}, exit.Denied, "received:\n"},
+		{plainServer.URL, []string{"--credential-file", "missing"}, exit.Failure, "credential: open missing"},
+		{tlsServer.URL, nil, exit.Unavailable, "an untrusted CA"},
 		{
-			strings.TrimPrefix(secured.URL, "https://"),
+			strings.TrimPrefix(tlsServer.URL, "https://"),
 			[]string{"--cacert", ca, "--credential-file", credential},
 			exit.Denied, "received: Bearer secret\n",
 		},
 		{
-			strings.TrimPrefix(secured.URL, "https://"),
+			strings.TrimPrefix(tlsServer.URL, "https://"),
 			[]string{"--credential-file", credential},
 			exit.Unavailable,
 			"an untrusted CA",
 		},
-		{strings.Replace(plain.URL, "http:", "https:", 1), nil, exit.Unavailable, "without https://"},
+		{strings.Replace(plainServer.URL, "http:", "https:", 1), nil, exit.Unavailable, "without https://"},
 	} {
 		_, stderr, code := runSubprocess(t, "", append(test.flags, "cluster", "status", "--http", test.http)...)
 		if code != test.code || !strings.Contains(stderr, test.wantText) {

@@ -9,30 +9,39 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// This file defines the JSON values that are worded differently from the table output. Scripts
-// compare them, so they must stay exactly as in release 0.2.0. The tables are free to change.
+// This file formats two fields in the JSON output of "lockd cluster status". Scripts compare their
+// values, so the strings must stay exactly as in version 0.2.0, including their unusual wording.
+// The table output shows the same information in standard terms, and its wording may change.
 
-// jsonNodeState returns the "state" of a node in the JSON output of "lockd cluster status".
+// jsonNodeState returns the value of a node's "state" field:
+//
+//   - "well, DURATION" if the node has been healthy for DURATION
+//   - "silent, DURATION" if the node has been unreachable for DURATION
+//   - "unwell" if the node is unhealthy for any other reason
 func jsonNodeState(s lockd.ServerHealth) string {
+	isHealthy := s.Fit
+	timeHealthy := time.Duration(s.Healthy) * time.Millisecond
+	timeUnreachable := time.Duration(s.Silent) * time.Millisecond
 	switch {
-	case s.Fit:
-		return "well, " + apitypes.ApproxDuration(time.Duration(s.Healthy)*time.Millisecond)
-	case s.Silent > 0:
-		return "silent, " + apitypes.ApproxDuration(time.Duration(s.Silent)*time.Millisecond)
+	case isHealthy:
+		return "well, " + apitypes.ApproxDuration(timeHealthy)
+	case timeUnreachable > 0:
+		return "silent, " + apitypes.ApproxDuration(timeUnreachable)
 	}
 	return "unwell"
 }
 
-// jsonQuorum returns the "quorum" in the JSON output of "lockd cluster status". The health report
-// is nil if the leader is unavailable.
+// jsonQuorum returns the value of the "quorum" field, which summarizes the health of the voters.
+// The argument h is the leader's health report, or nil if the leader is unavailable.
 func jsonQuorum(h *lockd.ClusterHealth) string {
 	if h == nil {
 		return "not known"
 	}
-	margin := "nothing can be decided"
-	if h.Margin >= 0 {
-		margin = fmt.Sprintf("%d more may fail", h.Margin)
+	tolerance := "nothing can be decided" // the quorum is lost
+	if toleratedFailures := h.Margin; toleratedFailures >= 0 {
+		tolerance = fmt.Sprintf("%d more may fail", toleratedFailures)
 	}
+	healthyVoters, quorumSize := h.Healthy, h.Needed
 	voters := output.Plural(h.Voters, "voter", "voters")
-	return fmt.Sprintf("%d of %s healthy, %d needed: %s", h.Healthy, voters, h.Needed, margin)
+	return fmt.Sprintf("%d of %s healthy, %d needed: %s", healthyVoters, voters, quorumSize, tolerance)
 }

@@ -43,17 +43,17 @@ func withDashes(name string) string {
 // TestReleasedInterface checks that every released command, flag, environment variable and exit
 // code still exists, because scripts depend on them.
 func TestReleasedInterface(t *testing.T) {
-	released, err := os.ReadFile("testdata/released.txt")
+	releasedLines, err := os.ReadFile("testdata/released.txt")
 	if err != nil {
 		t.Fatal(err)
 	}
 	app := newProgram(nil, io.Discard, io.Discard).app()
-	current := map[string]bool{}
+	currentLines := map[string]bool{}
 	for _, line := range describeCLI("lockd", app.Flags, app.Commands) {
-		current[line] = true
+		currentLines[line] = true
 	}
-	for line := range strings.Lines(string(released)) {
-		if line = strings.TrimSpace(line); !strings.HasPrefix(line, "#") && !current[line] {
+	for line := range strings.Lines(string(releasedLines)) {
+		if line = strings.TrimSpace(line); !strings.HasPrefix(line, "#") && !currentLines[line] {
 			t.Errorf("%s was released but no longer exists", line)
 		}
 	}
@@ -73,14 +73,14 @@ func TestReleasedInterface(t *testing.T) {
 	}
 }
 
-// TestClusterStatusJSONValues checks that the JSON output has the values of release 0.2.0, which
-// differ from the wording of the table.
+// TestClusterStatusJSONValues checks that the JSON output keeps the strings of version 0.2.0, such
+// as "well" for healthy and "silent" for unreachable, while the table uses the standard terms.
 func TestClusterStatusJSONValues(t *testing.T) {
 	status := lockd.NodeStatus{Node: "n1", Cluster: "aa", Nodes: []lockd.NodeState{{Name: "n1", ID: "1"}}}
-	health := func(healthy, margin int, s lockd.ServerHealth) *lockd.ClusterHealth {
+	health := func(healthy, failureTolerance int, s lockd.ServerHealth) *lockd.ClusterHealth {
 		s.ID = "1"
 		return &lockd.ClusterHealth{
-			Voters: 3, Healthy: healthy, Needed: 2, Margin: margin, Servers: []lockd.ServerHealth{s},
+			Voters: 3, Healthy: healthy, Needed: 2, Margin: failureTolerance, Servers: []lockd.ServerHealth{s},
 		}
 	}
 	for _, test := range []struct {

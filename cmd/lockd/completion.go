@@ -55,8 +55,8 @@ complete -c lockd -a '(__lockd_complete)'
 `
 
 const (
-	completeTimeout = 700 * time.Millisecond // for listing lock names
-	maxCompletions  = 100
+	listNamesTimeout = 700 * time.Millisecond
+	maxCompletions   = 100
 )
 
 func (p *program) completionCommand() *cli.Command {
@@ -144,13 +144,13 @@ func (c *cmdContext) complete(ctx context.Context, preceding []string, partial s
 }
 
 // lockNames returns up to maxCompletions lock names that start with prefix. It ignores errors and
-// gives up after completeTimeout.
+// stops after listNamesTimeout.
 func (c *cmdContext) lockNames(ctx context.Context, prefix string) []string {
 	cl, err := c.connect()
 	if err != nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, completeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, listNamesTimeout)
 	defer cancel()
 	var names []string
 	for s, err := range cl.List(ctx, prefix, client.Stale()) {

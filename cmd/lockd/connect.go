@@ -24,7 +24,7 @@ const defaultPort = "7400"
 // connect returns a client that is configured by the global flags and then by options. It does not
 // use the network.
 func (c *cmdContext) connect(options ...func(*client.Config)) (*client.Client, error) {
-	c.connected = true
+	c.clientCreated = true
 	cfg, err := c.clientConfig()
 	if err != nil {
 		return nil, err
@@ -115,7 +115,7 @@ func (c *cmdContext) tlsConfig() (*tls.Config, error) {
 // timeout returns the timeout for one request to the cluster.
 func (c *cmdContext) timeout() time.Duration { return c.flags.Duration("timeout") }
 
-// query calls f with a new client and a context that is limited by --timeout.
+// query calls f with a new client and a context that expires after --timeout.
 func (c *cmdContext) query(ctx context.Context, f func(context.Context, *client.Client) error) error {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout())
 	defer cancel()
@@ -181,10 +181,10 @@ const (
 func (c *cmdContext) newAdminClient() *adminclient.Client {
 	return &adminclient.Client{Options: adminclient.Options{
 		Endpoints: adminclient.Flag[[]string]{
-			Value: c.endpoints(), IsSet: c.flags.IsSet("endpoints"), OnCommandLine: c.flagGiven("endpoints"),
+			Value: c.endpoints(), IsSet: c.flags.IsSet("endpoints"), OnCommandLine: c.isOnCommandLine("endpoints"),
 		},
 		HTTP: adminclient.Flag[string]{
-			Value: c.flags.String("http"), IsSet: c.flags.IsSet("http"), OnCommandLine: c.flagGiven("http"),
+			Value: c.flags.String("http"), IsSet: c.flags.IsSet("http"), OnCommandLine: c.isOnCommandLine("http"),
 		},
 		Timeout:       c.timeout(),
 		HasClientCert: c.flags.String("cert") != "",

@@ -34,13 +34,13 @@ const mockCluster = "0a000000000000000000000000000000"
 // A mockNode has a client port that responds to status requests, and an HTTP port that accepts
 // every admin command.
 type mockNode struct {
-	id          uint64
-	incarnation byte
-	leaderless  bool
-	removed     string
-	localOnly   bool   // reject POST requests with 403
-	host        string // defaults to 127.0.0.1
-	httpPort    string // defaults to a free port
+	id             uint64
+	incarnation    byte
+	leaderless     bool
+	removalMessage string
+	localOnly      bool   // reject POST requests with 403
+	host           string // defaults to 127.0.0.1
+	httpPort       string // defaults to a free port
 	// advertiseHTTP maps the real HTTP address to the address in status responses. If it is nil,
 	// the real address is used.
 	advertiseHTTP func(http string) string
@@ -64,10 +64,10 @@ func listenAt(t *testing.T, host, port string) net.Listener {
 func (m *mockNode) start(t *testing.T) *mockNode {
 	t.Helper()
 	l := listenAt(t, m.host, "")
-	web := &httptest.Server{Listener: listenAt(t, m.host, m.httpPort), Config: &http.Server{Handler: m}}
-	m.client, m.http = l.Addr().String(), web.Listener.Addr().String()
-	web.Start()
-	t.Cleanup(web.Close)
+	httpServer := &httptest.Server{Listener: listenAt(t, m.host, m.httpPort), Config: &http.Server{Handler: m}}
+	m.client, m.http = l.Addr().String(), httpServer.Listener.Addr().String()
+	httpServer.Start()
+	t.Cleanup(httpServer.Close)
 	go func() {
 		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
 			go m.serve(conn)
@@ -100,7 +100,7 @@ func (m *mockNode) serve(conn net.Conn) {
 				Node:    m.id,
 				Leader:  leader,
 				HTTP:    advertised,
-				Removed: m.removed != "",
+				Removed: m.removalMessage != "",
 			}
 		}
 		frame, _ := wire.Append(nil, response) // the messages are valid
@@ -114,7 +114,7 @@ func (m *mockNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		Node: m.name(), Cluster: mockCluster, Incarnation: fmt.Sprintf("%x", [16]byte{m.incarnation + 1}),
 		Client: m.client,
 	}
-	s.Removed = m.removed
+	s.Removed = m.removalMessage
 	if !m.leaderless {
 		s.Leader = m.name()
 	}
@@ -134,17 +134,18 @@ type invocation struct {
 	env  []string // NAME=VALUE
 	args string
 	code int
-	// want and omit list substrings that the combined output must and must not contain.
-	want, omit []string
+	// wantTexts and forbiddenTexts list substrings that the combined output must and must not
+	// contain.
+	wantTexts, forbiddenTexts []string
 }
 
-// checkInvocations runs the invocations in this process. The local argument is the HTTP address of
-// the local node, which keeps the commands from using the default port.
-func checkInvocations(t *testing.T, local string, invocations ...invocation) {
+// checkInvocations runs the invocations in this process. localHTTP is the HTTP address of the local
+// node, which keeps the commands from using the default port.
+func checkInvocations(t *testing.T, localHTTP string, invocations ...invocation) {
 	t.Helper()
 	for _, in := range invocations {
 		t.Run(in.name, func(t *testing.T) {
-			for _, v := range append([]string{"LOCKD_LISTEN_HTTP=" + local}, in.env...) {
+			for _, v := range append([]string{"LOCKD_LISTEN_HTTP=" + localHTTP}, in.env...) {
 				name, value, _ := strings.Cut(v, "=")
 				t.Setenv(name, value)
 			}
@@ -153,21 +154,22 @@ func checkInvocations(t *testing.T, local string, invocations ...invocation) {
 			if code != in.code {
 				t.Errorf("lockd %s: got exit code %d, want %d\n%s%s", in.args, code, in.code, stdout, stderr)
 			}
-			for _, want := range in.want {
+			for _, want := range in.wantTexts {
 				if !strings.Contains(text, want) {
 					t.Errorf("lockd %s: output does not contain %q\n%s%s", in.args, want, stdout, stderr)
 				}
 			}
-			for _, omit := range in.omit {
-				if strings.Contains(text, omit) {
-					t.Errorf("lockd %s: output unexpectedly contains %q\n%s%s", in.args, omit, stdout, stderr)
+			for _, forbidden := range in.forbiddenTexts {
+				if strings.Contains(text, forbidden) {
+					t.Errorf("lockd %s: output unexpectedly contains %q\n%s%s", in.args, forbidden, stdout, stderr)
 				}
 			}
 		})
 	}
 }
 
-func texts(list ...string) []string { return list }
+// texts is shorthand for a []string literal.
+func texts(values ...string) []string { return values }
 
 // startSingleNode starts an in-memory cluster of one node, and returns its addresses and cluster
 // ID.
@@ -194,31 +196,31 @@ func TestEndpointsSelectCluster(t *testing.T) {
 	prod, prodID := startSingleNode(t, "prod")
 	dev, devID := startSingleNode(t, "dev")
 	noHTTP, _ := startSingleNode(t, "hidden", func(_ int, c *lockd.Config) { c.ListenHTTP = lockd.Off })
-	down, file := closedPort(t), filepath.Join(t.TempDir(), "state.snap")
-	var all []invocation
+	downAddr, file := closedPort(t), filepath.Join(t.TempDir(), "state.snap")
+	var invocations []invocation
 	for command, code := range map[string]int{
 		"cluster members": 0, "keyring list": 0, "snapshot save " + file: 0, "cluster remove unknown": exit.Failure,
 		"keyring use 1f2e3d4c5b6a7988": exit.Failure, "cluster init": exit.Failure,
 	} {
 		name := strings.Join(strings.Fields(command)[:2], " ")
-		all = append(all,
+		invocations = append(invocations,
 			invocation{name + "/flag", nil, "-e " + prod.Client + " " + command, code, texts(prodID), texts(devID)},
 			invocation{
-				name + "/variable", texts("LOCKD_ENDPOINTS=" + down + "," + prod.Client), command, code,
+				name + "/variable", texts("LOCKD_ENDPOINTS=" + downAddr + "," + prod.Client), command, code,
 				texts(prodID), texts(devID),
 			},
 			invocation{
 				name + "/down",
 				nil,
-				"-e " + down + " " + command,
+				"-e " + downAddr + " " + command,
 				exit.Unavailable,
-				texts("no node is listening on " + down),
+				texts("no node is listening on " + downAddr),
 				texts(devID),
 			},
 		)
 	}
-	inherited := texts("LOCKD_HTTP=" + dev.HTTP)
-	checkInvocations(t, dev.HTTP, append(all, invocation{
+	httpEnv := texts("LOCKD_HTTP=" + dev.HTTP)
+	checkInvocations(t, dev.HTTP, append(invocations, invocation{
 		"cluster status", nil, "-e " + prod.Client + " cluster status",
 		0, texts(prodID, "via prod"), nil,
 	}, invocation{
@@ -226,11 +228,11 @@ func TestEndpointsSelectCluster(t *testing.T) {
 		texts("node prod of cluster " + prodID), nil,
 	},
 		invocation{
-			"health down", nil, "-e " + down + " health", exit.Failure, texts("no node is listening on " + down),
-			nil,
+			"health down", nil, "-e " + downAddr + " health", exit.Failure,
+			texts("no node is listening on " + downAddr), nil,
 		}, invocation{
-			"doctor down", nil, "-e " + down + " doctor", exit.Unavailable,
-			texts("no node is listening on " + down), texts(devID),
+			"doctor down", nil, "-e " + downAddr + " doctor", exit.Unavailable,
+			texts("no node is listening on " + downAddr), texts(devID),
 		},
 		invocation{
 			"no HTTP port", nil, "-e " + noHTTP.Client + " cluster members", exit.Unavailable,
@@ -244,50 +246,52 @@ func TestEndpointsSelectCluster(t *testing.T) {
 			texts("--http is empty"), texts("sending"),
 		},
 		invocation{
-			"LOCKD_HTTP overrides with a warning", append(inherited, "LOCKD_ENDPOINTS="+prod.Client),
+			"LOCKD_HTTP overrides with a warning", append(httpEnv, "LOCKD_ENDPOINTS="+prod.Client),
 			"cluster members", 0, texts("warning: using node dev", prodID), nil,
 		},
 		invocation{
-			"-e contradicts LOCKD_HTTP", inherited, "-e " + prod.Client + " cluster remove dev", exit.Usage,
+			"-e contradicts LOCKD_HTTP", httpEnv, "-e " + prod.Client + " cluster remove dev", exit.Usage,
 			texts(prodID, devID, "unset LOCKD_HTTP"), texts("sending"),
 		},
 		invocation{
-			"-e is down, LOCKD_HTTP is not", inherited, "-e " + down + " cluster remove dev", exit.Usage, nil,
+			"-e is down, LOCKD_HTTP is not", httpEnv, "-e " + downAddr + " cluster remove dev", exit.Usage, nil,
 			texts("sending"),
 		}, invocation{
-			"-e agrees with LOCKD_HTTP", inherited, "-e " + dev.Client + " cluster members",
+			"-e agrees with LOCKD_HTTP", httpEnv, "-e " + dev.Client + " cluster members",
 			0, texts(devID), texts("warning"),
 		}, invocation{
 			"the client port is unusable, and the node is local",
 			texts("LOCKD_ENDPOINTS="+dev.Client, "LOCKD_CACERT=/missing"), "cluster members", 0, texts(devID), nil,
 		},
-		invocation{"a probe checks the local node", texts("LOCKD_ENDPOINTS=" + down), "health", 0, texts("ok"), nil},
+		invocation{
+			"a probe checks the local node", texts("LOCKD_ENDPOINTS=" + downAddr), "health", 0, texts("ok"), nil,
+		},
 		invocation{
 			"a probe fails while only other nodes run",
-			texts("LOCKD_ENDPOINTS="+prod.Client, "LOCKD_LISTEN_HTTP="+down), "health", exit.Failure,
-			texts("no node is listening for HTTP on " + down), nil,
+			texts("LOCKD_ENDPOINTS="+prod.Client, "LOCKD_LISTEN_HTTP="+downAddr), "health", exit.Failure,
+			texts("no node is listening for HTTP on " + downAddr), nil,
 		})...)
 }
 
 func TestHealthWithInheritedEndpoints(t *testing.T) {
 	local, other := (&mockNode{id: 1}).start(t), (&mockNode{id: 2, incarnation: 1}).start(t)
-	peer, down := (&mockNode{id: 3}).start(t), closedPort(t)
+	peer, downAddr := (&mockNode{id: 3}).start(t), closedPort(t)
 	for _, test := range []struct {
 		name, endpoints, http string
 		wantLocal             bool
 	}{
 		{"the same cluster", peer.client, local.http, true},
-		{"the endpoints are down", down, local.http, true},
-		{"the local node is down", peer.client + "," + down, down, true},
+		{"the endpoints are down", downAddr, local.http, true},
+		{"the local node is down", peer.client + "," + downAddr, downAddr, true},
 		{"another cluster", other.client, local.http, false},
-		{"no local node", other.client, down, false},
+		{"no local node", other.client, downAddr, false},
 	} {
 		t.Setenv("LOCKD_ENDPOINTS", test.endpoints)
 		p := newProgram(nil, io.Discard, io.Discard)
 		app := &cli.App{Flags: globalFlags(), Action: p.action(func(ctx context.Context, c *cmdContext) error {
 			c.admin.LocalHTTP = test.http
-			if got := c.checksLocalNode(ctx); got != test.wantLocal {
-				t.Errorf("%s: checksLocalNode() = %t, want %t", test.name, got, test.wantLocal)
+			if got := c.shouldCheckLocalNode(ctx); got != test.wantLocal {
+				t.Errorf("%s: shouldCheckLocalNode() = %t, want %t", test.name, got, test.wantLocal)
 			}
 			return nil
 		})}
@@ -300,12 +304,12 @@ func TestHealthWithInheritedEndpoints(t *testing.T) {
 func TestDoctorUsesEndpoints(t *testing.T) {
 	prod, prodID := startSingleNode(t, "prod")
 	dev, _ := startSingleNode(t, "dev")
-	down := closedPort(t)
+	downAddr := closedPort(t)
 	preflightFlags := " --listen-client 127.0.0.1:0 --listen-raft 127.0.0.1:0 --min-free 1B --data-dir " + t.TempDir()
 	for _, test := range []struct{ endpoints, local, flags, want string }{
 		{prod.Client, dev.HTTP, "", "checking node prod of cluster " + prodID},
-		{prod.Client, down, preflightFlags, "running preflight checks"},
-		{down, down, preflightFlags, "no response from " + down},
+		{prod.Client, downAddr, preflightFlags, "running preflight checks"},
+		{downAddr, downAddr, preflightFlags, "no response from " + downAddr},
 		{prod.Client + "," + dev.Client, dev.HTTP, "", "the endpoints belong to different clusters"},
 	} {
 		t.Setenv("LOCKD_ENDPOINTS", test.endpoints)
@@ -319,21 +323,21 @@ func TestDoctorUsesEndpoints(t *testing.T) {
 }
 
 func TestEndpointsOfDifferentClusters(t *testing.T) {
-	one, oneID := startSingleNode(t, "one")
-	two, twoID := startSingleNode(t, "two")
+	nodeA, clusterA := startSingleNode(t, "one")
+	nodeB, clusterB := startSingleNode(t, "two")
 	stale := (&mockNode{id: 1, leaderless: true}).start(t)
 	restored := (&mockNode{id: 2, incarnation: 1}).start(t)
 	original := (&mockNode{id: 3, members: []*mockNode{restored}}).start(t)
-	both, file := "-e "+one.Client+","+two.Client+" ", filepath.Join(t.TempDir(), "state.snap")
-	wantClusters := texts("different clusters", one.Client+": cluster "+oneID, two.Client+": cluster "+twoID)
-	withStale := "-e " + stale.client + "," + one.Client + " "
-	checkInvocations(t, one.HTTP,
-		invocation{"status", nil, both + "status", exit.Failure, wantClusters, nil},
-		invocation{"cluster status", nil, both + "cluster status", exit.Failure, wantClusters, nil},
-		invocation{"remove", nil, both + "cluster remove x", exit.Failure, wantClusters, texts("sending")},
-		invocation{"snapshot", nil, both + "snapshot save " + file, exit.Failure, wantClusters, nil},
+	bothFlag, file := "-e "+nodeA.Client+","+nodeB.Client+" ", filepath.Join(t.TempDir(), "state.snap")
+	wantClusters := texts("different clusters", nodeA.Client+": cluster "+clusterA, nodeB.Client+": cluster "+clusterB)
+	staleFlag := "-e " + stale.client + "," + nodeA.Client + " "
+	checkInvocations(t, nodeA.HTTP,
+		invocation{"status", nil, bothFlag + "status", exit.Failure, wantClusters, nil},
+		invocation{"cluster status", nil, bothFlag + "cluster status", exit.Failure, wantClusters, nil},
+		invocation{"remove", nil, bothFlag + "cluster remove x", exit.Failure, wantClusters, texts("sending")},
+		invocation{"snapshot", nil, bothFlag + "snapshot save " + file, exit.Failure, wantClusters, nil},
 		invocation{
-			"remove with LOCKD_HTTP", texts("LOCKD_HTTP="+one.HTTP, "LOCKD_ENDPOINTS="+one.Client+","+two.Client),
+			"remove with LOCKD_HTTP", texts("LOCKD_HTTP="+nodeA.HTTP, "LOCKD_ENDPOINTS="+nodeA.Client+","+nodeB.Client),
 			"cluster remove x", exit.Failure, wantClusters, texts("sending"),
 		},
 		invocation{
@@ -349,11 +353,11 @@ func TestEndpointsOfDifferentClusters(t *testing.T) {
 			texts("different clusters", restored.client+": cluster"), nil,
 		},
 		invocation{
-			"status with a stale node", nil, withStale + "status", exit.Failure,
+			"status with a stale node", nil, staleFlag + "status", exit.Failure,
 			texts(mockCluster, "(no leader)"), nil,
 		},
 		invocation{
-			"snapshot with a stale node", nil, withStale + "snapshot save " + file, exit.Failure,
+			"snapshot with a stale node", nil, staleFlag + "snapshot save " + file, exit.Failure,
 			texts(mockCluster), nil,
 		},
 		invocation{
@@ -373,7 +377,7 @@ func TestHTTPPortIsVerified(t *testing.T) {
 	// This node simulates a remote host that advertises a loopback address.
 	remote := (&mockNode{id: 2, advertiseHTTP: fixedAddress(dev.HTTP)}).start(t)
 	leaderless := (&mockNode{id: 3, leaderless: true}).start(t)
-	removed := (&mockNode{id: 9, removed: lockd.Removed}).start(t)
+	removed := (&mockNode{id: 9, removalMessage: lockd.Removed}).start(t)
 	readOnly := (&mockNode{id: 4, localOnly: true}).start(t)
 	withMember := (&mockNode{id: 5, advertiseHTTP: fixedAddress(lockd.Off), members: []*mockNode{healthy}}).start(t)
 	wildcard := (&mockNode{
@@ -386,7 +390,7 @@ func TestHTTPPortIsVerified(t *testing.T) {
 		advertiseHTTP: fixedAddress(""),
 	}).start(t)
 	legacyOtherPort := (&mockNode{id: 8, host: network + ".2", advertiseHTTP: fixedAddress("")}).start(t)
-	remove := func(nodes ...*mockNode) string {
+	removeArgs := func(nodes ...*mockNode) string {
 		var endpoints []string
 		for _, n := range nodes {
 			endpoints = append(endpoints, n.client)
@@ -395,39 +399,39 @@ func TestHTTPPortIsVerified(t *testing.T) {
 	}
 	checkInvocations(t, dev.HTTP,
 		invocation{
-			"announces the change", nil, remove(healthy), 0,
+			"announces the change", nil, removeArgs(healthy), 0,
 			texts("remove x: sending the request to node m1 of cluster " + mockCluster), nil,
 		},
 		invocation{
-			"loopback of another machine", nil, remove(remote), exit.Unavailable,
+			"loopback of another machine", nil, removeArgs(remote), exit.Unavailable,
 			texts("only from its own host", "--access-file"), texts("sending"),
 		},
-		invocation{"skips an unreachable port", nil, remove(remote, healthy), 0, texts("done by m1"), texts(devID)},
-		invocation{"skips a node without a leader", nil, remove(leaderless, healthy), 0, texts("done by m1"), nil},
+		invocation{"skips an unreachable port", nil, removeArgs(remote, healthy), 0, texts("done by m1"), texts(devID)},
+		invocation{"skips a node without a leader", nil, removeArgs(leaderless, healthy), 0, texts("done by m1"), nil},
 		invocation{
 			"status of a removed node", nil, "-e " + removed.client + " status", exit.Unavailable,
 			texts("m9 was removed"), nil,
 		},
-		invocation{"skips a removed node", nil, remove(removed, healthy), 0, texts("done by m1"), nil},
+		invocation{"skips a removed node", nil, removeArgs(removed, healthy), 0, texts("done by m1"), nil},
 		invocation{
 			"members of a removed node", nil, "-e " + removed.client + " cluster members", exit.Unavailable,
 			texts(lockd.Removed), nil,
 		},
-		invocation{"skips a node that returns 403", nil, remove(readOnly, healthy), 0, texts("done by m1"), nil},
+		invocation{"skips a node that returns 403", nil, removeArgs(readOnly, healthy), 0, texts("done by m1"), nil},
 		invocation{
-			"every node returns 403", nil, remove(readOnly), exit.Failure,
+			"every node returns 403", nil, removeArgs(readOnly), exit.Failure,
 			texts("local requests only", "--access-file"), nil,
 		},
-		invocation{"uses another member", nil, remove(withMember), 0, texts("done by m1"), nil},
-		invocation{"wildcard address", nil, remove(wildcard), 0, texts("done by m6"), nil},
-		invocation{"legacy node", nil, remove(legacy), 0, texts("done by m7"), nil},
+		invocation{"uses another member", nil, removeArgs(withMember), 0, texts("done by m1"), nil},
+		invocation{"wildcard address", nil, removeArgs(wildcard), 0, texts("done by m6"), nil},
+		invocation{"legacy node", nil, removeArgs(legacy), 0, texts("done by m7"), nil},
 		invocation{
-			"legacy node with a non-default port", nil, remove(legacyOtherPort), exit.Unavailable,
+			"legacy node with a non-default port", nil, removeArgs(legacyOtherPort), exit.Unavailable,
 			texts("--http HOST:PORT"), texts("sending"),
 		},
 		invocation{
 			"legacy node on the local host", texts("LOCKD_LISTEN_HTTP=" + legacyOtherPort.http),
-			remove(legacyOtherPort), 0,
+			removeArgs(legacyOtherPort), 0,
 			texts("done by m8"), nil,
 		},
 	)
@@ -488,17 +492,17 @@ func TestClusterStatusJoinAdvice(t *testing.T) {
 	self := lockd.GossipMember{Name: "n1", ID: "1", Status: "alive"}
 	member := lockd.GossipMember{Name: "n2", ID: "2", Status: "alive", Cluster: "aa"}
 	for _, test := range []struct {
-		list         []string
-		gossip       []lockd.GossipMember
-		want         string
-		wantCommands bool // advice suggests "cluster init" or "cluster join"
+		initialCluster []string
+		gossip         []lockd.GossipMember
+		want           string
+		wantCommands   bool // advice suggests "cluster init" or "cluster join"
 	}{
 		{nil, nil, "--initial-cluster", false},
 		{texts("n1", "n2"), []lockd.GossipMember{self}, "--initial-cluster", false},
 		{nil, []lockd.GossipMember{self, member}, "automatically", false},
 		{nil, []lockd.GossipMember{self}, "--bootstrap-expect", true},
 	} {
-		findings := newClusterView(lockd.NodeStatus{Node: "n1", InitialCluster: test.list},
+		findings := newClusterView(lockd.NodeStatus{Node: "n1", InitialCluster: test.initialCluster},
 			test.gossip, nil, nil).Findings
 		if !strings.Contains(findings[0].Advice, test.want) ||
 			strings.Contains(findings[0].Advice, "lockd cluster") != test.wantCommands ||
@@ -523,6 +527,6 @@ func TestReportedTLSIsNotDowngraded(t *testing.T) {
 	m := (&mockNode{id: 1, advertiseHTTP: func(http string) string { return "https://" + http }}).start(t)
 	checkInvocations(t, closedPort(t), invocation{
 		args: "-e " + m.client + " keyring use " + membership.NewKey().ID().String(), code: exit.Unavailable,
-		want: texts("does not support TLS"), omit: texts("sending"),
+		wantTexts: texts("does not support TLS"), forbiddenTexts: texts("sending"),
 	})
 }

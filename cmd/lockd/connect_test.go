@@ -32,15 +32,14 @@ func TestListTimeoutAppliesPerPage(t *testing.T) {
 	}
 	synctest.Test(t, func(t *testing.T) {
 		n := 0
-		read := func(int) error { n++; time.Sleep(time.Minute); return nil }
-		if err := forEach(t.Context(), timeout, pages(4*time.Second, 4*time.Second, 4*time.Second), read); err != nil ||
-			n != 3 {
+		slowCallback := func(int) error { n++; time.Sleep(time.Minute); return nil }
+		err := forEach(t.Context(), timeout, pages(4*time.Second, 4*time.Second, 4*time.Second), slowCallback)
+		if err != nil || n != 3 {
 			t.Errorf("got %d items and error %v, want 3 and nil", n, err)
 		}
 		n = 0
-		if err := forEach(t.Context(), timeout, pages(time.Second, 6*time.Second), read); !errors.Is(err,
-			context.DeadlineExceeded) ||
-			n != 1 {
+		err = forEach(t.Context(), timeout, pages(time.Second, 6*time.Second), slowCallback)
+		if !errors.Is(err, context.DeadlineExceeded) || n != 1 {
 			t.Errorf("slow page: got %d items and error %v, want 1 and a deadline error", n, err)
 		}
 	})

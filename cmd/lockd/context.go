@@ -15,21 +15,26 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
 )
 
-// A cmdContext holds the parsed flags and the state of the running command.
+// A cmdContext holds the parsed flags and the state of the running lockd subcommand.
 type cmdContext struct {
 	*program
 	flags *cli.Context
 	admin *adminclient.Client
 
-	connected       bool                 // a client was created
-	terminating     bool                 // SIGTERM or SIGINT arrived during the command
-	startWaitReport func() (stop func()) // starts reporting why a request is waiting
-	stopWaitReport  func()               // stops that report; nil if none is running
-	releaseTimedOut bool                 // a release timed out, so disconnect must not wait
+	clientCreated bool
+	// terminating is true if SIGTERM or SIGINT arrived while a child command was running.
+	terminating bool
+	// startWaitReport starts to print why a lock request is still queued.
+	startWaitReport func() (stop func())
+	// stopWaitReport stops that output. It is nil if no report is running.
+	stopWaitReport func()
+	// releaseTimedOut is true if a request to release a lock timed out. In that case, disconnect
+	// does not wait for the cluster again.
+	releaseTimedOut bool
 }
 
-// action adapts run to a cli.ActionFunc. SIGINT and SIGTERM cancel its context and determine the
-// exit code.
+// action adapts run to a cli.ActionFunc. SIGINT and SIGTERM cancel the context that is passed to
+// run. If run then fails, the signal determines the exit code.
 func (p *program) action(run func(context.Context, *cmdContext) error) cli.ActionFunc {
 	return p.rawAction(func(ctx context.Context, c *cmdContext) error {
 		ctx, stop := supervise.InterruptContext(ctx)
@@ -102,8 +107,9 @@ func (c *cmdContext) unexpectedArg(arg, remedy string) error {
 	return c.usageErrorf("unexpected argument %q%s", arg, remedy)
 }
 
-// flagGiven reports whether a flag is on the command line, as opposed to in the environment.
-func (c *cmdContext) flagGiven(name string) bool { return slices.Contains(c.flagNames, name) }
+// isOnCommandLine reports whether a flag was set on the command line, as opposed to in the
+// environment.
+func (c *cmdContext) isOnCommandLine(name string) bool { return slices.Contains(c.flagNames, name) }
 
 func httpFlag() cli.Flag {
 	return &cli.StringFlag{
@@ -123,7 +129,7 @@ func configFlag() cli.Flag {
 
 // loadSettings loads the node settings from --config, the environment and the command's flags.
 func (c *cmdContext) loadSettings() (*config.Config, error) {
-	settings, err := config.Load(c.flags.String("config"), c.flags, c.flagGiven)
+	settings, err := config.Load(c.flags.String("config"), c.flags, c.isOnCommandLine)
 	if err != nil {
 		return nil, &exit.Error{
 			Code: exit.Usage,
@@ -137,6 +143,6 @@ func (c *cmdContext) loadSettings() (*config.Config, error) {
 // hasNodeSettings reports whether the command line or the environment configures a node.
 func (c *cmdContext) hasNodeSettings() bool {
 	return c.flags.IsSet("config") || slices.ContainsFunc(config.Settings(), func(s config.Setting) bool {
-		return c.flagGiven(s.Name) || os.Getenv(s.EnvVar()) != ""
+		return c.isOnCommandLine(s.Name) || os.Getenv(s.EnvVar()) != ""
 	})
 }

@@ -26,10 +26,10 @@ const doctorHelp = `Checks a node and its cluster, and prints advice for each pr
 node checks its own disk, CPUs and resource limits, and the ports, clocks,
 versions and gossip keys of its peers.
 
--e or LOCKD_ENDPOINTS selects the cluster; the default is the local node. If no
-node is running on this host, doctor runs preflight checks with the settings of
-"lockd serve". It changes nothing, but measures fsync latency by writing 100
-small records to the data volume.
+Select the cluster with -e or LOCKD_ENDPOINTS; the default is the local node. If
+no node is running on this host, doctor checks whether one could start with the
+settings of "lockd serve". It changes nothing, but measures fsync latency by
+writing 100 small records to the data volume.
 
 Exits with 1 if it finds a problem. Warnings alone exit with 0.
 
@@ -89,8 +89,8 @@ func runDoctor(ctx context.Context, c *cmdContext) error {
 
 // checkRunningNode runs the diagnostics of the selected node and adds the findings to report.
 func (c *cmdContext) checkRunningNode(ctx context.Context, report *doctor.Report, settings *config.Config) error {
-	node := &lockd.Diagnostics{}
-	err := c.admin.Post(ctx, "/doctor", struct{}{}, node, func() {
+	diagnostics := &lockd.Diagnostics{}
+	err := c.admin.Post(ctx, "/doctor", struct{}{}, diagnostics, func() {
 		location := "remotely"
 		if netaddr.IsLocal(ctx, c.admin.Target.Address) {
 			location = "locally"
@@ -98,21 +98,21 @@ func (c *cmdContext) checkRunningNode(ctx context.Context, report *doctor.Report
 		c.Infof("%s is running %s; checking %s", c.admin.Target.Status.Node, location, c.admin.Target)
 	})
 	if e, ok := errors.AsType[*adminclient.ResponseError](err); ok && e.StatusCode == http.StatusNotFound {
-		return fmt.Errorf("%s runs a release that does not support lockd doctor", c.admin.Target)
+		return fmt.Errorf("%s runs a version that does not support lockd doctor", c.admin.Target)
 	}
 	if err != nil {
 		return exit.Join([]error{c.admin.Probes.SplitError(), err})
 	}
-	if len(c.admin.Probes.InCluster(c.admin.Target.ID())) > 0 || c.admin.Target.Waiting() {
+	if len(c.admin.Probes.InCluster(c.admin.Target.ID())) > 0 || c.admin.Target.HasNoCluster() {
 		report.CheckEndpoints(c.admin.Probes.Describe())
 	}
-	report.CheckHost(node.Host, settings)
-	report.CheckBudgets(node)
-	report.CheckCertificate(node.CertificateFrom, node.CertificateUntil, time.Now())
-	report.CheckPeers(node)
-	report.CheckVersions(node)
-	report.CheckAccessRules(node)
-	c.checkCluster(ctx, report, node.Joined)
+	report.CheckHost(diagnostics.Host, settings)
+	report.CheckBudgets(diagnostics)
+	report.CheckCertificate(diagnostics.CertificateFrom, diagnostics.CertificateUntil, time.Now())
+	report.CheckPeers(diagnostics)
+	report.CheckVersions(diagnostics)
+	report.CheckAccessRules(diagnostics)
+	c.checkCluster(ctx, report, diagnostics.Joined)
 	return nil
 }
 
@@ -121,35 +121,37 @@ func (c *cmdContext) checkRunningNode(ctx context.Context, report *doctor.Report
 func (c *cmdContext) selectDoctorTarget(ctx context.Context, settings *config.Config) (running bool, err error) {
 	c.admin.LocalHTTP = netaddr.Dialable(settings.ListenHTTP)
 	if c.flags.IsSet("http") {
-		return true, c.admin.Select(ctx, adminclient.ToDiagnose)
+		return true, c.admin.Select(ctx, adminclient.PurposeDiagnose)
 	}
-	// Node settings on the command line refer to the local node, regardless of the endpoints.
-	hasSettings := c.flagGiven("config") ||
-		slices.ContainsFunc(config.Settings(), func(s config.Setting) bool { return c.flagGiven(s.Name) })
-	if c.flagGiven("endpoints") && !hasSettings {
-		return true, c.admin.Select(ctx, adminclient.ToDiagnose)
+	// If the command line has node settings, doctor checks the local node, regardless of the
+	// endpoints.
+	hasSettings := c.isOnCommandLine("config") ||
+		slices.ContainsFunc(config.Settings(), func(s config.Setting) bool { return c.isOnCommandLine(s.Name) })
+	if c.isOnCommandLine("endpoints") && !hasSettings {
+		return true, c.admin.Select(ctx, adminclient.PurposeDiagnose)
 	}
-	local := adminclient.ParseTarget(c.admin.LocalHTTP)
-	running = settings.ListenHTTP != lockd.Off && (c.admin.Identify(ctx, local) || !diagnose.NoNodeListens(local.Err))
+	localNode := adminclient.ParseTarget(c.admin.LocalHTTP)
+	running = settings.ListenHTTP != lockd.Off &&
+		(c.admin.Identify(ctx, localNode) || !diagnose.IsNoNodeError(localNode.Err))
 	if !c.flags.IsSet("endpoints") {
-		c.admin.Target = local
+		c.admin.Target = localNode
 		if running {
-			return true, local.Err
+			return true, localNode.Err
 		}
 		return false, nil
 	}
-	c.admin.Probes = c.admin.Survey(ctx, c.endpoints(), c.timeout())
+	c.admin.Probes = c.admin.ProbeAll(ctx, c.endpoints(), c.timeout())
 	listening := slices.ContainsFunc(c.admin.Probes, func(p adminclient.Probe) bool { return p.Connected })
 	switch {
 	case !running && (c.hasNodeSettings() || !listening):
 		return false, nil
-	case running && hasSettings && local.Err != nil:
-		return true, local.Err
-	case running && (local.Waiting() || hasSettings && len(c.admin.Probes.Clusters()) == 0):
-		c.admin.Target = local
+	case running && hasSettings && localNode.Err != nil:
+		return true, localNode.Err
+	case running && (localNode.HasNoCluster() || hasSettings && len(c.admin.Probes.Clusters()) == 0):
+		c.admin.Target = localNode
 		return true, nil
 	}
-	return true, c.admin.Select(ctx, adminclient.ToDiagnose)
+	return true, c.admin.Select(ctx, adminclient.PurposeDiagnose)
 }
 
 // checkCluster checks the quorum and the gossip state of the selected node's cluster.

@@ -76,16 +76,16 @@ func TestDoctorRunningCluster(t *testing.T) {
 // TestDoctorPreflight tests the checks that doctor runs if no local node is running.
 func TestDoctorPreflight(t *testing.T) {
 	t.Parallel()
-	taken, err := net.Listen("tcp", "127.0.0.1:0")
+	tcpListener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = taken.Close() }()
-	packets, err := net.ListenPacket("udp", "127.0.0.1:0")
+	defer func() { _ = tcpListener.Close() }()
+	udpConn, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = packets.Close() }()
+	defer func() { _ = udpConn.Close() }()
 	dir := filepath.Join(t.TempDir(), "data")
 	baseArgs := []string{
 		"--data-dir", dir, "--min-free", "1B", "--listen-http", "127.0.0.1:0", "--listen-client", "127.0.0.1:0",
@@ -95,19 +95,19 @@ func TestDoctorPreflight(t *testing.T) {
 		t.Helper()
 		stdout, stderr, code := runSubprocess(t, "",
 			append(append([]string{"doctor", "-o", "json"}, baseArgs...), args...)...)
-		found := parseFindings(t, stdout)
-		total := len(found.Findings)
-		found.Findings = slices.DeleteFunc(found.Findings, func(report doctor.Finding) bool {
-			return strings.Contains(report.Detail, "too slow for a leader") ||
-				strings.Contains(report.Detail, "is on an in-memory file system")
+		result := parseFindings(t, stdout)
+		total := len(result.Findings)
+		result.Findings = slices.DeleteFunc(result.Findings, func(f doctor.Finding) bool {
+			return strings.Contains(f.Detail, "too slow for a leader") ||
+				strings.Contains(f.Detail, "is on an in-memory file system")
 		})
-		if len(found.Findings) < total { // the test machine's disk is slow or a tmpfs
+		if len(result.Findings) < total { // the test machine's disk is slow or a tmpfs
 			want = exit.Failure
 		}
 		if code != want {
 			t.Fatalf("%v: got exit code %d (want %d), output:\n%s%s", args, code, want, stdout, stderr)
 		}
-		return found
+		return result
 	}
 	report := run(0)
 	checkFinding(t, "free ports", report, "ports", doctor.OK, "client port 127.0.0.1:0 is free")
@@ -115,21 +115,23 @@ func TestDoctorPreflight(t *testing.T) {
 	if report.Count(doctor.Problem) > 0 {
 		t.Errorf("got findings %+v, want no problems", report.Findings)
 	}
-	checkFinding(t, "TCP port in use", run(exit.Failure, "--listen-raft", taken.Addr().String()),
+	checkFinding(t, "TCP port in use", run(exit.Failure, "--listen-raft", tcpListener.Addr().String()),
 		"ports", doctor.Problem, "is in use: another process is listening")
 	checkFinding(t, "non-local address", run(exit.Failure, "--listen-raft", "192.0.2.1:7401"),
 		"ports", doctor.Problem, "does not belong to this host")
-	listed := run(0, "--name", "n1", "--initial-cluster", "n1=127.0.0.1:1,n2="+taken.Addr().String()+",n3=127.0.0.1:2")
-	checkFinding(t, "initial cluster", listed, "ports", doctor.OK, "Raft port "+taken.Addr().String()+" is reachable")
-	checkFinding(t, "initial cluster", listed, "ports", doctor.OK,
+	membersReport := run(0, "--name", "n1",
+		"--initial-cluster", "n1=127.0.0.1:1,n2="+tcpListener.Addr().String()+",n3=127.0.0.1:2")
+	checkFinding(t, "initial cluster", membersReport, "ports", doctor.OK,
+		"Raft port "+tcpListener.Addr().String()+" is reachable")
+	checkFinding(t, "initial cluster", membersReport, "ports", doctor.OK,
 		"127.0.0.1:2 is reachable, but no node is listening yet")
-	seeds := run(exit.Failure, "--name", "n1", "--join", taken.Addr().String()+",n2.invalid",
-		"--listen-gossip", packets.LocalAddr().String())
-	checkFinding(t, "reachable seed", seeds, "ports", doctor.OK,
-		"gossip (TCP) port "+taken.Addr().String()+" is reachable")
-	checkFinding(t, "unresolvable seed", seeds, "ports", doctor.Problem, "n2.invalid")
-	checkFinding(t, "UDP port in use", seeds, "ports", doctor.Problem,
-		"gossip port "+packets.LocalAddr().String()+" is in use: held by a process that does not accept connections")
+	seedsReport := run(exit.Failure, "--name", "n1", "--join", tcpListener.Addr().String()+",n2.invalid",
+		"--listen-gossip", udpConn.LocalAddr().String())
+	checkFinding(t, "reachable seed", seedsReport, "ports", doctor.OK,
+		"gossip (TCP) port "+tcpListener.Addr().String()+" is reachable")
+	checkFinding(t, "unresolvable seed", seedsReport, "ports", doctor.Problem, "n2.invalid")
+	checkFinding(t, "UDP port in use", seedsReport, "ports", doctor.Problem,
+		"gossip port "+udpConn.LocalAddr().String()+" is in use: held by a process that does not accept connections")
 
 	for _, test := range []struct {
 		code     int
@@ -148,7 +150,7 @@ func TestDoctorPreflight(t *testing.T) {
 }
 
 // checkFinding checks that the report has a finding with the given check, severity and detail text.
-// It also checks that exactly the warnings and problems have advice.
+// It also checks that every warning and problem has advice, and that no other finding does.
 func checkFinding(t *testing.T, name string, report *doctor.Report, check, severity, detail string) {
 	t.Helper()
 	found := false

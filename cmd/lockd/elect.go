@@ -13,13 +13,17 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
 )
 
-const electHelp = `Runs the command while this candidate is the leader. If leadership is lost, the
-command is stopped as under "lockd lock" and the candidate campaigns again,
-unless --once is set or lockd has received SIGTERM or SIGINT. When the command
-exits, the candidate resigns and exits with the command's exit code.
+const electHelp = `Campaigns in the election NAME, and runs the command while this candidate is the
+leader. When the command exits, lockd resigns and exits with the command's exit
+code.
 
-LOCKD_TOKEN is the fencing token of the leadership; send it with every write.
-Without a command, lockd prints each grant and runs until SIGINT or SIGTERM.
+If leadership is lost, lockd stops the command in the same way as "lockd lock"
+does. It then campaigns again, unless --once is set or lockd has received
+SIGTERM or SIGINT.
+
+LOCKD_TOKEN contains the leader's fencing token; send it with every write.
+Without a command, lockd prints the token each time it is elected, and runs
+until it receives SIGINT or SIGTERM.
 
 Examples:
 lockd elect scheduler --value "$(hostname):8080" -- ./scheduler
@@ -38,25 +42,25 @@ func (p *program) electCommand() *cli.Command {
 				Name:  "yield-after",
 				Value: 30 * time.Second,
 				Usage: "Lead for at least `DURATION` before yielding to a candidate with a higher --priority; " +
-					"0 never yields",
+					"with 0, the leader never yields",
 			},
 		}, flags...),
 		Action: p.rawAction(runElect),
 	}
 }
 
-// runElect campaigns and leads. It campaigns again after each loss, unless --once is set or SIGTERM
-// or SIGINT has arrived.
+// runElect campaigns and, once elected, runs the command. It campaigns again each time it loses
+// leadership, unless --once is set or SIGTERM or SIGINT has arrived.
 func runElect(ctx context.Context, c *cmdContext) error {
 	req, err := c.parseLockRequest()
 	if err != nil {
 		return err
 	}
-	req.election, req.yieldAfter = true, c.flags.Duration("yield-after")
+	req.isElection, req.yieldAfter = true, c.flags.Duration("yield-after")
 	return c.withSession(ctx, req,
 		func(ctx context.Context, cl *client.Client, s *client.Session, sigs *supervise.Signals) error {
 			for {
-				err := c.holdOnce(ctx, req, cl, s, sigs)
+				err := c.acquireAndRun(ctx, req, cl, s, sigs)
 				if f, ok := errors.AsType[*exit.Error](err); !ok || !f.LockLost ||
 					c.terminating || c.flags.Bool("once") {
 					return err

@@ -63,9 +63,9 @@ func TestElectCampaignsAgain(t *testing.T) {
 	proxy := newPartitionProxy(t)
 	endpoint := startServer(t, func(_ int, c *lockd.Config) { c.AdvertiseClient = proxy.Addr().String() })
 	proxy.start(t, endpoint)
-	for _, once := range []string{"", "--once"} {
+	for _, onceFlag := range []string{"", "--once"} {
 		name, lines := pipetest.Listen(t)
-		args := append([]string{"elect", "a", "--ttl", "2s"}, strings.Fields(once)...)
+		args := append([]string{"elect", "a", "--ttl", "2s"}, strings.Fields(onceFlag)...)
 		p := newProcess(t, proxy.Addr().String(),
 			append(args, "--", "sh", "-c", openPipe+`echo "$LOCKD_TOKEN" >&3; while :; do sleep 0.05; done`)...)
 		p.Env = append(p.Env, "PIPE="+name)
@@ -75,7 +75,7 @@ func TestElectCampaignsAgain(t *testing.T) {
 			t.Fatal(err)
 		}
 		p.start()
-		first := pipetest.ReadLine(t, lines)
+		firstToken := pipetest.ReadLine(t, lines)
 		proxy.partition()
 		c := newTestClient(t, endpoint)
 		waitFor(t, "the leadership to expire", func() bool {
@@ -83,9 +83,9 @@ func TestElectCampaignsAgain(t *testing.T) {
 			return errors.Is(err, client.ErrNoLeader)
 		})
 		proxy.heal()
-		if once == "" {
-			if second := pipetest.ReadLine(t, lines); second <= first {
-				t.Errorf("got token %s after reelection, want more than %s", second, first)
+		if onceFlag == "" {
+			if secondToken := pipetest.ReadLine(t, lines); secondToken <= firstToken {
+				t.Errorf("got token %s after reelection, want more than %s", secondToken, firstToken)
 			}
 			p.signal(syscall.SIGTERM)
 			if code := p.exitCode(); code != 128+15 || !strings.Contains(p.stderr.String(), "campaigning again") {

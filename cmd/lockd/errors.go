@@ -18,14 +18,15 @@ import (
 // codeEmbargo is the protocol's error code for a restored cluster that grants no locks yet.
 const codeEmbargo = 16
 
-// withIdentityHint replaces the advice to pass a credential or certificate if the user passed one.
+// withIdentityHint corrects the hint of an authentication error. The default hint advises passing a
+// credential or certificate, which does not help a user who has already passed one.
 func (c *cmdContext) withIdentityHint(err error) error {
-	var specific string
+	var specificHint string
 	switch {
 	case c.flags.String("credential-file") != "": // takes precedence over a certificate
-		specific = diagnose.UnknownCredentialHint
+		specificHint = diagnose.UnknownCredentialHint
 	case c.flags.String("cert") != "":
-		specific = diagnose.UnknownCertificateHint
+		specificHint = diagnose.UnknownCertificateHint
 	default:
 		return err
 	}
@@ -33,7 +34,7 @@ func (c *cmdContext) withIdentityHint(err error) error {
 	if !strings.Contains(hint, apitypes.AuthHint) {
 		return err
 	}
-	return &exit.Error{Code: code, Err: err, Hint: strings.Replace(hint, apitypes.AuthHint, specific, 1)}
+	return &exit.Error{Code: code, Err: err, Hint: strings.Replace(hint, apitypes.AuthHint, specificHint, 1)}
 }
 
 // diagnoseError replaces a generic client error with a specific one. If no node was available, it
@@ -45,7 +46,7 @@ func (c *cmdContext) diagnoseError(ctx context.Context, err error) error {
 	code, _ := exit.Status(err)
 	_, hasCode := errors.AsType[*exit.Error](err)
 	unreachable := errors.Is(err, client.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded)
-	if !c.connected || hasCode || code != exit.Unavailable || !unreachable {
+	if !c.clientCreated || hasCode || code != exit.Unavailable || !unreachable {
 		return err
 	}
 	c.Verbosef("%v", err)
@@ -68,9 +69,10 @@ type heldError string
 
 func (e heldError) Error() string { return string(e) }
 
-// checkStillHeld replaces a heldError after a timed-out wait if none of the locks is held.
+// checkStillHeld corrects the error for a lock request that timed out. If err is a heldError but
+// none of the locks is held now, it returns an error that states this. Otherwise it returns err.
 func checkStillHeld(ctx context.Context, cl *client.Client, req *lockRequest, err error) error {
-	if _, held := errors.AsType[heldError](err); !held || req.wait <= 0 {
+	if _, held := errors.AsType[heldError](err); !held || req.maxWait <= 0 {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, diagnose.StatusTimeout)
@@ -81,7 +83,7 @@ func checkStillHeld(ctx context.Context, cl *client.Client, req *lockRequest, er
 		}
 	}
 	return &exit.Error{
-		Code: req.conflictCode,
+		Code: req.conflictExitCode,
 		Err:  fmt.Errorf(diagnose.NoLongerHeld.Format, apitypes.QuoteList(req.names)),
 		Hint: diagnose.NoLongerHeld.Remedy,
 	}
@@ -99,7 +101,7 @@ func (c *cmdContext) diagnoseEndpoint(ctx context.Context, addr string, cfg *tls
 	s, err := cl.Status(reqCtx, addr)
 	switch {
 	case err != nil:
-		return diagnose.ClientPort(ctx, addr, cfg)
+		return diagnose.ProbeClientPort(ctx, addr, cfg)
 	case s.Leader != 0:
 		return diagnose.Timeout.Wrap(addr, nil)
 	}
@@ -107,17 +109,17 @@ func (c *cmdContext) diagnoseEndpoint(ctx context.Context, addr string, cfg *tls
 	if err != nil {
 		return diagnose.NoLeader.Wrap("", nil)
 	}
-	var down []string
+	var unreachableNodes []string
 	for _, n := range queryNodes(ctx, cl, nodes) {
 		switch n.Role {
 		case "leader":
 			return diagnose.Isolated.Wrap(addr, nil)
 		case "unreachable":
-			down = append(down, n.Name)
+			unreachableNodes = append(unreachableNodes, n.Name)
 		}
 	}
-	if len(down) == 0 {
+	if len(unreachableNodes) == 0 {
 		return diagnose.NoLeader.Wrap("", nil)
 	}
-	return diagnose.NoLeader.Wrap(": "+strings.Join(down, ", ")+" unreachable", nil)
+	return diagnose.NoLeader.Wrap(": "+strings.Join(unreachableNodes, ", ")+" unreachable", nil)
 }

@@ -16,7 +16,7 @@ func TestUnusableEndpoints(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
 	c := testcluster.Start(t, 1)
-	addrs, waiting := c.Addresses(0), startWaitingNode(t)
+	addrs, waitingAddrs := c.Addresses(0), startWaitingNode(t)
 	cert, _ := newSelfSignedCert(t)
 	for _, test := range []struct{ args, wantText, wantHint string }{
 		{"-e " + addrs.HTTP, "is an HTTP port", "use the client port"},
@@ -27,7 +27,7 @@ func TestUnusableEndpoints(t *testing.T) {
 			"no node is listening on 127.0.0.1:1: connection refused\n       no node is listening on 127.0.0.1:2",
 			"is lockd running?",
 		},
-		{"-e " + waiting.Client, "accepts connections but does not respond", "run lockd health --ready"},
+		{"-e " + waitingAddrs.Client, "accepts connections but does not respond", "run lockd health --ready"},
 		{"--cacert " + cert + " -e " + addrs.Client, "does not support TLS", "omit --tls"},
 	} {
 		args := append(strings.Fields(test.args), "--timeout", "300ms", "show", "a")

@@ -21,7 +21,7 @@ func (p *program) healthCommand() *cli.Command {
 		httpFlag(),
 		&cli.BoolFlag{
 			Name:  "ready",
-			Usage: "Check readiness instead: also fail while the node is starting or has no leader",
+			Usage: "Check readiness, not only liveness: also fail while the node is starting or has no leader",
 		},
 		configFlag(),
 	}
@@ -34,8 +34,9 @@ func (p *program) healthCommand() *cli.Command {
 Restart a node only if its liveness check fails; a node that is not ready is
 waiting for its disk or for other nodes.
 
-By default the settings of "lockd serve" locate the node, and -e selects another
-one. LOCKD_ENDPOINTS applies only if its cluster has no node on this host.
+By default, the command checks the local node, which it finds from the settings
+of "lockd serve". Use -e to check another node. LOCKD_ENDPOINTS is ignored
+unless the cluster that it names has no node on this host.
 Exits with 1 if the check fails or the node does not respond.
 
 Examples:
@@ -74,52 +75,53 @@ func runHealth(ctx context.Context, c *cmdContext) error {
 func (c *cmdContext) selectHealthTarget(ctx context.Context, settings *config.Config) error {
 	c.admin.LocalHTTP = netaddr.Dialable(settings.ListenHTTP)
 	if c.flags.IsSet("http") {
-		return c.admin.Select(ctx, adminclient.ToCheck)
+		return c.admin.Select(ctx, adminclient.PurposeHealth)
 	}
-	if !c.flagGiven("endpoints") && c.checksLocalNode(ctx) {
+	if !c.isOnCommandLine("endpoints") && c.shouldCheckLocalNode(ctx) {
 		if settings.ListenHTTP == lockd.Off {
 			return errors.New("the local node has no HTTP port: listen_http is off")
 		}
 		c.admin.Target = adminclient.ParseTarget(c.admin.LocalHTTP)
 		return nil
 	}
-	err := c.admin.Select(ctx, adminclient.ToCheck)
+	err := c.admin.Select(ctx, adminclient.PurposeHealth)
 	if err == nil {
 		c.Infof("checking %s", c.admin.Target)
 	}
 	return err
 }
 
-// checksLocalNode reports whether a health check without -e is a probe of the local node.
+// shouldCheckLocalNode reports whether a health check without -e applies to the local node, as
+// opposed to a node in LOCKD_ENDPOINTS.
 //
-// A node's environment often contains LOCKD_ENDPOINTS. Its probe must pass while the other nodes
-// are down, and fail while it is down itself. The variable therefore applies only if it names a
-// cluster that has no member at the local address.
-func (c *cmdContext) checksLocalNode(ctx context.Context) bool {
+// A node's environment often contains LOCKD_ENDPOINTS. The health check of that node must still
+// pass when the other nodes are down, and fail when the node itself is down. LOCKD_ENDPOINTS is
+// therefore used only if it names a cluster that has no member at the local address.
+func (c *cmdContext) shouldCheckLocalNode(ctx context.Context) bool {
 	if !c.flags.IsSet("endpoints") || c.hasNodeSettings() {
 		return true
 	}
-	limit := c.timeout() / 4 // leaves time for the check itself
-	local := adminclient.ParseTarget(c.admin.LocalHTTP)
-	identifyCtx, cancel := context.WithTimeout(ctx, limit)
+	probeTimeout := c.timeout() / 4 // leaves time for the check itself
+	localNode := adminclient.ParseTarget(c.admin.LocalHTTP)
+	identifyCtx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	if !c.admin.Identify(identifyCtx, local) {
-		return !diagnose.NoNodeListens(local.Err) || c.expectsLocalNode(ctx)
+	if !c.admin.Identify(identifyCtx, localNode) {
+		return !diagnose.IsNoNodeError(localNode.Err) || c.expectsLocalNode(ctx)
 	}
-	if !local.Waiting() && !c.admin.ListsEndpoint(identifyCtx, local) {
-		probes := c.admin.Survey(ctx, c.endpoints(), limit)
-		if len(probes.Clusters()) > 0 && len(probes.InCluster(local.ID())) == 0 {
+	if !localNode.HasNoCluster() && !c.admin.ListsEndpoint(identifyCtx, localNode) {
+		probes := c.admin.ProbeAll(ctx, c.endpoints(), probeTimeout)
+		if len(probes.Clusters()) > 0 && len(probes.InCluster(localNode.ID())) == 0 {
 			return false
 		}
 	}
-	c.Infof("checking %s", local)
+	c.Infof("checking %s", localNode)
 	return true
 }
 
-// expectsLocalNode reports whether an endpoint or a member of its cluster is on this machine and
-// does not respond.
+// expectsLocalNode reports whether a node that does not respond should be running on this host.
+// That node may be one of the endpoints, or another member of their cluster.
 func (c *cmdContext) expectsLocalNode(ctx context.Context) bool {
-	c.admin.Probes = c.admin.Survey(ctx, c.endpoints(), c.timeout())
+	c.admin.Probes = c.admin.ProbeAll(ctx, c.endpoints(), c.timeout())
 	isLocal := func(p adminclient.Probe) bool { return netaddr.IsLocal(ctx, p.Endpoint) }
 	cluster, _ := c.admin.Probes.Primary()
 	if cluster == nil || slices.ContainsFunc(c.admin.Probes, isLocal) {

@@ -56,7 +56,7 @@ func TestHealth(t *testing.T) {
 	t.Parallel()
 	address := testcluster.Start(t, 1).Addresses(0).HTTP
 	file := writeFile(t, "lockd.yaml", "listen_http: "+address+"\n")
-	waiting := startWaitingNode(t)
+	waitingAddrs := startWaitingNode(t)
 	for _, test := range []struct {
 		args     string
 		code     int
@@ -66,8 +66,8 @@ func TestHealth(t *testing.T) {
 		{"health --ready --http " + address, 0, "ready\n"},
 		{"health --ready --config " + file, 0, "ready\n"},
 		{"health --listen-http " + address, 0, "ok\n"},
-		{"health --http " + waiting.HTTP, 0, "ok\n"},
-		{"health --ready --http " + waiting.HTTP, 1, "waiting for n2, n3"},
+		{"health --http " + waitingAddrs.HTTP, 0, "ok\n"},
+		{"health --ready --http " + waitingAddrs.HTTP, 1, "waiting for n2, n3"},
 		{"health --listen-http off", 1, "has no HTTP port: listen_http is off"},
 		{"health --http 127.0.0.1:1", 1, "no node is listening"},
 	} {

@@ -9,8 +9,8 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
 )
 
-// runExample starts a shell script that consists of helpText from the first occurrence of marker,
-// followed by suffix.
+// runExample starts a shell script that is taken from a help text. The script is the part of
+// helpText that starts at marker, followed by suffix.
 func runExample(t *testing.T, endpoint, helpText, marker, suffix string) (*process, <-chan string) {
 	t.Helper()
 	start := strings.Index(helpText, marker)
@@ -24,16 +24,16 @@ func runExample(t *testing.T, endpoint, helpText, marker, suffix string) (*proce
 	return p.start(), lines
 }
 
-// TestForExampleCoversChildren checks that if the script is killed, the lock is held until its
-// child has exited.
-func TestForExampleCoversChildren(t *testing.T) {
+// TestForFlagExampleHoldsLockForChildren runs the --for example from the help of "lockd lock". It
+// checks that if the script is killed, the lock stays held while the script's child is running.
+func TestForFlagExampleHoldsLockForChildren(t *testing.T) {
 	endpoint := startServer(t)
 	gate := pipetest.Mkfifo(t)
 	p, lines := runExample(t, endpoint, lockHelp, "LOCKD_TOKEN=$(", `sh -c 'echo ready >&3; read go <"`+gate+`"'; :`)
 	expectLine(t, lines, "ready")
 	p.signal(syscall.SIGKILL)
 	defer openGate(t, gate)
-	waitFor(t, "the keeper to report the remaining child", func() bool {
+	waitFor(t, "lockd to report the remaining child", func() bool {
 		return strings.Contains(p.stderr.String(), "holding the lock until these processes exit")
 	})
 }

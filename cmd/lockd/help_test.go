@@ -45,13 +45,13 @@ func checkGolden(t *testing.T, name, got string) {
 
 // commandPaths returns the full path of every command and subcommand.
 func commandPaths(commands []*cli.Command, parents ...string) [][]string {
-	var all [][]string
+	var paths [][]string
 	for _, c := range commands {
 		path := append(append([]string{}, parents...), c.Name)
-		all = append(all, path)
-		all = append(all, commandPaths(c.Subcommands, path...)...)
+		paths = append(paths, path)
+		paths = append(paths, commandPaths(c.Subcommands, path...)...)
 	}
-	return all
+	return paths
 }
 
 // TestHelp checks that the help of every command fits in 80 columns and has an example. The texts
@@ -77,7 +77,7 @@ func TestHelp(t *testing.T) {
 		if len(path) == 0 {
 			continue
 		}
-		if viaFlag, _, _ := runInProcess(t, append(append([]string{}, path...), "--help")...); viaFlag != stdout {
+		if flagOutput, _, _ := runInProcess(t, append(append([]string{}, path...), "--help")...); flagOutput != stdout {
 			t.Errorf("%v --help differs from help %v", path, path)
 		}
 	}
@@ -91,7 +91,7 @@ func TestHelpExamplesParse(t *testing.T) {
 		stdout, _, _ := runInProcess(t, append([]string{"help"}, path...)...)
 		_, text, _ := strings.Cut(stdout, "\nExamples:\n")
 		text, _, _ = strings.Cut(text, help.Footer)
-		n, err := readExamples(app, text)
+		n, err := parseExamples(app, text)
 		if examples += n; err != nil {
 			t.Errorf("help %v: %v", path, err)
 		}
@@ -101,10 +101,10 @@ func TestHelpExamplesParse(t *testing.T) {
 	}
 }
 
-// readExamples parses each lockd command line in a shell script and returns their number.
-func readExamples(app *cli.App, script string) (n int, err error) {
+// parseExamples parses each lockd command line in a shell script and returns how many it found.
+func parseExamples(app *cli.App, script string) (n int, err error) {
 	for line := range strings.Lines(strings.ReplaceAll(script, "\\\n", " ")) {
-		m := lockdCommand.FindStringSubmatch(line)
+		m := lockdCommandPattern.FindStringSubmatch(line)
 		if m == nil || strings.HasPrefix(line, "helm ") { // "lockd" is a Helm release name here
 			continue
 		}
@@ -116,7 +116,7 @@ func readExamples(app *cli.App, script string) (n int, err error) {
 	return n, err
 }
 
-var lockdCommand = regexp.MustCompile(`(?:^|[\s(])lockd +([^#)&|;<>]*)`)
+var lockdCommandPattern = regexp.MustCompile(`(?:^|[\s(])lockd +([^#)&|;<>]*)`)
 
 func TestNoArgumentsPrintsHelp(t *testing.T) {
 	stdout, stderr, code := runInProcess(t)

@@ -293,8 +293,8 @@ func checkJSONKeys(t *testing.T, text string, keys ...string) {
 	}
 }
 
-// loopForever is a script that prints "ready" to the pipe and never exits. The shell runs traps
-// between the short sleeps.
+// loopForever is a script that prints "ready" to the pipe and never exits. Its sleeps are short,
+// because the shell runs signal traps only between commands.
 const loopForever = `echo ready >&3; while :; do sleep 0.05; done`
 
 // startServerAndClient starts a node, waits until it has the latest cluster version, and returns

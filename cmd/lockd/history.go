@@ -26,7 +26,8 @@ end reason. Each node keeps the last 20 holds per lock in memory, or fewer if
 many locks are in use. The command queries all nodes and reports how far back
 the history is complete.
 
-With --at, exits with 1 if the lock was not held then or there is no record.
+With --at, exits with 1 if the lock was not held at that time, or if the history
+does not go back that far.
 
 Examples:
 lockd history jobs/nightly
@@ -44,9 +45,9 @@ func runHistory(ctx context.Context, c *cmdContext) error {
 	if err != nil {
 		return err
 	}
-	var at timeSpan
+	var span timeSpan
 	if c.flags.IsSet("at") {
-		if at, err = parseTime(c.flags.String("at"), time.Now()); err != nil {
+		if span, err = parseTime(c.flags.String("at"), time.Now()); err != nil {
 			return c.usageErrorf("--at: %v", err)
 		}
 	}
@@ -55,16 +56,16 @@ func runHistory(ctx context.Context, c *cmdContext) error {
 		if err != nil {
 			return err
 		}
-		if len(h.Silent) > 0 {
-			c.Infof("no response from %s; the history may be incomplete", strings.Join(h.Silent, ", "))
+		if unresponsiveNodes := h.Silent; len(unresponsiveNodes) > 0 {
+			c.Infof("no response from %s; the history may be incomplete", strings.Join(unresponsiveNodes, ", "))
 		}
-		if at != (timeSpan{}) {
-			h.Holds = slices.DeleteFunc(h.Holds, func(p client.HoldRecord) bool { return !at.overlaps(p) })
+		if span != (timeSpan{}) {
+			h.Holds = slices.DeleteFunc(h.Holds, func(hold client.HoldRecord) bool { return !span.overlaps(hold) })
 		}
-		if err := c.printHistory(h); err != nil || at == (timeSpan{}) || len(h.Holds) > 0 {
+		if err := c.printHistory(h); err != nil || span == (timeSpan{}) || len(h.Holds) > 0 {
 			return err
 		}
-		if at.from.Before(h.Since) {
+		if span.start.Before(h.Since) {
 			return &exit.Error{
 				Code: exit.Failure,
 				Err: fmt.Errorf("no record of %q at that time; the history starts at %s", h.Name,
@@ -73,7 +74,7 @@ func runHistory(ctx context.Context, c *cmdContext) error {
 		}
 		return &exit.Error{
 			Code: exit.Failure,
-			Err:  fmt.Errorf("%q was not held at %s", h.Name, at.from.Format(time.DateTime)),
+			Err:  fmt.Errorf("%q was not held at %s", h.Name, span.start.Format(time.DateTime)),
 		}
 	})
 }
@@ -84,16 +85,16 @@ func (c *cmdContext) printHistory(h client.History) error {
 	}
 	l := c.NewList("holder", "FROM", "TO", "ENDED", "TOKEN")
 	l.EmptyMessage = fmt.Sprintf("no history for %q", h.Name)
-	for _, p := range h.Holds {
-		to, reason := "now", "-"
-		if p.How != client.EndUnknown {
-			to, reason = p.Ended.Format(time.DateTime), p.How.String()
-			if day := p.Began.Format(time.DateOnly); strings.HasPrefix(to, day) {
-				to = strings.TrimSpace(strings.TrimPrefix(to, day))
+	for _, hold := range h.Holds {
+		endTime, reason := "now", "-"
+		if hold.How != client.EndUnknown {
+			endTime, reason = hold.Ended.Format(time.DateTime), hold.How.String()
+			if day := hold.Began.Format(time.DateOnly); strings.HasPrefix(endTime, day) {
+				endTime = strings.TrimSpace(strings.TrimPrefix(endTime, day))
 			}
 		}
-		if err := l.Add(nil, formatClient(p.Person), p.Began.Format(time.DateTime), to,
-			reason, strconv.FormatUint(p.Token, 10)); err != nil {
+		if err := l.Add(nil, formatClient(hold.Person), hold.Began.Format(time.DateTime), endTime,
+			reason, strconv.FormatUint(hold.Token, 10)); err != nil {
 			return err
 		}
 	}
@@ -106,19 +107,19 @@ func (c *cmdContext) printHistory(h client.History) error {
 
 // formatClient returns a client's identity, plus its host and PID unless the identity contains the
 // host.
-func formatClient(p client.Person) string {
-	if p.Host == "" || strings.Contains(p.Identity, p.Host) {
-		return p.Identity
+func formatClient(info client.Person) string {
+	if info.Host == "" || strings.Contains(info.Identity, info.Host) {
+		return info.Identity
 	}
-	return fmt.Sprintf("%s on %s, pid %d", p.Identity, p.Host, p.PID)
+	return fmt.Sprintf("%s on %s, pid %d", info.Identity, info.Host, info.PID)
 }
 
 // timeSpan is the interval that a user-supplied time denotes. For example, 02:00 spans one minute.
-type timeSpan struct{ from, to time.Time }
+type timeSpan struct{ start, end time.Time }
 
 // overlaps reports whether the hold was active at any time during s.
-func (s timeSpan) overlaps(p client.HoldRecord) bool {
-	return p.Began.Before(s.to) && (p.How == client.EndUnknown || !p.Ended.Before(s.from))
+func (s timeSpan) overlaps(hold client.HoldRecord) bool {
+	return hold.Began.Before(s.end) && (hold.How == client.EndUnknown || !hold.Ended.Before(s.start))
 }
 
 // parseTime parses a local time. A time without a date refers to its most recent occurrence.

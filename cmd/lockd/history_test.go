@@ -20,7 +20,7 @@ func TestHistoryAfterRestart(t *testing.T) {
 	c := testcluster.Start(t, 3)
 	holder := newTestClient(t, c.Endpoints()[1])
 	l := mustLock(t, holder, "jobs/a")
-	held := time.Now()
+	heldAt := time.Now()
 	if err := l.Unlock(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -28,17 +28,17 @@ func TestHistoryAfterRestart(t *testing.T) {
 	c.Run(0)
 	c.WaitReady()
 	endpoint := c.Endpoints()[0]
-	stdout, stderr, code := runSubprocess(t, endpoint, "history", "jobs/a", "--at", held.Format("15:04"))
+	stdout, stderr, code := runSubprocess(t, endpoint, "history", "jobs/a", "--at", heldAt.Format("15:04"))
 	if code != 0 || stderr != "" || !strings.Contains(stdout, "the-test") || !strings.Contains(stdout, "released") {
 		t.Errorf("got exit code %d (want 0), output:\n%s%s", code, stdout, stderr)
 	}
-	for at, wantText := range map[string]string{
+	for timeArg, wantText := range map[string]string{
 		time.Now().Add(time.Second).Format(time.DateTime): `lockd: "jobs/a" was not held at `,
 		"2020-01-01 02:00": `lockd: no record of "jobs/a" at that time; the history starts at `,
 	} {
-		stdout, stderr, code := runSubprocess(t, endpoint, "history", "jobs/a", "--at", at)
+		stdout, stderr, code := runSubprocess(t, endpoint, "history", "jobs/a", "--at", timeArg)
 		if code != exit.Failure || stdout != "" || !strings.HasPrefix(stderr, wantText) {
-			t.Errorf("--at %s: got exit code %d (want %d), output:\n%s%s", at, code, exit.Failure, stdout, stderr)
+			t.Errorf("--at %s: got exit code %d (want %d), output:\n%s%s", timeArg, code, exit.Failure, stdout, stderr)
 		}
 	}
 }
@@ -58,7 +58,7 @@ func TestParseTime(t *testing.T) {
 	} {
 		got := ""
 		if s, err := parseTime(text, now); err == nil {
-			got = s.from.Format(time.DateTime) + " " + s.to.Sub(s.from).String()
+			got = s.start.Format(time.DateTime) + " " + s.end.Sub(s.start).String()
 		}
 		if got != want {
 			t.Errorf("parseTime(%q) = %q, want %q", text, got, want)
@@ -68,19 +68,21 @@ func TestParseTime(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	at := func(minute int) time.Time { return now.Add(time.Duration(minute-30) * time.Minute) }
+	atMinute := func(minute int) time.Time { return now.Add(time.Duration(minute-30) * time.Minute) }
 	for _, test := range []struct {
 		hold client.PastHold
 		want bool
 	}{
-		{client.PastHold{Began: at(-1), Ended: at(5), How: client.HowReleased}, true},
+		{client.PastHold{Began: atMinute(-1), Ended: atMinute(5), How: client.HowReleased}, true},
 		{
-			client.PastHold{Began: at(0).Add(time.Second), Ended: at(0).Add(2 * time.Second), How: client.HowReleased},
+			client.PastHold{
+				Began: atMinute(0).Add(time.Second), Ended: atMinute(0).Add(2 * time.Second), How: client.HowReleased,
+			},
 			true,
 		},
-		{client.PastHold{Began: at(-2), Ended: at(-1), How: client.HowReleased}, false},
-		{client.PastHold{Began: at(1)}, false},
-		{client.PastHold{Began: at(-60)}, true},
+		{client.PastHold{Began: atMinute(-2), Ended: atMinute(-1), How: client.HowReleased}, false},
+		{client.PastHold{Began: atMinute(1)}, false},
+		{client.PastHold{Began: atMinute(-60)}, true},
 	} {
 		if span.overlaps(test.hold) != test.want {
 			t.Errorf("overlaps(%+v) = %t, want %t", test.hold, !test.want, test.want)

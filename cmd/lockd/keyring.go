@@ -47,7 +47,7 @@ func (p *program) keyringCommand() *cli.Command {
 				}
 				request := lockd.KeyCommand{Kind: kind, Key: args[0]}
 				action := name + " key " + args[0]
-				return c.printResult(c.admin.Change(ctx, adminclient.ToChange, action, "/keyring", request))
+				return c.printResult(c.admin.Change(ctx, adminclient.PurposeChange, action, "/keyring", request))
 			}),
 		}
 	}
@@ -82,7 +82,7 @@ lockd keyring install < gossip.key`,
 				Flags:  []cli.Flag{httpFlag()},
 				Action: p.action(runKeyringInstall),
 			},
-			keyCommand("use", "Make an installed key the primary key", lockd.KeyUse),
+			keyCommand("use", "Make an installed key the primary key, used for encryption", lockd.KeyUse),
 			keyCommand("remove", "Remove a key that is no longer primary", lockd.KeyRemove),
 		},
 	}
@@ -110,17 +110,18 @@ func runKeyringInstall(ctx context.Context, c *cmdContext) error {
 		return c.usageErrorf("standard input: %v", err)
 	}
 	request := lockd.KeyCommand{Kind: lockd.KeyInstall, Key: k.String()}
-	c.admin.Secret = true
-	result, err := c.admin.Change(ctx, adminclient.ToChange, "install key "+k.ID().String(), "/keyring", request)
+	c.admin.SendsGossipKey = true
+	result, err := c.admin.Change(ctx, adminclient.PurposeChange, "install key "+k.ID().String(), "/keyring", request)
 	result.Done += "; next: lockd keyring use " + k.ID().String()
 	return c.printResult(result, err)
 }
 
 // keyringView is one row of "lockd keyring list".
 type keyringView struct {
-	Node    string   `json:"node"`
-	Primary string   `json:"primary"` // ID of the key used for encryption
-	Keys    []string `json:"keys"`
+	Node string `json:"node"`
+	// PrimaryKey is the ID of the key that the node uses for encryption.
+	PrimaryKey string   `json:"primary"`
+	Keys       []string `json:"keys"`
 }
 
 func runKeyringList(ctx context.Context, c *cmdContext) error {
@@ -139,9 +140,9 @@ func runKeyringList(ctx context.Context, c *cmdContext) error {
 		if g.Status != "alive" {
 			continue
 		}
-		others := slices.DeleteFunc(slices.Clone(g.Keys), func(k string) bool { return k == g.Key })
+		otherKeys := slices.DeleteFunc(slices.Clone(g.Keys), func(k string) bool { return k == g.Key })
 		if err := l.Add(keyringView{g.Name, g.Key, g.Keys}, g.Name, output.OrDash(g.Key),
-			output.OrDash(strings.Join(others, " "))); err != nil {
+			output.OrDash(strings.Join(otherKeys, " "))); err != nil {
 			return err
 		}
 	}

@@ -28,7 +28,7 @@ change, and an empty line while there is no leader.
 Examples:
 address=$(lockd leader scheduler) && curl "http://$address/"
 lockd leader scheduler -o json
-lockd leader scheduler --follow | while read -r it; do ./route.sh "$it"; done`,
+lockd leader scheduler --follow | while read -r to; do ./route.sh "$to"; done`,
 		Flags: []cli.Flag{
 			staleFlag(),
 			&cli.BoolFlag{Name: "follow", Aliases: []string{"f"}, Usage: "Keep running and print every change"},
@@ -87,11 +87,11 @@ func (c *cmdContext) followLeader(ctx context.Context, name string) error {
 }
 
 type leaderView struct {
-	Identity string `json:"identity"`
-	Host     string `json:"host"`
-	Session  string `json:"session"`
-	Token    uint64 `json:"token"`
-	Led      int64  `json:"led_ms"`
+	Identity         string `json:"identity"`
+	Host             string `json:"host"`
+	Session          string `json:"session"`
+	Token            uint64 `json:"token"`
+	LeadershipMillis int64  `json:"led_ms"`
 	apitypes.Value
 }
 

@@ -13,8 +13,9 @@ import (
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
-const leaseHelp = `A lease holds a lock for a fixed time and needs no running process. Anyone who
-has its reference can renew it, release it or take it over.
+const leaseHelp = `A lease holds a lock for a fixed time and needs no running process. Acquiring a
+lease prints a reference, which is a string that identifies the lease. Anyone
+who has the reference can renew the lease, release it or take it over.
 
 Examples:
 ref=$(lockd lease acquire backups/db --ttl 2h) || exit
@@ -24,7 +25,11 @@ lockd lease renew "$ref" --ttl 2h || exit`
 
 func (p *program) leaseCommand() *cli.Command {
 	ttlFlag := func() cli.Flag {
-		return &cli.DurationFlag{Name: "ttl", Value: time.Hour, Usage: "Lease `DURATION` from now, 1s to 720h"}
+		return &cli.DurationFlag{
+			Name:  "ttl",
+			Value: time.Hour,
+			Usage: "Let the lease expire `DURATION` from now, 1s to 720h",
+		}
 	}
 	return &cli.Command{
 		Name: "lease", Category: groupLock, Usage: "Hold a lock for a fixed time, without a running process",
@@ -83,33 +88,31 @@ new=$(lockd lease take "$ref" --ttl 2h) || exit`,
 
 // leaseView is the JSON output of the lease commands.
 type leaseView struct {
-	Reference  string `json:"reference"`
-	Name       string `json:"name"`
-	Lease      string `json:"lease"`
-	Token      uint64 `json:"token"`
-	TTL        int64  `json:"ttl_ms"`
-	ValidUntil string `json:"valid_until"`
-	Previous   string `json:"previous,omitempty"`
+	Reference         string `json:"reference"`
+	Name              string `json:"name"`
+	Lease             string `json:"lease"`
+	Token             uint64 `json:"token"`
+	TTL               int64  `json:"ttl_ms"`
+	ValidUntil        string `json:"valid_until"`
+	PreviousEndReason string `json:"previous,omitempty"`
 }
 
 // printLease prints the reference to standard output and the details to standard error.
 func (c *cmdContext) printLease(l *client.Lease, ttl time.Duration) error {
-	ref, previous := l.Ref(), ""
+	ref, previousEndReason := l.Ref(), ""
 	if p := l.Previous(); p.How != client.EndUnknown {
-		previous = p.How.String()
+		previousEndReason = p.How.String()
 	}
 	if c.JSON {
-		return c.PrintJSON(
-			leaseView{
-				ref.String(),
-				ref.Name,
-				ref.ID.String(),
-				ref.Token,
-				apitypes.Milliseconds(ttl),
-				apitypes.FormatTime(l.ValidUntil()),
-				previous,
-			},
-		)
+		return c.PrintJSON(leaseView{
+			ref.String(),
+			ref.Name,
+			ref.ID.String(),
+			ref.Token,
+			apitypes.Milliseconds(ttl),
+			apitypes.FormatTime(l.ValidUntil()),
+			previousEndReason,
+		})
 	}
 	c.Infof("leased %q until %s, token %d%s",
 		ref.Name, time.Now().Add(ttl).Format(time.DateTime), ref.Token, previousHoldWarning(l.Previous()))
@@ -126,7 +129,7 @@ func runLeaseAcquire(ctx context.Context, c *cmdContext) error {
 	return c.withSession(ctx, req,
 		func(ctx context.Context, cl *client.Client, s *client.Session, sigs *supervise.Signals) error {
 			acquire := cl.AcquireLease
-			if req.try {
+			if req.tryOnly {
 				acquire = cl.TryLease
 			}
 			var l *client.Lease
@@ -137,7 +140,9 @@ func runLeaseAcquire(ctx context.Context, c *cmdContext) error {
 			if l == nil {
 				return err
 			}
-			return c.printLease(l, ttl) // even after a signal, because only the reference can release the lease
+			// Print the lease even if a signal has arrived, because it cannot be released without
+			// its reference.
+			return c.printLease(l, ttl)
 		})
 }
 
@@ -149,11 +154,12 @@ func (c *cmdContext) parseLeaseRequest() (*lockRequest, error) {
 	}
 	f := c.flags
 	req := &lockRequest{
-		names: names, try: f.Bool("try"), wait: f.Duration("wait"), conflictCode: f.Int("conflict-exit-code"),
-		ttl: client.DefaultTTL, options: c.lockOptions(),
+		names: names, tryOnly: f.Bool("try"), maxWait: f.Duration("wait"),
+		conflictExitCode: f.Int("conflict-exit-code"),
+		ttl:              client.DefaultTTL, options: c.lockOptions(),
 	}
-	if f.IsSet("wait") && req.wait <= 0 {
-		req.try = true
+	if f.IsSet("wait") && req.maxWait <= 0 {
+		req.tryOnly = true
 	}
 	return req, c.validateLockFlags(req)
 }

@@ -16,7 +16,7 @@ import (
 func TestLeaseCommands(t *testing.T) {
 	skipIfShort(t)
 	endpoint := startServer(t)
-	lease := func(code int, args ...string) (stdout, stderr string) {
+	runLease := func(code int, args ...string) (stdout, stderr string) {
 		t.Helper()
 		stdout, stderr, got := runSubprocess(t, endpoint, append([]string{"lease"}, args...)...)
 		if got != code {
@@ -24,37 +24,37 @@ func TestLeaseCommands(t *testing.T) {
 		}
 		return strings.TrimSuffix(stdout, "\n"), stderr
 	}
-	ref, stderr := lease(0, "acquire", "backups/db", "--ttl", "2h", "--value", "step 1")
+	ref, stderr := runLease(0, "acquire", "backups/db", "--ttl", "2h", "--value", "step 1")
 	if parsed, err := client.ParseLeaseRef(ref); err != nil || parsed.Name != "backups/db" ||
 		!strings.Contains(stderr, "leased \"backups/db\" until ") {
 		t.Fatalf("acquire: got reference %q (parse error %v), stderr: %s", ref, err, stderr)
 	}
-	lease(exit.NotAcquired, "acquire", "backups/db", "--try")
-	lease(9, "acquire", "backups/db", "--wait", "100ms", "-E", "9")
-	lease(0, "renew", ref, "--ttl", "3h")
-	stdout, _ := lease(0, "show", ref)
+	runLease(exit.NotAcquired, "acquire", "backups/db", "--try")
+	runLease(9, "acquire", "backups/db", "--wait", "100ms", "-E", "9")
+	runLease(0, "renew", ref, "--ttl", "3h")
+	stdout, _ := runLease(0, "show", ref)
 	if !strings.Contains(stdout, "step 1") ||
 		!strings.Contains(stdout, "lease, in 3h") && !strings.Contains(stdout, "lease, in 2h59m") {
 		t.Errorf("show: got %s, want the value and a TTL of 3h", stdout)
 	}
-	taken, _ := lease(0, "take", ref, "--ttl", "1h", "-o", "json")
-	checkJSONKeys(t, taken, "lease", "name", "reference", "token", "ttl_ms", "valid_until", "previous")
-	lease(exit.Failure, "renew", ref)
-	_, stderr = lease(exit.Failure, "release", ref)
+	takeOutput, _ := runLease(0, "take", ref, "--ttl", "1h", "-o", "json")
+	checkJSONKeys(t, takeOutput, "lease", "name", "reference", "token", "ttl_ms", "valid_until", "previous")
+	runLease(exit.Failure, "renew", ref)
+	_, stderr = runLease(exit.Failure, "release", ref)
 	if !strings.Contains(stderr, "hold not found or already ended") || !strings.Contains(stderr, "lockd show") {
 		t.Errorf("release with an outdated reference: unexpected stderr: %s", stderr)
 	}
-	stdout, _ = lease(0, "acquire", "other", "-o", "json", "-q")
+	stdout, _ = runLease(0, "acquire", "other", "-o", "json", "-q")
 	checkJSONKeys(t, stdout, "lease", "name", "reference", "token", "ttl_ms", "valid_until")
 }
 
-// TestLeasePrintsExpiry checks that the printed expiry is the current time plus the TTL, not the
-// earlier validity deadline.
+// TestLeasePrintsExpiry checks that the printed expiry is the current time plus the TTL. The
+// client's validity deadline is slightly earlier, and must not be printed as the expiry.
 func TestLeasePrintsExpiry(t *testing.T) {
-	const minute = "2006-01-02 15:04"
-	earliest := time.Now().Add(48 * time.Hour).Format(minute)
+	const minuteLayout = "2006-01-02 15:04"
+	earliest := time.Now().Add(48 * time.Hour).Format(minuteLayout)
 	_, stderr, code := runSubprocess(t, startServer(t), "lease", "acquire", "--ttl", "48h", "--", "-name")
-	if latest := time.Now().Add(48 * time.Hour).Format(minute); code != 0 ||
+	if latest := time.Now().Add(48 * time.Hour).Format(minuteLayout); code != 0 ||
 		!strings.Contains(stderr, earliest) && !strings.Contains(stderr, latest) {
 		t.Errorf("got exit code %d, stderr: %s; want 0 and expiry %s", code, stderr, latest)
 	}

@@ -16,23 +16,33 @@ import (
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
-const lockHelp = `Acquires the lock, runs the command, and releases the lock when it exits.
+const lockHelp = `Acquires the lock, runs the command, and releases the lock when the command
+exits.
 
-If the lock is lost or about to expire, the command and its descendants receive
-SIGTERM, and SIGKILL at most --stop-time later, before another client can
-acquire the lock. After a graceful break they have the grace period instead.
-Only "break --now" frees the lock while they may still be running. If lockd is
-killed, so is the command. Signals are forwarded to its process group, and a
-second interrupt kills it.
+If the lock is lost or about to expire, lockd sends SIGTERM to the command and
+its descendants. Processes that do not exit within --stop-time receive SIGKILL.
+They are killed before another client can acquire the lock.
+
+If an operator revokes the lock with "lockd break", SIGKILL follows at the end
+of the grace period that the operator chose. "lockd break --now" is the only
+case in which the lock is freed while the command may still be running.
+
+lockd forwards the signals that it receives to the command's process group. A
+second SIGINT (Ctrl-C) kills the command. If lockd itself is killed, the command
+is killed too.
 
 The command's environment contains the fencing token in LOCKD_TOKEN (send it
-with every write), the zero-based slot number in LOCKD_SLOT, and LOCKD_LOCK,
-LOCKD_SESSION, LOCKD_ENDPOINTS, LOCKD_TTL_MS and TRACEPARENT.
+with every write) and, with --slots, the zero-based slot number in LOCKD_SLOT.
+It also contains LOCKD_LOCK, LOCKD_SESSION, LOCKD_ENDPOINTS, LOCKD_TTL_MS and
+TRACEPARENT.
 
-Without a command, lockd prints the grant and holds the lock until SIGINT or
-SIGTERM. With --for, it prints the token and holds the lock in the background.
-Export the token as LOCKD_TOKEN, so that the lock also covers children that
-outlive the script.
+Without a command, lockd prints the token and holds the lock until it receives
+SIGINT or SIGTERM.
+
+To hold a lock for the rest of a shell script, use --for $$. lockd prints the
+token and returns, and a background process holds the lock until the script
+exits. If the script exports the token as LOCKD_TOKEN, the lock stays held until
+the script's child processes have exited too.
 
 Exits with the command's exit code, with 75 if the lock was not acquired, or
 with 76 if it was lost while the command was running.
@@ -40,12 +50,12 @@ with 76 if it was lost while the command was running.
 Examples:
 lockd lock jobs/nightly -- ./nightly.sh --full
 lockd lock jobs/nightly --try -E 0 -- ./nightly.sh      # skip if held
-lockd lock jobs/mail --at-least 50s -n -- ./mail.sh     # once a minute
+lockd lock jobs/mail --at-least 50s -n -- ./mail.sh     # one run per minute
 lockd lock gpu --slots 4 --wait 10m -- ./train.sh       # semaphore
 lockd lock config --shared -c 'cat config | ./check'
 lockd lock --all accounts/1 accounts/2 -- ./transfer.sh
-LOCKD_TOKEN=$(lockd lock jobs/nightly --for $$) || exit # for the whole script
-export LOCKD_TOKEN                                      # and its children`
+LOCKD_TOKEN=$(lockd lock jobs/nightly --for $$) || exit # lock this script
+export LOCKD_TOKEN                                      # include its children`
 
 func (p *program) lockCommand() *cli.Command {
 	return &cli.Command{
@@ -58,15 +68,17 @@ func (p *program) lockCommand() *cli.Command {
 		Flags: append([]cli.Flag{
 			&cli.BoolFlag{Name: "shared", Usage: "Acquire in shared (reader) mode"},
 			&cli.IntFlag{Name: "slots", Usage: "Acquire one of `N` semaphore slots; all clients must use the same N"},
-			&cli.IntFlag{Name: "take", Usage: "Acquire `N` slots instead of one", DefaultText: "1"},
+			&cli.IntFlag{Name: "take", Usage: "With --slots, acquire `N` slots instead of one", DefaultText: "1"},
 			&cli.BoolFlag{Name: "all", Usage: "Acquire several locks atomically, with one token"},
 			&cli.IntFlag{
-				Name:  "for",
-				Usage: "Return once acquired, and hold the lock until process `PID` exits; use $$ in a script",
+				Name: "for",
+				Usage: "Run no command; hold the lock in the background until the process with this `PID` exits. " +
+					"A shell script passes $$, its own PID",
 			},
 			&cli.DurationFlag{
-				Name:  "at-least",
-				Usage: "Keep the lock unavailable for at least `DURATION`, even if the command exits earlier",
+				Name: "at-least",
+				Usage: "Minimum hold time: keep the lock for `DURATION` after it was acquired, even if the command " +
+					"exits earlier. Keeps other hosts from repeating a scheduled job",
 			},
 		}, slices.Concat(waitFlags(), holdFlags(), commandFlags())...),
 		Action: p.rawAction(runLock),
@@ -83,12 +95,16 @@ func waitFlags() []cli.Flag {
 			Usage:       "Wait at most `DURATION` for the lock",
 			DefaultText: "forever",
 		},
-		&cli.IntFlag{Name: "priority", Usage: "Queue `PRIORITY`, 0-100; higher goes first", DefaultText: "0"},
+		&cli.IntFlag{
+			Name:        "priority",
+			Usage:       "Set the request's priority to `N`, 0-100. Waiters with a higher priority get the lock first",
+			DefaultText: "0",
+		},
 		&cli.IntFlag{
 			Name:    "conflict-exit-code",
 			Aliases: []string{"E"},
 			Value:   exit.NotAcquired,
-			Usage:   "Exit `CODE` if the lock is not acquired",
+			Usage:   "Exit with `CODE` if the lock is not acquired",
 		},
 	}
 }
@@ -99,10 +115,17 @@ func holdFlags() []cli.Flag {
 		&cli.DurationFlag{
 			Name:  "ttl",
 			Value: client.DefaultTTL,
-			Usage: "Session TTL: free the lock `DURATION` after the last keepalive",
+			Usage: "Session TTL: the cluster frees the lock if it receives no keepalive from lockd for `DURATION`",
 		},
-		&cli.DurationFlag{Name: "grace", Usage: "Free the lock `DURATION` after a disconnect", DefaultText: "the TTL"},
-		&cli.DurationFlag{Name: "lock-delay", Usage: "Keep the lock unavailable for `DURATION` if the session expires"},
+		&cli.DurationFlag{
+			Name:        "grace",
+			Usage:       "Free the lock if lockd stays disconnected from the cluster for `DURATION`",
+			DefaultText: "the TTL",
+		},
+		&cli.DurationFlag{
+			Name:  "lock-delay",
+			Usage: "If the session expires, grant the lock to no other client for `DURATION`",
+		},
 		&cli.StringFlag{Name: "value", Usage: "Attach `TEXT` to the hold, visible to other clients"},
 	}
 }
@@ -112,12 +135,15 @@ func commandFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringFlag{Name: "command", Aliases: []string{"c"}, Usage: "Run `STRING` with /bin/sh -c"},
 		&cli.BoolFlag{
-			Name:  "until-last",
-			Usage: "Hold the lock until the command's descendants have exited too, like flock(1)",
+			Name: "until-last",
+			Usage: "Hold the lock until the last process that the command started has exited, like flock(1). " +
+				"By default, the lock is released when the command itself exits",
 		},
 		&cli.DurationFlag{
-			Name: "stop-time", Usage: "Maximum `DURATION` between SIGTERM and SIGKILL when the lock is lost",
-			DefaultText: "5s, at most a third of --ttl or --grace",
+			Name: "stop-time",
+			Usage: "If the lock is lost, give the command at most `DURATION` to exit after SIGTERM, " +
+				"then send SIGKILL",
+			DefaultText: "5s, but no more than a third of --ttl or --grace",
 		},
 	}
 }
@@ -136,41 +162,42 @@ func runLock(ctx context.Context, c *cmdContext) error {
 func (c *cmdContext) holdLock(ctx context.Context, req *lockRequest) error {
 	return c.withSession(ctx, req,
 		func(ctx context.Context, cl *client.Client, s *client.Session, sigs *supervise.Signals) error {
-			return c.holdOnce(ctx, req, cl, s, sigs)
+			return c.acquireAndRun(ctx, req, cl, s, sigs)
 		})
 }
 
-// holdOnce acquires the lock, runs the command if there is one, and releases the lock.
-func (c *cmdContext) holdOnce(
+// acquireAndRun acquires the lock, runs the command if there is one, and releases the lock.
+func (c *cmdContext) acquireAndRun(
 	ctx context.Context,
 	req *lockRequest,
 	cl *client.Client,
 	s *client.Session,
 	sigs *supervise.Signals,
 ) error {
-	stops := supervise.NewStopRequests()
+	stopRequests := supervise.NewStopRequests()
 	var l *client.Lock
 	err := c.acquire(ctx, req, s, sigs, func(ctx context.Context, options []client.Option) (err error) {
-		l, err = req.send(ctx, cl, append(options, stops.OnBreak()))
+		l, err = req.send(ctx, cl, append(options, stopRequests.OnBreak()))
 		return err
 	})
 	if l != nil {
 		defer c.unlock(ctx, req, l)
 	}
 	if err != nil {
-		return err // includes a signal that arrived together with the grant
+		// This includes the case in which a signal arrived together with the grant.
+		return err
 	}
 	c.Verbosef("acquired %s, token %d%s", apitypes.QuoteList(req.names), l.Token(), previousHoldWarning(l.Previous()))
 	if req.yieldAfter > 0 {
-		defer stops.OnYield(ctx, l, req.yieldAfter, req.stopTime)()
+		defer stopRequests.OnYield(ctx, l, req.yieldAfter, req.stopTime)()
 	}
 	if req.pid != 0 {
-		return c.holdForProcess(req, l, sigs, stops)
+		return c.holdForProcess(req, l, sigs, stopRequests)
 	}
 	if len(req.argv) == 0 {
-		return c.holdUntilStopped(ctx, sigs, l, stops)
+		return c.holdUntilStopped(ctx, sigs, l, stopRequests)
 	}
-	return c.superviseCommand(req, l, sigs, stops)
+	return c.superviseCommand(req, l, sigs, stopRequests)
 }
 
 // withSession starts catching signals, opens a session and calls f.
@@ -202,40 +229,41 @@ func (c *cmdContext) withSession(
 	return errors.Join(err, c.disconnect(ctx, cl))
 }
 
-// openSession opens a session within --timeout. The separate timeout distinguishes an unavailable
-// cluster from a lock that is held.
+// openSession opens a session within --timeout. This timeout is separate from --wait, so that an
+// unavailable cluster is not reported as a lock that is held.
 func (c *cmdContext) openSession(
 	ctx context.Context,
 	sigs *supervise.Signals,
 	cl *client.Client,
 ) (*client.Session, error) {
-	waitCtx, release := sigs.Context(ctx)
+	waitCtx, stopWaiting := sigs.Context(ctx)
 	openCtx, cancel := context.WithTimeout(waitCtx, c.timeout())
 	s, err := cl.NewSession(openCtx, client.SessionConfig{})
 	cancel()
-	release()
+	stopWaiting()
 	if sigErr := supervise.SignalCause(waitCtx); sigErr != nil {
 		return nil, sigErr
 	}
 	return s, err
 }
 
-// acquire requests a lock or lease with send until it is granted, --wait has passed or a signal
-// arrives. If a signal arrives together with the grant, it returns the signal's error.
+// acquire calls send to request a lock or lease, and waits until the request is granted, --wait has
+// elapsed or a signal arrives. If a signal arrives together with the grant, it returns the signal's
+// error.
 func (c *cmdContext) acquire(
 	ctx context.Context, req *lockRequest, s *client.Session, sigs *supervise.Signals,
 	send func(context.Context, []client.Option) error,
 ) error {
-	waitCtx, release := sigs.Context(ctx)
+	waitCtx, stopWaiting := sigs.Context(ctx)
 	reqCtx, cancel := req.withWaitTimeout(waitCtx)
 	err := c.requestLock(reqCtx, req, s, send)
 	timedOut := errors.Is(context.Cause(reqCtx), client.ErrNotAcquired)
 	cancel()
-	release()
+	stopWaiting()
 	if sigErr := supervise.SignalCause(waitCtx); sigErr != nil {
 		return sigErr
 	}
-	if _, deadlock := errors.AsType[*exit.Error](err); err == nil || deadlock {
+	if _, isDeadlock := errors.AsType[*exit.Error](err); err == nil || isDeadlock {
 		return err
 	}
 	if timedOut || errors.Is(err, client.ErrNotAcquired) {
@@ -247,9 +275,9 @@ func (c *cmdContext) acquire(
 // send requests the lock.
 func (req *lockRequest) send(ctx context.Context, cl *client.Client, options []client.Option) (*client.Lock, error) {
 	switch {
-	case req.try:
+	case req.tryOnly:
 		return cl.TryLockAll(ctx, req.names, options...)
-	case req.election:
+	case req.isElection:
 		l, err := cl.Campaign(ctx, req.names[0], req.value, options...)
 		if err != nil {
 			return nil, err
@@ -260,26 +288,27 @@ func (req *lockRequest) send(ctx context.Context, cl *client.Client, options []c
 	}
 }
 
-// withWaitTimeout also limits the wait by the local clock, because cluster time stops without a
-// leader.
+// withWaitTimeout returns a context that expires shortly after --wait. The cluster enforces --wait
+// too, but its clock stops while it has no leader.
 func (req *lockRequest) withWaitTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
-	if req.wait <= 0 {
+	if req.maxWait <= 0 {
 		return context.WithCancel(ctx)
 	}
-	const responseMargin = time.Second // allowance for the cluster's own timeout response
-	return context.WithTimeoutCause(ctx, req.wait+responseMargin, client.ErrNotAcquired)
+	// responseMargin lets the cluster report the timeout first.
+	const responseMargin = time.Second
+	return context.WithTimeoutCause(ctx, req.maxWait+responseMargin, client.ErrNotAcquired)
 }
 
 func (c *cmdContext) notAcquired(req *lockRequest) error {
 	if c.Quiet {
-		return &exit.Error{Code: req.conflictCode} // cron emails any output
+		return &exit.Error{Code: req.conflictExitCode} // cron emails any output
 	}
 	reason := "held by another client"
-	if req.wait > 0 {
-		reason = fmt.Sprintf("timed out after %v", req.wait)
+	if req.maxWait > 0 {
+		reason = fmt.Sprintf("timed out after %v", req.maxWait)
 	}
 	return &exit.Error{
-		Code: req.conflictCode, Err: heldError(apitypes.QuoteList(req.names) + " not acquired: " + reason),
+		Code: req.conflictExitCode, Err: heldError(apitypes.QuoteList(req.names) + " not acquired: " + reason),
 		Hint: "list the holders with: lockd show " + req.names[0],
 	}
 }
@@ -290,21 +319,21 @@ func (c *cmdContext) holdUntilStopped(
 	ctx context.Context,
 	sigs *supervise.Signals,
 	l *client.Lock,
-	stops supervise.StopRequests,
+	stopRequests supervise.StopRequests,
 ) error {
 	if err := c.printGrant(l); err != nil {
 		return err
 	}
-	waitCtx, release := sigs.Context(ctx)
+	waitCtx, stopWaiting := sigs.Context(ctx)
 	var cause error
 	select {
 	case <-waitCtx.Done():
-	case r := <-stops:
+	case r := <-stopRequests:
 		cause = r.Cause
 	case <-l.Context().Done():
 		cause = context.Cause(l.Context())
 	}
-	release()
+	stopWaiting()
 	if cause == nil || supervise.SignalCause(waitCtx) != nil {
 		return nil //nolint:nilerr // a signal is the normal way to end
 	}
@@ -330,23 +359,23 @@ func (c *cmdContext) unlock(ctx context.Context, req *lockRequest, l *client.Loc
 
 // grantView is the output of "lockd lock" without a command.
 type grantView struct {
-	Names      []string `json:"names"`
-	Token      uint64   `json:"token"`
-	Session    string   `json:"session"`
-	ValidUntil string   `json:"valid_until"`
-	Behind     int      `json:"behind"`
-	Previous   string   `json:"previous"`
-	Slot       *int     `json:"slot,omitempty"`
+	Names             []string `json:"names"`
+	Token             uint64   `json:"token"`
+	Session           string   `json:"session"`
+	ValidUntil        string   `json:"valid_until"`
+	QueuedBehind      int      `json:"behind"`
+	PreviousEndReason string   `json:"previous"`
+	Slot              *int     `json:"slot,omitempty"`
 }
 
 func (c *cmdContext) printGrant(l *client.Lock) error {
 	g := grantView{
-		Names:      l.Names(),
-		Token:      l.Token(),
-		Session:    l.Session().ID().String(),
-		ValidUntil: apitypes.FormatTime(l.ValidUntil()),
-		Behind:     l.Behind(),
-		Previous:   l.Previous().How.String(),
+		Names:             l.Names(),
+		Token:             l.Token(),
+		Session:           l.Session().ID().String(),
+		ValidUntil:        apitypes.FormatTime(l.ValidUntil()),
+		QueuedBehind:      l.Behind(),
+		PreviousEndReason: l.Previous().How.String(),
 	}
 	if c.flags.IsSet("slots") {
 		if n := l.Slot(); n >= 0 {
@@ -376,18 +405,19 @@ func (c *cmdContext) superviseCommand(
 	req *lockRequest,
 	l *client.Lock,
 	sigs *supervise.Signals,
-	stops supervise.StopRequests,
+	stopRequests supervise.StopRequests,
 ) error {
 	s := &supervise.Supervisor{
-		Hold:      l,
-		Stops:     stops,
-		Signals:   sigs,
-		StopTime:  req.stopTime,
-		UntilLast: c.flags.Bool("until-last"),
-		Logf:      c.Infof,
+		Hold:               l,
+		StopRequests:       stopRequests,
+		Signals:            sigs,
+		StopTime:           req.stopTime,
+		WaitForDescendants: c.flags.Bool("until-last"),
+		Logf:               c.Infof,
 	}
-	if req.election {
-		// An error only means that no other candidate is waiting.
+	if req.isElection {
+		// On SIGTERM or SIGINT, nominate the next candidate as the successor. An error only means
+		// that no other candidate is waiting.
 		s.OnTerminate = func() { go func() { _ = l.Nominate(l.Context(), client.Waiter{}) }() }
 	}
 	result, err := s.Run(req.path, req.argv, c.commandEnv(l.Context(), req, l))
@@ -395,15 +425,15 @@ func (c *cmdContext) superviseCommand(
 	switch {
 	case err != nil:
 		return err
-	case result.Lost == nil:
+	case result.LossErr == nil:
 		return &exit.Error{Code: result.Code}
-	case req.election:
+	case req.isElection:
 		return &exit.Error{
 			Code:     exit.LockLost,
 			LockLost: true,
-			Err:      fmt.Errorf("lost leadership of %q: %w", req.names[0], result.Lost),
+			Err:      fmt.Errorf("lost leadership of %q: %w", req.names[0], result.LossErr),
 		}
 	}
-	err = fmt.Errorf("lost %s while %s was running: %w", apitypes.QuoteList(req.names), req.argv[0], result.Lost)
+	err = fmt.Errorf("lost %s while %s was running: %w", apitypes.QuoteList(req.names), req.argv[0], result.LossErr)
 	return &exit.Error{Code: exit.LockLost, LockLost: true, Err: err}
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // TestBreakEndsMinimumHold checks that both an immediate and a graceful break stop the command and
-// end the minimum hold.
+// free the lock, even though the --at-least period has not ended.
 func TestBreakEndsMinimumHold(t *testing.T) {
 	t.Parallel()
 	endpoint, c := startServerAndClient(t)
@@ -30,8 +30,8 @@ func TestBreakEndsMinimumHold(t *testing.T) {
 	}
 }
 
-// TestMinimumHoldEndsAsRelease checks that after a clean exit, the hold is recorded as released, so
-// that no lock-delay follows.
+// TestMinimumHoldEndsAsRelease checks that if the command exits normally before the --at-least
+// period ends, the hold is recorded as released, so that no lock-delay follows.
 func TestMinimumHoldEndsAsRelease(t *testing.T) {
 	t.Parallel()
 	endpoint, c := startServerAndClient(t)
@@ -41,7 +41,8 @@ func TestMinimumHoldEndsAsRelease(t *testing.T) {
 	lines := p.withPipe()
 	p.start()
 	expectLine(t, lines, "ready")
-	// Only a request that is already queued is notified of a release.
+	// Let the command exit only after this request is queued, because only a queued request is
+	// notified that the previous hold was released.
 	l, err := c.Lock(t.Context(), "a", client.MaxWait(testTimeout), client.OnQueued(func(client.Queued) {
 		if err := os.WriteFile(gate, []byte("go\n"), 0); err != nil {
 			t.Error(err)
@@ -50,8 +51,8 @@ func TestMinimumHoldEndsAsRelease(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if how := l.Previous().How; how != client.HowReleased {
-		t.Errorf("got end reason %v for the previous hold, want released", how)
+	if endReason := l.Previous().How; endReason != client.HowReleased {
+		t.Errorf("got end reason %v for the previous hold, want released", endReason)
 	}
 	if code := p.exitCode(); code != 0 {
 		t.Errorf("got exit code %d (want 0), stderr: %s", code, p.stderr.String())

@@ -33,13 +33,13 @@ func (c *cmdContext) commandEnv(ctx context.Context, req *lockRequest, l *client
 	return mergeEnv(os.Environ(), vars)
 }
 
-// mergeEnv returns inherited plus overrides, which replace variables of the same name. It also
-// drops an inherited TRACEPARENT.
+// mergeEnv returns the inherited variables followed by the overrides. An override replaces an
+// inherited variable with the same name. An inherited TRACEPARENT is always dropped.
 func mergeEnv(inherited, overrides []string) []string {
 	env := slices.DeleteFunc(slices.Clone(inherited), func(v string) bool {
 		name, _, _ := strings.Cut(v, "=")
-		replaces := func(o string) bool { return strings.HasPrefix(o, name+"=") }
-		return name == traceParentVariable || slices.ContainsFunc(overrides, replaces)
+		hasSameName := func(o string) bool { return strings.HasPrefix(o, name+"=") }
+		return name == traceParentVariable || slices.ContainsFunc(overrides, hasSameName)
 	})
 	return append(env, overrides...)
 }

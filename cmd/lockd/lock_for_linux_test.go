@@ -11,42 +11,43 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// forScript acquires a lock on behalf of the shell that runs it.
-const forScript = openPipe + `LOCKD_TOKEN=$(` + envRunMain +
+// acquireLockPrefix is a script prefix that uses --for to acquire the lock "a" on behalf of the
+// shell that runs the script.
+const acquireLockPrefix = openPipe + `LOCKD_TOKEN=$(` + envRunMain +
 	`=1 "$0" lock a "$@" --for $$) || exit; export LOCKD_TOKEN; `
 
 // TestLockForScript checks that the lock is held until the script exits or, if the script is
 // killed, until its children have exited.
 func TestLockForScript(t *testing.T) {
 	endpoint := startServer(t)
-	run := func(script string, args ...string) (*process, <-chan string) {
+	startScript := func(script string, args ...string) (*process, <-chan string) {
 		p := newProcess(t, endpoint)
-		p.Path, p.Args = "/bin/sh", append([]string{"sh", "-c", forScript + script, os.Args[0]}, args...)
+		p.Path, p.Args = "/bin/sh", append([]string{"sh", "-c", acquireLockPrefix + script, os.Args[0]}, args...)
 		lines := p.withPipe()
 		return p.start(), lines
 	}
-	try := func() int {
+	tryLock := func() int {
 		_, _, code := runSubprocess(t, endpoint, "lock", "a", "--try", "--", "true")
 		return code
 	}
 	gate := pipetest.Mkfifo(t)
-	p, lines := run(`echo "$LOCKD_TOKEN" >&3; sh -c 'read go <"` + gate + `"' >/dev/null 2>&1; exit 0`)
+	p, lines := startScript(`echo "$LOCKD_TOKEN" >&3; sh -c 'read go <"` + gate + `"' >/dev/null 2>&1; exit 0`)
 	if token := pipetest.ReadLine(t, lines); len(token) < 15 {
 		t.Errorf("got token %q, want at least 15 digits", token)
 	}
-	if code := try(); code != exit.NotAcquired {
+	if code := tryLock(); code != exit.NotAcquired {
 		t.Errorf("--try while the script is running: got exit code %d, want %d", code, exit.NotAcquired)
 	}
-	second, _ := run("exit 9", "--try")
-	if code := second.exitCode(); code != exit.NotAcquired ||
-		!strings.Contains(second.stderr.String(), "held by another client") {
+	secondScript, _ := startScript("exit 9", "--try")
+	if code := secondScript.exitCode(); code != exit.NotAcquired ||
+		!strings.Contains(secondScript.stderr.String(), "held by another client") {
 		t.Errorf("second script: got exit code %d (want %d), stderr: %s",
-			code, exit.NotAcquired, second.stderr.String())
+			code, exit.NotAcquired, secondScript.stderr.String())
 	}
 	if err := syscall.Kill(p.Process.Pid, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	if code := try(); code != exit.NotAcquired {
+	if code := tryLock(); code != exit.NotAcquired {
 		t.Errorf("--try while a child of the killed script is running: got exit code %d, want %d",
 			code, exit.NotAcquired)
 	}
@@ -66,14 +67,17 @@ func TestLockForScriptLost(t *testing.T) {
 	endpoint := startServer(t, func(_ int, c *lockd.Config) { c.AdvertiseClient = proxy.Addr().String() })
 	proxy.start(t, endpoint)
 	p := newProcess(t, proxy.Addr().String())
-	p.Path, p.Args = "/bin/sh", []string{"sh", "-c", forScript + `(` + detachedWorker + `)`, os.Args[0], "--ttl", "2s"}
+	p.Path, p.Args = "/bin/sh", []string{
+		"sh", "-c", acquireLockPrefix + `(` + detachedWorker + `)`, os.Args[0], "--ttl", "2s",
+	}
 	lines := p.withPipe()
 	p.start()
-	worker := pipetest.ReadLine(t, lines)
+	workerPID := pipetest.ReadLine(t, lines)
 	proxy.partition()
 	stdout, stderr, code := runSubprocess(t, endpoint, "lock", "a", "--", "sh", "-c",
-		`grep -qs ") [^Z]" /proc/`+worker+`/stat && echo alive || echo dead`)
+		`grep -qs ") [^Z]" /proc/`+workerPID+`/stat && echo alive || echo dead`)
 	if code != 0 || stdout != "dead\n" {
-		t.Errorf("next holder found the worker %q (exit code %d, stderr: %s), want dead", stdout, code, stderr)
+		t.Errorf("worker state seen by the next holder = %q (exit code %d, stderr: %s), want dead",
+			stdout, code, stderr)
 	}
 }

@@ -17,12 +17,13 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
 )
 
-// keeperVariable marks a lockd process as a keeper, which holds a lock in the background for
-// another process. A silent keeper closes its standard error once it has the lock.
+// A keeper is a background lockd process that holds a lock on behalf of the --for process. The
+// environment variable keeperVariable marks a process as a keeper. Its value selects what the
+// keeper does with standard error once it has the lock.
 const (
-	keeperVariable = "LOCKD_KEEPER"
-	keeperVerbose  = "speaks"
-	keeperSilent   = "silent"
+	keeperVariable        = "LOCKD_KEEPER"
+	keeperModeKeepStderr  = "speaks" // leave standard error open
+	keeperModeCloseStderr = "silent" // close standard error
 )
 
 // errProcessExited cancels the wait for a lock if the --for process exits.
@@ -49,7 +50,7 @@ func lockForProcess(ctx context.Context, c *cmdContext, req *lockRequest) error 
 		<-exited
 		cancel(errProcessExited)
 	}()
-	req.exited, req.silent = exited, mode == keeperSilent
+	req.targetExited, req.closeStderr = exited, mode == keeperModeCloseStderr
 	return c.holdLock(ctx, req)
 }
 
@@ -62,10 +63,11 @@ func (c *cmdContext) startKeeper() error {
 	sigs := supervise.CatchSignals(supervise.ForwardedSignals()...)
 	defer sigs.Stop()
 	keeper := exec.Command(executable, os.Args[1:]...) //nolint:noctx // the keeper outlives this process
-	mode := keeperVerbose
-	// In "$(lockd ... 2>&1)" the shell waits until every writer has closed the pipe.
+	mode := keeperModeKeepStderr
+	// In "$(lockd ... 2>&1)", the shell waits until every writer has closed the pipe, so the keeper
+	// must close standard error as well as standard output.
 	if isSamePipe(os.Stdout, os.Stderr) {
-		mode = keeperSilent
+		mode = keeperModeCloseStderr
 	}
 	keeper.Env = append(os.Environ(), keeperVariable+"="+mode)
 	keeper.Stderr = os.Stderr
@@ -105,38 +107,38 @@ func (c *cmdContext) startKeeper() error {
 	return &exit.Error{Code: code}
 }
 
-// holdForProcess prints the token and holds the lock until a signal arrives, or until the process
-// and all processes with the token in their environment have exited.
+// holdForProcess prints the token and holds the lock. It returns when a signal arrives, or when the
+// --for process and all processes with the token in their environment have exited.
 func (c *cmdContext) holdForProcess(
 	req *lockRequest,
 	l *client.Lock,
 	sigs *supervise.Signals,
-	stops supervise.StopRequests,
+	stopRequests supervise.StopRequests,
 ) error {
 	if _, err := fmt.Fprintln(c.Stdout, l.Token()); err != nil {
 		return err
 	}
-	if err := c.detachOutput(req.silent); err != nil {
+	if err := c.detachOutput(req.closeStderr); err != nil {
 		return err
 	}
 	s := &supervise.Supervisor{
-		Hold:            l,
-		Stops:           stops,
-		Signals:         sigs,
-		StopTime:        req.stopTime,
-		UntilLast:       true,
-		ReleaseOnSignal: true,
-		Logf:            c.Infof,
+		Hold:               l,
+		StopRequests:       stopRequests,
+		Signals:            sigs,
+		StopTime:           req.stopTime,
+		WaitForDescendants: true,
+		ReleaseOnSignal:    true,
+		Logf:               c.Infof,
 	}
-	s.Attach(req.pid, fmt.Sprintf("LOCKD_TOKEN=%d", l.Token()), req.exited)
+	s.Attach(req.pid, fmt.Sprintf("LOCKD_TOKEN=%d", l.Token()), req.targetExited)
 	return nil
 }
 
-// detachOutput closes standard output, which lets "$(lockd ...)" complete. If silent is set, it
-// also closes standard error.
-func (c *cmdContext) detachOutput(silent bool) error {
+// detachOutput closes standard output, which lets "$(lockd ...)" complete. If closeStderr is set,
+// it also closes standard error.
+func (c *cmdContext) detachOutput(closeStderr bool) error {
 	files := []*os.File{os.Stdout}
-	if silent {
+	if closeStderr {
 		files = append(files, os.Stderr)
 		c.Stderr = io.Discard
 	}
@@ -153,7 +155,7 @@ func (c *cmdContext) detachOutput(silent bool) error {
 }
 
 func isSamePipe(a, b *os.File) bool {
-	first, err := a.Stat()
-	second, e := b.Stat()
-	return err == nil && e == nil && first.Mode()&os.ModeNamedPipe != 0 && os.SameFile(first, second)
+	infoA, errA := a.Stat()
+	infoB, errB := b.Stat()
+	return errA == nil && errB == nil && infoA.Mode()&os.ModeNamedPipe != 0 && os.SameFile(infoA, infoB)
 }

@@ -17,23 +17,25 @@ import (
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
-// tokensVariable lists the tokens of the locks that a command runs under, outermost first and
-// separated by spaces.
+// tokensVariable is the environment variable that lists the tokens of the enclosing locks,
+// outermost first and separated by spaces. An enclosing lock is held by a "lockd lock" whose
+// command started this process, directly or indirectly.
 const tokensVariable = "LOCKD_TOKENS"
 
 const (
-	// maxEnclosing limits the length of tokensVariable, which otherwise grows with each job that
-	// queues a follow-up.
-	maxEnclosing = 64
-	// awaitedInterval is how often a background request checks whether its command now waits for
-	// it.
-	awaitedInterval = 300 * time.Millisecond
+	// maxEnclosingLocks limits the number of tokens in tokensVariable. Without a limit, the list
+	// would grow forever if each run of a job starts the next run in the background.
+	maxEnclosingLocks = 64
+	// awaitedPollInterval is how often a lockd in the background checks whether an enclosing
+	// command has started to wait for it to exit.
+	awaitedPollInterval = 300 * time.Millisecond
 )
 
 var (
-	// errNested ends the wait for a lock whose holder is waiting for this process.
+	// errNested cancels a request for a lock whose holder is waiting for this process to exit.
 	errNested = errors.New("the lock is held by the command that requests it")
-	// errAwaited ends a background request so that it can be sent again with its parent lock.
+	// errAwaited cancels a lock request when an enclosing command starts to wait for this process.
+	// The request is then sent again with the enclosing lock as its parent.
 	errAwaited = errors.New("the enclosing command now waits for this process")
 )
 
@@ -52,18 +54,19 @@ func enclosingTokens() []uint64 {
 // tokenList returns the value of tokensVariable for a command that runs under token.
 func tokenList(token uint64) string {
 	list := os.Getenv(tokensVariable)
-	if fields := strings.Fields(list); len(fields) >= maxEnclosing {
-		list = " " + strings.Join(fields[len(fields)-maxEnclosing+1:], " ")
+	if fields := strings.Fields(list); len(fields) >= maxEnclosingLocks {
+		list = " " + strings.Join(fields[len(fields)-maxEnclosingLocks+1:], " ")
 	}
 	return fmt.Sprintf("%s %d", list, token)
 }
 
-// blockedTokens returns the enclosing locks that cannot be released before this process exits.
-func blockedTokens(ancestors *proctree.Ancestors, enclosing []uint64) []uint64 {
+// blockedTokens returns the tokens of the enclosing locks that are blocked by this process, which
+// means that they cannot be released before this process exits.
+func blockedTokens(ancestors *proctree.Ancestors, outerTokens []uint64) []uint64 {
 	var tokens []uint64
-	for i, awaited := range ancestors.Awaited(len(enclosing)) {
+	for i, awaited := range ancestors.Awaited(len(outerTokens)) {
 		if awaited {
-			tokens = append(tokens, enclosing[i])
+			tokens = append(tokens, outerTokens[i])
 		}
 	}
 	return tokens
@@ -71,49 +74,54 @@ func blockedTokens(ancestors *proctree.Ancestors, enclosing []uint64) []uint64 {
 
 // requestLock calls send, which requests a lock with the given options, and returns its error.
 //
-// If this process runs under a lock whose command waits for it, that lock is the request's parent,
-// so that a deadlock is reported. A background process has no parent lock and simply queues, which
-// lets a job schedule its own follow-up. If the command starts to wait for it later, the request is
-// canceled and sent again. A request with --wait always ends, so it has no parent lock.
+// If the command of an enclosing lock is waiting for this process, the request names that lock as
+// its parent, which lets the cluster detect a deadlock.
+//
+// A request from a background process has no parent lock and simply queues, so a job can schedule
+// its own next run. If the enclosing command later starts to wait for this process, the request is
+// canceled and sent again with a parent lock.
+//
+// A request with --wait never has a parent lock, because its timeout resolves any deadlock.
 func (c *cmdContext) requestLock(
 	ctx context.Context, req *lockRequest, s *client.Session, send func(context.Context, []client.Option) error,
 ) error {
-	var enclosing []uint64
+	var outerTokens []uint64
 	if !c.flags.IsSet("wait") {
-		enclosing = enclosingTokens()
+		outerTokens = enclosingTokens()
 	}
 	ancestors := new(proctree.Ancestors)
-	for blocked := blockedTokens(ancestors, enclosing); ; {
-		attempt, cancel := context.WithCancelCause(ctx)
+	for blockedLocks := blockedTokens(ancestors, outerTokens); ; {
+		attemptCtx, cancel := context.WithCancelCause(ctx)
 		options := append(slices.Clone(req.options), client.InSession(s), client.OnQueued(func(q client.QueueInfo) {
-			if c.heldBy(blocked, q.Holders) {
+			if c.mustWaitForTokens(blockedLocks, q.Holders) {
 				cancel(errNested)
 				return
 			}
-			if c.heldBy(enclosing, q.Holders) {
+			if c.mustWaitForTokens(outerTokens, q.Holders) {
 				c.Infof("waiting until the enclosing command releases %s; it must not wait for this process",
 					apitypes.QuoteList(req.names))
 			}
 			c.handleQueued(q)
 		}))
-		if req.wait > 0 {
-			options = append(options, client.MaxWait(req.wait))
+		if req.maxWait > 0 {
+			options = append(options, client.MaxWait(req.maxWait))
 		}
-		if len(blocked) > 0 {
-			options = append(options, client.Parent(blocked[0]))
+		if len(blockedLocks) > 0 {
+			options = append(options, client.Parent(blockedLocks[0]))
 		}
 		var monitor sync.WaitGroup
-		var nowBlocked []uint64
+		var newBlockedLocks []uint64
 		monitor.Go(func() {
-			if nowBlocked = awaitMoreBlocked(attempt, ancestors, enclosing, len(blocked)); nowBlocked != nil {
+			newBlockedLocks = pollBlockedTokens(attemptCtx, ancestors, outerTokens, len(blockedLocks))
+			if newBlockedLocks != nil {
 				cancel(errAwaited)
 			}
 		})
-		err := send(attempt, options)
+		err := send(attemptCtx, options)
 		c.endWaitReport()
 		cancel(nil)
 		monitor.Wait()
-		switch cause := context.Cause(attempt); {
+		switch cause := context.Cause(attemptCtx); {
 		case err == nil:
 			return nil
 		case errors.Is(cause, errNested):
@@ -123,27 +131,29 @@ func (c *cmdContext) requestLock(
 		case !errors.Is(cause, errAwaited):
 			return err
 		}
-		blocked = nowBlocked
+		blockedLocks = newBlockedLocks
 	}
 }
 
-// awaitMoreBlocked returns the blocked enclosing locks once two consecutive checks find more than n
-// of them. It returns nil if ctx is done first or all of them are already blocked.
-func awaitMoreBlocked(ctx context.Context, ancestors *proctree.Ancestors, enclosing []uint64, n int) []uint64 {
+// pollBlockedTokens polls blockedTokens until two consecutive calls return the same list of more
+// than n tokens, and returns that list. It returns nil if ctx is done first, or if n already covers
+// all enclosing locks.
+func pollBlockedTokens(ctx context.Context, ancestors *proctree.Ancestors, outerTokens []uint64, n int) []uint64 {
 	var previous []uint64
-	for n < len(enclosing) && sleep(ctx, awaitedInterval) {
-		blocked := blockedTokens(ancestors, enclosing)
-		if len(blocked) > n && slices.Equal(blocked, previous) {
-			return blocked
+	for n < len(outerTokens) && sleep(ctx, awaitedPollInterval) {
+		blockedLocks := blockedTokens(ancestors, outerTokens)
+		if len(blockedLocks) > n && slices.Equal(blockedLocks, previous) {
+			return blockedLocks
 		}
-		previous = blocked
+		previous = blockedLocks
 	}
 	return nil
 }
 
-// heldBy reports whether a queued request cannot be granted until one of tokens is released. A
-// request for a slot can also be granted when any other holder leaves.
-func (c *cmdContext) heldBy(tokens []uint64, holders []client.Holder) bool {
+// mustWaitForTokens reports whether a queued request cannot be granted until one of the holds with
+// the given tokens is released. That is not the case for a semaphore that has other holders too,
+// because any of them can free a slot.
+func (c *cmdContext) mustWaitForTokens(tokens []uint64, holders []client.Holder) bool {
 	isEnclosing := func(h client.Holder) bool { return slices.Contains(tokens, h.Token) }
 	if !slices.ContainsFunc(holders, isEnclosing) {
 		return false

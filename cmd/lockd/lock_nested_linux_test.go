@@ -13,18 +13,21 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
 )
 
-// selfDeadlock is part of the error for a request that would deadlock with its own command.
-const selfDeadlock = "waiting would deadlock"
+// selfDeadlockMessage is part of the error for a request that would deadlock with its enclosing
+// command.
+const selfDeadlockMessage = "waiting would deadlock"
 
-// nestedScript returns an unstarted "lockd lock" process that runs a script in which $0 is lockd.
-func nestedScript(t *testing.T, endpoint, script string, args ...string) *process {
+// newNestedScript returns an unstarted "lockd lock" process that runs a script in which $0 is
+// lockd.
+func newNestedScript(t *testing.T, endpoint, script string, args ...string) *process {
 	t.Helper()
 	script = openPipe + "export " + envRunMain + "=1; " + script
 	return newProcess(t, endpoint,
 		slices.Concat([]string{"lock"}, args, []string{"--", "sh", "-c", script, os.Args[0]})...)
 }
 
-// openGate waits until a script has opened the named pipe for reading, and writes a line to it.
+// openGate unblocks a script that reads from the named pipe gate. It waits until the script has
+// opened the pipe, and then writes a line to it.
 func openGate(t *testing.T, gate string) {
 	t.Helper()
 	waitFor(t, "the script to open the named pipe", func() bool {
@@ -53,7 +56,7 @@ func TestNestedBackgroundRequestQueues(t *testing.T) {
 		`(timeout 100 ` + request + ` &); read go <"$GO"`, // orphaned process group leader
 	} {
 		gate := pipetest.Mkfifo(t)
-		p := nestedScript(t, endpoint, script, "a")
+		p := newNestedScript(t, endpoint, script, "a")
 		p.Env = append(p.Env, "GO="+gate)
 		lines := p.withPipe()
 		p.start()
@@ -72,7 +75,7 @@ func TestSelfDeadlockIsReported(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
 	endpoint, _ := startServerAndClient(t)
-	var running []*process
+	var processes []*process
 	for i, test := range []struct{ script, flag string }{
 		{script: `exec "$0" lock $LOCKD_LOCK -- true`},
 		{script: `"$0" lock $LOCKD_LOCK -- true | cat | cat`},
@@ -82,12 +85,12 @@ func TestSelfDeadlockIsReported(t *testing.T) {
 		{script: `"$0" lock $LOCKD_LOCK -- true & sleep 0.2; wait`},
 		{script: `"$0" lock $LOCKD_LOCK -- true &`, flag: "--until-last"},
 	} {
-		p := nestedScript(t, endpoint, test.script, strings.Fields(fmt.Sprint(i, " ", test.flag))...)
+		p := newNestedScript(t, endpoint, test.script, strings.Fields(fmt.Sprint(i, " ", test.flag))...)
 		p.withPipe()
-		running = append(running, p.start())
+		processes = append(processes, p.start())
 	}
-	for _, p := range running {
-		if p.exitCode(); !strings.Contains(p.stderr.String(), selfDeadlock) {
+	for _, p := range processes {
+		if p.exitCode(); !strings.Contains(p.stderr.String(), selfDeadlockMessage) {
 			t.Errorf("%q: got stderr %q, want a deadlock error", p.Args[1:], p.stderr.String())
 		}
 	}
@@ -104,18 +107,19 @@ func TestSelfDeadlockIsReportedToPython(t *testing.T) {
 	}
 	t.Parallel()
 	endpoint, _ := startServerAndClient(t)
-	var running []*process
+	var processes []*process
 	for i, options := range []string{"timeout=100", "timeout=100, stderr=subprocess.PIPE"} {
 		program := `import subprocess, sys
 result = subprocess.run([sys.argv[1], "lock", sys.argv[2], "--", "true"], ` + options + `)
 print(result.stderr, file=sys.stderr)
 print("inner code", result.returncode)`
-		p := nestedScript(t, endpoint, `python3 -c '`+program+`' "$0" $LOCKD_LOCK`, fmt.Sprint(i))
+		p := newNestedScript(t, endpoint, `python3 -c '`+program+`' "$0" $LOCKD_LOCK`, fmt.Sprint(i))
 		p.withPipe()
-		running = append(running, p.start())
+		processes = append(processes, p.start())
 	}
-	for _, p := range running {
-		if p.exitCode(); p.stdout.String() != "inner code 1\n" || !strings.Contains(p.stderr.String(), selfDeadlock) {
+	for _, p := range processes {
+		p.exitCode()
+		if p.stdout.String() != "inner code 1\n" || !strings.Contains(p.stderr.String(), selfDeadlockMessage) {
 			t.Errorf("%q: got stdout %q and stderr %q, want a deadlock error",
 				p.Args[1:], p.stdout.String(), p.stderr.String())
 		}
@@ -129,18 +133,18 @@ func TestBackgroundRequestIsNotDeadlock(t *testing.T) {
 	t.Parallel()
 	endpoint, c := startServerAndClient(t)
 	gateA, gateB := pipetest.Mkfifo(t), pipetest.Mkfifo(t)
-	queued := func(name string) {
+	waitUntilQueued := func(name string) {
 		waitFor(t, "a request to be queued for "+name, func() bool { w, _ := lockCounts(t, c, name); return w == 1 })
 	}
-	b := nestedScript(t, endpoint, `echo ready >&3; read go <"`+gateB+`"; "$0" lock a -- true`, "b")
+	b := newNestedScript(t, endpoint, `echo ready >&3; read go <"`+gateB+`"; "$0" lock a -- true`, "b")
 	ready := b.withPipe()
 	b.start()
 	expectLine(t, ready, "ready")
-	a := nestedScript(t, endpoint, `"$0" lock b -- echo done >&3 & read go <"`+gateA+`"`, "a")
+	a := newNestedScript(t, endpoint, `"$0" lock b -- echo done >&3 & read go <"`+gateA+`"`, "a")
 	lines := a.withPipe()
 	a.start()
 	for _, step := range [][2]string{{"b", gateB}, {"a", gateA}} {
-		queued(step[0])
+		waitUntilQueued(step[0])
 		openGate(t, step[1])
 	}
 	if code := b.exitCode(); code != 0 {
@@ -150,8 +154,10 @@ func TestBackgroundRequestIsNotDeadlock(t *testing.T) {
 }
 
 // TestSignalToParentOnTerminal checks that a signal to the command's parent is forwarded, and that
-// a signal to the process group is delivered only once. The command exits on a further forwarded
-// signal, because a shell runs a pending INT trap before the trap of a duplicate TERM.
+// a signal to the process group is delivered only once.
+//
+// The command counts its SIGTERMs and exits with that count. It exits on a final SIGUSR1 and not on
+// the SIGINT, because a shell runs a pending INT trap before the trap for a duplicate SIGTERM.
 func TestSignalToParentOnTerminal(t *testing.T) {
 	skipIfShort(t)
 	_, _, screen := startOnTerminal(t, startServer(t), `"$0" lock a -- sh -c '`+awaitListener+`
@@ -164,11 +170,12 @@ func TestSignalToParentOnTerminal(t *testing.T) {
 
 func TestTokenListIsBounded(t *testing.T) {
 	t.Setenv(tokensVariable, "")
-	for token := range uint64(2 * maxEnclosing) {
+	for token := range uint64(2 * maxEnclosingLocks) {
 		t.Setenv(tokensVariable, tokenList(token+1))
 	}
 	tokens := enclosingTokens()
-	if got, want := fmt.Sprint(len(tokens), tokens[0]), fmt.Sprint(maxEnclosing, 2*maxEnclosing); got != want {
+	got, want := fmt.Sprint(len(tokens), tokens[0]), fmt.Sprint(maxEnclosingLocks, 2*maxEnclosingLocks)
+	if got != want {
 		t.Errorf("got count and innermost token %s, want %s", got, want)
 	}
 }

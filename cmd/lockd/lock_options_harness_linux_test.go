@@ -22,13 +22,14 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// pairNode is the node that all cases of TestOptionPairs share. A proxy in front of it records
-// acquire requests, for options whose effect would take seconds to observe.
+// pairNode is the node that all cases of TestOptionPairs share. A proxy in front of the node
+// records acquire requests. The test inspects them to check options whose effect would take seconds
+// to observe.
 type pairNode struct {
-	endpoint string
-	client   *client.Client
-	requests sync.Map // latest wire.Acquire, keyed by first lock name
-	names    atomic.Int64
+	endpoint    string
+	client      *client.Client
+	requests    sync.Map // latest wire.Acquire, keyed by first lock name
+	nameCounter atomic.Int64
 }
 
 func newPairNode(t *testing.T) *pairNode {
@@ -38,11 +39,11 @@ func newPairNode(t *testing.T) *pairNode {
 		t.Fatal(err)
 	}
 	n := &pairNode{endpoint: proxy.Addr().String()}
-	node := startServer(t, func(_ int, c *lockd.Config) { c.AdvertiseClient = n.endpoint })
+	nodeAddr := startServer(t, func(_ int, c *lockd.Config) { c.AdvertiseClient = n.endpoint })
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for conn, err := proxy.Accept(); err == nil; conn, err = proxy.Accept() {
-			wg.Go(func() { n.record(conn, node) })
+			wg.Go(func() { n.record(conn, nodeAddr) })
 		}
 	})
 	t.Cleanup(func() {
@@ -50,14 +51,14 @@ func newPairNode(t *testing.T) *pairNode {
 		wg.Wait()
 	})
 	n.client = newTestClient(t, n.endpoint)
-	waitForLatestVersion(t, n.client, node)
+	waitForLatestVersion(t, n.client, nodeAddr)
 	return n
 }
 
 // record proxies one connection and stores its acquire requests, until either side closes it.
-func (n *pairNode) record(clientConn net.Conn, node string) {
+func (n *pairNode) record(clientConn net.Conn, nodeAddr string) {
 	defer func() { _ = clientConn.Close() }()
-	nodeConn, err := new(net.Dialer).DialContext(context.Background(), "tcp", node)
+	nodeConn, err := new(net.Dialer).DialContext(context.Background(), "tcp", nodeAddr)
 	if err != nil {
 		return
 	}
@@ -77,44 +78,44 @@ func (n *pairNode) record(clientConn net.Conn, node string) {
 	responses.Wait()
 }
 
-// pairCase is one combination of options.
+// pairCase is one test case: a lockd subcommand with a pair of options.
 type pairCase struct {
-	t       *testing.T
-	node    *pairNode
-	verb    string
-	pair    []string
-	command bool // the arguments end with -- COMMAND
+	t          *testing.T
+	node       *pairNode
+	subcommand string
+	pair       []string
+	hasCommand bool // the arguments end with -- COMMAND
 }
 
-// options returns the pair and the options that it depends on.
+// options returns the pair of options, plus any options that they require.
 func (c *pairCase) options() []string {
-	all := slices.Clone(c.pair)
+	options := slices.Clone(c.pair)
 	for _, option := range c.pair {
-		if required := optionRows()[option].requires; required != "" && !slices.Contains(all, required) {
-			all = append(all, required)
+		if required := optionSpecs()[option].requiredOption; required != "" && !slices.Contains(options, required) {
+			options = append(options, required)
 		}
 	}
-	return all
+	return options
 }
 
-// has reports whether the case uses an option or pseudo-option.
+// has reports whether the case uses an option. It also accepts withCommand and withoutCommand.
 func (c *pairCase) has(option string) bool {
 	switch option {
 	case withCommand:
-		return c.command
+		return c.hasCommand
 	case withoutCommand:
-		return !c.command && !c.has("command") && !c.has("for")
+		return !c.hasCommand && !c.has("command") && !c.has("for")
 	}
 	return slices.Contains(c.options(), option)
 }
 
-func (c *pairCase) newName() string { return fmt.Sprint("pair/", c.node.names.Add(1)) }
+func (c *pairCase) newName() string { return fmt.Sprint("pair/", c.node.nameCounter.Add(1)) }
 
 // arguments returns the command line. The extra flags take precedence.
 func (c *pairCase) arguments(name, script string, pid int, extra ...string) []string {
-	args := []string{"-e", c.node.endpoint, "--timeout", testTimeout.String(), c.verb, name}
+	args := []string{"-e", c.node.endpoint, "--timeout", testTimeout.String(), c.subcommand, name}
 	for _, option := range c.options() {
-		args = append(args, strings.Fields(optionRows()[option].args)...)
+		args = append(args, strings.Fields(optionSpecs()[option].args)...)
 		switch option {
 		case "all":
 			args = append(args, name+"/second")
@@ -124,7 +125,7 @@ func (c *pairCase) arguments(name, script string, pid int, extra ...string) []st
 			args = append(args, "-c", script)
 		}
 	}
-	if args = append(args, extra...); c.command {
+	if args = append(args, extra...); c.hasCommand {
 		args = append(args, "--", "/bin/sh", "-c", script)
 	}
 	return args
@@ -138,7 +139,7 @@ type pairRun struct {
 	*pairCase
 	name, dir      string
 	stdout, stderr *syncBuffer
-	token          io.Writer // with --for, the script's standard input
+	scriptStdin    io.Writer // set only with --for; receives the token
 	wait           func() int
 	finish         func() // lets the script exit and waits for lockd
 }
@@ -156,7 +157,7 @@ func (c *pairCase) start(name, script string, extra ...string) *pairRun {
 	script = "dir='" + r.dir + "'; " + script
 	ctx, cancel := context.WithCancel(t.Context())
 	if c.has("for") {
-		r.startFor(script, extra)
+		r.startWithForFlag(script, extra)
 	} else {
 		exited := make(chan struct{})
 		var code int
@@ -176,17 +177,18 @@ func (c *pairCase) start(name, script string, extra ...string) *pairRun {
 	return r
 }
 
-// startFor starts the script as an independent process, and then lockd with --for and its PID.
-func (r *pairRun) startFor(script string, extra []string) {
+// startWithForFlag starts the script as an independent process, and then starts lockd with --for
+// and the script's PID.
+func (r *pairRun) startWithForFlag(script string, extra []string) {
 	target := &process{t: r.t, exited: make(chan struct{})}
 	script = "read LOCKD_TOKEN; export LOCKD_TOKEN; " + script
 	target.Cmd = exec.CommandContext(context.Background(), "/bin/sh", "-c", script)
 	var err error
-	if r.token, err = target.StdinPipe(); err != nil {
+	if r.scriptStdin, err = target.StdinPipe(); err != nil {
 		r.t.Fatal(err)
 	}
 	p := newProcess(r.t, r.node.endpoint, r.arguments(r.name, "", target.start().Process.Pid, extra...)...).start()
-	// The wait returns once the keeper has closed standard error.
+	// r.wait returns once lockd's background process has closed standard error.
 	r.stdout, r.stderr, r.wait = &p.stdout, &p.stderr, p.exitCode
 }
 
@@ -202,14 +204,15 @@ func waitForExit(t *testing.T, c <-chan struct{}) {
 	}
 }
 
-// expect waits for a message on standard error.
-func (r *pairRun) expect(message string) {
+// waitForStderr waits for a message on standard error.
+func (r *pairRun) waitForStderr(message string) {
 	r.t.Helper()
 	waitFor(r.t, "lockd to print "+message, func() bool { return strings.Contains(r.stderr.String(), message) })
 }
 
-// started returns the line that the script wrote, or "" if it has not started.
-func (r *pairRun) started() string {
+// readMarker returns the line that the script wrote to its marker file, or "" if the script has not
+// started.
+func (r *pairRun) readMarker() string {
 	text, _ := os.ReadFile(filepath.Join(r.dir, "started"))
 	return string(text)
 }
@@ -221,10 +224,10 @@ func (r *pairRun) waitForGrant() client.Holder {
 		waitFor(r.t, "lockd to print the grant", func() bool { return r.stdout.String() != "" })
 	}
 	if r.has("for") {
-		fmt.Fprint(r.token, r.stdout.String())
+		fmt.Fprint(r.scriptStdin, r.stdout.String())
 	}
 	if !r.has(withoutCommand) {
-		waitFor(r.t, "the script to start", func() bool { return r.started() != "" })
+		waitFor(r.t, "the script to start", func() bool { return r.readMarker() != "" })
 	}
 	info, err := r.node.client.Get(r.t.Context(), r.name)
 	if err != nil || len(info.Holders) != 1 {
@@ -233,24 +236,24 @@ func (r *pairRun) waitForGrant() client.Holder {
 	return info.Holders[0]
 }
 
-// pairHold contains the observations from an uncontended run.
-type pairHold struct {
+// holdObservation is the state that a test observes while lockd holds an uncontended lock.
+type holdObservation struct {
 	lock          client.LockInfo
 	holder        client.Holder
 	session       client.SessionInfo
 	request       wire.Acquire
-	started       string // content of the marker file; empty without a command
+	marker        string // content of the marker file; empty without a command
 	stdout        string
 	heldAfterExit bool
 }
 
-// hold acquires a free lock, records its state and lets lockd exit.
-func (c *pairCase) hold() *pairHold {
+// observeHold acquires a free lock, records its state and lets lockd exit.
+func (c *pairCase) observeHold() *holdObservation {
 	t, cl := c.t, c.node.client
 	r := c.start(c.newName(), pairScript)
-	h := &pairHold{holder: r.waitForGrant(), stdout: r.stdout.String()}
+	h := &holdObservation{holder: r.waitForGrant(), stdout: r.stdout.String()}
 	if !c.has("for") {
-		h.started = strings.TrimSpace(r.started())
+		h.marker = strings.TrimSpace(r.readMarker())
 	}
 	var lockErr, sessionErr error
 	h.lock, lockErr = cl.Get(t.Context(), r.name)

@@ -16,14 +16,14 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 )
 
-// optionRow describes how to set one option of lock or elect and how to observe its effect.
-type optionRow struct {
-	args     string
-	requires string // option that this option depends on
+// optionSpec describes how to set one option of lock or elect and how to observe its effect.
+type optionSpec struct {
+	args           string
+	requiredOption string
 
 	// Exactly one of these functions is set. The check function inspects an uncontended grant, and
 	// scenario runs lockd itself.
-	check    func(*pairHold) bool
+	check    func(*holdObservation) bool
 	scenario func(*pairCase)
 }
 
@@ -33,37 +33,45 @@ const (
 	withoutCommand = "no COMMAND"
 )
 
-func optionRows() map[string]optionRow {
-	return map[string]optionRow{
-		"shared": {args: "--shared", check: func(h *pairHold) bool { return h.holder.Mode == client.ModeShared }},
-		"slots": {args: "--slots 3", check: func(h *pairHold) bool {
-			return h.lock.Slots == 3 && (h.started == "" || h.started == "slot 0")
+func optionSpecs() map[string]optionSpec {
+	return map[string]optionSpec{
+		"shared": {
+			args: "--shared", check: func(h *holdObservation) bool { return h.holder.Mode == client.ModeShared },
+		},
+		"slots": {args: "--slots 3", check: func(h *holdObservation) bool {
+			return h.lock.Slots == 3 && (h.marker == "" || h.marker == "slot 0")
 		}},
 		"take": {
-			args:     "--take 2",
-			requires: "slots",
-			check:    func(h *pairHold) bool { return len(h.holder.Slots) == 2 },
+			args:           "--take 2",
+			requiredOption: "slots",
+			check:          func(h *holdObservation) bool { return len(h.holder.Slots) == 2 },
 		},
-		"all":      {args: "--all", check: func(h *pairHold) bool { return len(h.holder.Names) == 2 }},
-		"priority": {args: "--priority 7", check: func(h *pairHold) bool { return h.request.Priority == 7 }},
-		"ttl":      {args: "--ttl 9m", check: func(h *pairHold) bool { return h.session.TTL == 9*time.Minute }},
-		"grace":    {args: "--grace 14s", check: func(h *pairHold) bool { return h.session.Grace == 14*time.Second }},
+		"all":      {args: "--all", check: func(h *holdObservation) bool { return len(h.holder.Names) == 2 }},
+		"priority": {args: "--priority 7", check: func(h *holdObservation) bool { return h.request.Priority == 7 }},
+		"ttl":      {args: "--ttl 9m", check: func(h *holdObservation) bool { return h.session.TTL == 9*time.Minute }},
+		"grace": {
+			args: "--grace 14s", check: func(h *holdObservation) bool { return h.session.Grace == 14*time.Second },
+		},
 		"lock-delay": {
 			args:  "--lock-delay 40s",
-			check: func(h *pairHold) bool { return h.request.Delay == 40*time.Second },
+			check: func(h *holdObservation) bool { return h.request.Delay == 40*time.Second },
 		},
-		"value":    {args: "--value v", check: func(h *pairHold) bool { return string(h.holder.Value) == "v" }},
-		"at-least": {args: "--at-least 1h", check: func(h *pairHold) bool { return h.heldAfterExit }},
-		"command":  {check: func(h *pairHold) bool { return h.started != "" }},
-		"for":      {check: func(h *pairHold) bool { return h.stdout == fmt.Sprintln(h.holder.Token) }},
+		"value":    {args: "--value v", check: func(h *holdObservation) bool { return string(h.holder.Value) == "v" }},
+		"at-least": {args: "--at-least 1h", check: func(h *holdObservation) bool { return h.heldAfterExit }},
+		"command":  {check: func(h *holdObservation) bool { return h.marker != "" }},
+		"for":      {check: func(h *holdObservation) bool { return h.stdout == fmt.Sprintln(h.holder.Token) }},
 
-		"try":                {args: "--try", scenario: func(c *pairCase) { c.contend("held by another client") }},
-		"wait":               {args: "--wait 1h", scenario: func(c *pairCase) { c.contend("timed out after 10ms") }},
-		"conflict-exit-code": {args: "-E 33", scenario: func(c *pairCase) { c.contend("not acquired") }},
-		"until-last":         {args: "--until-last", scenario: (*pairCase).outliveCommand},
-		"stop-time":          {args: "--stop-time 40ms", scenario: (*pairCase).ignoreTerm},
-		"once":               {args: "--once", scenario: (*pairCase).loseOnce},
-		"yield-after":        {args: "--yield-after 200ms", scenario: (*pairCase).yield},
+		"try": {
+			args: "--try", scenario: func(c *pairCase) { c.checkContended("held by another client") },
+		},
+		"wait": {
+			args: "--wait 1h", scenario: func(c *pairCase) { c.checkContended("timed out after 10ms") },
+		},
+		"conflict-exit-code": {args: "-E 33", scenario: func(c *pairCase) { c.checkContended("not acquired") }},
+		"until-last":         {args: "--until-last", scenario: (*pairCase).checkUntilLast},
+		"stop-time":          {args: "--stop-time 40ms", scenario: (*pairCase).checkStopTime},
+		"once":               {args: "--once", scenario: (*pairCase).checkOnce},
+		"yield-after":        {args: "--yield-after 200ms", scenario: (*pairCase).checkYield},
 	}
 }
 
@@ -84,26 +92,26 @@ var optionConflicts = []struct{ a, b, wordA, wordB string }{
 func TestOptionPairs(t *testing.T) {
 	skipIfShort(t)
 	node := newPairNode(t)
-	rows, unused := optionRows(), optionRows()
+	specs, unusedSpecs := optionSpecs(), optionSpecs()
 	p := newProgram(nil, io.Discard, io.Discard)
 	var cases []*pairCase
-	for _, verb := range []*cli.Command{p.lockCommand(), p.electCommand()} {
-		for i, first := range verb.Flags {
+	for _, subcommand := range []*cli.Command{p.lockCommand(), p.electCommand()} {
+		for i, first := range subcommand.Flags {
 			a := first.Names()[0]
-			if _, ok := rows[a]; !ok {
-				t.Fatalf("lockd %s --%s has no row in optionRows", verb.Name, a)
+			if _, ok := specs[a]; !ok {
+				t.Fatalf("lockd %s --%s has no entry in optionSpecs", subcommand.Name, a)
 			}
-			delete(unused, a)
-			for _, second := range verb.Flags[:i] {
+			delete(unusedSpecs, a)
+			for _, second := range subcommand.Flags[:i] {
 				pair := []string{second.Names()[0], a}
 				cases = append(cases,
-					&pairCase{node: node, verb: verb.Name, pair: pair, command: true},
-					&pairCase{node: node, verb: verb.Name, pair: pair})
+					&pairCase{node: node, subcommand: subcommand.Name, pair: pair, hasCommand: true},
+					&pairCase{node: node, subcommand: subcommand.Name, pair: pair})
 			}
 		}
 	}
-	if len(unused) > 0 {
-		t.Errorf("optionRows has rows for unknown flags: %v", slices.Collect(maps.Keys(unused)))
+	if len(unusedSpecs) > 0 {
+		t.Errorf("optionSpecs has entries for unknown flags: %v", slices.Collect(maps.Keys(unusedSpecs)))
 	}
 	// The cases are mostly idle, so run more of them concurrently than t.Parallel would allow.
 	const concurrency = 12
@@ -113,7 +121,7 @@ func TestOptionPairs(t *testing.T) {
 		semaphore <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-semaphore }()
-			t.Run(fmt.Sprintf("%s,%s,command=%t", c.verb, strings.Join(c.pair, ","), c.command), c.test)
+			t.Run(fmt.Sprintf("%s,%s,command=%t", c.subcommand, strings.Join(c.pair, ","), c.hasCommand), c.test)
 		})
 	}
 	wg.Wait()
@@ -133,18 +141,19 @@ func (c *pairCase) test(t *testing.T) {
 		}
 		return
 	}
-	hold := sync.OnceValue(c.hold)
+	hold := sync.OnceValue(c.observeHold)
 	for _, option := range c.pair {
-		if row := optionRows()[option]; row.scenario != nil {
-			row.scenario(c)
-		} else if h := hold(); !row.check(h) {
+		if spec := optionSpecs()[option]; spec.scenario != nil {
+			spec.scenario(c)
+		} else if h := hold(); !spec.check(h) {
 			t.Errorf("--%s has no effect: %+v", option, h)
 		}
 	}
 }
 
-// contend requests a lock that another client holds, and checks that lockd fails with the message.
-func (c *pairCase) contend(message string) {
+// checkContended requests a lock that another client holds, and checks that lockd fails with the
+// message.
+func (c *pairCase) checkContended(message string) {
 	name := c.newName()
 	mustLock(c.t, c.node.client, name, c.conflictingOptions()...)
 	var extra []string
@@ -179,43 +188,43 @@ func (c *pairCase) warnsWithoutCommand(flag string) bool {
 	}
 	r := c.start(c.newName(), "")
 	r.waitForGrant()
-	r.expect("warning: " + flag + " has no effect")
+	r.waitForStderr("warning: " + flag + " has no effect")
 	return true
 }
 
-// outliveCommand checks that the lock stays held while a child of the exited command is running.
-func (c *pairCase) outliveCommand() {
+// checkUntilLast checks that the lock stays held while a child of the exited command is running.
+func (c *pairCase) checkUntilLast() {
 	if c.warnsWithoutCommand("--until-last") {
 		return
 	}
 	r := c.start(c.newName(), `sh -c 'echo >"$0/started"; read go <"$0/pipe"' "$dir" &
 		until [ -s "$dir/started" ]; do sleep 0.01; done`)
 	h := r.waitForGrant()
-	r.expect("holding the lock until these processes exit")
+	r.waitForStderr("holding the lock until these processes exit")
 	check, err := c.node.client.CheckToken(c.t.Context(), r.name, h.Token)
 	if err != nil || check.Validity != client.TokenValid {
 		c.t.Errorf("CheckToken() = %+v, %v; want a valid token", check, err)
 	}
 }
 
-// ignoreTerm checks that a command that ignores SIGTERM is killed after the stop time.
-func (c *pairCase) ignoreTerm() {
+// checkStopTime checks that a command that ignores SIGTERM is killed after --stop-time.
+func (c *pairCase) checkStopTime() {
 	if c.warnsWithoutCommand("--stop-time") {
 		return
 	}
 	r := c.start(c.newName(), `trap '' TERM; `+pairScript)
 	r.waitForGrant()
 	breakHolder(c.t, c.node.client, r.name, client.BreakOptions{Now: true})
-	r.expect("KILL within 40ms")
+	r.waitForStderr("KILL within 40ms")
 	if c.has("for") {
-		r.wait() // the keeper exits after the process has exited
+		r.wait() // lockd exits after the --for process has exited
 	} else {
-		r.expect("was killed")
+		r.waitForStderr("was killed")
 	}
 }
 
-// loseOnce checks that a candidate exits after it first loses leadership.
-func (c *pairCase) loseOnce() {
+// checkOnce checks that a candidate exits after it first loses leadership.
+func (c *pairCase) checkOnce() {
 	r := c.start(c.newName(), pairScript)
 	r.waitForGrant()
 	breakHolder(c.t, c.node.client, r.name, client.BreakOptions{Now: true})
@@ -224,8 +233,8 @@ func (c *pairCase) loseOnce() {
 	}
 }
 
-// yield checks that the leader yields to a candidate with a higher priority.
-func (c *pairCase) yield() {
+// checkYield checks that the leader yields to a candidate with a higher priority.
+func (c *pairCase) checkYield() {
 	r := c.start(c.newName(), pairScript)
 	waitFor(c.t, "the candidate to be elected",
 		func() bool { _, held := lockCounts(c.t, c.node.client, r.name); return held == 1 })
@@ -234,5 +243,5 @@ func (c *pairCase) yield() {
 	if err != nil {
 		c.t.Errorf("the leader did not yield: %v", err)
 	}
-	r.expect(client.ErrYielded.Error())
+	r.waitForStderr(client.ErrYielded.Error())
 }

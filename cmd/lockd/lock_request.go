@@ -11,31 +11,35 @@ import (
 
 // A lockRequest is the parsed command line of lock, elect or lease acquire.
 type lockRequest struct {
-	names        []string
-	path         string   // executable of the command
-	argv         []string // empty if there is no command
-	options      []client.Option
-	try, all     bool
-	wait         time.Duration // 0 means forever
-	conflictCode int
-	ttl          time.Duration
-	grace        time.Duration
-	atLeast      time.Duration
-	pid          int             // process given with --for, or 0
-	exited       <-chan struct{} // closed when that process exits
-	silent       bool            // close standard error once the lock is held
-	value        []byte
-	election     bool // campaign for leadership
-	stopTime     time.Duration
-	yieldAfter   time.Duration // minimum time as leader; 0 never yields
+	names              []string
+	path               string   // executable of the command
+	argv               []string // empty if there is no command
+	options            []client.Option
+	tryOnly, multiLock bool
+	maxWait            time.Duration // 0 means forever
+	conflictExitCode   int
+	ttl                time.Duration
+	grace              time.Duration
+	minHold            time.Duration
+	// pid is the process ID from --for, or 0 if the flag is not set.
+	pid int
+	// targetExited is closed when the process with that ID exits.
+	targetExited <-chan struct{}
+	// closeStderr makes lockd close standard error once it holds the lock.
+	closeStderr bool
+	value       []byte
+	isElection  bool // campaign for leadership
+	stopTime    time.Duration
+	// yieldAfter is the minimum time as leader before yielding. Zero disables yielding.
+	yieldAfter time.Duration
 }
 
 // maxSessionTTL is the maximum session TTL that the cluster accepts.
 const maxSessionTTL = 10 * time.Minute
 
-// minExpiry returns the shortest time after which the cluster may free the lock of an unresponsive
-// client.
-func (req *lockRequest) minExpiry() time.Duration {
+// minTimeToExpiry returns the shortest time after which the cluster may free the lock of an
+// unresponsive client.
+func (req *lockRequest) minTimeToExpiry() time.Duration {
 	if req.grace > 0 {
 		return min(req.ttl, req.grace)
 	}
@@ -47,9 +51,10 @@ func (req *lockRequest) minExpiry() time.Duration {
 func (c *cmdContext) parseLockRequest() (*lockRequest, error) {
 	f := c.flags
 	req := &lockRequest{
-		try: f.Bool("try"), all: f.Bool("all"), wait: f.Duration("wait"), conflictCode: f.Int("conflict-exit-code"),
-		ttl: f.Duration("ttl"), grace: f.Duration("grace"), stopTime: f.Duration("stop-time"),
-		atLeast: f.Duration("at-least"), pid: f.Int("for"),
+		tryOnly: f.Bool("try"), multiLock: f.Bool("all"), maxWait: f.Duration("wait"),
+		conflictExitCode: f.Int("conflict-exit-code"),
+		ttl:              f.Duration("ttl"), grace: f.Duration("grace"), stopTime: f.Duration("stop-time"),
+		minHold: f.Duration("at-least"), pid: f.Int("for"),
 	}
 	req.value = []byte(f.String("value"))
 	req.names, req.argv = splitCommand(f.Args().Slice())
@@ -59,11 +64,11 @@ func (c *cmdContext) parseLockRequest() (*lockRequest, error) {
 		}
 		req.argv = supervise.ShellCommand(f.String("command"))
 	}
-	if f.IsSet("wait") && req.wait <= 0 {
-		req.try = true
+	if f.IsSet("wait") && req.maxWait <= 0 {
+		req.tryOnly = true
 	}
 	if req.stopTime == 0 {
-		req.stopTime = min(5*time.Second, req.minExpiry()/3)
+		req.stopTime = min(5*time.Second, req.minTimeToExpiry()/3)
 	}
 	if err := c.validateLockFlags(req); err != nil {
 		return nil, err
@@ -86,7 +91,7 @@ func (c *cmdContext) validateLockFlags(req *lockRequest) error {
 		return c.usageErrorf("missing lock name before --")
 	case len(req.names) > 1 && c.flags.Command.Name == "elect":
 		return c.unexpectedArg(req.names[1], ": put the command after --")
-	case len(req.names) > 1 && !req.all:
+	case len(req.names) > 1 && !req.multiLock:
 		return c.unexpectedArg(req.names[1], ": put the command after --, or use --all for several locks")
 	case f.Bool("shared") && f.Int("take") != 0:
 		return c.usageErrorf("--shared and --take are mutually exclusive")
@@ -100,14 +105,14 @@ func (c *cmdContext) validateLockFlags(req *lockRequest) error {
 		return c.usageErrorf("invalid --take %d: must be between 1 and --slots %d", f.Int("take"), f.Int("slots"))
 	case f.Bool("try") && f.IsSet("wait"):
 		return c.usageErrorf("--try and --wait are mutually exclusive")
-	case req.conflictCode < 0 || req.conflictCode > 255:
-		return c.usageErrorf("invalid --conflict-exit-code %d: must be between 0 and 255", req.conflictCode)
+	case req.conflictExitCode < 0 || req.conflictExitCode > 255:
+		return c.usageErrorf("invalid --conflict-exit-code %d: must be between 0 and 255", req.conflictExitCode)
 	case req.ttl < time.Second || req.ttl > maxSessionTTL:
 		return c.usageErrorf("invalid --ttl %s: must be between 1s and 10m (the TTL is renewed while lockd runs)",
 			apitypes.FormatDuration(req.ttl))
-	case req.stopTime < 0 || req.stopTime > req.minExpiry()/2:
+	case req.stopTime < 0 || req.stopTime > req.minTimeToExpiry()/2:
 		return c.usageErrorf("invalid --stop-time %v: must be at most half of --ttl or --grace (%v)",
-			req.stopTime, req.minExpiry())
+			req.stopTime, req.minTimeToExpiry())
 	}
 	return nil
 }
@@ -115,7 +120,7 @@ func (c *cmdContext) validateLockFlags(req *lockRequest) error {
 // validateCommandFlags rejects options that conflict with the presence or absence of a command. An
 // option that merely has no effect produces a warning.
 func (c *cmdContext) validateCommandFlags(req *lockRequest) error {
-	const maxAtLeast = 30 * 24 * time.Hour
+	const maxMinHold = 30 * 24 * time.Hour
 	f := c.flags
 	hasCommand := len(req.argv) > 0 || req.pid != 0
 	switch {
@@ -127,8 +132,8 @@ func (c *cmdContext) validateCommandFlags(req *lockRequest) error {
 		return c.usageErrorf("--for and -- COMMAND are mutually exclusive")
 	case len(req.argv) == 0 && slices.Contains(f.Args().Slice(), "--"):
 		return c.usageErrorf("missing command after --")
-	case f.IsSet("at-least") && (req.atLeast < time.Second || req.atLeast > maxAtLeast):
-		return c.usageErrorf("invalid --at-least %s: must be between 1s and 720h", apitypes.FormatDuration(req.atLeast))
+	case f.IsSet("at-least") && (req.minHold < time.Second || req.minHold > maxMinHold):
+		return c.usageErrorf("invalid --at-least %s: must be between 1s and 720h", apitypes.FormatDuration(req.minHold))
 	case f.IsSet("at-least") && !hasCommand:
 		return c.usageErrorf("--at-least requires a COMMAND; to hold a lock for a fixed time, use lockd lease acquire")
 	}

@@ -31,27 +31,28 @@ func TestLockHolderKilledOrStopped(t *testing.T) {
 		p := newProcess(t, endpoint, "lock", "a", "--ttl", "2s", "--", "sh", "-c", openPipe+detachedWorker)
 		lines := p.withPipe()
 		p.start()
-		worker := pipetest.ReadLine(t, lines)
+		workerPID := pipetest.ReadLine(t, lines)
 		p.signal(sig)
 		stdout, stderr, code := runSubprocess(t, endpoint, "lock", "a", "--", "sh", "-c",
-			"grep -qs '^State:.[^ZX]' /proc/"+worker+"/status && echo alive || echo dead")
+			"grep -qs '^State:.[^ZX]' /proc/"+workerPID+"/status && echo alive || echo dead")
 		if code != 0 || stdout != "dead\n" {
-			t.Errorf("%v: next holder found the worker %q (exit code %d, stderr: %s), want dead",
+			t.Errorf("%v: worker state seen by the next holder = %q (exit code %d, stderr: %s), want dead",
 				sig, stdout, code, stderr)
 		}
 		pipetest.WaitClosed(t, lines)
 	}
 }
 
-// TestLockDeliversSignalOnce checks that the command receives a signal exactly once, whether it is
-// sent to lockd, to its process group as well, or to every process.
+// TestLockDeliversSignalOnce checks that the command receives a signal exactly once in each of
+// three cases: the signal is sent only to lockd, to lockd and its process group, or to every
+// process.
 func TestLockDeliversSignalOnce(t *testing.T) {
 	endpoint := startServer(t)
-	for name, send := range map[string]func(lockd int, pids []int){
-		"lockd only": func(lockd int, _ []int) { _ = syscall.Kill(lockd, syscall.SIGINT) },
-		"process group, like timeout(1)": func(lockd int, _ []int) {
-			_ = syscall.Kill(lockd, syscall.SIGINT)
-			_ = syscall.Kill(-lockd, syscall.SIGINT)
+	for name, send := range map[string]func(lockdPID int, pids []int){
+		"lockd only": func(lockdPID int, _ []int) { _ = syscall.Kill(lockdPID, syscall.SIGINT) },
+		"process group, like timeout(1)": func(lockdPID int, _ []int) {
+			_ = syscall.Kill(lockdPID, syscall.SIGINT)
+			_ = syscall.Kill(-lockdPID, syscall.SIGINT)
 		},
 		"every process, like systemd": func(_ int, pids []int) {
 			for _, pid := range pids {

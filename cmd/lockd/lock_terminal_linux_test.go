@@ -74,20 +74,20 @@ func startOnTerminal(t *testing.T, endpoint, script string) (p *process, master 
 // waitForLine returns the next line that contains text, and discards the lines before it.
 func waitForLine(t *testing.T, screen <-chan string, text string) string {
 	t.Helper()
-	var seen []string
+	var skippedLines []string
 	timeout := time.After(testTimeout)
 	for {
 		select {
 		case line, ok := <-screen:
 			if !ok {
-				t.Fatalf("terminal output ended without %q; got %q", text, seen)
+				t.Fatalf("terminal output ended without %q; got %q", text, skippedLines)
 			}
 			if strings.Contains(line, text) {
 				return line
 			}
-			seen = append(seen, line)
+			skippedLines = append(skippedLines, line)
 		case <-timeout:
-			t.Fatalf("timed out waiting for %q on the terminal; got %q", text, seen)
+			t.Fatalf("timed out waiting for %q on the terminal; got %q", text, skippedLines)
 		}
 	}
 }
@@ -142,7 +142,7 @@ func TestLockLostWhileSuspended(t *testing.T) {
 	waitForLine(t, screen, "suspended 147")
 	waitForLine(t, screen, "next holder")
 	fmt.Fprintln(master, "typed")
-	// The command's own output would also match "code".
+	// If the command had been resumed, its output would be the next line that contains "code".
 	if line := waitForLine(t, screen, "code"); line != "code 76" {
 		t.Errorf("got line %q, want \"code 76\"", line)
 	}

@@ -117,9 +117,9 @@ func TestLockExitCodes(t *testing.T) {
 			t.Fatal(err)
 		}
 		args = strings.Fields(strings.NewReplacer("FREE", writeFile(t, "free", ""), "TAKEN", file).Replace(test.flock))
-		other := exec.CommandContext(t.Context(), flock, args...)
-		_ = other.Run() // the exit code is checked below
-		if code := other.ProcessState.ExitCode(); code != test.code {
+		flockCmd := exec.CommandContext(t.Context(), flock, args...)
+		_ = flockCmd.Run() // the exit code is checked below
+		if code := flockCmd.ProcessState.ExitCode(); code != test.code {
 			t.Errorf("flock %s: got exit code %d, want %d", test.flock, code, test.code)
 		}
 	}
@@ -212,9 +212,9 @@ func TestLockSignalWhileWaiting(t *testing.T) {
 	}
 }
 
-// TestLockLossKillsBeforeNextGrant partitions the holder from the node. Its command ignores SIGTERM
-// and must be killed before the next waiter is granted the lock, although the holder receives no
-// notification.
+// TestLockLossKillsBeforeNextGrant partitions the holder from the node, so the holder is never
+// notified that it has lost the lock. Its command ignores SIGTERM, and must still be killed before
+// the lock is granted to the next waiter.
 func TestLockLossKillsBeforeNextGrant(t *testing.T) {
 	t.Parallel()
 	proxy := newPartitionProxy(t)
@@ -226,8 +226,8 @@ func TestLockLossKillsBeforeNextGrant(t *testing.T) {
 	lines := p.withPipe()
 	p.start()
 	pid := pipetest.ReadLine(t, lines)
-	other := newProcess(t, endpoint, "lock", "a", "--", "sh", "-c", "kill -0 "+pid+" && echo alive || echo dead")
-	other.start()
+	nextHolder := newProcess(t, endpoint, "lock", "a", "--", "sh", "-c", "kill -0 "+pid+" && echo alive || echo dead")
+	nextHolder.start()
 	c := newTestClient(t, endpoint)
 	waitFor(t, "the second request to be queued", func() bool { w, _ := lockCounts(t, c, "a"); return w == 1 })
 	proxy.partition()
@@ -239,9 +239,9 @@ func TestLockLossKillsBeforeNextGrant(t *testing.T) {
 		t.Errorf("got exit code %d (want %d), stderr: %s", code, exit.LockLost, p.stderr.String())
 	}
 	pipetest.WaitClosed(t, lines)
-	if code := other.exitCode(); code != 0 || other.stdout.String() != "dead\n" {
-		t.Errorf("next holder found the previous command %q (exit code %d, stderr: %s), want dead",
-			other.stdout.String(), code, other.stderr.String())
+	if code := nextHolder.exitCode(); code != 0 || nextHolder.stdout.String() != "dead\n" {
+		t.Errorf("state of the previous command seen by the next holder = %q (exit code %d, stderr: %s), want dead",
+			nextHolder.stdout.String(), code, nextHolder.stderr.String())
 	}
 }
 
@@ -306,12 +306,12 @@ func TestLockQueueOrder(t *testing.T) {
 	endpoint := startServer(t)
 	c := newTestClient(t, endpoint)
 	l := mustLock(t, c, "a")
-	var all []*process
+	var waiters []*process
 	name, lines := pipetest.Listen(t)
 	for i := range 3 {
 		p := newProcess(t, endpoint, "lock", "a", "-v", "--", "sh", "-c", fmt.Sprintf(`echo %d >"$PIPE"`, i))
 		p.Env = append(p.Env, "PIPE="+name)
-		all = append(all, p.start())
+		waiters = append(waiters, p.start())
 		waitFor(t, "lockd to print its queue position",
 			func() bool { return strings.Contains(p.stderr.String(), "in the queue") })
 	}
@@ -324,7 +324,7 @@ func TestLockQueueOrder(t *testing.T) {
 	if err := l.Unlock(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	for i, p := range all {
+	for i, p := range waiters {
 		if line := pipetest.ReadLine(t, lines); line != strconv.Itoa(i) {
 			t.Errorf("got waiter %s, want waiter %d", line, i)
 		}
@@ -332,39 +332,39 @@ func TestLockQueueOrder(t *testing.T) {
 			t.Errorf("got exit code %d (want 0), stderr: %s", code, p.stderr.String())
 		}
 		position := []string{"next", "1 ahead", "2 ahead"}[i]
-		if want := "waiting: held by the-test for [0-9.]+m?s, " + position + " in the queue"; !regexp.MustCompile(want).
-			MatchString(p.stderr.String()) {
+		want := "waiting: held by the-test for [0-9.]+m?s, " + position + " in the queue"
+		if !regexp.MustCompile(want).MatchString(p.stderr.String()) {
 			t.Errorf("got stderr %q, want a match for %q", p.stderr.String(), want)
 		}
 	}
 }
 
-// TestLockSkipsKilledWaiter checks that the next waiter is granted the lock before the killed
-// waiter's session expires, which would take ten minutes.
+// TestLockSkipsKilledWaiter checks that a killed waiter is removed from the queue immediately. The
+// next waiter must not have to wait ten minutes for the killed waiter's session to expire.
 func TestLockSkipsKilledWaiter(t *testing.T) {
 	t.Parallel()
 	endpoint, c := startServerAndClient(t)
 	l := mustLock(t, c, "a")
-	waiters := func(n int) {
+	waitForQueueLength := func(n int) {
 		t.Helper()
 		waitFor(t, fmt.Sprintf("a queue length of %d", n), func() bool {
 			info, err := c.Get(t.Context(), "a")
 			return err == nil && info.Waiting == n
 		})
 	}
-	dead := newProcess(t, endpoint, "lock", "a", "--ttl", "10m", "--", "true").start()
-	waiters(1)
-	after := newProcess(t, endpoint, "lock", "a", "--", "true").start()
-	waiters(2)
-	if err := dead.Process.Kill(); err != nil {
+	killedWaiter := newProcess(t, endpoint, "lock", "a", "--ttl", "10m", "--", "true").start()
+	waitForQueueLength(1)
+	nextWaiter := newProcess(t, endpoint, "lock", "a", "--", "true").start()
+	waitForQueueLength(2)
+	if err := killedWaiter.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	waiters(1)
+	waitForQueueLength(1)
 	if err := l.Unlock(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if code := after.exitCode(); code != 0 {
-		t.Errorf("next waiter: got exit code %d (want 0), stderr: %s", code, after.stderr.String())
+	if code := nextWaiter.exitCode(); code != 0 {
+		t.Errorf("next waiter: got exit code %d (want 0), stderr: %s", code, nextWaiter.stderr.String())
 	}
 }
 
@@ -443,8 +443,9 @@ func TestLockReleasedWhenCommandExits(t *testing.T) {
 	}
 }
 
-// TestLockWithUnresponsiveServer checks that if the command exits before the validity deadline,
-// lockd returns its exit code and does not block on the release.
+// TestLockWithUnresponsiveServer checks that lockd does not block on releasing the lock if the
+// server stops responding. The command exits while the lock is still valid, so lockd must return
+// the command's exit code.
 func TestLockWithUnresponsiveServer(t *testing.T) {
 	t.Parallel()
 	proxy := newPartitionProxy(t)
@@ -466,8 +467,8 @@ func TestLockWithUnresponsiveServer(t *testing.T) {
 	}
 }
 
-// TestQuietSuppressesConflictMessage checks that -q prints nothing if the lock is held. Cron mails
-// any output, and a job that runs on another host is not an error.
+// TestQuietSuppressesConflictMessage checks that -q prints nothing if the lock is held. Cron sends
+// an email for any output, and it is not an error that the job is already running on another host.
 func TestQuietSuppressesConflictMessage(t *testing.T) {
 	skipIfShort(t)
 	endpoint := startServer(t)
@@ -526,18 +527,18 @@ func TestNestedLockOnSameName(t *testing.T) {
 func TestSessionVariableIsPublicID(t *testing.T) {
 	endpoint := startServer(t)
 	c := newTestClient(t, endpoint)
-	for _, verb := range []string{"lock", "elect"} {
-		p := newProcess(t, endpoint, verb, verb, "-c", openPipe+`echo "$LOCKD_SESSION" >&3; `+loopForever)
+	for _, subcommand := range []string{"lock", "elect"} {
+		p := newProcess(t, endpoint, subcommand, subcommand, "-c", openPipe+`echo "$LOCKD_SESSION" >&3; `+loopForever)
 		lines := p.withPipe()
 		p.start()
 		id := pipetest.ReadLine(t, lines)
-		info, err := c.Get(t.Context(), verb)
+		info, err := c.Get(t.Context(), subcommand)
 		if err != nil || info.Holders[0].Session.String() != id {
-			t.Errorf("%s: LOCKD_SESSION=%s does not match the holder in %+v (error %v)", verb, id, info, err)
+			t.Errorf("%s: LOCKD_SESSION=%s does not match the holder in %+v (error %v)", subcommand, id, info, err)
 		}
 		stdout, stderr, code := runInProcess(t, "-e", endpoint, "session", "show", id)
 		if code != 0 || !strings.Contains(stdout, id) {
-			t.Errorf("%s: session show: got exit code %d (want 0), output:\n%s%s", verb, code, stdout, stderr)
+			t.Errorf("%s: session show: got exit code %d (want 0), output:\n%s%s", subcommand, code, stdout, stderr)
 		}
 	}
 }

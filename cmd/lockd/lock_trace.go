@@ -17,8 +17,8 @@ const traceParentVariable = "TRACEPARENT"
 type tracing struct{ *telemetry.Telemetry }
 
 // startTracing sets up the exporters that the OTEL_* variables configure, and returns a context
-// with the inherited trace parent. Invalid variables only cause a message, because they may be
-// intended for the child command.
+// with the inherited trace parent. Invalid variables cause a warning and not an error, because they
+// may be intended for the child command.
 func (c *cmdContext) startTracing(ctx context.Context) (*tracing, context.Context) {
 	t := telemetry.Setup(ctx, telemetry.Options{Service: "lockd-command", Version: version(), Command: true})
 	if t.Err != nil {

@@ -13,8 +13,8 @@ import (
 const (
 	waitStatusDelay    = time.Second     // before the first message on a terminal
 	waitStatusInterval = 2 * time.Second // between updates on a terminal
-	// waitLogDelay precedes the only message if standard error is not a terminal. It keeps short
-	// waits out of cron emails.
+	// waitLogDelay applies if standard error is not a terminal. A single message is then printed
+	// after this delay, so that a short wait does not cause an email from cron.
 	waitLogDelay = 10 * time.Second
 )
 
@@ -83,27 +83,28 @@ func (c *cmdContext) waitReason(
 ) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout())
 	defer cancel()
-	w, err := explain(ctx)
+	explanation, err := explain(ctx)
 	if err != nil {
 		return "", err
 	}
 	position := "; next in the queue"
-	if w.Ahead > 0 {
-		position = fmt.Sprintf("; %d ahead in the queue", w.Ahead)
+	if explanation.Ahead > 0 {
+		position = fmt.Sprintf("; %d ahead in the queue", explanation.Ahead)
 	}
-	text := apitypes.ExplainObstacle(w, position)
+	text := apitypes.ExplainObstacle(explanation, position)
 	switch {
 	// This request is first in the queue.
-	case w.Obstacle == client.ObstacleQueue && w.Ahead == 0 && len(w.Elsewhere) > 0:
-		text = apitypes.QuoteList(w.Elsewhere) + " must also be free"
-	case w.Obstacle == client.ObstacleUnknown: // older releases report no obstacle
+	case explanation.Obstacle == client.ObstacleQueue && explanation.Ahead == 0 && len(explanation.Elsewhere) > 0:
+		text = apitypes.QuoteList(explanation.Elsewhere) + " must also be free"
+	case explanation.Obstacle == client.ObstacleUnknown: // older versions report no obstacle
 		text = fmt.Sprintf("%q is held by %s%s",
-			w.Lock.Name, apitypes.DescribeHolders(w.Lock.Holders, w.Lock.Held), position)
-	case w.Obstacle == client.ObstacleQueue && w.Ahead == 0, w.Obstacle == client.ObstacleNone:
+			explanation.Lock.Name, apitypes.DescribeHolders(explanation.Lock.Holders, explanation.Lock.Held), position)
+	case explanation.Obstacle == client.ObstacleQueue && explanation.Ahead == 0,
+		explanation.Obstacle == client.ObstacleNone:
 		text = "the lock is being granted"
 	}
-	if w.Holds > 0 {
-		text += "; expected wait: " + formatEstimate(w)
+	if explanation.Holds > 0 {
+		text += "; expected wait: " + formatEstimate(explanation)
 	}
 	return text, nil
 }

@@ -23,9 +23,9 @@ func TestWaitIsLoggedOnce(t *testing.T) {
 		Holders: []client.Holder{{Person: client.Person{Identity: "db1:7"}, Since: time.Minute}},
 	}
 	for _, test := range []struct {
-		why      client.Why
-		duration time.Duration
-		want     string
+		explanation client.Why
+		duration    time.Duration
+		want        string
 	}{
 		{client.Why{Obstacle: client.ObstacleHeld, Lock: lock}, 5 * time.Second, ""},
 		{
@@ -52,7 +52,8 @@ func TestWaitIsLoggedOnce(t *testing.T) {
 				program: newProgram(nil, io.Discard, &buf),
 				flags:   cli.NewContext(nil, flag.NewFlagSet("", flag.ContinueOnError), nil),
 			}
-			stop := c.reportWait(t.Context(), func(context.Context) (client.Why, error) { return test.why, nil })
+			stop := c.reportWait(t.Context(),
+				func(context.Context) (client.Why, error) { return test.explanation, nil })
 			time.Sleep(test.duration)
 			stop()
 			if buf.String() != test.want {

@@ -15,8 +15,8 @@ import (
 func staleFlag() cli.Flag {
 	return &cli.BoolFlag{
 		Name: "stale",
-		Usage: "Read the node's local state instead of a linearizable read; faster and needs no leader, " +
-			"but may be outdated",
+		Usage: "Read the node's local state, which may be outdated; " +
+			"this is faster than the default linearizable read and needs no leader",
 	}
 }
 

@@ -36,7 +36,7 @@ func TestConfigurationPage(t *testing.T) {
 		if f, ok := s.Flag(defaults).(cli.DocGenerationFlag); ok && help.FlagDefault(f) != "" {
 			defaultValue = "`" + help.FlagDefault(f) + "`"
 		}
-		fmt.Fprintf(&text, "| `--%s` | %s | %s |\n", s.Name, defaultValue, asCode(s.Usage))
+		fmt.Fprintf(&text, "| `--%s` | %s | %s |\n", s.Name, defaultValue, formatInlineCode(s.Usage))
 	}
 	docgen.Check(t, docPath("configuration.md"), "settings", text.String()[1:])
 }
@@ -71,12 +71,12 @@ func TestCommandPage(t *testing.T) {
 // removeSettingFlags removes the node settings from the flags of c, and returns a sentence that
 // lists them.
 func removeSettingFlags(c *cli.Command) string {
-	all, names := config.Settings(), []string{}
+	settings, names := config.Settings(), []string{}
 	c.Flags = slices.DeleteFunc(c.Flags, func(f cli.Flag) bool {
-		// Compare the usage too, because some flags only share the name of a setting, such as break
-		// --no-wait.
+		// Compare the usage text too, because a flag can have the same name as a setting without
+		// being one. An example is the --no-wait flag of "lockd break".
 		doc, ok := f.(cli.DocGenerationFlag)
-		isSetting := ok && slices.ContainsFunc(all, func(s config.Setting) bool {
+		isSetting := ok && slices.ContainsFunc(settings, func(s config.Setting) bool {
 			return s.Name == f.Names()[0] && s.Usage == doc.GetUsage()
 		})
 		if isSetting {
@@ -87,7 +87,7 @@ func removeSettingFlags(c *cli.Command) string {
 	switch len(names) {
 	case 0:
 		return ""
-	case len(all):
+	case len(settings):
 		return "\nThe command also accepts every [node setting](configuration.md).\n"
 	}
 	return "\nThe command also accepts these [node settings](configuration.md): " + strings.Join(names, ", ") + ".\n"
@@ -97,8 +97,8 @@ func removeSettingFlags(c *cli.Command) string {
 // lines at the start of a block, in which "lockd" is a file name.
 var commandPattern = regexp.MustCompile("(?s)\n *```(?:sh|cron)\n(?:install[^\n]*\n)*(.*?)```|`(lockd [^`\n]*)`")
 
-// TestManualHasCommands checks that the docs use only existing commands and flags.
-func TestManualHasCommands(t *testing.T) {
+// TestDocsUseExistingCommands checks that the docs use only existing commands and flags.
+func TestDocsUseExistingCommands(t *testing.T) {
 	pages, err := filepath.Glob(docPath("*.md"))
 	if err != nil {
 		t.Fatal(err)
@@ -111,7 +111,7 @@ func TestManualHasCommands(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, m := range commandPattern.FindAllStringSubmatch(string(text), -1) {
-			n, err := readExamples(newProgram(nil, io.Discard, io.Discard).app(), m[1]+m[2])
+			n, err := parseExamples(newProgram(nil, io.Discard, io.Discard).app(), m[1]+m[2])
 			if examples += n; err != nil {
 				t.Errorf("%s: %v", name, err)
 			}
@@ -132,7 +132,7 @@ func TestTroubleshootingPage(t *testing.T) {
 	row := func(message, cause, remedy string, code int) {
 		// A placeholder that directly follows a word represents optional details, and is omitted.
 		message = strings.ReplaceAll(strings.ReplaceAll(" "+message, " %s", " …"), "%s", "")[1:]
-		remedy = asCode(strings.ReplaceAll(remedy, "\n", "; "))
+		remedy = formatInlineCode(strings.ReplaceAll(remedy, "\n", "; "))
 		fmt.Fprintf(&text, "| %s | %s | %s | %d |\n", message, cause, remedy, code)
 	}
 	heading("Connection and availability errors")
@@ -147,11 +147,11 @@ func TestTroubleshootingPage(t *testing.T) {
 }
 
 var codePattern = regexp.MustCompile(`LOCKD_\w+|lockd (cluster |session |snapshot )?` +
-	`(status|health|doctor|ls|list|show|version|serve|keyring|members|remove|restore|end-wait)` +
-	`( --?\w+)*( json| NAME)?|\B--?[a-z]+(-[a-z]+)*( [A-Z]+\b(:[A-Z0-9]+)?)?`)
+	`(status|health|doctor|lock|ls|list|show|version|serve|keyring|members|remove|restore|end-wait)\b` +
+	`( --?\w+)*( json| NAME| NODE)?|\B--?[a-z]+(-[a-z]+)*( [A-Z]+\b(:[A-Z0-9]+)?)?`)
 
-// asCode wraps flags, variables and commands in backticks, unless they already have them.
-func asCode(text string) string {
+// formatInlineCode wraps flags, variables and commands in backticks, unless they already have them.
+func formatInlineCode(text string) string {
 	parts := strings.Split(text, "`")
 	for i := 0; i < len(parts); i += 2 {
 		parts[i] = codePattern.ReplaceAllString(parts[i], "`$0`")

@@ -62,7 +62,7 @@ func (p *program) run(ctx context.Context, args []string) int {
 		help.Print(p.Stdout, app, nil)
 		return 0
 	}
-	for _, name := range line.Last().Overridden() {
+	for _, name := range line.Last().OverriddenFlags() {
 		switch {
 		case name == "--command":
 			return p.reportError(line.UsageError("--command may be given only once"))
@@ -178,11 +178,12 @@ func globalFlags() []cli.Flag {
 		},
 		&cli.StringFlag{
 			Name: "prefer", EnvVars: []string{"LOCKD_PREFER"}, Value: string(client.PreferLeader),
-			Usage: "Preferred `NODES` to connect to: leader, or learners for very many clients",
+			Usage: "Connect to these `NODES` if possible: leader or learners. " +
+				"Use learners if there are very many clients",
 		},
 		&cli.DurationFlag{
 			Name: "timeout", EnvVars: []string{"LOCKD_TIMEOUT"}, Value: defaultTimeout,
-			Usage: "Request timeout `DURATION`; does not limit the wait for a lock",
+			Usage: "Time out a request after `DURATION`; does not limit the wait for a lock",
 		},
 		&cli.StringFlag{
 			Name: "output", Aliases: []string{"o"}, EnvVars: []string{"LOCKD_OUTPUT"}, Value: "table",

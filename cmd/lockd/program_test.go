@@ -34,12 +34,12 @@ func TestFlagsInAnyPosition(t *testing.T) {
 		{"lock - -- cmd", "lockd lock -- - -- cmd"},
 		{"lock help -- x", "lockd lock -- help -- x"},
 	} {
-		w, err := cmdline.Parse(app, strings.Fields(test.args))
+		line, err := cmdline.Parse(app, strings.Fields(test.args))
 		if err != nil {
 			t.Errorf("%s: %v", test.args, err)
 			continue
 		}
-		if diff := cmp.Diff(test.want, strings.Join(w.Normalize(), " ")); diff != "" {
+		if diff := cmp.Diff(test.want, strings.Join(line.Normalize(), " ")); diff != "" {
 			t.Errorf("%s: normalized arguments (-want +got):\n%s", test.args, diff)
 		}
 	}
@@ -150,13 +150,13 @@ func TestRepeatedFlags(t *testing.T) {
 	if code != exit.Usage || !strings.Contains(stderr, "--command may be given only once") {
 		t.Errorf("got exit code %d (want %d), stderr: %s", code, exit.Usage, stderr)
 	}
-	w, err := cmdline.Parse(newProgram(nil, io.Discard, io.Discard).app(),
+	line, err := cmdline.Parse(newProgram(nil, io.Discard, io.Discard).app(),
 		strings.Fields("-e n1 lock a --ttl 5s -e n2 --ttl 6s"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if diff := cmp.Diff("lockd --endpoints=n1 --endpoints=n2 lock --ttl=5s --ttl=6s -- a",
-		strings.Join(w.Normalize(), " ")); diff != "" {
+		strings.Join(line.Normalize(), " ")); diff != "" {
 		t.Errorf("mismatch (-want +got):\n%s", diff)
 	}
 }

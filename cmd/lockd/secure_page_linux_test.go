@@ -28,8 +28,9 @@ import (
 
 const securePage = "secure-cluster.md"
 
-// TestSecurePageHasEightCommands checks that the setup takes at most eight commands. It rejects
-// shell syntax that could hide a command, so that each line counts as one.
+// TestSecurePageHasEightCommands checks that the setup in docs/secure-cluster.md takes at most
+// eight commands. It rejects shell syntax that could hide a command, so that each line counts as
+// one.
 func TestSecurePageHasEightCommands(t *testing.T) {
 	script := docgen.Blocks(t, docPath(securePage), "sh")[0]
 	commands := slices.DeleteFunc(strings.Split(script, "\n"), func(line string) bool { return line == "" })
@@ -75,28 +76,29 @@ func TestSetupArchiveFitsPackagedLayout(t *testing.T) {
 	}
 	for _, name := range []string{"n1.tar", "gossip.key"} {
 		if info, err := os.Stat(filepath.Join(dir, name)); err != nil || info.Mode() != 0o600 {
-			t.Errorf("%s: %v, %v; want mode 0600", name, info, err)
+			t.Errorf("stat %s: got %v, %v; want mode 0600", name, info, err)
 		}
 	}
 }
 
-// pageCluster is the cluster that the commands on the page create.
-type pageCluster struct {
-	dir      string // working directory of the operator
-	machines string // contains one directory per node, named by its IP address
-	network  string // the loopback prefix that replaces "10.0.0."
+// docCluster is the cluster that the commands in docs/secure-cluster.md create.
+type docCluster struct {
+	dir         string // working directory of the operator
+	machinesDir string // contains one directory per node, named by its IP address
+	network     string // the loopback prefix that replaces "10.0.0."
 }
 
-// TestSecurePage runs every command of the page and then checks each protection.
+// TestSecurePage runs every command in docs/secure-cluster.md, and then checks mTLS, gossip
+// encryption, access rules and the audit log.
 func TestSecurePage(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
-	c := &pageCluster{
-		dir: filepath.Join(t.TempDir(), "an admin's files"), machines: t.TempDir(), network: loopbackNet(t) + ".",
+	c := &docCluster{
+		dir: filepath.Join(t.TempDir(), "an admin's files"), machinesDir: t.TempDir(), network: loopbackNet(t) + ".",
 	}
 	out := c.runScript(t, strings.Join(docgen.Blocks(t, docPath(securePage), "sh"), ""))
 	if !strings.Contains(out, "\nlocked\n") || !strings.Contains(out, "\nbilled\n") {
-		t.Fatalf("a locked command did not run:\n%s", out)
+		t.Fatalf("a command did not run under its lock:\n%s", out)
 	}
 	waitFor(t, "lockd cluster status to succeed", func() bool {
 		_, code := c.run(t, "admin", "cluster status")
@@ -112,7 +114,7 @@ func TestSecurePage(t *testing.T) {
 
 // runScript runs a script with the fake commands from testdata/machines.sh. The nodes that the
 // script starts run until the test ends.
-func (c *pageCluster) runScript(t *testing.T, script string) string {
+func (c *docCluster) runScript(t *testing.T, script string) string {
 	t.Helper()
 	fakes, errRead := os.ReadFile(filepath.Join("testdata", "machines.sh"))
 	unit, errUnit := filepath.Abs(filepath.Join("..", "..", "packaging", "systemd", "lockd.service"))
@@ -123,13 +125,13 @@ func (c *pageCluster) runScript(t *testing.T, script string) string {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*testTimeout)
 	defer cancel()
 	// Every node inherits the write end of this pipe, so EOF means that all nodes have exited.
-	exited, running, err := os.Pipe()
+	pipeReader, pipeWriter, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
 	}
 	sh := exec.CommandContext(ctx, "sh", "-ec", string(fakes)+strings.ReplaceAll(script, "10.0.0.", c.network))
-	sh.Dir, sh.ExtraFiles, sh.SysProcAttr = c.dir, []*os.File{running}, &syscall.SysProcAttr{Setpgid: true}
-	sh.Env = append(os.Environ(), "PROGRAM="+program, "UNIT="+unit, "MACHINES="+c.machines)
+	sh.Dir, sh.ExtraFiles, sh.SysProcAttr = c.dir, []*os.File{pipeWriter}, &syscall.SysProcAttr{Setpgid: true}
+	sh.Env = append(os.Environ(), "PROGRAM="+program, "UNIT="+unit, "MACHINES="+c.machinesDir)
 	kill := func() error { return syscall.Kill(-sh.Process.Pid, syscall.SIGKILL) }
 	sh.Cancel = kill
 	out, err := sh.CombinedOutput()
@@ -137,9 +139,9 @@ func (c *pageCluster) runScript(t *testing.T, script string) string {
 		if sh.Process != nil {
 			_ = kill() // fails if no node was started
 		}
-		_ = running.Close()
-		_, _ = io.Copy(io.Discard, exited)
-		_ = exited.Close()
+		_ = pipeWriter.Close()
+		_, _ = io.Copy(io.Discard, pipeReader)
+		_ = pipeReader.Close()
 	})
 	if err != nil {
 		t.Fatalf("%v: %s\nlogs:\n%s", err, out, c.readAll(t, "journal"))
@@ -148,9 +150,9 @@ func (c *pageCluster) runScript(t *testing.T, script string) string {
 }
 
 // readAll returns the concatenated contents of the named file on every machine.
-func (c *pageCluster) readAll(t *testing.T, name string) string {
+func (c *docCluster) readAll(t *testing.T, name string) string {
 	t.Helper()
-	files, err := filepath.Glob(filepath.Join(c.machines, "*", name))
+	files, err := filepath.Glob(filepath.Join(c.machinesDir, "*", name))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -166,7 +168,7 @@ func (c *pageCluster) readAll(t *testing.T, name string) string {
 }
 
 // run runs a command against the first node, with the named certificate.
-func (c *pageCluster) run(t *testing.T, cert, args string) (output string, code int) {
+func (c *docCluster) run(t *testing.T, cert, args string) (output string, code int) {
 	t.Helper()
 	base := filepath.Join(c.dir, cert)
 	flags := []string{"--cacert", filepath.Join(c.dir, "ca.pem"), "--cert", base + ".pem", "--key", base + ".key"}
@@ -175,7 +177,7 @@ func (c *pageCluster) run(t *testing.T, cert, args string) (output string, code 
 }
 
 // tlsConfig returns a client configuration with the named certificate; "" selects none.
-func (c *pageCluster) tlsConfig(t *testing.T, cert string) *tls.Config {
+func (c *docCluster) tlsConfig(t *testing.T, cert string) *tls.Config {
 	t.Helper()
 	cfg := &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: x509.NewCertPool()}
 	cfg.RootCAs.AppendCertsFromPEM([]byte(dirContents(t, c.dir)["ca.pem"]))
@@ -193,8 +195,8 @@ func (c *pageCluster) tlsConfig(t *testing.T, cert string) *tls.Config {
 // an alert that arrives after the client has completed its side of the handshake.
 func acceptsTLS(t *testing.T, address string, cfg *tls.Config) bool {
 	t.Helper()
-	dialed, err := (&tls.Dialer{Config: cfg}).DialContext(t.Context(), "tcp", address)
-	conn, ok := dialed.(*tls.Conn)
+	rawConn, err := (&tls.Dialer{Config: cfg}).DialContext(t.Context(), "tcp", address)
+	conn, ok := rawConn.(*tls.Conn)
 	if !ok {
 		t.Errorf("dial %s: %v", address, err)
 		return false
@@ -205,7 +207,7 @@ func acceptsTLS(t *testing.T, address string, cfg *tls.Config) bool {
 	return err == nil || !strings.Contains(err.Error(), "remote error: tls:")
 }
 
-func (c *pageCluster) checkTLS(t *testing.T) {
+func (c *docCluster) checkTLS(t *testing.T) {
 	var checks sync.WaitGroup
 	defer checks.Wait()
 	for _, cert := range []string{"", "admin", "n1", "other/admin", "other/n1"} {
@@ -235,7 +237,7 @@ func (c *pageCluster) checkTLS(t *testing.T) {
 	}
 }
 
-func (c *pageCluster) checkGossipKey(t *testing.T) {
+func (c *docCluster) checkGossipKey(t *testing.T) {
 	key, err := membership.ParseKey(dirContents(t, c.dir)["gossip.key"])
 	if err != nil {
 		t.Fatal(err)
@@ -246,7 +248,7 @@ func (c *pageCluster) checkGossipKey(t *testing.T) {
 	})
 }
 
-func (c *pageCluster) checkAccess(t *testing.T) {
+func (c *docCluster) checkAccess(t *testing.T) {
 	for _, test := range []struct{ cert, args string }{
 		{"billing", "lease acquire jobs/forbidden"},
 		{"stranger", "lease acquire billing/invoices"},
@@ -258,7 +260,7 @@ func (c *pageCluster) checkAccess(t *testing.T) {
 	}
 }
 
-func (c *pageCluster) checkAudit(t *testing.T) {
+func (c *docCluster) checkAudit(t *testing.T) {
 	if out, code := c.run(t, "admin", "snapshot save "+filepath.Join(t.TempDir(), "backup")); code != 0 {
 		t.Fatalf("snapshot save: exit code %d: %s", code, out)
 	}

@@ -35,7 +35,7 @@ require a restart. SIGTERM or SIGINT starts a graceful shutdown, and a second
 signal stops the node immediately.
 
 OTEL_* variables configure the export of OpenTelemetry traces and metrics. The
-HTTP port serves Prometheus metrics at /metrics without them.
+HTTP port serves Prometheus metrics at /metrics even if none of them is set.
 
 Examples:
 lockd serve --dev
@@ -70,11 +70,11 @@ const signalBuffer = 16
 // A daemon runs a node, and manages its logging, certificates, signals and configuration reloads.
 type daemon struct {
 	*cmdContext
-	load     func() (*config.Config, error)
-	settings *config.Config
-	level    *slog.LevelVar
-	log      *slog.Logger
-	tls      *config.TLS
+	loadConfig func() (*config.Config, error)
+	settings   *config.Config
+	level      *slog.LevelVar
+	log        *slog.Logger
+	tls        *config.TLS
 
 	server            *lockd.Server
 	audit             *audit.Log // nil if auditing is disabled
@@ -86,9 +86,11 @@ func runServe(ctx context.Context, c *cmdContext) error {
 		return err
 	}
 	d := &daemon{cmdContext: c, level: new(slog.LevelVar), startedOnTerminal: terminal.IsTerminal(c.Stderr)}
-	d.load = func() (*config.Config, error) { return config.Load(c.flags.String("config"), c.flags, c.flagGiven) }
+	d.loadConfig = func() (*config.Config, error) {
+		return config.Load(c.flags.String("config"), c.flags, c.isOnCommandLine)
+	}
 	var err error
-	if d.settings, err = d.load(); err != nil {
+	if d.settings, err = d.loadConfig(); err != nil {
 		return &exit.Error{Code: exit.Usage, Err: err, Hint: "see: lockd help serve"}
 	}
 	cfg, tls, err := d.settings.Node()
@@ -154,7 +156,7 @@ func (d *daemon) run(ctx context.Context, cfg lockd.Config) error {
 	if err := setTimerSlack(); err != nil {
 		d.log.Debug("cannot set timer slack; CPU usage may be slightly higher", "error", err)
 	}
-	if err := d.tls.Observe(t); err != nil {
+	if err := d.tls.RegisterMetrics(t); err != nil {
 		return err
 	}
 	cfg.Logger, cfg.Metrics = t.Logger, t.Metrics
@@ -291,33 +293,33 @@ func (d *daemon) handleSignals(
 // reload reloads the settings and applies those that do not require a restart.
 func (d *daemon) reload() {
 	d.reopenAudit()
-	next, err := d.load()
+	newSettings, err := d.loadConfig()
 	if err == nil {
-		_, err = next.ServerConfig()
+		_, err = newSettings.ServerConfig()
 	}
 	if err == nil {
-		err = errors.Join(d.tls.Reload(&next.Values), d.server.ReloadAccess())
+		err = errors.Join(d.tls.Reload(&newSettings.Values), d.server.ReloadAccess())
 	}
 	if err != nil {
 		d.log.Error("reload failed; keeping the current settings", "error", err)
 		return
 	}
-	if level, err := config.ParseLogLevel(next.LogLevel); err == nil {
+	if level, err := config.ParseLogLevel(newSettings.LogLevel); err == nil {
 		d.level.Set(level)
 	}
-	var changed, needRestart []string
+	var changedKeys, restartKeys []string
 	for _, s := range config.Settings() {
-		if s.Format(&next.Values) == s.Format(&d.settings.Values) {
+		if s.Format(&newSettings.Values) == s.Format(&d.settings.Values) {
 			continue
 		}
 		if s.Reloadable {
-			changed = append(changed, s.Key())
+			changedKeys = append(changedKeys, s.Key())
 		} else {
-			needRestart = append(needRestart, s.Key())
+			restartKeys = append(restartKeys, s.Key())
 		}
 	}
-	d.settings = next
-	d.log.Info("reloaded settings", "changed", changed, "after_restart", needRestart)
+	d.settings = newSettings
+	d.log.Info("reloaded settings", "changed", changedKeys, "after_restart", restartKeys)
 }
 
 // auditReopenTimeout limits the time to reopen the audit log.

@@ -22,32 +22,32 @@ import (
 )
 
 const (
-	formationSize = 5
+	bootstrapSize = 5
 	faultInterval = 5 * time.Millisecond
 	faultDuration = 4 * time.Second // duration of the fault injection phase
-	// formationTimeout starts when the faults end. It allows for two rounds of joining, each with
-	// 10s until a learner is promoted.
-	formationTimeout = 90 * time.Second
+	// bootstrapTimeout limits the time from the last fault until the cluster is complete. It allows
+	// for two rounds of joining; each round takes 10s before a learner is promoted.
+	bootstrapTimeout = 90 * time.Second
 )
 
-// A formation is one randomized run in which five processes form a cluster. Each process has its
-// own address in 127.0.0.0/8.
-type formation struct {
+// A bootstrapRun is one randomized run in which five processes bootstrap a cluster. Each process
+// has its own address in 127.0.0.0/8.
+type bootstrapRun struct {
 	t            *testing.T
 	rng          *rand.Rand
 	mode         string // bootstrap mode: list, init or expect
 	dir          string
 	network      string // first three octets of all addresses
-	nodes        []*formingNode
+	nodes        []*bootstrapNode
 	initNodes    []int // indexes of the nodes that receive "cluster init"
-	counts       map[string]int64
+	eventCounts  map[string]int64
 	raced        bool   // bootstrap attempts overlapped, or a node was killed
-	cluster      string // first cluster ID found in a data directory
+	clusterID    string // first cluster ID found in a data directory
 	initCommands []*process
 }
 
-// A formingNode is one node of a formation. It persists across restarts of its process.
-type formingNode struct {
+// A bootstrapNode is one node of a bootstrapRun. It persists across restarts of its process.
+type bootstrapNode struct {
 	name         string
 	args         []string
 	dir          string
@@ -75,26 +75,26 @@ func TestFormingProcesses(t *testing.T) {
 	if testing.Short() {
 		t.Skip("skipping in short mode: too slow with the race detector")
 	}
-	n, first := envNumber(t, "LOCKD_FORMING", 1), envNumber(t, "LOCKD_SEED", 1)
+	n, firstSeed := envNumber(t, "LOCKD_FORMING", 1), envNumber(t, "LOCKD_SEED", 1)
 	runs := 0
 	counts, modes := map[string]int64{}, map[string]int{}
-	var longest time.Duration
-	for seed := first; seed < first+n; seed++ {
+	var maxElapsed time.Duration
+	for seed := firstSeed; seed < firstSeed+n; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			f := newFormation(t, seed)
-			elapsed := f.run()
-			longest = max(longest, elapsed)
+			r := newBootstrapRun(t, seed)
+			elapsed := r.run()
+			maxElapsed = max(maxElapsed, elapsed)
 			runs++
-			modes[f.mode]++
-			if f.raced {
-				modes[f.mode+", raced"]++
+			modes[r.mode]++
+			if r.raced {
+				modes[r.mode+", raced"]++
 			}
-			for event, k := range f.counts {
+			for event, k := range r.eventCounts {
 				counts[event] += k
 			}
 		})
 	}
-	t.Logf("%d runs: modes %v; events %v; five voters at most %v after the last fault", runs, modes, counts, longest)
+	t.Logf("%d runs: modes %v; events %v; five voters at most %v after the last fault", runs, modes, counts, maxElapsed)
 }
 
 func envNumber(t *testing.T, name string, fallback uint64) uint64 {
@@ -110,57 +110,60 @@ func envNumber(t *testing.T, name string, fallback uint64) uint64 {
 	return n
 }
 
-func newFormation(t *testing.T, seed uint64) *formation {
+func newBootstrapRun(t *testing.T, seed uint64) *bootstrapRun {
 	t.Helper()
-	f := &formation{
-		t:       t,
-		rng:     rand.New(rand.NewPCG(seed, 20)),
-		dir:     t.TempDir(),
-		network: loopbackNet(t),
-		counts:  map[string]int64{},
+	r := &bootstrapRun{
+		t:           t,
+		rng:         rand.New(rand.NewPCG(seed, 20)),
+		dir:         t.TempDir(),
+		network:     loopbackNet(t),
+		eventCounts: map[string]int64{},
 	}
-	f.mode = []string{"expect", "init", "list"}[(seed-1)%3]
-	key := f.writeKey("gossip.key")
-	if f.mode == "init" {
-		f.initNodes = f.rng.Perm(formationSize)[:1+f.rng.IntN(2)]
+	r.mode = []string{"expect", "init", "list"}[(seed-1)%3]
+	key := r.writeKey("gossip.key")
+	if r.mode == "init" {
+		r.initNodes = r.rng.Perm(bootstrapSize)[:1+r.rng.IntN(2)]
 	}
-	var list []string
-	for i := range formationSize {
-		list = append(list, fmt.Sprintf("n%d=%s:7401", i+1, f.host(i)))
+	var members []string
+	for i := range bootstrapSize {
+		members = append(members, fmt.Sprintf("n%d=%s:7401", i+1, r.host(i)))
 	}
-	maxDelay := []time.Duration{0, 300 * time.Millisecond, 2 * time.Second}[f.rng.IntN(3)]
-	for i := range formationSize {
-		seeds := []string{f.host(0), f.host(1)}
-		for _, j := range f.initNodes {
-			seeds = append(seeds, f.host(j))
+	maxDelay := []time.Duration{0, 300 * time.Millisecond, 2 * time.Second}[r.rng.IntN(3)]
+	for i := range bootstrapSize {
+		seeds := []string{r.host(0), r.host(1)}
+		for _, j := range r.initNodes {
+			seeds = append(seeds, r.host(j))
 		}
-		n := f.addNode(i, maxDelay, "--gossip-key-file", key, "--join", strings.Join(seeds, ","))
-		switch f.mode {
+		n := r.addNode(i, maxDelay, "--gossip-key-file", key, "--join", strings.Join(seeds, ","))
+		switch r.mode {
 		case "list":
-			n.args = append(n.args, "--initial-cluster", strings.Join(list, ","))
+			n.args = append(n.args, "--initial-cluster", strings.Join(members, ","))
 		case "expect":
-			n.args = append(n.args, "--bootstrap-expect", strconv.Itoa(formationSize))
+			n.args = append(n.args, "--bootstrap-expect", strconv.Itoa(bootstrapSize))
 		}
 	}
-	outsiderArgs := []string{"--join", f.host(0) + "," + f.host(1), "--bootstrap-expect", strconv.Itoa(formationSize)}
-	switch f.rng.IntN(3) {
-	case 0:
-		args := append(outsiderArgs, "--gossip-key-file", f.writeKey("other.key"))
-		f.addNode(formationSize, maxDelay, args...).wrongSetting = "key"
-	case 1:
-		args := append(outsiderArgs, "--gossip-key-file", key, "--cluster-name", "another")
-		f.addNode(formationSize, maxDelay, args...).wrongSetting = "cluster name"
+	misconfiguredArgs := []string{
+		"--join", r.host(0) + "," + r.host(1), "--bootstrap-expect", strconv.Itoa(bootstrapSize),
 	}
-	return f
+	switch r.rng.IntN(3) {
+	case 0:
+		args := append(misconfiguredArgs, "--gossip-key-file", r.writeKey("other.key"))
+		r.addNode(bootstrapSize, maxDelay, args...).wrongSetting = "key"
+	case 1:
+		args := append(misconfiguredArgs, "--gossip-key-file", key, "--cluster-name", "another")
+		r.addNode(bootstrapSize, maxDelay, args...).wrongSetting = "cluster name"
+	}
+	return r
 }
 
-// loopbackNet reserves a /24 network in 127.0.0.0/8 and returns its first three octets. The
-// reservation is a listener, so it excludes only other callers of this function.
+// loopbackNet reserves a /24 network in 127.0.0.0/8 and returns its first three octets. It reserves
+// the network by listening on a fixed port, which keeps only other callers of this function from
+// using it.
 func loopbackNet(t *testing.T) string {
 	t.Helper()
-	const tries = 100
+	const maxAttempts = 100
 	var err error
-	for range tries {
+	for range maxAttempts {
 		prefix := fmt.Sprintf("127.%d.%d", 1+rand.IntN(254), rand.IntN(256))
 		var l net.Listener
 		if l, err = new(net.ListenConfig).Listen(t.Context(), "tcp", prefix+".1:7398"); err == nil {
@@ -172,107 +175,107 @@ func loopbackNet(t *testing.T) string {
 	return ""
 }
 
-func (f *formation) host(i int) string { return fmt.Sprintf("%s.%d", f.network, i+1) }
+func (r *bootstrapRun) host(i int) string { return fmt.Sprintf("%s.%d", r.network, i+1) }
 
-func (f *formation) writeKey(name string) string {
-	f.t.Helper()
-	file := filepath.Join(f.dir, name)
+func (r *bootstrapRun) writeKey(name string) string {
+	r.t.Helper()
+	file := filepath.Join(r.dir, name)
 	if err := os.WriteFile(file, []byte(membership.NewKey().String()+"\n"), 0o600); err != nil {
-		f.t.Fatal(err)
+		r.t.Fatal(err)
 	}
 	return file
 }
 
-func (f *formation) addNode(i int, maxDelay time.Duration, args ...string) *formingNode {
-	host := f.host(i)
-	n := &formingNode{
+func (r *bootstrapRun) addNode(i int, maxDelay time.Duration, args ...string) *bootstrapNode {
+	host := r.host(i)
+	n := &bootstrapNode{
 		name:    fmt.Sprintf("n%d", i+1),
-		dir:     filepath.Join(f.dir, fmt.Sprint(i)),
+		dir:     filepath.Join(r.dir, fmt.Sprint(i)),
 		host:    host,
-		startAt: time.Now().Add(f.randomDuration(maxDelay)),
+		startAt: time.Now().Add(r.randomDuration(maxDelay)),
 	}
 	n.args = append([]string{
 		"serve", "--name", n.name, "--data-dir", n.dir, "--min-free", "32MiB", "--listen-client",
 		host + ":7400", "--listen-raft", host + ":7401", "--listen-gossip", host + ":7402", "--listen-http",
 		host + ":7403",
 	}, args...)
-	f.nodes = append(f.nodes, n)
+	r.nodes = append(r.nodes, n)
 	return n
 }
 
-func (f *formation) randomDuration(d time.Duration) time.Duration {
-	return time.Duration(f.rng.Int64N(int64(d) + 1))
+func (r *bootstrapRun) randomDuration(d time.Duration) time.Duration {
+	return time.Duration(r.rng.Int64N(int64(d) + 1))
 }
 
 // run injects faults, waits until all nodes are voters, and returns the duration of that wait.
-func (f *formation) run() time.Duration {
-	defer f.shutDown()
+func (r *bootstrapRun) run() time.Duration {
+	defer r.shutDown()
 	tick := time.NewTicker(faultInterval)
 	defer tick.Stop()
 	start := time.Now()
-	nextInit := start.Add(f.randomDuration(faultDuration / 2))
-	initInterval := 50*time.Millisecond + f.randomDuration(500*time.Millisecond)
+	nextInit := start.Add(r.randomDuration(faultDuration / 2))
+	initInterval := 50*time.Millisecond + r.randomDuration(500*time.Millisecond)
 	for time.Since(start) < faultDuration {
 		<-tick.C
-		f.startDueNodes(time.Now())
-		f.checkSingleCluster()
-		f.maybeKill()
-		if len(f.initNodes) > 0 && time.Now().After(nextInit) {
-			f.runInit()
+		r.startDueNodes(time.Now())
+		r.checkSingleCluster()
+		r.maybeKill()
+		if len(r.initNodes) > 0 && time.Now().After(nextInit) {
+			r.runInit()
 			nextInit = time.Now().Add(initInterval)
 		}
 	}
 	faultsEnded := time.Now()
-	for _, n := range f.nodes {
+	for _, n := range r.nodes {
 		n.startAt = time.Time{}
 	}
-	timeout := time.NewTimer(formationTimeout)
+	timeout := time.NewTimer(bootstrapTimeout)
 	defer timeout.Stop()
 	pending := []string{"no status was requested"}
 	for poll := time.NewTicker(100 * time.Millisecond); pending != nil; {
 		select {
 		case <-poll.C:
 		case <-timeout.C:
-			f.t.Fatalf("cluster is incomplete %v after the last fault: %v", formationTimeout, pending)
+			r.t.Fatalf("cluster is incomplete %v after the last fault: %v", bootstrapTimeout, pending)
 		}
-		f.startDueNodes(time.Now())
-		f.checkSingleCluster()
-		if f.cluster == "" && len(f.initNodes) > 0 && time.Now().After(nextInit) {
-			f.runInit()
+		r.startDueNodes(time.Now())
+		r.checkSingleCluster()
+		if r.clusterID == "" && len(r.initNodes) > 0 && time.Now().After(nextInit) {
+			r.runInit()
 			nextInit = time.Now().Add(initInterval + time.Second)
 		}
-		if pending = f.pendingNodes(); pending == nil {
+		if pending = r.pendingNodes(); pending == nil {
 			poll.Stop()
 		}
 	}
 	elapsed := time.Since(faultsEnded)
-	f.verify()
+	r.verify()
 	return elapsed
 }
 
 // startDueNodes starts each stopped node whose start time has passed.
-func (f *formation) startDueNodes(now time.Time) {
-	for _, n := range f.nodes {
+func (r *bootstrapRun) startDueNodes(now time.Time) {
+	for _, n := range r.nodes {
 		if n.process != nil {
 			select {
 			case <-n.process.exited:
-				f.t.Fatalf("%s exited unexpectedly: %s", n.name, n.process.stderr.String())
+				r.t.Fatalf("%s exited unexpectedly: %s", n.name, n.process.stderr.String())
 			default:
 			}
 			continue
 		}
 		if now.After(n.startAt) {
-			n.process = newProcess(f.t, n.host+":7400", n.args...).start()
+			n.process = newProcess(r.t, n.host+":7400", n.args...).start()
 			n.logs = append(n.logs, &n.process.stderr)
 		}
 	}
 }
 
 // checkSingleCluster fails the test if the data directories contain more than one cluster ID.
-func (f *formation) checkSingleCluster() {
-	f.t.Helper()
+func (r *bootstrapRun) checkSingleCluster() {
+	r.t.Helper()
 	founders := 0
-	for _, n := range f.nodes {
+	for _, n := range r.nodes {
 		d := n.readNodeFile()
 		if d.Promise != nil && d.Promise.Founder.Node == d.ID && !d.Founded {
 			founders++
@@ -280,17 +283,17 @@ func (f *formation) checkSingleCluster() {
 		if !d.Founded || d.ClusterID == "" {
 			continue
 		}
-		if f.cluster == "" {
-			f.cluster = d.ClusterID
+		if r.clusterID == "" {
+			r.clusterID = d.ClusterID
 		}
-		if d.ClusterID != f.cluster {
-			f.t.Fatalf("found two clusters: %s on %s, and %s", d.ClusterID, n.name, f.cluster)
+		if d.ClusterID != r.clusterID {
+			r.t.Fatalf("found two clusters: %s on %s, and %s", d.ClusterID, n.name, r.clusterID)
 		}
 	}
-	f.raced = f.raced || founders > 1
+	r.raced = r.raced || founders > 1
 }
 
-func (n *formingNode) readNodeFile() (d nodeFile) {
+func (n *bootstrapNode) readNodeFile() (d nodeFile) {
 	b, err := os.ReadFile(filepath.Join(n.dir, "node.json"))
 	if err == nil {
 		_ = json.Unmarshal(b, &d) // the file is replaced atomically
@@ -300,49 +303,49 @@ func (n *formingNode) readNodeFile() (d nodeFile) {
 
 // maybeKill occasionally kills a process. It prefers nodes that are taking part in a bootstrap
 // attempt.
-func (f *formation) maybeKill() {
-	n := f.nodes[f.rng.IntN(formationSize)]
+func (r *bootstrapRun) maybeKill() {
+	n := r.nodes[r.rng.IntN(bootstrapSize)]
 	probability := 0.004
 	d := n.readNodeFile()
 	if d.Promise != nil {
 		probability = 0.15
 	}
-	// A node that competes with another "cluster init" is spared until all such nodes have a
+	// If "cluster init" runs on several nodes, do not kill any of them until they all have a
 	// cluster.
-	competing := len(f.initNodes) > 1 && slices.Contains(f.initNodes, slices.Index(f.nodes, n))
-	if n.process == nil || competing && !f.initNodesHaveCluster() || f.counts["crash"] >= 8 ||
-		f.rng.Float64() >= probability {
+	competing := len(r.initNodes) > 1 && slices.Contains(r.initNodes, slices.Index(r.nodes, n))
+	if n.process == nil || competing && !r.initNodesHaveCluster() || r.eventCounts["crash"] >= 8 ||
+		r.rng.Float64() >= probability {
 		return
 	}
 	_ = n.process.Process.Kill()
 	<-n.process.exited
-	n.process, n.startAt = nil, time.Now().Add(f.randomDuration(time.Second))
-	f.counts["crash"]++
-	f.raced = true
+	n.process, n.startAt = nil, time.Now().Add(r.randomDuration(time.Second))
+	r.eventCounts["crash"]++
+	r.raced = true
 }
 
 // initNodesHaveCluster reports whether every node that receives "cluster init" has a cluster.
-func (f *formation) initNodesHaveCluster() bool {
-	return !slices.ContainsFunc(f.initNodes, func(i int) bool { return !f.nodes[i].readNodeFile().Founded })
+func (r *bootstrapRun) initNodesHaveCluster() bool {
+	return !slices.ContainsFunc(r.initNodes, func(i int) bool { return !r.nodes[i].readNodeFile().Founded })
 }
 
 // runInit starts "cluster init" concurrently on each running node in initNodes.
-func (f *formation) runInit() {
-	for _, i := range f.initNodes {
-		if n := f.nodes[i]; n.process != nil {
-			f.initCommands = append(f.initCommands,
-				newProcess(f.t, "", "cluster", "init", "--http", n.host+":7403").start())
-			f.counts["cluster init"]++
+func (r *bootstrapRun) runInit() {
+	for _, i := range r.initNodes {
+		if n := r.nodes[i]; n.process != nil {
+			r.initCommands = append(r.initCommands,
+				newProcess(r.t, "", "cluster", "init", "--http", n.host+":7403").start())
+			r.eventCounts["cluster init"]++
 		}
 	}
 }
 
 // pendingNodes describes the nodes that are not yet voters in one cluster with a common leader. It
 // returns nil once the cluster is complete.
-func (f *formation) pendingNodes() (list []string) {
+func (r *bootstrapRun) pendingNodes() (descriptions []string) {
 	leaders, incarnations := map[string]bool{}, map[string]bool{}
-	for _, n := range f.nodes[:formationSize] {
-		s, err := n.status(f.t.Context())
+	for _, n := range r.nodes[:bootstrapSize] {
+		s, err := n.status(r.t.Context())
 		voter := slices.ContainsFunc(s.Nodes,
 			func(member lockd.NodeState) bool { return member.ID == s.ID && member.Voter })
 		if s.Cluster != "" {
@@ -350,17 +353,18 @@ func (f *formation) pendingNodes() (list []string) {
 		}
 		leaders[s.Leader] = true
 		if err != nil || !voter || s.Leader == "" {
-			list = append(list, fmt.Sprintf("%s has role %s, cluster %q and leader %q (error: %v)", n.name, s.Role,
-				s.Cluster, s.Leader, err))
+			descriptions = append(descriptions,
+				fmt.Sprintf("%s has role %s, cluster %q and leader %q (error: %v)",
+					n.name, s.Role, s.Cluster, s.Leader, err))
 		}
 	}
-	if list == nil && (len(leaders) > 1 || len(incarnations) > 1) {
-		list = []string{fmt.Sprintf("nodes disagree: leaders %v, incarnations %v", leaders, incarnations)}
+	if descriptions == nil && (len(leaders) > 1 || len(incarnations) > 1) {
+		descriptions = []string{fmt.Sprintf("nodes disagree: leaders %v, incarnations %v", leaders, incarnations)}
 	}
-	return list
+	return descriptions
 }
 
-func (n *formingNode) status(ctx context.Context) (s lockd.NodeStatus, err error) {
+func (n *bootstrapNode) status(ctx context.Context) (s lockd.NodeStatus, err error) {
 	ctx, cancel := context.WithTimeout(ctx, adminclient.StatusTimeout)
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.host+":7403/status", nil)
@@ -376,13 +380,13 @@ func (n *formingNode) status(ctx context.Context) (s lockd.NodeStatus, err error
 }
 
 // verify acquires a lock via each node, and checks that the misconfigured node was rejected.
-func (f *formation) verify() {
-	for _, n := range f.nodes[:formationSize] {
+func (r *bootstrapRun) verify() {
+	for _, n := range r.nodes[:bootstrapSize] {
 		c, err := client.New(client.Config{Endpoints: []string{n.host + ":7400"}, Identity: "the-test"})
 		if err != nil {
-			f.t.Fatal(err)
+			r.t.Fatal(err)
 		}
-		ctx, cancel := context.WithTimeout(f.t.Context(), testTimeout)
+		ctx, cancel := context.WithTimeout(r.t.Context(), testTimeout)
 		l, err := c.TryLock(ctx, "through/"+n.name)
 		if err == nil {
 			err = l.Unlock(ctx)
@@ -392,15 +396,15 @@ func (f *formation) verify() {
 		}
 		cancel()
 		if err != nil {
-			f.t.Errorf("lock via %s: %v", n.name, err)
+			r.t.Errorf("lock via %s: %v", n.name, err)
 		}
 	}
-	for _, n := range f.nodes[formationSize:] {
+	for _, n := range r.nodes[bootstrapSize:] {
 		if d := n.readNodeFile(); d.ClusterID != "" || d.Founded {
-			f.t.Errorf("node with the wrong %s joined a cluster: %+v", n.wrongSetting, d)
+			r.t.Errorf("node with the wrong %s joined a cluster: %+v", n.wrongSetting, d)
 		}
-		waitFor(f.t, "a log message about the wrong "+n.wrongSetting, func() bool {
-			return slices.ContainsFunc(f.nodes, func(m *formingNode) bool {
+		waitFor(r.t, "a log message about the wrong "+n.wrongSetting, func() bool {
+			return slices.ContainsFunc(r.nodes, func(m *bootstrapNode) bool {
 				return slices.ContainsFunc(m.logs, func(s *syncBuffer) bool {
 					text := s.String()
 					return strings.Contains(text, "gossip join rejected") && strings.Contains(text, n.wrongSetting)
@@ -411,24 +415,24 @@ func (f *formation) verify() {
 }
 
 // shutDown kills all processes, and prints their logs if the test has failed.
-func (f *formation) shutDown() {
-	for _, n := range f.nodes {
+func (r *bootstrapRun) shutDown() {
+	for _, n := range r.nodes {
 		if n.process != nil {
 			_ = n.process.Process.Kill()
 			<-n.process.exited
 		}
 	}
-	for _, p := range f.initCommands {
+	for _, p := range r.initCommands {
 		<-p.exited
 	}
-	if !f.t.Failed() {
+	if !r.t.Failed() {
 		return
 	}
-	for _, n := range f.nodes {
+	for _, n := range r.nodes {
 		for i, s := range n.logs {
 			const maxLogBytes = 3000
 			text := s.String()
-			f.t.Logf("%s, process %d:\n%s", n.name, i+1, text[max(0, len(text)-maxLogBytes):])
+			r.t.Logf("%s, process %d:\n%s", n.name, i+1, text[max(0, len(text)-maxLogBytes):])
 		}
 	}
 }

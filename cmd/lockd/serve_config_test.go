@@ -88,8 +88,8 @@ func TestConfigFileVariants(t *testing.T) {
 		utf16 = append(utf16, b, 0)
 	}
 	for name, text := range map[string]string{
-		"plain": plain, "byte order mark": "\ufeff" + plain, "UTF-16": string(utf16), "CRLF": strings.ReplaceAll(plain,
-			"\n", "\r\n"),
+		"plain": plain, "byte order mark": "\ufeff" + plain, "UTF-16": string(utf16),
+		"CRLF":               strings.ReplaceAll(plain, "\n", "\r\n"),
 		"trailing separator": plain + "---\n", "document end marker": plain + "...\n",
 	} {
 		stdout, stderr, code := runCheckConfig(t, "--config", writeFile(t, "lockd.yaml", text))
@@ -132,8 +132,8 @@ func TestEmptyVariablesAreIgnored(t *testing.T) {
 	}
 }
 
-// TestSettingPrecedence checks the order flag, environment, file, default, and that the output
-// names the source of each value.
+// TestSettingPrecedence checks that a flag overrides the environment, which overrides the file,
+// which overrides the default. It also checks that the output names the source of each value.
 func TestSettingPrecedence(t *testing.T) {
 	file := writeFile(t, "lockd.yaml", "name: file\ncluster_name: file\ndata_dir: file\nmin_free: 1GiB\n")
 	t.Setenv("LOCKD_NAME", "env")
@@ -169,7 +169,7 @@ func TestPrintedSettingsRoundTrip(t *testing.T) {
 	if code != 0 {
 		t.Fatalf("command failed: %s", stderr)
 	}
-	strip := func(text string) string {
+	stripComments := func(text string) string {
 		var b strings.Builder
 		for line := range strings.Lines(text) {
 			setting, _, _ := strings.Cut(line, " # ")
@@ -177,7 +177,7 @@ func TestPrintedSettingsRoundTrip(t *testing.T) {
 		}
 		return b.String()
 	}
-	if diff := cmp.Diff(strip(stdout), strip(reprinted)); diff != "" {
+	if diff := cmp.Diff(stripComments(stdout), stripComments(reprinted)); diff != "" {
 		t.Errorf("mismatch (-want +got):\n%s", diff)
 	}
 }

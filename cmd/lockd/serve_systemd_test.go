@@ -22,8 +22,8 @@ func TestSystemdUnit(t *testing.T) {
 		return string(text)
 	}
 	unit := read("lockd.service")
-	for _, line := range regexp.MustCompile(`(?m)^(?:Environment=|#)(LOCKD_\w+)=(.*)$`).FindAllStringSubmatch(unit+
-		read("lockd.env"), -1) {
+	variablePattern := regexp.MustCompile(`(?m)^(?:Environment=|#)(LOCKD_\w+)=(.*)$`)
+	for _, line := range variablePattern.FindAllStringSubmatch(unit+read("lockd.env"), -1) {
 		if line[1] == "LOCKD_CONFIG" {
 			line[2] = writeFile(t, "lockd.yaml", "name: n1\n")
 		}
@@ -42,9 +42,8 @@ func TestSystemdUnit(t *testing.T) {
 		t.Fatal(err)
 	}
 	file := writeFile(t, "lockd.service", strings.ReplaceAll(unit, "/usr/bin/lockd", program))
-	if output, err := exec.CommandContext(t.Context(), "systemd-analyze", "verify", file).
-		CombinedOutput(); err != nil ||
-		len(output) > 0 {
+	output, err := exec.CommandContext(t.Context(), "systemd-analyze", "verify", file).CombinedOutput()
+	if err != nil || len(output) > 0 {
 		t.Errorf("systemd-analyze verify: %v: %s", err, output)
 	}
 }

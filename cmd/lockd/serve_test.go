@@ -50,20 +50,20 @@ func newServeProcess(t *testing.T, args ...string) (*process, <-chan logRecord) 
 // waitForLog returns the next record with the given message, and discards the records before it.
 func waitForLog(t *testing.T, records <-chan logRecord, message string) logRecord {
 	t.Helper()
-	var seen []any
+	var skippedMessages []any
 	timeout := time.After(testTimeout)
 	for {
 		select {
 		case r, ok := <-records:
 			if !ok {
-				t.Fatalf("log ended without %q; got %v", message, seen)
+				t.Fatalf("log ended without %q; got %v", message, skippedMessages)
 			}
 			if r["msg"] == message {
 				return r
 			}
-			seen = append(seen, r["msg"])
+			skippedMessages = append(skippedMessages, r["msg"])
 		case <-timeout:
-			t.Fatalf("timed out waiting for log message %q; got %v", message, seen)
+			t.Fatalf("timed out waiting for log message %q; got %v", message, skippedMessages)
 		}
 	}
 }
@@ -95,11 +95,11 @@ func TestServe(t *testing.T) {
 			t.Fatalf("got notification %q, want a timeout extension or READY=1", got)
 		}
 	}
-	client, ok := serving["client"].(string)
+	endpoint, ok := serving["client"].(string)
 	if !ok {
 		t.Fatalf("log record has no client address: %v", serving)
 	}
-	if _, stderr, code := runSubprocess(t, client, "lock", "a", "--", "true"); code != 0 {
+	if _, stderr, code := runSubprocess(t, endpoint, "lock", "a", "--", "true"); code != 0 {
 		t.Errorf("got exit code %d (want 0), stderr: %s", code, stderr)
 	}
 
@@ -140,11 +140,11 @@ func TestServeDev(t *testing.T) {
 	p, log := newServeProcess(t, "--dev")
 	p.Dir = t.TempDir()
 	p.start()
-	client, ok := waitForLog(t, log, "serving")["client"].(string)
+	endpoint, ok := waitForLog(t, log, "serving")["client"].(string)
 	if !ok {
 		t.Fatal("log record has no client address")
 	}
-	stdout, stderr, code := runSubprocess(t, client, "status")
+	stdout, stderr, code := runSubprocess(t, endpoint, "status")
 	if code != 0 || !strings.Contains(stdout, "leader") {
 		t.Errorf("got exit code %d (want 0), output:\n%s%s", code, stdout, stderr)
 	}
@@ -218,8 +218,8 @@ func TestServeSecondSignal(t *testing.T) {
 // container's CPU quota, rather than on the number of CPUs. An explicit GOMAXPROCS is kept.
 func TestRaiseGOMAXPROCS(t *testing.T) {
 	t.Setenv("GOMAXPROCS", "")
-	before := runtime.GOMAXPROCS(0)
-	defer runtime.GOMAXPROCS(before)
+	originalProcs := runtime.GOMAXPROCS(0)
+	defer runtime.GOMAXPROCS(originalProcs)
 	procs := runtime.NumCPU() + 5
 	runtime.GOMAXPROCS(procs)
 	if raiseGOMAXPROCS(); runtime.GOMAXPROCS(0) != procs+config.DiskThreads {

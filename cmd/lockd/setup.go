@@ -67,8 +67,8 @@ func (p *program) setupCommand() *cli.Command {
 type clusterFiles struct {
 	caCert, gossipKey, rules []byte
 
-	seeds  []string
-	expect int // bootstrap_expect; 0 for nodes that join a running cluster
+	seeds           []string
+	bootstrapExpect int // 0 for nodes that join a running cluster
 }
 
 // setupNode is a node and the IP address that it listens on.
@@ -91,11 +91,11 @@ func runSetup(_ context.Context, c *cmdContext) error {
 	if err != nil {
 		return err
 	}
-	var shared *clusterFiles
+	var common *clusterFiles
 	if c.flags.IsSet("join") {
-		shared, err = b.loadClusterFiles(c.flags.StringSlice("join"))
+		common, err = b.loadClusterFiles(c.flags.StringSlice("join"))
 	} else {
-		shared, err = b.createClusterFiles(nodes)
+		common, err = b.createClusterFiles(nodes)
 	}
 	if err != nil {
 		return err
@@ -105,7 +105,7 @@ func runSetup(_ context.Context, c *cmdContext) error {
 		if err != nil {
 			return err
 		}
-		archive, err := nodeArchive(node, b.cluster(), issued, shared)
+		archive, err := nodeArchive(node, b.cluster(), issued, common)
 		if err != nil {
 			return fmt.Errorf("create archive for %s: %w", node.name, err)
 		}
@@ -158,13 +158,13 @@ func (b *certBatch) createClusterFiles(nodes []setupNode) (*clusterFiles, error)
 	if err := b.createCA(b.now.AddDate(0, 0, max(b.days, defaultCADays))); err != nil {
 		return nil, err
 	}
-	shared := &clusterFiles{
+	common := &clusterFiles{
 		caCert: b.files[0].Data, gossipKey: []byte(membership.NewKey().String() + "\n"), rules: []byte(initialRules),
-		expect: len(nodes),
+		bootstrapExpect: len(nodes),
 	}
 	var endpoints []string
 	for _, node := range nodes {
-		shared.seeds = append(shared.seeds, node.address(lockd.DefaultListenGossip))
+		common.seeds = append(common.seeds, node.address(lockd.DefaultListenGossip))
 		endpoints = append(endpoints, node.address(lockd.DefaultListenClient))
 	}
 	dir, err := filepath.Abs(b.dir)
@@ -172,10 +172,10 @@ func (b *certBatch) createClusterFiles(nodes []setupNode) (*clusterFiles, error)
 		return nil, err
 	}
 	b.files = append(b.files,
-		certfile.File{Path: b.path(gossipKeyFile), Kind: "gossip key", Secret: true, Data: shared.gossipKey},
-		certfile.File{Path: b.path(accessFile), Kind: "access rules", Data: shared.rules},
+		certfile.File{Path: b.path(gossipKeyFile), Kind: "gossip key", Secret: true, Data: common.gossipKey},
+		certfile.File{Path: b.path(accessFile), Kind: "access rules", Data: common.rules},
 		certfile.File{Path: b.path(adminName + ".env"), Kind: "shell variables", Data: adminEnv(dir, endpoints)})
-	return shared, b.addClient(adminName)
+	return common, b.addClient(adminName)
 }
 
 // loadClusterFiles reads and validates the files of an existing cluster.
@@ -193,20 +193,20 @@ func (b *certBatch) loadClusterFiles(seeds []string) (*clusterFiles, error) {
 		return nil, err
 	}
 	// Encoding the certificates again omits any private key that is stored in the same file.
-	shared := &clusterFiles{seeds: seeds, caCert: certs.Encode(authorities...)}
-	if shared.gossipKey, err = textfile.Read(b.path(gossipKeyFile)); err != nil {
+	common := &clusterFiles{seeds: seeds, caCert: certs.Encode(authorities...)}
+	if common.gossipKey, err = textfile.Read(b.path(gossipKeyFile)); err != nil {
 		return nil, err
 	}
-	if _, err := membership.ParseKey(string(shared.gossipKey)); err != nil {
+	if _, err := membership.ParseKey(string(common.gossipKey)); err != nil {
 		return nil, fmt.Errorf("%s: %w", b.path(gossipKeyFile), err)
 	}
-	if shared.rules, err = textfile.Read(b.path(accessFile)); err != nil {
+	if common.rules, err = textfile.Read(b.path(accessFile)); err != nil {
 		return nil, err
 	}
-	if _, err := access.Parse(shared.rules); err != nil {
+	if _, err := access.Parse(common.rules); err != nil {
 		return nil, fmt.Errorf("%s: %w", b.path(accessFile), err)
 	}
-	return shared, nil
+	return common, nil
 }
 
 // adminEnv returns a shell script that selects the cluster and the administrator's certificate.
@@ -223,7 +223,7 @@ func adminEnv(dir string, endpoints []string) []byte {
 	return script
 }
 
-// The layout of the packaged systemd unit.
+// Paths, user and file mode that the packaged systemd unit uses.
 const (
 	configDir   = "/etc/lockd"
 	unitDataDir = "/var/lib/lockd"
@@ -258,13 +258,13 @@ type nodeConfig struct {
 // nodeArchive returns a tar archive of a node's configuration directory. The archive records the
 // owner of each file by name, so extracting it as root makes the keys readable by the service user
 // only. It has no directory entry, which leaves the permissions of the directory unchanged.
-func nodeArchive(node setupNode, cluster string, issued *certs.Issued, shared *clusterFiles) ([]byte, error) {
+func nodeArchive(node setupNode, cluster string, issued *certs.Issued, common *clusterFiles) ([]byte, error) {
 	const dir = configDir + "/"
 	cfg, err := yaml.Marshal(nodeConfig{
 		Name: node.name, ClusterName: cluster, DataDir: unitDataDir,
 		ListenClient: node.address(lockd.DefaultListenClient), ListenRaft: node.address(lockd.DefaultListenRaft),
 		ListenGossip: node.address(lockd.DefaultListenGossip), ListenHTTP: node.address(lockd.DefaultListenHTTP),
-		Join: shared.seeds, BootstrapExpect: shared.expect, GossipKeyFile: dir + gossipKeyFile,
+		Join: common.seeds, BootstrapExpect: common.bootstrapExpect, GossipKeyFile: dir + gossipKeyFile,
 		TLSCert: dir + "node.pem", TLSKey: dir + "node.key", TLSCA: dir + "ca.pem", TLSClientCA: dir + "ca.pem",
 		AccessFile: dir + accessFile, NoLoopbackTrust: true, Audit: auditLog,
 	})
@@ -276,11 +276,11 @@ func nodeArchive(node setupNode, cluster string, issued *certs.Issued, shared *c
 	for _, f := range []certfile.File{
 		{Path: "lockd.env", Data: fmt.Appendf(nil, "LOCKD_CONFIG=%slockd.yaml\n", dir)},
 		{Path: "lockd.yaml", Data: cfg},
-		{Path: accessFile, Data: shared.rules},
-		{Path: "ca.pem", Data: shared.caCert},
+		{Path: accessFile, Data: common.rules},
+		{Path: "ca.pem", Data: common.caCert},
 		{Path: "node.pem", Data: issued.CertPEM},
 		{Path: "node.key", Data: issued.KeyPEM, Secret: true},
-		{Path: gossipKeyFile, Data: shared.gossipKey, Secret: true},
+		{Path: gossipKeyFile, Data: common.gossipKey, Secret: true},
 	} {
 		header := &tar.Header{
 			Name: f.Path, Size: int64(len(f.Data)), ModTime: time.Now().Truncate(time.Second),

@@ -20,8 +20,8 @@ func (p *program) slotsCommand() *cli.Command {
 of all clients. Current holders keep their slots; after a decrease, no slot is
 granted until enough of them have been released.
 
-"reset" removes the override. The clients' value applies again once the lock is
-idle.
+"reset" removes the override. The --slots value of the clients applies again
+once the lock has no holders or waiters.
 
 Examples:
 lockd slots gpu 6
@@ -50,7 +50,7 @@ func runSlots(ctx context.Context, c *cmdContext) error {
 		case err != nil:
 			return err
 		case slots == 0:
-			c.Infof("reset the slots of %q; the clients' value applies once the lock is idle", args[0])
+			c.Infof("reset the slots of %q; the --slots value of the clients applies once the lock is idle", args[0])
 		default:
 			c.Infof("%q now has %d slots", args[0], slots)
 		}

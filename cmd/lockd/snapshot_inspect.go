@@ -32,20 +32,21 @@ lockd snapshot inspect lockd.snap -o json`,
 
 // snapshotView is the JSON output of "lockd snapshot inspect".
 type snapshotView struct {
-	File        string   `json:"file"`
-	Bytes       int64    `json:"bytes"`
-	Saved       string   `json:"saved_at"`
-	Index       uint64   `json:"index"`
-	Term        uint64   `json:"term"`
-	Records     int      `json:"records"`
-	Locks       int      `json:"locks"`
-	Sessions    int      `json:"sessions"`
-	Clock       int64    `json:"cluster_time_ms"`
-	Token       uint64   `json:"newest_token"`
-	Incarnation string   `json:"incarnation"`
-	Voters      []string `json:"voters"`
-	// GrantsIn is the remaining embargo of an earlier restore or recovery.
-	GrantsIn int64 `json:"grants_in_ms,omitempty"`
+	File              string   `json:"file"`
+	Bytes             int64    `json:"bytes"`
+	SavedAt           string   `json:"saved_at"`
+	Index             uint64   `json:"index"`
+	Term              uint64   `json:"term"`
+	Records           int      `json:"records"`
+	Locks             int      `json:"locks"`
+	Sessions          int      `json:"sessions"`
+	ClusterTimeMillis int64    `json:"cluster_time_ms"`
+	NewestToken       uint64   `json:"newest_token"`
+	Incarnation       string   `json:"incarnation"`
+	Voters            []string `json:"voters"`
+	// RemainingEmbargoMillis is the time for which the saved cluster would still have granted no
+	// locks because of an earlier restore or recovery.
+	RemainingEmbargoMillis int64 `json:"grants_in_ms,omitempty"`
 }
 
 func newSnapshotView(file string, info lockd.SnapshotInfo) snapshotView {
@@ -61,8 +62,7 @@ func newSnapshotView(file string, info lockd.SnapshotInfo) snapshotView {
 		apitypes.Milliseconds(info.Clock),
 		info.Token,
 		hex.EncodeToString(info.Incarnation[:]),
-		append([]string{},
-			info.Voters...),
+		append([]string{}, info.Voters...),
 		apitypes.Milliseconds(info.GrantsIn),
 	}
 }
@@ -131,8 +131,8 @@ func (c *cmdContext) stdinIfDash(file string) *os.File {
 	return nil
 }
 
-// warnIfLogUnreadable prints a warning if the state of a data directory lacks the entries in its
-// log.
+// warnIfLogUnreadable prints a warning if info describes a data directory whose log could not be
+// read. The changes in that log are then missing.
 func (c *cmdContext) warnIfLogUnreadable(info lockd.SnapshotInfo) {
 	if info.LogError != nil {
 		c.Warn(fmt.Sprintf("the log is unreadable, so changes after index %d are missing: %v",

@@ -20,19 +20,23 @@ func restoreCommand(p *program) *cli.Command {
 		Name:      "restore",
 		Usage:     "Restore a snapshot into a new cluster",
 		UsageText: "lockd snapshot restore FILE [flags]",
-		Description: `Creates the data directory of the first node of a new cluster. Stop all nodes of
-the old cluster, and run this command on any one of them. Then start that node
-with its usual configuration, and the others with empty data directories.
+		Description: `Creates the data directory for the first node of a new cluster. Stop all nodes
+of the old cluster, and run this command on the host of any one node. Then start
+that node with its usual configuration, and start the other nodes with empty
+data directories.
 
-FILE may be compressed with gzip, or be the data directory of a stopped node;
-- is standard input. All sessions end, leases are kept, and every new token is
-higher than all old ones.
+FILE is a snapshot file, which may be compressed with gzip, or the data
+directory of a stopped node. Use - as FILE to read standard input.
+
+A restore ends all sessions and keeps the leases in the snapshot. Every new
+fencing token is higher than all tokens of the old cluster.
 
 ` + embargoHelp + `
 
-A lease that was acquired or renewed after the snapshot was saved is unknown to
-the new cluster. Its name can be granted when the wait ends, although its holder
-may rely on it for up to 30 days. Only fencing tokens protect against that.
+The new cluster has no record of leases that were acquired or renewed after the
+snapshot was saved. It can grant their locks to other clients when the embargo
+ends, although the old holders may rely on their leases for up to 30 days. Only
+resources that check fencing tokens are protected from those old holders.
 
 Examples:
 lockd snapshot restore lockd.snap --name n1 --data-dir /var/lib/lockd
@@ -43,71 +47,76 @@ lockd snapshot restore lockd.snap --config /etc/lockd/lockd.yaml --replace`,
 			embargoFlag(),
 			&cli.BoolFlag{
 				Name:  "replace",
-				Usage: "Replace the stopped node in the data directory, keeping its old files",
+				Usage: "Restore even if the data directory contains a stopped node; its files are kept as a backup",
 			},
 		),
 		Action: p.action(runSnapshotRestore),
 	}
 }
 
-// embargoHelp describes embargoFlag.
-const embargoHelp = `The new cluster grants no locks for ten minutes (the maximum session TTL) after
-it starts, because a client may still rely on a lock of the old cluster. A
-longer embargo from an earlier restore or recovery continues. --wait and
---no-wait override both: use --wait 1m if no TTL exceeded a minute, and
---no-wait if the old cluster has been down for that long.`
+// embargoHelp explains the embargo in the help of the restore and recover commands.
+const embargoHelp = `After it starts, the new cluster grants no locks for a period that is called the
+embargo, because a client may still rely on a lock of the old cluster. The
+default embargo is ten minutes, which is the maximum session TTL. If the old
+cluster was itself under an embargo with more time left, that time is used.
+
+To choose the length of the embargo, set --wait to the longest session TTL that
+any client used. Use --no-wait to skip the embargo if the old cluster has
+already been down for longer than that TTL.`
 
 func embargoFlag() cli.Flag {
-	return &cli.DurationFlag{Name: "wait", Usage: "Grant no locks for `DURATION` after the start", DefaultText: "10m"}
+	return &cli.DurationFlag{
+		Name:        "wait",
+		Usage:       "Set the embargo: grant no locks for `DURATION` after the new cluster starts",
+		DefaultText: "10m",
+	}
 }
 
-// embargo returns the embargo that --wait and the no-wait setting request. A zero wait selects the
-// default, unless none is true.
-func (c *cmdContext) embargo(noWait bool) (wait time.Duration, none bool, err error) {
-	wait = c.flags.Duration("wait")
+// parseEmbargo returns the embargo duration from --wait, or zero to select the default. The
+// disabled result is true if the user has turned off the embargo with --no-wait or --wait 0.
+func (c *cmdContext) parseEmbargo(noWait bool) (duration time.Duration, disabled bool, err error) {
+	duration = c.flags.Duration("wait")
 	switch isSet := c.flags.IsSet("wait"); {
 	case isSet && noWait:
 		return 0, false, c.usageErrorf("--wait and --no-wait are mutually exclusive")
-	case wait < 0:
-		return 0, false, c.usageErrorf("invalid --wait %v: must not be negative", wait)
-	case isSet && wait == 0:
+	case duration < 0:
+		return 0, false, c.usageErrorf("invalid --wait %v: must not be negative", duration)
+	case isSet && duration == 0:
 		return 0, true, nil
 	}
-	return wait, noWait, nil
+	return duration, noWait, nil
 }
 
-// printEmbargo explains the embargo of a new cluster. The earlier argument is the remaining embargo
-// in the state from which the cluster starts.
-func (c *cmdContext) printEmbargo(wait, earlier time.Duration) {
+// printEmbargo explains how long a new cluster will grant no locks. If the old cluster was itself
+// under an embargo, oldEmbargo is the time that remained of it.
+func (c *cmdContext) printEmbargo(embargo, oldEmbargo time.Duration) {
 	switch {
-	case wait == 0:
-		c.Infof(
-			"locks will be granted immediately after the start; " +
-				"make sure that no holder of the old cluster is still running",
-		)
-	case wait == earlier:
-		c.Infof("no locks will be granted for %v after the start: the wait of an earlier restore or recovery continues",
-			apitypes.ApproxDuration(wait))
-	case wait < lockd.DefaultWaitFor:
-		c.Infof("no locks will be granted for %v after the start; a session of the old cluster with a longer TTL may "+
-			"still rely on its locks then", apitypes.ApproxDuration(wait))
+	case embargo == 0:
+		c.Infof("locks will be granted as soon as the new cluster starts; " +
+			"make sure that no client still relies on a lock of the old cluster")
+	case embargo == oldEmbargo:
+		c.Infof("the new cluster will grant no locks for %v after it starts, "+
+			"because the embargo from an earlier restore or recovery has not ended",
+			apitypes.ApproxDuration(embargo))
+	case embargo < lockd.DefaultWaitFor:
+		c.Infof("the new cluster will grant no locks for %v after it starts; "+
+			"a session of the old cluster with a longer TTL may still rely on its locks after that",
+			apitypes.ApproxDuration(embargo))
 	default:
-		c.Infof(
-			"no locks will be granted for %v after the start, so that every session of the old cluster expires first",
-			apitypes.ApproxDuration(wait),
-		)
+		c.Infof("the new cluster will grant no locks for %v after it starts, "+
+			"so that every session of the old cluster expires first", apitypes.ApproxDuration(embargo))
 	}
-	if wait < earlier {
-		c.Infof("warning: this replaces the remaining %v of the wait from an earlier restore or recovery",
-			apitypes.ApproxDuration(earlier))
+	if embargo < oldEmbargo {
+		c.Infof("warning: this shortens the embargo from an earlier restore or recovery, which had %v left",
+			apitypes.ApproxDuration(oldEmbargo))
 	}
-	if wait > 0 {
-		c.Infof("to end the wait early once the cluster is running: lockd cluster end-wait")
+	if embargo > 0 {
+		c.Infof("to start granting locks earlier, run on the new cluster: lockd cluster end-wait")
 	}
 }
 
-// printNextSteps explains how to start a restored or recovered cluster. If oldDir is not empty, it
-// contains the old files.
+// printNextSteps explains how to start a restored or recovered cluster. oldDir is the directory to
+// which the node's previous files were moved, or "" if there were none.
 func (c *cmdContext) printNextSteps(name, oldDir string) {
 	if oldDir != "" {
 		c.Infof("the old files are kept in %s", oldDir)
@@ -125,18 +134,18 @@ func runSnapshotRestore(ctx context.Context, c *cmdContext) error {
 	if err != nil {
 		return err
 	}
-	bar := c.NewProgress("restoring")
+	progress := c.NewProgress("restoring")
 	options.Snapshot, options.From = args[0], c.stdinIfDash(args[0])
-	options.Progress = func(read, total int64) {
+	options.Progress = func(bytesRead, totalBytes int64) {
 		fraction := -1.0
-		if total > 0 {
-			fraction = float64(read) / float64(total)
+		if totalBytes > 0 {
+			fraction = float64(bytesRead) / float64(totalBytes)
 		}
-		bar.Update(fraction, output.FormatBytes(read))
+		progress.Update(fraction, output.FormatBytes(bytesRead))
 	}
 	options.Confirm = func(r lockd.Restored) error {
-		bar.Clear()
-		c.Infof("%s contains incarnation %x at index %d, saved %s; its voters were %s",
+		progress.Clear()
+		c.Infof("%s is a snapshot of cluster incarnation %x at log index %d, saved %s; the voters were %s",
 			args[0], r.Incarnation, r.Index, formatSaveTime(r.Saved), strings.Join(r.Voters, ", "))
 		if r.ReplacedCluster != "" {
 			c.Infof("replacing node %s of cluster %s in %s", options.Name, r.ReplacedCluster, options.DataDir)
@@ -144,7 +153,7 @@ func runSnapshotRestore(ctx context.Context, c *cmdContext) error {
 		return nil
 	}
 	result, err := lockd.Restore(ctx, options)
-	bar.Clear()
+	progress.Clear()
 	if err != nil {
 		return err
 	}
@@ -152,30 +161,32 @@ func runSnapshotRestore(ctx context.Context, c *cmdContext) error {
 }
 
 func (c *cmdContext) printRestored(opts *lockd.RestoreOptions, result *lockd.Restored) error {
+	embargo, oldEmbargo := result.WaitFor, result.GrantsIn
+	oldDataDir, tokenSeed := result.Before, result.Seed
 	c.warnIfLogUnreadable(result.SnapshotInfo)
 	c.Warn(result.Warnings...)
 	if c.JSON {
 		return c.PrintJSON(struct {
 			snapshotView
-			DataDir string `json:"data_dir"`
-			Before  string `json:"old_data_dir,omitempty"`
-			Seed    uint64 `json:"tokens_above"`
-			Wait    bool   `json:"waits"`
-			WaitFor int64  `json:"wait_ms"`
+			DataDir       string `json:"data_dir"`
+			OldDataDir    string `json:"old_data_dir,omitempty"`
+			TokenSeed     uint64 `json:"tokens_above"`
+			HasEmbargo    bool   `json:"waits"`
+			EmbargoMillis int64  `json:"wait_ms"`
 		}{
-			newSnapshotView(opts.Snapshot, result.SnapshotInfo), opts.DataDir, result.Before, result.Seed, result.Wait,
-			apitypes.Milliseconds(result.WaitFor),
+			newSnapshotView(opts.Snapshot, result.SnapshotInfo), opts.DataDir, oldDataDir, tokenSeed, result.Wait,
+			apitypes.Milliseconds(embargo),
 		})
 	}
-	c.Infof("restored %s into %s as node %s of a new cluster %q: %s, tokens above %d",
+	c.Infof("restored %s into %s as node %s of a new cluster %q with %s; new fencing tokens start above %d",
 		opts.Snapshot, opts.DataDir, opts.Name, opts.ClusterName, output.Plural(result.Locks, "lock", "locks"),
-		result.Seed)
-	c.printEmbargo(result.WaitFor, result.GrantsIn)
-	if result.WaitFor < locktable.MaxLeaseTTL {
-		c.Infof("leases acquired or renewed after the snapshot are lost: their locks can be granted after " +
-			"the wait, and only fencing tokens protect their resources")
+		tokenSeed)
+	c.printEmbargo(embargo, oldEmbargo)
+	if embargo < locktable.MaxLeaseTTL {
+		c.Infof("leases acquired or renewed after the snapshot are lost: their locks can be granted again once " +
+			"the embargo ends, so only resources that check fencing tokens are safe")
 	}
-	c.printNextSteps(opts.Name, result.Before)
+	c.printNextSteps(opts.Name, oldDataDir)
 	return nil
 }
 
@@ -186,7 +197,8 @@ func (c *cmdContext) restoreOptions() (opts lockd.RestoreOptions, err error) {
 	}
 	cfg, err := settings.ServerConfig()
 	if err == nil {
-		// Both settings are valid only with certificates, which a restore neither needs nor loads.
+		// Validate rejects an access file or a TLS mode if no certificates are loaded. A restore
+		// loads no certificates, so clear those two settings.
 		cfg.AccessFile, cfg.TLSMode = "", ""
 		err = cfg.Validate()
 	}
@@ -200,6 +212,6 @@ func (c *cmdContext) restoreOptions() (opts lockd.RestoreOptions, err error) {
 	if c.Verbose {
 		opts.Logger = slog.New(slog.NewTextHandler(c.Stderr, nil))
 	}
-	opts.WaitFor, opts.NoWait, err = c.embargo(cfg.NoWait)
+	opts.WaitFor, opts.NoWait, err = c.parseEmbargo(cfg.NoWait)
 	return opts, err
 }

@@ -28,9 +28,9 @@ func saveCommand(p *program) *cli.Command {
 		Name: "save", Usage: "Save a snapshot of a running cluster",
 		UsageText: "lockd snapshot save FILE [flags]",
 		Description: `The snapshot is linearizable: it includes every change that was acknowledged
-before the command started. The command fails if the node cannot confirm that
-with the leader. --stale saves the node's local state instead, which may be
-arbitrarily old.
+before the command started. The command fails if the node cannot confirm with
+the leader that its state is current. --stale skips that check and saves the
+node's local state, which may be arbitrarily old.
 
 The snapshot is written to a temporary file, verified and then renamed. Use - as
 FILE to write to standard output.
@@ -47,11 +47,11 @@ lockd snapshot save survivor.snap --stale --http n1:7403`,
 
 // saveResult is the JSON output of "lockd snapshot save".
 type saveResult struct {
-	File  string `json:"file"`
-	Bytes int64  `json:"bytes"`
-	Took  int64  `json:"took_ms"`
-	Index uint64 `json:"index"`
-	Stale bool   `json:"stale"`
+	File          string `json:"file"`
+	Bytes         int64  `json:"bytes"`
+	ElapsedMillis int64  `json:"took_ms"`
+	Index         uint64 `json:"index"`
+	Stale         bool   `json:"stale"`
 
 	Cluster string `json:"cluster"` // cluster ID
 	Node    string `json:"node"`
@@ -80,7 +80,7 @@ func runSnapshotSave(ctx context.Context, c *cmdContext) error {
 		c.Warn("this snapshot is the node's local state and may lack acknowledged changes")
 	}
 	elapsed := time.Since(start)
-	result.Took = apitypes.Milliseconds(elapsed)
+	result.ElapsedMillis = apitypes.Milliseconds(elapsed)
 	result.Cluster, result.Node = c.admin.Target.Status.Cluster, c.admin.Target.Status.Node
 	if c.JSON && result.File != "-" {
 		return c.PrintJSON(result)
@@ -129,7 +129,7 @@ func (c *cmdContext) downloadSnapshot(
 	w io.Writer,
 	stale bool,
 ) (index uint64, size int64, err error) {
-	if err := c.admin.Select(ctx, adminclient.ToBackUp); err != nil {
+	if err := c.admin.Select(ctx, adminclient.PurposeBackup); err != nil {
 		return 0, 0, err
 	}
 	path, minIndex := pathSnapshot, uint64(0)
@@ -156,25 +156,27 @@ func (c *cmdContext) downloadSnapshot(
 	}
 	t := &teeReader{src: response.Body, dst: w, bar: c.NewProgress("saving"), abort: cancel}
 	defer t.bar.Clear()
-	head, err := checkpoint.Verify(bufio.NewReaderSize(t, 256<<10))
+	header, err := checkpoint.Verify(bufio.NewReaderSize(t, 256<<10))
 	switch {
 	case t.writeErr != nil:
 		return 0, 0, t.writeErr
 	case err != nil:
 		return 0, 0, fmt.Errorf("the snapshot from %s is incomplete or corrupt after %s: %w",
 			host, output.FormatBytes(t.size), err)
-	case uint64(head.Index) < minIndex:
-		err = fmt.Errorf("the snapshot from %s ends at index %d, but %d was committed", host, head.Index, minIndex)
+	case uint64(header.Index) < minIndex:
+		err = fmt.Errorf("the snapshot from %s is outdated: it ends at index %d, but index %d was committed",
+			host, header.Index, minIndex)
 		return 0, 0, &exit.Error{Code: exit.Failure, Hint: staleHint, Err: err}
 	}
-	return uint64(head.Index), t.size, nil
+	return uint64(header.Index), t.size, nil
 }
 
-// minSnapshotIndex returns an index that covers every acknowledged change, or zero if the node
-// guarantees a current snapshot itself.
+// minSnapshotIndex returns the log index that a snapshot must reach to include every acknowledged
+// change. It returns zero if the node itself guarantees a current snapshot.
 //
-// Releases up to 0.2.0 send their local state unchecked. Their /ready performs a linearizable read,
-// so the commit index that they report afterward covers every change acknowledged before it.
+// Versions up to 0.2.0 send their local state without checking that it is current. However, their
+// /ready endpoint performs a linearizable read, so the commit index that they report after it
+// includes every change that was acknowledged before it.
 func (c *cmdContext) minSnapshotIndex(ctx context.Context) (uint64, error) {
 	response, err := c.admin.Send(ctx, c.admin.Target, http.MethodHead, pathSnapshot, nil)
 	if err != nil {
@@ -221,9 +223,9 @@ type teeReader struct {
 var errStalled = errors.New("the node has sent no data for " + snapshotIdleTimeout.String())
 
 func (t *teeReader) Read(b []byte) (int, error) {
-	stalled := time.AfterFunc(snapshotIdleTimeout, func() { t.abort(errStalled) })
+	stallTimer := time.AfterFunc(snapshotIdleTimeout, func() { t.abort(errStalled) })
 	n, err := t.src.Read(b)
-	stalled.Stop()
+	stallTimer.Stop()
 	if _, t.writeErr = t.dst.Write(b[:n]); t.writeErr != nil {
 		return 0, t.writeErr
 	}

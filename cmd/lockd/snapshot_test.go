@@ -19,7 +19,7 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// startLegacyNode simulates the HTTP port of release 0.2.0, which serves a snapshot without
+// startLegacyNode simulates the HTTP port of version 0.2.0, which serves a snapshot without
 // checking that it is current.
 func startLegacyNode(t *testing.T, ready bool, commit uint64, snapshot []byte) string {
 	t.Helper()
@@ -47,11 +47,11 @@ func TestSnapshotSaveChecksLegacyNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	snapshot := bytes.Clone(b.Bytes())
-	head, err := checkpoint.Verify(&b)
+	header, err := checkpoint.Verify(&b)
 	if err != nil {
 		t.Fatal(err)
 	}
-	index := uint64(head.Index)
+	index := uint64(header.Index)
 	for _, test := range []struct {
 		name, node, flag string
 		code             int
@@ -59,7 +59,7 @@ func TestSnapshotSaveChecksLegacyNode(t *testing.T) {
 	}{
 		{"current", startLegacyNode(t, true, index, snapshot), "--stale=false", 0, "from node n1 of cluster c0ffee"},
 		{"no leader", startLegacyNode(t, false, index, snapshot), "--stale=false", exit.Failure, "--stale"},
-		{"no leader, opted out", startLegacyNode(t, false, index, snapshot), "--stale", 0, "may lack"},
+		{"no leader, with --stale", startLegacyNode(t, false, index, snapshot), "--stale", 0, "may lack"},
 		{"older state", startLegacyNode(t, true, index+1, snapshot), "--stale=false", exit.Failure, "was committed"},
 		{
 			"truncated", startLegacyNode(t, true, index, snapshot[:len(snapshot)-1]), "--stale", exit.Failure,
@@ -99,7 +99,7 @@ func TestSnapshotRoundTrip(t *testing.T) {
 	if code != 0 {
 		t.Fatalf("command failed: %s", stderr)
 	}
-	before, err := client.ParseLeaseRef(strings.TrimSpace(ref))
+	oldLease, err := client.ParseLeaseRef(strings.TrimSpace(ref))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -121,38 +121,40 @@ func TestSnapshotRoundTrip(t *testing.T) {
 	}
 	checkWidth(t, strings.ReplaceAll(stdout, dir, "")) // the path of the temporary directory is long
 
-	data := filepath.Join(dir, "restored")
-	for _, test := range []struct{ wait, wantText string }{
-		{"--wait=10m", "every session of the old cluster expires first"}, {
-			"--wait=1m", "a session of the old cluster with a longer TTL may",
-		},
+	dataDir := filepath.Join(dir, "restored")
+	for _, test := range []struct{ waitFlag, wantText string }{
+		{"--wait=10m", "every session of the old cluster expires first"},
+		{"--wait=1m", "a session of the old cluster with a longer TTL may"},
 	} {
-		_, stderr, code = runSubprocess(t, "", "snapshot", "restore", file, "--data-dir", data+test.wait, test.wait)
+		_, stderr, code = runSubprocess(t, "", "snapshot", "restore", file,
+			"--data-dir", dataDir+test.waitFlag, test.waitFlag)
 		if code != 0 || !strings.Contains(stderr, test.wantText) ||
 			!strings.Contains(stderr, "leases acquired or renewed after the snapshot are lost") {
-			t.Errorf("restore %s: unexpected exit code or stderr: %s", test.wait, stderr)
+			t.Errorf("restore %s: unexpected exit code or stderr: %s", test.waitFlag, stderr)
 		}
 	}
-	_, stderr, code = runSubprocess(t, "", "snapshot", "restore", file, "--data-dir", data, "--no-wait", "--wait", "1m")
+	_, stderr, code = runSubprocess(t, "", "snapshot", "restore", file,
+		"--data-dir", dataDir, "--no-wait", "--wait", "1m")
 	if code != exit.Usage {
 		t.Errorf("--no-wait with --wait: got exit code %d (want %d), stderr: %s", code, exit.Usage, stderr)
 	}
-	_, stderr, code = runSubprocess(t, "", "snapshot", "restore", file, "--data-dir", data, "--name", "n1", "--no-wait")
+	_, stderr, code = runSubprocess(t, "", "snapshot", "restore", file,
+		"--data-dir", dataDir, "--name", "n1", "--no-wait")
 	if code != 0 {
 		t.Fatalf("command failed: %s", stderr)
 	}
-	_, stderr, code = runSubprocess(t, "", "snapshot", "restore", file, "--data-dir", data, "--name", "n1")
+	_, stderr, code = runSubprocess(t, "", "snapshot", "restore", file, "--data-dir", dataDir, "--name", "n1")
 	if code != exit.Failure {
 		t.Errorf("restore into a non-empty directory: got exit code %d (want %d), stderr: %s",
 			code, exit.Failure, stderr)
 	}
-	restored := testcluster.Start(t, 1, func(_ int, c *lockd.Config) { c.DataDir = data })
+	restored := testcluster.Start(t, 1, func(_ int, c *lockd.Config) { c.DataDir = dataDir })
 	endpoint = restored.Addresses(0).Client
 	if _, stderr, code := runSubprocess(t, endpoint, "lease", "renew", strings.TrimSpace(ref)); code != 0 {
 		t.Errorf("renew the lease after the restore: %s", stderr)
 	}
-	if l := mustLock(t, newTestClient(t, endpoint), "new"); l.Token() <= before.Token {
-		t.Errorf("got token %d after the restore, want more than %d", l.Token(), before.Token)
+	if l := mustLock(t, newTestClient(t, endpoint), "new"); l.Token() <= oldLease.Token {
+		t.Errorf("got token %d after the restore, want more than %d", l.Token(), oldLease.Token)
 	}
 
 	truncated := filepath.Join(dir, "damaged.snap")

@@ -29,7 +29,8 @@ func (p *program) statusCommand() *cli.Command {
 		Category:  groupCluster,
 		Usage:     "Show the status of each node",
 		UsageText: "lockd status [NODE] [flags]",
-		Description: `Shows the status of each node. FULL is the usage of the node's fullest budget.
+		Description: `Shows the status of each node. A budget is a node's limit on a resource, such as
+memory or disk space. The FULL column shows how full the most used budget is.
 With NODE, shows each budget of that node and its top consumers.
 
 Exits with 69 if no node responds or there is no leader, and with 1 if the
@@ -43,26 +44,28 @@ lockd status -o json`,
 	}
 }
 
-// nodeView is one row of "lockd status". Older releases do not report Version and Budgets.
+// nodeView is one row of "lockd status". Older versions do not report ClusterVersion and Budgets.
 type nodeView struct {
-	Name       string `json:"name"`
-	Address    string `json:"address"`
-	Role       string `json:"role"` // leader, follower, learner, removed or unreachable
-	Term       uint64 `json:"term"`
-	Commit     uint64 `json:"commit"`
-	Applied    uint64 `json:"applied"`
-	Locks      uint64 `json:"locks"`
-	Sessions   uint64 `json:"sessions"`
-	Agent      string `json:"agent,omitempty"`
-	Version    uint64 `json:"cluster_version,omitempty"`
-	HeldBackBy string `json:"cluster_version_held_back_by,omitempty"`
-	Error      string `json:"error,omitempty"`
+	Name            string `json:"name"`
+	Address         string `json:"address"`
+	Role            string `json:"role"` // leader, follower, learner, removed or unreachable
+	Term            uint64 `json:"term"`
+	Commit          uint64 `json:"commit"`
+	Applied         uint64 `json:"applied"`
+	Locks           uint64 `json:"locks"`
+	Sessions        uint64 `json:"sessions"`
+	Agent           string `json:"agent,omitempty"`
+	ClusterVersion  uint64 `json:"cluster_version,omitempty"`
+	UpgradeBlockers string `json:"cluster_version_held_back_by,omitempty"`
+	Error           string `json:"error,omitempty"`
 
 	Budgets []budgetView `json:"budgets,omitempty"`
 
-	GrantsIn int64 `json:"grants_in_ms,omitempty"` // remaining embargo after a restore
+	// RemainingEmbargoMillis is the time until a restored cluster starts to grant locks.
+	RemainingEmbargoMillis int64 `json:"grants_in_ms,omitempty"`
 
-	foreign bool // a node of another cluster or incarnation has responded at the address
+	// wrongCluster is true if a node of another cluster or incarnation responded at Address.
+	wrongCluster bool
 }
 
 func runStatus(ctx context.Context, c *cmdContext) error {
@@ -74,9 +77,9 @@ func runStatus(ctx context.Context, c *cmdContext) error {
 		}
 		nodeName = args[0]
 	}
-	var probes adminclient.Survey
+	var probes adminclient.ProbeList
 	if endpoints := c.endpoints(); len(endpoints) > 1 {
-		probes = c.admin.Survey(ctx, endpoints, min(c.timeout(), adminclient.StatusTimeout))
+		probes = c.admin.ProbeAll(ctx, endpoints, min(c.timeout(), adminclient.StatusTimeout))
 	}
 	cl, err := c.connect(func(cfg *client.Config) {
 		cluster, _ := probes.Primary()
@@ -92,7 +95,7 @@ func runStatus(ctx context.Context, c *cmdContext) error {
 	}
 	nodes, err := c.nodeStatuses(ctx, cl, nodeName)
 	if err = errors.Join(err, c.disconnect(ctx, cl)); err == nil {
-		probes = c.addMembers(ctx, probes, nodes)
+		probes = c.probeMembers(ctx, probes, nodes)
 		err = c.printStatus(nodes, nodeName)
 	}
 	if splitErr := probes.SplitError(); splitErr != nil {
@@ -118,19 +121,22 @@ func (c *cmdContext) nodeStatuses(ctx context.Context, cl *client.Client, nodeNa
 	return queryNodes(ctx, cl, nodes), nil
 }
 
-// addMembers adds all members to a survey if another cluster has responded at the address of one.
-// Clients connect to the members' addresses as well as to the endpoints.
-func (c *cmdContext) addMembers(ctx context.Context, probes adminclient.Survey, nodes []nodeView) adminclient.Survey {
-	if !slices.ContainsFunc(nodes, func(n nodeView) bool { return n.foreign }) {
+// probeMembers adds a probe for each member if a node of another cluster has responded at any
+// member's address. Such a node matters even if it is not among the endpoints, because clients also
+// connect to the addresses of the members.
+func (c *cmdContext) probeMembers(
+	ctx context.Context, probes adminclient.ProbeList, nodes []nodeView,
+) adminclient.ProbeList {
+	if !slices.ContainsFunc(nodes, func(n nodeView) bool { return n.wrongCluster }) {
 		return probes
 	}
 	var addresses []string
 	for _, n := range nodes {
-		if (n.Error == "" || n.foreign) && !slices.Contains(probes.Endpoints(), n.Address) {
+		if (n.Error == "" || n.wrongCluster) && !slices.Contains(probes.Endpoints(), n.Address) {
 			addresses = append(addresses, n.Address)
 		}
 	}
-	return append(probes, c.admin.Survey(ctx, addresses, adminclient.StatusTimeout)...)
+	return append(probes, c.admin.ProbeAll(ctx, addresses, adminclient.StatusTimeout)...)
 }
 
 // printStatus prints all nodes, or the details of one node if nodeName is set.
@@ -163,18 +169,19 @@ func (c *cmdContext) printStatus(nodes []nodeView, nodeName string) error {
 			return err
 		}
 	}
-	c.printVersionHoldback(nodes)
-	if i := slices.IndexFunc(nodes, func(n nodeView) bool { return n.Role == "leader" && n.GrantsIn > 0 }); i >= 0 {
-		c.Infof("%s; %s", doctor.FormatEmbargo(nodes[i].GrantsIn), doctor.EmbargoAdvice)
+	c.printUpgradeBlockers(nodes)
+	reportsEmbargo := func(n nodeView) bool { return n.Role == "leader" && n.RemainingEmbargoMillis > 0 }
+	if i := slices.IndexFunc(nodes, reportsEmbargo); i >= 0 {
+		c.Infof("%s; %s", doctor.FormatEmbargo(nodes[i].RemainingEmbargoMillis), doctor.EmbargoAdvice)
 	}
 	return c.checkAvailability(nodes)
 }
 
-// printVersionHoldback reports the nodes that prevent an upgrade of the cluster version, if any.
-func (c *cmdContext) printVersionHoldback(nodes []nodeView) {
-	i := slices.IndexFunc(nodes, func(n nodeView) bool { return n.HeldBackBy != "" })
+// printUpgradeBlockers reports the nodes that prevent an upgrade of the cluster version, if any.
+func (c *cmdContext) printUpgradeBlockers(nodes []nodeView) {
+	i := slices.IndexFunc(nodes, func(n nodeView) bool { return n.UpgradeBlockers != "" })
 	if i >= 0 {
-		c.Infof("cluster version %d; the upgrade is held back by %s", nodes[i].Version, nodes[i].HeldBackBy)
+		c.Infof("cluster version %d; the upgrade is blocked by %s", nodes[i].ClusterVersion, nodes[i].UpgradeBlockers)
 	}
 }
 
@@ -201,7 +208,7 @@ func newNodeView(n client.Node, s client.Status, err error) nodeView {
 	case err != nil:
 		view.Role, view.Error = "unreachable", err.Error()
 		rejection, ok := errors.AsType[*client.Error](err)
-		view.foreign = ok && rejection.Code == uint16(wire.WrongCluster)
+		view.wrongCluster = ok && rejection.Code == uint16(wire.WrongCluster)
 		return view
 	case s.Removed:
 		view.Role, view.Error = "removed", lockd.RemovedText
@@ -213,21 +220,21 @@ func newNodeView(n client.Node, s client.Status, err error) nodeView {
 	}
 	view.Term, view.Commit, view.Applied = s.Term, s.Commit, s.Applied
 	view.Locks, view.Sessions, view.Agent = s.Locks, s.Sessions, s.Agent
-	view.GrantsIn = s.GrantsIn.Milliseconds()
-	view.Version, view.HeldBackBy, view.Budgets = s.ClusterVersion, s.HeldBackBy, newBudgetViews(s.Usage)
+	view.RemainingEmbargoMillis = s.GrantsIn.Milliseconds()
+	view.ClusterVersion, view.UpgradeBlockers, view.Budgets = s.ClusterVersion, s.HeldBackBy, newBudgetViews(s.Usage)
 	return view
 }
 
 // checkAvailability reports unreachable and removed nodes. It returns an error if there is no
 // leader.
 func (c *cmdContext) checkAvailability(nodes []nodeView) error {
-	var down []string
+	var unreachableNodes []string
 	hasLeader := false
 	for _, n := range nodes {
 		hasLeader = hasLeader || n.Role == "leader"
 		switch n.Role {
 		case "unreachable":
-			down = append(down, n.Name)
+			unreachableNodes = append(unreachableNodes, n.Name)
 		case "removed":
 			c.Infof("%s was removed from the cluster; stop it and remove it from the endpoints", n.Name)
 		}
@@ -240,21 +247,21 @@ func (c *cmdContext) checkAvailability(nodes []nodeView) error {
 			Hint: "a majority of the voters must be running and able to reach each other's Raft ports; " +
 				"check their logs",
 		}
-	case len(down) > 0:
-		tolerance := (len(nodes)-1)/2 - len(down)
+	case len(unreachableNodes) > 0:
+		tolerance := (len(nodes)-1)/2 - len(unreachableNodes)
 		c.Infof("%s unreachable; %s",
-			strings.Join(down, ", "), output.Plural(tolerance, "more node may fail", "more nodes may fail"))
+			strings.Join(unreachableNodes, ", "), output.Plural(tolerance, "more node may fail", "more nodes may fail"))
 	}
 	return nil
 }
 
 // budgetView is the usage of one budget of a node.
 type budgetView struct {
-	Budget  string         `json:"budget"`
-	Used    uint64         `json:"used"` // bytes or a count; see format
-	Limit   uint64         `json:"limit"`
-	Percent int            `json:"percent"`
-	Users   []consumerView `json:"users,omitempty"` // top consumers
+	Budget       string         `json:"budget"`
+	Used         uint64         `json:"used"` // bytes or a count; see format
+	Limit        uint64         `json:"limit"`
+	Percent      int            `json:"percent"`
+	TopConsumers []consumerView `json:"users,omitempty"`
 }
 
 // consumerView is a session, a host or a group of locks that uses part of a budget.
@@ -272,15 +279,17 @@ func newBudgetViews(u *client.Usage) (views []budgetView) {
 		return nil
 	}
 	for _, b := range u.Budgets {
-		s := budgetView{Budget: b.Name, Used: b.Used, Limit: b.Limit, Percent: b.Percent()}
-		for _, t := range b.Users {
-			consumer := consumerView{Used: t.Used, Identity: t.Identity, Host: t.Host, PID: t.PID, Prefix: t.Prefix}
-			if t.Session != (client.SessionID{}) {
-				consumer.Session = t.Session.String()
+		view := budgetView{Budget: b.Name, Used: b.Used, Limit: b.Limit, Percent: b.Percent()}
+		for _, user := range b.Users {
+			consumer := consumerView{
+				Used: user.Used, Identity: user.Identity, Host: user.Host, PID: user.PID, Prefix: user.Prefix,
 			}
-			s.Users = append(s.Users, consumer)
+			if user.Session != (client.SessionID{}) {
+				consumer.Session = user.Session.String()
+			}
+			view.TopConsumers = append(view.TopConsumers, consumer)
 		}
-		views = append(views, s)
+		views = append(views, view)
 	}
 	return views
 }
@@ -304,14 +313,14 @@ func maxUsage(budgets []budgetView) string {
 // printBudgets prints the budgets of a node and their top consumers.
 func (c *cmdContext) printBudgets(budgets []budgetView) error {
 	if len(budgets) == 0 {
-		c.Infof("the node runs a release that does not report budgets")
+		c.Infof("the node runs a version that does not report budgets")
 		return nil
 	}
 	t := output.Table{Header: []string{"BUDGET", "FULL", "USED", "LIMIT"}}
 	consumers := output.Table{Header: []string{"BUDGET", "USED", "SESSION", "consumer"}}
 	for _, b := range budgets {
 		t.Rows = append(t.Rows, []string{b.Budget, fmt.Sprintf("%d%%", b.Percent), b.format(b.Used), b.format(b.Limit)})
-		for _, u := range b.Users {
+		for _, u := range b.TopConsumers {
 			consumers.Rows = append(consumers.Rows,
 				[]string{b.Budget, b.format(u.Used), cmp.Or(u.Session, "-"), u.label()})
 		}
@@ -329,14 +338,14 @@ func (c *cmdContext) printBudgets(budgets []budgetView) error {
 }
 
 // label returns the name of the consumer for a table.
-func (t consumerView) label() string {
+func (v consumerView) label() string {
 	switch {
-	case t.Prefix != "":
-		return "locks " + t.Prefix + "…"
-	case t.Session == "":
-		return "from " + t.Host
+	case v.Prefix != "":
+		return "locks " + v.Prefix + "…"
+	case v.Session == "":
+		return "from " + v.Host
 	}
-	return cmp.Or(t.Identity, t.Host)
+	return cmp.Or(v.Identity, v.Host)
 }
 
 // warnAboutBudgets reports the budgets that are full or nearly full.

@@ -198,15 +198,16 @@ func parseNodeSpec(arg string) nodeSpec {
 	return nodeSpec{name: name, hosts: strings.Split(hosts, ",")}
 }
 
-// certBatch collects the files of one command in memory, so that an error writes none of them.
+// certBatch collects the files of one command in memory, so that no file is written if any step
+// fails.
 type certBatch struct {
 	*cmdContext
-	dir   string
-	days  int // 0 selects the default for each kind of certificate
-	now   time.Time
-	ca    *certs.Authority
-	newCA bool // the batch creates the CA
-	files []certfile.File
+	dir       string
+	days      int // 0 selects the default for each kind of certificate
+	now       time.Time
+	ca        *certs.Authority
+	createsCA bool
+	files     []certfile.File
 }
 
 // newCertBatch validates the flags that all certificate commands share.
@@ -264,9 +265,9 @@ func (b *certBatch) loadCA() (err error) {
 func (b *certBatch) createCA(notAfter time.Time) error {
 	ca, issued, err := certs.NewAuthority(b.cluster(), notAfter)
 	if err != nil {
-		return b.classify(err)
+		return b.toUsageError(err)
 	}
-	b.ca, b.newCA = ca, true
+	b.ca, b.createsCA = ca, true
 	b.addPair(caName, issued, false)
 	return nil
 }
@@ -275,7 +276,7 @@ func (b *certBatch) addNode(node nodeSpec) (*certs.Issued, error) {
 	hosts := slices.Concat(node.hosts, b.flags.StringSlice("host"))
 	issued, err := b.ca.IssueNode(b.cluster(), node.name, hosts, b.expiry(defaultCertDays))
 	if err != nil {
-		return nil, b.classify(err)
+		return nil, b.toUsageError(err)
 	}
 	return issued, b.addLeaf(node.name, issued)
 }
@@ -283,13 +284,14 @@ func (b *certBatch) addNode(node nodeSpec) (*certs.Issued, error) {
 func (b *certBatch) addClient(name string) error {
 	issued, err := b.ca.IssueClient(name, b.expiry(defaultCertDays))
 	if err != nil {
-		return b.classify(err)
+		return b.toUsageError(err)
 	}
 	return b.addLeaf(name, issued)
 }
 
-// addLeaf adds the files of a node or client. Even --force cannot replace a CA or a gossip key, or
-// reuse the name of a node for a client or the reverse.
+// addLeaf adds the certificate and key of a node or client. Even with --force, it never replaces
+// the CA or the gossip key, and never replaces a node certificate with a client certificate or vice
+// versa.
 func (b *certBatch) addLeaf(name string, issued *certs.Issued) error {
 	if strings.EqualFold(name, caName) || strings.EqualFold(name+".key", gossipKeyFile) {
 		return b.usageErrorf("invalid name %q: the file name %s.key is reserved", name, name)
@@ -341,12 +343,14 @@ func (b *certBatch) renew(file string) error {
 
 func (b *certBatch) warnIfShortened(file string, issued *certs.Issued, defaultDays int) {
 	if notAfter := issued.Certificate.NotAfter; notAfter.Before(b.expiry(defaultDays)) {
-		b.Infof("%s expires early, with the CA, on %s", file, notAfter.Format(time.DateOnly))
+		b.Infof("%s expires earlier than requested, on %s, because the CA expires then",
+			file, notAfter.Format(time.DateOnly))
 	}
 }
 
-// classify turns an invalid name or host into a usage error.
-func (b *certBatch) classify(err error) error {
+// toUsageError converts an error about an invalid name or host to a usage error. It returns other
+// errors unchanged.
+func (b *certBatch) toUsageError(err error) error {
 	if errors.Is(err, certs.ErrInvalid) {
 		return b.usageErrorf("%v", err)
 	}
@@ -358,10 +362,10 @@ func (b *certBatch) commit() error {
 	if err := certfile.WriteAll(b.files); errors.Is(err, fs.ErrExist) {
 		hint := "no files were written; use --force to replace the existing ones"
 		switch {
-		case b.newCA && b.flags.Command.Name == "setup":
+		case b.createsCA && b.flags.Command.Name == "setup":
 			hint = "no files were written; to add nodes to the existing cluster, pass --join with the addresses " +
 				"of its nodes\nto create another cluster with a new CA, use another --dir"
-		case b.newCA:
+		case b.createsCA:
 			hint = "no files were written; use another --dir for a new CA"
 		}
 		return &exit.Error{Code: exit.Failure, Err: err, Hint: hint}

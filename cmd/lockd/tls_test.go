@@ -73,7 +73,7 @@ func TestTLSCommandsWriteCertificates(t *testing.T) {
 			t.Error(err)
 		}
 		if info, err := os.Stat(pair[1].Path); err != nil || info.Mode() != 0o600 {
-			t.Errorf("%s: %v, %v; want mode 0600", pair[1].Path, info, err)
+			t.Errorf("stat %s: got %v, %v; want mode 0600", pair[1].Path, info, err)
 		}
 	}
 }
@@ -87,11 +87,11 @@ func TestTLSCommandsReplaceOnlyRequestedFiles(t *testing.T) {
 		"tls client admin --force":                  {"admin.key", "admin.pem"},
 		"setup --join 10.0.0.2 --force n1=10.0.0.1": {"n1.key", "n1.pem", "n1.tar"},
 	} {
-		before := dirContents(t, dir)
+		originalFiles := dirContents(t, dir)
 		generateFiles(t, dir, command)
 		var changed []string
 		for name, content := range dirContents(t, dir) {
-			if content != before[name] {
+			if content != originalFiles[name] {
 				changed = append(changed, name)
 			}
 		}
@@ -124,7 +124,7 @@ func TestTLSCommandErrorsChangeNoFiles(t *testing.T) {
 	if err := os.Symlink("ca.pem", "link.key"); err != nil {
 		t.Fatal(err)
 	}
-	before := dirContents(t, dir)
+	originalFiles := dirContents(t, dir)
 	for _, test := range []struct {
 		command, message string
 		code             int
@@ -168,7 +168,7 @@ func TestTLSCommandErrorsChangeNoFiles(t *testing.T) {
 			t.Errorf("lockd %s: got exit code %d, output: %s%s; want %d and %q",
 				test.command, code, stdout, stderr, test.code, test.message)
 		}
-		if diff := cmp.Diff(before, dirContents(t, dir)); diff != "" {
+		if diff := cmp.Diff(originalFiles, dirContents(t, dir)); diff != "" {
 			t.Fatalf("lockd %s changed files:\n%s", test.command, diff)
 		}
 	}

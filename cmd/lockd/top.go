@@ -68,12 +68,12 @@ func (c *cmdContext) queryTop(ctx context.Context, cl *client.Client, limit int)
 
 // followTop redraws the report until the user quits or ctx is done.
 func (c *cmdContext) followTop(ctx context.Context, cl *client.Client) error {
-	// Alternate screen, hidden cursor.
-	const enter, leave = "\x1b[?1049h\x1b[?25l", "\x1b[?25h\x1b[?1049l"
-	if _, err := fmt.Fprint(c.Stdout, enter); err != nil {
+	// These escape sequences switch to the alternate screen and hide the cursor, and undo both.
+	const enterScreen, leaveScreen = "\x1b[?1049h\x1b[?25l", "\x1b[?25h\x1b[?1049l"
+	if _, err := fmt.Fprint(c.Stdout, enterScreen); err != nil {
 		return err
 	}
-	defer fmt.Fprint(c.Stdout, leave)
+	defer fmt.Fprint(c.Stdout, leaveScreen)
 	keys := terminal.OpenKeyboard(c.stdin)
 	if keys != nil {
 		defer keys.Close()

@@ -18,8 +18,8 @@ import (
 func (p *program) versionCommand() *cli.Command {
 	return &cli.Command{
 		Name: "version", Category: groupOther, Usage: "Print version information", UsageText: "lockd version",
-		Description: `Prints the release, the commit, and the supported versions of three formats: the
-client protocol, the cluster version and the data directory.
+		Description: `Prints the version and commit of this binary. It also prints the supported
+ranges of client protocol versions, cluster versions and data directory formats.
 
 Examples:
 lockd version

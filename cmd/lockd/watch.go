@@ -31,10 +31,11 @@ details are in LOCKD_EVENT_NAME, _TOKEN, _IDENTITY, _HOST, _PID, _SESSION,
 _REASON, _VALUE, _TIME, _REVISION and _HOW (the end reason: released, closed,
 expired, broken or handed on).
 
-Nodes keep the last 100,000 events. A watch that falls further behind receives
-"resync", then the current holders (granted) and waiters (waiting), and then
-"current". --current starts with the same sequence. Resuming with --after from
-an event between "resync" and "current" repeats the resync.
+Nodes keep the last 100,000 events. A watch that falls further behind is
+resynchronized: it receives a "resync" event, a "granted" event for each current
+holder, a "waiting" event for each waiter, and finally a "current" event.
+--current starts the watch with that sequence of events. If --after names an
+event in the middle of the sequence, the whole sequence is sent again.
 
 Examples:
 lockd watch jobs/nightly
@@ -134,8 +135,8 @@ func (c *cmdContext) printEvent(e client.Event) error {
 
 // formatEvent returns a one-line description of e, or "" if the event is not shown in text output.
 func formatEvent(e client.Event) string {
-	name, elapsed := cmp.Or(formatClient(e.Person),
-		"unknown client"), apitypes.ApproxDuration(max(e.At.Sub(e.Since), 0))
+	name := cmp.Or(formatClient(e.Person), "unknown client")
+	elapsed := apitypes.ApproxDuration(max(e.At.Sub(e.Since), 0))
 	hold := fmt.Sprintf("%s, token %d", name, e.Token)
 	if e.Mode != client.ModeExclusive {
 		hold += ", " + e.Mode.String()
@@ -176,25 +177,25 @@ func formatEvent(e client.Event) string {
 
 // runEventCommand runs the command for one event and waits for it to exit.
 func (c *cmdContext) runEventCommand(ctx context.Context, e client.Event, path string, argv []string) error {
-	view, person := apitypes.NewEvent(e), apitypes.ClientInfo{}
+	view, clientInfo := apitypes.NewEvent(e), apitypes.ClientInfo{}
 	if view.ClientInfo != nil {
-		person = *view.ClientInfo
+		clientInfo = *view.ClientInfo
 	}
 	vars := append(c.securityEnv(), "LOCKD_ENDPOINTS="+strings.Join(c.endpoints(), ","), "LOCKD_EVENT="+view.Event)
 	for _, v := range [][2]string{
 		{"NAME", view.Name},
 		{"TOKEN", fmt.Sprint(view.Token)},
-		{"IDENTITY", person.Identity},
-		{"HOST", person.Host},
-		{"PID", fmt.Sprint(person.PID)},
-		{"SESSION", person.Session},
+		{"IDENTITY", clientInfo.Identity},
+		{"HOST", clientInfo.Host},
+		{"PID", fmt.Sprint(clientInfo.PID)},
+		{"SESSION", clientInfo.Session},
 		{"HOW", view.EndReason},
 		{"REASON", view.Reason},
 		{"VALUE", string(e.Value)},
 		{"TIME", view.Time},
 		{"REVISION", view.Revision},
 	} {
-		// Not valid in an environment variable.
+		// An environment variable cannot contain NUL bytes or invalid UTF-8.
 		if !utf8.ValidString(v[1]) || strings.Contains(v[1], "\x00") {
 			v[1] = ""
 		}

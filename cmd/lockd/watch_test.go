@@ -16,7 +16,7 @@ import (
 func TestWatchCommand(t *testing.T) {
 	endpoint := startServer(t)
 	c := newTestClient(t, endpoint)
-	before := mustLock(t, c, "jobs/old")
+	oldLock := mustLock(t, c, "jobs/old")
 	textWatch := newProcess(t, endpoint, "watch", "--prefix", "jobs/", "--current").start()
 	jsonWatch := newProcess(t, endpoint, "watch", "jobs/new", "--current", "-o", "json").start()
 	commandWatch := newProcess(t, endpoint, "watch", "jobs/new", "--current", "--", "sh", "-c",
@@ -31,7 +31,7 @@ func TestWatchCommand(t *testing.T) {
 	if err := l.Unlock(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	old, token := strconv.FormatUint(before.Token(), 10), strconv.FormatUint(l.Token(), 10)
+	oldToken, token := strconv.FormatUint(oldLock.Token(), 10), strconv.FormatUint(l.Token(), 10)
 	waitFor(t, "the watches to report the release", func() bool {
 		return strings.Contains(textWatch.stdout.String(), "released") &&
 			strings.Contains(jsonWatch.stdout.String(), "released") &&
@@ -39,7 +39,8 @@ func TestWatchCommand(t *testing.T) {
 	})
 	for name, lines := range map[string][2][]string{
 		"text": {strings.Split(textWatch.stdout.String(), "\n"), {
-			"jobs/old  held by the-test on ", ", token " + old, "jobs/new  granted to the-test on ", ", token " + token,
+			"jobs/old  held by the-test on ", ", token " + oldToken,
+			"jobs/new  granted to the-test on ", ", token " + token,
 			"jobs/new  released: the-test on ", ", held for ",
 		}},
 		"JSON": {strings.Split(jsonWatch.stdout.String(), "\n"), {
@@ -76,8 +77,8 @@ func TestWatchCommand(t *testing.T) {
 func TestFollowLeader(t *testing.T) {
 	endpoint := startServer(t)
 	c := newTestClient(t, endpoint)
-	follower := newProcess(t, endpoint, "leader", "scheduler", "--follow").start()
-	waitFor(t, "the initial empty line", func() bool { return follower.stdout.String() == "\n" })
+	leaderWatch := newProcess(t, endpoint, "leader", "scheduler", "--follow").start()
+	waitFor(t, "the initial empty line", func() bool { return leaderWatch.stdout.String() == "\n" })
 	for _, value := range []string{"", "b:80"} {
 		l, err := c.Campaign(t.Context(), "scheduler", []byte(value))
 		if err == nil {
@@ -88,8 +89,8 @@ func TestFollowLeader(t *testing.T) {
 		}
 	}
 	const want = "\nthe-test\n\nb:80\n\n"
-	waitFor(t, "all leader changes", func() bool { return len(follower.stdout.String()) >= len(want) })
-	if got := follower.stdout.String(); got != want {
+	waitFor(t, "all leader changes", func() bool { return len(leaderWatch.stdout.String()) >= len(want) })
+	if got := leaderWatch.stdout.String(); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
@@ -97,15 +98,15 @@ func TestFollowLeader(t *testing.T) {
 // TestWatchErrors checks that watch rejects invalid arguments and does not wait forever for an
 // unresponsive node.
 func TestWatchErrors(t *testing.T) {
-	silent := newPartitionProxy(t) // listens but never accepts
-	defer func() { _ = silent.Close() }()
+	unresponsiveNode := newPartitionProxy(t) // listens but never accepts
+	defer func() { _ = unresponsiveNode.Close() }()
 	for args, want := range map[string]string{
 		"watch a b":                       `unexpected argument "b"`,
 		"watch --after 5":                 `invalid revision "5" for --after`,
 		"watch a -- no-such-command-here": "no-such-command-here: command not found",
 		"watch a":                         "accepts connections but does not respond",
 	} {
-		words := append([]string{"-e", silent.Addr().String(), "--timeout", "100ms"}, strings.Fields(args)...)
+		words := append([]string{"-e", unresponsiveNode.Addr().String(), "--timeout", "100ms"}, strings.Fields(args)...)
 		if _, stderr, code := runInProcess(t, words...); code == 0 || !strings.Contains(stderr, want) {
 			t.Errorf("%s: got exit code %d, stderr: %s; want an error with %q", args, code, stderr, want)
 		}

@@ -20,8 +20,9 @@ func (p *program) whyCommand() *cli.Command {
 		Usage:     "Explain why a lock is not available",
 		UsageText: "lockd why NAME [flags]",
 		Description: `Explains what a request for the lock would have to wait for: the current
-holders, earlier waiters in the queue, a lock-delay, or the embargo after a
-restore. If the lock has enough recent history, it also estimates the wait.
+holders, earlier waiters in the queue, the lock-delay that follows a lost lock,
+or the period after a restore in which no locks are granted. If the lock has
+enough recent history, the command also estimates the wait.
 
 Examples:
 lockd why jobs/nightly

@@ -21,27 +21,30 @@ import (
 // report are zero.
 type Host struct {
 	Time time.Time `json:"time"`
-	// ClockError explains why Time cannot seed fencing tokens, as a restore requires. It is empty
-	// if the time is usable.
+	// ClockError explains why Time is too implausible to derive fencing tokens from, which a
+	// restore must do. It is empty if the time is usable.
 	ClockError string    `json:"clock_error,omitempty"`
 	Sync       ClockSync `json:"clock_sync"`
 
-	Files     uint64 `json:"files_max"` // limit on open files
-	FilesOpen uint64 `json:"files_open"`
+	// Files is the maximum number of open files.
+	Files     uint64 `json:"files_max"`
+	FilesOpen uint64 `json:"files_open"` // number of files that are open now
 
-	Processors int     `json:"processors"`
-	Parallel   int     `json:"gomaxprocs"`
-	Quota      float64 `json:"cpu_quota"` // cgroup CPU limit, in CPUs; 0 means unlimited
-	Throttled  uint64  `json:"throttled"` // number of times the cgroup was throttled
+	Processors int `json:"processors"` // number of logical CPUs
+	Parallel   int `json:"gomaxprocs"` // value of GOMAXPROCS
+	// Quota is the CPU limit of the cgroup, in CPUs. Zero means unlimited.
+	Quota float64 `json:"cpu_quota"`
+	// Throttled is the number of times that the cgroup was throttled.
+	Throttled uint64 `json:"throttled"`
 
 	Disk DiskCheck `json:"disk"`
 }
 
 // ClockSync is the kernel's view of clock synchronization, for example by NTP.
 type ClockSync struct {
-	Known  bool  `json:"known"`
+	Known  bool  `json:"known"` // whether the kernel reported the other fields
 	Synced bool  `json:"synced"`
-	Error  int64 `json:"max_error_ms"`
+	Error  int64 `json:"max_error_ms"` // maximum clock error in milliseconds
 }
 
 // DiskCheck is the result of a disk latency test.
@@ -51,8 +54,9 @@ type DiskCheck struct {
 	// Kind names the file system if it is known to be unsuitable for the log, such as "tmpfs" or
 	// "nfs". Otherwise it is empty.
 	Kind string `json:"kind"`
-	Free uint64 `json:"free_bytes"`
-	// Mark is the minimum free space. Below it, a node rejects requests that add state.
+	Free uint64 `json:"free_bytes"` // free space in bytes
+	// Mark is the node's --min-free setting, in bytes. With less free space, the node rejects
+	// requests that add state.
 	Mark uint64 `json:"mark_bytes"`
 	// Records is the number of records that were written and synced individually.
 	Records int `json:"records"`
@@ -149,8 +153,8 @@ func (d *DiskCheck) measureLatency(ctx context.Context) (err error) {
 func MemoryLimit() uint64 {
 	limit := uint64(math.MaxInt64)
 	for _, provider := range []memlimit.Provider{memlimit.FromCgroup, memlimit.FromSystem} {
-		if found, err := provider(); err == nil && found > 0 {
-			limit = min(limit, found)
+		if providerLimit, err := provider(); err == nil && providerLimit > 0 {
+			limit = min(limit, providerLimit)
 		}
 	}
 	return min(limit, uint64(debug.SetMemoryLimit(-1)), processLimit())

@@ -33,8 +33,8 @@ func MaxOpenFiles() uint64 {
 }
 
 // processLimit returns the usable memory under the process's resource limits. The limits apply to
-// reserved memory, and Go keeps garbage-collected memory reserved, so only half of a limit is
-// usable.
+// reserved address space, and the Go runtime keeps freed memory reserved, so only half of a limit
+// is counted as usable.
 func processLimit() uint64 {
 	limit := uint64(math.MaxInt64)
 	for _, resource := range []int{syscall.RLIMIT_DATA, syscall.RLIMIT_AS} {

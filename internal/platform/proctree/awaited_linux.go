@@ -10,39 +10,44 @@ import (
 	"time"
 )
 
-// pollTime is how long a parent must poll without doing other work before it counts as waiting.
+// minPollDuration is how long a parent must poll, without doing other work, before it counts as
+// waiting for its child.
 const minPollDuration = 2 * time.Second
 
 // Ancestors observes the ancestors of the calling process. The zero value is ready to use.
 type Ancestors struct {
-	last map[int]sample // keyed by PID
+	lastSamples map[int]sample // keyed by PID
 }
 
 // sample is the state of an ancestor during one call of Awaited.
 type sample struct {
-	// hidden is true if the process was asleep and its wait channel was unavailable.
-	hidden bool
-	// work holds counters that change on reads, writes, forks and memory growth.
-	work string
-	// sleeps is the number of voluntary context switches of the main thread.
-	sleeps int
-	// pollingSince is the start of the period in which the process woke up between every two
-	// samples but did no work.
+	// channelHidden is true if the process was asleep and the kernel did not reveal its wait
+	// channel, which is the kernel function in which it sleeps.
+	channelHidden bool
+	// activity holds counters that change on reads, writes, forks and memory growth.
+	activity string
+	// sleepCount is the number of voluntary context switches of the main thread.
+	sleepCount int
+	// pollingSince is when the process started to poll. A process counts as polling if it wakes up
+	// between consecutive samples but its activity counters do not change.
 	pollingSince time.Time
 }
 
-// Awaited reports, for each of the given number of enclosing trees, innermost first, whether the
-// tree cannot finish before the calling process exits. The value is false if the process runs in
-// the background of the tree or has left it.
+// Awaited reports which of the enclosing process trees are waiting for the calling process. The
+// result has one element for each of the innermost trees, innermost first. An element is true if
+// that tree cannot finish before the calling process exits. It is false if the process runs in the
+// background of the tree or has left it.
 //
-// The result is a snapshot of what the ancestors are blocked on, and it can change. Call Awaited a
-// few times per second, because two cases need several calls: a parent that polls for its child,
-// and a kernel that does not reveal what a parent is blocked on. In the latter case a process
-// counts as awaited unless a shell started it with "&".
+// The result reflects what the ancestors are blocked on right now, and it can change. Call Awaited
+// a few times per second, because two cases are detected only over several calls:
+//
+//   - A parent polls for the exit of its child.
+//   - The kernel does not reveal what a parent is blocked on. A process then counts as awaited
+//     unless a shell started it with "&".
 func (a *Ancestors) Awaited(trees int) []bool {
 	result := make([]bool, trees)
 	child, ok := readProcess(os.Getpid())
-	blocked, supervisor := true, false
+	blocked, parentIsSupervisor := true, false
 	for tree := 0; ok && tree < trees; {
 		var parent process
 		if parent, ok = readProcess(child.parent); !ok {
@@ -50,33 +55,37 @@ func (a *Ancestors) Awaited(trees int) []bool {
 		}
 		switch {
 		case parent.name == guardianProcessName:
-			blocked = waitsForAll(parent) || blocked && isCommand(parent, child)
+			blocked = waitsForDescendants(parent) || blocked && isCommand(parent, child)
 			result[tree] = blocked
 			tree++
-		case !supervisor: // the parent of a guardian always waits for it
+		case !parentIsSupervisor: // the parent of a guardian always waits for it
 			blocked = blocked && a.waitsFor(parent, child)
 		}
-		child, supervisor = parent, parent.name == guardianProcessName
+		child, parentIsSupervisor = parent, parent.name == guardianProcessName
 	}
 	return result
 }
 
-// waitsForAll reports whether a guardian was started with Command.UntilLast.
-func waitsForAll(guardian process) bool {
+// waitsForDescendants reports whether a guardian was started with Command.WaitForDescendants.
+func waitsForDescendants(guardian process) bool {
 	args := strings.Split(guardian.read("cmdline"), "\x00")
 	return len(args) > guardianArgs && args[guardianArgs-1] == strconv.FormatBool(true)
 }
 
-// markProcess keeps a process's directory in /proc open until the guardian exits. A guardian marks
-// itself before it starts the command, and the command afterward. See isCommand.
+// markProcess marks a process by keeping its /proc directory open until the guardian exits. Other
+// processes can see the open directory; see isCommand. A guardian marks itself before it starts the
+// command, and marks the command afterward.
 func markProcess(pid int) {
 	_, _ = syscall.Open(process{pid: pid}.path(""), syscall.O_RDONLY|syscall.O_CLOEXEC, 0)
 }
 
-// isCommand distinguishes a guardian's command from the orphans that the guardian has adopted. An
-// orphan can lead a process group too, as timeout(1) does, so that is only the fallback for the
-// guardian of another user or an earlier release. The result is false while a guardian has marked
-// only itself.
+// isCommand reports whether child is the guardian's command, as opposed to an orphan that the
+// guardian has adopted. It uses the marks from markProcess, and returns false while the guardian
+// has marked only itself.
+//
+// No marks are visible if the guardian belongs to another user or runs an earlier version.
+// isCommand then checks whether child leads a process group. That check is less reliable, because
+// an orphan such as timeout(1) can lead a process group too.
 func isCommand(guardian, child process) bool {
 	if files := guardian.files(); slices.Contains(files, filepath.Clean(guardian.path(""))) {
 		return slices.Contains(files, filepath.Clean(child.path("")))
@@ -85,30 +94,31 @@ func isCommand(guardian, child process) bool {
 }
 
 // observe takes a sample of a process and returns it with the previous one.
-func (a *Ancestors) observe(p process, blockedIn string) (now, before sample) {
+func (a *Ancestors) observe(p process, blockedIn string) (current, previous sample) {
 	const minSleeps = 2 // between two samples
-	before = a.last[p.pid]
-	now = sample{
-		hidden: !p.running && strings.Trim(blockedIn,
-			"0") == "", work: p.faults + p.read("io"), pollingSince: time.Now(),
+	previous = a.lastSamples[p.pid]
+	current = sample{
+		channelHidden: !p.running && strings.Trim(blockedIn, "0") == "",
+		activity:      p.pageFaults + p.read("io"),
+		pollingSince:  time.Now(),
 	}
 	_, count, _ := strings.Cut(p.read("status"), "\nvoluntary_ctxt_switches:")
 	count, _, _ = strings.Cut(count, "\n")
-	now.sleeps, _ = strconv.Atoi(strings.TrimSpace(count))
-	if now.work == before.work && now.sleeps-before.sleeps >= minSleeps {
-		now.pollingSince = before.pollingSince
+	current.sleepCount, _ = strconv.Atoi(strings.TrimSpace(count))
+	if current.activity == previous.activity && current.sleepCount-previous.sleepCount >= minSleeps {
+		current.pollingSince = previous.pollingSince
 	}
-	if a.last == nil {
-		a.last = map[int]sample{}
+	if a.lastSamples == nil {
+		a.lastSamples = map[int]sample{}
 	}
-	a.last[p.pid] = now
-	return now, before
+	a.lastSamples[p.pid] = current
+	return current, previous
 }
 
 // waitsFor reports whether parent is blocked until child exits.
 func (a *Ancestors) waitsFor(parent, child process) bool {
 	blockedIn := parent.waitChannels()
-	now, before := a.observe(parent, blockedIn)
+	current, previous := a.observe(parent, blockedIn)
 	blockedInAny := func(functions ...string) bool {
 		return slices.ContainsFunc(functions, func(f string) bool { return strings.Contains(blockedIn, f) })
 	}
@@ -116,9 +126,9 @@ func (a *Ancestors) waitsFor(parent, child process) bool {
 	case parent.running:
 		return false
 	// Every kernel briefly hides the wait channel when a process falls asleep or wakes up, so
-	// require two samples.
-	case now.hidden:
-		return before.hidden && !child.ignoresInterrupt()
+	// require it to be hidden in two consecutive samples.
+	case current.channelHidden:
+		return previous.channelHidden && !child.ignoresInterrupt()
 	case blockedInAny("pipe_read", "pipe_wait", "poll", "select") &&
 		(capturesOutput(parent, child, 1) || capturesOutput(parent, child, 2)):
 		return true
@@ -126,43 +136,47 @@ func (a *Ancestors) waitsFor(parent, child process) bool {
 		return isOnlyBlocker(parent, child)
 	case blockedInAny("ep_poll", "epoll"): // an event loop; a detached child has its own session
 		return child.session == parent.session && isOnlyBlocker(parent, child)
-	case blockedInAny("nanosleep", "select") && time.Since(now.pollingSince) >= minPollDuration:
+	case blockedInAny("nanosleep", "select") && time.Since(current.pollingSince) >= minPollDuration:
 		return child.session == parent.session && isOnlyBlocker(parent, child)
 	}
 	return false
 }
 
-// captures reports whether parent reads what child writes to a descriptor, as in $(child).
+// capturesOutput reports whether parent reads the output that child writes to a descriptor, as in
+// $(child).
 func capturesOutput(parent, child process, descriptor int) bool {
 	out := child.file(descriptor)
 	if out == parent.file(1) || out == parent.file(2) {
 		return false // inherited
 	}
 	if strings.HasPrefix(out, "socket:") {
-		return true // the two ends of a socket pair have different names
+		// The two ends of a socket pair have different names, so assume that the parent has the
+		// other end.
+		return true
 	}
 	return strings.HasPrefix(out, "pipe:") && slices.Contains(parent.files(), out)
 }
 
-// isOnlyBlocker reports whether a parent that waits for some child must be waiting for this one.
-// That is the case if every other child is a later stage of the same pipeline, or is a background
-// job while this child is not.
+// isOnlyBlocker reports whether child is the only child that parent can be waiting for. That is the
+// case if each other child is either a later stage of the same pipeline, or a background job while
+// child runs in the foreground.
 func isOnlyBlocker(parent, child process) bool {
 	foreground := !child.ignoresInterrupt()
-	others := slices.DeleteFunc(descendantsOf(parent.pid), func(p process) bool {
+	siblings := slices.DeleteFunc(descendantsOf(parent.pid), func(p process) bool {
 		return p.parent != parent.pid || p.pid == child.pid || foreground && p.ignoresInterrupt()
 	})
 	for out := child.file(1); strings.HasPrefix(out, "pipe:"); {
-		next := slices.IndexFunc(others, func(p process) bool { return p.file(0) == out })
+		next := slices.IndexFunc(siblings, func(p process) bool { return p.file(0) == out })
 		if next < 0 {
 			break
 		}
-		out = others[next].file(1)
-		others = slices.Delete(others, next, next+1)
+		out = siblings[next].file(1)
+		siblings = slices.Delete(siblings, next, next+1)
 	}
-	// A parent that ran during the scan may have been between two children.
-	now, ok := readProcess(parent.pid)
-	return len(others) == 0 && ok && !now.running && now.faults == parent.faults
+	// Discard the result if the parent ran during the scan, because it may have been about to start
+	// its next child.
+	current, ok := readProcess(parent.pid)
+	return len(siblings) == 0 && ok && !current.running && current.pageFaults == parent.pageFaults
 }
 
 func (p process) path(name string) string { return "/proc/" + strconv.Itoa(p.pid) + "/" + name }
@@ -203,4 +217,4 @@ func (p process) waitChannels() string {
 }
 
 // ignoresInterrupt reports whether SIGINT is ignored, as it is in a script's background jobs.
-func (p process) ignoresInterrupt() bool { return p.ignored&(1<<(syscall.SIGINT-1)) != 0 }
+func (p process) ignoresInterrupt() bool { return p.ignoredSignals&(1<<(syscall.SIGINT-1)) != 0 }

@@ -10,9 +10,9 @@ import (
 // Ancestors observes the ancestors of the calling process. The zero value is ready to use.
 type Ancestors struct{}
 
-// Awaited reports, for each of the given number of enclosing trees, whether the tree cannot finish
-// before the calling process exits. This system does not reveal what the ancestors are blocked on,
-// so the process counts as awaited unless a shell started it with "&".
+// Awaited reports, for each of the given number of enclosing process trees, whether that tree
+// cannot finish before the calling process exits. This system does not reveal what the ancestors
+// are blocked on, so the process counts as awaited unless a shell started it with "&".
 func (*Ancestors) Awaited(trees int) []bool {
 	result := make([]bool, trees)
 	for i := range result {

@@ -15,9 +15,9 @@ type Command struct {
 	// in the foreground. Otherwise it is nil.
 	Terminal *os.File
 
-	// UntilLast declares that the caller waits for all descendants, not only for the command. See
-	// Ancestors.Awaited.
-	UntilLast bool
+	// WaitForDescendants declares that the caller waits for all descendants, not only for the
+	// command. See Ancestors.Awaited.
+	WaitForDescendants bool
 
 	// Deadline is the time at which the tree is killed, unless Tree.KillIn changes it. The zero
 	// value means no deadline. It applies even if the calling process is suspended before Start

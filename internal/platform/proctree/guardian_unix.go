@@ -39,24 +39,29 @@ func init() { //nolint:gochecknoinits // see above
 
 // guardian is the state of the process that starts a command and supervises its descendants.
 type guardian struct {
-	supervisor *os.File // connection to the supervisor
-	orphaned   bool     // the supervisor has exited
-	signals    chan os.Signal
+	supervisor       *os.File // connection to the supervisor
+	supervisorExited bool
+	signals          chan os.Signal
 
-	command int  // PID and process group ID of the command
-	inGroup bool // the guardian has joined that process group
-	running bool // the command has not been reaped yet
+	// commandPID is the PID and the process group ID of the command.
+	commandPID int
+	// inCommandGroup is true if the guardian has joined the command's process group.
+	inCommandGroup bool
+	// commandRunning is true until the command has been reaped.
+	commandRunning bool
 
-	listener   int                 // PID of the listener; 0 if there is none
-	broadcasts chan syscall.Signal // signals reported by the listener
+	// listenerPID is 0 if there is no listener process. See listenerName.
+	listenerPID int
+	// groupSignals receives the signals that the listener reports.
+	groupSignals chan syscall.Signal
 
 	// receivedAt records when another process last sent each signal to the group or to all
 	// processes.
 	receivedAt map[syscall.Signal]time.Time
-	// sentAt records when the guardian last sent each signal to the group, so that it can ignore
-	// the echo.
-	sentAt  map[syscall.Signal]time.Time
-	pending chan syscall.Signal // signals that are ready to be forwarded
+	// sentAt records when the guardian last sent each signal to the group, so that it does not
+	// report its own signals as events.
+	sentAt           map[syscall.Signal]time.Time
+	signalsToForward chan syscall.Signal // signals that are ready to be forwarded
 
 	exitEvent   *Event      // the command's exit, until it is reported
 	exitTimer   *time.Timer // reports the exit even if descendants remain
@@ -64,15 +69,16 @@ type guardian struct {
 	killing     bool        // the tree is being killed; never reset
 	killTimer   *time.Timer // fires at the deadline, then for each retry
 	killBackoff time.Duration
-	denied      map[int]bool // PIDs already reported as KillDenied
+	deniedPIDs  map[int]bool // PIDs already reported as KillDenied
 }
 
 const (
 	// exitReportDelay lets descendants that exit together with the command finish before the exit
 	// is reported.
 	exitReportDelay = 100 * time.Millisecond
-	// forwardDelay lets a signal that is sent to every process in turn reach the guardian before it
-	// forwards the supervisor's copy.
+	// forwardDelay is how long the guardian waits before it forwards a signal from the supervisor.
+	// If the sender is signaling every process in turn, the signal reaches the guardian within that
+	// time, and is not forwarded a second time.
 	forwardDelay = 30 * time.Millisecond
 	// duplicateWindow is the period within which a repeated signal counts as the same signal.
 	duplicateWindow = 500 * time.Millisecond
@@ -94,16 +100,16 @@ func runGuardian(params, args []string) int {
 	terminal, _ := strconv.Atoi(params[1])
 	syscall.CloseOnExec(connFD)
 	g := &guardian{
-		supervisor:  os.NewFile(uintptr(connFD), "supervisor"),
-		signals:     make(chan os.Signal, signalBuffer),
-		broadcasts:  make(chan syscall.Signal, signalBuffer),
-		receivedAt:  map[syscall.Signal]time.Time{},
-		sentAt:      map[syscall.Signal]time.Time{},
-		pending:     make(chan syscall.Signal, 100),
-		exitTimer:   time.NewTimer(0),
-		killTimer:   time.NewTimer(0),
-		killBackoff: time.Millisecond,
-		denied:      map[int]bool{},
+		supervisor:       os.NewFile(uintptr(connFD), "supervisor"),
+		signals:          make(chan os.Signal, signalBuffer),
+		groupSignals:     make(chan syscall.Signal, signalBuffer),
+		receivedAt:       map[syscall.Signal]time.Time{},
+		sentAt:           map[syscall.Signal]time.Time{},
+		signalsToForward: make(chan syscall.Signal, 100),
+		exitTimer:        time.NewTimer(0),
+		killTimer:        time.NewTimer(0),
+		killBackoff:      time.Millisecond,
+		deniedPIDs:       map[int]bool{},
 	}
 	g.exitTimer.Stop()
 	g.killTimer.Stop()
@@ -112,15 +118,15 @@ func runGuardian(params, args []string) int {
 	notifyForwarded(g.signals)
 	var errno syscall.Errno
 	var err error
-	if g.command, err = startCommand(params[2], args, terminal); err != nil && !errors.As(err, &errno) {
+	if g.commandPID, err = startCommand(params[2], args, terminal); err != nil && !errors.As(err, &errno) {
 		errno = syscall.EINVAL
 	}
-	fmt.Fprintf(g.supervisor, startedFormat, g.command, errno)
+	fmt.Fprintf(g.supervisor, startedFormat, g.commandPID, errno)
 	if err != nil {
 		return 1
 	}
-	g.running = true
-	markProcess(g.command)
+	g.commandRunning = true
+	markProcess(g.commandPID)
 	if terminal != noTerminal {
 		g.startListener()
 	}
@@ -180,22 +186,22 @@ func (g *guardian) run() {
 		case req, ok := <-requests:
 			switch {
 			case !ok:
-				requests, g.orphaned = nil, true
+				requests, g.supervisorExited = nil, true
 				g.killAll()
-			case req.op == opLeave:
+			case req.op == opDetach:
 				return
 			default:
 				g.handleRequest(req)
 			}
 		case s := <-g.signals:
 			if number, _ := s.(syscall.Signal); number != syscall.SIGCHLD {
-				g.reportSignal(number, g.inGroup)
+				g.reportSignal(number, g.inCommandGroup)
 			} else if g.reap() {
 				return
 			}
-		case s := <-g.broadcasts:
+		case s := <-g.groupSignals:
 			g.reportSignal(s, true)
-		case s := <-g.pending:
+		case s := <-g.signalsToForward:
 			g.forward(s)
 		case <-g.exitTimer.C:
 			g.reportExit(g.descendants())
@@ -221,7 +227,7 @@ func readRequests(supervisor io.Reader, requests chan<- request) {
 func (g *guardian) handleRequest(req request) {
 	switch req.op {
 	case opSignal:
-		time.AfterFunc(forwardDelay, func() { g.pending <- syscall.Signal(req.arg) })
+		time.AfterFunc(forwardDelay, func() { g.signalsToForward <- syscall.Signal(req.arg) })
 	case opRelay:
 		delete(g.receivedAt, syscall.Signal(req.arg))
 		g.forward(syscall.Signal(req.arg))
@@ -229,7 +235,7 @@ func (g *guardian) handleRequest(req request) {
 		g.stopping = true
 		g.signalAll(syscall.SIGTERM)
 		g.signalAll(syscall.SIGCONT)
-		if !g.running {
+		if !g.commandRunning {
 			g.killAll()
 		}
 	case opKill:
@@ -238,7 +244,7 @@ func (g *guardian) handleRequest(req request) {
 		if !g.killing {
 			g.killTimer.Reset(time.Duration(req.arg)*time.Millisecond - systemClock())
 		}
-		if p, ok := readProcess(g.command); ok && g.running {
+		if p, ok := readProcess(g.commandPID); ok && g.commandRunning {
 			// Send the null signal to detect a lack of permission before the deadline.
 			g.signal(p, 0)
 		}
@@ -251,7 +257,7 @@ func (g *guardian) forward(s syscall.Signal) {
 	if time.Since(g.receivedAt[s]) < duplicateWindow {
 		return
 	}
-	if g.running {
+	if g.commandRunning {
 		g.signalGroup(s)
 	} else {
 		g.signalAll(s) // the remaining processes may be in any group
@@ -262,33 +268,33 @@ func (g *guardian) forward(s syscall.Signal) {
 func (g *guardian) signalAll(s syscall.Signal) {
 	groupSignaled := g.signalGroup(s)
 	for _, p := range g.descendants() {
-		if !groupSignaled || p.group != g.command {
+		if !groupSignaled || p.group != g.commandPID {
 			g.signal(p, s)
 		}
 	}
 }
 
 // signalGroup sends s to the command's process group and reports whether it did. It does nothing if
-// the group ID may have been reused, which is possible once the command is reaped, unless the
-// guardian is in the group.
+// the group ID may have been reused. That is possible once the command has been reaped, unless the
+// guardian is a member of the group.
 func (g *guardian) signalGroup(s syscall.Signal) bool {
-	if !g.inGroup && !g.running {
+	if !g.inCommandGroup && !g.commandRunning {
 		return false
 	}
-	if g.inGroup || g.listener != 0 {
+	if g.inCommandGroup || g.listenerPID != 0 {
 		g.sentAt[s] = time.Now()
 	}
-	_ = syscall.Kill(-g.command, s)
+	_ = syscall.Kill(-g.commandPID, s)
 	return true
 }
 
 // signal sends s to one process. A permission error is reported once per process.
 func (g *guardian) signal(p process, s syscall.Signal) {
-	if !errors.Is(p.signal(s), syscall.EPERM) || g.denied[p.pid] {
+	if !errors.Is(p.signal(s), syscall.EPERM) || g.deniedPIDs[p.pid] {
 		return
 	}
-	g.denied[p.pid] = true
-	if g.orphaned {
+	g.deniedPIDs[p.pid] = true
+	if g.supervisorExited {
 		fmt.Fprintf(os.Stderr, "lockd: supervisor was killed; cannot kill process %d (%s): it runs as another user\n",
 			p.pid, p.name)
 		return
@@ -300,9 +306,9 @@ func (g *guardian) signal(p process, s syscall.Signal) {
 // a single call, which also covers processes that are being forked, and then the other descendants.
 func (g *guardian) killAll() {
 	g.stopping, g.killing = true, true
-	if g.inGroup || g.running {
+	if g.inCommandGroup || g.commandRunning {
 		g.leaveGroup()
-		_ = syscall.Kill(-g.command, syscall.SIGKILL)
+		_ = syscall.Kill(-g.commandPID, syscall.SIGKILL)
 	}
 	for _, p := range g.descendants() {
 		g.signal(p, syscall.SIGKILL)
@@ -312,21 +318,21 @@ func (g *guardian) killAll() {
 }
 
 func (g *guardian) leaveGroup() {
-	if g.inGroup {
+	if g.inCommandGroup {
 		_ = syscall.Setpgid(0, 0) // fails only for a session leader
-		g.inGroup = false
+		g.inCommandGroup = false
 	}
 }
 
-// reportSignal reports a signal that the guardian did not send itself. If broadcast is true, the
+// reportSignal reports a signal that the guardian did not send itself. If toGroup is true, the
 // signal was received by a member of the command's process group.
-func (g *guardian) reportSignal(s syscall.Signal, broadcast bool) {
-	if broadcast && time.Since(g.sentAt[s]) < duplicateWindow {
+func (g *guardian) reportSignal(s syscall.Signal, toGroup bool) {
+	if toGroup && time.Since(g.sentAt[s]) < duplicateWindow {
 		delete(g.sentAt, s)
 		return
 	}
 	g.receivedAt[s] = time.Now()
-	if broadcast {
+	if toGroup {
 		g.sendEvent(Event{Kind: GroupSignaled, Signal: s})
 	} else {
 		g.sendEvent(Event{Kind: ParentSignaled, Signal: s})
@@ -344,9 +350,9 @@ func (g *guardian) reap() (done bool) {
 			return g.handleNoChildren()
 		case pid == 0:
 			return false
-		case pid == g.listener && !status.Stopped():
-			g.listener = 0
-		case pid != g.command:
+		case pid == g.listenerPID && !status.Stopped():
+			g.listenerPID = 0
+		case pid != g.commandPID:
 		case status.Stopped():
 			g.sendEvent(Event{Kind: Stopped})
 		default:
@@ -356,7 +362,7 @@ func (g *guardian) reap() (done bool) {
 }
 
 func (g *guardian) handleCommandExit(status syscall.WaitStatus) {
-	g.running = false
+	g.commandRunning = false
 	g.replaceListener()
 	g.exitEvent = &Event{Kind: Exited, Code: status.ExitStatus()}
 	if status.Signaled() {

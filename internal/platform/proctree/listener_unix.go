@@ -14,8 +14,9 @@ import (
 // listenerName is the value of os.Args[0] that makes the binary run as a listener.
 //
 // A listener joins the process group of a command that runs on a terminal, and reports the signals
-// that the group receives, such as Ctrl-C. The guardian cannot do that itself while the command
-// runs: as a member, it could not distinguish them from signals sent to the command's parent.
+// that the group receives, such as Ctrl-C. The guardian cannot join the group while the command
+// runs, because it could then not distinguish signals to the group from signals to the command's
+// parent.
 const listenerName = "(listener)"
 
 // runListener joins a process group and writes one byte per signal to the guardian. It returns the
@@ -54,8 +55,8 @@ func (g *guardian) startListener() {
 	}
 	attr := &syscall.ProcAttr{Env: os.Environ(), Sys: &syscall.SysProcAttr{}}
 	killOnParentExit(attr.Sys)
-	args := []string{listenerName, strconv.Itoa(remote), strconv.Itoa(g.command)}
-	g.listener, err = syscall.ForkExec(binary, args, attr)
+	args := []string{listenerName, strconv.Itoa(remote), strconv.Itoa(g.commandPID)}
+	g.listenerPID, err = syscall.ForkExec(binary, args, attr)
 	_ = syscall.Close(remote)
 	if err != nil {
 		_ = local.Close()
@@ -67,7 +68,7 @@ func (g *guardian) startListener() {
 			if _, err := local.Read(number); err != nil {
 				return
 			}
-			g.broadcasts <- syscall.Signal(number[0])
+			g.groupSignals <- syscall.Signal(number[0])
 		}
 	}()
 }
@@ -75,16 +76,16 @@ func (g *guardian) startListener() {
 // replaceListener kills the listener after the command has exited, so that it does not count as a
 // leftover process. The guardian joins the process group instead.
 func (g *guardian) replaceListener() {
-	if g.listener == 0 {
+	if g.listenerPID == 0 {
 		return
 	}
 	signal.Ignore(syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU)
-	g.inGroup = !g.killing && syscall.Setpgid(0, g.command) == nil
-	_ = syscall.Kill(g.listener, syscall.SIGKILL)
+	g.inCommandGroup = !g.killing && syscall.Setpgid(0, g.commandPID) == nil
+	_ = syscall.Kill(g.listenerPID, syscall.SIGKILL)
 	for {
-		if _, err := syscall.Wait4(g.listener, nil, 0, nil); !errors.Is(err, syscall.EINTR) {
+		if _, err := syscall.Wait4(g.listenerPID, nil, 0, nil); !errors.Is(err, syscall.EINTR) {
 			break
 		}
 	}
-	g.listener = 0
+	g.listenerPID = 0
 }

@@ -52,8 +52,8 @@ type process struct {
 	pid, parent, group, session int
 	name, startTime             string
 	running                     bool   // runnable or in uninterruptible sleep
-	faults                      string // page fault count, which changes on every fork
-	ignored                     uint64 // bit n-1 is set if signal n is ignored
+	pageFaults                  string // page fault count, which changes on every fork
+	ignoredSignals              uint64 // bit n-1 is set if signal n is ignored
 }
 
 // readProcess parses /proc/PID/stat; see proc_pid_stat(5). It returns false for a missing or zombie
@@ -73,12 +73,12 @@ func readProcess(pid int) (p process, ok bool) {
 	if len(fields) <= ignored || fields[0] == "Z" {
 		return p, false
 	}
-	p = process{pid: pid, name: rest[:end], startTime: fields[startTime], faults: fields[faults]}
+	p = process{pid: pid, name: rest[:end], startTime: fields[startTime], pageFaults: fields[faults]}
 	p.running = fields[0] == "R" || fields[0] == "D"
 	p.parent, _ = strconv.Atoi(fields[parent])
 	p.group, _ = strconv.Atoi(fields[group])
 	p.session, _ = strconv.Atoi(fields[session])
-	p.ignored, _ = strconv.ParseUint(fields[ignored], 10, 64)
+	p.ignoredSignals, _ = strconv.ParseUint(fields[ignored], 10, 64)
 	return p, true
 }
 
@@ -108,9 +108,9 @@ func descendantsOf(pid int) []process {
 	return found
 }
 
-// findByEnv returns the current user's processes whose initial environment contains variable, in
+// findByEnv returns the current user's processes whose initial environment contains envEntry, in
 // the form NAME=value.
-func findByEnv(variable string) []process {
+func findByEnv(envEntry string) []process {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
 		return nil
@@ -122,7 +122,7 @@ func findByEnv(variable string) []process {
 			continue
 		}
 		environment, err := os.ReadFile("/proc/" + entry.Name() + "/environ")
-		if err != nil || !strings.Contains("\x00"+string(environment), "\x00"+variable+"\x00") {
+		if err != nil || !strings.Contains("\x00"+string(environment), "\x00"+envEntry+"\x00") {
 			continue
 		}
 		if p, ok := readProcess(pid); ok {
@@ -158,7 +158,8 @@ func (g *guardian) handleNoChildren() (done bool) {
 func killOrphans(int) {
 	for backoff := time.Millisecond; ; backoff = min(2*backoff, maxKillBackoff) {
 		for _, p := range descendants() {
-			_ = p.signal(syscall.SIGKILL) // without permission, just wait for it
+			// If the signal is not permitted, wait for the process to exit by itself.
+			_ = p.signal(syscall.SIGKILL)
 		}
 		for {
 			pid, err := syscall.Wait4(-1, nil, syscall.WNOHANG, nil)

@@ -32,14 +32,14 @@ func (p process) signal(s syscall.Signal) error { return syscall.Kill(p.pid, s) 
 // descendants returns the command while it runs, and afterward its process group if that is not
 // empty.
 func (g *guardian) descendants() []process {
-	if g.running {
-		return []process{{pid: g.command, group: g.command}}
+	if g.commandRunning {
+		return []process{{pid: g.commandPID, group: g.commandPID}}
 	}
 	g.leaveGroup()
-	if syscall.Kill(-g.command, 0) != nil {
+	if syscall.Kill(-g.commandPID, 0) != nil {
 		return nil
 	}
-	return []process{{pid: -g.command, group: g.command}}
+	return []process{{pid: -g.commandPID, group: g.commandPID}}
 }
 
 // handleNoChildren reports the command's exit and returns whether the guardian can exit. It does

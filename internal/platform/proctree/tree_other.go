@@ -58,5 +58,5 @@ func (t *Tree) Kill() { _ = t.process.Kill() }
 // KillIn calls Kill after d. It replaces the deadline of any earlier call.
 func (t *Tree) KillIn(d time.Duration) { t.killTimer.Reset(d) }
 
-// Leave does nothing.
-func (t *Tree) Leave() {}
+// Detach does nothing.
+func (t *Tree) Detach() {}

@@ -124,25 +124,25 @@ func waitForExit(t *testing.T, lines <-chan string) {
 	}
 }
 
-// longLoop outlasts every test, but is bounded so that a failed test does not leak a process.
-const longLoop = `i=0; while [ $((i+=1)) -lt 2000 ]; do sleep 0.05; done`
+// longLoopScript outlasts every test, but is bounded so that a failed test does not leak a process.
+const longLoopScript = `i=0; while [ $((i+=1)) -lt 2000 ]; do sleep 0.05; done`
 
-// ignoreSignals is a script that ignores termination signals, prints "ready" and keeps running.
-const ignoreSignals = `trap "" TERM HUP INT; echo ready >&3; ` + longLoop
+// ignoreSignalsScript ignores termination signals, prints "ready" and keeps running.
+const ignoreSignalsScript = `trap "" TERM HUP INT; echo ready >&3; ` + longLoopScript
 
 // escapeScripts are commands that could survive a signal to their process group. Each prints
 // "ready" once.
 var escapeScripts = map[string]string{
-	"alone":               ignoreSignals,
-	"background job":      `sh -c '` + ignoreSignals + `' & sleep 100`,
-	"new session":         `setsid sh -c '` + ignoreSignals + `' & sleep 100`,
-	"an orphan":           `(setsid sh -c '` + ignoreSignals + `' &) ; sleep 100`,
+	"alone":               ignoreSignalsScript,
+	"background job":      `sh -c '` + ignoreSignalsScript + `' & sleep 100`,
+	"new session":         `setsid sh -c '` + ignoreSignalsScript + `' & sleep 100`,
+	"an orphan":           `(setsid sh -c '` + ignoreSignalsScript + `' &) ; sleep 100`,
 	"stopped":             `sh -c 'echo ready >&3; kill -STOP $$' & sleep 100`,
 	"group stopped":       `echo ready >&3; kill -STOP 0`,
 	"group stopped later": `echo ready >&3; sleep 0.2; kill -STOP 0`,
 	"forking continuously": `setsid sh -c 'echo ready >&3; ` +
 		`i=0; while [ $((i+=1)) -lt 2000 ]; do (sleep 10 &); done' & sleep 100`,
-	"outlives the command": `setsid sh -c '` + ignoreSignals + `' &`,
+	"outlives the command": `setsid sh -c '` + ignoreSignalsScript + `' &`,
 }
 
 // TestKill checks that Kill terminates every descendant.
@@ -184,7 +184,7 @@ func TestSupervisorKilled(t *testing.T) {
 
 // TestGuardianKilled checks that the supervisor kills the tree if the guardian is killed.
 func TestGuardianKilled(t *testing.T) {
-	tree, lines := startScript(t, `echo $PPID >&3; setsid sh -c '`+ignoreSignals+`' & sleep 100`)
+	tree, lines := startScript(t, `echo $PPID >&3; setsid sh -c '`+ignoreSignalsScript+`' & sleep 100`)
 	guardian, err := strconv.Atoi(receive(t, lines))
 	if err != nil {
 		t.Fatal(err)
@@ -201,7 +201,7 @@ func TestGuardianKilled(t *testing.T) {
 
 // TestKillIn checks that a later call replaces the deadline.
 func TestKillIn(t *testing.T) {
-	tree, lines := startScript(t, ignoreSignals)
+	tree, lines := startScript(t, ignoreSignalsScript)
 	receive(t, lines)
 	tree.KillIn(time.Hour)
 	tree.KillIn(time.Millisecond)
@@ -232,8 +232,8 @@ func TestDeadline(t *testing.T) {
 // ones once the command exits.
 func TestStop(t *testing.T) {
 	tree, lines := startScript(t, `trap 'echo first >&3' TERM; trap 'exit 4' USR1
-		setsid sh -c 'trap "echo second >&3" TERM; echo ready >&3; `+longLoop+`' &
-		sh -c '`+ignoreSignals+`' & `+longLoop)
+		setsid sh -c 'trap "echo second >&3" TERM; echo ready >&3; `+longLoopScript+`' &
+		sh -c '`+ignoreSignalsScript+`' & `+longLoopScript)
 	receive(t, lines)
 	receive(t, lines)
 	tree.Stop()
@@ -253,7 +253,7 @@ func TestStop(t *testing.T) {
 // and that an external signal to the guardian is reported.
 func TestSignals(t *testing.T) {
 	tree, lines := startScript(t, `trap 'echo one >&3' USR1; trap 'exit 6' USR2; echo $PPID >&3
-		sh -c 'trap "echo two >&3" USR1; trap exit USR2; echo ready >&3; `+longLoop+`' & `+longLoop)
+		sh -c 'trap "echo two >&3" USR1; trap exit USR2; echo ready >&3; `+longLoopScript+`' & `+longLoopScript)
 	guardian, err := strconv.Atoi(receive(t, lines))
 	if err != nil {
 		t.Fatal(err)
@@ -280,9 +280,9 @@ func TestSignals(t *testing.T) {
 }
 
 // TestRemainingProcesses checks that the exit event reports descendants that are still running, and
-// that they keep running with or without Leave.
+// that they keep running with or without Detach.
 func TestRemainingProcesses(t *testing.T) {
-	for _, leave := range []bool{false, true} {
+	for _, detach := range []bool{false, true} {
 		gate := filepath.Join(t.TempDir(), "gate")
 		if err := syscall.Mkfifo(gate, 0o600); err != nil {
 			t.Fatal(err)
@@ -290,12 +290,12 @@ func TestRemainingProcesses(t *testing.T) {
 		tree, lines := startScript(t, `sh -c 'read line <"$0"; echo "$line" >&3' "`+gate+`" & echo ready >&3`)
 		receive(t, lines)
 		e := receive(t, tree.Events)
-		if diff := cmp.Diff(proctree.Event{Kind: proctree.Exited, Remaining: 1, PID: e.PID, Name: "sh"},
-			e); diff != "" {
+		want := proctree.Event{Kind: proctree.Exited, Remaining: 1, PID: e.PID, Name: "sh"}
+		if diff := cmp.Diff(want, e); diff != "" {
 			t.Error(diff)
 		}
-		if leave {
-			tree.Leave()
+		if detach {
+			tree.Detach()
 			receive(t, tree.Events)
 		}
 		if err := os.WriteFile(gate, []byte("go\n"), 0); err != nil {
@@ -350,8 +350,8 @@ func TestStartErrors(t *testing.T) {
 		{dir, syscall.EACCES},
 		{write("binary", "\x7fELF\x00\x01"), syscall.ENOEXEC},
 	} {
-		if _, err := proctree.Start(proctree.Command{Path: test.path, Args: []string{"x"}}); !errors.Is(err,
-			test.want) {
+		_, err := proctree.Start(proctree.Command{Path: test.path, Args: []string{"x"}})
+		if !errors.Is(err, test.want) {
 			t.Errorf("Start(%s) = %v, want %v", test.path, err, test.want)
 		}
 	}
@@ -374,7 +374,7 @@ func TestWatch(t *testing.T) {
 	for _, kill := range []bool{true, false} {
 		name, lines := newPipe(t)
 		script := exec.CommandContext(t.Context(), "/bin/sh", "-c",
-			openPipe+`(setsid sh -c 'echo ready >&3; read go <"$PIPE.gate"' &); `+ignoreSignals)
+			openPipe+`(setsid sh -c 'echo ready >&3; read go <"$PIPE.gate"' &); `+ignoreSignalsScript)
 		script.Env = append(os.Environ(), "PIPE="+name, "MARK="+name)
 		if err := syscall.Mkfifo(name+".gate", 0o600); err != nil {
 			t.Fatal(err)
@@ -389,24 +389,24 @@ func TestWatch(t *testing.T) {
 		}()
 		receive(t, lines)
 		receive(t, lines)
-		running := proctree.Watch(script.Process.Pid, "MARK="+name, exited)
+		attached := proctree.Watch(script.Process.Pid, "MARK="+name, exited)
 		if kill {
-			running.KillIn(0)
+			attached.KillIn(0)
 			waitForExit(t, lines)
-			receive(t, running.Events)
-			receive(t, running.Events)
+			receive(t, attached.Events)
+			receive(t, attached.Events)
 			continue
 		}
 		if err := script.Process.Kill(); err != nil {
 			t.Fatal(err)
 		}
-		if e := receive(t, running.Events); e.Kind != proctree.Exited || e.Remaining == 0 {
+		if e := receive(t, attached.Events); e.Kind != proctree.Exited || e.Remaining == 0 {
 			t.Errorf("got event %+v, want an exit with remaining processes", e)
 		}
 		if err := os.WriteFile(name+".gate", []byte("go\n"), 0); err != nil {
 			t.Fatal(err)
 		}
 		waitForExit(t, lines)
-		receive(t, running.Events)
+		receive(t, attached.Events)
 	}
 }

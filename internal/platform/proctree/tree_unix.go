@@ -16,14 +16,14 @@ import (
 // Tree is a running command and its descendants.
 type Tree struct {
 	// Events must be read until it is closed, which happens when the whole tree has exited or after
-	// Leave.
+	// Detach.
 	Events <-chan Event
 	// PID is the process ID and process group ID of the command.
 	PID int
 
-	guardian      *os.Process
-	conn          *os.File
-	keepAwakeOnce sync.Once
+	guardian        *os.Process
+	conn            *os.File
+	keepRunningOnce sync.Once
 }
 
 // The supervisor and the guardian exchange one line per message.
@@ -39,7 +39,7 @@ const (
 	opStop   = "stop"
 	opKill   = "kill"
 	opKillIn = "kill-in"
-	opLeave  = "leave"
+	opDetach = "leave"
 )
 
 // Start starts a command under a guardian. If the command cannot be executed, the error is a
@@ -94,7 +94,7 @@ func startGuardian(c Command) (*Tree, error) {
 		strconv.Itoa(remote),
 		strconv.Itoa(terminal),
 		c.Path,
-		strconv.FormatBool(c.UntilLast),
+		strconv.FormatBool(c.WaitForDescendants),
 	}
 	t.guardian, err = os.StartProcess(binary, append(args, c.Args...), attr)
 	_ = syscall.Close(remote)
@@ -106,8 +106,8 @@ func startGuardian(c Command) (*Tree, error) {
 }
 
 // socketPair returns both ends of a new connection. The next child process inherits the remote end
-// under the same descriptor number, because lower numbers may be files that were opened for the
-// command.
+// under its current descriptor number. It is not moved to a lower number such as 3, because the
+// user may have opened that descriptor for the command.
 func socketPair() (local *os.File, remote int, err error) {
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()
@@ -147,26 +147,26 @@ func (t *Tree) readEvents(r *bufio.Reader, events chan<- Event) {
 // group too.
 func (t *Tree) Signal(s syscall.Signal) { t.sendRequest(opSignal, int(s)) }
 
-// Relay sends the signal of a ParentSignaled event to the command's process group. Call it if the
-// supervisor did not receive the signal too, which means that the sender addressed only the
+// Relay sends the signal of a ParentSignaled event to the command's process group. Call it only if
+// the supervisor did not receive the same signal. In that case, the sender addressed only the
 // command's parent, as in "kill $PPID".
 func (t *Tree) Relay(s syscall.Signal) { t.sendRequest(opRelay, int(s)) }
 
 // Stop sends SIGTERM to every process in the tree, and resumes those that are suspended.
 func (t *Tree) Stop() {
 	t.sendRequest(opStop, 0)
-	t.keepAwakeOnce.Do(t.keepGuardianAwake)
+	t.keepRunningOnce.Do(t.keepGuardianRunning)
 }
 
 // Kill kills every process in the tree.
 func (t *Tree) Kill() {
 	t.sendRequest(opKill, 0)
-	t.keepAwakeOnce.Do(t.keepGuardianAwake)
+	t.keepRunningOnce.Do(t.keepGuardianRunning)
 }
 
-// keepGuardianAwake sends SIGCONT to the guardian until it exits. The command can suspend its
-// process group at any time, and the guardian may be a member.
-func (t *Tree) keepGuardianAwake() {
+// keepGuardianRunning repeatedly sends SIGCONT to the guardian until it exits. The command can
+// suspend its process group at any time, and the guardian may be a member of that group.
+func (t *Tree) keepGuardianRunning() {
 	go func() {
 		for t.guardian.Signal(syscall.SIGCONT) == nil {
 			time.Sleep(resumeInterval)
@@ -177,9 +177,9 @@ func (t *Tree) keepGuardianAwake() {
 // KillIn makes the guardian kill the tree after d, even if the calling process hangs or is
 // suspended. It replaces the deadline of any earlier call.
 func (t *Tree) KillIn(d time.Duration) {
-	// Use a single non-blocking write, because a guardian that is suspended with the command does
-	// not read. A short write deadline would not work, because it can expire before the write
-	// starts.
+	// Use a single non-blocking write, because a guardian that is suspended together with the
+	// command does not read its connection. A short write deadline would not work, because it can
+	// expire before the write starts.
 	if raw, err := t.conn.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) {
 			_, _ = syscall.Write(int(fd),
@@ -188,8 +188,8 @@ func (t *Tree) KillIn(d time.Duration) {
 	}
 }
 
-// Leave stops the guardian and lets the command's remaining descendants keep running.
-func (t *Tree) Leave() { t.sendRequest(opLeave, 0) }
+// Detach stops the guardian and lets the command's remaining descendants keep running.
+func (t *Tree) Detach() { t.sendRequest(opDetach, 0) }
 
 const (
 	writeTimeout = time.Second

@@ -33,16 +33,16 @@ func rawConn(c net.Conn) syscall.RawConn {
 }
 
 // do calls f, retrying on EINTR, and stores the result. It returns false if the call would block.
-func (c *operation) do(f func(fd uintptr, b []byte) (int, error), fd uintptr) bool {
+func (op *operation) do(f func(fd uintptr, b []byte) (int, error), fd uintptr) bool {
 	for {
-		n, err := f(fd, c.buf)
+		n, err := f(fd, op.buf)
 		switch {
 		case errors.Is(err, syscall.EINTR):
 		case errors.Is(err, syscall.EAGAIN):
-			c.n, c.err = 0, nil
+			op.n, op.err = 0, nil
 			return false
 		default:
-			c.n, c.err = max(n, 0), err
+			op.n, op.err = max(n, 0), err
 			return true
 		}
 	}

@@ -6,8 +6,8 @@ import "syscall"
 
 const supported = true
 
-// read and write use package syscall, whose annotations let the race detector order a write before
-// the read of its bytes.
+// read and write use package syscall, because it reports to the race detector that a write happens
+// before the read that receives its bytes.
 
 func read(fd uintptr, b []byte) (int, error) { return syscall.Read(int(fd), b) }
 

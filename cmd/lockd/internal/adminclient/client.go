@@ -44,11 +44,11 @@ type Client struct {
 	// or the default applies.
 	LocalHTTP string
 
-	// Secret indicates that the request contains a gossip key. Such a request is not sent in
+	// SendsGossipKey is true if the request contains a gossip key. Such a request is not sent in
 	// plaintext to a remote node that was discovered via the endpoints.
-	Secret bool
+	SendsGossipKey bool
 
-	Target *Target   // nil until a node is selected
-	Probes Survey    // nil until the endpoints are contacted
-	spares []*Target // other verified nodes, best first
+	Target    *Target   // nil until a node is selected
+	Probes    ProbeList // nil until the endpoints are contacted
+	fallbacks []*Target // other verified nodes, best first
 }

@@ -16,72 +16,75 @@ import (
 )
 
 // discover returns the verified HTTP ports of the cluster at the endpoints, best first. It returns
-// at least one, or the reason why there is none. cluster is empty if no endpoint has responded.
-func (c *Client) discover(ctx context.Context, cluster Survey, p Purpose) ([]*Target, error) {
+// either at least one target or an error. The cluster argument contains the probes of that
+// cluster's endpoints, and is empty if no endpoint has responded.
+func (c *Client) discover(ctx context.Context, cluster ProbeList, p Purpose) ([]*Target, error) {
 	sources := slices.Concat(cluster, c.Probes.Failed())
 	switch {
-	case p == ToJoin && (len(c.Probes) > 1 || !c.Endpoints.OnCommandLine):
-		sources = c.Probes.Failed() // the members are not the node that joins
-	case cluster != nil && p != ToDiagnose:
+	case p == PurposeJoin && (len(c.Probes) > 1 || !c.Endpoints.OnCommandLine):
+		// The joining node has no cluster yet, so its client port does not respond.
+		sources = c.Probes.Failed()
+	case cluster != nil && p != PurposeDiagnose:
 		sources = cluster
 	}
 	targets := c.candidates(ctx, sources, p)
-	found := c.verify(ctx, targets, cluster, p)
-	if len(found) == 0 && cluster != nil && p != ToCheck && p != ToJoin {
-		members := c.Survey(ctx, c.OtherMembers(ctx, cluster), StatusTimeout).InCluster(cluster.id())
-		found = c.verify(ctx, c.candidates(ctx, members, p), cluster, p)
+	verified := c.verify(ctx, targets, cluster, p)
+	if len(verified) == 0 && cluster != nil && p != PurposeHealth && p != PurposeJoin {
+		members := c.ProbeAll(ctx, c.OtherMembers(ctx, cluster), StatusTimeout).InCluster(cluster.id())
+		verified = c.verify(ctx, c.candidates(ctx, members, p), cluster, p)
 	}
 	switch {
-	case len(found) > 0 && p == ToJoin:
-		return found[:1], nil
-	case len(found) > 0:
-		return found, nil
-	case p == ToJoin && len(sources) == 0:
+	case len(verified) > 0 && p == PurposeJoin:
+		return verified[:1], nil
+	case len(verified) > 0:
+		return verified, nil
+	case p == PurposeJoin && len(sources) == 0:
 		return nil, unusableError(targets[0])
 	}
 	reasons := make([]error, len(sources))
-	gather(ctx, c.Timeout+diagnose.ReadTimeout, len(sources), func(ctx context.Context, i int) bool {
+	runConcurrently(ctx, c.Timeout+diagnose.ReadTimeout, len(sources), func(ctx context.Context, i int) bool {
 		reasons[i] = c.explainUnusable(ctx, sources[i], targets)
 		return false
 	})
 	return nil, exit.Join(reasons)
 }
 
-// httpAddresses returns the addresses at which the node behind a probe may have its HTTP port, the
-// most likely one first. Any other node may be listening there, so each must be verified.
+// httpAddresses returns the possible HTTP addresses of a probed node, the most likely one first. A
+// different node may be listening at any of them, so each must be verified.
 func (c *Client) httpAddresses(p Probe) []string {
-	listen := p.Status.HTTP
-	atEndpoint := net.JoinHostPort(netaddr.Host(p.Endpoint), cmp.Or(netaddr.Port(listen), DefaultHTTPPort))
-	switch host := netaddr.Host(listen); {
+	listenAddr := p.Status.HTTP
+	onEndpointHost := net.JoinHostPort(netaddr.Host(p.Endpoint), cmp.Or(netaddr.Port(listenAddr), DefaultHTTPPort))
+	switch host := netaddr.Host(listenAddr); {
 	case p.err != nil && !p.Connected:
 		return []string{c.localHTTP()}
-	case listen == "":
-		return []string{atEndpoint, c.localHTTP()}
-	case listen == lockd.Off:
+	case listenAddr == "":
+		return []string{onEndpointHost, c.localHTTP()}
+	case listenAddr == lockd.Off:
 		return nil
 	case netaddr.IsLoopback(host):
-		return []string{listen}
+		return []string{listenAddr}
 	case host == "" || net.ParseIP(host).IsUnspecified():
 		// Without access rules, a node accepts changes only over loopback.
-		return []string{atEndpoint, net.JoinHostPort("127.0.0.1", netaddr.Port(listen))}
+		return []string{onEndpointHost, net.JoinHostPort("127.0.0.1", netaddr.Port(listenAddr))}
 	}
-	return []string{atEndpoint, listen}
+	return []string{onEndpointHost, listenAddr}
 }
 
 // candidates returns a target for each distinct HTTP address of the probes.
-func (c *Client) candidates(ctx context.Context, sources Survey, p Purpose) (targets []*Target) {
-	if p == ToJoin {
+func (c *Client) candidates(ctx context.Context, sources ProbeList, p Purpose) (targets []*Target) {
+	if p == PurposeJoin {
 		targets = append(targets, &Target{Address: c.localHTTP()})
 	}
 	for _, probe := range sources {
 		for _, address := range c.httpAddresses(probe) {
-			anonymous := netaddr.IsLoopback(netaddr.Host(address)) && !netaddr.IsLocal(ctx, probe.Endpoint)
+			omitCredential := netaddr.IsLoopback(netaddr.Host(address)) && !netaddr.IsLocal(ctx, probe.Endpoint)
 			tlsOnly := c.requiresTLS(probe, address, p)
 			if t := findTarget(targets, address); t != nil {
-				t.anonymous, t.tlsOnly = t.anonymous && anonymous, t.tlsOnly || tlsOnly
+				t.omitCredential, t.tlsOnly = t.omitCredential && omitCredential, t.tlsOnly || tlsOnly
 			} else {
 				targets = append(targets, &Target{
-					Address: address, anonymous: anonymous, tlsOnly: tlsOnly, remote: !netaddr.IsLocal(ctx, address),
+					Address: address, omitCredential: omitCredential, tlsOnly: tlsOnly,
+					isRemote: !netaddr.IsLocal(ctx, address),
 				})
 			}
 		}
@@ -89,15 +92,18 @@ func (c *Client) candidates(ctx context.Context, sources Survey, p Purpose) (tar
 	return targets
 }
 
-// requiresTLS reports whether to skip protocol detection for an HTTP address. Detection is not
-// authenticated, so a host on the network path could obtain a gossip key or forge a backup. That
-// host could also block the client port, so a failed probe does not permit plaintext for those.
+// requiresTLS reports whether to use TLS for an HTTP address without first detecting the protocol.
+//
+// Protocol detection is not authenticated, so an attacker on the network path could force
+// plaintext, and then obtain a gossip key or forge a backup. The attacker could also make the probe
+// fail by blocking the client port. If the user has configured TLS, a failed probe therefore does
+// not permit plaintext for changes and backups.
 func (c *Client) requiresTLS(source Probe, address string, p Purpose) bool {
 	if source.err == nil {
 		return source.httpTLS
 	}
 	cfg, _ := c.TLSConfig() // Send reports the error
-	return cfg != nil && (p == ToChange || p == ToBackUp) && !netaddr.IsLoopback(netaddr.Host(address))
+	return cfg != nil && (p == PurposeChange || p == PurposeBackup) && !netaddr.IsLoopback(netaddr.Host(address))
 }
 
 func findTarget(targets []*Target, address string) *Target {
@@ -108,15 +114,15 @@ func findTarget(targets []*Target, address string) *Target {
 }
 
 // verify identifies the node at each target, and returns the targets that qualify, best first.
-func (c *Client) verify(ctx context.Context, targets []*Target, cluster Survey, p Purpose) (found []*Target) {
+func (c *Client) verify(ctx context.Context, targets []*Target, cluster ProbeList, p Purpose) (verified []*Target) {
 	qualified := make([]bool, len(targets))
-	gather(ctx, c.Timeout, len(targets), func(ctx context.Context, i int) bool {
+	runConcurrently(ctx, c.Timeout, len(targets), func(ctx context.Context, i int) bool {
 		t := targets[i]
 		if c.Identify(ctx, t) {
 			qualified[i] = c.qualifies(ctx, t, cluster, p)
-		} else if code, _ := exit.Status(t.Err); p == ToCheck && code == exit.Denied && !t.anonymous {
-			// Unlike /status, a health check needs no permission, so a matching address must
-			// suffice.
+		} else if code, _ := exit.Status(t.Err); p == PurposeHealth && code == exit.Denied && !t.omitCredential {
+			// The node denied the status request, so it cannot be identified. A health check needs
+			// no permission, so accept the node if its address matches an endpoint.
 			qualified[i] = slices.ContainsFunc(c.Probes, func(p Probe) bool {
 				return p.Connected && slices.Index(c.httpAddresses(p), t.Address) == 0
 			})
@@ -125,51 +131,55 @@ func (c *Client) verify(ctx context.Context, targets []*Target, cluster Survey, 
 	})
 	for i, t := range targets {
 		if qualified[i] {
-			found = append(found, t)
+			verified = append(verified, t)
 		}
 	}
-	c.rank(found, cluster, p)
-	return found
+	c.rank(verified, cluster, p)
+	return verified
 }
 
 // qualifies reports whether an identified node may receive the command's requests.
-func (c *Client) qualifies(ctx context.Context, t *Target, cluster Survey, p Purpose) bool {
+func (c *Client) qualifies(ctx context.Context, t *Target, cluster ProbeList, p Purpose) bool {
 	switch {
-	case p == ToJoin && t.Waiting() && (t.Address == c.localHTTP() || c.HTTP.IsSet):
-		// The endpoints may name the cluster to join, unless they name another waiting node.
+	case p == PurposeJoin && t.HasNoCluster() && (t.Address == c.localHTTP() || c.HTTP.IsSet):
+		// For a join, the endpoints may name the cluster to join rather than the local node. Accept
+		// the local node unless the endpoints name a different node without a cluster.
 		return cluster != nil || !c.Endpoints.OnCommandLine && !slices.ContainsFunc(c.Probes, Probe.timedOut) ||
 			c.ownsEndpoint(ctx, t)
-	case t.Waiting():
-		return (cluster == nil || p == ToDiagnose || p == ToJoin) && c.ownsEndpoint(ctx, t)
+	case t.HasNoCluster():
+		return (cluster == nil || p == PurposeDiagnose || p == PurposeJoin) && c.ownsEndpoint(ctx, t)
 	case cluster != nil:
-		return t.ID().matches(cluster.id()) && (p != ToCheck || cluster.hasNode(t.Status.Node))
+		return t.ID().matches(cluster.id()) && (p != PurposeHealth || cluster.hasNode(t.Status.Node))
 	}
 	// No endpoint has responded, for example because the client port requires a certificate that
 	// the HTTP port does not. Only addresses can be compared then.
-	return c.ownsEndpoint(ctx, t) || p != ToCheck && c.ListsEndpoint(ctx, t)
+	return c.ownsEndpoint(ctx, t) || p != PurposeHealth && c.ListsEndpoint(ctx, t)
 }
 
-func (s Survey) hasNode(name string) bool {
+func (s ProbeList) hasNode(name string) bool {
 	return slices.ContainsFunc(s, func(p Probe) bool { return p.Status.Name == name })
 }
 
 // ListsEndpoint reports whether an endpoint is the client address of a member of t's cluster.
 func (c *Client) ListsEndpoint(ctx context.Context, t *Target) bool {
 	return slices.ContainsFunc(t.Status.Nodes, func(n lockd.NodeState) bool {
-		return slices.ContainsFunc(c.Endpoints.Value, func(e string) bool { return netaddr.Same(ctx, n.Client, e) })
+		return slices.ContainsFunc(c.Endpoints.Value,
+			func(e string) bool { return netaddr.SameAddress(ctx, n.Client, e) })
 	})
 }
 
 // ownsEndpoint reports whether t is the node at one of the endpoints that have not responded.
 func (c *Client) ownsEndpoint(ctx context.Context, t *Target) bool {
-	advertised := c.clientAddress(ctx, t)
+	advertisedAddr := c.clientAddress(ctx, t)
 	return slices.ContainsFunc(c.Probes.Failed(), func(p Probe) bool {
-		if netaddr.Same(ctx, advertised, p.Endpoint) {
+		if netaddr.SameAddress(ctx, advertisedAddr, p.Endpoint) {
 			return true
 		}
-		// A node that listens on all addresses advertises only one of them.
-		samePort := advertised == "" ||
-			netaddr.Port(advertised) == netaddr.Port(p.Endpoint) && !netaddr.IsLoopback(netaddr.Host(advertised))
+		// A node that listens on all interfaces advertises only one of its addresses, so compare
+		// the port and the machine too.
+		samePort := advertisedAddr == "" ||
+			netaddr.Port(advertisedAddr) == netaddr.Port(p.Endpoint) &&
+				!netaddr.IsLoopback(netaddr.Host(advertisedAddr))
 		sameMachine := netaddr.SameHost(ctx, netaddr.Host(t.Address), netaddr.Host(p.Endpoint)) ||
 			netaddr.IsLoopback(netaddr.Host(t.Address)) && !netaddr.IsLoopback(netaddr.Host(p.Endpoint)) &&
 				netaddr.IsLocal(ctx, p.Endpoint)
@@ -178,7 +188,8 @@ func (c *Client) ownsEndpoint(ctx context.Context, t *Target) bool {
 }
 
 // clientAddress returns the advertised client address of a node, or an empty string. Earlier
-// releases report it only in the list of members or, without a cluster, in that of gossip members.
+// versions report the address only in the list of cluster members or, if the node has no cluster,
+// in the list of gossip members.
 func (c *Client) clientAddress(ctx context.Context, t *Target) string {
 	if t.Status.Client != "" {
 		return t.Status.Client
@@ -200,21 +211,24 @@ func (c *Client) clientAddress(ctx context.Context, t *Target) string {
 	return ""
 }
 
-// rank sorts targets by preference. Equal ones stay in the order of the endpoints.
-func (c *Client) rank(targets []*Target, cluster Survey, p Purpose) {
-	var newest lockd.NodeStatus // a node that was just removed still lists itself and its leader
+// rank sorts targets by preference. Targets with equal preference stay in the order of the
+// endpoints.
+func (c *Client) rank(targets []*Target, cluster ProbeList, p Purpose) {
+	// Use the most recent member list, because a node that was just removed still reports itself as
+	// a member.
+	var newestStatus lockd.NodeStatus
 	for _, t := range targets {
-		if t.Status.Commit > newest.Commit {
-			newest = t.Status
+		if t.Status.Commit > newestStatus.Commit {
+			newestStatus = t.Status
 		}
 	}
 	score := func(t *Target) (score int) {
 		for _, preferred := range []bool{
-			p == ToJoin && t.Waiting(),
+			p == PurposeJoin && t.HasNoCluster(),
 			t.Address == c.LocalHTTP && !c.Endpoints.OnCommandLine,
 			t.Status.Removed == "",
 			t.Status.Leader != "",
-			slices.ContainsFunc(newest.Nodes, func(n lockd.NodeState) bool { return n.ID == t.Status.ID }),
+			slices.ContainsFunc(newestStatus.Nodes, func(n lockd.NodeState) bool { return n.ID == t.Status.ID }),
 			cluster.hasNode(t.Status.Node),
 			netaddr.IsLoopback(netaddr.Host(t.Address)),
 		} {
@@ -232,7 +246,7 @@ func (c *Client) explainUnusable(ctx context.Context, p Probe, targets []*Target
 	addresses := c.httpAddresses(p)
 	for _, address := range addresses {
 		t := findTarget(targets, address)
-		if code, _ := exit.Status(t.Err); code == exit.Denied && !t.anonymous {
+		if code, _ := exit.Status(t.Err); code == exit.Denied && !t.omitCredential {
 			return t.Err
 		}
 	}
@@ -246,9 +260,9 @@ func (c *Client) explainUnusable(ctx context.Context, p Probe, targets []*Target
 	t := findTarget(targets, addresses[0])
 	switch {
 	case netaddr.IsLoopback(netaddr.Host(p.Status.HTTP)) &&
-		(t.anonymous || t.Err == nil || diagnose.NoNodeListens(t.Err)):
+		(t.omitCredential || t.Err == nil || diagnose.IsNoNodeError(t.Err)):
 		return diagnose.HTTPOnLoopback.Wrap(fmt.Sprintf("%s (HTTP port %s)", node, t.Address), nil)
-	case p.Status.HTTP == "" && (t.Err == nil || diagnose.NoNodeListens(t.Err)):
+	case p.Status.HTTP == "" && (t.Err == nil || diagnose.IsNoNodeError(t.Err)):
 		return diagnose.HTTPNotReported.Wrap(node, unusableError(t))
 	}
 	return unusableError(t)

@@ -27,9 +27,9 @@ func TestKeyIsNotSentToAnotherMachineInPlaintext(t *testing.T) {
 	node := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer node.Close()
 	c := newTestClient(nil)
-	c.Secret = true
-	probes := Survey{{Endpoint: remoteHost + ":7400", Connected: true, Status: client.Status{HTTP: ":7403"}}}
-	targets := c.candidates(t.Context(), probes, ToChange)
+	c.SendsGossipKey = true
+	probes := ProbeList{{Endpoint: remoteHost + ":7400", Connected: true, Status: client.Status{HTTP: ":7403"}}}
+	targets := c.candidates(t.Context(), probes, PurposeChange)
 	if len(targets) != 2 {
 		t.Fatalf("got %d targets, want the endpoint's host and loopback", len(targets))
 	}
@@ -48,18 +48,18 @@ func TestKeyIsNotSentToAnotherMachineInPlaintext(t *testing.T) {
 
 func TestBlockedClientPortDoesNotPermitPlaintext(t *testing.T) {
 	const remote, local = remoteHost + ":7403", "127.0.0.1:7403"
-	withTLS := new(tls.Config)
+	tlsConfig := new(tls.Config)
 	for _, test := range []struct {
 		tls     *tls.Config
 		address string
 		purpose Purpose
 		want    bool
 	}{
-		{withTLS, remote, ToChange, true},
-		{withTLS, remote, ToBackUp, true},
-		{withTLS, remote, ToDiagnose, false},
-		{withTLS, local, ToChange, false},
-		{nil, remote, ToBackUp, false},
+		{tlsConfig, remote, PurposeChange, true},
+		{tlsConfig, remote, PurposeBackup, true},
+		{tlsConfig, remote, PurposeDiagnose, false},
+		{tlsConfig, local, PurposeChange, false},
+		{nil, remote, PurposeBackup, false},
 	} {
 		got := newTestClient(test.tls).requiresTLS(Probe{err: errors.New("blocked")}, test.address, test.purpose)
 		if got != test.want {

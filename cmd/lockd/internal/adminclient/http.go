@@ -59,8 +59,8 @@ func (c *Client) Change(ctx context.Context, p Purpose, action, path string, req
 }
 
 // Post sends a request to the selected node and decodes the response into result. It calls announce
-// before each attempt. It tries the next node only after a 403 response, when the request has had
-// no effect.
+// before each attempt. It retries on the next node only after a 403 response, because that status
+// guarantees that the request had no effect.
 func (c *Client) Post(ctx context.Context, path string, request, result any, announce func()) error {
 	body, err := json.Marshal(request)
 	if err != nil {
@@ -72,11 +72,11 @@ func (c *Client) Post(ctx context.Context, path string, request, result any, ann
 		if e, ok := errors.AsType[*ResponseError](err); !ok || e.StatusCode != http.StatusForbidden {
 			return err
 		}
-		if len(c.spares) == 0 {
+		if len(c.fallbacks) == 0 {
 			return diagnose.LocalOnly.Wrap(c.Target.String(), err)
 		}
 		c.Logf("%s does not accept the request from this host", c.Target.Address)
-		c.Target, c.spares = c.spares[0], c.spares[1:]
+		c.Target, c.fallbacks = c.fallbacks[0], c.fallbacks[1:]
 	}
 }
 
@@ -140,13 +140,14 @@ func (c *Client) Send(ctx context.Context, t *Target, method, path string, body 
 			return nil, diagnose.HTTPError(address, err)
 		}
 	}
-	if c.Secret && method == http.MethodPost && t.remote && !useTLS {
+	if c.SendsGossipKey && method == http.MethodPost && t.isRemote && !useTLS {
 		return nil, diagnose.KeyInPlaintext.Wrap(t.String(), nil)
 	}
+	// Unlike the default transport, this one uses no proxy.
 	transport := &http.Transport{
 		ResponseHeaderTimeout: c.responseTimeout(method),
 		DisableKeepAlives:     true,
-	} // uses no proxy
+	}
 	downgraded := !useTLS && preferTLS
 	if useTLS {
 		if tlsErr != nil {
@@ -160,7 +161,7 @@ func (c *Client) Send(ctx context.Context, t *Target, method, path string, body 
 	// Health checks carry no secrets, and probes must work without the CA certificate.
 	case path == PathHealth || path == PathReady:
 		transport.TLSClientConfig = &tls.Config{InsecureSkipVerify: true} //nolint:gosec // see above
-	case len(credential) > 0 && !downgraded && !t.anonymous:
+	case len(credential) > 0 && !downgraded && !t.omitCredential:
 		request.Header.Set("Authorization", "Bearer "+string(credential))
 	}
 	response, err := (&http.Client{Transport: transport}).Do(request)
@@ -206,9 +207,10 @@ func detectTLS(ctx context.Context, address string, preferTLS bool, timeout time
 	if err != nil {
 		return false, err
 	}
-	// Net/http's response to plaintext on a TLS port.
-	required := response.StatusCode == http.StatusBadRequest && response.ProtoMinor == 0
-	return required || preferTLS && response.Header.Get(tlsmux.OptionalHeader) != "", response.Body.Close()
+	// A net/http server that expects TLS responds to a plaintext request with HTTP/1.0 and status
+	// 400.
+	tlsRequired := response.StatusCode == http.StatusBadRequest && response.ProtoMinor == 0
+	return tlsRequired || preferTLS && response.Header.Get(tlsmux.OptionalHeader) != "", response.Body.Close()
 }
 
 // DefaultHTTPPort is the port to use for an HTTP address that has none.

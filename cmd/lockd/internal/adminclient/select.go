@@ -21,21 +21,23 @@ type Purpose int
 
 // The purposes, and the nodes that qualify for each.
 const (
-	ToRead     Purpose = iota // any node of the only cluster, or of the only one with a leader
-	ToChange                  // like ToRead
-	ToBackUp                  // any node, but only if all endpoints belong to one cluster
-	ToDiagnose                // any node; the command reports different clusters itself
-	ToCheck                   // the node at an endpoint, and no other member
-	ToInit                    // a node at an endpoint, if no endpoint has a cluster
-	ToJoin                    // a node without a cluster, on this host or at an endpoint
+	PurposeRead     Purpose = iota // any node of the only cluster, or of the only one with a leader
+	PurposeChange                  // like PurposeRead
+	PurposeBackup                  // any node, but only if all endpoints belong to one cluster
+	PurposeDiagnose                // any node; the command reports different clusters itself
+	PurposeHealth                  // only the node at an endpoint, not another member
+	PurposeInit                    // a node at an endpoint, if no endpoint has a cluster
+	PurposeJoin                    // a node without a cluster, on this host or at an endpoint
 )
 
 // A Target is the HTTP port of a node.
 type Target struct {
-	Address   string // host:port
-	tlsOnly   bool   // never use plaintext
-	anonymous bool   // send no credential: the loopback address may belong to another node
-	remote    bool   // discovered via the endpoints, and on another host
+	Address string // host:port
+	tlsOnly bool   // never use plaintext
+	// omitCredential is set for a loopback address, which may belong to a different node.
+	omitCredential bool
+	// isRemote is true if the node was discovered via the endpoints and is on another host.
+	isRemote bool
 
 	Status lockd.NodeStatus // zero until Identify succeeds
 	Err    error            // error from Identify
@@ -62,8 +64,8 @@ func (t *Target) String() string {
 // ID returns the cluster of an identified node.
 func (t *Target) ID() ClusterID { return newClusterID(t.Status) }
 
-// Waiting reports whether the node is running and has no cluster yet.
-func (t *Target) Waiting() bool { return t.Err == nil && t.Status.Cluster == "" }
+// HasNoCluster reports whether the node is running and has not joined or created a cluster yet.
+func (t *Target) HasNoCluster() bool { return t.Err == nil && t.Status.Cluster == "" }
 
 // Identify reads the status of a node into t, and reports whether it succeeded.
 func (c *Client) Identify(ctx context.Context, t *Target) bool {
@@ -94,13 +96,13 @@ func (c *Client) Select(ctx context.Context, p Purpose) error {
 		return c.UsageErrorf("--http is empty: omit it to use the endpoints")
 	}
 	if c.HTTP.IsSet || !c.Endpoints.IsSet {
-		return c.selectNamed(ctx, ParseTarget(c.HTTP.Value), p)
+		return c.selectByAddress(ctx, ParseTarget(c.HTTP.Value), p)
 	}
 	if c.Probes == nil {
-		c.Probes = c.Survey(ctx, c.Endpoints.Value, c.Timeout)
+		c.Probes = c.ProbeAll(ctx, c.Endpoints.Value, c.Timeout)
 	}
 	cluster, _ := c.Probes.Primary()
-	if p == ToInit && cluster != nil {
+	if p == PurposeInit && cluster != nil {
 		return &exit.Error{
 			Code: exit.Failure, Err: fmt.Errorf("%s already belongs to a cluster: %s",
 				cluster[0].Endpoint, cluster.id()),
@@ -115,48 +117,49 @@ func (c *Client) Select(ctx context.Context, p Purpose) error {
 	if err != nil {
 		return exit.Join([]error{c.Probes.SplitError(), err})
 	}
-	c.Target, c.spares = found[0], found[1:]
+	c.Target, c.fallbacks = found[0], found[1:]
 	return nil
 }
 
-// selectNamed selects a node by its HTTP address. Unless --http is on the command line, it also
+// selectByAddress selects a node by its HTTP address. Unless --http is on the command line, it also
 // checks that the node and the endpoints belong to one cluster.
-func (c *Client) selectNamed(ctx context.Context, t *Target, p Purpose) error {
+func (c *Client) selectByAddress(ctx context.Context, t *Target, p Purpose) error {
 	c.Target = t
-	inherited := c.HTTP.IsSet && !c.HTTP.OnCommandLine
-	mustMatch := inherited && c.Endpoints.OnCommandLine
-	if p == ToCheck && !mustMatch {
+	fromEnv := c.HTTP.IsSet && !c.HTTP.OnCommandLine
+	mustMatch := fromEnv && c.Endpoints.OnCommandLine
+	if p == PurposeHealth && !mustMatch {
 		return nil
 	}
 	if !c.Identify(ctx, t) {
-		if code, _ := exit.Status(t.Err); !mustMatch && (p == ToChange || p == ToBackUp) && code != exit.Unavailable {
+		code, _ := exit.Status(t.Err)
+		if !mustMatch && (p == PurposeChange || p == PurposeBackup) && code != exit.Unavailable {
 			return nil // the node authorizes the request itself, and audits a denial
 		}
 		return t.Err
 	}
 	switch {
 	case mustMatch:
-		c.Probes = c.Survey(ctx, c.Endpoints.Value, c.Timeout)
-		if err := c.checkInherited(ctx, t, p); err != nil {
+		c.Probes = c.ProbeAll(ctx, c.Endpoints.Value, c.Timeout)
+		if err := c.checkEnvTarget(ctx, t, p); err != nil {
 			return err
 		}
-	case !c.Endpoints.IsSet || p != ToDiagnose && (!inherited || t.Waiting()):
+	case !c.Endpoints.IsSet || p != PurposeDiagnose && (!fromEnv || t.HasNoCluster()):
 		return nil
 	default:
-		c.Probes = c.Survey(ctx, c.Endpoints.Value, StatusTimeout)
+		c.Probes = c.ProbeAll(ctx, c.Endpoints.Value, StatusTimeout)
 	}
 	if len(c.Probes.InCluster(t.ID())) > 0 {
 		return c.checkSplit(t.ID(), p)
 	}
-	if lines := c.Probes.Describe(); len(lines) > 0 && !t.Waiting() {
+	if lines := c.Probes.Describe(); len(lines) > 0 && !t.HasNoCluster() {
 		c.Logf("warning: using %s, which is not in the cluster of the endpoints: %s", t, strings.Join(lines, "; "))
 	}
 	return nil
 }
 
-// checkInherited returns an error unless the node at LOCKD_HTTP belongs to the cluster that -e
+// checkEnvTarget returns an error unless the node at LOCKD_HTTP belongs to the cluster that -e
 // selects. Either setting could be the mistake, so neither takes precedence.
-func (c *Client) checkInherited(ctx context.Context, t *Target, p Purpose) error {
+func (c *Client) checkEnvTarget(ctx context.Context, t *Target, p Purpose) error {
 	cluster, _ := c.Probes.Primary()
 	if len(c.Probes.InCluster(t.ID())) > 0 || c.qualifies(ctx, t, cluster, p) {
 		return nil
@@ -169,18 +172,20 @@ func (c *Client) checkInherited(ctx context.Context, t *Target, p Purpose) error
 		selected, t.Status.Node, t.Address, t.ID()), nil)
 }
 
-// checkSplit returns an error if the endpoints belong to different clusters and the command cannot
-// safely continue with the cluster id. It prints a warning if the command can.
+// checkSplit handles endpoints that belong to different clusters. If the command can safely
+// continue with the cluster that id identifies, checkSplit prints a warning. Otherwise it returns
+// an error.
 //
-// Nodes without a leader grant nothing, so they do not block the repair of the live cluster. They
-// do block a backup: they may have the real data, next to a wiped node that leads a new cluster.
+// A cluster without a leader grants no locks, so its presence does not prevent changes to the
+// cluster that has a leader. It does prevent a backup: the leaderless nodes may have the real data,
+// while the leader may be a wiped node that has created a new cluster.
 func (c *Client) checkSplit(id ClusterID, p Purpose) error {
 	err := c.Probes.SplitError()
-	if err == nil || p == ToDiagnose {
+	if err == nil || p == PurposeDiagnose {
 		return nil
 	}
-	live, unambiguous := c.Probes.Primary()
-	if !unambiguous || p == ToBackUp || !live.id().matches(id) {
+	primary, unambiguous := c.Probes.Primary()
+	if !unambiguous || p == PurposeBackup || !primary.id().matches(id) {
 		return err
 	}
 	c.Logf("warning: using the only cluster that has a leader; stop the nodes of the others: %s",
@@ -190,7 +195,7 @@ func (c *Client) checkSplit(id ClusterID, p Purpose) error {
 
 // SelectToRead selects a node for a read-only command, and prints which node it selected.
 func (c *Client) SelectToRead(ctx context.Context) error {
-	err := c.Select(ctx, ToRead)
+	err := c.Select(ctx, PurposeRead)
 	if err == nil {
 		c.Logf("reading from %s", c.Target)
 	}

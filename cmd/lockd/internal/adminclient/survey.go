@@ -17,8 +17,9 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// A ClusterID identifies one incarnation of a cluster. Both fields are hexadecimal. The cluster is
-// empty for a node without a cluster, and the incarnation is empty until the node has received it.
+// A ClusterID identifies a cluster and its incarnation, which changes when the cluster is restored.
+// Both fields are hexadecimal. The cluster field is empty for a node without a cluster, and the
+// incarnation field is empty until the node has received it.
 type ClusterID struct{ cluster, incarnation string }
 
 func newClusterID(s lockd.NodeStatus) ClusterID {
@@ -48,29 +49,30 @@ func (id ClusterID) String() string {
 type Probe struct {
 	Endpoint  string
 	Connected bool // the TCP connection was established
-	httpTLS   bool // the HTTP port requires TLS; the scheme is removed from status.HTTP
-	Status    client.Status
-	err       error
+	// httpTLS is true if the HTTP port requires TLS. Status.HTTP never includes the scheme.
+	httpTLS bool
+	Status  client.Status
+	err     error
 }
 
 func (p Probe) id() ClusterID { return ClusterID{p.Status.Cluster, p.Status.Incarnation} }
 
-// timedOut reports whether the port accepted the connection and sent no response. A node does that
-// until it has a cluster.
+// timedOut reports whether the port accepted the connection and sent no response. A node behaves
+// that way until it has a cluster.
 func (p Probe) timedOut() bool { return p.Connected && errors.Is(p.err, context.DeadlineExceeded) }
 
-// A Survey is a list of probes, in the order of their endpoints.
-type Survey []Probe
+// A ProbeList is a list of probes, in the order of their endpoints.
+type ProbeList []Probe
 
-// gather calls f concurrently for 0 to n-1 and waits for all calls. Their context is canceled after
-// limit, or StatusTimeout after the first call returns true, so that one unresponsive node does not
-// delay a command for the whole limit.
-func gather(ctx context.Context, limit time.Duration, n int, f func(ctx context.Context, i int) bool) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+// runConcurrently calls f concurrently for each i from 0 to n-1, and waits for all calls. Their
+// context is canceled after timeout. Once any call has returned true, the other calls get
+// StatusTimeout more, so that one unresponsive node does not delay a command for the whole timeout.
+func runConcurrently(ctx context.Context, timeout time.Duration, n int, f func(ctx context.Context, i int) bool) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	grace := time.AfterFunc(limit, cancel)
-	defer grace.Stop()
-	startGrace := sync.OnceFunc(func() { grace.Reset(StatusTimeout) })
+	graceTimer := time.AfterFunc(timeout, cancel)
+	defer graceTimer.Stop()
+	startGrace := sync.OnceFunc(func() { graceTimer.Reset(StatusTimeout) })
 	var wg sync.WaitGroup
 	for i := range n {
 		wg.Go(func() {
@@ -82,18 +84,18 @@ func gather(ctx context.Context, limit time.Duration, n int, f func(ctx context.
 	wg.Wait()
 }
 
-// Survey requests the status of every endpoint, and waits no longer than limit.
-func (c *Client) Survey(ctx context.Context, endpoints []string, limit time.Duration) Survey {
-	s := make(Survey, len(endpoints))
-	gather(ctx, limit, len(s), func(ctx context.Context, i int) bool {
+// ProbeAll requests the status of every endpoint, and waits no longer than timeout.
+func (c *Client) ProbeAll(ctx context.Context, endpoints []string, timeout time.Duration) ProbeList {
+	s := make(ProbeList, len(endpoints))
+	runConcurrently(ctx, timeout, len(s), func(ctx context.Context, i int) bool {
 		s[i] = c.probe(ctx, endpoints[i])
 		return s[i].err == nil
 	})
 	return s
 }
 
-// probe requests the status of one endpoint. It uses a separate client, because a client rejects
-// every cluster but the first one that it has connected to.
+// probe requests the status of one endpoint. It creates a separate client, because a client that
+// has connected to one cluster rejects the nodes of any other.
 func (c *Client) probe(ctx context.Context, endpoint string) Probe {
 	p := Probe{Endpoint: endpoint}
 	cfg, err := c.ClientConfig()
@@ -126,7 +128,7 @@ func (c *Client) probe(ctx context.Context, endpoint string) Probe {
 }
 
 // OtherMembers returns the client addresses of the cluster members that are not in s.
-func (c *Client) OtherMembers(ctx context.Context, s Survey) (addresses []string) {
+func (c *Client) OtherMembers(ctx context.Context, s ProbeList) (addresses []string) {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
 	cl, err := c.Connect(func(cfg *client.Config) { cfg.Endpoints = s.Endpoints() })
@@ -144,7 +146,7 @@ func (c *Client) OtherMembers(ctx context.Context, s Survey) (addresses []string
 }
 
 // Endpoints returns the endpoint of each probe.
-func (s Survey) Endpoints() (endpoints []string) {
+func (s ProbeList) Endpoints() (endpoints []string) {
 	for _, p := range s {
 		endpoints = append(endpoints, p.Endpoint)
 	}
@@ -152,20 +154,20 @@ func (s Survey) Endpoints() (endpoints []string) {
 }
 
 // Filter returns the probes for which keep returns true.
-func (s Survey) Filter(keep func(Probe) bool) Survey {
+func (s ProbeList) Filter(keep func(Probe) bool) ProbeList {
 	return slices.DeleteFunc(slices.Clone(s), func(p Probe) bool { return !keep(p) })
 }
 
 // Failed returns the probes that received no status.
-func (s Survey) Failed() Survey { return s.Filter(func(p Probe) bool { return p.err != nil }) }
+func (s ProbeList) Failed() ProbeList { return s.Filter(func(p Probe) bool { return p.err != nil }) }
 
 // InCluster returns the probes of the nodes that belong to the given cluster.
-func (s Survey) InCluster(id ClusterID) Survey {
+func (s ProbeList) InCluster(id ClusterID) ProbeList {
 	return s.Filter(func(p Probe) bool { return p.err == nil && p.id().matches(id) })
 }
 
 // id returns the ID of a group returned by Clusters. It is zero for an empty group.
-func (s Survey) id() (id ClusterID) {
+func (s ProbeList) id() (id ClusterID) {
 	for _, p := range s {
 		id = ClusterID{p.Status.Cluster, cmp.Or(id.incarnation, p.Status.Incarnation)}
 	}
@@ -173,18 +175,18 @@ func (s Survey) id() (id ClusterID) {
 }
 
 // HasLeader reports whether any of the probed nodes has a leader.
-func (s Survey) HasLeader() bool {
+func (s ProbeList) HasLeader() bool {
 	return slices.ContainsFunc(s, func(p Probe) bool { return p.Status.Leader != 0 })
 }
 
 // Clusters groups the successful probes by cluster and incarnation.
-func (s Survey) Clusters() (groups []Survey) {
+func (s ProbeList) Clusters() (groups []ProbeList) {
 	for _, p := range s {
-		i := slices.IndexFunc(groups, func(g Survey) bool { return g.id().matches(p.id()) })
+		i := slices.IndexFunc(groups, func(g ProbeList) bool { return g.id().matches(p.id()) })
 		switch {
 		case p.err != nil || p.Status.Cluster == "":
 		case i < 0:
-			groups = append(groups, Survey{p})
+			groups = append(groups, ProbeList{p})
 		default:
 			groups[i] = append(groups[i], p)
 		}
@@ -192,14 +194,14 @@ func (s Survey) Clusters() (groups []Survey) {
 	return groups
 }
 
-// Primary returns the first cluster that has a leader, or else the first cluster. The result is
-// unambiguous if it is the only cluster, or the only one with a leader.
-func (s Survey) Primary() (group Survey, unambiguous bool) {
+// Primary returns the first cluster that has a leader, or else the first cluster. The unambiguous
+// result is true if there is no other cluster, or if only the returned cluster has a leader.
+func (s ProbeList) Primary() (group ProbeList, unambiguous bool) {
 	groups := s.Clusters()
-	live := slices.DeleteFunc(slices.Clone(groups), func(g Survey) bool { return !g.HasLeader() })
+	withLeader := slices.DeleteFunc(slices.Clone(groups), func(g ProbeList) bool { return !g.HasLeader() })
 	switch {
-	case len(live) > 0:
-		return live[0], len(live) == 1
+	case len(withLeader) > 0:
+		return withLeader[0], len(withLeader) == 1
 	case len(groups) > 0:
 		return groups[0], len(groups) == 1
 	}
@@ -207,7 +209,7 @@ func (s Survey) Primary() (group Survey, unambiguous bool) {
 }
 
 // Describe returns one line for each cluster, with its endpoints and IDs.
-func (s Survey) Describe() (lines []string) {
+func (s ProbeList) Describe() (lines []string) {
 	for _, g := range s.Clusters() {
 		leader := "no leader"
 		if g.HasLeader() {
@@ -219,7 +221,7 @@ func (s Survey) Describe() (lines []string) {
 }
 
 // SplitError returns an error if the endpoints belong to different clusters.
-func (s Survey) SplitError() error {
+func (s ProbeList) SplitError() error {
 	if lines := s.Describe(); len(lines) > 1 {
 		return diagnose.DifferentClusters.Wrap(":\n"+strings.Join(lines, "\n"), nil)
 	}
@@ -239,7 +241,7 @@ func (c *Client) explain(ctx context.Context, p Probe) error {
 		}
 		return diagnose.WaitingForCluster.Wrap(p.Endpoint, nil)
 	}
-	return diagnose.ClientPort(ctx, p.Endpoint, cfg)
+	return diagnose.ProbeClientPort(ctx, p.Endpoint, cfg)
 }
 
 // StatusTimeout limits the status request to one node, so that an unresponsive node does not delay

@@ -15,14 +15,14 @@ func TestPrimary(t *testing.T) {
 	failed := Probe{Endpoint: "down", err: client.ErrUnavailable}
 	for _, test := range []struct {
 		name        string
-		survey      Survey
+		survey      ProbeList
 		want        []string
 		unambiguous bool
 	}{
-		{"no response", Survey{failed}, nil, true},
-		{"one cluster", Survey{withLeader("n1", "aa"), failed, withLeader("n2", "aa")}, []string{"n1", "n2"}, true},
-		{"one leader", Survey{leaderless, withLeader("n1", "aa")}, []string{"n1"}, true},
-		{"two leaders", Survey{withLeader("n1", "aa"), withLeader("n2", "bb")}, []string{"n1"}, false},
+		{"no response", ProbeList{failed}, nil, true},
+		{"one cluster", ProbeList{withLeader("n1", "aa"), failed, withLeader("n2", "aa")}, []string{"n1", "n2"}, true},
+		{"one leader", ProbeList{leaderless, withLeader("n1", "aa")}, []string{"n1"}, true},
+		{"two leaders", ProbeList{withLeader("n1", "aa"), withLeader("n2", "bb")}, []string{"n1"}, false},
 	} {
 		group, unambiguous := test.survey.Primary()
 		if got := group.Endpoints(); !slices.Equal(got, test.want) || unambiguous != test.unambiguous {

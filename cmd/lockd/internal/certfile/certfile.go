@@ -68,8 +68,9 @@ func IsSamePath(a, b string) bool {
 	return errA == nil && errB == nil && os.SameFile(infoA, infoB)
 }
 
-// WriteAll writes all files or none. Replacements are staged under temporary names and renamed
-// after every write has succeeded, so a full disk cannot separate a certificate from its key.
+// WriteAll writes all files or none. A file that replaces an existing one is first written under a
+// temporary name, and renamed after every write has succeeded. A full disk therefore cannot leave a
+// new certificate next to an old key.
 func WriteAll(files []File) (err error) {
 	targets, err := stagingPaths(files)
 	if err != nil {
@@ -100,8 +101,9 @@ func WriteAll(files []File) (err error) {
 	return nil
 }
 
-// stagingPaths returns the path to create for each file: its own path, or a temporary one if it
-// replaces an existing file. It fails if any file cannot be written without losing another.
+// stagingPaths returns the path to create for each file: its final path, or a temporary path if it
+// replaces an existing file. It fails if two files have the same path, or if an existing file must
+// not be replaced.
 func stagingPaths(files []File) ([]string, error) {
 	targets := make([]string, len(files))
 	seen := make(map[string]bool)

@@ -33,21 +33,21 @@ type Level struct {
 	args     []string // flags on the command line, as --name=value
 }
 
-// Overridden returns the single-value flags that were repeated with different values. The last
+// OverriddenFlags returns the single-value flags that were repeated with different values. The last
 // value of such a flag takes effect.
-func (l *Level) Overridden() []string {
+func (l *Level) OverriddenFlags() []string {
 	var names []string
-	last := map[string]string{}
-	for _, g := range l.args {
-		name, _, _ := strings.Cut(g, "=")
+	lastArgs := map[string]string{}
+	for _, arg := range l.args {
+		name, _, _ := strings.Cut(arg, "=")
 		i := slices.IndexFunc(l.Flags, func(f cli.Flag) bool { return "--"+f.Names()[0] == name })
 		if _, isList := l.Flags[i].(*cli.StringSliceFlag); isList {
 			continue
 		}
-		if previous, ok := last[name]; ok && previous != g && !slices.Contains(names, name) {
+		if previous, ok := lastArgs[name]; ok && previous != arg && !slices.Contains(names, name) {
 			names = append(names, name)
 		}
-		last[name] = g
+		lastArgs[name] = arg
 	}
 	return names
 }
@@ -120,8 +120,8 @@ func Parse(app *cli.App, args []string) (*Line, error) {
 // consumed.
 func (line *Line) parseFlag(args []string, i int) (int, error) {
 	name, value, hasValue := strings.Cut(args[i], "=")
-	bare := strings.TrimLeft(name, "-")
-	l, f := line.findFlag(bare)
+	bareName := strings.TrimLeft(name, "-")
+	l, f := line.findFlag(bareName)
 	switch {
 	case f == nil:
 		return i, line.unknownFlag(name)
@@ -136,7 +136,7 @@ func (line *Line) parseFlag(args []string, i int) (int, error) {
 		value = "true"
 	}
 	if _, ok := f.(*cli.DurationFlag); ok {
-		value = withUnit(value)
+		value = withDefaultUnit(value)
 		if _, err := time.ParseDuration(value); err != nil {
 			return i, line.UsageError(fmt.Sprintf("invalid duration %q for %s (use e.g. 500ms, 10s or 24h)",
 				value, name))
@@ -146,8 +146,9 @@ func (line *Line) parseFlag(args []string, i int) (int, error) {
 	return i, nil
 }
 
-// withUnit appends "s" to a bare number. This matches flock(1), timeout(1) and sleep(1).
-func withUnit(value string) string {
+// withDefaultUnit appends "s" to a number without a unit, because flock(1), timeout(1) and sleep(1)
+// also default to seconds.
+func withDefaultUnit(value string) string {
 	if _, err := strconv.ParseFloat(value, 64); err == nil {
 		return value + "s"
 	}

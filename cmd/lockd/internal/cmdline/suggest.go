@@ -6,9 +6,9 @@ import "fmt"
 // is close.
 func Suggest(word string, candidates []string, prefix string) string {
 	best, minDistance := "", max(1, len(word)/3)+1
-	for _, k := range candidates {
-		if d := editDistance(word, k); d < minDistance && len(k) > 1 {
-			best, minDistance = k, d
+	for _, candidate := range candidates {
+		if d := editDistance(word, candidate); d < minDistance && len(candidate) > 1 {
+			best, minDistance = candidate, d
 		}
 	}
 	if best == "" {
@@ -25,19 +25,19 @@ func editDistance(a, b string) int {
 		row[j] = j
 	}
 	for i := range len(a) {
-		next := make([]int, len(b)+1)
-		next[0] = i + 1
+		nextRow := make([]int, len(b)+1)
+		nextRow[0] = i + 1
 		for j := range len(b) {
 			cost := 1
 			if a[i] == b[j] {
 				cost = 0
 			}
-			next[j+1] = min(row[j]+cost, row[j+1]+1, next[j]+1)
+			nextRow[j+1] = min(row[j]+cost, row[j+1]+1, nextRow[j]+1)
 			if i > 0 && j > 0 && a[i] == b[j-1] && a[i-1] == b[j] {
-				next[j+1] = min(next[j+1], previousRow[j-1]+1)
+				nextRow[j+1] = min(nextRow[j+1], previousRow[j-1]+1)
 			}
 		}
-		previousRow, row = row, next
+		previousRow, row = row, nextRow
 	}
 	return row[len(b)]
 }

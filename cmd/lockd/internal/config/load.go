@@ -108,21 +108,21 @@ func (c *Config) readFile(file string) []error {
 		}
 	}
 	decoder := yaml.NewDecoder(bytes.NewReader(data))
-	var document, extra yaml.Node
+	var document, secondDocument yaml.Node
 	switch err := decoder.Decode(&document); {
 	case errors.Is(err, io.EOF):
 		return nil // empty file
 	case err != nil:
 		return []error{yamlError(file, err)}
 	}
-	switch err := decoder.Decode(&extra); {
+	switch err := decoder.Decode(&secondDocument); {
 	case errors.Is(err, io.EOF):
 	case err != nil:
 		return []error{yamlError(file, err)}
-	case extra.Content[0].Tag != "!!null":
+	case secondDocument.Content[0].Tag != "!!null":
 		return []error{
 			fmt.Errorf("%s:%d: unexpected second YAML document after ---; put all settings in one document", file,
-				extra.Content[0].Line),
+				secondDocument.Content[0].Line),
 		}
 	}
 	root := document.Content[0]
@@ -133,10 +133,10 @@ func (c *Config) readFile(file string) []error {
 		return []error{fmt.Errorf("%s:%d: expected a mapping of keys to values", file, root.Line)}
 	}
 	var errs []error
-	seen := map[string]int{}
+	keyLines := map[string]int{}
 	for i := 0; i+1 < len(root.Content); i += 2 {
 		key, value := root.Content[i], root.Content[i+1]
-		if err := c.setFromYAML(file, key, value, seen); err != nil {
+		if err := c.setFromYAML(file, key, value, keyLines); err != nil {
 			errs = append(errs, fmt.Errorf("%s:%d: %w", file, key.Line, err))
 		}
 	}
@@ -154,24 +154,24 @@ func yamlError(file string, err error) error {
 	return fmt.Errorf("%s:%s: %s", file, line, text)
 }
 
-// setFromYAML applies one key of the file. The seen map records the line of each key, to detect
-// duplicates.
-func (c *Config) setFromYAML(file string, key, value *yaml.Node, seen map[string]int) error {
-	all := Settings()
-	i := slices.IndexFunc(all, func(s Setting) bool { return s.Key() == key.Value })
+// setFromYAML applies one key of the file. The keyLines map records the line number of each key, to
+// detect duplicates.
+func (c *Config) setFromYAML(file string, key, value *yaml.Node, keyLines map[string]int) error {
+	settings := Settings()
+	i := slices.IndexFunc(settings, func(s Setting) bool { return s.Key() == key.Value })
 	if i < 0 {
-		keys := make([]string, len(all))
-		for i, s := range all {
+		keys := make([]string, len(settings))
+		for i, s := range settings {
 			keys[i] = s.Key()
 		}
 		return fmt.Errorf("unknown key %q%s", key.Value, cmdline.Suggest(key.Value, keys, ""))
 	}
-	if line, ok := seen[key.Value]; ok {
+	if line, ok := keyLines[key.Value]; ok {
 		return fmt.Errorf("duplicate key %s (first set on line %d)", key.Value, line)
 	}
-	seen[key.Value] = key.Line
-	c.sources[all[i].Name] = fmt.Sprintf("%s:%d", file, key.Line)
-	field := all[i].field(&c.Values)
+	keyLines[key.Value] = key.Line
+	c.sources[settings[i].Name] = fmt.Sprintf("%s:%d", file, key.Line)
+	field := settings[i].field(&c.Values)
 	if list, ok := field.(*[]string); ok && value.Kind == yaml.SequenceNode {
 		var items []string
 		if err := value.Decode(&items); err != nil {

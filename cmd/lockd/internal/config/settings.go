@@ -11,7 +11,7 @@ import (
 	"github.com/lockd/lockd/membership"
 )
 
-// Values holds the value of every node setting. Settings describes the fields.
+// Values holds the value of every node setting. See [Settings] for the meaning of each field.
 type Values struct {
 	Dev            bool
 	Name           string
@@ -252,7 +252,8 @@ func clusterSettings() []Setting {
 		},
 		{
 			Name: "tls-mode", Category: categoryTLS,
-			Usage: "TLS `MODE`, for enabling TLS with rolling restarts: allow, prefer, optional-client-cert or require",
+			Usage: "TLS `MODE`: allow, prefer, optional-client-cert or require. " +
+				"Step through the modes to enable TLS with rolling restarts",
 			field: func(s *Values) any { return &s.TLSMode },
 		},
 		{
@@ -262,7 +263,7 @@ func clusterSettings() []Setting {
 		},
 		{
 			Name: "no-loopback-trust", Category: categoryTLS,
-			Usage: "Treat loopback HTTP requests as remote; use behind a reverse proxy",
+			Usage: "Treat HTTP requests from loopback addresses as remote; use behind a reverse proxy",
 			field: func(s *Values) any { return &s.NoLoopbackTrust },
 		},
 	}
@@ -283,7 +284,7 @@ func operationSettings() []Setting {
 		},
 		{
 			Name: "audit", Category: categoryObservability,
-			Usage: "Audit log `FILE`, or stderr, with a JSON line per change or denied request; reopened on SIGHUP",
+			Usage: "Write a JSON line for each change or denied request to `FILE`, or to stderr; reopened on SIGHUP",
 			field: func(s *Values) any { return &s.Audit },
 		},
 		{
@@ -300,7 +301,7 @@ func operationSettings() []Setting {
 		{
 			Name:     "min-free",
 			Category: categoryTuning,
-			Usage: "Minimum free disk `SIZE` for granting new locks; on a volume under 2GiB, " +
+			Usage: "Grant no new locks if less than `SIZE` of disk space is free; on a volume under 2GiB, " +
 				"the default is a quarter of the volume",
 			field: func(s *Values) any { return &s.MinFree },
 		},
@@ -313,7 +314,8 @@ func operationSettings() []Setting {
 		},
 		{
 			Name: "token-floor", Category: categoryTuning,
-			Usage: "Highest `TOKEN` that any resource has seen; use if the node's clock is wrong",
+			Usage: "Issue only fencing tokens above `TOKEN`. Set it to the highest token that any resource has seen " +
+				"if the node's clock is wrong",
 			field: func(s *Values) any { return &s.TokenFloor },
 		},
 		{
@@ -340,14 +342,14 @@ func operationSettings() []Setting {
 			Name:     "no-failure-hints",
 			Category: categoryTuning,
 			Usage: "Disable fast failover and rely on the election timeout; " +
-				"for hosts that often pause for half a second",
+				"use on hosts that often pause for half a second",
 			field: func(s *Values) any { return &s.NoFailureHints },
 		},
 		{
 			Name:     "relay",
 			Category: categoryTuning,
-			Usage: "Replicate via relay nodes; `MODE` is auto (learners, with seven or more members), " +
-				"on (all nodes) or off",
+			Usage: "Relay `MODE` for log replication: auto (relay to learners if there are at least seven members), " +
+				"on (relay to all nodes) or off",
 			field: func(s *Values) any { return &s.Relay },
 		},
 		{

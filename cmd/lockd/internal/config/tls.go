@@ -16,9 +16,9 @@ import (
 // TLS holds a node's certificate stores. The node presents the same certificate to clients and
 // peers.
 type TLS struct {
-	files   [4]string
-	clients *certs.Store // for the client port; nil without TLS
-	nodes   *certs.Store // for peer connections; nil without TLS
+	files       [4]string
+	clientStore *certs.Store // for the client port; nil without TLS
+	peerStore   *certs.Store // for peer connections; nil without TLS
 }
 
 func tlsFiles(s *Values) [4]string { return [4]string{s.TLSCert, s.TLSKey, s.TLSCA, s.TLSClientCA} }
@@ -36,26 +36,26 @@ func OpenTLS(s *Values, c *lockd.Config) (*TLS, error) {
 	}
 	var err error
 	if s.TLSCA != "" {
-		node := certs.NodeName(s.ClusterName)
-		opts := certs.Options{Cert: s.TLSCert, Key: s.TLSKey, CA: s.TLSCA, Node: node}
-		if t.nodes, err = certs.Open(opts); err != nil {
+		nodeName := certs.NodeName(s.ClusterName)
+		opts := certs.Options{Cert: s.TLSCert, Key: s.TLSKey, CA: s.TLSCA, Node: nodeName}
+		if t.peerStore, err = certs.Open(opts); err != nil {
 			return nil, err
 		}
-		if c.RaftTLS, err = t.nodes.Peer(); err != nil {
+		if c.RaftTLS, err = t.peerStore.Peer(); err != nil {
 			return nil, err
 		}
-		c.PeerTLS, c.CheckNode = c.RaftTLS, t.nodes.CheckNode
+		c.PeerTLS, c.CheckNode = c.RaftTLS, t.peerStore.CheckNode
 	}
-	if t.clients, err = certs.Open(certs.Options{Cert: s.TLSCert, Key: s.TLSKey, CA: s.TLSClientCA}); err != nil {
+	if t.clientStore, err = certs.Open(certs.Options{Cert: s.TLSCert, Key: s.TLSKey, CA: s.TLSClientCA}); err != nil {
 		return nil, err
 	}
-	c.ClientTLS, err = t.clients.Server(t.nodes)
+	c.ClientTLS, err = t.clientStore.Server(t.peerStore)
 	return t, err
 }
 
 func (t *TLS) stores() []*certs.Store {
 	var stores []*certs.Store
-	for _, s := range []*certs.Store{t.clients, t.nodes} {
+	for _, s := range []*certs.Store{t.clientStore, t.peerStore} {
 		if s != nil {
 			stores = append(stores, s)
 		}
@@ -64,7 +64,7 @@ func (t *TLS) stores() []*certs.Store {
 }
 
 // Validity returns the validity period of the node's certificate. TLS must be enabled.
-func (t *TLS) Validity() (notBefore, notAfter time.Time) { return t.clients.Validity() }
+func (t *TLS) Validity() (notBefore, notAfter time.Time) { return t.clientStore.Validity() }
 
 // Run reloads the files when they change and logs expiry warnings, until ctx is done.
 func (t *TLS) Run(ctx context.Context, log *slog.Logger) {
@@ -72,8 +72,8 @@ func (t *TLS) Run(ctx context.Context, log *slog.Logger) {
 	for _, s := range t.stores() {
 		wg.Go(func() { s.Run(ctx, log) })
 	}
-	if t.clients != nil { // both stores have the same certificate
-		wg.Go(func() { warnBeforeExpiry(ctx, log, t.clients.Validity) })
+	if t.clientStore != nil { // both stores have the same certificate
+		wg.Go(func() { warnBeforeExpiry(ctx, log, t.clientStore.Validity) })
 	}
 	wg.Wait()
 }
@@ -106,9 +106,10 @@ func warnBeforeExpiry(ctx context.Context, log *slog.Logger, validity func() (no
 	}
 }
 
-// Observe exports the expiry times of the certificates as metrics.
-func (t *TLS) Observe(tel *telemetry.Telemetry) error {
-	return certs.RegisterMetrics(tel.MeterProvider, map[string]*certs.Store{"client": t.clients, "raft": t.nodes})
+// RegisterMetrics exports the expiry times of the certificates as metrics.
+func (t *TLS) RegisterMetrics(tel *telemetry.Telemetry) error {
+	return certs.RegisterMetrics(tel.MeterProvider,
+		map[string]*certs.Store{"client": t.clientStore, "raft": t.peerStore})
 }
 
 // Reload rereads the TLS files. It fails if s names different files, which requires a restart.

@@ -27,9 +27,9 @@ const (
 	ReadTimeout = 1500 * time.Millisecond
 )
 
-// ClientPort probes an address that did not respond to the client protocol, and returns an error
-// that describes what it found. If config is not nil, it probes with TLS.
-func ClientPort(ctx context.Context, addr string, cfg *tls.Config) error {
+// ProbeClientPort probes an address that did not respond to the client protocol, and returns an
+// error that describes the cause. If cfg is not nil, it probes with TLS.
+func ProbeClientPort(ctx context.Context, addr string, cfg *tls.Config) error {
 	conn, err := (&net.Dialer{Timeout: DialTimeout}).DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return classifyDialError(err).Wrap(addr, syscallCause(err))
@@ -51,7 +51,7 @@ func ClientPort(ctx context.Context, addr string, cfg *tls.Config) error {
 	switch {
 	case bytes.HasPrefix(response, []byte("HTTP/")):
 		return IsHTTPPort.Wrap(addr, nil)
-	// A client port responds with a protocol error.
+	// A real client port responds to the HTTP request with a protocol error, so n > 0.
 	case errors.Is(err, os.ErrDeadlineExceeded), n > 0:
 		return Unresponsive.Wrap(addr, nil)
 	case servesTLS(ctx, addr):
@@ -99,8 +99,9 @@ func HTTPError(addr string, err error) error {
 	return problem.Wrap(addr, nil)
 }
 
-// NoNodeListens reports whether an error from HTTPError means that no node has that HTTP port.
-func NoNodeListens(err error) bool {
+// IsNoNodeError reports whether an error from HTTPError means that no node has its HTTP port at the
+// address.
+func IsNoNodeError(err error) bool {
 	e, ok := errors.AsType[*problemError](err)
 	return ok && slices.Contains([]*Problem{HTTPNotListening, NotHTTPPort, UnknownHost, Unreachable}, e.problem)
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/netaddr"
 )
 
-func TestNoNodeListens(t *testing.T) {
+func TestIsNoNodeError(t *testing.T) {
 	const addr = "n1:7403"
 	for _, test := range []struct {
 		err  error
@@ -23,14 +23,14 @@ func TestNoNodeListens(t *testing.T) {
 		{x509.UnknownAuthorityError{}, false},
 	} {
 		err := HTTPError(addr, test.err)
-		if got := NoNodeListens(err); got != test.want {
-			t.Errorf("NoNodeListens(%q) = %t, want %t", err, got, test.want)
+		if got := IsNoNodeError(err); got != test.want {
+			t.Errorf("IsNoNodeError(%q) = %t, want %t", err, got, test.want)
 		}
 	}
 }
 
-func TestNoNodeListensUsesOutermostProblem(t *testing.T) {
-	if err := HTTPNotReported.Wrap("n1", HTTPNotListening.Wrap("n1:7403", nil)); NoNodeListens(err) {
-		t.Errorf("NoNodeListens(%q) = true, want false", err)
+func TestIsNoNodeErrorUsesOutermostProblem(t *testing.T) {
+	if err := HTTPNotReported.Wrap("n1", HTTPNotListening.Wrap("n1:7403", nil)); IsNoNodeError(err) {
+		t.Errorf("IsNoNodeError(%q) = true, want false", err)
 	}
 }

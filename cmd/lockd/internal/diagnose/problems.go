@@ -185,12 +185,12 @@ var (
 	HTTPNotReported = &Problem{
 		Code:   exit.Unavailable,
 		Format: "%s does not report its HTTP port, and the default port is unusable",
-		Cause:  "The node runs release 0.2.0 or earlier, and its HTTP port is on loopback or is not 7403.",
+		Cause:  "The node runs version 0.2.0 or earlier, and its HTTP port is on loopback or is not 7403.",
 		Remedy: "run the command on the host of a node, or specify the port with --http HOST:PORT",
 	}
 	WrongNode = &Problem{
 		Code:   exit.Unavailable,
-		Format: "%s does not belong to the endpoints",
+		Format: "%s is not in the cluster that the endpoints select",
 		Cause:  "A proxy or a port mapping leads to another node.",
 		Remedy: "specify the node's HTTP port with --http HOST:PORT",
 	}
@@ -210,8 +210,8 @@ var (
 	DifferentClusters = &Problem{
 		Code:   exit.Failure,
 		Format: "the endpoints belong to different clusters%s",
-		Cause: "The list is wrong, a wiped node has created its own cluster, " +
-			"or a node from before a restore is running. " +
+		Cause: "The endpoint list is wrong, a wiped node has created its own cluster, " +
+			"or a node of the old cluster is still running after a restore. " +
 			"Two clusters with a leader can grant the same lock.",
 		Remedy: "correct the endpoints, " +
 			"or stop the nodes of the wrong cluster and start them with empty data directories\n" +
@@ -229,13 +229,13 @@ var (
 		Format: "%s was not granted: the cluster was restored and grants no locks yet",
 		Cause:  "The locks of the old cluster must expire first.",
 		Remedy: "lockd status shows the remaining time; if all old holders have stopped, " +
-			"lockd cluster end-wait ends it",
+			"run lockd cluster end-wait to start granting locks now",
 	}
 	NoLongerHeld = &Problem{
 		Code:   exit.NotAcquired,
 		Format: "%s was not acquired in time, but is not held now",
 		Cause:  "The lock was just released, or the cluster was restored and grants no locks yet.",
-		Remedy: "retry; after a restore, lockd cluster status shows the remaining wait",
+		Remedy: "retry; after a restore, lockd cluster status shows when locks will be granted again",
 	}
 )
 

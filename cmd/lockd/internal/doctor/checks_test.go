@@ -14,7 +14,7 @@ import (
 )
 
 // checkFinding checks that r has a finding with the given check and severity whose detail contains
-// want. It also checks that exactly the warnings and problems include advice.
+// want. It also checks that every warning and problem has advice, and that no other finding does.
 func checkFinding(t *testing.T, name string, r *Report, check, severity, want string) {
 	t.Helper()
 	found := false
@@ -111,12 +111,10 @@ func TestCheckHost(t *testing.T) {
 
 func TestCheckBudgets(t *testing.T) {
 	r := &Report{}
-	r.CheckBudgets(
-		&lockd.Diagnostics{
-			Node:    "n1",
-			Budgets: []lockd.Budget{{Name: "state", Used: 80, Limit: 100}, {Name: "connections", Used: 79, Limit: 100}},
-		},
-	)
+	r.CheckBudgets(&lockd.Diagnostics{
+		Node:    "n1",
+		Budgets: []lockd.Budget{{Name: "state", Used: 80, Limit: 100}, {Name: "connections", Used: 79, Limit: 100}},
+	})
 	checkFinding(t, "at the threshold", r, "budgets", Warning, "state 80% full")
 	checkFinding(t, "below the threshold", r, "budgets", OK, "connections 79%")
 	r = &Report{}
@@ -212,8 +210,8 @@ func TestCheckAccessRules(t *testing.T) {
 		{"different rules", "aa", "bb", Problem, "rules aa on n1; rules bb on n2"},
 		{"peer without rules", "aa", "none", Problem, "rules aa on n1; rules none on n2"},
 		{"no rules", "none", "none", "", ""},
-		{"peer runs an old release", "none", "", "", ""},
-		{"node runs an old release", "", "aa", "", ""},
+		{"peer runs an old version", "none", "", "", ""},
+		{"node runs an old version", "", "aa", "", ""},
 	} {
 		r := &Report{}
 		r.CheckAccessRules(
@@ -230,8 +228,8 @@ func TestCheckAccessRules(t *testing.T) {
 }
 
 func TestCheckQuorum(t *testing.T) {
-	health := func(voters, healthy, margin int) lockd.ClusterHealth {
-		h := lockd.ClusterHealth{Voters: voters, Healthy: healthy, Needed: voters/2 + 1, Margin: margin}
+	health := func(voters, healthy, failureTolerance int) lockd.ClusterHealth {
+		h := lockd.ClusterHealth{Voters: voters, Healthy: healthy, Needed: voters/2 + 1, Margin: failureTolerance}
 		for i := range voters {
 			h.Servers = append(h.Servers, lockd.ServerHealth{Name: string(rune('a' + i)), Fit: i < healthy})
 		}

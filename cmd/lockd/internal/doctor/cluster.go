@@ -16,7 +16,7 @@ import (
 // Advice about the quorum.
 const (
 	UnhealthyAdvice = "check the logs of the unhealthy nodes and restart them; to replace a lost node, " +
-		"start an empty one with the same name and flags; " +
+		"start a node with the same name and flags and an empty data directory; " +
 		"if its replacement has another name, run: lockd cluster remove NODE"
 	noQuorumAdvice = "start the stopped voters with their data; a majority must be running and connected; " +
 		"if a majority is lost permanently, see: lockd help cluster recover"
@@ -24,8 +24,8 @@ const (
 		"and the Raft or gossip address of a member"
 )
 
-// CheckQuorum reports how many voter failures the cluster tolerates. If err is not nil, it is the
-// reason why h is missing.
+// CheckQuorum reports how many voter failures the cluster tolerates. If the request for the health
+// report h failed, err is its error.
 func (r *Report) CheckQuorum(h *lockd.ClusterHealth, err error) {
 	if err != nil {
 		advice := "check the logs and run lockd doctor on the other nodes; never recover a cluster that has a leader"
@@ -62,18 +62,18 @@ func (r *Report) CheckQuorum(h *lockd.ClusterHealth, err error) {
 // FormatQuorum summarizes the health of the voters and the failure tolerance.
 func FormatQuorum(h *lockd.ClusterHealth) string {
 	return fmt.Sprintf("%d of %s healthy, %d needed: %s",
-		h.Healthy, output.Plural(h.Voters, "voter", "voters"), h.Needed, formatMargin(h.Margin))
+		h.Healthy, output.Plural(h.Voters, "voter", "voters"), h.Needed, formatFailureTolerance(h.Margin))
 }
 
-func formatMargin(margin int) string {
-	if margin < 0 {
+func formatFailureTolerance(tolerance int) string {
+	if tolerance < 0 {
 		return "quorum lost"
 	}
-	return fmt.Sprintf("%d more may fail", margin)
+	return fmt.Sprintf("%d more may fail", tolerance)
 }
 
-// CheckNonMember reports a node that takes part in gossip but is not a member of the cluster. The
-// role is "joining" or "none" for such a node.
+// CheckNonMember reports a node that takes part in gossip but is not a member of the cluster. Such
+// a node has the role "joining" or "none".
 func (r *Report) CheckNonMember(name, role, gossipStatus string) {
 	switch {
 	case role == "joining" && gossipStatus == "alive":
@@ -98,8 +98,8 @@ func (r *Report) CheckDuplicateNames(members []lockd.NodeState) {
 }
 
 // JoinAdvice returns the advice for a node without a cluster. It suggests "cluster join" and
-// "cluster init" only if the node accepts them, which requires gossip and no --initial-cluster
-// list.
+// "cluster init" only if the node accepts those commands, which requires that it uses gossip and
+// has no --initial-cluster list.
 func JoinAdvice(s lockd.NodeStatus, gossip []lockd.GossipMember) string {
 	switch {
 	case s.WaitsCode == lockd.CodeTLSMismatch:
@@ -135,8 +135,9 @@ func (r *Report) CheckEmbargo(s lockd.NodeStatus) {
 	}
 }
 
-// IsForeign reports whether g is a live gossip member of a cluster other than that of s.
-func IsForeign(s lockd.NodeStatus, g lockd.GossipMember) bool {
+// InOtherCluster reports whether g is a live gossip member whose cluster differs from the cluster
+// in s.
+func InOtherCluster(s lockd.NodeStatus, g lockd.GossipMember) bool {
 	return g.Status == "alive" && s.Cluster != "" && g.Cluster != "" && g.Cluster != s.Cluster
 }
 
@@ -148,7 +149,7 @@ func (r *Report) CheckOtherClusters(s lockd.NodeStatus, gossip []lockd.GossipMem
 		r.AddProblem("clusters", s.Node, advice, "%s", s.Conflict)
 	}
 	for _, g := range gossip {
-		if IsForeign(s, g) {
+		if InOtherCluster(s, g) {
 			r.AddProblem("clusters", g.Name, advice, "the gossip member at %s belongs to cluster %s, not to %s",
 				g.Gossip, g.Cluster, s.Cluster)
 		}

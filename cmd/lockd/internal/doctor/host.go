@@ -14,16 +14,19 @@ import (
 
 // Thresholds for warnings and problems.
 const (
-	// fsyncWarning applies to the p99 latency. Every grant waits for an fsync on a majority.
+	// fsyncWarning is the p99 fsync latency that causes a warning. Every grant waits for an fsync
+	// on a majority of the voters.
 	fsyncWarning = 10 * time.Millisecond
-	// fsyncProblem is a fifth of the election timeout.
+	// fsyncProblem is the p99 fsync latency that counts as a problem. It is a fifth of the election
+	// timeout.
 	fsyncProblem = 200 * time.Millisecond
-	// offsetWarning applies to the wall clock offset between nodes. Wall clocks do not affect
-	// locks, but they seed the tokens of a restored cluster.
+	// offsetWarning is the wall clock offset between nodes that causes a warning. Wall clocks do
+	// not affect locks, but they determine the first token of a restored cluster.
 	offsetWarning = time.Second
-	// offsetProblem is an offset that breaks certificate validation and token seeds.
+	// offsetProblem is the wall clock offset that counts as a problem, because it breaks
+	// certificate validation and the choice of that first token.
 	offsetProblem = 10 * time.Minute
-	// driftWarning applies to the relative difference between clock rates.
+	// driftWarning is the relative difference between clock rates that causes a warning.
 	driftWarning = 0.001
 	// driftProblem is the maximum drift under which mutual exclusion is guaranteed.
 	driftProblem = 0.01
@@ -36,7 +39,7 @@ const (
 func (r *Report) CheckHost(h lockd.Host, settings *config.Config) {
 	r.checkDisk(h.Disk)
 	r.checkClock(h)
-	needed := uint64(max(settings.MaxConnections, 0)) + reservedFiles
+	neededFiles := uint64(max(settings.MaxConnections, 0)) + reservedFiles
 	const raiseAdvice = "raise the open file limit with LimitNOFILE= in the systemd unit, or with ulimit -n"
 	switch {
 	case h.Files == 0:
@@ -44,9 +47,9 @@ func (r *Report) CheckHost(h lockd.Host, settings *config.Config) {
 		r.AddProblem("files", "this node", raiseAdvice, "%d of %d file descriptors in use", h.FilesOpen, h.Files)
 	case h.Files < minFiles:
 		r.AddProblem("files", "this node", raiseAdvice, "the open file limit of %d is too low to run a node", h.Files)
-	case h.Files < needed:
+	case h.Files < neededFiles:
 		r.AddWarning("files", "this node", raiseAdvice+", or lower --max-connections",
-			"the open file limit is %d, but %d connections need %d", h.Files, settings.MaxConnections, needed)
+			"the open file limit is %d, but %d connections need %d", h.Files, settings.MaxConnections, neededFiles)
 	default:
 		r.AddOK("files", "this node", "%d of %d file descriptors in use", h.FilesOpen, h.Files)
 	}
@@ -54,14 +57,12 @@ func (r *Report) CheckHost(h lockd.Host, settings *config.Config) {
 }
 
 // CheckBudgets warns about each budget of a node that is nearly exhausted.
-func (r *Report) CheckBudgets(c *lockd.Diagnostics) {
+func (r *Report) CheckBudgets(d *lockd.Diagnostics) {
 	var parts []string
-	for _, b := range c.Budgets {
+	for _, b := range d.Budgets {
 		if percent := b.Percent(); percent >= BudgetWarningPercent {
-			advice := fmt.Sprintf(
-				"run \"lockd status %s\" to see the top consumers; see docs/limits.md for the settings",
-				c.Node,
-			)
+			advice := fmt.Sprintf("run \"lockd status %s\" to see the top consumers; "+
+				"see docs/limits.md for the settings", d.Node)
 			r.AddWarning("budgets", "this node", advice,
 				"%s %d%% full; requests over the limit are rejected or delayed",
 				b.Name, percent)
@@ -123,13 +124,14 @@ func (r *Report) checkDisk(d lockd.DiskCheck) {
 	default:
 		r.AddOK("disk", "this node", "%s", latency)
 	}
-	free, minFree := config.Size(d.Free).Approx(), config.Size(d.Mark).Approx()
+	minFreeBytes := d.Mark
+	free, minFree := config.Size(d.Free).Approx(), config.Size(minFreeBytes).Approx()
 	const spaceAdvice = "free up disk space; new locks are rejected below --min-free"
 	switch {
 	case d.Free == 0 && d.Error != "":
-	case d.Free < d.Mark:
+	case d.Free < minFreeBytes:
 		r.AddProblem("space", "this node", spaceAdvice, "%s free, below the minimum of %s", free, minFree)
-	case d.Free < 2*d.Mark:
+	case d.Free < 2*minFreeBytes:
 		r.AddWarning("space", "this node", spaceAdvice, "%s free, close to the minimum of %s", free, minFree)
 	case d.Free > 0:
 		r.AddOK("space", "this node", "%s free", free)

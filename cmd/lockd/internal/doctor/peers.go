@@ -14,18 +14,18 @@ import (
 )
 
 // CheckPeers checks the ports and clocks of a node's peers.
-func (r *Report) CheckPeers(c *lockd.Diagnostics) {
+func (r *Report) CheckPeers(d *lockd.Diagnostics) {
 	for _, listener := range []struct{ port, addr string }{
-		{"client", c.Listens.Client},
-		{"raft", c.Listens.Raft},
-		{"gossip", c.Listens.Gossip},
-		{"http", c.Listens.HTTP},
+		{"client", d.Listens.Client},
+		{"raft", d.Listens.Raft},
+		{"gossip", d.Listens.Gossip},
+		{"http", d.Listens.HTTP},
 	} {
 		if listener.addr != "" {
 			r.AddOK("ports", "this node", "%s port %s", listener.port, listener.addr)
 		}
 	}
-	for _, p := range c.Peers {
+	for _, p := range d.Peers {
 		raftAdvice := "check that the node is running and that the firewall allows TCP to this port; " +
 			"Raft replication requires it"
 		if p.RaftErrorCode == lockd.CodeTLSMismatch {
@@ -71,22 +71,13 @@ func (r *Report) checkPeerClock(name string, check lockd.ClockCheck) {
 	const ntpAdvice = "run an NTP service such as chrony on both hosts"
 	switch {
 	case drift > driftProblem:
-		r.AddProblem(
-			"clock",
-			name,
+		r.AddProblem("clock", name,
 			"take the host with the faulty clock out of service; with more than 1% drift, "+
 				"two clients can hold the same lock, and only fencing tokens protect the resource",
-			"%s",
-			detail,
-		)
+			"%s", detail)
 	case offset > offsetProblem:
-		r.AddProblem(
-			"clock",
-			name,
-			ntpAdvice+"; certificates and the first token of a restored cluster depend on the wall clock",
-			"%s",
-			detail,
-		)
+		r.AddProblem("clock", name,
+			ntpAdvice+"; certificates and the first token of a restored cluster depend on the wall clock", "%s", detail)
 	case drift > driftWarning || offset > offsetWarning:
 		r.AddWarning("clock", name, ntpAdvice, "%s", detail)
 	default:
@@ -95,22 +86,23 @@ func (r *Report) checkPeerClock(name string, check lockd.ClockCheck) {
 }
 
 func formatDrift(check lockd.ClockCheck) string {
-	if check.Uncertain > driftProblem || check.Uncertain == 0 {
+	drift, driftUncertainty := check.Faster, check.Uncertain
+	if driftUncertainty > driftProblem || driftUncertainty == 0 {
 		return "drift could not be measured"
 	}
 	direction := "faster"
-	if check.Faster < 0 {
+	if drift < 0 {
 		direction = "slower"
 	}
-	return fmt.Sprintf("runs %.2f%% %s (± %.2f)", math.Abs(check.Faster)*100, direction, check.Uncertain*100)
+	return fmt.Sprintf("runs %.2f%% %s (± %.2f)", math.Abs(drift)*100, direction, driftUncertainty*100)
 }
 
 // CheckAccessRules checks that all nodes have the same access rules.
-func (r *Report) CheckAccessRules(c *lockd.Diagnostics) {
-	if c.Rules == "" { // older releases do not report their rules
+func (r *Report) CheckAccessRules(d *lockd.Diagnostics) {
+	if d.Rules == "" { // older versions do not report their rules
 		return
 	}
-	groups := groupNodes(c, "rules "+c.Rules, func(p lockd.PeerCheck) string {
+	groups := groupNodes(d, "rules "+d.Rules, func(p lockd.PeerCheck) string {
 		if p.Rules == "" {
 			return ""
 		}
@@ -118,37 +110,34 @@ func (r *Report) CheckAccessRules(c *lockd.Diagnostics) {
 	})
 	switch {
 	case len(groups) > 1:
-		r.AddProblem(
-			"access",
-			"cluster",
+		r.AddProblem("access", "cluster",
 			"use the same --access-file on all nodes and send SIGHUP; "+
 				"otherwise a client's permissions depend on the node",
-			"%s",
-			formatGroups(groups),
-		)
-	case c.Rules != "none":
+			"%s", formatGroups(groups))
+	case d.Rules != "none":
 		r.AddOK("access", "cluster", "the same rules on %s",
-			output.Plural(len(groups["rules "+c.Rules]), "node", "nodes"))
+			output.Plural(len(groups["rules "+d.Rules]), "node", "nodes"))
 	}
 }
 
-// groupNodes groups the node names by a property. The local node has the value own. Peers for which
-// value returns "" are omitted.
-func groupNodes(c *lockd.Diagnostics, own string, value func(lockd.PeerCheck) string) map[string][]string {
-	groups := map[string][]string{own: {c.Node}}
-	for _, p := range c.Peers {
-		if t := value(p); t != "" {
-			groups[t] = append(groups[t], p.Name)
+// groupNodes groups the node names by the value of a property. localValue is the value for the
+// local node, and peerValue returns the value for a peer. Peers for which it returns "" are
+// omitted.
+func groupNodes(d *lockd.Diagnostics, localValue string, peerValue func(lockd.PeerCheck) string) map[string][]string {
+	groups := map[string][]string{localValue: {d.Node}}
+	for _, p := range d.Peers {
+		if value := peerValue(p); value != "" {
+			groups[value] = append(groups[value], p.Name)
 		}
 	}
 	return groups
 }
 
-// CheckVersions checks that all nodes run the same release.
-func (r *Report) CheckVersions(c *lockd.Diagnostics) {
-	groups := groupNodes(c, c.Version, func(p lockd.PeerCheck) string { return p.Version })
+// CheckVersions checks that all nodes run the same version.
+func (r *Report) CheckVersions(d *lockd.Diagnostics) {
+	groups := groupNodes(d, d.Version, func(p lockd.PeerCheck) string { return p.Version })
 	if len(groups) == 1 {
-		r.AddOK("versions", "cluster", "%s on %s", c.Version, output.Plural(len(groups[c.Version]), "node", "nodes"))
+		r.AddOK("versions", "cluster", "%s on %s", d.Version, output.Plural(len(groups[d.Version]), "node", "nodes"))
 		return
 	}
 	detail := formatGroups(groups)
@@ -175,7 +164,8 @@ func formatGroups(groups map[string][]string) string {
 	return strings.Join(parts, "; ")
 }
 
-// minorsPerMajor makes a major version difference larger than any minor version difference.
+// minorsPerMajor is the weight of a major version in minorVersionSpread. It makes any major version
+// difference larger than any minor version difference.
 const minorsPerMajor = 1000
 
 // minorVersionSpread returns the number of minor versions between the oldest and the newest

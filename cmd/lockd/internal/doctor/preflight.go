@@ -26,8 +26,8 @@ func (r *Report) Preflight(ctx context.Context, settings *config.Config) error {
 	}
 	if settings.TLSCert != "" {
 		r.AddOK("tls", "this node", "the TLS files are readable and consistent")
-		from, until := tls.Validity()
-		r.CheckCertificate(from, until, time.Now())
+		notBefore, notAfter := tls.Validity()
+		r.CheckCertificate(notBefore, notAfter, time.Now())
 	}
 	host := lockd.CheckHost(ctx, cfg.DataDir)
 	host.Disk.Mark = cfg.MinFree
@@ -49,7 +49,7 @@ func (r *Report) Preflight(ctx context.Context, settings *config.Config) error {
 // checkBind checks that the node could listen on addr.
 func (r *Report) checkBind(ctx context.Context, name, flag, addr string) {
 	var err error
-	record := func(c io.Closer, listenErr error) {
+	closeAndRecord := func(c io.Closer, listenErr error) {
 		if listenErr == nil {
 			listenErr = c.Close()
 		}
@@ -57,10 +57,10 @@ func (r *Report) checkBind(ctx context.Context, name, flag, addr string) {
 	}
 	var listen net.ListenConfig
 	l, listenErr := listen.Listen(ctx, "tcp", addr)
-	record(l, listenErr)
+	closeAndRecord(l, listenErr)
 	if name == "gossip" {
 		p, listenErr := listen.ListenPacket(ctx, "udp", addr)
-		record(p, listenErr)
+		closeAndRecord(p, listenErr)
 	}
 	switch {
 	case err == nil:

@@ -17,14 +17,14 @@ import (
 // MaxInsecureClients is the maximum number of insecure clients in a finding. /status lists more.
 const MaxInsecureClients = 5
 
-// mismatchAdvice is the advice for peers with incompatible security settings. It takes precedence
-// over the advice to recover or create a cluster, because those peers are running.
+// mismatchAdvice is the advice for peers with incompatible security settings. Such peers are
+// running, so this advice replaces any advice to recover or create a cluster.
 const mismatchAdvice = "compare the TLS settings, gossip keys and cluster names; see docs/enable-tls.md"
 
 // CheckSecurity reports a transitional TLS mode and peers with incompatible security settings.
 func (r *Report) CheckSecurity(s lockd.NodeStatus) {
 	for _, m := range s.Mismatches {
-		if !slices.ContainsFunc(r.Findings, func(earlier Finding) bool { return strings.Contains(earlier.Detail, m) }) {
+		if !slices.ContainsFunc(r.Findings, func(f Finding) bool { return strings.Contains(f.Detail, m) }) {
 			r.AddWarning("security", s.Node, mismatchAdvice, "%s", m)
 		}
 	}
@@ -33,13 +33,13 @@ func (r *Report) CheckSecurity(s lockd.NodeStatus) {
 	}
 	detail := "no client has connected without TLS or a required certificate since startup"
 	if clients := s.TLS.InsecureClients; len(clients) > 0 {
-		detail = "tls_mode require would reject " + describeInsecure(clients, time.Now())
+		detail = "tls_mode require would reject " + describeInsecureClients(clients, time.Now())
 	}
 	r.AddWarning("tls", s.Node, "update the clients, then restart each node in the next mode; see docs/enable-tls.md",
 		"running with the transitional tls_mode %s; %s", s.TLS.Mode, detail)
 }
 
-func describeInsecure(clients []lockd.InsecureClient, now time.Time) string {
+func describeInsecureClients(clients []lockd.InsecureClient, now time.Time) string {
 	var parts []string
 	for _, c := range clients[:min(len(clients), MaxInsecureClients)] {
 		missing, activity := "no TLS", output.Plural(c.Connections, "open connection", "open connections")
@@ -51,8 +51,8 @@ func describeInsecure(clients []lockd.InsecureClient, now time.Time) string {
 		}
 		parts = append(parts, fmt.Sprintf("%s (%s port, %s, %s)", c.Host, c.Port, missing, activity))
 	}
-	if more := len(clients) - len(parts); more > 0 {
-		parts = append(parts, fmt.Sprintf("and %d more", more))
+	if omitted := len(clients) - len(parts); omitted > 0 {
+		parts = append(parts, fmt.Sprintf("and %d more", omitted))
 	}
 	return strings.Join(parts, ", ")
 }
@@ -78,36 +78,36 @@ func (r *Report) CheckCertificate(notBefore, notAfter, now time.Time) {
 
 // CheckKeys checks that all live gossip members use the same encryption key.
 func (r *Report) CheckKeys(gossip []lockd.GossipMember) {
-	primaries, rings := map[string][]string{}, map[string][]string{}
-	alive := 0
+	nodesByPrimaryKey, nodesByKeyring := map[string][]string{}, map[string][]string{}
+	liveNodes := 0
 	for _, g := range gossip {
 		if g.Status != "alive" {
 			continue
 		}
-		alive++
-		primaries[g.Key] = append(primaries[g.Key], g.Name)
-		all := slices.Sorted(slices.Values(g.Keys))
-		rings[strings.Join(all, " ")] = append(rings[strings.Join(all, " ")], g.Name)
+		liveNodes++
+		nodesByPrimaryKey[g.Key] = append(nodesByPrimaryKey[g.Key], g.Name)
+		sortedKeys := slices.Sorted(slices.Values(g.Keys))
+		nodesByKeyring[strings.Join(sortedKeys, " ")] = append(nodesByKeyring[strings.Join(sortedKeys, " ")], g.Name)
 	}
 	const rotateAdvice = "finish the key rotation; lockd keyring list shows the keys of each node"
-	switch _, unencrypted := primaries[""]; {
-	case alive < 2:
+	switch _, unencrypted := nodesByPrimaryKey[""]; {
+	case liveNodes < 2:
 		return // the node has no gossip peers
-	case unencrypted && len(primaries) == 1:
+	case unencrypted && len(nodesByPrimaryKey) == 1:
 		r.AddWarning("keys", "gossip",
 			"create a key with lockd keyring generate, and set --gossip-key-file on every node",
 			"gossip is not encrypted; any host that can reach the port can impersonate a node")
-	case len(primaries) > 1:
+	case len(nodesByPrimaryKey) > 1:
 		var parts []string
-		for _, k := range slices.Sorted(maps.Keys(primaries)) {
-			parts = append(parts, cmp.Or(k, "no key")+": "+strings.Join(primaries[k], ", "))
+		for _, k := range slices.Sorted(maps.Keys(nodesByPrimaryKey)) {
+			parts = append(parts, cmp.Or(k, "no key")+": "+strings.Join(nodesByPrimaryKey[k], ", "))
 		}
 		r.AddProblem("keys", "gossip", rotateAdvice, "nodes encrypt with different keys: %s", strings.Join(parts, "; "))
-	case len(rings) > 1 || strings.Contains(slices.Collect(maps.Keys(rings))[0], " "):
+	case len(nodesByKeyring) > 1 || strings.Contains(slices.Collect(maps.Keys(nodesByKeyring))[0], " "):
 		r.AddWarning("keys", "gossip", rotateAdvice,
 			"all nodes encrypt with the same key, but some still accept other keys")
 	default:
 		r.AddOK("keys", "gossip", "all nodes encrypt with %s and accept no other key",
-			slices.Collect(maps.Keys(primaries))[0])
+			slices.Collect(maps.Keys(nodesByPrimaryKey))[0])
 	}
 }

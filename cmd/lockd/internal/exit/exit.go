@@ -43,8 +43,8 @@ type Error struct {
 	Code int
 	Err  error  // nil to exit without a message
 	Hint string // suggested remedy; if empty, it is derived from Err
-	// LockLost reports that the lock was lost. Code does not imply this, because -E and commands
-	// can use any code.
+	// LockLost reports that the lock was lost. Code alone cannot indicate this, because
+	// --conflict-exit-code and the child command can produce any code.
 	LockLost bool
 }
 
@@ -68,9 +68,9 @@ func Status(err error) (code int, hint string) {
 	if s, ok := errors.AsType[*SignalError](err); ok {
 		return SignalBase + int(s.Signal), ""
 	}
-	known := apitypes.LookupError(err)
-	code, hint = known.Exit, known.Remedy
-	// The code may be 0, from a command or from -E.
+	info := apitypes.LookupError(err)
+	code, hint = info.Exit, info.Remedy
+	// The code may be 0, if it comes from the child command or from --conflict-exit-code.
 	if e, ok := errors.AsType[*Error](err); ok {
 		code, hint = e.Code, cmp.Or(e.Hint, hint)
 	}
@@ -78,7 +78,7 @@ func Status(err error) (code int, hint string) {
 }
 
 // Join combines several errors and removes duplicate messages and hints. It skips nil errors. The
-// exit code is the first one other than Unavailable, if there is one.
+// result has the first exit code that is not Unavailable, or Unavailable if there is no other code.
 func Join(errs []error) error {
 	var messages, hints []string
 	joined := &Error{Code: Unavailable}

@@ -28,7 +28,7 @@ type page struct {
 }
 
 // An entry is a command or a flag in a list.
-type entry struct{ category, term, text string }
+type entry struct{ category, label, text string }
 
 // newPage returns the page of the command at path, or of the program if path is empty.
 func newPage(app *cli.App, path []string) page {
@@ -66,13 +66,13 @@ func flagEntry(f cli.DocGenerationFlag) entry {
 	for _, name := range slices.Backward(f.Names()) { // short name first
 		names = append(names, withDashes(name))
 	}
-	item := entry{term: strings.Join(names, ", "), text: f.GetUsage()}
+	item := entry{label: strings.Join(names, ", "), text: f.GetUsage()}
 	if c, ok := f.(cli.CategorizableFlag); ok {
 		item.category = c.GetCategory()
 	}
 	if before, placeholder, ok := strings.Cut(item.text, "`"); ok {
 		placeholder, after, _ := strings.Cut(placeholder, "`")
-		item.term, item.text = item.term+" "+placeholder, before+placeholder+after
+		item.label, item.text = item.label+" "+placeholder, before+placeholder+after
 	}
 	if d := FlagDefault(f); d != "" {
 		item.text += " (default: " + d + ")"
@@ -95,7 +95,7 @@ func Print(w io.Writer, app *cli.App, path []string) {
 		if startsCategory(h.commands, i) {
 			fmt.Fprintf(w, "\n%s:\n", cmp.Or(c.category, "Commands"))
 		}
-		fmt.Fprintf(w, "  %-14s %s\n", c.term, c.text)
+		fmt.Fprintf(w, "  %-14s %s\n", c.label, c.text)
 	}
 	for i, f := range h.flags {
 		if startsCategory(h.flags, i) {
@@ -126,14 +126,14 @@ func indent(text string) string {
 }
 
 func printFlag(w io.Writer, f entry) {
-	term := f.term
-	if len(term)+2 >= flagColumn {
-		fmt.Fprintf(w, "  %s\n", term)
-		term = ""
+	label := f.label
+	if len(label)+2 >= flagColumn {
+		fmt.Fprintf(w, "  %s\n", label)
+		label = ""
 	}
 	for _, line := range output.Wrap(f.text, terminal.DefaultWidth-flagColumn) {
-		fmt.Fprintf(w, "  %-*s%s\n", flagColumn-2, term, line)
-		term = ""
+		fmt.Fprintf(w, "  %-*s%s\n", flagColumn-2, label, line)
+		label = ""
 	}
 }
 

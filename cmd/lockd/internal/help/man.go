@@ -24,7 +24,7 @@ func writeManPages(dir string, app *cli.App, path []string, version, date string
 		return fmt.Errorf("write man page: %w", err)
 	}
 	for _, c := range h.commands {
-		if err := writeManPages(dir, app, append(slices.Clone(path), c.term), version, date); err != nil {
+		if err := writeManPages(dir, app, append(slices.Clone(path), c.label), version, date); err != nil {
 			return err
 		}
 	}
@@ -51,7 +51,7 @@ func formatManPage(h page, path []string, version, date string) string {
 		related = append(related, manName(path[:i]))
 	}
 	for _, c := range h.commands {
-		related = append(related, name+"-"+c.term)
+		related = append(related, name+"-"+c.label)
 	}
 	fmt.Fprintf(&b, ".SH SEE ALSO\n.BR %s (1)\n", strings.ReplaceAll(strings.Join(related, " (1),\n.BR "), "-", `\-`))
 	return b.String()
@@ -65,7 +65,7 @@ func writeManList(b *strings.Builder, title string, items []entry) {
 		if item.category != "" && startsCategory(items, i) {
 			fmt.Fprintf(b, ".SS %s\n", escapeRoff(item.category))
 		}
-		fmt.Fprintf(b, ".TP\n\\fB%s\\fR\n%s\n", escapeRoff(item.term), escapeRoff(item.text))
+		fmt.Fprintf(b, ".TP\n\\fB%s\\fR\n%s\n", escapeRoff(item.label), escapeRoff(item.text))
 	}
 }
 
@@ -73,20 +73,13 @@ func writeManList(b *strings.Builder, title string, items []entry) {
 // variants that break shell examples.
 func escapeRoff(text string) string {
 	escape := strings.NewReplacer(
-		`\`,
-		`\e`,
-		"-",
-		`\-`,
-		"'",
-		`\(aq`,
-		"`",
-		`\(ga`,
-		"~",
-		`\(ti`,
-		"^",
-		`\(ha`,
-		"\n.",
-		"\n\\&.",
+		`\`, `\e`,
+		"-", `\-`,
+		"'", `\(aq`,
+		"`", `\(ga`,
+		"~", `\(ti`,
+		"^", `\(ha`,
+		"\n.", "\n\\&.",
 	)
 	return escape.Replace("\n" + text)[1:]
 }

@@ -49,8 +49,9 @@ func SameHost(ctx context.Context, a, b string) bool {
 	return slices.ContainsFunc(resolve(ctx, b), func(ip netip.Addr) bool { return slices.Contains(ips, ip) })
 }
 
-// Same reports whether two addresses have the same port and the same host, as defined by SameHost.
-func Same(ctx context.Context, a, b string) bool {
+// SameAddress reports whether two addresses have the same port and the same host, as defined by
+// SameHost.
+func SameAddress(ctx context.Context, a, b string) bool {
 	return a != "" && Port(a) == Port(b) && SameHost(ctx, Host(a), Host(b))
 }
 

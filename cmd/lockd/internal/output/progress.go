@@ -40,12 +40,12 @@ func (p *Progress) Update(fraction float64, text string) {
 	p.lastDrawn = time.Now()
 	const width = 24
 	if fraction >= 0 {
-		done := int(min(fraction, 1) * width)
+		filledWidth := int(min(fraction, 1) * width)
 		text = fmt.Sprintf("[%s%s] %3.0f %%  %s",
-			strings.Repeat("#", done), strings.Repeat(" ", width-done), min(fraction, 1)*100, text)
+			strings.Repeat("#", filledWidth), strings.Repeat(" ", width-filledWidth), min(fraction, 1)*100, text)
 	}
 	line := Sanitize(p.label + "  " + text)
-	// A wrapped line cannot be redrawn.
+	// Truncate the text, because a line that wraps cannot be redrawn in place.
 	if runes, width := []rune(line), terminal.Width(p.w); len(runes) >= width {
 		line = string(runes[:max(width-2, 0)]) + "…"
 	}

@@ -82,26 +82,27 @@ func (t *Table) Write(w io.Writer, width int) error {
 		return nil
 	}
 	widths := make([]int, len(t.Header))
-	total := -ColumnGap
+	totalWidth := -ColumnGap
 	for i, h := range t.Header {
 		widths[i] = len(h)
 		for _, row := range t.Rows {
 			widths[i] = max(widths[i], utf8.RuneCountInString(row[i]))
 		}
-		total += widths[i] + ColumnGap
+		totalWidth += widths[i] + ColumnGap
 	}
-	for width > 0 && total > width {
-		widest := -1
+	for width > 0 && totalWidth > width {
+		widestColumn := -1
 		for i, h := range t.Header {
-			if h == strings.ToLower(h) && widths[i] > MinColumnWidth && (widest < 0 || widths[i] > widths[widest]) {
-				widest = i
+			if h == strings.ToLower(h) && widths[i] > MinColumnWidth &&
+				(widestColumn < 0 || widths[i] > widths[widestColumn]) {
+				widestColumn = i
 			}
 		}
-		if widest < 0 {
+		if widestColumn < 0 {
 			break
 		}
-		widths[widest]--
-		total--
+		widths[widestColumn]--
+		totalWidth--
 	}
 	var b strings.Builder
 	writeRow := func(row []string) {
@@ -129,6 +130,6 @@ func truncate(s string, width int) string {
 	if len(runes) <= width {
 		return s
 	}
-	left := (width - 1) / 2
-	return string(runes[:left]) + "…" + string(runes[len(runes)-(width-1-left):])
+	prefixLen := (width - 1) / 2
+	return string(runes[:prefixLen]) + "…" + string(runes[len(runes)-(width-1-prefixLen):])
 }

@@ -62,14 +62,14 @@ func ReadLine(t *testing.T, lines <-chan string) string {
 // timeout.
 func WaitClosed(t *testing.T, lines <-chan string) {
 	t.Helper()
-	limit := time.After(30 * time.Second)
+	timeout := time.After(30 * time.Second)
 	for {
 		select {
 		case _, ok := <-lines:
 			if !ok {
 				return
 			}
-		case <-limit:
+		case <-timeout:
 			t.Fatal("timed out waiting for all processes to close the pipe")
 		}
 	}

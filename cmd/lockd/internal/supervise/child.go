@@ -14,21 +14,21 @@ import (
 // A child is a supervised command and its descendants. It owns the terminal if this process was in
 // the foreground when the command started.
 type child struct {
-	processes
+	processSet
 	events <-chan proctree.Event
 	relay  func(syscall.Signal) // see proctree.Tree.Relay; nil without a guardian
 	pid    int
 	ttyFD  int // file descriptor of the terminal, or -1
 }
 
-// processes is implemented by *proctree.Tree and, for processes that lockd did not start, by
-// *proctree.Running.
-type processes interface {
+// processSet controls a set of processes. It is implemented by *proctree.Tree and, for processes
+// that lockd did not start, by *proctree.Attached.
+type processSet interface {
 	Signal(s syscall.Signal)
 	Stop()
 	Kill()
 	KillIn(d time.Duration)
-	Leave()
+	Detach()
 }
 
 // LookPath resolves the name of an executable. Its error carries the exit code that a shell would

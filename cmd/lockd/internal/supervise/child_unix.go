@@ -32,7 +32,7 @@ func startChild(cmd proctree.Command) (*child, error) {
 	if ttyFD >= 0 {
 		signal.Ignore(syscall.SIGTTOU) // this process is now in the background
 	}
-	return &child{processes: tree, events: tree.Events, relay: tree.Relay, pid: tree.PID, ttyFD: ttyFD}, nil
+	return &child{processSet: tree, events: tree.Events, relay: tree.Relay, pid: tree.PID, ttyFD: ttyFD}, nil
 }
 
 // close reclaims the terminal after the command has exited.
@@ -43,9 +43,10 @@ func (c *child) close() {
 	}
 }
 
-// suspend stops this process after the child was stopped, which returns control to the shell. It
-// blocks until the shell continues the job. If the child does not own the terminal, suspend returns
-// false: the sender of the stop signal is responsible for continuing it.
+// suspend stops this process after a signal such as Ctrl-Z has stopped the child, which returns
+// control to the shell. It blocks until the shell continues the job. If the child does not own the
+// terminal, suspend does nothing and returns false, because the process that stopped the child is
+// then responsible for continuing it.
 func (c *child) suspend() (suspended bool) {
 	if c.ttyFD < 0 {
 		return false
@@ -76,7 +77,8 @@ func (c *child) reclaimTerminal() {
 		return
 	}
 	group, err := unix.IoctlGetInt(c.ttyFD, unix.TIOCGPGRP)
-	if shell, shellErr := syscall.Getpgid(syscall.Getppid()); err == nil && (shellErr != nil || group != shell) {
+	shellGroup, shellErr := syscall.Getpgid(syscall.Getppid())
+	if err == nil && (shellErr != nil || group != shellGroup) {
 		terminal.SetForeground(c.ttyFD, syscall.Getpgrp())
 	}
 }
@@ -133,6 +135,6 @@ func pollExit(pid int) (<-chan struct{}, error) {
 // environment contains the given NAME=value entry. The exited channel must be the result of
 // NotifyExit for pid. Attach returns when supervision ends.
 func (s *Supervisor) Attach(pid int, envEntry string, exited <-chan struct{}) {
-	running := proctree.Watch(pid, envEntry, exited)
-	s.watch(&child{processes: running, events: running.Events, ttyFD: -1})
+	attached := proctree.Watch(pid, envEntry, exited)
+	s.watch(&child{processSet: attached, events: attached.Events, ttyFD: -1})
 }

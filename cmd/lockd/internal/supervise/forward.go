@@ -7,40 +7,41 @@ import (
 	"time"
 )
 
-// receive schedules a signal that this process received for forwarding.
-func (s *Supervisor) receive(sig os.Signal) {
+// scheduleForward queues a signal that this process received, to be forwarded to the command.
+func (s *Supervisor) scheduleForward(sig os.Signal) {
 	s.terminating = s.terminating || isTermination(sig)
-	s.received[sig] = time.Now()
-	if s.pending = append(s.pending, sig); len(s.pending) == 1 {
+	s.receivedAt[sig] = time.Now()
+	if s.signalsToForward = append(s.signalsToForward, sig); len(s.signalsToForward) == 1 {
 		s.forwardTimer.Reset(coalesceWindow)
 	}
 }
 
-// scheduleRelay queues a signal that the guardian received. The guardian is the command's parent,
-// so "kill $PPID" reaches it instead of this process.
+// scheduleRelay queues a signal that the guardian received. The guardian (see package proctree) is
+// the command's parent, so "kill $PPID" reaches the guardian and not this process.
 func (s *Supervisor) scheduleRelay(sig os.Signal) {
 	s.terminating = s.terminating || isTermination(sig)
-	if time.Since(s.received[sig]) < sameEventWindow {
+	if time.Since(s.receivedAt[sig]) < sameEventWindow {
 		return
 	}
-	if s.unrelayed = append(s.unrelayed, sig); len(s.unrelayed) == 1 {
+	if s.signalsToRelay = append(s.signalsToRelay, sig); len(s.signalsToRelay) == 1 {
 		s.relayTimer.Reset(relayDelay)
 	}
 }
 
 // forward sends the command the signals that this process received.
 func (s *Supervisor) forward() {
-	s.deliver(s.pending, s.child.Signal)
-	s.pending = nil
+	s.deliver(s.signalsToForward, s.child.Signal)
+	s.signalsToForward = nil
 }
 
-// relay sends the command the signals that only the guardian received. If this process received one
-// too, the sender signaled every process, as systemd does, and the command already has it.
+// relay sends the command the signals that only the guardian received. If this process received the
+// same signal, the sender has signaled every process, as systemd does, so the command has already
+// received it.
 func (s *Supervisor) relay() {
-	s.deliver(slices.DeleteFunc(s.unrelayed, func(sig os.Signal) bool {
-		return time.Since(s.received[sig]) < sameEventWindow
+	s.deliver(slices.DeleteFunc(s.signalsToRelay, func(sig os.Signal) bool {
+		return time.Since(s.receivedAt[sig]) < sameEventWindow
 	}), s.child.relay)
-	s.unrelayed = nil
+	s.signalsToRelay = nil
 }
 
 // deliver sends each distinct signal once. A second interrupt kills the command.
@@ -63,8 +64,8 @@ func (s *Supervisor) deliver(signals []os.Signal, send func(syscall.Signal)) {
 	}
 }
 
-// handleCtrlC handles a Ctrl-C that the terminal sent to the command. A second one kills the
-// command, unless it edits its own input, as an interactive shell does.
+// handleCtrlC handles a Ctrl-C that the terminal sent to the command. A second Ctrl-C kills the
+// command, unless the command does its own line editing, as an interactive shell does.
 func (s *Supervisor) handleCtrlC() {
 	s.terminating = true
 	if !s.child.isCanonicalMode() {

@@ -30,9 +30,9 @@ func CatchSignals(sigs ...os.Signal) *Signals {
 // Stop restores the default handling of the signals.
 func (s *Signals) Stop() { signal.Stop(s.C) }
 
-// Context returns a context that is canceled with an *exit.SignalError when a signal interrupts the
-// wait. After the returned function has been called, each such signal is either the context's cause
-// or still buffered in s.
+// Context returns a context that is canceled with an *exit.SignalError when a signal such as SIGINT
+// arrives, and a function that stops waiting for one. No such signal is lost: after that function
+// has returned, the signal is either the context's cause or still buffered in s.C.
 func (s *Signals) Context(ctx context.Context) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	done := make(chan struct{})
@@ -44,7 +44,7 @@ func (s *Signals) Context(ctx context.Context) (context.Context, func()) {
 				if number, ok := sig.(syscall.Signal); ok && interruptsWait(sig) {
 					cancel(&exit.SignalError{Signal: number})
 					if SignalCause(ctx) == nil { // ctx ended first
-						s.putBack(sig)
+						s.requeue(sig)
 					}
 					return
 				}
@@ -59,28 +59,28 @@ func (s *Signals) Context(ctx context.Context) (context.Context, func()) {
 	}
 }
 
-// putBack returns a signal to c for the next reader.
-func (s *Signals) putBack(sig os.Signal) {
+// requeue puts a signal back into s.C for the next reader.
+func (s *Signals) requeue(sig os.Signal) {
 	select {
 	case s.C <- sig:
 	default:
 	}
 }
 
-// isTermination reports whether sig asks the program to exit. Other signals, such as SIGHUP, may
-// only ask a command to reload.
+// isTermination reports whether sig is a request to exit. Other signals, such as SIGHUP, may only
+// be a request to reload.
 func isTermination(sig os.Signal) bool { return sig == syscall.SIGTERM || sig == os.Interrupt }
 
 // InterruptContext returns a context that is canceled by the first SIGINT or SIGTERM. A second
 // signal terminates the process.
 func InterruptContext(ctx context.Context) (context.Context, func()) {
 	s := CatchSignals(os.Interrupt, syscall.SIGTERM)
-	ctx, release := s.Context(ctx)
+	ctx, stopWaiting := s.Context(ctx)
 	unregister := context.AfterFunc(ctx, s.Stop)
 	return ctx, func() {
 		unregister()
 		s.Stop()
-		release()
+		stopWaiting()
 	}
 }
 

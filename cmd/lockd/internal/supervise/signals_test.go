@@ -27,7 +27,7 @@ func TestSignalsReachProcessGroup(t *testing.T) {
 		if !got["parent"] || !got["child"] {
 			t.Errorf("%v: received by %v, want parent and child", sig, got)
 		}
-		if res := s.wait(t); res.Code != 0 || res.Lost != nil {
+		if res := s.wait(t); res.Code != 0 || res.LossErr != nil {
 			t.Errorf("%v: got %+v, want code 0 and no loss", sig, res)
 		}
 	}
@@ -40,7 +40,7 @@ func TestSecondInterruptKills(t *testing.T) {
 		t.Errorf("got line %q, want \"first\"", line)
 	}
 	s.Signals.C <- os.Interrupt
-	if res := s.wait(t); res.Code != exit.SignalBase+int(syscall.SIGKILL) || res.Lost != nil {
+	if res := s.wait(t); res.Code != exit.SignalBase+int(syscall.SIGKILL) || res.LossErr != nil {
 		t.Errorf("got %+v, want death by SIGKILL and no loss", res)
 	}
 }
@@ -96,14 +96,14 @@ func TestOnTerminateOnlyForTermAndInt(t *testing.T) {
 	}
 }
 
-// A signal that races with the release of a context must either cancel the context or stay
-// buffered.
-func TestReleaseDoesNotLoseSignal(t *testing.T) {
+// A signal that arrives while the stop function of Signals.Context runs must either cancel the
+// context or stay buffered.
+func TestStoppingContextDoesNotLoseSignal(t *testing.T) {
 	for range 200 {
 		s := &Signals{make(chan os.Signal, signalBuffer)}
 		s.C <- syscall.SIGTERM
-		ctx, release := s.Context(t.Context())
-		release()
+		ctx, stopWaiting := s.Context(t.Context())
+		stopWaiting()
 		if canceled, buffered := SignalCause(ctx) != nil, len(s.C) == 1; canceled == buffered {
 			t.Fatalf("canceled = %t, buffered = %t; want exactly one", canceled, buffered)
 		}
@@ -115,7 +115,7 @@ func TestSignalToTheParentReachesTheCommand(t *testing.T) {
 	for _, name := range []string{"TERM", "INT", "HUP", "USR1"} {
 		script := `trap 'exit 42' ` + name + `; echo ready >&3; kill -` + name + ` $PPID; ` + loopForever
 		s := startScript(t, newHold(t, time.Hour), time.Second, script)
-		if res := s.wait(t); res.Code != 42 || res.Lost != nil {
+		if res := s.wait(t); res.Code != 42 || res.LossErr != nil {
 			t.Errorf("%s: got %+v, want code 42 and no loss", name, res)
 		}
 	}

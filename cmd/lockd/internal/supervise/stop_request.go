@@ -8,16 +8,20 @@ import (
 	client "github.com/lockd/lockd/client/go"
 )
 
-// yieldTime is the minimum time that a command has to exit when it yields to another candidate.
+// minYieldTime is the minimum time that a leader's command is given to exit when the leader yields
+// to another candidate.
 const minYieldTime = 30 * time.Second
 
-// A StopRequest asks a holder to finish while it still holds the lock.
+// A StopRequest is a request to stop the command gracefully while the lock is still held.
 type StopRequest struct {
 	Cause error
-	Until time.Time // zero if only the lock's validity limits the holder
+	// Deadline is the time by which the command must have exited. If it is zero, the command may
+	// run for as long as the lock is valid.
+	Deadline time.Time
 }
 
-// StopRequests carries the stop requests for one grant: at most one break and one yield.
+// StopRequests carries the stop requests for one hold. There are at most two: one because an
+// operator breaks the lock, and one because the leader yields.
 type StopRequests chan StopRequest
 
 // NewStopRequests returns a channel with enough capacity that senders never block.
@@ -36,7 +40,7 @@ func (r StopRequests) OnYield(ctx context.Context, l *client.Lock, yieldAfter, s
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		if l.Yield(ctx, yieldAfter) == nil {
-			r <- StopRequest{Cause: client.ErrYielded, Until: time.Now().Add(max(stopTime, minYieldTime))}
+			r <- StopRequest{Cause: client.ErrYielded, Deadline: time.Now().Add(max(stopTime, minYieldTime))}
 		}
 	})
 	return func() {

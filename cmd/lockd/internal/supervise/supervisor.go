@@ -22,53 +22,57 @@ type Hold interface {
 
 // A Supervisor runs a command only for as long as a lock is held.
 //
-// The command and its descendants receive SIGTERM when the lock is lost, when its validity is about
-// to end without confirmation from the cluster, or when a stop request arrives. They receive
-// SIGKILL before the validity ends, and at most StopTime after a loss. The guardian process (see
-// package proctree) enforces the same deadline in case this process is stopped or killed.
+// The command and its descendants receive SIGTERM in three cases: the lock is lost, a stop request
+// arrives, or the lock's validity deadline (Hold.ValidUntil) is near because the cluster has not
+// confirmed a keepalive.
+//
+// They receive SIGKILL before the validity deadline, and at most StopTime after the lock is lost.
+// The guardian process (see package proctree) sends the SIGKILL, so it is sent even if this process
+// is suspended or killed.
 type Supervisor struct {
-	Hold            Hold
-	Stops           StopRequests
-	Signals         *Signals
-	StopTime        time.Duration // time from SIGTERM to the end of the validity
-	UntilLast       bool          // also wait for the command's descendants
-	ReleaseOnSignal bool          // signals release the lock and are not forwarded
-	Logf            func(format string, args ...any)
+	Hold               Hold
+	StopRequests       StopRequests
+	Signals            *Signals
+	StopTime           time.Duration // time that the command has to exit after SIGTERM
+	WaitForDescendants bool          // keep the lock until all descendants have exited
+	ReleaseOnSignal    bool          // signals release the lock and are not forwarded
+	Logf               func(format string, args ...any)
 	// OnTerminate, if not nil, is called before the first SIGTERM or SIGINT is forwarded.
 	OnTerminate func()
 
 	child         *child
-	killAt        time.Time // the guardian's deadline
-	deadlineFixed bool      // killAt no longer follows the lock's validity
-	stopBy        time.Time // deadline of a stop request, zero if there is none
-	lost          error     // why the command was stopped, nil if it was not
+	killAt        time.Time // when the guardian sends SIGKILL
+	deadlineFixed bool      // killAt is no longer extended
+	stopDeadline  time.Time // deadline of a stop request, zero if there is none
+	stopCause     error     // why the command was stopped; nil if it was not
 	result        *Result   // nil while the command is running
-	forbidden     bool      // a process cannot be signaled
+	killDenied    bool      // a process of another user cannot be killed
 
-	terminating  bool                    // SIGTERM or SIGINT has arrived
-	received     map[os.Signal]time.Time // when each signal was last received
-	pending      []os.Signal             // received and not yet forwarded
-	forwardTimer *time.Timer             // fires when pending is to be forwarded
-	unrelayed    []os.Signal             // received by the guardian and not yet relayed
-	relayTimer   *time.Timer             // fires when unrelayed is to be relayed
-	interrupts   int
-	lastCtrlC    time.Time
+	terminating      bool                    // SIGTERM or SIGINT has arrived
+	receivedAt       map[os.Signal]time.Time // when each signal was last received
+	signalsToForward []os.Signal             // received and not yet forwarded
+	forwardTimer     *time.Timer             // fires when it is time to forward signals
+	signalsToRelay   []os.Signal             // received by the guardian and not yet relayed
+	relayTimer       *time.Timer             // fires when it is time to relay signals
+	interrupts       int
+	lastCtrlC        time.Time
 }
 
 // errUnconfirmed is the reason for stopping a command whose lock is about to expire.
 var errUnconfirmed = errors.New("the cluster did not confirm the lock in time")
 
 const (
-	// killMargin is how long before the end of the validity a command is killed. It allows for
+	// killMargin is how long before the validity deadline a command is killed. It allows for
 	// scheduling delays on a busy host.
 	killMargin = 500 * time.Millisecond
 	// coalesceWindow is the period within which duplicate signals are merged. For example,
 	// timeout(1) signals lockd and then its process group.
 	coalesceWindow = 20 * time.Millisecond
-	// relayDelay is how long a signal to the guardian is held back, in case this process receives
-	// the same signal.
+	// relayDelay is how long to wait before relaying a signal that the guardian received, in case
+	// this process receives the same signal.
 	relayDelay = 100 * time.Millisecond
-	// sameEventWindow is the period within which a signal to both processes counts as one event.
+	// sameEventWindow is the period within which the same signal to this process and to the
+	// guardian counts as one event.
 	sameEventWindow = 500 * time.Millisecond
 	// doubleInterruptWindow is the period within which a second Ctrl-C kills the command.
 	doubleInterruptWindow = 3 * time.Second
@@ -76,14 +80,16 @@ const (
 
 // A Result describes how a command ended.
 type Result struct {
-	Code int   // exit code, or 128+n for signal n
-	Lost error // non-nil if the lock was lost or about to be lost
+	Code    int   // exit code, or 128+n for signal n
+	LossErr error // non-nil if the lock was lost or about to be lost
 }
 
 // Run starts a command and supervises it until it exits.
 func (s *Supervisor) Run(path string, argv, env []string) (Result, error) {
-	s.killAt = s.deadline(s.Hold.ValidUntil())
-	c, err := startChild(proctree.Command{Path: path, Args: argv, Env: env, UntilLast: s.UntilLast, Deadline: s.killAt})
+	s.killAt = s.killTime(s.Hold.ValidUntil())
+	c, err := startChild(proctree.Command{
+		Path: path, Args: argv, Env: env, WaitForDescendants: s.WaitForDescendants, Deadline: s.killAt,
+	})
 	if err != nil {
 		return Result{}, err
 	}
@@ -97,63 +103,65 @@ func (s *Supervisor) Terminating() bool { return s.terminating }
 func (s *Supervisor) watch(c *child) Result {
 	s.child = c
 	defer c.close()
-	s.received = map[os.Signal]time.Time{}
+	s.receivedAt = map[os.Signal]time.Time{}
 	s.forwardTimer, s.relayTimer = time.NewTimer(0), time.NewTimer(0)
 	s.forwardTimer.Stop()
 	s.relayTimer.Stop()
-	timer := time.NewTimer(s.check())
+	timer := time.NewTimer(s.enforceDeadline())
 	defer timer.Stop()
 	holdDone := s.Hold.Context().Done()
 	for {
 		select {
 		case e, ok := <-s.child.events:
 			if !ok || s.handleEvent(e) {
-				return Result{Code: s.result.Code, Lost: s.lost}
+				return Result{Code: s.result.Code, LossErr: s.stopCause}
 			}
 		case sig := <-s.Signals.C:
 			if s.ReleaseOnSignal && interruptsWait(sig) {
 				s.detach()
 				return Result{}
 			}
-			s.receive(sig)
+			s.scheduleForward(sig)
 		case <-s.forwardTimer.C:
 			s.forward()
 		case <-s.relayTimer.C:
 			s.relay()
-		case r := <-s.Stops:
-			s.stopBy = earliest(s.stopBy, r.Until)
+		case r := <-s.StopRequests:
+			s.stopDeadline = earliest(s.stopDeadline, r.Deadline)
 			s.stop(r.Cause, "")
 		case <-holdDone:
-			holdDone = nil // check handles the loss
+			holdDone = nil // enforceDeadline handles the loss
 		case <-timer.C:
 		}
-		timer.Reset(s.check())
+		timer.Reset(s.enforceDeadline())
 	}
 }
 
-// check aborts the command if the lock is lost or about to be, and otherwise extends the guardian's
-// deadline. It returns the time until the next check.
-func (s *Supervisor) check() time.Duration {
-	const never = time.Hour
+// enforceDeadline aborts the command if the lock is lost or about to be lost. Otherwise it extends
+// the guardian's kill deadline. It returns the time until it must be called again.
+func (s *Supervisor) enforceDeadline() time.Duration {
+	const idleInterval = time.Hour
 	if s.deadlineFixed {
-		return never
+		return idleInterval
 	}
-	until := s.Hold.ValidUntil() // before Err, because a loss also changes ValidUntil
+	// Read ValidUntil before Err, because losing the lock also changes ValidUntil.
+	validUntil := s.Hold.ValidUntil()
 	if err := s.Hold.Err(); err != nil {
 		s.abort(err)
-		return never
+		return idleInterval
 	}
-	until = earliest(until, s.stopBy)
-	remaining := time.Until(until)
-	if s.lost != nil { // after a stop request the lock is still held, up to the end of the grace period
-		s.killBefore(until)
+	validUntil = earliest(validUntil, s.stopDeadline)
+	remaining := time.Until(validUntil)
+	// After a stop request, the lock is still held until the grace period ends.
+	if s.stopCause != nil {
+		s.killBefore(validUntil)
 		return max(remaining/4, coalesceWindow)
 	}
 	if remaining <= s.StopTime {
 		s.abort(errUnconfirmed)
-		return never
+		return idleInterval
 	}
-	s.killBefore(until)
+	s.killBefore(validUntil)
 	return max(min(remaining-s.StopTime, remaining/4), time.Millisecond)
 }
 
@@ -165,66 +173,70 @@ func earliest(a, b time.Time) time.Time {
 	return a
 }
 
-// deadline returns when to kill a command whose lock is valid until then.
-func (s *Supervisor) deadline(until time.Time) time.Time {
-	return until.Add(-min(killMargin, s.StopTime/2))
+// killTime returns when to kill a command whose lock is valid until validUntil.
+func (s *Supervisor) killTime(validUntil time.Time) time.Time {
+	return validUntil.Add(-min(killMargin, s.StopTime/2))
 }
 
-func (s *Supervisor) killBefore(until time.Time) {
-	if at := s.deadline(until); !at.Equal(s.killAt) {
-		s.killAt = at
-		s.child.KillIn(time.Until(at))
+func (s *Supervisor) killBefore(validUntil time.Time) {
+	if killAt := s.killTime(validUntil); !killAt.Equal(s.killAt) {
+		s.killAt = killAt
+		s.child.KillIn(time.Until(killAt))
 	}
 }
 
 // stop sends SIGTERM to the command, unless it was stopped before or has finished. The detail is
 // appended to the message.
 func (s *Supervisor) stop(cause error, detail string) {
-	if s.lost != nil || s.finished() {
+	if s.stopCause != nil || s.finished() {
 		return
 	}
-	s.lost = cause
+	s.stopCause = cause
 	if s.result == nil {
 		s.Logf("%v; stopping the command%s", cause, detail)
 	}
 	s.child.Stop()
 }
 
-// finished reports whether the lock is no longer needed although the events have not ended yet.
-func (s *Supervisor) finished() bool { return s.result != nil && !s.UntilLast && s.lost == nil }
+// finished reports whether the command has exited normally and no longer needs the lock, even
+// though its descendants may still be running.
+func (s *Supervisor) finished() bool {
+	return s.result != nil && !s.WaitForDescendants && s.stopCause == nil
+}
 
-// abort stops the command after a loss and fixes the time of SIGKILL: at most StopTime from now,
-// and before the validity ends.
+// abort stops the command after the lock is lost, and sets the final time for SIGKILL. That time is
+// at most StopTime from now, and before the validity deadline.
 func (s *Supervisor) abort(cause error) {
 	s.deadlineFixed = true
 	if s.finished() {
 		return
 	}
 	s.stop(cause, fmt.Sprintf(" (SIGTERM now, SIGKILL within %v)", s.StopTime.Round(time.Millisecond)))
-	until := s.Hold.ValidUntil()
+	validUntil := s.Hold.ValidUntil()
 	if errors.Is(cause, client.ErrBroken) || errors.Is(cause, client.ErrSessionEnded) {
-		// The cluster has ended the hold ahead of its confirmed validity. The command keeps its
-		// time to clean up, but killAt still limits that time to the last confirmed validity.
-		until = time.Time{}
+		// The cluster has ended the hold before its validity deadline. Still give the command
+		// StopTime to clean up. The current killAt, which is based on the last confirmed validity
+		// deadline, remains the upper limit.
+		validUntil = time.Time{}
 		if broken, ok := errors.AsType[*client.BrokenError](cause); ok {
-			until = broken.Until
+			validUntil = broken.Until
 		}
 	}
-	at := s.deadline(earliest(until, time.Now().Add(s.StopTime)))
+	killAt := s.killTime(earliest(validUntil, time.Now().Add(s.StopTime)))
 	if !errors.Is(cause, errUnconfirmed) {
-		at = earliest(at, s.killAt)
+		killAt = earliest(killAt, s.killAt)
 	}
-	s.killAt = at
-	s.child.KillIn(time.Until(at))
+	s.killAt = killAt
+	s.child.KillIn(time.Until(killAt))
 }
 
-// detach stops supervising the processes. If they were being stopped, it kills them, because
-// nothing would do so later.
+// detach stops supervising the processes. If they have already been sent SIGTERM, it kills them
+// now, because no later SIGKILL would follow.
 func (s *Supervisor) detach() {
-	if s.lost != nil {
+	if s.stopCause != nil {
 		s.child.Kill()
 	}
-	s.child.Leave()
+	s.child.Detach()
 }
 
 // handleEvent processes an event from the process tree, and reports whether supervision is
@@ -240,39 +252,39 @@ func (s *Supervisor) handleEvent(e proctree.Event) (done bool) {
 			s.handleCtrlC()
 		}
 	case proctree.KillDenied:
-		s.forbidden = true
+		s.killDenied = true
 		s.Logf("process %d (%s) belongs to another user; lockd cannot stop it if the lock is lost", e.PID, e.Name)
 	case proctree.Exited:
 		s.handleExit(e)
 	}
-	return s.result != nil && s.lost != nil && s.forbidden
+	return s.result != nil && s.stopCause != nil && s.killDenied
 }
 
-// handleExit records the exit of the command and deals with its remaining descendants. They are
-// killed if the lock is lost.
+// handleExit records the exit of the command and handles its remaining descendants. They are killed
+// if the lock is lost.
 func (s *Supervisor) handleExit(e proctree.Event) {
 	s.result = &Result{Code: e.Code}
-	if err := s.Hold.Err(); err != nil && s.lost == nil {
-		s.lost = err
+	if err := s.Hold.Err(); err != nil && s.stopCause == nil {
+		s.stopCause = err
 		s.child.Kill()
 	}
-	if s.lost != nil && e.Code == exit.SignalBase+int(syscall.SIGKILL) &&
+	if s.stopCause != nil && e.Code == exit.SignalBase+int(syscall.SIGKILL) &&
 		!time.Now().Add(coalesceWindow).Before(s.killAt) {
 		s.Logf("the command did not exit in time and was killed")
 	}
-	if e.Remaining == 0 || s.lost != nil {
+	if e.Remaining == 0 || s.stopCause != nil {
 		return
 	}
 	survivors := fmt.Sprintf("%s (%d)", e.Name, e.PID)
 	if e.Remaining > 1 {
 		survivors += fmt.Sprintf(" and %d more", e.Remaining-1)
 	}
-	if s.UntilLast {
+	if s.WaitForDescendants {
 		s.Logf("the command exited; holding the lock until these processes exit: %s", survivors)
 		return
 	}
 	s.Logf("still running without the lock: %s; use --until-last to keep holding it", survivors)
-	s.child.Leave()
+	s.child.Detach()
 }
 
 // handleSuspend returns control to the shell while the command is suspended. The lock is not

@@ -18,16 +18,16 @@ import (
 
 // fakeHold is a Hold whose validity and loss are controlled by the test.
 type fakeHold struct {
-	ctx  context.Context
-	lose context.CancelCauseFunc
+	ctx          context.Context
+	simulateLoss context.CancelCauseFunc
 
-	mu    sync.Mutex // guards the fields below
-	until time.Time
+	mu         sync.Mutex // guards the fields below
+	validUntil time.Time
 }
 
-func newHold(t *testing.T, valid time.Duration) *fakeHold {
-	ctx, lose := context.WithCancelCause(t.Context())
-	return &fakeHold{ctx: ctx, lose: lose, until: time.Now().Add(valid)}
+func newHold(t *testing.T, validity time.Duration) *fakeHold {
+	ctx, simulateLoss := context.WithCancelCause(t.Context())
+	return &fakeHold{ctx: ctx, simulateLoss: simulateLoss, validUntil: time.Now().Add(validity)}
 }
 
 func (h *fakeHold) Context() context.Context { return h.ctx }
@@ -36,27 +36,27 @@ func (h *fakeHold) Err() error               { return context.Cause(h.ctx) }
 func (h *fakeHold) ValidUntil() time.Time {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.until
+	return h.validUntil
 }
 
-func (h *fakeHold) confirm(valid time.Duration) {
+func (h *fakeHold) setValidity(validity time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.until = time.Now().Add(valid)
+	h.validUntil = time.Now().Add(validity)
 }
 
 // runningScript is a supervised shell script.
 type runningScript struct {
 	*Supervisor
-	lines <-chan string
-	end   chan Result
+	lines  <-chan string
+	result chan Result
 }
 
 // startScript starts a script and waits until it writes "ready" to file descriptor 3.
 func startScript(t *testing.T, h Hold, stopTime time.Duration, script string) *runningScript {
 	t.Helper()
 	name, lines := pipetest.Listen(t)
-	s := &runningScript{lines: lines, end: make(chan Result, 1)}
+	s := &runningScript{lines: lines, result: make(chan Result, 1)}
 	s.Supervisor = &Supervisor{
 		Hold:     h,
 		Signals:  &Signals{make(chan os.Signal, signalBuffer)},
@@ -69,7 +69,7 @@ func startScript(t *testing.T, h Hold, stopTime time.Duration, script string) *r
 		if err != nil {
 			t.Error(err)
 		}
-		s.end <- res
+		s.result <- res
 	}()
 	if line := pipetest.ReadLine(t, lines); line != "ready" {
 		t.Fatalf("got line %q, want \"ready\"", line)
@@ -80,7 +80,7 @@ func startScript(t *testing.T, h Hold, stopTime time.Duration, script string) *r
 func (s *runningScript) wait(t *testing.T) Result {
 	t.Helper()
 	select {
-	case res := <-s.end:
+	case res := <-s.result:
 		return res
 	case <-time.After(30 * time.Second):
 		t.Fatal("timed out waiting for the command to exit")
@@ -92,14 +92,14 @@ func (s *runningScript) wait(t *testing.T) Result {
 // the sleeps.
 const loopForever = `echo ready >&3; while :; do sleep 0.05; done`
 
-var errTest = errors.New("simulated lock loss")
+var errSimulatedLoss = errors.New("simulated lock loss")
 
 func TestExitCodeIsPreserved(t *testing.T) {
 	for script, want := range map[string]int{
 		"exit 0": 0, "exit 7": 7, "kill -KILL $$": 128 + 9, "kill -TERM $$": 128 + 15,
 	} {
 		s := startScript(t, newHold(t, time.Hour), time.Second, "echo ready >&3; "+script)
-		if res := s.wait(t); res.Code != want || res.Lost != nil {
+		if res := s.wait(t); res.Code != want || res.LossErr != nil {
 			t.Errorf("%s: got %+v, want code %d and no loss", script, res, want)
 		}
 	}
@@ -108,11 +108,11 @@ func TestExitCodeIsPreserved(t *testing.T) {
 func TestLossSendsTermImmediately(t *testing.T) {
 	h := newHold(t, time.Hour)
 	s := startScript(t, h, 10*time.Minute, `trap 'echo cleanup >&3; exit 3' TERM; `+loopForever)
-	h.lose(errTest)
+	h.simulateLoss(errSimulatedLoss)
 	if line := pipetest.ReadLine(t, s.lines); line != "cleanup" {
 		t.Errorf("got line %q, want \"cleanup\"", line)
 	}
-	if res := s.wait(t); res.Code != 3 || !errors.Is(res.Lost, errTest) {
+	if res := s.wait(t); res.Code != 3 || !errors.Is(res.LossErr, errSimulatedLoss) {
 		t.Errorf("got %+v, want code 3 and a lost lock", res)
 	}
 }
@@ -120,34 +120,36 @@ func TestLossSendsTermImmediately(t *testing.T) {
 func TestLossKillsBeforeValidityEnds(t *testing.T) {
 	h := newHold(t, 3*time.Second)
 	s := startScript(t, h, time.Second, `trap '' TERM; `+loopForever)
-	h.lose(errTest)
+	h.simulateLoss(errSimulatedLoss)
 	res := s.wait(t)
-	if res.Code != exit.SignalBase+int(syscall.SIGKILL) || !errors.Is(res.Lost, errTest) {
+	if res.Code != exit.SignalBase+int(syscall.SIGKILL) || !errors.Is(res.LossErr, errSimulatedLoss) {
 		t.Errorf("got %+v, want death by SIGKILL and a lost lock", res)
 	}
 	if margin := h.ValidUntil().Sub(s.killAt); margin <= 0 {
-		t.Errorf("killed %v before the end of the validity, want a positive margin", margin)
+		t.Errorf("killed %v before the validity deadline, want a positive margin", margin)
 	}
 	pipetest.WaitClosed(t, s.lines)
 }
 
-// The validity can already have ended when the loss is detected, such as after a system suspend.
+// The validity deadline may already have passed when the loss is detected, for example after a
+// system suspend.
 func TestLateLossKillsImmediately(t *testing.T) {
 	h := newHold(t, time.Hour)
 	s := startScript(t, h, 10*time.Minute, `trap '' TERM; `+loopForever)
-	h.confirm(-time.Second)
-	h.lose(errTest)
-	if res := s.wait(t); res.Code != exit.SignalBase+int(syscall.SIGKILL) || res.Lost == nil {
+	h.setValidity(-time.Second)
+	h.simulateLoss(errSimulatedLoss)
+	if res := s.wait(t); res.Code != exit.SignalBase+int(syscall.SIGKILL) || res.LossErr == nil {
 		t.Errorf("got %+v, want death by SIGKILL and a lost lock", res)
 	}
 }
 
-// The command must be stopped while the lock is still valid, so that it gets its full stop time.
+// If the cluster stops confirming the lock, the command must receive SIGTERM early enough to have
+// its full StopTime before the validity deadline.
 func TestUnconfirmedLockStopsTheCommand(t *testing.T) {
 	h := newHold(t, time.Hour)
-	h.confirm(10*time.Minute + 2*time.Second)
+	h.setValidity(10*time.Minute + 2*time.Second)
 	s := startScript(t, h, 10*time.Minute, `trap 'exit 0' TERM; `+loopForever)
-	if res := s.wait(t); res.Code != 0 || !errors.Is(res.Lost, errUnconfirmed) || h.Err() != nil {
+	if res := s.wait(t); res.Code != 0 || !errors.Is(res.LossErr, errUnconfirmed) || h.Err() != nil {
 		t.Errorf("got %+v and lock error %v, want code 0, errUnconfirmed and a valid lock", res, h.Err())
 	}
 }
@@ -155,8 +157,8 @@ func TestUnconfirmedLockStopsTheCommand(t *testing.T) {
 func TestConfirmationExtendsDeadline(t *testing.T) {
 	h := newHold(t, 3*time.Second)
 	s := startScript(t, h, time.Second, `echo ready >&3; sleep 3`)
-	h.confirm(time.Hour)
-	if res := s.wait(t); res.Code != 0 || res.Lost != nil {
+	h.setValidity(time.Hour)
+	if res := s.wait(t); res.Code != 0 || res.LossErr != nil {
 		t.Errorf("got %+v, want code 0 and no loss", res)
 	}
 }
@@ -169,8 +171,8 @@ func TestLossKillsBackgroundProcesses(t *testing.T) {
 		10*time.Minute,
 		`(trap '' TERM; while :; do sleep 0.05; done) & trap 'exit 0' TERM; `+loopForever,
 	)
-	h.lose(errTest)
-	if res := s.wait(t); res.Code != 0 || res.Lost == nil {
+	h.simulateLoss(errSimulatedLoss)
+	if res := s.wait(t); res.Code != 0 || res.LossErr == nil {
 		t.Errorf("got %+v, want code 0 and a lost lock", res)
 	}
 	pipetest.WaitClosed(t, s.lines)
@@ -179,19 +181,20 @@ func TestLossKillsBackgroundProcesses(t *testing.T) {
 func TestSuspendedCommandHandlesTerm(t *testing.T) {
 	h := newHold(t, time.Hour)
 	s := startScript(t, h, 10*time.Minute, `trap 'exit 4' TERM; echo ready >&3; kill -STOP $$; `+loopForever)
-	h.lose(errTest)
+	h.simulateLoss(errSimulatedLoss)
 	if res := s.wait(t); res.Code != 4 {
 		t.Errorf("got %+v, want code 4", res)
 	}
 }
 
-// A long remaining validity must not delay SIGKILL.
+// SIGKILL must follow within StopTime, even if the validity deadline is far in the future.
 func TestLossKillsWithinStopTime(t *testing.T) {
-	for _, cause := range []error{errTest, client.ErrBroken, &client.BrokenError{Until: time.Now().Add(time.Hour)}} {
+	gracefulBreak := &client.BrokenError{Until: time.Now().Add(time.Hour)}
+	for _, cause := range []error{errSimulatedLoss, client.ErrBroken, gracefulBreak} {
 		h := newHold(t, time.Hour)
 		s := startScript(t, h, 100*time.Millisecond, `trap '' TERM; `+loopForever)
-		h.lose(cause)
-		if res := s.wait(t); res.Code != exit.SignalBase+int(syscall.SIGKILL) || !errors.Is(res.Lost, cause) {
+		h.simulateLoss(cause)
+		if res := s.wait(t); res.Code != exit.SignalBase+int(syscall.SIGKILL) || !errors.Is(res.LossErr, cause) {
 			t.Errorf("%v: got %+v, want death by SIGKILL and a lost lock", cause, res)
 		}
 	}
@@ -201,10 +204,10 @@ func TestCommandCanCleanUpAfterSessionEnds(t *testing.T) {
 	h := newHold(t, time.Hour)
 	s := startScript(t, h, 10*time.Minute, `trap 'sleep 0.1; exit 3' TERM; `+loopForever)
 	h.mu.Lock() // the validity and the error change together
-	h.until = time.Now()
-	h.lose(client.ErrSessionEnded)
+	h.validUntil = time.Now()
+	h.simulateLoss(client.ErrSessionEnded)
 	h.mu.Unlock()
-	if res := s.wait(t); res.Code != 3 || !errors.Is(res.Lost, client.ErrSessionExpired) {
+	if res := s.wait(t); res.Code != 3 || !errors.Is(res.LossErr, client.ErrSessionExpired) {
 		t.Errorf("got %+v, want code 3 and a lost lock", res)
 	}
 }

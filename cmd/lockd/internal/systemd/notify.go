@@ -23,12 +23,13 @@ const (
 // A Startup reports the progress of a node's startup to systemd.
 //
 // "systemctl start" blocks until the node is ready, and systemd kills a node that takes too long. A
-// node that is loading or catching up therefore keeps extending the timeout. A node that is waiting
-// for its peers reports readiness before it can serve, because starting the nodes one at a time
-// would otherwise deadlock.
+// node that is loading or catching up therefore keeps extending the timeout.
+//
+// A node that is waiting for its peers reports readiness before it can serve requests. Otherwise an
+// operator who starts the nodes one at a time would be blocked on the first node.
 type Startup struct {
 	// Notify sends a state as defined by sd_notify(3), and reports whether it was delivered.
-	Notify    func(ctx context.Context, state string) (delivered bool)
+	Notify    func(ctx context.Context, describeState string) (delivered bool)
 	Listening func() bool
 	Status    func(ctx context.Context) (lockd.NodeStatus, error)
 }
@@ -37,8 +38,8 @@ type Startup struct {
 func (s *Startup) Run(ctx context.Context, serving <-chan struct{}) {
 	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()
-	var waited time.Duration // time spent waiting for peers
-	last := ""
+	var peerWaitTime time.Duration
+	lastSent := ""
 	for {
 		select {
 		case <-serving:
@@ -48,27 +49,28 @@ func (s *Startup) Run(ctx context.Context, serving <-chan struct{}) {
 			return
 		case <-ticker.C:
 		}
-		state, waitingForPeers := s.state(ctx)
+		state, waitingForPeers := s.describeState(ctx)
 		if waitingForPeers {
-			waited += pollInterval
+			peerWaitTime += pollInterval
 		}
 		state = "STATUS=" + strings.ReplaceAll(state, "\n", "; ")
-		if waited < maxPeerWait {
+		if peerWaitTime < maxPeerWait {
 			state = fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d\n%s", timeoutExtension.Microseconds(), state)
 		} else {
 			state = "READY=1\n" + state
 		}
-		if state == last && waited >= maxPeerWait {
+		if state == lastSent && peerWaitTime >= maxPeerWait {
 			continue
 		}
 		if s.Notify(ctx, state) {
-			last = state
+			lastSent = state
 		}
 	}
 }
 
-// state describes why the node is not serving yet, and reports whether it is waiting for peers.
-func (s *Startup) state(ctx context.Context) (state string, waitingForPeers bool) {
+// describeState describes why the node is not serving yet, and reports whether it is waiting for
+// peers.
+func (s *Startup) describeState(ctx context.Context) (state string, waitingForPeers bool) {
 	if !s.Listening() {
 		return "loading data from disk", false
 	}

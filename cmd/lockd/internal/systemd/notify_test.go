@@ -46,18 +46,18 @@ func TestNotify(t *testing.T) {
 // for peers reports readiness early, so that the peers can be started.
 func TestStartupNotifications(t *testing.T) {
 	noCluster := lockd.NodeStatus{Waits: "n2 and n3\nare missing"}
-	leaderless, behind := lockd.NodeStatus{Cluster: "c"}, lockd.NodeStatus{Cluster: "c", Leader: "n2"}
+	leaderless, catchingUp := lockd.NodeStatus{Cluster: "c"}, lockd.NodeStatus{Cluster: "c", Leader: "n2"}
 	for _, test := range []struct {
-		name      string
-		listening bool
-		status    lockd.NodeStatus
-		ready     bool // reports readiness before it serves
-		want      string
+		name           string
+		listening      bool
+		status         lockd.NodeStatus
+		wantEarlyReady bool
+		want           string
 	}{
 		{"loading", false, lockd.NodeStatus{}, false, "STATUS=loading data from disk"},
 		{"has no cluster", true, noCluster, true, "STATUS=waiting for a cluster: n2 and n3; are missing"},
 		{"has no leader", true, leaderless, true, "STATUS=waiting for a quorum"},
-		{"is behind", true, behind, false, "STATUS=catching up with leader n2"},
+		{"is behind", true, catchingUp, false, "STATUS=catching up with leader n2"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -82,10 +82,11 @@ func TestStartupNotifications(t *testing.T) {
 				if !strings.HasPrefix(sent[0], "EXTEND_TIMEOUT_USEC=60000000\n"+test.want) {
 					t.Errorf("first notification = %q, want a timeout extension and %q", sent[0], test.want)
 				}
-				if test.ready && readyAt > 10*time.Second || !test.ready && readyAt != 10*time.Minute {
-					t.Errorf("ready after %v, want early readiness = %t", readyAt, test.ready)
+				if test.wantEarlyReady && readyAt > 10*time.Second ||
+					!test.wantEarlyReady && readyAt != 10*time.Minute {
+					t.Errorf("ready after %v, want early readiness = %t", readyAt, test.wantEarlyReady)
 				}
-				if test.ready && len(sent) > 10 {
+				if test.wantEarlyReady && len(sent) > 10 {
 					t.Errorf("got %d notifications, want at most 10", len(sent))
 				}
 			})

@@ -35,8 +35,8 @@ func Size(w io.Writer) (width, rows int) {
 
 // A Keyboard reads single key presses without echo. Keys such as Ctrl-C still generate signals.
 type Keyboard struct {
-	fd    int
-	saved *unix.Termios
+	fd           int
+	originalMode *unix.Termios
 }
 
 // OpenKeyboard switches the terminal f to unbuffered input. It returns nil if f is not a terminal
@@ -47,7 +47,7 @@ func OpenKeyboard(f *os.File) *Keyboard {
 	if err != nil || !IsForeground(k.fd) {
 		return nil
 	}
-	k.saved = state
+	k.originalMode = state
 	raw := *state
 	raw.Lflag &^= unix.ICANON | unix.ECHO
 	raw.Cc[unix.VMIN], raw.Cc[unix.VTIME] = 0, 1 // reads time out after 100ms
@@ -69,7 +69,7 @@ func (k *Keyboard) ReadKey() byte {
 // Close restores the terminal's original mode.
 func (k *Keyboard) Close() {
 	// Fails only if the terminal is closed.
-	_ = unix.IoctlSetTermios(k.fd, setTermios, k.saved)
+	_ = unix.IoctlSetTermios(k.fd, setTermios, k.originalMode)
 }
 
 // IsForeground reports whether this process group is the foreground group of the terminal fd.
