@@ -321,7 +321,7 @@ func (c *Config) Validate() error {
 			cfg.ElectionTimeout, cfg.Heartbeat))
 	}
 	if cfg.Heartbeat < 0 || cfg.DrainTimeout < 0 {
-		errs = append(errs, errors.New("Heartbeat and DrainTimeout must not be negative"))
+		errs = append(errs, errors.New("the Heartbeat and DrainTimeout settings must not be negative"))
 	}
 	if err := cfg.Relay.validate(); err != nil {
 		errs = append(errs, err)
@@ -380,7 +380,7 @@ func (c *Config) checkStorage() error {
 	case !c.Memory && c.DataDir == "":
 		return errors.New("DataDir is required; set Memory to run without persistent storage")
 	case c.Disk != nil && !c.Memory:
-		return errors.New("Disk requires Memory")
+		return errors.New("the Disk setting requires Memory")
 	}
 	return nil
 }

@@ -57,8 +57,8 @@ func TestLimitsAreDocumented(t *testing.T) {
 			{"Unread responses and partial frames, across all clients", byteSize(l.BufferBytes), "", wire.TooSlow},
 			{"Sessions and leases per connection", l.Lives, "", wire.Overloaded},
 			{"Watching connections (one watch each)", l.Watchers, "", wire.Overloaded},
-			{"Waiting HTTP requests (half of this per caller)", httpapi.MaxWaits, "", "HTTP 503"},
-			{"HTTP watches (half of this per caller)", httpapi.MaxWatches, "", "HTTP 503"},
+			{"Waiting HTTP requests (one caller may use half)", httpapi.MaxWaits, "", "HTTP 503"},
+			{"HTTP watches (one caller may use half)", httpapi.MaxWatches, "", "HTTP 503"},
 		}))
 	docgen.Check(t, "../docs/limits.md", "request",
 		formatTable("| Request limit | Value | When exceeded |\n|---|---|---|\n", [][]any{

@@ -50,13 +50,13 @@ Examples:
 lockd cluster remove n3`
 
 func (p *program) clusterCommand() *cli.Command {
-	adminCommand := func(name, usage, description string, kind lockd.OrderKind, hasForce bool) *cli.Command {
+	adminCommand := func(name, usage, description string, kind lockd.CommandKind, hasForce bool) *cli.Command {
 		flags := []cli.Flag{httpFlag()}
 		if hasForce {
 			flags = append(flags, &cli.BoolFlag{Name: "force", Usage: "Proceed even if no healthy quorum would remain"})
 		}
 		usageText := "lockd cluster " + name + " NODE [flags]"
-		if kind == lockd.OrderTransfer {
+		if kind == lockd.CommandTransfer {
 			usageText = "lockd cluster " + name + " [NODE] [flags]"
 		}
 		return &cli.Command{
@@ -105,8 +105,8 @@ Examples:
 lockd cluster members -o json`,
 				Flags: []cli.Flag{httpFlag()}, Action: p.action(runClusterMembers),
 			},
-			adminCommand("remove", "Remove a node from the cluster", removeHelp, lockd.OrderRemove, true),
-			adminCommand("promote", "Promote a learner to voter", promoteHelp, lockd.OrderPromote, false),
+			adminCommand("remove", "Remove a node from the cluster", removeHelp, lockd.CommandRemove, true),
+			adminCommand("promote", "Promote a learner to voter", promoteHelp, lockd.CommandPromote, false),
 			adminCommand(
 				"demote",
 				"Demote a voter to learner",
@@ -115,7 +115,7 @@ unless the node was started with --non-voter.
 
 Examples:
 lockd cluster demote n4`,
-				lockd.OrderDemote,
+				lockd.CommandDemote,
 				true,
 			),
 			adminCommand(
@@ -125,7 +125,7 @@ lockd cluster demote n4`,
 
 Examples:
 lockd cluster transfer n2`,
-				lockd.OrderTransfer,
+				lockd.CommandTransfer,
 				false,
 			),
 			clusterHealthCommand(p),
@@ -142,9 +142,9 @@ func runClusterInit(ctx context.Context, c *cmdContext) error {
 	return c.printResult(c.admin.Change(ctx, adminclient.PurposeInit, "create a cluster", "/cluster/init", struct{}{}))
 }
 
-func runAdminCommand(ctx context.Context, c *cmdContext, kind lockd.OrderKind) error {
-	request := lockd.Order{Kind: kind, Force: c.flags.Bool("force")}
-	if kind != lockd.OrderTransfer || c.flags.Args().Present() {
+func runAdminCommand(ctx context.Context, c *cmdContext, kind lockd.CommandKind) error {
+	request := lockd.ClusterCommand{Kind: kind, Force: c.flags.Bool("force")}
+	if kind != lockd.CommandTransfer || c.flags.Args().Present() {
 		args, err := c.args("NODE")
 		if err != nil {
 			return err
@@ -152,14 +152,14 @@ func runAdminCommand(ctx context.Context, c *cmdContext, kind lockd.OrderKind) e
 		request.Node = args[0]
 	}
 	action := string(kind) + " " + request.Node
-	if kind == lockd.OrderTransfer {
+	if kind == lockd.CommandTransfer {
 		action = "transfer leadership to " + cmp.Or(request.Node, "any voter")
 	}
 	return c.printResult(c.admin.Change(ctx, adminclient.PurposeChange, action, "/cluster/order", request))
 }
 
 // printResult prints the result of an admin command, or returns err if it is not nil.
-func (c *cmdContext) printResult(result lockd.OrderDone, err error) error {
+func (c *cmdContext) printResult(result lockd.CommandResult, err error) error {
 	if err != nil {
 		return err
 	}
@@ -245,7 +245,7 @@ func runClusterJoin(ctx context.Context, c *cmdContext) error {
 		return err
 	}
 	result, err := c.admin.Change(ctx, adminclient.PurposeJoin, "join "+args[0], "/cluster/join",
-		lockd.JoinOrder{Seed: args[0]})
+		lockd.JoinRequest{Seed: args[0]})
 	if adminclient.ErrorCode(err) == lockd.CodeSeedUnreachable {
 		err = &exit.Error{
 			Code: exit.Failure,

@@ -92,8 +92,8 @@ func TestClusterJoinHintDependsOnErrorCode(t *testing.T) {
 		wantHint  bool
 	}{
 		{lockd.CodeSeedUnreachable, "reworded", true},
-		{"", lockd.NobodyMet, true},
-		{lockd.CodeNoLeader, lockd.NobodyMet, false},
+		{"", lockd.SeedUnreachableText, true},
+		{lockd.CodeNoLeader, lockd.SeedUnreachableText, false},
 		{"", "reworded", false},
 	} {
 		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -124,7 +124,7 @@ func (m *mockNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case m.localOnly:
 		http.Error(w, "local requests only", http.StatusForbidden)
 	default:
-		_ = json.NewEncoder(w).Encode(lockd.OrderDone{Done: "done by " + m.name()})
+		_ = json.NewEncoder(w).Encode(lockd.CommandResult{Done: "done by " + m.name()})
 	}
 }
 
@@ -377,7 +377,7 @@ func TestHTTPPortIsVerified(t *testing.T) {
 	// This node simulates a remote host that advertises a loopback address.
 	remote := (&mockNode{id: 2, advertiseHTTP: fixedAddress(dev.HTTP)}).start(t)
 	leaderless := (&mockNode{id: 3, leaderless: true}).start(t)
-	removed := (&mockNode{id: 9, removalMessage: lockd.Removed}).start(t)
+	removed := (&mockNode{id: 9, removalMessage: lockd.RemovedText}).start(t)
 	readOnly := (&mockNode{id: 4, localOnly: true}).start(t)
 	withMember := (&mockNode{id: 5, advertiseHTTP: fixedAddress(lockd.Off), members: []*mockNode{healthy}}).start(t)
 	wildcard := (&mockNode{
@@ -415,7 +415,7 @@ func TestHTTPPortIsVerified(t *testing.T) {
 		invocation{"skips a removed node", nil, removeArgs(removed, healthy), 0, texts("done by m1"), nil},
 		invocation{
 			"members of a removed node", nil, "-e " + removed.client + " cluster members", exit.Unavailable,
-			texts(lockd.Removed), nil,
+			texts(lockd.RemovedText), nil,
 		},
 		invocation{"skips a node that returns 403", nil, removeArgs(readOnly, healthy), 0, texts("done by m1"), nil},
 		invocation{
@@ -480,7 +480,7 @@ func TestEndpointsWithoutCluster(t *testing.T) {
 		},
 		invocation{
 			"join is sent to the new node", endpoints, "cluster join " + closedPort(t), exit.Failure,
-			texts("to node n2", lockd.NobodyMet), nil,
+			texts("to node n2", lockd.SeedUnreachableText), nil,
 		},
 	)
 	checkInvocations(t, closedPort(t), invocation{

@@ -312,7 +312,7 @@ func waitForLatestVersion(t *testing.T, c *client.Client, endpoint string) {
 	t.Helper()
 	waitFor(t, "the latest cluster version", func() bool {
 		s, err := c.Status(t.Context(), endpoint)
-		return err == nil && s.ClusterVersion == locktable.VersionMax
+		return err == nil && s.ClusterVersion == locktable.MaxVersion
 	})
 }
 

@@ -70,19 +70,19 @@ func TestParseTime(t *testing.T) {
 	}
 	atMinute := func(minute int) time.Time { return now.Add(time.Duration(minute-30) * time.Minute) }
 	for _, test := range []struct {
-		hold client.PastHold
+		hold client.HoldRecord
 		want bool
 	}{
-		{client.PastHold{Began: atMinute(-1), Ended: atMinute(5), How: client.HowReleased}, true},
+		{client.HoldRecord{Began: atMinute(-1), Ended: atMinute(5), How: client.EndReleased}, true},
 		{
-			client.PastHold{
-				Began: atMinute(0).Add(time.Second), Ended: atMinute(0).Add(2 * time.Second), How: client.HowReleased,
+			client.HoldRecord{
+				Began: atMinute(0).Add(time.Second), Ended: atMinute(0).Add(2 * time.Second), How: client.EndReleased,
 			},
 			true,
 		},
-		{client.PastHold{Began: atMinute(-2), Ended: atMinute(-1), How: client.HowReleased}, false},
-		{client.PastHold{Began: atMinute(1)}, false},
-		{client.PastHold{Began: atMinute(-60)}, true},
+		{client.HoldRecord{Began: atMinute(-2), Ended: atMinute(-1), How: client.EndReleased}, false},
+		{client.HoldRecord{Began: atMinute(1)}, false},
+		{client.HoldRecord{Began: atMinute(-60)}, true},
 	} {
 		if span.overlaps(test.hold) != test.want {
 			t.Errorf("overlaps(%+v) = %t, want %t", test.hold, !test.want, test.want)

@@ -43,7 +43,7 @@ func TestMinimumHoldEndsAsRelease(t *testing.T) {
 	expectLine(t, lines, "ready")
 	// Let the command exit only after this request is queued, because only a queued request is
 	// notified that the previous hold was released.
-	l, err := c.Lock(t.Context(), "a", client.MaxWait(testTimeout), client.OnQueued(func(client.Queued) {
+	l, err := c.Lock(t.Context(), "a", client.MaxWait(testTimeout), client.OnQueued(func(client.QueueInfo) {
 		if err := os.WriteFile(gate, []byte("go\n"), 0); err != nil {
 			t.Error(err)
 		}
@@ -51,7 +51,7 @@ func TestMinimumHoldEndsAsRelease(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if endReason := l.Previous().How; endReason != client.HowReleased {
+	if endReason := l.Previous().How; endReason != client.EndReleased {
 		t.Errorf("got end reason %v for the previous hold, want released", endReason)
 	}
 	if code := p.exitCode(); code != 0 {

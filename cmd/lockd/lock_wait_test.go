@@ -23,28 +23,28 @@ func TestWaitIsLoggedOnce(t *testing.T) {
 		Holders: []client.Holder{{Person: client.Person{Identity: "db1:7"}, Since: time.Minute}},
 	}
 	for _, test := range []struct {
-		explanation client.Why
+		explanation client.Explanation
 		duration    time.Duration
 		want        string
 	}{
-		{client.Why{Obstacle: client.ObstacleHeld, Lock: lock}, 5 * time.Second, ""},
+		{client.Explanation{Obstacle: client.ObstacleHeld, Lock: lock}, 5 * time.Second, ""},
 		{
-			client.Why{Obstacle: client.ObstacleHeld, Lock: lock},
+			client.Explanation{Obstacle: client.ObstacleHeld, Lock: lock},
 			time.Hour,
 			"lockd: waiting: \"a\" is held by db1:7 for 1m; next in the queue\n",
 		},
 		{
-			client.Why{Obstacle: client.ObstacleHeld, Lock: lock, Ahead: 2, Expected: 90 * time.Second, Holds: 7},
+			client.Explanation{Obstacle: client.ObstacleHeld, Lock: lock, Ahead: 2, Expected: 90 * time.Second, Holds: 7},
 			time.Hour,
 			"lockd: waiting: \"a\" is held by db1:7 for 1m; 2 ahead in the queue; " +
 				"expected wait: about 1m30s, based on the last 7 holds\n",
 		},
 		{
-			client.Why{Obstacle: client.ObstacleQueue, Lock: lock, Elsewhere: []string{"b"}},
+			client.Explanation{Obstacle: client.ObstacleQueue, Lock: lock, Elsewhere: []string{"b"}},
 			time.Hour,
 			"lockd: waiting: \"b\" must also be free\n",
 		},
-		{client.Why{Lock: lock}, time.Hour, "lockd: waiting: \"a\" is held by db1:7 for 1m; next in the queue\n"},
+		{client.Explanation{Lock: lock}, time.Hour, "lockd: waiting: \"a\" is held by db1:7 for 1m; next in the queue\n"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var buf bytes.Buffer
@@ -53,7 +53,7 @@ func TestWaitIsLoggedOnce(t *testing.T) {
 				flags:   cli.NewContext(nil, flag.NewFlagSet("", flag.ContinueOnError), nil),
 			}
 			stop := c.reportWait(t.Context(),
-				func(context.Context) (client.Why, error) { return test.explanation, nil })
+				func(context.Context) (client.Explanation, error) { return test.explanation, nil })
 			time.Sleep(test.duration)
 			stop()
 			if buf.String() != test.want {

@@ -20,7 +20,7 @@ func sampleLock() client.LockInfo {
 		Floor:   903_812_345_678_001,
 		Newest:  903_812_345_678_002,
 		Last: client.Previous{
-			How:   client.HowExpired,
+			How:   client.EndExpired,
 			Token: 903_812_345_677_999,
 		},
 		Index: 4711,

@@ -68,12 +68,12 @@ type Options struct {
 	// Nodes returns the client addresses of the cluster's nodes. If nil, only Self is advertised.
 	// Call [Server.Announce] when the list changes.
 	Nodes func() []wire.Node
-	// UpgradeBlockers optionally describes the nodes that prevent a cluster version upgrade, with
-	// the reason for each. It omits unreachable nodes.
-	UpgradeBlockers func() []string
-	// IncompatibleMembers optionally describes all nodes that prevent a cluster version upgrade. An
-	// empty result means that the upgrade is imminent.
+	// IncompatibleMembers optionally describes the nodes that prevent a cluster version upgrade,
+	// with the reason for each. It omits unreachable nodes.
 	IncompatibleMembers func() []string
+	// UpgradeBlockers optionally describes all nodes that prevent a cluster version upgrade. An
+	// empty result means that the upgrade is imminent.
+	UpgradeBlockers func() []string
 	// Budgets optionally returns the usage and the top consumers of the node's budgets. It must not
 	// block for more than a second.
 	Budgets func(ctx context.Context) []wire.Budget

@@ -244,9 +244,9 @@ func (s *Server) status(ctx context.Context, req *wire.Status, withConsumers boo
 		HTTP:    s.opts.HTTP,
 		Removed: s.removed.Load() != nil,
 	}
-	if s.opts.UpgradeBlockers != nil {
+	if s.opts.IncompatibleMembers != nil {
 		const maxBlockers = 64 // limit of the protocol
-		m.UpgradeBlockers = s.opts.UpgradeBlockers()
+		m.UpgradeBlockers = s.opts.IncompatibleMembers()
 		m.UpgradeBlockers = m.UpgradeBlockers[:min(len(m.UpgradeBlockers), maxBlockers)]
 	}
 	if s.opts.Budgets != nil {

@@ -27,10 +27,10 @@ func (s *Server) checkVersion(cmd locktable.Command) *result {
 	}
 	text := fmt.Sprintf("request requires cluster version %d, but the cluster is at version %d",
 		locktable.RequiredVersion(cmd), version)
-	if s.opts.IncompatibleMembers == nil {
+	if s.opts.UpgradeBlockers == nil {
 		return rejection(wire.Unsupported, 0, text)
 	}
-	blockers := s.opts.IncompatibleMembers()
+	blockers := s.opts.UpgradeBlockers()
 	if len(blockers) == 0 { // the upgrade is imminent, so the client should retry
 		return rejection(wire.Overloaded, overloadRetryAfter, text)
 	}

@@ -255,7 +255,7 @@ func TestCheckQuorum(t *testing.T) {
 
 // TestAdviceDependsOnErrorCode checks that the advice is independent of the error message.
 func TestAdviceDependsOnErrorCode(t *testing.T) {
-	for _, message := range []string{"no leader is known: TLS mismatch with n2", lockd.Removed, "reworded"} {
+	for _, message := range []string{"no leader is known: TLS mismatch with n2", lockd.RemovedText, "reworded"} {
 		for code, want := range map[lockd.ErrorCode]string{
 			lockd.CodeNoLeader:    noQuorumAdvice,
 			lockd.CodeRemoved:     "",
@@ -276,7 +276,7 @@ func TestAdviceDependsOnErrorCode(t *testing.T) {
 			}
 
 			r = &Report{}
-			r.CheckPeers(&lockd.Checkup{Peers: []lockd.PeerCheck{{RaftError: message, RaftErrorCode: code}}})
+			r.CheckPeers(&lockd.Diagnostics{Peers: []lockd.PeerCheck{{RaftError: message, RaftErrorCode: code}}})
 			if advice := r.Findings[0].Advice; (advice == mismatchAdvice) != wantMismatch {
 				t.Errorf("peer error %q (%s): got advice %q, want TLS advice: %t", message, code, advice, wantMismatch)
 			}
