@@ -45,8 +45,8 @@ func (n *node) leases(ctx context.Context, name string, id session.ID) ([]httpap
 	var leases []httpapi.Lease
 	for _, l := range tableLeases {
 		leases = append(leases, httpapi.Lease{
-			Token: l.Token, Names: l.Names, Mode: l.Mode, Limit: int(l.Limit), AnyLimit: l.AnyLimit, Count: l.Count,
-			Slots: l.Slots, Previous: l.Last.How,
+			Token: l.Token, Names: l.Names, Mode: l.Mode, Limit: int(l.Limit), AnyLimit: l.AnyLimit, SlotCount: l.Count,
+			Slots: l.Slots, PreviousEndReason: l.Last.How,
 		})
 	}
 	return leases, err

@@ -4,7 +4,7 @@ import (
 	"context"
 )
 
-// This file keeps the names from lockd 0.2.0 that have been replaced.
+// This file keeps the names of release 0.2.0 that have been replaced.
 
 // Checkup is the former name of [Diagnostics].
 //

@@ -20,7 +20,7 @@ func (d *MemoryDisk) BootstrapState() BootstrapState {
 	if id.Bootstrapped || !id.ClusterID.IsZero() {
 		s.Cluster = formatClusterID(id.Cluster())
 	}
-	if p := id.Prepared; p != nil {
+	if p := id.PreparedPlan; p != nil {
 		s.Prepared, s.IsCoordinator = p.Cluster.String(), p.Coordinator == id.Peer()
 	}
 	return s

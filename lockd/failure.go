@@ -58,7 +58,7 @@ func adviceFor(err error, c *Config, hasPeers bool) string {
 	case errors.Is(err, wal.ErrNoLog):
 		return "If the log's volume is not mounted, mount it. Otherwise this node must not vote again: " +
 			lostLogAdvice(c, hasPeers)
-	case errors.Is(err, wal.ErrRetired), errors.Is(err, raft.ErrLogLost), errors.Is(err, raft.ErrInconsistent):
+	case errors.Is(err, wal.ErrCorrupt), errors.Is(err, raft.ErrLogLost), errors.Is(err, raft.ErrInconsistent):
 		return "This node has lost acknowledged writes and must not vote again: " + lostLogAdvice(c, hasPeers)
 	case errors.Is(err, ErrWiped):
 		return "If the previous data directory still exists, start the node with it. Otherwise add --join " +
@@ -77,7 +77,7 @@ func adviceFor(err error, c *Config, hasPeers bool) string {
 	case errors.Is(err, raft.ErrDiskFull):
 		return fmt.Sprintf("Free up space on the file system of %s or enlarge it, then restart the node. "+
 			"No data is lost.", c.DataDir)
-	case errors.Is(err, raft.ErrShortage), errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE):
+	case errors.Is(err, raft.ErrResourceExhausted), errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE):
 		return "Raise the open file limit with LimitNOFILE= in the systemd unit, or with ulimit -n."
 	case errors.Is(err, syscall.EIO):
 		return "The disk reported an I/O error. Check the system log, and move the node to a healthy disk."

@@ -37,7 +37,7 @@ func TestAdviceForLostLog(t *testing.T) {
 		},
 	} {
 		c.config.Name, c.config.DataDir = "n2", "d"
-		for _, err := range []error{wal.ErrRetired, wal.ErrNoLog, raft.ErrLogLost, raft.ErrInconsistent} {
+		for _, err := range []error{wal.ErrCorrupt, wal.ErrNoLog, raft.ErrLogLost, raft.ErrInconsistent} {
 			if advice := adviceFor(err, &c.config, c.hasPeers); !c.matches(advice) ||
 				!strings.Contains(advice, c.wantText) {
 				t.Errorf("%s: wrong advice for %v: %s", name, err, advice)
@@ -54,7 +54,7 @@ func TestAdviceForFileSystemErrors(t *testing.T) {
 		"chown":                &fs.PathError{Op: "mkdir", Path: "/data/n1", Err: syscall.EACCES},
 		"Free up space":        fmt.Errorf("checkpoint: %w", raft.ErrDiskFull),
 		"LimitNOFILE=":         fmt.Errorf("open: %w", syscall.EMFILE),
-		"ulimit -n":            fmt.Errorf("checkpoint: %w", raft.ErrShortage),
+		"ulimit -n":            fmt.Errorf("checkpoint: %w", raft.ErrResourceExhausted),
 		"Check the system log": syscall.EIO,
 	} {
 		if got := adviceFor(err, c, false); !strings.Contains(got, want) {

@@ -97,7 +97,7 @@ func TestFullDiskRejectsOnlyGrowth(t *testing.T) {
 	address, _ = startNode(t, lockd.Config{DataDir: dir, MinFree: hugeMinFree})
 	c = connect(t, dialTCP, address)
 	failure := c.expectFailure(acquireRequest(ref, 2, "b"))
-	if failure.Code != wire.DiskFull || !failure.Known || !strings.Contains(failure.Text, "lockd-1") {
+	if failure.Code != wire.DiskFull || !failure.NoEffect || !strings.Contains(failure.Text, "lockd-1") {
 		t.Errorf("Acquire on a full disk: got %+v, want a definite DiskFull that names the node", failure)
 	}
 	if resp := c.keepAlive(ref); resp.Result != 1 {
@@ -192,7 +192,7 @@ func TestCorruptLogErrorSuggestsRestore(t *testing.T) {
 		t.Fatal(err)
 	}
 	err = s.Run(t.Context())
-	if !errors.Is(err, wal.ErrRetired) {
+	if !errors.Is(err, wal.ErrCorrupt) {
 		t.Fatalf("Run with a corrupt log: got %v, want ErrRetired", err)
 	}
 	for _, want := range []string{"lockd snapshot restore " + dir + " --replace", "--data-dir " + dir} {

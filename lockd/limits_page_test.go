@@ -93,7 +93,7 @@ func TestLimitsAreDocumented(t *testing.T) {
 			{
 				"Holds and waiting requests per session and lock name",
 				locktable.MaxRecordsPerName,
-				wire.Code(locktable.TooManyHere),
+				wire.Code(locktable.TooManyRecords),
 			},
 			{"Voters per cluster", raft.MaxVoters, "The change is rejected"},
 			{"Members per cluster", raft.MaxPeers, "New nodes are not admitted"},

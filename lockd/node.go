@@ -413,7 +413,7 @@ func newEntry(a replica.Applied) Entry {
 func (n *node) onSnapshotInstalled() {
 	n.state.View(n.relayPolicy.updateVersion)
 	n.budget.Refresh()
-	n.clients.Installed()
+	n.clients.SnapshotInstalled()
 }
 
 // onRoleChange propagates a change of the Raft role. The components that may have to stop serving
@@ -460,7 +460,7 @@ func (n *node) onCloneDetected(c tcp.Clone) {
 
 // onConnectionRejected stops the node if a peer rejected it as a clone. Otherwise the same voter
 // could vote twice.
-func (n *node) onConnectionRejected(r tcp.RefusedError) {
+func (n *node) onConnectionRejected(r tcp.HandshakeError) {
 	if r.Code == tcp.CodeClone {
 		n.fail(fmt.Errorf("%w: %w", ErrClone, &r))
 	}

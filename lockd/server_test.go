@@ -42,7 +42,7 @@ func checkLockHandoff(t *testing.T, dial func(context.Context, string) (net.Conn
 	for i, address := range endpoints {
 		c := connect(t, dial, address)
 		if got := c.get("jobs/nightly"); !got.Found || len(got.Lock.Holders) != 1 ||
-			got.Lock.Holders[0].Token != held.Token || got.Lock.Queue != 1 {
+			got.Lock.Holders[0].Token != held.Token || got.Lock.WaiterCount != 1 {
 			t.Errorf("Get via node %d: got %+v, want one holder with token %d and one waiter", i, got.Lock, held.Token)
 		}
 	}
@@ -221,7 +221,7 @@ func TestSessionExpiresWithoutKeepalives(t *testing.T) {
 		if elapsed := time.Since(openedAt); elapsed < ttl-100*time.Millisecond || elapsed > ttl+300*time.Millisecond {
 			t.Errorf("lock was granted after %v, want the TTL of %v plus at most 300ms", elapsed, ttl)
 		}
-		if waitEnded.Outcome.Code != wire.Granted || waitEnded.Outcome.Previous.How != locktypes.Expired {
+		if waitEnded.Outcome.Code != wire.Granted || waitEnded.Outcome.PreviousHold.How != locktypes.Expired {
 			t.Errorf("got wait outcome %+v, want a grant after an expired hold", waitEnded.Outcome)
 		}
 	})

@@ -62,7 +62,7 @@ func (r *candidate) tallyVotes(c *Core) {
 		c.become(newLeader(c))
 	case !c.config().hasQuorum(notRejected):
 		next := max(r.expiresAt, c.now) + c.randDuration(c.opt.ElectionTimeout)
-		if r.isPreVote && r.cause == CauseSilence && !c.leaderTimedOut() {
+		if r.isPreVote && r.cause == CauseMissedHeartbeats && !c.leaderTimedOut() {
 			// Retry soon, because the other voters may be about to notice the missed heartbeats
 			// too.
 			next = c.now + c.opt.Heartbeat

@@ -5,11 +5,11 @@ type Cause uint8
 
 // These are the causes of an election.
 const (
-	CauseTimeout Cause = iota // the election timeout expired without contact from a leader
-	CauseSilence              // the leader missed several heartbeats
+	CauseTimeout          Cause = iota // the election timeout expired without contact from a leader
+	CauseMissedHeartbeats              // the leader missed several heartbeats
 	// CauseConnectionLost means that the connection to the leader was closed or refused; see
 	// Handler.Hint.
-	CauseConnection
+	CauseConnectionLost
 	CauseSuspicion // a failure detector suspects the leader; see Node.Suspect
 	CauseTransfer  // the leader requested a leadership transfer
 	NumCauses      // the number of causes
@@ -18,9 +18,9 @@ const (
 // String returns "timeout", "silence", "connection", "suspicion" or "transfer".
 func (c Cause) String() string {
 	switch c {
-	case CauseSilence:
+	case CauseMissedHeartbeats:
 		return "silence"
-	case CauseConnection:
+	case CauseConnectionLost:
 		return "connection"
 	case CauseSuspicion:
 		return "suspicion"
@@ -34,7 +34,9 @@ func (c Cause) String() string {
 // IsHint reports whether c is a hint, that is, evidence that the leader may have failed. A hint
 // makes a follower campaign before the election timeout expires. CauseTransfer also starts an
 // election early, but it is not a hint, because the leader itself requests that election.
-func (c Cause) IsHint() bool { return c == CauseSilence || c == CauseConnection || c == CauseSuspicion }
+func (c Cause) IsHint() bool {
+	return c == CauseMissedHeartbeats || c == CauseConnectionLost || c == CauseSuspicion
+}
 
 // onRetry returns the cause to use when a campaign with cause c is retried. A transfer skips the
 // PreVote only on the first attempt.

@@ -40,13 +40,13 @@ func TestElectionsAreCountedByCause(t *testing.T) {
 		wantNewLeader  bool
 		wantEarlyVotes uint64
 	}{
-		"false hint is ignored":          {hintCause: raft.CauseConnection, hinted: 2},
-		"one hinted follower cannot win": {hintCause: raft.CauseConnection, hinted: 1, dropToHinted: true},
+		"false hint is ignored":          {hintCause: raft.CauseConnectionLost, hinted: 2},
+		"one hinted follower cannot win": {hintCause: raft.CauseConnectionLost, hinted: 1, dropToHinted: true},
 		"lost connection": {
-			hintCause: raft.CauseConnection, hinted: 2, dropAll: true,
-			wantCause: raft.CauseConnection, wantNewLeader: true, wantEarlyVotes: 1,
+			hintCause: raft.CauseConnectionLost, hinted: 2, dropAll: true,
+			wantCause: raft.CauseConnectionLost, wantNewLeader: true, wantEarlyVotes: 1,
 		},
-		"no heartbeats": {dropAll: true, wantCause: raft.CauseSilence, wantNewLeader: true, wantEarlyVotes: 1},
+		"no heartbeats": {dropAll: true, wantCause: raft.CauseMissedHeartbeats, wantNewLeader: true, wantEarlyVotes: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			g := newGroup(t, initialState{}, initialState{}, initialState{})
@@ -123,7 +123,7 @@ func TestHintCauseExpiresAtElectionTimeout(t *testing.T) {
 		wantCause      raft.Cause
 		wantEarlyVotes uint64
 	}{
-		"before timeout": {partition: heartbeat * 9, wantCause: raft.CauseSilence, wantEarlyVotes: 1},
+		"before timeout": {partition: heartbeat * 9, wantCause: raft.CauseMissedHeartbeats, wantEarlyVotes: 1},
 		"after timeout":  {partition: electionTimeout * 5 / 4, wantCause: raft.CauseTimeout},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -133,7 +133,7 @@ func TestHintCauseExpiresAtElectionTimeout(t *testing.T) {
 			g.drop = func(m raft.Message) bool { return g.now < healAt || m.From == leader.id || m.To == leader.id }
 			g.awaitFailover(t, leader)
 			after := g.elections()
-			if after.Campaigns[raft.CauseSilence] == before.Campaigns[raft.CauseSilence] {
+			if after.Campaigns[raft.CauseMissedHeartbeats] == before.Campaigns[raft.CauseMissedHeartbeats] {
 				t.Error("no campaign was caused by missed heartbeats")
 			}
 			if after.Won[test.wantCause] != before.Won[test.wantCause]+1 ||

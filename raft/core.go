@@ -179,7 +179,7 @@ func (c *Core) Suspect(now time.Duration, peer PeerID, cause Cause) {
 	f, ok := c.role.(*follower)
 	switch {
 	case !ok || f.leader != peer || c.opt.IgnoreHints:
-	case cause == CauseConnection:
+	case cause == CauseConnectionLost:
 		f.suspect(c, cause, c.opt.gracePeriod())
 	case c.now >= c.lastContact+c.opt.heartbeatTimeout():
 		f.suspect(c, cause, c.missedHeartbeatsGrace())
@@ -190,8 +190,8 @@ func (c *Core) Suspect(now time.Duration, peer PeerID, cause Cause) {
 // does not wait for another heartbeat, as it does after Suspect. It campaigns as soon as the other
 // voters have had time to detect the failure too.
 func (c *Core) PeerDown(now time.Duration, peer PeerID) {
-	c.Suspect(now, peer, CauseConnection)
-	if f, ok := c.role.(*follower); ok && f.leader == peer && f.cause == CauseConnection {
+	c.Suspect(now, peer, CauseConnectionLost)
+	if f, ok := c.role.(*follower); ok && f.leader == peer && f.cause == CauseConnectionLost {
 		f.electAt = min(f.electAt, c.now+c.opt.heartbeats(peerDownGraceHeartbeats)+c.opt.rankDelay(f.rank(c)))
 	}
 }

@@ -26,6 +26,16 @@ type SnapshotOrder = SnapshotRequest
 // Deprecated: Use SoftState instead.
 type Standing = SoftState
 
+// CauseConnection is the former name of [CauseConnectionLost].
+//
+// Deprecated: Use CauseConnectionLost instead.
+const CauseConnection = CauseConnectionLost
+
+// CauseSilence is the former name of [CauseMissedHeartbeats].
+//
+// Deprecated: Use CauseMissedHeartbeats instead.
+const CauseSilence = CauseMissedHeartbeats
+
 // Causes is the former name of [NumCauses].
 //
 // Deprecated: Use NumCauses instead.
@@ -35,6 +45,11 @@ const Causes = NumCauses
 //
 // Deprecated: Use ErrBadSnapshotMeta instead.
 var ErrBadMark = ErrBadSnapshotMeta
+
+// ErrShortage is the former name of [ErrResourceExhausted].
+//
+// Deprecated: Use ErrResourceExhausted instead.
+var ErrShortage = ErrResourceExhausted
 
 // ErrTermOver is the former name of [ErrTermMismatch].
 //

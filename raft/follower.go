@@ -182,7 +182,7 @@ func (f *follower) suspectsLeader() bool { return f.cause.IsHint() }
 // lost connection always is. Other hints count only once the time without contact exceeds
 // pauseFactor times the leader's longest recent pause.
 func (f *follower) distrustsLeader(c *Core) bool {
-	return f.suspectsLeader() && (f.cause == CauseConnection || c.now >= c.lastContact+pauseFactor*c.recentPause())
+	return f.suspectsLeader() && (f.cause == CauseConnectionLost || c.now >= c.lastContact+pauseFactor*c.recentPause())
 }
 
 // checkHeartbeats suspects the leader if no message from it has arrived within the heartbeat
@@ -199,7 +199,7 @@ func (f *follower) checkHeartbeats(c *Core) {
 	case c.now > suspectAt+c.opt.Heartbeat:
 		f.skipHeartbeatCheckUntil = c.now + c.opt.Heartbeat
 	default:
-		f.suspect(c, CauseSilence, c.missedHeartbeatsGrace())
+		f.suspect(c, CauseMissedHeartbeats, c.missedHeartbeatsGrace())
 	}
 }
 

@@ -97,11 +97,11 @@ func TestHintsSpeedUpFailover(t *testing.T) {
 			g, leader, followers := newElectedGroup(t, c.opt)
 			g.stop(leader)
 			for _, f := range followers[:max(c.numHinted, 0)] {
-				f.core.Suspect(g.now, leader.id, raft.CauseConnection)
+				f.core.Suspect(g.now, leader.id, raft.CauseConnectionLost)
 			}
 			if c.numHinted == peerDown {
 				for _, f := range followers {
-					f.core.Suspect(g.now, leader.id, raft.CauseConnection)
+					f.core.Suspect(g.now, leader.id, raft.CauseConnectionLost)
 					f.core.PeerDown(g.now, leader.id)
 				}
 			}
@@ -119,7 +119,7 @@ func TestFalseHintsStartNoElection(t *testing.T) {
 	term, campaigns := leader.core.SoftState().Term, g.campaigns
 	for range 200 {
 		for _, f := range followers {
-			f.core.Suspect(g.now, leader.id, raft.CauseConnection)
+			f.core.Suspect(g.now, leader.id, raft.CauseConnectionLost)
 		}
 		g.run(heartbeat/3, func() bool { return false })
 	}
@@ -184,7 +184,7 @@ func TestPausedLeaderGetsLongerGrace(t *testing.T) {
 		t.Helper()
 		g, leader, followers = newElectedGroup(t, raft.Options{})
 		g.pauseFor(leader, pause)
-		if hints := g.elections().Hints[raft.CauseSilence]; hints == 0 {
+		if hints := g.elections().Hints[raft.CauseMissedHeartbeats]; hints == 0 {
 			t.Fatal("the pause produced no hint about missed heartbeats")
 		}
 		return g, leader, followers
@@ -233,7 +233,7 @@ func TestPausedLeaderGetsLongerGrace(t *testing.T) {
 	t.Run("crash with lost connections", func(t *testing.T) {
 		g, leader, followers := newPausedGroup(t)
 		g.stop(leader)
-		g.suspect(leader.id, raft.CauseConnection, followers...)
+		g.suspect(leader.id, raft.CauseConnectionLost, followers...)
 		if elapsed := g.awaitFailover(t, leader); elapsed > 3*heartbeat {
 			t.Errorf("failover took %v, want at most 3 heartbeats", elapsed)
 		}

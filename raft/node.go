@@ -340,7 +340,7 @@ func (h handler) Hint(hint Hint) {
 		h.n.post(func(e *Engine, now time.Duration) { e.PeerDown(now, hint.Peer) })
 		return
 	}
-	h.n.suspect(hint.Peer, CauseConnection)
+	h.n.suspect(hint.Peer, CauseConnectionLost)
 }
 
 // ReceiveSnapshot stages the snapshot in the state machine and then offers it to the engine.

@@ -491,7 +491,7 @@ func TestRejectedWritesAreRetried(t *testing.T) {
 		},
 		{
 			"out of file descriptors",
-			raft.ErrShortage,
+			raft.ErrResourceExhausted,
 			func(d *rafttest.Disk) { d.FailCalls(1, 1<<30, syscall.EMFILE) },
 			func(d *rafttest.Disk) { d.FailCalls(0, 0, 0) },
 		},

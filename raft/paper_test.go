@@ -90,8 +90,7 @@ func (n *groupNode) terms() (list []raft.Term) {
 	return list
 }
 
-// TestPaperTermIsUpdated checks section 5.1 of the paper: "If one server's current term is smaller
-// than the other's, then it updates its current term to the larger value."
+// TestPaperTermIsUpdated checks that a node adopts any higher term that it receives (section 5.1).
 func TestPaperTermIsUpdated(t *testing.T) {
 	for _, body := range []raft.Body{
 		raft.Append{Session: 1},
@@ -119,8 +118,8 @@ func TestPaperTermIsUpdated(t *testing.T) {
 	}
 }
 
-// TestPaperCandidateAndLeaderStepDown checks section 5.1 of the paper: "If a candidate or leader
-// discovers that its term is out of date, it immediately reverts to follower state."
+// TestPaperCandidateAndLeaderStepDown checks that a higher term turns a candidate or leader into a
+// follower (section 5.1).
 func TestPaperCandidateAndLeaderStepDown(t *testing.T) {
 	g, _ := newSoloGroup(t, 3, 2)
 	g.becomeCandidate(1)
@@ -150,8 +149,7 @@ func (g *group) becomeLeader(voters int) {
 	g.checkRole(raft.Leader, term)
 }
 
-// TestPaperStaleTermIsRejected checks section 5.1 of the paper: "If a server receives a request
-// with a stale term number, it rejects the request."
+// TestPaperStaleTermIsRejected checks that requests from earlier terms are rejected (section 5.1).
 func TestPaperStaleTermIsRejected(t *testing.T) {
 	for _, body := range []raft.Body{
 		raft.Append{Session: 1, Prev: raft.Position{Index: 1, Term: 1}, Entries: []raft.Entry{entry(2, 2)}, Commit: 2},
@@ -181,15 +179,14 @@ func TestPaperStaleTermIsRejected(t *testing.T) {
 	}
 }
 
-// TestPaperStartsAsFollower checks section 5.2 of the paper: "When servers start up, they begin as
-// followers."
+// TestPaperStartsAsFollower checks that the initial role is follower (section 5.2).
 func TestPaperStartsAsFollower(t *testing.T) {
 	g, _ := newSoloGroup(t, 3, 2)
 	g.checkRole(raft.Follower, 2)
 }
 
-// TestPaperHeartbeatsKeepFollower checks section 5.2 of the paper: "A server remains in follower
-// state as long as it receives valid RPCs from a leader."
+// TestPaperHeartbeatsKeepFollower checks that heartbeats from the leader prevent a follower from
+// campaigning (section 5.2).
 func TestPaperHeartbeatsKeepFollower(t *testing.T) {
 	g, n := newSoloGroup(t, 3, 2)
 	for range 100 {
@@ -202,10 +199,8 @@ func TestPaperHeartbeatsKeepFollower(t *testing.T) {
 	}
 }
 
-// TestPaperElectionStarts checks section 5.2 of the paper: "To begin an election, a follower
-// increments its current term and transitions to candidate state. It then votes for itself and
-// issues RequestVote RPCs in parallel to each of the other servers." The preceding PreVote does not
-// increment the term (thesis, section 9.6).
+// TestPaperElectionStarts checks that a new candidate advances its term, records its own vote and
+// requests votes from all peers (section 5.2). The preceding PreVote does not change the term.
 func TestPaperElectionStarts(t *testing.T) {
 	g, n := newSoloGroup(t, 3, 2, 2)
 	sent := g.becomeCandidate(1)
@@ -224,8 +219,8 @@ func TestPaperElectionStarts(t *testing.T) {
 	}
 }
 
-// TestPaperMajorityElects checks section 5.2 of the paper: "A candidate wins an election if it
-// receives votes from a majority of the servers in the full cluster for the same term."
+// TestPaperMajorityElects checks that a quorum of votes in one term makes a candidate the leader
+// (section 5.2).
 func TestPaperMajorityElects(t *testing.T) {
 	for voters := 2; voters <= 9; voters++ {
 		g, _ := newSoloGroup(t, voters, 2)
@@ -243,8 +238,7 @@ func TestPaperMajorityElects(t *testing.T) {
 	}
 }
 
-// TestPaperOneVote checks section 5.2 of the paper: "Each server will vote for at most one
-// candidate in a given term, on a first-come-first-served basis."
+// TestPaperOneVote checks that only the first candidate of a term receives the vote (section 5.2).
 func TestPaperOneVote(t *testing.T) {
 	g, n := newSoloGroup(t, 3, 2)
 	last := raft.Position{Index: 1, Term: 1}
@@ -262,8 +256,8 @@ func TestPaperOneVote(t *testing.T) {
 	}
 }
 
-// TestPaperVoterComparesLogs checks section 5.4.1 of the paper: "The voter denies its vote if its
-// own log is more up-to-date than that of the candidate."
+// TestPaperVoterComparesLogs checks that a candidate whose log is behind the voter's does not
+// receive the vote (section 5.4.1).
 func TestPaperVoterComparesLogs(t *testing.T) {
 	for _, c := range []struct {
 		terms []raft.Term // terms of the voter's entries, starting at index 2
@@ -288,10 +282,8 @@ func TestPaperVoterComparesLogs(t *testing.T) {
 	}
 }
 
-// TestPaperCandidateRecognizesLeader checks section 5.2 of the paper: "While waiting for votes, a
-// candidate may receive an AppendEntries RPC from another server claiming to be leader. If the
-// leader's term is at least as large as the candidate's current term, then the candidate recognizes
-// the leader as legitimate and returns to follower state."
+// TestPaperCandidateRecognizesLeader checks that a candidate becomes the follower of a leader of
+// the same or a later term (section 5.2).
 func TestPaperCandidateRecognizesLeader(t *testing.T) {
 	for _, term := range []raft.Term{3, 4} {
 		g, n := newSoloGroup(t, 3, 2)
@@ -303,9 +295,8 @@ func TestPaperCandidateRecognizesLeader(t *testing.T) {
 	}
 }
 
-// TestPaperLeaderReplicates checks section 5.3 of the paper: "The leader appends the command to its
-// log as a new entry, then issues AppendEntries RPCs in parallel to each of the other servers to
-// replicate the entry."
+// TestPaperLeaderReplicates checks that the leader logs a proposal and sends it to all followers
+// (section 5.3).
 func TestPaperLeaderReplicates(t *testing.T) {
 	g, n := newSoloGroup(t, 3, 2)
 	g.becomeLeader(3)
@@ -331,10 +322,9 @@ func (g *group) acknowledge(from int, match raft.Index) {
 	g.step(from, g.nodes[0].core.SoftState().Term, raft.AppendReply{Session: 1, OK: true, Match: match})
 }
 
-// TestPaperCommit checks sections 5.3 and 5.4.2 of the paper: "A log entry is committed once the
-// leader that created the entry has replicated it on a majority of the servers. This also commits
-// all preceding entries in the leader's log, including entries created by previous leaders." Also:
-// "Only log entries from the leader's current term are committed by counting replicas."
+// TestPaperCommit checks that an entry of the current term commits when a quorum stores it,
+// together with all earlier entries. Counting replicas never commits an entry of an earlier term
+// (sections 5.3 and 5.4.2).
 func TestPaperCommit(t *testing.T) {
 	g, n := newSoloGroup(t, 5, 2, 2, 2)
 	g.becomeLeader(5)
@@ -350,8 +340,8 @@ func TestPaperCommit(t *testing.T) {
 	}
 }
 
-// TestPaperFollowerChecksPrev checks section 5.3 of the paper: "If the follower does not find an
-// entry in its log with the same index and term, then it refuses the new entries."
+// TestPaperFollowerChecksPrev checks that a follower rejects an append whose previous entry is not
+// in its log (section 5.3).
 func TestPaperFollowerChecksPrev(t *testing.T) {
 	for _, prev := range []raft.Position{{Index: 4, Term: 2}, {Index: 3, Term: 3}, {Index: 2, Term: 1}} {
 		g, n := newSoloGroup(t, 3, 3, 2, 2)
@@ -368,9 +358,8 @@ func TestPaperFollowerChecksPrev(t *testing.T) {
 	}
 }
 
-// TestPaperFollowerAppendsEntries checks Figure 2 of the paper: "If an existing entry conflicts
-// with a new one (same index but different terms), delete the existing entry and all that follow
-// it. Append any new entries not already in the log."
+// TestPaperFollowerAppendsEntries checks that a follower truncates its log at the first conflict
+// and then appends the missing entries (Figure 2).
 func TestPaperFollowerAppendsEntries(t *testing.T) {
 	for _, c := range []struct {
 		name    string
@@ -431,9 +420,8 @@ func TestPaperFollowerAppendsEntries(t *testing.T) {
 	}
 }
 
-// TestPaperFollowerCommits checks Figure 2 of the paper: "If leaderCommit > commitIndex, set
-// commitIndex = min(leaderCommit, index of last new entry)." Entries after the last new entry may
-// be from a different leader.
+// TestPaperFollowerCommits checks that a follower's commit index follows the leader's, but only up
+// to the last entry of the append (Figure 2). Later entries may be from a different leader.
 func TestPaperFollowerCommits(t *testing.T) {
 	for _, c := range []struct {
 		name string

@@ -7,12 +7,12 @@ var (
 	// ErrDiskFull means that there was not enough disk space for the write.
 	ErrDiskFull = errors.New("raft: disk full")
 	// ErrResourceExhausted means that the operating system ran out of file descriptors or memory.
-	ErrShortage = errors.New("raft: out of file descriptors or memory")
+	ErrResourceExhausted = errors.New("raft: out of file descriptors or memory")
 )
 
 // retryableCause returns ErrDiskFull or ErrResourceExhausted if err wraps it, and nil otherwise.
 func retryableCause(err error) error {
-	for _, e := range []error{ErrDiskFull, ErrShortage} {
+	for _, e := range []error{ErrDiskFull, ErrResourceExhausted} {
 		if errors.Is(err, e) {
 			return e
 		}

@@ -91,7 +91,7 @@ func newAcquireRequest(
 		}
 		return nil, &Error{Code: uint16(wire.Invalid), Op: op, Name: name, Known: true, Err: err}
 	}
-	req.msg.Limit, req.msg.Count, req.msg.Priority = uint32(req.slots), uint32(req.count), uint8(req.priority)
+	req.msg.Limit, req.msg.SlotCount, req.msg.Priority = uint32(req.slots), uint32(req.count), uint8(req.priority)
 	req.msg.Value = slices.Clone(req.msg.Value)
 	if req.session == nil {
 		req.session = c.Session()
@@ -125,9 +125,9 @@ func (req *acquireRequest) validate(c *Client) error {
 		return fmt.Errorf("%w: LockDelay %v is negative", ErrInvalid, req.msg.Delay)
 	case req.atLeast && req.op == opLease:
 		return fmt.Errorf("%w: AtLeast does not apply to a lease", ErrInvalid)
-	case req.atLeast && (req.msg.MinHold <= 0 || req.msg.MinHold > locktypes.MaxMinHold):
+	case req.atLeast && (req.msg.MinHold <= 0 || req.msg.MinHold > locktypes.MinHoldLimit):
 		return fmt.Errorf("%w: AtLeast(%v) must be positive and at most %v",
-			ErrInvalid, req.msg.MinHold, locktypes.MaxMinHold)
+			ErrInvalid, req.msg.MinHold, locktypes.MinHoldLimit)
 	case len(req.msg.Value) > locktypes.MaxValueLen:
 		return tooLongError("value", len(req.msg.Value), locktypes.MaxValueLen)
 	case req.session != nil && req.session.c != c:

@@ -78,13 +78,13 @@ func (c *Client) Break(ctx context.Context, name string, token uint64, opts Brea
 		opts.By = c.cfg.Identity
 	}
 	m := wire.Break{
-		Trace:  encodeTrace(ctx),
-		Name:   name,
-		Token:  token,
-		By:     opts.By,
-		Reason: opts.Reason,
-		Grace:  opts.Grace,
-		Now:    opts.Now,
+		Trace:     encodeTrace(ctx),
+		Name:      name,
+		Token:     token,
+		Operator:  opts.By,
+		Reason:    opts.Reason,
+		Grace:     opts.Grace,
+		Immediate: opts.Now,
 	}
 	err := c.runCommand(ctx, opBreak, name, func(id uint64) wire.Message {
 		m := m
@@ -94,7 +94,7 @@ func (c *Client) Break(ctx context.Context, name string, token uint64, opts Brea
 	// If this client holds the broken lease itself, end its handles without waiting for a
 	// notification.
 	if opts.Now && (err == nil || !asError(err).Known) {
-		c.leases.handleRevoked(&wire.Revoked{Token: token, EndReason: EndBroken, By: opts.By, Reason: opts.Reason})
+		c.leases.handleRevoked(&wire.Revoked{Token: token, EndReason: EndBroken, Operator: opts.By, Reason: opts.Reason})
 	}
 	return err
 }
@@ -157,13 +157,13 @@ func newBrokenError(body any) *BrokenError {
 	if !ok {
 		panic(fmt.Sprintf("client: unexpected revocation body %T", body))
 	}
-	return &BrokenError{By: m.By, Reason: m.Reason}
+	return &BrokenError{By: m.Operator, Reason: m.Reason}
 }
 
 // handleRevocation ends a hold that the cluster has revoked. If the cluster still expects a
 // release, the hold stays registered so that Unlock can send it.
 func (d *driver) handleRevocation(l *Lock, e clientcore.Ended) {
-	if !e.Release {
+	if !e.NeedsRelease {
 		d.removeHold(l)
 	}
 	if b := l.pendingBreak.Load(); b != nil {

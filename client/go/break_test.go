@@ -325,7 +325,7 @@ func TestSlotCountIgnoredByOlderNode(t *testing.T) {
 		p.locked(func() {
 			p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
 				if a, ok := m.(*wire.Acquire); ok {
-					a.Count = 0
+					a.SlotCount = 0
 				}
 				return []wire.Message{m}, nil
 			}

@@ -391,7 +391,7 @@ func (d *driver) notifyQueued(request clientcore.Message, out *wire.Outcome) {
 	call := requestCall(r)
 	call.wasQueued, call.lastErr = true, nil
 	select {
-	case call.queued <- out.Ahead:
+	case call.queued <- out.WaitersAhead:
 	default:
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// This file keeps the names from version 0.2.0 that have been replaced.
+// This file keeps the names of release 0.2.0 that have been replaced.
 
 // How is the former name of [EndReason].
 //

@@ -221,11 +221,11 @@ func (d *driver) sortedCalls() []*pendingCall {
 func (d *driver) applyEffect(now time.Duration, e clientcore.Effect) {
 	switch e := e.(type) {
 	case clientcore.Send:
-		d.send(now, e.Slot, e.Message)
+		d.send(now, e.Conn, e.Message)
 	case clientcore.Dial:
-		d.openConn(e.Slot)
+		d.openConn(e.Conn)
 	case clientcore.HangUp:
-		d.closeConn(e.Slot)
+		d.closeConn(e.Conn)
 	case clientcore.Opened:
 		d.handleOpened(e.Ref)
 	case clientcore.Jeopardy:
@@ -377,7 +377,7 @@ func (d *driver) handleAcquired(now time.Duration, e clientcore.Acquired) {
 		panic(fmt.Sprintf("client: %q was granted without an outcome", call.name))
 	}
 	// An older node ignores SlotCount and grants a single slot.
-	countIgnored := call.acquire.Count > 1 && out.Slot == 0
+	countIgnored := call.acquire.SlotCount > 1 && out.Slot == 0
 	if countIgnored {
 		call.fail(&Error{Code: uint16(wire.Unsupported), Known: true, Err: ErrUnsupported})
 	}

@@ -212,7 +212,7 @@ func codeSentinel(code wire.Code) error {
 		wire.NoLeader,
 		wire.Interrupted,
 		wire.ShuttingDown,
-		wire.OutOfStep,
+		wire.OutOfSync,
 		wire.TooSlow:
 	}
 	return ErrUnavailable
@@ -267,7 +267,7 @@ func failureError(f *wire.Failure, endpoint string) *Error {
 	return &Error{
 		Code:       uint16(f.Code),
 		Endpoint:   endpoint,
-		Known:      f.Known,
+		Known:      f.NoEffect,
 		RetryAfter: f.RetryAfter,
 		Err:        codeError(f.Code, f.Text),
 	}

@@ -104,7 +104,7 @@ func (c *Client) Explain(ctx context.Context, name string, opts ...Option) (Expl
 		Obstacle:  r.Explanation.Obstacle,
 		Elsewhere: r.Explanation.Elsewhere,
 		Lock:      LockInfo{Name: name, Index: r.Index},
-		Ahead:     int(r.Forecast.Ahead),
+		Ahead:     int(r.Forecast.WaitersAhead),
 		Expected:  r.Forecast.Wait,
 		Holds:     int(r.Forecast.Samples),
 	}

@@ -165,13 +165,13 @@ func (c *Client) Top(ctx context.Context, limit int) (Top, error) {
 	for _, l := range r.Locks {
 		top.Locks = append(top.Locks, Contention{
 			Name:    l.Name,
-			Waited:  l.Waited,
-			Longest: l.Longest,
-			Granted: int(l.Granted),
-			Waiting: int(l.Queue),
-			Held:    int(l.Held),
+			Waited:  l.TotalWait,
+			Longest: l.LongestWait,
+			Granted: int(l.GrantCount),
+			Waiting: int(l.WaiterCount),
+			Held:    int(l.HolderCount),
 			Holder:  decodePerson(l.Metadata),
-			HeldFor: l.Since,
+			HeldFor: l.HeldFor,
 		})
 	}
 	return top, nil

@@ -171,9 +171,9 @@ func TestReadsUnsupportedByOlderNode(t *testing.T) {
 			p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
 				switch m := m.(type) {
 				case *wire.List:
-					m.Select = false
+					m.FilterByHolder = false
 				case *wire.History, *wire.Top:
-					return nil, []wire.Message{&wire.Failure{ID: requestID(m), Code: wire.Unsupported, Known: true}}
+					return nil, []wire.Message{&wire.Failure{ID: requestID(m), Code: wire.Unsupported, NoEffect: true}}
 				}
 				return []wire.Message{m}, nil
 			}

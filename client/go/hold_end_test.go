@@ -215,7 +215,7 @@ func orphanLease(t *testing.T, env *testEnv, c, other *client.Client) <-chan err
 func TestOrphanedLeaseIsFoundWithoutListPermission(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
 		c, p := env.newProxiedClient("a")
-		p.reject(wire.TypeListSessions, 100, wire.Failure{Code: wire.Forbidden, Known: true})
+		p.reject(wire.TypeListSessions, 100, wire.Failure{Code: wire.Forbidden, NoEffect: true})
 		acquired := orphanLease(t, env, c, env.newClient("b"))
 		env.heal("a")
 		must(t, <-acquired)

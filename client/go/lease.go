@@ -183,8 +183,8 @@ func (c *Client) requestLease(ctx context.Context, req *acquireRequest, ttl time
 // newGrantedLease returns the Lease for a grant. If the request was queued, the time of the grant
 // is unknown, so the lease is renewed to establish its validity deadline.
 func (c *Client) newGrantedLease(ctx context.Context, ref LeaseRef, ttl time.Duration, r result) (*Lease, error) {
-	l := c.newLease(ctx, ref, Previous(r.outcome.Previous), r.outcome.Floor)
-	l.slot, l.numWaiters = int(r.outcome.Slot)-1, int(r.outcome.Behind)
+	l := c.newLease(ctx, ref, Previous(r.outcome.PreviousHold), r.outcome.Floor)
+	l.slot, l.numWaiters = int(r.outcome.Slot)-1, int(r.outcome.WaitersBehind)
 	if !r.wasQueued {
 		l.extend(r.firstSent, ttl)
 		return l, nil

@@ -27,7 +27,7 @@ func (p *proxy) rejectMinHold() {
 	p.locked(func() {
 		p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
 			if a, ok := m.(*wire.Acquire); ok && a.MinHold != 0 {
-				return nil, []wire.Message{&wire.Failure{ID: a.ID, Code: wire.Unsupported, Known: true}}
+				return nil, []wire.Message{&wire.Failure{ID: a.ID, Code: wire.Unsupported, NoEffect: true}}
 			}
 			return []wire.Message{m}, nil
 		}
@@ -249,7 +249,7 @@ func (env *testEnv) newClientWithLateLease(host string) (*client.Client, *proxy)
 		p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
 			if a, ok := m.(*wire.Acquire); ok && a.LeaseTTL != 0 && overloaded {
 				overloaded = false
-				busy := &wire.Failure{ID: a.ID, Code: wire.Overloaded, Known: true, RetryAfter: client.DefaultTTL}
+				busy := &wire.Failure{ID: a.ID, Code: wire.Overloaded, NoEffect: true, RetryAfter: client.DefaultTTL}
 				return nil, []wire.Message{busy}
 			}
 			return next(m)

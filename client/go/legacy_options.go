@@ -23,7 +23,7 @@ func (d *driver) rejectIgnoredOptions(now time.Duration, sc *sessionConn, m wire
 	}
 	var option string
 	switch {
-	case call.acquire.Count > 1:
+	case call.acquire.SlotCount > 1:
 		option = "SlotCount"
 	case call.acquire.Priority > 0:
 		option = "Priority"

@@ -130,18 +130,18 @@ func TestFailureResponses(t *testing.T) {
 		wait    time.Duration
 	}
 	for _, test := range []testCase{
-		{"forbidden", wire.Failure{Code: wire.Forbidden, Known: true, Text: "access denied"}, client.ErrForbidden, 0},
-		{"disk full", wire.Failure{Code: wire.DiskFull, Known: true, RetryAfter: time.Minute}, client.ErrDiskFull, 0},
-		{"state full", wire.Failure{Code: wire.StateFull, Known: true}, client.ErrStateFull, 0},
-		{"too large", wire.Failure{Code: wire.TooLarge, Known: true}, client.ErrInvalid, 0},
-		{"unsupported", wire.Failure{Code: wire.Unsupported, Known: true}, client.ErrVersion, 0},
-		{"unrecognized code with known outcome", wire.Failure{Code: 199, Known: true}, client.ErrUnavailable, 0},
+		{"forbidden", wire.Failure{Code: wire.Forbidden, NoEffect: true, Text: "access denied"}, client.ErrForbidden, 0},
+		{"disk full", wire.Failure{Code: wire.DiskFull, NoEffect: true, RetryAfter: time.Minute}, client.ErrDiskFull, 0},
+		{"state full", wire.Failure{Code: wire.StateFull, NoEffect: true}, client.ErrStateFull, 0},
+		{"too large", wire.Failure{Code: wire.TooLarge, NoEffect: true}, client.ErrInvalid, 0},
+		{"unsupported", wire.Failure{Code: wire.Unsupported, NoEffect: true}, client.ErrVersion, 0},
+		{"unrecognized code with known outcome", wire.Failure{Code: 199, NoEffect: true}, client.ErrUnavailable, 0},
 		{"unrecognized code with unknown outcome", wire.Failure{Code: 199}, nil, 0},
 		{
-			"overloaded", wire.Failure{Code: wire.Overloaded, Known: true, RetryAfter: 3 * time.Second},
+			"overloaded", wire.Failure{Code: wire.Overloaded, NoEffect: true, RetryAfter: 3 * time.Second},
 			nil, 3 * time.Second,
 		},
-		{"no leader", wire.Failure{Code: wire.NoLeader, Known: true}, nil, 0},
+		{"no leader", wire.Failure{Code: wire.NoLeader, NoEffect: true}, nil, 0},
 		{"interrupted", wire.Failure{Code: wire.Interrupted}, nil, 0},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -186,7 +186,7 @@ func TestTimeoutIncludesLastFailure(t *testing.T) {
 				return c.Lease(client.LeaseRef{Name: "a"}).Renew(ctx, time.Minute)
 			},
 		} {
-			p.reject(msgType, 1000, wire.Failure{Code: wire.Overloaded, Known: true, Text: "busy"})
+			p.reject(msgType, 1000, wire.Failure{Code: wire.Overloaded, NoEffect: true, Text: "busy"})
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			err := f(ctx)
 			cancel()
@@ -211,11 +211,11 @@ func TestSessionOpenRejected(t *testing.T) {
 			{wire.DiskFull, client.ErrDiskFull},
 			{wire.StateFull, client.ErrStateFull},
 		} {
-			p.reject(wire.TypeOpen, 1, wire.Failure{Code: test.code, Known: true})
+			p.reject(wire.TypeOpen, 1, wire.Failure{Code: test.code, NoEffect: true})
 			if _, err := c.Lock(t.Context(), "a"); !errors.Is(err, test.want) {
 				t.Errorf("Lock: got %v, want %v", err, test.want)
 			}
-			p.reject(wire.TypeOpen, 1, wire.Failure{Code: test.code, Known: true})
+			p.reject(wire.TypeOpen, 1, wire.Failure{Code: test.code, NoEffect: true})
 			if _, err := c.NewSession(t.Context(), client.SessionConfig{}); !errors.Is(err, test.want) {
 				t.Errorf("NewSession: got %v, want %v", err, test.want)
 			}
@@ -232,7 +232,7 @@ func TestSessionReopensAfterClusterWasFull(t *testing.T) {
 			withCluster(t, 1, func(t *testing.T, env *testEnv) {
 				c, p := env.newProxiedClient("a")
 				s := mustGet[*client.Session](t)(c.NewSession(t.Context(), client.SessionConfig{TTL: 2 * time.Second}))
-				p.reject(wire.TypeOpen, 3, wire.Failure{Code: code, Known: true})
+				p.reject(wire.TypeOpen, 3, wire.Failure{Code: code, NoEffect: true})
 				env.partition("a")
 				<-s.Context().Done()
 				env.heal("a")
@@ -363,7 +363,7 @@ func TestDuplicateAndUnsolicitedMessages(t *testing.T) {
 					&wire.Digest{},
 					&wire.NoQuorum{},
 					&wire.SessionEnded{},
-					&wire.Failure{ID: 1 << 41, Code: wire.Forbidden, Known: true},
+					&wire.Failure{ID: 1 << 41, Code: wire.Forbidden, NoEffect: true},
 				}
 			}
 		})

@@ -131,14 +131,14 @@ func (c *Client) List(ctx context.Context, prefix string, opts ...ReadOption) it
 			m, err := c.invoke(ctx, &rpc{op: opList, name: prefix, request: func(id uint64) wire.Message {
 				return &wire.List{
 					ID: id, Trace: trace, Stale: o.stale, Prefix: prefix, After: after, Limit: pageSize,
-					Select: o.filtered, Host: o.host, Holder: o.holder, HeldFor: o.heldFor,
+					FilterByHolder: o.filtered, Host: o.host, Holder: o.holder, HeldFor: o.heldFor,
 				}
 			}})
 			r, ok := m.(*wire.ListReply)
 			if err == nil && !ok {
 				err = unexpectedResponse(m, opList, prefix)
 			}
-			if err == nil && o.filtered && !r.Selected { // an older node ignored the filters
+			if err == nil && o.filtered && !r.Filtered { // an older node ignored the filters
 				err = &Error{Code: uint16(wire.Unsupported), Op: opList, Name: prefix, Known: true, Err: ErrUnsupported}
 			}
 			if err != nil {
@@ -149,9 +149,9 @@ func (c *Client) List(ctx context.Context, prefix string, opts ...ReadOption) it
 				s := Summary{
 					Name:    l.Name,
 					Slots:   int(l.Limit),
-					Held:    int(l.Held),
-					Waiting: int(l.Queue),
-					Newest:  l.Newest,
+					Held:    int(l.HolderCount),
+					Waiting: int(l.WaiterCount),
+					Newest:  l.NewestToken,
 				}
 				if o.filtered {
 					s.Holder, s.HeldFor = decodePerson(l.Metadata), l.HeldFor
@@ -257,7 +257,7 @@ func (c *Client) Status(ctx context.Context, endpoint string) (Status, error) {
 		HeldBackBy:     strings.Join(r.UpgradeBlockers, "; "),
 		Usage:          newUsage(r),
 		HTTP:           r.HTTP,
-		GrantsIn:       r.GrantsIn,
+		GrantsIn:       r.EmbargoRemaining,
 		Removed:        r.Removed,
 	}
 	cluster, incarnation := c.dir.clusterIDs()

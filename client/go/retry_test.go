@@ -33,7 +33,7 @@ func TestRetryRejectedAfterLostResponse(t *testing.T) {
 						p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
 							if m.Type() == msgType {
 								if sent++; sent == 2 {
-									return nil, []wire.Message{&wire.Failure{ID: requestID(m), Code: code, Known: true}}
+									return nil, []wire.Message{&wire.Failure{ID: requestID(m), Code: code, NoEffect: true}}
 								}
 							}
 							return []wire.Message{m}, nil
@@ -83,7 +83,7 @@ func testQueuedRequestSurvives(t *testing.T, code wire.Code) {
 			granted <- l
 		}()
 		<-queued
-		p.reject(wire.TypeAcquire, 1, wire.Failure{Code: code, Known: true})
+		p.reject(wire.TypeAcquire, 1, wire.Failure{Code: code, NoEffect: true})
 		env.Net.Reset("a")
 		time.Sleep(time.Second)
 		must(t, l.Unlock(t.Context()))
@@ -107,7 +107,7 @@ func TestTakeOverRetryRejectedAfterLostResponse(t *testing.T) {
 					p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
 						if m.Type() == wire.TypeTakeLease {
 							return nil, []wire.Message{
-								&wire.Failure{ID: requestID(m), Code: wire.DiskFull, Known: true},
+								&wire.Failure{ID: requestID(m), Code: wire.DiskFull, NoEffect: true},
 							}
 						}
 						return []wire.Message{m}, nil
@@ -130,7 +130,7 @@ func TestLeaseReleaseIsRetriedOnFullDisk(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
 		c, p := env.newProxiedClient("a")
 		l := mustGet[*client.Lease](t)(c.TryLease(t.Context(), "a", time.Hour))
-		p.reject(wire.TypeReleaseLease, 3, wire.Failure{Code: wire.DiskFull, Known: true, RetryAfter: time.Second})
+		p.reject(wire.TypeReleaseLease, 3, wire.Failure{Code: wire.DiskFull, NoEffect: true, RetryAfter: time.Second})
 		must(t, l.Release(t.Context()))
 		must(t, mustLock(t, c, "a").Err())
 	})

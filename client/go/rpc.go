@@ -305,7 +305,7 @@ func (c *Client) attempt(ctx context.Context, req *rpc) (m wire.Message, wait ti
 		return m, 0
 	}
 	req.nodeErr = failureError(f, rc.endpoint)
-	req.err, req.outcomeUnknown = req.nodeErr, req.outcomeUnknown || !f.Known
+	req.err, req.outcomeUnknown = req.nodeErr, req.outcomeUnknown || !f.NoEffect
 	if f.Code.RetryPolicy() == wire.RetryElsewhere {
 		c.pool.drain(rc)
 	}

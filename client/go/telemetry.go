@@ -95,7 +95,7 @@ func (t *telemetry) endWait(
 		span.SetAttributes(
 			attribute.Int64("lockd.token", int64(r.outcome.Token)),
 			attribute.String("lockd.session.id", req.session.ID().String()),
-			attribute.String("lockd.previous", r.outcome.Previous.How.String()),
+			attribute.String("lockd.previous", r.outcome.PreviousHold.How.String()),
 		)
 	}
 }

@@ -27,7 +27,7 @@ func (d *driver) toWire(msg clientcore.Message, id uint64) wire.Message {
 // must be encoded before the next call.
 func (d *driver) requestToWire(r clientcore.Request, id uint64) wire.Message {
 	call := requestCall(r)
-	header := wire.Request{Session: r.Ref, Seq: r.Seq, Acked: r.Acked, Seen: r.Seen}
+	header := wire.Request{Session: r.Ref, Seq: r.Seq, Acked: r.Acked, AckedWaits: r.Seen}
 	switch r.Op.Kind {
 	case clientcore.OpAcquire, clientcore.OpTry:
 		call.acquire.ID, call.acquire.Request, call.acquire.Wait = id, header, wireWait(r.Op)

@@ -225,12 +225,12 @@ func newLockInfo(r *wire.LockReply) LockInfo {
 	info := LockInfo{
 		Name:    l.Name,
 		Slots:   int(l.Limit),
-		Fixed:   l.Fixed,
-		Held:    int(l.Held),
-		Waiting: int(l.Queue),
+		Fixed:   l.LimitOverridden,
+		Held:    int(l.HolderCount),
+		Waiting: int(l.WaiterCount),
 		Floor:   l.Floor,
-		Newest:  l.Newest,
-		Last:    Previous(l.Last),
+		Newest:  l.NewestToken,
+		Last:    Previous(l.PreviousHold),
 		Index:   r.Index,
 		Age:     r.Age,
 	}
@@ -241,7 +241,7 @@ func newLockInfo(r *wire.LockReply) LockInfo {
 			Session:  SessionID(h.Session.Public()),
 			Owner:    h.Owner,
 			Mode:     h.Mode,
-			Since:    max(r.Clock-h.Since, 0),
+			Since:    max(r.Clock-h.GrantedAt, 0),
 			Levels:   int(h.Levels),
 			Names:    h.Names,
 			Lease:    LeaseID(h.Lease),
@@ -249,8 +249,8 @@ func newLockInfo(r *wire.LockReply) LockInfo {
 			Value:    h.Value,
 			Metadata: h.Metadata,
 		}
-		if h.Until != 0 {
-			holder.Left = max(h.Until-r.Clock, 0)
+		if h.ExpiresAt != 0 {
+			holder.Left = max(h.ExpiresAt-r.Clock, 0)
 		}
 		for _, n := range h.Slots {
 			holder.Slots = append(holder.Slots, int(n)-1)
@@ -270,17 +270,17 @@ func newLockInfo(r *wire.LockReply) LockInfo {
 			Session:      SessionID(w.Session.Public()),
 			Owner:        w.Owner,
 			Mode:         w.Mode,
-			Since:        max(r.Clock-w.Since, 0),
+			Since:        max(r.Clock-w.QueuedAt, 0),
 			Names:        w.Names,
 			Value:        w.Value,
 			Metadata:     w.Metadata,
 			Priority:     int(w.Priority),
-			Count:        int(w.Count),
+			Count:        int(w.SlotCount),
 			SessionIndex: w.Session.Index,
 			Seq:          w.Seq,
 		}
-		if w.Until != wire.Forever {
-			waiter.Left = max(w.Until-r.Clock, 0)
+		if w.Deadline != wire.Forever {
+			waiter.Left = max(w.Deadline-r.Clock, 0)
 		}
 		info.Waiters = append(info.Waiters, waiter)
 	}

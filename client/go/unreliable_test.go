@@ -25,9 +25,9 @@ type faultStats struct{ dropped, duplicated, rejected, grants atomic.Int64 }
 // responses. Events are delivered at least once.
 func (p *proxy) injectFaults(rng *rand.Rand, stats *faultStats) {
 	failures := []wire.Failure{
-		{Code: wire.DiskFull, Known: true},
-		{Code: wire.Overloaded, Known: true},
-		{Code: wire.NoLeader, Known: true},
+		{Code: wire.DiskFull, NoEffect: true},
+		{Code: wire.Overloaded, NoEffect: true},
+		{Code: wire.NoLeader, NoEffect: true},
 		{Code: wire.Interrupted},
 	}
 	p.locked(func() {
@@ -42,7 +42,7 @@ func (p *proxy) injectFaults(rng *rand.Rand, stats *faultStats) {
 			case 1:
 				stats.rejected.Add(1)
 				f := failures[rng.IntN(len(failures))]
-				if f.ID = requestID(m); !f.Known && rng.IntN(2) == 0 {
+				if f.ID = requestID(m); !f.NoEffect && rng.IntN(2) == 0 {
 					toNode = []wire.Message{m}
 				}
 				return toNode, []wire.Message{&f}

@@ -146,7 +146,7 @@ func Prefix() WatchOption { return func(w *watcher) { w.request.Prefix = true } 
 
 // Current starts the watch with a snapshot: [EventResync], an event for each existing holder and
 // waiter, and then [EventCurrent].
-func Current() WatchOption { return func(w *watcher) { w.request.State = true } }
+func Current() WatchOption { return func(w *watcher) { w.request.InitialState = true } }
 
 // After resumes a watch after the event with revision r. It is ignored if [Current] is also set.
 func After(r Revision) WatchOption { return func(w *watcher) { w.revision = r } }
@@ -291,7 +291,7 @@ func (w *watcher) handleMessage(m wire.Message, l *link) error {
 		w.handleAccepted(m, l.welcome.Incarnation)
 	case *wire.Resync:
 		// If the connection breaks before the snapshot is complete, request it again.
-		w.syncing, w.request.State = true, true
+		w.syncing, w.request.InitialState = true, true
 		w.revision = Revision{Index: m.Index, Place: math.MaxUint64}
 		e := Event{Kind: EventResync, Revision: w.revision, At: time.Now()}
 		if m.Reason != wire.ResyncRequested {
@@ -308,7 +308,7 @@ func (w *watcher) handleMessage(m wire.Message, l *link) error {
 func (w *watcher) handleAccepted(m *wire.Reply, incarnation wire.ID) {
 	w.syncClock(m.Clock)
 	switch {
-	case w.request.State:
+	case w.request.InitialState:
 		w.revision = Revision{Index: m.Index, Place: math.MaxUint64}
 	case w.revision.Index == 0:
 		w.revision = Revision{Incarnation: incarnation, Index: m.Index, Place: math.MaxUint64}
@@ -334,7 +334,7 @@ func (w *watcher) handleChanged(m *wire.Changed, incarnation wire.ID) {
 	if m.Kind == wire.Progress {
 		w.syncClock(m.Clock)
 		if w.syncing {
-			w.syncing, w.request.State = false, false
+			w.syncing, w.request.InitialState = false, false
 			w.send(Event{Kind: EventCurrent, Revision: w.revision, At: time.Now()})
 		}
 		return
@@ -357,18 +357,18 @@ func (w *watcher) handleChanged(m *wire.Changed, incarnation wire.ID) {
 		Session:  SessionID(m.Session.Public()),
 		Owner:    m.Owner,
 		Mode:     m.Mode,
-		Since:    w.epoch.Add(m.Since),
+		Since:    w.epoch.Add(m.StartedAt),
 		Token:    m.Token,
 		How:      m.EndReason,
 		Value:    m.Value,
 		Metadata: m.Metadata,
 		More:     int(m.Omitted),
 		Reason:   m.Reason,
-		By:       m.By,
+		By:       m.Operator,
 		Slots:    int(m.Slots),
 	}
-	if m.Until != 0 {
-		e.Until = w.epoch.Add(m.Until)
+	if m.BreakDeadline != 0 {
+		e.Until = w.epoch.Add(m.BreakDeadline)
 	}
 	if m.Code != 0 {
 		e.Reason = m.Code.String()

@@ -253,10 +253,10 @@ func TestWatchSkipsOlderNodes(t *testing.T) {
 						rejected++
 						return nil, []wire.Message{
 							&wire.Failure{
-								ID:    request.ID,
-								Code:  wire.Unsupported,
-								Known: true,
-								Text:  "unsupported message type 0x28",
+								ID:       request.ID,
+								Code:     wire.Unsupported,
+								NoEffect: true,
+								Text:     "unsupported message type 0x28",
 							},
 						}
 					}

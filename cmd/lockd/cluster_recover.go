@@ -95,7 +95,7 @@ func (c *cmdContext) recoverCluster(ctx context.Context) error {
 	}
 	c.Infof("recovered %s as node %s of a new cluster %q at index %d; new fencing tokens start above %d",
 		options.DataDir, result.Name, result.ClusterName, result.Index, result.Seed)
-	c.printEmbargo(result.WaitFor, result.GrantsIn)
+	c.printEmbargo(result.WaitFor, result.RemainingEmbargo)
 	c.printNextSteps(result.Name, result.Before)
 	return nil
 }
@@ -137,7 +137,7 @@ If %d of the voters can still run, start them instead, and nothing is lost.
 Recovery keeps this node's whole log, committed or not. Later grants, releases
 and renewals are lost. No node may run with its old data again.
 `,
-		r.Name, r.ClusterName, role, r.Cluster, strings.Join(r.Voters, ", "), r.Needed, len(r.Voters),
+		r.Name, r.ClusterName, role, r.OldClusterID, strings.Join(r.Voters, ", "), r.Needed, len(r.Voters),
 		r.Index, r.Term, r.Checkpoint, r.Heard, laterTermNote(r), r.Needed)
 	for _, addr := range r.Voters {
 		if conn, err := (&net.Dialer{Timeout: diagnose.DialTimeout}).DialContext(ctx, "tcp", addr); err == nil {

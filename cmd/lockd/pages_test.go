@@ -141,7 +141,7 @@ func TestTroubleshootingPage(t *testing.T) {
 	}
 	heading("Rejected requests")
 	for _, e := range apitypes.KnownErrors {
-		row(e.Err.Error(), e.Cause, e.Remedy, e.Exit)
+		row(e.Err.Error(), e.Cause, e.Remedy, e.ExitCode)
 	}
 	docgen.Check(t, docPath("troubleshooting.md"), "messages", text.String()[1:])
 }

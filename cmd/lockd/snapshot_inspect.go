@@ -63,7 +63,7 @@ func newSnapshotView(file string, info lockd.SnapshotInfo) snapshotView {
 		info.Token,
 		hex.EncodeToString(info.Incarnation[:]),
 		append([]string{}, info.Voters...),
-		apitypes.Milliseconds(info.GrantsIn),
+		apitypes.Milliseconds(info.RemainingEmbargo),
 	}
 }
 
@@ -95,7 +95,7 @@ func runSnapshotInspect(_ context.Context, c *cmdContext) error {
 		{"newest token", strconv.FormatUint(info.Token, 10)},
 		{"cluster time", apitypes.ApproxDuration(info.Clock)},
 		{"incarnation", hex.EncodeToString(info.Incarnation[:])},
-		{"embargo", formatEmbargo(info.GrantsIn)},
+		{"embargo", formatEmbargo(info.RemainingEmbargo)},
 	} {
 		if err := l.Add(nil, row[0], row[1]); err != nil {
 			return err

@@ -161,8 +161,8 @@ func runSnapshotRestore(ctx context.Context, c *cmdContext) error {
 }
 
 func (c *cmdContext) printRestored(opts *lockd.RestoreOptions, result *lockd.Restored) error {
-	embargo, oldEmbargo := result.WaitFor, result.GrantsIn
-	oldDataDir, tokenSeed := result.Before, result.Seed
+	embargo, oldEmbargo := result.WaitFor, result.RemainingEmbargo
+	oldDataDir, tokenSeed := result.ArchiveDir, result.Seed
 	c.warnIfLogUnreadable(result.SnapshotInfo)
 	c.Warn(result.Warnings...)
 	if c.JSON {

@@ -54,7 +54,7 @@ func runWhy(ctx context.Context, c *cmdContext) error {
 			return err
 		}
 		if c.JSON {
-			return c.PrintJSON(apitypes.NewWhy(args[0], w))
+			return c.PrintJSON(apitypes.NewExplanation(args[0], w))
 		}
 		_, err = fmt.Fprintln(c.Stdout, output.Sanitize(apitypes.Explain(w)))
 		if w.Holds > 0 {

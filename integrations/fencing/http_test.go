@@ -39,7 +39,8 @@ func startGoService(t *testing.T) string {
 	})
 	mux := http.NewServeMux()
 	var gate guard.Gate
-	mux.Handle("/accounts/{id}", gate.SerialMiddleware(func(r *http.Request) string { return r.PathValue("id") }, accounts))
+	accountID := func(r *http.Request) string { return r.PathValue("id") }
+	mux.Handle("/accounts/{id}", gate.SerialMiddleware(accountID, accounts))
 	server := httptest.NewServer(mux)
 	t.Cleanup(server.Close)
 	return server.URL + "/accounts/7"

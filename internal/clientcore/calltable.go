@@ -128,7 +128,7 @@ func (t *callTable) send(core *Core, c *call, conn ConnID) {
 	if op.Kind == OpAcquire && op.Wait > 0 {
 		op.Wait = max(c.createdAt+op.Wait-core.now, 1)
 	}
-	core.emit(Send{Slot: conn, Message: Request{Ref: core.ref, Seq: c.seq, Acked: t.acked, Seen: c.seen, Op: op}})
+	core.emit(Send{Conn: conn, Message: Request{Ref: core.ref, Seq: c.seq, Acked: t.acked, Seen: c.seen, Op: op}})
 }
 
 func (t *callTable) scheduleRetry(at time.Duration) {

@@ -86,7 +86,7 @@ func (p *connPair) other(id ConnID) ConnID {
 func (c *Core) dial(id ConnID) {
 	if !c.conns.byID[id].requested {
 		c.conns.byID[id].requested = true
-		c.emit(Dial{Slot: id})
+		c.emit(Dial{Conn: id})
 	}
 }
 
@@ -96,7 +96,7 @@ func (c *Core) hangUp(id ConnID) {
 		return
 	}
 	c.conns.byID[id] = connState{}
-	c.emit(HangUp{Slot: id})
+	c.emit(HangUp{Conn: id})
 	c.calls.failOver(c, id)
 }
 
@@ -205,7 +205,7 @@ func (c *Core) sendKeepAlive(id ConnID) {
 	if p := &c.conns.byID[id]; p.oldestKeepAlive == 0 {
 		p.oldestKeepAlive, p.oldestSentAt = number, c.now
 	}
-	c.emit(Send{Slot: id, Message: KeepAlive{Ref: c.ref, Number: number}})
+	c.emit(Send{Conn: id, Message: KeepAlive{Ref: c.ref, Number: number}})
 }
 
 // sendOpen sends or retries the OpenRequest on every connection that is up.
@@ -222,7 +222,7 @@ func (c *Core) sendOpen() {
 	msg := OpenRequest{ID: c.ref.ID, TTL: c.cfg.TTL, Grace: c.cfg.Grace}
 	for id := range ConnID(numConns) {
 		if c.conns.byID[id].up {
-			c.emit(Send{Slot: id, Message: msg})
+			c.emit(Send{Conn: id, Message: msg})
 		}
 	}
 }
@@ -237,7 +237,7 @@ func (c *Core) sendCloses() {
 		}
 		if best := c.conns.best(); best != noConn && (!old.retry.started || c.now >= old.retry.retryAt) {
 			old.retry = retryState{started: true, retryAt: c.now + c.retryInterval()}
-			c.emit(Send{Slot: best, Message: CloseRequest{Ref: old.ref}})
+			c.emit(Send{Conn: best, Message: CloseRequest{Ref: old.ref}})
 		}
 		kept = append(kept, old)
 	}

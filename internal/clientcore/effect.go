@@ -22,16 +22,16 @@ type (
 	// Send requests that a message be sent on a connection. If the connection is down, the message
 	// is dropped.
 	Send struct {
-		Slot    ConnID
+		Conn    ConnID
 		Message Message
 	}
 
 	// Dial requests a connection to a node that the other connection is not using. The driver tries
 	// different nodes until it connects, and reconnects after every failure until HangUp.
-	Dial struct{ Slot ConnID }
+	Dial struct{ Conn ConnID }
 
 	// HangUp closes a connection and stops dialing. The driver does not call Disconnected for it.
-	HangUp struct{ Slot ConnID }
+	HangUp struct{ Conn ConnID }
 
 	// Opened reports that a new session is open.
 	Opened struct{ Ref Ref }
@@ -80,10 +80,10 @@ type (
 	// is set, the cluster has not ended the hold yet, and releasing it lets the next waiter proceed
 	// sooner.
 	Ended struct {
-		Call    CallID
-		Token   uint64
-		Release bool
-		Body    any
+		Call         CallID
+		Token        uint64
+		NeedsRelease bool
+		Body         any
 	}
 
 	// Closed is the last effect of a Core. Reason is set if the cluster rejected the session, and

@@ -109,7 +109,7 @@ func (t *callTable) endBroken(core *Core) {
 	t.brokenHolds = slices.DeleteFunc(t.brokenHolds, func(c *call) bool {
 		if c.state == held && core.now >= c.breakDeadline {
 			c.graceExpired = true
-			core.emit(Ended{Call: c.id, Token: c.token, Release: true, Body: c.breakBody})
+			core.emit(Ended{Call: c.id, Token: c.token, NeedsRelease: true, Body: c.breakBody})
 		}
 		return c.state != held || c.graceExpired
 	})

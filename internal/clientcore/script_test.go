@@ -308,11 +308,11 @@ func (s *script) effects() string {
 func (s *script) formatEffect(e clientcore.Effect) string {
 	switch e := e.(type) {
 	case clientcore.Send:
-		return fmt.Sprintf("send on %d: %s", e.Slot, s.formatMessage(e.Message))
+		return fmt.Sprintf("send on %d: %s", e.Conn, s.formatMessage(e.Message))
 	case clientcore.Dial:
-		return fmt.Sprint("dial ", e.Slot)
+		return fmt.Sprint("dial ", e.Conn)
 	case clientcore.HangUp:
-		return fmt.Sprint("hang up ", e.Slot)
+		return fmt.Sprint("hang up ", e.Conn)
 	case clientcore.Opened:
 		s.refs = append(s.refs, e.Ref)
 		return "OPENED " + formatRef(e.Ref)
@@ -331,7 +331,7 @@ func (s *script) formatEffect(e clientcore.Effect) string {
 	case clientcore.Finished:
 		return fmt.Sprintf("FINISHED %s: %s", s.name(e.Call), e.Code)
 	case clientcore.Ended:
-		if e.Release {
+		if e.NeedsRelease {
 			return fmt.Sprintf("ENDED %s token %d, to be released", s.name(e.Call), e.Token)
 		}
 		return fmt.Sprintf("ENDED %s token %d", s.name(e.Call), e.Token)

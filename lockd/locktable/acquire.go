@@ -202,7 +202,7 @@ func (t *Table) checkAcquire(c *clientSession, a *Acquire) (Reply, bool) {
 			return Reply{Code: AlreadyHeld}, true
 		}
 		if n >= MaxRecordsPerName {
-			return Reply{Code: TooManyHere}, true
+			return Reply{Code: TooManyRecords}, true
 		}
 	}
 	if c.Held.holds+c.Held.waiters+c.Held.leases >= MaxSessionHolds {

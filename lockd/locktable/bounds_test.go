@@ -185,7 +185,7 @@ func TestGrantAfterObsoleteHoldKeepsQueueOrder(t *testing.T) {
 			fx.expect(fx.acquire(holder, locktable.Exclusive, 0, "x").Code, locktable.Granted)
 			x := fx.table.Counter()
 			fx.expect(fx.acquire(expiredSession, locktable.Exclusive, 0, "y").Code, locktable.Granted)
-			wantPrevious := locktable.Ending{How: locktable.Expired, Token: fx.table.Counter()}
+			wantPrevious := locktable.HoldEnd{How: locktable.Expired, Token: fx.table.Counter()}
 			if test.earlierWaiter {
 				fx.expect(fx.acquire(waiters[1], test.mode, locktable.Forever, "y").Code, locktable.Queued)
 			}

@@ -22,7 +22,7 @@ var codeNames = [...]string{
 	TooManyHolds:   "too many holds",
 	TooManyWaits:   "too many waits",
 	TooManyWaiters: "too many waiters",
-	TooManyHere:    "too many of the session here",
+	TooManyRecords: "too many of the session here",
 	Ignored:        "ignored",
 	Deadlock:       "deadlock",
 	BeingBroken:    "being broken",

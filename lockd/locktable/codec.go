@@ -124,7 +124,7 @@ func (r *reader) name() string { return r.intern(r.bytes()) }
 func (r *reader) request(req *Request) {
 	req.Session, req.Seq, req.Acked = r.Ref(), r.Uint64(), r.Uint64()
 	req.Seen = req.Seen[:0]
-	for range r.Uint(MaxSeen) {
+	for range r.Uint(MaxAckedWaiters) {
 		req.Seen = append(req.Seen, r.Uint64())
 	}
 }

@@ -6,7 +6,12 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// This file keeps the names from lockd 0.2.0 that have been replaced.
+// This file keeps the names of release 0.2.0 that have been replaced.
+
+// Ending is the former name of [HoldEnd].
+//
+// Deprecated: Use HoldEnd instead.
+type Ending = HoldEnd
 
 // How is the former name of [EndReason].
 //
@@ -36,12 +41,12 @@ const BreakBegan = BreakStarted
 // ByMax is the former name of [MaxOperatorLen].
 //
 // Deprecated: Use MaxOperatorLen instead.
-const ByMax = MaxByLen
+const ByMax = MaxOperatorLen
 
 // CountMax is the former name of [MaxRequestSlots].
 //
 // Deprecated: Use MaxRequestSlots instead.
-const CountMax = MaxCount
+const CountMax = MaxRequestSlots
 
 // DelayMax is the former name of [MaxLockDelay].
 //
@@ -161,12 +166,17 @@ const SeedMax = MaxSeed
 // SeenMax is the former name of [MaxAckedWaiters].
 //
 // Deprecated: Use MaxAckedWaiters instead.
-const SeenMax = MaxSeen
+const SeenMax = MaxAckedWaiters
 
 // SlotsMax is the former name of [MaxSlots].
 //
 // Deprecated: Use MaxSlots instead.
 const SlotsMax = MaxSlots
+
+// TooManyHere is the former name of [TooManyRecords].
+//
+// Deprecated: Use TooManyRecords instead.
+const TooManyHere = TooManyRecords
 
 // ValueMax is the former name of [MaxValueLen].
 //

@@ -124,7 +124,7 @@ func (t *Table) grant(c *clientSession, owner uint64, mode Mode, locks []*lock, 
 
 // lastHoldEnd returns how the lock's most recent hold ended. At cluster version 1 it also considers
 // the holds of ended sessions that have not been removed yet.
-func (t *Table) lastHoldEnd(s *sharedState) Ending {
+func (t *Table) lastHoldEnd(s *sharedState) HoldEnd {
 	last := s.lastEnd
 	if !t.hasObsoleteV1() {
 		return last
@@ -135,7 +135,7 @@ func (t *Table) lastHoldEnd(s *sharedState) Ending {
 			continue
 		}
 		if reason, _ := t.endOf(h); !moreSevere(last.How, reason) {
-			last = Ending{How: reason, Token: h.token}
+			last = HoldEnd{How: reason, Token: h.token}
 		}
 	}
 	return last
@@ -210,7 +210,7 @@ func (t *Table) endHold(h *hold, reason EndReason, endTime time.Duration) {
 	if !inLockDelay && needsDelay && t.now < delayEnd {
 		t.startLockDelay(h, reason, delayEnd)
 	} else {
-		t.removeHold(h, Ending{How: reason, Token: h.token})
+		t.removeHold(h, HoldEnd{How: reason, Token: h.token})
 	}
 	if !inLockDelay {
 		t.recordHoldTime(h, endTime, reason)
@@ -222,7 +222,7 @@ func (t *Table) startLockDelay(h *hold, reason EndReason, delayEnd time.Duration
 	for l := range h.locks {
 		if s := l.shared; s != nil {
 			s.unindexHold(h)
-			s.lastEnd = Ending{How: reason, Token: h.token}
+			s.lastEnd = HoldEnd{How: reason, Token: h.token}
 			t.touch(s)
 		}
 	}
@@ -254,7 +254,7 @@ func (t *Table) unindexLease(h *hold) {
 }
 
 // removeHold removes a hold from its locks and its session.
-func (t *Table) removeHold(h *hold, end Ending) {
+func (t *Table) removeHold(h *hold, end HoldEnd) {
 	if h.extra != nil {
 		t.unindexLease(h)
 		t.clearHolderState(h)

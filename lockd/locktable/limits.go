@@ -9,24 +9,24 @@ import (
 // Limits on the fields of commands. All limits in this file are part of the replicated behavior, so
 // changing one requires a new command version.
 const (
-	MaxNameLen        = locktypes.MaxNameLen  // maximum length of a lock name in bytes
-	MaxNames          = locktypes.MaxNames    // maximum number of names in one Acquire
-	MaxValueLen       = locktypes.MaxValueLen // maximum length of a value in bytes
-	MaxLockDelay      = time.Minute           // maximum lock-delay
-	MaxWait           = 30 * 24 * time.Hour   // maximum finite Acquire.Wait
-	MinLeaseTTL       = locktypes.MinLeaseTTL // minimum TTL of a lease
-	MaxLeaseTTL       = locktypes.MaxLeaseTTL // maximum TTL of a lease
-	MaxMinHold        = locktypes.MaxMinHold  // maximum of Acquire.MinHold
-	MaxSlots          = 1 << 20               // maximum number of slots of a lock
-	MaxSeen           = 64                    // maximum length of Request.Seen
-	MaxExpireSessions = 250                   // maximum number of sessions in one Expire
-	MinEmbargo        = time.Minute           // minimum of the default embargo after a restore
-	MaxPriority       = locktypes.MaxPriority // maximum of Acquire.Priority
-	MaxCount          = 1000                  // maximum of Acquire.Count
-	MaxByLen          = 256                   // maximum length of Break.By in bytes
-	MaxReasonLen      = 1024                  // maximum length of Break.Reason in bytes
-	MaxBreakGrace     = 24 * time.Hour        // maximum of Break.Grace
-	MaxAccountLen     = 64                    // maximum length of Account.Name in bytes
+	MaxNameLen        = locktypes.MaxNameLen   // maximum length of a lock name in bytes
+	MaxNames          = locktypes.MaxNames     // maximum number of names in one Acquire
+	MaxValueLen       = locktypes.MaxValueLen  // maximum length of a value in bytes
+	MaxLockDelay      = time.Minute            // maximum lock-delay
+	MaxWait           = 30 * 24 * time.Hour    // maximum finite Acquire.Wait
+	MinLeaseTTL       = locktypes.MinLeaseTTL  // minimum TTL of a lease
+	MaxLeaseTTL       = locktypes.MaxLeaseTTL  // maximum TTL of a lease
+	MinHoldLimit      = locktypes.MinHoldLimit // maximum of Acquire.MinHold
+	MaxSlots          = 1 << 20                // maximum number of slots of a lock
+	MaxAckedWaiters   = 64                     // maximum length of Request.Seen
+	MaxExpireSessions = 250                    // maximum number of sessions in one Expire
+	MinEmbargo        = time.Minute            // minimum of the default embargo after a restore
+	MaxPriority       = locktypes.MaxPriority  // maximum of Acquire.Priority
+	MaxRequestSlots   = 1000                   // maximum of Acquire.Count
+	MaxOperatorLen    = 256                    // maximum length of Break.By in bytes
+	MaxReasonLen      = 1024                   // maximum length of Break.Reason in bytes
+	MaxBreakGrace     = 24 * time.Hour         // maximum of Break.Grace
+	MaxAccountLen     = 64                     // maximum length of Account.Name in bytes
 )
 
 // MaxSeed is the maximum token seed. It keeps tokens below 2^53.

@@ -239,7 +239,7 @@ func (l *Loader) readHoldTail(h *hold, v byte, c *session.Cursor) error {
 
 // maxSlotNumber is the highest possible slot number. It exceeds MaxSlots because a request for more
 // slots than the limit can still be granted.
-const maxSlotNumber = MaxSlots + MaxCount
+const maxSlotNumber = MaxSlots + MaxRequestSlots
 
 func readHoldDetails(c *session.Cursor) *holdDetails {
 	s := &holdDetails{count: uint32(c.Uint(MaxSlots))}
@@ -252,7 +252,7 @@ func readHoldDetails(c *session.Cursor) *holdDetails {
 	s.parent, s.successor, s.successorSeq = c.Uint64(), c.Uint64(), c.Uint64()
 	if c.Bool() {
 		s.breakMark = &BreakMark{
-			By:     string(c.Bytes(MaxByLen)),
+			By:     string(c.Bytes(MaxOperatorLen)),
 			Reason: string(c.Bytes(MaxReasonLen)),
 			Grace:  c.Duration(),
 			At:     c.Duration(),
@@ -320,7 +320,7 @@ func (l *Loader) readLock(name string, c session.Cursor) (row, error) {
 		lock:        k,
 		floor:       c.Uint64(),
 		newestToken: c.Uint64(),
-		lastEnd:     Ending{How: readEndReason(&c), Token: c.Uint64()},
+		lastEnd:     HoldEnd{How: readEndReason(&c), Token: c.Uint64()},
 		deferredKey: c.Uint64(),
 		scanFrom:    scanFrom,
 	}
@@ -338,7 +338,7 @@ func (l *Loader) readTombstone(name string, c session.Cursor) (row, error) {
 	if err := readRecordVersion(&c); err != nil {
 		return nil, err
 	}
-	m := &tombstone{name: name, lastEnd: Ending{How: readEndReason(&c), Token: c.Uint64()}, key: c.Uint64()}
+	m := &tombstone{name: name, lastEnd: HoldEnd{How: readEndReason(&c), Token: c.Uint64()}, key: c.Uint64()}
 	if err := c.Close(); err != nil {
 		return nil, err
 	}

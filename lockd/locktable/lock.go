@@ -46,7 +46,7 @@ type sharedState struct {
 	// newestToken is the token of the last grant.
 	newestToken uint64
 	// lastEnd describes how the most recently ended hold ended.
-	lastEnd Ending
+	lastEnd HoldEnd
 	// deferredKey is the lock's key in Table.deferredLocks, or 0 if the lock has no deferred
 	// grants.
 	deferredKey uint64
@@ -306,7 +306,7 @@ func (l *lock) ensureShared(floor uint64) *sharedState {
 		if h := l.soleHold; h != nil {
 			l.shared.floor, l.shared.newestToken = h.token, h.token
 			if reason := h.extras().endReason; reason != NotEnded {
-				l.shared.lastEnd = Ending{How: reason, Token: h.token}
+				l.shared.lastEnd = HoldEnd{How: reason, Token: h.token}
 			}
 			l.soleHold = nil
 			l.add(h)

@@ -31,10 +31,10 @@ func (t *Table) NewestHolder(name string) uint64 {
 // Lease describes a valid lease and the request that acquired it.
 type Lease struct {
 	Holder
-	Count    int    // number of slots held in each lock; 1 in the other modes
-	Limit    uint32 // number of slots of the lock; 0 for a read-write lock
-	AnyLimit bool   // SetSlots has set Limit, so requests may specify any number of slots
-	Last     Ending // how the most recently ended hold on the lock ended
+	Count    int     // number of slots held in each lock; 1 in the other modes
+	Limit    uint32  // number of slots of the lock; 0 for a read-write lock
+	AnyLimit bool    // SetSlots has set Limit, so requests may specify any number of slots
+	Last     HoldEnd // how the most recently ended hold on the lock ended
 }
 
 // LeasesByID returns the valid leases on a lock with this ID, oldest first. Unlike [Table.Lock],
@@ -45,7 +45,7 @@ func (t *Table) LeasesByID(name string, id session.ID) []Lease {
 		return nil
 	}
 	var leases []Lease
-	add := func(h *hold, last Ending) {
+	add := func(h *hold, last HoldEnd) {
 		if h.extras().leaseID == id && t.isValid(h) {
 			leases = append(leases, Lease{
 				Holder: t.appendHolder(nil, l, h)[0], Count: h.slotCount(), Limit: l.limit,
@@ -54,7 +54,7 @@ func (t *Table) LeasesByID(name string, id session.ID) []Lease {
 		}
 	}
 	if l.shared == nil {
-		add(l.soleHold, Ending{})
+		add(l.soleHold, HoldEnd{})
 		return leases
 	}
 	for h := range l.shared.holders.all {

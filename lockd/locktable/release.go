@@ -247,11 +247,11 @@ func (t *Table) takeLease(cmd *TakeLease) Reply {
 	for _, l := range locks {
 		l.remove(oldLease)
 		if l.shared != nil {
-			l.shared.lastEnd = Ending{How: HandedOver, Token: oldLease.token}
+			l.shared.lastEnd = HoldEnd{How: HandedOver, Token: oldLease.token}
 		}
 	}
 	r := t.grant(nil, oldLease.owner, oldLease.mode, locks, x)
-	r.Previous = Ending{How: HandedOver, Token: oldLease.token}
+	r.Previous = HoldEnd{How: HandedOver, Token: oldLease.token}
 	return r
 }
 
@@ -275,6 +275,6 @@ func (t *Table) replayTakeover(cmd *TakeLease) Reply {
 	return Reply{
 		Code: Granted, Index: h.index, Token: h.token, Floor: t.floorOf(h, l),
 		Deadline: h.extra.expiresAt, Slot: h.slot,
-		Previous: Ending{How: HandedOver, Token: cmd.Token},
+		Previous: HoldEnd{How: HandedOver, Token: cmd.Token},
 	}
 }

@@ -57,7 +57,7 @@ const (
 	TooManyWaiters Code = 19
 	// TooManyRecords means that the session already has MaxRecordsPerName holds and waiters on this
 	// lock.
-	TooManyHere Code = 20
+	TooManyRecords Code = 20
 	// Ignored means that the command had no effect, usually because the leader created it in a
 	// different term than that of its entry.
 	Ignored Code = 21
@@ -89,7 +89,7 @@ const (
 )
 
 // HoldEnd describes how an earlier hold of a lock ended.
-type Ending = locktypes.Ending
+type HoldEnd = locktypes.HoldEnd
 
 // Reply is the result of one command. A retry gets the same reply, except for Ahead and Behind,
 // which describe the queues at one moment and are not stored.
@@ -119,7 +119,7 @@ type Reply struct {
 	// Previous describes how the lock's previous hold ended. It is set for a grant. For several
 	// names it has the most severe end reason. For example, Expired takes precedence over Closed,
 	// and Closed over Released.
-	Previous Ending
+	Previous HoldEnd
 }
 
 // EffectKind identifies the type of an [Effect].

@@ -407,7 +407,7 @@ func TestObsoleteLockCanChangeKind(t *testing.T) {
 	extraAcquire := &locktable.Acquire{
 		Request: req, Names: []string{"x"}, Mode: locktable.Slot, Limit: 5000, Owner: req.Seq,
 	}
-	fx.expect(fx.apply(extraAcquire).Reply.Code, locktable.TooManyHere)
+	fx.expect(fx.apply(extraAcquire).Reply.Code, locktable.TooManyRecords)
 	fx.expect(fx.acquire(nextSession, locktable.Exclusive, 0, "x").Code, locktable.WrongKind)
 	fx.table.Cut()
 	fx.apply(&locktable.Expire{Term: 1, Lives: expired})

@@ -76,10 +76,10 @@ func (c *Acquire) validate(version uint64) error {
 		return fmt.Errorf("delay: %v exceeds the maximum of %v", c.Delay, MaxLockDelay)
 	case c.Priority > MaxPriority:
 		return fmt.Errorf("priority: %d exceeds the maximum of %d", c.Priority, MaxPriority)
-	case c.Count > min(c.Limit, MaxCount):
-		return fmt.Errorf("count: %d exceeds the limit (%d) or the maximum of %d", c.Count, c.Limit, MaxCount)
-	case c.MinHold > MaxMinHold:
-		return fmt.Errorf("min_hold: %v exceeds the maximum of %v", c.MinHold, MaxMinHold)
+	case c.Count > min(c.Limit, MaxRequestSlots):
+		return fmt.Errorf("slot_count: %d exceeds the limit (%d) or the maximum of %d", c.Count, c.Limit, MaxRequestSlots)
+	case c.MinHold > MinHoldLimit:
+		return fmt.Errorf("min_hold: %v exceeds the maximum of %v", c.MinHold, MinHoldLimit)
 	case c.MinHold > 0 && isLease:
 		return errors.New("min_hold: a lease cannot have a minimum hold time")
 	case c.Reentrant && (len(c.Names) > 1 || isLease || isSlotMode):
@@ -133,7 +133,7 @@ func (c *Break) validate(uint64) error {
 	if err := validateName(c.Name); err != nil {
 		return fmt.Errorf("name: %w", err)
 	}
-	if err := validateText("by", c.By, MaxByLen); err != nil {
+	if err := validateText("operator", c.By, MaxOperatorLen); err != nil {
 		return err
 	}
 	return validateText("reason", c.Reason, MaxReasonLen)

@@ -82,7 +82,7 @@ type View struct {
 	Queue   int      // total number of waiters
 	Floor   uint64   // lowest token that a fenced resource should accept
 	Newest  uint64   // token of the last grant
-	Last    Ending   // how the most recently ended hold ended
+	Last    HoldEnd  // how the most recently ended hold ended
 }
 
 // Index returns the index and the term of the last applied entry.

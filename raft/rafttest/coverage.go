@@ -15,34 +15,34 @@ type Coverage map[string]int
 // These are the Coverage keys that a World records in addition to role changes. Their values are
 // part of the API and cannot change.
 const (
-	FaultCut        = "message stopped by a cut"
-	FaultLoss       = "message lost"
-	FaultDuplicate  = "message duplicated"
-	FaultReorder    = "message overtaken"
-	Relayed         = "message relayed"
-	RelayMissed     = "message sent directly after its relay failed"
-	CrashInWrite    = "crash in a write"
-	PowerCut        = "power cut"
-	FatalStop       = "node stopped by an error"
-	Compacted       = "log compacted"
-	Fetched         = "entries read for a peer"
-	AppliedFromDisk = "entries read to be applied"
-	SnapshotSent    = "snapshot sent"
-	SnapshotFailed  = "snapshot lost"
-	Installed       = "snapshot installed"
-	Transferred     = "transfer begun"
-	Retired         = "damaged log retired its node"
-	LearnerAdded    = "learner added"
-	LearnerRemoved  = "learner removed"
-	LearnerPromoted = "learner promoted"
-	VoterRemoved    = "voter removed"
-	VoterDemoted    = "voter demoted"
-	VoterReplaced   = "voter replaced"
-	EnteredJoint    = "joint configuration entered"
-	LeftJoint       = "joint configuration left"
-	StatelessLeader = "leader without state"
-	ReadOnLeader    = "read on a leader"
-	ReadOnFollower  = "read on another node"
+	FaultCut           = "message stopped by a cut"
+	FaultLoss          = "message lost"
+	FaultDuplicate     = "message duplicated"
+	FaultReorder       = "message overtaken"
+	Relayed            = "message relayed"
+	RelayMissed        = "message sent directly after its relay failed"
+	CrashInWrite       = "crash in a write"
+	PowerCut           = "power cut"
+	FatalStop          = "node stopped by an error"
+	Compacted          = "log compacted"
+	Fetched            = "entries read for a peer"
+	AppliedFromDisk    = "entries read to be applied"
+	SnapshotSent       = "snapshot sent"
+	SnapshotFailed     = "snapshot lost"
+	Installed          = "snapshot installed"
+	Transferred        = "transfer begun"
+	NodeDecommissioned = "damaged log retired its node"
+	LearnerAdded       = "learner added"
+	LearnerRemoved     = "learner removed"
+	LearnerPromoted    = "learner promoted"
+	VoterRemoved       = "voter removed"
+	VoterDemoted       = "voter demoted"
+	VoterReplaced      = "voter replaced"
+	EnteredJoint       = "joint configuration entered"
+	LeftJoint          = "joint configuration left"
+	StatelessLeader    = "leader without state"
+	ReadOnLeader       = "read on a leader"
+	ReadOnFollower     = "read on another node"
 )
 
 func (c Coverage) hit(key string) { c[key]++ }
@@ -69,7 +69,7 @@ func Expected() []string {
 		CrashInWrite,
 		PowerCut,
 		FatalStop,
-		Retired,
+		NodeDecommissioned,
 		CrashAfterWrite,
 		CrashAfterApply,
 		CrashAfterInstall,

@@ -108,8 +108,8 @@ func (s *Sim) start(n *Node) {
 	err := n.Start()
 	switch {
 	case err == nil:
-	case errors.Is(err, wal.ErrRetired) && n.store.corrupted:
-		s.World.coverage.hit(Retired)
+	case errors.Is(err, wal.ErrCorrupt) && n.store.corrupted:
+		s.World.coverage.hit(NodeDecommissioned)
 		n.decommissioned = true
 		s.replace(n, time.Second)
 	case n.store.diskFull:

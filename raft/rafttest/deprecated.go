@@ -2,6 +2,7 @@ package rafttest
 
 import (
 	"syscall"
+	"time"
 
 	"github.com/lockd/lockd/raft"
 )
@@ -17,6 +18,16 @@ type Founder = Bootstrapper
 //
 // Deprecated: Use MemStorage instead.
 type Ledger = MemStorage
+
+// FaultRot is the former name of [FaultBitRot].
+//
+// Deprecated: Use FaultBitRot instead.
+const FaultRot = FaultBitRot
+
+// FaultShortage is the former name of [FaultOutOfFDs].
+//
+// Deprecated: Use FaultOutOfFDs instead.
+const FaultShortage = FaultOutOfFDs
 
 // LedStateless is the former name of [StatelessLeader].
 //
@@ -48,6 +59,11 @@ const PlaceReceived = CrashAfterReceive
 // Deprecated: Use CrashAfterWrite instead.
 const PlaceWritten = CrashAfterWrite
 
+// Retired is the former name of [NodeDecommissioned].
+//
+// Deprecated: Use NodeDecommissioned instead.
+const Retired = NodeDecommissioned
+
 // DrawSwarm is the former name of [NewSwarm].
 //
 // Deprecated: Use NewSwarm instead.
@@ -69,6 +85,13 @@ func (s *Sim) Places() []*Node {
 	return s.Nodes()
 }
 
+// Retired is the former name of [Node.Decommissioned].
+//
+// Deprecated: Use Decommissioned instead.
+func (n *Node) Retired() bool {
+	return n.Decommissioned()
+}
+
 // SetFull is the former name of [Disk.SetCapacity].
 //
 // Deprecated: Use SetCapacity instead.
@@ -88,4 +111,11 @@ func (n *Node) Standing() raft.SoftState {
 // Deprecated: Use FailCalls instead.
 func (d *Disk) Starve(n, calls int, err syscall.Errno) {
 	d.FailCalls(n, calls, err)
+}
+
+// When is the former name of [Node.WorldTimeAt].
+//
+// Deprecated: Use WorldTimeAt instead.
+func (n *Node) When(t time.Duration) time.Duration {
+	return n.WorldTimeAt(t)
 }

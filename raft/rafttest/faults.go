@@ -28,11 +28,11 @@ var faults = []fault{
 	{FaultStall, (*Sim).stallDisk},
 	{FaultSync, (*Sim).failSync},
 	{FaultFull, (*Sim).fillDisk},
-	{FaultRot, (*Sim).corruptLog},
+	{FaultBitRot, (*Sim).corruptLog},
 	{FaultWipe, (*Sim).wipe},
 	{FaultStateLost, (*Sim).loseState},
 	{FaultTransfer, (*Sim).transfer},
-	{FaultShortage, (*Sim).exhaustDescriptors},
+	{FaultOutOfFDs, (*Sim).exhaustDescriptors},
 }
 
 // These are the fault names, used as keys in Swarm.Faults and Coverage. FaultHint is controlled by
@@ -50,11 +50,11 @@ const (
 	FaultStall     = "fault: disk stalls"
 	FaultSync      = "fault: sync fails"
 	FaultFull      = "fault: disk full, and room again"
-	FaultRot       = "fault: bit rot in the log"
+	FaultBitRot    = "fault: bit rot in the log"
 	FaultWipe      = "fault: directory wiped"
 	FaultStateLost = "fault: state thrown away"
 	FaultTransfer  = "fault: transfer of leadership"
-	FaultShortage  = "fault: no descriptors for a while"
+	FaultOutOfFDs  = "fault: no descriptors for a while"
 	FaultHint      = "fault: groundless hint"
 )
 

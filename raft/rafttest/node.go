@@ -105,7 +105,7 @@ func (n *Node) Paused() bool { return n.paused }
 
 // Decommissioned reports whether the node is permanently stopped because its log was corrupt or
 // wiped.
-func (n *Node) Retired() bool { return n.decommissioned }
+func (n *Node) Decommissioned() bool { return n.decommissioned }
 
 // IsLeader reports whether the node is in the leader role. It may be a stale leader.
 func (n *Node) IsLeader() bool { return n.engine != nil && n.softState.Role == raft.Leader }
@@ -120,7 +120,7 @@ func (n *Node) Clock() time.Duration { return n.clock.read(n.world.now) }
 
 // WorldTimeAt returns a World time, no earlier than now, at which the node's clock reads at least
 // t.
-func (n *Node) When(t time.Duration) time.Duration { return n.clock.worldTimeAt(n.world.now, t) }
+func (n *Node) WorldTimeAt(t time.Duration) time.Duration { return n.clock.worldTimeAt(n.world.now, t) }
 
 // After schedules f to run in the node's process after d. If the process exits first, f is dropped.
 // If the process is paused, f runs when it resumes.
@@ -243,7 +243,7 @@ func (n *Node) relay(now time.Duration, ms []raft.Message) []raft.Message {
 	local, forward := n.router.Receive(now, ms)
 	n.world.net.send(forward)
 	if at, ok := n.router.Deadline(); ok {
-		n.after(max(n.When(at)-n.world.now, 0), "relay flush", func() { n.world.net.send(n.router.Wake(n.Clock())) })
+		n.after(max(n.WorldTimeAt(at)-n.world.now, 0), "relay flush", func() { n.world.net.send(n.router.Wake(n.Clock())) })
 	}
 	return local
 }
@@ -336,7 +336,7 @@ func (n *Node) Transfer(to raft.PeerID) {
 
 // Suspect sends the node a hint that peer has failed.
 func (n *Node) Suspect(peer raft.PeerID) {
-	n.call("suspect", func(e *raft.Engine, now time.Duration) { e.Suspect(now, peer, raft.CauseConnection) })
+	n.call("suspect", func(e *raft.Engine, now time.Duration) { e.Suspect(now, peer, raft.CauseConnectionLost) })
 }
 
 // Pause suspends the process like SIGSTOP. Its clock keeps running, and its inputs are queued.

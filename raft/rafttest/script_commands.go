@@ -92,7 +92,7 @@ func (w *scriptWorld) suspect(a scriptArgs) error {
 	if err != nil {
 		return err
 	}
-	n.engine.Suspect(n.now(), peer, raft.CauseConnection)
+	n.engine.Suspect(n.now(), peer, raft.CauseConnectionLost)
 	n.runUntilIdle()
 	return nil
 }

@@ -88,7 +88,7 @@ func (s *store) bootstrapFromState(meta raft.SnapshotMeta) error {
 func (s *store) open() (raft.State, error) {
 	if s.disk == nil {
 		if s.corrupted {
-			return raft.State{}, fmt.Errorf("rafttest: %w", wal.ErrRetired)
+			return raft.State{}, fmt.Errorf("rafttest: %w", wal.ErrCorrupt)
 		}
 		return s.mem.Load()
 	}
@@ -171,7 +171,7 @@ func (s *store) write(ws []raft.Write) error {
 		case s.diskFull:
 			return fmt.Errorf("rafttest: %w", raft.ErrDiskFull)
 		case s.outOfFDs:
-			return fmt.Errorf("rafttest: %w", raft.ErrShortage)
+			return fmt.Errorf("rafttest: %w", raft.ErrResourceExhausted)
 		}
 		return s.mem.Write(ws)
 	}
@@ -181,7 +181,7 @@ func (s *store) write(ws []raft.Write) error {
 			s.syncFailPending, s.interruptedWrites = false, ws
 			return err
 		}
-		expected := s.diskFull && errors.Is(err, raft.ErrDiskFull) || s.outOfFDs && errors.Is(err, raft.ErrShortage)
+		expected := s.diskFull && errors.Is(err, raft.ErrDiskFull) || s.outOfFDs && errors.Is(err, raft.ErrResourceExhausted)
 		if !expected {
 			s.node.world.Fail("%v cannot write its log: %v", s.node, err)
 		}

@@ -154,7 +154,7 @@ func readEvent(n *Node) string {
 // expectedErrors lists the request errors that a large set of seeds must produce. A
 // *raft.NotLeaderError is not counted.
 var expectedErrors = []error{
-	raft.ErrUnknown, raft.ErrTransferring, raft.ErrTermMismatch, raft.ErrNoState, raft.ErrDiskFull, raft.ErrShortage,
+	raft.ErrUnknown, raft.ErrTransferring, raft.ErrTermMismatch, raft.ErrNoState, raft.ErrDiskFull, raft.ErrResourceExhausted,
 	raft.ErrConfigChanged, raft.ErrConfigPending, raft.ErrNotCaughtUp,
 }
 

@@ -11,6 +11,41 @@ import (
 // Deprecated: Use Caller instead.
 type Asker = Caller
 
+// DeclinedError is the former name of [HandlerError].
+//
+// Deprecated: Use HandlerError instead.
+type DeclinedError = HandlerError
+
+// RefusedError is the former name of [HandshakeError].
+//
+// Deprecated: Use HandshakeError instead.
+type RefusedError = HandshakeError
+
+// RejectedError is the former name of [SnapshotRejectedError].
+//
+// Deprecated: Use SnapshotRejectedError instead.
+type RejectedError = SnapshotRejectedError
+
+// CodeBad is the former name of [CodeBadHello].
+//
+// Deprecated: Use CodeBadHello instead.
+const CodeBad = CodeBadHello
+
+// CodeCluster is the former name of [CodeClusterMismatch].
+//
+// Deprecated: Use CodeClusterMismatch instead.
+const CodeCluster = CodeClusterMismatch
+
+// CodeIdentity is the former name of [CodeIdentityMismatch].
+//
+// Deprecated: Use CodeIdentityMismatch instead.
+const CodeIdentity = CodeIdentityMismatch
+
+// CodeVersion is the former name of [CodeVersionMismatch].
+//
+// Deprecated: Use CodeVersionMismatch instead.
+const CodeVersion = CodeVersionMismatch
+
 // MaxAskBytes is the former name of [MaxCallBytes].
 //
 // Deprecated: Use MaxCallBytes instead.

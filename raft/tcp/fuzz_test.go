@@ -49,7 +49,7 @@ func FuzzHandshake(f *testing.F) {
 	h := hello{kind: connMessages, cluster: testCluster, from: peerA, to: peerB, bootID: 1, address: "host:7401"}
 	f.Add(h.encode())
 	resp := helloResponse{
-		code:     CodeCluster,
+		code:     CodeClusterMismatch,
 		reason:   "reason",
 		identity: Identity{Cluster: testCluster, ID: peerB, Status: Status{Detail: []byte("x")}},
 	}

@@ -43,16 +43,16 @@ type Code uint8
 
 // Code values are part of the wire protocol.
 const (
-	codeOK       Code = 0
-	CodeVersion  Code = 1 // the protocol versions differ
-	CodeCluster  Code = 2 // the nodes belong to different clusters
-	CodeIdentity Code = 3 // the listener is not the expected peer
-	CodeClone    Code = 4 // another process with the same PeerID is running
-	CodeNotReady Code = 5 // the node has not been started
-	CodeBusy     Code = 6 // too many connections
-	CodeBad      Code = 7 // the hello is malformed
-	CodeTLS      Code = 8 // the TLS settings or certificates are incompatible
-	numCodes          = 9
+	codeOK               Code = 0
+	CodeVersionMismatch  Code = 1 // the protocol versions differ
+	CodeClusterMismatch  Code = 2 // the nodes belong to different clusters
+	CodeIdentityMismatch Code = 3 // the listener is not the expected peer
+	CodeClone            Code = 4 // another process with the same PeerID is running
+	CodeNotReady         Code = 5 // the node has not been started
+	CodeBusy             Code = 6 // too many connections
+	CodeBadHello         Code = 7 // the hello is malformed
+	CodeTLSMismatch      Code = 8 // the TLS settings or certificates are incompatible
+	numCodes                  = 9
 )
 
 // logLevel returns the level at which to log a rejection. CodeNotReady is normal while a cluster is
@@ -65,7 +65,7 @@ func (c Code) logLevel() slog.Level {
 }
 
 // HandshakeError reports that either side rejected a connection during the handshake.
-type RefusedError struct {
+type HandshakeError struct {
 	Code   Code
 	Reason string
 	// Remote is the address of the node that rejected the connection.
@@ -74,12 +74,12 @@ type RefusedError struct {
 	By Identity
 }
 
-func (r *RefusedError) Error() string {
+func (r *HandshakeError) Error() string {
 	return fmt.Sprintf("raft/tcp: connection rejected by %s: %s", r.Remote, r.Reason)
 }
 
-func handshakeErrorf(code Code, format string, args ...any) *RefusedError {
-	return &RefusedError{Code: code, Reason: fmt.Sprintf(format, args...)}
+func handshakeErrorf(code Code, format string, args ...any) *HandshakeError {
+	return &HandshakeError{Code: code, Reason: fmt.Sprintf(format, args...)}
 }
 
 // errBadHandshake is wrapped by errors that report a malformed handshake.
@@ -179,7 +179,7 @@ func readHandshake(r io.Reader, limit int) ([]byte, error) {
 	v, n := c.u16(), int(c.u16())
 	if v != version {
 		_, _ = io.CopyN(io.Discard, r, int64(n))
-		return nil, handshakeErrorf(CodeVersion, "unsupported protocol version %d, want %d", v, version)
+		return nil, handshakeErrorf(CodeVersionMismatch, "unsupported protocol version %d, want %d", v, version)
 	}
 	if n > limit {
 		return nil, fmt.Errorf("%w: size %d exceeds the maximum of %d bytes", errBadHandshake, n, limit)
@@ -333,7 +333,7 @@ func (t *Transport) exchangeHello(pc *peerConn, h hello) (Identity, error) {
 	}
 	remote := pc.socket.RemoteAddr().String()
 	body, err := readHandshake(pc, maxResponseBytes)
-	if rejection, ok := errors.AsType[*RefusedError](err); ok {
+	if rejection, ok := errors.AsType[*HandshakeError](err); ok {
 		rejection.Remote = remote
 		return Identity{}, rejection
 	}
@@ -345,10 +345,10 @@ func (t *Transport) exchangeHello(pc *peerConn, h hello) (Identity, error) {
 	case err != nil:
 		return Identity{}, fmt.Errorf("%w: %w", raft.ErrUnreachable, err)
 	case resp.code != codeOK:
-		return resp.identity, &RefusedError{Code: resp.code, Reason: resp.reason, Remote: remote, By: resp.identity}
+		return resp.identity, &HandshakeError{Code: resp.code, Reason: resp.reason, Remote: remote, By: resp.identity}
 	case h.kind < connProbe && (resp.identity.Cluster != t.opts.Cluster || resp.identity.ID != h.to):
-		return resp.identity, &RefusedError{
-			CodeIdentity,
+		return resp.identity, &HandshakeError{
+			CodeIdentityMismatch,
 			fmt.Sprintf("unexpected node %v of cluster %x", resp.identity.ID, resp.identity.Cluster),
 			remote,
 			resp.identity,

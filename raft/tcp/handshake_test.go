@@ -48,22 +48,22 @@ func TestHandshakeRejectsMismatch(t *testing.T) {
 		raw   []byte
 		want  Code
 	}{
-		{"cluster", hello{connMessages, otherCluster, peerA, peerB, 1, ""}, nil, CodeCluster},
+		{"cluster", hello{connMessages, otherCluster, peerA, peerB, 1, ""}, nil, CodeClusterMismatch},
 		{
 			"incarnation",
 			hello{connMessages, testCluster, peerA, raft.PeerID{Node: 2, Incarnation: 0xbad}, 1, ""},
 			nil,
-			CodeIdentity,
+			CodeIdentityMismatch,
 		},
 		{
 			"node",
 			hello{connMessages, testCluster, peerA, raft.PeerID{Node: 3, Incarnation: 0xb}, 1, ""},
 			nil,
-			CodeIdentity,
+			CodeIdentityMismatch,
 		},
-		{"no sender", hello{connMessages, testCluster, raft.PeerID{}, peerB, 1, ""}, nil, CodeBad},
-		{"snapshot from another cluster", hello{connSnapshot, otherCluster, peerA, peerB, 1, ""}, nil, CodeCluster},
-		{"version", hello{}, otherVersion, CodeVersion},
+		{"no sender", hello{connMessages, testCluster, raft.PeerID{}, peerB, 1, ""}, nil, CodeBadHello},
+		{"snapshot from another cluster", hello{connSnapshot, otherCluster, peerA, peerB, 1, ""}, nil, CodeClusterMismatch},
+		{"version", hello{}, otherVersion, CodeVersionMismatch},
 		{"valid", hello{connMessages, testCluster, peerA, peerB, 1, ""}, nil, codeOK},
 	}
 	for _, test := range tests {
@@ -117,7 +117,7 @@ func TestMisdirectedDialerIsReported(t *testing.T) {
 				net := newPipeNet()
 				var got []Caller
 				b := net.open(t, peerB,
-					func(o *Options) { o.Events.Expected = func(a Caller) { got = append(got, a) } })
+					func(o *Options) { o.Events.Misdirected = func(a Caller) { got = append(got, a) } })
 				conn, _ := rawHandshake(t, net, b.peer.Address, test.hello.encode())
 				_ = conn.Close()
 				closeAll(t, b)
@@ -148,7 +148,7 @@ func TestOldIncarnationIsRejected(t *testing.T) {
 		if n := a.countLogLines("cannot reach peer", reason); n < 1 || n > 3 {
 			t.Errorf("dialer logged the rejection %d times in a minute, want 1 to 3:\n%s", n, a.log.String())
 		}
-		if _, rejections := a.events(); len(rejections) == 0 || rejections[0].Code != CodeIdentity ||
+		if _, rejections := a.events(); len(rejections) == 0 || rejections[0].Code != CodeIdentityMismatch ||
 			rejections[0].By.ID != wiped.peer.ID {
 			t.Errorf("got Refused events %+v, want CodeIdentityMismatch from the new incarnation", rejections)
 		}
@@ -207,7 +207,7 @@ func TestCloneOfListenerIsRejected(t *testing.T) {
 		_ = conn.Close()
 		conn, got = rawHandshake(t, net, a.peer.Address,
 			(&hello{connMessages, testCluster, peerA, peerA, a.opts.Boot, ""}).encode())
-		if clones, _ := a.events(); got.code != CodeIdentity || len(clones) != 1 {
+		if clones, _ := a.events(); got.code != CodeIdentityMismatch || len(clones) != 1 {
 			t.Errorf("same boot ID: got code %d (%s) and Clone events %+v, want CodeIdentityMismatch and no new event",
 				got.code, got.reason, clones)
 		}

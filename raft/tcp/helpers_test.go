@@ -116,7 +116,7 @@ type node struct {
 	received   []raft.Message
 	hints      []timestamped[raft.Hint]
 	clones     []Clone
-	rejections []RefusedError
+	rejections []HandshakeError
 	log        bytes.Buffer
 }
 
@@ -142,7 +142,7 @@ func (n *pipeNet) open(t *testing.T, id raft.PeerID, configure func(*Options)) *
 		Logger: slog.New(slog.NewTextHandler(nd, nil)),
 		Events: Events{
 			Clone:   func(c Clone) { nd.withLock(func() { nd.clones = append(nd.clones, c) }) },
-			Refused: func(r RefusedError) { nd.withLock(func() { nd.rejections = append(nd.rejections, r) }) },
+			Refused: func(r HandshakeError) { nd.withLock(func() { nd.rejections = append(nd.rejections, r) }) },
 		},
 	}
 	if configure != nil {
@@ -215,7 +215,7 @@ func (nd *node) receivedHints() []timestamped[raft.Hint] {
 }
 
 // events returns the recorded Clone and Refused events.
-func (nd *node) events() ([]Clone, []RefusedError) {
+func (nd *node) events() ([]Clone, []HandshakeError) {
 	synctest.Wait()
 	nd.mu.Lock()
 	defer nd.mu.Unlock()

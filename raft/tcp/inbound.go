@@ -82,9 +82,9 @@ func (t *Transport) serve(ctx context.Context, conn net.Conn) {
 	c, h, err := t.acceptHandshake(ctx, pc)
 	<-t.handshakeSem
 	if err != nil {
-		var rejection *RefusedError
+		var rejection *HandshakeError
 		if !errors.As(err, &rejection) {
-			rejection = handshakeErrorf(CodeBad, "%v", err)
+			rejection = handshakeErrorf(CodeBadHello, "%v", err)
 		}
 		if ctx.Err() == nil {
 			t.logRejection(ctx, conn, h, rejection)
@@ -128,7 +128,7 @@ func linger(pc *peerConn) {
 	_, _ = io.CopyN(io.Discard, pc.socket, maxLingerBytes)
 }
 
-func (t *Transport) logRejection(ctx context.Context, conn net.Conn, h hello, r *RefusedError) {
+func (t *Transport) logRejection(ctx context.Context, conn net.Conn, h hello, r *HandshakeError) {
 	t.stats.rejected.Add(1)
 	if suppressed, ok := t.rejectionLimiters.allow(r.Code, time.Now()); ok {
 		t.log.Log(ctx, r.Code.logLevel(), "rejected connection",
@@ -153,7 +153,7 @@ func (t *Transport) acceptHandshake(ctx context.Context, pc *peerConn) (*inbound
 		peerConn: pc, peer: h.from, bootID: h.bootID, address: h.address,
 		pong: make(chan struct{}, 1), done: make(chan struct{}),
 	}
-	var rejection *RefusedError
+	var rejection *HandshakeError
 	if err != nil && !errors.As(err, &rejection) {
 		return nil, h, err
 	}
@@ -181,7 +181,7 @@ func (t *Transport) acceptHandshake(ctx context.Context, pc *peerConn) (*inbound
 
 // checkHello validates h and registers the connection. It returns nil if h is accepted. The reason
 // for a rejection is sent to the dialer.
-func (t *Transport) checkHello(ctx context.Context, h hello, c *inboundConn) *RefusedError {
+func (t *Transport) checkHello(ctx context.Context, h hello, c *inboundConn) *HandshakeError {
 	switch {
 	case h.kind == connProbe:
 		return nil
@@ -189,16 +189,16 @@ func (t *Transport) checkHello(ctx context.Context, h hello, c *inboundConn) *Re
 		return t.admitRPC()
 	case h.cluster != t.opts.Cluster:
 		t.reportMisdirected(h)
-		return handshakeErrorf(CodeCluster, "wrong cluster: dialed %x, but reached %x", h.cluster, t.opts.Cluster)
+		return handshakeErrorf(CodeClusterMismatch, "wrong cluster: dialed %x, but reached %x", h.cluster, t.opts.Cluster)
 	case h.to != t.opts.Self:
 		t.reportMisdirected(h)
-		return handshakeErrorf(CodeIdentity, "wrong peer: dialed %v, but reached %v", h.to, t.opts.Self)
+		return handshakeErrorf(CodeIdentityMismatch, "wrong peer: dialed %v, but reached %v", h.to, t.opts.Self)
 	case h.from == t.opts.Self && h.bootID == t.opts.Boot:
-		return handshakeErrorf(CodeIdentity, "node %v has dialed itself", h.from)
+		return handshakeErrorf(CodeIdentityMismatch, "node %v has dialed itself", h.from)
 	case h.from == t.opts.Self:
 		return t.rejectClone(c, t.opts.Boot)
 	case h.from.Node == 0:
-		return handshakeErrorf(CodeBad, "hello has no sender ID")
+		return handshakeErrorf(CodeBadHello, "hello has no sender ID")
 	case t.currentHandler() == nil:
 		return handshakeErrorf(CodeNotReady, "node %v has not been started yet", t.opts.Self)
 	case h.kind == connSnapshot:
@@ -209,12 +209,12 @@ func (t *Transport) checkHello(ctx context.Context, h hello, c *inboundConn) *Re
 
 // reportMisdirected reports a dialer that expects a different node at this address.
 func (t *Transport) reportMisdirected(h hello) {
-	if h.kind == connMessages && t.opts.Events.Expected != nil {
-		t.opts.Events.Expected(Caller{Cluster: h.cluster, ID: h.from, Address: h.address})
+	if h.kind == connMessages && t.opts.Events.Misdirected != nil {
+		t.opts.Events.Misdirected(Caller{Cluster: h.cluster, ID: h.from, Address: h.address})
 	}
 }
 
-func (t *Transport) admitSnapshot(h hello) *RefusedError {
+func (t *Transport) admitSnapshot(h hello) *HandshakeError {
 	t.mu.RLock()
 	c := t.inboundConns[h.from]
 	t.mu.RUnlock()
@@ -229,7 +229,7 @@ func (t *Transport) admitSnapshot(h hello) *RefusedError {
 	}
 }
 
-func (t *Transport) admitRPC() *RefusedError {
+func (t *Transport) admitRPC() *HandshakeError {
 	if t.opts.Answer == nil {
 		return handshakeErrorf(CodeNotReady, "node %v has no RPC handler", t.opts.Self)
 	}
@@ -245,7 +245,7 @@ func (t *Transport) admitRPC() *RefusedError {
 // a different boot ID, admitPeer pings that older connection. If there is no response, the peer has
 // restarted, and c replaces the older connection. If there is a response, two processes are running
 // on copies of one data directory, and c is rejected.
-func (t *Transport) admitPeer(ctx context.Context, c *inboundConn) *RefusedError {
+func (t *Transport) admitPeer(ctx context.Context, c *inboundConn) *HandshakeError {
 	for {
 		existing, rejection := t.register(c)
 		if existing == nil {
@@ -259,7 +259,7 @@ func (t *Transport) admitPeer(ctx context.Context, c *inboundConn) *RefusedError
 	}
 }
 
-func (t *Transport) rejectClone(c *inboundConn, bootID uint64) *RefusedError {
+func (t *Transport) rejectClone(c *inboundConn, bootID uint64) *HandshakeError {
 	if t.opts.Events.Clone != nil {
 		t.opts.Events.Clone(Clone{Peer: c.peer, Boot: bootID, Second: c.bootID, Remote: c.socket.RemoteAddr().String()})
 	}
@@ -270,7 +270,7 @@ func (t *Transport) rejectClone(c *inboundConn, bootID uint64) *RefusedError {
 
 // register adds c to t.inboundConns. If a different process with the same PeerID is connected,
 // register returns that connection instead.
-func (t *Transport) register(c *inboundConn) (existing *inboundConn, rejection *RefusedError) {
+func (t *Transport) register(c *inboundConn) (existing *inboundConn, rejection *HandshakeError) {
 	var replaced *inboundConn
 	t.mu.Lock()
 	defer func() {

@@ -99,11 +99,11 @@ type Events struct {
 	Clone func(Clone)
 	// Refused is called when a peer rejects a message connection from this node. CodeClone means
 	// that the peer considers this node a copy of another running process.
-	Refused func(RefusedError)
+	Refused func(HandshakeError)
 	// Misdirected is called for each inbound message connection that is rejected because the dialer
 	// expects another cluster or another peer at this address. The argument identifies the dialer.
 	// It may be called before Start. Snapshots, probes and RPCs do not trigger it.
-	Expected func(Caller)
+	Misdirected func(Caller)
 }
 
 // Clone describes two processes that have the same PeerID.

@@ -197,14 +197,14 @@ func (ps *peerSender) reportDialError(ctx context.Context, err error) {
 		return
 	}
 	code := codeOK
-	if rejection, ok := errors.AsType[*RefusedError](err); ok {
+	if rejection, ok := errors.AsType[*HandshakeError](err); ok {
 		code = rejection.Code
 		if ps.t.opts.Events.Refused != nil {
 			ps.t.opts.Events.Refused(*rejection)
 		}
 	}
 	if _, ok := errors.AsType[*TLSError](err); ok {
-		code = CodeTLS
+		code = CodeTLSMismatch
 	}
 	if suppressed, ok := ps.logLimiter.allow(code, time.Now()); ok {
 		ps.log.Log(ctx, code.logLevel(), "cannot reach peer", "error", err.Error(), "more_like_this", suppressed)

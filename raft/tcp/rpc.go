@@ -35,9 +35,9 @@ type Caller struct {
 
 // HandlerError is returned by [Transport.Call] when the RPC handler of the remote node returns an
 // error.
-type DeclinedError struct{ Reason string }
+type HandlerError struct{ Reason string }
 
-func (e *DeclinedError) Error() string { return e.Reason }
+func (e *HandlerError) Error() string { return e.Reason }
 
 // Call sends an opaque request to the node at address, which may belong to any cluster, and returns
 // the response from that node's Options.Answer. Neither side needs to be started. Call blocks until
@@ -64,7 +64,7 @@ func (t *Transport) Call(ctx context.Context, address string, req []byte) ([]byt
 	if cause := context.Cause(ctx); cause != nil {
 		err = cause
 	}
-	if _, isHandlerErr := errors.AsType[*DeclinedError](err); !isHandlerErr {
+	if _, isHandlerErr := errors.AsType[*HandlerError](err); !isHandlerErr {
 		err = fmt.Errorf("%w: %w", raft.ErrUnreachable, err)
 	}
 	return nil, fmt.Errorf("call %s: %w", address, err)
@@ -80,7 +80,7 @@ func roundTrip(pc *peerConn, req []byte) ([]byte, error) {
 	}
 	body := append([]byte(nil), f.body...)
 	if f.kind == frameError {
-		return nil, &DeclinedError{Reason: string(body)}
+		return nil, &HandlerError{Reason: string(body)}
 	}
 	if f.kind == frameResponse {
 		return body, nil

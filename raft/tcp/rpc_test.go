@@ -40,7 +40,7 @@ func TestCall(t *testing.T) {
 			}
 		}
 		_, err := a.Call(t.Context(), b.peer.Address, []byte("no"))
-		if handlerErr, ok := errors.AsType[*DeclinedError](err); !ok || handlerErr.Reason != "handler failed" ||
+		if handlerErr, ok := errors.AsType[*HandlerError](err); !ok || handlerErr.Reason != "handler failed" ||
 			errors.Is(err, raft.ErrUnreachable) {
 			t.Errorf("handler error: got %v, want a HandlerError with the handler's text", err)
 		}
@@ -62,7 +62,7 @@ func TestCall(t *testing.T) {
 }
 
 func hasRejectionCode(err error, code Code) bool {
-	r, ok := errors.AsType[*RefusedError](err)
+	r, ok := errors.AsType[*HandshakeError](err)
 	return ok && r.Code == code
 }
 

@@ -17,12 +17,12 @@ import (
 var errSnapshotSource = errors.New("raft/tcp: cannot read outgoing snapshot")
 
 // SnapshotRejectedError reports that the receiver rejected a snapshot.
-type RejectedError struct {
+type SnapshotRejectedError struct {
 	Peer   raft.PeerID
 	Reason string
 }
 
-func (e *RejectedError) Error() string {
+func (e *SnapshotRejectedError) Error() string {
 	return fmt.Sprintf("raft/tcp: snapshot rejected by node %v: %s", e.Peer, e.Reason)
 }
 
@@ -129,7 +129,7 @@ func readResult(in io.Reader, from raft.PeerID) error {
 		case f.kind == frameResult && len(f.body) == 1 && f.body[0] == 0:
 			return nil
 		case f.kind == frameResult && len(f.body) > 0 && f.body[0] == 1:
-			return &RejectedError{from, string(f.body[1:])}
+			return &SnapshotRejectedError{from, string(f.body[1:])}
 		default:
 			return fmt.Errorf("%w: invalid snapshot result (type %d, %d bytes)", errFrame, f.kind, len(f.body))
 		}

@@ -284,7 +284,7 @@ func TestSnapshotReceiverMustReadAll(t *testing.T) {
 			_, err := io.CopyN(io.Discard, r, 1000)
 			return err
 		}
-		var rejected *RejectedError
+		var rejected *SnapshotRejectedError
 		err := a.SendSnapshot(t.Context(), testHeader, bytes.NewReader(randomBytes(1001)))
 		if !errors.As(err, &rejected) || !strings.Contains(rejected.Reason, "read only the first 1000 bytes") {
 			t.Errorf("got error %v, want a SnapshotRejectedError at byte 1000", err)
@@ -335,7 +335,7 @@ func TestConcurrentSnapshotLimit(t *testing.T) {
 			go func() { errc <- a.SendSnapshot(ctx, testHeader, &slowReader{time.Hour, zeroReader{}}) }()
 		}
 		synctest.Wait()
-		var rejection *RefusedError
+		var rejection *HandshakeError
 		if err := a.SendSnapshot(ctx, testHeader, zeroReader{}); !errors.As(err, &rejection) ||
 			rejection.Code != CodeBusy {
 			t.Errorf("got error %v, want CodeBusy", err)

@@ -73,7 +73,7 @@ func (e *TLSError) Closed() bool { return e.Reason == reasonClosed }
 
 // inboundMismatch records a mismatch on an accepted connection. An empty address is replaced by the
 // remote host.
-func (t *Transport) inboundMismatch(pc *peerConn, address, reason string, cause error) *RefusedError {
+func (t *Transport) inboundMismatch(pc *peerConn, address, reason string, cause error) *HandshakeError {
 	if address == "" {
 		address = pc.socket.RemoteAddr().String()
 		if host, _, err := net.SplitHostPort(address); err == nil {
@@ -81,7 +81,7 @@ func (t *Transport) inboundMismatch(pc *peerConn, address, reason string, cause 
 		}
 	}
 	e := t.opts.Mismatches.add(&TLSError{Address: address, Inbound: true, Reason: reason, Err: cause})
-	return handshakeErrorf(CodeTLS, "%v", e)
+	return handshakeErrorf(CodeTLSMismatch, "%v", e)
 }
 
 // replayConn is a connection whose first bytes were already read from the socket.
@@ -141,7 +141,7 @@ func (t *Transport) rejectTLS(pc *peerConn, r io.Reader) error {
 		return noEOF(err)
 	}
 	rejection := t.inboundMismatch(pc, "", reasonPeerTLS, nil)
-	resp := helloResponse{code: CodeTLS, reason: "this node does not use TLS"}
+	resp := helloResponse{code: CodeTLSMismatch, reason: "this node does not use TLS"}
 	_, _ = pc.Write(resp.encode()) // the connection is rejected either way
 	return rejection
 }
@@ -158,7 +158,7 @@ func (t *Transport) rejectPlaintext(pc *peerConn, r io.Reader) error {
 		return err
 	}
 	rejection := t.inboundMismatch(pc, t.addressOf(h.from), reasonDialsPlaintext, nil)
-	resp := helloResponse{code: CodeTLS, reason: "this node requires TLS"}
+	resp := helloResponse{code: CodeTLSMismatch, reason: "this node requires TLS"}
 	_, _ = pc.Write(resp.encode()) // the connection is rejected either way
 	return rejection
 }
@@ -185,7 +185,7 @@ func (t *Transport) dialHandshake(pc *peerConn, address string, h hello) (Identi
 		}
 	}
 	identity, err := t.exchangeHello(pc, h)
-	if rejection, ok := errors.AsType[*RefusedError](err); ok && rejection.Code == CodeTLS {
+	if rejection, ok := errors.AsType[*HandshakeError](err); ok && rejection.Code == CodeTLSMismatch {
 		return failHandshake(reasonRequiresTLS, nil)
 	}
 	// In TLS 1.3 the server verifies the dialer's certificate after the dialer's handshake ends.

@@ -190,7 +190,7 @@ func TestPlaintextDialerReceivesNoIdentity(t *testing.T) {
 		probe := hello{kind: connProbe, cluster: testCluster, from: peerA, bootID: 1}
 		conn, resp := rawHandshake(t, network, b.peer.Address, probe.encode())
 		_ = conn.Close()
-		if resp.code != CodeTLS || resp.identity.Cluster != [16]byte{} || !resp.identity.ID.IsZero() ||
+		if resp.code != CodeTLSMismatch || resp.identity.Cluster != [16]byte{} || !resp.identity.ID.IsZero() ||
 			resp.identity.Boot != 0 {
 			t.Errorf("response = %+v, want CodeTLSMismatch and no identity", resp)
 		}

@@ -121,9 +121,9 @@ func TestBitFlipDisablesLog(t *testing.T) {
 				}
 				numCorrupt++
 				flipBit(t, disk, name, off)
-				requireErrorIs(t, "open after restoring the bit", flipped.open(), wal.ErrRetired)
+				requireErrorIs(t, "open after restoring the bit", flipped.open(), wal.ErrCorrupt)
 				_, exists, err := wal.Inspect(disk)
-				requireErrorIs(t, "inspect", err, wal.ErrRetired)
+				requireErrorIs(t, "inspect", err, wal.ErrCorrupt)
 				_, err = wal.Create(flipped.options())
 				requireErrorIs(t, "create", err, wal.ErrExists)
 				if !exists {
@@ -157,7 +157,7 @@ func TestCorruptErrorIsActionable(t *testing.T) {
 	firstErr := r.open()
 	secondErr := r.open()
 	for _, err := range []error{firstErr, secondErr} {
-		requireErrorIs(t, "open", err, wal.ErrRetired)
+		requireErrorIs(t, "open", err, wal.ErrCorrupt)
 	}
 	for _, want := range []string{name, "checksum"} {
 		if !strings.Contains(firstErr.Error(), want) || !strings.Contains(secondErr.Error(), want) {
@@ -235,7 +235,7 @@ func TestFirstBatchOfSegmentIsNeverTorn(t *testing.T) {
 	name := segments(t, r.disk)[0]
 	flipBit(t, r.disk, name, dataLen(r.disk.Contents(name))-3)
 	r.disk.Kill()
-	requireErrorIs(t, "open", r.open(), wal.ErrRetired)
+	requireErrorIs(t, "open", r.open(), wal.ErrCorrupt)
 }
 
 // TestLostSectorDisablesLog checks that an acknowledged sector that reads as zeros is reported as
@@ -243,7 +243,7 @@ func TestFirstBatchOfSegmentIsNeverTorn(t *testing.T) {
 func TestLostSectorDisablesLog(t *testing.T) {
 	r, _, lastBatchOffset := twoSegmentLog(t)
 	overwrite(t, r.disk, segments(t, r.disk)[1], make([]byte, 512), lastBatchOffset-600)
-	requireErrorIs(t, "open", r.open(), wal.ErrRetired)
+	requireErrorIs(t, "open", r.open(), wal.ErrCorrupt)
 }
 
 // TestMissingSegmentDisablesLog removes each segment in turn, which loses votes or entries. The
@@ -263,7 +263,7 @@ func TestMissingSegmentDisablesLog(t *testing.T) {
 			t.Fatal(err)
 		}
 		err := r.open()
-		requireErrorIs(t, "open without "+names[i+1], err, wal.ErrRetired)
+		requireErrorIs(t, "open without "+names[i+1], err, wal.ErrCorrupt)
 	}
 }
 
@@ -273,9 +273,9 @@ func TestCorruptionFoundByReadDisablesLog(t *testing.T) {
 	r := mustRun(t, 1, write(raft.Write{Entries: rafttest.Entries(1, 1, 5, 100)}))
 	flipBit(t, r.disk, segments(t, r.disk)[0], 4096+recordHeaderBytes+raft.EntryHeaderBytes+10)
 	_, err := r.log.Read(1, 5, 1<<20)
-	requireErrorIs(t, "read", err, wal.ErrRetired)
-	requireErrorIs(t, "write", r.log.Write([]raft.Write{{Hard: hardState(2, 2)}}), wal.ErrRetired)
+	requireErrorIs(t, "read", err, wal.ErrCorrupt)
+	requireErrorIs(t, "write", r.log.Write([]raft.Write{{Hard: hardState(2, 2)}}), wal.ErrCorrupt)
 	_, err = r.log.Read(5, 5, 1<<20)
-	requireErrorIs(t, "read of another entry", err, wal.ErrRetired)
-	requireErrorIs(t, "open", errors.Join(r.log.Close(), r.open()), wal.ErrRetired)
+	requireErrorIs(t, "read of another entry", err, wal.ErrCorrupt)
+	requireErrorIs(t, "open", errors.Join(r.log.Close(), r.open()), wal.ErrCorrupt)
 }

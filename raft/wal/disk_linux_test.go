@@ -264,7 +264,7 @@ func TestDiskWithoutDescriptors(t *testing.T) {
 		last++
 		err = l.Write([]raft.Write{{Entries: rafttest.Entries(last, 1, 1, dataBytes(last))}})
 	}
-	requireErrorIs(t, "write", err, raft.ErrShortage)
+	requireErrorIs(t, "write", err, raft.ErrResourceExhausted)
 	f.Heal()
 	for i := range raft.Index(300) {
 		if err := l.Write([]raft.Write{{Entries: rafttest.Entries(last+i, 1, 1, dataBytes(last+i))}}); err != nil {

@@ -23,7 +23,7 @@ var (
 	ErrVersion = errors.New("wal: unknown format version")
 	// ErrCorrupt is wrapped by the error that Open returns for a corrupt log. The condition is
 	// permanent: all later calls to Open fail as well.
-	ErrRetired = errors.New("wal: log has lost entries or votes, so this node identity cannot be used again; " +
+	ErrCorrupt = errors.New("wal: log has lost entries or votes, so this node identity cannot be used again; " +
 		"move the directory aside and restart with an empty one so that the node joins as a new node")
 	// ErrClosed is returned by the methods of a Log after Close.
 	ErrClosed = errors.New("wal: closed")
@@ -41,7 +41,7 @@ func (e *CorruptError) Error() string {
 }
 
 // Unwrap returns ErrCorrupt.
-func (e *CorruptError) Unwrap() error { return ErrRetired }
+func (e *CorruptError) Unwrap() error { return ErrCorrupt }
 
 // wrapRetryable wraps a temporary error in raft.ErrDiskFull or raft.ErrResourceExhausted, which
 // makes Raft retry the write. It returns other errors unchanged. Use it only if the failed
@@ -51,7 +51,7 @@ func wrapRetryable(err error) error {
 	case isNoSpace(err):
 		return fmt.Errorf("%w: %w", raft.ErrDiskFull, err)
 	case isResourceExhausted(err):
-		return fmt.Errorf("%w: %w", raft.ErrShortage, err)
+		return fmt.Errorf("%w: %w", raft.ErrResourceExhausted, err)
 	}
 	return err
 }

@@ -250,7 +250,7 @@ func TestReadDuringCompaction(t *testing.T) {
 			switch {
 			case errors.Is(err, raft.ErrCompacted):
 				lo += 5
-			case err != nil && lo > 1 && !errors.Is(err, wal.ErrRetired):
+			case err != nil && lo > 1 && !errors.Is(err, wal.ErrCorrupt):
 				lo = 1 // read past the end of the log
 			case err != nil:
 				t.Errorf("Read(%d): %v", lo, err)

@@ -157,7 +157,7 @@ func (l *Log) resetSegments(hdr header, ws []raft.Write) error {
 func (l *Log) startNextSegment(h header) error {
 	h.number = l.activeSegment().number + 1
 	err := l.createSegment(h)
-	if errors.Is(err, raft.ErrDiskFull) || errors.Is(err, raft.ErrShortage) {
+	if errors.Is(err, raft.ErrDiskFull) || errors.Is(err, raft.ErrResourceExhausted) {
 		return err
 	}
 	return l.fail(err)

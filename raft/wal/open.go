@@ -66,7 +66,7 @@ func (o *Options) validateAndSetDefaults() error {
 func Inspect(fs FS) (id Identity, exists bool, err error) {
 	files, err := listDir(fs)
 	if err != nil {
-		return Identity{}, errors.Is(err, ErrRetired), err
+		return Identity{}, errors.Is(err, ErrCorrupt), err
 	}
 	if len(files.segments) == 0 {
 		return Identity{}, false, nil
@@ -249,7 +249,7 @@ func listDir(fs FS) (dirListing, error) {
 	}
 	slices.Sort(files.segments)
 	if slices.Contains(names, corruptMarkerName) {
-		return files, fmt.Errorf("%w (%s)", ErrRetired, readCorruptMarker(fs))
+		return files, fmt.Errorf("%w (%s)", ErrCorrupt, readCorruptMarker(fs))
 	}
 	return files, nil
 }

@@ -115,7 +115,7 @@ func TestRandomFaults(t *testing.T) {
 			case errors.Is(err, raft.ErrDiskFull):
 				diskFullErrors++
 				continue
-			case errors.Is(err, raft.ErrShortage):
+			case errors.Is(err, raft.ErrResourceExhausted):
 				resourceErrors++
 				continue
 			}

@@ -84,7 +84,7 @@ func (r *runner) executeWithRetries(t *testing.T, steps []step, models []model) 
 			r.disk.Crash()
 			r.checkRecovery(t, models, len(steps))
 			return retries, restarts
-		case errors.Is(err, raft.ErrShortage) && r.log != nil:
+		case errors.Is(err, raft.ErrResourceExhausted) && r.log != nil:
 			retries, err = retries+1, nil
 			if retries > 20 {
 				t.Fatalf("step %d still fails after 20 retries", stepsDone)

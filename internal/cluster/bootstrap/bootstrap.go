@@ -154,7 +154,7 @@ func (b *bootstrap) openPort(ctx context.Context, address string) (*raftPort, er
 	}
 	o := b.Transport
 	o.Cluster, o.Self, o.Listener = b.id.Cluster(), b.id.Peer(), listener
-	o.Events.Expected = b.Finder.recordCaller
+	o.Events.Misdirected = b.Finder.recordCaller
 	o.Advertise = b.Advertise(listener.Addr())
 	t, err := tcp.New(o)
 	if err != nil {

@@ -161,10 +161,10 @@ func (b *bootstrap) coordinate(
 	voters *[]raft.Peer,
 ) (waitErr, fatalErr error) {
 	plan := &nodestore.Plan{
-		Coordinator: b.id.Peer(),
-		Address:     p.advertise,
-		Voters:      initialVoters,
-		Aborted:     slices.Clone(b.abortedClusters),
+		Coordinator:     b.id.Peer(),
+		Address:         p.advertise,
+		Voters:          initialVoters,
+		AbortedClusters: slices.Clone(b.abortedClusters),
 	}
 	_, _ = rand.Read(plan.Cluster[:]) // never fails
 	if err := b.Participant.prepare(tcp.Caller{ID: plan.Coordinator}, plan); err != nil {

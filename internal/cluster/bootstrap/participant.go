@@ -69,7 +69,7 @@ func (p *Participant) update(f func(*nodestore.Identity)) error {
 		return err
 	}
 	// Assign only the fields that changed, because discovery reads them without holding sem.
-	p.id.Prepared = next.Prepared
+	p.id.PreparedPlan = next.PreparedPlan
 	if next.ClusterID != p.id.ClusterID {
 		p.id.ClusterID = next.ClusterID
 	}
@@ -104,29 +104,29 @@ func (p *Participant) prepare(from tcp.Caller, plan *nodestore.Plan) error {
 		switch {
 		case p.id.Bootstrapped || !p.id.Joins || !p.id.ClusterID.IsZero():
 			return ErrHasCluster
-		case p.id.Prepared.SameBootstrap(plan):
+		case p.id.PreparedPlan.SameBootstrap(plan):
 			return nil
-		case p.id.Prepared != nil && !slices.Contains(plan.Aborted, p.id.Prepared.Cluster):
-			return fmt.Errorf("%q is taking part in a bootstrap coordinated by %s", p.id.Name, p.id.Prepared.Address)
+		case p.id.PreparedPlan != nil && !slices.Contains(plan.AbortedClusters, p.id.PreparedPlan.Cluster):
+			return fmt.Errorf("%q is taking part in a bootstrap coordinated by %s", p.id.Name, p.id.PreparedPlan.Address)
 		}
-		return p.update(func(id *nodestore.Identity) { id.Prepared = plan })
+		return p.update(func(id *nodestore.Identity) { id.PreparedPlan = plan })
 	})
 }
 
 // abort discards the prepared plan if it is for cluster c.
 func (p *Participant) abort(c nodestore.ClusterID) error {
 	return p.withLock(func() error {
-		if p.id.Prepared == nil || p.id.Prepared.Cluster != c {
+		if p.id.PreparedPlan == nil || p.id.PreparedPlan.Cluster != c {
 			return nil
 		}
-		return p.update(func(id *nodestore.Identity) { id.Prepared = nil })
+		return p.update(func(id *nodestore.Identity) { id.PreparedPlan = nil })
 	})
 }
 
 // preparedPlan returns the plan that this node has prepared, or nil.
 func (p *Participant) preparedPlan() (plan *nodestore.Plan) {
 	_ = p.withLock(func() error {
-		plan = p.id.Prepared
+		plan = p.id.PreparedPlan
 		return nil
 	})
 	return plan
@@ -135,7 +135,7 @@ func (p *Participant) preparedPlan() (plan *nodestore.Plan) {
 // commit durably records that the node has a cluster.
 func (p *Participant) commit() error {
 	return p.withLock(func() error {
-		return p.update(func(id *nodestore.Identity) { id.Bootstrapped, id.Restored, id.Prepared = true, nil, nil })
+		return p.update(func(id *nodestore.Identity) { id.Bootstrapped, id.Restored, id.PreparedPlan = true, nil, nil })
 	})
 }
 
@@ -147,7 +147,7 @@ func (p *Participant) isActive(coordinator raft.PeerID, c nodestore.ClusterID) (
 			return fmt.Errorf("this node is %v; only the coordinator %v can report the outcome of its bootstrap",
 				p.id.Peer(), coordinator)
 		}
-		isOwnPlan := p.id.Prepared != nil && p.id.Prepared.Coordinator == p.id.Peer() && p.id.Prepared.Cluster == c
+		isOwnPlan := p.id.PreparedPlan != nil && p.id.PreparedPlan.Coordinator == p.id.Peer() && p.id.PreparedPlan.Cluster == c
 		active = isOwnPlan || p.id.ClusterID == c
 		return nil
 	})
@@ -158,14 +158,14 @@ func (p *Participant) isActive(coordinator raft.PeerID, c nodestore.ClusterID) (
 // another cluster.
 func (p *Participant) join(c nodestore.ClusterID) error {
 	return p.withLock(func() error {
-		if plan := p.id.Prepared; plan != nil && plan.Cluster != c {
+		if plan := p.id.PreparedPlan; plan != nil && plan.Cluster != c {
 			return fmt.Errorf(
 				"this node is taking part in the bootstrap of cluster %s, coordinated by %s, but found cluster %s: "+
 					"if the former was never created, move the data directory aside and restart",
 				plan.Cluster, plan.Address, c)
 		}
 		return p.update(func(id *nodestore.Identity) {
-			id.Joins, id.Members, id.ClusterID, id.Prepared = true, nil, c, nil
+			id.Joins, id.Members, id.ClusterID, id.PreparedPlan = true, nil, c, nil
 		})
 	})
 }

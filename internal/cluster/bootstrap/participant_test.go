@@ -81,7 +81,7 @@ func TestPrepareRejectsInvalidPlan(t *testing.T) {
 		"too many voters":          func(plan *nodestore.Plan) { plan.Voters = make([]raft.Peer, raft.MaxVoters+1) },
 		"long coordinator address": func(plan *nodestore.Plan) { plan.Address = longAddress },
 		"long voter address":       func(plan *nodestore.Plan) { plan.Voters[0].Address = longAddress },
-		"too many aborted plans":   func(plan *nodestore.Plan) { plan.Aborted = tooManyAborted },
+		"too many aborted plans":   func(plan *nodestore.Plan) { plan.AbortedClusters = tooManyAborted },
 	} {
 		p, _ := newTestParticipant(t)
 		plan := newPlan(coordinator, 1)

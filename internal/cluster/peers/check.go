@@ -201,7 +201,7 @@ func (c *Checker) compareClocks(ctx context.Context, target checkTarget, result 
 		return errors.New("a different node responded at this address: " + remote.ID.String())
 	}
 	first, err := c.sampleClock(ctx, target.raft)
-	if _, rejected := errors.AsType[*tcp.DeclinedError](err); rejected {
+	if _, rejected := errors.AsType[*tcp.HandlerError](err); rejected {
 		// The node is reachable, but its lockd version does not support the request.
 		return nil
 	}
@@ -242,7 +242,7 @@ func (c *Checker) sampleClock(ctx context.Context, address string) (best clockSa
 			return clockSample{}, err
 		}
 		if r.Info == nil {
-			return clockSample{}, &tcp.DeclinedError{Reason: "response contains no clock reading"}
+			return clockSample{}, &tcp.HandlerError{Reason: "response contains no clock reading"}
 		}
 		if uncertainty := time.Since(start) / 2; best.info == nil || uncertainty < best.uncertainty {
 			best = clockSample{r.Info, start.Add(uncertainty), uncertainty}

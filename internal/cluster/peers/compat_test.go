@@ -76,7 +76,7 @@ func checkRejection(t *testing.T, handler handlerFunc, wantCode peers.ErrorCode,
 		if got := peers.CodeOf(err); got != wantCode {
 			t.Errorf("CodeOf(%v) = %q, want %q", err, got, wantCode)
 		}
-		if rejected, ok := errors.AsType[*tcp.DeclinedError](err); !ok || rejected.Reason != wantMessage {
+		if rejected, ok := errors.AsType[*tcp.HandlerError](err); !ok || rejected.Reason != wantMessage {
 			t.Errorf("got error %v, want a rejection with message %q", err, wantMessage)
 		}
 	})

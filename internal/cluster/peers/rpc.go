@@ -68,7 +68,7 @@ func Call(ctx context.Context, transport *tcp.Transport, address string, req Req
 		return Response{}, err
 	}
 	if b, err = transport.Call(ctx, address, b); err != nil {
-		if rejected, ok := errors.AsType[*tcp.DeclinedError](err); ok {
+		if rejected, ok := errors.AsType[*tcp.HandlerError](err); ok {
 			err = WithCode(LegacyCode(rejected.Reason), err)
 		}
 		return Response{}, err
@@ -77,7 +77,7 @@ func Call(ctx context.Context, transport *tcp.Transport, address string, req Req
 		return Response{}, fmt.Errorf("decode response from %s: %w", address, err)
 	}
 	if resp.Error != nil {
-		rejected := &tcp.DeclinedError{Reason: resp.Error.Message}
+		rejected := &tcp.HandlerError{Reason: resp.Error.Message}
 		return Response{}, WithCode(resp.Error.Code, fmt.Errorf("request to %s: %w", address, rejected))
 	}
 	return resp, nil

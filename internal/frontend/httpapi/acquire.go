@@ -204,7 +204,7 @@ func (req *request) explainFailure(ctx context.Context, params *acquireParams, e
 	}
 	p := *toProblem(err)
 	if w, err := req.gateway.Explain(ctx, req.name, params.options()...); err == nil {
-		why := apitypes.NewWhy(req.name, w)
+		why := apitypes.NewExplanation(req.name, w)
 		p.Why = &why
 	}
 	return &p

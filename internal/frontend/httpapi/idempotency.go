@@ -28,10 +28,10 @@ type Lease struct {
 	Mode  client.Mode
 	Limit int // number of slots of the lock; 0 for a read-write lock
 	// AnyLimit is true if an operator has set Limit. Requests may then specify any number of slots.
-	AnyLimit bool
-	Count    int              // number of slots held; 1 in the other modes
-	Slots    []uint32         // zero-based numbers of the slots held
-	Previous client.EndReason // end reason of the lock's most recently ended hold
+	AnyLimit          bool
+	SlotCount         int              // number of slots held; 1 in the other modes
+	Slots             []uint32         // zero-based numbers of the slots held
+	PreviousEndReason client.EndReason // end reason of the lock's most recently ended hold
 }
 
 // acquireIdempotent acquires a lease whose ID is the caller's idempotency key. Duplicates of the
@@ -148,7 +148,7 @@ func (a *API) findLease(ctx context.Context, req *request, params *acquireParams
 		} else if err != nil {
 			return nil, err
 		}
-		g := &grant{Lease: l, previousEndReason: found.Previous, slot: -1}
+		g := &grant{Lease: l, previousEndReason: found.PreviousEndReason, slot: -1}
 		if len(found.Slots) > 0 {
 			g.slot = int(slices.Min(found.Slots))
 		}
@@ -172,8 +172,8 @@ func (params *acquireParams) differsFrom(l *Lease) string {
 		return fmt.Sprintf("its mode is %v, not %v", l.Mode, mode)
 	case l.Limit != params.Slots && !l.AnyLimit:
 		return fmt.Sprintf("its slots value is %d, not %d", l.Limit, params.Slots)
-	case l.Count != max(params.SlotCount, 1):
-		return fmt.Sprintf("its count is %d, not %d", l.Count, max(params.SlotCount, 1))
+	case l.SlotCount != max(params.SlotCount, 1):
+		return fmt.Sprintf("its count is %d, not %d", l.SlotCount, max(params.SlotCount, 1))
 	}
 	return ""
 }

@@ -143,7 +143,7 @@ func groupEnd(group string) string {
 // lockResponse describes a lock and explains why a new request for it would have to wait.
 type lockResponse struct {
 	apitypes.Lock
-	Why apitypes.Why `json:"why"`
+	Why apitypes.Explanation `json:"why"`
 }
 
 func (a *API) getLock(req *request) (*response, error) {
@@ -168,5 +168,5 @@ func (a *API) getLock(req *request) (*response, error) {
 	if err != nil {
 		return nil, err
 	}
-	return jsonResponse(lockResponse{apitypes.NewLock(info), apitypes.NewWhy(name, why)})
+	return jsonResponse(lockResponse{apitypes.NewLock(info), apitypes.NewExplanation(name, why)})
 }

@@ -15,14 +15,14 @@ import (
 
 // problem is an error response in the format of RFC 9457.
 type problem struct {
-	Type     string        `json:"type"`
-	Title    string        `json:"title"`
-	Status   int           `json:"status"`
-	Detail   string        `json:"detail"`
-	Code     string        `json:"code"`      // machine-readable error code
-	ExitCode int           `json:"exit_code"` // exit code of the CLI for the same error
-	Hint     string        `json:"hint,omitempty"`
-	Why      *apitypes.Why `json:"why,omitempty"` // reason why the lock was not granted
+	Type     string                `json:"type"`
+	Title    string                `json:"title"`
+	Status   int                   `json:"status"`
+	Detail   string                `json:"detail"`
+	Code     string                `json:"code"`      // machine-readable error code
+	ExitCode int                   `json:"exit_code"` // exit code of the CLI for the same error
+	Hint     string                `json:"hint,omitempty"`
+	Why      *apitypes.Explanation `json:"why,omitempty"` // reason why the lock was not granted
 
 	retryAfter time.Duration // value of the Retry-After header; 0 omits it
 }
@@ -68,7 +68,7 @@ func toProblem(err error) *problem {
 	if errors.Is(err, client.ErrClosed) {
 		info, p.Detail = apitypes.LookupError(client.ErrUnavailable), errShuttingDown.Error()
 	}
-	p.Status, p.Code, p.ExitCode, p.Hint = info.Status, info.Code, info.Exit, info.Remedy
+	p.Status, p.Code, p.ExitCode, p.Hint = info.Status, info.Code, info.ExitCode, info.Remedy
 	return p
 }
 

@@ -77,7 +77,7 @@ func (s *Server) startConn(ctx context.Context, c net.Conn) {
 // waitForAdmission blocks until the connection is admitted. It returns false if ctx is done first.
 func (s *Server) waitForAdmission(ctx context.Context, stream *conn.Stream) bool {
 	for {
-		evicted, wait := s.admission.Enter(stream, time.Now())
+		evicted, wait := s.admission.AdmitPending(stream, time.Now())
 		if evicted != nil {
 			evicted.Abort(conn.NewCloseError(wire.TooSlow,
 				"no Hello within "+admission.HelloGrace.String()+", and newer connections are waiting"))
@@ -105,7 +105,7 @@ func (s *Server) serveConn(ctx context.Context, stream *conn.Stream) {
 	switch {
 	case errors.As(err, &closeErr):
 	case errors.Is(err, wire.ErrFraming):
-		closeErr = conn.NewCloseError(wire.OutOfStep, err.Error())
+		closeErr = conn.NewCloseError(wire.OutOfSync, err.Error())
 	}
 	switch {
 	case closeErr != nil:
@@ -125,7 +125,7 @@ func (s *Server) serveConn(ctx context.Context, stream *conn.Stream) {
 }
 
 func (s *Server) removeStream(stream *conn.Stream) {
-	s.admission.Leave(stream)
+	s.admission.Remove(stream)
 	signal(s.connClosed)
 	s.mu.Lock()
 	defer s.mu.Unlock()

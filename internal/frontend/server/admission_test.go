@@ -66,7 +66,7 @@ func TestConnectionLimit(t *testing.T) {
 		}
 		other := cluster.connectReadOnly()
 		other.send(&wire.Open{ID: other.nextID(), Session: wire.ID{2}, TTL: time.Second})
-		if f := other.expectFailure(); f.Code != wire.Overloaded || !f.Known || f.Text == "" {
+		if f := other.expectFailure(); f.Code != wire.Overloaded || !f.NoEffect || f.Text == "" {
 			t.Errorf("got %+v, want Overloaded with NoEffect set", f)
 		}
 		other.expectGoodbye(wire.Overloaded)
@@ -116,7 +116,7 @@ func TestNewerLinksReplaceOlderOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newTestCluster(t, 1)
 		links := []*testClient{cluster.connectPeer(), cluster.connectPeer(), cluster.connectPeer()}
-		links[0].expectGoodbye(wire.OutOfStep)
+		links[0].expectGoodbye(wire.OutOfSync)
 		for _, l := range links[1:] {
 			l.send(&wire.Forward{Batch: 1, Commands: []wire.Command{{}}})
 			expect[*wire.Forwarded](l)

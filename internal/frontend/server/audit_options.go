@@ -38,8 +38,8 @@ func auditOptions(m wire.Message) AuditOptions {
 }
 
 func breakOptions(m *wire.Break) AuditOptions {
-	o := AuditOptions{Now: m.Now, By: m.By, BreakReason: m.Reason}
-	if !m.Now {
+	o := AuditOptions{Now: m.Immediate, By: m.Operator, BreakReason: m.Reason}
+	if !m.Immediate {
 		o.Grace = m.Grace.Milliseconds()
 	}
 	return o
@@ -47,7 +47,7 @@ func breakOptions(m *wire.Break) AuditOptions {
 
 func acquireOptions(m *wire.Acquire) AuditOptions {
 	o := AuditOptions{
-		Session: m.Request.Session.Index, Mode: m.Mode.String(), Slots: m.Limit, Count: m.Count, Priority: m.Priority,
+		Session: m.Request.Session.Index, Mode: m.Mode.String(), Slots: m.Limit, Count: m.SlotCount, Priority: m.Priority,
 		Reentrant: m.Reentrant, Parent: m.Parent, Lease: m.LeaseTTL != 0, TTL: m.LeaseTTL.Milliseconds(),
 		Wait: m.Wait.Milliseconds(), LockDelay: m.Delay.Milliseconds(), MinHold: m.MinHold.Milliseconds(),
 	}

@@ -110,7 +110,7 @@ func TestLaggingFollowerChecksAllNames(t *testing.T) {
 			a, b := cluster.connectAs("a"), cluster.connectToNodeAs(1, "b")
 			cluster.update(func() { cluster.nodes[1].paused = true })
 			token := a.acquireLease(a.openPrivateSession(1), 1, "tmp/x", other)
-			b.send(&wire.Break{ID: b.nextID(), Name: "tmp/x", Token: token, Now: true})
+			b.send(&wire.Break{ID: b.nextID(), Name: "tmp/x", Token: token, Immediate: true})
 			time.Sleep(100 * time.Millisecond)
 			cluster.update(func() { cluster.nodes[1].paused = false })
 			var got wire.Code
@@ -164,10 +164,10 @@ func TestAuditHasAllNamesAndOptions(t *testing.T) {
 		m := waiter.newAcquire(ref, 1, wire.Forever, names...)
 		m.Lease, m.LeaseTTL, m.Priority = wire.ID{9}, time.Minute, 7
 		waiter.call(m, wire.Queued)
-		b.send(&wire.Break{ID: b.nextID(), Name: "tmp/x", Token: token, Grace: time.Second, By: "bob", Reason: "stuck"})
+		b.send(&wire.Break{ID: b.nextID(), Name: "tmp/x", Token: token, Grace: time.Second, Operator: "bob", Reason: "stuck"})
 		b.expectFailure()
 		operator := cluster.connectAs("a")
-		operator.call(&wire.Break{ID: operator.nextID(), Name: "tmp/x", Token: token, Now: true}, wire.OK)
+		operator.call(&wire.Break{ID: operator.nextID(), Name: "tmp/x", Token: token, Immediate: true}, wire.OK)
 		synctest.Wait()
 
 		mu.Lock()

@@ -64,7 +64,7 @@ func (s *Server) serveClient(ctx context.Context, stream *conn.Stream, hello *wi
 	}
 	defer s.quotas.Disconnect(&c.quota)
 	if identity := c.identity.Load(); !s.quotas.Connect(&c.quota, identity) {
-		if c.readOnly = readOnly || hello.Sessionless && s.admission.Demote(stream); !c.readOnly {
+		if c.readOnly = readOnly || hello.Sessionless && s.admission.MakeReadOnly(stream); !c.readOnly {
 			text := fmt.Sprintf("%s has reached its quota of %d connections to this node",
 				identity.Name, identity.Quota.Connections)
 			return conn.NewCloseError(wire.Overloaded, text)
@@ -150,7 +150,7 @@ func (c *client) handle(ctx context.Context, m wire.Message) error {
 		return c.rejectRemoved(m, removed)
 	}
 	if c.readOnly && !allowedReadOnly(m.Type()) {
-		if !c.server.quotas.Connect(&c.quota, c.identity.Load()) || !c.server.admission.Promote(c.Stream) {
+		if !c.server.quotas.Connect(&c.quota, c.identity.Load()) || !c.server.admission.MakeRegular(c.Stream) {
 			return c.rejectReadOnly(m)
 		}
 		c.readOnly = false
@@ -168,7 +168,7 @@ func (c *client) handle(ctx context.Context, m wire.Message) error {
 		}
 		return nil
 	case *wire.Hello:
-		return conn.NewCloseError(wire.OutOfStep, "duplicate Hello")
+		return conn.NewCloseError(wire.OutOfSync, "duplicate Hello")
 	case *wire.Goodbye:
 		return errGoodbye
 	case *wire.Unknown:

@@ -223,7 +223,7 @@ func TestInvalidCommands(t *testing.T) {
 			m := test.m()
 			c.send(m)
 			if test.code == wire.Invalid {
-				if f := c.expectFailure(); f.Code != wire.Invalid || !f.Known ||
+				if f := c.expectFailure(); f.Code != wire.Invalid || !f.NoEffect ||
 					!strings.Contains(f.Text, test.field+": ") {
 					t.Errorf("%s: got %+v, want Invalid for field %s", test.name, f, test.field)
 				}
@@ -252,7 +252,7 @@ func TestFramesExceedingProtocolLimits(t *testing.T) {
 				append([]byte{0x93, 7, 0xc0, 0xdc, 0x03, 0xe9}, bytes.Repeat([]byte{0x92, 0xa1, 'a', 1}, 1001)...)...),
 		} {
 			c.sendRaw(b)
-			if f := expect[*wire.Failure](c); f.Code != wire.Malformed || f.ID != 7 || !f.Known || f.Text == "" {
+			if f := expect[*wire.Failure](c); f.Code != wire.Malformed || f.ID != 7 || !f.NoEffect || f.Text == "" {
 				t.Errorf("%s: got %+v, want Malformed with NoEffect set for request 7", name, f)
 			}
 		}
@@ -286,7 +286,7 @@ func TestInFlightLimit(t *testing.T) {
 			c.send(c.newAcquire(ref, uint64(i+1), 0, fmt.Sprint("n", i)))
 		}
 		c.send(c.newAcquire(ref, 9, 0, "n9"))
-		if f := c.expectFailure(); f.Code != wire.Overloaded || !f.Known || f.RetryAfter <= 0 || f.Text == "" {
+		if f := c.expectFailure(); f.Code != wire.Overloaded || !f.NoEffect || f.RetryAfter <= 0 || f.Text == "" {
 			t.Errorf("got %+v, want Overloaded with NoEffect and a retry delay", f)
 		}
 		cluster.update(func() { cluster.nodes[0].blockCommits = false })
@@ -312,7 +312,7 @@ func TestPendingBytesLimit(t *testing.T) {
 		retry := *m
 		other.lastID = retry.ID
 		other.send(&retry)
-		if f := other.expectFailure(); f.Code != wire.Overloaded || !f.Known || f.RetryAfter <= 0 {
+		if f := other.expectFailure(); f.Code != wire.Overloaded || !f.NoEffect || f.RetryAfter <= 0 {
 			t.Errorf("got %+v, want Overloaded with NoEffect and a retry delay", f)
 		}
 		cluster.update(func() { cluster.nodes[0].blockCommits = false })
@@ -330,7 +330,7 @@ func TestSessionsPerConnectionLimit(t *testing.T) {
 		c := cluster.connect(0)
 		a, b := c.openSession(1), c.openSession(2)
 		c.send(&wire.Open{ID: c.nextID(), Session: wire.ID{3}, TTL: time.Second})
-		if f := c.expectFailure(); f.Code != wire.Overloaded || !f.Known {
+		if f := c.expectFailure(); f.Code != wire.Overloaded || !f.NoEffect {
 			t.Errorf("got %+v, want Overloaded with NoEffect set", f)
 		}
 		c.send(&wire.KeepAlive{Session: wire.Ref{ID: wire.ID{3}, Index: 9}, Number: 1})
@@ -366,7 +366,7 @@ func TestDiskFull(t *testing.T) {
 				} {
 					c.send(m)
 					c.lastID = 91
-					if f := c.expectFailure(); f.Code != wire.DiskFull || !f.Known ||
+					if f := c.expectFailure(); f.Code != wire.DiskFull || !f.NoEffect ||
 						f.RetryAfter <= 0 || f.Text == "" {
 						t.Errorf("%s: got %+v, want DiskFull with NoEffect and a retry delay", m.Type(), f)
 					}

@@ -264,7 +264,7 @@ func (n *testNode) installSnapshot(src *testNode) {
 	src.tableMu.RUnlock()
 	n.tableMu.Unlock()
 	n.cluster.update(func() { n.applied = raft.Index(changes.Index) })
-	n.srv.Installed()
+	n.srv.SnapshotInstalled()
 }
 
 func (n *testNode) View(f func(*locktable.Table)) {

@@ -63,7 +63,7 @@ func (res *result) failure(id uint64) *wire.Failure {
 	return &wire.Failure{
 		ID:         id,
 		Code:       res.outcome.Code,
-		Known:      res.noEffect,
+		NoEffect:   res.noEffect,
 		RetryAfter: res.retryAfter,
 		Text:       wire.TruncateText(res.text),
 	}
@@ -177,7 +177,7 @@ func errorResult(err error) *result {
 		return unknownOutcome(err.Error())
 	case isNotLeader(err):
 		return rejection(wire.NoLeader, noLeaderRetryAfter, "leadership has just changed")
-	case errors.Is(err, raft.ErrBusy), errors.Is(err, raft.ErrShortage):
+	case errors.Is(err, raft.ErrBusy), errors.Is(err, raft.ErrResourceExhausted):
 		return rejection(wire.Overloaded, overloadRetryAfter, err.Error())
 	case errors.Is(err, raft.ErrTooLarge):
 		return rejection(wire.TooLarge, 0, err.Error())

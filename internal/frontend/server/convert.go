@@ -27,14 +27,14 @@ func sessionCommandInfo(id uint64, trace wire.TraceContext, r *wire.Request, nam
 }
 
 func toTableRequest(r *wire.Request) locktable.Request {
-	return locktable.Request{Session: r.Session, Seq: r.Seq, Acked: r.Acked, Seen: r.Seen}
+	return locktable.Request{Session: r.Session, Seq: r.Seq, Acked: r.Acked, Seen: r.AckedWaits}
 }
 
 // toWireOutcome converts a lock table reply. Both packages use the same numeric codes.
 func toWireOutcome(r locktable.Reply) wire.Outcome {
 	return wire.Outcome{
 		Code: wire.Code(r.Code), Token: r.Token, Floor: r.Floor, Deadline: r.Deadline,
-		Ahead: uint64(max(r.Ahead, 0)), Behind: uint64(max(r.Behind, 0)), Previous: r.Previous, Slot: r.Slot,
+		WaitersAhead: uint64(max(r.Ahead, 0)), WaitersBehind: uint64(max(r.Behind, 0)), PreviousHold: r.Previous, Slot: r.Slot,
 	}
 }
 
@@ -51,8 +51,8 @@ func toWireCycle(steps []locktable.DeadlockStep) (cycle []wire.DeadlockStep) {
 func toWireHolder(h locktable.Holder) wire.Holder {
 	const maxSlots = 1024
 	holder := wire.Holder{
-		Token: h.Token, Session: h.Session.PublicRef(), Owner: h.Owner, Mode: h.Mode, Since: h.Since,
-		Levels: uint64(max(h.Levels, 0)), Names: h.Names, Lease: h.Lease, Until: h.Until, EndReason: h.Ended,
+		Token: h.Token, Session: h.Session.PublicRef(), Owner: h.Owner, Mode: h.Mode, GrantedAt: h.Since,
+		Levels: uint64(max(h.Levels, 0)), Names: h.Names, Lease: h.Lease, ExpiresAt: h.Until, EndReason: h.Ended,
 		Value: h.Value, Metadata: h.Metadata,
 	}
 	for _, n := range h.Slots[:min(len(h.Slots), maxSlots)] {
@@ -66,14 +66,14 @@ func toWireHolder(h locktable.Holder) wire.Holder {
 
 func toWireWaiter(w locktable.Waiter) wire.Waiter {
 	return wire.Waiter{
-		Session: w.Session.PublicRef(), Seq: w.Seq, Owner: w.Owner, Mode: w.Mode, Since: w.Since, Until: w.Until,
-		Names: w.Names, Value: w.Value, Metadata: w.Metadata, Priority: w.Priority, Count: uint32(w.Count),
+		Session: w.Session.PublicRef(), Seq: w.Seq, Owner: w.Owner, Mode: w.Mode, QueuedAt: w.Since, Deadline: w.Until,
+		Names: w.Names, Value: w.Value, Metadata: w.Metadata, Priority: w.Priority, SlotCount: uint32(w.Count),
 	}
 }
 
 func toWireSummary(v locktable.View) wire.Summary {
 	return wire.Summary{
-		Name: v.Name, Limit: v.Limit, Held: uint64(max(v.Held, 0)), Queue: uint64(max(v.Queue, 0)), Newest: v.Newest,
+		Name: v.Name, Limit: v.Limit, HolderCount: uint64(max(v.Held, 0)), WaiterCount: uint64(max(v.Queue, 0)), NewestToken: v.Newest,
 	}
 }
 

@@ -114,7 +114,7 @@ func TestQueuedCommandsFail(t *testing.T) {
 		sendBacklog(1)
 		start := time.Now()
 		for range 200 {
-			if f := expect[*wire.Failure](c); f.Code != wire.NoLeader || !f.Known {
+			if f := expect[*wire.Failure](c); f.Code != wire.NoLeader || !f.NoEffect {
 				t.Fatalf("got %+v, want NoLeader with NoEffect set", f)
 			}
 		}

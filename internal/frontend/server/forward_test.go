@@ -60,7 +60,7 @@ func TestCommandIsForwardedAtMostOnce(t *testing.T) {
 		synctest.Wait()
 		cluster.net.Reset("n1")
 		f := c.expectFailure()
-		if f.Code != wire.Interrupted || f.Known || f.Text == "" {
+		if f.Code != wire.Interrupted || f.NoEffect || f.Text == "" {
 			t.Errorf("got %+v, want Interrupted with an unknown outcome", f)
 		}
 		time.Sleep(time.Second)
@@ -89,12 +89,12 @@ func TestNoLeader(t *testing.T) {
 		start := time.Now()
 		c.send(c.newAcquire(ref, 1, 0, "a"))
 		f := c.expectFailure()
-		if took := time.Since(start); f.Code != wire.NoLeader || !f.Known || f.Text == "" ||
+		if took := time.Since(start); f.Code != wire.NoLeader || !f.NoEffect || f.Text == "" ||
 			took < 2*time.Second || took > 2100*time.Millisecond {
 			t.Errorf("after %v: got %+v, want NoLeader after 2s", took, f)
 		}
 		c.send(&wire.Get{ID: c.nextID(), Name: "a", MaxEntries: 1})
-		if f := c.expectFailure(); f.Code != wire.NoLeader || !f.Known || f.Text == "" {
+		if f := c.expectFailure(); f.Code != wire.NoLeader || !f.NoEffect || f.Text == "" {
 			t.Errorf("got %+v, want NoLeader with NoEffect set", f)
 		}
 		c.send(c.newAcquire(ref, 2, 0, "b"))
@@ -119,7 +119,7 @@ func TestProposalErrors(t *testing.T) {
 		noEffect bool
 	}{
 		{raft.ErrBusy, wire.Overloaded, true},
-		{raft.ErrShortage, wire.Overloaded, true},
+		{raft.ErrResourceExhausted, wire.Overloaded, true},
 		{raft.ErrDiskFull, wire.DiskFull, true},
 		{raft.ErrTooLarge, wire.TooLarge, true},
 		{raft.ErrClosed, wire.ShuttingDown, true},
@@ -138,7 +138,7 @@ func TestProposalErrors(t *testing.T) {
 					cluster.update(func() { cluster.nodes[0].proposeErr = test.err })
 					c.send(c.newAcquire(ref, 1, 0, "a"))
 					f := c.expectFailure()
-					if f.Code != test.code || f.Known != test.noEffect || f.Text == "" {
+					if f.Code != test.code || f.NoEffect != test.noEffect || f.Text == "" {
 						t.Errorf("got %+v, want code %v and NoEffect = %t", f, test.code, test.noEffect)
 					}
 				})
@@ -183,7 +183,7 @@ func TestLinkToFormerLeaderIsClosed(t *testing.T) {
 		c.call(c.newAcquire(ref, 2, 0, "b"), wire.Granted)
 		c.expectNoMessage(30 * time.Millisecond)
 		c.lastID = m.ID
-		if f := c.expectFailure(); f.Code != wire.Interrupted || f.Known {
+		if f := c.expectFailure(); f.Code != wire.Interrupted || f.NoEffect {
 			t.Errorf("got %+v, want Interrupted with an unknown outcome", f)
 		}
 		if took := time.Since(electedAt); took > 100*time.Millisecond {
@@ -230,7 +230,7 @@ func TestForwardedCommandsAreValidated(t *testing.T) {
 			m := expect[*wire.Forwarded](c)
 			for _, r := range m.Results {
 				codes[r.Position] = r.Outcome.Code
-				if r.Outcome.Code.IsFailure() && !r.Known || m.Batch != 5 {
+				if r.Outcome.Code.IsFailure() && !r.NoEffect || m.Batch != 5 {
 					t.Errorf("got %+v, want batch 5 and NoEffect set on every failure", r)
 				}
 			}
@@ -269,7 +269,7 @@ func TestFollowerDoesNotForwardAgain(t *testing.T) {
 		})
 		m := expect[*wire.Forwarded](c)
 		if len(m.Results) != 1 || m.Results[0].Outcome.Code != wire.NoLeader ||
-			!m.Results[0].Known || cluster.numProposals(1) != 0 {
+			!m.Results[0].NoEffect || cluster.numProposals(1) != 0 {
 			t.Errorf("got %+v, want NoLeader with NoEffect set and no proposal", m)
 		}
 	})
@@ -286,7 +286,7 @@ func TestInvalidPeerMessageClosesConnection(t *testing.T) {
 		{"malformed", func(c *testClient) { c.sendRaw(frame(wire.TypeForward, 0xc0)) }, wire.Malformed},
 		{"client request", func(c *testClient) { c.send(&wire.Status{ID: 1}) }, wire.Unsupported},
 		{"client keepalive", func(c *testClient) { c.send(&wire.KeepAlive{}) }, wire.Unsupported},
-		{"duplicate Hello", func(c *testClient) { c.send(newHello()) }, wire.OutOfStep},
+		{"duplicate Hello", func(c *testClient) { c.send(newHello()) }, wire.OutOfSync},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
@@ -309,7 +309,7 @@ func TestLinkVerifiesNodeID(t *testing.T) {
 		})
 		c := cluster.connect(1)
 		c.send(&wire.Open{ID: c.nextID(), Session: wire.ID{1}, TTL: time.Second})
-		if f := c.expectFailure(); f.Code != wire.NoLeader || !f.Known {
+		if f := c.expectFailure(); f.Code != wire.NoLeader || !f.NoEffect {
 			t.Errorf("got %+v, want NoLeader with NoEffect set", f)
 		}
 	})

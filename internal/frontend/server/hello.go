@@ -21,7 +21,7 @@ func (s *Server) handleConn(ctx context.Context, stream *conn.Stream) error {
 	}
 	switch hello.Role {
 	case wire.RoleClient:
-		readOnly, ok := s.admission.Client(stream, hello.Sessionless)
+		readOnly, ok := s.admission.AdmitClient(stream, hello.Sessionless)
 		if !ok {
 			return conn.NewCloseError(wire.Overloaded, connLimitText)
 		}
@@ -40,12 +40,12 @@ func (s *Server) handleConn(ctx context.Context, stream *conn.Stream) error {
 // admitPeer admits and serves a connection from another node. The client limit does not apply.
 func (s *Server) admitPeer(stream *conn.Stream, hello *wire.Hello) error {
 	listed := slices.ContainsFunc(s.opts.nodes(), func(n wire.Node) bool { return n.ID == hello.Node })
-	evicted, ok := s.admission.Node(stream, hello.Node, listed)
+	evicted, ok := s.admission.AdmitNode(stream, hello.Node, listed)
 	if !ok {
 		return conn.NewCloseError(wire.Overloaded, "too many connections from unknown nodes; retry in a second")
 	}
 	if evicted != nil {
-		evicted.Shutdown(conn.NewCloseError(wire.OutOfStep, "replaced by a newer connection from the same node"))
+		evicted.Shutdown(conn.NewCloseError(wire.OutOfSync, "replaced by a newer connection from the same node"))
 	}
 	return s.servePeer(stream, hello)
 }
@@ -70,7 +70,7 @@ func (s *Server) readHello(ctx context.Context, stream *conn.Stream) (*wire.Hell
 	}
 	hello, ok := m.(*wire.Hello)
 	if !ok || hello.Magic != wire.Magic {
-		return nil, conn.NewCloseError(wire.OutOfStep, "first message is not a lockd Hello")
+		return nil, conn.NewCloseError(wire.OutOfSync, "first message is not a lockd Hello")
 	}
 	if _, err := hello.Version(); err != nil {
 		return nil, conn.NewCloseError(wire.VersionMismatch, err.Error())

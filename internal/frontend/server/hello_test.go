@@ -36,13 +36,13 @@ func TestInvalidHello(t *testing.T) {
 	}{
 		{"no data", func(*testClient) {}, wire.TooSlow},
 		{"partial frame", func(c *testClient) { c.sendRaw([]byte{0, 0, 0, 70, 1, 0x9b}) }, wire.TooSlow},
-		{"HTTP", func(c *testClient) { c.sendRaw([]byte("GET / HTTP/1.1\r\n\r\n")) }, wire.OutOfStep},
-		{"TLS", func(c *testClient) { c.sendRaw([]byte{0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3}) }, wire.OutOfStep},
-		{"oversized Hello", func(c *testClient) { c.sendRaw([]byte{0, 0, 0x40, 1, 1}) }, wire.OutOfStep},
-		{"other message", func(c *testClient) { c.send(&wire.Status{ID: 1}) }, wire.OutOfStep},
-		{"unknown message", func(c *testClient) { c.sendRaw([]byte{0, 0, 0, 3, 0x0f, 0x91, 1}) }, wire.OutOfStep},
+		{"HTTP", func(c *testClient) { c.sendRaw([]byte("GET / HTTP/1.1\r\n\r\n")) }, wire.OutOfSync},
+		{"TLS", func(c *testClient) { c.sendRaw([]byte{0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3}) }, wire.OutOfSync},
+		{"oversized Hello", func(c *testClient) { c.sendRaw([]byte{0, 0, 0x40, 1, 1}) }, wire.OutOfSync},
+		{"other message", func(c *testClient) { c.send(&wire.Status{ID: 1}) }, wire.OutOfSync},
+		{"unknown message", func(c *testClient) { c.sendRaw([]byte{0, 0, 0, 3, 0x0f, 0x91, 1}) }, wire.OutOfSync},
 		{"malformed", func(c *testClient) { c.sendRaw([]byte{0, 0, 0, 3, 1, 0x91, 1}) }, wire.Malformed},
-		{"wrong magic", func(c *testClient) { h := newHello(); h.Magic = "locks"; c.send(h) }, wire.OutOfStep},
+		{"wrong magic", func(c *testClient) { h := newHello(); h.Magic = "locks"; c.send(h) }, wire.OutOfSync},
 		{
 			"newer versions only",
 			func(c *testClient) { h := newHello(); h.MinVersion, h.MaxVersion = 2, 3; c.send(h) },
@@ -94,9 +94,9 @@ func TestFatalProtocolErrors(t *testing.T) {
 		send func(c *testClient)
 		code wire.Code
 	}{
-		{"oversized frame", func(c *testClient) { c.sendRaw([]byte{0, 0x10, 0, 1, 0x10}) }, wire.OutOfStep},
-		{"frame without body", func(c *testClient) { c.sendRaw([]byte{0, 0, 0, 1, 0x10}) }, wire.OutOfStep},
-		{"duplicate Hello", func(c *testClient) { c.send(newHello()) }, wire.OutOfStep},
+		{"oversized frame", func(c *testClient) { c.sendRaw([]byte{0, 0x10, 0, 1, 0x10}) }, wire.OutOfSync},
+		{"frame without body", func(c *testClient) { c.sendRaw([]byte{0, 0, 0, 1, 0x10}) }, wire.OutOfSync},
+		{"duplicate Hello", func(c *testClient) { c.send(newHello()) }, wire.OutOfSync},
 		{"Digest", func(c *testClient) { c.send(&wire.Digest{Batch: 1}) }, wire.Unsupported},
 		{"Forward", func(c *testClient) { c.send(&wire.Forward{Batch: 1}) }, wire.Unsupported},
 		{"Forwarded", func(c *testClient) { c.send(&wire.Forwarded{Batch: 1}) }, wire.Unsupported},
@@ -185,7 +185,7 @@ func TestRecoverableProtocolErrors(t *testing.T) {
 				c.sendRaw(test.send)
 				if test.code != 0 {
 					f := expect[*wire.Failure](c)
-					if f.Code != test.code || !f.Known || f.Text == "" {
+					if f.Code != test.code || !f.NoEffect || f.Text == "" {
 						t.Errorf("got %+v, want %v with NoEffect set", f, test.code)
 					}
 				}

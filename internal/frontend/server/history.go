@@ -107,14 +107,14 @@ func (lh *lockHistory) top(t *locktable.Table, req *wire.Top) *wire.TopReply {
 	r.Window = window
 	budget := sizeBudget(maxResponseBytes)
 	for _, w := range top {
-		c := wire.Contention{Name: w.Name, Waited: w.Waited, Longest: w.Longest, Granted: uint64(w.Granted)}
+		c := wire.Contention{Name: w.Name, TotalWait: w.Waited, LongestWait: w.Longest, GrantCount: uint64(w.Granted)}
 		v, _ := t.Lock(w.Name, 1)
-		c.Queue, c.Held = uint64(v.Queue), uint64(v.Held)
+		c.WaiterCount, c.HolderCount = uint64(v.Queue), uint64(v.Held)
 		if len(v.Waiters) > 0 {
-			c.Longest = max(c.Longest, lh.ageLocked(now, v.Waiters[0].Since))
+			c.LongestWait = max(c.LongestWait, lh.ageLocked(now, v.Waiters[0].Since))
 		}
 		if len(v.Holders) > 0 && v.Holders[0].Ended == locktable.NotEnded {
-			c.Since, c.Metadata = lh.ageLocked(now, v.Holders[0].Since), v.Holders[0].Metadata
+			c.HeldFor, c.Metadata = lh.ageLocked(now, v.Holders[0].Since), v.Holders[0].Metadata
 		}
 		if !budget.reserve(len(c.Name), len(c.Metadata)) {
 			break
@@ -155,7 +155,7 @@ const maxForecastHolders = 100
 // unknown.
 func (lh *lockHistory) forecast(t *locktable.Table, req *wire.Get) (f wire.Forecast) {
 	ahead := t.Ahead(req.Name, resolveSession(t, req.Session))
-	f.Ahead = uint64(ahead)
+	f.WaitersAhead = uint64(ahead)
 	v, _ := t.Lock(req.Name, maxForecastHolders)
 	if req.Mode == locktable.Shared || (v.Limit == 0) != (req.Limit == 0) {
 		return f

@@ -35,13 +35,13 @@ func TestListFilters(t *testing.T) {
 			{wire.List{HeldFor: time.Hour}, ""},
 			{wire.List{}, "abcd"},
 		} {
-			test.req.ID, test.req.Select = c.nextID(), true
+			test.req.ID, test.req.FilterByHolder = c.nextID(), true
 			c.send(&test.req)
 			r, got := expect[*wire.ListReply](c), ""
 			for _, l := range r.Locks {
 				got += l.Name
 			}
-			if got != test.want || !r.Selected || r.More {
+			if got != test.want || !r.Filtered || r.More {
 				t.Errorf("List(%+v) = %+v, want locks %q", test.req, r, test.want)
 			}
 		}

@@ -64,7 +64,7 @@ func TestObservedIDsGrantNoAccess(t *testing.T) {
 
 		observed.queryAll(intruder, append(slices.Collect(maps.Keys(tokens)), "released"))
 		for _, req := range []*wire.Watch{
-			{Prefix: true, State: true},
+			{Prefix: true, InitialState: true},
 			{Prefix: true, Incarnation: incarnationID, Index: 1},
 		} {
 			observed.watch(cluster.connectAs("intruder"), req)
@@ -146,7 +146,7 @@ func (observed *collector) queryAll(c *testClient, names []string) {
 		observed.collect(reflect.ValueOf(c.readResponse()))
 	}
 	query(&wire.List{ID: c.nextID(), Limit: 99})
-	query(&wire.List{ID: c.nextID(), Limit: 99, Select: true})
+	query(&wire.List{ID: c.nextID(), Limit: 99, FilterByHolder: true})
 	query(&wire.ListSessions{ID: c.nextID(), Limit: 99})
 	query(&wire.Top{ID: c.nextID(), Limit: 99})
 	query(&wire.Status{ID: c.nextID()})

@@ -194,7 +194,7 @@ func (k *keepAliveBatcher) checkQuorum() {
 	}
 	k.server.eachClient(func(c *client) {
 		if k.server.subscriptions.hasTopics(c) {
-			c.sendUrgent(&wire.NoQuorum{Since: elapsed})
+			c.sendUrgent(&wire.NoQuorum{Elapsed: elapsed})
 		}
 	})
 }

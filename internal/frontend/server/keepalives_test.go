@@ -187,7 +187,7 @@ func TestNoQuorum(t *testing.T) {
 		c.send(&wire.KeepAlive{Session: ref, Number: 1})
 		for i := range 2 {
 			m := expect[*wire.NoQuorum](c)
-			if took := time.Since(start); took != time.Duration(i+1)*time.Second || m.Since != took {
+			if took := time.Since(start); took != time.Duration(i+1)*time.Second || m.Elapsed != took {
 				t.Errorf("after %v: got %+v, want one NoQuorum per second", took, m)
 			}
 		}

@@ -207,7 +207,7 @@ func (l *link) handleForwarded(m *wire.Forwarded) {
 }
 
 func fromWireResult(r *wire.Result, clock time.Duration) *result {
-	res := &result{index: r.Index, clock: clock, outcome: r.Outcome, noEffect: r.Known}
+	res := &result{index: r.Index, clock: clock, outcome: r.Outcome, noEffect: r.NoEffect}
 	switch code := r.Outcome.Code; {
 	case !code.IsFailure():
 	case code == wire.DiskFull:

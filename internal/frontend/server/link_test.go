@@ -83,7 +83,7 @@ func TestBlackholedLinkIsReplaced(t *testing.T) {
 		start := time.Now()
 		m := c.newAcquire(ref, 1, 0, "a")
 		c.send(m)
-		if f := c.expectFailure(); f.Code != wire.Interrupted || f.Known {
+		if f := c.expectFailure(); f.Code != wire.Interrupted || f.NoEffect {
 			t.Errorf("got %+v, want Interrupted with an unknown outcome", f)
 		}
 		if took := time.Since(start); took > time.Second {

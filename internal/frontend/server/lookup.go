@@ -55,8 +55,8 @@ func getLock(t *locktable.Table, req *wire.Get) (lock wire.Lock, found bool) {
 		return wire.Lock{}, false
 	}
 	lock = wire.Lock{
-		Name: v.Name, Limit: v.Limit, Held: uint64(max(v.Held, 0)), Queue: uint64(max(v.Queue, 0)),
-		Floor: v.Floor, Newest: v.Newest, Last: v.Last, Fixed: v.Fixed,
+		Name: v.Name, Limit: v.Limit, HolderCount: uint64(max(v.Held, 0)), WaiterCount: uint64(max(v.Queue, 0)),
+		Floor: v.Floor, NewestToken: v.Newest, PreviousHold: v.Last, LimitOverridden: v.Fixed,
 	}
 	if req.Lease != (wire.ID{}) {
 		v.Holders = nil

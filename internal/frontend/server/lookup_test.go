@@ -28,14 +28,14 @@ func TestLockResponseFitsInFrame(t *testing.T) {
 		ref := session.Ref{ID: id, Index: apply(&locktable.Open{ID: id, TTL: time.Minute}).Index}
 		for seq, a := range []locktable.Acquire{
 			{Names: []string{"broken"}, Mode: locktable.Shared},
-			{Names: []string{"slots"}, Mode: locktable.Slot, Limit: locktable.MaxSlots, Count: locktable.MaxCount},
+			{Names: []string{"slots"}, Mode: locktable.Slot, Limit: locktable.MaxSlots, Count: locktable.MaxRequestSlots},
 		} {
 			a.Request = locktable.Request{Session: ref, Seq: uint64(seq + 1)}
 			if token := apply(&a).Token; a.Mode == locktable.Shared {
 				apply(&locktable.Break{
 					Name:   "broken",
 					Token:  token,
-					By:     strings.Repeat("b", locktable.MaxByLen),
+					By:     strings.Repeat("b", locktable.MaxOperatorLen),
 					Reason: strings.Repeat("r", locktable.MaxReasonLen),
 				})
 			}
@@ -45,7 +45,7 @@ func TestLockResponseFitsInFrame(t *testing.T) {
 		lock, _ := getLock(table, &wire.Get{Name: name, MaxEntries: wire.MaxEntries})
 		if _, err := wire.Append(nil, &wire.LockReply{Lock: lock}); err != nil || len(lock.Holders) < 100 {
 			t.Errorf("%s: got %d of %d holders and encoding error %v, want at least 100 and no error",
-				name, len(lock.Holders), lock.Held, err)
+				name, len(lock.Holders), lock.HolderCount, err)
 		}
 	}
 }

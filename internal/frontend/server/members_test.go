@@ -58,7 +58,7 @@ func TestRemovedServerHandlesOnlyStatus(t *testing.T) {
 		}
 		expectFailure := func(c *testClient, id uint64) {
 			t.Helper()
-			if m := expect[*wire.Failure](c); m.ID != id || m.Code != wire.ShuttingDown || !m.Known {
+			if m := expect[*wire.Failure](c); m.ID != id || m.Code != wire.ShuttingDown || !m.NoEffect {
 				t.Errorf("failure = %+v, want request %d rejected with NoEffect set", m, id)
 			}
 		}

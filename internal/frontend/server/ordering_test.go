@@ -130,7 +130,7 @@ func TestSnapshotClosesSubscribedConnections(t *testing.T) {
 		cluster.update(func() { cluster.nodes[1].paused = true })
 		other.call(other.newRelease(otherRef, 2, "a", grant.Token), wire.OK)
 		cluster.nodes[1].installSnapshot(cluster.nodes[0])
-		c.expectGoodbye(wire.OutOfStep)
+		c.expectGoodbye(wire.OutOfSync)
 
 		c = cluster.connect(1)
 		c.send(&wire.KeepAlive{Session: ref, Number: 1})
@@ -140,7 +140,7 @@ func TestSnapshotClosesSubscribedConnections(t *testing.T) {
 		cluster.update(func() { cluster.nodes[1].paused = false })
 		c.call(c.newAcquire(ref, 1, wire.Forever, "a"), wire.Granted)
 		sessionless.send(&wire.Get{ID: sessionless.nextID(), Name: "a", MaxEntries: 1})
-		if r := expect[*wire.LockReply](sessionless); !r.Found || r.Lock.Held != 1 {
+		if r := expect[*wire.LockReply](sessionless); !r.Found || r.Lock.HolderCount != 1 {
 			t.Errorf("got %+v, want the lock with 1 holder", r)
 		}
 	})
@@ -181,7 +181,7 @@ func TestDrain(t *testing.T) {
 		synctest.Wait()
 		rejected := c.newAcquire(ref, 2, 0, "b")
 		c.send(rejected)
-		if f := c.expectFailure(); f.Code != wire.ShuttingDown || !f.Known || f.Text == "" {
+		if f := c.expectFailure(); f.Code != wire.ShuttingDown || !f.NoEffect || f.Text == "" {
 			t.Errorf("got %+v, want ShuttingDown with NoEffect set", f)
 		}
 		if _, err := cluster.net.Host("client").Dial(t.Context(), nodeAddress(0)); err == nil {
@@ -222,7 +222,7 @@ func TestDrainCompletesForwardedCommands(t *testing.T) {
 		synctest.Wait()
 		c.send(open(2))
 		if m := expect[*wire.Forwarded](c); m.Batch != 2 || m.Results[0].Outcome.Code != wire.ShuttingDown ||
-			!m.Results[0].Known {
+			!m.Results[0].NoEffect {
 			t.Errorf("got %+v, want ShuttingDown with NoEffect set for batch 2", m)
 		}
 		cluster.update(func() { cluster.nodes[0].blockCommits = false })

@@ -71,7 +71,7 @@ func (p *peer) handle(m wire.Message) error {
 	case *wire.Goodbye:
 		return errGoodbye
 	case *wire.Hello:
-		return conn.NewCloseError(wire.OutOfStep, "duplicate Hello")
+		return conn.NewCloseError(wire.OutOfSync, "duplicate Hello")
 	case *wire.Unknown: // ignore messages from newer versions
 	default:
 		return conn.NewCloseError(wire.Unsupported, fmt.Sprintf("only clients may send %s", m.Type()))
@@ -127,7 +127,7 @@ func (p *peer) owner() *Server { return p.server }
 
 // respond implements commandOrigin.
 func (p *peer) respond(cmd *command, res *result) {
-	r := wire.Result{Position: cmd.batchIndex, Index: res.index, Known: res.noEffect, Outcome: res.outcome}
+	r := wire.Result{Position: cmd.batchIndex, Index: res.index, NoEffect: res.noEffect, Outcome: res.outcome}
 	p.mu.Lock()
 	p.results = append(p.results, forwardedResult{cmd.batch, r})
 	p.mu.Unlock()

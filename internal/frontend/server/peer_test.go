@@ -22,7 +22,7 @@ func TestForwardedResultsFitInFrames(t *testing.T) {
 		{10, 4, wire.Outcome{Code: wire.Deadlock, Cycle: cycle}},
 		{wire.MaxForwardCommands, 1, wire.Outcome{
 			Code: wire.Granted, Token: 1 << 52, Floor: 1 << 52, Deadline: wire.Forever,
-			Ahead: 1 << 40, Behind: 1 << 40, Slot: 1 << 20,
+			WaitersAhead: 1 << 40, WaitersBehind: 1 << 40, Slot: 1 << 20,
 		}},
 	} {
 		results := make([]forwardedResult, test.results)

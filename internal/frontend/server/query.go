@@ -204,8 +204,8 @@ func (s *Server) execute(ctx context.Context, q *query) (m wire.Message, res *re
 			}
 			m = reply
 		case *wire.List:
-			reply := &wire.ListReply{ID: q.id, Index: index, Clock: clock, Age: age, Selected: req.Select}
-			if req.Select {
+			reply := &wire.ListReply{ID: q.id, Index: index, Clock: clock, Age: age, Filtered: req.FilterByHolder}
+			if req.FilterByHolder {
 				s.history.listFiltered(t, clock, req, reply)
 			} else {
 				reply.Locks, reply.More = listLocks(t, req)
@@ -260,7 +260,7 @@ func (s *Server) status(ctx context.Context, req *wire.Status, withConsumers boo
 	s.opts.State.View(func(t *locktable.Table) {
 		locks, sessions, _ := t.Len()
 		m.Index, _ = t.Index()
-		m.ClusterVersion, m.GrantsIn = t.Version(), t.EmbargoLeft()
+		m.ClusterVersion, m.EmbargoRemaining = t.Version(), t.EmbargoLeft()
 		m.Clock, m.Locks, m.Sessions = s.clockInView(t), uint64(locks), uint64(sessions)
 	})
 	return m, nil

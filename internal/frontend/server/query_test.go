@@ -42,7 +42,7 @@ func TestReads(t *testing.T) {
 
 				c.send(&wire.Get{ID: c.nextID(), Name: "jobs/a", MaxEntries: 10})
 				lock := expect[*wire.LockReply](c)
-				if !lock.Found || lock.Lock.Held != 1 || lock.Lock.Queue != 1 ||
+				if !lock.Found || lock.Lock.HolderCount != 1 || lock.Lock.WaiterCount != 1 ||
 					len(lock.Lock.Holders) != 1 || len(lock.Lock.Waiters) != 1 ||
 					lock.Lock.Holders[0].Session != ref || string(lock.Lock.Holders[0].Value) != "v" ||
 					lock.Lock.Waiters[0].Seq != 2 || lock.Age != 0 {
@@ -50,7 +50,7 @@ func TestReads(t *testing.T) {
 				}
 				c.send(&wire.Get{ID: c.nextID(), Name: "jobs/a"})
 				if lock := expect[*wire.LockReply](c); len(lock.Lock.Holders)+len(lock.Lock.Waiters) != 0 ||
-					lock.Lock.Held != 1 {
+					lock.Lock.HolderCount != 1 {
 					t.Errorf("got %+v, want counts without holders or waiters", lock)
 				}
 				c.send(&wire.Get{ID: c.nextID(), Name: "nothing", MaxEntries: 10})
@@ -63,7 +63,7 @@ func TestReads(t *testing.T) {
 				c.send(&wire.List{ID: c.nextID(), Prefix: "jobs/", After: "jobs/a", Limit: 1})
 				second := expect[*wire.ListReply](c)
 				if len(first.Locks) != 1 || first.Locks[0].Name != "jobs/a" || !first.More ||
-					first.Locks[0].Queue != 1 ||
+					first.Locks[0].WaiterCount != 1 ||
 					len(second.Locks) != 1 || second.Locks[0].Name != "jobs/b" || second.More {
 					t.Errorf("got pages %+v and %+v, want jobs/a and jobs/b", first, second)
 				}
@@ -161,7 +161,7 @@ func TestReadsWaitForAppliedIndex(t *testing.T) {
 		cluster.update(func() { cluster.nodes[1].paused = true })
 		other.call(other.newAcquire(ref, 2, 0, "b"), wire.Granted)
 		c.send(&wire.Get{ID: c.nextID(), Name: "b", MaxEntries: 1})
-		if f := c.expectFailure(); f.Code != wire.NoLeader || !f.Known {
+		if f := c.expectFailure(); f.Code != wire.NoLeader || !f.NoEffect {
 			t.Errorf("got %+v, want NoLeader with NoEffect set", f)
 		}
 	})
@@ -191,9 +191,9 @@ func TestResponsesAreTruncatedToFrame(t *testing.T) {
 		c.call(c.newAcquire(refs[50], 1, wire.Forever, "a"), wire.Queued)
 		c.send(&wire.Get{ID: c.nextID(), Name: "a", MaxEntries: 1000})
 		r := expect[*wire.LockReply](c)
-		if r.Lock.Held != 20 || r.Lock.Queue != 1 || len(r.Lock.Holders) < 14 || len(r.Lock.Holders) == 20 {
+		if r.Lock.HolderCount != 20 || r.Lock.WaiterCount != 1 || len(r.Lock.Holders) < 14 || len(r.Lock.Holders) == 20 {
 			t.Errorf("got %d of %d holders and %d waiters, want 14 to 19 of 20, and 1",
-				len(r.Lock.Holders), r.Lock.Held, r.Lock.Queue)
+				len(r.Lock.Holders), r.Lock.HolderCount, r.Lock.WaiterCount)
 		}
 		total, after := 0, uint64(0)
 		for more := true; more; {

@@ -291,7 +291,7 @@ func TestQuotaCodesAreTranslated(t *testing.T) {
 	withRules.call(withRules.newAcquire(ref, 1, 0, "a"), wire.Granted)
 	for _, c := range []*testClient{withRules, withoutRules} {
 		c.send(c.newAcquire(ref, 2, 0, "b"))
-		if f := c.expectFailure(); f.Code != wire.Forbidden || !f.Known ||
+		if f := c.expectFailure(); f.Code != wire.Forbidden || !f.NoEffect ||
 			!strings.Contains(f.Text, "has reached its quota") {
 			t.Errorf("got %+v, want Forbidden with NoEffect set and a quota message", f)
 		}

@@ -98,7 +98,7 @@ var requestTypes = [256]requestType{
 			return info, &locktable.Acquire{
 				Request: toTableRequest(&m.Request), Names: m.Names, Mode: m.Mode, Limit: m.Limit, Wait: m.Wait,
 				Owner: m.Owner, Reentrant: m.Reentrant, Delay: m.Delay, LeaseID: m.Lease, LeaseTTL: m.LeaseTTL,
-				Value: m.Value, Metadata: m.Metadata, Priority: m.Priority, Count: m.Count, Parent: m.Parent,
+				Value: m.Value, Metadata: m.Metadata, Priority: m.Priority, Count: m.SlotCount, Parent: m.Parent,
 				MinHold: m.MinHold,
 			}
 		}),
@@ -183,7 +183,7 @@ var requestTypes = [256]requestType{
 		noHoldCode: wire.Gone,
 		command: newCommandType(neverGrows, func(m *wire.Break) (commandInfo, *locktable.Break) {
 			return commandInfo{id: m.ID, trace: m.Trace, name: m.Name, token: m.Token, reason: m.Reason},
-				&locktable.Break{Name: m.Name, Token: m.Token, By: m.By, Reason: m.Reason, Grace: m.Grace, Now: m.Now}
+				&locktable.Break{Name: m.Name, Token: m.Token, By: m.Operator, Reason: m.Reason, Grace: m.Grace, Now: m.Immediate}
 		}),
 		audit: adapt(breakOptions),
 	},
@@ -324,7 +324,7 @@ func alwaysGrows[C locktable.Command](C) bool { return true }
 func neverGrows[C locktable.Command](C) bool { return false }
 
 // MethodName returns the name of a request type in spans and metrics, or "" if t is not a request.
-func Method(t wire.Type) string { return requestTypes[t].method }
+func MethodName(t wire.Type) string { return requestTypes[t].method }
 
 // toCommand converts a request to a lock table command. The command is nil if m is not a command.
 func toCommand(m wire.Message) (commandInfo, locktable.Command) {

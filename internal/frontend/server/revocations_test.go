@@ -182,7 +182,7 @@ func TestMinHoldNeedsClusterVersion5(t *testing.T) {
 		request := c.newAcquire(h.ref, 2, 0, "job")
 		request.MinHold = time.Minute
 		c.send(request)
-		if f := c.expectFailure(); f.Code != wire.Unsupported || !f.Known {
+		if f := c.expectFailure(); f.Code != wire.Unsupported || !f.NoEffect {
 			t.Fatalf("got %+v, want Unsupported with NoEffect set", f)
 		}
 

@@ -212,10 +212,10 @@ func (s *Server) Applied(a replica.Applied) {
 // skipped entries are lost, so watchers receive a resync and the lock history is reset. Clients
 // with a session or a lease are disconnected; they reconnect and retry their pending requests. That
 // is simpler than deriving the missed events by comparing the old and new states.
-func (s *Server) Installed() {
+func (s *Server) SnapshotInstalled() {
 	s.eachClient(func(c *client) {
 		if s.subscriptions.hasTopics(c) {
-			c.Shutdown(conn.NewCloseError(wire.OutOfStep,
+			c.Shutdown(conn.NewCloseError(wire.OutOfSync,
 				"node installed a snapshot and may have missed events of the session"))
 		}
 	})
@@ -305,7 +305,7 @@ func (s *Server) reportConnections() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.opts.Events.Connections != nil {
-		nodes := s.admission.Nodes()
+		nodes := s.admission.NodeCount()
 		s.opts.Events.Connections(len(s.streams)-nodes, nodes)
 	}
 }

@@ -234,7 +234,7 @@ func pendingBreakEvent(
 ) *wire.Revoked {
 	return &wire.Revoked{
 		Session: ref, Name: name, Token: token, EndReason: locktable.Broken, Index: index, Clock: clock,
-		Pending: true, Grace: max(b.At+b.Grace-clock, 0), By: b.By, Reason: b.Reason,
+		Pending: true, Grace: max(b.At+b.Grace-clock, 0), Operator: b.By, Reason: b.Reason,
 	}
 }
 

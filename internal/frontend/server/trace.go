@@ -48,7 +48,7 @@ func (s *Server) startSpan(ctx context.Context, kind wire.Type, parent wire.Trac
 		return nil
 	}
 	ctx = trace.ContextWithRemoteSpanContext(ctx, decodeTrace(parent))
-	_, span := s.opts.Tracer.Start(ctx, Method(kind), trace.WithSpanKind(trace.SpanKindServer))
+	_, span := s.opts.Tracer.Start(ctx, MethodName(kind), trace.WithSpanKind(trace.SpanKindServer))
 	if span.IsRecording() {
 		span.SetAttributes(attribute.Int64("lockd.node", int64(s.opts.Peer.Node)))
 		if name != "" {

@@ -114,9 +114,9 @@ func TestTraceIsPropagatedWithoutTracer(t *testing.T) {
 // TestRequestsHaveMethodNames checks that every request type has a name for spans and metrics.
 func TestRequestsHaveMethodNames(t *testing.T) {
 	for kind := wire.TypeOpen; kind <= wire.TypeWatch; kind++ {
-		if defined := !strings.HasPrefix(kind.String(), "type 0x"); defined != (server.Method(kind) != "") {
+		if defined := !strings.HasPrefix(kind.String(), "type 0x"); defined != (server.MethodName(kind) != "") {
 			t.Errorf("MethodName(%s) = %q, want a name if and only if the request type is defined",
-				kind, server.Method(kind))
+				kind, server.MethodName(kind))
 		}
 	}
 }

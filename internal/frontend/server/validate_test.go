@@ -30,7 +30,7 @@ func TestMissingFieldsAreRejected(t *testing.T) {
 			"target":    &wire.Cancel{ID: 53, Request: wire.Request{Session: ref, Seq: 2}, Name: "a"},
 		} {
 			c.send(m)
-			if f := expect[*wire.Failure](c); f.Code != wire.Invalid || !f.Known ||
+			if f := expect[*wire.Failure](c); f.Code != wire.Invalid || !f.NoEffect ||
 				!strings.HasPrefix(f.Text, field+": ") {
 				t.Errorf("%s: got %+v, want Invalid with NoEffect set and the field name in the text", field, f)
 			}

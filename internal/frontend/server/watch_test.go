@@ -154,7 +154,7 @@ func TestUnreadWatchStateIsEvicted(t *testing.T) {
 		var stalled []*testClient
 		for range numStalled {
 			c := cluster.connect(0)
-			c.watch(&wire.Watch{Name: "large", State: true})
+			c.watch(&wire.Watch{Name: "large", InitialState: true})
 			stalled = append(stalled, c)
 		}
 		time.Sleep(5 * time.Second)
@@ -191,7 +191,7 @@ func TestWatchResyncsToSnapshotIndex(t *testing.T) {
 		follower.tableMu.Lock()
 		follower.table = leader.table
 		follower.tableMu.Unlock()
-		follower.srv.Installed()
+		follower.srv.SnapshotInstalled()
 		cluster.update(func() { follower.applied = index })
 
 		resumedWatcher.watch(&wire.Watch{Name: "a", Index: startIndex, Position: math.MaxUint64})

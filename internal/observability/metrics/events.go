@@ -26,7 +26,7 @@ const (
 func (m *Metrics) initCallAttrs() {
 	m.callAttrs = make(map[callKey][]metric.RecordOption)
 	for kind := wire.TypeOpen; kind <= wire.TypeWatch; kind++ {
-		method := server.Method(kind)
+		method := server.MethodName(kind)
 		if method == "" {
 			continue
 		}
@@ -67,7 +67,7 @@ func (m *Metrics) ServerEvents() server.Events {
 		Goodbye: func(code wire.Code) {
 			m.goodbyes.Add(noSpan(), 1, withAttrs(attribute.String("lockd.reason", code.String())))
 			switch code { //nolint:exhaustive // other codes count only as goodbyes
-			case wire.Malformed, wire.OutOfStep, wire.TooLarge:
+			case wire.Malformed, wire.OutOfSync, wire.TooLarge:
 				m.badFrames.Add(noSpan(), 1, streamAttr)
 			case wire.Overloaded:
 				m.overloadRejections.Add(noSpan(), 1, connectionAttr)
@@ -106,7 +106,7 @@ func (m *Metrics) LeaderEvents() leader.Events {
 			recordSeconds(m.round, elapsed)
 		},
 		Stalled: func(stall time.Duration) { recordSeconds(m.stall, stall) },
-		Unfit:   func() { m.resignations.Add(noSpan(), 1) },
+		TooSlow: func() { m.resignations.Add(noSpan(), 1) },
 		Command: func(commit, apply time.Duration) {
 			recordSeconds(m.commit, commit)
 			recordSeconds(m.apply, apply)

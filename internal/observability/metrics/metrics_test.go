@@ -137,7 +137,7 @@ func TestRequestMetrics(t *testing.T) {
 	m, scrape := newTestMetrics(t)
 	e := m.ServerEvents()
 	for kind := wire.TypeOpen; kind <= wire.TypeWatch; kind++ {
-		if server.Method(kind) == "" {
+		if server.MethodName(kind) == "" {
 			continue
 		}
 		e.Request(server.Request{Type: kind, Code: wire.OK, Duration: time.Millisecond})
@@ -148,7 +148,7 @@ func TestRequestMetrics(t *testing.T) {
 	e.Request(server.Request{Type: wire.TypeAcquire, Code: wire.Overloaded})
 	e.Request(server.Request{Type: wire.TypeAcquire, Code: wire.Held, Duration: time.Millisecond})
 	e.Connections(12, 2)
-	e.Goodbye(wire.OutOfStep)
+	e.Goodbye(wire.OutOfSync)
 	e.Goodbye(wire.Overloaded)
 	e.Malformed(wire.TypeAcquire)
 	e.KeepAlives(40)
@@ -188,7 +188,7 @@ func TestRaftMetrics(t *testing.T) {
 	e.Round(time.Millisecond, nil)
 	e.Round(time.Second, errors.New("deposed"))
 	e.Stalled(time.Second)
-	e.Unfit()
+	e.TooSlow()
 	m.SlowWrite()
 	m.Snapshot(true, nil)
 	r := m.ReplicaEvents()

@@ -20,12 +20,12 @@ const (
 
 // ErrorInfo describes how the CLI and the HTTP API report a client error.
 type ErrorInfo struct {
-	Exit   int    // exit code of the CLI
-	Status int    // HTTP status code
-	Code   string // machine-readable error code
-	Cause  string // explanation for docs/troubleshooting.md
-	Remedy string // hint shown with the error; may be empty
-	Err    error
+	ExitCode int    // exit code of the CLI
+	Status   int    // HTTP status code
+	Code     string // machine-readable error code
+	Cause    string // explanation for docs/troubleshooting.md
+	Remedy   string // hint shown with the error; may be empty
+	Err      error
 }
 
 // AuthHint is the remedy for a client that is not authenticated.
@@ -34,92 +34,92 @@ const AuthHint = "add --credential-file, or --cert and --key"
 // KnownErrors lists the errors that have their own code. The first matching entry applies.
 var KnownErrors = []ErrorInfo{
 	{
-		Err: client.ErrNotAcquired, Code: "not-acquired", Status: http.StatusConflict, Exit: ExitNotAcquired,
+		Err: client.ErrNotAcquired, Code: "not-acquired", Status: http.StatusConflict, ExitCode: ExitNotAcquired,
 		Cause:  "Another client held the lock, and `--try` was set or `--wait` expired.",
 		Remedy: "find the holder with lockd show NAME",
 	},
 	{
-		Err: client.ErrUnauthenticated, Code: "unauthenticated", Status: http.StatusUnauthorized, Exit: ExitDenied,
+		Err: client.ErrUnauthenticated, Code: "unauthenticated", Status: http.StatusUnauthorized, ExitCode: ExitDenied,
 		Cause:  "The cluster requires authentication.",
 		Remedy: AuthHint,
 	},
 	{
-		Err: client.ErrForbidden, Code: "forbidden", Status: http.StatusForbidden, Exit: ExitDenied,
+		Err: client.ErrForbidden, Code: "forbidden", Status: http.StatusForbidden, ExitCode: ExitDenied,
 		Cause:  "The access rules deny the request, or a quota is exhausted.",
 		Remedy: "contact the cluster administrator",
 	},
 	{
-		Err: client.ErrNotFound, Code: "not-found", Status: http.StatusNotFound, Exit: ExitFailure,
+		Err: client.ErrNotFound, Code: "not-found", Status: http.StatusNotFound, ExitCode: ExitFailure,
 		Cause:  "The lock or session does not exist, or has expired.",
 		Remedy: "list active locks with lockd ls, and sessions with lockd session list",
 	},
 	{
-		Err: client.ErrNoLeader, Code: "no-leader", Status: http.StatusNotFound, Exit: ExitFailure,
+		Err: client.ErrNoLeader, Code: "no-leader", Status: http.StatusNotFound, ExitCode: ExitFailure,
 		Cause:  "The election has no candidates, or its leader has just exited.",
 		Remedy: "list the candidates with lockd show NAME",
 	},
 	{
-		Err: client.ErrWrongKind, Code: "wrong-kind", Status: http.StatusConflict, Exit: ExitFailure,
+		Err: client.ErrWrongKind, Code: "wrong-kind", Status: http.StatusConflict, ExitCode: ExitFailure,
 		Cause:  "The kind of a lock and its number of slots are fixed while it has holders or waiters.",
 		Remedy: "check the kind and number of slots with lockd show NAME",
 	},
 	{
-		Err: client.ErrNotHeld, Code: "not-held", Status: http.StatusGone, Exit: ExitFailure,
+		Err: client.ErrNotHeld, Code: "not-held", Status: http.StatusGone, ExitCode: ExitFailure,
 		Cause:  "The hold was released, was taken over or has expired.",
 		Remedy: "find the current holder with lockd show NAME",
 	},
 	{
-		Err: client.ErrUnsupported, Code: "unsupported", Status: http.StatusNotImplemented, Exit: ExitUnavailable,
+		Err: client.ErrUnsupported, Code: "unsupported", Status: http.StatusNotImplemented, ExitCode: ExitUnavailable,
 		Cause:  "The nodes run an older version than the client.",
 		Remedy: "check the nodes' versions with lockd status -o json, then upgrade them",
 	},
 	{
-		Err: client.ErrVersion, Code: "version", Status: http.StatusServiceUnavailable, Exit: ExitUnavailable,
+		Err: client.ErrVersion, Code: "version", Status: http.StatusServiceUnavailable, ExitCode: ExitUnavailable,
 		Cause:  "The versions of the client and the nodes are incompatible.",
 		Remedy: "compare lockd version with lockd status -o json, then upgrade the older side",
 	},
 	{
-		Err: client.ErrDiskFull, Code: "disk-full", Status: http.StatusInsufficientStorage, Exit: ExitUnavailable,
+		Err: client.ErrDiskFull, Code: "disk-full", Status: http.StatusInsufficientStorage, ExitCode: ExitUnavailable,
 		Cause:  "A node's free disk space is below `min_free`. Releases and reads still work.",
 		Remedy: "free up disk space on the nodes",
 	},
 	{
-		Err: client.ErrStateFull, Code: "state-full", Status: http.StatusInsufficientStorage, Exit: ExitUnavailable,
+		Err: client.ErrStateFull, Code: "state-full", Status: http.StatusInsufficientStorage, ExitCode: ExitUnavailable,
 		Cause:  "Locks, sessions and waiters use all or most of `max_state`. Releases, renewals and reads still work.",
 		Remedy: "find the top consumers with lockd status NODE and lockd ls, or raise --max-state on every node",
 	},
 	{
-		Err: client.ErrOverloaded, Code: "overloaded", Status: http.StatusServiceUnavailable, Exit: ExitUnavailable,
+		Err: client.ErrOverloaded, Code: "overloaded", Status: http.StatusServiceUnavailable, ExitCode: ExitUnavailable,
 		Cause:  "Requests arrive faster than the cluster can process them, or a [limit](limits.md) was reached.",
 		Remedy: "retry later; run lockd doctor on a node to find the bottleneck",
 	},
 	{
-		Err: client.ErrInvalid, Code: "invalid", Status: http.StatusBadRequest, Exit: ExitUsage,
+		Err: client.ErrInvalid, Code: "invalid", Status: http.StatusBadRequest, ExitCode: ExitUsage,
 		Cause: "A name, value or duration violates a [limit](limits.md). The message has the details.",
 	},
 	{
-		Err: client.ErrUnavailable, Code: "unavailable", Status: http.StatusServiceUnavailable, Exit: ExitUnavailable,
+		Err: client.ErrUnavailable, Code: "unavailable", Status: http.StatusServiceUnavailable, ExitCode: ExitUnavailable,
 		Cause:  "No endpoint was usable within `--timeout`.",
 		Remedy: "check the nodes with lockd status",
 	},
 	{
-		Err: context.DeadlineExceeded, Code: "timeout", Status: http.StatusGatewayTimeout, Exit: ExitUnavailable,
+		Err: context.DeadlineExceeded, Code: "timeout", Status: http.StatusGatewayTimeout, ExitCode: ExitUnavailable,
 		Cause:  "The request did not complete within `--timeout`.",
 		Remedy: "check the nodes with lockd status",
 	},
 	{
-		Err: client.ErrDeadlock, Code: "deadlock", Status: http.StatusConflict, Exit: ExitFailure,
+		Err: client.ErrDeadlock, Code: "deadlock", Status: http.StatusConflict, ExitCode: ExitFailure,
 		Cause:  "Two commands each waited for a lock that the other held.",
 		Remedy: "always acquire locks in the same order, or acquire them together with lockd lock --all",
 	},
 	{
-		Err: client.ErrBroken, Code: "broken", Status: http.StatusGone, Exit: ExitLost,
+		Err: client.ErrBroken, Code: "broken", Status: http.StatusGone, ExitCode: ExitLost,
 		Cause: "An operator [broke](stuck-lock.md) the hold, and the command was stopped. " +
 			"The message includes the operator and the reason.",
 		Remedy: "contact the operator who broke the hold, then run the command again",
 	},
 	{
-		Err: client.ErrLockLost, Code: "lost", Status: http.StatusGone, Exit: ExitLost,
+		Err: client.ErrLockLost, Code: "lost", Status: http.StatusGone, ExitCode: ExitLost,
 		Cause:  "The cluster did not confirm the hold in time, and the command was stopped.",
 		Remedy: "check lockd status and whether this host was paused or overloaded, then run the command again",
 	},
@@ -133,5 +133,5 @@ func LookupError(err error) ErrorInfo {
 			return info
 		}
 	}
-	return ErrorInfo{Exit: ExitFailure, Status: http.StatusInternalServerError, Code: "failure"}
+	return ErrorInfo{ExitCode: ExitFailure, Status: http.StatusInternalServerError, Code: "failure"}
 }

@@ -11,32 +11,32 @@ type Event struct {
 	// Current is true if the event describes existing state rather than a change.
 	Current bool `json:"current,omitempty"`
 	*ClientInfo
-	Token     uint64 `json:"token,omitempty"`
-	Since     string `json:"since,omitempty"` // start of the hold or wait
-	EndReason string `json:"how,omitempty"`
-	Reason    string `json:"reason,omitempty"`
-	By        string `json:"by,omitempty"`
-	Until     string `json:"until,omitempty"`
-	Slots     int    `json:"slots,omitempty"`
-	More      int    `json:"more,omitempty"` // holders and waiters omitted from a resync
+	Token         uint64 `json:"token,omitempty"`
+	Since         string `json:"since,omitempty"` // start of the hold or wait
+	EndReason     string `json:"how,omitempty"`
+	Reason        string `json:"reason,omitempty"`
+	Operator      string `json:"by,omitempty"`
+	BreakDeadline string `json:"until,omitempty"`
+	Slots         int    `json:"slots,omitempty"`
+	OmittedCount  int    `json:"more,omitempty"` // holders and waiters omitted from a resync
 	Value
 }
 
 // NewEvent converts a watch event to its JSON type.
 func NewEvent(e client.Event) Event {
 	out := Event{
-		Time:     FormatTimeMillis(e.At),
-		Event:    e.Kind.String(),
-		Name:     e.Name,
-		Revision: e.Revision.String(),
-		Current:  e.Current,
-		Token:    e.Token,
-		Reason:   e.Reason,
-		By:       e.By,
-		Until:    FormatTimeMillis(e.Until),
-		Slots:    e.Slots,
-		More:     e.More,
-		Value:    NewValue(e.Value),
+		Time:          FormatTimeMillis(e.At),
+		Event:         e.Kind.String(),
+		Name:          e.Name,
+		Revision:      e.Revision.String(),
+		Current:       e.Current,
+		Token:         e.Token,
+		Reason:        e.Reason,
+		Operator:      e.By,
+		BreakDeadline: FormatTimeMillis(e.Until),
+		Slots:         e.Slots,
+		OmittedCount:  e.More,
+		Value:         NewValue(e.Value),
 	}
 	if e.Name != "" && e.Kind != client.EventSlotsSet {
 		info := NewClientInfo(e.Person, e.Session, e.Mode)

@@ -10,16 +10,16 @@ type Top struct {
 
 // Contention holds the wait statistics of one lock, and identifies its first holder.
 type Contention struct {
-	Name     string `json:"name"`
-	Waited   int64  `json:"waited_ms"`
-	Longest  int64  `json:"longest_ms"`
-	Granted  int    `json:"granted"`
-	Waiting  int    `json:"waiting"`
-	Held     int    `json:"held"`
-	Identity string `json:"identity"`
-	Host     string `json:"host"`
-	PID      int    `json:"pid"`
-	HeldFor  int64  `json:"held_ms"`
+	Name        string `json:"name"`
+	TotalWait   int64  `json:"waited_ms"`
+	LongestWait int64  `json:"longest_ms"`
+	GrantCount  int    `json:"granted"`
+	WaiterCount int    `json:"waiting"`
+	HolderCount int    `json:"held"`
+	Identity    string `json:"identity"`
+	Host        string `json:"host"`
+	PID         int    `json:"pid"`
+	HeldFor     int64  `json:"held_ms"`
 }
 
 // NewTop converts a contention report to its JSON type.
@@ -46,9 +46,9 @@ func NewTop(t client.Top) Top {
 type History struct {
 	Name string `json:"name"`
 	// Since is the time from which the history is complete: it includes all holds that ended later.
-	Since  string     `json:"since"`
-	Silent []string   `json:"silent"`
-	Holds  []PastHold `json:"holds"`
+	Since            string     `json:"since"`
+	UnreachableNodes []string   `json:"silent"`
+	Holds            []PastHold `json:"holds"`
 }
 
 // PastHold is an entry in a [History].
@@ -63,10 +63,10 @@ type PastHold struct {
 // NewHistory converts a lock's history to its JSON type.
 func NewHistory(h client.History) History {
 	out := History{
-		Name:   h.Name,
-		Since:  FormatTime(h.Since),
-		Silent: append([]string{}, h.Silent...),
-		Holds:  []PastHold{},
+		Name:             h.Name,
+		Since:            FormatTime(h.Since),
+		UnreachableNodes: append([]string{}, h.Silent...),
+		Holds:            []PastHold{},
 	}
 	for _, p := range h.Holds {
 		hold := PastHold{

@@ -9,12 +9,12 @@ import (
 
 // Summary describes a lock in a listing.
 type Summary struct {
-	Name    string `json:"name"`
-	Kind    string `json:"kind"`
-	Slots   int    `json:"slots,omitempty"`
-	Held    int    `json:"held"`
-	Waiting int    `json:"waiting"`
-	Newest  uint64 `json:"newest_token"`
+	Name        string `json:"name"`
+	Kind        string `json:"kind"`
+	Slots       int    `json:"slots,omitempty"`
+	HolderCount int    `json:"held"`
+	WaiterCount int    `json:"waiting"`
+	NewestToken uint64 `json:"newest_token"`
 }
 
 // HeldSummary describes a lock in a listing that is filtered by holder. It includes the first
@@ -30,12 +30,12 @@ type HeldSummary struct {
 // Lock describes a lock in full, including its holders and waiters.
 type Lock struct {
 	Summary
-	Floor    uint64   `json:"floor_token"`
-	Previous string   `json:"previous"`
-	Index    uint64   `json:"index"`
-	Age      int64    `json:"age_ms"`
-	Holders  []Holder `json:"holders"`
-	Waiters  []Waiter `json:"waiters"`
+	FloorToken        uint64   `json:"floor_token"`
+	PreviousEndReason string   `json:"previous"`
+	Index             uint64   `json:"index"`
+	Age               int64    `json:"age_ms"`
+	Holders           []Holder `json:"holders"`
+	Waiters           []Waiter `json:"waiters"`
 }
 
 // ClientInfo identifies the client that holds or waits for a lock, and the mode of its request.
@@ -112,8 +112,8 @@ func kindName(slots int) string {
 // NewLock converts a lock to its JSON type.
 func NewLock(info client.LockInfo) Lock {
 	lock := Lock{
-		Summary: Summary{info.Name, kindName(info.Slots), info.Slots, info.Held, info.Waiting, info.Newest},
-		Floor:   info.Floor, Previous: info.Last.How.String(), Index: info.Index, Age: Milliseconds(info.Age),
+		Summary:    Summary{info.Name, kindName(info.Slots), info.Slots, info.Held, info.Waiting, info.Newest},
+		FloorToken: info.Floor, PreviousEndReason: info.Last.How.String(), Index: info.Index, Age: Milliseconds(info.Age),
 		Holders: []Holder{}, Waiters: []Waiter{},
 	}
 	for _, h := range info.Holders {
@@ -143,11 +143,11 @@ func NewLock(info client.LockInfo) Lock {
 
 // Check is the result of checking a fencing token.
 type Check struct {
-	Name     string `json:"name"`
-	Token    uint64 `json:"token"`
-	Validity string `json:"validity"`
-	Newest   uint64 `json:"newest_token"`
-	Floor    uint64 `json:"floor_token"`
+	Name        string `json:"name"`
+	Token       uint64 `json:"token"`
+	Validity    string `json:"validity"`
+	NewestToken uint64 `json:"newest_token"`
+	FloorToken  uint64 `json:"floor_token"`
 }
 
 // NewCheck converts a token and the result of its check to their JSON type.

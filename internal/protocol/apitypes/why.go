@@ -7,31 +7,31 @@ import (
 )
 
 // Explanation explains why a request for a lock cannot be granted now.
-type Why struct {
+type Explanation struct {
 	Name     string `json:"name"`
 	Obstacle string `json:"obstacle"`
 	Text     string `json:"text"`
 	// ClearsIn is the maximum time until the obstacle clears, or 0 if unknown.
-	ClearsIn  int64    `json:"left_ms"`
-	Elsewhere []string `json:"elsewhere"`
-	Ahead     int      `json:"ahead"`       // requests ahead in the queue
-	Expected  int64    `json:"expected_ms"` // estimated wait; 0 if unknown
-	Holds     int      `json:"holds"`       // recent holds on which the estimate is based
-	Lock      Lock     `json:"lock"`
+	ClearsIn      int64    `json:"left_ms"`
+	OtherLocks    []string `json:"elsewhere"`
+	WaitersAhead  int      `json:"ahead"`       // requests ahead in the queue
+	EstimatedWait int64    `json:"expected_ms"` // estimated wait; 0 if unknown
+	SampleCount   int      `json:"holds"`       // recent holds on which the estimate is based
+	Lock          Lock     `json:"lock"`
 }
 
 // NewExplanation converts an explanation to its JSON type.
-func NewWhy(name string, e client.Explanation) Why {
-	return Why{
-		Name:      name,
-		Obstacle:  e.Obstacle.String(),
-		Text:      Explain(e),
-		ClearsIn:  Milliseconds(e.Left),
-		Elsewhere: append([]string{}, e.Elsewhere...),
-		Ahead:     e.Ahead,
-		Expected:  Milliseconds(e.Expected),
-		Holds:     e.Holds,
-		Lock:      NewLock(e.Lock),
+func NewExplanation(name string, e client.Explanation) Explanation {
+	return Explanation{
+		Name:          name,
+		Obstacle:      e.Obstacle.String(),
+		Text:          Explain(e),
+		ClearsIn:      Milliseconds(e.Left),
+		OtherLocks:    append([]string{}, e.Elsewhere...),
+		WaitersAhead:  e.Ahead,
+		EstimatedWait: Milliseconds(e.Expected),
+		SampleCount:   e.Holds,
+		Lock:          NewLock(e.Lock),
 	}
 }
 

@@ -6,11 +6,11 @@ import "time"
 // before it sends a request. They are part of the replicated behavior, so changing one requires a
 // new cluster version.
 const (
-	MaxNameLen  = 512                 // maximum length of a lock name in bytes
-	MaxNames    = 64                  // maximum number of locks in one acquire request
-	MaxValueLen = 64 << 10            // maximum length of a hold's value in bytes
-	MaxPriority = 100                 // highest queue priority
-	MinLeaseTTL = time.Second         // shortest TTL of a lease
-	MaxLeaseTTL = 30 * 24 * time.Hour // longest TTL of a lease
-	MaxMinHold  = MaxLeaseTTL         // longest minimum hold time
+	MaxNameLen   = 512                 // maximum length of a lock name in bytes
+	MaxNames     = 64                  // maximum number of locks in one acquire request
+	MaxValueLen  = 64 << 10            // maximum length of a hold's value in bytes
+	MaxPriority  = 100                 // highest queue priority
+	MinLeaseTTL  = time.Second         // shortest TTL of a lease
+	MaxLeaseTTL  = 30 * 24 * time.Hour // longest TTL of a lease
+	MinHoldLimit = MaxLeaseTTL         // longest minimum hold time
 )

@@ -42,7 +42,7 @@ func (r EndReason) String() string {
 }
 
 // Ending describes how the previous hold of a lock ended.
-type Ending struct {
+type HoldEnd struct {
 	How   EndReason // end reason; 0 if no previous hold is recorded
 	Token uint64    // fencing token of the previous hold
 }

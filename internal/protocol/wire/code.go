@@ -49,7 +49,7 @@ const (
 	NoLeader        Code = 109 // the leader is unreachable
 	Interrupted     Code = 110 // the request was forwarded, but the response was lost
 	ShuttingDown    Code = 111 // the node is shutting down
-	OutOfStep       Code = 112 // protocol violation, or the connection missed events
+	OutOfSync       Code = 112 // protocol violation, or the connection missed events
 	TooSlow         Code = 113 // the peer did not send or read in time
 	StateFull       Code = 114 // memory budget reached; only releases, renewals and reads work
 )
@@ -106,7 +106,7 @@ var codes = map[Code]struct {
 	NoLeader:        {"no leader", RetryElsewhere},
 	Interrupted:     {"interrupted", RetryElsewhere},
 	ShuttingDown:    {"shutting down", RetryElsewhere},
-	OutOfStep:       {"out of step", RetryElsewhere},
+	OutOfSync:       {"out of step", RetryElsewhere},
 	TooSlow:         {"too slow", RetryElsewhere},
 	StateFull:       {"state full", Final},
 }

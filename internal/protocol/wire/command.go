@@ -21,7 +21,7 @@ type Request struct {
 	Acked   uint64 // the client has the result of every seq up to this one
 	// AckedWaits is the list of seqs of queued requests whose final outcome the client has
 	// received.
-	Seen []uint64 `wire:"64"`
+	AckedWaits []uint64 `wire:"64"`
 }
 
 // Acquire requests one or more locks. Several locks are granted atomically.
@@ -46,8 +46,8 @@ type Acquire struct {
 	Value     []byte        `wire:"65536"` // application data, visible to readers
 	Metadata  []byte        `wire:"4096"`  // holder description; see Metadata
 
-	Priority uint8  `optional:"true"` // queue priority, from 0 to 100 (highest)
-	Count    uint32 `optional:"true"` // number of slots to acquire; 0 means 1
+	Priority  uint8  `optional:"true"` // queue priority, from 0 to 100 (highest)
+	SlotCount uint32 `optional:"true"` // number of slots to acquire; 0 means 1
 	// Parent is the token of the parent hold, or 0. The request is rejected as a deadlock if it
 	// would wait for that hold.
 	Parent uint64 `optional:"true"`
@@ -146,16 +146,16 @@ func (*TakeLease) Type() Type { return TypeTakeLease }
 // in which to release the hold. Break requires no session and is safe to retry. If the hold does
 // not exist, the outcome is Gone and carries the token of the lock's current holder.
 type Break struct {
-	ID     uint64        // request ID
-	Trace  TraceContext  // trace context of the caller
-	Name   string        `wire:"512"` // any lock name of the hold
-	Token  uint64        // fencing token; no other hold is affected
-	By     string        `wire:"256"`  // human-readable name of the operator
-	Reason string        `wire:"1024"` // human-readable reason
-	Grace  time.Duration // time allowed for the holder to release the hold
+	ID       uint64        // request ID
+	Trace    TraceContext  // trace context of the caller
+	Name     string        `wire:"512"` // any lock name of the hold
+	Token    uint64        // fencing token; no other hold is affected
+	Operator string        `wire:"256"`  // human-readable name of the operator
+	Reason   string        `wire:"1024"` // human-readable reason
+	Grace    time.Duration // time allowed for the holder to release the hold
 	// Immediate is true to end the hold without a grace period. The holder may still be using the
 	// lock.
-	Now bool
+	Immediate bool
 }
 
 // Type returns [TypeBreak].

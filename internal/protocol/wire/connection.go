@@ -124,7 +124,7 @@ func (*Nodes) Type() Type { return TypeNodes }
 // NoQuorum notifies a client that the node has not completed a quorum round for one second. The
 // client should also try another node.
 type NoQuorum struct {
-	Since time.Duration // time since the last successful quorum round
+	Elapsed time.Duration // time since the last successful quorum round
 }
 
 // Type returns [TypeNoQuorum].

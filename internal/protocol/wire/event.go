@@ -31,10 +31,10 @@ type Revoked struct {
 
 	// Pending is true if the hold is still valid and the holder must release it within the grace
 	// period. A client that does not support this field must stop using the lock immediately.
-	Pending bool          `optional:"true"`
-	Grace   time.Duration `optional:"true"`             // grace period of a pending break
-	By      string        `wire:"256" optional:"true"`  // operator name, for a break
-	Reason  string        `wire:"1024" optional:"true"` // reason for the break
+	Pending  bool          `optional:"true"`
+	Grace    time.Duration `optional:"true"`             // grace period of a pending break
+	Operator string        `wire:"256" optional:"true"`  // operator name, for a break
+	Reason   string        `wire:"1024" optional:"true"` // reason for the break
 }
 
 // Type returns [TypeRevoked].

@@ -13,42 +13,42 @@ import (
 func examples() []wire.Message {
 	ref := wire.Ref{ID: filledID(0xa1), Index: 1201}
 	request := func(seq, acked uint64, ackedWaits ...uint64) wire.Request {
-		return wire.Request{Session: ref, Seq: seq, Acked: acked, Seen: ackedWaits}
+		return wire.Request{Session: ref, Seq: seq, Acked: acked, AckedWaits: ackedWaits}
 	}
 	trace := wire.TraceContext(bytes.Join([][]byte{
 		bytes.Repeat([]byte{0x4b}, 16), bytes.Repeat([]byte{0x00, 0xf0}, 4), {1},
 	}, nil))
 	const token, clock, lease = 897648164864, 86_400 * time.Second, 0xb2
 	granted := wire.Outcome{
-		Code:     wire.Granted,
-		Token:    token,
-		Floor:    token,
-		Behind:   2,
-		Previous: locktypes.Ending{How: locktypes.Expired, Token: token - 1},
+		Code:          wire.Granted,
+		Token:         token,
+		Floor:         token,
+		WaitersBehind: 2,
+		PreviousHold:  locktypes.HoldEnd{How: locktypes.Expired, Token: token - 1},
 	}
 	nodes := []wire.Node{
 		{ID: 7, Name: "a", Address: "127.0.0.1:7400", Voter: true},
 		{ID: 8, Name: "b", Address: "127.0.0.1:7410"},
 	}
 	holder := wire.Holder{
-		Token:    token,
-		Session:  ref,
-		Owner:    3,
-		Mode:     locktypes.Exclusive,
-		Since:    clock,
-		Levels:   1,
-		Names:    []string{"jobs/nightly"},
-		Value:    []byte("v"),
-		Metadata: []byte{0x90},
+		Token:     token,
+		Session:   ref,
+		Owner:     3,
+		Mode:      locktypes.Exclusive,
+		GrantedAt: clock,
+		Levels:    1,
+		Names:     []string{"jobs/nightly"},
+		Value:     []byte("v"),
+		Metadata:  []byte{0x90},
 	}
 	waiter := wire.Waiter{
-		Session: wire.Ref{ID: filledID(0xa2), Index: 1202},
-		Seq:     4,
-		Owner:   1,
-		Mode:    locktypes.Exclusive,
-		Since:   clock + time.Second,
-		Until:   wire.Forever,
-		Names:   []string{"jobs/nightly"},
+		Session:  wire.Ref{ID: filledID(0xa2), Index: 1202},
+		Seq:      4,
+		Owner:    1,
+		Mode:     locktypes.Exclusive,
+		QueuedAt: clock + time.Second,
+		Deadline: wire.Forever,
+		Names:    []string{"jobs/nightly"},
 	}
 	return []wire.Message{
 		&wire.Hello{
@@ -114,12 +114,12 @@ func examples() []wire.Message {
 			TTL:      time.Hour,
 		},
 		&wire.Break{
-			ID:     13,
-			Name:   "jobs/nightly",
-			Token:  token,
-			By:     "ann@ops",
-			Reason: "it hangs",
-			Grace:  30 * time.Second,
+			ID:       13,
+			Name:     "jobs/nightly",
+			Token:    token,
+			Operator: "ann@ops",
+			Reason:   "it hangs",
+			Grace:    30 * time.Second,
 		},
 		&wire.SetSlots{ID: 14, Name: "jobs/pool", Limit: 5},
 		&wire.Nominate{ID: 15, Request: request(6, 5), Name: "jobs/nightly", Token: token, Successor: 1202, Waiter: 4},
@@ -153,7 +153,7 @@ func examples() []wire.Message {
 			Session:   ref,
 			Owner:     3,
 			Mode:      locktypes.Exclusive,
-			Since:     clock - time.Minute,
+			StartedAt: clock - time.Minute,
 			Token:     token,
 			EndReason: locktypes.Expired,
 			Value:     []byte("v"),
@@ -161,7 +161,7 @@ func examples() []wire.Message {
 		},
 		&wire.Resync{Reason: wire.ResyncBehind, Index: 1313},
 		&wire.Nodes{Leader: 7, Nodes: nodes},
-		&wire.NoQuorum{Since: 1500 * time.Millisecond},
+		&wire.NoQuorum{Elapsed: 1500 * time.Millisecond},
 		&wire.Nominated{Session: ref, Seq: 1, Name: "jobs/nightly", Index: 1315, Clock: clock},
 		&wire.SuccessorReady{Session: ref, Name: "jobs/nightly", Token: token, Index: 1316, Clock: clock},
 
@@ -178,17 +178,17 @@ func examples() []wire.Message {
 			{
 				Position: 0,
 				Index:    1311,
-				Known:    true,
+				NoEffect: true,
 				Outcome:  granted,
 			},
 			{Position: 1, Outcome: wire.Outcome{Code: wire.Interrupted}},
 		}},
 
-		&wire.Reply{ID: 2, Index: 1309, Clock: clock, Outcome: wire.Outcome{Code: wire.Queued, Ahead: 1}},
+		&wire.Reply{ID: 2, Index: 1309, Clock: clock, Outcome: wire.Outcome{Code: wire.Queued, WaitersAhead: 1}},
 		&wire.Failure{
 			ID:         2,
 			Code:       wire.Overloaded,
-			Known:      true,
+			NoEffect:   true,
 			RetryAfter: 50 * time.Millisecond,
 			Text:       "too many requests wait",
 		},
@@ -199,11 +199,11 @@ func examples() []wire.Message {
 			Checks: []locktypes.Check{{Validity: locktypes.Valid, Newest: token, Floor: token}},
 		},
 		&wire.LockReply{ID: 8, Index: 1314, Clock: clock, Found: true, Lock: wire.Lock{
-			Name: "jobs/nightly", Held: 1, Queue: 1, Floor: token, Newest: token, Last: granted.Previous,
+			Name: "jobs/nightly", HolderCount: 1, WaiterCount: 1, Floor: token, NewestToken: token, PreviousHold: granted.PreviousHold,
 			Holders: []wire.Holder{holder}, Waiters: []wire.Waiter{waiter},
 		}},
 		&wire.ListReply{ID: 9, Index: 1300, Clock: clock, Age: 80 * time.Millisecond, More: true, Locks: []wire.Summary{
-			{Name: "jobs/nightly", Held: 1, Queue: 1, Newest: token},
+			{Name: "jobs/nightly", HolderCount: 1, WaiterCount: 1, NewestToken: token},
 		}},
 		&wire.SessionReply{
 			ID:       10,
@@ -212,21 +212,21 @@ func examples() []wire.Message {
 			Sessions: []wire.Session{{Ref: ref, TTL: 15 * time.Second}},
 		},
 		&wire.StatusReply{
-			ID:              12,
-			Index:           1314,
-			Clock:           clock,
-			Node:            7,
-			Leader:          8,
-			Term:            3,
-			Commit:          1314,
-			Locks:           1,
-			Sessions:        2,
-			Agent:           "lockd/0.1",
-			HTTP:            "127.0.0.1:7403",
-			GrantsIn:        time.Minute,
-			Removed:         true,
-			ClusterVersion:  1,
-			UpgradeBlockers: []string{"n3: lockd/0.1 applies version 1"},
+			ID:               12,
+			Index:            1314,
+			Clock:            clock,
+			Node:             7,
+			Leader:           8,
+			Term:             3,
+			Commit:           1314,
+			Locks:            1,
+			Sessions:         2,
+			Agent:            "lockd/0.1",
+			HTTP:             "127.0.0.1:7403",
+			EmbargoRemaining: time.Minute,
+			Removed:          true,
+			ClusterVersion:   1,
+			UpgradeBlockers:  []string{"n3: lockd/0.1 applies version 1"},
 			Budgets: []wire.Budget{{Name: "state", Used: 800, Limit: 1000, Consumers: []wire.BudgetConsumer{
 				{Used: 600, Session: ref, Metadata: []byte("m")}, {Used: 700, Prefix: "jobs/"},
 			}}},
@@ -245,14 +245,14 @@ func examples() []wire.Message {
 		}},
 		&wire.TopReply{ID: 14, Index: 1314, Window: 5 * time.Minute, Locks: []wire.Contention{
 			{
-				Name:     "jobs/nightly",
-				Waited:   time.Hour,
-				Longest:  4 * time.Minute,
-				Granted:  3,
-				Queue:    12,
-				Held:     1,
-				Since:    time.Minute,
-				Metadata: []byte("m"),
+				Name:        "jobs/nightly",
+				TotalWait:   time.Hour,
+				LongestWait: 4 * time.Minute,
+				GrantCount:  3,
+				WaiterCount: 12,
+				HolderCount: 1,
+				HeldFor:     time.Minute,
+				Metadata:    []byte("m"),
 			},
 		}},
 	}

@@ -125,14 +125,14 @@ func TestConstantsMatchLockTable(t *testing.T) {
 // Acquire and a Forward.
 func TestLargestCommandFits(t *testing.T) {
 	names := make([]string, locktable.MaxNames)
-	ackedWaits := make([]uint64, locktable.MaxSeen)
+	ackedWaits := make([]uint64, locktable.MaxAckedWaiters)
 	for i := range names {
 		names[i] = fmt.Sprintf("%02d%s", i, strings.Repeat("n", locktable.MaxNameLen-2))
 		ackedWaits[i] = 1<<64 - 1
 	}
 	value, metadata := make([]byte, locktable.MaxValueLen), make([]byte, session.MaxMetadata)
 	encodeFrame(t, &wire.Acquire{
-		Request: wire.Request{Seen: ackedWaits}, Names: names, Value: value, Metadata: metadata,
+		Request: wire.Request{AckedWaits: ackedWaits}, Names: names, Value: value, Metadata: metadata,
 	})
 	data := locktable.Encode(&locktable.Acquire{
 		Request: locktable.Request{Seen: ackedWaits}, Names: names, Value: value, Metadata: metadata,

@@ -70,7 +70,7 @@ type Command struct {
 type Result struct {
 	Position uint64  // zero-based position of the command in the batch
 	Index    uint64  // log index at which the command was applied; 0 if it was not
-	Known    bool    // true if a failed command is guaranteed to have no effect
+	NoEffect bool    // true if a failed command is guaranteed to have no effect
 	Outcome  Outcome // outcome, or a failure if the code is 100 or higher
 }
 

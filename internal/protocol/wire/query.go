@@ -76,7 +76,7 @@ type Explanation struct {
 type Forecast struct {
 	// WaitersAhead is the number of requests ahead in the queue. A request for several slots counts
 	// once per slot.
-	Ahead uint64
+	WaitersAhead uint64
 	// Wait is the estimated wait time, or 0 if there is no estimate.
 	Wait time.Duration
 	// Samples is the number of recent holds used for the estimate, or 0 if there are too few. If
@@ -90,18 +90,18 @@ type Holder struct {
 	Token uint64 // fencing token of the hold
 	// Session is the public ref of the session. It is zero for a lease, and for a hold that only
 	// enforces a lock-delay.
-	Session Ref
-	Owner   uint64         // owner within the session
-	Mode    locktypes.Mode // 1: exclusive, 2: shared, 3: slot
-	Since   time.Duration  // cluster time of the grant
-	Levels  uint64         // number of times the hold was entered
-	Names   []string       `wire:"64,512"` // all locks of the hold
+	Session   Ref
+	Owner     uint64         // owner within the session
+	Mode      locktypes.Mode // 1: exclusive, 2: shared, 3: slot
+	GrantedAt time.Duration  // cluster time of the grant
+	Levels    uint64         // number of times the hold was entered
+	Names     []string       `wire:"64,512"` // all locks of the hold
 	// Lease is the lease ID, or zero. The ID and the token together authorize renewing and
 	// releasing the lease.
 	Lease ID
 	// ExpiresAt is the cluster time at which the lease or lock-delay ends, or 0 if the hold lasts
 	// as long as its session.
-	Until time.Duration
+	ExpiresAt time.Duration
 	// EndReason is nonzero if the hold has ended and only its lock-delay keeps the lock
 	// unavailable.
 	EndReason locktypes.EndReason
@@ -118,31 +118,31 @@ type Holder struct {
 
 // Waiter describes a queued request in a query response.
 type Waiter struct {
-	Session  Ref            // public session ref
-	Seq      uint64         // seq of the Acquire
-	Owner    uint64         // owner within the session
-	Mode     locktypes.Mode // 1: exclusive, 2: shared, 3: slot
-	Since    time.Duration  // cluster time at which the wait started
-	Until    time.Duration  // cluster time of the timeout; 2^63-1 if none
-	Names    []string       `wire:"64,512"`   // all requested locks
-	Value    []byte         `wire:"65536"`    // value to set when granted
-	Metadata []byte         `wire:"4096"`     // metadata of the waiter
-	Priority uint8          `optional:"true"` // queue priority
-	Count    uint32         `optional:"true"` // number of requested slots
+	Session   Ref            // public session ref
+	Seq       uint64         // seq of the Acquire
+	Owner     uint64         // owner within the session
+	Mode      locktypes.Mode // 1: exclusive, 2: shared, 3: slot
+	QueuedAt  time.Duration  // cluster time at which the wait started
+	Deadline  time.Duration  // cluster time of the timeout; 2^63-1 if none
+	Names     []string       `wire:"64,512"`   // all requested locks
+	Value     []byte         `wire:"65536"`    // value to set when granted
+	Metadata  []byte         `wire:"4096"`     // metadata of the waiter
+	Priority  uint8          `optional:"true"` // queue priority
+	SlotCount uint32         `optional:"true"` // number of requested slots
 }
 
 // Lock describes a lock in a query response.
 type Lock struct {
-	Name    string           `wire:"512"` // lock name
-	Limit   uint32           // number of slots; 0 for a read-write lock
-	Held    uint64           // number of holds that occupy the lock
-	Queue   uint64           // number of waiters
-	Floor   uint64           // lowest token held at the time of the last grant
-	Newest  uint64           // newest fencing token
-	Last    locktypes.Ending // end reason and token of the last hold
-	Holders []Holder         `wire:"1000"`     // first holders, in token order
-	Waiters []Waiter         `wire:"1000"`     // first waiters, in queue order
-	Fixed   bool             `optional:"true"` // true if SetSlots set the limit
+	Name            string            `wire:"512"` // lock name
+	Limit           uint32            // number of slots; 0 for a read-write lock
+	HolderCount     uint64            // number of holds that occupy the lock
+	WaiterCount     uint64            // number of waiters
+	Floor           uint64            // lowest token held at the time of the last grant
+	NewestToken     uint64            // newest fencing token
+	PreviousHold    locktypes.HoldEnd // end reason and token of the last hold
+	Holders         []Holder          `wire:"1000"`     // first holders, in token order
+	Waiters         []Waiter          `wire:"1000"`     // first waiters, in queue order
+	LimitOverridden bool              `optional:"true"` // true if SetSlots set the limit
 }
 
 // LockReply is the response to Get. Holders and waiters that do not fit in a frame are omitted, but
@@ -175,7 +175,7 @@ type List struct {
 
 	// FilterByHolder is true to return only locks with a holder that matches all of the following
 	// filters. Each summary then describes that holder.
-	Select bool `optional:"true"`
+	FilterByHolder bool `optional:"true"`
 	// Host is the holder's host name, with or without the domain. An empty string matches any host.
 	Host    string        `wire:"256" optional:"true"`
 	Holder  string        `wire:"1024" optional:"true"` // substring of the holder's identity
@@ -187,11 +187,11 @@ func (*List) Type() Type { return TypeList }
 
 // Summary describes one lock in a ListReply.
 type Summary struct {
-	Name   string `wire:"512"` // lock name
-	Limit  uint32 // number of slots; 0 for a read-write lock
-	Held   uint64 // number of holds that occupy the lock
-	Queue  uint64 // number of waiters
-	Newest uint64 // newest fencing token
+	Name        string `wire:"512"` // lock name
+	Limit       uint32 // number of slots; 0 for a read-write lock
+	HolderCount uint64 // number of holds that occupy the lock
+	WaiterCount uint64 // number of waiters
+	NewestToken uint64 // newest fencing token
 
 	HeldFor  time.Duration `optional:"true"`             // hold duration of the matching holder
 	Metadata []byte        `wire:"4096" optional:"true"` // metadata of the matching holder
@@ -209,7 +209,7 @@ type ListReply struct {
 	// Next is the last name that the node scanned. If it sorts after the last returned lock, the
 	// next page starts after it.
 	Next     string `wire:"512" optional:"true"`
-	Selected bool   `optional:"true"` // true if the node applied the holder filters
+	Filtered bool   `optional:"true"` // true if the node applied the holder filters
 }
 
 // Type returns [TypeListReply].
@@ -332,14 +332,14 @@ func (*TopReply) Type() Type { return TypeTopReply }
 
 // Contention holds the wait statistics of one lock.
 type Contention struct {
-	Name     string        `wire:"512"` // lock name
-	Waited   time.Duration // total wait time, including current waiters
-	Longest  time.Duration // longest single wait
-	Granted  uint64        // number of grants
-	Queue    uint64        // current number of waiters
-	Held     uint64        // current number of holders
-	Since    time.Duration // hold duration of the first holder
-	Metadata []byte        `wire:"4096"` // metadata of the first holder
+	Name        string        `wire:"512"` // lock name
+	TotalWait   time.Duration // total wait time, including current waiters
+	LongestWait time.Duration // longest single wait
+	GrantCount  uint64        // number of grants
+	WaiterCount uint64        // current number of waiters
+	HolderCount uint64        // current number of holders
+	HeldFor     time.Duration // hold duration of the first holder
+	Metadata    []byte        `wire:"4096"` // metadata of the first holder
 }
 
 // StatusReply is the response to Status.
@@ -372,7 +372,7 @@ type StatusReply struct {
 
 	// EmbargoRemaining is the time until a restored cluster starts granting locks again, or 0 if
 	// the cluster is granting locks.
-	GrantsIn time.Duration `optional:"true"`
+	EmbargoRemaining time.Duration `optional:"true"`
 	// Removed is true if the node was removed from its cluster, so that its state is outdated.
 	Removed bool `optional:"true"`
 }

@@ -249,7 +249,7 @@ func TestNumberFormats(t *testing.T) {
 		encodeFloat(5),
 	} {
 		m, err := wire.Decode(wire.TypeNoQuorum, append([]byte{0x91}, number...))
-		if err != nil || diffMessages(&wire.NoQuorum{Since: 5}, m) != "" {
+		if err != nil || diffMessages(&wire.NoQuorum{Elapsed: 5}, m) != "" {
 			t.Errorf("% x: %+v, %v", number, m, err)
 		}
 		m, err = wire.Decode(wire.TypeStatus, append(append([]byte{0x92}, number...), 0xc0))
@@ -285,7 +285,7 @@ func TestLargeFloats(t *testing.T) {
 		}
 	}
 	if m, err := wire.Decode(wire.TypeNoQuorum, append([]byte{0x91}, encodeFloat(1<<63)...)); err != nil ||
-		diffMessages(&wire.NoQuorum{Since: wire.Forever}, m) != "" {
+		diffMessages(&wire.NoQuorum{Elapsed: wire.Forever}, m) != "" {
 		t.Errorf("decode 2^63 as a duration: got %+v, %v, want Forever", m, err)
 	}
 }
@@ -412,7 +412,7 @@ func bytesAllocated(f func()) uint64 {
 
 // TestDurationsAreNanoseconds checks the unit of encoded durations.
 func TestDurationsAreNanoseconds(t *testing.T) {
-	b := encodeFrame(t, &wire.NoQuorum{Since: time.Millisecond})
+	b := encodeFrame(t, &wire.NoQuorum{Elapsed: time.Millisecond})
 	if got := fmt.Sprintf("%x", b[5:]); got != "91ce000f4240" {
 		t.Errorf("encode 1ms: got %s, want 91ce000f4240", got)
 	}

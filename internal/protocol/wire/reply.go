@@ -18,13 +18,13 @@ type Outcome struct {
 	Deadline time.Duration // cluster time at which the lease expires
 	// WaitersAhead is the number of waiters ahead of a queued request, in its longest queue. For
 	// the code Held, it is the number of waiters for the first lock.
-	Ahead uint64
+	WaitersAhead uint64
 	// WaitersBehind is the number of waiters that remain after a grant, in all queues of the
 	// granted locks.
-	Behind uint64
+	WaitersBehind uint64
 	// PreviousHold is the end reason and token of the hold before this grant. For several locks, it
 	// describes the hold with the most severe end reason.
-	Previous locktypes.Ending
+	PreviousHold locktypes.HoldEnd
 	// Slot is the granted slot number, counted from 1, or the lowest if there are several. It is 0
 	// if the hold has no slots or the cluster does not number slots yet.
 	Slot uint32 `optional:"true"`
@@ -60,7 +60,7 @@ type Failure struct {
 	Code Code   // failure code (100 or higher), or 15 (invalid)
 	// NoEffect is true if the request is guaranteed to have no effect. If it is false, the outcome
 	// is unknown and the client must retry with the same seq.
-	Known      bool
+	NoEffect   bool
 	RetryAfter time.Duration // minimum delay before a retry
 	Text       string        `wire:"1024"` // human-readable cause and remedy
 }

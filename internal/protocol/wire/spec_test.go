@@ -68,13 +68,13 @@ func writeExchange(t *testing.T, b *strings.Builder) {
 	const token, clock = 897648164864, 86_400 * time.Second
 	ref := wire.Ref{ID: filledID(0xa1).Private(), Index: 1201}
 	request := func(seq uint64) wire.Request {
-		return wire.Request{Session: ref, Seq: seq, Acked: seq - 1, Seen: []uint64{seq - 1}}
+		return wire.Request{Session: ref, Seq: seq, Acked: seq - 1, AckedWaits: []uint64{seq - 1}}
 	}
 	granted := wire.Outcome{
-		Code:     wire.Granted,
-		Token:    token,
-		Floor:    token,
-		Previous: locktypes.Ending{How: locktypes.Released, Token: token - 1},
+		Code:         wire.Granted,
+		Token:        token,
+		Floor:        token,
+		PreviousHold: locktypes.HoldEnd{How: locktypes.Released, Token: token - 1},
 	}
 	b.WriteString("```\n")
 	for i, m := range []wire.Message{

@@ -17,14 +17,14 @@ const Progress = locktypes.Progress
 // at most one watch, which lasts until the connection closes. The node confirms the watch with a
 // Reply, and then sends each event after the index of that Reply as a Changed message.
 type Watch struct {
-	ID          uint64       // request ID
-	Trace       TraceContext // trace context of the caller
-	Name        string       `wire:"512"` // lock name or prefix
-	Prefix      bool         // true if name is a prefix; an empty prefix matches all locks
-	State       bool         // true to receive the current state first
-	Incarnation ID           // cluster incarnation of index and position
-	Index       uint64       // index of the last event received; 0 starts at the present
-	Position    uint64       // position of the last event received
+	ID           uint64       // request ID
+	Trace        TraceContext // trace context of the caller
+	Name         string       `wire:"512"` // lock name or prefix
+	Prefix       bool         // true if name is a prefix; an empty prefix matches all locks
+	InitialState bool         // true to receive the current state first
+	Incarnation  ID           // cluster incarnation of index and position
+	Index        uint64       // index of the last event received; 0 starts at the present
+	Position     uint64       // position of the last event received
 }
 
 // Type returns [TypeWatch].
@@ -45,7 +45,7 @@ type Changed struct {
 	Session   Ref                 // public session ref; zero for a lease
 	Owner     uint64              // owner within the session
 	Mode      locktypes.Mode      // 1: exclusive, 2: shared, 3: slot
-	Since     time.Duration       // cluster time at which the hold or wait started
+	StartedAt time.Duration       // cluster time at which the hold or wait started
 	Token     uint64              // fencing token of the hold
 	Seq       uint64              // seq of the Acquire, for a wait
 	EndReason locktypes.EndReason // reason that the hold ended
@@ -53,12 +53,12 @@ type Changed struct {
 	Code  Code
 	Value []byte `wire:"65536"` // latest value of the hold or wait
 	// Metadata is the metadata of the hold or wait, or of its session if it has none.
-	Metadata []byte        `wire:"4096"`
-	Slots    uint32        // new number of slots (kind 7)
-	By       string        `wire:"256"`  // operator name, for a break
-	Reason   string        `wire:"1024"` // reason for the break
-	Until    time.Duration // cluster time by which the hold will end (kind 6)
-	Omitted  uint64        // number of holders and waiters omitted from a resync
+	Metadata      []byte        `wire:"4096"`
+	Slots         uint32        // new number of slots (kind 7)
+	Operator      string        `wire:"256"`  // operator name, for a break
+	Reason        string        `wire:"1024"` // reason for the break
+	BreakDeadline time.Duration // cluster time by which the hold will end (kind 6)
+	Omitted       uint64        // number of holders and waiters omitted from a resync
 }
 
 // Type returns [TypeChanged].

@@ -73,7 +73,7 @@ func DefaultFor(volume, minFree uint64) uint64 {
 	if volume == 0 || volume > checkpoint.LimitsForSize(checkpoint.LargeVolume).MinFree || minFree != limits.MinFree {
 		return defaultLimit()
 	}
-	return min(defaultLimit(), limits.State)
+	return min(defaultLimit(), limits.MaxState)
 }
 
 // defaultLimit returns the state budget to use if none is configured.

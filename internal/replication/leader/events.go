@@ -21,7 +21,7 @@ type Events struct {
 	// iteration. That time does not count toward session deadlines.
 	Stalled func(elapsed time.Duration)
 	// TooSlow is called when the node transfers leadership because its loop stalls repeatedly.
-	Unfit func()
+	TooSlow func()
 	// Command is called when a client's command has been applied. commit is the time from the
 	// submission of the command until its batch starts to be applied, and apply is the time taken
 	// to apply that batch.
@@ -65,7 +65,7 @@ func (e *Events) command(commit, apply time.Duration) {
 }
 
 func (e *Events) tooSlow() {
-	if e.Unfit != nil {
-		e.Unfit()
+	if e.TooSlow != nil {
+		e.TooSlow()
 	}
 }

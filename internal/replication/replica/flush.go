@@ -107,7 +107,7 @@ func (r *Replica) flushLoop(ctx context.Context) error {
 
 // isTemporary reports whether err is a store error that changed nothing and can be retried.
 func isTemporary(err error) bool {
-	return errors.Is(err, raft.ErrDiskFull) || errors.Is(err, raft.ErrShortage)
+	return errors.Is(err, raft.ErrDiskFull) || errors.Is(err, raft.ErrResourceExhausted)
 }
 
 // interval returns the time until the next flush, given the duration of the last one.

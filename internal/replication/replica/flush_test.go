@@ -206,7 +206,7 @@ func TestFlushIsRetriedOnFullDisk(t *testing.T) {
 		store := newSlowStore()
 		close(store.gate)
 		errFull := fmt.Errorf("write: %w", raft.ErrDiskFull)
-		store.flushErrs = []error{errFull, fmt.Errorf("open: %w", raft.ErrShortage), errFull}
+		store.flushErrs = []error{errFull, fmt.Errorf("open: %w", raft.ErrResourceExhausted), errFull}
 		r := mustOpen(t, replica.Options{Store: store})
 		h := newHistory(8, 300)
 		ctx, cancel := context.WithCancel(t.Context())

@@ -100,7 +100,7 @@ func Open(o Options) (_ *Disk, err error) {
 		o.Reserve = limits.Reserve
 	}
 	if o.compactBytes == 0 {
-		o.compactBytes = limits.Garbage
+		o.compactBytes = limits.MaxGarbage
 	}
 	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("checkpoint: %w", err)

@@ -82,7 +82,7 @@ func (r *fdReserve) refill(dir string) error {
 		}
 	}
 	if len(r.files) < minReservedFDs {
-		return fmt.Errorf("checkpoint: %w: %w", raft.ErrShortage, err)
+		return fmt.Errorf("checkpoint: %w: %w", raft.ErrResourceExhausted, err)
 	}
 	return nil
 }
@@ -113,7 +113,7 @@ func closeAll(files []*os.File) error {
 // another process, permissions, or a lack of disk space, descriptors or memory. It also matches
 // error text, because Badger does not wrap system errors.
 func isEnvironmentError(err error) bool {
-	for _, e := range []error{raft.ErrDiskFull, raft.ErrShortage, errFault, fs.ErrPermission} {
+	for _, e := range []error{raft.ErrDiskFull, raft.ErrResourceExhausted, errFault, fs.ErrPermission} {
 		if errors.Is(err, e) {
 			return true
 		}

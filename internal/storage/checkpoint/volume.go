@@ -16,12 +16,12 @@ const memTableLogBytes = memTableBytes + 2<<20
 // VolumeLimits contains the disk usage limits that scale with the size of a node's data volume. All
 // values are in bytes.
 type VolumeLimits struct {
-	MinFree uint64 // default free space below which the node rejects requests that add state
-	Reserve uint64 // free space that a checkpoint write requires; less than MinFree
-	State   uint64 // largest state that can always be compacted; 0 on a large volume
+	MinFree  uint64 // default free space below which the node rejects requests that add state
+	Reserve  uint64 // free space that a checkpoint write requires; less than MinFree
+	MaxState uint64 // largest state that can always be compacted; 0 on a large volume
 
-	Garbage      int   // size of obsolete checkpoint data that triggers a compaction
-	Segment      int64 // size of a WAL segment
+	MaxGarbage   int   // size of obsolete checkpoint data that triggers a compaction
+	SegmentBytes int64 // size of a WAL segment
 	LogRetained  int   // amount of log retained for lagging followers
 	LogPerBackup int64 // amount of log that a sole voter writes between checkpoint backups
 }
@@ -50,16 +50,16 @@ func LimitsForSize(volume uint64) VolumeLimits {
 	l := VolumeLimits{
 		MinFree:      max(size/4, minReserve+4*mib),
 		Reserve:      max(size/16, minReserve),
-		Garbage:      int(max(size/64, mib)),
-		Segment:      int64(max(size/128/mib, 1) * mib),
+		MaxGarbage:   int(max(size/64, mib)),
+		SegmentBytes: int64(max(size/128/mib, 1) * mib),
 		LogRetained:  int(max(size/32, mib)),
 		LogPerBackup: 256 * mib,
 	}
 	if size < LargeVolume {
 		// Up to five copies of the state can be on disk: the store with its garbage, a compaction's
 		// output and two backups. A larger state could leave too little space for compaction.
-		l.State = (max(size, overhead+8*mib) - overhead) / 8
-		l.LogPerBackup = int64(l.State)
+		l.MaxState = (max(size, overhead+8*mib) - overhead) / 8
+		l.LogPerBackup = int64(l.MaxState)
 	}
 	return l
 }

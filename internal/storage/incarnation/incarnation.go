@@ -44,7 +44,7 @@ func NewCommand(r *nodestore.RestoreInfo, floor uint64, now time.Time) (_ *lockt
 	_, _ = rand.Read(cmd.Incarnation[:]) // never fails
 	var lastWrite time.Time
 	if r != nil {
-		floor, lastWrite = max(floor, r.Seed), r.Saved
+		floor, lastWrite = max(floor, r.TokenSeed), r.SavedAt
 		// Version 0.1.0 stored the default as a negative value.
 		if cmd.Wait = r.Wait; cmd.Wait < 0 {
 			cmd.Wait = session.MaxTTL

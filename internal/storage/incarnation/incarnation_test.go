@@ -71,7 +71,7 @@ func (s *simulation) restore(t *testing.T, source history) {
 	seed, err := Seed(wall, source.savedAt, lastToken, 0)
 	if err == nil {
 		s.pendingNodes = append(s.pendingNodes,
-			restoredNode{source, &nodestore.RestoreInfo{Saved: source.savedAt, Seed: seed, Wait: s.embargo}, machine})
+			restoredNode{source, &nodestore.RestoreInfo{SavedAt: source.savedAt, TokenSeed: seed, Wait: s.embargo}, machine})
 		return
 	}
 	s.rejections++
@@ -80,7 +80,7 @@ func (s *simulation) restore(t *testing.T, source history) {
 		t.Fatalf("Seed with a token floor: %v\n%v", err, &s.trace)
 	}
 	// Start immediately, before a higher token invalidates the floor.
-	info := &nodestore.RestoreInfo{Saved: source.savedAt, Seed: seed, Wait: s.embargo}
+	info := &nodestore.RestoreInfo{SavedAt: source.savedAt, TokenSeed: seed, Wait: s.embargo}
 	s.start(t, restoredNode{source, info, machine})
 }
 

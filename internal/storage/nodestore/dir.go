@@ -234,7 +234,7 @@ func (d *Dir) OpenLog(id Identity) (raft.Storage, error) {
 		return nil, err
 	}
 	o := wal.Options{FS: files, Identity: wal.Identity{Cluster: id.Cluster(), Peer: id.Peer()}}
-	o.SegmentBytes = checkpoint.LimitsFor(d.Path).Segment
+	o.SegmentBytes = checkpoint.LimitsFor(d.Path).SegmentBytes
 	open := wal.Open
 	if !id.Bootstrapped {
 		open = wal.Create

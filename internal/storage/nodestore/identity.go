@@ -67,7 +67,7 @@ type Identity struct {
 	ClusterID ClusterID `json:"cluster_id,omitzero"`
 	// PreparedPlan is the bootstrap plan that the node has agreed to. It is cleared once the node
 	// has a cluster.
-	Prepared *Plan `json:"promise,omitempty"`
+	PreparedPlan *Plan `json:"promise,omitempty"`
 	// Admitted reports whether the node has appeared in a Raft configuration. If so, it never
 	// requests to join again.
 	Admitted bool `json:"admitted,omitempty"`
@@ -90,9 +90,9 @@ func (c ClusterID) String() string { return hex.EncodeToString(c[:]) }
 
 // RestoreInfo contains the parameters with which a restored or recovered node creates its cluster.
 type RestoreInfo struct {
-	Index raft.Index `json:"index"` // last log index in the snapshot
-	Saved time.Time  `json:"saved"` // time of the last write to the old cluster's data
-	Seed  uint64     `json:"seed"`  // new fencing tokens start above this value
+	Index     raft.Index `json:"index"` // last log index in the snapshot
+	SavedAt   time.Time  `json:"saved"` // time of the last write to the old cluster's data
+	TokenSeed uint64     `json:"seed"`  // new fencing tokens start above this value
 	// Wait is the embargo: the period after startup during which no locks are granted. A negative
 	// value means session.MaxTTL.
 	Wait time.Duration `json:"wait"`
@@ -149,7 +149,7 @@ func (id *Identity) BootstrapsAlone() bool {
 // Bootstraps reports whether this node creates its cluster.
 func (id *Identity) Bootstraps() bool {
 	return id.BootstrapsAlone() || !id.Joins && id.FirstMember().Name == id.Name ||
-		id.Prepared != nil && id.Prepared.Coordinator == id.Peer()
+		id.PreparedPlan != nil && id.PreparedPlan.Coordinator == id.Peer()
 }
 
 // DeriveNodeID returns a stable, nonzero node ID for the given cluster name and node name.

@@ -45,7 +45,7 @@ func reconcile(id Identity, cfg IdentityConfig) (Identity, error) {
 	switch {
 	case !id.ClusterID.IsZero():
 		return id, nil // The cluster ID is fixed, so the list only provides addresses.
-	case id.Joins && (!hasPeers || id.Prepared != nil):
+	case id.Joins && (!hasPeers || id.PreparedPlan != nil):
 		return Identity{}, errors.New("this node is waiting to join a cluster: set --join (Config.Join), " +
 			"or empty the data directory to create a new cluster")
 	case id.Joins:

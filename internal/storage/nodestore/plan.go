@@ -22,7 +22,7 @@ type Plan struct {
 	Voters      []raft.Peer `json:"voters"`
 	// AbortedClusters lists earlier bootstraps that the same coordinator has aborted. Their
 	// participants need not query whether those bootstraps are still active.
-	Aborted []ClusterID `json:"frees,omitempty"`
+	AbortedClusters []ClusterID `json:"frees,omitempty"`
 }
 
 // SameBootstrap reports whether p and q are both non-nil and describe the same bootstrap.
@@ -35,7 +35,7 @@ func (p *Plan) SameBootstrap(q *Plan) bool {
 func (p *Plan) Validate() error {
 	addressTooLong := func(v raft.Peer) bool { return len(v.Address) > raft.MaxAddressBytes }
 	if p.Cluster.IsZero() || p.Coordinator.IsZero() || len(p.Address) > raft.MaxAddressBytes || len(p.Voters) == 0 ||
-		len(p.Voters) > raft.MaxVoters || slices.ContainsFunc(p.Voters, addressTooLong) || len(p.Aborted) > MaxAborted {
+		len(p.Voters) > raft.MaxVoters || slices.ContainsFunc(p.Voters, addressTooLong) || len(p.AbortedClusters) > MaxAborted {
 		return errors.New("malformed bootstrap plan")
 	}
 	return nil

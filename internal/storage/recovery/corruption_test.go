@@ -28,7 +28,7 @@ func TestRestoreFromNodeWithCorruptLog(t *testing.T) {
 		t.Fatal(err)
 	}
 	node = barenode.OnDisk(t, dir)
-	if err := node.Start(t.Context()); !errors.Is(err, wal.ErrRetired) {
+	if err := node.Start(t.Context()); !errors.Is(err, wal.ErrCorrupt) {
 		t.Fatalf("Start with a corrupt log: got error %v, want ErrRetired", err)
 	}
 	node.Raft = nil

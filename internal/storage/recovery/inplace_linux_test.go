@@ -64,9 +64,9 @@ func TestRecoveryLayouts(t *testing.T) {
 			return err
 		})
 		if recovered.Before != filepath.Join(dir, "before-recovery-1") ||
-			restored.Before != filepath.Join(dir, "before-restore-1") {
+			restored.ArchiveDir != filepath.Join(dir, "before-restore-1") {
 			t.Errorf("old files were archived in %q and %q, want subdirectories of the data directory",
-				recovered.Before, restored.Before)
+				recovered.Before, restored.ArchiveDir)
 		}
 		if _, err := os.Stat(key); err != nil {
 			t.Errorf("unrelated file was moved: %v", err)

@@ -39,7 +39,7 @@ func (s *tokenSearch) visitSource(ctx context.Context, dir string) {
 		s.visitedDirs = append(s.visitedDirs, info)
 	}
 	if id, err := nodestore.ReadIdentity(dir); err == nil && id.Restored != nil {
-		s.recordToken(dir, id.Restored.Seed)
+		s.recordToken(dir, id.Restored.TokenSeed)
 	}
 	s.visitAll(ctx, archivesIn(dir))
 }
@@ -98,7 +98,7 @@ func (s *tokenSearch) visit(ctx context.Context, dir string) error {
 		s.lastWrite = modTime
 	}
 	if id.Restored != nil {
-		s.recordToken(dir, id.Restored.Seed)
+		s.recordToken(dir, id.Restored.TokenSeed)
 	}
 	if id.Bootstrapped {
 		s.readToken(ctx, dir)

@@ -124,7 +124,7 @@ func TestRestoreFromDirectoryAppliesLog(t *testing.T) {
 	dir, token := runWithHighTokens(t, o)
 	o.Snapshot, o.Replace, o.TokenFloor = dir, true, token
 	result, err := Restore(t.Context(), o)
-	if err != nil || result.Token != token || result.LogError != nil || result.Before != dir+".before-restore-1" {
+	if err != nil || result.Token != token || result.LogError != nil || result.ArchiveDir != dir+".before-restore-1" {
 		t.Errorf("Restore in place = %+v, %v; want token %d", result, err, token)
 	}
 }
@@ -185,7 +185,7 @@ func TestRestoreSnapshotWithPendingEmbargo(t *testing.T) {
 	o.WaitFor = month
 	_, err := Restore(t.Context(), o)
 	must(t, err)
-	if info, err := Inspect(o.DataDir); err != nil || info.GrantsIn != month {
+	if info, err := Inspect(o.DataDir); err != nil || info.RemainingEmbargo != month {
 		t.Errorf("Inspect before the first start = %+v, %v; want an embargo of one month", info, err)
 	}
 	node := barenode.OnDisk(t, o.DataDir).MustStart(t)
@@ -197,7 +197,7 @@ func TestRestoreSnapshotWithPendingEmbargo(t *testing.T) {
 	}{{false, 0, month}, {true, 0, 0}, {false, time.Minute, time.Minute}} {
 		o.DataDir, o.NoWait, o.WaitFor = filepath.Join(t.TempDir(), "data"), test.noWait, test.waitFor
 		result, err := Restore(t.Context(), o)
-		if err != nil || result.WaitFor != test.want || result.Wait != (test.want > 0) || result.GrantsIn != month {
+		if err != nil || result.WaitFor != test.want || result.Wait != (test.want > 0) || result.RemainingEmbargo != month {
 			t.Fatalf("%+v: Restore = %+v, %v", test, result, err)
 		}
 		node := barenode.OnDisk(t, o.DataDir).MustStart(t)

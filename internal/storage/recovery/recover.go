@@ -64,10 +64,10 @@ type Recovery struct {
 	// recovery.
 	Before string
 
-	Cluster string // ID of the old cluster
+	OldClusterID string // ID of the old cluster
 	// RemainingEmbargo is the time left of an embargo from an earlier restore or recovery.
-	GrantsIn time.Duration
-	Warnings []string // problems with old data directories, such as unreadable tokens
+	RemainingEmbargo time.Duration
+	Warnings         []string // problems with old data directories, such as unreadable tokens
 }
 
 // ErrNoRecovery is wrapped by the error for a data directory that cannot be recovered or does not
@@ -200,17 +200,17 @@ func (r *recovery) stageState(ctx context.Context, src *source, staged *nodestor
 	if r.result.Seed, err = search.seed(ctx, r.opts.DataDir, r.opts.TokenFloor); err != nil {
 		return zero, err
 	}
-	embargo, err := resolveEmbargo(staged, info.GrantsIn, r.opts.NoWait, r.opts.WaitFor, r.opts.Logger)
+	embargo, err := resolveEmbargo(staged, info.RemainingEmbargo, r.opts.NoWait, r.opts.WaitFor, r.opts.Logger)
 	r.setResult(info, embargo)
 	r.result.Warnings = search.warnings
 	return nodestore.RestoreInfo{
-		Index: raft.Index(r.result.Index), Saved: search.lastWrite, Seed: r.result.Seed, Wait: embargo,
+		Index: raft.Index(r.result.Index), SavedAt: search.lastWrite, TokenSeed: r.result.Seed, Wait: embargo,
 	}, err
 }
 
 func (r *recovery) setResult(info SnapshotInfo, embargo time.Duration) {
 	r.result.Locks, r.result.Sessions = info.Locks, info.Sessions
-	r.result.Token, r.result.GrantsIn = info.Token, info.GrantsIn
+	r.result.Token, r.result.RemainingEmbargo = info.Token, info.RemainingEmbargo
 	r.result.Wait, r.result.WaitFor = embargo > 0, embargo
 }
 
@@ -229,7 +229,7 @@ func (r *recovery) plan(src *source, id nodestore.Identity) error {
 	next := raft.Config{Voters: config.Voters, Learners: config.Learners}
 	r.result.Votes, r.result.Removed = next.IsVoter(self), !next.Contains(self)
 	r.result.Name, r.result.ClusterName = id.Name, id.ClusterName
-	r.result.Cluster = fmt.Sprintf("%x", id.Cluster())
+	r.result.OldClusterID = fmt.Sprintf("%x", id.Cluster())
 	for _, v := range config.Voters {
 		r.result.Voters = append(r.result.Voters, v.Address)
 	}
@@ -263,15 +263,15 @@ func (r *recovery) finishResumed(d *nodestore.Dir) error {
 	if id.Restored.Wait < 0 { // version 0.1.0 stored the default as a negative value
 		id.Restored.Wait = session.MaxTTL
 	}
-	embargo := max(id.Restored.Wait, info.GrantsIn)
+	embargo := max(id.Restored.Wait, info.RemainingEmbargo)
 	if r.opts.NoWait || r.opts.WaitFor > 0 {
-		if embargo, err = resolveEmbargo(d, info.GrantsIn, r.opts.NoWait, r.opts.WaitFor, r.opts.Logger); err != nil {
+		if embargo, err = resolveEmbargo(d, info.RemainingEmbargo, r.opts.NoWait, r.opts.WaitFor, r.opts.Logger); err != nil {
 			return err
 		}
 	}
-	id.Restored.Wait, id.Restored.Seed = embargo, max(id.Restored.Seed, r.opts.TokenFloor)
+	id.Restored.Wait, id.Restored.TokenSeed = embargo, max(id.Restored.TokenSeed, r.opts.TokenFloor)
 	r.result.Name, r.result.ClusterName = id.Name, id.ClusterName
-	r.result.Index, r.result.Seed = uint64(id.Restored.Index), id.Restored.Seed
+	r.result.Index, r.result.Seed = uint64(id.Restored.Index), id.Restored.TokenSeed
 	r.setResult(info, embargo)
 	return d.Save(id)
 }

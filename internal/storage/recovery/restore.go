@@ -65,7 +65,7 @@ type Restored struct {
 	WaitFor time.Duration // duration of the embargo after startup
 
 	ReplacedCluster string   // cluster ID of the replaced node; empty if there is none
-	Before          string   // directory that contains the replaced node; empty if there is none
+	ArchiveDir      string   // directory that contains the replaced node; empty if there is none
 	Warnings        []string // old data directories whose tokens could not be read
 }
 
@@ -123,7 +123,7 @@ func (r *Restored) restoreInto(ctx context.Context, d *nodestore.Dir, s *snapsho
 	st := &staging{dataDir: resolveLinks(d.Path), purpose: "restore", crashHook: o.crashHook}
 	if st.interrupted() {
 		// Complete the interrupted swap first, so that no data is deleted.
-		if r.Before, err = st.install(); err != nil {
+		if r.ArchiveDir, err = st.install(); err != nil {
 			return err
 		}
 	} else if err := r.checkTarget(d, o); err != nil {
@@ -140,7 +140,7 @@ func (r *Restored) restoreInto(ctx context.Context, d *nodestore.Dir, s *snapsho
 		return err
 	}
 	archive, err := st.install()
-	r.Before = cmp.Or(r.Before, archive)
+	r.ArchiveDir = cmp.Or(r.ArchiveDir, archive)
 	return err
 }
 
@@ -183,13 +183,13 @@ func (r *Restored) stageState(ctx context.Context, staged *nodestore.Dir, s *sna
 	if r.Seed, err = search.seed(ctx, o.DataDir, o.TokenFloor); err != nil {
 		return id, err
 	}
-	if r.WaitFor, err = resolveEmbargo(staged, r.GrantsIn, o.NoWait, o.WaitFor, o.Logger); err != nil {
+	if r.WaitFor, err = resolveEmbargo(staged, r.RemainingEmbargo, o.NoWait, o.WaitFor, o.Logger); err != nil {
 		return id, err
 	}
 	r.Wait, r.Warnings = r.WaitFor > 0, search.warnings
 	id = restoredIdentity(o)
 	id.Restored = &nodestore.RestoreInfo{
-		Index: raft.Index(r.Index), Saved: search.lastWrite, Seed: r.Seed, Wait: r.WaitFor,
+		Index: raft.Index(r.Index), SavedAt: search.lastWrite, TokenSeed: r.Seed, Wait: r.WaitFor,
 	}
 	if o.Confirm != nil {
 		err = o.Confirm(*r)

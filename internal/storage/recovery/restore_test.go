@@ -60,9 +60,9 @@ func restoreToMemory(t *testing.T, store *nodestore.Memory, c barenode.Config, p
 	}
 	// The seed is explicit because the synctest clock starts in the year 2000.
 	id.Restored = &nodestore.RestoreInfo{
-		Index: raft.Index(info.Index),
-		Seed:  1 << 40,
-		Wait:  requestedEmbargo(noWait, 0),
+		Index:     raft.Index(info.Index),
+		TokenSeed: 1 << 40,
+		Wait:      requestedEmbargo(noWait, 0),
 	}
 	if err := store.Save(id); err != nil {
 		t.Fatal(err)

@@ -34,7 +34,7 @@ type SnapshotInfo struct {
 	Voters      []string // Raft addresses of the voters
 	// RemainingEmbargo is the time for which the cluster in the snapshot would still grant no locks
 	// because of an earlier restore or recovery. It is usually zero.
-	GrantsIn time.Duration
+	RemainingEmbargo time.Duration
 	// LogError, if not nil, is the reason that the log of a data directory could not be applied.
 	// The state is then that of the last checkpoint, which may lack the most recent changes.
 	LogError error
@@ -42,7 +42,7 @@ type SnapshotInfo struct {
 
 // setFromTable sets the fields that are derived from the lock table.
 func (i *SnapshotInfo) setFromTable(t *locktable.Table) {
-	i.Clock, i.Token, i.GrantsIn = t.Clock(), t.Counter(), t.EmbargoLeft()
+	i.Clock, i.Token, i.RemainingEmbargo = t.Clock(), t.Counter(), t.EmbargoLeft()
 	i.Locks, i.Sessions, _ = t.Len()
 	i.Incarnation, _ = t.Incarnation()
 }
@@ -249,7 +249,7 @@ func (s *snapshot) info(l *locktable.Loader) (SnapshotInfo, error) {
 		LogError: s.logError,
 	}
 	info.setFromTable(table)
-	info.GrantsIn = max(info.GrantsIn, s.pendingEmbargo)
+	info.RemainingEmbargo = max(info.RemainingEmbargo, s.pendingEmbargo)
 	for _, v := range s.head.Config.Voters {
 		info.Voters = append(info.Voters, v.Address)
 	}

@@ -190,7 +190,7 @@ func (a *actor) leaseMultipleNames(ctx context.Context) {
 			return err
 		}
 		token, err = a.rawAcquire(ctx, &wire.Acquire{
-			ID: 2, Names: req.names, Mode: req.mode, Limit: uint32(req.limit), Count: uint32(req.count),
+			ID: 2, Names: req.names, Mode: req.mode, Limit: uint32(req.limit), SlotCount: uint32(req.count),
 			Lease: id, LeaseTTL: a.leaseTTL(), Metadata: metadata,
 		})
 		return err

@@ -40,11 +40,11 @@ func TestAnomalies(t *testing.T) {
 				}
 				planted++
 				s.h.sort()
-				result, err := Check(s.h, s.appliedLogs, Options{SearchLimit: 5 * time.Second})
+				result, err := Check(s.h, s.appliedLogs, Options{SearchTimeout: 5 * time.Second})
 				if err != nil {
 					t.Fatal(err)
 				}
-				if result.Count > 0 {
+				if result.ViolationCount > 0 {
 					caught++
 				} else {
 					t.Errorf("seed %d: anomaly was not detected", seed)
@@ -144,7 +144,7 @@ func randomIndex[T any](r *rand.Rand, list []T, f func(x *T) bool) int {
 // reply returns the response that completed o, or nil.
 func (s *sample) reply(o *Operation) *wire.Reply {
 	for i := range s.h.Frames {
-		if f := &s.h.Frames[i]; f.Process == o.Process && f.At == o.Return && !f.Out {
+		if f := &s.h.Frames[i]; f.Process == o.Process && f.Time == o.Return && !f.Outbound {
 			if m, ok := f.Message.(*wire.Reply); ok {
 				return m
 			}
@@ -165,7 +165,7 @@ func (s *sample) grantRejectedTry(r *rand.Rand, mode Mode, tokenOffset uint64) b
 	}
 	o := &s.h.Operations[i]
 	h := s.holder(o)
-	o.Outcome, o.Reason, o.Token, o.Until = OK, "", h.Token, o.Return+int64(500*time.Millisecond)
+	o.Outcome, o.Reason, o.Token, o.ValidUntil = OK, "", h.Token, o.Return+int64(500*time.Millisecond)
 	if tokenOffset > 0 {
 		// Use a token above all existing ones.
 		for j := range s.h.Operations {
@@ -183,7 +183,7 @@ func (s *sample) holder(o *Operation) *Operation {
 	for i := range s.h.Operations {
 		h := &s.h.Operations[i]
 		if h.Kind != Acquire || h.Outcome != OK || !slices.Equal(h.Keys, o.Keys) ||
-			h.Return > o.Call || h.Until < o.Return {
+			h.Return > o.Call || h.ValidUntil < o.Return {
 			continue
 		}
 		ended := slices.ContainsFunc(s.h.Operations,
@@ -343,7 +343,7 @@ func (s *sample) overlapHolds(r *rand.Rand) bool {
 		case Release:
 			ends[o.Token] = o.Call
 		case HandOver:
-			ends[o.Before] = o.Call
+			ends[o.Previous] = o.Call
 		default:
 		}
 	}
@@ -358,7 +358,7 @@ func (s *sample) overlapHolds(r *rand.Rand) bool {
 	at := o.Return + 1
 	s.h.Operations = append(s.h.Operations, Operation{
 		Process: o.Process, ID: 1 << 40, Kind: Held, Keys: o.Keys, Token: o.Token,
-		Until: s.nextGrant(&o, ends).Return + 1, Call: at, Return: at, Outcome: OK,
+		ValidUntil: s.nextGrant(&o, ends).Return + 1, Call: at, Return: at, Outcome: OK,
 	})
 	return true
 }
@@ -369,7 +369,7 @@ func (s *sample) nextGrant(o *Operation, ends map[uint64]int64) *Operation {
 		x := &s.h.Operations[i]
 		end, ended := ends[x.Token]
 		if x.Kind == Acquire && x.Outcome == OK && x.Token > o.Token && slices.Equal(x.Keys, o.Keys) &&
-			x.Until > x.Return+2 && (!ended || end > x.Return+2) {
+			x.ValidUntil > x.Return+2 && (!ended || end > x.Return+2) {
 			return x
 		}
 	}
@@ -397,7 +397,7 @@ func (s *sample) addSecondOutcome(r *rand.Rand) bool {
 	m := *s.reply(o)
 	m.Index++
 	m.Outcome.Token++
-	s.h.Frames = append(s.h.Frames, Frame{Process: o.Process, Conn: 1, At: o.Return + 1, Message: &m})
+	s.h.Frames = append(s.h.Frames, Frame{Process: o.Process, Conn: 1, Time: o.Return + 1, Message: &m})
 	return true
 }
 
@@ -427,16 +427,16 @@ func (s *sample) dropEntry(r *rand.Rand) bool {
 
 func (s *sample) loseIncrement(r *rand.Rand) bool {
 	i := randomIndex(r, s.h.Operations,
-		func(o *Operation) bool { return o.Kind == Write && o.Outcome == OK && o.Before > 0 })
+		func(o *Operation) bool { return o.Kind == Write && o.Outcome == OK && o.Previous > 0 })
 	if i >= 0 {
-		s.h.Operations[i].Before--
+		s.h.Operations[i].Previous--
 	}
 	return i >= 0
 }
 
 func (s *sample) makeWriteStale(r *rand.Rand) bool {
 	i := randomIndex(r, s.h.Operations,
-		func(o *Operation) bool { return o.Kind == Write && o.Outcome == OK && o.Order > 1 })
+		func(o *Operation) bool { return o.Kind == Write && o.Outcome == OK && o.WriteSeq > 1 })
 	if i >= 0 {
 		s.h.Operations[i].Token -= 5000
 	}
@@ -463,8 +463,8 @@ func (s *sample) rejectAppliedRequest(r *rand.Rand) bool {
 	s.h.Frames = append(s.h.Frames, Frame{
 		Process: q.process,
 		Conn:    1,
-		At:      q.call + int64(time.Millisecond),
-		Message: &wire.Failure{ID: requestID, Code: wire.DiskFull, Known: true},
+		Time:    q.call + int64(time.Millisecond),
+		Message: &wire.Failure{ID: requestID, Code: wire.DiskFull, NoEffect: true},
 	})
 	return true
 }
@@ -472,7 +472,7 @@ func (s *sample) rejectAppliedRequest(r *rand.Rand) bool {
 func (s *sample) renewEndedSession(r *rand.Rand) bool {
 	index, last := s.expiryEntry(r)
 	for i := range s.h.Frames {
-		if m, ok := s.h.Frames[i].Message.(*wire.KeepAliveResponse); ok && s.h.Frames[i].At == last.received {
+		if m, ok := s.h.Frames[i].Message.(*wire.KeepAliveResponse); ok && s.h.Frames[i].Time == last.received {
 			m.Index = index
 		}
 	}
@@ -484,7 +484,7 @@ func (s *sample) renewEndedSession(r *rand.Rand) bool {
 func (s *sample) shiftReleaseEarlier(r *rand.Rand) bool {
 	i := randomIndex(r, s.h.Frames, func(f *Frame) bool {
 		_, ok := f.Message.(*wire.Release)
-		return ok && f.At > int64(time.Hour+time.Second)
+		return ok && f.Time > int64(time.Hour+time.Second)
 	})
 	if i < 0 {
 		return false
@@ -493,10 +493,10 @@ func (s *sample) shiftReleaseEarlier(r *rand.Rand) bool {
 	m, _ := f.Message.(*wire.Release)
 	for j := range s.h.Frames {
 		if a, ok := s.h.Frames[j].Message.(*wire.Reply); ok && a.ID == m.ID {
-			s.h.Frames[j].At -= int64(500 * time.Millisecond)
+			s.h.Frames[j].Time -= int64(500 * time.Millisecond)
 		}
 	}
-	f.At -= int64(500 * time.Millisecond)
+	f.Time -= int64(500 * time.Millisecond)
 	return true
 }
 
@@ -511,7 +511,7 @@ func (s *sample) reportEndEarly(r *rand.Rand) bool {
 	s.h.Frames = append(s.h.Frames, Frame{
 		Process: "c1",
 		Conn:    1,
-		At:      s.h.Frames[len(s.h.Frames)-1].At,
+		Time:    s.h.Frames[len(s.h.Frames)-1].Time,
 		Message: &wire.SessionEnded{Session: wireRef(x.Lives[0]), EndReason: locktypes.Expired, Index: index - 1},
 	})
 	return true

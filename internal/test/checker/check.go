@@ -18,13 +18,13 @@ type Options struct {
 	// SkewedProcesses lists the processes whose clocks drifted by more than 1% or stopped
 	// undetectably. Their validity deadlines are not checked, but their responses are still
 	// compared with the log.
-	Skewed []string
+	SkewedProcesses []string
 	// LeadersSkewed indicates that the clock of a leader may have drifted by more than 1% or
 	// stopped. It disables the checks of session expiry times.
 	LeadersSkewed bool
 	// UnfencedResources lists the resources that do not check fencing tokens, for control
 	// experiments. Their lost updates are counted in [Result.LostUpdates] and are not violations.
-	Unfenced []string
+	UnfencedResources []string
 	// ExpirySlack is how much later than guaranteed a session may expire, to allow for paused
 	// leaders and machines. If it is 0, late expiry is not checked.
 	ExpirySlack time.Duration
@@ -36,7 +36,7 @@ type Options struct {
 	RecoveryTimeout time.Duration
 	// SearchTimeout is the timeout for the linearizability search of one lock's history. The
 	// default is 10 seconds.
-	SearchLimit time.Duration
+	SearchTimeout time.Duration
 	// Dir is the directory for visualizations of failed searches. If it is empty, none are written.
 	Dir string
 }
@@ -44,33 +44,33 @@ type Options struct {
 // Minimum specifies the least amount of activity that a run must contain to be meaningful.
 type Minimum struct {
 	Operations, Grants, Writes int64
-	Searched                   int64 // locks checked by the linearizability search
+	SearchedLocks              int64 // locks checked by the linearizability search
 	HandOvers                  int64 // total over all partitions
 	Kinds                      map[Kind]int64
 }
 
 // Result holds the statistics and violations that [Check] found.
 type Result struct {
-	Operations     int64 // recorded operations, excluding Held and Lost
-	Unknown        int64 // operations with an unknown outcome
-	UnackedApplied int64 // requests without a response that are in the log
-	UnackedDropped int64 // requests without a response that are not in the log
-	Grants         int64 // grants that clients received
-	Writes         int64 // writes that resources accepted
-	Lost           int64 // lost updates at unfenced resources
+	Operations      int64 // recorded operations, excluding Held and Lost
+	UnknownOutcomes int64 // operations with an unknown outcome
+	UnackedApplied  int64 // requests without a response that are in the log
+	UnackedDropped  int64 // requests without a response that are not in the log
+	Grants          int64 // grants that clients received
+	Writes          int64 // writes that resources accepted
+	LostUpdates     int64 // lost updates at unfenced resources
 
-	Entries   int64 // log entries
-	Responses int64 // responses compared with the model
-	Reads     int64 // responses to linearizable reads
-	Renewals  int64 // confirmed keepalives
-	Expiries  int64 // expired sessions whose TTL is known
-	Searched  int64 // locks checked by the linearizability search
-	TooLong   int64 // locks whose histories were too long to search
+	Entries       int64 // log entries
+	Responses     int64 // responses compared with the model
+	Reads         int64 // responses to linearizable reads
+	Renewals      int64 // confirmed keepalives
+	Expiries      int64 // expired sessions whose TTL is known
+	SearchedLocks int64 // locks checked by the linearizability search
+	SkippedLocks  int64 // locks whose histories were too long to search
 
 	Partitions []PartitionResult // one per element of Options.Partitions
 
-	Violations []Violation // the first few violations of each check
-	Count      int64       // total number of violations
+	Violations     []Violation // the first few violations of each check
+	ViolationCount int64       // total number of violations
 }
 
 // Violation describes a failed check.
@@ -87,10 +87,10 @@ func (v Violation) String() string {
 
 // Err returns an error that lists the retained violations, or nil if there are none.
 func (r *Result) Err() error {
-	if r.Count == 0 {
+	if r.ViolationCount == 0 {
 		return nil
 	}
-	errs := []error{fmt.Errorf("%d violations", r.Count)}
+	errs := []error{fmt.Errorf("%d violations", r.ViolationCount)}
 	for _, x := range r.Violations {
 		errs = append(errs, errors.New(x.String()))
 	}
@@ -110,7 +110,7 @@ type report struct {
 
 // add records a violation. The details are formatted only if the violation is retained.
 func (r *report) add(check, text string, details ...any) {
-	r.Count++
+	r.ViolationCount++
 	if r.countByCheck[check]++; r.countByCheck[check] > maxViolationsPerCheck {
 		return
 	}
@@ -144,8 +144,8 @@ func Check(h *History, appliedLogs []*AppliedLog, o Options) (*Result, error) {
 	checkTokens(grantsFromTraffic(t), r)
 	checkSingleOutcome(t, rp, r)
 	checkQueueOrder(t, r)
-	checkValidity(h, t, o.Skewed, r)
-	checkFencing(h.Operations, o.Unfenced, r)
+	checkValidity(h, t, o.SkewedProcesses, r)
+	checkFencing(h.Operations, o.UnfencedResources, r)
 	if err := checkLinearizability(h, t.minHoldTokens(), o, r); err != nil {
 		return nil, err
 	}
@@ -165,7 +165,7 @@ func countOperations(h *History, r *report) {
 		r.Operations++
 		switch {
 		case o.Outcome == Unknown:
-			r.Unknown++
+			r.UnknownOutcomes++
 		case o.Outcome == OK && (o.Kind == Acquire || o.Kind == HandOver):
 			r.Grants++
 		case o.Outcome == OK && o.Kind == Write:
@@ -184,7 +184,7 @@ func checkMinimum(o Options, r *report) {
 	require("operations", r.Operations, o.Minimum.Operations)
 	require("grants", r.Grants, o.Minimum.Grants)
 	require("accepted writes", r.Writes, o.Minimum.Writes)
-	require("searched locks", r.Searched, o.Minimum.Searched)
+	require("searched locks", r.SearchedLocks, o.Minimum.SearchedLocks)
 	handOvers := int64(0)
 	for _, p := range r.Partitions {
 		handOvers += p.HandOvers

@@ -28,20 +28,20 @@ func TestCleanHistories(t *testing.T) {
 		}
 		total.Grants += result.Grants
 		total.Writes += result.Writes
-		total.Unknown += result.Unknown
+		total.UnknownOutcomes += result.UnknownOutcomes
 		total.UnackedApplied += result.UnackedApplied
 		total.UnackedDropped += result.UnackedDropped
 		total.Responses += result.Responses
 		total.Reads += result.Reads
 		total.Renewals += result.Renewals
 		total.Expiries += result.Expiries
-		total.Searched += result.Searched
-		total.TooLong += result.TooLong
+		total.SearchedLocks += result.SearchedLocks
+		total.SkippedLocks += result.SkippedLocks
 	}
 	for category, count := range map[string]int64{
-		"grants": total.Grants, "writes": total.Writes, "unknown": total.Unknown, "reads": total.Reads,
+		"grants": total.Grants, "writes": total.Writes, "unknown": total.UnknownOutcomes, "reads": total.Reads,
 		"unacked applied": total.UnackedApplied, "unacked dropped": total.UnackedDropped,
-		"renewals": total.Renewals, "expiries": total.Expiries, "searched": total.Searched,
+		"renewals": total.Renewals, "expiries": total.Expiries, "searched": total.SearchedLocks,
 	} {
 		if count < int64(n/4) {
 			t.Errorf("%d histories have only %d in category %q, too few to exercise the checks", n, count, category)

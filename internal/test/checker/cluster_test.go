@@ -239,7 +239,7 @@ func (c *clusterRun) write(r *Recorder, l *client.Lock, rng *rand.Rand) {
 			p.End(Rejected, "stale", nil)
 			return
 		}
-		p.End(OK, "", func(o *Operation) { o.Before, o.Order = value, writeSeq })
+		p.End(OK, "", func(o *Operation) { o.Previous, o.WriteSeq = value, writeSeq })
 	}
 }
 
@@ -256,7 +256,7 @@ func (c *clusterRun) lease(ctx context.Context, cl *client.Client, r *Recorder, 
 		p.Granted(l, l.Renew(ctx, 2*time.Second))
 	}
 	if rng.IntN(2) == 0 {
-		p = r.Begin(Operation{Kind: HandOver, Keys: keys, Before: l.Token(), Mode: Exclusive, Lease: true})
+		p = r.Begin(Operation{Kind: HandOver, Keys: keys, Previous: l.Token(), Mode: Exclusive, Lease: true})
 		next, err := l.TakeOver(ctx, time.Second)
 		p.Granted(next, err)
 		if err != nil {
@@ -293,11 +293,11 @@ func (c *clusterRun) stopAndCheck() *Result {
 	}
 	result, err := Check(h, appliedLogs, Options{
 		Minimum: Minimum{
-			Operations: 500,
-			Grants:     200,
-			Writes:     50,
-			Searched:   20,
-			Kinds:      map[Kind]int64{Renew: 5, HandOver: 5, Query: 30},
+			Operations:    500,
+			Grants:        200,
+			Writes:        50,
+			SearchedLocks: 20,
+			Kinds:         map[Kind]int64{Renew: 5, HandOver: 5, Query: 30},
 		},
 		Faults:      map[string]int64{"leader crashes": 4},
 		ExpirySlack: 2 * time.Second,

@@ -17,9 +17,9 @@ func checkFencing(operations []Operation, unfenced []string, r *report) {
 	}
 	for _, key := range sortedKeys(accepted) {
 		writes := accepted[key]
-		slices.SortFunc(writes, func(a, b *Operation) int { return cmp.Compare(a.Order, b.Order) })
+		slices.SortFunc(writes, func(a, b *Operation) int { return cmp.Compare(a.WriteSeq, b.WriteSeq) })
 		// Start with a synthetic write that set the counter to 0.
-		prev := &Operation{Kind: Write, Keys: []string{key}, Before: ^uint64(0), Outcome: OK}
+		prev := &Operation{Kind: Write, Keys: []string{key}, Previous: ^uint64(0), Outcome: OK}
 		for _, o := range writes {
 			checkWritePair(prev, o, slices.Contains(unfenced, key), r)
 			prev = o
@@ -30,14 +30,14 @@ func checkFencing(operations []Operation, unfenced []string, r *report) {
 // checkWritePair checks two successive recorded writes to a resource. The resource may have
 // accepted other writes in between, whose outcome their writers did not record.
 func checkWritePair(first, second *Operation, unfenced bool, r *report) {
-	missing := second.Order - first.Order - 1
+	missing := second.WriteSeq - first.WriteSeq - 1
 	switch {
-	case second.Order == first.Order:
-		r.add("fencing", fmt.Sprintf("two writes have sequence number %d at resource %s", first.Order, first.Keys[0]),
+	case second.WriteSeq == first.WriteSeq:
+		r.add("fencing", fmt.Sprintf("two writes have sequence number %d at resource %s", first.WriteSeq, first.Keys[0]),
 			first, second)
-	case second.Before != first.Before+1+missing && unfenced:
-		r.Lost++
-	case second.Before != first.Before+1+missing:
+	case second.Previous != first.Previous+1+missing && unfenced:
+		r.LostUpdates++
+	case second.Previous != first.Previous+1+missing:
 		r.add("fencing", fmt.Sprintf("lost update at resource %s", first.Keys[0]), first, second)
 	}
 	if !unfenced && second.Token < first.Token {

@@ -21,7 +21,7 @@ func TestReadTruncatedHistory(t *testing.T) {
 	var b bytes.Buffer
 	r := NewRecorder(&b, "one")
 	p := r.Begin(Operation{Kind: Acquire, Keys: []string{"a b", "\n"}, Mode: Exclusive})
-	p.End(OK, "", func(o *Operation) { o.Token, o.Until = 7, 9 })
+	p.End(OK, "", func(o *Operation) { o.Token, o.ValidUntil = 7, 9 })
 	r.Begin(Operation{Kind: Release, Keys: []string{"a b"}, Token: 7})
 	r.Note(Operation{Kind: Lost, Keys: []string{"a b"}, Token: 7})
 	data := b.String()
@@ -44,7 +44,7 @@ func TestReadTruncatedHistory(t *testing.T) {
 			case o.Process == "two" && (o.Kind != Query || o.End() != forever):
 				t.Errorf("truncated at byte %d: got %v, want an unfinished query", size, &o)
 			case o.Kind == Acquire &&
-				(o.Token != 7 || o.Until != 9 || o.Outcome != OK || o.Return < o.Call || o.Keys[1] != "\n"):
+				(o.Token != 7 || o.ValidUntil != 9 || o.Outcome != OK || o.Return < o.Call || o.Keys[1] != "\n"):
 				t.Errorf("truncated at byte %d: got %v, want the completed acquire", size, &o)
 			case o.Kind == Release && (o.Outcome != Unknown || o.End() != forever):
 				t.Errorf("truncated at byte %d: got %v, want an unfinished release", size, &o)
@@ -169,7 +169,7 @@ func TestRecordingConn(t *testing.T) {
 	for _, f := range h.Frames {
 		switch f.Message.(type) {
 		case *wire.KeepAlive, *wire.Get:
-			if f.Out {
+			if f.Outbound {
 				out++
 			} else {
 				in++
@@ -223,7 +223,7 @@ func TestMinimumActivity(t *testing.T) {
 		"operations": {Minimum: Minimum{Operations: numOperations + 1}},
 		"grants":     {Minimum: Minimum{Grants: numOperations}},
 		"writes":     {Minimum: Minimum{Writes: numOperations}},
-		"searches":   {Minimum: Minimum{Searched: 1000}},
+		"searches":   {Minimum: Minimum{SearchedLocks: 1000}},
 		"kinds":      {Minimum: Minimum{Kinds: map[Kind]int64{SetValue: 1}}},
 		"faults":     {Faults: map[string]int64{"kill": 3, "pause": 0}},
 	} {
@@ -231,11 +231,11 @@ func TestMinimumActivity(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if result.Count != 1 || result.Violations[0].Check != "traffic" {
+		if result.ViolationCount != 1 || result.Violations[0].Check != "traffic" {
 			t.Errorf("too few %s: got %v, want one traffic violation", name, result.Err())
 		}
 	}
-	if result, err := Check(&History{}, nil, Options{}); err != nil || result.Count == 0 {
+	if result, err := Check(&History{}, nil, Options{}); err != nil || result.ViolationCount == 0 {
 		t.Errorf("Check without applied logs = %+v, %v; want a violation", result, err)
 	}
 }
@@ -243,11 +243,11 @@ func TestMinimumActivity(t *testing.T) {
 // A search that times out is a violation.
 func TestSearchTimeout(t *testing.T) {
 	s := newGenerator(t, 1, 6, 3).run(numOperations)
-	result, err := Check(s.h, s.appliedLogs, Options{SearchLimit: time.Nanosecond, Dir: t.TempDir()})
+	result, err := Check(s.h, s.appliedLogs, Options{SearchTimeout: time.Nanosecond, Dir: t.TempDir()})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if result.Count == 0 || result.Violations[0].Check != "search" ||
+	if result.ViolationCount == 0 || result.Violations[0].Check != "search" ||
 		!strings.Contains(result.Violations[0].Text, "timed out") {
 		t.Errorf("got %v, want a search timeout violation", result.Err())
 	}
@@ -258,25 +258,25 @@ func TestSearchTimeout(t *testing.T) {
 func TestUnfencedResource(t *testing.T) {
 	write := func(process string, call int64, token, previous, writeSeq uint64) Operation {
 		return Operation{
-			Process: process,
-			Kind:    Write,
-			Keys:    []string{"r"},
-			Token:   token,
-			Before:  previous,
-			Order:   writeSeq,
-			Call:    call,
-			Return:  call + 1,
-			Outcome: OK,
+			Process:  process,
+			Kind:     Write,
+			Keys:     []string{"r"},
+			Token:    token,
+			Previous: previous,
+			WriteSeq: writeSeq,
+			Call:     call,
+			Return:   call + 1,
+			Outcome:  OK,
 		}
 	}
 	ops := []Operation{write("a", 1, 1, 0, 1), write("b", 3, 2, 1, 2), write("a", 5, 1, 1, 3), write("b", 7, 2, 2, 4)}
 	r := &report{countByCheck: map[string]int{}}
-	if checkFencing(ops, []string{"r"}, r); r.Lost != 1 || r.Count != 0 {
-		t.Errorf("got %d lost updates and %d violations, want 1 and 0", r.Lost, r.Count)
+	if checkFencing(ops, []string{"r"}, r); r.LostUpdates != 1 || r.ViolationCount != 0 {
+		t.Errorf("got %d lost updates and %d violations, want 1 and 0", r.LostUpdates, r.ViolationCount)
 	}
 	r = &report{countByCheck: map[string]int{}}
-	if checkFencing(ops, nil, r); r.Count != 2 {
-		t.Errorf("got %d violations, want 2 (the lost update and the stale token)", r.Count)
+	if checkFencing(ops, nil, r); r.ViolationCount != 2 {
+		t.Errorf("got %d violations, want 2 (the lost update and the stale token)", r.ViolationCount)
 	}
 }
 
@@ -295,7 +295,7 @@ func TestLateExpiry(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if !planted || result.Count > 0 != want {
+		if !planted || result.ViolationCount > 0 != want {
 			t.Errorf("slack %v: got %v, want violation = %t", slack, result.Err(), want)
 		}
 	}
@@ -306,28 +306,28 @@ func TestSearchVisualization(t *testing.T) {
 	dir := t.TempDir()
 	h := &History{Operations: []Operation{
 		{
-			Process: "a",
-			ID:      1,
-			Kind:    Acquire,
-			Keys:    []string{"x"},
-			Mode:    Exclusive,
-			Token:   1,
-			Call:    1,
-			Return:  2,
-			Until:   100,
-			Outcome: OK,
+			Process:    "a",
+			ID:         1,
+			Kind:       Acquire,
+			Keys:       []string{"x"},
+			Mode:       Exclusive,
+			Token:      1,
+			Call:       1,
+			Return:     2,
+			ValidUntil: 100,
+			Outcome:    OK,
 		},
 		{
-			Process: "b",
-			ID:      2,
-			Kind:    Acquire,
-			Keys:    []string{"x"},
-			Mode:    Exclusive,
-			Token:   2,
-			Call:    3,
-			Return:  4,
-			Until:   100,
-			Outcome: OK,
+			Process:    "b",
+			ID:         2,
+			Kind:       Acquire,
+			Keys:       []string{"x"},
+			Mode:       Exclusive,
+			Token:      2,
+			Call:       3,
+			Return:     4,
+			ValidUntil: 100,
+			Outcome:    OK,
 		},
 		{Process: "a", ID: 3, Kind: Release, Keys: []string{"x"}, Token: 1, Call: 5, Return: 6, Outcome: OK},
 	}}
@@ -336,9 +336,9 @@ func TestSearchVisualization(t *testing.T) {
 		t.Fatal(err)
 	}
 	page, err := os.ReadFile(filepath.Join(dir, "search-1.html"))
-	if err != nil || r.Count != 1 || !bytes.Contains(page, []byte("b#2 acquire x token 2")) {
+	if err != nil || r.ViolationCount != 1 || !bytes.Contains(page, []byte("b#2 acquire x token 2")) {
 		t.Errorf("got %d violations, a %d-byte visualization and error %v; want 1 violation and a page that shows b#2",
-			r.Count, len(page), err)
+			r.ViolationCount, len(page), err)
 	}
 }
 
@@ -352,7 +352,7 @@ func BenchmarkCheck(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		if result.Count > 0 {
+		if result.ViolationCount > 0 {
 			b.Fatal(result.Err())
 		}
 	}

@@ -130,18 +130,18 @@ func (g *generator) apply(call int64, cmd locktable.Command) locktable.Reply {
 }
 
 func (g *generator) addFrame(c *simClient, out bool, at int64, m wire.Message) {
-	g.frames = append(g.frames, Frame{Process: c.process, Conn: 1, At: at, Out: out, Message: m})
+	g.frames = append(g.frames, Frame{Process: c.process, Conn: 1, Time: at, Outbound: out, Message: m})
 }
 
 func outcomeOf(r locktable.Reply) wire.Outcome {
 	return wire.Outcome{
-		Code:     wire.Code(r.Code),
-		Token:    r.Token,
-		Floor:    r.Floor,
-		Deadline: r.Deadline,
-		Ahead:    uint64(r.Ahead),
-		Behind:   uint64(r.Behind),
-		Previous: locktypes.Ending{How: r.Previous.How, Token: r.Previous.Token},
+		Code:          wire.Code(r.Code),
+		Token:         r.Token,
+		Floor:         r.Floor,
+		Deadline:      r.Deadline,
+		WaitersAhead:  uint64(r.Ahead),
+		WaitersBehind: uint64(r.Behind),
+		PreviousHold:  locktypes.HoldEnd{How: r.Previous.How, Token: r.Previous.Token},
 	}
 }
 
@@ -162,9 +162,9 @@ func (g *generator) finishWait(e *locktable.Effect) {
 
 func (g *generator) recordGrant(c *simClient, op int, at int64, req *wire.Acquire, token uint64) {
 	o := &g.ops[op]
-	o.Return, o.Outcome, o.Token, o.Until = at, OK, token, c.validUntil
+	o.Return, o.Outcome, o.Token, o.ValidUntil = at, OK, token, c.validUntil
 	if c.hold = (&simHold{token, req.Names, req.Mode, req.Lease}); req.LeaseTTL > 0 {
-		o.Until = o.Call + int64(req.LeaseTTL)/100*90
+		o.ValidUntil = o.Call + int64(req.LeaseTTL)/100*90
 	}
 }
 
@@ -297,14 +297,14 @@ func commandOf(a *wire.Acquire) *locktable.Acquire {
 }
 
 func requestOf(q wire.Request) locktable.Request {
-	return locktable.Request{Session: sessionRef(q.Session), Seq: q.Seq, Acked: q.Acked, Seen: q.Seen}
+	return locktable.Request{Session: sessionRef(q.Session), Seq: q.Seq, Acked: q.Acked, Seen: q.AckedWaits}
 }
 
 // randomAcquire returns a random acquire request.
 func (g *generator) randomAcquire(c *simClient) *wire.Acquire {
 	a := &wire.Acquire{
 		ID:      g.nextID(),
-		Request: wire.Request{Session: wireRef(c.ref), Seq: c.seq, Acked: c.seq - 1, Seen: []uint64{c.seq - 1}},
+		Request: wire.Request{Session: wireRef(c.ref), Seq: c.seq, Acked: c.seq - 1, AckedWaits: []uint64{c.seq - 1}},
 		Mode:    locktypes.Exclusive,
 		Wait:    []time.Duration{0, wire.Forever}[g.rng.IntN(2)],
 		Owner:   c.seq,
@@ -362,7 +362,7 @@ func (g *generator) release(c *simClient) {
 	call := c.idleAt + g.randomDelay(time.Millisecond)
 	q := &wire.Release{
 		ID:      g.nextID(),
-		Request: wire.Request{Session: wireRef(c.ref), Seq: c.seq, Acked: c.seq - 1, Seen: []uint64{c.seq - 1}},
+		Request: wire.Request{Session: wireRef(c.ref), Seq: c.seq, Acked: c.seq - 1, AckedWaits: []uint64{c.seq - 1}},
 		Name:    c.hold.keys[0],
 		Token:   c.hold.token,
 	}
@@ -398,7 +398,7 @@ func (g *generator) stepLease(c *simClient) {
 		next := session.ID{2, byte(requestID >> 8), byte(requestID)}
 		m = &wire.TakeLease{ID: requestID, Name: name, Lease: id, Token: token, NewLease: next, TTL: simTTL}
 		cmd = &locktable.TakeLease{Name: name, ID: id, Token: token, NewID: next, TTL: simTTL}
-		o.Kind, o.Before = HandOver, token
+		o.Kind, o.Previous = HandOver, token
 		c.hold.lease = next
 	default:
 		m = &wire.ReleaseLease{ID: requestID, Name: name, Lease: id, Token: token}
@@ -415,7 +415,7 @@ func (g *generator) stepLease(c *simClient) {
 	case o.Kind == Release:
 		c.hold = nil
 	default:
-		o.Token, o.Until, c.hold.token = reply.Token, call+int64(simTTL)/100*90, reply.Token
+		o.Token, o.ValidUntil, c.hold.token = reply.Token, call+int64(simTTL)/100*90, reply.Token
 	}
 	g.ops = append(g.ops, o)
 	c.idleAt = at
@@ -428,7 +428,7 @@ func (g *generator) query(c *simClient) {
 	g.now = max(g.now, call)
 	at := g.now + g.randomDelay(time.Millisecond)
 	v, found := g.table.Lock(q.Name, 10)
-	lock := wire.Lock{Name: q.Name, Held: uint64(v.Held), Queue: uint64(v.Queue), Floor: v.Floor}
+	lock := wire.Lock{Name: q.Name, HolderCount: uint64(v.Held), WaiterCount: uint64(v.Queue), Floor: v.Floor}
 	o := g.newOperation(c, call,
 		Operation{Kind: Query, Keys: []string{q.Name}, Outcome: OK, Return: at, Index: g.index})
 	for _, h := range v.Holders {
@@ -450,17 +450,17 @@ func (g *generator) write(c *simClient) {
 		g.resources[key] = r
 	}
 	o := g.newOperation(c, call, Operation{
-		Kind:    Write,
-		Keys:    []string{key},
-		Token:   c.hold.token,
-		Before:  r.value,
-		Outcome: Rejected,
-		Return:  call + g.randomDelay(time.Millisecond),
+		Kind:     Write,
+		Keys:     []string{key},
+		Token:    c.hold.token,
+		Previous: r.value,
+		Outcome:  Rejected,
+		Return:   call + g.randomDelay(time.Millisecond),
 	})
 	g.now = max(g.now, o.Return)
 	if o.Token >= r.highestToken {
 		r.highestToken, r.value, r.writeSeq = o.Token, r.value+1, r.writeSeq+1
-		o.Outcome, o.Order = OK, r.writeSeq
+		o.Outcome, o.WriteSeq = OK, r.writeSeq
 	}
 	g.ops = append(g.ops, o)
 	c.idleAt = o.Return

@@ -196,7 +196,7 @@ func (rp *replayer) checkOperations(operations []Operation) {
 			}
 		case Release:
 			g, ok := rp.grants[o.Token]
-			if !ok || rp.model.Hold(o.Token) != nil && !g.reentered && !rp.model.Retained(o.Token) {
+			if !ok || rp.model.HoldNames(o.Token) != nil && !g.reentered && !rp.model.Retained(o.Token) {
 				rp.report.add("lost", fmt.Sprintf("client released token %d, but the log has no such release", o.Token),
 					o)
 			}

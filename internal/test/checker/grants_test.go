@@ -23,9 +23,9 @@ func TestDelayedDuplicateOpen(t *testing.T) {
 		}
 		r := &report{countByCheck: map[string]int{}}
 		checkSingleOutcome(&traffic{commands: []*request{open}}, rp, r)
-		if (r.Count == 0) != allowed {
+		if (r.ViolationCount == 0) != allowed {
 			t.Errorf("session open from entry 10 to 20, reopened at %d: got %d violations, want allowed = %t",
-				secondIndex, r.Count, allowed)
+				secondIndex, r.ViolationCount, allowed)
 		}
 	}
 }

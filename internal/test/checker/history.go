@@ -24,11 +24,11 @@ type History struct {
 
 // Frame is a protocol message on a client connection.
 type Frame struct {
-	Process string
-	Conn    uint64 // connection ID, unique within the process
-	At      int64  // just before the send, or just after the receive
-	Out     bool   // sent by the client
-	Message wire.Message
+	Process  string
+	Conn     uint64 // connection ID, unique within the process
+	Time     int64  // just before the send, or just after the receive
+	Outbound bool   // sent by the client
+	Message  wire.Message
 }
 
 // Read reads and merges files written by Recorders. A process may have several files. Read ignores
@@ -50,7 +50,7 @@ func Read(files ...string) (*History, error) {
 
 func (h *History) sort() {
 	slices.SortStableFunc(h.Operations, func(a, b Operation) int { return cmp.Compare(a.Call, b.Call) })
-	slices.SortStableFunc(h.Frames, func(a, b Frame) int { return cmp.Compare(a.At, b.At) })
+	slices.SortStableFunc(h.Frames, func(a, b Frame) int { return cmp.Compare(a.Time, b.Time) })
 }
 
 // read adds the records in src to h.
@@ -119,7 +119,7 @@ func (p *historyParser) parseFrame(conn uint64, at int64, out bool, text string)
 	if err != nil {
 		return err
 	}
-	p.h.Frames = append(p.h.Frames, Frame{Process: p.process, Conn: conn, At: at, Out: out, Message: m})
+	p.h.Frames = append(p.h.Frames, Frame{Process: p.process, Conn: conn, Time: at, Outbound: out, Message: m})
 	return nil
 }
 

@@ -74,14 +74,14 @@ type Operation struct {
 	// ValidUntil is the hold's validity deadline at the end of the operation. A hold is considered
 	// valid from the end of its Acquire to the latest recorded ValidUntil. It stops being valid
 	// earlier if its Release starts or a Lost record is written.
-	Until int64 `json:"until,omitempty"`
+	ValidUntil int64 `json:"until,omitempty"`
 
 	// Previous is the value that a Write read and then incremented. For a HandOver it is the old
 	// token.
-	Before uint64 `json:"before,omitempty"`
+	Previous uint64 `json:"before,omitempty"`
 	// WriteSeq is the 1-based position of an accepted Write among all writes that the resource
 	// accepted.
-	Order uint64 `json:"order,omitempty"`
+	WriteSeq uint64 `json:"order,omitempty"`
 }
 
 // Now returns the CLOCK_MONOTONIC time in nanoseconds. It bypasses the Go runtime's clock, which a
@@ -116,14 +116,14 @@ func (o *Operation) String() string {
 		fmt.Fprintf(&b, " token %d", o.Token)
 	}
 	if o.Kind == Write {
-		fmt.Fprintf(&b, " %d→%d (write %d)", o.Before, o.Before+1, o.Order)
+		fmt.Fprintf(&b, " %d→%d (write %d)", o.Previous, o.Previous+1, o.WriteSeq)
 	}
 	fmt.Fprintf(&b, " [%s, %s]", formatTime(o.Call), formatTime(o.End()))
 	if o.Index > 0 {
 		fmt.Fprintf(&b, " at %d", o.Index)
 	}
-	if o.Until > 0 {
-		fmt.Fprintf(&b, " valid until %s", formatTime(o.Until))
+	if o.ValidUntil > 0 {
+		fmt.Fprintf(&b, " valid until %s", formatTime(o.ValidUntil))
 	}
 	if o.Outcome == Unknown {
 		b.WriteString(" unknown")

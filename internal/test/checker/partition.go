@@ -16,9 +16,9 @@ import (
 type Partition struct {
 	// Start is the time at which the last link was cut. End is the time at which the first link was
 	// restored.
-	From, To  int64
-	Nodes     []string // minority nodes, named as in their applied logs
-	Processes []string // client processes on the minority side
+	Start, End int64
+	Nodes      []string // minority nodes, named as in their applied logs
+	Processes  []string // client processes on the minority side
 	// OneWay is set if messages from the majority still reached the minority, whose clients may
 	// then observe the majority's decisions.
 	OneWay bool
@@ -36,7 +36,7 @@ type PartitionResult struct {
 	ObservedGrants int64
 	// ExpiredHolds counts the holds of minority clients that ended because their validity deadline
 	// passed.
-	Lost int64
+	ExpiredHolds int64
 	// HandOvers counts the expired holds whose locks were granted to majority clients before the
 	// partition healed.
 	HandOvers int64
@@ -118,13 +118,13 @@ func (rp *replayer) checkPartitions(h *History, appliedLogs []*AppliedLog, o Opt
 // fail records a violation for this partition.
 func (p *partitionCheck) fail(text string, details ...any) {
 	p.report.add("partition",
-		fmt.Sprintf("partition of %q from %s to %s: %s", p.Nodes, formatTime(p.From), formatTime(p.To), text),
+		fmt.Sprintf("partition of %q from %s to %s: %s", p.Nodes, formatTime(p.Start), formatTime(p.End), text),
 		details...)
 }
 
 // isDuring reports whether the given time is within the partition, excluding the initial
 // partitionSlack.
-func (p *partitionCheck) isDuring(at int64) bool { return at > p.From+partitionSlack && at <= p.To }
+func (p *partitionCheck) isDuring(at int64) bool { return at > p.Start+partitionSlack && at <= p.End }
 
 func (p *partitionCheck) isMinority(process string) bool {
 	return slices.Contains(p.Processes, process)
@@ -184,11 +184,11 @@ func (p *partitionCheck) checkGrants(ops []Operation) {
 			}
 			continue
 		}
-		if o.Call < p.To && (o.Return == 0 || o.Return > p.From+partitionSlack) {
+		if o.Call < p.End && (o.Return == 0 || o.Return > p.Start+partitionSlack) {
 			p.Attempts++
 		}
 		switch {
-		case granted && o.Return > p.From && o.Return <= p.From+partitionSlack:
+		case granted && o.Return > p.Start && o.Return <= p.Start+partitionSlack:
 			p.LateGrants++
 		case granted && p.isDuring(o.Return):
 			if index, _ := p.grantEntry(o.Token); !p.OneWay || !p.appliedByMajority(index, o.Return) {
@@ -206,7 +206,7 @@ func (p *partitionCheck) checkRenewals() {
 		for i := range keepAlives {
 			ka := &keepAlives[i]
 			if p.isMinority(ka.process) && p.isDuring(ka.received) && ka.status == wire.Renewed &&
-				(!p.OneWay || ka.sent > p.From) {
+				(!p.OneWay || ka.sent > p.Start) {
 				p.fail("minority session was renewed", sessionRenewal{ref, ka})
 			}
 		}
@@ -217,13 +217,13 @@ func (p *partitionCheck) checkRenewals() {
 // validity deadline.
 func (p *partitionCheck) checkHandOvers() {
 	for _, iv := range p.intervals {
-		if !p.isMinority(iv.process) || iv.mode != Exclusive || iv.end <= p.From || iv.start >= p.To {
+		if !p.isMinority(iv.process) || iv.mode != Exclusive || iv.end <= p.Start || iv.start >= p.End {
 			continue
 		}
 		released, ok := p.releasedAt[iv.token]
-		expired := (!ok || released > iv.end) && iv.end <= p.To // ended only by its validity deadline
+		expired := (!ok || released > iv.end) && iv.end <= p.End // ended only by its validity deadline
 		if expired {
-			p.Lost++
+			p.ExpiredHolds++
 		}
 		for _, key := range iv.keys {
 			tokens := p.tokensByKey[key]
@@ -237,7 +237,7 @@ func (p *partitionCheck) checkHandOvers() {
 					intervalHeap{iv}, nodeEntry{"log", &p.log[index-p.log[0].Index]})
 				continue
 			}
-			if owner := p.processByToken[tokens[next]]; expired && at <= p.To && owner != "" && !p.isMinority(owner) {
+			if owner := p.processByToken[tokens[next]]; expired && at <= p.End && owner != "" && !p.isMinority(owner) {
 				if gap := time.Duration(at - iv.end); p.HandOvers == 0 || gap < p.MinHandOverGap {
 					p.MinHandOverGap = gap
 				}
@@ -255,16 +255,16 @@ func (p *partitionCheck) checkRecovery(ops []Operation, limit time.Duration) {
 		if _, ok := first[o.Process]; !ok {
 			first[o.Process] = forever
 		}
-		if o.Kind == Acquire && o.Outcome == OK && o.Return > p.To {
+		if o.Kind == Acquire && o.Outcome == OK && o.Return > p.End {
 			first[o.Process] = min(first[o.Process], o.Return)
 		}
 	}
 	for _, process := range sortedKeys(first) {
-		if first[process] == forever || time.Duration(first[process]-p.To) > limit {
+		if first[process] == forever || time.Duration(first[process]-p.End) > limit {
 			p.fail(fmt.Sprintf("%s received no grant within %v after healing", process, limit))
 			continue
 		}
-		p.RecoveryTime = max(p.RecoveryTime, time.Duration(first[process]-p.To))
+		p.RecoveryTime = max(p.RecoveryTime, time.Duration(first[process]-p.End))
 	}
 }
 

@@ -44,8 +44,8 @@ func newPartitionRun() *partitionRun {
 		RecoveryTimeout: 5 * time.Second,
 		Partitions: []Partition{
 			{
-				From:      atMillis(10_000),
-				To:        atMillis(20_000),
+				Start:     atMillis(10_000),
+				End:       atMillis(20_000),
 				Nodes:     []string{"n1", "n2"},
 				Processes: []string{"minority"},
 			},
@@ -102,15 +102,15 @@ func (p *partitionRun) addGrant(key, process string, call, ret, until int64) {
 	token := uint64(len(p.rp.grants) + 1)
 	p.rp.grants[token] = &grant{index: uint64(len(p.rp.log)), names: []string{key}}
 	p.addOperation(Operation{
-		Process: process,
-		Kind:    Acquire,
-		Keys:    []string{key},
-		Mode:    Exclusive,
-		Token:   token,
-		Call:    atMillis(call),
-		Return:  atMillis(ret),
-		Until:   atMillis(until),
-		Outcome: OK,
+		Process:    process,
+		Kind:       Acquire,
+		Keys:       []string{key},
+		Mode:       Exclusive,
+		Token:      token,
+		Call:       atMillis(call),
+		Return:     atMillis(ret),
+		ValidUntil: atMillis(until),
+		Outcome:    OK,
 	})
 }
 
@@ -140,7 +140,7 @@ func TestPartition(t *testing.T) {
 	}
 	want := PartitionResult{
 		Attempts:       1,
-		Lost:           1,
+		ExpiredHolds:   1,
 		HandOvers:      1,
 		MinHandOverGap: 2 * time.Second,
 		Grants:         1,
@@ -205,7 +205,7 @@ func TestPartitionAnomalies(t *testing.T) {
 				renewal{process: "minority", sent: atMillis(10_500), received: atMillis(15_000), status: wire.Renewed})
 		}},
 		{"handover before the validity deadline", "still held it", func(p *partitionRun) {
-			p.acquire(1).Until = atMillis(14_001)
+			p.acquire(1).ValidUntil = atMillis(14_001)
 			p.find(func(o Operation) bool { return o.Kind == Lost }).Call = atMillis(14_001)
 			p.find(func(o Operation) bool { return o.Kind == Release }).Call = atMillis(14_001)
 		}},

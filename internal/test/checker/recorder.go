@@ -105,7 +105,7 @@ func (r *Recorder) Note(o Operation) {
 // NoteHeld records the current validity deadline of h. It does nothing if the deadline has passed.
 func (r *Recorder) NoteHeld(h Hold, keys ...string) {
 	if remaining := time.Until(h.ValidUntil()); remaining > 0 {
-		r.Note(Operation{Kind: Held, Keys: keys, Token: h.Token(), Until: r.clock() + int64(remaining)})
+		r.Note(Operation{Kind: Held, Keys: keys, Token: h.Token(), ValidUntil: r.clock() + int64(remaining)})
 	}
 }
 
@@ -141,7 +141,7 @@ func (p *Pending) Granted(h Hold, err error) {
 	}
 	p.End(OK, "", func(o *Operation) {
 		o.Token = h.Token()
-		o.Until = p.r.clock() + int64(time.Until(h.ValidUntil()))
+		o.ValidUntil = p.r.clock() + int64(time.Until(h.ValidUntil()))
 	})
 }
 

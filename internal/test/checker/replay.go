@@ -159,7 +159,7 @@ func (rp *replayer) applyEntry(i int) bool {
 			nodeEntry{"log", e})
 		return false
 	}
-	prevCounter := rp.model.Counter()
+	prevCounter := rp.model.LastToken()
 	reply, effects := rp.model.Apply(e.Index, e.Term, cmd, stampOf(e.Command))
 	if key, ok := logKey(cmd); ok {
 		rp.outcomes[key] = append(rp.outcomes[key], reply)
@@ -175,15 +175,15 @@ func (rp *replayer) applyEntry(i int) bool {
 			rp.sessionEnds[x.Session] = sessionEnd{i, x.How}
 		}
 	}
-	for token := prevCounter + 1; token <= rp.model.Counter(); token++ {
-		rp.grants[token] = &grant{index: e.Index, names: rp.model.Hold(token)}
+	for token := prevCounter + 1; token <= rp.model.LastToken(); token++ {
+		rp.grants[token] = &grant{index: e.Index, names: rp.model.HoldNames(token)}
 	}
 	if g := rp.grants[reply.Token]; g != nil && reply.Code == locktable.Reentered {
 		g.reentered = true
 	}
-	if rp.model.Counter() != e.Token {
+	if rp.model.LastToken() != e.Token {
 		rp.report.add("model", fmt.Sprintf("token counter is %d on the nodes, but %d in the model",
-			e.Token, rp.model.Counter()), nodeEntry{"log", e})
+			e.Token, rp.model.LastToken()), nodeEntry{"log", e})
 		return false // all later entries would differ too
 	}
 	return true
@@ -224,7 +224,7 @@ func (rp *replayer) checkRead(op *readOp) {
 }
 
 func lockMatches(got *wire.Lock, want *locktable.View) bool {
-	return int(got.Held) == want.Held && int(got.Queue) == want.Queue && got.Floor == want.Floor &&
+	return int(got.HolderCount) == want.Held && int(got.WaiterCount) == want.Queue && got.Floor == want.Floor &&
 		len(got.Holders) <= len(want.Holders) &&
 		slices.EqualFunc(got.Holders, want.Holders[:len(got.Holders)],
 			func(a wire.Holder, b locktable.Holder) bool { return a.Token == b.Token })
@@ -308,8 +308,8 @@ func matchesModel(resp response, replies []locktable.Reply) bool {
 		}
 		same := r.Index == resp.index && uint16(r.Code) == uint16(o.Code) && r.Token == o.Token &&
 			r.Floor == o.Floor && r.Deadline == o.Deadline &&
-			uint8(r.Previous.How) == uint8(o.Previous.How) && r.Previous.Token == o.Previous.Token
-		if same && uint64(r.Ahead) == o.Ahead && (uint64(r.Behind) == o.Behind || o.Behind == 0) {
+			uint8(r.Previous.How) == uint8(o.PreviousHold.How) && r.Previous.Token == o.PreviousHold.Token
+		if same && uint64(r.Ahead) == o.WaitersAhead && (uint64(r.Behind) == o.WaitersBehind || o.WaitersBehind == 0) {
 			return true
 		}
 	}

@@ -20,7 +20,7 @@ func newUpgradedGenerator(t *testing.T, seed uint64, clients int) *generator {
 
 func checkSample(t *testing.T, s *sample) *Result {
 	t.Helper()
-	v, err := Check(s.h, s.appliedLogs, Options{SearchLimit: 5 * time.Second})
+	v, err := Check(s.h, s.appliedLogs, Options{SearchTimeout: 5 * time.Second})
 	if err != nil {
 		t.Fatal(err)
 	}

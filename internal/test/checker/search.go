@@ -69,14 +69,14 @@ func checkLinearizability(h *History, minHoldTokens map[uint64]bool, o Options, 
 		}
 	}
 	for _, key := range sortedKeys(byKey) {
-		steps, processes := buildSteps(byKey[key], o.Skewed)
+		steps, processes := buildSteps(byKey[key], o.SkewedProcesses)
 		deferEnds(steps, minHoldTokens)
 		if len(steps) > maxSearchOperations || processes > maxSearchProcesses {
-			r.TooLong++
+			r.SkippedLocks++
 			continue
 		}
-		r.Searched++
-		result, info := porcupine.CheckOperationsVerbose(lockModel, steps, cmp.Or(o.SearchLimit, defaultSearchTimeout))
+		r.SearchedLocks++
+		result, info := porcupine.CheckOperationsVerbose(lockModel, steps, cmp.Or(o.SearchTimeout, defaultSearchTimeout))
 		if result == porcupine.Ok {
 			continue
 		}
@@ -89,7 +89,7 @@ func checkLinearizability(h *History, minHoldTokens map[uint64]bool, o Options, 
 			details = append(details, op)
 		}
 		if o.Dir != "" {
-			path := filepath.Join(o.Dir, fmt.Sprintf("search-%d.html", r.Searched))
+			path := filepath.Join(o.Dir, fmt.Sprintf("search-%d.html", r.SearchedLocks))
 			if err := writeVisualization(path, info); err != nil {
 				return err
 			}
@@ -150,7 +150,7 @@ func buildSteps(operations []*Operation, skewed []string) ([]porcupine.Operation
 		}
 		s.addSuccessful(o)
 		if _, held := s.earliestEnd[o.Token]; held && !slices.Contains(skewed, o.Process) {
-			s.earliestEnd[o.Token] = max(s.earliestEnd[o.Token], o.Until)
+			s.earliestEnd[o.Token] = max(s.earliestEnd[o.Token], o.ValidUntil)
 		}
 	}
 	for i, token := range slices.Sorted(maps.Keys(s.earliestEnd)) {
@@ -173,7 +173,7 @@ func (b *stepBuilder) addUnconfirmed(o *Operation) {
 	token := o.Token
 	switch o.Kind {
 	case HandOver:
-		token = o.Before
+		token = o.Previous
 	case Release:
 	default:
 		return
@@ -195,8 +195,8 @@ func (b *stepBuilder) addSuccessful(o *Operation) {
 		x.kind = stepGrant
 		b.knownTokens[o.Token], b.earliestEnd[o.Token] = true, o.Call
 	case HandOver:
-		x.kind, x.oldToken = stepHandOver, o.Before
-		b.knownTokens[o.Token], b.earliestEnd[o.Token], b.releasedTokens[o.Before] = true, o.Call, true
+		x.kind, x.oldToken = stepHandOver, o.Previous
+		b.knownTokens[o.Token], b.earliestEnd[o.Token], b.releasedTokens[o.Previous] = true, o.Call, true
 	case Release:
 		if b.reentries[o.Token] > 0 {
 			b.reentries[o.Token]--

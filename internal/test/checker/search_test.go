@@ -9,28 +9,28 @@ func TestSearchAllowsLateLeaseRelease(t *testing.T) {
 	for _, lease := range []bool{true, false} {
 		h := &History{Operations: []Operation{
 			{
-				Process: "a",
-				Kind:    Acquire,
-				Keys:    []string{"x"},
-				Mode:    Exclusive,
-				Lease:   lease,
-				Call:    10,
-				Return:  20,
-				Outcome: OK,
-				Token:   1,
-				Until:   100,
+				Process:    "a",
+				Kind:       Acquire,
+				Keys:       []string{"x"},
+				Mode:       Exclusive,
+				Lease:      lease,
+				Call:       10,
+				Return:     20,
+				Outcome:    OK,
+				Token:      1,
+				ValidUntil: 100,
 			},
 			{
-				Process: "b",
-				Kind:    Acquire,
-				Keys:    []string{"x"},
-				Mode:    Exclusive,
-				Lease:   lease,
-				Call:    30,
-				Return:  120,
-				Outcome: OK,
-				Token:   2,
-				Until:   200,
+				Process:    "b",
+				Kind:       Acquire,
+				Keys:       []string{"x"},
+				Mode:       Exclusive,
+				Lease:      lease,
+				Call:       30,
+				Return:     120,
+				Outcome:    OK,
+				Token:      2,
+				ValidUntil: 200,
 			},
 			{
 				Process: "b",
@@ -57,9 +57,9 @@ func TestSearchAllowsLateLeaseRelease(t *testing.T) {
 		if err := checkLinearizability(h, nil, Options{}, r); err != nil {
 			t.Fatal(err)
 		}
-		if (r.Count == 0) != lease {
+		if (r.ViolationCount == 0) != lease {
 			t.Errorf("lease = %t: got %d violations, want none for a lease and some otherwise: %v",
-				lease, r.Count, r.Violations)
+				lease, r.ViolationCount, r.Violations)
 		}
 	}
 }

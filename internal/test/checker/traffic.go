@@ -99,7 +99,7 @@ func buildTraffic(frames []Frame) *traffic {
 	reads := map[callID]*readOp{}
 	for i := range frames {
 		f := &frames[i]
-		if f.Out {
+		if f.Outbound {
 			t.addRequest(f, inFlight, reads)
 		} else {
 			t.addResponse(f, inFlight, reads)
@@ -113,13 +113,13 @@ func (t *traffic) addRequest(f *Frame, inFlight map[callID]*request, reads map[c
 	switch m := f.Message.(type) {
 	case *wire.KeepAlive:
 		ref := sessionRef(m.Session)
-		t.renewals[ref] = append(t.renewals[ref], renewal{number: m.Number, sent: f.At, process: f.Process})
+		t.renewals[ref] = append(t.renewals[ref], renewal{number: m.Number, sent: f.Time, process: f.Process})
 		return
 	case *wire.Get:
-		reads[callID{f.Process, f.Conn, m.ID}] = &readOp{process: f.Process, call: f.At, stale: m.Stale, request: m}
+		reads[callID{f.Process, f.Conn, m.ID}] = &readOp{process: f.Process, call: f.Time, stale: m.Stale, request: m}
 		return
 	case *wire.CheckTokens:
-		reads[callID{f.Process, f.Conn, m.ID}] = &readOp{process: f.Process, call: f.At, request: m}
+		reads[callID{f.Process, f.Conn, m.ID}] = &readOp{process: f.Process, call: f.Time, request: m}
 		return
 	case *wire.Open:
 		if t.ttls[m.Session] = m.TTL; m.Grace > 0 {
@@ -132,7 +132,7 @@ func (t *traffic) addRequest(f *Frame, inFlight map[callID]*request, reads map[c
 	}
 	req := t.byKey[key]
 	if req == nil {
-		req = &request{commandKey: key, process: f.Process, message: f.Message, call: f.At}
+		req = &request{commandKey: key, process: f.Process, message: f.Message, call: f.Time}
 		t.byKey[key] = req
 		t.commands = append(t.commands, req)
 	}
@@ -144,16 +144,16 @@ func (t *traffic) addResponse(f *Frame, inFlight map[callID]*request, reads map[
 	switch m := f.Message.(type) {
 	case *wire.Reply:
 		if req := inFlight[callID{f.Process, f.Conn, m.ID}]; req != nil {
-			req.responses = append(req.responses, response{f.At, m.Index, m.Outcome})
+			req.responses = append(req.responses, response{f.Time, m.Index, m.Outcome})
 		}
 	case *wire.Failure:
-		if req := inFlight[callID{f.Process, f.Conn, m.ID}]; req != nil && m.Known {
+		if req := inFlight[callID{f.Process, f.Conn, m.ID}]; req != nil && m.NoEffect {
 			req.rejections++
 		}
 	case *wire.WaitOver:
 		key := commandKey{kind: wire.TypeAcquire, id: m.Session.ID, index: m.Session.Index, seq: m.Seq}
 		if req := t.byKey[key]; req != nil {
-			req.responses = append(req.responses, response{f.At, m.Index, m.Outcome})
+			req.responses = append(req.responses, response{f.Time, m.Index, m.Outcome})
 		}
 	case *wire.LockReply:
 		t.finishRead(f, m.ID, m.Index, reads)
@@ -161,15 +161,15 @@ func (t *traffic) addResponse(f *Frame, inFlight map[callID]*request, reads map[
 		t.finishRead(f, m.ID, m.Index, reads)
 	case *wire.Revoked:
 		if _, seen := t.revokedAt[m.Token]; !seen && !m.Pending {
-			t.revokedAt[m.Token] = f.At
+			t.revokedAt[m.Token] = f.Time
 		}
 	case *wire.SessionEnded:
-		t.endEvents = append(t.endEvents, endEvent{f.Process, f.At, sessionRef(m.Session), m.EndReason, m.Index})
+		t.endEvents = append(t.endEvents, endEvent{f.Process, f.Time, sessionRef(m.Session), m.EndReason, m.Index})
 	case *wire.KeepAliveResponse:
 		list := t.renewals[sessionRef(m.Session)]
 		for i := len(list) - 1; i >= 0; i-- { // search backward: the match is usually recent
 			if list[i].number == m.Number {
-				list[i].received, list[i].status, list[i].index = f.At, m.Result, m.Index
+				list[i].received, list[i].status, list[i].index = f.Time, m.Result, m.Index
 				break
 			}
 		}
@@ -178,7 +178,7 @@ func (t *traffic) addResponse(f *Frame, inFlight map[callID]*request, reads map[
 
 func (t *traffic) finishRead(f *Frame, id, index uint64, reads map[callID]*readOp) {
 	if req := reads[callID{f.Process, f.Conn, id}]; req != nil {
-		req.received, req.index, req.reply = f.At, index, f.Message
+		req.received, req.index, req.reply = f.Time, index, f.Message
 		t.reads = append(t.reads, req)
 		delete(reads, callID{f.Process, f.Conn, id})
 	}
@@ -292,5 +292,5 @@ func (resp response) String() string {
 		text += fmt.Sprintf(", until %v", o.Deadline)
 	}
 	return text + fmt.Sprintf(", %d ahead, %d behind, previous %v %d",
-		o.Ahead, o.Behind, o.Previous.How, o.Previous.Token)
+		o.WaitersAhead, o.WaitersBehind, o.PreviousHold.How, o.PreviousHold.Token)
 }

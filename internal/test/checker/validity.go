@@ -105,7 +105,7 @@ func holdIntervals(operations []Operation, deadlines map[uint64]int64) []*holdIn
 		case Release, Lost:
 			end(o.Token, o.Call)
 		case HandOver:
-			end(o.Before, o.Call)
+			end(o.Previous, o.Call)
 		default:
 		}
 		if o.Outcome != OK || o.Token == 0 {
@@ -124,7 +124,7 @@ func holdIntervals(operations []Operation, deadlines map[uint64]int64) []*holdIn
 					start:   o.Return,
 					end:     deadlines[o.Token],
 				}
-				if prev := byToken[o.Before]; o.Kind == HandOver && prev != nil {
+				if prev := byToken[o.Previous]; o.Kind == HandOver && prev != nil {
 					iv.keys, iv.mode, iv.limit = prev.keys, prev.mode, prev.limit
 				}
 				byToken[o.Token] = iv
@@ -133,8 +133,8 @@ func holdIntervals(operations []Operation, deadlines map[uint64]int64) []*holdIn
 		default:
 			continue
 		}
-		if iv != nil && o.Until > 0 {
-			iv.end = max(iv.end, o.Until)
+		if iv != nil && o.ValidUntil > 0 {
+			iv.end = max(iv.end, o.ValidUntil)
 			iv.evidence = append(iv.evidence[:min(1, len(iv.evidence))], o) // keep the first and the last
 		}
 	}

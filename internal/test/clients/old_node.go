@@ -15,7 +15,7 @@ import (
 func simulateOldNode(_ *proxyConn, m wire.Message) wire.Message {
 	switch m := m.(type) {
 	case *wire.Acquire:
-		m.Priority, m.Count, m.Parent = 0, 0, 0
+		m.Priority, m.SlotCount, m.Parent = 0, 0, 0
 	case *wire.Reply:
 		return withShortOutcome(m, &m.Outcome)
 	case *wire.WaitOver:

@@ -46,7 +46,7 @@ func TestRepository(t *testing.T) {
 			t.Error(f)
 		}
 	})
-	for _, m := range lint.Machines() {
+	for _, m := range lint.PurePackages() {
 		t.Run("Pure/"+m.Dir, func(t *testing.T) {
 			found, err := lint.Pure(t.Context(), tree, m)
 			if err != nil {
@@ -104,7 +104,7 @@ func TestSizeLimits(t *testing.T) {
 }
 
 func TestPure(t *testing.T) {
-	m := lint.Machine{Dir: "machine", Pure: func(name string) bool { return name != "node.go" }}
+	m := lint.PurePackage{Dir: "machine", IsPureFile: func(name string) bool { return name != "node.go" }}
 	found, err := lint.Pure(t.Context(), load(t, "testdata/pure"), m)
 	if err != nil {
 		t.Fatal(err)
@@ -114,7 +114,7 @@ func TestPure(t *testing.T) {
 
 func TestPureRejectsMissingDirectory(t *testing.T) {
 	tree := load(t, "testdata/pure")
-	if _, err := lint.Pure(t.Context(), tree, lint.Machine{Dir: "gone"}); err == nil {
+	if _, err := lint.Pure(t.Context(), tree, lint.PurePackage{Dir: "gone"}); err == nil {
 		t.Error("Pure succeeded for a directory that does not exist")
 	}
 }

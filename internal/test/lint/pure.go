@@ -21,19 +21,19 @@ import (
 )
 
 // A PurePackage is a package that must be deterministic, either entirely or in some of its files.
-type Machine struct {
+type PurePackage struct {
 	Dir string
 	// IsPureFile reports whether the file with this base name must be deterministic. If it is nil,
 	// all files must be.
-	Pure    func(name string) bool
-	Imports []string // allowed in addition to pureImports
+	IsPureFile func(name string) bool
+	Imports    []string // allowed in addition to pureImports
 }
 
 // PurePackages returns the parts of lockd that must be deterministic, because simulators replay
 // them from a seed and all replicas must reach the same state.
-func Machines() []Machine {
-	return []Machine{
-		{Dir: "raft", Pure: func(name string) bool { return !isRaftNodeFile(name) }},
+func PurePackages() []PurePackage {
+	return []PurePackage{
+		{Dir: "raft", IsPureFile: func(name string) bool { return !isRaftNodeFile(name) }},
 		{Dir: "session", Imports: []string{"crypto/sha256"}},
 		{
 			Dir: "lockd/locktable",
@@ -81,7 +81,7 @@ var impureNames = map[string][]string{
 
 // Pure reports code that makes m depend on anything other than its inputs. It runs the go command
 // to load the imports of m.
-func Pure(ctx context.Context, t *Tree, m Machine) ([]Finding, error) {
+func Pure(ctx context.Context, t *Tree, m PurePackage) ([]Finding, error) {
 	exports, err := exportData(ctx, t.Root, m.Dir)
 	if err != nil {
 		return nil, err
@@ -133,13 +133,13 @@ func exportData(ctx context.Context, root, dir string) (map[string]string, error
 
 type pureChecker struct {
 	tree     *Tree
-	pkg      Machine
+	pkg      PurePackage
 	info     *types.Info
 	findings []Finding
 }
 
 func (c *pureChecker) isPure(p token.Pos) bool {
-	return c.pkg.Pure == nil || c.pkg.Pure(path.Base(c.tree.fset.Position(p).Filename))
+	return c.pkg.IsPureFile == nil || c.pkg.IsPureFile(path.Base(c.tree.fset.Position(p).Filename))
 }
 
 // report records a finding, unless the same line already has an identical one.

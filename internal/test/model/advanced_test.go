@@ -48,7 +48,7 @@ func (h *history) addMinHold(t *rapid.T, a *locktable.Acquire) {
 	if randomInt(t, "minimum", oneIn) == 1 {
 		a.MinHold = pick(t, "min hold", []time.Duration{time.Second, 3 * time.Second, 10 * time.Second, time.Minute})
 		if randomInt(t, "too long", 40) == 39 {
-			a.MinHold = locktable.MaxMinHold + 1
+			a.MinHold = locktable.MinHoldLimit + 1
 		}
 	}
 }

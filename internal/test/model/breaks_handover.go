@@ -46,7 +46,7 @@ func (h *hold) sessionRef() session.Ref {
 }
 
 func (m *Model) breakHold(cmd *locktable.Break) locktable.Reply {
-	if !validName(cmd.Name) || cmd.Token == 0 || len(cmd.By) > locktable.MaxByLen ||
+	if !validName(cmd.Name) || cmd.Token == 0 || len(cmd.By) > locktable.MaxOperatorLen ||
 		len(cmd.Reason) > locktable.MaxReasonLen || cmd.Grace > locktable.MaxBreakGrace ||
 		!utf8.ValidString(cmd.By) || !utf8.ValidString(cmd.Reason) {
 		return locktable.Reply{Code: locktable.Invalid}

@@ -399,9 +399,9 @@ func (h *history) compare(t *rapid.T, desc entry) {
 	if got, want := slices.Collect(h.table.Accounts()), h.model.Usage(accounts...); !slices.Equal(got, want) {
 		t.Fatalf("%v: accounts differ (-model +table):\n%s", desc, diff(want, got))
 	}
-	if h.table.Clock() != h.model.Clock() || h.table.Counter() != h.model.Counter() {
+	if h.table.Clock() != h.model.Clock() || h.table.Counter() != h.model.LastToken() {
 		t.Fatalf("%v: got clock %v and counter %d, want %v and %d",
-			desc, h.table.Clock(), h.table.Counter(), h.model.Clock(), h.model.Counter())
+			desc, h.table.Clock(), h.table.Counter(), h.model.Clock(), h.model.LastToken())
 	}
 	got, want := slices.Collect(h.table.LiveSessions()), slices.Collect(h.model.LiveParams())
 	if !slices.Equal(got, want) {

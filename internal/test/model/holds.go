@@ -129,7 +129,7 @@ func (m *Model) endHold(h *hold, reason locktable.EndReason, at time.Duration) {
 		m.emitRevoked(h, reason)
 	}
 	for _, name := range h.names {
-		m.locks[name].lastEnd = locktable.Ending{How: reason, Token: h.token}
+		m.locks[name].lastEnd = locktable.HoldEnd{How: reason, Token: h.token}
 	}
 	if h.session != nil {
 		delete(h.session.holds, h.token)

@@ -66,7 +66,7 @@ func (m *Model) takeLease(cmd *locktable.TakeLease) locktable.Reply {
 		cmd.NewID == (session.ID{}) || cmd.Token == 0 {
 		return locktable.Reply{Code: locktable.Invalid}
 	}
-	previous := locktable.Ending{How: locktable.HandedOver, Token: cmd.Token}
+	previous := locktable.HoldEnd{How: locktable.HandedOver, Token: cmd.Token}
 	old := m.findLease(cmd.Name, cmd.ID, cmd.Token)
 	switch {
 	case old == nil:
@@ -111,7 +111,7 @@ func (m *Model) takeLease(cmd *locktable.TakeLease) locktable.Reply {
 
 // replayTakeLease returns the reply to a retry of a TakeLease that already succeeded, or Gone if
 // there was none.
-func (m *Model) replayTakeLease(cmd *locktable.TakeLease, previous locktable.Ending) locktable.Reply {
+func (m *Model) replayTakeLease(cmd *locktable.TakeLease, previous locktable.HoldEnd) locktable.Reply {
 	if l := m.locks[cmd.Name]; l != nil {
 		for _, h := range l.holders {
 			if h.previousToken == cmd.Token && h.lease == cmd.NewID && m.isValid(h) {

@@ -46,7 +46,7 @@ func TestLockDelaysEndingTogether(t *testing.T) {
 	apply(10*time.Second, acquire(third, locktable.Forever, 0, "b", "a"))
 	effects := apply(20*time.Second, &locktable.Tick{Term: 1}).Effects
 	granted := effects[len(effects)-1].Reply
-	if want := (locktable.Ending{How: locktable.Expired, Token: last}); granted.Code != locktable.Granted ||
+	if want := (locktable.HoldEnd{How: locktable.Expired, Token: last}); granted.Code != locktable.Granted ||
 		granted.Previous != want {
 		t.Errorf("got %v with previous hold %+v, want a grant with previous hold %+v",
 			granted.Code, granted.Previous, want)

@@ -22,7 +22,7 @@ type Model struct {
 	locks         map[string]*lock
 	holds         map[uint64]*hold // by token
 	// endings records the abnormal end of the last hold of each deleted lock.
-	endings   map[string]locktable.Ending
+	endings   map[string]locktable.HoldEnd
 	deadlines []deadline // in firing order
 
 	requestKey string // identifies the request being executed
@@ -64,7 +64,7 @@ type lock struct {
 	limitRemoved bool
 	floor        uint64
 	hasFloor     bool
-	lastEnd      locktable.Ending
+	lastEnd      locktable.HoldEnd
 	holders      []*hold   // in token order
 	queue        []*waiter // unresolved waiters, in queue order
 	firstBlocked queuePos  // first waiter that was blocked before the lock was freed
@@ -125,7 +125,7 @@ func New() *Model {
 		sessions: map[session.ID]*sessionState{},
 		locks:    map[string]*lock{},
 		holds:    map[uint64]*hold{},
-		endings:  map[string]locktable.Ending{},
+		endings:  map[string]locktable.HoldEnd{},
 	}
 }
 

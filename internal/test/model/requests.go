@@ -155,9 +155,9 @@ func isWellFormed(a *locktable.Acquire) bool {
 		a.Wait > locktable.MaxWait && a.Wait != locktable.Forever:
 		return false
 	case a.Mode < locktable.Exclusive || a.Mode > locktable.Slot, slots != (a.Limit > 0),
-		a.Limit > locktable.MaxSlots, a.Count > min(a.Limit, locktable.MaxCount):
+		a.Limit > locktable.MaxSlots, a.Count > min(a.Limit, locktable.MaxRequestSlots):
 		return false
-	case a.MinHold > locktable.MaxMinHold, lease && a.MinHold > 0:
+	case a.MinHold > locktable.MinHoldLimit, lease && a.MinHold > 0:
 		return false
 	case lease && (!validLeaseTTL(a.LeaseTTL) || a.LeaseID == session.ID{}),
 		a.Reentrant && (len(a.Names) > 1 || lease || slots):
@@ -202,7 +202,7 @@ func (m *Model) immediateReply(s *sessionState, a *locktable.Acquire) (locktable
 			}
 		}
 		if records >= locktable.MaxRecordsPerName {
-			return locktable.Reply{Code: locktable.TooManyHere}, true
+			return locktable.Reply{Code: locktable.TooManyRecords}, true
 		}
 	}
 	if m.atHoldQuota(s.account, a.For) {

@@ -18,7 +18,7 @@ func (m *Model) Clock() time.Duration { return m.clock }
 func (m *Model) Version() uint64 { return m.version }
 
 // LastToken returns the most recently granted token.
-func (m *Model) Counter() uint64 { return m.lastToken }
+func (m *Model) LastToken() uint64 { return m.lastToken }
 
 // LiveParams returns an iterator over the parameters of the live sessions, in the order in which
 // they were opened.
@@ -106,7 +106,7 @@ func holderView(h *hold, name string) locktable.Holder {
 }
 
 // HoldNames returns the lock names of the hold with this token, or nil if there is no such hold.
-func (m *Model) Hold(token uint64) []string {
+func (m *Model) HoldNames(token uint64) []string {
 	if h := m.holds[token]; h != nil {
 		return h.names
 	}

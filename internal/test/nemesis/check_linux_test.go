@@ -58,7 +58,7 @@ func checkHistory(dir string, options func(processes []string) checker.Options) 
 		processes = append(processes, strings.TrimPrefix(filepath.Base(f), "history-"))
 	}
 	o := options(processes)
-	o.SearchLimit, o.Dir = 10*time.Second, dir
+	o.SearchTimeout, o.Dir = 10*time.Second, dir
 	return checker.Check(h, appliedLogs, o)
 }
 
@@ -83,13 +83,13 @@ func (p plan) checkerOptions(processes []string, hits map[faultKind]int64) check
 	}
 	return checker.Options{
 		Minimum: checker.Minimum{
-			Operations: scale(minOperations),
-			Grants:     scale(minGrants),
-			Writes:     scale(minWrites),
-			Searched:   1,
-			Kinds:      minByKind,
+			Operations:    scale(minOperations),
+			Grants:        scale(minGrants),
+			Writes:        scale(minWrites),
+			SearchedLocks: 1,
+			Kinds:         minByKind,
 		},
-		Faults: faults, Skewed: processes, LeadersSkewed: leaderSkewed,
+		Faults: faults, SkewedProcesses: processes, LeadersSkewed: leaderSkewed,
 	}
 }
 

@@ -82,7 +82,7 @@ func (a *actor) takeOver(ctx context.Context, l *client.Lease, h *hold) *hold {
 	defer cancel()
 	defer a.holds.Delete(h)
 	pending := a.recorder.Begin(checker.Operation{
-		Kind: checker.HandOver, Keys: h.keys, Mode: checker.Exclusive, Lease: true, Before: h.token,
+		Kind: checker.HandOver, Keys: h.keys, Mode: checker.Exclusive, Lease: true, Previous: h.token,
 	})
 	next, err := l.TakeOver(ctx, leaseTTL)
 	if err != nil {

@@ -174,13 +174,13 @@ func (tb *testbed) report(result *checker.Result, run *planRunner, total *totals
 	total.scenarios++
 	total.operations += result.Operations
 	total.grants += result.Grants
-	total.unknownOutcomes += result.Unknown
+	total.unknownOutcomes += result.UnknownOutcomes
 	for k, n := range run.hits {
 		total.hits[k] += n
 	}
 	tb.t.Logf("%v: %d operations, %d unknown (%d applied), %d grants, %d writes, %d stale requests rejected; "+
 		"%d entries, %d responses compared, %d expiries, %d locks searched, %d searches too long; fault hits: %v",
-		time.Since(tb.startTime).Round(time.Second), result.Operations, result.Unknown,
+		time.Since(tb.startTime).Round(time.Second), result.Operations, result.UnknownOutcomes,
 		result.UnackedApplied, result.Grants, writes, stale, result.Entries, result.Responses, result.Expiries,
-		result.Searched, result.TooLong, run.hits)
+		result.SearchedLocks, result.SkippedLocks, run.hits)
 }

@@ -166,10 +166,10 @@ func (p *partitionTest) runCase(tc partitionCase) error {
 		part.Nodes = append(part.Nodes, fmt.Sprintf("n%d", i+1))
 	}
 	heal := p.cutLinks(links)
-	part.From = checker.Now()
+	part.Start = checker.Now()
 	p.logEvent("isolate %v: %s", part.Nodes, tc.name)
 	sleep(p.t.Context(), p.duration)
-	part.To = checker.Now()
+	part.End = checker.Now()
 	p.hits[tc.name] = heal()
 	p.logEvent("healed after dropping %d packets", p.hits[tc.name])
 	p.completedPartitions = append(p.completedPartitions, part)
@@ -216,7 +216,7 @@ func (p *partitionTest) checkResults() {
 	result, err := checkHistory(p.dir, func([]string) checker.Options {
 		return checker.Options{
 			Minimum: checker.Minimum{
-				Operations: 40 * rounds, Grants: 12 * rounds, Writes: 12 * rounds, Searched: 1, HandOvers: rounds / 2,
+				Operations: 40 * rounds, Grants: 12 * rounds, Writes: 12 * rounds, SearchedLocks: 1, HandOvers: rounds / 2,
 				Kinds: map[checker.Kind]int64{checker.Acquire: 20 * rounds, checker.Release: 12 * rounds},
 			},
 			Faults: p.hits, Partitions: p.completedPartitions, RecoveryTimeout: finalLockTimeout,
@@ -236,12 +236,12 @@ func (p *partitionTest) checkResults() {
 		tc := partitionCases()[i]
 		t.Logf("%s: minority: %d acquires, %d late grants, %d grants by the majority, %d expired holds "+
 			"(%d granted again, the first after %v); majority: %d grants; all served %v after healing",
-			tc.name, part.Attempts, part.LateGrants, part.ObservedGrants, part.Lost,
+			tc.name, part.Attempts, part.LateGrants, part.ObservedGrants, part.ExpiredHolds,
 			part.HandOvers, part.MinHandOverGap.Round(time.Millisecond), part.Grants,
 			part.RecoveryTime.Round(time.Millisecond))
 	}
 	t.Logf("%d operations, %d unknown, %d grants, %d writes, %d stale requests rejected; "+
 		"%d entries, %d expiries, %d locks searched, %d searches too long",
-		result.Operations, result.Unknown, result.Grants, writes, stale, result.Entries,
-		result.Expiries, result.Searched, result.TooLong)
+		result.Operations, result.UnknownOutcomes, result.Grants, writes, stale, result.Entries,
+		result.Expiries, result.SearchedLocks, result.SkippedLocks)
 }

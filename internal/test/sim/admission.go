@@ -36,8 +36,8 @@ func (srv *server) fillWithIdleConns() {
 	srv.countEvent("client limit reached")
 	for i := range 2 * maxClients {
 		c := connID{-1, i}
-		srv.admission.Enter(c, srv.clockTime())
-		srv.admission.Client(c, false)
+		srv.admission.AdmitPending(c, srv.clockTime())
+		srv.admission.AdmitClient(c, false)
 	}
 }
 
@@ -50,8 +50,8 @@ func (srv *server) admitPeerMessage(from connID, msg any) bool {
 		return true
 	}
 	if !srv.peerConns[from] {
-		srv.admission.Enter(from, srv.clockTime())
-		replaced, ok := srv.admission.Node(from, uint64(from.nodeIndex), true)
+		srv.admission.AdmitPending(from, srv.clockTime())
+		replaced, ok := srv.admission.AdmitNode(from, uint64(from.nodeIndex), true)
 		srv.peerConns[from] = ok
 		delete(srv.peerConns, replaced)
 	}

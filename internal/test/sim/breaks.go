@@ -76,7 +76,7 @@ func (p *clientProcess) handleBreak(e clientcore.Effect) {
 			env.fail("client %d: hold with token %d ended, but no break was requested", p.id, e.Token)
 		}
 		p.removeHold(e.Call)
-		if !e.Release { // otherwise the worker releases the hold
+		if !e.NeedsRelease { // otherwise the worker releases the hold
 			env.countEvent("hold broken")
 			p.finishCall(e.Call)
 		}

@@ -254,14 +254,14 @@ func (p *clientProcess) handleEffect(e clientcore.Effect) {
 	env := p.env
 	switch e := e.(type) {
 	case clientcore.Send:
-		p.send(e.Slot, e.Message)
+		p.send(e.Conn, e.Message)
 	case clientcore.Dial:
-		p.slotEnabled[e.Slot] = true
-		p.dial(e.Slot)
+		p.slotEnabled[e.Conn] = true
+		p.dial(e.Conn)
 	case clientcore.HangUp:
-		p.slotEnabled[e.Slot] = false
-		if c := p.conns[e.Slot]; c != nil {
-			p.conns[e.Slot] = nil
+		p.slotEnabled[e.Conn] = false
+		if c := p.conns[e.Conn]; c != nil {
+			p.conns[e.Conn] = nil
 			c.sever()
 		}
 	case clientcore.Opened:

@@ -9,7 +9,7 @@ import (
 
 // ExpectedEvents returns the names of the faults and rare code paths that a large batch of seeds
 // must exercise at least once.
-func Expected() []string {
+func ExpectedEvents() []string {
 	want := []string{
 		// Clients and their connections.
 		"break",

@@ -12,15 +12,15 @@ import (
 
 // Result is the outcome of a run.
 type Result struct {
-	Options string
-	Stats   Stats
-	Raft    rafttest.Coverage
-	Steps   int           // number of events
-	Virtual time.Duration // virtual time elapsed
-	WAL     bool
-	Hash    uint64 // hash of all events; equal for equal seeds
-	Err     error  // first failure, or nil
-	Tail    string // last lines of the trace, if Err is set
+	Options      string
+	Stats        Stats
+	RaftCoverage rafttest.Coverage
+	Steps        int           // number of events
+	VirtualTime  time.Duration // virtual time elapsed
+	WAL          bool
+	Hash         uint64 // hash of all events; equal for equal seeds
+	Err          error  // first failure, or nil
+	TraceTail    string // last lines of the trace, if Err is set
 }
 
 // Run simulates one seed. If logLine is not nil, it is called with each line of the service trace.
@@ -34,18 +34,18 @@ func Run(seed uint64, logLine func(string)) Result {
 		environment: newEnvironment(opts.client, rng),
 		machines:    map[raft.PeerID]*stateMachine{},
 	}
-	r := Result{Options: opts.String(), Raft: rafttest.Coverage{}, WAL: opts.raft.WAL}
+	r := Result{Options: opts.String(), RaftCoverage: rafttest.Coverage{}, WAL: opts.raft.WAL}
 	runCluster := func(raftOptions rafttest.Swarm, loseAllNodes bool) {
 		report := rafttest.RunWith(raftOptions, s, rafttest.SimOptions{Beside: s, Lost: loseAllNodes})
-		r.Raft.Add(report.Coverage)
+		r.RaftCoverage.Add(report.Coverage)
 		r.Steps += report.Steps
-		r.Virtual += report.Time
+		r.VirtualTime += report.Time
 		r.Hash = r.Hash*31 ^ report.Hash
 		if r.Err = s.err; r.Err == nil {
 			r.Err = report.Err
 		}
 		if r.Err != nil {
-			r.Tail = s.tail() + "\nlast Raft events:\n" + strings.Join(report.Trace, "\n")
+			r.TraceTail = s.tail() + "\nlast Raft events:\n" + strings.Join(report.Trace, "\n")
 		}
 	}
 	runCluster(opts.raft, opts.restoreFromBackup)
@@ -65,5 +65,5 @@ func Run(seed uint64, logLine func(string)) Result {
 func (r Result) Failure(seed uint64) string {
 	return fmt.Sprintf("seed %d: %v\noptions: %s\n%s\n"+
 		"replay: LOCKD_SEED=%d LOCKD_SEEDS=1 LOCKD_TRACE=1 go test ./internal/test/sim/ -run '^TestSimSeeds$' -v",
-		seed, r.Err, r.Options, r.Tail, seed)
+		seed, r.Err, r.Options, r.TraceTail, seed)
 }

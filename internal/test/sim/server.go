@@ -253,7 +253,7 @@ func (srv *server) stepLeader() {
 		srv.countEvent("unfit leader")
 		srv.node.Transfer(raft.PeerID{})
 	}
-	srv.scheduleStep(srv.clusterStartTime + srv.node.When(now+d.Wait))
+	srv.scheduleStep(srv.clusterStartTime + srv.node.WorldTimeAt(now+d.Wait))
 }
 
 // roundResult is the result of a quorum round.

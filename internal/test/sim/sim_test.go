@@ -46,10 +46,10 @@ func (t *totals) add(r sim.Result) {
 	t.stats.Grants += r.Stats.Grants
 	t.stats.Rounds += r.Stats.Rounds
 	t.coverage.Add(r.Stats.Faults)
-	t.coverage.Add(r.Raft)
+	t.coverage.Add(r.RaftCoverage)
 	t.seeds++
 	t.steps += r.Steps
-	t.virtualTime += r.Virtual
+	t.virtualTime += r.VirtualTime
 }
 
 // TestSimSeeds runs LOCKD_SEEDS seeds, starting at LOCKD_SEED. With LOCKD_TRACE=1 it logs their
@@ -90,7 +90,7 @@ func TestSimSeeds(t *testing.T) {
 			"%d seeds, %v of virtual time, %d events, %d commits, %d grants, %d quorum rounds in %v: %.0f events/s\n%v",
 			total.seeds, total.virtualTime.Round(time.Second), total.steps, total.stats.Commits, total.stats.Grants,
 			total.stats.Rounds, elapsed.Round(time.Millisecond), float64(total.steps)/elapsed.Seconds(), total.coverage)
-		if missing := total.coverage.Missing(sim.Expected()); seeds >= coverageSeeds && len(missing) > 0 {
+		if missing := total.coverage.Missing(sim.ExpectedEvents()); seeds >= coverageSeeds && len(missing) > 0 {
 			t.Errorf("events that never occurred in %d seeds: %s", seeds, strings.Join(missing, "; "))
 		}
 	}

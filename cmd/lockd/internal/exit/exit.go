@@ -69,7 +69,7 @@ func Status(err error) (code int, hint string) {
 		return SignalBase + int(s.Signal), ""
 	}
 	info := apitypes.LookupError(err)
-	code, hint = info.Exit, info.Remedy
+	code, hint = info.ExitCode, info.Remedy
 	// The code may be 0, if it comes from the child command or from --conflict-exit-code.
 	if e, ok := errors.AsType[*Error](err); ok {
 		code, hint = e.Code, cmp.Or(e.Hint, hint)

@@ -68,7 +68,7 @@ func NewController[C comparable](maxClients int) *Controller[C] {
 // AdmitPending admits a new connection as pending. If all slots are taken, it evicts the oldest
 // pending connection, which the caller must close. If that connection is still within its
 // [HelloGrace], AdmitPending admits nothing and returns the time after which to retry.
-func (c *Controller[C]) Enter(conn C, now time.Time) (evicted C, retryAfter time.Duration) {
+func (c *Controller[C]) AdmitPending(conn C, now time.Time) (evicted C, retryAfter time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	used := c.count[rolePending] + c.count[roleClient] + c.count[roleReadOnly]
@@ -89,7 +89,7 @@ func (c *Controller[C]) Enter(conn C, now time.Time) (evicted C, retryAfter time
 
 // AdmitClient admits a pending connection as a client. If the client limit is reached and readOnly
 // is true, it admits the connection as read-only instead. If no slot is available, ok is false.
-func (c *Controller[C]) Client(conn C, readOnly bool) (asReadOnly, ok bool) {
+func (c *Controller[C]) AdmitClient(conn C, readOnly bool) (asReadOnly, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
@@ -103,7 +103,7 @@ func (c *Controller[C]) Client(conn C, readOnly bool) (asReadOnly, ok bool) {
 
 // MakeReadOnly turns a regular client into a read-only client, and reports whether a read-only slot
 // was available.
-func (c *Controller[C]) Demote(conn C) bool {
+func (c *Controller[C]) MakeReadOnly(conn C) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.count[roleReadOnly] < maxReadOnly && c.setRoleLocked(conn, roleReadOnly)
@@ -111,7 +111,7 @@ func (c *Controller[C]) Demote(conn C) bool {
 
 // MakeRegular turns a read-only client into a regular client, and reports whether a slot was
 // available.
-func (c *Controller[C]) Promote(conn C) bool {
+func (c *Controller[C]) MakeRegular(conn C) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.count[roleClient] < c.maxClients && c.setRoleLocked(conn, roleClient)
@@ -121,7 +121,7 @@ func (c *Controller[C]) Promote(conn C) bool {
 // specifies whether that node is in the cluster's node list. A listed node always gets a slot. For
 // an unlisted node, ok is false if there are too many such nodes. The connection may evict an older
 // connection from the same node, which the caller must close.
-func (c *Controller[C]) Node(conn C, id uint64, listed bool) (evicted C, ok bool) {
+func (c *Controller[C]) AdmitNode(conn C, id uint64, listed bool) (evicted C, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !listed && c.unlistedCount >= maxUnlisted || !c.setRoleLocked(conn, roleNode) {
@@ -139,14 +139,14 @@ func (c *Controller[C]) Node(conn C, id uint64, listed bool) (evicted C, ok bool
 }
 
 // NodeCount returns the number of connections from other nodes.
-func (c *Controller[C]) Nodes() int {
+func (c *Controller[C]) NodeCount() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.count[roleNode]
 }
 
 // ClientCount returns the number of client connections, excluding read-only ones.
-func (c *Controller[C]) Clients() int {
+func (c *Controller[C]) ClientCount() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.count[roleClient]
@@ -169,7 +169,7 @@ func (c *Controller[C]) setRoleLocked(conn C, r role) bool {
 }
 
 // Remove frees the slot of a connection. It does nothing if the connection was evicted.
-func (c *Controller[C]) Leave(conn C) {
+func (c *Controller[C]) Remove(conn C) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.removeLocked(conn)

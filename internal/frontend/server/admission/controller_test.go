@@ -19,15 +19,15 @@ func TestOldestPendingConnectionIsEvictedAfterGrace(t *testing.T) {
 	const total = 1 + maxReadOnly + minPending
 	c, start := NewController[int](1), time.Unix(1, 0)
 	for conn := 1; conn <= total; conn++ {
-		c.Enter(conn, start)
+		c.AdmitPending(conn, start)
 	}
-	if evicted, retryAfter := c.Enter(total+1, start); evicted != 0 || retryAfter != HelloGrace {
+	if evicted, retryAfter := c.AdmitPending(total+1, start); evicted != 0 || retryAfter != HelloGrace {
 		t.Errorf("AdmitPending during the grace period = %d, %v, want 0, %v", evicted, retryAfter, HelloGrace)
 	}
-	if evicted, retryAfter := c.Enter(total+1, start.Add(HelloGrace)); evicted != 1 || retryAfter != 0 {
+	if evicted, retryAfter := c.AdmitPending(total+1, start.Add(HelloGrace)); evicted != 1 || retryAfter != 0 {
 		t.Errorf("AdmitPending after the grace period = %d, %v, want 1, 0s", evicted, retryAfter)
 	}
-	if _, ok := c.Client(1, false); ok {
+	if _, ok := c.AdmitClient(1, false); ok {
 		t.Error("evicted connection was admitted as a client")
 	}
 }
@@ -36,23 +36,23 @@ func TestReadOnlyClientsAndNodesAreAdmittedBeyondClientLimit(t *testing.T) {
 	const client, readOnly, node = 1, 2, 3
 	c := NewController[int](1)
 	for _, conn := range []int{client, readOnly, node} {
-		c.Enter(conn, time.Unix(1, 0))
+		c.AdmitPending(conn, time.Unix(1, 0))
 	}
-	c.Client(client, false)
-	if _, ok := c.Client(readOnly, false); ok {
+	c.AdmitClient(client, false)
+	if _, ok := c.AdmitClient(readOnly, false); ok {
 		t.Error("second client was admitted with a limit of 1")
 	}
-	if asReadOnly, ok := c.Client(readOnly, true); !asReadOnly || !ok {
+	if asReadOnly, ok := c.AdmitClient(readOnly, true); !asReadOnly || !ok {
 		t.Errorf("read-only client: got asReadOnly = %t, ok = %t, want both true", asReadOnly, ok)
 	}
-	if _, ok := c.Node(node, 7, true); !ok {
+	if _, ok := c.AdmitNode(node, 7, true); !ok {
 		t.Error("listed node was rejected")
 	}
-	if c.Promote(readOnly) {
+	if c.MakeRegular(readOnly) {
 		t.Error("read-only client became a regular client without a free slot")
 	}
-	c.Leave(client)
-	if !c.Promote(readOnly) {
+	c.Remove(client)
+	if !c.MakeRegular(readOnly) {
 		t.Error("read-only client did not become a regular client after a slot was freed")
 	}
 }

@@ -231,11 +231,11 @@ func appendFrame(b []byte, m wire.Message) []byte {
 func eventMessage(e *locktable.Event, rev revision) *wire.Changed {
 	m := &wire.Changed{
 		Kind: wire.EventKind(e.Kind), Index: rev.index, Position: rev.event, Clock: e.At, Name: e.Name,
-		Session: e.Session.PublicRef(), Owner: e.Owner, Mode: e.Mode, Since: e.Since, Token: e.Token, Seq: e.Seq,
+		Session: e.Session.PublicRef(), Owner: e.Owner, Mode: e.Mode, StartedAt: e.Since, Token: e.Token, Seq: e.Seq,
 		EndReason: e.How, Code: wire.Code(e.Code), Value: e.Value, Metadata: e.Metadata, Slots: e.Slots,
 	}
 	if e.Broken != nil {
-		m.By, m.Reason, m.Until = e.Broken.By, e.Broken.Reason, e.Broken.At+e.Broken.Grace
+		m.Operator, m.Reason, m.BreakDeadline = e.Broken.By, e.Broken.Reason, e.Broken.At+e.Broken.Grace
 	}
 	return m
 }

@@ -92,7 +92,7 @@ func (h *Hub) Add(req *wire.Watch, incarnation wire.ID, wake func()) (w *Watcher
 	w.firstMatch.Store(1) // suppresses wake until the first call to AppendFrames
 	start := endOfEntry(h.log.appliedIndex())
 	switch {
-	case req.State:
+	case req.InitialState:
 		w.resyncReason = wire.ResyncRequested
 	case req.Index == 0:
 	case req.Incarnation != incarnation && req.Incarnation == wire.ID{}:

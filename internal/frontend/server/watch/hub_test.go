@@ -168,7 +168,7 @@ func (c *testClient) connect(n *testNode) {
 	}
 	req := &wire.Watch{
 		Name: c.name, Prefix: c.prefix, Index: c.rev.index, Position: c.rev.event,
-		State: c.resyncing || c.rev.index == 0,
+		InitialState: c.resyncing || c.rev.index == 0,
 	}
 	c.node = n
 	c.watcher, _ = n.Add(req, wire.ID{}, func() {})
@@ -342,7 +342,7 @@ func TestStateIncludesBreaksAndSlotLimits(t *testing.T) {
 	l.propose(t, &locktable.Break{Name: "gpu", Token: grant.Token, By: "ops", Reason: "stuck", Grace: time.Hour})
 	summarize := func(messages []*wire.Changed) (lines []string) {
 		for _, m := range messages {
-			lines = append(lines, fmt.Sprint(m.Kind, m.Slots, m.By, m.Reason, m.Until > time.Hour))
+			lines = append(lines, fmt.Sprint(m.Kind, m.Slots, m.Operator, m.Reason, m.BreakDeadline > time.Hour))
 		}
 		slices.Sort(lines)
 		return lines
