@@ -327,7 +327,8 @@ func TestClientCertificateIdentity(t *testing.T) {
 		{"certificate", client.Config{TLS: clientTLS}, nil},
 		{"both", client.Config{TLS: clientTLS, Credential: []byte("read")}, client.ErrForbidden},
 		{
-			"neither", client.Config{TLS: &tls.Config{RootCAs: caPool, MinVersion: tls.VersionTLS13}},
+			"neither",
+			client.Config{TLS: &tls.Config{RootCAs: caPool, MinVersion: tls.VersionTLS13}},
 			client.ErrUnauthenticated,
 		},
 	} {

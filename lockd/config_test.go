@@ -14,7 +14,7 @@ func TestValidateRejectsInvalidConfig(t *testing.T) {
 	for want, c := range map[string]lockd.Config{
 		"DataDir is required":                       {},
 		"DataDir and Memory are mutually exclusive": {DataDir: "x", Memory: true},
-		"Disk setting requires Memory":                      {DataDir: "x", Disk: &lockd.MemoryDisk{}},
+		"Disk setting requires Memory":              {DataDir: "x", Disk: &lockd.MemoryDisk{}},
 		"Name is required":                          {Memory: true, InitialCluster: threeMembers},
 		`"n4" is not in InitialCluster`:             {Memory: true, InitialCluster: threeMembers, Name: "n4"},
 		`InitialCluster lists "n1" twice`: {

@@ -81,7 +81,7 @@ func (n *node) applyRestoreSettings(ctx context.Context) {
 	case remaining == 0:
 		n.log.Warn("--no-wait is set and no wait remains; remove it, or it ends the wait when this node is restored")
 	case !isCreator:
-		n.log.Warn("--no-wait applies only to the node that was restored; to end the wait, run lockd cluster end-wait",
+		n.log.Warn("--no-wait applies only to the node that was restored; to end the embargo, run lockd cluster end-wait",
 			slog.Duration("remaining", remaining))
 	default:
 		n.endEmbargoAtStart(ctx)
@@ -107,7 +107,7 @@ func (n *node) endEmbargoAtStart(ctx context.Context) {
 		}
 		if ctx.Err() == nil && err.Error() != lastLogged {
 			lastLogged = err.Error()
-			n.log.Warn("--no-wait cannot end the wait after the restore yet; retrying", slog.Any("error", err))
+			n.log.Warn("--no-wait cannot end the embargo yet; retrying", slog.Any("error", err))
 		}
 		select {
 		case <-retry.C:

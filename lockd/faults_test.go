@@ -193,7 +193,7 @@ func TestCorruptLogErrorSuggestsRestore(t *testing.T) {
 	}
 	err = s.Run(t.Context())
 	if !errors.Is(err, wal.ErrCorrupt) {
-		t.Fatalf("Run with a corrupt log: got %v, want ErrRetired", err)
+		t.Fatalf("Run with a corrupt log: got %v, want ErrCorrupt", err)
 	}
 	for _, want := range []string{"lockd snapshot restore " + dir + " --replace", "--data-dir " + dir} {
 		if !strings.Contains(err.Error(), want) {

@@ -94,7 +94,9 @@ func (c *Client) Break(ctx context.Context, name string, token uint64, opts Brea
 	// If this client holds the broken lease itself, end its handles without waiting for a
 	// notification.
 	if opts.Now && (err == nil || !asError(err).Known) {
-		c.leases.handleRevoked(&wire.Revoked{Token: token, EndReason: EndBroken, Operator: opts.By, Reason: opts.Reason})
+		c.leases.handleRevoked(
+			&wire.Revoked{Token: token, EndReason: EndBroken, Operator: opts.By, Reason: opts.Reason},
+		)
 	}
 	return err
 }

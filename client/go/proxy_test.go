@@ -130,15 +130,22 @@ func TestFailureResponses(t *testing.T) {
 		wait    time.Duration
 	}
 	for _, test := range []testCase{
-		{"forbidden", wire.Failure{Code: wire.Forbidden, NoEffect: true, Text: "access denied"}, client.ErrForbidden, 0},
-		{"disk full", wire.Failure{Code: wire.DiskFull, NoEffect: true, RetryAfter: time.Minute}, client.ErrDiskFull, 0},
+		{
+			"forbidden", wire.Failure{Code: wire.Forbidden, NoEffect: true, Text: "access denied"},
+			client.ErrForbidden, 0,
+		},
+		{
+			"disk full", wire.Failure{Code: wire.DiskFull, NoEffect: true, RetryAfter: time.Minute},
+			client.ErrDiskFull, 0,
+		},
 		{"state full", wire.Failure{Code: wire.StateFull, NoEffect: true}, client.ErrStateFull, 0},
 		{"too large", wire.Failure{Code: wire.TooLarge, NoEffect: true}, client.ErrInvalid, 0},
 		{"unsupported", wire.Failure{Code: wire.Unsupported, NoEffect: true}, client.ErrVersion, 0},
 		{"unrecognized code with known outcome", wire.Failure{Code: 199, NoEffect: true}, client.ErrUnavailable, 0},
 		{"unrecognized code with unknown outcome", wire.Failure{Code: 199}, nil, 0},
 		{
-			"overloaded", wire.Failure{Code: wire.Overloaded, NoEffect: true, RetryAfter: 3 * time.Second},
+			"overloaded",
+			wire.Failure{Code: wire.Overloaded, NoEffect: true, RetryAfter: 3 * time.Second},
 			nil, 3 * time.Second,
 		},
 		{"no leader", wire.Failure{Code: wire.NoLeader, NoEffect: true}, nil, 0},

@@ -33,7 +33,9 @@ func TestRetryRejectedAfterLostResponse(t *testing.T) {
 						p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
 							if m.Type() == msgType {
 								if sent++; sent == 2 {
-									return nil, []wire.Message{&wire.Failure{ID: requestID(m), Code: code, NoEffect: true}}
+									return nil, []wire.Message{
+										&wire.Failure{ID: requestID(m), Code: code, NoEffect: true},
+									}
 								}
 							}
 							return []wire.Message{m}, nil

@@ -34,7 +34,9 @@ func TestWaitIsLoggedOnce(t *testing.T) {
 			"lockd: waiting: \"a\" is held by db1:7 for 1m; next in the queue\n",
 		},
 		{
-			client.Explanation{Obstacle: client.ObstacleHeld, Lock: lock, Ahead: 2, Expected: 90 * time.Second, Holds: 7},
+			client.Explanation{
+				Obstacle: client.ObstacleHeld, Lock: lock, Ahead: 2, Expected: 90 * time.Second, Holds: 7,
+			},
 			time.Hour,
 			"lockd: waiting: \"a\" is held by db1:7 for 1m; 2 ahead in the queue; " +
 				"expected wait: about 1m30s, based on the last 7 holds\n",
@@ -44,7 +46,10 @@ func TestWaitIsLoggedOnce(t *testing.T) {
 			time.Hour,
 			"lockd: waiting: \"b\" must also be free\n",
 		},
-		{client.Explanation{Lock: lock}, time.Hour, "lockd: waiting: \"a\" is held by db1:7 for 1m; next in the queue\n"},
+		{
+			client.Explanation{Lock: lock}, time.Hour,
+			"lockd: waiting: \"a\" is held by db1:7 for 1m; next in the queue\n",
+		},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var buf bytes.Buffer

@@ -98,7 +98,10 @@ func TestAccessibility(t *testing.T) {
 	}
 	// Consecutive views must have different titles, because navigate waits for the title.
 	for _, view := range [][2]string{
-		{"/locks", "Locks"}, {"/", "Overview"}, {"/sessions", "Sessions"}, {"/locks?in=/etc//", "Locks in /etc//"},
+		{"/locks", "Locks"},
+		{"/", "Overview"},
+		{"/sessions", "Sessions"},
+		{"/locks?in=/etc//", "Locks in /etc//"},
 		{"/lock/jobs%2Fnightly", "jobs/nightly"},
 	} {
 		page.navigate(view[0], view[1])

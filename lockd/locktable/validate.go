@@ -77,7 +77,8 @@ func (c *Acquire) validate(version uint64) error {
 	case c.Priority > MaxPriority:
 		return fmt.Errorf("priority: %d exceeds the maximum of %d", c.Priority, MaxPriority)
 	case c.Count > min(c.Limit, MaxRequestSlots):
-		return fmt.Errorf("slot_count: %d exceeds the limit (%d) or the maximum of %d", c.Count, c.Limit, MaxRequestSlots)
+		return fmt.Errorf("slot_count: %d exceeds the limit (%d) or the maximum of %d",
+			c.Count, c.Limit, MaxRequestSlots)
 	case c.MinHold > MinHoldLimit:
 		return fmt.Errorf("min_hold: %v exceeds the maximum of %v", c.MinHold, MinHoldLimit)
 	case c.MinHold > 0 && isLease:

@@ -40,7 +40,7 @@ func TestValidate(t *testing.T) {
 		{"wait", 1, acquire(func(c *locktable.Acquire) { c.Wait = locktable.MaxWait + 1 })},
 		{"delay", 1, acquire(func(c *locktable.Acquire) { c.Delay = locktable.MaxLockDelay + 1 })},
 		{"priority", 1, acquire(func(c *locktable.Acquire) { c.Priority = locktable.MaxPriority + 1 })},
-		{"count", 1, acquire(func(c *locktable.Acquire) { c.Count = 1 })},
+		{"slot_count", 1, acquire(func(c *locktable.Acquire) { c.Count = 1 })},
 		{"min_hold", 1, acquire(func(c *locktable.Acquire) { c.MinHold = locktable.MinHoldLimit + 1 })},
 		{"reentrant", 1, acquire(func(c *locktable.Acquire) { c.Reentrant, c.Names = true, []string{"a", "b"} })},
 		{"lease", 1, acquire(func(c *locktable.Acquire) { c.LeaseTTL = time.Hour })},

@@ -243,7 +243,8 @@ func (n *Node) relay(now time.Duration, ms []raft.Message) []raft.Message {
 	local, forward := n.router.Receive(now, ms)
 	n.world.net.send(forward)
 	if at, ok := n.router.Deadline(); ok {
-		n.after(max(n.WorldTimeAt(at)-n.world.now, 0), "relay flush", func() { n.world.net.send(n.router.Wake(n.Clock())) })
+		n.after(max(n.WorldTimeAt(at)-n.world.now, 0), "relay flush",
+			func() { n.world.net.send(n.router.Wake(n.Clock())) })
 	}
 	return local
 }

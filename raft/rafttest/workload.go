@@ -154,8 +154,15 @@ func readEvent(n *Node) string {
 // expectedErrors lists the request errors that a large set of seeds must produce. A
 // *raft.NotLeaderError is not counted.
 var expectedErrors = []error{
-	raft.ErrUnknown, raft.ErrTransferring, raft.ErrTermMismatch, raft.ErrNoState, raft.ErrDiskFull, raft.ErrResourceExhausted,
-	raft.ErrConfigChanged, raft.ErrConfigPending, raft.ErrNotCaughtUp,
+	raft.ErrUnknown,
+	raft.ErrTransferring,
+	raft.ErrTermMismatch,
+	raft.ErrNoState,
+	raft.ErrDiskFull,
+	raft.ErrResourceExhausted,
+	raft.ErrConfigChanged,
+	raft.ErrConfigPending,
+	raft.ErrNotCaughtUp,
 }
 
 // errorEvent returns the Coverage key for a request error.

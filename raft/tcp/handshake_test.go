@@ -62,7 +62,12 @@ func TestHandshakeRejectsMismatch(t *testing.T) {
 			CodeIdentityMismatch,
 		},
 		{"no sender", hello{connMessages, testCluster, raft.PeerID{}, peerB, 1, ""}, nil, CodeBadHello},
-		{"snapshot from another cluster", hello{connSnapshot, otherCluster, peerA, peerB, 1, ""}, nil, CodeClusterMismatch},
+		{
+			"snapshot from another cluster",
+			hello{connSnapshot, otherCluster, peerA, peerB, 1, ""},
+			nil,
+			CodeClusterMismatch,
+		},
 		{"version", hello{}, otherVersion, CodeVersionMismatch},
 		{"valid", hello{connMessages, testCluster, peerA, peerB, 1, ""}, nil, codeOK},
 	}

@@ -189,7 +189,8 @@ func (t *Transport) checkHello(ctx context.Context, h hello, c *inboundConn) *Ha
 		return t.admitRPC()
 	case h.cluster != t.opts.Cluster:
 		t.reportMisdirected(h)
-		return handshakeErrorf(CodeClusterMismatch, "wrong cluster: dialed %x, but reached %x", h.cluster, t.opts.Cluster)
+		return handshakeErrorf(CodeClusterMismatch, "wrong cluster: dialed %x, but reached %x",
+			h.cluster, t.opts.Cluster)
 	case h.to != t.opts.Self:
 		t.reportMisdirected(h)
 		return handshakeErrorf(CodeIdentityMismatch, "wrong peer: dialed %v, but reached %v", h.to, t.opts.Self)

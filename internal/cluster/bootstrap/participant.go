@@ -107,7 +107,8 @@ func (p *Participant) prepare(from tcp.Caller, plan *nodestore.Plan) error {
 		case p.id.PreparedPlan.SameBootstrap(plan):
 			return nil
 		case p.id.PreparedPlan != nil && !slices.Contains(plan.AbortedClusters, p.id.PreparedPlan.Cluster):
-			return fmt.Errorf("%q is taking part in a bootstrap coordinated by %s", p.id.Name, p.id.PreparedPlan.Address)
+			return fmt.Errorf("%q is taking part in a bootstrap coordinated by %s",
+				p.id.Name, p.id.PreparedPlan.Address)
 		}
 		return p.update(func(id *nodestore.Identity) { id.PreparedPlan = plan })
 	})
@@ -147,7 +148,8 @@ func (p *Participant) isActive(coordinator raft.PeerID, c nodestore.ClusterID) (
 			return fmt.Errorf("this node is %v; only the coordinator %v can report the outcome of its bootstrap",
 				p.id.Peer(), coordinator)
 		}
-		isOwnPlan := p.id.PreparedPlan != nil && p.id.PreparedPlan.Coordinator == p.id.Peer() && p.id.PreparedPlan.Cluster == c
+		isOwnPlan := p.id.PreparedPlan != nil && p.id.PreparedPlan.Coordinator == p.id.Peer() &&
+			p.id.PreparedPlan.Cluster == c
 		active = isOwnPlan || p.id.ClusterID == c
 		return nil
 	})

@@ -60,7 +60,7 @@ type Response struct {
 }
 
 // Call sends req to the node at address and returns its response. If the node rejects the request,
-// the error wraps a [tcp.DeclinedError], and [CodeOf] returns the code that the node reported.
+// the error wraps a [tcp.HandlerError], and [CodeOf] returns the code that the node reported.
 func Call(ctx context.Context, transport *tcp.Transport, address string, req Request) (resp Response, err error) {
 	req.ErrorCodes = true
 	b, err := json.Marshal(req)

@@ -47,9 +47,18 @@ func breakOptions(m *wire.Break) AuditOptions {
 
 func acquireOptions(m *wire.Acquire) AuditOptions {
 	o := AuditOptions{
-		Session: m.Request.Session.Index, Mode: m.Mode.String(), Slots: m.Limit, Count: m.SlotCount, Priority: m.Priority,
-		Reentrant: m.Reentrant, Parent: m.Parent, Lease: m.LeaseTTL != 0, TTL: m.LeaseTTL.Milliseconds(),
-		Wait: m.Wait.Milliseconds(), LockDelay: m.Delay.Milliseconds(), MinHold: m.MinHold.Milliseconds(),
+		Session:   m.Request.Session.Index,
+		Mode:      m.Mode.String(),
+		Slots:     m.Limit,
+		Count:     m.SlotCount,
+		Priority:  m.Priority,
+		Reentrant: m.Reentrant,
+		Parent:    m.Parent,
+		Lease:     m.LeaseTTL != 0,
+		TTL:       m.LeaseTTL.Milliseconds(),
+		Wait:      m.Wait.Milliseconds(),
+		LockDelay: m.Delay.Milliseconds(),
+		MinHold:   m.MinHold.Milliseconds(),
 	}
 	if m.Wait == wire.Forever {
 		o.Wait = -1

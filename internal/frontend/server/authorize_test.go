@@ -164,7 +164,16 @@ func TestAuditHasAllNamesAndOptions(t *testing.T) {
 		m := waiter.newAcquire(ref, 1, wire.Forever, names...)
 		m.Lease, m.LeaseTTL, m.Priority = wire.ID{9}, time.Minute, 7
 		waiter.call(m, wire.Queued)
-		b.send(&wire.Break{ID: b.nextID(), Name: "tmp/x", Token: token, Grace: time.Second, Operator: "bob", Reason: "stuck"})
+		b.send(
+			&wire.Break{
+				ID:       b.nextID(),
+				Name:     "tmp/x",
+				Token:    token,
+				Grace:    time.Second,
+				Operator: "bob",
+				Reason:   "stuck",
+			},
+		)
 		b.expectFailure()
 		operator := cluster.connectAs("a")
 		operator.call(&wire.Break{ID: operator.nextID(), Name: "tmp/x", Token: token, Immediate: true}, wire.OK)

@@ -34,7 +34,8 @@ func toTableRequest(r *wire.Request) locktable.Request {
 func toWireOutcome(r locktable.Reply) wire.Outcome {
 	return wire.Outcome{
 		Code: wire.Code(r.Code), Token: r.Token, Floor: r.Floor, Deadline: r.Deadline,
-		WaitersAhead: uint64(max(r.Ahead, 0)), WaitersBehind: uint64(max(r.Behind, 0)), PreviousHold: r.Previous, Slot: r.Slot,
+		WaitersAhead: uint64(max(r.Ahead, 0)), WaitersBehind: uint64(max(r.Behind,
+			0)), PreviousHold: r.Previous, Slot: r.Slot,
 	}
 }
 
@@ -73,7 +74,8 @@ func toWireWaiter(w locktable.Waiter) wire.Waiter {
 
 func toWireSummary(v locktable.View) wire.Summary {
 	return wire.Summary{
-		Name: v.Name, Limit: v.Limit, HolderCount: uint64(max(v.Held, 0)), WaiterCount: uint64(max(v.Queue, 0)), NewestToken: v.Newest,
+		Name: v.Name, Limit: v.Limit, HolderCount: uint64(max(v.Held, 0)), WaiterCount: uint64(max(v.Queue,
+			0)), NewestToken: v.Newest,
 	}
 }
 

@@ -16,8 +16,10 @@ func TestListFilters(t *testing.T) {
 		c := cluster.connect(0)
 		ref := c.openSession(1)
 		for i, m := range []wire.Metadata{
-			{Identity: "backup", Host: "db1.example.com"}, {Identity: "backup", Host: "DB1"},
-			{Identity: "mail", Host: "db1.other.org"}, {Identity: "mail", Host: "db10"},
+			{Identity: "backup", Host: "db1.example.com"},
+			{Identity: "backup", Host: "DB1"},
+			{Identity: "mail", Host: "db1.other.org"},
+			{Identity: "mail", Host: "db10"},
 		} {
 			acquire := c.newAcquire(ref, uint64(i+1), 0, string(rune('a'+i)))
 			acquire.Metadata, _ = m.Encode()

@@ -28,7 +28,10 @@ func TestLockResponseFitsInFrame(t *testing.T) {
 		ref := session.Ref{ID: id, Index: apply(&locktable.Open{ID: id, TTL: time.Minute}).Index}
 		for seq, a := range []locktable.Acquire{
 			{Names: []string{"broken"}, Mode: locktable.Shared},
-			{Names: []string{"slots"}, Mode: locktable.Slot, Limit: locktable.MaxSlots, Count: locktable.MaxRequestSlots},
+			{
+				Names: []string{"slots"}, Mode: locktable.Slot, Limit: locktable.MaxSlots,
+				Count: locktable.MaxRequestSlots,
+			},
 		} {
 			a.Request = locktable.Request{Session: ref, Seq: uint64(seq + 1)}
 			if token := apply(&a).Token; a.Mode == locktable.Shared {

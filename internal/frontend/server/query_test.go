@@ -191,7 +191,8 @@ func TestResponsesAreTruncatedToFrame(t *testing.T) {
 		c.call(c.newAcquire(refs[50], 1, wire.Forever, "a"), wire.Queued)
 		c.send(&wire.Get{ID: c.nextID(), Name: "a", MaxEntries: 1000})
 		r := expect[*wire.LockReply](c)
-		if r.Lock.HolderCount != 20 || r.Lock.WaiterCount != 1 || len(r.Lock.Holders) < 14 || len(r.Lock.Holders) == 20 {
+		if r.Lock.HolderCount != 20 || r.Lock.WaiterCount != 1 || len(r.Lock.Holders) < 14 ||
+			len(r.Lock.Holders) == 20 {
 			t.Errorf("got %d of %d holders and %d waiters, want 14 to 19 of 20, and 1",
 				len(r.Lock.Holders), r.Lock.HolderCount, r.Lock.WaiterCount)
 		}

@@ -183,7 +183,14 @@ var requestTypes = [256]requestType{
 		noHoldCode: wire.Gone,
 		command: newCommandType(neverGrows, func(m *wire.Break) (commandInfo, *locktable.Break) {
 			return commandInfo{id: m.ID, trace: m.Trace, name: m.Name, token: m.Token, reason: m.Reason},
-				&locktable.Break{Name: m.Name, Token: m.Token, By: m.Operator, Reason: m.Reason, Grace: m.Grace, Now: m.Immediate}
+				&locktable.Break{
+					Name:   m.Name,
+					Token:  m.Token,
+					By:     m.Operator,
+					Reason: m.Reason,
+					Grace:  m.Grace,
+					Now:    m.Immediate,
+				}
 		}),
 		audit: adapt(breakOptions),
 	},

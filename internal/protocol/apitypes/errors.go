@@ -98,9 +98,12 @@ var KnownErrors = []ErrorInfo{
 		Cause: "A name, value or duration violates a [limit](limits.md). The message has the details.",
 	},
 	{
-		Err: client.ErrUnavailable, Code: "unavailable", Status: http.StatusServiceUnavailable, ExitCode: ExitUnavailable,
-		Cause:  "No endpoint was usable within `--timeout`.",
-		Remedy: "check the nodes with lockd status",
+		Err:      client.ErrUnavailable,
+		Code:     "unavailable",
+		Status:   http.StatusServiceUnavailable,
+		ExitCode: ExitUnavailable,
+		Cause:    "No endpoint was usable within `--timeout`.",
+		Remedy:   "check the nodes with lockd status",
 	},
 	{
 		Err: context.DeadlineExceeded, Code: "timeout", Status: http.StatusGatewayTimeout, ExitCode: ExitUnavailable,

@@ -112,9 +112,13 @@ func kindName(slots int) string {
 // NewLock converts a lock to its JSON type.
 func NewLock(info client.LockInfo) Lock {
 	lock := Lock{
-		Summary:    Summary{info.Name, kindName(info.Slots), info.Slots, info.Held, info.Waiting, info.Newest},
-		FloorToken: info.Floor, PreviousEndReason: info.Last.How.String(), Index: info.Index, Age: Milliseconds(info.Age),
-		Holders: []Holder{}, Waiters: []Waiter{},
+		Summary:           Summary{info.Name, kindName(info.Slots), info.Slots, info.Held, info.Waiting, info.Newest},
+		FloorToken:        info.Floor,
+		PreviousEndReason: info.Last.How.String(),
+		Index:             info.Index,
+		Age:               Milliseconds(info.Age),
+		Holders:           []Holder{},
+		Waiters:           []Waiter{},
 	}
 	for _, h := range info.Holders {
 		holder := Holder{

@@ -199,8 +199,14 @@ func examples() []wire.Message {
 			Checks: []locktypes.Check{{Validity: locktypes.Valid, Newest: token, Floor: token}},
 		},
 		&wire.LockReply{ID: 8, Index: 1314, Clock: clock, Found: true, Lock: wire.Lock{
-			Name: "jobs/nightly", HolderCount: 1, WaiterCount: 1, Floor: token, NewestToken: token, PreviousHold: granted.PreviousHold,
-			Holders: []wire.Holder{holder}, Waiters: []wire.Waiter{waiter},
+			Name:         "jobs/nightly",
+			HolderCount:  1,
+			WaiterCount:  1,
+			Floor:        token,
+			NewestToken:  token,
+			PreviousHold: granted.PreviousHold,
+			Holders:      []wire.Holder{holder},
+			Waiters:      []wire.Waiter{waiter},
 		}},
 		&wire.ListReply{ID: 9, Index: 1300, Clock: clock, Age: 80 * time.Millisecond, More: true, Locks: []wire.Summary{
 			{Name: "jobs/nightly", HolderCount: 1, WaiterCount: 1, NewestToken: token},

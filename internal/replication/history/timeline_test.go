@@ -80,11 +80,13 @@ func TestTimeline(t *testing.T) {
 		minutes    int
 		want       string
 	}{
-		{desc: "contended", name: "x", holders: []time.Duration{b}, minutes: 3,
+		{
+			desc: "contended", name: "x", holders: []time.Duration{b}, minutes: 3,
 			want: `2: held 1m0s, waited 0s, longest 0s
 1: held 1m0s, waited 30s, longest 30s
 0: held 30s, waited 0s, longest 0s
-`},
+`,
+		},
 		{desc: "uncontended", name: "other", minutes: 3, want: "2: held 10s, waited 0s, longest 0s\n"},
 		{desc: "never used", name: "nothing", minutes: 3},
 		{desc: "all", minutes: 3, want: `2: held 1m10s, waited 0s, longest 0s
@@ -99,12 +101,16 @@ func TestTimeline(t *testing.T) {
 11: held 1m0s, waited 30s, longest 30s
 0: held 50s, waited 20s, longest 0s
 `},
-		{desc: "wall clock set back", name: "x", setup: func(c *cluster) { c.offset = -10 * time.Minute }, minutes: 2,
+		{
+			desc: "wall clock set back", name: "x", setup: func(c *cluster) { c.offset = -10 * time.Minute }, minutes: 2,
 			want: `1: held 1m0s, waited 0s, longest 0s
 0: held 30s, waited 30s, longest 30s
-`},
-		{desc: "an hour later", name: "x", setup: func(c *cluster) { c.clock += 58*time.Minute + 30*time.Second },
-			minutes: 61, want: "60: held 30s, waited 30s, longest 30s\n"},
+`,
+		},
+		{
+			desc: "an hour later", name: "x", setup: func(c *cluster) { c.clock += 58*time.Minute + 30*time.Second },
+			minutes: 61, want: "60: held 30s, waited 30s, longest 30s\n",
+		},
 		{desc: "more than an hour later", name: "x", setup: func(c *cluster) { c.clock += 5 * time.Hour }, minutes: 61},
 	} {
 		t.Run(test.desc, func(t *testing.T) {

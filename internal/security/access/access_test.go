@@ -171,7 +171,8 @@ func TestShorthand(t *testing.T) {
 		auth access.AuthInfo
 		want string
 	}{
-		{access.AuthInfo{Credential: &hash}, "a"}, {access.AuthInfo{Names: []string{"web.internal"}}, "a"},
+		{access.AuthInfo{Credential: &hash}, "a"},
+		{access.AuthInfo{Names: []string{"web.internal"}}, "a"},
 		{access.AuthInfo{Names: []string{"db.internal"}}, "b"},
 	} {
 		if identity, err := rules.Identify(test.auth); err != nil || identity.Name != test.want {

@@ -106,8 +106,8 @@ type Store interface {
 	// Flush durably applies a change set. Change sets must be flushed in log order.
 	//
 	// If the error wraps ErrTooLarge, ErrOutOfOrder, ErrInvalid, raft.ErrDiskFull or
-	// raft.ErrShortage, the store is unchanged. After any other error the store is unusable and the
-	// process should exit.
+	// raft.ErrResourceExhausted, the store is unchanged. After any other error the store is
+	// unusable and the process should exit.
 	Flush(s ChangeSet) error
 	// Snapshot returns a stream of the durable state. It does not block Flush. The stream is not
 	// safe for concurrent use.

@@ -72,7 +72,7 @@ func removeEmptyLog(f *os.File) error {
 type fdReserve struct{ files []*os.File }
 
 // refill opens descriptors until the reserve is full. If it cannot obtain minReservedFDs, it
-// returns an error wrapping raft.ErrShortage.
+// returns an error wrapping raft.ErrResourceExhausted.
 func (r *fdReserve) refill(dir string) error {
 	var err error
 	for err == nil && len(r.files) < reservedFDs {
@@ -94,8 +94,8 @@ func (r *fdReserve) release() error {
 	return closeAll(files)
 }
 
-// checkFDs returns an error wrapping raft.ErrShortage if the process cannot open as many files as
-// Badger may need.
+// checkFDs returns an error wrapping raft.ErrResourceExhausted if the process cannot open as many
+// files as Badger may need.
 func checkFDs(dir string) error {
 	var r fdReserve
 	return errors.Join(r.refill(dir), r.release())

@@ -70,8 +70,14 @@ func (s *simulation) restore(t *testing.T, source history) {
 	wall, lastToken := s.now.Add(s.clockOffsets[machine]), source.table(t).Counter()
 	seed, err := Seed(wall, source.savedAt, lastToken, 0)
 	if err == nil {
-		s.pendingNodes = append(s.pendingNodes,
-			restoredNode{source, &nodestore.RestoreInfo{SavedAt: source.savedAt, TokenSeed: seed, Wait: s.embargo}, machine})
+		s.pendingNodes = append(
+			s.pendingNodes,
+			restoredNode{
+				source,
+				&nodestore.RestoreInfo{SavedAt: source.savedAt, TokenSeed: seed, Wait: s.embargo},
+				machine,
+			},
+		)
 		return
 	}
 	s.rejections++

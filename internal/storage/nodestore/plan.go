@@ -35,7 +35,8 @@ func (p *Plan) SameBootstrap(q *Plan) bool {
 func (p *Plan) Validate() error {
 	addressTooLong := func(v raft.Peer) bool { return len(v.Address) > raft.MaxAddressBytes }
 	if p.Cluster.IsZero() || p.Coordinator.IsZero() || len(p.Address) > raft.MaxAddressBytes || len(p.Voters) == 0 ||
-		len(p.Voters) > raft.MaxVoters || slices.ContainsFunc(p.Voters, addressTooLong) || len(p.AbortedClusters) > MaxAborted {
+		len(p.Voters) > raft.MaxVoters || slices.ContainsFunc(p.Voters, addressTooLong) ||
+		len(p.AbortedClusters) > MaxAborted {
 		return errors.New("malformed bootstrap plan")
 	}
 	return nil

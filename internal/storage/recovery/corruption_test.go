@@ -29,7 +29,7 @@ func TestRestoreFromNodeWithCorruptLog(t *testing.T) {
 	}
 	node = barenode.OnDisk(t, dir)
 	if err := node.Start(t.Context()); !errors.Is(err, wal.ErrCorrupt) {
-		t.Fatalf("Start with a corrupt log: got error %v, want ErrRetired", err)
+		t.Fatalf("Start with a corrupt log: got error %v, want ErrCorrupt", err)
 	}
 	node.Raft = nil
 	node.Close(t)

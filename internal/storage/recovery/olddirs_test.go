@@ -197,7 +197,8 @@ func TestRestoreSnapshotWithPendingEmbargo(t *testing.T) {
 	}{{false, 0, month}, {true, 0, 0}, {false, time.Minute, time.Minute}} {
 		o.DataDir, o.NoWait, o.WaitFor = filepath.Join(t.TempDir(), "data"), test.noWait, test.waitFor
 		result, err := Restore(t.Context(), o)
-		if err != nil || result.WaitFor != test.want || result.Wait != (test.want > 0) || result.RemainingEmbargo != month {
+		if err != nil || result.WaitFor != test.want || result.Wait != (test.want > 0) ||
+			result.RemainingEmbargo != month {
 			t.Fatalf("%+v: Restore = %+v, %v", test, result, err)
 		}
 		node := barenode.OnDisk(t, o.DataDir).MustStart(t)

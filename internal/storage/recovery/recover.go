@@ -265,7 +265,8 @@ func (r *recovery) finishResumed(d *nodestore.Dir) error {
 	}
 	embargo := max(id.Restored.Wait, info.RemainingEmbargo)
 	if r.opts.NoWait || r.opts.WaitFor > 0 {
-		if embargo, err = resolveEmbargo(d, info.RemainingEmbargo, r.opts.NoWait, r.opts.WaitFor, r.opts.Logger); err != nil {
+		if embargo, err = resolveEmbargo(d, info.RemainingEmbargo, r.opts.NoWait, r.opts.WaitFor,
+			r.opts.Logger); err != nil {
 			return err
 		}
 	}

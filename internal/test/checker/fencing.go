@@ -33,8 +33,12 @@ func checkWritePair(first, second *Operation, unfenced bool, r *report) {
 	missing := second.WriteSeq - first.WriteSeq - 1
 	switch {
 	case second.WriteSeq == first.WriteSeq:
-		r.add("fencing", fmt.Sprintf("two writes have sequence number %d at resource %s", first.WriteSeq, first.Keys[0]),
-			first, second)
+		r.add(
+			"fencing",
+			fmt.Sprintf("two writes have sequence number %d at resource %s", first.WriteSeq, first.Keys[0]),
+			first,
+			second,
+		)
 	case second.Previous != first.Previous+1+missing && unfenced:
 		r.LostUpdates++
 	case second.Previous != first.Previous+1+missing:

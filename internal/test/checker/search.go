@@ -76,7 +76,8 @@ func checkLinearizability(h *History, minHoldTokens map[uint64]bool, o Options, 
 			continue
 		}
 		r.SearchedLocks++
-		result, info := porcupine.CheckOperationsVerbose(lockModel, steps, cmp.Or(o.SearchTimeout, defaultSearchTimeout))
+		result, info := porcupine.CheckOperationsVerbose(lockModel, steps,
+			cmp.Or(o.SearchTimeout, defaultSearchTimeout))
 		if result == porcupine.Ok {
 			continue
 		}

@@ -256,7 +256,8 @@ func (a *actor) increment(ctx context.Context, h *hold, key string) {
 	case writeResp.Stale:
 		outcome, reason = checker.Rejected, "stale"
 	}
-	pending.End(outcome, reason, func(op *checker.Operation) { op.Previous, op.WriteSeq = readResp.Value, writeResp.Order })
+	pending.End(outcome, reason,
+		func(op *checker.Operation) { op.Previous, op.WriteSeq = readResp.Value, writeResp.Order })
 }
 
 // sleep waits for d or until ctx is canceled.

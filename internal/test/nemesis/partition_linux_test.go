@@ -216,8 +216,12 @@ func (p *partitionTest) checkResults() {
 	result, err := checkHistory(p.dir, func([]string) checker.Options {
 		return checker.Options{
 			Minimum: checker.Minimum{
-				Operations: 40 * rounds, Grants: 12 * rounds, Writes: 12 * rounds, SearchedLocks: 1, HandOvers: rounds / 2,
-				Kinds: map[checker.Kind]int64{checker.Acquire: 20 * rounds, checker.Release: 12 * rounds},
+				Operations:    40 * rounds,
+				Grants:        12 * rounds,
+				Writes:        12 * rounds,
+				SearchedLocks: 1,
+				HandOvers:     rounds / 2,
+				Kinds:         map[checker.Kind]int64{checker.Acquire: 20 * rounds, checker.Release: 12 * rounds},
 			},
 			Faults: p.hits, Partitions: p.completedPartitions, RecoveryTimeout: finalLockTimeout,
 		}

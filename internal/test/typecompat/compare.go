@@ -21,7 +21,8 @@ type comparer struct {
 // comparePackages compares the exported declarations. Removed ones are left to apidiff.
 func (c *comparer) comparePackages(oldPkg, newPkg *types.Package) {
 	for _, name := range oldPkg.Scope().Names() {
-		if before, after := oldPkg.Scope().Lookup(name), newPkg.Scope().Lookup(name); before.Exported() && after != nil {
+		if before, after := oldPkg.Scope().Lookup(name), newPkg.Scope().Lookup(name); before.Exported() &&
+			after != nil {
 			c.compareObjects(oldPkg.Name()+"."+name, before, after)
 		}
 	}

@@ -29,6 +29,7 @@ const (
 func (r *Report) CheckQuorum(h *lockd.ClusterHealth, err error) {
 	if err != nil {
 		advice := "check the logs and run lockd doctor on the other nodes; never recover a cluster that has a leader"
+		//exhaustive:ignore
 		switch adminclient.ErrorCode(err) {
 		case lockd.CodeRemoved:
 			advice = "" // the error includes the advice
