@@ -81,7 +81,7 @@ func (n *node) applyRestoreSettings(ctx context.Context) {
 	case remaining == 0:
 		n.log.Warn("--no-wait is set and no wait remains; remove it, or it ends the wait when this node is restored")
 	case !isCreator:
-		n.log.Warn("--no-wait applies only to the node that was restored; to end the embargo, run lockd cluster end-wait",
+		n.log.Warn("--no-wait applies only to the restored node; to end the embargo, run lockd cluster end-wait",
 			slog.Duration("remaining", remaining))
 	default:
 		n.endEmbargoAtStart(ctx)

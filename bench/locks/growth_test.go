@@ -90,7 +90,8 @@ func TestGrowthTable(t *testing.T) {
 	var b bytes.Buffer
 	g.printCurve(&b, &g.curves[0])
 	const want = `
-| number of things | lockd: cost, ms | etcd: cost, ms | lockd: other cost, s | etcd: other cost, s | lockd: rate | etcd: rate |
+| number of things | lockd: cost, ms | etcd: cost, ms | lockd: other cost, s | etcd: other cost, s ` +
+		`| lockd: rate | etcd: rate |
 |---|---|---|---|---|---|---|
 | 0 | 0.0 | 0.0 | 0.00 | 0.00 | 0 | 0 |
 | 10 | 31.6 | 1000.0 | 10.00 | 10.00 | 100 | 100 |

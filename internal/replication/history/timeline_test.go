@@ -102,7 +102,8 @@ func TestTimeline(t *testing.T) {
 0: held 50s, waited 20s, longest 0s
 `},
 		{
-			desc: "wall clock set back", name: "x", setup: func(c *cluster) { c.offset = -10 * time.Minute }, minutes: 2,
+			desc: "wall clock set back", name: "x", minutes: 2,
+			setup: func(c *cluster) { c.offset = -10 * time.Minute },
 			want: `1: held 1m0s, waited 0s, longest 0s
 0: held 30s, waited 30s, longest 30s
 `,

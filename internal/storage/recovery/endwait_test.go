@@ -92,7 +92,7 @@ func TestEndWaitViaFollower(t *testing.T) {
 			}
 		}
 	})
-	if line := <-logLines; !strings.Contains(line, "only to the node that was restored") {
+	if line := <-logLines; !strings.Contains(line, "only to the restored node") {
 		t.Fatalf("joining node with NoWait logged %s, want a notice that the option does not apply", line)
 	}
 	follower := 0
