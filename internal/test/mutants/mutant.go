@@ -168,8 +168,8 @@ func (m *mutant) apply(root string) (string, error) {
 // alignment and trailing commas that wrapping a long line adds.
 var allowWrapping = strings.NewReplacer(
 	" ", `\s+`,
-	`\(`, `\((?:\n\s*)?`, `\)`, `(?:,\n\s*)?\)`,
-	`\{`, `\{(?:\n\s*)?`, `\}`, `(?:,\n\s*)?\}`,
+	`\(`, `\((?:\n\s*)??`, `\)`, `(?:,\n\s*)?\)`,
+	`\{`, `\{(?:\n\s*)??`, `\}`, `(?:,\n\s*)?\}`,
 )
 
 // oldTextPattern returns a pattern that matches old, even if the source wraps it.

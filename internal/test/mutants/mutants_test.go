@@ -153,3 +153,10 @@ func TestTableFlag(t *testing.T) {
 		t.Error("-table with an unknown directory succeeded, want an error")
 	}
 }
+
+func TestOldTextExcludesFollowingLineBreak(t *testing.T) {
+	const old = "if a {"
+	if got := oldTextPattern(old).FindString("if a {\n\treturn\n}"); got != old {
+		t.Errorf("matched %q, want %q", got, old)
+	}
+}
