@@ -65,7 +65,8 @@ func (p plan) run(ctx context.Context, w io.Writer) (scenarios []*scenario, err 
 }
 
 // runRounds runs the rounds, interleaving the systems. Attempts against one system may still be
-// waiting to time out while the next system is measured. Waiting attempts use no resources.
+// waiting to time out while the next system is measured. They use no resources, so they do not
+// affect that measurement.
 func (p plan) runRounds(ctx context.Context, w io.Writer, clusters []*cluster) (scenarios []*scenario, err error) {
 	for _, f := range p.faults {
 		for _, s := range p.systems {

@@ -110,7 +110,8 @@ func (r report) check() error {
 				missing++
 			}
 		}
-		// Without failure hints, an election can take longer than the request timeout.
+		// Tolerate timeouts and missing grants for lockd without failure hints, because its
+		// elections can take longer than the request timeout.
 		if sc.system.name != systems[0].name {
 			timeouts, missing = 0, 0
 		}

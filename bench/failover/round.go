@@ -216,7 +216,8 @@ func (r *round) generateLoad(ctx context.Context, s session, name string) {
 	}
 }
 
-// startWaiter makes holder acquire a lock and keep it until the fault, and queues waiter behind it.
+// startWaiter makes holder acquire a lock and keep it until the fault is injected. It also queues
+// waiter for the same lock.
 func (r *round) startWaiter(ctx context.Context, holder, waiter session) error {
 	name := r.prefix + "queue"
 	held, failed := make(chan struct{}), make(chan struct{})

@@ -80,8 +80,8 @@ func (a *attempt) recordRelease() {
 }
 
 // recordError records that the acquire or release failed. Only one session tries to acquire each
-// lock, so errHeld means that an earlier request took effect twice, unless the state of the lock is
-// uncertain.
+// lock, so errHeld shows that an earlier request took effect twice, which is a violation. The
+// exception is a lock on which an earlier request failed, because that lock may still be held.
 func (a *attempt) recordError(err error) {
 	tr := a.tr
 	tr.mu.Lock()

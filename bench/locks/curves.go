@@ -14,8 +14,8 @@ type curve struct {
 	xs          []int  // parameter values to measure
 	quickXs     []int  // parameter values for a quick run
 	// maxComparedX is the largest parameter value at which systems other than lockd are measured.
-	// They are too slow at larger values. A quick run also skips them at maxComparedX itself. Zero
-	// means no limit.
+	// Those systems are too slow at larger values. A quick run also skips them at maxComparedX
+	// itself. Zero means no limit.
 	maxComparedX int
 	size         func(x int) int
 	run          func(ctx context.Context, c *cluster, s scale, j job, x int) (metrics, error)

@@ -45,7 +45,7 @@ func learnersTrial(ctx context.Context, c *cluster, s scale, j job) (metrics, er
 	if err != nil {
 		return nil, err
 	}
-	if err := rig.Sleep(ctx, idleTTL); err != nil { // let those sessions expire
+	if err := rig.Sleep(ctx, idleTTL); err != nil { // let the learners' sessions expire
 		return nil, err
 	}
 	j.System, j.Endpoints = lockd.name, []string{leader.client}

@@ -93,8 +93,8 @@ func queueTrial(clients int) func(context.Context, *cluster, scale, job) (metric
 }
 
 // fairness returns the ratio of the highest to the lowest number of grants per client. Even with
-// strict round-robin grants, the window can end mid-rotation, so one grant is subtracted from the
-// highest count.
+// strict round-robin grants, some clients can be one grant ahead when the measurement ends, so one
+// grant is subtracted from the highest count.
 func fairness(grants []uint64) float64 {
 	highest, lowest := float64(slices.Max(grants)), float64(slices.Min(grants))
 	return max(1, (highest-1)/max(lowest, 1))

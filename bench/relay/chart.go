@@ -22,8 +22,8 @@ func newResultChart() *resultChart {
 	return c
 }
 
-// add adds the medians for one cluster size. Both relayed and direct hold the per-round values for
-// each panel.
+// add adds the medians for one cluster size. The arguments relayed and direct hold the measurements
+// with and without relays, indexed by panel and then by round.
 func (c *resultChart) add(members int, relayed, direct *[3][]float64) {
 	for i := range c.Panels {
 		for k, values := range []*[3][]float64{direct, relayed} {

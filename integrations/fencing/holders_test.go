@@ -15,7 +15,7 @@ import (
 	"github.com/lockd/lockd/integrations/internal/check"
 )
 
-// firstToken has the magnitude of a real token. Its successor has one more digit, which exposes
+// firstToken has the magnitude of a real token. The next token has one more digit, which exposes
 // code that compares tokens as strings.
 const firstToken = 999_999_999_999_999
 

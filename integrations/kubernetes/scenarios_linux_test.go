@@ -92,7 +92,7 @@ func drainAndUpgrade(t *testing.T, c *cluster) {
 	c.waitHealthy()
 	check.OK(t, stop())
 	t.Logf("%d transfers", transfers)
-	// An individual transfer can time out on a busy machine, so require only one.
+	// A leadership transfer can time out on a busy machine, so require only one to succeed.
 	if transfers == 0 {
 		t.Error("no pod transferred leadership during shutdown")
 	}

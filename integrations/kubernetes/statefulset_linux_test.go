@@ -91,9 +91,9 @@ func (c *cluster) mustLockd(pod, command string) string {
 	return out
 }
 
-// waitHealthy waits until every pod is a healthy voter and the cluster has no other members. A dead
-// member still appears healthy for a second, so removedIDs lists the members that must no longer be
-// present.
+// waitHealthy waits until every pod is a healthy voter and the cluster has no other members. It
+// also waits until the members in removedIDs have left the cluster, because a dead member still
+// appears healthy for a second.
 func (c *cluster) waitHealthy(removedIDs ...string) (h peers.ClusterHealth) {
 	c.t.Helper()
 	c.waitFor(func() error {

@@ -24,8 +24,8 @@ type state struct {
 }
 
 // driftDelay is the time between a call to Set and the start of the new drift. During that time,
-// the old and new states yield the same clock reading. The clock therefore cannot step back for a
-// thread that still uses the old state.
+// the old and new states apply the same drift. The clock therefore cannot step back for a thread
+// that still uses the old state.
 const driftDelay = int64(10 * time.Millisecond)
 
 func (s *state) totalDrift(mono int64) int64 { return s.drifted + (mono-s.base)/1000*s.drift/1000 }

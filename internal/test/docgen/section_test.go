@@ -31,7 +31,7 @@ func TestCheck(t *testing.T) {
 	}
 	trimNumber := func(s string) string { return strings.TrimRight(s, "0123456789\n") }
 	if countFailures("old 1\n") != 0 || countFailures("new\n") != 1 || countFailures("old 2\n", trimNumber) != 0 {
-		t.Error("Check must fail exactly when the normalized texts differ")
+		t.Error("Check must fail if and only if the normalized texts differ")
 	}
 	t.Setenv("REWRITE", "1")
 	docgen.Check(t, file, "limits", "new\n")

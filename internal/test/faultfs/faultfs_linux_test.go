@@ -182,8 +182,9 @@ func TestDiskFUSEMapping(t *testing.T) {
 	}
 }
 
-// TestDiskFUSEShortWrite checks that a large write is short if one of its later calls fails.
-// os.File retries the rest and reports no error.
+// TestDiskFUSEShortWrite checks a large write that the kernel splits into several calls. If a call
+// after the first fails, the result is a short write. os.File then writes the rest and reports no
+// error.
 func TestDiskFUSEShortWrite(t *testing.T) {
 	f, backingDir := mount(t)
 	file := create(t, f, "a")

@@ -59,7 +59,8 @@ func (h *host) runIn(f func() error) error {
 }
 
 // runOnLockedThread calls f, which may change its thread's namespace, and then restores the
-// namespace. If that fails, the thread stays locked and exits with its goroutine.
+// namespace. If the namespace cannot be restored, the thread stays locked and exits with its
+// goroutine.
 func runOnLockedThread(f func() error) error {
 	done := make(chan error, 1)
 	go func() {
@@ -104,7 +105,7 @@ func (h *host) configure() error {
 	if err != nil {
 		return errors.Join(fmt.Errorf("create TUN device: %w", err), unix.Close(fd))
 	}
-	// The descriptor cannot be polled before TUNSETIFF, so wrap it only now.
+	// Create the os.File only after TUNSETIFF, because the descriptor cannot be polled earlier.
 	h.tun = os.NewFile(uintptr(fd), "tun "+h.address.String())
 	socket, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {

@@ -68,13 +68,15 @@ func StartBubble(t testing.TB, n int, options ...func(i int, c *lockd.Config)) *
 		name := fmt.Sprintf("n%d", i+1)
 		nd := &node{config: HostConfig(c.Net, name)}
 		nd.config.Name, nd.config.Memory, nd.config.Disk = name, true, &lockd.MemoryDisk{}
-		// A bubble's clock starts in 2000, which is too early to derive tokens from.
+		// Set the first fencing token explicitly. Tokens are normally derived from the clock, but a
+		// bubble's clock starts in the year 2000, which is too early.
 		nd.config.TokenFloor = 1 << 30
 		c.nodes = append(c.nodes, nd)
 	}
 	c.start(options)
-	// A new cluster is ready shortly before its followers connect to the leader and before it
-	// raises its cluster version. On fake time, a whole test could run in that window.
+	// Wait until the followers have connected to the leader and the cluster version has been
+	// raised. Both happen shortly after the nodes are ready, and on fake time a whole test could
+	// otherwise run before that.
 	time.Sleep(5 * time.Second)
 	return c
 }

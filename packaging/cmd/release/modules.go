@@ -63,8 +63,8 @@ func (s source) licenses(ctx context.Context, b binary) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Some distributions move Go's LICENSE file out of GOROOT. This directory has an identical
-	// copy.
+	// Read Go's LICENSE from the vendored x/sys module, which has an identical copy. Some
+	// distributions remove the file from the top of GOROOT.
 	modules += "\nGo " + filepath.Join(goRoot, "src/vendor/golang.org/x/sys")
 	var all []byte
 	for line := range strings.SplitSeq(modules, "\n") {

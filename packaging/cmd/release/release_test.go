@@ -61,7 +61,7 @@ func TestPackingIsReproducible(t *testing.T) {
 	t.Setenv("TZ", "Asia/Tokyo")
 	check(t, writeFiles(o.repository, regularFile("LICENSE", []byte("not committed"))))
 	if second := checksums(); first != second || strings.Count(first, "\n") != 6 {
-		t.Errorf("got different checksums, or not six files:\n%s\nand\n%s", first, second)
+		t.Errorf("want two identical checksum lists of six files each, got:\n%s\nand\n%s", first, second)
 	}
 }
 

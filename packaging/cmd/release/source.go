@@ -70,8 +70,8 @@ func (s source) compile(ctx context.Context, p platform, dir string, quick bool)
 	}
 	args := []string{"build", "-buildvcs=true", "-o", b.path}
 	if quick {
-		// Omit -trimpath so that dependencies come from the regular build cache. The build ID would
-		// then depend on the directory, so set it explicitly.
+		// Omit -trimpath so that dependencies come from the regular build cache. Without that flag,
+		// the build ID depends on the source directory, so set the ID explicitly.
 		args = append(args, "-ldflags=-s -w -buildid=quick", "-gcflags=./...=-N -l -dwarf=false")
 	} else {
 		args = append(args, "-ldflags=-s -w", "-trimpath", "-gcflags=all=-dwarf=false")
