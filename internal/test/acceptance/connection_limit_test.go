@@ -38,9 +38,10 @@ func dialOnly(t *testing.T, c *testcluster.Cluster, node int) *client.Client {
 		func(cfg *client.Config) { cfg.Endpoints = []string{c.Addresses(node).Client} })
 }
 
-// TestFullLeaderServesFollowers exhausts the leader's client connection limit while a follower is
-// down. After a restart, the follower must still be able to forward requests to the leader.
-func TestFullLeaderServesFollowers(t *testing.T) {
+// TestLeaderAtConnectionLimitServesFollowers exhausts the leader's client connection limit while a
+// follower is down. After a restart, the follower must still be able to forward requests to the
+// leader.
+func TestLeaderAtConnectionLimitServesFollowers(t *testing.T) {
 	const maxConns = 8
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.StartBubble(t, 3, func(_ int, c *lockd.Config) { c.Limits.Connections = maxConns })

@@ -61,7 +61,7 @@ func (c *rawClient) send(m wire.Message) {
 	}
 }
 
-// readReply returns the reply to the most recent request and discards other messages.
+// readReply returns the reply to the most recent request. It discards all other messages.
 func (c *rawClient) readReply() *wire.Reply {
 	c.t.Helper()
 	for {
@@ -128,12 +128,12 @@ func measureRelease(t *testing.T, cluster *testcluster.Cluster, waiters int) int
 	if m, err := c.r.Read(); err != nil || m.Type() != (&wire.Welcome{}).Type() {
 		t.Fatalf("handshake: got %v, %v; want a Welcome", m, err)
 	}
-	const waitsPerSession = 50
+	const waitersPerSession = 50
 	holder := c.openSession(0)
 	grant := c.acquire(holder, 1, wire.Granted)
-	for i := range waiters / waitsPerSession {
+	for i := range waiters / waitersPerSession {
 		ref := c.openSession(i + 1)
-		for seq := range uint64(waitsPerSession) {
+		for seq := range uint64(waitersPerSession) {
 			c.acquire(ref, seq+1, wire.Queued)
 		}
 	}
@@ -146,7 +146,7 @@ func measureRelease(t *testing.T, cluster *testcluster.Cluster, waiters int) int
 		Name:    "hot",
 		Token:   grant.Token,
 	})
-	woken := 0
+	wokenWaiters := 0
 	// Read until the deadline. The sessions have a TTL of ten minutes, so the node sends no
 	// unrelated messages in that time.
 	if err := raw.SetReadDeadline(time.Now().Add(900 * time.Millisecond)); err != nil {
@@ -158,11 +158,11 @@ func measureRelease(t *testing.T, cluster *testcluster.Cluster, waiters int) int
 			break
 		}
 		if _, ok := m.(*wire.WaitOver); ok {
-			woken++
+			wokenWaiters++
 		}
 	}
-	if woken != 1 {
-		t.Errorf("the release woke %d of %d waiters, want 1", woken, waiters)
+	if wokenWaiters != 1 {
+		t.Errorf("the release woke %d of %d waiters, want 1", wokenWaiters, waiters)
 	}
 	return conn.bytesRead - before
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/lockd/lockd/internal/security/access"
 )
 
-// actor is one goroutine of the workload.
+// actor is a goroutine that runs random client operations on one host.
 type actor struct {
 	*workload
 	*appHost
@@ -68,8 +68,8 @@ func (a *actor) fork() *actor {
 
 func (a *actor) chance(feature string) bool { return a.seed.chance(a.rand, feature) }
 
-// requestContext returns the context for one request. It sometimes starts a fault first, because
-// faults between requests rarely expose bugs.
+// requestContext returns the context for one request. It sometimes starts a network fault first, so
+// that the fault overlaps the request. Faults between requests rarely expose bugs.
 func (a *actor) requestContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	if a.chance("fault during a request") && a.rand.IntN(8) == 0 {
 		a.startRandomClientFault(ctx, a.rand, a.host)
@@ -119,30 +119,30 @@ func (a *actor) pickName(verb access.Verb) string {
 
 // request describes an acquisition, independently of the API that sends it.
 type request struct {
-	names    []string
-	mode     client.Mode
-	limit    int // Slots of a semaphore.
-	count    int // Slots requested; 0 means one.
-	priority int
-	value    string
-	try      bool
-	lease    bool
-	minHold  time.Duration
+	names     []string
+	mode      client.Mode
+	slotLimit int // Slots of a semaphore.
+	slotCount int // Slots requested; 0 requests one slot.
+	priority  int
+	value     string
+	isTry     bool
+	isLease   bool
+	minHold   time.Duration
 	// prevToken is the highest token before the request. The granted token must be higher.
 	prevToken uint64
 }
 
 // newRequest returns a random request for one name.
 func (a *actor) newRequest() request {
-	req := request{names: []string{a.pickName(access.Hold)}, mode: client.ModeExclusive, try: a.chance("try")}
+	req := request{names: []string{a.pickName(access.Hold)}, mode: client.ModeExclusive, isTry: a.chance("try")}
 	switch {
 	case isSemaphore(req.names[0]):
-		req.mode, req.limit = client.ModeSlot, 3
+		req.mode, req.slotLimit = client.ModeSlot, 3
 		if a.chance("slot count") {
-			req.count = 1 + a.rand.IntN(req.limit)
+			req.slotCount = 1 + a.rand.IntN(req.slotLimit)
 		}
 		if req.names[0] == largeSemaphore {
-			req.limit = 2 * largeSemaphoreHolders
+			req.slotLimit = 2 * largeSemaphoreHolders
 		}
 	case a.chance("shared"):
 		req.mode = client.ModeShared
@@ -176,8 +176,8 @@ func (a *actor) options(req request) []client.Option {
 		}
 	}
 	add(req.mode == client.ModeShared, client.Shared())
-	add(req.mode == client.ModeSlot, client.Slots(req.limit))
-	add(req.count > 0, client.SlotCount(req.count))
+	add(req.mode == client.ModeSlot, client.Slots(req.slotLimit))
+	add(req.slotCount > 0, client.SlotCount(req.slotCount))
 	add(a.session != nil, client.InSession(a.session))
 	add(a.chance("maximum wait"), client.MaxWait(randomDuration(a.rand, 500*time.Millisecond)))
 	add(a.chance("lock-delay"), client.LockDelay(randomDuration(a.rand, 500*time.Millisecond)))
@@ -189,7 +189,7 @@ func (a *actor) options(req request) []client.Option {
 		a.count("successor prepared")
 		pause(ctx, preparation)
 	}))
-	reenterable := len(req.names) == 1 && req.mode != client.ModeSlot && !req.lease
+	reenterable := len(req.names) == 1 && req.mode != client.ModeSlot && !req.isLease
 	add(reenterable && a.rand.IntN(3) > 0, client.Reentrant())
 	return options
 }
@@ -238,7 +238,7 @@ func (a *actor) registerClaim(req request, hold goHold, slot int) *claim {
 		request: req, hold: hold, done: hold.Context().Done(), host: a.host, token: hold.Token(), slot: slot,
 		ttl: a.ttl, parent: a.parent,
 	}
-	if req.lease {
+	if req.isLease {
 		c.ttl = maxLeaseTTL
 	} else {
 		c.hold = &gracePeriodValidity{validity: hold}
@@ -247,8 +247,9 @@ func (a *actor) registerClaim(req request, hold goHold, slot int) *claim {
 	return c
 }
 
-// holdClaim keeps a hold for a random time. If an operator has broken the hold, holdClaim usually
-// keeps it for as long as the client library allows, like a job that does not stop voluntarily.
+// holdClaim keeps a hold for a random time. If an operator has requested its end (a break),
+// holdClaim usually keeps it for as long as the client library allows, like a job that does not
+// stop voluntarily.
 func (a *actor) holdClaim(ctx context.Context, c *claim) {
 	ctx = context.WithoutCancel(ctx)
 	pause(ctx, randomDuration(a.rand, time.Second/oneOf[time.Duration](a.rand, 1, 5, 5, 50)))

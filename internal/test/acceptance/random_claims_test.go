@@ -64,7 +64,8 @@ func (c *claim) String() string {
 	return fmt.Sprintf("%s's %v hold of %v with token %d", c.host, c.mode, c.names, c.token)
 }
 
-// root returns the outermost claim that c has re-entered, or c itself.
+// root returns the outermost ancestor of c that has the same token, which is the case when c is a
+// reentrant acquisition. It returns c if there is no such ancestor.
 func (c *claim) root() *claim {
 	root := c
 	for p := c.parent; p != nil; p = p.parent {
@@ -103,7 +104,8 @@ func (o *oracle) register(c *claim) {
 		return
 	}
 	o.checkLive(c)
-	// Any claim that is valid now was also valid when c was checked above, so the two overlap.
+	// Any other claim that is valid now was also valid when c was checked above, so it overlaps
+	// with c.
 	for _, name := range c.names {
 		o.checkOverlap(name, o.validClaims(name))
 	}
@@ -119,7 +121,7 @@ func (o *oracle) validClaims(name string) (valid []*claim) {
 	return valid
 }
 
-// unregister stops monitoring a lease whose holder passes the reference to another client.
+// unregister stops monitoring a lease whose holder passes the lease to another client.
 func (o *oracle) unregister(c *claim) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -152,7 +154,7 @@ func (o *oracle) checkGrant(c *claim) {
 		o.w.fail("wrong grant", c.names[0], "%v is a %v hold of %v in the log", c, g.mode, g.names)
 	default:
 		o.w.countIf(len(c.names) > 1, "several names")
-		o.w.countIf(c.count > 1, "several slots")
+		o.w.countIf(c.slotCount > 1, "several slots")
 	}
 }
 
@@ -182,7 +184,8 @@ func (o *oracle) checkValidity(c *claim) {
 }
 
 // checkLive checks that the log has not ended a hold that its client still considers valid. The
-// exception is a hold that was broken with --now, which may remain valid for up to one TTL.
+// exception is a hold that was ended with "lockd break --now", which may remain valid for up to one
+// TTL.
 func (o *oracle) checkLive(c *claim) {
 	g := o.grants[c.token]
 	if g == nil || g.endedAt.IsZero() || g.brokenNow && time.Since(g.endedAt) <= c.ttl {
@@ -198,26 +201,26 @@ func (o *oracle) checkLive(c *claim) {
 
 // checkOverlap checks that simultaneous claims are compatible. Claims that were broken with --now
 // are exempt here; checkLive limits how long they last.
-func (o *oracle) checkOverlap(name string, valid []*claim) {
+func (o *oracle) checkOverlap(name string, claims []*claim) {
 	var holders []*claim
-	used, limit := 0, 0
-	for _, c := range valid {
+	usedSlots, limit := 0, 0
+	for _, c := range claims {
 		g := o.grants[c.token]
-		same := func(other *claim) bool {
-			return other.root() == c.root() || c.lease && other.token == c.token && other.mode == c.mode
+		isSameHold := func(other *claim) bool {
+			return other.root() == c.root() || c.isLease && other.token == c.token && other.mode == c.mode
 		}
-		if g == nil || g.brokenNow || slices.ContainsFunc(holders, same) {
+		if g == nil || g.brokenNow || slices.ContainsFunc(holders, isSameHold) {
 			continue
 		}
 		for _, other := range holders {
 			o.checkPair(name, other, c)
 		}
 		holders = append(holders, c)
-		used, limit = used+max(c.count, 1), max(limit, g.limits[name])
+		usedSlots, limit = usedSlots+max(c.slotCount, 1), max(limit, g.limits[name])
 	}
-	if len(holders) > 1 && holders[0].mode == client.ModeSlot && used > limit {
+	if len(holders) > 1 && holders[0].mode == client.ModeSlot && usedSlots > limit {
 		o.w.fail("too many slots", name, "%d slots are held, but the limit is %d for %s: %v",
-			used, limit, name, holders)
+			usedSlots, limit, name, holders)
 	}
 }
 
@@ -254,9 +257,10 @@ func (o *oracle) checkMinimumHolds() {
 			conflicts := next.token > g.token && next.token != g.successor && slices.Contains(next.names, c.names[0]) &&
 				(next.mode != client.ModeShared || g.mode != client.ModeShared)
 			// Cluster time stops while there is no leader, and an entry can be applied long after
-			// its timestamp. A hold therefore counts as too short only if both cluster time and
-			// fake time show that it was.
-			if elapsed := max(next.clock-g.clock, next.startTime.Sub(g.startTime)); conflicts && elapsed < c.minHold {
+			// its timestamp. Either clock can therefore underestimate the duration of a hold, so
+			// use the longer of the durations in cluster time and in fake time.
+			elapsed := max(next.clusterTime-g.clusterTime, next.startTime.Sub(g.startTime))
+			if conflicts && elapsed < c.minHold {
 				o.w.fail("minimum hold", c.names[0], "token %d was granted %v after %v, whose minimum is %v",
 					next.token, elapsed, c, c.minHold)
 			}

@@ -49,14 +49,14 @@ type watchCheck struct {
 
 	// The fields below are guarded by oracle.mu.
 	startTime       time.Time    // Zero until the watch has taken effect.
-	uncheckedEvents []watchEvent // Not checked yet.
+	uncheckedEvents []watchEvent // Received but not checked yet.
 	// hasPosition is true once nextEvent has been set.
-	hasPosition bool
-	nextEvent   int       // Index of the first undelivered event in oracle.events.
-	state       holderSet // Non-nil during a resync.
-	stopped     bool      // The watch has ended with an error.
-	observing   bool      // Observe has reported at least once.
-	leaderToken uint64    // Token that Observe reported last.
+	hasPosition   bool
+	nextEvent     int       // Index of the first undelivered event in oracle.events.
+	resyncHolders holderSet // Non-nil during a resync.
+	stopped       bool      // The watch has ended with an error.
+	observing     bool      // Observe has reported at least once.
+	leaderToken   uint64    // Token that Observe reported last.
 }
 
 func (c *watchCheck) markStarted() {
@@ -113,13 +113,13 @@ func (c *watchCheck) check() {
 		switch {
 		case e.kind == client.EventResync.String():
 			c.oracle.w.trace("%s: resync at %v", c.label, e)
-			c.state = holderSet{}
+			c.resyncHolders = holderSet{}
 		case e.kind == client.EventCurrent.String():
 			c.checkState(e)
 		case !c.matches(e.name):
 			c.oracle.w.fail("watch event", e.name, "%s of %q received %v", c.label, c.name, e)
-		case c.state != nil:
-			c.state.apply(e)
+		case c.resyncHolders != nil:
+			c.resyncHolders.apply(e)
 		default:
 			c.checkEvent(e)
 		}
@@ -152,11 +152,11 @@ func (c *watchCheck) checkState(end watchEvent) {
 			want.apply(e.watchEvent)
 		}
 	}
-	if c.state == nil || !maps.Equal(c.state, want) {
+	if c.resyncHolders == nil || !maps.Equal(c.resyncHolders, want) {
 		c.oracle.w.fail("watch state", c.name, "%s has the holders %v after a resync at %v, want %v",
-			c.label, slices.Sorted(maps.Keys(c.state)), end, slices.Sorted(maps.Keys(want)))
+			c.label, slices.Sorted(maps.Keys(c.resyncHolders)), end, slices.Sorted(maps.Keys(want)))
 	}
-	c.state = nil
+	c.resyncHolders = nil
 }
 
 // describeLag describes the events that the watcher has not received yet. It returns the empty
@@ -171,7 +171,7 @@ func (c *watchCheck) describeLag() string {
 		return fmt.Sprintf("%s still reports token %d as the leader of %s", c.label, c.leaderToken, c.name)
 	case c.startTime.IsZero():
 		return c.label + " never started"
-	case c.state != nil || len(c.uncheckedEvents) > 0:
+	case c.resyncHolders != nil || len(c.uncheckedEvents) > 0:
 		return c.label + " did not complete its resync"
 	case expected < len(c.oracle.events):
 		return fmt.Sprintf("%s received neither %v nor a resync", c.label, c.oracle.events[expected].watchEvent)

@@ -125,7 +125,8 @@ func (w *workload) leaderOr(ctx context.Context, fallback int) int {
 }
 
 // startRandomClientFault starts a client fault, which ends in the background. Most faults are
-// shorter than a session's validity, so that the session has to recover from them.
+// shorter than the session TTL, so that the client has to resume its session instead of opening a
+// new one.
 func (w *workload) startRandomClientFault(ctx context.Context, r *rand.Rand, host string) {
 	duration := randomDuration(r,
 		oneOf(r, 300*time.Millisecond, 700*time.Millisecond, 700*time.Millisecond, 3*time.Second))
@@ -158,9 +159,9 @@ func (w *workload) startNodeFault(ctx context.Context, fault choice[nodeFault], 
 	}
 }
 
-// injectFaults injects faults until shortly before the workload ends. It leaves one node out of the
-// cluster and returns the function that brings that node back.
-func (w *workload) injectFaults(ctx context.Context, end time.Time) (recoverLast func()) {
+// injectFaults injects faults until shortly before the workload ends. It finishes by making one
+// node unavailable, and returns the function that restores that node.
+func (w *workload) injectFaults(ctx context.Context, end time.Time) (restoreNode func()) {
 	var clients sync.WaitGroup
 	clients.Go(func() {
 		r, hosts := w.seed.newRand("client faults"), append([]*appHost{w.pinnedHost}, w.hosts...)

@@ -91,8 +91,8 @@ func (h *httpHold) Err() error {
 	return client.ErrLockLost
 }
 
-// set changes the validity unless it has already ended.
-func (h *httpHold) set(deadline time.Time) {
+// setDeadline changes the validity deadline, unless the current deadline has already passed.
+func (h *httpHold) setDeadline(deadline time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if time.Now().Before(h.deadline) {
@@ -126,15 +126,15 @@ type httpRequest struct {
 
 func (a *actor) newHTTPRequest(id string) httpRequest {
 	req := httpRequest{request: a.newRequest()}
-	req.lease = true
+	req.isLease = true
 	req.body = map[string]any{
 		"ttl": a.leaseTTL().String(), "identity": a.host, "shared": req.mode == client.ModeShared,
-		"slots": req.limit, "count": req.count, "priority": req.priority, "value": req.value,
+		"slots": req.slotLimit, "count": req.slotCount, "priority": req.priority, "value": req.value,
 	}
 	if id != "" {
 		req.body["id"] = id
 	}
-	if !req.try {
+	if !req.isTry {
 		req.body["wait"] = randomDuration(a.rand, time.Second).String()
 	}
 	return req
@@ -191,12 +191,12 @@ func (a *actor) httpLease(ctx context.Context) {
 			return a.exchange(ctx, http.MethodPut, g.URL, map[string]any{"ttl": a.leaseTTL().String()}, &renewal)
 		})
 		if err == nil {
-			g.hold.set(renewal.validUntil())
+			g.hold.setDeadline(renewal.validUntil())
 			a.holdClaim(ctx, c)
 		}
 	}
 	for _, g := range grants {
-		g.hold.set(time.Now())
+		g.hold.setDeadline(time.Now())
 	}
 	for _, g := range grants {
 		a.release(ctx, req.request, func(ctx context.Context) error {

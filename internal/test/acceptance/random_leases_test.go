@@ -37,9 +37,9 @@ func (a *actor) newID() (id [16]byte) {
 
 func (a *actor) lease(ctx context.Context) {
 	req := a.newRequest()
-	req.lease = true
+	req.isLease = true
 	acquire := a.client.AcquireLease
-	if req.try {
+	if req.isTry {
 		acquire = a.client.TryLease
 	}
 	var l *client.Lease
@@ -56,7 +56,7 @@ func (a *actor) lease(ctx context.Context) {
 func (a *actor) useLease(ctx context.Context, req request, l *client.Lease) {
 	slot := l.Slot()
 	if len(req.names) > 1 {
-		slot = -1 // The number belongs to only one of the names.
+		slot = -1 // The slot number applies to only one of the names.
 	}
 	c := a.registerClaim(req, l, slot)
 	a.runChildren(l.Context(), c)
@@ -114,11 +114,12 @@ func (a *actor) takeOver(ctx context.Context, req request, old *client.Lease) {
 	a.useLease(ctx, req, next)
 }
 
-// fillSemaphore gives a semaphore so many holders with large values that they do not fit in one
-// response, and then uses that semaphore. This is expensive, so only a few runs do it.
+// fillSemaphore adds holders with large values to a semaphore until the list of holders exceeds the
+// size of one response. It then acquires leases on that semaphore. This is expensive, so only a few
+// runs do it.
 func (a *actor) fillSemaphore(ctx context.Context) {
 	if a.seed.newRand("crowds").IntN(6) > 0 || !a.allowed(a.role, access.Hold, largeSemaphore) ||
-		a.fillDone.Swap(true) {
+		a.fillStarted.Swap(true) {
 		return
 	}
 	value := client.Value(make([]byte, largeValueSize))
@@ -180,7 +181,7 @@ func (a *actor) takeOffer(ctx context.Context) {
 // has no such call, so this function uses the protocol directly, as the Python client does.
 func (a *actor) leaseMultipleNames(ctx context.Context) {
 	req := a.newRequest()
-	req.lease = true
+	req.isLease = true
 	a.addNames(&req)
 	id := a.newID()
 	var token uint64
@@ -190,7 +191,7 @@ func (a *actor) leaseMultipleNames(ctx context.Context) {
 			return err
 		}
 		token, err = a.rawAcquire(ctx, &wire.Acquire{
-			ID: 2, Names: req.names, Mode: req.mode, Limit: uint32(req.limit), SlotCount: uint32(req.count),
+			ID: 2, Names: req.names, Mode: req.mode, Limit: uint32(req.slotLimit), SlotCount: uint32(req.slotCount),
 			Lease: id, LeaseTTL: a.leaseTTL(), Metadata: metadata,
 		})
 		return err

@@ -27,11 +27,11 @@ func (a *actor) lock(ctx context.Context) {
 			options = append(options, client.AtLeast(req.minHold))
 		}
 		switch {
-		case len(req.names) > 1 && req.try:
+		case len(req.names) > 1 && req.isTry:
 			l, err = a.client.TryLockAll(ctx, req.names, options...)
 		case len(req.names) > 1:
 			l, err = a.client.LockAll(ctx, req.names, options...)
-		case req.try:
+		case req.isTry:
 			l, err = a.client.TryLock(ctx, req.names[0], options...)
 		default:
 			l, err = a.client.Lock(ctx, req.names[0], options...)
@@ -92,7 +92,7 @@ func (a *actor) lockAtLeast(ctx context.Context) {
 	req := a.newRequest()
 	req.minHold = time.Second + randomDuration(a.rand, 500*time.Millisecond)
 	acquire := a.client.LockAtLeast
-	if req.try {
+	if req.isTry {
 		acquire = a.client.TryLockAtLeast
 	}
 	var l *client.PeriodLock
@@ -167,8 +167,9 @@ func (a *actor) breakHold(ctx context.Context) {
 		a.httpBreak(ctx, name, victim.token, options)
 		return
 	}
-	// Break also returns nil if a retry finds that the hold has ended, so success does not prove a
-	// permission. The oracle checks the permission in the log.
+	// Break also returns nil if a retry finds that the hold has already ended, so success does not
+	// prove that the caller has the permission. The oracle checks the permission when the break
+	// appears in the log.
 	_ = a.do(ctx, "break", "", []string{name}, func(ctx context.Context) error {
 		return a.client.Break(ctx, name, victim.token, options)
 	})
@@ -197,7 +198,7 @@ func (a *actor) burst(ctx context.Context) {
 	if a.client.Session().ID() == (client.SessionID{}) || !a.allowed(a.role, access.Hold, "a/") {
 		return
 	}
-	if a.seed.newRand("bursts").IntN(5) > 1 || a.burstDone.Swap(true) {
+	if a.seed.newRand("bursts").IntN(5) > 1 || a.burstStarted.Swap(true) {
 		return
 	}
 	names := make([]string, 66+a.rand.IntN(10))
@@ -250,5 +251,5 @@ func (a *actor) holdInBurst(ctx context.Context, name string) {
 	if a.oracle.grantOf(c.token).broken {
 		a.awaitBreakEnd(ctx, c)
 	}
-	_ = l.Unlock(callCtx) // It continues in the background after a timeout.
+	_ = l.Unlock(callCtx) // After a timeout, the release continues in the background.
 }

@@ -44,18 +44,18 @@ type logEvent struct {
 
 // grant is a hold according to the log.
 type grant struct {
-	token     uint64
-	host      string
-	names     []string
-	mode      client.Mode
-	lease     client.LeaseID // Zero for a session lock.
-	limits    map[string]int // Slots of each name at the time of the grant.
-	clock     time.Duration  // Cluster time of the grant.
-	startTime time.Time
+	token       uint64
+	host        string
+	names       []string
+	mode        client.Mode
+	lease       client.LeaseID // Zero for a session lock.
+	limits      map[string]int // Slots of each name at the time of the grant.
+	clusterTime time.Duration  // Cluster time of the grant.
+	startTime   time.Time
 	// endedAt is zero while the lock is held.
 	endedAt   time.Time
 	endReason client.EndReason
-	broken    bool // A break of either kind was applied.
+	broken    bool // A break was applied, with or without --now.
 	brokenNow bool
 	successor uint64 // Token of the lease that took this one over.
 	handover  bool   // The holder nominated a successor.
@@ -67,7 +67,8 @@ func newOracle(w *workload) *oracle {
 	}
 }
 
-// onApplied is called for every entry that a node applies.
+// onApplied is called for every entry that a node applies. It replays a new entry, and compares the
+// state hash of an entry that another node has already applied.
 func (o *oracle) onApplied(node int, e lockd.Entry) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -91,7 +92,8 @@ func (o *oracle) onApplied(node int, e lockd.Entry) {
 
 func (o *oracle) apply(e lockd.Entry) error {
 	if o.table == nil {
-		// The initial state is not in the log. The first entry is a leader's empty one.
+		// The initial state is not in the log, so create it here. The first entry is the empty
+		// entry that a new leader appends.
 		o.table = locktable.NewTable()
 		initial := &locktable.Incarnate{Incarnation: [16]byte{1}, Seed: e.Token, Exact: true}
 		_, err := o.table.Apply(e.Index, e.Term, locktable.Encode(initial))
@@ -125,7 +127,7 @@ func (o *oracle) recordCommand(command locktable.Command, reply locktable.Reply)
 	case *locktable.Break:
 		if g := o.grants[c.Token]; g != nil && reply.Code == locktable.OK {
 			g.broken, g.brokenNow = true, g.brokenNow || c.Now
-			// The workload puts the breaker's host in the reason.
+			// The workload sets the reason to the name of the host that requested the break.
 			o.w.trace("log: %s breaks %v token %d, now %t, grace %v", c.Reason, g.names, c.Token, c.Now, c.Grace)
 			o.w.requirePermission(roleOf(c.Reason), access.Break, fmt.Sprint("break of ", g.names), g.names...)
 			o.w.countIf(c.Now, "break now")
@@ -153,7 +155,7 @@ func (o *oracle) recordEvent(e *locktable.Event, rev client.Revision) {
 	o.events = append(o.events, logEvent{
 		watchEvent{kind: kind.String(), name: e.Name, token: e.Token, revision: rev}, time.Now(),
 	})
-	metadata, _ := wire.DecodeMetadata(e.Metadata) // Slot changes have none.
+	metadata, _ := wire.DecodeMetadata(e.Metadata) // A change of the slot limit has no metadata.
 	host := metadata.Identity
 	o.w.trace("log %d.%d: %s %v token %d, %v, %s", rev.Index, rev.Place, e.Name, kind, e.Token, e.Mode, host)
 	switch e.Kind {
@@ -178,12 +180,12 @@ func (o *oracle) recordGrant(e *locktable.Event, host string) {
 	g := o.grants[e.Token]
 	if g == nil {
 		g = &grant{
-			token:     e.Token,
-			host:      host,
-			mode:      e.Mode,
-			limits:    map[string]int{},
-			clock:     e.At,
-			startTime: time.Now(),
+			token:       e.Token,
+			host:        host,
+			mode:        e.Mode,
+			limits:      map[string]int{},
+			clusterTime: e.At,
+			startTime:   time.Now(),
 		}
 		o.grants[e.Token] = g
 	}

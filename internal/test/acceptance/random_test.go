@@ -85,18 +85,18 @@ type workload struct {
 	// AtLeast.
 	useOldVersion bool
 
-	// pinnedHost runs a watcher that can reach only one node. That node is out of the cluster when
-	// the workload ends.
+	// pinnedHost runs a watcher that can reach only one node. That node is unavailable when the
+	// workload ends.
 	pinnedHost *appHost
-	// httpNodes are the nodes that the other hosts send HTTP requests to. The list may exclude the
-	// node of pinnedHost, because that node's HTTP API would write to the log as soon as the node
-	// rejoins.
+	// httpNodes are the nodes to which all hosts except pinnedHost send HTTP requests. The list may
+	// exclude the node of pinnedHost, because that node's HTTP API would write to the log as soon
+	// as the node rejoins.
 	httpNodes []int
 
-	offers     chan leaseOffer // Leases that their holders have passed on by reference.
-	burstDone  atomic.Bool     // An actor has called burst.
-	fillDone   atomic.Bool     // An actor has called fillSemaphore.
-	background sync.WaitGroup  // Goroutines that end client network faults.
+	offers       chan leaseOffer // Leases that their holders have passed on by reference.
+	burstStarted atomic.Bool     // An actor has called burst.
+	fillStarted  atomic.Bool     // An actor has called fillSemaphore.
+	background   sync.WaitGroup  // Goroutines that end client network faults.
 }
 
 func newWorkload(t *testing.T, s runSeed, rules string, total *coverage) *workload {
@@ -160,15 +160,15 @@ func (w *workload) run(t *testing.T) {
 			workers.Go(func() { a.work(ctx, end) })
 		}
 	}
-	recoverLast := w.injectFaults(ctx, end)
+	restoreNode := w.injectFaults(ctx, end)
 	workers.Wait()
 	w.background.Wait()
 
-	// Keep one node out of the cluster until no more entries are written. A later entry could wake
-	// a stale watch on that node and hide the bug.
+	// Keep one node unavailable until no more entries are written. If a watch on that node fails to
+	// catch up, a later entry could wake the watch and hide the bug.
 	w.eventually(ctx, "leftover", w.oracle.describeLeftover)
 	pause(ctx, time.Second)
-	recoverLast()
+	restoreNode()
 	w.eventually(ctx, "leftover", w.oracle.describeLeftover)
 	for _, watcher := range watchers {
 		w.eventually(ctx, "watch behind", watcher.describeLag)

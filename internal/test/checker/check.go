@@ -28,8 +28,8 @@ type Options struct {
 	// ExpirySlack is how much later than guaranteed a session may expire, to allow for paused
 	// leaders and machines. If it is 0, late expiry is not checked.
 	ExpirySlack time.Duration
-	// Partitions lists the network partitions of a run that had no other faults. Processes that
-	// were never partitioned must not lose any hold or session during the run.
+	// Partitions lists the network partitions. It may be set only for a run that had no other
+	// faults, because processes that were never partitioned must not lose any hold or session.
 	Partitions []Partition
 	// RecoveryTimeout is the maximum time from the end of a partition until every process has been
 	// granted a lock.

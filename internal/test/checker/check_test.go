@@ -4,8 +4,8 @@ import "testing"
 
 const numOperations = 500 // per generated history
 
-// numHistories returns n, or a tenth of n in short mode, which is used with the race detector.
-// Every history goes through the same checks.
+// numHistories returns the number of histories to generate: n, or a tenth of n in short mode. Runs
+// with the race detector use short mode.
 func numHistories(n int) int {
 	if testing.Short() {
 		return n / 10
@@ -19,7 +19,7 @@ func TestCleanHistories(t *testing.T) {
 	n := numHistories(200)
 	for seed := range uint64(n) {
 		s := newGenerator(t, seed, 6, 3).run(numOperations)
-		result, err := Check(s.h, s.appliedLogs, Options{})
+		result, err := Check(s.history, s.appliedLogs, Options{})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -227,7 +227,7 @@ func TestMinimumActivity(t *testing.T) {
 		"kinds":      {Minimum: Minimum{Kinds: map[Kind]int64{SetValue: 1}}},
 		"faults":     {Faults: map[string]int64{"kill": 3, "pause": 0}},
 	} {
-		result, err := Check(s.h, s.appliedLogs, o)
+		result, err := Check(s.history, s.appliedLogs, o)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -243,7 +243,7 @@ func TestMinimumActivity(t *testing.T) {
 // A search that times out is a violation.
 func TestSearchTimeout(t *testing.T) {
 	s := newGenerator(t, 1, 6, 3).run(numOperations)
-	result, err := Check(s.h, s.appliedLogs, Options{SearchTimeout: time.Nanosecond, Dir: t.TempDir()})
+	result, err := Check(s.history, s.appliedLogs, Options{SearchTimeout: time.Nanosecond, Dir: t.TempDir()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -291,7 +291,7 @@ func TestLateExpiry(t *testing.T) {
 		}
 	}
 	for slack, want := range map[time.Duration]bool{0: false, 10 * time.Second: true} {
-		result, err := Check(s.h, s.appliedLogs, Options{ExpirySlack: slack})
+		result, err := Check(s.history, s.appliedLogs, Options{ExpirySlack: slack})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -348,7 +348,7 @@ func BenchmarkCheck(b *testing.B) {
 	s := newGenerator(b, 1, 50, 1000).run(n)
 	b.ResetTimer()
 	for b.Loop() {
-		result, err := Check(s.h, s.appliedLogs, Options{})
+		result, err := Check(s.history, s.appliedLogs, Options{})
 		if err != nil {
 			b.Fatal(err)
 		}
@@ -357,5 +357,5 @@ func BenchmarkCheck(b *testing.B) {
 		}
 	}
 	b.ReportMetric(n*float64(b.N)/b.Elapsed().Seconds(), "operations/s")
-	b.ReportMetric(float64(len(s.h.Frames)), "frames")
+	b.ReportMetric(float64(len(s.history.Frames)), "frames")
 }

@@ -16,13 +16,14 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// sample is a generated run. It is correct until a test plants an anomaly in it.
-type sample struct {
-	h           *History
+// recordedRun holds the client history and the nodes' applied logs of a generated run. The run is
+// correct until a test plants an anomaly in it.
+type recordedRun struct {
+	history     *History
 	appliedLogs []*AppliedLog
 }
 
-// generator produces samples. It runs simulated clients against a real lock table. The clients
+// generator produces recordedRuns. It runs simulated clients against a real lock table. The clients
 // acquire locks, write to resources, crash and lose responses. The generator shares no logic with
 // the checks.
 type generator struct {
@@ -34,14 +35,16 @@ type generator struct {
 	appliedLog []Entry
 
 	clients        []*simClient
-	processes      int
+	processCount   int
 	ops            []Operation
 	frames         []Frame
-	requests       uint64
+	lastRequestID  uint64
 	resources      map[string]*resource
 	waitingClients map[commandKey]*simClient
-	keys           int
-	minHold        time.Duration // used by every second session hold; requires cluster version 5
+	keyCount       int
+	// minHold is the minimum hold time that half of the session holds request. It requires cluster
+	// version 5.
+	minHold time.Duration
 }
 
 type resource struct{ highestToken, value, writeSeq uint64 }
@@ -81,7 +84,7 @@ const (
 func newGenerator(t testing.TB, seed uint64, clients, keys int) *generator {
 	g := &generator{
 		t: t, rng: rand.New(rand.NewPCG(seed, 7)), table: locktable.NewTable(),
-		index: 1, now: int64(time.Hour), keys: keys,
+		index: 1, now: int64(time.Hour), keyCount: keys,
 		resources: map[string]*resource{}, waitingClients: map[commandKey]*simClient{},
 	}
 	incarnate := locktable.Encode(&locktable.Incarnate{Incarnation: [16]byte{1}, Seed: 5000})
@@ -109,9 +112,10 @@ func (g *generator) recordEntry(command []byte) {
 
 func (g *generator) randomDelay(limit time.Duration) int64 { return 1 + g.rng.Int64N(int64(limit)) }
 
-// apply applies cmd shortly after the time call and notifies the waiters that it grants.
-func (g *generator) apply(call int64, cmd locktable.Command) locktable.Reply {
-	g.now = max(g.now+1, call+g.randomDelay(2*time.Millisecond))
+// apply applies cmd shortly after callTime, and notifies the waiters that are granted a lock as a
+// result.
+func (g *generator) apply(callTime int64, cmd locktable.Command) locktable.Reply {
+	g.now = max(g.now+1, callTime+g.randomDelay(2*time.Millisecond))
 	g.index++
 	data := locktable.Encode(cmd)
 	locktable.SetStamp(data, time.Duration(g.now))
@@ -170,10 +174,10 @@ func (g *generator) recordGrant(c *simClient, op int, at int64, req *wire.Acquir
 
 func wireRef(ref session.Ref) wire.Ref { return wire.Ref{ID: ref.ID, Index: ref.Index} }
 
-func (g *generator) nextID() uint64 { g.requests++; return g.requests }
+func (g *generator) nextID() uint64 { g.lastRequestID++; return g.lastRequestID }
 
-// run generates the given number of operations and returns the sample.
-func (g *generator) run(operations int) *sample {
+// run generates the given number of operations and returns the recorded run.
+func (g *generator) run(operations int) *recordedRun {
 	for len(g.ops) < operations {
 		c := g.nextClient()
 		switch {
@@ -197,16 +201,18 @@ func (g *generator) run(operations int) *sample {
 	}
 	h := &History{Operations: g.ops, Frames: g.frames}
 	h.sort()
-	return &sample{h: h, appliedLogs: g.appliedLogs()}
+	return &recordedRun{history: h, appliedLogs: g.appliedLogs()}
 }
 
-// nextClient returns the client that is due first. A waiting client is due only for its next
-// keepalive.
+// nextClient returns the client whose next action is earliest. The only action of a client that is
+// waiting for a lock is to send a keepalive.
 func (g *generator) nextClient() *simClient {
-	return slices.MinFunc(g.clients, func(a, b *simClient) int { return cmp.Compare(a.due(), b.due()) })
+	return slices.MinFunc(g.clients, func(a, b *simClient) int {
+		return cmp.Compare(a.nextActionTime(), b.nextActionTime())
+	})
 }
 
-func (c *simClient) due() int64 {
+func (c *simClient) nextActionTime() int64 {
 	if c.wait != nil {
 		c.idleAt = max(c.idleAt, c.lastKeepAlive+int64(simKeepAliveInterval)+1)
 	}
@@ -233,10 +239,10 @@ func (g *generator) startClient(c *simClient) {
 	if c.ref.Index > 0 {
 		g.apply(c.idleAt, &locktable.Expire{Term: 1, Lives: []session.Ref{c.ref}})
 	}
-	g.processes++
-	*c = simClient{process: fmt.Sprint("c", g.processes), idleAt: max(c.idleAt, g.now)}
+	g.processCount++
+	*c = simClient{process: fmt.Sprint("c", g.processCount), idleAt: max(c.idleAt, g.now)}
 	call := c.idleAt + g.randomDelay(time.Millisecond)
-	open := &wire.Open{ID: g.nextID(), Session: wire.ID{byte(g.processes >> 8), byte(g.processes)}, TTL: simTTL}
+	open := &wire.Open{ID: g.nextID(), Session: wire.ID{byte(g.processCount >> 8), byte(g.processCount)}, TTL: simTTL}
 	g.addFrame(c, true, call, open)
 	reply := g.apply(call, &locktable.Open{ID: open.Session, TTL: simTTL})
 	at := g.now + g.randomDelay(time.Millisecond)
@@ -308,7 +314,7 @@ func (g *generator) randomAcquire(c *simClient) *wire.Acquire {
 		Mode:    locktypes.Exclusive,
 		Wait:    []time.Duration{0, wire.Forever}[g.rng.IntN(2)],
 		Owner:   c.seq,
-		Names:   []string{fmt.Sprint("x", g.rng.IntN(g.keys))},
+		Names:   []string{fmt.Sprint("x", g.rng.IntN(g.keyCount))},
 	}
 	switch g.rng.IntN(8) {
 	case 0, 1:
@@ -318,7 +324,8 @@ func (g *generator) randomAcquire(c *simClient) *wire.Acquire {
 	case 4:
 		a.Names = []string{"x0", "x1"}
 	case 5:
-		a.Names, a.Lease, a.LeaseTTL = []string{"lease"}, wire.ID{1, byte(g.requests >> 8), byte(g.requests)}, simTTL
+		a.Names, a.LeaseTTL = []string{"lease"}, simTTL
+		a.Lease = wire.ID{1, byte(g.lastRequestID >> 8), byte(g.lastRequestID)}
 	}
 	if a.LeaseTTL == 0 && a.ID%2 == 0 {
 		a.MinHold = g.minHold
@@ -423,7 +430,7 @@ func (g *generator) stepLease(c *simClient) {
 
 func (g *generator) query(c *simClient) {
 	call := c.idleAt + g.randomDelay(time.Millisecond)
-	q := &wire.Get{ID: g.nextID(), Name: fmt.Sprint("x", g.rng.IntN(g.keys)), MaxEntries: 10}
+	q := &wire.Get{ID: g.nextID(), Name: fmt.Sprint("x", g.rng.IntN(g.keyCount)), MaxEntries: 10}
 	g.addFrame(c, true, call, q)
 	g.now = max(g.now, call)
 	at := g.now + g.randomDelay(time.Millisecond)

@@ -57,14 +57,15 @@ func grantsFromTraffic(t *traffic) []observedGrant {
 	return grants
 }
 
-// checkTokens checks that each token is granted only once and that tokens increase in real time: a
-// request sent after another was granted must receive a higher token. All locks share one token
-// counter.
+// checkTokens checks that each token is granted only once and that tokens increase in real time. If
+// request B is sent after request A was granted, B must receive a higher token. All locks share one
+// token counter.
 func checkTokens(grants []observedGrant, r *report) {
 	slices.SortStableFunc(grants, func(a, b observedGrant) int {
 		return cmp.Or(cmp.Compare(a.token, b.token), cmp.Compare(a.call, b.call))
 	})
-	// latest is the grant that was requested last among those with a lower token.
+	// Among the grants with lower tokens than the current one, latest is the grant that was
+	// requested last.
 	var latest *observedGrant
 	for i := range grants {
 		c := &grants[i]
@@ -116,9 +117,9 @@ type queueEntry struct {
 	detail   exchange
 }
 
-// checkQueueOrder checks that waiters are granted in FIFO order: a request sent after another was
-// reported as queued must receive a higher token. Waiters for several locks may be overtaken,
-// because they may be blocked on a different lock.
+// checkQueueOrder checks that waiters are granted locks in FIFO order. If request B is sent after
+// request A was reported as queued, B must receive a higher token. A request for several locks is
+// exempt and may be overtaken, because it may be blocked on a different lock.
 func checkQueueOrder(t *traffic, r *report) {
 	requests, waiters := map[string][]queueEntry{}, map[string][]queueEntry{}
 	for _, req := range t.commands {

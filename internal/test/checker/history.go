@@ -19,7 +19,7 @@ import (
 // History holds the records of all client processes in a run.
 type History struct {
 	Operations []Operation // sorted by Call
-	Frames     []Frame     // sorted by At
+	Frames     []Frame     // sorted by Time
 }
 
 // Frame is a protocol message on a client connection.

@@ -28,8 +28,8 @@ type Partition struct {
 type PartitionResult struct {
 	// Attempts counts the acquires of minority clients that were in flight during the partition.
 	Attempts int64
-	// LateGrants counts the grants that minority clients received just after the cut and that were
-	// decided before it.
+	// LateGrants counts the grants that were decided before the partition started and reached
+	// minority clients just after it started.
 	LateGrants int64
 	// ObservedGrants counts the majority's grants that reached minority clients in a one-way
 	// partition.

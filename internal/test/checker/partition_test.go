@@ -151,8 +151,8 @@ func TestPartition(t *testing.T) {
 	}
 }
 
-// A minority client may receive a grant from the majority in a one-way partition. It may also
-// receive, just after the cut, a grant that was decided before it.
+// A minority client may receive a grant from the majority in a one-way partition. Just after a
+// partition starts, it may also receive a grant that was decided earlier.
 func TestPartitionAllowedGrants(t *testing.T) {
 	p := newPartitionRun()
 	p.opts.Partitions[0].OneWay = true

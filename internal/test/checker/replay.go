@@ -137,7 +137,8 @@ func (rp *replayer) decode() bool {
 	return true
 }
 
-// checkReadsBefore checks the reads whose index is below index and returns the remaining reads.
+// checkReadsBefore checks the reads that observed a log index lower than the given one, and returns
+// the remaining reads.
 func (rp *replayer) checkReadsBefore(reads []*readOp, index uint64) []*readOp {
 	for len(reads) > 0 && reads[0].index < index {
 		rp.checkRead(reads[0])
@@ -235,8 +236,8 @@ func (op *readOp) String() string {
 		op.process, op.request, op.request, formatTime(op.call), formatTime(op.received), op.reply, op.reply)
 }
 
-// checkResponses compares every response to a command with the model, and looks up the commands
-// without a response in the log.
+// checkResponses compares every response to a command with the model. It passes the commands that
+// received no response to checkUnacked.
 func (rp *replayer) checkResponses() {
 	last := rp.log[len(rp.log)-1].Index
 	for _, req := range rp.traffic.commands {
@@ -278,8 +279,8 @@ type exchange struct {
 
 func (e exchange) String() string { return fmt.Sprint(e.req, "; ", e.resp) }
 
-// checkUnacked counts a request that received no response, and checks that it is not in the log if
-// every attempt was rejected.
+// checkUnacked counts a request that received no response. If every attempt was rejected, it also
+// checks that the request is not in the log.
 func (rp *replayer) checkUnacked(req *request, index uint64, inLog bool) {
 	if !inLog {
 		rp.report.UnackedDropped++
@@ -377,7 +378,8 @@ func (rp *replayer) checkRealTime() {
 	slices.SortStableFunc(rp.points, func(a, b linearizationPoint) int {
 		return cmp.Or(cmp.Compare(a.index, b.index), cmp.Compare(a.rank, b.rank), cmp.Compare(a.call, b.call))
 	})
-	// latest is the operation that started last among those earlier in the log.
+	// Among the operations that precede the current one in the log, latest is the operation that
+	// started last.
 	var latest *linearizationPoint
 	for i := range rp.points {
 		p := &rp.points[i]

@@ -7,8 +7,9 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// checkRevocations checks that a client learns of a revocation in time. The client must receive the
-// revocation before any keepalive response whose log index is at or after the revocation's.
+// checkRevocations checks that a client is notified in time when a break revokes its hold. The
+// client must receive the revocation before any keepalive response whose log index is at least the
+// index of the revocation.
 func (rp *replayer) checkRevocations() {
 	for _, r := range rp.revocations {
 		received, ok := rp.traffic.revokedAt[r.Token]

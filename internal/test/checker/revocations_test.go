@@ -18,13 +18,13 @@ func newUpgradedGenerator(t *testing.T, seed uint64, clients int) *generator {
 	return g
 }
 
-func checkSample(t *testing.T, s *sample) *Result {
+func checkRun(t *testing.T, run *recordedRun) *Result {
 	t.Helper()
-	v, err := Check(s.h, s.appliedLogs, Options{SearchTimeout: 5 * time.Second})
+	result, err := Check(run.history, run.appliedLogs, Options{SearchTimeout: 5 * time.Second})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return v
+	return result
 }
 
 func TestKeepAliveMustFollowRevocation(t *testing.T) {
@@ -44,10 +44,10 @@ func TestKeepAliveMustFollowRevocation(t *testing.T) {
 		if order == "after" {
 			g.addFrame(c, false, c.idleAt+1, revoked)
 		}
-		v := checkSample(t, g.run(0))
-		found := slices.ContainsFunc(v.Violations, func(x Violation) bool { return x.Check == "revocations" })
+		result := checkRun(t, g.run(0))
+		found := slices.ContainsFunc(result.Violations, func(x Violation) bool { return x.Check == "revocations" })
 		if want := order != "before"; found != want {
-			t.Errorf("revocation sent %s: got violation = %t, want %t: %v", order, found, want, v.Err())
+			t.Errorf("revocation sent %s: got violation = %t, want %t: %v", order, found, want, result.Err())
 		}
 	}
 }
@@ -57,7 +57,7 @@ func TestHistoriesWithMinimumHoldTimesPass(t *testing.T) {
 	for seed := range uint64(20) {
 		g := newUpgradedGenerator(t, seed, 6)
 		g.minHold = 50 * time.Millisecond
-		if err := checkSample(t, g.run(numOperations)).Err(); err != nil {
+		if err := checkRun(t, g.run(numOperations)).Err(); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
 		for _, o := range g.ops {

@@ -205,8 +205,8 @@ func (b *stepBuilder) addSuccessful(o *Operation) {
 		}
 		x.kind = stepEnd
 		b.releasedTokens[o.Token] = true
-		// Releasing an expired lease succeeds if an earlier attempt with an unknown outcome may
-		// have released it.
+		// A lease release can succeed after the lease has expired, if an earlier attempt had an
+		// unknown outcome. The hold may therefore have ended before this release started.
 		if o.Lease {
 			call = min(call, b.earliestEnd[o.Token])
 		}

@@ -87,7 +87,7 @@ func (s *frameSplitter) add(b []byte, onFrame func(frame []byte)) {
 
 // shouldRecord reports whether messages of type t concern locks or sessions. Handshake messages
 // must not be recorded, because they contain credentials.
-func shouldRecord(c wire.Type) bool {
-	return c != wire.TypeHello && c != wire.TypeWelcome && c != wire.TypeGoodbye &&
-		c != wire.TypeNodes && c != wire.TypeNoQuorum
+func shouldRecord(t wire.Type) bool {
+	return t != wire.TypeHello && t != wire.TypeWelcome && t != wire.TypeGoodbye &&
+		t != wire.TypeNodes && t != wire.TypeNoQuorum
 }

@@ -20,9 +20,10 @@ const (
 	bytesSuffix  = " in bytes" // marks the counts of byte slices
 )
 
-// A census maps a name to a count. It counts the elements of every reachable map, slice and channel
-// by the struct field that holds them, and goroutines by the function that they run. It uses
-// reflection, so it also covers containers that no metric reports.
+// A census maps a name to a count. The name is either a struct field or a function. The count of a
+// field is the number of elements in the reachable maps, slices and channels that the field holds.
+// The count of a function is the number of goroutines that run it. A census uses reflection, so it
+// also covers containers that no metric reports.
 type census map[string]int
 
 // A collector takes a census of the values that are reachable from a set of roots. The values must

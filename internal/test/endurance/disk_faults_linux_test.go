@@ -52,7 +52,8 @@ func TestDiskIOErrorStopsNode(t *testing.T) {
 				fault.Times = 1
 			}
 			injected := disks[victim].Inject(fault)
-			// This harmless fault counts the later fsync calls.
+			// This second fault has no real effect. Its hit count is the number of later fsync
+			// calls.
 			laterSyncs := disks[victim].Inject(
 				faultfs.Fault{Call: faultfs.Sync, File: fault.File, Delay: time.Nanosecond},
 			)

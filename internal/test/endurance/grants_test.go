@@ -74,7 +74,7 @@ func (l *grantLog) recordGrant(prevToken, token uint64, record func()) error {
 	return nil
 }
 
-func (l *grantLog) forget(name string) {
+func (l *grantLog) untrackHold(name string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.heldTokens, name)
@@ -85,7 +85,7 @@ func (l *grantLog) forget(name string) {
 func (l *grantLog) runWorker(ctx context.Context, c *client.Client, worker string) error {
 	for n := 0; ctx.Err() == nil; n++ {
 		name := fmt.Sprintf("%s/%d", worker, n)
-		switch err := l.step(ctx, c, name, n); {
+		switch err := l.acquireOne(ctx, c, name, n); {
 		case err == nil || ctx.Err() != nil:
 		case errors.Is(err, client.ErrDiskFull): // back off and continue
 			backoff := time.NewTimer(100 * time.Millisecond)
@@ -100,7 +100,7 @@ func (l *grantLog) runWorker(ctx context.Context, c *client.Client, worker strin
 	return nil
 }
 
-func (l *grantLog) step(ctx context.Context, c *client.Client, name string, n int) error {
+func (l *grantLog) acquireOne(ctx context.Context, c *client.Client, name string, n int) error {
 	prevToken := l.newestToken()
 	if n%5 == 4 {
 		lease, err := c.AcquireLease(ctx, name, time.Hour)
@@ -117,7 +117,7 @@ func (l *grantLog) step(ctx context.Context, c *client.Client, name string, n in
 		n%3 != 0 {
 		return err
 	}
-	l.forget(name) // the state is unknown until Unlock returns
+	l.untrackHold(name) // the state is unknown until Unlock returns
 	return lock.Unlock(ctx)
 }
 

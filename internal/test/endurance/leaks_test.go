@@ -100,7 +100,8 @@ func (lt *leakTest) changeLeader(kind string) {
 	oldLeader, term := lt.leader()
 	if oldLeader == stableNode {
 		lt.stableLeaderCount++
-		if kind == "crashed" || kind == "stopped" { // pick another node to stop
+		// StableNode must not stop, so move the leadership first.
+		if kind == "crashed" || kind == "stopped" {
 			lt.transferLeadership(oldLeader)
 			lt.awaitNewLeader(oldLeader, term, "transferred")
 			oldLeader, term = lt.leader()
@@ -135,7 +136,7 @@ func (lt *leakTest) transferLeadership(i int) {
 	}
 }
 
-// awaitNewLeader waits until a node other than old is the leader in a later term.
+// awaitNewLeader waits until a node other than oldLeader is the leader in a later term.
 func (lt *leakTest) awaitNewLeader(oldLeader int, term uint64, kind string) {
 	lt.t.Helper()
 	lt.await(fmt.Sprintf("a new leader after %s was %s", lt.cluster.Name(oldLeader), kind), func() bool {
@@ -210,7 +211,7 @@ func (lt *leakTest) takeSample() {
 		counts[name] = n
 		total += n
 	}
-	if censusEnabled { // the sizes to subtract come from the census
+	if censusEnabled { // the sizes of the bounded containers come from the census
 		boundedBytes := bytes[logEntries] + bytes[logCache] + counts[logBytes] + entryOverhead*counts[logEntries]
 		boundedBytes += bytes[eventPages] + counts[eventMetadata] + counts[eventValues]
 		boundedBytes += eventOverhead*counts[eventPages] + historyLockOverhead*counts[historyLocks]
@@ -264,7 +265,7 @@ var containerLimits = map[string]int{
 	historyLocks:             3 * 10 << 20 / historyLockOverhead,
 	"history.wallClock.eras": 3 * 64,
 
-	// A node keeps up to ten minutes of batches if the oldest one gets no response.
+	// A node keeps up to ten minutes of keepalive batches if the oldest batch gets no response.
 	"server.keepAliveBatcher.batchOrder": 3 * 4096,
 
 	// The load leaves tombstones for five names. The list is compacted when it has more than 32

@@ -119,7 +119,7 @@ func (b *busyClients) finish(t *testing.T) int64 {
 			t.Fatal(err)
 		}
 		if l.Err() == nil && check.Validity != client.TokenValid {
-			t.Errorf("%s: got error %v and a %v token, want a valid hold", l.Name(), l.Err(), check.Validity)
+			t.Errorf("%s: got client error %v, but a %v token; want a valid token", l.Name(), l.Err(), check.Validity)
 		}
 	}
 	return pairs

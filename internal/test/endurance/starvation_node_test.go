@@ -111,7 +111,7 @@ func probePeer(address string, f *os.File) {
 			c = nil
 		}
 		if rtt := time.Since(sent); rtt >= minStall {
-			// A failed write can only leave a stall unrecorded.
+			// Ignore a write error, which at worst leaves a stall unrecorded.
 			_, _ = fmt.Fprintf(f, "%d %d\n", sent.UnixNano(), rtt)
 		}
 	}
@@ -140,7 +140,7 @@ func probeScheduler(f *os.File) {
 		<-tick.C
 		now := time.Now()
 		if delay := now.Sub(last) - interval; delay >= minStall {
-			// A failed write can only leave a stall unrecorded.
+			// Ignore a write error, which at worst leaves a stall unrecorded.
 			_, _ = fmt.Fprintf(f, "%d %d\n", last.UnixNano(), delay)
 		}
 		last = now

@@ -27,15 +27,16 @@ import (
 )
 
 const (
-	busyNodes       = 3
-	busyTTL         = 10 * time.Second
-	pauseDuration   = 200 * time.Millisecond
-	pollInterval    = 500 * time.Millisecond
-	pollsPerPause   = 4
-	gossipTolerance = 2 * time.Second // the longest stall that the default profile tolerates
+	busyNodes     = 3
+	busyTTL       = 10 * time.Second
+	pauseDuration = 200 * time.Millisecond
+	pollInterval  = 500 * time.Millisecond
+	pollsPerPause = 4
+	// gossipTolerance is the longest stall that the default gossip profile tolerates.
+	gossipTolerance = 2 * time.Second
 
-	// clientTolerance is the longest stall that a session tolerates if it starts right after a
-	// keepalive.
+	// clientTolerance is the longest stall that a session survives if the stall starts right after
+	// a keepalive.
 	clientTolerance = busyTTL * 2 / 3
 
 	// neverTolerated is the tolerance of an incident that fails the test regardless of any stall.
@@ -215,7 +216,9 @@ func (mon *monitor) poll() {
 	problem := mon.membershipProblem()
 	for i := range mon.metrics {
 		metrics := map[string]float64{}
-		maps.Copy(metrics, mon.metrics[i]) // a busy Raft loop omits its metrics
+		// Keep the previous values, because a node omits its Raft metrics while its Raft loop is
+		// busy.
+		maps.Copy(metrics, mon.metrics[i])
 		mon.fetch(i, "/metrics", func(r io.Reader) error { return readMetrics(r, metrics) })
 		mon.worstHealth = max(mon.worstHealth, metrics["lockd_gossip_health_score"])
 		if n := metrics[metricFsyncCount] - mon.metrics[i][metricFsyncCount]; n > 0 && mon.metrics[i] != nil {

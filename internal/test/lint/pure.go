@@ -79,30 +79,30 @@ var impureNames = map[string][]string{
 	},
 }
 
-// Pure reports code that makes m depend on anything other than its inputs. It runs the go command
-// to load the imports of m.
-func Pure(ctx context.Context, t *Tree, m PurePackage) ([]Finding, error) {
-	exports, err := exportData(ctx, t.Root, m.Dir)
+// Pure reports code that makes pkg depend on anything other than its inputs. It runs the go command
+// to load the imports of pkg.
+func Pure(ctx context.Context, t *Tree, pkg PurePackage) ([]Finding, error) {
+	exports, err := exportData(ctx, t.Root, pkg.Dir)
 	if err != nil {
 		return nil, err
 	}
 	var files []*ast.File
 	for _, f := range t.Files {
-		if f.Syntax != nil && f.Dir() == m.Dir && !f.IsTest() {
+		if f.Syntax != nil && f.Dir() == pkg.Dir && !f.IsTest() {
 			files = append(files, f.Syntax)
 		}
 	}
 	if len(files) == 0 {
-		return nil, fmt.Errorf("no Go file in %s", m.Dir)
+		return nil, fmt.Errorf("no Go file in %s", pkg.Dir)
 	}
-	c := pureChecker{tree: t, pkg: m, info: &types.Info{
+	c := pureChecker{tree: t, pkg: pkg, info: &types.Info{
 		Types: make(map[ast.Expr]types.TypeAndValue),
 		Uses:  make(map[*ast.Ident]types.Object),
 	}}
 	lookup := func(pkg string) (io.ReadCloser, error) { return os.Open(exports[pkg]) }
 	conf := types.Config{Importer: importer.ForCompiler(t.fset, "gc", lookup)}
-	if _, err := conf.Check(m.Dir, t.fset, files, c.info); err != nil {
-		return nil, fmt.Errorf("type-check %s: %w", m.Dir, err)
+	if _, err := conf.Check(pkg.Dir, t.fset, files, c.info); err != nil {
+		return nil, fmt.Errorf("type-check %s: %w", pkg.Dir, err)
 	}
 	for _, f := range files {
 		if c.isPure(f.Pos()) {

@@ -109,8 +109,9 @@ func (t *Tree) hasPathSuffix(name string) bool {
 	return false
 }
 
-// testNames returns the names of all tests and all possible subtest names. The latter are the names
-// of testdata files and the string literals in tests, with spaces replaced as package testing does.
+// testNames returns the names of all tests and all possible subtest names. A subtest name is the
+// name of a testdata file or a string literal in a test, with spaces replaced by underscores as in
+// package testing.
 func (t *Tree) testNames() map[string]bool {
 	knownNames := make(map[string]bool)
 	for _, f := range t.Files {

@@ -11,7 +11,7 @@ import (
 )
 
 // advancedOneIn returns n such that one in n commands comes from advancedCommand. Such commands are
-// rare before cluster version 3, which is the first version that accepts them.
+// generated only rarely before cluster version 3, because earlier versions reject them.
 func (h *history) advancedOneIn() int {
 	if h.model.Version() < locktable.VersionBreak {
 		return 60

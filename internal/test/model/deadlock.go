@@ -7,7 +7,7 @@ import (
 )
 
 // vertex is a vertex of the wait-for graph. It is either a *waiter or a *hold. A hold waits for the
-// requests that name it as their parent.
+// requests whose parent it is.
 type vertex any
 
 // blockedSet is the set of waiters and holds that can never make progress.
@@ -84,8 +84,8 @@ func (s *blockedSet) children(h *hold) []vertex {
 	return result
 }
 
-// blockersAt returns the blocked vertices that keep w from acquiring l. It returns nil if the
-// unblocked vertices will free enough slots.
+// blockersAt returns the blocked vertices that keep w from acquiring l. It returns nil if enough
+// slots become free once the vertices that can make progress have finished.
 func (s *blockedSet) blockersAt(l *lock, w *waiter) []vertex {
 	var result []vertex
 	count := 0

@@ -338,7 +338,7 @@ func (h *history) apply(t *rapid.T, cmd locktable.Command) {
 		t.Fatalf("%v: reply or effects differ (-model +table):\n%s",
 			desc, cmp.Or(diff(reply, got.Reply), diff(effects, got.Effects)))
 	}
-	h.compare(t, desc)
+	h.compareState(t, desc)
 	h.commands = append(h.commands, cmd)
 	h.record(reply, effects)
 	if h.counts != nil {
@@ -394,8 +394,8 @@ func (e entry) String() string {
 	return fmt.Sprintf("at %v, term %d, entry %d, %T %+v", e.h.model.Clock(), e.h.term, e.h.index, e.cmd, e.cmd)
 }
 
-// compare checks that the table and the model are in the same state.
-func (h *history) compare(t *rapid.T, desc entry) {
+// compareState checks that the table and the model are in the same state.
+func (h *history) compareState(t *rapid.T, desc entry) {
 	if got, want := slices.Collect(h.table.Accounts()), h.model.Usage(accounts...); !slices.Equal(got, want) {
 		t.Fatalf("%v: accounts differ (-model +table):\n%s", desc, diff(want, got))
 	}

@@ -90,8 +90,8 @@ func (m *Model) newHold(s *sessionState, a *locktable.Acquire) *hold {
 	return h
 }
 
-// resolveWaiter ends a wait with the outcome r. The Behind and Slot fields appear in the effect but
-// are not stored.
+// resolveWaiter ends a wait with the outcome r. The effect includes r.Behind (the number of waiters
+// still queued) and r.Slot, but the stored outcome does not.
 func (m *Model) resolveWaiter(w *waiter, r locktable.Reply) {
 	m.emit(locktable.Effect{Kind: locktable.WaitEnded, Session: w.session.Life, Seq: w.seq, Reply: r})
 	r.Behind, r.Slot = 0, 0

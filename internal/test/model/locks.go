@@ -88,8 +88,8 @@ func (m *Model) holderOccupancy(l *lock) occupancy {
 	return o
 }
 
-// canGrant reports whether l can grant req at queue position pos now. A lock with deferred grants
-// does not grant to other requests.
+// canGrant reports whether req, at queue position pos, can acquire l now. It reports false while an
+// embargo has deferred the grants to l's waiters.
 func (m *Model) canGrant(l *lock, req *locktable.Acquire, pos queuePos) bool {
 	o := m.holderOccupancy(l)
 	for _, w := range l.queue {
@@ -144,7 +144,7 @@ func (m *Model) markFreed(l *lock) {
 	}
 }
 
-// grantFreedLocks grants the eligible waiters of each freed lock in order, and deletes the locks
+// grantFreedLocks grants each freed lock to its eligible waiters, in order, and deletes the locks
 // that are no longer in use.
 func (m *Model) grantFreedLocks() {
 	for len(m.freedLocks) > 0 {
@@ -155,8 +155,8 @@ func (m *Model) grantFreedLocks() {
 	}
 }
 
-// grantWaiters scans the queue of l and grants each eligible waiter. During an embargo, when the
-// cluster must not grant locks, it defers the grants.
+// grantWaiters scans the queue of l and grants the lock to each eligible waiter. During an embargo,
+// when the cluster must not grant locks, it defers the grants.
 func (m *Model) grantWaiters(l *lock) {
 	// Copy l.firstBlocked, because rejecting a waiter changes it.
 	o, firstBlocked := m.holderOccupancy(l), l.firstBlocked
@@ -185,7 +185,7 @@ func (m *Model) grantWaiters(l *lock) {
 	}
 }
 
-// otherLocksCanGrant reports whether all of w's locks other than except can grant it now.
+// otherLocksCanGrant reports whether w can now acquire all of its locks, ignoring the lock except.
 func (m *Model) otherLocksCanGrant(w *waiter, except *lock) bool {
 	for _, name := range w.req.Names {
 		if l := m.locks[name]; l != except && !m.canGrant(l, w.req, w.queuePos) {
@@ -204,7 +204,7 @@ func (m *Model) deleteIfUnused(l *lock) {
 	delete(m.locks, l.name)
 	m.deferredLocks = without(m.deferredLocks, l)
 	if isAbnormal(l.lastEnd.How) {
-		m.endings[l.name] = l.lastEnd
+		m.deletedLockEnds[l.name] = l.lastEnd
 	}
 }
 
@@ -244,9 +244,9 @@ func (m *Model) getOrCreateLock(name string, limit uint32) *lock {
 	if l == nil {
 		l = &lock{name: name, limit: limit}
 		m.locks[name] = l
-		if last, ok := m.endings[name]; ok {
+		if last, ok := m.deletedLockEnds[name]; ok {
 			l.lastEnd = last
-			delete(m.endings, name)
+			delete(m.deletedLockEnds, name)
 			m.initFloor(l)
 		}
 	}

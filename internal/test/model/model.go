@@ -21,15 +21,17 @@ type Model struct {
 	endedSessions []*sessionState // ended sessions that are not yet cleaned up
 	locks         map[string]*lock
 	holds         map[uint64]*hold // by token
-	// endings records the abnormal end of the last hold of each deleted lock.
-	endings   map[string]locktable.HoldEnd
-	deadlines []deadline // in firing order
+	// deletedLockEnds maps the name of a deleted lock to the way in which its last hold ended, if
+	// that end was abnormal (see isAbnormal).
+	deletedLockEnds map[string]locktable.HoldEnd
+	deadlines       []deadline // in firing order
 
 	requestKey string // identifies the request being executed
 	// freedLocks lists the locks that have lost a hold or waiter, and whose queues must be scanned
 	// for grants.
 	freedLocks []*lock
-	// deferredLocks lists the locks whose grants are deferred until the embargo ends.
+	// deferredLocks lists the locks whose waiters cannot be granted until the embargo ends. The
+	// embargo is the period after a restore during which the cluster grants no locks.
 	deferredLocks []*lock
 	effects       []locktable.Effect
 }
@@ -121,11 +123,11 @@ func (p queuePos) before(q queuePos) bool {
 // New returns an empty Model.
 func New() *Model {
 	return &Model{
-		version:  locktable.VersionFirst,
-		sessions: map[session.ID]*sessionState{},
-		locks:    map[string]*lock{},
-		holds:    map[uint64]*hold{},
-		endings:  map[string]locktable.HoldEnd{},
+		version:         locktable.VersionFirst,
+		sessions:        map[session.ID]*sessionState{},
+		locks:           map[string]*lock{},
+		holds:           map[uint64]*hold{},
+		deletedLockEnds: map[string]locktable.HoldEnd{},
 	}
 }
 
@@ -185,7 +187,7 @@ func (m *Model) execute(cmd locktable.Command) locktable.Reply {
 		for _, ref := range c.Lives {
 			if s := m.findSession(ref); s != nil && !c.Waiters {
 				m.endSession(s, locktable.Expired)
-			} else if s != nil && s.onlyWaits() {
+			} else if s != nil && s.hasOnlyWaiters() {
 				m.endSession(s, locktable.Closed)
 			}
 		}

@@ -69,8 +69,9 @@ func (m *Model) waiterStatus(w *waiter) locktable.Reply {
 	return r
 }
 
-// storeReply stores the reply to a request for deduplication and returns it. Ahead, Behind and Slot
-// are not stored, because they are derived from the current state when needed.
+// storeReply stores the reply to a request for deduplication and returns it. The queue lengths
+// (Ahead and Behind) and the slot number are not stored, because they are derived from the current
+// state when needed.
 func (m *Model) storeReply(s *sessionState, seq uint64, r locktable.Reply) locktable.Reply {
 	r.Index = m.index
 	stored := r
@@ -270,7 +271,7 @@ func (m *Model) release(cmd *locktable.Release) locktable.Reply {
 	return m.storeReply(s, cmd.Seq, locktable.Reply{Code: locktable.OK, Token: cmd.Token})
 }
 
-// releaseLevel undoes one reentrant acquire of h and releases the hold if that was the last one.
+// releaseLevel undoes one reentrant acquire of h, and releases the hold if no acquire remains.
 func (m *Model) releaseLevel(h *hold) {
 	if h.reentryDepth--; h.reentryDepth == 0 {
 		m.releaseHold(h)

@@ -34,7 +34,7 @@ func (m *Model) assignAccount(s *sessionState, account *locktable.Account) bool 
 	return false
 }
 
-func (s *sessionState) onlyWaits() bool {
+func (s *sessionState) hasOnlyWaiters() bool {
 	for _, w := range s.waiters {
 		if w.outcome.Code == 0 {
 			return len(s.holds) == 0
@@ -77,9 +77,9 @@ func (m *Model) endSession(s *sessionState, reason locktable.EndReason) {
 }
 
 // cleanUpSessions removes the holds and waiters of ended sessions, and then grants the freed locks
-// to their waiters. Sessions are processed in the order in which they ended. Those that ended
-// together are processed in the order in which they were opened. The records of a session are
-// removed in creation order.
+// to their waiters. Sessions are processed in the order in which they ended. Sessions that ended in
+// the same log entry are processed in the order in which they were opened. The holds and waiters of
+// a session are removed in creation order.
 func (m *Model) cleanUpSessions() {
 	slices.SortFunc(m.endedSessions, func(a, b *sessionState) int {
 		return cmp.Or(cmp.Compare(a.endIndex, b.endIndex), cmp.Compare(a.Life.Index, b.Life.Index))
@@ -131,15 +131,15 @@ func (m *Model) incarnate(c *locktable.Incarnate) locktable.Reply {
 	case m.incarnation:
 		return locktable.Reply{Code: locktable.OK, Token: m.lastToken}
 	}
-	first := m.lastToken == 0 && m.incarnation == [16]byte{}
+	isFirstIncarnation := m.lastToken == 0 && m.incarnation == [16]byte{}
 	seed := max(c.Seed, m.lastToken)
-	if !first && !c.Exact {
+	if !isFirstIncarnation && !c.Exact {
 		seed = max(seed, m.lastToken+1<<42)
 	}
 	if seed > locktable.MaxSeed {
 		return locktable.Reply{Code: locktable.Invalid}
 	}
-	if !first {
+	if !isFirstIncarnation {
 		embargo := c.Wait
 		if embargo < 0 {
 			embargo = locktable.MinEmbargo

@@ -62,11 +62,13 @@ func checkHistory(dir string, options func(processes []string) checker.Options) 
 	return checker.Check(h, appliedLogs, o)
 }
 
-// checkerOptions returns the requirements that a scenario with this plan must meet.
-func (p plan) checkerOptions(processes []string, hits map[faultKind]int64) checker.Options {
+// checkerOptions returns the requirements that a scenario with this plan must meet. affectedByKind
+// is the number of packets, processes or writes that each kind of fault affected.
+func (p plan) checkerOptions(processes []string, affectedByKind map[faultKind]int64) checker.Options {
 	driftExceeded, leaderSkewed := p.clockViolations()
-	// If the plan exceeds the drift limit, all processes count as skewed, because a leader with a
-	// fast clock expires every session early. Otherwise none of them does.
+	// If the plan exceeds the drift limit, the checker must treat the clocks of all processes as
+	// skewed, because a leader with a fast clock expires every session early. If the plan stays
+	// within the limit, no clock counts as skewed.
 	if !driftExceeded {
 		processes = nil
 	}
@@ -77,8 +79,8 @@ func (p plan) checkerOptions(processes []string, hits map[faultKind]int64) check
 	}
 	faults := map[string]int64{}
 	for k := range p.counts() {
-		if hits[k] > 0 { // runScenario checks for faults without hits
-			faults[string(k)] = hits[k]
+		if affectedByKind[k] > 0 { // runScenario checks for faults that had no effect
+			faults[string(k)] = affectedByKind[k]
 		}
 	}
 	return checker.Options{
@@ -94,8 +96,10 @@ func (p plan) checkerOptions(processes []string, hits map[faultKind]int64) check
 }
 
 // checkScenario runs the checker on the recorded files of a scenario.
-func checkScenario(dir string, p plan, hits map[faultKind]int64) (*checker.Result, error) {
-	return checkHistory(dir, func(processes []string) checker.Options { return p.checkerOptions(processes, hits) })
+func checkScenario(dir string, p plan, affectedByKind map[faultKind]int64) (*checker.Result, error) {
+	return checkHistory(dir, func(processes []string) checker.Options {
+		return p.checkerOptions(processes, affectedByKind)
+	})
 }
 
 // checkLogs searches the process logs for panics, fatal errors and data races.

@@ -8,9 +8,9 @@ import (
 	"github.com/lockd/lockd/internal/test/clockskew"
 )
 
-// inject starts a fault. The returned function heals the fault and returns its hit count: the
-// number of packets, processes or writes that it affected.
-func (tb *testbed) inject(f fault) (heal func() int64, err error) {
+// inject starts a fault. The returned function removes the fault and returns the number of packets,
+// processes or writes that it affected.
+func (tb *testbed) inject(f fault) (removeFault func() int64, err error) {
 	switch f.kind {
 	case packetLoss, packetDelay, packetDuplication, packetReordering, packetCorruption, bandwidthLimit:
 		return tb.degradeLinks(f)
@@ -75,7 +75,7 @@ func (tb *testbed) skewNode(f fault) (func() int64, error) {
 	return func() int64 {
 		// A restarted process has a correct clock. A paused process cannot respond, so its clock is
 		// reset later.
-		if !tb.claimed[node] && tb.isReady(node) && tb.cluster.PID(node) == pid {
+		if !tb.reserved[node] && tb.isReady(node) && tb.cluster.PID(node) == pid {
 			if err := clock.set(clockskew.Clock{}); err != nil {
 				tb.t.Errorf("reset clock of node %d: %v", node+1, err)
 			}

@@ -166,10 +166,10 @@ func (a *actor) holdBriefly(ctx context.Context, op checker.Operation, acquire a
 	defer cancel()
 	h, err := a.acquire(waitCtx, op, acquire, opts...)
 	if err != nil {
-		return // the error is in the history
+		return // the recorded history includes the error
 	}
 	a.holdFor(ctx, h, a.randomHoldTime())
-	_ = a.release(ctx, h) // the error is in the history
+	_ = a.release(ctx, h) // the recorded history includes the error
 }
 
 func (a *actor) query(ctx context.Context) {
@@ -205,7 +205,7 @@ func (a *actor) incrementCounter(ctx context.Context) {
 		return
 	}
 	a.increment(ctx, h, key)
-	_ = a.release(ctx, h) // the error is in the history
+	_ = a.release(ctx, h) // the recorded history includes the error
 }
 
 // longHoldKeys is the number of lock names that holdLong chooses from.
@@ -220,12 +220,12 @@ func (a *actor) holdLong(ctx context.Context) {
 	defer cancel()
 	h, err := a.acquire(waitCtx, checker.Operation{Keys: []string{key}, Mode: checker.Exclusive}, a.client.Lock)
 	if err != nil {
-		return // the error is in the history
+		return // the recorded history includes the error
 	}
 	a.increment(ctx, h, key)
 	a.holdFor(ctx, h, time.Duration(a.rng.Int64N(int64(maxHold))))
 	a.increment(ctx, h, key)
-	_ = a.release(ctx, h) // the error is in the history
+	_ = a.release(ctx, h) // the recorded history includes the error
 }
 
 // increment reads a register, sleeps, and writes the value plus one. It never retries a write whose

@@ -42,7 +42,7 @@ func (a *actor) useLease(ctx context.Context) {
 		a.holdFor(ctx, h, a.randomHoldTime())
 	}
 	if a.rng.IntN(8) > 0 {
-		_ = a.release(ctx, h) // the error is in the history
+		_ = a.release(ctx, h) // the recorded history includes the error
 		return
 	}
 	a.holdFor(ctx, h, 2*leaseTTL)
@@ -114,7 +114,7 @@ func (a *actor) runElection(ctx context.Context) {
 	if a.rng.IntN(2) == 0 {
 		a.proclaim(ctx, leader, h)
 	}
-	_ = a.release(ctx, h) // the error is in the history
+	_ = a.release(ctx, h) // the recorded history includes the error
 }
 
 func (a *actor) proclaim(ctx context.Context, l *client.Leadership, h *hold) {

@@ -20,7 +20,7 @@ type totals struct {
 	operations      int64
 	grants          int64
 	unknownOutcomes int64
-	hits            map[faultKind]int64
+	affectedByKind  map[faultKind]int64
 }
 
 // requireNemesis skips the test unless LOCKD_NEMESIS is set. It fails the test if the binary cannot
@@ -59,7 +59,7 @@ func settingsFromEnv(t *testing.T) (length time.Duration, seed uint64) {
 func TestNemesis(t *testing.T) {
 	requireNemesis(t)
 	length, firstSeed := settingsFromEnv(t)
-	total := totals{hits: map[faultKind]int64{}}
+	total := totals{affectedByKind: map[faultKind]int64{}}
 	start := time.Now()
 	for seed := firstSeed; !t.Failed() && (seed == firstSeed || time.Since(start)+scenarioLength <= length); seed++ {
 		p := newPlan(seed, min(length, scenarioLength))
@@ -68,15 +68,16 @@ func TestNemesis(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if total.scenarios >= 2*blockSize-1 || total.scenarios == blockSize && firstSeed%blockSize == 1 {
+	if total.scenarios >= 2*scenariosPerBlock-1 ||
+		total.scenarios == scenariosPerBlock && firstSeed%scenariosPerBlock == 1 {
 		for _, k := range allKinds() {
-			if total.hits[k.kind] == 0 {
+			if total.affectedByKind[k.kind] == 0 {
 				t.Errorf("fault kind %q had no effect in any scenario", k.kind)
 			}
 		}
 	}
-	t.Logf("%d scenarios, %d operations (%d with unknown outcome), %d grants; fault hits: %v",
-		total.scenarios, total.operations, total.unknownOutcomes, total.grants, total.hits)
+	t.Logf("%d scenarios, %d operations (%d with unknown outcome), %d grants; affected by faults: %v",
+		total.scenarios, total.operations, total.unknownOutcomes, total.grants, total.affectedByKind)
 }
 
 // artifactDir returns a temporary directory that is kept if the test fails.
@@ -120,9 +121,9 @@ func runScenario(t *testing.T, p plan, total *totals) {
 	if err := errors.Join(recoveryErr, tb.checkLogs()); err != nil {
 		t.Error(err)
 	}
-	// One fault can mask another. For example, an isolated node writes nothing to its hung disk.
-	// TestNemesis therefore requires each fault kind to have an effect only once in blockSize
-	// scenarios.
+	// One fault can mask another. For example, an isolated node writes nothing to its hung disk. A
+	// scenario may therefore contain some faults without effect. TestNemesis checks separately that
+	// each fault kind has an effect at least once in scenariosPerBlock scenarios.
 	for _, f := range run.ineffectiveFaults {
 		t.Logf("fault had no effect: %s", f)
 	}
@@ -132,7 +133,7 @@ func runScenario(t *testing.T, p plan, total *totals) {
 	if recoveryErr != nil {
 		return // the histories are incomplete
 	}
-	result, err := checkScenario(dir, p, run.hits)
+	result, err := checkScenario(dir, p, run.affectedByKind)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -151,11 +152,11 @@ func TestNemesisRecheck(t *testing.T) {
 	}
 	length, seed := settingsFromEnv(t)
 	p := newPlan(seed, min(length, scenarioLength))
-	hits := map[faultKind]int64{}
+	affectedByKind := map[faultKind]int64{}
 	for k := range p.counts() {
-		hits[k] = 1 // the real hit counts are not recorded
+		affectedByKind[k] = 1 // the real counts are not recorded
 	}
-	result, err := checkScenario(dir, p, hits)
+	result, err := checkScenario(dir, p, affectedByKind)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -175,12 +176,12 @@ func (tb *testbed) report(result *checker.Result, run *planRunner, total *totals
 	total.operations += result.Operations
 	total.grants += result.Grants
 	total.unknownOutcomes += result.UnknownOutcomes
-	for k, n := range run.hits {
-		total.hits[k] += n
+	for k, n := range run.affectedByKind {
+		total.affectedByKind[k] += n
 	}
 	tb.t.Logf("%v: %d operations, %d unknown (%d applied), %d grants, %d writes, %d stale requests rejected; "+
-		"%d entries, %d responses compared, %d expiries, %d locks searched, %d searches too long; fault hits: %v",
+		"%d entries, %d responses compared, %d expiries, %d locks searched, %d locks skipped; affected by faults: %v",
 		time.Since(tb.startTime).Round(time.Second), result.Operations, result.UnknownOutcomes,
 		result.UnackedApplied, result.Grants, writes, stale, result.Entries, result.Responses, result.Expiries,
-		result.SearchedLocks, result.SkippedLocks, run.hits)
+		result.SearchedLocks, result.SkippedLocks, run.affectedByKind)
 }

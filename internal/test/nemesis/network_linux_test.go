@@ -28,14 +28,14 @@ func newNetwork(lab *netlab.Lab, hosts int) *network {
 	return &network{lab: lab, hosts: hosts, linkConfigs: map[link]netlab.Link{}}
 }
 
-// addFault applies change to the links. The returned function heals the fault and returns the
+// addFault applies change to the links. The returned function removes the fault and returns the
 // number of packets that the fault affected. The count function extracts that number from a link's
 // statistics.
 func (n *network) addFault(
 	links []link,
 	count func(netlab.Stats) int64,
 	change func(*netlab.Link),
-) (heal func() int64) {
+) (removeFault func() int64) {
 	nf := &networkFault{links, change}
 	total := func() (packets int64) {
 		for _, l := range links {
@@ -159,8 +159,8 @@ func (tb *testbed) resetConnections(f fault) (func() int64, error) {
 		for _, other := range without(hosts, target) {
 			tb.lab.Reset(target, other)
 		}
-		if hits := tb.lab.Stats().Resets - before; hits > 0 {
-			return func() int64 { return hits }, nil
+		if resets := tb.lab.Stats().Resets - before; resets > 0 {
+			return func() int64 { return resets }, nil
 		}
 	}
 	return nil, errNoTarget
@@ -205,11 +205,11 @@ func (tb *testbed) isolateAndKill(f fault) (func() int64, error) {
 	if err != nil {
 		return nil, err
 	}
-	heal := tb.cutLinks(linksBetween([]int{target}, without(tb.faultableHosts(), target)))
+	restoreLinks := tb.cutLinks(linksBetween([]int{target}, without(tb.faultableHosts(), target)))
 	restart := tb.kill(target)
 	return func() int64 {
-		hits := heal()
+		droppedPackets := restoreLinks()
 		restart()
-		return hits
+		return droppedPackets
 	}, nil
 }

@@ -29,10 +29,10 @@ func (tb *testbed) shuffledNodes(f fault) []int {
 	return rand.New(rand.NewPCG(f.seed, 0)).Perm(clusterSize)
 }
 
-// pickNode returns a random node that is ready and not claimed by another fault.
+// pickNode returns a random node that is ready and not reserved by another fault.
 func (tb *testbed) pickNode(f fault) (int, error) {
 	for _, i := range tb.shuffledNodes(f) {
-		if !tb.claimed[i] && tb.isReady(i) {
+		if !tb.reserved[i] && tb.isReady(i) {
 			return i, nil
 		}
 	}
@@ -52,7 +52,8 @@ func (tb *testbed) isReady(i int) bool {
 	}
 }
 
-// findLeader returns the leader with the highest term, unless a fault has claimed it.
+// findLeader returns the leader with the highest term. It returns errNoTarget if there is no leader
+// or if another fault has reserved the leader.
 func (tb *testbed) findLeader() (int, error) {
 	best, term := -1, uint64(0)
 	for i, s := range tb.statuses() {
@@ -60,18 +61,18 @@ func (tb *testbed) findLeader() (int, error) {
 			best, term = i, s.Term
 		}
 	}
-	if best < 0 || tb.claimed[best] {
+	if best < 0 || tb.reserved[best] {
 		return 0, errNoTarget
 	}
 	return best, nil
 }
 
-// statuses queries the status of every node. The status is zero for a node that is claimed, not
-// ready or unresponsive.
+// statuses queries the status of every node. The status is zero for a node that is reserved by a
+// fault, not ready or unresponsive.
 func (tb *testbed) statuses() [clusterSize]lockd.NodeStatus {
 	var statuses [clusterSize]lockd.NodeStatus
 	for i := range statuses {
-		if tb.claimed[i] || !tb.isReady(i) {
+		if tb.reserved[i] || !tb.isReady(i) {
 			continue
 		}
 		if err := tb.fetchStatus(i, &statuses[i]); err != nil {
@@ -99,33 +100,34 @@ func (tb *testbed) fetchStatus(i int, s *lockd.NodeStatus) error {
 	return json.Unmarshal(body, s)
 }
 
-// claim reserves nodes for one fault, so that no other fault targets them until unclaim is called.
-func (tb *testbed) claim(nodes ...int) {
+// reserve reserves nodes for one fault, so that no other fault targets them until unreserve is
+// called.
+func (tb *testbed) reserve(nodes ...int) {
 	for _, i := range nodes {
-		tb.claimed[i] = true
+		tb.reserved[i] = true
 	}
 }
 
-func (tb *testbed) unclaim(nodes ...int) {
+func (tb *testbed) unreserve(nodes ...int) {
 	for _, i := range nodes {
-		tb.claimed[i] = false
+		tb.reserved[i] = false
 	}
 }
 
 // kill kills nodes simultaneously. The returned function restarts them.
 func (tb *testbed) kill(targets ...int) (restart func() int64) {
-	tb.claim(targets...)
+	tb.reserve(targets...)
 	tb.cluster.Kill(targets...)
 	return func() int64 {
 		for _, i := range targets {
 			tb.cluster.Run(i)
 		}
-		tb.unclaim(targets...)
+		tb.unreserve(targets...)
 		return int64(len(targets))
 	}
 }
 
-// pickTarget returns the leader if the fault is aimed at it, and a random node otherwise.
+// pickTarget returns the leader if the fault applies to the leader, and a random node otherwise.
 func (tb *testbed) pickTarget(f fault) (int, error) {
 	if f.kind == killLeader || f.kind == pauseLeader || (f.kind == hungDisk || f.kind == slowDisk) && f.seed%2 == 0 {
 		return tb.findLeader()
@@ -144,7 +146,7 @@ func (tb *testbed) crashNodes(f fault) (func() int64, error) {
 		return tb.kill(node), nil
 	}
 	targets := slices.DeleteFunc(tb.shuffledNodes(f),
-		func(i int) bool { return tb.claimed[i] || !tb.cluster.Running(i) })
+		func(i int) bool { return tb.reserved[i] || !tb.cluster.Running(i) })
 	if len(targets) < min(want, clusterSize-1) { // one node may already be down
 		return nil, errNoTarget
 	}
@@ -157,18 +159,18 @@ func (tb *testbed) suspendNode(f fault) (func() int64, error) {
 	if err != nil {
 		return nil, err
 	}
-	tb.claim(node)
+	tb.reserve(node)
 	tb.cluster.Signal(node, syscall.SIGSTOP)
 	return func() int64 {
 		stopped := tb.cluster.Running(node) && strings.Contains(threadStates(tb.cluster.PID(node)), "T")
 		tb.cluster.Signal(node, syscall.SIGCONT)
-		tb.unclaim(node)
-		return hitCount(stopped)
+		tb.unreserve(node)
+		return boolToCount(stopped)
 	}, nil
 }
 
-func hitCount(hit bool) int64 {
-	if hit {
+func boolToCount(affected bool) int64 {
+	if affected {
 		return 1
 	}
 	return 0
@@ -200,7 +202,7 @@ func (tb *testbed) cutPower(f fault) (func() int64, error) {
 	var targets []int
 	if f.kind == powerCutAll {
 		targets = slices.DeleteFunc(tb.shuffledNodes(f),
-			func(i int) bool { return tb.claimed[i] || !tb.cluster.Running(i) })
+			func(i int) bool { return tb.reserved[i] || !tb.cluster.Running(i) })
 		if len(targets) < clusterSize-1 {
 			return nil, errNoTarget
 		}
@@ -236,18 +238,18 @@ func (tb *testbed) hangDisk(f fault) (func() int64, error) {
 	if err != nil {
 		return nil, err
 	}
-	tb.claim(node)
+	tb.reserve(node)
 	tb.disks[node].Freeze(tb.t)
 	return func() int64 {
 		blocked := tb.waitBlockedOnDisk(node)
 		tb.disks[node].Thaw(tb.t)
-		tb.unclaim(node)
-		return hitCount(blocked)
+		tb.unreserve(node)
+		return boolToCount(blocked)
 	}, nil
 }
 
-// maxExtraHang is how much longer a disk stays hung if its node has not written yet, for example
-// because it is isolated.
+// maxExtraHang is the maximum time by which a hung-disk fault is extended if the node has not tried
+// to write yet, for example because the node is isolated.
 const maxExtraHang = 10 * time.Second
 
 // waitBlockedOnDisk waits until a node is blocked on its disk, and reports whether that happened.
@@ -271,7 +273,7 @@ func (tb *testbed) fillDisk(f fault) (func() int64, error) {
 	if err != nil {
 		return nil, err
 	}
-	tb.claim(node)
+	tb.reserve(node)
 	filler, err := os.Create(filepath.Join(tb.disks[node].Dir, "filler"))
 	if err != nil {
 		return nil, err
@@ -280,7 +282,7 @@ func (tb *testbed) fillDisk(f fault) (func() int64, error) {
 	if f.severity < 0.5 {
 		leaveFree = 16 << 20 // below the node's minimum free space
 	}
-	full, err := growFile(filler, leaveFree)
+	allocated, err := growFile(filler, leaveFree)
 	if err != nil {
 		return nil, err
 	}
@@ -289,14 +291,14 @@ func (tb *testbed) fillDisk(f fault) (func() int64, error) {
 		if err := errors.Join(os.Remove(filler.Name()), unix.Syncfs(int(filler.Fd())), filler.Close()); err != nil {
 			tb.t.Errorf("free disk space: %v", err)
 		}
-		tb.unclaim(node)
-		return hitCount(full)
+		tb.unreserve(node)
+		return boolToCount(allocated)
 	}, nil
 }
 
 // growFile extends a file until only leaveFree bytes of the file system are free. It reports
 // whether it allocated anything.
-func growFile(f *os.File, leaveFree int64) (full bool, err error) {
+func growFile(f *os.File, leaveFree int64) (allocated bool, err error) {
 	size := int64(0)
 	for step := int64(64 << 20); step >= 4096; {
 		var s unix.Statfs_t
@@ -325,17 +327,17 @@ func (tb *testbed) slowDownDisk(f fault) (func() int64, error) {
 	if err != nil {
 		return nil, err
 	}
-	tb.claim(node)
+	tb.reserve(node)
 	throttle, err := tb.throttleDisk(tb.disks[node].Dir, tb.cluster.PID(node), 10+int(f.severity*40))
 	if err != nil {
 		return nil, err
 	}
 	return func() int64 {
-		hits, err := throttle.remove()
+		throttledWrites, err := throttle.remove()
 		if err != nil {
 			tb.t.Errorf("remove disk throttle: %v", err)
 		}
-		tb.unclaim(node)
-		return hits
+		tb.unreserve(node)
+		return throttledWrites
 	}, nil
 }

@@ -19,7 +19,8 @@ const (
 	// minPartitionTime is the default and minimum duration of each partition.
 	minPartitionTime = 6 * time.Second
 	// longPartitionTime is the shortest partition for which the isolated clients use the regular
-	// sessionTTL. In shorter partitions they use a shorter TTL.
+	// sessionTTL. In shorter partitions they use a shorter TTL, so that their sessions still
+	// expire.
 	longPartitionTime = 20 * time.Second
 	// majorityTTL is the session TTL of clients that are never isolated. It allows for an election
 	// and a reconnect.
@@ -32,7 +33,7 @@ const (
 // worker.
 type partitionCase struct {
 	name                    string
-	nodes                   int
+	nodeCount               int
 	includesLeader          bool // the minority includes the leader
 	cutOutbound, cutInbound bool // directions that are cut, as seen from the minority
 }
@@ -40,11 +41,14 @@ type partitionCase struct {
 // partitionCases returns the cases of TestHostPartition.
 func partitionCases() []partitionCase {
 	return []partitionCase{
-		{name: "two nodes including the leader", nodes: 2, includesLeader: true, cutOutbound: true, cutInbound: true},
-		{name: "two followers", nodes: 2, cutOutbound: true, cutInbound: true},
-		{name: "leader with outbound links cut", nodes: 1, includesLeader: true, cutOutbound: true},
-		{name: "leader with inbound links cut", nodes: 1, includesLeader: true, cutInbound: true},
-		{name: "two followers with inbound links cut", nodes: 2, cutInbound: true},
+		{
+			name: "two nodes including the leader", nodeCount: 2, includesLeader: true,
+			cutOutbound: true, cutInbound: true,
+		},
+		{name: "two followers", nodeCount: 2, cutOutbound: true, cutInbound: true},
+		{name: "leader with outbound links cut", nodeCount: 1, includesLeader: true, cutOutbound: true},
+		{name: "leader with inbound links cut", nodeCount: 1, includesLeader: true, cutInbound: true},
+		{name: "two followers with inbound links cut", nodeCount: 2, cutInbound: true},
 	}
 }
 
@@ -54,7 +58,7 @@ type partitionTest struct {
 	reader              *client.Client // runs on controlHost
 	duration            time.Duration  // length of each partition
 	completedPartitions []checker.Partition
-	hits                map[string]int64 // dropped packets by case name
+	droppedPackets      map[string]int64 // by case name
 }
 
 // TestHostPartition isolates several different minorities in turn, in one or both directions.
@@ -72,7 +76,7 @@ func TestHostPartition(t *testing.T) {
 		}
 	}
 	dir := artifactDir(t)
-	p := &partitionTest{duration: duration, hits: map[string]int64{}}
+	p := &partitionTest{duration: duration, droppedPackets: map[string]int64{}}
 	t.Cleanup(func() { // runs after the testbed's cleanups
 		if p.testbed == nil {
 			return
@@ -136,7 +140,7 @@ func (p *partitionTest) minority(tc partitionCase) ([]int, error) {
 		nodes = append(nodes, leader)
 	}
 	for i := range clusterSize {
-		if len(nodes) < tc.nodes && i != leader {
+		if len(nodes) < tc.nodeCount && i != leader {
 			nodes = append(nodes, i)
 		}
 	}
@@ -165,18 +169,18 @@ func (p *partitionTest) runCase(tc partitionCase) error {
 	for _, i := range nodes {
 		part.Nodes = append(part.Nodes, fmt.Sprintf("n%d", i+1))
 	}
-	heal := p.cutLinks(links)
+	restoreLinks := p.cutLinks(links)
 	part.Start = checker.Now()
 	p.logEvent("isolate %v: %s", part.Nodes, tc.name)
 	sleep(p.t.Context(), p.duration)
 	part.End = checker.Now()
-	p.hits[tc.name] = heal()
-	p.logEvent("healed after dropping %d packets", p.hits[tc.name])
+	p.droppedPackets[tc.name] = restoreLinks()
+	p.logEvent("healed after dropping %d packets", p.droppedPackets[tc.name])
 	p.completedPartitions = append(p.completedPartitions, part)
 	start := time.Now()
 	err = p.waitConverged()
 	p.t.Logf("%s: isolated %v, dropped %d packets, converged after %v",
-		tc.name, part.Nodes, p.hits[tc.name], time.Since(start).Round(time.Millisecond))
+		tc.name, part.Nodes, p.droppedPackets[tc.name], time.Since(start).Round(time.Millisecond))
 	return err
 }
 
@@ -223,7 +227,7 @@ func (p *partitionTest) checkResults() {
 				HandOvers:     rounds / 2,
 				Kinds:         map[checker.Kind]int64{checker.Acquire: 20 * rounds, checker.Release: 12 * rounds},
 			},
-			Faults: p.hits, Partitions: p.completedPartitions, RecoveryTimeout: finalLockTimeout,
+			Faults: p.droppedPackets, Partitions: p.completedPartitions, RecoveryTimeout: finalLockTimeout,
 		}
 	})
 	if err != nil {

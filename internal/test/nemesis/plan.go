@@ -12,9 +12,9 @@ import (
 // scenarioLength is the default duration of a scenario's fault phase.
 const scenarioLength = 45 * time.Second
 
-// blockSize is the number of consecutive scenarios that together include every fault kind. The
-// first block starts at seed 1.
-const blockSize = 3
+// scenariosPerBlock is the number of consecutive scenarios that together include every fault kind.
+// The first such block of scenarios starts at seed 1.
+const scenariosPerBlock = 3
 
 // fault is one entry of a plan. Its target is chosen at injection time, because it depends on which
 // nodes are running and which one is the leader.
@@ -76,14 +76,14 @@ func (c category) schedule(seed uint64, length time.Duration, rng *rand.Rand) []
 }
 
 // assignedKinds returns the fault kinds of category c that the scenario with this seed must
-// include. The kinds are shuffled and distributed among each group of blockSize consecutive
+// include. The kinds are shuffled and distributed among each group of scenariosPerBlock consecutive
 // scenarios.
 func (c category) assignedKinds(seed uint64) []kindInfo {
 	kinds := c.kinds()
-	rng := rand.New(rand.NewPCG((seed+blockSize-1)/blockSize, uint64(c)+2))
+	rng := rand.New(rand.NewPCG((seed+scenariosPerBlock-1)/scenariosPerBlock, uint64(c)+2))
 	rng.Shuffle(len(kinds), func(i, j int) { kinds[i], kinds[j] = kinds[j], kinds[i] })
 	var assigned []kindInfo
-	for i := int((seed + blockSize - 1) % blockSize); i < len(kinds); i += blockSize {
+	for i := int((seed + scenariosPerBlock - 1) % scenariosPerBlock); i < len(kinds); i += scenariosPerBlock {
 		assigned = append(assigned, kinds[i])
 	}
 	return assigned

@@ -21,17 +21,17 @@ func TestPlanIsDeterministic(t *testing.T) {
 	}
 }
 
-func TestBlockCoversAllKinds(t *testing.T) {
-	for first := uint64(1); first < 300; first += blockSize {
+func TestConsecutivePlansCoverAllFaultKinds(t *testing.T) {
+	for first := uint64(1); first < 300; first += scenariosPerBlock {
 		counts := map[faultKind]int{}
-		for seed := first; seed < first+blockSize; seed++ {
+		for seed := first; seed < first+scenariosPerBlock; seed++ {
 			for k, n := range newPlan(seed, scenarioLength).counts() {
 				counts[k] += n
 			}
 		}
 		for _, k := range allKinds() {
 			if counts[k.kind] == 0 {
-				t.Errorf("seeds %d to %d contain no %q fault", first, first+blockSize-1, k.kind)
+				t.Errorf("seeds %d to %d contain no %q fault", first, first+scenariosPerBlock-1, k.kind)
 			}
 		}
 	}
@@ -63,7 +63,7 @@ func TestPlanOverlapsOnlyAcrossCategories(t *testing.T) {
 }
 
 // TestPlanClockViolations checks that clockViolations matches the plan's faults, and that enough
-// scenarios keep the clock assumptions.
+// scenarios stay within the clock limits that lockd's guarantees assume.
 func TestPlanClockViolations(t *testing.T) {
 	withinDrift, leaderUnskewed := 0, 0
 	for seed := uint64(1); seed <= 300; seed++ {
@@ -83,7 +83,7 @@ func TestPlanClockViolations(t *testing.T) {
 		}
 	}
 	if withinDrift != 200 || leaderUnskewed < 100 {
-		t.Errorf("of 300 plans, %d keep the drift bound and %d keep the leader's clock; want 200 and at least 100",
+		t.Errorf("of 300 plans, %d are within the drift limit, %d do not skew the leader; want 200 and at least 100",
 			withinDrift, leaderUnskewed)
 	}
 }

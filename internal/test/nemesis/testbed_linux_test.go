@@ -44,7 +44,7 @@ type testbed struct {
 	disks       []*testdisk.Disk
 	cluster     *testcluster.Processes
 	clocks      [clusterSize]clockControl
-	claimed     [clusterSize]bool // nodes that an active fault has claimed
+	reserved    [clusterSize]bool // nodes that an active fault has reserved
 	skewedNodes []skewedNode
 	registers   *registerServer
 	workers     []*workerProcess

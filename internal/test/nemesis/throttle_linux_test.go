@@ -43,17 +43,16 @@ func (t *diskThrottle) write(group, file, text string) error {
 	return os.WriteFile(filepath.Join(group, file), []byte(text), 0o600)
 }
 
-// remove lifts the limit, deletes the cgroup and returns the number of writes that were subject to
-// it.
+// remove lifts the limit, deletes the cgroup and returns the number of writes that were throttled.
 func (t *diskThrottle) remove() (int64, error) {
 	text, err := os.ReadFile(filepath.Join(t.group, "blkio.throttle.io_serviced"))
 	if errors.Is(err, os.ErrNotExist) {
 		return 0, nil // already removed
 	}
-	hits := int64(0)
+	writes := int64(0)
 	for line := range strings.Lines(string(text)) {
 		if fields := strings.Fields(line); len(fields) == 3 && fields[0] == t.device && fields[1] == "Write" {
-			hits, err = strconv.ParseInt(fields[2], 10, 64)
+			writes, err = strconv.ParseInt(fields[2], 10, 64)
 		}
 	}
 	processes, opErr := os.ReadFile(filepath.Join(t.group, "cgroup.procs"))
@@ -63,5 +62,5 @@ func (t *diskThrottle) remove() (int64, error) {
 			err = errors.Join(err, opErr)
 		}
 	}
-	return hits, errors.Join(err, os.Remove(t.group))
+	return writes, errors.Join(err, os.Remove(t.group))
 }

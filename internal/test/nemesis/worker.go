@@ -85,7 +85,8 @@ func runWorker(ctx context.Context, text string, in io.Reader, out io.Writer) er
 	return err
 }
 
-// watchStdin starts draining when it reads a line, and exits the process at EOF.
+// watchStdin makes the clients finish their work when it reads a line, and exits the process at
+// EOF.
 func (w *worker) watchStdin(in io.Reader) {
 	lines := bufio.NewScanner(in)
 	for lines.Scan() {
@@ -108,8 +109,8 @@ func (w *worker) run(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// runClient runs jobs until the worker drains. It then acquires one more lock and closes its
-// session.
+// runClient runs jobs until the test asks the worker to finish. It then acquires one more lock and
+// closes its session.
 func (w *worker) runClient(ctx context.Context, i int) (err error) {
 	c, err := client.New(client.Config{
 		Endpoints: w.config.Endpoints, TTL: w.config.TTL, Identity: fmt.Sprintf("%s/%d", w.config.Name, i),

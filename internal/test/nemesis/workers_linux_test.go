@@ -151,7 +151,7 @@ func (tb *testbed) pauseWorker(f fault) (func() int64, error) {
 	return func() int64 {
 		stopped := w.running() && strings.Contains(threadStates(w.cmd.Process.Pid), "T")
 		w.signal(syscall.SIGCONT)
-		return hitCount(stopped)
+		return boolToCount(stopped)
 	}, nil
 }
 

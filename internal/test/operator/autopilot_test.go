@@ -27,8 +27,8 @@ func (h *harness) checkAutopilot(before, after clusterView) {
 	if len(before.nodes) == 0 {
 		return
 	}
-	// If the quorum grows while a voter is dead, the cluster cannot make progress without the new
-	// voter.
+	// The quorum must not grow while a voter is dead, because the cluster could then make no
+	// progress without the new voter.
 	isDead := func(n lockd.NodeState) bool { return time.Since(h.lastHealthy[n.ID]) > detectionTime }
 	if after.quorum() > before.quorum() && slices.ContainsFunc(votersOf(after.nodes), isDead) {
 		h.fail("fault tolerance lowered", "the quorum grew while a voter is dead: %s", change)

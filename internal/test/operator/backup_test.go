@@ -65,7 +65,7 @@ func (h *harness) backUp(m *machine) {
 	}
 }
 
-// restore restores any earlier backup, on the same machines or on new ones.
+// restore restores a random earlier backup, on the same machines or on new ones.
 func (h *harness) restore() bool {
 	if len(h.backups) == 0 {
 		h.settle()
@@ -183,7 +183,8 @@ func (h *harness) configureAll() {
 // contain every lease in h.ackedLeases.
 func (h *harness) startGeneration(first *machine) {
 	if machines := h.inService(); len(machines) == 3 && h.oneIn(2) {
-		h.startAll(machines) // Two empty nodes cannot form a cluster, so any order is safe.
+		// The two empty nodes cannot form a cluster on their own, so any start order is safe.
+		h.startAll(machines)
 	} else {
 		h.startAll([]*machine{first})
 		h.startAll(filter(machines, func(m *machine) bool { return m != first }))

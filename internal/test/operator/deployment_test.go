@@ -28,7 +28,7 @@ type deployment struct {
 	initialCluster  []lockd.Member
 	bootstrapExpect int    // --bootstrap-expect
 	declaredSize    int    // --declared-size
-	gossipKey       string // The gossip key.
+	gossipKey       string // Empty until a key is enabled.
 	tls             tlsStage
 	profile         membership.Profile
 	latency         time.Duration // Between machines, in one direction.
@@ -143,9 +143,11 @@ func (h *harness) provision(machines ...*machine) {
 }
 
 // inventoryChanged is called after machines are added or removed. It sometimes updates the
-// addresses in all config files, which takes effect at the next start. An outdated file is harmless
-// as long as the cluster keeps contacting a wiped node. With --declared-size, autopilot removes
-// dead nodes and the cluster stops contacting them, so the files are always updated.
+// addresses in all config files, which takes effect at the next start.
+//
+// A wiped node with an outdated config file can still rejoin, as long as the other members keep
+// contacting it. With --declared-size they stop doing so, because autopilot removes dead nodes. In
+// that case the files are always updated.
 func (h *harness) inventoryChanged() {
 	if h.declaredSize == 0 && h.oneIn(2) {
 		return

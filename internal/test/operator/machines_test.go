@@ -20,8 +20,9 @@ const (
 // machine is a host with a config file and a data directory.
 type machine struct {
 	host string
-	// position identifies the machine's place in the cluster. A replacement inherits the position
-	// of its predecessor. See harness.maxFailedPositions.
+	// position identifies a machine together with its replacements: a new machine inherits the
+	// position of the machine that it replaces. Failures are counted per position; see
+	// harness.maxFailedPositions.
 	position int
 	flags    flags
 	disk     *disk
@@ -60,7 +61,8 @@ type disk struct {
 	// ackedCount is the number of leases in harness.ackedLeases that the disk is known to contain.
 	ackedCount int
 
-	// The machine and the flags with which an old disk last ran.
+	// machine and flags record where and how the disk was last used. They are set when wipe
+	// replaces the disk.
 	machine *machine
 	flags   flags
 }
@@ -72,8 +74,8 @@ func (h *harness) newName() string {
 
 func (h *harness) newPath(prefix string) string { return filepath.Join(h.root, prefix+"-"+h.newName()) }
 
-func (h *harness) newDisk(onFiles bool) *disk {
-	if onFiles {
+func (h *harness) newDisk(useRealDir bool) *disk {
+	if useRealDir {
 		return &disk{dir: h.newPath("data"), generation: h.generation}
 	}
 	return &disk{memory: &lockd.MemoryDisk{}, generation: h.generation}
@@ -222,8 +224,9 @@ func (h *harness) mayFail(m *machine) bool {
 	return h.failedPositions[m.position] || len(h.failedPositions) < h.maxFailedPositions
 }
 
-// pickVictim selects a machine that may fail and records its failure. It prefers a node whose flags
-// refer to no other node, because few deployments have such a node.
+// pickVictim selects a machine that may fail, and records its position as failed. It prefers a node
+// whose flags refer to no other node, because such nodes are rare and would otherwise seldom be
+// tested.
 func (h *harness) pickVictim() *machine {
 	if !slices.ContainsFunc(h.inService(), h.mayFail) {
 		h.settle()

@@ -65,8 +65,9 @@ func (h *harness) loseDisk() bool {
 	m := h.pickVictim()
 	h.trace("%s loses its disk", m)
 	if m.flags.isStandalone() {
-		// A wiped standalone node looks like a new single-node cluster, unless the other members
-		// connect to it.
+		// A wiped node whose flags refer to no other node creates a new single-node cluster, unless
+		// the other members connect to it. Make sure that they can, or else add --join to its
+		// flags.
 		h.setIsolated(m, false)
 		if h.observe(); h.declaredSize > 0 && (m.node == nil || m.status.Leader == "") || !h.isMember(m) {
 			h.configure(m, false)
@@ -91,9 +92,9 @@ func (h *harness) startOldDisk() bool {
 	if m.decommissioned {
 		m.disk, m.flags = old, old.flags
 		h.start(m)
-		// The machine is still being replaced, so two machines now run in one position.
+		// The old node is still a member, so it now runs at the same time as its replacement.
 		if h.isMember(m) {
-			h.returnedID = old.id
+			h.restartedOldMemberID = old.id
 			h.pause()
 			h.check()
 			h.settle()
@@ -114,9 +115,10 @@ func (h *harness) startOldDisk() bool {
 	return true
 }
 
-// mayStartOldDisk reports whether an old disk can start now. It prevents a majority of a cluster
-// from before a restore or recovery from running, because that old cluster would serve requests
-// again. The manual forbids this situation, and lockd cannot prevent it.
+// mayStartOldDisk reports whether a node may be started with an old disk now. If the disk predates
+// a restore or recovery, its node must not complete a majority of the old cluster, because that
+// cluster would serve requests again. The manual forbids this situation, and lockd cannot prevent
+// it.
 func (h *harness) mayStartOldDisk(d *disk) bool {
 	if m := d.machine; m.decommissioned && m.node != nil || !m.decommissioned && !h.mayFail(m) {
 		return false
@@ -174,7 +176,8 @@ func (h *harness) removeNode() bool {
 	return true
 }
 
-// removeMachine removes a member. The operator sometimes forgets to stop it.
+// removeMachine removes a member. In half of the cases the node keeps running, as if the operator
+// had forgotten to stop it.
 func (h *harness) removeMachine(m *machine) {
 	h.trace("remove %s", m)
 	h.settled = false
@@ -254,8 +257,9 @@ func (h *harness) enableGossipKey() bool {
 	return true
 }
 
-// rollingRestart runs the manual's restart loop on a settled cluster and changes each node's flags.
-// The operator sometimes pauses for longer than --replace-after.
+// rollingRestart restarts the nodes of a healthy cluster one at a time, as the manual describes,
+// and calls change to update each node's flags. It sometimes pauses between nodes for longer than
+// --replace-after.
 func (h *harness) rollingRestart(purpose string, change func(*machine)) {
 	h.trace("rolling restart: %s", purpose)
 	for _, m := range h.shuffled(h.inService()) {

@@ -96,8 +96,8 @@ func runSeed(t *testing.T, seed uint64, completed *sync.Map) {
 	})
 }
 
-// harness is the state of one seed. Only the test's goroutine uses it, except for report and
-// clients.
+// harness is the state of one run. Only the test's goroutine uses it, except for the fields report
+// and clients.
 type harness struct {
 	*report
 	deployment
@@ -113,15 +113,18 @@ type harness struct {
 	backups     []backup
 	ackedLeases []string // The leases that the cluster must contain.
 
-	generation  int                  // The number of restores and recoveries so far.
-	view        clusterView          // The latest configuration that a leader reported.
-	removedIDs  map[string]bool      // The IDs of the nodes that the operator removed.
-	returnedID  string               // The last member that restarted during its replacement.
-	lastHealthy map[string]time.Time // The last time each node ID was running and connected.
+	generation int             // The number of restores and recoveries so far.
+	view       clusterView     // The latest configuration that a leader reported.
+	removedIDs map[string]bool // The IDs of the nodes that the operator removed.
+	// restartedOldMemberID is the ID of the last member that was restarted while it was being
+	// replaced.
+	restartedOldMemberID string
+	lastHealthy          map[string]time.Time // The last time each node ID was running and connected.
 
-	// maxFailedPositions is the maximum number of machine positions that may fail between two calls
-	// of settle. It is always a minority, so the cluster must serve requests no matter how or how
-	// often those positions fail.
+	// maxFailedPositions is the maximum number of machines that may fail between two calls of
+	// settle. A machine and its replacements share a position and count as one. The limit is always
+	// a minority of the voters, so the cluster must keep serving requests however often those
+	// machines fail.
 	maxFailedPositions int
 	failedPositions    map[int]bool
 	// settled is true if no machine has changed since the last call of settle.
@@ -160,8 +163,8 @@ func procedures() []procedure {
 	}
 }
 
-// runSteps runs random procedures. Each seed has its own weights, so some seeds repeat a few
-// procedures many times.
+// runSteps runs random procedures. The weights of the procedures depend on the seed, so some runs
+// repeat a few procedures many times.
 func (h *harness) runSteps(seed uint64, completed *sync.Map) {
 	var choices []procedure
 	for _, p := range procedures() {
@@ -216,7 +219,7 @@ func (h *harness) randomDuration(d time.Duration) time.Duration {
 
 func oneOf[T any](r *rand.Rand, choices ...T) T { return choices[r.IntN(len(choices))] }
 
-// report collects the steps and the failures of one seed. It is safe for concurrent use.
+// report collects the steps and the failures of one run. It is safe for concurrent use.
 type report struct {
 	t       *testing.T
 	start   time.Time
@@ -239,7 +242,7 @@ func (r *report) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// fail reports the first failure of each kind. The seed continues.
+// fail reports the first failure of each kind. The run continues.
 func (r *report) fail(kind, format string, args ...any) {
 	r.mu.Lock()
 	repeated := r.failureKinds[kind]
@@ -260,8 +263,8 @@ func (r *report) print() {
 	}
 }
 
-// abort reports a failure after which the seed cannot continue. It probes the endpoints first,
-// because a second cluster is a likely cause.
+// abort reports a failure and ends the run. It probes the endpoints first, because a likely cause
+// is that the nodes have split into two clusters.
 func (h *harness) abort(kind, format string, args ...any) {
 	h.fail(kind, format, args...)
 	for _, m := range h.running() {

@@ -9,11 +9,11 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// procedureTimeout limits the fake time that any wait of a procedure may take.
+// procedureTimeout is the maximum fake time that a procedure may wait for a condition.
 const procedureTimeout = 90 * time.Second
 
 // waitUntil polls pendingReason until it returns the empty string. After procedureTimeout, it
-// aborts the seed with the last reason.
+// aborts the run and reports the last reason.
 func (h *harness) waitUntil(pendingReason func() string) {
 	for deadline := time.Now().Add(procedureTimeout); ; h.sleep(observePeriod) {
 		reason := pendingReason()
@@ -83,9 +83,12 @@ func (h *harness) repair() string {
 	return ""
 }
 
-// removeDeadMembers removes a member whose node no longer exists, once its vote is not needed.
-// Under the current manual, the operator leaves a member to autopilot if a new node has taken its
-// name. The exception is a member that was running when the new node was admitted.
+// removeDeadMembers removes a member whose node no longer exists, once its vote is not needed. It
+// returns the reason to keep waiting, if any.
+//
+// The current manual lets autopilot remove a dead member whose name a new node has taken. Autopilot
+// does not do so if the old member was running when the new node joined, so that member must be
+// removed manually.
 func (h *harness) removeDeadMembers(wantVoters int) (pendingReason string) {
 	for _, n := range h.view.nodes {
 		if h.machineOf(n.ID) != nil {
@@ -93,7 +96,7 @@ func (h *harness) removeDeadMembers(wantVoters int) (pendingReason string) {
 		}
 		pendingReason = fmt.Sprintf("the dead node %s is still a member", describe([]lockd.NodeState{n}))
 		superseded := slices.ContainsFunc(h.inService(), func(m *machine) bool { return m.flags.name == n.Name })
-		needsManualRemoval := h.useOldManual || !superseded || n.ID == h.returnedID
+		needsManualRemoval := h.useOldManual || !superseded || n.ID == h.restartedOldMemberID
 		if needsManualRemoval && (!n.Voter || h.healthyVoters(h.view) >= wantVoters) {
 			if err := h.removeMember(n.ID); err != nil {
 				pendingReason += ": " + err.Error()

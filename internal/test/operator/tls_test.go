@@ -18,7 +18,7 @@ const (
 )
 
 // enableTLS enables TLS with three rolling restarts. The clients switch to TLS after the first
-// restart. Handshakes double the CPU time of a seed, so the procedure is usually skipped.
+// restart. Handshakes double the CPU time of a run, so the procedure is usually skipped.
 func (h *harness) enableTLS() bool {
 	if h.tls != tlsOff || h.useOldManual || !h.oneIn(3) {
 		return false

@@ -69,8 +69,8 @@ func TestKeysRotateUnderLoad(t *testing.T) {
 }
 
 // TestKeysInterruptedRotation runs each step of a key rotation while one node is stopped, and again
-// while one node is suspended. The step must fail and name that node, no node may be locked out,
-// and a retry with all nodes running must succeed.
+// while one node is suspended. The step must fail with an error that names that node. No node may
+// be locked out, and a retry with all nodes running must succeed.
 //
 // Detecting a suspended node takes seconds, so outside the soak suite a node is suspended only
 // during the second step.
@@ -207,14 +207,14 @@ func (f *fleet) keysOf(observer, m *machine) (keys []string) {
 	return keys
 }
 
-// checkOnlyKey checks that key is the only key of each node, and waits until observer reports the
-// same for all nodes.
+// checkOnlyKey checks that key is the only key of each node. It then waits until observer also
+// reports key as the only key of every node.
 func (f *fleet) checkOnlyKey(key membership.Key, observer *machine) {
 	f.t.Helper()
 	want := []string{key.ID().String()}
 	for _, m := range f.machines {
 		if keys := f.keysOf(m, m); !slices.Equal(keys, want) {
-			f.t.Errorf("after the rotation to %s, %s has the keys %v", want, m.name, keys)
+			f.t.Errorf("after the rotation, want only the key %s on %s, got %v", want, m.name, keys)
 		}
 	}
 	for _, m := range f.machines {

@@ -41,7 +41,7 @@ type load struct {
 	maxLatency    map[string]time.Duration
 	failures      []string
 	totalRequests int64
-	goalReached   chan struct{} // closed when total reaches goal
+	goalReached   chan struct{} // closed when totalRequests reaches goal
 	goal          int64
 }
 

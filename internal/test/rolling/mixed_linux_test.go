@@ -205,7 +205,7 @@ func (mf *mixedFleet) checkLateRollbackFails() {
 		m.cmd = nil
 	default:
 		if err := mf.get(m, "/ready", nil); err == nil {
-			mf.t.Errorf("%s is ready with a binary that does not support the cluster version", m.name)
+			mf.t.Errorf("%s became ready, want it to exit or stay unready because its binary is too old", m.name)
 		}
 		mf.kill(m)
 	}

@@ -44,8 +44,9 @@ func (s *shell) recordJSON(step, path string, v any) {
 	switch v := v.(type) {
 	case map[string]any:
 		s.record(step, path, "<object>")
-		// The autopilot_why field is reported only while the leader is newly elected. On a slow
-		// machine that period may be over, so add the field to keep the runs comparable.
+		// The autopilot_why field is reported only shortly after a leader is elected. On a slow
+		// machine that period may already have passed, so add the field to keep the runs
+		// comparable.
 		if v["autopilot"] == "nothing" && time.Since(s.startTime) >= membership.DefaultPolicy().Stable {
 			v["autopilot_why"] = ""
 		}
@@ -66,8 +67,9 @@ func (s *shell) recordJSON(step, path string, v any) {
 	}
 }
 
-// precision is the unit to which times and measured durations are rounded. The durations that
-// scenarios configure are multiples of it, and a scenario runs for much less than half of it.
+// precision is the unit to which times and measured durations are rounded. Scenarios configure only
+// multiples of this unit, and each scenario finishes in much less than half of the unit, so the
+// rounded values are the same in every run.
 const precision = 5 * time.Minute
 
 // maxWaiters is the maximum number of requests that a scenario queues on one lock at a time.

@@ -11,9 +11,9 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// fixedListRelease returns version 0.2.0. It is the last version that does not allow
-// --initial-cluster to change once the data directory exists.
-func fixedListRelease(t *testing.T) releases.Release {
+// version020 returns version 0.2.0. It is the last version that does not allow --initial-cluster to
+// change once the data directory exists.
+func version020(t *testing.T) releases.Release {
 	t.Helper()
 	all := releases.All(t)
 	i := slices.IndexFunc(all, func(r releases.Release) bool { return r.Version == "0.2.0" })
@@ -30,7 +30,7 @@ func fixedListRelease(t *testing.T) releases.Release {
 func TestReplaceDeadNodeAfterUpgrade(t *testing.T) {
 	forEachReplacement(t, func(t *testing.T, r replacement) {
 		t.Helper()
-		release := fixedListRelease(t)
+		release := version020(t)
 		mf := &mixedFleet{fleet: newFleet(t, 3, false), oldBinary: binaryAt(t, release.Commit)}
 		for _, m := range mf.machines {
 			m.binaryPath = mf.oldBinary
@@ -64,19 +64,19 @@ func TestReplaceDeadNodeAfterUpgrade(t *testing.T) {
 // rollBack restarts all nodes with version 0.2.0. The argument is the node that joined the running
 // cluster. Version 0.2.0 rejects that node's data directory if --initial-cluster is set, so
 // rollBack removes the flag.
-func (mf *mixedFleet) rollBack(joined *machine) {
+func (mf *mixedFleet) rollBack(newNode *machine) {
 	mf.t.Helper()
-	if slices.Contains(joined.flags, "--initial-cluster") {
-		mf.terminate(joined)
-		joined.binaryPath = mf.oldBinary
-		mf.start(joined)
-		if err := mf.awaitExit(joined); err == nil ||
-			!strings.Contains(logTail(joined.logFile), "belongs to another node") {
+	if slices.Contains(newNode.flags, "--initial-cluster") {
+		mf.terminate(newNode)
+		newNode.binaryPath = mf.oldBinary
+		mf.start(newNode)
+		if err := mf.awaitExit(newNode); err == nil ||
+			!strings.Contains(logTail(newNode.logFile), "belongs to another node") {
 			mf.t.Fatalf("0.2.0 with --initial-cluster exited with %v, want a rejected data directory", err)
 		}
-		joined.flags = append(withoutFlag(joined.flags, "--initial-cluster"), joinFlags(joined, mf.machines[0])...)
-		mf.start(joined)
-		mf.awaitHealthy(joined)
+		newNode.flags = append(withoutFlag(newNode.flags, "--initial-cluster"), joinFlags(newNode, mf.machines[0])...)
+		mf.start(newNode)
+		mf.awaitHealthy(newNode)
 	}
 	for len(mf.machinesRunning(currentBinary)) > 0 {
 		mf.restartWith(mf.machinesRunning(currentBinary)[0], mf.oldBinary)
@@ -103,7 +103,7 @@ func TestMixedBootstrap(t *testing.T) {
 	if os.Getenv("LOCKD_OLD") == "" {
 		t.Skip("builds release 0.2.0; run make soak SUITE=upgrade")
 	}
-	release := fixedListRelease(t)
+	release := version020(t)
 	old := binaryAt(t, release.Commit)
 	for name, binaries := range map[string][]string{
 		"old-first": {old, currentBinary, currentBinary},

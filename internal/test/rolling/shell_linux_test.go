@@ -22,8 +22,8 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// A shell runs the command lines of one scenario with one CLI binary against nodes of one server
-// binary, and records the results.
+// A shell runs the command lines of one scenario and records the results. It uses one binary as the
+// CLI and a possibly different binary for the nodes.
 type shell struct {
 	*fleet
 	pairing
@@ -215,7 +215,7 @@ func (s *shell) awaitLock(name, description string, condition func(client.LockIn
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	defer func() { _ = c.Close(ctx) }() // it has no session to end
+	defer func() { _ = c.Close(ctx) }() // the client has no session to close
 	s.await(name+" "+description, func() error {
 		l, err := c.Get(ctx, name)
 		if err == nil && !condition(l) {
@@ -261,7 +261,8 @@ func (p *process) awaitGrant() *process {
 		env["LOCKD_SESSION"] = ownSession
 	}
 	for _, name := range slices.Sorted(maps.Keys(env)) {
-		if name != "SESSION" { // copied from an earlier LOCKD_SESSION, which is already recorded
+		// Skip $SESSION. It is a copy of an earlier LOCKD_SESSION, which is already recorded.
+		if name != "SESSION" {
 			s.record(p.step, "$"+name, env[name])
 		}
 	}

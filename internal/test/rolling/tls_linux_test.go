@@ -115,7 +115,7 @@ func startSecurityRollout(t *testing.T, gossip bool) *securityRollout {
 
 func (r *securityRollout) path(name string) string { return filepath.Join(r.dir, name) }
 
-// dial connects with the current s.clientTLS, so that a client can switch between plaintext and TLS
+// dial connects with the current r.clientTLS, so that a client can switch between plaintext and TLS
 // without losing its session.
 func (r *securityRollout) dial(ctx context.Context, address string) (net.Conn, error) {
 	if config := r.clientTLS.Load(); config != nil {

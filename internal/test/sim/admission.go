@@ -10,9 +10,9 @@ const maxClients = 4
 // forwards requests, or an idle client if nodeIndex is -1.
 type connID struct{ nodeIndex, boot int }
 
-// isSaturated reports whether idle connections use up the client limit of the given node. A node
-// that is the only cluster member is no longer saturated after the faults end, because its clients
-// would have no other node to connect to.
+// isSaturated reports whether idle connections use up the client connection limit of the given
+// node. After the faults end, it reports false for the only member of a cluster, because the
+// clients would otherwise have no node to connect to.
 func (s *simulation) isSaturated(nodeIndex int) bool {
 	if s.faultsEnded && s.isOnlyMember(nodeIndex) {
 		return false

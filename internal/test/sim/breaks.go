@@ -136,8 +136,8 @@ func (o *oracle) checkRevoked(p *clientProcess, hold *localHold) {
 	}
 }
 
-// downgrade removes the options from cmd that this node's cluster version does not support. It
-// reports whether the resulting command is supported.
+// downgrade removes from cmd the options that the cluster version does not support, according to
+// this node. It reports whether the resulting command is supported.
 func (srv *server) downgrade(cmd locktable.Command) bool {
 	var version uint64
 	srv.replica.View(func(t *locktable.Table) { version = t.Version() })

@@ -38,7 +38,8 @@ type clientPort struct {
 // clientConn is the server's state for one client connection.
 type clientConn struct {
 	*conn
-	// sessions lists the sessions used on this connection. Index is zero until it is known.
+	// sessions lists the sessions used on this connection. The Index of a ref is zero until the
+	// session has been opened.
 	sessions []session.Ref
 }
 

@@ -6,8 +6,9 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// expiryMonitor tracks the keepalives that one leader receives, independently of its Keeper, to
-// detect premature expiry. All times exclude the node's pauses; see server.activeTime.
+// expiryMonitor detects sessions that a leader expires too early. It tracks the keepalives that the
+// leader receives, independently of the leader's session.Keeper. All times exclude the node's
+// pauses; see server.activeTime.
 type expiryMonitor struct {
 	oracle   *oracle
 	node     int

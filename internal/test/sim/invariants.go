@@ -87,8 +87,8 @@ func (o *oracle) checkEffect(e locktable.Effect) {
 		}
 	case locktable.Opened:
 		if o.endReasons[e.Session] == locktable.Forgotten {
-			// The lost cluster opened this session at the same log index. The client never received
-			// the response and retried on the restored cluster.
+			// Before the restore, the old cluster had opened this session at the same log index.
+			// The client never received the response and retried on the restored cluster.
 			delete(o.endReasons, e.Session)
 		}
 		params, _, _ := o.table.Session(e.Session)
@@ -220,7 +220,7 @@ func (o *oracle) checkMutualExclusion(name string, token uint64, mode locktable.
 func (o *oracle) checkClientHolds() {
 	checkValid := func(p *clientProcess, token uint64, j *job) {
 		if j.incarnation != o.incarnations {
-			return // granted by a cluster that has been lost
+			return // granted before the latest restore
 		}
 		for _, n := range j.names {
 			if o.table.CheckToken(n, token).Validity != locktable.Valid {
@@ -273,8 +273,9 @@ func (p *clientProcess) checkSession() {
 	if !ok || !p.isSessionValid() {
 		return
 	}
-	// Clients are not notified when all nodes are lost. Their validity deadlines pass during the
-	// embargo of the restored cluster.
+	// Clients are not notified when all nodes are lost, so a session that a restore has ended
+	// (Forgotten) may still appear valid. That is safe, because the restored cluster grants no
+	// locks until the clients' validity deadlines have passed.
 	if reason, ended := p.env.oracle.endReasons[sessionRef(ref)]; ended && reason != locktable.Forgotten &&
 		(reason != locktable.Closed || len(p.holds) > 0) {
 		until, _ := p.core.ValidUntil()

@@ -52,8 +52,8 @@ type batch struct {
 	remoteID   uint64
 }
 
-// heldBatch is a group of responses that is held back until the node has applied the log entry at
-// index.
+// heldBatch is a group of keepalive responses that is delayed until the node has applied the log
+// entry at index.
 type heldBatch struct {
 	index     uint64
 	clock     time.Duration
@@ -278,8 +278,8 @@ func (srv *server) deliverOrHold(h heldBatch) {
 }
 
 func (srv *server) deliver(h heldBatch) {
-	// Keepalive responses count as progress, because there may be no other responses during an
-	// embargo.
+	// Keepalive responses count as progress, because they may be the only responses while a
+	// restored cluster grants no locks.
 	srv.simulation.responses += len(h.responses)
 	for _, resp := range h.responses {
 		resp.client.sendToClient(clientcore.KeepAliveResponse{

@@ -12,8 +12,8 @@ import (
 )
 
 // options holds the parameters that are generated from a seed: the client workload, the faults of
-// Raft and its disks, and the behavior of the network between the client ports. Rates are per
-// 1,000.
+// Raft and its disks, and the behavior of the network on which nodes forward requests. Each rate is
+// a probability in thousandths.
 type options struct {
 	client clientOptions
 	raft   rafttest.Swarm
@@ -32,8 +32,8 @@ type options struct {
 	saturateNode bool
 }
 
-// clientOptions configures the workload and the faults of the client processes. Rates are per
-// 1,000.
+// clientOptions configures the workload and the faults of the client processes. Each rate is a
+// probability in thousandths.
 type clientOptions struct {
 	clients, workers, lockCount int
 
@@ -145,8 +145,9 @@ func randomOptions(seed uint64, rng *rand.Rand) options {
 		}
 	}
 	// Raft normally deposes an isolated leader so quickly that bugs in a stale leader have no
-	// effect. To expose such bugs, some seeds use a long election timeout and inject no faults
-	// except leadership transfers. The old leader does not notice some of those transfers.
+	// effect. To expose such bugs, some runs use a long election timeout and inject no faults
+	// except leadership transfers. After some of those transfers, the old leader continues to act
+	// as the leader for a while.
 	if seed%4 == 1 {
 		o.raft.Voters, o.raft.Election = max(o.raft.Voters, 3), max(o.raft.Election, 16*o.raft.Heartbeat)
 		o.raft.Faults, o.raft.FaultEvery, o.raft.FaultLasts = map[string]bool{rafttest.FaultTransfer: true}, 500*ms, 2*s

@@ -191,7 +191,8 @@ func (o *oracle) apply(index, term uint64, data []byte) {
 // checkAgainstModel applies cmd to the reference model and checks that the reply and effects match
 // the table's. This verifies the order of grants and that each request has one outcome.
 func (o *oracle) checkAgainstModel(index, term uint64, cmd locktable.Command, got locktable.Applied) {
-	// The table's clock is the entry's timestamp, unless the clock was already past that time.
+	// Pass the table's clock as the timestamp. It equals the entry's timestamp, unless the clock
+	// was already later, in which case the timestamp has no effect.
 	stamp := o.table.Clock()
 	reply, effects := o.model.Apply(index, term, cmd, stamp)
 	if reply != got.Reply || !slices.Equal(effects, got.Effects) {

@@ -27,7 +27,8 @@ type server struct {
 	core          *leader.Core
 	expiryMonitor *expiryMonitor
 	lastApplied   raft.Position
-	// pausedTime is the time spent paused, which a leader must not count toward TTLs.
+	// pausedTime is the total time for which the process was paused. A leader must not count it
+	// toward TTLs.
 	pausedTime       time.Duration
 	lastStep         time.Duration // virtual time of the last leader step
 	nextStep         time.Duration // virtual time of the next leader step
@@ -256,7 +257,8 @@ func (srv *server) stepLeader() {
 	srv.scheduleStep(srv.clusterStartTime + srv.node.WorldTimeAt(now+d.Wait))
 }
 
-// roundResult is the result of a quorum round.
+// roundResult is the result of a quorum round, in which the leader confirms with a quorum that it
+// is still the leader.
 type roundResult struct {
 	core   *leader.Core
 	number uint64

@@ -26,7 +26,9 @@ type simulation struct {
 	generation       int           // number of restores
 	clusterStartTime time.Duration // virtual time at which the current cluster started
 	backup           *backup
-	embargo          time.Duration // embargo after a restore; negative selects the default
+	// embargo is the period after a restore in which no locks are granted. A negative value selects
+	// the default.
+	embargo time.Duration
 
 	phase          int           // current phase of the final checks
 	phaseStart     time.Duration // when that phase started
@@ -178,7 +180,9 @@ const (
 	phaseSettle   = iota // delayed messages arrive and broken connections are detected
 	phaseProgress        // every worker must acquire a lock
 	phaseDrain           // no new calls start; all calls must finish and all locks be released
-	phaseExpire          // half of the clients are killed; only their sessions must expire, in time
+	// In phaseExpire, half of the clients are killed. Their sessions must expire in time, and no
+	// other session may expire.
+	phaseExpire
 )
 
 // Quiet implements rafttest.Workload. It advances through the final checks and returns nil once all
@@ -218,8 +222,8 @@ func (s *simulation) Quiet() error {
 // error until the deadline has passed.
 func (s *simulation) checkExpired() error {
 	o := &s.opts
-	// The guarantee allows one second for message delays. Simulated delays can be longer, so they
-	// are added.
+	// The expiry guarantee allows one second for message delays. Simulated delays can be longer, so
+	// add them to the bound.
 	bound := o.ttl + o.ttl/50 + time.Second + digestInterval + 6*s.config.maxPeerLatency +
 		400*s.raftOptions.Heartbeat/20
 	if s.now < s.phaseStart+bound {

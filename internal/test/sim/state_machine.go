@@ -30,10 +30,10 @@ var _ rafttest.Process = (*stateMachine)(nil)
 // unflushed changes is bounded.
 const maxUnflushed = 500
 
-// maxUnflushedHealed replaces maxUnflushed after the faults end. Production nodes flush every
-// change promptly, and a node that has lost its state needs a snapshot that is newer than the start
-// of its log.
-const maxUnflushedHealed = 10
+// maxUnflushedAfterFaults replaces maxUnflushed after the faults end. It is low because a node that
+// has lost its state can recover only from a snapshot that is newer than the start of its log.
+// Production nodes also flush every change promptly.
+const maxUnflushedAfterFaults = 10
 
 func newStateMachine(s *simulation, n *rafttest.Node) *stateMachine {
 	m := &stateMachine{sim: s, node: n, media: &checkpoint.Media{}}
@@ -72,7 +72,7 @@ func (m *stateMachine) Apply(b raft.Batch) {
 	m.replica.Apply(b)
 	m.unflushedEntries += len(b.Entries)
 	switch {
-	case m.unflushedEntries >= maxUnflushed, m.sim.faultsEnded && m.unflushedEntries >= maxUnflushedHealed:
+	case m.unflushedEntries >= maxUnflushed, m.sim.faultsEnded && m.unflushedEntries >= maxUnflushedAfterFaults:
 		m.flush()
 	case m.sim.rand.Float64() < m.sim.raftOptions.Flush:
 		m.node.After(m.sim.randomDuration(0, m.sim.config.maxFlushDelay), "flush", m.flushOrCrash)

@@ -18,7 +18,8 @@ type comparer struct {
 	successors map[*types.TypeName]*types.TypeName
 }
 
-// comparePackages compares the exported declarations. Removed ones are left to apidiff.
+// comparePackages compares the exported declarations of two versions of a package. It skips removed
+// declarations, because apidiff reports them.
 func (c *comparer) comparePackages(oldPkg, newPkg *types.Package) {
 	for _, name := range oldPkg.Scope().Names() {
 		if before, after := oldPkg.Scope().Lookup(name), newPkg.Scope().Lookup(name); before.Exported() &&
