@@ -170,11 +170,11 @@ func (c *cmdContext) printIdentities(identities []client.IdentityUsage) error {
 // accessCheckView is the JSON output of "lockd access check".
 type accessCheckView struct {
 	Identity string `json:"identity"`
-	Verb     string `json:"verb"`
-	Name     string `json:"name"`
+	Verb     string `json:"verb"` // the permission that was checked
+	Name     string `json:"name"` // lock name; empty for all locks
 	Allowed  bool   `json:"allowed"`
-	Line     int    `json:"line,omitempty"`
-	Rule     string `json:"rule,omitempty"`
+	Line     int    `json:"line,omitempty"` // line number of Rule in the access file
+	Rule     string `json:"rule,omitempty"` // the rule that grants the permission
 }
 
 func runAccessCheck(_ context.Context, c *cmdContext) error {

@@ -115,8 +115,9 @@ func identityYAML(name, grants string) string {
 		strings.ReplaceAll(name, " ", "_"), access.HashOf([]byte(name)), grants)
 }
 
-// exampleCommands returns a command line for each command that requires arguments. It acquires the
-// locks that they refer to, so that each request reaches the permission check.
+// exampleCommands returns a command line for each command that requires arguments. It first
+// acquires the locks and leases that the command lines refer to, so that no command fails before
+// its permission is checked.
 func exampleCommands(t *testing.T, endpoint string) map[string]string {
 	t.Helper()
 	c, err := client.New(client.Config{Endpoints: []string{endpoint}, Credential: []byte("holder")})
@@ -166,7 +167,7 @@ func exampleCommands(t *testing.T, endpoint string) map[string]string {
 func runAs(t *testing.T, credential, args string) (stderr string, code int) {
 	t.Helper()
 	t.Setenv("LOCKD_CREDENTIAL_FILE", writeFile(t, "credential", credential))
-	// Standard input of "keyring install".
+	// "keyring install" reads a key from standard input. The other commands ignore it.
 	key, err := os.Open(writeFile(t, "key", membership.NewKey().String()))
 	if err != nil {
 		t.Fatal(err)
@@ -180,7 +181,8 @@ func runAs(t *testing.T, credential, args string) (stderr string, code int) {
 	return buf.String(), code
 }
 
-// A callbackWriter calls itself on every write and discards the data.
+// A callbackWriter is a function that implements io.Writer. Each write calls the function and
+// discards the data.
 type callbackWriter func()
 
 func (w callbackWriter) Write(b []byte) (int, error) {

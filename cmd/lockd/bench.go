@@ -119,7 +119,8 @@ func (c *cmdContext) benchClients(ctx context.Context, names []string) ([]*clien
 			if err == nil {
 				err = l.Unlock(ctx)
 			}
-			if !errors.Is(err, client.ErrNotAcquired) { // clients may contend for one lock
+			// ErrNotAcquired is not a failure, because with --lock all clients try the same lock.
+			if !errors.Is(err, client.ErrNotAcquired) {
 				errs[i] = err
 			}
 		})

@@ -12,14 +12,15 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
 )
 
-// TestBreakNowKillsCommandIgnoringTerm checks that "break --now" kills the command after
-// --stop-time, even if an earlier break has given it a long grace period.
-func TestBreakNowKillsCommandIgnoringTerm(t *testing.T) {
+// TestBreakNowKillsCommandThatIgnoresSIGTERM checks that after "break --now", a command that
+// ignores SIGTERM is killed once --stop-time has passed. This holds even if an earlier break has
+// given the command a long grace period.
+func TestBreakNowKillsCommandThatIgnoresSIGTERM(t *testing.T) {
 	t.Parallel()
 	endpoint, c := startServerAndClient(t)
 	for _, test := range []struct {
-		args     string
-		graceful bool
+		args                 string
+		breakGracefullyFirst bool
 	}{
 		{"lock a", false},
 		{"lock b", true},
@@ -31,7 +32,7 @@ func TestBreakNowKillsCommandIgnoringTerm(t *testing.T) {
 		lines := p.withPipe()
 		p.start()
 		expectLine(t, lines, "ready")
-		if test.graceful {
+		if test.breakGracefullyFirst {
 			breakHolder(t, c, args[1], client.BreakOptions{Grace: time.Hour})
 			waitFor(t, "lockd to start stopping the command",
 				func() bool { return strings.Contains(p.stderr.String(), "stopping the command") })

@@ -211,7 +211,8 @@ func mergeMembers(s lockd.NodeStatus, gossip []lockd.GossipMember) (members []me
 	for _, n := range s.Nodes {
 		m := memberView{Name: n.Name, ID: n.ID, Role: "learner", RaftAddr: n.Raft, ClientAddr: n.Client}
 		switch {
-		case n.ID == s.LeaderID || s.LeaderID == "" && n.Name == s.Leader: // Versions up to 0.2.0 omit the ID.
+		// Versions up to 0.2.0 do not report LeaderID, so fall back to comparing the name.
+		case n.ID == s.LeaderID || s.LeaderID == "" && n.Name == s.Leader:
 			m.Role = "leader"
 		case n.Voter:
 			m.Role = "voter"

@@ -43,9 +43,10 @@ func runClusterHealth(ctx context.Context, c *cmdContext) error {
 	if err := c.admin.DoJSON(ctx, http.MethodGet, "/cluster/health", nil, &h); err != nil {
 		return err
 	}
-	healthy := h.Margin >= 0 // a negative margin means that the quorum is lost
+	// Margin is the number of further voters that may fail. It is negative if the quorum is lost.
+	healthy := h.Margin >= 0
 	for _, s := range h.Servers {
-		healthy = healthy && s.Fit
+		healthy = healthy && s.Fit // Fit means that the node is healthy
 	}
 	if err := c.printHealth(h); err != nil || healthy {
 		return err
@@ -59,7 +60,7 @@ func (c *cmdContext) printHealth(h lockd.ClusterHealth) error {
 	}
 	l := c.NewList("node", "ROLE", "STATE", "CONTACT", "BEHIND", "GOSSIP")
 	for _, s := range h.Servers {
-		contact := "-"
+		contact := "-" // time since the leader's last contact with the node
 		if s.Contact >= 0 && s.Role != "leader" {
 			contact = apitypes.ApproxDuration(time.Duration(s.Contact) * time.Millisecond)
 		}

@@ -84,7 +84,8 @@ func runClusterStatus(ctx context.Context, c *cmdContext) error {
 	}
 	var healthErr error
 	if s.Removed != "" {
-		// A removed node would reject the health request with this error.
+		// Skip the health request, because a removed node would reject it. Use the error that the
+		// node would have returned.
 		healthErr = &adminclient.ResponseError{
 			StatusCode: http.StatusServiceUnavailable, Code: lockd.CodeRemoved, Body: s.Removed,
 		}
@@ -132,7 +133,7 @@ func newClusterView(
 	switch {
 	case s.Cluster == "":
 		report.AddProblem("cluster", s.Node, doctor.JoinAdvice(s, gossip), "not in a cluster yet: %s",
-			output.OrDash(s.Waits))
+			output.OrDash(s.Waits)) // Waits describes what the node is waiting for
 	case h != nil:
 		view.Leader, view.Term, view.FailureTolerance = h.Leader, h.Term, &h.Margin
 		view.Quorum, view.quorumText = jsonQuorum(h), doctor.FormatQuorum(h)
@@ -145,13 +146,14 @@ func newClusterView(
 			return g.ID == m.ID && doctor.InOtherCluster(s, g)
 		})
 		if m.Role == "none" && m.GossipStatus != "alive" {
-			continue // removed and no longer running
+			continue // skip a node that was removed and is no longer running
 		}
 		if m.Name == s.Node && m.Version == "" {
 			m.Version = s.Version
 		}
 		view.Nodes = append(view.Nodes, newMemberHealthView(m, h))
-		if m.Name != s.Node && !inOtherCluster && h != nil { // without a leader, the member list may be outdated
+		// Report non-members only if there is a leader. Otherwise the member list may be outdated.
+		if m.Name != s.Node && !inOtherCluster && h != nil {
 			report.CheckNonMember(m.Name, m.Role, m.GossipStatus)
 		}
 	}

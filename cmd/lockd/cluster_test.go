@@ -82,8 +82,9 @@ func TestClusterJoin(t *testing.T) {
 	}
 }
 
-// TestClusterJoinHintDependsOnErrorCode checks that the hint is independent of the error message.
-// Versions up to 0.2.0 send no code, so their message is still recognized.
+// TestClusterJoinHintDependsOnErrorCode checks that the error code, not the error message, selects
+// the hint. The exception is a response without a code, as versions up to 0.2.0 send it. In that
+// case, the message selects the hint.
 func TestClusterJoinHintDependsOnErrorCode(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {

@@ -13,8 +13,9 @@ import (
 	"github.com/lockd/lockd/internal/security/tlsmux"
 )
 
-// TestHTTPPortWithTLS checks that the credential is sent to the HTTP port, but never in plaintext
-// if TLS is configured, and that each misconfiguration has its own error.
+// TestHTTPPortWithTLS checks that admin commands send the credential to the HTTP port, unless the
+// user has configured TLS and the port supports only plaintext. It also checks that each
+// misconfiguration produces a specific error.
 func TestHTTPPortWithTLS(t *testing.T) {
 	t.Parallel()
 	rejectHandler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -64,8 +65,8 @@ func TestHTTPPortWithTLS(t *testing.T) {
 	}
 }
 
-// TestAdminCommandsUseOptionalTLS checks that if TLS is configured, a credential is sent over TLS
-// even if the port also accepts plaintext.
+// TestAdminCommandsUseOptionalTLS uses an HTTP port that accepts both TLS and plaintext. It checks
+// that the credential is sent over TLS if the user has configured TLS.
 func TestAdminCommandsUseOptionalTLS(t *testing.T) {
 	t.Parallel()
 	tlsServer := httptest.NewTLSServer(nil)

@@ -159,6 +159,6 @@ func (c *cmdContext) lockNames(ctx context.Context, prefix string) []string {
 		}
 		names = append(names, s.Name)
 	}
-	_ = cl.Close(ctx) // the client holds no locks
+	_ = cl.Close(ctx) // the error does not matter, because the client holds no locks
 	return names
 }

@@ -162,7 +162,7 @@ func (c *cmdContext) disconnect(ctx context.Context, cl *client.Client) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()
 	if c.releaseTimedOut {
-		cancel()
+		cancel() // the cluster has just failed to respond, so do not wait for it again
 	}
 	err := cl.Close(ctx)
 	if ctx.Err() != nil || errors.Is(err, client.ErrUnavailable) {

@@ -28,8 +28,8 @@ import (
 	"github.com/lockd/lockd/membership"
 )
 
-// mockCluster is the ID of the cluster of a mockNode.
-const mockCluster = "0a000000000000000000000000000000"
+// mockClusterID is the cluster ID that every mockNode reports.
+const mockClusterID = "0a000000000000000000000000000000"
 
 // A mockNode has a client port that responds to status requests, and an HTTP port that accepts
 // every admin command.
@@ -38,15 +38,15 @@ type mockNode struct {
 	incarnation    byte
 	leaderless     bool
 	removalMessage string
-	localOnly      bool   // reject POST requests with 403
+	localOnly      bool   // reject admin commands with status 403
 	host           string // defaults to 127.0.0.1
 	httpPort       string // defaults to a free port
-	// advertiseHTTP maps the real HTTP address to the address in status responses. If it is nil,
-	// the real address is used.
+	// advertiseHTTP receives the node's real HTTP address and returns the address to report in
+	// status responses. If it is nil, the real address is reported.
 	advertiseHTTP func(http string) string
-	members       []*mockNode
+	members       []*mockNode // other nodes to report as cluster members
 
-	client, http string // set by start
+	client, http string // listen addresses, set by start
 }
 
 func (m *mockNode) name() string { return fmt.Sprintf("m%d", m.id) }
@@ -111,7 +111,7 @@ func (m *mockNode) serve(conn net.Conn) {
 // ServeHTTP implements http.Handler.
 func (m *mockNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s := lockd.NodeStatus{
-		Node: m.name(), Cluster: mockCluster, Incarnation: fmt.Sprintf("%x", [16]byte{m.incarnation + 1}),
+		Node: m.name(), Cluster: mockClusterID, Incarnation: fmt.Sprintf("%x", [16]byte{m.incarnation + 1}),
 		Client: m.client,
 	}
 	s.Removed = m.removalMessage
@@ -139,8 +139,8 @@ type invocation struct {
 	wantTexts, forbiddenTexts []string
 }
 
-// checkInvocations runs the invocations in this process. localHTTP is the HTTP address of the local
-// node, which keeps the commands from using the default port.
+// checkInvocations runs each invocation in this process and checks its result. The commands look
+// for the local node at localHTTP, so that they never contact the default HTTP port.
 func checkInvocations(t *testing.T, localHTTP string, invocations ...invocation) {
 	t.Helper()
 	for _, in := range invocations {
@@ -354,11 +354,11 @@ func TestEndpointsOfDifferentClusters(t *testing.T) {
 		},
 		invocation{
 			"status with a stale node", nil, staleFlag + "status", exit.Failure,
-			texts(mockCluster, "(no leader)"), nil,
+			texts(mockClusterID, "(no leader)"), nil,
 		},
 		invocation{
 			"snapshot with a stale node", nil, staleFlag + "snapshot save " + file, exit.Failure,
-			texts(mockCluster), nil,
+			texts(mockClusterID), nil,
 		},
 		invocation{
 			"repair with a stale node", nil, "-e " + stale.client + "," + restored.client + " cluster remove x", 0,
@@ -370,7 +370,7 @@ func TestEndpointsOfDifferentClusters(t *testing.T) {
 	}
 }
 
-func TestHTTPPortIsVerified(t *testing.T) {
+func TestAdminCommandsVerifyDiscoveredHTTPPort(t *testing.T) {
 	dev, devID := startSingleNode(t, "dev")
 	fixedAddress := func(address string) func(string) string { return func(string) string { return address } }
 	healthy := (&mockNode{id: 1}).start(t)
@@ -378,8 +378,8 @@ func TestHTTPPortIsVerified(t *testing.T) {
 	remote := (&mockNode{id: 2, advertiseHTTP: fixedAddress(dev.HTTP)}).start(t)
 	leaderless := (&mockNode{id: 3, leaderless: true}).start(t)
 	removed := (&mockNode{id: 9, removalMessage: lockd.RemovedText}).start(t)
-	readOnly := (&mockNode{id: 4, localOnly: true}).start(t)
-	withMember := (&mockNode{id: 5, advertiseHTTP: fixedAddress(lockd.Off), members: []*mockNode{healthy}}).start(t)
+	localOnly := (&mockNode{id: 4, localOnly: true}).start(t)
+	noHTTPWithPeer := (&mockNode{id: 5, advertiseHTTP: fixedAddress(lockd.Off), members: []*mockNode{healthy}}).start(t)
 	wildcard := (&mockNode{
 		id:            6,
 		advertiseHTTP: func(http string) string { return "[::]:" + netaddr.Port(http) },
@@ -400,7 +400,7 @@ func TestHTTPPortIsVerified(t *testing.T) {
 	checkInvocations(t, dev.HTTP,
 		invocation{
 			"announces the change", nil, removeArgs(healthy), 0,
-			texts("remove x: sending the request to node m1 of cluster " + mockCluster), nil,
+			texts("remove x: sending the request to node m1 of cluster " + mockClusterID), nil,
 		},
 		invocation{
 			"loopback of another machine", nil, removeArgs(remote), exit.Unavailable,
@@ -417,12 +417,12 @@ func TestHTTPPortIsVerified(t *testing.T) {
 			"members of a removed node", nil, "-e " + removed.client + " cluster members", exit.Unavailable,
 			texts(lockd.RemovedText), nil,
 		},
-		invocation{"skips a node that returns 403", nil, removeArgs(readOnly, healthy), 0, texts("done by m1"), nil},
+		invocation{"skips a node that returns 403", nil, removeArgs(localOnly, healthy), 0, texts("done by m1"), nil},
 		invocation{
-			"every node returns 403", nil, removeArgs(readOnly), exit.Failure,
+			"every node returns 403", nil, removeArgs(localOnly), exit.Failure,
 			texts("local requests only", "--access-file"), nil,
 		},
-		invocation{"uses another member", nil, removeArgs(withMember), 0, texts("done by m1"), nil},
+		invocation{"uses another member", nil, removeArgs(noHTTPWithPeer), 0, texts("done by m1"), nil},
 		invocation{"wildcard address", nil, removeArgs(wildcard), 0, texts("done by m6"), nil},
 		invocation{"legacy node", nil, removeArgs(legacy), 0, texts("done by m7"), nil},
 		invocation{
@@ -523,7 +523,7 @@ func TestClusterStatusReportsOtherClusters(t *testing.T) {
 	}
 }
 
-func TestReportedTLSIsNotDowngraded(t *testing.T) {
+func TestNoPlaintextFallbackIfNodeAdvertisesHTTPS(t *testing.T) {
 	m := (&mockNode{id: 1, advertiseHTTP: func(http string) string { return "https://" + http }}).start(t)
 	checkInvocations(t, closedPort(t), invocation{
 		args: "-e " + m.client + " keyring use " + membership.NewKey().ID().String(), code: exit.Unavailable,

@@ -21,12 +21,13 @@ type cmdContext struct {
 	flags *cli.Context
 	admin *adminclient.Client
 
-	clientCreated bool
+	clientCreated bool // connect has been called
 	// terminating is true if SIGTERM or SIGINT arrived while a child command was running.
 	terminating bool
-	// startWaitReport starts to print why a lock request is still queued.
+	// startWaitReport starts a wait report: a goroutine that prints why a lock request is still
+	// queued. It is set by withSession.
 	startWaitReport func() (stop func())
-	// stopWaitReport stops that output. It is nil if no report is running.
+	// stopWaitReport stops the wait report. It is nil if none is running.
 	stopWaitReport func()
 	// releaseTimedOut is true if a request to release a lock timed out. In that case, disconnect
 	// does not wait for the cluster again.

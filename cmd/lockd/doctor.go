@@ -125,9 +125,9 @@ func (c *cmdContext) selectDoctorTarget(ctx context.Context, settings *config.Co
 	}
 	// If the command line has node settings, doctor checks the local node, regardless of the
 	// endpoints.
-	hasSettings := c.isOnCommandLine("config") ||
+	hasSettingFlags := c.isOnCommandLine("config") ||
 		slices.ContainsFunc(config.Settings(), func(s config.Setting) bool { return c.isOnCommandLine(s.Name) })
-	if c.isOnCommandLine("endpoints") && !hasSettings {
+	if c.isOnCommandLine("endpoints") && !hasSettingFlags {
 		return true, c.admin.Select(ctx, adminclient.PurposeDiagnose)
 	}
 	localNode := adminclient.ParseTarget(c.admin.LocalHTTP)
@@ -145,9 +145,9 @@ func (c *cmdContext) selectDoctorTarget(ctx context.Context, settings *config.Co
 	switch {
 	case !running && (c.hasNodeSettings() || !listening):
 		return false, nil
-	case running && hasSettings && localNode.Err != nil:
+	case running && hasSettingFlags && localNode.Err != nil:
 		return true, localNode.Err
-	case running && (localNode.HasNoCluster() || hasSettings && len(c.admin.Probes.Clusters()) == 0):
+	case running && (localNode.HasNoCluster() || hasSettingFlags && len(c.admin.Probes.Clusters()) == 0):
 		c.admin.Target = localNode
 		return true, nil
 	}
@@ -167,7 +167,7 @@ func (c *cmdContext) checkCluster(ctx context.Context, report *doctor.Report, jo
 		report.CheckQuorum(&h, err)
 	} else {
 		report.AddWarning("quorum", "cluster", doctor.JoinAdvice(s, gossip),
-			"the node has not joined a cluster yet: %s", output.OrDash(s.Waits))
+			"the node has not joined a cluster yet: %s", output.OrDash(s.Waits)) // the reason
 	}
 	report.CheckSecurity(s)
 	if gossipErr != nil {

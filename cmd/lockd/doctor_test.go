@@ -101,7 +101,9 @@ func TestDoctorPreflight(t *testing.T) {
 			return strings.Contains(f.Detail, "too slow for a leader") ||
 				strings.Contains(f.Detail, "is on an in-memory file system")
 		})
-		if len(result.Findings) < total { // the test machine's disk is slow or a tmpfs
+		// The removed findings mean that the test machine's disk is slow or a tmpfs. They make
+		// doctor fail regardless of the test case.
+		if len(result.Findings) < total {
 			want = exit.Failure
 		}
 		if code != want {

@@ -98,9 +98,9 @@ func TestElectCampaignsAgain(t *testing.T) {
 	}
 }
 
-// TestElectExitsAfterLossDuringShutdown checks that elect does not campaign again if it loses
-// leadership while the command is shutting down.
-func TestElectExitsAfterLossDuringShutdown(t *testing.T) {
+// TestElectDoesNotCampaignAgainDuringShutdown checks that elect exits if it loses leadership while
+// the command is shutting down.
+func TestElectDoesNotCampaignAgainDuringShutdown(t *testing.T) {
 	t.Parallel()
 	endpoint, c := startServerAndClient(t)
 	for name, test := range map[string]struct {
@@ -132,8 +132,8 @@ func TestElectExitsAfterLossDuringShutdown(t *testing.T) {
 	}
 }
 
-// TestElectConflictIsNotRetried checks that a conflict is not treated as lost leadership, even if
-// -E selects the same exit code.
+// TestElectConflictIsNotRetried checks that "elect --try" exits if another client holds the lock.
+// That failure must not be mistaken for lost leadership, even if -E gives it the same exit code.
 func TestElectConflictIsNotRetried(t *testing.T) {
 	endpoint := startServer(t)
 	mustLock(t, newTestClient(t, endpoint), "a")

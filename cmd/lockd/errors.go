@@ -52,7 +52,7 @@ func (c *cmdContext) diagnoseError(ctx context.Context, err error) error {
 	c.Verbosef("%v", err)
 	cfg, tlsErr := c.tlsConfig()
 	if tlsErr != nil {
-		return err // connect would have reported this
+		return err // connect has already reported the invalid TLS settings
 	}
 	endpoints := c.endpoints()
 	errs := make([]error, len(endpoints))
@@ -69,8 +69,9 @@ type heldError string
 
 func (e heldError) Error() string { return string(e) }
 
-// checkStillHeld corrects the error for a lock request that timed out. If err is a heldError but
-// none of the locks is held now, it returns an error that states this. Otherwise it returns err.
+// checkStillHeld corrects the error for a lock request that timed out. A heldError claims that
+// another client holds the lock. If none of the requested locks is held now, checkStillHeld
+// replaces it with diagnose.NoLongerHeld. It returns any other error unchanged.
 func checkStillHeld(ctx context.Context, cl *client.Client, req *lockRequest, err error) error {
 	if _, held := errors.AsType[heldError](err); !held || req.maxWait <= 0 {
 		return err
@@ -95,7 +96,7 @@ func (c *cmdContext) diagnoseEndpoint(ctx context.Context, addr string, cfg *tls
 	if err != nil {
 		return &exit.Error{Code: exit.Unavailable, Err: err}
 	}
-	defer func() { _ = c.disconnect(ctx, cl) }() // the client has no session
+	defer func() { _ = c.disconnect(ctx, cl) }() // no session to end, so ignore errors
 	reqCtx, cancel := context.WithTimeout(ctx, diagnose.StatusTimeout)
 	defer cancel()
 	s, err := cl.Status(reqCtx, addr)

@@ -65,7 +65,8 @@ func runHealth(ctx context.Context, c *cmdContext) error {
 	}
 	if err != nil {
 		_, hint := exit.Status(err)
-		return &exit.Error{Code: exit.Failure, Err: err, Hint: hint} // probes expect exit code 1
+		// Health probes expect exit code 1 for every failure, so keep only the hint.
+		return &exit.Error{Code: exit.Failure, Err: err, Hint: hint}
 	}
 	_, err = c.Stdout.Write(text)
 	return err
@@ -118,8 +119,9 @@ func (c *cmdContext) shouldCheckLocalNode(ctx context.Context) bool {
 	return true
 }
 
-// expectsLocalNode reports whether a node that does not respond should be running on this host.
-// That node may be one of the endpoints, or another member of their cluster.
+// expectsLocalNode reports whether the cluster at the endpoints should have a node on this host. It
+// is called after no node has responded at the local HTTP address. The expected node may be an
+// endpoint that has not responded, or a member that is not among the endpoints.
 func (c *cmdContext) expectsLocalNode(ctx context.Context) bool {
 	c.admin.Probes = c.admin.ProbeAll(ctx, c.endpoints(), c.timeout())
 	isLocal := func(p adminclient.Probe) bool { return netaddr.IsLocal(ctx, p.Endpoint) }

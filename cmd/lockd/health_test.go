@@ -14,7 +14,7 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// startWaitingNode starts a node whose initial peers never start.
+// startWaitingNode starts a node that waits forever for the other members of its initial cluster.
 func startWaitingNode(t *testing.T) lockd.Addresses {
 	t.Helper()
 	server, err := lockd.New(lockd.Config{
@@ -44,7 +44,7 @@ func startWaitingNode(t *testing.T) lockd.Addresses {
 	})
 	waitFor(t, "the node to wait for its peers", func() bool {
 		s, err := server.Status(ctx)
-		return err == nil && s.Waits != ""
+		return err == nil && s.Waits != "" // Waits describes what the node is waiting for
 	})
 	return server.Addresses()
 }
@@ -78,8 +78,10 @@ func TestHealth(t *testing.T) {
 	}
 }
 
-// TestLocalNodeWithTLS checks that a local health check needs neither a CA nor a credential, and
-// that doctor reports the missing CA instead of treating the node as another process.
+// TestLocalNodeWithTLS checks two commands against a local HTTP port that requires TLS. "lockd
+// health" must succeed without a CA certificate and must not send the credential. "lockd doctor"
+// must report the missing CA certificate, rather than conclude that the port belongs to some other
+// program.
 func TestLocalNodeWithTLS(t *testing.T) {
 	t.Parallel()
 	node := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

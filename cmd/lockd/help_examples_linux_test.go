@@ -38,9 +38,9 @@ func TestForFlagExampleHoldsLockForChildren(t *testing.T) {
 	})
 }
 
-// TestLeaseExampleReleasesOnTerm checks that the example releases the lease on SIGTERM instead of
-// letting it expire.
-func TestLeaseExampleReleasesOnTerm(t *testing.T) {
+// TestLeaseExampleReleasesOnSIGTERM checks that the example in the help of "lockd lease" releases
+// the lease on SIGTERM instead of letting it expire.
+func TestLeaseExampleReleasesOnSIGTERM(t *testing.T) {
 	endpoint := startServer(t)
 	p, lines := runExample(t, endpoint, leaseHelp, "ref=$(", loopForever)
 	expectLine(t, lines, "ready")

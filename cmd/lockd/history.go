@@ -114,10 +114,12 @@ func formatClient(info client.Person) string {
 	return fmt.Sprintf("%s on %s, pid %d", info.Identity, info.Host, info.PID)
 }
 
-// timeSpan is the interval that a user-supplied time denotes. For example, 02:00 spans one minute.
+// timeSpan is the interval that a time on the command line stands for. For example, "02:00" stands
+// for the minute from 02:00:00 to 02:01:00.
 type timeSpan struct{ start, end time.Time }
 
-// overlaps reports whether the hold was active at any time during s.
+// overlaps reports whether the hold was active at any time during s. A hold whose end reason (How)
+// is EndUnknown has not ended yet.
 func (s timeSpan) overlaps(hold client.HoldRecord) bool {
 	return hold.Began.Before(s.end) && (hold.How == client.EndUnknown || !hold.Ended.Before(s.start))
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
-// TestHistoryAfterRestart checks that the history is collected from all nodes. The endpoint has
-// lost its own history in a restart.
+// TestHistoryAfterRestart checks that the history is collected from all nodes. It queries a node
+// that has restarted and has therefore lost its own in-memory history.
 func TestHistoryAfterRestart(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()

@@ -23,9 +23,10 @@ If the lock is lost or about to expire, lockd sends SIGTERM to the command and
 its descendants. Processes that do not exit within --stop-time receive SIGKILL.
 They are killed before another client can acquire the lock.
 
-If an operator revokes the lock with "lockd break", SIGKILL follows at the end
-of the grace period that the operator chose. "lockd break --now" is the only
-case in which the lock is freed while the command may still be running.
+If an operator revokes the lock with "lockd break", lockd also sends SIGTERM.
+The operator decides how long the command has to exit, and lockd sends SIGKILL
+shortly before that time is up. "lockd break --now" is the only case in which
+the lock is freed while the command may still be running.
 
 lockd forwards the signals that it receives to the command's process group. A
 second SIGINT (Ctrl-C) kills the command. If lockd itself is killed, the command
@@ -184,7 +185,8 @@ func (c *cmdContext) acquireAndRun(
 		defer c.unlock(ctx, req, l)
 	}
 	if err != nil {
-		// This includes the case in which a signal arrived together with the grant.
+		// If a signal arrived together with the grant, l is not nil and the deferred call releases
+		// it.
 		return err
 	}
 	c.Verbosef("acquired %s, token %d%s", apitypes.QuoteList(req.names), l.Token(), previousHoldWarning(l.Previous()))
@@ -288,8 +290,9 @@ func (req *lockRequest) send(ctx context.Context, cl *client.Client, options []c
 	}
 }
 
-// withWaitTimeout returns a context that expires shortly after --wait. The cluster enforces --wait
-// too, but its clock stops while it has no leader.
+// withWaitTimeout returns a context that expires shortly after --wait has elapsed. The cluster
+// enforces --wait too, but a local timeout is still needed because the cluster's clock stops while
+// it has no leader.
 func (req *lockRequest) withWaitTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	if req.maxWait <= 0 {
 		return context.WithCancel(ctx)
@@ -301,7 +304,7 @@ func (req *lockRequest) withWaitTimeout(ctx context.Context) (context.Context, c
 
 func (c *cmdContext) notAcquired(req *lockRequest) error {
 	if c.Quiet {
-		return &exit.Error{Code: req.conflictExitCode} // cron emails any output
+		return &exit.Error{Code: req.conflictExitCode} // no message, because cron emails any output
 	}
 	reason := "held by another client"
 	if req.maxWait > 0 {
@@ -363,7 +366,7 @@ type grantView struct {
 	Token             uint64   `json:"token"`
 	Session           string   `json:"session"`
 	ValidUntil        string   `json:"valid_until"`
-	QueuedBehind      int      `json:"behind"`
+	QueuedBehind      int      `json:"behind"` // requests still queued at the grant
 	PreviousEndReason string   `json:"previous"`
 	Slot              *int     `json:"slot,omitempty"`
 }
@@ -416,8 +419,8 @@ func (c *cmdContext) superviseCommand(
 		Logf:               c.Infof,
 	}
 	if req.isElection {
-		// On SIGTERM or SIGINT, nominate the next candidate as the successor. An error only means
-		// that no other candidate is waiting.
+		// On SIGTERM or SIGINT, nominate the next waiting candidate as the successor. Ignore the
+		// error, which only means that no candidate is waiting.
 		s.OnTerminate = func() { go func() { _ = l.Nominate(l.Context(), client.Waiter{}) }() }
 	}
 	result, err := s.Run(req.path, req.argv, c.commandEnv(l.Context(), req, l))

@@ -16,7 +16,8 @@ import (
 // commandEnv returns the inherited environment plus the variables that describe the lock.
 func (c *cmdContext) commandEnv(ctx context.Context, req *lockRequest, l *client.Lock) []string {
 	vars := []string{
-		"LOCKD_LOCK=" + strings.Join(req.names, "\n"), // names cannot contain a line feed
+		// Unambiguous, because names cannot contain "\n".
+		"LOCKD_LOCK=" + strings.Join(req.names, "\n"),
 		fmt.Sprintf("LOCKD_TOKEN=%d", l.Token()),
 		tokensVariable + "=" + tokenList(l.Token()),
 		"LOCKD_SESSION=" + l.Session().ID().String(),

@@ -17,9 +17,9 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
 )
 
-// A keeper is a background lockd process that holds a lock on behalf of the --for process. The
-// environment variable keeperVariable marks a process as a keeper. Its value selects what the
-// keeper does with standard error once it has the lock.
+// A keeper is a background lockd process that holds a lock on behalf of the process whose PID was
+// passed to --for. The environment variable keeperVariable marks a process as a keeper. Its value
+// selects what the keeper does with standard error once it has the lock.
 const (
 	keeperVariable        = "LOCKD_KEEPER"
 	keeperModeKeepStderr  = "speaks" // leave standard error open
@@ -39,7 +39,9 @@ func lockForProcess(ctx context.Context, c *cmdContext, req *lockRequest) error 
 	if err := os.Unsetenv(keeperVariable); err != nil {
 		return err
 	}
-	signal.Ignore(syscall.SIGPIPE) // the parent may have exited
+	// The process that started the keeper may have exited, so a write to standard output must not
+	// kill the keeper.
+	signal.Ignore(syscall.SIGPIPE)
 	exited, err := supervise.NotifyExit(req.pid)
 	if err != nil {
 		return c.usageErrorf("--for %d: %v", req.pid, err)
@@ -84,7 +86,8 @@ func (c *cmdContext) startKeeper() error {
 		for {
 			select {
 			case s := <-sigs.C:
-				_ = keeper.Process.Signal(s) // the keeper exits, which ends this process too
+				// The signal makes the keeper exit, and this process then exits too.
+				_ = keeper.Process.Signal(s)
 			case <-done:
 				return
 			}
@@ -146,7 +149,8 @@ func (c *cmdContext) detachOutput(closeStderr bool) error {
 		if err := f.Close(); err != nil {
 			return err
 		}
-		// Occupy the descriptor, so that no other file reuses it.
+		// Open the null device to fill the descriptor that was just closed, so that output is never
+		// written to an unrelated file.
 		if _, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0); err != nil {
 			return err
 		}

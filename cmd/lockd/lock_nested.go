@@ -60,8 +60,8 @@ func tokenList(token uint64) string {
 	return fmt.Sprintf("%s %d", list, token)
 }
 
-// blockedTokens returns the tokens of the enclosing locks that are blocked by this process, which
-// means that they cannot be released before this process exits.
+// blockedTokens returns the tokens of the enclosing locks that cannot be released before this
+// process exits, because their commands are waiting for it.
 func blockedTokens(ancestors *proctree.Ancestors, outerTokens []uint64) []uint64 {
 	var tokens []uint64
 	for i, awaited := range ancestors.Awaited(len(outerTokens)) {
@@ -135,9 +135,9 @@ func (c *cmdContext) requestLock(
 	}
 }
 
-// pollBlockedTokens polls blockedTokens until two consecutive calls return the same list of more
-// than n tokens, and returns that list. It returns nil if ctx is done first, or if n already covers
-// all enclosing locks.
+// pollBlockedTokens waits until this process blocks more than n enclosing locks, and returns their
+// tokens. To ignore transient states, it requires the same result from two consecutive polls. It
+// returns nil if ctx is done first, or if there are no more than n enclosing locks.
 func pollBlockedTokens(ctx context.Context, ancestors *proctree.Ancestors, outerTokens []uint64, n int) []uint64 {
 	var previous []uint64
 	for n < len(outerTokens) && sleep(ctx, awaitedPollInterval) {

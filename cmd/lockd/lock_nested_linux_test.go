@@ -40,8 +40,9 @@ func openGate(t *testing.T, gate string) {
 	})
 }
 
-// TestNestedBackgroundRequestQueues checks that a command can request its own lock in the
-// background without a deadlock error, regardless of how it blocks in the meantime.
+// TestNestedBackgroundRequestQueues checks that a command can start a background request for the
+// lock that it runs under. The request must queue without a deadlock error, whatever the command is
+// blocked on in the meantime.
 func TestNestedBackgroundRequestQueues(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
@@ -53,7 +54,8 @@ func TestNestedBackgroundRequestQueues(t *testing.T) {
 		`(` + request + `; :) & cat "$GO"; :`,
 		`(setsid ` + request + ` &); cat "$GO" | cat`,
 		request + ` & cat "$GO" & wait $!`,
-		`(timeout 100 ` + request + ` &); read go <"$GO"`, // orphaned process group leader
+		// In this script, timeout(1) is an orphan that leads its own process group.
+		`(timeout 100 ` + request + ` &); read go <"$GO"`,
 	} {
 		gate := pipetest.Mkfifo(t)
 		p := newNestedScript(t, endpoint, script, "a")
@@ -96,7 +98,8 @@ func TestSelfDeadlockIsReported(t *testing.T) {
 	}
 }
 
-// TestSelfDeadlockIsReportedToPython covers subprocess.run, which polls if it has a timeout.
+// TestSelfDeadlockIsReportedToPython runs the nested lockd with Python's subprocess.run. With a
+// timeout, that function polls for the child's exit instead of blocking.
 func TestSelfDeadlockIsReportedToPython(t *testing.T) {
 	skipIfShort(t)
 	if _, err := exec.LookPath("python3"); err != nil {
@@ -126,8 +129,9 @@ print("inner code", result.returncode)`
 	}
 }
 
-// TestBackgroundRequestIsNotDeadlock lets job a request lock b in the background, and then job b
-// request lock a. There is no cycle, because job a is not blocked.
+// TestBackgroundRequestIsNotDeadlock runs two jobs, which hold the locks "a" and "b". The holder of
+// "a" requests "b" in the background, and then the holder of "b" requests "a". This is not a
+// deadlock, because the holder of "a" does not wait for its request.
 func TestBackgroundRequestIsNotDeadlock(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
@@ -156,8 +160,10 @@ func TestBackgroundRequestIsNotDeadlock(t *testing.T) {
 // TestSignalToParentOnTerminal checks that a signal to the command's parent is forwarded, and that
 // a signal to the process group is delivered only once.
 //
-// The command counts its SIGTERMs and exits with that count. It exits on a final SIGUSR1 and not on
-// the SIGINT, because a shell runs a pending INT trap before the trap for a duplicate SIGTERM.
+// The command sends SIGTERM to its process group and SIGINT to its parent. It counts the SIGTERMs
+// that it receives, and exits with that count. Its INT trap does not exit directly, because a shell
+// would run that trap before the trap for a duplicate SIGTERM. Instead, it sends SIGUSR1 to the
+// parent, and the command exits when that signal comes back.
 func TestSignalToParentOnTerminal(t *testing.T) {
 	skipIfShort(t)
 	_, _, screen := startOnTerminal(t, startServer(t), `"$0" lock a -- sh -c '`+awaitListener+`

@@ -23,8 +23,8 @@ import (
 )
 
 // pairNode is the node that all cases of TestOptionPairs share. A proxy in front of the node
-// records acquire requests. The test inspects them to check options whose effect would take seconds
-// to observe.
+// records acquire requests. If the effect of an option would take seconds to observe, the test
+// checks the recorded request instead.
 type pairNode struct {
 	endpoint    string
 	client      *client.Client
@@ -111,7 +111,8 @@ func (c *pairCase) has(option string) bool {
 
 func (c *pairCase) newName() string { return fmt.Sprint("pair/", c.node.nameCounter.Add(1)) }
 
-// arguments returns the command line. The extra flags take precedence.
+// arguments returns the command line for the named lock. The extra flags follow the case's own
+// options, and therefore override them.
 func (c *pairCase) arguments(name, script string, pid int, extra ...string) []string {
 	args := []string{"-e", c.node.endpoint, "--timeout", testTimeout.String(), c.subcommand, name}
 	for _, option := range c.options() {
@@ -139,9 +140,9 @@ type pairRun struct {
 	*pairCase
 	name, dir      string
 	stdout, stderr *syncBuffer
-	scriptStdin    io.Writer // set only with --for; receives the token
-	wait           func() int
-	finish         func() // lets the script exit and waits for lockd
+	scriptStdin    io.Writer  // set only with --for; receives the token
+	wait           func() int // waits for lockd and returns its exit code
+	finish         func()     // lets the script exit and waits for lockd
 }
 
 // start runs lockd in this process. With --for it uses a subprocess, because lockd re-executes
@@ -169,7 +170,8 @@ func (c *pairCase) start(name, script string, extra ...string) *pairRun {
 	}
 	r.finish = sync.OnceFunc(func() {
 		cancel()
-		_, _ = gate.WriteString("go\ngo\ngo\n") // elect may have restarted the command
+		// Write several lines, because elect may have restarted the script.
+		_, _ = gate.WriteString("go\ngo\ngo\n")
 		r.wait()
 		_ = gate.Close()
 	})

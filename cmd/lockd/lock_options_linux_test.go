@@ -21,8 +21,9 @@ type optionSpec struct {
 	args           string
 	requiredOption string
 
-	// Exactly one of these functions is set. The check function inspects an uncontended grant, and
-	// scenario runs lockd itself.
+	// Exactly one of these functions is set. The check function reports whether the option's effect
+	// is visible in an uncontended hold. The scenario function is for options that need their own
+	// run of lockd.
 	check    func(*holdObservation) bool
 	scenario func(*pairCase)
 }
@@ -238,7 +239,8 @@ func (c *pairCase) checkYield() {
 	r := c.start(c.newName(), pairScript)
 	waitFor(c.t, "the candidate to be elected",
 		func() bool { _, held := lockCounts(c.t, c.node.client, r.name); return held == 1 })
-	// The maximum wait is shorter than the default of --yield-after.
+	// MaxWait is shorter than the default of --yield-after, so this request is granted only if the
+	// flag takes effect.
 	_, err := c.node.client.Lock(c.t.Context(), r.name, client.Priority(100), client.MaxWait(25*time.Second))
 	if err != nil {
 		c.t.Errorf("the leader did not yield: %v", err)

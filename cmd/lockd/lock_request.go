@@ -19,17 +19,17 @@ type lockRequest struct {
 	maxWait            time.Duration // 0 means forever
 	conflictExitCode   int
 	ttl                time.Duration
-	grace              time.Duration
-	minHold            time.Duration
+	grace              time.Duration // the session's disconnect grace period
+	minHold            time.Duration // from --at-least
 	// pid is the process ID from --for, or 0 if the flag is not set.
 	pid int
-	// targetExited is closed when the process with that ID exits.
+	// targetExited is closed when the process with the ID pid exits.
 	targetExited <-chan struct{}
 	// closeStderr makes lockd close standard error once it holds the lock.
 	closeStderr bool
 	value       []byte
-	isElection  bool // campaign for leadership
-	stopTime    time.Duration
+	isElection  bool          // campaign for leadership
+	stopTime    time.Duration // time between SIGTERM and SIGKILL
 	// yieldAfter is the minimum time as leader before yielding. Zero disables yielding.
 	yieldAfter time.Duration
 }

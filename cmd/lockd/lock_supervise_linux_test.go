@@ -18,8 +18,8 @@ import (
 const detachedWorker = `setsid sh -c 'trap "" TERM HUP INT; echo $$ >&3; ` +
 	`i=0; while [ $((i+=1)) -lt 2000 ]; do sleep 0.05; done' & wait`
 
-// awaitListener is a script prefix that waits until lockd's signal listener has joined the
-// command's process group.
+// awaitListener is a script prefix that waits until the listener has joined the command's process
+// group. The listener is the helper process that reports Ctrl-C to lockd; see package proctree.
 const awaitListener = `until grep -qs "(lock-listener) . $PPID $$ " /proc/[0-9]*/stat; do sleep 0.01; done; `
 
 // TestLockHolderKilledOrStopped checks that if lockd itself is killed or stopped, all processes of
@@ -76,7 +76,9 @@ func TestLockDeliversSignalOnce(t *testing.T) {
 		}
 		send(p.Process.Pid, pids)
 		got := pipetest.ReadLine(t, lines)
-		p.signal(syscall.SIGTERM) // forwarded after any duplicate SIGINT
+		// SIGTERM ends the command. Any duplicate SIGINT would arrive first, and print a second
+		// "got".
+		p.signal(syscall.SIGTERM)
 		if end := pipetest.ReadLine(t, lines); got != "got" || end != "end" {
 			t.Errorf("%s: command printed %q and %q, want \"got\" and \"end\"", name, got, end)
 		}

@@ -60,7 +60,7 @@ func (c *cmdContext) reportWait(
 		for sleep(ctx, delay) {
 			text, err := c.waitReason(ctx, explain)
 			switch {
-			case err != nil: // retry; the lock request reports its own errors
+			case err != nil: // retry; the lock request itself reports any lasting error
 			case !line.Enabled():
 				c.Infof("waiting: %s", text)
 				return
@@ -93,7 +93,7 @@ func (c *cmdContext) waitReason(
 	}
 	text := apitypes.ExplainObstacle(explanation, position)
 	switch {
-	// This request is first in the queue.
+	// The request is first in this lock's queue, but also needs the locks in Elsewhere.
 	case explanation.Obstacle == client.ObstacleQueue && explanation.Ahead == 0 && len(explanation.Elsewhere) > 0:
 		text = apitypes.QuoteList(explanation.Elsewhere) + " must also be free"
 	case explanation.Obstacle == client.ObstacleUnknown: // older versions report no obstacle
@@ -103,7 +103,7 @@ func (c *cmdContext) waitReason(
 		explanation.Obstacle == client.ObstacleNone:
 		text = "the lock is being granted"
 	}
-	if explanation.Holds > 0 {
+	if explanation.Holds > 0 { // number of past holds on which the estimate is based
 		text += "; expected wait: " + formatEstimate(explanation)
 	}
 	return text, nil

@@ -47,7 +47,8 @@ func TestWaitIsLoggedOnce(t *testing.T) {
 			"lockd: waiting: \"b\" must also be free\n",
 		},
 		{
-			client.Explanation{Lock: lock}, time.Hour,
+			client.Explanation{Lock: lock},
+			time.Hour,
 			"lockd: waiting: \"a\" is held by db1:7 for 1m; next in the queue\n",
 		},
 	} {

@@ -30,8 +30,8 @@ lockd man ~/.local/share/man/man1    # then: man lockd-lock`,
 			}
 			date, _, _ := strings.Cut(cmp.Or(buildSetting(buildInfo(), "vcs.time"), time.Now().Format(time.RFC3339)),
 				"T")
-			// Use a new app, because parsing has stored environment values as flag defaults in the
-			// current one.
+			// Build a new cli.App. In the running one, parsing has replaced the flag defaults with
+			// values from the environment, which must not appear in the pages.
 			return help.WriteManPages(args[0], p.app(), version(), date)
 		}),
 	}

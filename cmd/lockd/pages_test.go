@@ -130,7 +130,8 @@ func TestTroubleshootingPage(t *testing.T) {
 		fmt.Fprintf(&text, "\n## %s\n\n| Message | Cause | Remedy | Exit code |\n|---|---|---|---|\n", title)
 	}
 	row := func(message, cause, remedy string, code int) {
-		// A placeholder that directly follows a word represents optional details, and is omitted.
+		// Replace a separate %s with an ellipsis. Omit a %s that directly follows a word, because
+		// it stands for optional details.
 		message = strings.ReplaceAll(strings.ReplaceAll(" "+message, " %s", " …"), "%s", "")[1:]
 		remedy = formatInlineCode(strings.ReplaceAll(remedy, "\n", "; "))
 		fmt.Fprintf(&text, "| %s | %s | %s | %d |\n", message, cause, remedy, code)

@@ -149,7 +149,8 @@ lockd show jobs/nightly                    # list holders and waiters`,
 	return app
 }
 
-// onUsageError converts a flag error from package cli, which would otherwise print the whole help.
+// onUsageError converts a flag parsing error to an exit.UsageError. Without it, package cli would
+// print the whole help text.
 func onUsageError(flags *cli.Context, err error, _ bool) error {
 	return &exit.UsageError{
 		Message: strings.Replace(err.Error(), " for flag -", " for --", 1),

@@ -25,8 +25,9 @@ const (
 	bootstrapSize = 5
 	faultInterval = 5 * time.Millisecond
 	faultDuration = 4 * time.Second // duration of the fault injection phase
-	// bootstrapTimeout limits the time from the last fault until the cluster is complete. It allows
-	// for two rounds of joining; each round takes 10s before a learner is promoted.
+	// bootstrapTimeout limits the time from the last fault until all nodes are voters. It is long
+	// enough for a node to join twice, including the 10s that a learner waits for its promotion
+	// each time.
 	bootstrapTimeout = 90 * time.Second
 )
 
@@ -58,7 +59,9 @@ type bootstrapNode struct {
 	wrongSetting string        // setting that differs from the cluster's, if any
 }
 
-// nodeFile is the part of a data directory's node.json that the test reads.
+// nodeFile is the part of a data directory's node.json that the test reads. Founded is true once
+// the node belongs to a cluster. Promise is set while the node takes part in a bootstrap attempt,
+// and its Founder is the node that started the attempt.
 type nodeFile struct {
 	Founded   bool   `json:"founded"`
 	ID        uint64 `json:"id"`
@@ -68,10 +71,11 @@ type nodeFile struct {
 	} `json:"promise"`
 }
 
-// TestFormingProcesses forms a cluster of five processes in each of the three bootstrap modes,
-// while it kills processes and runs "cluster init" concurrently. There must never be two clusters,
-// and all five nodes must eventually serve requests. LOCKD_FORMING sets the number of runs.
-func TestFormingProcesses(t *testing.T) {
+// TestBootstrapWithProcesses bootstraps a cluster of five processes while it kills processes and
+// runs "cluster init" concurrently. There must never be two clusters, and all five nodes must
+// eventually serve requests. LOCKD_FORMING sets the number of runs, which cycle through the three
+// bootstrap modes.
+func TestBootstrapWithProcesses(t *testing.T) {
 	if testing.Short() {
 		t.Skip("skipping in short mode: too slow with the race detector")
 	}
@@ -156,9 +160,9 @@ func newBootstrapRun(t *testing.T, seed uint64) *bootstrapRun {
 	return r
 }
 
-// loopbackNet reserves a /24 network in 127.0.0.0/8 and returns its first three octets. It reserves
-// the network by listening on a fixed port, which keeps only other callers of this function from
-// using it.
+// loopbackNet reserves a /24 network in 127.0.0.0/8 and returns its first three octets. The
+// reservation is a listener on a fixed port. It excludes other callers of this function, but not
+// unrelated programs.
 func loopbackNet(t *testing.T) string {
 	t.Helper()
 	const maxAttempts = 100
@@ -274,11 +278,11 @@ func (r *bootstrapRun) startDueNodes(now time.Time) {
 // checkSingleCluster fails the test if the data directories contain more than one cluster ID.
 func (r *bootstrapRun) checkSingleCluster() {
 	r.t.Helper()
-	founders := 0
+	activeAttempts := 0
 	for _, n := range r.nodes {
 		d := n.readNodeFile()
 		if d.Promise != nil && d.Promise.Founder.Node == d.ID && !d.Founded {
-			founders++
+			activeAttempts++
 		}
 		if !d.Founded || d.ClusterID == "" {
 			continue
@@ -290,7 +294,7 @@ func (r *bootstrapRun) checkSingleCluster() {
 			r.t.Fatalf("found two clusters: %s on %s, and %s", d.ClusterID, n.name, r.clusterID)
 		}
 	}
-	r.raced = r.raced || founders > 1
+	r.raced = r.raced || activeAttempts > 1
 }
 
 func (n *bootstrapNode) readNodeFile() (d nodeFile) {

@@ -218,7 +218,7 @@ func TestInvalidSettings(t *testing.T) {
 	}
 }
 
-func TestDevFlagWinsOverDataDirVariable(t *testing.T) {
+func TestDevFlagOverridesDataDirVariable(t *testing.T) {
 	t.Setenv("LOCKD_DATA_DIR", "/var/lib/lockd")
 	if _, stderr, code := runInProcess(t, "serve", "--check-config", "--dev"); code != 0 {
 		t.Errorf("--dev flag: got exit code %d (want 0), stderr: %s", code, stderr)

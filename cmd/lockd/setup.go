@@ -131,7 +131,7 @@ func (c *cmdContext) setupNodes() ([]setupNode, error) {
 	for _, arg := range args {
 		node := setupNode{nodeSpec: parseNodeSpec(arg)}
 		if len(node.hosts) > 0 {
-			node.ip, _ = netip.ParseAddr(node.hosts[0]) // an error leaves the address invalid
+			node.ip, _ = netip.ParseAddr(node.hosts[0]) // the IsValid check below reports errors
 			node.ip = node.ip.Unmap()
 		}
 		if !node.ip.IsValid() {
@@ -192,7 +192,8 @@ func (b *certBatch) loadClusterFiles(seeds []string) (*clusterFiles, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Encoding the certificates again omits any private key that is stored in the same file.
+	// Encode the parsed certificates instead of copying the file, which may also contain a private
+	// key.
 	common := &clusterFiles{seeds: seeds, caCert: certs.Encode(authorities...)}
 	if common.gossipKey, err = textfile.Read(b.path(gossipKeyFile)); err != nil {
 		return nil, err
@@ -233,8 +234,9 @@ const (
 	groupReadableMode = 0o640
 )
 
-// nodeConfig is the configuration file of a node. It repeats the unit's data directory for
-// commands that run outside the unit, such as "lockd snapshot restore --config".
+// nodeConfig is the configuration file of a node. The systemd unit already sets the data directory,
+// but the file sets it too, for commands that run outside the unit, such as "lockd snapshot restore
+// --config".
 type nodeConfig struct {
 	Name            string   `yaml:"name"`
 	ClusterName     string   `yaml:"cluster_name"`
@@ -257,7 +259,8 @@ type nodeConfig struct {
 
 // nodeArchive returns a tar archive of a node's configuration directory. The archive records the
 // owner of each file by name, so extracting it as root makes the keys readable by the service user
-// only. It has no directory entry, which leaves the permissions of the directory unchanged.
+// only. It contains no entry for the directory itself, so extracting it does not change the
+// directory's permissions.
 func nodeArchive(node setupNode, cluster string, issued *certs.Issued, common *clusterFiles) ([]byte, error) {
 	const dir = configDir + "/"
 	cfg, err := yaml.Marshal(nodeConfig{

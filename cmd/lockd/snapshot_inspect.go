@@ -44,8 +44,8 @@ type snapshotView struct {
 	NewestToken       uint64   `json:"newest_token"`
 	Incarnation       string   `json:"incarnation"`
 	Voters            []string `json:"voters"`
-	// RemainingEmbargoMillis is the time for which the saved cluster would still have granted no
-	// locks because of an earlier restore or recovery.
+	// RemainingEmbargoMillis is the part of an embargo that remained when the snapshot was saved.
+	// An embargo is the period after a restore or recovery during which a cluster grants no locks.
 	RemainingEmbargoMillis int64 `json:"grants_in_ms,omitempty"`
 }
 

@@ -174,9 +174,9 @@ func (c *cmdContext) downloadSnapshot(
 // minSnapshotIndex returns the log index that a snapshot must reach to include every acknowledged
 // change. It returns zero if the node itself guarantees a current snapshot.
 //
-// Versions up to 0.2.0 send their local state without checking that it is current. However, their
-// /ready endpoint performs a linearizable read, so the commit index that they report after it
-// includes every change that was acknowledged before it.
+// Versions up to 0.2.0 send their local state without checking that it is current. For such a node,
+// minSnapshotIndex first requests /ready, which performs a linearizable read. The commit index that
+// the node reports afterward covers every change that was acknowledged before that read.
 func (c *cmdContext) minSnapshotIndex(ctx context.Context) (uint64, error) {
 	response, err := c.admin.Send(ctx, c.admin.Target, http.MethodHead, pathSnapshot, nil)
 	if err != nil {

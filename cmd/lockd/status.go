@@ -83,7 +83,9 @@ func runStatus(ctx context.Context, c *cmdContext) error {
 	}
 	cl, err := c.connect(func(cfg *client.Config) {
 		cluster, _ := probes.Primary()
-		if cluster.HasLeader() { // a removed node has an outdated list of members
+		// Use only the endpoints that have a leader. The others may include a removed node, whose
+		// member list is outdated.
+		if cluster.HasLeader() {
 			cluster = cluster.Filter(func(p adminclient.Probe) bool { return p.Status.Leader != 0 })
 		}
 		if cluster != nil {
@@ -121,9 +123,10 @@ func (c *cmdContext) nodeStatuses(ctx context.Context, cl *client.Client, nodeNa
 	return queryNodes(ctx, cl, nodes), nil
 }
 
-// probeMembers adds a probe for each member if a node of another cluster has responded at any
-// member's address. Such a node matters even if it is not among the endpoints, because clients also
-// connect to the addresses of the members.
+// probeMembers extends probes with a probe of each member's address, so that the caller can report
+// a second cluster. It does so only if a node of another cluster has responded at a member's
+// address. Such a node matters even if it is not among the endpoints, because clients also connect
+// to the addresses of the members.
 func (c *cmdContext) probeMembers(
 	ctx context.Context, probes adminclient.ProbeList, nodes []nodeView,
 ) adminclient.ProbeList {
@@ -258,7 +261,7 @@ func (c *cmdContext) checkAvailability(nodes []nodeView) error {
 // budgetView is the usage of one budget of a node.
 type budgetView struct {
 	Budget       string         `json:"budget"`
-	Used         uint64         `json:"used"` // bytes or a count; see format
+	Used         uint64         `json:"used"` // bytes or a count, depending on the budget
 	Limit        uint64         `json:"limit"`
 	Percent      int            `json:"percent"`
 	TopConsumers []consumerView `json:"users,omitempty"`

@@ -110,7 +110,7 @@ func TestTLSRenewKeepsKeyInSameFile(t *testing.T) {
 	combined := writeFile(t, "combined.pem", files["ci.key"]+files["ci.pem"])
 	generateFiles(t, dir, "tls renew "+combined)
 	if pair, err := tls.LoadX509KeyPair(combined, combined); err != nil || time.Until(pair.Leaf.NotAfter).Hours() < 48 {
-		t.Errorf("the file was not renewed, or lost its key: %v", err)
+		t.Errorf("want a renewed certificate and its key in the same file (load error: %v)", err)
 	}
 	if info, err := os.Stat(combined); err != nil || info.Mode() != 0o600 {
 		t.Errorf("got %v, %v; want mode 0600", info, err)

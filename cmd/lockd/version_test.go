@@ -23,7 +23,7 @@ func TestDescribeBuild(t *testing.T) {
 			Settings: []debug.BuildSetting{{Key: "vcs.revision", Value: c.revision}},
 		})
 		if got.Version != c.version || got.Commit != c.commit {
-			t.Errorf("%+v: got version %q and commit %q", c, got.Version, got.Commit)
+			t.Errorf("%+v: got version %q and commit %q, want those of the test case", c, got.Version, got.Commit)
 		}
 	}
 }

@@ -147,7 +147,7 @@ func formatEvent(e client.Event) string {
 		return ""
 	case e.Kind == client.EventResync:
 		return e.Reason + "; current state:"
-	case e.Kind == client.EventGranted && e.Current:
+	case e.Kind == client.EventGranted && e.Current: // an existing hold, not a new grant
 		text += "held by " + hold
 	case e.Kind == client.EventGranted:
 		text += "granted to " + hold
@@ -166,7 +166,7 @@ func formatEvent(e client.Event) string {
 	default:
 		text += e.Kind.String()
 	}
-	if e.By != "" {
+	if e.By != "" { // the operator who broke the lock
 		text += fmt.Sprintf("; by %s: %s", e.By, e.Reason)
 	}
 	if e.More > 0 {

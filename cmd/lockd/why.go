@@ -47,6 +47,7 @@ func runWhy(ctx context.Context, c *cmdContext) error {
 	}
 	return c.query(ctx, func(ctx context.Context, cl *client.Client) error {
 		w, err := cl.Explain(ctx, args[0], c.lockOptions()...)
+		// If the lock is a semaphore and no mode was chosen, explain a request for a slot.
 		if err == nil && w.Obstacle == client.ObstacleKind && !c.flags.IsSet("slots") && !c.flags.IsSet("shared") {
 			w, err = cl.Explain(ctx, args[0], client.Slots(w.Lock.Slots))
 		}
@@ -67,7 +68,8 @@ func runWhy(ctx context.Context, c *cmdContext) error {
 	})
 }
 
-// formatEstimate describes the expected wait and the basis of the estimate.
+// formatEstimate describes the expected wait and the number of past holds (Holds) on which the
+// estimate is based.
 func formatEstimate(w client.Explanation) string {
 	if w.Expected == 0 {
 		return fmt.Sprintf("unknown; the current hold is longer than any of the last %d", w.Holds)

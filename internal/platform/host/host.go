@@ -21,8 +21,8 @@ import (
 // report are zero.
 type Host struct {
 	Time time.Time `json:"time"`
-	// ClockError explains why Time is too implausible to derive fencing tokens from, which a
-	// restore must do. It is empty if the time is usable.
+	// ClockError is empty if Time is plausible. Otherwise it explains why not. A restore needs a
+	// plausible time, because it derives fencing tokens from the clock.
 	ClockError string    `json:"clock_error,omitempty"`
 	Sync       ClockSync `json:"clock_sync"`
 
@@ -113,8 +113,8 @@ func (d *DiskCheck) measureLatency(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	// Unlink the file immediately if the system allows it, because an empty data directory must
-	// stay empty.
+	// Unlink the file immediately if the system allows it, so that an interrupted check leaves
+	// nothing behind in an empty data directory.
 	_ = os.Remove(f.Name())
 	defer func() {
 		err = errors.Join(err, f.Close())

@@ -60,9 +60,9 @@ func clockSync() ClockSync {
 	}
 }
 
-// cpuQuota returns the lowest CPU limit of the process's cgroup (v2) and its ancestors, and the
-// number of times that cgroup was throttled. root is the cgroup mount point, and cgroups is the
-// content of /proc/self/cgroup.
+// cpuQuota returns the lowest CPU limit among the process's cgroup (v2) and its ancestors. It also
+// returns how often the cgroup with that limit was throttled. root is the cgroup mount point, and
+// cgroups is the content of /proc/self/cgroup.
 func cpuQuota(root, cgroups string) (processors float64, throttled uint64) {
 	var path string
 	for line := range strings.Lines(cgroups) {

@@ -24,7 +24,7 @@ type Attached struct {
 }
 
 // pollInterval is how often Watch checks for remaining processes. Polling is necessary because the
-// kernel only reports the exit of a child.
+// kernel reports an exit only to the parent of the process.
 const pollInterval = 200 * time.Millisecond
 
 // Watch tracks the process pid and its descendants. Orphaned descendants are recognized by

@@ -33,10 +33,13 @@ type sample struct {
 	pollingSince time.Time
 }
 
-// Awaited reports which of the enclosing process trees are waiting for the calling process. The
-// result has one element for each of the innermost trees, innermost first. An element is true if
-// that tree cannot finish before the calling process exits. It is false if the process runs in the
-// background of the tree or has left it.
+// Awaited reports which of the enclosing process trees are waiting for the calling process. An
+// enclosing tree is one whose guardian is an ancestor of the calling process, and trees is the
+// number of them to examine.
+//
+// The result has one element per tree, innermost first. An element is true if that tree cannot
+// finish before the calling process exits. It is false if the process runs in the background of the
+// tree or has left it.
 //
 // The result reflects what the ancestors are blocked on right now, and it can change. Call Awaited
 // a few times per second, because two cases are detected only over several calls:
@@ -58,7 +61,7 @@ func (a *Ancestors) Awaited(trees int) []bool {
 			blocked = waitsForDescendants(parent) || blocked && isCommand(parent, child)
 			result[tree] = blocked
 			tree++
-		case !parentIsSupervisor: // the parent of a guardian always waits for it
+		case !parentIsSupervisor: // a supervisor always waits for its guardian
 			blocked = blocked && a.waitsFor(parent, child)
 		}
 		child, parentIsSupervisor = parent, parent.name == guardianProcessName
@@ -72,9 +75,9 @@ func waitsForDescendants(guardian process) bool {
 	return len(args) > guardianArgs && args[guardianArgs-1] == strconv.FormatBool(true)
 }
 
-// markProcess marks a process by keeping its /proc directory open until the guardian exits. Other
-// processes can see the open directory; see isCommand. A guardian marks itself before it starts the
-// command, and marks the command afterward.
+// markProcess marks a process by opening its /proc directory and keeping it open until the guardian
+// exits. Other processes can find the mark in the guardian's list of open files; see isCommand. A
+// guardian marks itself before it starts the command, and marks the command afterward.
 func markProcess(pid int) {
 	_, _ = syscall.Open(process{pid: pid}.path(""), syscall.O_RDONLY|syscall.O_CLOEXEC, 0)
 }
@@ -95,7 +98,7 @@ func isCommand(guardian, child process) bool {
 
 // observe takes a sample of a process and returns it with the previous one.
 func (a *Ancestors) observe(p process, blockedIn string) (current, previous sample) {
-	const minSleeps = 2 // between two samples
+	const minWakeups = 2 // per sampling interval, to count as polling
 	previous = a.lastSamples[p.pid]
 	current = sample{
 		channelHidden: !p.running && strings.Trim(blockedIn, "0") == "",
@@ -105,7 +108,7 @@ func (a *Ancestors) observe(p process, blockedIn string) (current, previous samp
 	_, count, _ := strings.Cut(p.read("status"), "\nvoluntary_ctxt_switches:")
 	count, _, _ = strings.Cut(count, "\n")
 	current.sleepCount, _ = strconv.Atoi(strings.TrimSpace(count))
-	if current.activity == previous.activity && current.sleepCount-previous.sleepCount >= minSleeps {
+	if current.activity == previous.activity && current.sleepCount-previous.sleepCount >= minWakeups {
 		current.pollingSince = previous.pollingSince
 	}
 	if a.lastSamples == nil {
@@ -134,7 +137,9 @@ func (a *Ancestors) waitsFor(parent, child process) bool {
 		return true
 	case blockedInAny("do_wait", "sigsuspend"):
 		return isOnlyBlocker(parent, child)
-	case blockedInAny("ep_poll", "epoll"): // an event loop; a detached child has its own session
+	// The parent runs an event loop. It does not wait for a child that it has detached into a
+	// separate Unix session.
+	case blockedInAny("ep_poll", "epoll"):
 		return child.session == parent.session && isOnlyBlocker(parent, child)
 	case blockedInAny("nanosleep", "select") && time.Since(current.pollingSince) >= minPollDuration:
 		return child.session == parent.session && isOnlyBlocker(parent, child)
@@ -147,19 +152,19 @@ func (a *Ancestors) waitsFor(parent, child process) bool {
 func capturesOutput(parent, child process, descriptor int) bool {
 	out := child.file(descriptor)
 	if out == parent.file(1) || out == parent.file(2) {
-		return false // inherited
+		return false // the child inherited the parent's own output
 	}
 	if strings.HasPrefix(out, "socket:") {
-		// The two ends of a socket pair have different names, so assume that the parent has the
-		// other end.
+		// The two ends of a socket pair have different names in /proc and cannot be matched. Assume
+		// that the parent has the other end.
 		return true
 	}
 	return strings.HasPrefix(out, "pipe:") && slices.Contains(parent.files(), out)
 }
 
-// isOnlyBlocker reports whether child is the only child that parent can be waiting for. That is the
-// case if each other child is either a later stage of the same pipeline, or a background job while
-// child runs in the foreground.
+// isOnlyBlocker reports whether child is the only process that parent can be waiting for. It
+// ignores two kinds of siblings: later stages of child's pipeline and, if child runs in the
+// foreground, background jobs.
 func isOnlyBlocker(parent, child process) bool {
 	foreground := !child.ignoresInterrupt()
 	siblings := slices.DeleteFunc(descendantsOf(parent.pid), func(p process) bool {

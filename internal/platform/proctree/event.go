@@ -50,7 +50,7 @@ type Event struct {
 	Signal    syscall.Signal // ParentSignaled and GroupSignaled: the signal
 	Remaining int            // Exited: number of descendants still running
 	PID       int            // Exited: one such descendant; KillDenied: the process
-	Name      string         // name of the process PID
+	Name      string         // name of the process that PID identifies
 }
 
 // signalExitBase is added to a signal's number to form the exit code of a command that the signal

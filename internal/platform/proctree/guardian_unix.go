@@ -20,14 +20,14 @@ const guardianName = "(guardian)"
 
 const (
 	guardianArgs = 5 // index in os.Args of the command's first argument
-	listenerArgs = 3
+	listenerArgs = 3 // length of a listener's os.Args
 	noTerminal   = -1
 	signalBuffer = 100
 )
 
-// init runs a guardian or a listener and exits without reaching main. Packages are initialized in
-// import path order, so this also skips most of the initialization that only the main program
-// needs.
+// init checks whether this process was started as a guardian or a listener. If so, it runs that
+// role and exits without reaching main. Packages are initialized in import path order, so this also
+// skips most of the initialization that only the main program needs.
 func init() { //nolint:gochecknoinits // see above
 	if len(os.Args) > guardianArgs && os.Args[0] == guardianName {
 		os.Exit(runGuardian(os.Args[1:guardianArgs], os.Args[guardianArgs:])) //nolint:forbidigo // see above
@@ -55,8 +55,9 @@ type guardian struct {
 	// groupSignals receives the signals that the listener reports.
 	groupSignals chan syscall.Signal
 
-	// receivedAt records when another process last sent each signal to the group or to all
-	// processes.
+	// receivedAt records, for each signal, when the guardian or the listener last received it from
+	// another process. It is used to avoid forwarding a signal that the command has already
+	// received.
 	receivedAt map[syscall.Signal]time.Time
 	// sentAt records when the guardian last sent each signal to the group, so that it does not
 	// report its own signals as events.
@@ -73,12 +74,13 @@ type guardian struct {
 }
 
 const (
-	// exitReportDelay lets descendants that exit together with the command finish before the exit
-	// is reported.
+	// exitReportDelay is how long the guardian waits before it reports the command's exit.
+	// Descendants that exit during this time are not reported as still running.
 	exitReportDelay = 100 * time.Millisecond
 	// forwardDelay is how long the guardian waits before it forwards a signal from the supervisor.
-	// If the sender is signaling every process in turn, the signal reaches the guardian within that
-	// time, and is not forwarded a second time.
+	// A sender such as systemd signals every process in turn, including the command. The delay
+	// gives the guardian time to receive that signal too, in which case it does not forward a
+	// duplicate.
 	forwardDelay = 30 * time.Millisecond
 	// duplicateWindow is the period within which a repeated signal counts as the same signal.
 	duplicateWindow = 500 * time.Millisecond
@@ -245,7 +247,8 @@ func (g *guardian) handleRequest(req request) {
 			g.killTimer.Reset(time.Duration(req.arg)*time.Millisecond - systemClock())
 		}
 		if p, ok := readProcess(g.commandPID); ok && g.commandRunning {
-			// Send the null signal to detect a lack of permission before the deadline.
+			// Send signal 0, which only checks permissions. If the command cannot be killed, the
+			// supervisor is then notified before the deadline.
 			g.signal(p, 0)
 		}
 	}
@@ -260,7 +263,7 @@ func (g *guardian) forward(s syscall.Signal) {
 	if g.commandRunning {
 		g.signalGroup(s)
 	} else {
-		g.signalAll(s) // the remaining processes may be in any group
+		g.signalAll(s) // signal all descendants, which may be in other process groups
 	}
 }
 

@@ -14,9 +14,9 @@ import (
 // listenerName is the value of os.Args[0] that makes the binary run as a listener.
 //
 // A listener joins the process group of a command that runs on a terminal, and reports the signals
-// that the group receives, such as Ctrl-C. The guardian cannot join the group while the command
-// runs, because it could then not distinguish signals to the group from signals to the command's
-// parent.
+// that the group receives, such as Ctrl-C. The guardian cannot do this itself while the command
+// runs. As a member of the group, it could not distinguish a signal to the group from a signal that
+// was sent only to the guardian, as by "kill $PPID".
 const listenerName = "(listener)"
 
 // runListener joins a process group and writes one byte per signal to the guardian. It returns the

@@ -20,8 +20,8 @@ func adoptOrphans() {
 	_, _, _ = syscall.RawSyscall(syscall.SYS_PRCTL, setChildSubreaper, 1, 0)
 }
 
-// guardianProcessName differs from the supervisor's name, so that killall(1) and pkill(1) do not
-// kill both processes.
+// guardianProcessName is the name that ps(1) shows for a guardian. It differs from the supervisor's
+// name, so that killall(1) and pkill(1) do not kill both processes.
 const guardianProcessName = "lock-guardian"
 
 // setProcessName sets the name that ps(1) shows for this process.
@@ -32,9 +32,10 @@ func becomeGuardian() {
 	adoptOrphans()
 	setProcessName(guardianProcessName)
 	markProcess(os.Getpid())
-	// The first call to FindProcess probes the kernel with a child that shares this process's
-	// memory and signal handlers. Do that before the guardian joins the command's process group,
-	// where both processes would catch a Ctrl-C and count it twice.
+	// The first call to os.FindProcess tests for kernel support by starting a temporary child,
+	// which shares this process's memory and signal handlers. Make that call now. Once the guardian
+	// has joined the command's process group, both the guardian and the temporary child would catch
+	// a Ctrl-C, and it would be counted twice.
 	if self, err := os.FindProcess(os.Getpid()); err == nil {
 		_ = self.Release()
 	}

@@ -130,8 +130,8 @@ const longLoopScript = `i=0; while [ $((i+=1)) -lt 2000 ]; do sleep 0.05; done`
 // ignoreSignalsScript ignores termination signals, prints "ready" and keeps running.
 const ignoreSignalsScript = `trap "" TERM HUP INT; echo ready >&3; ` + longLoopScript
 
-// escapeScripts are commands that could survive a signal to their process group. Each prints
-// "ready" once.
+// escapeScripts are scripts that could survive a signal to their process group. Each prints "ready"
+// once.
 var escapeScripts = map[string]string{
 	"alone":               ignoreSignalsScript,
 	"background job":      `sh -c '` + ignoreSignalsScript + `' & sleep 100`,
@@ -159,7 +159,7 @@ func TestKill(t *testing.T) {
 	}
 }
 
-// TestSupervisorKilled checks that the tree is killed when its supervisor is.
+// TestSupervisorKilled checks that the guardian kills the tree if the supervisor is killed.
 func TestSupervisorKilled(t *testing.T) {
 	for scenario, script := range escapeScripts {
 		if scenario == "outlives the command" {

@@ -30,8 +30,8 @@ type Tree struct {
 const (
 	startedFormat = "started %d %d\n"     // the command's PID and an errno
 	eventFormat   = "%s %d %d %d %d %q\n" // the fields of an Event
-	// requestFormat holds an operation and its argument, which is a signal number or a systemClock
-	// time in milliseconds.
+	// requestFormat is the format of an operation and its argument. The argument is a signal number
+	// or a systemClock time in milliseconds.
 	requestFormat = "%s %d\n"
 
 	opSignal = "signal"
@@ -134,8 +134,9 @@ func (t *Tree) readEvents(r *bufio.Reader, events chan<- Event) {
 		events <- e
 	}
 	_, _ = t.guardian.Wait()
-	// The guardian was killed, and the command with it. This process has adopted the command's
-	// descendants.
+	// If the guardian exited without reporting the command's exit, it was killed, and the kernel
+	// has killed the command too. This process has adopted the command's descendants and must kill
+	// them.
 	if !exited {
 		killOrphans(t.PID)
 		events <- Event{Kind: Exited, Code: signalExitBase + int(syscall.SIGKILL)}
@@ -143,8 +144,8 @@ func (t *Tree) readEvents(r *bufio.Reader, events chan<- Event) {
 	_ = t.conn.Close()
 }
 
-// Signal forwards a signal to the command's process group, unless the sender has signaled that
-// group too.
+// Signal forwards a signal that the supervisor received to the command's process group. The
+// guardian drops it if the original sender has signaled that group too.
 func (t *Tree) Signal(s syscall.Signal) { t.sendRequest(opSignal, int(s)) }
 
 // Relay sends the signal of a ParentSignaled event to the command's process group. Call it only if
@@ -193,8 +194,8 @@ func (t *Tree) Detach() { t.sendRequest(opDetach, 0) }
 
 const (
 	writeTimeout = time.Second
-	// resumeInterval is shorter than the safety margin by which a command is killed before its lock
-	// expires.
+	// resumeInterval is how often keepGuardianRunning sends SIGCONT. It must be shorter than the
+	// safety margin by which a command is killed before its lock expires.
 	resumeInterval = 50 * time.Millisecond
 )
 

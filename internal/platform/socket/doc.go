@@ -3,8 +3,8 @@
 //
 // A [Writer] never blocks, so the goroutine that produces a message can send it directly.
 //
-// On Linux the system calls also bypass the Go scheduler, which is safe because they cannot block.
-// A regular system call wakes the runtime's monitor thread. If the kernel runs the receiving
-// process before the call returns, the monitor thread treats the call as blocked and wakes another
-// thread.
+// On Linux, the package also uses raw system calls, which bypass the Go scheduler. That is safe
+// because the calls cannot block, and it avoids two wakeups. First, a regular system call wakes the
+// runtime's monitor thread. Second, the kernel may run the receiving process before a write
+// returns. The monitor thread then treats the write as blocked and wakes another thread.
 package socket

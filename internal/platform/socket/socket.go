@@ -102,7 +102,8 @@ func (r *reader) Read(b []byte) (int, error) {
 	r.buf = nil
 	switch {
 	case err != nil:
-		// The connection is closed or its deadline has passed. Let it return its usual error.
+		// The connection is closed or its deadline has passed. Call its own Read method, which
+		// returns the error that callers of package net expect.
 		return r.conn.Read(b)
 	case r.err != nil:
 		return 0, &net.OpError{

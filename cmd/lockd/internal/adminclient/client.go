@@ -36,7 +36,8 @@ type Options struct {
 	UsageErrorf func(format string, args ...any) error
 }
 
-// A Client selects a node and sends requests to its HTTP port. It serves a single command.
+// A Client selects a node and sends requests to its HTTP port. Each run of a lockd command creates
+// its own Client.
 type Client struct {
 	Options
 
@@ -50,5 +51,5 @@ type Client struct {
 
 	Target    *Target   // nil until a node is selected
 	Probes    ProbeList // nil until the endpoints are contacted
-	fallbacks []*Target // other verified nodes, best first
+	fallbacks []*Target // other nodes that qualify, best first
 }

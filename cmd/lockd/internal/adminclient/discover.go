@@ -15,14 +15,17 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// discover returns the verified HTTP ports of the cluster at the endpoints, best first. It returns
-// either at least one target or an error. The cluster argument contains the probes of that
-// cluster's endpoints, and is empty if no endpoint has responded.
+// discover finds the HTTP ports of the nodes that may receive the command's requests, and returns
+// them best first. It returns either at least one target or an error.
+//
+// The cluster argument contains the probes of the endpoints that belong to the selected cluster. It
+// is empty if no endpoint has responded.
 func (c *Client) discover(ctx context.Context, cluster ProbeList, p Purpose) ([]*Target, error) {
 	sources := slices.Concat(cluster, c.Probes.Failed())
 	switch {
 	case p == PurposeJoin && (len(c.Probes) > 1 || !c.Endpoints.OnCommandLine):
-		// The joining node has no cluster yet, so its client port does not respond.
+		// Look for the joining node among the endpoints that have not responded, because a node
+		// does not respond on its client port until it has a cluster.
 		sources = c.Probes.Failed()
 	case cluster != nil && p != PurposeDiagnose:
 		sources = cluster
@@ -64,7 +67,8 @@ func (c *Client) httpAddresses(p Probe) []string {
 	case netaddr.IsLoopback(host):
 		return []string{listenAddr}
 	case host == "" || net.ParseIP(host).IsUnspecified():
-		// Without access rules, a node accepts changes only over loopback.
+		// The node listens on all interfaces. Try loopback too, because a node without access rules
+		// accepts changes only over loopback.
 		return []string{onEndpointHost, net.JoinHostPort("127.0.0.1", netaddr.Port(listenAddr))}
 	}
 	return []string{onEndpointHost, listenAddr}
@@ -93,11 +97,12 @@ func (c *Client) candidates(ctx context.Context, sources ProbeList, p Purpose) (
 }
 
 // requiresTLS reports whether to use TLS for an HTTP address without first detecting the protocol.
+// If the probe of the client port succeeded, the node has reported whether its HTTP port uses TLS.
 //
-// Protocol detection is not authenticated, so an attacker on the network path could force
-// plaintext, and then obtain a gossip key or forge a backup. The attacker could also make the probe
-// fail by blocking the client port. If the user has configured TLS, a failed probe therefore does
-// not permit plaintext for changes and backups.
+// If the probe failed, protocol detection is not a safe fallback. It is not authenticated, so an
+// attacker on the network path could block the client port, force plaintext, and then obtain a
+// gossip key or forge a backup. Changes and backups on a remote node therefore require TLS if the
+// user has configured it.
 func (c *Client) requiresTLS(source Probe, address string, p Purpose) bool {
 	if source.err == nil {
 		return source.httpTLS
@@ -113,7 +118,8 @@ func findTarget(targets []*Target, address string) *Target {
 	return nil
 }
 
-// verify identifies the node at each target, and returns the targets that qualify, best first.
+// verify requests the status of each target, and returns the targets that qualify for purpose p,
+// best first.
 func (c *Client) verify(ctx context.Context, targets []*Target, cluster ProbeList, p Purpose) (verified []*Target) {
 	qualified := make([]bool, len(targets))
 	runConcurrently(ctx, c.Timeout, len(targets), func(ctx context.Context, i int) bool {
@@ -142,8 +148,9 @@ func (c *Client) verify(ctx context.Context, targets []*Target, cluster ProbeLis
 func (c *Client) qualifies(ctx context.Context, t *Target, cluster ProbeList, p Purpose) bool {
 	switch {
 	case p == PurposeJoin && t.HasNoCluster() && (t.Address == c.localHTTP() || c.HTTP.IsSet):
-		// For a join, the endpoints may name the cluster to join rather than the local node. Accept
-		// the local node unless the endpoints name a different node without a cluster.
+		// For a join, the endpoints may name the cluster to join rather than the joining node.
+		// Accept the local node, unless the endpoints appear to name some other node that is
+		// waiting to join.
 		return cluster != nil || !c.Endpoints.OnCommandLine && !slices.ContainsFunc(c.Probes, Probe.timedOut) ||
 			c.ownsEndpoint(ctx, t)
 	case t.HasNoCluster():
@@ -152,7 +159,7 @@ func (c *Client) qualifies(ctx context.Context, t *Target, cluster ProbeList, p 
 		return t.ID().matches(cluster.id()) && (p != PurposeHealth || cluster.hasNode(t.Status.Node))
 	}
 	// No endpoint has responded, for example because the client port requires a certificate that
-	// the HTTP port does not. Only addresses can be compared then.
+	// the HTTP port does not. The cluster ID is therefore unknown, so compare addresses instead.
 	return c.ownsEndpoint(ctx, t) || p != PurposeHealth && c.ListsEndpoint(ctx, t)
 }
 
@@ -175,8 +182,9 @@ func (c *Client) ownsEndpoint(ctx context.Context, t *Target) bool {
 		if netaddr.SameAddress(ctx, advertisedAddr, p.Endpoint) {
 			return true
 		}
-		// A node that listens on all interfaces advertises only one of its addresses, so compare
-		// the port and the machine too.
+		// A node that listens on all interfaces advertises only one of its addresses, which may
+		// differ from the endpoint. Also accept a node that has the endpoint's port and runs on the
+		// endpoint's machine.
 		samePort := advertisedAddr == "" ||
 			netaddr.Port(advertisedAddr) == netaddr.Port(p.Endpoint) &&
 				!netaddr.IsLoopback(netaddr.Host(advertisedAddr))
@@ -188,8 +196,8 @@ func (c *Client) ownsEndpoint(ctx context.Context, t *Target) bool {
 }
 
 // clientAddress returns the advertised client address of a node, or an empty string. Earlier
-// versions report the address only in the list of cluster members or, if the node has no cluster,
-// in the list of gossip members.
+// versions of lockd leave Status.Client empty. Their address is taken from the list of cluster
+// members or, if the node has no cluster, from the list of gossip members.
 func (c *Client) clientAddress(ctx context.Context, t *Target) string {
 	if t.Status.Client != "" {
 		return t.Status.Client
@@ -214,14 +222,15 @@ func (c *Client) clientAddress(ctx context.Context, t *Target) string {
 // rank sorts targets by preference. Targets with equal preference stay in the order of the
 // endpoints.
 func (c *Client) rank(targets []*Target, cluster ProbeList, p Purpose) {
-	// Use the most recent member list, because a node that was just removed still reports itself as
-	// a member.
+	// Take the member list from the node with the highest commit index, because a node that was
+	// just removed still reports itself as a member.
 	var newestStatus lockd.NodeStatus
 	for _, t := range targets {
 		if t.Status.Commit > newestStatus.Commit {
 			newestStatus = t.Status
 		}
 	}
+	// The criteria are listed in order of importance. Each one contributes one bit to the score.
 	score := func(t *Target) (score int) {
 		for _, preferred := range []bool{
 			p == PurposeJoin && t.HasNoCluster(),
@@ -241,7 +250,8 @@ func (c *Client) rank(targets []*Target, cluster ProbeList, p Purpose) {
 	slices.SortStableFunc(targets, func(a, b *Target) int { return score(b) - score(a) })
 }
 
-// explainUnusable returns the reason why an endpoint did not lead to an HTTP port that qualifies.
+// explainUnusable returns an error that explains why no usable HTTP port was found for a probed
+// endpoint.
 func (c *Client) explainUnusable(ctx context.Context, p Probe, targets []*Target) error {
 	addresses := c.httpAddresses(p)
 	for _, address := range addresses {

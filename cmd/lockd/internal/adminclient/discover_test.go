@@ -12,7 +12,8 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
 )
 
-// remoteHost is reserved for documentation. The tests only compare it and never contact it.
+// remoteHost is an IP address that is reserved for documentation (RFC 5737). The tests use it as
+// the address of another machine, and never contact it.
 const remoteHost = "192.0.2.1"
 
 func newTestClient(tlsConfig *tls.Config) *Client {

@@ -148,7 +148,7 @@ func (c *Client) Send(ctx context.Context, t *Target, method, path string, body 
 		ResponseHeaderTimeout: c.responseTimeout(method),
 		DisableKeepAlives:     true,
 	}
-	downgraded := !useTLS && preferTLS
+	fellBackToPlaintext := !useTLS && preferTLS
 	if useTLS {
 		if tlsErr != nil {
 			return nil, tlsErr
@@ -158,10 +158,11 @@ func (c *Client) Send(ctx context.Context, t *Target, method, path string, body 
 	request.Header.Set("Content-Type", "application/json")
 	credential, credentialErr := c.Credential() // the error matters only if the node requires a credential
 	switch {
-	// Health checks carry no secrets, and probes must work without the CA certificate.
+	// Skip certificate verification for health checks. They carry no secrets, and must work without
+	// the CA certificate.
 	case path == PathHealth || path == PathReady:
 		transport.TLSClientConfig = &tls.Config{InsecureSkipVerify: true} //nolint:gosec // see above
-	case len(credential) > 0 && !downgraded && !t.omitCredential:
+	case len(credential) > 0 && !fellBackToPlaintext && !t.omitCredential:
 		request.Header.Set("Authorization", "Bearer "+string(credential))
 	}
 	response, err := (&http.Client{Transport: transport}).Do(request)

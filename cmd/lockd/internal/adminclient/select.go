@@ -21,20 +21,22 @@ type Purpose int
 
 // The purposes, and the nodes that qualify for each.
 const (
-	PurposeRead     Purpose = iota // any node of the only cluster, or of the only one with a leader
-	PurposeChange                  // like PurposeRead
-	PurposeBackup                  // any node, but only if all endpoints belong to one cluster
-	PurposeDiagnose                // any node; the command reports different clusters itself
-	PurposeHealth                  // only the node at an endpoint, not another member
-	PurposeInit                    // a node at an endpoint, if no endpoint has a cluster
-	PurposeJoin                    // a node without a cluster, on this host or at an endpoint
+	// Any node; if the endpoints span clusters, only one may have a leader.
+	PurposeRead     Purpose = iota
+	PurposeChange           // like PurposeRead
+	PurposeBackup           // any node, but only if all endpoints belong to one cluster
+	PurposeDiagnose         // any node, even if the endpoints span clusters
+	PurposeHealth           // only the node at an endpoint, not another member
+	PurposeInit             // a node at an endpoint, if no endpoint has a cluster
+	PurposeJoin             // a node without a cluster, on this host or at an endpoint
 )
 
 // A Target is the HTTP port of a node.
 type Target struct {
 	Address string // host:port
 	tlsOnly bool   // never use plaintext
-	// omitCredential is set for a loopback address, which may belong to a different node.
+	// omitCredential is true if Address is a loopback address that was derived from a remote
+	// endpoint. A different node may be listening there, so the credential is not sent.
 	omitCredential bool
 	// isRemote is true if the node was discovered via the endpoints and is on another host.
 	isRemote bool
@@ -88,9 +90,9 @@ func (c *Client) localHTTP() string {
 	return netaddr.Dialable(listen)
 }
 
-// Select sets c.Target to the node that receives the command's HTTP requests. --http and LOCKD_HTTP
-// name it directly. Otherwise the endpoints select it, and without endpoints it is the node at the
-// default address.
+// Select sets c.Target to the node that receives the command's HTTP requests. If --http or
+// LOCKD_HTTP is set, that address is used. Otherwise Select discovers a node via the endpoints. If
+// no endpoints are set either, it uses the default HTTP address.
 func (c *Client) Select(ctx context.Context, p Purpose) error {
 	if c.HTTP.Value == "" && c.Endpoints.IsSet {
 		return c.UsageErrorf("--http is empty: omit it to use the endpoints")
@@ -133,7 +135,9 @@ func (c *Client) selectByAddress(ctx context.Context, t *Target, p Purpose) erro
 	if !c.Identify(ctx, t) {
 		code, _ := exit.Status(t.Err)
 		if !mustMatch && (p == PurposeChange || p == PurposeBackup) && code != exit.Unavailable {
-			return nil // the node authorizes the request itself, and audits a denial
+			// Send the request even though the node could not be identified. The node checks the
+			// permission itself, and records a denial in its audit log.
+			return nil
 		}
 		return t.Err
 	}
@@ -176,9 +180,9 @@ func (c *Client) checkEnvTarget(ctx context.Context, t *Target, p Purpose) error
 // continue with the cluster that id identifies, checkSplit prints a warning. Otherwise it returns
 // an error.
 //
-// A cluster without a leader grants no locks, so its presence does not prevent changes to the
-// cluster that has a leader. It does prevent a backup: the leaderless nodes may have the real data,
-// while the leader may be a wiped node that has created a new cluster.
+// If only one of the clusters has a leader, changes to that cluster are safe, because the others
+// grant no locks. A backup is not safe: the nodes without a leader may have the real data, while
+// the leader may be a wiped node that has created a new cluster.
 func (c *Client) checkSplit(id ClusterID, p Purpose) error {
 	err := c.Probes.SplitError()
 	if err == nil || p == PurposeDiagnose {

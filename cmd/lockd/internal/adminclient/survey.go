@@ -65,19 +65,19 @@ func (p Probe) timedOut() bool { return p.Connected && errors.Is(p.err, context.
 type ProbeList []Probe
 
 // runConcurrently calls f concurrently for each i from 0 to n-1, and waits for all calls. Their
-// context is canceled after timeout. Once any call has returned true, the other calls get
-// StatusTimeout more, so that one unresponsive node does not delay a command for the whole timeout.
+// context is canceled after timeout, or StatusTimeout after the first call returns true, whichever
+// is earlier. One unresponsive node therefore does not delay a command for the whole timeout.
 func runConcurrently(ctx context.Context, timeout time.Duration, n int, f func(ctx context.Context, i int) bool) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	graceTimer := time.AfterFunc(timeout, cancel)
-	defer graceTimer.Stop()
-	startGrace := sync.OnceFunc(func() { graceTimer.Reset(StatusTimeout) })
+	cancelTimer := time.AfterFunc(timeout, cancel)
+	defer cancelTimer.Stop()
+	shortenTimeout := sync.OnceFunc(func() { cancelTimer.Reset(StatusTimeout) })
 	var wg sync.WaitGroup
 	for i := range n {
 		wg.Go(func() {
 			if f(ctx, i) {
-				startGrace()
+				shortenTimeout()
 			}
 		})
 	}
@@ -115,7 +115,7 @@ func (c *Client) probe(ctx context.Context, endpoint string) Probe {
 		p.err = err
 		return p
 	}
-	defer func() { _ = c.Disconnect(ctx, cl) }() // the client has no session
+	defer func() { _ = c.Disconnect(ctx, cl) }() // no session to end, so ignore errors
 	ctx, cancel := context.WithTimeout(ctx, client.DefaultRequestTimeout)
 	defer cancel()
 	p.Status, p.err = cl.Status(ctx, endpoint)
@@ -135,8 +135,8 @@ func (c *Client) OtherMembers(ctx context.Context, s ProbeList) (addresses []str
 	if err != nil {
 		return nil
 	}
-	defer func() { _ = c.Disconnect(ctx, cl) }() // the client has no session
-	nodes, _ := cl.Nodes(ctx)                    // without the list, only the endpoints are tried
+	defer func() { _ = c.Disconnect(ctx, cl) }() // no session to end, so ignore errors
+	nodes, _ := cl.Nodes(ctx)                    // on error, return no addresses
 	for _, n := range nodes {
 		if n.Address != "" && !slices.ContainsFunc(s, func(p Probe) bool { return p.Status.Node == n.ID }) {
 			addresses = append(addresses, n.Address)
@@ -166,7 +166,8 @@ func (s ProbeList) InCluster(id ClusterID) ProbeList {
 	return s.Filter(func(p Probe) bool { return p.err == nil && p.id().matches(id) })
 }
 
-// id returns the ID of a group returned by Clusters. It is zero for an empty group.
+// id returns the cluster ID of a list whose probes all belong to one cluster. It returns the zero
+// ID for an empty list.
 func (s ProbeList) id() (id ClusterID) {
 	for _, p := range s {
 		id = ClusterID{p.Status.Cluster, cmp.Or(id.incarnation, p.Status.Incarnation)}

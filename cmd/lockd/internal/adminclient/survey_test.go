@@ -15,7 +15,7 @@ func TestPrimary(t *testing.T) {
 	failed := Probe{Endpoint: "down", err: client.ErrUnavailable}
 	for _, test := range []struct {
 		name        string
-		survey      ProbeList
+		probes      ProbeList
 		want        []string
 		unambiguous bool
 	}{
@@ -24,7 +24,7 @@ func TestPrimary(t *testing.T) {
 		{"one leader", ProbeList{leaderless, withLeader("n1", "aa")}, []string{"n1"}, true},
 		{"two leaders", ProbeList{withLeader("n1", "aa"), withLeader("n2", "bb")}, []string{"n1"}, false},
 	} {
-		group, unambiguous := test.survey.Primary()
+		group, unambiguous := test.probes.Primary()
 		if got := group.Endpoints(); !slices.Equal(got, test.want) || unambiguous != test.unambiguous {
 			t.Errorf("%s: Primary() = %v, %t; want %v, %t", test.name, got, unambiguous, test.want, test.unambiguous)
 		}

@@ -145,7 +145,8 @@ func (f File) create(path string) error {
 	}
 	_, err = file.Write(f.Data)
 	if err == nil && path != f.Path {
-		// A restrictive umask must not make a renewed certificate unreadable for a running node.
+		// This file replaces an existing one. Override the umask, so that a running node can still
+		// read the renewed certificate.
 		err = file.Chmod(mode)
 	}
 	if err = errors.Join(err, file.Sync(), file.Close()); err != nil {

@@ -80,7 +80,7 @@ func (c *Config) normalize() {
 	defaults := Defaults()
 	for _, s := range Settings() {
 		if s.Name == "drain-timeout" || s.Name == "min-free" {
-			continue // 0 is a valid value
+			continue // keep a value of 0, which is valid for these settings
 		}
 		defaultValue := formatValue(s.field(defaults))
 		switch formatValue(s.field(&c.Values)) {
@@ -222,7 +222,8 @@ func (c *Config) Print(w io.Writer) error {
 	return err
 }
 
-// secretWords mark the names of environment variables whose values must be masked.
+// secretWords lists substrings of variable names. If the name of an environment variable contains
+// one of them, its value is masked.
 var secretWords = []string{"HEADERS", "KEY", "SECRET", "PASSWORD", "TOKEN", "CREDENTIAL"}
 
 // TelemetryEnv returns the sorted OTEL_* variables in environ, with secret values masked.

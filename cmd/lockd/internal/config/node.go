@@ -88,7 +88,7 @@ func (c *Config) ServerConfig() (lockd.Config, error) {
 		GossipProfile:     membership.Profile(c.GossipProfile),
 		Pprof:             c.Pprof,
 		LockClasses:       c.LockClasses,
-		MinFree:           cmp.Or(uint64(c.MinFree), 1), // 0 would select the default
+		MinFree:           cmp.Or(uint64(c.MinFree), 1), // lockd.Config treats 0 as the default
 		TokenFloor:        c.TokenFloor,
 		NoWait:            c.NoWait,
 		AccessFile:        c.AccessFile,
@@ -96,7 +96,7 @@ func (c *Config) ServerConfig() (lockd.Config, error) {
 		TLSMode:           lockd.TLSMode(c.TLSMode),
 		MaxClusterVersion: c.MaxClusterVersion,
 		MaxState:          uint64(c.MaxState),
-		DrainTimeout:      cmp.Or(c.DrainTimeout, 1), // 0 would select the default
+		DrainTimeout:      cmp.Or(c.DrainTimeout, 1), // lockd.Config treats 0 as the default
 		Heartbeat:         c.Heartbeat,
 		ElectionTimeout:   c.ElectionTimeout,
 		NoFailureHints:    c.NoFailureHints,

@@ -21,6 +21,7 @@ type TLS struct {
 	peerStore   *certs.Store // for peer connections; nil without TLS
 }
 
+// tlsFiles returns the paths of the certificate, the key, the node CA and the client CA.
 func tlsFiles(s *Values) [4]string { return [4]string{s.TLSCert, s.TLSKey, s.TLSCA, s.TLSClientCA} }
 
 // OpenTLS loads the TLS files and sets the TLS fields of c.
@@ -72,7 +73,8 @@ func (t *TLS) Run(ctx context.Context, log *slog.Logger) {
 	for _, s := range t.stores() {
 		wg.Go(func() { s.Run(ctx, log) })
 	}
-	if t.clientStore != nil { // both stores have the same certificate
+	// Check the expiry in only one store, because both have the same certificate.
+	if t.clientStore != nil {
 		wg.Go(func() { warnBeforeExpiry(ctx, log, t.clientStore.Validity) })
 	}
 	wg.Wait()

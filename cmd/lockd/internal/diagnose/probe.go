@@ -22,8 +22,8 @@ const (
 	StatusTimeout = time.Second // for a status request
 	// DialTimeout limits a connection attempt or a TLS handshake.
 	DialTimeout = time.Second
-	// ReadTimeout limits the wait for a peer to respond or close the connection. A Raft port closes
-	// it after one second.
+	// ReadTimeout limits the wait for a peer to respond or close the connection. It is longer than
+	// the one second after which a Raft port closes a connection from a client.
 	ReadTimeout = 1500 * time.Millisecond
 )
 
@@ -51,7 +51,8 @@ func ProbeClientPort(ctx context.Context, addr string, cfg *tls.Config) error {
 	switch {
 	case bytes.HasPrefix(response, []byte("HTTP/")):
 		return IsHTTPPort.Wrap(addr, nil)
-	// A real client port responds to the HTTP request with a protocol error, so n > 0.
+	// The port either sent nothing, or sent a response that is not HTTP, as a real client port
+	// does. In both cases, it accepts connections but did not respond to the client's request.
 	case errors.Is(err, os.ErrDeadlineExceeded), n > 0:
 		return Unresponsive.Wrap(addr, nil)
 	case servesTLS(ctx, addr):
@@ -130,7 +131,9 @@ func probeTLS(ctx context.Context, conn net.Conn, addr string, cfg *tls.Config) 
 	defer cancel()
 	tlsConn := tls.Client(conn, cfg)
 	err := tlsConn.HandshakeContext(ctx)
-	if err == nil { // with TLS 1.3, a client certificate is rejected only after the handshake
+	// With TLS 1.3, the server rejects a client certificate only after the handshake, so read from
+	// the connection to receive the rejection.
+	if err == nil {
 		if err = tlsConn.SetReadDeadline(time.Now().Add(ReadTimeout)); err == nil {
 			_, err = tlsConn.Read(make([]byte, 1))
 		}

@@ -44,12 +44,12 @@ func (r *Report) CheckQuorum(h *lockd.ClusterHealth, err error) {
 	detail := FormatQuorum(h)
 	var unhealthy []string
 	for _, s := range h.Servers {
-		if !s.Fit {
+		if isHealthy := s.Fit; !isHealthy {
 			unhealthy = append(unhealthy, s.Name)
 		}
 	}
 	switch {
-	case h.Margin < 0:
+	case h.Margin < 0: // Margin is the number of further voters that may fail
 		r.AddProblem("quorum", "cluster", noQuorumAdvice, "%s", detail)
 	case len(unhealthy) > 0:
 		r.AddProblem("quorum", "cluster", UnhealthyAdvice, "%s; unhealthy: %s", detail, strings.Join(unhealthy, ", "))
@@ -131,7 +131,7 @@ func FormatEmbargo(ms int64) string {
 
 // CheckEmbargo reports the embargo that follows a restore or recovery.
 func (r *Report) CheckEmbargo(s lockd.NodeStatus) {
-	if s.GrantsIn > 0 {
+	if s.GrantsIn > 0 { // milliseconds until the embargo ends
 		r.AddWarning("grants", "cluster", EmbargoAdvice, "%s", FormatEmbargo(s.GrantsIn))
 	}
 }
@@ -157,8 +157,8 @@ func (r *Report) CheckOtherClusters(s lockd.NodeStatus, gossip []lockd.GossipMem
 	}
 }
 
-// CheckEndpoints reports endpoints that belong to different clusters. The argument has one
-// description per cluster.
+// CheckEndpoints reports a problem if the endpoints belong to different clusters. Each element of
+// lines describes one of the clusters.
 func (r *Report) CheckEndpoints(lines []string) {
 	if len(lines) > 1 {
 		r.AddProblem("clusters", "endpoints", strings.ReplaceAll(diagnose.DifferentClusters.Remedy, "\n", "; "),

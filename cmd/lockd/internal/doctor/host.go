@@ -21,10 +21,10 @@ const (
 	// timeout.
 	fsyncProblem = 200 * time.Millisecond
 	// offsetWarning is the wall clock offset between nodes that causes a warning. Wall clocks do
-	// not affect locks, but they determine the first token of a restored cluster.
+	// not affect locks, but a restored cluster derives its first fencing token from the wall clock.
 	offsetWarning = time.Second
-	// offsetProblem is the wall clock offset that counts as a problem, because it breaks
-	// certificate validation and the choice of that first token.
+	// offsetProblem is the wall clock offset that counts as a problem. Such an offset can break
+	// certificate validation and give a restored cluster a wrong first fencing token.
 	offsetProblem = 10 * time.Minute
 	// driftWarning is the relative difference between clock rates that causes a warning.
 	driftWarning = 0.001
@@ -42,8 +42,8 @@ func (r *Report) CheckHost(h lockd.Host, settings *config.Config) {
 	neededFiles := uint64(max(settings.MaxConnections, 0)) + reservedFiles
 	const raiseAdvice = "raise the open file limit with LimitNOFILE= in the systemd unit, or with ulimit -n"
 	switch {
-	case h.Files == 0:
-	case h.FilesOpen*10 > h.Files*8:
+	case h.Files == 0: // the open file limit is unknown
+	case h.FilesOpen*10 > h.Files*8: // more than 80% of the limit
 		r.AddProblem("files", "this node", raiseAdvice, "%d of %d file descriptors in use", h.FilesOpen, h.Files)
 	case h.Files < minFiles:
 		r.AddProblem("files", "this node", raiseAdvice, "the open file limit of %d is too low to run a node", h.Files)
@@ -85,12 +85,13 @@ func (r *Report) checkCPUs(h lockd.Host) {
 	if h.Throttled > 0 {
 		detail += fmt.Sprintf("; throttled %d times", h.Throttled)
 	}
-	switch maxProcs := max(int(math.Ceil(h.Quota)), 2) + config.DiskThreads; { // the default of lockd serve
+	// maxProcs is the GOMAXPROCS value that "lockd serve" would choose for this quota.
+	switch maxProcs := max(int(math.Ceil(h.Quota)), 2) + config.DiskThreads; {
 	case h.Quota < 1:
 		r.AddWarning("processors", "this node",
 			"allow at least one full CPU; the node is throttled every 100ms, and a stalled leader is replaced", "%s",
 			detail)
-	case h.Parallel > maxProcs:
+	case h.Parallel > maxProcs: // Parallel is the node's GOMAXPROCS
 		r.AddWarning("processors", "this node",
 			fmt.Sprintf("set GOMAXPROCS=%d; more threads exhaust the quota and cause throttling", maxProcs), "%s",
 			detail)

@@ -67,6 +67,7 @@ func (r *Report) checkPeerClock(name string, check lockd.ClockCheck) {
 	}
 	detail := fmt.Sprintf("%s %s this node (± %s); %s",
 		formatLatency(check.Ahead.Abs()), direction, formatLatency(check.Uncertainty), formatDrift(check))
+	// Ahead is the offset and Faster is the drift. Subtract the measurement error from each.
 	offset, drift := check.Ahead.Abs()-check.Uncertainty, math.Abs(check.Faster)-check.Uncertain
 	const ntpAdvice = "run an NTP service such as chrony on both hosts"
 	switch {
@@ -97,7 +98,8 @@ func formatDrift(check lockd.ClockCheck) string {
 	return fmt.Sprintf("runs %.2f%% %s (± %.2f)", math.Abs(drift)*100, direction, driftUncertainty*100)
 }
 
-// CheckAccessRules checks that all nodes have the same access rules.
+// CheckAccessRules checks that all nodes have the same access rules. Each node reports a checksum
+// of its rules in the Rules field, or "none" if it has no rules.
 func (r *Report) CheckAccessRules(d *lockd.Diagnostics) {
 	if d.Rules == "" { // older versions do not report their rules
 		return

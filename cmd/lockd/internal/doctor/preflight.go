@@ -30,7 +30,7 @@ func (r *Report) Preflight(ctx context.Context, settings *config.Config) error {
 		r.CheckCertificate(notBefore, notAfter, time.Now())
 	}
 	host := lockd.CheckHost(ctx, cfg.DataDir)
-	host.Disk.Mark = cfg.MinFree
+	host.Disk.Mark = cfg.MinFree // Mark is the minimum free space
 	r.CheckHost(host, settings)
 	for _, p := range []struct{ name, flag, addr string }{
 		{"client", "--listen-client", cfg.ListenClient},

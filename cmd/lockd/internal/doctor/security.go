@@ -14,11 +14,12 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// MaxInsecureClients is the maximum number of insecure clients in a finding. /status lists more.
+// MaxInsecureClients is the maximum number of insecure clients that a finding lists. The node's
+// /status endpoint can list more.
 const MaxInsecureClients = 5
 
 // mismatchAdvice is the advice for peers with incompatible security settings. Such peers are
-// running, so this advice replaces any advice to recover or create a cluster.
+// unreachable but still running, so the user must not be advised to recover or create a cluster.
 const mismatchAdvice = "compare the TLS settings, gossip keys and cluster names; see docs/enable-tls.md"
 
 // CheckSecurity reports a transitional TLS mode and peers with incompatible security settings.

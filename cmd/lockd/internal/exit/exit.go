@@ -70,7 +70,8 @@ func Status(err error) (code int, hint string) {
 	}
 	info := apitypes.LookupError(err)
 	code, hint = info.ExitCode, info.Remedy
-	// The code may be 0, if it comes from the child command or from --conflict-exit-code.
+	// An explicit exit code takes precedence even if it is 0, as the code of the child command or
+	// --conflict-exit-code can be.
 	if e, ok := errors.AsType[*Error](err); ok {
 		code, hint = e.Code, cmp.Or(e.Hint, hint)
 	}

@@ -11,12 +11,12 @@ import (
 	"github.com/lockd/lockd/internal/platform/proctree"
 )
 
-// A child is a supervised command and its descendants. It owns the terminal if this process was in
-// the foreground when the command started.
+// A child is a supervised command and its descendants. If lockd was in the foreground of a terminal
+// when the command started, the command takes over the terminal.
 type child struct {
 	processSet
 	events <-chan proctree.Event
-	relay  func(syscall.Signal) // see proctree.Tree.Relay; nil without a guardian
+	relay  func(syscall.Signal) // see proctree.Tree.Relay; nil for an attached process
 	pid    int
 	ttyFD  int // file descriptor of the terminal, or -1
 }

@@ -19,7 +19,8 @@ import (
 // that a shell would use.
 func startChild(cmd proctree.Command) (*child, error) {
 	ttyFD := -1
-	// Check stdout too, because a pager reads the terminal even if its stdin is a pipe.
+	// Give the command the terminal if either stdin or stdout refers to it. Stdout counts because a
+	// pager reads from the terminal even if its stdin is a pipe.
 	for _, f := range []*os.File{os.Stdout, os.Stdin} {
 		if fd := int(f.Fd()); terminal.IsForeground(fd) {
 			cmd.Terminal, ttyFD = f, fd
@@ -30,7 +31,9 @@ func startChild(cmd proctree.Command) (*child, error) {
 		return nil, startError(cmd.Args[0], err)
 	}
 	if ttyFD >= 0 {
-		signal.Ignore(syscall.SIGTTOU) // this process is now in the background
+		// This process is now in the background. Ignore SIGTTOU, which would stop it when it uses
+		// the terminal.
+		signal.Ignore(syscall.SIGTTOU)
 	}
 	return &child{processSet: tree, events: tree.Events, relay: tree.Relay, pid: tree.PID, ttyFD: ttyFD}, nil
 }
@@ -43,10 +46,11 @@ func (c *child) close() {
 	}
 }
 
-// suspend stops this process after a signal such as Ctrl-Z has stopped the child, which returns
-// control to the shell. It blocks until the shell continues the job. If the child does not own the
-// terminal, suspend does nothing and returns false, because the process that stopped the child is
-// then responsible for continuing it.
+// suspend is called after a signal such as Ctrl-Z has stopped the child. It stops this process too,
+// so that the shell regains control, and blocks until the shell continues the job.
+//
+// If the child does not own the terminal, suspend does nothing and returns false. Whichever process
+// stopped the child is then responsible for continuing it.
 func (c *child) suspend() (suspended bool) {
 	if c.ttyFD < 0 {
 		return false

@@ -34,9 +34,9 @@ func (s *Supervisor) forward() {
 	s.signalsToForward = nil
 }
 
-// relay sends the command the signals that only the guardian received. If this process received the
-// same signal, the sender has signaled every process, as systemd does, so the command has already
-// received it.
+// relay sends the command the signals that only the guardian received. It skips a signal that this
+// process received too. In that case the sender has signaled every process, as systemd does, so the
+// command has already received the signal.
 func (s *Supervisor) relay() {
 	s.deliver(slices.DeleteFunc(s.signalsToRelay, func(sig os.Signal) bool {
 		return time.Since(s.receivedAt[sig]) < sameEventWindow

@@ -31,8 +31,10 @@ func CatchSignals(sigs ...os.Signal) *Signals {
 func (s *Signals) Stop() { signal.Stop(s.C) }
 
 // Context returns a context that is canceled with an *exit.SignalError when a signal such as SIGINT
-// arrives, and a function that stops waiting for one. No such signal is lost: after that function
-// has returned, the signal is either the context's cause or still buffered in s.C.
+// arrives. It also returns a stop function, which ends the wait for a signal.
+//
+// A signal that arrives concurrently with the stop function is not lost. After the function has
+// returned, the signal is either the context's cause or still buffered in s.C.
 func (s *Signals) Context(ctx context.Context) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	done := make(chan struct{})
@@ -43,7 +45,7 @@ func (s *Signals) Context(ctx context.Context) (context.Context, func()) {
 			case sig := <-s.C:
 				if number, ok := sig.(syscall.Signal); ok && interruptsWait(sig) {
 					cancel(&exit.SignalError{Signal: number})
-					if SignalCause(ctx) == nil { // ctx ended first
+					if SignalCause(ctx) == nil { // ctx was already canceled for another reason
 						s.requeue(sig)
 					}
 					return

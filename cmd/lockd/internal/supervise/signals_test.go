@@ -85,7 +85,7 @@ func TestIgnoredSignalsStayIgnored(t *testing.T) {
 	}
 }
 
-func TestOnTerminateOnlyForTermAndInt(t *testing.T) {
+func TestOnlySIGTERMAndSIGINTCallOnTerminate(t *testing.T) {
 	for _, sig := range ForwardedSignals() {
 		var called, sent bool
 		s := &Supervisor{OnTerminate: func() { called = true }}

@@ -33,8 +33,8 @@ func (r StopRequests) OnBreak() client.Option {
 }
 
 // OnYield sends a stop request once l has been held for yieldAfter and a candidate with a higher
-// priority is waiting. The command gets at least stopTime to exit. The returned function stops
-// checking for such a candidate.
+// priority is waiting. The request gives the command stopTime or minYieldTime to exit, whichever is
+// longer. The returned function stops checking for such a candidate.
 func (r StopRequests) OnYield(ctx context.Context, l *client.Lock, yieldAfter, stopTime time.Duration) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup

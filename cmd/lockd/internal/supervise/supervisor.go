@@ -42,11 +42,11 @@ type Supervisor struct {
 
 	child         *child
 	killAt        time.Time // when the guardian sends SIGKILL
-	deadlineFixed bool      // killAt is no longer extended
+	killAtIsFinal bool      // killAt is final and is no longer extended
 	stopDeadline  time.Time // deadline of a stop request, zero if there is none
 	stopCause     error     // why the command was stopped; nil if it was not
 	result        *Result   // nil while the command is running
-	killDenied    bool      // a process of another user cannot be killed
+	killDenied    bool      // a descendant runs as another user and cannot be killed
 
 	terminating      bool                    // SIGTERM or SIGINT has arrived
 	receivedAt       map[os.Signal]time.Time // when each signal was last received
@@ -54,7 +54,7 @@ type Supervisor struct {
 	forwardTimer     *time.Timer             // fires when it is time to forward signals
 	signalsToRelay   []os.Signal             // received by the guardian and not yet relayed
 	relayTimer       *time.Timer             // fires when it is time to relay signals
-	interrupts       int
+	interrupts       int                     // number of SIGINTs delivered so far
 	lastCtrlC        time.Time
 }
 
@@ -66,13 +66,13 @@ const (
 	// scheduling delays on a busy host.
 	killMargin = 500 * time.Millisecond
 	// coalesceWindow is the period within which duplicate signals are merged. For example,
-	// timeout(1) signals lockd and then its process group.
+	// timeout(1) signals lockd and then lockd's process group, so lockd receives the signal twice.
 	coalesceWindow = 20 * time.Millisecond
-	// relayDelay is how long to wait before relaying a signal that the guardian received, in case
-	// this process receives the same signal.
+	// relayDelay is how long to wait before relaying a signal that the guardian received. If this
+	// process receives the same signal in the meantime, it is not relayed.
 	relayDelay = 100 * time.Millisecond
-	// sameEventWindow is the period within which the same signal to this process and to the
-	// guardian counts as one event.
+	// sameEventWindow is used to match signals. If this process and the guardian receive the same
+	// signal within this period, the two are assumed to have one sender.
 	sameEventWindow = 500 * time.Millisecond
 	// doubleInterruptWindow is the period within which a second Ctrl-C kills the command.
 	doubleInterruptWindow = 3 * time.Second
@@ -141,10 +141,11 @@ func (s *Supervisor) watch(c *child) Result {
 // the guardian's kill deadline. It returns the time until it must be called again.
 func (s *Supervisor) enforceDeadline() time.Duration {
 	const idleInterval = time.Hour
-	if s.deadlineFixed {
+	if s.killAtIsFinal {
 		return idleInterval
 	}
-	// Read ValidUntil before Err, because losing the lock also changes ValidUntil.
+	// Read ValidUntil before Err. Losing the lock also changes ValidUntil, and in this order Err
+	// reports any loss that has affected the value.
 	validUntil := s.Hold.ValidUntil()
 	if err := s.Hold.Err(); err != nil {
 		s.abort(err)
@@ -152,7 +153,8 @@ func (s *Supervisor) enforceDeadline() time.Duration {
 	}
 	validUntil = earliest(validUntil, s.stopDeadline)
 	remaining := time.Until(validUntil)
-	// After a stop request, the lock is still held until the grace period ends.
+	// After a stop request, the command has already received SIGTERM and the lock is still held.
+	// Only keep the time for SIGKILL up to date.
 	if s.stopCause != nil {
 		s.killBefore(validUntil)
 		return max(remaining/4, coalesceWindow)
@@ -178,6 +180,7 @@ func (s *Supervisor) killTime(validUntil time.Time) time.Time {
 	return validUntil.Add(-min(killMargin, s.StopTime/2))
 }
 
+// killBefore schedules SIGKILL for shortly before validUntil.
 func (s *Supervisor) killBefore(validUntil time.Time) {
 	if killAt := s.killTime(validUntil); !killAt.Equal(s.killAt) {
 		s.killAt = killAt
@@ -185,8 +188,8 @@ func (s *Supervisor) killBefore(validUntil time.Time) {
 	}
 }
 
-// stop sends SIGTERM to the command, unless it was stopped before or has finished. The detail is
-// appended to the message.
+// stop sends SIGTERM to the command and logs the cause, followed by detail. It does nothing if the
+// command was already stopped or has finished.
 func (s *Supervisor) stop(cause error, detail string) {
 	if s.stopCause != nil || s.finished() {
 		return
@@ -207,16 +210,17 @@ func (s *Supervisor) finished() bool {
 // abort stops the command after the lock is lost, and sets the final time for SIGKILL. That time is
 // at most StopTime from now, and before the validity deadline.
 func (s *Supervisor) abort(cause error) {
-	s.deadlineFixed = true
+	s.killAtIsFinal = true
 	if s.finished() {
 		return
 	}
 	s.stop(cause, fmt.Sprintf(" (SIGTERM now, SIGKILL within %v)", s.StopTime.Round(time.Millisecond)))
 	validUntil := s.Hold.ValidUntil()
 	if errors.Is(cause, client.ErrBroken) || errors.Is(cause, client.ErrSessionEnded) {
-		// The cluster has ended the hold before its validity deadline. Still give the command
-		// StopTime to clean up. The current killAt, which is based on the last confirmed validity
-		// deadline, remains the upper limit.
+		// The cluster has ended the hold early, so ValidUntil leaves the command no time to clean
+		// up. Ignore it and allow StopTime, limited by the end of a break's grace period. The
+		// current killAt, which is based on the last confirmed validity deadline, also remains a
+		// limit.
 		validUntil = time.Time{}
 		if broken, ok := errors.AsType[*client.BrokenError](cause); ok {
 			validUntil = broken.Until
@@ -231,7 +235,7 @@ func (s *Supervisor) abort(cause error) {
 }
 
 // detach stops supervising the processes. If they have already been sent SIGTERM, it kills them
-// now, because no later SIGKILL would follow.
+// now, because detaching cancels the scheduled SIGKILL.
 func (s *Supervisor) detach() {
 	if s.stopCause != nil {
 		s.child.Kill()
@@ -287,8 +291,9 @@ func (s *Supervisor) handleExit(e proctree.Event) {
 	s.child.Detach()
 }
 
-// handleSuspend returns control to the shell while the command is suspended. The lock is not
-// renewed during that time. If it was lost, the command is killed instead of resumed.
+// handleSuspend suspends lockd together with the command, which returns control to the shell. lockd
+// sends no keepalives while it is suspended. If the lock is lost in the meantime, the command is
+// killed instead of resumed.
 func (s *Supervisor) handleSuspend() {
 	if !s.child.suspend() {
 		return

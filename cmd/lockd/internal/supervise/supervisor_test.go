@@ -105,7 +105,7 @@ func TestExitCodeIsPreserved(t *testing.T) {
 	}
 }
 
-func TestLossSendsTermImmediately(t *testing.T) {
+func TestLockLossSendsSIGTERMImmediately(t *testing.T) {
 	h := newHold(t, time.Hour)
 	s := startScript(t, h, 10*time.Minute, `trap 'echo cleanup >&3; exit 3' TERM; `+loopForever)
 	h.simulateLoss(errSimulatedLoss)
@@ -117,7 +117,7 @@ func TestLossSendsTermImmediately(t *testing.T) {
 	}
 }
 
-func TestLossKillsBeforeValidityEnds(t *testing.T) {
+func TestLockLossKillsCommandBeforeValidityDeadline(t *testing.T) {
 	h := newHold(t, 3*time.Second)
 	s := startScript(t, h, time.Second, `trap '' TERM; `+loopForever)
 	h.simulateLoss(errSimulatedLoss)
@@ -133,7 +133,7 @@ func TestLossKillsBeforeValidityEnds(t *testing.T) {
 
 // The validity deadline may already have passed when the loss is detected, for example after a
 // system suspend.
-func TestLateLossKillsImmediately(t *testing.T) {
+func TestLockLossAfterValidityDeadlineKillsImmediately(t *testing.T) {
 	h := newHold(t, time.Hour)
 	s := startScript(t, h, 10*time.Minute, `trap '' TERM; `+loopForever)
 	h.setValidity(-time.Second)
@@ -163,7 +163,7 @@ func TestConfirmationExtendsDeadline(t *testing.T) {
 	}
 }
 
-func TestLossKillsBackgroundProcesses(t *testing.T) {
+func TestLockLossKillsBackgroundProcesses(t *testing.T) {
 	h := newHold(t, time.Hour)
 	s := startScript(
 		t,
@@ -178,7 +178,7 @@ func TestLossKillsBackgroundProcesses(t *testing.T) {
 	pipetest.WaitClosed(t, s.lines)
 }
 
-func TestSuspendedCommandHandlesTerm(t *testing.T) {
+func TestSuspendedCommandHandlesSIGTERM(t *testing.T) {
 	h := newHold(t, time.Hour)
 	s := startScript(t, h, 10*time.Minute, `trap 'exit 4' TERM; echo ready >&3; kill -STOP $$; `+loopForever)
 	h.simulateLoss(errSimulatedLoss)
@@ -187,8 +187,9 @@ func TestSuspendedCommandHandlesTerm(t *testing.T) {
 	}
 }
 
-// SIGKILL must follow within StopTime, even if the validity deadline is far in the future.
-func TestLossKillsWithinStopTime(t *testing.T) {
+// The command must be killed within StopTime of losing the lock, even if the validity deadline is
+// far in the future.
+func TestLockLossKillsCommandWithinStopTime(t *testing.T) {
 	gracefulBreak := &client.BrokenError{Until: time.Now().Add(time.Hour)}
 	for _, cause := range []error{errSimulatedLoss, client.ErrBroken, gracefulBreak} {
 		h := newHold(t, time.Hour)

@@ -29,7 +29,7 @@ const (
 // operator who starts the nodes one at a time would be blocked on the first node.
 type Startup struct {
 	// Notify sends a state as defined by sd_notify(3), and reports whether it was delivered.
-	Notify    func(ctx context.Context, describeState string) (delivered bool)
+	Notify    func(ctx context.Context, state string) (delivered bool)
 	Listening func() bool
 	Status    func(ctx context.Context) (lockd.NodeStatus, error)
 }
@@ -79,7 +79,7 @@ func (s *Startup) describeState(ctx context.Context) (state string, waitingForPe
 	switch status, err := s.Status(ctx); {
 	case err != nil:
 		return "not responding: " + err.Error(), false
-	case status.Cluster == "" && status.Waits == "":
+	case status.Cluster == "" && status.Waits == "": // Waits describes what the node is waiting for
 		return "discovering peers", true
 	case status.Cluster == "":
 		return "waiting for a cluster: " + status.Waits, true

@@ -68,7 +68,7 @@ func (k *Keyboard) ReadKey() byte {
 
 // Close restores the terminal's original mode.
 func (k *Keyboard) Close() {
-	// Fails only if the terminal is closed.
+	// Ignore the error, which occurs only if the terminal has been closed.
 	_ = unix.IoctlSetTermios(k.fd, setTermios, k.originalMode)
 }
 
