@@ -36,9 +36,9 @@ func (s *Server) ReloadAccess() error {
 	return nil
 }
 
-// handler returns the handler of the HTTP port. If the node has access rules, they apply to every
-// admin request, except for local requests when the port trusts loopback. The API below /v1 always
-// applies the rules.
+// handler returns the handler of the HTTP port. If the node has access rules, they apply to admin
+// requests, except to local requests on a port that trusts loopback. The API below /v1 has no such
+// exception and always applies the rules.
 func (n *node) handler() http.Handler {
 	h := n.adminHandler()
 	if n.access != nil {
@@ -93,8 +93,8 @@ func (n *node) httpUsesTLS() bool {
 	return n.access != nil && n.config.ClientTLS != nil && !n.trustsLoopback()
 }
 
-// httpTLS returns the TLS configuration of the HTTP server. It returns nil if the port has no TLS
-// or its listener handles TLS.
+// httpTLS returns the TLS configuration of the HTTP server. It returns nil if the port has no TLS,
+// or if the listener performs the TLS handshake itself (see applyTLSMode).
 func (n *node) httpTLS() *tls.Config {
 	if !n.httpUsesTLS() || n.config.TLSMode.acceptsPlaintext() {
 		return nil
@@ -122,9 +122,11 @@ func (n *node) trustsLoopback() bool {
 }
 
 // optionalCertificates returns a copy of c that also accepts clients without a certificate, such as
-// health probes and clients with a credential. It relaxes RequireAnyClientCert only in a
-// transitional TLS mode, because the embedding program's verification callback may rely on that
-// setting.
+// health probes and clients with a credential.
+//
+// RequireAnyClientCert is relaxed only in a transitional TLS mode. With that setting, the program
+// that embeds lockd may verify certificates in its own callback, which may expect every client to
+// have one.
 func optionalCertificates(c *tls.Config, mode TLSMode) *tls.Config {
 	relaxed := c.Clone()
 	if relaxed.ClientAuth == tls.RequireAndVerifyClientCert {

@@ -347,7 +347,8 @@ func TestClientCertificateIdentity(t *testing.T) {
 }
 
 // TestClientCannotImpersonateNode checks that a node with access rules rejects a client that claims
-// to be a node. Requests that nodes forward bypass the rules.
+// to be a node. Such a client would bypass the rules, which do not apply to requests that nodes
+// forward.
 func TestClientCannotImpersonateNode(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "access.yaml")
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
@@ -374,7 +375,8 @@ func TestClientCannotImpersonateNode(t *testing.T) {
 		}
 		c := newRawClient(t, conn)
 		hello := &wire.Hello{Magic: wire.Magic, MinVersion: 1, MaxVersion: 1, Role: wire.RoleNode, Cluster: cluster}
-		member := statusOf(t, node).ID // any other ID is rejected even without rules
+		// Use the ID of a real member, because any other ID is rejected even without rules.
+		member := statusOf(t, node).ID
 		if _, err := fmt.Sscanf(member, "%d.%x", &hello.Node, &hello.NodeIncarnation); err != nil {
 			t.Fatal(err)
 		}

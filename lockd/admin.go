@@ -52,18 +52,18 @@ func (n *node) adminHandler() http.Handler {
 		return CommandResult{"cluster created"}, setErrorCode(ctx, n.initCluster(ctx))
 	})
 	admin.HandleCommand(mux, "/cluster/join", func(ctx context.Context, req JoinRequest) (CommandResult, error) {
-		auditAdmin(ctx, AuditDetails{Node: req.Seed})
+		setAuditDetails(ctx, AuditDetails{Node: req.Seed})
 		result, err := n.joinSeed(ctx, req.Seed)
 		return CommandResult{result}, setErrorCode(ctx, err)
 	})
 	admin.HandleCommand(mux, "/cluster/order", func(ctx context.Context, req ClusterCommand) (CommandResult, error) {
-		auditAdmin(ctx, AuditDetails{Action: string(req.Kind), Node: req.Node, Force: req.Force})
+		setAuditDetails(ctx, AuditDetails{Action: string(req.Kind), Node: req.Node, Force: req.Force})
 		result, err := n.execute(ctx, req)
 		return CommandResult{result}, setErrorCode(ctx, err)
 	})
 	admin.HandleCommand(mux, "/cluster/end-wait", n.serveEndWait)
 	admin.HandleCommand(mux, "/keyring", func(ctx context.Context, req KeyCommand) (CommandResult, error) {
-		auditAdmin(ctx, AuditDetails{Action: string(req.Kind)}) // omit the key, which is a secret
+		setAuditDetails(ctx, AuditDetails{Action: string(req.Kind)}) // the key is a secret, so omit it
 		return CommandResult{"keyring updated on all nodes"}, setErrorCode(ctx, n.rotateKeys(ctx, req))
 	})
 	// Diagnostics change no state, but they use POST because they put load on the disk and on

@@ -62,8 +62,9 @@ func (n *node) auditClientRequest(a server.AuditRecord) {
 	n.config.Audit(r)
 }
 
-// auditHTTP audits admin commands, snapshot downloads and denied requests. The client port audits
-// changes made via the API.
+// auditHTTP wraps h so that it writes an audit record for each admin command, snapshot download and
+// denied request. Changes made via the HTTP API are not recorded here: the API sends them as
+// protocol requests, which auditClientRequest records.
 func (n *node) auditHTTP(h http.Handler) http.Handler {
 	if n.config.Audit == nil {
 		return h
@@ -72,7 +73,9 @@ func (n *node) auditHTTP(h http.Handler) http.Handler {
 		recorder, details := &statusRecorder{ResponseWriter: w, status: http.StatusOK}, &AuditDetails{}
 		isCommand := r.Method == http.MethodPost && !strings.HasPrefix(r.URL.Path, httpapi.Prefix)
 		isDownload := r.Method == http.MethodGet && r.URL.Path == "/snapshot"
-		identity, outcome := n.identityName(r), "Aborted" // the rules can change during a download
+		// Look up the identity before serving the request, because the access rules may be reloaded
+		// during a long download.
+		identity, outcome := n.identityName(r), "Aborted"
 		// Write the record in a deferred call. The handler of an interrupted download panics, but
 		// the download must be audited because the caller has already received some of the secrets
 		// in the snapshot.
@@ -104,8 +107,8 @@ func (n *node) identityName(r *http.Request) string {
 
 type auditDetailsKey struct{}
 
-// auditAdmin sets the details in the audit record of the HTTP request that ctx belongs to.
-func auditAdmin(ctx context.Context, details AuditDetails) {
+// setAuditDetails sets the details in the audit record of the HTTP request that ctx belongs to.
+func setAuditDetails(ctx context.Context, details AuditDetails) {
 	if d, ok := ctx.Value(auditDetailsKey{}).(*AuditDetails); ok {
 		*d = details
 	}
@@ -113,7 +116,7 @@ func auditAdmin(ctx context.Context, details AuditDetails) {
 
 var (
 	leaseReference = regexp.MustCompile(`[[:xdigit:]]{32}(\.[0-9]+\.)`)
-	hexadecimalID  = regexp.MustCompile(`[[:xdigit:]]{20,}`) // longer than any token
+	hexadecimalID  = regexp.MustCompile(`[[:xdigit:]]{20,}`) // too long to be a fencing token
 )
 
 // redactPath removes lease IDs from a URL path, even if the path is mistyped and matches no route.

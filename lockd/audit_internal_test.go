@@ -24,7 +24,7 @@ func TestSnapshotDownloadsAreAudited(t *testing.T) {
 	serve(http.MethodHead, "/snapshot")
 	serve(http.MethodGet, "/%73napshot?stale=true")
 	if !serve(http.MethodGet, "/snapshot?abort") {
-		t.Error("the panic that aborts the connection was swallowed")
+		t.Error("aborted download did not panic, want the panic to reach the HTTP server")
 	}
 	if want := []string{"GET /snapshot: OK", "GET /snapshot: Aborted"}; !slices.Equal(got, want) {
 		t.Errorf("got audit records %q, want %q", got, want)

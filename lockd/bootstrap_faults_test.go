@@ -90,8 +90,8 @@ func (r *race) callersJoined() bool {
 		func(i int) bool { return r.raceNodes[i].config.Disk.BootstrapState().Cluster == "" })
 }
 
-// mayWipe reports whether n may lose its disk. It may not if it coordinates a bootstrap or has a
-// cluster, or if other nodes could already depend on its stored state.
+// mayWipe reports whether the disk of n may be wiped. It must not be wiped if the node coordinates
+// a bootstrap or has a cluster, or if other nodes could already depend on its stored state.
 func (r *race) mayWipe(n *raceNode) bool {
 	s := n.config.Disk.BootstrapState()
 	switch {

@@ -46,7 +46,8 @@ type race struct {
 	method        string
 	expectedNodes int
 	initCallers   []int // nodes on which an operator calls Init
-	callerMayFail bool  // there is only one caller, so it may be crashed and partitioned
+	// callerMayFail is set if only one node calls Init. That node may be crashed or partitioned.
+	callerMayFail bool
 	raceNodes     []*raceNode
 	cuts          map[[2]int]time.Time
 	wipesLeft     int
@@ -228,9 +229,9 @@ func (r *race) createNodes() {
 	}
 }
 
-// seeds returns the seeds of node i: one of the first two nodes, all Init callers, and a random
-// selection of the rest. The callers are required because a node must be able to discover every
-// node that may create a cluster.
+// seeds returns the seeds of node i: one of the first two nodes, all nodes on which Init is called,
+// and a random selection of the rest. The Init nodes are always included, because a node must be
+// able to discover every node that may create a cluster.
 func (r *race) seeds(i int) []string {
 	indexes := append([]int{r.rng.IntN(2)}, r.initCallers...)
 	if i < 2 {

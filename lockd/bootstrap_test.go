@@ -78,11 +78,12 @@ func TestCoordinatorChangesAddress(t *testing.T) {
 		coordinator.crash()
 		cancel()
 		if err := <-initErr; err == nil {
-			t.Fatal("Init succeeded on a crashed node")
+			t.Fatal("Init succeeded on a crashed node, want an error")
 		}
 		blockThird.Store(false)
 		coordinator.config.ListenRaft = hostIP(0) + ":7501"
-		// From the second start on, the node no longer has the interrupted bootstrap on its disk.
+		// Restart the coordinator several times. Only at the first restart does its disk still
+		// record the interrupted bootstrap.
 		for range 2 {
 			sim.run(coordinator)
 			time.Sleep(5 * time.Second)

@@ -113,8 +113,8 @@ func (sim *simCluster) status(n *simNode) lockd.NodeStatus {
 	return s
 }
 
-// members returns a node's view of the membership with learners in parentheses, such as "n1 n2 n3
-// (n4)".
+// members returns a node's view of the membership. Learners are in parentheses, for example "n1 n2
+// n3 (n4)".
 func (sim *simCluster) members(n *simNode) string {
 	var list []string
 	for _, s := range sim.status(n).Nodes {

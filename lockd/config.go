@@ -222,8 +222,9 @@ type Config struct {
 	// wall clock is unreliable. If it is zero, the first token is derived from the clock.
 	TokenFloor uint64
 
-	// NoWait makes the cluster grant locks immediately after a restore, instead of waiting for the
-	// old cluster's sessions to expire. Set it only if the old cluster is known to be stopped.
+	// NoWait skips the embargo: the cluster grants locks immediately after a restore, instead of
+	// waiting for the old cluster's sessions to expire. Set it only if the old cluster is known to
+	// be stopped.
 	NoWait bool
 
 	// DrainTimeout is the maximum duration of a graceful shutdown. It defaults to

@@ -61,8 +61,8 @@ func (c *Config) checkNode(conn net.Conn) error {
 	return c.CheckNode(tlsConn.ConnectionState())
 }
 
-// reservedFiles is the number of file descriptors reserved for the log, the checkpoint and the
-// other ports. If the process limit is low, only half of the limit is reserved.
+// reservedFiles is the number of file descriptors reserved for the log, the checkpoint and all
+// ports except the client port. If the process limit is low, only half of the limit is reserved.
 const reservedFiles = 512
 
 // limits returns Config.Limits with the number of connections capped to fit the open file limit.

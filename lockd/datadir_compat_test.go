@@ -45,7 +45,7 @@ type storedState struct {
 	Sessions []client.SessionID
 	Newest   uint64 // highest token
 
-	// The remaining fields are empty for lockd versions before cluster version 4.
+	// The remaining fields are empty in data that was written before cluster version 4.
 	Accounts  map[string]client.Quota // usage by identity
 	Scenarios []string                // name prefixes that were passed to fillQueues
 }
@@ -317,7 +317,7 @@ func checkStoredState(t *testing.T, dir string, want storedState) {
 		}
 	}
 	if addresses := server.Addresses(); addresses.Gossip == "" {
-		t.Error("gossip is not running")
+		t.Error("node has no gossip address, want gossip to be running")
 	}
 	lock, err := c.Lock(t.Context(), "new")
 	if err != nil {

@@ -164,7 +164,8 @@ func (w *dirWriter) fillHolds() {
 	w.lock("shared", client.Shared())
 	w.lock("queue")
 	w.addWaiter("queue")
-	released, err := c.Lock(ctx, "released") // no record keeps its token
+	// This lock is released, so its token is counted but appears in no hold record.
+	released, err := c.Lock(ctx, "released")
 	w.must(err)
 	w.must(released.Unlock(ctx))
 	_, err = c.Campaign(ctx, "election", []byte("the leader"))

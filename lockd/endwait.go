@@ -28,8 +28,8 @@ func (n *node) endEmbargo(ctx context.Context) (string, error) {
 	if err := n.catchUp(ctx); err != nil {
 		return "", err
 	}
-	// Check the cluster version here too, because a leader that runs an older lockd version would
-	// fail without a useful error message.
+	// The leader checks the cluster version, but check it here too. If the leader runs an older
+	// version of lockd, it rejects the command without a useful error message.
 	var remaining time.Duration
 	var err error
 	n.state.View(func(t *locktable.Table) { remaining, err = t.EmbargoLeft(), leader.CheckEndWait(t) })
@@ -44,7 +44,7 @@ func (n *node) endEmbargo(ctx context.Context) (string, error) {
 
 // serveEndWait handles POST /cluster/end-wait.
 func (n *node) serveEndWait(ctx context.Context, _ struct{}) (CommandResult, error) {
-	auditAdmin(ctx, AuditDetails{Action: string(CommandEndWait)})
+	setAuditDetails(ctx, AuditDetails{Action: string(CommandEndWait)})
 	result, err := n.endEmbargo(ctx)
 	return CommandResult{result}, setErrorCode(ctx, err)
 }

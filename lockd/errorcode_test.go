@@ -78,7 +78,7 @@ func TestErrorCodeOfTLSMismatch(t *testing.T) {
 		sim.run(joining)
 		time.Sleep(4 * time.Second)
 		if s := sim.status(joining); s.WaitsCode != lockd.CodeTLSMismatch {
-			t.Errorf("got WaitsCode %q for %q, want %q", s.WaitsCode, s.Waits, lockd.CodeTLSMismatch)
+			t.Errorf("joining node: got code %q for error %q, want %q", s.WaitsCode, s.Waits, lockd.CodeTLSMismatch)
 		}
 		_, err := member.server.Health(t.Context())
 		if got := lockd.ErrorCodeOf(err); got != lockd.CodeTLSMismatch {

@@ -74,7 +74,7 @@ func TestTwoRestoredNodesCreateNoCluster(t *testing.T) {
 					t.Fatalf("clusters = %v, want none", got)
 				}
 				if !sim.status(sim.nodes[0]).RestoreBlocked || sim.nodes[0].server.Init(t.Context()) == nil {
-					t.Error("the blocked node must report its state and reject Init")
+					t.Error("restored node is not blocked, want RestoreBlocked to be set and Init to fail")
 				}
 				second := sim.nodes[1]
 				second.config.Memory, second.config.DataDir = true, ""
@@ -124,7 +124,8 @@ func TestRestoredNodeWaitsForARunningCluster(t *testing.T) {
 	}
 }
 
-// A member that has just stopped still appears responsive to the leader.
+// The replacement starts so soon after the crash that the leader still considers the crashed member
+// responsive. The replacement must be admitted anyway.
 func TestImmediateReplacementAtAnotherAddress(t *testing.T) {
 	withThreeNodes(t, bootstrapExpect(3), func(_ *testing.T, sim *simCluster) {
 		sim.execute(sim.nodes[0], lockd.CommandTransfer, "n1")
@@ -135,7 +136,9 @@ func TestImmediateReplacementAtAnotherAddress(t *testing.T) {
 	})
 }
 
-func TestUnconfiguredNodeYieldsToAClusterWithAnotherName(t *testing.T) {
+// A wiped node restarts without InitialCluster and ClusterName. It must exit when it detects that a
+// cluster expects a member at its address, even though that cluster has a different name.
+func TestWipedNodeWithDefaultClusterNameExits(t *testing.T) {
 	for name, partitioned := range map[string]bool{"connected": false, "partitioned": true} {
 		t.Run(name, func(t *testing.T) {
 			withThreeNodes(t, func(c *lockd.Config) { staticCluster(3)(c); c.ClusterName = "prod" },
@@ -145,11 +148,11 @@ func TestUnconfiguredNodeYieldsToAClusterWithAnotherName(t *testing.T) {
 					n.config.InitialCluster, n.config.ClusterName = nil, ""
 					n.config.Ready = func(lockd.Addresses) {
 						if !partitioned {
-							t.Error("the node served before it stopped")
+							t.Error("node became ready, want it to exit")
 						}
 					}
 					if partitioned {
-						sim.startPartitioned(2, 20*time.Second)
+						sim.wipeWhilePartitioned(2, 20*time.Second)
 					} else {
 						sim.wipe(n)
 					}
@@ -159,9 +162,10 @@ func TestUnconfiguredNodeYieldsToAClusterWithAnotherName(t *testing.T) {
 	}
 }
 
-// An unresponsive seed delays the probes of the other seeds, but does not delay gossip. The new
-// node must still not commit itself to a cluster that has no leader.
-func TestSlowSeedDoesNotBindToAClusterWithoutLeader(t *testing.T) {
+// Two of three nodes are down, so the cluster has no leader. A new node learns of the cluster via
+// gossip while its probes of the unreachable seeds are still pending. It must wait instead of
+// joining that cluster.
+func TestNewNodeDoesNotJoinLeaderlessCluster(t *testing.T) {
 	withThreeNodes(t, bootstrapExpect(3), func(_ *testing.T, sim *simCluster) {
 		sim.nodes[1].crash()
 		sim.nodes[2].crash()
@@ -177,7 +181,7 @@ func TestSlowSeedDoesNotBindToAClusterWithoutLeader(t *testing.T) {
 // aliasOf returns an address that is mapped to the gossip port of node i, as by NAT.
 func aliasOf(i int) string { return hostIP(i) + ":17402" }
 
-func TestMappedGossipPortIsNoMismatch(t *testing.T) {
+func TestGossipPortBehindNATReportsNoMismatch(t *testing.T) {
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		withTLS := newPKI(t).withMode("")
 		for range 3 {
@@ -194,7 +198,7 @@ func TestMappedGossipPortIsNoMismatch(t *testing.T) {
 	})
 }
 
-func TestNodeWithARaftSeedGossips(t *testing.T) {
+func TestJoinViaRaftPortAlsoJoinsGossip(t *testing.T) {
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		withTLS := newPKI(t).withMode("")
 		sim.startThree(withTLS)
@@ -207,13 +211,13 @@ func TestNodeWithARaftSeedGossips(t *testing.T) {
 	})
 }
 
-// gossipWatcher counts gossip streams by detecting the label that starts each one.
-type gossipWatcher struct {
+// gossipStreamCounter counts gossip streams by detecting the label that starts each one.
+type gossipStreamCounter struct {
 	net.Conn
 	streams *atomic.Int64
 }
 
-func (c gossipWatcher) Write(b []byte) (int, error) {
+func (c gossipStreamCounter) Write(b []byte) (int, error) {
 	const labelHeader = 244 // memberlist's message type
 	if bytes.HasPrefix(b, []byte{labelHeader}) && bytes.HasSuffix(b, []byte(lockd.DefaultClusterName)) {
 		c.streams.Add(1)
@@ -232,7 +236,7 @@ func TestGossipStopsDialingARaftSeed(t *testing.T) {
 				if err != nil {
 					return nil, err
 				}
-				return gossipWatcher{conn, &streams}, nil
+				return gossipStreamCounter{conn, &streams}, nil
 			}
 		})
 		for _, start := range []string{"first start", "restart"} {
@@ -270,7 +274,7 @@ func (sim *simCluster) wantNoMismatch() {
 	sim.t.Helper()
 	for _, n := range sim.nodes {
 		if got := sim.status(n).Mismatches; len(got) > 0 {
-			sim.t.Errorf("%s reports mismatches: %v", n.config.Name, got)
+			sim.t.Errorf("%s reports mismatches %v, want none", n.config.Name, got)
 		}
 	}
 }

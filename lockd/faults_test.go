@@ -98,7 +98,7 @@ func TestFullDiskRejectsOnlyGrowth(t *testing.T) {
 	c = connect(t, dialTCP, address)
 	failure := c.expectFailure(acquireRequest(ref, 2, "b"))
 	if failure.Code != wire.DiskFull || !failure.NoEffect || !strings.Contains(failure.Text, "lockd-1") {
-		t.Errorf("Acquire on a full disk: got %+v, want a definite DiskFull that names the node", failure)
+		t.Errorf("Acquire on a full disk: got %+v, want DiskFull with NoEffect and the node's name", failure)
 	}
 	if resp := c.keepAlive(ref); resp.Result != 1 {
 		t.Errorf("KeepAlive: got status %d, want renewed", resp.Result)
@@ -134,7 +134,7 @@ func TestLeaderRejectsGrowthIfMajorityIsFull(t *testing.T) {
 			return
 		}
 		if n > 1<<16 {
-			t.Fatal("no request was rejected although two of three disks are full")
+			t.Fatal("all requests succeeded with two of three disks full, want DiskFull")
 		}
 	}
 }

@@ -33,6 +33,7 @@ func TestHealth(t *testing.T) {
 				t.Errorf("node %d: got %+v, want three healthy voters", i, h)
 			}
 			leader = h.Leader
+			// Fit means healthy. Healthy and Silent are durations in milliseconds.
 			for j, s := range h.Servers {
 				if s.Name != c.Name(j) || !s.Fit || s.Healthy < 20_000 || s.Silent != 0 ||
 					(s.Role == "leader") != (s.Name == leader) {
@@ -53,8 +54,8 @@ func TestHealth(t *testing.T) {
 	})
 }
 
-// A new leader has no contact times for the members, so it counts from the time of its election.
-// That must not make a crashed member appear healthy.
+// A new leader has not been contacted by any member yet, so it uses the time of its election as the
+// last contact. A crashed member must still be reported as unhealthy.
 func TestNewLeaderReportsCrashedMemberUnhealthy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.StartBubble(t, 3)

@@ -52,6 +52,7 @@ func TestJoin(t *testing.T) {
 		wantError(t, "own address", err, "this node itself")
 		_, err = joiner.server.Join(t.Context(), "a b")
 		wantError(t, "invalid address", err, "host:port")
+		// Waits is the reason why the node has not joined a cluster.
 		if s := sim.status(joiner); s.Cluster != "" || !strings.Contains(s.Waits, "no cluster was found") {
 			t.Errorf("got status %+v, want a node that waits for a cluster", s)
 		}

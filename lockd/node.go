@@ -40,7 +40,7 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// raftHandle wraps the raft.Node. Components that depend on Raft must be created before it is
+// raftHandle wraps the raft.Node. Components that depend on Raft must be created before Raft is
 // started, so they receive a pointer to the handle, which is filled in later.
 type raftHandle struct{ *raft.Node }
 
@@ -54,7 +54,7 @@ type node struct {
 	fail      context.CancelCauseFunc // stops the node immediately
 
 	nodeStore   nodestore.Store
-	id          nodestore.Identity // completed by join
+	id          nodestore.Identity // the cluster fields are set by join
 	peerID      raft.PeerID        // equal to id.Peer()
 	checkpoints checkpoint.Store
 	state       *replica.Replica
@@ -120,7 +120,8 @@ func (n *node) open(ctx context.Context) (err error) {
 		return err
 	}
 	n.peerID = n.id.Peer()
-	// A recovered node is checked even without Config.Join, because other nodes will join it.
+	// id.Joins can be set even without Config.Join: other nodes will join a recovered node. Such a
+	// node must have dialable addresses too.
 	if n.id.Joins && len(n.config.InitialCluster) == 0 {
 		err := errors.Join(checkAdvertised("AdvertiseRaft", n.config.AdvertiseRaft, n.config.ListenRaft),
 			checkAdvertised("AdvertiseClient", n.config.AdvertiseClient, n.config.ListenClient))
@@ -292,7 +293,7 @@ func (n *node) join(ctx context.Context) error {
 		Transport: n.relays,
 		Machine:   n.state,
 		Events: raft.Events{
-			Standing: n.onRoleChange,
+			Standing: n.onRoleChange, // soft state changes
 			Slow:     n.onSlowWrite,
 			Refused:  n.onLogWriteError,
 			Snapshot: n.onSnapshotTransfer,
@@ -416,8 +417,8 @@ func (n *node) onSnapshotInstalled() {
 	n.clients.SnapshotInstalled()
 }
 
-// onRoleChange propagates a change of the Raft role. The components that may have to stop serving
-// are notified first.
+// onRoleChange passes a change of the Raft role to the components. It notifies the leader loop and
+// the client port first, because they may have to stop serving.
 func (n *node) onRoleChange(s raft.SoftState) {
 	n.leader.SetSoftState(s)
 	n.clients.SetSoftState(s)

@@ -51,7 +51,7 @@ func (r *relayPolicy) options(self raft.PeerID, seed uint64, c *Config) relay.Op
 	switch r.mode {
 	case "", RelayAuto:
 	case RelayOn:
-		o.Fewest = 1
+		o.Fewest = 1 // minimum cluster size for relaying
 	case RelayOff:
 		o.Fewest = raft.MaxPeers + 1
 	}

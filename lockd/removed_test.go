@@ -79,7 +79,7 @@ func wantRemovedResponse(t *testing.T, c *testcluster.Cluster, method, path, bod
 	}
 }
 
-func TestRemovedNodeServesNothing(t *testing.T) {
+func TestRemovedNodeRejectsAllRequests(t *testing.T) {
 	type cluster = *testcluster.Cluster
 	remove := func(t *testing.T, c cluster) { t.Helper(); mustExecute(t, c.Server(0), lockd.CommandRemove, "n3") }
 	for name, removeN3 := range map[string]func(*testing.T, cluster){
@@ -103,7 +103,8 @@ func TestRemovedNodeServesNothing(t *testing.T) {
 			remove(t, c)
 			time.Sleep(5 * time.Second)
 			synctest.Wait()
-			c.Net.Heal("n3", "n2") // a follower's response is sufficient
+			// Reconnect n3 only to a follower, which is enough for n3 to learn of its removal.
+			c.Net.Heal("n3", "n2")
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -137,7 +138,7 @@ func checkRemoved(t *testing.T, c *testcluster.Cluster) {
 		wantRemovedResponse(t, c, http.MethodGet, path, "")
 	}
 
-	// Both clients start at the removed node.
+	// The clients below connect to the removed node first, and must fail over to a member.
 	lease, err := newAppClient(t, c, c.Endpoints()[2]).TryLease(t.Context(), "new", time.Minute)
 	if err != nil {
 		t.Fatal(err)
@@ -150,7 +151,8 @@ func checkRemoved(t *testing.T, c *testcluster.Cluster) {
 	}
 }
 
-// A node that has not detected its removal yet still has the address of the leader.
+// A node that has not detected its removal yet still forwards commands to the leader. The leader
+// must reject them.
 func TestLeaderRejectsCommandsOfRemovedNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.StartBubble(t, 3)
@@ -200,7 +202,7 @@ func TestRemovalEndsHTTPWaitsAndWatches(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		if err := lock.Unlock(t.Context()); err != nil {
-			t.Errorf("the holder did not fail over: %v", err)
+			t.Errorf("Unlock after the removal = %v, want the client to fail over", err)
 		}
 	})
 }
@@ -245,7 +247,7 @@ func TestKeyRotationExcludesRemovedNode(t *testing.T) {
 
 // A removed node restarts with its old data directory. All other members that the directory lists
 // have been removed too, so the node can find the cluster only via gossip.
-func TestOldDirectoryReturnsAfterItsReplacement(t *testing.T) {
+func TestReplacedNodeDetectsRemovalViaGossip(t *testing.T) {
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		first := sim.add(bootstrapExpect(1))
 		oldNode := sim.add(func(c *lockd.Config) { c.NonVoter = true })
@@ -320,9 +322,10 @@ func TestDeadLearnerIsNotPromoted(t *testing.T) {
 	})
 }
 
-// A removed node must report a request as not executed. Otherwise the client would retry on the
-// next node, receive "not held", and conclude that its first attempt had succeeded.
-func TestClientThatStartsAtRemovedNode(t *testing.T) {
+// A removed node must report a request as not executed. Otherwise the client would assume that its
+// Break might have been applied. When the retry on the next node returned "not held", the client
+// would then wrongly report success.
+func TestRemovedNodeReportsRequestAsNotExecuted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.StartBubble(t, 3)
 		mustExecute(t, c.Server(0), lockd.CommandRemove, "n3")
@@ -364,7 +367,7 @@ func TestUncommittedRemovalIsOverwrittenAtSameIndex(t *testing.T) {
 			return cl.Break(ctx, "free", 1, client.BreakOptions{})
 		}
 		first, second := clientAt(0), clientAt(1)
-		_ = appendEntry(ctx, first) // connects
+		_ = appendEntry(ctx, first) // opens the connection
 		time.Sleep(time.Second)
 
 		// The isolated leader appends some entries and the removal of n4.
@@ -382,7 +385,7 @@ func TestUncommittedRemovalIsOverwrittenAtSameIndex(t *testing.T) {
 		time.Sleep(50 * time.Millisecond)
 		_, _ = c.Server(0).Execute(shortCtx, lockd.ClusterCommand{Kind: lockd.CommandRemove, Node: "n4"})
 
-		// The next leader appends as many entries and the removal of n5.
+		// The next leader appends the same number of entries, and then the removal of n5.
 		time.Sleep(3 * time.Second)
 		mustExecute(t, c.Server(1), lockd.CommandTransfer, "n2")
 		time.Sleep(100 * time.Millisecond)

@@ -59,14 +59,16 @@ func (sim *simCluster) execute(via *simNode, kind lockd.CommandKind, node string
 	}
 }
 
-// wantWaiting checks that a node still has no cluster after 20 seconds, and that its status
-// contains the reason.
+// wantWaiting checks that a node still has no cluster after 20 seconds, and that its status gives
+// the expected reason for not joining.
 func (sim *simCluster) wantWaiting(n *simNode, reason string) {
 	sim.t.Helper()
 	time.Sleep(20 * time.Second)
 	synctest.Wait()
+	// Waits is the reason why the node has not joined a cluster.
 	if s := sim.status(n); s.Cluster != "" || !strings.Contains(s.Waits, reason) {
-		sim.t.Fatalf("%s is in cluster %q and waits for %q, want no cluster and %q", s.Node, s.Cluster, s.Waits, reason)
+		sim.t.Fatalf("%s: got cluster %q and reason %q, want no cluster and reason %q",
+			s.Node, s.Cluster, s.Waits, reason)
 	}
 }
 
@@ -78,16 +80,16 @@ func (sim *simCluster) wantExit(n *simNode, text string) error {
 		n.stop()
 		n.stop = nil
 		if err == nil || !strings.Contains(err.Error(), text) {
-			sim.t.Fatalf("%s stopped with %v, want %q", n.config.Name, err, text)
+			sim.t.Fatalf("%s stopped with %v, want an error containing %q", n.config.Name, err, text)
 		}
 		return err
 	case <-time.After(20 * time.Second):
-		sim.t.Fatalf("%s is still running in cluster %q", n.config.Name, sim.status(n).Cluster)
+		sim.t.Fatalf("%s is still running in cluster %q, want it to exit", n.config.Name, sim.status(n).Cluster)
 		return nil
 	}
 }
 
-func TestWipedNodesReplaceTheirPredecessors(t *testing.T) {
+func TestWipedNodesRejoinUnderSameName(t *testing.T) {
 	for name, topology := range topologies {
 		t.Run(name, func(t *testing.T) {
 			withThreeNodes(t, topology, func(t *testing.T, sim *simCluster) {
@@ -110,7 +112,7 @@ func TestWipedNodesReplaceTheirPredecessors(t *testing.T) {
 }
 
 func TestNewNodeReplacesDeadVoter(t *testing.T) {
-	for name, test := range map[string]struct{ topology, added func(*lockd.Config) }{
+	for name, test := range map[string]struct{ topology, newNodeOption func(*lockd.Config) }{
 		"list":         {staticCluster(3), staticCluster(4)},
 		"default port": {staticCluster(3), func(*lockd.Config) {}},
 		"Raft port":    {staticCluster(3), func(c *lockd.Config) { c.Join = []string{hostIP(1) + ":7401"} }},
@@ -119,11 +121,11 @@ func TestNewNodeReplacesDeadVoter(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withThreeNodes(t, test.topology, func(_ *testing.T, sim *simCluster) {
 				sim.nodes[2].crash()
-				added := sim.add(test.added)
-				sim.run(added)
+				newNode := sim.add(test.newNodeOption)
+				sim.run(newNode)
 				sim.awaitMembers("n1 n2 (n3) n4", sim.nodes[:2]...)
-				sim.execute(added, lockd.CommandRemove, "n3")
-				sim.awaitMembers("n1 n2 n4", sim.nodes[0], sim.nodes[1], added)
+				sim.execute(newNode, lockd.CommandRemove, "n3")
+				sim.awaitMembers("n1 n2 n4", sim.nodes[0], sim.nodes[1], newNode)
 			})
 		})
 	}
@@ -156,7 +158,9 @@ func TestRunningMemberIsNotReplaced(t *testing.T) {
 	})
 }
 
-func TestEmptyListedNodesFindTheMovedCluster(t *testing.T) {
+// All nodes in InitialCluster are removed and wiped, which leaves only n4. They must rejoin the
+// cluster of n4 instead of creating a new one.
+func TestWipedInitialMembersRejoinCluster(t *testing.T) {
 	withListAndGossip := func(c *lockd.Config) {
 		staticCluster(3)(c)
 		c.Join, c.ListenGossip = []string{hostIP(0), hostIP(3)}, strings.Replace(c.ListenRaft, ":7401", ":7402", 1)
@@ -181,7 +185,7 @@ func TestEmptyListedNodesFindTheMovedCluster(t *testing.T) {
 	})
 }
 
-func TestEmptyNodesWaitForAClusterWithoutLeader(t *testing.T) {
+func TestWipedNodesWaitWhileClusterHasNoLeader(t *testing.T) {
 	for name, topology := range topologies {
 		t.Run(name, func(t *testing.T) {
 			withThreeNodes(t, topology, func(t *testing.T, sim *simCluster) {
@@ -200,14 +204,17 @@ func TestEmptyNodesWaitForAClusterWithoutLeader(t *testing.T) {
 				}
 				sim.awaitMembers("n1 n2 n3", sim.nodes...)
 				if sim.clusters()[0] == oldCluster {
-					t.Errorf("the new cluster has the ID of the old one, %s", oldCluster)
+					t.Errorf("the new cluster has the old ID %s, want a new ID", oldCluster)
 				}
 			})
 		})
 	}
 }
 
-func TestUnconfiguredNodeCreatesNoSecondCluster(t *testing.T) {
+// A wiped node without seeds or InitialCluster would form its own single-node cluster. It must exit
+// when it detects that the existing cluster expects a member at its address. If it is partitioned,
+// it may become ready before it can detect that.
+func TestWipedNodeWithoutSeedsExits(t *testing.T) {
 	for name, partitioned := range map[string]bool{"connected": false, "partitioned": true} {
 		t.Run(name, func(t *testing.T) {
 			withThreeNodes(t, staticCluster(3), func(t *testing.T, sim *simCluster) {
@@ -216,11 +223,11 @@ func TestUnconfiguredNodeCreatesNoSecondCluster(t *testing.T) {
 				staticCluster(0)(&n.config)
 				n.config.Ready = func(lockd.Addresses) {
 					if !partitioned {
-						t.Error("the node served before it stopped")
+						t.Error("node became ready, want it to exit")
 					}
 				}
 				if partitioned {
-					sim.startPartitioned(2, 20*time.Second)
+					sim.wipeWhilePartitioned(2, 20*time.Second)
 				} else {
 					sim.wipe(n)
 				}
@@ -239,9 +246,9 @@ func TestUnconfiguredNodeCreatesNoSecondCluster(t *testing.T) {
 	}
 }
 
-// startPartitioned wipes and restarts node i, and isolates it from the other nodes for the duration
-// d.
-func (sim *simCluster) startPartitioned(i int, d time.Duration) {
+// wipeWhilePartitioned isolates node i from the other nodes and restarts it with an empty disk. It
+// heals the partition after the duration d, and then returns.
+func (sim *simCluster) wipeWhilePartitioned(i int, d time.Duration) {
 	for j := range sim.nodes {
 		if j != i {
 			sim.net.Cut(hostIP(i), hostIP(j))
@@ -253,12 +260,14 @@ func (sim *simCluster) startPartitioned(i int, d time.Duration) {
 	synctest.Wait()
 }
 
-func TestOlderSingleNodeReportsAConflict(t *testing.T) {
+// A wiped node forms its own cluster during a partition of two minutes. By then it may hold
+// important data, so it must report the conflict with the original cluster instead of exiting.
+func TestLongPartitionedNodeReportsClusterConflict(t *testing.T) {
 	withThreeNodes(t, staticCluster(3), func(t *testing.T, sim *simCluster) {
 		n, cluster := sim.nodes[2], sim.clusters()[0]
 		n.crash()
 		staticCluster(0)(&n.config)
-		sim.startPartitioned(2, 2*time.Minute)
+		sim.wipeWhilePartitioned(2, 2*time.Minute)
 		time.Sleep(20 * time.Second)
 		if got := sim.status(n).Conflict; !strings.Contains(got, cluster) {
 			t.Errorf("conflict = %q, want cluster %s", got, cluster)
@@ -289,7 +298,7 @@ func TestRaftPortAdmissionRequiresTheGossipKey(t *testing.T) {
 		})
 }
 
-func TestIntroducingAGossipKeyEvictsNoVoter(t *testing.T) {
+func TestEnablingGossipKeyDoesNotEvictVoter(t *testing.T) {
 	withDeclaredSize := func(c *lockd.Config) {
 		c.BootstrapExpect, c.DeclaredSize, c.ReplaceAfter = 3, 3, 10*time.Second
 	}

@@ -13,7 +13,7 @@ import (
 func TestAddressChangeIsRejectedBeforeJoin(t *testing.T) {
 	n := newNode(&Config{}, nil)
 	if _, err := n.handlePeerRequest(t.Context(), tcp.Caller{}, []byte(`{"moved": "a:1"}`)); err == nil {
-		t.Error("a node without a cluster accepted an address change")
+		t.Error("address change succeeded on a node without a cluster, want an error")
 	}
 }
 

@@ -156,8 +156,9 @@ func (n *node) registerGauges() (stop func() error, err error) {
 	return n.metrics.Observe(o)
 }
 
-// onRemovalChange stops serving clients when the node has been removed, and resumes if removal is
-// nil.
+// onRemovalChange is called when the node is removed from its cluster, with an error that describes
+// the removal. The node then stops serving clients. A nil error means that the node is a member
+// after all, and serving resumes.
 func (n *node) onRemovalChange(removal error) {
 	n.clients.SetRemoved(removal)
 	if removal != nil {
@@ -169,9 +170,10 @@ func (n *node) onRemovalChange(removal error) {
 // monitorRole logs changes of the node's role, except for repeated pre-votes, and passes each new
 // Raft configuration to the components that depend on it.
 //
-// A leader can overwrite an uncommitted configuration with another one at the same index, so
-// comparing indexes is not enough. monitorRole also compares the contents whenever the term
-// changes. That covers the moment before this node becomes the leader.
+// A leader can overwrite an uncommitted configuration with another one at the same log index, so
+// comparing indexes is not enough. monitorRole therefore also compares the contents whenever the
+// term changes. Every election changes the term, so the configuration is checked when this node
+// becomes the leader.
 func (n *node) monitorRole(ctx context.Context) error {
 	var lastState, loggedState raft.SoftState
 	var config raft.Config

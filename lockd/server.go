@@ -20,11 +20,11 @@ var (
 type Server struct {
 	config Config
 
-	mu          sync.Mutex // guards the fields below
-	runOrClosed bool
-	cancel      context.CancelCauseFunc // stops the node immediately; nil before Run
-	done        chan struct{}           // closed when Run returns; nil before Run
-	node        *node                   // non-nil only during Run
+	mu               sync.Mutex // guards the fields below
+	runOrCloseCalled bool
+	cancel           context.CancelCauseFunc // stops the node immediately; nil before Run
+	done             chan struct{}           // closed when Run returns; nil before Run
+	node             *node                   // non-nil only during Run
 }
 
 // New validates the configuration and returns a Server. It does not open any ports or the data
@@ -62,12 +62,12 @@ func (s *Server) startRun(cancel context.CancelCauseFunc) (*node, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
-	case s.runOrClosed && s.cancel == nil: // Close was called before Run
+	case s.runOrCloseCalled && s.cancel == nil: // Close was called before Run
 		return nil, fmt.Errorf("lockd: %w", ErrClosed)
-	case s.runOrClosed:
+	case s.runOrCloseCalled:
 		return nil, errors.New("lockd: Run called more than once")
 	}
-	s.runOrClosed = true
+	s.runOrCloseCalled = true
 	s.node, s.cancel, s.done = newNode(&s.config, cancel), cancel, make(chan struct{})
 	return s.node, nil
 }
@@ -84,7 +84,7 @@ func (s *Server) finishRun() {
 // [ErrClosed]. Close waits for Run to return, and always returns nil.
 func (s *Server) Close() error {
 	s.mu.Lock()
-	s.runOrClosed = true
+	s.runOrCloseCalled = true
 	cancel, done := s.cancel, s.done
 	s.mu.Unlock()
 	if cancel != nil {

@@ -137,7 +137,8 @@ func TestRemovalIsLoggedOnce(t *testing.T) {
 // partition heals while the node is still diagnosing the loss, it must log neither message.
 func TestLeaderLossIsLogged(t *testing.T) {
 	for _, test := range []struct {
-		// healAfter is measured from the start. The node checks for a leader every 10 s.
+		// healAfter is the time from the start of the test until the partition heals. The node
+		// checks for a leader every 10 s.
 		healAfter time.Duration
 		want      []string
 	}{

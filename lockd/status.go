@@ -105,12 +105,12 @@ type NodeStatus struct {
 	// HeldBackBy lists the members that block the upgrade, with the reasons.
 	ClusterVersion uint64   `json:"cluster_version"`
 	HeldBackBy     []string `json:"cluster_version_held_back_by,omitempty"`
-	// Waits is the reason why the node has not joined a cluster yet.
+	// Waits is a message that explains why the node has not joined a cluster yet.
 	Waits string `json:"waits_for,omitempty"`
 	// WaitsCode is the error code of Waits, if it has one.
 	WaitsCode ErrorCode `json:"waits_for_code,omitempty"`
-	// Removed is set if the node was removed from its cluster. The other fields then describe the
-	// cluster as it was before the removal.
+	// Removed is a message that is set if the node was removed from its cluster. The other fields
+	// then describe the cluster as it was before the removal.
 	Removed string `json:"removed,omitempty"`
 
 	// TLS is set while Config.TLSMode is a transitional mode.
@@ -124,7 +124,7 @@ type NodeStatus struct {
 	// InitialCluster lists the names in Config.InitialCluster while the node has no cluster.
 	InitialCluster []string `json:"initial_cluster,omitempty"`
 	// RestoreBlocked reports whether the node was restored and cannot start because another node is
-	// still running. Waits names that node.
+	// still running. The message in Waits names that node.
 	RestoreBlocked bool `json:"restore_blocked,omitempty"`
 	// Conflict describes another running cluster that expects a member at this node's Raft address.
 	// It is empty if there is none.

@@ -60,8 +60,8 @@ func (c *Config) checkTLSMode() error {
 	return nil
 }
 
-// acceptsPlaintextNodes reports whether a peer without TLS may act as a node. A node bypasses the
-// access rules, so it must be authenticated if there are any.
+// acceptsPlaintextNodes reports whether a peer without TLS may act as a node. Nodes bypass the
+// access rules, so they must authenticate via TLS if rules are configured.
 func (c *Config) acceptsPlaintextNodes() bool {
 	return c.TLSMode.acceptsPlaintext() && c.AccessFile == ""
 }
@@ -76,8 +76,8 @@ func (c *Config) checkAdmitsNodes() error {
 	return nil
 }
 
-// applyTLSMode prepares the client and HTTP ports for the TLS mode. In a transitional mode their
-// listeners handle TLS.
+// applyTLSMode prepares the client and HTTP ports for the TLS mode. In a transitional mode, the
+// listeners perform the TLS handshake instead of the servers.
 func (n *node) applyTLSMode() {
 	mode := n.config.TLSMode
 	if !mode.isTransitional() {

@@ -23,7 +23,7 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// noTLS is the stage before the first TLS mode.
+// noTLS is a test-only mode in which the node has no TLS configuration.
 const noTLS lockd.TLSMode = "off"
 
 // pki is a CA with one certificate for all nodes and one for the client "app".
@@ -158,7 +158,8 @@ func (sim *simCluster) acceptsHello(n *simNode, role wire.Role, config *tls.Conf
 	}
 	defer func() { _ = conn.Close() }()
 	c := newRawClient(sim.t, conn)
-	member := sim.status(sim.nodes[1]).ID // a node must name a member of the cluster
+	// A Hello with the node role must contain the ID of a cluster member.
+	member := sim.status(sim.nodes[1]).ID
 	hello := &wire.Hello{Magic: wire.Magic, MinVersion: 1, MaxVersion: 1, Role: role, Cluster: cluster}
 	if _, err := fmt.Sscanf(member, "%d.%x", &hello.Node, &hello.NodeIncarnation); err != nil {
 		sim.t.Fatal(err)
@@ -238,7 +239,9 @@ func TestTLSModesAdmitAndReportClients(t *testing.T) {
 			withSimCluster(t, func(t *testing.T, sim *simCluster) {
 				p := newPKI(t)
 				sim.startThree(p.withMode(test.mode))
-				for _, n := range sim.nodes { // the leader also has connections from nodes, which are not clients
+				// Check every node. The leader also has connections from other nodes, which it must
+				// not list as clients.
+				for _, n := range sim.nodes {
 					acceptsHello := func(config *tls.Config) bool {
 						return sim.acceptsHello(n, wire.RoleClient, config, wire.ID{})
 					}
@@ -248,7 +251,7 @@ func TestTLSModesAdmitAndReportClients(t *testing.T) {
 					}
 					status, body := sim.httpGet(n, "/v1/locks", nil)
 					if (status == http.StatusOK) != test.acceptsAnonymous {
-						t.Errorf("API request without a certificate: %d %s", status, body)
+						t.Errorf("API request without a certificate: unexpected response %d %s", status, body)
 					}
 					if diff := cmp.Diff(test.wantInsecure, insecureClients(sim.status(n))); diff != "" {
 						t.Errorf("insecure clients of %s (-want +got):\n%s", n.config.Name, diff)
@@ -329,7 +332,7 @@ func wantMismatch(sim *simCluster, n *simNode, want string) {
 	}
 }
 
-func TestMismatchesAreNamedOnBothSides(t *testing.T) {
+func TestBothNodesReportSecurityMismatch(t *testing.T) {
 	const key = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA="
 	for _, test := range []struct {
 		name                string
@@ -379,7 +382,7 @@ func TestMismatchesAreNamedOnBothSides(t *testing.T) {
 	}
 }
 
-func TestJoiningNodeNamesMismatches(t *testing.T) {
+func TestJoiningNodeReportsMismatches(t *testing.T) {
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		p := newPKI(t)
 		sim.startThree(p.withMode(lockd.TLSRequire))
@@ -388,14 +391,14 @@ func TestJoiningNodeNamesMismatches(t *testing.T) {
 		sim.run(otherName)
 		time.Sleep(4 * time.Second)
 		for n, want := range map[*simNode]string{plaintext: "TLS mismatch", otherName: "cluster name"} {
-			if got := sim.status(n).Waits; !strings.Contains(got, want) {
-				t.Errorf("%s waits for %q, want %q", n.config.Name, got, want)
+			if reason := sim.status(n).Waits; !strings.Contains(reason, want) {
+				t.Errorf("%s: reason for not joining = %q, want %q", n.config.Name, reason, want)
 			}
 		}
 	})
 }
 
-func TestProtectedSingleNodeAdmitsNoUnauthenticatedNode(t *testing.T) {
+func TestSecuredSingleNodeRejectsUnauthenticatedJoin(t *testing.T) {
 	for name, protect := range map[string]func(*pki, *lockd.Config){
 		"access rules": func(p *pki, c *lockd.Config) {
 			c.AccessFile = p.writeFile("access.yaml", []byte("anonymous: { may: [{ see: public/ }] }\n"))

@@ -72,6 +72,6 @@ func TestTLSOnEveryPort(t *testing.T) {
 	}
 	defer func() { _ = conn.Close() }()
 	if err := newRawClient(t, conn).hello(); err == nil {
-		t.Error("handshake without TLS succeeded")
+		t.Error("handshake without TLS succeeded, want an error")
 	}
 }

@@ -86,8 +86,7 @@ func (c *clock) toMonotonic(target time.Duration) time.Duration {
 	return c.lastStep + target - c.countedTime
 }
 
-// A leader should transfer leadership if its loop was stalled for more than half of a measurement
-// window.
+// A leader should transfer leadership if its loop was stalled for more than half of stallWindow.
 const (
 	stallWindow = 10 * time.Second
 	// minStallsPerWindow is the minimum number of stalls in such a window. It distinguishes a

@@ -57,8 +57,8 @@
 //
 //   - The client starts counting before it sends the keepalive. It counts 99% of the TTL minus a
 //     safety margin. The margin is one tenth of the TTL, up to a maximum of one second.
-//   - The leader starts counting after it receives the keepalive. It counts the full TTL plus 0.1
-//     s.
+//   - The leader starts counting after it receives the keepalive. It counts the full TTL plus
+//     0.1 s.
 //
 // The client's deadline is therefore earlier, unless the leader overestimates the elapsed time by
 // more than the margin plus 0.1 s. The minimum TTL is one second, so this tolerance is at least

@@ -43,9 +43,9 @@ const maxPendingKeepAlives = 1 << 18
 // keepalives during a burst of any size.
 const maxPerIteration = 4096
 
-// maxStaleTimers limits the timers of ended sessions. The heap is compacted when they outnumber the
-// live sessions by more than this. Without compaction, each timer would remain for its session's
-// TTL.
+// maxStaleTimers limits the timers of ended sessions. The heap is compacted when the number of
+// those timers exceeds the number of live sessions plus maxStaleTimers. Without compaction, each
+// timer would remain for its session's TTL.
 const maxStaleTimers = 1024
 
 // infiniteTime is later than any deadline.
@@ -111,9 +111,9 @@ type Output struct {
 	// only, using as many entries as the limit per entry requires.
 	Expire []Ref
 	// Deserted lists the abandoned sessions: those that were disconnected and have sent no
-	// keepalive since. Each is reported once. The caller proposes to end the sessions that wait for
-	// a lock and hold none, in the Keeper's term only. The waiters behind them then need not wait
-	// for a full TTL.
+	// keepalive since. Each is reported once. The caller proposes to end those that wait for a lock
+	// and hold none, so that the waiters behind them are not blocked for a full TTL. The proposal
+	// is valid in the Keeper's term only.
 	Deserted []Ref
 	// Tick requests a Tick command, to be proposed in the Keeper's term only.
 	Tick bool
@@ -148,8 +148,9 @@ type Keeper struct {
 	// pending holds the keepalives that wait for a quorum round. They are in arrival order, which
 	// is also round order.
 	pending []pendingKeepAlive
-	// deferred holds the confirmed keepalives of unknown sessions. They wait for the read index to
-	// be applied, because their sessions may still appear.
+	// deferred holds keepalives whose round was acknowledged but whose session is unknown. They
+	// wait until the round's read index is applied, because an unapplied entry may open the
+	// session.
 	deferred []pendingKeepAlive
 	rounds   roundTracker
 

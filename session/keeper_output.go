@@ -11,7 +11,8 @@ func (k *Keeper) Output(now time.Duration, applied uint64, work Work) Output {
 	if !k.started {
 		return out
 	}
-	// Expiry uses only elapsed, the counted time that has certainly passed.
+	// Expiry uses elapsed, the counted time that has certainly passed. countedNow also includes
+	// time since the last Step, which may still be discarded.
 	elapsed, countedNow := k.clock.countedTime, k.clock.countedAt(now)
 	k.findOverdue(elapsed)
 	out.Answers = k.collectResponses(applied)
@@ -26,7 +27,8 @@ func (k *Keeper) Output(now time.Duration, applied uint64, work Work) Output {
 	if next := work.Next - k.clock.offset; work.Pending && next > countedNow {
 		out.Wake = min(out.Wake, k.clock.toMonotonic(next))
 	}
-	// Counted time may be paused. Keep the loop from spinning until it resumes.
+	// Counted time can stand still, so the same wake-up time may stay due. Sleep for at least 1 ms
+	// to keep the loop from spinning.
 	out.Wake = max(out.Wake, now+time.Millisecond)
 	if hasTimer && next <= elapsed || k.hasBacklog(applied) {
 		out.Wake = now
@@ -102,8 +104,8 @@ func (k *Keeper) collectResponses(applied uint64) []Response {
 // A session can be reported as unknown only after this node has applied the round's read index.
 // Until then, the entry that opens the session may still be waiting to be applied.
 //
-// An Unknown response carries the applied index instead of the read index, because the session may
-// have ended between the two.
+// An Unknown response carries the applied index instead of the read index, because the entry that
+// ended the session may lie between those two indexes.
 func (k *Keeper) respond(p pendingKeepAlive, applied uint64) {
 	resp := Response{KeepAlive: p.KeepAlive, Verdict: Renewed, ReadIndex: k.rounds.readIndex}
 	switch s := k.sessions[p.Life]; {

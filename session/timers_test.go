@@ -22,6 +22,6 @@ func TestTimersOfEndedSessionsAreDropped(t *testing.T) {
 	}
 	isLiveTimer := func(x timer) bool { return x.session.params.Life.Index == 1 && x.at == ttl+jumpMargin }
 	if !slices.ContainsFunc(k.timers, isLiveTimer) {
-		t.Fatal("the live session has no timer")
+		t.Fatal("the live session's timer was dropped, want it to be kept")
 	}
 }

@@ -85,19 +85,19 @@ func (t *Table) subtractSessionUsage(c *clientSession) {
 	t.addUsage(c.Held.account, -1, -c.Held.holds, -c.Held.queued)
 }
 
-// assignAccount moves a session to the account of its current caller. The session may have been
-// opened before accounts existed, or before a change of the access rules altered the caller's
-// identity.
+// assignAccount moves a session to target, the account of the current command. The session can have
+// no account if it was opened before accounts existed. It can have a different account if a change
+// of the access rules altered the client's identity.
 //
 // assignAccount returns false if a move from another account would exceed the new account's quotas.
 // Without that check, a client with two accounts could bypass the quotas of the first account by
 // acquiring locks under the second and then moving the session.
 func (t *Table) assignAccount(c *clientSession, target *Account) bool {
-	current := c.Held.account
-	if target == nil || current != nil && current.Name == target.Name {
+	oldAccount := c.Held.account
+	if target == nil || oldAccount != nil && oldAccount.Name == target.Name {
 		return true
 	}
-	if current != nil && !target.allows(t.accountByName(target.Name), c.Held.holds, c.Held.queued) {
+	if oldAccount != nil && !target.allows(t.accountByName(target.Name), c.Held.holds, c.Held.queued) {
 		return false
 	}
 	t.subtractSessionUsage(c)

@@ -7,9 +7,9 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// requestFingerprint returns a hash that distinguishes a request from a different one that a client
-// sends with the same sequence number by mistake. The result is nonzero, except at cluster version
-// 1, which has no fingerprints.
+// requestFingerprint returns a hash of a request. It is used to detect a client that sends two
+// different requests with the same sequence number by mistake. The result is nonzero, except at
+// cluster version 1, which has no fingerprints.
 func (t *Table) requestFingerprint(k kind, number uint64, names ...string) uint32 {
 	if t.version == VersionFirst {
 		return 0
@@ -73,7 +73,8 @@ func (t *Table) checkSeq(c *clientSession, seq uint64, fingerprint uint32) (repl
 	case session.Fresh:
 		return Reply{}, true
 	case session.Duplicate:
-		// If a queued request has no wait record, the client has acknowledged its outcome.
+		// The stored reply is Queued if the request had to wait. Its waiter record is gone, so the
+		// client has acknowledged the outcome and this retry is stale.
 		if reply.Code != Queued {
 			return reply, false
 		}
@@ -107,7 +108,8 @@ func (t *Table) saveReply(c *clientSession, seq uint64, r Reply) Reply {
 
 func (t *Table) acquire(a *Acquire) Reply {
 	if a.Parent > t.lastToken {
-		a.Parent = 0 // The token was issued by a different cluster.
+		// This cluster has not issued the token, so ignore it.
+		a.Parent = 0
 	}
 	c, reply, isNew := t.startRequest(&a.Request, t.requestFingerprint(kindAcquire, uint64(a.Mode), a.Names...))
 	if !isNew {
@@ -184,9 +186,9 @@ func (t *Table) checkAcquire(c *clientSession, a *Acquire) (Reply, bool) {
 			if t.version > VersionFirst || t.inUse(l) {
 				return Reply{Code: WrongKind}, true
 			}
-			t.ensureShared(l)
+			t.ensureExpanded(l)
 			l.limit = a.Limit
-			t.touch(l.shared)
+			t.touch(l.expanded)
 		}
 		n, h, w := l.sessionRecords(c, a.Owner)
 		if a.Mode != Slot && h != nil {
@@ -220,15 +222,15 @@ func (t *Table) inUse(l *lock) bool {
 	if l.fixed {
 		return true
 	}
-	if l.shared == nil {
+	if l.expanded == nil {
 		return t.blocks(l.soleHold)
 	}
-	for h := range l.shared.holders.all {
+	for h := range l.expanded.holders.all {
 		if t.blocks(h) {
 			return true
 		}
 	}
-	for w := range l.shared.queue.all {
+	for w := range l.expanded.queue.all {
 		if t.isWaiting(w) {
 			return true
 		}
@@ -255,14 +257,15 @@ func (t *Table) checkCanQueue(c *clientSession, a *Acquire) (Reply, bool) {
 		return Reply{Code: WaitQuota}, true
 	}
 	for _, l := range t.requestedLocks {
-		if l != nil && l.shared != nil && l.shared.queue.len() >= MaxWaiters {
+		if l != nil && l.expanded != nil && l.expanded.queue.len() >= MaxWaiters {
 			return Reply{Code: TooManyWaiters}, true
 		}
 	}
 	return Reply{}, false
 }
 
-// admitsAll reports whether every lock in t.requestedLocks can grant the new request immediately.
+// admitsAll reports whether every lock in t.requestedLocks admits the new request, so that it can
+// be granted immediately.
 func (t *Table) admitsAll(a *Acquire) bool {
 	for _, l := range t.requestedLocks {
 		if l != nil && !t.admits(l, a, makePosition(a.Priority, t.index)) {

@@ -68,8 +68,8 @@ func TestExpiredWaitersAheadOfBlockedWaiters(t *testing.T) {
 	}
 }
 
-// A request names one lock from each of many expired holds. Each of those holds has many other
-// locks, all of which need a tombstone.
+// One request acquires a lock from each of many expired multi-lock holds. Removing those holds adds
+// a tombstone for each of their other locks, which must not exceed the entry limits.
 func TestAcquireOverManyExpiredMultiLockHolds(t *testing.T) {
 	fx := newV1Fixture(t)
 	expiredSession, nextSession := fx.open(), fx.open()
@@ -155,15 +155,15 @@ func TestLargestRequestAfterLargeGrants(t *testing.T) {
 	applied := fx.apply(lease(locktable.Exclusive, 0, locktable.MaxValueLen, longNames...))
 	fx.expect(applied.Reply.Code, locktable.Granted)
 	if len(finishedWaits(applied.Effects)) == 0 {
-		t.Fatal("no waiter was granted before the command")
+		t.Fatal("the entry granted no waiter, want grants before the command")
 	}
 	fx.checkEntryLimits()
 	fx.tickAll()
 }
 
-// The hold of an expired session on "y" has not been removed yet when "x" is released. A request
-// for both locks must not overtake an earlier waiter for "y", and its reply must report the expired
-// hold.
+// An expired session's hold on "y" has not been removed yet when "x" is released. A request for
+// both locks must not overtake an earlier waiter for "y". Its reply must report that the previous
+// hold expired.
 func TestGrantAfterObsoleteHoldKeepsQueueOrder(t *testing.T) {
 	for _, test := range []struct {
 		name          string

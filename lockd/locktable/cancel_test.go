@@ -7,9 +7,9 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// A Cancel finds the hold of its target by searching backward from the session's newest hold.
-// Cluster versions before 5 must not count that search as steps, because the step count determines
-// which other work the entry performs.
+// A Cancel finds the hold of the canceled request by searching backward from the session's newest
+// hold. Cluster versions before 5 must not count that search as steps. The step count determines
+// which other work an entry performs, so it must stay the same for those versions.
 func TestCancelCountsSearchSteps(t *testing.T) {
 	const numNewerHolds = 100
 	cancelSteps := func(version uint64) int {

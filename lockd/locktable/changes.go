@@ -37,8 +37,8 @@ type Changes struct {
 	Count int
 }
 
-// row is the in-memory form of a record. It is a *holdings, *hold, *wait, *sharedState, *tombstone
-// or *revocation.
+// row is the in-memory form of a record. It is a *holdings, *hold, *waiter, *expandedState,
+// *tombstone or *revocation.
 type row interface {
 	state() *rowState
 	exists() bool
@@ -220,14 +220,14 @@ func (t *Table) All() Changes {
 			add(d.hold)
 		}
 	}
-	var shared []*sharedState
+	var states []*expandedState
 	for _, l := range t.locks {
-		if l.shared != nil {
-			shared = append(shared, l.shared)
+		if l.expanded != nil {
+			states = append(states, l.expanded)
 		}
 	}
-	slices.SortFunc(shared, func(a, b *sharedState) int { return strings.Compare(a.lock.name, b.lock.name) })
-	for _, s := range shared {
+	slices.SortFunc(states, func(a, b *expandedState) int { return strings.Compare(a.lock.name, b.lock.name) })
+	for _, s := range states {
 		add(s)
 	}
 	for r := range t.revocations.all {

@@ -138,8 +138,8 @@ type Acquire struct {
 	// Owner identifies the requester within the session. Different owners contend for a lock in the
 	// same way as different sessions.
 	Owner uint64
-	// Reentrant increments the level of the existing hold, instead of failing, if the owner already
-	// holds the lock in this mode. It requires a single name.
+	// Reentrant applies if the owner already holds the lock in this mode. The request then
+	// increments the reentrancy count of that hold instead of failing. It requires a single name.
 	Reentrant bool
 	// Delay is the lock-delay, from 0 to MaxLockDelay.
 	Delay time.Duration
@@ -169,8 +169,8 @@ type Acquire struct {
 	MinHold time.Duration
 }
 
-// Release ends the hold with the given token, or decrements its level if it was reentered. Name can
-// be any name of the hold.
+// Release ends the hold with the given token. If the hold was reentered, it only decrements the
+// reentrancy count. Name can be any of the hold's lock names.
 type Release struct {
 	Header
 	Request

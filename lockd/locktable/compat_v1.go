@@ -8,32 +8,35 @@ import "slices"
 // holders and waiters of a lock in order to skip them.
 
 // hasObsoleteV1 reports whether the cluster version is 1 and there may be obsolete records to skip.
-// From cluster version 2 on, a record counts until it is removed.
+// Later versions skip nothing: an obsolete record blocks other requests until it is removed.
 func (t *Table) hasObsoleteV1() bool { return t.version == VersionFirst && t.hasObsolete() }
 
-// scanStartV1 returns the queue position from which to scan the waiters of all freed locks. In
-// cluster version 1, this is the lowest position of a waiter that any freed lock now admits. A
-// waiter for several freed locks is therefore granted during the scan of the first one, even if
-// only a later one was blocking it.
+// scanStartV1 returns the queue position at which processFreed starts to look for waiters to grant.
+// A lock is freed when it loses a hold or a waiter.
 //
-// From cluster version 2 on, scanStartV1 returns maxPosition, so each lock starts at its own
-// scanFrom.
+// In cluster version 1, all freed locks are scanned from the same position: that of the frontmost
+// waiter that has just been unblocked on any of them. For example, suppose that a waiter requests
+// locks A and B and is blocked only on B. If both locks are freed, the waiter is granted during the
+// scan of A.
+//
+// From cluster version 2 on, scanStartV1 returns maxPosition, so the scan of each lock starts at
+// that lock's own scanFrom.
 func (t *Table) scanStartV1() position {
-	first := maxPosition
+	startPos := maxPosition
 	if t.version == VersionFirst {
 		for _, l := range t.freedLocks {
-			if w := l.shared.queue.atOrAfter(l.shared.scanFrom); w != nil && l.shared.admits(w) {
-				first = min(first, w.pos)
+			if w := l.expanded.queue.atOrAfter(l.expanded.scanFrom); w != nil && l.expanded.admits(w) {
+				startPos = min(startPos, w.pos)
 			}
 		}
 	}
-	return first
+	return startPos
 }
 
 func (t *Table) tallyHoldersV1(l *lock) (n tally) {
 	// Scan from the newest hold. A blocking exclusive hold determines the result, so the scan can
 	// stop there.
-	for h := l.shared.holders.last(); h != nil && !n.hasExclusive; h = l.shared.holders.previous(h.token) {
+	for h := l.expanded.holders.last(); h != nil && !n.hasExclusive; h = l.expanded.holders.before(h.token) {
 		if t.blocks(h) {
 			n.holders++
 			n.hasExclusive = h.mode == Exclusive
@@ -48,8 +51,8 @@ func (t *Table) tallyHoldersV1(l *lock) (n tally) {
 // counts all waiters.
 func (t *Table) tallyAheadV1(l *lock, w *waiter) tally {
 	n := t.tallyHolders(l)
-	if l.shared != nil {
-		t.tallyWaitersV1(&n, &l.shared.queue, w)
+	if l.expanded != nil {
+		t.tallyWaitersV1(&n, &l.expanded.queue, w)
 	}
 	return n
 }
@@ -68,29 +71,33 @@ func (t *Table) tallyWaitersV1(n *tally, q *queue, stopAt *waiter) {
 	}
 }
 
-// admitsV1 reports whether the lock can grant w, or a new request if w is nil. If the removal of an
-// ended session's records will unblock a waiter, the requests behind that waiter are not admitted.
+// admitsV1 reports whether the lock admits w, meaning that no holder or earlier waiter of the lock
+// blocks w. A nil w means a new request at the end of the queue.
+//
+// While the lock has records of ended sessions, it admits no request that has a waiter ahead of it.
+// Removing those records may unblock that waiter, which must not be overtaken.
 func (t *Table) admitsV1(l *lock, w *waiter, mode Mode, limit uint32) bool {
 	n := t.tallyHolders(l)
 	if !n.admits(mode, limit, 1) {
 		return false
 	}
-	if l.shared != nil {
-		t.tallyWaitersV1(&n, &l.shared.queue, w)
+	if l.expanded != nil {
+		t.tallyWaitersV1(&n, &l.expanded.queue, w)
 		t.cost.Steps += n.waiters
 	}
 	return n.admits(mode, limit, 1) && (!n.hasOrphans || n.waiters <= 0)
 }
 
-// admittedExceptV1 is the version 1 counterpart of admittedExcept.
+// admittedExceptV1 reports whether all locks of the waiter, other than skipLock, admit it under the
+// rules of cluster version 1.
 func (t *Table) admittedExceptV1(w *waiter, skipLock *lock) bool {
-	blocks := func(l *lock) bool {
-		return l != skipLock && (l.shared.deferredKey != 0 || !t.admitsV1(l, w, w.mode, l.limit))
+	blocksWaiter := func(l *lock) bool {
+		return l != skipLock && (l.expanded.deferredKey != 0 || !t.admitsV1(l, w, w.mode, l.limit))
 	}
-	if blocks(w.locks[w.lastBlocker]) {
+	if blocksWaiter(w.locks[w.lastBlocker]) {
 		return false
 	}
-	i := slices.IndexFunc(w.locks, blocks)
+	i := slices.IndexFunc(w.locks, blocksWaiter)
 	if i >= 0 {
 		w.lastBlocker = uint8(i) // This lock is likely to block the waiter again, so check it first.
 	}
@@ -102,7 +109,7 @@ func (t *Table) grantWaitersV1(l *lock) {
 	if n.hasExclusive || l.limit > 0 && n.holders >= int(l.limit) {
 		return
 	}
-	q := &l.shared.queue
+	q := &l.expanded.queue
 	for w := q.first(); w != nil && !n.hasWriter; w = q.after(w.pos) {
 		t.cost.Steps++
 		if !t.isWaiting(w) {
@@ -148,11 +155,11 @@ func (t *Table) fireLockDeadlinesV1(l *lock) {
 		if l.soleHold != nil {
 			add(l.soleHold.extras().deadline)
 		}
-		if l.shared != nil {
-			for h := range l.shared.holders.all {
+		if l.expanded != nil {
+			for h := range l.expanded.holders.all {
 				add(h.extras().deadline)
 			}
-			for w := range l.shared.queue.all {
+			for w := range l.expanded.queue.all {
 				add(w.deadline)
 			}
 		}
@@ -171,7 +178,7 @@ func (t *Table) fireLockDeadlinesV1(l *lock) {
 func (t *Table) removeOrphansV1(l *lock) {
 	if h := l.soleHold; h != nil && t.hasBudget(cleanupBudget) {
 		t.endIfOrphaned(h)
-	} else if s := l.shared; s != nil {
+	} else if s := l.expanded; s != nil {
 		for h := s.holders.first(); h != nil && t.hasBudget(cleanupBudget); h = s.holders.after(h.token) {
 			t.endIfOrphaned(h)
 			t.processFreedBatchV1()
@@ -189,9 +196,12 @@ func (t *Table) removeOrphansV1(l *lock) {
 // maxFreedV1 is the number of freed locks at which cluster version 1 processes them early.
 const maxFreedV1 = 16
 
-// processFreedBatchV1 processes the freed locks if there are at least maxFreedV1. This keeps the
-// entry within its budget. Removing a waiter with many names changes one record but frees all its
-// locks, and each lock that becomes empty changes another record.
+// processFreedBatchV1 calls processFreed once maxFreedV1 locks have been freed, so that the log
+// entry being applied stays within its limit on changed records.
+//
+// Without it, uncounted changes could accumulate. Removing a waiter changes one record but frees
+// every lock that the waiter requested. Each of those locks that is now empty changes another
+// record, but only when processFreed removes it.
 func (t *Table) processFreedBatchV1() {
 	if t.version == VersionFirst && len(t.freedLocks) >= maxFreedV1 {
 		t.processFreed()

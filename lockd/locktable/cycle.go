@@ -22,8 +22,8 @@ import (
 // All work counts toward Cost.Steps. A search that exceeds its budget reports no deadlock.
 
 const (
-	// maxSearchSteps is the step count of the entry at which a search stops. The rest of
-	// MaxEntrySteps is reserved for the command.
+	// maxSearchSteps is the value of Cost.Steps at which a search stops. The rest of MaxEntrySteps
+	// is reserved for executing the command.
 	maxSearchSteps = MaxEntrySteps - 4*MaxNames
 
 	// maxParentScan is the number of a session's newest holds that ancestorsUncontended checks to
@@ -58,14 +58,15 @@ type cycleSearch struct {
 }
 
 // findLimitCycle returns a deadlock cycle that includes one of the lock's waiters, given the lock's
-// current number of slots. It returns nil if there is none. A cycle can enter the queue only at a
-// waiter that has a parent or also waits for other locks.
+// current number of slots. It returns nil if there is none. It searches only from waiters that have
+// a parent or also wait for other locks, because a cycle cannot enter the queue at any other
+// waiter.
 func (t *Table) findLimitCycle(l *lock) []DeadlockStep {
 	if len(t.children) == 0 {
 		return nil
 	}
 	s := cycleSearch{t: t, queued: true}
-	for w := range l.shared.queue.all {
+	for w := range l.expanded.queue.all {
 		if !s.spend(1) {
 			break
 		}
@@ -95,7 +96,9 @@ func (s *cycleSearch) find() []DeadlockStep {
 		s.stuck = nil
 		cycleEnd := s.search()
 		if cycleEnd < 0 && s.scope == scopeMultiLock {
-			break // Waiters for several slots lead to no further vertices.
+			// Skip scopeMultiSlot. Its waiters lead to no new vertices, so they cannot complete a
+			// cycle.
+			break
 		}
 		if cycleEnd >= 0 && s.sawSlots {
 			// A cycle through slots is a deadlock only if no other holder can free enough of them.
@@ -193,16 +196,16 @@ func (s *cycleSearch) followWaiter(fromIndex int, w *waiter) {
 // followReader visits the exclusive holder of l and the last writer ahead of w. That writer depends
 // on all earlier writers.
 func (s *cycleSearch) followReader(w *waiter, l *lock, visit func(vertex)) {
-	if l.shared == nil {
+	if l.expanded == nil {
 		visit(vertex{hold: l.soleHold})
 		return
 	}
-	if h := l.shared.holders.first(); h != nil && h.mode == Exclusive {
+	if h := l.expanded.holders.first(); h != nil && h.mode == Exclusive {
 		visit(vertex{hold: h})
 	}
-	writer := l.shared.queue.writerBefore(w.pos)
+	writer := l.expanded.queue.writerBefore(w.pos)
 	for writer != nil && !s.t.isWaiting(writer) && s.spend(1) {
-		writer = l.shared.queue.writerBefore(writer.pos)
+		writer = l.expanded.queue.writerBefore(writer.pos)
 	}
 	if writer != nil {
 		visit(vertex{waiter: writer})
@@ -217,10 +220,10 @@ func (s *cycleSearch) followWriter(w *waiter, l *lock, visit func(vertex)) {
 	if !visited {
 		s.followHolders(l, visit)
 	}
-	if l.shared == nil {
+	if l.expanded == nil {
 		return
 	}
-	for waiters := range l.shared.queue.indexedWaiters(s.scope) {
+	for waiters := range l.expanded.queue.indexedWaiters(s.scope) {
 		for pos, earlierWaiter := range waiters.allAfter(followedPos) {
 			if pos >= w.pos || !s.spend(1) {
 				break
@@ -233,16 +236,16 @@ func (s *cycleSearch) followWriter(w *waiter, l *lock, visit func(vertex)) {
 // followHolders visits the holders of l that have children. It iterates over the holders or over
 // all parents in the table, whichever are fewer.
 func (s *cycleSearch) followHolders(l *lock, visit func(vertex)) {
-	if l.shared == nil {
+	if l.expanded == nil {
 		visit(vertex{hold: l.soleHold})
 		return
 	}
-	holders, parents := l.shared.holders.len(), len(s.t.children)
+	holders, parents := l.expanded.holders.len(), len(s.t.children)
 	if !s.spend(min(holders, parents)) {
 		return
 	}
 	if holders <= parents {
-		for h := range l.shared.holders.all {
+		for h := range l.expanded.holders.all {
 			visit(vertex{hold: h})
 		}
 		return
@@ -272,7 +275,7 @@ func (q *queue) indexedWaiters(sc scope) iter.Seq[*orderedList[waiter]] {
 // writerBefore returns the last exclusive waiter ahead of position p, or nil.
 func (q *queue) writerBefore(p position) (last *waiter) {
 	for l := range q.levels {
-		if w := l.writers.previous(p); w != nil {
+		if w := l.writers.before(p); w != nil {
 			last = w
 		}
 	}

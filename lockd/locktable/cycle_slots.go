@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// stuckSet contains the vertices that cannot proceed regardless of the progress of other vertices.
+// stuckSet contains the holds and waiters that can never proceed, even if all others do.
 type stuckSet struct {
 	vertices map[vertex]bool
 	blocked  map[waiterOnLock]bool // the locks on which a waiter is blocked by stuck vertices

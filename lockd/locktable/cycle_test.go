@@ -94,7 +94,8 @@ func TestOldVersionsKeepTheirDeadlockSearch(t *testing.T) {
 func TestDeadlockThroughOtherWaiters(t *testing.T) {
 	type requests = []locktable.Acquire
 	for name, c := range map[string]struct {
-		holder  locktable.Acquire // has a child that waits for "b", the request's parent
+		// holder acquires "a". Its child waits for "b", which the request's parent holds.
+		holder  locktable.Acquire
 		waiters requests
 		request locktable.Acquire
 		want    locktable.Code

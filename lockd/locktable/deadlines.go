@@ -97,9 +97,9 @@ func (h deadlineHeap) swap(i, j int) {
 }
 
 // fireDeadlines fires the deadlines that have passed, in heap order, as far as the entry's budget
-// allows. Each deadline is processed as if the clock showed its time. If a lease expires before the
-// timeout of a waiter for its lock, the waiter is therefore granted, even if both deadlines fire in
-// the same entry.
+// allows. While a deadline fires, t.now is set to its time, so the result does not depend on how
+// late it fires. For example, if a lease expires before a waiter for its lock times out, the waiter
+// is granted even if both deadlines fire in the same entry.
 func (t *Table) fireDeadlines() {
 	for d := t.deadlines.first(); d != nil && d.at <= t.clock && t.hasBudget(deadlineBudget); d = t.deadlines.first() {
 		t.fire(d)
@@ -151,7 +151,7 @@ func (t *Table) cleanUp(l *lock) {
 	case hasDueDeadlines || hasEndedSessions:
 		t.removeObsolete(l)
 	}
-	if s := l.shared; s != nil && s.deferredKey != 0 && t.clock >= t.embargoEnd && t.hasBudget(cleanupBudget) {
+	if s := l.expanded; s != nil && s.deferredKey != 0 && t.clock >= t.embargoEnd && t.hasBudget(cleanupBudget) {
 		t.markFreed(l)
 		t.clearDeferred(l)
 		t.processFreed()
@@ -170,7 +170,7 @@ func (t *Table) removeObsolete(l *lock) {
 	if l.soleHold != nil && t.hasBudget(cleanupBudget) {
 		endIfObsolete(l.soleHold)
 	}
-	if s := l.shared; s != nil {
+	if s := l.expanded; s != nil {
 		for h := s.holders.first(); h != nil && t.hasBudget(cleanupBudget); h = s.holders.after(h.token) {
 			endIfObsolete(h)
 		}

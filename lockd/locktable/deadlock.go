@@ -55,8 +55,9 @@ type dependency struct {
 	lock      *lock // lock on which the dependent waiter is blocked; nil for the child of a hold
 }
 
-// findCycle returns the cycle that queuing the request would close, or nil. Other requests can
-// depend on a new one only if it has a parent or overtakes them.
+// findCycle returns the cycle that queuing the request would close, or nil. A cycle requires that
+// another request depends on the new one. That is possible only if the new request has a parent or
+// overtakes a waiter.
 func (t *Table) findCycle(c *clientSession, a *Acquire) []DeadlockStep {
 	if a.Parent == 0 && len(t.children) == 0 {
 		// Waiters depend only on earlier waiters and on holds, so a cycle requires a parent.
@@ -75,7 +76,7 @@ func (t *Table) findCycle(c *clientSession, a *Acquire) []DeadlockStep {
 // t.requestedLocks.
 func (t *Table) overtakes(priority uint8) bool {
 	return priority > 0 && slices.ContainsFunc(t.requestedLocks, func(l *lock) bool {
-		return l != nil && l.shared != nil && l.shared.queue.after(makePosition(priority, t.index)) != nil
+		return l != nil && l.expanded != nil && l.expanded.queue.after(makePosition(priority, t.index)) != nil
 	})
 }
 
@@ -102,8 +103,8 @@ func (t *Table) pendingWaiter(c *clientSession, a *Acquire) *waiter {
 
 // ancestorsUncontended reports whether the session's hold with this token and all its ancestors are
 // uncontended: their locks have no waiters, and none of those locks is in t.requestedLocks. That is
-// the usual case, and it rules out a cycle through the parent. The function checks at most limit of
-// the newest holds, and also returns the number of steps taken.
+// the usual case, and it rules out a cycle through the parent. The function examines only the
+// session's newest holds, at most limit of them. It also returns the number of steps taken.
 func (t *Table) ancestorsUncontended(c *clientSession, token uint64, limit int) (uncontended bool, steps int) {
 	h := c.Held.lastHold
 	for n := 0; token != 0; n++ {
@@ -112,7 +113,7 @@ func (t *Table) ancestorsUncontended(c *clientSession, token uint64, limit int) 
 		}
 		if steps++; h.token == token {
 			for l := range h.locks {
-				if steps++; l.shared != nil && l.shared.queue.len() > 0 || slices.Contains(t.requestedLocks, l) {
+				if steps++; l.expanded != nil && l.expanded.queue.len() > 0 || slices.Contains(t.requestedLocks, l) {
 					return false, steps
 				}
 			}
@@ -209,15 +210,16 @@ func (s *legacySearch) follow(fromIndex int, w *waiter) {
 }
 
 // blockers iterates over the holds and waiters that block w on lock l, with their slot counts. If w
-// is a reader, it skips the readers ahead of w, because maxEdges would not limit that work.
+// is a reader, it iterates over only the writers in the queue. Readers do not block w, and
+// examining them would take time that maxEdges does not limit.
 func (s *legacySearch) blockers(w *waiter, l *lock) func(yield func(vertex, int) bool) {
 	return func(yield func(vertex, int) bool) {
 		conflictsWith := func(mode Mode) bool { return w.mode != Shared || mode == Exclusive }
-		if l.shared == nil {
+		if l.expanded == nil {
 			yield(vertex{hold: l.soleHold}, 1)
 			return
 		}
-		for h := range l.shared.holders.all {
+		for h := range l.expanded.holders.all {
 			if !conflictsWith(h.mode) {
 				break // All holders are readers.
 			}
@@ -229,7 +231,7 @@ func (s *legacySearch) blockers(w *waiter, l *lock) func(yield func(vertex, int)
 			r.waitsFor(l) && !yield(vertex{waiter: r}, r.slotCount()) {
 			return
 		}
-		for level := range l.shared.queue.levels {
+		for level := range l.expanded.queue.levels {
 			conflicting := &level.orderedList
 			if w.mode == Shared {
 				conflicting = &level.writers
@@ -342,7 +344,7 @@ func (t *Table) findCycleAfterResize(l *lock) []DeadlockStep {
 		return t.findLimitCycle(l)
 	}
 	edges := 0
-	for w := range l.shared.queue.all {
+	for w := range l.expanded.queue.all {
 		s := &legacySearch{t: t, request: w, queued: true, edges: edges}
 		if cycle := s.find(); cycle != nil {
 			return cycle

@@ -69,10 +69,10 @@ func (t *Table) explainHolders(l *lock) Explanation {
 		}
 		result.Until = max(result.Until, until)
 	}
-	if l.shared == nil {
+	if l.expanded == nil {
 		visit(l.soleHold)
 	} else {
-		for h := range l.shared.holders.all {
+		for h := range l.expanded.holders.all {
 			visit(h)
 		}
 	}
@@ -85,15 +85,15 @@ func (t *Table) explainHolders(l *lock) Explanation {
 // otherBlockingLocks finds the first waiter that conflicts with a request at position pos. It
 // returns the names of the locks other than l that block that waiter.
 func (t *Table) otherBlockingLocks(l *lock, mode Mode, pos position) (names []string) {
-	w := l.shared.queue.first()
+	w := l.expanded.queue.first()
 	if mode == Shared {
-		w = l.shared.queue.firstWriter()
+		w = l.expanded.queue.firstWriter()
 	}
 	if w == nil || w.pos > pos {
 		return nil
 	}
 	for _, other := range w.locks {
-		if other != l && !other.shared.admits(w) {
+		if other != l && !other.expanded.admits(w) {
 			names = append(names, other.name)
 		}
 	}

@@ -16,10 +16,10 @@ func (t *Table) StrandedWaiter() *Waiter {
 		return nil
 	}
 	for _, l := range t.locks {
-		if l.shared == nil {
+		if l.expanded == nil {
 			continue
 		}
-		for w := range l.shared.queue.all {
+		for w := range l.expanded.queue.all {
 			if t.isWaiting(w) && t.admittedExcept(w, nil) {
 				v := waiterView(w)
 				return &v

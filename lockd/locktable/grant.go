@@ -2,6 +2,9 @@ package locktable
 
 // This file determines which holds and waiters are in effect and which waiters can be granted.
 //
+// A lock admits a request if none of its holders and earlier waiters blocks that request. A request
+// is granted when all its locks admit it.
+//
 // A record is obsolete if its session has ended or its deadline is not after t.now. An obsolete
 // hold is not valid and an obsolete waiter is not granted, even though the record may still exist.
 
@@ -27,7 +30,8 @@ func (t *Table) blocks(h *hold) bool {
 	return t.now < t.blockedUntil(h)
 }
 
-// isAbnormal reports whether a hold that ended for this reason may have left unfinished work.
+// isAbnormal reports whether the holder may have left unfinished work if its hold ended for this
+// reason.
 func isAbnormal(reason EndReason) bool {
 	return reason == Expired || reason == Forgotten || reason == Broken
 }
@@ -53,8 +57,8 @@ type tally struct {
 	hasOrphans   bool // ended sessions have records whose removal will unblock waiters
 }
 
-// admits reports whether a lock with this tally can grant a request. A request for more slots than
-// the limit is granted only if there are no holders and no waiters ahead of it.
+// admits reports whether a lock with this tally admits a request. A request for more slots than the
+// limit is admitted only if there are no holders and no waiters ahead of it.
 func (n tally) admits(mode Mode, limit uint32, slots int) bool {
 	switch mode {
 	case Exclusive:
@@ -69,7 +73,7 @@ func (n tally) admits(mode Mode, limit uint32, slots int) bool {
 
 // tallyHolders returns a tally of the holds that block other requests for the lock.
 func (t *Table) tallyHolders(l *lock) (n tally) {
-	if l.shared == nil {
+	if l.expanded == nil {
 		if l.soleHold != nil && (t.version > VersionFirst || t.blocks(l.soleHold)) {
 			n.holders, n.hasExclusive = 1, true
 		}
@@ -78,17 +82,17 @@ func (t *Table) tallyHolders(l *lock) (n tally) {
 	if t.hasObsoleteV1() {
 		return t.tallyHoldersV1(l)
 	}
-	if n.holders = l.shared.slotsInUse(); n.holders > 0 {
-		n.hasExclusive = l.shared.holders.first().mode == Exclusive
+	if n.holders = l.expanded.slotsInUse(); n.holders > 0 {
+		n.hasExclusive = l.expanded.holders.first().mode == Exclusive
 	}
 	return n
 }
 
-// admits reports whether the lock can grant a new request at position pos. It returns false while
-// the lock has deferred grants, so that the request does not overtake those waiters. They are
-// granted by a Tick or when obsolete records are removed.
+// admits reports whether the lock admits a new request at position pos. It returns false while the
+// lock has deferred grants, so that the request does not overtake the waiters that are due to be
+// granted. Those waiters are granted by a Tick or when obsolete records are removed.
 func (t *Table) admits(l *lock, a *Acquire, pos position) bool {
-	s := l.shared
+	s := l.expanded
 	if s != nil && s.deferredKey != 0 {
 		return false
 	}
@@ -104,7 +108,7 @@ func (t *Table) admits(l *lock, a *Acquire, pos position) bool {
 }
 
 // admits reports whether the holders of the lock and the waiters ahead of w allow w to be granted.
-func (s *sharedState) admits(w *waiter) bool {
+func (s *expandedState) admits(w *waiter) bool {
 	holder := s.holders.first()
 	switch w.mode {
 	case Exclusive:
@@ -120,7 +124,7 @@ func (s *sharedState) admits(w *waiter) bool {
 
 // firstBlocked returns the position of the first waiter that the lock does not admit, or endPos if
 // it admits all of them. The lock admits no waiter behind that position.
-func (s *sharedState) firstBlocked(endPos position) position {
+func (s *expandedState) firstBlocked(endPos position) position {
 	w := s.queue.first()
 	if s.lock.limit > 0 {
 		if w = s.queue.firstExceeding(max(int(s.lock.limit)-s.slotsInUse(), 0)); w != nil && s.admits(w) {
@@ -138,10 +142,10 @@ func (s *sharedState) firstBlocked(endPos position) position {
 	return w.pos
 }
 
-// admittedExcept reports whether all locks of the waiter, other than skipLock, can grant it.
+// admittedExcept reports whether all locks of the waiter, other than skipLock, admit it.
 func (t *Table) admittedExcept(w *waiter, skipLock *lock) bool {
 	for _, l := range w.locks {
-		if l != skipLock && (l.shared.deferredKey != 0 && w.pos >= l.shared.scanFrom || !l.shared.admits(w)) {
+		if l != skipLock && (l.expanded.deferredKey != 0 && w.pos >= l.expanded.scanFrom || !l.expanded.admits(w)) {
 			return false
 		}
 	}
@@ -151,7 +155,7 @@ func (t *Table) admittedExcept(w *waiter, skipLock *lock) bool {
 // markFreed schedules the lock for processFreed. It must be called before a hold or waiter is
 // removed from the lock, because it records which waiters were blocked before the removal.
 func (t *Table) markFreed(l *lock) {
-	s := l.shared
+	s := l.expanded
 	if !l.freed {
 		l.freed = true
 		t.freedLocks = append(t.freedLocks, l)
@@ -183,10 +187,10 @@ func (t *Table) processFreed() {
 		if t.hasObsoleteV1() {
 			t.grantWaitersV1(l)
 		} else {
-			t.grantWaiters(l, min(startPos, l.shared.scanFrom))
+			t.grantWaiters(l, min(startPos, l.expanded.scanFrom))
 		}
 		if l.isEmpty() && !l.removed {
-			t.removeLock(l, l.shared.lastEnd)
+			t.removeLock(l, l.expanded.lastEnd)
 		}
 	}
 	t.freedLocks, t.unscannedLocks = t.freedLocks[:0], 0
@@ -198,21 +202,21 @@ func (t *Table) removeIfEmpty(locks ...*lock) {
 	for _, l := range locks {
 		if t.version > VersionFirst && l.isEmpty() {
 			t.unscannedLocks--
-			t.removeLock(l, l.shared.lastEnd)
+			t.removeLock(l, l.expanded.lastEnd)
 		}
 	}
 }
 
 // grantWaiters grants the waiters of a lock in order, starting at position startPos, until it
 // reaches a waiter that the lock does not admit. It rejects waiters that would duplicate a lease
-// ID. A request that still waits for another of its names blocks the conflicting requests behind
-// it.
+// ID. A waiter that is still blocked on another lock stays in the queue, and blocks the conflicting
+// requests behind it.
 func (t *Table) grantWaiters(l *lock, startPos position) {
-	s := l.shared
+	s := l.expanded
 	next := s.queue.atOrAfter(startPos)
 	if t.version == VersionFirst {
-		// Version 1 defers the grants of a lock that admits any waiter, including a waiter that the
-		// lock admitted before it was freed.
+		// In version 1, the first waiter decides whether grants are deferred, even if the lock
+		// already admitted that waiter before it was freed.
 		next = s.queue.first()
 	}
 	if next == nil || !s.admits(next) {
@@ -242,7 +246,7 @@ func (t *Table) grantWaiters(l *lock, startPos position) {
 // deferGrants records that the waiters of the lock, starting at position startPos, may be grantable
 // but must be left to a later entry.
 func (t *Table) deferGrants(l *lock, startPos position) {
-	if s := l.shared; s.deferredKey == 0 {
+	if s := l.expanded; s.deferredKey == 0 {
 		if t.version == VersionFirst {
 			startPos = 0
 		}
@@ -253,7 +257,7 @@ func (t *Table) deferGrants(l *lock, startPos position) {
 }
 
 func (t *Table) clearDeferred(l *lock) {
-	if s := l.shared; s != nil && s.deferredKey != 0 {
+	if s := l.expanded; s != nil && s.deferredKey != 0 {
 		t.deferredLocks.remove(s.deferredKey)
 		s.deferredKey = 0
 		t.touch(s)
@@ -266,9 +270,9 @@ func (t *Table) removeLock(l *lock, lastEnd HoldEnd) {
 	l.removed = true
 	delete(t.locks, l.name)
 	t.catalog.remove(l)
-	if l.shared != nil {
+	if l.expanded != nil {
 		t.clearDeferred(l)
-		t.touch(l.shared)
+		t.touch(l.expanded)
 	}
 	if isAbnormal(lastEnd.How) {
 		t.addTombstone(l.name, lastEnd)

@@ -190,7 +190,8 @@ func TestCostWithPrioritiesDoesNotGrow(t *testing.T) {
 		few, many := costs(100), costs(1000)
 		for i := range few {
 			if few[i].Steps == 0 || costExceeds(few[i], many[i], 1) {
-				t.Errorf("%s, request %d: %+v behind 100 waiters, %+v behind 1000", name, i, few[i], many[i])
+				t.Errorf("%s, request %d: cost grew from %+v with 100 waiters to %+v with 1000",
+					name, i, few[i], many[i])
 			}
 		}
 	}

@@ -86,11 +86,11 @@ func (t *Table) nominate(cmd *Nominate) Reply {
 // lock.
 func (t *Table) findNominee(cmd *Nominate) *waiter {
 	l := t.locks[cmd.Name]
-	if l.shared == nil {
+	if l.expanded == nil {
 		return nil
 	}
 	if cmd.Successor == 0 {
-		return l.shared.queue.first()
+		return l.expanded.queue.first()
 	}
 	w := t.findWaiter(cmd.Successor, cmd.Waiter)
 	if w == nil || !w.waitsFor(l) {
@@ -123,7 +123,7 @@ func (t *Table) reportReady(cmd *Ready) Reply {
 		return t.saveReply(c, cmd.Seq, Reply{Code: Gone})
 	}
 	for _, l := range w.locks {
-		h := l.shared.holders.first()
+		h := l.expanded.holders.first()
 		if h != nil && h.session != nil && h.session.Alive() && t.successorOf(h) == w {
 			t.addEffect(Effect{Kind: SuccessorReady, Session: h.session.Ref(), Name: l.name, Token: h.token})
 			return t.saveReply(c, cmd.Seq, Reply{Code: OK, Token: h.token})
@@ -152,7 +152,7 @@ func (t *Table) handOver(h *hold) bool {
 	}
 	overlaps := false
 	for _, l := range w.locks {
-		switch s := l.shared; {
+		switch s := l.expanded; {
 		case l.holder(h.token) == h:
 			overlaps = true
 		case s.deferredKey != 0 && w.pos >= s.scanFrom || !s.admits(w):

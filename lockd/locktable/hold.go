@@ -17,21 +17,21 @@ func (t *Table) getOrCreateLock(name string, limit uint32) *lock {
 	t.locks[name] = l
 	t.catalog.add(l)
 	if last := t.takeTombstone(name); last.How != NotEnded {
-		t.ensureShared(l).lastEnd = last
+		t.ensureExpanded(l).lastEnd = last
 	}
 	return l
 }
 
-func (t *Table) ensureShared(l *lock) *sharedState {
-	if l.shared == nil {
+func (t *Table) ensureExpanded(l *lock) *expandedState {
+	if l.expanded == nil {
 		sole := l.soleHold
-		l.ensureShared(t.lastToken)
-		t.touch(l.shared)
+		l.ensureExpanded(t.lastToken)
+		t.touch(l.expanded)
 		if sole != nil {
 			t.updateMemory(sole)
 		}
 	}
-	return l.shared
+	return l.expanded
 }
 
 // newHoldExtra returns the optional fields of a hold, or nil if none is set. It takes ownership of
@@ -97,9 +97,9 @@ func (t *Table) grant(c *clientSession, owner uint64, mode Mode, locks []*lock, 
 	}
 	for _, l := range locks {
 		if mode != Exclusive || l.soleHold != nil {
-			t.ensureShared(l)
+			t.ensureExpanded(l)
 		}
-		if s := l.shared; s != nil {
+		if s := l.expanded; s != nil {
 			if last := t.lastHoldEnd(s); moreSevere(last.How, r.Previous.How) {
 				r.Previous = last
 			}
@@ -111,7 +111,7 @@ func (t *Table) grant(c *clientSession, owner uint64, mode Mode, locks []*lock, 
 			t.touch(s)
 		}
 		l.add(h)
-		if s := l.shared; s != nil && t.version > VersionFirst {
+		if s := l.expanded; s != nil && t.version > VersionFirst {
 			s.floor = s.holders.first().token
 		}
 	}
@@ -124,7 +124,7 @@ func (t *Table) grant(c *clientSession, owner uint64, mode Mode, locks []*lock, 
 
 // lastHoldEnd returns how the lock's most recent hold ended. At cluster version 1 it also considers
 // the holds of ended sessions that have not been removed yet.
-func (t *Table) lastHoldEnd(s *sharedState) HoldEnd {
+func (t *Table) lastHoldEnd(s *expandedState) HoldEnd {
 	last := s.lastEnd
 	if !t.hasObsoleteV1() {
 		return last
@@ -145,15 +145,15 @@ func (t *Table) lastHoldEnd(s *sharedState) HoldEnd {
 // grant. All holds with lower tokens have ended, including those of an earlier lock with the same
 // name. At cluster version 1, only exclusive grants raise the floor.
 func (l *lock) floor() uint64 {
-	if l.shared != nil {
-		return l.shared.floor
+	if l.expanded != nil {
+		return l.expanded.floor
 	}
 	return l.soleHold.token
 }
 
-// floorOf returns the floor to report with a grant that was requested through l. From cluster
-// version 5 on it is the highest floor among the names of the hold, which fences off the earlier
-// writers of every name.
+// floorOf returns the token floor to report with a grant that was requested through l. From cluster
+// version 5 on, it is the highest floor among all locks of the hold, so that it fences off the
+// earlier writers of each lock.
 func (t *Table) floorOf(h *hold, l *lock) uint64 {
 	floor := l.floor()
 	if t.version >= VersionMinHold {
@@ -172,13 +172,13 @@ func moreSevere(a, b EndReason) bool {
 
 // queueLen returns the number of waiters in the lock's queue.
 func (t *Table) queueLen(l *lock) (n int) {
-	if l.shared == nil {
+	if l.expanded == nil {
 		return 0
 	}
 	if !t.hasObsoleteV1() {
-		return l.shared.queue.len()
+		return l.expanded.queue.len()
 	}
-	for w := range l.shared.queue.all {
+	for w := range l.expanded.queue.all {
 		if t.isWaiting(w) {
 			n++
 		}
@@ -220,7 +220,7 @@ func (t *Table) endHold(h *hold, reason EndReason, endTime time.Duration) {
 
 func (t *Table) startLockDelay(h *hold, reason EndReason, delayEnd time.Duration) {
 	for l := range h.locks {
-		if s := l.shared; s != nil {
+		if s := l.expanded; s != nil {
 			s.unindexHold(h)
 			s.lastEnd = HoldEnd{How: reason, Token: h.token}
 			t.touch(s)
@@ -263,13 +263,13 @@ func (t *Table) removeHold(h *hold, end HoldEnd) {
 	t.holds--
 	t.touch(h)
 	for l := range h.locks {
-		if s := l.shared; s != nil {
+		if s := l.expanded; s != nil {
 			t.markFreed(l)
 			s.lastEnd = end
 			t.touch(s)
 		}
 		l.remove(h)
-		if l.shared == nil {
+		if l.expanded == nil {
 			t.removeLock(l, end)
 		} else {
 			t.removeIfEmpty(l)

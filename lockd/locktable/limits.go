@@ -29,7 +29,7 @@ const (
 	MaxAccountLen     = 64                     // maximum length of Account.Name in bytes
 )
 
-// MaxSeed is the maximum token seed. It keeps tokens below 2^53.
+// MaxSeed is the maximum starting value of the token counter. It keeps tokens below 2^53.
 const MaxSeed = 1<<53 - 1<<44
 
 // Limits on the state of one session or lock.

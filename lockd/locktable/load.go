@@ -305,7 +305,7 @@ func (l *Loader) readLock(name string, c session.Cursor) (row, error) {
 	v := c.Byte()
 	switch v {
 	case recordVersion:
-	case sharedDeferred, sharedFixed, sharedFixedUntilIdle:
+	case lockWithScanFrom, lockWithFixed, lockWithFixedUntilIdle:
 		scanFrom = decodePosition(c.Uint64())
 	default:
 		return nil, fmt.Errorf("unknown record version %d", v)
@@ -313,10 +313,10 @@ func (l *Loader) readLock(name string, c session.Cursor) (row, error) {
 	k := &lock{
 		name:           name,
 		limit:          uint32(c.Uint(MaxSlots)),
-		fixed:          v == sharedFixed,
-		fixedUntilIdle: v == sharedFixedUntilIdle,
+		fixed:          v == lockWithFixed,
+		fixedUntilIdle: v == lockWithFixedUntilIdle,
 	}
-	k.shared = &sharedState{
+	k.expanded = &expandedState{
 		lock:        k,
 		floor:       c.Uint64(),
 		newestToken: c.Uint64(),
@@ -331,7 +331,7 @@ func (l *Loader) readLock(name string, c session.Cursor) (row, error) {
 		return nil, session.ErrRange
 	}
 	l.table.locks[name] = k
-	return k.shared, nil
+	return k.expanded, nil
 }
 
 func (l *Loader) readTombstone(name string, c session.Cursor) (row, error) {
@@ -403,7 +403,7 @@ func (l *Loader) attachHold(loaded loadedHold) error {
 			k = &lock{name: name}
 			t.locks[name] = k
 		}
-		if k.shared == nil && (k.soleHold != nil || h.mode != Exclusive) {
+		if k.expanded == nil && (k.soleHold != nil || h.mode != Exclusive) {
 			return errNoLock
 		}
 		if i == 0 {
@@ -433,13 +433,13 @@ func (l *Loader) attachWaiter(loaded loadedWaiter) error {
 	}
 	for _, name := range loaded.names {
 		k := l.table.locks[name]
-		if k == nil || k.shared == nil {
+		if k == nil || k.expanded == nil {
 			return errNoLock
 		}
 		w.locks = append(w.locks, k)
 	}
 	for _, k := range w.locks { // enqueue requires the complete list of locks.
-		k.shared.enqueue(w)
+		k.expanded.enqueue(w)
 	}
 	w.session.Held.queued++
 	l.table.addSessionUsage(w.session, 0, 1)
@@ -461,13 +461,13 @@ func (l *Loader) finish() error {
 	}
 	slices.SortFunc(locks, byName)
 	t.catalog.reset(locks)
-	var deferred []*sharedState
+	var deferred []*expandedState
 	for _, k := range locks {
-		if k.shared != nil && (k.shared.deferredKey != 0 || k.isEmpty()) {
-			deferred = append(deferred, k.shared)
+		if k.expanded != nil && (k.expanded.deferredKey != 0 || k.isEmpty()) {
+			deferred = append(deferred, k.expanded)
 		}
 	}
-	slices.SortFunc(deferred, func(a, b *sharedState) int {
+	slices.SortFunc(deferred, func(a, b *expandedState) int {
 		return cmp.Or(cmp.Compare(a.deferredKey, b.deferredKey), strings.Compare(a.lock.name, b.lock.name))
 	})
 	for _, s := range deferred {

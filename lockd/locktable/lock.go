@@ -11,13 +11,13 @@ import (
 // fixed number of slots.
 //
 // Nearly all locks have one exclusive holder and no waiters. Such a lock needs only this struct,
-// because the rest of its state can be derived from its hold. Any other lock gets a sharedState and
-// keeps it until the lock is removed.
+// because the rest of its state can be derived from its hold. Any other lock gets an expandedState
+// and keeps it until the lock is removed.
 type lock struct {
 	name string
-	// soleHold is the exclusive holder if shared is nil.
+	// soleHold is the exclusive holder if expanded is nil.
 	soleHold *hold
-	shared   *sharedState
+	expanded *expandedState
 	// limit is the number of slots, or 0 for a read-write lock.
 	limit uint32
 	// fixed indicates that SetSlots set limit. A fixed limit overrides the limits in requests and
@@ -31,9 +31,9 @@ type lock struct {
 	paged          bool // the lock is on a page of the catalog
 }
 
-// sharedState is the state of a lock beyond a single exclusive holder: further holders, waiters,
-// and information about earlier holds. It is stored as a separate record.
-type sharedState struct {
+// expandedState is the state of a lock that needs more than a single exclusive holder: the list of
+// holders, the queue, and information about earlier holds. It is stored as a separate record.
+type expandedState struct {
 	lock      *lock
 	holders   orderedList[hold] // by token
 	queue     queue
@@ -50,13 +50,14 @@ type sharedState struct {
 	// deferredKey is the lock's key in Table.deferredLocks, or 0 if the lock has no deferred
 	// grants.
 	deferredKey uint64
-	// scanFrom is the position of the first waiter that the lock did not admit before it was freed.
-	// It is valid while the lock is in Table.freedLocks or Table.deferredLocks.
+	// scanFrom is the queue position at which to start looking for waiters to grant: that of the
+	// first waiter that was blocked before the lock was freed. It is valid while the lock is in
+	// Table.freedLocks or Table.deferredLocks.
 	scanFrom position
 	row      rowState
 }
 
-// sessionEntries lists the holds and waiters of one session on a lock with shared state.
+// sessionEntries lists the holds and waiters of one session on a lock with an expandedState.
 type sessionEntries struct {
 	holds   []*hold
 	waiters []*waiter
@@ -197,7 +198,7 @@ func (w *waiter) extras() *waiterExtra {
 }
 
 func (l *lock) add(h *hold) {
-	s := l.shared
+	s := l.expanded
 	if s == nil {
 		l.soleHold = h
 		return
@@ -215,7 +216,7 @@ func (l *lock) add(h *hold) {
 }
 
 func (l *lock) remove(h *hold) {
-	s := l.shared
+	s := l.expanded
 	if s == nil {
 		l.soleHold = nil
 		return
@@ -228,21 +229,21 @@ func (l *lock) remove(h *hold) {
 }
 
 // unindexHold removes a hold from bySession when the hold ends or is detached from its session.
-func (s *sharedState) unindexHold(h *hold) {
+func (s *expandedState) unindexHold(h *hold) {
 	if entries := s.bySession[h.session]; entries != nil && h.session != nil {
 		entries.holds = removeElement(entries.holds, h)
 		s.removeEntriesIfEmpty(h.session, entries)
 	}
 }
 
-func (s *sharedState) enqueue(w *waiter) {
+func (s *expandedState) enqueue(w *waiter) {
 	s.queue.push(w)
 	if entries := s.entriesForAdd(w.session); entries != nil {
 		entries.waiters = append(entries.waiters, w)
 	}
 }
 
-func (s *sharedState) dequeue(w *waiter) {
+func (s *expandedState) dequeue(w *waiter) {
 	s.queue.remove(w)
 	if entries := s.bySession[w.session]; entries != nil {
 		entries.waiters = removeElement(entries.waiters, w)
@@ -250,7 +251,7 @@ func (s *sharedState) dequeue(w *waiter) {
 	}
 }
 
-func (s *sharedState) removeEntriesIfEmpty(c *clientSession, entries *sessionEntries) {
+func (s *expandedState) removeEntriesIfEmpty(c *clientSession, entries *sessionEntries) {
 	if len(entries.holds)+len(entries.waiters) == 0 {
 		delete(s.bySession, c)
 	}
@@ -265,11 +266,13 @@ func removeElement[T comparable](list []T, elem T) []T {
 	return list
 }
 
-// entriesForAdd returns the bySession entry to which the caller must add a new hold or waiter, or
-// nil if the caller has nothing to add. The lock has no index below sessionIndexThreshold. When the
-// lock reaches that size, entriesForAdd builds the index from the holders and the queue, which
-// already include the new record.
-func (s *sharedState) entriesForAdd(c *clientSession) *sessionEntries {
+// entriesForAdd returns the bySession entry to which the caller must add a new hold or waiter. It
+// returns nil in two cases, in which the caller has nothing to add:
+//
+//   - The lock has fewer than sessionIndexThreshold holders and waiters, so it has no index.
+//   - The lock has just reached the threshold. entriesForAdd then builds the index from the holders
+//     and the queue, which already include the new hold or waiter.
+func (s *expandedState) entriesForAdd(c *clientSession) *sessionEntries {
 	if s.bySession == nil {
 		if s.holders.len()+s.queue.len() < sessionIndexThreshold {
 			return nil
@@ -290,7 +293,7 @@ func (s *sharedState) entriesForAdd(c *clientSession) *sessionEntries {
 	return s.getOrCreateEntries(c)
 }
 
-func (s *sharedState) getOrCreateEntries(c *clientSession) *sessionEntries {
+func (s *expandedState) getOrCreateEntries(c *clientSession) *sessionEntries {
 	entries := s.bySession[c]
 	if entries == nil {
 		entries = &sessionEntries{}
@@ -299,26 +302,26 @@ func (s *sharedState) getOrCreateEntries(c *clientSession) *sessionEntries {
 	return entries
 }
 
-// ensureShared returns the lock's shared state, creating it if necessary.
-func (l *lock) ensureShared(floor uint64) *sharedState {
-	if l.shared == nil {
-		l.shared = &sharedState{lock: l, floor: floor, newestToken: floor}
+// ensureExpanded returns the lock's expandedState, creating it if necessary.
+func (l *lock) ensureExpanded(floor uint64) *expandedState {
+	if l.expanded == nil {
+		l.expanded = &expandedState{lock: l, floor: floor, newestToken: floor}
 		if h := l.soleHold; h != nil {
-			l.shared.floor, l.shared.newestToken = h.token, h.token
+			l.expanded.floor, l.expanded.newestToken = h.token, h.token
 			if reason := h.extras().endReason; reason != NotEnded {
-				l.shared.lastEnd = HoldEnd{How: reason, Token: h.token}
+				l.expanded.lastEnd = HoldEnd{How: reason, Token: h.token}
 			}
 			l.soleHold = nil
 			l.add(h)
 		}
 	}
-	return l.shared
+	return l.expanded
 }
 
 // holder returns the hold with the given token, or nil.
 func (l *lock) holder(token uint64) *hold {
-	if l.shared != nil {
-		return l.shared.holders.get(token)
+	if l.expanded != nil {
+		return l.expanded.holders.get(token)
 	}
 	if l.soleHold != nil && l.soleHold.token == token {
 		return l.soleHold
@@ -329,7 +332,7 @@ func (l *lock) holder(token uint64) *hold {
 // isEmpty reports whether the lock has no holds, no waiters and no fixed limit.
 func (l *lock) isEmpty() bool {
 	return l.soleHold == nil && !l.fixed &&
-		(l.shared == nil || l.shared.holders.len() == 0 && l.shared.queue.len() == 0)
+		(l.expanded == nil || l.expanded.holders.len() == 0 && l.expanded.queue.len() == 0)
 }
 
 // sessionRecords returns the number of holds and waiters that the session has on the lock, and the
@@ -343,15 +346,15 @@ func (l *lock) sessionRecords(c *clientSession, owner uint64) (n int, h *hold, w
 			}
 		}
 	}
-	if l.shared == nil {
+	if l.expanded == nil {
 		if l.soleHold != nil {
 			count(l.soleHold)
 		}
 		return n, h, nil
 	}
-	holds, waiters := l.shared.holders.all, l.shared.queue.all
-	if l.shared.bySession != nil {
-		entries := l.shared.bySession[c]
+	holds, waiters := l.expanded.holders.all, l.expanded.queue.all
+	if l.expanded.bySession != nil {
+		entries := l.expanded.bySession[c]
 		if entries == nil {
 			return 0, nil, nil
 		}

@@ -53,12 +53,12 @@ func (t *Table) LeasesByID(name string, id session.ID) []Lease {
 			})
 		}
 	}
-	if l.shared == nil {
+	if l.expanded == nil {
 		add(l.soleHold, HoldEnd{})
 		return leases
 	}
-	for h := range l.shared.holders.all {
-		add(h, l.shared.lastEnd)
+	for h := range l.expanded.holders.all {
+		add(h, l.expanded.lastEnd)
 	}
 	return leases
 }

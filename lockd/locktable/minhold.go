@@ -58,8 +58,8 @@ func (t *Table) mustRetain(h *hold, reason EndReason, endTime time.Duration) boo
 func (t *Table) retain(h *hold, reason EndReason) {
 	c, x, minHoldEnd := h.session, h.extra, h.retainUntil()
 	for l := range h.locks {
-		if l.shared != nil {
-			l.shared.unindexHold(h)
+		if l.expanded != nil {
+			l.expanded.unindexHold(h)
 		}
 	}
 	c.Held.unlinkHold(h)

@@ -6,13 +6,16 @@ import "iter"
 // removed from anywhere. It stores waiters by queue position and holders by token, among other
 // things.
 //
-// Lookups use binary search. A removal leaves a gap, and the list is compacted when gaps make up
-// more than half of it. Removal therefore takes amortized constant time after the lookup, and
-// usually moves no elements.
+// Lookups use binary search. A removal leaves a gap, which is an item with a nil value. The list is
+// compacted when gaps make up more than half of it. Removal therefore takes amortized constant time
+// after the lookup, and usually moves no elements.
 type orderedList[T any] struct {
-	items []listItem[T] // sorted by key; items[:head] are all gaps
-	head  int           // items[head] and the last item are never gaps in a non-empty list
-	gaps  int           // number of gaps in items[head:]
+	// items is sorted by key. Its last item is never a gap, unless the list is empty.
+	items []listItem[T]
+	// start is the index of the first item that is not a gap, or len(items) if there is none.
+	start int
+	// gaps is the number of gaps in items[start:].
+	gaps int
 }
 
 type listItem[T any] struct {
@@ -22,7 +25,7 @@ type listItem[T any] struct {
 
 const compactThreshold = 32
 
-func (l *orderedList[T]) len() int { return len(l.items) - l.head - l.gaps }
+func (l *orderedList[T]) len() int { return len(l.items) - l.start - l.gaps }
 
 // push appends a value. The key must be greater than all previous keys.
 func (l *orderedList[T]) push(key uint64, value *T) {
@@ -31,7 +34,7 @@ func (l *orderedList[T]) push(key uint64, value *T) {
 
 // search returns the index of the first item whose key is at least key.
 func (l *orderedList[T]) search(key uint64) int {
-	lo, hi := l.head, len(l.items)
+	lo, hi := l.start, len(l.items)
 	if lo < hi && l.items[lo].key >= key {
 		return lo
 	}
@@ -63,15 +66,15 @@ func (l *orderedList[T]) remove(key uint64) (index int, compacted bool) {
 	}
 	l.items[i].value = nil
 	l.gaps++
-	for l.head < len(l.items) && l.items[l.head].value == nil {
-		l.head++
+	for l.start < len(l.items) && l.items[l.start].value == nil {
+		l.start++
 		l.gaps--
 	}
-	for l.head < len(l.items) && l.items[len(l.items)-1].value == nil {
+	for l.start < len(l.items) && l.items[len(l.items)-1].value == nil {
 		l.items = l.items[:len(l.items)-1]
 		l.gaps--
 	}
-	if l.gaps+l.head > compactThreshold && l.gaps+l.head > l.len() {
+	if l.gaps+l.start > compactThreshold && l.gaps+l.start > l.len() {
 		l.compact()
 		return i, true
 	}
@@ -80,14 +83,14 @@ func (l *orderedList[T]) remove(key uint64) (index int, compacted bool) {
 
 func (l *orderedList[T]) compact() {
 	n := 0
-	for _, it := range l.items[l.head:] {
+	for _, it := range l.items[l.start:] {
 		if it.value != nil {
 			l.items[n] = it
 			n++
 		}
 	}
 	clear(l.items[n:])
-	l.items, l.head, l.gaps = l.items[:n], 0, 0
+	l.items, l.start, l.gaps = l.items[:n], 0, 0
 	if cap(l.items) > 4*compactThreshold && cap(l.items) > 4*n {
 		l.items = append([]listItem[T](nil), l.items...)
 	}
@@ -95,15 +98,15 @@ func (l *orderedList[T]) compact() {
 
 // first returns the value with the lowest key, or nil.
 func (l *orderedList[T]) first() *T {
-	if l.head == len(l.items) {
+	if l.start == len(l.items) {
 		return nil
 	}
-	return l.items[l.head].value
+	return l.items[l.start].value
 }
 
 // last returns the value with the highest key, or nil.
 func (l *orderedList[T]) last() *T {
-	if l.head == len(l.items) {
+	if l.start == len(l.items) {
 		return nil
 	}
 	return l.items[len(l.items)-1].value
@@ -125,7 +128,7 @@ func (l *orderedList[T]) atOrAfter(key uint64) *T {
 
 // all iterates over the values in order. The list must not be modified during the iteration.
 func (l *orderedList[T]) all(yield func(*T) bool) {
-	for _, it := range l.items[l.head:] {
+	for _, it := range l.items[l.start:] {
 		if it.value != nil && !yield(it.value) {
 			return
 		}
@@ -144,9 +147,9 @@ func (l *orderedList[T]) allAfter(key uint64) iter.Seq2[uint64, *T] {
 	}
 }
 
-// previous returns the last value whose key is less than key, or nil.
-func (l *orderedList[T]) previous(key uint64) *T {
-	for i := l.search(key) - 1; i >= l.head; i-- {
+// before returns the last value whose key is less than key, or nil.
+func (l *orderedList[T]) before(key uint64) *T {
+	for i := l.search(key) - 1; i >= l.start; i-- {
 		if v := l.items[i].value; v != nil {
 			return v
 		}

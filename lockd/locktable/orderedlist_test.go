@@ -105,11 +105,11 @@ func checkList(t *testing.T, l *orderedList[uint64], want []uint64, k uint64) {
 		afterIndex++
 	}
 	for name, pair := range map[string][2]uint64{
-		"first":    {value(l.first()), valueAt(0)},
-		"last":     {value(l.last()), valueAt(len(want) - 1)},
-		"after":    {value(l.after(k)), valueAt(afterIndex)},
-		"previous": {value(l.previous(k)), valueAt(i - 1)},
-		"get":      {value(l.get(k)), map[bool]uint64{true: k}[found]},
+		"first":  {value(l.first()), valueAt(0)},
+		"last":   {value(l.last()), valueAt(len(want) - 1)},
+		"after":  {value(l.after(k)), valueAt(afterIndex)},
+		"before": {value(l.before(k)), valueAt(i - 1)},
+		"get":    {value(l.get(k)), map[bool]uint64{true: k}[found]},
 	} {
 		if pair[0] != pair[1] {
 			t.Fatalf("%s(%d) = %d, want %d in %v", name, k, pair[0], pair[1], want)

@@ -8,9 +8,10 @@ type position = uint64
 const maxPosition position = 1<<64 - 1
 
 // The low indexBits bits of a position hold the entry index. The high bits hold lowestLevel minus
-// the priority, so they are never 0. The stored form uses the spare value 0 for priority 0. That
-// keeps it compatible with cluster versions before 3, which had no priorities and stored only the
-// index.
+// the priority, which is never 0.
+//
+// In a stored position, high bits of 0 mean priority 0. That keeps the format compatible with
+// cluster versions before 3, which had no priorities and stored only the index.
 const (
 	indexBits   = 56
 	lowestLevel = MaxPriority + 1

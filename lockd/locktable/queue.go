@@ -22,7 +22,7 @@ type level struct {
 	writers orderedList[waiter] // the subset of exclusive waiters
 	// slotSums has the prefix sums of the waiters' slot counts. It is nil for a short list.
 	slotSums fenwickTree
-	index    *waiterIndex // for deadlock detection; nil if the level is empty
+	index    *waiterIndex // for deadlock detection; may be nil
 }
 
 // maxLinearScan is the maximum length of a level whose slot counts are summed without a Fenwick
@@ -203,7 +203,7 @@ func (l *level) slotsBefore(p position) (n int) {
 	if l.slotSums != nil {
 		return l.slotSums.sumBefore(end)
 	}
-	for _, it := range l.items[l.head:end] {
+	for _, it := range l.items[l.start:end] {
 		if it.value != nil {
 			n += it.value.slotCount()
 		}

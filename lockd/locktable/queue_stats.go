@@ -11,8 +11,8 @@ import (
 // ended sessions until their records are removed, which makes it cheap enough to call after every
 // entry.
 func (t *Table) Queued(name string) int {
-	if l := t.locks[name]; l != nil && l.shared != nil {
-		return l.shared.queue.len()
+	if l := t.locks[name]; l != nil && l.expanded != nil {
+		return l.expanded.queue.len()
 	}
 	return 0
 }
@@ -37,15 +37,15 @@ func (t *Table) Queues() iter.Seq2[string, int] {
 // counts the whole queue.
 func (t *Table) Ahead(name string, ref session.Ref) int {
 	l := t.locks[name]
-	if l == nil || l.shared == nil {
+	if l == nil || l.expanded == nil {
 		return 0
 	}
 	if c := t.sessions.Find(ref); c != nil {
 		for w := c.Held.firstWaiter; w != nil; w = w.next {
 			if slices.Contains(w.locks, l) { // A finished waiter has no locks.
-				return l.shared.queue.slotsBefore(w.pos)
+				return l.expanded.queue.slotsBefore(w.pos)
 			}
 		}
 	}
-	return l.shared.queue.slotsBefore(maxPosition)
+	return l.expanded.queue.slotsBefore(maxPosition)
 }

@@ -182,31 +182,31 @@ func (w *waiter) appendValue(b []byte) []byte {
 	return b
 }
 
-func (s *sharedState) state() *rowState { return &s.row }
-func (s *sharedState) exists() bool     { return !s.lock.removed }
+func (s *expandedState) state() *rowState { return &s.row }
+func (s *expandedState) exists() bool     { return !s.lock.removed }
 
-func (s *sharedState) appendKey(b []byte) []byte { return append(append(b, keyLock), s.lock.name...) }
+func (s *expandedState) appendKey(b []byte) []byte { return append(append(b, keyLock), s.lock.name...) }
 
-// Later versions of the sharedState record. All of them add scanFrom. The versions sharedFixed and
-// sharedFixedUntilIdle also mean that lock.fixed or lock.fixedUntilIdle is set.
+// Later versions of the expandedState record. All of them add scanFrom. The versions lockWithFixed
+// and lockWithFixedUntilIdle also mean that lock.fixed or lock.fixedUntilIdle is set.
 const (
-	sharedDeferred       = 2
-	sharedFixed          = 3
-	sharedFixedUntilIdle = 4
+	lockWithScanFrom       = 2
+	lockWithFixed          = 3
+	lockWithFixedUntilIdle = 4
 )
 
-func (s *sharedState) appendValue(b []byte) []byte {
+func (s *expandedState) appendValue(b []byte) []byte {
 	scanFrom := position(0)
 	if s.deferredKey != 0 {
 		scanFrom = encodePosition(s.scanFrom)
 	}
 	switch {
 	case s.lock.fixed:
-		b = binary.AppendUvarint(append(b, sharedFixed), scanFrom)
+		b = binary.AppendUvarint(append(b, lockWithFixed), scanFrom)
 	case s.lock.fixedUntilIdle:
-		b = binary.AppendUvarint(append(b, sharedFixedUntilIdle), scanFrom)
+		b = binary.AppendUvarint(append(b, lockWithFixedUntilIdle), scanFrom)
 	case scanFrom != 0:
-		b = binary.AppendUvarint(append(b, sharedDeferred), scanFrom)
+		b = binary.AppendUvarint(append(b, lockWithScanFrom), scanFrom)
 	default:
 		b = append(b, recordVersion)
 	}

@@ -117,8 +117,9 @@ func (t *Table) nameMismatch(c *clientSession, name string, token uint64) bool {
 	return h != nil && h.token == token && !containsName(name, h.locks)
 }
 
-// undoGrant ends the hold that a canceled request created, but never a newer hold. The token is
-// sufficient to identify a lease, because no other client has received the grant.
+// undoGrant ends the hold that a canceled request created, but never a newer hold. If the hold is a
+// lease, its ID is not checked. The token is sufficient, because no other client has received the
+// grant.
 func (t *Table) undoGrant(c *clientSession, name string, token uint64) {
 	l := t.findLock(name)
 	if l == nil {
@@ -246,8 +247,8 @@ func (t *Table) takeLease(cmd *TakeLease) Reply {
 	t.touch(oldLease)
 	for _, l := range locks {
 		l.remove(oldLease)
-		if l.shared != nil {
-			l.shared.lastEnd = HoldEnd{How: HandedOver, Token: oldLease.token}
+		if l.expanded != nil {
+			l.expanded.lastEnd = HoldEnd{How: HandedOver, Token: oldLease.token}
 		}
 	}
 	r := t.grant(nil, oldLease.owner, oldLease.mode, locks, x)

@@ -16,8 +16,8 @@ const (
 	OK Code = 1
 	// Granted means that the hold was created. Token, Floor and Previous are set in the reply.
 	Granted Code = 2
-	// Reentered means that the level of the owner's existing hold was incremented. Token is the
-	// token of that hold.
+	// Reentered means that the reentrancy count of the owner's existing hold was incremented. Token
+	// is the token of that hold.
 	Reentered Code = 3
 	// Queued means that the request is waiting. Its outcome is reported by a WaitEnded effect and
 	// returned to retries.

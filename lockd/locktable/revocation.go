@@ -14,11 +14,12 @@ import (
 // RevocationRetention is how long, in cluster time, a [Revocation] is kept while its session is
 // live.
 //
-// A node sends a session's revocations before it confirms a keepalive. Within one TTL of the
-// commit, the client has therefore either received a revocation or lost its session.
+// A node sends a session's revocations before it confirms a keepalive. One TTL after a revocation
+// is committed, the client has therefore either received the revocation or lost its session.
 //
-// The retention period is much longer than the maximum TTL because it starts at the entry's
-// timestamp. The commit can be considerably later, and nodes keep confirming keepalives in between.
+// The retention period is much longer than the maximum TTL because it starts when the entry is
+// proposed. The entry can be committed considerably later, and nodes keep confirming keepalives
+// until then.
 const RevocationRetention = 3 * session.MaxTTL
 
 // revocationsPerEntry is the maximum number of expired revocations that one entry removes. An entry

@@ -261,7 +261,7 @@ func TestManyLeasesExpireTogether(t *testing.T) {
 	}
 }
 
-func TestManyNamesNeverDeadlock(t *testing.T) {
+func TestMultiLockRequestsNeverDeadlock(t *testing.T) {
 	const names, clients = 10_000, 500
 	fx := newFixture(t)
 	rng := rand.New(rand.NewPCG(1, 2))
@@ -413,7 +413,7 @@ func TestObsoleteLockCanChangeKind(t *testing.T) {
 	fx.apply(&locktable.Expire{Term: 1, Lives: expired})
 	fx.checkEntryLimits()
 	if _, ok := fx.table.Lock("x", 1); ok {
-		t.Fatal("the lock exists after all its holders expired")
+		t.Fatal("lock still exists after all its holders expired, want it to be reported as free")
 	}
 	fx.expect(fx.acquire(nextSession, locktable.Exclusive, 0, "x").Code, locktable.Granted)
 	fx.checkEntryLimits()
@@ -470,7 +470,7 @@ func TestGrantsWithLargeValuesRespectByteLimit(t *testing.T) {
 
 // A change set fits into one transaction of the checkpoint store if Cut is called as soon as the
 // set is full.
-func TestFullSetFitsOneTransaction(t *testing.T) {
+func TestFullChangeSetFitsInOneTransaction(t *testing.T) {
 	const maxTransactionBytes = 1_260_000
 	fx := newFixture(t)
 	rng := rand.New(rand.NewPCG(3, 3))

@@ -38,7 +38,7 @@ func (t *Table) expire(cmd *Expire) Reply {
 	if cmd.Waiters {
 		reason = Closed
 	}
-	for _, ref := range cmd.Lives {
+	for _, ref := range cmd.Lives { // the sessions to end
 		if c := t.sessions.Find(ref); c != nil && (!cmd.Waiters || c.Held.onlyWaits()) {
 			t.endSession(c, reason)
 		}

@@ -4,19 +4,19 @@ package locktable
 // include the struct, its entries in maps and lists, and allocator overhead. TestSizeMatchesHeap
 // compares them with the actual heap usage.
 const (
-	sessionMemory     = 230 // in addition to the encoded session record
-	holdMemory        = 132
-	holdExtraMemory   = 176
-	deadlineMemory    = 64
-	waiterMemory      = 430
-	queueEntryMemory  = 140 // per queue that a waiter is in
-	lockMemory        = 110
-	sharedStateMemory = 290
-	tombstoneMemory   = 170
-	revocationMemory  = 140
-	leaseIDMemory     = 56 // per name of a lease in leaseIDs
-	holdDetailsMemory = 112
-	childMemory       = 230 // per child in Table.children
+	sessionMemory       = 230 // in addition to the encoded session record
+	holdMemory          = 132
+	holdExtraMemory     = 176
+	deadlineMemory      = 64
+	waiterMemory        = 430
+	queueEntryMemory    = 140 // per queue that a waiter is in
+	lockMemory          = 110
+	expandedStateMemory = 290
+	tombstoneMemory     = 170
+	revocationMemory    = 140
+	leaseIDMemory       = 56 // per name of a lease in leaseIDs
+	holdDetailsMemory   = 112
+	childMemory         = 230 // per child in Table.children
 )
 
 // Size returns the estimated memory usage of the state in bytes. It is computed from the records
@@ -88,10 +88,10 @@ func (h *hold) size() (encoded, memory int) {
 	return encoded, memory
 }
 
-// memory returns the memory usage that the lock adds to its hold. It returns 0 for a lock with
-// shared state, which is counted with that record.
+// memory returns the memory usage that the lock adds to its hold. It returns 0 for a lock with an
+// expandedState, because that record includes the lock's memory.
 func (l *lock) memory() int {
-	if l.shared != nil {
+	if l.expanded != nil {
 		return 0
 	}
 	return lockMemory + len(l.name)
@@ -118,12 +118,12 @@ func (w *waiter) size() (encoded, memory int) {
 	return encoded, memory
 }
 
-func (s *sharedState) size() (encoded, memory int) {
+func (s *expandedState) size() (encoded, memory int) {
 	encoded = 48 + len(s.lock.name)
 	if s.lock.removed {
 		return encoded, 0
 	}
-	return encoded, sharedStateMemory + lockMemory + len(s.lock.name)
+	return encoded, expandedStateMemory + lockMemory + len(s.lock.name)
 }
 
 func (t *tombstone) size() (encoded, memory int) {

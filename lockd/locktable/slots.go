@@ -35,7 +35,7 @@ func (c *SetSlots) read(r *reader) { c.Name, c.Limit = r.name(), uint32(r.Uint(M
 type slotSet struct {
 	usedCount int      // includes the unnumbered slots granted before cluster version 3
 	bitmap    []uint64 // bitmap of the slot numbers in use
-	firstFree int      // used[:firstFree] has no free numbers
+	firstFree int      // index of the first bitmap word with a free number
 }
 
 // lowestFree returns the n lowest free slot numbers.
@@ -76,7 +76,7 @@ func (s *slotSet) release(numbers []uint32) {
 
 // slotsInUse returns the number of slots in use for a semaphore, and the number of holders for any
 // other lock.
-func (s *sharedState) slotsInUse() int {
+func (s *expandedState) slotsInUse() int {
 	if s.lock.limit > 0 && s.slots != nil {
 		return s.slots.usedCount
 	}
@@ -84,7 +84,7 @@ func (s *sharedState) slotsInUse() int {
 }
 
 // takeSlots marks the slots of a new or loaded hold as used.
-func (s *sharedState) takeSlots(h *hold) {
+func (s *expandedState) takeSlots(h *hold) {
 	if s.slots == nil {
 		s.slots = &slotSet{}
 	}
@@ -92,7 +92,7 @@ func (s *sharedState) takeSlots(h *hold) {
 	s.slots.take(h.slotsOf(s.lock))
 }
 
-func (s *sharedState) releaseSlots(h *hold) {
+func (s *expandedState) releaseSlots(h *hold) {
 	s.slots.usedCount -= h.slotCount()
 	s.slots.release(h.slotsOf(s.lock))
 }
@@ -114,7 +114,7 @@ func (t *Table) assignSlots(h *hold) {
 
 func (t *Table) lowestFreeSlots(h *hold) (numbers []uint32) {
 	for l := range h.locks {
-		s := t.ensureShared(l)
+		s := t.ensureExpanded(l)
 		if s.slots == nil {
 			s.slots = &slotSet{}
 		}
@@ -168,7 +168,7 @@ func (t *Table) setSlots(cmd *SetSlots) Reply {
 	case l == nil:
 		l = t.getOrCreateLock(cmd.Name, cmd.Limit)
 	}
-	s := t.ensureShared(l)
+	s := t.ensureExpanded(l)
 	oldLimit, wasFixed := l.limit, l.fixed
 	t.markFreed(l)
 	if l.fixed = cmd.Limit > 0; l.fixed {

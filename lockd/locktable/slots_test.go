@@ -38,7 +38,8 @@ func TestLoweringSlotsWithDeferredGrants(t *testing.T) {
 		ref, _ := acquire(locktable.MaxValueLen, "a", name)
 		names[ref] = name
 	}
-	for _, limit := range []uint32{20, 1} { // Neither entry can grant all waiters it admits.
+	// Neither entry has the budget to grant all waiters that the lock admits.
+	for _, limit := range []uint32{20, 1} {
 		applied := fx.apply(&locktable.SetSlots{Name: "a", Limit: limit})
 		fx.expect(applied.Reply.Code, locktable.OK)
 		for _, e := range finishedWaits(applied.Effects) {
@@ -46,7 +47,7 @@ func TestLoweringSlotsWithDeferredGrants(t *testing.T) {
 		}
 	}
 	if !fx.table.Work().Left {
-		t.Fatal("no grants were deferred")
+		t.Fatal("no grants were deferred, want some")
 	}
 	fx.expect(fx.apply(&locktable.Release{Request: fx.request(holderOfB), Name: "b", Token: grantOfB.Token}).Reply.Code,
 		locktable.OK)

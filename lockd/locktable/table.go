@@ -23,7 +23,7 @@ type Table struct {
 	locks           map[string]*lock
 	catalog         catalog // the same locks, ordered by name
 	deadlines       deadlineHeap
-	deferredLocks   orderedList[sharedState] // locks with deferred grants, by deferredKey
+	deferredLocks   orderedList[expandedState] // locks with deferred grants, by deferredKey
 	tombstones      tombstones
 	brokenHolds     map[uint64]*hold        // session holds that await an EndBroken, by token
 	revocations     orderedList[revocation] // by entry index
@@ -140,7 +140,8 @@ func (t *Table) Apply(index, term uint64, data []byte) (Applied, error) {
 	if leaderTerm := termOf(cmd); leaderTerm != 0 && leaderTerm != term {
 		return Applied{Reply: Reply{Code: Ignored, Index: index}}, nil
 	}
-	// The timestamp only advances the clock. The rest of the entry must use the clock.
+	// The timestamp may be behind the clock, so it is used only here. All other code must read
+	// t.clock.
 	t.clock = max(t.clock, cmd.header().Stamp)
 	t.fireDeadlines()
 	t.pruneRevocations()
@@ -213,6 +214,7 @@ func (t *Table) tick() Reply {
 // Work returns the table's deferred work and next deadline, from which the leader's
 // [session.Keeper] schedules ticks.
 func (t *Table) Work() session.Work {
+	// Left means that work is due now. Pending means that a deadline is scheduled at Next.
 	w := session.Work{Clock: t.clock, Left: t.sessions.OldestEnded() != nil}
 	if first := t.deadlines.first(); first != nil {
 		w.Pending, w.Next = true, first.at
@@ -269,15 +271,15 @@ func (t *Table) notifyChanged(h *hold) {
 
 // newestHolder returns the token of the lock's newest valid hold, or 0 if there is none.
 func (t *Table) newestHolder(l *lock) uint64 {
-	if l.shared == nil {
+	if l.expanded == nil {
 		if l.soleHold != nil && t.isValid(l.soleHold) {
 			return l.soleHold.token
 		}
 		return 0
 	}
-	h := l.shared.holders.last()
+	h := l.expanded.holders.last()
 	for n := 0; h != nil && !t.isValid(h) && (n < MaxRecordsPerName || t.version == VersionFirst); n++ {
-		h = l.shared.holders.previous(h.token)
+		h = l.expanded.holders.before(h.token)
 	}
 	if h == nil || !t.isValid(h) {
 		return 0

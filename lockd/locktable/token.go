@@ -8,7 +8,7 @@ import (
 
 // Tokens must increase over the whole history of a cluster. That includes restoring a snapshot
 // twice, restoring an older snapshot, and restoring on another machine with no record of later
-// grants. Time is the only reference that these cases share. Each incarnation of the cluster (a
+// grants. In these cases, only time orders the clusters. Each incarnation of the cluster (a
 // new, restored or recovered cluster) therefore starts its tokens at a seed that is derived from
 // the wall clock. Seeds grow faster than a cluster can issue tokens, so no incarnation reaches the
 // seed of a later one.

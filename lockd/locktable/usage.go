@@ -87,7 +87,7 @@ func (u *Usage) sampleNext() bool {
 // readLock reads up to the given number of unread records of a lock, and returns how many more
 // records may be read. A hold or waiter with several names is attributed to its first name.
 func (u *Usage) readLock(t *Table, l *lock, records int) (remaining int) {
-	if l.shared == nil {
+	if l.expanded == nil {
 		if l.soleHold.token > u.token {
 			u.token = l.soleHold.token
 			records--
@@ -99,10 +99,10 @@ func (u *Usage) readLock(t *Table, l *lock, records int) (remaining int) {
 		u.lockRead = true
 		records--
 		if u.sampleNext() {
-			u.addLockRecord(l, &l.shared.row, nil, nil)
+			u.addLockRecord(l, &l.expanded.row, nil, nil)
 		}
 	}
-	for token, h := range l.shared.holders.allAfter(u.token) {
+	for token, h := range l.expanded.holders.allAfter(u.token) {
 		if records <= 0 {
 			return 0
 		}
@@ -110,7 +110,7 @@ func (u *Usage) readLock(t *Table, l *lock, records int) (remaining int) {
 		records--
 		u.addHold(t, l, h)
 	}
-	for pos, w := range l.shared.queue.allAfter(u.pos) {
+	for pos, w := range l.expanded.queue.allAfter(u.pos) {
 		if records <= 0 {
 			return 0
 		}

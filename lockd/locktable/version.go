@@ -59,8 +59,8 @@ func (t *Table) Version() uint64 { return t.version }
 
 func (t *Table) upgrade(c *Upgrade) Reply {
 	if t.hasObsoleteV1() {
-		// Version 1 may have skipped waiters because of obsolete records. Those records must be
-		// removed before the upgrade.
+		// Version 1 may have skipped waiters because of obsolete records. Ignore the upgrade until
+		// those records have been removed.
 		return Reply{Code: Ignored}
 	}
 	t.version = max(t.version, c.Version)

@@ -197,8 +197,8 @@ func (t *Table) CheckToken(name string, token uint64) Check {
 		return Check{Validity: Free}
 	}
 	check := Check{Validity: Free, Floor: l.floor()}
-	if l.shared != nil {
-		check.Newest = l.shared.newestToken
+	if l.expanded != nil {
+		check.Newest = l.expanded.newestToken
 	} else {
 		check.Newest = l.soleHold.token
 	}
@@ -225,18 +225,18 @@ func (t *Table) Lock(name string, limit int) (v View, ok bool) {
 		Held:  t.countHolders(l),
 		Queue: t.queueLen(l),
 	}
-	if l.shared == nil {
+	if l.expanded == nil {
 		v.Newest = l.soleHold.token
 		v.Holders = t.appendHolder(v.Holders, l, l.soleHold)
 	} else {
-		v.Newest, v.Last = l.shared.newestToken, l.shared.lastEnd
-		for h := range l.shared.holders.all {
+		v.Newest, v.Last = l.expanded.newestToken, l.expanded.lastEnd
+		for h := range l.expanded.holders.all {
 			if len(v.Holders) >= limit {
 				break
 			}
 			v.Holders = t.appendHolder(v.Holders, l, h)
 		}
-		for w := range l.shared.queue.all {
+		for w := range l.expanded.queue.all {
 			if len(v.Waiters) >= limit {
 				break
 			}
@@ -332,12 +332,12 @@ func (t *Table) NamesAfter(prefix, after string, limit int) []string {
 // countHolders returns the number of holds that block other requests for the lock.
 func (t *Table) countHolders(l *lock) (n int) {
 	switch {
-	case l.shared == nil:
+	case l.expanded == nil:
 		return t.tallyHolders(l).holders
 	case !t.hasObsoleteV1():
-		return l.shared.holders.len()
+		return l.expanded.holders.len()
 	}
-	for h := range l.shared.holders.all {
+	for h := range l.expanded.holders.all {
 		if t.blocks(h) {
 			n++
 		}

@@ -21,7 +21,7 @@ func (t *Table) enqueue(c *clientSession, a *Acquire, locks []*lock) Reply {
 	}
 	r := Reply{Code: Queued, Index: t.index}
 	for _, l := range locks {
-		s := t.ensureShared(l)
+		s := t.ensureExpanded(l)
 		if t.clock < t.embargoEnd {
 			t.markFreed(l)
 		}
@@ -60,7 +60,8 @@ func (t *Table) grantWaiter(w *waiter) {
 	x = t.withMinHold(x, w.session, w.extras().minHold)
 	t.removeFromQueues(w)
 	r := t.grant(w.session, w.owner, w.mode, locks, x)
-	for i := range locks { // The grant emitted the most recent events.
+	// The last len(locks) events are the HoldStarted events of this grant.
+	for i := range locks {
 		t.events[len(t.events)-1-i].Waited = t.now - w.since
 	}
 	t.finishWaiter(w, r)
@@ -90,7 +91,7 @@ func (t *Table) removeFromQueues(w *waiter) {
 	t.addSessionUsage(w.session, 0, -1)
 	t.children.remove(w.extras().parent, vertex{waiter: w})
 	for _, l := range w.locks {
-		l.shared.dequeue(w)
+		l.expanded.dequeue(w)
 	}
 }
 
@@ -123,7 +124,7 @@ func (t *Table) waitersAhead(w *waiter) (n int) {
 		if t.hasObsoleteV1() {
 			n = max(n, t.tallyAheadV1(l, w).waiters)
 		} else {
-			n = max(n, l.shared.queue.slotsBefore(w.pos))
+			n = max(n, l.expanded.queue.slotsBefore(w.pos))
 		}
 	}
 	return n
