@@ -10,7 +10,7 @@ import (
 type candidate struct {
 	isPreVote bool // true during the PreVote phase
 	cause     Cause
-	round     uint64
+	round     uint64 // identifies this phase; see Vote.Round
 	// voteSeq is the sequence number of the Write that persists this node's vote.
 	voteSeq    uint64
 	grantedBy  []PeerID
@@ -85,9 +85,9 @@ func (r *candidate) startElection(c *Core) {
 func (r *candidate) step(c *Core, m Message) {
 	switch b := m.Body.(type) {
 	case Append, Heartbeat, Install:
-		// The current term has a leader. If this node is a pre-candidate, the sender is the leader
-		// that it suspected of having failed. The follower then inherits the cause, so that it
-		// records how long the leader paused.
+		// The current term has a leader, so become its follower. A pre-candidate suspected this
+		// leader, which had only paused. Keep the cause in that case, so that recordContact records
+		// the length of the pause.
 		f := &follower{leader: m.From, electAt: c.now + c.randomizedTimeout()}
 		if r.isPreVote {
 			f.cause = r.cause

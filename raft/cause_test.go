@@ -33,17 +33,17 @@ func (g *group) suspect(peer raft.PeerID, cause raft.Cause, nodes ...*groupNode)
 func TestElectionsAreCountedByCause(t *testing.T) {
 	for name, test := range map[string]struct {
 		hintCause      raft.Cause // cause of the hint
-		hinted         int        // number of followers that receive the hint
+		numHinted      int        // number of followers that receive the hint
 		dropAll        bool       // drop all messages from the leader
 		dropToHinted   bool       // drop messages from the leader to the first hinted follower
 		wantCause      raft.Cause
 		wantNewLeader  bool
 		wantEarlyVotes uint64
 	}{
-		"false hint is ignored":          {hintCause: raft.CauseConnectionLost, hinted: 2},
-		"one hinted follower cannot win": {hintCause: raft.CauseConnectionLost, hinted: 1, dropToHinted: true},
+		"false hint is ignored":          {hintCause: raft.CauseConnectionLost, numHinted: 2},
+		"one hinted follower cannot win": {hintCause: raft.CauseConnectionLost, numHinted: 1, dropToHinted: true},
 		"lost connection": {
-			hintCause: raft.CauseConnectionLost, hinted: 2, dropAll: true,
+			hintCause: raft.CauseConnectionLost, numHinted: 2, dropAll: true,
 			wantCause: raft.CauseConnectionLost, wantNewLeader: true, wantEarlyVotes: 1,
 		},
 		"no heartbeats": {dropAll: true, wantCause: raft.CauseMissedHeartbeats, wantNewLeader: true, wantEarlyVotes: 1},
@@ -57,16 +57,16 @@ func TestElectionsAreCountedByCause(t *testing.T) {
 			if before.Won[raft.CauseTimeout] == 0 || before.EarlyVotes != 0 {
 				t.Fatalf("after the first election: got %+v, want a win by timeout and no early votes", before)
 			}
-			var hinted []*groupNode
+			var hintedNodes []*groupNode
 			for _, n := range g.nodes {
-				if n != oldLeader && len(hinted) < test.hinted {
-					hinted = append(hinted, n)
+				if n != oldLeader && len(hintedNodes) < test.numHinted {
+					hintedNodes = append(hintedNodes, n)
 				}
 			}
 			g.drop = func(m raft.Message) bool {
-				return m.From == oldLeader.id && (test.dropAll || test.dropToHinted && m.To == hinted[0].id)
+				return m.From == oldLeader.id && (test.dropAll || test.dropToHinted && m.To == hintedNodes[0].id)
 			}
-			g.suspect(oldLeader.id, test.hintCause, hinted...)
+			g.suspect(oldLeader.id, test.hintCause, hintedNodes...)
 			hasNewLeader := func() bool {
 				for _, n := range g.nodes {
 					if s := n.core.Status(); n != oldLeader && s.Role == raft.Leader && s.Ready {
@@ -79,8 +79,8 @@ func TestElectionsAreCountedByCause(t *testing.T) {
 				t.Fatalf("leader changed = %v, want %v", got, test.wantNewLeader)
 			}
 			after := g.elections()
-			if hints := after.Hints[test.hintCause] - before.Hints[test.hintCause]; hints != uint64(test.hinted) {
-				t.Errorf("got %d hints, want %d", hints, test.hinted)
+			if hints := after.Hints[test.hintCause] - before.Hints[test.hintCause]; hints != uint64(test.numHinted) {
+				t.Errorf("got %d hints, want %d", hints, test.numHinted)
 			}
 			wonOnce := after.Won[test.wantCause] == before.Won[test.wantCause]+1
 			campaigned := after.Campaigns[test.wantCause] != before.Campaigns[test.wantCause]

@@ -31,21 +31,21 @@ type Core struct {
 	// the log's base, and the last one is in effect now. Truncating the log removes configurations
 	// from the end.
 	configs []Config
-	// stateless reports that the state machine has lost its state and is waiting for a snapshot.
-	stateless   bool
+	// stateLost reports that the state machine has lost its state and is waiting for a snapshot.
+	stateLost   bool
 	lastContact time.Duration // time of the last message from a leader
 	contactTerm Term          // term of that message
 	hints       hintBudget
-	pause       leaderPause
-	// unstableUntil is the time from which the leader's heartbeats count as regular; see
-	// isLeaderStable.
+	leaderPause leaderPause
+	// unstableUntil is the time until which the leader counts as unstable, because it is new or one
+	// of its heartbeats was late; see isLeaderStable.
 	unstableUntil time.Duration
 	elections     Elections
 	writeSeq      uint64 // sequence number of the last Write issued
 	durableSeq    uint64 // sequence number of the last durable Write
 	lastRound     uint64 // counter that numbers campaigns, heartbeats and read requests
 	rng           uint64
-	entryArena    []byte
+	entryArena    []byte // shared buffer for new entries; see allocEntry
 	out           Output
 }
 
@@ -104,7 +104,7 @@ func (c *Core) reconcile(s State, meta SnapshotMeta) error {
 	case meta.Index > s.Last:
 		return fmt.Errorf("%w: state machine is at entry %d, but the log ends at %d", ErrLogLost, meta.Index, s.Last)
 	case meta.Index < s.Base.Index:
-		c.stateless = true
+		c.stateLost = true
 		c.configs = []Config{s.Base.Config}
 		c.commit = s.Base.Index
 	case !c.log.contains(meta.Position):
@@ -170,7 +170,7 @@ func (c *Core) Compacted(base Position) {
 }
 
 // Suspect passes a hint that peer may have failed. If peer is the leader, this node starts its next
-// PreVote early. The hint has no other effect, and none at all if Options.IgnoreHints is set.
+// PreVote early. The hint has no other effect. It is ignored if Options.IgnoreHints is set.
 //
 // The cause must be CauseConnectionLost or CauseSuspicion. CauseSuspicion is ignored as long as
 // heartbeats from the leader are arriving.
@@ -180,19 +180,19 @@ func (c *Core) Suspect(now time.Duration, peer PeerID, cause Cause) {
 	switch {
 	case !ok || f.leader != peer || c.opt.IgnoreHints:
 	case cause == CauseConnectionLost:
-		f.suspect(c, cause, c.opt.gracePeriod())
+		f.suspect(c, cause, c.opt.disconnectGrace())
 	case c.now >= c.lastContact+c.opt.heartbeatTimeout():
 		f.suspect(c, cause, c.missedHeartbeatsGrace())
 	}
 }
 
 // PeerDown reports that the process of peer has definitely exited. If peer is the leader, this node
-// does not wait for another heartbeat, as it does after Suspect. It campaigns as soon as the other
-// voters have had time to detect the failure too.
+// campaigns as soon as the other voters have had time to detect the failure too. Unlike Suspect,
+// PeerDown does not wait to see whether another heartbeat arrives.
 func (c *Core) PeerDown(now time.Duration, peer PeerID) {
 	c.Suspect(now, peer, CauseConnectionLost)
 	if f, ok := c.role.(*follower); ok && f.leader == peer && f.cause == CauseConnectionLost {
-		f.electAt = min(f.electAt, c.now+c.opt.heartbeats(peerDownGraceHeartbeats)+c.opt.rankDelay(f.rank(c)))
+		f.electAt = min(f.electAt, c.now+c.opt.heartbeats(peerDownGraceHeartbeats)+c.opt.staggerDelay(f.rank(c)))
 	}
 }
 
@@ -242,7 +242,7 @@ func (c *Core) handleNewerTerm(m Message) bool {
 func (c *Core) rejectStaleTerm(m Message) {
 	switch b := m.Body.(type) {
 	case Append:
-		c.reply(m, AppendReply{Session: b.Session, Prev: b.Prev.Index, Stateless: c.stateless})
+		c.reply(m, AppendReply{Session: b.Session, Prev: b.Prev.Index, Stateless: c.stateLost})
 	case Heartbeat, Install:
 		c.reply(m, AppendReply{})
 	case Vote:
@@ -250,7 +250,8 @@ func (c *Core) rejectStaleTerm(m Message) {
 	}
 }
 
-// adoptTerm moves to a newer term and becomes a follower. The leader is zero if it is unknown.
+// adoptTerm moves to a newer term and becomes a follower. The leader argument is zero if the leader
+// of that term is unknown.
 func (c *Core) adoptTerm(term Term, leader PeerID) {
 	c.setHardState(HardState{Term: term})
 	c.become(&follower{leader: leader, electAt: c.now + c.randomizedTimeout()})

@@ -188,8 +188,8 @@ func (g *group) stableLeader() *groupNode {
 	return leader
 }
 
-// TestLostStateIsDetectedUnderReadLoad checks that the leader notices when a peer has lost the
-// state of its state machine. It must do so even if read requests start heartbeat rounds faster
+// TestLostStateIsDetectedUnderReadLoad checks that the leader notices when a peer's state machine
+// has lost its state. The leader must notice even if read requests start heartbeat rounds faster
 // than the peer replies to them.
 func TestLostStateIsDetectedUnderReadLoad(t *testing.T) {
 	g := newGroup(t, initialState{}, initialState{}, initialState{})

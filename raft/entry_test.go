@@ -271,7 +271,7 @@ func FuzzDecodeConfig(f *testing.F) {
 		}
 		roundTrip, err := raft.DecodeConfig(3, c.AppendBinary(nil))
 		if diff := cmp.Diff(c, roundTrip); diff != "" || err != nil || c.Validate() != nil {
-			t.Fatalf("%v, %v:\n%s", err, c.Validate(), diff)
+			t.Fatalf("decode error %v, validation error %v, diff (-want +got):\n%s", err, c.Validate(), diff)
 		}
 	})
 }
@@ -290,7 +290,7 @@ func FuzzDecodeSnapshotMeta(f *testing.F) {
 		}
 		roundTrip, err := raft.DecodeSnapshotMeta(m.AppendBinary(nil))
 		if diff := cmp.Diff(m, roundTrip); diff != "" || err != nil {
-			t.Fatalf("%v:\n%s", err, diff)
+			t.Fatalf("round trip: error %v, diff (-want +got):\n%s", err, diff)
 		}
 	})
 }

@@ -9,7 +9,8 @@ import (
 type follower struct {
 	leader  PeerID // zero if unknown
 	electAt time.Duration
-	// cause is the cause of the next campaign. It is a hint if the leader is suspected.
+	// cause is the cause of the next campaign. While this node suspects the leader, cause.IsHint
+	// returns true.
 	cause Cause
 	// skipHeartbeatCheckUntil postpones checkHeartbeats after this node has woken up late.
 	skipHeartbeatCheckUntil time.Duration
@@ -82,9 +83,10 @@ func (f *follower) recordContact(c *Core, from PeerID) bool {
 
 // handleAppend implements the receiver's side of AppendEntries (Raft, Figure 2).
 func (f *follower) handleAppend(c *Core, m Message, a Append) {
-	reply := AppendReply{Session: a.Session, Stateless: c.stateless}
+	reply := AppendReply{Session: a.Session, Stateless: c.stateLost}
 	if a.Prev.Index < c.log.base.Index {
-		// Prev is committed and compacted, so it cannot be compared. Report the commit index.
+		// The entry at Prev has been compacted, so its term cannot be compared. Committed entries
+		// always match the leader's log, so acknowledge the log up to the commit index.
 		reply.OK, reply.Match = true, c.commit
 		c.reply(m, reply)
 		return
@@ -135,7 +137,7 @@ func (f *follower) handleHeartbeat(c *Core, m Message, h Heartbeat) {
 	}
 	c.commitTo(h.Commit)
 	if h.Round > 0 {
-		c.replyAfterHardState(m, HeartbeatReply{Round: h.Round, Stateless: c.stateless})
+		c.replyAfterHardState(m, HeartbeatReply{Round: h.Round, Stateless: c.stateLost})
 	}
 }
 
@@ -144,14 +146,14 @@ func (f *follower) handleHeartbeat(c *Core, m Message, h Heartbeat) {
 // position.
 func (f *follower) handleInstall(c *Core, m Message, i Install) {
 	switch {
-	case i.Mark.Index <= c.commit && !c.stateless:
+	case i.Mark.Index <= c.commit && !c.stateLost:
 		c.reply(m, AppendReply{Session: i.Session, OK: true, Match: c.commit})
 		return
-	case c.stateless && i.Mark.Index < c.log.base.Index:
+	case c.stateLost && i.Mark.Index < c.log.base.Index:
 		return // there would be a gap between the snapshot and the log
 	case c.log.contains(i.Mark.Position):
 		c.commitTo(i.Mark.Index)
-		if c.stateless {
+		if c.stateLost {
 			c.out.Install = i.Mark
 		}
 	default:
@@ -160,27 +162,27 @@ func (f *follower) handleInstall(c *Core, m Message, i Install) {
 		c.commit = i.Mark.Index
 		c.out.Install = i.Mark
 	}
-	c.stateless = false
+	c.stateLost = false
 	c.reply(m, AppendReply{Session: i.Session, OK: true, Match: i.Mark.Index})
 }
 
-// suspect schedules an early election. The grace period gives a live leader time to send a message,
-// which cancels the election. An additional delay by rank keeps the followers from campaigning
-// simultaneously.
+// suspect schedules an early election. The election is delayed by grace, which gives a live leader
+// time to send a message and thereby cancel it. Each follower adds a delay that grows with its
+// rank, so that the followers do not campaign simultaneously.
 func (f *follower) suspect(c *Core, cause Cause, grace time.Duration) {
 	if f.suspectsLeader() || !c.spendHint() {
 		return
 	}
 	f.cause = cause
 	c.elections.Hints[cause]++
-	f.electAt = min(f.electAt, c.now+grace+c.opt.rankDelay(f.rank(c)))
+	f.electAt = min(f.electAt, c.now+grace+c.opt.staggerDelay(f.rank(c)))
 }
 
 func (f *follower) suspectsLeader() bool { return f.cause.IsHint() }
 
 // distrustsLeader reports whether the current hint is strong enough to vote for another node. A
-// lost connection always is. Other hints count only once the time without contact exceeds
-// pauseFactor times the leader's longest recent pause.
+// lost connection is always strong enough. Any other hint counts only once the time without contact
+// reaches pauseFactor times the leader's longest recent pause.
 func (f *follower) distrustsLeader(c *Core) bool {
 	return f.suspectsLeader() && (f.cause == CauseConnectionLost || c.now >= c.lastContact+pauseFactor*c.recentPause())
 }
@@ -195,7 +197,7 @@ func (f *follower) distrustsLeader(c *Core) bool {
 func (f *follower) checkHeartbeats(c *Core) {
 	suspectAt := f.heartbeatDeadline(c)
 	switch {
-	case !f.monitorsHeartbeats(c) || c.now < suspectAt:
+	case !f.isMonitoringHeartbeats(c) || c.now < suspectAt:
 	case c.now > suspectAt+c.opt.Heartbeat:
 		f.skipHeartbeatCheckUntil = c.now + c.opt.Heartbeat
 	default:
@@ -203,8 +205,8 @@ func (f *follower) checkHeartbeats(c *Core) {
 	}
 }
 
-// monitorsHeartbeats reports whether missed heartbeats would currently count as a hint.
-func (f *follower) monitorsHeartbeats(c *Core) bool {
+// isMonitoringHeartbeats reports whether missed heartbeats would currently count as a hint.
+func (f *follower) isMonitoringHeartbeats(c *Core) bool {
 	return !f.leader.IsZero() && !f.suspectsLeader() && !c.opt.IgnoreHints
 }
 
@@ -240,12 +242,13 @@ func (c *Core) spendHint() bool {
 	return true
 }
 
-// recordContactGap marks the leader as unstable for a while if it is new or its message is late.
+// recordContactGap temporarily marks the leader as unstable if it is a new leader or if its latest
+// message arrived late; see isLeaderStable.
 func (c *Core) recordContactGap() {
 	switch {
 	case c.contactTerm != c.hardState.Term:
 		c.unstableUntil = max(c.unstableUntil, c.now+time.Duration(stableAfterTimeouts*float64(c.opt.ElectionTimeout)))
-	case c.now > c.lastContact+c.opt.gracePeriod():
+	case c.now > c.lastContact+c.opt.disconnectGrace():
 		c.unstableUntil = c.now + pauseMemoryTimeouts*c.opt.ElectionTimeout
 	}
 }
@@ -262,7 +265,7 @@ func (c *Core) recordPause() {
 	if gap < c.opt.heartbeatTimeout() {
 		return // the hint was not caused by missed heartbeats
 	}
-	c.pause = leaderPause{
+	c.leaderPause = leaderPause{
 		c.hardState.Term,
 		max(gap, c.recentPause()),
 		c.now + pauseMemoryTimeouts*c.opt.ElectionTimeout,
@@ -271,10 +274,10 @@ func (c *Core) recordPause() {
 
 // recentPause returns the longest recent pause from which the current leader resumed, or zero.
 func (c *Core) recentPause() time.Duration {
-	if c.pause.term != c.hardState.Term || c.now >= c.pause.expiresAt {
+	if c.leaderPause.term != c.hardState.Term || c.now >= c.leaderPause.expiresAt {
 		return 0
 	}
-	return c.pause.duration
+	return c.leaderPause.duration
 }
 
 // missedHeartbeatsGrace returns the delay between the heartbeat timeout and the election. The delay
@@ -319,7 +322,7 @@ func (f *follower) deadline(c *Core) time.Duration {
 		return d
 	}
 	d = min(d, f.electAt)
-	if suspectAt := f.heartbeatDeadline(c); f.monitorsHeartbeats(c) && c.now < suspectAt {
+	if suspectAt := f.heartbeatDeadline(c); f.isMonitoringHeartbeats(c) && c.now < suspectAt {
 		d = min(d, suspectAt)
 	}
 	return d

@@ -112,8 +112,8 @@ func TestHintsSpeedUpFailover(t *testing.T) {
 	}
 }
 
-// TestFalseHintsStartNoElection checks that no number of hints starts an election as long as the
-// leader's heartbeats arrive.
+// TestFalseHintsStartNoElection checks that even repeated hints do not start an election as long as
+// the leader's heartbeats arrive.
 func TestFalseHintsStartNoElection(t *testing.T) {
 	g, leader, followers := newElectedGroup(t, raft.Options{})
 	term, campaigns := leader.core.SoftState().Term, g.campaigns
@@ -175,10 +175,10 @@ func (g *group) pauseFor(n *groupNode, d time.Duration) {
 	g.advance(2 * heartbeat)
 }
 
-// TestPausedLeaderGetsLongerGrace checks that followers temporarily tolerate longer pauses from a
-// leader that has paused before. A leader that has failed is still replaced, and a lost connection
-// still causes a fast failover.
-func TestPausedLeaderGetsLongerGrace(t *testing.T) {
+// TestFollowersWaitLongerForLeaderThatPausedBefore checks that followers temporarily tolerate
+// longer pauses from a leader that has paused before. A leader that has failed is still replaced,
+// and a lost connection still causes a fast failover.
+func TestFollowersWaitLongerForLeaderThatPausedBefore(t *testing.T) {
 	const pause = 5 * heartbeat
 	newPausedGroup := func(t *testing.T) (g *group, leader *groupNode, followers []*groupNode) {
 		t.Helper()

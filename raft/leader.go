@@ -22,7 +22,8 @@ type leader struct {
 	// checkDeferredAt is the last time that the quorum check was deferred because this node woke up
 	// late.
 	checkDeferredAt time.Duration
-	// catchUpIndex is the last log index at the most recent periodic heartbeat.
+	// catchUpIndex is the index that a peer must reach to count as caught up. It is the last log
+	// index at the time of the most recent periodic heartbeat.
 	catchUpIndex Index
 	// notifyAt is the time at which to send a commit index that no Append has carried yet. It is
 	// zero if there is no such index.
@@ -104,20 +105,20 @@ func (l *leader) step(c *Core, m Message) {
 		return // nodes outside the configuration receive neither entries nor read indexes
 	}
 	if r, ok := m.Body.(ReadIndex); ok {
-		l.handleRead(c, readRequest{from: m.From, id: r.Read})
+		l.handleRead(c, readRequest{from: m.From, id: r.Read}) // Read is the request number
 		return
 	}
 	p.lastContact = c.now
 	switch b := m.Body.(type) {
 	case AppendReply:
-		if b.Session == p.session {
+		if b.Session == p.session { // ignore replies from other replication sessions
 			l.handleAppendReply(c, p, b)
 		}
 	case HeartbeatReply:
-		if b.Round > p.statelessRound { // an older reply may predate a snapshot
+		if b.Round > p.stateLostRound { // an older reply may predate a snapshot
 			p.updateHasState(!b.Stateless, b.Round)
 		}
-		p.round = max(p.round, min(b.Round, l.round))
+		p.ackedRound = max(p.ackedRound, min(b.Round, l.round))
 		l.reads.advance(c, l)
 		l.retryStalled(c, p)
 		l.maybeTransfer(c)
@@ -140,7 +141,7 @@ func (l *leader) handleAppendReply(c *Core, p *progress, r AppendReply) {
 		p.becomeReplicating()
 	case p.state == stateInstalling && p.match >= max(c.log.base.Index, p.snapshot.index):
 		p.becomeReplicating()
-		p.snapshot.requested = p.stateless && p.snapshot.requested
+		p.snapshot.requested = p.stateLost && p.snapshot.requested
 	}
 	if l.isCaughtUp(p) {
 		p.retainLog = false
@@ -180,8 +181,8 @@ func (l *leader) retryStalled(c *Core, p *progress) {
 		p.probePending = false
 	case p.state == stateReplicating && p.window.isOverdue(cutoff):
 		// The last Append may have been lost, and the peer cannot detect that without a later one.
-		// Send an empty Append as a probe. If the log has been compacted past that point, the peer
-		// needs a snapshot.
+		// Send an empty Append as a probe. If the last entry sent has been compacted since, the
+		// peer needs a snapshot instead.
 		prev := p.next - 1
 		t, ok := c.log.term(prev)
 		if !ok {
@@ -259,7 +260,7 @@ func (l *leader) broadcastHeartbeat(c *Core, includeLearners bool) {
 	c.lastRound++
 	l.round = c.lastRound
 	if l.self != nil {
-		l.self.round = l.round
+		l.self.ackedRound = l.round
 	}
 	for _, p := range l.peers {
 		if p != l.self && (p.isVoter || includeLearners) {
@@ -303,8 +304,8 @@ func (l *leader) flush(c *Core) {
 // notifyCommit sends the commit index to peers that have not received it in an Append.
 //
 // A caller often proposes again right after a commit, so the notification waits briefly for an
-// Append that can carry it. Sending it immediately would cost two extra messages per commit.
-// Waiting for the next heartbeat would delay followers by half an interval on average.
+// Append that can carry it. Sending the notification immediately would cost two extra messages per
+// commit. Waiting for the next heartbeat would delay followers by half an interval on average.
 func (l *leader) notifyCommit(c *Core) {
 	needsCommit := func(p *progress) bool {
 		return p != l.self && p.state == stateReplicating && p.sentCommit < min(c.commit, p.match)
@@ -330,9 +331,9 @@ func (l *leader) exit(c *Core) { l.reads.failAll(c) }
 // state machine is waiting for a snapshot, it first starts a transfer to a voter that has the whole
 // log and an intact state machine.
 func (l *leader) maybeTransfer(c *Core) {
-	if c.stateless && l.transfer.to.IsZero() {
+	if c.stateLost && l.transfer.to.IsZero() {
 		for _, p := range slices.Concat(l.voters, l.outgoing) {
-			if p != l.self && !p.stateless && p.match == c.log.last {
+			if p != l.self && !p.stateLost && p.match == c.log.last {
 				l.startTransfer(c, p.id)
 				break
 			}
@@ -375,7 +376,7 @@ func (c *Core) Transfer(now time.Duration, to PeerID) error {
 func (l *leader) bestSuccessor() *progress {
 	var best *progress
 	for _, p := range slices.Concat(l.voters, l.outgoing) {
-		if p != l.self && !p.stateless && (best == nil || p.match > best.match) {
+		if p != l.self && !p.stateLost && (best == nil || p.match > best.match) {
 			best = p
 		}
 	}

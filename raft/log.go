@@ -29,7 +29,7 @@ type raftLog struct {
 	pendingTruncate Index
 	// pendingReset reports that the next Write must reset the log to base.
 	pendingReset bool
-	durable      Index // last index on disk after all confirmed writes
+	durableIndex Index // last index on disk after all confirmed writes
 	issuedWrites []issuedWrite
 	truncations  int // number of issued writes that truncate or reset the log
 }
@@ -39,20 +39,20 @@ const minCacheCap = 64
 
 // issuedWrite records the effect of a Write that is not durable yet.
 type issuedWrite struct {
-	seq      uint64
-	issuedAt time.Duration
-	reset    bool
-	base     Index // new base index, if reset is set
-	truncate Index
-	last     Index // last index written; zero if the write has no entries
+	seq          uint64
+	issuedAt     time.Duration
+	reset        bool
+	base         Index // new base index, if reset is set
+	truncateFrom Index // first index removed; zero if the write removes no entries
+	last         Index // last index written; zero if the write has no entries
 }
 
-func (w issuedWrite) truncates() bool { return w.reset || w.truncate > 0 }
+func (w issuedWrite) truncates() bool { return w.reset || w.truncateFrom > 0 }
 
 func newLog(s State) raftLog {
 	return raftLog{
 		base: s.Base.Position, last: s.Last, termRuns: slices.Clone(s.Runs),
-		firstCached: s.Last + 1, nextToWrite: s.Last + 1, durable: s.Last,
+		firstCached: s.Last + 1, nextToWrite: s.Last + 1, durableIndex: s.Last,
 	}
 }
 
@@ -118,7 +118,7 @@ func (l *raftLog) truncateFrom(i Index) {
 func (l *raftLog) resetTo(p Position) {
 	*l = raftLog{
 		base: p, last: p.Index, firstCached: p.Index + 1, nextToWrite: p.Index + 1,
-		pendingReset: true, durable: l.durable, issuedWrites: l.issuedWrites, truncations: l.truncations,
+		pendingReset: true, durableIndex: l.durableIndex, issuedWrites: l.issuedWrites, truncations: l.truncations,
 	}
 }
 
@@ -159,8 +159,8 @@ func (l *raftLog) evict(limit int) {
 	l.dropCached(n)
 }
 
-// slice returns the cached entries in [lo, hi], limited to maxBytes but at least one. It returns
-// nil if lo is not in the cache.
+// slice returns the cached entries in [lo, hi] that fit in maxBytes, but always at least one entry.
+// It returns nil if lo is not in the cache.
 func (l *raftLog) slice(lo, hi Index, maxBytes int) []Entry {
 	if lo < l.firstCached || lo > l.last {
 		return nil
@@ -178,11 +178,11 @@ func (l *raftLog) slice(lo, hi Index, maxBytes int) []Entry {
 // issueWrite adds the pending log changes to w and records w as issued.
 func (l *raftLog) issueWrite(w *Write, now time.Duration) {
 	issued := issuedWrite{
-		seq:      w.Seq,
-		issuedAt: now,
-		reset:    l.pendingReset,
-		base:     l.base.Index,
-		truncate: l.pendingTruncate,
+		seq:          w.Seq,
+		issuedAt:     now,
+		reset:        l.pendingReset,
+		base:         l.base.Index,
+		truncateFrom: l.pendingTruncate,
 	}
 	w.TruncateFrom = l.pendingTruncate
 	if l.nextToWrite <= l.last {
@@ -211,13 +211,13 @@ func (l *raftLog) confirm(seq uint64) {
 			l.truncations--
 		}
 		if w.reset {
-			l.durable = w.base
+			l.durableIndex = w.base
 		}
-		if w.truncate > 0 {
-			l.durable = min(l.durable, w.truncate-1)
+		if w.truncateFrom > 0 {
+			l.durableIndex = min(l.durableIndex, w.truncateFrom-1)
 		}
 		if w.last > 0 {
-			l.durable = w.last
+			l.durableIndex = w.last
 		}
 	}
 	l.issuedWrites = slices.Delete(l.issuedWrites, 0, n)
@@ -228,15 +228,15 @@ func (l *raftLog) confirm(seq uint64) {
 // not mistaken for durable (the ABA problem).
 func (l *raftLog) stableIndex() Index {
 	if l.truncations == 0 && !l.pendingReset && l.pendingTruncate == 0 {
-		return l.durable
+		return l.durableIndex
 	}
-	s := l.durable
+	s := l.durableIndex
 	for _, w := range l.issuedWrites {
 		if w.reset {
 			return 0
 		}
-		if w.truncate > 0 {
-			s = min(s, w.truncate-1)
+		if w.truncateFrom > 0 {
+			s = min(s, w.truncateFrom-1)
 		}
 	}
 	if l.pendingReset {

@@ -233,9 +233,9 @@ func (d *logDriver) checkCache(t *rapid.T) {
 	}
 }
 
-// TestRestoredEntryIsNotDurableEarly writes an entry, overwrites it with one from another term, and
-// then restores it. Confirming the first write must not make the restored entry durable.
-func TestRestoredEntryIsNotDurableEarly(t *testing.T) {
+// TestRestoredEntryIsDurableOnlyAfterLastWrite writes an entry, overwrites it with one from another
+// term, and then restores it. Confirming the first write must not make the restored entry durable.
+func TestRestoredEntryIsDurableOnlyAfterLastWrite(t *testing.T) {
 	l := newLog(State{})
 	seq := uint64(0)
 	overwrite := func(term Term) {

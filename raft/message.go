@@ -35,15 +35,16 @@ func (a Append) SameEntries(b Append) bool {
 	return len(a.Entries) > 0 && len(a.Entries) == len(b.Entries) && &a.Entries[0] == &b.Entries[0]
 }
 
-// AppendReply is the reply to an Append or a completed snapshot. It is also used to reject messages
-// from the leader of an earlier term.
+// AppendReply is the reply to an Append or to a completely received snapshot. It is also used to
+// reject messages from the leader of an earlier term.
 type AppendReply struct {
+	// Session is the replication session of the message being acknowledged; see Append.Session.
 	Session Index
 	// If OK is true, the sender's log is durable and matches the leader's log up to Match.
 	OK    bool
 	Match Index
-	// If OK is false, the sender's log does not contain the Append's Prev position. Prev is its
-	// index, and Hint is the last position that may match the leader's log.
+	// If OK is false, the sender's log does not contain the position Append.Prev. Prev is the index
+	// of that position, and Hint is the last position that may match the leader's log.
 	Prev Index
 	Hint Position
 	// Stateless reports that the sender's state machine has lost its state and is waiting for a
@@ -54,7 +55,8 @@ type AppendReply struct {
 // Heartbeat asserts leadership and keeps followers from campaigning. It carries no log position,
 // because it can overtake Appends and would then be rejected.
 type Heartbeat struct {
-	// Commit is the commit index, limited to what the peer has acknowledged in this session.
+	// Commit is the commit index, limited to the entries that the peer has acknowledged in this
+	// replication session.
 	Commit Index
 	// Round is the number of the heartbeat round, which increases within a term. If it is zero, the
 	// peer does not reply.
@@ -90,6 +92,7 @@ type VoteReply struct {
 // Install notifies a follower that the snapshot described by Mark has been received and staged. The
 // receiving node creates this message when the stream ends. It is never sent over the network.
 type Install struct {
+	// Session is the replication session in which the snapshot was sent; see Append.Session.
 	Session Index
 	Mark    SnapshotMeta
 }
@@ -105,6 +108,7 @@ type ReadIndex struct{ Read uint64 }
 // entries that were committed when the request arrived. OK is false if the sender is not the leader
 // or cannot serve reads yet.
 type ReadIndexReply struct {
+	// Read is the request number from the ReadIndex.
 	Read  uint64
 	OK    bool
 	Index Index

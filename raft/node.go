@@ -36,7 +36,8 @@ type Events struct {
 	// ErrDiskFull or ErrResourceExhausted. The node retries the writes, and calls Refused with nil
 	// once they succeed.
 	Refused func(err error)
-	// Snapshot is called when an outgoing (sent is true) or incoming snapshot transfer ends.
+	// Snapshot is called when a snapshot transfer ends. The sent argument is true for an outgoing
+	// snapshot and false for an incoming one.
 	Snapshot func(peer PeerID, sent bool, err error)
 	// Failed is called when the node has stopped permanently because of an error.
 	Failed func(error)
@@ -65,7 +66,7 @@ type Node struct {
 	// writesRejected reports that Events.Refused was last called with an error. Only the disk
 	// worker accesses it.
 	writesRejected  bool
-	snapshots       sync.WaitGroup
+	snapshots       sync.WaitGroup          // goroutines that send or discard snapshots
 	cancelSnapshots context.CancelCauseFunc // cancels snapshot streams
 	stop            chan struct{}
 	closeOnce       sync.Once
@@ -336,7 +337,7 @@ type handler struct{ n *Node }
 func (h handler) Receive(ms []Message) { h.n.inbox.receive(ms) }
 
 func (h handler) Hint(hint Hint) {
-	if hint.Refused {
+	if hint.Refused { // nothing is listening on the peer's address
 		h.n.post(func(e *Engine, now time.Duration) { e.PeerDown(now, hint.Peer) })
 		return
 	}

@@ -3,11 +3,11 @@ package raft
 import "time"
 
 const (
-	// fullBatchSize is the number of proposals that completes a batch. A full batch waits only for
-	// the disk.
+	// fullBatchSize is the number of proposals at which a batch is full. A full batch waits only
+	// for the disk.
 	fullBatchSize = 32
-	// maxBatchWait limits how long proposals wait for the previous batch to complete. It separately
-	// limits how long they then wait for the callers of that batch to propose again.
+	// maxBatchWait is the limit for each of a proposal's two waits: the wait for the previous batch
+	// to complete, and the wait for the callers of that batch to propose again.
 	maxBatchWait    = 5 * time.Millisecond
 	maxBackoffLevel = 12
 )
@@ -21,8 +21,8 @@ const (
 //
 // The wait may time out because proposals arrive at random or network latency is high. The batcher
 // then skips the wait for an exponentially growing number of batches. Unrelated proposals that
-// arrive fast enough to fill a batch cannot be distinguished from those of repeat callers. They are
-// delayed too, which reduces the load on the nodes.
+// arrive fast enough to fill a batch cannot be distinguished from those of callers that propose in
+// a loop. They are delayed too, which reduces the load on the nodes.
 type batcher struct {
 	startedAt     time.Duration // start time of the previous batch
 	targetSize    int           // number of proposals that ends the wait
@@ -56,7 +56,7 @@ func (b *batcher) batchStarted(now time.Duration) {
 }
 
 // batchCompleted records that the previous batch has completed. expected is the number of proposals
-// that will be queued if all of its callers propose again.
+// that will be queued if all callers of that batch propose again.
 func (b *batcher) batchCompleted(now time.Duration, expected int) {
 	b.targetSize, b.deadline = min(expected, fullBatchSize), now+min(2*(now-b.startedAt), maxBatchWait)
 }

@@ -172,9 +172,9 @@ func TestSingleCallerIsNotDelayed(t *testing.T) {
 	}
 }
 
-// TestRepeatCallersShareOneWrite checks that callers that propose in a loop form a single batch.
-// Without the batching delay, they would split into two alternating groups.
-func TestRepeatCallersShareOneWrite(t *testing.T) {
+// TestCallersProposingInLoopShareOneWrite checks that callers that propose in a loop form a single
+// batch. Without the batching delay, they would split into two alternating groups.
+func TestCallersProposingInLoopShareOneWrite(t *testing.T) {
 	if batch, latency := measureBatching(t, 16, shortPause); batch < 15 || latency > 1.25 {
 		t.Errorf("batch size = %.1f, latency = %.2f writes; want at least 15 and at most 1.25", batch, latency)
 	}

@@ -117,8 +117,8 @@ func NewEngine(now time.Duration, opt Options, engineOpt EngineOptions, s State,
 	}
 	e := &Engine{core: core, opt: engineOpt.withDefaults(), applied: meta.Index}
 	e.reads.awaitingIndex = make(map[uint64]*Request)
-	// retention.durableIndex stays zero until Durable is called, because the state machine may also
-	// need entries from before meta.
+	// Do not initialize retention.durableIndex from meta, because the state machine may still need
+	// earlier entries. The index stays zero until Durable is called.
 	e.retention.opt = e.opt
 	return e, nil
 }
@@ -180,6 +180,7 @@ func (e *Engine) OfferSnapshot(now time.Duration, header SnapshotHeader, staged 
 		Body: Install{Session: header.Session, Mark: header.Mark},
 	})
 	e.collectOutput(now)
+	// The Core defers writes only if it accepts the snapshot, so discard the snapshot otherwise.
 	if e.install != nil && e.deferredWrites == nil {
 		e.work.Discard = append(e.work.Discard, staged)
 		e.install = nil
@@ -334,7 +335,7 @@ func (e *Engine) updateSoftState(now time.Duration, s SoftState) {
 		e.work.Done = e.waiters.failUncommitted(e.core.commit, e.work.Done)
 	}
 	e.softState = s
-	e.work.Standing = &s
+	e.work.Standing = &s // report the new soft state
 	if reads := e.reads.takeAwaitingLeader(s.Leader); len(reads) > 0 {
 		for _, r := range reads {
 			e.Read(now, r)
@@ -372,7 +373,7 @@ func (e *Engine) maybeCompact() {
 }
 
 // scheduleApply passes entries that are both committed and locally durable to an idle apply worker.
-// A persistent state machine therefore never runs ahead of the log. If it did, a healthy node would
+// A persistent state machine therefore never runs ahead of the log. Otherwise, a healthy node would
 // appear to have lost entries after a power failure.
 func (e *Engine) scheduleApply() {
 	if e.applyBusy || e.fatalErr != nil {
@@ -385,7 +386,7 @@ func (e *Engine) scheduleApply() {
 		return
 	}
 	last := min(e.core.commit, e.core.log.stableIndex())
-	if e.core.stateless || e.applied >= last {
+	if e.core.stateLost || e.applied >= last {
 		return
 	}
 	job := ApplyJob{

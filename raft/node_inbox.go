@@ -36,8 +36,8 @@ type inputs struct {
 	calls    []call
 }
 
-// call is a function to run in the event loop. If the node closes first, drop is called instead of
-// run, unless it is nil.
+// call is a function to run in the event loop. If the node closes first, run is never called, and
+// drop is called if it is not nil.
 type call struct {
 	run  func(*Engine, time.Duration)
 	drop func(error)
@@ -121,8 +121,8 @@ func (b *inbox) signal() {
 	}
 }
 
-// take returns the queued inputs. It reuses the slices of old, the previous result, as the new
-// queues.
+// take returns the queued inputs. The caller passes the result of the previous call as old, whose
+// slices are reused as the new queues.
 func (b *inbox) take(old inputs) inputs {
 	clear(old.messages)
 	clear(old.reads)

@@ -101,10 +101,10 @@ func TestLogOfLargeEntriesIsCompacted(t *testing.T) {
 	}
 }
 
-// TestCompactionWaitsForDurable checks that nothing is compacted before the state machine reports
-// its durable index. The state machine may need older entries to rebuild a state that turns out to
-// be corrupt.
-func TestCompactionWaitsForDurable(t *testing.T) {
+// TestCompactionWaitsForDurableState checks that nothing is compacted before the state machine
+// reports its durable index. If its stored state turns out to be corrupt, the state machine may
+// need older entries to rebuild it.
+func TestCompactionWaitsForDurableState(t *testing.T) {
 	id := raft.PeerID{Node: 1}
 	config := raft.Config{Index: 1, Voters: makePeers(1)}
 	state := raft.State{
@@ -239,7 +239,7 @@ func TestStatusWithCanceledContext(t *testing.T) {
 			}
 		}
 		if canceled == 0 {
-			t.Error("no call to Status returned early")
+			t.Error("all 50 calls to Status succeeded, want at least one to fail with the canceled context")
 		}
 		if err := n.Close(); err != nil {
 			t.Error(err)

@@ -37,7 +37,7 @@ func (n *Node) loop(ctx context.Context) {
 			if <-n.idleState; n.engine.fatalErr == nil {
 				return
 			}
-			continue // an iteration on a worker failed before the node was closed
+			continue // the node failed before it was closed, so report that error
 		case <-n.inbox.wake:
 		case <-timer.C:
 		}
@@ -59,7 +59,8 @@ func (n *Node) loop(ctx context.Context) {
 func (n *Node) postInline(ctx context.Context, f func(*Engine, time.Duration)) {
 	select {
 	case state := <-n.idleState:
-		// addCall cannot fail, because the loop holds the state when it closes the inbox.
+		// addCall cannot fail. The loop closes the inbox only while it holds the state, and this
+		// goroutine holds the state now.
 		_ = n.inbox.addCall(call{run: f})
 		if n.iterate(ctx, state); n.engine.fatalErr != nil {
 			n.inbox.signal()
@@ -161,7 +162,7 @@ func (n *Node) dispatch(ctx context.Context, w Work) {
 		n.snapshots.Go(staged.Discard)
 	}
 	n.complete(w.Done)
-	if w.Standing != nil {
+	if w.Standing != nil { // the soft state has changed
 		n.opt.Transport.SetPeers(n.engine.Config().Peers())
 		n.events.softStateChanged(*w.Standing)
 	}

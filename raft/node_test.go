@@ -271,7 +271,7 @@ func (m *member) term(t *testing.T) raft.Term {
 	return s.Term
 }
 
-func TestNodeReplicatesAndReadsEverywhere(t *testing.T) {
+func TestReadOnAnyNodeObservesAllProposals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.startAll()
@@ -442,9 +442,9 @@ func TestFailedSyncStopsNode(t *testing.T) {
 	})
 }
 
-// TestFailedMachineRejectsReads checks that a node whose state machine has failed does not serve
-// reads, which would miss the unapplied entries.
-func TestFailedMachineRejectsReads(t *testing.T) {
+// TestReadsFailAfterStateMachineFails checks that a node whose state machine has failed does not
+// serve reads, which would miss the unapplied entries.
+func TestReadsFailAfterStateMachineFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.startAll()

@@ -47,7 +47,7 @@ type Handler interface {
 var ErrUnreachable = errors.New("raft: peer is unreachable")
 
 // Hint is a transport's report that a peer may have failed, because its connection was closed,
-// reset or refused. A false hint is safe, since it only moves the election deadline.
+// reset or refused. A false hint is safe, because it can only make an election start earlier.
 type Hint struct {
 	Peer   PeerID
 	Reason string
@@ -63,6 +63,6 @@ type SnapshotHeader struct {
 	From    PeerID
 	To      PeerID
 	Term    Term
-	Session Index        // see Append.Session
+	Session Index        // replication session; see Append.Session
 	Mark    SnapshotMeta // metadata of the snapshot
 }

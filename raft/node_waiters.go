@@ -287,15 +287,15 @@ func (r *retention) nextCompaction(c *Core, minEntries Index) Index {
 		}
 	}
 	i := min(r.durableIndex, hardLimit-1, keepFrom-1, c.log.stableIndex())
-	dropped := 0 // number of samples that the compaction would remove
-	for dropped < len(r.samples) && r.samples[dropped].index <= i {
-		dropped++
+	numDropped := 0 // number of samples that the compaction would remove
+	for numDropped < len(r.samples) && r.samples[numDropped].index <= i {
+		numDropped++
 	}
 	base := max(r.requestedIndex, c.log.base.Index)
-	if i <= base || i < base+minEntries && dropped*sampleIntervalBytes < r.opt.KeepBytes/compactionDivisor {
+	if i <= base || i < base+minEntries && numDropped*sampleIntervalBytes < r.opt.KeepBytes/compactionDivisor {
 		return 0
 	}
-	r.requestedIndex, r.samples = i, r.samples[dropped:]
+	r.requestedIndex, r.samples = i, r.samples[numDropped:]
 	return i
 }
 

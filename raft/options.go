@@ -56,22 +56,23 @@ const (
 	maxMissedHeartbeats = 4
 	// disconnectGraceHeartbeats is the delay before campaigning after a lost connection.
 	disconnectGraceHeartbeats = 1.5
-	// peerDownGraceHeartbeats is the delay after a lost connection that cannot be reopened. It lets
-	// the other voters detect the failure too.
+	// peerDownGraceHeartbeats is the delay before campaigning after a lost connection that cannot
+	// be reopened. It lets the other voters detect the failure too.
 	peerDownGraceHeartbeats = 0.25
-	// missedGraceHeartbeats is the delay between that suspicion and the campaign, in case the
+	// missedGraceHeartbeats is the delay before campaigning after missed heartbeats, in case the
 	// leader has only paused.
 	missedGraceHeartbeats = 3
 	// A leader whose heartbeats have been regular is called stable. For a stable leader, these
-	// values replace maxMissedHeartbeats and missedGraceHeartbeats. The delay is still long enough
-	// for all other voters to notice the missed heartbeats.
+	// values replace maxMissedHeartbeats and missedGraceHeartbeats. The shorter delay is still long
+	// enough for all other voters to notice the missed heartbeats.
 	stableMissedHeartbeats = 3
 	stableGraceHeartbeats  = 1.25
 	// stableAfterTimeouts is the time after which a new leader is considered stable.
 	stableAfterTimeouts = 0.5
-	// rankHeartbeats is the delay between two followers that suspect the leader at the same time.
-	// It is long enough for the first one to complete its PreVote and its election.
-	rankHeartbeats = 0.75
+	// staggerHeartbeats is the delay between the campaigns of two followers that suspect the leader
+	// at the same time. It is long enough for the first follower to complete its PreVote and its
+	// election.
+	staggerHeartbeats = 0.75
 	// A node acts on at most maxHintsPerWindow hints within hintWindowTimeouts. After that, it
 	// relies on ElectionTimeout.
 	maxHintsPerWindow  = 3
@@ -113,8 +114,11 @@ func (o Options) heartbeatTimeout() time.Duration { return maxMissedHeartbeats *
 // heartbeats returns the duration of n heartbeat intervals.
 func (o Options) heartbeats(n float64) time.Duration { return time.Duration(n * float64(o.Heartbeat)) }
 
-func (o Options) gracePeriod() time.Duration { return o.heartbeats(disconnectGraceHeartbeats) }
+// disconnectGrace returns the delay before campaigning after a lost connection. It also serves as
+// the threshold for a late heartbeat and as the retry interval for forwarded reads.
+func (o Options) disconnectGrace() time.Duration { return o.heartbeats(disconnectGraceHeartbeats) }
 
-func (o Options) rankDelay(rank int) time.Duration {
-	return o.heartbeats(float64(rank) * rankHeartbeats)
+// staggerDelay returns the extra delay before a follower campaigns; see follower.rank.
+func (o Options) staggerDelay(rank int) time.Duration {
+	return o.heartbeats(float64(rank) * staggerHeartbeats)
 }

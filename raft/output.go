@@ -50,7 +50,7 @@ type Fetch struct {
 type SnapshotRequest struct {
 	To      PeerID
 	Term    Term
-	Session Index
+	Session Index // replication session; see Append.Session
 }
 
 // Output returns and clears the work that has accumulated since the previous call.
@@ -158,7 +158,7 @@ func (c *Core) Status() Status {
 		Stable:    c.log.stableIndex(),
 		Commit:    c.commit,
 		Config:    c.config(),
-		Stateless: c.stateless,
+		Stateless: c.stateLost,
 		Elections: c.elections,
 	}
 	s.Role, s.Leader = c.roleAndLeader()

@@ -18,8 +18,9 @@ import (
 
 func id(n int) raft.PeerID { return raft.PeerID{Node: raft.NodeID(n)} }
 
-// newSoloGroup returns a group in which only node 1 runs. The helpers below return its messages
-// instead of delivering them.
+// newSoloGroup returns a group in which only node 1 runs. The node starts in the given term, and
+// terms lists the terms of its log entries. The helpers below return its messages instead of
+// delivering them.
 func newSoloGroup(t *testing.T, voters int, term raft.Term, terms ...raft.Term) (*group, *groupNode) {
 	t.Helper()
 	states := make([]initialState, voters)
@@ -174,7 +175,7 @@ func TestPaperStaleTermIsRejected(t *testing.T) {
 			}
 		}
 		if g.checkRole(raft.Follower, 4); len(n.entries) > 0 || !n.hard.Vote.IsZero() {
-			t.Errorf("stale %T changed the log to %v or the hard state to %v", body, n.entries, n.hard)
+			t.Errorf("stale %T: got log %v and hard state %v, want no entries and no vote", body, n.entries, n.hard)
 		}
 	}
 }
@@ -185,9 +186,9 @@ func TestPaperStartsAsFollower(t *testing.T) {
 	g.checkRole(raft.Follower, 2)
 }
 
-// TestPaperHeartbeatsKeepFollower checks that heartbeats from the leader prevent a follower from
+// TestPaperHeartbeatsPreventElection checks that heartbeats from the leader prevent a follower from
 // campaigning (section 5.2).
-func TestPaperHeartbeatsKeepFollower(t *testing.T) {
+func TestPaperHeartbeatsPreventElection(t *testing.T) {
 	g, n := newSoloGroup(t, 3, 2)
 	for range 100 {
 		g.now += 200 * time.Millisecond
@@ -219,9 +220,9 @@ func TestPaperElectionStarts(t *testing.T) {
 	}
 }
 
-// TestPaperMajorityElects checks that a quorum of votes in one term makes a candidate the leader
-// (section 5.2).
-func TestPaperMajorityElects(t *testing.T) {
+// TestPaperMajorityElectsLeader checks that a quorum of votes in one term makes a candidate the
+// leader (section 5.2).
+func TestPaperMajorityElectsLeader(t *testing.T) {
 	for voters := 2; voters <= 9; voters++ {
 		g, _ := newSoloGroup(t, voters, 2)
 		var round uint64
@@ -238,8 +239,9 @@ func TestPaperMajorityElects(t *testing.T) {
 	}
 }
 
-// TestPaperOneVote checks that only the first candidate of a term receives the vote (section 5.2).
-func TestPaperOneVote(t *testing.T) {
+// TestPaperNodeVotesOncePerTerm checks that only the first candidate of a term receives the vote
+// (section 5.2).
+func TestPaperNodeVotesOncePerTerm(t *testing.T) {
 	g, n := newSoloGroup(t, 3, 2)
 	last := raft.Position{Index: 1, Term: 1}
 	for i, c := range []struct {
@@ -322,10 +324,10 @@ func (g *group) acknowledge(from int, match raft.Index) {
 	g.step(from, g.nodes[0].core.SoftState().Term, raft.AppendReply{Session: 1, OK: true, Match: match})
 }
 
-// TestPaperCommit checks that an entry of the current term commits when a quorum stores it,
-// together with all earlier entries. Counting replicas never commits an entry of an earlier term
-// (sections 5.3 and 5.4.2).
-func TestPaperCommit(t *testing.T) {
+// TestPaperCommitNeedsQuorumInCurrentTerm checks that an entry of the current term commits when a
+// quorum stores it, together with all earlier entries. Counting replicas never commits an entry of
+// an earlier term (sections 5.3 and 5.4.2).
+func TestPaperCommitNeedsQuorumInCurrentTerm(t *testing.T) {
 	g, n := newSoloGroup(t, 5, 2, 2, 2)
 	g.becomeLeader(5)
 	for i, c := range []struct {
@@ -340,9 +342,9 @@ func TestPaperCommit(t *testing.T) {
 	}
 }
 
-// TestPaperFollowerChecksPrev checks that a follower rejects an append whose previous entry is not
-// in its log (section 5.3).
-func TestPaperFollowerChecksPrev(t *testing.T) {
+// TestPaperFollowerChecksPreviousEntry checks that a follower rejects an append whose previous
+// entry is not in its log (section 5.3).
+func TestPaperFollowerChecksPreviousEntry(t *testing.T) {
 	for _, prev := range []raft.Position{{Index: 4, Term: 2}, {Index: 3, Term: 3}, {Index: 2, Term: 1}} {
 		g, n := newSoloGroup(t, 3, 3, 2, 2)
 		sent := g.step(2, 3, raft.Append{

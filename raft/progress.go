@@ -10,7 +10,7 @@ import "time"
 //   - In the replicating state, the entries in (match, next) are in flight.
 type progress struct {
 	id           PeerID
-	session      Index // see Append.Session
+	session      Index // replication session; see Append.Session
 	isVoter      bool
 	match        Index // last index known to be durable on the peer
 	next         Index // next index to send
@@ -19,22 +19,22 @@ type progress struct {
 	fetchIndex   Index // first index of the pending Fetch; zero if none
 	window       inflightWindow
 	lastContact  time.Duration
-	round        uint64 // latest heartbeat round that the peer acknowledged
+	ackedRound   uint64 // latest heartbeat round that the peer acknowledged
 	sentCommit   Index  // last commit index sent to the peer
 
-	probedAt time.Duration
-	// stateless reports that the peer's state machine has lost its state and needs a snapshot.
-	stateless bool
-	// statelessRound is the heartbeat round in which stateless was last updated. Replies to that
-	// round and earlier ones do not change stateless.
-	statelessRound uint64
+	probedAt time.Duration // time at which the last probe was sent
+	// stateLost reports that the peer's state machine has lost its state and needs a snapshot.
+	stateLost bool
+	// stateLostRound is the heartbeat round in which stateLost was last updated. Replies to that
+	// round and earlier ones do not change stateLost.
+	stateLostRound uint64
 	snapshot       snapshotProgress
 	retainLog      bool // retain the log after snapshot.index until the peer catches up
 }
 
 // snapshotProgress tracks the transfer of a snapshot to a peer.
 type snapshotProgress struct {
-	requested bool
+	requested bool // a SnapshotRequest has been issued
 	// sent is set if the peer has accepted the stream but has not acknowledged the snapshot yet.
 	sent bool
 	// index is the index of the snapshot once it has been sent. Until then it is the log's base,
@@ -81,10 +81,10 @@ func (p *progress) updateMatch(i Index) {
 
 // updateHasState records whether the peer's state machine was intact in the given heartbeat round.
 func (p *progress) updateHasState(hasState bool, round uint64) {
-	if p.stateless && hasState {
+	if p.stateLost && hasState {
 		p.snapshot.requested = false
 	}
-	p.stateless, p.statelessRound = !hasState, round
+	p.stateLost, p.stateLostRound = !hasState, round
 }
 
 // inflightWindow limits the number and total size of the unacknowledged Appends to a peer.

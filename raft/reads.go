@@ -46,7 +46,7 @@ type readQueue struct {
 
 func (l *leader) handleRead(c *Core, r readRequest) {
 	switch {
-	case c.stateless:
+	case c.stateLost:
 		c.completeRead(r, false)
 	case c.commit < l.noopIndex:
 		l.reads.awaitingCommit = append(l.reads.awaitingCommit, r)
@@ -79,7 +79,7 @@ func (q *readQueue) advance(c *Core, l *leader) {
 	if len(q.awaitingQuorum) == 0 {
 		return
 	}
-	acked := quorumValue(l.voters, l.outgoing, func(p *progress) uint64 { return p.round })
+	acked := quorumValue(l.voters, l.outgoing, func(p *progress) uint64 { return p.ackedRound })
 	n := 0
 	for n < len(q.awaitingQuorum) && q.awaitingQuorum[n].round <= acked {
 		c.completeRead(q.awaitingQuorum[n], true)
@@ -101,6 +101,7 @@ func (q *readQueue) failAll(c *Core) {
 func (c *Core) completeRead(r readRequest, ok bool) {
 	switch {
 	case r.from != c.opt.ID:
+		// The read came from a follower. The Read field echoes its request number.
 		c.send(Message{To: r.from, Term: c.hardState.Term, Body: ReadIndexReply{Read: r.id, OK: ok, Index: r.index}})
 	case ok:
 		c.out.Reads = append(c.out.Reads, ReadResult{Read: r.id, Index: r.index})
@@ -133,7 +134,7 @@ func (q *readForwarder) flush(c *Core, leader PeerID) {
 // newer reads.
 func (q *readForwarder) send(c *Core, leader PeerID) {
 	c.lastRound++
-	q.lastRequest, q.retryAt = c.lastRound, c.now+c.opt.gracePeriod()
+	q.lastRequest, q.retryAt = c.lastRound, c.now+c.opt.disconnectGrace()
 	for _, id := range q.queued {
 		q.inflight = append(q.inflight, forwardedRead{id, q.lastRequest})
 	}
@@ -142,6 +143,7 @@ func (q *readForwarder) send(c *Core, leader PeerID) {
 }
 
 func (q *readForwarder) handleReply(c *Core, from, leader PeerID, r ReadIndexReply) {
+	// r.Read is the number of the request to which the leader replied.
 	if from != leader || r.Read > q.lastRequest {
 		return
 	}

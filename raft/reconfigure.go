@@ -50,7 +50,7 @@ func (c *Core) Reconfigure(now time.Duration, base Index, next Config) (Position
 // isCaughtUp reports whether p has all entries that the leader had at the last periodic heartbeat.
 // Such a peer does not delay commits if it becomes a voter.
 func (l *leader) isCaughtUp(p *progress) bool {
-	return p.state == stateReplicating && !p.stateless && p.match >= l.catchUpIndex
+	return p.state == stateReplicating && !p.stateLost && p.match >= l.catchUpIndex
 }
 
 func (l *leader) appendConfig(c *Core, next Config) Position {

@@ -31,7 +31,7 @@ func (c *Core) Propose(now time.Duration, p Proposal) (Position, error) {
 		return Position{}, ErrTermMismatch
 	case len(p.Data) > MaxDataBytes:
 		return Position{}, ErrTooLarge
-	case c.stateless:
+	case c.stateLost:
 		return Position{}, ErrNoState
 	case !l.transfer.to.IsZero():
 		return Position{}, ErrTransferring
@@ -45,7 +45,7 @@ func (c *Core) Propose(now time.Duration, p Proposal) (Position, error) {
 }
 
 // addUncommitted adds the size of entry i to the uncommitted total. Consecutive small entries share
-// one record.
+// one proposalRange.
 func (l *leader) addUncommitted(i Index, bytes int) {
 	const maxRecordBytes = 64 << 10
 	l.uncommittedBytes += bytes
@@ -75,8 +75,8 @@ func (c *Core) allocEntry(pos Position, kind Kind, data []byte) Entry {
 func (l *leader) replicate(c *Core, p *progress) {
 	for p.state != stateInstalling && l.sendNext(c, p) {
 	}
-	if (p.state == stateInstalling || p.stateless) && !p.snapshot.requested &&
-		c.now >= p.snapshot.retryAt && !c.stateless {
+	if (p.state == stateInstalling || p.stateLost) && !p.snapshot.requested &&
+		c.now >= p.snapshot.retryAt && !c.stateLost {
 		p.snapshot = snapshotProgress{requested: true, index: c.log.base.Index}
 		p.retainLog = true
 		c.out.Snapshots = append(c.out.Snapshots, SnapshotRequest{To: p.id, Term: c.hardState.Term, Session: p.session})

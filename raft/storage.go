@@ -53,7 +53,7 @@ type State struct {
 	// Config is the configuration in effect at that position. Its Installed field is not stored.
 	//
 	// A node whose state machine has lost its state uses Base.Config to find the voters. It can
-	// then win an election if it has the longest log, and transfer leadership afterward.
+	// then win an election if it has the most up-to-date log, and transfer leadership afterward.
 	Base SnapshotMeta
 	// Last is the index of the last entry, or Base.Index if the log is empty.
 	Last Index

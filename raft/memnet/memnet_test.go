@@ -106,8 +106,8 @@ func TestLinkFaults(t *testing.T) {
 				trA, trB, _, recB := startPair(t, net)
 				net.SetLink(nodeA, nodeB, test.link)
 				sendHeartbeats(trA, n)
-				if early, _, _ := recB.received(); test.link.MinDelay > 0 && len(early) > 0 {
-					t.Errorf("%d messages arrived before MinDelay, want 0", len(early))
+				if earlyRounds, _, _ := recB.received(); test.link.MinDelay > 0 && len(earlyRounds) > 0 {
+					t.Errorf("%d messages arrived before MinDelay, want 0", len(earlyRounds))
 				}
 				time.Sleep(test.link.MaxDelay)
 				rounds, _, _ := recB.received()
@@ -139,11 +139,11 @@ func TestCutIsOneWay(t *testing.T) {
 		net.SetLink(nodeB, nodeA, memnet.Link{Cut: true})
 		sendHeartbeats(trA, 1)
 		trB.Send([]raft.Message{{From: nodeB, To: nodeA, Body: raft.Heartbeat{}}})
-		cut, _, _ := recA.received()
-		healthy, _, _ := recB.received()
-		if len(cut) != 0 || len(healthy) != 1 {
+		roundsAtA, _, _ := recA.received()
+		roundsAtB, _, _ := recB.received()
+		if len(roundsAtA) != 0 || len(roundsAtB) != 1 {
 			t.Errorf("got %d messages over the cut direction and %d over the other, want 0 and 1",
-				len(cut), len(healthy))
+				len(roundsAtA), len(roundsAtB))
 		}
 		net.Crash(nodeB)
 		if _, hints, _ := recA.received(); len(hints) != 0 {

@@ -320,7 +320,7 @@ func (s *storageTest) testReset() {
 	s.write(raft.Write{Entries: s.nextEntries(3, 7, 50)})
 	s.check()
 	s.reopen()
-	// A snapshot's index may be within the log if the log conflicts with it.
+	// Reset to an index within the log, which happens if the log conflicts with a snapshot.
 	s.write(raft.Write{Reset: testMeta(102, 6)})
 	s.reopen()
 	s.write(raft.Write{Entries: s.nextEntries(1, 7, 50)})

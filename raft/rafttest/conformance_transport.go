@@ -32,7 +32,7 @@ func TestTransport(t *testing.T, setup func(t *testing.T) OpenTransport) {
 		{"SendDoesNotRetainSlice", testSendDoesNotRetainSlice},
 		{"ReceiveBatchHasOneSender", testBatchHasOneSender},
 		{"SendNeverBlocks", testSendNeverBlocks},
-		{"UrgentOvertakesLogTraffic", testUrgentOvertakes},
+		{"UrgentOvertakesLogTraffic", testUrgentOvertakesLogTraffic},
 		{"RemovedPeerReceivesNothing", testRemovedPeer},
 		{"ReplyToUnlistedPeer", testUnlistedPeer},
 		{"SnapshotArrivesIntact", testSnapshot},
@@ -43,7 +43,7 @@ func TestTransport(t *testing.T, setup func(t *testing.T) OpenTransport) {
 		{"SnapshotIsCanceled", testSnapshotCanceled},
 		{"ClosedPeerProducesHints", testHints},
 		{"ReconnectsToRestartedPeer", testRestart},
-		{"CloseWaitsForHandler", testCloseWaits},
+		{"CloseWaitsForHandler", testCloseWaitsForHandler},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {

@@ -158,7 +158,7 @@ func testSendNeverBlocks(t *transportTest) {
 	<-sent
 }
 
-func testUrgentOvertakes(t *transportTest) {
+func testUrgentOvertakesLogTraffic(t *transportTest) {
 	a, b := t.add(peerID(1)), t.add(peerID(2))
 	release := make(chan struct{})
 	blocked := make(chan struct{}, 1)
@@ -215,8 +215,8 @@ func testRemovedPeer(t *transportTest) {
 	for _, to := range []*transportNode{b, c} {
 		connect(t.T, a, to)
 	}
-	// If b's first dial completed after the removal, a would treat b as a connected, unlisted peer
-	// and deliver messages to it.
+	// Wait for node b to connect to node a before removing b. If that dial completed after the
+	// removal, a would treat b as a connected, unlisted peer and deliver messages to it.
 	connect(t.T, b, a)
 	b.tr.SetPeers(nil)
 	a.tr.SetPeers([]raft.Peer{{ID: c.id, Address: c.address}})
@@ -302,7 +302,7 @@ func testRestart(t *transportTest) {
 		func() bool { return a.hasReceived(m) })
 }
 
-func testCloseWaits(t *transportTest) {
+func testCloseWaitsForHandler(t *transportTest) {
 	a, b := t.add(peerID(1)), t.add(peerID(2))
 	blocked, release := make(chan struct{}), make(chan struct{})
 	b.onReceive = func(ms []raft.Message) {

@@ -84,8 +84,8 @@ func (s *Sim) wipe(duration time.Duration) bool {
 }
 
 // loseState discards the state of a node's state machine. It often picks the leader and restarts it
-// immediately, because that node has the longest log and may be the only one that can win the
-// election.
+// immediately. That node has the longest log and is likely to be reelected, which tests a leader
+// without state.
 func (s *Sim) loseState(duration time.Duration) bool {
 	n := s.randomNode()
 	if leader := s.World.Leader(); leader != nil && s.World.chance(0.5) {

@@ -134,12 +134,12 @@ func (d *Disk) FailCalls(n, calls int, err syscall.Errno) {
 // countCall counts a call and returns an error if FailCalls has scheduled the call to fail.
 func (d *Disk) countCall(op string, opensFile bool) error {
 	d.calls++
-	s := d.callFault
-	if s.epoch != d.epoch || d.calls < s.from || d.calls >= s.to ||
-		!opensFile && (s.err == syscall.EMFILE || s.err == syscall.ENFILE) {
+	fault := d.callFault
+	if fault.epoch != d.epoch || d.calls < fault.from || d.calls >= fault.to ||
+		!opensFile && (fault.err == syscall.EMFILE || fault.err == syscall.ENFILE) {
 		return nil
 	}
-	return &os.PathError{Op: op, Path: "disk", Err: s.err}
+	return &os.PathError{Op: op, Path: "disk", Err: fault.err}
 }
 
 // SetCapacity limits the size of the disk in bytes. Writes that exceed it fail with ENOSPC. Zero

@@ -45,7 +45,8 @@ func (c *checker) checkTimeoutNow(n *Node, m raft.Message) {
 	status, _ := n.engine.Status()
 	last := status.Last
 	if config := status.Config; config.Index == last.Index && !config.Joint() && n.store.mem.last() < last.Index {
-		// The leader left the joint configuration after sending TimeoutNow, in the same iteration.
+		// In the same iteration, the leader sent TimeoutNow and then appended the entry that leaves
+		// the joint configuration. The target cannot have that entry, so exclude it.
 		last.Index--
 	}
 	if status.Transfer == m.To && !c.world.nodes[m.To].store.mem.covers(last) {

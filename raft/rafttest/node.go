@@ -135,7 +135,7 @@ func (n *Node) Bootstrap(c raft.Config) error { return n.store.bootstrap(c) }
 
 // bootstrapFromState creates the initial state with b and starts the log after it.
 func (n *Node) bootstrapFromState(b Bootstrapper, config raft.Config) error {
-	meta, err := b.Found(n, config)
+	meta, err := b.Found(n, config) // Found stores the initial state
 	if err != nil {
 		return err
 	}
@@ -170,10 +170,10 @@ func (n *Node) Start() error {
 		o := relay.Options{
 			Self:      n.id,
 			Seed:      w.rand.Uint64(),
-			Fewest:    2,
-			Group:     1 + w.rand.IntN(3),
+			Fewest:    2,                  // minimum cluster size for relaying
+			Group:     1 + w.rand.IntN(3), // maximum group size
 			Heartbeat: opt.Heartbeat,
-			Hold:      w.jitter(w.opt.Network.Delay),
+			Hold:      w.jitter(w.opt.Network.Delay), // time for which a relay collects replies
 		}
 		if w.chance(0.5) {
 			o.Direct = func(id raft.PeerID) bool { return engine.Config().IsVoter(id) }
@@ -229,7 +229,7 @@ func (n *Node) runIteration() {
 	prevState := n.softState
 	w.checker.checkIteration(n)
 	if p, ok := n.machine.(Process); ok && n.softState != prevState {
-		p.Standing(n.softState)
+		p.Standing(n.softState) // report the new soft state
 	}
 	n.dispatch(work)
 	n.inLoop = false

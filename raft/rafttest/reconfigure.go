@@ -26,6 +26,7 @@ func (s *Sim) reconfigure() {
 	config := leader.engine.Config()
 	next, change := s.nextRepair(config)
 	if change == "" {
+		// Swarm.Changes enables random configuration changes.
 		if s.faultsStopped || !s.Swarm.Changes || s.hasMemberWithDataLoss(config) || w.chance(0.5) {
 			return
 		}
@@ -36,7 +37,7 @@ func (s *Sim) reconfigure() {
 	}
 	base := config.Index
 	if w.chance(0.02) {
-		base--
+		base-- // use a stale base index, which the leader must reject
 	}
 	delay := w.jitter(2 * (w.opt.Times.Sync + w.opt.Network.Delay))
 	switch {

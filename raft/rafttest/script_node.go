@@ -18,13 +18,14 @@ type scriptNode struct {
 	startCount uint64
 	skew       time.Duration // offset of the node's clock from scriptWorld.now
 
+	// These flags select the kinds of jobs that complete without a script command.
 	autoDisk, autoApply, autoStream, autoFetch bool
 
 	disk    scriptDisk
 	machine scriptMachine
 
 	engine         *raft.Engine // nil while the node is down
-	pendingWrites  []raft.Write // pending writes
+	pendingWrites  []raft.Write // writes that have not reached the disk yet
 	pendingApply   raft.ApplyJob
 	pendingInstall raft.Installation
 	snapshots      []raft.SnapshotRequest
@@ -94,7 +95,7 @@ func (n *scriptNode) runUntilIdle() {
 
 // dispatch performs the work from one loop iteration, or stores it as pending jobs.
 func (n *scriptNode) dispatch(work raft.Work) {
-	if work.Standing != nil {
+	if work.Standing != nil { // the soft state has changed
 		n.printSoftState(*work.Standing)
 	}
 	n.w.send(work.Send)

@@ -15,7 +15,7 @@ type Sim struct {
 	World *World // simulated cluster
 
 	workload   Workload
-	skipRepair bool
+	skipRepair bool // end the run after the fault phase; see SimOptions.Lost
 	// nodes[i] is the current incarnation of NodeID i+1.
 	nodes          []*Node
 	faultsStopped  bool

@@ -176,7 +176,8 @@ func (s *store) write(ws []raft.Write) error {
 		return s.mem.Write(ws)
 	}
 	if err := s.log.Write(ws); err != nil {
-		// The failure was scheduled for an earlier write that never synced.
+		// An EIO is expected if a sync failure was injected into an earlier write that performed no
+		// sync.
 		if s.syncFailPending && errors.Is(err, syscall.EIO) {
 			s.syncFailPending, s.interruptedWrites = false, ws
 			return err
@@ -219,7 +220,7 @@ func (s *store) read(lo, hi raft.Index, maxBytes int) ([]raft.Entry, error) {
 
 func (s *store) compact(upTo raft.Index) (raft.Position, error) {
 	if s.log == nil {
-		// A Storage may retain more entries than requested.
+		// Randomly compact fewer entries than requested, as a Storage is allowed to do.
 		return s.mem.Compact(upTo - min(upTo, raft.Index(s.node.world.rand.IntN(3))))
 	}
 	base, err := s.log.Compact(upTo)
@@ -239,7 +240,8 @@ func (s *store) crash(job diskJob, powerCut bool) {
 	if s.disk == nil {
 		switch {
 		case writing && !s.diskFull && !s.outOfFDs:
-			// An Engine's writes are always valid.
+			// Persist a random prefix. This cannot fail, because an Engine's writes are always
+			// valid.
 			_ = s.mem.Write(job.writes[:w.rand.IntN(len(job.writes)+1)])
 		case job.compactTo > 0 && w.chance(0.5):
 			_, _ = s.mem.Compact(job.compactTo) // cannot fail for valid entries

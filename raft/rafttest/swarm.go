@@ -14,8 +14,8 @@ import (
 type Swarm struct {
 	Seed   uint64
 	Voters int
-	Spares int // nodes that start outside the configuration
-	WAL    bool
+	Spares int  // nodes that start outside the configuration
+	WAL    bool // use the real WAL on a simulated disk
 
 	Duration  time.Duration // length of the fault phase
 	Heartbeat time.Duration // heartbeat interval
@@ -94,6 +94,7 @@ func NewSwarm(seed uint64) Swarm {
 		Changes:    r.IntN(2) == 0,
 		Alone:      r.IntN(4) == 0,
 	}
+	// Election is the election timeout.
 	s.Election = s.Heartbeat * pick[time.Duration](r, 6, 10, 16)
 	// Usually make the election timeout long enough for an election to finish.
 	if r.IntN(8) > 0 {

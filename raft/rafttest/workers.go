@@ -30,7 +30,7 @@ func (n *Node) dispatch(work raft.Work) {
 	case len(work.Write) > 0:
 		n.diskJob = diskJob{writes: work.Write, skipStorage: work.Idle}
 		delay := w.jitter(w.opt.Times.Sync)
-		if work.Idle {
+		if work.Idle { // nothing to persist
 			delay = 0
 		}
 		n.after(delay, "written", n.finishWrite)
@@ -56,7 +56,7 @@ func (n *Node) dispatch(work raft.Work) {
 		staged.Discard()
 	}
 	n.completeRequests(work.Done)
-	if work.Standing != nil && n.router != nil {
+	if work.Standing != nil && n.router != nil { // the soft state has changed
 		n.router.SetPeers(n.engine.Config().Peers())
 	}
 	if work.Fatal != nil {

@@ -78,7 +78,7 @@ type client struct {
 // scheduleRequest sends the next request after a random delay. Clients slow down once faults have
 // stopped, so that a lagging peer can catch up even with a window of one small message.
 func (c *client) scheduleRequest() {
-	w, mean := c.sim.World, c.sim.Swarm.Think
+	w, mean := c.sim.World, c.sim.Swarm.Think // mean delay between requests
 	if c.sim.faultsStopped {
 		mean = max(mean, 4*c.sim.Swarm.Heartbeat)
 	}

@@ -196,7 +196,7 @@ func (w *World) Run(deadline time.Duration) error {
 // nextExternal returns the time of the next event of the external event source, if it precedes the
 // World's next event.
 func (w *World) nextExternal() (at time.Duration, ok bool) {
-	if w.opt.Beside == nil {
+	if w.opt.Beside == nil { // Beside is the external event source
 		return 0, false
 	}
 	at, ok = w.opt.Beside.Next()

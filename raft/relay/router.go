@@ -29,8 +29,8 @@ type Options struct {
 	Direct func(raft.PeerID) bool
 }
 
-// regroupInterval is the lifetime of a group. After a route changes, an Append may overtake its
-// predecessor and must then be resent.
+// regroupInterval is the lifetime of a group. Regrouping has a cost: after a route changes, an
+// Append may overtake its predecessor and must then be resent.
 const regroupInterval = time.Second
 
 // maxLeaders limits the number of leaders, current or stale, for which a Router keeps state.
@@ -79,10 +79,10 @@ type Stats struct {
 
 // NewRouter returns a Router with no members.
 func NewRouter(o Options) *Router {
-	o.Fewest = cmp.Or(o.Fewest, 7)
-	o.Group = cmp.Or(o.Group, 16)
+	o.Fewest = cmp.Or(o.Fewest, 7) // minimum cluster size for relaying
+	o.Group = cmp.Or(o.Group, 16)  // maximum group size
 	o.Heartbeat = cmp.Or(o.Heartbeat, 60*time.Millisecond)
-	o.Hold = cmp.Or(o.Hold, time.Millisecond)
+	o.Hold = cmp.Or(o.Hold, time.Millisecond) // time for which a relay collects replies
 	return &Router{opt: o, random: rand.New(rand.NewPCG(o.Seed, uint64(o.Self.Node)))}
 }
 
@@ -128,7 +128,8 @@ func (r *Router) Send(now time.Duration, ms []raft.Message) []raft.Message {
 		if relay := r.selectRelay(now, m); relay.IsZero() {
 			out = append(out, m)
 		} else {
-			// The relay's own message is bundled too, because it shares the entries.
+			// A message that is addressed to the relay itself is bundled too, so that its entries
+			// are transmitted only once.
 			out = r.addToBundle(out, relay, m, m.Checksum())
 		}
 	}
@@ -145,8 +146,8 @@ func (r *Router) Send(now time.Duration, ms []raft.Message) []raft.Message {
 	return out
 }
 
-// isPassthrough reports whether the cluster is too small for relays and no leader is using one to
-// reach this node.
+// isPassthrough reports whether the cluster is too small for relays and no leader is using a relay
+// to reach this node.
 func (r *Router) isPassthrough() bool {
 	return len(r.members)+1 < r.opt.Fewest && len(r.returnRoutes) == 0
 }
@@ -174,7 +175,7 @@ func (r *Router) selectRelay(now time.Duration, m raft.Message) raft.PeerID {
 // relayForRequest returns the relay for a message from this node as the leader.
 func (r *Router) relayForRequest(now time.Duration, to raft.PeerID, expectsReply bool) raft.PeerID {
 	p := r.member(to)
-	if p == nil || len(r.members)+1 < r.opt.Fewest {
+	if p == nil || len(r.members)+1 < r.opt.Fewest { // unknown member, or too few members for relaying
 		return raft.PeerID{}
 	}
 	if r.regroupAt == 0 {
@@ -273,7 +274,7 @@ func (r *Router) Receive(now time.Duration, ms []raft.Message) (local, forward [
 		for i, inner := range relayed.Messages[:min(len(relayed.Messages), len(relayed.Sums))] {
 			checksum := relayed.Sums[i]
 			switch {
-			case inner.Checksum() != checksum: // corrupted in transit
+			case inner.Checksum() != checksum: // corrupted in transit; drop it
 			case inner.To == r.opt.Self && (isRequest(inner) || isReply(inner)):
 				r.observe(inner, m.From)
 				local = append(local, inner)
@@ -307,7 +308,7 @@ func isReply(m raft.Message) bool {
 }
 
 // observe updates the routing state for a message to this node. Only a reply proves that its sender
-// is reachable, because an unreachable member can still send read requests.
+// is reachable, because a member that receives nothing can still send read requests.
 func (r *Router) observe(m raft.Message, relay raft.PeerID) {
 	if isRequest(m) {
 		r.recordReturnRoute(m.From, relay)

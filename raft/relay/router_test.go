@@ -48,19 +48,19 @@ func heartbeats(n int, round uint64) (ms []raft.Message) {
 
 // network delivers messages between routers. It drops messages to and from nodes that are down.
 type network struct {
-	routers     []*relay.Router
-	down        map[int]bool
-	now         time.Duration
-	transmitted int
-	delivered   []raft.Message
-	autoReply   bool // reply to every heartbeat
+	routers        []*relay.Router
+	down           map[int]bool
+	now            time.Duration
+	numTransmitted int
+	delivered      []raft.Message
+	autoReply      bool // reply to every heartbeat
 }
 
 func (net *network) send(ms []raft.Message) {
 	for len(ms) > 0 {
 		m := ms[0]
 		ms = ms[1:]
-		net.transmitted++
+		net.numTransmitted++
 		if net.down[int(m.To.Node)] || net.down[int(m.From.Node)] {
 			continue
 		}
@@ -174,7 +174,7 @@ func TestDirectMembersAreNotRelayed(t *testing.T) {
 	leader.Send(0, heartbeats(33, 1))
 	for i := 2; i <= 33; i++ {
 		if relayID := leader.Relay(peerID(i)); relayID.IsZero() != (i <= 3) || direct(relayID) && i > 3 {
-			t.Errorf("node %d: unexpected relay %v", i, relayID)
+			t.Errorf("node %d has relay %v, want only nodes above 3 to use or be a relay", i, relayID)
 		}
 	}
 }
@@ -230,7 +230,7 @@ func TestCorruptMessagesAreDropped(t *testing.T) {
 			}
 			local, _ := r.Receive(0, []raft.Message{{From: peerID(3), To: peerID(1), Body: b}})
 			if (len(local) == 0) != corrupt {
-				t.Errorf("%+v, corrupt %v: delivered %v", body, corrupt, local)
+				t.Errorf("%+v, corrupt %v: delivered %v, want delivery only if intact", body, corrupt, local)
 			}
 		}
 	}
@@ -299,9 +299,9 @@ func TestNewLeaderUsesResponsiveRelays(t *testing.T) {
 	}
 }
 
-// TestHeldRepliesAreBounded checks that a relay collects replies for only a few leaders, even if a
-// bundle contains replies to many different recipients.
-func TestHeldRepliesAreBounded(t *testing.T) {
+// TestRelayCollectsRepliesForFewLeaders checks that a relay collects replies for only a few
+// leaders, even if a bundle contains replies to many different recipients.
+func TestRelayCollectsRepliesForFewLeaders(t *testing.T) {
 	r := newRouters(9, relay.Options{})[0]
 	var replies []raft.Message
 	for i := range 1000 {
@@ -310,12 +310,12 @@ func TestHeldRepliesAreBounded(t *testing.T) {
 	}
 	r.Receive(0, []raft.Message{{From: peerID(2), To: peerID(1), Body: raft.NewRelayed(replies...)}})
 	if got := len(r.Wake(time.Second)); got < 1 || got > 10 {
-		t.Errorf("held replies for %d leaders, want 1 to 10", got)
+		t.Errorf("collected replies for %d leaders, want 1 to 10", got)
 	}
 }
 
-// TestFailedRelayDoesNotTriggerElection checks that a relay failure never cuts off a follower for
-// four heartbeats, after which it would suspect the leader.
+// TestFailedRelayDoesNotTriggerElection checks that a relay failure never cuts off a follower long
+// enough for it to suspect the leader, which takes at least three heartbeat intervals.
 func TestFailedRelayDoesNotTriggerElection(t *testing.T) {
 	const n, interval = 9, 60 * time.Millisecond
 	for seed := range uint64(50) {

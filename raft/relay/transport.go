@@ -20,8 +20,8 @@ type Transport struct {
 	timerArmed bool        // timer is running
 }
 
-// New returns a Transport that wraps inner, and starts and closes it. All members of the cluster
-// must use a Transport from this package.
+// New returns a Transport that wraps inner. Starting or closing the Transport also starts or closes
+// inner. All members of the cluster must use a Transport from this package.
 func New(inner raft.Transport, o Options) *Transport {
 	return &Transport{inner: inner, start: time.Now(), router: NewRouter(o)}
 }
@@ -75,7 +75,7 @@ func (t *Transport) Stats() Stats {
 	return t.router.Stats()
 }
 
-// armTimer starts the timer if the router is holding replies. t.mu must be held.
+// armTimer starts the timer if the router is collecting replies. t.mu must be held.
 func (t *Transport) armTimer() {
 	deadline, ok := t.router.Deadline()
 	if !ok || t.timerArmed {

@@ -10,6 +10,11 @@ import (
 // Each message is encoded as one frame. The frame body holds the term (8 bytes), one byte of flags
 // if the message has boolean fields, and then the remaining fields in struct order, little-endian.
 // From and To are not encoded, because the connection determines them.
+//
+// In the messages below, Session is the leader's replication session with a peer, not a client
+// session (see raft.Append). Read is the number that matches a ReadIndex request to its reply.
+//
+// flag1 and flag2 are the bits of the flags byte for a message's first and second boolean fields.
 
 const (
 	flag1 uint8 = 1 << iota
@@ -62,6 +67,7 @@ func appendMessage(b []byte, m *raft.Message) ([]byte, error) {
 		return b, nil
 	case raft.AppendReply:
 		b = appendHeaderWithFlags(b, frameAppendReply, 5, m.Term, flagIf(body.OK, flag1)|flagIf(body.Stateless, flag2))
+		// Session is the replication session.
 		return appendUint64s(b, uint64(body.Session), uint64(body.Match), uint64(body.Prev),
 			uint64(body.Hint.Index), uint64(body.Hint.Term)), nil
 	case raft.Heartbeat:
@@ -79,12 +85,13 @@ func appendMessage(b []byte, m *raft.Message) ([]byte, error) {
 	case raft.TimeoutNow:
 		return appendUint64s(appendFrameHeader(b, frameTimeoutNow, 8), uint64(m.Term)), nil
 	case raft.ReadIndex:
+		// Read is the request number.
 		return appendUint64s(appendFrameHeader(b, frameReadIndex, 2*8), uint64(m.Term), body.Read), nil
 	case raft.Relayed:
 		return appendRelayed(b, m.Term, body)
 	case raft.ReadIndexReply:
 		b = appendHeaderWithFlags(b, frameReadIndexReply, 2, m.Term, flagIf(body.OK, flag1))
-		return appendUint64s(b, body.Read, uint64(body.Index)), nil
+		return appendUint64s(b, body.Read, uint64(body.Index)), nil // Read is the request number
 	}
 	return b, fmt.Errorf("raft/tcp: cannot encode message of type %T", m.Body)
 }
@@ -92,10 +99,13 @@ func appendMessage(b []byte, m *raft.Message) ([]byte, error) {
 // appendAppendHeader appends the start of an Append frame to b. The caller must append the entries.
 func appendAppendHeader(b []byte, term raft.Term, a *raft.Append) []byte {
 	b = appendFrameHeader(b, frameAppend, appendHeaderBytes+entriesBytes(a.Entries))
+	// Session is the replication session.
 	b = appendUint64s(b, uint64(term), uint64(a.Session), uint64(a.Prev.Index), uint64(a.Prev.Term), uint64(a.Commit))
 	return binary.LittleEndian.AppendUint32(b, uint32(len(a.Entries)))
 }
 
+// appendHeaderWithFlags appends a frame header, the term and the flags to b. The caller must then
+// append the given number of 8-byte words.
 func appendHeaderWithFlags(b []byte, kind frameType, words int, term raft.Term, flags uint8) []byte {
 	b = appendFrameHeader(b, kind, 8+1+words*8)
 	return append(binary.LittleEndian.AppendUint64(b, uint64(term)), flags)
@@ -124,7 +134,7 @@ func decodeMessage(f frame) (raft.Message, error) {
 	case frameAppendReply:
 		flags := c.flags(flag1 | flag2)
 		m.Body = raft.AppendReply{
-			OK: flags&flag1 != 0, Stateless: flags&flag2 != 0, Session: raft.Index(c.u64()),
+			OK: flags&flag1 != 0, Stateless: flags&flag2 != 0, Session: raft.Index(c.u64()), // replication session
 			Match: raft.Index(c.u64()), Prev: raft.Index(c.u64()), Hint: c.position(),
 		}
 	case frameHeartbeat:
@@ -140,7 +150,7 @@ func decodeMessage(f frame) (raft.Message, error) {
 	case frameTimeoutNow:
 		m.Body = raft.TimeoutNow{}
 	case frameReadIndex:
-		m.Body = raft.ReadIndex{Read: c.u64()}
+		m.Body = raft.ReadIndex{Read: c.u64()} // Read is the request number
 	case frameRelayed:
 		b, err := decodeRelayed(&c)
 		if err != nil {
@@ -148,6 +158,7 @@ func decodeMessage(f frame) (raft.Message, error) {
 		}
 		m.Body = b
 	case frameReadIndexReply:
+		// Read is the request number.
 		m.Body = raft.ReadIndexReply{OK: c.flags(flag1)&flag1 != 0, Read: c.u64(), Index: raft.Index(c.u64())}
 	default:
 		return raft.Message{}, fmt.Errorf("%w: unknown message type %d", errFrame, f.kind)
@@ -167,8 +178,10 @@ func (c *cursor) peer() raft.PeerID {
 }
 
 // decodeAppend decodes an Append and checks that its entries follow Prev without gaps, and that
-// their terms neither decrease nor exceed the message's term.
-func decodeAppend(c *cursor, term raft.Term, owned bool) (raft.Append, error) {
+// their terms neither decrease nor exceed the message's term. Unless ownsBody is true, it copies
+// the entries out of the read buffer.
+func decodeAppend(c *cursor, term raft.Term, ownsBody bool) (raft.Append, error) {
+	// Session is the replication session.
 	a := raft.Append{Session: raft.Index(c.u64()), Prev: c.position(), Commit: raft.Index(c.u64())}
 	count := c.u32()
 	if c.invalid || int64(count) > int64(len(c.b)/raft.EntryHeaderBytes) {
@@ -178,7 +191,7 @@ func decodeAppend(c *cursor, term raft.Term, owned bool) (raft.Append, error) {
 		return a, nil
 	}
 	b := c.b
-	if !owned {
+	if !ownsBody {
 		b = append(make([]byte, 0, len(b)), b...)
 	}
 	a.Entries = make([]raft.Entry, count)

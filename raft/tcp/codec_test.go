@@ -102,8 +102,8 @@ func mustEncode(tb testing.TB, m raft.Message) []byte {
 }
 
 // decodeStream decodes all message frames in b.
-func decodeStream(b []byte, buffer int) (ms []raft.Message, err error) {
-	r := newFrameReader(bytes.NewReader(b), buffer, maxFrameBytes)
+func decodeStream(b []byte, bufSize int) (ms []raft.Message, err error) {
+	r := newFrameReader(bytes.NewReader(b), bufSize, maxFrameBytes)
 	for {
 		f, err := r.next()
 		if errors.Is(err, io.EOF) {
@@ -132,13 +132,13 @@ func TestCodecRoundTrip(t *testing.T) {
 			stream, want = append(stream, b...), append(want, m)
 		}
 	}
-	for _, buffer := range []int{16, 64, readBufferBytes} {
-		got, err := decodeStream(stream, buffer)
+	for _, bufSize := range []int{16, 64, readBufferBytes} {
+		got, err := decodeStream(stream, bufSize)
 		if err != nil {
-			t.Fatalf("buffer size %d: %v", buffer, err)
+			t.Fatalf("buffer size %d: %v", bufSize, err)
 		}
 		if diff := cmp.Diff(want, got, compareEntries); diff != "" {
-			t.Errorf("buffer size %d: messages differ (-want +got):\n%s", buffer, diff)
+			t.Errorf("buffer size %d: messages differ (-want +got):\n%s", bufSize, diff)
 		}
 	}
 }
@@ -258,13 +258,13 @@ func TestDecodeInvalidAppend(t *testing.T) {
 // allocation.
 func TestLargeFrameAllocatesIncrementally(t *testing.T) {
 	header := appendFrameHeader(nil, frameAppend, maxFrameBytes-1)
-	var prefix, after runtime.MemStats
-	runtime.ReadMemStats(&prefix)
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
 	if _, err := decodeStream(header, 16); !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Fatalf("got error %v, want ErrUnexpectedEOF", err)
 	}
 	runtime.ReadMemStats(&after)
-	if n := after.TotalAlloc - prefix.TotalAlloc; n > 2*initialBodyBytes {
+	if n := after.TotalAlloc - before.TotalAlloc; n > 2*initialBodyBytes {
 		t.Errorf("allocated %d bytes for a frame header alone, want at most 2*initialBodyBytes", n)
 	}
 	largeMessage := sampleMessage(raft.Append{})

@@ -75,13 +75,13 @@ type frame struct {
 
 // frameReader reads frames from a stream. Frames that fit in its buffer are not copied.
 type frameReader struct {
-	in       *bufio.Reader
-	limit    int
-	consumed int // buffered bytes of the last returned frame
+	in        *bufio.Reader
+	maxLength int
+	consumed  int // buffered bytes of the last returned frame
 }
 
 func newFrameReader(r io.Reader, bufSize, limit int) *frameReader {
-	return &frameReader{in: bufio.NewReaderSize(r, bufSize), limit: limit}
+	return &frameReader{in: bufio.NewReaderSize(r, bufSize), maxLength: limit}
 }
 
 // next returns the next frame. It returns io.EOF if the stream ends at a frame boundary.
@@ -96,8 +96,8 @@ func (r *frameReader) next() (frame, error) {
 		return frame{}, err
 	}
 	length, kind := binary.LittleEndian.Uint32(header), frameType(header[4])
-	if length < 1 || int64(length) > int64(r.limit) {
-		return frame{}, fmt.Errorf("%w: length %d is outside 1 to %d", errFrame, length, r.limit)
+	if length < 1 || int64(length) > int64(r.maxLength) {
+		return frame{}, fmt.Errorf("%w: length %d is outside 1 to %d", errFrame, length, r.maxLength)
 	}
 	total := 4 + int(length)
 	if total > r.in.Size() {

@@ -16,9 +16,9 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// The dialer sends a hello, and the listener sends a response. Frames follow after that. Both
-// handshake messages start with a preamble of magic (8 bytes), version (2) and body length (2), so
-// that any two versions can at least reject each other cleanly.
+// In the handshake, the dialer sends a hello, and the listener sends a response. All later data
+// consists of frames. Both handshake messages start with a preamble of magic (8 bytes), version (2)
+// and body length (2), so that any two versions can at least reject each other cleanly.
 const (
 	magic            = "lockraft"
 	version          = 1
@@ -191,8 +191,8 @@ func readHandshake(r io.Reader, limit int) ([]byte, error) {
 
 // peerConn is a connection to another node. Reads and writes use TLS if it is enabled.
 //
-// Writers are serialized by a channel, because a goroutine that is blocked on the mutex inside a
-// net.Conn would stop the clock of a synctest bubble.
+// Writers are serialized by a channel, not by the mutex inside net.Conn. In tests, the virtual
+// clock of a synctest bubble cannot advance while a goroutine is blocked on a mutex.
 type peerConn struct {
 	net.Conn
 	socket    net.Conn
@@ -266,8 +266,8 @@ func (pc *peerConn) writePending() error {
 	return err
 }
 
-// sendKeepAlive sends a keepalive frame unless another write is in progress, which has the same
-// effect.
+// sendKeepAlive sends a keepalive frame unless another write is in progress. Any data resets the
+// idle timeout of the peer, so the keepalive is then unnecessary.
 func (pc *peerConn) sendKeepAlive() error {
 	select {
 	case pc.writeLock <- struct{}{}:

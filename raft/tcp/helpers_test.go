@@ -132,8 +132,8 @@ var (
 	peerB        = raft.PeerID{Node: 2, Incarnation: 0xb}
 )
 
-// open creates a node whose address is the string form of its PeerID. If change is not nil, it is
-// applied to the options first.
+// open creates a node whose address is the string form of its PeerID. If configure is not nil, it
+// is applied to the options first.
 func (n *pipeNet) open(t *testing.T, id raft.PeerID, configure func(*Options)) *node {
 	t.Helper()
 	nd := &node{}

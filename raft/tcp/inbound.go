@@ -13,13 +13,13 @@ import (
 )
 
 const (
-	maxReceiveBatch = 512 // maximum messages per Handler.Receive call
-	maxLingerBytes  = 64 << 10
-	// timeoutSteps is the number of intervals into which a timeout is divided. If this process is
-	// paused past a deadline, the response may already be in the socket when it resumes. With
-	// several short deadlines, a pause of any length uses up only one of them, and the next read
-	// still finds the response.
-	timeoutSteps = 4
+	maxReceiveBatch = 512      // maximum messages per Handler.Receive call
+	maxLingerBytes  = 64 << 10 // maximum bytes that linger discards
+	// timeoutSlices is the number of consecutive short deadlines into which a timeout is divided.
+	// With a single deadline, a process that was paused past it would time out although the
+	// response is already in its socket. With several, a pause of any length uses up only one
+	// deadline, and the next read still finds the response.
+	timeoutSlices = 4
 )
 
 // inboundConn is an accepted connection on which a peer sends messages.
@@ -231,7 +231,7 @@ func (t *Transport) admitSnapshot(h hello) *HandshakeError {
 }
 
 func (t *Transport) admitRPC() *HandshakeError {
-	if t.opts.Answer == nil {
+	if t.opts.Answer == nil { // Answer is the RPC handler
 		return handshakeErrorf(CodeNotReady, "node %v has no RPC handler", t.opts.Self)
 	}
 	select {
@@ -262,6 +262,7 @@ func (t *Transport) admitPeer(ctx context.Context, c *inboundConn) *HandshakeErr
 
 func (t *Transport) rejectClone(c *inboundConn, bootID uint64) *HandshakeError {
 	if t.opts.Events.Clone != nil {
+		// Boot is the boot ID of the original process, and Second is that of the rejected one.
 		t.opts.Events.Clone(Clone{Peer: c.peer, Boot: bootID, Second: c.bootID, Remote: c.socket.RemoteAddr().String()})
 	}
 	return handshakeErrorf(CodeClone,
@@ -270,7 +271,7 @@ func (t *Transport) rejectClone(c *inboundConn, bootID uint64) *HandshakeError {
 }
 
 // register adds c to t.inboundConns. If a different process with the same PeerID is connected,
-// register returns that connection instead.
+// register does not add c and returns that process's connection.
 func (t *Transport) register(c *inboundConn) (existing *inboundConn, rejection *HandshakeError) {
 	var replaced *inboundConn
 	t.mu.Lock()
@@ -332,9 +333,9 @@ func (t *Transport) ping(ctx context.Context, c *inboundConn) bool {
 	if c.send(controlFrame(framePing), timeout) != nil {
 		return false
 	}
-	ticker := time.NewTicker(timeout / timeoutSteps)
+	ticker := time.NewTicker(timeout / timeoutSlices)
 	defer ticker.Stop()
-	for range timeoutSteps {
+	for range timeoutSlices {
 		select {
 		case <-c.pong:
 			return true

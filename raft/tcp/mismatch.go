@@ -10,7 +10,8 @@ import (
 
 const (
 	// mismatchTTL is how long a mismatch is reported after its last occurrence. With the default
-	// limits, a peer is dialed several times in that period.
+	// limits, a peer is dialed several times in that period, so a persistent mismatch is reported
+	// continuously.
 	mismatchTTL = 5 * time.Second
 	// maxMismatches is the maximum number of entries in a MismatchLog for each direction.
 	maxMismatches = 16
@@ -51,8 +52,8 @@ func (l *MismatchLog) add(e *TLSError) *TLSError {
 }
 
 // Recent returns the mismatches of the last few seconds, sorted by address. It returns inbound
-// mismatches only if there is no outbound one, because both directions usually fail for the same
-// cause and the dialer has the better diagnosis.
+// mismatches only if there are no outbound ones. Both directions usually fail for the same reason,
+// and the dialer's error is more specific.
 func (l *MismatchLog) Recent() []*TLSError {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -68,15 +68,15 @@ type Options struct {
 // Limits holds the queue sizes and timeouts of a Transport. A zero field selects the default.
 type Limits struct {
 	// LogMessages and LogBytes limit the Appends and AppendReplies queued for one peer. The
-	// defaults are 16,384 and 64 MiB. Most of the bytes are entries that the sender keeps in memory
-	// anyway.
+	// defaults are 16,384 and 64 MiB. Most of the queued bytes are shared with entries that the
+	// node already keeps in memory.
 	LogMessages int
 	LogBytes    int
 	// UrgentMessages limits all other messages queued for one peer. The default is 4,096.
 	UrgentMessages int
-	// Connect is the timeout for establishing a TCP connection. After two lost packets, the kernel
-	// backs off its retransmissions, so a new dial detects a repaired network sooner. The default
-	// is 1.5 s.
+	// Connect is the timeout for establishing a TCP connection. It is short because the kernel
+	// backs off its retransmissions after two lost packets. From then on, a new dial detects a
+	// repaired network sooner than the pending one. The default is 1.5 s.
 	Connect time.Duration
 	// Handshake is the timeout for a dial, including its handshake. The default is 5 s.
 	Handshake time.Duration
@@ -138,7 +138,7 @@ type Identity struct {
 type Stats struct {
 	Sent, Received             uint64
 	DroppedLog, DroppedUrgent  uint64
-	Dialed, Accepted, Refusals uint64
+	Dialed, Accepted, Refusals uint64 // Refusals counts rejected inbound connections
 }
 
 func (o *Options) init(ctx context.Context) error {

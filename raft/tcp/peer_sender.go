@@ -105,7 +105,8 @@ func (ps *peerSender) pushLog(m *raft.Message) (dropped int) {
 }
 
 // nextBatch moves the next messages to write into batch, urgent messages first, and reports whether
-// the queues are now empty. It moves nothing if limit bytes or more are queued.
+// the queues are now empty. If limit bytes or more are queued, it moves nothing, so that a
+// nonblocking writer can leave a large backlog to the run goroutine.
 func (ps *peerSender) nextBatch(batch []raft.Message, limit int) (_ []raft.Message, drained bool) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()

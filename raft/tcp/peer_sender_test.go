@@ -46,28 +46,28 @@ func TestLogTrafficIsDroppedFirst(t *testing.T) {
 		synctest.Wait()
 		close(release)
 		received := b.messages()[2:]
-		heartbeats, last, lastHeartbeat := 0, raft.Index(0), 0
+		heartbeats, lastIndex, lastHeartbeatPos := 0, raft.Index(0), 0
 		for i, m := range received {
 			switch body := m.Body.(type) {
 			case raft.Heartbeat:
 				heartbeats++
-				lastHeartbeat = i
+				lastHeartbeatPos = i
 			case raft.Append:
-				if body.Prev.Index != last {
-					t.Fatalf("got Append with previous index %d, want %d", body.Prev.Index, last)
+				if body.Prev.Index != lastIndex {
+					t.Fatalf("got Append with previous index %d, want %d", body.Prev.Index, lastIndex)
 				}
-				last++
+				lastIndex++
 			}
 		}
 		if heartbeats != wantHeartbeats {
 			t.Errorf("got %d heartbeats, want %d", heartbeats, wantHeartbeats)
 		}
-		if stats := a.Stats(); stats.DroppedLog != appends-uint64(last) || stats.DroppedUrgent != 0 ||
+		if stats := a.Stats(); stats.DroppedLog != appends-uint64(lastIndex) || stats.DroppedUrgent != 0 ||
 			stats.DroppedLog == 0 {
 			t.Errorf("got %d Appends and stats %+v, want all other Appends dropped and no urgent messages dropped",
-				last, stats)
+				lastIndex, stats)
 		}
-		if overtaken := len(received) - lastHeartbeat; overtaken < 50 {
+		if overtaken := len(received) - lastHeartbeatPos; overtaken < 50 {
 			t.Errorf("last heartbeat overtook %d messages, want at least 50", overtaken)
 		}
 		closeAll(t, a, b)

@@ -100,6 +100,7 @@ func (t *Transport) serveRPC(ctx context.Context, pc *peerConn, h hello) error {
 	if f.kind != frameRequest {
 		return fmt.Errorf("%w: unexpected type %d for an RPC request", errFrame, f.kind)
 	}
+	// Call the application's RPC handler.
 	resp, err := t.opts.Answer(ctx, Caller{Cluster: h.cluster, ID: h.from, Address: h.address},
 		append([]byte(nil), f.body...))
 	kind := frameResponse

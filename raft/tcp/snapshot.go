@@ -100,6 +100,7 @@ func (t *Transport) streamSnapshot(pc *peerConn, header raft.SnapshotHeader, r i
 	result := make(chan error, 1)
 	var wg sync.WaitGroup
 	wg.Go(func() {
+		// Limits.Silence is the idle timeout.
 		err := readResult(withIdleTimeout(pc, t.opts.Limits.Silence), header.To)
 		result <- err
 		pc.closeWithError(err)
@@ -142,6 +143,7 @@ func (t *Transport) startKeepAlives(pc *peerConn, onError func(error)) (stop fun
 	done := make(chan struct{})
 	var wg sync.WaitGroup
 	wg.Go(func() {
+		// Limits.Silence is the idle timeout.
 		ticker := time.NewTicker(t.opts.Limits.Silence / keepAlivesPerTimeout)
 		defer ticker.Stop()
 		for {
@@ -166,7 +168,7 @@ func (t *Transport) startKeepAlives(pc *peerConn, onError func(error)) (stop fun
 func (t *Transport) receiveSnapshot(ctx context.Context, pc *peerConn, h hello) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	in := newStreamReader(withIdleTimeout(pc, t.opts.Limits.Silence))
+	in := newStreamReader(withIdleTimeout(pc, t.opts.Limits.Silence)) // Silence is the idle timeout
 	header, err := in.readHeader()
 	if err == nil && (header.From != h.from || header.To != t.opts.Self) {
 		err = fmt.Errorf("%w: snapshot header (from %v to %v) does not match the connection (from %v to %v)",
@@ -206,8 +208,8 @@ func withIdleTimeout(conn net.Conn, timeout time.Duration) io.Reader {
 }
 
 func (r idleTimeoutReader) Read(p []byte) (n int, err error) {
-	for range timeoutSteps {
-		_ = r.conn.SetReadDeadline(time.Now().Add(r.timeout / timeoutSteps))
+	for range timeoutSlices {
+		_ = r.conn.SetReadDeadline(time.Now().Add(r.timeout / timeoutSlices))
 		if n, err = r.conn.Read(p); !errors.Is(err, os.ErrDeadlineExceeded) {
 			return n, err
 		}

@@ -11,7 +11,8 @@ import (
 )
 
 // A snapshot stream consists of a header frame, chunk frames and a footer frame. Keepalive frames
-// may appear between them. All integers are little-endian.
+// may appear between them. All integers are little-endian. Session is the replication session; see
+// raft.Append.
 //
 //	header  CRC32C of the rest (4), From (16), To (16), Term (8), Session (8), SnapshotMeta
 //	chunk   CRC32C of the rest (4), offset (8), data (1 byte to 256 KiB)

@@ -67,8 +67,8 @@ func (e *TLSError) Error() string {
 // Unwrap returns the underlying error.
 func (e *TLSError) Unwrap() error { return e.Err }
 
-// Closed reports whether the peer closed the connection without responding to the TLS handshake.
-// Such a peer may not be a Raft port at all.
+// Closed reports whether the peer closed the connection without responding to the TLS handshake. In
+// that case, the dialed address may not be a Raft port at all.
 func (e *TLSError) Closed() bool { return e.Reason == reasonClosed }
 
 // inboundMismatch records a mismatch on an accepted connection. An empty address is replaced by the
@@ -94,7 +94,7 @@ type replayConn struct {
 func (c *replayConn) Read(b []byte) (int, error) { return c.r.Read(b) }
 
 // negotiate detects whether an accepted connection uses TLS and, if so, completes the handshake. It
-// returns the reader of the hello. The error is a *HandshakeError for a mismatch.
+// returns the reader from which to read the hello. The error is a *HandshakeError for a mismatch.
 func (t *Transport) negotiate(pc *peerConn) (io.Reader, error) {
 	firstByte := make([]byte, 1)
 	if _, err := io.ReadFull(pc.socket, firstByte); err != nil {
@@ -130,8 +130,8 @@ func (t *Transport) acceptTLS(pc *peerConn, r io.Reader) error {
 	return t.inboundMismatch(pc, "", reason, err)
 }
 
-// rejectTLS responds to a TLS handshake in plaintext, so that the dialer can detect that this node
-// does not use TLS.
+// rejectTLS sends a plaintext response to a TLS handshake, so that the dialer can detect that this
+// node does not use TLS.
 func (t *Transport) rejectTLS(pc *peerConn, r io.Reader) error {
 	var header [tlsHeaderBytes]byte
 	if _, err := io.ReadFull(r, header[:]); err != nil {
@@ -177,7 +177,7 @@ func (t *Transport) dialHandshake(pc *peerConn, address string, h hello) (Identi
 		switch {
 		case isPlaintext:
 			return failHandshake(reasonPeerPlaintext, nil)
-		// Older versions send no response to a TLS handshake.
+		// Older versions without TLS support close the connection without a response.
 		case errors.Is(err, io.EOF):
 			return failHandshake(reasonClosed, nil)
 		case err != nil:
@@ -188,7 +188,8 @@ func (t *Transport) dialHandshake(pc *peerConn, address string, h hello) (Identi
 	if rejection, ok := errors.AsType[*HandshakeError](err); ok && rejection.Code == CodeTLSMismatch {
 		return failHandshake(reasonRequiresTLS, nil)
 	}
-	// In TLS 1.3 the server verifies the dialer's certificate after the dialer's handshake ends.
+	// In TLS 1.3 the server verifies the dialer's certificate after the dialer's TLS handshake has
+	// returned. A rejection therefore arrives as an alert during the exchange of hellos.
 	if alert := remoteAlert(err); alert != nil {
 		return failHandshake(handshakeReason(alert), alert)
 	}

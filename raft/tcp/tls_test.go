@@ -91,7 +91,10 @@ func checkMismatch(t *testing.T, nd *node, reason string, inbound bool) {
 	}
 }
 
-func TestTLSStages(t *testing.T) {
+// Enabling TLS on a running cluster goes through four stages: off, allow (accept TLS but dial in
+// plaintext), prefer (dial with TLS but accept plaintext) and require. Nodes that are at most one
+// stage apart must be able to exchange messages in both directions.
+func TestAdjacentTLSRolloutStagesInteroperate(t *testing.T) {
 	const off, allow, prefer, require = 0, 1, 2, 3
 	for senderStage := range require + 1 {
 		for receiverStage := range require + 1 {

@@ -214,8 +214,8 @@ func (t *Transport) stopSender(ps *peerSender) {
 	delete(t.senders, ps.peer)
 }
 
-// Send implements raft.Transport. It drops messages that are not from this node or are addressed to
-// an unknown peer.
+// Send implements raft.Transport. It drops a message if its sender is not this node or its
+// recipient is unknown.
 func (t *Transport) Send(ms []raft.Message) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()

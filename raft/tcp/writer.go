@@ -55,7 +55,8 @@ func (w *connWriter) write() (drained bool, err error) {
 	return drained, w.out.flush(w.conn)
 }
 
-// tryWrite writes a small batch without blocking. It returns false if run has data left to write.
+// tryWrite writes a small batch without blocking. It returns false if data may remain, in which
+// case the caller must wake the run goroutine.
 func (w *connWriter) tryWrite() bool {
 	if w.nonblocking == nil {
 		return false
@@ -70,7 +71,8 @@ func (w *connWriter) tryWrite() bool {
 		return false
 	}
 	defer w.out.reset()
-	// This limit excludes large entries, so the whole batch is in w.out.buf.
+	// With this limit, the batch cannot contain a large entry, so all of it is copied into
+	// w.out.buf.
 	drained := w.encode(largeEntryBytes)
 	if len(w.out.buf) == 0 {
 		return drained

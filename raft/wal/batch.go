@@ -115,7 +115,8 @@ func finishRecord(rec []byte, seed uint32, number uint64, isLast bool) {
 	le.PutUint32(rec[recordHeaderChecksumOffset:], crc32.Update(seed, castagnoli, rec[:recordHeaderChecksumOffset]))
 }
 
-// sealRecord returns a record that closes a segment and contains the number of the next segment.
+// sealRecord returns the record that closes a segment. number is the batch number of the record,
+// and next is the number of the next segment.
 func sealRecord(seed uint32, number, next uint64) []byte {
 	rec := make([]byte, sealBytes)
 	binary.LittleEndian.PutUint32(rec, sealBytes-recordHeaderBytes)

@@ -148,9 +148,9 @@ func TestBitFlipDisablesLog(t *testing.T) {
 	}
 }
 
-// TestCorruptErrorIsActionable checks that every failed Open reports the corrupt file and the
-// cause, and that the second Open also reports the remedy.
-func TestCorruptErrorIsActionable(t *testing.T) {
+// TestCorruptErrorReportsFileCauseAndRemedy checks that every failed Open reports the corrupt file
+// and the cause, and that the second Open also reports the remedy.
+func TestCorruptErrorReportsFileCauseAndRemedy(t *testing.T) {
 	r, _, _ := twoSegmentLog(t)
 	name := segments(t, r.disk)[0]
 	flipBit(t, r.disk, name, 5000)
@@ -183,8 +183,8 @@ func TestTornTailIsRemoved(t *testing.T) {
 	if diff := wantIfTorn.diff(r.log); diff != "" {
 		t.Error(diff)
 	}
-	if r.tornTails != 1 {
-		t.Errorf("got %d TornTail events, want 1", r.tornTails)
+	if r.numTornTails != 1 {
+		t.Errorf("got %d TornTail events, want 1", r.numTornTails)
 	}
 	if end := dataLen(r.disk.Contents(name)); end > lastBatchOffset {
 		t.Errorf("data ends at offset %d, want at most %d", end, lastBatchOffset)

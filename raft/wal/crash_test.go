@@ -41,7 +41,7 @@ func runWithPowerCuts(
 	}
 	r.disk.Crash()
 	r.checkRecovery(t, models, len(steps))
-	return true, r.tornTails
+	return true, r.numTornTails
 }
 
 // openAndResync opens the log and increments *stepsDone if the interrupted step turns out to be
@@ -98,7 +98,7 @@ func TestRepeatedPowerCuts(t *testing.T) {
 }
 
 // cutPowerDuring cuts the power at each disk operation of one step, for several seeds, and calls
-// check with each recovered log. It returns the number of cut points in the step.
+// check with each recovered log. It returns the number of disk operations in the step.
 func cutPowerDuring(t *testing.T, setup []step, target step, check func(r *runner)) int {
 	t.Helper()
 	for seed := range uint64(8) {

@@ -98,11 +98,11 @@ func writeUntilError(dir string) error {
 	return err
 }
 
-// acks records the writes that a child process acknowledged. Each write has a higher term than the
-// previous one, so a term identifies a write.
-type acks struct {
-	lastIndex         map[raft.Term]raft.Index
-	lastTermBeforeCut raft.Term
+// ackedWrites records the writes that a child process acknowledged. Each write has a higher term
+// than the previous one, so a term identifies a write.
+type ackedWrites struct {
+	lastIndex         map[raft.Term]raft.Index // last log index after each write
+	lastTermBeforeCut raft.Term                // last write acknowledged before the power cut
 }
 
 // runWriter starts a child process, calls stop after the given number of acknowledged writes, and
@@ -111,7 +111,7 @@ type acks struct {
 // Writes acknowledged after that point may or may not be durable. In a real power failure those
 // acknowledgments would never be sent, and a sync that is in flight when ext4 shuts down may
 // falsely report success.
-func runWriter(t *testing.T, dir string, seed uint64, writes int, stop func()) acks {
+func runWriter(t *testing.T, dir string, seed uint64, writes int, stop func()) ackedWrites {
 	t.Helper()
 	child := exec.Command(os.Args[0])
 	child.Env = append(os.Environ(), childDirEnv+"="+dir, fmt.Sprintf("%s=%d", childSeedEnv, seed))
@@ -123,7 +123,7 @@ func runWriter(t *testing.T, dir string, seed uint64, writes int, stop func()) a
 	if err := child.Start(); err != nil {
 		t.Fatal(err)
 	}
-	acked, errorIsPermanent, lastLine := acks{lastIndex: map[raft.Term]raft.Index{}}, false, ""
+	acked, errorIsPermanent, lastLine := ackedWrites{lastIndex: map[raft.Term]raft.Index{}}, false, ""
 	for lines := bufio.NewScanner(pipe); lines.Scan(); {
 		var last raft.Index
 		var term raft.Term
@@ -169,7 +169,7 @@ func TestDiskPowerCuts(t *testing.T) {
 
 // checkAcked verifies that l contains the acknowledged writes. It may also contain one write that
 // was never acknowledged.
-func checkAcked(t *testing.T, l *wal.Log, acked acks) {
+func checkAcked(t *testing.T, l *wal.Log, acked ackedWrites) {
 	t.Helper()
 	state, err := l.Load()
 	if err != nil {
@@ -229,7 +229,7 @@ func TestDiskFullFileSystem(t *testing.T) {
 			requireErrorIs(t, "write", err, raft.ErrDiskFull)
 			requireErrorIs(t, "second write",
 				l.Write([]raft.Write{{Entries: rafttest.Entries(last+1, 1, 300, 3000)}}), raft.ErrDiskFull)
-			checkAcked(t, l, acks{lastIndex: map[raft.Term]raft.Index{0: last}})
+			checkAcked(t, l, ackedWrites{lastIndex: map[raft.Term]raft.Index{0: last}})
 			if err := os.Remove(ballast); err != nil {
 				t.Fatal(err)
 			}
@@ -242,7 +242,7 @@ func TestDiskFullFileSystem(t *testing.T) {
 			if l, err = openOnDisk(dir); err != nil {
 				t.Fatal(err)
 			}
-			checkAcked(t, l, acks{lastIndex: map[raft.Term]raft.Index{0: last + 1}})
+			checkAcked(t, l, ackedWrites{lastIndex: map[raft.Term]raft.Index{0: last + 1}})
 			if err := l.Close(); err != nil {
 				t.Fatal(err)
 			}
@@ -277,7 +277,7 @@ func TestDiskWithoutDescriptors(t *testing.T) {
 	if l, err = openOnDisk(f.Dir); err != nil {
 		t.Fatal(err)
 	}
-	checkAcked(t, l, acks{lastIndex: map[raft.Term]raft.Index{0: last + 299}})
+	checkAcked(t, l, ackedWrites{lastIndex: map[raft.Term]raft.Index{0: last + 299}})
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}

@@ -219,8 +219,8 @@ func TestSegmentsAreRecycled(t *testing.T) {
 			}
 		}
 	}
-	if r.tornTails > 0 {
-		t.Errorf("got %d torn tails caused by stale data, want 0", r.tornTails)
+	if r.numTornTails > 0 {
+		t.Errorf("got %d torn tails caused by stale data, want 0", r.numTornTails)
 	}
 	if peak > 4*smallSegmentBytes {
 		t.Errorf("peak disk usage = %d bytes, want at most %d (four segments)", peak, 4*smallSegmentBytes)

@@ -21,12 +21,11 @@ type Log struct {
 	batch batch
 	// nextState is the state after the Write in progress.
 	nextState logState
-	lastBatch uint64
+	lastBatch uint64 // number of the last durable batch
 
 	mu sync.Mutex
-	// mu guards the fields below and the entry index of each segment. Only the writer modifies
-	// them, so it may read them without holding mu. The exception is fatalErr, which readers also
-	// set.
+	// mu guards the fields below and the entry index of each segment. Readers may set fatalErr.
+	// Only the writer modifies the other fields, so it may read those without holding mu.
 	state    logState
 	segments []*segment // oldest first; the last is the active segment
 	fatalErr error

@@ -153,7 +153,7 @@ type runner struct {
 	disk         *rafttest.Disk
 	log          *wal.Log
 	created      bool
-	tornTails    int
+	numTornTails int
 	segmentBytes int64 // smallSegmentBytes if zero
 }
 
@@ -163,7 +163,7 @@ func (r *runner) options() wal.Options {
 		Identity:     testIdentity,
 		SegmentBytes: cmp.Or(r.segmentBytes, smallSegmentBytes),
 		Background:   runInline,
-		Events:       wal.Events{TornTail: func(string, int64) { r.tornTails++ }},
+		Events:       wal.Events{TornTail: func(string, int64) { r.numTornTails++ }},
 	}
 }
 

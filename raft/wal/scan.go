@@ -8,7 +8,7 @@ import (
 	"io"
 )
 
-const windowBytes = 256 << 10
+const windowBytes = 256 << 10 // minimum size of a buffered read
 
 // record is a complete record with valid checksums.
 type record struct {

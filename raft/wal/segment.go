@@ -25,7 +25,7 @@ type segment struct {
 	first   raft.Index
 	offsets []uint32
 
-	readers int
+	readers int  // number of Read calls that are using the file
 	dropped bool // removed from the log; the last reader closes the file
 }
 
@@ -193,8 +193,8 @@ func (state *replayState) apply(s *segment, r record) error {
 	return recordError(fmt.Sprintf("invalid record: kind %d with %d bytes of payload", r.kind, len(r.payload)))
 }
 
-// truncateTo applies a truncation record. The new end may precede the base if the segments that
-// contained those entries have since been compacted.
+// truncateTo applies a truncation record. The new end of the log may precede its base, because the
+// segment that contained the new last entry may have been compacted after the record was written.
 func (state *replayState) truncateTo(end boundary) error {
 	if end.Index > state.last {
 		return recordError(fmt.Sprintf("truncation to entry %d is past the last entry %d", end.Index, state.last))

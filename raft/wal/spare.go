@@ -22,8 +22,8 @@ type sparePool struct {
 	mu        sync.Mutex
 	available []spare
 	task      *preallocTask // pending or running preallocation, or nil
-	serial    uint64
-	err       error // permanent error from a preallocation
+	serial    uint64        // number in the name of the newest spare file
+	err       error         // permanent error from a preallocation
 }
 
 // spare is a preallocated file with arbitrary contents.
