@@ -19,7 +19,7 @@ import (
 const (
 	readTimeout    = 5 * time.Second
 	idleTimeout    = time.Minute
-	writeTimeout   = 10 * time.Second // per response, or per write of a snapshot
+	writeTimeout   = 10 * time.Second // per response, or per chunk of a snapshot
 	profileTimeout = 5 * time.Minute  // for pprof, where the caller chooses the duration
 	probeTimeout   = 2 * time.Second  // for readiness and status checks
 	maxHeaderBytes = 16 << 10
@@ -38,7 +38,8 @@ type Options struct {
 	// Warning returns a problem that does not make the node unready, such as a full disk. It may be
 	// nil.
 	Warning func() error
-	// CatchUp waits until the node has applied every acknowledged change. It has its own timeout.
+	// CatchUp waits until the node has applied every change that the cluster has acknowledged to a
+	// client. It must enforce its own timeout, because the handler sets none.
 	CatchUp func(ctx context.Context) error
 	// Save writes a snapshot of the node's applied state.
 	Save   func(ctx context.Context, w io.Writer) error
@@ -147,12 +148,13 @@ func extendDeadline(w http.ResponseWriter, timeout time.Duration) {
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(timeout))
 }
 
-// textHandler responds with the result of text, or with status 503 and the error.
-func textHandler(text func(ctx context.Context) (string, error)) http.HandlerFunc {
+// textHandler returns a handler that responds with the string from getText. If getText fails, the
+// response has status 503 and contains the error.
+func textHandler(getText func(ctx context.Context) (string, error)) http.HandlerFunc {
 	return withWriteTimeout(func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeoutCause(r.Context(), probeTimeout, ErrTimeout)
 		defer cancel()
-		body, err := text(ctx)
+		body, err := getText(ctx)
 		if err != nil {
 			writeUnavailable(w, err)
 			return

@@ -9,11 +9,12 @@ import (
 
 type authorizedKey struct{}
 
-// Authorize wraps a handler so that it serves only the requests that authorize accepts. Those
-// requests may run admin commands even from other hosts. The probes and the static files of the web
-// UI reveal nothing sensitive and are always served.
+// Authorize wraps a handler so that it serves only the requests that the authorize callback
+// accepts. An accepted request may run admin commands even if it is not local. The health probes
+// and the static files of the web UI reveal nothing sensitive and are always served.
 //
-// If authorize returns an error, the status is 403 for an authenticated caller and 401 otherwise.
+// If the callback returns an error, the status is 403 for an authenticated caller and 401
+// otherwise.
 func Authorize(h http.Handler, authorize func(r *http.Request) (authenticated bool, err error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if (r.Method == http.MethodGet || r.Method == http.MethodHead) &&
@@ -23,7 +24,8 @@ func Authorize(h http.Handler, authorize func(r *http.Request) (authenticated bo
 		}
 		authenticated, err := authorize(r)
 		if err != nil {
-			// Send the challenge with status 403 too, because a different credential may succeed.
+			// Send WWW-Authenticate with status 403 too, because a different credential may
+			// succeed.
 			w.Header().Set("WWW-Authenticate", `Bearer realm="lockd"`)
 			status := http.StatusUnauthorized
 			if authenticated {
@@ -36,8 +38,8 @@ func Authorize(h http.Handler, authorize func(r *http.Request) (authenticated bo
 	})
 }
 
-// mayRunCommand reports whether a request may run an admin command. It must be local or have passed
-// [Authorize].
+// mayRunCommand reports whether a request may run an admin command. Only local requests and
+// requests that [Authorize] has accepted may do so.
 func mayRunCommand(r *http.Request) bool {
 	return r.Context().Value(authorizedKey{}) != nil || IsLocal(r)
 }

@@ -57,7 +57,7 @@ func TestHandleCommand(t *testing.T) {
 		contentType, remote string
 		host                string
 		code                int
-		text, executed      string
+		wantText, executed  string
 	}{
 		{
 			"/cluster/order", removeN3, contentType, "127.0.0.1:9", "127.0.0.1:7403", 200, "n3 was removed",
@@ -93,10 +93,10 @@ func TestHandleCommand(t *testing.T) {
 		r.Header.Set("Content-Type", test.contentType)
 		w := httptest.NewRecorder()
 		newClusterHandler(&executed).ServeHTTP(w, r)
-		if w.Code != test.code || !strings.Contains(w.Body.String(), test.text) ||
+		if w.Code != test.code || !strings.Contains(w.Body.String(), test.wantText) ||
 			strings.Join(executed, "") != test.executed {
 			t.Errorf("%s from %s to %s: got %d %q, executed %v; want %d %q, executed %q", test.body, test.remote,
-				test.host, w.Code, w.Body, executed, test.code, test.text, test.executed)
+				test.host, w.Code, w.Body, executed, test.code, test.wantText, test.executed)
 		}
 	}
 	var executed []string
@@ -156,9 +156,9 @@ func TestTimedOutCommandSendsResponse(t *testing.T) {
 		if err != nil {
 			t.Fatalf("no response: %v", err)
 		}
-		text, err := io.ReadAll(resp.Body)
-		if err != nil || resp.StatusCode != http.StatusConflict || !strings.Contains(string(text), "outcome unknown") {
-			t.Errorf("got %s %q, %v; want 409 with the command's error", resp.Status, text, err)
+		body, err := io.ReadAll(resp.Body)
+		if err != nil || resp.StatusCode != http.StatusConflict || !strings.Contains(string(body), "outcome unknown") {
+			t.Errorf("got %s %q, %v; want 409 with the command's error", resp.Status, body, err)
 		}
 		_ = resp.Body.Close()
 		cancel()

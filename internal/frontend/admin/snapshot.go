@@ -58,7 +58,7 @@ func (h *handler) serveSnapshot(w http.ResponseWriter, r *http.Request) {
 		h.opts.Logger.WarnContext(r.Context(), "failed to send snapshot", "to", r.RemoteAddr, "bytes", out.bytesSent,
 			"error", err)
 		if out.bytesSent > 0 {
-			panic(http.ErrAbortHandler) // the status code has been sent
+			panic(http.ErrAbortHandler) // too late to send an error status
 		}
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return

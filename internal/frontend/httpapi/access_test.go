@@ -70,18 +70,19 @@ func TestAccessRules(t *testing.T) {
 		}
 	}
 	var me struct {
-		Identity string
-		Rules    bool
-		May      []struct{ Verb, Prefix string }
+		Identity    string
+		Restricted  bool                            `json:"rules"`
+		Permissions []struct{ Verb, Prefix string } `json:"may"`
 	}
 	n.doJSON("GET", "/v1/me", "", &me, "Authorization", team)
-	if me.Identity != "team" || !me.Rules || fmt.Sprint(me.May) != "[{hold jobs/}]" {
+	if me.Identity != "team" || !me.Restricted || fmt.Sprint(me.Permissions) != "[{hold jobs/}]" {
 		t.Errorf("/v1/me: got %+v, want team with permission to hold jobs/", me)
 	}
 	if n.doJSON("GET", "/v1/me", "", &me); me.Identity != access.Anonymous {
 		t.Errorf("/v1/me without a credential: got %+v, want anonymous", me)
 	}
-	// An idempotency key is recognized even if the caller may not read lease IDs.
+	// A retry with the same idempotency key returns the same lease, even though this caller has no
+	// permission to read lease IDs.
 	status, first := n.acquireWithID(team)
 	if _, retry := n.acquireWithID(team); status != http.StatusOK || retry.Lease != first.Lease {
 		t.Errorf("retry: got %d %+v, want %+v", status, retry, first)

@@ -36,8 +36,8 @@ type acquireParams struct {
 }
 
 // validate checks the fields that findLease compares with an existing lease, and the fields that
-// the Go client does not check itself. It also sets the default TTL. Errors omit the ID, which is a
-// secret.
+// the Go client does not check itself. It also sets the default TTL. The error messages never
+// include the lease ID, which is a secret.
 func (params *acquireParams) validate() error {
 	params.TTL = cmp.Or(params.TTL, duration(defaultTTL))
 	id, err := hex.DecodeString(params.ID)
@@ -92,9 +92,10 @@ type leaseValidity struct {
 }
 
 // validity returns how long a lease is valid, measured from the arrival of the request. The caller
-// adds this duration to the time at which it sent the request. That time precedes the arrival, so
-// the caller's deadline is never later than the expiry of the lease. One percent of the time spent
-// waiting is subtracted in case the caller's clock runs slow.
+// adds this duration to the time at which it sent the request. Because the request was sent before
+// it arrived, the resulting deadline is never later than the expiry of the lease. To allow for a
+// slow clock on the caller's side, the duration is reduced by 1% of the time that the request has
+// taken.
 func (req *request) validity(l *client.Lease) leaseValidity {
 	until, waited := l.ValidUntil(), time.Since(req.arrivedAt)
 	return leaseValidity{apitypes.Milliseconds(until.Sub(req.arrivedAt) - waited/100), apitypes.FormatTimeMillis(until)}
@@ -190,7 +191,7 @@ func (req *request) grantResponse(g *grant, releaseIfUnsent bool) *response {
 		resp.onUndelivered = func() {
 			canceled, cancel := context.WithCancel(req.traceCtx)
 			cancel()
-			_ = g.Release(canceled) // the release continues in the background
+			_ = g.Release(canceled) // with a canceled context, Release finishes in the background
 		}
 	}
 	return resp
@@ -213,7 +214,8 @@ func (req *request) explainFailure(ctx context.Context, params *acquireParams, e
 // lease returns the lease that the request path refers to.
 func (req *request) lease() (*client.Lease, error) {
 	ref, err := client.ParseLeaseRef(req.name)
-	if err != nil { // the message must not repeat the secret ID
+	// Do not return err itself, because its message may contain the secret lease ID.
+	if err != nil {
 		return nil, invalidRequest("invalid lease reference: use the url that was returned with the lease")
 	}
 	return req.gateway.Lease(ref), nil

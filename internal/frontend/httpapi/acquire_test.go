@@ -121,7 +121,7 @@ func TestAcquireWaits(t *testing.T) {
 		t.Errorf("acquire with wait: got %d %+v, want 200 and a validity of about 10s plus the wait", status, l)
 	}
 	if status, l := n.acquire("a", `{"wait":"50ms"}`); status != http.StatusConflict || l.Code != "not-acquired" {
-		t.Errorf("acquire with expired wait: got %d %+v, want 409 not-acquired", status, l)
+		t.Errorf("acquire whose wait timed out: got %d %+v, want 409 not-acquired", status, l)
 	}
 }
 
@@ -235,13 +235,13 @@ func TestRetryReturnsSameLease(t *testing.T) {
 			leases <- l
 		}()
 	}
-	one, two := <-leases, <-leases
+	firstLease, secondLease := <-leases, <-leases
 	<-unlocked
-	if one.Token == 0 || one.Lease != two.Lease {
-		t.Errorf("waiting duplicates got %+v and %+v, want the same lease", one, two)
+	if firstLease.Token == 0 || firstLease.Lease != secondLease.Lease {
+		t.Errorf("two waiting requests with the same ID got %+v and %+v, want the same lease", firstLease, secondLease)
 	}
-	if tokens := n.holders("a"); len(tokens) != 1 || tokens[0] != one.Token {
-		t.Errorf("got holder tokens %d, want only %d", tokens, one.Token)
+	if tokens := n.holders("a"); len(tokens) != 1 || tokens[0] != firstLease.Token {
+		t.Errorf("got holder tokens %d, want only %d", tokens, firstLease.Token)
 	}
 }
 

@@ -27,7 +27,7 @@ const Prefix = "/v1/"
 const (
 	MaxWaits   = 96  // concurrent requests that wait for a lock
 	MaxWatches = 64  // concurrent watches
-	maxCallers = 256 // callers with a cached client
+	maxCallers = 256 // callers for which an in-process client is cached
 
 	maxBodySize = 256 << 10
 	// requestTimeout is the maximum time to wait for the cluster's response. It is also the timeout
@@ -44,8 +44,8 @@ type Options struct {
 	Ready func() error
 	// Address returns the node's advertised client address.
 	Address func() string
-	// Connect opens an in-process connection to the node's client port on behalf of a caller. The
-	// arguments are the caller's address and the names in its certificate.
+	// Connect opens an in-process connection to the node's client port on behalf of an HTTP caller.
+	// The arguments are that caller's address and the names in its certificate.
 	Connect func(ctx context.Context, from net.Addr, names []string) (net.Conn, error)
 	// CertNames returns the names in the request's client certificate. It returns an error if the
 	// request does not meet the node's certificate requirements.
@@ -53,16 +53,16 @@ type Options struct {
 	// AllowWrite reports whether a request may modify locks. It applies only if there are no access
 	// rules.
 	AllowWrite func(r *http.Request) bool
-	// Identify returns the request's identity under the access rules. It is nil if there are no
-	// rules.
+	// Identify returns the request's identity under the access rules. The field is nil if the node
+	// has no access rules.
 	Identify func(r *http.Request) (*access.Identity, error)
 	// Timeline returns per-minute statistics for the last hour, oldest first, and the elapsed part
 	// of the current minute. An empty name selects all locks.
 	Timeline func(name string) (minutes []history.Minute, elapsed time.Duration)
 	// Cluster returns the cluster data that identity may read, or all of it if identity is nil.
 	Cluster func(ctx context.Context, identity *access.Identity) (any, error)
-	// Leases returns the valid leases on a lock that have this ID, oldest first. The read is
-	// linearizable.
+	// Leases returns the valid leases on the named lock that have the given lease ID, oldest first.
+	// The read is linearizable.
 	Leases func(ctx context.Context, name string, id session.ID) ([]Lease, error)
 
 	TracerProvider trace.TracerProvider // nil disables tracing
@@ -78,7 +78,7 @@ type API struct {
 	inFlight requestTracker
 }
 
-// New returns an API. Call [API.Run] to close its idle clients.
+// New returns an API. The caller must call [API.Run], which closes idle in-process clients.
 func New(opts Options) *API {
 	if opts.TracerProvider == nil {
 		opts.TracerProvider = noop.TracerProvider{}
@@ -191,8 +191,8 @@ func (a *API) Run(ctx context.Context) error {
 	}
 }
 
-// Close cancels pending waits and rejects further requests. It blocks until the clients' sessions
-// are closed or ctx is done.
+// Close cancels the requests that are waiting for locks, and rejects further requests. It blocks
+// until the sessions of the in-process clients are closed or ctx is done.
 func (a *API) Close(ctx context.Context) { a.gateways.close(ctx) }
 
 func hostOf(address string) string {

@@ -70,7 +70,7 @@ func TestDocsCronScript(t *testing.T) {
 			setUptime("1000.25")
 			var steps []string
 			holderTokens := make(chan []uint64, 2)
-			// The steps run sequentially.
+			// The steps run sequentially, so the handler needs no mutex.
 			stepServer := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 				steps = append(steps, strings.Trim(r.URL.Path, "/"))
 				tokens := n.holders("jobs/backup")
@@ -116,11 +116,11 @@ func TestDocsCronScript(t *testing.T) {
 			if strings.Contains(text, "//n") || strings.Contains(text, "/proc") || strings.Contains(text, "/etc") {
 				t.Fatalf("the script contains an address or path that the test does not replace: %s", text)
 			}
-			job := exec.CommandContext(t.Context(), "/bin/sh", "-c", text)
-			job.Env = append(os.Environ(), "PATH="+dir+":"+os.Getenv("PATH"))
-			output, _ := job.CombinedOutput() // the exit code is checked below
-			if job.ProcessState.ExitCode() != test.code || !slices.Equal(steps, test.steps) {
-				t.Errorf("got exit code %d, want %d; steps run: %q; output: %s", job.ProcessState.ExitCode(), test.code,
+			cmd := exec.CommandContext(t.Context(), "/bin/sh", "-c", text)
+			cmd.Env = append(os.Environ(), "PATH="+dir+":"+os.Getenv("PATH"))
+			output, _ := cmd.CombinedOutput() // the exit code is checked below
+			if cmd.ProcessState.ExitCode() != test.code || !slices.Equal(steps, test.steps) {
+				t.Errorf("got exit code %d, want %d; steps run: %q; output: %s", cmd.ProcessState.ExitCode(), test.code,
 					steps, output)
 			}
 			for range test.steps {

@@ -48,9 +48,9 @@ type gatewayPool struct {
 
 func (p *gatewayPool) init(opts *Options) { p.opts, p.byCaller = opts, make(map[caller]*gateway) }
 
-// get returns the caller's gateway, creating it if necessary. The names are from the caller's
-// certificate. Call release when the request is complete.
-func (p *gatewayPool) get(ctx context.Context, c caller, names []string) (*gateway, error) {
+// get returns the caller's gateway, creating it if necessary. The certNames are the names in the
+// caller's certificate. Call release when the request is complete.
+func (p *gatewayPool) get(ctx context.Context, c caller, certNames []string) (*gateway, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
@@ -70,7 +70,7 @@ func (p *gatewayPool) get(ctx context.Context, c caller, names []string) (*gatew
 			Identity:   "HTTP API for " + c.host,
 			Credential: []byte(c.credential),
 			Dial: func(ctx context.Context, address string) (net.Conn, error) {
-				return p.dial(ctx, address, c, names)
+				return p.dial(ctx, address, c, certNames)
 			},
 			TracerProvider: p.opts.TracerProvider,
 			MeterProvider:  noop.MeterProvider{},
@@ -108,7 +108,7 @@ func (p *gatewayPool) remove(ctx context.Context, g *gateway) {
 
 // dial connects to the local node. It rejects other addresses, because other nodes cannot verify
 // the caller's identity.
-func (p *gatewayPool) dial(ctx context.Context, address string, c caller, names []string) (net.Conn, error) {
+func (p *gatewayPool) dial(ctx context.Context, address string, c caller, certNames []string) (net.Conn, error) {
 	if address != localEndpoint && address != p.opts.Address() {
 		return nil, &net.OpError{
 			Op:  "dial",
@@ -116,7 +116,7 @@ func (p *gatewayPool) dial(ctx context.Context, address string, c caller, names 
 			Err: net.UnknownNetworkError("the HTTP API connects to the local node only"),
 		}
 	}
-	return p.opts.Connect(ctx, c, names)
+	return p.opts.Connect(ctx, c, certNames)
 }
 
 func (p *gatewayPool) release(g *gateway) {

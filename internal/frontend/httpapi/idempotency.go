@@ -27,7 +27,8 @@ type Lease struct {
 	Names []string
 	Mode  client.Mode
 	Limit int // number of slots of the lock; 0 for a read-write lock
-	// AnyLimit is true if an operator has set Limit. Requests may then specify any number of slots.
+	// AnyLimit is true if an operator has overridden the number of slots. A request then matches
+	// the lease even if it specifies a different number.
 	AnyLimit          bool
 	SlotCount         int              // number of slots held; 1 in the other modes
 	Slots             []uint32         // zero-based numbers of the slots held
@@ -48,7 +49,8 @@ type Lease struct {
 //     be granted a lease. The unused leases then expire.
 //   - A duplicate that arrives after the lease was released acquires the lock again.
 func (a *API) acquireIdempotent(ctx context.Context, req *request, params *acquireParams) (*grant, error) {
-	if err := req.authorize(access.Hold, req.name); err != nil { // the lookup bypasses the client port
+	// Check the access rules here, because findLease bypasses the client port.
+	if err := req.authorize(access.Hold, req.name); err != nil {
 		return nil, err
 	}
 	attempt, start := *params, time.Now()
@@ -109,7 +111,7 @@ func (a *API) acquireOrFind(
 		case r := <-results:
 			results <- r // put the result back for the deferred receive
 			// Each of these errors can occur because a duplicate request already holds the lease.
-			// In that case, ErrForbidden means that the lease has exhausted a quota.
+			// For example, ErrForbidden is returned if that lease has used up the caller's quota.
 			if errors.Is(r.err, client.ErrNotAcquired) || errors.Is(r.err, client.ErrWrongKind) ||
 				errors.Is(r.err, client.ErrForbidden) {
 				if g, err := a.findLease(ctx, req, params); g != nil || err != nil {
@@ -121,7 +123,8 @@ func (a *API) acquireOrFind(
 			pollCtx, cancel := context.WithTimeout(ctx, leasePollInterval)
 			g, err := a.findLease(pollCtx, req, params)
 			cancel()
-			if g != nil || err != nil && toProblem(err).Code == codeIDMismatch { // other errors are retried
+			// Ignore errors other than an ID mismatch. The next tick retries the lookup.
+			if g != nil || err != nil && toProblem(err).Code == codeIDMismatch {
 				return g, err
 			}
 		}

@@ -93,8 +93,8 @@ func TestConcurrentDuplicatesShareOneLease(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			b := startBubbleCluster(t)
 			defer b.close(t)
-			// Block the duplicates with an exclusive hold. A single log entry, its release, then
-			// grants or rejects all of them.
+			// If the duplicates can wait, block them with an exclusive hold. The log entry that
+			// releases this hold then decides all of them together.
 			if strings.Contains(options, "wait") {
 				writer, err := b.client.Lock(t.Context(), "a")
 				if err != nil {
@@ -132,7 +132,7 @@ func TestConcurrentDuplicatesCountOnceAgainstQuota(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := startBubbleCluster(t, testcluster.BubbleAccess(t, rules))
 		defer b.close(t)
-		for range 20 { // the requests do not overlap in every round
+		for range 20 { // repeat, because the requests do not always run concurrently
 			var leases [6]lease
 			var wg sync.WaitGroup
 			for i := range leases {

@@ -35,7 +35,7 @@ func TestWatchLimitIsPerCaller(t *testing.T) {
 				break
 			}
 			if resp.StatusCode != http.StatusOK {
-				t.Fatalf("watch %d: %s", watches, resp.Status)
+				t.Fatalf("watch %d: got %s, want 200, or 503 with Retry-After", watches, resp.Status)
 			}
 		}
 		if watches != 32 {
@@ -47,9 +47,9 @@ func TestWatchLimitIsPerCaller(t *testing.T) {
 	}
 }
 
-// TestStopEndsWaits checks that a stopping node fails waiting requests and is not delayed by open
-// watches.
-func TestStopEndsWaits(t *testing.T) {
+// TestStopFailsWaitingRequests checks that a stopping node fails waiting requests and is not
+// delayed by open watches.
+func TestStopFailsWaitingRequests(t *testing.T) {
 	t.Parallel()
 	c := testcluster.Start(t, 1)
 	n := &testNode{t, c.Addresses(0).HTTP, newClient(t, c.Endpoints())}
@@ -75,8 +75,9 @@ func TestStopEndsWaits(t *testing.T) {
 	}
 }
 
-// TestMoreCallersThanGateways checks that idle gateways are evicted to make room for new callers.
-func TestMoreCallersThanGateways(t *testing.T) {
+// TestIdleGatewaysAreEvicted checks that the API keeps serving new callers after its cache of
+// gateways is full.
+func TestIdleGatewaysAreEvicted(t *testing.T) {
 	t.Parallel()
 	rules := filepath.Join(t.TempDir(), "access.yaml")
 	var text strings.Builder

@@ -91,14 +91,14 @@ func (l *lister) seek(after string) {
 // scan appends entries until the page is full or no locks remain. It returns true if it stopped
 // early to skip a large group and must be called again.
 func (l *lister) scan(ctx context.Context, page *lockPage) (more bool, err error) {
-	consecutive := 0
+	skipped := 0
 	for s, err := range l.client.List(ctx, l.prefix, append(l.options, client.AfterName(l.startAfter))...) {
 		if err != nil {
 			return false, err
 		}
 		group := l.groupOf(s.Name)
 		if group != "" && group == l.lastGroup {
-			if consecutive++; consecutive == skipThreshold {
+			if skipped++; skipped == skipThreshold {
 				l.startAfter = groupEnd(group)
 				return true, nil
 			}
@@ -108,7 +108,7 @@ func (l *lister) scan(ctx context.Context, page *lockPage) (more bool, err error
 			page.Next = l.lastEntry
 			return false, nil
 		}
-		l.remaining, l.lastEntry, consecutive = l.remaining-1, s.Name, 0
+		l.remaining, l.lastEntry, skipped = l.remaining-1, s.Name, 0
 		switch {
 		case group != "":
 			l.lastGroup, l.lastEntry = group, group
@@ -135,7 +135,8 @@ func (l *lister) groupOf(name string) string {
 	return l.prefix + head + l.delimiter
 }
 
-// groupEnd returns a name that sorts after practically every name in the group.
+// groupEnd returns a name that sorts after practically every name in the group. It pads the group's
+// prefix with the highest Unicode code point.
 func groupEnd(group string) string {
 	return group + strings.Repeat("\U0010ffff", max(maxNameLen-len(group), 0)/len("\U0010ffff"))
 }

@@ -25,11 +25,14 @@ func TestReports(t *testing.T) {
 		t.Fatal(err)
 	}
 	var history struct {
-		Silent []string
-		Holds  []struct{ Identity, How string }
+		UnreachableNodes []string `json:"silent"`
+		Holds            []struct {
+			Identity  string
+			EndReason string `json:"how"`
+		}
 	}
 	n.doJSON("GET", "/v1/locks/jobs%2Fnightly/history", "", &history)
-	if len(history.Silent) > 0 || len(history.Holds) != 3 || history.Holds[0].How != "released" ||
+	if len(history.UnreachableNodes) > 0 || len(history.Holds) != 3 || history.Holds[0].EndReason != "released" ||
 		history.Holds[2].Identity != "go-client" {
 		t.Errorf("history: got %+v, want three holds, the first one released", history)
 	}

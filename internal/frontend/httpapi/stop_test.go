@@ -41,7 +41,7 @@ func serveWhileStopping(t *testing.T, method, target string) {
 	}
 }
 
-func TestAbruptStopIsUnavailable(t *testing.T) {
+func TestRequestFailsWith503WhenNodeStops(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { serveWhileStopping(t, http.MethodPost, "/v1/locks/a") })
 }
 

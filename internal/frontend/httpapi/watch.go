@@ -111,9 +111,9 @@ type watchItem struct {
 	err   error
 }
 
-// stream writes events until the watch ends or the caller disconnects. The first block has an ID
-// and no data. It dispatches no event in the browser, but it gives an EventSource a revision from
-// which to resume if the connection fails before the first event.
+// stream writes events until the watch ends or the caller disconnects. The first message of the
+// stream has an ID and no data, so a browser dispatches no event for it. Its purpose is to give an
+// EventSource a revision from which to resume if the connection fails before the first event.
 func (req *request) stream(ctx context.Context, start client.Revision, events <-chan watchItem) {
 	rc := http.NewResponseController(req.w)
 	send := func(format string, args ...any) bool {

@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// readWatch returns the output of a watch on a node until the cluster is idle. It calls onStart, if
-// not nil, after the response header has arrived.
+// readWatch starts a watch on a node and returns one second of its output. It calls onStart, if not
+// nil, after the response header has arrived.
 func (b *bubbleCluster) readWatch(t *testing.T, node, query, lastID string, onStart func()) string {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -48,7 +48,7 @@ type eventSource struct {
 	events []string // kind and lock name of each event since the last resync
 }
 
-// read processes the bytes of one connection. It discards an incomplete block at the end.
+// read processes the bytes of one connection. It discards an incomplete message at the end.
 func (s *eventSource) read(t *testing.T, stream string) {
 	t.Helper()
 	var id, data string // the standard starts each connection with an empty ID buffer
@@ -109,7 +109,8 @@ func TestEventSourceResumesAtEveryByte(t *testing.T) {
 				})
 				minOffset := 0
 				if !slices.Contains(want, "resync") {
-					// The watch is active only after its first block.
+					// Skip the first message, because a client cannot resume before it has received
+					// an ID.
 					minOffset = strings.Index(stream, "\n\n") + 2
 				}
 				resumedStreams := map[string]string{} // by Last-Event-ID

@@ -80,8 +80,9 @@ func requestNames(m wire.Message, firstName string) []string {
 	return []string{firstName}
 }
 
-// checkAccess checks the names in a request against the access rules, and returns a rejection or
-// nil. If the request refers to a hold, authorize checks the hold's other names.
+// checkAccess checks the lock names in a request against the access rules, and returns a rejection
+// or nil. If the request refers to a hold of several locks, the method authorize checks the locks
+// that the request does not name.
 func (c *client) checkAccess(m wire.Message, firstName string) *result {
 	rules, err := c.identify(c.server)
 	if err != nil {
@@ -139,8 +140,9 @@ func (s *Server) AccessChanged() {
 }
 
 // recheckAccess closes the connection if the current rules no longer recognize the client, or no
-// longer allow its watch or one of its queued requests. A client with a queued request then retries
-// it on a new connection. The retry is rejected, and the client cancels the request.
+// longer allow its watch or one of its queued requests. Closing the connection also ends a
+// forbidden queued request: the client reconnects and retries it, the retry is rejected, and the
+// client then cancels the request.
 func (c *client) recheckAccess() {
 	identity, err := c.server.opts.Access().Identify(c.auth)
 	if err != nil {

@@ -24,17 +24,17 @@ import (
 // the rules.
 func newClusterWithRules(t *testing.T, text string) (cluster *testCluster, setRules func(text string)) {
 	t.Helper()
-	var current atomic.Pointer[access.Rules]
+	var currentRules atomic.Pointer[access.Rules]
 	set := func(text string) {
 		t.Helper()
 		rules, err := access.Parse([]byte(text))
 		if err != nil {
 			t.Fatal(err)
 		}
-		current.Store(rules)
+		currentRules.Store(rules)
 	}
 	set(text)
-	cluster = newTestCluster(t, 1, func(o *server.Options) { o.Access = current.Load })
+	cluster = newTestCluster(t, 1, func(o *server.Options) { o.Access = currentRules.Load })
 	return cluster, func(text string) {
 		t.Helper()
 		set(text)
@@ -54,8 +54,8 @@ func sampleRequests(id uint64) []wire.Message {
 	return requestsForHold(id, wire.Ref{ID: wire.ID{1}.Private(), Index: 1}, 1, "a/x", 1)
 }
 
-// requestsForHold returns one request of each type for the given hold. Lease requests use the
-// session ID as the lease ID.
+// requestsForHold returns one request of each type for the hold with the given lock name and token.
+// The lease requests use the session ID in ref as their lease ID.
 func requestsForHold(id uint64, ref wire.Ref, seq uint64, name string, token uint64) []wire.Message {
 	r := wire.Request{Session: ref, Seq: seq}
 	return []wire.Message{
@@ -157,11 +157,11 @@ func TestPermissionsMatchDocs(t *testing.T) {
 }
 
 // isAllowed reports whether the access rules allow the sample request with the given index.
-func (cluster *testCluster) isAllowed(identity string, request int) bool {
+func (cluster *testCluster) isAllowed(identity string, requestIndex int) bool {
 	cluster.t.Helper()
 	c := cluster.connectAs(identity)
 	defer func() { _ = c.conn.Close() }()
-	m := sampleRequests(c.nextID())[request]
+	m := sampleRequests(c.nextID())[requestIndex]
 	c.send(m)
 	// An allowed KeepAlive may get no response.
 	if _, isKeepAlive := m.(*wire.KeepAlive); isKeepAlive {
@@ -191,7 +191,7 @@ func withHashes(text string) string {
 	return strings.NewReplacer("%a", hashOf("a"), "%b", hashOf("b")).Replace(text)
 }
 
-// openPrivate opens a session with a private ID, which queries do not reveal.
+// openPrivateSession opens a session with a private ID, which queries do not reveal.
 func (c *testClient) openPrivateSession(id byte) wire.Ref {
 	c.t.Helper()
 	ref := wire.Ref{ID: wire.ID{4: id}.Private()}
@@ -291,9 +291,9 @@ func TestRuleChangeAppliesToOpenConnections(t *testing.T) {
 	}
 }
 
-// TestRuleChangeClosesForbiddenWait checks that a client is disconnected when it loses the
+// TestRuleChangeDisconnectsForbiddenWaiter checks that a client is disconnected when it loses the
 // permission to hold a lock that it is waiting for.
-func TestRuleChangeClosesForbiddenWait(t *testing.T) {
+func TestRuleChangeDisconnectsForbiddenWaiter(t *testing.T) {
 	cluster, setRules := newClusterWithRules(t, withHashes(twoTeams))
 	a, b := cluster.connectAs("a"), cluster.connectAs("b")
 	refA, refB := a.openPrivateSession(1), b.openPrivateSession(2)
@@ -318,7 +318,7 @@ func TestRuleChangeDuringWatchStart(t *testing.T) {
 	var calls atomic.Int32
 	cluster := newTestCluster(t, 1, func(o *server.Options) {
 		o.Access = func() *access.Rules {
-			if calls.Add(1) <= 2 { // the Hello and the Watch
+			if calls.Add(1) <= 2 { // the first two calls authorize the Hello and the Watch
 				return oldRules
 			}
 			return newRules
@@ -390,12 +390,13 @@ func TestExplanationHidesForbiddenNames(t *testing.T) {
 		c.send(&wire.Get{ID: c.nextID(), Name: "both/1", Mode: locktypes.Exclusive})
 		if why := expect[*wire.LockReply](c).Explanation; why.Obstacle != locktable.WaitersAhead ||
 			!slices.Equal(why.Elsewhere, want) {
-			t.Errorf("got %+v, want Elsewhere = %q", why, want)
+			t.Errorf("got %+v, want the waiter's other locks to be %q", why, want)
 		}
 	}
 }
 
-// TestAuditRecordsChangesAndDenials also checks that successful reads are not recorded.
+// TestAuditRecordsChangesAndDenials checks that the audit log records changes and denied requests,
+// but not successful reads.
 func TestAuditRecordsChangesAndDenials(t *testing.T) {
 	rules, err := access.Parse([]byte(withHashes(twoTeams)))
 	if err != nil {

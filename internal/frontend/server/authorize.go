@@ -14,8 +14,8 @@ import (
 // if auditing is off. If ok is false, the response has been sent and the command must be dropped.
 //
 // A command identifies a hold by its token and one lock name, but it affects every lock of the
-// hold. If this node has not applied the grant yet, authorize blocks until the node has caught up
-// with the leader.
+// hold. Therefore authorize looks up the hold to check all of its locks. If this node has not
+// applied the grant of the hold yet, authorize blocks until the node has caught up with the leader.
 func (c *client) authorize(ctx context.Context, m wire.Message, info *commandInfo) (record *AuditRecord, ok bool) {
 	if c.rejectIfDenied(m, info.id, info.name) {
 		return nil, false
@@ -39,8 +39,8 @@ func (c *client) authorize(ctx context.Context, m wire.Message, info *commandInf
 	switch {
 	case res != nil:
 	case restricted && hold.futureToken:
-		// The token could be granted between this check and the time the command is applied, so the
-		// command must not be forwarded.
+		// No hold has this token yet, so its locks cannot be checked. Do not forward the command,
+		// because the token could be granted before the command is applied.
 		c.respondNoHold(m.Type(), info.id, hold, record)
 		return nil, false
 	case restricted:
@@ -114,9 +114,9 @@ func allowsAll(identity *access.Identity, verb access.Verb, names ...string) boo
 	return true
 }
 
-// Leases returns the valid leases on a lock that have this ID, oldest first. The read is
-// linearizable, and waits for a leader until ctx ends. It bypasses the access rules, so the caller
-// must check them.
+// Leases returns the valid leases on the named lock that have the given lease ID, oldest first. The
+// read is linearizable, and waits for a leader until ctx ends. It bypasses the access rules, so the
+// caller must check them.
 func (s *Server) Leases(ctx context.Context, name string, id wire.ID) (leases []locktable.Lease, err error) {
 	for res := s.waitReadIndex(ctx); res != nil; res = s.waitReadIndex(ctx) {
 		if res.outcome.Code != wire.NoLeader || !sleep(ctx, res.retryAfter) {

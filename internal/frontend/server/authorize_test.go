@@ -42,17 +42,18 @@ func (c *testClient) acquireLease(ref wire.Ref, seq uint64, names ...string) uin
 	return c.call(m, wire.Granted).Token
 }
 
-// TestEveryRequestOnPartlyForbiddenHold uses a hold of two locks, of which the sender may access
-// only one. It sends each request type of the protocol for the allowed lock. A new request type
-// fails the test until it is listed here.
+// TestEveryRequestOnPartlyForbiddenHold creates a hold of two locks, of which the sender may access
+// only one. It sends each request type of the protocol, naming only the allowed lock, and checks
+// which requests are rejected. A new request type fails the test until it is added to the table.
 func TestEveryRequestOnPartlyForbiddenHold(t *testing.T) {
-	rejected := map[string]bool{
+	wantRejected := map[string]bool{
 		"Break": true, "TakeLease": true, "RenewLease": true, "SetValue": true, "Nominate": true,
-		// These affect only the names in the request, or the caller's session.
+		// These requests affect only the locks that they name, or the caller's session.
 		"Open": false, "Acquire": false, "SetSlots": false, "Ready": false,
-		// The secret ID authorizes these.
+		// The secret session or lease ID authorizes these requests.
 		"Close": false, "Release": false, "Cancel": false, "ReleaseLease": false,
-		// These omit the forbidden name, or need the permission on all locks or on another prefix.
+		// Queries are allowed if their response omits the forbidden lock. They are rejected if they
+		// need permission for all locks or for another prefix.
 		"Get": false, "History": false, "CheckTokens": false, "Watch": false, "Status": false,
 		"List": true, "GetSession": true, "ListSessions": true, "Top": true,
 	}
@@ -61,7 +62,7 @@ func TestEveryRequestOnPartlyForbiddenHold(t *testing.T) {
 		if !(&wire.Unknown{Kind: kind}).IsRequest() || strings.HasPrefix(kind.String(), "type ") {
 			continue
 		}
-		want, listed := rejected[kind.String()]
+		want, listed := wantRejected[kind.String()]
 		i := slices.IndexFunc(sampleRequests(0), func(m wire.Message) bool {
 			return m.Type().String() == kind.String()
 		})
@@ -87,7 +88,7 @@ func TestEveryRequestOnPartlyForbiddenHold(t *testing.T) {
 	}
 }
 
-func TestLeaseIDNeedsBreakOnAllNames(t *testing.T) {
+func TestLeaseIDIsVisibleOnlyWithBreakPermission(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newRestrictedCluster(t)
 		a, b := cluster.connectAs("a"), cluster.connectAs("b")
@@ -104,12 +105,12 @@ func TestLeaseIDNeedsBreakOnAllNames(t *testing.T) {
 }
 
 func TestLaggingFollowerChecksAllNames(t *testing.T) {
-	for other, want := range map[string]wire.Code{"billing/ledger": wire.Forbidden, "tmp/y": wire.OK} {
+	for secondLock, want := range map[string]wire.Code{"billing/ledger": wire.Forbidden, "tmp/y": wire.OK} {
 		synctest.Test(t, func(t *testing.T) {
 			cluster := newRestrictedCluster(t)
 			a, b := cluster.connectAs("a"), cluster.connectToNodeAs(1, "b")
 			cluster.update(func() { cluster.nodes[1].paused = true })
-			token := a.acquireLease(a.openPrivateSession(1), 1, "tmp/x", other)
+			token := a.acquireLease(a.openPrivateSession(1), 1, "tmp/x", secondLock)
 			b.send(&wire.Break{ID: b.nextID(), Name: "tmp/x", Token: token, Immediate: true})
 			time.Sleep(100 * time.Millisecond)
 			cluster.update(func() { cluster.nodes[1].paused = false })
@@ -121,7 +122,7 @@ func TestLaggingFollowerChecksAllNames(t *testing.T) {
 				got = m.Outcome.Code
 			}
 			if got != want {
-				t.Errorf("break of tmp/x and %s: got %v, want %v", other, got, want)
+				t.Errorf("break of tmp/x and %s: got %v, want %v", secondLock, got, want)
 			}
 		})
 	}
@@ -137,7 +138,7 @@ func TestFutureTokenIsNotForwarded(t *testing.T) {
 		entries := func() int { return withLock(cluster, func() int { return len(cluster.entries) }) }
 		entriesBefore := entries()
 		if got := b.call(&wire.Break{ID: b.nextID(), Name: "tmp/x", Token: token + 1}, wire.Gone).Token; got != token {
-			t.Errorf("got newest holder %d, want %d", got, token)
+			t.Errorf("got token %d for the newest holder, want %d", got, token)
 		}
 		if n := entries() - entriesBefore; n != 0 {
 			t.Errorf("%d commands reached the log, want 0", n)
@@ -224,7 +225,7 @@ func TestGetFindsLeaseBeyondHolderLimit(t *testing.T) {
 	})
 }
 
-func TestLeaseLookupOutlastsLeaderTimeout(t *testing.T) {
+func TestLeaseLookupWaitsForLaggingNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newRestrictedCluster(t)
 		a := cluster.connectAs("a")

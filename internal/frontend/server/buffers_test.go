@@ -27,10 +27,10 @@ func newLargeGet(c *testClient) *wire.Get {
 	return &wire.Get{ID: c.nextID(), Name: "large", MaxEntries: 100}
 }
 
-// TestUnreadResponsesAreEvicted checks that clients that do not read large responses are
-// disconnected when other clients need the memory. Large responses to those other clients are
+// TestStalledClientsAreEvicted checks that clients that do not read large responses are
+// disconnected when a healthy client needs the memory. Large responses to the healthy client are
 // delayed briefly, and small responses are not delayed.
-func TestUnreadResponsesAreEvicted(t *testing.T) {
+func TestStalledClientsAreEvicted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newTestCluster(t, 1, func(o *server.Options) { o.Limits.BufferBytes = 4 << 20 })
 		cluster.createLargeLock("large")

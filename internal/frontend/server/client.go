@@ -15,8 +15,8 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// client is the server's side of a client connection. The goroutine that runs serveClient is called
-// the reader.
+// client is the server's side of a client connection. The comments refer to the goroutine that runs
+// serveClient as "the reader".
 type client struct {
 	*conn.Stream
 	principal
@@ -25,18 +25,19 @@ type client struct {
 	// readOnly is set if the connection was admitted beyond the connection limit of the node or of
 	// its identity. Only the reader uses this field.
 	readOnly bool
-	// closing is set once rejectRemoved has scheduled the Goodbye. Only the reader uses this field.
-	closing bool
+	// goodbyeScheduled is set once rejectRemoved has scheduled the Goodbye. Only the reader uses
+	// this field.
+	goodbyeScheduled bool
 
 	flow  fairqueue.Flow[*command] // commands waiting in the fair queue
 	quota quota.Conn               // counts the connection toward its identity's limit
 	// The next three fields are guarded by subscriptions.mu.
-	topics       map[topic]subscription
-	leaseTopics  int  // number of topics that are leases
-	unsubscribed bool // no new subscriptions are accepted
+	topics              map[topic]subscription
+	leaseTopics         int  // number of topics that are leases
+	subscriptionsClosed bool // no new subscriptions are accepted
 
-	// newestBreak is the highest token of a session hold for which a break message was queued. See
-	// recordBreak.
+	// newestBreak is the highest fencing token among the broken session holds that this client has
+	// been notified of. See recordBreak.
 	newestBreak atomic.Uint64
 
 	linearizableReads, staleReads *queryQueue // created by the reader on first use
@@ -50,8 +51,9 @@ var errGoodbye = errors.New("server: peer sent Goodbye")
 // connLimitText is the error text for a client that exceeds the node's connection limit.
 const connLimitText = "node has reached its connection limit; retry in a second or use another node"
 
-// serveClient serves a client until its connection ends. A removed node sends a Welcome too,
-// because its node list lets a client with no other endpoint reach the cluster.
+// serveClient serves a client until its connection ends. It sends a Welcome even if this node was
+// removed from the cluster, because a client with no other endpoint needs the node list in the
+// Welcome to reach the cluster.
 func (s *Server) serveClient(ctx context.Context, stream *conn.Stream, hello *wire.Hello, readOnly bool) error {
 	limitSendBuffer(stream.NetConn())
 	c := &client{Stream: stream, server: s, readOnly: readOnly}
@@ -91,8 +93,8 @@ func (s *Server) serveClient(ctx context.Context, stream *conn.Stream, hello *wi
 }
 
 // close unregisters the connection and reports its sessions to the leader as disconnected. A
-// session with a grace period is always reported. Any other session is reported only if the client
-// closed the connection and the session has no other connection to this node.
+// session with a disconnect grace period is always reported. A session without one is reported only
+// if the client closed the connection and the session has no other connection to this node.
 func (c *client) close() {
 	closedByClient := c.CloseReason() == nil && !c.server.draining.Load()
 	c.server.mu.Lock()
@@ -108,8 +110,8 @@ func (c *client) close() {
 	}
 	c.server.opts.State.View(func(t *locktable.Table) {
 		for _, ref := range otherSessions {
-			// If this node has not applied the session's Open yet, assume that it has a grace
-			// period.
+			// If this node has not applied the session's Open yet, assume that the session has a
+			// disconnect grace period.
 			if params, _, ok := t.Session(ref); !ok || params.Grace > 0 {
 				disconnected = append(disconnected, ref)
 			}
@@ -118,8 +120,9 @@ func (c *client) close() {
 	c.server.keepAlives.reportDisconnected(disconnected)
 }
 
-// handleReadError handles a frame with a malformed body, which does not end the connection unless
-// its type is reserved for nodes. Any other error is returned unchanged.
+// handleReadError handles an error from reading a frame. A malformed body does not end the
+// connection, unless the frame's type is reserved for nodes. All other errors are returned
+// unchanged and end the connection.
 func (c *client) handleReadError(err error) error {
 	var bodyErr *wire.BodyError
 	if !errors.As(err, &bodyErr) {
@@ -244,8 +247,8 @@ func (s *Server) requestDone() {
 }
 
 func (c *client) subscriptionLimitError() *result {
-	limit := c.server.opts.Limits.Lives
-	text := fmt.Sprintf("connection has reached its limit of %d sessions; use another connection", limit)
+	maxSessions := c.server.opts.Limits.Lives
+	text := fmt.Sprintf("connection has reached its limit of %d sessions; use another connection", maxSessions)
 	return rejection(wire.Overloaded, overloadRetryAfter, text)
 }
 

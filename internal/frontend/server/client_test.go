@@ -36,7 +36,7 @@ func TestCommands(t *testing.T) {
 				c.send(&wire.Cancel{ID: c.nextID(), Request: wire.Request{Session: ref, Seq: 4}, Target: 3, Name: "a"})
 				if event := expect[*wire.WaitOver](c); event.Session != ref || event.Seq != 3 ||
 					event.Outcome.Code != wire.Cancelled {
-					t.Errorf("got %+v, want the cancellation of wait 3", event)
+					t.Errorf("got %+v, want the cancellation of request 3", event)
 				}
 				if o := c.expectReply(); o.Code != wire.Cancelled {
 					t.Errorf("got %+v, want Cancelled", o)
@@ -372,7 +372,7 @@ func TestDiskFull(t *testing.T) {
 					}
 				}
 				if retry := c.call(c.newAcquire(ref, 1, 0, "a"), wire.Granted); retry.Token != granted.Token {
-					t.Errorf("got grant %+v, but the retry returned %+v", granted, retry)
+					t.Errorf("original grant is %+v, but the retry returned %+v; want the same token", granted, retry)
 				}
 				c.send(&wire.Get{ID: c.nextID(), Name: "a", MaxEntries: 1})
 				if r := expect[*wire.LockReply](c); !r.Found {
@@ -389,7 +389,8 @@ func TestDiskFull(t *testing.T) {
 	}
 }
 
-// TestClientThatNeverReadsIsClosed also checks that the server stops reading from such a client.
+// TestClientThatNeverReadsIsClosed checks that the server stops reading from a client that never
+// reads its responses, and then disconnects it.
 func TestClientThatNeverReadsIsClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var tooSlowCount atomic.Int64

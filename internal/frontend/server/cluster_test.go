@@ -62,7 +62,7 @@ type testNode struct {
 	paused            bool  // no entries are applied
 	skipReadWait      bool  // Read returns before its index is applied
 	proposeErr        error // error for all proposals
-	blockCommits      bool  // proposals wait
+	blockCommits      bool  // proposals block until this is cleared
 	ignoreKeepAlives  bool  // keepalives get no response
 	growthErr         error // returned by checkGrowth
 	keepAliveBatches  [][]session.KeepAlive
@@ -341,7 +341,7 @@ func (n *testNode) commit(data []byte) (raft.Result, error) {
 	return raft.Result{At: raft.Position{Index: index, Term: 1}, Value: outcome}, nil
 }
 
-// KeepAlive records the keepalives and confirms them immediately, unless they are to be ignored.
+// KeepAlive records the keepalives and confirms them immediately, unless ignoreKeepAlives is set.
 func (n *testNode) KeepAlive(kas []session.KeepAlive) {
 	if !n.isLeader() {
 		return
@@ -548,7 +548,7 @@ func (c *testClient) call(m wire.Message, code wire.Code) wire.Outcome {
 	return o
 }
 
-// expire ends sessions in the same way as the leader does when their TTL elapses.
+// expireSessions ends sessions in the same way as the leader does when their TTL elapses.
 func (cluster *testCluster) expireSessions(refs ...wire.Ref) {
 	for len(refs) > 0 {
 		n := min(len(refs), locktable.MaxExpireSessions)

@@ -70,7 +70,7 @@ func (res *result) failure(id uint64) *wire.Failure {
 }
 
 // admitCommand checks a command against the size and capacity limits, and returns a rejection or
-// nil. It counts the command as pending in either case, so the caller must always call finish.
+// nil. Even a rejected command is added to pendingBytes, so the caller must always call finish.
 func (s *Server) admitCommand(cmd *command) *result {
 	pendingBytes := s.pendingBytes.Add(int64(len(cmd.proposal.Data)))
 	switch {
@@ -95,9 +95,10 @@ func (s *Server) admitCommand(cmd *command) *result {
 	return nil
 }
 
-// isDuplicate reports whether the lock table has already stored the result of cmd. A node that is
-// low on memory or disk space must still accept such a retry. After a client loses its connection,
-// retrying is its only way to learn that it holds a lock, or to keep its queue position.
+// isDuplicate reports whether cmd is a retry whose result the lock table has already stored. A node
+// that is low on memory or disk space must still accept such a retry. After a client loses its
+// connection, retrying is its only way to learn that it holds a lock, or to keep its queue
+// position.
 func (s *Server) isDuplicate(cmd *command) (duplicate bool) {
 	decoded, err := locktable.Decode(cmd.proposal.Data)
 	if err == nil {

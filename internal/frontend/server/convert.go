@@ -12,7 +12,7 @@ type commandInfo struct {
 	trace wire.TraceContext // parent span of the command
 	// topic is the topic to which the connection is subscribed before the command is sent.
 	topic        topic
-	sessionIndex uint64       // index of the session ref; 0 if it is not known yet
+	sessionIndex uint64       // log index that opened the session; 0 if it is not known yet
 	name         string       // first lock name in the request
 	token        uint64       // token of the hold that the request refers to
 	reason       string       // operator's reason for a Break

@@ -96,8 +96,8 @@ func TestIdentitiesAreScheduledFairly(t *testing.T) {
 	})
 }
 
-// TestQueuedCommandsFail checks that commands in the fair queue complete when there is no leader,
-// and when the node stops.
+// TestQueuedCommandsFail checks that commands in the fair queue fail, rather than hang, when there
+// is no leader and when the node stops.
 func TestQueuedCommandsFail(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newTestCluster(t, 2)

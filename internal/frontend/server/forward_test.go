@@ -167,8 +167,9 @@ func TestCommandSurvivesLeadershipTransfer(t *testing.T) {
 	})
 }
 
-// TestLinkToFormerLeaderIsClosed checks that the link to a former leader stays open only briefly. A
-// stopped leader never responds, and clients should retry as soon as there is a new leader.
+// TestLinkToFormerLeaderIsClosed checks that the link to a former leader stays open only briefly.
+// If the former leader has stopped, it never responds. Closing the link fails the forwarded
+// commands, so that clients can retry them with the new leader.
 func TestLinkToFormerLeaderIsClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newTestCluster(t, 3)

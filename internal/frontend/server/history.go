@@ -12,8 +12,8 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// lockHistory holds the recent holds and wait statistics of locks. Methods that take the lock table
-// must be called within State.View, so the lock of State.View is acquired before mu.
+// lockHistory holds the recent holds and wait statistics of locks. Methods with a lock table
+// parameter must be called within State.View, so the mutex of State.View is acquired before mu.
 type lockHistory struct {
 	startTerm atomic.Uint64 // first term in which this node saw a leader; 0 until then
 
@@ -150,9 +150,9 @@ func (s *Server) Timeline(name string) (minutes []history.Minute, elapsed time.D
 // maxForecastHolders is the number of holders that forecast examines.
 const maxForecastHolders = 100
 
-// forecast estimates how long the hypothetical request in req would wait. For a shared request it
-// returns only the queue position, because shared holds overlap and the number of future holders is
-// unknown.
+// forecast estimates how long a request with the mode and slot limit in req would wait. For a
+// shared request it returns only the queue position, because shared holds overlap and the number of
+// future holders is unknown.
 func (lh *lockHistory) forecast(t *locktable.Table, req *wire.Get) (f wire.Forecast) {
 	ahead := t.Ahead(req.Name, resolveSession(t, req.Session))
 	f.WaitersAhead = uint64(ahead)

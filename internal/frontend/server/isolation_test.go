@@ -19,8 +19,8 @@ import (
 )
 
 // TestObservedIDsGrantNoAccess collects every ID and number that queries, events, rejections and
-// the audit log reveal. None of them may let an identity end, renew or take over the holds of
-// another identity, even though both may hold the same locks.
+// the audit log reveal. None of these values may let an identity end, renew or take over the holds
+// of another identity, even though both identities have permission to hold the same locks.
 func TestObservedIDsGrantNoAccess(t *testing.T) {
 	rules, err := access.Parse(
 		[]byte("identities:\n  owner: { credentials: " + hashOf("owner") + ", may: { hold: '' } }\n" +

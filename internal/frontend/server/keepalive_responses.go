@@ -9,15 +9,17 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// minBatchForCycle is the smallest batch for which responses set Cycle, the hint that makes clients
-// send their next keepalives at about the same time. This saves CPU time, because waking up for a
-// keepalive costs a node more than handling the keepalive.
+// minBatchForCycle is the smallest batch size for which responses set the field Cycle. That field
+// is a hint that makes clients send their next keepalives at about the same time. Simultaneous
+// keepalives save CPU time, because waking up for a keepalive costs a node more than handling it.
 const minBatchForCycle = 16
 
-// responseBatch is a set of keepalive responses that may be sent once its index is applied.
+// responseBatch is a set of keepalive responses that may be sent once this node has applied the log
+// up to their read index.
 type responseBatch struct {
-	index uint64
-	// sentAt is when the keepalives were sent to the leader. The quorum round started later.
+	readIndex uint64
+	// sentAt is when the keepalives were sent to the leader. The leader's quorum round started
+	// after this time, so the state at the read index is at least as recent as sentAt.
 	sentAt    time.Time
 	responses []keepAliveResponse
 }
@@ -69,9 +71,9 @@ func (k *keepAliveBatcher) handleLocalResponse(m *wire.DigestResponse) {
 	}
 }
 
-// handleResponse handles the response to a batch of keepalives from local clients. The link is nil
-// if the response is from the local leader. Only the keepalives in that batch are confirmed, not
-// later keepalives of the same sessions.
+// handleResponse handles the response to a batch of keepalives from local clients. The argument
+// fromLink is nil if the response is from the local leader. Only the keepalives in that batch are
+// confirmed, not later keepalives of the same sessions.
 func (k *keepAliveBatcher) handleResponse(fromLink *link, m *wire.DigestResponse) {
 	k.mu.Lock()
 	batch := k.batches[m.Batch]
@@ -80,7 +82,7 @@ func (k *keepAliveBatcher) handleResponse(fromLink *link, m *wire.DigestResponse
 		return
 	}
 	readyBatch := responseBatch{
-		index:     m.Index,
+		readIndex: m.Index,
 		sentAt:    batch.sentAt,
 		responses: make([]keepAliveResponse, 0, len(m.Confirmations)),
 	}
@@ -102,7 +104,7 @@ func (k *keepAliveBatcher) handleResponse(fromLink *link, m *wire.DigestResponse
 	}
 	k.confirmLocked(m.Batch)
 	k.mu.Unlock()
-	if k.server.appliedIndex.Load() >= readyBatch.index {
+	if k.server.appliedIndex.Load() >= readyBatch.readIndex {
 		k.deliver(readyBatch)
 		return
 	}
@@ -148,7 +150,7 @@ func (k *keepAliveBatcher) run(ctx context.Context) {
 		k.delayedBatches, k.numDelayed = nil, 0
 		k.mu.Unlock()
 		for _, readyBatch := range batches {
-			if err := k.server.opts.State.Wait(ctx, raft.Index(readyBatch.index)); err != nil {
+			if err := k.server.opts.State.Wait(ctx, raft.Index(readyBatch.readIndex)); err != nil {
 				return // ctx is done, or the replica has failed
 			}
 			k.deliver(readyBatch)
@@ -157,8 +159,9 @@ func (k *keepAliveBatcher) run(ctx context.Context) {
 }
 
 // deliver sends keepalive responses and unsubscribes from sessions that have ended. It drops a
-// Renewed response if the connection may have missed a break. The client's next keepalive then
-// subscribes the connection again.
+// Renewed response if the connection is no longer subscribed to the session, or not yet synced,
+// because the client may have missed a break. The client's next keepalive then subscribes the
+// connection again.
 func (k *keepAliveBatcher) deliver(readyBatch responseBatch) {
 	k.server.freshness.advance(readyBatch.sentAt)
 	for i := range readyBatch.responses {

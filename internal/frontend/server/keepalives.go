@@ -25,9 +25,9 @@ const (
 )
 
 // keepAliveBatcher sends the keepalives of clients to the leader in batches, and delivers the
-// responses. The first keepalive after an idle period is sent immediately. Later ones are collected
-// for up to keepAliveBatchInterval. The leader batches the keepalives of its own clients too, so
-// that one quorum round confirms many.
+// responses. The first keepalive after an idle period is sent immediately. Subsequent keepalives
+// are collected for up to keepAliveBatchInterval. The leader batches the keepalives of its own
+// clients too, so that one quorum round confirms many keepalives.
 type keepAliveBatcher struct {
 	server      *Server
 	flushTimer  *time.Timer   // calls flush
@@ -67,7 +67,7 @@ type pendingKeepAlive struct {
 // keepAliveBatch is a set of keepalives that were sent to the leader together. They are either from
 // local clients, or from one Digest of another node.
 type keepAliveBatch struct {
-	link                 *link // nil if this node was the leader
+	link                 *link // link that carried the batch; nil if this node was the leader
 	firstArrival, sentAt time.Time
 	keepAlives           map[wire.Ref]pendingKeepAlive
 
@@ -156,7 +156,8 @@ func (k *keepAliveBatcher) scheduleLocked(now time.Time) bool {
 	return wait <= 0
 }
 
-// resume retries pending keepalives and reports, because the leader may have become reachable.
+// resume retries the pending keepalives and disconnect reports. It is called when the leader may
+// have become reachable.
 func (k *keepAliveBatcher) resume() {
 	k.mu.Lock()
 	flushNow := len(k.pending)+len(k.disconnected) > 0 && !k.stopped && k.scheduleLocked(time.Now())
@@ -166,8 +167,8 @@ func (k *keepAliveBatcher) resume() {
 	}
 }
 
-// flush sends the pending keepalives and reports to the leader. They remain pending if the leader
-// is unreachable.
+// flush sends the pending keepalives and disconnect reports to the leader. They remain pending if
+// the leader is unreachable.
 func (k *keepAliveBatcher) flush() {
 	k.flushMu.Lock()
 	defer k.flushMu.Unlock()
@@ -210,8 +211,9 @@ func (k *keepAliveBatcher) sendToLeader(l *link, m wire.Message) {
 	}
 }
 
-// toSessionKeepAlives converts keepalives for the session keeper. The batch is the number that this
-// node assigned, and node is the ID of the node that received them from the clients.
+// toSessionKeepAlives converts keepalives to the type that the local leader accepts. The argument
+// batch is the batch number that this node assigned, and node is the ID of the node that received
+// the keepalives from the clients.
 func toSessionKeepAlives(list []wire.KeepAlive, batch, node uint64) []session.KeepAlive {
 	kas := make([]session.KeepAlive, len(list))
 	for i := range list {
@@ -220,11 +222,11 @@ func toSessionKeepAlives(list []wire.KeepAlive, batch, node uint64) []session.Ke
 	return kas
 }
 
-// takePendingLocked removes the pending keepalives and reports, and splits the keepalives into
-// Digest messages.
+// takePendingLocked removes the pending keepalives and disconnect reports, and splits the
+// keepalives into Digest messages.
 //
-// It leaves the Age of each keepalive zero. The local clock may have jumped while the keepalive was
-// pending, and older leaders subtract the age from the session's TTL.
+// It always sends an Age of zero. Leaders of older versions subtract the age from the session's
+// TTL, and a jump of the local clock could make a measured age too large.
 func (k *keepAliveBatcher) takePendingLocked(now time.Time, l *link) (digests []*wire.Digest, refs []session.Ref) {
 	if len(k.pending)+len(k.disconnected) == 0 {
 		return nil, nil

@@ -64,8 +64,8 @@ func TestResponseConfirmsOnlyItsKeepAlive(t *testing.T) {
 }
 
 // TestKeepAliveBatching checks that the first keepalive is sent immediately, and that the next
-// batch has the newest keepalive of each session. Ages must not be forwarded, because the local
-// clock may have jumped.
+// batch has the newest keepalive of each session. The field Age must be forwarded as zero, because
+// the local clock may have jumped.
 func TestKeepAliveBatching(t *testing.T) {
 	for node := range 2 {
 		t.Run(fmt.Sprintf("node %d", node+1), func(t *testing.T) {
@@ -176,7 +176,7 @@ func TestKeepAlivesWaitForLeader(t *testing.T) {
 }
 
 // TestNoQuorum checks that clients with a session are notified every second while keepalives are
-// unconfirmed, and that the notifications stop afterward.
+// unconfirmed, and that the notifications stop once a keepalive is confirmed.
 func TestNoQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newTestCluster(t, 2)
@@ -235,8 +235,8 @@ func TestDisconnectIsReportedAfterKeepAlives(t *testing.T) {
 	}
 }
 
-// TestDrainReportsOnlySessionsWithGrace checks that sessions without a grace period are not
-// reported as disconnected when the node closes the connection. Their clients need time to find
+// TestDrainReportsOnlySessionsWithGrace checks that sessions without a disconnect grace period are
+// not reported as disconnected when the node closes the connection. Their clients need time to find
 // another node.
 func TestDrainReportsOnlySessionsWithGrace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -257,13 +257,13 @@ func TestDrainReportsOnlySessionsWithGrace(t *testing.T) {
 func TestDisconnectIsReportedAfterLastConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newTestCluster(t, 2)
-		firstBatches, second := cluster.connect(1), cluster.connect(1)
-		ref := firstBatches.openSession(1)
+		first, second := cluster.connect(1), cluster.connect(1)
+		ref := first.openSession(1)
 		second.send(&wire.KeepAlive{Session: ref, Number: 1})
 		expect[*wire.KeepAliveResponse](second)
-		for closed, c := range []*testClient{firstBatches, second} {
+		for numClosed, c := range []*testClient{first, second} {
 			if got := cluster.disconnectReports(); len(got) != 0 {
-				t.Errorf("got disconnect reports %+v after closing %d of 2 connections, want none", got, closed)
+				t.Errorf("got disconnect reports %+v after closing %d of 2 connections, want none", got, numClosed)
 			}
 			_ = c.conn.Close()
 			time.Sleep(time.Second)

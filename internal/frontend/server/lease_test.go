@@ -8,9 +8,9 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// TestEndedLeasesAreUnsubscribed acquires and ends more leases on one connection than the limit on
-// lease subscriptions. Regardless of how those leases end, the connection must still receive the
-// revocation of one further lease.
+// TestEndedLeasesAreUnsubscribed checks that an ended lease no longer counts toward a connection's
+// limit on lease subscriptions. It acquires and ends more leases than that limit allows, and then
+// checks that the connection still receives the revocation of a new lease.
 func TestEndedLeasesAreUnsubscribed(t *testing.T) {
 	const leases = 1100
 	for name, endLease := range map[string]func(c, other *testClient, grant wire.Outcome){

@@ -21,9 +21,9 @@ const maxForwardBytes = 512 << 10
 // busy are batched into one Forward message.
 type link struct {
 	*conn.Stream
-	server        *Server
-	peer          raft.PeerID
-	stopAfterFunc func() bool // unregisters the callback that closes the link when ctx is done
+	server            *Server
+	peer              raft.PeerID
+	stopCloseOnCancel func() bool // unregisters the callback that closes the link when ctx is done
 
 	mu          sync.Mutex // guards the fields below; acquired before the stream's mutex
 	queue       []*command // commands that have not been sent yet
@@ -74,9 +74,9 @@ func (s *Server) dialLink(ctx context.Context, leader raft.PeerID) (*link, error
 	l.DisableBackpressure()
 	l.checkTimer = time.AfterFunc(time.Hour, l.checkLiveness)
 	l.checkTimer.Stop()
-	l.stopAfterFunc = context.AfterFunc(ctx, l.Close)
+	l.stopCloseOnCancel = context.AfterFunc(ctx, l.Close)
 	if err := l.handshake(); err != nil {
-		l.stopAfterFunc()
+		l.stopCloseOnCancel()
 		l.Close()
 		return nil, err
 	}
@@ -177,7 +177,7 @@ func (l *link) appendForward(b []byte) []byte {
 
 // serve handles messages from the leader until the connection ends.
 func (l *link) serve() error {
-	defer l.stopAfterFunc()
+	defer l.stopCloseOnCancel()
 	defer l.Close()
 	for {
 		m, err := l.Read()

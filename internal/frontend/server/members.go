@@ -18,7 +18,8 @@ const removedLinkGrace = time.Second
 // rejected a request, so that pipelined requests get a response too.
 const removedClientGrace = 100 * time.Millisecond
 
-// members restricts node links to the members of the cluster. The zero value accepts every node.
+// members tracks the cluster's members, so that only they can connect to this node as peers. The
+// zero value accepts every node.
 type members struct {
 	mu     sync.Mutex // guards the fields below; acquired before a stream's mutex
 	config raft.Config
@@ -65,8 +66,9 @@ func (m *members) evict(stream *conn.Stream) {
 	}
 }
 
-// SetMembers sets the configuration whose members may forward commands and keepalives. The server
-// rejects new links from other nodes, and closes their existing links after a grace period.
+// SetMembers sets the Raft configuration. Only its members may forward commands and keepalives. The
+// server rejects new links from non-members, and closes their existing links after
+// removedLinkGrace.
 func (s *Server) SetMembers(c raft.Config) {
 	m := &s.members
 	m.mu.Lock()
@@ -79,10 +81,10 @@ func (s *Server) SetMembers(c raft.Config) {
 	}
 }
 
-// SetRemoved disconnects all clients with the given reason, because this node is no longer a member
-// and its state is stale. Clients of every version then try another node. From then on the server
-// handles only Status requests, which admin commands need to find the node. A nil reason resumes
-// service.
+// SetRemoved notifies the server that this node is no longer a member, so that its state is stale.
+// The server disconnects all clients with the given reason, which makes clients of every version
+// try another node. From then on it handles only Status requests, which admin commands need to find
+// the node. Calling SetRemoved with nil resumes normal service.
 func (s *Server) SetRemoved(reason error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -97,12 +99,12 @@ func (s *Server) SetRemoved(reason error) {
 	}
 }
 
-// rejectRemoved handles a message on a removed node. It rejects a request explicitly before the
-// connection closes. Without that response, the client could not determine whether the request was
-// executed.
+// rejectRemoved handles a message that arrives after this node was removed from the cluster. It
+// rejects a request explicitly before the connection closes. Without that response, the client
+// could not determine whether the request was executed.
 func (c *client) rejectRemoved(m wire.Message, goodbye *conn.CloseError) error {
-	if !c.closing {
-		c.closing = true
+	if !c.goodbyeScheduled {
+		c.goodbyeScheduled = true
 		time.AfterFunc(removedClientGrace, func() { c.Shutdown(goodbye) })
 	}
 	if m.Type() == wire.TypeGoodbye {

@@ -55,11 +55,11 @@ type Options struct {
 
 	// Cluster returns the cluster ID and the incarnation. They are zero until they are known.
 	Cluster func() (cluster, incarnation [16]byte)
-	Self    wire.Node
-	Peer    raft.PeerID
-	BootID  uint64 // random ID generated when the node starts
-	Agent   string // name and version of the binary
-	HTTP    string // see wire.StatusReply.HTTP
+	Self    wire.Node   // this node, as advertised to clients
+	Peer    raft.PeerID // this node's own Raft ID
+	BootID  uint64      // random ID generated when the node starts
+	Agent   string      // name and version of the binary
+	HTTP    string      // address of the HTTP port; see wire.StatusReply.HTTP
 
 	State       State
 	Raft        Raft
@@ -74,8 +74,8 @@ type Options struct {
 	// UpgradeBlockers optionally describes all nodes that prevent a cluster version upgrade. An
 	// empty result means that the upgrade is imminent.
 	UpgradeBlockers func() []string
-	// Budgets optionally returns the usage and the top consumers of the node's budgets. It must not
-	// block for more than a second.
+	// Budgets optionally returns the usage and the top consumers of each limited resource of the
+	// node. It must not block for more than a second.
 	Budgets func(ctx context.Context) []wire.Budget
 	// CheckGrowth is called with each encoded command that can grow the state, and returns an error
 	// to reject it. If nil, all such commands are accepted.
@@ -108,8 +108,8 @@ type Limits struct {
 	Connections int
 	// InFlight is the maximum number of requests in flight per connection. The default is 1,024.
 	InFlight int
-	// Lives is the maximum number of subscriptions per connection, that is, of the sessions and
-	// leases that one connection may use. The default is 65,536.
+	// Lives is the maximum number of sessions that one connection may use. Leases for which the
+	// connection receives events count toward this limit too. The default is 65,536.
 	Lives int
 	// Watchers is the maximum number of connections with a watch. The default is 16,384.
 	Watchers int
@@ -167,15 +167,17 @@ const (
 	noQuorumTimeout = time.Second
 	// linkTimeout is the timeout for dialing the leader, and also the timeout for its Welcome.
 	linkTimeout = time.Second
-	// minBackoff and maxLinkBackoff bound the delay between attempts to dial the leader.
+	// minBackoff is the initial delay before retrying a failed Accept or a failed dial to the
+	// leader. The delay doubles with each failure. For dials, maxLinkBackoff is its upper bound.
 	minBackoff     = 20 * time.Millisecond
 	maxLinkBackoff = 320 * time.Millisecond
 	// linkProbeTimeout is how long a link waits for a response before it sends a probe, and how
 	// long it then waits for the response to the probe.
 	linkProbeTimeout = 500 * time.Millisecond
-	// formerLeaderTimeout is how long to wait for results from a former leader. It is short for two
-	// reasons. A healthy former leader responds immediately. If the former leader is stopped or
-	// partitioned, clients cannot retry their commands until this timeout expires.
+	// formerLeaderTimeout is how long to wait for the results of commands that were forwarded to a
+	// former leader. A healthy former leader responds immediately, so a short timeout is enough. A
+	// long timeout would be harmful, because clients cannot retry commands that are stuck on a
+	// stopped or partitioned node until it expires.
 	formerLeaderTimeout = 50 * time.Millisecond
 	// readOnlyIdleTimeout is the idle timeout of read-only connections.
 	readOnlyIdleTimeout = 5 * time.Second

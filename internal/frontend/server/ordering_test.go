@@ -31,7 +31,7 @@ func TestEventsPrecedeKeepAliveResponse(t *testing.T) {
 		event := expect[*wire.WaitOver](c)
 		if event.Session != ref || event.Seq != 1 || event.Outcome.Code != wire.Granted ||
 			event.Outcome.Token <= grant.Token {
-			t.Errorf("got %+v, want the grant of wait 1", event)
+			t.Errorf("got %+v, want the grant of request 1", event)
 		}
 		a := expect[*wire.KeepAliveResponse](c)
 		if a.Session != ref || a.Number != 1 || a.Result != wire.Renewed || a.Index < event.Index {
@@ -75,7 +75,7 @@ func TestNoEventIsMissed(t *testing.T) {
 		other.call(other.newRelease(otherRef, 2, "a", grant.Token), wire.OK)
 		cluster.update(func() { cluster.nodes[1].paused = false })
 		if event := expect[*wire.WaitOver](c); event.Outcome.Code != wire.Granted || event.Seq != 1 {
-			t.Errorf("got %+v, want the grant of wait 1", event)
+			t.Errorf("got %+v, want the grant of request 1", event)
 		}
 		// A retry on another connection returns the outcome of the wait.
 		second := cluster.connect(0)
@@ -84,9 +84,9 @@ func TestNoEventIsMissed(t *testing.T) {
 	})
 }
 
-// TestUrgentOvertakesBulk checks that keepalive responses and events are written before queued
-// responses to requests.
-func TestUrgentOvertakesBulk(t *testing.T) {
+// TestEventsOvertakeQueuedResponses checks that keepalive responses and events are written before
+// queued responses to requests.
+func TestEventsOvertakeQueuedResponses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newTestCluster(t, 1)
 		c := cluster.connect(0)

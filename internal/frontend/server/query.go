@@ -28,7 +28,7 @@ type query struct {
 }
 
 // queryQueue serves the queries of one connection sequentially, so that the connection's output can
-// exceed its limit by at most one response. It runs a goroutine only while it has queries.
+// exceed its size limit by at most one response. Its goroutine runs only while queries are pending.
 type queryQueue struct {
 	mu      sync.Mutex // guards the fields below
 	queue   []*query
@@ -118,7 +118,7 @@ func (c *client) serveQueries(ctx context.Context, queries []*query) {
 			c.server.buffers.Admit(c.Stream, func() { c.send(m) })
 		}
 		if isWatch && res.outcome.Code == wire.OK {
-			c.Wake() // start the events after the response
+			c.Wake() // events may be sent now that the response is queued
 		}
 		c.server.requestDone()
 	}
@@ -269,17 +269,17 @@ func (s *Server) status(ctx context.Context, req *wire.Status, withConsumers boo
 // freshness tracks the latest time at which the applied state was known to include all committed
 // entries.
 type freshness struct {
-	epoch      time.Time
-	latest     atomic.Int64 // the tracked time as an offset from epoch; 0 if there is none yet
-	refreshing atomic.Bool
+	epoch        time.Time
+	latestOffset atomic.Int64 // the tracked time as an offset from epoch; 0 if there is none yet
+	refreshing   atomic.Bool
 }
 
 // advance records that the state includes all entries that were committed at time t.
 func (f *freshness) advance(t time.Time) {
 	offset := int64(t.Sub(f.epoch))
 	for {
-		latest := f.latest.Load()
-		if offset <= latest || f.latest.CompareAndSwap(latest, offset) {
+		latest := f.latestOffset.Load()
+		if offset <= latest || f.latestOffset.CompareAndSwap(latest, offset) {
 			return
 		}
 	}
@@ -293,7 +293,7 @@ const refreshAge = 100 * time.Millisecond
 // later reads get a tighter bound.
 func (s *Server) stateAge(ctx context.Context) time.Duration {
 	age := wire.Forever
-	if latest := s.freshness.latest.Load(); latest > 0 {
+	if latest := s.freshness.latestOffset.Load(); latest > 0 {
 		age = max(0, time.Since(s.freshness.epoch)-time.Duration(latest))
 	}
 	if age > refreshAge && s.freshness.refreshing.CompareAndSwap(false, true) {

@@ -14,9 +14,9 @@ import (
 // sessionQuotaRetryAfter is the retry delay for an Open that exceeds the session quota.
 const sessionQuotaRetryAfter = time.Second
 
-// checkRate checks a request against the rate limit of the client's identity. It returns either a
-// rejection or the name of the identity, for which the request now counts as in flight. The name is
-// empty if access control is off.
+// checkRate checks a request against the rate limit of the client's identity. If the request is
+// within the limit, checkRate counts it as in flight and returns the name of the identity.
+// Otherwise it returns a rejection. The name is empty if access control is off.
 func (c *client) checkRate(t wire.Type) (name string, res *result) {
 	identity := c.identity.Load()
 	if identity == nil {
@@ -64,7 +64,7 @@ func (c *client) translateQuotaCode(cmd *command, res *result) *result {
 		return fmt.Sprintf("%s has reached its quota of %d %s", name, limit, resource)
 	}
 	switch code {
-	case locktable.SessionQuota: // retryable, because abandoned sessions expire soon
+	case locktable.SessionQuota: // retryable: sessions may expire and free the quota
 		return rejection(wire.Overloaded, sessionQuotaRetryAfter, quotaText("sessions", limit.Sessions))
 	case locktable.WaitQuota:
 		return rejection(wire.Forbidden, 0, quotaText("waiting requests", limit.Waits))

@@ -16,7 +16,8 @@ type requestType struct {
 	urgent bool
 	// allowReadOnly marks requests that a read-only connection may send.
 	allowReadOnly bool
-	// noHoldCode is the outcome if the hold does not exist. It is required for the scope wholeHold.
+	// noHoldCode is the outcome to return if the hold in the request does not exist. It must be set
+	// if the scope of the permission is wholeHold.
 	noHoldCode wire.Code
 
 	// names returns the lock names or prefixes in the request. It is nil for requests with at most
@@ -35,8 +36,9 @@ type requestType struct {
 type commandType struct {
 	// convert returns the server's view of the request, and the lock table command.
 	convert func(wire.Message) (commandInfo, locktable.Command)
-	// match reports in ok whether cmd is of the type that convert returns, and in grows whether cmd
-	// can grow the state. Such commands are rejected when the node is low on memory or disk space.
+	// match reports whether cmd has the type that convert returns (ok), and whether cmd can grow
+	// the state (grows). Commands that can grow the state are rejected when the node is low on
+	// memory or disk space.
 	match func(cmd locktable.Command) (grows, ok bool)
 }
 
@@ -61,7 +63,7 @@ const (
 // Requests that end a hold need no permission: the secret session or lease ID authorizes them, even
 // after the access rules have changed.
 var requestTypes = [256]requestType{
-	// KeepAlive is not a request, but it is subject to the access rules.
+	// KeepAlive is not a request, but it is listed because the access rules apply to it.
 	wire.TypeKeepAlive: {permission: permission{access.Hold, anyLock}},
 
 	wire.TypeOpen: {
@@ -154,10 +156,11 @@ var requestTypes = [256]requestType{
 		}),
 	},
 	wire.TypeReleaseLease: {
-		method:        "lockd.v1.Lease/Release",
-		permission:    permission{scope: noLocks},
-		urgent:        true,
-		allowReadOnly: true, // so that an abandoned lease can be released on a full node
+		method:     "lockd.v1.Lease/Release",
+		permission: permission{scope: noLocks},
+		urgent:     true,
+		// Allow releasing an abandoned lease on a node that is at its connection limit.
+		allowReadOnly: true,
 		command: newCommandType(neverGrows, func(m *wire.ReleaseLease) (commandInfo, *locktable.ReleaseLease) {
 			return commandInfo{id: m.ID, trace: m.Trace, topic: topic{token: m.Token}, name: m.Name, token: m.Token},
 				&locktable.ReleaseLease{Name: m.Name, ID: m.Lease, Token: m.Token}

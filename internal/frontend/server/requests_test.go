@@ -31,7 +31,7 @@ func TestEveryRequestIsRegistered(t *testing.T) {
 		t.Run(typ.String(), func(t *testing.T) {
 			rt := &requestTypes[typ]
 			if rt.method == "" {
-				t.Fatal("no entry in requestTypes, or no method name")
+				t.Fatal("requestTypes has no entry with a method name for this request")
 			}
 			if other, ok := methods[rt.method]; ok {
 				t.Errorf("method %q is also used by %v", rt.method, other)
@@ -68,14 +68,14 @@ func TestLeaderCommandsAreNotForwardable(t *testing.T) {
 		&locktable.EndBroken{}, &locktable.EndEmbargo{},
 	} {
 		if _, ok := forwardable(cmd); ok {
-			t.Errorf("%T is forwardable", cmd)
+			t.Errorf("forwardable(%T) = true, want false", cmd)
 		}
 	}
 }
 
-// TestForwardedSlotResetDoesNotGrow checks that a full leader accepts a forwarded reset of the slot
-// limit, which frees memory.
-func TestForwardedSlotResetDoesNotGrow(t *testing.T) {
+// TestSlotLimitResetDoesNotGrowState checks that resetting a slot limit does not count as growing
+// the state. The reset frees memory, so a leader that is low on memory must accept it.
+func TestSlotLimitResetDoesNotGrowState(t *testing.T) {
 	for limit, want := range map[uint32]bool{0: false, 3: true} {
 		if grows, ok := forwardable(&locktable.SetSlots{Name: "a", Limit: limit}); !ok || grows != want {
 			t.Errorf("limit %d: got grows = %t, ok = %t, want %t, true", limit, grows, ok, want)

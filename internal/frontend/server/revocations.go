@@ -8,9 +8,9 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// This file ensures that a client learns of a break before its next keepalive is confirmed. Every
-// break of the session's holds up to the keepalive's read index is queued on the connection before
-// the keepalive response. Three rules guarantee this:
+// This file ensures that a client learns that an operator broke one of its holds before its next
+// keepalive is confirmed. If a break was applied at or before the keepalive's read index, it is
+// queued on the connection before the keepalive response. Three rules guarantee this order:
 //
 //   - A subscribed connection receives each break when its entry is applied.
 //   - A new subscription first receives the pending breaks and the recent revocations, and is then
@@ -25,7 +25,7 @@ type localRevocations struct {
 	order     []wire.Ref                          // the session of each revocation, oldest first
 }
 
-// record adds the session hold that an entry revoked, if any.
+// record stores the revocation of a session hold, if the applied entry contains one.
 func (l *localRevocations) record(a replica.Applied) {
 	if a.Table.Version() >= locktable.VersionMinHold && len(l.order) == 0 {
 		return
@@ -62,7 +62,7 @@ func (l *localRevocations) prune(t *locktable.Table) {
 }
 
 // breaksLocked returns the messages for the recent revocations and the pending breaks of a session.
-// A nonzero token selects one hold.
+// If token is nonzero, it returns only the messages for the hold with that token.
 func (s *subscriptions) breaksLocked(t *locktable.Table, id wire.ID, token uint64) (messages []*wire.Revoked) {
 	index, _ := t.Index()
 	addRevocation := func(r locktable.Revocation) {
@@ -139,8 +139,9 @@ func (c *client) sendGrant(id wire.ID, r *wire.Reply) {
 // with subscriptions.mu held.
 func (c *client) recordBreak(token uint64) { c.newestBreak.Store(max(c.newestBreak.Load(), token)) }
 
-// resendBreak sends the break of a hold again, if the hold is broken. A token above newestBreak
-// cannot be broken, so new grants skip the search of the session's revocations.
+// resendBreak notifies the client again if the hold with the given token is broken. A hold whose
+// token is above newestBreak cannot have been broken, so resendBreak returns early for new grants
+// and does not search the session's revocations.
 func (c *client) resendBreak(id wire.ID, token uint64) {
 	if token > c.newestBreak.Load() {
 		return

@@ -46,7 +46,7 @@ type Server struct {
 	draining     atomic.Bool
 	removed      atomic.Pointer[conn.CloseError] // see SetRemoved; written with mu held
 	inProcess    chan *inProcessConn             // connections from DialInProcess
-	// Signals that a connection has closed; capacity 1.
+	// connClosed signals that a connection has closed. It has capacity 1.
 	connClosed    chan struct{}
 	drainProgress chan struct{} // signals progress to Drain; capacity 1
 
@@ -76,7 +76,7 @@ func New(opts Options) (*Server, error) {
 		opts:          opts,
 		clientLimits:  limits,
 		nodeLimits:    limits,
-		subscriptions: newSubscriptions(opts.Limits.Lives),
+		subscriptions: newSubscriptions(opts.Limits.Lives), // Lives limits sessions per connection
 		workers:       conn.NewWorkers(),
 		watchWorkers:  conn.NewWorkers(),
 		admission:     admission.NewController[*conn.Stream](opts.Limits.Connections),
@@ -93,7 +93,7 @@ func New(opts Options) (*Server, error) {
 	s.commands = fairqueue.New(s.forwarder.submit)
 	s.forwarder.init(s)
 	s.keepAlives.init(s)
-	// Set the epoch in the past, so that every later offset is nonzero.
+	// Set the epoch slightly in the past, because an offset of zero from it means "unknown".
 	s.freshness.epoch = time.Now().Add(-time.Nanosecond)
 	return s, nil
 }
@@ -116,9 +116,9 @@ func (s *Server) Run(ctx context.Context) error {
 	for range conn.WorkerCount() {
 		s.wg.Go(func() { s.workers.Run(ctx) })
 	}
-	stopAfterFunc := context.AfterFunc(ctx, func() { _ = s.opts.Listener.Close() })
+	stopCloseOnCancel := context.AfterFunc(ctx, func() { _ = s.opts.Listener.Close() })
 	err := s.accept(ctx)
-	stopAfterFunc()
+	stopCloseOnCancel()
 	_ = s.opts.Listener.Close() // may already be closed
 	cancel()
 	s.closeStreams()

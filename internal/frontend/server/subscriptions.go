@@ -15,8 +15,8 @@ import (
 const maxLeaseTopics = 1024
 
 // topic is a session or a lease whose events a connection can subscribe to. A lease is identified
-// by its token. A session is identified by its ID alone, because its index is not known yet when
-// the Open is submitted.
+// by its token. A session is identified by its ID rather than its full ref, because the log index
+// in the ref is not known yet when the Open is submitted.
 type topic struct {
 	session wire.ID
 	token   uint64
@@ -34,46 +34,47 @@ type subscriptions struct {
 
 // subscription is the state of one topic on one connection.
 type subscription struct {
-	index  uint64 // index of the session ref; 0 if it is unknown
+	index  uint64 // log index that opened the session; 0 if it is unknown
 	synced bool   // the earlier breaks of the session have been sent
 }
 
 // subscribers is the set of connections that are subscribed to a topic. It is optimized for the
 // common case of one connection.
 type subscribers struct {
-	first *client
-	rest  []*client
+	first  *client
+	others []*client
 }
 
 func (s subscribers) forEach(f func(*client)) {
 	if s.first != nil {
 		f(s.first)
 	}
-	for _, c := range s.rest {
+	for _, c := range s.others {
 		f(c)
 	}
 }
 
 func (s subscribers) without(c *client) subscribers {
-	kept := subscribers{}
+	remaining := subscribers{}
 	s.forEach(func(other *client) {
 		switch {
 		case other == c:
-		case kept.first == nil:
-			kept.first = other
+		case remaining.first == nil:
+			remaining.first = other
 		default:
-			kept.rest = append(kept.rest, other)
+			remaining.others = append(remaining.others, other)
 		}
 	})
-	return kept
+	return remaining
 }
 
 func newSubscriptions(maxTopics int) *subscriptions {
 	return &subscriptions{maxTopics: maxTopics, clients: make(map[topic]subscribers)}
 }
 
-// subscribe subscribes the connection to a topic. The index is that of the session ref, or 0 if it
-// is unknown. It returns false if the connection is closed or has reached its limit.
+// subscribe subscribes the connection to a topic. For a session, index is the log index that opened
+// it, or 0 if that is unknown. The result is false if the connection is closed or has reached its
+// subscription limit.
 func (c *client) subscribe(t topic, index uint64) bool {
 	subscribed, isNew := c.server.subscriptions.add(c, t, index)
 	if isNew && t.session != (wire.ID{}) {
@@ -95,7 +96,7 @@ func (s *subscriptions) add(c *client, t topic, index uint64) (subscribed, isNew
 		}
 		return true, false
 	}
-	if c.unsubscribed || len(c.topics) >= s.maxTopics || t.token != 0 && c.leaseTopics >= maxLeaseTopics {
+	if c.subscriptionsClosed || len(c.topics) >= s.maxTopics || t.token != 0 && c.leaseTopics >= maxLeaseTopics {
 		return false, false
 	}
 	if t.token != 0 {
@@ -109,7 +110,7 @@ func (s *subscriptions) add(c *client, t topic, index uint64) (subscribed, isNew
 	if subs.first == nil {
 		subs.first = c
 	} else {
-		subs.rest = append(subs.rest, c)
+		subs.others = append(subs.others, c)
 	}
 	s.clients[t] = subs
 	return true, true
@@ -159,7 +160,7 @@ func (s *subscriptions) unsubscribeAll(c *client) (unsubscribed, stillSubscribed
 			unsubscribed = append(unsubscribed, ref)
 		}
 	}
-	c.topics, c.unsubscribed = nil, true
+	c.topics, c.subscriptionsClosed = nil, true
 	return unsubscribed, stillSubscribed
 }
 
@@ -238,10 +239,10 @@ func pendingBreakEvent(
 	}
 }
 
-// endSessionLocked unsubscribes c from a session that has ended, unless c has since used the same
-// session ID with another index.
+// endSessionLocked unsubscribes c from a session that has ended. It keeps the subscription if c now
+// uses a different session with the same ID, that is, one opened at another log index.
 func (s *subscriptions) endSessionLocked(c *client, t topic, index uint64) {
-	if current := c.topics[t].index; current == index || current == 0 {
+	if subscribedIndex := c.topics[t].index; subscribedIndex == index || subscribedIndex == 0 {
 		delete(c.topics, t)
 		s.removeSubscriberLocked(c, t)
 	}

@@ -9,8 +9,8 @@ import (
 )
 
 // checkVersion rejects a command that needs a newer cluster version, because older nodes could not
-// apply it. For an Acquire, it first clears the fields that can be dropped safely (the parent, and
-// a slot count of 1) and checks again.
+// apply it. Before it rejects an Acquire, it clears the fields that can be dropped safely (the
+// parent hold, and a slot count of 1) and checks again.
 func (s *Server) checkVersion(cmd locktable.Command) *result {
 	version := s.version.Load()
 	if locktable.RequiredVersion(cmd) <= version {

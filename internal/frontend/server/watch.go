@@ -25,7 +25,8 @@ func (c *client) startWatch(req *wire.Watch) (wire.Message, *result) {
 	}
 	c.SetFill(c.appendWatchEvents)
 	c.SetWorkers(s.watchWorkers)
-	if c.watcher.Store(w); c.watchClosed.Load() { // unwatch may have run before the Store
+	// If unwatch ran before the Store, it did not see the watcher, so remove it here.
+	if c.watcher.Store(w); c.watchClosed.Load() {
 		s.watches.Remove(w)
 	}
 	if s.opts.Access != nil {

@@ -60,7 +60,7 @@ func TestWatchProgressNeedsLeader(t *testing.T) {
 		lastEvent := cluster.clock()
 		startIndex := c.watch(&wire.Watch{Name: "a"})
 		time.Sleep(7 * time.Second)
-		// The clock advances without entries.
+		// The cluster time in the notifications must advance even though no entries are applied.
 		for _, wantClock := range []time.Duration{lastEvent + 3*time.Second, lastEvent + 6*time.Second} {
 			if m := expect[*wire.Changed](c); m.Kind != wire.Progress || m.Index != startIndex ||
 				(m.Clock-wantClock).Abs() > time.Second {

@@ -45,7 +45,8 @@ func NewTop(t client.Top) Top {
 // History lists the recent holds of a lock.
 type History struct {
 	Name string `json:"name"`
-	// Since is the time from which the history is complete: it includes all holds that ended later.
+	// Since is the start of the period for which the history is complete. The history includes
+	// every hold that ended after this time.
 	Since            string     `json:"since"`
 	UnreachableNodes []string   `json:"silent"`
 	Holds            []PastHold `json:"holds"`

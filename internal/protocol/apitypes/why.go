@@ -38,19 +38,19 @@ func NewExplanation(name string, e client.Explanation) Explanation {
 // Explain returns a sentence that explains why a request cannot be granted, including the length of
 // the queue.
 func Explain(e client.Explanation) string {
-	queue := ""
+	queueText := ""
 	if e.Lock.Waiting > 0 {
-		queue = fmt.Sprintf("; %d in the queue", e.Lock.Waiting)
+		queueText = fmt.Sprintf("; %d in the queue", e.Lock.Waiting)
 	}
 	if len(e.Lock.Waiters) > 0 && e.Obstacle != client.ObstacleQueue {
-		queue += ", first " + e.Lock.Waiters[0].Identity
+		queueText += ", first " + e.Lock.Waiters[0].Identity
 	}
-	return ExplainObstacle(e, queue)
+	return ExplainObstacle(e, queueText)
 }
 
 // ExplainObstacle is like [Explain], but the caller supplies the description of the queue. That
 // description is appended to the sentence, unless the obstacle is unrelated to the queue.
-func ExplainObstacle(e client.Explanation, queue string) string {
+func ExplainObstacle(e client.Explanation, queueText string) string {
 	name := fmt.Sprintf("%q", e.Lock.Name)
 	switch e.Obstacle {
 	case client.ObstacleNone:
@@ -69,10 +69,10 @@ func ExplainObstacle(e client.Explanation, queue string) string {
 		if e.Left > 0 {
 			text += ", for at most another " + ApproxDuration(e.Left)
 		}
-		return text + queue
+		return text + queueText
 	case client.ObstacleDelay:
 		return fmt.Sprintf("the previous hold was lost, so %s is in lock-delay for another %s%s", name,
-			ApproxDuration(e.Left), queue)
+			ApproxDuration(e.Left), queueText)
 	case client.ObstacleQueue:
 		first := "another client"
 		if len(e.Lock.Waiters) > 0 {
@@ -80,9 +80,9 @@ func ExplainObstacle(e client.Explanation, queue string) string {
 		}
 		if len(e.Elsewhere) > 0 {
 			return fmt.Sprintf("%s is first in the queue for %s and is also waiting for %s%s", first, name,
-				QuoteList(e.Elsewhere), queue)
+				QuoteList(e.Elsewhere), queueText)
 		}
-		return fmt.Sprintf("%s is ahead in the queue for %s%s", first, name, queue)
+		return fmt.Sprintf("%s is ahead in the queue for %s%s", first, name, queueText)
 	case client.ObstacleUnknown:
 	}
 	return "the node's version is too old to report the reason; run lockd show " + e.Lock.Name

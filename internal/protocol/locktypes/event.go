@@ -15,7 +15,8 @@ const (
 	ValueSet     EventKind = 5 // the holder replaced its value
 	BreakStarted EventKind = 6 // an operator set a deadline for a hold to end
 	SlotsSet     EventKind = 7 // an operator set the number of slots
-	// Resync means that earlier events are invalid. Clients derive it from the Resync message.
+	// Resync means that earlier events are invalid. It is never sent as a kind; clients create this
+	// event when they receive a Resync message.
 	Resync EventKind = 255
 )
 

@@ -12,5 +12,5 @@ const (
 	MaxPriority  = 100                 // highest queue priority
 	MinLeaseTTL  = time.Second         // shortest TTL of a lease
 	MaxLeaseTTL  = 30 * 24 * time.Hour // longest TTL of a lease
-	MinHoldLimit = MaxLeaseTTL         // longest minimum hold time
+	MinHoldLimit = MaxLeaseTTL         // upper bound for a request's minimum hold time
 )

@@ -41,7 +41,7 @@ func (r EndReason) String() string {
 	return enumName(int(r), "unknown", "released", "closed", "expired", "broken", "handed on", "forgotten")
 }
 
-// Ending describes how the previous hold of a lock ended.
+// HoldEnd describes how the previous hold of a lock ended.
 type HoldEnd struct {
 	How   EndReason // end reason; 0 if no previous hold is recorded
 	Token uint64    // fencing token of the previous hold
@@ -64,7 +64,7 @@ func (v Validity) String() string { return enumName(int(v), "", "valid", "stale"
 type Check struct {
 	Validity Validity // 1: valid, 2: stale, 3: free
 	Newest   uint64   // newest recorded token of the lock; 0 if the lock does not exist
-	Floor    uint64   // lowest token held at the time of the last grant
+	Floor    uint64   // lowest token among the holders as of the last grant
 }
 
 // Obstacle is the reason that a lock request cannot be granted immediately.

@@ -24,14 +24,16 @@ const (
 	StaleSeq       Code = 13 // the result of this seq was already acknowledged
 	WindowFull     Code = 14 // seq exceeds acked by more than the request window
 	Invalid        Code = 15 // a field is invalid; sent in a Failure that names the field
-	// The restored cluster grants no locks yet, and the request cannot wait.
+	// Embargo means that the cluster was restored and grants no locks yet, and the request cannot
+	// wait.
 	Embargo        Code = 16
 	TooManyHolds   Code = 17 // the session has the maximum number of holds
 	TooManyWaits   Code = 18 // the session has the maximum number of waits
 	TooManyWaiters Code = 19 // the lock has the maximum number of waiters
 	TooManyPerLock Code = 20 // the session has too many holds and waits on this lock
 	Deadlock       Code = 22 // the request would wait for itself; see cycle
-	// A broken lease cannot be taken over, or renewed past its grace period.
+	// BeingBroken means that an operator is breaking the lease, so it cannot be taken over, or
+	// renewed past its grace period.
 	BeingBroken Code = 23
 )
 

@@ -35,7 +35,7 @@ func Append(b []byte, m Message) ([]byte, error) {
 	if len(body)+1 > MaxFrameSize {
 		return b, fmt.Errorf("%w: %s has %d bytes, maximum is %d", ErrFrameTooLarge, e.name, len(body)+1, MaxFrameSize)
 	}
-	if w.invalid { // validate locates the invalid field
+	if w.invalid { // call validate to find the invalid field
 		if err := e.schema.validate(body, e.name); err != nil {
 			return b, err
 		}

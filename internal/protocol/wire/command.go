@@ -19,8 +19,8 @@ type Request struct {
 	Session Ref    // session ref
 	Seq     uint64 // sequence number, starting at 1; unchanged in retries
 	Acked   uint64 // the client has the result of every seq up to this one
-	// AckedWaits is the list of seqs of queued requests whose final outcome the client has
-	// received.
+	// AckedWaits is the list of sequence numbers of queued requests whose final outcome the client
+	// has received.
 	AckedWaits []uint64 `wire:"64"`
 }
 
@@ -35,10 +35,12 @@ type Acquire struct {
 	// Wait is the wait timeout, which the cluster enforces. 0 makes the request non-blocking, and
 	// 2^63-1 waits indefinitely.
 	Wait time.Duration
-	// Owner is the requester within the session. Different owners contend like different sessions.
+	// Owner is a number that identifies the requester within the session. Different owners of one
+	// session contend for a lock as if they were different sessions.
 	Owner uint64
-	// Reentrant is true if the request may re-enter an existing hold instead of failing. This
-	// applies if it requests a single lock that the owner already holds in the same mode.
+	// Reentrant is true if the request may re-enter an existing hold instead of failing. Re-entry
+	// is possible only if the request is for a single lock that the owner already holds in the same
+	// mode.
 	Reentrant bool
 	Delay     time.Duration // lock-delay that applies if the hold expires
 	Lease     ID            // client-generated lease ID; zero for a session hold
@@ -48,8 +50,8 @@ type Acquire struct {
 
 	Priority  uint8  `optional:"true"` // queue priority, from 0 to 100 (highest)
 	SlotCount uint32 `optional:"true"` // number of slots to acquire; 0 means 1
-	// Parent is the token of the parent hold, or 0. The request is rejected as a deadlock if it
-	// would wait for that hold.
+	// Parent is the token of a hold that the client keeps while it waits, or 0. The request is
+	// rejected as a deadlock if it would wait for that hold.
 	Parent uint64 `optional:"true"`
 
 	// MinHold is the minimum hold time, or 0. If it is nonzero, the frame type must be 0x1d.
@@ -59,7 +61,8 @@ type Acquire struct {
 // Type returns [TypeAcquire].
 func (*Acquire) Type() Type { return TypeAcquire }
 
-// Release ends the hold with the given token. For a re-entered hold, it releases one level.
+// Release ends the hold with the given token. If the hold was re-entered, each Release undoes one
+// entry.
 type Release struct {
 	ID      uint64       // request ID
 	Trace   TraceContext // trace context of the caller

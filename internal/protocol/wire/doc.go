@@ -31,8 +31,11 @@
 // A struct is encoded as an array of its fields. Later versions may append fields, but never change
 // or remove them. The decoder skips unknown fields and requires all known fields that are not
 // tagged as optional. Later versions may also add message types, but never change existing ones.
-// The number of an unknown type determines how it is handled; see [Unknown]. Any other change
-// requires a new protocol version in [Hello] and [Welcome].
+// A receiver rejects unknown requests and ignores other unknown messages. It recognizes a request
+// by the range of its type byte; see [Unknown].
+//
+// Any change other than appending a field or adding a message type requires a new protocol version
+// in [Hello] and [Welcome].
 //
 // # Concurrency
 //

@@ -68,7 +68,8 @@ type Explanation struct {
 	Obstacle locktypes.Obstacle // reason that the request would wait
 	// Until is the cluster time by which the obstacle will be gone, or 0 if unknown.
 	Until time.Duration
-	// Elsewhere is the list of other locks that the first blocking waiter is waiting for.
+	// Elsewhere is the list of other locks that the blocking waiter is waiting for. The blocking
+	// waiter is the first queued request that keeps this request from being granted.
 	Elsewhere []string `wire:"64,512"`
 }
 
@@ -137,7 +138,7 @@ type Lock struct {
 	Limit           uint32            // number of slots; 0 for a read-write lock
 	HolderCount     uint64            // number of holds that occupy the lock
 	WaiterCount     uint64            // number of waiters
-	Floor           uint64            // lowest token held at the time of the last grant
+	Floor           uint64            // lowest token among the holders as of the last grant
 	NewestToken     uint64            // newest fencing token
 	PreviousHold    locktypes.HoldEnd // end reason and token of the last hold
 	Holders         []Holder          `wire:"1000"`     // first holders, in token order
@@ -206,8 +207,8 @@ type ListReply struct {
 	More  bool          // true if more locks follow
 	Locks []Summary     `wire:"1000"` // locks, ordered by name
 
-	// Next is the last name that the node scanned. If it sorts after the last returned lock, the
-	// next page starts after it.
+	// Next is the last name that the node scanned. If this name sorts after the last returned lock,
+	// the client requests the next page starting after this name.
 	Next     string `wire:"512" optional:"true"`
 	Filtered bool   `optional:"true"` // true if the node applied the holder filters
 }
@@ -220,8 +221,8 @@ type GetSession struct {
 	ID    uint64       // request ID
 	Trace TraceContext // trace context of the caller
 	Stale bool         // true for a stale read; false for a linearizable read
-	// Session is the ref of the session. If its index is 0, it matches the live session with that
-	// ID or public ID.
+	// Session is the ref of the session. A ref with index 0 selects the live session that has the
+	// ref's ID as its private or public ID.
 	Session Ref
 }
 

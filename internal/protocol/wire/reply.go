@@ -12,12 +12,12 @@ import (
 type Outcome struct {
 	Code  Code   // outcome code, below 100
 	Token uint64 // fencing token of the hold
-	// Floor is the lowest token held at the time of the last grant. For several locks, it is the
-	// highest of their floors. A protected resource rejects lower tokens.
+	// Floor is the lowest token among the lock's holders as of the last grant. For several locks,
+	// it is the highest of their floors. A protected resource rejects lower tokens.
 	Floor    uint64
 	Deadline time.Duration // cluster time at which the lease expires
-	// WaitersAhead is the number of waiters ahead of a queued request, in its longest queue. For
-	// the code Held, it is the number of waiters for the first lock.
+	// WaitersAhead is the number of waiters ahead of a queued request. For several locks, it refers
+	// to the longest queue. If the code is Held, it is the number of waiters for the first lock.
 	WaitersAhead uint64
 	// WaitersBehind is the number of waiters that remain after a grant, in all queues of the
 	// granted locks.
@@ -32,8 +32,9 @@ type Outcome struct {
 	Cycle []DeadlockStep `wire:"64" optional:"true"`
 }
 
-// DeadlockStep is one waiter in a deadlock cycle. The next entry in the cycle holds the lock or is
-// ahead in its queue. The last entry waits for the first.
+// DeadlockStep is one waiter in a deadlock cycle. The owner in the next step either holds the
+// awaited lock or is ahead in its queue. The owner in the last step waits for the owner in the
+// first.
 type DeadlockStep struct {
 	Session  Ref    // public session ref
 	Owner    uint64 // owner within the session
@@ -45,7 +46,7 @@ type DeadlockStep struct {
 type Reply struct {
 	ID uint64 // request ID
 	// Index is the log index at which the command was applied. A retry returns the original index.
-	// For Open, it is the index of the session ref.
+	// For Open, this index and the session ID form the session ref.
 	Index   uint64
 	Clock   time.Duration // cluster time
 	Outcome Outcome       // result of the command

@@ -16,8 +16,8 @@ type Ref = session.Ref
 // is nil for an untraced request.
 type TraceContext []byte
 
-// Open opens a session. If a live session has the same ID, the response carries its index, and the
-// session is not renewed.
+// Open opens a session. If a live session already has the same ID, the response carries the log
+// index of that session, and the session is not renewed.
 type Open struct {
 	ID    uint64       // request ID
 	Trace TraceContext // trace context of the caller
@@ -74,9 +74,9 @@ type KeepAliveResponse struct {
 	Index   uint64          // read index of the confirming quorum round
 	Clock   time.Duration   // cluster time
 
-	// Cycle is a scheduling hint, or 0. If it is nonzero, the client may send its next keepalive (n
-	// + 0.5) × cycle after this response, for any integer n. Keepalives from many clients then
-	// reach the node together.
+	// Cycle is a scheduling hint, or 0. If it is nonzero, the client may time its next keepalive so
+	// that the delay after this response is (n + 0.5) × cycle, for any integer n. Keepalives from
+	// many clients then reach the node together.
 	Cycle time.Duration `optional:"true"`
 }
 

@@ -8,8 +8,8 @@ import (
 // Type is the message type of a frame. The numeric values must never change.
 type Type uint8
 
-// Message types are grouped into ranges, which determine how an unknown type is handled; see
-// [Unknown]. Types below firstRequest are for the handshake and keepalives.
+// Message types are grouped into ranges. The range determines how a receiver handles a type that it
+// does not support; see [Unknown]. Types below firstRequest are for the handshake and keepalives.
 const (
 	firstRequest Type = 0x10 // requests, which get exactly one response
 	firstEvent   Type = 0x40 // events, which a node sends without a request
@@ -75,10 +75,10 @@ const (
 	TypeTopReply     Type = 0x97
 )
 
-// typeAcquireMinHold is the frame type of an [Acquire] with a minimum hold time. An older node
-// would ignore the unknown field and grant the lock without the minimum hold time. The separate
-// type prevents that, because older nodes reject unknown request types. The body is that of any
-// Acquire, and the decoded message has type [TypeAcquire].
+// typeAcquireMinHold is the frame type of an [Acquire] with a minimum hold time. With the usual
+// type, an older node would ignore the unknown field and grant the lock without the minimum hold
+// time. The separate type prevents that, because older nodes reject unknown request types. The body
+// is encoded like any other Acquire, and the decoded message has type [TypeAcquire].
 const typeAcquireMinHold Type = 0x1d
 
 // frameType returns the type byte of the frame that carries m.

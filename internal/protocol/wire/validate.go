@@ -220,8 +220,9 @@ func (c *cursor) readFixed(size int) (uint64, bool) {
 	}
 }
 
-// readUint reads a non-negative integer in any integer or float format. The limit is the maximum
-// value of the field. readUint does not enforce it, and uses it only to convert floats.
+// readUint reads a non-negative integer in any integer or float format. The argument limit is the
+// maximum value of the field. It is only passed to floatToUint; the caller must check the result
+// against it.
 func (c *cursor) readUint(limit uint64) (uint64, bool) {
 	f, ok := c.readByte()
 	switch {
@@ -249,8 +250,8 @@ func (c *cursor) readUint(limit uint64) (uint64, bool) {
 // floatToUint converts f to an integer. It fails if ok is false or f is not an integer in the range
 // of uint64.
 //
-// Languages without an integer type encode large numbers as floats. They round Forever (2^63-1) up
-// to 2^63, so that value is mapped back if limit is 2^63-1.
+// Languages without an integer type encode large numbers as floats, which rounds Forever (2^63-1)
+// up to 2^63. If limit is 2^63-1, floatToUint therefore converts 2^63 back to Forever.
 func floatToUint(f float64, limit uint64, ok bool) (uint64, bool) {
 	const forever = 1 << 63
 	switch {

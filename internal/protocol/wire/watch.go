@@ -22,8 +22,8 @@ type Watch struct {
 	Name         string       `wire:"512"` // lock name or prefix
 	Prefix       bool         // true if name is a prefix; an empty prefix matches all locks
 	InitialState bool         // true to receive the current state first
-	Incarnation  ID           // cluster incarnation of index and position
-	Index        uint64       // index of the last event received; 0 starts at the present
+	Incarnation  ID           // cluster incarnation to which index and position refer
+	Index        uint64       // index of the last event received; 0 for new events only
 	Position     uint64       // position of the last event received
 }
 

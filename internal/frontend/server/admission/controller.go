@@ -11,14 +11,14 @@ import (
 const HelloGrace = 250 * time.Millisecond
 
 const (
-	// minPending and maxPending bound the number of slots that are reserved for pending
-	// connections.
+	// minPending and maxPending bound the number of connection slots that are reserved for pending
+	// connections, which have not sent their Hello yet.
 	minPending = 16
 	maxPending = 1024
 
-	maxReadOnly     = 32 // read-only clients beyond the client limit
-	maxConnsPerNode = 2  // connections from one node; an additional one evicts the oldest
-	maxUnlisted     = 16 // connections from nodes that are not in the node list yet
+	maxReadOnly     = 32 // maximum read-only clients beyond the client limit
+	maxConnsPerNode = 2  // maximum connections per node; a further one evicts the oldest
+	maxUnlisted     = 16 // maximum connections from nodes missing from the node list
 )
 
 // pendingSlots returns the number of slots to reserve for pending connections on a node with n
@@ -26,18 +26,21 @@ const (
 func pendingSlots(n int) int { return min(max(n/16, minPending), maxPending) }
 
 // MaxClients returns the highest client limit that fits in the given number of file descriptors.
-func MaxClients(files int) int { return max(1, files-maxReadOnly-pendingSlots(files)) }
+func MaxClients(descriptors int) int {
+	return max(1, descriptors-maxReadOnly-pendingSlots(descriptors))
+}
 
-// Controller assigns a slot to each admitted connection. A value of type C identifies a connection,
-// and the zero value of C means no connection. A Controller is safe for concurrent use.
+// Controller decides which connections to admit. Each admitted connection occupies one slot, that
+// is, one unit of the node's connection capacity. A value of type C identifies a connection, and
+// the zero value of C means no connection. A Controller is safe for concurrent use.
 type Controller[C comparable] struct {
 	maxClients int
 
 	mu            sync.Mutex // guards the fields below
 	slots         map[C]*slot
-	count         [roleNode + 1]int // number of connections by role
+	countByRole   [roleNode + 1]int // number of connections by role
 	pending       list.List         // pending connections, oldest first
-	nodes         map[uint64][]C    // connections by node ID, oldest first
+	connsByNode   map[uint64][]C    // connections by node ID, oldest first
 	unlistedCount int               // number of connections from unlisted nodes
 }
 
@@ -62,16 +65,17 @@ type slot struct {
 
 // NewController returns a controller that admits up to maxClients clients.
 func NewController[C comparable](maxClients int) *Controller[C] {
-	return &Controller[C]{maxClients: maxClients, slots: make(map[C]*slot), nodes: make(map[uint64][]C)}
+	return &Controller[C]{maxClients: maxClients, slots: make(map[C]*slot), connsByNode: make(map[uint64][]C)}
 }
 
 // AdmitPending admits a new connection as pending. If all slots are taken, it evicts the oldest
-// pending connection, which the caller must close. If that connection is still within its
-// [HelloGrace], AdmitPending admits nothing and returns the time after which to retry.
+// pending connection, which the caller must close. If the oldest pending connection is younger than
+// [HelloGrace], AdmitPending neither evicts nor admits a connection, and returns how long the
+// caller must wait before it retries.
 func (c *Controller[C]) AdmitPending(conn C, now time.Time) (evicted C, retryAfter time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	used := c.count[rolePending] + c.count[roleClient] + c.count[roleReadOnly]
+	used := c.countByRole[rolePending] + c.countByRole[roleClient] + c.countByRole[roleReadOnly]
 	if used >= c.maxClients+maxReadOnly+pendingSlots(c.maxClients) {
 		// Regular and read-only clients cannot fill all slots, so at least one connection is
 		// pending.
@@ -83,7 +87,7 @@ func (c *Controller[C]) AdmitPending(conn C, now time.Time) (evicted C, retryAft
 		evicted = oldest
 	}
 	c.slots[conn] = &slot{acceptedAt: now, pendingElem: c.pending.PushBack(conn)}
-	c.count[rolePending]++
+	c.countByRole[rolePending]++
 	return evicted, 0
 }
 
@@ -93,9 +97,9 @@ func (c *Controller[C]) AdmitClient(conn C, readOnly bool) (asReadOnly, ok bool)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
-	case c.count[roleClient] < c.maxClients:
+	case c.countByRole[roleClient] < c.maxClients:
 		return false, c.setRoleLocked(conn, roleClient)
-	case readOnly && c.count[roleReadOnly] < maxReadOnly:
+	case readOnly && c.countByRole[roleReadOnly] < maxReadOnly:
 		return true, c.setRoleLocked(conn, roleReadOnly)
 	}
 	return false, false
@@ -106,7 +110,7 @@ func (c *Controller[C]) AdmitClient(conn C, readOnly bool) (asReadOnly, ok bool)
 func (c *Controller[C]) MakeReadOnly(conn C) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.count[roleReadOnly] < maxReadOnly && c.setRoleLocked(conn, roleReadOnly)
+	return c.countByRole[roleReadOnly] < maxReadOnly && c.setRoleLocked(conn, roleReadOnly)
 }
 
 // MakeRegular turns a read-only client into a regular client, and reports whether a slot was
@@ -114,13 +118,14 @@ func (c *Controller[C]) MakeReadOnly(conn C) bool {
 func (c *Controller[C]) MakeRegular(conn C) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.count[roleClient] < c.maxClients && c.setRoleLocked(conn, roleClient)
+	return c.countByRole[roleClient] < c.maxClients && c.setRoleLocked(conn, roleClient)
 }
 
-// AdmitNode admits a pending connection from the node with the given ID. The listed argument
+// AdmitNode admits a pending connection from the node with the given ID. The argument listed
 // specifies whether that node is in the cluster's node list. A listed node always gets a slot. For
-// an unlisted node, ok is false if there are too many such nodes. The connection may evict an older
-// connection from the same node, which the caller must close.
+// an unlisted node, ok is false if unlisted nodes already have too many connections. The new
+// connection may evict an older connection from the same node. The caller must close the evicted
+// connection.
 func (c *Controller[C]) AdmitNode(conn C, id uint64, listed bool) (evicted C, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -131,25 +136,25 @@ func (c *Controller[C]) AdmitNode(conn C, id uint64, listed bool) (evicted C, ok
 		c.unlistedCount++
 	}
 	c.slots[conn].nodeID, c.slots[conn].unlisted = id, !listed
-	if c.nodes[id] = append(c.nodes[id], conn); len(c.nodes[id]) > maxConnsPerNode {
-		evicted = c.nodes[id][0]
+	if c.connsByNode[id] = append(c.connsByNode[id], conn); len(c.connsByNode[id]) > maxConnsPerNode {
+		evicted = c.connsByNode[id][0]
 		c.removeLocked(evicted)
 	}
 	return evicted, true
 }
 
-// NodeCount returns the number of connections from other nodes.
+// NodeConnections returns the number of connections from other nodes.
 func (c *Controller[C]) NodeCount() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.count[roleNode]
+	return c.countByRole[roleNode]
 }
 
-// ClientCount returns the number of client connections, excluding read-only ones.
+// ClientConnections returns the number of client connections, excluding read-only ones.
 func (c *Controller[C]) ClientCount() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.count[roleClient]
+	return c.countByRole[roleClient]
 }
 
 // setRoleLocked changes the role of a connection. It returns false if the connection was evicted.
@@ -162,8 +167,8 @@ func (c *Controller[C]) setRoleLocked(conn C, r role) bool {
 		c.pending.Remove(s.pendingElem)
 		s.pendingElem = nil
 	}
-	c.count[s.role]--
-	c.count[r]++
+	c.countByRole[s.role]--
+	c.countByRole[r]++
 	s.role = r
 	return true
 }
@@ -187,11 +192,11 @@ func (c *Controller[C]) removeLocked(conn C) {
 		c.unlistedCount--
 	}
 	if s.role == roleNode {
-		c.nodes[s.nodeID] = slices.DeleteFunc(c.nodes[s.nodeID], func(other C) bool { return other == conn })
-		if len(c.nodes[s.nodeID]) == 0 {
-			delete(c.nodes, s.nodeID)
+		c.connsByNode[s.nodeID] = slices.DeleteFunc(c.connsByNode[s.nodeID], func(x C) bool { return x == conn })
+		if len(c.connsByNode[s.nodeID]) == 0 {
+			delete(c.connsByNode, s.nodeID)
 		}
 	}
-	c.count[s.role]--
+	c.countByRole[s.role]--
 	delete(c.slots, conn)
 }

@@ -9,7 +9,7 @@ func TestMaxClientsLeavesSpareDescriptors(t *testing.T) {
 	for _, files := range []int{0, 1, 50, 100, 512, 10_000, 1 << 20} {
 		n := MaxClients(files)
 		if n < 1 || files > 100 && (n > files-48 || n < files*8/10-64) {
-			t.Errorf("MaxClients(%d) = %d, want at least 1, at least about 80%% of the descriptors, and 48 left over",
+			t.Errorf("MaxClients(%d) = %d, want a positive limit that uses most descriptors but leaves 48 unused",
 				files, n)
 		}
 	}

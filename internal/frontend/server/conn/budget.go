@@ -13,8 +13,8 @@ import (
 const (
 	// allowanceBytes is the amount that each stream may buffer before it is charged to the budget.
 	allowanceBytes = 16 << 10
-	// stallTimeout is how long a stream that is charged to an exceeded budget may go without
-	// progress before it is closed.
+	// stallTimeout is how long a stream may go without progress before it is closed. It applies
+	// only while the budget is exceeded, and only to streams that are charged to the budget.
 	stallTimeout = 500 * time.Millisecond
 )
 
@@ -128,18 +128,18 @@ func (b *Budget) evictStalled() bool {
 	return len(stalled) > 0
 }
 
-// update changes the amount that is charged for s.
-func (b *Budget) update(s *Stream, from, to int64) {
+// update changes the number of bytes that are charged for s.
+func (b *Budget) update(s *Stream, oldCharge, newCharge int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.used.Add(to-from) <= b.limit && b.available != nil {
+	if b.used.Add(newCharge-oldCharge) <= b.limit && b.available != nil {
 		close(b.available)
 		b.available = nil
 	}
 	switch {
-	case to == 0:
+	case newCharge == 0:
 		delete(b.lastProgress, s)
-	case from == 0:
+	case oldCharge == 0:
 		b.lastProgress[s] = time.Now()
 	}
 }

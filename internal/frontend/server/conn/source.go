@@ -18,7 +18,7 @@ type source struct {
 	stream          *Stream
 	reader          io.Reader
 	idleTimeout     time.Duration // 0 means no timeout
-	handshakeDone   bool          // the body and idle timeouts apply
+	handshakeDone   bool          // if true, the body and idle timeouts apply
 	bodyDeadlineSet bool          // the deadline for the current frame has been set
 	deadline        time.Time     // read deadline currently set on the connection
 }
@@ -77,8 +77,8 @@ func (src *source) endFrame() {
 }
 
 // reserve blocks until there is memory for an incoming frame of the given size. A frame that is
-// small enough to be a command waits only if the usage has reached twice the budget. This keeps
-// larger frames from starving commands.
+// small enough to be a command waits only if the memory usage has reached twice the budget's limit.
+// This exception keeps larger frames from starving commands.
 func (src *source) reserve(size int) {
 	s := src.stream
 	if size <= wire.MaxCommandSize+allowanceBytes && s.budget.used.Load() < 2*s.budget.limit {

@@ -80,7 +80,7 @@ type Stream struct {
 	closeDeadline time.Time     // write deadline while closing
 	reason        *CloseError   // see CloseReason
 	closed        bool          // nothing more is written
-	done          chan struct{} // closed when closed is set
+	done          chan struct{} // closed at the same time as the field closed is set
 
 	writable      chan struct{} // closed to wake WaitWritable; nil if there are no waiters
 	writeDeadline time.Time     // deadline currently set on netConn
@@ -106,7 +106,8 @@ func (s *Stream) NetConn() net.Conn { return s.netConn }
 // Done returns a channel that is closed when the stream has permanently stopped writing.
 func (s *Stream) Done() <-chan struct{} { return s.done }
 
-// Reconfigure replaces the limits and the budget. The reader may call it before anything is sent.
+// Reconfigure replaces the limits and the budget. Only the reader may call it, and only before
+// anything is sent.
 func (s *Stream) Reconfigure(limits *Limits, budget *Budget) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -124,9 +125,10 @@ func (s *Stream) SetMaxFrameSize(n int) { s.in.SetLimit(n) }
 // other to read, and they would deadlock. It must be called before the stream is used.
 func (s *Stream) DisableBackpressure() { s.noBackpressure = true }
 
-// SetFill sets a callback that appends frames to b and returns the extended slice. The writer calls
-// it after [Stream.Wake] and queues the result as bulk output, which lets the owner batch messages
-// until they can be written. SetFill must be called before the first Wake.
+// SetFill sets the fill callback, which appends frames to b and returns the extended slice. After
+// [Stream.Wake], the goroutine that writes the stream calls the callback and queues the result as
+// bulk output. This lets the stream's owner batch messages until they can be written. SetFill must
+// be called before the first Wake.
 func (s *Stream) SetFill(fill func(b []byte) []byte) { s.fill = fill }
 
 // SetWorkers assigns future writes to w.

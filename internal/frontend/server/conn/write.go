@@ -61,8 +61,8 @@ func (s *Stream) scheduleWriteLocked() {
 	}
 }
 
-// tryFlush writes the queued output without blocking. If the socket is full, or after
-// maxWorkerBatches, it starts a goroutine to write the rest.
+// tryFlush writes the queued output without blocking. If the socket is full, or output may remain
+// after maxWorkerBatches batches, it starts a goroutine to write the rest.
 func (s *Stream) tryFlush() {
 	if s.nonblockingWriter == nil {
 		go s.flushFunc()
@@ -257,8 +257,8 @@ func framePrefixLen(b []byte, limit int) int {
 }
 
 // nextDeadlineLocked returns the write deadline to set, or zero if the current deadline is late
-// enough. Setting a deadline costs more than sending a message, so each deadline is 25% later than
-// necessary and covers several writes.
+// enough. Setting a deadline costs more than sending a message, so the timeout is extended by 25%,
+// which lets one deadline cover several writes.
 func (s *Stream) nextDeadlineLocked() time.Time {
 	if s.closing {
 		return s.closeDeadline

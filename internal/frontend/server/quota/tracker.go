@@ -18,7 +18,8 @@ type Tracker struct {
 	identities map[string]*usage
 }
 
-// Conn records the identity that a connection is counted for. The zero value is not counted.
+// Conn records the identity whose connection limit a connection counts toward. The zero value
+// counts toward no identity.
 type Conn struct {
 	identity string
 }
@@ -27,9 +28,9 @@ type Conn struct {
 type usage struct {
 	// level is the number of requests in the bucket. It drains at the rate of the quota.
 	level float64
-	// backlog is the number of rate-limited requests whose retry is not due yet. Each of them
-	// delays the retry time of the next, so that clients do not all retry simultaneously. It drains
-	// at the same rate as level.
+	// backlog is the number of rate-limited requests whose retry is not due yet. The retry delay
+	// for a newly rejected request grows with the backlog, so that clients do not all retry
+	// simultaneously. The backlog drains at the same rate as level.
 	backlog   float64
 	drainedAt time.Time // last update of level and backlog
 	inFlight  int       // requests admitted on this node that have not ended
@@ -59,7 +60,8 @@ func (t *Tracker) usageLocked(name string) *usage {
 
 // Admit checks a request against the rate limit of id. It returns zero if the request may proceed,
 // and the caller must then call [Tracker.EndCommand] or [Tracker.EndQuery]. Otherwise it returns
-// the time after which to retry. For an urgent request, the capacity of the bucket is doubled.
+// how long the client must wait before it retries. For an urgent request, such as a release or a
+// renewal, the capacity of the bucket is doubled.
 func (t *Tracker) Admit(id *access.Identity, urgent bool) (retryAfter time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

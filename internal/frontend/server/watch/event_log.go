@@ -18,8 +18,9 @@ const (
 	pageSize     = 128 // number of records that are allocated together
 	maxPages     = maxLogEvents/pageSize + 2
 
-	// maxScan is the maximum number of records that a reader examines while it holds the log's
-	// mutex. It bounds the time for which a reader can delay the next Raft log entry.
+	// maxScan is the maximum number of records that a reader examines while it holds the event
+	// log's mutex. It bounds how long a reader can block the application of the next Raft log
+	// entry.
 	maxScan = 256
 )
 
@@ -65,7 +66,7 @@ type eventLog struct {
 	firstSeq          uint64            // sequence number of the oldest record
 	next              uint64            // sequence number of the next record to be appended
 	bytes             int               // total size of the records
-	lastIndex         uint64            // index of the last entry
+	lastIndex         uint64            // index of the last Raft log entry
 	compactedRevision revision          // events up to and including this revision are unavailable
 
 	lastClock time.Duration // cluster time of the last entry that had events
@@ -80,7 +81,8 @@ func (l *eventLog) recordLocked(seq uint64) *record {
 	return &l.pages[seq/pageSize%maxPages][seq%pageSize]
 }
 
-// append adds the events of the entry at index. If entries were skipped, it resets the log first.
+// append adds the events of the Raft log entry at index. If entries were skipped, it discards all
+// earlier events first.
 func (l *eventLog) append(index uint64, clock time.Duration, events []locktable.Event) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -143,7 +145,7 @@ func (l *eventLog) resetLocked(index uint64) {
 	l.firstSeq, l.bytes, l.lastIndex, l.compactedRevision = l.next, 0, index, endOfEntry(index)
 }
 
-// appliedIndex returns the index of the last entry that the log covers.
+// appliedIndex returns the index of the last Raft log entry that the event log covers.
 func (l *eventLog) appliedIndex() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -81,9 +81,9 @@ func (h *Hub) Reset(index uint64) {
 // not published, the hub discards its events and continues after index.
 func (h *Hub) SkipTo(index uint64) { h.log.skipTo(index) }
 
-// Add registers a watcher for req, and returns it with the log index at which its events start. It
-// returns a nil watcher if the hub is full. The incarnation identifies the cluster; a request that
-// resumes from another incarnation starts with a resync.
+// Add registers a watcher for req, and returns it with the log index after which its events start.
+// It returns a nil watcher if the hub is full. The argument incarnation is the current incarnation
+// of the cluster. A request that resumes from another incarnation starts with a resync.
 //
 // The hub calls wake when [Watcher.AppendFrames] may have new output, but not before the first call
 // to AppendFrames. The callback must not block or call the hub.
@@ -132,7 +132,7 @@ func (h *Hub) register(w *Watcher) bool {
 	set[w] = struct{}{}
 	h.count.Add(1)
 	notify(h.added)
-	notify(h.published) // Publish does not wake Run while there are no watchers
+	notify(h.published) // Run is not woken without watchers, so let it catch up
 	return true
 }
 

@@ -30,9 +30,9 @@ type Watcher struct {
 	hub  *Hub
 	wake func()
 
-	// firstMatch is the sequence number of the first record that may match the pattern and was
-	// dispatched after the last call to AppendFrames. It is 0 if there is no such record. The wake
-	// callback is called only when it changes from 0.
+	// firstMatch is the sequence number of the first possibly matching record that the hub has
+	// dispatched since the last call to AppendFrames. It is 0 if there is no such record. The wake
+	// callback is called only when firstMatch changes from 0 to another value.
 	firstMatch        atomic.Uint64
 	progressRequested atomic.Bool // set by Hub.RequestProgress
 
@@ -68,8 +68,9 @@ func (w *Watcher) notify(seq uint64) {
 func (w *Watcher) AppendFrames(b []byte) (_ []byte, more bool) {
 	h := w.hub
 	// The order of the following loads matters. dispatchedSeq is read before firstMatch, so if
-	// firstMatch is 0, no earlier record matches and the watcher can skip to dispatchedSeq.
-	// progressRequested is read last, because RequestProgress sets it before firstMatch.
+	// firstMatch is 0, no record before dispatchedSeq matches and the watcher can skip those
+	// records. progressRequested is read last, because RequestProgress sets it before it sets
+	// firstMatch.
 	skipTo := h.dispatchedSeq.Load()
 	if seq := w.firstMatch.Swap(0); seq != 0 {
 		skipTo = seq
@@ -161,10 +162,10 @@ func (w *Watcher) scan(b []byte, maxBytes int) ([]byte, scanResult) {
 	return b, scanPaused
 }
 
-// loadPage loads the next page of locks for a resync. No entry is applied while it reads the table.
-// It first appends the pending events of the locks on earlier pages, so that the client's state of
-// all loaded locks refers to the same log index. From then on, the events of the newly loaded locks
-// are sent too.
+// loadPage loads the next page of locks for a resync. No log entry is applied while it reads the
+// table. Before it loads the page, it appends the pending events for the locks of earlier pages to
+// b. The client's state of all loaded locks then refers to the same log index. From then on, the
+// watcher also sends the events of the newly loaded locks.
 func (w *Watcher) loadPage(b []byte) []byte {
 	h := w.hub
 	h.view(func(t *locktable.Table) {
@@ -215,7 +216,7 @@ func lockState(t *locktable.Table, name string) (state []*wire.Changed) {
 		add(locktable.Event{Kind: locktable.SlotsSet, At: t.Clock(), Mode: locktable.Slot, Slots: lock.Limit})
 	}
 	for _, h := range lock.Holders {
-		if h.Ended != locktable.NotEnded { // only its lock-delay remains
+		if h.Ended != locktable.NotEnded { // the hold has ended and is in its lock-delay
 			continue
 		}
 		e := locktable.Event{

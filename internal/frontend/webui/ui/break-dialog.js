@@ -5,7 +5,8 @@ import { clientLabel } from './components.js';
 import { h, userText } from './dom.js';
 import { elapsedTime, formatDuration } from './format.js';
 
-// A session holder gets a grace period. A lease either runs until it expires or ends immediately.
+// When a hold is broken, a session gets a grace period in which to release it. A lease either runs
+// until it expires or ends immediately.
 const graceOptions = [
 	['30s', '30 seconds'],
 	['2m', '2 minutes'],

@@ -108,8 +108,8 @@ export function renderHealth(cluster) {
 }
 
 /**
- * Describes a node's health. The field fit is true for a healthy node, and silent_ms is the time
- * since the node last responded to the leader.
+ * Describes a node's health. The field `fit` is true for a healthy node, and `silent_ms` is the
+ * time since the node last responded to the leader.
  * @param {{ fit: boolean, silent_ms: number }} server
  */
 function describeServerState(server) {

@@ -82,8 +82,9 @@ export const escapeInvisible = (text) => text.replace(invisibleChars, (char) => 
 const keyOf = (node) => (node instanceof Element ? node.getAttribute('data-key') : null);
 
 /**
- * Updates the children of an element to match a new list. Existing nodes are reused, by data-key or
- * else by position, to preserve focus, selection and scroll position.
+ * Updates the children of an element to match a new list. Existing DOM nodes are reused to preserve
+ * focus, selection and scroll position. They are matched by data-key, or by position if they have
+ * no key.
  * @param {Element} parent
  * @param {Node[]} children
  */

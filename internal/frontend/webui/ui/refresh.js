@@ -12,8 +12,8 @@ import { watch } from './api.js';
 
 // Times between reloads, in milliseconds.
 const defaultMinInterval = 500;
-const maxInterval = 15_000; // with a watch but no events
-const pollInterval = 5_000; // without a watch, and after an error
+const maxInterval = 15_000; // applies if a watch reports no events
+const pollInterval = 5_000; // applies if there is no watch, and after an error
 
 // A watch cannot start without a leader. After this many milliseconds, the view is loaded anyway.
 const watchStartTimeout = 1_000;
