@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// TestExamplesHandleTerm checks that every example that acquires a lock handles SIGTERM. Without a
-// handler, the signal kills the process and its locks stay held for a full TTL.
-func TestExamplesHandleTerm(t *testing.T) {
+// TestExamplesHandleSIGTERM checks that every example that acquires a lock handles SIGTERM. Without
+// a handler, the signal kills the process and its locks stay held for a full TTL.
+func TestExamplesHandleSIGTERM(t *testing.T) {
 	acquires := regexp.MustCompile(`(?i)\.\w*(lock|lease|campaign|election)\(`)
 	files, err := filepath.Glob("*/main.*")
 	if err != nil || len(files) == 0 {

@@ -62,7 +62,7 @@ func (c *Client) acquireLock(
 	if err != nil {
 		return nil, err
 	}
-	if req.atLeast {
+	if req.hasMinHold {
 		return c.lockAtLeast(ctx, req)
 	}
 	r := c.acquire(ctx, req)
@@ -91,7 +91,8 @@ func newAcquireRequest(
 		}
 		return nil, &Error{Code: uint16(wire.Invalid), Op: op, Name: name, Known: true, Err: err}
 	}
-	req.msg.Limit, req.msg.SlotCount, req.msg.Priority = uint32(req.slots), uint32(req.count), uint8(req.priority)
+	req.msg.Limit, req.msg.SlotCount = uint32(req.slotLimit), uint32(req.slotCount)
+	req.msg.Priority = uint8(req.priority)
 	req.msg.Value = slices.Clone(req.msg.Value)
 	if req.session == nil {
 		req.session = c.Session()
@@ -113,19 +114,20 @@ func (req *acquireRequest) validate(c *Client) error {
 		}
 	}
 	switch {
-	case req.msg.Mode == ModeSlot && (req.slots < 1 || req.slots > 1<<31):
-		return fmt.Errorf("%w: slot limit %d is out of range", ErrInvalid, req.slots)
-	case req.count < 0 || req.count > req.slots:
-		return fmt.Errorf("%w: SlotCount %d is not between 0 and the slot limit %d", ErrInvalid, req.count, req.slots)
+	case req.msg.Mode == ModeSlot && (req.slotLimit < 1 || req.slotLimit > 1<<31):
+		return fmt.Errorf("%w: slot limit %d is out of range", ErrInvalid, req.slotLimit)
+	case req.slotCount < 0 || req.slotCount > req.slotLimit:
+		return fmt.Errorf("%w: SlotCount %d is not between 0 and the slot limit %d",
+			ErrInvalid, req.slotCount, req.slotLimit)
 	case req.priority < 0 || req.priority > locktypes.MaxPriority:
 		return fmt.Errorf("%w: priority %d is not between 0 and %d", ErrInvalid, req.priority, locktypes.MaxPriority)
 	case req.msg.Wait < 0:
 		return fmt.Errorf("%w: MaxWait %v is negative", ErrInvalid, req.msg.Wait)
 	case req.msg.Delay < 0:
 		return fmt.Errorf("%w: LockDelay %v is negative", ErrInvalid, req.msg.Delay)
-	case req.atLeast && req.op == opLease:
+	case req.hasMinHold && req.op == opLease:
 		return fmt.Errorf("%w: AtLeast does not apply to a lease", ErrInvalid)
-	case req.atLeast && (req.msg.MinHold <= 0 || req.msg.MinHold > locktypes.MinHoldLimit):
+	case req.hasMinHold && (req.msg.MinHold <= 0 || req.msg.MinHold > locktypes.MinHoldLimit):
 		return fmt.Errorf("%w: AtLeast(%v) must be positive and at most %v",
 			ErrInvalid, req.msg.MinHold, locktypes.MinHoldLimit)
 	case len(req.msg.Value) > locktypes.MaxValueLen:
@@ -157,9 +159,9 @@ func validateName(name string) error {
 	return nil
 }
 
-// acquireAs sends the request and waits for its outcome. The owner ID distinguishes callers within
-// a session.
-func (c *Client) acquireAs(ctx context.Context, req *acquireRequest, owner uint64) result {
+// acquireWithOwner sends the request with the given owner ID and waits for its outcome. The owner
+// ID distinguishes callers within a session.
+func (c *Client) acquireWithOwner(ctx context.Context, req *acquireRequest, owner uint64) result {
 	callerCtx := ctx
 	ctx, span := c.telemetry.startWait(ctx, req)
 	start := time.Now()
@@ -176,7 +178,7 @@ func (c *Client) acquireAs(ctx context.Context, req *acquireRequest, owner uint6
 	}
 	call := newCall(req.op, msg.Names[0])
 	call.callerCtx, call.acquire, call.hooks = callerCtx, &msg, req.hooks
-	op := clientcore.Op{Kind: clientcore.OpAcquire, Body: call, Lease: isLease, Retained: req.atLeast && !isLease}
+	op := clientcore.Op{Kind: clientcore.OpAcquire, Body: call, Lease: isLease, Retained: req.hasMinHold && !isLease}
 	switch msg.Wait {
 	case 0:
 		op.Kind = clientcore.OpTry
@@ -213,7 +215,8 @@ func (c *Client) observeQueue(
 		case <-ctx.Done():
 			return
 		}
-		// A stale read could miss the hold that blocks this request.
+		// Use a linearizable read, because a stale read could miss the hold that blocks this
+		// request.
 		info, err := c.Get(ctx, req.msg.Names[0], Limit(10))
 		if err != nil {
 			info = LockInfo{} // report the position without the holders

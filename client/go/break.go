@@ -55,7 +55,7 @@ type BreakOptions struct {
 	// Now ends the hold immediately, without a grace period.
 	//
 	// The previous holder may keep running until it is notified, while the next holder is already
-	// working. Now is therefore safe only for resources that check fencing tokens.
+	// working. This option is therefore safe only for resources that check fencing tokens.
 	Now bool
 }
 
@@ -93,7 +93,7 @@ func (c *Client) Break(ctx context.Context, name string, token uint64, opts Brea
 	})
 	// If this client holds the broken lease itself, end its handles without waiting for a
 	// notification.
-	if opts.Now && (err == nil || !asError(err).Known) {
+	if opts.Now && (err == nil || !asError(err).Known) { // the break took effect or may have
 		c.leases.handleRevoked(
 			&wire.Revoked{Token: token, EndReason: EndBroken, Operator: opts.By, Reason: opts.Reason},
 		)

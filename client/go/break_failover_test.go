@@ -10,16 +10,16 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// TestGraceContinuesAcrossLeaders restarts the leader twice during the grace period of a break. The
-// next grant must come shortly after the grace period, and only after the old holder's lock has
-// ended.
-func TestGraceContinuesAcrossLeaders(t *testing.T) {
+// TestBreakGracePeriodSurvivesLeaderChanges restarts the leader twice during the grace period of a
+// break. The next grant must come shortly after the grace period, and only after the old holder's
+// lock has ended.
+func TestBreakGracePeriodSurvivesLeaderChanges(t *testing.T) {
 	withCluster(t, 3, func(t *testing.T, env *testEnv) {
 		const grace = 2 * time.Minute
 		a, b, ctx := env.newClient("a"), env.newClient("b"), t.Context()
-		broken := mustLock(t, a, "x")
+		brokenLock := mustLock(t, a, "x")
 		start := time.Now()
-		must(t, b.Break(ctx, "x", broken.Token(), client.BreakOptions{Grace: grace}))
+		must(t, b.Break(ctx, "x", brokenLock.Token(), client.BreakOptions{Grace: grace}))
 		for range 2 {
 			time.Sleep(grace / 3)
 			for i := range env.Endpoints() {
@@ -31,12 +31,13 @@ func TestGraceContinuesAcrossLeaders(t *testing.T) {
 				}
 			}
 		}
-		if err := broken.Err(); err != nil {
+		if err := brokenLock.Err(); err != nil {
 			t.Errorf("the holder lost its lock during the grace period: %v", err)
 		}
 		mustLock(t, b, "x")
-		if elapsed := time.Since(start); elapsed < grace || elapsed > grace+client.DefaultTTL || broken.Err() == nil {
-			t.Errorf("granted after %v, want about %v; the old holder's error is %v", elapsed, grace, broken.Err())
+		elapsed := time.Since(start)
+		if elapsed < grace || elapsed > grace+client.DefaultTTL || brokenLock.Err() == nil {
+			t.Errorf("granted after %v, want about %v; the old holder's error is %v", elapsed, grace, brokenLock.Err())
 		}
 	})
 }

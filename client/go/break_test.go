@@ -80,7 +80,7 @@ func TestUnlockEndsGracePeriodEarly(t *testing.T) {
 func TestBreakReachesHolderAfterFailover(t *testing.T) {
 	withCluster(t, 3, func(t *testing.T, env *testEnv) {
 		a, b, ctx := env.newClient("a"), env.newClient("b"), t.Context()
-		for i := range env.Endpoints() { // one iteration cuts off the connected node
+		for i := range env.Endpoints() { // try each node, since the connected one is unknown
 			notified := make(chan *client.BrokenError, 1)
 			l := mustLock(t, a, "x", client.OnBreak(func(e *client.BrokenError) { notified <- e }))
 			env.Net.Cut("a", env.Name(i))
@@ -143,7 +143,7 @@ func TestBreakRetryAfterLostResponse(t *testing.T) {
 		l := mustLock(t, env.newClient("a"), "x")
 		ops, p := env.newProxiedClient("ops")
 		lost := false
-		p.locked(func() {
+		p.withMutex(func() {
 			p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
 				if m.Type() != wire.TypeBreak || lost {
 					return []wire.Message{m}, nil
@@ -181,7 +181,7 @@ func TestHandOver(t *testing.T) {
 		if err := l.Nominate(ctx, client.Waiter{}); err != nil {
 			t.Error(err)
 		}
-		// This signal is from the head of the queue. HandOver then nominates another waiter.
+		// Wait until the head of the queue has prepared. HandOver then nominates another waiter.
 		<-prepared
 		must(t, l.HandOver(ctx, info.Waiters[2], time.Minute))
 		if ready := <-prepared; time.Since(ready) > time.Second {
@@ -209,7 +209,7 @@ func TestPrepareOnce(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
 		l := mustLock(t, env.newClient("a"), "x")
 		c, p := env.newProxiedClient("b")
-		p.locked(func() {
+		p.withMutex(func() {
 			p.onResponse = func(m wire.Message) []wire.Message {
 				if m.Type() == wire.TypeNominated {
 					return []wire.Message{m, m}
@@ -312,7 +312,7 @@ func TestSlotNumbers(t *testing.T) {
 		info := mustGet[client.LockInfo](t)(a.Get(ctx, "s"))
 		if last := info.Holders[len(info.Holders)-1]; !slices.Equal(last.Slots, []int{3, 4}) || info.Slots != 5 ||
 			!info.Fixed {
-			t.Errorf("last holder = %+v in %+v, want slots 3 and 4 of a fixed limit of 5", last, info)
+			t.Errorf("last holder = %+v in %+v, want slots 3 and 4 and an overridden limit of 5", last, info)
 		}
 	})
 }
@@ -322,7 +322,7 @@ func TestSlotNumbers(t *testing.T) {
 func TestSlotCountIgnoredByOlderNode(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
 		c, p := env.newProxiedClient("a")
-		p.locked(func() {
+		p.withMutex(func() {
 			p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
 				if a, ok := m.(*wire.Acquire); ok {
 					a.SlotCount = 0

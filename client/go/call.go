@@ -49,10 +49,10 @@ type pendingCall struct {
 	// the attempts in that instance.
 	instance *sessionInstance
 
-	seq          uint64
-	firstSent    time.Duration // client time of the first attempt
-	wasQueued    bool          // a node has reported that the request is queued
-	liveAttempts int           // attempts sent and not known to have failed
+	seq                 uint64
+	firstSent           time.Duration // client time of the first attempt
+	wasQueued           bool          // a node has reported that the request is queued
+	outstandingAttempts int           // attempts sent and not known to have failed
 
 	nominationIndex uint64 // log index of the latest nomination as successor
 }
@@ -74,7 +74,8 @@ type result struct {
 
 	err error
 
-	// cleanupDone, if not nil, is closed once any grant to a lost session has been released.
+	// cleanupDone, if not nil, is closed once the background cleanup has finished. The cleanup
+	// releases the lock if it was granted to a session that is now lost.
 	cleanupDone <-chan struct{}
 }
 

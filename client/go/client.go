@@ -16,15 +16,15 @@ import (
 // automatically. It is safe for concurrent use by multiple goroutines, and should be reused rather
 // than created for each lock.
 type Client struct {
-	cfg       Config
-	clock     clock
-	log       *slog.Logger
-	dir       *directory
-	pool      connPool
-	leases    leaseHandles
-	unclaimed unclaimedLeases
-	telemetry *telemetry
-	host      string
+	cfg             Config
+	clock           clock
+	log             *slog.Logger
+	dir             *directory
+	pool            connPool
+	leases          leaseHandles
+	unclaimedLeases unclaimedLeases
+	telemetry       *telemetry
+	host            string
 
 	ctx    context.Context // canceled by Close
 	cancel context.CancelCauseFunc
@@ -32,7 +32,7 @@ type Client struct {
 	mu             sync.Mutex     // guards the fields below
 	closed         bool           // no new sessions can be opened
 	stopped        bool           // no new goroutines can be started
-	running        sync.WaitGroup // background goroutines; incremented under mu
+	goroutines     sync.WaitGroup // background goroutines; incremented under mu
 	defaultSession *Session
 	sessions       map[*Session]struct{}
 
@@ -95,13 +95,13 @@ func (c *Client) Close(ctx context.Context) error {
 		wg.Go(func() { errs[i] = s.Close(ctx) })
 	}
 	wg.Wait()
-	c.unclaimed.close(c.releaseInBackground)
+	c.unclaimedLeases.close(c.releaseInBackground)
 	cleanupErr := c.waitForCleanups(ctx)
 	c.mu.Lock()
 	c.stopped = true
 	c.mu.Unlock()
 	c.cancel(ErrClosed)
-	c.running.Wait()
+	c.goroutines.Wait()
 	c.dir.attempts.Wait()
 	return errors.Join(errors.Join(errs...), cleanupErr)
 }
@@ -111,8 +111,8 @@ func (c *Client) waitForCleanups(ctx context.Context) error {
 	c.mu.Lock()
 	pending := slices.Collect(maps.Keys(c.cleanups))
 	c.mu.Unlock()
-	// Limit the wait, because a cleanup keeps retrying for the TTL of its lease, which can be 30
-	// days.
+	// Limit the wait, because a background release keeps retrying for the TTL of its lease, which
+	// can be 30 days.
 	ctx, cancel := context.WithTimeout(ctx, backgroundReleaseTimeout)
 	defer cancel()
 	for _, done := range pending {
@@ -133,7 +133,7 @@ func (c *Client) spawn(f func(ctx context.Context)) bool {
 	if c.stopped {
 		return false
 	}
-	c.running.Go(func() { f(c.ctx) })
+	c.goroutines.Go(func() { f(c.ctx) })
 	return true
 }
 

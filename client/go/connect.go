@@ -24,7 +24,8 @@ const (
 	handshakeTimeout = 30 * time.Second
 
 	// handshakeHedgeDelay is how long a handshake may take before another node is tried
-	// concurrently. A session that is already open computes this delay with driver.connectWait.
+	// concurrently. A session that is already open uses the result of driver.connectWait in place
+	// of this constant.
 	handshakeHedgeDelay = time.Second
 
 	// dialBackoff and maxDialBackoff are the limits of the exponential backoff for a failed
@@ -37,8 +38,8 @@ const (
 	preferredNodeTimeout = 200 * time.Millisecond
 )
 
-// connect returns a link to a node. It skips the node whose ID is avoid, unless the cluster has no
-// other node. It chooses a preferred node if one responds quickly.
+// connect returns a link to a node. It skips the node whose ID is avoidNode, unless the cluster has
+// no other node. It chooses a preferred node if one responds quickly.
 //
 // It tries the next address when an attempt fails or is slow, and retries failed addresses while
 // other attempts are still in flight. It returns an error once every address has failed. If all
@@ -48,13 +49,13 @@ const (
 // node is probably busy with the clients of a failed node, so hedging too early adds load to the
 // cluster.
 //
-// If the cluster has never reported a leader, connect tries every address before it returns a link
-// to that cluster; see replaceableLocked.
-func (d *directory) connect(ctx context.Context, avoid uint64, hedgeAfter time.Duration) (*link, error) {
+// If connect reaches a cluster that has never reported a leader, it first tries the remaining
+// addresses in search of a cluster that has a leader; see replaceableLocked.
+func (d *directory) connect(ctx context.Context, avoidNode uint64, hedgeAfter time.Duration) (*link, error) {
 	attemptCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	s := &nodeSearch{dir: d, avoid: avoid, hedgeAfter: hedgeAfter, updates: make(chan attemptUpdate)}
-	for _, address := range d.rankedAddresses(avoid) {
+	s := &nodeSearch{dir: d, avoidNode: avoidNode, hedgeAfter: hedgeAfter, updates: make(chan attemptUpdate)}
+	for _, address := range d.rankedAddresses(avoidNode) {
 		s.candidates = append(s.candidates, &candidate{address: address})
 	}
 	timer := time.NewTimer(0)
@@ -83,7 +84,7 @@ func (d *directory) connect(ctx context.Context, avoid uint64, hedgeAfter time.D
 			// Look for a preferred node only if this node responded quickly. A slow response
 			// indicates a busy cluster.
 			if time.Since(update.candidate.started) < dialHedgeDelay {
-				if better := d.connectToBetter(ctx, l.welcome.Node, avoid); better != nil {
+				if better := d.connectToBetter(ctx, l.welcome.Node, avoidNode); better != nil {
 					l.close()
 					return better, nil
 				}
@@ -99,12 +100,13 @@ func (d *directory) connect(ctx context.Context, avoid uint64, hedgeAfter time.D
 	return nil, s.fail(ctx)
 }
 
-// fail returns the error for a failed search. If the search reached a different cluster, the
-// avoided node may be the only remaining node of the current cluster. In that case, fail runs a
-// second search that includes the avoided node. Only that search can make the client forget the
-// current cluster.
+// fail returns the error for a failed search. A failed search that reached a different cluster
+// normally makes the client forget its current cluster. However, if the search skipped a node, that
+// node may be the last one of the current cluster that is still running. In that case, fail runs a
+// second search that includes the skipped node, and only the second search can make the client
+// forget the cluster.
 func (s *nodeSearch) fail(ctx context.Context) error {
-	if s.avoid != 0 && slices.ContainsFunc(s.candidates, (*candidate).inOtherCluster) {
+	if s.avoidNode != 0 && slices.ContainsFunc(s.candidates, (*candidate).inOtherCluster) {
 		s.keepCluster = true
 		if l, err := s.dir.connect(ctx, 0, s.hedgeAfter); err == nil {
 			l.close()
@@ -116,7 +118,7 @@ func (s *nodeSearch) fail(ctx context.Context) error {
 // A nodeSearch is the state of one call to directory.connect.
 type nodeSearch struct {
 	dir        *directory
-	avoid      uint64
+	avoidNode  uint64
 	hedgeAfter time.Duration
 	candidates []*candidate
 	updates    chan attemptUpdate
@@ -226,7 +228,7 @@ func (s *nodeSearch) handleUpdate(update attemptUpdate) *link {
 	if update.err != nil {
 		return nil
 	}
-	if update.link.welcome.Node == s.avoid && !s.dir.isSingleNode() {
+	if update.link.welcome.Node == s.avoidNode && !s.dir.isSingleNode() {
 		update.link.close()
 		cand.err = fmt.Errorf("skipped %s: the node is already in use or did not respond", cand.address)
 		cand.retryAt = now.Add(maxDialBackoff)

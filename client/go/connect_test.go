@@ -188,7 +188,7 @@ func TestUnreachableAdvertisedAddress(t *testing.T) {
 				return dial(ctx, address)
 			}
 		})
-		p.locked(func() {
+		p.withMutex(func() {
 			p.onResponse = func(m wire.Message) []wire.Message {
 				switch m := m.(type) {
 				case *wire.Welcome:

@@ -38,8 +38,9 @@ const (
 	stableConnAge = 5 * time.Second
 )
 
-// A sessionConn is one of the two connections that the core can request. It persists across
-// reconnects, each of which replaces its link. Its fields are guarded by the driver's mutex.
+// A sessionConn is one of the two connections that a session's state machine (clientcore.Core, "the
+// core") can request. It persists across reconnects, each of which replaces its link. Its fields
+// are guarded by the driver's mutex.
 type sessionConn struct {
 	id            clientcore.ConnID
 	cancel        context.CancelFunc
@@ -47,7 +48,7 @@ type sessionConn struct {
 	lastRequestID uint64
 	pending       map[uint64]clientcore.Message
 	migrateAt     time.Duration // when to look for a preferred node; 0 means never
-	next          *link         // replaces link once no request is in flight
+	nextLink      *link         // replaces link once no request is in flight
 }
 
 // connectedNodes contains the ID of the node that each connection is using, or 0 if it is
@@ -135,8 +136,8 @@ func permanentRejection(err error) *Error {
 	return e
 }
 
-// handleConnect installs a new link. It does nothing if sc has been closed, because the canceled
-// context of sc then closes the link.
+// handleConnect installs a new link. It does nothing if sc has been closed. The link is then closed
+// by the cancellation of sc's context.
 func (d *driver) handleConnect(now time.Duration, sc *sessionConn, l *link) {
 	if d.conns[sc.id] != sc {
 		return
@@ -195,9 +196,9 @@ func (d *driver) recordAttempt(now time.Duration, r clientcore.Request) {
 	call.sent = true
 	if call.instance != d.instance {
 		call.instance, call.seq, call.firstSent = d.instance, r.Seq, now+d.suspended
-		call.wasQueued, call.liveAttempts = false, 0
+		call.wasQueued, call.outstandingAttempts = false, 0
 	}
-	call.liveAttempts++
+	call.outstandingAttempts++
 }
 
 // rejectUnencodable fails a request that cannot be encoded.
@@ -233,7 +234,7 @@ func (d *driver) receive(now time.Duration, sc *sessionConn, l *link, m wire.Mes
 		sc.migrateAt = 0
 		d.c.spawn(func(ctx context.Context) { d.migrate(ctx, sc, l) })
 	}
-	if sc.next != nil && len(sc.pending) == 0 {
+	if sc.nextLink != nil && len(sc.pending) == 0 {
 		l.close()
 	}
 }
@@ -241,26 +242,27 @@ func (d *driver) receive(now time.Duration, sc *sessionConn, l *link, m wire.Mes
 // migrate connects to a preferred node. The new link replaces l once l has no requests in flight.
 func (d *driver) migrate(ctx context.Context, sc *sessionConn, l *link) {
 	next := d.c.dir.connectToBetter(ctx, l.welcome.Node, d.nodes[1-sc.id].Load())
-	current := false
+	linkInUse := false
 	d.step(func(d *driver, now time.Duration) {
-		switch current = d.conns[sc.id] == sc && sc.link == l; {
-		case !current:
+		switch linkInUse = d.conns[sc.id] == sc && sc.link == l; {
+		case !linkInUse:
 		case next == nil:
 			d.migrations = 0
 			d.scheduleLearnerProbe(now, sc)
 		default:
 			d.migrations++
-			sc.next = next
+			sc.nextLink = next
 		}
 	})
-	if !current && next != nil {
+	if !linkInUse && next != nil {
 		next.close()
 	}
 }
 
 // scheduleLearnerProbe schedules the next search for a learner if the client prefers learners. The
 // client must poll because it is not notified when a learner recovers. The delay doubles with each
-// consecutive migration, because a learner may accept clients while it cannot reach the leader.
+// consecutive migration. Otherwise the client would keep returning to a learner that accepts
+// connections but cannot reach the leader.
 func (d *driver) scheduleLearnerProbe(now time.Duration, sc *sessionConn) {
 	if d.c.cfg.Prefer == PreferLearners {
 		sc.migrateAt = now + migrationDelay()<<min(d.migrations, maxMigrationDoublings)
@@ -273,8 +275,8 @@ func migrationDelay() time.Duration { return maxMigrationDelay/2 + rand.N(maxMig
 func (d *driver) takeNextLink(sc *sessionConn) *link {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	next := sc.next
-	sc.next = nil
+	next := sc.nextLink
+	sc.nextLink = nil
 	return next
 }
 
@@ -362,13 +364,13 @@ func (d *driver) resolveFailure(request clientcore.Message, code clientcore.Code
 		return code
 	}
 	call := requestCall(r)
-	if e.Known {
-		call.liveAttempts--
+	if e.Known { // this attempt had no effect
+		call.outstandingAttempts--
 	}
-	switch queued := call.wasQueued && e.isClusterFull(); {
-	case code != clientcore.Rejected || call.liveAttempts == 0:
+	switch keepWaiting := call.wasQueued && e.isClusterFull(); {
+	case code != clientcore.Rejected || call.outstandingAttempts == 0:
 		return code
-	case queued:
+	case keepWaiting:
 		return clientcore.Retry
 	}
 	e.Known = false

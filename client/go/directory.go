@@ -83,8 +83,8 @@ func (d *directory) isReplaceable() bool {
 	return d.replaceableLocked()
 }
 
-// helloIDs returns the cluster and incarnation for a Hello. They are zero if another cluster is
-// acceptable.
+// helloIDs returns the cluster ID and incarnation to send in a Hello message. They are zero if
+// another cluster is acceptable.
 func (d *directory) helloIDs(mayReplace bool) (cluster, incarnation wire.ID) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -15,15 +15,17 @@ import (
 )
 
 // suspendCheckInterval is the minimum time between checks for a host suspend. A suspend can be
-// detected up to one interval late, which the safety margin of the validity deadline allows for.
+// detected up to one interval late. The safety margin of the validity deadline covers that delay.
 const suspendCheckInterval = 20 * time.Millisecond
 
-// A driver runs a session's state machine, the core, and performs its I/O.
+// A driver runs the state machine of a session and performs its I/O. The state machine is a
+// clientcore.Core, called the core.
 //
-// The driver has no event loop. Callers, connection readers and the timer each run a step in their
-// own goroutine. A step holds mu and never blocks. It queues outgoing messages, and the same
-// goroutine writes them after unlocking mu if the socket is ready. This avoids a goroutine handoff
-// between the caller and the network, and keeps a slow write from blocking other callers.
+// The driver has no event loop. Callers, connection readers and the timer each call the core from
+// their own goroutine. Each such call is a step. A step holds mu and never blocks. It queues
+// outgoing messages, and the same goroutine writes them after unlocking mu if the socket is ready.
+// This avoids a goroutine handoff between the caller and the network, and keeps a slow write from
+// blocking other callers.
 type driver struct {
 	s        *Session
 	c        *Client
@@ -35,9 +37,9 @@ type driver struct {
 	instance     *sessionInstance // current session instance
 	linksToFlush [2]*link         // links to flush at the end of this step
 
-	calls  map[clientcore.CallID]*pendingCall
-	holds  map[clientcore.CallID]*Lock
-	leased map[*Lock]struct{} // locks that are backed by a lease
+	calls       map[clientcore.CallID]*pendingCall
+	holds       map[clientcore.CallID]*Lock
+	leasedLocks map[*Lock]struct{} // locks that are backed by a lease
 
 	// successorReady has a channel for each pending HandOver, keyed by token. The channel has a
 	// buffer of one and receives a value when the successor is ready.
@@ -80,7 +82,7 @@ func newDriver(s *Session) (*driver, error) {
 		calls:          make(map[clientcore.CallID]*pendingCall),
 		holds:          make(map[clientcore.CallID]*Lock),
 		successorReady: make(map[uint64]chan struct{}),
-		leased:         make(map[*Lock]struct{}),
+		leasedLocks:    make(map[*Lock]struct{}),
 		timer:          time.NewTimer(time.Hour),
 		wakeAt:         math.MaxInt64,
 	}
@@ -376,7 +378,7 @@ func (d *driver) handleAcquired(now time.Duration, e clientcore.Acquired) {
 	if !ok {
 		panic(fmt.Sprintf("client: %q was granted without an outcome", call.name))
 	}
-	// An older node ignores SlotCount and grants a single slot.
+	// A node that runs an older version of lockd ignores SlotCount and grants a single slot.
 	countIgnored := call.acquire.SlotCount > 1 && out.Slot == 0
 	if countIgnored {
 		call.fail(&Error{Code: uint16(wire.Unsupported), Known: true, Err: ErrUnsupported})
@@ -388,7 +390,7 @@ func (d *driver) handleAcquired(now time.Duration, e clientcore.Acquired) {
 		case call.finished:
 			d.c.releaseInBackground(ref, wire.Ref{}, call.acquire.LeaseTTL)
 		default:
-			d.c.unclaimed.add(unclaimedLease{ref: ref, ttl: call.acquire.LeaseTTL})
+			d.c.unclaimedLeases.add(unclaimedLease{ref: ref, ttl: call.acquire.LeaseTTL})
 		}
 		call.finish(result{outcome: *out, firstSent: call.firstSent, wasQueued: call.wasQueued})
 		return
@@ -415,8 +417,8 @@ func (d *driver) handleAcquired(now time.Duration, e clientcore.Acquired) {
 func (d *driver) removeHold(l *Lock) { delete(d.holds, l.callID) }
 
 // handleFinished delivers the result of a call that did not produce a grant. A TryLock whose
-// session was lost is retried in the next session instance, because any grant ended with the old
-// one.
+// session was lost is retried in the next session instance, which is safe because any grant to the
+// lost instance ended with that instance.
 func (d *driver) handleFinished(now time.Duration, e clientcore.Finished) {
 	call := d.calls[e.Call]
 	if call == nil {
@@ -460,7 +462,7 @@ func (d *driver) failLeaseCall(call *pendingCall) {
 		d.c.releaseInBackground(ref, call.instance.ref, call.acquire.LeaseTTL)
 		return
 	}
-	d.c.unclaimed.add(unclaimedLease{ref: ref, sessionRef: call.instance.ref, ttl: call.acquire.LeaseTTL})
+	d.c.unclaimedLeases.add(unclaimedLease{ref: ref, sessionRef: call.instance.ref, ttl: call.acquire.LeaseTTL})
 	call.finish(
 		result{lostSession: call.instance.ref, err: (&Error{Err: ErrSessionExpired}).withOp(call.op, call.name)},
 	)
@@ -501,7 +503,7 @@ func (d *driver) closeHolds() {
 	for _, l := range d.holds {
 		l.close()
 	}
-	for l := range d.leased {
+	for l := range d.leasedLocks {
 		l.close()
 	}
 	clear(d.holds)

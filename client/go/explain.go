@@ -30,7 +30,7 @@ const (
 	// ObstacleHeld means that the request conflicts with the current holders.
 	ObstacleHeld = locktypes.HeldByOthers
 
-	// ObstacleDelay means that the lock-delay of a lost hold has not expired.
+	// ObstacleDelay means that the previous hold expired and its [LockDelay] has not elapsed.
 	ObstacleDelay = locktypes.LockDelay
 
 	// ObstacleQueue means that other requests are ahead in the queue.
@@ -60,8 +60,8 @@ type Explanation struct {
 	Expected time.Duration
 
 	// Holds is the number of recent holds on which Expected is based, or 0 if there are too few for
-	// an estimate. If Holds is not 0 but Expected is, the current hold has already lasted longer
-	// than all of those holds.
+	// an estimate. If Holds is positive and Expected is 0, the current hold has already lasted
+	// longer than all of the recent holds.
 	Holds int
 }
 
@@ -89,7 +89,7 @@ func (c *Client) Explain(ctx context.Context, name string, opts ...Option) (Expl
 			Name:       name,
 			MaxEntries: uint64(newReadOptions(nil).limit),
 			Mode:       req.msg.Mode,
-			Limit:      uint32(req.slots),
+			Limit:      uint32(req.slotLimit),
 			Session:    sessionRef,
 		}
 	}})

@@ -117,7 +117,7 @@ func (h *History) merge(responses []historyResponse) {
 			case !ok:
 				indexByToken[p.Token] = len(h.Holds)
 				h.Holds = append(h.Holds, hold)
-			case h.Holds[i].How == EndUnknown:
+			case h.Holds[i].How == EndUnknown: // no end has been recorded for this hold yet
 				h.Holds[i] = hold
 			}
 		}

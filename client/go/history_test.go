@@ -167,7 +167,7 @@ func TestReadsUnsupportedByOlderNode(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
 		c, p := env.newProxiedClient("a")
 		mustLock(t, c, "x")
-		p.locked(func() {
+		p.withMutex(func() {
 			p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
 				switch m := m.(type) {
 				case *wire.List:

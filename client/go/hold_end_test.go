@@ -125,7 +125,7 @@ func TestLeaseHandlesEndBeforeRequestIsSent(t *testing.T) {
 			lease := mustGet[*client.Lease](t)(c.AcquireLease(t.Context(), "x", time.Hour))
 			other := c.Lease(lease.Ref())
 			sent := 0
-			p.locked(func() {
+			p.withMutex(func() {
 				p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
 					if m.Type() == wire.TypeReleaseLease || m.Type() == wire.TypeTakeLease {
 						sent++
@@ -138,7 +138,7 @@ func TestLeaseHandlesEndBeforeRequestIsSent(t *testing.T) {
 			})
 			// The request cancels the lease's context, which must not abort the request itself.
 			must(t, end(other.Context(), other))
-			p.locked(func() {
+			p.withMutex(func() {
 				if sent == 0 {
 					t.Errorf("%s: no request was sent", name)
 				}
@@ -158,9 +158,9 @@ func TestLeaseStaysEndedWhileTakeOverIsPending(t *testing.T) {
 			t.Fatalf("takeover without a response: got %v, want DeadlineExceeded", err)
 		}
 		if c.Lease(old.Ref()).Err() == nil || old.Err() == nil {
-			t.Error("a handle to the old lease is still valid")
+			t.Error("a handle to the old lease is still valid, want all handles ended")
 		}
-		p.locked(func() { p.onResponse = nil })
+		p.withMutex(func() { p.onResponse = nil })
 		must(t, mustGet[*client.Lease](t)(old.TakeOver(t.Context(), time.Minute)).Err())
 	})
 }

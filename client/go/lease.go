@@ -87,8 +87,8 @@ type Lease struct {
 
 	onBreak func(cause *BrokenError, grace time.Duration) // nil unless the lease backs a Lock
 
-	// nextID is the new lease ID of an unconfirmed takeover, or zero if there is none.
-	nextID LeaseID
+	// takeoverLeaseID is the new lease ID of an unconfirmed takeover, or zero if there is none.
+	takeoverLeaseID LeaseID
 }
 
 // Lease operation names for Error.Op.
@@ -134,19 +134,19 @@ func (c *Client) acquireLease(
 		}
 	}
 	lease, err := c.requestLease(ctx, req, ttl)
-	if err == nil && !c.unclaimed.remove(lease.ref.ID) {
+	if err == nil && !c.unclaimedLeases.remove(lease.ref.ID) {
 		return nil, &Error{Op: opLease, Name: name, Err: ErrClosed}
 	}
 	return lease, err
 }
 
 // requestLease acquires a lease, and retries in the next session if the current one is lost. On
-// success, the caller must remove the lease from c.unclaimed.
+// success, the caller must remove the lease from c.unclaimedLeases.
 func (c *Client) requestLease(ctx context.Context, req *acquireRequest, ttl time.Duration) (_ *Lease, err error) {
 	name, id := req.msg.Names[0], newLeaseID(ctx)
 	defer func() {
 		if err != nil {
-			err = c.unclaimed.fail(id, req.op, name, err)
+			err = c.unclaimedLeases.fail(id, req.op, name, err)
 		}
 	}()
 	req.msg.Lease, req.msg.LeaseTTL = wire.ID(id), ttl
@@ -388,7 +388,8 @@ func (l *Lease) Renew(ctx context.Context, ttl time.Duration) error {
 }
 
 // markLost ends the handles to a lease that no longer exists in the cluster. It skips handles that
-// have a different lock name, because the request may have failed only due to a wrong name in l.
+// have a different lock name than l. If the name in l is wrong, the cluster reports the lease as
+// missing although it still exists under the correct name.
 func (l *Lease) markLost() {
 	for _, other := range l.c.leases.withToken(l.ref.Token) {
 		if other.ref == l.ref {
@@ -490,7 +491,7 @@ func (l *Lease) TakeOver(ctx context.Context, ttl time.Duration) (*Lease, error)
 	})
 	l.mu.Lock()
 	if l.takeoverPending = err != nil && (l.takeoverPending || !asError(err).Known); err == nil {
-		l.nextID = LeaseID{}
+		l.takeoverLeaseID = LeaseID{}
 	}
 	l.mu.Unlock()
 	if err != nil {
@@ -509,10 +510,10 @@ func (l *Lease) TakeOver(ctx context.Context, ttl time.Duration) (*Lease, error)
 func (l *Lease) takeoverID(ctx context.Context) (id LeaseID, isRetry bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if isRetry = l.nextID != (LeaseID{}); !isRetry {
-		l.nextID = newLeaseID(ctx)
+	if isRetry = l.takeoverLeaseID != (LeaseID{}); !isRetry {
+		l.takeoverLeaseID = newLeaseID(ctx)
 	}
-	return l.nextID, isRetry
+	return l.takeoverLeaseID, isRetry
 }
 
 // parseOutcome returns the outcome in a successful reply, or an error for any other response.

@@ -20,7 +20,8 @@ func (c *Client) findOrphanedLease(
 	if err := c.awaitSessionEnd(ctx, sessionRef, ref.Name); err != nil {
 		return out, err
 	}
-	// Older nodes ignore the lease ID and return all holders.
+	// Older versions of lockd ignore the lease ID and return all holders, so check each holder
+	// below.
 	info, err := c.Get(ctx, ref.Name, Limit(wire.MaxEntries), func(r *readOptions) { r.lease = ref.ID })
 	if err != nil && !errors.Is(err, ErrNotFound) {
 		return out, err
@@ -70,8 +71,9 @@ type unclaimedLease struct {
 	ttl        time.Duration
 }
 
-// unclaimedLeases is the set of leases that Client.Close must release. A session adds each lease
-// before it finishes the request, so no lease can be added after all sessions are closed.
+// unclaimedLeases is the set of leases that Client.Close must release. A session adds each lease to
+// the set before it finishes the lease request, so the set is complete once all sessions are
+// closed.
 type unclaimedLeases struct {
 	mu     sync.Mutex // guards the fields below
 	byID   map[LeaseID]unclaimedLease
@@ -97,7 +99,8 @@ func (u *unclaimedLeases) remove(id LeaseID) bool {
 }
 
 // fail removes the lease of a request that failed with err, and returns the error for the caller.
-// It returns ErrClosed if a renewal failed because Close had released the lease.
+// It returns ErrClosed if the first renewal of the lease failed because Client.Close had already
+// released the lease.
 func (u *unclaimedLeases) fail(id LeaseID, op, name string, err error) error {
 	if !u.remove(id) && errors.Is(err, ErrNotHeld) {
 		return &Error{Op: op, Name: name, Known: true, Err: ErrClosed}

@@ -262,9 +262,9 @@ func TestTakeOverIsIdempotent(t *testing.T) {
 	})
 }
 
-// TestReleaseWithOwnContext checks that a release waits for confirmation even if it is called with
-// the context that it cancels.
-func TestReleaseWithOwnContext(t *testing.T) {
+// TestReleaseWithContextOfReleasedHold passes a hold's own context to the call that releases the
+// hold. The call cancels that context, but must still wait for the cluster's confirmation.
+func TestReleaseWithContextOfReleasedHold(t *testing.T) {
 	withCluster(t, 3, func(t *testing.T, env *testEnv) {
 		c := env.newClient("a")
 		must(t, c.WithLock(t.Context(), "a", func(ctx context.Context, l *client.Lock) error { return l.Unlock(ctx) }))
@@ -291,7 +291,7 @@ func TestCanceledContext(t *testing.T) {
 		ctx, cancel := context.WithCancelCause(t.Context())
 		cancel(errTest)
 		sent := 0
-		p.locked(func() {
+		p.withMutex(func() {
 			p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
 				if m.Type() != wire.TypeKeepAlive {
 					sent++
@@ -317,7 +317,7 @@ func TestCanceledContext(t *testing.T) {
 			}
 		}
 		time.Sleep(time.Second)
-		p.locked(func() {
+		p.withMutex(func() {
 			if sent > 0 {
 				t.Errorf("sent %d requests, want 0", sent)
 			}

@@ -46,7 +46,7 @@ func (c *Client) lockWithLease(ctx context.Context, req *acquireRequest) (*Lock,
 	}
 	abandon := func(err error) error {
 		c.releaseInBackground(lease.ref, wire.Ref{}, initialTTL)
-		return c.unclaimed.fail(lease.ref.ID, req.op, lease.ref.Name, err)
+		return c.unclaimedLeases.fail(lease.ref.ID, req.op, lease.ref.Name, err)
 	}
 	if err := lease.shortenValidity(ctx, initialTTL, ttl); err != nil {
 		return nil, abandon(err)
@@ -67,9 +67,10 @@ func (c *Client) lockWithLease(ctx context.Context, req *acquireRequest) (*Lock,
 	started := false
 	s.driver.step(func(d *driver, _ time.Duration) {
 		if started = !d.closing && c.spawn(func(context.Context) { ll.renewLoop() }); started {
-			d.leased[l] = struct{}{}
-			// Claim the lease in the same step, so that Close preserves the minimum hold.
-			c.unclaimed.remove(lease.ref.ID)
+			d.leasedLocks[l] = struct{}{}
+			// Remove the lease from unclaimedLeases in the same driver step. Otherwise Client.Close
+			// could release the lease before the minimum hold time has elapsed.
+			c.unclaimedLeases.remove(lease.ref.ID)
 		}
 	})
 	if !started {
@@ -82,20 +83,20 @@ func (c *Client) lockWithLease(ctx context.Context, req *acquireRequest) (*Lock,
 // session. The lease was requested with initialTTL, which may be longer. The shorter validity
 // limits how long a disconnected holder keeps working after an operator breaks the hold.
 //
-// If the grant took more than half of ttl, the lease is renewed so that the caller does not receive
-// a lock that is about to expire.
+// If the request took more than half of ttl, the lease is renewed so that the caller does not
+// receive a lock that is about to expire.
 func (l *Lease) shortenValidity(ctx context.Context, initialTTL, ttl time.Duration) error {
 	l.mu.Lock()
 	sent := l.until - leaseValidity(initialTTL)
-	late := !l.ended && l.c.clock.now()-sent > ttl/2
+	needsRenewal := !l.ended && l.c.clock.now()-sent > ttl/2
 	switch {
-	case late:
+	case needsRenewal:
 		l.until = 0 // unknown until the renewal is confirmed
 	case !l.ended:
 		l.until, l.checkInterval = sent+leaseValidity(ttl), safetyMargin(ttl)
 	}
 	l.mu.Unlock()
-	if late {
+	if needsRenewal {
 		return l.Renew(ctx, ttl)
 	}
 	return nil
@@ -119,7 +120,7 @@ func (ll *leasedLock) renewLoop() {
 		}
 	}
 	ll.lock.checkExpiry()
-	ll.lock.session.driver.step(func(d *driver, _ time.Duration) { delete(d.leased, ll.lock) })
+	ll.lock.session.driver.step(func(d *driver, _ time.Duration) { delete(d.leasedLocks, ll.lock) })
 }
 
 // handleBreak limits the lock to the grace period of a break.
@@ -162,9 +163,9 @@ func (ll *leasedLock) releaseAfterMinHold(ctx context.Context) error {
 	case remaining <= 0 || ll.lock.pendingBreak.Load() != nil:
 		return ll.lease.Release(ctx)
 	case remaining >= ll.ttl:
-		return nil // no renewal has extended the lease
+		return nil // the initial TTL still ends the lease on time
 	}
-	// A renewal cannot shorten a lease, but a takeover can.
+	// Shorten the lease with a takeover, because a renewal cannot shorten it.
 	_, err := ll.lease.TakeOver(ctx, max(remaining, locktypes.MinLeaseTTL))
 	if errors.Is(err, ErrBroken) {
 		return ll.lease.Release(ctx)

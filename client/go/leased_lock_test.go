@@ -24,7 +24,7 @@ func (env *testEnv) newClientWithoutMinHold(host string, configure ...func(*clie
 }
 
 func (p *proxy) rejectMinHold() {
-	p.locked(func() {
+	p.withMutex(func() {
 		p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
 			if a, ok := m.(*wire.Acquire); ok && a.MinHold != 0 {
 				return nil, []wire.Message{&wire.Failure{ID: a.ID, Code: wire.Unsupported, NoEffect: true}}
@@ -34,7 +34,8 @@ func (p *proxy) rejectMinHold() {
 	})
 }
 
-// withAndWithoutMinHold runs f for both implementations of AtLeast.
+// withAndWithoutMinHold runs f for both implementations of AtLeast: a session hold with a minimum
+// hold time, and the lease that the client uses if the cluster does not support such holds.
 func withAndWithoutMinHold(t *testing.T, nodes int, f func(t *testing.T, env *testEnv, c *client.Client)) {
 	t.Helper()
 	shortTTL := func(c *client.Config) { c.TTL = 6 * time.Second }
@@ -93,7 +94,7 @@ func TestAtLeastWithSlotsAndBreak(t *testing.T) {
 	})
 }
 
-func TestUnlockOfALostPeriodLock(t *testing.T) {
+func TestPeriodLockUnlockReportsLoss(t *testing.T) {
 	withAndWithoutMinHold(t, 1, func(t *testing.T, env *testEnv, c *client.Client) {
 		l := mustGet[*client.PeriodLock](t)(c.LockAtLeast(t.Context(), "x", time.Second))
 		must(t, env.newClient("b").Break(t.Context(), "x", l.Token(), client.BreakOptions{Now: true}))
@@ -130,12 +131,14 @@ func TestTryLockAtLeastRecoversAGrantOfALostSession(t *testing.T) {
 		time.Sleep(time.Second)
 		env.partition("a")
 		time.Sleep(2 * client.DefaultTTL)
-		p.locked(func() { p.onResponse = nil })
+		p.withMutex(func() { p.onResponse = nil })
 		env.heal("a")
 		must(t, <-acquired)
 	})
 }
 
+// TestLostRequestKeepsEarlierMinimumHold loses the session while a request waits behind the
+// client's own minimum hold. The cleanup of that request must not release the earlier hold.
 func TestLostRequestKeepsEarlierMinimumHold(t *testing.T) {
 	withAndWithoutMinHold(t, 1, func(t *testing.T, env *testEnv, c *client.Client) {
 		must(t, mustLock(t, c, "x", client.AtLeast(time.Hour)).Unlock(t.Context()))
@@ -199,7 +202,7 @@ func TestLeasedLockDetectsABreakWithoutNotification(t *testing.T) {
 	})
 }
 
-func TestAtLeastIsAnOrdinaryHold(t *testing.T) {
+func TestAtLeastSupportsReleaseAndHandOver(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
 		a, b, ctx := env.newClient("a"), env.newClient("b"), t.Context()
 		l := mustLock(t, a, "x", client.AtLeast(2*time.Second), client.LockDelay(time.Minute))
@@ -239,12 +242,12 @@ func TestAtLeastValidityExcludesTheResponseDelay(t *testing.T) {
 	})
 }
 
-// newClientWithLateLease is like newClientWithoutMinHold, but the first lease request succeeds only
-// on a retry after more than one TTL.
-func (env *testEnv) newClientWithLateLease(host string) (*client.Client, *proxy) {
+// newClientWithSlowLeaseGrant is like newClientWithoutMinHold, but the first lease request succeeds
+// only on a retry after more than one TTL.
+func (env *testEnv) newClientWithSlowLeaseGrant(host string) (*client.Client, *proxy) {
 	c, p := env.newProxiedClient(host)
 	p.rejectMinHold()
-	p.locked(func() {
+	p.withMutex(func() {
 		next, overloaded := p.onRequest, true
 		p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
 			if a, ok := m.(*wire.Acquire); ok && a.LeaseTTL != 0 && overloaded {
@@ -258,12 +261,12 @@ func (env *testEnv) newClientWithLateLease(host string) (*client.Client, *proxy)
 	return c, p
 }
 
-// TestAtLeastIsValidAfterALateGrant checks that the caller receives a usable lock. If the lock had
-// already expired, the work would not run, and yet the lock would stay unavailable for the minimum
-// hold time.
-func TestAtLeastIsValidAfterALateGrant(t *testing.T) {
+// TestAtLeastIsValidAfterSlowGrant delays a grant for longer than the session TTL and checks that
+// the caller receives a usable lock. If the lock had already expired, the work would not run, and
+// yet the lock would stay unavailable for the minimum hold time.
+func TestAtLeastIsValidAfterSlowGrant(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
-		c, _ := env.newClientWithLateLease("a")
+		c, _ := env.newClientWithSlowLeaseGrant("a")
 		l := mustLock(t, c, "x", client.AtLeast(time.Hour))
 		must(t, l.Err())
 		if remaining := time.Until(l.ValidUntil()); remaining > client.DefaultTTL {
@@ -278,7 +281,7 @@ func TestAtLeastIsValidAfterALateGrant(t *testing.T) {
 func (p *proxy) dropRenewals() <-chan struct{} {
 	dropped := make(chan struct{})
 	report := sync.OnceFunc(func() { close(dropped) })
-	p.locked(func() {
+	p.withMutex(func() {
 		next := p.onRequest
 		p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
 			if m.Type() == wire.TypeRenewLease {
@@ -291,9 +294,9 @@ func (p *proxy) dropRenewals() <-chan struct{} {
 	return dropped
 }
 
-func TestAtLeastReleasesUnconfirmedLateGrant(t *testing.T) {
+func TestAtLeastReleasesLeaseIfRenewalTimesOut(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
-		c, p := env.newClientWithLateLease("a")
+		c, p := env.newClientWithSlowLeaseGrant("a")
 		p.dropRenewals()
 		ctx, cancel := context.WithTimeout(t.Context(), 2*client.DefaultTTL)
 		defer cancel()
@@ -307,7 +310,7 @@ func TestAtLeastReleasesUnconfirmedLateGrant(t *testing.T) {
 func TestCloseReleasesAnUnconfirmedLease(t *testing.T) {
 	for _, atLeast := range []bool{true, false} {
 		withCluster(t, 1, func(t *testing.T, env *testEnv) {
-			c, p := env.newClientWithLateLease("a")
+			c, p := env.newClientWithSlowLeaseGrant("a")
 			other := env.newClient("b")
 			renewing := p.dropRenewals()
 			result := make(chan error, 1)
@@ -338,7 +341,7 @@ func TestCloseReleasesAnUnconfirmedLease(t *testing.T) {
 }
 
 // TestSlowDialDoesNotDelayRenewalRetries simulates a slow DNS lookup on a fast network. The retry
-// of a lost renewal must still arrive within the validity.
+// of a lost renewal must still arrive before the validity deadline.
 func TestSlowDialDoesNotDelayRenewalRetries(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
 		const ttl = 6 * time.Second
@@ -357,7 +360,7 @@ func TestSlowDialDoesNotDelayRenewalRetries(t *testing.T) {
 		p.rejectMinHold()
 		l := mustLock(t, c, "x", client.AtLeast(time.Hour))
 		dropped := false
-		p.locked(func() {
+		p.withMutex(func() {
 			p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
 				if m.Type() == wire.TypeRenewLease && !dropped {
 					dropped = true

@@ -9,9 +9,10 @@ import (
 )
 
 // rejectIgnoredOptions handles a node of version 0.1.0, which ignores unsupported options. If such
-// a node has granted or queued a request that uses one, rejectIgnoredOptions fails the call and
-// cancels the request, which also releases a grant. It does not wait for a queued request to be
-// granted, because the grant could come from an upgraded node and appear valid.
+// a node has granted or queued a request that uses such an option, rejectIgnoredOptions fails the
+// call and cancels the request, which also releases a grant. It does not wait for a queued request
+// to be granted, because an upgraded node could deliver that grant, and the client could then no
+// longer detect that the option was ignored.
 //
 // The parent token is advisory and is not checked. A minimum hold time needs no check, because
 // older nodes reject it.

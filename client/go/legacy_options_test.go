@@ -75,10 +75,10 @@ func TestOptionsIgnoredByLegacyNodeAreRejected(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		if info, err := c.Get(ctx, "free"); !errors.Is(err, client.ErrNotFound) {
-			t.Errorf("the grant was not released: %+v, %v", info, err)
+			t.Errorf("Get = %+v, %v, want ErrNotFound after the grant is released", info, err)
 		}
 		if info := mustGet[client.LockInfo](t)(c.Get(ctx, "busy")); info.Waiting != 0 {
-			t.Errorf("the wait was not canceled: %+v", info)
+			t.Errorf("Get = %+v, want no waiters after the request is canceled", info)
 		}
 	})
 }

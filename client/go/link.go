@@ -105,11 +105,12 @@ func (d *directory) open(ctx context.Context, endpoint string, mayReplace bool, 
 		l.close()
 		return nil, fmt.Errorf("connect to %s: %w", endpoint, firstError(context.Cause(ctx), err))
 	}
-	// Either step can take much longer than a round trip: the dial includes the DNS lookup, and the
-	// handshake depends on the load of the node.
+	// Estimate the round-trip time from the faster of the dial and the handshake. Each can take
+	// much longer than a round trip: the dial includes the DNS lookup, and the handshake depends on
+	// the load of the node.
 	l.rtt = min(dialed.Sub(start), time.Since(dialed))
 	if d.tls == nil {
-		l.out.direct = newDirectWriter(raw)
+		l.out.directWriter = newDirectWriter(raw)
 	}
 	return l, nil
 }

@@ -32,17 +32,18 @@ type Lock struct {
 	priority   int
 	numWaiters int // queue length after the grant
 	grantedAt  time.Time
-	owner      uint64
+	owner      uint64          // distinguishes callers within the session
 	callerCtx  context.Context // context of the acquire call, used for its values
 	hooks      *holdHooks
 
-	interrupted  atomic.Bool
+	interrupted  atomic.Bool                 // cause is set; readable without mu
 	pendingBreak atomic.Pointer[breakNotice] // nil unless a break is pending
 
 	mu     sync.Mutex // guards the fields below
 	cause  error      // returned by Err
 	closed bool       // the hold ended because its session was closed
-	// holdEnded is set when the hold ends. With StopOnBreak, cause is set before that.
+	// holdEnded is set when the hold ends. With StopOnBreak, cause is set earlier, at the start of
+	// the grace period.
 	holdEnded  bool
 	until      time.Duration // final validity deadline, in client time
 	ctx        *holdContext  // created by the first call to Context
@@ -115,7 +116,7 @@ func (c *holdContext) Err() error {
 	if c.err() == nil {
 		return nil
 	}
-	<-c.Done() // cancellation is imminent, and Err must not return before Done is closed
+	<-c.Done() // Done is about to be closed, and Err must not return an error before then
 	return c.Context.Err()
 }
 

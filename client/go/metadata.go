@@ -42,8 +42,9 @@ func hasExternalLeaseID(ctx context.Context) bool {
 // nothing if the core has finished the call.
 func (d *driver) abandon(now time.Duration, call *pendingCall) {
 	if call.callerCtx != nil && hasExternalLeaseID(call.callerCtx) {
-		// A late cancellation would release a lease that other requests may be using. The call has
-		// a dedicated session, so close that session to end the wait.
+		// Do not send a cancellation. If it arrived after the grant, it would release a lease that
+		// other requests may be using. The call has a dedicated session, so close that session to
+		// end the wait.
 		d.close(now)
 		return
 	}

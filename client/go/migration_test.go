@@ -58,7 +58,7 @@ func TestMigrateToLeader(t *testing.T) {
 				}
 			})
 			announced := true
-			p.locked(func() {
+			p.withMutex(func() {
 				p.onResponse = func(m wire.Message) []wire.Message {
 					switch m := m.(type) {
 					case *wire.Welcome:
@@ -75,7 +75,7 @@ func TestMigrateToLeader(t *testing.T) {
 			})
 			locks = append(locks, mustLock(t, c, name))
 			announcers = append(announcers, func() {
-				p.locked(func() { announced = false })
+				p.withMutex(func() { announced = false })
 				must(t, locks[i].SetValue(t.Context(), []byte("v")))
 			})
 		}

@@ -25,7 +25,7 @@ import (
 //
 // AtLeast cannot be used with [Client.AcquireLease] or [Client.TryLease].
 func AtLeast(d time.Duration) Option {
-	return func(req *acquireRequest) { req.msg.MinHold, req.atLeast = d, true }
+	return func(req *acquireRequest) { req.msg.MinHold, req.hasMinHold = d, true }
 }
 
 // A PeriodLock is a [Lock] with a minimum hold time; see [AtLeast]. It is safe for concurrent use.
@@ -84,9 +84,10 @@ func (c *Client) lockAtLeast(ctx context.Context, req *acquireRequest) (*Lock, e
 	}
 }
 
-// failMinHoldCall fails a request with a minimum hold time after its session has ended. If the
-// request was granted but the response was lost, the lock would stay unavailable although no work
-// has started. Such a grant is released in the background.
+// failMinHoldCall fails a request with a minimum hold time after its session has ended. The request
+// may have been granted although its response was lost. The lock would then stay unavailable for
+// the minimum hold time without any work being done, so failMinHoldCall releases such a grant in
+// the background.
 func (d *driver) failMinHoldCall(call *pendingCall) {
 	var cleanupDone <-chan struct{}
 	if call.sent {

@@ -10,9 +10,9 @@ import (
 )
 
 // ancestorHolding returns the enclosing lock that would block the request, or nil if there is none.
-// An enclosing lock, or ancestor, is one whose context ctx derives from. It blocks the request if
-// it is still held, belongs to the same session, and has one of the requested names. Semaphores are
-// exempt because one caller may hold several slots.
+// A lock is an enclosing lock, or ancestor, if ctx derives from its context. It blocks the request
+// if it is still held, belongs to the same session, and has one of the requested names. Semaphores
+// are exempt because one caller may hold several slots.
 func ancestorHolding(ctx context.Context, req *acquireRequest) *Lock {
 	if req.msg.Mode == ModeSlot {
 		return nil
@@ -39,7 +39,7 @@ func (c *Client) acquire(ctx context.Context, req *acquireRequest) result {
 			return r
 		}
 	}
-	return c.acquireAs(ctx, req, req.session.lastOwner.Add(1))
+	return c.acquireWithOwner(ctx, req, req.session.lastOwner.Add(1))
 }
 
 // reenter handles a request for a name that an enclosing lock holds. It returns false if the
@@ -56,7 +56,7 @@ func (c *Client) reenter(ctx context.Context, req *acquireRequest, ancestor *Loc
 	}
 	try := *req
 	try.msg.Wait = 0 // re-entry never waits
-	r = c.acquireAs(ctx, &try, ancestor.owner)
+	r = c.acquireWithOwner(ctx, &try, ancestor.owner)
 	if r.outcome.Code == wire.Reentered && r.lock.token != ancestor.token {
 		// The enclosing hold has ended. Another nested request then acquired a new hold with the
 		// same owner ID, and this request re-entered that hold by mistake.

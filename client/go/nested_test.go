@@ -61,7 +61,7 @@ func TestSiblingsDoNotReenterARevokedAncestor(t *testing.T) {
 	})
 }
 
-func TestNestedRequestForAnAncestorsName(t *testing.T) {
+func TestNestedRequestForEnclosingLock(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
 		c := env.newClient("c")
 		outer := mustLock(t, c, "a")
@@ -98,7 +98,7 @@ func errOf[T any](_ T, err error) error { return err }
 
 // drop discards all messages of the given type that a node sends.
 func (p *proxy) drop(msgType wire.Type) {
-	p.locked(func() {
+	p.withMutex(func() {
 		p.onResponse = func(m wire.Message) []wire.Message {
 			if m.Type() == msgType {
 				return nil

@@ -21,7 +21,7 @@ func Shared() Option { return func(req *acquireRequest) { req.msg.Mode = ModeSha
 // Slots requests one slot of a semaphore that has limit slots. All clients of the semaphore must
 // use the same limit, unless it is overridden with [Client.SetSlots].
 func Slots(limit int) Option {
-	return func(req *acquireRequest) { req.msg.Mode, req.slots = ModeSlot, limit }
+	return func(req *acquireRequest) { req.msg.Mode, req.slotLimit = ModeSlot, limit }
 }
 
 // MaxWait limits the time that a request waits in the queue. After d, the request fails with
@@ -44,7 +44,7 @@ func Value(v []byte) Option { return func(req *acquireRequest) { req.msg.Value =
 
 // SlotCount requests n slots of a semaphore atomically. It must be combined with [Slots]. The
 // request holds no slots until all n are available.
-func SlotCount(n int) Option { return func(req *acquireRequest) { req.count = n } }
+func SlotCount(n int) Option { return func(req *acquireRequest) { req.slotCount = n } }
 
 // Priority sets the queue priority, from 0 (the default) to 100. A request is queued ahead of all
 // requests with a lower priority. It never preempts a current holder.
@@ -134,15 +134,15 @@ type QueueInfo struct {
 
 // An acquireRequest is a lock or lease request with its options applied.
 type acquireRequest struct {
-	op       string
-	msg      wire.Acquire
-	slots    int  // copied to msg after validation
-	count    int  // copied to msg after validation
-	priority int  // copied to msg after validation
-	atLeast  bool // the AtLeast option was used
-	session  *Session
-	onQueued func(QueueInfo)
-	hooks    *holdHooks
+	op         string
+	msg        wire.Acquire
+	slotLimit  int  // copied to msg after validation
+	slotCount  int  // copied to msg after validation
+	priority   int  // copied to msg after validation
+	hasMinHold bool // the AtLeast option was used
+	session    *Session
+	onQueued   func(QueueInfo)
+	hooks      *holdHooks
 }
 
 // holdHooks configures how a hold or a queued request reacts to breaks, handovers and

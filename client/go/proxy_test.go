@@ -46,8 +46,8 @@ func (env *testEnv) newProxiedClient(host string, configure ...func(*client.Conf
 	return c, p
 }
 
-// locked calls f with the proxy's mutex held, so that f can access the hooks and their state.
-func (p *proxy) locked(f func()) {
+// withMutex calls f with the proxy's mutex held, so that f can access the hooks and their state.
+func (p *proxy) withMutex(f func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	f()
@@ -69,7 +69,7 @@ func (p *proxy) run(toClient, toNode net.Conn) {
 		r, writer := wire.NewReader(toClient, wire.MaxFrameSize), frames.NewWriter(toNode)
 		for m, err := r.Read(); err == nil; m, err = r.Read() {
 			forward, responses := []wire.Message{m}, []wire.Message(nil)
-			p.locked(func() {
+			p.withMutex(func() {
 				if p.onRequest != nil {
 					forward, responses = p.onRequest(m)
 				}
@@ -85,7 +85,7 @@ func (p *proxy) run(toClient, toNode net.Conn) {
 		r := wire.NewReader(toNode, wire.MaxFrameSize)
 		for m, err := r.Read(); err == nil; m, err = r.Read() {
 			msgs := []wire.Message{m}
-			p.locked(func() {
+			p.withMutex(func() {
 				if p.onResponse != nil {
 					msgs = p.onResponse(m)
 				}
@@ -99,7 +99,7 @@ func (p *proxy) run(toClient, toNode net.Conn) {
 
 // reject responds to the next n requests of the given type with f instead of forwarding them.
 func (p *proxy) reject(msgType wire.Type, n int, f wire.Failure) {
-	p.locked(func() {
+	p.withMutex(func() {
 		p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
 			if m.Type() != msgType || n == 0 {
 				return []wire.Message{m}, nil
@@ -131,11 +131,13 @@ func TestFailureResponses(t *testing.T) {
 	}
 	for _, test := range []testCase{
 		{
-			"forbidden", wire.Failure{Code: wire.Forbidden, NoEffect: true, Text: "access denied"},
+			"forbidden",
+			wire.Failure{Code: wire.Forbidden, NoEffect: true, Text: "access denied"},
 			client.ErrForbidden, 0,
 		},
 		{
-			"disk full", wire.Failure{Code: wire.DiskFull, NoEffect: true, RetryAfter: time.Minute},
+			"disk full",
+			wire.Failure{Code: wire.DiskFull, NoEffect: true, RetryAfter: time.Minute},
 			client.ErrDiskFull, 0,
 		},
 		{"state full", wire.Failure{Code: wire.StateFull, NoEffect: true}, client.ErrStateFull, 0},
@@ -255,7 +257,7 @@ func TestRevocation(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
 		c, p := env.newProxiedClient("a")
 		var sessionRef wire.Ref
-		p.locked(func() {
+		p.withMutex(func() {
 			p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
 				if k, ok := m.(*wire.KeepAlive); ok {
 					sessionRef = k.Session
@@ -266,7 +268,7 @@ func TestRevocation(t *testing.T) {
 		l, other := mustLock(t, c, "a"), mustLock(t, c, "b")
 		reentered := mustGet[*client.Lock](t)(c.Lock(l.Context(), "a", client.Reentrant()))
 		time.Sleep(5 * time.Second)
-		p.locked(func() {
+		p.withMutex(func() {
 			p.onResponse = func(m wire.Message) []wire.Message {
 				if m.Type() != wire.TypeKeepAliveResponse {
 					return []wire.Message{m}
@@ -298,7 +300,7 @@ func TestSessionEnded(t *testing.T) {
 		c, p := env.newProxiedClient("a")
 		l := mustLock(t, c, "a")
 		ended := false
-		p.locked(func() {
+		p.withMutex(func() {
 			p.onResponse = func(m wire.Message) []wire.Message {
 				k, ok := m.(*wire.KeepAliveResponse)
 				if !ok || ended {
@@ -333,7 +335,7 @@ func TestStoppedClockIsDetected(t *testing.T) {
 		l := mustLock(t, c, "a")
 		time.Sleep(10 * time.Second)
 		must(t, l.Err())
-		p.locked(func() {
+		p.withMutex(func() {
 			p.onResponse = func(m wire.Message) []wire.Message {
 				if k, ok := m.(*wire.KeepAliveResponse); ok {
 					k.Clock += 20 * time.Second
@@ -353,7 +355,7 @@ func TestStoppedClockIsDetected(t *testing.T) {
 func TestDuplicateAndUnsolicitedMessages(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
 		c, p := env.newProxiedClient("a")
-		p.locked(func() {
+		p.withMutex(func() {
 			p.onResponse = func(m wire.Message) []wire.Message {
 				if m.Type() == wire.TypeWelcome {
 					return []wire.Message{m}
@@ -391,7 +393,7 @@ func TestReadFailsOverFromUnresponsiveNode(t *testing.T) {
 	withCluster(t, 3, func(t *testing.T, env *testEnv) {
 		unresponsive := uint64(0)
 		c, p := env.newProxiedClient("a", func(c *client.Config) { c.RequestTimeout = time.Second })
-		p.locked(func() {
+		p.withMutex(func() {
 			p.onResponse = func(m wire.Message) []wire.Message {
 				switch m := m.(type) {
 				case *wire.Welcome:
@@ -424,7 +426,7 @@ func TestWelcomeFromAnotherCluster(t *testing.T) {
 		c, p := env.newProxiedClient("a")
 		l := mustLock(t, c, "a")
 		changed := 0
-		p.locked(func() {
+		p.withMutex(func() {
 			p.onResponse = func(m wire.Message) []wire.Message {
 				if m, ok := m.(*wire.Welcome); ok {
 					changed++
@@ -435,7 +437,7 @@ func TestWelcomeFromAnotherCluster(t *testing.T) {
 		})
 		env.Net.Reset("a")
 		time.Sleep(time.Second)
-		p.locked(func() {
+		p.withMutex(func() {
 			if changed < 2 {
 				t.Errorf("the client accepted the first Welcome with a wrong incarnation")
 			}

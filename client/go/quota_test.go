@@ -34,8 +34,8 @@ func withQuota(t *testing.T, quota string, f func(t *testing.T, env *testEnv)) {
 	}, func(_ int, c *lockd.Config) { c.AccessFile = rules })
 }
 
-// TestSessionQuota checks that a client that replaces a crashed one waits until the old session has
-// expired.
+// TestSessionQuota limits an identity to one session and partitions its client. A second client
+// must wait until the first session has expired.
 func TestSessionQuota(t *testing.T) {
 	withQuota(t, "sessions: 1", func(t *testing.T, env *testEnv) {
 		mustLock(t, env.newClient("a"), "a")

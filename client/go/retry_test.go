@@ -22,7 +22,7 @@ func TestRetryRejectedAfterLostResponse(t *testing.T) {
 				l := mustLock(t, c, "a")
 				rejectRetry := func(msgType wire.Type) {
 					dropped, sent := false, 0
-					p.locked(func() {
+					p.withMutex(func() {
 						p.onResponse = func(m wire.Message) []wire.Message {
 							if _, ok := m.(*wire.Reply); ok && !dropped {
 								dropped = true
@@ -102,7 +102,7 @@ func TestTakeOverRetryRejectedAfterLostResponse(t *testing.T) {
 		c, p := env.newProxiedClient("a")
 		l := mustGet[*client.Lease](t)(c.TryLease(t.Context(), "a", time.Minute))
 		dropped := false
-		p.locked(func() {
+		p.withMutex(func() {
 			p.onResponse = func(m wire.Message) []wire.Message {
 				if _, ok := m.(*wire.Reply); ok && !dropped {
 					dropped = true
@@ -144,7 +144,7 @@ func TestSessionLostBeforeResponse(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
 		c, p := env.newProxiedClient("a")
 		l := mustLock(t, c, "a")
-		p.locked(func() {
+		p.withMutex(func() {
 			p.onResponse = func(m wire.Message) []wire.Message {
 				if _, ok := m.(*wire.Reply); ok {
 					env.partition("a")
@@ -158,7 +158,7 @@ func TestSessionLostBeforeResponse(t *testing.T) {
 			t.Errorf("SetValue = %+v, want ErrSessionExpired with an unknown outcome", err)
 		}
 		env.heal("a")
-		p.locked(func() { p.onResponse = nil })
+		p.withMutex(func() { p.onResponse = nil })
 	})
 }
 

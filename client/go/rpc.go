@@ -22,10 +22,10 @@ const (
 type connPool struct {
 	c *Client
 
-	mu      sync.Mutex // guards the fields below
-	current *rpcConn
-	dialing *pendingDial
-	avoid   uint64 // node to skip on the next dial because it did not respond
+	mu        sync.Mutex // guards the fields below
+	conn      *rpcConn
+	dialing   *pendingDial
+	avoidNode uint64 // node to skip on the next dial because it did not respond
 }
 
 // A pendingDial is a connection attempt whose result is shared by concurrent requests.
@@ -68,18 +68,19 @@ func (rc *rpcConn) serve(ctx context.Context, c *Client) {
 	}
 }
 
-// get returns the shared connection, dialing it if necessary. See directory.connect for hedgeAfter.
+// get returns the shared connection, dialing it if necessary. The hedgeAfter argument is how long a
+// handshake may take before another node is tried concurrently.
 func (p *connPool) get(ctx context.Context, hedgeAfter time.Duration) (*rpcConn, error) {
 	p.mu.Lock()
-	if p.current != nil {
+	if p.conn != nil {
 		defer p.mu.Unlock()
-		return p.current, nil
+		return p.conn, nil
 	}
 	d := p.dialing
 	if d == nil {
 		d = &pendingDial{done: make(chan struct{})}
 		p.dialing = d
-		avoid := p.avoid
+		avoid := p.avoidNode
 		if !p.c.spawn(func(ctx context.Context) { p.connect(ctx, d, avoid, hedgeAfter) }) {
 			p.dialing = nil
 			p.mu.Unlock()
@@ -105,8 +106,8 @@ func (p *connPool) connect(ctx context.Context, d *pendingDial, avoid uint64, he
 	}
 	p.mu.Lock()
 	d.rc, d.err = rc, err
-	p.dialing, p.current = nil, rc
-	p.avoid = 0 // skip a node only once, because it may be the last one running
+	p.dialing, p.conn = nil, rc
+	p.avoidNode = 0 // skip a node only once, because it may be the last one running
 	p.mu.Unlock()
 	close(d.done)
 	if rc == nil {
@@ -120,8 +121,8 @@ func (p *connPool) connect(ctx context.Context, d *pendingDial, avoid uint64, he
 func (p *connPool) drop(rc *rpcConn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.current == rc {
-		p.current = nil
+	if p.conn == rc {
+		p.conn = nil
 	}
 }
 
@@ -129,8 +130,8 @@ func (p *connPool) drop(rc *rpcConn) {
 // finished.
 func (p *connPool) drain(rc *rpcConn) {
 	p.mu.Lock()
-	if p.current == rc {
-		p.current, p.avoid = nil, rc.welcome.Node
+	if p.conn == rc {
+		p.conn, p.avoidNode = nil, rc.welcome.Node
 	}
 	p.mu.Unlock()
 	rc.mu.Lock()
@@ -280,7 +281,7 @@ func (c *Client) attempt(ctx context.Context, req *rpc) (m wire.Message, wait ti
 		return nil, 0
 	}
 	timeout := c.cfg.RequestTimeout
-	if req.timeout != 0 { // A timeout below the round-trip time would fail on every node.
+	if req.timeout != 0 { // allow at least two round trips, or every attempt would time out
 		timeout = min(timeout, max(req.timeout, 2*rc.rtt))
 	}
 	attemptCtx, cancel := context.WithTimeoutCause(ctx, timeout, errTimeout)

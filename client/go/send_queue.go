@@ -13,8 +13,8 @@ import (
 const (
 	// maxQueuedBytes is the maximum backlog for a socket that is not writable. A connection that
 	// exceeds it is closed. The limit does not apply while the socket is idle, because the client
-	// queues all of its pending requests at once after a reconnect. Rejecting those would prevent
-	// the session from ever recovering.
+	// queues all of its pending requests at once after a reconnect. Rejecting those requests would
+	// prevent the session from ever recovering.
 	maxQueuedBytes = 4 << 20
 
 	// maxSpareBytes is the capacity of the largest buffer that is kept for reuse.
@@ -44,8 +44,8 @@ func newDirectWriter(conn net.Conn) directWriter {
 // A sendQueue buffers outgoing frames so that senders never block on the network. Keepalives are
 // sent before other frames.
 type sendQueue struct {
-	wake   chan struct{} // wakes the writer goroutine; buffer of one
-	direct directWriter  // if nil, only the writer goroutine writes
+	wake         chan struct{} // wakes the writer goroutine; buffer of one
+	directWriter directWriter  // if nil, only the writer goroutine writes
 
 	mu             sync.Mutex // guards the fields below
 	urgent, normal []byte
@@ -86,14 +86,14 @@ func (q *sendQueue) put(m wire.Message) error {
 func (q *sendQueue) flush(batch bool) {
 	const maxWrites = 3 // limits the time spent on other callers' frames
 	for range maxWrites {
-		if q.direct == nil || batch {
+		if q.directWriter == nil || batch {
 			break
 		}
 		b := q.beginWrite()
 		if b == nil {
 			return
 		}
-		n, err := q.direct.TryWrite(b)
+		n, err := q.directWriter.TryWrite(b)
 		if q.endWrite(b, n, err); n < len(b) {
 			break
 		}

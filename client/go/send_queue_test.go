@@ -44,7 +44,7 @@ func statusFrame(t *testing.T, id uint64) (wire.Message, []byte) {
 // including frames that are queued during a write.
 func TestSendQueueWritesDirectly(t *testing.T) {
 	q, conn := newSendQueue(), &limitedConn{capacity: 1 << 20}
-	q.direct = conn
+	q.directWriter = conn
 	first, firstFrame := statusFrame(t, 1)
 	second, secondFrame := statusFrame(t, 2)
 	conn.onWrite = func() {
@@ -74,7 +74,7 @@ func TestSendQueuePartialWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		local, remote := net.Pipe()
 		q, conn := newSendQueue(), &limitedConn{capacity: 3}
-		q.direct = conn
+		q.directWriter = conn
 		done := make(chan struct{})
 		var wg sync.WaitGroup
 		first, firstFrame := statusFrame(t, 1)

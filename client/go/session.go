@@ -74,7 +74,7 @@ type Session struct {
 	mu        sync.Mutex       // guards the fields below
 	instance  *sessionInstance // current instance; may not be open yet
 	listeners map[*listener]struct{}
-	reason    error // why the driver stopped
+	endErr    error // why the driver stopped
 }
 
 // A sessionInstance is one session in the cluster, from the request to open it until it is lost or
@@ -194,7 +194,7 @@ func (c *Client) startSessionLocked(cfg SessionConfig) *Session {
 		return s
 	}
 	c.sessions[s] = struct{}{}
-	c.running.Go(s.driver.run)
+	c.goroutines.Go(s.driver.run)
 	return s
 }
 
@@ -202,7 +202,7 @@ func (c *Client) startSessionLocked(cfg SessionConfig) *Session {
 func (s *Session) end(reason error) {
 	s.unusable.Store(true)
 	s.mu.Lock()
-	s.reason = reason
+	s.endErr = reason
 	s.instance.cancel(reason)
 	s.mu.Unlock()
 	close(s.ended)
@@ -284,7 +284,7 @@ func (s *Session) Close(ctx context.Context) error {
 func (s *Session) endReason() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.reason
+	return s.endErr
 }
 
 // A stepFunc is the body of one driver step. Its now argument is the monotonic time.

@@ -37,7 +37,7 @@ func withOtherCluster(t *testing.T, up *atomic.Bool) func(*client.Config) {
 	}
 }
 
-func TestNewClientLeavesAClusterWithoutALeader(t *testing.T) {
+func TestNewClientSwitchesToClusterWithLeader(t *testing.T) {
 	withCluster(t, 5, func(t *testing.T, env *testEnv) {
 		var up atomic.Bool
 		other := withOtherCluster(t, &up)
@@ -51,7 +51,7 @@ func TestNewClientLeavesAClusterWithoutALeader(t *testing.T) {
 		} {
 			up.Store(false)
 			c := env.newClient(fmt.Sprint("client", i), other)
-			mustGet[client.Status](t)(c.Status(t.Context(), "")) // connects to a stale node
+			mustGet[client.Status](t)(c.Status(t.Context(), "")) // connects to the leaderless cluster
 			up.Store(true)
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 			must(t, request(ctx, c))
@@ -61,7 +61,7 @@ func TestNewClientLeavesAClusterWithoutALeader(t *testing.T) {
 }
 
 func TestClientStaysWithItsClusterDuringAnOutage(t *testing.T) {
-	for _, size := range []int{3, 5} { // one and two surviving nodes
+	for _, size := range []int{3, 5} { // one or two nodes survive the outage
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
 			withCluster(t, size, func(t *testing.T, env *testEnv) {
 				var up atomic.Bool
@@ -84,7 +84,7 @@ func TestClientStaysWithItsClusterDuringAnOutage(t *testing.T) {
 				})
 				for ctx.Err() == nil {
 					if _, err := c.TryLock(ctx, "b"); err == nil {
-						t.Error("the other cluster granted a lock")
+						t.Error("TryLock succeeded in the other cluster, want an error")
 						cancel()
 					}
 					time.Sleep(time.Second)

@@ -69,8 +69,8 @@ func (t *telemetry) startWait(ctx context.Context, req *acquireRequest) (context
 	return ctx, span
 }
 
-// endWait ends the span and records the wait time. ErrNotAcquired does not count as an error unless
-// it is a deadlock.
+// endWait ends the span and records the wait time. ErrNotAcquired does not mark the span as failed,
+// unless the request was rejected because of a deadlock.
 func (t *telemetry) endWait(
 	ctx context.Context,
 	span trace.Span,

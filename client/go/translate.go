@@ -92,8 +92,8 @@ func translateOutcome(out *wire.Outcome, endpoint string) (clientcore.Code, any)
 	return clientcore.Rejected, e
 }
 
-// translateFailure returns the core code for a failure response. A request is rejected only if it
-// had no effect and a retry would fail too.
+// translateFailure returns the core code for a failure response. The code is Rejected only if the
+// request had no effect and a retry would fail too.
 //
 // If the cluster is full, requests that add state fail instead of being retried, so that the caller
 // sees the problem. Requests to open a session are still retried.

@@ -119,7 +119,7 @@ type Waiter struct {
 type LockInfo struct {
 	Name    string
 	Slots   int           // size of the semaphore; 0 for a read-write lock
-	Fixed   bool          // Slots was overridden with SetSlots
+	Fixed   bool          // an operator overrode Slots with SetSlots
 	Held    int           // number of holds that block other requests
 	Waiting int           // number of queued requests
 	Floor   uint64        // lowest token that a resource should accept; see [Lock.Floor]
@@ -180,7 +180,8 @@ type Status struct {
 	Clock    time.Duration // cluster time
 
 	// ClusterVersion is the version of the rules by which the nodes apply commands, or 0 if the
-	// node is too old to report it. It is raised once all members support the next version.
+	// node is too old to report it. The cluster raises it once all members support the next
+	// version.
 	ClusterVersion uint64
 
 	// HeldBackBy lists the members that prevent raising ClusterVersion, each with the reason. It is

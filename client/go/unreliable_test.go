@@ -30,7 +30,7 @@ func (p *proxy) injectFaults(rng *rand.Rand, stats *faultStats) {
 		{Code: wire.NoLeader, NoEffect: true},
 		{Code: wire.Interrupted},
 	}
-	p.locked(func() {
+	p.withMutex(func() {
 		p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
 			if m.Type() < wire.TypeOpen || m.Type() >= wire.TypeWaitOver {
 				return []wire.Message{m}, nil
@@ -164,7 +164,7 @@ func TestUnreliableNodes(t *testing.T) {
 				}
 				wg.Wait()
 				for _, p := range proxies {
-					p.locked(func() { p.onRequest, p.onResponse = nil, nil })
+					p.withMutex(func() { p.onRequest, p.onResponse = nil, nil })
 				}
 				time.Sleep(10 * time.Second)
 				observer := env.newClient("last")

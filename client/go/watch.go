@@ -57,12 +57,12 @@ const (
 // A Revision is a position in the event stream. It is valid on every node of the cluster.
 //
 // [EventResync] and the snapshot events that follow it have revisions with a zero Incarnation. A
-// watch that resumes from such a revision receives the whole snapshot again. The revision of
-// [EventCurrent] is an ordinary one.
+// watch that resumes from such a revision receives the whole snapshot again. A watch that resumes
+// from the revision of [EventCurrent] receives only later changes.
 type Revision struct {
 	Incarnation [16]byte // random ID that changes when the cluster is restored
 	Index       uint64   // log index
-	Place       uint64   // position among the events with the same Index
+	Place       uint64   // position among the events with the same Index; math.MaxUint64 means after all
 }
 
 // String returns the revision in the format that [ParseRevision] accepts.
@@ -179,7 +179,7 @@ type watcher struct {
 	yield           func(Event, error) bool
 	stopped         bool // yield returned false
 	accepted        bool // the current node accepted the watch
-	started         bool // any node has accepted the watch
+	everAccepted    bool // any node has accepted the watch
 	onStart         func()
 	onStartRevision func(Revision)
 }
@@ -228,7 +228,7 @@ func (w *watcher) run(ctx context.Context) error {
 		case l == nil:
 			connErr, ok := errors.AsType[*connectError](err)
 			// After the watch has started, a version error indicates a rolling upgrade, so retry.
-			if ok && connErr.rejected || !w.started && errors.Is(err, ErrVersion) {
+			if ok && connErr.rejected || !w.everAccepted && errors.Is(err, ErrVersion) {
 				return asUnavailable(err).withOp(opWatch, w.request.Name)
 			}
 			clear(excluded)
@@ -313,13 +313,13 @@ func (w *watcher) handleAccepted(m *wire.Reply, incarnation wire.ID) {
 	case w.revision.Index == 0:
 		w.revision = Revision{Incarnation: incarnation, Index: m.Index, Place: math.MaxUint64}
 	}
-	if !w.started && w.onStart != nil {
+	if !w.everAccepted && w.onStart != nil {
 		w.onStart()
 	}
-	if !w.started && w.onStartRevision != nil {
+	if !w.everAccepted && w.onStartRevision != nil {
 		w.onStartRevision(w.revision)
 	}
-	w.accepted, w.started = true, true
+	w.accepted, w.everAccepted = true, true
 }
 
 // handleChanged handles an event or a progress notification.
@@ -340,12 +340,12 @@ func (w *watcher) handleChanged(m *wire.Changed, incarnation wire.ID) {
 		return
 	}
 	// If the event appears to be in the future, the cluster time that the node reported earlier was
-	// out of date.
+	// out of date, so synchronize the clock with the event's time.
 	if m.Position != 0 && w.epoch.Add(m.Clock).After(time.Now()) {
 		w.syncClock(m.Clock)
 	}
 	if w.syncing {
-		revision.Incarnation = wire.ID{} // see Revision
+		revision.Incarnation = wire.ID{} // a watch that resumes from here receives the snapshot again
 	}
 	e := Event{
 		Kind:     m.Kind,

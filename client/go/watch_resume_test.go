@@ -10,8 +10,9 @@ import (
 	"github.com/lockd/lockd/client/go"
 )
 
-// TestResumeInsideResyncRestartsIt resumes from the revision of each event of a resync.
-func TestResumeInsideResyncRestartsIt(t *testing.T) {
+// TestResumeDuringResyncResendsSnapshot resumes from the revision of each event of a resync. Every
+// revision except that of EventCurrent must produce the whole snapshot again.
+func TestResumeDuringResyncResendsSnapshot(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
 		c := env.newClient("a")
 		mustLock(t, c, "a")

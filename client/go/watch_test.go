@@ -247,7 +247,7 @@ func TestWatchSkipsOlderNodes(t *testing.T) {
 		for _, oldNodes := range []int{2, 3} {
 			rejected := 0
 			c, p := env.newProxiedClient(fmt.Sprint("client", oldNodes))
-			p.locked(func() {
+			p.withMutex(func() {
 				p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
 					if request, ok := m.(*wire.Watch); ok && rejected < oldNodes {
 						rejected++

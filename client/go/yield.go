@@ -13,7 +13,8 @@ import (
 var ErrYielded = errors.New("yielding to a candidate with a higher priority")
 
 const (
-	// defaultYieldAfter is the default minimum duration of a leadership. It prevents flapping.
+	// defaultYieldAfter is the default minimum duration of a leadership. It keeps the leadership
+	// from changing too often.
 	defaultYieldAfter = 30 * time.Second
 
 	// yieldPollInterval is how often a leader checks for a candidate with a higher priority.
@@ -26,9 +27,9 @@ func YieldAfter(d time.Duration) Option {
 	return func(req *acquireRequest) { req.ensureHooks().yieldAfter = d }
 }
 
-// Yield blocks until two conditions are met: the lock has been held for the duration after, and a
-// request with a higher priority is queued. It then nominates that request as the successor and
-// returns nil. It does not release the lock.
+// Yield blocks until a request with a higher priority is queued and the lock has been held for a
+// minimum time, which the after argument specifies. It then nominates that request as the successor
+// and returns nil. It does not release the lock.
 //
 // Yield returns an error if the hold ends or ctx is canceled first.
 func (l *Lock) Yield(ctx context.Context, after time.Duration) error {

@@ -58,13 +58,13 @@ func run(ctx context.Context, endpoints []string, name string, out io.Writer) er
 
 // work is a placeholder for your scheduler. It must return when ctx is canceled, because another
 // replica may then become the leader.
-func work(ctx context.Context, term uint64) {
+func work(ctx context.Context, token uint64) {
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
 	for {
 		select {
 		case <-ticker.C:
-			fmt.Println("scheduling with term", term)
+			fmt.Println("scheduling with term", token)
 		case <-ctx.Done():
 			return
 		}

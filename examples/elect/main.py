@@ -22,20 +22,20 @@ async def main(name: str) -> None:
 
 async def lead(name: str) -> None:
     async with lockd.AsyncClient(identity=name, ttl=10) as client:
-        async for term in client.campaign("scheduler", value=f"{name}.example.org:8080"):
+        async for leadership in client.campaign("scheduler", value=f"{name}.example.org:8080"):
             try:
-                async with term:  # cancels the work before another replica can be elected
-                    print(f"{name} is the leader, term {term.token}", flush=True)
-                    await schedule(term.token)
+                async with leadership:  # cancels the work before another replica is elected
+                    print(f"{name} is the leader, term {leadership.token}", flush=True)
+                    await schedule(leadership.token)
             except lockd.Lost as lost:
                 print(f"{name} lost leadership: {lost}", flush=True)
 
 
-async def schedule(term: int) -> None:
+async def schedule(token: int) -> None:
     """Placeholder for the leader's work."""
     while True:
         await asyncio.sleep(1)
-        print("scheduling with term", term, flush=True)
+        print("scheduling with term", token, flush=True)
 
 
 if __name__ == "__main__":

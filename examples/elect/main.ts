@@ -12,10 +12,10 @@ for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => stop.abor
 
 await using client = new Client({ identity: name });
 try {
-  for await (const term of client.campaign("scheduler", { value: `${name}.example.org:8080`, signal: stop.signal })) {
-    console.log(`${name} is the leader, term ${term.token}`);
-    await schedule(term.token, term.signal);
-    console.log(`${name} lost leadership: ${term.signal.reason}`);
+  for await (const lock of client.campaign("scheduler", { value: `${name}.example.org:8080`, signal: stop.signal })) {
+    console.log(`${name} is the leader, term ${lock.token}`);
+    await schedule(lock.token, lock.signal);
+    console.log(`${name} lost leadership: ${lock.signal.reason}`);
   }
 } catch (error) {
   if (error !== stop.signal.reason) throw error;
@@ -25,9 +25,9 @@ try {
  * Placeholder for the leader's work. It returns when the signal aborts, because another replica may
  * then be elected.
  */
-async function schedule(term: number, signal: AbortSignal): Promise<void> {
+async function schedule(token: number, signal: AbortSignal): Promise<void> {
   while (!signal.aborted) {
-    console.log(`scheduling with term ${term}`);
+    console.log(`scheduling with term ${token}`);
     await setTimeout(1000, undefined, { signal }).catch(() => {});
   }
 }

@@ -31,8 +31,9 @@ func main() {
 	}
 }
 
-// Store is a resource that checks fencing tokens. It records the highest token floor for each key
-// and rejects tokens below it.
+// Store is a resource that checks fencing tokens. Each write carries a floor, which is the lowest
+// token that is still valid. The store records the highest floor for each key and rejects tokens
+// below it.
 type Store struct {
 	gate guard.Gate
 

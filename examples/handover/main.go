@@ -23,11 +23,11 @@ import (
 
 func main() {
 	endpoints := flag.String("endpoints", "127.0.0.1:7400", "comma-separated client addresses of the cluster")
-	release := flag.Int("release", 1, "version number of this worker; a higher version takes over from a lower one")
+	version := flag.Int("release", 1, "version number of this worker; a higher version takes over from a lower one")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if err := run(ctx, strings.Split(*endpoints, ","), *release, os.Stdout); err != nil {
+	if err := run(ctx, strings.Split(*endpoints, ","), *version, os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, "handover:", err)
 		os.Exit(1)
 	}
@@ -37,25 +37,25 @@ func main() {
 const handoverTimeout = time.Minute
 
 // run works until a higher version takes over or ctx is canceled.
-func run(ctx context.Context, endpoints []string, release int, out io.Writer) error {
-	c, err := client.New(client.Config{Endpoints: endpoints, Identity: fmt.Sprint("release ", release)})
+func run(ctx context.Context, endpoints []string, version int, out io.Writer) error {
+	c, err := client.New(client.Config{Endpoints: endpoints, Identity: fmt.Sprint("release ", version)})
 	if err != nil {
 		return err
 	}
 	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
 
-	l, err := c.Lock(ctx, "worker", client.Priority(release), client.Prepare(func(context.Context) {
-		fmt.Fprintf(out, "release %d is preparing to take over\n", release)
+	l, err := c.Lock(ctx, "worker", client.Priority(version), client.Prepare(func(context.Context) {
+		fmt.Fprintf(out, "release %d is preparing to take over\n", version)
 	}))
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(out, "release %d is working with token %d\n", release, l.Token())
+	fmt.Fprintf(out, "release %d is working with token %d\n", version, l.Token())
 
 	for ctx.Err() == nil && l.Err() == nil {
 		info, err := c.Get(ctx, "worker", client.Limit(1))
-		if err == nil && len(info.Waiters) > 0 && info.Waiters[0].Priority > release {
-			fmt.Fprintf(out, "release %d is handing over to %s\n", release, info.Waiters[0].Identity)
+		if err == nil && len(info.Waiters) > 0 && info.Waiters[0].Priority > version {
+			fmt.Fprintf(out, "release %d is handing over to %s\n", version, info.Waiters[0].Identity)
 			return l.HandOver(ctx, info.Waiters[0], handoverTimeout)
 		}
 		work(l.Context())

@@ -13,7 +13,8 @@ for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => stop.abor
 await using client = new Client();
 await using lock = await client.lock("orders/settle", { signal: stop.signal });
 console.log(`holding ${lock.name} with token ${lock.token}`);
-if (lock.previous.how === "expired") console.log("the previous holder expired; its work may be incomplete");
+const previousEndReason = lock.previous.how;
+if (previousEndReason === "expired") console.log("the previous holder expired; its work may be incomplete");
 await settle(lock.token, AbortSignal.any([lock.signal, stop.signal]));
 
 /** Placeholder for real work, which should stop on abort and send the token with every write. */

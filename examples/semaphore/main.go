@@ -39,7 +39,8 @@ func run(ctx context.Context, endpoints []string, out io.Writer, work func(conte
 	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
 
 	err = c.WithLock(ctx, "licenses/render", func(ctx context.Context, slot *client.Lock) error {
-		fmt.Fprintf(out, "acquired a license, %d waiting\n", slot.Behind())
+		numWaiters := slot.Behind()
+		fmt.Fprintf(out, "acquired a license, %d waiting\n", numWaiters)
 		return work(ctx) // ctx is canceled on a signal or if the slot may be lost
 	}, client.Slots(3), client.MaxWait(30*time.Second))
 	if errors.Is(err, client.ErrNotAcquired) {

@@ -12,7 +12,8 @@ import lockd
 def main() -> None:
     try:
         with lockd.Client() as client, client.lock("licenses/render", slots=3, wait=30) as lock:
-            print(f"acquired a license, {lock.behind} waiting")
+            num_waiters = lock.behind
+            print(f"acquired a license, {num_waiters} waiting")
             print(f"rendering in slot {lock.slot}")
     except lockd.NotAcquired:
         sys.exit("no license became available within 30 seconds")

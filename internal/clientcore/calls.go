@@ -24,17 +24,17 @@ type call struct {
 	createdAt time.Duration
 
 	// The remaining fields apply to the current session only.
-	seq           uint64
-	conn          ConnID // connection last used, or noConn if it has closed
-	retryAt       time.Duration
-	tries         uint
-	token         uint64        // fencing token, once held
-	breakDeadline time.Duration // when a broken hold ends; 0 if it is not broken
-	graceExpired  bool          // breakDeadline has passed
-	breakBody     any           // body of the revocation, passed to the caller
-	// seen is the request's Seen list: the sequence numbers of the earlier acquires whose outcome
-	// it acknowledges.
-	seen []uint64
+	seq                 uint64
+	conn                ConnID // connection last used, or noConn if it has closed
+	retryAt             time.Duration
+	tries               uint
+	token               uint64        // fencing token, once held
+	breakDeadline       time.Duration // when a broken hold ends; 0 if it is not broken
+	breakDeadlinePassed bool          // breakDeadline has passed
+	breakBody           any           // body of the revocation, passed to the caller
+	// seenAcquires is the request's Seen list: the sequence numbers of the earlier acquires whose
+	// outcome it acknowledges.
+	seenAcquires []uint64
 
 	isInFlight bool // the call is in callTable.inFlight
 
@@ -187,9 +187,10 @@ func (t *callTable) releaseAbandoned(core *Core, c *call) {
 
 // handleGrant processes the grant of an acquire.
 //
-// If a cancellation has been sent, the grant must not be acknowledged, because the cluster needs
-// the stored result until the cancellation arrives. Otherwise the grant must be acknowledged,
-// because the window may be full and an unsent cancellation may be waiting for space in it.
+// Acknowledging a grant lets the cluster discard its stored result. If a cancellation of the call
+// has been sent, the grant must not be acknowledged, because the cluster needs that result to
+// process the cancellation. In all other cases the grant must be acknowledged, because an unsent
+// cancellation may be waiting for space in a full request window.
 func (t *callTable) handleGrant(core *Core, c *call, resp Response) {
 	if c.state == held || c.cancel != nil {
 		return
@@ -219,9 +220,9 @@ func (t *callTable) handleFinalResponse(core *Core, c *call, resp Response) {
 	if c.state == held {
 		return // a duplicate response from before the grant
 	}
-	// The request may not have reached the log, so a later one must repeat its Seen list.
+	// The request may not have reached the log, so a later request must repeat its Seen list.
 	if resp.Code == Rejected {
-		t.seen = append(t.seen, c.seen...)
+		t.seenAcquires = append(t.seenAcquires, c.seenAcquires...)
 	}
 	t.resolve(c)
 	if target := c.target; target != nil {

@@ -9,10 +9,10 @@ import (
 // maxSeen is the maximum length of a request's Seen list. Later requests carry the remainder.
 const maxSeen = 64
 
-// callTable assigns sequence numbers to the calls of a session, and tracks which of them are
-// resolved, meaning that a response has arrived. It maintains these invariants:
+// callTable assigns sequence numbers to the calls of a session, and tracks the resolved numbers. A
+// number is resolved once its response has arrived. It maintains these invariants:
 //
-//   - acked <= seq <= acked + Window.
+//   - acked <= lastSeq <= acked + Window.
 //   - Every number up to acked is resolved, and acked+1 is unresolved or not yet assigned.
 //   - bySeq holds the calls of the current session that are sent, queued or held.
 //   - Every call in state sent appears exactly once in inFlight.
@@ -26,19 +26,19 @@ type callTable struct {
 	numSent, numQueued int // number of calls in states sent and queued
 
 	// The remaining fields apply to the current session only.
-	bySeq    map[uint64]*call
-	seq      uint64 // last sequence number assigned
-	acked    uint64
-	resolved map[uint64]struct{} // resolved sequence numbers above acked
-	seen     []uint64            // finished acquires not yet listed in a request's Seen field
+	bySeq        map[uint64]*call
+	lastSeq      uint64 // last sequence number assigned
+	acked        uint64
+	resolved     map[uint64]struct{} // resolved sequence numbers above acked
+	seenAcquires []uint64            // finished acquires not yet listed in a request's Seen field
 	// inFlight lists the sent calls in the order in which they were first sent. Completed calls
 	// remain in it until the next retryDue.
-	inFlight    []*call
-	retryAt     time.Duration // no retry is due before this time
-	hasRetry    bool
-	brokenHolds []*call                // holds that have a break deadline
-	revocations map[uint64]*revocation // by token
-	pruneAt     int                    // number of revocations that triggers the next prune
+	inFlight       []*call
+	retryAt        time.Duration // no retry is due before this time
+	hasRetry       bool
+	brokenHolds    []*call                // holds that have a break deadline
+	revocations    map[uint64]*revocation // by token
+	pruneThreshold int                    // number of revocations that triggers the next prune
 }
 
 func newCallTable() callTable {
@@ -50,11 +50,11 @@ func newCallTable() callTable {
 
 // step sends the calls for which the window has space, and retries those that are due.
 func (t *callTable) step(core *Core) {
-	best := core.conns.best()
+	best := core.conns.preferredConn()
 	if best == noConn {
 		return
 	}
-	for t.seq < t.acked+Window {
+	for t.lastSeq < t.acked+Window {
 		c := t.pop()
 		if c == nil {
 			break
@@ -91,8 +91,8 @@ func (t *callTable) pop() *call {
 	return nil
 }
 
-// compact counts an abandoned call, and removes all such calls once they make up half of the
-// backlog.
+// compact records that a call in the backlog was abandoned. It removes the abandoned calls once
+// they make up half of the backlog.
 func (t *callTable) compact() {
 	if t.numAbandoned++; t.numAbandoned > len(t.backlog)/2 {
 		t.backlog = slices.DeleteFunc(t.backlog, func(c *call) bool { return c.state != unsent })
@@ -106,12 +106,12 @@ func (t *callTable) sendNew(core *Core, c *call, conn ConnID) {
 		t.finish(core, c, TimedOut, nil)
 		return
 	}
-	t.seq++
-	c.seq, c.tries = t.seq, 0
+	t.lastSeq++
+	c.seq, c.tries = t.lastSeq, 0
 	// Each finished acquire is listed in only one request. That is sufficient because the request
 	// is retried until it gets a response.
-	n := min(len(t.seen), maxSeen)
-	c.seen, t.seen = slices.Clone(t.seen[:n]), t.seen[n:]
+	n := min(len(t.seenAcquires), maxSeen)
+	c.seenAcquires, t.seenAcquires = slices.Clone(t.seenAcquires[:n]), t.seenAcquires[n:]
 	t.bySeq[c.seq] = c
 	t.markSent(c)
 	if c.target != nil {
@@ -128,7 +128,8 @@ func (t *callTable) send(core *Core, c *call, conn ConnID) {
 	if op.Kind == OpAcquire && op.Wait > 0 {
 		op.Wait = max(c.createdAt+op.Wait-core.now, 1)
 	}
-	core.emit(Send{Conn: conn, Message: Request{Ref: core.ref, Seq: c.seq, Acked: t.acked, Seen: c.seen, Op: op}})
+	request := Request{Ref: core.ref, Seq: c.seq, Acked: t.acked, Seen: c.seenAcquires, Op: op}
+	core.emit(Send{Conn: conn, Message: request})
 }
 
 func (t *callTable) scheduleRetry(at time.Duration) {
@@ -180,8 +181,8 @@ func (t *callTable) retryDue(core *Core) {
 	})
 }
 
-// resendInFlight takes the requests that are in flight on one connection and also sends them on
-// another.
+// resendInFlight sends a copy of every request that is in flight on one connection over the other
+// connection.
 func (t *callTable) resendInFlight(core *Core, from, to ConnID) {
 	for _, c := range t.inFlight {
 		if c.state == sent && c.cancel == nil && c.conn == from {
@@ -194,7 +195,7 @@ func (t *callTable) resendInFlight(core *Core, from, to ConnID) {
 // acquire is retried until it gets a response. The retry either reattaches it to its queue position
 // or returns its outcome.
 func (t *callTable) failOver(core *Core, closed ConnID) {
-	best := core.conns.best()
+	best := core.conns.preferredConn()
 	for _, c := range t.inOrder() {
 		if c.conn != closed || c.state != sent && c.state != queued || c.cancel != nil {
 			continue
@@ -220,14 +221,14 @@ func (t *callTable) resolve(c *call) {
 		t.acked++
 		delete(t.resolved, t.acked)
 	}
-	c.seen = nil
+	c.seenAcquires = nil
 }
 
 // markSeen records that the client has received the outcome of an acquire. The cluster stores that
 // outcome until a later request lists the acquire in its Seen field.
 func (t *callTable) markSeen(c *call) {
 	if c.op.Kind == OpAcquire {
-		t.seen = append(t.seen, c.seq)
+		t.seenAcquires = append(t.seenAcquires, c.seq)
 	}
 }
 
@@ -281,7 +282,8 @@ func (t *callTable) reset(core *Core) {
 		}
 	}
 	t.backlog, t.cancels, t.numAbandoned = next, nil, 0
-	t.seq, t.acked, t.seen, t.inFlight, t.hasRetry, t.brokenHolds, t.pruneAt = 0, 0, nil, nil, false, nil, 0
+	t.lastSeq, t.acked, t.seenAcquires, t.inFlight = 0, 0, nil, nil
+	t.hasRetry, t.brokenHolds, t.pruneThreshold = false, nil, 0
 	clear(t.revocations)
 	clear(t.resolved)
 }

@@ -13,6 +13,8 @@ type connPair struct {
 }
 
 type connState struct {
+	// requested is set between the Dial and HangUp effects. up is set while the connection is
+	// established.
 	requested, up bool
 
 	// oldestKeepAlive is the number of the oldest unconfirmed keepalive on this connection, or 0,
@@ -61,9 +63,9 @@ func (p *connPair) usable(id ConnID) bool {
 	return p.byID[id].up && !avoided
 }
 
-// best returns the primary connection if it is usable, otherwise the secondary connection if it is
-// up, and otherwise noConn.
-func (p *connPair) best() ConnID {
+// preferredConn returns the primary connection if it is usable, otherwise the secondary connection
+// if it is up, and otherwise noConn.
+func (p *connPair) preferredConn() ConnID {
 	switch {
 	case p.usable(p.primary):
 		return p.primary
@@ -75,12 +77,12 @@ func (p *connPair) best() ConnID {
 }
 
 // other returns the connection that is not id, if it is usable. Otherwise it returns the result of
-// best.
+// preferredConn.
 func (p *connPair) other(id ConnID) ConnID {
 	if id < numConns && p.usable(1-id) {
 		return 1 - id
 	}
-	return p.best()
+	return p.preferredConn()
 }
 
 func (c *Core) dial(id ConnID) {
@@ -111,7 +113,8 @@ func (c *Core) makePrimary(id ConnID) {
 
 // rotateConns reconnects the primary connection and swaps the roles of the two connections. It is
 // called after a whole validity period without a confirmation, because both nodes may be
-// partitioned from the cluster. The next call therefore reconnects the other connection.
+// partitioned from the cluster. Because the roles are swapped, the next call to rotateConns
+// reconnects the other connection.
 func (c *Core) rotateConns() {
 	if id := c.conns.primary; c.conns.byID[id].up && c.conns.byID[1-id].up {
 		c.conns.primary, c.conns.primarySuspect = 1-id, false
@@ -157,7 +160,7 @@ func (c *Core) Disconnected(now time.Duration, id ConnID) {
 	}
 	c.conns.byID[id].up = false
 	c.conns.primarySuspect = c.conns.primarySuspect && id != c.conns.primary
-	if best := c.conns.best(); best != noConn {
+	if best := c.conns.preferredConn(); best != noConn {
 		c.conns.primary = best
 	}
 	if c.phase == open {
@@ -201,7 +204,7 @@ func (c *Core) primaryUnhealthy() bool {
 }
 
 func (c *Core) sendKeepAlive(id ConnID) {
-	number := c.validity.send(c.now, id)
+	number := c.validity.recordSend(c.now, id)
 	if p := &c.conns.byID[id]; p.oldestKeepAlive == 0 {
 		p.oldestKeepAlive, p.oldestSentAt = number, c.now
 	}
@@ -235,7 +238,7 @@ func (c *Core) sendCloses() {
 		if c.now >= old.expiresAt {
 			continue
 		}
-		if best := c.conns.best(); best != noConn && (!old.retry.started || c.now >= old.retry.retryAt) {
+		if best := c.conns.preferredConn(); best != noConn && (!old.retry.started || c.now >= old.retry.retryAt) {
 			old.retry = retryState{started: true, retryAt: c.now + c.retryInterval()}
 			c.emit(Send{Conn: best, Message: CloseRequest{Ref: old.ref}})
 		}

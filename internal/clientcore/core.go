@@ -21,9 +21,9 @@ const (
 	// connection.
 	MaxBacklog = 100_000
 
-	// maxClosing is the maximum number of earlier sessions that the core tries to close. A session
-	// that is not closed expires after its TTL.
-	maxClosing = 8
+	// maxClosingSessions is the maximum number of earlier sessions that the core tries to close. A
+	// session that is not closed expires after its TTL.
+	maxClosingSessions = 8
 
 	// maxRetryInterval is the maximum time to wait for a response before retrying a request.
 	maxRetryInterval = time.Second
@@ -99,7 +99,7 @@ type Core struct {
 	generation  uint32
 	ref         Ref
 	validity    validity
-	jeopardy    bool
+	inJeopardy  bool
 	keepAliveAt time.Duration // when the next keepalive is due
 	// idleTimeout is how long the primary connection may be idle before it is probed.
 	idleTimeout     time.Duration
@@ -148,7 +148,7 @@ func (c *Core) newSession() {
 	binary.BigEndian.PutUint32(suffix, binary.BigEndian.Uint32(suffix)^c.generation)
 	c.generation++
 	c.validity = newValidity(c.cfg.effectiveTTL())
-	c.jeopardy = false
+	c.inJeopardy = false
 	c.openRetry = retryState{}
 	for s := range c.conns.byID {
 		c.conns.byID[s].oldestKeepAlive = 0
@@ -156,7 +156,7 @@ func (c *Core) newSession() {
 }
 
 // Output returns the effects produced since the last call. The driver must execute them in order.
-// The slice is reused after the next call to Output.
+// The slice is valid only until the next call to Output.
 func (c *Core) Output() []Effect {
 	out := c.out
 	c.out, c.spare = c.spare[:0], out
@@ -194,7 +194,7 @@ func (c *Core) Deadline() (time.Duration, bool) {
 	case open:
 		consider(c.validity.until)
 		consider(c.keepAliveAt)
-		if !c.jeopardy {
+		if !c.inJeopardy {
 			consider(c.validity.jeopardyAt())
 		}
 		for _, hold := range c.calls.brokenHolds {
@@ -280,12 +280,12 @@ func (c *Core) step() {
 // extended again.
 func (c *Core) updateJeopardy() {
 	switch inJeopardy := c.now >= c.validity.jeopardyAt(); {
-	case inJeopardy && !c.jeopardy:
+	case inJeopardy && !c.inJeopardy:
 		c.emit(Jeopardy{ValidUntil: c.validity.until - c.suspendOffset})
-		c.jeopardy = true
-	case !inJeopardy && c.jeopardy:
+		c.inJeopardy = true
+	case !inJeopardy && c.inJeopardy:
 		c.emit(Safe{ValidUntil: c.validity.until - c.suspendOffset})
-		c.jeopardy = false
+		c.inJeopardy = false
 	}
 }
 
@@ -306,7 +306,7 @@ func (c *Core) scheduleClose() {
 	if c.phase != open {
 		return
 	}
-	if len(c.closingSessions) == maxClosing {
+	if len(c.closingSessions) == maxClosingSessions {
 		c.closingSessions = c.closingSessions[1:]
 	}
 	c.closingSessions = append(c.closingSessions, closingSession{ref: c.ref, expiresAt: c.now + c.cfg.TTL})

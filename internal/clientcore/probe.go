@@ -67,10 +67,10 @@ func (c *Core) checkUnresponsive() {
 
 // probeTimeout returns how long to wait for the response to a probe.
 //
-// Only a working leader is expected to respond immediately. If any other node does not respond, the
-// most likely cause is a failed leader. The remaining nodes must then accept the leader's clients,
-// and a second connection from every client would double that load. For those nodes, the timeout is
-// therefore longer and includes jitter.
+// The timeout is short only if the connected node is a healthy leader. If any other node does not
+// respond, the most likely cause is that the leader has failed. The remaining nodes are then busy
+// accepting the leader's clients, and a second connection from every client would double that load.
+// The timeout for such a node is therefore longer and includes jitter.
 func (c *Core) probeTimeout(primary *connState) time.Duration {
 	if primary.healthy && !primary.isFollower {
 		return 2 * c.idleTimeout

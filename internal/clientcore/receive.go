@@ -83,9 +83,9 @@ func (c *Core) handleOpenResponse(id ConnID, resp OpenResponse) {
 
 // selectPrimary makes the connection that delivered the OpenResponse the primary one.
 //
-// That response does not prove that the node can confirm keepalives, because it may forward the
-// leader's responses while it lags in applying the log. If half of the validity period has already
-// passed, there is no time to test the node and then dial another. In that case the other
+// That response does not prove that the node can confirm keepalives, because the node may forward
+// the leader's responses while it lags in applying the log. If half of the validity period has
+// already passed, there is no time to test the node and then dial another. In that case the other
 // connection is kept open as a fallback.
 func (c *Core) selectPrimary(id ConnID) {
 	switch {
@@ -141,9 +141,9 @@ func (c *Core) handleKeepAliveResponse(id ConnID, resp KeepAliveResponse) {
 }
 
 // alignKeepAlive moves the next keepalive to the middle of one of the node's batching cycles, so
-// that the keepalives of all its clients arrive together. It is called when a response arrives,
-// which marks the start of a cycle. The keepalive is only ever moved earlier, by at most a quarter
-// of the remaining time.
+// that the keepalives of all its clients arrive together. It is called when a keepalive response
+// arrives, because that response marks the start of a cycle. The keepalive is only ever moved
+// earlier, by at most a quarter of the remaining time.
 func (c *Core) alignKeepAlive(cycle time.Duration) {
 	if wait := c.keepAliveAt - c.now; cycle > 0 && cycle <= wait/4 {
 		c.keepAliveAt -= (wait - cycle/2) % cycle

@@ -29,7 +29,7 @@ func (f revocationFixture) request(kind OpKind) uint64 {
 	if _, err := f.Do(0, Op{Kind: kind}); err != nil {
 		f.t.Fatal(err)
 	}
-	return f.calls.seq
+	return f.calls.lastSeq
 }
 
 func (f revocationFixture) respond(seq uint64, code Code, token uint64) {
@@ -65,7 +65,7 @@ func TestRevocationsThatOvertakeGrantsAreKept(t *testing.T) {
 			f.respond(seq+1, Granted, seq+1)
 		}
 		if n := f.revokedGrants(); n != waits {
-			t.Errorf("pending=%v: %d of %d grants were revoked", pending, n, waits)
+			t.Errorf("pending=%v: got %d revoked grants, want %d", pending, n, waits)
 		}
 	}
 }
@@ -78,8 +78,8 @@ func TestRevocationReachesReentryAfterRelease(t *testing.T) {
 	if _, err := f.Release(0, 1); err != nil {
 		t.Fatal(err)
 	}
-	f.respond(f.calls.seq, Done, 0)
-	for token := range uint64(4 * minPrune) {
+	f.respond(f.calls.lastSeq, Done, 0)
+	for token := range uint64(4 * minPruneThreshold) {
 		f.revoke(token+2, false)
 	}
 	f.Output()
@@ -91,16 +91,16 @@ func TestRevocationReachesReentryAfterRelease(t *testing.T) {
 
 func TestRevocationsArePruned(t *testing.T) {
 	f := newRevocationFixture(t)
-	for token := range uint64(10 * minPrune) { // no request is outstanding
+	for token := range uint64(10 * minPruneThreshold) { // no request is outstanding
 		f.revoke(token+1, false)
 	}
 	f.respond(f.request(OpAcquire), Queued, 0) // a long wait does not retain the revocations of other holds
-	for token := range uint64(10 * minPrune) {
+	for token := range uint64(10 * minPruneThreshold) {
 		f.respond(f.request(OpTry), Granted, token+1000)
 		f.revoke(token+1000, false)
 	}
-	if n := len(f.calls.revocations); n > minPrune {
-		t.Errorf("%d revocations are retained, want at most %d", n, minPrune)
+	if n := len(f.calls.revocations); n > minPruneThreshold {
+		t.Errorf("%d revocations are retained, want at most %d", n, minPruneThreshold)
 	}
 }
 

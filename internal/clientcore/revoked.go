@@ -8,12 +8,13 @@ import (
 )
 
 const (
-	// minPrune is the minimum number of stored revocations that triggers pruning.
-	minPrune = 64
+	// minPruneThreshold is the minimum number of stored revocations that triggers pruning.
+	minPruneThreshold = 64
 
 	// maxUnmatched limits the number of stored revocations whose token has not been granted to any
-	// call. One more is allowed for each outstanding request. If pruning leaves more than that, the
-	// session ends, because dropping a revocation could leave a lock with two holders.
+	// call. The limit increases by one for each outstanding request. If pruning leaves more
+	// revocations than the limit, the session ends, because dropping a revocation could leave a
+	// lock with two holders.
 	maxUnmatched = 1 << 16
 )
 
@@ -48,13 +49,13 @@ func (t *callTable) handleRevoked(core *Core, m Revoked) {
 			t.revoke(core, c, r)
 		}
 	}
-	if len(t.revocations) > max(t.pruneAt, minPrune) && t.prune() > maxUnmatched+t.numSent+t.numQueued {
+	if len(t.revocations) > max(t.pruneThreshold, minPruneThreshold) && t.prune() > maxUnmatched+t.numSent+t.numQueued {
 		core.loseSession(LossRevocations)
 	}
 }
 
-// prune deletes the revocations that no call can need, and returns how many of the remaining ones
-// are unmatched.
+// prune deletes the revocations that no call can need, and returns the number of remaining
+// revocations whose token has not been granted to any call.
 func (t *callTable) prune() (unmatched int) {
 	inUse := make(map[uint64]bool)
 	oldest, oldestUnqueued := CallID(math.MaxUint64), CallID(math.MaxUint64)
@@ -78,7 +79,7 @@ func (t *callTable) prune() (unmatched int) {
 			unmatched++
 		}
 	}
-	t.pruneAt = 2 * len(t.revocations)
+	t.pruneThreshold = 2 * len(t.revocations)
 	return unmatched
 }
 
@@ -93,7 +94,8 @@ func (t *callTable) revoke(core *Core, c *call, r *revocation) {
 	case c.state != held:
 	case !r.Pending:
 		t.drop(c)
-		// Report the end even if the grace period has already expired: no release is needed now.
+		// Emit Ended even if endBroken already did so when the grace period expired. This second
+		// effect reports that the hold no longer needs a release.
 		core.emit(Ended{Call: c.id, Token: c.token, Body: r.Body})
 	default:
 		if c.breakDeadline == 0 {
@@ -108,9 +110,9 @@ func (t *callTable) revoke(core *Core, c *call, r *revocation) {
 func (t *callTable) endBroken(core *Core) {
 	t.brokenHolds = slices.DeleteFunc(t.brokenHolds, func(c *call) bool {
 		if c.state == held && core.now >= c.breakDeadline {
-			c.graceExpired = true
+			c.breakDeadlinePassed = true
 			core.emit(Ended{Call: c.id, Token: c.token, NeedsRelease: true, Body: c.breakBody})
 		}
-		return c.state != held || c.graceExpired
+		return c.state != held || c.breakDeadlinePassed
 	})
 }

@@ -87,7 +87,7 @@ func TestGraceStartsAtBreak(t *testing.T) {
 		}
 	}
 	if len(deadlines) != 1 || deadlines[0] <= late || deadlines[0] > grace {
-		t.Errorf("hold was broken after 0s with a grace period of %v: got deadlines %v, want one within that period",
+		t.Errorf("break at time 0 with a grace period of %v: got deadlines %v, want one within that period",
 			grace, deadlines)
 	}
 }

@@ -19,13 +19,14 @@ type validity struct {
 	lastNumber uint64 // number of the newest keepalive
 	sent       []sentKeepAlive
 
-	hasOffset bool
-	// offset is an upper bound on the difference between cluster time and local time. It was
+	hasClockOffset bool
+	// clockOffset is an upper bound on the difference between cluster time and local time. It was
 	// measured with the last message that extended the deadline.
-	offset time.Duration
+	clockOffset time.Duration
 }
 
-// sentKeepAlive records a keepalive, with the time read before it was passed to its connection.
+// sentKeepAlive records a keepalive, and its send time. The clock is read before the keepalive is
+// passed to its connection.
 type sentKeepAlive struct {
 	number uint64
 	at     time.Duration
@@ -40,8 +41,8 @@ func newValidity(ttl time.Duration) validity {
 	return validity{period: ttl/100*99 - margin, margin: margin}
 }
 
-// send records a keepalive that is about to be sent on a connection, and returns its number.
-func (v *validity) send(now time.Duration, conn ConnID) uint64 {
+// recordSend records a keepalive that is about to be sent on a connection, and returns its number.
+func (v *validity) recordSend(now time.Duration, conn ConnID) uint64 {
 	v.lastNumber++
 	if len(v.sent) == maxUnconfirmed {
 		v.sent = append(v.sent[:0], v.sent[1:]...)
@@ -83,8 +84,8 @@ func (v *validity) extend(sent, clusterTime time.Duration) {
 		return
 	}
 	v.until = sent + v.period
-	v.hasOffset = clusterTime > 0
-	v.offset = clusterTime - sent
+	v.hasClockOffset = clusterTime > 0
+	v.clockOffset = clusterTime - sent
 }
 
 // breakDeadline returns the time at which a broken hold ends, given that its revocation arrives
@@ -106,11 +107,11 @@ func (v *validity) jeopardyAt() time.Duration { return v.until - v.period/2 }
 // unnoticed.
 //
 // It compares how far the two clocks have advanced since the deadline was last extended. Cluster
-// time never runs fast, and network delay only makes it appear older. If it is ahead by more than
-// the allowed drift plus the margin, the local clock must have paused.
+// time never runs fast, and network delay only makes it appear older. If cluster time is ahead by
+// more than the allowed drift plus the margin, the local clock must have paused.
 func (v *validity) clockPaused(now, clusterTime time.Duration) bool {
 	drift := (now - (v.until - v.period)) / 100
-	return v.hasOffset && clusterTime > 0 && clusterTime-now > v.offset+v.margin+drift
+	return v.hasClockOffset && clusterTime > 0 && clusterTime-now > v.clockOffset+v.margin+drift
 }
 
 // nextUnconfirmed returns the number and send time of the first unconfirmed keepalive on a

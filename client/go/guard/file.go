@@ -67,8 +67,9 @@ func readFence(f *os.File) (uint64, error) {
 	return strconv.ParseUint(strings.TrimSpace(lines.Text()), 10, 64)
 }
 
-// writeFence overwrites the token in place. Renaming a new file would leave the file lock on the
-// old one, and a crash after truncating would lose the token.
+// writeFence overwrites the token in place. It does not replace the file, because the file lock
+// would stay on the old file. It does not truncate the file, because a crash could then lose the
+// token.
 func writeFence(f *os.File, token uint64) error {
 	if _, err := f.WriteAt(fmt.Appendln(nil, token), 0); err != nil {
 		return err

@@ -42,8 +42,8 @@ type Gate struct {
 func (g *Gate) Admit(resource string, floor, token uint64) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if seen := g.floors[resource]; token < seen {
-		return staleError(resource, token, seen)
+	if highestFloor := g.floors[resource]; token < highestFloor {
+		return staleError(resource, token, highestFloor)
 	}
 	if g.floors == nil {
 		g.floors = make(map[string]uint64)

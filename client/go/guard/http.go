@@ -9,7 +9,7 @@ import (
 // HTTP headers that identify the hold under which a request is made.
 const (
 	TokenHeader = "Lockd-Token" // the hold's fencing token
-	FloorHeader = "Lockd-Floor" // the hold's floor; optional for exclusive locks
+	FloorHeader = "Lockd-Floor" // lowest valid token (the floor); optional for exclusive locks
 )
 
 // SetHeader sets [TokenHeader] and [FloorHeader] in the header of an outgoing request.

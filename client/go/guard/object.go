@@ -29,11 +29,13 @@ var (
 // Object is safe for concurrent use.
 //
 // The stored object consists of the line "lockd-fence TOKEN" followed by the data. The token is not
-// stored as metadata because an ETag may be a hash of the content alone. In that case, a
-// conditional write by the previous holder would still succeed.
+// stored as metadata because an ETag may be a hash of the content alone. A new token in the
+// metadata would then leave the ETag unchanged, and a conditional write by the previous holder
+// would still succeed.
 //
 // Never delete the object.
 type Object struct {
+	// URL is the address of the object. Its query string is omitted from errors.
 	URL string
 
 	// Do signs and sends a request. If nil, [http.DefaultClient] is used.

@@ -40,7 +40,7 @@ func TestObjectErrors(t *testing.T) {
 		text := fmt.Sprint(err)
 		if data != nil || !strings.Contains(text, test.want) || strings.Contains(text, "signature") ||
 			errors.Is(err, guard.ErrStale) != (test.want == "stale token") {
-			t.Errorf("%+v: Read = %q, %v", test, data, err)
+			t.Errorf("%+v: Read = %q, %v, want no data and the expected error without the signature", test, data, err)
 		}
 	}
 }

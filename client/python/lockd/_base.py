@@ -158,12 +158,12 @@ class BaseLock:
 
     @contextlib.contextmanager
     def _release_job(self) -> Iterator[Job[None] | None]:
-        """End the hold locally and yield the job that sends the release, or None if unneeded."""
+        """End the hold locally and yield the release job, or None if there is nothing to send."""
         if self._grant.inherited or not self._release_once.acquire(blocking=False):
             yield None
             return
-        # release_lease() and take_lease() end this hold locally even if the cluster rejects them.
-        # The lease may therefore still exist, so the release is always sent.
+        # Send the release even if release_lease() or take_lease() has already ended this hold
+        # locally. The cluster may have rejected that request, so the lease may still exist.
         ended_by_ref = isinstance(self._grant.error(), NotHeld)
         self._grant.end_by_release()
         try:

@@ -86,7 +86,8 @@ class Dialer:
         self._cluster = [wire.NO_ID, wire.NO_ID]  # cluster ID and incarnation
         self._failed_at: dict[str, int] = {}
         # Whether the current cluster has ever reported a leader. Until it has, the client may
-        # switch to another cluster, because its first node may be left over from before a restore.
+        # switch to another cluster, because the node that it reached first may be left over from
+        # before a restore.
         self._had_leader = False
 
     def update(self, conn: Connection, leader: int, nodes: list[Fields] | None) -> None:

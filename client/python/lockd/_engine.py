@@ -61,7 +61,8 @@ class Engine:
         self.background = Tasks()  # commands and cleanup; close() waits for them
         self._session: SessionState | None = None
         self._open_lock: asyncio.Lock | None = None
-        # Generated owner IDs start above the range that Session callers use.
+        # An owner ID identifies a caller within the session. Generated IDs start above the range
+        # that callers of Session.acquire() choose from.
         self._owner_ids = itertools.count(1 << 32)
         self._leases = LeaseRegistry()
         # The new lease ID of each takeover that was canceled before its response arrived.

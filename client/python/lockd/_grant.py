@@ -78,7 +78,7 @@ class Grant:
         self.token: int = outcome[1]
         self.ended: Future[Error] = Future()  # result is Lost, or NotHeld after a release
         self.breaking: Future[Broken] = Future()
-        self.grace: Deadline | None = None  # set when an operator breaks the hold
+        self.grace: Deadline | None = None  # end of the grace period, if an operator broke the hold
         self.mode = wire.EXCLUSIVE
         self.ancestors: tuple[Grant, ...] = ()  # the enclosing holds, innermost first
         self.unwatched_ttl = 0  # TTL of a lease whose expiry timer has not started
@@ -88,7 +88,7 @@ class Grant:
     def inherited(self) -> bool:
         """Whether this process is a forked child of the holder.
 
-        A child must not use the mutexes.
+        A child must not acquire the grant's mutexes, which may have been locked during the fork.
         """
         return self._pid != os.getpid()
 

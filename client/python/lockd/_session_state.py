@@ -168,7 +168,7 @@ class SessionState:
         try:
             reply = await self._transport.request(call)
         except (Rejected, asyncio.CancelledError):
-            self._window.seen += seen  # the cluster may not have received them
+            self._window.seen += seen  # the cluster may not have received this list
             raise
         finally:
             del self._calls[seq]
@@ -281,7 +281,8 @@ class SessionState:
 
     def _revoke(self, token: int, pending: bool = False, grace: int = 0, by: str = "", reason: str = "") -> None:
         # A node sends a revocation before it confirms a later KeepAlive, so the last confirmed
-        # KeepAlive was sent before the break.
+        # KeepAlive was sent before the break. It is therefore safe to measure the grace period from
+        # that KeepAlive's send time.
         latest = self._confirmed_sent + validity_period(max(grace, self._config.ttl))
         until = min(wire.now() + grace, latest) if pending else 0
         deadline = Deadline(until, Broken(by, reason))

@@ -25,7 +25,7 @@ class Tasks:
         return task
 
     async def run(self, work: Coroutine[Any, Any, T]) -> T:
-        """Run work in a new task and return its result. Canceling the caller does not stop it."""
+        """Run work in a task that continues if the caller is canceled, and return its result."""
         task = self.start(work)
         await asyncio.wait([task])
         return task.result()
@@ -41,7 +41,8 @@ class Tasks:
     def _on_done(self, task: asyncio.Task[Any]) -> None:
         self._running.remove(task)
         if not task.cancelled():
-            # Any other exception is a bug, which the event loop logs.
+            # Ignore lockd errors, which are expected. Any exception that is not a lockd Error
+            # indicates a bug, so let it propagate to the event loop, which logs it.
             with contextlib.suppress(Error):
                 task.result()
 
@@ -54,9 +55,10 @@ def current_task() -> asyncio.Task[Any]:
 
 @contextlib.contextmanager
 def time_limit(seconds: float | None, error: Callable[[], Error]) -> Iterator[None]:
-    """Cancel the block after a timeout and raise the result of error().
+    """Cancel the with block after a timeout, and raise the exception that error() returns.
 
-    Unlike asyncio.wait_for, this never discards a result.
+    If the block finishes just as the timeout expires, its result is kept. asyncio.wait_for could
+    discard the result in that case.
     """
     task, timed_out = current_task(), False
 

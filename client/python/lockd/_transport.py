@@ -203,7 +203,7 @@ class Transport:
             return
         self.last_error = ""
         # With an open session, only a KeepAlive response confirms a connection, because a lagging
-        # node can still forward commands.
+        # node can forward commands even though it cannot renew the session.
         if not self.listener:
             self.confirm(conn)
         if kind == wire.REPLY and fields[3][0] == wire.QUEUED:

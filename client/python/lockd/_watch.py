@@ -47,7 +47,8 @@ class Cursor:
 
     def __init__(self, name: str, *, prefix: bool = False, current: bool = False, after: str | None = None) -> None:
         self._name, self._prefix = name, prefix
-        # True until the complete state has arrived. A new connection then requests it again.
+        # True until the complete state has arrived. While it is true, each new connection requests
+        # the state again.
         self._needs_state = current
         self._syncing = False
         self._revision = Revision.parse(after) if after else Revision()

@@ -22,8 +22,8 @@ class RequestWindow:
         """Return the next sequence number, waiting until the window has capacity.
 
         cancel_target is the sequence number that a Cancel command refers to. The window cannot
-        advance past an outstanding command, so half of it is reserved for the Cancel commands that
-        end outstanding ones.
+        advance past an outstanding command. Half of the window is therefore reserved for Cancel
+        commands, so that an outstanding command can always be canceled.
         """
         if cancel_target <= self.acked or cancel_target in self._completed:
             async with self._queue_lock:
@@ -34,6 +34,7 @@ class RequestWindow:
         return self._seq
 
     def take_seen(self) -> list[int]:
+        """Remove and return the finished waits to report in the next command."""
         taken = self.seen[: wire.MAX_SEEN]
         del self.seen[: wire.MAX_SEEN]
         return taken

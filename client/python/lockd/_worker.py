@@ -168,7 +168,7 @@ class Job(Generic[T]):
     def _abandon(self) -> None:
         with contextlib.suppress(Closed):
             # Defer the cancellation by one loop iteration so that the task starts first. A release
-            # must start in order to continue in the background.
+            # that is canceled before it starts would not continue in the background.
             self._worker.call_soon(lambda: asyncio.get_running_loop().call_soon(self._cancel))
 
     def _cancel(self) -> None:

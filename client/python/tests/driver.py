@@ -104,9 +104,9 @@ class Driver:
         self.finished[request["of"]].set()
 
     async def campaign(self, request: Line) -> Line:
-        terms = self.client.campaign(request["name"], request["value"])
-        self.campaigns.append(terms)
-        return self.track(request, await terms.__anext__())
+        leaderships = self.client.campaign(request["name"], request["value"])
+        self.campaigns.append(leaderships)
+        return self.track(request, await leaderships.__anext__())
 
     async def lease(self, request: Line) -> Line:
         ttl = request["ttl_ms"] / 1000

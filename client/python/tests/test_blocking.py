@@ -115,7 +115,7 @@ class BlockingTest(ClientTest):
             self.assertEqual(str(errors.get(timeout=TIMEOUT)), "hold broken by oncall: stuck")
             self.assertTrue(lock.breaking and 0 < lock.valid_for <= 300)
 
-    def test_campaign_resigns_after_each_term(self) -> None:
+    def test_campaign_resigns_after_each_iteration(self) -> None:
         with self.other.observe(self.name) as leaders:
             self.assertIsNone(next(leaders))
             for number, lock in enumerate(self.client.campaign(self.name, "a")):

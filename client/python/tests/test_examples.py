@@ -20,7 +20,7 @@ class ExamplesTest(ClientTest):
         return self.start_python(str(PACKAGE.parents[1] / "examples" / example / "main.py"), *arguments)
 
     def start_python(self, *arguments: str) -> subprocess.Popen[str]:
-        # The child would inherit an ignored SIGINT.
+        # Restore the default SIGINT handler. If SIGINT is ignored here, the child ignores it too.
         signal.signal(signal.SIGINT, signal.default_int_handler)
         command = [sys.executable, "-B", *arguments]
         process = subprocess.Popen(

@@ -118,7 +118,7 @@ class FaultsTest(ClientTest):
         self.assertIsNone(revocations.find(intact, grants))
         self.assertIsNone(revocations.find(tokens.stop, grants))
 
-    def test_orphan_is_found_beyond_a_truncated_list(self) -> None:
+    def test_orphaned_lease_is_found_when_holder_list_is_truncated(self) -> None:
         other_lease, orphan = (self.client.lease(self.name, ttl=600, slots=2) for _ in range(2))
         session = self.client._worker.engine.current_session
         assert session

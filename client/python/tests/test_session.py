@@ -77,13 +77,13 @@ class SessionTest(unittest.TestCase):
             self.first.renew(taken, ttl=600)
         self.assertEqual(taken.valid(), 0)
 
-    def test_revoked(self) -> None:
+    def test_break_marks_hold_as_revoked(self) -> None:
         hold = self.first.acquire(self.name)
         break_hold(self.name, hold.token, grace=300)
         wait_until(lambda: hold.revoked)
         self.assertEqual(hold.revoked, lockd.BROKEN)
 
-    def test_lost(self) -> None:
+    def test_session_is_lost_after_suspend(self) -> None:
         hold = self.first.acquire(self.name)
         self.assertEqual((self.first.address, self.first.lost, self.first.jeopardy()), (NODE, None, False))
         with simulate_suspend(600):

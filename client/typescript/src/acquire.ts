@@ -96,7 +96,8 @@ export class Acquisition {
       const request = { owner: this.#context.newOwner(), leaseId: id, leaseTTL: ttl };
       const sent = this.#context.clock.now();
       const grant = await this.#sendAcquire(session, request, signal).catch(async (error: unknown) => {
-        // After the session is closed, the request can no longer be granted.
+        // If the session has ended, release any lease that was granted to it. Wait until the
+        // session is closed first, because the request cannot be granted after that.
         await session.closed?.then(() => releaseOrphan(this.#context, this.#names[0], id));
         throw error;
       });
@@ -125,7 +126,8 @@ export class Acquisition {
     try {
       const grant = await this.#sendAcquire(session, { owner: owner.id, noWait: true }, signal);
       if (grant.token === hold.token) return { grant, owner: owner.id };
-      // This is a new hold, which another nested request may also have entered.
+      // The ancestor's hold has ended, and this is a new hold. Release it, because another nested
+      // request may also have entered it.
       await session.commands.run(Type.Release, [this.#names[0], grant.token]);
     } catch (error) {
       if (!hasCode(error, "not-acquired", "already-held")) throw error;

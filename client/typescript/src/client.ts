@@ -65,7 +65,8 @@ export class Client implements AsyncDisposable {
     const result = await work(lock);
     if (hasCode(lock.signal.reason, "released")) return result;
     lock.signal.throwIfAborted();
-    // A revocation may still be in flight. Other release errors do not affect the result.
+    // A not-held error means that the lock was revoked and the notification has not arrived yet.
+    // All other release errors are ignored.
     await lock.release().catch((error: unknown) => {
       if (hasCode(error, "not-held")) throw new LockLostError(`${lock.name} was lost before it was released`);
     });

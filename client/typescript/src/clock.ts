@@ -6,7 +6,8 @@ const UPTIME_STEP = 10;
 /** A monotonic clock, in milliseconds, that includes time spent suspended. */
 export class Clock {
   #wallOffset = Date.now() - performance.now();
-  // This is an upper bound, so a pause between the two readings is never mistaken for a suspend.
+  // An upper bound on the system uptime minus the monotonic clock. Using an upper bound ensures
+  // that a pause between the two readings is never mistaken for a suspend.
   readonly #bootOffset = -performance.now() + os.uptime() * 1000 + UPTIME_STEP;
   #suspended = 0;
 

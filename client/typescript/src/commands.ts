@@ -77,8 +77,8 @@ export class Commands {
       if (error) throw error;
       return outcome;
     } catch (error) {
-      // A rejection applies to one attempt only. Unless the request itself is invalid, another
-      // attempt may have been granted.
+      // Cancel the request unless it is invalid. A rejection applies to one attempt only, so
+      // another attempt may have been granted.
       if (scope.signal.aborted || !hasCode(error, "invalid")) await this.#cancel(seq, name);
       throw error;
     } finally {
@@ -116,7 +116,7 @@ export class Commands {
     let seen = this.#window.takeSeen();
     const fields = () => [[this.#session.ref, seq, Math.min(this.#window.acked, seq - 1), seen], ...request.fields()];
     const isQueued = (reply: Fields): boolean => {
-      seen = []; // Any reply shows that the cluster has received the list.
+      seen = []; // Any reply shows that the cluster has received the finished waits.
       return request.isQueued?.(reply) ?? false;
     };
     try {

@@ -16,7 +16,7 @@ export class Dialer {
   #incarnation = NO_ID;
   /**
    * Whether the current cluster has ever reported a leader. Until it has, the client may switch to
-   * another cluster, because its first node may be left over from before a restore.
+   * another cluster, because the node that it reached first may be left over from before a restore.
    */
   #hadLeader = false;
   /** The connections to the current cluster. */
@@ -111,8 +111,8 @@ export class Dialer {
         // A session with waiters but no holds ends after one second without a connection, so the
         // backoff stays well below one second.
         await sleep(backoff(round) / 2, race.signal);
-        // Attempts on unresponsive nodes overlap, so waiting until none is pending could take
-        // forever.
+        // Check for rejections once every endpoint has failed, even if attempts are still pending.
+        // Attempts on unresponsive nodes overlap, so there may always be a pending attempt.
         if (this.endpoints.every((endpoint) => failed.has(endpoint))) {
           failed.clear();
           this.#handleRejections();

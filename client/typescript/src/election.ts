@@ -5,7 +5,7 @@ import type { Lock } from "./lock.js";
 import type { Holder } from "./views.js";
 import type { WatchEvent } from "./watch.js";
 
-/** If leadership lasts less than this long, the backoff before the next campaign increases. */
+/** A leadership that lasts at least this many milliseconds resets the campaign backoff. */
 const STABLE_LEADERSHIP = 10_000;
 
 export type CampaignOptions = Pick<LockOptions, "signal" | "value" | "priority" | "lockDelay" | "onQueued">;

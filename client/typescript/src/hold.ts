@@ -18,9 +18,14 @@ export interface Hold extends AsyncDisposable {
    * tokens. If the hold covers several names, this is the highest of their floors.
    */
   readonly floor: number;
-  /** The previous hold of the lock: the reason it ended (`how`) and its fencing token. */
-  readonly previous: { readonly how: EndReason; readonly token: number };
-  /** The number of other requests that were still waiting when the lock was granted. */
+  /** Describes the previous hold of the lock. */
+  readonly previous: {
+    /** The reason the previous hold ended. */
+    readonly how: EndReason;
+    /** The fencing token of the previous hold. */
+    readonly token: number;
+  };
+  /** The number of requests that were still queued behind this one when the lock was granted. */
   readonly behind: number;
   /** The zero-based slot number, or undefined if the lock has no slots. */
   readonly slot: number | undefined;
@@ -41,8 +46,10 @@ export interface Hold extends AsyncDisposable {
 }
 
 /**
- * Timers do not advance during a suspend, so a hold with its own deadline polls the clock. The
- * interval equals the smallest safety margin.
+ * How often a lease or a revoked lock checks its deadline, in milliseconds. It must poll the clock
+ * because timers do not advance while the machine is suspended. The client ends every hold at least
+ * 100 ms early (see `safetyMargin` in clock.ts), so a check that is one interval late is still in
+ * time.
  */
 const POLL_INTERVAL = 100;
 
@@ -52,6 +59,7 @@ export abstract class BaseHold implements Hold {
   readonly token: number;
   readonly floor: number;
   readonly previous: Grant["previous"];
+  /** The number of waiters that remained in the queue at the time of the grant. */
   readonly behind: number;
   readonly slot: number | undefined;
   readonly #context: Context;

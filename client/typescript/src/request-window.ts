@@ -5,6 +5,7 @@ import { deferred, onAbort } from "./abort.js";
  * commands.
  */
 const WINDOW = 512;
+/** The maximum number of finished waits that one command reports to the cluster. */
 const MAX_SEEN = 64;
 
 /** Assigns sequence numbers and tracks which command results the cluster may discard. */

@@ -225,7 +225,7 @@ export class Session implements Listener, CommandSession {
     const token = message.number(2);
     const grace = message.boolean(6) ? message.milliseconds(7) : 0;
     // The last confirmed keepalive was sent before the break, so the cluster's grace period started
-    // after that send time.
+    // after that send time. It is therefore safe to measure the grace period from that time.
     const until = Math.min(clock.now() + grace, this.#confirmed.sent + validityPeriod(Math.max(grace, config.ttl)));
     const revocation = { until, error: new LockBrokenError(message.string(1), message.string(8), message.string(9)) };
     this.#revocations.add(token, revocation);

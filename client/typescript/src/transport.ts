@@ -197,7 +197,7 @@ export class Transport {
     }
     cancelRetry(state, call);
     // With an open session, only a keepalive response confirms a connection, because a lagging node
-    // can still forward responses.
+    // can forward responses even though it cannot renew the session.
     if (!this.listener) this.confirm(state.connection);
     if (call.request.isQueued?.(fields)) return;
     call.result.resolve({ fields, incarnation: state.connection.incarnation, sent, firstSent: call.firstSent ?? sent });
@@ -222,7 +222,7 @@ export class Transport {
     const timer = setTimeout(() => {
       if (state.inFlight.size < MAX_IN_FLIGHT) this.#send(state, call, attempt);
       else this.#retry(state, call, attempt, this.#responseTimeout);
-      // Timers can fire a little early.
+      // Compare with 90% of the timeout, because timers can fire a little early.
       if (!busy && this.#clock.now() - (call.firstSent ?? 0) >= 0.9 * this.#responseTimeout) this.startFailover();
     }, delay);
     state.retries.set(call, timer);

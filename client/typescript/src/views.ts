@@ -19,7 +19,9 @@ export type EndReason = (typeof END_REASONS)[number];
 export interface Grant {
   token: number;
   floor: number;
+  /** The end reason (`how`) and fencing token of the lock's previous hold. */
   previous: { how: EndReason; token: number };
+  /** The number of waiters that remained in the queue at the time of the grant. */
   behind: number;
   slot: number | undefined;
 }
@@ -33,6 +35,7 @@ export interface ClientInfo {
 
 export interface Waiter extends ClientInfo {
   mode: Mode;
+  /** The time at which the request was queued or, for a holder, granted. */
   since: Date;
   value: Buffer;
 }

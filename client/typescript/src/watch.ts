@@ -39,7 +39,9 @@ interface Change {
 
 /**
  * A change to a lock. A `resync` event invalidates all earlier events. The current state follows as
- * `granted` and `waiting` events, and a `current` event marks the end of that state.
+ * `granted` and `waiting` events, and a `current` event marks the end of that state. In `breaking`
+ * and `ended` events, `by` is the operator who broke the hold. In an `ended` event, `how` is the
+ * reason the hold ended.
  */
 export type WatchEvent =
   | { kind: "resync"; revision: string }
@@ -75,7 +77,10 @@ export class Watcher {
   readonly #name: string;
   readonly #options: WatchOptions;
   #revision: Revision;
-  /** True until the complete state has arrived. A new connection then requests it again. */
+  /**
+   * True until the complete state has arrived. While it is true, each new connection requests the
+   * state again.
+   */
   #needsState: boolean;
   #started = false;
   #failures = 0;

@@ -147,15 +147,15 @@ test("a lease that is granted as its session ends is not leaked", async (t) => {
 test("a campaign continues after a loss, and resigns only after the loop body", async (t) => {
   await using client = connect();
   const stop = new AbortController();
-  const terms = new Set<number>();
+  const tokens = new Set<number>();
   await assert.rejects(async () => {
-    for await (const term of client.campaign(t.name, { signal: stop.signal })) {
-      terms.add(term.token);
-      if (terms.size === 1) suspend(t);
-      if (terms.size < 3) continue;
+    for await (const leadership of client.campaign(t.name, { signal: stop.signal })) {
+      tokens.add(leadership.token);
+      if (tokens.size === 1) suspend(t);
+      if (tokens.size < 3) continue;
       stop.abort(new RangeError());
-      assert(term.signal.aborted);
-      assert.equal((await client.leader(t.name))?.token, term.token);
+      assert(leadership.signal.aborted);
+      assert.equal((await client.leader(t.name))?.token, leadership.token);
     }
   }, RangeError);
   assert.equal(await client.leader(t.name), undefined);

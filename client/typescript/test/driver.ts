@@ -102,8 +102,8 @@ const operations: Record<string, (request: Request, signal: AbortSignal) => unkn
     }),
   finish: (r) => find(finishers, r.of)(),
   async campaign({ id, name, value }, signal) {
-    const term = await client.campaign(name, { value, signal }).next();
-    return trackLock(id, term.value ?? assert.fail("the campaign has ended"));
+    const leadership = await client.campaign(name, { value, signal }).next();
+    return trackLock(id, leadership.value ?? assert.fail("the campaign has ended"));
   },
   lease: async (r, signal) => trackLease(r.id, await client.lease(r.name, { ...options(r, signal), ttl: r.ttl_ms })),
   adopt: (r) => void refs.set(r.id, r.ref),

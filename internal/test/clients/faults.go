@@ -45,6 +45,8 @@ func loseLockResponses(fx *fixture, loseResponse filter) *driver {
 	return d
 }
 
+// loseLeaseResponses checks that a lease request, a renewal and a takeover each succeed although
+// their first response is lost.
 func loseLeaseResponses(fx *fixture, d *driver, loseResponse filter) {
 	grant := d.callWithLostResponse(loseResponse, nonBlocking(lease("b", longTTL)))
 	d.callWithLostResponse(loseResponse, Request{Op: "renew", TargetID: grant.ID, TTLMillis: longTTL.Milliseconds()})

@@ -44,9 +44,9 @@ func leaseExpires(fx *fixture) {
 	checkEqual(fx, "held after another client acquired the lock", d.held(grant), false)
 }
 
-// sendBlocked sends a takeover or release, which the proxy drops along with its retries. It returns
+// sendDropped sends a takeover or release, which the proxy drops along with its retries. It returns
 // once the proxy has received the request.
-func (d *driver) sendBlocked(r Request) int {
+func (d *driver) sendDropped(r Request) int {
 	d.fixture.Helper()
 	var sent atomic.Bool
 	d.proxy.setFilter(func(_ *proxyConn, m wire.Message) wire.Message {
@@ -73,7 +73,7 @@ func leaseEndsBeforeRequest(fx *fixture) {
 			if method == "by reference" {
 				target = d.call(Request{Op: "adopt", Ref: grant.Ref})
 			}
-			pending := d.sendBlocked(Request{Op: op, TargetID: target.ID, TTLMillis: longTTL.Milliseconds()})
+			pending := d.sendDropped(Request{Op: op, TargetID: target.ID, TTLMillis: longTTL.Milliseconds()})
 			checkEqual(fx, name+": held", d.held(grant), false)
 			d.proxy.reset(passAll)
 			d.wantSuccess(pending)
@@ -87,7 +87,7 @@ func renewalDuringLeaseEnd(fx *fixture) {
 	d := fx.connect(longTTL)
 	for _, op := range []string{"take", "release"} {
 		grant := d.call(lease(op, longTTL))
-		pending := d.sendBlocked(Request{Op: op, TargetID: grant.ID, TTLMillis: longTTL.Milliseconds()})
+		pending := d.sendDropped(Request{Op: op, TargetID: grant.ID, TTLMillis: longTTL.Milliseconds()})
 		adoptedLease := d.call(Request{Op: "adopt", Ref: grant.Ref})
 		renewal := d.send(Request{Op: "renew", TargetID: adoptedLease.ID, TTLMillis: longTTL.Milliseconds()})
 		if d.next(renewal, "").Error == "" {

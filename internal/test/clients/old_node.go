@@ -10,7 +10,7 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// simulateOldNode is a filter that simulates release 0.1.0, which ignores the optional fields of an
+// simulateOldNode is a filter that simulates version 0.1.0, which ignores the optional fields of an
 // Acquire and omits the optional fields of an outcome.
 func simulateOldNode(_ *proxyConn, m wire.Message) wire.Message {
 	switch m := m.(type) {

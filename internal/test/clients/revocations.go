@@ -17,9 +17,9 @@ func dropRevocations(_ *proxyConn, m wire.Message) wire.Message {
 	return m
 }
 
-// delayReplies returns a filter that withholds the replies on a connection until revocations for
-// count tokens have been sent on it. It then injects extra revocations with higher tokens, followed
-// by the replies.
+// delayReplies returns a filter that withholds the replies on a connection until the node has
+// revoked count distinct tokens on it. It then injects additional revocations with higher tokens,
+// whose number is given by extra, and finally delivers the replies.
 func delayReplies(count, extra int) filter {
 	var mu sync.Mutex
 	replies := map[*proxyConn][]byte{}
@@ -90,16 +90,16 @@ func revocationsBeforeGrants(fx *fixture) {
 	checkEqual(fx, "the session's other lock is held", d.held(unrelatedHold), true)
 }
 
-// revocationFlood delivers a revocation before the corresponding grant. In between, it sends more
-// unrelated revocations than a client can store.
-func revocationFlood(fx *fixture) {
+// revocationStoreOverflow delivers a revocation before the corresponding grant. In between, it
+// sends more unrelated revocations than a client can store.
+func revocationStoreOverflow(fx *fixture) {
 	d := fx.connect(longTTL)
 	d.call(lock("opens the session"))
 	d.breakBeforeGrants("flood/", 1, 5000)
 }
 
-// brokenWhileDisconnected breaks two holds immediately while the client is disconnected. The
-// client has received the grant of only one of them.
+// brokenWhileDisconnected breaks two holds without a grace period while the client is disconnected.
+// The client has received the grant of only one of them.
 func brokenWhileDisconnected(fx *fixture) {
 	d := fx.connect(longTTL)
 	unrelatedHold, hold := d.call(lock("unrelated")), d.call(lock("a"))

@@ -62,9 +62,9 @@ func lossIsSignaled(fx *fixture) {
 	checkEqual(fx, "the lost lock is held in the next session", d.held(hold), false)
 }
 
-// lateConfirmation delays the last keepalive response. A client that measures validity from the
-// arrival of the response would hold the lock too long.
-func lateConfirmation(fx *fixture) {
+// delayedKeepAliveResponse delays the last keepalive response. A client that measures validity from
+// the arrival of the response would hold the lock too long.
+func delayedKeepAliveResponse(fx *fixture) {
 	d := fx.connect(shortTTL)
 	hold := d.call(lock("a"))
 	d.proxy.once(wire.TypeKeepAliveResponse, func(_ *proxyConn, m wire.Message) wire.Message {
