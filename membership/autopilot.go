@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Policy configures autopilot.
+// Policy configures autopilot, the task on the leader that promotes, demotes and removes members.
 type Policy struct {
 	// Size is the target number of voters. If it is 0, every eligible learner is promoted, and no
 	// server is ever replaced or removed.
@@ -22,8 +22,8 @@ type Policy struct {
 	Lag uint64
 }
 
-// DefaultPolicy returns a policy without a target size. Its Dead timeout is long enough to outlast
-// the reboot of a machine during a rolling restart.
+// DefaultPolicy returns a policy without a target size. Its dead-server timeout is long enough to
+// outlast the reboot of a machine during a rolling restart.
 func DefaultPolicy() Policy {
 	return Policy{Stable: 10 * time.Second, Dead: 10 * time.Minute, Lag: 250}
 }
@@ -157,14 +157,16 @@ func Advise(p Policy, leaderFor time.Duration, servers []Server) Advice {
 // advisePromotion returns the change that makes learner a voter without lowering fault tolerance.
 //
 // With one of three voters down, a fourth voter raises the quorum to three, so a failure of the new
-// voter would stop the cluster. In that case the learner and the unreachable voter swap roles.
+// voter would stop the cluster. To avoid that, the learner and the unreachable voter swap roles.
 func advisePromotion(p Policy, servers []Server, learner Server) Advice {
 	voters := voterHealth(p, servers)
 	reason := fmt.Sprintf("%s has been healthy for %v", learner.Name, learner.Healthy)
 	if countHealthy(voters) == len(voters) || Majority(len(voters)+1) == Majority(len(voters)) {
 		return Advice{Action: Promote, In: learner.ID, Why: reason}
 	}
-	p.Dead = p.Stable // A demotion is reversible, so it need not wait as long as a removal.
+	// Use the shorter stabilization time as the dead-server timeout. A demotion is reversible, so
+	// it need not wait as long as a removal.
+	p.Dead = p.Stable
 	if unreachable, ok := deadVoter(p, servers); ok {
 		reason += fmt.Sprintf("; %s has been silent for %v", unreachable.Name, unreachable.Silent)
 		return Advice{Action: Swap, In: learner.ID, Out: unreachable.ID, Why: reason}
@@ -195,19 +197,20 @@ func bestLearner(p Policy, servers []Server) (best Server, ok bool) {
 }
 
 // deadVoter returns the voter that has been dead the longest.
-func deadVoter(p Policy, servers []Server) (oldest Server, ok bool) {
+func deadVoter(p Policy, servers []Server) (longest Server, ok bool) {
 	return longestDead(p, servers, func(s Server) bool { return s.Voter })
 }
 
-func deadLearner(p Policy, servers []Server) (oldest Server, ok bool) {
+func deadLearner(p Policy, servers []Server) (longest Server, ok bool) {
 	return longestDead(p, servers, func(s Server) bool { return !s.Voter })
 }
 
-func longestDead(p Policy, servers []Server, match func(Server) bool) (oldest Server, ok bool) {
+func longestDead(p Policy, servers []Server, match func(Server) bool) (longest Server, ok bool) {
 	for _, s := range servers {
-		if match(s) && !s.InContact() && s.Silent >= max(p.Dead, p.Stable) && (!ok || s.Silent > oldest.Silent) {
-			oldest, ok = s, true
+		// Silent is how long the server has been unreachable.
+		if match(s) && !s.InContact() && s.Silent >= max(p.Dead, p.Stable) && (!ok || s.Silent > longest.Silent) {
+			longest, ok = s, true
 		}
 	}
-	return oldest, ok
+	return longest, ok
 }

@@ -113,8 +113,9 @@ func formatAdvice(a membership.Advice) string {
 	}
 }
 
-// TestAdviseInvariants checks, for random clusters, that advice preserves the quorum,
-// the target size and all healthy servers, and that it terminates.
+// TestAdviseInvariants applies advice to random clusters until there is none left. Each change must
+// preserve the quorum, the target size and all healthy servers, and the sequence of changes must
+// end.
 func TestAdviseInvariants(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		p := membership.DefaultPolicy()

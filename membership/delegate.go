@@ -37,13 +37,13 @@ func (d *delegate) NotifyMsg(b []byte) {
 		return
 	}
 	cmd, err := decodeKeyCommand(b)
-	// Without encryption, the command is unauthenticated.
+	// Ignore key commands if gossip is unencrypted, because they cannot be authenticated.
 	if err != nil || d.g.opts.Keyring == nil {
 		return
 	}
 	select {
 	case d.g.keyCommands <- cmd:
-	default: // the sender detects that the command was not applied
+	default: // drop it; the sender notices that it was not applied
 	}
 }
 
@@ -78,8 +78,8 @@ func (d *delegate) NotifyMerge(peers []*memberlist.Node) error {
 }
 
 // NotifyConflict implements memberlist.ConflictDelegate. It is called when two addresses claim the
-// same identity. While the old address is in the member list, a node that has moved cannot be
-// distinguished from a second node with a copy of its data directory.
+// same identity. Either the node has moved, or a second node runs with a copy of its data
+// directory. The two cases cannot be distinguished while the old address is in the member list.
 func (d *delegate) NotifyConflict(existing, other *memberlist.Node) {
 	m, _ := decodeMeta(existing.Meta)
 	reason := fmt.Errorf("peer has the same identity as the node at %s: either that node has moved and will rejoin "+
@@ -193,7 +193,7 @@ func (g *Gossip) updateMember(n *memberlist.Node, s Status) {
 		g.counts.Failures++
 		g.queueSuspect(m)
 	}
-	g.broadcastChange()
+	g.notifyChange()
 }
 
 // queueSuspect queues a Suspect event for Run to deliver. The caller must hold mu.
@@ -203,9 +203,9 @@ func (g *Gossip) queueSuspect(m Member) {
 	}
 }
 
-// broadcastChange wakes all goroutines that are waiting for a membership change. The caller must
-// hold mu.
-func (g *Gossip) broadcastChange() {
+// notifyChange wakes all goroutines that are waiting for a membership change. The caller must hold
+// mu.
+func (g *Gossip) notifyChange() {
 	g.changePending = true
 	close(g.membersChanged)
 	g.membersChanged = make(chan struct{})

@@ -34,7 +34,8 @@ type Options struct {
 	// that can reach the port can join.
 	Keyring *Keyring
 	Profile Profile
-	// Seeds are the addresses to join. Each is retried for as long as it is not a live member.
+	// Seeds are the addresses to join. Each is retried until the node at that address is a live
+	// member.
 	Seeds    []Seed
 	Resolver Resolver // if nil, net.DefaultResolver is used
 
@@ -207,7 +208,8 @@ func (g *Gossip) Run(ctx context.Context) error {
 	g.eventLoop(ctx, list)
 	stop()
 	g.sendLeave(list)
-	// Leave waits for several retransmissions, although one is usually enough.
+	// Leave waits for several retransmissions, although one is usually enough. A timeout is
+	// therefore logged only at debug level.
 	if err = list.Leave(leaveTimeout); err != nil {
 		g.opts.Logger.Debug("leave broadcast may not have reached all members", slog.Any("error", err))
 	}
@@ -240,7 +242,7 @@ func (g *Gossip) memberlistConfig(t *transport) *memberlist.Config {
 	return c
 }
 
-// The range of versions of this package's gossip payloads that this build can read.
+// The range of gossip payload versions that this build can read.
 const (
 	minGossipVersion = 1
 	maxGossipVersion = 1

@@ -133,11 +133,11 @@ func (m *testNode) suspected() []string {
 func (m *testNode) rejectionReasons() string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	var nodes []string
+	var reasons []string
 	for _, r := range m.rejections {
-		nodes = append(nodes, r.Reason.Error())
+		reasons = append(reasons, r.Reason.Error())
 	}
-	return strings.Join(nodes, "\n")
+	return strings.Join(reasons, "\n")
 }
 
 // view returns the node's member list in the form "n1 alive, n2 failed".
@@ -207,8 +207,8 @@ func TestGracefulLeave(t *testing.T) {
 }
 
 // TestMemberRestartsAtNewAddress checks that a crashed node can rejoin from a new address once its
-// old address has timed out. Until then, the conflict must not be blamed solely on a copied data
-// directory.
+// old address has timed out. Until then, any rejection that mentions a copied data directory must
+// also mention that the node may have moved.
 func TestMemberRestartsAtNewAddress(t *testing.T) {
 	runCluster(t, func(t *testing.T, c *testCluster) {
 		n1, n2, n3 := c.start(1), c.start(2), c.start(3)
@@ -246,8 +246,9 @@ func TestGracefulLeaveLogsNoWarning(t *testing.T) {
 	})
 }
 
-// TestMemberIsSuspectedAndFails checks that a member is suspected before it fails. memberlist
-// reports suspicions only in its log, so this test also pins the wording of those messages.
+// TestMemberIsSuspectedAndFails checks that a member is suspected before it is declared failed.
+// memberlist reports suspicions only in its log, so this test also detects a change in the wording
+// of those messages.
 func TestMemberIsSuspectedAndFails(t *testing.T) {
 	runCluster(t, func(t *testing.T, c *testCluster) {
 		n1, n2, n3 := c.start(1), c.start(2), c.start(3)

@@ -251,10 +251,10 @@ func (r *Keyring) remove(id KeyID) error {
 	return r.save()
 }
 
-// removeFromRing removes k and all keys after it, last to first, and then adds the later keys back.
-// Calling RemoveKey on any key but the last would shift an array that memberlist reads
-// concurrently. A packet that is encrypted with one of the later keys may be dropped in the
-// meantime.
+// removeFromRing removes k from memberlist's keyring. Calling RemoveKey on any key but the last
+// would shift an array that memberlist reads concurrently. removeFromRing therefore removes k and
+// all keys after it, last to first, and then adds the later keys back. A packet that is encrypted
+// with one of the later keys may be dropped in the meantime.
 func (r *Keyring) removeFromRing(k Key) error {
 	keys := slices.Clone(r.ring.GetKeys())
 	i := slices.IndexFunc(keys, func(b []byte) bool { return bytes.Equal(b, k) })

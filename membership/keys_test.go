@@ -224,8 +224,8 @@ func TestParseKeys(t *testing.T) {
 	}
 }
 
-// TestKeyRotationFailsIfMemberCrashes checks that a step fails if a required member crashes before
-// applying it, because the next step would lock that member out.
+// TestKeyRotationFailsIfMemberCrashes checks that a rotation step fails if a required member
+// crashes before applying it, because the next step would lock that member out.
 func TestKeyRotationFailsIfMemberCrashes(t *testing.T) {
 	runCluster(t, func(t *testing.T, c *testCluster) {
 		oldKey, newKey := membership.NewKey(), membership.NewKey()
@@ -282,8 +282,8 @@ func (c lossyConn) ReadFrom(b []byte) (int, net.Addr, error) {
 	}
 }
 
-// TestKeyRotationWithPacketLoss checks that a node can run a step even if it missed the packets
-// that confirmed the previous step.
+// TestKeyRotationWithPacketLoss checks that a node can run a rotation step even if it missed the
+// packets that confirmed the previous step.
 func TestKeyRotationWithPacketLoss(t *testing.T) {
 	runCluster(t, func(t *testing.T, c *testCluster) {
 		oldKey, newKey := membership.NewKey(), membership.NewKey()

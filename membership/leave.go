@@ -22,9 +22,9 @@ func broadcastMeta(list *memberlist.Memberlist) {
 	_ = list.UpdateNode(broadcastTimeout) // the only possible error is the timeout
 }
 
-// sendLeave notifies every member that this node is leaving, because memberlist reports a graceful
-// leave and a failure through the same callback. A member that misses the datagram marks this node
-// as failed, which costs only a few attempts to reconnect.
+// sendLeave notifies every member that this node is leaving. The extra message is needed because
+// memberlist reports a graceful leave and a failure through the same callback. A member that misses
+// it marks this node as failed, which costs only a few attempts to reconnect.
 func (g *Gossip) sendLeave(list *memberlist.Memberlist) {
 	name := g.opts.Self.Peer.name()
 	for _, m := range g.Members() {
@@ -57,6 +57,6 @@ func (g *Gossip) handleLeave(name string) {
 	default:
 		m.Status = Left
 		g.members[name] = m
-		g.broadcastChange()
+		g.notifyChange()
 	}
 }

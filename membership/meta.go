@@ -22,8 +22,9 @@ type Peer struct {
 	Node, Incarnation uint64
 }
 
-// name returns the peer's memberlist name. The node name is unsuitable, because two nodes that are
-// misconfigured with the same name must both be visible, and a wiped node is a different peer.
+// name returns the name by which memberlist identifies the peer. It is not Meta.Name, because two
+// nodes that are misconfigured with the same name must both be visible, and because a wiped node
+// must count as a new peer.
 func (p Peer) name() string { return fmt.Sprintf("%016x%016x", p.Node, p.Incarnation) }
 
 // Meta is the metadata that a node publishes via gossip.

@@ -22,7 +22,7 @@ func isExpired(_ string, r Rejection) bool { return time.Since(r.At) > mismatchT
 
 // recordMismatch records a rejection for Mismatches. The caller must hold mu.
 func (g *Gossip) recordMismatch(r Rejection) {
-	if r.Address == "" { // memberlist also logs a failed join without the address
+	if r.Address == "" { // memberlist logs some failed joins without an address
 		return
 	}
 	maps.DeleteFunc(g.mismatches, isExpired)

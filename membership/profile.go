@@ -33,9 +33,9 @@ type timing struct {
 	suspicionMult, suspicionMaxMult                                                                int
 }
 
-// timing returns the profile's settings. Each member that confirms a suspicion shortens its
-// timeout. suspicionMaxMult limits the timeout if there are no confirmations, which is common in
-// small clusters.
+// timing returns the profile's settings. A suspected member is declared dead after a timeout, which
+// shrinks as other members confirm the suspicion. suspicionMaxMult limits that timeout if there are
+// no confirmations, which is common in small clusters.
 func (p Profile) timing() (timing, error) {
 	switch p {
 	case Default, "":

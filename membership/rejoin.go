@@ -99,12 +99,12 @@ func (g *Gossip) setResponded(address netip.AddrPort, responded bool) {
 	defer g.mu.Unlock()
 	g.respondedSeeds = slices.DeleteFunc(g.respondedSeeds, func(a netip.AddrPort) bool { return a == address })
 	if responded {
-		g.respondedSeeds = append(g.respondedSeeds[max(0, len(g.respondedSeeds)-maxSeeds):], address)
+		g.respondedSeeds = append(g.respondedSeeds[max(0, len(g.respondedSeeds)-maxSeedAddresses):], address)
 	}
 }
 
-// isRaftPort reports whether the members use a port number for Raft and not for gossip. A seed may
-// name a Raft port, and a failure to gossip with it is expected.
+// isRaftPort reports whether the members use a port number for Raft and not for gossip. A seed
+// address may have a Raft port, in which case a failure to gossip with it is expected.
 func (g *Gossip) isRaftPort(port uint16) bool {
 	suffix, isRaft := ":"+strconv.Itoa(int(port)), port == DefaultRaftPort
 	for _, m := range g.Members() {
@@ -150,7 +150,8 @@ func (g *Gossip) SetRaftAddresses(addresses []string) {
 	g.raftAddresses = slices.Clone(addresses)
 }
 
-// withoutRaftAddresses deletes members' Raft addresses from list and discards their mismatches.
+// withoutRaftAddresses deletes the Raft addresses of members from list. It also discards any
+// mismatches that were recorded for those addresses, which are not gossip ports.
 func (g *Gossip) withoutRaftAddresses(ctx context.Context, list []netip.AddrPort) []netip.AddrPort {
 	g.mu.Lock()
 	addresses := g.raftAddresses

@@ -199,12 +199,12 @@ func (g *Gossip) rotate(
 }
 
 const (
-	// settleTimeout is how long to wait for the members to confirm the previous step, which may
+	// prevStepTimeout is how long to wait for the members to confirm the previous step, which may
 	// have been started on another node.
-	settleTimeout = 3 * time.Second
+	prevStepTimeout = 3 * time.Second
 	// syncInterval is the time between state syncs with a member whose confirmation is missing, in
 	// case its packets were lost.
-	syncInterval = settleTimeout / 4
+	syncInterval = prevStepTimeout / 4
 )
 
 // waitUntilReady returns the participants once all of them pass the precondition.
@@ -214,7 +214,7 @@ func (g *Gossip) waitUntilReady(
 	required []Peer,
 	precondition func(*Meta) error,
 ) ([]Member, error) {
-	timeout := time.NewTimer(settleTimeout)
+	timeout := time.NewTimer(prevStepTimeout)
 	defer timeout.Stop()
 	ticker := time.NewTicker(syncInterval)
 	defer ticker.Stop()

@@ -19,8 +19,8 @@ const DefaultPort = 7402
 // port.
 const DefaultRaftPort = 7401
 
-// maxSeeds is the maximum number of addresses that one seed resolves to.
-const maxSeeds = 64
+// maxSeedAddresses is the maximum number of addresses that one seed resolves to.
+const maxSeedAddresses = 64
 
 // A Seed specifies where to find other nodes. It has one of these forms:
 //
@@ -110,8 +110,8 @@ func (s Seed) Resolve(ctx context.Context) ([]netip.AddrPort, error) {
 	return addresses, err
 }
 
-// resolve returns up to maxSeeds addresses. If only some lookups fail, it returns both addresses
-// and an error.
+// resolve returns up to maxSeedAddresses addresses. If only some lookups fail, it returns the
+// addresses that it found together with an error.
 func (s Seed) resolve(ctx context.Context, r Resolver) (addresses []netip.AddrPort, err error) {
 	switch s.kind {
 	case seedFile:
@@ -124,7 +124,7 @@ func (s Seed) resolve(ctx context.Context, r Resolver) (addresses []netip.AddrPo
 	if err != nil {
 		err = fmt.Errorf("seed %s: %w", s, err)
 	}
-	return addresses[:min(len(addresses), maxSeeds)], err
+	return addresses[:min(len(addresses), maxSeedAddresses)], err
 }
 
 func resolveHost(ctx context.Context, r Resolver, host string, port uint16) ([]netip.AddrPort, error) {
@@ -146,7 +146,7 @@ func resolveHost(ctx context.Context, r Resolver, host string, port uint16) ([]n
 func resolveSRV(ctx context.Context, r Resolver, name string) (addresses []netip.AddrPort, err error) {
 	// Valid records may be returned along with an error.
 	_, list, err := r.LookupSRV(ctx, "", "", name)
-	for _, s := range list[:min(len(list), maxSeeds)] {
+	for _, s := range list[:min(len(list), maxSeedAddresses)] {
 		if s.Port == 0 {
 			err = fmt.Errorf("SRV record for %s has no port", s.Target)
 			continue

@@ -43,8 +43,8 @@ func (a *addressChanges) record(c raft.Config, id raft.PeerID, address string) {
 	}
 }
 
-// next removes and returns a pending change whose address differs from the configuration. If the
-// change fails, the peer's next announcement restores the entry.
+// next removes and returns a pending address that differs from the one in the configuration. If the
+// caller fails to apply it, the peer's next announcement records it again.
 func (a *addressChanges) next(c raft.Config) (raft.Peer, bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -23,7 +23,7 @@ type autopilot struct {
 	term          raft.Term                    // term to which leaderSince and observations apply
 	leaderSince   time.Time                    // start of this node's leadership
 	observations  map[raft.PeerID]*observation // one for each member
-	lastAdvice    string                       // most recently logged advice
+	lastAdvice    string                       // reason for the most recently logged advice
 	lastRejection string                       // most recently logged rejection: node ID and reason
 	joinCursor    int                          // round-robin counter for nextJoiningNode
 }
@@ -137,7 +137,7 @@ func sinceLastContact(s raft.Status, id raft.PeerID) (elapsed time.Duration, ok 
 	if i < 0 {
 		return 0, false
 	}
-	return s.Now - s.Peers[i].Heard, true
+	return s.Now - s.Peers[i].Heard, true // Heard is the time of the last response
 }
 
 // observe updates the observations and returns the input for [membership.Advise].
@@ -155,15 +155,18 @@ func (a *autopilot) observe(now time.Time, s raft.Status, members []membership.M
 			server.Contact = elapsed
 		}
 		if i := slices.IndexFunc(s.Peers, func(q raft.PeerStatus) bool { return q.ID == p.ID }); i >= 0 {
+			// Behind is the replication lag, in committed entries.
 			server.Behind = uint64(s.Commit - min(s.Commit, s.Peers[i].Match))
 			// A new leader initializes each member's last contact to the time of the election, so a
-			// dead member would appear healthy at first.
+			// dead member would appear healthy at first. Until the member acknowledges an entry,
+			// report that it has never responded.
 			if s.Peers[i].Match == 0 && now.Sub(a.leaderSince) < a.n.ElectionTimeout+autopilotInterval &&
 				a.n.Policy.Fit(server) {
 				server.Contact = -1
 			}
 		}
-		// Without gossip, only the contact with the leader counts.
+		// A member that gossip does not list, for example because gossip is disabled, is judged
+		// only by its contact with the leader.
 		absentFromGossip := true
 		hasID := func(m membership.Member) bool { return peers.RaftID(m.Peer) == p.ID }
 		if i := slices.IndexFunc(members, hasID); i >= 0 {
@@ -176,6 +179,7 @@ func (a *autopilot) observe(now time.Time, s raft.Status, members []membership.M
 			a.observations[p.ID] = o
 		}
 		server.Healthy = trackDuration(&o.healthySince, now, a.n.Policy.Fit(server))
+		// Silent is how long the member has been unreachable via both gossip and Raft.
 		server.Silent = trackDuration(&o.unreachableSince, now, absentFromGossip && !server.InContact())
 		servers = append(servers, server)
 	}
@@ -200,7 +204,8 @@ func trackDuration(start *time.Time, now time.Time, condition bool) time.Duratio
 	return now.Sub(*start)
 }
 
-// apply makes the configuration change that advice recommends.
+// apply makes the configuration change that advice recommends. advice.In is the ID of the learner
+// to promote, and advice.Out is the ID of the member to demote or remove.
 func (a *autopilot) apply(ctx context.Context, s raft.Status, advice membership.Advice) error {
 	if advice.Why != a.lastAdvice && advice.Why != "" {
 		a.n.Logger.Info("autopilot", slog.String("action", advice.Action.String()), slog.String("why", advice.Why))

@@ -106,8 +106,8 @@ func (n *Node) gossipMember(id raft.PeerID) (membership.Member, bool) {
 	return membership.Member{}, false
 }
 
-// retry calls f every interval until f reports that its result is final, the timeout expires or ctx
-// is done.
+// retry calls f every interval until f returns false for retryable, the timeout expires or ctx is
+// done.
 func retry[T any](
 	ctx context.Context,
 	timeout, interval time.Duration,

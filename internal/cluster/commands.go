@@ -16,8 +16,8 @@ import (
 var ErrNotLeader = peers.WithCode(peers.CodeNotLeader, errors.New("this node is not the leader"))
 
 // Execute runs an admin command on the leader, forwarding it if necessary, and returns a
-// description of the result. It retries if the command reaches a former leader, because news of an
-// election takes time to spread.
+// description of the result. It retries if the command reaches a former leader, which is common
+// just after an election.
 func (n *Node) Execute(ctx context.Context, cmd peers.ClusterCommand) (string, error) {
 	return retry(ctx, commandTimeout, commandRetryInterval, func() (result string, retryable bool, err error) {
 		result, err = n.executeOnce(ctx, cmd)
@@ -51,8 +51,8 @@ const (
 	commandTimeout       = 10 * time.Second
 )
 
-// executeAsLeader runs a command on the leader. It waits for any configuration change in progress
-// before it starts, and returns when its own change has completed.
+// executeAsLeader runs a command on the leader. It first waits for any configuration change in
+// progress, and returns when its own change has completed.
 func (n *Node) executeAsLeader(ctx context.Context, cmd peers.ClusterCommand) (result string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
@@ -178,7 +178,8 @@ func sameRoleCounts(a, b raft.Config) bool {
 	return len(a.Voters) == len(b.Voters) && len(a.Learners) == len(b.Learners)
 }
 
-// wantsVote reports whether a member requests promotion, via gossip or at its Raft port.
+// wantsVote reports whether a member requests promotion to voter, either in its gossip metadata or
+// in its response to a probe.
 func (n *Node) wantsVote(id raft.PeerID) bool {
 	if m, ok := n.gossipMember(id); ok {
 		return !m.NonVoter

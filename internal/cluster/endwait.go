@@ -12,8 +12,8 @@ import (
 )
 
 // NoWaitResult is the result of [peers.CommandEndWait] if there is no embargo to end. An embargo is
-// the period after a restore or recovery during which the cluster grants no locks; the CLI calls it
-// the wait.
+// the period after a restore or recovery during which the cluster grants no locks. The CLI and its
+// messages call the embargo "the wait".
 const NoWaitResult = "there is no wait to end; the cluster grants locks"
 
 // endWait ends the embargo. It executes [peers.CommandEndWait] on the leader.

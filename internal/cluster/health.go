@@ -21,7 +21,7 @@ type healthCache struct {
 	term    raft.Term  // term of the iteration; zero before the first one
 	servers []membership.Server
 	members []membership.Member // gossip members
-	relays  map[string]string   // see Node.relays
+	relays  map[string]string   // relay names by member ID
 	advice  membership.Advice
 }
 
@@ -112,7 +112,8 @@ func (n *Node) healthOnce(ctx context.Context) (*peers.ClusterHealth, error) {
 	if err == nil && resp.Health == nil {
 		err = errors.New("the leader's response contains no health report")
 	}
-	if err == nil && len(resp.Health.Servers) == 0 { // see healthForNonMember
+	// A report without servers means that this node was removed; see healthForNonMember.
+	if err == nil && len(resp.Health.Servers) == 0 {
 		return nil, removedError(resp.Health.Leader)
 	}
 	return resp.Health, err
@@ -176,7 +177,7 @@ func (n *Node) isListed(h *peers.ClusterHealth) bool {
 }
 
 // LogLeaderLoss runs until ctx is done. When two consecutive checks find the same reason why this
-// node has no leader, it logs that reason. It logs again when the node has a leader.
+// node has no leader, it logs that reason. It also logs a message when the node regains a leader.
 func (n *Node) LogLeaderLoss(ctx context.Context) error {
 	const interval = 10 * time.Second
 	ticker := time.NewTicker(interval)
@@ -208,12 +209,12 @@ func (n *Node) LogLeaderLoss(ctx context.Context) error {
 	}
 }
 
-// ConfirmMembership checks that the leader lists this node as a member, which a removed node cannot
-// determine locally. It retries, because a new member appears in the health report only after the
-// next autopilot iteration.
+// ConfirmMembership checks that the leader lists this node as a member. The check needs the leader,
+// because a removed node cannot detect its removal locally. It retries, because a new member
+// appears in the health report only after the next autopilot iteration.
 //
-// On success it returns "NAME is " followed by format, which must contain one verb for the cluster
-// ID.
+// On success it returns "NAME is " followed by format, which must contain one formatting verb for
+// the cluster ID.
 func (n *Node) ConfirmMembership(ctx context.Context, format string) (string, error) {
 	ticker := time.NewTicker(autopilotInterval)
 	defer ticker.Stop()

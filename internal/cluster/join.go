@@ -14,14 +14,15 @@ import (
 	"github.com/lockd/lockd/raft/tcp"
 )
 
-// predecessorTimeouts is the number of election timeouts for which a member must be unreachable
-// before a new node with the same name replaces it.
-const predecessorTimeouts = 3
+// replaceAfterElectionTimeouts is the number of election timeouts for which a member must be
+// unreachable before a new node with the same name replaces it.
+const replaceAfterElectionTimeouts = 3
 
 // gossipCheckInterval is the time between the checks that JoinLeaderGossip makes.
 const gossipCheckInterval = 5 * time.Second
 
-// errAdmissionPending is wrapped by errors that a later admission attempt is expected to resolve.
+// errAdmissionPending means that a new node cannot be admitted yet, but that a later attempt is
+// expected to succeed.
 var errAdmissionPending = errors.New("admission is pending")
 
 // Locate returns this node's view of its cluster for a node that is searching for a cluster to
@@ -44,8 +45,9 @@ func (n *Node) Locate(ctx context.Context, clusterName string) (*peers.Location,
 	return l, nil
 }
 
-// JoinLeaderGossip keeps this node connected to the leader's gossip pool until ctx is done. A node
-// whose seeds are Raft addresses has no other way to join the pool, and key rotation requires it.
+// JoinLeaderGossip keeps this node connected to the leader's gossip pool until ctx is done. Key
+// rotation requires membership in the pool, and a node whose seeds are all Raft addresses has no
+// other way to join it.
 func (n *Node) JoinLeaderGossip(ctx context.Context) error {
 	ticker := time.NewTicker(gossipCheckInterval)
 	defer ticker.Stop()
@@ -178,12 +180,13 @@ func (n *Node) isReplaced(ctx context.Context, s raft.Status, member, p raft.Pee
 	if !sameID && memberName != name && (!sameAddress || memberName != member.ID.String()) {
 		return false, nil
 	}
-	// The time since the last contact is not sufficient evidence. It is short if the member has
-	// just stopped or the leader is new, and long if the leader itself was paused.
+	// Probe the member, because the time since the last contact does not show whether it is
+	// running. That time is short if the member has just stopped or the leader is new, and long if
+	// the leader itself was paused.
 	_, err := n.verify(ctx, member)
 	running := err == nil
 	switch elapsed, _ := sinceLastContact(s, member.ID); {
-	case !running && elapsed >= predecessorTimeouts*n.ElectionTimeout:
+	case !running && elapsed >= replaceAfterElectionTimeouts*n.ElectionTimeout:
 		return true, nil
 	case !running:
 		return false, errAdmissionPending

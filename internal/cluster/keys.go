@@ -13,8 +13,9 @@ import (
 // returns an error on a removed node.
 //
 // A former member that still gossips does not receive the new key, so the rotation eventually
-// excludes it from gossip. If there is such a node, KeyRecipients first confirms with the leader
-// that this node's configuration is current.
+// excludes it from gossip. A new member looks like a former one if this node's configuration is
+// stale. Before it leaves out any node, KeyRecipients therefore confirms the configuration with the
+// leader.
 func (n *Node) KeyRecipients(ctx context.Context) ([]membership.Peer, error) {
 	if err := n.Removal(); err != nil {
 		return nil, err

@@ -29,9 +29,11 @@ func Mismatches(log *tcp.MismatchLog, gossip *membership.Gossip) []string {
 var errMajorityDown = peers.WithCode(peers.CodeNoLeader,
 	errors.New("no leader is known: a majority of the voters are down or cannot reach each other"))
 
-// withMismatches adds the recent mismatches to err, which explains why the node has no leader. A
-// mismatch on an outbound connection proves that the peer is running, so it replaces
-// errMajorityDown. A mismatch on an inbound connection does not, because any host can cause one.
+// withMismatches adds the recent mismatches to err, which explains why the node has no leader.
+//
+// A TLS mismatch on an outbound connection proves that the peer is running, so that mismatch is
+// reported instead of errMajorityDown. A mismatch on an inbound connection proves nothing, because
+// any host can cause one.
 func (n *Node) withMismatches(err error) error {
 	log := n.Transport.Mismatches()
 	text := strings.Join(Mismatches(log, n.Gossip), "; ")

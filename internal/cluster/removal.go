@@ -15,9 +15,11 @@ import (
 
 // Timing of the membership checks of a node that has no leader.
 const (
-	// removalDelay is the delay before the first check. Most elections take less time.
-	removalDelay    = 200 * time.Millisecond
-	removalInterval = time.Second // time between checks, and the timeout of each
+	// removalCheckDelay is the time from the loss of the leader to the first check. Most elections
+	// take less time.
+	removalCheckDelay = 200 * time.Millisecond
+	// removalCheckInterval is the time between checks, and the timeout of each.
+	removalCheckInterval = time.Second
 )
 
 // errRemoved is wrapped by the errors of a node that was removed from its cluster.
@@ -46,8 +48,8 @@ func (n *Node) Removal() error {
 //
 // The leader stops replicating to a node as soon as it appends the entry that removes the node, so
 // a removed follower never receives that entry. A node without a leader therefore queries the other
-// nodes. Contact from a leader clears the removal, because a new leader may discard an uncommitted
-// configuration.
+// nodes. If a leader contacts this node later, the node counts as a member again, because a new
+// leader may have discarded the uncommitted removal.
 func (n *Node) WatchRemoval(ctx context.Context, onChange func(removal error)) error {
 	hasLeader := func(s raft.SoftState) bool { return !s.Leader.IsZero() }
 	for round := 0; ctx.Err() == nil; round++ {
@@ -61,11 +63,11 @@ func (n *Node) WatchRemoval(ctx context.Context, onChange func(removal error)) e
 			onChange(nil)
 			n.Logger.Info("this node is a member again and accepts clients")
 		}
-		if n.Role.WaitTimeout(ctx, removalInterval, hasLeader) != nil {
+		if n.Role.WaitTimeout(ctx, removalCheckInterval, hasLeader) != nil {
 			continue
 		}
 		for n.Role.Wait(ctx, func(s raft.SoftState) bool { return !hasLeader(s) }) == nil {
-			if n.Role.WaitTimeout(ctx, removalDelay, hasLeader) != nil {
+			if n.Role.WaitTimeout(ctx, removalCheckDelay, hasLeader) != nil {
 				break
 			}
 		}
@@ -80,7 +82,7 @@ func (n *Node) checkRemoval(ctx context.Context, round int) error {
 	if err != nil || !s.Leader.IsZero() || len(s.Config.Peers()) == 0 {
 		return nil // the node is stopping, is a member, or has not been admitted yet
 	}
-	ctx, cancel := context.WithTimeout(ctx, removalInterval)
+	ctx, cancel := context.WithTimeout(ctx, removalCheckInterval)
 	defer cancel()
 	var (
 		wg      sync.WaitGroup
@@ -131,9 +133,9 @@ func (n *Node) isMember(ctx context.Context, from tcp.Caller) (bool, error) {
 	return err == nil && from.Cluster == n.Cluster && s.Config.Contains(from.ID), err
 }
 
-// healthForNonMember returns a report that names the leader and lists no servers. A node of any
-// lockd version concludes that it was removed if it is missing from the list, whereas it would
-// interpret an error as a lost quorum.
+// healthForNonMember responds to a health request from a node outside the configuration. It returns
+// a report that names the leader and lists no servers. A node of any lockd version concludes from
+// such a report that it was removed, whereas it would interpret an error as a lost quorum.
 //
 // Followers respond too, because the removed node may not have the current leader's address. The
 // linearizable read ensures that a lagging node does not report a new member as removed.
@@ -142,7 +144,7 @@ func (n *Node) healthForNonMember(ctx context.Context, from tcp.Caller) (*peers.
 	if state.Leader.IsZero() || from.Cluster != n.Cluster && state.Role != raft.Leader {
 		return nil, ErrNotLeader
 	}
-	ctx, cancel := context.WithTimeout(ctx, removalInterval)
+	ctx, cancel := context.WithTimeout(ctx, removalCheckInterval)
 	defer cancel()
 	if _, err := n.Raft.Read(ctx); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrNotLeader, err)

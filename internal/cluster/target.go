@@ -13,8 +13,8 @@ import (
 //
 // A dead node and its replacement may have the same name. Only a reachable node can be promoted or
 // become the leader, so promotions and transfers select the reachable node. A removal or demotion
-// requires the ID. If it selected the dead node by name, a retry of the command would affect the
-// replacement.
+// requires the ID in that case. If the name selected the dead node, a retry of the same command
+// would select the replacement.
 func (n *Node) resolveTarget(s raft.Status, cmd peers.ClusterCommand) (raft.Peer, error) {
 	var matches, unnamedPeers []raft.Peer
 	var names []string
@@ -42,7 +42,7 @@ func (n *Node) resolveTarget(s raft.Status, cmd peers.ClusterCommand) (raft.Peer
 		matches = reachableMatches
 	case !cmd.Force:
 		// A node that died before this process started has no known name, so it may be the intended
-		// target.
+		// target. Count such nodes as matches, which makes the name ambiguous.
 		matches = append(matches, unnamedPeers...)
 	}
 	if len(matches) > 1 {

@@ -21,8 +21,8 @@ func namedPeer(name string, incarnation uint64, address string) raft.Peer {
 	}
 }
 
-// leaderWithReplacement returns the leader n1 of a cluster with the voters n1, n2 and dead, and a
-// healthy learner named n3.
+// leaderWithReplacement returns the leader n1 of a cluster whose voters are n1, n2 and the given
+// dead peer. The cluster also has a healthy learner named n3.
 func leaderWithReplacement(dead raft.Peer) (n *Node, s raft.Status, learner raft.Peer) {
 	n1, n2, learner := namedPeer("n1", 1, "a:1"), namedPeer("n2", 1, "b:1"), namedPeer("n3", 2, "d:1")
 	listed := []nodestore.Member{{Name: "n1"}, {Name: "n2"}, {Name: "n3"}}

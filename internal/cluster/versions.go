@@ -67,7 +67,8 @@ func (u *upgrader) describeBlockers(ignoredReason error) (blockers []string) {
 	return blockers
 }
 
-// RaiseVersion raises the cluster version whenever possible, until ctx is done.
+// RaiseVersion raises the cluster version whenever all members support a newer one, until ctx is
+// done.
 func (n *Node) RaiseVersion(ctx context.Context) error {
 	u := &n.upgrader
 	timer := time.NewTimer(0)

@@ -26,8 +26,8 @@ const (
 	waitLogInterval = 10 * time.Second
 )
 
-// ErrWiped is wrapped by the error of a node that would create a new cluster at an address
-// where another cluster expects a member.
+// ErrWiped is wrapped by the error that stops a node when another cluster expects a member at the
+// node's address. The node has probably lost its data, and must not run a new cluster.
 var ErrWiped = errors.New("this node was wiped")
 
 // bootstrap opens the log and the Raft port of a node. A node without a log joins a running
@@ -36,12 +36,13 @@ var ErrWiped = errors.New("this node was wiped")
 // It runs after nodestore.LoadOrCreateIdentity, Store.OpenCheckpoint and replica.Open, and before
 // raft.Start.
 //
-// The cluster's incarnation (a random ID) is written into the initial state, even after a restore.
-// It therefore needs no Raft proposal, and no lock can be granted before it is set.
+// The cluster's incarnation (a random ID) is written into the initial state, also when that state
+// was restored from a backup. The incarnation therefore needs no Raft proposal, and no lock can be
+// granted before it is set.
 type bootstrap struct {
 	Options
 	nodeStore       nodestore.Store
-	id              *nodestore.Identity
+	identity        *nodestore.Identity
 	gossip          *membership.Gossip    // nil if gossip is disabled
 	pendingInit     *initRequest          // pending "cluster init" request, or nil
 	abortedClusters []nodestore.ClusterID // bootstraps that this node coordinated and aborted
@@ -73,7 +74,8 @@ type Options struct {
 	Expect int
 	// TokenFloor has the same meaning as in lockd.Config.
 	TokenFloor uint64
-	// NoWait makes a restored cluster grant locks immediately, without an embargo.
+	// NoWait makes a restored cluster grant locks immediately. By default it first waits until the
+	// holds of the old cluster have expired; that period is called the embargo.
 	NoWait bool
 	// OnWait is called with the reason each time the node has to keep waiting for a cluster.
 	OnWait func(error)
@@ -82,7 +84,12 @@ type Options struct {
 // Run joins or creates the node's cluster. It blocks until all required nodes have responded, a
 // fatal error occurs or ctx is done.
 func Run(ctx context.Context, o Options) (*Result, error) {
-	b := &bootstrap{Options: o, nodeStore: o.Participant.nodeStore, id: o.Participant.id, gossip: o.Participant.gossip}
+	b := &bootstrap{
+		Options:   o,
+		nodeStore: o.Participant.nodeStore,
+		identity:  o.Participant.identity,
+		gossip:    o.Participant.gossip,
+	}
 	return b.run(ctx)
 }
 
@@ -119,19 +126,19 @@ func (b *bootstrap) run(ctx context.Context) (_ *Result, err error) {
 	if err != nil {
 		return nil, err
 	}
-	result := &Result{Identity: *b.id, Transport: p.transport, Address: p.advertise, Voters: voters}
+	result := &Result{Identity: *b.identity, Transport: p.transport, Address: p.advertise, Voters: voters}
 	result.Monitor = &Monitor{
-		finder: b.Finder, participant: b.Participant, transport: p.transport, self: b.id.Peer(),
-		cluster: b.id.Cluster(), log: b.Logger,
+		finder: b.Finder, participant: b.Participant, transport: p.transport, self: b.identity.Peer(),
+		cluster: b.identity.Cluster(), log: b.Logger,
 	}
-	if !b.id.Bootstrapped && !b.id.Joins && len(b.id.Members) == 0 && b.State.AppliedIndex() == 0 {
+	if !b.identity.Bootstrapped && !b.identity.Joins && len(b.identity.Members) == 0 && b.State.AppliedIndex() == 0 {
 		result.Monitor.stopOnConflictUntil = time.Now().Add(conflictStopPeriod)
 	}
-	if b.id.Bootstrapped {
+	if b.identity.Bootstrapped {
 		result.Log, result.Voters, err = b.openLog()
 	} else {
 		result.Log, err = b.createLog(voters)
-		result.Identity = *b.id
+		result.Identity = *b.identity
 	}
 	if err != nil {
 		return nil, err
@@ -153,7 +160,7 @@ func (b *bootstrap) openPort(ctx context.Context, address string) (*raftPort, er
 		return nil, fmt.Errorf("listen on the Raft port: %w", err)
 	}
 	o := b.Transport
-	o.Cluster, o.Self, o.Listener = b.id.Cluster(), b.id.Peer(), listener
+	o.Cluster, o.Self, o.Listener = b.identity.Cluster(), b.identity.Peer(), listener
 	o.Events.Misdirected = b.Finder.recordCaller
 	o.Advertise = b.Advertise(listener.Addr())
 	t, err := tcp.New(o)
@@ -167,13 +174,13 @@ func (b *bootstrap) openPort(ctx context.Context, address string) (*raftPort, er
 // publishStatus sets the status that the transport returns to probes.
 func (b *bootstrap) publishStatus(t *tcp.Transport, voters []raft.Peer) peers.Detail {
 	d := peers.Detail{
-		Name: b.id.Name, Client: b.Client, Nonce: b.id.Nonce, Joins: b.id.Joins, NonVoter: b.NonVoter,
-		Restored: b.id.Restored != nil,
+		Name: b.identity.Name, Client: b.Client, Nonce: b.identity.Nonce, Joins: b.identity.Joins, NonVoter: b.NonVoter,
+		Restored: b.identity.Restored != nil,
 	}
 	for _, v := range voters {
 		d.Voters = append(d.Voters, v.ID)
 	}
-	t.SetStatus(tcp.Status{Empty: !b.id.Bootstrapped, Detail: d.Encode()})
+	t.SetStatus(tcp.Status{Empty: !b.identity.Bootstrapped, Detail: d.Encode()})
 	return d
 }
 
@@ -183,24 +190,24 @@ func (b *bootstrap) updateGossipMeta(raftAddress string) error {
 		return nil
 	}
 	return b.gossip.SetSelf(func(m *membership.Meta) {
-		m.Raft, m.Joining = raftAddress, b.id.Joins && !b.id.Admitted
-		if b.id.Bootstrapped {
-			m.Cluster = b.id.Cluster()
+		m.Raft, m.Joining = raftAddress, b.identity.Joins && !b.identity.Admitted
+		if b.identity.Bootstrapped {
+			m.Cluster = b.identity.Cluster()
 		}
 	})
 }
 
-// resolveCluster finds or creates the cluster. The node's identity and configuration determine how.
-// It returns the initial voters if this node creates the cluster.
+// resolveCluster finds or creates the cluster, by the method that the node's identity and
+// configuration call for. It returns the initial voters if this node creates the cluster.
 func (b *bootstrap) resolveCluster(ctx context.Context, p *raftPort) ([]raft.Peer, error) {
 	switch {
-	case b.id.Bootstrapped:
+	case b.identity.Bootstrapped:
 		return nil, nil
-	case !b.id.Joins && len(b.id.Members) > 0:
+	case !b.identity.Joins && len(b.identity.Members) > 0:
 		return b.bootstrapStatic(ctx, p)
-	case b.id.BootstrapsAlone():
-		return []raft.Peer{{ID: b.id.Peer(), Address: p.advertise}}, b.waitToCreate(ctx, p)
-	case !b.id.ClusterID.IsZero():
+	case b.identity.BootstrapsAlone():
+		return []raft.Peer{{ID: b.identity.Peer(), Address: p.advertise}}, b.waitToCreate(ctx, p)
+	case !b.identity.ClusterID.IsZero():
 		return nil, nil
 	case len(b.Finder.config.Members) > 0:
 		return nil, b.waitToJoin(ctx, p)
@@ -211,11 +218,11 @@ func (b *bootstrap) resolveCluster(ctx context.Context, p *raftPort) ([]raft.Pee
 
 // createLog creates the node's log. The log is empty unless this node creates the cluster.
 func (b *bootstrap) createLog(voters []raft.Peer) (raft.Storage, error) {
-	log, err := b.nodeStore.OpenLog(*b.id)
+	log, err := b.nodeStore.OpenLog(*b.identity)
 	if err != nil {
 		return nil, err
 	}
-	if b.id.Bootstraps() {
+	if b.identity.Bootstraps() {
 		err = b.createCluster(log, voters)
 	}
 	if err == nil {
@@ -230,18 +237,18 @@ func (b *bootstrap) createLog(voters []raft.Peer) (raft.Storage, error) {
 // createCluster writes the cluster's first entry. The entry is not stored in any log; it is part of
 // the initial state, which the other nodes receive as a snapshot.
 func (b *bootstrap) createCluster(log raft.Storage, voters []raft.Peer) error {
-	if r := b.id.Restored; r != nil && b.State.AppliedIndex() < r.Index {
+	if r := b.identity.Restored; r != nil && b.State.AppliedIndex() < r.Index {
 		return errors.Join(
 			errors.New("the restored state is missing: move the data directory aside and restore the snapshot again"),
 			b.State.Corruption())
 	}
 	var lastToken uint64
 	b.State.View(func(t *locktable.Table) { lastToken = t.Counter() })
-	initial, err := incarnation.NewCommand(b.id.Restored, max(b.TokenFloor, lastToken), time.Now())
+	initial, err := incarnation.NewCommand(b.identity.Restored, max(b.TokenFloor, lastToken), time.Now())
 	if err != nil {
 		return fmt.Errorf("create the cluster: %w", err)
 	}
-	incarnation.SetCreator(initial, b.id)
+	incarnation.SetCreator(initial, b.identity)
 	if b.NoWait {
 		initial.Wait = 0
 	}
@@ -255,7 +262,7 @@ func (b *bootstrap) createCluster(log raft.Storage, voters []raft.Peer) error {
 
 // openLog opens an existing log and returns the voters of its latest configuration.
 func (b *bootstrap) openLog() (raft.Storage, []raft.Peer, error) {
-	log, err := b.nodeStore.OpenLog(*b.id)
+	log, err := b.nodeStore.OpenLog(*b.identity)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -287,7 +294,7 @@ func (b *bootstrap) loadConfig(log raft.Storage) (raft.Config, error) {
 		return raft.Config{}, err
 	}
 	stateLost := b.State.Mark().Index < state.Base.Index
-	if stateLost && len(config.Voters) == 1 && config.IsVoter(b.id.Peer()) {
+	if stateLost && len(config.Voters) == 1 && config.IsVoter(b.identity.Peer()) {
 		return raft.Config{}, errors.Join(ErrStateLost, b.State.Corruption())
 	}
 	return config, nil
@@ -318,7 +325,7 @@ func (b *bootstrap) poll(ctx context.Context, attempt func() (waitErr, fatalErr 
 		}
 		timer.Reset(backoff)
 		if errors.Is(waitErr, errListening) {
-			timer.Reset(max(minPollBackoff, listenTime-time.Since(b.openedAt)))
+			timer.Reset(max(minPollBackoff, listenPeriod-time.Since(b.openedAt)))
 		}
 		select {
 		case <-timer.C:

@@ -16,7 +16,7 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// TestBootstrapInAnyStartOrder checks that a cluster forms once its last node starts, that all
+// TestBootstrapInAnyStartOrder checks that a cluster is created once its last node starts, that all
 // nodes have the same incarnation from the first entry, and that the state survives a restart of
 // all nodes.
 func TestBootstrapInAnyStartOrder(t *testing.T) {
@@ -124,8 +124,8 @@ func TestBootstrapWaitsForStartingNode(t *testing.T) {
 	})
 }
 
-// TestWipedNodesDoNotCreateCluster checks that wiped nodes of an initial cluster list do not create
-// a second cluster, even if they include the first node or form a majority.
+// TestWipedNodesDoNotCreateCluster checks that initial members whose data was wiped do not create a
+// second cluster, even if they include the first listed node or are a majority.
 func TestWipedNodesDoNotCreateCluster(t *testing.T) {
 	for name, wiped := range map[string]int{"FirstNode": 0, "OtherNode": 1} {
 		t.Run(name, func(t *testing.T) {

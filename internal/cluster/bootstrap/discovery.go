@@ -20,7 +20,7 @@ import (
 // request, and returns the voters.
 func (b *bootstrap) discover(ctx context.Context, p *raftPort) (voters []raft.Peer, err error) {
 	// Abort a bootstrap that this node was coordinating when it last stopped.
-	if plan := b.Participant.preparedPlan(); plan != nil && plan.Coordinator == b.id.Peer() {
+	if plan := b.Participant.preparedPlan(); plan != nil && plan.Coordinator == b.identity.Peer() {
 		if err := b.abort(plan); err != nil {
 			return nil, err
 		}
@@ -29,15 +29,16 @@ func (b *bootstrap) discover(ctx context.Context, p *raftPort) (voters []raft.Pe
 	return voters, err
 }
 
-// discoverOnce makes one attempt of discover.
+// discoverOnce makes one attempt to find or create the cluster. Its results have the meaning that
+// poll describes.
 func (b *bootstrap) discoverOnce(ctx context.Context, p *raftPort, voters *[]raft.Peer) (waitErr, fatalErr error) {
 	s := b.survey(ctx, p)
 	members := slices.DeleteFunc(b.gossip.Members(), func(m membership.Member) bool {
 		return m.Status != membership.Alive || m.Raft == ""
 	})
 	clusters, clusterMembers := ClustersOf(members)
-	// A member without a location runs an old lockd version, whose cluster can be joined only via
-	// gossip.
+	// A member that reports no peers.Location runs an old lockd version. Its cluster can be joined
+	// only via gossip.
 	hasLocation := slices.ContainsFunc(s.members, func(node probeResult) bool { return node.location != nil })
 	switch {
 	case hasLocation && b.Participant.preparedPlan() == nil && (len(clusters) != 1 || !s.hasLegacyLeader()):
@@ -62,7 +63,7 @@ func (b *bootstrap) discoverOnce(ctx context.Context, p *raftPort, voters *[]raf
 		}
 		return waitErr, nil
 	}
-	self := raft.Peer{ID: b.id.Peer(), Address: p.advertise}
+	self := raft.Peer{ID: b.identity.Peer(), Address: p.advertise}
 	joiningMembers := slices.DeleteFunc(slices.Clone(members), func(m membership.Member) bool { return !m.Joining })
 	if b.pendingInit != nil {
 		waitErr, fatalErr = b.coordinate(ctx, p, []raft.Peer{self}, otherPeers(joiningMembers, self), voters)
@@ -128,15 +129,15 @@ func otherPeers(joiningMembers []membership.Member, self raft.Peer) (list []raft
 // error unless all of them have the same Expect setting and exactly that many nodes have been
 // discovered.
 func (b *bootstrap) expectedVoters(joiningMembers []membership.Member) (expectedPeers []raft.Peer, waitErr error) {
-	want := b.Expect
+	wantCount := b.Expect
 	var names []string
 	for _, m := range joiningMembers {
 		if m.NonVoter {
 			continue
 		}
-		if int(m.Expect) != want {
+		if int(m.Expect) != wantCount {
 			return nil, fmt.Errorf("%q expects %d nodes but this node expects %d: start all nodes with the same number",
-				m.Name, m.Expect, want)
+				m.Name, m.Expect, wantCount)
 		}
 		if slices.Contains(names, m.Name) {
 			return nil, fmt.Errorf("two nodes are named %q", m.Name)
@@ -145,15 +146,16 @@ func (b *bootstrap) expectedVoters(joiningMembers []membership.Member) (expected
 		expectedPeers = append(expectedPeers, raft.Peer{ID: peers.RaftID(m.Peer), Address: m.Raft})
 	}
 	slices.Sort(names)
-	if len(expectedPeers) != want {
-		return nil, fmt.Errorf("discovered %d of %d nodes: %s", len(expectedPeers), want, strings.Join(names, ", "))
+	if len(expectedPeers) != wantCount {
+		return nil, fmt.Errorf("discovered %d of %d nodes: %s",
+			len(expectedPeers), wantCount, strings.Join(names, ", "))
 	}
 	slices.SortFunc(expectedPeers, func(a, b raft.Peer) int { return a.ID.Compare(b.ID) })
 	return expectedPeers, nil
 }
 
 // coordinate creates a cluster with the given initial voters by two-phase commit. It aborts if any
-// participant fails to prepare.
+// participant fails to prepare. On commit, it stores initialVoters in *voters.
 func (b *bootstrap) coordinate(
 	ctx context.Context,
 	p *raftPort,
@@ -161,7 +163,7 @@ func (b *bootstrap) coordinate(
 	voters *[]raft.Peer,
 ) (waitErr, fatalErr error) {
 	plan := &nodestore.Plan{
-		Coordinator:     b.id.Peer(),
+		Coordinator:     b.identity.Peer(),
 		Address:         p.advertise,
 		Voters:          initialVoters,
 		AbortedClusters: slices.Clone(b.abortedClusters),
@@ -183,7 +185,7 @@ func (b *bootstrap) coordinate(
 	// Commit the bootstrap. The decision becomes durable when the log is created. From here on,
 	// this node neither prepares nor aborts another bootstrap.
 	err := b.Participant.withLock(func() error {
-		b.id.ClusterID = plan.Cluster
+		b.identity.ClusterID = plan.Cluster
 		return nil
 	})
 	if err == nil {
@@ -249,11 +251,13 @@ func (b *bootstrap) joinCluster(ctx context.Context, p *raftPort, m membership.M
 		return fmt.Errorf("the node at %s is not %s (cluster %s), which gossip advertises at that address",
 			m.Raft, m.Name, m.Cluster), nil
 	}
-	// Gossip may report a member that the survey has missed. The next survey checks for a leader.
+	// Gossip may report a member that the last survey missed. If that member supports
+	// Request.Locate, do not join yet: the next survey checks whether its cluster has a leader.
 	if b.Participant.preparedPlan() == nil && probe(ctx, p.transport, m.Raft).location != nil {
 		return fmt.Errorf("searching for the leader of cluster %s", m.Cluster), nil
 	}
-	// An error can be ignored, because the leader also checks the version.
+	// If this request fails, the version check is skipped. That is safe, because the leader also
+	// checks the version.
 	resp, _ := peers.Call(ctx, p.transport, m.Raft, peers.Request{Info: true})
 	if err := b.checkVersion(m.Cluster, resp.Info); err != nil {
 		return err, nil

@@ -15,11 +15,12 @@ import (
 	"github.com/lockd/lockd/membership"
 )
 
-// listenTime is how long a node listens on its Raft port before it may create a cluster. A cluster
-// that expects a member at the address redials it at least once per second.
-const listenTime = 1500 * time.Millisecond
+// listenPeriod is how long a node listens on its Raft port before it may create a cluster. A
+// cluster that expects a member at this address dials it at least once per second, so the node
+// detects such a cluster within the period.
+const listenPeriod = 1500 * time.Millisecond
 
-// errListening is the reason for waiting during listenTime.
+// errListening is the reason for waiting during listenPeriod.
 var errListening = errors.New("checking for an existing cluster")
 
 // ErrRestoreBlocked is wrapped by the error that prevents a restored node from creating its
@@ -28,10 +29,11 @@ var ErrRestoreBlocked = errors.New("only one node may be restored, and the other
 
 // survey probes the other nodes.
 func (b *bootstrap) survey(ctx context.Context, p *raftPort) survey {
-	// Check completeness before probing, so that a complete survey includes every caller and seed.
+	// Decide whether the survey is complete before probing. By then, every seed must have been
+	// tried, and every node that expects a member at this address must have had time to connect.
 	complete := b.gossip == nil && isLoopback(p.advertise) ||
-		time.Since(b.openedAt) >= listenTime && (b.gossip == nil || b.gossip.SeedsTried())
-	s := b.Finder.survey(ctx, p.transport, b.id.Peer())
+		time.Since(b.openedAt) >= listenPeriod && (b.gossip == nil || b.gossip.SeedsTried())
+	s := b.Finder.survey(ctx, p.transport, b.identity.Peer())
 	s.complete = complete
 	return s
 }
@@ -46,17 +48,17 @@ func isLoopback(address string) bool {
 // checkCanCreate returns nil if the survey and gossip allow this node to create a cluster.
 func (b *bootstrap) checkCanCreate(s survey) error {
 	err := s.checkNoCluster()
-	if err == nil && b.gossip != nil && b.id.Restored != nil {
+	if err == nil && b.gossip != nil && b.identity.Restored != nil {
 		err = checkNoLiveMember(b.gossip.Members())
 	}
 	switch {
-	case errors.Is(err, errOtherCluster) && b.id.Restored != nil:
+	case errors.Is(err, errOtherCluster) && b.identity.Restored != nil:
 		return fmt.Errorf("%w; %w: stop that node and move its data directory aside", err, ErrRestoreBlocked)
 	case err != nil:
 		return err
 	case !s.complete:
 		return errListening
-	case b.gossip != nil && b.id.Restored == nil:
+	case b.gossip != nil && b.identity.Restored == nil:
 		return checkNoCluster(b.gossip.Members())
 	}
 	return nil
@@ -84,11 +86,12 @@ func (b *bootstrap) waitToCreate(ctx context.Context, p *raftPort) error {
 		switch {
 		case errors.Is(waitErr, ErrRestoreBlocked):
 			b.completeInit(waitErr)
-		case b.id.Restored != nil:
+		case b.identity.Restored != nil:
 		case errors.Is(waitErr, errOtherCluster):
 			return nil, b.Participant.requireJoin(waitErr)
 		case waitErr == nil:
-			if conflict := b.Finder.findConflict(ctx, p.transport, b.id.Peer(), b.id.Cluster()); conflict != nil {
+			if conflict := b.Finder.findConflict(ctx, p.transport, b.identity.Peer(),
+				b.identity.Cluster()); conflict != nil {
 				return nil, b.Participant.requireJoin(conflict)
 			}
 		}

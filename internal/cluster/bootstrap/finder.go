@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// callerTimeout is how long a caller's address is retained. A member redials at least once per
-	// second.
+	// callerTimeout is how long the address of a caller (see Finder) is retained. A caller
+	// reconnects at least once per second.
 	callerTimeout = 5 * time.Second
 	// maxCallers and maxSeeds limit the addresses that a Finder records.
 	maxCallers = 16
@@ -41,7 +41,8 @@ type Finder struct {
 	callers map[string]caller // by Raft address
 }
 
-// caller is the latest connection attempt of a node that expected another node at this address.
+// caller records the latest connection from a node that expected to reach a member of its cluster
+// at this node's address.
 type caller struct {
 	cluster  [16]byte
 	lastSeen time.Time
@@ -61,16 +62,16 @@ func (f *Finder) AddSeed(s membership.Seed) {
 	}
 }
 
-// setLeader records the leader's address. This node may have learned the address only because the
-// leader connected to it, and the leader stops connecting once it has removed the member that this
-// node replaces.
+// setLeader records the leader's address for later surveys. This node may have learned the address
+// only because the leader connected to it. The leader stops connecting once it has removed the
+// member that this node replaces, and the address would then be lost.
 func (f *Finder) setLeader(address string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.leader = address
 }
 
-// recordCaller implements tcp.Events.Expected.
+// recordCaller implements tcp.Events.Misdirected.
 func (f *Finder) recordCaller(from tcp.Caller) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -102,7 +103,7 @@ func (f *Finder) candidates(ctx context.Context) (addresses, ambiguousSeeds []st
 		return addresses, nil
 	}
 	if !f.gossip.SeedsTried() {
-		seeds = nil // The first gossip attempt shows which seeds are gossip ports.
+		seeds = nil // Skip the seeds until gossip has found out which are gossip ports.
 	}
 	gossipPorts := map[netip.AddrPort]bool{f.gossip.Address(): true}
 	for _, m := range f.gossip.Members() {
@@ -179,7 +180,8 @@ func (f *Finder) survey(ctx context.Context, t *tcp.Transport, self raft.PeerID)
 	addresses, ambiguousSeeds := f.candidates(ctx)
 	s := f.surveyAt(ctx, t, self, slices.Concat(addresses, ambiguousSeeds, callers))
 	for _, address := range ambiguousSeeds {
-		// A gossip port closes the connection during a TLS handshake.
+		// Ignore a seed that turns out to be a gossip port. Such a port closes the connection
+		// during a TLS handshake, which would otherwise count as a TLS mismatch.
 		mismatch, ok := errors.AsType[*tcp.TLSError](s.byAddress[address].err)
 		if ok && mismatch.Closed() && !slices.Contains(addresses, address) && !slices.Contains(callers, address) {
 			delete(s.byAddress, address)

@@ -16,7 +16,8 @@ const (
 	monitorInterval = 500 * time.Millisecond
 	// conflictStopPeriod applies to a node that created a cluster because it was started with
 	// neither seeds nor an initial cluster list. If the node detects a conflicting cluster within
-	// this period, it stops. Later, it may hold important data, so it only reports the conflict.
+	// this period after its start, it stops. After the period, the node may have important data, so
+	// it only reports the conflict.
 	conflictStopPeriod = time.Minute
 )
 
@@ -63,7 +64,8 @@ func (m *Monitor) Run(ctx context.Context) error {
 	}
 }
 
-// record stores err in field, and reports whether it is a new error.
+// record stores err in *field. It reports whether err is not nil and differs from the previous
+// value.
 func (m *Monitor) record(field *error, err error) bool {
 	m.mu.Lock()
 	previous := *field
@@ -80,7 +82,7 @@ func (m *Monitor) Rejection() error {
 }
 
 // Conflict returns an error if another cluster has a leader and expects a member at this node's
-// address. Clients that use the address for that cluster reach this one instead.
+// address. Clients of that cluster may then reach this node by mistake.
 func (m *Monitor) Conflict() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

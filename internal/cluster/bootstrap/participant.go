@@ -13,14 +13,14 @@ import (
 )
 
 // A Participant takes part in the two-phase commits that create a cluster. It owns the node's
-// identity until the node has a cluster, and handles requests from other nodes concurrently with
-// the node's own discovery.
+// stored identity until the node has a cluster. It handles requests from other nodes, possibly
+// while the node's own discovery is running.
 type Participant struct {
-	// sem serializes access to id. It is a channel, not a mutex, because it is held during slow
-	// disk writes.
+	// sem serializes access to identity. It is a channel, not a mutex, because it is held during
+	// slow disk writes.
 	sem          chan struct{}
 	nodeStore    nodestore.Store
-	id           *nodestore.Identity
+	identity     *nodestore.Identity
 	initRequests InitRequests
 	gossip       *membership.Gossip // nil if gossip is disabled
 }
@@ -33,10 +33,17 @@ func NewParticipant(
 	requests InitRequests,
 	gossip *membership.Gossip,
 ) *Participant {
-	return &Participant{sem: make(chan struct{}, 1), nodeStore: store, id: id, initRequests: requests, gossip: gossip}
+	return &Participant{
+		sem:          make(chan struct{}, 1),
+		nodeStore:    store,
+		identity:     id,
+		initRequests: requests,
+		gossip:       gossip,
+	}
 }
 
-// HandleRequest handles a Prepare or Active request from another node.
+// HandleRequest handles a bootstrap request from another node; see the Prepare and Active fields of
+// [peers.Request].
 func (p *Participant) HandleRequest(from tcp.Caller, req *peers.Request) (resp peers.Response, err error) {
 	if req.Prepare == nil {
 		resp.Active, err = p.isActive(req.Coordinator, req.Active)
@@ -47,7 +54,7 @@ func (p *Participant) HandleRequest(from tcp.Caller, req *peers.Request) (resp p
 			return resp, err
 		}
 	}
-	if self := p.id.Peer(); !req.To.IsZero() && req.To != self {
+	if self := p.identity.Peer(); !req.To.IsZero() && req.To != self {
 		return resp, fmt.Errorf("this node is %v, but the prepare request is addressed to %v", self, req.To)
 	}
 	return resp, p.prepare(from, req.Prepare)
@@ -63,32 +70,32 @@ func (p *Participant) withLock(f func() error) error {
 // update applies f to a copy of the identity, saves the copy, and only then changes the identity in
 // memory. Only the fields that are assigned below may change. The caller must hold sem.
 func (p *Participant) update(f func(*nodestore.Identity)) error {
-	next := *p.id
+	next := *p.identity
 	f(&next)
 	if err := p.nodeStore.Save(next); err != nil {
 		return err
 	}
 	// Assign only the fields that changed, because discovery reads them without holding sem.
-	p.id.PreparedPlan = next.PreparedPlan
-	if next.ClusterID != p.id.ClusterID {
-		p.id.ClusterID = next.ClusterID
+	p.identity.PreparedPlan = next.PreparedPlan
+	if next.ClusterID != p.identity.ClusterID {
+		p.identity.ClusterID = next.ClusterID
 	}
-	if next.Joins != p.id.Joins {
-		p.id.Joins, p.id.Members = next.Joins, next.Members
+	if next.Joins != p.identity.Joins {
+		p.identity.Joins, p.identity.Members = next.Joins, next.Members
 	}
-	if next.Nonce != p.id.Nonce {
-		p.id.Nonce = next.Nonce
+	if next.Nonce != p.identity.Nonce {
+		p.identity.Nonce = next.Nonce
 	}
-	if next.Admitted != p.id.Admitted {
-		p.id.Admitted = next.Admitted
+	if next.Admitted != p.identity.Admitted {
+		p.identity.Admitted = next.Admitted
 	}
-	if next.Bootstrapped != p.id.Bootstrapped {
-		p.id.Bootstrapped, p.id.Restored = next.Bootstrapped, next.Restored
+	if next.Bootstrapped != p.identity.Bootstrapped {
+		p.identity.Bootstrapped, p.identity.Restored = next.Bootstrapped, next.Restored
 	}
 	return nil
 }
 
-// ErrHasCluster is returned if a node that already belongs to a cluster is requested to create one.
+// ErrHasCluster is the response to a request to create a cluster if the node already has one.
 var ErrHasCluster = errors.New("this node already belongs to a cluster")
 
 // prepare durably records this node's participation in a bootstrap, which it may coordinate itself.
@@ -102,13 +109,13 @@ func (p *Participant) prepare(from tcp.Caller, plan *nodestore.Plan) error {
 	}
 	return p.withLock(func() error {
 		switch {
-		case p.id.Bootstrapped || !p.id.Joins || !p.id.ClusterID.IsZero():
+		case p.identity.Bootstrapped || !p.identity.Joins || !p.identity.ClusterID.IsZero():
 			return ErrHasCluster
-		case p.id.PreparedPlan.SameBootstrap(plan):
+		case p.identity.PreparedPlan.SameBootstrap(plan):
 			return nil
-		case p.id.PreparedPlan != nil && !slices.Contains(plan.AbortedClusters, p.id.PreparedPlan.Cluster):
+		case p.identity.PreparedPlan != nil && !slices.Contains(plan.AbortedClusters, p.identity.PreparedPlan.Cluster):
 			return fmt.Errorf("%q is taking part in a bootstrap coordinated by %s",
-				p.id.Name, p.id.PreparedPlan.Address)
+				p.identity.Name, p.identity.PreparedPlan.Address)
 		}
 		return p.update(func(id *nodestore.Identity) { id.PreparedPlan = plan })
 	})
@@ -117,7 +124,7 @@ func (p *Participant) prepare(from tcp.Caller, plan *nodestore.Plan) error {
 // abort discards the prepared plan if it is for cluster c.
 func (p *Participant) abort(c nodestore.ClusterID) error {
 	return p.withLock(func() error {
-		if p.id.PreparedPlan == nil || p.id.PreparedPlan.Cluster != c {
+		if p.identity.PreparedPlan == nil || p.identity.PreparedPlan.Cluster != c {
 			return nil
 		}
 		return p.update(func(id *nodestore.Identity) { id.PreparedPlan = nil })
@@ -127,7 +134,7 @@ func (p *Participant) abort(c nodestore.ClusterID) error {
 // preparedPlan returns the plan that this node has prepared, or nil.
 func (p *Participant) preparedPlan() (plan *nodestore.Plan) {
 	_ = p.withLock(func() error {
-		plan = p.id.PreparedPlan
+		plan = p.identity.PreparedPlan
 		return nil
 	})
 	return plan
@@ -144,13 +151,13 @@ func (p *Participant) commit() error {
 // this node is the coordinator.
 func (p *Participant) isActive(coordinator raft.PeerID, c nodestore.ClusterID) (active bool, err error) {
 	err = p.withLock(func() error {
-		if coordinator != p.id.Peer() {
+		if coordinator != p.identity.Peer() {
 			return fmt.Errorf("this node is %v; only the coordinator %v can report the outcome of its bootstrap",
-				p.id.Peer(), coordinator)
+				p.identity.Peer(), coordinator)
 		}
-		isOwnPlan := p.id.PreparedPlan != nil && p.id.PreparedPlan.Coordinator == p.id.Peer() &&
-			p.id.PreparedPlan.Cluster == c
-		active = isOwnPlan || p.id.ClusterID == c
+		isOwnPlan := p.identity.PreparedPlan != nil && p.identity.PreparedPlan.Coordinator == p.identity.Peer() &&
+			p.identity.PreparedPlan.Cluster == c
+		active = isOwnPlan || p.identity.ClusterID == c
 		return nil
 	})
 	return active, err
@@ -160,7 +167,7 @@ func (p *Participant) isActive(coordinator raft.PeerID, c nodestore.ClusterID) (
 // another cluster.
 func (p *Participant) join(c nodestore.ClusterID) error {
 	return p.withLock(func() error {
-		if plan := p.id.PreparedPlan; plan != nil && plan.Cluster != c {
+		if plan := p.identity.PreparedPlan; plan != nil && plan.Cluster != c {
 			return fmt.Errorf(
 				"this node is taking part in the bootstrap of cluster %s, coordinated by %s, but found cluster %s: "+
 					"if the former was never created, move the data directory aside and restart",
@@ -183,7 +190,7 @@ func (p *Participant) setNonce(n nodestore.Nonce) error {
 func (p *Participant) requireJoin(cause error) error {
 	return p.withLock(func() error {
 		emptyIdentity := nodestore.NewIdentity(
-			nodestore.IdentityConfig{ClusterName: p.id.ClusterName, Name: p.id.Name, Joins: true},
+			nodestore.IdentityConfig{ClusterName: p.identity.ClusterName, Name: p.identity.Name, Joins: true},
 		)
 		return errors.Join(fmt.Errorf("%w, or has lost its configuration: %w", ErrWiped, cause),
 			p.nodeStore.Save(emptyIdentity))
@@ -193,7 +200,7 @@ func (p *Participant) requireJoin(cause error) error {
 // needsAdmission reports whether the node has found a cluster but has never been a member of it.
 func (p *Participant) needsAdmission() (needed bool) {
 	_ = p.withLock(func() error {
-		needed = p.id.Joins && !p.id.Admitted
+		needed = p.identity.Joins && !p.identity.Admitted
 		return nil
 	})
 	return needed
@@ -203,7 +210,7 @@ func (p *Participant) needsAdmission() (needed bool) {
 // the node does not request admission again after it is removed.
 func (p *Participant) RecordAdmission(c raft.Config) error {
 	return p.withLock(func() error {
-		if !p.id.Joins || p.id.Admitted || !c.Contains(p.id.Peer()) {
+		if !p.identity.Joins || p.identity.Admitted || !c.Contains(p.identity.Peer()) {
 			return nil
 		}
 		if err := p.update(func(id *nodestore.Identity) { id.Admitted = true }); err != nil || p.gossip == nil {

@@ -27,7 +27,7 @@ func newPlan(coordinator raft.PeerID, c byte) *nodestore.Plan {
 }
 
 // TestOnlyCoordinatorReportsOutcome checks that a different node at the coordinator's address
-// cannot release the participants by reporting the bootstrap as aborted.
+// cannot make the participants abandon a bootstrap by reporting it as aborted.
 func TestOnlyCoordinatorReportsOutcome(t *testing.T) {
 	p, self := newTestParticipant(t)
 	plan := newPlan(self, 1)
@@ -46,7 +46,7 @@ func TestOnlyCoordinatorReportsOutcome(t *testing.T) {
 }
 
 // TestPrepareChecksRecipient checks that a node rejects a prepare request that is addressed to
-// another node. That node may be prepared for a different coordinator.
+// another node. Otherwise the coordinator would wrongly count the addressed node as prepared.
 func TestPrepareChecksRecipient(t *testing.T) {
 	p, self := newTestParticipant(t)
 	coordinator := raft.PeerID{Node: 7, Incarnation: 7}

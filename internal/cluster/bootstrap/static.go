@@ -14,19 +14,20 @@ import (
 // returns the voters if this node creates the cluster.
 //
 // The node joins a running cluster if it finds one. Otherwise the first listed node creates the
-// cluster once all the others report that they are empty, and the others wait until a member lists
+// cluster once all the others report that they have no data. The others wait until a member lists
 // them as voters. A wiped node therefore neither creates its cluster again nor votes under its
 // previous identity.
 //
-// A single node writes the first configuration, because it contains the incarnations of all voters.
+// Only one node writes the first configuration, because it contains the random incarnations of all
+// voters and must be the same on every node.
 func (b *bootstrap) bootstrapStatic(ctx context.Context, p *raftPort) (voters []raft.Peer, err error) {
 	err = b.poll(ctx, func() (waitErr, fatalErr error) {
 		s := b.survey(ctx, p)
-		isFirst := b.id.Bootstraps()
+		isFirst := b.identity.Bootstraps()
 		switch {
-		case !isFirst && s.hasMember(b.id.Cluster(), b.id.Peer()):
+		case !isFirst && s.hasMember(b.identity.Cluster(), b.identity.Peer()):
 			return nil, nil
-		case b.id.Restored == nil && len(s.members) > 0:
+		case b.identity.Restored == nil && len(s.members) > 0:
 			return b.joinLeader(ctx, p, s)
 		case !isFirst:
 			return b.followFirstNode(ctx, p, s)
@@ -51,9 +52,9 @@ func (b *bootstrap) bootstrapStatic(ctx context.Context, p *raftPort) (voters []
 // an existing cluster.
 func (b *bootstrap) listedVoters(s survey, p *raftPort) (voters []raft.Peer, waitErr, fatalErr error) {
 	var missingNames []string
-	for _, m := range b.id.Members {
-		if m.Name == b.id.Name {
-			voters = append(voters, raft.Peer{ID: b.id.Peer(), Address: p.advertise})
+	for _, m := range b.identity.Members {
+		if m.Name == b.identity.Name {
+			voters = append(voters, raft.Peer{ID: b.identity.Peer(), Address: p.advertise})
 			continue
 		}
 		node := s.byAddress[m.Raft]
@@ -64,7 +65,7 @@ func (b *bootstrap) listedVoters(s survey, p *raftPort) (voters []raft.Peer, wai
 		if waitErr, fatalErr := b.checkListed(m, node); waitErr != nil || fatalErr != nil {
 			return nil, waitErr, fatalErr
 		}
-		if node.Cluster != b.id.Cluster() {
+		if node.Cluster != b.identity.Cluster() {
 			return nil, fmt.Errorf("waiting for %s to adopt the cluster ID; "+
 				"it must have the same --initial-cluster", m.Name), nil
 		}
@@ -83,9 +84,9 @@ func (b *bootstrap) checkListed(m nodestore.Member, node probeResult) (waitErr, 
 	switch {
 	case node.Status.Empty && node.detail.Joins:
 		return fmt.Errorf("%v was restored or started without --initial-cluster, and has no cluster yet", node), nil
-	case node.ID.Node != nodestore.DeriveNodeID(b.id.ClusterName, m.Name):
+	case node.ID.Node != nodestore.DeriveNodeID(b.identity.ClusterName, m.Name):
 		return nil, fmt.Errorf("the node at %s is not %q of cluster %q: "+
-			"check the names and addresses of the initial cluster", m.Raft, m.Name, b.id.ClusterName)
+			"check the names and addresses of the initial cluster", m.Raft, m.Name, b.identity.ClusterName)
 	}
 	return nil, nil
 }
@@ -93,7 +94,7 @@ func (b *bootstrap) checkListed(m nodestore.Member, node probeResult) (waitErr, 
 // followFirstNode adopts the cluster ID of the first listed node, which is empty or unreachable,
 // and returns the reason to keep waiting.
 func (b *bootstrap) followFirstNode(ctx context.Context, p *raftPort, s survey) (waitErr, fatalErr error) {
-	first := b.id.FirstMember()
+	first := b.identity.FirstMember()
 	node := s.byAddress[first.Raft]
 	if node.err != nil {
 		return fmt.Errorf("%s, which creates the cluster, is not responding: %w", first.Name, node.err), nil
@@ -103,14 +104,15 @@ func (b *bootstrap) followFirstNode(ctx context.Context, p *raftPort, s survey) 
 	}
 	waitErr = fmt.Errorf("%s has not created the cluster yet", first.Name)
 	switch nonce := node.detail.Nonce; {
-	case node.Cluster != nodestore.DeriveClusterID(b.id.ClusterName, b.id.Members, nonce):
+	case node.Cluster != nodestore.DeriveClusterID(b.identity.ClusterName, b.identity.Members, nonce):
 		if err := s.checkNoCluster(); err != nil {
-			// The lists may legitimately differ if an existing cluster has changed its members.
+			// Keep waiting instead of failing. The lists may legitimately differ if an existing
+			// cluster has changed its members.
 			return err, nil
 		}
 		return nil, fmt.Errorf("%s was started with a different initial cluster list; this node has %v",
-			first.Name, b.id.Members)
-	case nonce != b.id.Nonce:
+			first.Name, b.identity.Members)
+	case nonce != b.identity.Nonce:
 		if err := b.Participant.setNonce(nonce); err != nil {
 			return nil, err
 		}

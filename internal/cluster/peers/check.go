@@ -45,7 +45,7 @@ type PeerCheck struct {
 type ClockCheck struct {
 	// Known reports whether the clocks could be compared. If not, the other fields are zero.
 	Known bool `json:"known"`
-	// Ahead is the offset of the remote wall clock from the local one.
+	// Ahead is the remote wall-clock time minus the local one.
 	Ahead time.Duration `json:"ahead_ns"`
 	// Uncertainty is the error bound of Ahead.
 	Uncertainty time.Duration `json:"uncertainty_ns"`
@@ -63,8 +63,8 @@ type NodeInfo struct {
 	Uptime  time.Duration `json:"up"`
 	Version string        `json:"version"`
 
-	// Builds that predate cluster versions omit the following fields. They support only the first
-	// cluster version.
+	// Builds that predate cluster versions omit the following fields. Such builds support only the
+	// first cluster version.
 
 	// Peer identifies the reporting node.
 	Peer raft.PeerID `json:"peer,omitzero"`
@@ -75,16 +75,16 @@ type NodeInfo struct {
 	// MaxAllowedVersion is the newest cluster version that the configuration allows; 0 means no
 	// limit.
 	MaxAllowedVersion uint64 `json:"max_cluster_version,omitempty"`
-	// Rules has the same meaning as PeerCheck.Rules.
+	// Rules is a checksum of the node's access rules, as in PeerCheck.Rules.
 	Rules string `json:"access_rules,omitempty"`
 }
 
 // checkTarget is a node to check, taken from the Raft configuration or from gossip.
 type checkTarget struct {
-	name         string
-	id           raft.PeerID
-	raft, client string
-	member       *membership.Member // nil if the node is unknown to gossip
+	name                       string
+	id                         raft.PeerID
+	raftAddress, clientAddress string
+	member                     *membership.Member // nil if the node is unknown to gossip
 }
 
 // A Checker tests connectivity from this node to the other nodes.
@@ -114,9 +114,9 @@ func (c *Checker) Check(ctx context.Context, config raft.Config) []PeerCheck {
 // name.
 func (c *Checker) targets(config raft.Config) (list []checkTarget) {
 	for _, p := range config.Peers() {
-		target := checkTarget{name: c.Directory.Name(p.ID), id: p.ID, raft: p.Address}
+		target := checkTarget{name: c.Directory.Name(p.ID), id: p.ID, raftAddress: p.Address}
 		if node, ok := c.Directory.Lookup(p.ID.Node); ok {
-			target.client = node.Address
+			target.clientAddress = node.Address
 		}
 		list = append(list, target)
 	}
@@ -131,18 +131,26 @@ func (c *Checker) targets(config raft.Config) (list []checkTarget) {
 			continue
 		}
 		if i < 0 {
-			list = append(list, checkTarget{name: m.Name, id: id, raft: m.Raft})
+			list = append(list, checkTarget{name: m.Name, id: id, raftAddress: m.Raft})
 			i = len(list) - 1
 		}
-		list[i].member, list[i].client = &m, cmp.Or(list[i].client, m.Client)
+		list[i].member, list[i].clientAddress = &m, cmp.Or(list[i].clientAddress, m.Client)
 	}
 	list = slices.DeleteFunc(list, func(target checkTarget) bool { return target.id == c.Self })
-	slices.SortFunc(list, func(a, b checkTarget) int { return strings.Compare(a.name+a.raft, b.name+b.raft) })
+	slices.SortFunc(
+		list,
+		func(a, b checkTarget) int { return strings.Compare(a.name+a.raftAddress, b.name+b.raftAddress) },
+	)
 	return list
 }
 
 func (c *Checker) check(ctx context.Context, target checkTarget) PeerCheck {
-	result := PeerCheck{Name: target.name, ID: target.id.String(), Raft: target.raft, Client: target.client}
+	result := PeerCheck{
+		Name:   target.name,
+		ID:     target.id.String(),
+		Raft:   target.raftAddress,
+		Client: target.clientAddress,
+	}
 	var wg sync.WaitGroup
 	if target.member != nil {
 		result.Gossip = target.member.Address.String()
@@ -151,8 +159,8 @@ func (c *Checker) check(ctx context.Context, target checkTarget) PeerCheck {
 			result.UDPError, result.TCPError = errorText(udpErr), errorText(tcpErr)
 		})
 	}
-	if target.client != "" {
-		wg.Go(func() { result.ClientError = errorText(c.checkDial(ctx, target.client)) })
+	if target.clientAddress != "" {
+		wg.Go(func() { result.ClientError = errorText(c.checkDial(ctx, target.clientAddress)) })
 	}
 	wg.Go(func() {
 		err := c.compareClocks(ctx, target, &result)
@@ -191,16 +199,16 @@ const (
 func (c *Checker) compareClocks(ctx context.Context, target checkTarget, result *PeerCheck) error {
 	if c.Transport == nil {
 		// Without a transport, only TCP connectivity can be checked.
-		return c.checkDial(ctx, target.raft)
+		return c.checkDial(ctx, target.raftAddress)
 	}
-	remote, err := c.Transport.Probe(ctx, target.raft)
+	remote, err := c.Transport.Probe(ctx, target.raftAddress)
 	switch {
 	case err != nil:
 		return err
 	case remote.ID != target.id:
 		return errors.New("a different node responded at this address: " + remote.ID.String())
 	}
-	first, err := c.sampleClock(ctx, target.raft)
+	first, err := c.sampleClock(ctx, target.raftAddress)
 	if _, rejected := errors.AsType[*tcp.HandlerError](err); rejected {
 		// The node is reachable, but its lockd version does not support the request.
 		return nil
@@ -216,7 +224,7 @@ func (c *Checker) compareClocks(ctx context.Context, target checkTarget, result 
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	second, err := c.sampleClock(ctx, target.raft)
+	second, err := c.sampleClock(ctx, target.raftAddress)
 	if err != nil {
 		return err
 	}

@@ -43,8 +43,8 @@ func LegacyCode(message string) ErrorCode {
 	return ""
 }
 
-// withLegacyText ensures that the message of err contains the substring by which old lockd versions
-// recognize its code.
+// withLegacyText adds to err the substring by which old lockd versions recognize that kind of
+// error, unless the message already contains it.
 func withLegacyText(err error) error {
 	code := CodeOf(err)
 	for _, legacy := range legacyTexts {

@@ -19,7 +19,9 @@ type Detail struct {
 	Voters  []raft.PeerID   // empty until the cluster is created
 
 	// Versions up to 0.2.0 ignore the following fields and never set them.
-	Joins    bool // the node is not an original member of an initial cluster list
+	// Joins is false for an original member of an initial cluster list, and true for a node that
+	// joins or discovers its cluster.
+	Joins    bool
 	NonVoter bool // the node stays a learner
 	Restored bool // the node is about to create a cluster from a backup
 }

@@ -17,7 +17,7 @@ const (
 	CodeNotLeader ErrorCode = "not_leader"
 	// CodeNoLeader means that the node has no leader, probably because the quorum is lost.
 	CodeNoLeader ErrorCode = "no_leader"
-	// CodeRemoved means that the requesting node was removed from its cluster.
+	// CodeRemoved means that a node was removed from its cluster.
 	CodeRemoved ErrorCode = "removed"
 	// CodeSeedUnreachable means that a join failed because no node responded at the seed address.
 	CodeSeedUnreachable ErrorCode = "seed_unreachable"

@@ -20,13 +20,14 @@ const RequestTimeout = 3 * time.Second
 // of the protocol between versions, so some differ from the field names.
 type Request struct {
 	// Prepare is the first phase of a bootstrap, and To is its intended recipient. Any other node
-	// at that address must reject the request. Otherwise the coordinator would count the recipient
-	// as prepared, although the recipient may be prepared for another bootstrap. Coordinators of
-	// earlier builds omit To.
+	// that receives the request must reject it. Otherwise the coordinator would count the intended
+	// recipient as prepared, although that node may be prepared for another bootstrap. Coordinators
+	// of earlier builds omit To.
 	Prepare *nodestore.Plan `json:"promise,omitempty"`
 	To      raft.PeerID     `json:"to,omitzero"`
-	// Active is a cluster ID. It queries whether the bootstrap of that cluster is in progress or
-	// committed, rather than aborted. Only the node identified by Coordinator can respond.
+	// Active, if set, is the ID of a cluster whose bootstrap the sender has prepared. The response
+	// reports whether that bootstrap is still active, that is, in progress or committed. Only the
+	// node identified by Coordinator can respond.
 	Active      nodestore.ClusterID `json:"stands,omitzero"`
 	Coordinator raft.PeerID         `json:"founder,omitzero"`
 	// Command is an admin command for the leader to execute.

@@ -11,12 +11,12 @@ import (
 // electionCounters counts elections by cause.
 type electionCounters struct {
 	hints, campaigns, wins, earlyVotes metric.Int64ObservableCounter
-	causes                             [raft.NumCauses]metric.MeasurementOption
+	causeAttrs                         [raft.NumCauses]metric.MeasurementOption
 }
 
 func (e *electionCounters) create(b *observableBuilder) {
 	for c := range raft.NumCauses {
-		e.causes[c] = metric.WithAttributeSet(attribute.NewSet(attribute.String("lockd.cause", c.String())))
+		e.causeAttrs[c] = metric.WithAttributeSet(attribute.NewSet(attribute.String("lockd.cause", c.String())))
 	}
 	e.hints = b.counter("lockd.raft.hints", "{hint}",
 		"Leader failure hints that scheduled an early election. It is canceled if the leader responds in time.")
@@ -26,15 +26,15 @@ func (e *electionCounters) create(b *observableBuilder) {
 		"Votes granted by this node based only on a leader failure hint.")
 }
 
-func (e *electionCounters) observe(observer metric.Observer, n raft.Elections) {
+func (e *electionCounters) observe(observer metric.Observer, counts raft.Elections) {
 	for c := range raft.NumCauses {
 		if c.IsHint() {
-			observer.ObserveInt64(e.hints, int64(n.Hints[c]), e.causes[c])
+			observer.ObserveInt64(e.hints, int64(counts.Hints[c]), e.causeAttrs[c])
 		}
-		observer.ObserveInt64(e.campaigns, int64(n.Campaigns[c]), e.causes[c])
-		observer.ObserveInt64(e.wins, int64(n.Won[c]), e.causes[c])
+		observer.ObserveInt64(e.campaigns, int64(counts.Campaigns[c]), e.causeAttrs[c])
+		observer.ObserveInt64(e.wins, int64(counts.Won[c]), e.causeAttrs[c])
 	}
-	observer.ObserveInt64(e.earlyVotes, int64(n.EarlyVotes))
+	observer.ObserveInt64(e.earlyVotes, int64(counts.EarlyVotes))
 }
 
 // gossipInstruments reports gossip membership and failure detection.
@@ -59,8 +59,8 @@ func (g *gossipInstruments) observe(observer metric.Observer, gossip *membership
 	for _, m := range gossip.Members() {
 		count[m.Status]++
 	}
-	for status, n := range count {
-		observer.ObserveInt64(g.members, n,
+	for status, counts := range count {
+		observer.ObserveInt64(g.members, counts,
 			metric.WithAttributes(attribute.String("lockd.member.status", status.String())))
 	}
 	counts := gossip.Counts()

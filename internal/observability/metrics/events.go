@@ -18,8 +18,8 @@ import (
 // Ranges of response codes.
 const (
 	outcomeCodeLimit = 32  // lower codes are outcomes of applied commands
-	firstFailureCode = 100 // failures that the node reports start here
-	failureCodeLimit = 120
+	firstFailureCode = 100 // codes of failures start here
+	failureCodeLimit = 120 // all codes of failures are lower
 )
 
 // initCallAttrs precomputes the attributes for every combination of request type and response code.
@@ -61,8 +61,8 @@ func (m *Metrics) ServerEvents() server.Events {
 	connectionAttr := withAttrs(attribute.String("lockd.what", "connection"))
 	return server.Events{
 		Connections: func(clients, nodes int) {
-			m.clients.Store(int64(clients))
-			m.nodes.Store(int64(nodes))
+			m.clientConns.Store(int64(clients))
+			m.nodeConns.Store(int64(nodes))
 		},
 		Goodbye: func(code wire.Code) {
 			m.goodbyes.Add(noSpan(), 1, withAttrs(attribute.String("lockd.reason", code.String())))
@@ -79,7 +79,7 @@ func (m *Metrics) ServerEvents() server.Events {
 			if r.Span != nil && r.Span.SpanContext().IsSampled() {
 				ctx = trace.ContextWithSpan(ctx, r.Span)
 			}
-			m.calls.Record(ctx, r.Duration.Seconds(), m.callAttrs[callKey{r.Type, r.Code}]...)
+			m.callDuration.Record(ctx, r.Duration.Seconds(), m.callAttrs[callKey{r.Type, r.Code}]...)
 			if r.Code == wire.Overloaded {
 				m.overloadRejections.Add(noSpan(), 1, requestAttr)
 			}

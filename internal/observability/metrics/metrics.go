@@ -18,7 +18,8 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// maxClasses limits the length of Config.LockClasses, because each class adds a set of histograms.
+// maxClasses limits the length of Config.LockClasses. A lock class is a name prefix by which
+// metrics are grouped, and each class adds a set of histograms.
 const maxClasses = 64
 
 // Scope is the instrumentation scope of the node's metrics and spans.
@@ -41,9 +42,9 @@ type Metrics struct {
 	isLeader atomic.Bool
 	term     atomic.Uint64 // term of the last known leader
 
-	calls        metric.Float64Histogram
-	waits, holds metric.Float64Histogram
-	lostHolds    metric.Int64Counter
+	callDuration               metric.Float64Histogram
+	waitDuration, holdDuration metric.Float64Histogram
+	lostHolds                  metric.Int64Counter
 
 	fsync, commit, apply, round, stall                   metric.Float64Histogram
 	elections, expiredSessions, resignations, slowWrites metric.Int64Counter
@@ -54,7 +55,7 @@ type Metrics struct {
 
 	badFrames, goodbyes, overloadRejections, noQuorum metric.Int64Counter
 	keepAlives, forwardedCommands                     metric.Int64Counter
-	clients, nodes                                    atomic.Int64
+	clientConns, nodeConns                            atomic.Int64
 
 	callAttrs  map[callKey][]metric.RecordOption
 	classAttrs []classAttrs // parallel to classes, plus a final entry for otherClass
@@ -113,9 +114,9 @@ func CheckClasses(classes []string) error {
 }
 
 func (m *Metrics) createLockInstruments(b *builder) {
-	m.waits = b.histogram("lockd.lock.wait.duration",
+	m.waitDuration = b.histogram("lockd.lock.wait.duration",
 		"Time from an acquire request to its outcome, in cluster time. Leader only.", longBounds)
-	m.holds = b.histogram("lockd.lock.hold.duration",
+	m.holdDuration = b.histogram("lockd.lock.hold.duration",
 		"Time from a grant to the end of the hold, in cluster time. Leader only.", longBounds)
 	m.lostHolds = b.counter("lockd.lock.lost", "{hold}",
 		"Holds that ended without being released by their holder. Leader only.")
@@ -146,7 +147,7 @@ func (m *Metrics) createRaftInstruments(b *builder) {
 }
 
 func (m *Metrics) createServerInstruments(b *builder) {
-	m.calls = b.histogram("rpc.server.call.duration", "Time from the arrival of a request to its response.",
+	m.callDuration = b.histogram("rpc.server.call.duration", "Time from the arrival of a request to its response.",
 		shortBounds)
 	m.badFrames = b.counter("lockd.wire.bad_frames", "{frame}", "Malformed frame bodies and invalid streams.")
 	m.goodbyes = b.counter("lockd.wire.goodbyes", "{connection}",
@@ -204,19 +205,20 @@ func (m *Metrics) initAttrs() {
 	m.initCallAttrs()
 }
 
-// Applied records the waits and holds that an entry ended. Only the leader records them, so that
-// the metrics can be summed across nodes.
+// Applied records the durations of the waits and holds that a log entry ended. Only the leader
+// records them, so that a sum across nodes counts each one once.
 func (m *Metrics) Applied(a replica.Applied) {
 	if len(a.Timings) == 0 || !m.isLeader.Load() {
 		return
 	}
 	for _, t := range a.Timings {
 		attrs := &m.classAttrs[m.classIndex(t.Name)]
+		// How is the end reason of a hold. It is NotEnded if the timing describes a wait.
 		if t.How == locktable.NotEnded {
-			recordSeconds(m.waits, t.Took, attrs.waits[t.Code]...)
+			recordSeconds(m.waitDuration, t.Took, attrs.waits[t.Code]...)
 			continue
 		}
-		recordSeconds(m.holds, t.Took, attrs.holds[t.How]...)
+		recordSeconds(m.holdDuration, t.Took, attrs.holds[t.How]...)
 		if lostHolds := attrs.lostHolds[t.How]; lostHolds != nil {
 			m.lostHolds.Add(noSpan(), 1, lostHolds...)
 		}

@@ -27,7 +27,9 @@ type Sources struct {
 	Free     func() (uint64, error) // free disk space in bytes; nil for an in-memory node
 	MaxState uint64                 // state budget in bytes
 	Gossip   *membership.Gossip     // nil if gossip is disabled
-	Relays   func() (relayed, missed uint64)
+	// Relays returns the number of Raft messages sent via a relay, and the number sent directly
+	// because the member did not respond via a relay.
+	Relays func() (relayed, missed uint64)
 
 	Volume  uint64 // size of the data volume in bytes; 0 if unavailable
 	MinFree uint64 // free bytes below which the node rejects requests that add state
@@ -55,11 +57,11 @@ type gauges struct {
 }
 
 // Observe exports the state of a node until stop is called.
-func (m *Metrics) Observe(o Sources) (stop func() error, err error) {
+func (m *Metrics) Observe(sources Sources) (stop func() error, err error) {
 	var g gauges
 	b := &observableBuilder{meter: m.meter}
-	gauge := func(to *metric.Int64ObservableGauge, name, unit, description string) {
-		*to = b.gauge(name, unit, description)
+	gauge := func(field *metric.Int64ObservableGauge, name, unit, description string) {
+		*field = b.gauge(name, unit, description)
 	}
 	gauge(&g.locks, "lockd.locks", "{lock}", "Locks that have holders or waiters. Same on every node.")
 	gauge(&g.holds, "lockd.holds", "{hold}", "Current holds. Same on every node.")
@@ -91,30 +93,30 @@ func (m *Metrics) Observe(o Sources) (stop func() error, err error) {
 	g.relayed = b.counter("lockd.raft.relayed", "{message}", "Raft messages that this node sent via a relay.")
 	g.missed = b.counter("lockd.raft.relay.missed", "{message}",
 		"Raft messages sent directly because the member did not respond via a relay.")
-	if o.Gossip != nil {
+	if sources.Gossip != nil {
 		g.gossip.create(b)
 	}
 	if err := errors.Join(b.errs...); err != nil {
 		return nil, fmt.Errorf("lockd: create gauges: %w", err)
 	}
-	registration, err := m.meter.RegisterCallback(func(ctx context.Context, to metric.Observer) error {
-		g.observeTable(to, o)
-		to.ObserveInt64(g.maxSize, int64(o.MaxState))
-		relayed, missed := o.Relays()
-		to.ObserveInt64(g.relayed, int64(relayed))
-		to.ObserveInt64(g.missed, int64(missed))
-		m.observeConnections(to, g.connections)
-		o.Budgets(func(name string, used, limit uint64) {
-			of := metric.WithAttributes(attribute.String("lockd.budget", name))
-			to.ObserveInt64(g.budgetUsed, int64(used), of)
-			to.ObserveInt64(g.budgetLimit, int64(limit), of)
+	registration, err := m.meter.RegisterCallback(func(ctx context.Context, observer metric.Observer) error {
+		g.observeTable(observer, sources)
+		observer.ObserveInt64(g.maxSize, int64(sources.MaxState))
+		relayed, missed := sources.Relays()
+		observer.ObserveInt64(g.relayed, int64(relayed))
+		observer.ObserveInt64(g.missed, int64(missed))
+		m.observeConnections(observer, g.connections)
+		sources.Budgets(func(name string, used, limit uint64) {
+			attrs := metric.WithAttributes(attribute.String("lockd.budget", name))
+			observer.ObserveInt64(g.budgetUsed, int64(used), attrs)
+			observer.ObserveInt64(g.budgetLimit, int64(limit), attrs)
 		})
-		g.observeIdentities(to, o.Identities())
-		if o.Gossip != nil {
-			g.gossip.observe(to, o.Gossip)
+		g.observeIdentities(observer, sources.Identities())
+		if sources.Gossip != nil {
+			g.gossip.observe(observer, sources.Gossip)
 		}
-		g.observeDisk(to, o)
-		return g.observeRaft(ctx, to, o)
+		g.observeDisk(observer, sources)
+		return g.observeRaft(ctx, observer, sources)
 	}, b.instruments...)
 	if err != nil {
 		return nil, fmt.Errorf("lockd: register gauges: %w", err)
@@ -129,42 +131,42 @@ func (g *gauges) createDiskGauges(b *observableBuilder) {
 	g.diskFull = b.gauge("lockd.disk.full", "", "1 while the node rejects new locks for lack of disk space.")
 }
 
-func (g *gauges) observeDisk(to metric.Observer, o Sources) {
-	if o.Free == nil {
+func (g *gauges) observeDisk(observer metric.Observer, sources Sources) {
+	if sources.Free == nil {
 		return
 	}
-	if free, err := o.Free(); err == nil {
-		to.ObserveInt64(g.freeSpace, int64(free))
+	if free, err := sources.Free(); err == nil {
+		observer.ObserveInt64(g.freeSpace, int64(free))
 	}
-	if o.Volume > 0 {
-		to.ObserveInt64(g.volume, int64(o.Volume))
+	if sources.Volume > 0 {
+		observer.ObserveInt64(g.volume, int64(sources.Volume))
 	}
-	to.ObserveInt64(g.minFree, int64(o.MinFree))
-	to.ObserveInt64(g.diskFull, boolToInt(o.DiskFull != nil && o.DiskFull() != nil))
+	observer.ObserveInt64(g.minFree, int64(sources.MinFree))
+	observer.ObserveInt64(g.diskFull, boolToInt(sources.DiskFull != nil && sources.DiskFull() != nil))
 }
 
-func (g *gauges) observeTable(to metric.Observer, o Sources) {
-	removed := o.Removal != nil && o.Removal() != nil
-	to.ObserveInt64(g.removed, boolToInt(removed))
+func (g *gauges) observeTable(observer metric.Observer, sources Sources) {
+	removed := sources.Removal != nil && sources.Removal() != nil
+	observer.ObserveInt64(g.removed, boolToInt(removed))
 	if removed {
 		return // the table is stale
 	}
-	o.Table(func(t *locktable.Table) {
+	sources.Table(func(t *locktable.Table) {
 		locks, live, endedSessions := t.Len()
 		holds, waits := t.Totals()
-		to.ObserveInt64(g.size, int64(t.Size()))
-		to.ObserveInt64(g.locks, int64(locks))
-		to.ObserveInt64(g.holds, int64(holds))
-		to.ObserveInt64(g.waiters, int64(waits))
-		to.ObserveInt64(g.sessions, int64(live))
-		to.ObserveInt64(g.endedSessions, int64(endedSessions))
+		observer.ObserveInt64(g.size, int64(t.Size()))
+		observer.ObserveInt64(g.locks, int64(locks))
+		observer.ObserveInt64(g.holds, int64(holds))
+		observer.ObserveInt64(g.waiters, int64(waits))
+		observer.ObserveInt64(g.sessions, int64(live))
+		observer.ObserveInt64(g.endedSessions, int64(endedSessions))
 	})
 }
 
-func (g *gauges) observeIdentities(to metric.Observer, identities []server.IdentityUsage) {
+func (g *gauges) observeIdentities(observer metric.Observer, identities []server.IdentityUsage) {
 	for _, i := range identities {
 		for _, q := range []struct {
-			of          string
+			attrs       string
 			used, limit uint32
 		}{
 			{"sessions", i.Used.Sessions, i.Limit.Sessions},
@@ -173,41 +175,41 @@ func (g *gauges) observeIdentities(to metric.Observer, identities []server.Ident
 			{"requests", i.Used.Requests, i.Limit.Requests},
 			{"connections", i.Used.Connections, i.Limit.Connections},
 		} {
-			of := metric.WithAttributes(attribute.String("lockd.identity", i.Name),
-				attribute.String("lockd.quota", q.of))
-			to.ObserveInt64(g.identityUsage, int64(q.used), of)
+			attrs := metric.WithAttributes(attribute.String("lockd.identity", i.Name),
+				attribute.String("lockd.quota", q.attrs))
+			observer.ObserveInt64(g.identityUsage, int64(q.used), attrs)
 			if q.limit > 0 {
-				to.ObserveInt64(g.quota, int64(q.limit), of)
+				observer.ObserveInt64(g.quota, int64(q.limit), attrs)
 			}
 		}
 	}
 }
 
-func (m *Metrics) observeConnections(to metric.Observer, gauge metric.Int64ObservableGauge) {
-	to.ObserveInt64(gauge, m.clients.Load(), metric.WithAttributes(attribute.String("lockd.role", "client")))
-	to.ObserveInt64(gauge, m.nodes.Load(), metric.WithAttributes(attribute.String("lockd.role", "node")))
+func (m *Metrics) observeConnections(observer metric.Observer, gauge metric.Int64ObservableGauge) {
+	observer.ObserveInt64(gauge, m.clientConns.Load(), metric.WithAttributes(attribute.String("lockd.role", "client")))
+	observer.ObserveInt64(gauge, m.nodeConns.Load(), metric.WithAttributes(attribute.String("lockd.role", "node")))
 }
 
 // observeRaft queries the Raft loop. If the loop does not respond, the Raft gauges are omitted,
 // which itself signals a problem.
-func (g *gauges) observeRaft(ctx context.Context, to metric.Observer, o Sources) error {
+func (g *gauges) observeRaft(ctx context.Context, observer metric.Observer, sources Sources) error {
 	ctx, cancel := context.WithTimeout(ctx, observeTimeout)
 	defer cancel()
-	status, applied, err := o.Status(ctx)
+	status, applied, err := sources.Status(ctx)
 	if err != nil {
 		return fmt.Errorf("lockd: collect Raft gauges: %w", err)
 	}
-	to.ObserveInt64(g.isLeader, boolToInt(status.Role == raft.Leader))
-	to.ObserveInt64(g.hasLeader, boolToInt(!status.Leader.IsZero()))
-	to.ObserveInt64(g.term, int64(status.Term))
-	to.ObserveInt64(g.commit, int64(status.Commit))
-	to.ObserveInt64(g.applied, int64(applied))
-	g.elections.observe(to, status.Elections)
+	observer.ObserveInt64(g.isLeader, boolToInt(status.Role == raft.Leader))
+	observer.ObserveInt64(g.hasLeader, boolToInt(!status.Leader.IsZero()))
+	observer.ObserveInt64(g.term, int64(status.Term))
+	observer.ObserveInt64(g.commit, int64(status.Commit))
+	observer.ObserveInt64(g.applied, int64(applied))
+	g.elections.observe(observer, status.Elections)
 	for _, p := range status.Peers {
 		if p.ID != status.ID {
 			lag := max(int64(status.Last.Index)-int64(p.Match), 0)
-			to.ObserveInt64(g.followerLag, lag,
-				metric.WithAttributes(attribute.String("lockd.node.name", o.Name(p.ID))))
+			observer.ObserveInt64(g.followerLag, lag,
+				metric.WithAttributes(attribute.String("lockd.node.name", sources.Name(p.ID))))
 		}
 	}
 	return nil

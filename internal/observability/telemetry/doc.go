@@ -22,8 +22,8 @@
 // the sampler is parentbased_traceidratio with a ratio of 0.01.
 //
 // The Prometheus handler is always available, in addition to any exporter. It serves application,
-// Go runtime and process metrics, or only the last two if the SDK is disabled. It includes
-// exemplars if the scraper requests the OpenMetrics format.
+// Go runtime and process metrics. If the SDK is disabled, it omits the application metrics. It
+// includes exemplars if the scraper requests the OpenMetrics format.
 //
 // # Concurrency
 //

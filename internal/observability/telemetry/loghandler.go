@@ -29,21 +29,21 @@ func (h spanHandler) WithGroup(name string) slog.Handler {
 	return spanHandler{h.Handler.WithGroup(name)}
 }
 
-// levelFilter is a handler that is enabled only at levels at which another handler is enabled, so
-// that one level setting applies to both.
+// levelFilter wraps a handler so that it accepts only the levels that levelSource accepts. One
+// level setting then applies to both handlers.
 type levelFilter struct {
 	slog.Handler
-	level slog.Handler
+	levelSource slog.Handler
 }
 
 func (f levelFilter) Enabled(ctx context.Context, level slog.Level) bool {
-	return f.level.Enabled(ctx, level) && f.Handler.Enabled(ctx, level)
+	return f.levelSource.Enabled(ctx, level) && f.Handler.Enabled(ctx, level)
 }
 
 func (f levelFilter) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return levelFilter{f.Handler.WithAttrs(attrs), f.level}
+	return levelFilter{f.Handler.WithAttrs(attrs), f.levelSource}
 }
 
 func (f levelFilter) WithGroup(name string) slog.Handler {
-	return levelFilter{f.Handler.WithGroup(name), f.level}
+	return levelFilter{f.Handler.WithGroup(name), f.levelSource}
 }

@@ -125,8 +125,9 @@ func newExporter[T any](
 	return exporter, nil
 }
 
-// checkProtocol validates the OTLP protocol of a signal. Unlike the exporter's own error, its error
-// names the offending variable.
+// checkProtocol validates the OTLP protocol setting for traces, metrics or logs. The argument is
+// the name of the variable that selects the exporter. Unlike the SDK's error, the returned error
+// names the invalid variable.
 func checkProtocol(exporter string) error {
 	signal := strings.TrimSuffix(strings.TrimPrefix(exporter, "OTEL_"), "_EXPORTER")
 	for _, variable := range []string{"OTEL_EXPORTER_OTLP_" + signal + "_PROTOCOL", "OTEL_EXPORTER_OTLP_PROTOCOL"} {

@@ -71,7 +71,8 @@ func Setup(ctx context.Context, o Options) *Telemetry {
 	}
 	res, err := o.resource(ctx)
 	t.addError(err)
-	logSDKErrors(t.Logger) // before setLogs, so that export errors are not exported
+	// Call this before setLogs, so that export errors are logged only locally.
+	logSDKErrors(t.Logger)
 	if !o.Command {
 		t.addError(t.setLogs(ctx, res, o))
 	}
@@ -81,7 +82,7 @@ func Setup(ctx context.Context, o Options) *Telemetry {
 }
 
 // addError appends err to t.Err. It skips duplicates, because one invalid setting can affect
-// several signals.
+// traces, metrics and logs alike.
 func (t *Telemetry) addError(err error) {
 	if err != nil && (t.Err == nil || !strings.Contains(t.Err.Error(), err.Error())) {
 		t.Err = errors.Join(t.Err, err)

@@ -322,7 +322,7 @@ func TestPrometheusHandlerServesExemplars(t *testing.T) {
 	}
 }
 
-func TestDisabled(t *testing.T) {
+func TestDisabledSDKExportsNoSpansOrApplicationMetrics(t *testing.T) {
 	receiver := otlptest.Start(t)
 	setEnv(
 		t,
@@ -346,7 +346,7 @@ func TestDisabled(t *testing.T) {
 	count.Add(t.Context(), 1)
 	if text := scrape(t, got.Metrics, "text/plain"); strings.Contains(text, "lockd_") ||
 		!strings.Contains(text, "go_goroutines ") {
-		t.Errorf("got metrics, want only runtime and process metrics:\n%s", text)
+		t.Errorf("/metrics has the wrong content, want only runtime and process metrics:\n%s", text)
 	}
 	if err := got.Shutdown(t.Context()); err != nil || len(receiver.Spans()) != 0 {
 		t.Errorf("Shutdown = %v with %d spans exported; want nil and 0", err, len(receiver.Spans()))

@@ -35,8 +35,8 @@ var printedAttributes = []string{
 
 // TestAcquireIsTracedAcrossNodes has two workers contend for a lock on a three-node cluster. Each
 // worker and node has its own exporter. The test follows the second worker's trace from the client
-// via a follower and the leader's log to the state machine, and checks its link to the holder that
-// it waited for. docs/monitoring.md shows the resulting trace.
+// through a follower and the leader's log to the state machine. It also checks that the trace links
+// to the first worker, which held the lock. docs/monitoring.md shows the resulting trace.
 func TestAcquireIsTracedAcrossNodes(t *testing.T) {
 	receiver := otlptest.Start(t)
 	setEnv(t, map[string]string{

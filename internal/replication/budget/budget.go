@@ -64,10 +64,11 @@ func NewState(limit uint64, view func(func(*locktable.Table))) *State {
 // DefaultFor returns the default state budget of a node with the given volume size and minimum free
 // space, both in bytes. A volume size of 0 means that it is unknown.
 //
-// The volume size limits the budget only if minFree has its default value and the volume is so
-// small that earlier lockd versions could not accept any lock on it. On a larger volume, an earlier
-// version may have stored more state than such a limit allows, and the node would reject all new
-// locks after an upgrade.
+// The budget normally depends only on the available memory. The volume size limits it too if
+// minFree has its default value and the volume is so small that earlier lockd versions could not
+// accept any lock on it. Larger volumes are exempt, because an earlier version may already have
+// stored more state on them than the limit allows. The node would then reject all new locks after
+// an upgrade.
 func DefaultFor(volume, minFree uint64) uint64 {
 	limits := checkpoint.LimitsForSize(volume)
 	if volume == 0 || volume > checkpoint.LimitsForSize(checkpoint.LargeVolume).MinFree || minFree != limits.MinFree {

@@ -10,7 +10,8 @@ import (
 )
 
 const (
-	// maxConsumers is the number of sessions, of hosts and of prefixes reported for a budget.
+	// maxConsumers is the number of top consumers of each kind (session, host and name prefix) that
+	// are reported for a budget.
 	maxConsumers = 3
 	// scanBatch is the number of records read at a time. Applying entries is blocked during a
 	// batch, for a fraction of a millisecond.

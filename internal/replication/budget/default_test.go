@@ -2,7 +2,7 @@ package budget
 
 import "testing"
 
-func TestVolumeBoundsDefaultBudgetOnlyWithScaledMinFree(t *testing.T) {
+func TestOnlySmallVolumeLimitsDefaultBudget(t *testing.T) {
 	const mib = 1 << 20
 	for name, test := range map[string]struct{ volume, minFree, want uint64 }{
 		"tiny volume":                            {64 * mib, 24 * mib, 2 * mib},

@@ -18,20 +18,20 @@ import (
 
 const (
 	// diskCheckInterval is the time between checks of the free space. At a write rate of 100 MB/s,
-	// the space that is used between two checks is half of the default threshold.
+	// about half of the default threshold is written between two checks.
 	diskCheckInterval = 2 * time.Second
-	// hysteresisPercent is how far the free space must rise above the threshold, as a percentage of
-	// it, before the state may grow again.
+	// hysteresisPercent is the margin, as a percentage of the threshold, by which the free space
+	// must exceed the threshold before the state may grow again.
 	hysteresisPercent = 10
 )
 
-// Disk monitors free disk space. Below the threshold, commands that add state are rejected. This
-// preserves log space for releases and session expirations.
+// Disk monitors free disk space. When the free space is below a threshold, commands that add state
+// are rejected. This preserves log space for releases and session expirations.
 //
 // Only the leader rejects commands. Every node reports its disk status in response to a probe, and
-// the leader probes the voters. It rejects growth if the voters above the threshold do not form a
-// quorum, because it would soon be unable to commit. A leader that is itself below the threshold
-// transfers leadership to a voter that is not.
+// the leader probes the voters. It rejects growth if the voters with enough free space do not form
+// a quorum, because it would soon be unable to commit. A leader that is itself low on space
+// transfers leadership to a voter that has enough.
 type Disk struct {
 	DiskOptions
 	lastFree atomic.Uint64 // free bytes at the last successful check
@@ -73,8 +73,8 @@ func NewDisk(opts DiskOptions) *Disk {
 }
 
 // Exhausted returns a budget named "disk" that is 100% used while the node rejects requests for
-// lack of space, and nil otherwise. Other programs may share the volume, so its usage is not
-// reported before then.
+// lack of space. At other times it returns nil, because other programs may share the volume and its
+// usage would be misleading.
 func (d *Disk) Exhausted() []wire.Budget {
 	if d.CheckGrowth() == nil {
 		return nil

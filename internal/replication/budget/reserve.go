@@ -13,18 +13,20 @@ const (
 	// largeSessionLocks is the number of holds, waits and leases at which a session is considered
 	// large.
 	largeSessionLocks = 100
-	// largePercent is the budget usage at which large sessions can no longer add state.
-	largePercent = 90
-	// leasePercent is the budget usage at which state that outlives its session is rejected. A
-	// leaking application may open a new session for each lease.
-	leasePercent = 95
+	// rejectLargeSessionsPercent is the budget usage at which large sessions can no longer add
+	// state.
+	rejectLargeSessionsPercent = 90
+	// rejectLeasesPercent is the budget usage at which state that outlives its session, such as a
+	// lease, is rejected. The limit on large sessions is not enough, because a leaking application
+	// may open a new session for each lease.
+	rejectLeasesPercent = 95
 )
 
 // CheckGrowth returns an error if the budget does not allow the encoded command to add state.
 func (s *State) CheckGrowth(command []byte) error {
 	used := s.used.Load()
 	percent := Budget{Used: used, Limit: s.limit}.Percent()
-	if percent < largePercent {
+	if percent < rejectLargeSessionsPercent {
 		return nil
 	}
 	var reserveNote string
@@ -32,7 +34,7 @@ func (s *State) CheckGrowth(command []byte) error {
 		switch isLargeSession, outlivesSession := s.classify(command); {
 		case isLargeSession:
 			reserveNote = fmt.Sprintf("The rest is reserved for sessions with fewer than %d locks. ", largeSessionLocks)
-		case outlivesSession && percent >= leasePercent:
+		case outlivesSession && percent >= rejectLeasesPercent:
 			reserveNote = "The rest is reserved for locks that end with their session. "
 		default:
 			return nil

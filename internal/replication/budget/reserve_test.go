@@ -20,10 +20,10 @@ func TestReserveRejectsHoldsThatOutliveTheirSession(t *testing.T) {
 		"minimum hold time": {locktable.Acquire{MinHold: time.Hour}, true},
 	} {
 		c.request.Names, c.request.Mode = []string{"a"}, locktable.Exclusive
-		for _, used := range []uint64{leasePercent - 1, leasePercent} {
+		for _, used := range []uint64{rejectLeasesPercent - 1, rejectLeasesPercent} {
 			state.SetUsed(used)
 			err := state.CheckGrowth(locktable.Encode(&c.request))
-			if want := c.outlivesSession && used == leasePercent; (err != nil) != want {
+			if want := c.outlivesSession && used == rejectLeasesPercent; (err != nil) != want {
 				t.Errorf("%s at %d%%: got %v, want rejected: %t", name, used, err, want)
 			}
 		}

@@ -12,8 +12,8 @@ const MinSamples = 5
 // as long as the recent ones. holdAges lists how long each current holder has held the lock, slots
 // is the number of slots (1 for a plain lock), and waitersAhead is the number of earlier waiters.
 //
-// It returns false if there are too few recent holds, if a slot is not held, or if all current
-// holds are already longer than any recent one.
+// It returns false if there are too few recent holds, if any slot is free, or if every current hold
+// has already lasted longer than all recent holds.
 func EstimateWait(recentHolds, holdAges []time.Duration, slots, waitersAhead int) (wait time.Duration, ok bool) {
 	if len(recentHolds) < MinSamples || len(holdAges) != slots || slots == 0 {
 		return 0, false

@@ -28,7 +28,7 @@ type Log struct {
 // Started reports whether Apply has been called.
 func (l *Log) Started() bool { return l.started }
 
-// Needs reports whether an entry with these events must be passed to Apply. It returns false for
+// Needs reports whether a log entry with these events must be passed to Apply. It returns false for
 // about half of all entries, which saves the caller from reading the wall clock for them.
 func (l *Log) Needs(events []locktable.Event) bool {
 	for i := range events {
@@ -39,7 +39,7 @@ func (l *Log) Needs(events []locktable.Event) bool {
 	return !l.started
 }
 
-// contended reports whether the lock granted by e has waiters, or had any recently.
+// contended reports whether the lock of the grant event e has waiters, or had any recently.
 func (l *Log) contended(e *locktable.Event) bool {
 	return e.Waited > 0 || l.waits.byName[e.Name] != nil
 }
@@ -75,8 +75,7 @@ func (l *Log) Apply(now time.Time, t Table, events []locktable.Event) {
 	}
 }
 
-// setWaiting records the number of waiters that a lock has from now on, and returns the lock's
-// statistics.
+// setWaiting records the current number of waiters of a lock, and returns the lock's statistics.
 func (l *Log) setWaiting(name string, now time.Duration, waiting int) *lockStats {
 	var stats *lockStats
 	if e := l.waits.get(name); e != nil {

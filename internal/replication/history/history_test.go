@@ -188,9 +188,9 @@ func TestStuckLockStaysInTop(t *testing.T) {
 	}
 }
 
-// TestMemory checks that memory stays bounded for a large number of locks, and that a full Log does
-// not allocate.
-func TestMemory(t *testing.T) {
+// TestMemoryIsBounded checks that memory stays bounded for a large number of locks, and that a full
+// Log does not allocate.
+func TestMemoryIsBounded(t *testing.T) {
 	m, l := newModel(), new(history.Log)
 	pad := strings.Repeat("n", 480)
 	heap := func() int {

@@ -14,16 +14,16 @@ const MaxHolds = 20
 // Memory accounting for the recorded holds, in bytes: the total limit, the overhead per lock, and
 // the size of a hold without its metadata.
 const (
-	maxHoldBytes = 10 << 20
-	nameBytes    = 160
-	holdBytes    = 112
+	maxHoldBytes      = 10 << 20
+	lockOverheadBytes = 160
+	holdBytes         = 112
 )
 
 // Hold is a hold that has ended.
 type Hold struct {
 	Session      session.Ref // zero for a lease
 	Token        uint64
-	Since, Ended time.Duration // cluster time
+	Since, Ended time.Duration // start and end, in cluster time
 	Mode         locktable.Mode
 	EndReason    locktable.EndReason
 	Metadata     []byte
@@ -33,23 +33,24 @@ type Hold struct {
 type holdStore struct {
 	lru[holdRing]
 	bytes int
-	// completeSince is the time since which a lock without an entry has had no holds.
+	// completeSince is the latest end time of any evicted hold, or the start time of the Log. A
+	// lock that is not in the store has had no hold that ended after this time.
 	completeSince time.Duration
-	freeList      *holdNode
+	freeList      *holdElem
 }
 
 // holdRing is a circular list of the most recent holds of one lock.
 type holdRing struct {
-	last  *holdNode
+	last  *holdElem
 	count int
 	// completeSince is the time since which the list contains every hold that ended.
 	completeSince time.Duration
 }
 
-// holdNode is an element of a holdRing.
-type holdNode struct {
+// holdElem is an element of a holdRing.
+type holdElem struct {
 	Hold
-	next *holdNode // next newer hold; the newest links to the oldest
+	next *holdElem // next newer hold; the newest links to the oldest
 }
 
 func (h *holdStore) add(e *locktable.Event) {
@@ -57,26 +58,26 @@ func (h *holdStore) add(e *locktable.Event) {
 	if lock == nil {
 		lock = h.lru.add(e.Name)
 		lock.value.completeSince = h.completeSince
-		h.bytes += nameBytes + len(e.Name)
+		h.bytes += lockOverheadBytes + len(e.Name)
 	}
 	ring := &lock.value
-	var node *holdNode
+	var elem *holdElem
 	if ring.count == MaxHolds {
-		node = ring.last.next
-		ring.completeSince = max(ring.completeSince, node.Ended)
-		h.bytes -= len(node.Metadata)
+		elem = ring.last.next
+		ring.completeSince = max(ring.completeSince, elem.Ended)
+		h.bytes -= len(elem.Metadata)
 	} else {
-		node = h.allocNode()
+		elem = h.allocElem()
 		if ring.last == nil {
-			node.next = node
+			elem.next = elem
 		} else {
-			node.next, ring.last.next = ring.last.next, node
+			elem.next, ring.last.next = ring.last.next, elem
 		}
 		ring.count++
 		h.bytes += holdBytes
 	}
-	ring.last = node
-	node.Hold = Hold{
+	ring.last = elem
+	elem.Hold = Hold{
 		Session:   e.Session,
 		Token:     e.Token,
 		Since:     e.Since,
@@ -90,26 +91,26 @@ func (h *holdStore) add(e *locktable.Event) {
 	}
 }
 
-// allocNode returns a node from the free list, or a new one.
-func (h *holdStore) allocNode() *holdNode {
-	node := h.freeList
-	if node == nil {
-		return new(holdNode)
+// allocElem returns an element from the free list, or a new one.
+func (h *holdStore) allocElem() *holdElem {
+	elem := h.freeList
+	if elem == nil {
+		return new(holdElem)
 	}
-	h.freeList = node.next
-	return node
+	h.freeList = elem.next
+	return elem
 }
 
-// evict removes a lock. Its nodes replace the free list, so that the previous free nodes can be
-// garbage collected.
+// evict removes a lock. Its list elements become the new free list, and the previous free list is
+// left to the garbage collector.
 func (h *holdStore) evict(e *entry[holdRing]) {
-	h.bytes -= nameBytes + len(e.name) + e.value.count*holdBytes
+	h.bytes -= lockOverheadBytes + len(e.name) + e.value.count*holdBytes
 	h.completeSince = max(h.completeSince, e.value.last.Ended)
 	first := e.value.last.next
-	for node := first; ; node = node.next {
-		h.bytes -= len(node.Metadata)
-		node.Hold = Hold{}
-		if node == e.value.last {
+	for elem := first; ; elem = elem.next {
+		h.bytes -= len(elem.Metadata)
+		elem.Hold = Hold{}
+		if elem == e.value.last {
 			break
 		}
 	}
@@ -125,7 +126,7 @@ func (h *holdStore) list(name string) (holds iter.Seq[*Hold], completeSince time
 		return func(func(*Hold) bool) {}, h.completeSince
 	}
 	return func(yield func(*Hold) bool) {
-		for node := e.value.last.next; yield(&node.Hold) && node != e.value.last; node = node.next {
+		for elem := e.value.last.next; yield(&elem.Hold) && elem != e.value.last; elem = elem.next {
 		}
 	}, e.value.completeSince
 }

@@ -11,9 +11,9 @@ const maxMinutes = 61
 
 // Minute holds the statistics of one minute, for one lock or for all locks.
 type Minute struct {
-	Waited, Held time.Duration // totals over all waiters and all holders
+	Waited, Held time.Duration // total wait time and total hold time
 	Longest      time.Duration // longest wait that ended in this minute
-	Granted      int           // grants of the lock since its first recorded wait
+	Granted      int           // grants, counted only once the lock has had a waiter
 }
 
 // minuteRing holds the statistics of the most recent minutes of cluster time.
@@ -76,8 +76,8 @@ func (m *minuteRing) sum(precedingMinutes int) (s Minute) {
 	return s
 }
 
-// Count records the total number of holders and waiters after an entry. Call it for every entry,
-// before Apply, even if Needs returns false.
+// Count records the total number of holders and waiters after a log entry. Call it before Apply,
+// and call it for every entry, even if Needs returns false.
 func (l *Log) Count(t Table, events []locktable.Event) {
 	if !l.started {
 		return
@@ -130,7 +130,7 @@ func (l *Log) Timeline(
 // which cluster time was paused.
 func (l *Log) minutesAgo(now time.Time, clock, at time.Duration) int {
 	start := at.Truncate(time.Minute)
-	// The difference is negative if the wall clock was set back.
+	// The clock difference is negative if the wall clock was set back; treat that as no pause.
 	paused := max(now.Sub(l.TimeOf(start))-(clock-start), 0)
 	return int(clock/time.Minute - at/time.Minute + (paused+time.Minute/2)/time.Minute)
 }

@@ -11,41 +11,41 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// cluster applies entries to a Log as a node does.
-type cluster struct {
+// testNode applies entries to a Log as a node does.
+type testNode struct {
 	model
 	log    history.Log
 	offset time.Duration // wall-clock time minus cluster time
 }
 
-func (c *cluster) now() time.Time { return time.Unix(0, int64(c.clock+c.offset)) }
+func (tn *testNode) now() time.Time { return time.Unix(0, int64(tn.clock+tn.offset)) }
 
-func (c *cluster) apply(events ...locktable.Event) {
+func (tn *testNode) apply(events ...locktable.Event) {
 	for i := range events {
-		events[i].At = c.clock
+		events[i].At = tn.clock
 		switch e := &events[i]; e.Kind {
 		case locktable.HoldStarted:
-			c.activeHolds++
+			tn.activeHolds++
 		case locktable.HoldEnded:
-			c.activeHolds--
+			tn.activeHolds--
 		case locktable.WaitStarted:
-			c.waiting[e.Name] = append(c.waiting[e.Name], c.clock)
+			tn.waiting[e.Name] = append(tn.waiting[e.Name], tn.clock)
 		default:
 		}
 		if e := events[i]; e.Waited > 0 || e.Kind == locktable.WaitFailed {
-			c.waiting[e.Name] = c.waiting[e.Name][1:]
+			tn.waiting[e.Name] = tn.waiting[e.Name][1:]
 		}
 	}
-	c.log.Count(&c.model, events)
-	if c.log.Needs(events) {
-		c.log.Apply(c.now(), &c.model, events)
+	tn.log.Count(&tn.model, events)
+	if tn.log.Needs(events) {
+		tn.log.Apply(tn.now(), &tn.model, events)
 	}
 }
 
 // formatTimeline formats the non-empty minutes, labeled by age, and returns the total number of
 // minutes.
-func (c *cluster) formatTimeline(name string, holders ...time.Duration) (text string, n int) {
-	timeline, _ := c.log.Timeline(c.now(), name, holders)
+func (tn *testNode) formatTimeline(name string, holders ...time.Duration) (text string, n int) {
+	timeline, _ := tn.log.Timeline(tn.now(), name, holders)
 	for i, m := range timeline {
 		if m != (history.Minute{}) {
 			text += fmt.Sprintf("%d: held %v, waited %v, longest %v\n", len(timeline)-1-i, m.Held, m.Waited, m.Longest)
@@ -55,27 +55,27 @@ func (c *cluster) formatTimeline(name string, holders ...time.Duration) (text st
 }
 
 // TestTimeline uses this scenario: client a holds a lock for 90 s. Client b acquires it after a
-// wait of 30 s and keeps it. During that time, another lock is held for 10 s.
+// wait of 30 s and keeps it. While a holds the lock, another lock is held for 10 s.
 func TestTimeline(t *testing.T) {
 	const a, b = time.Hour, time.Hour + 90*time.Second
-	start := func() *cluster {
-		c := &cluster{model: *newModel()}
-		c.apply()
-		c.apply(locktable.Event{Kind: locktable.HoldStarted, Name: "x"})
-		c.clock = a + 50*time.Second
-		c.apply(locktable.Event{Kind: locktable.HoldStarted, Name: "other"})
-		c.clock = a + time.Minute
-		c.apply(locktable.Event{Kind: locktable.HoldEnded, Name: "other", Since: a + 50*time.Second},
+	start := func() *testNode {
+		tn := &testNode{model: *newModel()}
+		tn.apply()
+		tn.apply(locktable.Event{Kind: locktable.HoldStarted, Name: "x"})
+		tn.clock = a + 50*time.Second
+		tn.apply(locktable.Event{Kind: locktable.HoldStarted, Name: "other"})
+		tn.clock = a + time.Minute
+		tn.apply(locktable.Event{Kind: locktable.HoldEnded, Name: "other", Since: a + 50*time.Second},
 			locktable.Event{Kind: locktable.WaitStarted, Name: "x"})
-		c.clock = b
-		c.apply(locktable.Event{Kind: locktable.HoldEnded, Name: "x", Since: a},
+		tn.clock = b
+		tn.apply(locktable.Event{Kind: locktable.HoldEnded, Name: "x", Since: a},
 			locktable.Event{Kind: locktable.HoldStarted, Name: "x", Waited: 30 * time.Second})
-		c.clock += time.Minute
-		return c
+		tn.clock += time.Minute
+		return tn
 	}
 	for _, test := range []struct {
 		desc, name string
-		setup      func(c *cluster)
+		setup      func(tn *testNode)
 		holders    []time.Duration
 		minutes    int
 		want       string
@@ -93,33 +93,36 @@ func TestTimeline(t *testing.T) {
 1: held 1m0s, waited 30s, longest 30s
 0: held 30s, waited 0s, longest 0s
 `},
-		{desc: "cluster time paused", setup: func(c *cluster) {
-			c.offset = 10 * time.Minute
-			c.apply(locktable.Event{Kind: locktable.WaitStarted, Name: "y"})
-			c.clock += 20 * time.Second
+		{desc: "cluster time paused", setup: func(tn *testNode) {
+			tn.offset = 10 * time.Minute
+			tn.apply(locktable.Event{Kind: locktable.WaitStarted, Name: "y"})
+			tn.clock += 20 * time.Second
 		}, minutes: 13, want: `12: held 1m10s, waited 0s, longest 0s
 11: held 1m0s, waited 30s, longest 30s
 0: held 50s, waited 20s, longest 0s
 `},
 		{
 			desc: "wall clock set back", name: "x", minutes: 2,
-			setup: func(c *cluster) { c.offset = -10 * time.Minute },
+			setup: func(tn *testNode) { tn.offset = -10 * time.Minute },
 			want: `1: held 1m0s, waited 0s, longest 0s
 0: held 30s, waited 30s, longest 30s
 `,
 		},
 		{
-			desc: "an hour later", name: "x", setup: func(c *cluster) { c.clock += 58*time.Minute + 30*time.Second },
+			desc: "an hour later", name: "x", setup: func(tn *testNode) { tn.clock += 58*time.Minute + 30*time.Second },
 			minutes: 61, want: "60: held 30s, waited 30s, longest 30s\n",
 		},
-		{desc: "more than an hour later", name: "x", setup: func(c *cluster) { c.clock += 5 * time.Hour }, minutes: 61},
+		{
+			desc: "more than an hour later", name: "x", minutes: 61,
+			setup: func(tn *testNode) { tn.clock += 5 * time.Hour },
+		},
 	} {
 		t.Run(test.desc, func(t *testing.T) {
-			c := start()
+			tn := start()
 			if test.setup != nil {
-				test.setup(c)
+				test.setup(tn)
 			}
-			got, n := c.formatTimeline(test.name, test.holders...)
+			got, n := tn.formatTimeline(test.name, test.holders...)
 			if diff := cmp.Diff(test.want, got); diff != "" || n != test.minutes {
 				t.Errorf("got %d minutes, want %d; timeline (-want +got):\n%s", n, test.minutes, diff)
 			}

@@ -11,16 +11,16 @@ import (
 const Window = 5 * time.Minute
 
 const (
-	maxContendedLocks = 2048 // number of locks with wait statistics
+	maxContendedLocks = 2048 // maximum number of locks with wait statistics
 	evictionSample    = 8    // number of entries considered for eviction
 )
 
 // Waits holds the wait statistics of a lock for the last Window.
 type Waits struct {
 	Name    string
-	Waited  time.Duration // total over all waiters, including current ones
+	Waited  time.Duration // total time of all waiters, including current ones
 	Longest time.Duration // longest wait that has ended
-	Granted int           // number of grants since the first of these waits
+	Granted int           // number of grants since the lock first had a waiter
 }
 
 // waitStore keeps statistics for the locks with the highest wait times.

@@ -10,7 +10,8 @@ import "time"
 // that time or later.
 type wallClock struct{ periods []period }
 
-// A period is a range of cluster time without a pause.
+// A period is a range of cluster time without a pause. It lasts until the cluster time end, and lag
+// is the wall-clock time minus the cluster time during the period.
 type period struct{ end, lag time.Duration }
 
 const (

@@ -18,16 +18,16 @@ const maxEndsInFlight = 64
 
 // maxBreakDelay limits how long the leader may keep confirming keepalives while a Break command is
 // proposed but not yet applied. A holder measures its grace period from the last keepalive response
-// that did not report the break. The grace period therefore starts at most maxBreakDelay after the
-// timestamp of the Break.
+// that did not report the break. Because of this limit, the holder's grace period starts at most
+// maxBreakDelay after the timestamp of the Break.
 const maxBreakDelay = 500 * time.Millisecond
 
 // brokenHold is a hold that an operator has broken, that is, requested to end. Either the holder
 // releases it, or the leader ends it once the holder can no longer rely on it.
 //
-// The leader waits until the grace period has passed, and until every keepalive that it confirmed
-// before applying the break has expired. Later keepalives do not extend the hold, because the
-// client is notified of the break before it receives their responses.
+// The leader waits for two conditions. The grace period must have passed, and so must the TTL of
+// every keepalive that the leader confirmed before it applied the break. Later keepalives do not
+// extend the hold, because the client is notified of the break before it receives their responses.
 type brokenHold struct {
 	name     string
 	token    uint64
@@ -35,11 +35,12 @@ type brokenHold struct {
 	proposed bool          // an EndBroken is in flight
 }
 
-// AdmitBreak records that a graceful Break is proposed at the given time. The caller must pass the
-// same time to BreakDecided when the entry has been applied or has failed.
+// AdmitBreak records that a graceful Break (without Now) is proposed at the given time. The caller
+// must pass the same time to BreakDecided when the command has been applied or has failed.
 //
-// It returns [raft.ErrBusy] while an earlier Break is overdue. Otherwise a stream of slow breaks
-// could pause keepalives until every session is lost.
+// It returns [raft.ErrBusy] while an earlier Break is overdue. Keepalives are not confirmed during
+// that time (see breakOverdue), so a stream of slow breaks could otherwise make every client lose
+// its session.
 func (c *Core) AdmitBreak(at time.Duration) error {
 	if c.breakOverdue(at) {
 		return raft.ErrBusy
@@ -55,16 +56,17 @@ func (c *Core) BreakDecided(at time.Duration) {
 	}
 }
 
-// breakOverdue reports whether a Break has been in flight for longer than maxBreakDelay. No quorum
-// round may start then, because it would confirm keepalives with a read index before the break.
+// breakOverdue reports whether a Break has been in flight for longer than maxBreakDelay. If so, no
+// quorum round may start, because the round would confirm keepalives without reporting the break to
+// the holder.
 func (c *Core) breakOverdue(now time.Duration) bool {
 	return len(c.proposedBreaks) > 0 && now-c.proposedBreaks[0] > maxBreakDelay
 }
 
-// remainingGrace returns how much grace period may be left for a hold that was broken in an earlier
-// term. Cluster time never runs ahead of real time, so the result is an upper bound. Below cluster
-// version VersionMinHold, it returns the full grace period, because the previous leader may not
-// have enforced maxBreakDelay.
+// remainingGrace returns an upper bound on the remaining grace period of a hold that was broken in
+// an earlier term. It is an upper bound because cluster time never runs ahead of real time. Below
+// cluster version VersionMinHold, it returns the full grace period, because the previous leader may
+// not have enforced maxBreakDelay.
 func remainingGrace(table *locktable.Table, b locktable.BrokenHold) time.Duration {
 	if table.Version() < locktable.VersionMinHold {
 		return b.Grace
@@ -72,8 +74,9 @@ func remainingGrace(table *locktable.Table, b locktable.BrokenHold) time.Duratio
 	return min(b.Grace, b.At+maxBreakDelay+b.Grace-table.Clock())
 }
 
-// pendingWork returns the table's pending work. It also requests periodic ticks while a break is
-// pending, so that the next leader can read from the log how much of the grace period has passed.
+// pendingWork returns the table's pending work. While a broken hold exists, it also requests
+// periodic Tick commands. They record the cluster time in the log, so that the next leader can
+// determine how much of the grace period has passed.
 func (c *Core) pendingWork(table *locktable.Table) session.Work {
 	w := table.Work()
 	if !w.Pending && len(c.brokenHolds) > 0 && table.Version() >= locktable.VersionMinHold {

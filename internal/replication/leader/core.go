@@ -31,7 +31,9 @@ type Core struct {
 	endsInFlight   int                      // number of EndBroken commands in flight
 	lastPrune      time.Duration            // when brokenHolds was last pruned
 
-	proposedBreaks []time.Duration // when each graceful Break in flight was stamped, oldest first
+	// proposedBreaks lists the proposal time of each graceful Break (without Now) that is in
+	// flight, oldest first.
+	proposedBreaks []time.Duration
 }
 
 // NewCore returns a Core for a node that has become the leader of term.
@@ -42,14 +44,14 @@ func NewCore(term raft.Term, now time.Duration) *Core {
 	}
 }
 
-// Term returns the Core's term. Commands that the Core stamps or requests may be proposed only in
-// this term.
+// Term returns the Core's term. A command that the Core has requested or timestamped may be
+// proposed only in this term.
 func (c *Core) Term() raft.Term { return c.term }
 
 // Serving reports whether the first entry of the term has been applied and the term has not ended.
 func (c *Core) Serving() bool { return c.started && !c.ended }
 
-// Stamp returns the cluster time at now.
+// Stamp returns the cluster time at now, for use as the timestamp of a command.
 func (c *Core) Stamp(now time.Duration) time.Duration { return c.keeper.Stamp(now) }
 
 // End records that the node is no longer the leader of the Core's term.
@@ -57,7 +59,7 @@ func (c *Core) End() {
 	c.ended = true
 }
 
-// serve starts the Keeper. The table must have applied an entry of the Core's term.
+// serve starts the session.Keeper. The table must have applied an entry of the Core's term.
 func (c *Core) serve(now time.Duration, table *locktable.Table) {
 	c.keeper.Start(now, table.Clock(), table.LiveSessions())
 	for b := range table.Breaking() {
@@ -111,7 +113,7 @@ type Decision struct {
 	Stall       time.Duration
 	Started     bool                   // the Keeper started in this iteration
 	Sessions    int                    // number of live sessions, if Started is set
-	StartExpiry bool                   // the caller must start draining NextExpireBatch
+	StartExpiry bool                   // the caller must start calling NextExpireBatch
 	Broken      []*locktable.EndBroken // commands to propose; call EndBrokenDone for each
 }
 
@@ -137,8 +139,10 @@ func (c *Core) Decide(now time.Duration, applied raft.Position, table *locktable
 	}
 	d.Output = c.keeper.Output(now, uint64(applied.Index), c.pendingWork(table))
 	if c.breakOverdue(now) {
-		d.Round = 0 // the Keeper requests the round again later
+		d.Round = 0 // skip the quorum round; the Keeper requests it again later
 	}
+	// Deserted lists abandoned sessions, whose connections have closed. End one early only if it
+	// waits for a lock and holds none. The first cluster version does not support this.
 	d.Deserted = slices.DeleteFunc(slices.Clone(d.Deserted), func(ref session.Ref) bool {
 		return table.Version() == locktable.VersionFirst || !table.OnlyWaits(ref)
 	})
@@ -150,8 +154,8 @@ func (c *Core) Decide(now time.Duration, applied raft.Position, table *locktable
 	return d
 }
 
-// track records the operations that d starts. It removes those that are already in flight or would
-// exceed a limit; the Keeper requests them again if necessary.
+// track records the operations that d starts. It removes from d the operations that are already in
+// flight or would exceed a limit; the Keeper requests them again if necessary.
 func (c *Core) track(d *Decision) {
 	if d.Round != 0 && c.roundsInFlight >= maxRounds {
 		d.Round = 0
@@ -189,8 +193,8 @@ func (c *Core) enqueueExpired(refs []session.Ref) {
 }
 
 // NextExpireBatch returns the sessions for the next Expire command. The caller proposes the command
-// and then calls ExpireDone. After an empty batch, the caller must stop until a Decision has
-// StartExpiry set again.
+// and then calls ExpireDone. After an empty batch, the caller must not call NextExpireBatch again
+// until a Decision has StartExpiry set.
 func (c *Core) NextExpireBatch() []session.Ref {
 	n := min(len(c.expireQueue), locktable.MaxExpireSessions)
 	batch := c.expireQueue[:n:n]
@@ -199,8 +203,8 @@ func (c *Core) NextExpireBatch() []session.Ref {
 	return batch
 }
 
-// ExpireDone records that an Expire command was applied or rejected. The Keeper reports a session
-// again if it needs a retry.
+// ExpireDone records that an Expire command was applied or rejected. If a session still exists, the
+// Keeper reports it as expired again.
 func (c *Core) ExpireDone(refs []session.Ref) {
 	for _, ref := range refs {
 		delete(c.expirePending, ref)

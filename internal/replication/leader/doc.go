@@ -18,14 +18,13 @@
 // no entry from an earlier term can change the sessions.
 //
 // Every proposal carries the term in which it was decided or stamped, and Raft rejects it in any
-// other term. Otherwise, a stamp from a leader that was deposed and reelected could end a lease
-// early.
+// other term. Otherwise, a leader that was deposed and reelected could propose a command with a
+// timestamp from its earlier term, which could end a lease early.
 //
-// A quorum round is a call to raft.Node.Read, followed by a check that this node is still the
-// leader of the Keeper's term. The check is necessary because another leader may have served the
-// read. It is sufficient because leadership within a term is uninterrupted: if the node is still
-// the leader of the term, it served the read itself. Raft therefore needs no separate kind of
-// round.
+// A quorum round confirms that this node is still the leader. It is a call to raft.Node.Read,
+// followed by a check that this node is the leader of the Keeper's term. The check is necessary
+// because another leader may have served the read. It is sufficient because leadership within a
+// term is uninterrupted: if the node is still the leader of the term, it served the read itself.
 //
 // A keepalive renews the TTL from the time at which the leader receives it. Keepalives trigger an
 // iteration of the loop at most every 10 ms, so that one round confirms many of them.
@@ -33,6 +32,6 @@
 // # Concurrency
 //
 // All methods of a Leader are safe for concurrent use. One mutex guards the Core, and it is never
-// held across I/O or a channel operation. Code that needs both locks acquires the table's lock
-// first.
+// held across I/O or a channel operation. Code that also needs the lock table's mutex must
+// acquire that mutex first.
 package leader

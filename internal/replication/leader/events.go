@@ -22,9 +22,9 @@ type Events struct {
 	Stalled func(elapsed time.Duration)
 	// TooSlow is called when the node transfers leadership because its loop stalls repeatedly.
 	TooSlow func()
-	// Command is called when a client's command has been applied. commit is the time from the
-	// submission of the command until its batch starts to be applied, and apply is the time taken
-	// to apply that batch.
+	// Command is called when a client's command has been applied. The commit argument is the time
+	// from the submission until Raft started to apply the batch that contains the command. The
+	// apply argument is the time taken to apply that batch.
 	Command func(commit, apply time.Duration)
 }
 

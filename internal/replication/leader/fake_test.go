@@ -205,7 +205,7 @@ func (n *fakeNode) open(serial uint64, grace time.Duration) session.Ref {
 	binary.BigEndian.PutUint64(id[:], serial)
 	res, err := propose(n.leader, locktable.Encode(&locktable.Open{ID: id, TTL: ttl, Grace: grace}))
 	if err != nil || res.Outcome.Reply.Code != locktable.OK {
-		n.t.Fatalf("open: %+v, %v", res, err)
+		n.t.Fatalf("open a session: got %+v, %v; want OK", res, err)
 	}
 	return session.Ref{ID: id, Index: res.Outcome.Reply.Index}
 }

@@ -73,8 +73,8 @@ func TestNewLeaderWaitsForRemainingGrace(t *testing.T) {
 					h.becomeLeader(raft.Term(2*i + 3))
 				}
 				h.keepAliveUntil(3 * grace)
-				// Each election discards the cluster time since the last tick, which is at most one
-				// second.
+				// Each election sets the cluster time back to the last tick, which delays the end
+				// of the hold by at most one second.
 				tolerance := time.Duration(len(c.elections)+1) * time.Second
 				if elapsed := h.elapsed(); elapsed < c.want || elapsed > c.want+tolerance {
 					t.Errorf("the hold ended after %v, want %v to %v", elapsed, c.want, c.want+tolerance)
@@ -115,8 +115,8 @@ func (h *holder) lastConfirmed() uint64 {
 	return get(h.fakeNode, func() uint64 { return h.responses[len(h.responses)-1].Number })
 }
 
-// TestSlowBreaksDoNotStarveKeepAlives submits breaks faster than they commit. Keepalives must still
-// be confirmed between the pauses.
+// TestSlowBreaksDoNotStarveKeepAlives submits breaks faster than they commit. Each slow break
+// pauses the confirmation of keepalives, but the pauses must not add up.
 func TestSlowBreaksDoNotStarveKeepAlives(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const delay, interval = time.Second, 100 * time.Millisecond

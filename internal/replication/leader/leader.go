@@ -61,8 +61,8 @@ func New(opts Options) *Leader {
 	return &Leader{opts: opts, start: time.Now(), wake: make(chan struct{}, 1), wakeSoon: make(chan struct{}, 1)}
 }
 
-// now returns the monotonic time for the Core. Call it with mu held, after receiving the input that
-// the time applies to.
+// now returns the monotonic time for the Core. The caller must hold mu. To timestamp an input such
+// as a keepalive, call now after the input has been received.
 func (l *Leader) now() time.Duration { return time.Since(l.start) }
 
 // SetSoftState records a change of the node's Raft role or term. Calls must not be concurrent.
@@ -91,7 +91,7 @@ func (l *Leader) setRole(s raft.SoftState) (queuedProposals []*Proposal) {
 	return queuedProposals
 }
 
-// Applied records that an entry was applied. The caller must hold the table's lock.
+// Applied records that an entry was applied. The caller must hold the mutex of the lock table.
 func (l *Leader) Applied(a replica.Applied) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -117,8 +117,9 @@ func (l *Leader) KeepAlive(keepAlives []session.KeepAlive) {
 	signal(l.wakeSoon)
 }
 
-// Disconnected records that the connections of the given sessions to node have closed. That node
-// must first forward any keepalives that it has for them.
+// Disconnected records that the connections of the given sessions to node have closed. Before it
+// reports the disconnect, that node must forward any keepalives that it has received for the
+// sessions.
 func (l *Leader) Disconnected(node uint64, refs []session.Ref) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

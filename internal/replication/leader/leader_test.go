@@ -115,7 +115,7 @@ func TestExpireIsRetriedUntilApplied(t *testing.T) {
 }
 
 // Time during which the loop is stalled must not count toward the TTL, whatever causes the stall.
-func TestStallIsNotCounted(t *testing.T) {
+func TestLoopStallDoesNotCountTowardTTL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newFakeNode(t)
 		node.becomeLeader(1)
@@ -135,8 +135,8 @@ func TestStallIsNotCounted(t *testing.T) {
 	})
 }
 
-// The age that a forwarding node reports must be ignored, because that node's clock may have
-// jumped.
+// A keepalive carries its age, as measured by the node that forwarded it. The leader must ignore
+// that age, because the forwarding node's clock may have jumped.
 func TestTTLStartsWhenKeepAliveIsReceived(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newFakeNode(t)
@@ -160,7 +160,7 @@ func TestProposalFromStaleTermIsRejected(t *testing.T) {
 		node := newFakeNode(t)
 		node.becomeLeader(1)
 		ref := node.open(1, 0)
-		// The node is reelected, but the Leader still has term 1.
+		// Raft reelects the node in term 3, but the Leader is not notified and stays in term 1.
 		node.set(func() { node.role, node.term = raft.Leader, 3 })
 		time.Sleep(ttl + 2*time.Second)
 		if !node.isAlive(ref) {
@@ -233,8 +233,9 @@ func TestMassExpiryIsBatchedWithoutDuplicates(t *testing.T) {
 	})
 }
 
-// TestAbandonedWaiterEndsEarly checks that an abandoned waiter ends long before its TTL, so that it
-// does not block the queue. Sessions that reconnect in time or hold a lock must survive.
+// TestAbandonedWaiterEndsEarly checks that a disconnected session that only waits for a lock ends
+// long before its TTL, so that it does not block the queue. Sessions that reconnect in time or hold
+// a lock must survive.
 func TestAbandonedWaiterEndsEarly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newFakeNode(t)
@@ -254,7 +255,7 @@ func TestAbandonedWaiterEndsEarly(t *testing.T) {
 				Wait:  locktable.Forever,
 			}))
 			if err != nil || res.Outcome.Reply.Code != want {
-				t.Fatalf("acquire %s: %+v, %v", name, res, err)
+				t.Fatalf("acquire %s: got unexpected result %+v, %v", name, res, err)
 			}
 		}
 		holder, abandoned, reconnected, idle := node.open(1, 0), node.open(2, 0), node.open(3, 0), node.open(4, 0)
@@ -324,7 +325,7 @@ func TestKeepAlivesShareRounds(t *testing.T) {
 	})
 }
 
-func TestFirstKeepAliveDoesNotWait(t *testing.T) {
+func TestKeepAliveAfterIdlePeriodStartsRoundImmediately(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newFakeNode(t)
 		node.becomeLeader(1)
@@ -388,7 +389,7 @@ func TestTicksCompleteUnfinishedWork(t *testing.T) {
 		var work session.Work
 		node.View(func(table *locktable.Table) { work = table.Work() })
 		if work.Left {
-			t.Errorf("the holds of a closed session were not collected within two iterations")
+			t.Errorf("the holds of a closed session were not removed within two iterations of the loop")
 		}
 	})
 }
@@ -420,8 +421,8 @@ func TestResponsesCarryClusterTime(t *testing.T) {
 	})
 }
 
-// A command that is still waiting for the first entry when the term ends was never proposed, so its
-// error must not leave the outcome unknown.
+// A new leader queues commands until it has applied its first entry. If the term ends before then,
+// the commands were never proposed, so their error must not wrap ErrUnknown.
 func TestQueuedCommandIsRejectedWhenTermEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newFakeNode(t)

@@ -9,9 +9,10 @@ import (
 )
 
 const (
-	// minInterval is the minimum time between iterations that are triggered by keepalives and their
-	// quorum rounds. A round costs a message to every node. A keepalive response is not urgent,
-	// because the client measures validity from the time at which it sent the keepalive.
+	// minInterval is the minimum time between iterations that keepalives or completed quorum rounds
+	// trigger. It limits the rate of rounds, each of which costs a message to every node. The delay
+	// is harmless, because a client measures its validity deadline from the time at which it sent
+	// the keepalive.
 	minInterval = 10 * time.Millisecond
 	// maxRounds limits the number of quorum rounds in flight. Without a quorum, rounds do not
 	// complete until the node loses leadership.
@@ -62,7 +63,7 @@ func (l *Leader) lead(ctx context.Context, core *Core) {
 	defer cancel()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	var last, next time.Time
+	var lastIteration, nextIteration time.Time
 	for {
 		select {
 		case <-ctx.Done():
@@ -70,22 +71,22 @@ func (l *Leader) lead(ctx context.Context, core *Core) {
 		case <-l.wake:
 		case <-timer.C:
 		case <-l.wakeSoon:
-			if earliest := last.Add(minInterval); time.Now().Before(earliest) {
-				if earliest.Before(next) {
-					next = earliest
-					timer.Reset(time.Until(next))
+			if earliest := lastIteration.Add(minInterval); time.Now().Before(earliest) {
+				if earliest.Before(nextIteration) {
+					nextIteration = earliest
+					timer.Reset(time.Until(nextIteration))
 				}
 				continue
 			}
 		}
-		last = time.Now()
+		lastIteration = time.Now()
 		d := term.decide()
 		if d.Ended {
 			return
 		}
 		term.execute(ctx, d)
-		next = last.Add(d.Wait)
-		timer.Reset(time.Until(next))
+		nextIteration = lastIteration.Add(d.Wait)
+		timer.Reset(time.Until(nextIteration))
 	}
 }
 
@@ -119,7 +120,7 @@ func (l *leadership) execute(ctx context.Context, d Decision) {
 	if d.StartExpiry {
 		l.wg.Go(func() { l.expire(ctx) })
 	}
-	if len(d.Deserted) > 0 {
+	if len(d.Deserted) > 0 { // abandoned sessions
 		l.wg.Go(func() { l.expireWaiters(ctx, d.Deserted) })
 	}
 	for _, end := range d.Broken {
@@ -128,7 +129,7 @@ func (l *leadership) execute(ctx context.Context, d Decision) {
 	if d.Tick {
 		l.wg.Go(func() { l.tick(ctx) })
 	}
-	if d.Unfit {
+	if d.Unfit { // the loop stalls too often
 		l.wg.Go(func() { l.resign(ctx) })
 	}
 }

@@ -23,14 +23,15 @@ type Result struct {
 // the Proposal to Submit. It may reuse the Proposal after the callback has run.
 type Proposal struct {
 	Data []byte // the encoded command
-	// Callback is notified when Result can be called. Decided runs on the Raft goroutine and must
-	// not block.
+	// Callback.Decided is called once the outcome is available from Result. It runs on the Raft
+	// goroutine and must not block.
 	Callback interface{ Decided() }
-	// Stamped is the time at which Submit stamped the command.
+	// Stamped is the time at which Submit wrote the cluster time into the command.
 	Stamped time.Time
 
 	leader *Leader // nil if the proposal was not submitted through a Leader
-	// breakCore is the Core that tracks this command if it is a graceful Break, and nil otherwise.
+	// breakCore is the Core that tracks this command if it is a graceful Break (without Now), and
+	// nil otherwise.
 	breakCore *Core
 	result    raft.Result
 	err       error
@@ -189,8 +190,8 @@ func (l *leadership) expire(ctx context.Context) {
 	}
 }
 
-// expireWaiters ends abandoned sessions that wait for a lock and hold none. It does not retry after
-// an error, because the sessions still expire when their TTL ends.
+// expireWaiters ends disconnected sessions that wait for a lock and hold none. It does not retry
+// after an error, because the sessions still expire when their TTL ends.
 func (l *leadership) expireWaiters(ctx context.Context, refs []session.Ref) {
 	for batch := range slices.Chunk(refs, locktable.MaxExpireSessions) {
 		cmd := &locktable.Expire{Term: uint64(l.core.term), Lives: batch, Waiters: true}
@@ -213,7 +214,8 @@ func (l *leadership) endBroken(ctx context.Context, end *locktable.EndBroken) {
 	}
 }
 
-// tick advances the cluster time. It then wakes the loop, because more work may be due.
+// tick proposes a Tick command, which advances the cluster time. It then wakes the loop, because
+// more work may be due.
 func (l *leadership) tick(ctx context.Context) {
 	err := l.propose(ctx, &locktable.Tick{Term: uint64(l.core.term)})
 	l.mu.Lock()
@@ -224,8 +226,9 @@ func (l *leadership) tick(ctx context.Context) {
 	}
 }
 
-// round runs a quorum round to confirm that this node is still the leader. The read starts after
-// the Keeper requested the round. Its result is discarded if another leader may have served it.
+// round runs a quorum round to confirm that this node is still the leader. For the confirmation to
+// be valid, the read must start after the Keeper requested the round. The result is discarded if
+// another leader may have served the read.
 func (l *leadership) round(ctx context.Context, number uint64) {
 	start := time.Now()
 	index, err := l.opts.Raft.Read(ctx)

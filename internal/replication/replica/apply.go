@@ -8,8 +8,8 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// chunkSize is the maximum number of entries applied while holding the lock. It is small enough not
-// to delay readers noticeably.
+// chunkSize is the maximum number of entries applied while holding Replica.mu. It is small enough
+// not to delay readers noticeably.
 const chunkSize = 64
 
 // Apply implements raft.StateMachine. The result of each command is an *Outcome. If an entry cannot

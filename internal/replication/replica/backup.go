@@ -100,8 +100,8 @@ func (r *Replica) recordBackup(meta raft.SnapshotMeta) {
 	r.lastBackup, r.logBytes = meta, 0
 }
 
-// countLogBytes counts the log bytes that a sole voter has retained since its last backup, and
-// triggers a backup at the limit. r.mu must be held.
+// countLogBytes adds to the size of the log that a sole voter has retained since its last backup.
+// It triggers a backup when the size reaches Options.BackupBytes. r.mu must be held.
 func (r *Replica) countLogBytes(bytes int) {
 	if r.backups == nil || !isSoleVoter(r.meta.Config) {
 		return

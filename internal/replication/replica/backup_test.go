@@ -157,8 +157,9 @@ func TestBackupSchedule(t *testing.T) {
 	}
 }
 
-// TestSoleVoterRetainsLogSinceBackup checks the compaction point that Mark returns. A sole voter
-// may compact its log only up to the backup. Other nodes may compact up to the checkpoint.
+// TestSoleVoterRetainsLogSinceBackup checks the result of Replica.Mark, which is the entry up to
+// which Raft may compact the log. A sole voter may compact its log only up to the backup. Other
+// nodes may compact up to the checkpoint.
 func TestSoleVoterRetainsLogSinceBackup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, soleVoter := range []bool{true, false} {

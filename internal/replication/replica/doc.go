@@ -17,9 +17,10 @@
 // the disk cannot keep up, Apply blocks without holding any lock.
 //
 // The sole voter of a cluster cannot fetch its state from another node. It therefore periodically
-// writes a complete, verified backup of the checkpoint, and Mark makes Raft retain the log from
-// that point. If the checkpoint is corrupt, the backup and the log restore the state. Other nodes
-// write backups less often, and try their backup before they request a snapshot from the leader.
+// writes a complete, verified backup of the checkpoint, and retains the log from that point (see
+// [Replica.Mark]). If the checkpoint is corrupt, the state is rebuilt from the backup and the log.
+// Other nodes write backups less often, and try their backup before they request a snapshot from
+// the leader.
 //
 // # Concurrency
 //

@@ -12,8 +12,8 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// Flush timing. With a longer interval, more short-lived records are never written. After a crash,
-// at most one second of changes must be replayed from the log.
+// Flush timing. A longer interval saves writes, because more records are created and deleted
+// between two flushes. After a crash, at most one second of changes must be replayed from the log.
 const (
 	minFlushInterval    = 100 * time.Millisecond
 	maxFlushInterval    = time.Second
@@ -24,9 +24,9 @@ const (
 // Run flushes changes to the store until ctx is done, then flushes the remainder and returns. After
 // that, Apply still works but nothing more is written.
 //
-// An error means that the node must stop: either the store has failed permanently, or Events.Failed
-// has reported that error. Run returns it immediately, without waiting for a backup that may be
-// blocked on the same disk.
+// An error means that the node must stop: either the store has failed permanently, or an entry
+// could not be applied. Run returns such an error immediately, without waiting for a backup that
+// may be blocked on the same disk.
 func (r *Replica) Run(ctx context.Context) error {
 	defer r.backlog.close()
 	ctx, cancel := context.WithCancel(ctx)
@@ -118,8 +118,8 @@ func (r *Replica) interval(lastDuration time.Duration) time.Duration {
 	return min(max(flushIntervalFactor*lastDuration, minFlushInterval), maxFlushInterval)
 }
 
-// Flush makes all entries durable that were applied before the call. It blocks while the store
-// writes. Run flushes periodically, so Flush is needed only if Run is not used.
+// Flush writes all entries that were applied before the call to the store, and blocks until they
+// are durable. Run flushes periodically, so Flush is needed only if Run is not used.
 func (r *Replica) Flush() error { return r.flush(true) }
 
 // flush writes the change sets in the backlog. If all is true, it writes all changes that were
@@ -156,7 +156,8 @@ func (r *Replica) stopError() error {
 }
 
 // cutNow moves the pending changes into the backlog and reports whether the backlog is non-empty.
-// It checks the backlog because Apply may have just moved the same changes there.
+// Even if there were no changes to move, the backlog may be non-empty, because Apply may have just
+// moved them.
 func (r *Replica) cutNow() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -105,12 +105,12 @@ func TestApplyBlocksWhileBacklogIsFull(t *testing.T) {
 		done := make(chan error, 1)
 		go func() { done <- r.Run(ctx) }()
 		const entries = 2000 * (replica.MaxBacklogSets + 10)
-		l := &workload{}
+		load := &workload{}
 		applied := make(chan struct{})
 		go func() {
 			defer close(applied)
 			for range entries / 1000 {
-				r.Apply(l.batch(1000))
+				r.Apply(load.batch(1000))
 			}
 		}()
 		synctest.Wait()
@@ -157,22 +157,23 @@ func (s *hookStore) Head() checkpoint.Head {
 	return s.Memory.Head()
 }
 
-// TestFlushAfterConcurrentCut covers a race in which Apply cuts all pending changes between two
-// checks in flush. This is common with large values.
+// TestFlushAfterConcurrentCut covers a race in flush. After flush finds the backlog empty, Apply
+// moves all pending changes into the backlog, so that flush has none left to move. This is common
+// with large values.
 func TestFlushAfterConcurrentCut(t *testing.T) {
 	store := &hookStore{Memory: checkpoint.OpenMemory(&checkpoint.Media{})}
-	r, l := mustOpen(t, replica.Options{Store: store}), &workload{}
-	r.Apply(l.batch(1))
+	r, load := mustOpen(t, replica.Options{Store: store}), &workload{}
+	r.Apply(load.batch(1))
 	store.onHead = func() {
 		for r.Backlogged() == 0 {
-			r.Apply(l.batch(1))
+			r.Apply(load.batch(1))
 		}
 	}
 	if err := r.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	if head := store.Head(); head.Index != l.next {
-		t.Errorf("durable index = %d, want %d", head.Index, l.next)
+	if head := store.Head(); head.Index != load.next {
+		t.Errorf("durable index = %d, want %d", head.Index, load.next)
 	}
 }
 
@@ -187,10 +188,10 @@ func TestApplyContinuesAfterRunReturns(t *testing.T) {
 		if err := r.Run(ctx); err != nil {
 			t.Fatal(err)
 		}
-		l := &workload{}
+		load := &workload{}
 		const entries = 2000 * (replica.MaxBacklogSets + 3)
 		for range entries / 1000 {
-			r.Apply(l.batch(1000))
+			r.Apply(load.batch(1000))
 		}
 		if r.AppliedIndex() != entries || len(store.flushed) != 0 {
 			t.Errorf("applied %d of %d entries and flushed %v, want all applied and none flushed", r.AppliedIndex(),
@@ -230,7 +231,7 @@ func TestFlushIsRetriedOnFullDisk(t *testing.T) {
 	})
 }
 
-// Any other store error is fatal.
+// A store error is fatal, unless it reports a full disk or a temporarily unavailable resource.
 func TestFailedFlushEndsRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := newSlowStore()
@@ -264,9 +265,9 @@ func TestFlushIntervalAdaptsToDiskSpeed(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			done := make(chan error, 1)
 			go func() { done <- r.Run(ctx) }()
-			l := &workload{}
+			load := &workload{}
 			for range 1000 {
-				r.Apply(l.batch(1))
+				r.Apply(load.batch(1))
 				time.Sleep(10 * time.Millisecond)
 			}
 			cancel()

@@ -16,7 +16,7 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// history is a log, with the results of applying it to an in-memory reference table.
+// history is a Raft log, together with the results of applying it to an in-memory reference table.
 type history struct {
 	entries []raft.Entry
 	replies []locktable.Reply          // one per entry; zero for entries that are not commands

@@ -47,7 +47,8 @@ func (i *installation) Commit() error {
 	if r.opts.Installed != nil {
 		r.opts.Installed()
 	}
-	// Wake the waiters only after Installed, so that they can assume that no event was missed.
+	// Wake the waiters only after Options.Installed has returned, so that its consumers have
+	// resynchronized by the time that Wait returns.
 	r.waiters.advance(i.head.Index)
 	return nil
 }
@@ -58,10 +59,10 @@ func (i *installation) Discard() { i.staged.Discard() }
 // Bootstrap makes the current state the initial state of a cluster. For a new cluster, that state
 // is empty.
 //
-// It applies one more entry, in a new term, and makes it durable without a log. The entry starts
-// the incarnation and sets a configuration that contains no member of an older cluster. Every node
-// that receives the state therefore receives both, and no lock can be granted without them. The log
-// must start at the returned snapshot metadata.
+// It applies cmd as one more entry, in a new term, and makes it durable without a log. The entry
+// sets both the cluster's new incarnation and its configuration, which contains no member of an
+// older cluster. Both are therefore part of the state that every other node receives, and are set
+// before any lock can be granted. The log must start at the returned snapshot metadata.
 //
 // Call Bootstrap immediately after Open. After an error, either the state is unchanged or the
 // Replica is unusable.

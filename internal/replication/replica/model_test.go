@@ -162,7 +162,7 @@ func TestInstallAtEveryStep(t *testing.T) {
 			err = installation.Commit()
 		}
 		if crashed := errors.Is(err, checkpoint.ErrCrashed); crashed != (crashStep >= 0) || err != nil && !crashed {
-			t.Fatalf("step %d: %v", crashStep, err)
+			t.Fatalf("crash step %d: unexpected installation result %v", crashStep, err)
 		}
 		if crashStep < 0 {
 			h.check(t, r)
@@ -236,7 +236,7 @@ func TestAppliedIsCalledForEveryEntry(t *testing.T) {
 
 // A committed command that this version cannot decode is fatal. No later entry is applied or gets a
 // result.
-func TestUnknownCommandStops(t *testing.T) {
+func TestUnknownCommandStopsReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHistory(2, 50)
 		var failure error

@@ -24,7 +24,8 @@ type Options struct {
 	// FlushInterval is how long changes accumulate before they are written. If it is zero, the
 	// interval varies from 0.1 s to 1 s, and is longer when flushes are slow.
 	FlushInterval time.Duration
-	// BackupBytes is how much log a sole voter writes between backups. Zero means 256 MiB.
+	// BackupBytes is the number of log bytes after which a cluster's only voter writes a new
+	// backup. Zero means 256 MiB.
 	BackupBytes int64
 	// Applied is called after every entry, on the goroutine of Apply and with the table locked. It
 	// must not block or call View.
@@ -55,7 +56,8 @@ type Applied struct {
 	// Data is the encoded command. It is nil for a configuration change or a new leader's first
 	// entry.
 	Data []byte
-	// Account is the account on whose behalf the command was sent. It is empty if none was given.
+	// Account is the authenticated identity on whose behalf the command was sent. It is empty if
+	// none was given.
 	Account string
 	Effects []locktable.Effect
 	Timings []locktable.Timing
@@ -98,7 +100,7 @@ type Replica struct {
 	table        *locktable.Table
 	meta         raft.SnapshotMeta // position and configuration of table
 	lastCutIndex raft.Index        // index of the latest change set, or of the loaded checkpoint
-	started      bool              // Apply or Commit has been called
+	started      bool              // Apply has been called or a snapshot was installed
 	lastBackup   raft.SnapshotMeta // latest verified backup; zero if there is none
 	logBytes     int64             // bytes of log applied since that backup
 	failure      error
@@ -239,8 +241,9 @@ func (r *Replica) View(f func(t *locktable.Table)) {
 	f(r.table)
 }
 
-// Mark implements raft.StateMachine. On a running sole voter, the result is never later than the
-// backup, so that Raft retains the log from there.
+// Mark implements raft.StateMachine. It returns the last durable entry, up to which Raft may
+// compact the log. On a running sole voter, the result is never later than the latest backup, so
+// that Raft retains the log from there.
 func (r *Replica) Mark() raft.SnapshotMeta {
 	durable := r.store.Head().SnapshotMeta
 	r.mu.RLock()

@@ -9,9 +9,8 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// waitList holds the goroutines that wait for an entry to be applied. They are in a heap ordered by
-// index, so that an entry wakes only its own waiters, regardless of how many wait for later
-// entries.
+// waitList holds the goroutines that wait for a log entry to be applied. They are in a heap ordered
+// by log index, so that applying an entry wakes only the goroutines that wait for it.
 type waitList struct {
 	applied atomic.Uint64 // last entry for which Options.Applied has returned
 

@@ -79,7 +79,7 @@ type AuthInfo struct {
 }
 
 // Identify returns the identity of a client. A credential takes precedence over a certificate. An
-// unknown credential is an error, whereas an unknown certificate is anonymous.
+// unknown credential is an error, whereas a client with an unknown certificate is [Anonymous].
 func (r *Rules) Identify(auth AuthInfo) (*Identity, error) {
 	if auth.Credential != nil {
 		var found *Identity
@@ -122,8 +122,8 @@ type Identity struct {
 // otherwise, and 0 means unlimited.
 type Quota struct {
 	Sessions uint32
-	Holds    uint32 // session holds, leases and pending waits
-	Waits    uint32
+	Holds    uint32 // includes leases and queued acquire requests
+	Waits    uint32 // queued acquire requests
 	Requests uint32 // per second
 
 	Connections uint32 // per node

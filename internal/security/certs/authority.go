@@ -20,7 +20,8 @@ import (
 )
 
 const (
-	// backdate makes a new certificate valid on machines whose clock is behind the issuer's.
+	// backdate is how far in the past the validity of a new certificate starts. It makes the
+	// certificate valid on machines whose clock is behind the issuer's.
 	backdate = time.Hour
 
 	// organization identifies a CA created by NewAuthority. The organizational unit of such a CA
@@ -155,9 +156,9 @@ func (a *Authority) Cluster() string {
 	return ""
 }
 
-// IssueNode issues a server and client certificate for a node. The certificate is valid for
-// NodeName(cluster), the node's name, the loopback addresses and hosts, which are DNS names or IP
-// addresses. It expires at notAfter or with the CA, whichever is earlier.
+// IssueNode issues a node certificate, which is valid for both server and client authentication. It
+// contains NodeName(cluster), the node's name, the loopback addresses and the given hosts, which
+// are DNS names or IP addresses. It expires at notAfter or with the CA, whichever is earlier.
 func (a *Authority) IssueNode(cluster, name string, hosts []string, notAfter time.Time) (*Issued, error) {
 	if err := errors.Join(checkClusterName(cluster), checkName(name)); err != nil {
 		return nil, err
@@ -176,8 +177,8 @@ func (a *Authority) IssueNode(cluster, name string, hosts []string, notAfter tim
 }
 
 // IssueClient issues a client certificate with the given common name. The certificate has no
-// subject alternative names and is not valid for servers, so it cannot pass for a node. It expires
-// at notAfter or with the CA, whichever is earlier.
+// subject alternative names and is not valid for servers, so it cannot be used to impersonate a
+// node. It expires at notAfter or with the CA, whichever is earlier.
 func (a *Authority) IssueClient(name string, notAfter time.Time) (*Issued, error) {
 	if err := checkName(name); err != nil {
 		return nil, err

@@ -14,10 +14,12 @@ import (
 // handshakeTimeout limits the TLS handshake in [Store.Dialer].
 const handshakeTimeout = 5 * time.Second
 
-// Server returns a server's TLS configuration. If the store has a CA file, clients need a
-// certificate from one of its CAs. If nodes is not nil, the server also accepts node certificates
-// from the CAs of that store. It then requests a certificate even without a CA file, so that
-// nodes.CheckNode can identify nodes.
+// Server returns a server's TLS configuration. If s has a CA file, clients need a certificate from
+// one of its CAs.
+//
+// If nodes is not nil, the server also accepts node certificates from the CAs of that store. In
+// that case the server requests a certificate even if s has no CA file, so that nodes.CheckNode can
+// identify nodes.
 func (s *Store) Server(nodes *Store) (*tls.Config, error) {
 	if s.opts.Cert == "" {
 		return nil, errors.New("a server needs a certificate and a key")
@@ -40,7 +42,8 @@ func (s *Store) Server(nodes *Store) (*tls.Config, error) {
 }
 
 // acceptNodes extends a configuration that verifies clients so that it also accepts nodes, which
-// forward requests over the client port. Other certificates from the node CAs are rejected.
+// forward requests over the client port. A certificate from a node CA is rejected unless it
+// contains the node name.
 func (s *Store) acceptNodes(config *tls.Config, nodes *Store) {
 	clientCAs := s.current.Load().roots
 	config.ClientCAs = x509.NewCertPool()

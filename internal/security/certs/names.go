@@ -30,7 +30,7 @@ var (
 	reservedPattern = regexp.MustCompile(`(?i)^(node|\*)\..+\.lockd\.?$`)
 )
 
-// IsNode reports whether a certificate carries NodeName of any cluster.
+// IsNode reports whether a certificate contains the [NodeName] of any cluster.
 func IsNode(cert *x509.Certificate) bool {
 	return slices.ContainsFunc(cert.DNSNames, reservedPattern.MatchString)
 }

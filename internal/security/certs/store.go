@@ -134,9 +134,9 @@ func (s *Store) Validity() (notBefore, notAfter time.Time) {
 // maxExpiryWarning is the longest remaining lifetime for which ExpiresSoon can report true.
 const maxExpiryWarning = 14 * 24 * time.Hour
 
-// ExpiresSoon reports whether a certificate's remaining lifetime is less than both two weeks and a
-// sixth of its total lifetime. Automatic renewal tools renew earlier than that, so such a
-// certificate needs attention.
+// ExpiresSoon reports whether a certificate has less than two weeks left, and also less than a
+// sixth of its total lifetime. Automatic tools would have renewed it by then, so such a certificate
+// needs attention.
 func ExpiresSoon(notBefore, notAfter, now time.Time) bool {
 	return notAfter.Sub(now) < min(notAfter.Sub(notBefore)/6, maxExpiryWarning)
 }

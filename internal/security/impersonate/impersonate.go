@@ -9,9 +9,10 @@ type Principal struct {
 
 	// Lease is the ID of the requested lease. If it is zero, the client generates one.
 	//
-	// Another request may use the same ID and may already have returned the lease to its caller, so
-	// the client never releases the lease on cancellation. A canceled request then ends only when
-	// its session is closed, so each request with a lease ID needs its own session.
+	// If Lease is set, the client does not release the lease when the request is canceled, because
+	// another request with the same ID may already have returned that lease to its caller. The only
+	// way to end the canceled request is to close its session, so each request that sets Lease
+	// needs its own session.
 	Lease [16]byte
 }
 

@@ -21,7 +21,8 @@ type Conn struct {
 	stream atomic.Pointer[stream] // nil until the first byte has arrived
 }
 
-// stream is the detected protocol of a Conn.
+// stream carries the application data of a Conn once its protocol is known. It is either the socket
+// itself or a TLS connection on top of it.
 type stream struct {
 	io.ReadWriteCloser
 	tls *tls.Conn // nil for plaintext

@@ -10,11 +10,11 @@ import (
 type Listener struct {
 	net.Listener
 	TLS *tls.Config
-	// AcceptPlaintext serves connections that do not start with a TLS handshake.
+	// AcceptPlaintext allows connections that do not start with a TLS handshake.
 	AcceptPlaintext bool
 	// TrackCertificates makes Conn.Track also record TLS clients without a certificate.
 	TrackCertificates bool
-	// Clients receives the connections of Conn.Track. It must not be nil.
+	// Clients is where Conn.Track records connections. It must not be nil.
 	Clients *Clients
 }
 
@@ -31,7 +31,8 @@ func (l *Listener) Accept() (net.Conn, error) {
 const OptionalHeader = "Lockd-Tls-Optional"
 
 // Handler returns a handler that sets Request.TLS for requests that arrive on a Listener and then
-// calls h. Package net/http determines that field before the protocol is detected.
+// calls h. It is needed because package net/http sets that field before the protocol has been
+// detected.
 func Handler(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if local, ok := r.Context().Value(http.LocalAddrContextKey).(localAddr); ok {

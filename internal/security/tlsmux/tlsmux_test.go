@@ -29,7 +29,7 @@ func accept(t *testing.T, clients *tlsmux.Clients) (client net.Conn, server *tls
 	conn, err := (&tlsmux.Listener{Listener: inner, AcceptPlaintext: true, Clients: clients}).Accept()
 	server, ok := conn.(*tlsmux.Conn)
 	if !ok {
-		t.Fatalf("Accept = %v, %v", conn, err)
+		t.Fatalf("Accept = %v, %v; want a *tlsmux.Conn", conn, err)
 	}
 	return client, server
 }
@@ -38,7 +38,7 @@ func TestWriteFailsUntilTheProtocolIsDetected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		client, server := accept(t, new(tlsmux.Clients))
 		if _, err := server.Write([]byte("secret")); err == nil {
-			t.Error("Write before the first byte succeeded")
+			t.Error("Write succeeded before the client sent its first byte, want an error")
 		}
 		if _, err := client.Write([]byte("hello")); err != nil {
 			t.Fatal(err)

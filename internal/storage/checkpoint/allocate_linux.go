@@ -15,13 +15,14 @@ import (
 //
 // Badger memory-maps the log as a sparse file and writes to it from a background goroutine. If the
 // disk fills up after the check for free space, a write to an unallocated page kills the process
-// with SIGBUS. That can still happen in a commit that starts a new log, or if the file system is
-// copy-on-write or does not support fallocate. The store is consistent after such a crash.
+// with SIGBUS. Allocating the blocks in advance prevents this, except in a commit that starts a new
+// log, or on a file system that is copy-on-write or lacks fallocate. The store is consistent after
+// such a crash.
 func allocateLog(dir string) error {
-	entries, _ := os.ReadDir(dir) // other errors are left for the commit to report
+	entries, _ := os.ReadDir(dir) // on error, let the commit report the problem
 	var newestLog string
 	for _, e := range entries {
-		// Names are zero-padded and sorted.
+		// ReadDir sorts by name and the names are zero-padded, so the last match is the newest.
 		if filepath.Ext(e.Name()) == ".mem" && len(e.Name()) >= len(newestLog) {
 			newestLog = e.Name()
 		}

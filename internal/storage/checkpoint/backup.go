@@ -14,16 +14,16 @@ import (
 const BackupName = "kept.snapshot"
 
 const (
-	backupChunk    = 4 << 20
-	backupReadSize = 256 << 10
+	backupChunkBytes = 4 << 20
+	backupReadSize   = 256 << 10
 )
 
 // Backup writes a snapshot of the durable state to a temporary file, verifies it, and atomically
 // replaces the previous backup. A node without peers rebuilds its state from the backup if Badger's
-// files are corrupt, so the caller must retain the log after the returned position.
+// files are corrupt, so the caller must retain the Raft log after the returned position.
 //
 // Backup takes about one second per million records. If it fails, the previous backup is unchanged.
-// Closing stop cancels it with [ErrClosed].
+// If the stop channel is closed, Backup fails with [ErrClosed].
 func (d *Disk) Backup(stop <-chan struct{}) (raft.SnapshotMeta, error) {
 	d.backupSem <- struct{}{}
 	defer func() { <-d.backupSem }()
@@ -36,7 +36,7 @@ func (d *Disk) Backup(stop <-chan struct{}) (raft.SnapshotMeta, error) {
 			if err := d.checkReserve(); err != nil {
 				return err
 			}
-			if _, err := io.CopyN(w, stoppableReader{stop, s}, backupChunk); errors.Is(err, io.EOF) {
+			if _, err := io.CopyN(w, stoppableReader{stop, s}, backupChunkBytes); errors.Is(err, io.EOF) {
 				return nil
 			} else if err != nil {
 				return err

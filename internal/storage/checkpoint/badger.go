@@ -27,8 +27,8 @@ const (
 // badgerOptions tunes Badger for infrequent, synced transactions from a single writer.
 //
 // SyncWrites ensures that each Badger log is complete before the next one is created, so a crash
-// can lose only a suffix. Compression and caches are off, so tables are read directly from their
-// memory mappings. Badger's compaction is off; see Disk.compact.
+// can lose only the most recent writes. Compression and caches are off, so tables are read directly
+// from their memory mappings. Badger's compaction is off; see Disk.compact.
 func badgerOptions(dir string, log *slog.Logger) badger.Options {
 	return badger.DefaultOptions(dir).
 		WithSyncWrites(true).
@@ -63,8 +63,8 @@ func openBadger(o badger.Options) (db *badger.DB, err error) {
 	return db, err
 }
 
-// errFault reports a memory fault on a mapped file. A full or failing disk causes such a fault
-// instead of an errno.
+// errFault reports a memory fault on a mapped file. With a mapped file, a full or failing disk
+// causes a fault rather than a system call error.
 var errFault = errors.New("disk is full or failing")
 
 // catchPanic calls f and converts a panic into an error, because Badger panics on some kinds of
@@ -158,8 +158,8 @@ func (s *scan) close() {
 func RunWithTimeout(timeout time.Duration, op string, f func() error) error {
 	done := make(chan error, 1)
 	go func() { done <- catchPanic(f) }()
-	budget := newWaitBudget(timeout)
-	timer := time.NewTimer(budget.step)
+	tracker := newTimeoutTracker(timeout)
+	timer := time.NewTimer(tracker.step)
 	defer timer.Stop()
 	for {
 		start := time.Now()
@@ -168,30 +168,30 @@ func RunWithTimeout(timeout time.Duration, op string, f func() error) error {
 			return err
 		case <-timer.C:
 		}
-		if budget.consume(time.Since(start)) {
+		if tracker.consume(time.Since(start)) {
 			return fmt.Errorf("checkpoint: %s timed out after %v", op, timeout)
 		}
-		timer.Reset(budget.step)
+		timer.Reset(tracker.step)
 	}
 }
 
-// waitBudget tracks the remainder of a timeout in short steps. It excludes time during which the
-// whole process was suspended, because that delay is not a disk failure.
-type waitBudget struct{ step, remaining time.Duration }
+// timeoutTracker counts down a timeout in short steps. It excludes time during which the whole
+// process was suspended, because that delay is not a disk failure.
+type timeoutTracker struct{ step, remaining time.Duration }
 
-func newWaitBudget(timeout time.Duration) *waitBudget {
+func newTimeoutTracker(timeout time.Duration) *timeoutTracker {
 	const steps = 10
-	return &waitBudget{step: max(timeout/steps, 1), remaining: timeout}
+	return &timeoutTracker{step: max(timeout/steps, 1), remaining: timeout}
 }
 
-// consume deducts the duration of one step and reports whether the budget is exhausted. A step that
+// consume deducts the duration of one step and reports whether the timeout has expired. A step that
 // took far longer than planned is ignored, on the assumption that the process was suspended.
-func (b *waitBudget) consume(elapsed time.Duration) bool {
+func (t *timeoutTracker) consume(elapsed time.Duration) bool {
 	const slack = 100 * time.Millisecond // timer delay on a busy machine
-	if elapsed < 2*b.step+slack {
-		b.remaining -= elapsed
+	if elapsed < 2*t.step+slack {
+		t.remaining -= elapsed
 	}
-	return b.remaining <= 0
+	return t.remaining <= 0
 }
 
 // badgerLogger adapts a slog.Logger to badger.Logger.

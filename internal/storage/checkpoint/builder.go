@@ -16,7 +16,7 @@ import (
 const (
 	builderTableBytes = 16 << 20
 	builderLevel      = 6 // Badger's bottom level
-	builderVersion    = 1 // version of all initial records; later writes are higher
+	builderVersion    = 1 // Badger version of all initial records
 	manifestMagic     = "Bdgr\x00\x00\x00\x08"
 )
 

@@ -72,8 +72,8 @@ type Record struct {
 	Value []byte // in a ChangeSet, nil deletes the record
 }
 
-// Head is the header of a state. It contains the log position, the Raft configuration and the
-// values that are needed to verify the records.
+// Head is the header of a stored state. It contains the log position, the Raft configuration and
+// the values that are needed to verify the records.
 type Head struct {
 	raft.SnapshotMeta
 	Meta  []byte       // counters and clock of the lock table
@@ -84,7 +84,7 @@ type Head struct {
 // ChangeSet contains the records that changed between two log entries. Flush does not retain its
 // slices, except for those of the Raft configuration, which must not be modified.
 type ChangeSet struct {
-	Head    // head at the later entry; Installed is ignored
+	Head    // header after the changes; Installed is ignored
 	Records []Record
 }
 
@@ -123,9 +123,9 @@ type Store interface {
 // before it is committed.
 type Staged interface {
 	State
-	// Commit atomically and durably replaces the Store's state with the staged state, whose head
-	// has Installed set. The previous state is removed when its last reader finishes. Any error
-	// other than ErrOutOfOrder makes the Store unusable.
+	// Commit atomically and durably replaces the Store's state with the staged state, and sets
+	// Head.Installed. The previous state is removed when its last reader finishes. Any error other
+	// than ErrOutOfOrder makes the Store unusable.
 	Commit() error
 	// Discard removes the staged state. It does nothing after Commit.
 	Discard()

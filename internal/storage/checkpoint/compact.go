@@ -10,16 +10,18 @@ import (
 	"github.com/dgraph-io/badger/v4"
 )
 
-// maxTables is the number of tables that triggers a compaction.
+// maxTables is the number of Badger table files that triggers a compaction.
 //
-// Badger's own compaction is disabled. If Badger 4.9 fails to write a table, for lack of
-// descriptors or inodes or because of a disk error, it silently continues and deletes the input
-// tables. Instead, flushed tables accumulate until they are too numerous or much larger than the
-// live state, and Disk.compact then copies the state to a new store.
+// Badger's own compaction is disabled because it can lose data. If Badger 4.9 fails to write a
+// table, for lack of descriptors or inodes or because of a disk error, it silently continues and
+// deletes the input tables. This package therefore lets flushed tables accumulate until they are
+// too numerous or much larger than the live state. Disk.compact then copies the state to a new
+// store.
 const maxTables = 256 // each table is an open file
 
-// maybeCompact counts the bytes that s has written, periodically checks whether a compaction is
-// due, and starts it in the background. The caller must hold writeSem.
+// maybeCompact is called after s has been flushed. At intervals that depend on the number of bytes
+// flushed, it checks whether a compaction is due, and if so starts one in the background. The
+// caller must hold writeSem.
 func (d *Disk) maybeCompact(s ChangeSet) {
 	for _, r := range s.Records {
 		d.bytesSinceCheck += len(r.Key) + len(r.Value)
@@ -39,7 +41,7 @@ func (d *Disk) maybeCompact(s ChangeSet) {
 		return
 	}
 	d.compacting = true
-	d.calls.Add(1)
+	d.activeCalls.Add(1)
 	go d.runCompaction(size)
 }
 

@@ -98,7 +98,7 @@ func TestCompaction(t *testing.T) {
 	m.check(t, openDisk(t, o.Dir), false)
 }
 
-// compactOnce is a child scenario that flushes until one compaction has completed.
+// compactOnce is a scenario for a child process. It flushes until one compaction has completed.
 func compactOnce(d *checkpoint.Disk) error {
 	if _, err := load(d); err != nil {
 		return err
@@ -131,7 +131,7 @@ func TestCrashWhileCompacting(t *testing.T) {
 		mustClose(t, d)
 		if finished {
 			if step < creationSteps+8 {
-				t.Errorf("traced only %d steps; the trace hook misses operations", step)
+				t.Errorf("the scenario finished after only %d steps, want at least 12", step)
 			}
 			return
 		}

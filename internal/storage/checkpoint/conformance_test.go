@@ -103,15 +103,15 @@ func TestConformance(t *testing.T) {
 		{"new store is empty", testEmpty},
 		{"flushed state survives a restart", testFlush},
 		{"invalid change sets are rejected", testInvalidSets},
-		{"largest change set fits in one transaction", testLargest},
+		{"largest change set fits in one transaction", testLargestChangeSet},
 		{"snapshot is isolated from later flushes", testSnapshot},
 		{"restored state replaces the current state", testRestore},
 		{"discarded state is removed", testDiscard},
 		{"invalid stream leaves no files", testBadStream},
 		{"unloaded or older state cannot be committed", testCommitRejected},
 		{"corruption is reported until the state is replaced", testCorruption},
-		{"hash mismatch is corruption", testHash},
-		{"callback error is not corruption", testAddFails},
+		{"hash mismatch is corruption", testHashMismatch},
+		{"callback error is not corruption", testLoadCallbackError},
 		{"calls fail after Close", testClosed},
 	}
 	for _, kind := range []struct {
@@ -208,7 +208,7 @@ func testInvalidSets(t *testing.T, f fixture) {
 	m.check(t, f.open(t), false)
 }
 
-func testLargest(t *testing.T, f fixture) {
+func testLargestChangeSet(t *testing.T, f fixture) {
 	s, m := mustLoad(t, f.open(t)), newModel()
 	records := make([]checkpoint.Record, checkpoint.MaxSetRecords)
 	for i := range records {
@@ -399,7 +399,7 @@ func testCorruption(t *testing.T, f fixture) {
 	f.checkClean(t)
 }
 
-func testHash(t *testing.T, f fixture) {
+func testHashMismatch(t *testing.T, f fixture) {
 	s, m := mustLoad(t, f.open(t)), newModel()
 	set := m.step(1)
 	set.Hash[1]++
@@ -416,7 +416,7 @@ func testHash(t *testing.T, f fixture) {
 	f.checkClean(t)
 }
 
-func testAddFails(t *testing.T, f fixture) {
+func testLoadCallbackError(t *testing.T, f fixture) {
 	s, m := mustLoad(t, f.open(t)), newModel()
 	mustFlush(t, s, m.step(1))
 	mustClose(t, s)

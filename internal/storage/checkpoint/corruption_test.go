@@ -163,7 +163,8 @@ func loadsAsCorrupt(t *testing.T, dir string) bool {
 	return false
 }
 
-// TestInconsistentDirectoryIsCorrupt covers directory states that cannot result from a crash.
+// TestInconsistentDirectoryIsCorrupt checks that Load reports corruption for directory contents
+// that cannot result from a crash.
 func TestInconsistentDirectoryIsCorrupt(t *testing.T) {
 	for name, corrupt := range map[string]func(t *testing.T, dir string){
 		"missing CURRENT": func(t *testing.T, dir string) { removeAll(t, filepath.Join(dir, "CURRENT")) },
@@ -320,9 +321,9 @@ func TestSecondOpenIsRejected(t *testing.T) {
 	checkNoLeftovers(t, dir)
 }
 
-// TestReserve checks that Flush and Restore fail without side effects if free space is below the
-// reserve.
-func TestReserve(t *testing.T) {
+// TestWritesFailBelowReserve checks that Flush and Restore fail without side effects if free space
+// is below Options.Reserve.
+func TestWritesFailBelowReserve(t *testing.T) {
 	free, err := checkpoint.FreeSpace(t.TempDir())
 	if errors.Is(err, errors.ErrUnsupported) {
 		t.Skip("this system does not report free space")

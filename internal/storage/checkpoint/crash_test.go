@@ -130,8 +130,8 @@ func restoredSnapshot() (raft.SnapshotMeta, *bytes.Reader, error) {
 	return set.SnapshotMeta, bytes.NewReader(b.Bytes()), err
 }
 
-// lifecycle is a child scenario that flushes change sets, writes a backup, installs a snapshot and
-// flushes again.
+// lifecycle is a scenario for a child process. It flushes change sets, writes a backup, installs a
+// snapshot and flushes again.
 func lifecycle(d *checkpoint.Disk) error {
 	if _, err := load(d); err != nil {
 		return err
@@ -222,7 +222,7 @@ func TestCrashAtEveryStep(t *testing.T) {
 		mustClose(t, d)
 		if finished {
 			if step < 15 {
-				t.Errorf("traced only %d steps; the trace hook misses operations", step)
+				t.Errorf("the scenario finished after only %d steps, want at least 15", step)
 			}
 			return
 		}
@@ -242,7 +242,7 @@ func checkBackup(t *testing.T, d *checkpoint.Disk, index raft.Index) {
 	}
 }
 
-// rebuild is a child scenario that detects corruption and then installs a snapshot.
+// rebuild is a scenario for a child process. It detects corruption and then installs a snapshot.
 func rebuild(d *checkpoint.Disk) error {
 	if _, err := load(d); !errors.Is(err, checkpoint.ErrCorrupt) {
 		return fmt.Errorf("load: got error %w, want corruption", err)
@@ -325,7 +325,7 @@ func TestInstallStepOrder(t *testing.T) {
 	}
 }
 
-// flushForever is a child scenario that flushes until the process is killed.
+// flushForever is a scenario for a child process. It flushes until the process is killed.
 func flushForever(d *checkpoint.Disk) error {
 	m := modelAt(d.Head().Index)
 	if _, err := load(d); err != nil {
@@ -377,7 +377,7 @@ func TestKilledWhileFlushing(t *testing.T) {
 	}
 }
 
-// fillDisk is a child scenario that flushes until it has received 20 disk-full errors.
+// fillDisk is a scenario for a child process. It flushes until it has received 20 disk-full errors.
 func fillDisk(d *checkpoint.Disk) error {
 	if _, err := load(d); err != nil {
 		return err

@@ -18,8 +18,9 @@ import (
 // Default values for [Options].
 const (
 	DefaultTimeout = 10 * time.Second
-	// DefaultReserve is the maximum disk space that Badger may need at one time: for its memtables,
-	// the tables that they are flushed to, and two compactions.
+	// DefaultReserve is the default for Options.Reserve. It is the maximum disk space that Badger
+	// may need at one time: for its memtables, the tables that they are flushed to, and two
+	// compactions.
 	DefaultReserve = 128 << 20
 )
 
@@ -44,20 +45,22 @@ type Options struct {
 	// If zero, DefaultReserve is used, or a smaller value on a small volume; see VolumeLimits.
 	Reserve uint64
 
-	trace        func(step string)
-	compactBytes int // zero means VolumeLimits.MaxGarbage
+	trace func(step string)
+	// compactBytes is the amount of obsolete data that triggers a compaction. If zero,
+	// VolumeLimits.MaxGarbage is used.
+	compactBytes int
 }
 
 // Disk is a [Store] that is backed by Badger.
 type Disk struct {
-	opt       Options
-	files     files
-	lock      *os.File
-	writeSem  chan struct{} // semaphore of size 1; held while changing the state
-	backupSem chan struct{} // semaphore of size 1; held during Backup
-	calls     sync.WaitGroup
-	closing   chan struct{} // closed by Close
-	fds       fdReserve     // guarded by writeSem
+	opt         Options
+	files       files
+	lock        *os.File
+	writeSem    chan struct{} // semaphore of size 1; held while changing the state
+	backupSem   chan struct{} // semaphore of size 1; held during Backup
+	activeCalls sync.WaitGroup
+	closing     chan struct{} // closed by Close
+	fds         fdReserve     // guarded by writeSem
 	// bytesSinceCheck is the number of bytes flushed since the last compaction check. It is guarded
 	// by writeSem.
 	bytesSinceCheck int
@@ -136,11 +139,11 @@ func (d *Disk) startCall() error {
 	case d.failure != nil:
 		return d.failure
 	}
-	d.calls.Add(1)
+	d.activeCalls.Add(1)
 	return nil
 }
 
-func (d *Disk) finishCall() { d.calls.Done() }
+func (d *Disk) finishCall() { d.activeCalls.Done() }
 
 // startWrite is like startCall, but also acquires writeSem. It is paired with finishWrite.
 func (d *Disk) startWrite() error {
@@ -157,8 +160,8 @@ func (d *Disk) finishWrite() {
 	<-d.writeSem
 }
 
-// fail makes the store unusable and returns its first permanent error. After a failed write the
-// contents of the disk are unknown.
+// fail makes the store unusable, because the contents of the disk are unknown after a failed write.
+// It returns the first error that was passed to it.
 func (d *Disk) fail(err error) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -226,7 +229,7 @@ func (d *Disk) Flush(s ChangeSet) error {
 	d.head = s.Head
 	d.mu.Unlock()
 	d.maybeCompact(s)
-	_ = d.fds.refill(d.opt.Dir) // retried before the next flush
+	_ = d.fds.refill(d.opt.Dir) // on error, the next Flush retries the refill
 	return nil
 }
 
@@ -343,7 +346,7 @@ func (d *Disk) Close() error {
 	close(d.closing)
 	d.mu.Unlock()
 	err := RunWithTimeout(d.opt.Timeout, "close", func() error {
-		d.calls.Wait()
+		d.activeCalls.Wait()
 		d.mu.Lock()
 		remaining := slices.Collect(maps.Keys(d.dependents))
 		d.mu.Unlock()

@@ -16,11 +16,11 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// cutPowerAfter runs a scenario in a child process, cuts the power after the given number of output
-// lines, and returns those lines.
+// cutPowerAfter runs a scenario in a child process, simulates a power failure after the given
+// number of output lines, and returns those lines.
 //
-// Later output is ignored. In a real power failure it would never be printed, and a sync that is in
-// flight when ext4 shuts down may falsely report success.
+// Later output is ignored. In a real power failure it would never be printed. It is also
+// unreliable, because a sync that is in flight when ext4 shuts down may falsely report success.
 func cutPowerAfter(t *testing.T, disk *testdisk.Disk, scenario string, lines int) string {
 	t.Helper()
 	c := childCommand(t, scenario, filepath.Join(disk.Dir, "state"), 0)

@@ -41,9 +41,9 @@ func CheckTable(path string) error { return checkTable(path) }
 // ExpiryStep returns the index of the step at which timeout expires, given the duration of each
 // step. It returns -1 if the timeout does not expire.
 func ExpiryStep(timeout time.Duration, steps ...time.Duration) int {
-	budget := newWaitBudget(timeout)
+	tracker := newTimeoutTracker(timeout)
 	for i, d := range steps {
-		if budget.consume(d) {
+		if tracker.consume(d) {
 			return i
 		}
 	}

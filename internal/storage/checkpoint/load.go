@@ -7,8 +7,8 @@ import (
 )
 
 // readAll passes each record from src to add and verifies the records against head. If add fails,
-// readAll still verifies the remaining records, so that it can distinguish corruption from intact
-// records that add does not support.
+// readAll still verifies the remaining records. A failed verification means that the state is
+// corrupt; otherwise the records are intact and the error from add is returned.
 func readAll(src recordSource, head Head, add func(Record) error) error {
 	defer src.close()
 	var hasher stateHasher
@@ -104,8 +104,8 @@ func (d *Disk) abandonCorrupt(g *generation, cause error) error {
 }
 
 // checkQuarantine handles stores that were quarantined before the last restart. If the current
-// state is empty, the corruption is unresolved and checkQuarantine reports it. Otherwise it removes
-// the quarantined stores.
+// state is empty, the corrupt state has not been replaced yet, and checkQuarantine reports the
+// corruption again. Otherwise it removes the quarantined stores.
 func (d *Disk) checkQuarantine(head Head) *CorruptError {
 	paths := d.quarantinedPaths()
 	switch {

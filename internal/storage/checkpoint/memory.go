@@ -62,8 +62,8 @@ type Memory struct {
 	err    error // guarded by Media.mu; ErrClosed or ErrCrashed once stopped
 }
 
-// OpenMemory returns a store with the contents of m. If another Memory is still using m, that
-// Memory fails with [ErrCrashed] from now on.
+// OpenMemory returns a store with the contents of m. If an earlier Memory is still using m, all
+// further calls to the earlier one fail with [ErrCrashed].
 func OpenMemory(m *Media) *Memory {
 	m.mu.Lock()
 	defer m.mu.Unlock()

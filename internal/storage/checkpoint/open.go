@@ -93,8 +93,9 @@ func (d *Disk) readCurrent() (string, error) {
 	return name, nil
 }
 
-// openWithoutCurrent creates an empty store when there is no valid CURRENT file. Any existing
-// stores are quarantined, because CURRENT is always written first and must have been lost.
+// openWithoutCurrent creates an empty store when there is no valid CURRENT file. CURRENT is written
+// before any store is created, so existing stores mean that the file was lost. They are
+// quarantined.
 func (d *Disk) openWithoutCurrent(stores []string) error {
 	if len(stores) == 0 {
 		return d.createEmpty()

@@ -22,9 +22,9 @@ const (
 	minReservedFDs = 8
 )
 
-// preflight checks and repairs a store directory before Badger opens it. Badger would treat some
-// leftovers of a crash as corruption, convert system errors to plain text, and terminate the
-// process if it cannot open a file.
+// preflight checks and repairs a store directory before Badger opens it. Without these checks,
+// Badger would treat some leftovers of a crash as corruption, convert system errors to plain text,
+// and terminate the process if it cannot open a file.
 func preflight(o badger.Options) error {
 	entries, err := os.ReadDir(o.Dir)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -42,8 +42,8 @@ func LimitsForSize(volume uint64) VolumeLimits {
 		mib = 1 << 20
 		// Badger's memtable has a fixed size, and one write may create both a log and a table.
 		minReserve = memTableLogBytes + memTableBytes + 2*mib
-		// overhead is the space that an empty state needs: the minimum free space, the memtable's
-		// log and table, and the WAL.
+		// overhead is the disk space that a node needs even with an empty state: the minimum free
+		// space, the memtable's log and table, and the WAL.
 		overhead = 48 * mib
 	)
 	size := min(volume, LargeVolume)
@@ -56,8 +56,9 @@ func LimitsForSize(volume uint64) VolumeLimits {
 		LogPerBackup: 256 * mib,
 	}
 	if size < LargeVolume {
-		// Up to five copies of the state can be on disk: the store with its garbage, a compaction's
-		// output and two backups. A larger state could leave too little space for compaction.
+		// The disk may hold up to five times the size of the state: two for the store with its
+		// obsolete data, one for the output of a compaction and two for backups. A state above
+		// MaxState could leave too little space for compaction.
 		l.MaxState = (max(size, overhead+8*mib) - overhead) / 8
 		l.LogPerBackup = int64(l.MaxState)
 	}

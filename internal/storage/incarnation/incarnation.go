@@ -34,18 +34,19 @@ func Seed(now, lastWrite time.Time, lastToken, floor uint64) (uint64, error) {
 }
 
 // NewCommand returns the first command of a cluster that is being created. r is nil unless the
-// cluster was restored or recovered. floor is the highest known token. It comes from the operator
-// or from the existing state, which a restore or an interrupted bootstrap may have left.
+// cluster was restored or recovered. floor is the highest known token. It comes from the operator,
+// or from state that a restore or an interrupted bootstrap has left.
 //
-// The seed is chosen at startup rather than at restore time, because restored directories may be
-// started in a different order than they were prepared.
+// The token seed is chosen at startup rather than at restore time, because several restored
+// directories may be started in a different order than they were restored.
 func NewCommand(r *nodestore.RestoreInfo, floor uint64, now time.Time) (_ *locktable.Incarnate, err error) {
 	cmd := &locktable.Incarnate{Exact: true}
 	_, _ = rand.Read(cmd.Incarnation[:]) // never fails
 	var lastWrite time.Time
 	if r != nil {
 		floor, lastWrite = max(floor, r.TokenSeed), r.SavedAt
-		// Version 0.1.0 stored the default as a negative value.
+		// Wait is the embargo, during which the new cluster grants no locks. Version 0.1.0 stored
+		// the default as a negative value.
 		if cmd.Wait = r.Wait; cmd.Wait < 0 {
 			cmd.Wait = session.MaxTTL
 		}
@@ -54,12 +55,13 @@ func NewCommand(r *nodestore.RestoreInfo, floor uint64, now time.Time) (_ *lockt
 	return cmd, err
 }
 
-// creatorOffset is the offset of the bytes in an incarnation ID that identify the node that created
-// it. The preceding bytes are random.
+// creatorOffset splits a cluster's incarnation ID in two. The bytes before it are random, and the
+// rest identify the node that created the incarnation.
 const creatorOffset = 8
 
-// SetCreator records the creating node in the first command of a cluster. This cannot be stored in
-// the node's identity, because older lockd versions reject an identity with unknown fields.
+// SetCreator marks node as the creator of the cluster, by copying the node's own incarnation into
+// the cluster's incarnation ID in cmd; see [CreatedBy]. The mark cannot be stored in the identity
+// file, because older lockd versions reject an identity with unknown fields.
 func SetCreator(cmd *locktable.Incarnate, node *nodestore.Identity) {
 	binary.BigEndian.PutUint64(cmd.Incarnation[creatorOffset:], node.Incarnation)
 }

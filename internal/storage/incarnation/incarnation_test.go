@@ -90,18 +90,18 @@ func (s *simulation) restore(t *testing.T, source history) {
 	s.start(t, restoredNode{source, info, machine})
 }
 
-// start replaces the running cluster with one created from p. For a new cluster, p.restoreInfo is
-// nil.
-func (s *simulation) start(t *testing.T, p restoredNode) {
+// start replaces the running cluster with one created from node. For a new cluster,
+// node.restoreInfo is nil.
+func (s *simulation) start(t *testing.T, node restoredNode) {
 	t.Helper()
-	cmd, err := NewCommand(p.restoreInfo, p.table(t).Counter(), s.now.Add(s.clockOffsets[p.machine]))
+	cmd, err := NewCommand(node.restoreInfo, node.table(t).Counter(), s.now.Add(s.clockOffsets[node.machine]))
 	if err != nil {
 		t.Fatalf("%v\n%v", err, &s.trace)
 	}
-	s.runningState = history{commands: slices.Clip(p.commands)}
+	s.runningState = history{commands: slices.Clip(node.commands)}
 	s.runningState.commands = append(s.runningState.commands, locktable.Encode(cmd))
 	s.embargoEnd = s.now.Add(cmd.Wait)
-	s.logf("cluster with %d entries started on machine %d with seed %d", len(p.commands), p.machine, cmd.Seed)
+	s.logf("cluster with %d entries started on machine %d with seed %d", len(node.commands), node.machine, cmd.Seed)
 }
 
 // grant acquires a few locks and checks that their tokens are higher than all earlier ones.
@@ -166,9 +166,10 @@ func (s *simulation) step(t *testing.T) {
 	}
 }
 
-// TestTokensIncreaseAcrossRestores saves, restores and recovers a cluster in random order, using
-// old snapshots and snapshots of restored clusters too. As long as the clocks differ by less than
-// the embargo, every token must be higher than all earlier ones.
+// TestTokensIncreaseAcrossRestores saves, restores and recovers a cluster in random order,
+// including from old snapshots and from snapshots of restored clusters. As long as the clocks
+// differ by less than the embargo (the period without grants after a restore), every token must be
+// higher than all earlier ones.
 func TestTokensIncreaseAcrossRestores(t *testing.T) {
 	seeds, steps := 100, 100
 	rejections, restores := 0, 0

@@ -26,7 +26,7 @@ const (
 	StateDir         = "state"
 	tempSuffix       = ".tmp"
 
-	// StagingDir is the subdirectory in which a restore or recovery builds the new node.
+	// StagingDir is the subdirectory in which a restore or recovery builds the new node's files.
 	StagingDir = "lockd-staging"
 	// ArchivePrefix is the name prefix of subdirectories that contain the files of a replaced node.
 	ArchivePrefix = "before-"
@@ -76,8 +76,8 @@ func OpenDir(path string) (_ *Dir, err error) {
 }
 
 // claim checks that the directory belongs to a node or is unused, and restricts its permissions to
-// the owner. The restriction is best effort, because a Kubernetes volume belongs to root and the
-// node writes to it through group permissions.
+// the owner. It is not an error if the permissions cannot be changed, because a Kubernetes volume
+// belongs to root and the node writes to it through group permissions.
 func (d *Dir) claim() error {
 	names, err := d.dir.List()
 	if err != nil {

@@ -57,8 +57,9 @@ type Identity struct {
 	// Nonce distinguishes clusters with the same name and member list.
 	Nonce Nonce `json:"nonce"`
 	// Bootstrapped reports whether the node has a log and may have voted.
-	Bootstrapped bool         `json:"founded"`
-	Restored     *RestoreInfo `json:"restored,omitempty"` // set from a restore until bootstrap
+	Bootstrapped bool `json:"founded"`
+	// Restored is set by a restore or recovery, and cleared once the node has created its cluster.
+	Restored *RestoreInfo `json:"restored,omitempty"`
 
 	// The following fields apply to nodes that are not in the initial member list.
 	// Joins reports whether the node finds its cluster by discovery.
@@ -125,8 +126,8 @@ func (id *Identity) Exists() bool { return id.Format != 0 }
 func (id *Identity) Peer() raft.PeerID { return raft.PeerID{Node: id.ID, Incarnation: id.Incarnation} }
 
 // Cluster returns the cluster ID. Unless the ClusterID field is set, the ID is derived from the
-// cluster name, the member list and the nonce. A node that has not found its cluster therefore has
-// a unique ID and cannot be mistaken for a member of another cluster.
+// cluster name, the member list and the nonce. The nonce is random, so a node that has not found
+// its cluster yet has a unique ID and cannot be mistaken for a member of another cluster.
 func (id *Identity) Cluster() [16]byte {
 	if !id.ClusterID.IsZero() {
 		return id.ClusterID

@@ -11,8 +11,8 @@ import (
 var ErrOtherNode = errors.New("the data directory belongs to another node")
 
 // LoadOrCreateIdentity returns the identity in store, creating one from cfg if there is none. If
-// the settings have changed, it updates the stored identity, provided that this cannot result in a
-// second cluster. Otherwise it returns an error.
+// cfg differs from the stored settings, it updates the identity, or returns an error if the change
+// could result in a second cluster.
 func LoadOrCreateIdentity(store Store, cfg IdentityConfig) (Identity, error) {
 	id, err := store.Load()
 	switch {

@@ -20,8 +20,8 @@ type Plan struct {
 	Coordinator raft.PeerID `json:"founder"`
 	Address     string      `json:"address"` // the coordinator's Raft address
 	Voters      []raft.Peer `json:"voters"`
-	// AbortedClusters lists earlier bootstraps that the same coordinator has aborted. Their
-	// participants need not query whether those bootstraps are still active.
+	// AbortedClusters lists earlier bootstraps that the same coordinator has aborted. A node that
+	// is still prepared for one of them can accept this plan without querying the coordinator.
 	AbortedClusters []ClusterID `json:"frees,omitempty"`
 }
 
@@ -52,6 +52,6 @@ func (p *Plan) VoterAddresses() []string {
 	return addrs
 }
 
-// MaxAborted is the maximum length of [Plan.AbortedClusters]. A participant of an older bootstrap
-// must query the coordinator for its outcome.
+// MaxAborted is the maximum length of [Plan.AbortedClusters]. A node that is prepared for a
+// bootstrap that has dropped off the list must query the coordinator for its outcome.
 const MaxAborted = 16

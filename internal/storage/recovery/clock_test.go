@@ -13,9 +13,10 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// TestSiblingDirectoriesValidateClock checks that Restore rejects the wall clock if a sibling data
-// directory of the same cluster has a log from the future, or a token seed ahead of the clock.
-func TestSiblingDirectoriesValidateClock(t *testing.T) {
+// TestRestoreChecksClockAgainstSiblingDirectories checks that Restore rejects the wall clock if a
+// sibling data directory of the same cluster has a log from the future, or a token seed ahead of
+// the clock.
+func TestRestoreChecksClockAgainstSiblingDirectories(t *testing.T) {
 	parent := t.TempDir()
 	node := barenode.OnDisk(t, filepath.Join(parent, "old")).MustStart(t)
 	populate(t, []*barenode.Node{node})

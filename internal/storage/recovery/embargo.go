@@ -16,8 +16,9 @@ import (
 )
 
 // requestedEmbargo returns the embargo that the options request. The embargo is the period after
-// startup during which no locks are granted. Sessions that were opened after the snapshot was saved
-// are unknown, so the default is the maximum session TTL.
+// startup during which no locks are granted, so that the sessions of the old cluster can expire.
+// The default is the maximum session TTL, because sessions that were opened after the snapshot may
+// have any TTL.
 func requestedEmbargo(noWait bool, waitFor time.Duration) time.Duration {
 	if noWait {
 		return 0
@@ -33,11 +34,12 @@ func ValidateWait(waitFor time.Duration) error {
 	return nil
 }
 
-// resolveEmbargo returns the duration for which the node in d will grant no locks after its first
-// start.
+// resolveEmbargo returns the duration for which the node whose data is in d will grant no locks
+// after its first start.
 //
-// previousEmbargo is the remainder of an embargo in the restored state, which protects the holders
-// in an even older cluster. By default that embargo continues. An explicit option overrides it.
+// If the restored cluster was itself still in an embargo, previousEmbargo is the time that was
+// left. By default the new embargo is at least that long, to protect the holders in the cluster
+// before it. An explicit option overrides this.
 func resolveEmbargo(
 	d nodestore.Store, previousEmbargo time.Duration, noWait bool, waitFor time.Duration, log *slog.Logger,
 ) (time.Duration, error) {
@@ -45,8 +47,9 @@ func resolveEmbargo(
 	if embargo >= previousEmbargo || !noWait && waitFor == 0 {
 		return max(embargo, previousEmbargo), nil
 	}
-	// The first start can only extend an embargo. To shorten it, apply an intermediate incarnation
-	// that resets it, which works at every cluster version.
+	// The command that the node applies at its first start can extend an embargo but not shorten
+	// it. Clear the old embargo now with an extra Incarnate command, which works at every cluster
+	// version.
 	resetCmd := &locktable.Incarnate{Exact: true, ResetEmbargo: true}
 	_, _ = rand.Read(resetCmd.Incarnation[:]) // never fails
 	return embargo, withState(d, log, func(state *replica.Replica, store checkpoint.Store) error {

@@ -77,8 +77,8 @@ func (l noWaitLog) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// TestEndWaitViaFollower ends the embargo through a follower's HTTP port. It also checks that
-// NoWait has no effect on a node that was not restored.
+// TestEndWaitViaFollower ends the embargo (the period without grants after a restore) through a
+// follower's HTTP port. It also checks that NoWait has no effect on a node that was not restored.
 func TestEndWaitViaFollower(t *testing.T) {
 	t.Parallel()
 	auditRecords, logLines := make(chan lockd.AuditRecord, 2), make(noWaitLog, 1)

@@ -1,9 +1,9 @@
 package recovery
 
-// RecoverSteps is the number of points at which a test can simulate a crash.
+// RecoverSteps is the number of steps of Recover after which a test can simulate a crash.
 const RecoverSteps = int(stepCount)
 
-// FirstSwapStep is the first point at which the old node is no longer in place.
+// FirstSwapStep is the step that starts to move the old files out of the data directory.
 const FirstSwapStep = int(stepIdentityMoved)
 
 // CopyNode copies a data directory without writing its preallocated space.

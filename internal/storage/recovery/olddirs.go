@@ -27,13 +27,14 @@ type tokenSearch struct {
 
 	lastWrite    time.Time // latest write to any log or snapshot
 	highestToken uint64    // highest token found
-	// tokenDir is the old directory that contains highestToken, or empty for the source.
+	// tokenDir is the old directory that contains highestToken. It is empty if the token comes from
+	// the snapshot or node that is being restored.
 	tokenDir string
 	warnings []string // directories that could not be read completely
 }
 
-// visitSource is like visit, for the directory that provided the initial values of lastWrite and
-// highestToken. It does not read that directory's state again.
+// visitSource is like visit, for the directory that is being restored or recovered. It does not
+// read that directory's state, which already provided the initial lastWrite and highestToken.
 func (s *tokenSearch) visitSource(ctx context.Context, dir string) {
 	if info, err := os.Stat(dir); err == nil {
 		s.visitedDirs = append(s.visitedDirs, info)
@@ -58,7 +59,8 @@ func (s *tokenSearch) seed(ctx context.Context, dataDir string, floor uint64) (u
 		}
 		for _, e := range entries {
 			sibling := filepath.Join(parent, e.Name())
-			// The parent may be /var/lib, where most directories are unreadable and unrelated.
+			// The parent may be /var/lib, where most directories are unreadable and unrelated. Warn
+			// only about siblings whose name starts with the name of the data directory.
 			if err := s.visit(ctx, sibling); err != nil && strings.HasPrefix(e.Name(), filepath.Base(path)) {
 				s.warn(sibling, err)
 			}
@@ -84,7 +86,8 @@ func (s *tokenSearch) visit(ctx context.Context, dir string) error {
 	id, err := nodestore.ReadIdentity(dir)
 	archives := archivesIn(dir)
 	if id.ClusterName != s.clusterName && len(archives) == 0 {
-		return err // not added to visited, which is searched linearly
+		// Keep unrelated directories out of visitedDirs, which is searched linearly.
+		return err
 	}
 	if slices.ContainsFunc(s.visitedDirs, func(v fs.FileInfo) bool { return os.SameFile(v, info) }) {
 		return nil
@@ -114,7 +117,8 @@ func (s *tokenSearch) visitAll(ctx context.Context, dirs []string) {
 	}
 }
 
-// archivesIn returns the archived node directories inside dir.
+// archivesIn returns the subdirectories of dir that contain files from before an earlier restore or
+// recovery.
 func archivesIn(dir string) (archives []string) {
 	entries, _ := os.ReadDir(dir) // ReadIdentity reports an inaccessible directory
 	for _, e := range entries {
@@ -140,8 +144,9 @@ func (s *tokenSearch) readToken(ctx context.Context, dir string) {
 	}
 }
 
-// inspectCopy inspects a temporary copy of dir. Opening a checkpoint or a log writes to it, and an
-// old directory may be read-only, belong to another user or be needed as evidence.
+// inspectCopy inspects a temporary copy of dir. A copy is needed because opening a checkpoint or a
+// log writes to it, and an old directory may be read-only, belong to another user or be needed for
+// an investigation.
 func (s *tokenSearch) inspectCopy(ctx context.Context, dir string) (_ SnapshotInfo, err error) {
 	defer func() { err = errors.Join(err, os.RemoveAll(s.scratchPath)) }()
 	if err := copyNode(s.scratchPath, dir); err != nil {

@@ -140,8 +140,8 @@ func TestRestoreReplacesOnlyTheSameNode(t *testing.T) {
 	}
 }
 
-// TestRestoreCrashes interrupts a restore at each step. An empty node must not be able to start in
-// the directory, and repeating the restore must succeed.
+// TestRestoreCrashes interrupts a restore at each step. The directory must be reported as
+// interrupted, so that no node starts in it, and repeating the restore must succeed.
 func TestRestoreCrashes(t *testing.T) {
 	t.Parallel()
 	o := newRestoreOptions(t)
@@ -199,12 +199,12 @@ func TestRestoreSnapshotWithPendingEmbargo(t *testing.T) {
 		result, err := Restore(t.Context(), o)
 		if err != nil || result.WaitFor != test.want || result.Wait != (test.want > 0) ||
 			result.RemainingEmbargo != month {
-			t.Fatalf("%+v: Restore = %+v, %v", test, result, err)
+			t.Fatalf("%+v: unexpected Restore result: %+v, %v", test, result, err)
 		}
 		node := barenode.OnDisk(t, o.DataDir).MustStart(t)
 		node.State.View(func(table *locktable.Table) {
 			if remaining := table.EmbargoLeft(); remaining != test.want {
-				t.Errorf("%+v: got embargo %v", test, remaining)
+				t.Errorf("%+v: unexpected remaining embargo %v", test, remaining)
 			}
 		})
 		if reply := tryAcquire(t, []*barenode.Node{node}, 1, test.want, "lock"); reply.Code != locktable.Granted {
@@ -231,8 +231,9 @@ func TestTokenSearchRecordsOnlyRelevantDirectories(t *testing.T) {
 	}
 }
 
-// TestStagingKeepsOldLog simulates an operator who moves back only the identity file after an
-// interrupted swap. The old log in the staging directory must not be deleted.
+// TestStagingKeepsOldLog simulates a crash after the old files were moved to the staging directory.
+// The operator then moves back only the identity file. The old log, which is still in the staging
+// directory, must not be deleted.
 func TestStagingKeepsOldLog(t *testing.T) {
 	t.Parallel()
 	s := &staging{dataDir: t.TempDir()}

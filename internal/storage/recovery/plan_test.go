@@ -23,7 +23,8 @@ func TestPlanReportsRoleDuringMembershipChange(t *testing.T) {
 		var r recovery
 		err := r.plan(&source{config: test.config}, id)
 		if err != nil || r.result.Votes != test.isVoter || r.result.Removed != test.isRemoved {
-			t.Errorf("%s: Votes = %t, Removed = %t, error %v", name, r.result.Votes, r.result.Removed, err)
+			t.Errorf("%s: unexpected result: Votes = %t, Removed = %t, error %v",
+				name, r.result.Votes, r.result.Removed, err)
 		}
 	}
 }

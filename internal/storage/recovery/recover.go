@@ -49,7 +49,9 @@ type Recovery struct {
 	Votes             bool     // whether this node is a voter
 	Removed           bool     // whether the latest configuration removes this node
 	Checkpoint        uint64   // index of the last entry in the checkpoint
-	Index, Term       uint64   // last log entry; all entries are applied, even if uncommitted
+	// Index and Term identify the last log entry. Recover applies all entries, even uncommitted
+	// ones.
+	Index, Term uint64
 	// Heard is the highest Raft term that the node has seen.
 	Heard           uint64
 	Locks, Sessions int    // number of locks and sessions in the recovered state
@@ -122,6 +124,7 @@ func (r *recovery) run(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, d.Close()) }()
+	// install returns the path of the archive directory, which is reported in result.Before.
 	if r.interrupted() {
 		if r.result.Before, err = r.install(); err != nil {
 			return err
@@ -225,7 +228,7 @@ func (r *recovery) plan(src *source, id nodestore.Identity) error {
 		return fmt.Errorf("%w: node %q is the only voter of its cluster and does not need recovery; start the node",
 			ErrNoRecovery, id.Name)
 	}
-	// During a membership change, the outgoing voters may include nodes that are no longer members.
+	// During a membership change, ignore the outgoing voters, which may no longer be members.
 	next := raft.Config{Voters: config.Voters, Learners: config.Learners}
 	r.result.Votes, r.result.Removed = next.IsVoter(self), !next.Contains(self)
 	r.result.Name, r.result.ClusterName = id.Name, id.ClusterName
@@ -242,8 +245,9 @@ func (r *recovery) plan(src *source, id nodestore.Identity) error {
 	return r.opts.Confirm(r.result)
 }
 
-// finishResumed completes an interrupted recovery whose node is now in d, and fills in the result.
-// The embargo and the token floor of the first attempt apply unless this call overrides them.
+// finishResumed completes an interrupted recovery whose new files are already in d, and fills in
+// the result. The embargo and the token floor of the first attempt apply unless this call overrides
+// them.
 func (r *recovery) finishResumed(d *nodestore.Dir) error {
 	id, err := d.Load()
 	if err != nil {
@@ -277,8 +281,8 @@ func (r *recovery) finishResumed(d *nodestore.Dir) error {
 	return d.Save(id)
 }
 
-// resumeLegacy completes a recovery by lockd 0.2.0 or earlier that was interrupted after it had
-// moved the data directory away.
+// resumeLegacy completes a recovery that lockd 0.2.0 or earlier started and that was interrupted
+// after the old data directory had been moved away. The new files are in legacyDir.
 func (r *recovery) resumeLegacy(legacyDir string) (err error) {
 	d, err := nodestore.OpenDir(legacyDir)
 	if err != nil {
@@ -294,9 +298,9 @@ func (r *recovery) resumeLegacy(legacyDir string) (err error) {
 	return renameSync(legacyDir, r.dataDir)
 }
 
-// removeLegacy removes the directory that an earlier attempt by lockd 0.2.0 or earlier has left.
-// Otherwise CheckInterrupted would later suggest installing it. The directory is kept if a node has
-// been started in it.
+// removeLegacy removes the staging directory of an unfinished recovery by lockd 0.2.0 or earlier.
+// Otherwise CheckInterrupted would later suggest completing that recovery. The directory is kept if
+// a node has been started in it.
 func (r *recovery) removeLegacy() {
 	legacyDir := r.dataDir + legacySuffix
 	id, err := nodestore.ReadIdentity(legacyDir)
@@ -319,7 +323,9 @@ func latestModTime(dir string) (latest time.Time, err error) {
 	for _, e := range entries {
 		info, err := e.Info()
 		if errors.Is(err, fs.ErrNotExist) {
-			continue // the file was removed by a running node, which OpenDir reports later
+			// The node is still running and has removed the file. OpenDir will report that the
+			// directory is in use.
+			continue
 		}
 		if err != nil {
 			return latest, err

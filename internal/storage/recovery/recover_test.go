@@ -32,8 +32,8 @@ func dialClient(t *testing.T, endpoints ...string) *client.Client {
 	return c
 }
 
-// lostCluster contains the remains of a three-node cluster whose nodes have all crashed. The last
-// directory belongs to the survivor.
+// lostCluster describes a three-node cluster whose nodes have all crashed. The last entry of dirs
+// is the data directory of the survivor, from which the cluster is recovered.
 type lostCluster struct {
 	dirs       []string
 	config     lockd.Config // configuration of the first node
@@ -60,7 +60,8 @@ func loseCluster(t *testing.T, alsoOnDisk ...int) lostCluster {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// With one of the other nodes down, the next grant must be durable in the survivor's log.
+	// Crash a follower other than the survivor. The survivor is then needed for the quorum, so the
+	// next grant is certain to be in its log.
 	follower := 0
 	if s, err := c.Server(0).Status(t.Context()); err == nil && s.Role == "leader" {
 		follower = 1
@@ -165,8 +166,8 @@ func TestRecoverAfterQuorumLoss(t *testing.T) {
 	}
 }
 
-// TestRecoverCrashes interrupts a recovery at each step. The old node must be intact until the swap
-// starts, and repeating the recovery must complete it.
+// TestRecoverCrashes interrupts a recovery at each step. The old files must be intact until
+// FirstSwapStep, and repeating the recovery must complete it.
 func TestRecoverCrashes(t *testing.T) {
 	t.Parallel()
 	lost := loseCluster(t)
@@ -183,16 +184,17 @@ func TestRecoverCrashes(t *testing.T) {
 			t.Fatalf("step %d: got error %v, want the simulated crash", step, err)
 		}
 		identity, err := os.ReadFile(filepath.Join(dir, "node.json"))
-		inPlace := err == nil && bytes.Equal(identity, oldIdentity)
+		hasOldIdentity := err == nil && bytes.Equal(identity, oldIdentity)
 		result, err := lockd.Recover(t.Context(), lockd.RecoverOptions{DataDir: dir, NoWait: true})
 		switch replaced := errors.Is(err, lockd.ErrNoRecovery); {
 		case step == recovery.RecoverSteps-1:
-			if inPlace || !replaced {
-				t.Errorf("last step: old node in place = %v, second Recover = %v; want false, ErrNoRecovery",
-					inPlace, err)
+			if hasOldIdentity || !replaced {
+				t.Errorf("last step: old identity kept = %v, second Recover = %v; want false, ErrNoRecovery",
+					hasOldIdentity, err)
 			}
-		case err != nil || inPlace != (step < recovery.FirstSwapStep) || result.Index == 0 || result.Seed == 0:
-			t.Errorf("step %d: old node in place = %v, second Recover = %+v, %v", step, inPlace, result, err)
+		case err != nil || hasOldIdentity != (step < recovery.FirstSwapStep) || result.Index == 0 || result.Seed == 0:
+			t.Errorf("step %d: unexpected result: old identity kept = %v, second Recover = %+v, %v",
+				step, hasOldIdentity, result, err)
 		}
 		siblings, err := filepath.Glob(dir + ".*")
 		if err != nil || len(siblings) != 1 || !strings.HasSuffix(siblings[0], ".before-recovery-1") {
@@ -224,10 +226,11 @@ func dirNames(t *testing.T, dir string) string {
 }
 
 // TestStartDuringRecovery simulates a supervisor that restarts the node before the recovered files
-// are in place. The node must not start as a new node, and a second recovery must succeed.
+// have been moved into the data directory. The node must not start as a new node, and a second
+// recovery must succeed.
 func TestStartDuringRecovery(t *testing.T) {
 	lost := loseCluster(t)
-	// lockd 0.2.0 and earlier built the new node next to the data directory.
+	// lockd 0.2.0 and earlier built the new files next to the data directory.
 	useLegacyLayout := func(dir string) error {
 		if _, err := lockd.Recover(t.Context(), lockd.RecoverOptions{DataDir: dir}); err != nil {
 			return err
@@ -263,7 +266,7 @@ func TestStartDuringRecovery(t *testing.T) {
 					ListenClient: "127.0.0.1:0",
 					ListenRaft:   "127.0.0.1:0",
 					ListenHTTP:   lockd.Off,
-					Ready:        func(lockd.Addresses) { t.Error("node became ready during an interrupted recovery") },
+					Ready:        func(lockd.Addresses) { t.Error("node became ready, want it to exit") },
 				})
 				if err != nil {
 					t.Fatal(err)
@@ -308,7 +311,7 @@ func TestRecoveredNodeRequiresAdvertiseAddress(t *testing.T) {
 	} {
 		bad := c
 		useWildcard(&bad)
-		bad.Ready = func(lockd.Addresses) { t.Errorf("node became ready without %s", setting) }
+		bad.Ready = func(lockd.Addresses) { t.Errorf("node became ready without %s, want it to exit", setting) }
 		server, err := lockd.New(bad)
 		if err != nil {
 			t.Fatal(err)

@@ -29,9 +29,9 @@ type RestoreOptions struct {
 	Name, ClusterName string
 	DataDir           string
 	InitialCluster    []nodestore.Member
-	// Replace allows DataDir to contain a stopped node with the same node name and cluster name.
-	// That node's files are archived; see Restored.ArchiveDir. Without Replace, DataDir must be
-	// empty or not exist.
+	// Replace allows DataDir to contain the files of a stopped node with the same node name and
+	// cluster name. Those files are archived; see Restored.ArchiveDir. Without Replace, DataDir
+	// must be empty or not exist.
 	Replace bool
 	// TokenFloor is the highest token that any resource has seen. New tokens start above it. It is
 	// required if the wall clock is inconsistent with the known tokens or file times.
@@ -47,8 +47,8 @@ type RestoreOptions struct {
 	// Progress, if not nil, is called with the number of bytes read and the total size, which is 0
 	// if unknown.
 	Progress func(read, total int64)
-	// Confirm, if not nil, is called after the snapshot has been verified and before the node in
-	// DataDir is created or replaced. An error cancels the restore.
+	// Confirm, if not nil, is called after the snapshot has been verified and before the node's
+	// files in DataDir are created or replaced. An error cancels the restore.
 	Confirm func(Restored) error
 
 	crashHook func(step) error // simulates a crash in tests
@@ -65,7 +65,7 @@ type Restored struct {
 	WaitFor time.Duration // duration of the embargo after startup
 
 	ReplacedCluster string   // cluster ID of the replaced node; empty if there is none
-	ArchiveDir      string   // directory that contains the replaced node; empty if there is none
+	ArchiveDir      string   // where the replaced files were moved; empty if there were none
 	Warnings        []string // old data directories whose tokens could not be read
 }
 
@@ -122,7 +122,8 @@ func sameFile(f *os.File, path string) bool {
 func (r *Restored) restoreInto(ctx context.Context, d *nodestore.Dir, s *snapshot, o *RestoreOptions) (err error) {
 	st := &staging{dataDir: resolveLinks(d.Path), purpose: "restore", crashHook: o.crashHook}
 	if st.interrupted() {
-		// Complete the interrupted swap first, so that no data is deleted.
+		// An earlier run crashed while replacing the files. Complete that first, so that no data is
+		// deleted.
 		if r.ArchiveDir, err = st.install(); err != nil {
 			return err
 		}
@@ -144,12 +145,12 @@ func (r *Restored) restoreInto(ctx context.Context, d *nodestore.Dir, s *snapsho
 	return err
 }
 
-// checkTarget returns an error if d contains a node that must not be replaced.
+// checkTarget returns an error if d contains the files of a node that must not be replaced.
 func (r *Restored) checkTarget(d *nodestore.Dir, o *RestoreOptions) error {
 	oldID, err := d.Load()
 	switch {
 	case err != nil && o.Replace:
-		return nil // a corrupt identity is a valid reason to restore
+		return nil // allow replacing a node whose identity file is corrupt
 	case err != nil || !oldID.Exists():
 		return err
 	case !o.Replace:

@@ -98,9 +98,10 @@ type snapshot struct {
 	input   *progressReader
 	close   func() error // does not close the underlying file
 
-	isDir          bool
-	logError       error         // see SnapshotInfo
-	pendingEmbargo time.Duration // embargo of a restored node that has not yet started
+	isDir    bool
+	logError error // see SnapshotInfo
+	// pendingEmbargo is the embargo of a restored data directory whose node has not started yet.
+	pendingEmbargo time.Duration
 }
 
 // openSnapshot opens a snapshot file or a data directory and reads the head. It does not close f.
@@ -148,7 +149,7 @@ func (s *snapshot) openDirectory(ctx context.Context, d *nodestore.Dir) (err err
 			"or the data directory of a node", s.name)
 	}
 	s.isDir = true
-	// An error is reported later as logError.
+	// Ignore an error here; withLogApplied reads the identity again and reports it.
 	if id, err := nodestore.ReadIdentity(s.name); err == nil && id.Restored != nil {
 		s.pendingEmbargo = id.Restored.Wait
 	}

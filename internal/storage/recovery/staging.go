@@ -10,22 +10,23 @@ import (
 )
 
 // Restore and Recover need write access only to the data directory, which may be a mount point.
-// They lock it, build the new node in its subdirectory nodestore.StagingDir, and write the new
-// identity last. Then install swaps the files:
+// They lock it, build the new files in its subdirectory nodestore.StagingDir, and write the new
+// identity last. Then install swaps the old files for the new ones:
 //
 //  1. The old identity, log and state move to staging/previous, in that order.
 //  2. staging/previous is renamed to its archive name.
-//  3. The new state moves into place, followed by the new identity.
+//  3. The new state moves into the data directory, followed by the new identity.
 //
-// After a crash before step 1, the old node is intact. From step 1 until the end there is no
+// After a crash before step 1, the old files are intact. From step 1 until the end there is no
 // identity, so no node can start (see CheckInterrupted), and running install again completes the
 // swap.
 
 const (
-	previousDir = "previous" // holds the old node during the swap
+	previousDir = "previous" // holds the old files during the swap
 	scratchDir  = "scratch"  // holds temporary copies of old directories
 
-	// legacySuffix names the sibling directory in which lockd 0.2.0 and earlier built the new node.
+	// legacySuffix is the suffix of the sibling directory in which lockd 0.2.0 and earlier built
+	// the new files.
 	legacySuffix = ".recovering"
 )
 
@@ -49,7 +50,7 @@ const (
 // interrupted.
 var ErrInterrupted = errors.New("a recovery or restore of this data directory was interrupted")
 
-// CheckInterrupted returns an error wrapping [ErrInterrupted] if dir contains no node because a
+// CheckInterrupted returns an error wrapping [ErrInterrupted] if dir has no identity file because a
 // recovery or restore was interrupted. Without this check, a node that a supervisor starts there
 // would create an empty cluster.
 func CheckInterrupted(dir string) error {
@@ -67,10 +68,10 @@ func CheckInterrupted(dir string) error {
 	return nil
 }
 
-// DiscardStaged removes the files of a restore or recovery that was interrupted before the swap.
-// The caller must hold the lock on dir and be about to run the old node, which makes the staged
-// files obsolete. If they were kept and the old node were later moved away, CheckInterrupted would
-// suggest installing them, which would create a second cluster.
+// DiscardStaged removes the staged files of a restore or recovery that was interrupted before it
+// replaced any file. The caller must hold the lock on dir and be about to run the node with its old
+// files, which makes the staged ones obsolete. If they were kept and the old files were later moved
+// away, CheckInterrupted would suggest installing them, which would create a second cluster.
 func DiscardStaged(dir string) error {
 	s := staging{dataDir: dir}
 	if !exists(s.path()) {
@@ -82,7 +83,7 @@ func DiscardStaged(dir string) error {
 	return syncDir(dir)
 }
 
-// staging replaces the node in a locked data directory.
+// staging replaces a node's files in a locked data directory.
 type staging struct {
 	dataDir   string
 	purpose   string           // "recovery" or "restore"; used in the archive's name
@@ -102,12 +103,12 @@ func (s *staging) crashPoint(reached step) (err error) {
 	return err
 }
 
-// interrupted reports whether a complete new node is staged and the old one, if any, is no longer
-// usable.
+// interrupted reports whether the new files are completely staged and the data directory has no
+// identity. Only install can then make the directory usable.
 func (s *staging) interrupted() bool { return !hasIdentity(s.dataDir) && hasIdentity(s.path()) }
 
-// discard removes the staging directory, unless it contains files of the old node. That happens if
-// an operator has moved back only some of them after an interrupted swap.
+// discard removes the staging directory, unless it contains some of the node's old files. That
+// happens if an operator has moved back only some of them after an interrupted swap.
 func (s *staging) discard() error {
 	previous := s.path(previousDir)
 	if exists(filepath.Join(previous, nodestore.LogDir)) || exists(filepath.Join(previous, nodestore.StateDir)) {
@@ -142,10 +143,10 @@ func (s *staging) build(fill func(*nodestore.Dir) (nodestore.Identity, error)) (
 	return s.crashPoint(stepIdentityStaged)
 }
 
-// install moves the staged node into the data directory, or completes an interrupted swap. It
-// returns the directory in which it archived the old node, if any.
+// install moves the staged files into the data directory, or completes an interrupted swap. It
+// returns the directory in which it archived the old files, if any.
 func (s *staging) install() (archive string, err error) {
-	if exists(s.path(nodestore.StateDir)) { // otherwise the new state is already in place
+	if exists(s.path(nodestore.StateDir)) { // otherwise the new state has already been moved
 		if archive, err = s.archiveOld(); err != nil {
 			return "", err
 		}

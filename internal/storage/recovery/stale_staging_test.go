@@ -12,8 +12,9 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// TestStartDiscardsAbandonedStaging runs the old node after a recovery was interrupted before the
-// swap. If the old node is later moved away, the abandoned staged node must not replace it.
+// TestStartDiscardsAbandonedStaging starts a node with its old files after a recovery was
+// interrupted before it replaced them. The start must discard the staged files, so that they are
+// not installed if the old files are later moved away.
 func TestStartDiscardsAbandonedStaging(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

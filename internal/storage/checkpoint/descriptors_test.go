@@ -50,8 +50,8 @@ func exhaustDescriptors() (release func() error, err error) {
 // lastExhaustedIndex is the last index that is flushed while descriptors are exhausted.
 const lastExhaustedIndex = 25
 
-// runWithoutDescriptors is a child scenario that calls each store operation while the process has
-// no free file descriptors, and continues after releasing them.
+// runWithoutDescriptors is a scenario for a child process. It calls each store operation while the
+// process has no free file descriptors, and continues after releasing them.
 func runWithoutDescriptors(d *checkpoint.Disk) error {
 	if _, err := load(d); err != nil {
 		return err
