@@ -358,7 +358,7 @@ func (n *node) createComponents(result *bootstrap.Result) (err error) {
 		Dial:                n.config.dialPeer,
 		Cluster:             n.clusterIDs,
 		Self:                n.directory.Self,
-		Peer:                n.id.Peer(),
+		PeerID:              n.id.Peer(),
 		BootID:              n.bootID,
 		Agent:               userAgent(),
 		HTTP:                n.reportedHTTP(),

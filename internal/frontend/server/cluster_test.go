@@ -100,7 +100,7 @@ func (cluster *testCluster) newNode(i int, options []func(*server.Options)) *tes
 			Address: nodeAddress(i),
 			Voter:   true,
 		},
-		Peer:        peerID(i),
+		PeerID:      peerID(i),
 		BootID:      uint64(100 + i),
 		Agent:       "test/1",
 		State:       n,

@@ -83,7 +83,7 @@ func (f *forwarder) enqueue(cmd *command) {
 }
 
 // isLeaderLocked reports whether this node is the leader.
-func (f *forwarder) isLeaderLocked() bool { return f.leader == f.server.opts.Peer }
+func (f *forwarder) isLeaderLocked() bool { return f.leader == f.server.opts.PeerID }
 
 // forwardLocked queues a command on the link to the leader. It returns false if there is no usable
 // link.
@@ -153,7 +153,7 @@ func (f *forwarder) dispatch(ctx context.Context) (expired, local []*command, st
 // connectLocked starts maintainLink if the leader is another node and has no such goroutine yet.
 func (f *forwarder) connectLocked(ctx context.Context) {
 	leader := f.leader
-	if _, running := f.maintainedPeers[leader]; running || leader.IsZero() || leader == f.server.opts.Peer {
+	if _, running := f.maintainedPeers[leader]; running || leader.IsZero() || leader == f.server.opts.PeerID {
 		return
 	}
 	f.maintainedPeers[leader] = struct{}{}

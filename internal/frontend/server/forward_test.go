@@ -304,7 +304,7 @@ func TestInvalidPeerMessageClosesConnection(t *testing.T) {
 func TestLinkVerifiesNodeID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newTestCluster(t, 2, func(o *server.Options) {
-			if o.Peer == peerID(1) { // this node has a wrong address for the leader
+			if o.PeerID == peerID(1) { // this node has a wrong address for the leader
 				o.Nodes = func() []wire.Node { return []wire.Node{{ID: 1, Address: nodeAddress(1)}} }
 			}
 		})

@@ -95,8 +95,8 @@ func (l *link) handshake() error {
 		Cluster:         cluster,
 		Incarnation:     incarnation,
 		Agent:           l.server.opts.Agent,
-		Node:            uint64(l.server.opts.Peer.Node),
-		NodeIncarnation: l.server.opts.Peer.Incarnation,
+		Node:            uint64(l.server.opts.PeerID.Node),
+		NodeIncarnation: l.server.opts.PeerID.Incarnation,
 		BootID:          l.server.opts.BootID,
 	})
 	if err != nil {

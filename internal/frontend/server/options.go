@@ -56,7 +56,7 @@ type Options struct {
 	// Cluster returns the cluster ID and the incarnation. They are zero until they are known.
 	Cluster func() (cluster, incarnation [16]byte)
 	Self    wire.Node   // this node, as advertised to clients
-	Peer    raft.PeerID // this node's own Raft ID
+	PeerID  raft.PeerID // this node's own Raft ID
 	BootID  uint64      // random ID generated when the node starts
 	Agent   string      // name and version of the binary
 	HTTP    string      // address of the HTTP port; see wire.StatusReply.HTTP
@@ -225,8 +225,8 @@ func (o *Options) validate() error {
 		return errors.New("server: Options.Dial and Options.Cluster are required")
 	case o.State == nil || o.Raft == nil || o.LocalLeader == nil:
 		return errors.New("server: Options.State, Options.Raft and Options.LocalLeader are required")
-	case o.Peer.IsZero():
-		return errors.New("server: Options.Peer is required")
+	case o.PeerID.IsZero():
+		return errors.New("server: Options.PeerID is required")
 	}
 	return nil
 }

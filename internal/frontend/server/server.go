@@ -131,7 +131,7 @@ func (s *Server) Run(ctx context.Context) error {
 }
 
 // nodeID returns the ID of this node.
-func (s *Server) nodeID() uint64 { return uint64(s.opts.Peer.Node) }
+func (s *Server) nodeID() uint64 { return uint64(s.opts.PeerID.Node) }
 
 // closeStreams closes every connection.
 func (s *Server) closeStreams() {
@@ -239,7 +239,7 @@ func (s *Server) loadVersion() {
 func (s *Server) SetSoftState(state raft.SoftState) {
 	leader := state.Leader
 	if state.Role == raft.Leader {
-		leader = s.opts.Peer
+		leader = s.opts.PeerID
 	}
 	s.mu.Lock()
 	changed := s.leader != leader
@@ -305,7 +305,7 @@ func (s *Server) reportConnections() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.opts.Events.Connections != nil {
-		nodes := s.admission.NodeCount()
+		nodes := s.admission.NodeConnections()
 		s.opts.Events.Connections(len(s.streams)-nodes, nodes)
 	}
 }

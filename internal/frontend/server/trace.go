@@ -50,7 +50,7 @@ func (s *Server) startSpan(ctx context.Context, kind wire.Type, parent wire.Trac
 	ctx = trace.ContextWithRemoteSpanContext(ctx, decodeTrace(parent))
 	_, span := s.opts.Tracer.Start(ctx, MethodName(kind), trace.WithSpanKind(trace.SpanKindServer))
 	if span.IsRecording() {
-		span.SetAttributes(attribute.Int64("lockd.node", int64(s.opts.Peer.Node)))
+		span.SetAttributes(attribute.Int64("lockd.node", int64(s.opts.PeerID.Node)))
 		if name != "" {
 			span.SetAttributes(attribute.String("lockd.lock.name", name))
 		}
@@ -101,7 +101,7 @@ func (s *Server) traceResult(ctx context.Context, cmd *command, r leader.Result)
 		return
 	}
 	propose.SetAttributes(attribute.Int64("raft.index", int64(r.At.Index)),
-		attribute.Int64("raft.term", int64(r.At.Term)), attribute.Int64("lockd.node", int64(s.opts.Peer.Node)))
+		attribute.Int64("raft.term", int64(r.At.Term)), attribute.Int64("lockd.node", int64(s.opts.PeerID.Node)))
 	addSpan := func(name string, from, to time.Time) {
 		_, span := s.opts.Tracer.Start(ctx, name, trace.WithTimestamp(from))
 		span.End(trace.WithTimestamp(to))

@@ -90,7 +90,7 @@ func TestTraceIsPropagatedWithoutTracer(t *testing.T) {
 		exporter := tracetest.NewInMemoryExporter()
 		provider := sdk.NewTracerProvider(sdk.WithSyncer(exporter))
 		cluster := newTestCluster(t, 2, func(o *server.Options) {
-			if o.Peer == peerID(0) {
+			if o.PeerID == peerID(0) {
 				o.Tracer = provider.Tracer("lockd")
 			}
 		})

@@ -29,7 +29,7 @@ func (s *Server) Usage() Usage {
 	keepAlives := len(s.keepAlives.pending)
 	s.keepAlives.mu.Unlock()
 	return Usage{
-		Connections: usage(int64(s.admission.ClientCount()), int64(s.opts.Limits.Connections)),
+		Connections: usage(int64(s.admission.ClientConnections()), int64(s.opts.Limits.Connections)),
 		Handshakes:  usage(int64(len(s.handshakes)), int64(cap(s.handshakes))),
 		Buffers:     usage(s.buffers.Usage()),
 		Commands:    usage(s.pendingBytes.Load(), int64(s.opts.Limits.PendingBytes)),

@@ -263,7 +263,7 @@ var containerLimits = map[string]int{
 	eventMetadata:            3 * 26 << 20,
 	eventValues:              3 * 16 << 20,
 	historyLocks:             3 * 10 << 20 / historyLockOverhead,
-	"history.wallClock.eras": 3 * 64,
+	"history.wallClock.periods": 3 * 64,
 
 	// A node keeps up to ten minutes of keepalive batches if the oldest batch gets no response.
 	"server.keepAliveBatcher.batchOrder": 3 * 4096,

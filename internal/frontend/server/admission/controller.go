@@ -144,14 +144,14 @@ func (c *Controller[C]) AdmitNode(conn C, id uint64, listed bool) (evicted C, ok
 }
 
 // NodeConnections returns the number of connections from other nodes.
-func (c *Controller[C]) NodeCount() int {
+func (c *Controller[C]) NodeConnections() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.countByRole[roleNode]
 }
 
 // ClientConnections returns the number of client connections, excluding read-only ones.
-func (c *Controller[C]) ClientCount() int {
+func (c *Controller[C]) ClientConnections() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.countByRole[roleClient]
