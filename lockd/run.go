@@ -150,6 +150,7 @@ func (n *node) registerGauges() (stop func() error, err error) {
 	}
 	o.Identities, o.Removal = n.clients.Identities, n.cluster.Removal
 	if !n.config.Memory {
+		// The disk counts as full while CheckGrowth rejects requests that add state.
 		o.Free, o.MinFree, o.DiskFull = n.disk.Free, n.config.MinFree, n.disk.CheckGrowth
 		o.Volume, _ = checkpoint.VolumeSize(n.config.DataDir) // 0 omits the gauge
 	}

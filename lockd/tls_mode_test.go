@@ -373,7 +373,7 @@ func TestBothNodesReportSecurityMismatch(t *testing.T) {
 				wantMismatch(sim, sim.nodes[0], test.wantPeer)
 				status, body := sim.httpGet(n, "/ready", nil)
 				ready := test.gossipKey != "" // Raft does not depend on gossip
-				hasReason := strings.Contains(body, test.wantLocal) && !strings.Contains(body, "nodes are down")
+				hasReason := strings.Contains(body, test.wantLocal) && !strings.Contains(body, "voters are down")
 				if (status == http.StatusOK) != ready || !hasReason {
 					t.Errorf("/ready: %d %s, want ready = %t and %q", status, body, ready, test.wantLocal)
 				}

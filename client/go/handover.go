@@ -25,15 +25,21 @@ func (l *Lock) Nominate(ctx context.Context, to Waiter) error {
 		return (&Error{Known: true, Err: err}).withOp(opNominate, l.Name())
 	}
 	if l.leased != nil {
-		return &Error{Code: uint16(wire.Unsupported), Op: opNominate, Name: l.Name(), Known: true, Err: errNeedsMinHold}
+		return &Error{
+			Code:  uint16(wire.Unsupported),
+			Op:    opNominate,
+			Name:  l.Name(),
+			Known: true,
+			Err:   errNeedsVersion5,
+		}
 	}
 	call := newCall(opNominate, l.Name())
 	m := wire.Nominate{
 		Trace:     encodeTrace(ctx),
 		Name:      l.Name(),
 		Token:     l.token,
-		Successor: to.SessionIndex,
-		Waiter:    to.Seq,
+		Successor: to.SessionIndex, // the session of the successor
+		Waiter:    to.Seq,          // the sequence number of that session's queued request
 	}
 	call.buildRequest = func(id uint64, r wire.Request) wire.Message {
 		m.ID, m.Request = id, r

@@ -10,8 +10,8 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// errNeedsMinHold is the error for operations that a lease-backed lock does not support.
-var errNeedsMinHold = fmt.Errorf("%w: with AtLeast, this operation requires cluster version 5", ErrUnsupported)
+// errNeedsVersion5 is the error for operations that a lease-backed lock does not support.
+var errNeedsVersion5 = fmt.Errorf("%w: with AtLeast, this operation requires cluster version 5", ErrUnsupported)
 
 // renewalsPerTTL is the number of times that a lease-backed lock is renewed per session TTL.
 const renewalsPerTTL = 5
@@ -34,7 +34,7 @@ func (c *Client) lockWithLease(ctx context.Context, req *acquireRequest) (*Lock,
 			Op:    req.op,
 			Name:  req.msg.Names[0],
 			Known: true,
-			Err:   errNeedsMinHold,
+			Err:   errNeedsVersion5,
 		}
 	}
 	s, minHold := req.session, req.msg.MinHold

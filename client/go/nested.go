@@ -52,7 +52,7 @@ func (c *Client) reenter(ctx context.Context, req *acquireRequest, ancestor *Loc
 	case !req.msg.Reentrant, req.msg.Mode != ancestor.mode, len(ancestor.names) > 1:
 		return reject(wire.AlreadyHeld, ErrAlreadyHeld)
 	case ancestor.leased != nil:
-		return reject(wire.Unsupported, fmt.Errorf("re-enter: %w", errNeedsMinHold))
+		return reject(wire.Unsupported, fmt.Errorf("re-enter: %w", errNeedsVersion5))
 	}
 	try := *req
 	try.msg.Wait = 0 // re-entry never waits

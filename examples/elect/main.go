@@ -41,7 +41,7 @@ func run(ctx context.Context, endpoints []string, name string, out io.Writer) er
 
 	err = c.RunElection(ctx, "scheduler", client.Callbacks{
 		Lead: func(ctx context.Context, l *client.Leadership) error {
-			fmt.Fprintf(out, "%s is the leader, term %d\n", name, l.Token())
+			fmt.Fprintf(out, "%s is the leader, token %d\n", name, l.Token())
 			if err := l.Proclaim(ctx, []byte(name+".example.org:8080")); err != nil {
 				return err
 			}
@@ -64,7 +64,7 @@ func work(ctx context.Context, token uint64) {
 	for {
 		select {
 		case <-ticker.C:
-			fmt.Println("scheduling with term", token)
+			fmt.Println("scheduling with token", token)
 		case <-ctx.Done():
 			return
 		}

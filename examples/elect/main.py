@@ -25,7 +25,7 @@ async def lead(name: str) -> None:
         async for leadership in client.campaign("scheduler", value=f"{name}.example.org:8080"):
             try:
                 async with leadership:  # cancels the work before another replica is elected
-                    print(f"{name} is the leader, term {leadership.token}", flush=True)
+                    print(f"{name} is the leader, token {leadership.token}", flush=True)
                     await schedule(leadership.token)
             except lockd.Lost as lost:
                 print(f"{name} lost leadership: {lost}", flush=True)
@@ -35,7 +35,7 @@ async def schedule(token: int) -> None:
     """Placeholder for the leader's work."""
     while True:
         await asyncio.sleep(1)
-        print("scheduling with term", token, flush=True)
+        print("scheduling with token", token, flush=True)
 
 
 if __name__ == "__main__":

@@ -13,7 +13,7 @@ for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => stop.abor
 await using client = new Client({ identity: name });
 try {
   for await (const lock of client.campaign("scheduler", { value: `${name}.example.org:8080`, signal: stop.signal })) {
-    console.log(`${name} is the leader, term ${lock.token}`);
+    console.log(`${name} is the leader, token ${lock.token}`);
     await schedule(lock.token, lock.signal);
     console.log(`${name} lost leadership: ${lock.signal.reason}`);
   }
@@ -27,7 +27,7 @@ try {
  */
 async function schedule(token: number, signal: AbortSignal): Promise<void> {
   while (!signal.aborted) {
-    console.log(`scheduling with term ${token}`);
+    console.log(`scheduling with token ${token}`);
     await setTimeout(1000, undefined, { signal }).catch(() => {});
   }
 }

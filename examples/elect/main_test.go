@@ -22,7 +22,7 @@ func (l lineWriter) Write(b []byte) (int, error) {
 }
 
 // TestElect stops the leader of three replicas repeatedly, and checks that each successor has a
-// higher term.
+// higher token.
 func TestElect(t *testing.T) {
 	cluster := testcluster.Start(t, 3)
 	output := make(lineWriter, 100)
@@ -38,17 +38,17 @@ func TestElect(t *testing.T) {
 			}
 		})
 	}
-	var lastTerm uint64
+	var lastToken uint64
 	for elected := 0; elected < 3; {
 		var name string
-		var term uint64
-		if n, _ := fmt.Sscanf(<-output, "%s is the leader, term %d", &name, &term); n != 2 {
+		var token uint64
+		if n, _ := fmt.Sscanf(<-output, "%s is the leader, token %d", &name, &token); n != 2 {
 			continue
 		}
-		if term <= lastTerm {
-			t.Errorf("got term %d, want more than %d", term, lastTerm)
+		if token <= lastToken {
+			t.Errorf("got token %d, want more than %d", token, lastToken)
 		}
-		lastTerm = term
+		lastToken = token
 		elected++
 		cancels[name]()
 	}

@@ -22,9 +22,9 @@ import (
 //   - TokenSeed rejects a clock that is behind the build time, the time of the last write, or the
 //     time that corresponds to the newest token. The operator must then specify the highest token.
 //
-// The first version of lockd (commit 041f25d) counted time from 2020. After a restore, it raised
-// the counter by at least 2^42 tokens, which corresponds to twelve days. The current version counts
-// from 2015, so its seeds exceed the tokens of that version even after 150 consecutive restores.
+// Version 0.1.0 counted time from 2020. After a restore, it raised the counter by at least 2^42
+// tokens, which corresponds to twelve days. The current version counts from 2015, so its seeds
+// exceed the tokens of version 0.1.0 even after 150 consecutive restores.
 
 // seedShift reserves about four million tokens for each second since tokenEpoch.
 const seedShift = 22

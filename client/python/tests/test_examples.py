@@ -65,9 +65,9 @@ class ExamplesTest(ClientTest):
 
     def test_elect(self) -> None:
         process = self.start_example("elect", "--name", "a")
-        break_hold("scheduler", int(self.read_line(process, "a is the leader, term").split()[-1]), grace=0)
+        break_hold("scheduler", int(self.read_line(process, "a is the leader, token").split()[-1]), grace=0)
         self.assertIn("stuck", self.read_line(process, "a lost leadership"))
-        self.read_line(process, "a is the leader, term")
+        self.read_line(process, "a is the leader, token")
         process.send_signal(signal.SIGINT)
         self.output(process)
         self.assertIsNone(self.client.leader("scheduler"))

@@ -33,7 +33,7 @@ func (lh *lockHistory) record(a replica.Applied) {
 	lh.mu.Lock()
 	defer lh.mu.Unlock()
 	lh.log.Count(a.Table, a.Events)
-	if lh.log.Needs(a.Events) {
+	if lh.log.ShouldApply(a.Events) {
 		lh.log.Apply(time.Now(), a.Table, a.Events)
 	}
 }
@@ -72,7 +72,7 @@ func (lh *lockHistory) holds(t *locktable.Table, req *wire.History) *wire.Histor
 			Session:    h.Session.PublicRef(),
 			Mode:       h.Mode,
 			StartedAgo: lh.ageLocked(now, h.Since),
-			EndedAgo:   lh.ageLocked(now, h.Ended),
+			EndedAgo:   lh.ageLocked(now, h.EndedAt),
 			EndReason:  h.EndReason,
 			Metadata:   h.Metadata,
 		})
@@ -170,7 +170,7 @@ func (lh *lockHistory) forecast(t *locktable.Table, req *wire.Get) (f wire.Forec
 	endedHolds, _ := lh.log.Holds(req.Name)
 	for _, h := range endedHolds {
 		if h.Mode == req.Mode {
-			recentDurations = append(recentDurations, h.Ended-h.Since)
+			recentDurations = append(recentDurations, h.EndedAt-h.Since)
 		}
 	}
 	for _, h := range v.Holders {

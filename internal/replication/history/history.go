@@ -28,9 +28,9 @@ type Log struct {
 // Started reports whether Apply has been called.
 func (l *Log) Started() bool { return l.started }
 
-// Needs reports whether a log entry with these events must be passed to Apply. It returns false for
-// about half of all entries, which saves the caller from reading the wall clock for them.
-func (l *Log) Needs(events []locktable.Event) bool {
+// ShouldApply reports whether a log entry with these events must be passed to Apply. It returns
+// false for about half of all entries, which saves the caller from reading the wall clock for them.
+func (l *Log) ShouldApply(events []locktable.Event) bool {
 	for i := range events {
 		if e := &events[i]; e.Kind != locktable.HoldStarted || l.contended(e) {
 			return true
@@ -45,7 +45,7 @@ func (l *Log) contended(e *locktable.Event) bool {
 }
 
 // Apply records the events of an entry at wall-clock time now. The table must be in the state after
-// that entry. Apply must be called for every entry for which [Log.Needs] returns true.
+// that entry. Apply must be called for every entry for which [Log.ShouldApply] returns true.
 func (l *Log) Apply(now time.Time, t Table, events []locktable.Event) {
 	clock := t.Clock()
 	l.wallClock.observe(clock, now)
@@ -94,7 +94,7 @@ func (l *Log) backfill(stats *lockStats, name string) {
 	var holds iter.Seq[*Hold]
 	holds, stats.completeSince = l.holds.list(name)
 	for h := range holds {
-		stats.addHold(h.Since, h.Ended)
+		stats.addHold(h.Since, h.EndedAt)
 	}
 }
 

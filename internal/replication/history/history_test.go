@@ -83,7 +83,7 @@ func (m *model) step(rng *rand.Rand, name string, metadata []byte) []locktable.E
 		e.Kind, e.Token, e.Metadata = locktable.HoldEnded, m.token, metadata
 		e.Since, e.How = m.clock-time.Duration(rng.Int64N(int64(time.Minute))), locktable.Released
 		m.endedHolds[name] = append(m.endedHolds[name],
-			history.Hold{Token: e.Token, Since: e.Since, Ended: e.At, EndReason: e.How, Metadata: metadata})
+			history.Hold{Token: e.Token, Since: e.Since, EndedAt: e.At, EndReason: e.How, Metadata: metadata})
 		next := locktable.Event{Kind: locktable.HoldStarted, Name: name, At: m.clock, Since: m.clock}
 		if len(m.waiting[name]) > 0 {
 			next.Waited = m.clock - dequeue()
@@ -139,16 +139,16 @@ func TestLogMatchesModel(t *testing.T) {
 		for i := range steps {
 			name := fmt.Sprint(min(rng.IntN(names), rng.IntN(names)))
 			events := m.step(rng, name, metadata)
-			if l.Needs(events) {
+			if l.ShouldApply(events) {
 				l.Apply(time.Unix(0, int64(m.clock)), m, events)
 			}
 			got, from := l.Holds(name)
 			all := m.endedHolds[name]
 			if tail := all[len(all)-len(got):]; !slices.EqualFunc(got, tail,
-				func(a, b history.Hold) bool { return a.Token == b.Token && a.Ended == b.Ended }) {
+				func(a, b history.Hold) bool { return a.Token == b.Token && a.EndedAt == b.EndedAt }) {
 				t.Fatalf("seed %d, step %d: Holds(%s) = %v, want a suffix of %v", seed, i, name, got, all)
 			}
-			if missing := all[:len(all)-len(got)]; len(missing) > 0 && missing[len(missing)-1].Ended > from {
+			if missing := all[:len(all)-len(got)]; len(missing) > 0 && missing[len(missing)-1].EndedAt > from {
 				t.Fatalf("seed %d, step %d: %s: complete since %v, but the hold %+v is missing", seed, i, name, from,
 					missing[len(missing)-1])
 			}

@@ -21,12 +21,12 @@ const (
 
 // Hold is a hold that has ended.
 type Hold struct {
-	Session      session.Ref // zero for a lease
-	Token        uint64
-	Since, Ended time.Duration // start and end, in cluster time
-	Mode         locktable.Mode
-	EndReason    locktable.EndReason
-	Metadata     []byte
+	Session        session.Ref // zero for a lease
+	Token          uint64
+	Since, EndedAt time.Duration // start and end, in cluster time
+	Mode           locktable.Mode
+	EndReason      locktable.EndReason
+	Metadata       []byte
 }
 
 // holdStore keeps the most recent holds of each lock.
@@ -64,7 +64,7 @@ func (h *holdStore) add(e *locktable.Event) {
 	var elem *holdElem
 	if ring.count == MaxHolds {
 		elem = ring.last.next
-		ring.completeSince = max(ring.completeSince, elem.Ended)
+		ring.completeSince = max(ring.completeSince, elem.EndedAt)
 		h.bytes -= len(elem.Metadata)
 	} else {
 		elem = h.allocElem()
@@ -81,7 +81,7 @@ func (h *holdStore) add(e *locktable.Event) {
 		Session:   e.Session,
 		Token:     e.Token,
 		Since:     e.Since,
-		Ended:     e.At,
+		EndedAt:   e.At,
 		Mode:      e.Mode,
 		EndReason: e.How,
 		Metadata:  e.Metadata,
@@ -105,7 +105,7 @@ func (h *holdStore) allocElem() *holdElem {
 // left to the garbage collector.
 func (h *holdStore) evict(e *entry[holdRing]) {
 	h.bytes -= lockOverheadBytes + len(e.name) + e.value.count*holdBytes
-	h.completeSince = max(h.completeSince, e.value.last.Ended)
+	h.completeSince = max(h.completeSince, e.value.last.EndedAt)
 	first := e.value.last.next
 	for elem := first; ; elem = elem.next {
 		h.bytes -= len(elem.Metadata)

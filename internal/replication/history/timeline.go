@@ -77,7 +77,7 @@ func (m *minuteRing) sum(precedingMinutes int) (s Minute) {
 }
 
 // Count records the total number of holders and waiters after a log entry. Call it before Apply,
-// and call it for every entry, even if Needs returns false.
+// and call it for every entry, even if ShouldApply returns false.
 func (l *Log) Count(t Table, events []locktable.Event) {
 	if !l.started {
 		return

@@ -37,7 +37,7 @@ func (tn *testNode) apply(events ...locktable.Event) {
 		}
 	}
 	tn.log.Count(&tn.model, events)
-	if tn.log.Needs(events) {
+	if tn.log.ShouldApply(events) {
 		tn.log.Apply(tn.now(), &tn.model, events)
 	}
 }

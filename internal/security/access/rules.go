@@ -182,7 +182,7 @@ func (i *Identity) DenialMessage(v Verb, name string) string {
 	case len(prefixes) == 0:
 		return fmt.Sprintf("%s may not %s any lock", i.Name, v)
 	case name == "":
-		target = "all"
+		target = "all locks"
 	}
 	return fmt.Sprintf("%s may %s only locks whose names begin with %s, not %s", i.Name, v,
 		strings.Join(slices.Compact(prefixes), " or "), target)

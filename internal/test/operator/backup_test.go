@@ -86,7 +86,7 @@ func (h *harness) restore() bool {
 	}
 	first := oneOf(h.rand, h.voterCandidates()...)
 	var list []lockd.Member
-	if h.useOldManual { // The restored cluster is static, and it starts on the first node of the list.
+	if h.useOldProcedures { // The restored cluster is static, and it starts on the first node of the list.
 		voters := h.voterCandidates()
 		if h.declaredSize > 0 {
 			voters = voters[:min(len(voters), h.declaredSize)]
@@ -119,11 +119,11 @@ func (h *harness) recoverCluster() bool {
 	}
 	h.ackedLeases = h.ackedLeases[:survivor.disk.ackedCount]
 	survivor.disk = &disk{dir: survivor.disk.dir, generation: h.generation}
-	if h.useOldManual {
+	if h.useOldProcedures {
 		h.gossip, h.initialCluster, h.bootstrapExpect = true, nil, 0
 	}
 	h.configureAll()
-	if h.useOldManual { // The survivor starts with --listen-gossip only.
+	if h.useOldProcedures { // The survivor starts with --listen-gossip only.
 		survivor.flags.join = nil
 	}
 	h.startGeneration(survivor)
@@ -161,8 +161,8 @@ func (h *harness) endGeneration(keep *machine) {
 	h.observe()
 	h.crashAll()
 	h.generation++
-	h.view, h.maxFailedPositions = clusterView{}, 0
-	clear(h.failedPositions)
+	h.view, h.maxFailedVoterSlots = clusterView{}, 0
+	clear(h.failedVoterSlots)
 	for _, m := range h.machines {
 		h.setIsolated(m, false)
 		if m != keep {
@@ -175,7 +175,7 @@ func (h *harness) endGeneration(keep *machine) {
 // configureAll updates the config file of every machine in service.
 func (h *harness) configureAll() {
 	for _, m := range h.inService() {
-		h.configure(m, h.gossip || h.useOldManual || len(m.flags.initialCluster) > 0)
+		h.configure(m, h.gossip || h.useOldProcedures || len(m.flags.initialCluster) > 0)
 	}
 }
 

@@ -21,9 +21,9 @@ const (
 
 // deployment is the operator's choice of settings. Some procedures change it.
 type deployment struct {
-	// useOldManual selects the procedures in the manual of version 0.2.0.
-	useOldManual bool
-	gossip       bool // Every node has --join. Otherwise the cluster is static.
+	// useOldProcedures selects the procedures in the manual of version 0.2.0.
+	useOldProcedures bool
+	gossip           bool // Every node has --join. Otherwise the cluster is static.
 	// initialCluster is the --initial-cluster list that nodes still use after gossip is enabled.
 	initialCluster  []lockd.Member
 	bootstrapExpect int    // --bootstrap-expect
@@ -73,11 +73,11 @@ func (f flags) String() string {
 // deploy selects the deployment and starts the cluster.
 func (h *harness) deploy() {
 	size, topology := oneOf(h.rand, 3, 3, 3, 3, 5), oneOf(h.rand, "static", "gossip", "static with --join")
-	h.useOldManual, h.gossip, h.declaredSize = h.oneIn(3), topology != "static", oneOf(h.rand, 0, 0, size)
+	h.useOldProcedures, h.gossip, h.declaredSize = h.oneIn(3), topology != "static", oneOf(h.rand, 0, 0, size)
 	h.profile = oneOf(h.rand, membership.Default, membership.LAN, membership.LAN)
 	h.latency = oneOf(h.rand, 0, 0, h.randomDuration(20*time.Millisecond))
 	h.trace("%s cluster of %d, --declared-size %d, gossip profile %s, latency %v, 0.2.0 manual %t",
-		topology, size, h.declaredSize, h.profile, h.latency, h.useOldManual)
+		topology, size, h.declaredSize, h.profile, h.latency, h.useOldProcedures)
 	for range size {
 		h.newMachine()
 	}

@@ -22,7 +22,7 @@ type machine struct {
 	host string
 	// position identifies a machine together with its replacements: a new machine inherits the
 	// position of the machine that it replaces. Failures are counted per position; see
-	// harness.maxFailedPositions.
+	// harness.maxFailedVoterSlots.
 	position int
 	flags    flags
 	disk     *disk
@@ -221,7 +221,7 @@ func (h *harness) setIsolated(m *machine, isolated bool) {
 
 // mayFail reports whether a majority would remain healthy if the machine failed.
 func (h *harness) mayFail(m *machine) bool {
-	return h.failedPositions[m.position] || len(h.failedPositions) < h.maxFailedPositions
+	return h.failedVoterSlots[m.position] || len(h.failedVoterSlots) < h.maxFailedVoterSlots
 }
 
 // pickVictim selects a machine that may fail, and records its position as failed. It prefers a node
@@ -236,6 +236,6 @@ func (h *harness) pickVictim() *machine {
 	if i := slices.IndexFunc(choices, func(m *machine) bool { return m.flags.isStandalone() }); i >= 0 && h.oneIn(2) {
 		m = choices[i]
 	}
-	h.failedPositions[m.position] = true
+	h.failedVoterSlots[m.position] = true
 	return m
 }

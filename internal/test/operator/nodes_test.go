@@ -101,7 +101,7 @@ func (h *harness) startOldDisk() bool {
 		}
 		return true
 	}
-	h.failedPositions[m.position] = true
+	h.failedVoterSlots[m.position] = true
 	h.stop(m, h.oneIn(2))
 	disk, flags := m.disk, m.flags
 	m.disk, m.flags = old, old.flags
@@ -147,7 +147,7 @@ func (h *harness) reuseMachines() bool {
 		return false
 	}
 	h.enableJoin()
-	if len(h.failedPositions) > 0 {
+	if len(h.failedVoterSlots) > 0 {
 		h.settle() // Complete the replacement of these machines first.
 	}
 	for _, m := range machines {
@@ -168,7 +168,7 @@ func (h *harness) removeNode() bool {
 		return false
 	}
 	m := oneOf(h.rand, machines...)
-	othersFailed := len(h.failedPositions) > 1 || len(h.failedPositions) == 1 && !h.failedPositions[m.position]
+	othersFailed := len(h.failedVoterSlots) > 1 || len(h.failedVoterSlots) == 1 && !h.failedVoterSlots[m.position]
 	if othersFailed || !h.isMember(m) || len(h.view.nodes) != len(h.inService()) || h.healthyVoters(h.view) < 3 {
 		h.settle()
 	}
@@ -191,8 +191,8 @@ func (h *harness) removeMachine(m *machine) {
 		return fmt.Sprintf("%s is still a member", m)
 	})
 	m.decommissioned = true
-	delete(h.failedPositions, m.position)
-	h.maxFailedPositions = min(h.maxFailedPositions, (len(votersOf(h.view.nodes))-1)/2)
+	delete(h.failedVoterSlots, m.position)
+	h.maxFailedVoterSlots = min(h.maxFailedVoterSlots, (len(votersOf(h.view.nodes))-1)/2)
 	if h.oneIn(2) {
 		h.decommission(m)
 	}
@@ -239,7 +239,7 @@ func (h *harness) moveCluster() bool {
 // enableJoin prepares a static cluster for membership changes. The 0.2.0 manual requires adding
 // --join to every node. The current manual needs no preparation.
 func (h *harness) enableJoin() {
-	if !h.useOldManual || h.gossip {
+	if !h.useOldProcedures || h.gossip {
 		return
 	}
 	h.settle()

@@ -158,7 +158,7 @@ func (h *harness) handleExit(m *machine, err error) {
 	h.trace("%s exited: %v", m, err)
 	m.node = nil
 	h.markChanged(m)
-	if !h.useOldManual || !errors.Is(err, lockd.ErrWiped) {
+	if !h.useOldProcedures || !errors.Is(err, lockd.ErrWiped) {
 		h.fail("unexpected exit", "%s: %v", m, err)
 		h.t.FailNow()
 	}

@@ -83,9 +83,9 @@ func runSeed(t *testing.T, seed uint64, completed *sync.Map) {
 				verbose:      os.Getenv("LOCKD_TRACE") != "",
 				failureKinds: map[string]bool{},
 			},
-			failedPositions: map[int]bool{},
-			removedIDs:      map[string]bool{},
-			lastHealthy:     map[string]time.Time{},
+			failedVoterSlots: map[int]bool{},
+			removedIDs:       map[string]bool{},
+			lastHealthy:      map[string]time.Time{},
 		}
 		defer h.print()
 		defer time.Sleep(time.Minute) // Let memberlist's last probes time out.
@@ -121,12 +121,12 @@ type harness struct {
 	restartedOldMemberID string
 	lastHealthy          map[string]time.Time // The last time each node ID was running and connected.
 
-	// maxFailedPositions is the maximum number of machines that may fail between two calls of
+	// maxFailedVoterSlots is the maximum number of machines that may fail between two calls of
 	// settle. A machine and its replacements share a position and count as one. The limit is always
 	// a minority of the voters, so the cluster must keep serving requests however often those
 	// machines fail.
-	maxFailedPositions int
-	failedPositions    map[int]bool
+	maxFailedVoterSlots int
+	failedVoterSlots    map[int]bool
 	// settled is true if no machine has changed since the last call of settle.
 	settled bool
 }

@@ -39,8 +39,8 @@ func (h *harness) settle() {
 		}
 	}
 	h.waitUntil(h.repair)
-	clear(h.failedPositions)
-	h.maxFailedPositions, h.settled = (len(votersOf(h.view.nodes))-1)/2, true
+	clear(h.failedVoterSlots)
+	h.maxFailedVoterSlots, h.settled = (len(votersOf(h.view.nodes))-1)/2, true
 	h.trace("settled")
 }
 
@@ -69,7 +69,7 @@ func (h *harness) repair() string {
 	if h.declaredSize > 0 {
 		want = min(want, h.declaredSize)
 	}
-	if pendingReason := h.removeDeadMembers(want); pendingReason != "" {
+	if pendingReason := h.removeNextDeadMember(want); pendingReason != "" {
 		return pendingReason
 	}
 	if voters := len(votersOf(h.view.nodes)); voters != want {
@@ -83,20 +83,19 @@ func (h *harness) repair() string {
 	return ""
 }
 
-// removeDeadMembers removes a member whose node no longer exists, once its vote is not needed. It
-// returns the reason to keep waiting, if any.
+// removeNextDeadMember removes a member whose node no longer exists, once its vote is not needed.
+// It returns the reason to keep waiting, if any.
 //
-// The current manual lets autopilot remove a dead member whose name a new node has taken. Autopilot
-// does not do so if the old member was running when the new node joined, so that member must be
-// removed manually.
-func (h *harness) removeDeadMembers(wantVoters int) (pendingReason string) {
+// In the current procedure, autopilot removes a dead member whose name a new node has taken. If the
+// old member was still running when the new node joined, the operator must remove it instead.
+func (h *harness) removeNextDeadMember(wantVoters int) (pendingReason string) {
 	for _, n := range h.view.nodes {
 		if h.machineOf(n.ID) != nil {
 			continue
 		}
 		pendingReason = fmt.Sprintf("the dead node %s is still a member", describe([]lockd.NodeState{n}))
 		superseded := slices.ContainsFunc(h.inService(), func(m *machine) bool { return m.flags.name == n.Name })
-		needsManualRemoval := h.useOldManual || !superseded || n.ID == h.restartedOldMemberID
+		needsManualRemoval := h.useOldProcedures || !superseded || n.ID == h.restartedOldMemberID
 		if needsManualRemoval && (!n.Voter || h.healthyVoters(h.view) >= wantVoters) {
 			if err := h.removeMember(n.ID); err != nil {
 				pendingReason += ": " + err.Error()

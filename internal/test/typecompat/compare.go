@@ -22,8 +22,8 @@ type comparer struct {
 // declarations, because apidiff reports them.
 func (c *comparer) comparePackages(oldPkg, newPkg *types.Package) {
 	for _, name := range oldPkg.Scope().Names() {
-		if before, after := oldPkg.Scope().Lookup(name), newPkg.Scope().Lookup(name); before.Exported() &&
-			after != nil {
+		before, after := oldPkg.Scope().Lookup(name), newPkg.Scope().Lookup(name)
+		if before.Exported() && after != nil {
 			c.compareObjects(oldPkg.Name()+"."+name, before, after)
 		}
 	}
