@@ -61,7 +61,7 @@ type BreakOptions struct {
 
 const (
 	opBreak    = "break"
-	opSetSlots = "set slots of"
+	opSetSlots = "set the slots of"
 )
 
 // Break forcibly ends the hold with the given token. It returns [ErrNotHeld] if that token no

@@ -119,7 +119,7 @@ func (c *Client) waitForCleanups(ctx context.Context) error {
 		select {
 		case <-done:
 		case <-ctx.Done():
-			return &Error{Op: "release abandoned leases", Err: context.Cause(ctx)}
+			return &Error{Op: opReleaseLeases, Err: context.Cause(ctx)}
 		}
 	}
 	return nil

@@ -59,7 +59,7 @@ func (c *Client) Campaign(ctx context.Context, name string, value []byte, opts .
 
 const (
 	opCampaign = "campaign for"
-	opLeader   = "get leader of"
+	opLeader   = "ask for the leader of"
 )
 
 // Proclaim replaces the leader's published value.

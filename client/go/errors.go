@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -136,10 +137,22 @@ type Error struct {
 	Err error
 }
 
+// opReleaseLeases is the operation with which Client.Close releases abandoned leases.
+const opReleaseLeases = "give back leases"
+
+// opDescriptions has clearer wording for some operations, for use in error messages. The values of
+// Error.Op cannot change, because programs may compare them.
+var opDescriptions = map[string]string{
+	opExplain:       "explain",
+	opLeader:        "get leader of",
+	opNominate:      "nominate successor for",
+	opReleaseLeases: "release abandoned leases",
+}
+
 // Error returns a description of the operation and its failure.
 func (e *Error) Error() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "lockd: %s", e.Op)
+	fmt.Fprintf(&b, "lockd: %s", cmp.Or(opDescriptions[e.Op], e.Op))
 	if e.Name != "" {
 		fmt.Fprintf(&b, " %q", e.Name)
 	}

@@ -65,7 +65,7 @@ type Explanation struct {
 	Holds int
 }
 
-const opExplain = "explain"
+const opExplain = "ask why"
 
 // Explain reports why a request for the named lock with the given options would have to wait.
 // It does not request the lock. With [InSession], it describes that session's queued request, if

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	opNominate = "nominate successor for"
+	opNominate = "name the next holder of"
 	opReady    = "prepare for"
 )
 

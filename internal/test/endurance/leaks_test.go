@@ -259,10 +259,10 @@ var containerLimits = map[string]int{
 	"raft.retention.samples": 3 * 66, // one per MiB of retained log, up to 64 MiB
 
 	// The event log and the lock history.
-	eventPages:               3 * 100_200,
-	eventMetadata:            3 * 26 << 20,
-	eventValues:              3 * 16 << 20,
-	historyLocks:             3 * 10 << 20 / historyLockOverhead,
+	eventPages:                  3 * 100_200,
+	eventMetadata:               3 * 26 << 20,
+	eventValues:                 3 * 16 << 20,
+	historyLocks:                3 * 10 << 20 / historyLockOverhead,
 	"history.wallClock.periods": 3 * 64,
 
 	// A node keeps up to ten minutes of keepalive batches if the oldest batch gets no response.
