@@ -37,8 +37,9 @@ func (p *program) accessCommand() *cli.Command {
 				Name:      "credential",
 				Usage:     "Create a credential and print its hash",
 				UsageText: "lockd access credential FILE",
-				Description: `Writes a new credential to FILE if the file does not exist, and prints the hash
-to put in the access rules. Clients pass the file with --credential-file.
+				Description: `Creates a credential in FILE and prints its hash. If FILE already exists, the
+command only prints the hash. Add the hash to the access rules, and pass FILE to
+clients with --credential-file.
 
 Examples:
 lockd access credential billing.credential`,
@@ -64,9 +65,9 @@ lockd access check --access-file access.yaml oncall admin`,
 				Name:      "usage",
 				Usage:     "Show the usage and quotas of each identity",
 				UsageText: "lockd access usage [flags]",
-				Description: `Connections are counted on the responding node; all other figures are
-cluster-wide. A caller with the "see" permission on all locks gets the usage of
-every identity. Any other caller gets only its own usage.
+				Description: `The connection count covers only the node that responds. All other figures cover
+the whole cluster. If you have the "see" permission on all locks, the command
+shows every identity. Otherwise, it shows only your own.
 
 Examples:
 lockd access usage

@@ -26,9 +26,10 @@ func (p *program) breakCommand() *cli.Command {
 holder and waits until the lock is free. If the holder is a command that runs
 under "lockd lock" or "lockd elect", it receives SIGTERM immediately.
 
-The lock is freed when the holder exits or the grace period ends. A holder that
-does not respond keeps the lock at least until it is guaranteed to have noticed
-the break, which can take one session TTL.
+The cluster frees the lock as soon as the holder releases it. If the holder does
+not release the lock, the cluster frees it after --grace. If the holder has a
+session whose TTL is longer than --grace, the cluster waits for the TTL instead.
+This ensures that even a disconnected holder has stopped relying on the lock.
 
 Only the current hold, or the hold selected by --token, is broken. The next
 holder is notified that the previous hold was broken.
@@ -40,7 +41,7 @@ Examples:
 lockd break jobs/nightly --reason "stuck since 02:00"
 lockd break gpu --token 97123 --grace 5m`,
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "reason", Usage: "Reason `TEXT`, shown to the holder and to observers"},
+			&cli.StringFlag{Name: "reason", Usage: "Show `TEXT` to the holder and other clients as the reason"},
 			&cli.DurationFlag{
 				Name:  "grace",
 				Value: 30 * time.Second,

@@ -21,11 +21,14 @@ const clusterHelp = `Select the cluster with -e or LOCKD_ENDPOINTS, or a single 
 Without access rules, commands that change the cluster must run on a node's
 host.
 
-To add a node, start it with an empty data directory and either --join with the
-address of any member, or the --initial-cluster list plus the new node. It joins
-as a learner and is promoted once it has caught up. To replace a lost node,
-start a node with the same name and flags and an empty data directory. The other
-nodes do not need a restart.
+To add a node, start it with an empty data directory and set --join to the
+address of any member. If the cluster uses --initial-cluster, give the new node
+that list with its own entry added. The node joins as a learner (a non-voting
+member) and is promoted to voter once it has caught up.
+
+To replace a lost node, start a node with the same name and flags and an empty
+data directory. Adding or replacing a node does not require restarting the other
+nodes.
 
 Examples:
 lockd -e n1,n2,n3 cluster status
@@ -34,17 +37,20 @@ lockd cluster transfer n2`
 
 const promoteHelp = `A learner replicates the log but does not vote. This command makes NODE a voter.
 
-The same change demotes an unreachable voter to learner in two cases: if the
-promotion would otherwise increase the quorum size, or if the unreachable voter
-has the same name or address as NODE.
+If a voter is unreachable, NODE may take its place, and the unreachable voter
+then becomes a learner. This happens if the two nodes have the same name or
+address, or if an additional voter would increase the quorum size.
 
 Examples:
 lockd cluster promote n4`
 
-const removeHelp = `A removed node can return only as a new node, with an empty data directory. To
-replace a node under the same name, do not remove it: start a node with an empty
-data directory, and the leader removes the old one. If two members have the same
-name, NODE must be the ID from lockd cluster members -o json.
+const removeHelp = `A removed node can rejoin only as a new node, with an empty data directory.
+
+You do not need this command to replace a node. Start the replacement with the
+same name and an empty data directory, and the leader removes the old node.
+
+If two members have the same name, pass the member's ID as NODE. To find the ID,
+run "lockd cluster members -o json".
 
 Examples:
 lockd cluster remove n3`
@@ -53,7 +59,10 @@ func (p *program) clusterCommand() *cli.Command {
 	adminCommand := func(name, usage, description string, kind lockd.CommandKind, hasForce bool) *cli.Command {
 		flags := []cli.Flag{httpFlag()}
 		if hasForce {
-			flags = append(flags, &cli.BoolFlag{Name: "force", Usage: "Proceed even if no healthy quorum would remain"})
+			flags = append(
+				flags,
+				&cli.BoolFlag{Name: "force", Usage: "Proceed even if too few healthy voters would remain for a quorum"},
+			)
 		}
 		usageText := "lockd cluster " + name + " NODE [flags]"
 		if kind == lockd.CommandTransfer {
@@ -73,10 +82,12 @@ func (p *program) clusterCommand() *cli.Command {
 		Subcommands: []*cli.Command{
 			{
 				Name: "init", Usage: "Bootstrap a new cluster", UsageText: "lockd cluster init [flags]",
-				Description: `Run it once, on a node that was started with --join. The other waiting nodes
-then join the new cluster. Nodes with --initial-cluster or --bootstrap-expect
-create their cluster automatically. The command fails if an endpoint already
+				Description: `Run this command once, on one of the nodes that were started with --join. The
+other nodes then join the new cluster. The command fails if an endpoint already
 belongs to a cluster.
+
+Nodes that were started with --initial-cluster or --bootstrap-expect create
+their cluster automatically and do not need this command.
 
 Examples:
 lockd cluster init`,
@@ -87,10 +98,12 @@ lockd cluster init`,
 				Name:      "join",
 				Usage:     "Add a node that has no cluster yet to an existing cluster",
 				UsageText: "lockd cluster join ADDRESS [flags]",
-				Description: `Run it on the host of the new node, which must have been started with --join or
---bootstrap-expect. ADDRESS is the gossip address of any member. The leader adds
-the new node as a learner. The command is idempotent. Also add ADDRESS to the
-node's --join setting, for its next start.
+				Description: `Run this command on the host of the new node, which must have been started with
+--join or --bootstrap-expect. ADDRESS is the gossip address of any member. The
+leader adds the new node as a learner. The command is idempotent.
+
+Also add ADDRESS to the node's --join setting, so that the node finds the
+cluster after a restart.
 
 Examples:
 lockd cluster join n1:7402`,
@@ -110,8 +123,9 @@ lockd cluster members -o json`,
 			adminCommand(
 				"demote",
 				"Demote a voter to learner",
-				`Autopilot, the leader's automatic membership management, promotes the node again
-unless the node was started with --non-voter.
+				`Makes NODE a learner, which replicates the log but does not vote. To keep it a
+learner, start the node with --non-voter. Otherwise, autopilot (the leader's
+automatic membership management) promotes it again.
 
 Examples:
 lockd cluster demote n4`,
@@ -259,13 +273,15 @@ func runClusterJoin(ctx context.Context, c *cmdContext) error {
 
 func endWaitCommand(p *program) *cli.Command {
 	return &cli.Command{
-		Name: "end-wait", Usage: "Start granting locks early after a restore or recovery",
+		Name: "end-wait", Usage: "End the embargo that follows a restore or recovery",
 		UsageText: "lockd cluster end-wait [flags]",
-		Description: `A restored or recovered cluster grants no locks until the locks of the old
-cluster have expired. That period is called the embargo, and this command ends
-it immediately. Run it only if no client still relies on a lock or lease of the
-old cluster. It requires cluster version 5, and has no effect if there is no
-embargo.
+		Description: `A restored or recovered cluster starts with an embargo: it grants no locks until
+the locks of the old cluster have expired. This command ends the embargo early,
+so that the cluster grants locks immediately.
+
+Run the command only after all clients have stopped relying on the locks and
+leases of the old cluster. The command requires cluster version 5. It has no
+effect if there is no embargo.
 
 Examples:
 lockd cluster end-wait`,

@@ -25,15 +25,18 @@ func recoverCommand(p *program) *cli.Command {
 		Usage:     "Recover a cluster that has lost its quorum",
 		UsageText: "lockd cluster recover [flags]",
 		Description: `Use this command only if a majority of the voters is permanently lost. Stop all
-nodes, and run it on the surviving node with the longest log. The command shows
-that node's last log entry before it asks for confirmation. The node becomes the
-first node of a new cluster and keeps every entry in its log. Entries that only
-other nodes had are lost.
+nodes, and run the command on the surviving node with the longest log. To help
+you compare nodes, the command shows the node's last log entry before it asks
+for confirmation. The node becomes the first node of a new cluster and keeps
+every entry in its log. Entries that were stored only on other nodes are lost.
 
-All sessions end, leases and values are kept, and every new fencing token is
-higher than all old ones. The old files are kept. Afterward, start the recovered
-node with its usual configuration, and then the other nodes with empty data
-directories. Never start a node with its old data again.
+Recovery ends all sessions but preserves leases and values. Every new fencing
+token is higher than all tokens of the old cluster. The command keeps the
+previous contents of the data directory in a backup directory.
+
+Afterward, start the recovered node with its usual configuration. Then start the
+other nodes with empty data directories. Never start a node with its old data
+again.
 
 ` + embargoHelp + `
 

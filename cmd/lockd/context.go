@@ -115,7 +115,7 @@ func (c *cmdContext) isOnCommandLine(name string) bool { return slices.Contains(
 func httpFlag() cli.Flag {
 	return &cli.StringFlag{
 		Name: "http", EnvVars: []string{"LOCKD_HTTP"}, Value: "127.0.0.1:" + adminclient.DefaultHTTPPort,
-		Usage: "HTTP address of a node, `HOST:PORT`; overrides --endpoints; prefix with https:// to require TLS",
+		Usage: "Use the node whose HTTP address is `HOST:PORT` instead of --endpoints. Add https:// to require TLS",
 	}
 }
 

@@ -27,11 +27,11 @@ node checks its own disk, CPUs and resource limits, and the ports, clocks,
 versions and gossip keys of its peers.
 
 Select the cluster with -e or LOCKD_ENDPOINTS; the default is the local node. If
-no node is running on this host, doctor checks whether one could start with the
-settings of "lockd serve". It changes nothing, but measures fsync latency by
-writing 100 small records to the data volume.
+no node is running on this host, doctor checks whether a node could start with
+the settings of "lockd serve". To measure fsync latency, doctor writes 100 small
+records to the data volume. It makes no other changes.
 
-Exits with 1 if it finds a problem. Warnings alone exit with 0.
+Exits with 1 if there is a problem. Warnings do not affect the exit code.
 
 Examples:
 lockd doctor

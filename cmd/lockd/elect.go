@@ -41,8 +41,8 @@ func (p *program) electCommand() *cli.Command {
 			&cli.DurationFlag{
 				Name:  "yield-after",
 				Value: 30 * time.Second,
-				Usage: "Lead for at least `DURATION` before yielding to a candidate with a higher --priority; " +
-					"with 0, the leader never yields",
+				Usage: "Remain the leader for at least `DURATION` before yielding to a candidate with a higher " +
+					"--priority; 0 means never yield",
 			},
 		}, flags...),
 		Action: p.rawAction(runElect),

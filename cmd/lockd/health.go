@@ -34,9 +34,12 @@ func (p *program) healthCommand() *cli.Command {
 Restart a node only if its liveness check fails; a node that is not ready is
 waiting for its disk or for other nodes.
 
-By default, the command checks the local node, which it finds from the settings
-of "lockd serve". Use -e to check another node. LOCKD_ENDPOINTS is ignored
-unless the cluster that it names has no node on this host.
+By default, the command checks the node on this host. It reads the node's
+address from the same settings as "lockd serve". Use -e to check another node.
+
+If LOCKD_ENDPOINTS is set, the command still prefers the node on this host. It
+uses the variable only if all nodes of that cluster run on other hosts.
+
 Exits with 1 if the check fails or the node does not respond.
 
 Examples:

@@ -28,7 +28,7 @@ func (p *program) leaseCommand() *cli.Command {
 		return &cli.DurationFlag{
 			Name:  "ttl",
 			Value: time.Hour,
-			Usage: "Let the lease expire `DURATION` from now, 1s to 720h",
+			Usage: "`DURATION` from now until the lease expires, 1s to 720h",
 		}
 	}
 	return &cli.Command{

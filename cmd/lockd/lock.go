@@ -20,22 +20,22 @@ const lockHelp = `Acquires the lock, runs the command, and releases the lock whe
 exits.
 
 If the lock is lost or about to expire, lockd sends SIGTERM to the command and
-its descendants. Processes that do not exit within --stop-time receive SIGKILL.
-They are killed before another client can acquire the lock.
+its descendants. Processes that are still running after --stop-time receive
+SIGKILL. This happens before another client can acquire the lock.
 
 If an operator revokes the lock with "lockd break", lockd also sends SIGTERM.
-The operator decides how long the command has to exit, and lockd sends SIGKILL
-shortly before that time is up. "lockd break --now" is the only case in which
-the lock is freed while the command may still be running.
+The operator sets a deadline for the command to exit, and lockd sends SIGKILL
+shortly before the deadline. Only "lockd break --now" frees the lock while the
+command may still be running.
 
 lockd forwards the signals that it receives to the command's process group. A
 second SIGINT (Ctrl-C) kills the command. If lockd itself is killed, the command
 is killed too.
 
-The command's environment contains the fencing token in LOCKD_TOKEN (send it
-with every write) and, with --slots, the zero-based slot number in LOCKD_SLOT.
-It also contains LOCKD_LOCK, LOCKD_SESSION, LOCKD_ENDPOINTS, LOCKD_TTL_MS and
-TRACEPARENT.
+The command receives the fencing token in the environment variable LOCKD_TOKEN.
+Send the token with every write to the resource that the lock protects. With
+--slots, LOCKD_SLOT is the slot number, starting at 0. lockd also sets
+LOCKD_LOCK, LOCKD_SESSION, LOCKD_ENDPOINTS, LOCKD_TTL_MS and TRACEPARENT.
 
 Without a command, lockd prints the token and holds the lock until it receives
 SIGINT or SIGTERM.
@@ -45,8 +45,9 @@ token and returns, and a background process holds the lock until the script
 exits. If the script exports the token as LOCKD_TOKEN, the lock stays held until
 the script's child processes have exited too.
 
-Exits with the command's exit code, with 75 if the lock was not acquired, or
-with 76 if it was lost while the command was running.
+lockd normally exits with the command's exit code. The exit code is 75 if the
+lock was not acquired, and 76 if the lock was lost while the command was
+running.
 
 Examples:
 lockd lock jobs/nightly -- ./nightly.sh --full
@@ -55,8 +56,9 @@ lockd lock jobs/mail --at-least 50s -n -- ./mail.sh     # one run per minute
 lockd lock gpu --slots 4 --wait 10m -- ./train.sh       # semaphore
 lockd lock config --shared -c 'cat config | ./check'
 lockd lock --all accounts/1 accounts/2 -- ./transfer.sh
-LOCKD_TOKEN=$(lockd lock jobs/nightly --for $$) || exit # lock this script
-export LOCKD_TOKEN                                      # include its children`
+# Hold the lock until this script and its child processes have exited:
+LOCKD_TOKEN=$(lockd lock jobs/nightly --for $$) || exit
+export LOCKD_TOKEN`
 
 func (p *program) lockCommand() *cli.Command {
 	return &cli.Command{
@@ -69,8 +71,12 @@ func (p *program) lockCommand() *cli.Command {
 		Flags: append([]cli.Flag{
 			&cli.BoolFlag{Name: "shared", Usage: "Acquire in shared (reader) mode"},
 			&cli.IntFlag{Name: "slots", Usage: "Acquire one of `N` semaphore slots; all clients must use the same N"},
-			&cli.IntFlag{Name: "take", Usage: "With --slots, acquire `N` slots instead of one", DefaultText: "1"},
-			&cli.BoolFlag{Name: "all", Usage: "Acquire several locks atomically, with one token"},
+			&cli.IntFlag{Name: "take", Usage: "With --slots N, acquire `K` of the N slots", DefaultText: "1"},
+			&cli.BoolFlag{
+				Name: "all",
+				Usage: "Accept several NAME arguments and acquire all of those locks atomically. " +
+					"The locks share one fencing token",
+			},
 			&cli.IntFlag{
 				Name: "for",
 				Usage: "Run no command; hold the lock in the background until the process with this `PID` exits. " +
@@ -78,8 +84,8 @@ func (p *program) lockCommand() *cli.Command {
 			},
 			&cli.DurationFlag{
 				Name: "at-least",
-				Usage: "Minimum hold time: keep the lock for `DURATION` after it was acquired, even if the command " +
-					"exits earlier. Keeps other hosts from repeating a scheduled job",
+				Usage: "Keep the lock for at least `DURATION` after acquiring it, even if the command exits " +
+					"earlier. Use this to prevent other hosts from repeating a scheduled job",
 			},
 		}, slices.Concat(waitFlags(), holdFlags(), commandFlags())...),
 		Action: p.rawAction(runLock),
@@ -119,13 +125,14 @@ func holdFlags() []cli.Flag {
 			Usage: "Session TTL: the cluster frees the lock if it receives no keepalive from lockd for `DURATION`",
 		},
 		&cli.DurationFlag{
-			Name:        "grace",
-			Usage:       "Free the lock if lockd stays disconnected from the cluster for `DURATION`",
+			Name: "grace",
+			Usage: "If the connection to the cluster closes, the cluster frees the lock unless lockd " +
+				"reconnects within `DURATION`. Set it below --ttl to free the lock sooner after a crash",
 			DefaultText: "the TTL",
 		},
 		&cli.DurationFlag{
 			Name:  "lock-delay",
-			Usage: "If the session expires, grant the lock to no other client for `DURATION`",
+			Usage: "If the session expires, keep the lock unavailable for `DURATION`",
 		},
 		&cli.StringFlag{Name: "value", Usage: "Attach `TEXT` to the hold, visible to other clients"},
 	}
@@ -144,7 +151,7 @@ func commandFlags() []cli.Flag {
 			Name: "stop-time",
 			Usage: "If the lock is lost, give the command at most `DURATION` to exit after SIGTERM, " +
 				"then send SIGKILL",
-			DefaultText: "5s, but no more than a third of --ttl or --grace",
+			DefaultText: "the shortest of 5s, a third of --ttl and a third of --grace",
 		},
 	}
 }

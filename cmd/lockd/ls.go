@@ -41,8 +41,11 @@ func (p *program) lsCommand() *cli.Command {
 			&cli.DurationFlag{Name: "older-than", Usage: "Show only locks held for longer than `DURATION`"},
 			staleFlag(),
 		},
-		Description: `Lists the locks that have holders or waiters. With --host, --holder or
---older-than, it shows the first holder of each lock that matches all filters.
+		Description: `Lists the locks that have holders or waiters.
+
+--host, --holder and --older-than filter by holder: a lock is listed only if one
+of its holders matches all the filters that you set. If several holders of a
+lock match, only the first is shown.
 
 Examples:
 lockd ls

@@ -94,8 +94,10 @@ Run "lockd help COMMAND" for details on a command.
 
 Exit codes: 0 success, 1 failure, 2 usage error, 69 cluster unavailable, 75 lock
 not acquired, 76 lock lost, 77 permission denied, 126 command not executable,
-127 command not found, 128+n terminated by signal n. Otherwise lock and elect
-return the command's exit code.
+127 command not found, 128+n terminated by signal n.
+
+"lockd lock" and "lockd elect" run a command of your choice. Unless one of these
+errors occurs, they exit with the exit code of that command.
 
 Examples:
 lockd serve --dev                          # start an in-memory node
@@ -179,12 +181,12 @@ func globalFlags() []cli.Flag {
 		},
 		&cli.StringFlag{
 			Name: "prefer", EnvVars: []string{"LOCKD_PREFER"}, Value: string(client.PreferLeader),
-			Usage: "Connect to these `NODES` if possible: leader or learners. " +
-				"Use learners if there are very many clients",
+			Usage: "Preferred `NODES` to connect to: leader or learners (non-voting nodes). Use learners to keep " +
+				"client connections off a busy leader",
 		},
 		&cli.DurationFlag{
 			Name: "timeout", EnvVars: []string{"LOCKD_TIMEOUT"}, Value: defaultTimeout,
-			Usage: "Time out a request after `DURATION`; does not limit the wait for a lock",
+			Usage: "Maximum `DURATION` of each request. Time spent waiting for a lock does not count",
 		},
 		&cli.StringFlag{
 			Name: "output", Aliases: []string{"o"}, EnvVars: []string{"LOCKD_OUTPUT"}, Value: "table",

@@ -34,8 +34,8 @@ SIGHUP reloads the log level, the TLS files and the access rules; other changes
 require a restart. SIGTERM or SIGINT starts a graceful shutdown, and a second
 signal stops the node immediately.
 
-OTEL_* variables configure the export of OpenTelemetry traces and metrics. The
-HTTP port serves Prometheus metrics at /metrics even if none of them is set.
+OTEL_* variables configure the export of OpenTelemetry traces and metrics.
+Prometheus metrics are always available at /metrics on the HTTP port.
 
 Examples:
 lockd serve --dev

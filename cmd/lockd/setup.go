@@ -57,8 +57,8 @@ func (p *program) setupCommand() *cli.Command {
 		UsageText: "lockd setup [flags] NAME=IP[,HOST...]...", Description: setupHelp, Action: p.action(runSetup),
 		Flags: []cli.Flag{
 			&cli.StringSliceFlag{Name: "join", Usage: "Gossip addresses of running nodes, `SEED`,..."},
-			hostFlag(), clusterNameFlag("lockd, or the CA's cluster with --join"), daysFlag("365"), dirFlag(),
-			&cli.BoolFlag{Name: "force", Usage: "With --join, overwrite the existing files of these nodes"},
+			hostFlag(), clusterNameFlag("lockd; with --join, the CA's cluster"), daysFlag("365"), dirFlag(),
+			&cli.BoolFlag{Name: "force", Usage: "With --join, overwrite the existing files of the named nodes"},
 		},
 	}
 }

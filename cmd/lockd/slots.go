@@ -17,8 +17,8 @@ func (p *program) slotsCommand() *cli.Command {
 		Usage:     "Change the number of slots of a semaphore",
 		UsageText: "lockd slots NAME NUMBER\nlockd slots NAME reset",
 		Description: `Resizes a semaphore while it is in use. The new size overrides the --slots value
-of all clients. Current holders keep their slots; after a decrease, no slot is
-granted until enough of them have been released.
+of all clients. If you reduce the size, the current holders keep their slots,
+and waiters must wait until the number of held slots is below the new size.
 
 "reset" removes the override. The --slots value of the clients applies again
 once the lock has no holders or waiters.

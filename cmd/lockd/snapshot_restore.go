@@ -46,8 +46,9 @@ lockd snapshot restore lockd.snap --config /etc/lockd/lockd.yaml --replace`,
 			configFlag(),
 			embargoFlag(),
 			&cli.BoolFlag{
-				Name:  "replace",
-				Usage: "Restore even if the data directory contains a stopped node; its files are kept as a backup",
+				Name: "replace",
+				Usage: "Restore even if the data directory contains a stopped node's data. The old data is kept as " +
+					"a backup",
 			},
 		),
 		Action: p.action(runSnapshotRestore),
@@ -55,19 +56,21 @@ lockd snapshot restore lockd.snap --config /etc/lockd/lockd.yaml --replace`,
 }
 
 // embargoHelp explains the embargo in the help of the restore and recover commands.
-const embargoHelp = `After it starts, the new cluster grants no locks for a period that is called the
-embargo, because a client may still rely on a lock of the old cluster. The
-default embargo is ten minutes, which is the maximum session TTL. If the old
-cluster was itself under an embargo with more time left, that time is used.
+const embargoHelp = `The new cluster starts with an embargo: a period in which it grants no locks,
+because a client may still rely on a lock of the old cluster. By default, the
+embargo lasts ten minutes, which is the maximum session TTL. If the old cluster
+still had more than ten minutes of an earlier embargo left, the default is the
+remainder of the earlier embargo.
 
-To choose the length of the embargo, set --wait to the longest session TTL that
-any client used. Use --no-wait to skip the embargo if the old cluster has
-already been down for longer than that TTL.`
+--wait sets the length of the embargo. Set it to the longest session TTL that
+any client used. --no-wait skips the embargo. Use it only if all sessions of the
+old cluster have expired, that is, if the cluster has been down for longer than
+the longest session TTL.`
 
 func embargoFlag() cli.Flag {
 	return &cli.DurationFlag{
 		Name:        "wait",
-		Usage:       "Set the embargo: grant no locks for `DURATION` after the new cluster starts",
+		Usage:       "Length of the embargo: the new cluster grants no locks for `DURATION` after it starts",
 		DefaultText: "10m",
 	}
 }

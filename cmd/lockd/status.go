@@ -29,11 +29,12 @@ func (p *program) statusCommand() *cli.Command {
 		Category:  groupCluster,
 		Usage:     "Show the status of each node",
 		UsageText: "lockd status [NODE] [flags]",
-		Description: `Shows the status of each node. A budget is a node's limit on a resource, such as
-memory or disk space. The FULL column shows how full the most used budget is.
-With NODE, shows each budget of that node and its top consumers.
+		Description: `Shows the status of each node. Each node has budgets, which are limits on
+resources such as memory and disk space. The FULL column shows the usage of the
+budget that is closest to its limit. With NODE, the command shows each budget of
+that node and its top consumers.
 
-Exits with 69 if no node responds or there is no leader, and with 1 if the
+Exits with 69 if no node responds or there is no leader. Exits with 1 if the
 endpoints belong to different clusters.
 
 Examples:

@@ -50,7 +50,9 @@ lockd tls ca --cluster-name prod --days 3650 --dir prod`
 
 const tlsNodeHelp = `Writes NAME.pem and NAME.key for each node. HOST is a DNS name or IP address
 that clients connect to. Each certificate is also valid for NAME, localhost,
-127.0.0.1, ::1 and node.CLUSTER.lockd, which authenticates it to other nodes.
+127.0.0.1, ::1 and node.CLUSTER.lockd. Nodes use the last of these names to
+authenticate each other.
+
 A node's key gives full control of the cluster. Never give it to a client.
 
 Examples:
@@ -65,9 +67,10 @@ Examples:
 lockd tls client billing oncall
 lockd tls client ci --days 30`
 
-const tlsRenewHelp = `Replaces each certificate FILE with one that has the same key and names and a
-new expiration date. FILE may have expired, and may be the CA's certificate.
-To change the key or the names, use lockd tls node or client with --force.
+const tlsRenewHelp = `Replaces each certificate FILE with a certificate that has a new expiration
+date. The key and the names do not change. You can also renew an expired
+certificate or the CA's certificate. To change the key or the names, run "lockd
+tls node --force" or "lockd tls client --force".
 
 Examples:
 lockd tls renew n1.pem n2.pem n3.pem
@@ -77,8 +80,10 @@ func (p *program) tlsCommand() *cli.Command {
 	const certDays = "365"
 	withCAFlags := func(flags ...cli.Flag) []cli.Flag {
 		return append(flags, dirFlag(),
-			&cli.StringFlag{Name: "ca", Usage: "CA certificate `FILE`; by default ca.pem in --dir"},
-			&cli.StringFlag{Name: "ca-key", Usage: "CA private key `FILE`; by default ca.key next to --ca"})
+			&cli.StringFlag{Name: "ca", Usage: "CA certificate `FILE`", DefaultText: "ca.pem in --dir"},
+			&cli.StringFlag{
+				Name: "ca-key", Usage: "CA private key `FILE`", DefaultText: "ca.key in the directory of --ca",
+			})
 	}
 	return &cli.Command{
 		Name:        "tls",
@@ -112,17 +117,21 @@ func (p *program) tlsCommand() *cli.Command {
 }
 
 func dirFlag() cli.Flag {
-	return &cli.StringFlag{Name: "dir", Value: ".", Usage: "`DIRECTORY` for the CA and new files"}
+	return &cli.StringFlag{
+		Name:  "dir",
+		Value: ".",
+		Usage: "`DIRECTORY` that holds the CA's files and the generated files",
+	}
 }
 
 func daysFlag(defaultText string) cli.Flag {
-	return &cli.StringFlag{Name: "days", Usage: "Validity in `DAYS`; by default " + defaultText}
+	return &cli.StringFlag{Name: "days", Usage: "Number of `DAYS` until expiration", DefaultText: defaultText}
 }
 
 func clusterNameFlag(defaultText string) cli.Flag {
 	return &cli.StringFlag{
 		Name: "cluster-name", EnvVars: []string{"LOCKD_CLUSTER_NAME"},
-		Usage: "Cluster `NAME`; by default " + defaultText,
+		Usage: "`NAME` of the cluster", DefaultText: defaultText,
 	}
 }
 

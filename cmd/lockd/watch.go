@@ -25,17 +25,27 @@ const watchHelp = `Prints one line per event: a lock is granted or released, a c
 stops waiting, or a value changes. If a node fails, the watch resumes on another
 node without missing events. Without NAME, it watches all locks.
 
-With a command, it runs the command once per event, in order. LOCKD_EVENT is the
-event type: granted, ended, waiting, gave-up, value, breaking or slots. The
-details are in LOCKD_EVENT_NAME, _TOKEN, _IDENTITY, _HOST, _PID, _SESSION,
-_REASON, _VALUE, _TIME, _REVISION and _HOW (the end reason: released, closed,
-expired, broken or handed on).
+With a command, lockd runs the command once per event, in order. LOCKD_EVENT is
+the event type: "granted" (a hold started), "ended" (a hold ended), "waiting" (a
+client joined the queue), "gave-up" (a client left the queue without the lock),
+"value" (a holder changed its value), "breaking" (an operator started to break a
+hold) or "slots" (a semaphore was resized).
 
-Nodes keep the last 100,000 events. A watch that falls further behind is
-resynchronized: it receives a "resync" event, a "granted" event for each current
-holder, a "waiting" event for each waiter, and finally a "current" event.
---current starts the watch with that sequence of events. If --after names an
-event in the middle of the sequence, the whole sequence is sent again.
+The details are in LOCKD_EVENT_NAME and in variables with the same prefix:
+_TOKEN, _IDENTITY, _HOST, _PID, _SESSION, _REASON, _VALUE, _TIME and _REVISION.
+
+LOCKD_EVENT_HOW is the reason why a hold ended: "released", "closed" (its
+session was closed), "expired", "broken" or "handed on" (the lock was
+transferred directly to a successor, for example by "lockd lease take").
+
+Nodes keep the last 100,000 events. A watch that falls further behind receives
+the current state instead of the events that it missed. The state starts with a
+"resync" event, followed by a "granted" event for each holder and a "waiting"
+event for each waiter. A "current" event marks the end of the state and means
+that the watch is up to date.
+
+Use --current to receive the state when the watch starts. If you use --after to
+resume partway through the state, the whole state is sent again.
 
 Examples:
 lockd watch jobs/nightly
@@ -50,7 +60,10 @@ func (p *program) watchCommand() *cli.Command {
 		Flags: []cli.Flag{
 			&cli.BoolFlag{Name: "prefix", Usage: "Watch all locks whose names start with NAME"},
 			&cli.BoolFlag{Name: "current", Usage: "Start with the current holders and waiters"},
-			&cli.StringFlag{Name: "after", Usage: "Resume after `REVISION`, taken from an event printed with -o json"},
+			&cli.StringFlag{
+				Name:  "after",
+				Usage: "Resume after the event with this `REVISION`. With -o json, each event includes its revision",
+			},
 		},
 		Action: p.action(runWatch),
 	}

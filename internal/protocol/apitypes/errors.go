@@ -60,7 +60,8 @@ var KnownErrors = []ErrorInfo{
 	},
 	{
 		Err: client.ErrWrongKind, Code: "wrong-kind", Status: http.StatusConflict, ExitCode: ExitFailure,
-		Cause:  "The kind of a lock and its number of slots are fixed while it has holders or waiters.",
+		Cause: "The request specifies a different kind of lock or number of slots than the current holders and " +
+			"waiters use.",
 		Remedy: "check the kind and number of slots with lockd show NAME",
 	},
 	{

@@ -145,7 +145,8 @@ func clusterSettings() []Setting {
 
 		{
 			Name: "join", Category: categoryMembership,
-			Usage: "Gossip addresses of other nodes, `SEED`,...: host:port, dns+host:port, srv+name or file:///path",
+			Usage: "Gossip addresses of other nodes, `SEED`,... Each seed is host:port, dns+host:port, srv+name or " +
+				"file:///path",
 			field: func(s *Values) any { return &s.Join },
 		},
 		{
@@ -165,7 +166,7 @@ func clusterSettings() []Setting {
 		},
 		{
 			Name: "declared-size", Category: categoryMembership,
-			Usage: "Maintain `N` voters by replacing dead ones with learners; 0 disables replacement",
+			Usage: "Keep `N` voters in the cluster by promoting a learner when a voter is dead; 0 disables this",
 			field: func(s *Values) any { return &s.DeclaredSize },
 		},
 		{
@@ -252,13 +253,14 @@ func clusterSettings() []Setting {
 		},
 		{
 			Name: "tls-mode", Category: categoryTLS,
-			Usage: "TLS `MODE`: allow, prefer, optional-client-cert or require. " +
-				"Step through the modes to enable TLS with rolling restarts",
+			Usage: "TLS `MODE`: allow, prefer, optional-client-cert or require. To enable TLS on a running cluster, " +
+				"apply the modes in this order, with a rolling restart for each",
 			field: func(s *Values) any { return &s.TLSMode },
 		},
 		{
 			Name: "access-file", Category: categoryTLS,
-			Usage: "Access rules (ACL) `FILE` in YAML, the same on all nodes; without it, all clients have full access",
+			Usage: "Access rules (ACL) `FILE` in YAML. Use the same rules on all nodes. Without this setting, all " +
+				"clients have full access",
 			field: func(s *Values) any { return &s.AccessFile },
 		},
 		{
@@ -284,7 +286,8 @@ func operationSettings() []Setting {
 		},
 		{
 			Name: "audit", Category: categoryObservability,
-			Usage: "Write a JSON line for each change or denied request to `FILE`, or to stderr; reopened on SIGHUP",
+			Usage: "Write an audit log to `FILE`, with one JSON line for each change or denied request. The value " +
+				"stderr selects standard error. SIGHUP reopens the file",
 			field: func(s *Values) any { return &s.Audit },
 		},
 		{
@@ -294,33 +297,34 @@ func operationSettings() []Setting {
 		},
 		{
 			Name: "lock-classes", Category: categoryObservability,
-			Usage: "Lock name prefixes that get separate histograms, `PREFIX`,...",
+			Usage: "Record separate histograms for the locks whose names start with each `PREFIX`,...",
 			field: func(s *Values) any { return &s.LockClasses },
 		},
 
 		{
 			Name:     "min-free",
 			Category: categoryTuning,
-			Usage: "Grant no new locks if less than `SIZE` of disk space is free; on a volume under 2GiB, " +
+			Usage: "Stop granting locks when the free disk space is below `SIZE`. On a volume smaller than 2GiB, " +
 				"the default is a quarter of the volume",
 			field: func(s *Values) any { return &s.MinFree },
 		},
 		{
 			Name:     "max-state",
 			Category: categoryTuning,
-			Usage: "Maximum memory `SIZE` for locks, sessions and waiters; 0 means 40% of the memory limit, " +
-				"or less on a volume of up to 512MiB",
+			Usage: "Maximum memory `SIZE` for locks, sessions and waiters. 0 selects the default, which is 40% of " +
+				"the memory limit. The default can be lower if the data volume is 512MiB or smaller",
 			field: func(s *Values) any { return &s.MaxState },
 		},
 		{
 			Name: "token-floor", Category: categoryTuning,
-			Usage: "Issue only fencing tokens above `TOKEN`. Set it to the highest token that any resource has seen " +
-				"if the node's clock is wrong",
+			Usage: "Start the fencing tokens of a new, restored or recovered cluster above `TOKEN`. If the node's " +
+				"clock is wrong, set this to the highest token that any resource has seen",
 			field: func(s *Values) any { return &s.TokenFloor },
 		},
 		{
 			Name: "no-wait", Category: categoryTuning,
-			Usage: "Grant locks immediately after a restore; safe only if all sessions of the old cluster have ended",
+			Usage: "Skip the embargo, the period after a restore or recovery in which no locks are granted. Safe " +
+				"only if all sessions of the old cluster have ended",
 			field: func(s *Values) any { return &s.NoWait },
 		},
 		{
@@ -348,8 +352,8 @@ func operationSettings() []Setting {
 		{
 			Name:     "relay",
 			Category: categoryTuning,
-			Usage: "Relay `MODE` for log replication: auto (relay to learners if there are at least seven members), " +
-				"on (relay to all nodes) or off",
+			Usage: "Relay `MODE`, which controls whether the leader replicates its log via other nodes: auto (only " +
+				"to learners, in clusters of seven or more members), on (to all nodes) or off",
 			field: func(s *Values) any { return &s.Relay },
 		},
 		{

@@ -122,8 +122,8 @@ var (
 	NoLeader = &Problem{
 		Code:   exit.Unavailable,
 		Format: "the cluster has no leader%s",
-		Cause: "The cluster has lost its quorum. No locks are granted or released until it returns, " +
-			"and no data is lost.",
+		Cause: "The cluster has lost its quorum. Locks can be granted and released again once a majority of the " +
+			"voters is reachable. No data is lost.",
 		Remedy: "start the nodes that lockd status reports as unreachable; " +
 			"check their logs and the connectivity between their Raft ports",
 	}
@@ -148,14 +148,14 @@ var (
 	HTTPWithoutTLS = &Problem{
 		Code:   exit.Unavailable,
 		Format: "the HTTP port %s does not support TLS",
-		Cause:  "The port is on loopback, or the node has no access rules.",
+		Cause:  "The HTTP port does not use TLS if it listens on loopback or if the node has no access rules.",
 		Remedy: "use --http HOST:7403 without https://",
 	}
 	HTTPNotListening = &Problem{
 		Code:   exit.Unavailable,
 		Format: "no node is listening for HTTP on %s",
-		Cause: "The node is not running or is still loading its data, " +
-			"or its HTTP port is off or on loopback (the default).",
+		Cause: "The node is not running or is still loading its data. Its HTTP port may also be disabled, or listen " +
+			"only on loopback (the default).",
 		Remedy: "is lockd running? Pass the node's --listen-http address with --http",
 	}
 	HTTPOnLoopback = &Problem{
@@ -167,13 +167,15 @@ var (
 	LocalOnly = &Problem{
 		Code:   exit.Failure,
 		Format: "%s rejected the request",
-		Cause:  "Without access rules, the HTTP port accepts changes and `lockd doctor` over loopback only.",
+		Cause: "The node has no access rules, so commands that make changes must connect from its own host " +
+			"(loopback). `lockd doctor` has the same restriction.",
 		Remedy: remoteAdminRemedy,
 	}
 	KeyInPlaintext = &Problem{
 		Code:   exit.Failure,
 		Format: "the key was not sent to %s: the connection is not encrypted",
-		Cause:  "The node is on another host. Its HTTP port uses TLS only if it has a certificate and access rules.",
+		Cause: "The node is on another host, and its HTTP port does not use TLS. TLS on that port requires both a " +
+			"certificate and access rules.",
 		Remedy: "run the command on the host of a node; to send the key unencrypted, pass --http HOST:PORT",
 	}
 	HTTPOff = &Problem{
@@ -190,29 +192,30 @@ var (
 	}
 	WrongNode = &Problem{
 		Code:   exit.Unavailable,
-		Format: "%s is not in the cluster that the endpoints select",
-		Cause:  "A proxy or a port mapping leads to another node.",
+		Format: "%s is not in the same cluster as the endpoints",
+		Cause:  "A proxy or a port mapping forwards the endpoint's HTTP address to the wrong node.",
 		Remedy: "specify the node's HTTP port with --http HOST:PORT",
 	}
 	WaitingForCluster = &Problem{
 		Code:   exit.Unavailable,
 		Format: "%s does not respond, and its HTTP port was not found",
-		Cause: "A node does not respond on its client port until it has a cluster. " +
-			"It may also be paused or overloaded.",
+		Cause: "The node has not joined a cluster yet, or is paused or overloaded. A node responds on its client " +
+			"port only after it has joined a cluster.",
 		Remedy: "run the command on that host; if the HTTP port is not 7403, specify it with --http HOST:PORT",
 	}
 	ConflictingHTTP = &Problem{
 		Code:   exit.Usage,
 		Format: "LOCKD_HTTP does not match the endpoints%s",
-		Cause:  "`-e` is on the command line, and the inherited `LOCKD_HTTP` names a node of another cluster.",
+		Cause: "`-e` selects one cluster, but the environment variable `LOCKD_HTTP` points to a node of another " +
+			"cluster.",
 		Remedy: "unset LOCKD_HTTP to use the endpoints, or pass --http HOST:PORT to use that node",
 	}
 	DifferentClusters = &Problem{
 		Code:   exit.Failure,
 		Format: "the endpoints belong to different clusters%s",
-		Cause: "The endpoint list is wrong, a wiped node has created its own cluster, " +
-			"or a node of the old cluster is still running after a restore. " +
-			"Two clusters with a leader can grant the same lock.",
+		Cause: "The endpoint list is wrong, a wiped node has created its own cluster, or a node of the old cluster " +
+			"is still running after a restore. If both clusters have a leader, two clients can hold the same " +
+			"lock at the same time.",
 		Remedy: "correct the endpoints, " +
 			"or stop the nodes of the wrong cluster and start them with empty data directories\n" +
 			"to work on one of the clusters, pass only its endpoints with -e",
@@ -227,14 +230,16 @@ var (
 	Embargo = &Problem{
 		Code:   exit.Unavailable,
 		Format: "%s was not granted: the cluster was restored and grants no locks yet",
-		Cause:  "The locks of the old cluster must expire first.",
+		Cause: "The cluster is in the embargo that follows a restore: it waits for the locks of the old cluster to " +
+			"expire.",
 		Remedy: "lockd status shows the remaining time; if all old holders have stopped, " +
 			"run lockd cluster end-wait to start granting locks now",
 	}
 	NoLongerHeld = &Problem{
 		Code:   exit.NotAcquired,
-		Format: "%s was not acquired in time, but is not held now",
-		Cause:  "The lock was just released, or the cluster was restored and grants no locks yet.",
+		Format: "timed out waiting for %s (currently free)",
+		Cause: "The holder released the lock just after the timeout, or the cluster is in the embargo that follows " +
+			"a restore.",
 		Remedy: "retry; after a restore, lockd cluster status shows when locks will be granted again",
 	}
 )
