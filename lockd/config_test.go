@@ -44,8 +44,8 @@ func TestValidateRejectsInvalidConfig(t *testing.T) {
 		"set --advertise-client ": {
 			Memory: true, InitialCluster: threeMembers, Name: "n1", ListenClient: "0.0.0.0:7400",
 		},
-		"ListenRaft has 305 bytes":          {Memory: true, ListenRaft: strings.Repeat("x", 300) + ":7401"},
-		"DrainTimeout must not be negative": {Memory: true, DrainTimeout: -1},
+		"ListenRaft has 305 bytes":                   {Memory: true, ListenRaft: strings.Repeat("x", 300) + ":7401"},
+		"DrainTimeout settings must not be negative": {Memory: true, DrainTimeout: -1},
 		"InitialCluster has 16 nodes": {
 			Memory: true, Name: "n0", InitialCluster: make([]lockd.Member, 16),
 		},

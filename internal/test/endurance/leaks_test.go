@@ -255,7 +255,7 @@ var containerLimits = map[string]int{
 	logEntries:               3 * 112_600,
 	logCache:                 3 * 112_600,
 	logBytes:                 3 * 112_600 * 200,
-	"raft.raftLog.runs":      3 * 112_600,
+	"raft.raftLog.termRuns":  3 * 112_600,
 	"raft.retention.samples": 3 * 66, // one per MiB of retained log, up to 64 MiB
 
 	// The event log and the lock history.
