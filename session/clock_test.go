@@ -36,8 +36,8 @@ func (c *jumpingClock) read(r *rand.Rand, realTime time.Duration) time.Duration 
 
 // TestClockJumpsDoNotExpireSessionEarly drives a Keeper from a clock that jumps. A client stops
 // sending keepalives, and its session must not expire before the client's validity deadline. The
-// test also checks that cluster time, by which leases expire, never gets ahead of real time by more
-// than the safety margin of the shortest lease.
+// test also checks that cluster time, by which leases expire, never gains more on real time within
+// one second than the safety margin of the shortest lease.
 func TestClockJumpsDoNotExpireSessionEarly(t *testing.T) {
 	for name, clock := range map[string]jumpingClock{
 		"none":                   {},

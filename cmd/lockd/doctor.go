@@ -132,7 +132,7 @@ func (c *cmdContext) selectDoctorTarget(ctx context.Context, settings *config.Co
 	}
 	localNode := adminclient.ParseTarget(c.admin.LocalHTTP)
 	running = settings.ListenHTTP != lockd.Off &&
-		(c.admin.Identify(ctx, localNode) || !diagnose.IsNoNodeError(localNode.Err))
+		(c.admin.Identify(ctx, localNode) || !diagnose.IsUnreachable(localNode.Err))
 	if !c.flags.IsSet("endpoints") {
 		c.admin.Target = localNode
 		if running {

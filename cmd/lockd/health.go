@@ -110,7 +110,7 @@ func (c *cmdContext) shouldCheckLocalNode(ctx context.Context) bool {
 	identifyCtx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	if !c.admin.Identify(identifyCtx, localNode) {
-		return !diagnose.IsNoNodeError(localNode.Err) || c.expectsLocalNode(ctx)
+		return !diagnose.IsUnreachable(localNode.Err) || c.expectsLocalNode(ctx)
 	}
 	if !localNode.HasNoCluster() && !c.admin.ListsEndpoint(identifyCtx, localNode) {
 		probes := c.admin.ProbeAll(ctx, c.endpoints(), probeTimeout)

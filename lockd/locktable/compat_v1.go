@@ -7,9 +7,10 @@ import "slices"
 // has passed. Version 1 treats these records as already removed, so every check has to scan the
 // holders and waiters of a lock in order to skip them.
 
-// hasObsoleteV1 reports whether the cluster version is 1 and there may be obsolete records to skip.
-// Later versions skip nothing: an obsolete record blocks other requests until it is removed.
-func (t *Table) hasObsoleteV1() bool { return t.version == VersionFirst && t.hasObsolete() }
+// hasObsoleteRecordsV1 reports whether the cluster version is 1 and there may be obsolete records
+// to skip. Later versions skip nothing: an obsolete record blocks other requests until it is
+// removed.
+func (t *Table) hasObsoleteRecordsV1() bool { return t.version == VersionFirst && t.hasObsolete() }
 
 // scanStartV1 returns the queue position at which processFreed starts to look for waiters to grant.
 // A lock is freed when it loses a hold or a waiter.

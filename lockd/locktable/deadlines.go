@@ -152,7 +152,7 @@ func (t *Table) cleanUp(l *lock) {
 		t.removeObsolete(l)
 	}
 	if s := l.expanded; s != nil && s.deferredKey != 0 && t.clock >= t.embargoEnd && t.hasBudget(cleanupBudget) {
-		t.markFreed(l)
+		t.markForScan(l)
 		t.clearDeferred(l)
 		t.processFreed()
 	}

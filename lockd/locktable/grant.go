@@ -79,7 +79,7 @@ func (t *Table) tallyHolders(l *lock) (n tally) {
 		}
 		return n
 	}
-	if t.hasObsoleteV1() {
+	if t.hasObsoleteRecordsV1() {
 		return t.tallyHoldersV1(l)
 	}
 	if n.holders = l.expanded.slotsInUse(); n.holders > 0 {
@@ -96,7 +96,7 @@ func (t *Table) admits(l *lock, a *Acquire, pos position) bool {
 	if s != nil && s.deferredKey != 0 {
 		return false
 	}
-	if t.hasObsoleteV1() {
+	if t.hasObsoleteRecordsV1() {
 		return t.admitsV1(l, nil, a.Mode, l.limit)
 	}
 	n := t.tallyHolders(l)
@@ -152,9 +152,9 @@ func (t *Table) admittedExcept(w *waiter, skipLock *lock) bool {
 	return true
 }
 
-// markFreed schedules the lock for processFreed. It must be called before a hold or waiter is
+// markForScan schedules the lock for processFreed. It must be called before a hold or waiter is
 // removed from the lock, because it records which waiters were blocked before the removal.
-func (t *Table) markFreed(l *lock) {
+func (t *Table) markForScan(l *lock) {
 	s := l.expanded
 	if !l.freed {
 		l.freed = true
@@ -164,7 +164,7 @@ func (t *Table) markFreed(l *lock) {
 			s.scanFrom = s.firstBlocked(makePosition(0, t.index))
 		}
 	}
-	if t.hasObsoleteV1() {
+	if t.hasObsoleteRecordsV1() {
 		s.scanFrom = 0 // Version 1 may have skipped waiters that the lock admits.
 	}
 }
@@ -184,7 +184,7 @@ func (t *Table) processFreed() {
 		}
 		t.unscannedLocks--
 		t.cost.Steps++
-		if t.hasObsoleteV1() {
+		if t.hasObsoleteRecordsV1() {
 			t.grantWaitersV1(l)
 		} else {
 			t.grantWaiters(l, min(startPos, l.expanded.scanFrom))

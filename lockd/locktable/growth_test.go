@@ -14,7 +14,7 @@ import (
 func TestCostDoesNotGrow(t *testing.T) {
 	few, many := newBusyTable(t, 100).costs(), newBusyTable(t, 1000).costs()
 	for i, m := range few {
-		if a, b := m.cost, many[i].cost; costExceeds(a, b, 1) {
+		if a, b := m.cost, many[i].cost; costGrew(a, b, 1) {
 			t.Errorf("%s: cost grew from %+v to %+v in a table ten times as large", m.entry, a, b)
 		}
 	}
@@ -27,14 +27,13 @@ func TestCostGrowsWithNames(t *testing.T) {
 	few.numNames, many.numNames = 6, 60
 	manyCosts := many.costs()
 	for i, m := range few.costs() {
-		if a, b := m.cost, manyCosts[i].cost; costExceeds(a, b, 10) {
+		if a, b := m.cost, manyCosts[i].cost; costGrew(a, b, 10) {
 			t.Errorf("%s: cost grew from %+v to %+v with ten times as many names", m.entry, a, b)
 		}
 	}
 }
 
-// A timeout must not scan the other waiters, even at cluster version 1, which skips obsolete
-// records by scanning.
+// Cluster version 1 scans the queue to skip obsolete records. A timeout must not trigger that scan.
 func TestTimeoutCostDoesNotGrowInVersion1(t *testing.T) {
 	cost := func(n int) locktable.Cost {
 		fx := newV1Fixture(t)
@@ -47,12 +46,12 @@ func TestTimeoutCostDoesNotGrowInVersion1(t *testing.T) {
 		fx.apply(&locktable.Tick{Term: 1})
 		return fx.table.Cost()
 	}
-	if few, many := cost(100), cost(1000); costExceeds(few, many, 1) {
+	if few, many := cost(100), cost(1000); costGrew(few, many, 1) {
 		t.Errorf("cost grew from %+v with 100 waiters to %+v with 1000", few, many)
 	}
 }
 
-func costExceeds(a, b locktable.Cost, factor int) bool {
+func costGrew(a, b locktable.Cost, factor int) bool {
 	exceeds := func(a, b, slack int) bool { return b > factor*a+a/4+slack }
 	return exceeds(a.Records, b.Records, 4) || exceeds(a.Bytes, b.Bytes, 200) || exceeds(a.Steps, b.Steps, 8)
 }
@@ -189,7 +188,7 @@ func TestCostWithPrioritiesDoesNotGrow(t *testing.T) {
 		}
 		few, many := costs(100), costs(1000)
 		for i := range few {
-			if few[i].Steps == 0 || costExceeds(few[i], many[i], 1) {
+			if few[i].Steps == 0 || costGrew(few[i], many[i], 1) {
 				t.Errorf("%s, request %d: cost grew from %+v with 100 waiters to %+v with 1000",
 					name, i, few[i], many[i])
 			}

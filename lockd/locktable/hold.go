@@ -126,7 +126,7 @@ func (t *Table) grant(c *clientSession, owner uint64, mode Mode, locks []*lock, 
 // the holds of ended sessions that have not been removed yet.
 func (t *Table) lastHoldEnd(s *expandedState) HoldEnd {
 	last := s.lastEnd
-	if !t.hasObsoleteV1() {
+	if !t.hasObsoleteRecordsV1() {
 		return last
 	}
 	for h := range s.holders.all {
@@ -175,7 +175,7 @@ func (t *Table) queueLen(l *lock) (n int) {
 	if l.expanded == nil {
 		return 0
 	}
-	if !t.hasObsoleteV1() {
+	if !t.hasObsoleteRecordsV1() {
 		return l.expanded.queue.len()
 	}
 	for w := range l.expanded.queue.all {
@@ -264,7 +264,7 @@ func (t *Table) removeHold(h *hold, end HoldEnd) {
 	t.touch(h)
 	for l := range h.locks {
 		if s := l.expanded; s != nil {
-			t.markFreed(l)
+			t.markForScan(l)
 			s.lastEnd = end
 			t.touch(s)
 		}

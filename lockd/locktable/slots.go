@@ -170,7 +170,7 @@ func (t *Table) setSlots(cmd *SetSlots) Reply {
 	}
 	s := t.ensureExpanded(l)
 	oldLimit, wasFixed := l.limit, l.fixed
-	t.markFreed(l)
+	t.markForScan(l)
 	if l.fixed = cmd.Limit > 0; l.fixed {
 		l.limit = cmd.Limit
 	}

@@ -203,7 +203,7 @@ func (t *Table) execute(cmd Command) Reply {
 func (t *Table) tick() Reply {
 	for t.clock >= t.embargoEnd && t.deferredLocks.len() > 0 && t.hasBudget(grantBudget) {
 		l := t.deferredLocks.first().lock
-		t.markFreed(l)
+		t.markForScan(l)
 		t.clearDeferred(l)
 		t.processFreed()
 	}

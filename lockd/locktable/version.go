@@ -58,7 +58,7 @@ func (c *Upgrade) read(r *reader) { c.Term, c.Version = r.Uint64(), r.Uint64() }
 func (t *Table) Version() uint64 { return t.version }
 
 func (t *Table) upgrade(c *Upgrade) Reply {
-	if t.hasObsoleteV1() {
+	if t.hasObsoleteRecordsV1() {
 		// Version 1 may have skipped waiters because of obsolete records. Ignore the upgrade until
 		// those records have been removed.
 		return Reply{Code: Ignored}

@@ -334,7 +334,7 @@ func (t *Table) countHolders(l *lock) (n int) {
 	switch {
 	case l.expanded == nil:
 		return t.tallyHolders(l).holders
-	case !t.hasObsoleteV1():
+	case !t.hasObsoleteRecordsV1():
 		return l.expanded.holders.len()
 	}
 	for h := range l.expanded.holders.all {

@@ -23,7 +23,7 @@ func (t *Table) enqueue(c *clientSession, a *Acquire, locks []*lock) Reply {
 	for _, l := range locks {
 		s := t.ensureExpanded(l)
 		if t.clock < t.embargoEnd {
-			t.markFreed(l)
+			t.markForScan(l)
 		}
 		s.enqueue(w)
 		// If the request is ahead of the start of a pending scan, extend the scan to include it.
@@ -78,7 +78,7 @@ func (t *Table) failWaiter(w *waiter, code Code) {
 // withdrawWaiter removes a waiter from its queues without a grant, and marks its locks as freed.
 func (t *Table) withdrawWaiter(w *waiter) {
 	for _, l := range w.locks {
-		t.markFreed(l)
+		t.markForScan(l)
 	}
 	t.removeFromQueues(w)
 	t.removeIfEmpty(w.locks...)
@@ -121,7 +121,7 @@ func (t *Table) dropWaiter(w *waiter) {
 // several slots counts once per slot.
 func (t *Table) waitersAhead(w *waiter) (n int) {
 	for _, l := range w.locks {
-		if t.hasObsoleteV1() {
+		if t.hasObsoleteRecordsV1() {
 			n = max(n, t.tallyAheadV1(l, w).waiters)
 		} else {
 			n = max(n, l.expanded.queue.slotsBefore(w.pos))

@@ -17,8 +17,8 @@ import (
 // SectorBytes is the size of an atomic write to a Disk.
 const SectorBytes = 512
 
-// ErrPowerCut is returned by all Disk operations from a scheduled power cut until the next call to
-// Crash.
+// ErrPowerCut is the error of every Disk operation after a scheduled power cut, until Crash or
+// Resume is called.
 var ErrPowerCut = errors.New("rafttest: power cut")
 
 // Disk is an in-memory wal.FS that simulates power loss and I/O errors. It provides only the
@@ -191,8 +191,8 @@ func (d *Disk) Kill() {
 	d.epoch++
 }
 
-// Resume simulates a restart after a cut that was scheduled with CutAt, as if only the process had
-// exited and the power had stayed on. No data is lost.
+// Resume treats the failure that was scheduled with CutAt as a process crash instead of a power
+// cut, and makes the Disk usable again. Unsynced data is kept.
 func (d *Disk) Resume() {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -22,7 +22,7 @@ export class Revocations {
   readonly #byToken = new Map<number, Revocation>();
   #highestEvicted = 0;
 
-  /** Stores the revocation unless the token already has an earlier one. */
+  /** Stores the revocation unless the token already has one with an earlier deadline. */
   add(token: number, revocation: Revocation): void {
     if (revocation.until < (this.#byToken.get(token)?.until ?? Infinity)) this.#byToken.set(token, revocation);
   }

@@ -21,8 +21,7 @@ const (
 // connection, so the client can detect that the snapshot is incomplete.
 //
 // For compatibility with earlier versions, it ignores unknown query parameters, such as cache
-// busters. A misspelled "stale" parameter therefore results in a linearizable snapshot. If that
-// snapshot fails, the error message shows the correct spelling.
+// busters. A misspelled "stale" parameter therefore results in a linearizable snapshot.
 func (h *handler) serveSnapshot(w http.ResponseWriter, r *http.Request) {
 	stale, err := parseStale(r.URL.Query()["stale"])
 	if err != nil {

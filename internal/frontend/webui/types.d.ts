@@ -69,6 +69,7 @@ export interface Minute {
 
 export interface Timeline {
   step_ms: number;
+  /** Elapsed part of the last minute. */
   last_ms: number;
   minutes: Minute[];
 }
@@ -104,6 +105,7 @@ export interface Cluster {
     version: string;
     leader: string;
     nodes: { name: string; id?: string; voter: boolean }[];
+    /** Time until a restored cluster starts to grant locks. */
     grants_in_ms?: number;
     locks: number;
     holds?: number;
@@ -115,6 +117,7 @@ export interface Cluster {
   health: {
     voters: number;
     healthy_voters: number;
+    /** Number of further voter failures that the cluster tolerates. */
     margin: number;
     servers: { id: string; role: string; fit: boolean; behind: number; silent_ms: number }[];
   } | null;
@@ -123,6 +126,7 @@ export interface Cluster {
 
 export interface Me {
   identity: string;
+  /** Whether access rules are enabled. */
   rules: boolean;
   may?: { verb: string; prefix: string }[];
 }

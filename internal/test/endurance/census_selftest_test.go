@@ -106,7 +106,7 @@ func TestSeriesDetectsGrowth(t *testing.T) {
 		"heap leak":       {series{heapSeries, []float64{4e6, 4.5e6, 5e6, 5.5e6, 6e6, 6.5e6, 7e6, 7.5e6, 8e6}}, true},
 		"under 3 percent": {series{"x", []float64{1000, 1001, 1002, 1003, 1004, 1005, 1006, 1007, 1020}}, false},
 	} {
-		if c.want != c.series.isGrowing() {
+		if c.want != c.isGrowing() {
 			t.Errorf("%s: isGrowing(%v) = %t, want %t", name, c.series, !c.want, c.want)
 		}
 	}

@@ -140,7 +140,7 @@ func (m *Model) endHold(h *hold, reason locktable.EndReason, at time.Duration) {
 		m.scheduleHoldEnd(h, until)
 	} else {
 		for _, name := range h.names {
-			m.markFreed(m.locks[name])
+			m.markForScan(m.locks[name])
 		}
 		m.removeHold(h)
 	}
@@ -181,7 +181,7 @@ func (m *Model) dropWaiter(w *waiter) {
 
 func (m *Model) withdraw(w *waiter) {
 	for _, name := range w.req.Names {
-		m.markFreed(m.locks[name])
+		m.markForScan(m.locks[name])
 	}
 	m.dequeue(w)
 }

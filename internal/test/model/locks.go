@@ -121,9 +121,9 @@ func (m *Model) queueLen(l *lock) int {
 	return n
 }
 
-// markFreed schedules l for grantFreedLocks. It must be called before a hold or waiter is removed
+// markForScan schedules l for grantFreedLocks. It must be called before a hold or waiter is removed
 // from l, because it records the first waiter that is blocked at that point.
-func (m *Model) markFreed(l *lock) {
+func (m *Model) markForScan(l *lock) {
 	if slices.Contains(m.freedLocks, l) {
 		return
 	}
@@ -233,7 +233,7 @@ func (m *Model) cleanUp(name string) {
 
 // grantDeferred performs the grants of l that were deferred by an embargo.
 func (m *Model) grantDeferred(l *lock) {
-	m.markFreed(l)
+	m.markForScan(l)
 	m.deferredLocks = without(m.deferredLocks, l)
 	m.grantFreedLocks()
 }

@@ -219,7 +219,7 @@ func (m *Model) enqueue(w *waiter) locktable.Reply {
 		r.Ahead = max(r.Ahead, m.slotsAhead(l, w.queuePos))
 		m.initFloor(l)
 		if m.clock < m.embargoEnd {
-			m.markFreed(l)
+			m.markForScan(l)
 		}
 	}
 	for _, name := range w.req.Names {

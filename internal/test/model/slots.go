@@ -56,7 +56,7 @@ func (m *Model) setSlots(cmd *locktable.SetSlots) locktable.Reply {
 		return locktable.Reply{Code: locktable.Deadlock}
 	}
 	l.limit = oldLimit
-	m.markFreed(l)
+	m.markForScan(l)
 	l.limit, l.hasExplicitLimit, l.limitRemoved = cmd.Limit, true, false
 	m.grantFreedLocks()
 	return locktable.Reply{Code: locktable.OK}

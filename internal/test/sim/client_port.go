@@ -368,7 +368,7 @@ func (srv *server) respond(cmd *command, result commandResult) {
 			c.sendToClient(clientcore.Response{Ref: msg.Ref, Seq: msg.Seq, Code: clientcore.Retry})
 			return
 		}
-		srv.simulation.responses++
+		srv.responses++
 		srv.oracle.checkResponse(sessionRef(msg.Ref), msg.Seq, result.reply)
 		resp := srv.toResponse(sessionRef(msg.Ref), msg.Seq, result.reply)
 		resp.ClusterTime = result.clock

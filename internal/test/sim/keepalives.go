@@ -280,7 +280,7 @@ func (srv *server) deliverOrHold(h heldBatch) {
 func (srv *server) deliver(h heldBatch) {
 	// Keepalive responses count as progress, because they may be the only responses while a
 	// restored cluster grants no locks.
-	srv.simulation.responses += len(h.responses)
+	srv.responses += len(h.responses)
 	for _, resp := range h.responses {
 		resp.client.sendToClient(clientcore.KeepAliveResponse{
 			Ref:         clientRef(resp.ref),

@@ -269,7 +269,7 @@ type roundResult struct {
 func (srv *server) startRound(core *leader.Core, number uint64) {
 	srv.stats.Rounds++
 	for nodeIndex := range srv.cluster.Nodes() {
-		if srv.simulation.isUp(nodeIndex) && srv.serverAt(nodeIndex).core != nil &&
+		if srv.isUp(nodeIndex) && srv.serverAt(nodeIndex).core != nil &&
 			srv.serverAt(nodeIndex).core.Term() > core.Term() {
 			srv.countEvent("round started by a stale leader")
 		}

@@ -270,9 +270,9 @@ func (c *Client) explainUnusable(ctx context.Context, p Probe, targets []*Target
 	t := findTarget(targets, addresses[0])
 	switch {
 	case netaddr.IsLoopback(netaddr.Host(p.Status.HTTP)) &&
-		(t.omitCredential || t.Err == nil || diagnose.IsNoNodeError(t.Err)):
+		(t.omitCredential || t.Err == nil || diagnose.IsUnreachable(t.Err)):
 		return diagnose.HTTPOnLoopback.Wrap(fmt.Sprintf("%s (HTTP port %s)", node, t.Address), nil)
-	case p.Status.HTTP == "" && (t.Err == nil || diagnose.IsNoNodeError(t.Err)):
+	case p.Status.HTTP == "" && (t.Err == nil || diagnose.IsUnreachable(t.Err)):
 		return diagnose.HTTPNotReported.Wrap(node, unusableError(t))
 	}
 	return unusableError(t)

@@ -100,9 +100,9 @@ func HTTPError(addr string, err error) error {
 	return problem.Wrap(addr, nil)
 }
 
-// IsNoNodeError reports whether an error from HTTPError means that no node has its HTTP port at the
+// IsUnreachable reports whether an error from HTTPError means that no node has its HTTP port at the
 // address.
-func IsNoNodeError(err error) bool {
+func IsUnreachable(err error) bool {
 	e, ok := errors.AsType[*problemError](err)
 	return ok && slices.Contains([]*Problem{HTTPNotListening, NotHTTPPort, UnknownHost, Unreachable}, e.problem)
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/netaddr"
 )
 
-func TestIsNoNodeError(t *testing.T) {
+func TestIsUnreachable(t *testing.T) {
 	const addr = "n1:7403"
 	for _, test := range []struct {
 		err  error
@@ -23,14 +23,14 @@ func TestIsNoNodeError(t *testing.T) {
 		{x509.UnknownAuthorityError{}, false},
 	} {
 		err := HTTPError(addr, test.err)
-		if got := IsNoNodeError(err); got != test.want {
-			t.Errorf("IsNoNodeError(%q) = %t, want %t", err, got, test.want)
+		if got := IsUnreachable(err); got != test.want {
+			t.Errorf("IsUnreachable(%q) = %t, want %t", err, got, test.want)
 		}
 	}
 }
 
-func TestIsNoNodeErrorUsesOutermostProblem(t *testing.T) {
-	if err := HTTPNotReported.Wrap("n1", HTTPNotListening.Wrap("n1:7403", nil)); IsNoNodeError(err) {
-		t.Errorf("IsNoNodeError(%q) = true, want false", err)
+func TestIsUnreachableUsesOutermostProblem(t *testing.T) {
+	if err := HTTPNotReported.Wrap("n1", HTTPNotListening.Wrap("n1:7403", nil)); IsUnreachable(err) {
+		t.Errorf("IsUnreachable(%q) = true, want false", err)
 	}
 }
