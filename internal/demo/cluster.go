@@ -11,7 +11,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
-	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -20,8 +19,25 @@ import (
 // node is one "lockd serve" process.
 type node struct {
 	name               string
-	client, raft, http string    // listen addresses
-	cmd                *exec.Cmd // nil while the node is down
+	client, raft, http string   // listen addresses
+	proc               *process // nil until the node is started, and after killNode
+}
+
+// process is a child process that is reaped as soon as it exits.
+type process struct {
+	*os.Process
+	exited chan struct{} // closed when the process has exited
+	err    error         // the exit status; valid once exited is closed
+}
+
+// hasExited reports whether the process has exited.
+func (p *process) hasExited() bool {
+	select {
+	case <-p.exited:
+		return true
+	default:
+		return false
+	}
 }
 
 // cluster is a set of nodes on the loopback interface.
@@ -32,7 +48,7 @@ type cluster struct {
 
 // newCluster returns a cluster of size nodes on free ports. It does not start them.
 func newCluster(binary, dir string, size int) (*cluster, error) {
-	addresses, err := freeAddresses(3 * size)
+	addresses, err := freeAddresses(3*size, randomPort)
 	if err != nil {
 		return nil, err
 	}
@@ -44,20 +60,24 @@ func newCluster(binary, dir string, size int) (*cluster, error) {
 	return c, nil
 }
 
-// freeAddresses returns n unused loopback addresses. The ports are below the ephemeral range, so an
-// outgoing connection cannot take one while its node is down.
-func freeAddresses(n int) ([]string, error) {
-	const minPort, numPorts, maxAttempts = 20000, 10000, 100
+// randomPort returns a port below the ephemeral range, so that an outgoing connection cannot take
+// it while its node is down.
+func randomPort() int {
+	const minPort, numPorts = 20000, 10000
+	return minPort + rand.IntN(numPorts)
+}
+
+// freeAddresses returns n distinct, unused loopback addresses with ports from nextPort.
+func freeAddresses(n int, nextPort func() int) ([]string, error) {
+	const maxAttempts = 100
 	var addresses []string
 	for range maxAttempts {
-		address := fmt.Sprintf("127.0.0.1:%d", minPort+rand.IntN(numPorts))
+		address := fmt.Sprintf("127.0.0.1:%d", nextPort())
 		l, err := net.Listen("tcp", address) //nolint:noctx // does not block
-		if err != nil || slices.Contains(addresses, address) {
+		if err != nil {
 			continue
 		}
-		if err := l.Close(); err != nil {
-			return nil, err
-		}
+		defer func() { _ = l.Close() }() // keep it open to avoid returning a port twice
 		if addresses = append(addresses, address); len(addresses) == n {
 			return addresses, nil
 		}
@@ -91,7 +111,12 @@ func (c *cluster) startNode(n *node) error {
 	if err := errors.Join(startChild(cmd, syscall.SIGTERM), log.Close()); err != nil {
 		return err
 	}
-	n.cmd = cmd
+	p := &process{Process: cmd.Process, exited: make(chan struct{})}
+	go func() {
+		defer close(p.exited)
+		p.err = cmd.Wait()
+	}()
+	n.proc = p
 	return nil
 }
 
@@ -111,29 +136,29 @@ func startChild(cmd *exec.Cmd, deathSignal syscall.Signal) error {
 
 // killNode kills a node with SIGKILL and waits for it to exit.
 func (c *cluster) killNode(n *node) error {
-	cmd := n.cmd
-	n.cmd = nil
-	if err := cmd.Process.Kill(); err != nil {
+	p := n.proc
+	n.proc = nil
+	if err := p.Kill(); err != nil {
 		return err
 	}
-	_ = cmd.Wait() // the error only reports the signal
+	<-p.exited
 	return nil
 }
 
-// stop shuts down all running nodes gracefully.
+// stop shuts down all running nodes gracefully. The error contains the logs of failed nodes.
 func (c *cluster) stop() error {
 	var errs []error
 	for _, n := range c.nodes {
-		if n.cmd != nil {
-			errs = append(errs, n.cmd.Process.Signal(syscall.SIGTERM))
+		if n.proc != nil && !n.proc.hasExited() {
+			errs = append(errs, n.proc.Signal(syscall.SIGTERM))
 		}
 	}
 	for _, n := range c.nodes {
-		if n.cmd == nil {
+		if n.proc == nil {
 			continue
 		}
-		if err := n.cmd.Wait(); err != nil {
-			errs = append(errs, fmt.Errorf("node %s: %w\n%s", n.name, err, c.logTail(n)))
+		if <-n.proc.exited; n.proc.err != nil {
+			errs = append(errs, fmt.Errorf("node %s: %w\n%s", n.name, n.proc.err, c.logTail(n)))
 		}
 	}
 	return errors.Join(errs...)
@@ -149,11 +174,17 @@ func (c *cluster) logTail(n *node) string {
 	return string(text[max(0, len(text)-maxBytes):])
 }
 
-// waitReady polls a node's readiness endpoint until it succeeds.
+// waitReady polls a node's readiness endpoint until it succeeds. It fails if any node exits,
+// because a new cluster needs all of its nodes.
 func (c *cluster) waitReady(ctx context.Context, n *node) error {
 	poll := time.NewTicker(10 * time.Millisecond)
 	defer poll.Stop()
 	for {
+		for _, m := range c.nodes {
+			if m.proc != nil && m.proc.hasExited() {
+				return fmt.Errorf("node %s exited unexpectedly", m.name)
+			}
+		}
 		request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.http+"/ready", nil)
 		if err != nil {
 			return err
