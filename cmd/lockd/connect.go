@@ -15,7 +15,7 @@ import (
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
-	"github.com/lockd/lockd/cmd/lockd/internal/netaddr"
+	"github.com/lockd/lockd/internal/platform/netaddr"
 	"github.com/lockd/lockd/internal/platform/textfile"
 )
 

@@ -5,11 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
-	"net/netip"
 	"time"
 
 	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/internal/platform/netaddr"
 	"github.com/lockd/lockd/internal/storage/nodestore"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/membership"
@@ -31,18 +30,11 @@ var ErrRestoreBlocked = errors.New("only one node may be restored, and the other
 func (b *bootstrap) survey(ctx context.Context, p *raftPort) survey {
 	// Decide whether the survey is complete before probing. By then, every seed must have been
 	// tried, and every node that expects a member at this address must have had time to connect.
-	complete := b.gossip == nil && isLoopback(p.advertise) ||
+	complete := b.gossip == nil && netaddr.IsLoopback(netaddr.Host(p.advertise)) ||
 		time.Since(b.openedAt) >= listenPeriod && (b.gossip == nil || b.gossip.SeedsTried())
 	s := b.Finder.survey(ctx, p.transport, b.identity.Peer())
 	s.complete = complete
 	return s
-}
-
-// isLoopback reports whether only this machine can reach address.
-func isLoopback(address string) bool {
-	host, _, _ := net.SplitHostPort(address)
-	ip, err := netip.ParseAddr(host)
-	return host == "localhost" || err == nil && ip.IsLoopback()
 }
 
 // checkCanCreate returns nil if the survey and gossip allow this node to create a cluster.

@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockd/lockd/cmd/lockd/internal/netaddr"
+	"github.com/lockd/lockd/internal/platform/netaddr"
 )
 
 // Timeouts for the diagnosis that follows a failed command.

@@ -7,7 +7,7 @@ import (
 	"net"
 	"testing"
 
-	"github.com/lockd/lockd/cmd/lockd/internal/netaddr"
+	"github.com/lockd/lockd/internal/platform/netaddr"
 )
 
 func TestIsUnreachable(t *testing.T) {

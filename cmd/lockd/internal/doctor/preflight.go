@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
-	"github.com/lockd/lockd/cmd/lockd/internal/netaddr"
+	"github.com/lockd/lockd/internal/platform/netaddr"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/membership"
 )
