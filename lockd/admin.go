@@ -40,35 +40,32 @@ func (n *node) adminHandler() http.Handler {
 	mux := admin.New(admin.Options{
 		Metrics: n.config.Metrics, Pprof: n.config.Pprof, Logger: n.log,
 		CatchUp: n.catchUp, Save: n.writeSnapshot, Warning: n.warning,
-		Ready:  func(ctx context.Context) error { return setErrorCode(ctx, n.checkReady(ctx)) },
+		Ready:  n.checkReady,
 		Status: func(ctx context.Context) (any, error) { return n.status(ctx) },
 	})
 	admin.HandleReport(mux, "/gossip", func(context.Context) ([]GossipMember, error) { return n.gossipMembers(), nil })
-	admin.HandleReport(mux, "/cluster/health", func(ctx context.Context) (*ClusterHealth, error) {
-		health, err := n.health(ctx)
-		return health, setErrorCode(ctx, err)
-	})
+	admin.HandleReport(mux, "/cluster/health", n.health)
 	admin.HandleCommand(mux, "/cluster/init", func(ctx context.Context, _ struct{}) (CommandResult, error) {
-		return CommandResult{"cluster created"}, setErrorCode(ctx, n.initCluster(ctx))
+		return CommandResult{"cluster created"}, n.initCluster(ctx)
 	})
 	admin.HandleCommand(mux, "/cluster/join", func(ctx context.Context, req JoinRequest) (CommandResult, error) {
 		setAuditDetails(ctx, AuditDetails{Node: req.Seed})
 		result, err := n.joinSeed(ctx, req.Seed)
-		return CommandResult{result}, setErrorCode(ctx, err)
+		return CommandResult{result}, err
 	})
 	admin.HandleCommand(mux, "/cluster/order", func(ctx context.Context, req ClusterCommand) (CommandResult, error) {
 		setAuditDetails(ctx, AuditDetails{Action: string(req.Kind), Node: req.Node, Force: req.Force})
 		result, err := n.execute(ctx, req)
-		return CommandResult{result}, setErrorCode(ctx, err)
+		return CommandResult{result}, err
 	})
 	admin.HandleCommand(mux, "/cluster/end-wait", n.serveEndWait)
 	admin.HandleCommand(mux, "/keyring", func(ctx context.Context, req KeyCommand) (CommandResult, error) {
 		setAuditDetails(ctx, AuditDetails{Action: string(req.Kind)}) // the key is a secret, so omit it
-		return CommandResult{"keyring updated on all nodes"}, setErrorCode(ctx, n.rotateKeys(ctx, req))
+		return CommandResult{"keyring updated on all nodes"}, n.rotateKeys(ctx, req)
 	})
 	// Diagnostics change no state, but they use POST because they put load on the disk and on
 	// peers.
 	admin.HandleCommand(mux, "/doctor",
 		func(ctx context.Context, _ struct{}) (*Diagnostics, error) { return n.diagnose(ctx) })
-	return withResponseHeader(mux)
+	return mux
 }

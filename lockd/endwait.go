@@ -46,7 +46,7 @@ func (n *node) endEmbargo(ctx context.Context) (string, error) {
 func (n *node) serveEndWait(ctx context.Context, _ struct{}) (CommandResult, error) {
 	setAuditDetails(ctx, AuditDetails{Action: string(CommandEndWait)})
 	result, err := n.endEmbargo(ctx)
-	return CommandResult{result}, setErrorCode(ctx, err)
+	return CommandResult{result}, err
 }
 
 // applyRestoreSettings handles Config.NoWait and Config.TokenFloor on a node of an existing

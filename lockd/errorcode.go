@@ -1,10 +1,10 @@
 package lockd
 
 import (
-	"context"
 	"net/http"
 
 	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/internal/frontend/admin"
 )
 
 // An ErrorCode identifies the cause of a cluster error independently of its message. Later versions
@@ -25,9 +25,9 @@ const (
 	CodeTLSMismatch = peers.CodeTLSMismatch
 )
 
-// ErrorCodeHeader is the HTTP header that carries the ErrorCode, if there is one, in an error
-// response from /ready, /keyring or a path under /cluster/.
-const ErrorCodeHeader = "Lockd-Error-Code"
+// ErrorCodeHeader is the HTTP header, Lockd-Error-Code, that carries the ErrorCode of an error
+// response from the admin endpoints. It is absent if the error has no code.
+const ErrorCodeHeader = admin.ErrorCodeHeader
 
 // ErrorCodeOf returns the code of an error from a [Server] method, or "" if it has none.
 func ErrorCodeOf(err error) ErrorCode { return peers.CodeOf(err) }
@@ -40,24 +40,4 @@ func ResponseErrorCode(header http.Header, body string) ErrorCode {
 		return ErrorCode(code)
 	}
 	return peers.LegacyCode(body)
-}
-
-// responseHeaderKey is the context key for the header of the HTTP response.
-type responseHeaderKey struct{}
-
-// withResponseHeader makes the response header available to setErrorCode.
-func withResponseHeader(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), responseHeaderKey{}, w.Header())))
-	})
-}
-
-// setErrorCode sets ErrorCodeHeader in the response to the HTTP request of ctx if err has a code.
-// It returns err.
-func setErrorCode(ctx context.Context, err error) error {
-	header, ok := ctx.Value(responseHeaderKey{}).(http.Header)
-	if code := ErrorCodeOf(err); ok && code != "" {
-		header.Set(ErrorCodeHeader, string(code))
-	}
-	return err
 }

@@ -12,6 +12,7 @@ import (
 	"net/http/pprof"
 	"time"
 
+	"github.com/lockd/lockd/internal/cluster/peers"
 	"github.com/lockd/lockd/internal/frontend/webui"
 )
 
@@ -167,8 +168,19 @@ func textHandler(getText func(ctx context.Context) (string, error)) http.Handler
 // ErrTimeout is the cancellation cause when the node does not complete a request in time.
 var ErrTimeout = errors.New("the node did not respond in time: it is overloaded, or its disk is slow")
 
+// ErrorCodeHeader is the response header that carries the code of an error, if it has one.
+const ErrorCodeHeader = "Lockd-Error-Code"
+
+// writeError responds with the message and the code of err.
+func writeError(w http.ResponseWriter, err error, status int) {
+	if code := peers.CodeOf(err); code != "" {
+		w.Header().Set(ErrorCodeHeader, string(code))
+	}
+	http.Error(w, err.Error(), status)
+}
+
 func writeUnavailable(w http.ResponseWriter, err error) {
-	http.Error(w, err.Error(), http.StatusServiceUnavailable)
+	writeError(w, err, http.StatusServiceUnavailable)
 }
 
 func (h *handler) checkReady(ctx context.Context) (string, error) {

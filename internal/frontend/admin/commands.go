@@ -69,9 +69,9 @@ func HandleCommand[T, R any](mux *http.ServeMux, path string, run func(ctx conte
 		case err == nil:
 			writeJSON(w, result)
 		case errors.Is(err, peers.ErrNode):
-			http.Error(w, err.Error(), http.StatusNotFound)
+			writeError(w, err, http.StatusNotFound)
 		default:
-			http.Error(w, err.Error(), http.StatusConflict)
+			writeError(w, err, http.StatusConflict)
 		}
 	}))
 }
