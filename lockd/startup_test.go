@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"net"
+	"sync"
 	"testing"
 	"testing/synctest"
 
 	"github.com/lockd/lockd/internal/test/fakenet"
+	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -64,5 +66,22 @@ func TestGossipMethodsFailDuringStartup(t *testing.T) {
 		if err := <-runErr; err != nil {
 			t.Error(err)
 		}
+	})
+}
+
+// A port that a node has closed may be unavailable a moment later. Another process can take it, and
+// a child process that is being started keeps a copy of the socket until it calls exec.
+func TestNodeBindsEachPortOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		testcluster.StartBubble(t, 3, func(_ int, c *lockd.Config) {
+			var bound sync.Map
+			listen := c.Listen
+			c.Listen = func(ctx context.Context, address string) (net.Listener, error) {
+				if _, isRepeat := bound.LoadOrStore(address, true); isRepeat {
+					t.Errorf("node %s bound %s twice", c.Name, address)
+				}
+				return listen(ctx, address)
+			}
+		})
 	})
 }

@@ -108,7 +108,11 @@ type Result struct {
 func (r *Result) Close() error { return errors.Join(r.Transport.Close(), r.Log.Close()) }
 
 func (b *bootstrap) run(ctx context.Context) (_ *Result, err error) {
-	p, err := b.openPort(ctx, b.ListenRaft)
+	listener, err := b.Listen(ctx, b.ListenRaft)
+	if err != nil {
+		return nil, fmt.Errorf("listen on the Raft port: %w", err)
+	}
+	p, err := b.startTransport(newHandoffListener(listener))
 	if err != nil {
 		return nil, err
 	}
@@ -149,16 +153,14 @@ func (b *bootstrap) run(ctx context.Context) (_ *Result, err error) {
 
 // raftPort is an open Raft port and its advertised address.
 type raftPort struct {
+	listener  *handoffListener // closed by transport
 	transport *tcp.Transport
 	advertise string
 }
 
-// openPort opens the Raft port with the cluster ID of the current identity.
-func (b *bootstrap) openPort(ctx context.Context, address string) (*raftPort, error) {
-	listener, err := b.Listen(ctx, address)
-	if err != nil {
-		return nil, fmt.Errorf("listen on the Raft port: %w", err)
-	}
+// startTransport starts a transport with the cluster ID of the current identity. It takes ownership
+// of listener.
+func (b *bootstrap) startTransport(listener *handoffListener) (*raftPort, error) {
 	o := b.Transport
 	o.Cluster, o.Self, o.Listener = b.identity.Cluster(), b.identity.Peer(), listener
 	o.Events.Misdirected = b.Finder.recordCaller
@@ -168,7 +170,21 @@ func (b *bootstrap) openPort(ctx context.Context, address string) (*raftPort, er
 		return nil, errors.Join(err, listener.Close())
 	}
 	b.publishStatus(t, nil)
-	return &raftPort{t, o.Advertise}, nil
+	return &raftPort{listener, t, o.Advertise}, nil
+}
+
+// restartTransport replaces the transport after the cluster ID has changed. The port stays open.
+func (b *bootstrap) restartTransport(p *raftPort) error {
+	listener := p.listener.handOff()
+	if err := p.transport.Close(); err != nil {
+		return errors.Join(err, listener.Close())
+	}
+	next, err := b.startTransport(listener)
+	if err != nil {
+		return err
+	}
+	*p = *next
+	return nil
 }
 
 // publishStatus sets the status that the transport returns to probes.

@@ -189,7 +189,7 @@ func (b *bootstrap) coordinate(
 		return nil
 	})
 	if err == nil {
-		err = b.reopenPort(ctx, p)
+		err = b.restartTransport(p)
 	}
 	*voters = initialVoters
 	return nil, err
@@ -263,20 +263,6 @@ func (b *bootstrap) joinCluster(ctx context.Context, p *raftPort, m membership.M
 		return err, nil
 	}
 	return b.adoptCluster(ctx, p, nodestore.ClusterID(m.Cluster), m.Name)
-}
-
-// reopenPort reopens the Raft port after the cluster ID has changed.
-func (b *bootstrap) reopenPort(ctx context.Context, p *raftPort) error {
-	address := p.transport.Addr().String()
-	if err := p.transport.Close(); err != nil {
-		return err
-	}
-	next, err := b.openPort(ctx, address)
-	if err != nil {
-		return err
-	}
-	*p = *next
-	return nil
 }
 
 // completeInit sends the result to the pending "cluster init" request, if there is one.

@@ -165,8 +165,8 @@ func (b *bootstrap) checkVersion(cluster [16]byte, info *peers.NodeInfo) error {
 		"run the same release as the other nodes", cluster, info.ClusterVersion, b.Build, locktable.MaxVersion)
 }
 
-// adoptCluster stores the ID of a cluster that was found via the named node, and reopens the Raft
-// port with that ID. The node becomes a member only when the leader admits it.
+// adoptCluster stores the ID of a cluster that was found via the named node, and restarts the
+// transport with that ID. The node becomes a member only when the leader admits it.
 func (b *bootstrap) adoptCluster(
 	ctx context.Context,
 	p *raftPort,
@@ -180,5 +180,5 @@ func (b *bootstrap) adoptCluster(
 		return errors.Join(err, waitErr), fatalErr
 	}
 	b.Logger.Info("found the cluster", slog.String("cluster", cluster.String()), slog.String("by", via))
-	return nil, b.reopenPort(ctx, p)
+	return nil, b.restartTransport(p)
 }

@@ -30,7 +30,7 @@ func (b *bootstrap) bootstrapStatic(ctx context.Context, p *raftPort) (voters []
 		case b.identity.Restored == nil && len(s.members) > 0:
 			return b.joinLeader(ctx, p, s)
 		case !isFirst:
-			return b.followFirstNode(ctx, p, s)
+			return b.followFirstNode(p, s)
 		}
 		if waitErr = b.checkCanCreate(s); errors.Is(waitErr, errOtherCluster) {
 			return waitErr, nil
@@ -93,7 +93,7 @@ func (b *bootstrap) checkListed(m nodestore.Member, node probeResult) (waitErr, 
 
 // followFirstNode adopts the cluster ID of the first listed node, which is empty or unreachable,
 // and returns the reason to keep waiting.
-func (b *bootstrap) followFirstNode(ctx context.Context, p *raftPort, s survey) (waitErr, fatalErr error) {
+func (b *bootstrap) followFirstNode(p *raftPort, s survey) (waitErr, fatalErr error) {
 	first := b.identity.FirstMember()
 	node := s.byAddress[first.Raft]
 	if node.err != nil {
@@ -116,7 +116,7 @@ func (b *bootstrap) followFirstNode(ctx context.Context, p *raftPort, s survey) 
 		if err := b.Participant.setNonce(nonce); err != nil {
 			return nil, err
 		}
-		return waitErr, b.reopenPort(ctx, p)
+		return waitErr, b.restartTransport(p)
 	}
 	return waitErr, nil
 }
