@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"net/netip"
 	"strings"
+
+	"github.com/lockd/lockd/internal/platform/netaddr"
 )
 
 type distrustedKey struct{}
@@ -33,9 +35,7 @@ func IsLocal(r *http.Request) bool {
 	if err != nil || !remote.Addr().Unmap().IsLoopback() {
 		return false
 	}
-	host := normalizeHost(r.Host)
-	addr, err := netip.ParseAddr(host)
-	return host == "localhost" || err == nil && addr.IsLoopback()
+	return netaddr.IsLoopback(normalizeHost(r.Host))
 }
 
 // isForwardingHeader reports whether proxies add a header of this name. The patterns cover vendor
