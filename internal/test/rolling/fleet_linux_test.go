@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net"
 	"net/http"
 	"os"
@@ -20,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -142,7 +142,7 @@ func (f *fleet) add(name string, flags ...string) *machine {
 	f.t.Helper()
 	m := &machine{
 		name:       name,
-		host:       f.reserveLoopback(),
+		host:       testcluster.ReserveLoopback(f.t),
 		dir:        filepath.Join(f.dir, name),
 		logFile:    filepath.Join(f.dir, name+".log"),
 		binaryPath: currentBinary,
@@ -161,24 +161,6 @@ func (f *fleet) add(name string, flags ...string) *machine {
 	m.flags = append(m.flags, flags...)
 	f.machines = append(f.machines, m)
 	return m
-}
-
-// reserveLoopback returns a random loopback address that no other test uses. It reserves the
-// address by listening on port 7399 until the test ends.
-func (f *fleet) reserveLoopback() string {
-	f.t.Helper()
-	const maxAttempts = 100
-	var err error
-	for range maxAttempts {
-		host := fmt.Sprintf("127.%d.%d.%d", 1+rand.IntN(254), rand.IntN(256), 1+rand.IntN(254))
-		var l net.Listener
-		if l, err = new(net.ListenConfig).Listen(f.t.Context(), "tcp", net.JoinHostPort(host, "7399")); err == nil {
-			f.t.Cleanup(func() { _ = l.Close() })
-			return host
-		}
-	}
-	f.t.Fatal(err)
-	return ""
 }
 
 // start starts the node of a machine.

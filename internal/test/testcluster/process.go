@@ -133,7 +133,7 @@ func (p Placement) withDefaults(t testing.TB) Placement {
 		p.Log = filepath.Join(t.TempDir(), "log")
 	}
 	if p.Host == "" {
-		p.Host = reserveLoopback(t)
+		p.Host = ReserveLoopback(t)
 	}
 	if p.Command == nil {
 		p.Command = exec.CommandContext
@@ -183,10 +183,10 @@ func StartAt(t testing.TB, placements []Placement) *Processes {
 	return c
 }
 
-// reserveLoopback returns a loopback address for the test's exclusive use, which it claims by
+// ReserveLoopback returns a loopback address for the test's exclusive use, which it claims by
 // listening on a port that nodes do not use. Picking free ports instead would race with other tests
 // on every start and restart. On Linux, all of 127.0.0.0/8 is available without setup.
-func reserveLoopback(t testing.TB) string {
+func ReserveLoopback(t testing.TB) string {
 	t.Helper()
 	const maxAttempts = 100
 	var err error
