@@ -14,8 +14,8 @@ import (
 )
 
 const leaseHelp = `A lease holds a lock for a fixed time and needs no running process. Acquiring a
-lease prints a reference, which is a string that identifies the lease. Anyone
-who has the reference can renew the lease, release it or take it over.
+lease prints a reference, which is a string that identifies the lease. Any
+client with the reference can renew the lease, release it or take it over.
 
 Examples:
 ref=$(lockd lease acquire backups/db --ttl 2h) || exit
