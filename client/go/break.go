@@ -23,6 +23,9 @@ type BrokenError struct {
 	// Until is the end of the grace period. The hold remains valid until then unless it is released
 	// earlier. Until is zero if the hold ended immediately.
 	Until time.Time
+
+	// Account is the operator's authenticated identity. It is empty if the cluster has no access rules.
+	Account string
 }
 
 // Error returns a message that includes the operator and the reason, if they are known.

@@ -168,9 +168,10 @@ func (h *holdHooks) orDefault() *holdHooks { return cmp.Or(h, &defaultHooks) }
 
 // readOptions contains the settings of a read request.
 type readOptions struct {
-	stale bool
-	limit int
-	lease LeaseID // if not zero, Get returns only this lease among the holders
+	stale    bool
+	liveness bool
+	limit    int
+	lease    LeaseID // if not zero, Get returns only this lease among the holders
 
 	filtered     bool // List applies the filters below
 	holder, host string

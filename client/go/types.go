@@ -62,6 +62,20 @@ type Person struct {
 	PID      int
 }
 
+// Origin contains the details that help to trace a hold, a queued request or a session to its
+// source. Each field is empty if it is unknown.
+type Origin struct {
+	// Program is the name of the client's program, as reported by the client.
+	Program string
+
+	// Account is the client's authenticated identity. Unlike the other details, it is verified by the
+	// cluster. It is empty if the cluster has no access rules.
+	Account string
+
+	// TraceID is the hexadecimal ID of the trace in which the client made the request.
+	TraceID string
+}
+
 // Holder describes one hold of a lock.
 type Holder struct {
 	Person
@@ -89,6 +103,9 @@ type Holder struct {
 	Metadata []byte       // encoded form of Person, as sent by the holder
 	Slots    []int        // semaphore slots, numbered from 0
 	Broken   *BrokenError // nil unless a break is pending
+
+	Origin   Origin
+	Liveness Liveness // set only by [WithLiveness] and [Client.Explain]
 }
 
 // Waiter describes a queued request.
@@ -113,6 +130,9 @@ type Waiter struct {
 
 	SessionIndex uint64 // log index at which the session was opened
 	Seq          uint64 // sequence number of the request within its session
+
+	Origin   Origin
+	Liveness Liveness // set only by [WithLiveness] and [Client.Explain]
 }
 
 // LockInfo is the state of a lock, as returned by [Client.Get].
@@ -129,32 +149,6 @@ type LockInfo struct {
 	Waiters []Waiter      // in queue order; truncated to the Limit option
 	Index   uint64        // log index at which the state was read
 	Age     time.Duration // for a stale read, the maximum age of the state
-}
-
-// A Summary describes one lock in the result of [Client.List].
-type Summary struct {
-	Name    string
-	Slots   int    // size of the semaphore; 0 for a read-write lock
-	Held    int    // number of holds that block other requests
-	Waiting int    // number of queued requests
-	Newest  uint64 // token of the latest grant
-
-	// Holder is the first holder that matches the HeldBy, HeldOn and HeldFor options. It is set
-	// only if at least one of them was used.
-	Holder Person
-
-	// HeldFor is how long Holder has held the lock.
-	HeldFor time.Duration
-}
-
-// SessionInfo describes an open session.
-type SessionInfo struct {
-	Person
-	ID       SessionID
-	Index    uint64 // log index at which the session was opened
-	TTL      time.Duration
-	Grace    time.Duration // disconnect grace period; 0 if none
-	Metadata []byte
 }
 
 // Node describes a member of the cluster.
@@ -221,6 +215,19 @@ func decodePerson(metadata []byte) Person {
 	return Person{Identity: m.Identity, Host: m.Host, PID: int(m.PID)}
 }
 
+// decodeOrigin combines client metadata with the account that the cluster reported.
+func decodeOrigin(metadata []byte, account string) Origin {
+	m, err := wire.DecodeMetadata(metadata)
+	if err != nil {
+		return Origin{Account: account}
+	}
+	origin := Origin{Program: m.Program, Account: account}
+	if span := decodeTrace(m.Trace); span.HasTraceID() {
+		origin.TraceID = span.TraceID().String()
+	}
+	return origin
+}
+
 func newLockInfo(r *wire.LockReply) LockInfo {
 	l := &r.Lock
 	info := LockInfo{
@@ -249,6 +256,8 @@ func newLockInfo(r *wire.LockReply) LockInfo {
 			Ended:    h.EndReason,
 			Value:    h.Value,
 			Metadata: h.Metadata,
+			Origin:   decodeOrigin(h.Metadata, h.Account),
+			Liveness: Liveness(h.Liveness),
 		}
 		if h.ExpiresAt != 0 {
 			holder.Left = max(h.ExpiresAt-r.Clock, 0)
@@ -258,9 +267,10 @@ func newLockInfo(r *wire.LockReply) LockInfo {
 		}
 		if h.BreakDeadline != 0 {
 			holder.Broken = &BrokenError{
-				By:     h.BrokenBy,
-				Reason: h.Reason,
-				Until:  time.Now().Add(max(h.BreakDeadline-r.Clock, 0)),
+				By:      h.BrokenBy,
+				Account: h.OperatorAccount,
+				Reason:  h.Reason,
+				Until:   time.Now().Add(max(h.BreakDeadline-r.Clock, 0)),
 			}
 		}
 		info.Holders = append(info.Holders, holder)
@@ -279,6 +289,8 @@ func newLockInfo(r *wire.LockReply) LockInfo {
 			Count:        int(w.SlotCount),
 			SessionIndex: w.Session.Index,
 			Seq:          w.Seq,
+			Origin:       decodeOrigin(w.Metadata, w.Account),
+			Liveness:     Liveness(w.Liveness),
 		}
 		if w.Deadline != wire.Forever {
 			waiter.Left = max(w.Deadline-r.Clock, 0)
@@ -286,15 +298,4 @@ func newLockInfo(r *wire.LockReply) LockInfo {
 		info.Waiters = append(info.Waiters, waiter)
 	}
 	return info
-}
-
-func newSessionInfo(s *wire.Session) SessionInfo {
-	return SessionInfo{
-		Person:   decodePerson(s.Metadata),
-		ID:       SessionID(s.Ref.Public()),
-		Index:    s.Ref.Index,
-		TTL:      s.TTL,
-		Grace:    s.Grace,
-		Metadata: s.Metadata,
-	}
 }

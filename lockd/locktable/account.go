@@ -38,6 +38,32 @@ type AccountUsage struct {
 // records and is not stored.
 type account struct{ AccountUsage }
 
+// name returns the name of the account, or "" if a is nil.
+func (a *account) name() string {
+	if a == nil {
+		return ""
+	}
+	return a.Name
+}
+
+// accountName returns the name of the account that the hold counts against, or "" if it has none.
+func (h *hold) accountName() string {
+	if h.session != nil {
+		return h.session.Held.account.name()
+	}
+	return h.extras().account.name()
+}
+
+// SessionAccount returns the name of a session's account. It returns "" if the session is unknown
+// or has no account.
+func (t *Table) SessionAccount(ref session.Ref) string {
+	c := t.sessions.Find(ref)
+	if c == nil {
+		return ""
+	}
+	return c.Held.account.name()
+}
+
 // Accounts iterates over the accounts with nonzero usage, sorted by name.
 func (t *Table) Accounts() iter.Seq[AccountUsage] {
 	return func(yield func(AccountUsage) bool) {

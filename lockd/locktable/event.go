@@ -49,6 +49,7 @@ type Event struct {
 	Metadata []byte     // metadata of the request, or of its session if it has none
 	Slots    uint32     // new number of slots; set for SlotsSet
 	Broken   *BreakMark // break of the hold; nil if there is none
+	Account  string     // authenticated identity of the holder or waiter; empty if it has none
 }
 
 // emitHoldEvent emits an event for each lock of a hold.
@@ -65,6 +66,7 @@ func (t *Table) emitHoldEvent(kind EventKind, h *hold, reason EndReason, at time
 		Value:    x.value,
 		Metadata: x.metadata,
 		Broken:   h.details().breakMark,
+		Account:  h.accountName(),
 	}
 	if h.session != nil {
 		e.Session, e.Metadata = h.session.Ref(), effectiveMetadata(x.metadata, h.session)
@@ -92,6 +94,7 @@ func (t *Table) emitWaitEvent(kind EventKind, w *waiter, code Code) {
 		Code:     code,
 		Value:    w.value,
 		Metadata: effectiveMetadata(w.metadata, w.session),
+		Account:  w.session.Held.account.name(),
 	}
 	for _, l := range w.locks {
 		e.Name = l.name

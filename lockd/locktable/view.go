@@ -49,6 +49,8 @@ type Holder struct {
 	Slots []uint32
 	// Broken describes the pending break, or is nil if there is none.
 	Broken *BreakMark
+	// Account is the authenticated identity of the holder, or empty if it has none.
+	Account string
 }
 
 // Waiter is a read-only view of a queued request.
@@ -69,6 +71,8 @@ type Waiter struct {
 	Priority uint8
 	// Count is the number of slots requested. It is 1 for a read-write lock.
 	Count int
+	// Account is the authenticated identity of the waiter, or empty if it has none.
+	Account string
 }
 
 // View is an immutable description of one lock as of the last applied entry.
@@ -265,6 +269,7 @@ func (t *Table) appendHolder(list []Holder, l *lock, h *hold) []Holder {
 		Value:    x.value,
 		Metadata: x.metadata,
 		Broken:   h.details().breakMark,
+		Account:  h.accountName(),
 	}
 	for _, n := range h.slotsOf(l) {
 		v.Slots = append(v.Slots, n-1)
@@ -275,6 +280,7 @@ func (t *Table) appendHolder(list []Holder, l *lock, h *hold) []Holder {
 	if !t.isValid(h) && x.endReason == NotEnded {
 		reason, _ := t.endOf(h)
 		v.Session, v.Ended, v.Until, v.Value, v.Metadata = session.Ref{}, reason, t.blockedUntil(h), nil, nil
+		v.Account = ""
 	}
 	for l := range h.locks {
 		v.Names = append(v.Names, l.name)
@@ -303,6 +309,7 @@ func waiterView(w *waiter) Waiter {
 		Metadata: effectiveMetadata(w.metadata, w.session),
 		Priority: priorityOf(w.pos),
 		Count:    w.slotCount(),
+		Account:  w.session.Held.account.name(),
 	}
 	for _, l := range w.locks {
 		v.Names = append(v.Names, l.name)

@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"context"
-	"errors"
 	"strings"
 	"time"
 
@@ -139,35 +138,4 @@ func (l *lister) groupOf(name string) string {
 // prefix with the highest Unicode code point.
 func groupEnd(group string) string {
 	return group + strings.Repeat("\U0010ffff", max(maxNameLen-len(group), 0)/len("\U0010ffff"))
-}
-
-// lockResponse describes a lock and explains why a new request for it would have to wait.
-type lockResponse struct {
-	apitypes.Lock
-	Why apitypes.Explanation `json:"why"`
-}
-
-func (a *API) getLock(req *request) (*response, error) {
-	if err := req.query().err; err != nil {
-		return nil, err
-	}
-	ctx, cancel := req.timeoutContext()
-	defer cancel()
-	name := req.name
-	info, err := req.gateway.Get(ctx, name, client.Limit(maxEntriesPerLock))
-	if errors.Is(err, client.ErrNotFound) {
-		info, err = client.LockInfo{Name: name}, nil // an unused name is reported as a free lock
-	}
-	if err != nil {
-		return nil, err
-	}
-	var options []client.Option
-	if info.Slots > 0 {
-		options = append(options, client.Slots(info.Slots))
-	}
-	why, err := req.gateway.Explain(ctx, name, options...)
-	if err != nil {
-		return nil, err
-	}
-	return jsonResponse(lockResponse{apitypes.NewLock(info), apitypes.NewExplanation(name, why)})
 }

@@ -11,20 +11,6 @@ import (
 
 const defaultTopLimit = 20
 
-// getHistory returns the recent holds of a lock, as recorded by this node.
-func (a *API) getHistory(req *request) (*response, error) {
-	if err := req.query().err; err != nil {
-		return nil, err
-	}
-	ctx, cancel := req.timeoutContext()
-	defer cancel()
-	h, err := req.gateway.History(ctx, req.name)
-	if err != nil {
-		return nil, err
-	}
-	return jsonResponse(apitypes.NewHistory(h))
-}
-
 func (a *API) getTop(req *request) (*response, error) {
 	p := req.query("limit")
 	limit := p.positiveInt("limit", defaultTopLimit, maxPageSize)
@@ -69,33 +55,6 @@ func (a *API) checkTokens(req *request) (*response, error) {
 	}{}
 	for i, c := range checks {
 		body.Tokens = append(body.Tokens, apitypes.NewCheck(tokens[i], c))
-	}
-	return jsonResponse(body)
-}
-
-// listSessions lists the active sessions, oldest first.
-func (a *API) listSessions(req *request) (*response, error) {
-	p := req.query("after", "limit")
-	limit, after := p.positiveInt("limit", defaultPageSize, maxPageSize), p.logIndex("after")
-	if p.err != nil {
-		return nil, p.err
-	}
-	ctx, cancel := req.timeoutContext()
-	defer cancel()
-	body := struct {
-		Sessions []apitypes.Session `json:"sessions"`
-		// Next is the "after" parameter for the next page. It is 0 on the last page.
-		Next uint64 `json:"next,omitempty"`
-	}{Sessions: []apitypes.Session{}}
-	for s, err := range req.gateway.Sessions(ctx, client.AfterIndex(after)) {
-		if err != nil {
-			return nil, err
-		}
-		if len(body.Sessions) == limit {
-			body.Next = body.Sessions[limit-1].Index
-			break
-		}
-		body.Sessions = append(body.Sessions, apitypes.NewSession(s))
 	}
 	return jsonResponse(body)
 }

@@ -54,7 +54,7 @@ func toWireHolder(h locktable.Holder) wire.Holder {
 	holder := wire.Holder{
 		Token: h.Token, Session: h.Session.PublicRef(), Owner: h.Owner, Mode: h.Mode, GrantedAt: h.Since,
 		Levels: uint64(max(h.Levels, 0)), Names: h.Names, Lease: h.Lease, ExpiresAt: h.Until, EndReason: h.Ended,
-		Value: h.Value, Metadata: h.Metadata,
+		Value: h.Value, Metadata: h.Metadata, Account: h.Account,
 	}
 	for _, n := range h.Slots[:min(len(h.Slots), maxSlots)] {
 		holder.Slots = append(holder.Slots, n+1)
@@ -69,18 +69,8 @@ func toWireWaiter(w locktable.Waiter) wire.Waiter {
 	return wire.Waiter{
 		Session: w.Session.PublicRef(), Seq: w.Seq, Owner: w.Owner, Mode: w.Mode, QueuedAt: w.Since, Deadline: w.Until,
 		Names: w.Names, Value: w.Value, Metadata: w.Metadata, Priority: w.Priority, SlotCount: uint32(w.Count),
+		Account: w.Account,
 	}
-}
-
-func toWireSummary(v locktable.View) wire.Summary {
-	return wire.Summary{
-		Name: v.Name, Limit: v.Limit, HolderCount: uint64(max(v.Held, 0)), WaiterCount: uint64(max(v.Queue,
-			0)), NewestToken: v.Newest,
-	}
-}
-
-func toWireSession(p session.Params, metadata []byte) wire.Session {
-	return wire.Session{Ref: p.Life.PublicRef(), TTL: p.TTL, Grace: p.Grace, Metadata: metadata}
 }
 
 // toWireLimits returns the limits that the server advertises to clients.

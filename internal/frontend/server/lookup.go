@@ -84,20 +84,6 @@ func getLock(t *locktable.Table, req *wire.Get) (lock wire.Lock, found bool) {
 	return lock, true
 }
 
-// listLocks returns a page of locks sorted by name, starting after req.After.
-func listLocks(t *locktable.Table, req *wire.List) (locks []wire.Summary, more bool) {
-	budget := sizeBudget(maxResponseBytes)
-	for _, name := range t.NamesAfter(req.Prefix, req.After, pageLimit(req.Limit)+1) {
-		if len(locks) >= pageLimit(req.Limit) || !budget.reserve(len(name)) {
-			return locks, true
-		}
-		if v, ok := t.Lock(name, 0); ok {
-			locks = append(locks, toWireSummary(v))
-		}
-	}
-	return locks, false
-}
-
 // resolveSession returns the ref of the session that a query refers to. The query may use the
 // session's private or public ID, and may omit the index.
 func resolveSession(t *locktable.Table, ref wire.Ref) wire.Ref {
@@ -109,31 +95,6 @@ func resolveSession(t *locktable.Table, ref wire.Ref) wire.Ref {
 		ref, _ = t.SessionByID(ref.ID)
 	}
 	return ref
-}
-
-// getSession returns a slice with the requested session, or nil if the session does not exist.
-func getSession(t *locktable.Table, req *wire.GetSession) []wire.Session {
-	params, metadata, ok := t.Session(resolveSession(t, req.Session))
-	if !ok {
-		return nil
-	}
-	return []wire.Session{toWireSession(params, metadata)}
-}
-
-// listSessions returns a page of the sessions that were opened after log index req.After.
-func listSessions(t *locktable.Table, req *wire.ListSessions) (sessions []wire.Session, more bool) {
-	budget := sizeBudget(maxResponseBytes)
-	for params := range t.LiveSessionsAfter(req.After) {
-		_, metadata, ok := t.Session(params.Life)
-		if !ok {
-			continue
-		}
-		if len(sessions) >= pageLimit(req.Limit) || !budget.reserve(len(metadata)) {
-			return sessions, true
-		}
-		sessions = append(sessions, toWireSession(params, metadata))
-	}
-	return sessions, false
 }
 
 // pageLimit returns the page size for a requested limit. Zero selects the maximum, because a client

@@ -182,6 +182,9 @@ func (s *Server) execute(ctx context.Context, q *query) (m wire.Message, res *re
 		}
 		return m, res
 	}
+	if req, ok := q.request.(*wire.History); ok {
+		return s.queryHistory(ctx, q, req)
+	}
 	var age time.Duration
 	if q.stale {
 		age = s.stateAge(ctx)
@@ -204,20 +207,14 @@ func (s *Server) execute(ctx context.Context, q *query) (m wire.Message, res *re
 			}
 			m = reply
 		case *wire.List:
-			reply := &wire.ListReply{ID: q.id, Index: index, Clock: clock, Age: age, Filtered: req.FilterByHolder}
-			if req.FilterByHolder {
-				s.history.listFiltered(t, clock, req, reply)
-			} else {
-				reply.Locks, reply.More = listLocks(t, req)
-			}
+			reply := &wire.ListReply{ID: q.id, Index: index, Clock: clock, Age: age}
+			s.list(t, q, req, reply)
 			m = reply
 		case *wire.GetSession:
 			m = &wire.SessionReply{ID: q.id, Index: index, Clock: clock, Age: age, Sessions: getSession(t, req)}
 		case *wire.ListSessions:
 			sessions, more := listSessions(t, req)
 			m = &wire.SessionReply{ID: q.id, Index: index, Clock: clock, Age: age, More: more, Sessions: sessions}
-		case *wire.History:
-			m = s.history.holds(t, req)
 		case *wire.Top:
 			m = s.history.top(t, req)
 		}

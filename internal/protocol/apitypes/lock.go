@@ -7,26 +7,6 @@ import (
 	client "github.com/lockd/lockd/client/go"
 )
 
-// Summary describes a lock in a listing.
-type Summary struct {
-	Name        string `json:"name"`
-	Kind        string `json:"kind"`
-	Slots       int    `json:"slots,omitempty"`
-	HolderCount int    `json:"held"`
-	WaiterCount int    `json:"waiting"`
-	NewestToken uint64 `json:"newest_token"`
-}
-
-// HeldSummary describes a lock in a listing that is filtered by holder. It includes the first
-// matching holder.
-type HeldSummary struct {
-	Summary
-	Identity string `json:"identity"`
-	Host     string `json:"host"`
-	PID      int    `json:"pid"`
-	HeldFor  int64  `json:"held_ms"`
-}
-
 // Lock describes a lock in full, including its holders and waiters.
 type Lock struct {
 	Summary
@@ -57,6 +37,8 @@ type Holder struct {
 	LeaseID   string   `json:"lease,omitempty"`
 	Names     []string `json:"names"`
 	Value
+	Origin
+	Liveness Liveness `json:"liveness"`
 }
 
 // Waiter is the JSON form of [client.Waiter]. It omits some fields; TestWaiterFields lists them.
@@ -66,6 +48,8 @@ type Waiter struct {
 	TimesOutIn int64    `json:"left_ms,omitempty"` // 0 if the wait has no timeout
 	Names      []string `json:"names"`
 	Value
+	Origin
+	Liveness Liveness `json:"liveness"`
 }
 
 // Value is the value attached to a hold or wait. Text is set if the value is valid UTF-8, and
@@ -92,16 +76,6 @@ func NewClientInfo(p client.Person, s client.SessionID, m client.Mode) ClientInf
 	return info
 }
 
-// NewSummary converts a listed lock to its JSON type.
-func NewSummary(s client.Summary) Summary {
-	return Summary{s.Name, kindName(s.Slots), s.Slots, s.Held, s.Waiting, s.Newest}
-}
-
-// NewHeldSummary is like [NewSummary], but includes the holder that matched the filter.
-func NewHeldSummary(s client.Summary) HeldSummary {
-	return HeldSummary{NewSummary(s), s.Holder.Identity, s.Holder.Host, s.Holder.PID, Milliseconds(s.HeldFor)}
-}
-
 func kindName(slots int) string {
 	if slots > 0 {
 		return "slots"
@@ -112,7 +86,9 @@ func kindName(slots int) string {
 // NewLock converts a lock to its JSON type.
 func NewLock(info client.LockInfo) Lock {
 	lock := Lock{
-		Summary:           Summary{info.Name, kindName(info.Slots), info.Slots, info.Held, info.Waiting, info.Newest},
+		Summary: NewSummary(client.Summary{
+			Name: info.Name, Slots: info.Slots, Held: info.Held, Waiting: info.Waiting, Newest: info.Newest,
+		}),
 		FloorToken:        info.Floor,
 		PreviousEndReason: info.Last.How.String(),
 		Index:             info.Index,
@@ -124,6 +100,7 @@ func NewLock(info client.LockInfo) Lock {
 		holder := Holder{
 			ClientInfo: NewClientInfo(h.Person, h.Session, h.Mode), Token: h.Token, HeldFor: Milliseconds(h.Since),
 			EndsIn: Milliseconds(h.Left), Names: h.Names, Value: NewValue(h.Value),
+			Origin: Origin(h.Origin), Liveness: NewLiveness(h.Liveness),
 		}
 		if h.Ended != client.EndUnknown {
 			holder.EndReason = h.Ended.String()
@@ -140,6 +117,8 @@ func NewLock(info client.LockInfo) Lock {
 			TimesOutIn: Milliseconds(w.Left),
 			Names:      w.Names,
 			Value:      NewValue(w.Value),
+			Origin:     Origin(w.Origin),
+			Liveness:   NewLiveness(w.Liveness),
 		})
 	}
 	return lock
@@ -157,20 +136,4 @@ type Check struct {
 // NewCheck converts a token and the result of its check to their JSON type.
 func NewCheck(t client.NamedToken, c client.Check) Check {
 	return Check{t.Name, t.Token, c.Validity.String(), c.Newest, c.Floor}
-}
-
-// Session describes a client session.
-type Session struct {
-	ID       string `json:"id"`
-	Identity string `json:"identity"`
-	Host     string `json:"host"`
-	PID      int    `json:"pid"`
-	TTL      int64  `json:"ttl_ms"`
-	Grace    int64  `json:"grace_ms,omitempty"`
-	Index    uint64 `json:"index"`
-}
-
-// NewSession converts a session to its JSON type.
-func NewSession(s client.SessionInfo) Session {
-	return Session{s.ID.String(), s.Identity, s.Host, s.PID, Milliseconds(s.TTL), Milliseconds(s.Grace), s.Index}
 }

@@ -93,6 +93,8 @@ func setNonzero(t *testing.T, v reflect.Value) {
 	case kind == reflect.Slice:
 		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
 		setNonzero(t, v.Index(0))
+	case kind == reflect.Struct:
+		setNonzero(t, v.Field(0))
 	case kind == reflect.Pointer:
 		v.Set(reflect.New(v.Type().Elem()))
 	default:

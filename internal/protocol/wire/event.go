@@ -35,6 +35,8 @@ type Revoked struct {
 	Grace    time.Duration `optional:"true"`             // grace period of a pending break
 	Operator string        `wire:"256" optional:"true"`  // operator name, for a break
 	Reason   string        `wire:"1024" optional:"true"` // reason for the break
+	// OperatorAccount is the authenticated identity of the operator, for a break.
+	OperatorAccount string `wire:"64" optional:"true"`
 }
 
 // Type returns [TypeRevoked].

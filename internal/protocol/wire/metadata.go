@@ -17,6 +17,9 @@ type Metadata struct {
 	Host     string       `wire:"256"`  // host name
 	PID      uint64       // process ID; 0 if none
 	Trace    TraceContext // trace context of the requesting span
+
+	// Program is the name of the client's program, without its directory or arguments.
+	Program string `wire:"256" optional:"true"`
 }
 
 var metadataSchema = schemaFor[Metadata]()

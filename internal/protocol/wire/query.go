@@ -58,6 +58,8 @@ type Get struct {
 	// Lease is a lease ID. If it is nonzero, only holders with that ID are returned. Older nodes
 	// ignore this field.
 	Lease ID `optional:"true"`
+	// WithLiveness is true to request the liveness of each holder and waiter.
+	WithLiveness bool `optional:"true"`
 }
 
 // Type returns [TypeGet].
@@ -84,6 +86,23 @@ type Forecast struct {
 	// samples is nonzero and wait is 0, the current hold has already lasted longer than every
 	// sampled hold.
 	Samples uint64
+	// TypicalHold is the median duration of the recent holds, or 0 if none is recorded.
+	TypicalHold time.Duration `optional:"true"`
+	// TypicalHoldSamples is the number of holds on which the typical hold is based.
+	TypicalHoldSamples uint64 `optional:"true"`
+}
+
+// Liveness describes the leader's most recent contact with a client. It is advisory: a holder in
+// any state keeps its locks until they expire.
+type Liveness struct {
+	// State is 0 (unknown), 1 (connected), 2 (unresponsive), 3 (disconnected) or 4 (lease).
+	State locktypes.LivenessState
+	// KeepAliveAge is the time since the last keepalive. For a lease, it is the time since the grant
+	// or the last renewal.
+	KeepAliveAge    time.Duration
+	DisconnectedFor time.Duration // time since the connection was closed; 0 unless the state is 3
+	// ExpiresIn is the time until the session or lease expires if it is not renewed, or 0 if unknown.
+	ExpiresIn time.Duration
 }
 
 // Holder describes a hold in a query response.
@@ -115,6 +134,12 @@ type Holder struct {
 	// BreakDeadline is the cluster time at which the grace period ends, or 0 if the hold is not
 	// being broken.
 	BreakDeadline time.Duration `optional:"true"`
+
+	// Account is the authenticated identity of the holder. It is empty without access rules.
+	Account string `wire:"64" optional:"true"`
+	// OperatorAccount is the authenticated identity of the operator, for a break.
+	OperatorAccount string   `wire:"64" optional:"true"`
+	Liveness        Liveness `optional:"true"` // set if the request specified with_liveness
 }
 
 // Waiter describes a queued request in a query response.
@@ -130,6 +155,10 @@ type Waiter struct {
 	Metadata  []byte         `wire:"4096"`     // metadata of the waiter
 	Priority  uint8          `optional:"true"` // queue priority
 	SlotCount uint32         `optional:"true"` // number of requested slots
+
+	// Account is the authenticated identity of the waiter. It is empty without access rules.
+	Account  string   `wire:"64" optional:"true"`
+	Liveness Liveness `optional:"true"` // set if the request specified with_liveness
 }
 
 // Lock describes a lock in a query response.
@@ -163,106 +192,6 @@ type LockReply struct {
 // Type returns [TypeLockReply].
 func (*LockReply) Type() Type { return TypeLockReply }
 
-// List requests the locks whose names start with a prefix, in bytewise order of name.
-type List struct {
-	ID     uint64       // request ID
-	Trace  TraceContext // trace context of the caller
-	Stale  bool         // true for a stale read; false for a linearizable read
-	Prefix string       `wire:"512"` // name prefix; empty matches all locks
-	// After is the name after which the listing starts. To get the next page, use the last name in
-	// the previous response, or the field `next` of that response.
-	After string `wire:"512"`
-	Limit uint64 // maximum number of locks; 0 means 1000
-
-	// FilterByHolder is true to return only locks with a holder that matches all of the following
-	// filters. Each summary then describes that holder.
-	FilterByHolder bool `optional:"true"`
-	// Host is the holder's host name, with or without the domain. An empty string matches any host.
-	Host    string        `wire:"256" optional:"true"`
-	Holder  string        `wire:"1024" optional:"true"` // substring of the holder's identity
-	HeldFor time.Duration `optional:"true"`             // minimum duration of the hold
-}
-
-// Type returns [TypeList].
-func (*List) Type() Type { return TypeList }
-
-// Summary describes one lock in a ListReply.
-type Summary struct {
-	Name        string `wire:"512"` // lock name
-	Limit       uint32 // number of slots; 0 for a read-write lock
-	HolderCount uint64 // number of holds that occupy the lock
-	WaiterCount uint64 // number of waiters
-	NewestToken uint64 // newest fencing token
-
-	HeldFor  time.Duration `optional:"true"`             // hold duration of the matching holder
-	Metadata []byte        `wire:"4096" optional:"true"` // metadata of the matching holder
-}
-
-// ListReply is the response to List.
-type ListReply struct {
-	ID    uint64        // request ID
-	Index uint64        // read index, or the applied index for a stale read
-	Clock time.Duration // cluster time
-	Age   time.Duration // maximum age of the data in a stale read
-	More  bool          // true if more locks follow
-	Locks []Summary     `wire:"1000"` // locks, ordered by name
-
-	// Next is the last name that the node scanned. If this name sorts after the last returned lock,
-	// the client requests the next page starting after this name.
-	Next     string `wire:"512" optional:"true"`
-	Filtered bool   `optional:"true"` // true if the node applied the holder filters
-}
-
-// Type returns [TypeListReply].
-func (*ListReply) Type() Type { return TypeListReply }
-
-// GetSession requests one session.
-type GetSession struct {
-	ID    uint64       // request ID
-	Trace TraceContext // trace context of the caller
-	Stale bool         // true for a stale read; false for a linearizable read
-	// Session is the ref of the session. A ref with index 0 selects the live session that has the
-	// ref's ID as its private or public ID.
-	Session Ref
-}
-
-// Type returns [TypeGetSession].
-func (*GetSession) Type() Type { return TypeGetSession }
-
-// ListSessions requests the live sessions, in the order in which they were opened.
-type ListSessions struct {
-	ID    uint64       // request ID
-	Trace TraceContext // trace context of the caller
-	Stale bool         // true for a stale read; false for a linearizable read
-	After uint64       // index of the last session of the previous page
-	Limit uint64       // maximum number of sessions; 0 means 1000
-}
-
-// Type returns [TypeListSessions].
-func (*ListSessions) Type() Type { return TypeListSessions }
-
-// Session describes a session in a query response.
-type Session struct {
-	Ref      Ref           // public session ref
-	TTL      time.Duration // session TTL
-	Grace    time.Duration // disconnect grace period
-	Metadata []byte        `wire:"4096"` // metadata passed to Open
-}
-
-// SessionReply is the response to GetSession and ListSessions. For GetSession, it contains at most
-// one session.
-type SessionReply struct {
-	ID       uint64        // request ID
-	Index    uint64        // read index, or the applied index for a stale read
-	Clock    time.Duration // cluster time
-	Age      time.Duration // maximum age of the data in a stale read
-	More     bool          // true if more sessions follow
-	Sessions []Session     `wire:"1000"` // sessions, oldest first
-}
-
-// Type returns [TypeSessionReply].
-func (*SessionReply) Type() Type { return TypeSessionReply }
-
 // Status requests a node's local view of its status.
 type Status struct {
 	ID    uint64       // request ID
@@ -271,77 +200,6 @@ type Status struct {
 
 // Type returns [TypeStatus].
 func (*Status) Type() Type { return TypeStatus }
-
-// History requests the recent holds of a lock, as recorded by the responding node.
-type History struct {
-	ID    uint64       // request ID
-	Trace TraceContext // trace context of the caller
-	Name  string       `wire:"512"` // lock name
-}
-
-// Type returns [TypeHistory].
-func (*History) Type() Type { return TypeHistory }
-
-// HistoryReply is the response to History.
-type HistoryReply struct {
-	ID    uint64 // request ID
-	Index uint64 // the node's applied index
-	// Window is the period for which the history is complete. Holds that ended earlier may be
-	// missing.
-	Window time.Duration
-	// Holds is the list of ended holds in the order in which they ended, followed by the current
-	// holds in token order.
-	Holds []HoldRecord `wire:"1000"`
-}
-
-// Type returns [TypeHistoryReply].
-func (*HistoryReply) Type() Type { return TypeHistoryReply }
-
-// HoldRecord describes a past or current hold. Its times are relative to the response, so clocks do
-// not need to be synchronized.
-type HoldRecord struct {
-	Token      uint64              // fencing token of the hold
-	Session    Ref                 // public session ref; zero for a lease
-	Mode       locktypes.Mode      // 1: exclusive, 2: shared, 3: slot
-	StartedAgo time.Duration       // time since the grant
-	EndedAgo   time.Duration       // time since the hold ended
-	EndReason  locktypes.EndReason // end reason; 0 for a current hold
-	Metadata   []byte              `wire:"4096"` // metadata of the holder
-}
-
-// Top requests the locks with the highest recent total wait time, as recorded by the responding
-// node.
-type Top struct {
-	ID    uint64       // request ID
-	Trace TraceContext // trace context of the caller
-	Limit uint64       // maximum number of locks to return
-}
-
-// Type returns [TypeTop].
-func (*Top) Type() Type { return TypeTop }
-
-// TopReply is the response to Top.
-type TopReply struct {
-	ID     uint64        // request ID
-	Index  uint64        // the node's applied index
-	Window time.Duration // period that the statistics cover
-	Locks  []Contention  `wire:"1000"` // locks, highest total wait first
-}
-
-// Type returns [TypeTopReply].
-func (*TopReply) Type() Type { return TypeTopReply }
-
-// Contention holds the wait statistics of one lock.
-type Contention struct {
-	Name        string        `wire:"512"` // lock name
-	TotalWait   time.Duration // total wait time, including current waiters
-	LongestWait time.Duration // longest single wait
-	GrantCount  uint64        // number of grants
-	WaiterCount uint64        // current number of waiters
-	HolderCount uint64        // current number of holders
-	HeldFor     time.Duration // hold duration of the first holder
-	Metadata    []byte        `wire:"4096"` // metadata of the first holder
-}
 
 // StatusReply is the response to Status.
 type StatusReply struct {

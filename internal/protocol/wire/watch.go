@@ -59,6 +59,11 @@ type Changed struct {
 	Reason        string        `wire:"1024"` // reason for the break
 	BreakDeadline time.Duration // cluster time by which the hold will end (kind 6)
 	Omitted       uint64        // number of holders and waiters omitted from a resync
+
+	// Account is the authenticated identity of the holder or waiter. It is empty without access rules.
+	Account string `wire:"64" optional:"true"`
+	// OperatorAccount is the authenticated identity of the operator, for a break.
+	OperatorAccount string `wire:"64" optional:"true"`
 }
 
 // Type returns [TypeChanged].
