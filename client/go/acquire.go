@@ -17,9 +17,6 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// maxIdentityLen is the maximum length of SessionConfig.Identity in bytes.
-const maxIdentityLen = 1024
-
 // Lock acquires the named lock, blocking until it is granted or ctx is canceled. The lock is
 // exclusive unless [Shared] or [Slots] is set. Requests of equal priority are granted in order of
 // arrival.

@@ -62,6 +62,9 @@ type BreakOptions struct {
 	Now bool
 }
 
+// maxOperatorLen is the maximum length of BreakOptions.By in bytes.
+const maxOperatorLen = 256
+
 const (
 	opBreak    = "break"
 	opSetSlots = "set the slots of"
@@ -78,7 +81,7 @@ const (
 // free.
 func (c *Client) Break(ctx context.Context, name string, token uint64, opts BreakOptions) error {
 	if opts.By == "" {
-		opts.By = c.cfg.Identity
+		opts.By = fitText(c.cfg.Identity, maxOperatorLen)
 	}
 	m := wire.Break{
 		Trace:     encodeTrace(ctx),

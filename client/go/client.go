@@ -51,10 +51,17 @@ func New(cfg Config) (*Client, error) {
 	if err != nil {
 		host = "" // the host name is only informational
 	}
-	host = host[:min(len(host), 256)]
+	host = fitText(host, maxHostLen)
 	cfg.TTL = cmp.Or(cfg.TTL, DefaultTTL)
 	cfg.RequestTimeout = cmp.Or(cfg.RequestTimeout, DefaultRequestTimeout)
-	cfg.Identity = cmp.Or(cfg.Identity, fmt.Sprintf("%s:%d", host, os.Getpid()))
+	if cfg.Identity == "" {
+		if cfg.Identity, err = resolveIdentity(host); err != nil {
+			return nil, err
+		}
+	}
+	if cfg.Program == "" {
+		cfg.Program = executableName()
+	}
 	instruments, err := newTelemetry(&cfg)
 	if err != nil {
 		return nil, fmt.Errorf("client: %w", err)

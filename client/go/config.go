@@ -35,8 +35,15 @@ type Config struct {
 	Grace time.Duration
 
 	// Identity is a human-readable name that is shown as the holder of this client's locks. It is
-	// not used for authentication. The default is "hostname:pid".
+	// not used for authentication. The maximum length is 1024 bytes.
+	//
+	// The default is the environment variable LOCKD_IDENTITY, or "hostname:pid" if that is empty.
+	// Containers often share both, so in a container a random suffix follows, as in "web:1-3fa9c2".
 	Identity string
+
+	// Program is the program name that is shown next to the identity. The maximum length is 256
+	// bytes. The default is the base name of the executable. Command-line arguments are never sent.
+	Program string
 
 	// TLS enables TLS if it is not nil. If its ServerName is empty, the host of each endpoint is
 	// used.
@@ -101,6 +108,10 @@ func (c *Config) Validate() error {
 	if len(c.Credential) > maxCredentialLen {
 		errs = append(errs, fmt.Errorf("client: Config.Credential is too long (%d bytes, maximum %d)",
 			len(c.Credential), maxCredentialLen))
+	}
+	if len(c.Program) > maxProgramLen {
+		errs = append(errs, fmt.Errorf("client: Config.Program is too long (%d bytes, maximum %d)",
+			len(c.Program), maxProgramLen))
 	}
 	s := SessionConfig{TTL: c.TTL, Grace: c.Grace, Identity: c.Identity}
 	return errors.Join(append(errs, s.validate("Config"))...)

@@ -10,20 +10,25 @@ import (
 	"github.com/lockd/lockd/internal/security/impersonate"
 )
 
-// metadata returns the encoded identity, host and PID that describe this client to readers.
+// metadata returns the encoded identity, host, PID and program that describe this client to readers.
 func (c *Client) metadata(identity string, trace wire.TraceContext) []byte {
-	return encodeMetadata(&wire.Metadata{Identity: identity, Host: c.host, PID: uint64(os.Getpid()), Trace: trace})
+	return encodeMetadata(&wire.Metadata{
+		Identity: identity, Host: c.host, PID: uint64(os.Getpid()), Trace: trace, Program: c.cfg.Program,
+	})
 }
 
 // callerMetadata is like metadata, but describes the impersonated caller if ctx carries one.
 func (c *Client) callerMetadata(ctx context.Context, identity string, trace wire.TraceContext) []byte {
 	if caller, ok := impersonate.FromContext(ctx); ok {
-		return encodeMetadata(&wire.Metadata{Identity: caller.Identity, Host: caller.Host, Trace: trace})
+		return encodeMetadata(&wire.Metadata{
+			Identity: caller.Identity, Host: caller.Host, Trace: trace, Program: caller.Program,
+		})
 	}
 	return c.metadata(identity, trace)
 }
 
 func encodeMetadata(m *wire.Metadata) []byte {
+	m.Identity, m.Program = fitText(m.Identity, maxIdentityLen), fitText(m.Program, maxProgramLen)
 	b, err := m.Encode()
 	if err != nil {
 		return nil // metadata is informational, and its fields are already validated

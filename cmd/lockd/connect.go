@@ -50,6 +50,9 @@ func (c *cmdContext) clientConfig() (cfg client.Config, err error) {
 		return cfg, c.usageErrorf("invalid --prefer %q (use %s or %s)",
 			cfg.Prefer, client.PreferLeader, client.PreferLearners)
 	}
+	if cfg.Identity, err = c.identity(); err != nil {
+		return cfg, err
+	}
 	if cfg.TLS, err = c.tlsConfig(); err != nil {
 		return cfg, err
 	}

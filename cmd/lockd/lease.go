@@ -70,7 +70,7 @@ lockd lease acquire gpu --slots 4 -o json`,
 				Name:      "take",
 				Usage:     "Take over a lease with a new token and reference",
 				UsageText: "lockd lease take REFERENCE [--ttl DURATION]",
-				Flags:     []cli.Flag{ttlFlag()},
+				Flags:     []cli.Flag{ttlFlag(), identityFlag()},
 				Action:    p.action(runLeaseTake),
 				Description: `Invalidates the old reference and fencing token. Use it to move a job to another
 host and fence off any process left on the old one.

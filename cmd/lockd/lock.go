@@ -95,6 +95,7 @@ func (p *program) lockCommand() *cli.Command {
 // waitFlags returns the flags that control queueing for a lock.
 func waitFlags() []cli.Flag {
 	return []cli.Flag{
+		identityFlag(),
 		&cli.BoolFlag{Name: "try", Aliases: []string{"n"}, Usage: "Fail immediately if the lock is not available"},
 		&cli.DurationFlag{
 			Name:        "wait",
@@ -220,7 +221,7 @@ func (c *cmdContext) withSession(
 	t, ctx := c.startTracing(ctx)
 	defer t.stop(ctx)
 	cl, err := c.connect(func(cfg *client.Config) {
-		cfg.TTL, cfg.Grace = req.ttl, req.grace
+		cfg.TTL, cfg.Grace, cfg.Program = req.ttl, req.grace, req.programName()
 		cfg.TracerProvider, cfg.MeterProvider = t.TracerProvider, t.MeterProvider
 	})
 	if err != nil {

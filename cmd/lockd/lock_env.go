@@ -27,6 +27,9 @@ func (c *cmdContext) commandEnv(ctx context.Context, req *lockRequest, l *client
 	if l.Slot() >= 0 {
 		vars = append(vars, fmt.Sprintf("LOCKD_SLOT=%d", l.Slot()))
 	}
+	if identity := c.flags.String("identity"); identity != "" {
+		vars = append(vars, identityVariable+"="+identity)
+	}
 	vars = append(vars, c.securityEnv()...)
 	if parent := traceParent(ctx); parent != "" {
 		vars = append(vars, traceParentVariable+"="+parent)

@@ -57,6 +57,7 @@ func optionSpecs() map[string]optionSpec {
 			args:  "--lock-delay 40s",
 			check: func(h *holdObservation) bool { return h.request.Delay == 40*time.Second },
 		},
+		"identity": {args: "--identity i", check: func(h *holdObservation) bool { return h.holder.Identity == "i" }},
 		"value":    {args: "--value v", check: func(h *holdObservation) bool { return string(h.holder.Value) == "v" }},
 		"at-least": {args: "--at-least 1h", check: func(h *holdObservation) bool { return h.heldAfterExit }},
 		"command":  {check: func(h *holdObservation) bool { return h.marker != "" }},

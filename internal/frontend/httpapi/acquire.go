@@ -18,6 +18,7 @@ const (
 	defaultTTL     = time.Minute
 	maxIdentityLen = 1024
 	maxHostLen     = 256
+	maxProgramLen  = 256
 )
 
 // acquireParams is the body of an acquire request.
@@ -31,6 +32,7 @@ type acquireParams struct {
 	Priority  int      `json:"priority"`
 	Value     string   `json:"value"`
 	Identity  string   `json:"identity"`
+	Program   string   `json:"program"`
 
 	id client.LeaseID // decoded form of ID
 }
@@ -54,6 +56,8 @@ func (params *acquireParams) validate() error {
 		return invalidRequest("slots %d is negative", params.Slots)
 	case len(params.Identity) > maxIdentityLen:
 		return invalidRequest("identity is too long: %d bytes (maximum %d)", len(params.Identity), maxIdentityLen)
+	case len(params.Program) > maxProgramLen:
+		return invalidRequest("program is too long: %d bytes (maximum %d)", len(params.Program), maxProgramLen)
 	}
 	copy(params.id[:], id)
 	return nil
@@ -122,6 +126,7 @@ func (a *API) acquire(req *request) (*response, error) {
 	principal := impersonate.Principal{
 		Identity: cmp.Or(params.Identity, req.defaultIdentity()),
 		Host:     host,
+		Program:  params.Program,
 		Lease:    params.id,
 	}
 	ctx, cancel := context.WithTimeout(impersonate.NewContext(req.traceCtx, principal),

@@ -6,6 +6,7 @@ import "context"
 type Principal struct {
 	Identity string // display name
 	Host     string // host from which the request came
+	Program  string // program name that the caller reported; empty if there is none
 
 	// Lease is the ID of the requested lease. If it is zero, the client generates one.
 	//

@@ -130,7 +130,8 @@ func (s *shell) record(step, field, value string) {
 		value = strings.ReplaceAll(value, m.host+":", "<"+m.name+">:")
 	}
 	value = s.identityPattern.ReplaceAllStringFunc(value, func(text string) string {
-		return "<host>:" + s.processName(text[strings.LastIndex(text, ":")+1:])
+		pid, _, _ := strings.Cut(text[strings.LastIndex(text, ":")+1:], "-") // a container adds a suffix
+		return "<host>:" + s.processName(pid)
 	})
 	s.results = append(s.results, result{step, field, value})
 }

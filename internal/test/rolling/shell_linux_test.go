@@ -51,7 +51,8 @@ func newShell(t *testing.T, p pairing) *shell {
 	}
 	s := &shell{
 		fleet: newFleet(t, 0, false), pairing: p, clusterVersion: p.server.ClusterVersion, startTime: time.Now(),
-		runCounts: map[string]int{}, identityPattern: regexp.MustCompile(`\b` + regexp.QuoteMeta(host) + `:\d+`),
+		runCounts:       map[string]int{},
+		identityPattern: regexp.MustCompile(`\b` + regexp.QuoteMeta(host) + `:\d+(-[0-9a-f]{6})?`),
 	}
 	if err := os.Symlink(p.cli.path, filepath.Join(s.dir, "lockd")); err != nil {
 		t.Fatal(err)

@@ -1,0 +1,78 @@
+package client
+
+import (
+	"crypto/rand"
+	"encoding/hex"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"sync"
+	"unicode"
+	"unicode/utf8"
+)
+
+// identityVariable is the environment variable that provides the default for Config.Identity.
+const identityVariable = "LOCKD_IDENTITY"
+
+// Maximum lengths of the metadata fields, in bytes.
+const (
+	maxIdentityLen = 1024
+	maxHostLen     = 256
+	maxProgramLen  = 256
+)
+
+// resolveIdentity returns the identity of a client whose Config.Identity is empty.
+func resolveIdentity(host string) (string, error) {
+	identity := os.Getenv(identityVariable)
+	switch {
+	case identity == "":
+		return fmt.Sprintf("%s:%d%s", host, os.Getpid(), identitySuffix()), nil
+	case len(identity) > maxIdentityLen:
+		return "", fmt.Errorf("client: %s is too long (%d bytes, maximum %d)",
+			identityVariable, len(identity), maxIdentityLen)
+	case !utf8.ValidString(identity):
+		return "", fmt.Errorf("client: %s %q is not valid UTF-8", identityVariable, identity)
+	case strings.ContainsFunc(identity, unicode.IsControl):
+		return "", fmt.Errorf("client: %s %q contains a control character", identityVariable, identity)
+	}
+	return identity, nil
+}
+
+// identitySuffix returns the suffix of the default identity, which is the same for all clients of a
+// process. It is random rather than derived from the namespace, because namespace inodes repeat
+// across machines and restarts.
+var identitySuffix = sync.OnceValue(func() string {
+	namespace, _ := os.Readlink("/proc/self/ns/pid") // empty if it is unavailable
+	if !mayBeContainer(runtime.GOOS, os.Getpid(), namespace) {
+		return ""
+	}
+	var b [3]byte
+	_, _ = rand.Read(b[:]) // never fails
+	return "-" + hex.EncodeToString(b[:])
+})
+
+// mayBeContainer reports whether other processes are likely to have the same host name and PID. The
+// namespace argument is the target of the link /proc/self/ns/pid. PID 1 always qualifies, because a
+// container can also be a virtual machine with its own kernel.
+func mayBeContainer(goos string, pid int, namespace string) bool {
+	const initialNamespace = "pid:[4026531836]" // PROC_PID_INIT_INO in the Linux kernel
+	return pid == 1 || goos == "linux" && namespace != initialNamespace
+}
+
+// executableName returns the base name of the running executable, or "" if it is unknown. It does
+// not use os.Args[0], which the parent process can set to any text.
+func executableName() string {
+	path, err := os.Executable()
+	if err != nil {
+		return ""
+	}
+	return filepath.Base(path)
+}
+
+// fitText returns s as valid UTF-8 of at most limit bytes, as the protocol requires.
+func fitText(s string, limit int) string {
+	s = strings.ToValidUTF8(s, string(utf8.RuneError))
+	return strings.ToValidUTF8(s[:min(len(s), limit)], "")
+}
