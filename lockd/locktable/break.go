@@ -1,6 +1,7 @@
 package locktable
 
 import (
+	"cmp"
 	"encoding/binary"
 	"iter"
 	"maps"
@@ -77,6 +78,25 @@ type BreakMark struct {
 	By, Reason string
 	Grace      time.Duration
 	At         time.Duration // cluster time of the request
+	// Account is the operator's authenticated identity, whereas By is self-reported. It is empty if
+	// the command has no account or the cluster version is below 5.
+	Account string
+}
+
+// newBreakMark returns the mark that cmd places on h. An operator who repeats a break to speed it
+// up need not repeat the reason.
+func (t *Table) newBreakMark(cmd *Break, h *hold) *BreakMark {
+	b := &BreakMark{By: cmd.By, Reason: cmd.Reason, Grace: cmd.Grace, At: t.clock}
+	if t.version < VersionMinHold {
+		return b
+	}
+	if cmd.For != nil {
+		b.Account = cmd.For.Name
+	}
+	if earlier := h.details().breakMark; earlier != nil && earlier.By == b.By && earlier.Account == b.Account {
+		b.Reason = cmp.Or(b.Reason, earlier.Reason)
+	}
+	return b
 }
 
 // BrokenHold describes a session hold that was marked by a [Break] and awaits an [EndBroken].
@@ -169,23 +189,22 @@ func (t *Table) breakHold(cmd *Break) Reply {
 	if cmd.Now && h.extra != nil {
 		h.extra.delay = 0
 	}
+	mark := t.newBreakMark(cmd, h)
 	// A hold that is retained only for its minimum hold time has no holder, so no grace period
 	// applies.
-	if h.isRetained() {
-		h.mutableDetails().breakMark = &BreakMark{By: cmd.By, Reason: cmd.Reason, At: t.clock}
-	}
 	if cmd.Now || h.isRetained() {
-		t.endBroken(h)
+		mark.Grace = 0
+		t.endBroken(h, mark)
 		return Reply{Code: OK, Token: cmd.Token}
 	}
 	s := h.mutableDetails()
 	if s.breakMark != nil && s.breakMark.At+s.breakMark.Grace <= t.clock+cmd.Grace {
 		return Reply{Code: OK, Token: cmd.Token} // An earlier break ends the hold at least as soon.
 	}
-	s.breakMark = &BreakMark{By: cmd.By, Reason: cmd.Reason, Grace: cmd.Grace, At: t.clock}
+	s.breakMark = mark
 	t.indexBroken(h)
 	t.touch(h)
-	t.addDirtyBytes(len(cmd.By) + len(cmd.Reason))
+	t.addDirtyBytes(len(mark.By) + len(mark.Reason) + len(mark.Account))
 	for l := range h.locks {
 		t.addEffect(Effect{Kind: Breaking, Session: h.sessionRef(), Name: l.name, Token: h.token})
 	}
@@ -222,17 +241,23 @@ func (t *Table) finishBreak(cmd *EndBroken) Reply {
 	if h == nil || t.brokenHolds[h.token] == nil {
 		return Reply{Code: Gone}
 	}
-	t.endBroken(h)
+	t.endBroken(h, h.details().breakMark)
 	return Reply{Code: OK, Token: cmd.Token}
 }
 
 // endBroken ends a broken hold that its holder has not released.
-func (t *Table) endBroken(h *hold) {
+func (t *Table) endBroken(h *hold, mark *BreakMark) {
 	if h.session != nil {
 		t.notifyRevoked(h, Broken)
-		t.recordRevocation(h)
+		t.recordRevocation(h, mark)
 	}
+	first := len(t.events)
 	t.endHold(h, Broken, t.clock)
+	// An immediate break adds its mark only to the events. Storing it in the hold would change the
+	// cost of the entry, which must be the same in older builds.
+	for i := first; i < len(t.events); i++ {
+		t.events[i].Broken = mark
+	}
 	t.processFreed()
 }
 

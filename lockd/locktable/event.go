@@ -48,7 +48,7 @@ type Event struct {
 	Value    []byte
 	Metadata []byte     // metadata of the request, or of its session if it has none
 	Slots    uint32     // new number of slots; set for SlotsSet
-	Broken   *BreakMark // break of the hold; nil if there is none
+	Broken   *BreakMark // break of the hold, even if it ended for another reason; nil if there is none
 	Account  string     // authenticated identity of the holder or waiter; empty if it has none
 }
 

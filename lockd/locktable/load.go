@@ -168,7 +168,7 @@ func (l *Loader) readHold(key []byte, c session.Cursor) (row, error) {
 		return nil, err
 	}
 	v := c.Byte()
-	if v < recordVersion || v > holdWithMinHold {
+	if v < recordVersion || v > holdWithOperator {
 		return nil, fmt.Errorf("unknown record version %d", v)
 	}
 	loaded := loadedHold{hold: h}
@@ -213,8 +213,8 @@ func (l *Loader) readHold(key []byte, c session.Cursor) (row, error) {
 	return h, nil
 }
 
-// readHoldTail reads the account and the minimum hold time at the end of a hold record of version
-// v.
+// readHoldTail reads the account, the minimum hold time and the operator's account at the end of a
+// hold record of version v.
 func (l *Loader) readHoldTail(h *hold, v byte, c *session.Cursor) error {
 	if h.extra == nil || h.extra.endReason != NotEnded {
 		return session.ErrRange
@@ -227,12 +227,20 @@ func (l *Loader) readHoldTail(h *hold, v byte, c *session.Cursor) error {
 		h.extra.account = l.table.accountByName(name)
 		l.table.addUsage(h.extra.account, 0, 1, 0)
 	}
-	if v == holdWithMinHold {
-		s := h.mutableDetails()
-		s.minHoldEnd, s.retainedReason = c.Duration(), readEndReason(c)
-		if isLease != h.isRetained() || isLease != (s.minHoldEnd == 0) {
+	if v < holdWithMinHold {
+		return nil
+	}
+	s := h.mutableDetails()
+	s.minHoldEnd, s.retainedReason = c.Duration(), readEndReason(c)
+	if (v == holdWithMinHold || s.hasMinHold()) && (isLease != h.isRetained() || isLease != (s.minHoldEnd == 0)) {
+		return session.ErrRange
+	}
+	if v >= holdWithOperator {
+		operator := string(c.Bytes(MaxAccountLen))
+		if operator == "" || s.breakMark == nil {
 			return session.ErrRange
 		}
+		s.breakMark.Account = operator
 	}
 	return nil
 }

@@ -38,6 +38,7 @@ const (
 	holdWithDetails  = 3 // adds the slot number and the fields of cluster version 3
 	holdWithAccount  = 4 // adds the account of a lease
 	holdWithMinHold  = 5 // adds the minimum hold time, and allows an empty account
+	holdWithOperator = 6 // adds the account of the operator who is breaking the hold
 )
 
 func (h *hold) appendValue(b []byte) []byte {
@@ -55,6 +56,9 @@ func (h *hold) appendValue(b []byte) []byte {
 	}
 	if s.hasMinHold() {
 		version = holdWithMinHold
+	}
+	if s.breakMark != nil && s.breakMark.Account != "" {
+		version = holdWithOperator
 	}
 	b = append(b, version, byte(h.mode))
 	b = binary.AppendUvarint(b, h.index)
@@ -80,8 +84,11 @@ func (h *hold) appendValue(b []byte) []byte {
 		}
 		b = session.AppendBytes(b, name)
 	}
-	if version == holdWithMinHold {
+	if version >= holdWithMinHold {
 		b = append(session.AppendDuration(b, s.minHoldEnd), byte(s.retainedReason))
+	}
+	if version >= holdWithOperator {
+		b = session.AppendBytes(b, s.breakMark.Account)
 	}
 	return b
 }

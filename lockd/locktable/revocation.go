@@ -33,7 +33,12 @@ type Revocation struct {
 	Token   uint64
 	Index   uint64        // index of the entry that ended the hold
 	At      time.Duration // cluster time of that entry
+
+	By, Account, Reason string // see BreakMark
 }
+
+// revocationWithOperator is the version of a revocation record that adds By, Account and Reason.
+const revocationWithOperator = 2
 
 // Expired reports whether [RevocationRetention] has passed at the given cluster time.
 func (r Revocation) Expired(clock time.Duration) bool { return clock-r.At >= RevocationRetention }
@@ -62,12 +67,13 @@ func (t *Table) Revocations(id session.ID) iter.Seq[Revocation] {
 }
 
 // recordRevocation records that the current entry ends a session hold.
-func (t *Table) recordRevocation(h *hold) {
+func (t *Table) recordRevocation(h *hold, mark *BreakMark) {
 	if t.version < VersionMinHold {
 		return
 	}
 	r := &revocation{Revocation: Revocation{
 		Session: h.session.Ref(), Name: h.lock.name, Token: h.token, Index: t.index, At: t.clock,
+		By: mark.By, Account: mark.Account, Reason: mark.Reason,
 	}}
 	t.addRevocation(h.session, r)
 	t.touch(r)
@@ -107,17 +113,27 @@ func (r *revocation) exists() bool     { return !r.removed }
 func (r *revocation) appendKey(b []byte) []byte { return appendKey64(b, keyRevocation, r.Index) }
 
 func (r *revocation) appendValue(b []byte) []byte {
-	b = binary.AppendUvarint(append(b, recordVersion), r.Session.Index)
+	version := byte(recordVersion)
+	if r.operatorSize() > 0 {
+		version = revocationWithOperator
+	}
+	b = binary.AppendUvarint(append(b, version), r.Session.Index)
 	b = binary.AppendUvarint(b, r.Token)
-	return session.AppendBytes(session.AppendDuration(b, r.At), r.Name)
+	b = session.AppendBytes(session.AppendDuration(b, r.At), r.Name)
+	if version == revocationWithOperator {
+		b = session.AppendBytes(session.AppendBytes(session.AppendBytes(b, r.By), r.Account), r.Reason)
+	}
+	return b
 }
 
+func (r *revocation) operatorSize() int { return len(r.By) + len(r.Account) + len(r.Reason) }
+
 func (r *revocation) size() (encoded, memory int) {
-	encoded = 48 + len(r.Name)
+	encoded = 56 + len(r.Name) + r.operatorSize()
 	if r.removed {
 		return encoded, 0
 	}
-	return encoded, revocationMemory + len(r.Name)
+	return encoded, revocationMemory + len(r.Name) + r.operatorSize()
 }
 
 func (l *Loader) readRevocation(key []byte, c session.Cursor) (row, error) {
@@ -125,10 +141,17 @@ func (l *Loader) readRevocation(key []byte, c session.Cursor) (row, error) {
 	if err := parseKey(key, &r.Index); err != nil {
 		return nil, err
 	}
-	if err := readRecordVersion(&c); err != nil {
-		return nil, err
+	v := c.Byte()
+	if v < recordVersion || v > revocationWithOperator {
+		return nil, fmt.Errorf("unknown record version %d", v)
 	}
 	r.Session.Index, r.Token, r.At, r.Name = c.Uint64(), c.Uint64(), c.Duration(), string(c.Bytes(MaxNameLen))
+	if v == revocationWithOperator {
+		r.By, r.Account = string(c.Bytes(MaxOperatorLen)), string(c.Bytes(MaxAccountLen))
+		if r.Reason = string(c.Bytes(MaxReasonLen)); r.operatorSize() == 0 {
+			return nil, session.ErrRange
+		}
+	}
 	if err := c.Close(); err != nil {
 		return nil, err
 	}

@@ -13,7 +13,7 @@ const (
 	lockMemory          = 110
 	expandedStateMemory = 290
 	tombstoneMemory     = 170
-	revocationMemory    = 140
+	revocationMemory    = 188
 	leaseIDMemory       = 56 // per name of a lease in leaseIDs
 	holdDetailsMemory   = 112
 	childMemory         = 230 // per child in Table.children
@@ -72,7 +72,7 @@ func (h *hold) size() (encoded, memory int) {
 		// A slot number uses up to 5 bytes encoded, and 4 bytes plus overhead in memory.
 		payload := 5 * len(s.slots)
 		if s.breakMark != nil {
-			payload += 64 + len(s.breakMark.By) + len(s.breakMark.Reason)
+			payload += 64 + len(s.breakMark.By) + len(s.breakMark.Reason) + len(s.breakMark.Account)
 		}
 		if s.hasMinHold() {
 			encoded += 16

@@ -24,8 +24,8 @@ const (
 	VersionBreak = 3
 	// VersionAccounts adds accounts and quotas.
 	VersionAccounts = 4
-	// VersionMinHold adds minimum hold times, records of revoked holds, unique lease IDs and
-	// EndEmbargo.
+	// VersionMinHold adds minimum hold times, records of revoked holds, unique lease IDs,
+	// EndEmbargo and BreakMark.Account.
 	VersionMinHold = 5
 	// MaxVersion is the newest cluster version that this build supports.
 	MaxVersion = 5

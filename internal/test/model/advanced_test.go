@@ -144,7 +144,8 @@ func (h *history) advancedCommand(t *rapid.T) locktable.Command {
 func (h *history) breakHold(t *rapid.T, name string, token uint64) locktable.Command {
 	c := &locktable.Break{
 		Name: name, Token: token, By: "an operator", Now: randomInt(t, "now", 4) == 3,
-		Grace: pick(t, "grace", []time.Duration{time.Second, 0, 3 * time.Second, 20 * time.Second}),
+		Reason: pick(t, "reason", []string{"", "stuck"}),
+		Grace:  pick(t, "grace", []time.Duration{time.Second, 0, 3 * time.Second, 20 * time.Second}),
 	}
 	switch randomInt(t, "wrong", 40) {
 	case 37:

@@ -62,17 +62,32 @@ func (m *Model) breakHold(cmd *locktable.Break) locktable.Reply {
 		return r
 	case cmd.Now:
 		h.lockDelay = 0
-		m.breakNow(h)
+		m.breakNow(h, m.breakMark(cmd, h))
 	case h.originalEndReason != locktable.NotEnded:
-		m.breakNow(h)
+		m.breakNow(h, m.breakMark(cmd, h))
 	case h.pendingBreak == nil ||
 		addSaturating(m.clock, cmd.Grace) < addSaturating(h.pendingBreak.At, h.pendingBreak.Grace):
-		h.pendingBreak = &locktable.BreakMark{By: cmd.By, Reason: cmd.Reason, Grace: cmd.Grace, At: m.clock}
+		h.pendingBreak = m.breakMark(cmd, h)
 		for _, name := range h.names {
 			m.emit(locktable.Effect{Kind: locktable.Breaking, Session: h.sessionRef(), Name: name, Token: h.token})
 		}
 	}
 	return locktable.Reply{Code: locktable.OK, Token: cmd.Token}
+}
+
+// breakMark returns the description of a break. From cluster version 5 on, it includes the account,
+// and an operator's repeated break without a reason keeps the earlier reason.
+func (m *Model) breakMark(cmd *locktable.Break, h *hold) *locktable.BreakMark {
+	b := &locktable.BreakMark{By: cmd.By, Reason: cmd.Reason, Grace: cmd.Grace, At: m.clock}
+	if m.version >= locktable.VersionMinHold {
+		if cmd.For != nil {
+			b.Account = cmd.For.Name
+		}
+		if old := h.pendingBreak; old != nil && b.Reason == "" && old.By == b.By && old.Account == b.Account {
+			b.Reason = old.Reason
+		}
+	}
+	return b
 }
 
 func (m *Model) endBroken(cmd *locktable.EndBroken) locktable.Reply {
@@ -81,18 +96,19 @@ func (m *Model) endBroken(cmd *locktable.EndBroken) locktable.Reply {
 	if h == nil || h.session == nil || !m.isValid(h) || h.pendingBreak == nil {
 		return locktable.Reply{Code: locktable.Gone}
 	}
-	m.breakNow(h)
+	m.breakNow(h, h.pendingBreak)
 	return locktable.Reply{Code: locktable.OK, Token: cmd.Token}
 }
 
 // breakNow ends h immediately, even though its holder may still rely on it. It emits Revoked for a
 // session hold; endHold does so for a lease.
-func (m *Model) breakNow(h *hold) {
+func (m *Model) breakNow(h *hold, b *locktable.BreakMark) {
 	if h.session != nil {
 		m.emitRevoked(h, locktable.Broken)
 		if m.version >= locktable.VersionMinHold {
 			h.session.revocations = append(h.session.revocations, locktable.Revocation{
 				Session: h.session.Life, Name: h.names[0], Token: h.token, Index: m.index, At: m.clock,
+				By: b.By, Account: b.Account, Reason: b.Reason,
 			})
 		}
 	}
