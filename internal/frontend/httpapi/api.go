@@ -40,6 +40,8 @@ const (
 
 // Options connects an [API] to its node.
 type Options struct {
+	// ClusterName is the configured name of the cluster.
+	ClusterName string
 	// Ready returns an error if the node is not serving clients.
 	Ready func() error
 	// Address returns the node's advertised client address.

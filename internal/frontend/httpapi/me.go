@@ -2,11 +2,12 @@ package httpapi
 
 import "github.com/lockd/lockd/internal/security/access"
 
-// meResponse describes the caller's identity and permissions.
+// meResponse describes the caller's identity and permissions, and names the cluster.
 type meResponse struct {
 	Identity    string       `json:"identity"`
 	Restricted  bool         `json:"rules"` // false if the caller is unrestricted
 	Permissions []permission `json:"may,omitempty"`
+	ClusterName string       `json:"cluster_name"`
 }
 
 type permission struct {
@@ -15,16 +16,16 @@ type permission struct {
 }
 
 func (a *API) getMe(req *request) (*response, error) {
-	if req.identity == nil && a.opts.AllowWrite(req.httpReq) {
-		return jsonResponse(meResponse{})
-	}
-	if req.identity == nil {
-		readOnly := []permission{{string(access.See), ""}, {string(access.Watch), ""}}
-		return jsonResponse(meResponse{Restricted: true, Permissions: readOnly})
-	}
-	body := meResponse{Identity: req.identity.Name, Restricted: true, Permissions: []permission{}}
-	for _, g := range req.identity.Grants() {
-		body.Permissions = append(body.Permissions, permission{string(g.Verb), g.Prefix})
+	body := meResponse{ClusterName: a.opts.ClusterName}
+	switch {
+	case req.identity != nil:
+		body.Identity, body.Restricted = req.identity.Name, true
+		for _, g := range req.identity.Grants() {
+			body.Permissions = append(body.Permissions, permission{string(g.Verb), g.Prefix})
+		}
+	case !a.opts.AllowWrite(req.httpReq):
+		body.Restricted = true
+		body.Permissions = []permission{{string(access.See), ""}, {string(access.Watch), ""}}
 	}
 	return jsonResponse(body)
 }
