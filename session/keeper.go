@@ -189,8 +189,10 @@ type sessionState struct {
 	// secondNode is the other node of a client that has two connections, or 0.
 	secondNode uint64
 	// disconnectedAt is the time of the disconnect. It is 0 if there has been none since the last
-	// keepalive, and infiniteTime after the session has been reported as abandoned.
+	// keepalive.
 	disconnectedAt time.Duration
+	// abandoned is set when the session is reported as abandoned, and cleared by a keepalive.
+	abandoned bool
 	// expiring is set when an Expire is proposed. It is never cleared within a term.
 	expiring bool
 	ended    bool
@@ -295,7 +297,7 @@ func (k *Keeper) KeepAlive(now time.Duration, ka KeepAlive) {
 		oldDeadline := s.deadline
 		s.deadline = max(s.deadline, k.clock.upperBound(now)+s.params.TTL+jumpMargin)
 		s.recordNode(ka.Node, s.deadline-oldDeadline)
-		s.graceDeadline, s.disconnectedAt = infiniteTime, 0
+		s.graceDeadline, s.disconnectedAt, s.abandoned = infiniteTime, 0, false
 	}
 	if len(k.pending)+len(k.deferred) < maxPendingKeepAlives {
 		k.pending = append(k.pending, pendingKeepAlive{KeepAlive: ka})

@@ -66,8 +66,8 @@ func (k *Keeper) findAbandoned(countedNow time.Duration) []Ref {
 	for n < len(k.disconnects) && n < maxPerIteration && k.disconnects[n].at+abandonTimeout+jumpMargin <= countedNow {
 		d := k.disconnects[n]
 		n++
-		if d.session.disconnectedAt == d.at && !d.session.ended {
-			d.session.disconnectedAt = infiniteTime
+		if d.session.disconnectedAt == d.at && !d.session.abandoned && !d.session.ended {
+			d.session.abandoned = true
 			k.abandonedRefs = append(k.abandonedRefs, d.session.params.Life)
 		}
 	}

@@ -39,6 +39,11 @@ type Holder struct {
 	// Until is the cluster time at which the lease or the lock-delay ends. It is 0 for a hold that
 	// lasts as long as its session.
 	Until time.Duration
+	// TTL is the TTL of a lease, or 0 for a hold that lasts as long as its session.
+	TTL time.Duration
+	// Retained is the end reason if the hold remains only for its minimum hold time, and NotEnded
+	// otherwise.
+	Retained EndReason
 	// Ended is the end reason if only the lock-delay of the hold remains, and NotEnded otherwise.
 	Ended EndReason
 	Value []byte
@@ -265,6 +270,8 @@ func (t *Table) appendHolder(list []Holder, l *lock, h *hold) []Holder {
 		Levels:   int(h.levels),
 		Lease:    x.leaseID,
 		Until:    x.expiresAt,
+		TTL:      x.ttl,
+		Retained: h.details().retainedReason,
 		Ended:    x.endReason,
 		Value:    x.value,
 		Metadata: x.metadata,

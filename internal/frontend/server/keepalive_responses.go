@@ -33,6 +33,7 @@ type keepAliveResponse struct {
 // DeliverKeepAlives accepts the keepalive responses of the local leader. Responses for other nodes
 // are sent immediately. Responses for local clients are sent once their read index is applied.
 func (s *Server) DeliverKeepAlives(clock time.Duration, responses []session.Response) {
+	s.leaderClock.record(clock) // for stale reads after this node has lost the leadership
 	for len(responses) > 0 {
 		batchNumber, index := responses[0].From, responses[0].ReadIndex
 		var confirmations []wire.Confirmation

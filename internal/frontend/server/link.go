@@ -24,6 +24,7 @@ type link struct {
 	server            *Server
 	peer              raft.PeerID
 	stopCloseOnCancel func() bool // unregisters the callback that closes the link when ctx is done
+	liveness          livenessFetcher
 
 	mu          sync.Mutex // guards the fields below; acquired before the stream's mutex
 	queue       []*command // commands that have not been sent yet
@@ -70,6 +71,7 @@ func (s *Server) dialLink(ctx context.Context, leader raft.PeerID) (*link, error
 		peer:        leader,
 		sentBatches: make(map[uint64]*forwardBatch),
 	}
+	l.liveness.init(l.Stream)
 	l.SetFill(l.appendForward)
 	l.DisableBackpressure()
 	l.checkTimer = time.AfterFunc(time.Hour, l.checkLiveness)
@@ -115,6 +117,7 @@ func (l *link) handshake() error {
 		if m.Node != uint64(l.peer.Node) || m.Cluster != cluster {
 			return fmt.Errorf("connected to the wrong node: node %d of cluster %s", m.Node, m.Cluster)
 		}
+		l.server.leaderClock.record(m.Clock)
 	case *wire.Goodbye:
 		return conn.NewCloseError(m.Code, m.Text)
 	default:
@@ -189,7 +192,11 @@ func (l *link) serve() error {
 		case *wire.Forwarded:
 			l.handleForwarded(m)
 		case *wire.DigestResponse:
+			l.server.leaderClock.record(m.Clock)
 			l.server.keepAlives.handleResponse(l, m)
+		case *wire.LivenessResponse:
+			l.server.leaderClock.record(m.Clock)
+			l.liveness.handleResponse(m)
 		case *wire.Goodbye:
 			return conn.NewCloseError(m.Code, m.Text)
 		}

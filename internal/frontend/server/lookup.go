@@ -1,6 +1,8 @@
 package server
 
 import (
+	"time"
+
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/lockd/locktable"
@@ -9,7 +11,7 @@ import (
 // Sizes for estimating whether a response fits in a frame.
 const (
 	maxResponseBytes = wire.MaxFrameSize - 8<<10 // maximum size of the entries in a response
-	structOverhead   = 160                       // maximum encoded size of a struct, excluding its strings
+	structOverhead   = 200                       // maximum encoded size of a struct, excluding its strings
 	stringOverhead   = 5                         // maximum size of a string header
 	slotNumberSize   = 5                         // maximum encoded size of a slot number
 )
@@ -49,7 +51,7 @@ func checkTokens(t *locktable.Table, req *wire.CheckTokens) []locktypes.Check {
 // getLock returns a lock with as many holders and waiters as fit in a response. Holders take
 // precedence. If the request has a lease ID, only the valid leases with that ID are returned as
 // holders.
-func getLock(t *locktable.Table, req *wire.Get) (lock wire.Lock, found bool) {
+func getLock(t *locktable.Table, req *wire.Get, clock time.Duration) (lock wire.Lock, found bool) {
 	v, found := t.Lock(req.Name, int(min(req.MaxEntries, wire.MaxEntries)))
 	if !found {
 		return wire.Lock{}, false
@@ -69,14 +71,18 @@ func getLock(t *locktable.Table, req *wire.Get) (lock wire.Lock, found bool) {
 	v.Holders = v.Holders[:min(len(v.Holders), int(min(req.MaxEntries, wire.MaxEntries)))]
 	for _, h := range v.Holders {
 		holder := toWireHolder(h)
+		holder.Retained = h.Retained
+		if req.WithLiveness {
+			holder.Liveness = leaseLiveness(h, clock)
+		}
 		if !budget.reserve(namesSize(h.Names), len(h.Value), len(h.Metadata), len(holder.BrokenBy),
-			len(holder.Reason), slotNumberSize*len(holder.Slots)) {
+			len(holder.Reason), len(holder.Account), len(holder.OperatorAccount), slotNumberSize*len(holder.Slots)) {
 			return lock, true
 		}
 		lock.Holders = append(lock.Holders, holder)
 	}
 	for _, w := range v.Waiters {
-		if !budget.reserve(namesSize(w.Names), len(w.Value), len(w.Metadata)) {
+		if !budget.reserve(namesSize(w.Names), len(w.Value), len(w.Metadata), len(w.Account)) {
 			break
 		}
 		lock.Waiters = append(lock.Waiters, toWireWaiter(w))

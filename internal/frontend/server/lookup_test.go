@@ -45,7 +45,7 @@ func TestLockResponseFitsInFrame(t *testing.T) {
 		}
 	}
 	for _, name := range []string{"broken", "slots"} {
-		lock, _ := getLock(table, &wire.Get{Name: name, MaxEntries: wire.MaxEntries})
+		lock, _ := getLock(table, &wire.Get{Name: name, MaxEntries: wire.MaxEntries}, 0)
 		if _, err := wire.Append(nil, &wire.LockReply{Lock: lock}); err != nil || len(lock.Holders) < 100 {
 			t.Errorf("%s: got %d of %d holders and encoding error %v, want at least 100 and no error",
 				name, len(lock.Holders), lock.HolderCount, err)

@@ -40,6 +40,8 @@ type LocalLeader interface {
 	Submit(p *leader.Proposal) error
 	KeepAlive(kas []session.KeepAlive)
 	Disconnected(node uint64, refs []session.Ref)
+	// Liveness returns the liveness of each session, or nil if this node is not the leader.
+	Liveness(refs []session.Ref) []session.Liveness
 	// Clock returns the current cluster time. If this node is not the leader, isLeader is false.
 	Clock() (clock time.Duration, isLeader bool)
 }

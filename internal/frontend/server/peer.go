@@ -68,6 +68,8 @@ func (p *peer) handle(m wire.Message) error {
 		p.server.opts.LocalLeader.Disconnected(p.node, m.Sessions)
 	case *wire.Forward:
 		p.handleForward(m)
+	case *wire.GetLiveness:
+		return p.handleGetLiveness(m)
 	case *wire.Goodbye:
 		return errGoodbye
 	case *wire.Hello:

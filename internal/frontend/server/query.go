@@ -189,14 +189,20 @@ func (s *Server) execute(ctx context.Context, q *query) (m wire.Message, res *re
 	if q.stale {
 		age = s.stateAge(ctx)
 	}
+	readClock := s.clockInView
+	if reportsAges(q.request) {
+		s.refreshClock(ctx, q)
+		readClock = s.estimateClock
+	}
+	var targets livenessTargets
 	s.opts.State.View(func(t *locktable.Table) {
 		index, _ := t.Index()
-		clock := s.clockInView(t)
+		clock := readClock(t)
 		switch req := q.request.(type) {
 		case *wire.CheckTokens:
 			m = &wire.TokensReply{ID: q.id, Index: index, Clock: clock, Checks: checkTokens(t, req)}
 		case *wire.Get:
-			lock, found := getLock(t, req)
+			lock, found := getLock(t, req, clock)
 			q.redactLock(&lock)
 			reply := &wire.LockReply{ID: q.id, Index: index, Clock: clock, Age: age, Found: found, Lock: lock}
 			if req.Mode != 0 {
@@ -218,7 +224,11 @@ func (s *Server) execute(ctx context.Context, q *query) (m wire.Message, res *re
 		case *wire.Top:
 			m = s.history.top(t, req)
 		}
+		if wantsLiveness(q.request) {
+			targets = findLivenessTargets(t, m)
+		}
 	})
+	s.fillLiveness(ctx, targets)
 	return m, nil
 }
 

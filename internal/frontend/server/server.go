@@ -31,6 +31,7 @@ type Server struct {
 	workers       *conn.Workers
 	watchWorkers  *conn.Workers // separate from workers, so that watchers cannot delay other clients
 	freshness     freshness
+	leaderClock   leaderClock
 	admission     *admission.Controller[*conn.Stream]
 	buffers       *conn.Budget
 	history       lockHistory

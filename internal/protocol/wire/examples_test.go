@@ -173,6 +173,10 @@ func examples() []wire.Message {
 			Confirmations: []wire.Confirmation{{Session: ref, Number: 12, Result: wire.Renewed}},
 		},
 		&wire.Disconnected{Sessions: []wire.Ref{ref}},
+		&wire.GetLiveness{Batch: 33, Sessions: []wire.Ref{ref}},
+		&wire.LivenessResponse{Batch: 33, Clock: clock, Sessions: []wire.Liveness{
+			{State: locktypes.Connected, KeepAliveAge: time.Second, ExpiresIn: 14 * time.Second},
+		}},
 		&wire.Forward{Batch: 32, Commands: []wire.Command{{Data: []byte{1, 4, 0, 0, 0, 0, 0, 0, 0, 0, 3}}}},
 		&wire.Forwarded{Batch: 32, Clock: clock, Results: []wire.Result{
 			{

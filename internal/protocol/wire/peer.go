@@ -84,3 +84,25 @@ type Forwarded struct {
 
 // Type returns [TypeForwarded].
 func (*Forwarded) Type() Type { return TypeForwarded }
+
+// GetLiveness requests the cluster time and the liveness of sessions from the leader. A leader of
+// version 0.2.0 or earlier ignores it.
+type GetLiveness struct {
+	Batch    uint64 // request number, which the response repeats
+	Sessions []Ref  `wire:"2000"` // refs of the sessions; may be empty
+}
+
+// Type returns [TypeGetLiveness].
+func (*GetLiveness) Type() Type { return TypeGetLiveness }
+
+// LivenessResponse is the response to GetLiveness.
+type LivenessResponse struct {
+	Batch uint64        // request number of the GetLiveness
+	Clock time.Duration // cluster time; 0 if the node is not the leader
+	// Sessions is the liveness of each requested session, in the order of the request. It is empty if
+	// the node is not the leader.
+	Sessions []Liveness `wire:"2000"`
+}
+
+// Type returns [TypeLivenessResponse].
+func (*LivenessResponse) Type() Type { return TypeLivenessResponse }

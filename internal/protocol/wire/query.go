@@ -140,6 +140,9 @@ type Holder struct {
 	// OperatorAccount is the authenticated identity of the operator, for a break.
 	OperatorAccount string   `wire:"64" optional:"true"`
 	Liveness        Liveness `optional:"true"` // set if the request specified with_liveness
+	// Retained is the end reason of a hold that remains only for its minimum hold time, or 0 for any
+	// other hold.
+	Retained locktypes.EndReason `optional:"true"`
 }
 
 // Waiter describes a queued request in a query response.

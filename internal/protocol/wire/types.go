@@ -64,6 +64,9 @@ const (
 	TypeForward        Type = 0x63
 	TypeForwarded      Type = 0x64
 
+	TypeGetLiveness      Type = 0x65
+	TypeLivenessResponse Type = 0x66
+
 	TypeReply        Type = 0x80
 	TypeFailure      Type = 0x81
 	TypeTokensReply  Type = 0x90
@@ -168,6 +171,8 @@ var registry = register(
 	newMessage[Disconnected],
 	newMessage[Forward],
 	newMessage[Forwarded],
+	newMessage[GetLiveness],
+	newMessage[LivenessResponse],
 
 	newMessage[Reply],
 	newMessage[Failure],

@@ -1,0 +1,74 @@
+package server
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/lockd/locktable"
+)
+
+// maxClockSampleAge is the age of the latest sample above which a query requests a new one.
+const maxClockSampleAge = time.Second
+
+// leaderClock estimates the cluster time from the latest message of a leader. The clock of the lock
+// table advances only with log entries, so in an idle cluster it can be hours behind. The estimate
+// is used only to report ages and remaining times.
+type leaderClock struct {
+	mu        sync.Mutex // guards the fields below
+	sample    time.Duration
+	sampledAt time.Time // zero if there is no sample
+}
+
+// record stores a cluster time that a leader has just reported. It ignores zero.
+func (c *leaderClock) record(clock time.Duration) {
+	if clock == 0 {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.sample, c.sampledAt = clock, time.Now()
+}
+
+// estimate returns the current cluster time, or 0 if there is no sample. It also reports whether the
+// sample is recent.
+func (c *leaderClock) estimate() (clock time.Duration, recent bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.sampledAt.IsZero() {
+		return 0, false
+	}
+	age := time.Since(c.sampledAt)
+	return c.sample + age, age <= maxClockSampleAge
+}
+
+// reportsAges reports whether the response to a query describes how long holds have lasted.
+func reportsAges(request wire.Message) bool {
+	return request.Type() == wire.TypeGet || request.Type() == wire.TypeList
+}
+
+// refreshClock requests a new sample unless the latest one is recent. A stale read does not wait for
+// the response, unless it has to wait for liveness anyway.
+func (s *Server) refreshClock(ctx context.Context, q *query) {
+	if _, recent := s.leaderClock.estimate(); recent {
+		return
+	}
+	switch _, l := s.forwarder.route(); {
+	case l == nil:
+	case q.stale && !wantsLiveness(q.request):
+		l.liveness.probe()
+	default:
+		l.liveness.fetch(ctx, nil)
+	}
+}
+
+// estimateClock is like clockInView, but also accounts for the time since the last entry on a node
+// that is not the leader.
+func (s *Server) estimateClock(t *locktable.Table) time.Duration {
+	if clock, isLeader := s.opts.LocalLeader.Clock(); isLeader {
+		return clock
+	}
+	clock, _ := s.leaderClock.estimate()
+	return max(clock, t.Clock())
+}

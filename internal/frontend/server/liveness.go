@@ -1,0 +1,118 @@
+package server
+
+import (
+	"context"
+	"time"
+
+	"github.com/lockd/lockd/internal/protocol/locktypes"
+	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/lockd/locktable"
+)
+
+// leaseLiveness returns the liveness of a hold without a session at the given cluster time. For a
+// hold with a session it returns the zero value, which fillLiveness replaces.
+//
+// A hold that remains only for its lock-delay or its minimum hold time has no client that could
+// renew it. Its state is therefore unknown, and only ExpiresIn is set.
+func leaseLiveness(h locktable.Holder, clock time.Duration) wire.Liveness {
+	if h.Until == 0 {
+		return wire.Liveness{}
+	}
+	l := wire.Liveness{ExpiresIn: max(h.Until-clock, time.Millisecond)}
+	if h.Ended == locktable.NotEnded && h.Retained == locktable.NotEnded {
+		l.State, l.KeepAliveAge = locktypes.Leased, max(clock-(h.Until-h.TTL), 0)
+	}
+	return l
+}
+
+// wantsLiveness reports whether a query requests liveness.
+func wantsLiveness(request wire.Message) bool {
+	switch req := request.(type) {
+	case *wire.Get:
+		return req.WithLiveness
+	case *wire.List:
+		return req.WithLiveness
+	case *wire.GetSession:
+		return req.WithLiveness
+	case *wire.ListSessions:
+		return req.WithLiveness
+	}
+	return false
+}
+
+// livenessTargets lists the sessions in a response, and for each the field that receives its
+// liveness.
+type livenessTargets struct {
+	sessions []wire.Ref // private refs
+	fields   []*wire.Liveness
+}
+
+// findLivenessTargets returns the targets of a response that was built from t. A response contains
+// public refs, but the leader tracks sessions by their private refs.
+func findLivenessTargets(t *locktable.Table, response wire.Message) (targets livenessTargets) {
+	add := func(public wire.Ref, field *wire.Liveness) {
+		if ref, ok := t.SessionAt(public.Index); ok {
+			targets.sessions, targets.fields = append(targets.sessions, ref), append(targets.fields, field)
+		}
+	}
+	switch m := response.(type) {
+	case *wire.LockReply:
+		for i := range m.Lock.Holders {
+			add(m.Lock.Holders[i].Session, &m.Lock.Holders[i].Liveness)
+		}
+		for i := range m.Lock.Waiters {
+			add(m.Lock.Waiters[i].Session, &m.Lock.Waiters[i].Liveness)
+		}
+	case *wire.ListReply:
+		for i := range m.Locks {
+			add(m.Locks[i].Session, &m.Locks[i].Liveness)
+		}
+	case *wire.SessionReply:
+		for i := range m.Sessions {
+			add(m.Sessions[i].Ref, &m.Sessions[i].Liveness)
+		}
+	}
+	return targets
+}
+
+// fillLiveness sets the fields of targets with at most one request to the leader. They remain
+// unknown if the leader does not respond. It blocks, so it must not be called within State.View.
+func (s *Server) fillLiveness(ctx context.Context, targets livenessTargets) {
+	if len(targets.sessions) == 0 {
+		return
+	}
+	var list []wire.Liveness
+	if isLeader, l := s.forwarder.route(); isLeader {
+		list = s.localLiveness(targets.sessions)
+	} else if l != nil {
+		list = l.liveness.fetch(ctx, targets.sessions)
+	}
+	if len(list) != len(targets.fields) {
+		return
+	}
+	for i, field := range targets.fields {
+		*field = list[i]
+	}
+}
+
+// localLiveness returns the liveness of sessions. The result is empty unless this node is the
+// leader. Packages session and locktypes use the same numeric states.
+func (s *Server) localLiveness(sessions []wire.Ref) []wire.Liveness {
+	list := make([]wire.Liveness, 0, len(sessions))
+	for _, l := range s.opts.LocalLeader.Liveness(sessions) {
+		list = append(list, wire.Liveness{
+			State:           locktypes.LivenessState(l.State),
+			KeepAliveAge:    l.KeepAliveAge,
+			DisconnectedFor: l.DisconnectedFor,
+			ExpiresIn:       l.ExpiresIn,
+		})
+	}
+	return list
+}
+
+// handleGetLiveness responds to another node's request.
+func (p *peer) handleGetLiveness(m *wire.GetLiveness) error {
+	response := &wire.LivenessResponse{Batch: m.Batch, Sessions: p.server.localLiveness(m.Sessions)}
+	response.Clock, _ = p.server.opts.LocalLeader.Clock()
+	return p.Send(response, true)
+}

@@ -1,0 +1,71 @@
+package session
+
+import "time"
+
+// keepAlivesPerTTL is the minimum number of keepalives that a client sends per TTL.
+const keepAlivesPerTTL = 5
+
+// deliveryAllowance is the time that a healthy client's keepalive may spend in batches and on the
+// network.
+const deliveryAllowance = 500 * time.Millisecond
+
+// LivenessState classifies the leader's most recent contact with a session's client.
+type LivenessState uint8
+
+// Liveness states.
+const (
+	// LivenessUnknown means that the session does not exist, or that it has sent no keepalive since
+	// the leader changed.
+	LivenessUnknown LivenessState = 0
+	// LivenessConnected means that keepalives arrive on time.
+	LivenessConnected LivenessState = 1
+	// LivenessUnresponsive means that keepalives are overdue, but no disconnect was reported.
+	LivenessUnresponsive LivenessState = 2
+	// LivenessDisconnected means that the session's last known connection has closed.
+	LivenessDisconnected LivenessState = 3
+)
+
+// Liveness describes the leader's most recent contact with a session's client. All durations are in
+// counted time; see [Keeper].
+type Liveness struct {
+	State LivenessState
+	// KeepAliveAge is the time since the last keepalive, or since the session was opened if it has
+	// sent none. It is 0 if the state is unknown.
+	KeepAliveAge time.Duration
+	// DisconnectedFor is the time since the disconnect. It is 0 in all other states.
+	DisconnectedFor time.Duration
+	// ExpiresIn is the time until the TTL or the disconnect grace period ends, whichever is first. It
+	// is at least one millisecond, unless the session does not exist.
+	ExpiresIn time.Duration
+}
+
+// Liveness returns the liveness of a session as of the last call to Step. It does not modify the
+// Keeper.
+func (k *Keeper) Liveness(ref Ref) Liveness {
+	s := k.sessions[ref]
+	if s == nil {
+		return Liveness{}
+	}
+	now := k.clock.countedTime
+	l := Liveness{ExpiresIn: max(s.expiresAt()-now, time.Millisecond)}
+	if s.node == noKeepAliveYet {
+		return l
+	}
+	lastKeepAlive := s.deadline - s.params.TTL - jumpMargin
+	l.KeepAliveAge = max(now-lastKeepAlive, 0)
+	switch {
+	case s.disconnectedAt != 0:
+		l.State, l.DisconnectedFor = LivenessDisconnected, max(now-s.disconnectedAt, 0)
+	case l.KeepAliveAge > overdueAfter(s.params.TTL):
+		l.State = LivenessUnresponsive
+	default:
+		l.State = LivenessConnected
+	}
+	return l
+}
+
+// overdueAfter returns the keepalive age above which a client is unresponsive. It allows for one
+// lost keepalive, because a healthy client whose node fails sends the next one to another node.
+func overdueAfter(ttl time.Duration) time.Duration {
+	return 2*ttl/keepAlivesPerTTL + deliveryAllowance
+}
