@@ -3,24 +3,44 @@ package client
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"slices"
-	"sync"
 	"time"
 
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-const (
-	opHistory = "get history"
-	opTop     = "get top"
-)
+const opHistory = "get history"
 
-// History lists the recent holds of a lock.
+// MaxHistoryLimit is the default and the maximum of HistoryQuery.Limit.
+const MaxHistoryLimit = wire.MaxEntries
+
+// A HistoryQuery selects the records that [Client.QueryHistory] returns. The zero value selects the
+// newest records of all locks that the caller may see.
+type HistoryQuery struct {
+	// Name selects one lock. If it is empty, the query selects all locks that start with Prefix.
+	Name, Prefix string
+
+	// Since and Until select the records that overlap this period. A zero time means no limit.
+	Since, Until time.Time
+
+	// Ended selects only the holds that ended for one of these reasons, if it is not empty.
+	// [EndBroken] also selects holds that ended for another reason while a break was pending.
+	Ended []EndReason
+
+	// Limit is the maximum number of holds, and separately of summaries and of failed waits. The
+	// newest are returned. Zero means [MaxHistoryLimit].
+	Limit int
+}
+
+// History lists past and current holds. Its times are converted to the local clock.
 type History struct {
+	// Name is the name of the lock. It is empty for a prefix query.
 	Name string
 
-	// Since is the start of the period that the history covers. Every hold that ended after this
-	// time is included.
+	// Since is the start of the last period in Coverage. If Coverage is empty, it equals End.
 	Since time.Time
 
 	// Holds lists the holds in the order in which they were granted.
@@ -29,9 +49,37 @@ type History struct {
 	// Silent lists the names of the nodes that did not respond. Those nodes may have records of
 	// holds that are missing from Holds.
 	Silent []string
+
+	// Outdated lists the names of the nodes that are too old to keep a durable history. Such a node
+	// reports only the last few holds of a single lock, without breaks and failed waits.
+	Outdated []string
+
+	// Coverage lists the parts of the queried period for which the result is complete, oldest first.
+	// Every matching hold that ended in one of them is in Holds or is counted in Summaries.
+	Coverage []Period
+
+	// Start is the earliest time that any node has recorded, regardless of the queried period. It is
+	// zero if no node has recorded anything. End is the end of the queried period, or the time of the
+	// query if that is earlier.
+	Start, End time.Time
+
+	// Truncated reports whether older records were omitted because of a limit. To get them, repeat
+	// the query with Until set to Cutoff.
+	Truncated bool
+	Cutoff    time.Time
+
+	// Summaries counts the holds that were not recorded individually, oldest first.
+	Summaries []HoldSummary
+
+	// FailedWaits lists the requests that left the queue without a grant, in the order in which they
+	// left. It is empty if the query selects end reasons.
+	FailedWaits []FailedWait
 }
 
-// A HoldRecord is one hold in a [History]. Its times are converted to the local clock.
+// A Period is a range of time that includes both of its ends.
+type Period struct{ From, To time.Time }
+
+// A HoldRecord is one hold in a [History].
 type HoldRecord struct {
 	Person
 	Token   uint64
@@ -40,139 +88,137 @@ type HoldRecord struct {
 	Began   time.Time // time of the grant
 	Ended   time.Time // end time; zero if the hold has not ended
 	How     EndReason // reason the hold ended
+
+	Name   string // lock name
+	Origin Origin
+	Waited time.Duration // time in the queue before the grant; 0 if unknown
+
+	// Break is the operator's request to break the hold, or the zero value if there was none. It is
+	// also set if the holder released the lock within the grace period.
+	Break BreakRecord
+
+	// EndUnrecorded reports that the hold is over, but that no responding node recorded its end. How
+	// is then [EndUnknown], and Ended is the last time at which the hold is known to have been active.
+	EndUnrecorded bool
 }
 
-// History returns the recent holds of the named lock. Each node keeps its history in memory and
-// loses it on restart, so History queries all nodes and merges their responses. It returns
-// [ErrUnsupported] if the nodes are too old to keep a history.
+// A BreakRecord describes an operator's request to break a hold.
+type BreakRecord struct {
+	By      string    // self-reported name of the operator
+	Account string    // authenticated identity of the operator; empty without access rules
+	Reason  string    // explanation that the operator provided
+	At      time.Time // time of the request
+}
+
+// A HoldSummary counts the short, cleanly released holds of a busy lock.
+type HoldSummary struct {
+	Period                // from the first grant to the last release
+	Name    string        // lock name
+	Count   int           // number of holds
+	Held    time.Duration // total duration of the holds
+	Longest time.Duration // duration of the longest hold
+}
+
+// A FailedWait is a request that left the queue without a grant.
+type FailedWait struct {
+	Person
+	Name         string // lock name
+	Session      SessionID
+	Mode         Mode
+	Origin       Origin
+	Began, Ended time.Time // time in the queue
+	Outcome      string    // reason that the wait ended, as in Event.Reason
+}
+
+// History returns the newest holds of the named lock, except those whose end was not recorded. See
+// [Client.QueryHistory] for details and for filters.
 func (c *Client) History(ctx context.Context, name string) (History, error) {
+	h, err := c.queryHistory(ctx, historyQuery{HistoryQuery: HistoryQuery{Name: name}})
+	h.Holds = slices.DeleteFunc(h.Holds, func(hold HoldRecord) bool { return hold.EndUnrecorded })
+	return h, err
+}
+
+// QueryHistory returns the records that match q. Each node records only the time during which it is
+// running, so QueryHistory queries all nodes and merges their responses. After the first response,
+// it waits up to two seconds for the others.
+//
+// It returns [ErrUnsupported] if all nodes are too old to execute the query.
+func (c *Client) QueryHistory(ctx context.Context, q HistoryQuery) (History, error) {
+	if err := q.validate(); err != nil {
+		return History{}, &Error{
+			Op: opHistory, Name: cmp.Or(q.Name, q.Prefix), Known: true, Err: fmt.Errorf("%w: %w", ErrInvalid, err),
+		}
+	}
+	return c.queryHistory(ctx, historyQuery{q, q.Name == ""})
+}
+
+func (q *HistoryQuery) validate() error {
+	switch {
+	case q.Name != "" && q.Prefix != "":
+		return errors.New("a query cannot have both a name and a prefix")
+	case len(q.Name)+len(q.Prefix) > locktypes.MaxNameLen:
+		return fmt.Errorf("name or prefix exceeds %d bytes", locktypes.MaxNameLen)
+	case !q.Until.IsZero() && q.Until.Before(q.Since):
+		return errors.New("the period ends before it starts")
+	case q.Limit < 0 || q.Limit > MaxHistoryLimit:
+		return fmt.Errorf("limit %d is not between 0 and %d", q.Limit, MaxHistoryLimit)
+	}
+	for _, reason := range q.Ended {
+		if reason == EndUnknown || reason > EndForgotten {
+			return fmt.Errorf("unknown end reason %d", reason)
+		}
+	}
+	return nil
+}
+
+// A historyQuery is a validated query.
+type historyQuery struct {
+	HistoryQuery
+	byPrefix bool
+}
+
+// encode returns the request for q, with times that are relative to now.
+func (q *historyQuery) encode(now time.Time) *wire.History {
+	req := &wire.History{Name: cmp.Or(q.Name, q.Prefix), Query: true, Prefix: q.byPrefix, Limit: uint64(q.Limit)}
+	if !q.Since.IsZero() {
+		req.SinceAgo = max(now.Sub(q.Since), 1) // 0 would mean no limit
+	}
+	if !q.Until.IsZero() {
+		req.UntilAgo = max(now.Sub(q.Until), 0)
+	}
+	for _, reason := range slices.Compact(slices.Sorted(slices.Values(q.Ended))) {
+		req.EndReasons = append(req.EndReasons, uint16(reason))
+	}
+	return req
+}
+
+func (c *Client) queryHistory(ctx context.Context, q historyQuery) (History, error) {
 	nodes, err := c.Nodes(ctx)
 	if err != nil {
 		return History{}, err
 	}
-	trace := encodeTrace(ctx)
-	request := func(id uint64) wire.Message { return &wire.History{ID: id, Trace: trace, Name: name} }
-	responses, errs := make([]historyResponse, len(nodes)+1), make([]error, len(nodes)+1)
-	var wg sync.WaitGroup
-	for i := range responses {
-		wg.Go(func() {
-			var m wire.Message
-			// Also use the existing connection, in case the advertised addresses are unreachable.
-			if i == len(nodes) {
-				m, errs[i] = c.invoke(ctx, &rpc{op: opHistory, name: name, request: request})
-			} else {
-				m, errs[i] = c.invokeNode(ctx, opHistory, nodes[i].Address, request)
-			}
-			r, ok := m.(*wire.HistoryReply)
-			if errs[i] == nil && !ok {
-				errs[i] = unexpectedResponse(m, opHistory, name)
-			}
-			responses[i] = historyResponse{r, time.Now()}
-		})
-	}
-	wg.Wait()
-	responses = slices.DeleteFunc(responses, func(resp historyResponse) bool { return resp.reply == nil })
-	if len(responses) == 0 {
-		return History{}, errs[len(nodes)]
-	}
-	h := History{Name: name}
+	now := time.Now()
+	all := c.collectHistory(ctx, &q, nodes)
+	connected := all[len(nodes)]
+	var silent, outdated []string
 	for i, n := range nodes {
-		if errs[i] != nil {
-			h.Silent = append(h.Silent, n.Name)
+		switch reply := all[i].reply; {
+		case reply == nil && (connected.reply == nil || connected.reply.Node != n.ID):
+			silent = append(silent, n.Name)
+		case reply != nil && !reply.Filtered:
+			outdated = append(outdated, n.Name)
 		}
 	}
-	h.merge(responses)
+	// An older node treats a prefix as the name of a single lock.
+	usable := slices.DeleteFunc(all, func(r historyResponse) bool {
+		return r.reply == nil || q.byPrefix && !r.reply.Filtered
+	})
+	if len(usable) == 0 {
+		return History{}, cmp.Or(connected.err, error(&Error{
+			Code: uint16(wire.Unsupported), Op: opHistory, Name: q.Prefix, Known: true, Err: ErrUnsupported,
+		}))
+	}
+	h := mergeHistory(&q, usable, now)
+	h.Silent, h.Outdated = silent, outdated
 	return h, nil
-}
-
-// A historyResponse is one node's reply and the time at which it was received.
-type historyResponse struct {
-	reply      *wire.HistoryReply
-	receivedAt time.Time
-}
-
-// merge combines the responses of several nodes. It starts with the response that covers the
-// longest period. That node may lag behind, so merge adds any holds and end times that only the
-// other nodes reported.
-func (h *History) merge(responses []historyResponse) {
-	slices.SortStableFunc(responses,
-		func(a, b historyResponse) int { return cmp.Compare(b.reply.Window, a.reply.Window) })
-	h.Since = responses[0].receivedAt.Add(-responses[0].reply.Window)
-	indexByToken := make(map[uint64]int)
-	for _, resp := range responses {
-		for _, p := range resp.reply.Holds {
-			hold := HoldRecord{
-				Person:  decodePerson(p.Metadata),
-				Token:   p.Token,
-				Session: SessionID(p.Session.Public()),
-				Mode:    p.Mode,
-				Began:   resp.receivedAt.Add(-p.StartedAgo),
-				How:     p.EndReason,
-			}
-			if p.EndReason != EndUnknown {
-				hold.Ended = resp.receivedAt.Add(-p.EndedAgo)
-			}
-			i, ok := indexByToken[p.Token]
-			switch {
-			case !ok:
-				indexByToken[p.Token] = len(h.Holds)
-				h.Holds = append(h.Holds, hold)
-			case h.Holds[i].How == EndUnknown: // no end has been recorded for this hold yet
-				h.Holds[i] = hold
-			}
-		}
-	}
-	slices.SortFunc(h.Holds, func(a, b HoldRecord) int { return cmp.Compare(a.Token, b.Token) })
-}
-
-// Top lists the most contended locks, as recorded by one node.
-type Top struct {
-	// Window is the period that the statistics cover. It is five minutes, or less if the node
-	// started more recently.
-	Window time.Duration
-
-	// Locks is sorted by total wait time, highest first.
-	Locks []Contention
-}
-
-// Contention contains the wait statistics of one lock.
-type Contention struct {
-	Name    string
-	Waited  time.Duration // total wait time, including requests that are still queued
-	Longest time.Duration // longest wait of a single request
-	Granted int           // number of grants
-	Waiting int           // current number of waiters
-	Held    int           // current number of holders
-	Holder  Person        // first current holder
-	HeldFor time.Duration // how long Holder has held the lock
-}
-
-// Top returns the locks with the highest total wait time in the last five minutes. It returns at
-// most limit locks. The limit is clamped to the range 1 to 1000.
-func (c *Client) Top(ctx context.Context, limit int) (Top, error) {
-	trace := encodeTrace(ctx)
-	m, err := c.invoke(ctx, &rpc{op: opTop, request: func(id uint64) wire.Message {
-		return &wire.Top{ID: id, Trace: trace, Limit: uint64(min(max(limit, 1), wire.MaxEntries))}
-	}})
-	if err != nil {
-		return Top{}, err
-	}
-	r, ok := m.(*wire.TopReply)
-	if !ok {
-		return Top{}, unexpectedResponse(m, opTop, "")
-	}
-	top := Top{Window: r.Window}
-	for _, l := range r.Locks {
-		top.Locks = append(top.Locks, Contention{
-			Name:    l.Name,
-			Waited:  l.TotalWait,
-			Longest: l.LongestWait,
-			Granted: int(l.GrantCount),
-			Waiting: int(l.WaiterCount),
-			Held:    int(l.HolderCount),
-			Holder:  decodePerson(l.Metadata),
-			HeldFor: l.HeldFor,
-		})
-	}
-	return top, nil
 }

@@ -25,6 +25,7 @@ var routes = []route{
 	{"POST", "/v1/locks/{name}/break", requireWrite((*API).breakHold)},
 	{"PUT", "/v1/leases/{lease}", requireWrite((*API).renew)},
 	{"DELETE", "/v1/leases/{lease}", requireWrite((*API).release)},
+	{"GET", "/v1/history", (*API).getHistory},
 	{"GET", "/v1/watch", (*API).watch},
 	{"POST", "/v1/tokens:check", (*API).checkTokens},
 	{"GET", "/v1/top", (*API).getTop},

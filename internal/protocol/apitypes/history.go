@@ -2,54 +2,27 @@ package apitypes
 
 import client "github.com/lockd/lockd/client/go"
 
-// Top lists the most contended locks of a recent time window.
-type Top struct {
-	Window int64        `json:"window_ms"`
-	Locks  []Contention `json:"locks"`
-}
-
-// Contention holds the wait statistics of one lock, and identifies its first holder.
-type Contention struct {
-	Name        string `json:"name"`
-	TotalWait   int64  `json:"waited_ms"`
-	LongestWait int64  `json:"longest_ms"`
-	GrantCount  int    `json:"granted"`
-	WaiterCount int    `json:"waiting"`
-	HolderCount int    `json:"held"`
-	Identity    string `json:"identity"`
-	Host        string `json:"host"`
-	PID         int    `json:"pid"`
-	HeldFor     int64  `json:"held_ms"`
-}
-
-// NewTop converts a contention report to its JSON type.
-func NewTop(t client.Top) Top {
-	out := Top{Window: Milliseconds(t.Window), Locks: []Contention{}}
-	for _, l := range t.Locks {
-		out.Locks = append(out.Locks, Contention{
-			l.Name,
-			Milliseconds(l.Waited),
-			Milliseconds(l.Longest),
-			l.Granted,
-			l.Waiting,
-			l.Held,
-			l.Holder.Identity,
-			l.Holder.Host,
-			l.Holder.PID,
-			Milliseconds(l.HeldFor),
-		})
-	}
-	return out
-}
-
-// History lists the recent holds of a lock.
+// History is the JSON form of [client.History].
 type History struct {
-	Name string `json:"name"`
-	// Since is the start of the period for which the history is complete. The history includes
-	// every hold that ended after this time.
+	Name string `json:"name"` // empty for a prefix query
+	// Since is the start of the last period in Coverage.
 	Since            string     `json:"since"`
 	UnreachableNodes []string   `json:"silent"`
 	Holds            []PastHold `json:"holds"`
+
+	OutdatedNodes []string `json:"outdated,omitempty"`
+	Coverage      []Period `json:"coverage"` // periods for which the result is complete
+	Truncated     bool     `json:"truncated"`
+	// Cutoff is the value of "until" that returns the omitted records. It is set only if Truncated is.
+	Cutoff      string        `json:"cutoff,omitempty"`
+	Summaries   []HoldSummary `json:"summaries"`
+	FailedWaits []FailedWait  `json:"failed_waits"`
+}
+
+// Period is the JSON form of [client.Period].
+type Period struct {
+	From string `json:"from"`
+	To   string `json:"to"`
 }
 
 // PastHold is an entry in a [History].
@@ -58,27 +31,99 @@ type PastHold struct {
 	Token     uint64 `json:"token"`
 	StartedAt string `json:"began"`
 	EndedAt   string `json:"ended,omitempty"` // empty if the hold is active
+	// EndReason is "unknown" if the end was not recorded. EndedAt is then the last time at which the
+	// hold is known to have been active.
 	EndReason string `json:"how,omitempty"`
+
+	Name string `json:"name"`
+	Origin
+	Lease         bool       `json:"lease,omitempty"`
+	Waited        int64      `json:"waited_ms"`
+	StartedMillis int64      `json:"began_ms"`           // Unix time
+	EndedMillis   int64      `json:"ended_ms,omitempty"` // Unix time
+	Break         *PastBreak `json:"break,omitempty"`
 }
 
-// NewHistory converts a lock's history to its JSON type.
+// PastBreak is the JSON form of [client.BreakRecord].
+type PastBreak struct {
+	By      string `json:"by"`
+	Account string `json:"account,omitempty"`
+	Reason  string `json:"reason"`
+	At      string `json:"at"`
+}
+
+// HoldSummary is the JSON form of [client.HoldSummary].
+type HoldSummary struct {
+	Name string `json:"name"`
+	Period
+	Count   int   `json:"count"`
+	Held    int64 `json:"held_ms"`
+	Longest int64 `json:"longest_ms"`
+}
+
+// FailedWait is the JSON form of [client.FailedWait].
+type FailedWait struct {
+	Name string `json:"name"`
+	ClientInfo
+	Origin
+	StartedAt     string `json:"began"`
+	EndedAt       string `json:"ended"`
+	StartedMillis int64  `json:"began_ms"` // Unix time
+	EndedMillis   int64  `json:"ended_ms"` // Unix time
+	Outcome       string `json:"outcome"`
+}
+
+// NewHistory converts a history to its JSON type.
 func NewHistory(h client.History) History {
 	out := History{
 		Name:             h.Name,
 		Since:            FormatTime(h.Since),
 		UnreachableNodes: append([]string{}, h.Silent...),
 		Holds:            []PastHold{},
+		OutdatedNodes:    h.Outdated,
+		Coverage:         []Period{},
+		Truncated:        h.Truncated,
+		Cutoff:           FormatTimeMillis(h.Cutoff),
+		Summaries:        []HoldSummary{},
+		FailedWaits:      []FailedWait{},
 	}
-	for _, p := range h.Holds {
-		hold := PastHold{
-			ClientInfo: NewClientInfo(p.Person, p.Session, p.Mode),
-			Token:      p.Token,
-			StartedAt:  FormatTime(p.Began),
-		}
-		if p.How != client.EndUnknown {
-			hold.EndedAt, hold.EndReason = FormatTime(p.Ended), p.How.String()
-		}
-		out.Holds = append(out.Holds, hold)
+	for i := range h.Holds {
+		out.Holds = append(out.Holds, newPastHold(&h.Holds[i]))
+	}
+	for _, p := range h.Coverage {
+		out.Coverage = append(out.Coverage, newPeriod(p))
+	}
+	for _, s := range h.Summaries {
+		out.Summaries = append(out.Summaries, HoldSummary{
+			Name: s.Name, Period: newPeriod(s.Period), Count: s.Count,
+			Held: Milliseconds(s.Held), Longest: Milliseconds(s.Longest),
+		})
+	}
+	for _, w := range h.FailedWaits {
+		out.FailedWaits = append(out.FailedWaits, FailedWait{
+			Name: w.Name, ClientInfo: NewClientInfo(w.Person, w.Session, w.Mode), Origin: Origin(w.Origin),
+			StartedAt: FormatTime(w.Began), EndedAt: FormatTime(w.Ended),
+			StartedMillis: w.Began.UnixMilli(), EndedMillis: w.Ended.UnixMilli(), Outcome: w.Outcome,
+		})
 	}
 	return out
+}
+
+func newPeriod(p client.Period) Period {
+	return Period{FormatTimeMillis(p.From), FormatTimeMillis(p.To)}
+}
+
+func newPastHold(r *client.HoldRecord) PastHold {
+	hold := PastHold{
+		ClientInfo: NewClientInfo(r.Person, r.Session, r.Mode),
+		Token:      r.Token, StartedAt: FormatTime(r.Began), Name: r.Name, Origin: Origin(r.Origin),
+		Lease: r.Session == client.SessionID{}, Waited: Milliseconds(r.Waited), StartedMillis: r.Began.UnixMilli(),
+	}
+	if !r.Ended.IsZero() {
+		hold.EndedAt, hold.EndedMillis, hold.EndReason = FormatTime(r.Ended), r.Ended.UnixMilli(), r.How.String()
+	}
+	if b := r.Break; !b.At.IsZero() {
+		hold.Break = &PastBreak{By: b.By, Account: b.Account, Reason: b.Reason, At: FormatTime(b.At)}
+	}
+	return hold
 }

@@ -6,11 +6,26 @@ import (
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 )
 
-// History requests the recent holds of a lock, as recorded by the responding node.
+// History requests past and current holds, as recorded by the responding node.
 type History struct {
 	ID    uint64       // request ID
 	Trace TraceContext // trace context of the caller
 	Name  string       `wire:"512"` // lock name
+
+	// Query is true to search the durable history with the following fields. If it is false, the
+	// response contains only the most recent holds of the lock, and none of its optional fields.
+	Query bool `optional:"true"`
+	// Prefix is true to select all locks that start with the name and that the caller may see.
+	Prefix bool `optional:"true"`
+	// SinceAgo is the start of the period to search, as a time before the request. 0 means no limit.
+	SinceAgo time.Duration `optional:"true"`
+	// UntilAgo is the end of the period to search, as a time before the request.
+	UntilAgo time.Duration `optional:"true"`
+	// EndReasons selects only holds that ended for one of these reasons, if it is not empty. Reason 4
+	// (broken) also selects holds that ended for another reason while a break was pending.
+	EndReasons []uint16 `wire:"16" optional:"true"`
+	// Limit is the maximum number of entries in each list of the response. 0 means 1000.
+	Limit uint64 `optional:"true"`
 }
 
 // Type returns [TypeHistory].
@@ -24,8 +39,21 @@ type HistoryReply struct {
 	// missing.
 	Window time.Duration
 	// Holds is the list of ended holds in the order in which they ended, followed by the current
-	// holds in token order.
+	// holds in token order. In the response to a query, the order is unspecified.
 	Holds []HoldRecord `wire:"1000"`
+
+	// Filtered is true if the node executed the query. Older nodes ignore the query's fields.
+	Filtered bool   `optional:"true"`
+	Node     uint64 `optional:"true"` // ID of the responding node
+	// Coverage is the list of periods that the node recorded without a gap, oldest first.
+	Coverage []Period `wire:"1000" optional:"true"`
+	// Truncated is true if matching entries were omitted because of a limit.
+	Truncated bool `optional:"true"`
+	// CutoffAgo is set if the response is truncated. Only entries whose last event is at least this
+	// old were omitted.
+	CutoffAgo   time.Duration `optional:"true"`
+	Summaries   []HoldSummary `wire:"1000" optional:"true"` // holds that were not recorded individually
+	FailedWaits []FailedWait  `wire:"1000" optional:"true"` // requests that left the queue without a grant
 }
 
 // Type returns [TypeHistoryReply].
@@ -41,6 +69,50 @@ type HoldRecord struct {
 	EndedAgo   time.Duration       // time since the hold ended
 	EndReason  locktypes.EndReason // end reason; 0 for a current hold
 	Metadata   []byte              `wire:"4096"` // metadata of the holder
+
+	Name    string        `wire:"512" optional:"true"` // lock name
+	Account string        `wire:"64" optional:"true"`  // authenticated identity of the holder
+	Waited  time.Duration `optional:"true"`            // time in the queue before the grant
+	// EndUnrecorded is true if the hold is over, but the node did not record its end. The end reason
+	// is then 0, and `ended_ago` is the last time at which the hold is known to have been active.
+	EndUnrecorded bool `optional:"true"`
+	// Breaks contains the operator's request to break the hold, if there was one.
+	Breaks []BreakRecord `wire:"1" optional:"true"`
+}
+
+// BreakRecord describes an operator's request to break a hold.
+type BreakRecord struct {
+	Operator string        `wire:"256"`  // self-reported name of the operator
+	Account  string        `wire:"64"`   // authenticated identity of the operator
+	Reason   string        `wire:"1024"` // reason for the break
+	Ago      time.Duration // time since the request
+}
+
+// Period is a range of time, relative to the response.
+type Period struct {
+	FromAgo time.Duration // time since the start
+	ToAgo   time.Duration // time since the end; 0 if the period continues
+}
+
+// HoldSummary counts the short, cleanly released holds of a busy lock.
+type HoldSummary struct {
+	Name    string        `wire:"512"` // lock name
+	Period  Period        // from the first grant to the last release
+	Count   uint64        // number of holds
+	Held    time.Duration // total duration of the holds
+	Longest time.Duration // duration of the longest hold
+}
+
+// FailedWait describes a request that left the queue without a grant.
+type FailedWait struct {
+	Name     string         `wire:"512"` // lock name
+	Session  Ref            // public session ref
+	Seq      uint64         // sequence number of the request
+	Mode     locktypes.Mode // 1: exclusive, 2: shared, 3: slot
+	Period   Period         // time in the queue
+	Code     Code           // timed out, canceled, already held or session unknown
+	Metadata []byte         `wire:"4096"` // metadata of the waiter
+	Account  string         `wire:"64"`   // authenticated identity of the waiter
 }
 
 // Top requests the locks with the highest recent total wait time, as recorded by the responding
