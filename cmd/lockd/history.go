@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -12,6 +11,7 @@ import (
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
@@ -19,90 +19,186 @@ func (p *program) historyCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "history",
 		Category:  groupInspect,
-		Usage:     "Show the recent holders of a lock",
-		UsageText: "lockd history NAME [flags]",
-		Description: `Shows the recent holds of a lock: the holder, the start and end time, and the
-end reason. Each node keeps the last 20 holds per lock in memory, or fewer if
-many locks are in use. The command queries all nodes and reports how far back
-the history is complete.
+		Usage:     "Show past holds, expiries and breaks",
+		UsageText: "lockd history [NAME] [flags]",
+		Description: `Shows the holds of a lock: the holder, the start and end time, and the end
+reason. Without NAME, shows the locks that match the filters. Each node keeps
+seven days of history by default. The command queries all nodes and reports
+the periods for which the result is complete. Add -v for the details of every
+hold.
 
-With --at, exits with 1 if the lock was not held at that time, or if the history
-does not go back that far.
+A TIME is local: 02:00, 'yesterday 22:00', 2026-01-31, '2026-01-31 02:00',
+RFC 3339, or a time before now such as 12h or 7d.
+
+With --at, exits with 1 if no hold is recorded at that time.
 
 Examples:
 lockd history jobs/nightly
 lockd history jobs/nightly --at 02:00                # last night
-lockd history jobs/nightly --at '2026-01-31 02:00'`,
-		Flags: []cli.Flag{&cli.StringFlag{
-			Name: "at", Usage: "Show only the holders at local `TIME`: 02:00, 02:00:30, '2026-01-31 02:00' or RFC 3339",
-		}},
+lockd history jobs/nightly --at '2026-01-31 02:00'
+lockd history --since 12h --ended expired            # all locks
+lockd history --prefix jobs/ --since 7d --ended broken`,
+		Flags: []cli.Flag{
+			&cli.StringFlag{Name: "at", Usage: "Show only the holders at `TIME`"},
+			&cli.StringFlag{Name: "since", Usage: "Omit holds that ended before `TIME`"},
+			&cli.StringFlag{Name: "until", Usage: "Omit holds that started after `TIME`"},
+			&cli.StringFlag{Name: "prefix", Usage: "Show the locks whose names start with `PREFIX`"},
+			&cli.StringSliceFlag{
+				Name: "ended",
+				Usage: "Show only holds that ended for these `REASONS`: " +
+					"released, closed, expired, broken, handed-on, forgotten",
+			},
+			&cli.IntFlag{Name: "limit", Value: client.MaxHistoryLimit, Usage: "Show only the newest `N` holds"},
+		},
 		Action: p.action(runHistory),
 	}
 }
 
 func runHistory(ctx context.Context, c *cmdContext) error {
-	args, err := c.args("NAME")
+	now := time.Now()
+	q, err := c.historyQuery(now)
 	if err != nil {
 		return err
 	}
-	var span timeSpan
-	if c.flags.IsSet("at") {
-		if span, err = parseTime(c.flags.String("at"), time.Now()); err != nil {
-			return c.usageErrorf("--at: %v", err)
-		}
-	}
 	return c.query(ctx, func(ctx context.Context, cl *client.Client) error {
-		h, err := cl.History(ctx, args[0])
+		h, err := cl.QueryHistory(ctx, q)
 		if err != nil {
 			return err
 		}
-		if unresponsiveNodes := h.Silent; len(unresponsiveNodes) > 0 {
-			c.Infof("no response from %s; the history may be incomplete", strings.Join(unresponsiveNodes, ", "))
-		}
-		if span != (timeSpan{}) {
-			h.Holds = slices.DeleteFunc(h.Holds, func(hold client.HoldRecord) bool { return !span.overlaps(hold) })
-		}
-		if err := c.printHistory(h); err != nil || span == (timeSpan{}) || len(h.Holds) > 0 {
+		if err := c.printHistory(&q, &h); err != nil || !c.flags.IsSet("at") {
 			return err
 		}
-		if span.start.Before(h.Since) {
-			return &exit.Error{
-				Code: exit.Failure,
-				Err: fmt.Errorf("no record of %q at that time; the history starts at %s", h.Name,
-					h.Since.Format(time.DateTime)),
-			}
+		if err := checkHeld(&q, &h, now); err != nil {
+			return &exit.Error{Code: exit.Failure, Err: err}
 		}
-		return &exit.Error{
-			Code: exit.Failure,
-			Err:  fmt.Errorf("%q was not held at %s", h.Name, span.start.Format(time.DateTime)),
-		}
+		return nil
 	})
 }
 
-func (c *cmdContext) printHistory(h client.History) error {
-	if c.JSON {
-		return c.PrintJSON(apitypes.NewHistory(h))
-	}
-	l := c.NewList("holder", "FROM", "TO", "ENDED", "TOKEN")
-	l.EmptyMessage = fmt.Sprintf("no history for %q", h.Name)
-	for _, hold := range h.Holds {
-		endTime, reason := "now", "-"
-		if hold.How != client.EndUnknown {
-			endTime, reason = hold.Ended.Format(time.DateTime), hold.How.String()
-			if day := hold.Began.Format(time.DateOnly); strings.HasPrefix(endTime, day) {
-				endTime = strings.TrimSpace(strings.TrimPrefix(endTime, day))
-			}
+// hasHistoryFilters reports whether any filter other than --at is set.
+func (c *cmdContext) hasHistoryFilters() bool {
+	return slices.ContainsFunc([]string{"since", "until", "prefix", "ended", "limit"}, c.flags.IsSet)
+}
+
+// historyQuery converts the command line to a query.
+func (c *cmdContext) historyQuery(now time.Time) (q client.HistoryQuery, err error) {
+	q.Prefix, q.Limit = c.flags.String("prefix"), c.flags.Int("limit")
+	if c.flags.Args().Present() || !c.hasHistoryFilters() && !c.flags.IsSet("at") {
+		args, err := c.args("NAME")
+		if err != nil {
+			return q, err
 		}
-		if err := l.Add(nil, formatClient(hold.Person), hold.Began.Format(time.DateTime), endTime,
-			reason, strconv.FormatUint(hold.Token, 10)); err != nil {
-			return err
+		if q.Name = args[0]; q.Name == "" {
+			return q, c.usageErrorf("NAME is empty; omit it to search all locks")
 		}
 	}
-	if err := l.Flush(); err != nil || c.flags.IsSet("at") {
-		return err
+	switch {
+	case q.Name != "" && c.flags.IsSet("prefix"):
+		return q, c.usageErrorf("NAME and --prefix cannot be combined")
+	case c.flags.IsSet("at") && (c.flags.IsSet("since") || c.flags.IsSet("until")):
+		return q, c.usageErrorf("--at cannot be combined with --since or --until")
+	case q.Limit < 1 || q.Limit > client.MaxHistoryLimit:
+		return q, c.usageErrorf("invalid --limit %d (use 1 to %d)", q.Limit, client.MaxHistoryLimit)
 	}
-	_, err := fmt.Fprintf(c.Stdout, "complete since %s\n", h.Since.Format(time.DateTime))
-	return err
+	if c.flags.IsSet("ended") {
+		if q.Ended, err = apitypes.ParseEndReasons(strings.Join(c.flags.StringSlice("ended"), ",")); err != nil {
+			return q, c.usageErrorf("--ended: %v", err)
+		}
+	}
+	q.Since, q.Until, err = c.historyPeriod(now)
+	return q, err
+}
+
+// historyPeriod returns the period that --at, --since and --until select. A zero time is no limit.
+func (c *cmdContext) historyPeriod(now time.Time) (since, until time.Time, err error) {
+	for _, flag := range []string{"at", "since", "until"} {
+		if !c.flags.IsSet(flag) {
+			continue
+		}
+		span, err := parseTime(c.flags.String(flag), now)
+		if err != nil {
+			return since, until, c.usageErrorf("--%s: %v", flag, err)
+		}
+		if flag != "until" {
+			since = span.start
+		}
+		if flag != "since" {
+			until = span.end.Add(-time.Nanosecond)
+		}
+	}
+	switch {
+	case c.flags.IsSet("since") && since.After(now):
+		err = c.usageErrorf("--since %s is in the future", formatLocalTime(since))
+	case !until.IsZero() && until.Before(since):
+		err = c.usageErrorf("--since %s is after --until %s", formatLocalTime(since), formatLocalTime(until))
+	}
+	return since, until, err
+}
+
+// checkHeld returns nil if the result of an --at query contains a hold at that time. Otherwise the
+// error states whether the lock was free or the history cannot determine that.
+func checkHeld(q *client.HistoryQuery, h *client.History, now time.Time) error {
+	subject, at := describeLocks(q), formatLocalTime(q.Since)
+	if slices.ContainsFunc(h.Holds, func(r client.HoldRecord) bool {
+		return !r.EndUnrecorded || !r.Ended.Before(q.Since)
+	}) {
+		return nil
+	}
+	coveredAt := func(t time.Time) bool {
+		return len(h.Coverage) == 1 && !h.Coverage[0].From.After(q.Since) && !h.Coverage[0].To.Before(t)
+	}
+	switch {
+	case len(h.Summaries) > 0:
+		return fmt.Errorf("no individual record of %s at %s; %s", subject, at, describeSummaries(h.Summaries))
+	case len(h.Holds) > 0:
+		return fmt.Errorf("%s may have been held at %s; the end of an earlier hold was not recorded", subject, at)
+	case q.Since.After(now.Add(time.Minute)):
+		return fmt.Errorf("no record of %s at %s; that time is in the future", subject, at)
+	case !q.Since.After(now) && !coveredAt(earlier(q.Until, now)) || h.Truncated:
+		return fmt.Errorf("no record of %s at that time; %s", subject, describeMissingCoverage(h))
+	case len(q.Ended) > 0:
+		return fmt.Errorf("no hold of %s at %s matches --ended", subject, at)
+	case q.Name == "":
+		return fmt.Errorf("no lock%s was held at %s", describePrefix(q.Prefix), at)
+	}
+	return fmt.Errorf("%s was not held at %s", subject, at)
+}
+
+// describeMissingCoverage explains why the history cannot answer an --at query.
+func describeMissingCoverage(h *client.History) string {
+	switch {
+	case h.Truncated:
+		return "the result is truncated"
+	case len(h.Coverage) > 0:
+		return "the history covers only " + formatPeriods(h.Coverage)
+	case h.Start.After(h.End):
+		return "the history starts at " + formatLocalTime(h.Start)
+	}
+	return "no responding node was recording then"
+}
+
+func describeLocks(q *client.HistoryQuery) string {
+	if q.Name != "" {
+		return fmt.Sprintf("%q", q.Name)
+	}
+	return "any lock" + describePrefix(q.Prefix)
+}
+
+func describePrefix(prefix string) string {
+	if prefix == "" {
+		return ""
+	}
+	return fmt.Sprintf(" with prefix %q", prefix)
+}
+
+// describeSummaries returns the number of summarized holds and the period that contains them.
+func describeSummaries(summaries []client.HoldSummary) string {
+	count, period := 0, summaries[0].Period
+	for _, s := range summaries {
+		count, period = count+s.Count, client.Period{From: earlier(period.From, s.From), To: s.To}
+	}
+	return fmt.Sprintf("%s summarized from %s",
+		output.Plural(count, "short hold was", "short holds were"), formatPeriods([]client.Period{period}))
 }
 
 // formatClient returns a client's identity, plus its host and PID unless the identity contains the
@@ -112,44 +208,4 @@ func formatClient(info client.Person) string {
 		return info.Identity
 	}
 	return fmt.Sprintf("%s on %s, pid %d", info.Identity, info.Host, info.PID)
-}
-
-// timeSpan is the interval that a time on the command line stands for. For example, "02:00" stands
-// for the minute from 02:00:00 to 02:01:00.
-type timeSpan struct{ start, end time.Time }
-
-// overlaps reports whether the hold was active at any time during s. A hold whose end reason (How)
-// is EndUnknown has not ended yet.
-func (s timeSpan) overlaps(hold client.HoldRecord) bool {
-	return hold.Began.Before(s.end) && (hold.How == client.EndUnknown || !hold.Ended.Before(s.start))
-}
-
-// parseTime parses a local time. A time without a date refers to its most recent occurrence.
-func parseTime(text string, now time.Time) (timeSpan, error) {
-	for _, format := range []struct {
-		layout    string
-		precision time.Duration
-		hasDate   bool
-	}{
-		{"15:04", time.Minute, false},
-		{"15:04:05", time.Second, false},
-		{"2006-01-02 15:04", time.Minute, true},
-		{time.DateTime, time.Second, true},
-		{"2006-01-02T15:04", time.Minute, true},
-		{"2006-01-02T15:04:05", time.Second, true},
-		{time.RFC3339, time.Second, true},
-	} {
-		t, err := time.ParseInLocation(format.layout, text, now.Location())
-		if err != nil {
-			continue
-		}
-		if !format.hasDate {
-			t = time.Date(now.Year(), now.Month(), now.Day(), t.Hour(), t.Minute(), t.Second(), 0, now.Location())
-			if t.After(now) {
-				t = t.AddDate(0, 0, -1)
-			}
-		}
-		return timeSpan{t, t.Add(format.precision)}, nil
-	}
-	return timeSpan{}, fmt.Errorf("invalid time %q (use e.g. 02:00 or '2006-01-02 02:00')", text)
 }

@@ -1,0 +1,253 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
+	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
+)
+
+// maxListedGaps is the number of gaps in the coverage that the table output lists.
+const maxListedGaps = 5
+
+// A historyRow is a hold, a summary or a failed wait in the output of lockd history.
+type historyRow struct {
+	name, holder, outcome, token string
+	from, to                     time.Time // to is zero for an active hold
+	details                      []string
+}
+
+func (c *cmdContext) printHistory(q *client.HistoryQuery, h *client.History) error {
+	if len(h.Silent) > 0 {
+		c.Infof("no response from %s; the history may be incomplete", strings.Join(h.Silent, ", "))
+	}
+	if len(h.Outdated) > 0 {
+		c.Infof("older version without durable history on %s; the history may be incomplete",
+			strings.Join(h.Outdated, ", "))
+	}
+	if c.JSON {
+		return c.PrintJSON(apitypes.NewHistory(*h))
+	}
+	// Scripts written for 0.2.0 expect only holds, followed by one line for the coverage.
+	holdsOnly := !terminal.IsTerminal(c.Stdout) && q.Name != "" && !c.hasHistoryFilters() && !c.Verbose
+	rows := c.historyRows(q, h, holdsOnly)
+	if len(rows) == 0 && terminal.IsTerminal(c.Stdout) && !c.flags.IsSet("at") {
+		c.Infof("no matching history for %s", describeLocks(q))
+	}
+	if err := writeHistoryTable(c.Stdout, terminal.Width(c.Stdout), rows, q.Name == ""); err != nil {
+		return err
+	}
+	if holdsOnly && len(h.Summaries) > 0 && (len(h.Holds) > 0 || !c.flags.IsSet("at")) {
+		c.Infof("%s; add -v to list the summaries", describeSummaries(h.Summaries))
+	}
+	if h.Truncated {
+		c.Infof("truncated; %s", describeNextPage(q, h))
+	}
+	if c.flags.IsSet("at") {
+		return nil
+	}
+	lines := describeCoverage(q, h)
+	for i, line := range lines {
+		if holdsOnly && i < len(lines)-1 {
+			c.Infof("%s", line)
+		} else if _, err := fmt.Fprintln(c.Stdout, line); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// describeNextPage explains how to get the records that a truncated result omits.
+func describeNextPage(q *client.HistoryQuery, h *client.History) string {
+	if len(h.Coverage) == 0 || !q.Until.IsZero() && !h.Cutoff.Before(q.Until) {
+		return "narrow the search with a lock name, --prefix or --ended"
+	}
+	return "for older records, use --until " + h.Cutoff.Format("2006-01-02T15:04:05.000Z07:00")
+}
+
+// describeCoverage returns lines that state which parts of the queried period the result covers.
+func describeCoverage(q *client.HistoryQuery, h *client.History) (lines []string) {
+	if len(h.Coverage) == 0 {
+		return []string{"not complete for any part of this period"}
+	}
+	var gaps []client.Period
+	end := q.Since
+	for _, p := range h.Coverage {
+		if !end.IsZero() && p.From.After(end) {
+			gaps = append(gaps, client.Period{From: end, To: p.From})
+		}
+		end = p.To
+	}
+	if q.Since.IsZero() && len(gaps) > 0 {
+		lines = append(lines, "history starts at "+formatLocalTime(h.Coverage[0].From))
+	}
+	if excess := len(gaps) - maxListedGaps; excess > 0 {
+		lines = append(lines, output.Plural(excess, "earlier gap", "earlier gaps")+" not shown; see -o json")
+		gaps = gaps[excess:]
+	}
+	for i := range gaps {
+		lines = append(lines, "not covered: "+formatPeriods(gaps[i:i+1]))
+	}
+	if last := h.Coverage[len(h.Coverage)-1:]; !q.Until.IsZero() || last[0].To.Before(h.End) {
+		return append(lines, "complete from "+formatPeriods(last))
+	}
+	return append(lines, "complete since "+formatLocalTime(h.Since))
+}
+
+// historyRows returns the rows of the table, oldest first.
+func (c *cmdContext) historyRows(q *client.HistoryQuery, h *client.History, holdsOnly bool) (rows []historyRow) {
+	for i := range h.Holds {
+		rows = append(rows, newHoldRow(&h.Holds[i], c.Verbose || c.flags.IsSet("at"), q.Name == ""))
+	}
+	if holdsOnly {
+		return rows
+	}
+	for _, s := range h.Summaries {
+		row := historyRow{
+			name: s.Name, holder: "(" + output.Plural(s.Count, "short hold", "short holds") + ")",
+			outcome: "summary", token: "-", from: s.From, to: s.To,
+		}
+		if c.Verbose {
+			row.details = []string{fmt.Sprintf("held %s in total, longest %s",
+				apitypes.ApproxDuration(s.Held), apitypes.ApproxDuration(s.Longest))}
+		}
+		rows = append(rows, row)
+	}
+	for _, w := range h.FailedWaits {
+		if c.flags.IsSet("at") { // --at lists only holders
+			break
+		}
+		facts := []string{fmt.Sprintf("waited %s, not granted: %s",
+			apitypes.ApproxDuration(w.Ended.Sub(w.Began)), w.Outcome)}
+		rows = append(rows, historyRow{
+			name: w.Name, holder: formatClient(w.Person), outcome: "gave up", token: "-", from: w.Began, to: w.Ended,
+			details: []string{strings.Join(appendOriginFacts(facts, w.Origin), ", ")},
+		})
+	}
+	if len(rows) > len(h.Holds) {
+		slices.SortStableFunc(rows, func(a, b historyRow) int { return a.from.Compare(b.from) })
+	}
+	return rows
+}
+
+// newHoldRow returns the row for a hold. An uneventful hold has details only if verbose is true.
+func newHoldRow(r *client.HoldRecord, verbose, withToken bool) historyRow {
+	row := historyRow{
+		name: r.Name, holder: formatClient(r.Person), outcome: r.How.String(),
+		token: strconv.FormatUint(r.Token, 10), from: r.Began, to: r.Ended,
+	}
+	held := "held " + apitypes.ApproxDuration(r.Ended.Sub(r.Began))
+	switch {
+	case r.Ended.IsZero():
+		row.outcome, held = "-", "still held after "+apitypes.ApproxDuration(time.Since(r.Began))
+	case r.EndUnrecorded:
+		held = "end not recorded, " + held + " or longer"
+	}
+	if verbose || r.EndUnrecorded || r.How == client.EndExpired || !r.Break.At.IsZero() {
+		facts := []string{held}
+		if r.Waited >= time.Millisecond {
+			facts = append(facts, "waited "+apitypes.ApproxDuration(r.Waited))
+		}
+		if r.Session == (client.SessionID{}) {
+			facts = append(facts, "lease")
+		}
+		if withToken {
+			facts = append(facts, "token "+row.token)
+		}
+		row.details = append(row.details, strings.Join(appendOriginFacts(facts, r.Origin), ", "))
+	}
+	if !r.Break.At.IsZero() {
+		row.details = append(row.details, describePastBreak(r))
+	}
+	return row
+}
+
+func appendOriginFacts(facts []string, o client.Origin) []string {
+	for _, fact := range [][2]string{{"program", o.Program}, {"account", o.Account}, {"trace", o.TraceID}} {
+		if fact[1] != "" {
+			facts = append(facts, fact[0]+" "+fact[1])
+		}
+	}
+	return facts
+}
+
+// describePastBreak states who broke a hold, when and why. Self-reported text is quoted, so that it
+// cannot pass for the authenticated identity.
+func describePastBreak(r *client.HoldRecord) string {
+	text := "break requested"
+	if r.How == client.EndBroken {
+		text = "broken"
+	}
+	text += fmt.Sprintf(" by %q", r.Break.By)
+	if r.Break.Account != "" {
+		text += " (account " + r.Break.Account + ")"
+	}
+	if text += " at " + formatEndTime(r.Began, r.Break.At); r.Break.Reason != "" {
+		text += fmt.Sprintf(": %q", r.Break.Reason)
+	}
+	return text
+}
+
+// writeHistoryTable writes rows as a table. On a terminal of the given width, the details of a row
+// follow it as indented lines. If width is 0, they form the last column.
+func writeHistoryTable(w io.Writer, width int, rows []historyRow, withNames bool) error {
+	table := output.Table{Header: []string{"holder", "FROM", "TO", "ENDED", "TOKEN"}}
+	if withNames {
+		table.Header = []string{"name", "holder", "FROM", "TO", "ENDED"}
+	}
+	detailsColumn := width == 0 && slices.ContainsFunc(rows, func(r historyRow) bool { return len(r.details) > 0 })
+	if detailsColumn {
+		table.Header = append(table.Header, "DETAILS")
+	}
+	for _, r := range rows {
+		to := "now"
+		switch {
+		case r.to.IsZero():
+		case width > 0: // a second date would not fit in 80 columns
+			to = r.to.Format(time.TimeOnly) + formatDayOffset(r.from, r.to)
+		default:
+			to = formatEndTime(r.from, r.to)
+		}
+		cells := []string{r.holder, formatLocalTime(r.from), to, r.outcome, r.token}
+		if withNames {
+			cells = append([]string{r.name}, cells[:len(cells)-1]...)
+		}
+		if detailsColumn {
+			cells = append(cells, strings.Join(r.details, "; "))
+		}
+		table.Rows = append(table.Rows, cells)
+	}
+	var plain, text strings.Builder
+	if err := table.Write(&plain, width); err != nil {
+		return err
+	}
+	const indent = "    "
+	for i, line := range slices.Collect(strings.Lines(plain.String())) {
+		if text.WriteString(line); i == 0 || width == 0 {
+			continue
+		}
+		for _, detail := range rows[i-1].details {
+			for _, wrapped := range output.Wrap(output.Sanitize(detail), width-len(indent)) {
+				text.WriteString(indent + wrapped + "\n")
+			}
+		}
+	}
+	_, err := io.WriteString(w, text.String())
+	return err
+}
+
+// formatDayOffset returns a suffix such as "+1d" if end is on a later day than start.
+func formatDayOffset(start, end time.Time) string {
+	date := func(t time.Time) time.Time { return time.Date(t.Year(), t.Month(), t.Day(), 0, 0, 0, 0, time.UTC) }
+	if days := int(date(end).Sub(date(start)) / (24 * time.Hour)); days > 0 {
+		return fmt.Sprintf("+%dd", days)
+	}
+	return ""
+}
