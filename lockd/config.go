@@ -218,6 +218,16 @@ type Config struct {
 	// It defaults to DefaultMinFreeFor(DataDir).
 	MinFree uint64
 
+	// HistoryRetention is how long the node keeps its record of ended holds and failed waits. It
+	// defaults to DefaultHistoryRetention. With HistoryOff, the node keeps only the last few holds
+	// of each lock, in memory.
+	HistoryRetention time.Duration
+
+	// HistoryMaxSize is the maximum size of that record in bytes, and must be at least 1 MiB. The
+	// default is DefaultHistoryMaxSize or a sixteenth of the data volume, whichever is smaller. With
+	// Memory, the record is kept in memory and the default is 16 MiB.
+	HistoryMaxSize uint64
+
 	// TokenFloor is the first fencing token of a new, restored or recovered cluster. Set it if the
 	// wall clock is unreliable. If it is zero, the first token is derived from the clock.
 	TokenFloor uint64
@@ -301,6 +311,7 @@ func (c *Config) Validate() error {
 		checkName("ClusterName", cfg.ClusterName),
 		cfg.checkStorage(),
 		cfg.checkMembers(),
+		cfg.checkHistory(),
 		metrics.CheckClasses(cfg.LockClasses),
 	}
 	errs = append(errs, checkAddress("ListenClient", cfg.ListenClient),
@@ -355,6 +366,7 @@ func (c *Config) withDefaults() Config {
 	cfg.ListenHTTP = cmp.Or(cfg.ListenHTTP, DefaultListenHTTP)
 	cfg.setMembershipDefaults()
 	cfg.MinFree = cmp.Or(cfg.MinFree, DefaultMinFreeFor(cfg.DataDir))
+	cfg.HistoryRetention = cmp.Or(cfg.HistoryRetention, DefaultHistoryRetention)
 	cfg.DrainTimeout = cmp.Or(cfg.DrainTimeout, DefaultDrainTimeout)
 	cfg.Heartbeat = cmp.Or(cfg.Heartbeat, DefaultHeartbeat)
 	cfg.ElectionTimeout = cmp.Or(cfg.ElectionTimeout, DefaultElection)

@@ -30,6 +30,7 @@ import (
 	"github.com/lockd/lockd/internal/security/access"
 	"github.com/lockd/lockd/internal/security/tlsmux"
 	"github.com/lockd/lockd/internal/storage/checkpoint"
+	"github.com/lockd/lockd/internal/storage/historystore"
 	"github.com/lockd/lockd/internal/storage/nodestore"
 	"github.com/lockd/lockd/internal/storage/recovery"
 	"github.com/lockd/lockd/lockd/locktable"
@@ -59,6 +60,7 @@ type node struct {
 	checkpoints checkpoint.Store
 	state       *replica.Replica
 	budget      *budget.State
+	history     *historystore.Store // nil if the durable history is turned off
 
 	clientListener, httpListener net.Listener
 	access                       *access.File // nil without access rules
@@ -129,6 +131,7 @@ func (n *node) open(ctx context.Context) (err error) {
 			return err
 		}
 	}
+	n.history = n.config.openHistory()
 	if n.checkpoints, err = n.nodeStore.OpenCheckpoint(n.id, n.log); err != nil {
 		return err
 	}
@@ -223,6 +226,9 @@ func (n *node) close() error {
 				err = errors.Join(err, e)
 			}
 		}
+	}
+	if n.history != nil {
+		n.history.Close()
 	}
 	if n.checkpoints != nil {
 		err = errors.Join(err, n.checkpoints.Close())
@@ -365,6 +371,7 @@ func (n *node) createComponents(result *bootstrap.Result) (err error) {
 		State:               n.state,
 		Raft:                &n.raft,
 		LocalLeader:         n.leader,
+		History:             n.history,
 		Nodes:               n.directory.Nodes,
 		CheckGrowth:         n.checkGrowth,
 		CheckNode:           n.checkNode,

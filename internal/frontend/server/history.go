@@ -1,6 +1,7 @@
 package server
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -8,6 +9,7 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/replication/history"
 	"github.com/lockd/lockd/internal/replication/replica"
+	"github.com/lockd/lockd/internal/storage/historystore"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/raft"
 )
@@ -15,7 +17,9 @@ import (
 // lockHistory holds the recent holds and wait statistics of locks. Methods with a lock table
 // parameter must be called within State.View, so the mutex of State.View is acquired before mu.
 type lockHistory struct {
-	startTerm atomic.Uint64 // first term in which this node saw a leader; 0 until then
+	store      *historystore.Store // nil if the durable history is turned off
+	startTerm  atomic.Uint64       // first term in which this node saw a leader; 0 until then
+	leaderTerm atomic.Uint64       // current term if this node is the leader, and 0 otherwise
 
 	mu  sync.Mutex // guards log
 	log history.Log
@@ -27,6 +31,9 @@ func (lh *lockHistory) start(term raft.Term) { lh.startTerm.CompareAndSwap(0, ui
 
 // record adds the events of an applied entry.
 func (lh *lockHistory) record(a replica.Applied) {
+	if lh.store != nil {
+		lh.store.Apply(historyPosition(a.Table), a.Events, uint64(a.Term) == lh.leaderTerm.Load())
+	}
 	if startTerm := lh.startTerm.Load(); startTerm == 0 || uint64(a.Term) < startTerm {
 		return
 	}
@@ -48,6 +55,11 @@ func (lh *lockHistory) reset() {
 // ageLocked returns the wall-clock time that has elapsed since the given cluster time, or 0 if it
 // is unknown.
 func (lh *lockHistory) ageLocked(now time.Time, clusterTime time.Duration) time.Duration {
+	if lh.store != nil {
+		if at, ok := lh.store.TimeOf(clusterTime); ok {
+			return max(now.Sub(at), 0)
+		}
+	}
 	if !lh.log.Started() {
 		return 0
 	}
@@ -65,7 +77,7 @@ func (lh *lockHistory) holds(t *locktable.Table, req *wire.History) *wire.Histor
 		return r
 	}
 	endedHolds, completeSince := lh.log.Holds(req.Name)
-	r.Window = lh.ageLocked(now, completeSince)
+	r.Window = max(now.Sub(lh.log.TimeOf(completeSince)), 0)
 	for _, h := range endedHolds {
 		r.Holds = append(r.Holds, wire.HoldRecord{
 			Token:      h.Token,
@@ -157,17 +169,15 @@ func (lh *lockHistory) forecast(t *locktable.Table, req *wire.Get) (f wire.Forec
 	ahead := t.Ahead(req.Name, resolveSession(t, req.Session))
 	f.WaitersAhead = uint64(ahead)
 	v, _ := t.Lock(req.Name, maxForecastHolders)
-	if req.Mode == locktable.Shared || (v.Limit == 0) != (req.Limit == 0) {
-		return f
-	}
 	lh.mu.Lock()
 	defer lh.mu.Unlock()
-	if !lh.log.Started() {
+	endedHolds, _ := lh.log.Holds(req.Name)
+	f.TypicalHold, f.TypicalHoldSamples = lh.typicalHoldLocked(req.Name, endedHolds)
+	if req.Mode == locktable.Shared || (v.Limit == 0) != (req.Limit == 0) || !lh.log.Started() {
 		return f
 	}
 	now := time.Now()
 	var recentDurations, holdAges []time.Duration
-	endedHolds, _ := lh.log.Holds(req.Name)
 	for _, h := range endedHolds {
 		if h.Mode == req.Mode {
 			recentDurations = append(recentDurations, h.EndedAt-h.Since)
@@ -191,4 +201,26 @@ func (lh *lockHistory) forecast(t *locktable.Table, req *wire.Get) (f wire.Forec
 		f.Samples = uint64(len(recentDurations))
 	}
 	return f
+}
+
+// typicalHoldLocked returns the median duration of the recent holds of a lock, and their number.
+// The durable history is used while the in-memory log has few holds, as it does after a restart.
+func (lh *lockHistory) typicalHoldLocked(name string, endedHolds []history.Hold) (time.Duration, uint64) {
+	var durations []time.Duration
+	if lh.store != nil && len(endedHolds) < history.MaxHolds {
+		durations = lh.store.RecentDurations(name)
+	}
+	if len(durations) < len(endedHolds) {
+		durations = durations[:0]
+		now := time.Now()
+		for _, h := range endedHolds {
+			durations = append(durations, max(lh.ageLocked(now, h.Since)-lh.ageLocked(now, h.EndedAt), h.EndedAt-h.Since))
+		}
+	}
+	n := len(durations)
+	if n == 0 {
+		return 0, 0
+	}
+	slices.Sort(durations)
+	return (durations[(n-1)/2] + durations[n/2]) / 2, uint64(n)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/replication/leader"
 	"github.com/lockd/lockd/internal/security/access"
+	"github.com/lockd/lockd/internal/storage/historystore"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/session"
@@ -66,6 +67,8 @@ type Options struct {
 	State       State
 	Raft        Raft
 	LocalLeader LocalLeader
+	// History is the node's durable history. If nil, only recent holds are kept, in memory.
+	History *historystore.Store
 
 	// Nodes returns the client addresses of the cluster's nodes. If nil, only Self is advertised.
 	// Call [Server.Announce] when the list changes.

@@ -94,6 +94,8 @@ func New(opts Options) (*Server, error) {
 	s.commands = fairqueue.New(s.forwarder.submit)
 	s.forwarder.init(s)
 	s.keepAlives.init(s)
+	s.history.store = opts.History
+	s.skipHistory()
 	// Set the epoch slightly in the past, because an offset of zero from it means "unknown".
 	s.freshness.epoch = time.Now().Add(-time.Nanosecond)
 	return s, nil
@@ -114,6 +116,9 @@ func (s *Server) Run(ctx context.Context) error {
 	s.wg.Go(func() { s.watchWorkers.Run(ctx) })
 	s.wg.Go(func() { s.sendWatchProgress(ctx) })
 	s.wg.Go(func() { s.acceptInProcess(ctx) })
+	if s.opts.History != nil {
+		s.wg.Go(func() { s.confirmHistoryPeriodically(ctx) })
+	}
 	for range conn.WorkerCount() {
 		s.wg.Go(func() { s.workers.Run(ctx) })
 	}
@@ -226,6 +231,7 @@ func (s *Server) SnapshotInstalled() {
 	var index uint64
 	s.opts.State.View(func(t *locktable.Table) { index, _ = t.Index() })
 	s.history.reset()
+	s.skipHistory()
 	s.watches.Reset(index)
 	s.appliedIndex.Store(index)
 }
@@ -249,6 +255,11 @@ func (s *Server) SetSoftState(state raft.SoftState) {
 	s.forwarder.setLeader(leader)
 	if !leader.IsZero() {
 		s.history.start(state.Term)
+	}
+	if state.Role == raft.Leader {
+		s.history.leaderTerm.Store(uint64(state.Term))
+	} else {
+		s.history.leaderTerm.Store(0)
 	}
 	if changed {
 		s.Announce()

@@ -24,7 +24,9 @@ const (
 	maxIdentityBytes = 64 << 10
 	LogDir           = "log"
 	StateDir         = "state"
+	HistoryDir       = "history"
 	tempSuffix       = ".tmp"
+	lostAndFound     = "lost+found"
 
 	// StagingDir is the subdirectory in which a restore or recovery builds the new node's files.
 	StagingDir = "lockd-staging"
@@ -83,10 +85,9 @@ func (d *Dir) claim() error {
 	if err != nil {
 		return err
 	}
-	const lostAndFound = "lost+found"
 	foreignFiles := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 		return name == lostAndFound || name == IdentityFile+tempSuffix || name == StagingDir ||
-			strings.HasPrefix(name, ArchivePrefix)
+			strings.HasPrefix(name, ArchivePrefix) || name == HistoryDir && d.hasOnlyHistoryFiles()
 	})
 	_, stagedErr := os.Lstat(filepath.Join(d.Path, StagingDir, IdentityFile))
 	if !slices.Contains(names, IdentityFile) && stagedErr != nil && len(foreignFiles) > 0 {
@@ -104,6 +105,15 @@ func (d *Dir) claim() error {
 		return nil
 	}
 	return err
+}
+
+// hasOnlyHistoryFiles reports whether HistoryDir is a directory with no files other than those of a
+// lock history. Such a directory may be all that remains of an erased node.
+func (d *Dir) hasOnlyHistoryFiles() bool {
+	entries, err := os.ReadDir(filepath.Join(d.Path, HistoryDir))
+	return err == nil && !slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
+		return filepath.Ext(e.Name()) != ".hist" && e.Name() != lostAndFound
+	})
 }
 
 // listNames formats the first few file names, in sorted order, for an error message.

@@ -1,0 +1,71 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/lockd/lockd/internal/storage/historystore"
+	"github.com/lockd/lockd/lockd/locktable"
+)
+
+// historyConfirmTimeout is how long a history query waits for the leader before it settles for the
+// coverage that the node already has.
+const historyConfirmTimeout = 500 * time.Millisecond
+
+// errHistoryOff is returned by searchHistory if the node keeps no durable history.
+var errHistoryOff = errors.New("durable history is turned off on this node")
+
+// searchHistory queries the durable history. It works without a leader, but the coverage then ends
+// at the last contact with one. It must not be called within State.View.
+func (s *Server) searchHistory(ctx context.Context, q historystore.Query) (historystore.Result, error) {
+	if s.opts.History == nil {
+		return historystore.Result{}, errHistoryOff
+	}
+	s.mu.Lock()
+	hasLeader := !s.leader.IsZero()
+	s.mu.Unlock()
+	if hasLeader {
+		s.confirmHistory(ctx, historyConfirmTimeout)
+	}
+	return s.opts.History.Query(ctx, q)
+}
+
+// confirmHistoryPeriodically keeps the coverage of the durable history current until ctx is done.
+func (s *Server) confirmHistoryPeriodically(ctx context.Context) {
+	ticker := time.NewTicker(historystore.ConfirmInterval)
+	defer ticker.Stop()
+	for {
+		s.confirmHistory(ctx, historystore.ConfirmInterval)
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// confirmHistory notifies the durable history if this node is up to date. A failure needs no
+// report, because it appears as a gap in the coverage.
+func (s *Server) confirmHistory(ctx context.Context, timeout time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	start := time.Now()
+	if index, err := s.opts.Raft.Read(ctx); err == nil && s.opts.State.Wait(ctx, index) == nil {
+		s.opts.History.Confirm(uint64(index), start)
+	}
+}
+
+// skipHistory moves the durable history to the current state, whose entries it has not received.
+func (s *Server) skipHistory() {
+	if s.opts.History != nil {
+		s.opts.State.View(func(t *locktable.Table) { s.opts.History.SkipTo(historyPosition(t)) })
+	}
+}
+
+func historyPosition(t *locktable.Table) historystore.Position {
+	p := historystore.Position{Clock: t.Clock()}
+	p.Incarnation, _ = t.Incarnation()
+	p.Index, p.Term = t.Index()
+	return p
+}

@@ -1,0 +1,138 @@
+package historystore
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"time"
+)
+
+// collector keeps the newest records that match a query.
+type collector struct {
+	query  *Query
+	limit  int
+	period span
+	lists  [numKinds]recordList
+}
+
+// recordList holds up to twice the limit of records of one kind, in any order.
+type recordList struct {
+	records   []*Record
+	summaries map[summaryKey]*Record // index of records, for merging the parts of summaries
+	truncated bool
+	// cutoff is the end time before which records cannot be part of the result.
+	cutoff int64
+}
+
+type summaryKey struct {
+	name   string
+	minute uint64
+}
+
+// newCollector returns a collector that ignores records that ended before oldest.
+func newCollector(q *Query, oldest int64) *collector {
+	c := &collector{query: q, limit: cmp.Or(q.Limit, MaxLimit), period: span{from: oldest, to: math.MaxInt64}}
+	c.period.from = max(oldest, unixNano(q.Since))
+	if !q.Until.IsZero() {
+		c.period.to = unixNano(q.Until)
+	}
+	for kind := range c.lists {
+		c.lists[kind] = recordList{summaries: make(map[summaryKey]*Record), cutoff: math.MinInt64}
+	}
+	return c
+}
+
+// wants reports whether records of a kind within the given extent can be part of the result.
+func (c *collector) wants(kind Kind, extent span) bool {
+	isWait := kind == FailedWait || kind == WaitSummary
+	return extent.to >= c.lists[kind].cutoff && extent.overlaps(c.period) && (!isWait || len(c.query.EndReasons) == 0)
+}
+
+// needs reports whether a segment must be read.
+func (c *collector) needs(index *segmentIndex) bool {
+	for kind, extent := range index.extents {
+		if !extent.isZero() && c.wants(Kind(kind), extent) {
+			return true
+		}
+	}
+	return false
+}
+
+func (c *collector) matches(r *rawRecord) bool {
+	q := c.query
+	return (q.Name == "" || string(r.name) == q.Name) &&
+		len(r.name) >= len(q.Prefix) && string(r.name[:len(q.Prefix)]) == q.Prefix &&
+		c.wants(r.kind, span{from: r.began, to: r.ended}) &&
+		(len(q.EndReasons) == 0 || slices.Contains(q.EndReasons, r.endReason)) &&
+		(q.Visible == nil || q.Visible(string(r.name)))
+}
+
+// addFrames collects the matching records, and returns the periods of the valid frames. It starts
+// with the newest frame, so that most older records need not be decoded.
+func (c *collector) addFrames(frames []frame) (coverage []span) {
+	var raw rawRecord
+	for _, f := range slices.Backward(frames) {
+		d, isValid := decoder{data: f.payload}, true
+		for isValid && d.next(&raw) {
+			if c.matches(&raw) {
+				var r *Record
+				if r, isValid = raw.decode(); isValid {
+					c.lists[r.Kind].add(r, c.limit)
+				}
+			}
+		}
+		if isValid && !d.failed {
+			coverage = append(coverage, f.span)
+		}
+	}
+	return union(coverage)
+}
+
+func (l *recordList) add(r *Record, limit int) {
+	if r.Kind.isSummary() {
+		key := summaryKey{r.Name, r.Minute}
+		if other := l.summaries[key]; other != nil {
+			other.merge(r)
+			return
+		}
+		l.summaries[key] = r
+	}
+	if l.records = append(l.records, r); len(l.records) > 2*limit {
+		l.trim(limit)
+	}
+}
+
+// trim sorts the records and keeps the newest.
+func (l *recordList) trim(limit int) {
+	slices.SortFunc(l.records, func(a, b *Record) int {
+		return cmp.Or(a.Ended.Compare(b.Ended), cmp.Compare(a.Token, b.Token), cmp.Compare(a.Name, b.Name),
+			cmp.Compare(a.Session.Index, b.Session.Index), cmp.Compare(a.Seq, b.Seq))
+	})
+	excess := len(l.records) - limit
+	if excess <= 0 {
+		return
+	}
+	for _, r := range l.records[:excess] {
+		delete(l.summaries, summaryKey{r.Name, r.Minute})
+	}
+	l.records, l.truncated = slices.Delete(l.records, 0, excess), true
+	oldest := l.records[0]
+	if l.cutoff = oldest.Ended.UnixNano(); oldest.Kind.isSummary() {
+		l.cutoff -= int64(time.Minute) // earlier parts of the remaining summaries are still needed
+	}
+}
+
+func (c *collector) result() (result Result) {
+	for kind, list := range [numKinds]*[]Record{
+		Hold: &result.Holds, FailedWait: &result.FailedWaits,
+		HoldSummary: &result.HoldSummaries, WaitSummary: &result.WaitSummaries,
+	} {
+		l := &c.lists[kind]
+		l.trim(c.limit)
+		for _, r := range l.records {
+			*list = append(*list, *r)
+		}
+		result.Truncated[kind] = l.truncated
+	}
+	return result
+}

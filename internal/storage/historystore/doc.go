@@ -1,0 +1,51 @@
+// Package historystore keeps a node's record of ended holds and failed waits on disk.
+//
+//	s := historystore.Open(historystore.Options{FS: historystore.DirFS(dir), …})
+//	defer s.Close()
+//	s.Apply(entry)            // for every applied log entry
+//	s.Confirm(position, time) // every ConfirmInterval, after a linearizable read
+//	result, err := s.Query(ctx, historystore.Query{Name: "jobs/nightly"})
+//
+// The history is local to the node and is not replicated. No failure of the store affects the
+// node: Open, Apply and Confirm perform no I/O, and Close waits at most a second. Apply appends to
+// bounded queues, which one goroutine writes to append-only segment files. The store does not use
+// Badger, because its memory mappings and panics would let a full disk or a corrupt file stop the
+// process.
+//
+// # Tiers
+//
+// Records are divided among three tiers, each with its own queue and files:
+//
+//   - notable: holds that expired, were broken or forgotten, or lasted at least [LongHold]
+//   - quiet: the first few other holds per hour of each family of similar names
+//   - busy: all other holds, failed waits and summaries
+//
+// A full store deletes the oldest segment of the largest tier. A flood in one tier therefore
+// cannot shrink another tier below a third of the size limit.
+//
+// # Summaries
+//
+// In each minute of cluster time, the first [MaxPerMinute] short, released holds of a lock are
+// recorded individually, and the rest are summarized. The same rule applies to failed waits. Nodes
+// that recorded the whole minute produce the same records.
+//
+// # Coverage
+//
+// A segment is a sequence of checksummed frames. Each frame names a period, and contains all
+// records of its tier that ended in that period. A frame that is lost, corrupt or deleted takes its
+// period with it, so coverage needs no separate bookkeeping. A period continues for as long as the
+// store receives consecutive log entries and drops no record, even across a restart. It extends to
+// the last entry or the last confirmation, whichever is later.
+//
+// # Time
+//
+// Events carry cluster time, which lags behind wall-clock time by an amount that grows with each
+// change of leader. The store measures the lag of each term on entries that are known to be recent,
+// and saves it. A replayed or delayed entry is recorded only if the lag of its term is known.
+// Otherwise, it leaves a gap in the coverage.
+//
+// # Concurrency
+//
+// All methods of a Store are safe for concurrent use. Its goroutines exit before Close returns,
+// unless the disk hangs or a canceled query is still reading a file.
+package historystore

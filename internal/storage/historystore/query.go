@@ -1,0 +1,146 @@
+package historystore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/lockd/lockd/lockd/locktable"
+)
+
+const (
+	// MaxLimit is the default and the maximum of Query.Limit.
+	MaxLimit = 10_000
+	// QueryTimeout is the maximum duration of a query, including its wait for other queries.
+	QueryTimeout = 10 * time.Second
+
+	maxQueries = 2 // concurrent queries
+)
+
+// ErrTimeout is returned by a query that exceeds [QueryTimeout].
+var ErrTimeout = errors.New("history query timed out: the disk is slow or other queries are running")
+
+// Query selects records. The zero value selects all records.
+type Query struct {
+	Name   string // exact lock name; empty matches all names
+	Prefix string // prefix of the lock name
+	// Since and Until select the records that overlap this period. A zero time means no bound.
+	Since, Until time.Time
+	// EndReasons, if not empty, selects holds and their summaries by end reason, and excludes waits.
+	EndReasons []locktable.EndReason
+	// Visible, if not nil, reports whether the caller may see a lock. It is called on another
+	// goroutine, possibly after a canceled query has returned.
+	Visible func(name string) bool
+	// Limit is the maximum length of each list in the result. The records that ended last are kept.
+	Limit int
+}
+
+// Result is the result of a [Query]. Each list of records is ordered by Ended, oldest first.
+type Result struct {
+	Holds, FailedWaits, HoldSummaries, WaitSummaries []Record
+	// Truncated reports, for each Kind, whether Query.Limit excluded older records.
+	Truncated [numKinds]bool
+	// Coverage lists, in order, the periods for which the store has every matching record that ended
+	// in them. It is not restricted to the period of the query, because a hold that overlaps that
+	// period may have ended in a later gap. Records outside these periods are returned too.
+	Coverage []Period
+}
+
+// Period is a range of wall-clock time.
+type Period struct{ From, To time.Time }
+
+// Query returns the matching records, including those that are not written yet. Unreadable files
+// are not an error; their periods are missing from the coverage. Query returns when ctx is done,
+// even if the disk hangs.
+func (s *Store) Query(ctx context.Context, q Query) (Result, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, QueryTimeout, ErrTimeout)
+	defer cancel()
+	if q.Limit < 0 || q.Limit > MaxLimit {
+		return Result{}, fmt.Errorf("invalid history limit %d (maximum: %d)", q.Limit, MaxLimit)
+	}
+	select {
+	case <-s.loaded:
+	case <-ctx.Done():
+		return Result{}, context.Cause(ctx)
+	}
+	select {
+	case s.queries <- struct{}{}:
+	case <-ctx.Done():
+		return Result{}, context.Cause(ctx)
+	}
+	done := make(chan Result, 1)
+	go func() {
+		defer func() { <-s.queries }()
+		done <- s.scan(ctx, &q)
+	}()
+	select {
+	case result := <-done:
+		if ctx.Err() == nil {
+			return result, nil
+		}
+	case <-ctx.Done():
+	}
+	return Result{}, context.Cause(ctx)
+}
+
+// scan runs a query. The result is incomplete if ctx is done.
+func (s *Store) scan(ctx context.Context, q *Query) Result {
+	now := time.Now()
+	oldest := now.Add(-s.opts.Retention).UnixNano()
+	c := newCollector(q, oldest)
+	segments, queued := s.snapshot()
+	// The upper bound matters only if the wall clock was set back.
+	coverage := []span{{from: oldest, to: time.Now().UnixNano()}}
+	for t := range numTiers {
+		if t != notable && len(q.EndReasons) > 0 && !slices.ContainsFunc(q.EndReasons, isRoutine) {
+			break
+		}
+		spans := c.addFrames(queued[t])
+		for _, seg := range slices.Backward(segments[t]) {
+			if ctx.Err() != nil {
+				return Result{}
+			}
+			if seg.index != nil && !c.needs(seg.index) {
+				spans = append(spans, seg.index.coverage...)
+				continue
+			}
+			frames, _ := s.readSegment(seg)
+			spans = append(spans, c.addFrames(frames)...)
+		}
+		coverage = intersect(coverage, union(spans))
+	}
+	result := c.result()
+	for _, p := range coverage {
+		result.Coverage = append(result.Coverage, Period{From: time.Unix(0, p.from), To: time.Unix(0, p.to)})
+	}
+	return result
+}
+
+func isRoutine(reason locktable.EndReason) bool { return !isNotable(reason) }
+
+// snapshot returns the segments and the unwritten frames of each tier. Each record is in exactly
+// one of them.
+func (s *Store) snapshot() (segments [numTiers][]segment, queued [numTiers][]frame) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for t := range numTiers {
+		q := &s.recorder.queues[t]
+		queued[t] = append(slices.Clone(q.sealed), q.open)
+	}
+	queued[busy] = append(queued[busy], frame{payload: s.recorder.appendSummaries(nil)})
+	return s.snapshotLocked(), queued
+}
+
+// unixNano converts t, and clamps it to the range of int64.
+func unixNano(t time.Time) int64 {
+	if t.Before(time.Unix(0, math.MinInt64)) {
+		return math.MinInt64
+	}
+	if t.After(time.Unix(0, math.MaxInt64)) {
+		return math.MaxInt64
+	}
+	return t.UnixNano()
+}

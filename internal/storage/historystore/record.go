@@ -1,0 +1,170 @@
+package historystore
+
+import (
+	"encoding/binary"
+	"time"
+
+	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/session"
+)
+
+// Kind identifies the type of a [Record]. The values are part of the file format.
+type Kind uint8
+
+// Record kinds.
+const (
+	Hold        Kind = 0 // an ended hold
+	FailedWait  Kind = 1 // a request that left the queue without a grant
+	HoldSummary Kind = 2 // short, released holds of one lock in one minute
+	WaitSummary Kind = 3 // failed waits for one lock in one minute
+	numKinds         = 4
+)
+
+func (k Kind) isSummary() bool { return k == HoldSummary || k == WaitSummary }
+
+// Record is an ended hold, a failed wait or a summary. A hold or wait with several names has one
+// record per name.
+type Record struct {
+	Kind Kind
+	Name string
+	// Began and Ended are wall-clock times. For a summary, they are the earliest start and the
+	// latest end.
+	Began, Ended time.Time
+	// BeganEstimated reports that this node did not observe the start, which may be earlier than
+	// Began.
+	BeganEstimated bool
+	EndReason      locktable.EndReason // set for Hold and HoldSummary
+
+	// The following fields are set for Hold and FailedWait.
+
+	Session  session.Ref // public ref; zero for a lease
+	Mode     locktable.Mode
+	Metadata []byte
+	Account  string         // authenticated identity; empty if there is none
+	Token    uint64         // fencing token; 0 for a wait
+	Waited   time.Duration  // queue time before the grant; 0 if there was none or it is unknown
+	Break    *Break         // nil unless an operator broke the hold
+	Seq      uint64         // sequence number of a wait; with Session, it identifies the wait
+	Outcome  locktable.Code // reason why a wait failed
+
+	// The following fields are set for summaries.
+
+	Minute         uint64 // minute of cluster time; with Name, it identifies the summary on all nodes
+	Count          uint64
+	Total, Longest time.Duration
+}
+
+// Break describes an operator's request to end a hold.
+type Break struct {
+	By, Account, Reason string
+	At                  time.Time
+}
+
+// merge adds another part of the same summary to r.
+func (r *Record) merge(part *Record) {
+	if r.Count == 0 || part.Began.Before(r.Began) {
+		r.Began, r.BeganEstimated = part.Began, part.BeganEstimated
+	}
+	if part.Ended.After(r.Ended) {
+		r.Ended = part.Ended
+	}
+	r.Count += part.Count
+	r.Total += part.Total
+	r.Longest = max(r.Longest, part.Longest)
+}
+
+// Flags of an encoded record.
+const (
+	flagEstimated = 1 << iota
+	flagSession
+	flagBreak
+)
+
+// appendRecord appends the encoding of r. The fields that queries filter on come first, and the
+// others follow in a length-prefixed body, so that a scan can skip them.
+func appendRecord(b []byte, r *Record) []byte {
+	var flags byte
+	if r.BeganEstimated {
+		flags |= flagEstimated
+	}
+	if r.Session != (session.Ref{}) {
+		flags |= flagSession
+	}
+	if r.Break != nil {
+		flags |= flagBreak
+	}
+	b = append(b, byte(r.Kind), byte(r.EndReason), flags)
+	b = appendInt64(b, r.Ended.UnixNano())
+	b = binary.AppendVarint(b, r.Ended.UnixNano()-r.Began.UnixNano())
+	b = appendBytes(b, r.Name)
+	var scratch [256]byte
+	return appendBytes(b, appendBody(scratch[:0], r, flags))
+}
+
+func appendBody(b []byte, r *Record, flags byte) []byte {
+	if r.Kind.isSummary() {
+		return appendUvarints(b, r.Minute, r.Count, uint64(r.Total), uint64(r.Longest))
+	}
+	b = append(b, byte(r.Mode))
+	b = appendUvarints(b, r.Token, uint64(r.Waited), r.Seq, uint64(r.Outcome))
+	b = appendBytes(appendBytes(b, r.Metadata), r.Account)
+	if flags&flagSession != 0 {
+		b = appendUvarints(append(b, r.Session.ID[:]...), r.Session.Index)
+	}
+	if flags&flagBreak != 0 {
+		b = appendBytes(appendBytes(appendBytes(b, r.Break.By), r.Break.Account), r.Break.Reason)
+		b = appendInt64(b, r.Break.At.UnixNano())
+	}
+	return b
+}
+
+// rawRecord is a record whose body is still encoded. It references the decoder's input.
+type rawRecord struct {
+	kind         Kind
+	endReason    locktable.EndReason
+	flags        byte
+	began, ended int64 // Unix nanoseconds
+	name, body   []byte
+}
+
+// next decodes the next record into r, and reports whether there was a valid one.
+func (d *decoder) next(r *rawRecord) bool {
+	if len(d.data) == 0 {
+		return false
+	}
+	head := d.fixed(3)
+	r.kind, r.endReason, r.flags = Kind(head[0]), locktable.EndReason(head[1]), head[2]
+	r.ended = d.int64()
+	r.began = r.ended - d.varint()
+	r.name, r.body = d.bytes(), d.bytes()
+	d.failed = d.failed || r.kind >= numKinds
+	return !d.failed
+}
+
+// decode returns a copy of the complete record, and reports whether its body is valid.
+func (raw *rawRecord) decode() (*Record, bool) {
+	r := &Record{
+		Kind:           raw.kind,
+		Name:           string(raw.name),
+		Began:          time.Unix(0, raw.began),
+		Ended:          time.Unix(0, raw.ended),
+		BeganEstimated: raw.flags&flagEstimated != 0,
+		EndReason:      raw.endReason,
+	}
+	d := decoder{data: raw.body}
+	if r.Kind.isSummary() {
+		r.Minute, r.Count, r.Total, r.Longest = d.uvarint(), d.uvarint(), d.duration(), d.duration()
+		return r, !d.failed
+	}
+	r.Mode = locktable.Mode(d.fixed(1)[0])
+	r.Token, r.Waited, r.Seq, r.Outcome = d.uvarint(), d.duration(), d.uvarint(), locktable.Code(d.uvarint())
+	r.Metadata, r.Account = append([]byte(nil), d.bytes()...), string(d.bytes())
+	if raw.flags&flagSession != 0 {
+		r.Session = session.Ref{ID: session.ID(d.fixed(len(session.ID{}))), Index: d.uvarint()}
+	}
+	if raw.flags&flagBreak != 0 {
+		r.Break = &Break{By: string(d.bytes()), Account: string(d.bytes()), Reason: string(d.bytes())}
+		r.Break.At = time.Unix(0, d.int64())
+	}
+	return r, !d.failed
+}

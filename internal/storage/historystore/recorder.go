@@ -1,0 +1,234 @@
+package historystore
+
+import (
+	"time"
+
+	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/session"
+)
+
+// maxWaitedHolds is the number of current holds whose queue time is remembered.
+const maxWaitedHolds = 1 << 16
+
+// recorder turns log entries into queued frames. It reads no clock and performs no I/O. Wall-clock
+// times are in Unix nanoseconds.
+type recorder struct {
+	incarnation [16]byte
+	index       uint64 // last entry seen in this run
+	clock       clockMap
+	queues      [numTiers]queue
+	holds       summarizer
+	waits       summarizer
+	quiet       quietFilter
+	samples     samples
+	waited      map[uint64]time.Duration // queue time of current holds, by token
+	// publicRefs caches public refs by session index, because deriving one requires a hash.
+	publicRefs [256]struct{ private, public session.Ref }
+
+	// The following counters are the numbers of records since Open.
+	recorded, overflowed, untimed uint64
+}
+
+func newRecorder() *recorder {
+	return &recorder{
+		holds:   summarizer{kind: HoldSummary},
+		waits:   summarizer{kind: WaitSummary},
+		samples: make(samples),
+		waited:  make(map[uint64]time.Duration),
+	}
+}
+
+// moveTo prepares for the entries after index, and ends the period of each tier that has not
+// accounted for the entries up to it. It reports whether no tier has.
+func (r *recorder) moveTo(incarnation [16]byte, index uint64) (skipped bool) {
+	if incarnation != r.incarnation {
+		// The indexes and times of a restored cluster are unrelated to the earlier ones.
+		r.incarnation, r.clock = incarnation, clockMap{}
+	}
+	if index != r.index {
+		clear(r.waited) // some of these holds may have ended
+	}
+	skipped = true
+	for t := range numTiers {
+		if f := &r.queues[t].open; f.incarnation != incarnation || f.index < index {
+			r.interrupt(t)
+			f.incarnation, f.index = incarnation, index
+		} else {
+			skipped = false
+		}
+	}
+	return skipped
+}
+
+// skipTo continues at p without the entries up to it.
+func (r *recorder) skipTo(p Position) {
+	r.clock.advance(p, r.moveTo(p.Incarnation, p.Index))
+	r.index = p.Index
+}
+
+// apply records an entry that was applied at now. See clockMap.observe for notBefore.
+func (r *recorder) apply(p Position, events []locktable.Event, now, notBefore int64) {
+	skipped := r.moveTo(p.Incarnation, p.Index-1)
+	previous := r.clock.latest
+	r.clock.advance(p, skipped)
+	r.index = p.Index
+	var at int64
+	var exact bool
+	if len(events) > 0 {
+		r.clock.observe(p, previous, now, notBefore)
+		at, exact = r.clock.timeOf(p.Clock)
+	}
+	for i := range events {
+		switch e := &events[i]; e.Kind {
+		case locktable.HoldStarted:
+			if e.Waited > 0 && len(r.waited) < maxWaitedHolds {
+				r.waited[e.Token] = e.Waited
+			}
+		case locktable.HoldEnded, locktable.WaitFailed:
+			r.add(p, e)
+			// The events of a hold with several names are adjacent.
+			if i+1 == len(events) || events[i+1].Token != e.Token {
+				delete(r.waited, e.Token)
+			}
+		default:
+		}
+	}
+	for t := range numTiers {
+		q := &r.queues[t]
+		if q.open.index >= p.Index {
+			continue
+		}
+		q.open.index, q.open.clock = p.Index, p.Clock
+		if exact {
+			q.cover(at, at)
+		}
+		if len(q.open.payload) >= frameBytes {
+			r.seal(t)
+		}
+	}
+}
+
+// confirm records that all entries that were committed before asOf have been applied by now.
+func (r *recorder) confirm(asOf, now int64) {
+	for t := range numTiers {
+		r.queues[t].cover(now, asOf)
+	}
+}
+
+// add records the end of a hold or wait.
+func (r *recorder) add(p Position, e *locktable.Event) {
+	ended, exact := r.clock.timeOf(e.At)
+	began, beganExact := r.clock.timeOf(e.Since)
+	rec := Record{
+		Kind:           FailedWait,
+		Name:           e.Name,
+		Began:          time.Unix(0, min(began, ended)),
+		Ended:          time.Unix(0, ended),
+		BeganEstimated: !beganExact,
+		EndReason:      e.How,
+	}
+	t, summaries := busy, &r.waits
+	if e.Kind == locktable.HoldEnded {
+		rec.Kind, summaries = Hold, &r.holds
+		// Cluster time understates a hold that spans a change of leader.
+		if isNotable(e.How) || e.Broken != nil || max(e.At-e.Since, time.Duration(ended-began)) >= LongHold {
+			t = notable
+		}
+	}
+	if !exact {
+		r.drop(p, t, &r.untimed)
+		if t == busy && rec.Kind == Hold {
+			r.interruptUnlessReplayed(p, quiet)
+		}
+		return
+	}
+	if t == busy {
+		// If either tier has accounted for a replayed hold, the hold may be on disk already.
+		if rec.Kind == Hold && r.isReplayed(p, quiet) != r.isReplayed(p, busy) {
+			r.interruptUnlessReplayed(p, quiet)
+			r.interruptUnlessReplayed(p, busy)
+			return
+		}
+		if r.isReplayed(p, busy) {
+			return
+		}
+		mayAbsorb := (rec.Kind == FailedWait || e.How == locktable.Released) && !r.queues[busy].isFull()
+		if mayAbsorb && summaries.absorb(&rec, p.Clock) {
+			r.recorded++
+			return
+		}
+		if rec.Kind == Hold && r.quiet.admit(e.Name, rec.Ended) {
+			t = quiet
+		}
+	}
+	r.enqueue(p, t, &rec, e)
+}
+
+// enqueue completes rec from its event and adds it to the queue of a tier.
+func (r *recorder) enqueue(p Position, t tier, rec *Record, e *locktable.Event) {
+	q := &r.queues[t]
+	if r.isReplayed(p, t) || q.isFull() {
+		r.drop(p, t, &r.overflowed)
+		return
+	}
+	rec.Session, rec.Mode, rec.Metadata, rec.Account = r.publicRef(e.Session), e.Mode, e.Metadata, e.Account
+	rec.Token, rec.Waited, rec.Seq, rec.Outcome = e.Token, r.waited[e.Token], e.Seq, e.Code
+	if b := e.Broken; b != nil {
+		at, _ := r.clock.timeOf(b.At)
+		rec.Break = &Break{By: b.By, Account: b.Account, Reason: b.Reason, At: time.Unix(0, at)}
+	}
+	q.open.payload = appendRecord(q.open.payload, rec)
+	r.recorded++
+	if rec.Kind == Hold && !rec.BeganEstimated {
+		r.samples.add(rec.Name, t, sample{rec.Ended.UnixNano(), rec.Ended.Sub(rec.Began)})
+	}
+}
+
+// isReplayed reports whether an earlier run has accounted for the entry at p in a tier.
+func (r *recorder) isReplayed(p Position, t tier) bool { return p.Index <= r.queues[t].open.index }
+
+// drop counts a record that cannot be stored, and ends the period of its tier.
+func (r *recorder) drop(p Position, t tier, counter *uint64) {
+	if !r.isReplayed(p, t) {
+		*counter++
+		r.interrupt(t)
+	}
+}
+
+func (r *recorder) interruptUnlessReplayed(p Position, t tier) {
+	if !r.isReplayed(p, t) {
+		r.interrupt(t)
+	}
+}
+
+// interrupt ends the period of a tier, because records are missing after it.
+func (r *recorder) interrupt(t tier) {
+	if f := &r.queues[t].open; !f.span.isZero() {
+		r.seal(t)
+		f.span = span{}
+	}
+}
+
+// seal queues the open frame of a tier. A frame of the busy tier includes the summaries so far,
+// because its period would be incomplete without them.
+func (r *recorder) seal(t tier) {
+	q := &r.queues[t]
+	if t == busy {
+		q.open.payload = r.appendSummaries(q.open.payload)
+		r.holds.open, r.waits.open = nil, nil
+	}
+	q.seal()
+}
+
+func (r *recorder) appendSummaries(b []byte) []byte { return r.waits.appendOpen(r.holds.appendOpen(b)) }
+
+func (r *recorder) publicRef(ref session.Ref) session.Ref {
+	if ref == (session.Ref{}) {
+		return ref
+	}
+	cached := &r.publicRefs[ref.Index%uint64(len(r.publicRefs))]
+	if cached.private != ref {
+		cached.private, cached.public = ref, ref.PublicRef()
+	}
+	return cached.public
+}

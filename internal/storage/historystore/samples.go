@@ -1,0 +1,96 @@
+package historystore
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+const (
+	maxSamples      = 20   // durations per lock
+	maxSampledLocks = 8192 // locks with durations
+	evictionSample  = 8    // locks considered for eviction
+)
+
+// samples holds the durations of the most recent holds of each lock, ordered by their end.
+type samples map[string][]sample
+
+type sample struct {
+	ended int64 // Unix nanoseconds
+	held  time.Duration
+}
+
+// add records a hold of tier t. Holds of the busy tier do not add locks, so that a flood of names
+// cannot evict a lock that is rarely used.
+func (m samples) add(name string, t tier, s sample) {
+	list, known := m[name]
+	if !known && t == busy {
+		return
+	}
+	if !known && len(m) == maxSampledLocks {
+		m.evict()
+	}
+	i, _ := slices.BinarySearchFunc(list, s, func(a, b sample) int { return cmp.Compare(a.ended, b.ended) })
+	switch {
+	case len(list) < maxSamples:
+		m[name] = slices.Insert(list, i, s)
+	case i > 0:
+		copy(list, list[1:i])
+		list[i-1] = s
+	}
+}
+
+// evict removes the lock with the fewest holds among a few arbitrary locks.
+func (m samples) evict() {
+	victim, fewest, seen := "", maxSamples+1, 0
+	for name, list := range m {
+		if len(list) < fewest {
+			victim, fewest = name, len(list)
+		}
+		if seen++; seen == evictionSample {
+			break
+		}
+	}
+	delete(m, victim)
+}
+
+// RecentDurations returns the durations of the most recent individually recorded holds of a lock,
+// including holds from before the node started. It performs no I/O.
+func (s *Store) RecentDurations(name string) (durations []time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, sample := range s.recorder.samples[name] {
+		durations = append(durations, sample.held)
+	}
+	return durations
+}
+
+// loadSamples reads the segments of earlier runs, to index them and to collect hold durations.
+func (s *Store) loadSamples(segments [numTiers][]segment) {
+	for t := range numTiers {
+		for _, seg := range segments[t] {
+			if s.isClosing() {
+				return
+			}
+			frames, _ := s.readSegment(seg)
+			for _, f := range frames {
+				s.addSamples(t, f.payload)
+			}
+		}
+	}
+}
+
+// addSamples collects the hold durations in a frame. It locks mu for one record at a time, so that
+// Apply is not delayed.
+func (s *Store) addSamples(t tier, payload []byte) {
+	var r rawRecord
+	for d := (decoder{data: payload}); d.next(&r); {
+		if r.kind == Hold && r.flags&flagEstimated == 0 {
+			s.mu.Lock()
+			if t != busy || s.recorder.samples[string(r.name)] != nil {
+				s.recorder.samples.add(string(r.name), t, sample{r.ended, time.Duration(r.ended - r.began)})
+			}
+			s.mu.Unlock()
+		}
+	}
+}

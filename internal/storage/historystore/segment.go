@@ -1,0 +1,135 @@
+package historystore
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+const (
+	maxSegmentBytes = 4 << 20
+	// maxReadBytes bounds the memory for reading a file. No valid segment is larger.
+	maxReadBytes = maxSegmentBytes + 4*maxQueueBytes
+	// blockBytes is the unit in which a file system is assumed to allocate space.
+	blockBytes = 4096
+
+	clockPrefix = "clock"
+	fileSuffix  = ".hist"
+)
+
+// String returns the prefix of the tier's file names.
+func (t tier) String() string { return [...]string{"notable", "quiet", "busy"}[t] }
+
+func fileName(prefix string, seq uint64) string {
+	return fmt.Sprintf("%s-%010d%s", prefix, seq, fileSuffix)
+}
+
+// parseFileName is the inverse of fileName.
+func parseFileName(name string) (prefix string, seq uint64, ok bool) {
+	prefix, number, _ := strings.Cut(strings.TrimSuffix(name, fileSuffix), "-")
+	seq, err := strconv.ParseUint(number, 10, 63)
+	return prefix, seq, err == nil && name == fileName(prefix, seq)
+}
+
+// segment describes a file of one tier.
+type segment struct {
+	FileInfo
+	tier    tier
+	index   *segmentIndex // nil until the file has been read; never modified
+	corrupt bool          // corruption has been reported
+}
+
+// segmentIndex lets a query skip a segment.
+type segmentIndex struct {
+	coverage []span
+	// extents holds the earliest start and the latest end of the records of each kind. An element
+	// is zero if there are no such records.
+	extents [numKinds]span
+}
+
+// with returns an index that also describes frames. The receiver may be nil.
+func (x *segmentIndex) with(frames []frame) *segmentIndex {
+	next := new(segmentIndex)
+	if x != nil {
+		next.coverage, next.extents = slices.Clone(x.coverage), x.extents
+	}
+	var r rawRecord
+	for _, f := range frames {
+		for d := (decoder{data: f.payload}); d.next(&r); {
+			e := &next.extents[r.kind]
+			if e.isZero() {
+				*e = span{from: math.MaxInt64, to: math.MinInt64}
+			}
+			e.from, e.to = min(e.from, r.began), max(e.to, r.ended)
+		}
+		next.coverage = append(next.coverage, f.span)
+	}
+	next.coverage = slices.Clone(union(next.coverage)) // releases the unused capacity
+	return next
+}
+
+func diskUsage(segments []segment) (total int64) {
+	for i := range segments {
+		total += (segments[i].Size + blockBytes - 1) / blockBytes * blockBytes
+	}
+	return total
+}
+
+// readSegment returns the valid frames of a segment, and reports whether the segment is intact. It
+// updates the segment's index, and logs the first failure to read it.
+func (s *Store) readSegment(seg segment) (frames []frame, intact bool) {
+	data, err := s.opts.FS.Read(seg.Name, min(seg.Size, maxReadBytes))
+	frames, intact = decodeFrames(data)
+	intact = intact && err == nil && int64(len(data)) == seg.Size
+	if intact && seg.index != nil {
+		return frames, true
+	}
+	var index *segmentIndex
+	if err == nil || errors.Is(err, fs.ErrNotExist) { // other errors may be temporary
+		index = index.with(frames)
+	}
+	if s.updateSegment(seg, index, intact) {
+		s.opts.Logger.Warn("history file is corrupt or unreadable; its period is reported as a gap",
+			slog.String("file", seg.Name), slog.Any("error", err))
+	}
+	return frames, intact
+}
+
+// updateSegment stores the result of reading seg, and reports whether it is newly found corrupt.
+func (s *Store) updateSegment(seg segment, index *segmentIndex, intact bool) (isNewlyCorrupt bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	i := slices.IndexFunc(s.segments[seg.tier], func(other segment) bool { return other.Name == seg.Name })
+	if i < 0 {
+		return false // evicted in the meantime
+	}
+	current := &s.segments[seg.tier][i]
+	if current.Size == seg.Size {
+		current.index = index
+	}
+	if intact || current.corrupt {
+		return false
+	}
+	current.corrupt = true
+	s.errors++
+	return true
+}
+
+// snapshotLocked returns a copy of the segment lists.
+func (s *Store) snapshotLocked() (segments [numTiers][]segment) {
+	for t := range numTiers {
+		segments[t] = slices.Clone(s.segments[t])
+	}
+	return segments
+}
+
+// isExpired reports whether all records of the segment are older than the retention period.
+func (seg *segment) isExpired(now time.Time, retention time.Duration) bool {
+	return now.Sub(seg.Modified) > retention
+}

@@ -1,0 +1,246 @@
+package historystore
+
+import (
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/lockd/lockd/lockd/locktable"
+)
+
+const (
+	// MinSize is the smallest valid Options.MaxSize.
+	MinSize = 1 << 20
+	// ConfirmInterval is the intended time between calls to Store.Confirm.
+	ConfirmInterval = 2 * time.Second
+
+	// maxEntryDelay is the time after a confirmation during which later entries count as recent. It
+	// bounds the error of a recorded time.
+	maxEntryDelay = 5 * time.Second
+	// maxBacklog is the number of entries and events that are kept while the store is loading.
+	maxBacklog = 1 << 15
+	// closeTimeout is how long Close waits for the disk.
+	closeTimeout = time.Second
+)
+
+// Options configures a [Store].
+type Options struct {
+	FS        FS
+	Retention time.Duration // age at which records are deleted
+	MaxSize   int64         // maximum total size of the files in bytes; at least MinSize
+	// MinFree is the free disk space, in bytes, that the store leaves for other files. Below it, the
+	// store shrinks to as little as MinSize, and then stops writing.
+	MinFree int64
+	Logger  *slog.Logger // nil disables logging
+}
+
+// Position identifies the state of the lock table after a log entry.
+type Position struct {
+	Incarnation [16]byte // incarnation of the cluster
+	Index, Term uint64
+	Clock       time.Duration // cluster time
+}
+
+// Stats holds the counters of a [Store] since it was opened, and its current size.
+type Stats struct {
+	Recorded   uint64 // holds and waits that were queued or summarized
+	Overflowed uint64 // records dropped because the disk did not keep up
+	Untimed    uint64 // records dropped because their wall-clock time was unknown
+	Errors     uint64 // failed file operations and corrupt files
+	Bytes      int64  // total size of the segments
+}
+
+// Store is the durable history of one node. See the package documentation for its usage.
+type Store struct {
+	opts    Options
+	wg      sync.WaitGroup
+	loaded  chan struct{} // closed when the state of the previous run has been read
+	wake    chan struct{} // signals that a queue is filling up; capacity 1
+	closing chan struct{} // closed when Close is called
+	closed  chan struct{} // closed when Close returns
+	queries chan struct{} // semaphore for concurrent queries
+
+	mu       sync.Mutex // guards the fields below
+	recorder *recorder
+	segments [numTiers][]segment // oldest first
+	errors   uint64
+	// backlog holds the calls to the recorder that were deferred while isLoading was true.
+	backlog     []func()
+	backlogSize int
+	isLoading   bool
+	// Entries after confirmedIndex were committed after confirmedAt.
+	confirmedIndex uint64
+	confirmedAt    time.Time
+}
+
+// Open returns a store and starts to load it in the background. The caller must call Close.
+func Open(opts Options) *Store {
+	if opts.Logger == nil {
+		opts.Logger = slog.New(slog.DiscardHandler)
+	}
+	s := &Store{
+		opts:      opts,
+		loaded:    make(chan struct{}),
+		wake:      make(chan struct{}, 1),
+		closing:   make(chan struct{}),
+		closed:    make(chan struct{}),
+		queries:   make(chan struct{}, maxQueries),
+		recorder:  newRecorder(),
+		isLoading: true,
+	}
+	s.wg.Go(func() {
+		w := &writer{store: s}
+		segments := w.load()
+		s.wg.Go(func() { s.loadSamples(segments) })
+		w.run()
+	})
+	return s
+}
+
+// Close writes the queued records and stops the store. If the disk does not respond within a
+// second, the records are lost. Close must be called only once.
+func (s *Store) Close() {
+	close(s.closing)
+	defer close(s.closed)
+	done := make(chan struct{})
+	go func() {
+		s.wg.Wait()
+		close(done)
+	}()
+	select {
+	case <-done:
+	case <-time.After(closeTimeout):
+		s.opts.Logger.Warn("history disk is not responding; stopping without the latest records")
+	}
+}
+
+func (s *Store) isClosing() bool { return isClosed(s.closing) }
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// SkipTo reports that the lock table is at p without a call to Apply for the preceding entries.
+// Call it before the first entry, and after a snapshot is installed.
+func (s *Store) SkipTo(p Position) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.isLoading {
+		s.deferLocked(1, func() { s.recorder.skipTo(p) })
+		return
+	}
+	s.recorder.skipTo(p)
+}
+
+// Apply records the events of the entry at p. It must be called for every entry, in log order. If
+// isLeader is true, this node proposed the entry as the leader. Apply does not block, and does not
+// retain events.
+func (s *Store) Apply(p Position, events []locktable.Event, isLeader bool) {
+	var now time.Time
+	if len(events) > 0 {
+		now = time.Now()
+	}
+	if s.apply(p, events, now, isLeader) {
+		select {
+		case s.wake <- struct{}{}:
+		default: // a signal is already pending
+		}
+	}
+}
+
+func (s *Store) apply(p Position, events []locktable.Event, now time.Time, isLeader bool) (needsWrite bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var notBefore int64
+	switch {
+	case len(events) == 0:
+	case isLeader:
+		notBefore = now.UnixNano()
+	case p.Index > s.confirmedIndex && now.Sub(s.confirmedAt) <= maxEntryDelay:
+		notBefore = s.confirmedAt.UnixNano()
+	}
+	if s.isLoading {
+		s.deferApplyLocked(p, slices.Clone(events), now.UnixNano(), notBefore)
+		return false
+	}
+	queuedBytes := func() int { return s.recorder.queues[notable].sealedBytes + s.recorder.queues[busy].sealedBytes }
+	before := queuedBytes()
+	s.recorder.apply(p, events, now.UnixNano(), notBefore)
+	return before < wakeBytes && queuedBytes() >= wakeBytes
+}
+
+func (s *Store) deferApplyLocked(p Position, events []locktable.Event, now, notBefore int64) {
+	if s.deferLocked(1+len(events), func() { s.recorder.apply(p, events, now, notBefore) }) {
+		return
+	}
+	for i := range events {
+		if kind := events[i].Kind; kind == locktable.HoldEnded || kind == locktable.WaitFailed {
+			s.recorder.overflowed++
+		}
+	}
+}
+
+// deferLocked adds a call to the backlog, and reports whether there was capacity.
+func (s *Store) deferLocked(size int, call func()) bool {
+	if s.backlogSize >= maxBacklog {
+		return false
+	}
+	s.backlogSize += size
+	s.backlog = append(s.backlog, call)
+	return true
+}
+
+// Confirm reports that every entry that was committed before asOf has an index of at most index,
+// and has been applied. It extends the coverage while the cluster is idle, and establishes that the
+// following entries are recent.
+func (s *Store) Confirm(index uint64, asOf time.Time) {
+	now := time.Now()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if asOf.After(s.confirmedAt) {
+		s.confirmedIndex, s.confirmedAt = index, asOf
+	}
+	confirm := func() {
+		if s.recorder.index >= index { // otherwise, the backlog overflowed
+			s.recorder.confirm(asOf.UnixNano(), now.UnixNano())
+		}
+	}
+	if s.isLoading {
+		s.deferLocked(1, confirm)
+		return
+	}
+	confirm()
+}
+
+// TimeOf returns the wall-clock time of an event with the given cluster time, even if the event
+// predates this run. It returns false if the time is unknown. It performs no I/O.
+func (s *Store) TimeOf(cluster time.Duration) (time.Time, bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	at, exact := s.recorder.clock.timeOf(cluster)
+	return time.Unix(0, at), exact
+}
+
+// Stats returns the store's counters.
+func (s *Store) Stats() Stats {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	r := s.recorder
+	stats := Stats{Recorded: r.recorded, Overflowed: r.overflowed, Untimed: r.untimed, Errors: s.errors}
+	for _, segments := range s.segments {
+		stats.Bytes += diskUsage(segments)
+	}
+	return stats
+}
+
+func (s *Store) countError() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.errors++
+}
