@@ -1,15 +1,18 @@
 package client
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"iter"
+	"strings"
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// pageSize is the number of entries requested per page of a list.
-const pageSize = wire.MaxEntries
+// maxPageSize is the maximum number of entries in one page of a list.
+const maxPageSize = wire.MaxEntries
 
 // A Summary describes one lock in the result of [Client.List].
 type Summary struct {
@@ -19,12 +22,45 @@ type Summary struct {
 	Waiting int    // number of queued requests
 	Newest  uint64 // token of the latest grant
 
-	// Holder is the first holder that matches the HeldBy, HeldOn and HeldFor options. It is set
-	// only if at least one of them was used.
+	// HasHolder reports whether the fields from Holder to Liveness describe a holder. It is false if
+	// the lock has no active holder, or if none of [WithHolder], [HeldBy], [HeldOn] and [HeldFor] was
+	// used.
+	HasHolder bool
+
+	// Holder is the oldest active holder that matches the HeldBy, HeldOn and HeldFor options.
 	Holder Person
 
-	// HeldFor is how long Holder has held the lock.
+	// HeldFor is how long Holder has held the lock. For a group, it is the longest such duration.
 	HeldFor time.Duration
+
+	Session  SessionID // session of Holder; zero for a lease
+	Breaking bool      // a break of the hold is pending
+	Origin   Origin
+	Liveness Liveness // set only by [WithLiveness]
+
+	// GroupSize is 0 for a single lock. With [GroupBy], it is the number of matching locks in a
+	// group. Name is then their common prefix, and Held and Waiting are totals.
+	GroupSize int
+
+	// Partial reports that the group was too large to count completely, so that GroupSize, Held,
+	// Waiting and HeldFor are lower bounds. A node examines up to 20,000 locks per group.
+	Partial bool
+}
+
+func newSummary(l *wire.Summary, filtered bool) Summary {
+	s := Summary{
+		Name: l.Name, Slots: int(l.Limit), Held: int(l.HolderCount), Waiting: int(l.WaiterCount),
+		Newest: l.NewestToken, HeldFor: l.HeldFor, GroupSize: int(l.GroupSize), Partial: l.Partial,
+		HasHolder: l.Token != 0 || filtered && l.GroupSize == 0, // version 0.2.0 sends no token
+	}
+	if s.HasHolder {
+		s.Holder, s.Origin = decodePerson(l.Metadata), decodeOrigin(l.Metadata, l.Account)
+		s.Breaking, s.Liveness = l.Breaking, Liveness(l.Liveness)
+	}
+	if l.Session != (wire.Ref{}) {
+		s.Session = SessionID(l.Session.Public())
+	}
+	return s
 }
 
 // SessionInfo describes an open session.
@@ -37,9 +73,41 @@ type SessionInfo struct {
 	Metadata []byte
 	Origin   Origin
 	Liveness Liveness // set only by [WithLiveness]
+
+	// Locks is set only by [WithLocks]. It is nil if the node runs version 0.2.0 or earlier.
+	Locks *SessionLocks
 }
 
-func newSessionInfo(s *wire.Session) SessionInfo {
+// SessionLocks lists the holds and the queued requests of a session, oldest first. It does not
+// include leases, which do not belong to a session.
+type SessionLocks struct {
+	Holds, Waits []SessionLock
+
+	// More reports that a list was truncated. Each list has at most 1000 entries.
+	More bool
+}
+
+// A SessionLock describes a hold or a queued request of a session.
+type SessionLock struct {
+	Names []string
+	Token uint64 // fencing token; 0 for a queued request
+	Mode  Mode
+	Age   time.Duration // time since the grant, or since the request was queued
+}
+
+func newSessionLocks(locks []wire.SessionLock, clock time.Duration) []SessionLock {
+	var list []SessionLock
+	for _, l := range locks {
+		list = append(list, SessionLock{Names: l.Names, Token: l.Token, Mode: l.Mode, Age: max(clock-l.Since, 0)})
+	}
+	return list
+}
+
+func newSessionInfo(s *wire.Session, clock time.Duration) SessionInfo {
+	var locks *SessionLocks
+	if s.LocksListed {
+		locks = &SessionLocks{newSessionLocks(s.Holds, clock), newSessionLocks(s.Waits, clock), s.MoreLocks}
+	}
 	return SessionInfo{
 		Person:   decodePerson(s.Metadata),
 		ID:       SessionID(s.Ref.Public()),
@@ -49,45 +117,59 @@ func newSessionInfo(s *wire.Session) SessionInfo {
 		Metadata: s.Metadata,
 		Origin:   decodeOrigin(s.Metadata, s.Account),
 		Liveness: Liveness(s.Liveness),
+		Locks:    locks,
 	}
 }
 
-// List returns an iterator over the locks whose names start with prefix, sorted by name. The
-// iteration stops after the first error.
+// pageLimit returns the number of entries to request per page.
+func (o *readOptions) pageLimit() uint64 { return uint64(max(cmp.Or(o.pageSize, maxPageSize), 0)) }
+
+// fetchPage sends a request for one page, and returns its response of type R.
+func fetchPage[R wire.Message](ctx context.Context, c *Client, o *readOptions, req *rpc) (r R, err error) {
+	if o.pageSize < 0 || o.pageSize > maxPageSize {
+		err := fmt.Errorf("%w: page size %d is not between 1 and %d", ErrInvalid, o.pageSize, maxPageSize)
+		return r, &Error{Op: req.op, Name: req.name, Known: true, Err: err}
+	}
+	if o.pageTimeout != 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, o.pageTimeout)
+		defer cancel()
+	}
+	m, err := c.invoke(ctx, req)
+	r, ok := m.(R)
+	if err == nil && !ok {
+		err = unexpectedResponse(m, req.op, req.name)
+	}
+	return r, err
+}
+
+// List returns an iterator over the locks whose names start with prefix, sorted by name. It omits
+// the locks that the access rules hide from the client. The iteration stops after the first error.
 func (c *Client) List(ctx context.Context, prefix string, opts ...ReadOption) iter.Seq2[Summary, error] {
 	o, trace := newReadOptions(opts), encodeTrace(ctx)
 	return func(yield func(Summary, error) bool) {
-		after := o.afterName
-		for {
-			m, err := c.invoke(ctx, &rpc{op: opList, name: prefix, request: func(id uint64) wire.Message {
-				return &wire.List{
-					ID: id, Trace: trace, Stale: o.stale, Prefix: prefix, After: after, Limit: pageSize,
-					FilterByHolder: o.filtered, Host: o.host, Holder: o.holder, HeldFor: o.heldFor,
-				}
-			}})
-			r, ok := m.(*wire.ListReply)
-			if err == nil && !ok {
-				err = unexpectedResponse(m, opList, prefix)
+		after, search := o.afterName, strings.ToLower(o.search)
+		request := func(id uint64) wire.Message {
+			return &wire.List{
+				ID: id, Trace: trace, Stale: o.stale, Prefix: prefix, After: after, Limit: o.pageLimit(),
+				FilterByHolder: o.filtered, Host: o.host, Holder: o.holder, HeldFor: o.heldFor,
+				WithLiveness: o.liveness, WithHolder: o.withHolder, Search: o.search, Delimiter: o.delimiter,
 			}
-			if err == nil && o.filtered && !r.Filtered { // an older node ignored the filters
+		}
+		for {
+			r, err := fetchPage[*wire.ListReply](ctx, c, &o, &rpc{op: opList, name: prefix, request: request})
+			if err == nil && (o.filtered && !r.Filtered || o.delimiter != "" && !r.Grouped) { // an older node
 				err = &Error{Code: uint16(wire.Unsupported), Op: opList, Name: prefix, Known: true, Err: ErrUnsupported}
 			}
 			if err != nil {
 				yield(Summary{}, err)
 				return
 			}
-			for _, l := range r.Locks {
-				s := Summary{
-					Name:    l.Name,
-					Slots:   int(l.Limit),
-					Held:    int(l.HolderCount),
-					Waiting: int(l.WaiterCount),
-					Newest:  l.NewestToken,
-				}
-				if o.filtered {
-					s.Holder, s.HeldFor = decodePerson(l.Metadata), l.HeldFor
-				}
-				if !yield(s, nil) {
+			for i := range r.Locks {
+				l := &r.Locks[i]
+				// An older node ignores the search, so the client applies it instead.
+				matches := r.Searched || search == "" || strings.Contains(strings.ToLower(l.Name), search)
+				if matches && !yield(newSummary(l, o.filtered), nil) {
 					return
 				}
 				after = l.Name
@@ -106,20 +188,19 @@ func (c *Client) Sessions(ctx context.Context, opts ...ReadOption) iter.Seq2[Ses
 	o, trace := newReadOptions(opts), encodeTrace(ctx)
 	return func(yield func(SessionInfo, error) bool) {
 		after := o.afterIndex
-		for {
-			m, err := c.invoke(ctx, &rpc{op: opSessions, request: func(id uint64) wire.Message {
-				return &wire.ListSessions{ID: id, Trace: trace, Stale: o.stale, After: after, Limit: pageSize}
-			}})
-			r, ok := m.(*wire.SessionReply)
-			if err == nil && !ok {
-				err = unexpectedResponse(m, opSessions, "")
+		request := func(id uint64) wire.Message {
+			return &wire.ListSessions{
+				ID: id, Trace: trace, Stale: o.stale, After: after, Limit: o.pageLimit(), WithLiveness: o.liveness,
 			}
+		}
+		for {
+			r, err := fetchPage[*wire.SessionReply](ctx, c, &o, &rpc{op: opSessions, request: request})
 			if err != nil {
 				yield(SessionInfo{}, err)
 				return
 			}
 			for i := range r.Sessions {
-				if !yield(newSessionInfo(&r.Sessions[i]), nil) {
+				if !yield(newSessionInfo(&r.Sessions[i], r.Clock), nil) {
 					return
 				}
 				after = r.Sessions[i].Ref.Index
@@ -135,22 +216,26 @@ func (c *Client) Sessions(ctx context.Context, opts ...ReadOption) iter.Seq2[Ses
 // not exist or has ended.
 func (c *Client) SessionInfo(ctx context.Context, id SessionID, opts ...ReadOption) (SessionInfo, error) {
 	o, trace := newReadOptions(opts), encodeTrace(ctx)
-	index, public := wire.ID(id).PublicIndex()
-	m, err := c.invoke(ctx, &rpc{op: opSession, name: id.String(), request: func(request uint64) wire.Message {
-		if public { // older nodes cannot look up a public ID
-			return &wire.ListSessions{ID: request, Trace: trace, Stale: o.stale, After: index - 1, Limit: 1}
-		}
-		return &wire.GetSession{ID: request, Trace: trace, Stale: o.stale, Session: wire.Ref{ID: wire.ID(id)}}
-	}})
-	if err != nil {
-		return SessionInfo{}, err
+	fetch := func(request func(uint64) wire.Message) (*wire.SessionReply, error) {
+		return fetchPage[*wire.SessionReply](ctx, c, &o, &rpc{op: opSession, name: id.String(), request: request})
 	}
-	r, ok := m.(*wire.SessionReply)
+	r, err := fetch(func(request uint64) wire.Message {
+		return &wire.GetSession{
+			ID: request, Trace: trace, Stale: o.stale, Session: wire.Ref{ID: wire.ID(id)},
+			WithLiveness: o.liveness, WithLocks: o.withLocks,
+		}
+	})
+	index, public := wire.ID(id).PublicIndex()
+	if err == nil && len(r.Sessions) == 0 && public { // older nodes cannot look up a public ID
+		r, err = fetch(func(request uint64) wire.Message {
+			return &wire.ListSessions{ID: request, Trace: trace, Stale: o.stale, After: index - 1, Limit: 1}
+		})
+	}
 	switch {
-	case !ok:
-		return SessionInfo{}, unexpectedResponse(m, opSession, id.String())
+	case err != nil:
+		return SessionInfo{}, err
 	case len(r.Sessions) == 0 || public && SessionID(r.Sessions[0].Ref.Public()) != id:
 		return SessionInfo{}, &Error{Op: opSession, Name: id.String(), Known: true, Err: ErrNotFound}
 	}
-	return newSessionInfo(&r.Sessions[0]), nil
+	return newSessionInfo(&r.Sessions[0], r.Clock), nil
 }

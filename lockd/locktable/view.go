@@ -3,7 +3,6 @@ package locktable
 import (
 	"iter"
 	"math"
-	"strings"
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/locktypes"
@@ -332,12 +331,12 @@ func (t *Table) Names(prefix string) []string { return t.NamesAfter(prefix, "", 
 // that contain only obsolete records.
 func (t *Table) NamesAfter(prefix, after string, limit int) []string {
 	var names []string
-	for l := range t.catalog.allFrom(max(prefix, after)) {
-		if len(names) >= limit || !strings.HasPrefix(l.name, prefix) {
+	for l := range t.Scan(prefix, after) {
+		if len(names) >= limit {
 			break
 		}
-		if l.name != after && t.inUse(l) {
-			names = append(names, l.name)
+		if l.Name() != after {
+			names = append(names, l.Name())
 		}
 	}
 	return names

@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"time"
 
+	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/security/access"
 )
 
@@ -177,4 +178,27 @@ func (p *queryParams) positiveInt(name string, fallback, maximum int) int {
 		return fallback
 	}
 	return n
+}
+
+// boolean parses a parameter as true or false. It returns false if the parameter is absent, and true
+// if it has no value.
+func (p *queryParams) boolean(name string) bool {
+	text := p.Get(name)
+	if text == "" {
+		return p.Has(name)
+	}
+	b, err := strconv.ParseBool(text)
+	if err != nil {
+		p.err = invalidRequest("invalid %s %q: must be true or false", name, text)
+	}
+	return b
+}
+
+// readOptions returns the client options for the parameter "stale". A stale read does not request
+// liveness, so that it never waits for the leader.
+func (p *queryParams) readOptions() []client.ReadOption {
+	if p.boolean("stale") {
+		return []client.ReadOption{client.Stale()}
+	}
+	return []client.ReadOption{client.WithLiveness()}
 }

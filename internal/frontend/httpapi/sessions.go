@@ -1,14 +1,17 @@
 package httpapi
 
 import (
+	"encoding/hex"
+
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
 // listSessions lists the active sessions, oldest first.
 func (a *API) listSessions(req *request) (*response, error) {
-	p := req.query("after", "limit")
+	p := req.query("after", "limit", "stale")
 	limit, after := p.positiveInt("limit", defaultPageSize, maxPageSize), p.logIndex("after")
+	options := append(p.readOptions(), client.AfterIndex(after), pageSizeFor(limit))
 	if p.err != nil {
 		return nil, p.err
 	}
@@ -19,7 +22,7 @@ func (a *API) listSessions(req *request) (*response, error) {
 		// Next is the "after" parameter for the next page. It is 0 on the last page.
 		Next uint64 `json:"next,omitempty"`
 	}{Sessions: []apitypes.Session{}}
-	for s, err := range req.gateway.Sessions(ctx, client.AfterIndex(after)) {
+	for s, err := range req.gateway.Sessions(ctx, options...) {
 		if err != nil {
 			return nil, err
 		}
@@ -30,4 +33,24 @@ func (a *API) listSessions(req *request) (*response, error) {
 		body.Sessions = append(body.Sessions, apitypes.NewSession(s))
 	}
 	return jsonResponse(body)
+}
+
+// getSession returns a session with its holds and its queued requests.
+func (a *API) getSession(req *request) (*response, error) {
+	p := req.query("stale")
+	options := append(p.readOptions(), client.WithLocks())
+	if p.err != nil {
+		return nil, p.err
+	}
+	id, err := hex.DecodeString(req.name)
+	if err != nil || len(id) != len(client.SessionID{}) {
+		return nil, invalidRequest("invalid session ID %q: must be 32 hexadecimal digits", req.name)
+	}
+	ctx, cancel := req.timeoutContext()
+	defer cancel()
+	s, err := req.gateway.SessionInfo(ctx, client.SessionID(id), options...)
+	if err != nil {
+		return nil, err
+	}
+	return jsonResponse(apitypes.NewSession(s))
 }

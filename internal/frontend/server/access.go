@@ -106,8 +106,13 @@ func (c *client) checkAccess(m wire.Message, firstName string) *result {
 		}
 		names = nil
 	}
+	filtered := requestTypes[m.Type()].filtered
 	for _, name := range names {
-		if _, ok := identity.Allows(perm.verb, name); !ok {
+		_, ok := identity.Allows(perm.verb, name)
+		if !ok && filtered != nil && filtered(m) {
+			ok = len(identity.AllowedPrefixes(perm.verb, name)) > 0
+		}
+		if !ok {
 			return accessDenied(identity, perm.verb, name)
 		}
 	}
@@ -203,6 +208,15 @@ func (c *client) redactCycle(cycle []wire.DeadlockStep) {
 
 // canSeeAll reports whether the caller has permission to see every lock.
 func (q *query) canSeeAll() bool { return q.identity == nil || maySee(q.identity, "") }
+
+// visiblePrefixes returns the sorted, disjoint prefixes of the locks that start with prefix and that
+// the caller may see.
+func (q *query) visiblePrefixes(prefix string) []string {
+	if q.identity == nil {
+		return []string{prefix}
+	}
+	return q.identity.AllowedPrefixes(access.See, prefix)
+}
 
 // visibleNames returns the subset of names that the caller may see.
 func (q *query) visibleNames(names []string) []string {

@@ -1,66 +1,155 @@
 package server
 
 import (
+	"strings"
+	"time"
+
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/lockd/locktable"
-	"github.com/lockd/lockd/session"
 )
 
+// These limits bound the work of one List request, because no log entry can be applied while the
+// request runs. The unit is the cost of examining one lock with a short name.
+const (
+	// maxPageCost is the cost at which a page ends. The client requests the remaining locks in
+	// further pages.
+	maxPageCost = 20_000
+	// maxGroupCost is the cost at which the totals of a group are reported as partial. A group is
+	// never split across pages, so a request costs at most about the sum of both limits.
+	maxGroupCost = 20_000
+)
+
+// lister builds one page of a lock listing.
+type lister struct {
+	listFilter
+	reply  *wire.ListReply
+	budget sizeBudget
+
+	group          *wire.Summary // group that is being counted, or nil; points into reply.Locks
+	groupStartCost int           // cost at which the counting of group started
+}
+
 // list fills reply with one page of locks. The caller has set reply.Clock.
-func (s *Server) list(t *locktable.Table, _ *query, req *wire.List, reply *wire.ListReply) {
-	if reply.Filtered = req.FilterByHolder; reply.Filtered {
-		s.history.listFiltered(t, reply.Clock, req, reply)
-	} else {
-		reply.Locks, reply.More = listLocks(t, req)
+//
+// It scans only the prefixes that the caller may see. Hidden locks therefore do not affect the
+// cursor, the groups or the page boundaries.
+func (s *Server) list(t *locktable.Table, q *query, req *wire.List, reply *wire.ListReply) {
+	reply.Filtered, reply.Searched, reply.Grouped = req.FilterByHolder, req.Search != "", req.Delimiter != ""
+	s.history.mu.Lock()
+	defer s.history.mu.Unlock()
+	now := time.Now()
+	// The cluster time of an idle follower lags, so the age also considers the local clock.
+	age := func(since time.Duration) time.Duration {
+		return max(reply.Clock-since, s.history.ageLocked(now, since))
 	}
-}
-
-// listLocks returns a page of locks sorted by name, starting after req.After.
-func listLocks(t *locktable.Table, req *wire.List) (locks []wire.Summary, more bool) {
-	budget := sizeBudget(maxResponseBytes)
-	for _, name := range t.NamesAfter(req.Prefix, req.After, pageLimit(req.Limit)+1) {
-		if len(locks) >= pageLimit(req.Limit) || !budget.reserve(len(name)) {
-			return locks, true
+	l := lister{listFilter: newListFilter(req, age), reply: reply, budget: maxResponseBytes}
+	from := l.start()
+	for _, prefix := range q.visiblePrefixes(req.Prefix) {
+		for lock := range t.Scan(prefix, from) {
+			if !l.visit(lock) {
+				reply.More = true
+				return
+			}
 		}
-		if v, ok := t.Lock(name, 0); ok {
-			locks = append(locks, toWireSummary(v))
+	}
+}
+
+// start returns the lowest name that the page can include.
+func (l *lister) start() string {
+	after := l.req.After
+	switch {
+	case after == "":
+		return ""
+	case l.groupOf(after) == after:
+		return after + "\xff" // names are UTF-8, which never contains this byte
+	}
+	return after + "\x00"
+}
+
+// groupOf returns the name up to and including the first delimiter after the prefix, or "" if there
+// is no such delimiter.
+func (l *lister) groupOf(name string) string {
+	rest, ok := strings.CutPrefix(name, l.req.Prefix)
+	if !ok || l.req.Delimiter == "" {
+		return ""
+	}
+	i := strings.Index(rest, l.req.Delimiter)
+	if i < 0 {
+		return ""
+	}
+	return name[:len(l.req.Prefix)+i+len(l.req.Delimiter)]
+}
+
+// visit adds a lock to the page if it matches the filters. It returns false if the page ends before
+// the lock.
+func (l *lister) visit(lock locktable.ScannedLock) bool {
+	name := lock.Name()
+	if l.group != nil && strings.HasPrefix(name, l.group.Name) {
+		if l.cost-l.groupStartCost >= maxGroupCost {
+			l.group.Partial = true
+			return false
 		}
+		if hold, ok := l.match(lock); ok {
+			l.addToGroup(lock, hold)
+		}
+		return true
 	}
-	return locks, false
-}
-
-func toWireSummary(v locktable.View) wire.Summary {
-	return wire.Summary{
-		Name: v.Name, Limit: v.Limit, HolderCount: uint64(max(v.Held, 0)), WaiterCount: uint64(max(v.Queue,
-			0)), NewestToken: v.Newest,
+	// A cursor that equals the name of a group skips that group. The page therefore must not end
+	// after a lock with such a name unless the group has been returned.
+	if l.cost >= maxPageCost && (l.group != nil || l.groupOf(l.reply.Next) != l.reply.Next) ||
+		len(l.reply.Locks) == pageLimit(l.req.Limit) {
+		return false
 	}
-}
-
-func toWireSession(p session.Params, metadata []byte) wire.Session {
-	return wire.Session{Ref: p.Life.PublicRef(), TTL: p.TTL, Grace: p.Grace, Metadata: metadata}
-}
-
-// getSession returns a slice with the requested session, or nil if the session does not exist.
-func getSession(t *locktable.Table, req *wire.GetSession) []wire.Session {
-	params, metadata, ok := t.Session(resolveSession(t, req.Session))
+	l.group, l.groupStartCost = nil, l.cost
+	hold, ok := l.match(lock)
 	if !ok {
-		return nil
+		l.reply.Next = name
+		return true
 	}
-	return []wire.Session{toWireSession(params, metadata)}
+	return l.addEntry(lock, hold)
 }
 
-// listSessions returns a page of the sessions that were opened after log index req.After.
-func listSessions(t *locktable.Table, req *wire.ListSessions) (sessions []wire.Session, more bool) {
-	budget := sizeBudget(maxResponseBytes)
-	for params := range t.LiveSessionsAfter(req.After) {
-		_, metadata, ok := t.Session(params.Life)
-		if !ok {
-			continue
-		}
-		if len(sessions) >= pageLimit(req.Limit) || !budget.reserve(len(metadata)) {
-			return sessions, true
-		}
-		sessions = append(sessions, toWireSession(params, metadata))
+// addEntry appends the summary of a lock, or starts its group. It returns false if the response is
+// full.
+func (l *lister) addEntry(lock locktable.ScannedLock, hold locktable.ActiveHold) bool {
+	group := l.groupOf(lock.Name())
+	s := wire.Summary{Name: group}
+	if group == "" {
+		s = l.summarize(lock, hold)
 	}
-	return sessions, false
+	if !l.budget.reserve(len(s.Name), len(s.Metadata), len(s.Account)) {
+		if l.reply.Next == group {
+			l.reply.Next = l.reply.Locks[len(l.reply.Locks)-1].Name // do not skip the group
+		}
+		return false
+	}
+	l.reply.Locks, l.reply.Next = append(l.reply.Locks, s), s.Name
+	if group != "" {
+		l.group = &l.reply.Locks[len(l.reply.Locks)-1]
+		l.addToGroup(lock, hold)
+	}
+	return true
+}
+
+func (l *lister) addToGroup(lock locktable.ScannedLock, hold locktable.ActiveHold) {
+	held, waiting := lock.Counts()
+	l.group.GroupSize++
+	l.group.HolderCount += uint64(max(held, 0))
+	l.group.WaiterCount += uint64(max(waiting, 0))
+	if hold.Token != 0 {
+		l.group.HeldFor = max(l.group.HeldFor, l.age(hold.Since))
+	}
+}
+
+func (l *lister) summarize(lock locktable.ScannedLock, hold locktable.ActiveHold) wire.Summary {
+	held, waiting := lock.Counts()
+	s := wire.Summary{
+		Name: lock.Name(), Limit: lock.Limit(), NewestToken: lock.Newest(),
+		HolderCount: uint64(max(held, 0)), WaiterCount: uint64(max(waiting, 0)),
+	}
+	if hold.Token != 0 && (l.req.WithHolder || l.req.FilterByHolder) {
+		s.Token, s.Session, s.HeldFor = hold.Token, hold.Session.PublicRef(), l.age(hold.Since)
+		s.Metadata, s.Account, s.Breaking = hold.Metadata, hold.Account, hold.Breaking
+	}
+	return s
 }

@@ -8,55 +8,57 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// These limits bound the work of one filtered List request, because no log entry can be applied
-// while the request runs. The client requests the remaining locks in further pages.
+// Costs of filtering, in the unit of maxPageCost.
 const (
-	maxScannedNames   = 2000
-	maxScannedHolders = 2 * maxScannedNames
+	searchBytesPerCost = 64 // bytes of a name that can be searched at a cost of 1
+	decodeCost         = 5  // cost of decoding the metadata of a holder
 )
 
-// listFiltered fills r with the locks that have a holder matching the filter in req, sorted by
-// name.
-func (lh *lockHistory) listFiltered(t *locktable.Table, clock time.Duration, req *wire.List, r *wire.ListReply) {
-	lh.mu.Lock()
-	defer lh.mu.Unlock()
-	now, budget, holdersLeft := time.Now(), sizeBudget(maxResponseBytes), maxScannedHolders
-	names := t.NamesAfter(req.Prefix, req.After, maxScannedNames+1)
-	for i, name := range names {
-		if i == maxScannedNames || holdersLeft <= 0 || len(r.Locks) == pageLimit(req.Limit) {
-			r.More = true
-			return
-		}
-		v, _ := t.Lock(name, wire.MaxEntries)
-		holdersLeft -= len(v.Holders)
-		for _, h := range v.Holders {
-			heldFor := max(clock-h.Since, lh.ageLocked(now, h.Since))
-			if heldFor < req.HeldFor || !matchesHolder(req, h) {
-				continue
-			}
-			if !budget.reserve(len(name), len(h.Metadata)) {
-				r.More = true
-				return
-			}
-			s := toWireSummary(v)
-			s.HeldFor, s.Metadata = heldFor, h.Metadata
-			r.Locks = append(r.Locks, s)
-			break
-		}
-		r.Next = name
-	}
+// listFilter applies the filters of a List request, and tracks the cost of doing so.
+type listFilter struct {
+	req    *wire.List
+	search string                                  // req.Search in lowercase
+	age    func(since time.Duration) time.Duration // returns the time elapsed since a cluster time
+	cost   int
 }
 
-// matchesHolder reports whether h is an active holder that matches the host and identity filters.
-func matchesHolder(req *wire.List, h locktable.Holder) bool {
-	if h.Ended != locktable.NotEnded {
-		return false
+func newListFilter(req *wire.List, age func(time.Duration) time.Duration) listFilter {
+	return listFilter{req: req, search: strings.ToLower(req.Search), age: age}
+}
+
+// match reports whether a lock passes the filters, and returns its oldest active hold that does.
+// The hold is zero if the lock has no active hold.
+func (f *listFilter) match(lock locktable.ScannedLock) (hold locktable.ActiveHold, ok bool) {
+	f.cost++
+	if f.search != "" {
+		f.cost += len(lock.Name()) / searchBytesPerCost
+		if !strings.Contains(strings.ToLower(lock.Name()), f.search) {
+			return hold, false
+		}
 	}
-	if req.Host == "" && req.Holder == "" {
+	for h := range lock.ActiveHolds {
+		if !f.req.FilterByHolder {
+			return h, true
+		}
+		if f.age(h.Since) < f.req.HeldFor {
+			break // the remaining holds are younger
+		}
+		if f.matchesClient(h.Metadata) {
+			return h, true
+		}
+	}
+	return hold, !f.req.FilterByHolder
+}
+
+// matchesClient reports whether the metadata of a holder matches the host and identity filters.
+func (f *listFilter) matchesClient(metadata []byte) bool {
+	if f.req.Host == "" && f.req.Holder == "" {
 		return true
 	}
-	m, err := wire.DecodeMetadata(h.Metadata)
-	return err == nil && (req.Host == "" || sameHost(req.Host, m.Host)) && strings.Contains(m.Identity, req.Holder)
+	f.cost += decodeCost
+	m, err := wire.DecodeMetadata(metadata)
+	return err == nil && (f.req.Host == "" || sameHost(f.req.Host, m.Host)) &&
+		strings.Contains(m.Identity, f.req.Holder)
 }
 
 // sameHost compares host names. The domains are ignored unless both names are fully qualified.

@@ -23,6 +23,10 @@ type requestType struct {
 	// names returns the lock names or prefixes in the request. It is nil for requests with at most
 	// one name, which is then taken from commandInfo.name or query.name.
 	names func(wire.Message) []string
+	// filtered reports whether the name in the request is a prefix, and the handler omits the locks
+	// that the sender may not see. The permission on any lock with that prefix is then sufficient.
+	// It is nil if the request type is never filtered.
+	filtered func(wire.Message) bool
 	// audit returns the options to record in the audit log. It is nil for queries.
 	audit func(wire.Message) AuditOptions
 
@@ -260,6 +264,7 @@ var requestTypes = [256]requestType{
 		permission:    permission{access.See, namedLocks},
 		allowReadOnly: true,
 		names:         adapt(func(m *wire.List) []string { return []string{m.Prefix} }),
+		filtered:      func(wire.Message) bool { return true },
 		query:         adapt(func(m *wire.List) *query { return &query{id: m.ID, trace: m.Trace, stale: m.Stale} }),
 	},
 	wire.TypeGetSession: {

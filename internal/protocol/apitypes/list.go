@@ -12,24 +12,72 @@ type Summary struct {
 	NewestToken uint64 `json:"newest_token"`
 }
 
-// HeldSummary describes a lock in a listing that is filtered by holder. It includes the first
-// matching holder.
-type HeldSummary struct {
+// NewSummary converts a listed lock to its JSON type.
+func NewSummary(s client.Summary) Summary {
+	return Summary{s.Name, kindName(s.Slots), s.Slots, s.Held, s.Waiting, s.Newest}
+}
+
+// ListedLock is a [Summary] together with the lock's oldest active holder that matches the filters.
+type ListedLock struct {
 	Summary
+	Holder *ListedHolder `json:"holder,omitempty"`
+}
+
+// ListedHolder describes the holder of a [ListedLock].
+type ListedHolder struct {
+	Identity string `json:"identity"`
+	Host     string `json:"host"`
+	PID      int    `json:"pid"`
+	Session  string `json:"session,omitempty"`
+	HeldFor  int64  `json:"held_ms"`
+	Breaking bool   `json:"breaking,omitempty"`
+	Origin
+	Liveness Liveness `json:"liveness"`
+}
+
+// NewListedLock is like [NewSummary], but includes the holder.
+func NewListedLock(s client.Summary) ListedLock {
+	l := ListedLock{Summary: NewSummary(s)}
+	if !s.HasHolder {
+		return l
+	}
+	l.Holder = &ListedHolder{
+		Identity: s.Holder.Identity, Host: s.Holder.Host, PID: s.Holder.PID, HeldFor: Milliseconds(s.HeldFor),
+		Breaking: s.Breaking, Origin: Origin(s.Origin), Liveness: NewLiveness(s.Liveness),
+	}
+	if s.Session != (client.SessionID{}) {
+		l.Holder.Session = s.Session.String()
+	}
+	return l
+}
+
+// HeldSummary describes a lock in a listing that is filtered by holder. It repeats the fields of the
+// holder that version 0.2.0 reported at the top level.
+type HeldSummary struct {
+	ListedLock
 	Identity string `json:"identity"`
 	Host     string `json:"host"`
 	PID      int    `json:"pid"`
 	HeldFor  int64  `json:"held_ms"`
 }
 
-// NewSummary converts a listed lock to its JSON type.
-func NewSummary(s client.Summary) Summary {
-	return Summary{s.Name, kindName(s.Slots), s.Slots, s.Held, s.Waiting, s.Newest}
+// NewHeldSummary converts a lock of a listing that is filtered by holder to its JSON type.
+func NewHeldSummary(s client.Summary) HeldSummary {
+	return HeldSummary{NewListedLock(s), s.Holder.Identity, s.Holder.Host, s.Holder.PID, Milliseconds(s.HeldFor)}
 }
 
-// NewHeldSummary is like [NewSummary], but includes the holder that matched the filter.
-func NewHeldSummary(s client.Summary) HeldSummary {
-	return HeldSummary{NewSummary(s), s.Holder.Identity, s.Holder.Host, s.Holder.PID, Milliseconds(s.HeldFor)}
+// GroupTotals summarizes the locks that share a name prefix.
+type GroupTotals struct {
+	Locks      int   `json:"locks"`
+	Held       int   `json:"held"`
+	Waiting    int   `json:"waiting"`
+	OldestHeld int64 `json:"oldest_held_ms"`
+	Partial    bool  `json:"partial,omitempty"` // counting stopped at a limit
+}
+
+// NewGroupTotals converts a listed group to its JSON type.
+func NewGroupTotals(s client.Summary) GroupTotals {
+	return GroupTotals{s.GroupSize, s.Held, s.Waiting, Milliseconds(s.HeldFor), s.Partial}
 }
 
 // Session describes a client session.
@@ -41,9 +89,46 @@ type Session struct {
 	TTL      int64  `json:"ttl_ms"`
 	Grace    int64  `json:"grace_ms,omitempty"`
 	Index    uint64 `json:"index"`
+	Origin
+	Liveness Liveness `json:"liveness"`
+
+	// Holds and Waits are nil, and omitted, unless they were requested and the node reported them.
+	Holds []SessionHold `json:"holds,omitzero"`
+	Waits []SessionWait `json:"waits,omitzero"`
+	More  bool          `json:"more,omitempty"` // Holds or Waits is truncated
+}
+
+// SessionHold describes a hold of a [Session].
+type SessionHold struct {
+	Names   []string `json:"names"`
+	Token   uint64   `json:"token"`
+	Mode    string   `json:"mode"`
+	HeldFor int64    `json:"held_ms"`
+}
+
+// SessionWait describes a queued request of a [Session].
+type SessionWait struct {
+	Names     []string `json:"names"`
+	Mode      string   `json:"mode"`
+	WaitedFor int64    `json:"waited_ms"`
 }
 
 // NewSession converts a session to its JSON type.
-func NewSession(s client.SessionInfo) Session {
-	return Session{s.ID.String(), s.Identity, s.Host, s.PID, Milliseconds(s.TTL), Milliseconds(s.Grace), s.Index}
+func NewSession(info client.SessionInfo) Session {
+	s := Session{
+		ID: info.ID.String(), Identity: info.Identity, Host: info.Host, PID: info.PID, TTL: Milliseconds(info.TTL),
+		Grace: Milliseconds(info.Grace), Index: info.Index,
+		Origin: Origin(info.Origin), Liveness: NewLiveness(info.Liveness),
+	}
+	if info.Locks == nil {
+		return s
+	}
+	s.Holds, s.Waits, s.More = []SessionHold{}, []SessionWait{}, info.Locks.More
+	for _, h := range info.Locks.Holds {
+		s.Holds = append(s.Holds, SessionHold{h.Names, h.Token, h.Mode.String(), Milliseconds(h.Age)})
+	}
+	for _, w := range info.Locks.Waits {
+		s.Waits = append(s.Waits, SessionWait{w.Names, w.Mode.String(), Milliseconds(w.Age)})
+	}
+	return s
 }

@@ -1,8 +1,13 @@
 package wire
 
-import "time"
+import (
+	"time"
 
-// List requests the locks whose names start with a prefix, in bytewise order of name.
+	"github.com/lockd/lockd/internal/protocol/locktypes"
+)
+
+// List requests the locks whose names start with a prefix, in bytewise order of name. The response
+// omits the locks that the caller may not see.
 type List struct {
 	ID     uint64       // request ID
 	Trace  TraceContext // trace context of the caller
@@ -23,12 +28,22 @@ type List struct {
 
 	// WithLiveness is true to request the liveness of the holder in each summary.
 	WithLiveness bool `optional:"true"`
+	// WithHolder is true to describe the oldest active holder of each lock.
+	WithHolder bool `optional:"true"`
+	// Search is a text that the lock name must contain, ignoring case. An empty string matches all
+	// names.
+	Search string `wire:"512" optional:"true"`
+	// Delimiter is the separator for grouping, or empty. Locks whose names contain it after the
+	// prefix are returned as one summary per group. The name of a group ends with the first such
+	// delimiter. If `after` is the name of a group, the listing starts after all locks of that group.
+	Delimiter string `wire:"512" optional:"true"`
 }
 
 // Type returns [TypeList].
 func (*List) Type() Type { return TypeList }
 
-// Summary describes one lock in a ListReply.
+// Summary describes one lock, or one group of locks, in a ListReply. For a group, the counts are
+// totals, and `held_for` is the duration of the oldest active hold.
 type Summary struct {
 	Name        string `wire:"512"` // lock name
 	Limit       uint32 // number of slots; 0 for a read-write lock
@@ -42,6 +57,12 @@ type Summary struct {
 	Session  Ref      `optional:"true"`           // public session ref of that holder; zero for a lease
 	Account  string   `wire:"64" optional:"true"` // authenticated identity of that holder
 	Liveness Liveness `optional:"true"`           // set if the request specified with_liveness
+
+	Token    uint64 `optional:"true"` // fencing token of that holder; 0 if no holder is described
+	Breaking bool   `optional:"true"` // true if a break of that hold is pending
+
+	GroupSize uint64 `optional:"true"` // number of locks in the group; 0 for a single lock
+	Partial   bool   `optional:"true"` // true if the node stopped counting the group at its limit
 }
 
 // ListReply is the response to List.
@@ -57,6 +78,8 @@ type ListReply struct {
 	// the client requests the next page starting after this name.
 	Next     string `wire:"512" optional:"true"`
 	Filtered bool   `optional:"true"` // true if the node applied the holder filters
+	Searched bool   `optional:"true"` // true if the node applied the search
+	Grouped  bool   `optional:"true"` // true if the node applied the delimiter
 }
 
 // Type returns [TypeListReply].
@@ -72,6 +95,8 @@ type GetSession struct {
 	Session Ref
 	// WithLiveness is true to request the liveness of the session.
 	WithLiveness bool `optional:"true"`
+	// WithLocks is true to request the holds and the queued requests of the session.
+	WithLocks bool `optional:"true"`
 }
 
 // Type returns [TypeGetSession].
@@ -101,6 +126,19 @@ type Session struct {
 	// Account is the authenticated identity of the session. It is empty without access rules.
 	Account  string   `wire:"64" optional:"true"`
 	Liveness Liveness `optional:"true"` // set if the request specified with_liveness
+
+	LocksListed bool          `optional:"true"`             // true if the node applied with_locks
+	Holds       []SessionLock `wire:"1000" optional:"true"` // first holds, oldest first
+	Waits       []SessionLock `wire:"1000" optional:"true"` // first queued requests, oldest first
+	MoreLocks   bool          `optional:"true"`             // true if holds or waits were omitted
+}
+
+// SessionLock describes a hold or a queued request of a session.
+type SessionLock struct {
+	Names []string       `wire:"64,512"` // all locks of the hold or request
+	Token uint64         // fencing token; 0 for a queued request
+	Mode  locktypes.Mode // 1: exclusive, 2: shared, 3: slot
+	Since time.Duration  // cluster time of the grant, or of the start of the wait
 }
 
 // SessionReply is the response to GetSession and ListSessions. For GetSession, it contains at most

@@ -165,6 +165,27 @@ func (i *Identity) AllowsAny(v Verb) bool {
 	return slices.ContainsFunc(i.grants, func(g Grant) bool { return g.covers(v) })
 }
 
+// AllowedPrefixes returns the prefixes of the locks that start with prefix and on which the identity
+// may perform v. The result is sorted, and no element is a prefix of another.
+func (i *Identity) AllowedPrefixes(v Verb, prefix string) []string {
+	if _, ok := i.Allows(v, prefix); ok {
+		return []string{prefix}
+	}
+	var granted, disjoint []string
+	for _, g := range i.grants {
+		if g.covers(v) && strings.HasPrefix(g.Prefix, prefix) {
+			granted = append(granted, g.Prefix)
+		}
+	}
+	slices.Sort(granted)
+	for _, p := range granted {
+		if len(disjoint) == 0 || !strings.HasPrefix(p, disjoint[len(disjoint)-1]) {
+			disjoint = append(disjoint, p)
+		}
+	}
+	return disjoint
+}
+
 // DenialMessage returns the error text for a denied operation. It lists the prefixes for which the
 // operation is allowed.
 func (i *Identity) DenialMessage(v Verb, name string) string {
