@@ -3,13 +3,23 @@ package main
 import (
 	"context"
 	"fmt"
-	"iter"
 	"strconv"
+	"strings"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
+	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
+)
+
+const (
+	// minWideTerminal is the terminal width from which listings show all of their columns.
+	minWideTerminal = 120
+	// hintTimeout limits the search for a hint after an empty listing.
+	hintTimeout = time.Second
 )
 
 func staleFlag() cli.Flag {
@@ -28,6 +38,22 @@ func (c *cmdContext) readOptions() []client.ReadOption {
 	return nil
 }
 
+// livenessOptions is like readOptions, but also requests liveness unless the read is stale. A stale
+// read must not wait for the leader.
+func (c *cmdContext) livenessOptions() []client.ReadOption {
+	if c.flags.Bool("stale") {
+		return c.readOptions()
+	}
+	return []client.ReadOption{client.WithLiveness()}
+}
+
+// isNarrowTerminal reports whether a listing must omit columns to fit. Piped output is never narrow,
+// because scripts depend on the positions of its columns.
+func (c *cmdContext) isNarrowTerminal() bool {
+	width := terminal.Width(c.Stdout)
+	return width > 0 && width < minWideTerminal
+}
+
 func (p *program) lsCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "ls",
@@ -36,12 +62,18 @@ func (p *program) lsCommand() *cli.Command {
 		Usage:     "List locks",
 		UsageText: "lockd ls [PREFIX] [flags]",
 		Flags: []cli.Flag{
+			&cli.StringFlag{Name: "search", Usage: "Show only locks whose name contains `TEXT`, ignoring case"},
 			&cli.StringFlag{Name: "host", Usage: "Show only locks held from `HOST` (short or fully qualified name)"},
 			&cli.StringFlag{Name: "holder", Usage: "Show only locks whose holder's identity contains `TEXT`"},
 			&cli.DurationFlag{Name: "older-than", Usage: "Show only locks held for longer than `DURATION`"},
 			staleFlag(),
 		},
-		Description: `Lists the locks that have holders or waiters.
+		Description: `Lists the locks that have holders or waiters, and that you may see. PREFIX is
+the start of a name, not a pattern.
+
+HOLDER, AGE and STATUS describe the oldest holder. STATUS is connected,
+unresponsive, disconnected, lease or unknown, followed by ",breaking" while a
+break is pending. A terminal narrower than 120 columns omits KIND and TOKEN.
 
 --host, --holder and --older-than filter by holder: a lock is listed only if one
 of its holders matches all the filters that you set. If several holders of a
@@ -50,6 +82,7 @@ lock match, only the first is shown.
 Examples:
 lockd ls
 lockd ls jobs/ -o json
+lockd ls --search nightly
 lockd ls --host db1               # before shutting down db1
 lockd ls --older-than 1h`,
 		Action: p.action(runLs),
@@ -79,32 +112,101 @@ func runLs(ctx context.Context, c *cmdContext) error {
 		}
 		prefix = args[0]
 	}
+	search, filters := c.flags.String("search"), c.listFilters()
 	return c.withClient(ctx, func(ctx context.Context, cl *client.Client) error {
-		filters := c.listFilters()
-		l := c.NewList("name", "KIND", "HELD", "WAITING", "TOKEN")
-		l.EmptyMessage = "no active locks"
-		if len(filters) > 0 {
-			l = c.NewList("name", "holder", "host", "AGE", "WAITING")
+		l, add := c.newLockList(len(filters) > 0)
+		if len(filters) > 0 || search != "" {
 			l.EmptyMessage = "no locks match the filters"
 		}
-		locks := func(ctx context.Context) iter.Seq2[client.Summary, error] {
-			return cl.List(ctx, prefix, append(filters, c.readOptions()...)...)
-		}
-		err := forEach(ctx, c.timeout(), locks, func(s client.Summary) error {
-			if len(filters) > 0 {
-				return l.Add(apitypes.NewHeldSummary(s),
-					s.Name, s.Holder.Identity, s.Holder.Host, apitypes.ApproxDuration(s.HeldFor),
-					strconv.Itoa(s.Waiting))
+		// A page of a filtered listing can be empty, so the timeout cannot apply per lock.
+		options := append(c.livenessOptions(),
+			client.WithHolder(), client.NameContains(search), client.PageTimeout(c.timeout()))
+		empty := true
+		for s, err := range cl.List(ctx, prefix, append(options, filters...)...) {
+			if err == nil {
+				err = add(s)
 			}
-			return l.Add(apitypes.NewSummary(s),
-				s.Name, formatKind(s.Slots), strconv.Itoa(s.Held), strconv.Itoa(s.Waiting),
-				strconv.FormatUint(s.Newest, 10))
-		})
-		if err != nil {
+			if err != nil {
+				return err
+			}
+			empty = false
+		}
+		if err := l.Flush(); err != nil {
 			return err
 		}
-		return l.Flush()
+		if empty {
+			c.printListHint(ctx, cl, prefix, search)
+		}
+		return nil
 	})
+}
+
+// newLockList returns the output of "lockd ls", and a function that adds a lock to it. The holder's
+// identity can contain spaces, so it is the last column unless an earlier release fixed its position.
+func (c *cmdContext) newLockList(filteredByHolder bool) (l *output.List, add func(client.Summary) error) {
+	switch {
+	case filteredByHolder:
+		l = c.NewList("name", "holder", "host", "AGE", "WAITING", "STATUS")
+		add = func(s client.Summary) error {
+			age, status, _ := holderCells(s)
+			return l.Add(apitypes.NewHeldSummary(s),
+				s.Name, s.Holder.Identity, s.Holder.Host, age, strconv.Itoa(s.Waiting), status)
+		}
+	case c.isNarrowTerminal():
+		l = c.NewList("name", "HELD", "WAITING", "AGE", "STATUS", "holder")
+		add = func(s client.Summary) error {
+			held := strconv.Itoa(s.Held)
+			if s.Slots > 0 {
+				held += fmt.Sprintf(" (%s)", formatKind(s.Slots))
+			}
+			age, status, holder := holderCells(s)
+			return l.Add(apitypes.NewListedLock(s), s.Name, held, strconv.Itoa(s.Waiting), age, status, holder)
+		}
+	default:
+		l = c.NewList("name", "KIND", "HELD", "WAITING", "TOKEN", "AGE", "STATUS", "holder")
+		add = func(s client.Summary) error {
+			age, status, holder := holderCells(s)
+			return l.Add(apitypes.NewListedLock(s), s.Name, formatKind(s.Slots), strconv.Itoa(s.Held),
+				strconv.Itoa(s.Waiting), strconv.FormatUint(s.Newest, 10), age, status, holder)
+		}
+	}
+	l.EmptyMessage = "no active locks"
+	return l, add
+}
+
+// holderCells returns the table cells that describe the holder of a listed lock.
+func holderCells(s client.Summary) (age, status, holder string) {
+	if !s.HasHolder {
+		return "-", "-", "-"
+	}
+	status = s.Liveness.State.String()
+	if s.Breaking {
+		status += ",breaking"
+	}
+	return apitypes.ApproxDuration(s.HeldFor), status, output.OrDash(s.Holder.Identity)
+}
+
+// printListHint explains an empty listing if the prefix or the search text is probably mistaken.
+func (c *cmdContext) printListHint(ctx context.Context, cl *client.Client, prefix, search string) {
+	const wildcards = "*?"
+	switch wildcard := strings.IndexAny(prefix, wildcards); {
+	case wildcard > 0 && strings.TrimRight(prefix, "*") == prefix[:wildcard]:
+		c.Infof("ls takes a name prefix, not a pattern; try the prefix %q", prefix[:wildcard])
+	case wildcard >= 0:
+		c.Infof("ls takes a name prefix, not a pattern; use --search TEXT to match any part of a name")
+	case strings.ContainsAny(search, wildcards):
+		c.Infof("--search takes plain text, not a pattern; omit the wildcards")
+	case prefix != "" && search == "" && !c.JSON && !c.Quiet:
+		ctx, cancel := context.WithTimeout(ctx, min(hintTimeout, c.timeout()))
+		defer cancel()
+		options := append(c.listFilters(), client.Stale(), client.NameContains(prefix), client.PageSize(1))
+		for s, err := range cl.List(ctx, "", options...) {
+			if err == nil { // the hint is optional, so a failed search is not reported
+				c.Infof("no name starts with %q, but %q contains it; try --search %q", prefix, s.Name, prefix)
+			}
+			break
+		}
+	}
 }
 
 func formatKind(slots int) string {

@@ -26,9 +26,9 @@ func TestQueryCommands(t *testing.T) {
 		code           int
 		keys           string
 	}{
-		{"ls", "jobs/a  lock  1     1        " + token, 0, "held kind name newest_token waiting"},
-		{"ls jobs/", "jobs/a", 0, "held kind name newest_token waiting"},
-		{"ls --stale", "jobs/a", 0, "held kind name newest_token waiting"},
+		{"ls", "jobs/a  lock  1     1        " + token, 0, "held holder kind name newest_token waiting"},
+		{"ls jobs/", "jobs/a", 0, "held holder kind name newest_token waiting"},
+		{"ls --stale", "jobs/a", 0, "held holder kind name newest_token waiting"},
 		{"ls nothing/", "", 0, ""},
 		{
 			"show jobs/a", "the-test  exclusive  " + token, 0,
@@ -48,7 +48,7 @@ func TestQueryCommands(t *testing.T) {
 		},
 		{
 			"ls --holder the-test", "jobs/a  the-test  ", 0,
-			"held held_ms host identity kind name newest_token pid waiting",
+			"held held_ms holder host identity kind name newest_token pid waiting",
 		},
 		{"ls --host elsewhere", "", 0, ""},
 		{"history jobs/a", "  now  -      " + token + "\ncomplete since ", 0, "holds name silent since"},
@@ -56,8 +56,11 @@ func TestQueryCommands(t *testing.T) {
 		{"check-token jobs/a " + token, "valid\n", 0, "floor_token name newest_token token validity"},
 		{"check-token jobs/a 5", "stale\n", 1, "floor_token name newest_token token validity"},
 		{"check-token free 5", "free\n", 1, "floor_token name newest_token token validity"},
-		{"session list", "the-test", 0, "host id identity index pid ttl_ms"},
-		{"session show " + l.Session().ID().String(), "the-test", 0, "host id identity index pid ttl_ms"},
+		{"session list", "the-test", 0, "host id identity index liveness pid program ttl_ms"},
+		{
+			"session show " + l.Session().ID().String(), "the-test", 0,
+			"holds host id identity index liveness pid program ttl_ms waits",
+		},
 		{"status", "leader", 0, "address agent applied budgets cluster_version commit locks name role sessions term"},
 		{"version", "lockd ", 0, "commit formats go platform version"},
 	} {
@@ -66,7 +69,9 @@ func TestQueryCommands(t *testing.T) {
 			test.wantText == "" && stdout != "" {
 			t.Errorf("%s: got exit code %d (want %d), output:\n%s%s", test.args, code, test.code, stdout, stderr)
 		}
-		checkWidth(t, stdout)
+		if test.args != "session list" { // piped output keeps all columns; see TestListingsFitTerminal
+			checkWidth(t, stdout)
+		}
 		stdout, _, code = runSubprocess(t, endpoint, append(strings.Fields(test.args), "-o", "json")...)
 		if code != test.code {
 			t.Errorf("%s -o json: got exit code %d, want %d", test.args, code, test.code)

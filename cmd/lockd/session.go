@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"iter"
 	"strconv"
+	"strings"
 
 	"github.com/urfave/cli/v2"
 
@@ -36,12 +37,15 @@ lockd session show "$LOCKD_SESSION"`,
 				Flags: []cli.Flag{
 					staleFlag(),
 				},
-				Description: "Examples:\nlockd session list -o json",
-				Action:      p.action(runSessionList),
+				Description: `A terminal narrower than 120 columns omits TTL, LOG INDEX and ACCOUNT.
+
+Examples:
+lockd session list -o json`,
+				Action: p.action(runSessionList),
 			},
 			{
 				Name:      "show",
-				Usage:     "Show a session",
+				Usage:     "Show a session with its holds and waits",
 				UsageText: "lockd session show ID [flags]",
 				Flags: []cli.Flag{
 					staleFlag(),
@@ -58,14 +62,22 @@ func runSessionList(ctx context.Context, c *cmdContext) error {
 		return err
 	}
 	return c.withClient(ctx, func(ctx context.Context, cl *client.Client) error {
-		l := c.NewList("ID", "client", "TTL", "LOG INDEX")
+		narrow := c.isNarrowTerminal()
+		l := c.NewList("ID", "client", "TTL", "LOG INDEX", "STATUS", "account", "program")
+		if narrow {
+			l = c.NewList("ID", "client", "STATUS", "program")
+		}
 		l.EmptyMessage = "no active sessions"
 		sessions := func(ctx context.Context) iter.Seq2[client.SessionInfo, error] {
-			return cl.Sessions(ctx, c.readOptions()...)
+			return cl.Sessions(ctx, c.livenessOptions()...)
 		}
 		err := forEach(ctx, c.timeout(), sessions, func(s client.SessionInfo) error {
+			status, program := s.Liveness.State.String(), output.OrDash(s.Origin.Program)
+			if narrow {
+				return l.Add(apitypes.NewSession(s), s.ID.String(), s.Identity, status, program)
+			}
 			return l.Add(apitypes.NewSession(s), s.ID.String(), s.Identity, apitypes.ApproxDuration(s.TTL),
-				strconv.FormatUint(s.Index, 10))
+				strconv.FormatUint(s.Index, 10), status, output.OrDash(s.Origin.Account), program)
 		})
 		if err != nil {
 			return err
@@ -84,7 +96,7 @@ func runSessionShow(ctx context.Context, c *cmdContext) error {
 		return c.usageErrorf("invalid session ID %q: must be 32 hexadecimal digits", args[0])
 	}
 	return c.query(ctx, func(ctx context.Context, cl *client.Client) error {
-		s, err := cl.SessionInfo(ctx, client.SessionID(raw), c.readOptions()...)
+		s, err := cl.SessionInfo(ctx, client.SessionID(raw), append(c.livenessOptions(), client.WithLocks())...)
 		if errors.Is(err, client.ErrNotFound) {
 			return &exit.Error{Code: exit.Failure, Err: fmt.Errorf("session %s not found or expired", args[0])}
 		}
@@ -94,11 +106,50 @@ func runSessionShow(ctx context.Context, c *cmdContext) error {
 		if c.JSON {
 			return c.PrintJSON(apitypes.NewSession(s))
 		}
-		fmt.Fprintf(c.Stdout, "session  %s\nclient   %s\nhost     %s\npid      %d\nttl      %s\nopened   at index %d\n",
-			s.ID, output.Sanitize(s.Identity), output.Sanitize(s.Host), s.PID, apitypes.ApproxDuration(s.TTL), s.Index)
-		if s.Grace > 0 {
-			fmt.Fprintf(c.Stdout, "grace    %s after a disconnect\n", apitypes.ApproxDuration(s.Grace))
-		}
-		return nil
+		_, err = fmt.Fprint(c.Stdout, formatSession(s))
+		return err
 	})
+}
+
+// formatSession returns the text of "lockd session show", with one labeled line per field, hold and
+// wait.
+func formatSession(s client.SessionInfo) string {
+	var b strings.Builder
+	line := func(label, value string) { fmt.Fprintf(&b, "%-8s %s\n", label, output.Sanitize(value)) }
+	optional := func(label, value string) {
+		if value != "" {
+			line(label, value)
+		}
+	}
+	line("session", s.ID.String())
+	line("client", s.Identity)
+	line("host", s.Host)
+	line("pid", strconv.Itoa(s.PID))
+	line("ttl", apitypes.ApproxDuration(s.TTL))
+	line("opened", fmt.Sprintf("at index %d", s.Index))
+	if s.Grace > 0 {
+		line("grace", apitypes.ApproxDuration(s.Grace)+" after a disconnect")
+	}
+	line("status", apitypes.DescribeLiveness(s.Liveness))
+	optional("program", s.Origin.Program)
+	optional("account", s.Origin.Account)
+	optional("trace", s.Origin.TraceID)
+	if s.Locks == nil {
+		line("holds", "unknown (the node's lockd version does not report them)")
+		return b.String()
+	}
+	if len(s.Locks.Holds) == 0 {
+		line("holds", "none")
+	}
+	for _, h := range s.Locks.Holds {
+		line("holds", fmt.Sprintf("%s for %s (%s, token %d)",
+			apitypes.QuoteList(h.Names), apitypes.ApproxDuration(h.Age), h.Mode, h.Token))
+	}
+	for _, w := range s.Locks.Waits {
+		line("waits", fmt.Sprintf("%s for %s (%s)", apitypes.QuoteList(w.Names), apitypes.ApproxDuration(w.Age), w.Mode))
+	}
+	if s.Locks.More {
+		line("more", "only the oldest holds and waits are shown; use lockd ls --holder")
+	}
+	return b.String()
 }
