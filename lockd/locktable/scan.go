@@ -21,6 +21,9 @@ type ActiveHold struct {
 	Token    uint64
 	Session  session.Ref
 	Since    time.Duration
+	Until    time.Duration
+	TTL      time.Duration
+	Retained EndReason
 	Metadata []byte
 	Account  string
 	Breaking bool // a break is pending
@@ -63,9 +66,11 @@ func (s ScannedLock) ActiveHolds(yield func(ActiveHold) bool) {
 		if !s.table.isValid(h) {
 			return true
 		}
+		x, details := h.extras(), h.details()
 		v := ActiveHold{
-			Token: h.token, Session: h.sessionRef(), Since: h.since, Metadata: h.extras().metadata,
-			Account: h.accountName(), Breaking: h.details().breakMark != nil,
+			Token: h.token, Session: h.sessionRef(), Since: h.since, Until: x.expiresAt, TTL: x.ttl,
+			Retained: details.retainedReason, Metadata: x.metadata, Account: h.accountName(),
+			Breaking: details.breakMark != nil,
 		}
 		if h.session != nil {
 			v.Metadata = effectiveMetadata(v.Metadata, h.session)

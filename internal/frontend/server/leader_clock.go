@@ -45,7 +45,7 @@ func (c *leaderClock) estimate() (clock time.Duration, recent bool) {
 
 // reportsAges reports whether the response to a query describes how long holds have lasted.
 func reportsAges(request wire.Message) bool {
-	return request.Type() == wire.TypeGet || request.Type() == wire.TypeList
+	return request.Type() == wire.TypeGet || request.Type() == wire.TypeList || request.Type() == wire.TypeGetSession
 }
 
 // refreshClock requests a new sample unless the latest one is recent. A stale read does not wait for

@@ -38,7 +38,7 @@ func (s *Server) list(t *locktable.Table, q *query, req *wire.List, reply *wire.
 	s.history.mu.Lock()
 	defer s.history.mu.Unlock()
 	now := time.Now()
-	// The cluster time of an idle follower lags, so the age also considers the local clock.
+	// The cluster time lags if no leader has reported it, so the age also considers the local clock.
 	age := func(since time.Duration) time.Duration {
 		return max(reply.Clock-since, s.history.ageLocked(now, since))
 	}
@@ -150,6 +150,10 @@ func (l *lister) summarize(lock locktable.ScannedLock, hold locktable.ActiveHold
 	if hold.Token != 0 && (l.req.WithHolder || l.req.FilterByHolder) {
 		s.Token, s.Session, s.HeldFor = hold.Token, hold.Session.PublicRef(), l.age(hold.Since)
 		s.Metadata, s.Account, s.Breaking = hold.Metadata, hold.Account, hold.Breaking
+		if l.req.WithLiveness {
+			lease := locktable.Holder{Until: hold.Until, TTL: hold.TTL, Retained: hold.Retained}
+			s.Liveness = leaseLiveness(lease, l.reply.Clock)
+		}
 	}
 	return s
 }

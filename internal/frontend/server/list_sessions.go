@@ -1,6 +1,8 @@
 package server
 
 import (
+	"slices"
+
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/session"
@@ -50,6 +52,16 @@ func addSessionLocks(t *locktable.Table, ref session.Ref, s *wire.Session) {
 			break
 		}
 	}
+}
+
+// sessionLocksSize returns the total length of the lock names in s.
+func sessionLocksSize(s *wire.Session) (n int) {
+	for _, l := range slices.Concat(s.Holds, s.Waits) {
+		for _, name := range l.Names {
+			n += len(name)
+		}
+	}
+	return n
 }
 
 // listSessions returns a page of the sessions that were opened after log index req.After.

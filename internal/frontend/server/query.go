@@ -140,11 +140,11 @@ func minEncodedSize(m wire.Message) (n int) {
 		}
 	case *wire.SessionReply:
 		for i := range m.Sessions {
-			n += len(m.Sessions[i].Metadata)
+			n += len(m.Sessions[i].Metadata) + sessionLocksSize(&m.Sessions[i])
 		}
 	case *wire.ListReply:
 		for i := range m.Locks {
-			n += len(m.Locks[i].Name)
+			n += len(m.Locks[i].Name) + len(m.Locks[i].Metadata)
 		}
 	}
 	return n
