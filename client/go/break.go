@@ -24,18 +24,28 @@ type BrokenError struct {
 	// earlier. Until is zero if the hold ended immediately.
 	Until time.Time
 
-	// Account is the operator's authenticated identity. It is empty if the cluster has no access rules.
+	// Account is the operator's authenticated identity. It is empty if the cluster has no access
+	// rules or its cluster version is below 5.
 	Account string
 }
 
 // Error returns a message that includes the operator and the reason, if they are known.
-func (e *BrokenError) Error() string {
-	text := "lock lost: broken by an operator"
+func (e *BrokenError) Error() string { return "lock lost: " + e.describe() }
+
+func (e *BrokenError) describe() string {
+	text := "broken by an operator"
 	if e.By != "" {
-		text = fmt.Sprintf("lock lost: broken by %q", e.By)
+		text = fmt.Sprintf("broken by %q", e.By)
+	}
+	var details []string
+	if e.Account != "" {
+		details = append(details, fmt.Sprintf("authenticated as %q", e.Account))
 	}
 	if e.Reason != "" {
-		text += fmt.Sprintf(" (reason: %q)", e.Reason)
+		details = append(details, fmt.Sprintf("reason: %q", e.Reason))
+	}
+	if len(details) > 0 {
+		text += " (" + strings.Join(details, ", ") + ")"
 	}
 	return text
 }
@@ -165,7 +175,7 @@ func newBrokenError(body any) *BrokenError {
 	if !ok {
 		panic(fmt.Sprintf("client: unexpected revocation body %T", body))
 	}
-	return &BrokenError{By: m.Operator, Reason: m.Reason}
+	return &BrokenError{By: m.Operator, Reason: m.Reason, Account: m.OperatorAccount}
 }
 
 // handleRevocation ends a hold that the cluster has revoked. If the cluster still expects a
@@ -183,7 +193,7 @@ func (d *driver) handleRevocation(l *Lock, e clientcore.Ended) {
 
 // revocationCause returns the error for a hold that a revocation has ended.
 func revocationCause(body any) error {
-	if cause := newBrokenError(body); cause.By+cause.Reason != "" {
+	if cause := newBrokenError(body); cause.By+cause.Reason+cause.Account != "" {
 		return cause
 	}
 	return ErrBroken

@@ -87,6 +87,9 @@ type Lease struct {
 
 	onBreak func(cause *BrokenError, grace time.Duration) // nil unless the lease backs a Lock
 
+	// lastBreak is the latest break that a node has reported, or nil.
+	lastBreak *BrokenError
+
 	// takeoverLeaseID is the new lease ID of an unconfirmed takeover, or zero if there is none.
 	takeoverLeaseID LeaseID
 }
@@ -278,6 +281,35 @@ func (l *Lease) Err() error {
 	return context.Cause(l.ctx.Context)
 }
 
+// Broken returns the details of an operator's request to break the lease, or nil if none is known.
+// Check it after [Lease.Renew]: a lease that is being broken can still be renewed until the grace
+// period ends, and should be released before then. If the lease has already ended, Until is zero.
+func (l *Lease) Broken() *BrokenError {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.lastBreak == nil {
+		return nil
+	}
+	return new(*l.lastBreak)
+}
+
+// parseOutcome is like the function parseOutcome, but adds the details of a break to the error.
+func (l *Lease) parseOutcome(m wire.Message, op string) (*wire.Outcome, error) {
+	out, err := parseOutcome(m, op, l.ref.Name)
+	b := l.Broken()
+	if err == nil || b == nil {
+		return out, err
+	}
+	e := *asError(err)
+	switch {
+	case errors.Is(err, ErrBroken):
+		e.Err = fmt.Errorf("%w: %s", b, codeDetail(wire.BeingBroken))
+	case errors.Is(err, ErrNotHeld): // b is not wrapped, because the error must not match ErrLockLost
+		e.Err = fmt.Errorf("%w: %s", e.Err, b.describe())
+	}
+	return nil, &e
+}
+
 // errLeaseExpired matches ErrLockLost.
 var errLeaseExpired error = lossError("lease expired")
 
@@ -358,6 +390,9 @@ func (l *Lease) checkExpiry() {
 
 // Renew extends the lease so that it expires ttl from now. It never shortens the lease. It returns
 // [ErrNotHeld] if the lease no longer exists.
+//
+// If an operator is breaking the lease and ttl exceeds the rest of the grace period, Renew returns
+// [ErrBroken]. The error usually wraps a [BrokenError]. See also [Lease.Broken].
 func (l *Lease) Renew(ctx context.Context, ttl time.Duration) error {
 	var sent time.Duration
 	trace := encodeTrace(ctx)
@@ -376,7 +411,7 @@ func (l *Lease) Renew(ctx context.Context, ttl time.Duration) error {
 		},
 	})
 	if err == nil {
-		_, err = parseOutcome(m, opRenew, l.ref.Name)
+		_, err = l.parseOutcome(m, opRenew)
 	}
 	switch {
 	case err == nil:
@@ -497,7 +532,7 @@ func (l *Lease) TakeOver(ctx context.Context, ttl time.Duration) (*Lease, error)
 	if err != nil {
 		return nil, err
 	}
-	out, err := parseOutcome(m, opTakeOver, l.ref.Name)
+	out, err := l.parseOutcome(m, opTakeOver)
 	if err != nil {
 		return nil, err
 	}

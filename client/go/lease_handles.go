@@ -118,15 +118,28 @@ func (h *leaseHandles) handleRevoked(m *wire.Revoked) {
 			l.notifyBreak(newBrokenError(m), m.Grace)
 		case m.EndReason == EndExpired:
 			l.end(errLeaseExpired)
+		case m.EndReason == EndBroken:
+			l.recordBreak(*newBrokenError(m))
+			l.end(revocationCause(m))
 		default:
 			l.end(revocationCause(m))
 		}
 	}
 }
 
-// notifyBreak reports the start of a grace period to the Lock that is implemented with this lease,
-// if any. A plain lease stays valid until it expires.
+// recordBreak stores the result of [Lease.Broken].
+func (l *Lease) recordBreak(b BrokenError) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.lastBreak = &b
+}
+
+// notifyBreak records a pending break, and reports it to the Lock that is implemented with this
+// lease, if any. A plain lease stays valid until it expires.
 func (l *Lease) notifyBreak(cause *BrokenError, grace time.Duration) {
+	pending := *cause
+	pending.Until = l.c.clock.toTime(l.c.clock.now() + grace)
+	l.recordBreak(pending)
 	l.mu.Lock()
 	notify := l.onBreak
 	l.mu.Unlock()

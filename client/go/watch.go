@@ -136,6 +136,13 @@ type Event struct {
 	// More is the number of holders and waiters that the snapshot omits after this one. Snapshots
 	// are truncated for locks with thousands of them. More is 0 unless Current is true.
 	More int
+
+	// Origin describes the holder or waiter.
+	Origin Origin
+
+	// ByAccount is the authenticated identity of the operator, whereas By is self-reported. See
+	// BrokenError.Account.
+	ByAccount string
 }
 
 // A WatchOption configures [Client.Watch].
@@ -366,6 +373,9 @@ func (w *watcher) handleChanged(m *wire.Changed, incarnation wire.ID) {
 		Reason:   m.Reason,
 		By:       m.Operator,
 		Slots:    int(m.Slots),
+
+		Origin:    decodeOrigin(m.Metadata, m.Account),
+		ByAccount: m.OperatorAccount,
 	}
 	if m.BreakDeadline != 0 {
 		e.Until = w.epoch.Add(m.BreakDeadline)

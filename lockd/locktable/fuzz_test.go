@@ -170,6 +170,8 @@ func sampleState(t testing.TB) locktable.Changes {
 		fx.apply(&a)
 	}
 	fx.apply(&locktable.Break{Name: "plain", Token: 1, By: "ops", Grace: time.Hour})
+	operator := locktable.Header{For: &locktable.Account{Name: "ops"}}
+	fx.apply(&locktable.Break{Header: operator, Name: "a", Token: 2, By: "ann", Grace: time.Hour})
 	fx.apply(&locktable.SetSlots{Name: "slots", Limit: 8})
 	for _, name := range []string{"minimum", "minimum", "retained", "revoked"} {
 		req = fx.request(u)
@@ -183,7 +185,7 @@ func sampleState(t testing.TB) locktable.Changes {
 		})
 	}
 	fx.apply(&locktable.Release{Request: fx.request(u), Name: "retained", Token: fx.table.Counter() - 1})
-	fx.apply(&locktable.Break{Name: "revoked", Token: fx.table.Counter(), Now: true})
+	fx.apply(&locktable.Break{Header: operator, Name: "revoked", Token: fx.table.Counter(), Now: true})
 	d := fx.open()
 	req = fx.request(d)
 	fx.apply(&locktable.Acquire{

@@ -185,7 +185,6 @@ func (t *Table) renewLease(cmd *RenewLease) Reply {
 	if h == nil {
 		return Reply{Code: Gone}
 	}
-	t.leaseBreak = h.details().breakMark
 	if t.renewalExceedsGrace(h, cmd.TTL) {
 		return Reply{Code: BeingBroken, Token: h.token, Deadline: h.extra.expiresAt}
 	}
@@ -217,7 +216,7 @@ func (t *Table) takeLease(cmd *TakeLease) Reply {
 	if t.clock < t.embargoEnd {
 		return Reply{Code: Embargo}
 	}
-	if t.leaseBreak = oldLease.details().breakMark; t.leaseBreak != nil {
+	if oldLease.details().breakMark != nil {
 		return Reply{Code: BeingBroken, Token: oldLease.token, Deadline: oldLease.extra.expiresAt}
 	}
 	locks := slices.Collect(oldLease.locks)

@@ -189,6 +189,4 @@ type Applied struct {
 	Events  []Event
 	Cycle   []DeadlockStep // the cycle if the reply is Deadlock
 	Account string         // name of the command's account; empty if it has none
-	// Broken is the pending break of the lease that a RenewLease or TakeLease refers to, or nil.
-	Broken *BreakMark
 }

@@ -51,7 +51,6 @@ type Table struct {
 	requestedLocks []*lock        // locks of the current Acquire; see findLocks
 	fingerprint    uint32         // see requestFingerprint
 	cycle          []DeadlockStep // the cycle if the reply is Deadlock
-	leaseBreak     *BreakMark     // see Applied.Broken
 	decoder        decoder
 	intern         func([]byte) string
 
@@ -137,7 +136,7 @@ func (t *Table) Apply(index, term uint64, data []byte) (Applied, error) {
 	}
 	clear(t.timings)
 	t.effects, t.timings, t.events = t.effects[:0], t.timings[:0], t.events[:0]
-	t.cost, t.lastOrdinal, t.cycle, t.leaseBreak = Cost{}, 0, nil, nil
+	t.cost, t.lastOrdinal, t.cycle = Cost{}, 0, nil
 	if leaderTerm := termOf(cmd); leaderTerm != 0 && leaderTerm != term {
 		return Applied{Reply: Reply{Code: Ignored, Index: index}}, nil
 	}
@@ -150,9 +149,7 @@ func (t *Table) Apply(index, term uint64, data []byte) (Applied, error) {
 	if reply.Index == 0 {
 		reply.Index = index
 	}
-	applied := Applied{
-		Reply: reply, Effects: t.effects, Timings: t.timings, Events: t.events, Cycle: t.cycle, Broken: t.leaseBreak,
-	}
+	applied := Applied{Reply: reply, Effects: t.effects, Timings: t.timings, Events: t.events, Cycle: t.cycle}
 	if a := cmd.header().For; a != nil {
 		applied.Account = a.Name
 	}

@@ -331,6 +331,9 @@ func (c *client) sendReply(cmd *command, r *wire.Reply) {
 		c.sendGrant(cmd.info.topic.session, r)
 		return
 	}
+	if cmd.kind == wire.TypeRenewLease || cmd.kind == wire.TypeTakeLease {
+		c.sendLeaseBreak(cmd, r.Outcome.Code)
+	}
 	c.send(r)
 }
 

@@ -61,6 +61,7 @@ func toWireHolder(h locktable.Holder) wire.Holder {
 	}
 	if b := h.Broken; b != nil {
 		holder.BrokenBy, holder.Reason, holder.BreakDeadline = b.By, b.Reason, b.At+b.Grace
+		holder.OperatorAccount = b.Account
 	}
 	return holder
 }

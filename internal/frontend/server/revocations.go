@@ -41,9 +41,11 @@ func (l *localRevocations) record(a replica.Applied) {
 		l.bySession = make(map[wire.Ref][]locktable.Revocation)
 	}
 	e := &a.Effects[i]
+	b := endingBreak(a, e)
 	l.order = append(l.order, e.Session)
 	l.bySession[e.Session] = append(l.bySession[e.Session], locktable.Revocation{
 		Session: e.Session, Name: e.Name, Token: e.Token, Index: uint64(a.Index), At: a.Table.Clock(),
+		By: b.By, Account: b.Account, Reason: b.Reason,
 	})
 }
 
@@ -74,6 +76,8 @@ func (s *subscriptions) breaksLocked(t *locktable.Table, id wire.ID, token uint6
 				EndReason: locktable.Broken,
 				Index:     r.Index,
 				Clock:     t.Clock(),
+
+				Operator: r.By, Reason: r.Reason, OperatorAccount: r.Account,
 			})
 		}
 	}

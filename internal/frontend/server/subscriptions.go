@@ -27,9 +27,10 @@ type topic struct {
 type subscriptions struct {
 	maxTopics int // limit per connection
 
-	mu          sync.Mutex // guards the fields below, and the topics of every client
-	clients     map[topic]subscribers
-	revocations localRevocations
+	mu           sync.Mutex // guards the fields below, and the topics of every client
+	clients      map[topic]subscribers
+	revocations  localRevocations
+	brokenLeases brokenLeases
 }
 
 // subscription is the state of one topic on one connection.
@@ -189,6 +190,7 @@ func (s *subscriptions) publish(applied replica.Applied) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.revocations.record(applied)
+	s.brokenLeases.record(applied)
 	if len(s.clients) == 0 {
 		return
 	}
@@ -236,7 +238,22 @@ func pendingBreakEvent(
 	return &wire.Revoked{
 		Session: ref, Name: name, Token: token, EndReason: locktable.Broken, Index: index, Clock: clock,
 		Pending: true, Grace: max(b.At+b.Grace-clock, 0), Operator: b.By, Reason: b.Reason,
+		OperatorAccount: b.Account,
 	}
+}
+
+// endingBreak returns the break of the hold that a Revoked effect has ended, or the zero value if
+// the hold was not broken.
+func endingBreak(applied replica.Applied, e *locktable.Effect) locktable.BreakMark {
+	if e.How != locktable.Broken {
+		return locktable.BreakMark{}
+	}
+	for i := range applied.Events {
+		if event := &applied.Events[i]; event.Token == e.Token && event.Broken != nil {
+			return *event.Broken
+		}
+	}
+	return locktable.BreakMark{}
 }
 
 // endSessionLocked unsubscribes c from a session that has ended. It keeps the subscription if c now
@@ -270,7 +287,11 @@ func effectEvent(applied replica.Applied, e *locktable.Effect) wire.Message {
 	case locktable.WaitEnded:
 		return &wire.WaitOver{Session: ref, Seq: e.Seq, Index: index, Clock: clock, Outcome: toWireOutcome(e.Reply)}
 	case locktable.Revoked:
-		return &wire.Revoked{Session: ref, Name: e.Name, Token: e.Token, EndReason: e.How, Index: index, Clock: clock}
+		b := endingBreak(applied, e)
+		return &wire.Revoked{
+			Session: ref, Name: e.Name, Token: e.Token, EndReason: e.How, Index: index, Clock: clock,
+			Operator: b.By, Reason: b.Reason, OperatorAccount: b.Account,
+		}
 	case locktable.Breaking:
 		b, _ := applied.Table.BreakOf(e.Name, e.Token)
 		return pendingBreakEvent(ref, e.Name, e.Token, b, index, clock)

@@ -20,6 +20,8 @@ type Event struct {
 	Slots         int    `json:"slots,omitempty"`
 	OmittedCount  int    `json:"more,omitempty"` // holders and waiters omitted from a resync
 	Value
+	Origin
+	OperatorAccount string `json:"by_account,omitempty"` // authenticated identity of the operator
 }
 
 // NewEvent converts a watch event to its JSON type.
@@ -37,6 +39,9 @@ func NewEvent(e client.Event) Event {
 		Slots:         e.Slots,
 		OmittedCount:  e.More,
 		Value:         NewValue(e.Value),
+
+		Origin:          Origin(e.Origin),
+		OperatorAccount: e.ByAccount,
 	}
 	if e.Name != "" && e.Kind != client.EventSlotsSet {
 		info := NewClientInfo(e.Person, e.Session, e.Mode)

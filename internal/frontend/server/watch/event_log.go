@@ -235,9 +235,11 @@ func eventMessage(e *locktable.Event, rev revision) *wire.Changed {
 		Kind: wire.EventKind(e.Kind), Index: rev.index, Position: rev.event, Clock: e.At, Name: e.Name,
 		Session: e.Session.PublicRef(), Owner: e.Owner, Mode: e.Mode, StartedAt: e.Since, Token: e.Token, Seq: e.Seq,
 		EndReason: e.How, Code: wire.Code(e.Code), Value: e.Value, Metadata: e.Metadata, Slots: e.Slots,
+		Account: e.Account,
 	}
 	if e.Broken != nil {
 		m.Operator, m.Reason, m.BreakDeadline = e.Broken.By, e.Broken.Reason, e.Broken.At+e.Broken.Grace
+		m.OperatorAccount = e.Broken.Account
 	}
 	return m
 }

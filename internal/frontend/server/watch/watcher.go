@@ -221,7 +221,7 @@ func lockState(t *locktable.Table, name string) (state []*wire.Changed) {
 		}
 		e := locktable.Event{
 			Kind: locktable.HoldStarted, At: h.Since, Session: h.Session, Owner: h.Owner, Mode: h.Mode,
-			Since: h.Since, Token: h.Token, Value: h.Value, Metadata: h.Metadata,
+			Since: h.Since, Token: h.Token, Value: h.Value, Metadata: h.Metadata, Account: h.Account,
 		}
 		add(e)
 		if h.Broken != nil {
@@ -232,7 +232,7 @@ func lockState(t *locktable.Table, name string) (state []*wire.Changed) {
 	for _, w := range lock.Waiters {
 		add(locktable.Event{
 			Kind: locktable.WaitStarted, At: w.Since, Session: w.Session, Owner: w.Owner, Mode: w.Mode,
-			Since: w.Since, Seq: w.Seq, Value: w.Value, Metadata: w.Metadata,
+			Since: w.Since, Seq: w.Seq, Value: w.Value, Metadata: w.Metadata, Account: w.Account,
 		})
 	}
 	if omitted := lock.Held - len(lock.Holders) + lock.Queue - len(lock.Waiters); omitted > 0 && len(state) > 0 {
