@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/user"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -31,8 +33,16 @@ not release the lock, the cluster frees it after --grace. If the holder has a
 session whose TTL is longer than --grace, the cluster waits for the TTL instead.
 This ensures that even a disconnected holder has stopped relying on the lock.
 
+A lease is never shortened, because its holder relies on it without contacting
+the cluster. It cannot be renewed past the grace period, and ends when its
+holder releases it or it expires.
+
+The holder, watchers and the history see the reason and the operator's
+--identity. With access rules, they also see the authenticated identity.
+
 Only the current hold, or the hold selected by --token, is broken. The next
-holder is notified that the previous hold was broken.
+holder is notified that the previous hold was broken: under "lockd lock", its
+command receives LOCKD_PREVIOUS=broken.
 
 --now frees the lock immediately. The holder may keep acting as if it held the
 lock, so only resources that check fencing tokens are safe.
@@ -54,6 +64,10 @@ lockd break gpu --token 97123 --grace 5m`,
 				DefaultText: "the current hold, if there is only one",
 			},
 			&cli.BoolFlag{Name: "no-wait", Usage: "Do not wait for the lock to become free"},
+			&cli.StringFlag{
+				Name: "identity", EnvVars: []string{identityVariable},
+				Usage: "Show `NAME` as the operator; not used for authentication", DefaultText: "USER@HOST",
+			},
 		},
 		Action: p.action(runBreak),
 	}
@@ -73,13 +87,19 @@ func runBreak(ctx context.Context, c *cmdContext) error {
 		if err != nil {
 			return err
 		}
+		var ttl time.Duration
+		if !f.Bool("now") {
+			ttl = c.sessionTTL(ctx, cl, h)
+		}
 		reqCtx, cancel := context.WithTimeout(ctx, c.timeout())
 		defer cancel()
 		opts := client.BreakOptions{
-			By:     operatorName(),
 			Reason: f.String("reason"),
 			Grace:  f.Duration("grace"),
 			Now:    f.Bool("now"),
+		}
+		if f.String("identity") == "" { // otherwise, By defaults to the client's identity
+			opts.By = operatorName()
 		}
 		if err := cl.Break(reqCtx, name, h.Token, opts); errors.Is(err, client.ErrNotHeld) {
 			return &exit.Error{
@@ -94,30 +114,51 @@ func runBreak(ctx context.Context, c *cmdContext) error {
 				name, h.Identity, h.Token)
 			return nil
 		}
-		c.Infof("notified %s to release %q (held for %s)", h.Identity, name, apitypes.ApproxDuration(h.Since))
+		for _, line := range explainBreak(name, h, opts.Grace, ttl) {
+			c.Infof("%s", line)
+		}
 		if f.Bool("no-wait") {
 			return nil
 		}
+		c.Infof("waiting; use --no-wait to return at this point, or --now to free the lock immediately " +
+			"(unsafe without fencing)")
 		return c.waitForBreak(ctx, cl, name, h)
 	})
 }
 
 // operatorName returns user@host for the user who runs the program, or for the user who invoked
-// sudo. It returns "" if the user name or the host name is unknown.
+// sudo. If the user has no name, as is common in a container, it uses the numeric user ID.
 func operatorName() string {
 	name := cmp.Or(os.Getenv("SUDO_USER"), os.Getenv("USER"), os.Getenv("LOGNAME"))
-	host, err := os.Hostname()
-	if name == "" || err != nil {
-		return ""
+	if name == "" {
+		name = "uid-" + strconv.Itoa(os.Getuid())
+		if u, err := user.Current(); err == nil {
+			name = u.Username
+		}
 	}
-	return name + "@" + host
+	if host, err := os.Hostname(); err == nil {
+		name += "@" + host
+	}
+	return name
+}
+
+// sessionTTL returns the TTL of the holder's session. It returns 0 for a lease or after an error,
+// because the TTL is needed only for a message.
+func (c *cmdContext) sessionTTL(ctx context.Context, cl *client.Client, h client.Holder) time.Duration {
+	if h.Session == (client.SessionID{}) {
+		return 0
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.timeout())
+	defer cancel()
+	s, _ := cl.SessionInfo(ctx, h.Session)
+	return s.TTL
 }
 
 // holderToBreak returns the hold selected by --token, or the lock's only hold.
 func (c *cmdContext) holderToBreak(ctx context.Context, cl *client.Client, name string) (client.Holder, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout())
 	defer cancel()
-	info, err := cl.Get(ctx, name, client.Limit(maxListed))
+	info, err := cl.Get(ctx, name, client.Limit(maxListed), client.WithLiveness())
 	if err != nil && !errors.Is(err, client.ErrNotFound) {
 		return client.Holder{}, err
 	}

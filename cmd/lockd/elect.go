@@ -22,6 +22,9 @@ does. It then campaigns again, unless --once is set or lockd has received
 SIGTERM or SIGINT.
 
 LOCKD_TOKEN contains the leader's fencing token; send it with every write.
+LOCKD_PREVIOUS is the reason why the previous leader's hold ended, as described
+in "lockd help lock".
+
 Without a command, lockd prints the token each time it is elected, and runs
 until it receives SIGINT or SIGTERM.
 

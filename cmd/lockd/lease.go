@@ -188,6 +188,10 @@ func runLeaseRenew(ctx context.Context, c *cmdContext) error {
 		if err := l.Renew(ctx, ttl); err != nil {
 			return err
 		}
+		if b := l.Broken(); b != nil {
+			c.Warn(fmt.Sprintf("the lease on %q is being broken %s; release it within %s",
+				ref.Name, describeBreak(b), apitypes.ApproxDuration(max(time.Until(b.Until), 0))))
+		}
 		return c.printLease(l, ttl)
 	})
 }

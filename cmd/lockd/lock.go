@@ -37,6 +37,14 @@ Send the token with every write to the resource that the lock protects. With
 --slots, LOCKD_SLOT is the slot number, starting at 0. lockd also sets
 LOCKD_LOCK, LOCKD_SESSION, LOCKD_ENDPOINTS, LOCKD_TTL_MS and TRACEPARENT.
 
+LOCKD_PREVIOUS is the reason why the previous hold ended, and
+LOCKD_PREVIOUS_TOKEN is its token. After "broken", "expired" or "forgotten" (in
+a restore), check for unfinished work. The other values are "released",
+"closed", "handed on" and "unknown", which is usual for a lock that was idle.
+
+Other clients see the holder's --identity and the command's base name, but never
+its arguments.
+
 Without a command, lockd prints the token and holds the lock until it receives
 SIGINT or SIGTERM.
 
@@ -198,6 +206,7 @@ func (c *cmdContext) acquireAndRun(
 		return err
 	}
 	c.Verbosef("acquired %s, token %d%s", apitypes.QuoteList(req.names), l.Token(), previousHoldWarning(l.Previous()))
+	c.reportPreviousBreak(req.names, l.Previous())
 	if req.yieldAfter > 0 {
 		defer stopRequests.OnYield(ctx, l, req.yieldAfter, req.stopTime)()
 	}

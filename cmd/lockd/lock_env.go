@@ -23,6 +23,9 @@ func (c *cmdContext) commandEnv(ctx context.Context, req *lockRequest, l *client
 		"LOCKD_SESSION=" + l.Session().ID().String(),
 		"LOCKD_ENDPOINTS=" + strings.Join(c.endpoints(), ","),
 		fmt.Sprintf("LOCKD_TTL_MS=%d", req.ttl.Milliseconds()),
+		// Always set, so that a nested command never inherits the values of an outer lock.
+		"LOCKD_PREVIOUS=" + l.Previous().How.String(),
+		fmt.Sprintf("LOCKD_PREVIOUS_TOKEN=%d", l.Previous().Token),
 	}
 	if l.Slot() >= 0 {
 		vars = append(vars, fmt.Sprintf("LOCKD_SLOT=%d", l.Slot()))

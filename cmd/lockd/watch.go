@@ -33,6 +33,8 @@ hold) or "slots" (a semaphore was resized).
 
 The details are in LOCKD_EVENT_NAME and in variables with the same prefix:
 _TOKEN, _IDENTITY, _HOST, _PID, _SESSION, _REASON, _VALUE, _TIME and _REVISION.
+_PROGRAM, _ACCOUNT (the authenticated identity) and _TRACE_ID also describe the
+holder or waiter. For a break, _BY and _BY_ACCOUNT name the operator.
 
 LOCKD_EVENT_HOW is the reason why a hold ended: "released", "closed" (its
 session was closed), "expired", "broken" or "handed on" (the lock was
@@ -179,11 +181,20 @@ func formatEvent(e client.Event) string {
 	default:
 		text += e.Kind.String()
 	}
-	if e.By != "" { // the operator who broke the lock
-		text += fmt.Sprintf("; by %s: %s", e.By, e.Reason)
+	if e.Kind != client.EventGaveUp && e.By+e.ByAccount+e.Reason != "" { // the hold was broken
+		text += fmt.Sprintf("; by %s: %s", formatOperator(e.By, e.ByAccount), e.Reason)
 	}
 	if e.More > 0 {
 		text += fmt.Sprintf("; and %d more holders or waiters", e.More)
+	}
+	if e.Kind == client.EventGranted || e.Kind == client.EventWaiting {
+		for _, field := range [][2]string{
+			{"program", e.Origin.Program}, {"account", e.Origin.Account}, {"trace", e.Origin.TraceID},
+		} {
+			if field[1] != "" {
+				text += "; " + field[0] + " " + field[1]
+			}
+		}
 	}
 	return text
 }
@@ -207,6 +218,11 @@ func (c *cmdContext) runEventCommand(ctx context.Context, e client.Event, path s
 		{"VALUE", string(e.Value)},
 		{"TIME", view.Time},
 		{"REVISION", view.Revision},
+		{"PROGRAM", view.Program},
+		{"ACCOUNT", view.Account},
+		{"TRACE_ID", view.TraceID},
+		{"BY", view.Operator},
+		{"BY_ACCOUNT", view.OperatorAccount},
 	} {
 		// An environment variable cannot contain NUL bytes or invalid UTF-8.
 		if !utf8.ValidString(v[1]) || strings.Contains(v[1], "\x00") {

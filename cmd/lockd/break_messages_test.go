@@ -1,0 +1,140 @@
+//go:build unix
+
+package main
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+)
+
+func TestExplainBreak(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const (
+			notified = `notified job to release "x" (held for 5m)`
+			lease    = `job holds "x" as a lease (held for 5m) and is notified at its next renewal`
+			upTo     = "unless the holder releases the lock, the break takes up to "
+			pending  = `"x" is already being broken by ann (authenticated as ops), reason "stuck"; `
+		)
+		session := client.SessionID{1}
+		brokenFor := func(d time.Duration) *client.BrokenError {
+			return &client.BrokenError{By: "ann", Account: "ops", Reason: "stuck", Until: time.Now().Add(d)}
+		}
+		disconnected := client.Liveness{
+			State: client.LivenessDisconnected, KeepAliveAge: 4 * time.Second, DisconnectedFor: 3 * time.Second,
+			ExpiresIn: 11 * time.Second,
+		}
+		for _, test := range []struct {
+			holder client.Holder
+			ttl    time.Duration
+			want   []string
+		}{
+			{client.Holder{Session: session}, time.Second, []string{notified, upTo + "30s (the grace period)"}},
+			{client.Holder{Session: session}, time.Minute, []string{
+				notified, upTo + "1m (the TTL of its session, which is longer than the grace period)",
+			}},
+			{client.Holder{Session: session}, 0, []string{
+				notified, upTo + "30s (the grace period), or the TTL of its session if that is longer",
+			}},
+			{client.Holder{Left: time.Hour}, 0, []string{
+				lease, "the break can take up to 1h, until the lease expires: its holder may rely on it until then",
+			}},
+			{client.Holder{Left: time.Second}, 0, []string{
+				lease,
+				"the break can take up to 30s: the lease expires in 1s, but can be renewed during the grace period",
+			}},
+			{client.Holder{Session: session, Liveness: disconnected}, time.Minute, []string{
+				`job holds "x" (held for 5m) and cannot be notified now: disconnected 3s ago, ` +
+					"last keepalive 4s ago, expires in 11s",
+				"unless the holder reconnects, the break takes up to 11s, until its session expires: " +
+					"it may rely on the lock until then",
+			}},
+			{client.Holder{Session: session, Broken: brokenFor(9 * time.Second)}, time.Second, []string{
+				pending + "that break stays in effect, because its grace period ends first",
+				notified, upTo + "9s (the grace period)",
+			}},
+			{client.Holder{Session: session, Broken: brokenFor(time.Hour)}, time.Second, []string{
+				pending + "this break replaces it, because its grace period ends first",
+				notified, upTo + "30s (the grace period)",
+			}},
+		} {
+			test.holder.Identity, test.holder.Since = "job", 5*time.Minute
+			if diff := cmp.Diff(test.want, explainBreak("x", test.holder, 30*time.Second, test.ttl)); diff != "" {
+				t.Errorf("messages differ (-want +got):\n%s", diff)
+			}
+		}
+	})
+}
+
+func TestOperatorNameWithoutUserVariables(t *testing.T) {
+	for _, name := range []string{"SUDO_USER", "USER", "LOGNAME"} {
+		t.Setenv(name, "")
+	}
+	if user, host, _ := strings.Cut(operatorName(), "@"); user == "" || host == "" {
+		t.Errorf("operatorName() = %q, want USER@HOST", operatorName())
+	}
+}
+
+// TestBreakOfLease checks the messages for the operator and the holder, and that text from clients
+// is inert in them.
+func TestBreakOfLease(t *testing.T) {
+	t.Parallel()
+	endpoint, c := startServerAndClient(t)
+	l, err := c.AcquireLease(t.Context(), "x", time.Hour)
+	if err != nil {
+		t.Fatal(err)
+	}
+	options := client.BreakOptions{By: "ann\x1b[2J", Reason: "a\nb", Grace: 10 * time.Minute}
+	breakHolder(t, c, "x", options)
+	check := func(wantCode int, want string, args ...string) {
+		t.Helper()
+		_, stderr, code := runSubprocess(t, endpoint, args...)
+		if code != wantCode || !strings.Contains(stderr, want) || strings.Contains(stderr, "\x1b") {
+			t.Errorf("%s: got exit code %d and %q, want %d and %q", args[:2], code, stderr, wantCode, want)
+		}
+	}
+	ref := l.Ref().String()
+	check(0, `is being broken by ann [2J, reason "a\nb"; release it`, "lease", "renew", ref, "--ttl", "1m", "-q")
+	check(exit.LockLost, `broken by "ann\x1b[2J" (reason: "a\nb")`, "lease", "renew", ref)
+
+	p := newProcess(t, endpoint, "break", "x", "--grace", "1h").start()
+	waitFor(t, "the explanation", func() bool { return strings.Contains(p.stderr.String(), "--now") })
+	for _, want := range []string{"already being broken by ann [2J", "until the lease expires", "--no-wait"} {
+		if !strings.Contains(p.stderr.String(), want) {
+			t.Errorf("break printed %q, want %q", p.stderr.String(), want)
+		}
+	}
+	check(0, "revoked", "break", "x", "--now", "--identity", "cleanup job", "--reason", "urgent")
+	if code := p.exitCode(); code != 0 {
+		t.Errorf("the waiting break exited with %d: %s", code, p.stderr.String())
+	}
+	check(exit.Failure, `broken by "cleanup job" (reason: "urgent")`, "lease", "renew", ref)
+}
+
+// TestNextHolderSeesBreak checks a holder that arrives after the victim has released the lock
+// within the grace period, and a nested command that holds another lock.
+func TestNextHolderSeesBreak(t *testing.T) {
+	t.Parallel()
+	endpoint, c := startServerAndClient(t)
+	l := mustLock(t, c, "x")
+	breakHolder(t, c, "x", client.BreakOptions{Grace: time.Hour})
+	_ = l.Unlock(t.Context()) // reports the break
+	const report = `echo "$LOCKD_PREVIOUS $LOCKD_PREVIOUS_TOKEN"`
+	stdout, stderr, _ := runSubprocess(t, endpoint, "lock", "x", "--", "sh", "-c",
+		report+"; "+envRunMain+`=1 "$0" lock y -c '`+report+`'`, os.Args[0])
+	if want := fmt.Sprintf("broken %d\nunknown 0\n", l.Token()); stdout != want {
+		t.Errorf("got %q, want %q", stdout, want)
+	}
+	const notice = "lockd: the previous hold of \"x\" (token %d) was broken and may have left work unfinished\n"
+	if want := fmt.Sprintf(notice, l.Token()); stderr != want {
+		t.Errorf("got notice %q, want %q", stderr, want)
+	}
+}
