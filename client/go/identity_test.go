@@ -56,7 +56,7 @@ func TestInvalidIdentityOrProgram(t *testing.T) {
 	}
 }
 
-// TestOrigin checks that the program and the caller's trace ID reach a holder, a lease and a waiter.
+// TestOrigin checks that the program and the trace ID reach a holder, a lease and a waiter.
 func TestOrigin(t *testing.T) {
 	executable := filepath.Base(mustGet[string](t)(os.Executable()))
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
@@ -85,7 +85,7 @@ func TestOrigin(t *testing.T) {
 }
 
 // TestBreakWithLongIdentity checks that the default operator name fits its limit, which is lower
-// than that of an identity.
+// than the limit of an identity.
 func TestBreakWithLongIdentity(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
 		c := env.newClient("a", func(c *client.Config) { c.Identity = strings.Repeat("€", 300) })

@@ -74,6 +74,20 @@ func TestExplainBreak(t *testing.T) {
 	})
 }
 
+func TestFormatEventShowsOriginAndOperator(t *testing.T) {
+	e := client.Event{
+		Kind: client.EventGranted, Name: "x", Person: client.Person{Identity: "job"}, Token: 7,
+		Mode: client.ModeExclusive, Origin: client.Origin{Program: "sh", Account: "team"},
+	}
+	if got, want := formatEvent(e), "x  granted to job, token 7; program sh; account team"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	e.Kind, e.How, e.By, e.ByAccount, e.Reason = client.EventEnded, client.EndBroken, "ann", "ops", "stuck"
+	if got, want := formatEvent(e), "; by ann (authenticated as ops): stuck"; !strings.HasSuffix(got, want) {
+		t.Errorf("got %q, want the suffix %q", got, want)
+	}
+}
+
 func TestOperatorNameWithoutUserVariables(t *testing.T) {
 	for _, name := range []string{"SUDO_USER", "USER", "LOGNAME"} {
 		t.Setenv(name, "")

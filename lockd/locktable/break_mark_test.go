@@ -22,7 +22,7 @@ func TestHoldEndedCarriesBreakMark(t *testing.T) {
 	for name, test := range map[string]struct {
 		script []string
 		how    locktable.EndReason
-		grace  time.Duration
+		grace  int // seconds
 	}{
 		"grace ended": {[]string{"acquire S 1 x", graceful, "end-broken x token=1"}, locktable.Broken, 10},
 		"released":    {[]string{"acquire S 1 x", graceful, "release S 2 x token=1"}, locktable.Broken, 10},
@@ -54,7 +54,9 @@ func TestHoldEndedCarriesBreakMark(t *testing.T) {
 			if want := 1 + strings.Count(test.script[0], ","); len(events) != want {
 				t.Fatalf("got events %+v, want %d", events, want)
 			}
-			want := &locktable.BreakMark{By: "ann", Account: "ops", Reason: "stuck", Grace: test.grace * time.Second}
+			want := &locktable.BreakMark{
+				By: "ann", Account: "ops", Reason: "stuck", Grace: time.Duration(test.grace) * time.Second,
+			}
 			for _, e := range events {
 				if diff := cmp.Diff(want, e.Broken); diff != "" || e.Kind != locktable.HoldEnded || e.How != test.how {
 					t.Errorf("got event kind %d, end reason %v, want %v; mark (-want +got):\n%s",
@@ -77,9 +79,10 @@ func TestBreakAccountRequiresVersion5(t *testing.T) {
 		var states []any
 		for _, account := range []string{"", " for=ops:0:0:0"} {
 			env := newScriptEnv(t)
-			for _, line := range []string{"upgrade " + version, "open S", "acquire S 1 x", "break x token=1" + account} {
+			for _, line := range []string{"upgrade " + version, "open S", "acquire S 1 x"} {
 				env.runLine(line)
 			}
+			env.runLine("break x token=1" + account)
 			states = append(states, env.table.All().Hash)
 		}
 		if same := states[0] == states[1]; same != wantSame {

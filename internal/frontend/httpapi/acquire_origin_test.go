@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestAcquireProgram checks that a lease shows the caller's program, and never that of the node.
+// TestAcquireProgram checks that a lease shows the caller's program, and never the node's.
 func TestAcquireProgram(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
