@@ -10,7 +10,7 @@ import (
 	"github.com/lockd/lockd/internal/security/impersonate"
 )
 
-// metadata returns the encoded identity, host, PID and program that describe this client to readers.
+// metadata returns the encoded identity, host, PID and program of this client.
 func (c *Client) metadata(identity string, trace wire.TraceContext) []byte {
 	return encodeMetadata(&wire.Metadata{
 		Identity: identity, Host: c.host, PID: uint64(os.Getpid()), Trace: trace, Program: c.cfg.Program,

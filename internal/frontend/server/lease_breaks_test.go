@@ -62,11 +62,13 @@ func TestBrokenLeasesAreBounded(t *testing.T) {
 // break of a lock that the client may not see.
 func TestBreakOfForbiddenLeaseIsHidden(t *testing.T) {
 	cluster, _ := newClusterWithRules(t, withHashes(twoTeams))
+	cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.MaxVersion}))
 	a, b := cluster.connectAs("a"), cluster.connectAs("b")
 	request := a.newAcquire(a.openPrivateSession(1), 1, 0, "a/lease")
 	request.Lease, request.LeaseTTL = wire.ID{9}, time.Minute
 	token := a.call(request, wire.Granted).Token
 	cluster.propose(locktable.Encode(&locktable.Break{Name: "a/lease", Token: token, By: "ann", Now: true}))
+	expect[*wire.Revoked](a)
 	// The next message must be the response, not a revocation.
 	b.call(&wire.RenewLease{ID: b.nextID(), Name: "b/1", Token: token, TTL: time.Minute}, wire.Gone)
 }
