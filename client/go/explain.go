@@ -49,7 +49,7 @@ type Explanation struct {
 	Elsewhere []string
 
 	// Lock is the state of the lock at the time of the explanation. If the lock is not in use, only
-	// its Name and Index are set.
+	// its Name, Index and Age are set.
 	Lock LockInfo
 
 	// Ahead is the number of requests ahead in the queue.
@@ -63,14 +63,28 @@ type Explanation struct {
 	// an estimate. If Holds is positive and Expected is 0, the current hold has already lasted
 	// longer than all of the recent holds.
 	Holds int
+
+	// TypicalHold is the median duration of the lock's recent holds, or 0 if none is recorded.
+	// TypicalHoldSamples is the number of those holds.
+	TypicalHold        time.Duration
+	TypicalHoldSamples int
 }
 
 const opExplain = "ask why"
 
 // Explain reports why a request for the named lock with the given options would have to wait.
 // It does not request the lock. With [InSession], it describes that session's queued request, if
-// there is one.
+// there is one. The result includes the [Liveness] of each holder and waiter.
 func (c *Client) Explain(ctx context.Context, name string, opts ...Option) (Explanation, error) {
+	return c.explain(ctx, name, false, opts)
+}
+
+// ExplainStale is like [Client.Explain], but uses a [Stale] read, so it also works without a leader.
+func (c *Client) ExplainStale(ctx context.Context, name string, opts ...Option) (Explanation, error) {
+	return c.explain(ctx, name, true, opts)
+}
+
+func (c *Client) explain(ctx context.Context, name string, stale bool, opts []Option) (Explanation, error) {
 	req := &acquireRequest{op: opExplain, msg: wire.Acquire{Names: []string{name}, Mode: ModeExclusive}}
 	for _, o := range opts {
 		o(req)
@@ -84,13 +98,15 @@ func (c *Client) Explain(ctx context.Context, name string, opts ...Option) (Expl
 	}
 	m, err := c.invoke(ctx, &rpc{op: opExplain, name: name, request: func(id uint64) wire.Message {
 		return &wire.Get{
-			ID:         id,
-			Trace:      trace,
-			Name:       name,
-			MaxEntries: uint64(newReadOptions(nil).limit),
-			Mode:       req.msg.Mode,
-			Limit:      uint32(req.slotLimit),
-			Session:    sessionRef,
+			ID:           id,
+			Trace:        trace,
+			Stale:        stale,
+			Name:         name,
+			MaxEntries:   uint64(newReadOptions(nil).limit),
+			Mode:         req.msg.Mode,
+			Limit:        uint32(req.slotLimit),
+			Session:      sessionRef,
+			WithLiveness: true,
 		}
 	}})
 	if err != nil {
@@ -103,10 +119,13 @@ func (c *Client) Explain(ctx context.Context, name string, opts ...Option) (Expl
 	explanation := Explanation{
 		Obstacle:  r.Explanation.Obstacle,
 		Elsewhere: r.Explanation.Elsewhere,
-		Lock:      LockInfo{Name: name, Index: r.Index},
+		Lock:      LockInfo{Name: name, Index: r.Index, Age: r.Age},
 		Ahead:     int(r.Forecast.WaitersAhead),
 		Expected:  r.Forecast.Wait,
 		Holds:     int(r.Forecast.Samples),
+
+		TypicalHold:        r.Forecast.TypicalHold,
+		TypicalHoldSamples: int(r.Forecast.TypicalHoldSamples),
 	}
 	if r.Found {
 		explanation.Lock = newLockInfo(r)

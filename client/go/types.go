@@ -99,6 +99,10 @@ type Holder struct {
 	// as long as its lock-delay keeps the lock unavailable.
 	Ended EndReason
 
+	// Retained is the reason the hold ended if it remains only for its minimum hold time, and
+	// [EndUnknown] otherwise. Such a hold is listed as a lease that no client renews. See [AtLeast].
+	Retained EndReason
+
 	Value    []byte
 	Metadata []byte       // encoded form of Person, as sent by the holder
 	Slots    []int        // semaphore slots, numbered from 0
@@ -254,6 +258,7 @@ func newLockInfo(r *wire.LockReply) LockInfo {
 			Names:    h.Names,
 			Lease:    LeaseID(h.Lease),
 			Ended:    h.EndReason,
+			Retained: h.Retained,
 			Value:    h.Value,
 			Metadata: h.Metadata,
 			Origin:   decodeOrigin(h.Metadata, h.Account),

@@ -231,7 +231,7 @@ func runLeaseShow(ctx context.Context, c *cmdContext) error {
 		return err
 	}
 	return c.query(ctx, func(ctx context.Context, cl *client.Client) error {
-		info, err := cl.Get(ctx, ref.Name, client.Limit(maxListed))
+		info, err := cl.Get(ctx, ref.Name, client.Limit(maxListed), client.WithLiveness())
 		if err != nil {
 			return err
 		}

@@ -4,8 +4,11 @@ import (
 	"context"
 	"fmt"
 	"time"
+	"unicode/utf8"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
+	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
@@ -16,6 +19,12 @@ const (
 	// waitLogDelay applies if standard error is not a terminal. A single message is then printed
 	// after this delay, so that a short wait does not cause an email from cron.
 	waitLogDelay = 10 * time.Second
+)
+
+// The status line starts with waitLabel and two spaces, and leaves the last column empty.
+const (
+	waitLabel      = "lockd: waiting:"
+	waitLabelWidth = len(waitLabel) + 3
 )
 
 // handleQueued reports the holders and the queue position of a waiting request.
@@ -52,20 +61,22 @@ func (c *cmdContext) reportWait(
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		line, delay := c.NewProgress("lockd: waiting:"), waitStatusDelay
+		line, delay := c.NewProgress(waitLabel), waitStatusDelay
 		if !line.Enabled() {
 			delay = waitLogDelay
 		}
 		defer line.Clear()
 		for sleep(ctx, delay) {
-			text, err := c.waitReason(ctx, explain)
+			explainCtx, cancelExplain := context.WithTimeout(ctx, c.timeout())
+			explanation, err := explain(explainCtx)
+			cancelExplain()
 			switch {
 			case err != nil: // retry; the lock request itself reports any lasting error
 			case !line.Enabled():
-				c.Infof("waiting: %s", text)
+				c.Infof("waiting: %s", formatWaitReason(explanation))
 				return
 			default:
-				line.Update(-1, text)
+				line.Update(-1, formatWaitStatus(explanation, terminal.Width(c.Stderr)-waitLabelWidth))
 				delay = waitStatusInterval
 			}
 		}
@@ -76,21 +87,61 @@ func (c *cmdContext) reportWait(
 	}
 }
 
-// waitReason describes why a queued request is waiting.
-func (c *cmdContext) waitReason(
-	ctx context.Context,
-	explain func(context.Context) (client.Explanation, error),
-) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.timeout())
-	defer cancel()
-	explanation, err := explain(ctx)
-	if err != nil {
-		return "", err
+// formatWaitStatus is like formatWaitReason, for a status line with width columns. If the full
+// reason does not fit, the estimate and the queue position come first, and the rest is shortened.
+func formatWaitStatus(e client.Explanation, width int) string {
+	if text := formatWaitReason(e); utf8.RuneCountInString(text) <= width {
+		return text
 	}
+	prefix := "next; "
+	if e.Ahead > 0 {
+		prefix = fmt.Sprintf("%d ahead; ", e.Ahead)
+	}
+	switch {
+	case e.Holds > 0 && e.Expected > 0:
+		prefix = "about " + apitypes.ApproxDuration(e.Expected.Round(time.Second)) + "; " + prefix
+	case e.Holds > 0:
+		prefix = "longer than usual; " + prefix
+	}
+	if e.Obstacle != client.ObstacleHeld || len(e.Lock.Holders) == 0 {
+		return prefix + formatObstacle(e, "")
+	}
+	h := e.Lock.Holders[0]
+	prefix += "held by "
+	suffix := " for " + apitypes.ApproxDuration(h.Since)
+	if isSilent(h) {
+		suffix = ", " + h.Liveness.State.String()
+	}
+	if more := e.Lock.Held - 1; more > 0 {
+		suffix += fmt.Sprintf(" +%d", more)
+	}
+	return prefix + output.Truncate(h.Identity, max(width-len(prefix)-len(suffix), output.MinColumnWidth)) + suffix
+}
+
+// isSilent reports whether the holder has stopped sending keepalives.
+func isSilent(h client.Holder) bool {
+	return h.Liveness.State == client.LivenessDisconnected || h.Liveness.State == client.LivenessUnresponsive
+}
+
+// formatWaitReason describes why a queued request is waiting.
+func formatWaitReason(explanation client.Explanation) string {
 	position := "; next in the queue"
 	if explanation.Ahead > 0 {
 		position = fmt.Sprintf("; %d ahead in the queue", explanation.Ahead)
 	}
+	text := formatObstacle(explanation, position)
+	if explanation.Holds > 0 { // number of past holds on which the estimate is based
+		text += "; expected wait: " + formatEstimate(explanation)
+	}
+	if holders := explanation.Lock.Holders; len(holders) > 0 && isSilent(holders[0]) {
+		text += "; holder " + apitypes.DescribeLiveness(holders[0].Liveness)
+	}
+	return text
+}
+
+// formatObstacle describes the obstacle of a queued request. It appends position where the queue
+// position is relevant.
+func formatObstacle(explanation client.Explanation, position string) string {
 	text := apitypes.ExplainObstacle(explanation, position)
 	switch {
 	// The request is first in this lock's queue, but also needs the locks in Elsewhere.
@@ -103,10 +154,7 @@ func (c *cmdContext) waitReason(
 		explanation.Obstacle == client.ObstacleNone:
 		text = "the lock is being granted"
 	}
-	if explanation.Holds > 0 { // number of past holds on which the estimate is based
-		text += "; expected wait: " + formatEstimate(explanation)
-	}
-	return text, nil
+	return text
 }
 
 // sleep waits for d. It returns false if ctx is done first.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -20,19 +21,25 @@ const maxListed = 1000
 
 func (p *program) showCommand() *cli.Command {
 	return &cli.Command{
-		Name:        "show",
-		Category:    groupInspect,
-		Usage:       "Show the holders and waiters of a lock",
-		UsageText:   "lockd show NAME [flags]",
-		Description: "Examples:\nlockd show jobs/nightly\nlockd show jobs/nightly -o json",
-		Flags:       []cli.Flag{staleFlag()},
+		Name:      "show",
+		Category:  groupInspect,
+		Usage:     "Show the holders and waiters of a lock",
+		UsageText: "lockd show NAME [flags]",
+		Description: `Prints a table of the holders and a table of the waiters, followed by the
+liveness, program, account, session and trace ID of each.
+
+Examples:
+lockd show jobs/nightly
+lockd show jobs/nightly -o json`,
+		Flags: []cli.Flag{staleFlag()},
 		Action: p.action(func(ctx context.Context, c *cmdContext) error {
 			args, err := c.args("NAME")
 			if err != nil {
 				return err
 			}
-			return c.query(ctx, func(ctx context.Context, cl *client.Client) error {
-				info, err := cl.Get(ctx, args[0], append(c.readOptions(), client.Limit(maxListed))...)
+			return c.queryWithStaleHint(ctx, func(ctx context.Context, cl *client.Client) error {
+				options := append(c.readOptions(), client.Limit(maxListed), client.WithLiveness())
+				info, err := cl.Get(ctx, args[0], options...)
 				if errors.Is(err, client.ErrNotFound) {
 					return &exit.Error{Code: exit.Failure, Err: fmt.Errorf("%q has no holders or waiters", args[0])}
 				}
@@ -68,13 +75,29 @@ func (c *cmdContext) printLock(info client.LockInfo) error {
 			return err
 		}
 	}
-	if len(info.Waiters) == 0 {
+	if err := c.printWaiters(info.Waiters); err != nil {
+		return err
+	}
+	var details strings.Builder
+	width := c.textWidth()
+	for _, h := range info.Holders {
+		details.WriteString("\n" + formatHolderDetails(h, width))
+	}
+	for n, w := range info.Waiters {
+		details.WriteString("\n" + formatWaiterDetails(w, n+1, width))
+	}
+	_, err := fmt.Fprint(c.Stdout, details.String())
+	return err
+}
+
+func (c *cmdContext) printWaiters(waiters []client.Waiter) error {
+	if len(waiters) == 0 {
 		return nil
 	}
-	l := c.NewList("#", "waiter", "MODE", "WAITED", "TIMEOUT")
-	for n, w := range info.Waiters {
+	l := c.NewList("#", "waiter", "MODE", "WAITED", "TIMEOUT", "PRIORITY", "LIVENESS")
+	for n, w := range waiters {
 		if err := l.Add(nil, strconv.Itoa(n+1), w.Identity, w.Mode.String(), apitypes.ApproxDuration(w.Since),
-			formatRemaining(w.Left, "never")); err != nil {
+			formatRemaining(w.Left, "never"), strconv.Itoa(w.Priority), w.Liveness.State.String()); err != nil {
 			return err
 		}
 	}
@@ -87,6 +110,8 @@ func formatHoldEnd(h client.Holder) string {
 	switch {
 	case h.Ended != client.EndUnknown:
 		return fmt.Sprintf("%s; lock-delay for %s", h.Ended, apitypes.ApproxDuration(h.Left))
+	case h.Retained != client.EndUnknown:
+		return "minimum hold, in " + apitypes.ApproxDuration(h.Left)
 	case h.Lease != client.LeaseID{}:
 		return "lease, in " + apitypes.ApproxDuration(h.Left)
 	default:

@@ -1,17 +1,25 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
+
+// maxExplainedHolders is the maximum number of holders that "lockd why" describes.
+const maxExplainedHolders = 3
 
 func (p *program) whyCommand() *cli.Command {
 	return &cli.Command{
@@ -24,9 +32,14 @@ holders, earlier waiters in the queue, the lock-delay that follows a lost lock,
 or the period after a restore in which no locks are granted. If the lock has
 enough recent history, the command also estimates the wait.
 
+For up to three holders, it shows whether the holder is connected, when its hold
+expires, any pending break, and the next step. Holders that appear to be stuck
+come first.
+
 Examples:
 lockd why jobs/nightly
 lockd why config --shared        # for a reader
+lockd why jobs/nightly --stale   # without a leader
 lockd why gpu -o json`,
 		Flags: []cli.Flag{
 			&cli.BoolFlag{Name: "shared", Usage: "Explain a shared (reader) request"},
@@ -35,6 +48,7 @@ lockd why gpu -o json`,
 				Usage:       "Explain a request for one of `N` slots",
 				DefaultText: "the lock's slot count",
 			},
+			staleFlag(),
 		},
 		Action: p.action(runWhy),
 	}
@@ -45,27 +59,89 @@ func runWhy(ctx context.Context, c *cmdContext) error {
 	if err != nil {
 		return err
 	}
-	return c.query(ctx, func(ctx context.Context, cl *client.Client) error {
-		w, err := cl.Explain(ctx, args[0], c.lockOptions()...)
+	return c.queryWithStaleHint(ctx, func(ctx context.Context, cl *client.Client) error {
+		explain := cl.Explain
+		if c.flags.Bool("stale") {
+			explain = cl.ExplainStale
+		}
+		w, err := explain(ctx, args[0], c.lockOptions()...)
 		// If the lock is a semaphore and no mode was chosen, explain a request for a slot.
 		if err == nil && w.Obstacle == client.ObstacleKind && !c.flags.IsSet("slots") && !c.flags.IsSet("shared") {
-			w, err = cl.Explain(ctx, args[0], client.Slots(w.Lock.Slots))
+			w, err = explain(ctx, args[0], client.Slots(w.Lock.Slots))
 		}
 		if err != nil {
 			return err
 		}
-		if c.JSON {
-			return c.PrintJSON(apitypes.NewExplanation(args[0], w))
-		}
-		_, err = fmt.Fprintln(c.Stdout, output.Sanitize(apitypes.Explain(w)))
-		if w.Holds > 0 {
-			_, err = fmt.Fprintln(c.Stdout, "expected wait: "+formatEstimate(w))
-		}
-		if w.Lock.Held+w.Lock.Waiting > 1 && terminal.IsTerminal(c.Stdout) {
-			c.Infof("list all holders and waiters with: lockd show %s", args[0])
-		}
-		return err
+		return c.printExplanation(w)
 	})
+}
+
+// queryWithStaleHint is like query, for a command with the flag --stale. If the query fails because
+// no leader is reachable, the error suggests that flag.
+func (c *cmdContext) queryWithStaleHint(ctx context.Context, f func(context.Context, *client.Client) error) error {
+	err := c.query(ctx, f)
+	if err == nil || c.flags.Bool("stale") {
+		return err
+	}
+	err = c.diagnoseError(ctx, err)
+	code, hint := exit.Status(err)
+	if !strings.Contains(hint, diagnose.NoLeader.Remedy) && !strings.Contains(hint, diagnose.Isolated.Remedy) {
+		return err
+	}
+	return &exit.Error{Code: code, Err: err, Hint: hint + "\nto read the lock's last known state, add --stale"}
+}
+
+// printExplanation prints the result of "lockd why". Scripts can rely on the first line, and on the
+// expected wait in the second, so those lines are wrapped only on a terminal.
+func (c *cmdContext) printExplanation(e client.Explanation) error {
+	if c.JSON {
+		return c.PrintJSON(apitypes.NewExplanation(e.Lock.Name, e))
+	}
+	text, width := output.Sanitize(apitypes.Explain(e)), c.textWidth()
+	if terminal.IsTerminal(c.Stdout) {
+		text = wrapText(text, width)
+	}
+	text += "\n"
+	if e.Holds > 0 {
+		text += "expected wait: " + formatEstimate(e) + "\n"
+	}
+	switch {
+	case e.Obstacle == client.ObstacleQueue && len(e.Lock.Waiters) > 0:
+		text += "\n" + formatWaiterDetails(e.Lock.Waiters[0], 1, width)
+	case e.Obstacle != client.ObstacleNone && e.Obstacle != client.ObstacleRestore && len(e.Lock.Holders) > 0:
+		text += formatBlockers(e, width)
+	}
+	if _, err := fmt.Fprint(c.Stdout, text); err != nil {
+		return err
+	}
+	if e.Lock.Held+e.Lock.Waiting > 1 && terminal.IsTerminal(c.Stdout) {
+		c.Infof("list all holders and waiters with: lockd show %s", quoteArgument(e.Lock.Name))
+	}
+	return nil
+}
+
+// formatBlockers describes the holders that are most likely to be stuck, each with the next step.
+func formatBlockers(e client.Explanation, width int) string {
+	holders := slices.Clone(e.Lock.Holders)
+	slices.SortStableFunc(holders, func(a, b client.Holder) int {
+		return cmp.Compare(classifyHolder(e, a), classifyHolder(e, b))
+	})
+	holders = holders[:min(len(holders), maxExplainedHolders)]
+	var b strings.Builder
+	for _, h := range holders {
+		details := detailBlock{width: width}
+		details.add("held for", apitypes.ApproxDuration(h.Since))
+		details.add("history", formatTypicalHold(e, h))
+		advice, command := advise(e, h)
+		fmt.Fprintf(&b, "\n%s%s\n%s\n", formatHolderDetails(h, width), details.text.String(), wrapText(advice, width))
+		if command != "" {
+			fmt.Fprintf(&b, "  %s\n", output.Sanitize(command))
+		}
+	}
+	if more := e.Lock.Held - len(holders); more > 0 {
+		fmt.Fprintf(&b, "\n%s not shown\n", output.Plural(more, "more holder is", "more holders are"))
+	}
+	return b.String()
 }
 
 // formatEstimate describes the expected wait and the number of past holds (Holds) on which the

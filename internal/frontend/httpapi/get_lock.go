@@ -1,7 +1,9 @@
 package httpapi
 
 import (
+	"context"
 	"errors"
+	"net/http"
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
@@ -14,26 +16,46 @@ type lockResponse struct {
 }
 
 func (a *API) getLock(req *request) (*response, error) {
-	if err := req.query().err; err != nil {
-		return nil, err
+	params := req.query("stale")
+	stale := params.boolean("stale")
+	if params.err != nil {
+		return nil, params.err
 	}
 	ctx, cancel := req.timeoutContext()
 	defer cancel()
-	name := req.name
-	info, err := req.gateway.Get(ctx, name, client.Limit(maxEntriesPerLock))
+	lock, err := req.readLock(ctx, stale)
+	if err == nil {
+		return jsonResponse(lock)
+	}
+	p := *toProblem(err)
+	if stale || p.Status != http.StatusServiceUnavailable {
+		return nil, err
+	}
+	p.Hint = "add stale=true to read this node's local state, which needs no leader"
+	return nil, &p
+}
+
+// readLock reads the lock that the request path refers to.
+func (req *request) readLock(ctx context.Context, stale bool) (lockResponse, error) {
+	readOptions := []client.ReadOption{client.Limit(maxEntriesPerLock), client.WithLiveness()}
+	explain := req.gateway.Explain
+	if stale {
+		readOptions, explain = append(readOptions, client.Stale()), req.gateway.ExplainStale
+	}
+	info, err := req.gateway.Get(ctx, req.name, readOptions...)
 	if errors.Is(err, client.ErrNotFound) {
-		info, err = client.LockInfo{Name: name}, nil // an unused name is reported as a free lock
+		info, err = client.LockInfo{Name: req.name}, nil // an unused name is reported as a free lock
 	}
 	if err != nil {
-		return nil, err
+		return lockResponse{}, err
 	}
 	var options []client.Option
 	if info.Slots > 0 {
 		options = append(options, client.Slots(info.Slots))
 	}
-	why, err := req.gateway.Explain(ctx, name, options...)
+	why, err := explain(ctx, req.name, options...)
 	if err != nil {
-		return nil, err
+		return lockResponse{}, err
 	}
-	return jsonResponse(lockResponse{apitypes.NewLock(info), apitypes.NewExplanation(name, why)})
+	return lockResponse{apitypes.NewLock(info), apitypes.NewExplanation(req.name, why)}, nil
 }

@@ -16,6 +16,8 @@ import (
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/security/access"
+
+	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
 // request is an HTTP request together with its authenticated caller.
@@ -80,7 +82,7 @@ func encodeJSON(v any, indent string) []byte {
 	if err := e.Encode(v); err != nil {
 		panic(fmt.Sprintf("httpapi: encode response of type %T: %v", v, err))
 	}
-	return b.Bytes()
+	return apitypes.EscapeControls(b.Bytes())
 }
 
 // decodeBody decodes the JSON body of the request into dst. An empty body leaves dst unchanged.

@@ -45,3 +45,23 @@ func DescribeLiveness(l client.Liveness) string {
 	}
 	return strings.Join(parts, ", ")
 }
+
+// DescribeHolderLiveness is like [DescribeLiveness], but also describes holds that have no client,
+// and leases that were never renewed.
+func DescribeHolderLiveness(h client.Holder) string {
+	switch {
+	case h.Ended != client.EndUnknown:
+		return h.Ended.String() + ", lock-delay ends in " + ApproxDuration(h.Left)
+	case h.Retained != client.EndUnknown:
+		return h.Retained.String() + ", minimum hold time ends in " + ApproxDuration(h.Left)
+	case NeverRenewed(h):
+		return "lease, granted " + ApproxDuration(h.Since) + " ago, never renewed, expires in " +
+			ApproxDuration(h.Liveness.ExpiresIn)
+	}
+	return DescribeLiveness(h.Liveness)
+}
+
+// NeverRenewed reports whether h is a lease that has not been renewed since it was granted.
+func NeverRenewed(h client.Holder) bool {
+	return h.Liveness.State == client.LivenessLease && h.Liveness.KeepAliveAge >= h.Since
+}

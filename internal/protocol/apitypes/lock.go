@@ -2,6 +2,7 @@ package apitypes
 
 import (
 	"encoding/base64"
+	"time"
 	"unicode/utf8"
 
 	client "github.com/lockd/lockd/client/go"
@@ -39,6 +40,18 @@ type Holder struct {
 	Value
 	Origin
 	Liveness Liveness `json:"liveness"`
+	// Retained is the end reason of a hold that remains only for its minimum hold time.
+	Retained    string        `json:"retained,omitempty"`
+	SlotNumbers []int         `json:"slot_numbers,omitempty"`
+	Break       *PendingBreak `json:"break,omitempty"`
+}
+
+// PendingBreak describes a break whose hold has not ended yet.
+type PendingBreak struct {
+	By         string `json:"by"`
+	Account    string `json:"account,omitempty"`
+	Reason     string `json:"reason"`
+	DeadlineIn int64  `json:"deadline_in_ms"` // remaining time of the grace period
 }
 
 // Waiter is the JSON form of [client.Waiter]. It omits some fields; TestWaiterFields lists them.
@@ -49,7 +62,9 @@ type Waiter struct {
 	Names      []string `json:"names"`
 	Value
 	Origin
-	Liveness Liveness `json:"liveness"`
+	Liveness  Liveness `json:"liveness"`
+	Priority  int      `json:"priority"`
+	SlotCount int      `json:"slot_count"` // 1 for a read-write lock; 0 if the node is too old to report it
 }
 
 // Value is the value attached to a hold or wait. Text is set if the value is valid UTF-8, and
@@ -97,18 +112,7 @@ func NewLock(info client.LockInfo) Lock {
 		Waiters:           []Waiter{},
 	}
 	for _, h := range info.Holders {
-		holder := Holder{
-			ClientInfo: NewClientInfo(h.Person, h.Session, h.Mode), Token: h.Token, HeldFor: Milliseconds(h.Since),
-			EndsIn: Milliseconds(h.Left), Names: h.Names, Value: NewValue(h.Value),
-			Origin: Origin(h.Origin), Liveness: NewLiveness(h.Liveness),
-		}
-		if h.Ended != client.EndUnknown {
-			holder.EndReason = h.Ended.String()
-		}
-		if h.Lease != (client.LeaseID{}) {
-			holder.LeaseID = h.Lease.String()
-		}
-		lock.Holders = append(lock.Holders, holder)
+		lock.Holders = append(lock.Holders, newHolder(h))
 	}
 	for _, w := range info.Waiters {
 		lock.Waiters = append(lock.Waiters, Waiter{
@@ -119,9 +123,35 @@ func NewLock(info client.LockInfo) Lock {
 			Value:      NewValue(w.Value),
 			Origin:     Origin(w.Origin),
 			Liveness:   NewLiveness(w.Liveness),
+			Priority:   w.Priority,
+			SlotCount:  w.Count,
 		})
 	}
 	return lock
+}
+
+func newHolder(h client.Holder) Holder {
+	holder := Holder{
+		ClientInfo: NewClientInfo(h.Person, h.Session, h.Mode), Token: h.Token, HeldFor: Milliseconds(h.Since),
+		EndsIn: Milliseconds(h.Left), Names: h.Names, Value: NewValue(h.Value),
+		Origin: Origin(h.Origin), Liveness: NewLiveness(h.Liveness), SlotNumbers: h.Slots,
+	}
+	if h.Ended != client.EndUnknown {
+		holder.EndReason = h.Ended.String()
+	}
+	if h.Lease != (client.LeaseID{}) {
+		holder.LeaseID = h.Lease.String()
+	}
+	holder.Liveness.Text = DescribeHolderLiveness(h)
+	if h.Retained != client.EndUnknown {
+		holder.Retained = h.Retained.String()
+	}
+	if b := h.Broken; b != nil {
+		holder.Break = &PendingBreak{
+			By: b.By, Account: b.Account, Reason: b.Reason, DeadlineIn: Milliseconds(max(time.Until(b.Until), 0)),
+		}
+	}
+	return holder
 }
 
 // Check is the result of checking a fencing token.

@@ -2,6 +2,8 @@ package apitypes
 
 import (
 	"fmt"
+	"slices"
+	"time"
 
 	client "github.com/lockd/lockd/client/go"
 )
@@ -18,6 +20,24 @@ type Explanation struct {
 	EstimatedWait int64    `json:"expected_ms"` // estimated wait; 0 if unknown
 	SampleCount   int      `json:"holds"`       // recent holds on which the estimate is based
 	Lock          Lock     `json:"lock"`
+
+	TypicalHold        int64 `json:"typical_hold_ms"` // median duration of recent holds; 0 if unknown
+	TypicalHoldSamples int   `json:"typical_hold_samples"`
+	UnusuallyLong      bool  `json:"unusually_long"` // see [UnusuallyLong]; true if it applies to any holder
+}
+
+// Thresholds of [UnusuallyLong].
+const (
+	minTypicalHoldSamples = 3
+	unusualHoldFactor     = 3
+	minUnusualHold        = time.Second // shorter holds vary too much with scheduling and network delays
+)
+
+// UnusuallyLong reports whether an active hold has lasted much longer than the lock's typical hold.
+func UnusuallyLong(e client.Explanation, h client.Holder) bool {
+	return h.Ended == client.EndUnknown && h.Retained == client.EndUnknown &&
+		e.TypicalHold > 0 && e.TypicalHoldSamples >= minTypicalHoldSamples &&
+		h.Since >= max(unusualHoldFactor*e.TypicalHold, minUnusualHold)
 }
 
 // NewExplanation converts an explanation to its JSON type.
@@ -32,6 +52,10 @@ func NewExplanation(name string, e client.Explanation) Explanation {
 		EstimatedWait: Milliseconds(e.Expected),
 		SampleCount:   e.Holds,
 		Lock:          NewLock(e.Lock),
+
+		TypicalHold:        Milliseconds(e.TypicalHold),
+		TypicalHoldSamples: e.TypicalHoldSamples,
+		UnusuallyLong:      slices.ContainsFunc(e.Lock.Holders, func(h client.Holder) bool { return UnusuallyLong(e, h) }),
 	}
 }
 

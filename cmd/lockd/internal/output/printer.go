@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+
+	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
 // A Printer writes results to standard output and messages to standard error.
@@ -42,6 +44,6 @@ func (p *Printer) PrintJSON(v any) error {
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(p.Stdout, "%s\n", b)
+	_, err = fmt.Fprintf(p.Stdout, "%s\n", apitypes.EscapeControls(b))
 	return err
 }

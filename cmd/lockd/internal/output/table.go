@@ -8,6 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
 // A List prints items as a table, or as a JSON array with one element per line. JSON is streamed; a
@@ -39,7 +40,7 @@ func (l *List) Add(v any, row ...string) error {
 	if l.count == 1 {
 		separator = "["
 	}
-	_, err = fmt.Fprintf(l.printer.Stdout, "%s%s", separator, b)
+	_, err = fmt.Fprintf(l.printer.Stdout, "%s%s", separator, apitypes.EscapeControls(b))
 	return err
 }
 
@@ -108,7 +109,7 @@ func (t *Table) Write(w io.Writer, width int) error {
 	writeRow := func(row []string) {
 		var line strings.Builder
 		for i, cell := range row {
-			fmt.Fprintf(&line, "%-*s", widths[i]+ColumnGap, truncate(Sanitize(cell), widths[i]))
+			fmt.Fprintf(&line, "%-*s", widths[i]+ColumnGap, Truncate(Sanitize(cell), widths[i]))
 		}
 		b.WriteString(strings.TrimRight(line.String(), " ") + "\n")
 	}
@@ -124,8 +125,8 @@ func (t *Table) Write(w io.Writer, width int) error {
 	return err
 }
 
-// truncate shortens s to width by cutting out the middle, because names tend to differ at the end.
-func truncate(s string, width int) string {
+// Truncate shortens s to width by cutting out the middle, because names tend to differ at the end.
+func Truncate(s string, width int) string {
 	runes := []rune(s)
 	if len(runes) <= width {
 		return s

@@ -1,0 +1,237 @@
+package main
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/test/fields"
+)
+
+// sampleHolder returns a healthy holder that acquired its lock a minute ago.
+func sampleHolder() client.Holder {
+	return client.Holder{
+		Person: client.Person{Identity: "db1:19326", Host: "db1", PID: 19326},
+		Origin: client.Origin{Program: "backup.sh", Account: "batch", TraceID: "4bf92f3577b34da6a3ce929d0e0e4736"},
+		Token:  903_812_345_678_001, Session: client.SessionID{1, 2, 3}, Mode: client.ModeExclusive,
+		Since: time.Minute, Names: []string{"jobs/nightly"},
+		Liveness: client.Liveness{
+			State: client.LivenessConnected, KeepAliveAge: time.Second, ExpiresIn: 14 * time.Second,
+		},
+	}
+}
+
+func explanationWith(holders ...client.Holder) client.Explanation {
+	return client.Explanation{
+		Obstacle:    client.ObstacleHeld,
+		Lock:        client.LockInfo{Name: "jobs/nightly", Held: len(holders), Holders: holders},
+		TypicalHold: 2 * time.Minute, TypicalHoldSamples: 20,
+	}
+}
+
+func mustCapture(t *testing.T, asJSON bool, f func(*cmdContext) error) string {
+	t.Helper()
+	out, err := captureOutput(asJSON, f)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return out
+}
+
+func TestWhyDistinguishesIncidents(t *testing.T) {
+	const s = time.Second
+	lease := func(h *client.Holder, sinceRenewal, left time.Duration) {
+		h.Session, h.Lease, h.Left = client.SessionID{}, client.LeaseID{1}, left
+		h.Liveness = client.Liveness{State: client.LivenessLease, KeepAliveAge: sinceRenewal, ExpiresIn: left}
+	}
+	var all strings.Builder
+	synctest.Test(t, func(t *testing.T) {
+		for _, incident := range []struct {
+			name  string
+			stage func(*client.Holder)
+		}{
+			{"healthy", func(*client.Holder) {}},
+			{"killed", func(h *client.Holder) {
+				h.Liveness = client.Liveness{
+					State: client.LivenessDisconnected, KeepAliveAge: 4 * s, DisconnectedFor: 3 * s, ExpiresIn: 11 * s,
+				}
+			}},
+			{"hung", func(h *client.Holder) { h.Since = 50 * time.Minute }},
+			{"partitioned", func(h *client.Holder) {
+				h.Liveness = client.Liveness{State: client.LivenessUnresponsive, KeepAliveAge: 9 * s, ExpiresIn: 6 * s}
+			}},
+			{"forgotten lease", func(h *client.Holder) { h.Since = time.Hour; lease(h, time.Hour, 23*time.Hour) }},
+			{"lease whose renewals stopped", func(h *client.Holder) { lease(h, 20*s, 10*s) }},
+			{"renewed lease", func(h *client.Holder) { lease(h, 5*s, 25*s) }},
+			{"minimum hold", func(h *client.Holder) {
+				lease(h, 0, time.Hour)
+				h.Retained, h.Since, h.Liveness.State = client.EndReleased, time.Hour, client.LivenessUnknown
+			}},
+			{"lock-delay", func(h *client.Holder) {
+				*h = client.Holder{Token: h.Token, Since: time.Hour, Ended: client.EndExpired, Left: 9 * s}
+			}},
+			{"pending break", func(h *client.Holder) {
+				h.Broken = &client.BrokenError{
+					By: "ops1:77", Account: "alice", Reason: "stuck since 02:00", Until: time.Now().Add(20 * s),
+				}
+			}},
+			{"new leader", func(h *client.Holder) { h.Liveness = client.Liveness{ExpiresIn: 13 * s} }},
+			{"no leader", func(h *client.Holder) { h.Liveness = client.Liveness{} }},
+		} {
+			h := sampleHolder()
+			incident.stage(&h)
+			e := explanationWith(h)
+			if h.Ended != client.EndUnknown {
+				e.Obstacle, e.Left = client.ObstacleDelay, h.Left
+			}
+			out := mustCapture(t, false, func(c *cmdContext) error { return c.printExplanation(e) })
+			_, details, _ := strings.Cut(out, "\n") // the first line is wrapped only on a terminal
+			checkWidth(t, details)
+			all.WriteString("-- " + incident.name + " --\n" + out)
+			if got := apitypes.NewExplanation("", e).UnusuallyLong; got != strings.Contains(out, "times longer") {
+				t.Errorf("%s: unusually_long is %v, but the text is:\n%s", incident.name, got, out)
+			}
+		}
+	})
+	checkGolden(t, "why.txt", all.String())
+}
+
+func TestWhyListsStuckHoldersFirst(t *testing.T) {
+	dead := sampleHolder()
+	dead.Identity, dead.Liveness.State = "dead", client.LivenessDisconnected
+	e := explanationWith(sampleHolder(), sampleHolder(), sampleHolder(), sampleHolder(), dead)
+	out := mustCapture(t, false, func(c *cmdContext) error { return c.printExplanation(e) })
+	if !strings.HasPrefix(strings.Split(out, "\n")[2], "holder dead ") || !strings.Contains(out, "2 more holders") {
+		t.Errorf("want the disconnected holder first and two holders omitted, got:\n%s", out)
+	}
+}
+
+func TestSuggestedCommandQuotesName(t *testing.T) {
+	for name, want := range map[string]string{
+		"jobs/a-1":    "lockd break jobs/a-1 --now",
+		"a; reboot x": "lockd break 'a; reboot x' --now",
+		"a'$(id)b":    `lockd break 'a'\''$(id)b' --now`,
+		"-a":          "lockd break --now -- -a",
+	} {
+		if got := formatBreakCommand(name, "--now"); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
+
+// TestShowHolderFields checks that every field of a holder affects the text of "lockd show", or is
+// deliberately omitted. Package apitypes has the same test for JSON.
+func TestShowHolderFields(t *testing.T) {
+	omitted := map[string]string{
+		"Owner":    "it is meaningful only within the holder's session",
+		"Levels":   "reentrancy is internal to the holder",
+		"Metadata": "it is the raw encoding of the client's identity and trace context",
+	}
+	disconnected, lease := sampleHolder(), sampleHolder()
+	disconnected.Liveness.State, lease.Lease = client.LivenessDisconnected, client.LeaseID{1}
+	synctest.Test(t, func(t *testing.T) {
+		fields.Check(t, []client.Holder{disconnected, lease}, omitted, func(h client.Holder) string {
+			info := client.LockInfo{Holders: []client.Holder{h}}
+			return mustCapture(t, false, func(c *cmdContext) error { return c.printLock(info) })
+		})
+	})
+}
+
+func TestShowWaiterFields(t *testing.T) {
+	omitted := map[string]string{
+		"Owner":        "it is meaningful only within the waiter's session",
+		"Metadata":     "it is the raw encoding of the client's identity and trace context",
+		"SessionIndex": "it only identifies the successor in a handover",
+		"Seq":          "it only identifies the successor in a handover",
+	}
+	sample := client.Waiter{
+		Mode: client.ModeSlot, Names: []string{"a"}, Liveness: client.Liveness{State: client.LivenessDisconnected},
+	}
+	fields.Check(t, []client.Waiter{sample}, omitted, func(w client.Waiter) string {
+		info := client.LockInfo{Waiters: []client.Waiter{w}}
+		return mustCapture(t, false, func(c *cmdContext) error { return c.printLock(info) })
+	})
+}
+
+func TestClientTextIsInertInWhyAndShow(t *testing.T) {
+	const text = "a\x1b[2J\u009b31m\r\nforged\u202e\u2066\u2028\x7f\U000e0041z"
+	person := client.Person{Identity: text, Host: text}
+	origin := client.Origin{Program: text, Account: text, TraceID: text}
+	hung := client.Holder{
+		Person: person, Origin: origin, Names: []string{text, text}, Value: []byte(text), Since: time.Hour,
+		Liveness: client.Liveness{State: client.LivenessConnected},
+	}
+	breaking := hung
+	breaking.Broken = &client.BrokenError{By: text, Account: text, Reason: text}
+	held := explanationWith(hung, breaking)
+	held.Lock.Name, held.Elsewhere, held.Lock.Waiting = text, []string{text}, 1
+	held.Lock.Waiters = []client.Waiter{{Person: person, Origin: origin, Names: hung.Names, Value: hung.Value}}
+	queued := held
+	queued.Obstacle = client.ObstacleQueue
+	for name, printResult := range map[string]func(*cmdContext) error{
+		"show":       func(c *cmdContext) error { return c.printLock(held.Lock) },
+		"why held":   func(c *cmdContext) error { return c.printExplanation(held) },
+		"why queued": func(c *cmdContext) error { return c.printExplanation(queued) },
+	} {
+		for _, asJSON := range []bool{false, true} {
+			out := mustCapture(t, asJSON, printResult)
+			if strings.ContainsFunc(out, func(r rune) bool { return r != '\n' && !unicode.IsGraphic(r) }) ||
+				strings.Contains(out, "\nforged") {
+				t.Errorf("%s (JSON: %v) contains control characters: %q", name, asJSON, out)
+			}
+			var decoded struct{ Name string }
+			if asJSON && (json.Unmarshal([]byte(out), &decoded) != nil || decoded.Name != text) {
+				t.Errorf("%s: the name decodes as %q, want %q", name, decoded.Name, text)
+			}
+		}
+	}
+}
+
+func TestWaitStatusKeepsEstimateAt80Columns(t *testing.T) {
+	const width = 80 - waitLabelWidth
+	h := sampleHolder()
+	h.Identity = "nightly-report-7d9f8c6b5-x2x9k.batch.svc.cluster.local:1-3fa9c2"
+	e := explanationWith(h)
+	e.Ahead, e.Expected, e.Holds = 2, 90*time.Second, 7
+	check := func(want string) {
+		t.Helper()
+		if got := formatWaitStatus(e, width); got != want || utf8.RuneCountInString(got) > width {
+			t.Errorf("got %q, want %q in at most %d columns", got, want, width)
+		}
+	}
+	check("about 1m30s; 2 ahead; held by nightly-repo…cal:1-3fa9c2 for 1m")
+	e.Lock.Holders[0].Liveness.State, e.Ahead, e.Expected = client.LivenessDisconnected, 0, 0
+	check("longer than usual; next; held by nightly…-3fa9c2, disconnected")
+}
+
+// TestWhyReportsLiveness runs the commands against a node, to cover the options that they pass.
+func TestWhyReportsLiveness(t *testing.T) {
+	endpoint, c := startServerAndClient(t)
+	waitForLatestVersion(t, c, endpoint)
+	mustLock(t, c, "held")
+	for _, args := range [][]string{
+		{"lease", "acquire", "leased", "--ttl", "1h"},
+		{"lock", "retained", "--at-least", "1h", "--", "true"},
+	} {
+		if _, stderr, code := runSubprocess(t, endpoint, args...); code != 0 {
+			t.Fatalf("%v: exit code %d: %s", args, code, stderr)
+		}
+	}
+	for name, want := range map[string]string{
+		"held":     "liveness  connected, last keepalive",
+		"leased":   "ago, never renewed, expires in",
+		"retained": "minimum hold time ends in",
+	} {
+		for _, args := range [][]string{{"why", name}, {"why", name, "--stale"}, {"show", name}} {
+			if stdout, stderr, _ := runSubprocess(t, endpoint, args...); !strings.Contains(stdout, want) {
+				t.Errorf("%v: got %q and %q, want %q", args, stdout, stderr, want)
+			}
+		}
+	}
+}
