@@ -35,6 +35,7 @@ type Lock struct {
 	owner      uint64          // distinguishes callers within the session
 	callerCtx  context.Context // context of the acquire call, used for its values
 	hooks      *holdHooks
+	waitTrace  wire.TraceContext // span of the acquire request; nil if it was not traced
 
 	interrupted  atomic.Bool                 // cause is set; readable without mu
 	pendingBreak atomic.Pointer[breakNotice] // nil unless a break is pending
@@ -78,6 +79,7 @@ func newLock(s *Session, call *pendingCall, out *wire.Outcome) *Lock {
 		owner:      call.acquire.Owner,
 		callerCtx:  call.callerCtx,
 		hooks:      call.hooks,
+		waitTrace:  call.acquire.Trace,
 	}
 }
 

@@ -17,6 +17,13 @@ import (
 // instrumentationScope is the OpenTelemetry scope name.
 const instrumentationScope = "github.com/lockd/lockd/client/go"
 
+// Values of the lockd.outcome attribute of a wait.
+const (
+	outcomeAcquired    = "acquired"
+	outcomeNotAcquired = "not_acquired"
+	outcomeError       = "error"
+)
+
 // telemetry records the client's metrics and spans. Lock names appear only in spans, because their
 // cardinality is unbounded.
 type telemetry struct {
@@ -55,7 +62,7 @@ func newTelemetry(cfg *Config) (*telemetry, error) {
 		return []metric.RecordOption{metric.WithAttributeSet(attribute.NewSet(attribute.String("lockd.outcome", s)))}
 	}
 	t.waitSpanOpts = []trace.SpanStartOption{trace.WithSpanKind(trace.SpanKindClient)}
-	t.acquired, t.notAcquired, t.failed = outcome("acquired"), outcome("not_acquired"), outcome("error")
+	t.acquired, t.notAcquired, t.failed = outcome(outcomeAcquired), outcome(outcomeNotAcquired), outcome(outcomeError)
 	return t, errors.Join(errs[:]...)
 }
 
@@ -79,18 +86,19 @@ func (t *telemetry) endWait(
 	r result,
 ) {
 	defer span.End()
-	outcome := t.acquired
+	outcome, metricOpts := outcomeAcquired, t.acquired
 	switch {
 	case errors.Is(r.err, ErrNotAcquired) && !errors.Is(r.err, ErrDeadlock):
-		outcome = t.notAcquired
+		outcome, metricOpts = outcomeNotAcquired, t.notAcquired
 	case r.err != nil:
-		outcome = t.failed
+		outcome, metricOpts = outcomeError, t.failed
 		span.SetStatus(codes.Error, r.err.Error())
 	}
-	t.wait.Record(ctx, elapsed.Seconds(), outcome...)
+	t.wait.Record(ctx, elapsed.Seconds(), metricOpts...)
 	if !span.IsRecording() {
 		return
 	}
+	span.SetAttributes(attribute.String("lockd.outcome", outcome))
 	if r.err == nil {
 		span.SetAttributes(
 			attribute.Int64("lockd.token", int64(r.outcome.Token)),
@@ -120,11 +128,16 @@ func linkToHolders(span trace.Span, ahead int, holders []Holder) {
 }
 
 // recordHold records a hold that has ended. Its span is created retroactively, so that no span
-// stays open for hours.
+// stays open for hours. The span's parent is the caller's span, or the wait span if the caller has
+// none.
 func (t *telemetry) recordHold(l *Lock, cause error) {
 	now := time.Now()
 	t.hold.Record(l.callerCtx, now.Sub(l.grantedAt).Seconds())
-	_, span := t.tracer.Start(l.callerCtx, "lockd.lock.hold", trace.WithTimestamp(l.grantedAt))
+	ctx := l.callerCtx
+	if l.waitTrace != nil && !trace.SpanContextFromContext(ctx).IsValid() {
+		ctx = trace.ContextWithSpanContext(ctx, decodeTrace(l.waitTrace).WithRemote(false))
+	}
+	_, span := t.tracer.Start(ctx, "lockd.lock.hold", trace.WithTimestamp(l.grantedAt))
 	if !span.IsRecording() {
 		return
 	}
@@ -132,6 +145,8 @@ func (t *telemetry) recordHold(l *Lock, cause error) {
 		attribute.Int64("lockd.token", int64(l.token)))
 	if !errors.Is(cause, ErrReleased) {
 		span.SetStatus(codes.Error, cause.Error())
+	} else if b := l.pendingBreak.Load(); b != nil { // released within the grace period of a break
+		span.SetStatus(codes.Error, b.cause.Error())
 	}
 	span.End(trace.WithTimestamp(now))
 }

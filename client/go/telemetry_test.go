@@ -10,6 +10,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
+	"go.opentelemetry.io/otel/trace"
 
 	"github.com/lockd/lockd/client/go"
 )
@@ -67,6 +68,29 @@ func TestSpans(t *testing.T) {
 			links[0].SpanContext.TraceID() != parent.SpanContext().TraceID() ||
 			!slices.Contains(links[0].Attributes, attribute.String("lockd.link", "blocked_by")) {
 			t.Errorf("got links %+v, want one blocked_by link to the holder's wait span", links)
+		}
+	})
+}
+
+// TestSpansShareTraceWithoutCallerSpan checks that the hold span is a child of the wait span if the
+// caller has no span. The lock's context must not join that trace, because a leader that holds a
+// lock for days would add all of its work to it.
+func TestSpansShareTraceWithoutCallerSpan(t *testing.T) {
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		recorder := tracetest.NewSpanRecorder()
+		provider := sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(recorder))
+		c := env.newClient("a", func(c *client.Config) { c.TracerProvider = provider })
+		l := mustGet[*client.Lock](t)(c.Lock(t.Context(), "a"))
+		if trace.SpanContextFromContext(l.Context()).IsValid() {
+			t.Error("the lock's context has a span")
+		}
+		must(t, l.Unlock(t.Context()))
+		spans := recorder.Ended()
+		if len(spans) != 2 {
+			t.Fatalf("got %d spans, want the wait and the hold", len(spans))
+		}
+		if wait, hold := spans[0], spans[1]; !hold.Parent().Equal(wait.SpanContext()) {
+			t.Errorf("%s has parent %v, want %s (%v)", hold.Name(), hold.Parent(), wait.Name(), wait.SpanContext())
 		}
 	})
 }
