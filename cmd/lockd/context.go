@@ -32,6 +32,8 @@ type cmdContext struct {
 	// releaseTimedOut is true if a request to release a lock timed out. In that case, disconnect
 	// does not wait for the cluster again.
 	releaseTimedOut bool
+	// tracing is set by withSession.
+	tracing tracing
 }
 
 // action adapts run to a cli.ActionFunc. SIGINT and SIGTERM cancel the context that is passed to

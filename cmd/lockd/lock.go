@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -52,6 +53,9 @@ To hold a lock for the rest of a shell script, use --for $$. lockd prints the
 token and returns, and a background process holds the lock until the script
 exits. If the script exports the token as LOCKD_TOKEN, the lock stays held until
 the script's child processes have exited too.
+
+If OTEL_EXPORTER_OTLP_ENDPOINT is set, lockd exports one trace with the wait and
+the hold. The command can add its own spans through TRACEPARENT and TRACESTATE.
 
 lockd normally exits with the command's exit code. The exit code is 75 if the
 lock was not acquired, and 76 if the lock was lost while the command was
@@ -224,14 +228,14 @@ func (c *cmdContext) withSession(
 	ctx context.Context,
 	req *lockRequest,
 	f func(context.Context, *client.Client, *client.Session, *supervise.Signals) error,
-) error {
+) (err error) {
 	sigs := supervise.CatchSignals(supervise.ForwardedSignals()...)
 	defer sigs.Stop()
-	t, ctx := c.startTracing(ctx)
-	defer t.stop(ctx)
+	ctx = c.startTracing(ctx, req)
+	defer func() { c.stopTracing(ctx, err) }()
 	cl, err := c.connect(func(cfg *client.Config) {
 		cfg.TTL, cfg.Grace, cfg.Program = req.ttl, req.grace, req.programName()
-		cfg.TracerProvider, cfg.MeterProvider = t.TracerProvider, t.MeterProvider
+		cfg.TracerProvider, cfg.MeterProvider = c.tracing.TracerProvider, c.tracing.MeterProvider
 	})
 	if err != nil {
 		return err
@@ -440,11 +444,16 @@ func (c *cmdContext) superviseCommand(
 		// error, which only means that no candidate is waiting.
 		s.OnTerminate = func() { go func() { _ = l.Nominate(l.Context(), client.Waiter{}) }() }
 	}
-	result, err := s.Run(req.path, req.argv, c.commandEnv(l.Context(), req, l))
+	ctx, endSpan := c.tracing.StartProcessSpan(l.Context(), "lockd.command", req.programName(), req.names)
+	result, err := s.Run(req.path, req.argv, withTraceState(ctx, c.commandEnv(ctx, req, l)))
 	c.terminating = s.Terminating()
-	switch {
-	case err != nil:
+	if err != nil {
+		code, _ := exit.Status(err)
+		endSpan(code, err)
 		return err
+	}
+	endSpan(result.Code, cmp.Or[error](result.LossErr, &exit.Error{Code: result.Code}))
+	switch {
 	case result.LossErr == nil:
 		return &exit.Error{Code: result.Code}
 	case req.isElection:

@@ -3,45 +3,76 @@ package main
 import (
 	"context"
 	"os"
-	"time"
+	"slices"
+	"strings"
 
 	"go.opentelemetry.io/otel/propagation"
 
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/observability/telemetry"
 )
 
-// traceParentVariable passes the W3C trace context to child processes.
-const traceParentVariable = "TRACEPARENT"
+// Environment variables that pass the W3C trace context to child processes.
+const (
+	traceParentVariable = "TRACEPARENT"
+	traceStateVariable  = "TRACESTATE"
+)
 
-// tracing is the telemetry of one command.
-type tracing struct{ *telemetry.Telemetry }
+// tracing is the telemetry of one lockd process.
+type tracing struct {
+	*telemetry.Telemetry
+	endSpan func(exitCode int, cause error)
+}
 
-// startTracing sets up the exporters that the OTEL_* variables configure, and returns a context
-// with the inherited trace parent. Invalid variables cause a warning and not an error, because they
-// may be intended for the child command.
-func (c *cmdContext) startTracing(ctx context.Context) (*tracing, context.Context) {
+// startTracing sets up the exporters that the OTEL_* variables configure, and starts the span of
+// this process as a child of the inherited trace context. The caller must call stopTracing.
+//
+// Invalid variables cause a warning and not an error, because they may be intended for the child
+// command.
+func (c *cmdContext) startTracing(ctx context.Context, req *lockRequest) context.Context {
 	t := telemetry.Setup(ctx, telemetry.Options{Service: "lockd-command", Version: version(), Command: true})
 	if t.Err != nil {
 		c.Infof("ignoring invalid telemetry configuration: %v", t.Err)
 	}
-	carrier := propagation.MapCarrier{"traceparent": os.Getenv(traceParentVariable)}
-	return &tracing{t}, propagation.TraceContext{}.Extract(ctx, carrier)
+	inherited := os.Getenv(traceParentVariable)
+	parent := propagation.TraceContext{}.Extract(ctx,
+		propagation.MapCarrier{"traceparent": inherited, "tracestate": os.Getenv(traceStateVariable)})
+	ctx, endSpan := t.StartProcessSpan(parent, "lockd."+strings.Join(commandPath(c.flags), "."), "", req.names)
+	if inherited != "" && traceParent(parent) == "" && traceParent(ctx) != "" {
+		c.Infof("ignoring invalid %s %q; starting a new trace", traceParentVariable, inherited)
+	}
+	c.tracing = tracing{t, endSpan}
+	return ctx
 }
 
-// traceFlushTimeout limits how long an unresponsive collector can delay the exit.
-const traceFlushTimeout = time.Second
-
-// stop flushes the recorded telemetry. Errors are ignored, so that they do not affect the exit
-// code.
-func (t *tracing) stop(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), traceFlushTimeout)
-	defer cancel()
-	_ = t.Shutdown(ctx)
+// stopTracing ends the span of this process with the given result, and flushes the exporters. A
+// failed export does not affect the exit code. It is not reported to scripts by default, because
+// cron emails any output.
+func (c *cmdContext) stopTracing(ctx context.Context, result error) {
+	code, _ := exit.Status(result)
+	c.tracing.endSpan(code, result)
+	err := c.tracing.Shutdown(context.WithoutCancel(ctx))
+	if err != nil && (c.Verbose || terminal.IsTerminal(c.Stderr)) {
+		c.Infof("traces were not exported: %v", err)
+	}
 }
 
 // traceParent returns the value of TRACEPARENT for a child process, or "" if ctx has no trace.
-func traceParent(ctx context.Context) string {
+func traceParent(ctx context.Context) string { return traceHeaders(ctx)["traceparent"] }
+
+// withTraceState replaces the TRACESTATE in env with that of ctx. An inherited value belongs to the
+// inherited TRACEPARENT, so it is dropped if that trace is not continued.
+func withTraceState(ctx context.Context, env []string) []string {
+	env = slices.DeleteFunc(env, func(v string) bool { return strings.HasPrefix(v, traceStateVariable+"=") })
+	if state := traceHeaders(ctx)["tracestate"]; state != "" {
+		env = append(env, traceStateVariable+"="+state)
+	}
+	return env
+}
+
+func traceHeaders(ctx context.Context) propagation.MapCarrier {
 	carrier := propagation.MapCarrier{}
 	propagation.TraceContext{}.Inject(ctx, carrier)
-	return carrier["traceparent"]
+	return carrier
 }

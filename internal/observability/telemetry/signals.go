@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -14,17 +12,12 @@ import (
 	"go.opentelemetry.io/contrib/exporters/autoexport"
 	otelprometheus "go.opentelemetry.io/otel/exporters/prometheus"
 	"go.opentelemetry.io/otel/exporters/stdout/stdoutmetric"
-	"go.opentelemetry.io/otel/exporters/stdout/stdouttrace"
 	sdklog "go.opentelemetry.io/otel/sdk/log"
 	sdkmetric "go.opentelemetry.io/otel/sdk/metric"
 	"go.opentelemetry.io/otel/sdk/resource"
-	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 )
 
-// sampleRatio is the default fraction of root spans that are sampled.
-const sampleRatio = 0.01
-
-// scope is the instrumentation scope of exported logs.
+// scope is the instrumentation scope of exported logs and process spans.
 const scope = "github.com/lockd/lockd"
 
 // Environment variables that select the exporters.
@@ -33,24 +26,6 @@ const (
 	metricsExporter = "OTEL_METRICS_EXPORTER"
 	logsExporter    = "OTEL_LOGS_EXPORTER"
 )
-
-func (t *Telemetry) setTraces(ctx context.Context, res *resource.Resource, o Options) error {
-	exporter, err := newExporter(ctx, o, tracesExporter, func(ctx context.Context) (sdktrace.SpanExporter, error) {
-		return autoexport.NewSpanExporter(ctx, autoexport.WithFallbackSpanExporter(noExporter[sdktrace.SpanExporter]))
-	}, func() (sdktrace.SpanExporter, error) { return stdouttrace.New(stdouttrace.WithWriter(os.Stderr)) })
-	if err != nil || exporter == nil || autoexport.IsNoneSpanExporter(exporter) {
-		return err
-	}
-	sampler, err := defaultSampler()
-	options := []sdktrace.TracerProviderOption{sdktrace.WithResource(res), sdktrace.WithBatcher(exporter)}
-	if sampler != nil {
-		options = append(options, sdktrace.WithSampler(sampler))
-	}
-	provider := sdktrace.NewTracerProvider(options...)
-	t.TracerProvider = provider
-	t.shutdownFuncs = append(t.shutdownFuncs, provider.Shutdown)
-	return err
-}
 
 // setMetrics creates a meter provider with a reader for the Prometheus handler, and a second reader
 // if an exporter is configured.
@@ -130,56 +105,26 @@ func newExporter[T any](
 // names the invalid variable.
 func checkProtocol(exporter string) error {
 	signal := strings.TrimSuffix(strings.TrimPrefix(exporter, "OTEL_"), "_EXPORTER")
-	for _, variable := range []string{"OTEL_EXPORTER_OTLP_" + signal + "_PROTOCOL", "OTEL_EXPORTER_OTLP_PROTOCOL"} {
-		switch value := os.Getenv(variable); value {
-		case "":
-			continue
-		case "grpc", "http/protobuf":
-			return nil
-		default:
-			return fmt.Errorf("invalid %s %q (use grpc or http/protobuf)", variable, value)
-		}
+	switch variable, value := otlpSetting(signal, "PROTOCOL"); value {
+	case "", "grpc", "http/protobuf":
+		return nil
+	default:
+		return fmt.Errorf("invalid %s %q (use grpc or http/protobuf)", variable, value)
 	}
-	return nil
+}
+
+// otlpSetting returns the variable that determines an OTLP setting such as ENDPOINT for a signal
+// such as TRACES, and its value. The signal's own variable takes precedence over the general one.
+func otlpSetting(signal, setting string) (variable, value string) {
+	variable = "OTEL_EXPORTER_OTLP_" + signal + "_" + setting
+	if os.Getenv(variable) == "" {
+		variable = "OTEL_EXPORTER_OTLP_" + setting
+	}
+	return variable, strings.TrimSpace(os.Getenv(variable))
 }
 
 // noExporter is the fallback if the environment selects no exporter.
 func noExporter[T any](context.Context) (T, error) {
 	var zero T
 	return zero, nil
-}
-
-// defaultSampler returns this package's sampler, or nil if the environment selects a valid sampler,
-// which the SDK then creates itself. If a setting is invalid, it returns this package's sampler and
-// an error, because the SDK would fall back to sampling every trace.
-func defaultSampler() (sdktrace.Sampler, error) {
-	const name, argument = "OTEL_TRACES_SAMPLER", "OTEL_TRACES_SAMPLER_ARG"
-	ratioSampler := func(ratio float64) sdktrace.Sampler {
-		return sdktrace.ParentBased(sdktrace.TraceIDRatioBased(ratio))
-	}
-	kind := strings.ToLower(strings.TrimSpace(os.Getenv(name)))
-	valid := []string{
-		"always_on",
-		"always_off",
-		"traceidratio",
-		"parentbased_always_on",
-		"parentbased_always_off",
-		"parentbased_traceidratio",
-	}
-	if kind != "" && !slices.Contains(valid, kind) {
-		return ratioSampler(sampleRatio), fmt.Errorf("invalid %s %q (use one of %s)",
-			name, kind, strings.Join(valid, ", "))
-	}
-	ratio := sampleRatio
-	if value := strings.TrimSpace(os.Getenv(argument)); value != "" &&
-		(kind == "" || strings.HasSuffix(kind, "traceidratio")) {
-		var err error
-		if ratio, err = strconv.ParseFloat(value, 64); err != nil || !(ratio >= 0 && ratio <= 1) {
-			return ratioSampler(sampleRatio), fmt.Errorf("invalid %s %q (use a number from 0 to 1)", argument, value)
-		}
-	}
-	if kind != "" {
-		return nil, nil //nolint:nilnil // the SDK reads the sampler from the environment
-	}
-	return ratioSampler(ratio), nil
 }

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.opentelemetry.io/otel"
@@ -25,6 +26,10 @@ import (
 // ShutdownTimeout is the maximum duration of Shutdown.
 const ShutdownTimeout = 3 * time.Second
 
+// defaultCommandFlushTimeout limits how long an unresponsive collector delays the exit of a CLI
+// command. It allows for the TCP and TLS handshakes and one request at a round-trip time of 150 ms.
+const defaultCommandFlushTimeout = 500 * time.Millisecond
+
 // Options configures Setup.
 type Options struct {
 	Service  string       // service.name, unless the environment overrides it
@@ -33,7 +38,8 @@ type Options struct {
 	Logs     slog.Handler // log destination and level; nil disables logging
 	// Command indicates a short-lived CLI process, whose environment may be intended for its child
 	// processes. In that case, no Prometheus port is opened, no logs are exported, and the console
-	// exporter writes to standard error.
+	// exporter writes to standard error. Every root span is sampled by default, trace exports are
+	// not retried, and Shutdown has a shorter timeout.
 	Command bool
 }
 
@@ -49,6 +55,8 @@ type Telemetry struct {
 	Err error
 
 	shutdownFuncs []func(context.Context) error
+	flushTimeout  time.Duration
+	exportErr     atomic.Pointer[error] // the latest SDK error of a CLI command
 }
 
 // Setup creates the providers that the environment configures. It does not connect to a collector
@@ -61,6 +69,10 @@ func Setup(ctx context.Context, o Options) *Telemetry {
 		TracerProvider: nooptrace.NewTracerProvider(),
 		MeterProvider:  noopmetric.NewMeterProvider(),
 		Logger:         slog.New(LogHandler(o.logHandler())),
+		flushTimeout:   ShutdownTimeout,
+	}
+	if o.Command {
+		t.flushTimeout = commandFlushTimeout()
 	}
 	registry := newRegistry()
 	t.Metrics = newMetricsHandler(registry)
@@ -72,7 +84,7 @@ func Setup(ctx context.Context, o Options) *Telemetry {
 	res, err := o.resource(ctx)
 	t.addError(err)
 	// Call this before setLogs, so that export errors are logged only locally.
-	logSDKErrors(t.Logger)
+	t.handleSDKErrors(o)
 	if !o.Command {
 		t.addError(t.setLogs(ctx, res, o))
 	}
@@ -89,11 +101,12 @@ func (t *Telemetry) addError(err error) {
 	}
 }
 
-// Shutdown flushes queued data and stops the exporters. It gives up after ShutdownTimeout or when
-// ctx is done, so do not pass a context that is already canceled. Data that was not sent by then is
-// lost, and the error reports the cause.
+// Shutdown flushes queued data and stops the exporters. It gives up after at most ShutdownTimeout or
+// when ctx is done, so do not pass a context that is already canceled. Data that was not sent by
+// then is lost, and the error reports the cause. For a CLI command, the error also reports an
+// earlier export that failed.
 func (t *Telemetry) Shutdown(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, ShutdownTimeout)
+	ctx, cancel := context.WithTimeout(ctx, t.flushTimeout)
 	defer cancel()
 	errs := make([]error, len(t.shutdownFuncs))
 	var wg sync.WaitGroup
@@ -102,7 +115,14 @@ func (t *Telemetry) Shutdown(ctx context.Context) error {
 	}
 	wg.Wait()
 	t.shutdownFuncs = nil
-	return errors.Join(errs...)
+	err := errors.Join(errs...)
+	if exportErr := t.exportErr.Swap(nil); exportErr != nil {
+		return errors.Join(*exportErr, err)
+	}
+	if errors.Is(err, context.DeadlineExceeded) {
+		return fmt.Errorf("no response from the collector within %v: %w", t.flushTimeout, err)
+	}
+	return err
 }
 
 func (o *Options) logHandler() slog.Handler {
@@ -127,20 +147,37 @@ func (o *Options) resource(ctx context.Context) (*resource.Resource, error) {
 	return res, err
 }
 
-// sdkDisabled parses OTEL_SDK_DISABLED. As the specification requires, an invalid value means false
-// and is reported.
+// sdkDisabled parses OTEL_SDK_DISABLED. As the specification requires in its section on Boolean
+// variables, only the case-insensitive string "true" is true, and an invalid value is reported.
 func sdkDisabled() (bool, error) {
-	value := strings.TrimSpace(os.Getenv("OTEL_SDK_DISABLED"))
-	disabled, err := strconv.ParseBool(value)
-	if err != nil && value != "" {
+	switch value := strings.TrimSpace(os.Getenv("OTEL_SDK_DISABLED")); strings.ToLower(value) {
+	case "true":
+		return true, nil
+	case "false", "":
+		return false, nil
+	default:
 		return false, fmt.Errorf("invalid OTEL_SDK_DISABLED %q (use true or false); assuming false", value)
 	}
-	return disabled, nil
 }
 
-// logSDKErrors sends the SDK's internal errors to logger.
-func logSDKErrors(logger *slog.Logger) {
+// commandFlushTimeout returns the time for which a CLI command waits for the collector at exit.
+func commandFlushTimeout() time.Duration {
+	_, value := otlpSetting("TRACES", "TIMEOUT")
+	millis, err := strconv.ParseInt(value, 10, 64)
+	if err != nil || millis <= 0 { // the exporter reports an invalid value
+		return defaultCommandFlushTimeout
+	}
+	return time.Duration(min(millis, ShutdownTimeout.Milliseconds())) * time.Millisecond
+}
+
+// handleSDKErrors logs the SDK's internal errors. For a CLI command, which has no log, it also
+// saves the latest one for Shutdown.
+func (t *Telemetry) handleSDKErrors(o Options) {
+	logger := t.Logger
 	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) {
 		logger.Warn("telemetry failed", "error", err)
+		if o.Command {
+			t.exportErr.Store(&err)
+		}
 	}))
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
@@ -166,6 +167,55 @@ func TestNothingIsExportedByDefault(t *testing.T) {
 	}
 }
 
+// TestEndpointEnablesTraces checks which settings export a span. An endpoint alone must not export
+// metrics or logs, which many trace collectors reject.
+func TestEndpointEnablesTraces(t *testing.T) {
+	for _, test := range []struct {
+		vars      string
+		wantSpans int
+		wantErr   string
+	}{
+		{"OTEL_EXPORTER_OTLP_ENDPOINT=$HTTP", 1, ""},
+		{"OTEL_EXPORTER_OTLP_TRACES_ENDPOINT=$HTTP/v1/traces", 1, ""},
+		{"OTEL_EXPORTER_OTLP_ENDPOINT=http://$GRPC OTEL_EXPORTER_OTLP_PROTOCOL=grpc", 1, ""},
+		{"OTEL_EXPORTER_OTLP_METRICS_ENDPOINT=$HTTP", 0, ""},
+		{"OTEL_EXPORTER_OTLP_ENDPOINT=$HTTP OTEL_TRACES_EXPORTER=none", 0, ""},
+		{"OTEL_EXPORTER_OTLP_ENDPOINT=$HTTP OTEL_SDK_DISABLED=tRUe", 0, ""},
+		{"OTEL_EXPORTER_OTLP_ENDPOINT=$HTTP OTEL_SDK_DISABLED=FALSE", 1, ""},
+		{"OTEL_EXPORTER_OTLP_ENDPOINT=$HTTP OTEL_SDK_DISABLED=1", 1, "invalid OTEL_SDK_DISABLED"},
+		{"OTEL_EXPORTER_OTLP_ENDPOINT=$HTTP OTEL_SDK_DISABLED=0", 1, "invalid OTEL_SDK_DISABLED"},
+		{"OTEL_EXPORTER_OTLP_ENDPOINT=$HTTP OTEL_EXPORTER_OTLP_PROTOCOL=x", 0, "invalid OTEL_EXPORTER_OTLP_PROTOCOL"},
+		{"OTEL_EXPORTER_OTLP_ENDPOINT=$GRPC", 0, "invalid OTEL_EXPORTER_OTLP_ENDPOINT"},
+	} {
+		for _, command := range []bool{false, true} {
+			receiver := otlptest.Start(t)
+			vars := map[string]string{"OTEL_TRACES_SAMPLER": "always_on"}
+			addresses := strings.NewReplacer("$HTTP", receiver.HTTP, "$GRPC", receiver.GRPC)
+			for pair := range strings.FieldsSeq(addresses.Replace(test.vars)) {
+				name, value, _ := strings.Cut(pair, "=")
+				vars[name] = value
+			}
+			setEnv(t, vars)
+			got := telemetry.Setup(t.Context(), telemetry.Options{Service: "lockd", Command: command})
+			_, span := got.TracerProvider.Tracer("test").Start(t.Context(), "one")
+			span.End()
+			count, err := got.MeterProvider.Meter("test").Int64Counter("lockd.test.count")
+			if err != nil {
+				t.Fatal(err)
+			}
+			count.Add(t.Context(), 1)
+			if err := got.Shutdown(t.Context()); err != nil {
+				t.Errorf("%s: Shutdown: %v", test.vars, err)
+			}
+			if len(receiver.Spans()) != test.wantSpans || len(receiver.Metrics()) != 0 ||
+				(got.Err != nil) != (test.wantErr != "") || !strings.Contains(fmt.Sprint(got.Err), test.wantErr) {
+				t.Errorf("%+v, command %t: got %d spans, %d metrics and error %v",
+					test, command, len(receiver.Spans()), len(receiver.Metrics()), got.Err)
+			}
+		}
+	}
+}
+
 func TestDefaultSampler(t *testing.T) {
 	parent := trace.NewSpanContext(
 		trace.SpanContextConfig{
@@ -188,7 +238,6 @@ func TestDefaultSampler(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			receiver := otlptest.Start(t)
 			setEnv(t, map[string]string{
-				"OTEL_TRACES_EXPORTER":        "otlp",
 				"OTEL_EXPORTER_OTLP_ENDPOINT": receiver.HTTP,
 				"OTEL_TRACES_SAMPLER_ARG":     test.argument,
 			})

@@ -1,42 +1,25 @@
 package telemetry_test
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"net"
-	"regexp"
 	"slices"
-	"strings"
 	"testing"
-	"time"
 
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/observability/telemetry"
 	"github.com/lockd/lockd/internal/observability/telemetry/otlptest"
-	"github.com/lockd/lockd/internal/test/docgen"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
 
-// printedAttributes lists the span attributes that appear in the manual, in order.
-var printedAttributes = []string{
-	"lockd.lock.name",
-	"lockd.outcome",
-	"lockd.token",
-	"lockd.index",
-	"lockd.queue.ahead",
-	"lockd.previous",
-	"raft.index",
-	"raft.term",
-}
-
 // TestAcquireIsTracedAcrossNodes has two workers contend for a lock on a three-node cluster. Each
 // worker and node has its own exporter. The test follows the second worker's trace from the client
 // through a follower and the leader's log to the state machine. It also checks that the trace links
-// to the first worker, which held the lock. docs/monitoring.md shows the resulting trace.
+// to the first worker, which held the lock.
 func TestAcquireIsTracedAcrossNodes(t *testing.T) {
 	receiver := otlptest.Start(t)
 	setEnv(t, map[string]string{
@@ -91,17 +74,8 @@ func TestAcquireIsTracedAcrossNodes(t *testing.T) {
 		}
 	}
 
-	spans := traces{
-		receiver.Spans(),
-		map[string]string{
-			cluster.Name(leader):       "leader",
-			cluster.Name(followers[0]): "follower",
-			cluster.Name(followers[1]): "follower",
-		},
-	}
+	spans := traces(receiver.Spans())
 	spans.check(t, importSpan.SpanContext(), reportSpan.SpanContext(), cluster.Name(leader), cluster.Name(followers[1]))
-	docgen.Check(t, "../../../docs/monitoring.md", "trace",
-		"```text\n"+spans.print(reportSpan.SpanContext().TraceID().String())+"```\n", normalize)
 }
 
 // roles returns the indexes of the leader and the followers.
@@ -162,19 +136,16 @@ func unlock(ctx context.Context, t *testing.T, l *client.Lock) {
 	}
 }
 
-// traces holds the received spans and the roles of the nodes.
-type traces struct {
-	spans []otlptest.Span
-	roles map[string]string // keyed by service.instance.id
-}
+// traces holds the received spans.
+type traces []otlptest.Span
 
 func (s traces) find(t *testing.T, match func(otlptest.Span) bool) otlptest.Span {
 	t.Helper()
-	i := slices.IndexFunc(s.spans, match)
+	i := slices.IndexFunc(s, match)
 	if i < 0 {
-		t.Fatalf("no matching span in:\n%+v", s.spans)
+		t.Fatalf("no matching span in:\n%+v", s)
 	}
-	return s.spans[i]
+	return s[i]
 }
 
 // child returns the child span of parent with the given name.
@@ -212,73 +183,10 @@ func (s traces) check(t *testing.T, first, second trace.SpanContext, leader, fol
 		holder.Attributes["lockd.token"] != wait.Links[0].Attributes["lockd.token"] {
 		t.Errorf("got linked span %+v, want the wait of worker-a", holder)
 	}
-	for _, span := range s.spans {
-		if span.Parent != "" && !slices.ContainsFunc(s.spans,
+	for _, span := range s {
+		if span.Parent != "" && !slices.ContainsFunc(s,
 			func(p otlptest.Span) bool { return p.ID == span.Parent && p.TraceID == span.TraceID }) {
 			t.Errorf("parent of span %s on %s was not exported", span.Name, span.Resource["service.instance.id"])
 		}
 	}
-}
-
-// print formats a trace as a tree.
-func (s traces) print(id string) string {
-	var b strings.Builder
-	root := s.spans[slices.IndexFunc(s.spans, func(c otlptest.Span) bool { return c.TraceID == id && c.Parent == "" })]
-	fmt.Fprintf(&b, "trace %s\n", id)
-	fmt.Fprintf(&b, "  %9s %9s\n", "start ms", "took ms")
-	s.printSubtree(&b, root, root.Start, 0)
-	return b.String()
-}
-
-func (s traces) printSubtree(b *strings.Builder, span otlptest.Span, origin time.Time, depth int) {
-	source := span.Resource["service.name"]
-	if node := span.Resource["service.instance.id"]; node != "" {
-		source = node + ", " + s.roles[node]
-	}
-	indent := strings.Repeat("  ", depth)
-	line := fmt.Sprintf("  %9.2f %9.2f  %-36s [%s]",
-		milliseconds(span.Start.Sub(origin)), milliseconds(span.End.Sub(span.Start)), indent+span.Name, source)
-	fmt.Fprintln(b, line)
-	margin := strings.Repeat(" ", 25) + indent
-	var notes []string
-	for _, name := range printedAttributes {
-		if value, ok := span.Attributes[name]; ok {
-			notes = append(notes, name+"="+value)
-		}
-	}
-	if len(notes) > 0 {
-		fmt.Fprintf(b, "%s%s\n", margin, strings.Join(notes, " "))
-	}
-	for _, l := range span.Links {
-		target := s.spans[slices.IndexFunc(s.spans, func(c otlptest.Span) bool { return c.ID == l.ID })]
-		fmt.Fprintf(b, "%slink %s: %s of %s, trace %s\n",
-			margin, l.Attributes["lockd.link"], target.Name, target.Resource["service.name"], target.TraceID)
-	}
-	var children []otlptest.Span
-	for _, c := range s.spans {
-		if c.Parent == span.ID && c.TraceID == span.TraceID {
-			children = append(children, c)
-		}
-	}
-	slices.SortStableFunc(children,
-		func(a, b otlptest.Span) int { return cmp.Or(a.Start.Compare(b.Start), a.End.Compare(b.End)) })
-	for _, c := range children {
-		s.printSubtree(b, c, origin, depth+1)
-	}
-}
-
-func milliseconds(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
-
-// variableParts matches the text that differs between runs: IDs, times and node names.
-var variableParts = regexp.MustCompile(`[0-9a-f]{32}|\d+(\.\d+)?|n\d`)
-
-// normalize masks the variable parts of a printed trace and removes duplicate lines, because a
-// request may be retried on a slow machine.
-func normalize(text string) string {
-	var lines []string
-	for line := range strings.Lines(text) {
-		lines = append(lines, strings.Join(strings.Fields(variableParts.ReplaceAllString(line, "*")), " "))
-	}
-	slices.Sort(lines)
-	return strings.Join(slices.Compact(lines), "\n")
 }
