@@ -185,7 +185,8 @@ func (line *Line) parseWord(word string) error {
 			return nil
 		}
 	}
-	return line.UsageError(fmt.Sprintf("unknown command %q%s", word, Suggest(word, visibleNames(l.Commands), "")))
+	return line.UsageError(fmt.Sprintf("unknown command %q%s",
+		word, line.explainUnknown(word, Suggest(word, visibleNames(l.Commands), ""))))
 }
 
 // visibleNames returns the names of the commands that are not hidden.
@@ -214,7 +215,7 @@ func (line *Line) unknownFlag(name string) error {
 		}
 	}
 	return line.UsageError(fmt.Sprintf("unknown flag %s%s",
-		name, Suggest(strings.TrimLeft(name, "-"), candidates, "--")))
+		name, line.explainUnknown(name, Suggest(strings.TrimLeft(name, "-"), candidates, "--"))))
 }
 
 // UsageError returns a usage error that refers to the help of the command parsed so far.

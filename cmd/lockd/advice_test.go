@@ -1,0 +1,54 @@
+package main
+
+import (
+	"io"
+	"strings"
+	"testing"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+)
+
+// TestAdviceForWordsOfOtherTools checks that a command or flag of etcdctl, Consul or flock(1) is a
+// usage error that names the equivalent in lockd, and that the advice parses as a command line.
+func TestAdviceForWordsOfOtherTools(t *testing.T) {
+	release := []string{"process that holds it exits", "lockd break NAME", "lockd lease release"}
+	for args, want := range map[string][]string{
+		"unlock a":           release,
+		"UNLOCK a":           release,
+		"release a":          release,
+		"help unlock":        release,
+		"lock -u a":          release,
+		"lease revoke x":     {"lockd lease release"},
+		"lease grant 60":     {"lockd lease acquire"},
+		"lease keep-alive x": {"lockd lease renew"},
+		"lease timetolive x": {"lockd lease show"},
+		"lease list":         {"lockd ls"},
+		"session destroy x":  {"lockd break NAME"},
+		"session info x":     {"lockd session show"},
+		"resign a":           {"lockd break NAME"},
+		"acquire a":          {"lockd lock NAME"},
+		"campaign a":         {"lockd elect NAME"},
+		"get a":              {"lockd show NAME"},
+		"member list":        {"lockd cluster members"},
+		"endpoint health":    {"lockd status"},
+		"agent -dev":         {"lockd serve"},
+		"lock --nonblock a":  {"--try"},
+		"lock -s a":          {"--shared"},
+	} {
+		stdout, stderr, code := runInProcess(t, strings.Fields(args)...)
+		if code != exit.Usage || stdout != "" || strings.Contains(stderr, "did you mean") {
+			t.Errorf("%s: got exit code %d (want %d), output: %s%s", args, code, exit.Usage, stdout, stderr)
+		}
+		for _, text := range want {
+			if !strings.Contains(stderr, text) {
+				t.Errorf("%s: stderr does not contain %q: %s", args, text, stderr)
+			}
+		}
+		for line := range strings.Lines(stderr) {
+			_, command, _ := strings.Cut(line, "run: ")
+			if _, err := parseExamples(newProgram(nil, io.Discard, io.Discard).app(), command); err != nil {
+				t.Errorf("%s: %v", args, err)
+			}
+		}
+	}
+}
