@@ -1,10 +1,12 @@
 package main
 
 import (
+	"context"
 	"io"
 	"strings"
 	"testing"
 
+	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 )
 
@@ -49,6 +51,23 @@ func TestAdviceForWordsOfOtherTools(t *testing.T) {
 			if _, err := parseExamples(newProgram(nil, io.Discard, io.Discard).app(), command); err != nil {
 				t.Errorf("%s: %v", args, err)
 			}
+		}
+	}
+}
+
+// TestDevHintOnlyWithoutEndpoints checks that a test node is suggested only to a user who has not
+// selected a cluster. It uses a prepared error, because a real node may run on the default port.
+func TestDevHintOnlyWithoutEndpoints(t *testing.T) {
+	for args, want := range map[string]bool{"lockd": true, "lockd -e n1": false} {
+		var stderr strings.Builder
+		p := newProgram(nil, io.Discard, &stderr)
+		app := p.app()
+		app.Action = p.rawAction(func(context.Context, *cmdContext) error {
+			return diagnose.NotListening.Wrap("n1:7400", nil)
+		})
+		code := p.reportError(app.RunContext(t.Context(), strings.Fields(args)))
+		if code != exit.Unavailable || strings.Contains(stderr.String(), "lockd serve --dev") != want {
+			t.Errorf("%s: got exit code %d, stderr %q; want the hint: %t", args, code, stderr.String(), want)
 		}
 	}
 }

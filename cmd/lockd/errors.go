@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 
@@ -37,9 +38,19 @@ func (c *cmdContext) withIdentityHint(err error) error {
 	return &exit.Error{Code: code, Err: err, Hint: strings.Replace(hint, apitypes.AuthHint, specificHint, 1)}
 }
 
-// diagnoseError replaces a generic client error with a specific one. If no node was available, it
-// probes each endpoint to find the cause.
+// diagnoseError replaces a generic client error with a specific one, and adds advice for a user who
+// has not set up a cluster yet.
 func (c *cmdContext) diagnoseError(ctx context.Context, err error) error {
+	err = c.findCause(ctx, err)
+	if c.flags.IsSet("endpoints") {
+		return err
+	}
+	return diagnose.WithDevHint(err)
+}
+
+// findCause returns the specific cause of a client error. If no node was available, it probes each
+// endpoint.
+func (c *cmdContext) findCause(ctx context.Context, err error) error {
 	if clientErr, ok := errors.AsType[*client.Error](err); ok && clientErr.Code == codeEmbargo {
 		return diagnose.Embargo.Wrap(cmp.Or(clientErr.Name, "this"), nil)
 	}
@@ -61,7 +72,7 @@ func (c *cmdContext) diagnoseError(ctx context.Context, err error) error {
 		wg.Go(func() { errs[i] = c.diagnoseEndpoint(ctx, addr, cfg) })
 	}
 	wg.Wait()
-	return exit.Join(errs)
+	return diagnose.JoinEndpointErrors(errs)
 }
 
 // heldError reports that a lock was not acquired because it is held.
@@ -110,17 +121,16 @@ func (c *cmdContext) diagnoseEndpoint(ctx context.Context, addr string, cfg *tls
 	if err != nil {
 		return diagnose.NoLeader.Wrap("", nil)
 	}
-	var unreachableNodes []string
+	var members []diagnose.Member
 	for _, n := range queryNodes(ctx, cl, nodes) {
-		switch n.Role {
-		case "leader":
+		if n.Role == "leader" {
 			return diagnose.Isolated.Wrap(addr, nil)
-		case "unreachable":
-			unreachableNodes = append(unreachableNodes, n.Name)
 		}
+		members = append(members, diagnose.Member{
+			Name:      n.Name,
+			Voter:     slices.ContainsFunc(nodes, func(m client.Node) bool { return m.Name == n.Name && m.Voter }),
+			Responded: n.Role != "unreachable",
+		})
 	}
-	if len(unreachableNodes) == 0 {
-		return diagnose.NoLeader.Wrap("", nil)
-	}
-	return diagnose.NoLeader.Wrap(": "+strings.Join(unreachableNodes, ", ")+" unreachable", nil)
+	return diagnose.LeaderlessError(members)
 }

@@ -61,3 +61,31 @@ func TestNoLeaderErrorNamesUnreachableNodes(t *testing.T) {
 			strings.Contains(stderr, "the cluster has no leader: "+c.Name(1)+", "+c.Name(2)+" unreachable")
 	})
 }
+
+// TestLostQuorumError stops two of three nodes and passes all three as endpoints. The error must
+// describe the cluster first, and its advice must work.
+func TestLostQuorumError(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	c := testcluster.Start(t, 3)
+	endpoints := c.Addresses(1).Client + "," + c.Addresses(2).Client + "," + c.Addresses(0).Client
+	c.Crash(1)
+	c.Crash(2)
+	waitFor(t, "the last node to lose its leader", func() bool {
+		s, err := c.Server(0).Status(t.Context())
+		return err == nil && s.Leader == ""
+	})
+	_, stderr, code := runSubprocess(t, endpoints, "--timeout", "300ms", "lock", "a", "--", "true")
+	if code != exit.Unavailable || !strings.HasPrefix(stderr, "lockd: the cluster has no leader") ||
+		strings.Contains(stderr, "serve --dev") || strings.Contains(stderr, "is lockd running?") {
+		t.Errorf("got exit code %d (want %d), stderr: %s", code, exit.Unavailable, stderr)
+	}
+	for _, want := range []string{c.Name(0) + " responded; no quorum: 2 of 3 voters", "--stale", "lockd doctor"} {
+		if !strings.Contains(stderr, want) {
+			t.Errorf("stderr does not contain %q: %s", want, stderr)
+		}
+	}
+	if _, stderr, code := runSubprocess(t, endpoints, "ls", "--stale"); code != 0 {
+		t.Errorf("ls --stale: got exit code %d (want 0), stderr: %s", code, stderr)
+	}
+}

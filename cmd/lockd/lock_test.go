@@ -136,7 +136,7 @@ func TestLockErrorMessages(t *testing.T) {
 	}
 	_, stderr, code := runSubprocess(t, "127.0.0.1:1", "lock", "a", "--timeout", "100ms", "--", "true")
 	if code != exit.Unavailable || !strings.Contains(stderr, "connection refused") ||
-		!strings.Contains(stderr, "lockd serve --dev") {
+		strings.Contains(stderr, "lockd serve --dev") {
 		t.Errorf("no node: got exit code %d (want %d), stderr: %s", code, exit.Unavailable, stderr)
 	}
 	_, stderr, code = runSubprocess(t, endpoint, "lock", "taken", "--slots", "3", "--try", "--", "true")

@@ -10,7 +10,6 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"slices"
 	"strings"
 	"time"
 
@@ -103,8 +102,7 @@ func HTTPError(addr string, err error) error {
 // IsUnreachable reports whether an error from HTTPError means that no node has its HTTP port at the
 // address.
 func IsUnreachable(err error) bool {
-	e, ok := errors.AsType[*problemError](err)
-	return ok && slices.Contains([]*Problem{HTTPNotListening, NotHTTPPort, UnknownHost, Unreachable}, e.problem)
+	return isProblem(err, HTTPNotListening, NotHTTPPort, UnknownHost, Unreachable)
 }
 
 // servesTLS reports whether a TLS handshake with addr succeeds. It does not verify the

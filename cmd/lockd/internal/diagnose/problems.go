@@ -46,8 +46,7 @@ var (
 		Code:   exit.Unavailable,
 		Format: "no node is listening on %s",
 		Cause:  "The node is not running, is still loading its data, or listens only on loopback (the default).",
-		Remedy: "is lockd running? Check with lockd health on that host, " +
-			"or start a test node with lockd serve --dev\n" +
+		Remedy: "is lockd running? Check with lockd health on that host\n" +
 			"to select other nodes, use -e HOST:PORT,... or LOCKD_ENDPOINTS",
 	}
 	UnknownHost = &Problem{
@@ -122,10 +121,12 @@ var (
 	NoLeader = &Problem{
 		Code:   exit.Unavailable,
 		Format: "the cluster has no leader%s",
-		Cause: "The cluster has lost its quorum. Locks can be granted and released again once a majority of the " +
-			"voters is reachable. No data is lost.",
-		Remedy: "start the nodes that lockd status reports as unreachable; " +
-			"check their logs and the connectivity between their Raft ports",
+		Cause: "The cluster has lost its quorum, or is electing a leader. The message lists the nodes that " +
+			"responded. Locks can be granted and released again once a majority of the voters can reach each " +
+			"other. No data is lost.",
+		Remedy: "restart any unreachable nodes with their existing data\n" +
+			"run lockd doctor on a running node to check its connections to the other Raft ports\n" +
+			"to read possibly outdated state in the meantime, add --stale to lockd ls or lockd show",
 	}
 	Isolated = &Problem{
 		Code:   exit.Unavailable,
