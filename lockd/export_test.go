@@ -1,6 +1,9 @@
 package lockd
 
-import "github.com/lockd/lockd/internal/storage/nodestore"
+import (
+	"github.com/lockd/lockd/internal/storage/historystore"
+	"github.com/lockd/lockd/internal/storage/nodestore"
+)
 
 // BestAddress exports bestAddress for testing.
 var BestAddress = bestAddress
@@ -33,4 +36,13 @@ func formatClusterID(c [16]byte) string { return nodestore.ClusterID(c).String()
 func (d *MemoryDisk) Crash() (undo func()) {
 	savedIdentity, _ := d.store.Load()
 	return func() { _ = d.store.Save(savedIdentity) }
+}
+
+// SetHistoryFS replaces the directory of the durable history.
+func (d *MemoryDisk) SetHistoryFS(fs historystore.FS) { d.history = fs }
+
+// HistoryStore returns the durable history of a running node, or nil if it is turned off.
+func (s *Server) HistoryStore() *historystore.Store {
+	n, _ := s.openedNode()
+	return n.history
 }

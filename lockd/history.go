@@ -43,7 +43,7 @@ func (c *Config) openHistory() *historystore.Store {
 	opts := historystore.Options{Retention: c.HistoryRetention, Logger: c.Logger}
 	size := uint64(DefaultHistoryMaxSize)
 	if c.Memory {
-		opts.FS, size = &cmp.Or(c.Disk, &MemoryDisk{}).history, memoryHistorySize
+		opts.FS, size = cmp.Or(c.Disk, &MemoryDisk{}).historyFS(), memoryHistorySize
 	} else {
 		opts.FS = historystore.DirFS(filepath.Join(c.DataDir, nodestore.HistoryDir))
 		if volume, err := checkpoint.VolumeSize(c.DataDir); err == nil && volume > 0 {

@@ -10,5 +10,12 @@ import (
 // MemoryDisk must not be used by two Servers at the same time.
 type MemoryDisk struct {
 	store   nodestore.Memory
-	history historystore.MemoryFS
+	history historystore.FS // nil until a node uses it
+}
+
+func (d *MemoryDisk) historyFS() historystore.FS {
+	if d.history == nil {
+		d.history = new(historystore.MemoryFS)
+	}
+	return d.history
 }

@@ -2,6 +2,7 @@ package historystore
 
 import (
 	"slices"
+	"sort"
 	"time"
 )
 
@@ -79,10 +80,7 @@ func (c *clockMap) observe(p Position, previous time.Duration, now, notBefore in
 // timeOf returns the Unix nanoseconds that correspond to a cluster time. If exact is false, the
 // result is an upper bound, or 0 if there is none.
 func (c *clockMap) timeOf(cluster time.Duration) (unixNano int64, exact bool) {
-	i := len(c.epochs) - 1
-	for i >= 0 && c.epochs[i].start > cluster {
-		i--
-	}
+	i := sort.Search(len(c.epochs), func(i int) bool { return c.epochs[i].start > cluster }) - 1
 	// The lag only grows, so the lag of a later epoch is an upper bound.
 	for j := max(i, 0); j < len(c.epochs); j++ {
 		if e := &c.epochs[j]; e.lag != 0 {

@@ -49,7 +49,7 @@ type Result struct {
 	Coverage []Period
 }
 
-// Period is a range of wall-clock time.
+// Period is a range of wall-clock time that includes both ends.
 type Period struct{ From, To time.Time }
 
 // Query returns the matching records, including those that are not written yet. Unreadable files
@@ -93,7 +93,7 @@ func (s *Store) scan(ctx context.Context, q *Query) Result {
 	c := newCollector(q, oldest)
 	segments, queued := s.snapshot()
 	// The upper bound matters only if the wall clock was set back.
-	coverage := []span{{from: oldest, to: time.Now().UnixNano()}}
+	coverage := []span{{from: oldest - 1, to: time.Now().UnixNano()}}
 	for t := range numTiers {
 		if t != notable && len(q.EndReasons) > 0 && !slices.ContainsFunc(q.EndReasons, isRoutine) {
 			break
@@ -114,7 +114,7 @@ func (s *Store) scan(ctx context.Context, q *Query) Result {
 	}
 	result := c.result()
 	for _, p := range coverage {
-		result.Coverage = append(result.Coverage, Period{From: time.Unix(0, p.from), To: time.Unix(0, p.to)})
+		result.Coverage = append(result.Coverage, Period{From: time.Unix(0, p.from+1), To: time.Unix(0, p.to)})
 	}
 	return result
 }

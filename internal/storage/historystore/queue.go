@@ -25,7 +25,7 @@ func (q *queue) cover(start, to int64) {
 	case !s.isZero():
 		s.to = max(s.to, to)
 	case !q.isFull():
-		*s = span{from: start + 1, to: start + 1}
+		*s = span{from: start, to: start}
 	}
 }
 

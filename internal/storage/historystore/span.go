@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// span is a period of wall-clock time in Unix nanoseconds. Both ends are inclusive.
+// span is a period of wall-clock time in Unix nanoseconds. A span of coverage excludes from, because
+// a record with that time belongs to the preceding frame. The extent of records includes both ends.
 type span struct{ from, to int64 }
 
 func (s span) isZero() bool { return s == span{} }
@@ -31,7 +32,7 @@ func union(spans []span) []span {
 // intersect returns the periods that are in both a and b, which must be results of union.
 func intersect(a, b []span) (both []span) {
 	for len(a) > 0 && len(b) > 0 {
-		if s := (span{max(a[0].from, b[0].from), min(a[0].to, b[0].to)}); s.from <= s.to {
+		if s := (span{max(a[0].from, b[0].from), min(a[0].to, b[0].to)}); s.from < s.to {
 			both = append(both, s)
 		}
 		if a[0].to < b[0].to {

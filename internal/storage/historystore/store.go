@@ -20,6 +20,8 @@ const (
 	maxEntryDelay = 5 * time.Second
 	// maxBacklog is the number of entries and events that are kept while the store is loading.
 	maxBacklog = 1 << 15
+	// dropLogInterval is the minimum time between log messages about dropped records.
+	dropLogInterval = time.Minute
 	// closeTimeout is how long Close waits for the disk.
 	closeTimeout = time.Second
 )
@@ -72,6 +74,8 @@ type Store struct {
 	// Entries after confirmedIndex were committed after confirmedAt.
 	confirmedIndex uint64
 	confirmedAt    time.Time
+	loggedDrops    uint64 // number of dropped records that have been logged
+	dropsLoggedAt  time.Time
 }
 
 // Open returns a store and starts to load it in the background. The caller must call Close.
@@ -101,6 +105,7 @@ func Open(opts Options) *Store {
 // Close writes the queued records and stops the store. If the disk does not respond within a
 // second, the records are lost. Close must be called only once.
 func (s *Store) Close() {
+	s.logDrops(0)
 	close(s.closing)
 	defer close(s.closed)
 	done := make(chan struct{})
@@ -200,6 +205,7 @@ func (s *Store) deferLocked(size int, call func()) bool {
 // and has been applied. It extends the coverage while the cluster is idle, and establishes that the
 // following entries are recent.
 func (s *Store) Confirm(index uint64, asOf time.Time) {
+	s.logDrops(dropLogInterval) // not left to the writer, which may be blocked
 	now := time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -218,8 +224,24 @@ func (s *Store) Confirm(index uint64, asOf time.Time) {
 	confirm()
 }
 
+// logDrops logs newly dropped records, unless it has done so within the given interval.
+func (s *Store) logDrops(interval time.Duration) {
+	s.mu.Lock()
+	dropped := s.recorder.overflowed - s.loggedDrops
+	isDue := dropped > 0 && time.Since(s.dropsLoggedAt) >= interval
+	if isDue {
+		s.loggedDrops, s.dropsLoggedAt = s.recorder.overflowed, time.Now()
+	}
+	s.mu.Unlock()
+	if isDue {
+		s.opts.Logger.Warn("history records were dropped because the disk did not keep up",
+			slog.Uint64("records", dropped))
+	}
+}
+
 // TimeOf returns the wall-clock time of an event with the given cluster time, even if the event
-// predates this run. It returns false if the time is unknown. It performs no I/O.
+// predates this run. If the time is unknown, it returns false and an upper bound, or the Unix epoch
+// if there is none. It performs no I/O.
 func (s *Store) TimeOf(cluster time.Duration) (time.Time, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

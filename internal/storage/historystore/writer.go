@@ -18,8 +18,6 @@ const (
 	idleInterval = 5 * time.Minute
 	// wakeBytes is the amount of queued data that triggers an early write.
 	wakeBytes = 1 << 20
-	// dropLogInterval is the minimum time between log messages about dropped records.
-	dropLogInterval = time.Minute
 	// segmentsPerLimit is the number of segments into which the size limit is divided, and
 	// segmentsPerRetention is the same for the retention period.
 	segmentsPerLimit     = 64
@@ -43,9 +41,7 @@ type writer struct {
 	sealedAt  time.Time // last time at which routine records were sealed
 	buffer    []byte
 
-	isFailing   bool
-	logged      Stats // counters at the last log message about dropped records
-	dropsLogged time.Time
+	isFailing bool // the last write failed
 }
 
 func (w *writer) run() {
@@ -60,7 +56,6 @@ func (w *writer) run() {
 		isFinal := w.store.isClosing()
 		w.sealDue(time.Now(), isFinal)
 		w.report(w.write())
-		w.logDrops()
 		if isFinal {
 			return
 		}
@@ -261,15 +256,4 @@ func (w *writer) report(err error) {
 	if w.isFailing = err != nil; w.isFailing {
 		w.store.countError()
 	}
-}
-
-func (w *writer) logDrops() {
-	stats := w.store.Stats()
-	if stats.Overflowed == w.logged.Overflowed || time.Since(w.dropsLogged) < dropLogInterval ||
-		isClosed(w.store.closed) {
-		return
-	}
-	w.store.opts.Logger.Warn("history records were dropped because the disk did not keep up",
-		slog.Uint64("records", stats.Overflowed-w.logged.Overflowed))
-	w.logged, w.dropsLogged = stats, time.Now()
 }
