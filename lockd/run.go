@@ -137,6 +137,7 @@ func (n *node) registerGauges() (stop func() error, err error) {
 		Status:   n.raft.Status,
 		Name:     n.directory.Name,
 		Gossip:   n.gossip,
+		History:  n.history,
 		MaxState: n.budget.Limit(),
 	}
 	o.Relays = func() (relayed, missed uint64) {

@@ -10,6 +10,7 @@ import (
 	"go.opentelemetry.io/otel/metric"
 
 	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/storage/historystore"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft"
@@ -27,6 +28,7 @@ type Sources struct {
 	Free     func() (uint64, error) // free disk space in bytes; nil for an in-memory node
 	MaxState uint64                 // state budget in bytes
 	Gossip   *membership.Gossip     // nil if gossip is disabled
+	History  *historystore.Store    // nil if the durable history is turned off
 	// Relays returns the number of Raft messages sent via a relay, and the number sent directly
 	// because the member did not respond via a relay.
 	Relays func() (relayed, missed uint64)
@@ -54,6 +56,7 @@ type gauges struct {
 	elections                                               electionCounters
 	relayed, missed                                         metric.Int64ObservableCounter
 	gossip                                                  gossipInstruments
+	history                                                 historyInstruments
 }
 
 // Observe exports the state of a node until stop is called.
@@ -90,6 +93,7 @@ func (m *Metrics) Observe(sources Sources) (stop func() error, err error) {
 		"Usage by identity: sessions, holds, waits, requests in the last second, or connections to this node.")
 	gauge(&g.quota, "lockd.identity.limit", "", "Quota of an identity, if it has one.")
 	g.elections.create(b)
+	g.history.create(b)
 	g.relayed = b.counter("lockd.raft.relayed", "{message}", "Raft messages that this node sent via a relay.")
 	g.missed = b.counter("lockd.raft.relay.missed", "{message}",
 		"Raft messages sent directly because the member did not respond via a relay.")
@@ -114,6 +118,9 @@ func (m *Metrics) Observe(sources Sources) (stop func() error, err error) {
 		g.observeIdentities(observer, sources.Identities())
 		if sources.Gossip != nil {
 			g.gossip.observe(observer, sources.Gossip)
+		}
+		if sources.History != nil {
+			g.history.observe(observer, sources.History.Stats())
 		}
 		g.observeDisk(observer, sources)
 		return g.observeRaft(ctx, observer, sources)

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"regexp"
 	"strings"
+	"time"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/platform/textfile"
@@ -96,6 +97,8 @@ func (c *Config) ServerConfig() (lockd.Config, error) {
 		TLSMode:           lockd.TLSMode(c.TLSMode),
 		MaxClusterVersion: c.MaxClusterVersion,
 		MaxState:          uint64(c.MaxState),
+		HistoryRetention:  time.Duration(c.HistoryRetention),
+		HistoryMaxSize:    uint64(c.HistoryMaxSize),
 		DrainTimeout:      cmp.Or(c.DrainTimeout, 1), // lockd.Config treats 0 as the default
 		Heartbeat:         c.Heartbeat,
 		ElectionTimeout:   c.ElectionTimeout,

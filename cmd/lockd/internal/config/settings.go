@@ -43,6 +43,9 @@ type Values struct {
 	Pprof               bool
 	LockClasses         []string
 
+	HistoryRetention Retention
+	HistoryMaxSize   Size
+
 	MinFree         Size
 	TokenFloor      uint64
 	NoWait          bool
@@ -62,30 +65,31 @@ const defaultDataDir = "lockd-data"
 // Defaults returns the default value of every setting.
 func Defaults() *Values {
 	return &Values{
-		Name:            lockd.DefaultName,
-		ClusterName:     lockd.DefaultClusterName,
-		DataDir:         defaultDataDir,
-		ListenClient:    lockd.DefaultListenClient,
-		ListenRaft:      lockd.DefaultListenRaft,
-		ListenHTTP:      lockd.DefaultListenHTTP,
-		LogLevel:        "info",
-		LogFormat:       "text",
-		TLSMode:         string(lockd.TLSRequire),
-		ListenGossip:    lockd.DefaultListenGossip,
-		GossipProfile:   string(membership.Default),
-		ReplaceAfter:    lockd.DefaultReplaceAfter,
-		MinFree:         lockd.DefaultMinFree,
-		DrainTimeout:    lockd.DefaultDrainTimeout,
-		Heartbeat:       lockd.DefaultHeartbeat,
-		ElectionTimeout: lockd.DefaultElection,
-		Relay:           string(lockd.RelayAuto),
-		MaxConnections:  20_000,
-		MaxInFlight:     1024,
-		MaxQueue:        4 << 20,
-		HelloTimeout:    5 * time.Second,
-		WriteTimeout:    10 * time.Second,
-		BodyTimeout:     10 * time.Second,
-		IdleTimeout:     30 * time.Minute,
+		Name:             lockd.DefaultName,
+		ClusterName:      lockd.DefaultClusterName,
+		DataDir:          defaultDataDir,
+		ListenClient:     lockd.DefaultListenClient,
+		ListenRaft:       lockd.DefaultListenRaft,
+		ListenHTTP:       lockd.DefaultListenHTTP,
+		LogLevel:         "info",
+		LogFormat:        "text",
+		TLSMode:          string(lockd.TLSRequire),
+		ListenGossip:     lockd.DefaultListenGossip,
+		GossipProfile:    string(membership.Default),
+		ReplaceAfter:     lockd.DefaultReplaceAfter,
+		MinFree:          lockd.DefaultMinFree,
+		HistoryRetention: Retention(lockd.DefaultHistoryRetention),
+		DrainTimeout:     lockd.DefaultDrainTimeout,
+		Heartbeat:        lockd.DefaultHeartbeat,
+		ElectionTimeout:  lockd.DefaultElection,
+		Relay:            string(lockd.RelayAuto),
+		MaxConnections:   20_000,
+		MaxInFlight:      1024,
+		MaxQueue:         4 << 20,
+		HelloTimeout:     5 * time.Second,
+		WriteTimeout:     10 * time.Second,
+		BodyTimeout:      10 * time.Second,
+		IdleTimeout:      30 * time.Minute,
 	}
 }
 
@@ -314,6 +318,18 @@ func operationSettings() []Setting {
 			Usage: "Maximum memory `SIZE` for locks, sessions and waiters. 0 selects the default, which is 40% of " +
 				"the memory limit. The default can be lower if the data volume is 512MiB or smaller",
 			field: func(s *Values) any { return &s.MaxState },
+		},
+		{
+			Name: "history-retention", Category: categoryTuning,
+			Usage: "Keep the lock history for `DURATION`, such as 12h or 30d. With off or 0, only the last 20 holds " +
+				"of each lock are kept, in memory",
+			field: func(s *Values) any { return &s.HistoryRetention },
+		},
+		{
+			Name: "history-max-size", Category: categoryTuning,
+			Usage: "Maximum `SIZE` of the lock history. 0 selects the default, which is 256MiB, a sixteenth of a " +
+				"volume smaller than 4GiB, or 16MiB with --dev",
+			field: func(s *Values) any { return &s.HistoryMaxSize },
 		},
 		{
 			Name: "token-floor", Category: categoryTuning,

@@ -29,6 +29,8 @@ func parseValue(field any, value string) error {
 		return parseDuration(p, value)
 	case *Size:
 		return p.parse(value)
+	case *Retention:
+		return p.parse(value)
 	case *[]string:
 		*p = nil
 		for item := range strings.SplitSeq(value, ",") {
@@ -84,6 +86,8 @@ func formatValue(field any) string {
 	case *time.Duration:
 		return apitypes.FormatDuration(*p)
 	case *Size:
+		return p.String()
+	case *Retention:
 		return p.String()
 	case *[]string:
 		return strings.Join(*p, ",")

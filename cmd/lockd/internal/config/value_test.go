@@ -9,7 +9,7 @@ func TestSettingsRoundTrip(t *testing.T) {
 	defaults := Defaults()
 	samples := map[string]string{
 		"*string": "x", "*bool": "true", "*int": "7", "*uint64": "8", "*time.Duration": "9s",
-		"*config.Size": "3KiB", "*[]string": "a,b",
+		"*config.Size": "3KiB", "*[]string": "a,b", "*config.Retention": "3d",
 	}
 	names := map[any]string{}
 	for _, s := range Settings() {

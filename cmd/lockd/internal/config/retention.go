@@ -1,0 +1,38 @@
+package config
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/lockd"
+)
+
+// Retention is how long data is kept: a duration that may be given in days or weeks, or "off".
+type Retention time.Duration
+
+func (r *Retention) parse(value string) error {
+	d, ok := apitypes.ParseAge(value)
+	switch word := strings.ToLower(value); {
+	case word == "off" || word == "false" || ok && d == 0:
+		d = lockd.HistoryOff
+	case !ok || strings.Contains(word, "-") || strings.HasSuffix(word, "ago"):
+		return fmt.Errorf("invalid duration %q (use e.g. 12h, 7d or off)", value)
+	}
+	*r = Retention(d)
+	return nil
+}
+
+// String formats r in days if it is a whole number of days.
+func (r *Retention) String() string {
+	const day = 24 * time.Hour
+	switch d := time.Duration(*r); {
+	case d == lockd.HistoryOff:
+		return "off"
+	case d > 0 && d%day == 0:
+		return fmt.Sprintf("%dd", d/day)
+	default:
+		return apitypes.FormatDuration(d)
+	}
+}
