@@ -14,6 +14,7 @@
 //	go run ./locks -quick
 //	go run ./locks -rounds 5 -json result.json
 //	go run ./locks -systems lockd,etcd,redlock -trials pairs1,pairs64
+//	go run ./locks -systems lockd,nohistory -trials pairs64,queue64,names64
 //	go run ./locks -growth ../docs/growth.svg
 //
 // The lockd nodes inherit environment variables such as LOCKD_TLS_CERT, and their clients honor

@@ -96,8 +96,8 @@ type outputFiles struct{ json, growth string }
 func parse(args []string) (p plan, out outputFiles, err error) {
 	flags := flag.NewFlagSet("locks", flag.ContinueOnError)
 	systemNames := flags.String("systems", "", "comma-separated systems to compare (default lockd,etcd); "+
-		"also available: redlock, and earlier, which runs the lockd-earlier binary")
-	trialNames := flags.String("trials", "", "comma-separated trials to run (default all)")
+		"also available: redlock, nohistory, and earlier, which runs the lockd-earlier binary")
+	trialNames := flags.String("trials", "", "comma-separated trials to run (default all except queue64 and names64)")
 	quick := flags.Bool("quick", false, "run one small round (about a minute)")
 	big := flags.Bool("big", false, "hold one million locks in the held trial")
 	flags.IntVar(&p.rounds, "rounds", 5, "number of times to repeat each trial")
@@ -160,16 +160,17 @@ func parseTrials(names string) ([]trial, error) {
 		return trials, nil
 	}
 	var selected []trial
+	known := slices.Concat(trials, historyTrials)
 	for name := range strings.SplitSeq(names, ",") {
-		i := slices.IndexFunc(trials, func(t trial) bool { return t.name == name })
+		i := slices.IndexFunc(known, func(t trial) bool { return t.name == name })
 		if i < 0 {
 			var available []string
-			for _, t := range trials {
+			for _, t := range known {
 				available = append(available, t.name)
 			}
 			return nil, fmt.Errorf("unknown trial %q (available: %s)", name, strings.Join(available, ", "))
 		}
-		selected = append(selected, trials[i])
+		selected = append(selected, known[i])
 	}
 	return selected, nil
 }

@@ -47,7 +47,7 @@ type session interface {
 var systems = []system{lockd, etcd}
 
 // optionalSystems are measured only if they are selected by name.
-var optionalSystems = []system{redlock, lockdOtherBuild, lockdViaLearners}
+var optionalSystems = []system{redlock, lockdOtherBuild, lockdViaLearners, lockdWithoutHistory}
 
 // parseSystems returns the systems in a comma-separated list of names, or the default systems if
 // the list is empty.

@@ -65,6 +65,7 @@ type workload func(ctx context.Context, j job, ready func(stats) error, stop <-c
 var workloads = map[string]workload{
 	"pairs":     runPairs,
 	"queue":     runQueue,
+	"names":     runNames,
 	"idle":      runIdle,
 	"hold":      runHold,
 	"holders":   runHolders,

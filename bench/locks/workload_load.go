@@ -68,8 +68,11 @@ func closeAll(ctx context.Context, sessions []session) error {
 
 // runPairs measures the rate at which clients acquire and release uncontended locks.
 func runPairs(ctx context.Context, j job, ready func(stats) error, _ <-chan struct{}) (stats, error) {
-	return closedLoop(ctx, j, ready, func(i int) string { return fmt.Sprintf("pairs/%010d", i) },
-		func() error { return nil })
+	names := make([]string, j.Clients)
+	for i := range names {
+		names[i] = fmt.Sprintf("pairs/%010d", i)
+	}
+	return closedLoop(ctx, j, ready, func(i int) string { return names[i] }, func() error { return nil })
 }
 
 // runQueue measures the handover rate of a single contended lock and verifies mutual exclusion.
@@ -88,8 +91,8 @@ func runQueue(ctx context.Context, j job, ready func(stats) error, _ <-chan stru
 type loop struct {
 	sessions  []session
 	value     []byte
-	name      func(client int) string
-	whileHeld func() error // called while a lock is held
+	name      func(client int) string // called for each pair
+	whileHeld func() error            // called while a lock is held
 
 	start                  time.Time
 	windowStart, windowEnd time.Duration // measurement window, relative to start
@@ -153,8 +156,8 @@ func (l *loop) run(ctx context.Context, j job) (st stats, err error) {
 }
 
 func (l *loop) runClient(ctx context.Context, i int) error {
-	name := l.name(i)
 	for {
+		name := l.name(i)
 		start := time.Since(l.start)
 		unlock, err := l.sessions[i].lock(ctx, name, l.value)
 		if err != nil {
