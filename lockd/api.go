@@ -31,7 +31,7 @@ func (n *node) openAPI() {
 		},
 		Timeline:   func(name string) ([]history.Minute, time.Duration) { return n.clients.Timeline(name) },
 		AllowWrite: admin.IsLocal, CertNames: n.apiCertNames, Cluster: n.clusterReport, Leases: n.leases,
-		TracerProvider: n.config.TracerProvider, ClusterName: n.config.ClusterName,
+		RelayHistory: n.relayHistory, TracerProvider: n.config.TracerProvider, ClusterName: n.config.ClusterName,
 	}
 	if n.access != nil {
 		o.Identify = n.identify

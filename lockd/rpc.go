@@ -46,6 +46,8 @@ func (n *node) dispatchPeerRequest(
 		resp.Location, err = n.cluster.Locate(ctx, n.config.ClusterName)
 	case req.Join:
 		err = n.cluster.HandleJoin(ctx, from)
+	case req.History != nil:
+		resp.History, err = n.handleHistoryRequest(ctx, from, req.History)
 	case req.Info:
 		resp.Info = n.nodeInfo()
 	default:

@@ -50,13 +50,17 @@ type History struct {
 	// holds that are missing from Holds.
 	Silent []string
 
-	// Outdated lists the names of the nodes that are too old to keep a durable history. Such a node
-	// reports only the last few holds of a single lock, without breaks and failed waits.
+	// Outdated lists the names of the nodes that have no durable history, because they are too old or
+	// it is turned off. Such a node reports only the last few holds of a single lock, without breaks.
 	Outdated []string
 
 	// Coverage lists the parts of the queried period for which the result is complete, oldest first.
 	// Every matching hold that ended in one of them is in Holds or is counted in Summaries.
 	Coverage []Period
+
+	// LaterGaps lists the unrecorded periods after End. A hold that overlaps the queried period is
+	// missing if it ended in one of them.
+	LaterGaps []Period
 
 	// Start is the earliest time that any node has recorded, regardless of the queried period. It is
 	// zero if no node has recorded anything. End is the end of the queried period, or the time of the
@@ -69,11 +73,14 @@ type History struct {
 	Cutoff    time.Time
 
 	// Summaries counts the holds that were not recorded individually, oldest first.
-	Summaries []HoldSummary
+	Summaries []HistorySummary
 
 	// FailedWaits lists the requests that left the queue without a grant, in the order in which they
 	// left. It is empty if the query selects end reasons.
 	FailedWaits []FailedWait
+
+	// WaitSummaries counts the failed waits that were not recorded individually, oldest first.
+	WaitSummaries []HistorySummary
 }
 
 // A Period is a range of time that includes both of its ends.
@@ -97,9 +104,9 @@ type HoldRecord struct {
 	// also set if the holder released the lock within the grace period.
 	Break BreakRecord
 
-	// EndUnrecorded reports that the hold is over, but that no responding node recorded its end. How
-	// is then [EndUnknown], and Ended is the last time at which the hold is known to have been active.
-	EndUnrecorded bool
+	// BeganEstimated reports that no responding node observed the grant, which may be earlier than
+	// Began.
+	BeganEstimated bool
 }
 
 // A BreakRecord describes an operator's request to break a hold.
@@ -110,13 +117,13 @@ type BreakRecord struct {
 	At      time.Time // time of the request
 }
 
-// A HoldSummary counts the short, cleanly released holds of a busy lock.
-type HoldSummary struct {
-	Period                // from the first grant to the last release
+// A HistorySummary counts the short, released holds or the failed waits of a lock in one minute.
+type HistorySummary struct {
+	Period                // from the first start to the last end
 	Name    string        // lock name
-	Count   int           // number of holds
-	Held    time.Duration // total duration of the holds
-	Longest time.Duration // duration of the longest hold
+	Count   int           // number of holds or waits
+	Total   time.Duration // total duration
+	Longest time.Duration // longest duration
 }
 
 // A FailedWait is a request that left the queue without a grant.
@@ -130,19 +137,17 @@ type FailedWait struct {
 	Outcome      string    // reason that the wait ended, as in Event.Reason
 }
 
-// History returns the newest holds of the named lock, except those whose end was not recorded. See
-// [Client.QueryHistory] for details and for filters.
+// History returns the newest holds of the named lock. See [Client.QueryHistory] for details and for
+// filters.
 func (c *Client) History(ctx context.Context, name string) (History, error) {
-	h, err := c.queryHistory(ctx, historyQuery{HistoryQuery: HistoryQuery{Name: name}})
-	h.Holds = slices.DeleteFunc(h.Holds, func(hold HoldRecord) bool { return hold.EndUnrecorded })
-	return h, err
+	return c.queryHistory(ctx, historyQuery{HistoryQuery: HistoryQuery{Name: name}})
 }
 
 // QueryHistory returns the records that match q. Each node records only the time during which it is
 // running, so QueryHistory queries all nodes and merges their responses. After the first response,
 // it waits up to two seconds for the others.
 //
-// It returns [ErrUnsupported] if all nodes are too old to execute the query.
+// It returns [ErrUnsupported] for a prefix query if no node has a durable history.
 func (c *Client) QueryHistory(ctx context.Context, q HistoryQuery) (History, error) {
 	if err := q.validate(); err != nil {
 		return History{}, &Error{
@@ -200,13 +205,21 @@ func (c *Client) queryHistory(ctx context.Context, q historyQuery) (History, err
 	now := time.Now()
 	all := c.collectHistory(ctx, &q, nodes)
 	connected := all[len(nodes)]
+	// A rejection, such as a denial of access, must not be hidden by the responses of other nodes.
+	if e, ok := errors.AsType[*Error](connected.err); ok && e.isPermanent() && !errors.Is(e, ErrUnsupported) {
+		return History{}, connected.err
+	}
 	var silent, outdated []string
 	for i, n := range nodes {
-		switch reply := all[i].reply; {
-		case reply == nil && (connected.reply == nil || connected.reply.Node != n.ID):
-			silent = append(silent, n.Name)
-		case reply != nil && !reply.Filtered:
+		r := all[i]
+		if r.reply == nil && connected.reply != nil && connected.reply.Node == n.ID {
+			r = connected
+		}
+		switch {
+		case errors.Is(r.err, ErrUnsupported), r.reply != nil && !r.reply.Filtered:
 			outdated = append(outdated, n.Name)
+		case r.reply == nil:
+			silent = append(silent, n.Name)
 		}
 	}
 	// An older node treats a prefix as the name of a single lock.

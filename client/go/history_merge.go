@@ -10,10 +10,6 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// historyTolerance is the expected maximum difference between the times that two nodes report for
-// the same event.
-const historyTolerance = 250 * time.Millisecond
-
 // mergeHistory combines the responses of several nodes to a query that started at now.
 func mergeHistory(q *historyQuery, responses []historyResponse, now time.Time) History {
 	// An older node omits breaks and failed waits, so its window counts only as a last resort.
@@ -29,7 +25,8 @@ func mergeHistory(q *historyQuery, responses []historyResponse, now time.Time) H
 		return cmp.Compare(totalDuration(b.coverage), totalDuration(a.coverage))
 	})
 	h := History{
-		Name: q.Name, Holds: mergeHolds(q, parts), Summaries: mergeSummaries(parts), FailedWaits: mergeWaits(parts),
+		Name: q.Name, Holds: mergeHolds(parts), FailedWaits: mergeWaits(parts),
+		Summaries: mergeSummaries(parts, false), WaitSummaries: mergeSummaries(parts, true),
 	}
 	for _, p := range parts {
 		h.Coverage = unionPeriods(h.Coverage, p.coverage)
@@ -39,7 +36,8 @@ func mergeHistory(q *historyQuery, responses []historyResponse, now time.Time) H
 	}
 	limit := cmp.Or(q.Limit, MaxHistoryLimit)
 	h.Holds = keepNewest(h.Holds, limit, &h.Cutoff, func(r HoldRecord) time.Time { return q.lastEvent(&r, now) })
-	h.Summaries = keepNewest(h.Summaries, limit, &h.Cutoff, func(s HoldSummary) time.Time { return s.To })
+	h.Summaries = keepNewest(h.Summaries, limit, &h.Cutoff, func(s HistorySummary) time.Time { return s.To })
+	h.WaitSummaries = keepNewest(h.WaitSummaries, limit, &h.Cutoff, func(s HistorySummary) time.Time { return s.To })
 	h.FailedWaits = keepNewest(h.FailedWaits, limit, &h.Cutoff, func(w FailedWait) time.Time { return w.Ended })
 	slices.SortFunc(h.Holds, func(a, b HoldRecord) int {
 		return cmp.Or(cmp.Compare(a.Token, b.Token), strings.Compare(a.Name, b.Name))
@@ -51,6 +49,12 @@ func mergeHistory(q *historyQuery, responses []historyResponse, now time.Time) H
 	}
 	if h.Since, h.End = complete.To, complete.To; len(h.Coverage) > 0 {
 		h.Start = h.Coverage[0].From
+	}
+	// A hold that ended after the last period is still in the lock table of that period's node.
+	for i := 1; i < len(h.Coverage); i++ {
+		if gap := (Period{h.Coverage[i-1].To, h.Coverage[i].From}); gap.To.After(h.End) && h.End.Before(now) {
+			h.LaterGaps = append(h.LaterGaps, gap)
+		}
 	}
 	if h.Truncated = !h.Cutoff.IsZero(); h.Truncated && !h.Cutoff.Before(complete.From) {
 		complete.From = h.Cutoff.Add(time.Nanosecond)
@@ -100,13 +104,19 @@ type historyPart struct {
 	coverage  []Period
 	cutoff    time.Time // zero unless the response is truncated
 	holds     map[pastHoldKey]HoldRecord
-	summaries []HoldSummary
+	summaries map[summaryKey]HistorySummary
 	waits     map[failedWaitKey]FailedWait
 }
 
 type pastHoldKey struct {
 	name  string
 	token uint64
+}
+
+type summaryKey struct {
+	name    string
+	minute  uint64
+	ofWaits bool
 }
 
 type failedWaitKey struct {
@@ -122,7 +132,10 @@ func (r *historyResponse) periodOf(p wire.Period) Period {
 
 // decode converts a response. It applies the filters that an older node has ignored.
 func (r *historyResponse) decode(q *historyQuery, now time.Time) historyPart {
-	p := historyPart{holds: make(map[pastHoldKey]HoldRecord), waits: make(map[failedWaitKey]FailedWait)}
+	p := historyPart{
+		holds: make(map[pastHoldKey]HoldRecord), waits: make(map[failedWaitKey]FailedWait),
+		summaries: make(map[summaryKey]HistorySummary),
+	}
 	for _, period := range r.reply.Coverage {
 		p.coverage = append(p.coverage, r.periodOf(period))
 	}
@@ -138,8 +151,9 @@ func (r *historyResponse) decode(q *historyQuery, now time.Time) historyPart {
 			p.holds[pastHoldKey{hold.Name, hold.Token}] = hold
 		}
 	}
-	for _, s := range r.reply.Summaries {
-		p.summaries = append(p.summaries, HoldSummary{r.periodOf(s.Period), s.Name, int(s.Count), s.Held, s.Longest})
+	for i, s := range slices.Concat(r.reply.Summaries, r.reply.WaitSummaries) {
+		key := summaryKey{s.Name, s.Minute, i >= len(r.reply.Summaries)}
+		p.summaries[key] = HistorySummary{r.periodOf(s.Period), s.Name, int(s.Count), s.Total, s.Longest}
 	}
 	for _, w := range r.reply.FailedWaits {
 		p.waits[failedWaitKey{w.Name, w.Session.Index, w.Seq}] = FailedWait{
@@ -155,9 +169,9 @@ func (r *historyResponse) decodeHold(w *wire.HoldRecord) HoldRecord {
 	hold := HoldRecord{
 		Person: decodePerson(w.Metadata), Token: w.Token, Session: SessionID(w.Session.Public()), Mode: w.Mode,
 		Began: r.timeOf(w.StartedAgo), How: w.EndReason, Name: w.Name, Origin: decodeOrigin(w.Metadata, w.Account),
-		Waited: w.Waited, EndUnrecorded: w.EndUnrecorded,
+		Waited: w.Waited, BeganEstimated: w.StartEstimated,
 	}
-	if w.EndReason != EndUnknown || w.EndUnrecorded {
+	if w.EndReason != EndUnknown {
 		hold.Ended = r.timeOf(w.EndedAgo)
 	}
 	for _, b := range w.Breaks {
@@ -167,7 +181,7 @@ func (r *historyResponse) decodeHold(w *wire.HoldRecord) HoldRecord {
 }
 
 // mergeHolds returns one record for each hold, in a deterministic order.
-func mergeHolds(q *historyQuery, parts []historyPart) []HoldRecord {
+func mergeHolds(parts []historyPart) []HoldRecord {
 	merged := make(map[pastHoldKey]HoldRecord)
 	for _, p := range parts {
 		for key, hold := range p.holds {
@@ -177,24 +191,19 @@ func mergeHolds(q *historyQuery, parts []historyPart) []HoldRecord {
 			merged[key] = hold
 		}
 	}
-	// A hold with an unrecorded end may have lasted into the queried period. That is ruled out if a
-	// node that recorded the start of the period does not report the hold.
-	maps.DeleteFunc(merged, func(key pastHoldKey, hold HoldRecord) bool {
-		return hold.EndUnrecorded && hold.Ended.Before(q.Since) && slices.ContainsFunc(parts, func(p historyPart) bool {
-			_, reported := p.holds[key]
-			return !reported && p.cutoff.IsZero() && coversPeriod(p.coverage, Period{hold.Ended, q.Since})
-		})
-	})
 	return slices.SortedFunc(maps.Values(merged), func(a, b HoldRecord) int {
 		return cmp.Or(cmp.Compare(a.Token, b.Token), strings.Compare(a.Name, b.Name))
 	})
 }
 
-// combineHolds merges two records of the same hold. It prefers a, unless b has more information
-// about the end. A node may lag behind, or may have missed the grant or the end.
+// combineHolds merges two records of the same hold. It prefers a, unless b has more information. A
+// node may lag behind, or may have missed the grant.
 func combineHolds(a, b HoldRecord) HoldRecord {
-	if a.How == EndUnknown && (b.How != EndUnknown || b.Ended.After(a.Ended)) {
+	if a.How == EndUnknown && b.How != EndUnknown {
 		a, b = b, a
+	}
+	if a.BeganEstimated && !b.BeganEstimated {
+		a.Began, a.BeganEstimated = b.Began, false
 	}
 	a.Waited = max(a.Waited, b.Waited)
 	a.Origin.Account = cmp.Or(a.Origin.Account, b.Origin.Account)
@@ -217,43 +226,20 @@ func mergeWaits(parts []historyPart) (waits []FailedWait) {
 	return waits
 }
 
-// mergeSummaries returns the summaries of the first part, and those of later parts that extend
-// beyond the coverage of all earlier parts. Nodes may group the same holds differently, so the
-// summaries of two nodes for the same period must not be added up.
-func mergeSummaries(parts []historyPart) (summaries []HoldSummary) {
-	byName := make(map[string][]HoldSummary)
-	var covered []Period
+// mergeSummaries returns one summary of holds or of waits for each lock and minute. It prefers the
+// highest count, because a node may have recorded only part of the minute.
+func mergeSummaries(parts []historyPart, ofWaits bool) []HistorySummary {
+	merged := make(map[summaryKey]HistorySummary)
 	for _, p := range parts {
-		var added []HoldSummary
-		for _, s := range p.summaries {
-			includesS := func(o HoldSummary) bool { return o.includes(s.Period) && o.Count >= s.Count }
-			if coversPeriod(covered, s.Period) || slices.ContainsFunc(byName[s.Name], includesS) {
-				continue
+		for key, s := range p.summaries {
+			if key.ofWaits == ofWaits && s.Count > merged[key].Count {
+				merged[key] = s
 			}
-			// Replace the partial summaries of nodes that started or stopped during this one.
-			byName[s.Name] = slices.DeleteFunc(byName[s.Name], func(o HoldSummary) bool { return s.includes(o.Period) })
-			added = append(added, s)
-		}
-		for _, s := range added {
-			byName[s.Name] = append(byName[s.Name], s)
-		}
-		if complete := p.coverage; len(complete) > 0 {
-			covered = unionPeriods(covered, clipPeriods(complete, Period{p.cutoff, complete[len(complete)-1].To}))
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(byName)) {
-		summaries = append(summaries, byName[name]...)
-	}
-	return summaries
-}
-
-// includes reports whether inner lies within p, allowing for historyTolerance.
-func (p Period) includes(inner Period) bool {
-	return p.From.Sub(inner.From) <= historyTolerance && inner.To.Sub(p.To) <= historyTolerance
-}
-
-func coversPeriod(periods []Period, p Period) bool {
-	return slices.ContainsFunc(periods, func(c Period) bool { return !c.From.After(p.From) && !c.To.Before(p.To) })
+	return slices.SortedFunc(maps.Values(merged), func(a, b HistorySummary) int {
+		return cmp.Or(a.To.Compare(b.To), strings.Compare(a.Name, b.Name))
+	})
 }
 
 // unionPeriods returns the sorted, disjoint periods that cover the same time as a and b.

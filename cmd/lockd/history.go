@@ -139,9 +139,7 @@ func (c *cmdContext) historyPeriod(now time.Time) (since, until time.Time, err e
 // error states whether the lock was free or the history cannot determine that.
 func checkHeld(q *client.HistoryQuery, h *client.History, now time.Time) error {
 	subject, at := describeLocks(q), formatLocalTime(q.Since)
-	if slices.ContainsFunc(h.Holds, func(r client.HoldRecord) bool {
-		return !r.EndUnrecorded || !r.Ended.Before(q.Since)
-	}) {
+	if len(h.Holds) > 0 {
 		return nil
 	}
 	coveredAt := func(t time.Time) bool {
@@ -150,12 +148,13 @@ func checkHeld(q *client.HistoryQuery, h *client.History, now time.Time) error {
 	switch {
 	case len(h.Summaries) > 0:
 		return fmt.Errorf("no individual record of %s at %s; %s", subject, at, describeSummaries(h.Summaries))
-	case len(h.Holds) > 0:
-		return fmt.Errorf("%s may have been held at %s; the end of an earlier hold was not recorded", subject, at)
 	case q.Since.After(now.Add(time.Minute)):
 		return fmt.Errorf("no record of %s at %s; that time is in the future", subject, at)
 	case !q.Since.After(now) && !coveredAt(earlier(q.Until, now)) || h.Truncated:
 		return fmt.Errorf("no record of %s at that time; %s", subject, describeMissingCoverage(h))
+	case len(h.LaterGaps) > 0:
+		return fmt.Errorf("no record of %s at %s, but a hold is missing if it ended in the gap from %s",
+			subject, at, formatPeriods(h.LaterGaps[:1]))
 	case len(q.Ended) > 0:
 		return fmt.Errorf("no hold of %s at %s matches --ended", subject, at)
 	case q.Name == "":
@@ -192,7 +191,7 @@ func describePrefix(prefix string) string {
 }
 
 // describeSummaries returns the number of summarized holds and the period that contains them.
-func describeSummaries(summaries []client.HoldSummary) string {
+func describeSummaries(summaries []client.HistorySummary) string {
 	count, period := 0, summaries[0].Period
 	for _, s := range summaries {
 		count, period = count+s.Count, client.Period{From: earlier(period.From, s.From), To: s.To}

@@ -29,7 +29,7 @@ func (c *cmdContext) printHistory(q *client.HistoryQuery, h *client.History) err
 		c.Infof("no response from %s; the history may be incomplete", strings.Join(h.Silent, ", "))
 	}
 	if len(h.Outdated) > 0 {
-		c.Infof("older version without durable history on %s; the history may be incomplete",
+		c.Infof("no durable history on %s (older version or turned off); the history may be incomplete",
 			strings.Join(h.Outdated, ", "))
 	}
 	if c.JSON {
@@ -95,6 +95,9 @@ func describeCoverage(q *client.HistoryQuery, h *client.History) (lines []string
 	for i := range gaps {
 		lines = append(lines, "not covered: "+formatPeriods(gaps[i:i+1]))
 	}
+	if len(h.LaterGaps) > 0 {
+		lines = append(lines, "a hold is missing if it ended from "+formatPeriods(h.LaterGaps[:1]))
+	}
 	if last := h.Coverage[len(h.Coverage)-1:]; !q.Until.IsZero() || last[0].To.Before(h.End) {
 		return append(lines, "complete from "+formatPeriods(last))
 	}
@@ -110,29 +113,41 @@ func (c *cmdContext) historyRows(q *client.HistoryQuery, h *client.History, hold
 		return rows
 	}
 	for _, s := range h.Summaries {
-		row := historyRow{
-			name: s.Name, holder: "(" + output.Plural(s.Count, "short hold", "short holds") + ")",
-			outcome: "summary", token: "-", from: s.From, to: s.To,
-		}
-		if c.Verbose {
-			row.details = []string{fmt.Sprintf("held %s in total, longest %s",
-				apitypes.ApproxDuration(s.Held), apitypes.ApproxDuration(s.Longest))}
-		}
-		rows = append(rows, row)
+		rows = append(rows, newSummaryRow(s, "short hold", c.Verbose))
+	}
+	if !c.flags.IsSet("at") { // --at lists only holders
+		rows = append(rows, waitRows(h, c.Verbose)...)
+	}
+	if len(rows) > len(h.Holds) {
+		slices.SortStableFunc(rows, func(a, b historyRow) int { return a.from.Compare(b.from) })
+	}
+	return rows
+}
+
+func newSummaryRow(s client.HistorySummary, noun string, verbose bool) historyRow {
+	row := historyRow{
+		name: s.Name, holder: "(" + output.Plural(s.Count, noun, noun+"s") + ")",
+		outcome: "summary", token: "-", from: s.From, to: s.To,
+	}
+	if verbose {
+		row.details = []string{fmt.Sprintf("%s in total, longest %s",
+			apitypes.ApproxDuration(s.Total), apitypes.ApproxDuration(s.Longest))}
+	}
+	return row
+}
+
+// waitRows returns the rows for the failed waits and their summaries.
+func waitRows(h *client.History, verbose bool) (rows []historyRow) {
+	for _, s := range h.WaitSummaries {
+		rows = append(rows, newSummaryRow(s, "failed wait", verbose))
 	}
 	for _, w := range h.FailedWaits {
-		if c.flags.IsSet("at") { // --at lists only holders
-			break
-		}
 		facts := []string{fmt.Sprintf("waited %s, not granted: %s",
 			apitypes.ApproxDuration(w.Ended.Sub(w.Began)), w.Outcome)}
 		rows = append(rows, historyRow{
 			name: w.Name, holder: formatClient(w.Person), outcome: "gave up", token: "-", from: w.Began, to: w.Ended,
 			details: []string{strings.Join(appendOriginFacts(facts, w.Origin), ", ")},
 		})
-	}
-	if len(rows) > len(h.Holds) {
-		slices.SortStableFunc(rows, func(a, b historyRow) int { return a.from.Compare(b.from) })
 	}
 	return rows
 }
@@ -147,10 +162,10 @@ func newHoldRow(r *client.HoldRecord, verbose, withToken bool) historyRow {
 	switch {
 	case r.Ended.IsZero():
 		row.outcome, held = "-", "still held after "+apitypes.ApproxDuration(time.Since(r.Began))
-	case r.EndUnrecorded:
-		held = "end not recorded, " + held + " or longer"
+	case r.BeganEstimated:
+		held += " or longer (the grant was not recorded)"
 	}
-	if verbose || r.EndUnrecorded || r.How == client.EndExpired || !r.Break.At.IsZero() {
+	if verbose || r.BeganEstimated || r.How == client.EndExpired || !r.Break.At.IsZero() {
 		facts := []string{held}
 		if r.Waited >= time.Millisecond {
 			facts = append(facts, "waited "+apitypes.ApproxDuration(r.Waited))

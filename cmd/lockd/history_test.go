@@ -3,6 +3,7 @@
 package main
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -13,7 +14,7 @@ import (
 )
 
 // TestHistoryAfterRestart checks that the history is collected from all nodes. It queries a node
-// that has restarted and has therefore lost its own in-memory history.
+// that crashed right after the release.
 func TestHistoryAfterRestart(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
@@ -48,13 +49,26 @@ func TestHistoryAfterRestart(t *testing.T) {
 func TestParseTime(t *testing.T) {
 	now := time.Date(2026, 3, 1, 1, 30, 0, 0, time.UTC)
 	for text, want := range map[string]string{
-		"01:30":                "2026-03-01 01:30:00 1m0s",
-		"02:00":                "2026-02-28 02:00:00 1m0s",
-		"00:00:05":             "2026-03-01 00:00:05 1s",
-		"2026-01-31 02:00":     "2026-01-31 02:00:00 1m0s",
-		"2026-01-31T02:00:01Z": "2026-01-31 02:00:01 1s",
-		"2 o'clock":            "",
-		"24:00":                "",
+		"01:30":                         "2026-03-01 01:30:00 1m0s",
+		"02:00":                         "2026-02-28 02:00:00 1m0s",
+		"00:00:05":                      "2026-03-01 00:00:05 1s",
+		"2026-01-31 02:00":              "2026-01-31 02:00:00 1m0s",
+		"2026-01-31T02:00:01Z":          "2026-01-31 02:00:01 1s",
+		"yesterday 22:00":               "2026-02-28 22:00:00 1m0s",
+		"Today 1:05":                    "2026-03-01 01:05:00 1m0s",
+		"yesterday":                     "2026-02-28 00:00:00 24h0m0s",
+		"10 pm":                         "2026-02-28 22:00:00 1m0s",
+		"2026-01-31":                    "2026-01-31 00:00:00 24h0m0s",
+		"2026-01-31T02:00":              "2026-01-31 02:00:00 1m0s",
+		"2026-01-31T02:00:01.250+01:00": "2026-01-31 01:00:01 1ms",
+		"12h":                           "2026-02-28 13:30:00 1ns",
+		"1d12h":                         "2026-02-27 13:30:00 1ns",
+		"7 days ago":                    "2026-02-22 01:30:00 1ns",
+		"99999999999d":                  "",
+		"2026-02-30":                    "",
+		"":                              "",
+		"2 o'clock":                     "",
+		"24:00":                         "",
 	} {
 		got := ""
 		if s, err := parseTime(text, now); err == nil {
@@ -64,28 +78,87 @@ func TestParseTime(t *testing.T) {
 			t.Errorf("parseTime(%q) = %q, want %q", text, got, want)
 		}
 	}
-	span, err := parseTime("01:00", now)
-	if err != nil {
-		t.Fatal(err)
-	}
-	atMinute := func(minute int) time.Time { return now.Add(time.Duration(minute-30) * time.Minute) }
+}
+
+// TestCheckHeld checks that --at reports a lock as free only if the history proves it.
+func TestCheckHeld(t *testing.T) {
+	at := time.Date(2026, 3, 1, 2, 0, 0, 0, time.UTC)
+	q := client.HistoryQuery{Name: "x", Since: at, Until: at.Add(time.Minute)}
+	covered := []client.Period{{From: q.Since, To: q.Until}}
 	for _, test := range []struct {
-		hold client.HoldRecord
-		want bool
+		history client.History
+		want    string
 	}{
-		{client.HoldRecord{Began: atMinute(-1), Ended: atMinute(5), How: client.EndReleased}, true},
+		{client.History{Coverage: covered}, `"x" was not held at 2026-03-01 02:00:00`},
+		{client.History{Holds: []client.HoldRecord{{Began: at.Add(-time.Hour)}}}, "<nil>"},
 		{
-			client.HoldRecord{
-				Began: atMinute(0).Add(time.Second), Ended: atMinute(0).Add(2 * time.Second), How: client.EndReleased,
-			},
-			true,
+			client.History{Coverage: covered, LaterGaps: []client.Period{{From: at.Add(time.Hour), To: at.Add(time.Hour)}}},
+			"a hold is missing if it ended in the gap from 2026-03-01 03:00:00",
 		},
-		{client.HoldRecord{Began: atMinute(-2), Ended: atMinute(-1), How: client.EndReleased}, false},
-		{client.HoldRecord{Began: atMinute(1)}, false},
-		{client.HoldRecord{Began: atMinute(-60)}, true},
+		{
+			client.History{Coverage: covered, Summaries: []client.HistorySummary{{Period: covered[0], Count: 41}}},
+			"41 short holds were summarized from 2026-03-01 02:00:00 to 02:01:00",
+		},
+		{client.History{Start: at.Add(time.Hour), End: q.Until}, "the history starts at 2026-03-01 03:00:00"},
+		{client.History{Start: at.Add(-time.Hour), End: q.Until}, "no responding node was recording then"},
+		{
+			client.History{Coverage: []client.Period{{From: at, To: at.Add(time.Second)}}},
+			"covers only 2026-03-01 02:00:00 to 02:00:01",
+		},
 	} {
-		if span.overlaps(test.hold) != test.want {
-			t.Errorf("overlaps(%+v) = %t, want %t", test.hold, !test.want, test.want)
+		if got := fmt.Sprint(checkHeld(&q, &test.history, at.Add(2*time.Hour))); !strings.Contains(got, test.want) {
+			t.Errorf("checkHeld(%+v) = %s, want %s", test.history, got, test.want)
+		}
+	}
+}
+
+// TestHistoryTable checks that the details of a break are shown, are inert, and fit the terminal.
+func TestHistoryTable(t *testing.T) {
+	const hostile = "a\x1b[2J\nb\u202e"
+	began := time.Date(2026, 3, 1, 23, 0, 0, 0, time.UTC)
+	hold := client.HoldRecord{
+		Person: client.Person{Identity: strings.Repeat(hostile, 9)}, Name: strings.Repeat(hostile, 9), Token: 1 << 52,
+		Began: began, Ended: began.Add(2 * time.Hour), How: client.EndReleased,
+		Origin: client.Origin{Program: hostile, Account: "batch", TraceID: strings.Repeat("f", 32)},
+		Break:  client.BreakRecord{By: hostile, Account: "oncall", Reason: "stuck" + hostile, At: began.Add(time.Minute)},
+	}
+	for _, withNames := range []bool{false, true} {
+		for _, width := range []int{0, 80} {
+			var b strings.Builder
+			if err := writeHistoryTable(&b, width, []historyRow{newHoldRow(&hold, false, withNames)}, withNames); err != nil {
+				t.Fatal(err)
+			}
+			got := b.String()
+			if strings.ContainsAny(got, "\x1b\u202e") || width == 0 && strings.Count(got, "\n") != 2 {
+				t.Errorf("output contains control characters: %q", got)
+			}
+			if width > 0 {
+				checkWidth(t, got)
+			}
+			for _, want := range []string{"held 2h", "account batch", "(account oncall) at 23:01:00", `"stuck`, "fff"} {
+				if !strings.Contains(strings.Join(strings.Fields(got), " "), want) {
+					t.Errorf("output does not contain %q:\n%s", want, got)
+				}
+			}
+		}
+	}
+}
+
+func TestHistoryRejectsInvalidFlags(t *testing.T) {
+	t.Parallel()
+	for args, want := range map[string]string{
+		"":                        "missing NAME",
+		"x --prefix y":            "NAME and --prefix cannot be combined",
+		"x --at 02:00 --since 1h": "--at cannot be combined",
+		"--since 1h --until 2h":   "is after --until",
+		"--since 2999-01-01":      "is in the future",
+		"--since 12":              `invalid time "12"`,
+		"--ended expired,lost":    `unknown end reason "lost"`,
+		"--limit 0":               "invalid --limit 0 (use 1 to 1000)",
+	} {
+		_, stderr, code := runSubprocess(t, "127.0.0.1:1", strings.Fields("history "+args)...)
+		if code != exit.Usage || !strings.Contains(stderr, want) {
+			t.Errorf("history %s: got exit code %d and %q, want %d and %q", args, code, stderr, exit.Usage, want)
 		}
 	}
 }

@@ -51,7 +51,10 @@ func TestQueryCommands(t *testing.T) {
 			"held held_ms holder host identity kind name newest_token pid waiting",
 		},
 		{"ls --host elsewhere", "", 0, ""},
-		{"history jobs/a", "  now  -      " + token + "\ncomplete since ", 0, "holds name silent since"},
+		{
+			"history jobs/a", "  now  -      " + token + "\ncomplete since ", 0,
+			"coverage failed_waits holds name silent since summaries truncated",
+		},
 		{"top", "jobs/a  ", 0, "locks window_ms"},
 		{"check-token jobs/a " + token, "valid\n", 0, "floor_token name newest_token token validity"},
 		{"check-token jobs/a 5", "stale\n", 1, "floor_token name newest_token token validity"},

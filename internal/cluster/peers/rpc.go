@@ -42,10 +42,18 @@ type Request struct {
 	Locate bool `json:"locate,omitempty"`
 	// Join requests that the leader admit the sender as a learner.
 	Join bool `json:"join,omitempty"`
+	// History requests the node's history records on behalf of an HTTP caller.
+	History *HistoryRequest `json:"history,omitempty"`
 
 	// ErrorCodes requests that a failure be reported in Response.Error. [Call] always sets it.
 	// Versions up to 0.2.0 neither set nor read it, and report failures as transport errors.
 	ErrorCodes bool `json:"error_codes,omitempty"`
+}
+
+// A HistoryRequest is a history query that the sender has already authorized.
+type HistoryRequest struct {
+	Frame   []byte   `json:"frame"`   // frame of a wire.History
+	Visible []string `json:"visible"` // prefixes of the locks that the caller may see
 }
 
 // A Response is the result of a [Request].
@@ -55,6 +63,7 @@ type Response struct {
 	Health   *ClusterHealth `json:"health,omitempty"`
 	Info     *NodeInfo      `json:"clock,omitempty"`
 	Location *Location      `json:"location,omitempty"`
+	History  []byte         `json:"history,omitempty"` // frame of a wire.HistoryReply
 
 	// Error is set, and all other fields are empty, if a request with ErrorCodes failed.
 	Error *RemoteError `json:"error,omitempty"`

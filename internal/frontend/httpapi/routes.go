@@ -31,6 +31,7 @@ var routes = []route{
 	{"GET", "/v1/top", (*API).getTop},
 	{"GET", "/v1/timeline", (*API).getTimeline},
 	{"GET", "/v1/sessions", (*API).listSessions},
+	{"GET", "/v1/sessions/{id}", (*API).getSession},
 	{"GET", "/v1/cluster", (*API).getCluster},
 	{"GET", "/v1/me", (*API).getMe},
 	{"GET", "/v1/openapi.json", (*API).getOpenAPI},

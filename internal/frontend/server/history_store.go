@@ -13,22 +13,18 @@ import (
 // coverage that the node already has.
 const historyConfirmTimeout = 500 * time.Millisecond
 
-// errHistoryOff is returned by searchHistory if the node keeps no durable history.
+// errHistoryOff is the error for a query that needs a durable history, if the node keeps none.
 var errHistoryOff = errors.New("durable history is turned off on this node")
 
-// searchHistory queries the durable history. It works without a leader, but the coverage then ends
-// at the last contact with one. It must not be called within State.View.
-func (s *Server) searchHistory(ctx context.Context, q historystore.Query) (historystore.Result, error) {
-	if s.opts.History == nil {
-		return historystore.Result{}, errHistoryOff
-	}
+// refreshHistory extends the coverage of the durable history to the present. Without a leader, the
+// coverage ends at the last contact with one. It must not be called within State.View.
+func (s *Server) refreshHistory(ctx context.Context) {
 	s.mu.Lock()
 	hasLeader := !s.leader.IsZero()
 	s.mu.Unlock()
 	if hasLeader {
 		s.confirmHistory(ctx, historyConfirmTimeout)
 	}
-	return s.opts.History.Query(ctx, q)
 }
 
 // confirmHistoryPeriodically keeps the coverage of the durable history current until ctx is done.

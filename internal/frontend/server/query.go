@@ -142,6 +142,8 @@ func minEncodedSize(m wire.Message) (n int) {
 		for i := range m.Sessions {
 			n += len(m.Sessions[i].Metadata) + sessionLocksSize(&m.Sessions[i])
 		}
+	case *wire.HistoryReply:
+		n = minHistorySize(m)
 	case *wire.ListReply:
 		for i := range m.Locks {
 			n += len(m.Locks[i].Name) + len(m.Locks[i].Metadata)

@@ -293,6 +293,7 @@ var requestTypes = [256]requestType{
 		method:        "lockd.v1.Lock/History",
 		permission:    permission{access.See, namedLocks},
 		allowReadOnly: true,
+		filtered:      adapt(func(m *wire.History) bool { return m.Prefix }),
 		query: adapt(func(m *wire.History) *query {
 			return &query{id: m.ID, trace: m.Trace, name: m.Name, stale: true}
 		}),

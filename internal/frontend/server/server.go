@@ -35,6 +35,7 @@ type Server struct {
 	admission     *admission.Controller[*conn.Stream]
 	buffers       *conn.Budget
 	history       lockHistory
+	historyRelays atomic.Int32 // history queries from other nodes that are in flight
 	quotas        quota.Tracker
 	members       members
 

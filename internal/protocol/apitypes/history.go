@@ -17,6 +17,10 @@ type History struct {
 	Cutoff      string        `json:"cutoff,omitempty"`
 	Summaries   []HoldSummary `json:"summaries"`
 	FailedWaits []FailedWait  `json:"failed_waits"`
+	// WaitSummaries counts the failed waits that were not recorded individually.
+	WaitSummaries []WaitSummary `json:"wait_summaries,omitempty"`
+	// LaterGaps lists the unrecorded periods after "until", in which a matching hold may have ended.
+	LaterGaps []Period `json:"later_gaps,omitempty"`
 }
 
 // Period is the JSON form of [client.Period].
@@ -31,17 +35,16 @@ type PastHold struct {
 	Token     uint64 `json:"token"`
 	StartedAt string `json:"began"`
 	EndedAt   string `json:"ended,omitempty"` // empty if the hold is active
-	// EndReason is "unknown" if the end was not recorded. EndedAt is then the last time at which the
-	// hold is known to have been active.
 	EndReason string `json:"how,omitempty"`
 
 	Name string `json:"name"`
 	Origin
-	Lease         bool       `json:"lease,omitempty"`
-	Waited        int64      `json:"waited_ms"`
-	StartedMillis int64      `json:"began_ms"`           // Unix time
-	EndedMillis   int64      `json:"ended_ms,omitempty"` // Unix time
-	Break         *PastBreak `json:"break,omitempty"`
+	Lease          bool       `json:"lease,omitempty"`
+	Waited         int64      `json:"waited_ms"`
+	StartedMillis  int64      `json:"began_ms"`                  // Unix time
+	EndedMillis    int64      `json:"ended_ms,omitempty"`        // Unix time
+	StartEstimated bool       `json:"began_estimated,omitempty"` // the grant may have been earlier
+	Break          *PastBreak `json:"break,omitempty"`
 }
 
 // PastBreak is the JSON form of [client.BreakRecord].
@@ -52,12 +55,21 @@ type PastBreak struct {
 	At      string `json:"at"`
 }
 
-// HoldSummary is the JSON form of [client.HoldSummary].
+// HoldSummary is the JSON form of a [client.HistorySummary] of holds.
 type HoldSummary struct {
 	Name string `json:"name"`
 	Period
 	Count   int   `json:"count"`
 	Held    int64 `json:"held_ms"`
+	Longest int64 `json:"longest_ms"`
+}
+
+// WaitSummary is the JSON form of a [client.HistorySummary] of failed waits.
+type WaitSummary struct {
+	Name string `json:"name"`
+	Period
+	Count   int   `json:"count"`
+	Waited  int64 `json:"waited_ms"`
 	Longest int64 `json:"longest_ms"`
 }
 
@@ -96,8 +108,17 @@ func NewHistory(h client.History) History {
 	for _, s := range h.Summaries {
 		out.Summaries = append(out.Summaries, HoldSummary{
 			Name: s.Name, Period: newPeriod(s.Period), Count: s.Count,
-			Held: Milliseconds(s.Held), Longest: Milliseconds(s.Longest),
+			Held: Milliseconds(s.Total), Longest: Milliseconds(s.Longest),
 		})
+	}
+	for _, s := range h.WaitSummaries {
+		out.WaitSummaries = append(out.WaitSummaries, WaitSummary{
+			Name: s.Name, Period: newPeriod(s.Period), Count: s.Count,
+			Waited: Milliseconds(s.Total), Longest: Milliseconds(s.Longest),
+		})
+	}
+	for _, p := range h.LaterGaps {
+		out.LaterGaps = append(out.LaterGaps, newPeriod(p))
 	}
 	for _, w := range h.FailedWaits {
 		out.FailedWaits = append(out.FailedWaits, FailedWait{
@@ -118,6 +139,7 @@ func newPastHold(r *client.HoldRecord) PastHold {
 		ClientInfo: NewClientInfo(r.Person, r.Session, r.Mode),
 		Token:      r.Token, StartedAt: FormatTime(r.Began), Name: r.Name, Origin: Origin(r.Origin),
 		Lease: r.Session == client.SessionID{}, Waited: Milliseconds(r.Waited), StartedMillis: r.Began.UnixMilli(),
+		StartEstimated: r.BeganEstimated,
 	}
 	if !r.Ended.IsZero() {
 		hold.EndedAt, hold.EndedMillis, hold.EndReason = FormatTime(r.Ended), r.Ended.UnixMilli(), r.How.String()

@@ -13,7 +13,7 @@ type History struct {
 	Name  string       `wire:"512"` // lock name
 
 	// Query is true to search the durable history with the following fields. If it is false, the
-	// response contains only the most recent holds of the lock, and none of its optional fields.
+	// response contains only the most recent holds of the lock.
 	Query bool `optional:"true"`
 	// Prefix is true to select all locks that start with the name and that the caller may see.
 	Prefix bool `optional:"true"`
@@ -42,18 +42,24 @@ type HistoryReply struct {
 	// holds in token order. In the response to a query, the order is unspecified.
 	Holds []HoldRecord `wire:"1000"`
 
-	// Filtered is true if the node executed the query. Older nodes ignore the query's fields.
+	// Filtered is true if the node executed the query. Older nodes, and nodes without a durable
+	// history, ignore the query's fields.
 	Filtered bool   `optional:"true"`
 	Node     uint64 `optional:"true"` // ID of the responding node
-	// Coverage is the list of periods that the node recorded without a gap, oldest first.
+	// Coverage is the list of periods that the node recorded without a gap, oldest first. It is
+	// not restricted to the period of the query.
 	Coverage []Period `wire:"1000" optional:"true"`
 	// Truncated is true if matching entries were omitted because of a limit.
 	Truncated bool `optional:"true"`
 	// CutoffAgo is set if the response is truncated. Only entries whose last event is at least this
 	// old were omitted.
-	CutoffAgo   time.Duration `optional:"true"`
-	Summaries   []HoldSummary `wire:"1000" optional:"true"` // holds that were not recorded individually
-	FailedWaits []FailedWait  `wire:"1000" optional:"true"` // requests that left the queue without a grant
+	CutoffAgo time.Duration `optional:"true"`
+	// Summaries counts the holds that were not recorded individually.
+	Summaries []HistorySummary `wire:"1000" optional:"true"`
+	// FailedWaits is the list of requests that left the queue without a grant.
+	FailedWaits []FailedWait `wire:"1000" optional:"true"`
+	// WaitSummaries counts the failed waits that were not recorded individually.
+	WaitSummaries []HistorySummary `wire:"1000" optional:"true"`
 }
 
 // Type returns [TypeHistoryReply].
@@ -73,9 +79,8 @@ type HoldRecord struct {
 	Name    string        `wire:"512" optional:"true"` // lock name
 	Account string        `wire:"64" optional:"true"`  // authenticated identity of the holder
 	Waited  time.Duration `optional:"true"`            // time in the queue before the grant
-	// EndUnrecorded is true if the hold is over, but the node did not record its end. The end reason
-	// is then 0, and `ended_ago` is the last time at which the hold is known to have been active.
-	EndUnrecorded bool `optional:"true"`
+	// StartEstimated is true if the node did not observe the grant, which may have been earlier.
+	StartEstimated bool `optional:"true"`
 	// Breaks contains the operator's request to break the hold, if there was one.
 	Breaks []BreakRecord `wire:"1" optional:"true"`
 }
@@ -94,13 +99,14 @@ type Period struct {
 	ToAgo   time.Duration // time since the end; 0 if the period continues
 }
 
-// HoldSummary counts the short, cleanly released holds of a busy lock.
-type HoldSummary struct {
+// HistorySummary counts the short, released holds or the failed waits of a lock in one minute.
+type HistorySummary struct {
 	Name    string        `wire:"512"` // lock name
-	Period  Period        // from the first grant to the last release
-	Count   uint64        // number of holds
-	Held    time.Duration // total duration of the holds
-	Longest time.Duration // duration of the longest hold
+	Minute  uint64        // minute of cluster time, which is the same on all nodes
+	Period  Period        // from the first start to the last end
+	Count   uint64        // number of holds or waits
+	Total   time.Duration // total duration
+	Longest time.Duration // longest duration
 }
 
 // FailedWait describes a request that left the queue without a grant.

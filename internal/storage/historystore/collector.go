@@ -5,6 +5,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // collector keeps the newest records that match a query.
@@ -63,7 +65,8 @@ func (c *collector) matches(r *rawRecord) bool {
 	return (q.Name == "" || string(r.name) == q.Name) &&
 		len(r.name) >= len(q.Prefix) && string(r.name[:len(q.Prefix)]) == q.Prefix &&
 		c.wants(r.kind, span{from: r.began, to: r.ended}) &&
-		(len(q.EndReasons) == 0 || slices.Contains(q.EndReasons, r.endReason)) &&
+		(len(q.EndReasons) == 0 || slices.Contains(q.EndReasons, r.endReason) ||
+			r.flags&flagBreak != 0 && slices.Contains(q.EndReasons, locktable.Broken)) &&
 		(q.Visible == nil || q.Visible(string(r.name)))
 }
 

@@ -1,0 +1,161 @@
+package client
+
+import (
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/lockd/lockd/internal/protocol/wire"
+)
+
+var mergeNow = time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
+
+// agoPeriod returns the period between two numbers of seconds before mergeNow.
+func agoPeriod(from, to int) wire.Period {
+	return wire.Period{FromAgo: time.Duration(from) * time.Second, ToAgo: time.Duration(to) * time.Second}
+}
+
+func mergeReplies(q HistoryQuery, replies ...wire.HistoryReply) History {
+	var responses []historyResponse
+	for i := range replies {
+		responses = append(responses, historyResponse{reply: &replies[i], sentAt: mergeNow})
+	}
+	return mergeHistory(&historyQuery{q, q.Name == ""}, responses, mergeNow)
+}
+
+// randomReply returns the reply of a node that has one gap and its own limit. The holds are sorted
+// by their end, newest first.
+func randomReply(rng *rand.Rand, holds []wire.HoldRecord) wire.HistoryReply {
+	gapEnd := rng.IntN(900)
+	r := wire.HistoryReply{
+		Filtered: true, Coverage: []wire.Period{agoPeriod(1000, gapEnd+rng.IntN(100)), agoPeriod(gapEnd, 0)},
+	}
+	limit := 1 + rng.IntN(2*len(holds))
+	for _, h := range holds {
+		switch {
+		case h.EndedAgo < r.Coverage[0].ToAgo && h.EndedAgo > r.Coverage[1].FromAgo:
+		case len(r.Holds) == limit:
+			r.Truncated, r.CutoffAgo = true, h.EndedAgo
+			return r
+		default:
+			r.Holds = append(r.Holds, h)
+		}
+	}
+	return r
+}
+
+// TestMergeIsCompleteWithinCoverage checks that the merged result contains each hold at most once,
+// and contains every hold that ended in a period that it claims to cover.
+func TestMergeIsCompleteWithinCoverage(t *testing.T) {
+	for seed := range uint64(500) {
+		rng := rand.New(rand.NewPCG(seed, 0))
+		holds := make([]wire.HoldRecord, 1+rng.IntN(60))
+		for i := range holds {
+			ended := time.Duration(rng.IntN(1000)) * time.Second
+			holds[i] = wire.HoldRecord{
+				Name: string(rune('a' + i%2)), Token: uint64(i / 2), EndReason: EndReleased,
+				StartedAgo: ended + time.Minute, EndedAgo: ended,
+			}
+		}
+		slices.SortFunc(holds, func(a, b wire.HoldRecord) int { return int((a.EndedAgo - b.EndedAgo) / time.Second) })
+		replies := make([]wire.HistoryReply, 1+rng.IntN(4))
+		reported, truncated := make(map[pastHoldKey]bool), false
+		for i := range replies {
+			replies[i] = randomReply(rng, holds)
+			truncated = truncated || replies[i].Truncated
+			for _, h := range replies[i].Holds {
+				reported[pastHoldKey{h.Name, h.Token}] = true
+			}
+		}
+		limit := 1 + rng.IntN(2*len(holds))
+		h := mergeReplies(HistoryQuery{Limit: limit}, replies...)
+
+		merged := make(map[pastHoldKey]bool)
+		for _, hold := range h.Holds {
+			merged[pastHoldKey{hold.Name, hold.Token}] = true
+		}
+		if want := min(limit, len(reported)); len(h.Holds) != want || len(merged) != want {
+			t.Fatalf("seed %d: got %d holds, %d of them distinct, want %d", seed, len(h.Holds), len(merged), want)
+		}
+		if want := truncated || len(reported) > limit; h.Truncated != want {
+			t.Fatalf("seed %d: Truncated = %t, want %t", seed, h.Truncated, want)
+		}
+		for _, hold := range holds {
+			key, ended := pastHoldKey{hold.Name, hold.Token}, mergeNow.Add(-hold.EndedAgo)
+			covered := len(clipPeriods(h.Coverage, Period{ended, ended})) > 0
+			if covered && !merged[key] || !covered && reported[key] && ended.After(h.Cutoff) {
+				t.Fatalf("seed %d: hold %v ended at %v; in result: %t, coverage: %v",
+					seed, key, ended, merged[key], h.Coverage)
+			}
+		}
+	}
+}
+
+func TestMergeCombinesPartialRecords(t *testing.T) {
+	active := wire.HoldRecord{Token: 1, StartedAgo: time.Hour, Waited: time.Second}
+	broken := wire.HoldRecord{
+		Token: 1, StartedAgo: 9 * time.Minute, StartEstimated: true, EndedAgo: time.Minute, EndReason: EndBroken,
+		Breaks: []wire.BreakRecord{{Operator: "ann", Ago: 2 * time.Minute}},
+	}
+	want := []HoldRecord{{
+		Name: "x", Token: 1, Began: mergeNow.Add(-time.Hour), Ended: mergeNow.Add(-time.Minute), How: EndBroken,
+		Waited: time.Second, Break: BreakRecord{By: "ann", At: mergeNow.Add(-2 * time.Minute)},
+	}}
+	for _, order := range [][]wire.HoldRecord{{active, broken}, {broken, active}} {
+		var replies []wire.HistoryReply
+		for _, hold := range order {
+			replies = append(replies, wire.HistoryReply{Filtered: true, Holds: []wire.HoldRecord{hold}})
+		}
+		if diff := cmp.Diff(want, mergeReplies(HistoryQuery{Name: "x"}, replies...).Holds); diff != "" {
+			t.Errorf("merged holds differ (-want +got):\n%s", diff)
+		}
+	}
+}
+
+func TestMergeReportsLaterGaps(t *testing.T) {
+	a := wire.HistoryReply{Filtered: true, Coverage: []wire.Period{agoPeriod(900, 800), agoPeriod(700, 300), agoPeriod(100, 5)}}
+	b := wire.HistoryReply{Filtered: true, Coverage: []wire.Period{agoPeriod(200, 5)}}
+	at := mergeNow.Add(-500 * time.Second)
+	want := []Period{{mergeNow.Add(-300 * time.Second), mergeNow.Add(-200 * time.Second)}}
+	if diff := cmp.Diff(want, mergeReplies(HistoryQuery{Since: at, Until: at}, a, b).LaterGaps); diff != "" {
+		t.Errorf("later gaps differ (-want +got):\n%s", diff)
+	}
+}
+
+// TestMergeCountsSummarizedHoldsOnce uses a lock with one hold per second, and a node that was down
+// during part of the second of three minutes.
+func TestMergeCountsSummarizedHoldsOnce(t *testing.T) {
+	summaries := func(counts ...uint64) (r wire.HistoryReply) {
+		for minute, count := range counts {
+			r.Summaries = append(r.Summaries, wire.HistorySummary{Name: "x", Minute: uint64(minute), Count: count})
+		}
+		r.Filtered, r.WaitSummaries = true, []wire.HistorySummary{{Name: "x", Count: 1000}}
+		return r
+	}
+	restarted, steady := summaries(60, 40, 60), summaries(60, 60, 60)
+	count := 0
+	for _, s := range mergeReplies(HistoryQuery{Name: "x"}, restarted, steady, steady).Summaries {
+		count += s.Count
+	}
+	if count != 180 {
+		t.Errorf("summaries count %d holds, want 180", count)
+	}
+}
+
+func TestMergeFiltersReplyOfOlderNode(t *testing.T) {
+	old := wire.HistoryReply{Window: time.Hour, Holds: []wire.HoldRecord{
+		{Token: 1, StartedAgo: 50 * time.Minute, EndedAgo: 40 * time.Minute, EndReason: EndExpired},
+		{Token: 2, StartedAgo: 9 * time.Minute, EndedAgo: 8 * time.Minute, EndReason: EndExpired},
+		{Token: 3, StartedAgo: 7 * time.Minute, EndedAgo: 6 * time.Minute, EndReason: EndReleased},
+		{Token: 4, StartedAgo: 5 * time.Minute},
+	}}
+	current := wire.HistoryReply{Filtered: true, Coverage: []wire.Period{agoPeriod(60, 0)}}
+	q := HistoryQuery{Name: "x", Since: mergeNow.Add(-30 * time.Minute), Ended: []EndReason{EndExpired}}
+	h := mergeReplies(q, old, current)
+	if len(h.Holds) != 1 || h.Holds[0].Token != 2 || !h.Since.Equal(mergeNow.Add(-time.Minute)) {
+		t.Errorf("got %+v, want only hold 2, and only the coverage of the current node", h)
+	}
+}

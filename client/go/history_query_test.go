@@ -1,0 +1,70 @@
+//go:build unix
+
+package client_test
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/protocol/wire"
+)
+
+func TestQueryHistoryRejectsInvalidQueries(t *testing.T) {
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		c := env.newClient("a")
+		for _, q := range []client.HistoryQuery{
+			{Name: "a", Prefix: "b"},
+			{Prefix: strings.Repeat("x", 513)},
+			{Since: time.Now(), Until: time.Now().Add(-time.Second)},
+			{Limit: client.MaxHistoryLimit + 1},
+			{Ended: []client.EndReason{client.EndUnknown}},
+		} {
+			if _, err := c.QueryHistory(t.Context(), q); !errors.Is(err, client.ErrInvalid) {
+				t.Errorf("QueryHistory(%+v) = %v, want ErrInvalid", q, err)
+			}
+		}
+	})
+}
+
+func TestQueryHistoryDoesNotWaitForUnreachableNode(t *testing.T) {
+	withCluster(t, 3, func(t *testing.T, env *testEnv) {
+		c := env.newClient("a", func(c *client.Config) { c.Endpoints = c.Endpoints[:1] })
+		mustLock(t, c, "x")
+		env.Net.Cut("a", env.Name(2))
+		start := time.Now()
+		h, err := c.QueryHistory(t.Context(), client.HistoryQuery{Name: "x"})
+		must(t, err)
+		if len(h.Holds) != 1 || !slices.Equal(h.Silent, []string{env.Name(2)}) || time.Since(start) > 3*time.Second {
+			t.Errorf("after %v: got %+v, want one hold and one silent node within 3s", time.Since(start), h)
+		}
+	})
+}
+
+// TestQueryHistoryWithOlderNode removes the fields that version 0.2.0 ignores from each request.
+func TestQueryHistoryWithOlderNode(t *testing.T) {
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		c, p := env.newProxiedClient("a")
+		must(t, mustLock(t, c, "x").Unlock(t.Context()))
+		p.withMutex(func() {
+			p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
+				if req, ok := m.(*wire.History); ok {
+					m = &wire.History{ID: req.ID, Name: req.Name}
+				}
+				return []wire.Message{m}, nil
+			}
+		})
+		if h, err := c.QueryHistory(t.Context(), client.HistoryQuery{Prefix: "x"}); !errors.Is(err, client.ErrUnsupported) {
+			t.Errorf("prefix query = %+v, %v, want ErrUnsupported", h, err)
+		}
+		for reason, want := range map[client.EndReason]int{client.EndReleased: 1, client.EndExpired: 0} {
+			h, err := c.QueryHistory(t.Context(), client.HistoryQuery{Name: "x", Ended: []client.EndReason{reason}})
+			if err != nil || len(h.Holds) != want || len(h.Outdated) != 1 {
+				t.Errorf("query for %v holds = %+v, %v, want %d and an outdated node", reason, h, err, want)
+			}
+		}
+	})
+}

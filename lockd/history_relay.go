@@ -1,0 +1,52 @@
+package lockd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/internal/security/access"
+	"github.com/lockd/lockd/raft"
+	"github.com/lockd/lockd/raft/tcp"
+)
+
+// maxRelayedHistoryBytes is the maximum size of the records in a relayed response. It allows for
+// the base64 encoding and the other fields of the peer RPC.
+const maxRelayedHistoryBytes = tcp.MaxCallBytes/4*3 - 1<<10
+
+// relayHistory implements httpapi.Options.RelayHistory. The other node cannot verify an HTTP
+// caller's certificate, so this node applies its own access rules, as it does for commands.
+func (n *node) relayHistory(ctx context.Context, identity *access.Identity, node uint64, frame []byte) ([]byte, error) {
+	status, _, err := n.raft.Status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	members := status.Config.Peers()
+	i := slices.IndexFunc(members, func(p raft.Peer) bool { return uint64(p.ID.Node) == node })
+	if i < 0 || members[i].ID == n.peerID { // the caller queries this node directly
+		return nil, fmt.Errorf("relay history query: node %d is not a peer", node)
+	}
+	req := &peers.HistoryRequest{Frame: frame, Visible: []string{""}}
+	if identity != nil {
+		req.Visible = identity.AllowedPrefixes(access.See, "")
+	}
+	resp, err := peers.Call(ctx, n.transport, members[i].Address, peers.Request{History: req})
+	return resp.History, err
+}
+
+// handleHistoryRequest executes a history query that another member has relayed.
+func (n *node) handleHistoryRequest(ctx context.Context, from tcp.Caller, req *peers.HistoryRequest) ([]byte, error) {
+	if !n.hasJoined() {
+		return nil, errJoining
+	}
+	status, _, err := n.raft.Status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if from.Cluster != n.cluster.Cluster || !status.Config.Contains(from.ID) {
+		return nil, errors.New("history queries are accepted only from members of the same cluster")
+	}
+	return n.clients.RelayedHistory(ctx, req.Frame, req.Visible, maxRelayedHistoryBytes)
+}
