@@ -10,8 +10,10 @@ import (
 	"unicode/utf8"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 	"github.com/lockd/lockd/internal/test/fields"
+	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
 // sampleHolder returns a healthy holder that acquired its lock a minute ago.
@@ -233,5 +235,27 @@ func TestWhyReportsLiveness(t *testing.T) {
 				t.Errorf("%v: got %q and %q, want %q", args, stdout, stderr, want)
 			}
 		}
+	}
+}
+
+func TestWhyWithoutLeader(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	c := testcluster.Start(t, 3)
+	endpoint := c.Addresses(0).Client
+	if _, stderr, code := runSubprocess(t, endpoint, "lease", "acquire", "a", "--ttl", "1h"); code != 0 {
+		t.Fatalf("lease acquire: exit code %d: %s", code, stderr)
+	}
+	if _, stderr, code := runSubprocess(t, endpoint, "why", "a"); code != 0 { // waits until the grant is applied
+		t.Fatalf("why: exit code %d: %s", code, stderr)
+	}
+	c.Crash(1)
+	c.Crash(2)
+	waitFor(t, "the error to suggest --stale", func() bool {
+		_, stderr, code := runSubprocess(t, endpoint, "--timeout", "300ms", "why", "a")
+		return code == exit.Unavailable && strings.Contains(stderr, "add --stale")
+	})
+	if stdout, stderr, code := runSubprocess(t, endpoint, "why", "a", "--stale"); !strings.Contains(stdout, "held by") {
+		t.Errorf("why --stale: got exit code %d, %q and %q, want the holder", code, stdout, stderr)
 	}
 }

@@ -109,7 +109,7 @@ type holdExtra struct {
 	otherLocks []*lock // all locks after the first
 	delay      time.Duration
 	leaseID    session.ID
-	ttl        time.Duration // TTL of the lease; 0 if the hold is not a lease
+	ttl        time.Duration // see Holder.TTL; 0 if the hold is not a lease
 	expiresAt  time.Duration // cluster time at which the lease or the lock-delay ends
 	takenFrom  uint64        // token of the lease that this lease took over
 	acquirer   uint64        // index of the session that the lease counts against, or 0

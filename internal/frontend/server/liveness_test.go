@@ -12,6 +12,7 @@ import (
 	"github.com/lockd/lockd/internal/frontend/server"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/session"
 )
 
@@ -153,6 +154,33 @@ func TestLivenessWithOldLeader(t *testing.T) {
 		synctest.Wait()
 		if got := c.getWithLiveness("a", false).Lock.Holders[0].Liveness; got != fakeLiveness(holder) {
 			t.Errorf("after the leader recovered: got %+v, want %+v", got, fakeLiveness(holder))
+		}
+	})
+}
+
+func TestLeaseLivenessFollowsRenewals(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := newTestCluster(t, 2)
+		cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.MaxVersion}))
+		c := cluster.connect(1)
+		acquire := c.newAcquire(c.openSession(1), 1, 0, "a")
+		acquire.Lease, acquire.LeaseTTL = wire.ID{9}, time.Minute
+		token := c.call(acquire, wire.Granted).Token
+		for _, step := range []struct{ renewal, wantExpiry time.Duration }{
+			{0, 50 * time.Second}, // no renewal
+			{time.Minute, 50 * time.Second},
+			{time.Hour, time.Hour - 10*time.Second},
+			{time.Minute, time.Hour - 20*time.Second}, // does not extend the lease
+		} {
+			if step.renewal != 0 {
+				renew := &wire.RenewLease{ID: c.nextID(), Name: "a", Lease: wire.ID{9}, Token: token, TTL: step.renewal}
+				c.call(renew, wire.OK)
+			}
+			time.Sleep(10 * time.Second)
+			want := wire.Liveness{State: locktypes.Leased, KeepAliveAge: 10 * time.Second, ExpiresIn: step.wantExpiry}
+			if got := c.getWithLiveness("a", false).Lock.Holders[0].Liveness; got != want {
+				t.Errorf("after a renewal for %v: got %+v, want %+v", step.renewal, got, want)
+			}
 		}
 	})
 }
