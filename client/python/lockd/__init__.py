@@ -9,7 +9,7 @@ AsyncClient provides the same API for asyncio.
 from ._async import Acquiring, AsyncClient, AsyncLeasedLock, AsyncLock, AsyncWatch, PendingLock
 from ._base import LockOptions
 from ._blocking import Client, LeasedLock, Lock, Watch
-from ._views import EndReason, Event, Holder, TokenCheck
+from ._views import EndReason, Event, Holder, Liveness, TokenCheck
 from .errors import (
     Broken,
     Closed,
@@ -61,6 +61,7 @@ __all__ = [
     "Invalid",
     "Lease",
     "LeasedLock",
+    "Liveness",
     "Lock",
     "LockOptions",
     "Lost",

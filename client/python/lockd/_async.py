@@ -228,13 +228,16 @@ class AsyncClient(BaseClient):
                 with contextlib.suppress(Error):
                     await lock.release()
 
-    async def leader(self, name: str) -> Holder | None:
-        """Return the leader of an election, or None if there is no leader."""
-        return await Job.with_timeout(self._worker, lambda engine: engine.leader(name)).async_result()
+    async def leader(self, name: str, *, liveness: bool = False) -> Holder | None:
+        """Return the leader of an election, or None if there is no leader.
 
-    async def holders(self, name: str) -> list[Holder]:
-        """Return up to 1,000 holders of a lock."""
-        return await Job.with_timeout(self._worker, lambda engine: engine.holders(name)).async_result()
+        If liveness is true, Holder.liveness is set.
+        """
+        return await Job.with_timeout(self._worker, lambda engine: engine.leader(name, liveness)).async_result()
+
+    async def holders(self, name: str, *, liveness: bool = False) -> list[Holder]:
+        """Return up to 1,000 holders of a lock. If liveness is true, Holder.liveness is set."""
+        return await Job.with_timeout(self._worker, lambda engine: engine.holders(name, liveness)).async_result()
 
     async def check_token(self, name: str, token: int) -> TokenCheck:
         """Check whether token belongs to a current holder of the lock."""

@@ -14,6 +14,7 @@ from . import _config, _telemetry, wire
 from ._connection import log
 from ._engine import LeaseRef
 from ._grant import Grant
+from ._identity import read_identity, read_program
 from ._request import Request, lease_nanoseconds, to_bytes, wait_nanoseconds
 from ._views import END_REASONS, EndReason, Event, Holder, enum_name
 from ._watch import Cursor, Feed, LeaderTracker
@@ -21,7 +22,7 @@ from ._worker import Job, Worker
 from .errors import Broken, Closed, Error, Lost, NotHeld, Unavailable, invalid
 from .wire import nanoseconds
 
-_MAX_IDENTITY_SIZE, _MAX_CREDENTIAL_SIZE = 1024, 8192
+_MAX_CREDENTIAL_SIZE = 8192
 
 
 class LockOptions(TypedDict, total=False):
@@ -125,10 +126,11 @@ class BaseLock:
     def breaking(self) -> Broken | None:
         """A Broken error if an operator is forcibly ending (breaking) the hold, or None.
 
-        The lock stays held until the end of the operator's grace period.
+        The lock stays held until the end of the operator's grace period. For a lease, the break is
+        reported by the next renewal.
         """
         grace = self._grant.grace
-        return grace.error if grace and isinstance(grace.error, Broken) else None
+        return grace.error if grace and isinstance(grace.error, Broken) else self._grant.lease_break
 
     def check(self) -> None:
         """Raise Lost if the lock was lost, or NotHeld if it was released."""
@@ -216,6 +218,7 @@ class BaseClient:
         ttl: float = 15,
         grace: float = 0,
         identity: str | None = None,
+        program: str | None = None,
         timeout: float = 10,
         tls: ssl.SSLContext | bool | None = None,
         server_name: str | None = None,
@@ -228,7 +231,10 @@ class BaseClient:
                 127.0.0.1:7400.
             ttl: How long the cluster keeps the locks of an unresponsive client.
             grace: If nonzero, how long the cluster keeps the locks after the connection closes.
-            identity: Human-readable name of this client, shown as the holder. Default: host:pid.
+            identity: Human-readable name of this client, shown as the holder. The maximum is 1024
+                bytes. Default: LOCKD_IDENTITY, or host:pid with a random suffix in a container.
+            program: Program name shown next to the identity. The maximum is 256 bytes. Default: the
+                name of the main script or module. Command-line arguments are never sent.
             timeout: Request timeout. It does not include time spent waiting for a lock.
             tls: Whether to use TLS, or the SSL context to use. Default: configured by LOCKD_TLS,
                 LOCKD_CACERT, LOCKD_CERT and LOCKD_KEY.
@@ -239,13 +245,12 @@ class BaseClient:
         """
         if not timeout > 0:
             raise invalid(f"invalid timeout {timeout}: must be positive")
-        if identity and len(identity.encode()) > _MAX_IDENTITY_SIZE:
-            raise invalid(f"identity is longer than {_MAX_IDENTITY_SIZE} bytes")
         self._config = _config.Config(
             endpoints=_config.read_endpoints(endpoints),
             ttl=nanoseconds("ttl", ttl),
             grace=nanoseconds("grace", grace),
-            identity=identity,
+            identity=read_identity(identity),
+            program=read_program(program),
             timeout=timeout,
             tls=_config.read_tls(tls),
             server_name=server_name or _config.getenv("LOCKD_SERVER_NAME"),

@@ -176,13 +176,16 @@ class Client(BaseClient):
                 with contextlib.suppress(Error):
                     lock.release()
 
-    def leader(self, name: str) -> Holder | None:
-        """Return the leader of an election, or None if there is no leader."""
-        return Job.with_timeout(self._worker, lambda engine: engine.leader(name)).result()
+    def leader(self, name: str, *, liveness: bool = False) -> Holder | None:
+        """Return the leader of an election, or None if there is no leader.
 
-    def holders(self, name: str) -> list[Holder]:
-        """Return up to 1,000 holders of a lock."""
-        return Job.with_timeout(self._worker, lambda engine: engine.holders(name)).result()
+        If liveness is true, Holder.liveness is set.
+        """
+        return Job.with_timeout(self._worker, lambda engine: engine.leader(name, liveness)).result()
+
+    def holders(self, name: str, *, liveness: bool = False) -> list[Holder]:
+        """Return up to 1,000 holders of a lock. If liveness is true, Holder.liveness is set."""
+        return Job.with_timeout(self._worker, lambda engine: engine.holders(name, liveness)).result()
 
     def check_token(self, name: str, token: int) -> TokenCheck:
         """Check whether token belongs to a current holder of the lock."""

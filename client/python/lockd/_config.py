@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import os
 import re
-import socket
 import ssl
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from . import wire
+from ._identity import default_identity, default_program, host_name
 from .errors import invalid
 
 _ENDPOINT = re.compile(r"(?:\[(?P<ipv6>[^\s\]]+)\]|(?P<host>[^\s/\[\]]+?))(?::(?P<port>[0-9]{1,5}))?")
@@ -24,11 +24,12 @@ class Config:
     endpoints: list[str]
     ttl: int  # nanoseconds
     grace: int  # nanoseconds
-    identity: str | None
+    identity: str | None  # None selects the default, which changes in a forked child
     timeout: float  # seconds
     tls: ssl.SSLContext | None = None
     server_name: str | None = None
     credential: bytes | None = field(default=None, repr=False)
+    program: str | None = None  # None selects the default
 
     @property
     def effective_ttl(self) -> int:
@@ -45,8 +46,8 @@ class Config:
         return min(max(self.effective_ttl / wire.SECOND / 5, 0.2), 1)
 
     def metadata(self, trace: bytes | None = None) -> bytes:
-        host, pid = socket.gethostname(), os.getpid()
-        return wire.pack([f"{host}:{pid}" if self.identity is None else self.identity, host, pid, trace])
+        identity, program = self.identity or default_identity(), self.program or default_program()
+        return wire.pack([identity, host_name(), os.getpid(), trace, program])
 
 
 def parse_endpoint(endpoint: str) -> tuple[str, int]:

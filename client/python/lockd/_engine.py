@@ -20,7 +20,7 @@ from ._session_state import SessionState, lease_grant
 from ._tasks import Tasks, time_limit
 from ._transport import Call, Transport
 from ._views import VALIDITIES, Holder, TokenCheck, enum_name, read_holders
-from .errors import Deadlock, Error, Lost, NotAcquired, NotHeld, Unavailable, error_for_code, invalid
+from .errors import Broken, Deadlock, Error, Lost, NotAcquired, NotHeld, Rejected, Unavailable, error_for_code, invalid
 from .wire import Fields
 
 CLOSED_MESSAGE = "the client is closed"
@@ -48,6 +48,14 @@ class LeaseRef(NamedTuple):
 
     def __str__(self) -> str:
         return f"{self.id.hex()}.{self.token}.{self.name}"
+
+
+class Renewal(NamedTuple):
+    """The result of a successful lease renewal."""
+
+    outcome: Fields
+    sent: int  # time from which the new TTL is measured
+    broken: Broken | None  # the pending break, if an operator is breaking the lease
 
 
 class Engine:
@@ -199,23 +207,26 @@ class Engine:
     # Leases.
 
     async def renew_lease(self, ref: LeaseRef, ttl: int) -> Grant:
-        outcome, sent = await self.renew(ref, ttl)
-        outcome[1] = ref.token
-        return self._register_lease(lease_grant((ref.name,), outcome, ref.id, sent, ttl), ttl)
+        renewal = await self.renew(ref, ttl)
+        renewal.outcome[1] = ref.token
+        grant = lease_grant((ref.name,), renewal.outcome, ref.id, renewal.sent, ttl)
+        grant.report_lease_break(renewal.broken)
+        return self._register_lease(grant, ttl)
 
-    async def renew(self, ref: LeaseRef, ttl: int) -> tuple[Fields, int]:
-        """Renew a lease. Return the outcome and the time from which the new TTL is measured."""
+    async def renew(self, ref: LeaseRef, ttl: int) -> Renewal:
         call = _new_call(wire.RENEW_LEASE, [*ref, ttl])
         try:
             with self._leases.renewing(ref.name, ref.id):
-                return check_outcome(ref.name, await self.transport.request(call)), call.attempt_sent
+                outcome = _check_lease_outcome(ref.name, await self.transport.request(call), call.broken)
+                return Renewal(outcome, call.attempt_sent, call.broken)
         except NotHeld:
-            self._leases.end(ref.id, Lost("the lease no longer exists"))
+            self._leases.end(ref.id, call.broken or Lost("the lease no longer exists"))
             raise
 
     async def extend(self, grant: Grant, ttl: int) -> None:
-        _, sent = await self.renew(LeaseRef.from_grant(grant), ttl)
-        grant.deadline.extend(sent + validity_period(ttl))
+        renewal = await self.renew(LeaseRef.from_grant(grant), ttl)
+        grant.deadline.extend(renewal.sent + validity_period(ttl))
+        grant.report_lease_break(renewal.broken)
         if error := grant.error():
             raise error
 
@@ -227,7 +238,7 @@ class Engine:
         call = _new_call(wire.TAKE_LEASE, [*ref, new_id, ttl, self.config.metadata(_telemetry.trace_context())])
         try:
             with self._leases.ending(ref.id):
-                outcome = check_outcome(ref.name, await self.transport.request(call))
+                outcome = _check_lease_outcome(ref.name, await self.transport.request(call), call.broken)
         except asyncio.CancelledError:
             self._takeover_ids[ref] = new_id
             raise
@@ -254,7 +265,7 @@ class Engine:
         """
         try:
             if grant.deadline.remaining() < validity_period(ttl) - safety_margin(ttl):
-                _, sent = await self.renew(LeaseRef.from_grant(grant), ttl)
+                sent = (await self.renew(LeaseRef.from_grant(grant), ttl)).sent
                 grant = lease_grant(grant.names, grant.outcome, grant.lease, sent, ttl)
         except (Error, asyncio.CancelledError):
             self.release_in_background(grant)
@@ -272,15 +283,26 @@ class Engine:
         checks = (await self.transport.request(_new_call(wire.CHECK_TOKENS, [tokens])))[3]
         return [TokenCheck(enum_name(VALIDITIES, check[0]), check[1], check[2]) for check in checks or []]
 
-    async def get(self, name: str, limit: int) -> Fields | None:
-        found, lock = (await self.transport.request(_new_call(wire.GET, [False, name, limit])))[4:6]
+    async def get(self, name: str, limit: int, liveness: bool = False) -> Fields | None:
+        query = [False, name, limit, 0, 0, [wire.NO_ID, 0], wire.NO_ID, bool(liveness)]
+        found, lock = (await self.transport.request(_new_call(wire.GET, query)))[4:6]
         return list(lock) if found else None
 
-    async def holders(self, name: str) -> list[Holder]:
-        return read_holders(await self.get(name, wire.MAX_ENTRIES))
+    async def holders(self, name: str, liveness: bool) -> list[Holder]:
+        return read_holders(await self.get(name, wire.MAX_ENTRIES, liveness), liveness)
 
-    async def leader(self, name: str) -> Holder | None:
-        return next((holder for holder in await self.holders(name) if holder.mode == "exclusive"), None)
+    async def leader(self, name: str, liveness: bool) -> Holder | None:
+        return next((holder for holder in await self.holders(name, liveness) if holder.mode == "exclusive"), None)
+
+
+def _check_lease_outcome(name: str, reply: Fields, broken: Broken | None) -> Fields:
+    """Like check_outcome, but add the details of a break to the error."""
+    try:
+        return check_outcome(name, reply)
+    except Rejected as error:
+        if not broken:
+            raise
+        raise error_for_code(error.code, f"{error.text}: {broken}") from broken
 
 
 def _new_call(kind: int, fields: Fields) -> Call:

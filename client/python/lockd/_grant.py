@@ -79,6 +79,7 @@ class Grant:
         self.ended: Future[Error] = Future()  # result is Lost, or NotHeld after a release
         self.breaking: Future[Broken] = Future()
         self.grace: Deadline | None = None  # end of the grace period, if an operator broke the hold
+        self.lease_break: Broken | None = None  # a pending break that a renewal reported
         self.mode = wire.EXCLUSIVE
         self.ancestors: tuple[Grant, ...] = ()  # the enclosing holds, innermost first
         self.unwatched_ttl = 0  # TTL of a lease whose expiry timer has not started
@@ -114,6 +115,12 @@ class Grant:
     def end_by_release(self) -> None:
         self.expire()
         self.end(error_for_code(wire.NOT_HELD, f"{self.names[0]}: released"))
+
+    def report_lease_break(self, error: Broken | None) -> None:
+        """Record a pending break, if any. It does not shorten the lease."""
+        if error and not self.lease_break:
+            self.lease_break = error
+            self.breaking.set_result(error)
 
     def revoke(self, grace: Deadline, ttl: int) -> None:
         if self.grace and self.grace.until <= grace.until:

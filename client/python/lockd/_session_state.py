@@ -268,7 +268,7 @@ class SessionState:
         elif kind == wire.NOMINATED and fields[1] in self._calls:
             self._background.start(self.command(wire.READY, [fields[1]]))
         elif kind == wire.REVOKED:
-            self._revoke(fields[2], *fields[6:10])
+            self._revoke(fields[2], *fields[6:11])
 
     def _clock_was_paused(self, cluster_time: int) -> bool:
         """Return whether the local clock was paused, for example by a hypervisor.
@@ -279,13 +279,15 @@ class SessionState:
         drift = cluster_time - self._confirmed_cluster_time - elapsed
         return self._confirmed_cluster_time > 0 and drift > safety_margin(self._config.effective_ttl) + elapsed // 100
 
-    def _revoke(self, token: int, pending: bool = False, grace: int = 0, by: str = "", reason: str = "") -> None:
+    def _revoke(
+        self, token: int, pending: bool = False, grace: int = 0, by: str = "", reason: str = "", account: str = ""
+    ) -> None:
         # A node sends a revocation before it confirms a later KeepAlive, so the last confirmed
         # KeepAlive was sent before the break. It is therefore safe to measure the grace period from
         # that KeepAlive's send time.
         latest = self._confirmed_sent + validity_period(max(grace, self._config.ttl))
         until = min(wire.now() + grace, latest) if pending else 0
-        deadline = Deadline(until, Broken(by, reason))
+        deadline = Deadline(until, Broken(by, reason, account))
         self._revocations.add(token, deadline)
         self._revocations.trim(self.grants, len(self._calls))
         for grant in self.grants:

@@ -87,8 +87,8 @@ def link_to_holders(holders: list[Fields]) -> None:
     """Link the current span to the spans in which the holders acquired the lock."""
     span = trace.get_current_span()
     for holder in holders:
-        holder_trace = read_metadata(holder[11])[3]
-        if len(holder_trace) == 25 and span.is_recording() and hasattr(span, "add_link"):
+        holder_trace = read_metadata(holder[11]).trace
+        if holder_trace and span.is_recording() and hasattr(span, "add_link"):
             ids = int.from_bytes(holder_trace[:16], "big"), int.from_bytes(holder_trace[16:24], "big")
             link = trace.SpanContext(*ids, is_remote=True, trace_flags=trace.TraceFlags(holder_trace[24]))
             span.add_link(link, {"lockd.link": "blocked_by", "lockd.token": holder[0]})

@@ -11,7 +11,7 @@ from . import _telemetry, wire
 from ._config import Config
 from ._connection import CONNECTION_ERRORS, Connection, Dialer, backoff, log
 from ._tasks import Tasks
-from .errors import Error, Rejected, error_for_code
+from .errors import Broken, Error, Rejected, error_for_code
 from .wire import Fields
 
 
@@ -48,6 +48,7 @@ class Call:
         self.attempt_sent = 0  # send time of the attempt that received the response
         self.attempts = 0  # number of attempts that may take effect
         self.failures = 0
+        self.broken: Broken | None = None  # a break of the lease that the request renews or takes over
         self.retry_timers: dict[Connection, asyncio.TimerHandle] = {}
 
     def finish(self, response: Fields | Error) -> None:
@@ -184,6 +185,8 @@ class Transport:
                     return
                 if self.listener:
                     self.listener.handle_message(conn, kind, fields)
+                if kind == wire.REVOKED and fields[0][0] == wire.NO_ID and fields[3] == wire.BROKEN:
+                    self._handle_lease_break(fields)
                 if kind >= wire.REPLY and fields[0] in self.connections[conn]:
                     self._handle_response(conn, kind, fields)
         except (*CONNECTION_ERRORS, Rejected) as error:
@@ -193,6 +196,13 @@ class Transport:
                 self._drop(conn)
                 if self._calls or self.listener:
                     self.start_failover()
+
+    def _handle_lease_break(self, revoked: Fields) -> None:
+        """Record a break that a node reports before it responds to a renewal or takeover."""
+        by, reason, account = (*revoked[8:11], "", "", "")[:3]
+        for call in self._calls:
+            if call.kind in (wire.RENEW_LEASE, wire.TAKE_LEASE) and call.fields()[2] == revoked[2]:
+                call.broken = Broken(by, reason, account)
 
     def _handle_response(self, conn: Connection, kind: int, fields: Fields) -> None:
         call, sent = self.connections[conn].pop(fields[0])

@@ -12,7 +12,7 @@ from typing import Generic, NamedTuple, TypeVar
 from . import _telemetry, wire
 from ._connection import CONNECTION_ERRORS, Connection, Dialer, backoff, log
 from ._engine import Engine
-from ._views import END_REASONS, KINDS, MODES, Event, Holder, enum_name, read_metadata
+from ._views import END_REASONS, KINDS, MODES, Event, Holder, enum_name, optional_field, read_metadata, with_details
 from ._worker import Job, Worker
 from .errors import Closed, Rejected, describe, error_for_code, invalid
 from .wire import Fields
@@ -80,8 +80,8 @@ class Cursor:
 
 
 def _decode_event(revision: str, changed: Fields) -> Event:
-    identity, host, pid, _ = read_metadata(changed[14])
-    return Event(
+    client = read_metadata(changed[14])
+    event = Event(
         kind=KINDS[changed[0]],
         revision=revision,
         name=changed[4],
@@ -89,14 +89,21 @@ def _decode_event(revision: str, changed: Fields) -> Event:
         token=changed[9],
         mode=enum_name(MODES, changed[7]),
         value=changed[13] or b"",
-        identity=identity,
-        host=host,
-        pid=pid,
+        identity=client.identity,
+        host=client.host,
+        pid=client.pid,
         how=enum_name(END_REASONS, changed[11]),
         by=changed[16],
         reason=describe(changed[12]) if changed[12] else changed[17],
         slots=changed[15],
         more=changed[19],
+    )
+    return with_details(
+        event,
+        program=client.program,
+        account=optional_field(changed, 20, ""),
+        trace_id=client.trace_id,
+        by_account=optional_field(changed, 21, ""),
     )
 
 
@@ -114,7 +121,8 @@ class LeaderTracker:
         elif event.kind == "current":
             self._syncing = False
         elif event.kind in ("granted", "value") and event.mode == "exclusive":
-            self._leader = Holder(event.token, event.mode, event.value, event.identity, event.host, event.pid)
+            leader = Holder(event.token, event.mode, event.value, event.identity, event.host, event.pid)
+            self._leader = with_details(leader, program=event.program, account=event.account, trace_id=event.trace_id)
         elif event.kind == "ended" and self._leader and event.token == self._leader.token:
             self._leader = None
         state = (self._leader.token, self._leader.value) if self._leader else (0, b"")

@@ -42,16 +42,18 @@ class Broken(Lost):
     """An operator forcibly ended (broke) the hold.
 
     Attributes:
-        by: The operator's name.
+        by: The operator's self-reported name.
         reason: The reason that the operator provided.
+        account: The operator's authenticated identity. It is empty without access rules.
     """
 
-    def __init__(self, by: str, reason: str) -> None:
+    def __init__(self, by: str, reason: str, account: str = "") -> None:
         super().__init__(by, reason)
-        self.by, self.reason = by, reason
+        self.by, self.reason, self.account = by, reason, account
 
     def __str__(self) -> str:
-        return f"hold broken by {self.by or 'an operator'}: {self.reason or 'no reason given'}"
+        account = f" (authenticated as {self.account})" if self.account else ""
+        return f"hold broken by {self.by or 'an operator'}{account}: {self.reason or 'no reason given'}"
 
 
 class Rejected(Error):

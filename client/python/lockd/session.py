@@ -12,6 +12,7 @@ from . import wire
 from ._config import Config, read_endpoints
 from ._engine import Engine, LeaseRef
 from ._grant import Grant, validity_period
+from ._identity import read_identity, read_program
 from ._request import Request, lease_nanoseconds, wait_nanoseconds
 from ._views import VALIDITIES
 from ._worker import Job, Worker
@@ -33,9 +34,17 @@ class Session:
     The methods block and are thread-safe. After the session ends, they raise Lost.
     """
 
-    def __init__(self, endpoints: Iterable[str], ttl: float = 15.0, grace: float = 0.0, identity: str = "") -> None:
+    def __init__(
+        self, endpoints: Iterable[str], ttl: float = 15.0, grace: float = 0.0, identity: str = "", *, program: str = ""
+    ) -> None:
+        """Open a session. The arguments have the same meaning as those of Client."""
         config = Config(
-            read_endpoints(endpoints), nanoseconds("ttl", ttl), nanoseconds("grace", grace), identity, timeout=ttl
+            endpoints=read_endpoints(endpoints),
+            ttl=nanoseconds("ttl", ttl),
+            grace=nanoseconds("grace", grace),
+            identity=read_identity(identity),
+            program=read_program(program),
+            timeout=ttl,
         )
         self._worker = Worker(config)
         # These collections are accessed only in the worker thread. _holds maps each token to its
@@ -150,7 +159,7 @@ class Session:
 
         async def renew(engine: Engine) -> None:
             try:
-                _, sent = await engine.renew(_ref(lease), ttl_ns)
+                sent = (await engine.renew(_ref(lease), ttl_ns)).sent
             except NotHeld:
                 self._invalidate(lease)
                 raise
@@ -187,13 +196,15 @@ class Session:
         """Return VALID, STALE or FREE for each (name, token) pair."""
         return [VALIDITIES.index(check.validity) for check in self._run(lambda engine: engine.check(*tokens))]
 
-    def get(self, name: str, limit: int = 10, *, most: int | None = None) -> dict[str, Any] | None:
+    def get(
+        self, name: str, limit: int = 10, *, most: int | None = None, liveness: bool = False
+    ) -> dict[str, Any] | None:
         """Return the state of a lock, or None if it has no holders or waiters.
 
         limit is the maximum number of holders and of waiters to return. most is a deprecated alias
-        for limit.
+        for limit. If liveness is true, the node fills in the liveness of each holder and waiter.
         """
-        lock = self._run(lambda engine: engine.get(name, limit if most is None else most))
+        lock = self._run(lambda engine: engine.get(name, limit if most is None else most, liveness))
         return dict(zip(_LOCK_FIELDS, lock)) if lock else None
 
     def close(self) -> None:

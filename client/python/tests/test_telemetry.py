@@ -1,4 +1,5 @@
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import AbstractContextManager
 
 from opentelemetry import metrics, trace
 from opentelemetry.sdk.metrics import MeterProvider
@@ -26,6 +27,7 @@ class TelemetryTest(ClientTest):
 
         with trace.get_tracer("test").start_as_current_span("job"):
             lock = self.client.lock(self.name)
+        holder = self.other.holders(self.name)[0]
         waiter = ThreadPoolExecutor().submit(self.other.lock, self.name)
         wait_until(lambda: recorder.spans[-1].links)
         break_hold(self.name, lock.token, grace=0)
@@ -38,8 +40,21 @@ class TelemetryTest(ClientTest):
         self.assertEqual((hold.name, hold.parent, hold.status.is_ok), ("lockd.lock.hold", job.context, False))
         self.assertEqual((wait.attributes or {})["lockd.token"], lock.token)
         self.assertEqual(blocked.links[0].context.span_id, wait.context.span_id)
+        self.assertEqual(holder.trace_id, trace.format_trace_id(job.context.trace_id))
         self.assertTrue(all(span.end_time for span in recorder.spans))
         data = reader.get_metrics_data()
         assert data
         names = {m.name for s in data.resource_metrics[0].scope_metrics if s.scope.name == "lockd" for m in s.metrics}
         self.assertEqual(names, {f"lockd.client.lock.{name}" for name in ("wait.duration", "hold.duration", "lost")})
+
+    def test_trace_id_reaches_leases_and_leaders(self) -> None:
+        def in_trace(trace_id: int) -> AbstractContextManager[object]:
+            return trace.use_span(trace.NonRecordingSpan(trace.SpanContext(trace_id, 1, is_remote=True)))
+
+        with in_trace(0xA):
+            lease = self.client.lease(self.name, ttl=600)
+        with self.other.observe(self.name) as leaders:
+            self.assertEqual((leader := next(leaders)) and leader.trace_id, f"{0xA:032x}")
+        with in_trace(0xB):
+            self.client.take_lease(lease.ref, 600)
+        self.assertEqual(self.other.holders(self.name)[0].trace_id, f"{0xB:032x}")
