@@ -39,7 +39,7 @@ func TestTypeScript(t *testing.T) {
 	t.Run("node", func(t *testing.T) {
 		t.Parallel()
 		env := startNodeWithTLS(t)
-		for _, name := range []string{"parsing", "client", "faults", "examples", "deprecated"} {
+		for _, name := range []string{"parsing", "client", "faults", "examples", "deprecated", "identity"} {
 			t.Run(name, func(t *testing.T) {
 				run(t, env, "node", "--test-reporter=spec", filepath.Join(tests, name+".test.js"))
 			})

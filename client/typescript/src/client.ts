@@ -8,6 +8,7 @@ import type { Lock } from "./lock.js";
 import { checkInteger, checkName, checkPrefix } from "./validate.js";
 import {
   getRequest,
+  getRequestWithLiveness,
   type Holder,
   type LockInfo,
   type LockSummary,
@@ -20,6 +21,14 @@ import { type WatchEvent, Watcher, type WatchOptions } from "./watch.js";
 import { Type } from "./wire.js";
 
 const PAGE_SIZE = 1000;
+
+export interface GetOptions extends CallOptions {
+  /**
+   * Sets the `liveness` property of each holder and waiter. The node then sends one additional
+   * request to the cluster's leader.
+   */
+  liveness?: boolean | undefined;
+}
 
 /**
  * A client for a lockd cluster. It connects on the first call, uses one session at a time, and
@@ -107,7 +116,7 @@ export class Client implements AsyncDisposable {
   }
 
   /** Returns the leader of an election, or undefined if there is no leader. */
-  async leader(name: string, options: CallOptions = {}): Promise<Holder | undefined> {
+  async leader(name: string, options: GetOptions = {}): Promise<Holder | undefined> {
     return (await this.get(name, options))?.holders.find(({ mode }) => mode === "exclusive");
   }
 
@@ -138,8 +147,9 @@ export class Client implements AsyncDisposable {
   }
 
   /** Returns the holders and waiters of a lock, or undefined if it is not in use. */
-  async get(name: string, { signal }: CallOptions = {}): Promise<LockInfo | undefined> {
-    return readLockInfo((await this.#context.request(Type.Get, getRequest(checkName(name)), signal)).fields);
+  async get(name: string, { signal, liveness = false }: GetOptions = {}): Promise<LockInfo | undefined> {
+    const request = liveness ? getRequestWithLiveness(checkName(name)) : getRequest(checkName(name));
+    return readLockInfo((await this.#context.request(Type.Get, request, signal)).fields, liveness);
   }
 
   /** Yields the active locks whose names start with the prefix, sorted by name. */

@@ -1,8 +1,8 @@
 import { readFileSync } from "node:fs";
 import { isIPv6 } from "node:net";
-import { hostname } from "node:os";
 import { type ConnectionOptions, createSecureContext } from "node:tls";
 import { LockdError, messageOf } from "./errors.js";
+import { resolveIdentity, resolveProgram } from "./identity.js";
 import { checkBytes, checkDuration, checkTTL, invalid } from "./validate.js";
 
 /**
@@ -27,8 +27,16 @@ export interface ClientOptions {
   grace?: number | undefined;
   /** The request timeout. It does not limit time spent waiting for a lock. Default: 30,000. */
   timeout?: number | undefined;
-  /** A human-readable name for this client, shown as the holder. Default: host:pid. */
+  /**
+   * A human-readable name for this client, shown as the holder. The maximum is 1024 bytes. Default:
+   * LOCKD_IDENTITY, or host:pid with a random suffix in a container.
+   */
   identity?: string | undefined;
+  /**
+   * The program name that is shown next to the identity. The maximum is 256 bytes. Default: the
+   * file name of the main script. Command-line arguments are never sent.
+   */
+  program?: string | undefined;
   /**
    * Whether to use TLS, or the options for tls.connect. Default: configured by LOCKD_TLS,
    * LOCKD_CACERT, LOCKD_CERT, LOCKD_KEY and LOCKD_SERVER_NAME.
@@ -53,6 +61,7 @@ export interface Config {
   responseTimeout: number;
   timeout: number;
   identity: string;
+  program: string;
   tls: ConnectionOptions | undefined;
   credential: Buffer;
   onSession: ClientOptions["onSession"];
@@ -71,7 +80,8 @@ export function resolveConfig(options: ClientOptions): Config {
     effectiveTTL,
     responseTimeout: Math.min(effectiveTTL / 5, 1000),
     timeout: checkDuration("timeout", options.timeout ?? 30_000, 1),
-    identity: checkBytes("identity", options.identity ?? `${hostname()}:${process.pid}`, 1024).toString(),
+    identity: resolveIdentity(options.identity),
+    program: resolveProgram(options.program),
     tls: resolveTLS(options.tls ?? tlsFromEnv()),
     credential: checkBytes("credential", typeof credential === "string" ? credential.trim() : credential, 8192),
     onSession: options.onSession,

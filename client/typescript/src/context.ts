@@ -65,7 +65,7 @@ export class Context {
   }
 
   metadata(trace?: Buffer): Buffer {
-    return encode([this.config.identity, hostname(), process.pid, trace ?? null]);
+    return encode([this.config.identity, hostname(), process.pid, trace ?? null, this.config.program]);
   }
 
   /**

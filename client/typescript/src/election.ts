@@ -2,7 +2,7 @@ import { backoff, onAbort, sleep } from "./abort.js";
 import { Acquisition, type LockOptions } from "./acquire.js";
 import type { Context } from "./context.js";
 import type { Lock } from "./lock.js";
-import type { Holder } from "./views.js";
+import { type Holder, omitEmpty } from "./views.js";
 import type { WatchEvent } from "./watch.js";
 
 /** A leadership that lasts at least this many milliseconds resets the campaign backoff. */
@@ -36,8 +36,8 @@ export async function* leaders(events: AsyncIterable<WatchEvent>): AsyncGenerato
     } else if (event.kind === "current") {
       complete = true;
     } else if ((event.kind === "granted" || event.kind === "value") && event.mode === "exclusive") {
-      const { identity, host, pid, mode, since, value, token } = event;
-      leader = { identity, host, pid, mode, since, value, token };
+      const { identity, host, pid, program, account, traceId, mode, since, value, token } = event;
+      leader = { identity, host, pid, ...omitEmpty({ program, account, traceId }), mode, since, value, token };
     } else if (event.kind === "ended" && event.token === leader?.token) {
       leader = undefined;
     }

@@ -37,8 +37,8 @@ export class LockdError extends Error {
 export class LockLostError extends LockdError {
   override name = "LockLostError";
 
-  constructor(message: string) {
-    super("lost", message);
+  constructor(message: string, options?: ErrorOptions) {
+    super("lost", message, options);
   }
 }
 
@@ -46,13 +46,18 @@ export class LockLostError extends LockdError {
 export class LockBrokenError extends LockLostError {
   override name = "LockBrokenError";
   override readonly code = "broken";
+  /** The operator's self-reported name. */
   readonly by: string;
   readonly reason: string;
+  /** The operator's authenticated identity. It is empty if the cluster has no access rules. */
+  readonly account: string;
 
-  constructor(name: string, by: string, reason: string) {
-    super(`hold of ${JSON.stringify(name)} broken by ${by || "an operator"}${reason && `: ${reason}`}`);
+  constructor(name: string, by: string, reason: string, account = "") {
+    const operator = `${by || "an operator"}${account && ` (authenticated as ${account})`}`;
+    super(`hold of ${JSON.stringify(name)} broken by ${operator}${reason && `: ${reason}`}`);
     this.by = by;
     this.reason = reason;
+    this.account = account;
   }
 }
 

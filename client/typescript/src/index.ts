@@ -1,7 +1,7 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 
 export type { LeaseOptions, LockOptions } from "./acquire.js";
-export { Client } from "./client.js";
+export { Client, type GetOptions } from "./client.js";
 export type { ClientOptions, SessionState } from "./config.js";
 export type { CallOptions } from "./context.js";
 export type { Ending, Requester } from "./deprecated.js";
@@ -10,5 +10,16 @@ export { type ErrorCode, LockBrokenError, LockdError, LockLostError } from "./er
 export type { Hold } from "./hold.js";
 export type { Lease } from "./lease.js";
 export type { Lock } from "./lock.js";
-export type { ClientInfo, EndReason, Holder, LockInfo, LockSummary, Mode, TokenCheck, Waiter } from "./views.js";
+export type {
+  ClientInfo,
+  EndReason,
+  Holder,
+  Liveness,
+  LockInfo,
+  LockSummary,
+  Mode,
+  PendingBreak,
+  TokenCheck,
+  Waiter,
+} from "./views.js";
 export type { WatchEvent, WatchOptions } from "./watch.js";

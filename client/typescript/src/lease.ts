@@ -2,11 +2,12 @@ import { randomBytes } from "node:crypto";
 import { backoff, ignore, sleep } from "./abort.js";
 import { safetyMargin, validityPeriod } from "./clock.js";
 import type { CallOptions, Context } from "./context.js";
-import { LockdError, LockLostError } from "./errors.js";
+import { type LockBrokenError, LockdError, LockLostError } from "./errors.js";
 import { BaseHold, type Hold, type Names } from "./hold.js";
+import type { Response } from "./transport.js";
 import { checkName, checkTTL } from "./validate.js";
-import { checkOutcome, type Grant, getRequest, readGrant, readLeaseToken } from "./views.js";
-import { Code, type Fields, NO_ID, nanoseconds, Type } from "./wire.js";
+import { checkOutcome, type Grant, getRequest, readBreak, readGrant, readLeaseToken } from "./views.js";
+import { Code, NO_ID, nanoseconds, Type } from "./wire.js";
 
 /** A hold with its own TTL that outlives its client. It is not renewed automatically. */
 export interface Lease extends Hold {
@@ -15,6 +16,11 @@ export interface Lease extends Hold {
    * release the lease.
    */
   readonly ref: string;
+  /**
+   * Describes an operator's request to break the lease, if a renewal has reported one. The lease
+   * can be renewed until the grace period ends, and should be released before then.
+   */
+  readonly pendingBreak?: LockBrokenError | undefined;
   /**
    * Extends the lease to `ttl` milliseconds from now. A renewal never shortens a lease. `ttl`
    * defaults to the original TTL.
@@ -37,6 +43,7 @@ export function parseRef(text: string): Ref {
 
 /** Implements Lease, and tracks the validity deadline on the local clock. */
 export class LeaseImpl extends BaseHold implements Lease {
+  pendingBreak: LockBrokenError | undefined;
   readonly #ref: Ref;
   readonly #ttl: number;
   #validUntil: number;
@@ -64,7 +71,8 @@ export class LeaseImpl extends BaseHold implements Lease {
 
   async renew({ ttl = this.#ttl, signal }: CallOptions & { ttl?: number | undefined } = {}): Promise<void> {
     this.throwIfEnded();
-    const { sent } = await sendRenewal(this.context, this.#ref, ttl, signal);
+    const { sent, broken } = await sendRenewal(this.context, this.#ref, ttl, signal);
+    this.pendingBreak ??= broken;
     this.throwIfEnded();
     this.#validUntil = Math.max(this.#validUntil, sent + validityPeriod(ttl));
   }
@@ -88,20 +96,34 @@ async function sendRenewal(
   ref: Ref,
   ttl: number,
   signal?: AbortSignal,
-): Promise<{ grant: Grant; sent: number }> {
+): Promise<{ grant: Grant; sent: number; broken: LockBrokenError | undefined }> {
   const [name, , token] = ref;
   const request = [...ref, nanoseconds(checkTTL("ttl", ttl))];
   const send = () => context.request(Type.RenewLease, request, signal);
-  const { fields, sent } = await context.leases.trackRenewal(token, send);
-  const outcome = fields.struct(3);
-  if (outcome.number(0) === Code.Gone) context.leases.end(token, new LockLostError(`the lease of ${name} has ended`));
-  return { grant: { ...readGrant(checkOutcome(outcome, name)), token }, sent };
+  const response = await context.leases.trackRenewal(token, send);
+  const broken = response.revoked && readBreak(response.revoked);
+  if (response.fields.struct(3).number(0) === Code.Gone)
+    context.leases.end(token, new LockLostError(`the lease of ${name} has ended`, broken && { cause: broken }));
+  return { grant: { ...readLeaseGrant(response, name), token }, sent: response.sent, broken };
+}
+
+/** Throws if the outcome is an error. If the lease was broken, the error's cause has the details. */
+function readLeaseGrant({ fields, revoked }: Response, name: string): Grant {
+  try {
+    return readGrant(checkOutcome(fields.struct(3), name));
+  } catch (error) {
+    if (!revoked || !(error instanceof LockdError)) throw error;
+    const cause = readBreak(revoked);
+    throw new LockdError(error.code, `${error.message}: ${cause.message}`, { cause });
+  }
 }
 
 export async function renewLease(context: Context, ref: Ref, ttl: number, signal?: AbortSignal): Promise<Lease> {
-  const { grant, sent } = await sendRenewal(context, ref, ttl, signal);
+  const { grant, sent, broken } = await sendRenewal(context, ref, ttl, signal);
   const [name, id] = ref;
-  return new LeaseImpl(context, [name], grant, id, ttl, sent);
+  const lease = new LeaseImpl(context, [name], grant, id, ttl, sent);
+  lease.pendingBreak = broken;
+  return lease;
 }
 
 /**
@@ -145,22 +167,26 @@ export async function takeLease(context: Context, ref: Ref, ttl: number, signal:
   const reason = new LockdError("released", `the lease of ${name} was taken over`);
   // The earlier call may have requested a different TTL, so a retry always renews the lease.
   const firstSent = earlierId ? -Infinity : context.clock.now();
-  const response = context.leases.trackEnd(token, reason, () => sendTakeover(context, ref, id, ttl, signal));
-  const outcome = await response.catch((error: unknown) => {
+  const pending = context.leases.trackEnd(token, reason, () => sendTakeover(context, ref, id, ttl, signal));
+  const response = await pending.catch((error: unknown) => {
     if ((signal.aborted || earlierId) && !pendingIds.has(key)) pendingIds.set(key, id);
     throw error;
   });
-  return await newLease(context, [name], readGrant(checkOutcome(outcome, name)), id, ttl, firstSent);
+  return await newLease(context, [name], readLeaseGrant(response, name), id, ttl, firstSent);
 }
 
-async function sendTakeover(context: Context, ref: Ref, id: Buffer, ttl: number, signal: AbortSignal): Promise<Fields> {
+async function sendTakeover(
+  context: Context,
+  ref: Ref,
+  id: Buffer,
+  ttl: number,
+  signal: AbortSignal,
+): Promise<Response> {
   const trace = context.telemetry.currentTrace();
   const fields = [...ref, id, nanoseconds(ttl), context.metadata(trace)];
   for (let attempt = 0; ; attempt++) {
-    const outcome = (
-      await context.transport.request({ type: Type.TakeLease, trace, fields: () => fields }, signal)
-    ).fields.struct(3);
-    if (outcome.number(0) !== Code.Embargo) return outcome;
+    const response = await context.transport.request({ type: Type.TakeLease, trace, fields: () => fields }, signal);
+    if (response.fields.struct(3).number(0) !== Code.Embargo) return response;
     await sleep(backoff(attempt), signal);
   }
 }

@@ -4,10 +4,10 @@ import { type Clock, safetyMargin, validityPeriod } from "./clock.js";
 import { type CommandSession, Commands } from "./commands.js";
 import type { Config, SessionState } from "./config.js";
 import type { Connection } from "./connection.js";
-import { LockBrokenError, type LockdError, LockLostError } from "./errors.js";
+import { type LockdError, LockLostError } from "./errors.js";
 import { type Revocation, Revocations } from "./revocations.js";
 import type { Listener, Response, Transport } from "./transport.js";
-import { checkOutcome } from "./views.js";
+import { checkOutcome, readBreak } from "./views.js";
 import { Code, type Fields, type Message, nanoseconds, Type } from "./wire.js";
 
 const RENEWED = 1;
@@ -227,7 +227,7 @@ export class Session implements Listener, CommandSession {
     // The last confirmed keepalive was sent before the break, so the cluster's grace period started
     // after that send time. It is therefore safe to measure the grace period from that time.
     const until = Math.min(clock.now() + grace, this.#confirmed.sent + validityPeriod(Math.max(grace, config.ttl)));
-    const revocation = { until, error: new LockBrokenError(message.string(1), message.string(8), message.string(9)) };
+    const revocation = { until, error: readBreak(message) };
     this.#revocations.add(token, revocation);
     this.#revocations.trim(this.#holds, this.commands.pending);
     for (const hold of this.#holds) if (hold.token === token) hold.revoke(revocation);

@@ -111,7 +111,7 @@ export class Telemetry {
 
 function linkHolders(span: otel.Span, holders: HolderTrace[]): void {
   for (const { token, trace } of holders) {
-    if (trace?.length !== 25 || !span.isRecording()) continue;
+    if (!trace || !span.isRecording()) continue;
     const context = {
       traceId: trace.toString("hex", 0, 16),
       spanId: trace.toString("hex", 16, 24),

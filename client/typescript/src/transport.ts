@@ -4,7 +4,8 @@ import type { Connection } from "./connection.js";
 import type { Dialer } from "./dialer.js";
 import { LockdError, wireError } from "./errors.js";
 import type { Value } from "./msgpack.js";
-import { Code, type Fields, type Message, Type } from "./wire.js";
+import { readEndReason } from "./views.js";
+import { Code, type Fields, type Message, NO_ID, Type } from "./wire.js";
 
 /** Retries are paused on a connection that has this many requests in flight. */
 const MAX_IN_FLIGHT = 1024;
@@ -28,6 +29,8 @@ export interface Response {
   firstSent: number;
   /** The send time of the attempt that received this response. */
   sent: number;
+  /** For a lease renewal or takeover, the Revoked message that reported a break of the lease. */
+  revoked: Fields | undefined;
 }
 
 /** The interface through which a Transport notifies the open session. */
@@ -40,6 +43,7 @@ interface Call {
   request: Request;
   result: Deferred<Response>;
   firstSent?: number;
+  revoked?: Fields;
 }
 
 /** A connection and its in-flight requests. */
@@ -174,7 +178,18 @@ export class Transport {
     this.listener?.handleMessage(state.connection, message);
     if (message.type === Type.Nodes)
       this.#dialer.update(state.connection, message.fields.number(0) !== 0, message.fields.structs(1));
+    if (message.type === Type.Revoked) this.#handleLeaseBreak(message.fields);
     if (message.type >= Type.Reply) this.#handleResponse(state, message);
+  }
+
+  /** Records a break that a node reports before it responds to a renewal or takeover. */
+  #handleLeaseBreak(revoked: Fields): void {
+    if (!revoked.struct(0).bytes(0).equals(NO_ID) || readEndReason(revoked.number(3)) !== "broken") return;
+    for (const call of this.#calls) {
+      const { type, fields } = call.request;
+      if ((type === Type.RenewLease || type === Type.TakeLease) && fields()[2] === revoked.number(2))
+        call.revoked = revoked;
+    }
   }
 
   #handleResponse(state: ConnectionState, { type, fields }: Message): void {
@@ -200,7 +215,13 @@ export class Transport {
     // can forward responses even though it cannot renew the session.
     if (!this.listener) this.confirm(state.connection);
     if (call.request.isQueued?.(fields)) return;
-    call.result.resolve({ fields, incarnation: state.connection.incarnation, sent, firstSent: call.firstSent ?? sent });
+    call.result.resolve({
+      revoked: call.revoked,
+      fields,
+      incarnation: state.connection.incarnation,
+      sent,
+      firstSent: call.firstSent ?? sent,
+    });
   }
 
   #send(state: ConnectionState, call: Call, attempt: number): void {

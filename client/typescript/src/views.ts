@@ -1,13 +1,17 @@
 // Result types for queries, and functions that decode them from messages.
 
 import { createHash } from "node:crypto";
-import { wireError } from "./errors.js";
-import { decode } from "./msgpack.js";
-import { Code, Fields } from "./wire.js";
+import { LockBrokenError, wireError } from "./errors.js";
+import { decode, type Value } from "./msgpack.js";
+import { Code, Fields, NO_ID } from "./wire.js";
 
 export const MODES = ["exclusive", "shared", "slot"] as const;
 const END_REASONS = ["unknown", "released", "closed", "expired", "broken", "handed on", "forgotten"] as const;
 const VALIDITIES = ["valid", "stale", "free"] as const;
+const LIVENESS_STATES = ["unknown", "connected", "unresponsive", "disconnected", "lease"] as const;
+/** The size of a trace context: a trace ID, a span ID and one byte of flags. */
+const TRACE_SIZE = 25;
+const TRACE_ID_SIZE = 16;
 
 export type Mode = (typeof MODES)[number];
 /**
@@ -26,11 +30,50 @@ export interface Grant {
   slot: number | undefined;
 }
 
-/** Describes the client that holds or waits for a lock, as reported by that client. */
+/**
+ * Describes the client that holds or waits for a lock. The cluster verifies only `account`. An
+ * optional property is absent if it is unknown.
+ */
 export interface ClientInfo {
   identity: string;
   host: string;
   pid: number;
+  /** The name of the client's program. */
+  program?: string;
+  /** The client's authenticated identity. It is absent if the cluster has no access rules. */
+  account?: string;
+  /** The hexadecimal ID of the trace in which the client made the request. */
+  traceId?: string;
+}
+
+/**
+ * The most recent contact between the cluster's leader and a client. It is advisory: a holder in
+ * any state keeps its locks until they expire. Durations are in milliseconds.
+ */
+export interface Liveness {
+  /**
+   * `connected` if keepalives arrive on time, `unresponsive` if they are overdue, `disconnected` if
+   * the connection was closed, or `lease` for a hold without a session. It is `unknown` if the
+   * leader has no information, or if a node is too old to report it.
+   */
+  state: (typeof LIVENESS_STATES)[number];
+  /** The time since the last keepalive, or since a lease was granted or renewed. */
+  keepAliveAge: number;
+  /** The time since the connection was closed, or 0 if it is not closed. */
+  disconnectedFor: number;
+  /** The time until the session or lease expires if it is not renewed, or 0 if unknown. */
+  expiresIn: number;
+}
+
+/** An operator's request to end a hold, whose grace period has not elapsed. */
+export interface PendingBreak {
+  /** The operator's self-reported name. */
+  by: string;
+  /** The operator's authenticated identity. It is absent if the cluster has no access rules. */
+  account?: string;
+  reason: string;
+  /** The time by which the cluster ends the hold. */
+  until: Date;
 }
 
 export interface Waiter extends ClientInfo {
@@ -38,10 +81,14 @@ export interface Waiter extends ClientInfo {
   /** The time at which the request was queued or, for a holder, granted. */
   since: Date;
   value: Buffer;
+  /** Set by `get` and `leader` if the `liveness` option is true. */
+  liveness?: Liveness;
 }
 
 export interface Holder extends Waiter {
   token: number;
+  /** Set by `get` and `leader` while an operator is breaking the hold. */
+  breaking?: PendingBreak;
 }
 
 export interface LockSummary {
@@ -90,6 +137,11 @@ export function checkOutcome(outcome: Fields, ...names: string[]): Fields {
   throw wireError(code, [names.join(", "), wireError(code).message, cycle.join(", ")].filter(Boolean).join(": "));
 }
 
+/** Returns the error for a Revoked message. */
+export function readBreak(revoked: Fields): LockBrokenError {
+  return new LockBrokenError(revoked.string(1), revoked.string(8), revoked.string(9), revoked.string(10));
+}
+
 export function readGrant(outcome: Fields): Grant {
   const previous = outcome.struct(6);
   const slot = outcome.number(7);
@@ -106,20 +158,44 @@ export function readGrant(outcome: Fields): Grant {
  * Decodes client metadata. Other clients may store arbitrary bytes, so malformed metadata yields
  * empty values.
  */
-function readMetadata(metadata: Buffer): { client: ClientInfo; trace?: Buffer } {
+function readMetadata(metadata: Buffer): { client: ClientInfo; trace?: Buffer | undefined } {
   try {
     const fields = new Fields(decode(metadata));
-    return {
-      client: { identity: fields.string(0), host: fields.string(1), pid: fields.number(2) },
-      trace: fields.bytes(3),
-    };
+    const context = fields.bytes(3);
+    const trace =
+      context.length === TRACE_SIZE && context.subarray(0, TRACE_ID_SIZE).some(Boolean) ? context : undefined;
+    const origin = omitEmpty({ program: fields.string(4), traceId: trace?.toString("hex", 0, TRACE_ID_SIZE) });
+    return { client: { identity: fields.string(0), host: fields.string(1), pid: fields.number(2), ...origin }, trace };
   } catch {
     return { client: { identity: "", host: "", pid: 0 } };
   }
 }
 
-export function readClientInfo(metadata: Buffer): ClientInfo {
-  return readMetadata(metadata).client;
+export function readClientInfo(metadata: Buffer, account = ""): ClientInfo {
+  return { ...readMetadata(metadata).client, ...omitEmpty({ account }) };
+}
+
+/** Returns the properties whose values are non-empty strings. */
+export function omitEmpty<K extends string>(properties: Record<K, string | undefined>): Partial<Record<K, string>> {
+  return Object.fromEntries(Object.entries(properties).filter(([, value]) => value)) as Partial<Record<K, string>>;
+}
+
+function readLiveness(liveness: Fields): Liveness {
+  return {
+    state: LIVENESS_STATES[liveness.number(0)] ?? "unknown",
+    keepAliveAge: liveness.milliseconds(1),
+    disconnectedFor: liveness.milliseconds(2),
+    expiresIn: liveness.milliseconds(3),
+  };
+}
+
+function readPendingBreak(holder: Fields, epoch: number): PendingBreak {
+  return {
+    by: holder.string(13),
+    ...omitEmpty({ account: holder.string(17) }),
+    reason: holder.string(14),
+    until: new Date(epoch + holder.milliseconds(15)),
+  };
 }
 
 export function readSummary(lock: Fields): LockSummary {
@@ -131,28 +207,38 @@ export function getRequest(name: string, limit = 1000): [boolean, string, number
   return [false, name, limit];
 }
 
+export function getRequestWithLiveness(name: string): Value[] {
+  return [...getRequest(name), 0, 0, [NO_ID, 0], NO_ID, true];
+}
+
 function activeHolders(reply: Fields): Fields[] {
   const holders = reply.struct(5).structs(7);
   return holders.filter((holder) => holder.number(9) === 0);
 }
 
-export function readLockInfo(reply: Fields): LockInfo | undefined {
+export function readLockInfo(reply: Fields, withLiveness: boolean): LockInfo | undefined {
   if (!reply.boolean(4)) return undefined;
   const epoch = Date.now() - reply.milliseconds(2);
   const lock = reply.struct(5);
-  const read = (entry: Fields, value: Buffer, metadata: Buffer): Waiter => ({
-    ...readClientInfo(metadata),
+  const read = (entry: Fields, value: Buffer, client: ClientInfo, liveness: Fields): Waiter => ({
+    ...client,
     mode: readMode(entry.number(3)),
     since: new Date(epoch + entry.milliseconds(4)),
     value,
+    ...(withLiveness && { liveness: readLiveness(liveness) }),
   });
   return {
     ...readSummary(lock),
     holders: activeHolders(reply).map((holder) => ({
-      ...read(holder, holder.bytes(10), holder.bytes(11)),
+      ...read(holder, holder.bytes(10), readClientInfo(holder.bytes(11), holder.string(16)), holder.struct(18)),
       token: holder.number(0),
+      ...(holder.number(15) !== 0 && { breaking: readPendingBreak(holder, epoch) }),
     })),
-    waiters: lock.structs(8).map((waiter) => read(waiter, waiter.bytes(7), waiter.bytes(8))),
+    waiters: lock
+      .structs(8)
+      .map((waiter) =>
+        read(waiter, waiter.bytes(7), readClientInfo(waiter.bytes(8), waiter.string(11)), waiter.struct(12)),
+      ),
   };
 }
 

@@ -3,7 +3,15 @@ import type { Connection } from "./connection.js";
 import type { CallOptions, Context } from "./context.js";
 import { hasCode, LockdError, wireError } from "./errors.js";
 import { checkName, checkPrefix, invalid } from "./validate.js";
-import { type EndReason, type Holder, readClientInfo, readEndReason, readMode, type Waiter } from "./views.js";
+import {
+  type EndReason,
+  type Holder,
+  omitEmpty,
+  readClientInfo,
+  readEndReason,
+  readMode,
+  type Waiter,
+} from "./views.js";
 import { type Fields, type Message, NO_ID, Type } from "./wire.js";
 
 /** A node that is in contact with the leader sends a message at least every 3 seconds. */
@@ -40,16 +48,16 @@ interface Change {
 /**
  * A change to a lock. A `resync` event invalidates all earlier events. The current state follows as
  * `granted` and `waiting` events, and a `current` event marks the end of that state. In `breaking`
- * and `ended` events, `by` is the operator who broke the hold. In an `ended` event, `how` is the
- * reason the hold ended.
+ * and `ended` events, `by` is the operator who broke the hold, and `byAccount` is that operator's
+ * authenticated identity. In an `ended` event, `how` is the reason the hold ended.
  */
 export type WatchEvent =
   | { kind: "resync"; revision: string }
   | { kind: "current"; revision: string }
   | (Change & Holder & { kind: "granted" })
   | (Change & Holder & { kind: "value" })
-  | (Change & Holder & { kind: "breaking"; by: string; reason: string; until: Date })
-  | (Change & Holder & { kind: "ended"; how: EndReason; by: string; reason: string })
+  | (Change & Holder & { kind: "breaking"; by: string; byAccount?: string; reason: string; until: Date })
+  | (Change & Holder & { kind: "ended"; how: EndReason; by: string; byAccount?: string; reason: string })
   | (Change & Waiter & { kind: "waiting" })
   | (Change & Waiter & { kind: "gave-up"; reason: string })
   | (Change & { kind: "slots"; slots: number });
@@ -195,13 +203,17 @@ function readEvent(message: Fields, revision: Revision, epoch: number): WatchEve
   };
   const waiter = {
     ...change,
-    ...readClientInfo(message.bytes(14)),
+    ...readClientInfo(message.bytes(14), message.string(20)),
     mode: readMode(message.number(7)),
     since: date(8),
     value: message.bytes(13),
   };
   const holder = { ...waiter, token: message.number(9) };
-  const operator = { by: message.string(16), reason: message.string(17) };
+  const operator = {
+    by: message.string(16),
+    reason: message.string(17),
+    ...omitEmpty({ byAccount: message.string(21) }),
+  };
   switch (message.number(0)) {
     case 1:
       return { kind: "granted", ...holder };

@@ -231,9 +231,11 @@ test("the span of a wait links to the holder", async (t) => {
   const first = await client.lock(t.name);
   const waiting = client.lock(t.name);
   const link = await linked.promise;
+  const traceIds = [(await client.leader(t.name))?.traceId, (await client.get(t.name))?.waiters[0]?.traceId];
   await first.release();
   const second = await waiting;
   const spans = exporter.getFinishedSpans();
+  assert.deepEqual(traceIds, [spans[0]?.spanContext().traceId, spans[2]?.spanContext().traceId]);
   assert.equal(link.context.spanId, spans[0]?.spanContext().spanId);
   assert.deepEqual(
     spans.map(({ name, attributes }) => `${name} ${attributes["lockd.token"]}`),
