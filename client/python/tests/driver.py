@@ -25,7 +25,8 @@ ERRORS = {
     lockd.Forbidden: "forbidden",
     lockd.Closed: "closed",
 }
-CODES = {10: "already-held", 101: "unsupported"}
+CODES = {10: "already-held", 23: "broken", 101: "unsupported"}
+ORIGIN = ("program", "account", "trace_id")
 
 
 def write(request: Line, **fields: object) -> None:
@@ -40,11 +41,28 @@ def write_response(request: Line, task: asyncio.Task[Line | None]) -> None:
     except lockd.Error as error:
         by_class = next((ERRORS[base] for base in type(error).__mro__ if base in ERRORS), "other")
         error_name = CODES.get(getattr(error, "code", 0)) or by_class
-        write(request, error=error_name, message=str(error))
+        write(request, error=error_name, message=str(error), **describe_break(error.__cause__))
 
 
 def pick(source: object, *names: str) -> Line:
     return {name: getattr(source, name, None) for name in names}
+
+
+def describe_break(error: object) -> Line:
+    if not isinstance(error, lockd.Broken):
+        return {}
+    return {"by": error.by, "by_account": error.account, "reason": error.reason}
+
+
+def describe_liveness(liveness: lockd.Liveness | None) -> Line:
+    if not liveness:
+        return {}
+    return {
+        "state": liveness.state,
+        "keepalive_age_ms": liveness.keepalive_age * 1000,
+        "disconnected_ms": liveness.disconnected_for * 1000,
+        "expires_in_ms": liveness.expires_in * 1000,
+    }
 
 
 class Driver:
@@ -76,14 +94,19 @@ class Driver:
         self.locks[request["id"]] = lock
         if isinstance(lock, lockd.AsyncLeasedLock):
             self.refs[request["id"]] = lock.ref
-        lock.on_lost(lambda lost: write(request, event="lost", error=ERRORS[type(lost)], message=str(lost)))
+        lock.on_lost(
+            lambda lost: write(
+                request, event="lost", error=ERRORS[type(lost)], message=str(lost), **describe_break(lost)
+            )
+        )
         return pick(lock, "token", "floor", "previous", "slot", "ref")
 
     async def connect(self, request: Line) -> None:
         self.client = lockd.AsyncClient(
             request["endpoints"],
             ttl=request["ttl_ms"] / 1000,
-            identity=request["identity"],
+            identity=request.get("identity"),
+            program=request.get("program"),
             credential=request.get("credential"),
             timeout=120,
         )
@@ -115,12 +138,13 @@ class Driver:
     async def adopt(self, request: Line) -> None:
         self.refs[request["id"]] = request["ref"]
 
-    async def renew(self, request: Line) -> None:
+    async def renew(self, request: Line) -> Line:
         target, ttl = request["of"], request["ttl_ms"] / 1000
         if isinstance(lease := self.locks.get(target), lockd.AsyncLeasedLock):
             await lease.renew(ttl)
         else:
             self.locks[target] = await self.client.renew_lease(self.refs[target], ttl)
+        return describe_break(self.locks[target].breaking)
 
     async def take(self, request: Line) -> Line:
         return self.track(request, await self.client.take_lease(self.refs[request["of"]], request["ttl_ms"] / 1000))
@@ -147,6 +171,14 @@ class Driver:
     async def leader(self, request: Line) -> Line:
         return pick(await self.client.leader(request["name"]), "token", "value", "identity")
 
+    async def holder(self, request: Line) -> Line:
+        holder = (await self.client.holders(request["name"], liveness=request.get("liveness", False)))[0]
+        return (
+            pick(holder, "token", "identity", *ORIGIN)
+            | describe_break(holder.breaking)
+            | describe_liveness(holder.liveness)
+        )
+
     async def observe(self, request: Line) -> None:
         async with self.client.observe(request["name"]) as leaders:
             async for leader in leaders:
@@ -156,7 +188,8 @@ class Driver:
         options = {key: request[key] for key in ("prefix", "current", "after") if key in request}
         async with self.client.watch(request["name"], **options) as events:
             async for event in events:
-                write(request, event="change", **pick(event, "kind", "name", "token", "how", "value", "revision"))
+                change = pick(event, "kind", "name", "token", "how", "value", "revision")
+                write(request, event="change", **change, **pick(event, *ORIGIN, "by", "by_account", "reason"))
 
 
 async def main() -> None:

@@ -9,6 +9,7 @@ import {
   type Holder,
   type Lease,
   type Lock,
+  LockBrokenError,
   LockdError,
   LockLostError,
   type LockOptions,
@@ -19,7 +20,6 @@ interface Request {
   op: string;
   of: number;
   endpoints: string[];
-  identity: string;
   name: string;
   names: string[];
   ref: string;
@@ -30,9 +30,12 @@ interface Request {
   count?: number;
   credential?: string;
   current?: boolean;
+  identity?: string;
+  liveness?: boolean;
   parent?: number;
   prefix?: boolean;
   priority?: number;
+  program?: string;
   reentrant?: boolean;
   shared?: boolean;
   slots?: number;
@@ -68,7 +71,8 @@ function options(r: Request, signal: AbortSignal): LockOptions {
 function trackLock(id: number, lock: Lock): object {
   locks.set(id, lock);
   lock.signal.addEventListener("abort", () => {
-    if (lock.signal.reason instanceof LockLostError) write({ id, event: "lost", error: lock.signal.reason.code });
+    const { reason } = lock.signal;
+    if (reason instanceof LockLostError) write({ id, event: "lost", error: reason.code, ...describeBreak(reason) });
   });
   return { token: lock.token, floor: lock.floor, previous: lock.previous.how, slot: lock.slot };
 }
@@ -83,12 +87,34 @@ function describe(leader: Holder | undefined): object {
   return { token: leader?.token, value: leader?.value.toString(), identity: leader?.identity };
 }
 
+function describeBreak(error: unknown): object {
+  return error instanceof LockBrokenError ? { by: error.by, by_account: error.account, reason: error.reason } : {};
+}
+
+function describeHolder({ token, identity, program, account, traceId, breaking, liveness }: Holder): object {
+  return {
+    token,
+    identity,
+    program,
+    account,
+    trace_id: traceId,
+    by: breaking?.by,
+    by_account: breaking?.account,
+    reason: breaking?.reason,
+    state: liveness?.state,
+    keepalive_age_ms: liveness?.keepAliveAge,
+    disconnected_ms: liveness?.disconnectedFor,
+    expires_in_ms: liveness?.expiresIn,
+  };
+}
+
 const operations: Record<string, (request: Request, signal: AbortSignal) => unknown> = {
-  connect({ endpoints, ttl_ms, identity, credential }) {
+  connect({ endpoints, ttl_ms, identity, program, credential }) {
     client = new Client({
       endpoints,
       ttl: ttl_ms,
       identity,
+      program,
       credential,
       onSession: (state) => console.error("session", state),
     });
@@ -110,6 +136,7 @@ const operations: Record<string, (request: Request, signal: AbortSignal) => unkn
   async renew({ of, ttl_ms: ttl }) {
     if (leases.has(of)) await find(leases, of).renew({ ttl });
     else trackLease(of, await client.renewLease(find(refs, of), { ttl }));
+    return describeBreak(find(leases, of).pendingBreak);
   },
   take: async (r) => trackLease(r.id, await client.takeLease(find(refs, r.of), { ttl: r.ttl_ms })),
   held: (r) => ({ held: findHold(r.of)?.held, valid: Boolean(findHold(r.of)?.remaining) }),
@@ -118,12 +145,15 @@ const operations: Record<string, (request: Request, signal: AbortSignal) => unkn
   cancel: (r) => calls.get(r.of)?.abort(),
   check: async (r) => ({ validity: (await client.checkToken(r.name, r.token)).validity }),
   leader: async (r) => describe(await client.leader(r.name)),
+  holder: async ({ name, liveness }) =>
+    describeHolder((await client.get(name, { liveness }))?.holders[0] ?? assert.fail(`${name} has no holder`)),
   async observe({ id, name }, signal) {
     for await (const leader of client.observe(name, { signal })) write({ id, event: "leader", ...describe(leader) });
   },
   async watch({ id, name, prefix, current, after }, signal) {
     for await (const event of client.watch(name, { prefix, current, after, signal })) {
-      write({ ...event, id, event: "change", value: "value" in event ? event.value.toString() : "" });
+      const details = "value" in event && { value: event.value.toString(), trace_id: event.traceId };
+      write({ ...event, ...details, id, event: "change", by_account: "by" in event ? event.byAccount : "" });
     }
   },
 };
@@ -136,7 +166,8 @@ async function handleRequest(request: Request): Promise<void> {
     const operation = operations[op] ?? assert.fail(`unknown op ${op}`);
     write(Object.assign({ id }, await operation(request, call.signal)));
   } catch (error) {
-    if (error instanceof LockdError) write({ id, error: error.code, message: error.message });
+    if (error instanceof LockdError)
+      write({ id, error: error.code, message: error.message, ...describeBreak(error.cause) });
     else if (error === call.signal.reason) write({ id, error: "cancelled" });
     else throw error;
   } finally {

@@ -25,8 +25,8 @@
 //
 //	Op         Request fields                 Response fields and behavior
 //
-//	connect    endpoints, ttl_ms, identity,   Creates the client, which may connect lazily.
-//	           credential?                    This is always the first request.
+//	connect    endpoints, ttl_ms, identity?,  Creates the client, which may connect lazily.
+//	           program?, credential?          This is always the first request.
 //	close                                     Closes the client.
 //	lock       names, shared?, slots?,        token, floor, previous, slot
 //	           count?, priority?, value?,     slot is zero-based and checked only with slots.
@@ -38,7 +38,8 @@
 //	lease      name, ttl_ms, and the          token, ref (ID.TOKEN.NAME, with a hexadecimal ID)
 //	           options of lock                The lease is not renewed automatically.
 //	adopt      ref                            Creates a lease handle for renew, take and release.
-//	renew      of, ttl_ms                     Renews a lease.
+//	renew      of, ttl_ms                     Renews a lease. BREAK, if the lease is being broken or
+//	                                          the request failed because it was broken.
 //	take       of, ttl_ms                     token, ref
 //	                                          Takes over a lease under this request's ID.
 //	held       of                             held, valid (true if any validity remains)
@@ -48,9 +49,15 @@
 //	                                          request. Does nothing if the request has finished.
 //	check      name, token                    validity (valid, stale or free)
 //	leader     name                           token (0 if there is no leader), value, identity
+//	holder     name, liveness?                Reads the first holder: token, identity, ORIGIN, and
+//	                                          BREAK if one is pending. With liveness, also state,
+//	                                          keepalive_age_ms, disconnected_ms and expires_in_ms.
 //	observe    name                           Responds only when it is canceled or fails.
 //	watch      name, prefix?, current?,       Responds only when it is canceled or fails.
 //	           after? (a revision)
+//
+// ORIGIN stands for the fields program, account and trace_id. BREAK stands for by, by_account (the
+// operator's authenticated identity) and reason.
 //
 // Lock requests from one driver compete with each other like requests from different clients. The
 // exception is a reentrant request for a lock that its parent, or an earlier ancestor, holds.
@@ -75,12 +82,13 @@
 // The driver writes the following events:
 //
 //   - lost, when the client signals that a lock or leadership was lost. The driver must not poll
-//     for the loss. The error is "broken" if an operator broke the hold, and "lost" otherwise. The
-//     driver may also write this event for a lease, or after a release or close.
+//     for the loss. The error is "broken" if an operator broke the hold, and "lost" otherwise. A
+//     break also has BREAK. The driver may also write this event for a lease, or after a release or
+//     close.
 //   - entered, when the function of a with request starts.
 //   - leader, for each item that observe yields. The token is 0 if there is no leader.
-//   - change, for each item that watch yields, including its value. The kind is granted, ended,
-//     waiting, gave-up, value, breaking, slots, resync or current. A current event marks the end of
-//     the state that follows a resync. The revision is any string that the same driver accepts in
-//     the "after" field.
+//   - change, for each item that watch yields, including its value, ORIGIN and BREAK. The kind is
+//     granted, ended, waiting, gave-up, value, breaking, slots, resync or current. A current event
+//     marks the end of the state that follows a resync. The revision is any string that the same
+//     driver accepts in the "after" field.
 package clients

@@ -48,12 +48,13 @@ func (d *driver) connectRequest(ttl time.Duration) Request {
 	return Request{Op: "connect", Endpoints: d.proxy.endpoints, TTLMillis: ttl.Milliseconds(), Identity: identity}
 }
 
-func (fx *fixture) startDriver() *driver {
+// startDriver starts a driver. Each element of env adds a variable in the form NAME=VALUE.
+func (fx *fixture) startDriver(env ...string) *driver {
 	fx.Helper()
 	d := &driver{fixture: fx, proxy: fx.startProxy(), lines: make(chan string, maxBufferedLines)}
 	var stderr bytes.Buffer
 	cmd := exec.CommandContext(fx.Context(), fx.command[0], fx.command[1:]...)
-	cmd.Stderr = &stderr
+	cmd.Stderr, cmd.Env = &stderr, append(cmd.Environ(), env...)
 	// Use a process group so that signals also reach a driver started by a wrapper script.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }

@@ -39,7 +39,12 @@ func (fx *fixture) startCluster(nodes int, accessFile string) {
 	fx.cluster = testcluster.Start(fx.T, nodes, func(_ int, c *lockd.Config) {
 		c.Memory, c.DataDir, c.Disk, c.AccessFile = true, "", &lockd.MemoryDisk{}, accessFile
 	})
-	config := client.Config{Endpoints: fx.cluster.Endpoints(), TTL: longTTL, Identity: "other client"}
+	fx.connectOther(client.Config{})
+}
+
+// connectOther sets otherClient to a new client with the given additional settings.
+func (fx *fixture) connectOther(config client.Config) {
+	config.Endpoints, config.TTL, config.Identity = fx.cluster.Endpoints(), longTTL, "other client"
 	otherClient, err := client.New(config)
 	fx.must(err)
 	fx.otherClient = otherClient

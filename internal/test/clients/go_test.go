@@ -58,6 +58,7 @@ func (d *goDriver) run() {
 					Endpoints:  r.Endpoints,
 					TTL:        ttl(r),
 					Identity:   r.Identity,
+					Program:    r.Program,
 					Credential: []byte(r.Credential),
 				},
 			)
@@ -90,6 +91,9 @@ func write(r clients.Request, resp clients.Response, err error) {
 	if err != nil {
 		resp.Error, resp.Message = apitypes.LookupError(err).Code, err.Error()
 	}
+	if broken, ok := errors.AsType[*client.BrokenError](err); ok {
+		resp.Operator = operator(broken)
+	}
 	if errors.Is(err, client.ErrClosed) {
 		resp.Error = "closed"
 	} else if errors.Is(err, context.Canceled) {
@@ -100,6 +104,13 @@ func write(r clients.Request, resp clients.Response, err error) {
 	if err := json.NewEncoder(os.Stdout).Encode(resp); err != nil {
 		panic(err)
 	}
+}
+
+func operator(b *client.BrokenError) clients.Operator {
+	if b == nil {
+		return clients.Operator{}
+	}
+	return clients.Operator{By: b.By, ByAccount: b.Account, Reason: b.Reason}
 }
 
 func ttl(r clients.Request) time.Duration { return time.Duration(r.TTLMillis) * time.Millisecond }
@@ -152,6 +163,8 @@ func (d *goDriver) handle(ctx context.Context, r clients.Request) (zero clients.
 			return zero, nil
 		}
 		return clients.Response{Token: l.Token, Value: string(l.Value), Identity: l.Identity}, err
+	case "holder":
+		return d.holder(ctx, r)
 	case "observe":
 		for l, err := range d.client.Observe(ctx, r.Name) {
 			if err != nil {
@@ -167,6 +180,30 @@ func (d *goDriver) handle(ctx context.Context, r clients.Request) (zero clients.
 		return zero, d.withLock(ctx, r)
 	}
 	return d.handleHoldOp(ctx, r)
+}
+
+func (d *goDriver) holder(ctx context.Context, r clients.Request) (clients.Response, error) {
+	var opts []client.ReadOption
+	if r.Liveness {
+		opts = append(opts, client.WithLiveness())
+	}
+	info, err := d.client.Get(ctx, r.Name, opts...)
+	if err != nil {
+		return clients.Response{}, err
+	}
+	h := info.Holders[0]
+	resp := clients.Response{
+		Token: h.Token, Identity: h.Identity, Origin: clients.Origin(h.Origin), Operator: operator(h.Broken),
+	}
+	if r.Liveness {
+		resp.Liveness = clients.Liveness{
+			State:              h.Liveness.State.String(),
+			KeepAliveAgeMillis: float64(h.Liveness.KeepAliveAge.Milliseconds()),
+			DisconnectedMillis: float64(h.Liveness.DisconnectedFor.Milliseconds()),
+			ExpiresInMillis:    float64(h.Liveness.ExpiresIn.Milliseconds()),
+		}
+	}
+	return resp, nil
 }
 
 func (d *goDriver) withLock(ctx context.Context, r clients.Request) error {
@@ -199,7 +236,8 @@ func (d *goDriver) handleHoldOp(ctx context.Context, r clients.Request) (zero cl
 		case "held":
 			return clients.Response{Held: l.Err() == nil, Valid: l.ValidUntil().After(time.Now())}, nil
 		case "renew":
-			return zero, l.Renew(ctx, ttl(r))
+			err := l.Renew(ctx, ttl(r))
+			return clients.Response{Operator: operator(l.Broken())}, err
 		case "take":
 			next, err := l.TakeOver(ctx, ttl(r))
 			return d.trackLease(r, next, err)
@@ -255,6 +293,8 @@ func (d *goDriver) watch(ctx context.Context, r clients.Request) error {
 			EndReason: e.How.String(),
 			Value:     string(e.Value),
 			Revision:  e.Revision.String(),
+			Origin:    clients.Origin(e.Origin),
+			Operator:  clients.Operator{By: e.By, ByAccount: e.ByAccount, Reason: e.Reason},
 		}, nil)
 	}
 	return nil

@@ -8,6 +8,7 @@ type Request struct {
 	Endpoints  []string `json:"endpoints,omitempty"`
 	TTLMillis  int64    `json:"ttl_ms,omitempty"`
 	Identity   string   `json:"identity,omitempty"`
+	Program    string   `json:"program,omitempty"`
 	Credential string   `json:"credential,omitempty"`
 	Name       string   `json:"name,omitempty"`
 	Names      []string `json:"names,omitempty"`
@@ -24,6 +25,7 @@ type Request struct {
 	Prefix     bool     `json:"prefix,omitempty"`
 	Current    bool     `json:"current,omitempty"`
 	After      string   `json:"after,omitempty"`
+	Liveness   bool     `json:"liveness,omitempty"`
 }
 
 // Response is a line of output from a driver. It is an event if Event is set, and otherwise the
@@ -47,4 +49,30 @@ type Response struct {
 	Name      string `json:"name,omitempty"`
 	EndReason string `json:"how,omitempty"`
 	Revision  string `json:"revision,omitempty"`
+
+	Origin
+	Operator
+	Liveness
+}
+
+// Origin describes the source of a hold or wait.
+type Origin struct {
+	Program string `json:"program,omitempty"`
+	Account string `json:"account,omitempty"`
+	TraceID string `json:"trace_id,omitempty"`
+}
+
+// Operator describes a break.
+type Operator struct {
+	By        string `json:"by,omitempty"`
+	ByAccount string `json:"by_account,omitempty"`
+	Reason    string `json:"reason,omitempty"`
+}
+
+// Liveness describes the most recent contact with a holder.
+type Liveness struct {
+	State              string  `json:"state,omitempty"`
+	KeepAliveAgeMillis float64 `json:"keepalive_age_ms,omitempty"`
+	DisconnectedMillis float64 `json:"disconnected_ms,omitempty"`
+	ExpiresInMillis    float64 `json:"expires_in_ms,omitempty"`
 }

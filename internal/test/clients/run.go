@@ -52,6 +52,12 @@ var scenarios = []struct {
 	{"lease ends before the request", 1, leaseEndsBeforeRequest},
 	{"renewal during the end of a lease", 1, renewalDuringLeaseEnd},
 	{"credentials", 0, credentials},
+	{"identity and program", 1, identityAndProgram},
+	{"invalid identity", 1, invalidIdentity},
+	{"origin of another client", 0, originOfOtherClient},
+	{"liveness", 1, livenessIsOptIn},
+	{"details of a break", 0, breakDetails},
+	{"details of a lease break", 0, leaseBreakDetails},
 }
 
 // maxConcurrentScenarios limits how many scenarios run concurrently. Scenarios spend most of their
