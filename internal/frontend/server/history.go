@@ -31,8 +31,12 @@ func (lh *lockHistory) start(term raft.Term) { lh.startTerm.CompareAndSwap(0, ui
 
 // record adds the events of an applied entry.
 func (lh *lockHistory) record(a replica.Applied) {
+	var now time.Time
 	if lh.store != nil {
-		lh.store.Apply(historyPosition(a.Table), a.Events, uint64(a.Term) == lh.leaderTerm.Load())
+		if len(a.Events) > 0 {
+			now = time.Now()
+		}
+		lh.store.Apply(historyPosition(a.Table), a.Events, now, uint64(a.Term) == lh.leaderTerm.Load())
 	}
 	if startTerm := lh.startTerm.Load(); startTerm == 0 || uint64(a.Term) < startTerm {
 		return
@@ -41,7 +45,10 @@ func (lh *lockHistory) record(a replica.Applied) {
 	defer lh.mu.Unlock()
 	lh.log.Count(a.Table, a.Events)
 	if lh.log.ShouldApply(a.Events) {
-		lh.log.Apply(time.Now(), a.Table, a.Events)
+		if now.IsZero() {
+			now = time.Now()
+		}
+		lh.log.Apply(now, a.Table, a.Events)
 	}
 }
 
@@ -214,7 +221,8 @@ func (lh *lockHistory) typicalHoldLocked(name string, endedHolds []history.Hold)
 		durations = durations[:0]
 		now := time.Now()
 		for _, h := range endedHolds {
-			durations = append(durations, max(lh.ageLocked(now, h.Since)-lh.ageLocked(now, h.EndedAt), h.EndedAt-h.Since))
+			held := lh.ageLocked(now, h.Since) - lh.ageLocked(now, h.EndedAt)
+			durations = append(durations, max(held, h.EndedAt-h.Since))
 		}
 	}
 	n := len(durations)

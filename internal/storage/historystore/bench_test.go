@@ -2,6 +2,7 @@ package historystore_test
 
 import (
 	"fmt"
+	"runtime"
 	"testing"
 	"time"
 
@@ -42,7 +43,7 @@ func (l *pairLoad) pair() {
 	e.Since, e.At, e.How = l.position.Clock, l.position.Clock, locktable.Released
 	for _, e.Kind = range [...]locktable.EventKind{locktable.HoldStarted, locktable.HoldEnded} {
 		l.position.Index++
-		l.store.Apply(l.position, l.events, true)
+		l.store.Apply(l.position, l.events, time.Now(), true)
 	}
 }
 
@@ -67,6 +68,7 @@ func BenchmarkQueryFullStore(b *testing.B) {
 		for range 10_000 {
 			l.pair()
 		}
+		runtime.Gosched() // lets the writer keep up
 	}
 	for name, q := range map[string]historystore.Query{
 		"name": {Name: l.names[7]}, "newest": {Prefix: "pairs/", Limit: 1000}, "expired": expired,

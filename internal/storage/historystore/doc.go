@@ -2,9 +2,9 @@
 //
 //	s := historystore.Open(historystore.Options{FS: historystore.DirFS(dir), …})
 //	defer s.Close()
-//	s.SkipTo(position)                  // at startup and after a snapshot
-//	s.Apply(position, events, isLeader) // for every applied log entry
-//	s.Confirm(index, start)             // every ConfirmInterval, after a linearizable read
+//	s.SkipTo(position)                       // at startup and after a snapshot
+//	s.Apply(position, events, now, isLeader) // for every applied log entry
+//	s.Confirm(index, start)                  // after a periodic linearizable read
 //	result, err := s.Query(ctx, historystore.Query{Name: "jobs/nightly"})
 //
 // The history is local to the node and is not replicated. No failure of the store affects the

@@ -169,7 +169,8 @@ func TestDirFS(t *testing.T) {
 		n.sleep(10 * time.Second)
 		n.stop()
 		foreign := filepath.Join(dir, "notes.txt")
-		err := errors.Join(os.WriteFile(foreign, nil, 0o600), os.Mkdir(filepath.Join(dir, "busy-0000000099.hist"), 0o700),
+		err := errors.Join(os.WriteFile(foreign, nil, 0o600),
+			os.Mkdir(filepath.Join(dir, "busy-0000000099.hist"), 0o700),
 			os.WriteFile(filepath.Join(dir, "clock-0000000098.hist"), []byte("garbage"), 0o600))
 		if err != nil {
 			t.Fatal(err)

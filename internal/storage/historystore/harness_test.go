@@ -121,7 +121,8 @@ func inBubble(t *testing.T, test func(t *testing.T, n *node), options ...func(*h
 		n.position = historystore.Position{Incarnation: [16]byte{1}, Index: 1, Term: 1}
 		n.log, n.applied = []entry{{Position: n.position}}, 1
 		n.opts = historystore.Options{
-			FS: n.fs, Retention: 7 * 24 * time.Hour, MaxSize: 256 << 20, Logger: slog.New(slog.NewTextHandler(&n.logs, nil)),
+			FS: n.fs, Retention: 7 * 24 * time.Hour, MaxSize: 256 << 20,
+			Logger: slog.New(slog.NewTextHandler(&n.logs, nil)),
 		}
 		for _, option := range options {
 			option(&n.opts)
@@ -145,7 +146,7 @@ func (n *node) open() {
 func (n *node) reconnect() {
 	n.isOffline = false
 	for _, e := range n.log[n.applied:] {
-		n.store.Apply(e.Position, e.events, false)
+		n.store.Apply(e.Position, e.events, time.Now(), false)
 	}
 	n.applied = len(n.log)
 	n.sleep(0)
@@ -186,7 +187,7 @@ func (n *node) commit(events ...locktable.Event) {
 	n.position.Clock = n.clock()
 	n.log = append(n.log, entry{n.position, events})
 	if !n.isOffline {
-		n.store.Apply(n.position, events, !n.isFollower)
+		n.store.Apply(n.position, events, time.Now(), !n.isFollower)
 		n.applied = len(n.log)
 	}
 }

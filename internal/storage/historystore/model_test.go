@@ -11,7 +11,7 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// modelHold is what really happened to a hold.
+// modelHold holds the true times and end reason of a hold.
 type modelHold struct {
 	event        locktable.Event
 	began, ended time.Time
@@ -36,7 +36,8 @@ func TestRandomHistoryMatchesModel(t *testing.T) {
 					case choice < 5:
 						checkModel(t, n, ended)
 					case choice < 50 || len(current) == 0:
-						current = append(current, modelHold{event: n.acquire(fmt.Sprint("lock", rng.IntN(3))), began: time.Now()})
+						e := n.acquire(fmt.Sprint("lock", rng.IntN(3)))
+						current = append(current, modelHold{event: e, began: time.Now()})
 					default:
 						i := rng.IntN(len(current))
 						h := current[i]
@@ -92,7 +93,8 @@ func checkModel(t *testing.T, n *node, ended map[uint64]modelHold) {
 	for _, r := range got.Holds {
 		h := ended[r.Token]
 		isBeganTrue := r.Began.Equal(h.began) || r.BeganEstimated && r.Began.After(h.began)
-		if seen[r.Token] || r.Name != h.event.Name || r.EndReason != h.reason || !r.Ended.Equal(h.ended) || !isBeganTrue {
+		if seen[r.Token] || r.Name != h.event.Name || r.EndReason != h.reason ||
+			!r.Ended.Equal(h.ended) || !isBeganTrue {
 			t.Fatalf("got %+v (duplicate: %t), want %+v", r, seen[r.Token], h)
 		}
 		seen[r.Token] = true
@@ -110,13 +112,15 @@ func checkModel(t *testing.T, n *node, ended map[uint64]modelHold) {
 			t.Fatalf("got summary %+v, but only %d holds are not listed individually", s, unlisted)
 		}
 		if s.Count < covered && !slices.ContainsFunc(got.HoldSummaries, func(other historystore.Record) bool {
-			return other.Name == s.Name && other.Minute != s.Minute && !other.Began.After(s.Ended) && !s.Began.After(other.Ended)
+			return other.Name == s.Name && other.Minute != s.Minute &&
+				!other.Began.After(s.Ended) && !s.Began.After(other.Ended)
 		}) {
 			t.Fatalf("got summary %+v, want a count of at least %d", s, covered)
 		}
 	}
 	for token, h := range ended {
-		isSummarized := slices.ContainsFunc(got.HoldSummaries, func(s historystore.Record) bool { return inSummary(h, s) })
+		isSummarized := slices.ContainsFunc(got.HoldSummaries,
+			func(s historystore.Record) bool { return inSummary(h, s) })
 		if !seen[token] && !isSummarized && covers(got, h.ended) {
 			t.Fatalf("hold %+v is missing, but coverage is %v", h, got.Coverage)
 		}
@@ -124,5 +128,6 @@ func checkModel(t *testing.T, n *node, ended map[uint64]modelHold) {
 }
 
 func inSummary(h modelHold, s historystore.Record) bool {
-	return h.event.Name == s.Name && h.reason == locktable.Released && !h.ended.Before(s.Began) && !h.ended.After(s.Ended)
+	return h.event.Name == s.Name && h.reason == locktable.Released &&
+		!h.ended.Before(s.Began) && !h.ended.After(s.Ended)
 }

@@ -44,9 +44,9 @@ type Result struct {
 	Holds, FailedWaits, HoldSummaries, WaitSummaries []Record
 	// Truncated reports, for each Kind, whether Query.Limit excluded older records.
 	Truncated [numKinds]bool
-	// Coverage lists, in order, the periods for which the store has every matching record that ended
-	// in them. It is not restricted to the period of the query, because a hold that overlaps that
-	// period may have ended in a later gap. Records outside these periods are returned too.
+	// Coverage lists, in order, the periods for which the store has every matching record that
+	// ended in them. It is not restricted to the period of the query, because a hold that overlaps
+	// that period may have ended in a later gap. Records outside these periods are returned too.
 	Coverage []Period
 }
 

@@ -5,8 +5,9 @@ import (
 	"slices"
 )
 
-// span is a period of wall-clock time in Unix nanoseconds. A span of coverage excludes from, because
-// a record with that time belongs to the preceding frame. The extent of records includes both ends.
+// span is a period of wall-clock time in Unix nanoseconds. A span of coverage excludes from,
+// because a record with that time belongs to the preceding frame. The extent of records includes
+// both ends.
 type span struct{ from, to int64 }
 
 func (s span) isZero() bool { return s == span{} }

@@ -31,8 +31,8 @@ type Options struct {
 	FS        FS
 	Retention time.Duration // age at which records are deleted
 	MaxSize   int64         // maximum total size of the files in bytes; at least MinSize
-	// MinFree is the free disk space, in bytes, that the store leaves for other files. Below it, the
-	// store shrinks to as little as MinSize, and then stops writing.
+	// MinFree is the free disk space, in bytes, that the store leaves for other files. Below it,
+	// the store shrinks to as little as MinSize, and then stops writing.
 	MinFree int64
 	Logger  *slog.Logger // nil disables logging
 }
@@ -144,13 +144,9 @@ func (s *Store) SkipTo(p Position) {
 }
 
 // Apply records the events of the entry at p. It must be called for every entry, in log order. If
-// isLeader is true, this node proposed the entry as the leader. Apply does not block, and does not
-// retain events.
-func (s *Store) Apply(p Position, events []locktable.Event, isLeader bool) {
-	var now time.Time
-	if len(events) > 0 {
-		now = time.Now()
-	}
+// isLeader is true, this node proposed the entry as the leader. The current time now may be zero if
+// there are no events. Apply does not block, and does not retain events.
+func (s *Store) Apply(p Position, events []locktable.Event, now time.Time, isLeader bool) {
 	if s.apply(p, events, now, isLeader) {
 		select {
 		case s.wake <- struct{}{}:

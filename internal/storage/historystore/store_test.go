@@ -19,7 +19,8 @@ func TestRecordsSurviveRestart(t *testing.T) {
 		start := time.Now()
 		e := locktable.Event{
 			Kind: locktable.HoldStarted, Name: "a", At: n.clock(), Since: n.clock(), Token: 9, Waited: time.Second,
-			Session: testSession, Mode: locktable.Shared, Metadata: []byte("host"), Account: "ci", Value: []byte("payload"),
+			Session: testSession, Mode: locktable.Shared, Metadata: []byte("host"), Account: "ci",
+			Value: []byte("payload"),
 		}
 		n.commit(e)
 		n.sleep(3 * time.Second)
@@ -116,7 +117,8 @@ func TestBusyLockIsSummarized(t *testing.T) {
 		}
 		if len(got.Holds) != historystore.MaxPerMinute+2 || len(got.FailedWaits) != historystore.MaxPerMinute ||
 			len(got.WaitSummaries) != 1 || got.WaitSummaries[0].Count != summarized {
-			t.Errorf("got %d holds, %d waits and wait summaries %+v", len(got.Holds), len(got.FailedWaits), got.WaitSummaries)
+			t.Errorf("got %d holds, %d waits and wait summaries %+v",
+				len(got.Holds), len(got.FailedWaits), got.WaitSummaries)
 		}
 	})
 }
