@@ -34,8 +34,8 @@ type Liveness struct {
 	KeepAliveAge time.Duration
 	// DisconnectedFor is the time since the disconnect. It is 0 in all other states.
 	DisconnectedFor time.Duration
-	// ExpiresIn is the time until the TTL or the disconnect grace period ends, whichever is first. It
-	// is at least one millisecond, unless the session does not exist.
+	// ExpiresIn is the time until the TTL or the disconnect grace period ends, whichever is first.
+	// It is at least one millisecond, unless the session does not exist.
 	ExpiresIn time.Duration
 }
 

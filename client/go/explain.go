@@ -79,7 +79,8 @@ func (c *Client) Explain(ctx context.Context, name string, opts ...Option) (Expl
 	return c.explain(ctx, name, false, opts)
 }
 
-// ExplainStale is like [Client.Explain], but uses a [Stale] read, so it also works without a leader.
+// ExplainStale is like [Client.Explain], but uses a [Stale] read, so it also works without a
+// leader.
 func (c *Client) ExplainStale(ctx context.Context, name string, opts ...Option) (Explanation, error) {
 	return c.explain(ctx, name, true, opts)
 }

@@ -68,8 +68,8 @@ type Origin struct {
 	// Program is the name of the client's program, as reported by the client.
 	Program string
 
-	// Account is the client's authenticated identity. Unlike the other details, it is verified by the
-	// cluster. It is empty if the cluster has no access rules.
+	// Account is the client's authenticated identity. Unlike the other details, it is verified by
+	// the cluster. It is empty if the cluster has no access rules.
 	Account string
 
 	// TraceID is the hexadecimal ID of the trace in which the client made the request.
@@ -100,7 +100,8 @@ type Holder struct {
 	Ended EndReason
 
 	// Retained is the reason the hold ended if it remains only for its minimum hold time, and
-	// [EndUnknown] otherwise. Such a hold is listed as a lease that no client renews. See [AtLeast].
+	// [EndUnknown] otherwise. Such a hold is listed as a lease that no client renews. See
+	// [AtLeast].
 	Retained EndReason
 
 	Value    []byte

@@ -193,7 +193,8 @@ func (t *Table) renewLease(cmd *RenewLease) Reply {
 		t.deadlines.move(h.extra.deadline, expiresAt)
 		t.touch(h)
 	}
-	// The renewal may use a different TTL. Adjusting ttl lets queries derive the time of the renewal.
+	// The renewal may use a different TTL. Adjusting ttl lets queries derive the time of the
+	// renewal.
 	if ttl := max(h.extra.expiresAt-t.clock, 1); t.version >= VersionMinHold && ttl != h.extra.ttl {
 		h.extra.ttl = ttl
 		t.touch(h)

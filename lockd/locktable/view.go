@@ -38,8 +38,8 @@ type Holder struct {
 	// Until is the cluster time at which the lease or the lock-delay ends. It is 0 for a hold that
 	// lasts as long as its session.
 	Until time.Duration
-	// TTL is the time from the grant or the last renewal of a lease to Until. Below cluster version 5,
-	// it is the TTL of the grant. It is 0 for a hold that lasts as long as its session.
+	// TTL is the time from the grant or the last renewal of a lease to Until. Below cluster version
+	// 5, it is the TTL of the grant. It is 0 for a hold that lasts as long as its session.
 	TTL time.Duration
 	// Retained is the end reason if the hold remains only for its minimum hold time, and NotEnded
 	// otherwise.

@@ -31,8 +31,8 @@ func (c *leaderClock) record(clock time.Duration) {
 	c.sample, c.sampledAt = clock, time.Now()
 }
 
-// estimate returns the current cluster time, or 0 if there is no sample. It also reports whether the
-// sample is recent.
+// estimate returns the current cluster time, or 0 if there is no sample. It also reports whether
+// the sample is recent.
 func (c *leaderClock) estimate() (clock time.Duration, recent bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -48,8 +48,8 @@ func reportsAges(request wire.Message) bool {
 	return request.Type() == wire.TypeGet || request.Type() == wire.TypeList || request.Type() == wire.TypeGetSession
 }
 
-// refreshClock requests a new sample unless the latest one is recent. A stale read does not wait for
-// the response, unless it has to wait for liveness anyway.
+// refreshClock requests a new sample unless the latest one is recent. A stale read does not wait
+// for the response, unless it has to wait for liveness anyway.
 func (s *Server) refreshClock(ctx context.Context, q *query) {
 	if _, recent := s.leaderClock.estimate(); recent {
 		return

@@ -8,8 +8,8 @@ import (
 )
 
 // EscapeControls returns encoded JSON with all nongraphic characters in its strings written as \u
-// escapes. The decoded values do not change. Package encoding/json escapes only the C0 controls, but
-// terminals also interpret C1 controls and bidirectional overrides.
+// escapes. The decoded values do not change. Package encoding/json escapes only the C0 controls,
+// but terminals also interpret C1 controls and bidirectional overrides.
 func EscapeControls(encoded []byte) []byte {
 	const del = 0x7f
 	escaped := make([]byte, 0, len(encoded))

@@ -10,8 +10,8 @@ import (
 	"github.com/lockd/lockd/internal/test/fields"
 )
 
-// TestHolderFields checks that every field of client.Holder either affects the JSON output of the CLI
-// and the HTTP API, or is deliberately omitted.
+// TestHolderFields checks that every field of client.Holder either affects the JSON output of the
+// CLI and the HTTP API, or is deliberately omitted.
 func TestHolderFields(t *testing.T) {
 	omitted := map[string]string{
 		"Owner":    "it is meaningful only within the holder's session",

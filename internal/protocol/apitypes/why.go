@@ -42,6 +42,7 @@ func UnusuallyLong(e client.Explanation, h client.Holder) bool {
 
 // NewExplanation converts an explanation to its JSON type.
 func NewExplanation(name string, e client.Explanation) Explanation {
+	isUnusuallyLong := func(h client.Holder) bool { return UnusuallyLong(e, h) }
 	return Explanation{
 		Name:          name,
 		Obstacle:      e.Obstacle.String(),
@@ -55,7 +56,7 @@ func NewExplanation(name string, e client.Explanation) Explanation {
 
 		TypicalHold:        Milliseconds(e.TypicalHold),
 		TypicalHoldSamples: e.TypicalHoldSamples,
-		UnusuallyLong:      slices.ContainsFunc(e.Lock.Holders, func(h client.Holder) bool { return UnusuallyLong(e, h) }),
+		UnusuallyLong:      slices.ContainsFunc(e.Lock.Holders, isUnusuallyLong),
 	}
 }
 

@@ -99,8 +99,8 @@ func (*GetLiveness) Type() Type { return TypeGetLiveness }
 type LivenessResponse struct {
 	Batch uint64        // request number of the GetLiveness
 	Clock time.Duration // cluster time; 0 if the node is not the leader
-	// Sessions is the liveness of each requested session, in the order of the request. It is empty if
-	// the node is not the leader.
+	// Sessions is the liveness of each requested session, in the order of the request. It is empty
+	// if the node is not the leader.
 	Sessions []Liveness `wire:"2000"`
 }
 

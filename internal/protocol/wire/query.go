@@ -97,11 +97,12 @@ type Forecast struct {
 type Liveness struct {
 	// State is 0 (unknown), 1 (connected), 2 (unresponsive), 3 (disconnected) or 4 (lease).
 	State locktypes.LivenessState
-	// KeepAliveAge is the time since the last keepalive. For a lease, it is the time since the grant
-	// or the last renewal.
+	// KeepAliveAge is the time since the last keepalive. For a lease, it is the time since the
+	// grant or the last renewal.
 	KeepAliveAge    time.Duration
 	DisconnectedFor time.Duration // time since the connection was closed; 0 unless the state is 3
-	// ExpiresIn is the time until the session or lease expires if it is not renewed, or 0 if unknown.
+	// ExpiresIn is the time until the session or lease expires if it is not renewed, or 0 if
+	// unknown.
 	ExpiresIn time.Duration
 }
 
@@ -140,8 +141,8 @@ type Holder struct {
 	// OperatorAccount is the authenticated identity of the operator, for a break.
 	OperatorAccount string   `wire:"64" optional:"true"`
 	Liveness        Liveness `optional:"true"` // set if the request specified with_liveness
-	// Retained is the end reason of a hold that remains only for its minimum hold time, or 0 for any
-	// other hold.
+	// Retained is the end reason of a hold that remains only for its minimum hold time, or 0 for
+	// any other hold.
 	Retained locktypes.EndReason `optional:"true"`
 }
 

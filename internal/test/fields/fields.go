@@ -7,11 +7,12 @@ import (
 	"time"
 )
 
-// Check changes one field of T at a time, including the fields of nested structs. It reports an error
-// if the change affects the output of render for none of the samples, unless the field is in omitted.
+// Check changes one field of T at a time, including the fields of nested structs. It reports an
+// error if the change affects the output of render for none of the samples, unless the field is in
+// omitted.
 //
-// The keys of omitted are paths such as "Origin.Program", and the values are the reasons. Check also
-// reports entries that are wrong or obsolete. The samples are not modified.
+// The keys of omitted are paths such as "Origin.Program", and the values are the reasons. Check
+// also reports entries that are wrong or obsolete. The samples are not modified.
 func Check[T any](t *testing.T, samples []T, omitted map[string]string, render func(T) string) {
 	t.Helper()
 	typ, exists := reflect.TypeFor[T](), make(map[string]bool)
@@ -56,8 +57,8 @@ func walk(typ reflect.Type, prefix string, index []int, visit func(path string, 
 	}
 }
 
-// detach returns a nested field of v. It replaces each pointer on the way with a pointer to a copy, or
-// to a zero value if the pointer is nil.
+// detach returns a nested field of v. It replaces each pointer on the way with a pointer to a copy,
+// or to a zero value if the pointer is nil.
 func detach(v reflect.Value, index []int) reflect.Value {
 	for _, i := range index {
 		if v = v.Field(i); v.Kind() == reflect.Pointer {
