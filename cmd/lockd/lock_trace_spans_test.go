@@ -273,7 +273,10 @@ func TestLockPassesTraceContext(t *testing.T) {
 	}{
 		{parent + "-01 TRACESTATE=k=v", `00-` + traceID + `-\w{16}-01\|k=v`, "", true},
 		{parent + "-00", `00-` + traceID + `-\w{16}-00\|`, "", false},
-		{parent + "-01 TRACESTATE=k=v OTEL_SDK_DISABLED=True", `00-` + traceID + `-` + parentID + `-01\|k=v`, "", false},
+		{
+			parent + "-01 TRACESTATE=k=v OTEL_SDK_DISABLED=True",
+			`00-` + traceID + `-` + parentID + `-01\|k=v`, "", false,
+		},
 		{"TRACEPARENT=junk TRACESTATE=k=v", `00-\w{32}-\w{16}-01\|`, `invalid TRACEPARENT "junk"`, true},
 		{"OTEL_TRACES_SAMPLER=always_off", `00-\w{32}-\w{16}-00\|`, "", false},
 		{"OTEL_TRACES_SAMPLER_ARG=0", `00-\w{32}-\w{16}-00\|`, "", false},

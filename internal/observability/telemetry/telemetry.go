@@ -101,8 +101,8 @@ func (t *Telemetry) addError(err error) {
 	}
 }
 
-// Shutdown flushes queued data and stops the exporters. It gives up after at most ShutdownTimeout or
-// when ctx is done, so do not pass a context that is already canceled. Data that was not sent by
+// Shutdown flushes queued data and stops the exporters. It gives up after at most ShutdownTimeout
+// or when ctx is done, so do not pass a context that is already canceled. Data that was not sent by
 // then is lost, and the error reports the cause. For a CLI command, the error also reports an
 // earlier export that failed.
 func (t *Telemetry) Shutdown(ctx context.Context) error {
