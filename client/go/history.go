@@ -50,21 +50,22 @@ type History struct {
 	// holds that are missing from Holds.
 	Silent []string
 
-	// Outdated lists the names of the nodes that have no durable history, because they are too old or
-	// it is turned off. Such a node reports only the last few holds of a single lock, without breaks.
+	// Outdated lists the names of the nodes that have no durable history, because they are too old
+	// or it is turned off. Such a node reports only the last few holds of a single lock, without
+	// breaks.
 	Outdated []string
 
-	// Coverage lists the parts of the queried period for which the result is complete, oldest first.
-	// Every matching hold that ended in one of them is in Holds or is counted in Summaries.
+	// Coverage lists the parts of the queried period for which the result is complete, oldest
+	// first. Every matching hold that ended in one of them is in Holds or is counted in Summaries.
 	Coverage []Period
 
 	// LaterGaps lists the unrecorded periods after End. A hold that overlaps the queried period is
 	// missing if it ended in one of them.
 	LaterGaps []Period
 
-	// Start is the earliest time that any node has recorded, regardless of the queried period. It is
-	// zero if no node has recorded anything. End is the end of the queried period, or the time of the
-	// query if that is earlier.
+	// Start is the earliest time that any node has recorded, regardless of the queried period. It
+	// is zero if no node has recorded anything. End is the end of the queried period, or the time
+	// of the query if that is earlier.
 	Start, End time.Time
 
 	// Truncated reports whether older records were omitted because of a limit. To get them, repeat
@@ -75,8 +76,8 @@ type History struct {
 	// Summaries counts the holds that were not recorded individually, oldest first.
 	Summaries []HistorySummary
 
-	// FailedWaits lists the requests that left the queue without a grant, in the order in which they
-	// left. It is empty if the query selects end reasons.
+	// FailedWaits lists the requests that left the queue without a grant, in the order in which
+	// they left. It is empty if the query selects end reasons.
 	FailedWaits []FailedWait
 
 	// WaitSummaries counts the failed waits that were not recorded individually, oldest first.

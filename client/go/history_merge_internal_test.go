@@ -116,7 +116,9 @@ func TestMergeCombinesPartialRecords(t *testing.T) {
 }
 
 func TestMergeReportsLaterGaps(t *testing.T) {
-	a := wire.HistoryReply{Filtered: true, Coverage: []wire.Period{agoPeriod(900, 800), agoPeriod(700, 300), agoPeriod(100, 5)}}
+	a := wire.HistoryReply{Filtered: true, Coverage: []wire.Period{
+		agoPeriod(900, 800), agoPeriod(700, 300), agoPeriod(100, 5),
+	}}
 	b := wire.HistoryReply{Filtered: true, Coverage: []wire.Period{agoPeriod(200, 5)}}
 	at := mergeNow.Add(-500 * time.Second)
 	want := []Period{{mergeNow.Add(-300 * time.Second), mergeNow.Add(-200 * time.Second)}}

@@ -57,7 +57,8 @@ func TestQueryHistoryWithOlderNode(t *testing.T) {
 				return []wire.Message{m}, nil
 			}
 		})
-		if h, err := c.QueryHistory(t.Context(), client.HistoryQuery{Prefix: "x"}); !errors.Is(err, client.ErrUnsupported) {
+		h, err := c.QueryHistory(t.Context(), client.HistoryQuery{Prefix: "x"})
+		if !errors.Is(err, client.ErrUnsupported) {
 			t.Errorf("prefix query = %+v, %v, want ErrUnsupported", h, err)
 		}
 		for reason, want := range map[client.EndReason]int{client.EndReleased: 1, client.EndExpired: 0} {

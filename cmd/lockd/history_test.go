@@ -84,6 +84,7 @@ func TestParseTime(t *testing.T) {
 func TestCheckHeld(t *testing.T) {
 	at := time.Date(2026, 3, 1, 2, 0, 0, 0, time.UTC)
 	q := client.HistoryQuery{Name: "x", Since: at, Until: at.Add(time.Minute)}
+	later := at.Add(time.Hour)
 	covered := []client.Period{{From: q.Since, To: q.Until}}
 	for _, test := range []struct {
 		history client.History
@@ -92,7 +93,7 @@ func TestCheckHeld(t *testing.T) {
 		{client.History{Coverage: covered}, `"x" was not held at 2026-03-01 02:00:00`},
 		{client.History{Holds: []client.HoldRecord{{Began: at.Add(-time.Hour)}}}, "<nil>"},
 		{
-			client.History{Coverage: covered, LaterGaps: []client.Period{{From: at.Add(time.Hour), To: at.Add(time.Hour)}}},
+			client.History{Coverage: covered, LaterGaps: []client.Period{{From: later, To: later}}},
 			"a hold is missing if it ended in the gap from 2026-03-01 03:00:00",
 		},
 		{
@@ -120,12 +121,15 @@ func TestHistoryTable(t *testing.T) {
 		Person: client.Person{Identity: strings.Repeat(hostile, 9)}, Name: strings.Repeat(hostile, 9), Token: 1 << 52,
 		Began: began, Ended: began.Add(2 * time.Hour), How: client.EndReleased,
 		Origin: client.Origin{Program: hostile, Account: "batch", TraceID: strings.Repeat("f", 32)},
-		Break:  client.BreakRecord{By: hostile, Account: "oncall", Reason: "stuck" + hostile, At: began.Add(time.Minute)},
+		Break: client.BreakRecord{
+			By: hostile, Account: "oncall", Reason: "stuck" + hostile, At: began.Add(time.Minute),
+		},
 	}
 	for _, withNames := range []bool{false, true} {
 		for _, width := range []int{0, 80} {
 			var b strings.Builder
-			if err := writeHistoryTable(&b, width, []historyRow{newHoldRow(&hold, false, withNames)}, withNames); err != nil {
+			rows := []historyRow{newHoldRow(&hold, false, withNames)}
+			if err := writeHistoryTable(&b, width, rows, withNames); err != nil {
 				t.Fatal(err)
 			}
 			got := b.String()

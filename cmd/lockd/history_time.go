@@ -46,7 +46,8 @@ func parseTime(text string, now time.Time) (timeSpan, error) {
 		}
 		return timeSpan{t, t.Add(precision)}, nil
 	}
-	return timeSpan{}, fmt.Errorf("invalid time %q (use e.g. 02:00, 'yesterday 22:00', '2026-01-31 02:00' or 12h)", text)
+	return timeSpan{}, fmt.Errorf(
+		"invalid time %q (use e.g. 02:00, 'yesterday 22:00', '2026-01-31 02:00' or 12h)", text)
 }
 
 // cutDay removes a leading date, "TODAY" or "YESTERDAY" from text, and returns the start of that

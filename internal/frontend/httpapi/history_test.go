@@ -67,7 +67,8 @@ func holdNames(h apitypes.History) (names []string) {
 // access rules also apply to the records of the other nodes.
 func TestHistoryIncludesOtherNodes(t *testing.T) {
 	rules, text := filepath.Join(t.TempDir(), "access.yaml"), "identities:\n"
-	for name, may := range map[string]string{"root": "hold: '', break: ''", "monitor": "see: ''", "team": "see: jobs/"} {
+	rights := map[string]string{"root": "hold: '', break: ''", "monitor": "see: ''", "team": "see: jobs/"}
+	for name, may := range rights {
 		text += fmt.Sprintf("  %s: { credentials: ['%v'], may: [{ %s }] }\n", name, access.HashOf([]byte(name)), may)
 	}
 	if err := os.WriteFile(rules, []byte(text), 0o600); err != nil {
@@ -91,7 +92,8 @@ func TestHistoryIncludesOtherNodes(t *testing.T) {
 		for _, name := range []string{"jobs/a", "secret"} {
 			l, err := root.Lock(t.Context(), name)
 			if err == nil {
-				err = root.Break(t.Context(), name, l.Token(), client.BreakOptions{By: "ann", Reason: "stuck", Now: true})
+				opts := client.BreakOptions{By: "ann", Reason: "stuck", Now: true}
+				err = root.Break(t.Context(), name, l.Token(), opts)
 			}
 			if err != nil {
 				t.Fatal(err)

@@ -38,8 +38,8 @@ func markTruncated(reply *wire.HistoryReply, age time.Duration) {
 	}
 }
 
-// holdList ranks holds by their end. The current holds of a single lock rank highest. Under a prefix
-// they rank by their grant, because they would otherwise displace all past holds.
+// holdList ranks holds by their end. The current holds of a single lock rank highest. Under a
+// prefix they rank by their grant, because they would otherwise displace all past holds.
 func holdList(req *wire.History) historyList[wire.HoldRecord] {
 	return historyList[wire.HoldRecord]{
 		age: func(h *wire.HoldRecord) time.Duration {

@@ -79,9 +79,11 @@ func (s *Server) runHistorySearch(ctx context.Context, q *historySearch) (reply 
 		return reply, nil
 	}
 	s.refreshHistory(ctx)
-	reply = &wire.HistoryReply{ID: q.req.ID, Index: uint64(s.opts.State.AppliedIndex()), Filtered: true, Node: s.nodeID()}
-	// Read the table before the store, so that a hold that ends in between is found twice instead of
-	// being missed.
+	reply = &wire.HistoryReply{
+		ID: q.req.ID, Index: uint64(s.opts.State.AppliedIndex()), Filtered: true, Node: s.nodeID(),
+	}
+	// Read the table before the store, so that a hold that ends in between is found twice instead
+	// of being missed.
 	if len(q.req.EndReasons) == 0 {
 		s.addCurrentHolds(ctx, q, reply)
 	}

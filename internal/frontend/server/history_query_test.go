@@ -123,7 +123,8 @@ func TestHistoryFindsBreakOfReleasedHold(t *testing.T) {
 		if r := operator.queryHistory(wire.History{Name: "x"}); len(r.Holds) != 1 || len(r.Holds[0].Breaks) != 1 {
 			t.Errorf("got %+v, want the current hold with its pending break", r)
 		}
-		operator.call(operator.newRelease(ref, 2, "x", token), wire.OK)
+		expect[*wire.Revoked](c)
+		c.call(c.newRelease(ref, 2, "x", token), wire.OK)
 
 		reader := cluster.connect(0)
 		r := reader.queryHistory(wire.History{Name: "x", EndReasons: []uint16{4}})

@@ -13,13 +13,15 @@ type History struct {
 	OutdatedNodes []string `json:"outdated,omitempty"`
 	Coverage      []Period `json:"coverage"` // periods for which the result is complete
 	Truncated     bool     `json:"truncated"`
-	// Cutoff is the value of "until" that returns the omitted records. It is set only if Truncated is.
+	// Cutoff is the value of "until" that returns the omitted records. It is set only if Truncated
+	// is.
 	Cutoff      string        `json:"cutoff,omitempty"`
 	Summaries   []HoldSummary `json:"summaries"`
 	FailedWaits []FailedWait  `json:"failed_waits"`
 	// WaitSummaries counts the failed waits that were not recorded individually.
 	WaitSummaries []WaitSummary `json:"wait_summaries,omitempty"`
-	// LaterGaps lists the unrecorded periods after "until", in which a matching hold may have ended.
+	// LaterGaps lists the unrecorded periods after "until", in which a matching hold may have
+	// ended.
 	LaterGaps []Period `json:"later_gaps,omitempty"`
 }
 

@@ -17,12 +17,13 @@ type History struct {
 	Query bool `optional:"true"`
 	// Prefix is true to select all locks that start with the name and that the caller may see.
 	Prefix bool `optional:"true"`
-	// SinceAgo is the start of the period to search, as a time before the request. 0 means no limit.
+	// SinceAgo is the start of the period to search, as a time before the request. 0 means no
+	// limit.
 	SinceAgo time.Duration `optional:"true"`
 	// UntilAgo is the end of the period to search, as a time before the request.
 	UntilAgo time.Duration `optional:"true"`
-	// EndReasons selects only holds that ended for one of these reasons, if it is not empty. Reason 4
-	// (broken) also selects holds that ended for another reason while a break was pending.
+	// EndReasons selects only holds that ended for one of these reasons, if it is not empty. Reason
+	// 4 (broken) also selects holds that ended for another reason while a break was pending.
 	EndReasons []uint16 `wire:"16" optional:"true"`
 	// Limit is the maximum number of entries in each list of the response. 0 means 1000.
 	Limit uint64 `optional:"true"`
