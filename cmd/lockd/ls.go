@@ -73,7 +73,8 @@ the start of a name, not a pattern.
 
 HOLDER, AGE and STATUS describe the oldest holder. STATUS is connected,
 unresponsive, disconnected, lease or unknown, followed by ",breaking" while a
-break is pending. A terminal narrower than 120 columns omits KIND and TOKEN.
+break is pending. A terminal narrower than 120 columns omits KIND and TOKEN,
+and shows a semaphore's HELD as holders/slots.
 
 --host, --holder and --older-than filter by holder: a lock is listed only if one
 of its holders matches all the filters that you set. If several holders of a
@@ -157,7 +158,7 @@ func (c *cmdContext) newLockList(filteredByHolder bool) (l *output.List, add fun
 		add = func(s client.Summary) error {
 			held := strconv.Itoa(s.Held)
 			if s.Slots > 0 {
-				held += fmt.Sprintf(" (%s)", formatKind(s.Slots))
+				held += "/" + strconv.Itoa(s.Slots)
 			}
 			age, status, holder := holderCells(s)
 			return l.Add(apitypes.NewListedLock(s), s.Name, held, strconv.Itoa(s.Waiting), age, status, holder)

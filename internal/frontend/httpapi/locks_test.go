@@ -30,7 +30,7 @@ func TestListPagination(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	names := []string{"a", "jobs", "jobs/", "jobs/a/b", "jobs0", "zoo/1", "zoo/2", "zoo/x/1"}
-	for i := range 250 { // exceeds skipThreshold
+	for i := range 250 { // exceeds the page size
 		names = append(names, fmt.Sprintf("many/%03d", i))
 	}
 	for _, name := range names {
