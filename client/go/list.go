@@ -22,9 +22,9 @@ type Summary struct {
 	Waiting int    // number of queued requests
 	Newest  uint64 // token of the latest grant
 
-	// HasHolder reports whether the fields from Holder to Liveness describe a holder. It is false if
-	// the lock has no active holder, or if none of [WithHolder], [HeldBy], [HeldOn] and [HeldFor] was
-	// used.
+	// HasHolder reports whether the fields from Holder to Liveness describe a holder. It is false
+	// if the lock has no active holder, or if none of [WithHolder], [HeldBy], [HeldOn] and
+	// [HeldFor] was used.
 	HasHolder bool
 
 	// Holder is the oldest active holder that matches the HeldBy, HeldOn and HeldFor options.

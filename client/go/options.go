@@ -121,10 +121,10 @@ func WithHolder() ReadOption { return func(r *readOptions) { r.withHolder = true
 // NameContains restricts [Client.List] to locks whose names contain text, ignoring case.
 func NameContains(text string) ReadOption { return func(r *readOptions) { r.search = text } }
 
-// GroupBy makes [Client.List] combine the locks whose names contain delimiter after the prefix, like
-// the files of a directory. See [Summary.GroupSize]. If [AfterName] specifies a group, the listing
-// continues after all locks of that group. With nodes of version 0.2.0 and earlier, the listing
-// fails with [ErrUnsupported].
+// GroupBy makes [Client.List] combine the locks whose names contain delimiter after the prefix,
+// like the files of a directory. See [Summary.GroupSize]. If [AfterName] specifies a group, the
+// listing continues after all locks of that group. With nodes of version 0.2.0 and earlier, the
+// listing fails with [ErrUnsupported].
 func GroupBy(delimiter string) ReadOption { return func(r *readOptions) { r.delimiter = delimiter } }
 
 // WithLocks makes [Client.SessionInfo] report the holds and the queued requests of the session.
@@ -134,9 +134,9 @@ func WithLocks() ReadOption { return func(r *readOptions) { r.withLocks = true }
 // The default, and the maximum, is 1000. It does not limit the total number of results.
 func PageSize(n int) ReadOption { return func(r *readOptions) { r.pageSize = n } }
 
-// PageTimeout limits the time that [Client.List] and [Client.Sessions] wait for each page, including
-// retries. Unlike a context deadline, it does not end a long scan that makes progress. By default,
-// there is no limit.
+// PageTimeout limits the time that [Client.List] and [Client.Sessions] wait for each page,
+// including retries. Unlike a context deadline, it does not end a long scan that makes progress. By
+// default, there is no limit.
 func PageTimeout(d time.Duration) ReadOption { return func(r *readOptions) { r.pageTimeout = d } }
 
 // AfterName restricts [Client.List] to locks whose names sort after name. Use it for pagination.

@@ -47,8 +47,8 @@ func (c *cmdContext) livenessOptions() []client.ReadOption {
 	return []client.ReadOption{client.WithLiveness()}
 }
 
-// isNarrowTerminal reports whether a listing must omit columns to fit. Piped output is never narrow,
-// because scripts depend on the positions of its columns.
+// isNarrowTerminal reports whether a listing must omit columns to fit. Piped output is never
+// narrow, because scripts depend on the positions of its columns.
 func (c *cmdContext) isNarrowTerminal() bool {
 	width := terminal.Width(c.Stdout)
 	return width > 0 && width < minWideTerminal
@@ -143,7 +143,8 @@ func runLs(ctx context.Context, c *cmdContext) error {
 }
 
 // newLockList returns the output of "lockd ls", and a function that adds a lock to it. The holder's
-// identity can contain spaces, so it is the last column unless an earlier release fixed its position.
+// identity can contain spaces, so it is the last column unless an earlier release fixed its
+// position.
 func (c *cmdContext) newLockList(filteredByHolder bool) (l *output.List, add func(client.Summary) error) {
 	switch {
 	case filteredByHolder:

@@ -146,7 +146,8 @@ func formatSession(s client.SessionInfo) string {
 			apitypes.QuoteList(h.Names), apitypes.ApproxDuration(h.Age), h.Mode, h.Token))
 	}
 	for _, w := range s.Locks.Waits {
-		line("waits", fmt.Sprintf("%s for %s (%s)", apitypes.QuoteList(w.Names), apitypes.ApproxDuration(w.Age), w.Mode))
+		line("waits", fmt.Sprintf("%s for %s (%s)",
+			apitypes.QuoteList(w.Names), apitypes.ApproxDuration(w.Age), w.Mode))
 	}
 	if s.Locks.More {
 		line("more", "only the oldest holds and waits are shown; use lockd ls --holder")

@@ -47,7 +47,7 @@ type Holder struct {
 	// Ended is the end reason if only the lock-delay of the hold remains, and NotEnded otherwise.
 	Ended EndReason
 	Value []byte
-	// Metadata is the metadata of the hold, or that of its session if the hold has none.
+	// Metadata is the metadata of the hold, or the session's metadata if the hold has none.
 	Metadata []byte
 	// Slots lists the hold's slot numbers in this lock. They count from 0, unlike Reply.Slot, which
 	// counts from 1. Slots is empty if the hold was granted before cluster version 3.
@@ -71,7 +71,7 @@ type Waiter struct {
 	Until time.Duration
 	Names []string
 	Value []byte
-	// Metadata is the metadata of the request, or that of its session if the request has none.
+	// Metadata is the metadata of the request, or the session's metadata if the request has none.
 	Metadata []byte
 	Priority uint8
 	// Count is the number of slots requested. It is 1 for a read-write lock.
@@ -295,7 +295,7 @@ func (t *Table) appendHolder(list []Holder, l *lock, h *hold) []Holder {
 	return append(list, v)
 }
 
-// effectiveMetadata returns the metadata of a hold or waiter, or that of its session if it has
+// effectiveMetadata returns the metadata of a hold or waiter, or the session's metadata if it has
 // none.
 func effectiveMetadata(metadata []byte, c *clientSession) []byte {
 	if len(metadata) > 0 {

@@ -73,8 +73,8 @@ func (page *lockPage) add(s client.Summary, filteredByHolder bool) {
 	}
 }
 
-// pageSizeFor returns the client option for reading a page of limit entries. One further entry shows
-// whether another page follows.
+// pageSizeFor returns the client option for reading a page of limit entries. One further entry
+// shows whether another page follows.
 func pageSizeFor(limit int) client.ReadOption { return client.PageSize(min(limit+1, maxPageSize)) }
 
 // holderFilters returns the client options for the parameters that filter locks by holder.

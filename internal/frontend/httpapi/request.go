@@ -182,8 +182,8 @@ func (p *queryParams) positiveInt(name string, fallback, maximum int) int {
 	return n
 }
 
-// boolean parses a parameter as true or false. It returns false if the parameter is absent, and true
-// if it has no value.
+// boolean parses a parameter as true or false. It returns false if the parameter is absent, and
+// true if it has no value.
 func (p *queryParams) boolean(name string) bool {
 	text := p.Get(name)
 	if text == "" {

@@ -209,8 +209,8 @@ func (c *client) redactCycle(cycle []wire.DeadlockStep) {
 // canSeeAll reports whether the caller has permission to see every lock.
 func (q *query) canSeeAll() bool { return q.identity == nil || maySee(q.identity, "") }
 
-// visiblePrefixes returns the sorted, disjoint prefixes of the locks that start with prefix and that
-// the caller may see.
+// visiblePrefixes returns the sorted, disjoint prefixes of the locks that start with prefix and
+// that the caller may see.
 func (q *query) visiblePrefixes(prefix string) []string {
 	if q.identity == nil {
 		return []string{prefix}

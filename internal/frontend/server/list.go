@@ -38,7 +38,8 @@ func (s *Server) list(t *locktable.Table, q *query, req *wire.List, reply *wire.
 	s.history.mu.Lock()
 	defer s.history.mu.Unlock()
 	now := time.Now()
-	// The cluster time lags if no leader has reported it, so the age also considers the local clock.
+	// The cluster time lags if no leader has reported it, so the age also considers the local
+	// clock.
 	age := func(since time.Duration) time.Duration {
 		return max(reply.Clock-since, s.history.ageLocked(now, since))
 	}

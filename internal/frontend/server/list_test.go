@@ -160,7 +160,8 @@ func TestListDescribesHolders(t *testing.T) {
 func TestListBoundsWorkPerRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newLockFiller(newTestCluster(t, 1).connect(0), 1)
-		// The lock "b/" has the name of its group, and is the last one that the first page may examine.
+		// The lock "b/" has the name of its group, and is the last one that the first page may
+		// examine.
 		f.hold(numberedNames("a/", scanLimit-1)...)
 		f.hold("b/", "b/needle")
 		f.hold(numberedNames("c/", scanLimit+1)...)

@@ -51,8 +51,8 @@ func NewListedLock(s client.Summary) ListedLock {
 	return l
 }
 
-// HeldSummary describes a lock in a listing that is filtered by holder. It repeats the fields of the
-// holder that version 0.2.0 reported at the top level.
+// HeldSummary describes a lock in a listing that is filtered by holder. It repeats the fields of
+// the holder that version 0.2.0 reported at the top level.
 type HeldSummary struct {
 	ListedLock
 	Identity string `json:"identity"`

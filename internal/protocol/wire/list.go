@@ -35,7 +35,8 @@ type List struct {
 	Search string `wire:"512" optional:"true"`
 	// Delimiter is the separator for grouping, or empty. Locks whose names contain it after the
 	// prefix are returned as one summary per group. The name of a group ends with the first such
-	// delimiter. If `after` is the name of a group, the listing starts after all locks of that group.
+	// delimiter. If `after` is the name of a group, the listing starts after all locks of that
+	// group.
 	Delimiter string `wire:"512" optional:"true"`
 }
 

@@ -165,8 +165,8 @@ func (i *Identity) AllowsAny(v Verb) bool {
 	return slices.ContainsFunc(i.grants, func(g Grant) bool { return g.covers(v) })
 }
 
-// AllowedPrefixes returns the prefixes of the locks that start with prefix and on which the identity
-// may perform v. The result is sorted, and no element is a prefix of another.
+// AllowedPrefixes returns the prefixes of the locks that start with prefix and on which the
+// identity may perform v. The result is sorted, and no element is a prefix of another.
 func (i *Identity) AllowedPrefixes(v Verb, prefix string) []string {
 	if _, ok := i.Allows(v, prefix); ok {
 		return []string{prefix}
