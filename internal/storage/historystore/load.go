@@ -20,7 +20,7 @@ func (w *writer) load() [numTiers][]segment {
 	var last [numTiers]frame
 	for t := range numTiers {
 		for _, seg := range slices.Backward(segments[t][max(len(segments[t])-maxResumeSegments, 0):]) {
-			if frames, _ := s.readSegment(seg); len(frames) > 0 {
+			if frames := s.readSegment(seg); len(frames) > 0 {
 				last[t] = frames[len(frames)-1]
 				break
 			}

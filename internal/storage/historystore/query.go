@@ -108,7 +108,7 @@ func (s *Store) scan(ctx context.Context, q *Query) Result {
 				spans = append(spans, seg.index.coverage...)
 				continue
 			}
-			frames, _ := s.readSegment(seg)
+			frames := s.readSegment(seg)
 			spans = append(spans, c.addFrames(frames)...)
 		}
 		coverage = intersect(coverage, union(spans))

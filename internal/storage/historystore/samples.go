@@ -72,7 +72,7 @@ func (s *Store) loadSamples(segments [numTiers][]segment) {
 			if s.isClosing() {
 				return
 			}
-			frames, _ := s.readSegment(seg)
+			frames := s.readSegment(seg)
 			for _, f := range frames {
 				s.addSamples(t, f.payload)
 			}

@@ -81,14 +81,14 @@ func diskUsage(segments []segment) (total int64) {
 	return total
 }
 
-// readSegment returns the valid frames of a segment, and reports whether the segment is intact. It
-// updates the segment's index, and logs the first failure to read it.
-func (s *Store) readSegment(seg segment) (frames []frame, intact bool) {
+// readSegment returns the valid frames of a segment. It updates the segment's index, and logs the
+// first failure to read it.
+func (s *Store) readSegment(seg segment) []frame {
 	data, err := s.opts.FS.Read(seg.Name, min(seg.Size, maxReadBytes))
-	frames, intact = decodeFrames(data)
+	frames, intact := decodeFrames(data)
 	intact = intact && err == nil && int64(len(data)) == seg.Size
 	if intact && seg.index != nil {
-		return frames, true
+		return frames
 	}
 	var index *segmentIndex
 	if err == nil || errors.Is(err, fs.ErrNotExist) { // other errors may be temporary
@@ -98,7 +98,7 @@ func (s *Store) readSegment(seg segment) (frames []frame, intact bool) {
 		s.opts.Logger.Warn("history file is corrupt or unreadable; its period is reported as a gap",
 			slog.String("file", seg.Name), slog.Any("error", err))
 	}
-	return frames, intact
+	return frames
 }
 
 // updateSegment stores the result of reading seg, and reports whether it is newly found corrupt.
