@@ -44,6 +44,7 @@ type Options struct {
 type Node struct {
 	Options
 	health         healthCache
+	builds         buildCache
 	upgrader       upgrader
 	addressChanges addressChanges
 	removal        atomic.Pointer[error] // see Removal

@@ -146,13 +146,9 @@ func (u *upgrader) findBlockers(ctx context.Context, members []raft.Peer, versio
 
 // checkMember returns an error if member p does not support version or is configured not to use it.
 func (u *upgrader) checkMember(ctx context.Context, p raft.Peer, version uint64) error {
-	info := u.n.NodeInfo()
-	if p.ID != u.n.Self {
-		resp, err := peers.Call(ctx, u.n.Transport, p.Address, peers.Request{Info: true})
-		if err != nil || resp.Info == nil || !resp.Info.Peer.IsZero() && resp.Info.Peer != p.ID {
-			return errNotResponding
-		}
-		info = resp.Info
+	info := u.n.memberInfo(ctx, p)
+	if info == nil {
+		return errNotResponding
 	}
 	switch supported := max(info.MaxSupportedVersion, locktable.VersionFirst); {
 	case supported < version:

@@ -1,0 +1,79 @@
+package cluster
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/raft"
+)
+
+const (
+	buildsMaxAge  = 10 * time.Second // minimum time between two polls of the members
+	buildsTimeout = time.Second      // maximum duration of a poll
+)
+
+// buildCache holds the result of the latest poll of the members' lockd versions.
+type buildCache struct {
+	mu       sync.Mutex // guards the fields below
+	polledAt time.Time
+	builds   map[string]string // replaced, never modified
+}
+
+// Builds returns the lockd version of each responsive member, by member ID. It needs neither gossip
+// nor a leader. If the cached result is older than ten seconds, Builds polls the members, which
+// takes up to a second. The caller must not modify the result.
+func (n *Node) Builds(ctx context.Context) map[string]string {
+	c := &n.builds
+	c.mu.Lock()
+	builds, isFresh := c.builds, time.Since(c.polledAt) < buildsMaxAge
+	if !isFresh {
+		c.polledAt = time.Now() // concurrent callers use the previous result
+	}
+	c.mu.Unlock()
+	if isFresh {
+		return builds
+	}
+	// Other callers share the result, so the poll continues if this caller cancels.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), buildsTimeout)
+	defer cancel()
+	s, _, err := n.Raft.Status(ctx)
+	if err != nil {
+		return builds
+	}
+	builds = n.pollBuilds(ctx, s.Config.Peers())
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.builds = builds
+	return builds
+}
+
+func (n *Node) pollBuilds(ctx context.Context, members []raft.Peer) map[string]string {
+	infos := make([]*peers.NodeInfo, len(members))
+	var wg sync.WaitGroup
+	for i, p := range members {
+		wg.Go(func() { infos[i] = n.memberInfo(ctx, p) })
+	}
+	wg.Wait()
+	builds := make(map[string]string)
+	for i, info := range infos {
+		if info != nil {
+			builds[members[i].ID.String()] = info.Version
+		}
+	}
+	return builds
+}
+
+// memberInfo returns the versions of member p. It returns nil if the member does not respond, or if
+// another node has taken over its address.
+func (n *Node) memberInfo(ctx context.Context, p raft.Peer) *peers.NodeInfo {
+	if p.ID == n.Self {
+		return n.NodeInfo()
+	}
+	resp, err := peers.Call(ctx, n.Transport, p.Address, peers.Request{Info: true})
+	if err != nil || resp.Info == nil || !resp.Info.Peer.IsZero() && resp.Info.Peer != p.ID {
+		return nil
+	}
+	return resp.Info
+}
