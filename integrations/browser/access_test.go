@@ -52,6 +52,7 @@ func TestSignIn(t *testing.T) {
 	page.waitFor(`document.activeElement.id === 'credential' && document.activeElement.value === ''`)
 	page.press("on call" + kb.Enter)
 	page.waitForText("h1", "Cluster is healthy")
+	page.waitForText("#user", "Signed in as oncall")
 	page.waitForText("p.lead", "Node health requires the admin permission.")
 	page.waitForText("section[aria-labelledby=nodes] tbody", "leader")
 	page.navigate("/lock/jobs%2Fnightly", "jobs/nightly")
@@ -101,6 +102,7 @@ func TestAccessibility(t *testing.T) {
 		{"/locks", "Locks"},
 		{"/", "Overview"},
 		{"/sessions", "Sessions"},
+		{"/history", "History"},
 		{"/locks?in=/etc//", "Locks in /etc//"},
 		{"/lock/jobs%2Fnightly", "jobs/nightly"},
 	} {

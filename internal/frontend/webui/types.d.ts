@@ -4,6 +4,33 @@ export interface ClientInfo {
   identity: string;
   host: string;
   pid: number;
+  session?: string;
+}
+
+export interface Origin {
+  program?: string;
+  /** The authenticated identity. */
+  account?: string;
+  trace_id?: string;
+}
+
+export interface Liveness {
+  state: string;
+  keepalive_age_ms: number;
+  disconnected_ms?: number;
+  expires_in_ms?: number;
+}
+
+export interface Break {
+  by: string;
+  account?: string;
+  reason: string;
+}
+
+export interface PendingBreak extends Break {
+  /** Time of the request. The web UI adds it from the history. */
+  at?: string;
+  deadline_in_ms: number;
 }
 
 export interface Summary {
@@ -14,51 +41,109 @@ export interface Summary {
   newest_token: number;
 }
 
-export interface HeldSummary extends Summary, ClientInfo {
+export interface ListedHolder extends ClientInfo, Origin {
   held_ms: number;
+  breaking?: boolean;
+  liveness?: Liveness;
+}
+
+export interface GroupTotals {
+  locks: number;
+  held: number;
+  waiting: number;
+  oldest_held_ms: number;
+  partial?: boolean;
 }
 
 export interface Locks {
-  locks: (Summary & Partial<HeldSummary>)[];
+  locks: (Summary & { holder?: ListedHolder })[];
   groups?: string[];
+  group_totals?: Record<string, GroupTotals>;
   next?: string;
 }
 
-export interface Holder extends ClientInfo {
+interface LockRequest extends ClientInfo, Origin {
   mode: string;
-  token: number;
-  held_ms: number;
   left_ms?: number;
-  ended?: string;
-  lease?: string;
   names: string[];
   value?: string;
+  value_base64?: string;
+  liveness?: Liveness;
 }
 
-export interface Waiter extends ClientInfo {
-  mode: string;
+export interface Holder extends LockRequest {
+  token: number;
+  held_ms: number;
+  ended?: string;
+  /** End reason of a hold that remains only for its minimum hold time. */
+  retained?: string;
+  lease?: string;
+  slot_numbers?: number[];
+  break?: PendingBreak;
+}
+
+export interface Waiter extends LockRequest {
   waited_ms: number;
-  left_ms?: number;
-  names: string[];
+  priority?: number;
+  slot_count?: number;
+}
+
+export interface Why {
+  obstacle: string;
+  text: string;
+  expected_ms: number;
+  holds: number;
+  typical_hold_ms?: number;
+  typical_hold_samples?: number;
+  unusually_long?: boolean;
 }
 
 export interface Lock extends Summary {
   previous: string;
   holders: Holder[];
   waiters: Waiter[];
-  why: { obstacle: string; text: string; expected_ms: number; holds: number };
+  why: Why;
 }
 
-export interface PastHold extends ClientInfo {
+export interface PastHold extends ClientInfo, Origin {
+  name: string;
+  mode: string;
   token: number;
-  began: string;
-  ended?: string;
+  lease?: boolean;
+  waited_ms: number;
+  began_ms: number;
+  began_estimated?: boolean;
+  ended_ms?: number;
   how?: string;
+  break?: Break & { at: string };
+}
+
+export interface FailedWait extends ClientInfo, Origin {
+  name: string;
+  began_ms: number;
+  ended_ms: number;
+  outcome: string;
+}
+
+export interface RecordSummary {
+  name: string;
+  from: string;
+  to: string;
+  count: number;
+  longest_ms: number;
 }
 
 export interface History {
-  since: string;
+  silent: string[];
+  outdated?: string[];
   holds: PastHold[];
+  coverage: { from: string; to: string }[];
+  truncated: boolean;
+  cutoff?: string;
+  later_gaps?: { from: string; to: string }[];
+  summaries: (RecordSummary & { held_ms: number })[];
+  wait_summaries?: (RecordSummary & { waited_ms: number })[];
+  failed_waits: FailedWait[];
 }
 
 export interface Minute {
@@ -89,9 +174,17 @@ export interface Top {
   locks: Contention[];
 }
 
-export interface Session extends ClientInfo {
+export interface Session extends ClientInfo, Origin {
   id: string;
   ttl_ms: number;
+  grace_ms?: number;
+  liveness?: Liveness;
+}
+
+export interface SessionDetail extends Session {
+  holds: { names: string[]; token: number; mode: string; held_ms: number }[];
+  waits: { names: string[]; mode: string; waited_ms: number }[];
+  more?: boolean;
 }
 
 export interface Sessions {
@@ -122,9 +215,12 @@ export interface Cluster {
     servers: { id: string; role: string; fit: boolean; behind: number; silent_ms: number }[];
   } | null;
   restricted?: boolean;
+  /** The lockd version of each responsive node, by ID. */
+  versions?: Record<string, string>;
 }
 
 export interface Me {
+  cluster_name: string;
   identity: string;
   /** Whether access rules are enabled. */
   rules: boolean;

@@ -12,6 +12,14 @@ const credentialKey = 'lockd-credential';
 /** @type {Promise<Me> | undefined} */
 let cachedMe;
 
+// The node's clock minus the browser's clock, in milliseconds. The Date header has a resolution of
+// one second, so small offsets are ignored.
+let clockOffset = 0;
+const minClockOffset = 2_000;
+
+/** Returns the time on the node's clock, in Unix milliseconds. */
+export const serverNow = () => Date.now() + clockOffset;
+
 /** An error response from the API. Its message is the server's error text. */
 export class ApiError extends Error {
 	/**
@@ -60,6 +68,8 @@ async function request(path, query, options) {
 		if (options.signal?.aborted) throw e;
 		throw new Error('The node is not responding.');
 	}
+	const offset = Date.parse(response.headers.get('Date') ?? '') - Date.now();
+	clockOffset = Math.abs(offset) >= minClockOffset ? offset : 0;
 	if (!response.ok) throw new ApiError(response.status, await response.json().catch(() => ({})));
 	return response;
 }

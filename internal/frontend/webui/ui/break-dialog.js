@@ -1,7 +1,7 @@
 // The confirmation dialog for breaking a hold, that is, forcing a client to give up a lock.
 
 import { lockPath, postJSON } from './api.js';
-import { clientLabel } from './components.js';
+import { clientLabel } from './client.js';
 import { h, userText } from './dom.js';
 import { elapsedTime, formatDuration } from './format.js';
 
@@ -16,9 +16,6 @@ const leaseOptions = [
 	['30s', 'when its lease expires'],
 	['now', 'now (unsafe: it may keep running)'],
 ];
-
-/** Fencing tokens of the holds that were broken from this tab. @type {Set<number>} */
-export const brokenTokens = new Set();
 
 /**
  * @param {import('../types').Lock} lock
@@ -77,7 +74,6 @@ export function showBreakDialog(lock, holder) {
 		try {
 			const timing = grace.value === 'now' ? { now: true } : { grace: grace.value };
 			await postJSON(`${lockPath(lock.name)}/break`, { token: holder.token, reason: reason.value, ...timing });
-			brokenTokens.add(holder.token);
 			const selectedLabel = grace.selectedOptions[0].text;
 			const result = lease
 				? ` loses the lock ${selectedLabel}.`

@@ -1,5 +1,6 @@
 // Bar charts of the last hour, with one bar per minute.
 
+import { section } from './components.js';
 import { h, svg } from './dom.js';
 import { formatDuration, formatNumber, formatTime } from './format.js';
 
@@ -36,7 +37,9 @@ export function renderCharts(timeline, singleLock) {
 		detail: m.longestWait ? `, longest wait ${formatDuration(m.longestWait)}` : '',
 	}));
 	const holderPoints = minutes.map((m) => ({ time: m.time, value: m.holders, detail: '' }));
-	const headers = ['Minute', 'Waiters', 'Holders', 'Longest wait'].map((title) => h('th', { scope: 'col' }, title));
+	const headers = ['Minute', 'Average waiters', 'Average holders', 'Longest wait'].map((title) =>
+		h('th', { scope: 'col' }, title),
+	);
 	const rows = minutes
 		.toReversed()
 		.map((m) =>
@@ -49,16 +52,16 @@ export function renderCharts(timeline, singleLock) {
 				h('td', {}, m.longestWait ? formatDuration(m.longestWait) : '–'),
 			),
 		);
-	return h(
-		'section',
-		{ 'aria-labelledby': 'hour' },
-		h('h2', { id: 'hour' }, 'Last hour'),
+	return section(
+		'hour',
+		['Last hour ', h('small', {}, 'average of each minute')],
 		h(
 			'div',
 			{ class: 'charts' },
-			renderChart('Waiting', 'waiting', describePeak, waiterPoints),
+			renderChart('Waiting', 'waiters', 'waiting', describePeak, waiterPoints),
 			renderChart(
 				singleLock ? 'Held' : 'Holds',
+				'holders',
 				'holding',
 				singleLock ? describeUtilization : describePeak,
 				holderPoints,
@@ -84,7 +87,7 @@ const findPeak = (points) =>
 function describePeak(points) {
 	const { time, value } = findPeak(points);
 	if (value < 0.1) return value ? 'almost none' : 'none';
-	return `peak ${formatNumber(value)} at ${formatTime(time)}`;
+	return `highest average ${formatNumber(value)} at ${formatTime(time)}`;
 }
 
 /**
@@ -96,18 +99,29 @@ function describeUtilization(points) {
 	const average = points.reduce((sum, p) => sum + p.value, 0) / Math.max(points.length, 1);
 	return findPeak(points).value > 1.01
 		? `${formatAverage(average)} holders on average`
-		: `${Math.round(100 * average)}% of the time`;
+		: `${Math.round(100 * average)}% of the recorded time`;
+}
+
+/**
+ * Returns the top of a y axis: the smallest round number that is at least n.
+ * @param {number} n
+ */
+function roundUp(n) {
+	const magnitude = 10 ** Math.floor(Math.log10(Math.max(n, 1)));
+	// The tolerance absorbs rounding errors in the averages.
+	return magnitude * ([1, 2, 4, 6, 8].find((factor) => factor * magnitude * 1.01 >= n) ?? 10);
 }
 
 /**
  * @param {string} title
+ * @param {string} unit Unit of the y axis.
  * @param {string} className
  * @param {(points: Point[]) => string} summarize
  * @param {Point[]} points Oldest first.
  */
-function renderChart(title, className, summarize, points) {
+function renderChart(title, unit, className, summarize, points) {
 	const summary = summarize(points);
-	const scale = Math.max(findPeak(points).value, 1);
+	const scale = roundUp(findPeak(points).value);
 	const missingBars = barCount - points.length;
 	const bars = points.map((point, i) => {
 		const barHeight = point.value ? Math.max((point.value / scale) * height, 0.8) : 0;
@@ -123,6 +137,8 @@ function renderChart(title, className, summarize, points) {
 		'figure',
 		{ class: `chart ${className}` },
 		h('figcaption', {}, h('strong', {}, title), ' ', h('span', {}, summary)),
+		h('p', { class: 'y-unit', 'aria-hidden': 'true' }, unit),
+		renderAxis('y-axis', [scale, scale / 2, 0].map(formatNumber)),
 		svg(
 			'svg',
 			{
@@ -137,8 +153,20 @@ function renderChart(title, className, summarize, points) {
 				svg('title', {}, 'This node has no data for this period.'),
 				svg('rect', { class: 'no-data', width: missingBars, height }),
 			),
+			[0, height / 2].map((y) => svg('line', { x1: 0, x2: barCount, y1: y, y2: y })),
 			bars,
 		),
-		h('p', { class: 'axis', 'aria-hidden': 'true' }, h('span', {}, '1 hour ago'), h('span', {}, 'now')),
+		renderAxis('x-axis', ['60 min ago', '30 min ago', 'now']),
 	);
 }
+
+/**
+ * @param {string} className
+ * @param {string[]} labels Evenly spaced.
+ */
+const renderAxis = (className, labels) =>
+	h(
+		'p',
+		{ class: className, 'aria-hidden': 'true' },
+		labels.map((label) => h('span', {}, label)),
+	);

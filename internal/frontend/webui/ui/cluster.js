@@ -1,6 +1,6 @@
 // The cluster health summary and the node table.
 
-import { table } from './components.js';
+import { section, table } from './components.js';
 import { h, userText } from './dom.js';
 import { formatBytes, formatDuration, formatNumber, pluralize } from './format.js';
 
@@ -14,12 +14,13 @@ import { formatBytes, formatDuration, formatNumber, pluralize } from './format.j
  * @param {Cluster} cluster
  * @returns {Issue[]}
  */
-function findIssues({ status, gossip, health, restricted }) {
+function findIssues(cluster) {
+	const { status, health, restricted } = cluster;
 	// The margin is the number of further voter failures that the cluster can tolerate.
 	const { voters = 0, margin = 0, servers = [] } = health ?? {};
 	const unhealthy = servers.filter((s) => !s.fit).map((s) => status.nodes.find((n) => n.id === s.id)?.name ?? s.id);
 	const builds = new Set(
-		mergeNodes({ status, gossip, health })
+		mergeNodes(cluster)
 			.map((n) => n.build)
 			.filter(Boolean),
 	);
@@ -93,7 +94,12 @@ export function renderHealth(cluster) {
 	const issueItems = issues.map(({ critical, message, remedy }) =>
 		h('li', { class: critical ? 'critical' : 'warning' }, userText(message), h('p', {}, remedy)),
 	);
-	const counts = { Locks: status.locks, Holds: status.holds, Waiting: status.waiters, Sessions: status.sessions };
+	const counts = {
+		Locks: status.locks,
+		Holds: status.holds,
+		'Waiting now': status.waiters,
+		Sessions: status.sessions,
+	};
 	const stats = Object.entries(counts).flatMap(([name, n]) =>
 		n === undefined ? [] : h('div', {}, h('dt', {}, name), h('dd', {}, formatNumber(n))),
 	);
@@ -121,8 +127,9 @@ function describeServerState(server) {
  * Combines the local status, the leader's health report and gossip into one record per node.
  * @param {Cluster} cluster
  */
-function mergeNodes({ status, gossip, health }) {
-	return status.nodes.map((node) => {
+function mergeNodes({ status, gossip, health, versions }) {
+	const nodes = status.nodes.toSorted((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }));
+	return nodes.map((node) => {
 		const server = health?.servers.find((s) => s.id === node.id);
 		const member = gossip.find((g) => g.id === node.id);
 		return {
@@ -131,7 +138,7 @@ function mergeNodes({ status, gossip, health }) {
 			lag: server?.behind,
 			role: server?.role ?? (node.name === status.leader ? 'leader' : node.voter ? 'voter' : 'learner'),
 			state: server ? describeServerState(server) : (member?.status ?? 'unknown'),
-			build: member?.build ?? (node.name === status.node ? status.version : ''),
+			build: versions?.[node.id ?? ''] ?? member?.build ?? (node.name === status.node ? status.version : ''),
 		};
 	});
 }
@@ -145,7 +152,7 @@ export function renderNodes(cluster) {
 		{ title: 'Role' },
 		{ title: 'State' },
 		{ title: 'Lag', numeric: true },
-		{ title: 'Version', wideOnly: true },
+		{ title: 'Version' },
 	];
 	const rows = mergeNodes(cluster).map((node) => ({
 		key: node.name,
@@ -157,10 +164,9 @@ export function renderNodes(cluster) {
 			userText(node.build || '–'),
 		],
 	}));
-	return h(
-		'section',
-		{ 'aria-labelledby': 'nodes' },
-		h('h2', { id: 'nodes' }, 'Nodes'),
+	return section(
+		'nodes',
+		'Nodes',
 		table('Cluster nodes', columns, rows),
 		h(
 			'p',

@@ -1,6 +1,7 @@
 // Components that are shared between views.
 
 import { h, userText } from './dom.js';
+import { formatNumber } from './format.js';
 
 /** @typedef {import('./dom.js').Child} Child */
 
@@ -18,8 +19,10 @@ import { h, userText } from './dom.js';
  * @param {string} label Accessible name of the table.
  * @param {(Column | false)[]} columns
  * @param {{ key: string, cells: (Child | Child[])[] }[]} rows
+ * @param {'stacked'} [layout] On narrow screens, shows each row as a list of labeled values.
  */
-export function table(label, columns, rows) {
+export function table(label, columns, rows, layout) {
+	const headerIndex = columns.findIndex(Boolean);
 	/** @param {number} i */
 	const classFor = (i) => {
 		const column = columns[i] || { title: '' };
@@ -33,16 +36,34 @@ export function table(label, columns, rows) {
 	};
 	/** @type {(cell: Child | Child[], i: number) => Child} */
 	const renderCell = (cell, i) => {
-		if (!columns[i]) return false;
-		return i === 0 ? h('th', { scope: 'row', class: classFor(i) }, cell) : h('td', { class: classFor(i) }, cell);
+		const column = columns[i];
+		if (!column) return false;
+		if (i === headerIndex) return h('th', { scope: 'row', class: classFor(i) }, cell);
+		return h('td', { class: classFor(i), 'data-label': layout && !column.hideTitle && column.title }, cell);
 	};
 	const head = h('tr', {}, columns.map(renderHeader));
 	const body = rows.map(({ key, cells }) => h('tr', { 'data-key': key }, cells.map(renderCell)));
-	return h('table', { 'aria-label': label }, h('thead', {}, head), h('tbody', {}, body));
+	return h('table', { class: layout, 'aria-label': label }, h('thead', {}, head), h('tbody', {}, body));
 }
 
-/** @param {string} name */
-const lockURL = (name) => `#/lock/${encodeURIComponent(name)}`;
+/**
+ * Returns the URL of a view. Empty parameters are omitted.
+ * @param {string} path
+ * @param {Record<string, string>} params
+ */
+export function viewURL(path, params) {
+	const query = new URLSearchParams(Object.entries(params).filter(([, value]) => value));
+	return query.size ? `#${path}?${query}` : `#${path}`;
+}
+
+/**
+ * @param {string} name
+ * @param {Record<string, string>} [params]
+ */
+export const lockURL = (name, params = {}) => viewURL(`/lock/${encodeURIComponent(name)}`, params);
+
+/** @param {Record<string, string>} params */
+export const historyURL = (params) => viewURL('/history', params);
 
 /**
  * Renders a link to a lock.
@@ -51,6 +72,9 @@ const lockURL = (name) => `#/lock/${encodeURIComponent(name)}`;
  */
 export const lockLink = (name, prefix = '') =>
 	h('a', { href: lockURL(name), class: 'name' }, userText(name.slice(prefix.length) || name));
+
+/** @param {string[]} names */
+export const lockLinks = (names) => names.flatMap((name, i) => [i > 0 && ', ', lockLink(name)]);
 
 /** @param {string} prefix Name prefix that ends with a slash. */
 export const treeURL = (prefix) => `#/locks?${new URLSearchParams({ in: prefix })}`;
@@ -72,36 +96,58 @@ export function breadcrumbs(prefix) {
 }
 
 /**
- * Renders a client's identity, followed by its host and PID unless the identity includes the host.
- * @param {import('../types').ClientInfo} client
+ * @param {string} id
+ * @param {Child | Child[]} heading
+ * @param {...(Child | Child[])} children
  */
-export const clientLabel = ({ identity, host, pid }) =>
+export const section = (id, heading, ...children) =>
+	h('section', { 'aria-labelledby': id, 'data-key': id }, h('h2', { id }, heading), ...children);
+
+/**
+ * @param {string} title
+ * @param {[label: string, href: string, selected: boolean][]} links
+ */
+export const filterBar = (title, links) =>
 	h(
-		'span',
-		{ class: 'client' },
-		userText(identity || 'unnamed client'),
-		host && !identity.includes(host) && h('small', {}, ' on ', userText(host), pid ? `, pid ${pid}` : ''),
+		'nav',
+		{ class: 'filters', 'aria-label': title },
+		h('span', {}, title),
+		links.map(([label, href, selected]) => h('a', { href, 'aria-current': selected && 'true' }, label)),
 	);
+
+/**
+ * Renders an input with its label.
+ * @param {string} label
+ * @param {import('./dom.js').Props & { id: string }} props
+ */
+export const field = (label, props) => h('div', {}, h('label', { for: props.id }, label), h('input', props));
+
+/** @param {number} count */
+export const waiterCount = (count) => (count ? h('span', { class: 'waiter-count' }, formatNumber(count)) : '');
+
+/** @param {...Child} children */
+export const note = (...children) => h('p', { class: 'note' }, children);
 
 /** @param {...Child} children */
 export const emptyState = (...children) => h('p', { class: 'empty' }, children);
 
 /**
- * Renders a section from a pending response. If access is denied, it renders the error instead of
- * throwing it, because the user may still be allowed to see the other sections.
+ * Renders part of a view from a pending response. If the API rejects the request, it renders the
+ * error instead of throwing it, because the rest of the view may still be available. A missing
+ * credential and a network failure affect the whole view, so those errors are thrown.
  * @template T
  * @param {Promise<T>} response
  * @param {(data: T) => Child | Child[]} render
- * @param {boolean} [hideError] Renders nothing if access is denied. Use it if another section
+ * @param {boolean} [hideDenial] Renders nothing if access is denied. Use it if another section
  *   already shows the same error.
  * @returns {Promise<Child[]>}
  */
-export async function renderIfAllowed(response, render, hideError = false) {
+export async function renderOrError(response, render, hideDenial = false) {
 	try {
 		return [render(await response)].flat();
 	} catch (e) {
 		const { status, message } = /** @type {import('./api.js').ApiError} */ (e);
-		if (status !== 403) throw e;
-		return hideError ? [] : [emptyState(userText(message))];
+		if (status === undefined || status === 401) throw e;
+		return hideDenial && status === 403 ? [] : [emptyState(userText(message))];
 	}
 }

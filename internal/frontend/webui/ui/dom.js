@@ -10,7 +10,8 @@
 const handlerNames = /** @type {const} */ (['onclick', 'onsubmit', 'oninput', 'onchange']);
 
 /**
- * Sets the properties of a new element and appends its children. False and nullish values are skipped.
+ * Sets the properties of a new element and appends its children. False, nullish and empty children are
+ * skipped, as are false and nullish properties.
  * @template {Element} E
  * @param {E} element
  * @param {Props} props
@@ -22,7 +23,8 @@ function initElement(element, props, children) {
 		else if (value !== false && value != null) element.setAttribute(key, value === true ? '' : String(value));
 	}
 	for (const child of children.flat()) {
-		if (child !== false && child != null) element.append(typeof child === 'number' ? String(child) : child);
+		if (child !== false && child != null && child !== '')
+			element.append(typeof child === 'number' ? String(child) : child);
 	}
 	return element;
 }
@@ -132,7 +134,10 @@ function patchNode(current, desired) {
 		if (!desired.hasAttribute(name) && name !== 'open') current.removeAttribute(name);
 	}
 	for (const { name, value } of desired.attributes) {
-		if (current.getAttribute(name) !== value && name !== 'open') current.setAttribute(name, value);
+		if (current.getAttribute(name) === value || name === 'open') continue;
+		current.setAttribute(name, value);
+		// Once the user has edited an input, the attribute no longer determines its value.
+		if (name === 'value' && current instanceof HTMLInputElement) current.value = value;
 	}
 	for (const handler of handlerNames) {
 		const [target, source] = /** @type {[any, any]} */ ([current, desired]);

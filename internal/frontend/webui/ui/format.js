@@ -70,13 +70,31 @@ export function formatBytes(n) {
 	return `${formatNumber(n / 2 ** (10 * power))} ${names[power]}`;
 }
 
+const dateFormat = new Intl.DateTimeFormat('en-GB', { day: 'numeric', month: 'short' });
+
+/** @param {Date} date */
+export const formatDate = (date) => dateFormat.format(date);
+
+/**
+ * Formats the local time of day.
+ * @param {Date} date
+ * @param {boolean} withSeconds
+ */
+export const formatClock = (date, withSeconds) => date.toTimeString().slice(0, withSeconds ? 8 : 5);
+
 /**
  * Formats the local time of day, preceded by the date unless it is today.
  * @param {Date} date
  * @param {boolean} [withSeconds]
  */
 export function formatTime(date, withSeconds = false) {
-	const time = date.toLocaleTimeString('en-GB', withSeconds ? {} : { hour: '2-digit', minute: '2-digit' });
-	const isToday = date.toDateString() === new Date().toDateString();
-	return isToday ? time : `${date.toLocaleDateString('en-GB', { day: 'numeric', month: 'short' })} ${time}`;
+	const time = formatClock(date, withSeconds);
+	return date.toDateString() === new Date().toDateString() ? time : `${formatDate(date)} ${time}`;
+}
+
+/** @param {{ from: number, to: number }} interval In Unix milliseconds. */
+export function formatInterval({ from, to }) {
+	const [start, end] = [new Date(from), new Date(to)];
+	if (start.toDateString() === end.toDateString()) return `${formatTime(start, true)} to ${formatClock(end, true)}`;
+	return `${formatDate(start)} ${formatClock(start, true)} to ${formatDate(end)} ${formatClock(end, true)}`;
 }

@@ -1,63 +1,128 @@
 // The detail view of a lock: its holders, queue and history.
 
 import { getJSON, getMe, lockPath } from './api.js';
-import { brokenTokens, showBreakDialog } from './break-dialog.js';
+import { backgroundLoader } from './background.js';
+import { showBreakDialog } from './break-dialog.js';
 import { renderCharts } from './chart.js';
-import { breadcrumbs, clientLabel, emptyState, renderIfAllowed, table } from './components.js';
+import { clientLabel, detail, originDetails, renderLiveness } from './client.js';
+import {
+	breadcrumbs,
+	emptyState,
+	historyURL,
+	lockLinks,
+	lockURL,
+	note,
+	renderOrError,
+	section,
+	table,
+} from './components.js';
+import { describePendingBreak, diagnoseLock } from './diagnosis.js';
 import { escapeInvisible, h, userText } from './dom.js';
-import { elapsedTime, formatDuration, formatNumber, formatTime, pluralize } from './format.js';
+import { elapsedTime, formatDuration, formatNumber, pluralize } from './format.js';
+import { readPeriod, renderPeriodPicker } from './period.js';
+import { loadRecords, newestFirst, renderCoverage, renderHolds, renderOtherRecords } from './records.js';
+import { readState } from './stale.js';
+import { renderTimeline } from './timeline.js';
 
 /**
  * @typedef {import('../types').Lock} Lock
  * @typedef {import('../types').Holder} Holder
- * @typedef {import('../types').History} History
- * @typedef {import('./dom.js').Child} Child
+ * @typedef {import('../types').Waiter} Waiter
+ * @typedef {import('./period.js').Period} Period
  */
 
-// The history is expensive to load, so it is cached for this many milliseconds, or until the
-// holders change.
-const historyMaxAge = 15_000;
+// A history query reads the disk of every node. Its result is kept for historyMaxAge milliseconds,
+// or for historyMinAge if the holders or waiters change.
+const historyMaxAge = 60_000;
+const historyMinAge = 10_000;
+
+const maxTimelineHolds = 1000;
+const maxHistoryRows = 20;
+const maxFindings = 5;
 
 /**
  * @param {string} name
+ * @param {URLSearchParams} params
  * @returns {import('./refresh.js').View}
  */
-export function lockView(name) {
-	/** @type {{ key: string, loadedAt: number, sections: Child[] }} */
-	let cache = { key: '', loadedAt: 0, sections: [] };
+export function lockView(name, params) {
+	const period = readPeriod(params);
+	const loadHistory = backgroundLoader(
+		(signal) => loadRecords(name, period, { limit: maxTimelineHolds }, signal),
+		historyMaxAge,
+		historyMinAge,
+	);
+	const loadMinutes = backgroundLoader((signal) => getJSON('timeline', { name }, signal), historyMinAge);
 	return {
 		title: escapeInvisible(name),
 		watch: { name },
-		async load(signal) {
+		maxInterval: 2_000,
+		updatesInPlace: true,
+		async load(signal, viewSignal) {
 			/** @type {Lock} */
-			const lock = await getJSON(lockPath(name), {}, signal);
+			const lock = await readState(lockPath(name), {}, signal);
 			const { rules, may: permissions = [] } = await getMe();
 			const canBreak =
 				!rules || permissions.some(({ verb, prefix }) => verb === 'break' && name.startsWith(prefix));
-			const key = lock.holders.map((holder) => holder.token + (holder.ended ?? '')).join();
-			if (cache.key !== key || Date.now() - cache.loadedAt > historyMaxAge) {
-				const sections = await Promise.all([
-					renderIfAllowed(getJSON('timeline', { name }, signal), (timeline) => renderCharts(timeline, true)),
-					renderIfAllowed(getJSON(`${lockPath(name)}/history`, {}, signal), renderHistory, true),
-				]);
-				cache = { key, loadedAt: Date.now(), sections: sections.flat() };
-			}
+			const states = lock.holders.map((holder) => [holder.ended, Boolean(holder.break)]);
+			const records = loadHistory(viewSignal, [lock.newest_token, lock.waiting, states].join());
+			const [history, charts] = await Promise.all([
+				renderOrError(records, (result) =>
+					result ? renderHistory(result, lock, period) : emptyState('Loading the history…'),
+				),
+				renderOrError(loadMinutes(viewSignal), (minutes) => minutes && renderCharts(minutes, true), true),
+			]);
+			addBreakTimes(lock, await records.catch(() => undefined)); // the history section shows the error
+			const findings = diagnoseLock(lock).slice(0, maxFindings);
 			const identities = lock.holders.map((holder) => escapeInvisible(holder.identity)).join(', ');
-			const state = lock.held ? `held by ${identities}` : 'free';
-			const screenReaderStatus = `${state}, ${formatNumber(lock.waiting)} waiting`;
+			const screenReaderStatus = [
+				lock.held ? `held by ${identities}` : 'free',
+				`${formatNumber(lock.waiting)} waiting`,
+				...findings.map((finding) => finding.title),
+			].join(', ');
 			return [
 				breadcrumbs(name.slice(0, name.lastIndexOf('/') + 1)),
 				h('h1', { tabindex: -1, class: name.length > 80 && 'long' }, userText(name)),
 				h('p', { class: 'sr-only', role: 'status' }, screenReaderStatus),
 				h('p', { class: 'lead' }, describeState(lock)),
 				renderWaitEstimate(lock),
+				findings.length > 0 &&
+					h('ul', { class: 'issues', 'data-key': 'findings' }, findings.map(renderFinding)),
 				lock.holders.length > 0 && renderHolders(lock, canBreak),
 				lock.waiting > 0 && renderQueue(lock),
-				...cache.sections,
+				section(
+					'history',
+					'History',
+					renderPeriodPicker(period, (selected) => lockURL(name, selected)),
+					history,
+				),
+				...charts,
 			];
 		},
 	};
 }
+
+/**
+ * Copies the time of each pending break from the history, which is the only source for it.
+ * @param {Lock} lock
+ * @param {import('./records.js').Records | undefined} records
+ */
+function addBreakTimes(lock, records) {
+	const times = new Map(records?.holds.map((hold) => [hold.token, hold.break?.at]));
+	for (const holder of lock.holders) {
+		if (holder.break) holder.break.at = times.get(holder.token);
+	}
+}
+
+/** @param {ReturnType<typeof diagnoseLock>[number]} finding */
+const renderFinding = ({ severity, title, holder, evidence, advice }) =>
+	h(
+		'li',
+		{ class: severity },
+		h('strong', {}, title),
+		h('div', {}, userText(holder.identity), ': ', evidence),
+		h('p', {}, advice),
+	);
 
 /** @param {Lock} lock */
 function describeState(lock) {
@@ -96,34 +161,54 @@ function renderWaitEstimate(lock) {
  * @param {boolean} canBreak
  */
 function renderHolders(lock, canBreak) {
-	const showMode = lock.holders.some((holder) => holder.mode !== 'exclusive');
 	const columns = [
 		{ title: 'Client' },
-		showMode && { title: 'Mode', wideOnly: true },
+		{ title: 'Liveness' },
+		{ title: 'Hold' },
 		{ title: 'Held for', numeric: true },
-		{ title: 'Ends', wideOnly: true },
-		{ title: 'Token', numeric: true, wideOnly: true },
+		{ title: 'Ends' },
 		canBreak && { title: 'Break', numeric: true, hideTitle: true },
 	];
 	const rows = lock.holders.map((holder) => ({
 		key: String(holder.token),
 		cells: [
-			[clientLabel(holder), holder.value && h('small', { class: 'value' }, userText(holder.value))],
-			holder.mode,
+			describeClient(holder),
+			renderLiveness(holder.liveness),
+			[
+				userText(holder.mode),
+				detail('Token', String(holder.token)),
+				detail('Slots', holder.slot_numbers?.join(', ')),
+				otherLocks(holder, lock),
+			],
 			elapsedTime(holder.held_ms),
-			describeEnd(holder),
-			String(holder.token),
-			!holder.ended && (brokenTokens.has(holder.token) ? 'break requested' : breakButton(lock, holder)),
+			[userText(describeEnd(holder)), holder.break && detail('Break', describePendingBreak(holder.break))],
+			!holder.ended && breakButton(lock, holder),
 		],
 	}));
-	return h(
-		'section',
-		{ 'aria-labelledby': 'holders' },
-		h('h2', { id: 'holders' }, lock.held > 1 ? `${formatNumber(lock.held)} holders` : 'Holder'),
-		table('Holders', columns, rows),
-		lock.held > lock.holders.length &&
-			h('p', { class: 'note' }, `Showing the first ${formatNumber(lock.holders.length)}.`),
+	return section(
+		'holders',
+		lock.held > 1 ? `${formatNumber(lock.held)} holders` : 'Holder',
+		table('Holders', columns, rows, 'stacked'),
+		lock.held > lock.holders.length && note(`Showing the first ${formatNumber(lock.holders.length)}.`),
 	);
+}
+
+/** @param {Holder | Waiter} client */
+const describeClient = (client) => [
+	clientLabel(client),
+	...originDetails(client),
+	detail('Value', client.value),
+	detail('Value in base64', client.value_base64),
+];
+
+/**
+ * Renders the other locks of a request for several locks.
+ * @param {Holder | Waiter} request
+ * @param {Lock} lock
+ */
+function otherLocks(request, lock) {
+	const names = request.names.filter((name) => name && name !== lock.name);
+	return names.length > 0 && detail('Together with', lockLinks(names));
 }
 
 /**
@@ -140,62 +225,74 @@ function breakButton(lock, holder) {
 function describeEnd(holder) {
 	const remaining = formatDuration(holder.left_ms ?? 0);
 	if (holder.ended) return `${holder.ended}; lock-delay ends in ${remaining}`;
-	return holder.lease ? `in ${remaining}, unless renewed` : 'with its session';
+	if (holder.retained) return `${holder.retained}; minimum hold ends in ${remaining}`;
+	if (!holder.lease) return 'with its session';
+	return holder.break ? `in ${remaining} at the latest` : `in ${remaining}, unless renewed`;
 }
 
 /** @param {Lock} lock */
 function renderQueue(lock) {
 	const columns = [
-		{ title: 'Position' },
 		{ title: 'Client' },
+		{ title: 'Position', numeric: true },
+		{ title: 'Priority', numeric: true },
+		{ title: 'Liveness' },
+		{ title: 'Request' },
 		{ title: 'Waiting for', numeric: true },
-		{ title: 'Timeout', wideOnly: true },
+		{ title: 'Timeout', numeric: true },
 	];
 	const rows = lock.waiters.map((waiter, i) => ({
-		key: `${waiter.identity} ${waiter.host} ${waiter.pid} ${i}`,
+		key: `${waiter.session} ${i}`,
 		cells: [
+			describeClient(waiter),
 			i + 1,
-			clientLabel(waiter),
+			waiter.priority ?? 0,
+			renderLiveness(waiter.liveness),
+			[
+				userText(waiter.mode),
+				Boolean(lock.slots) && detail('Slots', waiter.slot_count),
+				otherLocks(waiter, lock),
+			],
 			elapsedTime(waiter.waited_ms),
 			waiter.left_ms ? `in ${formatDuration(waiter.left_ms)}` : 'none',
 		],
 	}));
-	return h(
-		'section',
-		{ 'aria-labelledby': 'queue' },
-		h('h2', { id: 'queue' }, 'Queue ', h('small', {}, pluralize(lock.waiting, 'request'))),
-		table('Waiters in queue order', columns, rows),
-		lock.waiting > lock.waiters.length &&
-			h('p', { class: 'note' }, `Showing the first ${formatNumber(lock.waiters.length)}.`),
+	return section(
+		'queue',
+		['Queue ', h('small', {}, pluralize(lock.waiting, 'request'))],
+		table('Waiters in queue order', columns, rows, 'stacked'),
+		lock.waiting > lock.waiters.length && note(`Showing the first ${formatNumber(lock.waiters.length)}.`),
 	);
 }
 
-/** @param {History} history */
-function renderHistory(history) {
-	const columns = [
-		{ title: 'Client' },
-		{ title: 'Started' },
-		{ title: 'Duration', numeric: true },
-		{ title: 'End reason', wideOnly: true },
+/**
+ * @param {import('./records.js').Records} records
+ * @param {Lock} lock
+ * @param {Period} period
+ */
+function renderHistory(records, lock, period) {
+	const holds = newestFirst(records.holds.filter((hold) => hold.how));
+	/** @type {(label: string, ended: string) => Element} */
+	const link = (label, ended) => h('a', { href: historyURL({ lock: lock.name, ended, ...period }) }, label);
+	return [
+		renderTimeline(records, lock, period, (selected) => lockURL(lock.name, selected)),
+		renderCoverage(records),
+		records.cutoff &&
+			note(
+				'The timeline has only the newest records. ',
+				h('a', { href: lockURL(lock.name, { ...period, until: records.cutoff }) }, 'Older records'),
+			),
+		holds.length > 0
+			? renderHolds(holds.slice(0, maxHistoryRows), false)
+			: emptyState('No completed holds were recorded in this period.'),
+		holds.length > maxHistoryRows &&
+			note(
+				`Showing the newest ${maxHistoryRows}. View `,
+				link('all holds', ''),
+				' or only the ',
+				link('expired and broken holds', 'expired,broken'),
+				'.',
+			),
+		...renderOtherRecords(records, false, maxHistoryRows),
 	];
-	const rows = history.holds
-		.filter((hold) => hold.ended)
-		.toReversed()
-		.map((hold) => ({
-			key: String(hold.token),
-			cells: [
-				clientLabel(hold),
-				formatTime(new Date(hold.began), true),
-				formatDuration(Date.parse(hold.ended ?? '') - Date.parse(hold.began)),
-				hold.how ?? '',
-			],
-		}));
-	return h(
-		'section',
-		{ 'aria-labelledby': 'history' },
-		h('h2', { id: 'history' }, 'History'),
-		rows.length === 0
-			? emptyState(`This node has recorded no completed holds since ${formatTime(new Date(history.since))}.`)
-			: table('Completed holds, newest first', columns, rows),
-	);
 }

@@ -1,9 +1,23 @@
 // The paginated list of locks, either as a tree of name prefixes or as search results.
 
-import { ApiError, getJSON, getMe } from './api.js';
-import { breadcrumbs, clientLabel, emptyState, lockLink, table, treeURL } from './components.js';
+import { ApiError, getMe } from './api.js';
+import { clientLabel, detail, livenessBadge } from './client.js';
+import {
+	breadcrumbs,
+	emptyState,
+	filterBar,
+	historyURL,
+	lockLink,
+	lockURL,
+	note,
+	table,
+	treeURL,
+	viewURL,
+	waiterCount,
+} from './components.js';
 import { escapeInvisible, h, userText } from './dom.js';
-import { elapsedTime, formatNumber } from './format.js';
+import { elapsedTime, formatNumber, pluralize } from './format.js';
+import { readState } from './stale.js';
 
 /** @typedef {import('../types').Locks} Locks */
 
@@ -11,7 +25,8 @@ const pageSize = 100;
 
 // The id of a search mode appears in the page's URL, and param is the query parameter of the API.
 const searchModes = [
-	{ id: 'name', param: 'prefix', label: 'by name', emptyText: 'No active locks match this prefix.' },
+	{ id: 'name', param: 'search', label: 'by name', emptyText: 'No active lock has this text in its name.' },
+	{ id: 'prefix', param: 'prefix', label: 'by prefix', emptyText: 'No active locks match this prefix.' },
 	{ id: 'holder', param: 'held_by', label: 'by holder', emptyText: 'No locks have a matching holder.' },
 	{ id: 'host', param: 'held_on', label: 'by host', emptyText: 'No locks are held on this host.' },
 ];
@@ -22,11 +37,8 @@ const ageFilters = /** @type {const} */ ([
 	['24h', '1d+'],
 ]);
 
-/**
- * Returns the URL of this view. Empty parameters are omitted.
- * @param {Record<string, string>} params
- */
-const listURL = (params) => `#/locks?${new URLSearchParams(Object.entries(params).filter(([, value]) => value))}`;
+/** @param {Record<string, string>} params */
+const listURL = (params) => viewURL('/locks', params);
 
 /**
  * @param {URLSearchParams} params
@@ -35,20 +47,33 @@ const listURL = (params) => `#/locks?${new URLSearchParams(Object.entries(params
 export function lockListView(params) {
 	const search = params.get('find') ?? '';
 	const mode = searchModes.find(({ id }) => id === params.get('by')) ?? searchModes[0];
-	const prefix = search ? (mode.id === 'name' ? search : '') : (params.get('in') ?? '');
+	const prefix = search ? (mode.id === 'prefix' ? search : '') : (params.get('in') ?? '');
 	const minAge = search ? '' : (params.get('for') ?? '');
 	const after = params.get('after') ?? '';
-	const filterByHolder = Boolean(minAge || (search && mode.id !== 'name'));
+	const isTree = !search && !minAge;
 	/** @type {Record<string, string>} */
 	const baseParams = search ? { find: search, by: mode.id } : { in: prefix, for: minAge };
 	const query = {
 		limit: pageSize,
 		prefix: prefix || undefined,
 		after: after || undefined,
-		delimiter: search || filterByHolder ? undefined : '/',
+		delimiter: isTree ? '/' : undefined,
+		totals: isTree ? 'true' : undefined,
 		held_for: minAge || undefined,
-		[mode.param]: search || prefix || undefined,
+		...(search && { [mode.param]: search }),
 	};
+	const renderHistoryLinks = () =>
+		note(
+			'Locks that are no longer in use: ',
+			h(
+				'a',
+				{ href: historyURL({ prefix, contains: mode.id === 'name' ? search : '', since: search && '7d' }) },
+				'search the history',
+			),
+			search && !search.endsWith('/') && ' or ',
+			search && !search.endsWith('/') && h('a', { href: lockURL(search) }, 'open ', userText(search)),
+			'.',
+		);
 	const renderEmpty = () => {
 		if (search) return emptyState(mode.emptyText);
 		if (minAge || prefix)
@@ -61,8 +86,8 @@ export function lockListView(params) {
 		minInterval: 2000, // a list that changes constantly is hard to read
 		async load(signal) {
 			/** @type {Locks} */
-			const page = await getJSON('locks', query, signal).catch((e) =>
-				prefix ? Promise.reject(e) : listAllowedPrefixes(e),
+			const page = await readState('locks', query, signal).catch((e) =>
+				prefix || !isTree ? Promise.reject(e) : listAllowedPrefixes(e),
 			);
 			const isEmpty = !page.locks.length && !page.groups?.length;
 			return [
@@ -85,7 +110,8 @@ export function lockListView(params) {
 								age === minAge,
 							]),
 						),
-				isEmpty ? renderEmpty() : renderLockTable(page, search ? '' : prefix, filterByHolder),
+				isEmpty ? renderEmpty() : renderLockTable(page, search ? '' : prefix),
+				(!search || mode.id === 'name' || mode.id === 'prefix') && renderHistoryLinks(),
 				(after || page.next) &&
 					h(
 						'nav',
@@ -114,47 +140,68 @@ async function listAllowedPrefixes(error) {
 }
 
 /**
- * @param {string} title
- * @param {[label: string, href: string, selected: boolean][]} links
- */
-const filterBar = (title, links) =>
-	h(
-		'nav',
-		{ class: 'filters', 'aria-label': title },
-		h('span', {}, title),
-		links.map(([label, href, selected]) => h('a', { href, 'aria-current': selected && 'true' }, label)),
-	);
-
-/**
  * @param {Locks} page
  * @param {string} prefix Common prefix to omit from the names.
- * @param {boolean} showHolder Whether the page was filtered by holder and so includes holder details.
  */
-function renderLockTable(page, prefix, showHolder) {
+function renderLockTable(page, prefix) {
 	const columns = [
 		{ title: 'Name' },
-		{ title: showHolder ? 'Held by' : 'State' },
-		showHolder && { title: 'Held for', numeric: true },
+		{ title: 'Held by' },
+		{ title: 'Liveness' },
+		{ title: 'Held for', numeric: true },
 		{ title: 'Waiting', numeric: true },
 	];
 	const groupRows = (page.groups ?? []).map((name) => ({
 		key: `group ${name}`,
-		cells: [h('a', { href: treeURL(name), class: 'name group' }, userText(name.slice(prefix.length))), '', '', ''],
+		cells: [
+			h('a', { href: treeURL(name), class: 'name group' }, userText(name.slice(prefix.length))),
+			...groupCells(page.group_totals?.[name]),
+		],
 	}));
-	const lockRows = page.locks.map((lock) => ({
+	const lockRows = page.locks.map(({ holder, ...lock }) => ({
 		key: `lock ${lock.name}`,
 		cells: [
 			lockLink(lock.name, prefix),
-			showHolder ? clientLabel({ identity: '', host: '', pid: 0, ...lock }) : describeState(lock),
-			showHolder && elapsedTime(lock.held_ms ?? 0),
-			lock.waiting ? h('span', { class: 'waiter-count' }, formatNumber(lock.waiting)) : '–',
+			[
+				holder && clientLabel(holder),
+				detail('Program', holder?.program),
+				describeOccupancy(lock, Boolean(holder)),
+			],
+			holder
+				? [
+						livenessBadge(holder.liveness),
+						holder.breaking && h('span', { class: 'badge warning' }, 'break pending'),
+					]
+				: '',
+			holder ? elapsedTime(holder.held_ms) : '',
+			waiterCount(lock.waiting),
 		],
 	}));
-	return table('Locks', columns, [...groupRows, ...lockRows]);
+	return table('Locks', columns, [...groupRows, ...lockRows], 'stacked');
 }
 
-/** @param {import('../types').Summary} lock */
-function describeState(lock) {
-	if (lock.slots) return `${formatNumber(lock.held)} of ${formatNumber(lock.slots)} slots`;
-	return lock.held > 1 ? `${formatNumber(lock.held)} holders` : lock.held ? 'held' : 'free';
+/**
+ * Returns the cells of a folder's row after its name.
+ * @param {import('../types').GroupTotals | undefined} totals
+ */
+function groupCells(totals) {
+	if (!totals) return ['', '', '', ''];
+	const { locks, held, waiting, oldest_held_ms: oldest, partial } = totals;
+	const bound = partial ? 'at least ' : '';
+	return [
+		h('span', { class: 'muted' }, `${bound}${pluralize(held, 'hold')} on ${pluralize(locks, 'lock')}`),
+		'',
+		held ? [h('small', { class: 'muted' }, partial ? 'oldest counted ' : 'oldest '), elapsedTime(oldest)] : '',
+		partial ? [bound, waiterCount(waiting) || '0'] : waiterCount(waiting),
+	];
+}
+
+/**
+ * @param {import('../types').Summary} lock
+ * @param {boolean} hasActiveHolder
+ */
+function describeOccupancy({ slots, held }, hasActiveHolder) {
+	if (!hasActiveHolder) return held ? 'in lock-delay' : 'free';
+	if (slots) return h('small', { class: 'detail' }, `${pluralize(held, 'holder')}, ${pluralize(slots, 'slot')}`);
+	return held > 1 && h('small', { class: 'detail' }, `and ${formatNumber(held - 1)} more`);
 }

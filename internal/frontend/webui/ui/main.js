@@ -1,12 +1,14 @@
 // Entry point of the web UI: routing, search and sign-in.
 
-import { ApiError, hasCredential, setCredential } from './api.js';
+import { ApiError, getMe, hasCredential, setCredential } from './api.js';
 import { h, patchChildren, userText } from './dom.js';
 import { formatTime, updateElapsedTimes } from './format.js';
+import { historyView } from './history.js';
 import { lockView } from './lock.js';
 import { lockListView } from './locks.js';
 import { overviewView } from './overview.js';
 import { refreshLoop } from './refresh.js';
+import { sessionView } from './session.js';
 import { sessionsView } from './sessions.js';
 
 /** @param {string} id */
@@ -16,6 +18,9 @@ const staleWarning = byId('stale');
 const searchInput = /** @type {HTMLInputElement} */ (byId('search-input'));
 
 const errorTitle = 'lockd'; // document title if a view fails to load
+const noLeaderWarning =
+	'The cluster has no leader. This page shows the last state that reached this node, which may be out of date. ' +
+	'The liveness of sessions is unknown.';
 
 let viewController = new AbortController(); // stops the current view
 let hasNavigated = false; // whether the route has changed since the page was loaded
@@ -31,8 +36,10 @@ function resolveRoute(route) {
 	const params = new URLSearchParams(query);
 	if (path === '/locks') return lockListView(params);
 	if (path === '/sessions') return sessionsView(params);
-	const name = /^\/lock\/([^/]+)$/.exec(path)?.[1];
-	return name === undefined ? overviewView() : lockView(decodeURIComponent(name));
+	if (path === '/history') return historyView(params);
+	const [, kind, id] = /^\/(lock|session)\/([^/]+)$/.exec(path) ?? [];
+	if (kind === 'lock') return lockView(decodeURIComponent(id), params);
+	return kind === 'session' ? sessionView(decodeURIComponent(id)) : overviewView();
 }
 
 /** Renders the view for the current URL, and refreshes it until the URL changes. */
@@ -46,6 +53,8 @@ async function renderRoute() {
 	document.querySelector('dialog')?.close();
 	byId('notice').textContent = '';
 	staleWarning.textContent = '';
+	/** @type {import('./refresh.js').View | undefined} */
+	let view;
 	let currentTitle = '';
 	let lastUpdated = '';
 	/**
@@ -54,8 +63,9 @@ async function renderRoute() {
 	 */
 	const render = (children, title) => {
 		const nodes = children.filter((child) => child instanceof Node);
-		if (title === currentTitle) patchChildren(main, nodes);
+		if (title === currentTitle || (view?.updatesInPlace && title === document.title)) patchChildren(main, nodes);
 		else replaceView(nodes, title);
+		main.removeAttribute('aria-busy');
 		currentTitle = title;
 	};
 	/** @param {Error} error */
@@ -70,19 +80,21 @@ async function renderRoute() {
 			render([heading, h('p', { class: 'error' }, userText(error.message))], errorTitle);
 		}
 	};
-	/** @type {import('./refresh.js').View} */
-	let view;
 	try {
 		view = resolveRoute(route);
-	} catch {
-		onError(new Error('The URL is invalid.'));
+	} catch (e) {
+		onError(e instanceof URIError ? new Error('The URL is invalid.') : /** @type {Error} */ (e));
 		return;
 	}
-	/** @param {import('./dom.js').Child[]} children */
-	const onLoad = (children) => {
-		staleWarning.textContent = '';
+	const title = `${view.title} · lockd`;
+	/** @type {(children: import('./dom.js').Child[], isStale: boolean) => void} */
+	const onLoad = (children, isStale) => {
+		// Rewriting an unchanged status would make screen readers announce it again.
+		const warning = isStale ? noLeaderWarning : '';
+		if (staleWarning.textContent !== warning) staleWarning.textContent = warning;
 		lastUpdated = formatTime(new Date(), true);
-		render(children, `${view.title} · lockd`);
+		render(children, title);
+		showContext();
 	};
 	await refreshLoop(view, signal, onLoad, onError);
 }
@@ -101,6 +113,15 @@ function replaceView(nodes, title) {
 		main.querySelector('h1')?.focus({ preventScroll: true });
 		scrollTo(0, 0);
 	}
+}
+
+/** Shows the cluster name and the user's identity in the header. */
+async function showContext() {
+	const me = await getMe().catch(() => undefined); // the view reports errors
+	patchChildren(byId('cluster-name'), me ? [userText(me.cluster_name)] : []);
+	const isSignedIn = me?.identity && me.identity !== 'anonymous';
+	const user = isSignedIn ? ['Signed in as ', userText(me.identity)] : me?.rules ? 'Not signed in' : '';
+	patchChildren(byId('user'), user ? [h('span', {}, user)] : []);
 }
 
 /**
@@ -157,6 +178,7 @@ function showSignIn(reason) {
 function switchUser(credential) {
 	setCredential(credential.trim());
 	byId('sign-out').hidden = !hasCredential();
+	showContext();
 	renderRoute();
 }
 

@@ -1,39 +1,29 @@
 // Reloads the current view when its data changes.
 
 import { watch } from './api.js';
+import { sleep } from './sleep.js';
+import { usedStaleData } from './stale.js';
 
 /**
  * @typedef {object} View
  * @property {string} title
  * @property {import('./api.js').Query} [watch] The locks to watch. If omitted, the view is polled.
  * @property {number} [minInterval] Minimum time between reloads, in milliseconds.
- * @property {(signal: AbortSignal) => Promise<import('./dom.js').Child[]>} load
+ * @property {number} [maxInterval] Time after which the view is reloaded without an event.
+ * @property {boolean} [updatesInPlace] Keeps the focus and scroll position if only the URL's query
+ *   changes.
+ * @property {(signal: AbortSignal, viewSignal: AbortSignal) => Promise<import('./dom.js').Child[]>} load
+ *   The first signal is aborted before the next reload, and the second when the user leaves the view.
  */
 
-// Times between reloads, in milliseconds.
+// Times between reloads, in milliseconds. Changes of liveness cause no events, so even a view with a
+// watch is polled.
 const defaultMinInterval = 500;
-const maxInterval = 15_000; // applies if a watch reports no events
-const pollInterval = 5_000; // applies if there is no watch, and after an error
+const defaultMaxInterval = 5_000;
+const retryInterval = 5_000;
 
 // A watch cannot start without a leader. After this many milliseconds, the view is loaded anyway.
 const watchStartTimeout = 1_000;
-
-/**
- * Resolves after a delay, or when the signal is aborted.
- * @param {number} ms
- * @param {AbortSignal} signal
- * @returns {Promise<void>}
- */
-const sleep = (ms, signal) =>
-	new Promise((resolve) => {
-		const finish = () => {
-			clearTimeout(timer);
-			signal.removeEventListener('abort', finish);
-			resolve();
-		};
-		const timer = setTimeout(finish, signal.aborted ? 0 : ms);
-		signal.addEventListener('abort', finish);
-	});
 
 /**
  * Resolves when document.hidden has the given value, or when the signal is aborted.
@@ -59,10 +49,11 @@ const waitForHidden = (hidden, signal) =>
  * sends no requests and closes its watch.
  * @param {View} view
  * @param {AbortSignal} signal Stops the loop.
- * @param {(children: import('./dom.js').Child[]) => void} onLoad
+ * @param {(children: import('./dom.js').Child[], isStale: boolean) => void} onLoad
  * @param {(error: Error) => void} onError
  */
 export async function refreshLoop(view, signal, onLoad, onError) {
+	const { minInterval = defaultMinInterval, maxInterval = defaultMaxInterval } = view;
 	while (!signal.aborted) {
 		await waitForHidden(false, signal);
 		const iteration = new AbortController();
@@ -70,18 +61,20 @@ export async function refreshLoop(view, signal, onLoad, onError) {
 		signal.addEventListener('abort', abort, { once: true });
 		try {
 			const started = view.watch ? watch(view.watch, iteration.signal) : Promise.reject(new Error('no watch'));
-			const changed = started.then(({ event }) => event).catch(() => sleep(pollInterval, iteration.signal));
+			const changed = started.then(({ event }) => event).catch(() => sleep(maxInterval, iteration.signal));
 			await Promise.race([started.catch(() => {}), sleep(watchStartTimeout, iteration.signal)]);
-			onLoad(await view.load(iteration.signal));
+			const children = await view.load(iteration.signal, signal);
+			if (signal.aborted) return;
+			onLoad(children, usedStaleData(iteration.signal));
 			await Promise.race([changed, sleep(maxInterval, iteration.signal), waitForHidden(true, iteration.signal)]);
 		} catch (e) {
 			if (signal.aborted) return;
 			onError(/** @type {Error} */ (e));
-			await sleep(pollInterval, signal);
+			await sleep(retryInterval, signal);
 		} finally {
 			abort();
 			signal.removeEventListener('abort', abort);
 		}
-		await sleep(view.minInterval ?? defaultMinInterval, signal);
+		await sleep(minInterval, signal);
 	}
 }

@@ -1,0 +1,224 @@
+package browser_test
+
+import (
+	"fmt"
+	"maps"
+	"net/url"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lockd/lockd/internal/protocol/apitypes"
+)
+
+// omittedFields lists the JSON fields of holders and waiters that the lock page does not show.
+var omittedFields = map[string]string{
+	"lease":         "may be the secret that releases the lease, so the page shows only that the hold is one",
+	"liveness.text": "repeats the other liveness fields, which the page formats itself",
+}
+
+// jsonFields returns the paths of all JSON fields of a struct, such as "liveness.state".
+func jsonFields(t reflect.Type) (paths []string) {
+	for _, f := range reflect.VisibleFields(t) {
+		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+		fieldType := f.Type
+		if fieldType.Kind() == reflect.Pointer {
+			fieldType = fieldType.Elem()
+		}
+		switch {
+		case name == "" || name == "-":
+		case fieldType.Kind() == reflect.Struct:
+			for _, path := range jsonFields(fieldType) {
+				paths = append(paths, name+"."+path)
+			}
+		default:
+			paths = append(paths, name)
+		}
+	}
+	return paths
+}
+
+// changeField changes the value at a path. It returns false if there is no such value.
+func changeField(o object, path string) bool {
+	name, rest, _ := strings.Cut(path, ".")
+	switch value := o[name].(type) {
+	case object:
+		return changeField(value, rest)
+	case []any:
+		o[name] = append(value, value[0])
+	case int:
+		o[name] = 2 * value
+	case bool:
+		o[name] = !value
+	case string:
+		o[name] = "changed"
+		if at, err := time.Parse(time.RFC3339, value); err == nil {
+			o[name] = at.Add(-time.Hour)
+		}
+	default:
+		return false
+	}
+	return true
+}
+
+// TestEveryFieldIsShown changes each JSON field of a holder and a waiter in turn, and checks that
+// the text or the links on the lock page change too.
+func TestEveryFieldIsShown(t *testing.T) {
+	t.Parallel()
+	api := startMockAPI(t, "sample")
+	page := openTab(t, api.address, 1280)
+	loads := 0
+	render := func(section string, edit func(object)) string {
+		api.edit("/v1/locks/{name}", func(lock object) {
+			lock["name"], first(lock["holders"])["identity"], first(lock["waiters"])["identity"] = "a", "b", "c"
+			edit(lock)
+		})
+		loads++
+		page.navigate(fmt.Sprint("/lock/", loads), fmt.Sprint(loads))
+		return eval[string](page, fmt.Sprintf(`[...document.querySelectorAll('#%s ~ table tbody, #%[1]s ~ table a')]
+			.map((e) => e.href ?? e.innerText).join()`, section))
+	}
+	for _, kind := range []struct {
+		key, section string
+		goType       reflect.Type
+	}{
+		{"holders", "holders", reflect.TypeFor[apitypes.Holder]()},
+		{"waiters", "queue", reflect.TypeFor[apitypes.Waiter]()},
+	} {
+		for _, path := range jsonFields(kind.goType) {
+			// The two kinds of end reason exclude each other and replace other fields.
+			activate := func(lock object) {
+				maps.DeleteFunc(first(lock["holders"]), func(name string, _ any) bool {
+					return name != path && (name == "ended" || name == "retained")
+				})
+			}
+			unchanged := render(kind.section, activate)
+			changed := render(kind.section, func(lock object) {
+				activate(lock)
+				if !changeField(first(lock[kind.key]), path) {
+					t.Errorf("%s: field %s is missing from openapi.json", kind.key, path)
+				}
+			})
+			if isShown, reason := changed != unchanged, omittedFields[path]; isShown == (reason != "") {
+				t.Errorf("%s: field %s: shown is %t, and the reason in omittedFields is %q",
+					kind.key, path, isShown, reason)
+			}
+		}
+	}
+}
+
+// TestClientTextIsInert puts hostile text into every string of every response, and checks all views
+// at the width of a phone.
+func TestClientTextIsInert(t *testing.T) {
+	t.Parallel()
+	text := "\"'><img src=x onerror=alert(1)>\u202e\u2066\x1b[2J" + strings.Repeat("w", 512)
+	rendered := "<img src=x onerror=alert(1)>U+202EU+2066U+001B[2Jwww"
+	api := startMockAPI(t, text)
+	api.edit("/v1/locks/{name}", func(lock object) {
+		delete(first(lock["holders"]), "ended")
+		delete(first(lock["holders"]), "retained")
+	})
+	api.edit("/v1/me", func(me object) { me["rules"] = false })
+	page := openTab(t, api.address, 390)
+	check := func(view string) {
+		t.Helper()
+		for problem, condition := range map[string]string{
+			"injected element":     `document.querySelector('img, [onerror]') !== null`,
+			"horizontal scrolling": `document.documentElement.scrollWidth > 390`,
+			"control character in the text": `/[\u202e\u2066\x1b]/.test([document.title, document.body.textContent,
+				...[...document.querySelectorAll('[aria-label]')].map((e) => e.ariaLabel)].join())`,
+		} {
+			if eval[bool](page, condition) {
+				t.Errorf("%.20s: %s", view, problem)
+			}
+		}
+	}
+	escaped := url.PathEscape(text)
+	views := map[string]string{ // route to a part of the view that loads last
+		"/":                         "#lost ~ table",
+		"/history":                  "#summaries ~ table",
+		"/locks":                    "table[aria-label=Locks]",
+		"/lock/" + escaped:          "#history ~ table",
+		"/session/" + escaped:       "#waits ~ table",
+		"/sessions":                 ".host",
+		"/history?lock=" + escaped:  ".lead",
+		"/locks?find=" + escaped:    "h1",
+		"/history?since=" + escaped: ".error",
+	}
+	for _, route := range slices.Sorted(maps.Keys(views)) {
+		eval[string](page, `location.hash = `+jsString(route))
+		page.waitForText("main:not([aria-busy]) "+views[route], rendered)
+		page.waitForText("#user", rendered)
+		check(route)
+		if strings.HasPrefix(route, "/lock/") {
+			page.click("td button")
+			page.waitForText("dialog", rendered)
+			check("break dialog")
+		}
+	}
+}
+
+// TestTimeline checks the position of each kind of bar in a period of 100 minutes.
+func TestTimeline(t *testing.T) {
+	t.Parallel()
+	api := startMockAPI(t, "sample")
+	start := time.Now().Add(-48 * time.Hour).Truncate(time.Hour).UTC()
+	at := func(minute time.Duration) time.Time { return start.Add(minute * time.Minute) }
+	api.edit("/v1/locks/{name}", func(lock object) { lock["holders"], lock["waiters"] = []any{}, []any{} })
+	api.edit("/v1/locks/{name}/history", func(history object) {
+		history["coverage"] = []object{{"from": at(0), "to": at(60)}, {"from": at(70), "to": at(100)}}
+		maps.Copy(first(history["holds"]), object{
+			"waited_ms": 5 * 60_000, "began_ms": at(10).UnixMilli(), "ended_ms": at(30).UnixMilli(), "how": "expired",
+		})
+		maps.Copy(first(history["failed_waits"]), object{"began_ms": at(15).UnixMilli(), "ended_ms": at(17).UnixMilli()})
+		maps.Copy(first(history["summaries"]), object{"from": at(80), "to": at(95)})
+		maps.Copy(first(history["wait_summaries"]), object{"from": at(85), "to": at(90)})
+	})
+	page := openTab(t, api.address, 1280)
+	page.navigate("/lock/a?since="+at(0).Format(time.RFC3339)+"&until="+at(100).Format(time.RFC3339), "a")
+	page.waitFor(`document.querySelector('.timeline')`)
+	got := eval[string](page, `[...document.querySelectorAll('.timeline rect')].map((e) =>
+		['class', 'x', 'width'].map((name) => e.getAttribute(name)).join(' ')).sort().join(', ')`)
+	const want = "failed 15% 2%, failed 85% 5%, gap 60% 10%, lost 10% 20%, summary 80% 15%, wait 5% 5%"
+	if got != want {
+		t.Errorf("got bars %q, want %q", got, want)
+	}
+
+	page.click(".period a[href$='since=7d']")
+	page.waitForText(".period a[aria-current]", "7d")
+	page.waitFor(`document.activeElement.textContent === '7d'`)
+}
+
+// TestHistoryIsNotPolled checks that reloading an unchanged lock does not reload its history.
+func TestHistoryIsNotPolled(t *testing.T) {
+	t.Parallel()
+	api := startMockAPI(t, "sample")
+	page := openTab(t, api.address, 1280)
+	for i := range 3 {
+		value := fmt.Sprint("reload ", i)
+		api.edit("/v1/locks/{name}", func(lock object) { first(lock["holders"])["value"] = value })
+		page.navigate("/lock/a", "a")
+		page.waitForText("#holders ~ table", value)
+	}
+	if n := api.requestCount("/v1/locks/{name}/history"); n != 1 {
+		t.Errorf("got %d history requests, want 1", n)
+	}
+}
+
+// TestChartAxes checks that a chart has units, and that it describes its values as averages.
+func TestChartAxes(t *testing.T) {
+	t.Parallel()
+	api := startMockAPI(t, "sample")
+	api.edit("/v1/timeline", func(timeline object) {
+		timeline["step_ms"], timeline["last_ms"], first(timeline["minutes"])["waited_ms"] = 60_000, 10_000, 65_000
+	})
+	page := openTab(t, api.address, 1280)
+	page.waitForText(".chart.waiting figcaption", "highest average 6.5")
+	got := eval[[]string](page, `[...document.querySelectorAll('.chart.waiting :is(.y-unit, .y-axis span)')]
+		.map((e) => e.textContent)`)
+	if want := []string{"waiters", "8", "4", "0"}; !slices.Equal(got, want) {
+		t.Errorf("got y axis %q, want %q", got, want)
+	}
+}

@@ -1,0 +1,320 @@
+package browser_test
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/url"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp/kb"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/lockd"
+)
+
+// faultyNetwork is a client's network, which a test can cut.
+type faultyNetwork struct {
+	mu    sync.Mutex // guards the fields below
+	isCut bool
+	conns []net.Conn
+}
+
+func (n *faultyNetwork) dial(ctx context.Context, address string) (net.Conn, error) {
+	if n.isPartitioned() {
+		return nil, errors.New("the network is cut")
+	}
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+	if err != nil {
+		return nil, err
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.conns = append(n.conns, conn)
+	return faultyConn{conn, n}, nil
+}
+
+func (n *faultyNetwork) isPartitioned() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.isCut
+}
+
+// partition drops everything that the client sends, and returns its connections.
+func (n *faultyNetwork) partition() []net.Conn {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.isCut = true
+	return n.conns
+}
+
+// kill closes the client's connections, as the kernel does when a process dies.
+func (n *faultyNetwork) kill() {
+	for _, conn := range n.partition() {
+		_ = conn.Close()
+	}
+}
+
+type faultyConn struct {
+	net.Conn
+	network *faultyNetwork
+}
+
+func (c faultyConn) Write(b []byte) (int, error) {
+	if c.network.isPartitioned() {
+		return len(b), nil
+	}
+	return c.Conn.Write(b)
+}
+
+// Close interrupts the client's reads. During a partition, the node must not notice the call.
+func (c faultyConn) Close() error {
+	if c.network.isPartitioned() {
+		return c.SetDeadline(time.Now())
+	}
+	return c.Conn.Close()
+}
+
+// holdWithFaults acquires a lock with a new client, and returns that client's network.
+func holdWithFaults(t *testing.T, c *testcluster.Cluster, name string, ttl time.Duration) *faultyNetwork {
+	t.Helper()
+	network := new(faultyNetwork)
+	holder, err := client.New(client.Config{Endpoints: c.Endpoints(), Identity: "victim", TTL: ttl, Dial: network.dial})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		network.kill()
+		_ = holder.Close(t.Context())
+	})
+	mustLock(t, holder, name)
+	return network
+}
+
+func mustLock(t *testing.T, c *client.Client, name string, options ...client.Option) *client.Lock {
+	t.Helper()
+	held, err := c.Lock(t.Context(), name, options...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return held
+}
+
+func mustUnlock(t *testing.T, held *client.Lock) {
+	t.Helper()
+	if err := held.Unlock(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// enqueue queues a request that waits until the test ends.
+func enqueue(t *testing.T, c *testcluster.Cluster, name string) {
+	t.Helper()
+	waiter, queued := connect(t, c.Endpoints(), "waiter"), make(chan error, 2)
+	onQueued := sync.OnceFunc(func() { queued <- nil })
+	go func() {
+		_, err := waiter.Lock(t.Context(), name, client.OnQueued(func(client.QueueInfo) { onQueued() }))
+		queued <- errors.Join(errors.New("the request was not queued"), err)
+	}()
+	if err := <-queued; err != nil {
+		t.Fatal(err)
+	}
+}
+
+// followFinding waits until the overview reports a problem, and follows the link to its lock.
+func (page *tab) followFinding(title string) {
+	page.t.Helper()
+	page.waitForText("#attention ~ table", title)
+	page.click("#attention ~ table th a")
+	page.waitForText("[data-key=findings]", title)
+}
+
+func TestKilledHolder(t *testing.T) {
+	t.Parallel()
+	c := testcluster.Start(t, 1)
+	page := openTab(t, c.Addresses(0).HTTP, 1280)
+	holdWithFaults(t, c, "jobs/nightly", time.Minute).kill()
+	page.followFinding("Holder is disconnected")
+	page.waitForText("#holders ~ table", "expires in")
+	page.click("#holders ~ table .client a")
+	page.waitForText(".facts", "disconnected")
+	page.click("#holds ~ table a")
+	page.waitForText("h1", "jobs/nightly")
+}
+
+// TestKilledHolderAfterLeaderChange checks that a dead holder is still reported although the new
+// leader has not seen its disconnect.
+func TestKilledHolderAfterLeaderChange(t *testing.T) {
+	t.Parallel()
+	c := testcluster.Start(t, 1)
+	holdWithFaults(t, c, "jobs/nightly", time.Minute).kill()
+	c.Stop(0)
+	c.Run(0)
+	c.WaitReady()
+	openTab(t, c.Addresses(0).HTTP, 1280).followFinding("No keepalive since the leader changed")
+}
+
+func TestPartitionedHolder(t *testing.T) {
+	t.Parallel()
+	c := testcluster.Start(t, 1)
+	page := openTab(t, c.Addresses(0).HTTP, 1280)
+	holdWithFaults(t, c, "jobs/nightly", 30*time.Second).partition()
+	page.followFinding("Holder is unresponsive")
+	page.waitForText("[data-key=findings]", "may be partitioned")
+}
+
+func TestUnusuallyLongHold(t *testing.T) {
+	t.Parallel()
+	c := testcluster.Start(t, 1)
+	holder := connect(t, c.Endpoints(), "holder")
+	for range 10 {
+		mustUnlock(t, mustLock(t, holder, "deploy"))
+	}
+	mustLock(t, holder, "deploy")
+	page := openTab(t, c.Addresses(0).HTTP, 1280)
+	page.followFinding("Held far longer than usual")
+	page.waitForText("[data-key=findings]", "The holder is alive")
+}
+
+func TestForgottenLease(t *testing.T) {
+	t.Parallel()
+	c := testcluster.Start(t, 1)
+	if _, err := connect(t, c.Endpoints(), "script").AcquireLease(t.Context(), "migration", time.Hour); err != nil {
+		t.Fatal(err)
+	}
+	enqueue(t, c, "migration")
+	page := openTab(t, c.Addresses(0).HTTP, 1280)
+	page.followFinding("Lease blocks 1 waiter")
+	page.waitForText("[data-key=findings]", "last renewed")
+	page.waitForText("[data-key=findings]", "expires in 59m")
+}
+
+// TestBreakBeforeRollingRestart follows a break from its request to the history of a lock that is no
+// longer in use, after all nodes have restarted.
+func TestBreakBeforeRollingRestart(t *testing.T) {
+	t.Parallel()
+	c := testcluster.Start(t, 3)
+	held := mustLock(t, connect(t, c.Endpoints(), "holder"), "jobs/nightly")
+	operator := connect(t, c.Endpoints(), "alice")
+	mustUnlock(t, mustLock(t, operator, "other"))
+	options := client.BreakOptions{Reason: "stuck on NFS", Grace: time.Hour}
+	if err := operator.Break(t.Context(), "jobs/nightly", held.Token(), options); err != nil {
+		t.Fatal(err)
+	}
+	page := openTab(t, c.Addresses(0).HTTP, 1280)
+	page.followFinding("Break pending")
+	page.waitForText("[data-key=findings]", "by alice: “stuck on NFS”")
+	mustUnlock(t, held)
+	for i := range 3 {
+		c.Stop(i)
+		c.Run(i)
+		c.WaitReady()
+	}
+
+	page.pressShortcut("/")
+	page.press("NIGHT")
+	page.waitForText(".empty", "No active lock")
+	page.click(".note a[href^='#/history']")
+	page.waitForText("#holds ~ table", "by alice: “stuck on NFS”")
+	page.waitFor(`document.querySelectorAll('#holds ~ table tbody tr').length === 1`)
+	page.click("#holds ~ table th a")
+	page.waitForText("#history ~ table", "by alice: “stuck on NFS”")
+	page.waitForText("#coverage", "Complete for")
+}
+
+// TestHistoryFilters checks that the filters of the history page select holds, and that they are
+// stored in the URL.
+func TestHistoryFilters(t *testing.T) {
+	t.Parallel()
+	c := testcluster.Start(t, 1)
+	holder := connect(t, c.Endpoints(), "holder")
+	for _, name := range []string{"jobs/expired", "other/expired"} {
+		if _, err := holder.AcquireLease(t.Context(), name, time.Second); err != nil {
+			t.Fatal(err)
+		}
+		mustUnlock(t, mustLock(t, holder, name)) // waits until the lease has expired
+	}
+	page := openTab(t, c.Addresses(0).HTTP, 1280)
+	page.waitForText("#lost ~ table", "jobs/expired")
+	page.navigate("/history", "History")
+	page.waitForText("#holds", "4 holds")
+	page.click(".filters a[href*='ended=expired&']")
+	page.waitForText("#holds", "2 holds")
+	page.click("#prefix")
+	page.press("jobs/" + kb.Enter)
+	page.waitForText("#holds", "1 hold ")
+	page.waitFor(`location.hash === '#/history?prefix=jobs%2F&ended=expired&since=24h'`)
+	page.waitFor(`document.activeElement.id === 'prefix'`)
+	eval[bool](page, `history.back(), true`)
+	page.waitForText("#holds", "2 holds")
+	page.waitFor(`document.getElementById('prefix').value === ''`)
+
+	page.navigate("/history?since=7d&until=1d", "History")
+	page.waitForText("#holds", "0 holds")
+	page.waitForText("#coverage", "Records may be missing")
+	page.navigate("/history?ended=exploded", "History")
+	page.waitForText(".empty", "exploded")
+	eval[string](page, `location.hash = "/history?since=yesterday"`)
+	page.waitForText(".error", `Invalid time "yesterday"`)
+}
+
+func TestLockList(t *testing.T) {
+	t.Parallel()
+	c := testcluster.Start(t, 1, func(_ int, c *lockd.Config) { c.ClusterName = "prod-east" })
+	holder := connect(t, c.Endpoints(), "holder")
+	for _, name := range []string{"jobs/nightly", "jobs/weekly", "deploy"} {
+		mustLock(t, holder, name)
+	}
+	enqueue(t, c, "jobs/nightly")
+	page := openTab(t, c.Addresses(0).HTTP, 1280)
+	page.waitForText("#cluster-name", "prod-east")
+	page.navigate("/locks", "Locks")
+	page.waitForText("[data-key='group jobs/']", "2 holds on 2 locks")
+	page.waitForText("[data-key='group jobs/'] .waiter-count", "1")
+	page.waitForText("[data-key='lock deploy'] [data-label='Held by']", "holder")
+	page.waitForText("[data-key='lock deploy'] [data-label='Liveness']", "connected")
+	page.navigate("/locks?find=Nightly", "Search: Nightly")
+	page.waitFor(`[...document.querySelectorAll('tbody th')].map((e) => e.textContent).join() === 'jobs/nightly'`)
+}
+
+func TestEndedSession(t *testing.T) {
+	t.Parallel()
+	c := testcluster.Start(t, 1)
+	holder := connect(t, c.Endpoints(), "holder")
+	mustLock(t, holder, "a")
+	page := openTab(t, c.Addresses(0).HTTP, 1280)
+	page.navigate("/sessions", "Sessions")
+	page.click("tbody th a")
+	page.waitForText(".facts", "holder")
+	if err := holder.Close(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	page.waitForText(".lead", "This session has ended")
+}
+
+// TestNoLeader checks that the UI shows the node's own copy of the state, with a warning, until the
+// cluster has a leader again.
+func TestNoLeader(t *testing.T) {
+	t.Parallel()
+	c := testcluster.Start(t, 3)
+	const name = "jobs/nightly"
+	if _, err := connect(t, c.Endpoints(), "holder").AcquireLease(t.Context(), name, time.Hour); err != nil {
+		t.Fatal(err)
+	}
+	page := openTab(t, c.Addresses(0).HTTP, 1280)
+	page.navigate("/lock/"+url.PathEscape(name), name)
+	c.Stop(1)
+	c.Stop(2)
+	page.waitForText("#stale", "The cluster has no leader")
+	page.waitForText("#holders ~ table", "holder")
+	page.navigate("/locks?in=jobs/", "Locks in jobs/")
+	page.waitForText("tbody", "holder")
+	page.waitForText("#stale", "The cluster has no leader")
+	page.navigate("/", "Overview")
+	page.waitForText(".issues", "no leader")
+	c.Run(1)
+	page.waitFor(`document.getElementById('stale').textContent === ''`)
+}

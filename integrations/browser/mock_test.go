@@ -1,0 +1,137 @@
+package browser_test
+
+import (
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/lockd/lockd/internal/frontend/webui"
+)
+
+// object is a JSON object.
+type object = map[string]any
+
+// schema is the subset of JSON Schema that openapi.json uses.
+type schema struct {
+	Ref        string `json:"$ref"`
+	Type       any
+	Format     string
+	Enum       []string
+	Items      *schema
+	AnyOf      []*schema
+	Properties map[string]*schema
+}
+
+// mockAPI serves the web UI with responses that are generated from openapi.json, so that every
+// documented field has a value.
+type mockAPI struct {
+	address string
+	text    string // value of all free-form strings
+	spec    struct {
+		Paths map[string]struct {
+			Get struct {
+				Responses map[string]struct {
+					Content map[string]struct{ Schema *schema }
+				}
+			}
+		}
+		Components struct{ Schemas map[string]*schema }
+	}
+
+	mu       sync.Mutex              // guards the fields below
+	edits    map[string]func(object) // by path pattern
+	requests map[string]int          // by path pattern
+}
+
+// sampleNumber is the value of all numbers. It equals three days in milliseconds, so a formatted
+// duration does not change during a test.
+const sampleNumber = 3 * 24 * 3600 * 1000
+
+func startMockAPI(t *testing.T, text string) *mockAPI {
+	t.Helper()
+	m := &mockAPI{text: text, edits: map[string]func(object){}, requests: map[string]int{}}
+	spec, err := os.ReadFile("../../internal/frontend/httpapi/openapi.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := json.Unmarshal(spec, &m.spec); err != nil {
+		t.Fatal(err)
+	}
+	m.edit("/v1/cluster", func(body object) {
+		body["status"] = object{"node": "n1", "leader": "n1", "nodes": []any{}}
+		body["gossip"], body["health"] = []any{}, nil
+	})
+	mux := http.NewServeMux()
+	for pattern, item := range m.spec.Paths {
+		if s := item.Get.Responses["200"].Content["application/json"].Schema; s != nil {
+			mux.HandleFunc("GET "+pattern, func(w http.ResponseWriter, _ *http.Request) {
+				body, _ := m.sample(s).(object)
+				m.mu.Lock()
+				m.requests[pattern]++
+				edit := m.edits[pattern]
+				m.mu.Unlock()
+				if edit != nil {
+					edit(body)
+				}
+				_ = json.NewEncoder(w).Encode(body)
+			})
+		}
+	}
+	server := httptest.NewServer(webui.Handler(mux))
+	t.Cleanup(server.Close)
+	m.address = strings.TrimPrefix(server.URL, "http://")
+	return m
+}
+
+// edit sets a function that modifies the responses for a path pattern.
+func (m *mockAPI) edit(pattern string, f func(body object)) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.edits[pattern] = f
+}
+
+func (m *mockAPI) requestCount(pattern string) int {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.requests[pattern]
+}
+
+// sample returns a value that has all fields of a schema. Each array has one element.
+func (m *mockAPI) sample(s *schema) any {
+	switch {
+	case s.Ref != "":
+		return m.sample(m.spec.Components.Schemas[path.Base(s.Ref)])
+	case len(s.AnyOf) > 0:
+		return m.sample(s.AnyOf[0])
+	case len(s.Enum) > 0:
+		return s.Enum[len(s.Enum)-1]
+	case s.Format == "date-time":
+		return time.Now().Truncate(24 * time.Hour).Format(time.RFC3339)
+	case s.Type == "string":
+		return m.text
+	case s.Type == "integer":
+		return sampleNumber
+	case s.Type == "boolean":
+		return true
+	case s.Type == "array":
+		return []any{m.sample(s.Items)}
+	}
+	fields := object{}
+	for name, property := range s.Properties {
+		fields[name] = m.sample(property)
+	}
+	return fields
+}
+
+// first returns the first element of an array of objects.
+func first(array any) object {
+	elements, _ := array.([]any)
+	element, _ := elements[0].(object)
+	return element
+}

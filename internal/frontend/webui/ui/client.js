@@ -1,0 +1,88 @@
+// Components that describe a client: its name, origin and liveness.
+
+import { h, userText } from './dom.js';
+import { formatDuration } from './format.js';
+
+/**
+ * @typedef {import('../types').ClientInfo} ClientInfo
+ * @typedef {import('../types').Liveness} Liveness
+ * @typedef {import('./dom.js').Child} Child
+ */
+
+/** @type {Record<string, string | undefined>} */
+const livenessSeverity = { connected: 'healthy', unresponsive: 'warning', disconnected: 'critical' };
+
+/** @param {string} id */
+export const sessionURL = (id) => `#/session/${encodeURIComponent(id)}`;
+
+/**
+ * Renders a client's identity, followed by its host and PID unless the identity includes them. The
+ * identity links to the client's session, if it has one.
+ * @param {ClientInfo} client
+ */
+export function clientLabel({ identity, host, pid, session }) {
+	const name = userText(identity || 'unnamed client');
+	const isRedundant = !host || identity.includes(pid ? `${host}:${pid}` : host);
+	return h(
+		'span',
+		{ class: 'client' },
+		session ? h('a', { href: sessionURL(session) }, name) : name,
+		!isRedundant && h('small', {}, ' on ', userText(host), pid ? `, pid ${pid}` : ''),
+	);
+}
+
+/**
+ * Renders a line of secondary information, or nothing if the value is empty.
+ * @param {string} label
+ * @param {Child | Child[]} value A string is treated as untrusted text.
+ */
+export const detail = (label, value) =>
+	Boolean(value) &&
+	h('small', { class: 'detail' }, `${label}: `, typeof value === 'string' ? userText(value) : value);
+
+/** @param {import('../types').Origin} origin */
+export const originDetails = ({ program, account, trace_id: traceID }) => [
+	detail('Program', program),
+	detail('Authenticated identity', account),
+	detail('Trace', traceID),
+];
+
+/** @param {Liveness | undefined} liveness */
+export function livenessBadge(liveness) {
+	const state = liveness?.state ?? 'unknown';
+	return h('span', { class: `badge ${livenessSeverity[state] ?? 'neutral'}` }, userText(state));
+}
+
+/**
+ * Returns a phrase such as "last keepalive 4s ago, expires in 11s".
+ * @param {Liveness | undefined} liveness
+ */
+export function describeContact(liveness) {
+	if (!liveness) return '';
+	const { state, keepalive_age_ms: age, disconnected_ms: disconnected, expires_in_ms: remaining } = liveness;
+	return [
+		disconnected && `connection closed ${formatDuration(disconnected)} ago`,
+		state !== 'unknown' && `${state === 'lease' ? 'last renewed' : 'last keepalive'} ${formatDuration(age)} ago`,
+		remaining && `expires in ${formatDuration(remaining)}`,
+	]
+		.filter(Boolean)
+		.join(', ');
+}
+
+/** @param {Liveness | undefined} liveness */
+export const renderLiveness = (liveness) => [
+	livenessBadge(liveness),
+	h('small', { class: 'detail' }, describeContact(liveness)),
+];
+
+/**
+ * Renders who requested a break, and why.
+ * @param {import('../types').Break} request
+ * @returns {Child[]}
+ */
+export const describeBreak = ({ by, account, reason }) => [
+	'by ',
+	userText(by || 'an unnamed client'),
+	...(account ? [' (authenticated as ', userText(account), ')'] : []),
+	...(reason ? [': “', userText(reason), '”'] : []),
+];

@@ -1,0 +1,114 @@
+// Rules that identify holders that need attention, with advice for each case.
+
+import { describeBreak, describeContact } from './client.js';
+import { formatDuration, formatTime, pluralize } from './format.js';
+
+/**
+ * @typedef {import('../types').ListedHolder & Partial<import('../types').Holder>} Holder
+ * @typedef {object} Finding
+ * @property {'critical' | 'warning'} severity
+ * @property {string} title
+ * @property {import('./dom.js').Child[]} evidence
+ * @property {string} advice
+ */
+
+// A lease is reported if it can block its waiters for at least this many more milliseconds.
+const minBlockingLease = 5 * 60_000;
+
+/**
+ * Returns the findings for one holder.
+ * @param {Holder} holder
+ * @param {number} waiting Number of waiters.
+ * @param {import('../types').Why} [why] Pass it only for the oldest active holder.
+ * @returns {Finding[]}
+ */
+export function diagnoseHolder(holder, waiting, why) {
+	const { state, expires_in_ms: remaining = 0 } = holder.liveness ?? {};
+	const contact = [describeContact(holder.liveness)];
+	/** @type {Finding[]} */
+	const findings = [];
+	if (holder.break || holder.breaking) {
+		findings.push({
+			severity: 'warning',
+			title: 'Break pending',
+			evidence: holder.break ? describePendingBreak(holder.break) : [],
+			advice: holder.lease
+				? 'The lease cannot be extended. It ends when it is released or expires.'
+				: 'The hold ends when the holder releases it, or at most one TTL after the grace period.',
+		});
+	}
+	if (state === 'disconnected') {
+		findings.push({
+			severity: 'critical',
+			title: 'Holder is disconnected',
+			evidence: contact,
+			advice: 'Its process has probably exited or was killed. The hold expires unless the client reconnects.',
+		});
+	}
+	if (state === 'unresponsive') {
+		findings.push({
+			severity: 'critical',
+			title: 'Holder is unresponsive',
+			evidence: contact,
+			advice:
+				'Its keepalives are overdue, but no disconnect was detected. It may be partitioned or paused, or its ' +
+				'host may be down. The hold expires unless the keepalives resume.',
+		});
+	}
+	// Only a leader reports an expiry time, so this rule does not apply to stale data.
+	if (state === 'unknown' && remaining > 0) {
+		findings.push({
+			severity: 'warning',
+			title: 'No keepalive since the leader changed',
+			evidence: contact,
+			advice: 'A live holder sends one within a fifth of its TTL. Otherwise the holder is dead or unreachable.',
+		});
+	}
+	if (state === 'lease' && waiting > 0 && remaining >= minBlockingLease) {
+		findings.push({
+			severity: 'warning',
+			title: `Lease blocks ${pluralize(waiting, 'waiter')}`,
+			evidence: contact,
+			advice:
+				'A lease outlives the process that acquired it, so it may have been forgotten. ' +
+				'If its owner has finished, break the hold.',
+		});
+	}
+	if (why?.unusually_long) {
+		const samples = pluralize(why.typical_hold_samples ?? 0, 'hold');
+		const typical = `${formatDuration(why.typical_hold_ms ?? 0)}, based on ${samples}`;
+		findings.push({
+			severity: 'warning',
+			title: 'Held far longer than usual',
+			evidence: [`held for ${formatDuration(holder.held_ms)}; the typical hold takes ${typical}`],
+			advice:
+				state === 'connected'
+					? 'The holder is alive, so the hold will not expire. Check whether its work is stuck.'
+					: 'Check whether the work of the holder is stuck.',
+		});
+	}
+	return findings;
+}
+
+/** @param {import('../types').PendingBreak} request */
+export const describePendingBreak = (request) => [
+	'requested ',
+	...(request.at ? [`at ${formatTime(new Date(request.at), true)} `] : []),
+	...describeBreak(request),
+	request.deadline_in_ms > 0
+		? `; the grace period ends in ${formatDuration(request.deadline_in_ms)}`
+		: '; the grace period is over',
+];
+
+/**
+ * Returns the findings for all active holders of a lock.
+ * @param {import('../types').Lock} lock
+ */
+export function diagnoseLock(lock) {
+	const active = lock.holders
+		.filter((holder) => !holder.ended && !holder.retained)
+		.sort((a, b) => b.held_ms - a.held_ms);
+	return active.flatMap((holder, i) =>
+		diagnoseHolder(holder, lock.waiting, i === 0 ? lock.why : undefined).map((finding) => ({ ...finding, holder })),
+	);
+}
