@@ -172,7 +172,9 @@ func TestTimeline(t *testing.T) {
 		maps.Copy(first(history["holds"]), object{
 			"waited_ms": 5 * 60_000, "began_ms": at(10).UnixMilli(), "ended_ms": at(30).UnixMilli(), "how": "expired",
 		})
-		maps.Copy(first(history["failed_waits"]), object{"began_ms": at(15).UnixMilli(), "ended_ms": at(17).UnixMilli()})
+		maps.Copy(first(history["failed_waits"]), object{
+			"began_ms": at(15).UnixMilli(), "ended_ms": at(17).UnixMilli(),
+		})
 		maps.Copy(first(history["summaries"]), object{"from": at(80), "to": at(95)})
 		maps.Copy(first(history["wait_summaries"]), object{"from": at(85), "to": at(90)})
 	})

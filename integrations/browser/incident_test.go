@@ -192,8 +192,8 @@ func TestForgottenLease(t *testing.T) {
 	page.waitForText("[data-key=findings]", "expires in 59m")
 }
 
-// TestBreakBeforeRollingRestart follows a break from its request to the history of a lock that is no
-// longer in use, after all nodes have restarted.
+// TestBreakBeforeRollingRestart follows a break from its request to the history of a lock that is
+// no longer in use, after all nodes have restarted.
 func TestBreakBeforeRollingRestart(t *testing.T) {
 	t.Parallel()
 	c := testcluster.Start(t, 3)

@@ -27,6 +27,7 @@ export function showBreakDialog(lock, holder) {
 		id: 'reason',
 		name: 'reason',
 		required: true,
+		autofocus: true, // otherwise the link to the holder's session would get the focus
 		maxlength: 200,
 		autocomplete: 'off',
 		'aria-describedby': 'reason-help',
