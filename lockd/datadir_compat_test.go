@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/storage/checkpoint"
@@ -300,7 +301,9 @@ func checkStoredState(t *testing.T, dir string, want storedState) {
 	}
 	got := readState(t, server, c, names)
 	got.Leases, got.Scenarios = want.Leases, want.Scenarios
-	if diff := cmp.Diff(want, got); diff != "" {
+	// Releases up to 0.2.0 store the account of a hold or waiter but do not report it, so their
+	// expected state lacks it. The comparison of Accounts covers the stored values.
+	if diff := cmp.Diff(want, got, cmpopts.IgnoreFields(client.Origin{}, "Account")); diff != "" {
 		t.Errorf("state differs (-stored +opened):\n%s", diff)
 	}
 	for _, l := range want.Locks {
