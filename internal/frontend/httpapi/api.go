@@ -61,9 +61,9 @@ type Options struct {
 	// Timeline returns per-minute statistics for the last hour, oldest first, and the elapsed part
 	// of the current minute. An empty name selects all locks.
 	Timeline func(name string) (minutes []history.Minute, elapsed time.Duration)
-	// RelayHistory sends the frame of a history request to another node and returns the frame of the
-	// response, which contains only the locks that identity may see. If the field is nil, the history
-	// contains only the records of this node.
+	// RelayHistory sends the frame of a history request to another node and returns the frame of
+	// the response, which contains only the locks that identity may see. If the field is nil, the
+	// history contains only the records of this node.
 	RelayHistory func(ctx context.Context, identity *access.Identity, node uint64, frame []byte) ([]byte, error)
 	// Cluster returns the cluster data that identity may read, or all of it if identity is nil.
 	Cluster func(ctx context.Context, identity *access.Identity) (any, error)
