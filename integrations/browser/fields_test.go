@@ -165,7 +165,7 @@ func TestTimeline(t *testing.T) {
 	t.Parallel()
 	api := startMockAPI(t, "sample")
 	start := time.Now().Add(-48 * time.Hour).Truncate(time.Hour).UTC()
-	at := func(minute time.Duration) time.Time { return start.Add(minute * time.Minute) }
+	at := func(minute int) time.Time { return start.Add(time.Duration(minute) * time.Minute) }
 	api.edit("/v1/locks/{name}", func(lock object) { lock["holders"], lock["waiters"] = []any{}, []any{} })
 	api.edit("/v1/locks/{name}/history", func(history object) {
 		history["coverage"] = []object{{"from": at(0), "to": at(60)}, {"from": at(70), "to": at(100)}}

@@ -94,9 +94,9 @@ func holdWithFaults(t *testing.T, c *testcluster.Cluster, name string, ttl time.
 	return network
 }
 
-func mustLock(t *testing.T, c *client.Client, name string, options ...client.Option) *client.Lock {
+func mustLock(t *testing.T, c *client.Client, name string) *client.Lock {
 	t.Helper()
-	held, err := c.Lock(t.Context(), name, options...)
+	held, err := c.Lock(t.Context(), name)
 	if err != nil {
 		t.Fatal(err)
 	}

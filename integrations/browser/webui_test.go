@@ -3,6 +3,7 @@ package browser_test
 import (
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -181,12 +182,18 @@ func TestManyLocks(t *testing.T) {
 	page.press("many/0019")
 	page.waitForText("h1", "many/0019")
 	page.waitForText("tbody", "many/001999")
-	type totals struct{ Requests, Bytes, Rows int }
-	got := eval[totals](page, `performance.getEntriesByType('resource')
-		.filter((r) => r.name.includes('/v1/locks')).reduce(
-		(s, r) => ({ Requests: s.Requests + 1, Bytes: s.Bytes + r.transferSize, Rows: s.Rows }),
-		{ Requests: 0, Bytes: 0, Rows: document.querySelectorAll('tbody tr').length })`)
-	if got.Requests == 0 || got.Bytes > 40_000*got.Requests || got.Rows != 100 {
-		t.Errorf("with %d locks: got %+v, want 100 rows and at most 40 kB per request", lockCount, got)
+	if rows := eval[int](page, `document.querySelectorAll('tbody tr').length`); rows != 100 {
+		t.Errorf("got %d rows, want 100", rows)
+	}
+	// The overview requests 500 locks, and the list requests 100. Each lock includes its holder.
+	const maxLimit, maxBytesPerLock = 500, 800
+	type listRequest struct{ Limit, Bytes int }
+	requests := eval[[]listRequest](page, `performance.getEntriesByType('resource')
+		.filter((r) => r.name.includes('/v1/locks?'))
+		.map((r) => ({ Limit: Number(new URL(r.name).searchParams.get('limit')), Bytes: r.transferSize }))`)
+	isTooLarge := func(r listRequest) bool { return r.Limit > maxLimit || r.Bytes > r.Limit*maxBytesPerLock }
+	if len(requests) == 0 || slices.ContainsFunc(requests, isTooLarge) {
+		t.Errorf("with %d locks: got requests %+v, want at most %d locks of %d bytes in each",
+			lockCount, requests, maxLimit, maxBytesPerLock)
 	}
 }
