@@ -241,13 +241,13 @@ func (t *Table) takeLease(cmd *TakeLease) Reply {
 		x.inheritSlots(oldLease)
 	}
 	t.cancelDeadline(&oldLease.extra.deadline)
+	t.emitHoldEvent(HoldEnded, oldLease, HandedOver, t.clock) // before unindexLease clears the account
 	t.unindexLease(oldLease)
 	if x.account = oldAccount; cmd.For != nil {
 		x.account = t.accountByName(cmd.For.Name)
 	}
 	t.notifyRevoked(oldLease, HandedOver)
 	t.recordHoldTime(oldLease, t.clock, HandedOver)
-	t.emitHoldEvent(HoldEnded, oldLease, HandedOver, t.clock)
 	oldLease.removed = true
 	t.holds--
 	t.touch(oldLease)
