@@ -48,6 +48,9 @@ func operations() []choice[operation] {
 		{"crowd", 1, (*actor).fillSemaphore},
 		{"read", 4, (*actor).read},
 		{"HTTP read", 1, (*actor).httpRead},
+		{"history", 2, (*actor).queryHistory},
+		{"listing", 2, (*actor).list},
+		{"show session", 1, (*actor).showSession},
 	}...)
 }
 

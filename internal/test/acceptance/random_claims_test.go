@@ -177,6 +177,7 @@ func (o *oracle) checkValidity(c *claim) {
 	case c.endedAt.IsZero():
 		c.endedAt, c.finalValidUntil = now, until
 		o.w.trace("client: %v has ended: %v", c, err)
+		o.checkBreakError(c, err)
 	case until.After(c.finalValidUntil):
 		o.w.fail("ValidUntil", c.names[0], "ValidUntil of %v advanced by %v after the hold had ended (%v)",
 			c, until.Sub(c.finalValidUntil), err)
@@ -259,7 +260,7 @@ func (o *oracle) checkMinimumHolds() {
 			// Cluster time stops while there is no leader, and an entry can be applied long after
 			// its timestamp. Either clock can therefore underestimate the duration of a hold, so
 			// use the longer of the durations in cluster time and in fake time.
-			elapsed := max(next.clusterTime-g.clusterTime, next.startTime.Sub(g.startTime))
+			elapsed := max(next.start.clock-g.start.clock, next.start.appliedAt.Sub(g.start.appliedAt))
 			if conflicts && elapsed < c.minHold {
 				o.w.fail("minimum hold", c.names[0], "token %d was granted %v after %v, whose minimum is %v",
 					next.token, elapsed, c, c.minHold)

@@ -55,7 +55,7 @@ func (w *workload) newHost(t *testing.T, host string, role *role, node int) *app
 	}}
 	t.Cleanup(h.http.CloseIdleConnections)
 	h.client = dialFrom(t, w.cluster, host, h.ttl, func(c *client.Config) {
-		c.Dial, c.Credential = h.dial, w.credential(role)
+		c.Dial, c.Credential, c.Program = h.dial, w.credential(role), programOf(host)
 		c.RequestTimeout = oneOf(r, 500*time.Millisecond, 2*time.Second)
 		c.Prefer = oneOf(r, client.PreferLeader, client.PreferLearners)
 		c.Suspended = func() time.Duration { return 0 } // The default reads the real clock.

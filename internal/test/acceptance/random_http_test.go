@@ -130,6 +130,7 @@ func (a *actor) newHTTPRequest(id string) httpRequest {
 	req.body = map[string]any{
 		"ttl": a.leaseTTL().String(), "identity": a.host, "shared": req.mode == client.ModeShared,
 		"slots": req.slotLimit, "count": req.slotCount, "priority": req.priority, "value": req.value,
+		"program": programOf(a.host),
 	}
 	if id != "" {
 		req.body["id"] = id
@@ -239,10 +240,40 @@ func (a *actor) httpBreak(ctx context.Context, name string, token uint64, o clie
 	})
 }
 
+// httpLock is the JSON form of client.LockInfo.
+type httpLock struct{ Holders, Waiters []httpEntry }
+
+// httpEntry is the JSON form of a holder or a waiter.
+type httpEntry struct {
+	httpOrigin
+	Names                    []string
+	Identity, Session, Ended string
+	Token                    uint64
+	Liveness                 httpLiveness
+	Break                    *operator
+}
+
+// checkHTTPEntry is like checkDetails, but for one holder or waiter in an HTTP response.
+func (a *actor) checkHTTPEntry(start time.Time, name string, e httpEntry) {
+	if e.Ended != "" {
+		return
+	}
+	a.checkOrigin("an HTTP holder or waiter", name, e.Identity, client.Origin(e.httpOrigin))
+	g := a.oracle.grantOf(e.Token)
+	if e.Break != nil {
+		a.checkOperator("a holder", g, *e.Break)
+	}
+	if g.token != 0 && g.session == "" {
+		a.oracle.checkLeaseLiveness(start, g, e.Liveness.decode())
+	} else {
+		a.oracle.checkSessionLiveness(start, e.Session, e.Liveness.decode())
+	}
+}
+
 func (a *actor) httpRead(ctx context.Context) {
 	name := oneOf(a.rand, a.names...)
-	path := oneOf(a.rand, lockPath(name), lockPath(name), lockPath(name)+"/history", "/v1/locks?prefix="+name,
-		"/v1/timeline?name="+name, "/v1/tokens:check", "/v1/top", "/v1/sessions", "/v1/me", "/v1/cluster")
+	path := oneOf(a.rand, lockPath(name), lockPath(name), "/v1/timeline?name="+name,
+		"/v1/tokens:check", "/v1/top", "/v1/sessions", "/v1/me", "/v1/cluster")
 	method, body, verb := http.MethodGet, any(nil), access.See
 	switch path {
 	case "/v1/me", "/v1/cluster":
@@ -252,11 +283,13 @@ func (a *actor) httpRead(ctx context.Context) {
 	case "/v1/tokens:check":
 		method, body = http.MethodPost, map[string]any{"tokens": []any{map[string]any{"name": name, "token": 1}}}
 	}
-	var lock struct{ Holders, Waiters []struct{ Names []string } }
+	var lock httpLock
+	start := time.Now()
 	_ = a.do(ctx, "HTTP "+path, verb, []string{name}, func(ctx context.Context) error {
 		return a.exchange(ctx, method, path, body, &lock)
 	})
 	for _, entry := range append(lock.Holders, lock.Waiters...) {
 		a.requirePermission(a.role, access.See, "HTTP "+path, entry.Names...)
+		a.checkHTTPEntry(start, name, entry)
 	}
 }

@@ -186,7 +186,7 @@ func (a *actor) leaseMultipleNames(ctx context.Context) {
 	id := a.newID()
 	var token uint64
 	err := a.do(ctx, "acquire raw lease", access.Hold, req.names, func(ctx context.Context) (err error) {
-		metadata, err := (&wire.Metadata{Identity: a.host}).Encode()
+		metadata, err := (&wire.Metadata{Identity: a.host, Program: programOf(a.host)}).Encode()
 		if err != nil {
 			return err
 		}

@@ -29,11 +29,15 @@ type oracle struct {
 	events      []logEvent
 	grants      map[uint64]*grant // Keyed by token.
 	maxSlots    map[string]int    // Highest limit that each semaphore has had.
+	failedWaits []failedWait
+	sessions    map[string]*loggedSession // Keyed by public ID.
+	clock       logClock
 
 	claims        []*claim // Claims that are valid or ended recently.
 	minHoldClaims []*claim // Claims with a minimum hold time.
 	highestToken  uint64   // Highest token returned to any client.
 	watchers      []*watchCheck
+	forecasts     []expiryForecast
 }
 
 // logEvent is an event as watchers must receive it.
@@ -44,14 +48,15 @@ type logEvent struct {
 
 // grant is a hold according to the log.
 type grant struct {
-	token       uint64
-	host        string
-	names       []string
-	mode        client.Mode
-	lease       client.LeaseID // Zero for a session lock.
-	limits      map[string]int // Slots of each name at the time of the grant.
-	clusterTime time.Duration  // Cluster time of the grant.
-	startTime   time.Time
+	token      uint64
+	host       string
+	names      []string
+	mode       client.Mode
+	lease      client.LeaseID // Zero for a session lock.
+	limits     map[string]int // Slots of each name at the time of the grant.
+	session    string         // Public ID; empty for a lease.
+	waited     time.Duration  // Time in the queue.
+	start, end moment
 	// endedAt is zero while the lock is held.
 	endedAt   time.Time
 	endReason client.EndReason
@@ -59,11 +64,18 @@ type grant struct {
 	brokenNow bool
 	successor uint64 // Token of the lease that took this one over.
 	handover  bool   // The holder nominated a successor.
+
+	operators        []operator // Sources of all breaks that were applied.
+	finalBreakReason string     // Reason of the break that was in effect when the hold ended.
 }
+
+// heldSince reports whether the hold started before t and has not ended.
+func (g *grant) heldSince(t time.Time) bool { return g.start.appliedAt.Before(t) && g.endedAt.IsZero() }
 
 func newOracle(w *workload) *oracle {
 	return &oracle{
 		w: w, hashes: map[uint64][16]byte{}, grants: map[uint64]*grant{}, maxSlots: map[string]int{},
+		sessions: map[string]*loggedSession{},
 	}
 }
 
@@ -77,6 +89,7 @@ func (o *oracle) onApplied(node int, e lockd.Entry) {
 		o.w.trace("fault: n%d skipped from index %d to %d with a snapshot", node+1, last, e.Index)
 	}
 	o.lastApplied[node] = e.Index
+	o.clock.recordApplied(node, e.Index)
 	if hash, seen := o.hashes[e.Index]; seen {
 		if hash != e.Hash {
 			o.w.fail("divergence", "", "n%d has a different state at index %d", node+1, e.Index)
@@ -115,6 +128,8 @@ func (o *oracle) apply(e lockd.Entry) error {
 	if err != nil {
 		return err
 	}
+	o.clock.recordClock(e.Term, o.table.Clock())
+	o.recordSessions(e.Index, command)
 	o.recordCommand(command, result.Reply)
 	for i := range result.Events {
 		o.recordEvent(&result.Events[i], client.Revision{Index: e.Index, Place: uint64(i + 1)})
@@ -130,6 +145,11 @@ func (o *oracle) recordCommand(command locktable.Command, reply locktable.Reply)
 			// The workload sets the reason to the name of the host that requested the break.
 			o.w.trace("log: %s breaks %v token %d, now %t, grace %v", c.Reason, g.names, c.Token, c.Now, c.Grace)
 			o.w.requirePermission(roleOf(c.Reason), access.Break, fmt.Sprint("break of ", g.names), g.names...)
+			op := operator{By: c.By, Reason: c.Reason}
+			if !o.w.useOldVersion {
+				op.Account = o.w.accountOf(c.Reason)
+			}
+			g.operators = append(slices.Clip(g.operators), op)
 			o.w.countIf(c.Now, "break now")
 			o.w.countIf(!c.Now, "graceful break")
 		}
@@ -156,18 +176,21 @@ func (o *oracle) recordEvent(e *locktable.Event, rev client.Revision) {
 		watchEvent{kind: kind.String(), name: e.Name, token: e.Token, revision: rev}, time.Now(),
 	})
 	metadata, _ := wire.DecodeMetadata(e.Metadata) // A change of the slot limit has no metadata.
-	host := metadata.Identity
+	host, at := metadata.Identity, moment{rev.Index, e.At, time.Now()}
 	o.w.trace("log %d.%d: %s %v token %d, %v, %s", rev.Index, rev.Place, e.Name, kind, e.Token, e.Mode, host)
 	switch e.Kind {
 	case locktable.HoldStarted:
 		o.w.requirePermission(roleOf(host), access.Hold, "a grant", e.Name)
-		o.recordGrant(e, host)
+		o.recordGrant(e, host, at)
 	case locktable.HoldEnded:
-		o.recordEnd(e)
+		o.recordEnd(e, at)
 	case locktable.WaitStarted:
 		o.w.requirePermission(roleOf(host), access.Hold, "a wait", e.Name)
+		o.recordWait(e)
 	case locktable.WaitFailed:
 		o.w.countIf(e.Code == locktable.TimedOut, "wait timed out")
+		wait := waitKind{e.Name, host, wire.Code(e.Code).String(), e.Mode}
+		o.failedWaits = append(o.failedWaits, failedWait{wait, at})
 	case locktable.ValueSet:
 		o.w.count("value")
 	case locktable.SlotsSet:
@@ -176,16 +199,17 @@ func (o *oracle) recordEvent(e *locktable.Event, rev client.Revision) {
 	}
 }
 
-func (o *oracle) recordGrant(e *locktable.Event, host string) {
+func (o *oracle) recordGrant(e *locktable.Event, host string, at moment) {
 	g := o.grants[e.Token]
 	if g == nil {
 		g = &grant{
-			token:       e.Token,
-			host:        host,
-			mode:        e.Mode,
-			limits:      map[string]int{},
-			clusterTime: e.At,
-			startTime:   time.Now(),
+			token:   e.Token,
+			host:    host,
+			mode:    e.Mode,
+			limits:  map[string]int{},
+			session: sessionText(publicID(e.Session)),
+			waited:  e.Waited,
+			start:   at,
 		}
 		o.grants[e.Token] = g
 	}
@@ -204,7 +228,7 @@ func (o *oracle) recordGrant(e *locktable.Event, host string) {
 
 // recordEnd records the end of a hold. The holder must already consider the hold invalid, unless it
 // was broken with --now.
-func (o *oracle) recordEnd(e *locktable.Event) {
+func (o *oracle) recordEnd(e *locktable.Event, at moment) {
 	if view, _ := o.table.Lock(e.Name, 1); len(view.Holders) > 0 {
 		o.w.countIf(view.Holders[0].Ended == client.EndExpired, "lock-delay")
 	}
@@ -212,7 +236,10 @@ func (o *oracle) recordEnd(e *locktable.Event) {
 	if !g.endedAt.IsZero() {
 		return
 	}
-	g.endedAt, g.endReason = time.Now(), e.How
+	g.end, g.endedAt, g.endReason = at, time.Now(), e.How
+	if e.Broken != nil {
+		g.finalBreakReason = e.Broken.Reason
+	}
 	o.w.count("ended: " + e.How.String())
 	for _, c := range o.claims {
 		if c.token == e.Token && c.hold.Err() == nil {
@@ -232,6 +259,19 @@ func (o *oracle) liveGrants(name string) (live []grant) {
 		}
 	}
 	return live
+}
+
+// grantsSince returns the holds that had not ended before t, oldest first.
+func (o *oracle) grantsSince(t time.Time) (grants []grant) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, g := range o.grants {
+		if g.endedAt.IsZero() || !g.endedAt.Before(t) {
+			grants = append(grants, *g)
+		}
+	}
+	slices.SortFunc(grants, func(a, b grant) int { return cmp.Compare(a.token, b.token) })
+	return grants
 }
 
 // waiterCount returns the number of waiters for a name.

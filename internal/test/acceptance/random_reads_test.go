@@ -23,22 +23,15 @@ var readOperations = []readOperation{
 	{"get", false, (*actor).get},
 	{"check tokens", false, (*actor).checkTokens},
 	{"why", false, func(a *actor, ctx context.Context, name string) error {
+		start := time.Now()
 		why, err := a.client.Explain(ctx, name)
 		a.requirePermission(a.role, access.See, "why", why.Elsewhere...)
 		a.checkVisible(why.Lock)
+		a.checkDetails(start, why.Lock)
 		return err
 	}},
 	{"leader", false, func(a *actor, ctx context.Context, name string) error {
 		_, err := a.client.Leader(ctx, name, client.Stale())
-		return err
-	}},
-	{"history", false, func(a *actor, ctx context.Context, name string) error {
-		history, err := a.client.History(ctx, name)
-		for _, h := range history.Holds {
-			if g := a.oracle.grantOf(h.Token); g.token != 0 && !slices.Contains(g.names, name) {
-				a.fail("wrong read", name, "the history of %s has token %d of %v", name, h.Token, g.names)
-			}
-		}
 		return err
 	}},
 	{"list", false, func(a *actor, ctx context.Context, name string) error {
@@ -54,13 +47,7 @@ var readOperations = []readOperation{
 		_, err := a.client.Top(ctx, 5)
 		return err
 	}},
-	{"sessions", true, func(a *actor, ctx context.Context, _ string) error {
-		sessions, err := collect(a.client.Sessions(ctx))
-		if len(sessions) > 0 {
-			_, err = a.client.SessionInfo(ctx, oneOf(a.rand, sessions...).ID)
-		}
-		return err
-	}},
+	{"sessions", true, (*actor).listSessions},
 	{"unknown session", true, func(a *actor, ctx context.Context, _ string) error {
 		info, err := a.client.SessionInfo(ctx, a.newID())
 		if err == nil {
@@ -125,11 +112,12 @@ func (r readWindow) check(action, name string, heldTokens []uint64) {
 
 func (a *actor) get(ctx context.Context, name string) error {
 	window := a.oracle.startRead(name)
-	info, err := a.client.Get(ctx, name, client.Limit(1000))
+	info, err := a.client.Get(ctx, name, client.Limit(1000), client.WithLiveness())
 	if err != nil {
 		return err
 	}
 	a.checkVisible(info)
+	a.checkDetails(window.start, info)
 	var heldTokens []uint64
 	for _, h := range info.Holders {
 		if h.Ended == client.EndUnknown {
@@ -164,6 +152,34 @@ func (a *actor) checkVisible(info client.LockInfo) {
 		a.requirePermission(a.role, access.See, "reading a holder", h.Names...)
 		if g := a.oracle.grantOf(h.Token); h.Lease != (client.LeaseID{}) && h.Lease == g.lease {
 			a.requirePermission(a.role, access.Break, fmt.Sprint("reading the lease secret of ", g.names), g.names...)
+		}
+	}
+}
+
+// checkDetails checks the origin, liveness and pending break of each holder and waiter. The read
+// started at start.
+func (a *actor) checkDetails(start time.Time, info client.LockInfo) {
+	for _, w := range info.Waiters {
+		a.checkOrigin("a waiter", info.Name, w.Identity, w.Origin)
+		a.oracle.checkSessionLiveness(start, w.Session.String(), w.Liveness)
+	}
+	for _, h := range info.Holders {
+		g := a.oracle.grantOf(h.Token)
+		if h.Ended != client.EndUnknown {
+			continue // Only the lock-delay remains.
+		}
+		if h.Identity != g.host {
+			a.fail("wrong read", info.Name, "token %d is held by %q, want %q", h.Token, h.Identity, g.host)
+			continue
+		}
+		a.checkOrigin("a holder", info.Name, h.Identity, h.Origin)
+		if b := h.Broken; b != nil {
+			a.checkOperator("a holder", g, operator{b.By, b.Account, b.Reason})
+		}
+		if g.session == "" {
+			a.oracle.checkLeaseLiveness(start, g, h.Liveness)
+		} else {
+			a.oracle.checkSessionLiveness(start, g.session, h.Liveness)
 		}
 	}
 }

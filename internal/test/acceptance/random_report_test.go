@@ -128,6 +128,17 @@ func expectedSituations() []string {
 		"watch event", "watch resumed", "watch resync", "HTTP watch event", "HTTP watch resumed",
 		"HTTP lease", "HTTP id repeated", "HTTP id reused", "forbidden",
 		"response lost", "leader changed", "snapshot installed",
+		"hold in the coverage", "summary of holds", "summary of waits", "history by end reason", "history truncated",
+		"history with a silent node", "history with partial rights",
+		"HTTP history", "history after a full restart",
+		"liveness: connected", "liveness: unresponsive", "liveness: disconnected", "liveness: lease",
+		"forecast of a session expiry", "forecast of a lease expiry",
+		"search result", "listed break", "listing with partial rights", "HTTP listing with partial rights",
+		"session with holds", "session with waits",
+		"account of a holder", "account of a waiter", "account of an HTTP holder or waiter", "account of a session",
+		"account of a listed holder", "account of a watch event", "account of a past hold", "account of a failed wait",
+		"operator account of a holder", "operator account of a watch event", "operator account of a break error",
+		"operator account of a past hold",
 	}
 	for i := range 256 {
 		kind := wire.Type(i)

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/lockd/locktable"
@@ -175,6 +176,14 @@ func (w *workload) run(t *testing.T) {
 	}
 	w.eventually(ctx, "leftover", func() string { return w.hosts[0].describeListedLeftover(ctx) })
 	w.oracle.checkMinimumHolds()
+	w.checkHealthyClient(ctx)
+	w.oracle.checkForecasts()
+	w.checkFinalHistory(ctx, client.Period{From: end.Add(-workloadTime), To: end})
+}
+
+// newAdmin returns an actor on the first host, which has all permissions.
+func (w *workload) newAdmin(label string) *actor {
+	return &actor{workload: w, appHost: w.hosts[0], rand: w.seed.newRand(label)}
 }
 
 // eventually fails the run unless problem returns the empty string within settleTime.

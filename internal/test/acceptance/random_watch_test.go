@@ -80,7 +80,9 @@ func (a *actor) watch(ctx context.Context, c *watchCheck) {
 				return
 			}
 			a.count("watch event")
-			c.receive(watchEvent{e.Kind.String(), e.Name, e.Token, e.Revision, e.Current})
+			event := watchEvent{e.Kind.String(), e.Name, e.Token, e.Revision, e.Current}
+			c.receive(event)
+			a.checkEventOrigin(event, e.Identity, e.Origin, operator{e.By, e.ByAccount, e.Reason})
 			a.countIf(e.Kind == client.EventResync && e.Reason != "", "watch resync")
 			syncing = e.Kind == client.EventResync || syncing && e.Kind != client.EventCurrent
 			if !syncing && a.rand.IntN(20) == 0 && a.chance("resume watch") {
@@ -165,7 +167,10 @@ func (a *actor) readStream(stream *bufio.Reader, c *watchCheck, lastID string) s
 
 func (a *actor) receiveJSON(c *watchCheck, data string) {
 	var e struct {
+		httpOrigin
 		Event, Name, Revision string
+		Identity, By, Reason  string
+		ByAccount             string `json:"by_account"`
 		Token                 uint64
 		Current               bool
 	}
@@ -175,5 +180,7 @@ func (a *actor) receiveJSON(c *watchCheck, data string) {
 		a.fail("watch error", "", "%s received %s: %v", c.label, data, err)
 	}
 	a.count("HTTP watch event")
-	c.receive(watchEvent{e.Event, e.Name, e.Token, revision, e.Current})
+	event := watchEvent{e.Event, e.Name, e.Token, revision, e.Current}
+	c.receive(event)
+	a.checkEventOrigin(event, e.Identity, client.Origin(e.httpOrigin), operator{e.By, e.ByAccount, e.Reason})
 }

@@ -1,0 +1,202 @@
+package acceptance
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/security/access"
+)
+
+// queryHistory runs a history query with random filters and checks the result.
+func (a *actor) queryHistory(ctx context.Context) {
+	var q client.HistoryQuery
+	if a.rand.IntN(3) == 0 {
+		q.Ended = []client.EndReason{oneOf(a.rand, client.EndBroken, client.EndExpired, client.EndReleased)}
+		if a.rand.IntN(2) == 0 {
+			q.Ended = append(q.Ended, oneOf(a.rand, client.EndExpired, client.EndClosed, client.EndHandedOver))
+		}
+	}
+	if a.rand.IntN(4) == 0 {
+		q.Limit = 1 + a.rand.IntN(10)
+	}
+	if a.rand.IntN(4) == 0 {
+		q.Until = time.Now().Add(-randomDuration(a.rand, 2*time.Second))
+	}
+	if a.rand.IntN(4) == 0 {
+		q.Since = cmp.Or(q.Until, time.Now()).Add(-randomDuration(a.rand, 2*time.Second))
+	}
+	action, useHTTP := "history", a.rand.IntN(3) == 0
+	if useHTTP {
+		action = "HTTP history"
+	}
+	run := func(ctx context.Context) error {
+		_, err := a.checkHistory(ctx, q, useHTTP)
+		return err
+	}
+	if a.rand.IntN(2) == 0 {
+		q.Name = oneOf(a.rand, a.names...)
+		_ = a.do(ctx, action, access.See, []string{q.Name}, run)
+	} else {
+		q.Prefix = a.pickPrefix()
+		a.doPrefixQuery(ctx, action, q.Prefix, run)
+	}
+}
+
+// checkHistory runs a query and compares its result with the log.
+func (a *actor) checkHistory(ctx context.Context, q client.HistoryQuery, useHTTP bool) (h client.History, err error) {
+	start := time.Now()
+	if useHTTP {
+		h, err = a.httpHistory(ctx, q)
+	} else {
+		h, err = a.client.QueryHistory(ctx, q)
+	}
+	if err == nil {
+		a.oracle.checkHistory(historyCheck{
+			oracle: a.oracle, role: a.role, query: q, result: h, duration: time.Since(start), isHTTP: useHTTP,
+		})
+	}
+	return h, err
+}
+
+// httpHistory is like QueryHistory, but uses the HTTP API. The result has no session IDs.
+func (a *actor) httpHistory(ctx context.Context, q client.HistoryQuery) (h client.History, err error) {
+	path, query := lockPath(q.Name)+"/history", url.Values{}
+	if q.Name == "" {
+		path, query = "/v1/history", url.Values{"prefix": {q.Prefix}}
+	}
+	for key, t := range map[string]time.Time{"since": q.Since, "until": q.Until} {
+		if !t.IsZero() {
+			query.Set(key, t.Format(time.RFC3339Nano))
+		}
+	}
+	if q.Limit > 0 {
+		query.Set("limit", fmt.Sprint(q.Limit))
+	}
+	var reasons []string
+	for _, reason := range q.Ended {
+		reasons = append(reasons, reason.String())
+	}
+	if len(reasons) > 0 {
+		query.Set("ended", strings.Join(reasons, ","))
+	}
+	var body httpHistory
+	err = a.exchange(ctx, http.MethodGet, path+"?"+query.Encode(), nil, &body)
+	return body.decode(), err
+}
+
+// httpHistory is the JSON form of client.History.
+type httpHistory struct {
+	Silent, Outdated []string
+	Coverage         []client.Period
+	Truncated        bool
+	Holds            []httpRecord
+	Summaries        []client.HistorySummary
+	FailedWaits      []httpRecord            `json:"failed_waits"`
+	WaitSummaries    []client.HistorySummary `json:"wait_summaries"`
+}
+
+// httpRecord is the JSON form of a hold or a failed wait in a history.
+type httpRecord struct {
+	httpOrigin
+	Name, Identity, Mode, How, Outcome string
+	Token                              uint64
+	Break                              client.BreakRecord
+	WaitedMS                           int64 `json:"waited_ms"`
+	BeganMS                            int64 `json:"began_ms"`
+	EndedMS                            int64 `json:"ended_ms"`
+	BeganEstimated                     bool  `json:"began_estimated"`
+}
+
+func (b *httpHistory) decode() client.History {
+	h := client.History{
+		Silent: b.Silent, Outdated: b.Outdated, Coverage: b.Coverage, Truncated: b.Truncated,
+		Summaries: b.Summaries, WaitSummaries: b.WaitSummaries,
+	}
+	for _, r := range b.Holds {
+		hold := client.HoldRecord{
+			Person: client.Person{Identity: r.Identity}, Name: r.Name, Token: r.Token, Mode: r.mode(),
+			Origin: client.Origin(r.httpOrigin), Began: time.UnixMilli(r.BeganMS), BeganEstimated: r.BeganEstimated,
+			Waited: time.Duration(r.WaitedMS) * time.Millisecond, Break: r.Break,
+		}
+		for reason := client.EndReleased; reason <= client.EndForgotten; reason++ {
+			if reason.String() == r.How {
+				hold.How, hold.Ended = reason, time.UnixMilli(r.EndedMS)
+			}
+		}
+		h.Holds = append(h.Holds, hold)
+	}
+	for _, r := range b.FailedWaits {
+		h.FailedWaits = append(h.FailedWaits, client.FailedWait{
+			Person: client.Person{Identity: r.Identity}, Name: r.Name, Mode: r.mode(), Outcome: r.Outcome,
+			Origin: client.Origin(r.httpOrigin), Began: time.UnixMilli(r.BeganMS), Ended: time.UnixMilli(r.EndedMS),
+		})
+	}
+	return h
+}
+
+func (r *httpRecord) mode() (mode client.Mode) {
+	for _, m := range []client.Mode{client.ModeExclusive, client.ModeShared, client.ModeSlot} {
+		if m.String() == r.Mode {
+			mode = m
+		}
+	}
+	return mode
+}
+
+// checkFinalHistory checks the complete history after all faults have ended. Some runs then restart
+// all nodes at the same time, which must not change the history.
+func (w *workload) checkFinalHistory(ctx context.Context, workload client.Period) {
+	a := w.newAdmin("final history")
+	fetch := func(useHTTP bool) (h client.History) {
+		w.eventually(ctx, "history unavailable", func() string {
+			ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+			defer cancel()
+			var err error
+			if h, err = a.checkHistory(ctx, client.HistoryQuery{}, useHTTP); err != nil || len(h.Silent) > 0 {
+				return fmt.Sprintf("the healed cluster has the silent nodes %v and the error %v", h.Silent, err)
+			}
+			return ""
+		})
+		return h
+	}
+	before := fetch(a.rand.IntN(3) == 0)
+	// Without node faults, the only outage is the last one, so two nodes have recorded everything.
+	if w.seed.weight("node faults") == 0 && !before.Truncated && !covers(before.Coverage, workload) {
+		w.fail("history coverage", "", "the coverage is %s, want at least %s",
+			w.formatPeriods(before.Coverage...), w.formatPeriods(workload))
+	}
+	if a.rand.IntN(4) > 0 || before.Truncated {
+		return
+	}
+	w.trace("fault: restart of all nodes")
+	for node := range nodeCount {
+		w.cluster.Stop(node)
+	}
+	for node := range nodeCount {
+		w.cluster.Run(node)
+	}
+	w.cluster.WaitReady()
+	after := fetch(false)
+	w.countIf(len(before.Holds) > 0, "history after a full restart")
+	for _, r := range before.Holds {
+		isSame := func(other client.HoldRecord) bool { return other.Name == r.Name && other.Token == r.Token }
+		if !slices.ContainsFunc(after.Holds, isSame) {
+			w.fail("history lost", r.Name, "a restart removed token %d from the history of %s", r.Token, r.Name)
+		}
+	}
+	for _, p := range before.Coverage {
+		// The two results differ by the latency of their requests.
+		p = client.Period{From: p.From.Add(checkInterval), To: p.To.Add(-checkInterval)}
+		if p.From.Before(p.To) && !covers(after.Coverage, p) {
+			w.fail("history lost", "", "a restart changed the coverage from %s to %s",
+				w.formatPeriods(before.Coverage...), w.formatPeriods(after.Coverage...))
+		}
+	}
+}
