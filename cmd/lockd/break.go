@@ -87,6 +87,7 @@ func runBreak(ctx context.Context, c *cmdContext) error {
 		if err != nil {
 			return err
 		}
+		h.Identity = cmp.Or(h.Identity, "an unnamed client")
 		var ttl time.Duration
 		if !f.Bool("now") {
 			ttl = c.sessionTTL(ctx, cl, h)
