@@ -179,7 +179,7 @@ func (c *cmdContext) holderToBreak(ctx context.Context, cl *client.Client, name 
 	}
 	return client.Holder{}, &exit.Error{
 		Code: exit.Failure, Err: fmt.Errorf("%q has %d holders; select one with --token", name, len(holders)),
-		Hint: "list the holders with: lockd show " + name,
+		Hint: "list the holders with: lockd show " + quoteArgument(name),
 	}
 }
 

@@ -118,7 +118,7 @@ func findObstacle(ctx context.Context, cl *client.Client, req *lockRequest) erro
 			obstacle = &exit.Error{
 				Code: req.conflictExitCode,
 				Err:  fmt.Errorf("%s not acquired: %s", apitypes.QuoteList(req.names), apitypes.ExplainObstacle(e, "")),
-				Hint: "for details, run: lockd why " + name,
+				Hint: "for details, run: lockd why " + quoteArgument(name),
 			}
 		}
 	}

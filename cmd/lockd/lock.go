@@ -333,7 +333,7 @@ func (c *cmdContext) notAcquired(req *lockRequest) error {
 	}
 	return &exit.Error{
 		Code: req.conflictExitCode, Err: heldError(apitypes.QuoteList(req.names) + " not acquired: " + reason),
-		Hint: "list the holders with: lockd show " + req.names[0],
+		Hint: "list the holders with: lockd show " + quoteArgument(req.names[0]),
 	}
 }
 
