@@ -81,7 +81,7 @@ func explainBreak(name string, h client.Holder, grace, ttl time.Duration) (lines
 // reportPreviousBreak prints a notice if the hold before a grant was broken.
 func (c *cmdContext) reportPreviousBreak(names []string, p client.Previous) {
 	if p.How == client.EndBroken && !c.Verbose { // with --verbose, the report of the grant includes it
-		c.Infof("the previous hold of %s (token %d) was broken and may have left work unfinished",
+		c.noticef("the previous hold of %s (token %d) was broken and may have left work unfinished",
 			apitypes.QuoteList(names), p.Token)
 	}
 }

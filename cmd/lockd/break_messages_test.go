@@ -147,8 +147,7 @@ func TestNextHolderSeesBreak(t *testing.T) {
 	if want := fmt.Sprintf("broken %d\nunknown 0\n", l.Token()); stdout != want {
 		t.Errorf("got %q, want %q", stdout, want)
 	}
-	const notice = "lockd: the previous hold of \"x\" (token %d) was broken and may have left work unfinished\n"
-	if want := fmt.Sprintf(notice, l.Token()); stderr != want {
-		t.Errorf("got notice %q, want %q", stderr, want)
+	if stderr != "" {
+		t.Errorf("got %q on standard error, which cron would email", stderr)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
+	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 )
 
 // A cmdContext holds the parsed flags and the state of the running lockd subcommand.
@@ -34,6 +35,14 @@ type cmdContext struct {
 	releaseTimedOut bool
 	// tracing is set by withSession.
 	tracing tracing
+}
+
+// noticef is like Infof, but prints only on a terminal or with --verbose. Use it for messages about
+// a command that succeeds, because cron emails any output.
+func (c *cmdContext) noticef(format string, args ...any) {
+	if c.Verbose || terminal.IsTerminal(c.Stderr) {
+		c.Infof(format, args...)
+	}
 }
 
 // action adapts run to a cli.ActionFunc. SIGINT and SIGTERM cancel the context that is passed to
