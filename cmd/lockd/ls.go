@@ -198,7 +198,8 @@ func (c *cmdContext) printListHint(ctx context.Context, cl *client.Client, prefi
 		c.Infof("ls takes a name prefix, not a pattern; use --search TEXT to match any part of a name")
 	case strings.ContainsAny(search, wildcards):
 		c.Infof("--search takes plain text, not a pattern; omit the wildcards")
-	case prefix != "" && search == "" && !c.JSON && !c.Quiet:
+	// The prefix is valid, so a script expects no output and no search of all locks.
+	case prefix != "" && search == "" && !c.JSON && !c.Quiet && terminal.IsTerminal(c.Stdout):
 		ctx, cancel := context.WithTimeout(ctx, min(hintTimeout, c.timeout()))
 		defer cancel()
 		options := append(c.listFilters(), client.Stale(), client.NameContains(prefix), client.PageSize(1))

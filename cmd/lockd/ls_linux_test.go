@@ -101,19 +101,34 @@ func TestLsHints(t *testing.T) {
 	mustLock(t, c, "jobs/nightly")
 	mustLock(t, c, "odd*name")
 	for args, want := range map[string]string{
-		"ls jobs/*":            `try the prefix "jobs/"`,
-		"ls jobs/* -o json":    `try the prefix "jobs/"`,
-		"ls *night*":           "use --search TEXT",
-		"ls --search night*":   "omit the wildcards",
-		"ls night":             `"jobs/nightly" contains it; try --search "night"`,
-		"ls night --holder no": "",
-		"ls night --quiet":     "",
-		"ls missing":           "",
-		"ls odd*":              "",
+		"ls jobs/*":          `try the prefix "jobs/"`,
+		"ls jobs/* -o json":  `try the prefix "jobs/"`,
+		"ls *night*":         "use --search TEXT",
+		"ls --search night*": "omit the wildcards",
+		"ls night":           "", // a valid prefix must not cause output in a script
+		"ls odd*":            "",
 	} {
 		_, stderr, code := runSubprocess(t, endpoint, strings.Fields(args)...)
 		if code != 0 || !strings.Contains(stderr, want) || want == "" && stderr != "" {
 			t.Errorf("%s: got exit code %d and %q, want 0 and %q", args, code, stderr, want)
+		}
+	}
+}
+
+func TestLsSuggestsSearchOnTerminal(t *testing.T) {
+	skipIfShort(t)
+	endpoint, c := startServerAndClient(t)
+	mustLock(t, c, "jobs/nightly")
+	for args, want := range map[string]bool{
+		"ls night": true, "ls night --holder no": false, "ls night --quiet": false, "ls missing": false,
+	} {
+		_, slave := openPTY(t)
+		p := newProcess(t, endpoint, strings.Fields(args)...)
+		p.Stdout = slave
+		code := p.start().exitCode()
+		stderr := p.stderr.String()
+		if code != 0 || strings.Contains(stderr, `"jobs/nightly" contains it; try --search "night"`) != want {
+			t.Errorf("%s: got exit code %d and %q, want 0 and a hint: %t", args, code, stderr, want)
 		}
 	}
 }
