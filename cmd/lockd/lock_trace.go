@@ -9,7 +9,6 @@ import (
 	"go.opentelemetry.io/otel/propagation"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
-	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/observability/telemetry"
 )
 
@@ -33,28 +32,30 @@ type tracing struct {
 func (c *cmdContext) startTracing(ctx context.Context, req *lockRequest) context.Context {
 	t := telemetry.Setup(ctx, telemetry.Options{Service: "lockd-command", Version: version(), Command: true})
 	if t.Err != nil {
-		c.Infof("ignoring invalid telemetry configuration: %v", t.Err)
+		report := c.Infof
+		if t.ErrIsMinor {
+			report = c.noticef
+		}
+		report("ignoring invalid telemetry configuration: %v", t.Err)
 	}
 	inherited := os.Getenv(traceParentVariable)
 	parent := propagation.TraceContext{}.Extract(ctx,
 		propagation.MapCarrier{"traceparent": inherited, "tracestate": os.Getenv(traceStateVariable)})
 	ctx, endSpan := t.StartProcessSpan(parent, "lockd."+strings.Join(commandPath(c.flags), "."), "", req.names)
 	if inherited != "" && traceParent(parent) == "" && traceParent(ctx) != "" {
-		c.Infof("ignoring invalid %s %q; starting a new trace", traceParentVariable, inherited)
+		c.noticef("ignoring invalid %s %q; starting a new trace", traceParentVariable, inherited)
 	}
 	c.tracing = tracing{t, endSpan}
 	return ctx
 }
 
 // stopTracing ends the span of this process with the given result, and flushes the exporters. A
-// failed export does not affect the exit code. It is not reported to scripts by default, because
-// cron emails any output.
+// failed export does not affect the exit code.
 func (c *cmdContext) stopTracing(ctx context.Context, result error) {
 	code, _ := exit.Status(result)
 	c.tracing.endSpan(code, result)
-	err := c.tracing.Shutdown(context.WithoutCancel(ctx))
-	if err != nil && (c.Verbose || terminal.IsTerminal(c.Stderr)) {
-		c.Infof("traces were not exported: %v", err)
+	if err := c.tracing.Shutdown(context.WithoutCancel(ctx)); err != nil {
+		c.noticef("traces were not exported: %v", err)
 	}
 }
 

@@ -268,28 +268,27 @@ func TestLockPassesTraceContext(t *testing.T) {
 	)
 	endpoint := startServer(t)
 	for _, test := range []struct {
-		env, want, wantStderr string
-		exported              bool
+		env, want string
+		exported  bool
 	}{
-		{parent + "-01 TRACESTATE=k=v", `00-` + traceID + `-\w{16}-01\|k=v`, "", true},
-		{parent + "-00", `00-` + traceID + `-\w{16}-00\|`, "", false},
+		{parent + "-01 TRACESTATE=k=v", `00-` + traceID + `-\w{16}-01\|k=v`, true},
+		{parent + "-00", `00-` + traceID + `-\w{16}-00\|`, false},
 		{
 			parent + "-01 TRACESTATE=k=v OTEL_SDK_DISABLED=True",
-			`00-` + traceID + `-` + parentID + `-01\|k=v`, "", false,
+			`00-` + traceID + `-` + parentID + `-01\|k=v`, false,
 		},
-		{"TRACEPARENT=junk TRACESTATE=k=v", `00-\w{32}-\w{16}-01\|`, `invalid TRACEPARENT "junk"`, true},
-		{"OTEL_TRACES_SAMPLER=always_off", `00-\w{32}-\w{16}-00\|`, "", false},
-		{"OTEL_TRACES_SAMPLER_ARG=0", `00-\w{32}-\w{16}-00\|`, "", false},
-		{"OTEL_TRACES_EXPORTER=none", `\|`, "", false},
-		{"OTEL_SDK_DISABLED=1", `00-\w{32}-\w{16}-01\|`, `invalid OTEL_SDK_DISABLED "1"`, true},
+		{"TRACEPARENT=junk TRACESTATE=k=v", `00-\w{32}-\w{16}-01\|`, true},
+		{"OTEL_TRACES_SAMPLER=always_off", `00-\w{32}-\w{16}-00\|`, false},
+		{"OTEL_TRACES_SAMPLER_ARG=0", `00-\w{32}-\w{16}-00\|`, false},
+		{"OTEL_TRACES_EXPORTER=none", `\|`, false},
+		{"OTEL_SDK_DISABLED=1", `00-\w{32}-\w{16}-01\|`, true},
 	} {
 		p := newProcess(t, endpoint, "lock", "a", "-c", `echo "$TRACEPARENT|$TRACESTATE"`)
 		receiver := p.withCollector(strings.Fields(test.env)...)
 		code := p.start().exitCode()
 		stdout, stderr, spans := p.stdout.String(), p.stderr.String(), receiver.Spans()
 		if code != 0 || !regexp.MustCompile("^"+test.want+"\n$").MatchString(stdout) ||
-			!strings.Contains(stderr, test.wantStderr) || test.wantStderr == "" && stderr != "" ||
-			(len(spans) > 0) != test.exported {
+			stderr != "" || (len(spans) > 0) != test.exported {
 			t.Errorf("%s: got exit code %d, %d spans, stdout %q (want %s), stderr %q",
 				test.env, code, len(spans), stdout, test.want, stderr)
 		}

@@ -30,6 +30,8 @@ const ShutdownTimeout = 3 * time.Second
 // command. It allows for the TCP and TLS handshakes and one request at a round-trip time of 150 ms.
 const defaultCommandFlushTimeout = 500 * time.Millisecond
 
+const sdkDisabledVariable = "OTEL_SDK_DISABLED"
+
 // Options configures Setup.
 type Options struct {
 	Service  string       // service.name, unless the environment overrides it
@@ -53,6 +55,9 @@ type Telemetry struct {
 	// Err describes the settings in the environment that were invalid or could not be applied. The
 	// process should report it once and continue.
 	Err error
+	// ErrIsMinor reports that Err concerns only settings that are commonly intended for other
+	// programs: an OTEL_SDK_DISABLED such as 0 or 1, or trace settings without OTEL_TRACES_EXPORTER.
+	ErrIsMinor bool
 
 	shutdownFuncs []func(context.Context) error
 	flushTimeout  time.Duration
@@ -77,26 +82,31 @@ func Setup(ctx context.Context, o Options) *Telemetry {
 	registry := newRegistry()
 	t.Metrics = newMetricsHandler(registry)
 	disabled, err := sdkDisabled()
-	t.addError(err)
+	_, notBoolean := strconv.ParseBool(strings.TrimSpace(os.Getenv(sdkDisabledVariable)))
+	t.addError(err, notBoolean == nil)
 	if disabled {
 		return t
 	}
 	res, err := o.resource(ctx)
-	t.addError(err)
+	t.addError(err, false)
 	// Call this before setLogs, so that export errors are logged only locally.
 	t.handleSDKErrors(o)
 	if !o.Command {
-		t.addError(t.setLogs(ctx, res, o))
+		t.addError(t.setLogs(ctx, res, o), false)
 	}
-	t.addError(t.setTraces(ctx, res, o))
-	t.addError(t.setMetrics(ctx, res, o, registry))
+	t.addError(t.setTraces(ctx, res, o), os.Getenv(tracesExporter) == "")
+	t.addError(t.setMetrics(ctx, res, o, registry), false)
 	return t
 }
 
 // addError appends err to t.Err. It skips duplicates, because one invalid setting can affect
 // traces, metrics and logs alike.
-func (t *Telemetry) addError(err error) {
-	if err != nil && (t.Err == nil || !strings.Contains(t.Err.Error(), err.Error())) {
+func (t *Telemetry) addError(err error, isMinor bool) {
+	if err == nil {
+		return
+	}
+	t.ErrIsMinor = isMinor && (t.Err == nil || t.ErrIsMinor)
+	if t.Err == nil || !strings.Contains(t.Err.Error(), err.Error()) {
 		t.Err = errors.Join(t.Err, err)
 	}
 }
@@ -150,7 +160,7 @@ func (o *Options) resource(ctx context.Context) (*resource.Resource, error) {
 // sdkDisabled parses OTEL_SDK_DISABLED. As the specification requires in its section on Boolean
 // variables, only the case-insensitive string "true" is true, and an invalid value is reported.
 func sdkDisabled() (bool, error) {
-	switch value := strings.TrimSpace(os.Getenv("OTEL_SDK_DISABLED")); strings.ToLower(value) {
+	switch value := strings.TrimSpace(os.Getenv(sdkDisabledVariable)); strings.ToLower(value) {
 	case "true":
 		return true, nil
 	case "false", "":
