@@ -185,6 +185,7 @@ func (c *Client) acquireWithOwner(ctx context.Context, req *acquireRequest, owne
 	}
 	stopObserving := c.observeQueue(ctx, req, call, span)
 	r := req.session.do(ctx, call, op)
+	r.waitTrace = msg.Trace
 	stopObserving()
 	c.telemetry.endWait(ctx, span, req, time.Since(start), r)
 	return r

@@ -72,6 +72,9 @@ type result struct {
 	// lostSession is set if the outcome of a lease request is unknown because its session was lost.
 	lostSession wire.Ref
 
+	// waitTrace is the span of an acquire request. It is nil if the request was not traced.
+	waitTrace wire.TraceContext
+
 	err error
 
 	// cleanupDone, if not nil, is closed once the background cleanup has finished. The cleanup

@@ -63,7 +63,8 @@ type Lease struct {
 	floor      uint64
 	previous   Previous
 	slot       int
-	numWaiters int // queue length after the grant
+	numWaiters int               // queue length after the grant
+	waitTrace  wire.TraceContext // span of the acquire request; nil if it was not traced
 	ctx        *holdContext
 	cancel     context.CancelCauseFunc
 
@@ -178,7 +179,7 @@ func (c *Client) requestLease(ctx context.Context, req *acquireRequest, ttl time
 			return nil, err
 		}
 		if ref.Token != 0 {
-			return c.newGrantedLease(ctx, ref, ttl, result{outcome: out, wasQueued: true})
+			return c.newGrantedLease(ctx, ref, ttl, result{outcome: out, wasQueued: true, waitTrace: r.waitTrace})
 		}
 	}
 }
@@ -188,6 +189,7 @@ func (c *Client) requestLease(ctx context.Context, req *acquireRequest, ttl time
 func (c *Client) newGrantedLease(ctx context.Context, ref LeaseRef, ttl time.Duration, r result) (*Lease, error) {
 	l := c.newLease(ctx, ref, Previous(r.outcome.PreviousHold), r.outcome.Floor)
 	l.slot, l.numWaiters = int(r.outcome.Slot)-1, int(r.outcome.WaitersBehind)
+	l.waitTrace = r.waitTrace
 	if !r.wasQueued {
 		l.extend(r.firstSent, ttl)
 		return l, nil

@@ -54,7 +54,7 @@ func (c *Client) lockWithLease(ctx context.Context, req *acquireRequest) (*Lock,
 	l := &Lock{
 		session: s, names: req.msg.Names, mode: req.msg.Mode, token: lease.Token(), floor: lease.floor,
 		previous: lease.previous, slot: lease.slot, priority: req.priority, numWaiters: lease.numWaiters,
-		grantedAt: time.Now(), callerCtx: ctx, hooks: req.hooks,
+		grantedAt: time.Now(), callerCtx: ctx, hooks: req.hooks, waitTrace: lease.waitTrace,
 	}
 	ll := &leasedLock{
 		lock: l, lease: lease, ttl: ttl, minHoldEnd: c.clock.now() + minHold, stopped: make(chan struct{}),
