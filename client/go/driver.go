@@ -56,11 +56,12 @@ type driver struct {
 	migrations int // consecutive migrations to a preferred node
 
 	timer            *time.Timer
-	wakeAt           time.Duration // monotonic time at which the timer fires
-	suspended        time.Duration // total suspended time reported to the core
-	suspendCheckedAt time.Duration // monotonic time of the last suspend check
-	connectErr       error         // why the last attempt to connect or open the session failed
-	rejection        *Error        // why the cluster rejected the session
+	wakeAt           time.Duration     // monotonic time at which the timer fires
+	suspended        time.Duration     // total suspended time reported to the core
+	suspendCheckedAt time.Duration     // monotonic time of the last suspend check
+	connectErr       error             // why the last attempt to connect or open the session failed
+	rejection        *Error            // why the cluster rejected the session
+	closeTrace       wire.TraceContext // span of the Session.Close call
 	closing          bool
 	closed           bool       // the core has shut down
 	deferredSteps    []stepFunc // run before the current step ends

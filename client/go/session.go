@@ -91,6 +91,10 @@ type sessionInstance struct {
 	// lastMinHoldToken is the highest token received for a request with a minimum hold time. It is
 	// guarded by the driver's mutex.
 	lastMinHoldToken uint64
+
+	// openTrace is the span of the NewSession call. It is nil for an instance that the session opens
+	// by itself, which can happen long after that trace has ended.
+	openTrace wire.TraceContext
 }
 
 // A SessionEventKind identifies the type of a [SessionEvent].
@@ -141,7 +145,7 @@ func (c *Client) Session() *Session {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if s := c.defaultSession; s == nil || s.unusable.Load() && !c.closed {
-		c.defaultSession = c.startSessionLocked(c.withDefaults(SessionConfig{}))
+		c.defaultSession = c.startSessionLocked(c.withDefaults(SessionConfig{}), nil)
 	}
 	return c.defaultSession
 }
@@ -154,7 +158,7 @@ func (c *Client) NewSession(ctx context.Context, cfg SessionConfig) (*Session, e
 		return nil, &Error{Op: opOpen, Known: true, Err: fmt.Errorf("%w: %w", ErrInvalid, err)}
 	}
 	c.mu.Lock()
-	s := c.startSessionLocked(cfg)
+	s := c.startSessionLocked(cfg, encodeTrace(ctx))
 	c.mu.Unlock()
 	call := newCall(opOpen, "")
 	if !s.driver.step(func(d *driver, _ time.Duration) { d.awaitOpen(call) }) {
@@ -178,12 +182,13 @@ func (c *Client) withDefaults(cfg SessionConfig) SessionConfig {
 
 // startSessionLocked creates a session and starts its driver. If the client is closed, the returned
 // session has already ended. The caller must hold c.mu.
-func (c *Client) startSessionLocked(cfg SessionConfig) *Session {
+func (c *Client) startSessionLocked(cfg SessionConfig, trace wire.TraceContext) *Session {
 	s := &Session{
 		c: c, cfg: cfg, ended: make(chan struct{}), listeners: make(map[*listener]struct{}),
 	}
 	s.ctx, s.stop = context.WithCancelCause(c.ctx)
 	s.instance = s.newInstance()
+	s.instance.openTrace = trace
 	var err error
 	s.driver, err = newDriver(s)
 	if err == nil && c.closed {
@@ -267,7 +272,11 @@ func (s *Session) confirmedUntil() time.Time {
 // request. If ctx is canceled first, Close returns an error and the session expires after its TTL.
 func (s *Session) Close(ctx context.Context) error {
 	alreadyDone := ctx.Err() != nil
-	s.driver.step(func(d *driver, now time.Duration) { d.close(now) })
+	trace := encodeTrace(ctx)
+	s.driver.step(func(d *driver, now time.Duration) {
+		d.closeTrace = trace
+		d.close(now)
+	})
 	ctx, cancel := s.c.releaseContext(ctx, alreadyDone)
 	defer cancel()
 	select {

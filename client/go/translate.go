@@ -11,9 +11,11 @@ import (
 func (d *driver) toWire(msg clientcore.Message, id uint64) wire.Message {
 	switch msg := msg.(type) {
 	case clientcore.OpenRequest:
-		return &wire.Open{ID: id, Session: msg.ID, TTL: msg.TTL, Grace: msg.Grace, Metadata: d.metadata}
+		return &wire.Open{
+			ID: id, Trace: d.instance.openTrace, Session: msg.ID, TTL: msg.TTL, Grace: msg.Grace, Metadata: d.metadata,
+		}
 	case clientcore.CloseRequest:
-		return &wire.Close{ID: id, Session: msg.Ref}
+		return &wire.Close{ID: id, Trace: d.closeTrace, Session: msg.Ref}
 	case clientcore.KeepAlive:
 		return &wire.KeepAlive{Session: msg.Ref, Number: msg.Number}
 	case clientcore.Request:
