@@ -242,25 +242,13 @@ func (a *API) renew(req *request) (*response, error) {
 	if err := l.Renew(ctx, time.Duration(cmp.Or(params.TTL, duration(defaultTTL)))); err != nil {
 		return nil, err
 	}
-	body := renewResponse{leaseValidity: req.validity(l)}
-	if b := l.Broken(); b != nil {
-		body.Break = &leaseBreak{b.By, b.Account, b.Reason, apitypes.Milliseconds(max(time.Until(b.Until), 0))}
-	}
-	return jsonResponse(body)
+	return jsonResponse(renewResponse{req.validity(l), apitypes.NewPendingBreak(l.Broken())})
 }
 
 // renewResponse is the response to a successful renewal.
 type renewResponse struct {
 	leaseValidity
-	Break *leaseBreak `json:"break,omitempty"`
-}
-
-// leaseBreak describes the pending break of a lease.
-type leaseBreak struct {
-	By         string `json:"by"`
-	Account    string `json:"account,omitempty"`
-	Reason     string `json:"reason"`
-	DeadlineIn int64  `json:"deadline_in_ms"`
+	Break *apitypes.PendingBreak `json:"break,omitempty"`
 }
 
 func (a *API) release(req *request) (*response, error) {

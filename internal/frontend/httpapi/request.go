@@ -15,9 +15,8 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/security/access"
-
 	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/security/access"
 )
 
 // request is an HTTP request together with its authenticated caller.

@@ -54,6 +54,14 @@ type PendingBreak struct {
 	DeadlineIn int64  `json:"deadline_in_ms"` // remaining time of the grace period
 }
 
+// NewPendingBreak converts a break to its JSON type. It returns nil if b is nil.
+func NewPendingBreak(b *client.BrokenError) *PendingBreak {
+	if b == nil {
+		return nil
+	}
+	return &PendingBreak{b.By, b.Account, b.Reason, Milliseconds(max(time.Until(b.Until), 0))}
+}
+
 // Waiter is the JSON form of [client.Waiter]. It omits some fields; TestWaiterFields lists them.
 type Waiter struct {
 	ClientInfo
@@ -135,6 +143,7 @@ func newHolder(h client.Holder) Holder {
 		ClientInfo: NewClientInfo(h.Person, h.Session, h.Mode), Token: h.Token, HeldFor: Milliseconds(h.Since),
 		EndsIn: Milliseconds(h.Left), Names: h.Names, Value: NewValue(h.Value),
 		Origin: Origin(h.Origin), Liveness: NewLiveness(h.Liveness), SlotNumbers: h.Slots,
+		Break: NewPendingBreak(h.Broken),
 	}
 	if h.Ended != client.EndUnknown {
 		holder.EndReason = h.Ended.String()
@@ -145,11 +154,6 @@ func newHolder(h client.Holder) Holder {
 	holder.Liveness.Text = DescribeHolderLiveness(h)
 	if h.Retained != client.EndUnknown {
 		holder.Retained = h.Retained.String()
-	}
-	if b := h.Broken; b != nil {
-		holder.Break = &PendingBreak{
-			By: b.By, Account: b.Account, Reason: b.Reason, DeadlineIn: Milliseconds(max(time.Until(b.Until), 0)),
-		}
 	}
 	return holder
 }
