@@ -90,7 +90,7 @@ fix: $(LINT) ## Format the source and apply automatic lint fixes
 	$(LINT) run --fix ./...
 
 # The example trace in docs/monitoring.md differs in every run, so it is regenerated separately:
-# REWRITE=1 go test ./internal/observability/telemetry
+# REWRITE=1 go test ./cmd/lockd -run TestTracingRecipe
 manual: ## Regenerate the generated sections of the docs
 	REWRITE=1 $(GO) test -count=1 -run '(Page|AreDocumented|Specification)$$' \
 		./cmd/lockd ./lockd ./internal/observability/metrics ./internal/protocol/wire
