@@ -37,7 +37,7 @@ func parseHistoryQuery(req *request) (client.HistoryQuery, error) {
 	}
 	p := req.query(allowed...)
 	q := client.HistoryQuery{
-		Name: req.name, Prefix: p.Get("prefix"), Limit: p.positiveInt("limit", 0, client.MaxHistoryLimit),
+		Name: req.name, Prefix: p.Get("prefix"), Limit: p.limit(0),
 		Since: p.pastTime("since", req.arrivedAt), Until: p.pastTime("until", req.arrivedAt),
 	}
 	if q.Since.After(req.arrivedAt) {

@@ -29,7 +29,7 @@ type lockPage struct {
 func (a *API) listLocks(req *request) (*response, error) {
 	p := req.query("prefix", "after", "limit", "delimiter", "totals", "search", "held_by", "held_on", "held_for",
 		"stale")
-	limit, filters := p.positiveInt("limit", defaultPageSize, maxPageSize), p.holderFilters()
+	limit, filters := p.limit(defaultPageSize), p.holderFilters()
 	options := append(p.readOptions(), client.WithHolder(), pageSizeFor(limit), client.AfterName(p.Get("after")),
 		client.NameContains(p.Get("search")), client.GroupBy(p.Get("delimiter")))
 	page := &lockPage{Locks: []any{}, Groups: []string{}}

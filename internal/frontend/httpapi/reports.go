@@ -13,7 +13,7 @@ const defaultTopLimit = 20
 
 func (a *API) getTop(req *request) (*response, error) {
 	p := req.query("limit")
-	limit := p.positiveInt("limit", defaultTopLimit, maxPageSize)
+	limit := p.limit(defaultTopLimit)
 	if p.err != nil {
 		return nil, p.err
 	}

@@ -166,16 +166,16 @@ func (p *queryParams) logIndex(name string) uint64 {
 	return n
 }
 
-// positiveInt parses a parameter as an integer from 1 to maximum. It returns fallback if the
-// parameter is absent.
-func (p *queryParams) positiveInt(name string, fallback, maximum int) int {
-	text := p.Get(name)
+// limit parses the parameter "limit" as an integer from 1 to maxPageSize. It returns fallback if
+// the parameter is absent.
+func (p *queryParams) limit(fallback int) int {
+	text := p.Get("limit")
 	if text == "" {
 		return fallback
 	}
 	n, err := strconv.Atoi(text)
-	if err != nil || n < 1 || n > maximum {
-		p.err = invalidRequest("invalid %s %q: must be an integer from 1 to %d", name, text, maximum)
+	if err != nil || n < 1 || n > maxPageSize {
+		p.err = invalidRequest("invalid limit %q: must be an integer from 1 to %d", text, maxPageSize)
 		return fallback
 	}
 	return n

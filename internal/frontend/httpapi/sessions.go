@@ -10,7 +10,7 @@ import (
 // listSessions lists the active sessions, oldest first.
 func (a *API) listSessions(req *request) (*response, error) {
 	p := req.query("after", "limit", "stale")
-	limit, after := p.positiveInt("limit", defaultPageSize, maxPageSize), p.logIndex("after")
+	limit, after := p.limit(defaultPageSize), p.logIndex("after")
 	options := append(p.readOptions(), client.AfterIndex(after), pageSizeFor(limit))
 	if p.err != nil {
 		return nil, p.err
