@@ -24,10 +24,8 @@ func mergeHistory(q *historyQuery, responses []historyResponse, now time.Time) H
 	slices.SortStableFunc(parts, func(a, b historyPart) int {
 		return cmp.Compare(totalDuration(b.coverage), totalDuration(a.coverage))
 	})
-	h := History{
-		Name: q.Name, Holds: mergeHolds(parts), FailedWaits: mergeWaits(parts),
-		Summaries: mergeSummaries(parts, false), WaitSummaries: mergeSummaries(parts, true),
-	}
+	h := History{Name: q.Name, Holds: mergeHolds(parts), FailedWaits: mergeWaits(parts)}
+	h.Summaries, h.WaitSummaries = mergeSummaries(parts, false, h.Holds), mergeSummaries(parts, true, nil)
 	for _, p := range parts {
 		h.Coverage = unionPeriods(h.Coverage, p.coverage)
 		if p.cutoff.After(h.Cutoff) {
@@ -111,12 +109,6 @@ type historyPart struct {
 type pastHoldKey struct {
 	name  string
 	token uint64
-}
-
-type summaryKey struct {
-	name    string
-	minute  uint64
-	ofWaits bool
 }
 
 type failedWaitKey struct {
@@ -224,22 +216,6 @@ func mergeWaits(parts []historyPart) (waits []FailedWait) {
 		waits = append(waits, merged[key])
 	}
 	return waits
-}
-
-// mergeSummaries returns one summary of holds or of waits for each lock and minute. It prefers the
-// highest count, because a node may have recorded only part of the minute.
-func mergeSummaries(parts []historyPart, ofWaits bool) []HistorySummary {
-	merged := make(map[summaryKey]HistorySummary)
-	for _, p := range parts {
-		for key, s := range p.summaries {
-			if key.ofWaits == ofWaits && s.Count > merged[key].Count {
-				merged[key] = s
-			}
-		}
-	}
-	return slices.SortedFunc(maps.Values(merged), func(a, b HistorySummary) int {
-		return cmp.Or(a.To.Compare(b.To), strings.Compare(a.Name, b.Name))
-	})
 }
 
 // unionPeriods returns the sorted, disjoint periods that cover the same time as a and b.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
@@ -159,5 +160,35 @@ func TestMergeFiltersReplyOfOlderNode(t *testing.T) {
 	h := mergeReplies(q, old, current)
 	if len(h.Holds) != 1 || h.Holds[0].Token != 2 || !h.Since.Equal(mergeNow.Add(-time.Minute)) {
 		t.Errorf("got %+v, want only hold 2, and only the coverage of the current node", h)
+	}
+}
+
+// TestMergeSubtractsListedHoldsFromSummary uses a node that restarted within a minute, and therefore
+// listed holds that the other node summarized.
+func TestMergeSubtractsListedHoldsFromSummary(t *testing.T) {
+	hold := func(token uint64, endedAgo time.Duration) wire.HoldRecord {
+		return wire.HoldRecord{
+			Token: token, StartedAgo: endedAgo + time.Second, EndedAgo: endedAgo, EndReason: EndReleased,
+		}
+	}
+	for count, want := range map[uint64][]HistorySummary{2: nil, 5: {{
+		Period: Period{mergeNow.Add(-50 * time.Second), mergeNow.Add(-10 * time.Second)},
+		Name:   "x", Count: 3, Total: 3 * time.Second, Longest: time.Second,
+	}}} {
+		steady := wire.HistoryReply{
+			Filtered: true, Coverage: []wire.Period{agoPeriod(900, 0)}, Holds: []wire.HoldRecord{hold(1, 50*time.Second)},
+			Summaries: []wire.HistorySummary{{
+				Name: "x", Period: agoPeriod(50, 10), Count: count,
+				Total: time.Duration(count) * time.Second, Longest: time.Second,
+			}},
+		}
+		restarted := wire.HistoryReply{
+			Filtered: true, Coverage: []wire.Period{agoPeriod(30, 0)},
+			Holds: []wire.HoldRecord{hold(5, 20*time.Second), hold(6, 10*time.Second-time.Millisecond)},
+		}
+		h := mergeReplies(HistoryQuery{Name: "x"}, restarted, steady)
+		if diff := cmp.Diff(want, h.Summaries, cmpopts.EquateEmpty()); diff != "" || len(h.Holds) != 3 {
+			t.Errorf("got %d holds, want 3; summaries (-want +got):\n%s", len(h.Holds), diff)
+		}
 	}
 }
