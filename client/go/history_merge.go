@@ -99,6 +99,7 @@ func keepNewest[T any](records []T, limit int, cutoff *time.Time, timeOf func(T)
 
 // A historyPart is one node's response, converted to the local clock.
 type historyPart struct {
+	index     uint64 // the node's applied index
 	coverage  []Period
 	cutoff    time.Time // zero unless the response is truncated
 	holds     map[pastHoldKey]HoldRecord
@@ -126,7 +127,7 @@ func (r *historyResponse) periodOf(p wire.Period) Period {
 func (r *historyResponse) decode(q *historyQuery, now time.Time) historyPart {
 	p := historyPart{
 		holds: make(map[pastHoldKey]HoldRecord), waits: make(map[failedWaitKey]FailedWait),
-		summaries: make(map[summaryKey]HistorySummary),
+		summaries: make(map[summaryKey]HistorySummary), index: r.reply.Index,
 	}
 	for _, period := range r.reply.Coverage {
 		p.coverage = append(p.coverage, r.periodOf(period))
@@ -177,6 +178,10 @@ func mergeHolds(parts []historyPart) []HoldRecord {
 	merged := make(map[pastHoldKey]HoldRecord)
 	for _, p := range parts {
 		for key, hold := range p.holds {
+			refutes := func(other historyPart) bool { return other.knowsEnded(key, &p) }
+			if hold.How == EndUnknown && slices.ContainsFunc(parts, refutes) {
+				continue
+			}
 			if known, ok := merged[key]; ok {
 				hold = combineHolds(known, hold)
 			}
@@ -186,6 +191,19 @@ func mergeHolds(parts []historyPart) []HoldRecord {
 	return slices.SortedFunc(maps.Values(merged), func(a, b HoldRecord) int {
 		return cmp.Or(cmp.Compare(a.Token, b.Token), strings.Compare(a.Name, b.Name))
 	})
+}
+
+// knowsEnded reports whether p shows that a current hold of a lagging node has ended and is not
+// part of the result. That is the case if p has recorded everything since and does not list it.
+func (p *historyPart) knowsEnded(key pastHoldKey, lagging *historyPart) bool {
+	if _, isListed := p.holds[key]; isListed || p.index <= lagging.index || len(p.coverage) == 0 {
+		return false
+	}
+	lastSeen := lagging.holds[key].Began
+	if n := len(lagging.coverage); n > 0 && lagging.coverage[n-1].To.After(lastSeen) {
+		lastSeen = lagging.coverage[n-1].To
+	}
+	return !p.coverage[len(p.coverage)-1].From.After(lastSeen)
 }
 
 // combineHolds merges two records of the same hold. It prefers a, unless b has more information. A

@@ -192,3 +192,20 @@ func TestMergeSubtractsListedHoldsFromSummary(t *testing.T) {
 		}
 	}
 }
+
+// TestMergeDropsStaleCurrentHold uses a partitioned node whose lock table still contains a hold.
+// The other node omits that hold, because it ended before the queried period.
+func TestMergeDropsStaleCurrentHold(t *testing.T) {
+	stale := wire.HistoryReply{
+		Filtered: true, Index: 10, Coverage: []wire.Period{agoPeriod(900, 500)},
+		Holds: []wire.HoldRecord{{Token: 1, StartedAgo: 10 * time.Minute}},
+	}
+	q := HistoryQuery{Name: "x", Since: mergeNow.Add(-time.Minute)}
+	// If the other node started recording later, the hold may have ended during the period.
+	for recordedFor, want := range map[int]int{900: 0, 550: 0, 30: 1} {
+		current := wire.HistoryReply{Filtered: true, Index: 20, Coverage: []wire.Period{agoPeriod(recordedFor, 0)}}
+		if h := mergeReplies(q, stale, current); len(h.Holds) != want {
+			t.Errorf("other node recorded %ds: got holds %+v, want %d", recordedFor, h.Holds, want)
+		}
+	}
+}
