@@ -69,7 +69,8 @@ type History struct {
 	Start, End time.Time
 
 	// Truncated reports whether older records were omitted because of a limit. To get them, repeat
-	// the query with Until set to Cutoff.
+	// the query with Until set to Cutoff. Holds that were active at Cutoff appear in both results.
+	// If they alone exceed the limit, Cutoff is zero, and only a narrower query returns the rest.
 	Truncated bool
 	Cutoff    time.Time
 

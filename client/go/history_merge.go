@@ -60,7 +60,18 @@ func mergeHistory(q *historyQuery, responses []historyResponse, now time.Time) H
 	if h.Coverage = clipPeriods(h.Coverage, complete); len(h.Coverage) > 0 {
 		h.Since = h.Coverage[len(h.Coverage)-1].From
 	}
+	h.Cutoff = q.nextUntil(h.Cutoff)
 	return h
+}
+
+// nextUntil returns the value of Until that selects the records up to cutoff, or the zero time if
+// that would not advance. It rounds up, because JSON and the command line show milliseconds.
+func (q *historyQuery) nextUntil(cutoff time.Time) time.Time {
+	next := cutoff.Add(time.Millisecond - 1).Truncate(time.Millisecond)
+	if !q.Until.IsZero() && !next.Before(q.Until.Truncate(time.Millisecond)) {
+		return time.Time{}
+	}
+	return next
 }
 
 // lastEvent returns the time by which a hold is ranked when a result is truncated. The current

@@ -209,3 +209,21 @@ func TestMergeDropsStaleCurrentHold(t *testing.T) {
 		}
 	}
 }
+
+// TestMergeCutoffAdvances checks that the cutoff includes the newest omitted record even if it is
+// printed in milliseconds, and that it is zero if it would return the same page again.
+func TestMergeCutoffAdvances(t *testing.T) {
+	r := wire.HistoryReply{Filtered: true, Truncated: true, CutoffAgo: time.Minute + 100*time.Microsecond}
+	next := mergeNow.Add(-time.Minute)
+	for _, test := range []struct{ until, want time.Time }{
+		{time.Time{}, next},
+		{next.Add(time.Second), next},
+		{next, time.Time{}},
+		{next.Add(time.Millisecond - 1), time.Time{}}, // --until includes the whole millisecond
+		{next.Add(-time.Second), time.Time{}},
+	} {
+		if h := mergeReplies(HistoryQuery{Until: test.until}, r); !h.Truncated || !h.Cutoff.Equal(test.want) {
+			t.Errorf("until %v: got cutoff %v, truncated: %t; want %v", test.until, h.Cutoff, h.Truncated, test.want)
+		}
+	}
+}

@@ -48,7 +48,7 @@ func (c *cmdContext) printHistory(q *client.HistoryQuery, h *client.History) err
 		c.Infof("%s; add -v to list the summaries", describeSummaries(h.Summaries))
 	}
 	if h.Truncated {
-		c.Infof("truncated; %s", describeNextPage(q, h))
+		c.Infof("truncated; %s", describeNextPage(h))
 	}
 	if c.flags.IsSet("at") {
 		return nil
@@ -65,9 +65,9 @@ func (c *cmdContext) printHistory(q *client.HistoryQuery, h *client.History) err
 }
 
 // describeNextPage explains how to get the records that a truncated result omits.
-func describeNextPage(q *client.HistoryQuery, h *client.History) string {
-	if len(h.Coverage) == 0 || !q.Until.IsZero() && !h.Cutoff.Before(q.Until) {
-		return "narrow the search with a lock name, --prefix or --ended"
+func describeNextPage(h *client.History) string {
+	if h.Cutoff.IsZero() {
+		return "raise --limit, or narrow the search with a lock name, --prefix or --ended"
 	}
 	return "for older records, use --until " + h.Cutoff.Format("2006-01-02T15:04:05.000Z07:00")
 }

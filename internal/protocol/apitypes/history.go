@@ -13,8 +13,8 @@ type History struct {
 	OutdatedNodes []string `json:"outdated,omitempty"`
 	Coverage      []Period `json:"coverage"` // periods for which the result is complete
 	Truncated     bool     `json:"truncated"`
-	// Cutoff is the value of "until" that returns the omitted records. It is set only if Truncated
-	// is.
+	// Cutoff is the value of "until" that returns the omitted records. It is empty if there are
+	// none, or if only a narrower query can return them.
 	Cutoff      string        `json:"cutoff,omitempty"`
 	Summaries   []HoldSummary `json:"summaries"`
 	FailedWaits []FailedWait  `json:"failed_waits"`
