@@ -40,7 +40,8 @@ type History struct {
 	// Name is the name of the lock. It is empty for a prefix query.
 	Name string
 
-	// Since is the start of the last period in Coverage. If Coverage is empty, it equals End.
+	// Since is the time after which Holds is complete: the start of the last period in Coverage, or
+	// the end of the last of the Summaries if that is later. If Coverage is empty, it is End.
 	Since time.Time
 
 	// Holds lists the holds in the order in which they were granted.

@@ -60,6 +60,9 @@ func mergeHistory(q *historyQuery, responses []historyResponse, now time.Time) H
 	if h.Coverage = clipPeriods(h.Coverage, complete); len(h.Coverage) > 0 {
 		h.Since = h.Coverage[len(h.Coverage)-1].From
 	}
+	if n := len(h.Summaries); n > 0 && h.Summaries[n-1].To.After(h.Since) {
+		h.Since = h.Summaries[n-1].To
+	}
 	h.Cutoff = q.nextUntil(h.Cutoff)
 	return h
 }

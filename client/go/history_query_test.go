@@ -69,3 +69,41 @@ func TestQueryHistoryWithOlderNode(t *testing.T) {
 		}
 	})
 }
+
+// TestHistoryListsNewestHoldsOfBusyLock checks what version 0.2.0 promised: the last 20 holds are
+// listed, and so is every hold that ended after Since. Each hold must be listed or counted once.
+func TestHistoryListsNewestHoldsOfBusyLock(t *testing.T) {
+	for _, total := range []int{15, 50} {
+		withCluster(t, 3, func(t *testing.T, env *testEnv) {
+			c := env.newClient("a")
+			time.Sleep(3 * time.Second)
+			var tokens []uint64
+			var releasedAt []time.Time
+			for range total {
+				l := mustLock(t, c, "x")
+				time.Sleep(100 * time.Millisecond)
+				tokens, releasedAt = append(tokens, l.Token()), append(releasedAt, time.Now())
+				must(t, l.Unlock(t.Context()))
+			}
+			time.Sleep(time.Second)
+			h, err := c.History(t.Context(), "x")
+			must(t, err)
+			for i, token := range tokens {
+				isListed := slices.ContainsFunc(h.Holds, func(r client.HoldRecord) bool { return r.Token == token })
+				if !isListed && (i >= total-20 || releasedAt[i].After(h.Since)) {
+					t.Errorf("hold %d of %d is not listed", i+1, total)
+				}
+			}
+			if h.Since.After(releasedAt[max(total-19, 0)]) {
+				t.Errorf("Since = %v, want a time before the last 19 of %d holds", h.Since, total)
+			}
+			count := len(h.Holds)
+			for _, s := range h.Summaries {
+				count += s.Count
+			}
+			if count != total {
+				t.Errorf("got %d holds and summaries %+v, want a total of %d", len(h.Holds), h.Summaries, total)
+			}
+		})
+	}
+}

@@ -98,10 +98,11 @@ func describeCoverage(q *client.HistoryQuery, h *client.History) (lines []string
 	if len(h.LaterGaps) > 0 {
 		lines = append(lines, "a hold is missing if it ended from "+formatPeriods(h.LaterGaps[:1]))
 	}
-	if last := h.Coverage[len(h.Coverage)-1:]; !q.Until.IsZero() || last[0].To.Before(h.End) {
+	last := h.Coverage[len(h.Coverage)-1:]
+	if !q.Until.IsZero() || last[0].To.Before(h.End) {
 		return append(lines, "complete from "+formatPeriods(last))
 	}
-	return append(lines, "complete since "+formatLocalTime(h.Since))
+	return append(lines, "complete since "+formatLocalTime(last[0].From))
 }
 
 // historyRows returns the rows of the table, oldest first.

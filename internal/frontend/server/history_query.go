@@ -87,7 +87,7 @@ func (s *Server) runHistorySearch(ctx context.Context, q *historySearch) (reply 
 	if len(q.req.EndReasons) == 0 {
 		s.addCurrentHolds(ctx, q, reply)
 	}
-	records, err := s.opts.History.Query(ctx, q.storeQuery())
+	records, err := s.history.queryStore(ctx, q.storeQuery())
 	if err != nil {
 		return nil, err
 	}

@@ -5,7 +5,7 @@ import client "github.com/lockd/lockd/client/go"
 // History is the JSON form of [client.History].
 type History struct {
 	Name string `json:"name"` // empty for a prefix query
-	// Since is the start of the last period in Coverage.
+	// Since is the time after which Holds lists every hold that ended in Coverage.
 	Since            string     `json:"since"`
 	UnreachableNodes []string   `json:"silent"`
 	Holds            []PastHold `json:"holds"`

@@ -27,6 +27,7 @@ type Hold struct {
 	Mode           locktable.Mode
 	EndReason      locktable.EndReason
 	Metadata       []byte
+	Account        string
 }
 
 // holdStore keeps the most recent holds of each lock.
@@ -85,6 +86,7 @@ func (h *holdStore) add(e *locktable.Event) {
 		Mode:      e.Mode,
 		EndReason: e.How,
 		Metadata:  e.Metadata,
+		Account:   e.Account,
 	}
 	for h.bytes += len(e.Metadata); h.bytes > maxHoldBytes; {
 		h.evict(h.oldest())
