@@ -35,7 +35,7 @@ func (c *cmdContext) printHistory(q *client.HistoryQuery, h *client.History) err
 	if c.JSON {
 		return c.PrintJSON(apitypes.NewHistory(*h))
 	}
-	// Scripts written for 0.2.0 expect only holds, followed by one line for the coverage.
+	// Scripts written for 0.2.0 expect only holds, followed by a "complete since" line.
 	holdsOnly := !terminal.IsTerminal(c.Stdout) && q.Name != "" && !c.hasHistoryFilters() && !c.Verbose
 	rows := c.historyRows(q, h, holdsOnly)
 	if len(rows) == 0 && terminal.IsTerminal(c.Stdout) && !c.flags.IsSet("at") {
@@ -54,14 +54,18 @@ func (c *cmdContext) printHistory(q *client.HistoryQuery, h *client.History) err
 		return nil
 	}
 	lines := describeCoverage(q, h)
-	for i, line := range lines {
-		if holdsOnly && i < len(lines)-1 {
-			c.Infof("%s", line)
-		} else if _, err := fmt.Fprintln(c.Stdout, line); err != nil {
-			return err
+	if holdsOnly {
+		since := h.End
+		if n := len(h.Coverage); n > 0 && !h.Coverage[n-1].To.Before(h.End) {
+			since, lines = h.Since, lines[:len(lines)-1]
 		}
+		for _, line := range lines {
+			c.Infof("%s", line)
+		}
+		lines = []string{"complete since " + formatLocalTime(since)}
 	}
-	return nil
+	_, err := fmt.Fprintln(c.Stdout, strings.Join(lines, "\n"))
+	return err
 }
 
 // describeNextPage explains how to get the records that a truncated result omits.

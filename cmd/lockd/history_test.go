@@ -3,10 +3,13 @@
 package main
 
 import (
+	"flag"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
@@ -163,6 +166,39 @@ func TestHistoryRejectsInvalidFlags(t *testing.T) {
 		_, stderr, code := runSubprocess(t, "127.0.0.1:1", strings.Fields("history "+args)...)
 		if code != exit.Usage || !strings.Contains(stderr, want) {
 			t.Errorf("history %s: got exit code %d and %q, want %d and %q", args, code, stderr, exit.Usage, want)
+		}
+	}
+}
+
+// TestPipedHistoryEndsWithCompleteSince checks the last line that scripts for version 0.2.0 expect.
+// Every hold that ended after its time must be listed.
+func TestPipedHistoryEndsWithCompleteSince(t *testing.T) {
+	start := time.Date(2026, 3, 1, 2, 0, 0, 0, time.UTC)
+	middle, end := start.Add(time.Hour), start.Add(2*time.Hour)
+	for _, test := range []struct {
+		name    string
+		history client.History
+		want    time.Time
+	}{
+		{"complete", client.History{Since: start, Coverage: []client.Period{{From: start, To: end}}}, start},
+		{"no leader", client.History{Since: start, Coverage: []client.Period{{From: start, To: middle}}}, end},
+		{"no coverage", client.History{Since: end}, end},
+		{"summarized", client.History{
+			Since: middle, Coverage: []client.Period{{From: start, To: end}},
+			Summaries: []client.HistorySummary{{Period: client.Period{From: start, To: middle}, Count: 1}},
+		}, middle},
+	} {
+		var stdout, stderr strings.Builder
+		c := &cmdContext{
+			program: newProgram(nil, &stdout, &stderr), flags: cli.NewContext(nil, new(flag.FlagSet), nil),
+		}
+		test.history.End = end
+		err := c.printHistory(&client.HistoryQuery{Name: "x"}, &test.history)
+		if want := "complete since " + formatLocalTime(test.want) + "\n"; err != nil || stdout.String() != want {
+			t.Errorf("%s: got %q, %v; want %q", test.name, &stdout, err, want)
+		}
+		if isComplete := test.want.Equal(start); isComplete != (stderr.Len() == 0) {
+			t.Errorf("%s: got notes %q, want notes only for an incomplete history", test.name, &stderr)
 		}
 	}
 }
