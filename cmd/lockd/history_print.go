@@ -164,10 +164,10 @@ func newHoldRow(r *client.HoldRecord, verbose, withToken bool) historyRow {
 		token: strconv.FormatUint(r.Token, 10), from: r.Began, to: r.Ended,
 	}
 	held := "held " + apitypes.ApproxDuration(r.Ended.Sub(r.Began))
-	switch {
-	case r.Ended.IsZero():
+	if r.Ended.IsZero() {
 		row.outcome, held = "-", "still held after "+apitypes.ApproxDuration(time.Since(r.Began))
-	case r.BeganEstimated:
+	}
+	if r.BeganEstimated {
 		held += " or longer (the grant was not recorded)"
 	}
 	if verbose || r.BeganEstimated || r.How == client.EndExpired || !r.Break.At.IsZero() {

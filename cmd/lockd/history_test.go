@@ -202,3 +202,10 @@ func TestPipedHistoryEndsWithCompleteSince(t *testing.T) {
 		}
 	}
 }
+
+func TestHistoryMarksEstimatedStartOfCurrentHold(t *testing.T) {
+	row := newHoldRow(&client.HoldRecord{Began: time.Now(), BeganEstimated: true}, false, false)
+	if got := strings.Join(row.details, "\n"); !strings.Contains(got, "the grant was not recorded") {
+		t.Errorf("got details %q, want a note about the estimated start", got)
+	}
+}
