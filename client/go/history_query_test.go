@@ -107,3 +107,18 @@ func TestHistoryListsNewestHoldsOfBusyLock(t *testing.T) {
 		})
 	}
 }
+
+func TestHistoryReportsQueueTimeOfCurrentHold(t *testing.T) {
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		a, b := env.newClient("a"), env.newClient("b")
+		first := mustLock(t, a, "x")
+		time.AfterFunc(5*time.Second, func() { _ = first.Unlock(t.Context()) })
+		_, err := b.Lock(t.Context(), "x")
+		must(t, err)
+		h, err := b.History(t.Context(), "x")
+		must(t, err)
+		if len(h.Holds) != 2 || h.Holds[1].Waited.Round(time.Second) != 5*time.Second {
+			t.Errorf("got holds %+v, want a second hold that waited 5s", h.Holds)
+		}
+	})
+}

@@ -223,6 +223,7 @@ func (s *Server) appendCurrentHolds(
 		hold := wire.HoldRecord{
 			Token: h.Token, Session: h.Session.PublicRef(), Mode: h.Mode, StartedAgo: q.ago(began),
 			Metadata: h.Metadata, Name: name, Account: h.Account, StartEstimated: !exact,
+			Waited: s.opts.History.Waited(h.Token),
 		}
 		if b := h.Broken; b != nil {
 			at, _ := s.wallTime(t, b.At)

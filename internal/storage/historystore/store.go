@@ -245,6 +245,14 @@ func (s *Store) TimeOf(cluster time.Duration) (time.Time, bool) {
 	return time.Unix(0, at), exact
 }
 
+// Waited returns the queue time of the current hold with the given token, or 0 if it is unknown. It
+// performs no I/O.
+func (s *Store) Waited(token uint64) time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.recorder.waited[token]
+}
+
 // Stats returns the store's counters.
 func (s *Store) Stats() Stats {
 	s.mu.Lock()
