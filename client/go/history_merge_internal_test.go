@@ -176,7 +176,8 @@ func TestMergeSubtractsListedHoldsFromSummary(t *testing.T) {
 		Name:   "x", Count: 3, Total: 3 * time.Second, Longest: time.Second,
 	}}} {
 		steady := wire.HistoryReply{
-			Filtered: true, Coverage: []wire.Period{agoPeriod(900, 0)}, Holds: []wire.HoldRecord{hold(1, 50*time.Second)},
+			Filtered: true, Coverage: []wire.Period{agoPeriod(900, 0)},
+			Holds: []wire.HoldRecord{hold(1, 50*time.Second)},
 			Summaries: []wire.HistorySummary{{
 				Name: "x", Period: agoPeriod(50, 10), Count: count,
 				Total: time.Duration(count) * time.Second, Longest: time.Second,
