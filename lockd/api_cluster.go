@@ -12,6 +12,9 @@ type clusterReport struct {
 	Gossip     []GossipMember `json:"gossip"`
 	Health     *ClusterHealth `json:"health"`               // null without a leader, or if Restricted
 	Restricted bool           `json:"restricted,omitempty"` // the caller lacks the admin permission
+
+	// Versions maps the IDs of the responsive members to their lockd versions.
+	Versions map[string]string `json:"versions,omitempty"`
 }
 
 // publicStatus contains the fields of NodeStatus that a caller without the admin permission can
@@ -52,6 +55,7 @@ func (n *node) clusterReport(ctx context.Context, identity *access.Identity) (an
 		return report, nil
 	}
 	report.Gossip = append(report.Gossip, n.gossipMembers()...)
+	report.Versions = n.cluster.Builds(ctx)
 	if health, err := n.health(ctx); err == nil { // on error, Status shows that there is no leader
 		report.Health = health
 	}
