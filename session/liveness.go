@@ -9,6 +9,10 @@ const keepAlivesPerTTL = 5
 // network.
 const deliveryAllowance = 500 * time.Millisecond
 
+// maxResendAllowance is the longest time allowed for replacing a lost keepalive. Without this limit,
+// a partitioned client with a TTL of ten minutes would be reported as connected for four minutes.
+const maxResendAllowance = 10 * time.Second
+
 // LivenessState classifies the leader's most recent contact with a session's client.
 type LivenessState uint8
 
@@ -67,5 +71,6 @@ func (k *Keeper) Liveness(ref Ref) Liveness {
 // overdueAfter returns the keepalive age above which a client is unresponsive. It allows for one
 // lost keepalive, because a healthy client whose node fails sends the next one to another node.
 func overdueAfter(ttl time.Duration) time.Duration {
-	return 2*ttl/keepAlivesPerTTL + deliveryAllowance
+	interval := ttl / keepAlivesPerTTL
+	return interval + min(interval, maxResendAllowance) + deliveryAllowance
 }

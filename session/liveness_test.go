@@ -105,3 +105,20 @@ func TestLiveness(t *testing.T) {
 		}
 	}
 }
+
+func TestLivenessWithLongTTL(t *testing.T) {
+	ref := session.Ref{ID: session.ID{1}, Index: 1}
+	k := session.NewKeeper(1, 0)
+	k.Start(0, 0, slices.Values([]session.Params{}))
+	k.Opened(0, session.Params{Life: ref, TTL: 10 * time.Minute})
+	for now := time.Duration(0); now < 3*time.Minute; now += 10 * time.Millisecond {
+		k.Step(now)
+		want := session.LivenessConnected
+		if now > 2*time.Minute+10500*time.Millisecond {
+			want = session.LivenessUnresponsive
+		}
+		if got := k.Liveness(ref).State; got != want {
+			t.Fatalf("after %v: got state %d, want %d", now, got, want)
+		}
+	}
+}
