@@ -14,6 +14,8 @@ import (
 // TestQueryCommands checks the table and JSON output of the read-only commands for a lock with one
 // holder and one waiter.
 func TestQueryCommands(t *testing.T) {
+	const whyKeys = "ahead elsewhere expected_ms holds left_ms lock name obstacle text " +
+		"typical_hold_ms typical_hold_samples unusually_long"
 	skipIfShort(t)
 	endpoint := startServer(t)
 	c := newTestClient(t, endpoint)
@@ -36,15 +38,15 @@ func TestQueryCommands(t *testing.T) {
 		},
 		{
 			"why jobs/a", `"jobs/a" is held by the-test for `, 0,
-			"ahead elsewhere expected_ms holds left_ms lock name obstacle text",
+			whyKeys,
 		},
 		{
 			"why free", `"free" is free: a request would be granted now`, 0,
-			"ahead elsewhere expected_ms holds left_ms lock name obstacle text",
+			whyKeys,
 		},
 		{
 			"why jobs/a --slots 2", `"jobs/a" is in use as a plain lock`, 0,
-			"ahead elsewhere expected_ms holds left_ms lock name obstacle text",
+			whyKeys,
 		},
 		{
 			"ls --holder the-test", "jobs/a  the-test  ", 0,
