@@ -224,8 +224,8 @@ type Config struct {
 	HistoryRetention time.Duration
 
 	// HistoryMaxSize is the maximum size of that record in bytes, and must be at least 1 MiB. The
-	// default is DefaultHistoryMaxSize or a sixteenth of the data volume, whichever is smaller. With
-	// Memory, the record is kept in memory and the default is 16 MiB.
+	// default is DefaultHistoryMaxSize or a sixteenth of the data volume, whichever is smaller.
+	// With Memory, the record is kept in memory and the default is 16 MiB.
 	HistoryMaxSize uint64
 
 	// TokenFloor is the first fencing token of a new, restored or recovered cluster. Set it if the

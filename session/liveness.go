@@ -9,8 +9,9 @@ const keepAlivesPerTTL = 5
 // network.
 const deliveryAllowance = 500 * time.Millisecond
 
-// maxResendAllowance is the longest time allowed for replacing a lost keepalive. Without this limit,
-// a partitioned client with a TTL of ten minutes would be reported as connected for four minutes.
+// maxResendAllowance is the longest time allowed for replacing a lost keepalive. Without this
+// limit, a partitioned client with a TTL of ten minutes would be reported as connected for four
+// minutes.
 const maxResendAllowance = 10 * time.Second
 
 // LivenessState classifies the leader's most recent contact with a session's client.

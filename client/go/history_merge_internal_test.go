@@ -163,8 +163,8 @@ func TestMergeFiltersReplyOfOlderNode(t *testing.T) {
 	}
 }
 
-// TestMergeSubtractsListedHoldsFromSummary uses a node that restarted within a minute, and therefore
-// listed holds that the other node summarized.
+// TestMergeSubtractsListedHoldsFromSummary uses a node that restarted within a minute, and
+// therefore listed holds that the other node summarized.
 func TestMergeSubtractsListedHoldsFromSummary(t *testing.T) {
 	hold := func(token uint64, endedAgo time.Duration) wire.HoldRecord {
 		return wire.HoldRecord{

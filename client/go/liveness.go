@@ -11,15 +11,15 @@ type LivenessState = locktypes.LivenessState
 
 // Liveness states.
 const (
-	// LivenessUnknown means that the leader is unreachable, is too old to report liveness, or has not
-	// received a keepalive from the client since its election.
+	// LivenessUnknown means that the leader is unreachable, is too old to report liveness, or has
+	// not received a keepalive from the client since its election.
 	LivenessUnknown = locktypes.LivenessUnknown
 
 	// LivenessConnected means that the client's keepalives arrive on time.
 	LivenessConnected = locktypes.Connected
 
-	// LivenessUnresponsive means that keepalives are overdue although no disconnect was detected. The
-	// client may be paused or partitioned, or its host may be down.
+	// LivenessUnresponsive means that keepalives are overdue although no disconnect was detected.
+	// The client may be paused or partitioned, or its host may be down.
 	LivenessUnresponsive = locktypes.Unresponsive
 
 	// LivenessDisconnected means that the client's connection was closed.
@@ -34,14 +34,15 @@ const (
 type Liveness struct {
 	State LivenessState
 
-	// KeepAliveAge is the time since the last keepalive. For a lease, it is the time since the grant
-	// or the last renewal.
+	// KeepAliveAge is the time since the last keepalive. For a lease, it is the time since the
+	// grant or the last renewal.
 	KeepAliveAge time.Duration
 
 	// DisconnectedFor is the time since the connection was closed, or 0 if it is not closed.
 	DisconnectedFor time.Duration
 
-	// ExpiresIn is the time until the session or lease expires if it is not renewed, or 0 if unknown.
+	// ExpiresIn is the time until the session or lease expires if it is not renewed, or 0 if
+	// unknown.
 	ExpiresIn time.Duration
 }
 

@@ -92,8 +92,8 @@ type sessionInstance struct {
 	// guarded by the driver's mutex.
 	lastMinHoldToken uint64
 
-	// openTrace is the span of the NewSession call. It is nil for an instance that the session opens
-	// by itself, which can happen long after that trace has ended.
+	// openTrace is the span of the NewSession call. It is nil for an instance that the session
+	// opens by itself, which can happen long after that trace has ended.
 	openTrace wire.TraceContext
 }
 

@@ -56,7 +56,8 @@ type Telemetry struct {
 	// process should report it once and continue.
 	Err error
 	// ErrIsMinor reports that Err concerns only settings that are commonly intended for other
-	// programs: an OTEL_SDK_DISABLED such as 0 or 1, or trace settings without OTEL_TRACES_EXPORTER.
+	// programs: an OTEL_SDK_DISABLED such as 0 or 1, or trace settings without
+	// OTEL_TRACES_EXPORTER.
 	ErrIsMinor bool
 
 	shutdownFuncs []func(context.Context) error

@@ -60,7 +60,8 @@ type Changed struct {
 	BreakDeadline time.Duration // cluster time by which the hold will end (kind 6)
 	Omitted       uint64        // number of holders and waiters omitted from a resync
 
-	// Account is the authenticated identity of the holder or waiter. It is empty without access rules.
+	// Account is the authenticated identity of the holder or waiter. It is empty without access
+	// rules.
 	Account string `wire:"64" optional:"true"`
 	// OperatorAccount is the authenticated identity of the operator, for a break.
 	OperatorAccount string `wire:"64" optional:"true"`

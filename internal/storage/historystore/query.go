@@ -29,8 +29,8 @@ type Query struct {
 	Prefix string // prefix of the lock name
 	// Since and Until select the records that overlap this period. A zero time means no bound.
 	Since, Until time.Time
-	// EndReasons, if not empty, selects holds and their summaries by end reason, and excludes waits.
-	// Broken also selects holds that ended for another reason while a break was pending.
+	// EndReasons, if not empty, selects holds and their summaries by end reason, and excludes
+	// waits. Broken also selects holds that ended for another reason while a break was pending.
 	EndReasons []locktable.EndReason
 	// Visible, if not nil, reports whether the caller may see a lock. It is called on another
 	// goroutine, possibly after a canceled query has returned.

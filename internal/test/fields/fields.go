@@ -1,4 +1,3 @@
-// Package fields checks that every field of a struct reaches an output.
 package fields
 
 import (
