@@ -87,7 +87,7 @@ func runBreak(ctx context.Context, c *cmdContext) error {
 		if err != nil {
 			return err
 		}
-		h.Identity = cmp.Or(h.Identity, "an unnamed client")
+		h.Identity = cmp.Or(h.Identity, apitypes.UnnamedClient)
 		var ttl time.Duration
 		if !f.Bool("now") {
 			ttl = c.sessionTTL(ctx, cl, h)

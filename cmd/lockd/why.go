@@ -18,8 +18,14 @@ import (
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
-// maxExplainedHolders is the maximum number of holders that "lockd why" describes.
-const maxExplainedHolders = 3
+const (
+	// maxExplainedHolders is the maximum number of holders that "lockd why" describes.
+	maxExplainedHolders = 3
+	// maxLostHoldAge is how far back "lockd why" searches for the previous hold of a free lock.
+	maxLostHoldAge = 24 * time.Hour
+	// lostHoldTimeout is the maximum duration of that search.
+	lostHoldTimeout = 500 * time.Millisecond
+)
 
 func (p *program) whyCommand() *cli.Command {
 	return &cli.Command{
@@ -34,7 +40,8 @@ enough recent history, the command also estimates the wait.
 
 For up to three holders, it shows whether the holder is connected, when its hold
 expires, any pending break, and the next step. Holders that appear to be stuck
-come first.
+come first. For a free lock, it reports if the previous hold expired or was
+broken in the last 24 hours.
 
 Examples:
 lockd why jobs/nightly
@@ -72,8 +79,30 @@ func runWhy(ctx context.Context, c *cmdContext) error {
 		if err != nil {
 			return err
 		}
-		return c.printExplanation(w)
+		if err := c.printExplanation(w); err != nil || c.JSON || w.Obstacle != client.ObstacleNone || w.Lock.Held > 0 {
+			return err
+		}
+		return c.printLostHold(ctx, cl, args[0])
 	})
+}
+
+// printLostHold refers to the history if the previous hold of a free lock expired or was broken. It
+// prints nothing if the history is not available quickly.
+func (c *cmdContext) printLostHold(ctx context.Context, cl *client.Client, name string) error {
+	ctx, cancel := context.WithTimeout(ctx, lostHoldTimeout)
+	defer cancel()
+	h, _ := cl.QueryHistory(ctx, client.HistoryQuery{Name: name, Since: time.Now().Add(-maxLostHoldAge), Limit: 1})
+	if len(h.Holds) == 0 {
+		return nil
+	}
+	last := slices.MaxFunc(h.Holds, func(a, b client.HoldRecord) int { return a.Ended.Compare(b.Ended) })
+	outcome, isLost := map[client.EndReason]string{client.EndExpired: "expired", client.EndBroken: "was broken"}[last.How]
+	if !isLost || slices.ContainsFunc(h.Summaries, func(s client.HistorySummary) bool { return s.To.After(last.Ended) }) {
+		return nil
+	}
+	_, err := fmt.Fprintf(c.Stdout, "\nThe previous hold %s. For details, run:\n  %s\n",
+		outcome, output.Sanitize(formatHistoryCommand(name)))
+	return err
 }
 
 // queryWithStaleHint is like query, for a command with the flag --stale. If the query fails because

@@ -3,10 +3,14 @@ package main
 import (
 	"fmt"
 	"strings"
+	"time"
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
+
+// maxRecentKeepAlive is the age up to which a keepalive shows that a holder is alive now.
+const maxRecentKeepAlive = 15 * time.Second
 
 // A holderCondition classifies a holder for "lockd why". Conditions that are more likely to explain
 // a stuck lock have lower values.
@@ -55,13 +59,14 @@ func classifyHolder(e client.Explanation, h client.Holder) holderCondition {
 // command for that step if there is one.
 func advise(e client.Explanation, h client.Holder) (advice, command string) {
 	expiresIn := apitypes.ApproxDuration(h.Liveness.ExpiresIn)
-	breakCommand := formatBreakCommand(e.Lock.Name, fmt.Sprintf("--token %d", h.Token))
-	breakNowCommand := formatBreakCommand(e.Lock.Name, fmt.Sprintf("--token %d --now", h.Token))
+	breakCommand := func(flags string) string {
+		return formatBreakCommand(e.Lock.Name, fmt.Sprintf("--token %d %s", h.Token, flags))
+	}
 	switch classifyHolder(e, h) {
 	case holderBreaking:
 		if h.Lease != (client.LeaseID{}) {
 			return "A break is pending, but a lease lasts until its owner releases it or it expires. " +
-				"If the owner has stopped, free the lock now:", breakNowCommand
+				"If the owner has stopped, free the lock now:", breakCommand("--now --reason 'owner gone'")
 		}
 		return "A break is pending. The hold ends when the holder releases it, or after the grace period.", ""
 	case holderDisconnected:
@@ -73,12 +78,14 @@ func advise(e client.Explanation, h client.Holder) (advice, command string) {
 			"The hold ends in " + expiresIn + " unless the holder recovers.", ""
 	case holderIdleLease:
 		return "The holder is a lease that has not been renewed for " +
-			apitypes.ApproxDuration(h.Liveness.KeepAliveAge) + ". A lease outlives the process that acquired it, " +
-			"so it may have been forgotten. It expires in " + expiresIn + ". " +
-			"If you have verified that its owner has finished, free the lock now:", breakNowCommand
+				apitypes.ApproxDuration(h.Liveness.KeepAliveAge) + ". A lease outlives the process that acquired it, " +
+				"so it may have been forgotten. It expires in " + expiresIn + ". " +
+				"If you have verified that its owner has finished, free the lock now:",
+			breakCommand("--now --reason 'stale lease'")
 	case holderOverdue:
-		return "The holder is alive, but has held the lock much longer than usual, so it may be hung. " +
-			"Its keepalives prevent expiry. Check the process, and if it is hung, run:", breakCommand
+		return describeAlive(h) + ", but has held the lock much longer than usual, so it may be hung. " +
+				"Its keepalives prevent expiry. Check the process, and if it is hung, run:",
+			breakCommand("--reason 'holder is hung'")
 	case holderUnknown:
 		if h.Liveness.ExpiresIn > 0 {
 			return "The leader is new and has not received a keepalive from the holder yet. " +
@@ -89,13 +96,22 @@ func advise(e client.Explanation, h client.Holder) (advice, command string) {
 	case holderActiveLease:
 		return "The holder is a lease that its owner is renewing. Wait, or contact the owner.", ""
 	case holderHealthy:
-		return "The holder is alive. Wait, or contact the person who runs it.", ""
+		return describeAlive(h) + ". Wait, or contact the person who runs it.", ""
 	case holderRetained:
 		return "The holder has finished, but requested a minimum hold time (--at-least). " +
-			"Wait until that time has passed, or free the lock now:", breakCommand
+			"Wait until that time has passed, or free the lock now:", breakCommand("--reason 'job has finished'")
 	case holderEnded:
 	}
 	return "The hold has ended. No action is needed: the lock is available after the lock-delay.", ""
+}
+
+// describeAlive states what the keepalives of a connected holder prove. With a long TTL, they are
+// rare, so the holder may have failed since the last one.
+func describeAlive(h client.Holder) string {
+	if age := h.Liveness.KeepAliveAge; age > maxRecentKeepAlive {
+		return "The holder was last alive " + apitypes.ApproxDuration(age) + " ago (its last keepalive)"
+	}
+	return "The holder is alive"
 }
 
 // formatTypicalHold compares a hold with the recent holds of the lock. It returns "" if none are
@@ -118,6 +134,14 @@ func formatBreakCommand(name, flags string) string {
 		return "lockd break " + flags + " -- " + quoteArgument(name)
 	}
 	return "lockd break " + quoteArgument(name) + " " + flags
+}
+
+// formatHistoryCommand returns the command line that shows the history of the named lock.
+func formatHistoryCommand(name string) string {
+	if strings.HasPrefix(name, "-") {
+		return "lockd history -- " + quoteArgument(name)
+	}
+	return "lockd history " + quoteArgument(name)
 }
 
 // quoteArgument quotes s for a POSIX shell, so that a lock name in a suggested command cannot run

@@ -259,3 +259,69 @@ func TestWhyWithoutLeader(t *testing.T) {
 		t.Errorf("why --stale: got exit code %d, %q and %q, want the holder", code, stdout, stderr)
 	}
 }
+
+func TestWhySuggestsBreakWithReason(t *testing.T) {
+	hung, lease, retained := sampleHolder(), sampleHolder(), sampleHolder()
+	hung.Since, retained.Retained = time.Hour, client.EndReleased
+	lease.Lease, lease.Liveness = client.LeaseID{1}, client.Liveness{State: client.LivenessLease, KeepAliveAge: time.Hour}
+	breaking := lease
+	breaking.Broken = &client.BrokenError{}
+	for _, h := range []client.Holder{hung, lease, retained, breaking} {
+		if advice, command := advise(explanationWith(h), h); !strings.Contains(command, " --reason '") {
+			t.Errorf("%s\ngot %q, want a command with a reason", advice, command)
+		}
+	}
+}
+
+func TestWhyStatesAgeOfOldKeepAlive(t *testing.T) {
+	for _, heldFor := range []time.Duration{5 * time.Minute, time.Hour} {
+		h := sampleHolder()
+		h.Since, h.Liveness.KeepAliveAge = heldFor, 4*time.Minute
+		if advice, _ := advise(explanationWith(h), h); !strings.HasPrefix(advice, "The holder was last alive 4m ago") {
+			t.Errorf("held for %v: got %q, want the age of the keepalive", heldFor, advice)
+		}
+	}
+}
+
+func TestWhyNamesClientWithoutIdentity(t *testing.T) {
+	e := explanationWith(client.Holder{Since: time.Minute})
+	e.Lock.Waiting, e.Lock.Waiters = 1, []client.Waiter{{}}
+	for obstacle, want := range map[client.Obstacle]string{
+		client.ObstacleHeld:  "held by an unnamed client for 1m; 1 in the queue, first an unnamed client",
+		client.ObstacleQueue: "an unnamed client is ahead in the queue",
+	} {
+		if e.Obstacle = obstacle; !strings.Contains(apitypes.Explain(e), want) {
+			t.Errorf("got %q, want %q", apitypes.Explain(e), want)
+		}
+	}
+}
+
+func TestWhyMentionsLostHoldOfFreeLock(t *testing.T) {
+	t.Parallel()
+	endpoint, c := startServerAndClient(t)
+	for _, name := range []string{"broken", "reused"} {
+		mustLock(t, c, name)
+		breakHolder(t, c, name, client.BreakOptions{Now: true})
+	}
+	if err := mustLock(t, newTestClient(t, endpoint), "reused").Unlock(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := c.TryLease(t.Context(), "expired", time.Second); err != nil {
+		t.Fatal(err)
+	}
+	waitFor(t, "the lease to expire", func() bool {
+		e, err := c.Explain(t.Context(), "expired")
+		return err == nil && e.Obstacle == client.ObstacleNone
+	})
+	for name, want := range map[string]string{
+		"broken":  "\nThe previous hold was broken. For details, run:\n  lockd history broken\n",
+		"expired": "\nThe previous hold expired. For details, run:\n  lockd history expired\n",
+		"reused":  "",
+		"unused":  "",
+	} {
+		stdout, stderr, code := runSubprocess(t, endpoint, "why", name)
+		if want = `"` + name + `" is free: a request would be granted now` + "\n" + want; code != 0 || stdout != want {
+			t.Errorf("why %s: got exit code %d, %q and %q, want %q", name, code, stdout, stderr, want)
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package apitypes
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -25,6 +26,9 @@ type Explanation struct {
 	TypicalHoldSamples int   `json:"typical_hold_samples"`
 	UnusuallyLong      bool  `json:"unusually_long"` // see [UnusuallyLong]; true if it applies to any holder
 }
+
+// UnnamedClient replaces an empty identity in a sentence.
+const UnnamedClient = "an unnamed client"
 
 // Thresholds of [UnusuallyLong].
 const (
@@ -68,7 +72,7 @@ func Explain(e client.Explanation) string {
 		queueText = fmt.Sprintf("; %d in the queue", e.Lock.Waiting)
 	}
 	if len(e.Lock.Waiters) > 0 && e.Obstacle != client.ObstacleQueue {
-		queueText += ", first " + e.Lock.Waiters[0].Identity
+		queueText += ", first " + cmp.Or(e.Lock.Waiters[0].Identity, UnnamedClient)
 	}
 	return ExplainObstacle(e, queueText)
 }
@@ -101,7 +105,7 @@ func ExplainObstacle(e client.Explanation, queueText string) string {
 	case client.ObstacleQueue:
 		first := "another client"
 		if len(e.Lock.Waiters) > 0 {
-			first = e.Lock.Waiters[0].Identity
+			first = cmp.Or(e.Lock.Waiters[0].Identity, UnnamedClient)
 		}
 		if len(e.Elsewhere) > 0 {
 			return fmt.Sprintf("%s is first in the queue for %s and is also waiting for %s%s", first, name,
@@ -125,7 +129,7 @@ func DescribeHolders(holders []client.Holder, total int) string {
 	if len(holders) == 0 {
 		return "other clients"
 	}
-	text := fmt.Sprintf("%s for %s", holders[0].Identity, ApproxDuration(holders[0].Since))
+	text := fmt.Sprintf("%s for %s", cmp.Or(holders[0].Identity, UnnamedClient), ApproxDuration(holders[0].Since))
 	if more := total - 1; more > 0 {
 		text += fmt.Sprintf(" and %d more", more)
 	}
