@@ -16,6 +16,7 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/lockd/locktable"
 )
 
 func (p *program) breakCommand() *cli.Command {
@@ -81,6 +82,10 @@ func runBreak(ctx context.Context, c *cmdContext) error {
 	name, f := args[0], c.flags
 	if f.Bool("now") && f.IsSet("grace") {
 		return c.usageErrorf("--now and --grace are mutually exclusive")
+	}
+	if grace := f.Duration("grace"); grace < 0 || grace > locktable.MaxBreakGrace {
+		return c.usageErrorf("invalid --grace %s: must be between 0s and %s",
+			apitypes.FormatDuration(grace), apitypes.FormatDuration(locktable.MaxBreakGrace))
 	}
 	return c.withClient(ctx, func(ctx context.Context, cl *client.Client) error {
 		h, err := c.holderToBreak(ctx, cl, name)

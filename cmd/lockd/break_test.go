@@ -63,3 +63,19 @@ func TestBreakAllowsCleanup(t *testing.T) {
 		}
 	}
 }
+
+func TestBreakRejectsInvalidValues(t *testing.T) {
+	t.Parallel()
+	endpoint, c := startServerAndClient(t)
+	mustLock(t, c, "a")
+	for flag, want := range map[string]string{
+		"--grace=-1s": "invalid --grace -1s: must be between 0s and 24h",
+		"--grace=25h": "invalid --grace 25h: must be between 0s and 24h",
+		"--token=abc": `invalid value "abc" for --token (use a whole number, e.g. 97123)`,
+	} {
+		if _, stderr, code := runSubprocess(t, endpoint, "break", "a", flag); code != exit.Usage ||
+			!strings.Contains(stderr, want) {
+			t.Errorf("%s: got exit code %d and %q, want %d and %q", flag, code, stderr, exit.Usage, want)
+		}
+	}
+}

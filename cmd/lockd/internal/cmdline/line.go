@@ -135,7 +135,13 @@ func (line *Line) parseFlag(args []string, i int) (int, error) {
 	default:
 		value = "true"
 	}
-	if _, ok := f.(*cli.DurationFlag); ok {
+	switch f.(type) {
+	case *cli.Uint64Flag:
+		if _, err := strconv.ParseUint(value, 0, 64); err != nil {
+			return i, line.UsageError(fmt.Sprintf("invalid value %q for %s (use a whole number, e.g. 97123)",
+				value, name))
+		}
+	case *cli.DurationFlag:
 		value = withDefaultUnit(value)
 		if _, err := time.ParseDuration(value); err != nil {
 			return i, line.UsageError(fmt.Sprintf("invalid duration %q for %s (use e.g. 500ms, 10s or 24h)",
