@@ -59,3 +59,15 @@ func TestLeasePrintsExpiry(t *testing.T) {
 		t.Errorf("got exit code %d, stderr: %s; want 0 and expiry %s", code, stderr, latest)
 	}
 }
+
+func TestDurationFlagsAcceptDays(t *testing.T) {
+	t.Parallel()
+	endpoint := startServer(t)
+	stdout, stderr, code := runSubprocess(t, endpoint, "lease", "acquire", "a", "--ttl", "1d12h", "-o", "json")
+	if code != 0 || !strings.Contains(stdout, "129600000") {
+		t.Errorf("lease acquire: got exit code %d, %q and %q, want a TTL of 36 hours", code, stdout, stderr)
+	}
+	if stdout, stderr, code := runSubprocess(t, endpoint, "ls", "--older-than", "1d"); code != 0 || stdout != "" {
+		t.Errorf("ls: got exit code %d, %q and %q, want no locks", code, stdout, stderr)
+	}
+}

@@ -295,4 +295,7 @@ func TestBadRequests(t *testing.T) {
 	if status != http.StatusUnsupportedMediaType {
 		t.Errorf("form-encoded body: got status %d, want 415", status)
 	}
+	if status := n.doJSON("GET", "/v1/locks?held_for=1d12h", "", nil); status != http.StatusOK {
+		t.Errorf("duration with days: got status %d, want 200", status)
+	}
 }

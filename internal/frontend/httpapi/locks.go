@@ -1,8 +1,6 @@
 package httpapi
 
 import (
-	"time"
-
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
@@ -86,7 +84,7 @@ func (p *queryParams) holderFilters() (options []client.ReadOption) {
 		options = append(options, client.HeldOn(p.Get("held_on")))
 	}
 	if p.Has("held_for") {
-		d, err := time.ParseDuration(p.Get("held_for"))
+		d, err := apitypes.ParseDuration(p.Get("held_for"))
 		if err != nil {
 			p.err = invalidRequest("invalid duration %q for held_for (use e.g. 1h)", p.Get("held_for"))
 		}

@@ -127,7 +127,7 @@ func (d *duration) UnmarshalJSON(b []byte) error {
 	if json.Unmarshal(b, &text) != nil {
 		return fmt.Errorf("invalid duration %s: use a string with a unit, such as \"60s\"", b)
 	}
-	parsed, err := time.ParseDuration(text)
+	parsed, err := apitypes.ParseDuration(text)
 	*d = duration(parsed)
 	return err
 }

@@ -5,11 +5,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
 // A Line is a parsed command line.
@@ -142,11 +142,12 @@ func (line *Line) parseFlag(args []string, i int) (int, error) {
 				value, name))
 		}
 	case *cli.DurationFlag:
-		value = withDefaultUnit(value)
-		if _, err := time.ParseDuration(value); err != nil {
+		d, err := apitypes.ParseDuration(withDefaultUnit(value))
+		if err != nil {
 			return i, line.UsageError(fmt.Sprintf("invalid duration %q for %s (use e.g. 500ms, 10s or 24h)",
 				value, name))
 		}
+		value = d.String() // package cli does not accept days
 	}
 	l.args = append(l.args, "--"+f.Names()[0]+"="+value)
 	return i, nil

@@ -60,7 +60,7 @@ func parseBool(dst *bool, value string) (err error) {
 }
 
 func parseDuration(dst *time.Duration, value string) (err error) {
-	if *dst, err = time.ParseDuration(strings.ReplaceAll(value, " ", "")); err == nil {
+	if *dst, err = apitypes.ParseDuration(strings.ReplaceAll(value, " ", "")); err == nil {
 		return nil
 	}
 	if _, err := strconv.ParseFloat(value, 64); err == nil {
