@@ -71,3 +71,23 @@ func TestDevHintOnlyWithoutEndpoints(t *testing.T) {
 		}
 	}
 }
+
+func TestSessionListAlias(t *testing.T) {
+	t.Parallel()
+	endpoint, c := startServerAndClient(t)
+	mustLock(t, c, "a")
+	if stdout, stderr, code := runSubprocess(t, endpoint, "session", "ls"); !strings.Contains(stdout, "the-test") {
+		t.Errorf("got exit code %d, %q and %q, want the session", code, stdout, stderr)
+	}
+}
+
+func TestLeaseReleaseOfLockNameSuggestsBreak(t *testing.T) {
+	for arg, want := range map[string]string{
+		"jobs/a": "lockd break jobs/a --now", "": "lockd break NAME --now", "0123.x.a": "lockd break NAME --now",
+	} {
+		if _, stderr, code := runInProcess(t, "lease", "release", arg); code != exit.Usage ||
+			!strings.Contains(stderr, want) {
+			t.Errorf("%q: got exit code %d and %q, want %d and %q", arg, code, stderr, exit.Usage, want)
+		}
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -171,10 +172,18 @@ func (c *cmdContext) leaseRef() (client.LeaseRef, error) {
 		return client.LeaseRef{}, err
 	}
 	ref, err := client.ParseLeaseRef(args[0])
-	if err != nil {
+	switch {
+	case err == nil:
+		return ref, nil
+	case c.flags.Command.Name != "release":
 		return ref, c.usageErrorf("%v", err)
 	}
-	return ref, nil
+	name := args[0]
+	if name == "" || strings.Contains(name, ".") { // possibly a damaged reference, which is a secret
+		name = "NAME"
+	}
+	return ref, c.usageErrorf("%v\nwithout the reference, verify that the owner has finished and run: %s",
+		err, formatBreakCommand(name, "--now"))
 }
 
 func runLeaseRenew(ctx context.Context, c *cmdContext) error {
