@@ -25,8 +25,8 @@ type lockFiller struct {
 	seq uint64
 }
 
-func newLockFiller(c *testClient, id byte) *lockFiller {
-	return &lockFiller{testClient: c, ref: c.openPrivateSession(id)}
+func newLockFiller(c *testClient) *lockFiller {
+	return &lockFiller{testClient: c, ref: c.openPrivateSession(1)}
 }
 
 func (f *lockFiller) request(wait time.Duration, names ...string) *wire.Acquire {
@@ -87,7 +87,7 @@ func describePages(pages []wire.ListReply) string {
 
 func TestListSearchAndGroups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newLockFiller(newTestCluster(t, 1).connect(0), 1)
+		f := newLockFiller(newTestCluster(t, 1).connect(0))
 		f.hold("a", "jobs", "jobs/", "jobs/Nightly", "jobs/x/nightly", "jobs/\U0010ffff", "jobs0", "z::Ärger")
 		for _, test := range []struct {
 			req  wire.List
@@ -117,7 +117,7 @@ func TestListDescribesHolders(t *testing.T) {
 		cluster, _ := newClusterWithRules(t, withHashes(twoTeams))
 		cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.MaxVersion}))
 		synctest.Wait()
-		f := newLockFiller(cluster.connectAs("a"), 1)
+		f := newLockFiller(cluster.connectAs("a"))
 		shared := func() uint64 {
 			a := f.request(0, "a/shared")
 			a.Mode = locktypes.Shared
@@ -159,7 +159,7 @@ func TestListDescribesHolders(t *testing.T) {
 // TestListBoundsWorkPerRequest checks that a long scan is split into pages without losing a match.
 func TestListBoundsWorkPerRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newLockFiller(newTestCluster(t, 1).connect(0), 1)
+		f := newLockFiller(newTestCluster(t, 1).connect(0))
 		// The lock "b/" has the name of its group, and is the last one that the first page may
 		// examine.
 		f.hold(numberedNames("a/", scanLimit-1)...)
@@ -194,7 +194,7 @@ identities:
   b: { credentials: [%b], may: [{ hold: "" }] }
   admin: { credentials: [`+hashOf("admin")+`], may: [{ admin: true }] }
 `))
-		f, reader := newLockFiller(cluster.connectAs("b"), 1), cluster.connectAs("a")
+		f, reader := newLockFiller(cluster.connectAs("b")), cluster.connectAs("a")
 		f.hold("x/b/1", "x/b/sub/2", "x/d/3", "y")
 		tests := []struct {
 			req  wire.List
@@ -244,7 +244,7 @@ identities:
 // TestLargeListingsFitInFrames checks listings whose entries have the maximum size.
 func TestLargeListingsFitInFrames(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newLockFiller(newTestCluster(t, 1).connect(0), 1)
+		f := newLockFiller(newTestCluster(t, 1).connect(0))
 		const holds = 60
 		names := numberedNames(strings.Repeat("x", locktypes.MaxNameLen-6), holds*locktypes.MaxNames)
 		for chunk := range slices.Chunk(names, locktypes.MaxNames) {
@@ -267,7 +267,7 @@ func TestLargeListingsFitInFrames(t *testing.T) {
 
 func TestSessionLocksAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newLockFiller(newTestCluster(t, 1).connect(0), 1)
+		f := newLockFiller(newTestCluster(t, 1).connect(0))
 		for _, name := range numberedNames("a", wire.MaxEntries) {
 			f.hold(name)
 		}

@@ -39,8 +39,9 @@ func fakeLiveness(ref wire.Ref) wire.Liveness {
 	return wire.Liveness{State: locktypes.Connected, KeepAliveAge: time.Duration(ref.Index)}
 }
 
-func (c *testClient) getWithLiveness(name string, stale bool) *wire.LockReply {
-	c.send(&wire.Get{ID: c.nextID(), Name: name, MaxEntries: 10, Stale: stale, WithLiveness: true})
+// getWithLiveness reads the lock "a".
+func (c *testClient) getWithLiveness(stale bool) *wire.LockReply {
+	c.send(&wire.Get{ID: c.nextID(), Name: "a", MaxEntries: 10, Stale: stale, WithLiveness: true})
 	return expect[*wire.LockReply](c)
 }
 
@@ -55,7 +56,7 @@ func TestLivenessFromAnyNode(t *testing.T) {
 		synctest.Wait()
 		for node := range 2 {
 			r := cluster.connect(node)
-			lock := r.getWithLiveness("a", false).Lock
+			lock := r.getWithLiveness(false).Lock
 			r.send(&wire.ListSessions{ID: r.nextID(), WithLiveness: true})
 			sessions := expect[*wire.SessionReply](r).Sessions
 			r.send(&wire.GetSession{ID: r.nextID(), Session: waiter, WithLiveness: true})
@@ -99,7 +100,7 @@ func TestAgesOnFollowerOfIdleCluster(t *testing.T) {
 		cluster.setLeader(-1)
 		time.Sleep(time.Minute)
 		checkAge(true, 2*time.Minute)
-		if got := cluster.connect(1).getWithLiveness("a", true).Lock.Holders[0].Liveness; got != (wire.Liveness{}) {
+		if got := cluster.connect(1).getWithLiveness(true).Lock.Holders[0].Liveness; got != (wire.Liveness{}) {
 			t.Errorf("liveness without a leader is %+v, want unknown", got)
 		}
 	})
@@ -138,7 +139,7 @@ func TestLivenessWithOldLeader(t *testing.T) {
 		c.call(c.newAcquire(holder, 1, 0, "a"), wire.Granted)
 		start := time.Now()
 		for range 5 {
-			if got := c.getWithLiveness("a", false).Lock.Holders[0].Liveness; got != (wire.Liveness{}) {
+			if got := c.getWithLiveness(false).Lock.Holders[0].Liveness; got != (wire.Liveness{}) {
 				t.Errorf("got %+v, want unknown", got)
 			}
 		}
@@ -150,9 +151,9 @@ func TestLivenessWithOldLeader(t *testing.T) {
 		// A leader that was only slow is used again after it has responded to a probe.
 		old.Store(false)
 		time.Sleep(time.Second)
-		c.getWithLiveness("a", false)
+		c.getWithLiveness(false)
 		synctest.Wait()
-		if got := c.getWithLiveness("a", false).Lock.Holders[0].Liveness; got != fakeLiveness(holder) {
+		if got := c.getWithLiveness(false).Lock.Holders[0].Liveness; got != fakeLiveness(holder) {
 			t.Errorf("after the leader recovered: got %+v, want %+v", got, fakeLiveness(holder))
 		}
 	})
@@ -178,7 +179,7 @@ func TestLeaseLivenessFollowsRenewals(t *testing.T) {
 			}
 			time.Sleep(10 * time.Second)
 			want := wire.Liveness{State: locktypes.Leased, KeepAliveAge: 10 * time.Second, ExpiresIn: step.wantExpiry}
-			if got := c.getWithLiveness("a", false).Lock.Holders[0].Liveness; got != want {
+			if got := c.getWithLiveness(false).Lock.Holders[0].Liveness; got != want {
 				t.Errorf("after a renewal for %v: got %+v, want %+v", step.renewal, got, want)
 			}
 		}

@@ -2,6 +2,7 @@ package fields
 
 import (
 	"reflect"
+	"slices"
 	"testing"
 	"time"
 )
@@ -42,7 +43,7 @@ func Check[T any](t *testing.T, samples []T, omitted map[string]string, render f
 func walk(typ reflect.Type, prefix string, index []int, visit func(path string, index []int)) {
 	for i := range typ.NumField() {
 		field := typ.Field(i)
-		inner, fieldIndex := field.Type, append(index[:len(index):len(index)], i)
+		inner, fieldIndex := field.Type, append(slices.Clip(index), i)
 		if inner.Kind() == reflect.Pointer {
 			inner = inner.Elem()
 		}
