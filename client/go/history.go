@@ -106,6 +106,9 @@ type HoldRecord struct {
 	// Break is the operator's request to break the hold, or the zero value if there was none. It is
 	// also set if the holder released the lock within the grace period.
 	Break BreakRecord
+	// FirstBreak is the first request if the hold was broken more than once, and otherwise the zero
+	// value. Break is then the last one.
+	FirstBreak BreakRecord
 
 	// BeganEstimated reports that no responding node observed the grant, which may be earlier than
 	// Began.

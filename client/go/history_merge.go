@@ -182,6 +182,7 @@ func (r *historyResponse) decodeHold(w *wire.HoldRecord) HoldRecord {
 		hold.Ended = r.timeOf(w.EndedAgo)
 	}
 	for _, b := range w.Breaks {
+		hold.FirstBreak = hold.Break
 		hold.Break = BreakRecord{By: b.Operator, Account: b.Account, Reason: b.Reason, At: r.timeOf(b.Ago)}
 	}
 	return hold
@@ -231,7 +232,10 @@ func combineHolds(a, b HoldRecord) HoldRecord {
 	}
 	a.Waited = max(a.Waited, b.Waited)
 	a.Origin.Account = cmp.Or(a.Origin.Account, b.Origin.Account)
-	a.Break = cmp.Or(a.Break, b.Break)
+	if a.FirstBreak == (BreakRecord{}) && b.FirstBreak != (BreakRecord{}) && b.How == a.How {
+		a.Break = b.Break // a may not have seen the last break yet
+	}
+	a.Break, a.FirstBreak = cmp.Or(a.Break, b.Break), cmp.Or(a.FirstBreak, b.FirstBreak)
 	return a
 }
 

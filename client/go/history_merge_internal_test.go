@@ -95,6 +95,23 @@ func TestMergeIsCompleteWithinCoverage(t *testing.T) {
 	}
 }
 
+// TestMergeKeepsFirstAndLastBreak merges a complete record with that of a node that lags behind
+// the last break, or that missed the first one.
+func TestMergeKeepsFirstAndLastBreak(t *testing.T) {
+	both := []wire.BreakRecord{{Operator: "ann", Ago: 2 * time.Minute}, {Operator: "bob", Ago: time.Minute}}
+	for _, order := range [][][]wire.BreakRecord{{both, both[:1]}, {both[:1], both}, {both[1:], both}} {
+		var replies []wire.HistoryReply
+		for _, breaks := range order {
+			hold := wire.HoldRecord{Token: 1, StartedAgo: time.Hour, Breaks: breaks}
+			replies = append(replies, wire.HistoryReply{Filtered: true, Holds: []wire.HoldRecord{hold}})
+		}
+		holds := mergeReplies(HistoryQuery{Name: "x"}, replies...).Holds
+		if len(holds) != 1 || holds[0].FirstBreak.By != "ann" || holds[0].Break.By != "bob" {
+			t.Errorf("%+v: got %+v, want one hold with the breaks by ann and bob", order, holds)
+		}
+	}
+}
+
 func TestMergeCombinesPartialRecords(t *testing.T) {
 	active := wire.HoldRecord{Token: 1, StartedAgo: time.Hour, Waited: time.Second}
 	broken := wire.HoldRecord{

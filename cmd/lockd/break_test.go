@@ -3,6 +3,7 @@
 package main
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -78,4 +79,32 @@ func TestBreakRejectsInvalidValues(t *testing.T) {
 			t.Errorf("%s: got exit code %d and %q, want %d and %q", flag, code, stderr, exit.Usage, want)
 		}
 	}
+}
+
+func TestHistoryKeepsFirstAndLastBreak(t *testing.T) {
+	t.Parallel()
+	endpoint, _ := startServerAndClient(t)
+	run := func(args string) string {
+		t.Helper()
+		stdout, stderr, code := runSubprocess(t, endpoint, strings.Fields(args)...)
+		if code != 0 {
+			t.Fatalf("%s: exit code %d: %s", args, code, stderr)
+		}
+		return strings.Join(strings.Fields(stdout), " ")
+	}
+	expect := func(args, pattern string) {
+		t.Helper()
+		if got := run(args); !regexp.MustCompile(pattern).MatchString(got) {
+			t.Errorf("%s: got %s, want a match for %s", args, got, pattern)
+		}
+	}
+	const first = `first break requested by "ann" at [^"]+: "test"; `
+	run("lease acquire l")
+	run("break l --grace 1h --no-wait --identity ann --reason test")
+	expect("history l", `lease[^;]*; break requested by "ann" at [^"]+: "test" complete`)
+	run("break l --grace 1m --no-wait --identity bob")
+	expect("history l", first+`break requested by "bob"`)
+	run("break l --now --identity eve")
+	expect("history l", first+`broken by "eve"`)
+	expect("history l -o json", `"break": ?{ ?"by": ?"eve".*"first_break": ?{ ?"by": ?"ann", ?"reason": ?"test"`)
 }

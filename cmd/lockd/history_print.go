@@ -183,8 +183,15 @@ func newHoldRow(r *client.HoldRecord, verbose, withToken bool) historyRow {
 		}
 		row.details = append(row.details, strings.Join(appendOriginFacts(facts, r.Origin), ", "))
 	}
-	if !r.Break.At.IsZero() {
-		row.details = append(row.details, describePastBreak(r))
+	if !r.FirstBreak.At.IsZero() {
+		row.details = append(row.details, describePastBreak("first break requested", r.FirstBreak, r.Began))
+	}
+	switch {
+	case r.Break.At.IsZero():
+	case r.How == client.EndBroken:
+		row.details = append(row.details, describePastBreak("broken", r.Break, r.Began))
+	default:
+		row.details = append(row.details, describePastBreak("break requested", r.Break, r.Began))
 	}
 	return row
 }
@@ -200,17 +207,13 @@ func appendOriginFacts(facts []string, o client.Origin) []string {
 
 // describePastBreak states who broke a hold, when and why. Self-reported text is quoted, so that it
 // cannot pass for the authenticated identity.
-func describePastBreak(r *client.HoldRecord) string {
-	text := "break requested"
-	if r.How == client.EndBroken {
-		text = "broken"
+func describePastBreak(event string, b client.BreakRecord, holdBegan time.Time) string {
+	text := fmt.Sprintf("%s by %q", event, b.By)
+	if b.Account != "" {
+		text += " (account " + b.Account + ")"
 	}
-	text += fmt.Sprintf(" by %q", r.Break.By)
-	if r.Break.Account != "" {
-		text += " (account " + r.Break.Account + ")"
-	}
-	if text += " at " + formatEndTime(r.Began, r.Break.At); r.Break.Reason != "" {
-		text += fmt.Sprintf(": %q", r.Break.Reason)
+	if text += " at " + formatEndTime(holdBegan, b.At); b.Reason != "" {
+		text += fmt.Sprintf(": %q", b.Reason)
 	}
 	return text
 }

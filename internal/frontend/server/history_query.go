@@ -143,10 +143,7 @@ func (q *historySearch) addRecords(reply *wire.HistoryReply, records *historysto
 		hold := wire.HoldRecord{
 			Token: r.Token, Session: r.Session, Mode: r.Mode, StartedAgo: q.ago(r.Began), EndedAgo: q.ago(r.Ended),
 			EndReason: r.EndReason, Metadata: r.Metadata, Name: r.Name, Account: r.Account, Waited: r.Waited,
-			StartEstimated: r.BeganEstimated,
-		}
-		if b := r.Break; b != nil {
-			hold.Breaks = []wire.BreakRecord{{Operator: b.By, Account: b.Account, Reason: b.Reason, Ago: q.ago(b.At)}}
+			StartEstimated: r.BeganEstimated, Breaks: q.breaks(r.FirstBreak, r.Break),
 		}
 		reply.Holds = append(reply.Holds, hold)
 	}
@@ -160,6 +157,17 @@ func (q *historySearch) addRecords(reply *wire.HistoryReply, records *historysto
 	for _, p := range records.Coverage {
 		reply.Coverage = append(reply.Coverage, q.period(p.From, p.To))
 	}
+}
+
+// breaks converts the requests that are not nil.
+func (q *historySearch) breaks(requests ...*historystore.Break) (records []wire.BreakRecord) {
+	for _, b := range requests {
+		if b != nil {
+			records = append(records,
+				wire.BreakRecord{Operator: b.By, Account: b.Account, Reason: b.Reason, Ago: q.ago(b.At)})
+		}
+	}
+	return records
 }
 
 func (q *historySearch) summaries(records []historystore.Record) (summaries []wire.HistorySummary) {
@@ -227,7 +235,8 @@ func (s *Server) appendCurrentHolds(
 		}
 		if b := h.Broken; b != nil {
 			at, _ := s.wallTime(t, b.At)
-			hold.Breaks = []wire.BreakRecord{{Operator: b.By, Account: b.Account, Reason: b.Reason, Ago: q.ago(at)}}
+			last := &historystore.Break{By: b.By, Account: b.Account, Reason: b.Reason, At: at}
+			hold.Breaks = q.breaks(s.opts.History.FirstBreak(h.Token, b), last)
 		}
 		holds = append(holds, hold)
 	}

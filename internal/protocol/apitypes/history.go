@@ -47,6 +47,7 @@ type PastHold struct {
 	EndedMillis    int64      `json:"ended_ms,omitempty"`        // Unix time
 	StartEstimated bool       `json:"began_estimated,omitempty"` // the grant may have been earlier
 	Break          *PastBreak `json:"break,omitempty"`
+	FirstBreak     *PastBreak `json:"first_break,omitempty"` // set if Break replaced an earlier request
 }
 
 // PastBreak is the JSON form of [client.BreakRecord].
@@ -141,13 +142,18 @@ func newPastHold(r *client.HoldRecord) PastHold {
 		ClientInfo: NewClientInfo(r.Person, r.Session, r.Mode),
 		Token:      r.Token, StartedAt: FormatTime(r.Began), Name: r.Name, Origin: Origin(r.Origin),
 		Lease: r.Session == client.SessionID{}, Waited: Milliseconds(r.Waited), StartedMillis: r.Began.UnixMilli(),
-		StartEstimated: r.BeganEstimated,
+		StartEstimated: r.BeganEstimated, Break: newPastBreak(r.Break), FirstBreak: newPastBreak(r.FirstBreak),
 	}
 	if !r.Ended.IsZero() {
 		hold.EndedAt, hold.EndedMillis, hold.EndReason = FormatTime(r.Ended), r.Ended.UnixMilli(), r.How.String()
 	}
-	if b := r.Break; !b.At.IsZero() {
-		hold.Break = &PastBreak{By: b.By, Account: b.Account, Reason: b.Reason, At: FormatTime(b.At)}
-	}
 	return hold
+}
+
+// newPastBreak returns nil for the zero value.
+func newPastBreak(b client.BreakRecord) *PastBreak {
+	if b.At.IsZero() {
+		return nil
+	}
+	return &PastBreak{By: b.By, Account: b.Account, Reason: b.Reason, At: FormatTime(b.At)}
 }

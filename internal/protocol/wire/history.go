@@ -82,8 +82,9 @@ type HoldRecord struct {
 	Waited  time.Duration `optional:"true"`            // time in the queue before the grant
 	// StartEstimated is true if the node did not observe the grant, which may have been earlier.
 	StartEstimated bool `optional:"true"`
-	// Breaks contains the operator's request to break the hold, if there was one.
-	Breaks []BreakRecord `wire:"1" optional:"true"`
+	// Breaks contains the first and the last request to break the hold, in that order. It has one
+	// entry if the node knows of only one request.
+	Breaks []BreakRecord `wire:"2" optional:"true"`
 }
 
 // BreakRecord describes an operator's request to break a hold.

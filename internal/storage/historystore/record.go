@@ -46,6 +46,8 @@ type Record struct {
 	Break    *Break         // nil unless an operator broke the hold
 	Seq      uint64         // sequence number of a wait; with Session, it identifies the wait
 	Outcome  locktable.Code // reason why a wait failed
+	// FirstBreak is the first request to break the hold if Break replaced it, and nil otherwise.
+	FirstBreak *Break
 
 	// The following fields are set for summaries.
 
@@ -78,6 +80,7 @@ const (
 	flagEstimated = 1 << iota
 	flagSession
 	flagBreak
+	flagFirstBreak
 )
 
 // appendRecord appends the encoding of r. The fields that queries filter on come first, and the
@@ -92,6 +95,9 @@ func appendRecord(b []byte, r *Record) []byte {
 	}
 	if r.Break != nil {
 		flags |= flagBreak
+	}
+	if r.FirstBreak != nil {
+		flags |= flagFirstBreak
 	}
 	b = append(b, byte(r.Kind), byte(r.EndReason), flags)
 	b = appendInt64(b, r.Ended.UnixNano())
@@ -112,10 +118,23 @@ func appendBody(b []byte, r *Record, flags byte) []byte {
 		b = appendUvarints(append(b, r.Session.ID[:]...), r.Session.Index)
 	}
 	if flags&flagBreak != 0 {
-		b = appendBytes(appendBytes(appendBytes(b, r.Break.By), r.Break.Account), r.Break.Reason)
-		b = appendInt64(b, r.Break.At.UnixNano())
+		b = appendBreak(b, r.Break)
+	}
+	if flags&flagFirstBreak != 0 {
+		b = appendBreak(b, r.FirstBreak)
 	}
 	return b
+}
+
+func appendBreak(b []byte, request *Break) []byte {
+	b = appendBytes(appendBytes(appendBytes(b, request.By), request.Account), request.Reason)
+	return appendInt64(b, request.At.UnixNano())
+}
+
+func decodeBreak(d *decoder) *Break {
+	return &Break{
+		By: string(d.bytes()), Account: string(d.bytes()), Reason: string(d.bytes()), At: time.Unix(0, d.int64()),
+	}
 }
 
 // rawRecord is a record whose body is still encoded. It references the decoder's input.
@@ -163,8 +182,10 @@ func (raw *rawRecord) decode() (*Record, bool) {
 		r.Session = session.Ref{ID: session.ID(d.fixed(len(session.ID{}))), Index: d.uvarint()}
 	}
 	if raw.flags&flagBreak != 0 {
-		r.Break = &Break{By: string(d.bytes()), Account: string(d.bytes()), Reason: string(d.bytes())}
-		r.Break.At = time.Unix(0, d.int64())
+		r.Break = decodeBreak(&d)
+	}
+	if raw.flags&flagFirstBreak != 0 {
+		r.FirstBreak = decodeBreak(&d)
 	}
 	return r, !d.failed
 }

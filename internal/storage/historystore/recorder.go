@@ -10,6 +10,10 @@ import (
 // maxWaitedHolds is the number of current holds whose queue time is remembered.
 const maxWaitedHolds = 1 << 16
 
+// maxFirstBreaks is the number of current holds whose first break is remembered. Each requires at
+// most 1.5 KiB.
+const maxFirstBreaks = 1 << 12
+
 // recorder turns log entries into queued frames. It reads no clock and performs no I/O. Wall-clock
 // times are in Unix nanoseconds.
 type recorder struct {
@@ -22,6 +26,8 @@ type recorder struct {
 	quiet       quietFilter
 	samples     samples
 	waited      map[uint64]time.Duration // queue time of current holds, by token
+	// firstBreaks has the first break of current holds, by token. The lock table keeps only the last.
+	firstBreaks map[uint64]*locktable.BreakMark
 	// publicRefs caches public refs by session index, because deriving one requires a hash.
 	publicRefs [256]struct{ private, public session.Ref }
 
@@ -31,10 +37,11 @@ type recorder struct {
 
 func newRecorder() *recorder {
 	return &recorder{
-		holds:   summarizer{kind: HoldSummary},
-		waits:   summarizer{kind: WaitSummary},
-		samples: make(samples),
-		waited:  make(map[uint64]time.Duration),
+		holds:       summarizer{kind: HoldSummary},
+		waits:       summarizer{kind: WaitSummary},
+		samples:     make(samples),
+		waited:      make(map[uint64]time.Duration),
+		firstBreaks: make(map[uint64]*locktable.BreakMark),
 	}
 }
 
@@ -46,7 +53,9 @@ func (r *recorder) moveTo(incarnation [16]byte, index uint64) (skipped bool) {
 		r.incarnation, r.clock = incarnation, clockMap{}
 	}
 	if index != r.index {
-		clear(r.waited) // some of these holds may have ended
+		// Some of these holds may have ended.
+		clear(r.waited)
+		clear(r.firstBreaks)
 	}
 	skipped = true
 	for t := range numTiers {
@@ -84,11 +93,16 @@ func (r *recorder) apply(p Position, events []locktable.Event, now, notBefore in
 			if e.Waited > 0 && len(r.waited) < maxWaitedHolds {
 				r.waited[e.Token] = e.Waited
 			}
+		case locktable.BreakStarted:
+			if r.firstBreaks[e.Token] == nil && len(r.firstBreaks) < maxFirstBreaks {
+				r.firstBreaks[e.Token] = e.Broken
+			}
 		case locktable.HoldEnded, locktable.WaitFailed:
 			r.add(p, e)
 			// The events of a hold with several names are adjacent.
 			if i+1 == len(events) || events[i+1].Token != e.Token {
 				delete(r.waited, e.Token)
+				delete(r.firstBreaks, e.Token)
 			}
 		default:
 		}
@@ -173,15 +187,27 @@ func (r *recorder) enqueue(p Position, t tier, rec *Record, e *locktable.Event) 
 	}
 	rec.Session, rec.Mode, rec.Metadata, rec.Account = r.publicRef(e.Session), e.Mode, e.Metadata, e.Account
 	rec.Token, rec.Waited, rec.Seq, rec.Outcome = e.Token, r.waited[e.Token], e.Seq, e.Code
-	if b := e.Broken; b != nil {
-		at, _ := r.clock.timeOf(b.At)
-		rec.Break = &Break{By: b.By, Account: b.Account, Reason: b.Reason, At: time.Unix(0, at)}
+	if e.Broken != nil {
+		rec.Break, rec.FirstBreak = r.newBreak(e.Broken), r.firstBreak(e.Token, e.Broken)
 	}
 	q.open.payload = appendRecord(q.open.payload, rec)
 	r.recorded++
 	if rec.Kind == Hold && !rec.BeganEstimated {
 		r.samples.add(rec.Name, t, sample{rec.Ended.UnixNano(), rec.Ended.Sub(rec.Began)})
 	}
+}
+
+func (r *recorder) newBreak(mark *locktable.BreakMark) *Break {
+	at, _ := r.clock.timeOf(mark.At)
+	return &Break{By: mark.By, Account: mark.Account, Reason: mark.Reason, At: time.Unix(0, at)}
+}
+
+// firstBreak returns the first break of a hold, or nil if it is unknown or the same as last.
+func (r *recorder) firstBreak(token uint64, last *locktable.BreakMark) *Break {
+	if first := r.firstBreaks[token]; first != nil && *first != *last {
+		return r.newBreak(first)
+	}
+	return nil
 }
 
 // isReplayed reports whether an earlier run has accounted for the entry at p in a tier.

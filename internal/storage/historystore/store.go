@@ -253,6 +253,14 @@ func (s *Store) Waited(token uint64) time.Duration {
 	return s.recorder.waited[token]
 }
 
+// FirstBreak returns the first break of the current hold with the given token. It returns nil if
+// that break is unknown or the same as last. It performs no I/O.
+func (s *Store) FirstBreak(token uint64, last *locktable.BreakMark) *Break {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.recorder.firstBreak(token, last)
+}
+
 // Stats returns the store's counters.
 func (s *Store) Stats() Stats {
 	s.mu.Lock()

@@ -56,6 +56,29 @@ func TestRecordsSurviveRestart(t *testing.T) {
 	})
 }
 
+func TestFirstBreakIsKept(t *testing.T) {
+	inBubble(t, func(t *testing.T, n *node) {
+		e := locktable.Event{Kind: locktable.BreakStarted, Name: "a", Since: n.clock(), Token: 9}
+		var breaks []*historystore.Break
+		for _, by := range []string{"ann", "bob", "eve"} {
+			n.sleep(time.Second)
+			e.At, e.Broken = n.clock(), &locktable.BreakMark{By: by, Account: "ops", Reason: by + "'s", At: n.clock()}
+			breaks = append(breaks, &historystore.Break{By: by, Account: "ops", Reason: by + "'s", At: time.Now()})
+			n.commit(e)
+		}
+		n.end(e, locktable.Broken)
+		if b := n.store.FirstBreak(e.Token, e.Broken); b != nil {
+			t.Errorf("the break %+v is still in memory after the hold ended", b)
+		}
+		n.stop()
+		n.open()
+		holds := n.query(all).Holds
+		if len(holds) != 1 || !cmp.Equal(holds[0].FirstBreak, breaks[0]) || !cmp.Equal(holds[0].Break, breaks[2]) {
+			t.Errorf("got %+v, want one hold with the breaks by ann and eve", holds)
+		}
+	})
+}
+
 func TestQueryFilters(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *node) {
 		start := time.Now()

@@ -87,13 +87,20 @@ export const renderCoverage = ({ coverage, gaps, silent, outdated, later_gaps: l
 const timelineLink = (name, from, to = serverNow()) =>
 	h('a', { class: 'time', href: lockURL(name, periodAround({ from, to })) }, formatTime(new Date(from), true));
 
-/** @param {PastHold} hold */
-function renderEnd({ how, ended_ms: ended, break: request }) {
+/** @param {PastHold & { first_break?: PastHold['break'] }} hold */
+function renderEnd({ how, ended_ms: ended, break: last, first_break: first }) {
+	/**
+	 * @param {string} label
+	 * @param {PastHold['break']} request
+	 */
+	const renderBreak = (label, request) =>
+		request &&
+		detail(label, [`requested at ${formatTime(new Date(request.at), true)} `, ...describeBreak(request)]);
 	return [
 		h('span', { class: `badge ${endSeverity[how ?? ''] ?? 'neutral'}` }, userText(how ?? 'still held')),
 		ended !== undefined && ` at ${formatTime(new Date(ended), true)}`,
-		request &&
-			detail('Break', [`requested at ${formatTime(new Date(request.at), true)} `, ...describeBreak(request)]),
+		renderBreak('First break', first),
+		renderBreak('Break', last),
 	];
 }
 
