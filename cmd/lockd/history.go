@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -28,7 +29,9 @@ the periods for which the result is complete. Add -v for the details of every
 hold.
 
 A TIME is local: 02:00, 'yesterday 22:00', 2026-01-31, '2026-01-31 02:00',
-RFC 3339, or a time before now such as 12h or 7d.
+noon, RFC 3339, or a time before now such as 12h or 7d. Append UTC for that time
+zone. A time without a date is the most recent one, except that --until is the
+first such time after --since.
 
 With --at, exits with 1 if no hold is recorded at that time.
 
@@ -69,7 +72,7 @@ func runHistory(ctx context.Context, c *cmdContext) error {
 			return err
 		}
 		if err := checkHeld(&q, &h, now); err != nil {
-			return &exit.Error{Code: exit.Failure, Err: err}
+			return &exit.Error{Code: exit.Failure, Err: err, Hint: suggestPrefix(&q)}
 		}
 		return nil
 	})
@@ -115,9 +118,16 @@ func (c *cmdContext) historyPeriod(now time.Time) (since, until time.Time, err e
 		if !c.flags.IsSet(flag) {
 			continue
 		}
-		span, err := parseTime(c.flags.String(flag), now)
+		text := c.flags.String(flag)
+		span, err := parseTime(text, now)
+		if span.isUndated && flag == "until" && !since.IsZero() { // select the first such time after --since
+			span, err = parseTime(text, since.AddDate(0, 0, 1).Add(-time.Nanosecond))
+		}
 		if err != nil {
 			return since, until, c.usageErrorf("--%s: %v", flag, err)
+		}
+		if span.isUndated && span.start.Format(time.DateOnly) != now.Format(time.DateOnly) {
+			c.Infof("--%s %s means %s", flag, text, formatLocalTime(span.start))
 		}
 		if flag != "until" {
 			since = span.start
@@ -151,7 +161,7 @@ func checkHeld(q *client.HistoryQuery, h *client.History, now time.Time) error {
 	case q.Since.After(now.Add(time.Minute)):
 		return fmt.Errorf("no record of %s at %s; that time is in the future", subject, at)
 	case !q.Since.After(now) && !coveredAt(earlier(q.Until, now)) || h.Truncated:
-		return fmt.Errorf("no record of %s at that time; %s", subject, describeMissingCoverage(h))
+		return fmt.Errorf("no record of %s at %s; %s", subject, at, describeMissingCoverage(h))
 	case len(h.LaterGaps) > 0:
 		return fmt.Errorf("no record of %s at %s, but a hold is missing if it ended in the gap from %s",
 			subject, at, formatPeriods(h.LaterGaps[:1]))
@@ -174,6 +184,31 @@ func describeMissingCoverage(h *client.History) string {
 		return "the history starts at " + formatLocalTime(h.Start)
 	}
 	return "no responding node was recording then"
+}
+
+// describeNoMatch states that the result of q contains no holds, and which period was searched.
+func describeNoMatch(q *client.HistoryQuery) string {
+	text := "no holds match for " + describeLocks(q)
+	if !q.Since.IsZero() {
+		text += " since " + formatLocalTime(q.Since)
+	}
+	if !q.Until.IsZero() {
+		text += " until " + formatLocalTime(q.Until)
+	}
+	if len(q.Ended) > 0 {
+		text += " with the given --ended"
+	}
+	return text
+}
+
+// suggestPrefix returns a hint if q appears to use a directory or a wildcard as a name, or a
+// wildcard as a prefix. Otherwise it returns "".
+func suggestPrefix(q *client.HistoryQuery) string {
+	prefix, _, hasWildcard := strings.Cut(q.Name+q.Prefix, "*")
+	if !hasWildcard && !strings.HasSuffix(q.Name, "/") {
+		return ""
+	}
+	return "names match literally; for a group of locks, use --prefix " + cmp.Or(quoteArgument(prefix), "''")
 }
 
 func describeLocks(q *client.HistoryQuery) string {

@@ -38,8 +38,11 @@ func (c *cmdContext) printHistory(q *client.HistoryQuery, h *client.History) err
 	// Scripts written for 0.2.0 expect only holds, followed by a "complete since" line.
 	holdsOnly := !terminal.IsTerminal(c.Stdout) && q.Name != "" && !c.hasHistoryFilters() && !c.Verbose
 	rows := c.historyRows(q, h, holdsOnly)
-	if len(rows) == 0 && terminal.IsTerminal(c.Stdout) && !c.flags.IsSet("at") {
-		c.Infof("no matching history for %s", describeLocks(q))
+	if len(h.Holds) == 0 && len(h.Summaries) == 0 && !c.flags.IsSet("at") {
+		c.Infof("%s", describeNoMatch(q))
+		if hint := suggestPrefix(q); hint != "" {
+			c.Infof("%s", hint)
+		}
 	}
 	if err := writeHistoryTable(c.Stdout, terminal.Width(c.Stdout), rows, q.Name == ""); err != nil {
 		return err

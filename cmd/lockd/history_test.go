@@ -38,7 +38,7 @@ func TestHistoryAfterRestart(t *testing.T) {
 	}
 	for timeArg, wantText := range map[string]string{
 		time.Now().Add(time.Second).Format(time.DateTime): `lockd: "jobs/a" was not held at `,
-		"2020-01-01 02:00": `lockd: no record of "jobs/a" at that time; the history starts at `,
+		"2020-01-01 02:00": `lockd: no record of "jobs/a" at 2020-01-01 02:00:00; the history starts at `,
 	} {
 		stdout, stderr, code := runSubprocess(t, endpoint, "history", "jobs/a", "--at", timeArg)
 		if code != exit.Failure || stdout != "" || !strings.HasPrefix(stderr, wantText) {
@@ -67,6 +67,10 @@ func TestParseTime(t *testing.T) {
 		"12h":                           "2026-02-28 13:30:00 1ns",
 		"1d12h":                         "2026-02-27 13:30:00 1ns",
 		"7 days ago":                    "2026-02-22 01:30:00 1ns",
+		"noon":                          "2026-02-28 12:00:00 1m0s",
+		"midnight":                      "2026-03-01 00:00:00 1m0s",
+		"2026-01-31 midnight":           "2026-01-31 00:00:00 1m0s",
+		"yesterday noon":                "2026-02-28 12:00:00 1m0s",
 		"99999999999d":                  "",
 		"2026-02-30":                    "",
 		"":                              "",
@@ -192,9 +196,10 @@ func TestPipedHistoryEndsWithCompleteSince(t *testing.T) {
 		c := &cmdContext{
 			program: newProgram(nil, &stdout, &stderr), flags: cli.NewContext(nil, new(flag.FlagSet), nil),
 		}
-		test.history.End = end
+		test.history.End, test.history.Holds = end, []client.HoldRecord{{}}
 		err := c.printHistory(&client.HistoryQuery{Name: "x"}, &test.history)
-		if want := "complete since " + formatLocalTime(test.want) + "\n"; err != nil || stdout.String() != want {
+		if want := "complete since " + formatLocalTime(test.want) + "\n"; err != nil ||
+			!strings.HasSuffix(stdout.String(), "\n"+want) {
 			t.Errorf("%s: got %q, %v; want %q", test.name, &stdout, err, want)
 		}
 		if isComplete := test.want.Equal(start); isComplete != (stderr.Len() == 0) {
@@ -207,5 +212,60 @@ func TestHistoryMarksEstimatedStartOfCurrentHold(t *testing.T) {
 	row := newHoldRow(&client.HoldRecord{Began: time.Now(), BeganEstimated: true}, false, false)
 	if got := strings.Join(row.details, "\n"); !strings.Contains(got, "the grant was not recorded") {
 		t.Errorf("got details %q, want a note about the estimated start", got)
+	}
+}
+
+// TestHistoryPeriod checks how times without a date are resolved, and that a day other than the
+// current one is stated.
+func TestHistoryPeriod(t *testing.T) {
+	now := time.Date(2026, 3, 2, 15, 11, 0, 0, time.FixedZone("", 2*60*60))
+	for _, test := range []struct{ since, until, want, wantNote string }{
+		{"15:00", "16:00", "03-02 15:00 03-02 16:00", ""},
+		{"15:00", "15:00", "03-02 15:00 03-02 15:00", ""},
+		{"22:00", "02:00", "03-01 22:00 03-02 02:00", "--since 22:00 means 2026-03-01 22:00:00"},
+		{"2026-01-31 22:00", "midnight", "01-31 22:00 02-01 00:00", "--until midnight means 2026-02-01 00:00:00"},
+		{"13:00 UTC", "14:00utc", "03-02 15:00 03-02 16:00", ""},
+		{"2026-01-31T02:00:00 UTC", "today UTC", "01-31 04:00 03-03 01:59", ""},
+		{"", "16:00", "01-01 00:00 03-01 16:00", "--until 16:00 means 2026-03-01 16:00:00"},
+	} {
+		flags := new(flag.FlagSet)
+		for name, value := range map[string]string{"since": test.since, "until": test.until} {
+			if flags.String(name, "", ""); value != "" {
+				_ = flags.Set(name, value)
+			}
+		}
+		var stderr strings.Builder
+		c := &cmdContext{program: newProgram(nil, nil, &stderr), flags: cli.NewContext(nil, flags, nil)}
+		since, until, err := c.historyPeriod(now)
+		got := since.Format("01-02 15:04 ") + until.Format("01-02 15:04")
+		if note := strings.TrimPrefix(strings.TrimSpace(stderr.String()), "lockd: "); err != nil ||
+			got != test.want || note != test.wantNote {
+			t.Errorf("%+v: got %s, %v and the note %q", test, got, err, note)
+		}
+	}
+}
+
+func TestHistoryExplainsEmptyResult(t *testing.T) {
+	t.Parallel()
+	endpoint, c := startServerAndClient(t)
+	mustLock(t, c, "mine/a")
+	for args, want := range map[string]string{
+		"x":                     `no holds match for "x"`,
+		"--ended revoked":       "no holds match for any lock with the given --ended",
+		"x --since 2020-01-01":  `no holds match for "x" since 2020-01-01 00:00:00`,
+		"x --until 2020-01-01":  `no holds match for "x" until 2020-01-01 23:59:59`,
+		"mine/":                 "use --prefix mine/\n",
+		"mine/*":                "use --prefix mine/\n",
+		"--prefix mine/*":       "use --prefix mine/\n",
+		"mine/ --at 2020-01-01": "use --prefix mine/\n",
+	} {
+		stdout, stderr, code := runSubprocess(t, endpoint, strings.Fields("history "+args)...)
+		if !strings.Contains(stderr, want) || strings.Contains(stdout, "match") ||
+			(code != 0) != strings.Contains(args, "--at") {
+			t.Errorf("history %s: got exit code %d, %q and %q, want the note %q", args, code, stdout, stderr, want)
+		}
+	}
+	if _, stderr, _ := runSubprocess(t, endpoint, "history", "--prefix", "mine/"); stderr != "" {
+		t.Errorf("got the note %q, although a hold matches", stderr)
 	}
 }

@@ -44,7 +44,7 @@ func ParseAge(text string) (age time.Duration, ok bool) {
 
 // ParseEndReasons parses a comma-separated list of end reasons.
 func ParseEndReasons(list string) (reasons []client.EndReason, err error) {
-	byName := map[string]client.EndReason{"handed over": client.EndHandedOver}
+	byName := map[string]client.EndReason{"handed over": client.EndHandedOver, "revoked": client.EndBroken}
 	for r := client.EndReleased; r <= client.EndForgotten; r++ {
 		byName[r.String()] = r
 	}
