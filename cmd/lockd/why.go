@@ -96,8 +96,9 @@ func (c *cmdContext) printLostHold(ctx context.Context, cl *client.Client, name 
 		return nil
 	}
 	last := slices.MaxFunc(h.Holds, func(a, b client.HoldRecord) int { return a.Ended.Compare(b.Ended) })
-	outcome, isLost := map[client.EndReason]string{client.EndExpired: "expired", client.EndBroken: "was broken"}[last.How]
-	if !isLost || slices.ContainsFunc(h.Summaries, func(s client.HistorySummary) bool { return s.To.After(last.Ended) }) {
+	outcome := map[client.EndReason]string{client.EndExpired: "expired", client.EndBroken: "was broken"}[last.How]
+	isLater := func(s client.HistorySummary) bool { return s.To.After(last.Ended) }
+	if outcome == "" || slices.ContainsFunc(h.Summaries, isLater) {
 		return nil
 	}
 	_, err := fmt.Fprintf(c.Stdout, "\nThe previous hold %s. For details, run:\n  %s\n",

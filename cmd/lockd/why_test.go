@@ -263,7 +263,8 @@ func TestWhyWithoutLeader(t *testing.T) {
 func TestWhySuggestsBreakWithReason(t *testing.T) {
 	hung, lease, retained := sampleHolder(), sampleHolder(), sampleHolder()
 	hung.Since, retained.Retained = time.Hour, client.EndReleased
-	lease.Lease, lease.Liveness = client.LeaseID{1}, client.Liveness{State: client.LivenessLease, KeepAliveAge: time.Hour}
+	lease.Lease = client.LeaseID{1}
+	lease.Liveness = client.Liveness{State: client.LivenessLease, KeepAliveAge: time.Hour}
 	breaking := lease
 	breaking.Broken = &client.BrokenError{}
 	for _, h := range []client.Holder{hung, lease, retained, breaking} {

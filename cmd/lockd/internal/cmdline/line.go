@@ -147,7 +147,7 @@ func (line *Line) parseFlag(args []string, i int) (int, error) {
 			return i, line.UsageError(fmt.Sprintf("invalid duration %q for %s (use e.g. 500ms, 10s or 24h)",
 				value, name))
 		}
-		value = d.String() // package cli does not accept days
+		value = apitypes.FormatDuration(d) // package cli does not accept days
 	}
 	l.args = append(l.args, "--"+f.Names()[0]+"="+value)
 	return i, nil
