@@ -193,6 +193,34 @@ func TestTimeline(t *testing.T) {
 	page.waitFor(`document.activeElement.textContent === '7d'`)
 }
 
+// TestTimelineFitsActivity checks the axis for a single hold of 30 seconds, at the width of a phone.
+func TestTimelineFitsActivity(t *testing.T) {
+	t.Parallel()
+	api := startMockAPI(t, "sample")
+	began := time.Now().Add(-3 * time.Hour).Truncate(time.Hour).Add(10 * time.Second).UnixMilli()
+	api.edit("/v1/locks/{name}", func(lock object) { lock["holders"], lock["waiters"] = []any{}, []any{} })
+	api.edit("/v1/locks/{name}/history", func(history object) {
+		history["failed_waits"], history["summaries"], history["wait_summaries"] = []any{}, []any{}, []any{}
+		maps.Copy(first(history["holds"]), object{
+			"waited_ms": 0, "began_ms": began, "ended_ms": began + 30_000, "how": "released",
+		})
+	})
+	api.edit("/v1/timeline", func(timeline object) { first(timeline["minutes"])["held_ms"] = 1 })
+	page := openTab(t, api.address, 390)
+	page.navigate("/lock/a", "a")
+	page.waitFor(`document.querySelector('.timeline rect.hold')?.getAttribute('width') === '75%'`)
+	page.waitForText(".period a[aria-current]", "auto")
+	page.waitForText(".chart.holding figcaption", "less than 1% of the recorded time")
+	labels := eval[[]string](page, `[...document.querySelectorAll('.tick text')]
+		.filter((e) => getComputedStyle(e).display !== 'none').map((e) => e.textContent.slice(-2))`)
+	if want := []string{"10", "20", "30", "40"}; !slices.Equal(labels, want) {
+		t.Errorf("got labels for the seconds %q, want %q", labels, want)
+	}
+	page.click("#history ~ table a.time")
+	page.waitFor(`document.getElementById('since').value.endsWith(':05') &&
+		document.getElementById('until').value.endsWith(':45')`)
+}
+
 // TestHistoryIsNotPolled checks that reloading an unchanged lock does not reload its history.
 func TestHistoryIsNotPolled(t *testing.T) {
 	t.Parallel()

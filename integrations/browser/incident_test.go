@@ -3,6 +3,7 @@ package browser_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"net/url"
 	"sync"
@@ -137,7 +138,12 @@ func TestKilledHolder(t *testing.T) {
 	c := testcluster.Start(t, 1)
 	page := openTab(t, c.Addresses(0).HTTP, 1280)
 	holdWithFaults(t, c, "jobs/nightly", time.Minute).kill()
+	page.waitForText("h1", "Cluster is healthy, but 1 holder needs attention")
+	page.navigate("/locks", "Locks")
+	page.waitForText("[data-key='lock jobs/nightly'] [data-label='Liveness']", "disconnected")
+	page.navigate("/", "Overview")
 	page.followFinding("Holder is disconnected")
+	page.waitForText("[data-key=findings]", "does not free the lock sooner")
 	page.waitForText("#holders ~ table", "expires in")
 	page.click("#holders ~ table .client a")
 	page.waitForText(".facts", "disconnected")
@@ -164,6 +170,8 @@ func TestPartitionedHolder(t *testing.T) {
 	holdWithFaults(t, c, "jobs/nightly", 30*time.Second).partition()
 	page.followFinding("Holder is unresponsive")
 	page.waitForText("[data-key=findings]", "may be partitioned")
+	page.waitForText("[data-key=findings]", "Do not use lockd break --now")
+	page.waitForText("#holders ~ table .badge.critical", "unresponsive")
 }
 
 func TestUnusuallyLongHold(t *testing.T) {
@@ -177,6 +185,7 @@ func TestUnusuallyLongHold(t *testing.T) {
 	page := openTab(t, c.Addresses(0).HTTP, 1280)
 	page.followFinding("Held far longer than usual")
 	page.waitForText("[data-key=findings]", "The holder is alive")
+	page.waitForText("#holders ~ table", "without another")
 }
 
 func TestForgottenLease(t *testing.T) {
@@ -188,7 +197,7 @@ func TestForgottenLease(t *testing.T) {
 	enqueue(t, c, "migration")
 	page := openTab(t, c.Addresses(0).HTTP, 1280)
 	page.followFinding("Lease blocks 1 waiter")
-	page.waitForText("[data-key=findings]", "last renewed")
+	page.waitForText("[data-key=findings]", "never renewed")
 	page.waitForText("[data-key=findings]", "expires in 59m")
 }
 
@@ -241,6 +250,7 @@ func TestHistoryFilters(t *testing.T) {
 	page.waitForText("#lost ~ table", "jobs/expired")
 	page.navigate("/history", "History")
 	page.waitForText("#holds", "4 holds")
+	page.waitForText("#coverage", "The history of this period starts at")
 	page.click(".filters a[href*='ended=expired&']")
 	page.waitForText("#holds", "2 holds")
 	page.click("#prefix")
@@ -259,6 +269,21 @@ func TestHistoryFilters(t *testing.T) {
 	page.waitForText(".empty", "exploded")
 	eval[string](page, `location.hash = "/history?since=yesterday"`)
 	page.waitForText(".error", `Invalid time "yesterday"`)
+	page.waitFor(`document.getElementById('since')?.checkVisibility()`)
+	page.navigate("/lock/jobs%2Fexpired?since=1h&until=2h", "jobs/expired")
+	page.waitForText(".period .error", "must start in the past and before its end")
+	page.waitForText(".lead", "The lock is free")
+}
+
+func TestMistypedName(t *testing.T) {
+	t.Parallel()
+	c := testcluster.Start(t, 1)
+	mustLock(t, connect(t, c.Endpoints(), "holder"), "ops/backup")
+	page := openTab(t, c.Addresses(0).HTTP, 1280)
+	page.navigate("/lock/ops%2Fbackups", "ops/backups")
+	page.waitForText(".lead", "no use of it is recorded")
+	page.click(".lead a")
+	page.waitForText("table[aria-label=Locks] tbody th", "ops/backup")
 }
 
 func TestLockList(t *testing.T) {
@@ -268,6 +293,9 @@ func TestLockList(t *testing.T) {
 	for _, name := range []string{"jobs/nightly", "jobs/weekly", "deploy"} {
 		mustLock(t, holder, name)
 	}
+	for i := range 28 { // 31 locks in total, which is too many to list without folders
+		mustLock(t, holder, fmt.Sprint("shards/eu/", i))
+	}
 	enqueue(t, c, "jobs/nightly")
 	page := openTab(t, c.Addresses(0).HTTP, 1280)
 	page.waitForText("#cluster-name", "prod-east")
@@ -276,6 +304,8 @@ func TestLockList(t *testing.T) {
 	page.waitForText("[data-key='group jobs/'] .waiter-count", "1")
 	page.waitForText("[data-key='lock deploy'] [data-label='Held by']", "holder")
 	page.waitForText("[data-key='lock deploy'] [data-label='Liveness']", "connected")
+	page.navigate("/locks?in=shards/", "Locks in shards/")
+	page.waitForText("[data-key='lock shards/eu/27'] th", "eu/27")
 	page.navigate("/locks?find=Nightly", "Search: Nightly")
 	page.waitFor(`[...document.querySelectorAll('tbody th')].map((e) => e.textContent).join() === 'jobs/nightly'`)
 }

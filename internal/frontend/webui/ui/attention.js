@@ -5,7 +5,7 @@ import { clientLabel } from './client.js';
 import { emptyState, lockLink, note, section, table, waiterCount } from './components.js';
 import { diagnoseHolder, diagnoseLock } from './diagnosis.js';
 import { h } from './dom.js';
-import { elapsedTime, formatNumber } from './format.js';
+import { elapsedTime, formatNumber, pluralize } from './format.js';
 import { readState } from './stale.js';
 
 // These limits make the cost of the section independent of the number of locks.
@@ -39,6 +39,16 @@ export async function findProblems(contended, signal) {
 		(a, b) => +(b.severity === 'critical') - +(a.severity === 'critical') || b.lock.waiting - a.lock.waiting,
 	);
 	return { problems, isPartial: Boolean(page.next) };
+}
+
+/**
+ * Returns a phrase such as "2 holders need attention", or '' if none does.
+ * @param {Awaited<ReturnType<typeof findProblems>>} result
+ */
+export function summarizeProblems({ problems, isPartial }) {
+	const count = new Set(problems.map((problem) => problem.holder)).size;
+	if (count === 0) return '';
+	return `${isPartial ? 'at least ' : ''}${pluralize(count, 'holder needs', 'holders need')} attention`;
 }
 
 /** @param {Awaited<ReturnType<typeof findProblems>>} result */

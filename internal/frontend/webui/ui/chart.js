@@ -97,9 +97,9 @@ function describePeak(points) {
  */
 function describeUtilization(points) {
 	const average = points.reduce((sum, p) => sum + p.value, 0) / Math.max(points.length, 1);
-	return findPeak(points).value > 1.01
-		? `${formatAverage(average)} holders on average`
-		: `${Math.round(100 * average)}% of the recorded time`;
+	if (findPeak(points).value > 1.01) return `${formatAverage(average)} holders on average`;
+	const percent = average > 0 && average < 0.01 ? 'less than 1' : Math.round(100 * average);
+	return `${percent}% of the recorded time`;
 }
 
 /**

@@ -10,7 +10,7 @@ import { formatDuration } from './format.js';
  */
 
 /** @type {Record<string, string | undefined>} */
-const livenessSeverity = { connected: 'healthy', unresponsive: 'warning', disconnected: 'critical' };
+const livenessSeverity = { connected: 'healthy', unresponsive: 'critical', disconnected: 'critical' };
 
 /** @param {string} id */
 export const sessionURL = (id) => `#/session/${encodeURIComponent(id)}`;
@@ -27,7 +27,8 @@ export function clientLabel({ identity, host, pid, session }) {
 		'span',
 		{ class: 'client' },
 		session ? h('a', { href: sessionURL(session) }, name) : name,
-		!isRedundant && h('small', {}, ' on ', userText(host), pid ? `, pid ${pid}` : ''),
+		!isRedundant &&
+			h('small', {}, ' on ', userText(host), pid > 0 && [', ', h('span', { class: 'nowrap' }, `pid ${pid}`)]),
 	);
 }
 
@@ -56,23 +57,29 @@ export function livenessBadge(liveness) {
 /**
  * Returns a phrase such as "last keepalive 4s ago, expires in 11s".
  * @param {Liveness | undefined} liveness
+ * @param {number} [heldMs] Age of the hold, which reveals whether a lease was ever renewed.
  */
-export function describeContact(liveness) {
+export function describeContact(liveness, heldMs = Infinity) {
 	if (!liveness) return '';
 	const { state, keepalive_age_ms: age, disconnected_ms: disconnected, expires_in_ms: remaining } = liveness;
+	const ago = `${formatDuration(age)} ago`;
+	const renewal = age >= heldMs ? `granted ${ago}, never renewed` : `last renewed ${ago}`;
 	return [
 		disconnected && `connection closed ${formatDuration(disconnected)} ago`,
-		state !== 'unknown' && `${state === 'lease' ? 'last renewed' : 'last keepalive'} ${formatDuration(age)} ago`,
-		remaining && `expires in ${formatDuration(remaining)}`,
+		state !== 'unknown' && (state === 'lease' ? renewal : `last keepalive ${ago}`),
+		remaining && `expires in ${formatDuration(remaining)}${state === 'connected' ? ' without another' : ''}`,
 	]
 		.filter(Boolean)
 		.join(', ');
 }
 
-/** @param {Liveness | undefined} liveness */
-export const renderLiveness = (liveness) => [
+/**
+ * @param {Liveness | undefined} liveness
+ * @param {number} [heldMs] See describeContact.
+ */
+export const renderLiveness = (liveness, heldMs) => [
 	livenessBadge(liveness),
-	h('small', { class: 'detail' }, describeContact(liveness)),
+	h('small', { class: 'detail' }, describeContact(liveness, heldMs)),
 ];
 
 /**

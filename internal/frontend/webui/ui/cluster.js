@@ -81,8 +81,11 @@ function describeQuorum({ voters, healthy_voters: healthy, margin }) {
 	return `${summary} The cluster can tolerate ${pluralize(margin, 'failure')}.`;
 }
 
-/** @param {Cluster} cluster */
-export function renderHealth(cluster) {
+/**
+ * @param {Cluster} cluster
+ * @param {string} attention A phrase about the holders that need attention, or ''.
+ */
+export function renderHealth(cluster, attention) {
 	const { status, health } = cluster;
 	const issues = findIssues(cluster);
 	const severity = issues.some((issue) => issue.critical) ? 'critical' : issues.length ? 'warning' : 'healthy';
@@ -104,7 +107,12 @@ export function renderHealth(cluster) {
 		n === undefined ? [] : h('div', {}, h('dt', {}, name), h('dd', {}, formatNumber(n))),
 	);
 	return [
-		h('h1', { tabindex: -1, class: severity }, headings[severity]),
+		h(
+			'h1',
+			{ tabindex: -1, class: severity },
+			headings[severity],
+			attention && `, ${severity === 'healthy' ? 'but' : 'and'} ${attention}`,
+		),
 		cluster.restricted &&
 			h('p', { class: 'lead' }, 'This only checks for a leader. Node health requires the admin permission.'),
 		health && h('p', { class: 'lead' }, describeQuorum(health)),

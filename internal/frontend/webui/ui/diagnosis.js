@@ -24,7 +24,7 @@ const minBlockingLease = 5 * 60_000;
  */
 export function diagnoseHolder(holder, waiting, why) {
 	const { state, expires_in_ms: remaining = 0 } = holder.liveness ?? {};
-	const contact = [describeContact(holder.liveness)];
+	const contact = [describeContact(holder.liveness, holder.held_ms)];
 	/** @type {Finding[]} */
 	const findings = [];
 	if (holder.break || holder.breaking) {
@@ -42,7 +42,9 @@ export function diagnoseHolder(holder, waiting, why) {
 			severity: 'critical',
 			title: 'Holder is disconnected',
 			evidence: contact,
-			advice: 'Its process has probably exited or was killed. The hold expires unless the client reconnects.',
+			advice:
+				'Its process has probably exited or was killed. No action is needed: the hold expires unless the ' +
+				'client reconnects. Breaking the hold is safe, but does not free the lock sooner.',
 		});
 	}
 	if (state === 'unresponsive') {
@@ -52,7 +54,8 @@ export function diagnoseHolder(holder, waiting, why) {
 			evidence: contact,
 			advice:
 				'Its keepalives are overdue, but no disconnect was detected. It may be partitioned or paused, or its ' +
-				'host may be down. The hold expires unless the keepalives resume.',
+				'host may be down. The hold expires unless the keepalives resume. Breaking the hold is safe, but ' +
+				'does not free the lock sooner. Do not use lockd break --now, because the holder may still be running.',
 		});
 	}
 	// Only a leader reports an expiry time, so this rule does not apply to stale data.
@@ -83,7 +86,7 @@ export function diagnoseHolder(holder, waiting, why) {
 			evidence: [`held for ${formatDuration(holder.held_ms)}; the typical hold takes ${typical}`],
 			advice:
 				state === 'connected'
-					? 'The holder is alive, so the hold will not expire. Check whether its work is stuck.'
+					? 'The holder is alive, and its keepalives prevent expiry. Check whether its work is stuck.'
 					: 'Check whether the work of the holder is stuck.',
 		});
 	}

@@ -32,7 +32,7 @@ function formatWholeSeconds(ms) {
 		.map(([unit, size], i) => [Math.floor(i ? (seconds % units[first][1]) / size : seconds / size), unit])
 		.filter(([n], i) => i === 0 || n)
 		.map((part) => part.join(''))
-		.join(' ');
+		.join('\u00a0'); // a no-break space
 }
 
 /**

@@ -3,7 +3,7 @@
 import { emptyState, field, filterBar, historyURL, lockLink, note, renderOrError, section } from './components.js';
 import { h } from './dom.js';
 import { formatTime, pluralize } from './format.js';
-import { readPeriod, renderPeriodPicker } from './period.js';
+import { checkPeriod, readPeriod, renderPeriodPicker } from './period.js';
 import { loadRecords, newestFirst, renderCoverage, renderHolds, renderOtherRecords } from './records.js';
 
 const pageSize = 200;
@@ -64,9 +64,11 @@ export function historyView(params) {
 		minInterval: reloadInterval,
 		updatesInPlace: true,
 		async load(signal) {
-			const results = await renderOrError(loadRecords(lock, period, query, signal), (records) =>
-				renderResults(records, contains, urlWith),
-			);
+			const results = checkPeriod(period)
+				? [] // the period picker shows the error
+				: await renderOrError(loadRecords(lock, period, query, signal), (records) =>
+						renderResults(records, contains, urlWith),
+					);
 			return [
 				h('h1', { tabindex: -1 }, 'History'),
 				renderNameFilter(),

@@ -15,12 +15,13 @@ import {
 	renderOrError,
 	section,
 	table,
+	viewURL,
 } from './components.js';
 import { describePendingBreak, diagnoseLock } from './diagnosis.js';
 import { escapeInvisible, h, userText } from './dom.js';
 import { elapsedTime, formatDuration, formatNumber, pluralize } from './format.js';
-import { readPeriod, renderPeriodPicker } from './period.js';
-import { loadRecords, newestFirst, renderCoverage, renderHolds, renderOtherRecords } from './records.js';
+import { checkPeriod, readPeriod, renderPeriodPicker } from './period.js';
+import { allRecords, loadRecords, newestFirst, renderCoverage, renderHolds, renderOtherRecords } from './records.js';
 import { readState } from './stale.js';
 import { renderTimeline } from './timeline.js';
 
@@ -39,6 +40,8 @@ const historyMinAge = 10_000;
 const maxTimelineHolds = 1000;
 const maxHistoryRows = 20;
 const maxFindings = 5;
+// The search for a mistyped name uses this many leading characters of its last segment.
+const searchStemLength = 4;
 
 /**
  * @param {string} name
@@ -47,6 +50,8 @@ const maxFindings = 5;
  */
 export function lockView(name, params) {
 	const period = readPeriod(params);
+	const isAutomatic = !params.get('since') && !params.get('until');
+	let wasInUse = false; // the history can be older than the state of the lock
 	const loadHistory = backgroundLoader(
 		(signal) => loadRecords(name, period, { limit: maxTimelineHolds }, signal),
 		historyMaxAge,
@@ -65,14 +70,22 @@ export function lockView(name, params) {
 			const canBreak =
 				!rules || permissions.some(({ verb, prefix }) => verb === 'break' && name.startsWith(prefix));
 			const states = lock.holders.map((holder) => [holder.ended, Boolean(holder.break)]);
-			const records = loadHistory(viewSignal, [lock.newest_token, lock.waiting, states].join());
+			const periodError = checkPeriod(period); // shown by the period picker
+			const records = periodError
+				? Promise.resolve(undefined)
+				: loadHistory(viewSignal, [lock.newest_token, lock.waiting, states].join());
 			const [history, charts] = await Promise.all([
 				renderOrError(records, (result) =>
-					result ? renderHistory(result, lock, period) : emptyState('Loading the history…'),
+					result
+						? renderHistory(result, lock, period, isAutomatic)
+						: !periodError && emptyState('Loading the history…'),
 				),
 				renderOrError(loadMinutes(viewSignal), (minutes) => minutes && renderCharts(minutes, true), true),
 			]);
-			addBreakTimes(lock, await records.catch(() => undefined)); // the history section shows the error
+			const loaded = await records.catch(() => undefined); // the history section shows the error
+			addBreakTimes(lock, loaded);
+			wasInUse ||= lock.held > 0 || lock.waiting > 0;
+			const isUnused = !wasInUse && lock.why.obstacle === 'none' && loaded && allRecords(loaded).length === 0;
 			const findings = diagnoseLock(lock).slice(0, maxFindings);
 			const identities = lock.holders.map((holder) => escapeInvisible(holder.identity)).join(', ');
 			const screenReaderStatus = [
@@ -84,7 +97,7 @@ export function lockView(name, params) {
 				breadcrumbs(name.slice(0, name.lastIndexOf('/') + 1)),
 				h('h1', { tabindex: -1, class: name.length > 80 && 'long' }, userText(name)),
 				h('p', { class: 'sr-only', role: 'status' }, screenReaderStatus),
-				h('p', { class: 'lead' }, describeState(lock)),
+				h('p', { class: 'lead' }, isUnused ? describeUnusedName(name) : describeState(lock)),
 				renderWaitEstimate(lock),
 				findings.length > 0 &&
 					h('ul', { class: 'issues', 'data-key': 'findings' }, findings.map(renderFinding)),
@@ -93,7 +106,7 @@ export function lockView(name, params) {
 				section(
 					'history',
 					'History',
-					renderPeriodPicker(period, (selected) => lockURL(name, selected)),
+					renderPeriodPicker(period, (selected) => lockURL(name, selected), isAutomatic),
 					history,
 				),
 				...charts,
@@ -123,6 +136,17 @@ const renderFinding = ({ severity, title, holder, evidence, advice }) =>
 		h('div', {}, userText(holder.identity), ': ', evidence),
 		h('p', {}, advice),
 	);
+
+/** @param {string} name */
+function describeUnusedName(name) {
+	const segment = name.split('/').findLast(Boolean) ?? name;
+	const find = [...segment].slice(0, searchStemLength).join('');
+	return [
+		'This name is not in use, and no use of it is recorded in the period below. Check the spelling, or ',
+		h('a', { href: viewURL('/locks', { find }) }, 'search for similar names'),
+		'.',
+	];
+}
 
 /** @param {Lock} lock */
 function describeState(lock) {
@@ -173,7 +197,7 @@ function renderHolders(lock, canBreak) {
 		key: String(holder.token),
 		cells: [
 			describeClient(holder),
-			renderLiveness(holder.liveness),
+			renderLiveness(holder.liveness, holder.held_ms),
 			[
 				userText(holder.mode),
 				detail('Token', String(holder.token)),
@@ -269,13 +293,14 @@ function renderQueue(lock) {
  * @param {import('./records.js').Records} records
  * @param {Lock} lock
  * @param {Period} period
+ * @param {boolean} isAutomatic Whether the user has not chosen a period.
  */
-function renderHistory(records, lock, period) {
+function renderHistory(records, lock, period, isAutomatic) {
 	const holds = newestFirst(records.holds.filter((hold) => hold.how));
 	/** @type {(label: string, ended: string) => Element} */
 	const link = (label, ended) => h('a', { href: historyURL({ lock: lock.name, ended, ...period }) }, label);
 	return [
-		renderTimeline(records, lock, period, (selected) => lockURL(lock.name, selected)),
+		renderTimeline(records, lock, period, isAutomatic, (selected) => lockURL(lock.name, selected)),
 		renderCoverage(records),
 		records.cutoff &&
 			note(

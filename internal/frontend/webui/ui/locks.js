@@ -22,6 +22,8 @@ import { readState } from './stale.js';
 /** @typedef {import('../types').Locks} Locks */
 
 const pageSize = 100;
+// Folders hide the liveness of holders, so up to this many locks are listed without them.
+const maxFlatLocks = 30;
 
 // The id of a search mode appears in the page's URL, and param is the query parameter of the API.
 const searchModes = [
@@ -86,9 +88,14 @@ export function lockListView(params) {
 		minInterval: 2000, // a list that changes constantly is hard to read
 		async load(signal) {
 			/** @type {Locks} */
-			const page = await readState('locks', query, signal).catch((e) =>
+			let page = await readState('locks', query, signal).catch((e) =>
 				prefix || !isTree ? Promise.reject(e) : listAllowedPrefixes(e),
 			);
+			if (!after && hasOnlySmallFolders(page)) {
+				/** @type {Locks} */
+				const flat = await readState('locks', { limit: maxFlatLocks, prefix: query.prefix }, signal);
+				if (!flat.next) page = flat;
+			}
 			const isEmpty = !page.locks.length && !page.groups?.length;
 			return [
 				h('h1', { tabindex: -1 }, search ? ['Locks: ', userText(search)] : 'Locks'),
@@ -123,6 +130,15 @@ export function lockListView(params) {
 			];
 		},
 	};
+}
+
+/**
+ * Reports whether a page has folders, and at most maxFlatLocks locks including those in the folders.
+ * @param {Locks} page
+ */
+function hasOnlySmallFolders({ locks, groups = [], group_totals: totals, next }) {
+	const count = groups.reduce((sum, name) => sum + (totals?.[name]?.locks ?? Infinity), locks.length);
+	return groups.length > 0 && !next && count <= maxFlatLocks;
 }
 
 /**

@@ -1,7 +1,7 @@
 // The overview: cluster health, holders that need attention, and recent activity.
 
 import { getJSON } from './api.js';
-import { findProblems, renderProblems } from './attention.js';
+import { findProblems, renderProblems, summarizeProblems } from './attention.js';
 import { backgroundLoader } from './background.js';
 import { renderCharts } from './chart.js';
 import { clientLabel } from './client.js';
@@ -35,9 +35,11 @@ export function overviewView() {
 				(result) => result?.locks.filter((lock) => lock.waiting).map((lock) => lock.name) ?? [],
 				() => [], // the contention section reports the error
 			);
+			const problems = findProblems(contended, signal);
+			const summary = problems.then(summarizeProblems, () => ''); // the attention section reports the error
 			const sections = await Promise.all([
-				renderOrError(cluster, renderHealth),
-				renderOrError(findProblems(contended, signal), renderProblems, true),
+				renderOrError(Promise.all([cluster, summary]), (results) => renderHealth(...results)),
+				renderOrError(problems, renderProblems, true),
 				renderOrError(loadLostHolds(viewSignal), (records) => records && renderLostHolds(records), true),
 				renderOrError(getJSON('timeline', {}, signal), (timeline) => renderCharts(timeline, false)),
 				renderOrError(top, (result) => result && renderContention(result), true),

@@ -2,7 +2,7 @@
 
 import { serverNow } from './api.js';
 import { field, filterBar } from './components.js';
-import { h } from './dom.js';
+import { h, userText } from './dom.js';
 
 /**
  * @typedef {{ since: string, until: string }} Period As in the API. An empty until means now.
@@ -11,6 +11,7 @@ import { h } from './dom.js';
 
 const presets = ['15m', '1h', '6h', '24h', '7d'];
 const defaultSince = '24h';
+const timeInput = { type: 'datetime-local', step: 1 };
 
 /** @type {Record<string, number>} */
 const unitLengths = { s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
@@ -40,85 +41,92 @@ export function resolvePeriod({ since, until }) {
 }
 
 /**
- * Reads the period from the URL. Throws an error if it is invalid.
+ * Reads the period from the URL. It may be invalid; see checkPeriod.
  * @param {URLSearchParams} params
  * @returns {Period}
  */
-export function readPeriod(params) {
-	const period = { since: params.get('since') || defaultSince, until: params.get('until') ?? '' };
-	const { from, to } = resolvePeriod(period);
-	if (from >= to) throw new Error('The period must start in the past and before its end.');
-	return period;
+export const readPeriod = (params) => ({
+	since: params.get('since') || defaultSince,
+	until: params.get('until') ?? '',
+});
+
+/**
+ * Returns the reason why a period is invalid, or '' if it is valid.
+ * @param {Period} period
+ */
+export function checkPeriod(period) {
+	try {
+		const { from, to } = resolvePeriod(period);
+		return from < to ? '' : 'The period must start in the past and before its end.';
+	} catch (e) {
+		return /** @type {Error} */ (e).message;
+	}
 }
 
 /**
- * Returns a period that contains an interval with a margin on both sides.
+ * Returns a period that contains an interval with a margin on both sides, in whole seconds.
  * @param {Interval} interval
  * @returns {Period}
  */
 export function periodAround({ from, to }) {
 	const margin = Math.max((to - from) / 20, 5_000);
-	const until = to + margin < serverNow() ? new Date(to + margin).toISOString() : '';
-	return { since: new Date(from - margin).toISOString(), until };
+	const format = (/** @type {number} */ time) => new Date(Math.floor(time / 1000) * 1000).toISOString();
+	return { since: format(from - margin), until: to + margin < serverNow() ? format(to + margin) : '' };
 }
 
 /**
- * Converts a bound of a period to the value of a datetime-local input. A duration yields ''.
+ * Converts a bound of a period to the value of a datetime-local input. A duration or an invalid
+ * time yields ''.
  * @param {string} bound
  */
 function toInputValue(bound) {
-	if (!bound.includes('T')) return '';
 	const date = new Date(bound);
-	return new Date(date.getTime() - date.getTimezoneOffset() * 60_000).toISOString().slice(0, 16);
+	if (!bound.includes('T') || Number.isNaN(date.getTime())) return '';
+	return new Date(date.getTime() - date.getTimezoneOffset() * 60_000).toISOString().slice(0, 19);
 }
 
 /**
- * Renders links to the preset periods, and a form for any other period.
+ * Renders links to the preset periods, a form for any other period, and the error of an invalid one.
  * @param {Period} period
  * @param {(period: Period) => string} urlFor
+ * @param {boolean} [isAutomatic] If defined, adds an "auto" link to the URL without a period, and
+ *   determines whether it is selected.
  */
-export function renderPeriodPicker(period, urlFor) {
+export function renderPeriodPicker(period, urlFor, isAutomatic) {
 	/** @param {SubmitEvent} e */
 	const onsubmit = (e) => {
 		e.preventDefault();
 		const [since, until] = /** @type {HTMLFormElement} */ (e.target).querySelectorAll('input');
-		if (Date.parse(since.value) >= Math.min(Date.parse(until.value) || Infinity, serverNow())) {
-			since.setCustomValidity('The period must start in the past and before its end.');
-			since.reportValidity();
-			return;
-		}
 		const toUTC = (/** @type {string} */ value) => value && new Date(value).toISOString();
-		location.hash = urlFor({ since: toUTC(since.value), until: toUTC(until.value) });
+		const selected = { since: toUTC(since.value), until: toUTC(until.value) };
+		since.setCustomValidity(checkPeriod(selected));
+		if (since.reportValidity()) location.hash = urlFor(selected);
 	};
 	/** @param {Event} e */
 	const oninput = (e) => /** @type {Element} */ (e.currentTarget).querySelector('input')?.setCustomValidity('');
-	const isRelative = !period.until && !period.since.includes('T');
+	const error = checkPeriod(period);
+	const isRelative = !error && !period.until && !period.since.includes('T');
+	const current = isAutomatic ? '' : period.since;
 	const choices = isRelative ? [...new Set([...presets, period.since])] : presets;
-	/** @param {string} since */
-	const isSelected = (since) => since === period.since && !period.until;
+	/** @type {(since: string) => [string, string, boolean]} */
+	const link = (since) => [since || 'auto', urlFor({ since, until: '' }), isRelative && since === current];
 	return h(
 		'div',
 		{ class: 'period' },
-		filterBar(
-			'Period',
-			choices.map((since) => [since, urlFor({ since, until: '' }), isSelected(since)]),
-		),
+		filterBar('Period', (isAutomatic === undefined ? choices : ['', ...choices]).map(link)),
 		h(
 			'details',
-			{ open: !isRelative },
+			// The key reopens the form when the period becomes invalid.
+			{ open: !isRelative, 'data-key': error ? 'invalid' : 'valid' },
 			h('summary', {}, 'Other period'),
 			h(
 				'form',
 				{ class: 'inline', onsubmit, oninput },
-				field('From', {
-					id: 'since',
-					type: 'datetime-local',
-					required: true,
-					value: toInputValue(period.since),
-				}),
-				field('To (optional)', { id: 'until', type: 'datetime-local', value: toInputValue(period.until) }),
+				field('From', { ...timeInput, id: 'since', required: true, value: toInputValue(period.since) }),
+				field('To (optional)', { ...timeInput, id: 'until', value: toInputValue(period.until) }),
 				h('button', { type: 'submit', class: 'secondary' }, 'Show period'),
 			),
 		),
+		error && h('p', { class: 'error', role: 'alert' }, userText(error)),
 	);
 }

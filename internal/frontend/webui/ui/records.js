@@ -11,7 +11,8 @@ import { periodAround, resolvePeriod } from './period.js';
  * @typedef {import('../types').History} History
  * @typedef {import('../types').PastHold} PastHold
  * @typedef {import('./period.js').Interval} Interval
- * @typedef {History & { interval: Interval, gaps: Interval[] }} Records
+ * @typedef {History & { interval: Interval, gaps: Interval[], beforeStart?: Interval }} Records
+ *   beforeStart is the part of the interval before the history starts. It is not among the gaps.
  */
 
 // Shorter gaps, in milliseconds, are differences between the clocks of the browser and the nodes.
@@ -34,7 +35,32 @@ export async function loadRecords(name, period, query, signal) {
 	const path = name ? `${lockPath(name)}/history` : 'history';
 	/** @type {History} */
 	const history = await getJSON(path, { ...query, since: period.since, until: period.until || undefined }, signal);
-	return { ...history, interval, gaps: findGaps(interval, history.coverage.map(toInterval)) };
+	const gaps = findGaps(interval, history.coverage.map(toInterval));
+	const beforeStart = gaps[0]?.from === interval.from && precedesHistory(gaps[0], history) ? gaps.shift() : undefined;
+	return { ...history, interval, gaps, beforeStart };
+}
+
+/**
+ * Returns the records of all kinds.
+ * @param {History} history
+ */
+export const allRecords = (history) => [
+	...history.holds,
+	...history.failed_waits,
+	...history.summaries,
+	...(history.wait_summaries ?? []),
+];
+
+/**
+ * Reports whether the history starts at the end of a gap: the result is complete from then on, and
+ * nothing suggests that a node has earlier records.
+ * @param {Interval} gap
+ * @param {History} history
+ */
+function precedesHistory(gap, history) {
+	if (history.truncated || history.silent.length > 0 || history.outdated) return false;
+	const ends = allRecords(history).map((r) => ('to' in r ? Date.parse(r.to) : (r.ended_ms ?? Infinity)));
+	return history.coverage.some(({ from }) => Date.parse(from) === gap.to) && ends.every((end) => end >= gap.to);
 }
 
 /** @param {{ from: string, to: string }} period */
@@ -67,10 +93,11 @@ function listIntervals(intervals) {
  * Renders the periods for which the records are complete.
  * @param {Records} records
  */
-export const renderCoverage = ({ coverage, gaps, silent, outdated, later_gaps: laterGaps }) =>
+export const renderCoverage = ({ coverage, gaps, beforeStart, silent, outdated, later_gaps: laterGaps }) =>
 	h(
 		'p',
 		{ id: 'coverage', class: 'note' },
+		beforeStart && `The history of this period starts at ${formatTime(new Date(beforeStart.to), true)}. `,
 		coverage.length > 0 && `Complete for ${listIntervals(coverage.map(toInterval))}. `,
 		gaps.length > 0 && `Records may be missing for ${listIntervals(gaps)}. `,
 		laterGaps && `Holds that ended during ${listIntervals(laterGaps.map(toInterval))} may be missing too. `,

@@ -19,6 +19,7 @@ const legend = {
 	wait: 'wait',
 	failed: 'failed wait',
 	gap: 'records may be missing',
+	unrecorded: 'before the history starts',
 };
 
 // Sizes in pixels.
@@ -29,7 +30,8 @@ const axisHeight = 24;
 const maxLanes = 8; // further concurrent bars overlap in the last lane
 const minBarWidth = 0.5; // in percent, so that short holds stay visible
 const maxTicks = 7;
-const tickSteps = [1, 5, 15, 30, 60, 120, 300, 900, 1800, 3600, 7200, 14_400, 21_600, 43_200, 86_400].map(
+const maxNarrowLabels = 4; // with more ticks, a narrow screen labels every other one
+const tickSteps = [1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 14_400, 21_600, 43_200, 86_400].map(
 	(seconds) => seconds * 1000,
 );
 
@@ -37,10 +39,18 @@ const tickSteps = [1, 5, 15, 30, 60, 120, 300, 900, 1800, 3600, 7200, 14_400, 21
  * @param {import('./records.js').Records} records
  * @param {import('../types').Lock} lock Supplies the current holders and waiters.
  * @param {import('./period.js').Period} period
+ * @param {boolean} fitsActivity Narrows the axis to the part of the period that has bars.
  * @param {(period: import('./period.js').Period) => string} urlFor
  */
-export function renderTimeline(records, lock, period, urlFor) {
-	const axis = resolvePeriod(period);
+export function renderTimeline(records, lock, period, fitsActivity, urlFor) {
+	const whole = resolvePeriod(period);
+	const bars = collectBars(records, lock).filter((bar) => bar.to >= whole.from && bar.from <= whole.to);
+	const activity = {
+		from: bars.reduce((time, bar) => Math.min(time, bar.from), whole.to),
+		to: bars.reduce((time, bar) => Math.max(time, bar.to), whole.from),
+	};
+	const fitted = fitsActivity && bars.length > 0 ? resolvePeriod(periodAround(activity)) : whole;
+	const axis = { from: Math.max(fitted.from, whole.from), to: fitted.to };
 	const length = axis.to - axis.from;
 	/** @param {number} time */
 	const percent = (time) => Math.min(Math.max((100 * (time - axis.from)) / length, 0), 100);
@@ -51,7 +61,6 @@ export function renderTimeline(records, lock, period, urlFor) {
 		const title = `${escapeInvisible(bar.label)}, ${formatInterval(bar)} (${formatDuration(bar.to - bar.from)})`;
 		return svg('rect', { class: bar.kind, x: `${x}%`, width: `${width}%`, y, height }, svg('title', {}, title));
 	};
-	const bars = collectBars(records, lock).filter((bar) => bar.to >= axis.from && bar.from <= axis.to);
 	const waits = bars.filter(({ kind }) => kind === 'wait' || kind === 'failed');
 	const holds = bars.filter(({ kind }) => kind !== 'wait' && kind !== 'failed');
 	const shapes = [];
@@ -66,20 +75,22 @@ export function renderTimeline(records, lock, period, urlFor) {
 		}
 		height = top + laneHeight * lanes.reduce((count, { lane }) => Math.max(count, lane + 1), 1) + 4;
 	}
-	const gaps = records.gaps
-		.filter((gap) => gap.to > axis.from)
-		.map((gap) => renderBar({ ...gap, kind: 'gap', label: legend.gap }, 0, height));
+	/** @type {(kind: Bar['kind'], interval?: Interval) => Bar[]} */
+	const shade = (kind, interval) =>
+		interval && interval.to > axis.from && interval.from < axis.to
+			? [{ ...interval, kind, label: legend[kind] }]
+			: [];
+	const shaded = [...shade('unrecorded', records.beforeStart), ...records.gaps.flatMap((gap) => shade('gap', gap))];
+	const gaps = shaded.map((bar) => renderBar(bar, 0, height));
+	const kinds = new Set([...bars, ...shaded].map((bar) => String(bar.kind)));
 	const ticks = findTicks(axis)
-		.filter(({ time }) => percent(time) > 5 && percent(time) < 95)
-		.map(({ time, label }, i) => {
+		.filter(({ time }) => percent(time) > 8 && percent(time) < 92)
+		.map(({ time, label }, i, all) => {
 			const x = `${percent(time)}%`;
-			const text = svg('text', { class: i % 2 === 1 && 'wide-only', x, y: height + 18 }, label);
+			const isWideOnly = all.length > maxNarrowLabels && i % 2 === 1;
+			const text = svg('text', { class: isWideOnly && 'wide-only', x, y: height + 18 }, label);
 			return svg('g', { class: 'tick' }, svg('line', { x1: x, x2: x, y1: 0, y2: height + 4 }), text);
 		});
-	const activity = {
-		from: bars.reduce((time, bar) => Math.min(time, bar.from), axis.to),
-		to: bars.reduce((time, bar) => Math.max(time, bar.to), axis.from),
-	};
 	const canZoom = bars.length > 0 && length > 60_000 && activity.to - activity.from < length / 2;
 	const counts = `${pluralize(holds.length, 'hold')}, ${pluralize(waits.length, 'wait')}`;
 	const label = `Timeline for ${formatInterval(axis)}: ${counts}`;
@@ -90,8 +101,8 @@ export function renderTimeline(records, lock, period, urlFor) {
 		h(
 			'figcaption',
 			{},
-			Object.entries(legend).map(([kind, text]) => h('span', { class: `key ${kind}` }, text)),
-			h('span', {}, 'Local time'),
+			Object.entries(legend).map(([kind, text]) => kinds.has(kind) && h('span', { class: `key ${kind}` }, text)),
+			h('span', {}, `${formatInterval(axis)}, local time`),
 			canZoom && h('a', { href: urlFor(periodAround(activity)) }, 'Zoom to activity'),
 		),
 	);
