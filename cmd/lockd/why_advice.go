@@ -12,6 +12,10 @@ import (
 // maxRecentKeepAlive is the age up to which a keepalive shows that a holder is alive now.
 const maxRecentKeepAlive = 15 * time.Second
 
+// maxTolerableWait is the longest time for which "lockd why" advises waiting for a disconnected
+// holder to expire, without offering a faster option.
+const maxTolerableWait = time.Minute
+
 // A holderCondition classifies a holder for "lockd why". Conditions that are more likely to explain
 // a stuck lock have lower values.
 type holderCondition int
@@ -70,8 +74,13 @@ func advise(e client.Explanation, h client.Holder) (advice, command string) {
 		}
 		return "A break is pending. The hold ends when the holder releases it, or after the grace period.", ""
 	case holderDisconnected:
-		return "The holder's connection has closed, so its process has probably exited or was killed. " +
-			"No action is needed: the hold ends in " + expiresIn + " unless the holder reconnects.", ""
+		const cause = "The holder's connection has closed, so its process has probably exited or was killed. "
+		outlook := "hold ends in " + expiresIn + " unless the holder reconnects."
+		if h.Liveness.ExpiresIn > maxTolerableWait {
+			return cause + "The " + outlook + " If you have verified that the process and its children have " +
+				"exited, free the lock now:", breakCommand("--now --reason 'holder killed'")
+		}
+		return cause + "No action is needed: the " + outlook, ""
 	case holderUnresponsive:
 		return "The holder's keepalives are overdue, but its connection has not closed. It is partitioned " +
 			"or paused, or its host is down. It may still be running, so do not break the hold with --now. " +

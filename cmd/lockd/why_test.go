@@ -64,6 +64,11 @@ func TestWhyDistinguishesIncidents(t *testing.T) {
 					State: client.LivenessDisconnected, KeepAliveAge: 4 * s, DisconnectedFor: 3 * s, ExpiresIn: 11 * s,
 				}
 			}},
+			{"killed with a long TTL", func(h *client.Holder) {
+				h.Liveness = client.Liveness{
+					State: client.LivenessDisconnected, KeepAliveAge: 4 * s, DisconnectedFor: 3 * s, ExpiresIn: 596 * s,
+				}
+			}},
 			{"hung", func(h *client.Holder) { h.Since = 50 * time.Minute }},
 			{"partitioned", func(h *client.Holder) {
 				h.Liveness = client.Liveness{State: client.LivenessUnresponsive, KeepAliveAge: 9 * s, ExpiresIn: 6 * s}
