@@ -116,6 +116,7 @@ export interface PastHold extends ClientInfo, Origin {
   ended_ms?: number;
   how?: string;
   break?: Break & { at: string };
+  first_break?: Break & { at: string };
 }
 
 export interface FailedWait extends ClientInfo, Origin {

@@ -114,7 +114,7 @@ export const renderCoverage = ({ coverage, gaps, beforeStart, silent, outdated, 
 const timelineLink = (name, from, to = serverNow()) =>
 	h('a', { class: 'time', href: lockURL(name, periodAround({ from, to })) }, formatTime(new Date(from), true));
 
-/** @param {PastHold & { first_break?: PastHold['break'] }} hold */
+/** @param {PastHold} hold */
 function renderEnd({ how, ended_ms: ended, break: last, first_break: first }) {
 	/**
 	 * @param {string} label
