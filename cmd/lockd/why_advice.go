@@ -78,7 +78,7 @@ func advise(e client.Explanation, h client.Holder) (advice, command string) {
 		outlook := "hold ends in " + expiresIn + " unless the holder reconnects."
 		if h.Liveness.ExpiresIn > maxTolerableWait {
 			return cause + "The " + outlook + " If you have verified that the process and its children have " +
-				"exited, free the lock now:", breakCommand("--now --reason 'holder killed'")
+				"exited, free the lock now:", breakCommand("--now --reason 'holder dead'")
 		}
 		return cause + "No action is needed: the " + outlook, ""
 	case holderUnresponsive:
