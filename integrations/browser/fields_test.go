@@ -193,7 +193,8 @@ func TestTimeline(t *testing.T) {
 	page.waitFor(`document.activeElement.textContent === '7d'`)
 }
 
-// TestTimelineFitsActivity checks the axis for a single hold of 30 seconds, at the width of a phone.
+// TestTimelineFitsActivity checks the axis for a single hold of 30 seconds, at the width of a
+// phone.
 func TestTimelineFitsActivity(t *testing.T) {
 	t.Parallel()
 	api := startMockAPI(t, "sample")

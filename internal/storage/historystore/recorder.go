@@ -26,7 +26,8 @@ type recorder struct {
 	quiet       quietFilter
 	samples     samples
 	waited      map[uint64]time.Duration // queue time of current holds, by token
-	// firstBreaks has the first break of current holds, by token. The lock table keeps only the last.
+	// firstBreaks has the first break of current holds, by token. The lock table keeps only the
+	// last.
 	firstBreaks map[uint64]*locktable.BreakMark
 	// publicRefs caches public refs by session index, because deriving one requires a hash.
 	publicRefs [256]struct{ private, public session.Ref }
