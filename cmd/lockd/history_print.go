@@ -53,7 +53,8 @@ func (c *cmdContext) printHistory(q *client.HistoryQuery, h *client.History) err
 	if h.Truncated {
 		c.Infof("truncated; %s", describeNextPage(h))
 	}
-	if c.flags.IsSet("at") {
+	// If --at finds no hold, the error describes the coverage.
+	if c.flags.IsSet("at") && (holdsOnly || len(h.Holds) == 0) {
 		return nil
 	}
 	lines := describeCoverage(q, h)

@@ -36,6 +36,10 @@ func TestHistoryAfterRestart(t *testing.T) {
 	if code != 0 || stderr != "" || !strings.Contains(stdout, "the-test") || !strings.Contains(stdout, "released") {
 		t.Errorf("got exit code %d (want 0), output:\n%s%s", code, stdout, stderr)
 	}
+	stdout, _, _ = runSubprocess(t, endpoint, "history", "jobs/a", "--at", heldAt.Format("15:04"), "-v")
+	if !strings.Contains(stdout, "\ncomplete from ") {
+		t.Errorf("--at -v does not state the covered period:\n%s", stdout)
+	}
 	for timeArg, wantText := range map[string]string{
 		time.Now().Add(time.Second).Format(time.DateTime): `lockd: "jobs/a" was not held at `,
 		"2020-01-01 02:00": `lockd: no record of "jobs/a" at 2020-01-01 02:00:00; the history starts at `,
