@@ -19,7 +19,7 @@ func formatOperator(by, account string) string {
 	return fmt.Sprintf("%s (authenticated as %s)", by, account)
 }
 
-// describeBreak returns a phrase such as `by ann@db1, reason "stuck"`.
+// describeBreak returns a phrase such as `by root@db1, reason "stuck"`.
 func describeBreak(b *client.BrokenError) string {
 	text := "by " + formatOperator(b.By, b.Account)
 	if b.Reason != "" {
