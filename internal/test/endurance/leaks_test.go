@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/lockd"
 )
 
 const (
@@ -16,6 +17,9 @@ const (
 	// settleTime is long enough for all abandoned sessions and leases to expire. Leases last up to
 	// a minute.
 	settleTime = 80 * time.Second
+	// historyRetention is short, so that the history reaches a steady size before the first sample
+	// that counts.
+	historyRetention = 10 * time.Minute
 )
 
 // stableNode is the index of the node that is never crashed or stopped, so that leaks accumulate in
@@ -59,7 +63,8 @@ func TestNoLeaksAcrossLeaderChanges(t *testing.T) {
 	}
 	lt := &leakTest{changes: map[string]int{}, series: seriesSet{}}
 	synctest.Test(t, func(t *testing.T) {
-		lt.t, lt.cluster, lt.startTime = t, testcluster.StartBubble(t, 3), time.Now()
+		shortHistory := func(_ int, c *lockd.Config) { c.HistoryRetention = historyRetention }
+		lt.t, lt.cluster, lt.startTime = t, testcluster.StartBubble(t, 3, shortHistory), time.Now()
 		lt.load = newMixedLoad(t, lt.cluster, seed)
 		for range samples {
 			lt.runLeaderChanges(changes / samples)
@@ -264,6 +269,11 @@ var containerLimits = map[string]int{
 	eventValues:                 3 * 16 << 20,
 	historyLocks:                3 * 10 << 20 / historyLockOverhead,
 	"history.wallClock.periods": 3 * 64,
+
+	// The durable history keeps the clock offsets of 1,024 terms, and 20 durations of 8,192 locks.
+	"historystore.clockMap.epochs":    3 * 1024,
+	"historystore.recorder.samples":   3 * 8192,
+	"historystore.recorder.samples[]": 3 * 8192 * 20,
 
 	// A node keeps up to ten minutes of keepalive batches if the oldest batch gets no response.
 	"server.keepAliveBatcher.batchOrder": 3 * 4096,
