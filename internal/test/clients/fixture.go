@@ -39,6 +39,7 @@ func (fx *fixture) startCluster(nodes int, accessFile string) {
 	fx.cluster = testcluster.Start(fx.T, nodes, func(_ int, c *lockd.Config) {
 		c.Memory, c.DataDir, c.Disk, c.AccessFile = true, "", &lockd.MemoryDisk{}, accessFile
 	})
+	fx.cluster.WaitUpgraded()
 	fx.connectOther(client.Config{})
 }
 

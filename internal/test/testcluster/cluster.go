@@ -13,6 +13,7 @@ import (
 
 	"github.com/lockd/lockd/internal/test/fakenet"
 	"github.com/lockd/lockd/lockd"
+	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // nodeTimeout is how long a node may take to start or stop. It makes a stuck test fail with a clear
@@ -163,6 +164,27 @@ func (c *Cluster) WaitReady() {
 			c.t.Fatalf("node %s exited: %v", n.config.Name, n.server.err)
 		case <-timeout.C:
 			c.t.Fatalf("node %s is not ready after %v", n.config.Name, nodeTimeout)
+		}
+	}
+}
+
+// WaitUpgraded waits until every running node has applied the newest cluster version. A new cluster
+// is ready before that, and records no accounts or break details in the meantime.
+func (c *Cluster) WaitUpgraded() {
+	c.t.Helper()
+	const pollInterval = 5 * time.Millisecond
+	deadline := time.Now().Add(nodeTimeout)
+	for i := range c.nodes {
+		for c.Running(i) {
+			s, err := c.Server(i).Status(c.t.Context())
+			if err == nil && s.ClusterVersion == locktable.MaxVersion {
+				break
+			}
+			if time.Now().After(deadline) {
+				c.t.Fatalf("node %s is at cluster version %d after %v: %v",
+					c.Name(i), s.ClusterVersion, nodeTimeout, err)
+			}
+			time.Sleep(pollInterval)
 		}
 	}
 }
