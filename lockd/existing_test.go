@@ -3,6 +3,7 @@ package lockd_test
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"errors"
 	"net"
 	"os"
@@ -181,21 +182,28 @@ func TestNewNodeDoesNotJoinLeaderlessCluster(t *testing.T) {
 // aliasOf returns an address that is mapped to the gossip port of node i, as by NAT.
 func aliasOf(i int) string { return hostIP(i) + ":17402" }
 
+// If a node starts late, gossip has not identified its port yet, so the other nodes probe that port
+// as a possible Raft port.
 func TestGossipPortBehindNATReportsNoMismatch(t *testing.T) {
-	withSimCluster(t, func(t *testing.T, sim *simCluster) {
-		withTLS := newPKI(t).withMode("")
-		for range 3 {
-			sim.run(sim.add(withTLS, bootstrapExpect(3), func(c *lockd.Config) {
-				dial := c.Dial
-				c.Join = []string{aliasOf(0), aliasOf(1), aliasOf(2)}
-				c.Dial = func(ctx context.Context, address string) (net.Conn, error) {
-					return dial(ctx, strings.Replace(address, ":17402", ":7402", 1))
+	for _, delay := range []time.Duration{0, 300 * time.Millisecond, 1100 * time.Millisecond, 3 * time.Second} {
+		t.Run(fmt.Sprint("delay=", delay), func(t *testing.T) {
+			withSimCluster(t, func(t *testing.T, sim *simCluster) {
+				withTLS := newPKI(t).withMode("")
+				for range 3 {
+					time.Sleep(delay)
+					sim.run(sim.add(withTLS, bootstrapExpect(3), func(c *lockd.Config) {
+						dial := c.Dial
+						c.Join = []string{aliasOf(0), aliasOf(1), aliasOf(2)}
+						c.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+							return dial(ctx, strings.Replace(address, ":17402", ":7402", 1))
+						}
+					}))
 				}
-			}))
-		}
-		sim.awaitMembers("n1 n2 n3", sim.nodes...)
-		sim.wantNoMismatch()
-	})
+				sim.awaitMembers("n1 n2 n3", sim.nodes...)
+				sim.wantNoMismatch()
+			})
+		})
+	}
 }
 
 func TestJoinViaRaftPortAlsoJoinsGossip(t *testing.T) {

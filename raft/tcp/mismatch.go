@@ -24,6 +24,7 @@ type MismatchLog struct {
 	// The directions are stored separately, so that errors from unauthenticated dialers cannot
 	// evict the errors of this node's own dials.
 	outbound, inbound map[string]mismatch
+	ignored           []string // addresses passed to IgnoreClosed, once for each pending call
 }
 
 type mismatch struct {
@@ -33,10 +34,27 @@ type mismatch struct {
 
 func isExpired(_ string, m mismatch) bool { return time.Since(m.lastSeen) > mismatchTTL }
 
-// add records e and returns it.
+// IgnoreClosed stops recording errors for which [TLSError.Closed] is true at the given address,
+// until resume is called. Use it to probe an address that may not be a Raft port.
+func (l *MismatchLog) IgnoreClosed(address string) (resume func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.ignored = append(l.ignored, address)
+	return sync.OnceFunc(func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		i := slices.Index(l.ignored, address)
+		l.ignored = slices.Delete(l.ignored, i, i+1)
+	})
+}
+
+// add records e, unless it is ignored, and returns it.
 func (l *MismatchLog) add(e *TLSError) *TLSError {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if e.Closed() && slices.Contains(l.ignored, e.Address) {
+		return e
+	}
 	if l.outbound == nil {
 		l.outbound, l.inbound = map[string]mismatch{}, map[string]mismatch{}
 	}
@@ -49,6 +67,16 @@ func (l *MismatchLog) add(e *TLSError) *TLSError {
 		entries[e.Address] = mismatch{e, time.Now()}
 	}
 	return e
+}
+
+// clearClosed removes the entry of a dialed address if it only reports a closed connection. A peer
+// that restarts or joins a cluster also closes connections during their handshake.
+func (l *MismatchLog) clearClosed(address string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if m, ok := l.outbound[address]; ok && m.err.Closed() {
+		delete(l.outbound, address)
+	}
 }
 
 // Recent returns the mismatches of the last few seconds, sorted by address. It returns inbound

@@ -183,6 +183,7 @@ func (t *Transport) dialHandshake(pc *peerConn, address string, h hello) (Identi
 		case err != nil:
 			return failHandshake(handshakeReason(err), err)
 		}
+		t.opts.Mismatches.clearClosed(address)
 	}
 	identity, err := t.exchangeHello(pc, h)
 	if rejection, ok := errors.AsType[*HandshakeError](err); ok && rejection.Code == CodeTLSMismatch {

@@ -178,12 +178,19 @@ type survey struct {
 func (f *Finder) survey(ctx context.Context, t *tcp.Transport, self raft.PeerID) survey {
 	callers := slices.Sorted(maps.Keys(f.recentCallers()))
 	addresses, ambiguousSeeds := f.candidates(ctx)
-	s := f.surveyAt(ctx, t, self, slices.Concat(addresses, ambiguousSeeds, callers))
+	ambiguousSeeds = slices.DeleteFunc(ambiguousSeeds, func(address string) bool {
+		return slices.Contains(addresses, address) || slices.Contains(callers, address)
+	})
+	// Ignore a seed that turns out to be a gossip port. Such a port closes the connection during a
+	// TLS handshake, which would otherwise count as a TLS mismatch.
+	var resumes []func()
 	for _, address := range ambiguousSeeds {
-		// Ignore a seed that turns out to be a gossip port. Such a port closes the connection
-		// during a TLS handshake, which would otherwise count as a TLS mismatch.
-		mismatch, ok := errors.AsType[*tcp.TLSError](s.byAddress[address].err)
-		if ok && mismatch.Closed() && !slices.Contains(addresses, address) && !slices.Contains(callers, address) {
+		resumes = append(resumes, t.Mismatches().IgnoreClosed(address))
+	}
+	s := f.surveyAt(ctx, t, self, slices.Concat(addresses, ambiguousSeeds, callers))
+	for i, address := range ambiguousSeeds {
+		resumes[i]()
+		if mismatch, ok := errors.AsType[*tcp.TLSError](s.byAddress[address].err); ok && mismatch.Closed() {
 			delete(s.byAddress, address)
 		}
 	}
