@@ -108,16 +108,8 @@ func FuzzMetadata(f *testing.F) {
 func TestWorstCaseAllocation(t *testing.T) {
 	worst, worstType := 0.0, wire.Type(0)
 	for _, example := range examples() {
-		m := reflect.New(reflect.TypeOf(example).Elem())
-		fillLists(m.Elem(), "", 1<<30)
-		b, err := wire.Append(nil, asMessage(t, m))
-		for limit := 1000; errors.Is(err, wire.ErrFrameTooLarge); limit = limit * 3 / 4 {
-			fillLists(m.Elem(), "", limit)
-			b, err = wire.Append(nil, asMessage(t, m))
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		b := largestFrame(t, example)
+		var err error
 		var got wire.Message
 		used := bytesAllocated(func() { got, err = wire.Decode(example.Type(), b[5:]) })
 		if err != nil {
@@ -131,6 +123,24 @@ func TestWorstCaseAllocation(t *testing.T) {
 		}
 	}
 	t.Logf("worst case: %.1f bytes allocated per input byte, for %v", worst, worstType)
+}
+
+// largestFrame encodes a message of the same type as example, with lists that grow until they reach
+// their limits or fill a frame. Starting at the limits would take gigabytes for nested lists.
+func largestFrame(t *testing.T, example wire.Message) (frame []byte) {
+	t.Helper()
+	m := reflect.New(reflect.TypeOf(example).Elem())
+	for maxLen := 1; ; maxLen += maxLen/3 + 1 {
+		fillLists(m.Elem(), "", maxLen)
+		b, err := wire.Append(nil, asMessage(t, m))
+		switch {
+		case frame != nil && (errors.Is(err, wire.ErrFrameTooLarge) || err == nil && len(b) == len(frame)):
+			return frame
+		case err != nil:
+			t.Fatal(err)
+		}
+		frame = b
+	}
 }
 
 // TestUnknownFieldsDoNotAllocate decodes messages that consist mostly of unknown fields.
