@@ -95,7 +95,7 @@ func TestMergeIsCompleteWithinCoverage(t *testing.T) {
 	}
 }
 
-// TestMergeKeepsFirstAndLastBreak merges a complete record with that of a node that lags behind
+// TestMergeKeepsFirstAndLastBreak merges a complete record with one from a node that lags behind
 // the last break, or that missed the first one.
 func TestMergeKeepsFirstAndLastBreak(t *testing.T) {
 	both := []wire.BreakRecord{{Operator: "ann", Ago: 2 * time.Minute}, {Operator: "bob", Ago: time.Minute}}

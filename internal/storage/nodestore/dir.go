@@ -107,7 +107,7 @@ func (d *Dir) claim() error {
 	return err
 }
 
-// hasOnlyHistoryFiles reports whether HistoryDir is a directory with no files other than those of a
+// hasOnlyHistoryFiles reports whether HistoryDir is a directory that contains only the files of a
 // lock history. Such a directory may be all that remains of an erased node.
 func (d *Dir) hasOnlyHistoryFiles() bool {
 	entries, err := os.ReadDir(filepath.Join(d.Path, HistoryDir))
