@@ -55,7 +55,7 @@ func explainBreak(name string, h client.Holder, grace, ttl time.Duration) (lines
 		}
 		return lines
 	}
-	if l := h.Liveness; l.State == client.LivenessDisconnected || l.State == client.LivenessUnresponsive {
+	if l := h.Liveness; isSilent(h) {
 		addf("%s holds %q (held for %s) and cannot be notified now: %s",
 			h.Identity, name, approx(h.Since), apitypes.DescribeLiveness(l))
 		if l.ExpiresIn > 0 {

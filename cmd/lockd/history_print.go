@@ -200,6 +200,7 @@ func newHoldRow(r *client.HoldRecord, verbose, withToken bool) historyRow {
 	return row
 }
 
+// appendOriginFacts appends the known fields of o, in a form such as "program sh".
 func appendOriginFacts(facts []string, o client.Origin) []string {
 	for _, fact := range [][2]string{{"program", o.Program}, {"account", o.Account}, {"trace", o.TraceID}} {
 		if fact[1] != "" {

@@ -183,7 +183,7 @@ func (c *cmdContext) leaseRef() (client.LeaseRef, error) {
 		name = "NAME"
 	}
 	return ref, c.usageErrorf("%v\nwithout the reference, verify that the owner has finished and run: %s",
-		err, formatBreakCommand(name, "--now"))
+		err, formatCommand("break", name, "--now"))
 }
 
 func runLeaseRenew(ctx context.Context, c *cmdContext) error {

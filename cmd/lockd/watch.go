@@ -188,20 +188,9 @@ func formatEvent(e client.Event) string {
 		text += fmt.Sprintf("; and %d more holders or waiters", e.More)
 	}
 	if e.Kind == client.EventGranted || e.Kind == client.EventWaiting {
-		text += originSuffix(e.Origin)
+		text = strings.Join(appendOriginFacts([]string{text}, e.Origin), "; ")
 	}
 	return text
-}
-
-// originSuffix returns the known fields of o in the form "; program sh; account ops".
-func originSuffix(o client.Origin) string {
-	var text strings.Builder
-	for _, field := range [][2]string{{"program", o.Program}, {"account", o.Account}, {"trace", o.TraceID}} {
-		if field[1] != "" {
-			fmt.Fprintf(&text, "; %s %s", field[0], field[1])
-		}
-	}
-	return text.String()
 }
 
 // runEventCommand runs the command for one event and waits for it to exit.

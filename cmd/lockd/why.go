@@ -102,7 +102,7 @@ func (c *cmdContext) printLostHold(ctx context.Context, cl *client.Client, name 
 		return nil
 	}
 	_, err := fmt.Fprintf(c.Stdout, "\nThe previous hold %s. For details, run:\n  %s\n",
-		outcome, output.Sanitize(formatHistoryCommand(name)))
+		outcome, output.Sanitize(formatCommand("history", name)))
 	return err
 }
 

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -64,7 +65,7 @@ func classifyHolder(e client.Explanation, h client.Holder) holderCondition {
 func advise(e client.Explanation, h client.Holder) (advice, command string) {
 	expiresIn := apitypes.ApproxDuration(h.Liveness.ExpiresIn)
 	breakCommand := func(flags string) string {
-		return formatBreakCommand(e.Lock.Name, fmt.Sprintf("--token %d %s", h.Token, flags))
+		return formatCommand("break", e.Lock.Name, fmt.Sprintf("--token %d %s", h.Token, flags))
 	}
 	switch classifyHolder(e, h) {
 	case holderBreaking:
@@ -137,20 +138,13 @@ func formatTypicalHold(e client.Explanation, h client.Holder) string {
 	return text
 }
 
-// formatBreakCommand returns the command line that breaks the named lock with the given flags.
-func formatBreakCommand(name, flags string) string {
+// formatCommand returns the command line that runs a lockd command on the named lock.
+func formatCommand(command, name string, flags ...string) string {
+	args := slices.Concat([]string{quoteArgument(name)}, flags)
 	if strings.HasPrefix(name, "-") {
-		return "lockd break " + flags + " -- " + quoteArgument(name)
+		args = slices.Concat(flags, []string{"--", quoteArgument(name)})
 	}
-	return "lockd break " + quoteArgument(name) + " " + flags
-}
-
-// formatHistoryCommand returns the command line that shows the history of the named lock.
-func formatHistoryCommand(name string) string {
-	if strings.HasPrefix(name, "-") {
-		return "lockd history -- " + quoteArgument(name)
-	}
-	return "lockd history " + quoteArgument(name)
+	return "lockd " + command + " " + strings.Join(args, " ")
 }
 
 // quoteArgument quotes s for a POSIX shell, so that a lock name in a suggested command cannot run

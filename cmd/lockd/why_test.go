@@ -126,7 +126,7 @@ func TestSuggestedCommandQuotesName(t *testing.T) {
 		"a'$(id)b":    `lockd break 'a'\''$(id)b' --now`,
 		"-a":          "lockd break --now -- -a",
 	} {
-		if got := formatBreakCommand(name, "--now"); got != want {
+		if got := formatCommand("break", name, "--now"); got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}
