@@ -1,6 +1,9 @@
 package apitypes_test
 
 import (
+	"errors"
+	"math"
+	"strings"
 	"testing"
 	"time"
 
@@ -8,17 +11,57 @@ import (
 )
 
 func TestParseDuration(t *testing.T) {
-	for text, want := range map[string]time.Duration{
-		"1d": 24 * time.Hour, "1.5d": 36 * time.Hour, "29d23h": 719 * time.Hour, "0d1ms": time.Millisecond,
-		"90m": 90 * time.Minute, "-1s": -time.Second, "0": 0,
+	const day = 24 * time.Hour
+	for want, texts := range map[time.Duration][]string{
+		0:                       {"0", "0s", "0.0", "0 days"},
+		time.Millisecond:        {"0d1ms", "1 ms", "1MS", "0.001", "1000 µs"},
+		500 * time.Millisecond:  {".5", "0.5 sec", "PT0.5S"},
+		10 * time.Minute:        {"600", " 600 ", "+600", "6e2", "0600", "10 min", "10 Minutes", "10m\r\n", "PT10M"},
+		90 * time.Minute:        {"90m", "1.5h", "1h 30m", "1H30M", "1 hour, 30 minutes", "1 hr and 30 mins"},
+		1_000_000 * time.Second: {"1e+06", "1_000_000", "1 000 000s"},
+		day:                     {"1d", "1D", "1 day", "1\u00a0day", "P1D"},
+		36 * time.Hour:          {"1.5d", "1d12h", "12h1d", "P1DT12H"},
+		14 * day:                {"2w", "2 weeks", "1w7d"},
+		-day:                    {"-1d", "-86400"},
+		math.MaxInt64:           {"106751d23h47m16.854775807s"},
 	} {
-		if got, err := apitypes.ParseDuration(text); got != want || err != nil {
-			t.Errorf("ParseDuration(%q) = %v, %v; want %v", text, got, err, want)
+		for _, text := range texts {
+			if got, err := apitypes.ParseDuration(text); got != want || err != nil {
+				t.Errorf("ParseDuration(%q) = %v, %v; want %v", text, got, err, want)
+			}
 		}
 	}
-	for _, text := range []string{"", "d", ".d", "-1d", "1d-1h", "1d12", "1h1d", "1d ago", "NaNd", "999999999d"} {
-		if got, err := apitypes.ParseDuration(text); err == nil {
-			t.Errorf("ParseDuration(%q) = %v, want an error", text, got)
+}
+
+func TestParseDurationStatesTheCorrectForm(t *testing.T) {
+	for hint, texts := range map[string][]string{
+		"use e.g. 500ms": {
+			"", " ", "d", ".d", "P", "1d-1h", "--1", "1d12", "1h30", "1 30m", "1d ago", "NaNd", "Inf", "1,5h", "1,000",
+			"5:00", "0x10", "1/2", "1h,", "1e999", "P1M", strings.Repeat("1d", 1000),
+		},
+		"minutes or months": {"1M", "1 M"},
+		"use days":          {"1 month", "1mo", "1y"},
+		"maximum":           {"999999999d", "9999999999999h", "1e99", "106751d23h47m16.854775808s", "-1e99"},
+	} {
+		for _, text := range texts {
+			got, err := apitypes.ParseDuration(text)
+			var invalid *apitypes.ValueError
+			if !errors.As(err, &invalid) || !strings.Contains(invalid.For("--wait"), hint) {
+				t.Errorf("ParseDuration(%q) = %v, %v; want an error with %q", text, got, err, hint)
+			}
+		}
+	}
+}
+
+func TestParseAgeRequiresAUnit(t *testing.T) {
+	for _, text := range []string{"90m", "90M", "-90m", "90 min ago", "1 hour 30 minutes AGO"} {
+		if got, ok := apitypes.ParseAge(text); got != 90*time.Minute || !ok {
+			t.Errorf("ParseAge(%q) = %v, %t; want 90m", text, got, ok)
+		}
+	}
+	for _, text := range []string{"", "ago", "2026", "1700000000", "02:00", "+1h", "--1h", "2pm"} {
+		if got, ok := apitypes.ParseAge(text); ok {
+			t.Errorf("ParseAge(%q) = %v, want no result", text, got)
 		}
 	}
 }

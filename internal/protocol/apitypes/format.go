@@ -2,7 +2,6 @@ package apitypes
 
 import (
 	"fmt"
-	"regexp"
 	"strings"
 	"time"
 )
@@ -51,19 +50,6 @@ func FormatDuration(d time.Duration) string {
 	}
 	return s
 }
-
-// ParseDuration is like [time.ParseDuration], but also accepts a leading number of days, as in "1d"
-// or "1d12h". It can therefore parse the result of [ApproxDuration].
-func ParseDuration(text string) (time.Duration, error) {
-	if durationWithDays.MatchString(text) {
-		if d, ok := ParseAge(text); ok {
-			return d, nil
-		}
-	}
-	return time.ParseDuration(text)
-}
-
-var durationWithDays = regexp.MustCompile(`^[0-9.]+d([0-9.]+(h|m|s|ms))*$`)
 
 // QuoteList returns the quoted names, separated by commas.
 func QuoteList(names []string) string {
