@@ -9,6 +9,7 @@ AsyncClient provides the same API for asyncio.
 from ._async import Acquiring, AsyncClient, AsyncLeasedLock, AsyncLock, AsyncWatch, PendingLock
 from ._base import LockOptions
 from ._blocking import Client, LeasedLock, Lock, Watch
+from ._durations import Duration
 from ._views import EndReason, Event, Holder, Liveness, TokenCheck
 from .errors import (
     Broken,
@@ -24,6 +25,7 @@ from .errors import (
     Rejected,
     Unauthenticated,
     Unavailable,
+    Unsupported,
     WrongKind,
 )
 from .holds import Hold, Lease
@@ -52,6 +54,7 @@ __all__ = [
     "Client",
     "Closed",
     "Deadlock",
+    "Duration",
     "EndReason",
     "Error",
     "Event",
@@ -74,6 +77,7 @@ __all__ = [
     "TokenCheck",
     "Unauthenticated",
     "Unavailable",
+    "Unsupported",
     "Watch",
     "WrongKind",
 ]

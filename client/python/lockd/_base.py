@@ -12,10 +12,11 @@ from typing import TypedDict
 
 from . import _config, _telemetry, wire
 from ._connection import log
+from ._durations import Duration
 from ._engine import LeaseRef
 from ._grant import Grant
 from ._identity import read_identity, read_program
-from ._request import Request, lease_nanoseconds, to_bytes, wait_nanoseconds
+from ._request import Request, lease_nanoseconds, min_hold_nanoseconds, to_bytes, wait_nanoseconds
 from ._views import END_REASONS, EndReason, Event, Holder, enum_name
 from ._watch import Cursor, Feed, LeaderTracker
 from ._worker import Job, Worker
@@ -46,6 +47,8 @@ class LockOptions(TypedDict, total=False):
     """Enclosing lock. The request raises Deadlock if it would have to wait for the parent."""
     reentrant: bool
     """Re-enter the lock if the parent or one of its ancestors holds it. Requires parent."""
+    at_least: Duration | None
+    """Minimum time from the grant for which the lock stays unavailable, even after a release."""
 
 
 class _LostBeforeRelease(Lost, NotHeld):
@@ -271,10 +274,12 @@ class BaseClient:
     ) -> Iterator[Job[Grant]]:
         request = self._build_request(names, options, ttl)
         with _telemetry.trace_wait(request):
-            yield Job(self._worker, lambda engine: engine.acquire(request), self._worker.engine.release_in_background)
+            yield Job(self._worker, lambda engine: engine.acquire(request), self._worker.engine.discard)
 
     def _build_request(self, names: tuple[str, ...], options: LockOptions, ttl: float | None) -> Request:
         _check_request(names, options)
+        if ttl is not None and options.get("at_least") is not None:
+            raise invalid("at_least does not apply to a lease")
         parent = options.get("parent")
         if parent:
             parent.check()
@@ -291,6 +296,7 @@ class BaseClient:
             priority=options.get("priority", 0),
             count=options.get("count", 0),
             parent=parent.token if parent else 0,
+            min_hold=min_hold_nanoseconds(options.get("at_least")),
             ancestors=tuple(grant for grant in ancestors if not grant.error()),
         )
 
@@ -300,7 +306,7 @@ class BaseClient:
         )
 
     def _take_lease(self, ref: str, ttl: float) -> Job[Grant]:
-        undo = self._worker.engine.release_in_background
+        undo = self._worker.engine.discard
         return Job.with_timeout(
             self._worker, lambda engine: engine.take_lease(LeaseRef.parse(ref), lease_nanoseconds(ttl)), undo
         )

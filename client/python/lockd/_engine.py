@@ -183,9 +183,15 @@ class Engine:
     async def release(self, grant: Grant) -> None:
         await self.background.run(self._release(grant))
 
-    def release_in_background(self, grant: Grant) -> None:
-        """Release a grant whose caller is no longer waiting for it."""
-        self.background.start(self._release(grant))
+    def discard(self, grant: Grant) -> None:
+        """Release a grant whose caller is no longer waiting for it, and end its minimum hold."""
+
+        async def release() -> None:
+            await self._release(grant)
+            if grant.retained_lease:
+                await self.release_lease(LeaseRef(grant.names[0], grant.retained_lease, grant.token))
+
+        self.background.start(release())
 
     async def _release(self, grant: Grant) -> None:
         grant.end_by_release()
@@ -268,7 +274,7 @@ class Engine:
                 sent = (await self.renew(LeaseRef.from_grant(grant), ttl)).sent
                 grant = lease_grant(grant.names, grant.outcome, grant.lease, sent, ttl)
         except (Error, asyncio.CancelledError):
-            self.release_in_background(grant)
+            self.discard(grant)
             raise
         return self._register_lease(grant, ttl)
 

@@ -81,6 +81,7 @@ class Grant:
         self.grace: Deadline | None = None  # end of the grace period, if an operator broke the hold
         self.lease_break: Broken | None = None  # a pending break that a renewal reported
         self.mode = wire.EXCLUSIVE
+        self.retained_lease: bytes | None = None  # the lease that a release leaves for a minimum hold
         self.ancestors: tuple[Grant, ...] = ()  # the enclosing holds, innermost first
         self.unwatched_ttl = 0  # TTL of a lease whose expiry timer has not started
         self._pid = os.getpid()

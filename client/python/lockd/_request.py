@@ -5,26 +5,36 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from . import wire
+from ._durations import Duration
 from ._grant import Grant
 from .errors import Rejected, error_for_code, invalid
 from .wire import Fields
 
 # Index of the slot in an outcome. Nodes that ignore count and priority omit this field.
 _SLOT_FIELD = 7
+_MAX_MIN_HOLD = 30 * 86400 * wire.SECOND
 
 
 def to_bytes(value: str | bytes) -> bytes:
     return value.encode() if isinstance(value, str) else value
 
 
-def wait_nanoseconds(wait: float | None) -> int:
+def wait_nanoseconds(wait: Duration | None) -> int:
     return wire.FOREVER if wait is None else wire.nanoseconds("wait", wait)
 
 
-def lease_nanoseconds(ttl: float) -> int:
+def lease_nanoseconds(ttl: Duration) -> int:
     if duration := wire.nanoseconds("ttl", ttl):
         return duration
     raise invalid("lease ttl must be positive")
+
+
+def min_hold_nanoseconds(at_least: Duration | None) -> int:
+    if at_least is None:
+        return 0
+    if 0 < (duration := wire.nanoseconds("at_least", at_least)) <= _MAX_MIN_HOLD:
+        return duration
+    raise invalid(f"invalid at_least {at_least}: must be positive and at most 30 days (numbers are seconds)")
 
 
 @dataclass(frozen=True)
@@ -45,6 +55,7 @@ class Request:
     priority: int = 0
     count: int = 0
     parent: int = 0
+    min_hold: int = 0
     # The parent and its enclosing holds, innermost first.
     ancestors: tuple[Grant, ...] = ()
     created_at: int = field(default_factory=wire.now)
@@ -55,6 +66,7 @@ class Request:
         return [
             *(self.names, self.mode, self.limit, wait, self.owner, self.reentrant, self.delay),
             *(self.lease, self.lease_ttl, self.value, self.metadata, self.priority, self.count, self.parent),
+            self.min_hold,
         ]
 
     def unsupported_option_error(self, outcome: Fields) -> Rejected | None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import hashlib
 import os
 import random
 from collections.abc import Callable
@@ -14,12 +13,13 @@ from . import wire
 from ._config import Config
 from ._connection import Connection, log
 from ._grant import Deadline, Grant, check_outcome, safety_margin, validity_period
+from ._orphans import release_orphans, retained_lease
 from ._request import Request
 from ._revocations import Revocations
 from ._tasks import Tasks, time_limit
 from ._transport import Call, Transport
 from ._window import RequestWindow
-from .errors import Broken, Error, Lost, Rejected, Unavailable, error_for_code
+from .errors import Broken, Error, Lost, Rejected, Unavailable, Unsupported, error_for_code
 from .wire import Fields
 
 _CLUSTER_TIME_FIELD = {
@@ -33,6 +33,7 @@ _CLUSTER_TIME_FIELD = {
 # holds is ended by the cluster if it sends nothing for one second.
 _WAITING_KEEPALIVE_INTERVAL = 0.5
 _ENDED_MESSAGE = "the cluster ended the session"
+_MIN_HOLD_UNSUPPORTED = "at_least requires cluster version 5 (upgrade all nodes to a release after 0.2.0)"
 
 
 class SessionState:
@@ -60,6 +61,7 @@ class SessionState:
         self._window = RequestWindow()
         self._calls: dict[int, Call] = {}  # keyed by sequence number
         self._revocations = Revocations()
+        self._last_min_hold_token = 0  # the highest token received for a minimum hold
         # The send time and cluster time of the last confirmed request, which set the deadline.
         self._confirmed_sent, self._confirmed_cluster_time = sent, cluster_time
         self._keepalive_number = 0
@@ -130,12 +132,12 @@ class SessionState:
             self._schedule_keepalive_within(_WAITING_KEEPALIVE_INTERVAL)
             on_queued()
 
-        call = Call(wire.ACQUIRE, request.fields, handle_queued)
+        call = Call(wire.ACQUIRE_MIN_HOLD if request.min_hold else wire.ACQUIRE, request.fields, handle_queued)
         try:
             with time_limit(timeout, Unavailable):
                 reply = await self._send_command(seq, call)
-            if error := request.unsupported_option_error(reply[3]):
-                raise error
+            if unsupported := request.unsupported_option_error(reply[3]):
+                raise unsupported
         except asyncio.CancelledError:
             self._background.start(self._cancel(seq, request))
             raise
@@ -143,18 +145,26 @@ class SessionState:
             code = await self._background.run(self._cancel(seq, request))
             detail = "; the grant was released" if code == wire.GRANTED else ""
             raise error_for_code(code, "wait abandoned" + detail) from None
-        except Error:
+        except Error as error:
             if call.attempts:
                 with contextlib.suppress(Error):
                     await self._background.run(self._cancel(seq, request))
             self._window.acknowledge(seq)
+            if request.min_hold and isinstance(error, Unsupported):
+                raise Unsupported(error.code, f"{request.names[0]}: {_MIN_HOLD_UNSUPPORTED}") from error
             raise
         self._window.acknowledge(seq, wait_ended=request.wait != 0)
-        outcome = check_outcome(", ".join(request.names), reply)
+        return self._accept_grant(request, check_outcome(", ".join(request.names), reply), call.first_sent)
+
+    def _accept_grant(self, request: Request, outcome: Fields, sent: int) -> Grant:
         if request.lease_ttl:
-            return lease_grant(request.names, outcome, request.lease, call.first_sent, request.lease_ttl)
+            return lease_grant(request.names, outcome, request.lease, sent, request.lease_ttl)
         grant = Grant(request.names, outcome, self.deadline, request.owner, wire.NO_ID)
         grant.mode = request.mode
+        if request.min_hold:
+            self._last_min_hold_token = max(self._last_min_hold_token, grant.token)
+            if outcome[0] == wire.GRANTED:  # a re-entry shares the minimum hold of its ancestor
+                grant.retained_lease = retained_lease(self.ref, grant.token)
         if grace := self._revocations.find(grant.token, self.grants):
             grant.revoke(grace, self._config.effective_ttl)
         self.grants.add(grant)
@@ -182,25 +192,11 @@ class SessionState:
         try:
             return int((await self.command(wire.CANCEL, [seq, request.names[0]], cancel_target=seq))[3][0])
         except Lost:
-            if request.lease_ttl:
-                await self._release_orphan(request.names[0], request.lease)
+            if request.lease_ttl or request.min_hold:
+                await release_orphans(self._transport, self.ref, request, self._last_min_hold_token)
             raise
         finally:
             self._window.acknowledge(seq, wait_ended=True)
-
-    async def _release_orphan(self, name: str, lease: bytes) -> None:
-        """Release a lease whose grant may not have reached the client.
-
-        The session is closed first, so the lease cannot be granted after the lookup.
-        """
-        await self._transport.request(Call(wire.CLOSE, lambda: [self.ref]))
-        # The last field selects the lease. Older nodes ignore it and return other holders too.
-        query = [False, name, wire.MAX_ENTRIES, 0, 0, [bytes(16), 0], lease]
-        lock = (await self._transport.request(Call(wire.GET, lambda: query)))[5]
-        # A node with access rules returns this fingerprint instead of the lease ID.
-        fingerprint = b"publ" + hashlib.sha256(lease).digest()[:12]
-        if token := next((holder[0] for holder in lock[7] or [] if holder[7] in (lease, fingerprint)), 0):
-            await self._transport.request(Call(wire.RELEASE_LEASE, lambda: [name, lease, token]))
 
     # KeepAlives.
 

@@ -92,6 +92,14 @@ class Invalid(Rejected, ValueError):
     """An argument is invalid or exceeds a limit."""
 
 
+class _WrongType(Invalid, TypeError):
+    """An argument has the wrong type."""
+
+
+class Unsupported(Rejected):
+    """The node or the cluster is too old for the request."""
+
+
 class Unauthenticated(Rejected):
     """The node rejected the credential, or the client rejected the node's certificate."""
 
@@ -106,6 +114,7 @@ _CODES: dict[type[Rejected], tuple[int, ...]] = {
     WrongKind: (11,),
     Deadlock: (10, 22),
     Invalid: (15, 100, 102),
+    Unsupported: (101,),
     Unauthenticated: (105,),
     Forbidden: (106,),
 }
@@ -124,6 +133,11 @@ def error_for_code(code: int, text: str = "") -> Rejected:
 def invalid(text: str) -> Rejected:
     """Return an Invalid exception with the given message."""
     return error_for_code(15, text)
+
+
+def wrong_type(text: str) -> Rejected:
+    """Return an Invalid exception that is also a TypeError."""
+    return _WrongType(15, text)
 
 
 # Deprecated aliases.

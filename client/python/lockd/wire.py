@@ -7,6 +7,9 @@ from typing import Any
 
 import msgpack
 
+from ._durations import FOREVER as FOREVER
+from ._durations import SECOND as SECOND
+from ._durations import nanoseconds as nanoseconds
 from .errors import Rejected as Rejected
 from .errors import invalid
 
@@ -15,7 +18,8 @@ Fields = list[Any]  # a message body or a nested struct
 HELLO, WELCOME, GOODBYE, KEEPALIVE, KEEPALIVE_RESPONSE = 0x01, 0x02, 0x03, 0x04, 0x05
 OPEN, CLOSE, ACQUIRE, RELEASE, CANCEL, SET_VALUE = 0x10, 0x11, 0x12, 0x13, 0x14, 0x15
 RENEW_LEASE, RELEASE_LEASE, TAKE_LEASE, READY = 0x16, 0x17, 0x18, 0x1C
-CHECK_TOKENS, GET, WATCH = 0x20, 0x21, 0x28
+BREAK, NOMINATE, ACQUIRE_MIN_HOLD = 0x19, 0x1B, 0x1D
+CHECK_TOKENS, GET, LIST, WATCH = 0x20, 0x21, 0x22, 0x28
 WAIT_OVER, REVOKED, SESSION_ENDED, CHANGED, RESYNC, NODES, NOMINATED = 0x40, 0x41, 0x42, 0x43, 0x44, 0x45, 0x47
 REPLY, FAILURE = 0x80, 0x81
 
@@ -34,8 +38,6 @@ MAX_BODY_SIZE = MAX_FRAME_SIZE - 1024
 WINDOW = 1024  # size of a session's request window
 MAX_SEEN = 64  # finished waits reported in one command
 MAX_ENTRIES = 1000  # holders or waiters returned by one Get
-SECOND = 10**9
-FOREVER = 2**63 - 1
 NO_ID = bytes(16)
 HEADER = struct.Struct(">IB")
 
@@ -45,13 +47,6 @@ def now() -> int:
     if sys.platform == "win32":
         return time.monotonic_ns()
     return time.clock_gettime_ns(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
-
-
-def nanoseconds(what: str, seconds: float) -> int:
-    """Convert seconds to nanoseconds. The what argument names the value in error messages."""
-    if not 0 <= seconds < FOREVER / SECOND:
-        raise invalid(f"invalid {what} {seconds}: must be a finite, non-negative number of seconds")
-    return int(seconds * SECOND)
 
 
 def pack(fields: Fields) -> bytes:

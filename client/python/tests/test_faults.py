@@ -16,6 +16,8 @@ from lockd import wire
 from lockd._config import Config
 from lockd._connection import Connection, Dialer
 from lockd._grant import Deadline
+from lockd._orphans import release_orphans
+from lockd._request import Request
 from lockd._revocations import SPARE_CAPACITY, Revocations
 from lockd._session_state import SessionState
 from lockd._worker import Job
@@ -123,7 +125,8 @@ class FaultsTest(ClientTest):
         session = self.client._worker.engine.current_session
         assert session
         with mock.patch.object(wire, "MAX_ENTRIES", 1):
-            Job(self.client._worker, lambda _: session._release_orphan(self.name, orphan._grant.lease)).result()
+            request = Request((self.name,), lease=orphan._grant.lease, lease_ttl=1)
+            Job(self.client._worker, lambda engine: release_orphans(engine.transport, session.ref, request, 0)).result()
         self.assertEqual([holder.token for holder in self.other.holders(self.name)], [other_lease.token])
 
     def test_error_omits_the_secret_of_a_bad_reference(self) -> None:
