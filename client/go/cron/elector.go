@@ -1,0 +1,128 @@
+package cron
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/protocol/locktypes"
+)
+
+// runsSuffix is appended to the election's name to form the name of the lock that records recent
+// runs. Each run leaves a shared hold on that lock for the minimum hold time.
+const runsSuffix = "/runs"
+
+// An Elector selects one replica to run all jobs. It implements gocron.Elector and is safe for
+// concurrent use.
+//
+// The first replica with a job to run becomes the leader. It remains the leader until it is closed
+// or loses its lock. An Elector has no background goroutine.
+type Elector struct {
+	settings
+	name string
+
+	// electing is a semaphore that serializes elections and Close. It guards closed and writes to
+	// leadership.
+	electing   chan struct{}
+	closed     bool
+	leadership atomic.Pointer[client.Lock] // nil on a follower
+}
+
+// NewElector returns an Elector that uses c. It uses two locks: name and name + "/runs".
+//
+// No other replica becomes the leader until atLeast after the start of the most recent run. This
+// prevents a new leader with a slow clock from repeating that run. Jobs that are due in that period
+// are skipped, so choose a short duration that is more than twice the clock skew between the
+// replicas. If atLeast is 0, another replica can take over immediately.
+func NewElector(c *client.Client, name string, atLeast time.Duration, opts ...Option) (*Elector, error) {
+	s, err := newSettings(c, atLeast, opts)
+	if err != nil {
+		return nil, err
+	}
+	if limit := locktypes.MaxNameLen - len(runsSuffix); name == "" || len(name) > limit {
+		return nil, fmt.Errorf("cron: %w election name: got %d bytes, want 1 to %d", client.ErrInvalid, len(name), limit)
+	}
+	return &Elector{settings: s, name: name, electing: make(chan struct{}, 1)}, nil
+}
+
+// IsLeader returns nil if this replica may start a run. If there is no leader, it first tries to
+// become the leader. The error matches [client.ErrNotAcquired] if another replica is the leader or
+// has started a run within the minimum hold time, and [client.ErrUnavailable] if the cluster did
+// not respond in time.
+func (e *Elector) IsLeader(ctx context.Context) error {
+	return e.admit(ctx, e.name, func(ctx context.Context) error {
+		leadership, err := e.elect(ctx)
+		if err != nil {
+			return err
+		}
+		if e.atLeast > 0 {
+			if err := e.touchRuns(ctx, client.Shared(), client.AtLeast(e.atLeast)); err != nil {
+				return err
+			}
+		}
+		return leadership.Err()
+	})
+}
+
+// elect returns the leadership, acquiring it if necessary.
+func (e *Elector) elect(ctx context.Context) (*client.Lock, error) {
+	select {
+	case e.electing <- struct{}{}:
+		defer func() { <-e.electing }()
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+	if e.closed {
+		return nil, fmt.Errorf("cron: elector %q: %w", e.name, client.ErrClosed)
+	}
+	if l := e.leadership.Load(); l != nil {
+		if l.Err() == nil {
+			return l, nil
+		}
+		_ = e.release(ctx, e.leadership.Swap(nil)) // logs the loss
+	}
+	l, err := e.client.TryLock(ctx, e.name)
+	if err != nil {
+		return nil, err
+	}
+	// An exclusive request succeeds only after the holds of all recent runs have ended.
+	if err := e.touchRuns(ctx); err != nil {
+		_ = e.release(ctx, l) // logs its own error
+		return nil, err
+	}
+	e.leadership.Store(l)
+	return l, nil
+}
+
+// touchRuns acquires and immediately releases the lock that records recent runs.
+func (e *Elector) touchRuns(ctx context.Context, opts ...client.Option) error {
+	l, err := e.client.TryLock(ctx, e.name+runsSuffix, opts...)
+	if err != nil {
+		return err
+	}
+	return l.Unlock(ctx)
+}
+
+// Context returns a copy of ctx that is also canceled when the leadership ends. If the leadership
+// was lost, the cause matches [client.ErrLockLost]. [client.TokenFrom] returns the fencing token
+// from the new context. The caller must call the cancel function when the job ends.
+//
+// If this replica is not the leader, the returned context is canceled with [ErrNoLock].
+func (e *Elector) Context(ctx context.Context) (context.Context, context.CancelFunc) {
+	return newJobContext(ctx, e.leadership.Load())
+}
+
+// Close resigns, and makes later calls to IsLeader fail with [client.ErrClosed]. It does not wait
+// for running jobs, so shut down the scheduler first. Closing the client also resigns.
+func (e *Elector) Close(ctx context.Context) error {
+	e.electing <- struct{}{} // the timeout bounds an election in progress
+	e.closed = true
+	l := e.leadership.Swap(nil)
+	<-e.electing
+	if l == nil {
+		return nil
+	}
+	return l.Unlock(ctx)
+}

@@ -1,0 +1,149 @@
+package cron
+
+import (
+	"context"
+	"fmt"
+	"reflect"
+	"sync"
+	"time"
+
+	"github.com/lockd/lockd/client/go"
+)
+
+// Lock has the same method set as gocron.Lock.
+type Lock interface {
+	Unlock(ctx context.Context) error
+}
+
+// A Locker acquires a lock for each run of a job. A Locker[gocron.Lock] implements gocron.Locker.
+// It is safe for concurrent use.
+type Locker[L Lock] struct {
+	settings
+	prefix string
+
+	mu   sync.Mutex      // guards runs
+	runs map[string]*run // runs in progress in this process, by lock name
+}
+
+// A run is one execution of a job.
+type run struct {
+	lock *client.Lock
+
+	// job identifies the job. gocron passes the same context to Locker.Lock and to the task, and
+	// each job has its own.
+	job    <-chan struct{}
+	unlock func(context.Context) error
+}
+
+// Unlock implements Lock.
+func (r *run) Unlock(ctx context.Context) error { return r.unlock(ctx) }
+
+// NewLocker returns a Locker that uses c. The type argument must be gocron.Lock, or [Lock] for use
+// without gocron. The name of each lock is prefix followed by the name of the job.
+//
+// A lock is held for as long as its job runs, and stays unavailable until atLeast after the start
+// of the run, even if the job fails or the process exits. Choose a duration that is more than twice
+// the clock skew between the replicas, and shorter than the job's interval. If atLeast is 0, the
+// lock only prevents overlapping runs. To use a different duration for one job, pass another Locker
+// to gocron.WithDistributedJobLocker.
+func NewLocker[L Lock](c *client.Client, prefix string, atLeast time.Duration, opts ...Option) (*Locker[L], error) {
+	s, err := newSettings(c, atLeast, opts)
+	if err != nil {
+		return nil, err
+	}
+	if _, ok := any(&run{}).(L); !ok {
+		return nil, fmt.Errorf("cron: %w type argument %v: use gocron.Lock", client.ErrInvalid, reflect.TypeFor[L]())
+	}
+	return &Locker[L]{settings: s, prefix: prefix, runs: make(map[string]*run)}, nil
+}
+
+// Lock acquires the lock for a run of the job with the given name. It does not wait for a current
+// holder. The error matches [client.ErrNotAcquired] if the job is running or has run within the
+// minimum hold time, and [client.ErrUnavailable] if the cluster did not respond in time.
+//
+// Set the name with gocron.WithName. gocron's default is the name of the task's function, which
+// changes when the code is moved, and is the same for all jobs that share a function.
+func (l *Locker[L]) Lock(ctx context.Context, job string) (L, error) {
+	name := l.prefix + job
+	r := &run{job: ctx.Done()}
+	r.unlock = func(ctx context.Context) error {
+		defer l.remove(name, r)
+		return l.release(ctx, r.lock)
+	}
+	err := l.admit(ctx, name, func(ctx context.Context) (err error) {
+		var opts []client.Option
+		if l.atLeast > 0 {
+			opts = append(opts, client.AtLeast(l.atLeast))
+		}
+		// An earlier run may still be executing after it lost its lock. A new run would overlap
+		// with it, and Context could not distinguish the two.
+		if !l.add(name, r) {
+			return fmt.Errorf("cron: acquire %q: %w by an earlier run in this process", name, client.ErrNotAcquired)
+		}
+		lock, err := l.client.TryLock(ctx, name, opts...)
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		r.lock = lock
+		return err
+	})
+	var lock L
+	switch {
+	case err == nil:
+		lock, _ = any(r).(L) // NewLocker has checked the type
+	case r.lock != nil:
+		_ = r.Unlock(ctx) // the grant arrived too late; Unlock logs its own error
+	default:
+		l.remove(name, r)
+	}
+	return lock, err
+}
+
+// add registers r and reports true, unless the name already has a run in progress.
+func (l *Locker[L]) add(name string, r *run) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.runs[name] == nil {
+		l.runs[name] = r
+	}
+	return l.runs[name] == r
+}
+
+func (l *Locker[L]) remove(name string, r *run) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.runs[name] == r {
+		delete(l.runs, name)
+	}
+}
+
+// Context returns a copy of ctx that is also canceled when the running job loses its lock. The
+// cause then matches [client.ErrLockLost]. [client.TokenFrom] returns the fencing token from the
+// new context. The caller must call the cancel function when the job ends.
+//
+// The argument identifies the job, so it must be the context that gocron passed to the task. Add
+// any timeout afterward. For any other context, Context logs an error and returns a context that is
+// canceled with [ErrNoLock].
+func (l *Locker[L]) Context(ctx context.Context) (context.Context, context.CancelFunc) {
+	lock := l.find(ctx.Done())
+	if lock == nil {
+		l.log.ErrorContext(ctx, "lockd: Locker.Context requires the context that gocron passed to the running task")
+	}
+	return newJobContext(ctx, lock)
+}
+
+// find returns the lock of the job, or nil unless exactly one run belongs to the job.
+func (l *Locker[L]) find(job <-chan struct{}) *client.Lock {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	var found *client.Lock
+	for _, r := range l.runs {
+		if r.job != job || r.lock == nil {
+			continue
+		}
+		if found != nil {
+			return nil
+		}
+		found = r.lock
+	}
+	return found
+}

@@ -1,0 +1,64 @@
+package cron
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/protocol/locktypes"
+)
+
+// maxDefaultTimeout is long enough for the cluster to elect a new leader.
+const maxDefaultTimeout = 10 * time.Second
+
+// An Option configures a [Locker] or an [Elector].
+type Option func(*settings)
+
+// Timeout limits how long a run waits for the cluster to respond. After d, the run fails with
+// [client.ErrUnavailable] and does not start. The default is half of the minimum hold time, up to
+// 10 seconds.
+//
+// The timeout must be shorter than the minimum hold time. Otherwise a delayed request could succeed
+// after another replica has completed the same run.
+func Timeout(d time.Duration) Option { return func(s *settings) { s.timeout = d } }
+
+// Logger sets the logger for failed requests and lost locks. The default is [slog.Default].
+func Logger(l *slog.Logger) Option { return func(s *settings) { s.log = l } }
+
+// settings contains the configuration that Locker and Elector share.
+type settings struct {
+	client  *client.Client
+	atLeast time.Duration // 0 means no minimum hold time
+	timeout time.Duration
+	log     *slog.Logger
+}
+
+func newSettings(c *client.Client, atLeast time.Duration, opts []Option) (settings, error) {
+	//nolint:forbidigo // gocron discards errors, so an outage would otherwise be silent by default
+	s := settings{client: c, atLeast: atLeast, timeout: maxDefaultTimeout, log: slog.Default()}
+	if atLeast > 0 {
+		s.timeout = min(s.timeout, atLeast/2)
+	}
+	for _, opt := range opts {
+		opt(&s)
+	}
+	var err error
+	switch {
+	case c == nil:
+		err = errors.New("client: must not be nil")
+	case s.log == nil:
+		err = errors.New("logger: must not be nil")
+	// The lower limit catches a bare number, such as 50, that was meant as seconds.
+	case atLeast != 0 && (atLeast < time.Millisecond || atLeast > locktypes.MinHoldLimit):
+		err = fmt.Errorf("minimum hold time %v: must be 0 or between 1ms and %v", atLeast, locktypes.MinHoldLimit)
+	case s.timeout <= 0:
+		err = fmt.Errorf("timeout %v: must be positive", s.timeout)
+	case atLeast > 0 && s.timeout >= atLeast:
+		err = fmt.Errorf("timeout %v: must be shorter than the minimum hold time %v", s.timeout, atLeast)
+	default:
+		return s, nil
+	}
+	return settings{}, fmt.Errorf("cron: %w %w", client.ErrInvalid, err)
+}

@@ -1,0 +1,92 @@
+package cron
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/lockd/lockd/client/go"
+)
+
+// ErrNoLock is the cause of the canceled context that [Locker.Context] and [Elector.Context] return
+// if the job has no lock.
+var ErrNoLock = errors.New("the job has no lock")
+
+// admit calls acquire to decide whether a run may start. It enforces the timeout, and logs any
+// error that does not indicate an ordinary skip or a scheduler shutdown.
+//
+// The context of acquire carries none of the job's values. A lock's context inherits those values,
+// and jobContext relies on it to carry only the hold.
+func (s *settings) admit(job context.Context, name string, acquire func(context.Context) error) error {
+	if job.Err() != nil {
+		return context.Cause(job)
+	}
+	start := time.Now()
+	late := fmt.Errorf("cron: acquire %q: %w within %v", name, client.ErrUnavailable, s.timeout)
+	ctx, cancel := context.WithTimeoutCause(context.Background(), s.timeout, late) //nolint:forbidigo // see above
+	defer cancel()
+	defer context.AfterFunc(job, cancel)()
+	err := acquire(ctx)
+	// If the process was paused, the response can arrive before the overdue timer fires.
+	if err == nil && time.Since(start) > s.timeout {
+		err = late
+	}
+	if err != nil && !errors.Is(err, client.ErrNotAcquired) && job.Err() == nil {
+		s.log.ErrorContext(job, "lockd: scheduled job did not start", "lock", name, "error", err)
+	}
+	return err
+}
+
+// release unlocks l, even if ctx is canceled. Older versions of gocron pass a canceled context
+// during shutdown. The error is also logged, because gocron discards it.
+func (s *settings) release(ctx context.Context, l *client.Lock) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), client.DefaultRequestTimeout)
+	defer cancel()
+	err := l.Unlock(ctx)
+	switch {
+	case errors.Is(err, client.ErrLockLost):
+		s.log.ErrorContext(ctx, "lockd: scheduler lost its lock", "lock", l.Name(), "error", err)
+	case err != nil:
+		s.log.WarnContext(ctx, "lockd: releasing a lock in the background", "lock", l.Name(), "error", err)
+	}
+	return err
+}
+
+// A jobContext is a job's context that is also canceled when a lock ends.
+type jobContext struct {
+	context.Context
+	cancel context.CancelCauseFunc
+	lock   *client.Lock
+	hold   context.Context // supplies the fencing token
+}
+
+// newJobContext ties ctx to l. If l is nil, the returned context is canceled with ErrNoLock.
+func newJobContext(ctx context.Context, l *client.Lock) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	if l == nil {
+		cancel(ErrNoLock)
+		return ctx, func() {}
+	}
+	stop := context.AfterFunc(l.Context(), func() { cancel(l.Err()) })
+	return &jobContext{Context: ctx, cancel: cancel, lock: l, hold: context.WithoutCancel(l.Context())}, func() {
+		stop()
+		cancel(context.Canceled)
+	}
+}
+
+// Err implements context.Context. It checks the lock's validity deadline on every call.
+func (c *jobContext) Err() error {
+	if err := c.lock.Err(); err != nil {
+		c.cancel(err)
+	}
+	return c.Context.Err()
+}
+
+// Value implements context.Context.
+func (c *jobContext) Value(key any) any {
+	if v := c.hold.Value(key); v != nil {
+		return v
+	}
+	return c.Context.Value(key)
+}
