@@ -1,20 +1,23 @@
 import { randomBytes } from "node:crypto";
 import { abortable, ignore, Scope } from "./abort.js";
 import type { CallOptions, Context } from "./context.js";
+import type { Duration } from "./duration.js";
 import { hasCode, LockdError, wireError } from "./errors.js";
 import { BaseHold, type Hold, type Names } from "./hold.js";
 import { type Lease, newLease, releaseOrphan } from "./lease.js";
 import { type Owner, SessionLock } from "./lock.js";
+import { releaseRetained, releaseUnclaimed } from "./min-hold.js";
 import type { Value } from "./msgpack.js";
 import type { Session } from "./session.js";
 import type { WaitSpan } from "./telemetry.js";
-import { checkBytes, checkDuration, checkInteger, checkName, checkTTL, invalid } from "./validate.js";
+import { checkBytes, checkDuration, checkInteger, checkName, checkTTL, DAY, invalid } from "./validate.js";
 import { checkOutcome, type Grant, getRequest, MODES, type Mode, readGrant, readHolderTraces } from "./views.js";
 import { Code, type Fields, FOREVER, NO_ID, nanoseconds, Type } from "./wire.js";
 
 const MAX_NAMES = 64;
 const MAX_SLOTS = 1 << 20;
 const MAX_PRIORITY = 100;
+const MAX_MIN_HOLD = 30 * DAY;
 const MAX_LINKED_HOLDERS = 10;
 /** The position of the slot in an outcome. Nodes that ignore count and priority do not send it. */
 const SLOT_FIELD = 7;
@@ -39,6 +42,11 @@ export interface LockOptions extends CallOptions {
   /** How long the lock stays unavailable if the hold expires. */
   lockDelay?: number | undefined;
   /**
+   * The minimum hold time, at most 30 days. The lock stays unavailable for this long after the
+   * grant, even if it is released earlier or the process exits. A break or a handover ends it.
+   */
+  atLeast?: Duration | undefined;
+  /**
    * The enclosing hold. Setting it enables deadlock detection, and aborts the wait if the parent
    * ends.
    */
@@ -49,7 +57,7 @@ export interface LockOptions extends CallOptions {
   onQueued?: ((ahead: number) => void) | undefined;
 }
 
-export interface LeaseOptions extends Omit<LockOptions, "reentrant"> {
+export interface LeaseOptions extends Omit<LockOptions, "reentrant" | "atLeast"> {
   /** The duration of the lease, from 1 second to 30 days. */
   ttl: number;
 }
@@ -62,10 +70,14 @@ export class Acquisition {
   readonly #mode: Mode;
   readonly #value: Buffer;
   readonly #wait: number;
+  /** The minimum hold time, or 0. */
+  readonly #minHold: number;
   readonly #startTime: number;
   readonly #ancestors: BaseHold[];
   #span: WaitSpan | undefined;
   #queued = false;
+  /** Ends the minimum hold of a grant that arrived as the call was aborted. */
+  #endMinHold: (() => Promise<void>) | undefined;
 
   constructor(context: Context, names: string | readonly string[], options: LockOptions) {
     this.#context = context;
@@ -74,22 +86,40 @@ export class Acquisition {
     this.#mode = options.slots ? "slot" : options.shared ? "shared" : "exclusive";
     this.#value = checkBytes("value", options.value ?? "");
     this.#wait = options.wait ?? Infinity;
+    this.#minHold = options.atLeast === undefined ? 0 : checkDuration("atLeast", options.atLeast, 1, MAX_MIN_HOLD);
     this.#startTime = context.clock.now();
     this.#ancestors = options.parent instanceof BaseHold ? options.parent.activeAncestry() : [];
   }
 
   lock(): Promise<SessionLock> {
     return this.#run(async (session, signal) => {
-      const reentry = await this.#reenter(session, signal);
-      const owner = reentry?.owner ?? this.#context.newOwner();
-      const grant = reentry?.grant ?? (await this.#sendAcquire(session, { owner }, signal));
-      if (!session.check()) throw session.signal.reason;
-      return new SessionLock(this.#context, this.#names, grant, session, { id: owner, mode: this.#mode });
+      try {
+        return await this.#lockIn(session, signal);
+      } catch (error) {
+        if (!this.#minHold) throw error;
+        await session.closed?.then(() => releaseUnclaimed(this.#context, session, this.#names[0])).catch(ignore);
+        if (!hasCode(error, "unsupported")) throw error;
+        const message = `${this.#names[0]}: atLeast requires cluster version 5 (upgrade all nodes)`;
+        throw new LockdError("unsupported", message, { cause: error });
+      }
     });
+  }
+
+  async #lockIn(session: Session, signal: AbortSignal): Promise<SessionLock> {
+    const reentry = await this.#reenter(session, signal);
+    const owner = reentry?.owner ?? this.#context.newOwner();
+    const grant = reentry?.grant ?? (await this.#sendAcquire(session, { owner }, signal));
+    if (!session.check()) throw session.signal.reason;
+    if (this.#minHold) {
+      session.lastMinHoldToken = Math.max(session.lastMinHoldToken, grant.token);
+      if (!reentry) this.#endMinHold = () => releaseRetained(this.#context, session, this.#names[0], grant.token);
+    }
+    return new SessionLock(this.#context, this.#names, grant, session, { id: owner, mode: this.#mode });
   }
 
   lease(ttl: number): Promise<Lease> {
     checkTTL("ttl", ttl);
+    if (this.#minHold) throw invalid("atLeast", this.#options.atLeast, "only ttl for a lease");
     return this.#run(async (session, signal) => {
       if (this.#findHoldingAncestor(session)) throw this.#alreadyHeldError();
       const id = randomBytes(16);
@@ -129,6 +159,7 @@ export class Acquisition {
       // The ancestor's hold has ended, and this is a new hold. Release it, because another nested
       // request may also have entered it.
       await session.commands.run(Type.Release, [this.#names[0], grant.token]);
+      if (this.#minHold) await releaseRetained(this.#context, session, this.#names[0], grant.token);
     } catch (error) {
       if (!hasCode(error, "not-acquired", "already-held")) throw error;
     }
@@ -153,7 +184,7 @@ export class Acquisition {
       return hold;
     } catch (error) {
       this.#span?.failed(error);
-      void context.background(granted.then((hold) => hold.release(), ignore));
+      void context.background(granted.then((hold) => hold.release().finally(this.#endMinHold), ignore));
       throw error;
     }
   }
@@ -190,11 +221,14 @@ export class Acquisition {
       priority,
       count,
       parent?.token ?? 0,
+      nanoseconds(this.#minHold),
     ];
+    // An older node rejects the separate type, whereas it would ignore the field.
+    const type = this.#minHold ? Type.AcquireWithMinHold : Type.Acquire;
     const onQueued = (ahead: number) => this.#reportQueued(ahead);
     const unsupportedOptionError = (outcome: Fields) => this.#unsupportedOptionError(outcome);
     const outcome = await session.commands.acquire(
-      { name: this.#names[0], trace, fields, onQueued, unsupportedOptionError },
+      { type, name: this.#names[0], trace, fields, onQueued, unsupportedOptionError },
       signal,
     );
     return readGrant(checkOutcome(outcome, ...this.#names));

@@ -14,6 +14,7 @@ export interface CommandSession {
 }
 
 export interface AcquireCommand {
+  type: number;
   name: string;
   trace: Buffer | undefined;
   /** Returns the fields that follow the command header. Called for each attempt. */
@@ -53,7 +54,7 @@ export class Commands {
    * request, it cancels the request, which releases a grant, and then rejects.
    */
   async acquire(
-    { name, trace, fields, onQueued, unsupportedOptionError }: AcquireCommand,
+    { type, name, trace, fields, onQueued, unsupportedOptionError }: AcquireCommand,
     signal: AbortSignal,
   ): Promise<Fields> {
     using scope = new Scope(this.#session.signal, signal);
@@ -69,7 +70,7 @@ export class Commands {
     };
     try {
       const outcome = await Promise.race([
-        this.#send(seq, { type: Type.Acquire, trace, fields, isQueued }, scope.signal),
+        this.#send(seq, { type, trace, fields, isQueued }, scope.signal),
         waitOver.promise,
       ]);
       this.#session.throwIfEnded(outcome);

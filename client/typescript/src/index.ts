@@ -5,6 +5,7 @@ export { Client, type GetOptions } from "./client.js";
 export type { ClientOptions, SessionState } from "./config.js";
 export type { CallOptions } from "./context.js";
 export type { Ending, Requester } from "./deprecated.js";
+export type { Duration } from "./duration.js";
 export type { CampaignOptions } from "./election.js";
 export { type ErrorCode, LockBrokenError, LockdError, LockLostError } from "./errors.js";
 export type { Hold } from "./hold.js";

@@ -6,7 +6,7 @@ import { type LockBrokenError, LockdError, LockLostError } from "./errors.js";
 import { BaseHold, type Hold, type Names } from "./hold.js";
 import type { Response } from "./transport.js";
 import { checkName, checkTTL } from "./validate.js";
-import { checkOutcome, type Grant, getRequest, readBreak, readGrant, readLeaseToken } from "./views.js";
+import { checkOutcome, type Grant, getRequest, readBreak, readGrant, readLeaseTokens } from "./views.js";
 import { Code, NO_ID, nanoseconds, Type } from "./wire.js";
 
 /** A hold with its own TTL that outlives its client. It is not renewed automatically. */
@@ -212,6 +212,6 @@ export async function releaseOrphan(context: Context, name: string, id: Buffer):
   // The last field selects the lease. Older nodes ignore it and return other holders too.
   const query = [...getRequest(name), 0, 0, [NO_ID, 0], id];
   const response = await context.transport.request({ type: Type.Get, fields: () => query });
-  const token = readLeaseToken(response.fields, id);
+  const [token] = readLeaseTokens(response.fields, () => id);
   if (token) await releaseLease(context, [name, id, token]).catch(ignore);
 }

@@ -54,6 +54,8 @@ export class Session implements Listener, CommandSession {
   readonly commands: Commands;
   /** Set when the session ends. Resolves when the Close request completes or fails. */
   closed: Promise<unknown> | undefined;
+  /** The highest token of a lock with a minimum hold time that a caller has received. */
+  lastMinHoldToken = 0;
   readonly #context: SessionContext;
   readonly #incarnation: Buffer;
   readonly #ended = new Scope();

@@ -1,10 +1,13 @@
 import { inspect } from "node:util";
+import { type Duration, parseDuration } from "./duration.js";
 import { LockdError } from "./errors.js";
 
 const MAX_NAME = 512;
 const MAX_VALUE = 65536;
 /** About 285 years, in milliseconds. The protocol cannot represent much longer durations. */
 const MAX_DURATION = 9e12;
+
+export const DAY = 86_400_000;
 
 export function invalid(label: string, value: unknown, expected: string): LockdError {
   return new LockdError("invalid", `invalid ${label} ${inspect(value, { maxStringLength: 80 })}: expected ${expected}`);
@@ -16,13 +19,17 @@ export function checkInteger(label: string, value: number, min: number, max: num
   return value;
 }
 
-export function checkDuration(label: string, value: number, min = 0): number {
-  if (!Number.isFinite(value) || value < min || value > MAX_DURATION)
-    throw invalid(label, value, `milliseconds from ${min} to ${MAX_DURATION}`);
-  return value;
+/** Validates a duration and returns it in milliseconds. */
+export function checkDuration(label: string, value: Duration, min = 0, max: number = MAX_DURATION): number {
+  const milliseconds = typeof value === "string" ? parseDuration(value) : value;
+  if (!Number.isFinite(milliseconds))
+    throw invalid(label, value, 'a number of milliseconds, or text with a unit such as "5s" or "1d"');
+  if (milliseconds < min || milliseconds > max)
+    throw invalid(label, value, `milliseconds from ${min} to ${max} (${Math.floor(max / DAY)}d)`);
+  return milliseconds;
 }
 
-export function checkTTL(label: string, value: number): number {
+export function checkTTL(label: string, value: Duration): number {
   return checkDuration(label, value, 1000);
 }
 

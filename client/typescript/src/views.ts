@@ -89,6 +89,11 @@ export interface Holder extends Waiter {
   token: number;
   /** Set by `get` and `leader` while an operator is breaking the hold. */
   breaking?: PendingBreak;
+  /**
+   * Set by `get` and `leader` if the hold has ended, and only its minimum hold time keeps the lock
+   * unavailable. It is the reason the hold ended.
+   */
+  retained?: EndReason;
 }
 
 export interface LockSummary {
@@ -233,6 +238,7 @@ export function readLockInfo(reply: Fields, withLiveness: boolean): LockInfo | u
       ...read(holder, holder.bytes(10), readClientInfo(holder.bytes(11), holder.string(16)), holder.struct(18)),
       token: holder.number(0),
       ...(holder.number(15) !== 0 && { breaking: readPendingBreak(holder, epoch) }),
+      ...(holder.number(19) !== 0 && { retained: readEndReason(holder.number(19)) }),
     })),
     waiters: lock
       .structs(8)
@@ -254,13 +260,18 @@ export function readHolderTraces(reply: Fields): HolderTrace[] {
   }));
 }
 
-/** Returns the token of a lease. A node with access rules sends a fingerprint instead of the ID. */
-export function readLeaseToken(reply: Fields, id: Buffer): number | undefined {
-  const fingerprint = Buffer.concat([Buffer.from("publ"), createHash("sha256").update(id).digest()], id.length);
-  const found = activeHolders(reply).find(
-    (holder) => holder.bytes(7).equals(id) || holder.bytes(7).equals(fingerprint),
-  );
-  return found?.number(0);
+/** Returns the one-way hash that a node with access rules sends instead of a lease ID. */
+export function fingerprint(id: Buffer): Buffer {
+  return Buffer.concat([Buffer.from("publ"), createHash("sha256").update(id).digest()], id.length);
+}
+
+/** Returns the tokens of the leases that have the ID that `idOf` returns for their token. */
+export function readLeaseTokens(reply: Fields, idOf: (token: number) => Buffer): number[] {
+  const matches = activeHolders(reply).filter((holder) => {
+    const id = idOf(holder.number(0));
+    return holder.bytes(7).equals(id) || holder.bytes(7).equals(fingerprint(id));
+  });
+  return matches.map((holder) => holder.number(0));
 }
 
 export function readTokenCheck(check: Fields): TokenCheck {

@@ -18,6 +18,7 @@ export const Type = {
   ReleaseLease: 0x17,
   TakeLease: 0x18,
   Ready: 0x1c,
+  AcquireWithMinHold: 0x1d,
   CheckTokens: 0x20,
   Get: 0x21,
   List: 0x22,
