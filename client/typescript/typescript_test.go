@@ -27,7 +27,7 @@ const tsc = "../../node_modules/.bin/tsc"
 // The tests compile embedded sources so that the test cache tracks them and planted bugs apply to
 // them.
 //
-//go:embed README.md tsconfig*.json src/*.ts test/*.ts
+//go:embed README.md build.mjs tsconfig*.json src/*.ts test/*.ts
 var sources embed.FS
 
 func TestTypeScript(t *testing.T) {
@@ -39,9 +39,11 @@ func TestTypeScript(t *testing.T) {
 	t.Run("node", func(t *testing.T) {
 		t.Parallel()
 		env := startNodeWithTLS(t)
-		for _, name := range []string{"parsing", "client", "faults", "examples", "deprecated", "identity"} {
-			t.Run(name, func(t *testing.T) {
-				run(t, env, "node", "--test-reporter=spec", filepath.Join(tests, name+".test.js"))
+		files, err := filepath.Glob(filepath.Join(tests, "*.test.js"))
+		check(t, err)
+		for _, file := range files {
+			t.Run(strings.TrimSuffix(filepath.Base(file), ".test.js"), func(t *testing.T) {
+				run(t, env, "node", "--test-reporter=spec", file)
 			})
 		}
 	})
@@ -69,7 +71,8 @@ func build(t *testing.T) string {
 	dir := filepath.Join(root, "client", "typescript")
 	check(t, os.CopyFS(dir, sources))
 	check(t, os.CopyFS(filepath.Join(root, "examples"), os.DirFS("../../examples")))
-	run(t, nil, tsc, "-p", filepath.Join(dir, "tsconfig.dist.json"))
+	path := filepath.Join(modules, ".bin") + string(os.PathListSeparator) + os.Getenv("PATH")
+	run(t, []string{"PATH=" + path}, "node", filepath.Join(dir, "build.mjs"))
 	run(t, nil, tsc, "-p", dir, "--outDir", filepath.Join(root, "build"))
 	return filepath.Join(root, "build", "client", "typescript", "test")
 }

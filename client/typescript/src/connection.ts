@@ -1,9 +1,11 @@
 import net from "node:net";
+import { clearTimeout, setTimeout } from "node:timers";
 import tls from "node:tls";
 import { ignore } from "./abort.js";
 import { parseEndpoint } from "./config.js";
 import { LockdError, messageOf, wireError } from "./errors.js";
 import type { Value } from "./msgpack.js";
+import { host } from "./realm.js";
 import { type Fields, frame, type Message, NO_ID, readMessages, Type } from "./wire.js";
 
 const CONNECT_TIMEOUT = 5000;
@@ -19,9 +21,9 @@ export class Connection {
   readonly #messages: AsyncGenerator<Message, void>;
 
   constructor(endpoint: string, secure: tls.ConnectionOptions | undefined) {
-    const { host, port } = parseEndpoint(endpoint);
-    const servername = secure?.servername ?? (net.isIP(host) ? undefined : host);
-    const socket = secure ? tls.connect({ ...secure, host, port, servername }) : net.connect({ host, port });
+    const address = parseEndpoint(endpoint);
+    const servername = secure?.servername ?? (net.isIP(address.host) ? undefined : address.host);
+    const socket = secure ? tls.connect({ ...secure, ...address, servername }) : net.connect(address);
     socket.setNoDelay().setTimeout(CONNECT_TIMEOUT);
     socket.on("connect", () => socket.setTimeout(0));
     socket.on("timeout", () => socket.destroy(new Error("connect timed out")));
@@ -42,7 +44,7 @@ export class Connection {
     } catch (cause) {
       if (cause instanceof LockdError) throw cause;
       const untrusted = this.#socket instanceof tls.TLSSocket && this.#socket.authorizationError;
-      const alert = cause instanceof Error && "code" in cause && /^(ERR_SSL_|EPROTO$)/.test(String(cause.code));
+      const alert = /^(ERR_SSL_|EPROTO$)/.test(String((cause as NodeJS.ErrnoException).code));
       if (untrusted || alert) throw new LockdError("tls", messageOf(cause).trim(), { cause });
       if (this.#socket.readableEnded)
         throw new Error("the node closed the connection during the handshake (it may require TLS)", { cause });
@@ -55,7 +57,7 @@ export class Connection {
     if (!socket.writable) return;
     if (!socket.writableCorked) {
       socket.cork(); // Batch the frames of one tick into a single system call.
-      process.nextTick(() => socket.uncork());
+      host.process.nextTick(() => socket.uncork());
     }
     socket.write(frame(type, fields));
   }

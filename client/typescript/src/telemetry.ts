@@ -1,4 +1,5 @@
 import { createRequire } from "node:module";
+import { performance } from "node:perf_hooks";
 import type * as otel from "@opentelemetry/api";
 import { ignore } from "./abort.js";
 import { hasCode, LockLostError, messageOf } from "./errors.js";
@@ -126,9 +127,9 @@ function linkHolders(span: otel.Span, holders: HolderTrace[]): void {
  * a linked package cannot resolve the application's modules.
  */
 function loadAPI(): typeof otel | undefined {
-  for (const base of [process.argv[1] ?? "", import.meta.url]) {
+  for (const fromMain of [true, false]) {
     try {
-      return createRequire(base)("@opentelemetry/api");
+      return createRequire(fromMain ? (process.argv[1] ?? "") : import.meta.url)("@opentelemetry/api");
     } catch {
       // Try the next location.
     }

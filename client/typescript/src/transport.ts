@@ -1,3 +1,4 @@
+import { clearTimeout, setTimeout } from "node:timers";
 import { abortable, backoff, type Deferred, deferred, Scope, sleep } from "./abort.js";
 import type { Clock } from "./clock.js";
 import type { Connection } from "./connection.js";

@@ -1,0 +1,36 @@
+// Builds the package into dist. It needs only Node.js and tsc on the PATH.
+//
+//   dist/cjs    The CommonJS build and the type declarations. Node.js always runs this build.
+//   dist/*.js   ES modules that re-export dist/cjs. A process that both imports and requires the
+//               package therefore has one copy of each class.
+//   dist/esm    The ES module build, for bundlers. An ES module bundle cannot contain the CommonJS
+//               build, because it cannot call require for Node.js modules.
+//
+// In package.json, bundlers select dist/esm with the "module" or "default" condition. Node.js
+// selects dist/*.js with "node-addons" or "module-sync"; "node" would also match bundlers.
+
+import { execSync } from "node:child_process";
+import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { createRequire } from "node:module";
+import { fileURLToPath } from "node:url";
+
+const ENTRY_POINTS = ["index"];
+const MODULE_URL = 'require("node:url").pathToFileURL(__filename).href';
+
+process.chdir(fileURLToPath(new URL(".", import.meta.url)));
+rmSync("dist", { recursive: true, force: true });
+for (const config of ["tsconfig.dist.json", "tsconfig.cjs.json"]) execSync(`tsc -p ${config}`, { stdio: "inherit" });
+
+writeFileSync("dist/cjs/package.json", '{ "type": "commonjs" }\n');
+for (const name of readdirSync("dist/cjs", { recursive: true }).filter((name) => name.endsWith(".js"))) {
+  const file = `dist/cjs/${name}`;
+  writeFileSync(file, readFileSync(file, "utf8").replaceAll("import.meta.url", MODULE_URL));
+}
+
+for (const entry of ENTRY_POINTS) {
+  const path = `./cjs/${entry}.js`;
+  // The names are listed because "export *" would also export __esModule.
+  const names = Object.keys(createRequire(import.meta.url)(`./dist/${path}`));
+  writeFileSync(`dist/${entry}.js`, `export { ${names.join(", ")} } from "${path}";\n`);
+  writeFileSync(`dist/${entry}.d.ts`, `export * from "${path}";\n`);
+}

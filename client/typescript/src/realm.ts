@@ -1,0 +1,14 @@
+// Support for test runners such as Jest, which load modules into a separate VM context.
+
+import { runInThisContext } from "node:vm";
+
+/**
+ * The global object of Node.js itself. Jest's fake timers do not replace its clocks. The client
+ * needs real time, because the cluster expires sessions in real time.
+ */
+export const host: typeof globalThis = runInThisContext("globalThis");
+
+// Node.js 20 and 22 define these symbols only in the main context.
+for (const name of ["dispose", "asyncDispose"] as const) {
+  if (!Symbol[name]) Object.defineProperty(Symbol, name, { value: host.Symbol[name] });
+}
