@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -60,6 +61,7 @@ func ParseLeaseRef(s string) (LeaseRef, error) {
 type Lease struct {
 	c          *Client
 	ref        LeaseRef
+	names      []string
 	floor      uint64
 	previous   Previous
 	slot       int
@@ -110,24 +112,38 @@ const (
 // If the lease is granted after ctx is canceled, the client releases it in the background.
 // [Client.Close] waits for that release.
 func (c *Client) AcquireLease(ctx context.Context, name string, ttl time.Duration, opts ...Option) (*Lease, error) {
-	return c.acquireLease(ctx, name, ttl, wire.Forever, opts)
+	return c.acquireLease(ctx, []string{name}, ttl, wire.Forever, opts)
 }
 
 // TryLease is like [Client.AcquireLease] but does not wait.
 func (c *Client) TryLease(ctx context.Context, name string, ttl time.Duration, opts ...Option) (*Lease, error) {
-	return c.acquireLease(ctx, name, ttl, 0, opts)
+	return c.acquireLease(ctx, []string{name}, ttl, 0, opts)
+}
+
+// AcquireLeaseAll is like [Client.AcquireLease] but acquires up to 64 distinct names atomically, as
+// [Client.LockAll] does. The lease's reference contains the first name.
+func (c *Client) AcquireLeaseAll(
+	ctx context.Context, names []string, ttl time.Duration, opts ...Option,
+) (*Lease, error) {
+	return c.acquireLease(ctx, slices.Clone(names), ttl, wire.Forever, opts)
+}
+
+// TryLeaseAll is like [Client.AcquireLeaseAll] but does not wait.
+func (c *Client) TryLeaseAll(ctx context.Context, names []string, ttl time.Duration, opts ...Option) (*Lease, error) {
+	return c.acquireLease(ctx, slices.Clone(names), ttl, 0, opts)
 }
 
 func (c *Client) acquireLease(
 	ctx context.Context,
-	name string,
+	names []string,
 	ttl, wait time.Duration,
 	opts []Option,
 ) (*Lease, error) {
-	req, err := newAcquireRequest(c, opLease, []string{name}, wait, opts)
+	req, err := newAcquireRequest(c, opLease, names, wait, opts)
 	if err != nil {
 		return nil, err
 	}
+	name := names[0]
 	if ttl <= 0 {
 		return nil, &Error{
 			Code:  uint16(wire.Invalid),
@@ -138,10 +154,14 @@ func (c *Client) acquireLease(
 		}
 	}
 	lease, err := c.requestLease(ctx, req, ttl)
-	if err == nil && !c.unclaimedLeases.remove(lease.ref.ID) {
+	if err != nil {
+		return nil, err
+	}
+	if !c.unclaimedLeases.remove(lease.ref.ID) {
 		return nil, &Error{Op: opLease, Name: name, Err: ErrClosed}
 	}
-	return lease, err
+	lease.names = names
+	return lease, nil
 }
 
 // requestLease acquires a lease, and retries in the next session if the current one is lost. On
@@ -211,7 +231,7 @@ func (c *Client) Lease(ref LeaseRef) *Lease {
 }
 
 func (c *Client) newLease(parent context.Context, ref LeaseRef, previous Previous, floor uint64) *Lease {
-	l := &Lease{c: c, ref: ref, floor: floor, previous: previous, slot: -1}
+	l := &Lease{c: c, ref: ref, names: []string{ref.Name}, floor: floor, previous: previous, slot: -1}
 	ctx, cancel := context.WithCancelCause(holdInfo{token: ref.Token}.attach(parent))
 	l.ctx, l.cancel = &holdContext{Context: ctx, err: l.Err}, cancel
 	c.leases.add(l)
@@ -220,6 +240,10 @@ func (c *Client) newLease(parent context.Context, ref LeaseRef, previous Previou
 
 // Ref returns the reference that other processes can pass to [Client.Lease].
 func (l *Lease) Ref() LeaseRef { return l.ref }
+
+// Names returns the names of all locks in the lease. For a handle created by [Client.Lease], it
+// returns only the name in the reference.
+func (l *Lease) Names() []string { return slices.Clone(l.names) }
 
 // Token returns the fencing token. See [Lock.Token].
 func (l *Lease) Token() uint64 { return l.ref.Token }
@@ -424,6 +448,21 @@ func (l *Lease) Renew(ctx context.Context, ttl time.Duration) error {
 	return err
 }
 
+// SetValue is like [Lock.SetValue]. It does not renew the lease, and it returns [ErrNotHeld] if the
+// lease no longer exists. The request uses the client's default session.
+func (l *Lease) SetValue(ctx context.Context, value []byte) error {
+	m := wire.SetValue{Name: l.ref.Name, Token: l.ref.Token, Lease: wire.ID(l.ref.ID), Value: value}
+	for {
+		err := l.c.Session().setValue(ctx, m, l.Err())
+		if errors.Is(err, ErrNotHeld) {
+			l.markLost()
+		}
+		if !errors.Is(err, ErrSessionExpired) || ctx.Err() != nil { // a lease outlives sessions
+			return err
+		}
+	}
+}
+
 // markLost ends the handles to a lease that no longer exists in the cluster. It skips handles that
 // have a different lock name than l. If the name in l is wrong, the cluster reports the lease as
 // missing although it still exists under the correct name.
@@ -538,8 +577,13 @@ func (l *Lease) TakeOver(ctx context.Context, ttl time.Duration) (*Lease, error)
 	if err != nil {
 		return nil, err
 	}
-	return l.c.newGrantedLease(ctx, LeaseRef{Name: l.ref.Name, ID: id, Token: out.Token}, ttl,
+	next, err := l.c.newGrantedLease(ctx, LeaseRef{Name: l.ref.Name, ID: id, Token: out.Token}, ttl,
 		result{outcome: *out, firstSent: firstSent, wasQueued: isRetry})
+	if err != nil {
+		return nil, err
+	}
+	next.names = l.names
+	return next, nil
 }
 
 // takeoverID returns the ID for the lease that replaces l, and reports whether an earlier call

@@ -383,22 +383,28 @@ func (l *Lock) getOrCreateUnlockCall() (call *pendingCall, created bool) {
 // SetValue replaces the value attached to the hold. Other clients can read it with [Client.Get].
 // The maximum size is 64 KiB.
 func (l *Lock) SetValue(ctx context.Context, value []byte) error {
-	call := newCall(opSetValue, l.Name())
-	if len(value) > locktypes.MaxValueLen {
-		call.fail(&Error{Known: true, Err: tooLongError("value", len(value), locktypes.MaxValueLen)})
-		return call.result.err
-	}
-	if err := l.Err(); err != nil {
-		call.fail(&Error{Known: true, Err: err})
-		return call.result.err
-	}
-	m := wire.SetValue{Trace: encodeTrace(ctx), Name: l.Name(), Token: l.token, Value: slices.Clone(value)}
+	m := wire.SetValue{Name: l.Name(), Token: l.token, Value: value}
 	if l.leased != nil {
 		m.Lease = wire.ID(l.leased.lease.ref.ID)
 	}
+	return l.session.setValue(ctx, m, l.Err())
+}
+
+// setValue sends m, unless its value is too long or its hold has already ended with holdErr.
+func (s *Session) setValue(ctx context.Context, m wire.SetValue, holdErr error) error {
+	call := newCall(opSetValue, m.Name)
+	if len(m.Value) > locktypes.MaxValueLen {
+		call.fail(&Error{Known: true, Err: tooLongError("value", len(m.Value), locktypes.MaxValueLen)})
+		return call.result.err
+	}
+	if holdErr != nil {
+		call.fail(&Error{Known: true, Err: holdErr})
+		return call.result.err
+	}
+	m.Trace, m.Value = encodeTrace(ctx), slices.Clone(m.Value)
 	call.buildRequest = func(id uint64, r wire.Request) wire.Message {
 		m.ID, m.Request = id, r
 		return &m
 	}
-	return l.session.do(ctx, call, clientcore.Op{Kind: clientcore.OpOther, Body: call}).err
+	return s.do(ctx, call, clientcore.Op{Kind: clientcore.OpOther, Body: call}).err
 }

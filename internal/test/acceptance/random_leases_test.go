@@ -38,13 +38,16 @@ func (a *actor) newID() (id [16]byte) {
 func (a *actor) lease(ctx context.Context) {
 	req := a.newRequest()
 	req.isLease = true
-	acquire := a.client.AcquireLease
+	if a.chance("several names") {
+		a.addNames(&req)
+	}
+	acquire := a.client.AcquireLeaseAll
 	if req.isTry {
-		acquire = a.client.TryLease
+		acquire = a.client.TryLeaseAll
 	}
 	var l *client.Lease
 	acquired := a.acquire(ctx, req, func(ctx context.Context, options ...client.Option) (err error) {
-		l, err = acquire(ctx, req.names[0], a.leaseTTL(), options...)
+		l, err = acquire(ctx, req.names, a.leaseTTL(), options...)
 		return err
 	})
 	if acquired {
@@ -65,6 +68,12 @@ func (a *actor) useLease(ctx context.Context, req request, l *client.Lease) {
 	byReference := a.chance("by reference")
 	if byReference {
 		handle = a.client.Lease(l.Ref())
+	}
+	if a.chance("set value") {
+		err := a.do(ctx, "set lease value", access.Hold, req.names, func(ctx context.Context) error {
+			return handle.SetValue(ctx, fmt.Append(nil, "v", a.rand.IntN(100)))
+		})
+		a.countIf(err == nil, "lease value set")
 	}
 	if a.chance("renewal") && a.renew(ctx, req, handle) {
 		a.holdClaim(ctx, c)

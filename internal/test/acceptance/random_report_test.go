@@ -122,6 +122,7 @@ func expectedSituations() []string {
 		"sent " + wire.TypeKeepAlive.String(),
 		"readers together", "slot holders together", "several slots", "several names", "lease of several names",
 		"priority overtakes", "deadlock", "re-entry", "lock-delay", "value", "wait timed out", "minimum hold",
+		"lease value set",
 		"lease renewed", "lease released by reference", "ended: handed on", "ended: expired", "ended: closed",
 		"successor prepared", "elected", "leader observed", "slots changed",
 		"graceful break", "break enforced", "break now", "break callback", "burst of revocations",
