@@ -1,9 +1,9 @@
-//go:build !linux
+//go:build !linux && !darwin
 
 package client
 
 import "time"
 
-// platformSuspended returns a function that always reports zero, because no clock on this platform
-// measures suspended time. The client detects a suspend from the cluster time instead.
+// platformSuspended returns a function that always reports zero. If Go's monotonic clock stops
+// during a suspend on this platform, the client detects the suspend from the cluster time.
 func platformSuspended() func() time.Duration { return func() time.Duration { return 0 } }

@@ -1,0 +1,9 @@
+package client
+
+import "golang.org/x/sys/unix"
+
+// These are the clocks that a suspendMeter compares. Go's monotonic clock is awakeClock.
+const (
+	bootClock  = unix.CLOCK_MONOTONIC_RAW
+	awakeClock = unix.CLOCK_UPTIME_RAW
+)
