@@ -45,6 +45,8 @@ type pendingCall struct {
 	finished bool              // result is set
 	lastErr  *Error            // most recent error from a node
 
+	priorAttempts uint64 // driver.connectAttempts when the call was started
+
 	// instance is the session instance in which the call was last sent. The fields below describe
 	// the attempts in that instance.
 	instance *sessionInstance

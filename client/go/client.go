@@ -66,11 +66,15 @@ func New(cfg Config) (*Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("client: %w", err)
 	}
+	creds, err := newCredentialStore(&cfg)
+	if err != nil {
+		return nil, fmt.Errorf("client: %w", err)
+	}
 	c := &Client{
 		cfg:       cfg,
 		clock:     newClock(cfg.Suspended),
 		log:       cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)),
-		dir:       newDirectory(&cfg),
+		dir:       newDirectory(&cfg, creds),
 		telemetry: instruments,
 		host:      host,
 		sessions:  make(map[*Session]struct{}),

@@ -49,8 +49,20 @@ type Config struct {
 	// used.
 	TLS *tls.Config
 
+	// CAFile is a PEM file with the CAs that the nodes' certificates are verified against. CertFile
+	// and KeyFile are PEM files with the client's certificate and private key, and must be set
+	// together. Any of them enables TLS, and replaces the corresponding setting in TLS.
+	//
+	// The client reads the files again for every new connection, so certificates can be renewed
+	// without a restart. If that fails, it uses the previous content.
+	CAFile, CertFile, KeyFile string
+
 	// Credential authenticates the client to the cluster.
 	Credential []byte
+
+	// CredentialFile is a file that contains the credential, as an alternative to Credential. Like
+	// CertFile, it is read again for every new connection. Surrounding white space is ignored.
+	CredentialFile string
 
 	// Dial opens a connection to a node. If nil, the client dials TCP.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
@@ -60,8 +72,14 @@ type Config struct {
 	// the call's context is canceled. If zero, [DefaultRequestTimeout] is used.
 	RequestTimeout time.Duration
 
-	// Logger receives messages about lost connections and sessions. If nil, nothing is logged.
+	// Logger receives messages about lost connections and sessions. If nil, they are discarded.
 	Logger *slog.Logger
+
+	// OnUnreachable is called while the client cannot connect to any node: after 2 seconds, after 15
+	// seconds, and then once per minute. It receives the duration of the outage and the error of
+	// each address, and must not block. If nil, the client logs a warning to Logger, or to
+	// [slog.Default] if Logger is also nil.
+	OnUnreachable func(elapsed time.Duration, err error)
 
 	// TracerProvider and MeterProvider receive the client's spans and metrics. If nil, the global
 	// OpenTelemetry providers are used.
@@ -73,9 +91,9 @@ type Config struct {
 	// has expired. Only the difference between two results matters. Most programs leave Suspended
 	// nil.
 	//
-	// By default, the client measures system sleep on Linux by comparing CLOCK_BOOTTIME with
-	// CLOCK_MONOTONIC. On other platforms, it detects system sleep only when the next response from
-	// the cluster arrives.
+	// By default, the client measures system sleep on Linux and macOS by comparing two system
+	// clocks. On other platforms, it detects system sleep no later than the next response from the
+	// cluster.
 	Suspended func() time.Duration
 }
 
@@ -108,6 +126,12 @@ func (c *Config) Validate() error {
 	if len(c.Credential) > maxCredentialLen {
 		errs = append(errs, fmt.Errorf("client: Config.Credential is too long (%d bytes, maximum %d)",
 			len(c.Credential), maxCredentialLen))
+	}
+	if len(c.Credential) > 0 && c.CredentialFile != "" {
+		errs = append(errs, errors.New("client: Config.Credential and Config.CredentialFile are both set"))
+	}
+	if (c.CertFile == "") != (c.KeyFile == "") {
+		errs = append(errs, errors.New("client: Config.CertFile and Config.KeyFile must be set together"))
 	}
 	if len(c.Program) > maxProgramLen {
 		errs = append(errs, fmt.Errorf("client: Config.Program is too long (%d bytes, maximum %d)",

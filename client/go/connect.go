@@ -52,6 +52,7 @@ const (
 // If connect reaches a cluster that has never reported a leader, it first tries the remaining
 // addresses in search of a cluster that has a leader; see replaceableLocked.
 func (d *directory) connect(ctx context.Context, avoidNode uint64, hedgeAfter time.Duration) (*link, error) {
+	start := time.Now()
 	attemptCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	s := &nodeSearch{dir: d, avoidNode: avoidNode, hedgeAfter: hedgeAfter, updates: make(chan attemptUpdate)}
@@ -97,7 +98,9 @@ func (d *directory) connect(ctx context.Context, avoidNode uint64, hedgeAfter ti
 	if s.fallback != nil {
 		return s.takeFallback(), nil
 	}
-	return nil, s.fail(ctx)
+	err := s.fail(ctx)
+	d.reportUnreachable(start, err)
+	return nil, err
 }
 
 // fail returns the error for a failed search. A failed search that reached a different cluster

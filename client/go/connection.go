@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"math"
 	"math/rand/v2"
 	"sync/atomic"
 	"time"
@@ -77,11 +78,14 @@ func (d *driver) maintainConn(ctx context.Context, sc *sessionConn) {
 	var l *link
 	for attempt := 0; ctx.Err() == nil; attempt++ {
 		var err error
+		var search uint64
 		if l == nil {
+			search = d.connectAttempts.Add(1)
 			l, err = d.c.dir.connect(ctx, d.nodes[1-sc.id].Load(), d.connectWait(handshakeHedgeDelay))
 		}
 		if err != nil {
-			d.step(func(d *driver, now time.Duration) { d.handleConnectError(now, err, permanentRejection(err)) })
+			rejection := permanentRejection(err)
+			d.step(func(d *driver, now time.Duration) { d.handleConnectError(now, search, err, rejection) })
 			backoff(ctx, attempt, dialBackoff, min(d.connectWait(maxDialBackoff), maxDialBackoff))
 			continue
 		}
@@ -320,7 +324,7 @@ func (d *driver) fromWire(sc *sessionConn, m wire.Message) clientcore.Message {
 			d.connectErr = err // reported to callers that time out before the session opens
 			if err.isClusterFull() {
 				d.deferredSteps = append(d.deferredSteps,
-					func(d *driver, now time.Duration) { d.handleConnectError(now, err, err) })
+					func(d *driver, now time.Duration) { d.handleConnectError(now, math.MaxUint64, err, err) })
 			}
 		}
 		return coreResponse(request, code, err, &wire.Reply{}, m.RetryAfter)

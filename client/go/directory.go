@@ -22,13 +22,13 @@ const failurePenalty = 30 * time.Second
 // A directory tracks the cluster's ID and node addresses, and opens links to the nodes. It is safe
 // for concurrent use.
 type directory struct {
-	endpoints  []string // from Config.Endpoints
-	dial       func(ctx context.Context, address string) (net.Conn, error)
-	tls        *tls.Config
-	credential []byte
-	prefer     Preference
-	seed       maphash.Seed   // determines this client's ranking of the nodes
-	attempts   sync.WaitGroup // goroutines that are connecting
+	endpoints     []string // from Config.Endpoints
+	dial          func(ctx context.Context, address string) (net.Conn, error)
+	creds         *credentialStore
+	onUnreachable func(elapsed time.Duration, err error)
+	prefer        Preference
+	seed          maphash.Seed   // determines this client's ranking of the nodes
+	attempts      sync.WaitGroup // goroutines that are connecting
 
 	mu          sync.Mutex // guards the fields below
 	cluster     wire.ID    // zero until the first handshake
@@ -38,6 +38,7 @@ type directory struct {
 	failedAt    map[string]time.Time // time of each address's last failure
 	links       map[*link]struct{}   // open links that completed the handshake
 	hadLeader   bool                 // the current cluster has reported a leader
+	outage      outage
 
 	// confirmedNodes is the latest node list that included a leader. A list without a leader may be
 	// outdated, for example if it comes from a removed node, so the client also keeps using these
@@ -45,9 +46,9 @@ type directory struct {
 	confirmedNodes []wire.Node
 }
 
-func newDirectory(cfg *Config) *directory {
+func newDirectory(cfg *Config, creds *credentialStore) *directory {
 	d := &directory{
-		endpoints: slices.Clone(cfg.Endpoints), dial: cfg.Dial, tls: cfg.TLS, credential: cfg.Credential,
+		endpoints: slices.Clone(cfg.Endpoints), dial: cfg.Dial, creds: creds, onUnreachable: unreachableHandler(cfg),
 		prefer: cfg.Prefer, seed: maphash.MakeSeed(), failedAt: make(map[string]time.Time),
 		links: make(map[*link]struct{}),
 	}
@@ -119,7 +120,7 @@ func (d *directory) addLink(l *link, mayReplace bool) (outdated []*link, err err
 		d.confirmedNodes = nil
 		d.cluster, d.incarnation, d.hadLeader = w.Cluster, w.Incarnation, false
 	}
-	d.links[l] = struct{}{}
+	d.links[l], d.outage = struct{}{}, outage{}
 	d.setNodes(w.Nodes, w.Leader)
 	return outdated, nil
 }

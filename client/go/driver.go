@@ -8,6 +8,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockd/lockd/internal/clientcore"
@@ -52,8 +53,9 @@ type driver struct {
 	// the next one is built.
 	releaseMsg wire.Release
 
-	nodes      connectedNodes
-	migrations int // consecutive migrations to a preferred node
+	nodes           connectedNodes
+	connectAttempts atomic.Uint64 // number of searches for a node that have started
+	migrations      int           // consecutive migrations to a preferred node
 
 	timer            *time.Timer
 	wakeAt           time.Duration     // monotonic time at which the timer fires
@@ -262,7 +264,7 @@ func (d *driver) startCall(now time.Duration, call *pendingCall, op clientcore.O
 		d.rejectCall(call, err)
 		return
 	}
-	call.id = id
+	call.id, call.priorAttempts = id, d.connectAttempts.Load()
 	d.calls[id] = call
 }
 
@@ -511,15 +513,18 @@ func (d *driver) closeHolds() {
 }
 
 // handleConnectError records why the session could not connect or open. If rejection is not nil and
-// the session is not open, all pending calls fail with it.
-func (d *driver) handleConnectError(now time.Duration, err error, rejection *Error) {
+// the session is not open, the calls that started before the given attempt fail with it. A later
+// call waits for the next attempt, because the credential may have been replaced in between.
+func (d *driver) handleConnectError(now time.Duration, attempt uint64, err error, rejection *Error) {
 	d.connectErr = err
 	if _, open := d.core.ValidUntil(); open || rejection == nil {
 		return
 	}
 	for _, call := range d.sortedCalls() {
-		call.fail(rejection)
-		d.abandon(now, call)
+		if call.priorAttempts < attempt {
+			call.fail(rejection)
+			d.abandon(now, call)
+		}
 	}
 	for _, call := range d.openWaiters {
 		call.fail(rejection)

@@ -100,16 +100,21 @@ func (d *directory) open(ctx context.Context, endpoint string, mayReplace bool, 
 	defer cancel()
 	l := &link{dir: d, endpoint: endpoint, raw: raw, conn: raw, out: newSendQueue()}
 	stop := context.AfterFunc(ctx, l.close)
-	err = l.handshake(ctx, d, mayReplace)
+	creds, reloadErr := d.creds.reload()
+	err = l.handshake(ctx, creds, mayReplace)
 	if !stop() || err != nil {
 		l.close()
-		return nil, fmt.Errorf("connect to %s: %w", endpoint, firstError(context.Cause(ctx), err))
+		err = fmt.Errorf("connect to %s: %w", endpoint, firstError(context.Cause(ctx), err))
+		if cause := firstError(reloadErr, creds.checkExpiry()); cause != nil {
+			err = fmt.Errorf("%w (%w)", err, cause)
+		}
+		return nil, err
 	}
 	// Estimate the round-trip time from the faster of the dial and the handshake. Each can take
 	// much longer than a round trip: the dial includes the DNS lookup, and the handshake depends on
 	// the load of the node.
 	l.rtt = min(dialed.Sub(start), time.Since(dialed))
-	if d.tls == nil {
+	if creds.tls == nil {
 		l.out.directWriter = newDirectWriter(raw)
 	}
 	return l, nil
@@ -139,9 +144,10 @@ func firstError(errs ...error) error {
 }
 
 // handshake performs the TLS handshake if TLS is enabled, sends Hello and reads Welcome.
-func (l *link) handshake(ctx context.Context, d *directory, mayReplace bool) error {
-	if d.tls != nil {
-		tlsConn, err := handshakeTLS(ctx, l.raw, d.tls, l.endpoint)
+func (l *link) handshake(ctx context.Context, creds credentials, mayReplace bool) error {
+	d := l.dir
+	if creds.tls != nil {
+		tlsConn, err := handshakeTLS(ctx, l.raw, creds.tls, l.endpoint)
 		if err != nil {
 			return err
 		}
@@ -156,7 +162,7 @@ func (l *link) handshake(ctx context.Context, d *directory, mayReplace bool) err
 		Cluster:     cluster,
 		Incarnation: incarnation,
 		Agent:       userAgent,
-		Credential:  d.credential,
+		Credential:  creds.secret,
 		Sessionless: ctx.Value(sessionlessKey{}) != nil,
 	})
 	if err != nil {

@@ -17,6 +17,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
 	"github.com/lockd/lockd/internal/platform/netaddr"
 	"github.com/lockd/lockd/internal/platform/textfile"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
 const defaultPort = "7400"
@@ -59,8 +60,30 @@ func (c *cmdContext) clientConfig() (cfg client.Config, err error) {
 	if c.Verbose {
 		cfg.Logger = slog.New(slog.NewTextHandler(c.Stderr, nil))
 	}
-	cfg.Credential, err = c.credential()
-	return cfg, err
+	cfg.OnUnreachable = c.reportOutage
+	if cfg.Credential, err = c.credential(); err != nil {
+		return cfg, err
+	}
+	// The client rereads these files for every connection. Pipes have already been consumed.
+	if file := c.flags.String("cacert"); textfile.IsRegular(file) {
+		cfg.CAFile = file
+	}
+	if cert, key := c.flags.String("cert"), c.flags.String("key"); textfile.IsRegular(cert) && textfile.IsRegular(key) {
+		cfg.CertFile, cfg.KeyFile = cert, key
+	}
+	if file := c.flags.String("credential-file"); textfile.IsRegular(file) && len(cfg.Credential) > 0 {
+		cfg.CredentialFile, cfg.Credential = file, nil
+	}
+	return cfg, nil
+}
+
+// reportOutage prints the cause of an outage that has outlasted --timeout. A command that stops at
+// the timeout reports the cause itself, and a shorter outage should not cause an email from cron.
+func (c *cmdContext) reportOutage(elapsed time.Duration, err error) {
+	if elapsed > c.timeout() {
+		c.Infof("no node has been reachable for %s; retrying: %s",
+			apitypes.ApproxDuration(elapsed), strings.ReplaceAll(err.Error(), "\n", "; "))
+	}
 }
 
 // credential returns the contents of --credential-file, or nil if the flag is not set.

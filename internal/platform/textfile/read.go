@@ -31,3 +31,10 @@ func Read(path string) ([]byte, error) {
 	text, _, err = transform.Bytes(unicode.BOMOverride(transform.Nop), text)
 	return text, err
 }
+
+// IsRegular reports whether path refers to a regular file. Other files, such as the pipes that a
+// shell passes for <(command), can be read only once.
+func IsRegular(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.Mode().IsRegular()
+}

@@ -154,6 +154,8 @@ func classifyTLSError(err error) *Problem {
 		return WrongCertName
 	case isInvalid && invalid.Reason == x509.Expired:
 		return CertExpired
+	case strings.Contains(fmt.Sprint(err), "remote error: tls: expired certificate"):
+		return ClientCertExpired
 	case isAlert || strings.Contains(fmt.Sprint(err), "remote error: tls: "):
 		return ClientCertRequired
 	case errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, context.DeadlineExceeded):

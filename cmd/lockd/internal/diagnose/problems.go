@@ -105,6 +105,12 @@ var (
 		Cause:  "The certificate was not renewed, or a clock is wrong.",
 		Remedy: "check the clocks, or replace the certificate file; the node reloads it automatically",
 	}
+	ClientCertExpired = &Problem{
+		Code:   exit.Unavailable,
+		Format: "%s rejected the client certificate, which has expired or is not yet valid",
+		Cause:  "The certificate in `--cert` was not renewed, or a clock is wrong.",
+		Remedy: "check the clocks, or replace the file in --cert; running clients reload it automatically",
+	}
 	ClientCertRequired = &Problem{
 		Code:   exit.Unavailable,
 		Format: "%s requires a client certificate",
@@ -270,6 +276,7 @@ var Problems = []*Problem{
 	UntrustedCA,
 	WrongCertName,
 	CertExpired,
+	ClientCertExpired,
 	ClientCertRequired,
 	NoLeader,
 	Isolated,

@@ -1,0 +1,61 @@
+package client
+
+import (
+	"cmp"
+	"log/slog"
+	"time"
+)
+
+// These constants are the schedule of [Config.OnUnreachable]. The first delay keeps a quick restart
+// of a node from being reported.
+const (
+	firstOutageReport    = 2 * time.Second
+	secondOutageReport   = 15 * time.Second
+	outageReportInterval = time.Minute
+)
+
+// An outage is a period without a connection to any node. The zero value means that there is none.
+type outage struct {
+	start      time.Time
+	nextReport time.Duration // measured from start
+}
+
+// unreachableHandler returns cfg.OnUnreachable or its default.
+func unreachableHandler(cfg *Config) func(time.Duration, error) {
+	if cfg.OnUnreachable != nil {
+		return cfg.OnUnreachable
+	}
+	logger := cfg.Logger
+	return func(elapsed time.Duration, err error) {
+		cmp.Or(logger, slog.Default()).Warn("cannot connect to any lockd node; retrying",
+			"elapsed", elapsed.Round(time.Second), "error", err)
+	}
+}
+
+// reportUnreachable records that a search for a node, which began at start, failed with err. It
+// reports the outage if a report is due.
+func (d *directory) reportUnreachable(start time.Time, err error) {
+	if elapsed, due := d.extendOutage(start); due {
+		d.onUnreachable(elapsed, err)
+	}
+}
+
+func (d *directory) extendOutage(start time.Time) (elapsed time.Duration, reportDue bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if len(d.links) > 0 { // only an additional connection failed
+		return 0, false
+	}
+	if d.outage.start.IsZero() {
+		d.outage = outage{start: start, nextReport: firstOutageReport}
+	}
+	switch elapsed = time.Since(d.outage.start); {
+	case elapsed < d.outage.nextReport:
+		return elapsed, false
+	case elapsed < secondOutageReport:
+		d.outage.nextReport = secondOutageReport
+	default:
+		d.outage.nextReport = elapsed + outageReportInterval
+	}
+	return elapsed, true
+}
