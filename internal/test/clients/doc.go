@@ -11,8 +11,8 @@
 // # Requests and responses
 //
 // A driver reads one UTF-8 request per line from standard input. It handles requests concurrently,
-// writes one response per request to standard output, and exits at EOF. If a scenario fails, the
-// suite logs the driver's standard error.
+// writes one response per request to standard output, and exits at EOF. The client's warnings must
+// reach standard error, which the suite also logs if a scenario fails.
 //
 //	→ {"id":2,"op":"lock","names":["a"]}
 //	← {"id":2,"token":7,"floor":7,"previous":"unknown"}
@@ -26,24 +26,35 @@
 //	Op         Request fields                 Response fields and behavior
 //
 //	connect    endpoints, ttl_ms, identity?,  Creates the client, which may connect lazily.
-//	           program?, credential?          This is always the first request.
+//	           program?, credential?,         This is always the first request.
+//	           ca_file?, cert_file?,
+//	           key_file?, credential_file?
 //	close                                     Closes the client.
 //	lock       names, shared?, slots?,        token, floor, previous, slot
 //	           count?, priority?, value?,     slot is zero-based and checked only with slots.
 //	           parent?, reentrant?,           parent is the request ID of the enclosing lock.
-//	           wait_ms?                       wait_ms 0 does not wait; the default is no limit.
+//	           wait_ms?, at_least_ms?,        wait_ms 0 does not wait; the default is no limit.
+//	           prepare?                       prepare registers a handover callback.
 //	with       name                           Runs a function under the with-lock helper.
-//	finish     of                             Makes the function of a with request return.
-//	campaign   name, value                    token
-//	lease      name, ttl_ms, and the          token, ref (ID.TOKEN.NAME, with a hexadecimal ID)
-//	           options of lock                The lease is not renewed automatically.
-//	adopt      ref                            Creates a lease handle for renew, take and release.
+//	finish     of                             Makes the function of a with, lead or lock request
+//	                                          return. It follows that function's last event.
+//	campaign   name, value, priority?         token
+//	lead       name, priority?,               Runs one term of the election loop with yielding
+//	           yield_after_ms                 enabled. Responds after it has resigned.
+//	nominate   of, name, waiter?              Nominates a waiter, given by its index in the queue.
+//	hand_over  of, name, waiter?, wait_ms     Hands the lock over; wait_ms limits the preparation.
+//	break      name, token, by?, reason?,     Breaks a hold.
+//	           grace_ms?, now?
+//	lease      name or names, ttl_ms, and     token, ref (ID.TOKEN.NAME, with a hexadecimal ID)
+//	           the options of lock            The lease is not renewed automatically.
+//	adopt      ref                            Creates a handle for renew, take, set_value and
+//	                                          release.
 //	renew      of, ttl_ms                     Renews a lease. BREAK, if the lease is being broken or
 //	                                          the request failed because it was broken.
 //	take       of, ttl_ms                     token, ref
 //	                                          Takes over a lease under this request's ID.
 //	held       of                             held, valid (true if any validity remains)
-//	set_value  of, value                      Sets the value of a lock or campaign.
+//	set_value  of, value                      Sets the value of a lock, campaign or lease.
 //	release    of                             Releases a lock, campaign or lease.
 //	cancel     of                             Cancels a lock, campaign, lease, watch or observe
 //	                                          request. Does nothing if the request has finished.
@@ -52,6 +63,8 @@
 //	holder     name, liveness?                Reads the first holder: token, identity, ORIGIN, and
 //	                                          BREAK if one is pending. With liveness, also state,
 //	                                          keepalive_age_ms, disconnected_ms and expires_in_ms.
+//	waiters    name                           Responds after an item event for each waiter.
+//	list       name (a prefix)                Responds after an item event for each lock.
 //	observe    name                           Responds only when it is canceled or fails.
 //	watch      name, prefix?, current?,       Responds only when it is canceled or fails.
 //	           after? (a revision)
@@ -85,7 +98,12 @@
 //     for the loss. The error is "broken" if an operator broke the hold, and "lost" otherwise. A
 //     break also has BREAK. The driver may also write this event for a lease, or after a release or
 //     close.
-//   - entered, when the function of a with request starts.
+//   - entered, when the function of a with request starts, or when a lead request is elected.
+//   - yielding, when the client signals a leader to stop for a candidate with a higher priority.
+//     The leader's work continues until the finish request.
+//   - nominated, when the callback of a request with prepare starts.
+//   - item, for each waiter (identity, priority, value) or listed lock (name, and the numbers of
+//     holders and waiting).
 //   - leader, for each item that observe yields. The token is 0 if there is no leader.
 //   - change, for each item that watch yields, including its value, ORIGIN and BREAK. The kind is
 //     granted, ended, waiting, gave-up, value, breaking, slots, resync or current. A current event

@@ -4,10 +4,11 @@ package clients
 
 import (
 	"bufio"
-	"bytes"
 	"encoding/json"
 	"io"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -25,11 +26,12 @@ const (
 // A driver is a subprocess that runs the client under test. Its methods must be called from the
 // test goroutine, and they fail the test on error.
 type driver struct {
-	fixture *fixture
-	proxy   *proxy
-	pid     int
-	stdin   io.Writer
-	lines   chan string // closed when standard output reaches EOF
+	fixture    *fixture
+	proxy      *proxy
+	pid        int
+	stdin      io.Writer
+	lines      chan string // closed when standard output reaches EOF
+	stderrFile string
 
 	lastID     int
 	unread     []Response
@@ -52,9 +54,12 @@ func (d *driver) connectRequest(ttl time.Duration) Request {
 func (fx *fixture) startDriver(env ...string) *driver {
 	fx.Helper()
 	d := &driver{fixture: fx, proxy: fx.startProxy(), lines: make(chan string, maxBufferedLines)}
-	var stderr bytes.Buffer
+	d.stderrFile = filepath.Join(fx.TempDir(), "stderr")
+	stderr, err := os.Create(d.stderrFile)
+	fx.must(err)
+	defer func() { fx.must(stderr.Close()) }()
 	cmd := exec.CommandContext(fx.Context(), fx.command[0], fx.command[1:]...)
-	cmd.Stderr, cmd.Env = &stderr, append(cmd.Environ(), env...)
+	cmd.Stderr, cmd.Env = stderr, append(cmd.Environ(), env...)
 	// Use a process group so that signals also reach a driver started by a wrapper script.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
@@ -72,7 +77,7 @@ func (fx *fixture) startDriver(env ...string) *driver {
 		err := cmd.Wait()
 		if fx.Failed() {
 			last := d.transcript[max(0, len(d.transcript)-maxLoggedLines):]
-			fx.Logf("driver %d (%v):\n%s\n%s", d.pid, err, strings.Join(last, "\n"), &stderr)
+			fx.Logf("driver %d (%v):\n%s\n%s", d.pid, err, strings.Join(last, "\n"), d.stderr())
 		}
 	})
 	return d
@@ -83,6 +88,13 @@ func (d *driver) read(stdout io.Reader) {
 	for lines := bufio.NewScanner(stdout); lines.Scan(); {
 		d.lines <- lines.Text()
 	}
+}
+
+// stderr returns the text that the driver has written to standard error so far.
+func (d *driver) stderr() string {
+	text, err := os.ReadFile(d.stderrFile)
+	d.fixture.must(err)
+	return string(text)
 }
 
 func (d *driver) signal(signal syscall.Signal) {
@@ -152,6 +164,17 @@ func (d *driver) wantError(id int, want string) {
 func (d *driver) call(r Request) Response {
 	d.fixture.Helper()
 	return d.wantSuccess(d.send(r))
+}
+
+// items sends a request and returns its item events without their ID and event fields.
+func (d *driver) items(r Request) (items []Response) {
+	d.fixture.Helper()
+	for id := d.call(r).ID; d.find(id, "item") >= 0; {
+		item := d.next(id, "item")
+		item.ID, item.Event = 0, ""
+		items = append(items, item)
+	}
+	return items
 }
 
 func (d *driver) callWantError(r Request, want string) {

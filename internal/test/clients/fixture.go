@@ -109,6 +109,26 @@ func (fx *fixture) holder(name string) client.Holder {
 	return holders[0]
 }
 
+// queueAsOther queues a request of otherClient behind the existing ones. The returned function waits
+// for the grant.
+func (fx *fixture) queueAsOther(name string, opts ...client.Option) (granted func() *client.Lock) {
+	fx.Helper()
+	before, ctx, done := fx.info(name), fx.stepContext(), make(chan struct{})
+	var l *client.Lock
+	var err error
+	go func() {
+		defer close(done)
+		l, err = fx.otherClient.Lock(ctx, name, opts...)
+	}()
+	fx.awaitLock(name, len(before.Holders), before.Waiting+1)
+	return func() *client.Lock {
+		fx.Helper()
+		<-done
+		fx.must(err)
+		return l
+	}
+}
+
 func (fx *fixture) lockAsOther(name string, opts ...client.Option) *client.Lock {
 	fx.Helper()
 	l, err := fx.otherClient.Lock(fx.stepContext(), name, opts...)

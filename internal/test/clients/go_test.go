@@ -37,10 +37,9 @@ func TestGo(t *testing.T) {
 }
 
 type goDriver struct {
-	client *client.Client
-	// holds maps a request ID to a *client.Lock, a *client.Lease, or the channel that the finish
-	// operation closes.
-	holds sync.Map
+	client    *client.Client
+	holds     sync.Map // maps a request ID to a *client.Lock or a *client.Lease
+	finishers sync.Map // maps a request ID to the function that the finish operation calls
 }
 
 func (d *goDriver) run() {
@@ -60,6 +59,7 @@ func (d *goDriver) run() {
 					Identity:   r.Identity,
 					Program:    r.Program,
 					Credential: []byte(r.Credential),
+					CAFile:     r.CAFile, CertFile: r.CertFile, KeyFile: r.KeyFile, CredentialFile: r.CredentialFile,
 				},
 			)
 			write(r, clients.Response{}, err)
@@ -113,9 +113,11 @@ func operator(b *client.BrokenError) clients.Operator {
 	return clients.Operator{By: b.By, ByAccount: b.Account, Reason: b.Reason}
 }
 
-func ttl(r clients.Request) time.Duration { return time.Duration(r.TTLMillis) * time.Millisecond }
+func millis(n int64) time.Duration { return time.Duration(n) * time.Millisecond }
 
-func options(r clients.Request) []client.Option {
+func ttl(r clients.Request) time.Duration { return millis(r.TTLMillis) }
+
+func (d *goDriver) options(r clients.Request) []client.Option {
 	opts := []client.Option{client.Value([]byte(r.Value)), client.Priority(r.Priority)}
 	if r.Shared {
 		opts = append(opts, client.Shared())
@@ -129,6 +131,14 @@ func options(r clients.Request) []client.Option {
 	if r.WaitMillis != nil {
 		opts = append(opts, client.MaxWait(time.Duration(*r.WaitMillis)*time.Millisecond))
 	}
+	if r.AtLeastMillis > 0 {
+		opts = append(opts, client.AtLeast(millis(r.AtLeastMillis)))
+	}
+	if r.Prepare {
+		opts = append(opts, client.Prepare(func(context.Context) {
+			d.awaitFinish(r, clients.Response{Event: "nominated"})
+		}))
+	}
 	return opts
 }
 
@@ -137,19 +147,22 @@ func (d *goDriver) handle(ctx context.Context, r clients.Request) (zero clients.
 	case "close":
 		return zero, d.client.Close(ctx)
 	case "lock":
-		l, err := d.client.LockAll(ctx, r.Names, options(r)...)
+		l, err := d.client.LockAll(ctx, r.Names, d.options(r)...)
 		if err != nil {
 			return zero, err
 		}
 		return d.trackLock(r, l), nil
 	case "campaign":
-		l, err := d.client.Campaign(ctx, r.Name, []byte(r.Value))
+		l, err := d.client.Campaign(ctx, r.Name, []byte(r.Value), client.Priority(r.Priority))
 		if err != nil {
 			return zero, err
 		}
 		return d.trackLock(r, l.Lock), nil
 	case "lease":
-		l, err := d.client.AcquireLease(ctx, r.Name, ttl(r), options(r)...)
+		if r.Names == nil {
+			r.Names = []string{r.Name}
+		}
+		l, err := d.client.AcquireLeaseAll(ctx, r.Names, ttl(r), d.options(r)...)
 		return d.trackLease(r, l, err)
 	case "adopt":
 		ref, err := client.ParseLeaseRef(r.Ref)
@@ -178,6 +191,21 @@ func (d *goDriver) handle(ctx context.Context, r clients.Request) (zero clients.
 		return zero, d.watch(ctx, r)
 	case "with":
 		return zero, d.withLock(ctx, r)
+	case "lead":
+		return zero, d.lead(ctx, r)
+	case "finish":
+		finish, _ := d.finishers.Load(r.TargetID)
+		if finish, ok := finish.(func()); ok {
+			finish()
+			return zero, nil
+		}
+	case "break":
+		return zero, d.client.Break(ctx, r.Name, r.Token,
+			client.BreakOptions{By: r.By, Reason: r.Reason, Grace: millis(r.GraceMillis), Now: r.Now})
+	case "waiters":
+		return zero, d.waiters(ctx, r)
+	case "list":
+		return zero, d.list(ctx, r)
 	}
 	return d.handleHoldOp(ctx, r)
 }
@@ -208,26 +236,74 @@ func (d *goDriver) holder(ctx context.Context, r clients.Request) (clients.Respo
 
 func (d *goDriver) withLock(ctx context.Context, r clients.Request) error {
 	return d.client.WithLock(ctx, r.Name, func(_ context.Context, l *client.Lock) error {
-		finished := make(chan struct{})
-		d.holds.Store(r.ID, finished)
-		write(r, clients.Response{Event: "entered", Token: l.Token()}, nil)
-		<-finished
+		d.awaitFinish(r, clients.Response{Event: "entered", Token: l.Token()})
 		return nil
 	})
+}
+
+// awaitFinish writes an event for r and then blocks until the finish operation for r.
+func (d *goDriver) awaitFinish(r clients.Request, event clients.Response) {
+	finished := make(chan struct{})
+	d.finishers.Store(r.ID, func() { close(finished) })
+	write(r, event, nil)
+	<-finished
+}
+
+func (d *goDriver) lead(ctx context.Context, r clients.Request) error {
+	lead := func(ctx context.Context, l *client.Leadership) error {
+		write(r, clients.Response{Event: "entered", Token: l.Token()}, nil)
+		if <-ctx.Done(); errors.Is(context.Cause(ctx), client.ErrYielded) {
+			d.awaitFinish(r, clients.Response{Event: "yielding"})
+		}
+		return client.ErrStop
+	}
+	return d.client.RunElection(ctx, r.Name, client.Callbacks{Lead: lead},
+		client.Priority(r.Priority), client.YieldAfter(millis(r.YieldAfterMillis)))
+}
+
+func (d *goDriver) waiters(ctx context.Context, r clients.Request) error {
+	info, err := d.client.Get(ctx, r.Name)
+	if errors.Is(err, client.ErrNotFound) {
+		return nil
+	}
+	for _, w := range info.Waiters {
+		write(r, clients.Response{Event: "item", Identity: w.Identity, Priority: w.Priority, Value: string(w.Value)}, nil)
+	}
+	return err
+}
+
+func (d *goDriver) list(ctx context.Context, r clients.Request) error {
+	for s, err := range d.client.List(ctx, r.Name) {
+		if err != nil {
+			return err
+		}
+		write(r, clients.Response{Event: "item", Name: s.Name, Holders: s.Held, Waiting: s.Waiting}, nil)
+	}
+	return nil
+}
+
+func (d *goDriver) handOver(ctx context.Context, r clients.Request, l *client.Lock) error {
+	info, err := d.client.Get(ctx, r.Name)
+	if err != nil {
+		return err
+	}
+	if r.Op == "nominate" {
+		return l.Nominate(ctx, info.Waiters[r.Waiter])
+	}
+	return l.HandOver(ctx, info.Waiters[r.Waiter], millis(int64(*r.WaitMillis)))
 }
 
 func (d *goDriver) handleHoldOp(ctx context.Context, r clients.Request) (zero clients.Response, _ error) {
 	hold, _ := d.holds.Load(r.TargetID)
 	switch l := hold.(type) {
-	case chan struct{}:
-		close(l)
-		return zero, nil
 	case *client.Lock:
 		switch r.Op {
 		case "held":
 			return clients.Response{Held: l.Err() == nil, Valid: l.ValidUntil().After(time.Now())}, nil
 		case "set_value":
 			return zero, l.SetValue(ctx, []byte(r.Value))
+		case "nominate", "hand_over":
+			return zero, d.handOver(ctx, r, l)
 		case "release":
 			return zero, l.Unlock(ctx)
 		}
@@ -238,6 +314,8 @@ func (d *goDriver) handleHoldOp(ctx context.Context, r clients.Request) (zero cl
 		case "renew":
 			err := l.Renew(ctx, ttl(r))
 			return clients.Response{Operator: operator(l.Broken())}, err
+		case "set_value":
+			return zero, l.SetValue(ctx, []byte(r.Value))
 		case "take":
 			next, err := l.TakeOver(ctx, ttl(r))
 			return d.trackLease(r, next, err)

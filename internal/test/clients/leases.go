@@ -97,3 +97,32 @@ func renewalDuringLeaseEnd(fx *fixture) {
 		d.wantSuccess(pending)
 	}
 }
+
+func leaseOfSeveralNames(fx *fixture) {
+	d := fx.connect(longTTL)
+	request := Request{Op: "lease", Names: []string{"a", "b"}, TTLMillis: longTTL.Milliseconds()}
+	blocker := fx.lockAsOther("b")
+	d.callWantError(nonBlocking(request), "not-acquired")
+	checkEqual(fx, "holders of the free name", fx.info("a").Held, 0)
+	fx.unlockAsOther(blocker)
+	grant := d.call(request)
+	takenLease := d.call(Request{Op: "take", TargetID: grant.ID, TTLMillis: longTTL.Milliseconds()})
+	for _, name := range request.Names {
+		checkEqual(fx, "token of "+name, fx.holder(name).Token, takenLease.Token)
+	}
+	d.release(takenLease)
+	checkEqual(fx, "holders after the release", fx.info("a").Held+fx.info("b").Held, 0)
+}
+
+func leaseValue(fx *fixture) {
+	owner, d := fx.connect(longTTL), fx.connect(longTTL)
+	grant := owner.call(lease("a", longTTL))
+	owner.call(Request{Op: "set_value", TargetID: grant.ID, Value: "one"})
+	checkEqual(fx, "value", string(fx.holder("a").Value), "one")
+	adoptedLease := d.call(Request{Op: "adopt", Ref: grant.Ref})
+	d.call(Request{Op: "set_value", TargetID: adoptedLease.ID, Value: "two"})
+	checkEqual(fx, "value set by reference", string(fx.holder("a").Value), "two")
+	d.release(adoptedLease)
+	owner.callWantError(Request{Op: "set_value", TargetID: grant.ID, Value: "three"}, "not-held")
+	checkEqual(fx, "held after the cluster reported the end", owner.held(grant), false)
+}

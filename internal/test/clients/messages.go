@@ -26,6 +26,21 @@ type Request struct {
 	Current    bool     `json:"current,omitempty"`
 	After      string   `json:"after,omitempty"`
 	Liveness   bool     `json:"liveness,omitempty"`
+
+	AtLeastMillis    int64 `json:"at_least_ms,omitempty"`
+	YieldAfterMillis int64 `json:"yield_after_ms,omitempty"`
+	Prepare          bool  `json:"prepare,omitempty"`
+	Waiter           int   `json:"waiter,omitempty"`
+
+	By          string `json:"by,omitempty"`
+	Reason      string `json:"reason,omitempty"`
+	GraceMillis int64  `json:"grace_ms,omitempty"`
+	Now         bool   `json:"now,omitempty"`
+
+	CAFile         string `json:"ca_file,omitempty"`
+	CertFile       string `json:"cert_file,omitempty"`
+	KeyFile        string `json:"key_file,omitempty"`
+	CredentialFile string `json:"credential_file,omitempty"`
 }
 
 // Response is a line of output from a driver. It is an event if Event is set, and otherwise the
@@ -49,6 +64,9 @@ type Response struct {
 	Name      string `json:"name,omitempty"`
 	EndReason string `json:"how,omitempty"`
 	Revision  string `json:"revision,omitempty"`
+	Priority  int    `json:"priority,omitempty"`
+	Holders   int    `json:"holders,omitempty"`
+	Waiting   int    `json:"waiting,omitempty"`
 
 	Origin
 	Operator

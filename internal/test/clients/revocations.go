@@ -3,8 +3,10 @@
 package clients
 
 import (
+	"errors"
 	"strconv"
 	"sync"
+	"time"
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/protocol/wire"
@@ -143,4 +145,24 @@ func withLockReportsLoss(fx *fixture) {
 	if got := run("c", func(uint64) { d.call(Request{Op: "close"}) }); got != "lost" && got != "closed" {
 		fx.Fatalf("error after close: got %q, want lost or closed", got)
 	}
+}
+
+// breakOtherHold runs the client under test as the operator.
+func breakOtherHold(fx *fixture) {
+	d := fx.connect(longTTL)
+	token := fx.lockAsOther("a").Token()
+	d.callWantError(Request{Op: "break", Name: "a", Token: token + 1}, "not-held")
+	d.call(Request{Op: "break", Name: "a", Token: token, Reason: "stuck", GraceMillis: time.Hour.Milliseconds()})
+	pending := fx.holder("a").Broken
+	checkEqual(fx, "a break is pending", pending != nil, true)
+	checkEqual(fx, "default operator", pending.By, identity)
+	checkEqual(fx, "reason", pending.Reason, "stuck")
+	checkEqual(fx, "the grace period exceeds the TTL", time.Until(pending.Until) > longTTL, true)
+
+	l := fx.lockAsOther("b")
+	d.call(Request{Op: "break", Name: "b", Token: l.Token(), By: "on call", Now: true})
+	checkEqual(fx, "holders after an immediate break", fx.info("b").Held, 0)
+	fx.await("the holder to be notified", func() bool { return l.Err() != nil })
+	broken, ok := errors.AsType[*client.BrokenError](l.Err())
+	checkEqual(fx, "the holder received the operator's name", ok && broken.By == "on call", true)
 }

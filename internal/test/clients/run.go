@@ -14,6 +14,8 @@ var scenarios = []struct {
 	run   func(*fixture)
 }{
 	{"watch fails over from an unresponsive node", 3, watchFailsOver},
+	{"expired certificate", 0, expiredCertificate},
+	{"minimum hold without a response", 1, minHoldWithoutResponse},
 	{"session outlives its TTL", 1, sessionOutlivesTTL},
 	{"loss is signaled", 1, lossIsSignaled},
 	{"late confirmation", 1, delayedKeepAliveResponse},
@@ -58,6 +60,19 @@ var scenarios = []struct {
 	{"liveness", 1, livenessIsOptIn},
 	{"details of a break", 0, breakDetails},
 	{"details of a lease break", 0, leaseBreakDetails},
+	{"renewed certificate", 0, renewedCertificate},
+	{"renewed credential", 0, renewedCredential},
+	{"minimum hold", 1, minHold},
+	{"break another hold", 1, breakOtherHold},
+	{"nominate", 1, nominate},
+	{"hand over", 1, handOver},
+	{"prepare for a handover", 1, prepareForHandover},
+	{"election priorities", 1, electionPriorities},
+	{"yield", 1, yieldToHigherPriority},
+	{"waiters", 1, readWaiters},
+	{"list", 1, listLocks},
+	{"lease of several names", 1, leaseOfSeveralNames},
+	{"lease value", 1, leaseValue},
 }
 
 // maxConcurrentScenarios limits how many scenarios run concurrently. Scenarios spend most of their

@@ -3,15 +3,11 @@
 package clients
 
 import (
-	"fmt"
-	"os"
-	"path/filepath"
 	"syscall"
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/protocol/wire"
-	"github.com/lockd/lockd/internal/security/access"
 )
 
 func sessionOutlivesTTL(fx *fixture) {
@@ -143,32 +139,4 @@ func brokenHolds(fx *fixture) {
 		fx.awaitLock(c.name, 0, 0)
 	}
 	checkEqual(fx, "the session's other lock is held", d.held(unrelatedHold), true)
-}
-
-func credentials(fx *fixture) {
-	const credential = "the credential of billing"
-	rules := fmt.Sprintf("identities:\n  billing:\n    credentials: [%v]\n    may: [{ hold: billing/ }]\n",
-		access.HashOf([]byte(credential)))
-	file := filepath.Join(fx.TempDir(), "access.yaml")
-	fx.must(os.WriteFile(file, []byte(rules), 0o600))
-	fx.startCluster(1, file)
-
-	d := fx.startDriver()
-	connect := d.connectRequest(longTTL)
-	connect.Credential = credential
-	d.call(connect)
-	hold := d.call(lock("billing/a"))
-	d.callWantError(lock("payroll/a"), "forbidden")
-	d.callWantError(Request{Op: "watch", Name: "payroll/a"}, "forbidden")
-	d.proxy.reset(passAll)
-	d.release(hold)
-
-	d = fx.startDriver()
-	connect = d.connectRequest(longTTL)
-	connect.Credential = "wrong"
-	resp := d.next(d.send(connect), "")
-	if resp.Error == "" { // the client connects on first use
-		resp = d.next(d.send(lock("billing/a")), "")
-	}
-	checkEqual(fx, "error with a wrong credential", resp.Error, "unauthenticated")
 }
