@@ -70,6 +70,9 @@ func (p *program) run(ctx context.Context, args []string) int {
 			fmt.Fprintf(p.Stderr, "lockd: %s was given more than once; using the last value\n", name)
 		}
 	}
+	if err := line.NormalizeEnv(); err != nil {
+		return p.reportError(err)
+	}
 	p.flagNames = line.FlagNames()
 	return p.reportError(app.RunContext(ctx, line.Normalize()))
 }

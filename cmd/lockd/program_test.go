@@ -31,6 +31,8 @@ func TestFlagsInAnyPosition(t *testing.T) {
 		{"lock a -w -5s", "lockd lock --wait=-5s -- a"},
 		{"lock a -w 10 --ttl=2.5 --slots 3", "lockd lock --wait=10s --ttl=2.5s --slots=3 -- a"},
 		{"lease renew ref --ttl 2h -e n1", "lockd --endpoints=n1 lease renew --ttl=2h -- ref"},
+		{"lock a -w 2weeks --slots 1k --try=no", "lockd lock --wait=336h --slots=1000 --try=false -- a"},
+		{"lock a --slots 0x10 -E 010", "lockd lock --slots=0x10 --conflict-exit-code=010 -- a"},
 		{"lock - -- cmd", "lockd lock -- - -- cmd"},
 		{"lock help -- x", "lockd lock -- help -- x"},
 	} {
@@ -62,7 +64,15 @@ func TestUsageErrors(t *testing.T) {
 		{"lock a --ouptut json", "unknown flag --ouptut; did you mean --output?", "lockd help lock"},
 		{"lock a --ttl", "missing value for --ttl", "lockd help lock"},
 		{"lock a --ttl -- x", "missing value for --ttl", "lockd help lock"},
-		{"lock a --ttl soon -- x", `invalid duration "soon" for --ttl (use e.g. 500ms, 10s or 24h)`, "lockd help lock"},
+		{
+			"lock a --ttl soon -- x", `invalid duration "soon" for --ttl (use e.g. 500ms, 10s, 24h or 7d)`,
+			"lockd help lock",
+		},
+		{
+			"lock a --slots 1.5", `invalid number "1.5" for --slots (use a whole number, e.g. 3, 10000 or 10k)`,
+			"lockd help lock",
+		},
+		{"lock a --try=maybe", `invalid boolean "maybe" for --try (use true or false)`, "lockd help lock"},
 		{"lock", "missing lock name before --", "lockd help lock"},
 		{"lock -- x", "missing lock name before --", "lockd help lock"},
 		{"lock a --", "missing command after --", "lockd help lock"},

@@ -29,7 +29,7 @@ initial_cluster:
   - n1=127.0.0.1:7401
 max_connections: many
 name: n2
-min_free: 1 GB
+min_free: 10%
 pprof: perhaps
 heartbeat:
 lock_classes: [[a]]
@@ -38,14 +38,14 @@ advertise_raft: {a: b}
 `)
 	_, stderr, code := runCheckConfig(t, "--config", file)
 	want := strings.ReplaceAll(`lockd: FILE:3: unknown key "listen_cleint"; did you mean listen_client?
-       FILE:4: drain_timeout: invalid duration "soon" (use e.g. 500ms, 10s or 24h)
-       FILE:7: max_connections: invalid number "many"
+       FILE:4: drain_timeout: invalid duration "soon" (use e.g. 500ms, 10s, 24h or 7d)
+       FILE:7: max_connections: invalid number "many" (use a whole number, e.g. 3, 10000 or 10k)
        FILE:8: duplicate key name (first set on line 2)
-       FILE:9: min_free: invalid size "1 GB" (use binary units, e.g. 4MiB or 1GiB)
+       FILE:9: min_free: invalid size "10%" (use e.g. 512MiB, 1Gi or 1.5GB)
        FILE:10: pprof: invalid boolean "perhaps" (use true or false)
        FILE:11: heartbeat: expected a single value
        FILE:12: lock_classes: expected a list of strings
-       FILE:13: token_floor: invalid number "-1"
+       FILE:13: token_floor: invalid number "-1" (out of range)
        FILE:14: advertise_raft: expected a single value
        see: lockd help serve
 `, "FILE", file)

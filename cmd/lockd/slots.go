@@ -3,11 +3,12 @@ package main
 import (
 	"context"
 	"errors"
-	"strconv"
+	"strings"
 
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
 func (p *program) slotsCommand() *cli.Command {
@@ -36,8 +37,9 @@ func runSlots(ctx context.Context, c *cmdContext) error {
 		return err
 	}
 	slots := 0
-	if args[1] != "reset" {
-		if slots, err = strconv.Atoi(args[1]); err != nil || slots < 1 {
+	if !strings.EqualFold(args[1], "reset") {
+		n, err := apitypes.ParseCount(args[1])
+		if slots = int(n); err != nil || slots < 1 || int64(slots) != n {
 			return c.usageErrorf("invalid NUMBER %q (use a positive integer or \"reset\")", args[1])
 		}
 	}

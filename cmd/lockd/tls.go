@@ -9,7 +9,6 @@ import (
 	"io/fs"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -17,6 +16,7 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/certfile"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
 	"github.com/lockd/lockd/internal/security/certs"
 	"github.com/lockd/lockd/lockd"
 )
@@ -231,12 +231,25 @@ func (c *cmdContext) newCertBatch() (*certBatch, error) {
 		return nil, c.usageErrorf("--dir is empty")
 	}
 	if c.flags.IsSet("days") {
-		var err error
-		if b.days, err = strconv.Atoi(c.flags.String("days")); err != nil || b.days < 1 || b.days > maxDays {
+		if b.days = parseDays(c.flags.String("days")); b.days < 1 || b.days > maxDays {
 			return nil, c.usageErrorf("invalid --days %q: use a number from 1 to %d", c.flags.String("days"), maxDays)
 		}
 	}
 	return b, nil
+}
+
+// parseDays parses a number of days, or a duration such as "90d" or "8760h". It returns 0 unless
+// text is a whole number of days.
+func parseDays(text string) int {
+	const day = 24 * time.Hour
+	if apitypes.IsNumber(text) {
+		text += "d"
+	}
+	d, err := apitypes.ParseDuration(text)
+	if err != nil || d%day != 0 {
+		return 0
+	}
+	return int(d / day)
 }
 
 func (b *certBatch) path(name string) string { return filepath.Join(b.dir, name) }

@@ -3,13 +3,11 @@ package cmdline
 import (
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
 // A Line is a parsed command line.
@@ -135,31 +133,12 @@ func (line *Line) parseFlag(args []string, i int) (int, error) {
 	default:
 		value = "true"
 	}
-	switch f.(type) {
-	case *cli.Uint64Flag:
-		if _, err := strconv.ParseUint(value, 0, 64); err != nil {
-			return i, line.UsageError(fmt.Sprintf("invalid value %q for %s (use a whole number, e.g. 97123)",
-				value, name))
-		}
-	case *cli.DurationFlag:
-		d, err := apitypes.ParseDuration(withDefaultUnit(value))
-		if err != nil {
-			return i, line.UsageError(fmt.Sprintf("invalid duration %q for %s (use e.g. 500ms, 10s or 24h)",
-				value, name))
-		}
-		value = apitypes.FormatDuration(d) // package cli does not accept days
+	value, err := normalizeValue(f, name, value)
+	if err != nil {
+		return i, line.UsageError(err.Error())
 	}
 	l.args = append(l.args, "--"+f.Names()[0]+"="+value)
 	return i, nil
-}
-
-// withDefaultUnit appends "s" to a number without a unit, because flock(1), timeout(1) and sleep(1)
-// also default to seconds.
-func withDefaultUnit(value string) string {
-	if _, err := strconv.ParseFloat(value, 64); err == nil {
-		return value + "s"
-	}
-	return value
 }
 
 // findFlag looks up a flag by name, starting at the innermost command.

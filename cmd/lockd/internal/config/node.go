@@ -100,8 +100,8 @@ func (c *Config) ServerConfig() (lockd.Config, error) {
 		HistoryRetention:  time.Duration(c.HistoryRetention),
 		HistoryMaxSize:    uint64(c.HistoryMaxSize),
 		DrainTimeout:      cmp.Or(c.DrainTimeout, 1), // lockd.Config treats 0 as the default
-		Heartbeat:         c.Heartbeat,
-		ElectionTimeout:   c.ElectionTimeout,
+		Heartbeat:         time.Duration(c.Heartbeat),
+		ElectionTimeout:   time.Duration(c.ElectionTimeout),
 		NoFailureHints:    c.NoFailureHints,
 		Relay:             lockd.Relay(c.Relay),
 		Limits: lockd.Limits{

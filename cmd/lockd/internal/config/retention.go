@@ -14,9 +14,11 @@ type Retention time.Duration
 
 func (r *Retention) parse(value string) error {
 	d, ok := apitypes.ParseAge(value)
-	switch word := strings.ToLower(value); {
-	case word == "off" || word == "false" || ok && d == 0:
+	switch word := strings.ToLower(strings.TrimSpace(value)); {
+	case isOff(value) || ok && d == 0:
 		d = lockd.HistoryOff
+	case apitypes.IsNumber(value) && !strings.Contains(word, "-"):
+		return fmt.Errorf("missing unit in duration %q (use e.g. %sd or %sh)", value, word, word)
 	case !ok || strings.Contains(word, "-") || strings.HasSuffix(word, "ago"):
 		return fmt.Errorf("invalid duration %q (use e.g. 12h, 7d or off)", value)
 	}
@@ -35,4 +37,10 @@ func (r *Retention) String() string {
 	default:
 		return apitypes.FormatDuration(d)
 	}
+}
+
+// isOff reports whether value is "off" or another spelling of false.
+func isOff(value string) bool {
+	isOn, err := apitypes.ParseBool(value)
+	return err == nil && !isOn
 }

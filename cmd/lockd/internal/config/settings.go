@@ -50,8 +50,8 @@ type Values struct {
 	TokenFloor      uint64
 	NoWait          bool
 	DrainTimeout    time.Duration
-	Heartbeat       time.Duration
-	ElectionTimeout time.Duration
+	Heartbeat       Interval
+	ElectionTimeout Interval
 	NoFailureHints  bool
 	Relay           string
 
@@ -80,8 +80,8 @@ func Defaults() *Values {
 		MinFree:          lockd.DefaultMinFree,
 		HistoryRetention: Retention(lockd.DefaultHistoryRetention),
 		DrainTimeout:     lockd.DefaultDrainTimeout,
-		Heartbeat:        lockd.DefaultHeartbeat,
-		ElectionTimeout:  lockd.DefaultElection,
+		Heartbeat:        Interval(lockd.DefaultHeartbeat),
+		ElectionTimeout:  Interval(lockd.DefaultElection),
 		Relay:            string(lockd.RelayAuto),
 		MaxConnections:   20_000,
 		MaxInFlight:      1024,

@@ -16,19 +16,17 @@ func parseValue(field any, value string) error {
 	case *string:
 		*p = value
 	case *bool:
-		return parseBool(p, value)
+		*p, err = apitypes.ParseBool(value)
 	case *int:
-		if *p, err = strconv.Atoi(value); err != nil {
-			return fmt.Errorf("invalid number %q", value)
-		}
+		*p, err = parseCount[int](value)
 	case *uint64:
-		if *p, err = strconv.ParseUint(value, 10, 64); err != nil {
-			return fmt.Errorf("invalid number %q", value)
-		}
+		*p, err = parseCount[uint64](value)
 	case *time.Duration:
-		return parseDuration(p, value)
-	case *Size:
+		*p, err = apitypes.ParseDuration(value)
+	case *Interval:
 		return p.parse(value)
+	case *Size:
+		*(*uint64)(p), err = apitypes.ParseSize(value)
 	case *Retention:
 		return p.parse(value)
 	case *[]string:
@@ -41,32 +39,28 @@ func parseValue(field any, value string) error {
 	default:
 		panic(fmt.Sprintf("config: unsupported field type %T", field))
 	}
-	return nil
+	return err
 }
 
-// parseBool is like strconv.ParseBool, but also accepts the YAML 1.1 words yes, no, on and off.
-func parseBool(dst *bool, value string) (err error) {
-	switch strings.ToLower(value) {
-	case "yes", "on":
-		*dst = true
-	case "no", "off":
-		*dst = false
-	default:
-		if *dst, err = strconv.ParseBool(strings.ToLower(value)); err != nil {
-			return fmt.Errorf("invalid boolean %q (use true or false)", value)
-		}
+func parseCount[T int | uint64](value string) (T, error) {
+	n, err := apitypes.ParseCount(value)
+	if err == nil && (int64(T(n)) != n || n < 0 && T(n) > 0) {
+		return 0, &apitypes.ValueError{Kind: "number", Text: value, Hint: "out of range"}
 	}
-	return nil
+	return T(n), err
 }
 
-func parseDuration(dst *time.Duration, value string) (err error) {
-	if *dst, err = apitypes.ParseDuration(strings.ReplaceAll(value, " ", "")); err == nil {
-		return nil
-	}
-	if _, err := strconv.ParseFloat(value, 64); err == nil {
+// An Interval is a duration that requires a unit. Other consensus systems configure these intervals
+// in milliseconds, so a plain number is ambiguous.
+type Interval time.Duration
+
+func (i *Interval) parse(value string) error {
+	d, err := apitypes.ParseDuration(value)
+	if d != 0 && apitypes.IsNumber(value) {
 		return fmt.Errorf("missing unit in duration %q (use e.g. %ss or %sms)", value, value, value)
 	}
-	return fmt.Errorf("invalid duration %q (use e.g. 500ms, 10s or 24h)", value)
+	*i = Interval(d)
+	return err
 }
 
 // formatValue is the inverse of parseValue.
@@ -85,6 +79,8 @@ func formatValue(field any) string {
 		return strconv.FormatUint(*p, 10)
 	case *time.Duration:
 		return apitypes.FormatDuration(*p)
+	case *Interval:
+		return apitypes.FormatDuration(time.Duration(*p))
 	case *Size:
 		return p.String()
 	case *Retention:
@@ -103,22 +99,6 @@ var sizeUnits = []struct {
 	name  string
 	bytes Size
 }{{"GiB", 1 << 30}, {"MiB", 1 << 20}, {"KiB", 1 << 10}, {"B", 1}}
-
-func (s *Size) parse(value string) error {
-	number, unit := value, Size(1)
-	for _, u := range sizeUnits {
-		if rest, ok := strings.CutSuffix(value, u.name); ok {
-			number, unit = strings.TrimSpace(rest), u.bytes
-			break
-		}
-	}
-	n, err := strconv.ParseUint(number, 10, 64)
-	if err != nil || n > uint64(1<<62/unit) {
-		return fmt.Errorf("invalid size %q (use binary units, e.g. 4MiB or 1GiB)", value)
-	}
-	*s = Size(n) * unit
-	return nil
-}
 
 // String formats s in the largest unit that divides it evenly.
 func (s *Size) String() string {

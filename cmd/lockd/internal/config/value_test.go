@@ -9,7 +9,7 @@ func TestSettingsRoundTrip(t *testing.T) {
 	defaults := Defaults()
 	samples := map[string]string{
 		"*string": "x", "*bool": "true", "*int": "7", "*uint64": "8", "*time.Duration": "9s",
-		"*config.Size": "3KiB", "*[]string": "a,b", "*config.Retention": "3d",
+		"*config.Size": "3KiB", "*[]string": "a,b", "*config.Retention": "3d", "*config.Interval": "70ms",
 	}
 	names := map[any]string{}
 	for _, s := range Settings() {
@@ -28,23 +28,6 @@ func TestSettingsRoundTrip(t *testing.T) {
 			if err := parseValue(s.field(&v), text); err != nil {
 				t.Errorf("%s: parse default: %v", s.Name, err)
 			}
-		}
-	}
-}
-
-func TestParseSize(t *testing.T) {
-	for text, want := range map[string]Size{
-		"0": 0, "1": 1, "512MiB": 512 << 20, "4 KiB": 4096, "3GiB": 3 << 30, "10B": 10,
-	} {
-		var got Size
-		if err := got.parse(text); err != nil || got != want {
-			t.Errorf("parse(%q) = %d, %v; want %d", text, got, err, want)
-		}
-	}
-	for _, text := range []string{"", "x", "-1", "1.5GiB", "1GB", "99999999999GiB"} {
-		var got Size
-		if got.parse(text) == nil {
-			t.Errorf("parse(%q) = %d, want an error", text, got)
 		}
 	}
 }

@@ -1,0 +1,84 @@
+package cmdline
+
+import (
+	"errors"
+	"os"
+	"strconv"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/lockd/lockd/internal/protocol/apitypes"
+)
+
+// normalizeValue converts the value of f to the Go syntax that package cli requires. A value that
+// already has this syntax is returned unchanged. The error refers to the value by source, which is
+// the name of a flag or an environment variable.
+func normalizeValue(f cli.Flag, source, value string) (string, error) {
+	var err error
+	switch f.(type) {
+	case *cli.BoolFlag:
+		if _, err = strconv.ParseBool(value); err != nil {
+			var b bool
+			b, err = apitypes.ParseBool(value)
+			value = strconv.FormatBool(b)
+		}
+	case *cli.IntFlag:
+		if _, err = strconv.ParseInt(value, 0, 0); err != nil {
+			var n int64
+			n, err = apitypes.ParseCount(value)
+			value = strconv.FormatInt(n, 10)
+		}
+	case *cli.Uint64Flag: // a fencing token, which is never abbreviated
+		if _, err = strconv.ParseUint(value, 0, 64); err != nil {
+			err = &apitypes.ValueError{Kind: "value", Text: value, Hint: "use a whole number, e.g. 97123"}
+		}
+	case *cli.DurationFlag:
+		if _, err = time.ParseDuration(value); err != nil {
+			var d time.Duration
+			d, err = apitypes.ParseDuration(value)
+			value = apitypes.FormatDuration(d)
+		}
+	}
+	if invalid, ok := errors.AsType[*apitypes.ValueError](err); ok {
+		return "", errors.New(invalid.For(source))
+	}
+	return value, err
+}
+
+// NormalizeEnv rewrites the environment variables of the command's flags in the syntax that package
+// cli requires, so that they accept the same values as the flags.
+func (line *Line) NormalizeEnv() error {
+	for _, f := range line.Flags() {
+		for _, name := range EnvVars(f) {
+			value, ok := os.LookupEnv(name)
+			if !ok {
+				continue
+			}
+			value, err := normalizeValue(f, name, value)
+			if err != nil {
+				return line.UsageError(err.Error())
+			}
+			if err := os.Setenv(name, value); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// Flags returns the flags that the command accepts, including the global flags.
+func (line *Line) Flags() (flags []cli.Flag) {
+	for _, l := range line.Levels {
+		flags = append(flags, l.Flags...)
+	}
+	return flags
+}
+
+// EnvVars returns the names of the environment variables that set f.
+func EnvVars(f cli.Flag) []string {
+	if d, ok := f.(cli.DocGenerationFlag); ok {
+		return d.GetEnvVars()
+	}
+	return nil
+}
