@@ -1,0 +1,234 @@
+"""The run_once decorator, which runs a scheduled job on only one of several replicas."""
+
+from __future__ import annotations
+
+import contextlib
+import contextvars
+import functools
+import inspect
+import re
+import string
+from collections.abc import Awaitable, Callable, Coroutine, Iterator
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar, overload
+
+from . import _telemetry, wire
+from ._async import AsyncClient, AsyncLock
+from ._blocking import Client, Lock
+from ._connection import log
+from ._durations import Duration
+from ._engine import Engine
+from ._grant import Grant
+from ._request import min_hold_nanoseconds
+from ._worker import Job
+from .errors import NotAcquired, Unavailable, invalid, wrong_type
+
+if TYPE_CHECKING:
+    from typing_extensions import ParamSpec
+
+    P = ParamSpec("P")
+
+T = TypeVar("T")
+
+_MAX_DEFAULT_TIMEOUT = 10 * wire.SECOND  # long enough for the cluster to elect a new leader
+_EMBARGO = 16  # the outcome code of a restored cluster that does not grant locks yet
+
+_current: contextvars.ContextVar[Lock | AsyncLock] = contextvars.ContextVar("lockd.current_lock")
+
+
+class _Decorator(Protocol):
+    @overload
+    def __call__(self, job: Callable[P, Coroutine[Any, Any, T]], /) -> Callable[P, Coroutine[Any, Any, T | None]]: ...
+
+    @overload
+    def __call__(self, job: Callable[P, T], /) -> Callable[P, T | None]: ...
+
+
+def run_once(
+    name: str | Callable[..., str],
+    *,
+    at_least: Duration,
+    timeout: Duration | None = None,
+    client: Client | AsyncClient | None = None,
+) -> _Decorator:
+    """Return a decorator that runs a job on only one of the replicas that call it.
+
+    A call returns None without running the job if the job is running or has started within
+    at_least. It raises Unavailable if the cluster does not respond in time, and Lost if the lock
+    was lost while the job ran. A coroutine function is canceled when its lock is lost. Any other
+    function must check current_lock().
+
+    Args:
+        name: The name of the lock. It can refer to the job's parameters, as in "sync/{tenant}", or
+            be a function that receives the job's arguments and returns the name.
+        at_least: How long the lock stays unavailable after the start of a run, even if the job
+            fails. It should be more than twice the clock skew between the replicas, and shorter
+            than the job's interval. If it is 0, the lock only prevents overlapping runs.
+        timeout: How long a call waits for the cluster. It must be shorter than at_least. The
+            client's own timeout also applies. Default: half of at_least, up to 10 seconds.
+        client: The client to use. Either class works with both kinds of function. Default: a shared
+            client that the LOCKD_* environment variables configure on the first call.
+    """
+    if not isinstance(name, str) and not callable(name):
+        raise wrong_type(f"invalid name {name!r}: expected a str, or a function that returns one")
+    if client is not None and not isinstance(client, (Client, AsyncClient)):
+        raise wrong_type(f"invalid client of type {type(client).__name__}: expected a Client or an AsyncClient")
+    min_hold = wire.nanoseconds("at_least", at_least) and min_hold_nanoseconds(at_least)
+    if timeout is None:
+        limit = min(min_hold // 2 or _MAX_DEFAULT_TIMEOUT, _MAX_DEFAULT_TIMEOUT)
+    else:
+        limit = wire.nanoseconds("timeout", timeout)
+    # A request that is delayed for longer than at_least could repeat a completed run.
+    if limit == 0 or 0 < min_hold <= limit:
+        raise invalid(f"invalid timeout {timeout}: must be positive and shorter than at_least")
+
+    def decorate(job: Callable[..., Any]) -> Callable[..., Any]:
+        _check_job(job)
+        signature = inspect.signature(job)
+        name_of = _compile_name(name, signature) if isinstance(name, str) else name
+
+        def new_attempt(*args: object, **kwargs: object) -> _Attempt:
+            signature.bind(*args, **kwargs)  # a call that cannot succeed must not use up the run
+            return _Attempt(
+                client or _default_client(), name_of(*args, **kwargs), at_least if min_hold else None, limit
+            )
+
+        wrap = _wrap_async if inspect.iscoroutinefunction(job) else _wrap_blocking
+        wrapper = functools.wraps(job)(wrap(job, new_attempt))
+        # Celery checks arguments with getfullargspec, which does not follow __wrapped__.
+        wrapper.__signature__ = signature  # type: ignore[attr-defined]
+        return wrapper
+
+    return decorate
+
+
+def current_lock() -> Lock | AsyncLock:
+    """Return the lock of the run_once job that is running: an AsyncLock in a coroutine function.
+
+    The lock is stored in a context variable. Pass it explicitly to a thread that the job starts.
+    """
+    try:
+        return _current.get()
+    except LookupError:
+        raise RuntimeError("current_lock() must be called from a job that is decorated with run_once") from None
+
+
+@functools.cache
+def _default_client() -> Client:
+    """Return the shared client. A forked child can use it, and gets its own session."""
+    return Client()
+
+
+@dataclass
+class _Attempt:
+    """One attempt to acquire the lock for a run."""
+
+    client: Client | AsyncClient
+    name: str
+    at_least: Duration | None
+    timeout: int  # nanoseconds
+    grant: Grant | None = None  # None if the run is skipped
+
+    @contextlib.contextmanager
+    def request(self) -> Iterator[Job[Grant]]:
+        """Yield the job that acquires the lock. The caller must store its result in grant."""
+        start, worker = wire.now(), self.client._worker
+        request = self.client._build_request((self.name,), {"wait": 0, "at_least": self.at_least}, None)
+
+        async def acquire(engine: Engine) -> Grant:
+            # The scope adds the client's timeout to its argument.
+            with engine.timeout_scope(self.timeout - int(engine.config.timeout * wire.SECOND)):
+                return await engine.acquire(request)
+
+        try:
+            with _telemetry.trace_wait(request):
+                yield Job(worker, acquire, worker.engine.discard)
+        except NotAcquired as error:
+            if error.code == _EMBARGO:
+                raise Unavailable(f"{self.name}: the cluster was restored and does not grant locks yet") from error
+            log.info("skipping %r: the job is running or has run recently", self.name)
+        # If the process was paused, the response can arrive before the overdue timer fires.
+        if (grant := self.grant) and wire.now() - start > self.timeout:
+            worker.call_soon(lambda: worker.engine.discard(grant))
+            raise Unavailable(f"{self.name}: the job could not start within {self.timeout / wire.SECOND:g} s")
+
+
+def _wrap_blocking(job: Callable[..., T], new_attempt: Callable[..., _Attempt]) -> Callable[..., T | None]:
+    def wrapper(*args: object, **kwargs: object) -> T | None:
+        attempt = new_attempt(*args, **kwargs)
+        with attempt.request() as request:
+            attempt.grant = request.result()
+        if not attempt.grant:
+            return None
+        with Lock(attempt.client._worker, attempt.grant) as lock, _set_current(lock):
+            return _check_result(job(*args, **kwargs))
+
+    return wrapper
+
+
+def _wrap_async(
+    job: Callable[..., Awaitable[T]], new_attempt: Callable[..., _Attempt]
+) -> Callable[..., Awaitable[T | None]]:
+    async def wrapper(*args: object, **kwargs: object) -> T | None:
+        attempt = new_attempt(*args, **kwargs)
+        with attempt.request() as request:
+            attempt.grant = await request.async_result()
+        if not attempt.grant:
+            return None
+        async with AsyncLock(attempt.client._worker, attempt.grant) as lock:
+            with _set_current(lock):
+                return await job(*args, **kwargs)
+
+    return wrapper
+
+
+@contextlib.contextmanager
+def _set_current(lock: Lock | AsyncLock) -> Iterator[None]:
+    token = _current.set(lock)
+    try:
+        yield
+    finally:
+        _current.reset(token)
+
+
+def _check_job(job: object) -> None:
+    # A scheduler's task object is already registered, so the scheduler would bypass the wrapper.
+    if not (inspect.isfunction(job) or inspect.ismethod(job) or isinstance(job, functools.partial)):
+        raise wrong_type(
+            f"run_once cannot decorate an object of type {type(job).__name__}: "
+            "put it directly above def, below decorators such as @app.task and @staticmethod"
+        )
+    if inspect.isgeneratorfunction(job) or inspect.isasyncgenfunction(job):
+        raise wrong_type("run_once cannot decorate a generator function, whose body would run after the release")
+
+
+def _check_result(result: T) -> T:
+    """Reject the result of a generator or coroutine function that another decorator has hidden."""
+    if inspect.iscoroutine(result) or inspect.isgenerator(result) or inspect.isasyncgen(result):
+        if inspect.iscoroutine(result):
+            result.close()
+        raise wrong_type(
+            f"the job returned an object of type {type(result).__name__}, whose body would run after the release: "
+            "put run_once directly above def or async def"
+        )
+    return result
+
+
+def _compile_name(template: str, signature: inspect.Signature) -> Callable[..., str]:
+    """Return a function that fills in the template with the arguments of a call."""
+    if not template:
+        raise invalid("invalid name: must not be empty")
+    try:
+        fields = [field for _, field, _, _ in string.Formatter().parse(template) if field is not None]
+    except ValueError as error:
+        raise invalid(f"invalid name {template!r}: {error}") from None
+    for field in fields:
+        if re.split(r"[.\[]", field)[0] not in signature.parameters:
+            raise invalid(f"invalid name {template!r}: {{{field}}} is not a parameter of the job")
+
+    def fill(*args: object, **kwargs: object) -> str:
+        bound = signature.bind(*args, **kwargs)
+        bound.apply_defaults()
+        return template.format_map(bound.arguments)
+
+    return fill
