@@ -75,8 +75,8 @@ type Config struct {
 	// Logger receives messages about lost connections and sessions. If nil, they are discarded.
 	Logger *slog.Logger
 
-	// OnUnreachable is called while the client cannot connect to any node: after 2 seconds, after 15
-	// seconds, and then once per minute. It receives the duration of the outage and the error of
+	// OnUnreachable is called while the client cannot connect to any node: after 2 seconds, after
+	// 15 seconds, and then once per minute. It receives the duration of the outage and the error of
 	// each address, and must not block. If nil, the client logs a warning to Logger, or to
 	// [slog.Default] if Logger is also nil.
 	OnUnreachable func(elapsed time.Duration, err error)

@@ -11,6 +11,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/wire"
@@ -29,6 +30,7 @@ type directory struct {
 	prefer        Preference
 	seed          maphash.Seed   // determines this client's ranking of the nodes
 	attempts      sync.WaitGroup // goroutines that are connecting
+	received      atomic.Bool    // a message has arrived since the last failed search
 
 	mu          sync.Mutex // guards the fields below
 	cluster     wire.ID    // zero until the first handshake
@@ -120,7 +122,8 @@ func (d *directory) addLink(l *link, mayReplace bool) (outdated []*link, err err
 		d.confirmedNodes = nil
 		d.cluster, d.incarnation, d.hadLeader = w.Cluster, w.Incarnation, false
 	}
-	d.links[l], d.outage = struct{}{}, outage{}
+	d.links[l] = struct{}{}
+	d.markReceived()
 	d.setNodes(w.Nodes, w.Leader)
 	return outdated, nil
 }

@@ -31,7 +31,8 @@
 // resumes from suspend, they can be late by a tenth of the session TTL, and at most by one second.
 //
 // Losing a connection does not release a lock. The client fails over to another node. It keeps its
-// queue positions, and it keeps its locks if it reconnects before their deadline.
+// queue positions, and it keeps its locks if it reconnects before their deadline. If no node is
+// reachable for two seconds, it logs a warning; see [Config.OnUnreachable].
 //
 // No lock service can stop a holder that is paused between checking its lock and writing. To be
 // safe in that case, send the fencing token, [Lock.Token], with every write and make the resource

@@ -65,6 +65,7 @@ func (l *link) read(handle func(wire.Message)) error {
 		if bye, ok := m.(*wire.Goodbye); ok {
 			return goodbyeError(bye, l.endpoint)
 		}
+		l.dir.markReceived()
 		handle(m)
 	}
 }

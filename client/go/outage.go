@@ -14,7 +14,7 @@ const (
 	outageReportInterval = time.Minute
 )
 
-// An outage is a period without a connection to any node. The zero value means that there is none.
+// An outage is a period in which connection attempts fail and no node sends a message.
 type outage struct {
 	start      time.Time
 	nextReport time.Duration // measured from start
@@ -32,6 +32,13 @@ func unreachableHandler(cfg *Config) func(time.Duration, error) {
 	}
 }
 
+// markReceived ends the current outage, if any. It is called for every message.
+func (d *directory) markReceived() {
+	if !d.received.Load() {
+		d.received.Store(true)
+	}
+}
+
 // reportUnreachable records that a search for a node, which began at start, failed with err. It
 // reports the outage if a report is due.
 func (d *directory) reportUnreachable(start time.Time, err error) {
@@ -43,14 +50,13 @@ func (d *directory) reportUnreachable(start time.Time, err error) {
 func (d *directory) extendOutage(start time.Time) (elapsed time.Duration, reportDue bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if len(d.links) > 0 { // only an additional connection failed
-		return 0, false
-	}
-	if d.outage.start.IsZero() {
+	if d.received.Swap(false) || d.outage.start.IsZero() {
 		d.outage = outage{start: start, nextReport: firstOutageReport}
 	}
 	switch elapsed = time.Since(d.outage.start); {
 	case elapsed < d.outage.nextReport:
+		return elapsed, false
+	case elapsed < secondOutageReport && len(d.links) > 0: // an open link may only be idle
 		return elapsed, false
 	case elapsed < secondOutageReport:
 		d.outage.nextReport = secondOutageReport
