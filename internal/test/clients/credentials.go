@@ -3,30 +3,30 @@
 package clients
 
 import (
-	"crypto/tls"
-	"crypto/x509"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/lockd/lockd/internal/security/access"
-	"github.com/lockd/lockd/internal/security/certs"
 	"github.com/lockd/lockd/internal/test/testcluster"
-	"github.com/lockd/lockd/lockd"
 )
 
 const billingCredential = "the credential of billing"
 
 // startBillingCluster starts a node whose access rules allow only locks below billing/.
-func (fx *fixture) startBillingCluster() {
+func (fx *fixture) startBillingCluster() (accessFile string) {
+	accessFile = filepath.Join(fx.TempDir(), "access.yaml")
+	fx.writeBillingRules(accessFile, billingCredential)
+	fx.startCluster(1, accessFile)
+	return accessFile
+}
+
+func (fx *fixture) writeBillingRules(file, credential string) {
 	rules := fmt.Sprintf("identities:\n  billing:\n    credentials: [%v]\n    may: [{ hold: billing/ }]\n",
-		access.HashOf([]byte(billingCredential)))
-	file := filepath.Join(fx.TempDir(), "access.yaml")
+		access.HashOf([]byte(credential)))
 	fx.must(os.WriteFile(file, []byte(rules), 0o600))
-	fx.startCluster(1, file)
 }
 
 func credentials(fx *fixture) {
@@ -52,7 +52,7 @@ func credentials(fx *fixture) {
 }
 
 func renewedCredential(fx *fixture) {
-	fx.startBillingCluster()
+	accessFile := fx.startBillingCluster()
 	d := fx.startDriver()
 	connect := d.connectRequest(longTTL)
 	connect.CredentialFile = filepath.Join(fx.TempDir(), "credential")
@@ -62,67 +62,40 @@ func renewedCredential(fx *fixture) {
 	fx.must(os.WriteFile(connect.CredentialFile, []byte(billingCredential+"\n"), 0o600))
 	hold := d.call(lock("billing/a"))
 
+	// The lock survives a rotation of the credential with which the client is connected.
+	fx.must(os.WriteFile(connect.CredentialFile, []byte("the next credential\n"), 0o600))
+	fx.writeBillingRules(accessFile, "the next credential")
+	fx.must(fx.cluster.Server(0).ReloadAccess())
+	d.call(Request{Op: "set_value", TargetID: hold.ID, Value: "v"})
+
 	// A file is empty for a moment while it is rewritten.
 	fx.must(os.Truncate(connect.CredentialFile, 0))
 	d.proxy.reset(passAll)
 	d.release(hold)
 }
 
-// A tlsWorker is a driver that holds a lock on a node that requires a client certificate. It
+// A tlsWorker is a driver that leads an election on a node that requires a client certificate. It
 // bypasses the proxy, which cannot decode TLS.
 type tlsWorker struct {
 	*driver
-	hold              Response
-	ca                *certs.Authority
-	certFile, keyFile string
-	clockOffset       atomic.Int64 // added to the time at which the node verifies certificates
+	node *testcluster.MTLSNode
+	hold Response
 }
 
-// startTLSWorker starts a node and a worker whose certificate is valid for an hour.
 func (fx *fixture) startTLSWorker() *tlsWorker {
-	tomorrow := time.Now().Add(24 * time.Hour)
-	ca, root, err := certs.NewAuthority("test", tomorrow)
-	fx.must(err)
-	node, err := ca.IssueNode("test", "n1", []string{"127.0.0.1"}, tomorrow)
-	fx.must(err)
-	pair, err := tls.X509KeyPair(node.CertPEM, node.KeyPEM)
-	fx.must(err)
-	dir := fx.TempDir()
-	w := &tlsWorker{ca: ca, certFile: filepath.Join(dir, "worker.crt"), keyFile: filepath.Join(dir, "worker.key")}
-	config := &tls.Config{
-		MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true, Certificates: []tls.Certificate{pair},
-		ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: x509.NewCertPool(),
-		Time: func() time.Time { return time.Now().Add(time.Duration(w.clockOffset.Load())) },
-	}
-	config.ClientCAs.AddCert(root.Certificate)
-	fx.cluster = testcluster.Start(fx.T, 1, func(_ int, c *lockd.Config) { c.ClientTLS = config })
-
-	w.driver = fx.startDriver()
-	w.install(w.issue(time.Hour))
-	connect := w.connectRequest(longTTL)
-	connect.Endpoints, connect.CertFile, connect.KeyFile = fx.cluster.Endpoints(), w.certFile, w.keyFile
-	connect.CAFile = filepath.Join(dir, "ca.crt")
-	fx.must(os.WriteFile(connect.CAFile, root.CertPEM, 0o600))
-	w.call(connect)
-	w.hold = w.call(Request{Op: "campaign", Name: "a", Value: "first"})
-	return w
+	node := testcluster.StartMTLS(fx.T)
+	fx.cluster = node.Cluster
+	d := fx.startDriver()
+	connect := d.connectRequest(longTTL)
+	connect.Endpoints = node.Endpoints()
+	connect.CAFile, connect.CertFile, connect.KeyFile = node.CAFile, node.CertFile, node.KeyFile
+	d.call(connect)
+	return &tlsWorker{driver: d, node: node, hold: d.call(Request{Op: "campaign", Name: "a", Value: "first"})}
 }
 
-func (w *tlsWorker) issue(lifetime time.Duration) *certs.Issued {
-	issued, err := w.ca.IssueClient("worker", time.Now().Add(lifetime))
-	w.fixture.must(err)
-	return issued
-}
-
-func (w *tlsWorker) install(issued *certs.Issued) {
-	w.fixture.must(os.WriteFile(w.certFile, issued.CertPEM, 0o600))
-	w.fixture.must(os.WriteFile(w.keyFile, issued.KeyPEM, 0o600))
-}
-
-// restartNode restarts the node and sends a request that needs a new connection.
+// restartNode restarts the node and sends a request, which needs a new connection.
 func (w *tlsWorker) restartNode() (id int) {
-	w.fixture.cluster.Stop(0)
-	w.fixture.cluster.Run(0)
+	w.node.Restart()
 	return w.send(Request{Op: "set_value", TargetID: w.hold.ID, Value: "next"})
 }
 
@@ -130,12 +103,12 @@ func (w *tlsWorker) restartNode() (id int) {
 // certificate expires and the node restarts.
 func renewedCertificate(fx *fixture) {
 	w := fx.startTLSWorker()
-	renewed := w.issue(3 * time.Hour)
-	fx.must(os.WriteFile(w.certFile, renewed.CertPEM, 0o600)) // the key does not match yet
+	renewed := w.node.Issue(3 * time.Hour)
+	fx.must(os.WriteFile(w.node.CertFile, renewed.CertPEM, 0o600)) // the key does not match yet
 	w.wantSuccess(w.restartNode())
 
-	w.install(renewed)
-	w.clockOffset.Store(int64(2 * time.Hour))
+	w.node.Install(renewed)
+	w.node.AdvanceClock(2 * time.Hour)
 	w.wantSuccess(w.restartNode())
 	checkEqual(fx, "held", w.held(w.hold), true)
 }
@@ -144,16 +117,17 @@ func renewedCertificate(fx *fixture) {
 // and that it recovers when the certificate is renewed.
 func expiredCertificate(fx *fixture) {
 	w := fx.startTLSWorker()
-	expiring := w.issue(3 * time.Second)
-	w.install(expiring)
-	w.clockOffset.Store(int64(2 * time.Hour))
-	fx.await("the certificate to expire", func() bool { return time.Since(expiring.Certificate.NotAfter) > time.Second })
+	expiring := w.node.Issue(3 * time.Second)
+	w.node.Install(expiring)
+	w.node.AdvanceClock(2 * time.Hour)
+	expiry := expiring.Certificate.NotAfter
+	fx.await("the certificate to expire", func() bool { return time.Since(expiry) > time.Second })
 	id := w.restartNode()
 	fx.await("a warning that names the certificate", func() bool {
 		text := w.stderr()
-		return strings.Contains(text, w.certFile) && strings.Contains(text, " expired")
+		return strings.Contains(text, w.node.CertFile) && strings.Contains(text, " expired")
 	})
-	w.install(w.issue(3 * time.Hour))
+	w.node.Install(w.node.Issue(3 * time.Hour))
 	w.next(id, "") // the request may have timed out
 	w.call(lock("b"))
 	checkEqual(fx, "held", w.held(w.hold), true)

@@ -109,8 +109,8 @@ func (fx *fixture) holder(name string) client.Holder {
 	return holders[0]
 }
 
-// queueAsOther queues a request of otherClient behind the existing ones. The returned function waits
-// for the grant.
+// queueAsOther queues a request of otherClient behind the existing ones. The returned function
+// waits for the grant.
 func (fx *fixture) queueAsOther(name string, opts ...client.Option) (granted func() *client.Lock) {
 	fx.Helper()
 	before, ctx, done := fx.info(name), fx.stepContext(), make(chan struct{})

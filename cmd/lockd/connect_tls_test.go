@@ -1,0 +1,48 @@
+//go:build unix
+
+package main
+
+import (
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
+	"github.com/lockd/lockd/internal/test/testcluster"
+)
+
+// TestElectSurvivesCertificateExpiry restarts the node after the leader's certificate has expired.
+// The candidate must name the cause, and must be elected again after the certificate is renewed.
+func TestElectSurvivesCertificateExpiry(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	node := testcluster.StartMTLS(t)
+	flags := []string{"--cacert", node.CAFile, "--cert", node.CertFile, "--key", node.KeyFile, "--timeout", "5s"}
+	p := newProcess(t, node.Endpoints()[0], append(flags, "elect", "a", "--ttl", "3s", "--",
+		"sh", "-c", openPipe+`echo "$LOCKD_TOKEN" >&3; while :; do sleep 0.05; done`)...)
+	name, lines := pipetest.Listen(t)
+	p.Env = append(p.Env, "PIPE="+name)
+	pipe, err := os.OpenFile(name, os.O_RDWR, 0) // keeps the pipe open between the commands
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = pipe.Close() }()
+	p.start()
+	firstToken := pipetest.ReadLine(t, lines)
+
+	node.AdvanceClock(2 * time.Hour)
+	node.Restart()
+	_, stderr, code := runSubprocess(t, node.Endpoints()[0], append(flags, "ls")...)
+	if code != exit.Unavailable || !strings.Contains(stderr, "client certificate, which has expired") {
+		t.Errorf("ls: got exit code %d and %q, want an error about the expired certificate", code, stderr)
+	}
+	waitFor(t, "the cause of the outage", func() bool {
+		return strings.Contains(p.stderr.String(), "expired certificate")
+	})
+	node.Install(node.Issue(3 * time.Hour))
+	if token := pipetest.ReadLine(t, lines); token <= firstToken {
+		t.Errorf("got token %s after the renewal, want more than %s", token, firstToken)
+	}
+}
