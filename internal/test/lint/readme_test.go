@@ -1,0 +1,35 @@
+package lint_test
+
+import (
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// TestReadmeFiguresMatchBenchmarks checks that each row of the README's performance table repeats
+// the figures of one row in the page that it links to.
+func TestReadmeFiguresMatchBenchmarks(t *testing.T) {
+	rows := func(file string) (rows [][2]string) {
+		text, err := os.ReadFile("../../../" + file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		// A row has a label, followed by cells that start with the figures of lockd and etcd.
+		pattern := regexp.MustCompile(`(?m)^\|[^|]+\| ([0-9][0-9.,]*)[^|]*\| ([0-9][0-9.,]*)`)
+		for _, match := range pattern.FindAllStringSubmatch(string(text), -1) {
+			rows = append(rows, [2]string(match[1:]))
+		}
+		return rows
+	}
+	headlines, measured := rows("README.md"), rows("docs/benchmarks.md")
+	if len(headlines) == 0 {
+		t.Fatal("README.md has no performance table")
+	}
+	for _, row := range headlines {
+		if !slices.Contains(measured, row) {
+			t.Errorf("docs/benchmarks.md has no row with the figures %s", strings.Join(row[:], " and "))
+		}
+	}
+}
