@@ -1,4 +1,6 @@
+import "./realm.js";
 import { setMaxListeners } from "node:events";
+import { clearTimeout, setTimeout } from "node:timers";
 
 /** The maximum delay that setTimeout supports. It fires immediately for longer delays. */
 const MAX_TIMER_DELAY = 2 ** 31 - 1;

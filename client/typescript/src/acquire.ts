@@ -8,6 +8,7 @@ import { type Lease, newLease, releaseOrphan } from "./lease.js";
 import { type Owner, SessionLock } from "./lock.js";
 import { releaseRetained, releaseUnclaimed } from "./min-hold.js";
 import type { Value } from "./msgpack.js";
+import { host } from "./realm.js";
 import type { Session } from "./session.js";
 import type { WaitSpan } from "./telemetry.js";
 import { checkBytes, checkDuration, checkInteger, checkName, checkTTL, DAY, invalid } from "./validate.js";
@@ -259,7 +260,7 @@ export class Acquisition {
   #reportQueued(ahead: number): void {
     if (this.#queued) return;
     this.#queued = true;
-    queueMicrotask(() => this.#options.onQueued?.(ahead));
+    host.queueMicrotask(() => this.#options.onQueued?.(ahead));
     this.#span?.queued(ahead, async () => {
       const response = await this.#context.request(Type.Get, getRequest(this.#names[0], MAX_LINKED_HOLDERS));
       return readHolderTraces(response.fields);

@@ -1,3 +1,5 @@
+import { isNativeError } from "node:util/types";
+
 /** Identifies the cause of a LockdError. The README describes each code. */
 export type ErrorCode =
   | "not-acquired"
@@ -105,7 +107,7 @@ export function hasCode(error: unknown, ...codes: ErrorCode[]): boolean {
 }
 
 export function messageOf(error: unknown): string {
+  if (!isNativeError(error) && !(error instanceof Error)) return String(error);
   // Node reports a host with several addresses as an AggregateError without a message.
-  if (error instanceof AggregateError) return error.errors.map(messageOf).join(", ");
-  return error instanceof Error ? error.message : String(error);
+  return "errors" in error && Array.isArray(error.errors) ? error.errors.map(messageOf).join(", ") : error.message;
 }

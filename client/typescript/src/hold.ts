@@ -1,3 +1,4 @@
+import { clearTimeout, setTimeout } from "node:timers";
 import { ignore, Scope } from "./abort.js";
 import type { CallOptions, Context } from "./context.js";
 import { hasCode, LockdError } from "./errors.js";

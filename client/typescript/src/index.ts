@@ -1,5 +1,7 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 
+import "./realm.js";
+
 export type { LeaseOptions, LockOptions } from "./acquire.js";
 export { Client, type GetOptions } from "./client.js";
 export type { ClientOptions, SessionState } from "./config.js";

@@ -1,6 +1,8 @@
 // A minimal MessagePack codec for the types that the protocol uses. The client avoids dependencies
 // because npm does not install them for a package linked by path.
 
+import { isUint8Array } from "node:util/types";
+
 export type Value = null | boolean | number | bigint | string | Uint8Array | readonly Value[];
 
 const MAX_DEPTH = 8;
@@ -22,7 +24,7 @@ function append(parts: Uint8Array[], value: Value): void {
   } else if (typeof value === "string") {
     const text = Buffer.from(value);
     parts.push(text.length < 32 ? Uint8Array.of(0xa0 + text.length) : header(0xd9, text.length), text);
-  } else if (value instanceof Uint8Array) {
+  } else if (isUint8Array(value)) {
     parts.push(header(0xc4, value.length), value);
   } else {
     parts.push(value.length < 16 ? Uint8Array.of(0x90 + value.length) : header(0xdc, value.length, [2, 4]));

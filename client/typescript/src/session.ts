@@ -1,10 +1,12 @@
 import { randomBytes } from "node:crypto";
+import { clearInterval, setInterval } from "node:timers";
 import { ignore, Scope } from "./abort.js";
 import { type Clock, safetyMargin, validityPeriod } from "./clock.js";
 import { type CommandSession, Commands } from "./commands.js";
 import type { Config, SessionState } from "./config.js";
 import type { Connection } from "./connection.js";
 import { type LockdError, LockLostError } from "./errors.js";
+import { host } from "./realm.js";
 import { type Revocation, Revocations } from "./revocations.js";
 import type { Listener, Response, Transport } from "./transport.js";
 import { checkOutcome, readBreak } from "./views.js";
@@ -250,6 +252,6 @@ export class Session implements Listener, CommandSession {
   }
 
   #report(state: SessionState): void {
-    queueMicrotask(() => this.#context.config.onSession?.(state));
+    host.queueMicrotask(() => this.#context.config.onSession?.(state));
   }
 }
