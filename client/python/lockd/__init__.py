@@ -7,10 +7,11 @@ AsyncClient provides the same API for asyncio.
 """
 
 from ._async import Acquiring, AsyncClient, AsyncLeasedLock, AsyncLock, AsyncWatch, PendingLock
-from ._base import LockOptions
 from ._blocking import Client, LeasedLock, Lock, Watch
 from ._durations import Duration
-from ._views import EndReason, Event, Holder, Liveness, TokenCheck
+from ._options import LockOptions
+from ._run_once import current_lock, run_once
+from ._views import EndReason, Event, Holder, Liveness, LockInfo, Summary, TokenCheck, Waiter
 from .errors import (
     Broken,
     Closed,
@@ -27,6 +28,7 @@ from .errors import (
     Unavailable,
     Unsupported,
     WrongKind,
+    Yielded,
 )
 from .holds import Hold, Lease
 from .session import Session
@@ -66,6 +68,7 @@ __all__ = [
     "LeasedLock",
     "Liveness",
     "Lock",
+    "LockInfo",
     "LockOptions",
     "Lost",
     "NotAcquired",
@@ -74,10 +77,15 @@ __all__ = [
     "Refused",
     "Rejected",
     "Session",
+    "Summary",
     "TokenCheck",
     "Unauthenticated",
     "Unavailable",
     "Unsupported",
+    "Waiter",
     "Watch",
     "WrongKind",
+    "Yielded",
+    "current_lock",
+    "run_once",
 ]

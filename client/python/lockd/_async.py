@@ -3,16 +3,24 @@
 from __future__ import annotations
 
 import asyncio
+import builtins
 import contextlib
 import sys
 import weakref
-from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Generator
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
-from ._base import BaseClient, BaseLease, BaseLock, LockOptions
+from ._arguments import check_callback
+from ._base import BaseClient
+from ._base_lock import BaseLease, BaseLock
+from ._callbacks import prepare_in_current_loop, run_in_current_loop
+from ._durations import Duration
 from ._grant import Grant
+from ._listing import Pages
+from ._options import LockOptions
+from ._request import lease_nanoseconds
 from ._tasks import current_task
-from ._views import Event, Holder, TokenCheck
+from ._views import Event, Holder, LockInfo, Summary, TokenCheck, Waiter, find_leader
 from ._watch import Feed
 from ._worker import Job, Worker, call_when_done, wait_for_future
 from .errors import Broken, Error, Lost
@@ -73,6 +81,18 @@ class AsyncLock(BaseLock):
         """Replace the value that other clients can read from the lock."""
         await self._set_value(value).async_result()
 
+    async def nominate(self, to: Waiter | None = None) -> None:
+        """Select the waiter that receives the lock when it is released, like Lock.nominate."""
+        await self._nominate(to).async_result()
+
+    async def hand_over(self, to: Waiter | None = None, *, timeout: Duration = 10) -> None:
+        """Nominate a waiter, wait up to timeout until it has prepared, and release the lock.
+
+        If the nomination fails or the caller is canceled while waiting, the lock is not released.
+        """
+        await self._wait_for_successor(to, timeout).async_result()
+        await self.release()
+
     async def wait_ended(self) -> None:
         """Wait until the lock is lost or released."""
         if not self.held:
@@ -85,27 +105,29 @@ class AsyncLock(BaseLock):
     def on_lost(self, callback: Callable[[Lost], object]) -> None:
         """Run callback in the current event loop when the lock is lost.
 
-        If the lock is already lost, the callback is scheduled immediately.
+        If the lock is already lost, the callback is scheduled immediately. It may be asynchronous.
         """
+        check_callback("callback", callback, allow_async=True)
         if lost := self.lost:
-            asyncio.get_running_loop().call_soon(callback, lost)
+            asyncio.get_running_loop().call_soon(run_in_current_loop, callback, lost)
         else:
-            call_when_done(self._end_future(), lambda: self.lost and callback(self.lost))
+            call_when_done(self._end_future(), lambda: self.lost and run_in_current_loop(callback, self.lost))
 
     def on_breaking(self, callback: Callable[[Broken], object]) -> None:
         """Run callback in the current event loop when an operator breaks the lock.
 
         The callback runs at the start of the grace period, so the holder can finish its work.
         """
+        check_callback("callback", callback, allow_async=True)
         if not self._grant.inherited:
-            call_when_done(self._grant.breaking, lambda: callback(self._grant.breaking.result()))
+            call_when_done(self._grant.breaking, lambda: run_in_current_loop(callback, self._grant.breaking.result()))
 
 
 class AsyncLeasedLock(AsyncLock, BaseLease):
     """A lock with its own TTL that outlives the process. It is not renewed automatically."""
 
-    async def renew(self, ttl: float) -> None:
-        """Extend the lease to ttl seconds from now. A renewal never shortens a lease.
+    async def renew(self, ttl: Duration) -> None:
+        """Extend the lease to ttl from now. A renewal never shortens a lease.
 
         Raises Lost or NotHeld if the lease has ended.
         """
@@ -194,20 +216,24 @@ class AsyncClient(BaseClient):
 
         Await the result or use it with async with.
         """
-        return PendingLock(self._acquire(AsyncLock, names, options, None))
+        return PendingLock(self._acquire(AsyncLock, names, options))
 
-    def lease(self, *names: str, ttl: float, **options: Unpack[LockOptions]) -> PendingLock[AsyncLeasedLock]:
-        """Acquire a lease, which lasts for ttl seconds even if this process exits.
+    def lease(self, *names: str, ttl: Duration, **options: Unpack[LockOptions]) -> PendingLock[AsyncLeasedLock]:
+        """Acquire a lease, which lasts for ttl even if this process exits.
 
         The options are the same as for lock().
         """
-        return PendingLock(self._acquire(AsyncLeasedLock, names, options, ttl))
 
-    def renew_lease(self, ref: str, ttl: float) -> PendingLock[AsyncLeasedLock]:
+        async def acquire() -> AsyncLeasedLock:
+            return await self._acquire(AsyncLeasedLock, names, options, lease_nanoseconds(ttl))
+
+        return PendingLock(acquire())
+
+    def renew_lease(self, ref: str, ttl: Duration) -> PendingLock[AsyncLeasedLock]:
         """Renew the lease identified by ref and return it."""
         return PendingLock(self._wait_for_lease(self._renew_lease(ref, ttl)))
 
-    def take_lease(self, ref: str, ttl: float) -> PendingLock[AsyncLeasedLock]:
+    def take_lease(self, ref: str, ttl: Duration) -> PendingLock[AsyncLeasedLock]:
         """Take over the lease identified by ref. The new lease has a new token and reference."""
         return PendingLock(self._wait_for_lease(self._take_lease(ref, ttl)))
 
@@ -215,13 +241,33 @@ class AsyncClient(BaseClient):
         """Release the lease identified by ref. Raises NotHeld if the lease has ended."""
         await self._release_lease(ref).async_result()
 
-    async def campaign(self, name: str, value: str | bytes = b"") -> AsyncGenerator[AsyncLock, None]:
+    async def set_lease_value(self, ref: str, value: str | bytes) -> None:
+        """Replace the value of the lease identified by ref. Raises NotHeld if it has ended."""
+        await self._set_lease_value(ref, value).async_result()
+
+    async def break_lock(
+        self, name: str, token: int, *, by: str = "", reason: str = "", grace: Duration = 0, now: bool = False
+    ) -> None:
+        """Forcibly end the hold with the given token. See Client.break_lock."""
+        await self._break_lock(name, token, by, reason, grace, now).async_result()
+
+    async def campaign(
+        self,
+        name: str,
+        value: str | bytes = b"",
+        *,
+        priority: int = 0,
+        yield_after: Duration | None = None,
+        prepare: Callable[[], object] | None = None,
+    ) -> AsyncGenerator[AsyncLock, None]:
         """Run for election, and yield a lock each time this client becomes the leader.
 
-        Use the lock with async with, so that losing leadership cancels the work.
+        Use the lock with async with, so that losing leadership cancels the work. See
+        Client.campaign for the options.
         """
+        options: LockOptions = {"value": value, "priority": priority, "prepare": prepare}
         while True:
-            lock = await self.lock(name, value=value)
+            lock = await self._acquire(AsyncLock, (name,), options, yield_after=yield_after)
             try:
                 yield lock
             finally:
@@ -233,15 +279,32 @@ class AsyncClient(BaseClient):
 
         If liveness is true, Holder.liveness is set.
         """
-        return await Job.with_timeout(self._worker, lambda engine: engine.leader(name, liveness)).async_result()
+        return find_leader(await self.holders(name, liveness=liveness))
 
-    async def holders(self, name: str, *, liveness: bool = False) -> list[Holder]:
+    async def holders(self, name: str, *, liveness: bool = False) -> builtins.list[Holder]:
         """Return up to 1,000 holders of a lock. If liveness is true, Holder.liveness is set."""
-        return await Job.with_timeout(self._worker, lambda engine: engine.holders(name, liveness)).async_result()
+        return await self._holders(name, liveness).async_result()
+
+    async def get(self, name: str, *, limit: int = 100, liveness: bool = False, stale: bool = False) -> LockInfo | None:
+        """Return the state of a lock, or None if it is not in use. See Client.get."""
+        return await self._get(name, limit, liveness, stale).async_result()
+
+    def list(
+        self, prefix: str = "", *, after: str = "", page_size: int = 1000, stale: bool = False
+    ) -> AsyncIterator[Summary]:
+        """Return an iterator over the locks whose names start with prefix. See Client.list."""
+        pages = Pages(self._worker, prefix, after, page_size, stale)
+
+        async def read() -> AsyncIterator[Summary]:
+            while pages.more:
+                for lock in await pages.fetch().async_result():
+                    yield lock
+
+        return read()
 
     async def check_token(self, name: str, token: int) -> TokenCheck:
         """Check whether token belongs to a current holder of the lock."""
-        return (await Job.with_timeout(self._worker, lambda engine: engine.check((name, token))).async_result())[0]
+        return (await self._check_token(name, token).async_result())[0]
 
     def watch(
         self, name: str, *, prefix: bool = False, current: bool = False, after: str | None = None
@@ -256,8 +319,18 @@ class AsyncClient(BaseClient):
         """
         return AsyncWatch(self._observe(name))
 
-    async def _acquire(self, lock_class: type[L], names: tuple[str, ...], options: LockOptions, ttl: float | None) -> L:
-        with self._acquire_job(names, options, ttl) as job:
+    async def _acquire(
+        self,
+        lock_class: type[L],
+        names: tuple[str, ...],
+        options: LockOptions,
+        lease_ttl: int = 0,
+        yield_after: Duration | None = None,
+    ) -> L:
+        with (
+            prepare_in_current_loop(options.get("prepare")) as on_nominated,
+            self._acquire_job(names, options, on_nominated, lease_ttl, yield_after) as job,
+        ):
             grant = await job.async_result()
         return lock_class(self._worker, grant)
 

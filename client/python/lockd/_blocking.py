@@ -2,17 +2,24 @@
 
 from __future__ import annotations
 
+import builtins
 import concurrent.futures
 import contextlib
 import threading
 import weakref
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Iterator
 from typing import TYPE_CHECKING, Generic, TypeVar
 
-from ._base import BaseClient, BaseLease, BaseLock, LockOptions
-from ._views import Event, Holder, TokenCheck
+from ._arguments import check_callback, timeout_seconds
+from ._base import BaseClient
+from ._base_lock import BaseLease, BaseLock
+from ._callbacks import prepare_in_thread, run_in_thread
+from ._durations import Duration
+from ._listing import Pages
+from ._options import LockOptions
+from ._request import lease_nanoseconds
+from ._views import Event, Holder, LockInfo, Summary, TokenCheck, Waiter, find_leader
 from ._watch import Feed
-from ._worker import Job
 from .errors import Broken, Error, Lost
 
 if TYPE_CHECKING:
@@ -47,18 +54,36 @@ class Lock(BaseLock):
         """Replace the value that other clients can read from the lock."""
         self._set_value(value).result()
 
-    def wait_ended(self, timeout: float | None = None) -> bool:
+    def nominate(self, to: Waiter | None = None) -> None:
+        """Select the waiter that receives this exclusive lock when it is released.
+
+        The waiter comes from Client.get, and defaults to the first one in the queue. Its prepare
+        function is called. Raises NotHeld, and keeps the lock, if there is no such waiter.
+        """
+        self._nominate(to).result()
+
+    def hand_over(self, to: Waiter | None = None, *, timeout: Duration = 10) -> None:
+        """Nominate a waiter, wait up to timeout until it has prepared, and release the lock.
+
+        If the nomination fails, the lock is not released.
+        """
+        self._wait_for_successor(to, timeout).result()
+        self.release()
+
+    def wait_ended(self, timeout: Duration | None = None) -> bool:
         """Wait until the lock is lost or released. Return False if the timeout expires first."""
+        seconds = None if timeout is None else min(timeout_seconds(timeout), threading.TIMEOUT_MAX)
         if self.held:
-            concurrent.futures.wait([self._end_future()], timeout)
+            concurrent.futures.wait([self._end_future()], seconds)
         return not self.held
 
     def on_lost(self, callback: Callable[[Lost], object]) -> None:
         """Run callback in a new thread when the lock is lost, or immediately if it already is."""
+        check_callback("callback", callback, allow_async=False)
 
         def on_end(_: object) -> None:
             if lost := self.lost:
-                _run_in_thread(callback, lost)
+                run_in_thread(callback, lost)
 
         if self.held:
             self._end_future().add_done_callback(on_end)
@@ -70,15 +95,16 @@ class Lock(BaseLock):
 
         The callback runs at the start of the grace period, so the holder can finish its work.
         """
+        check_callback("callback", callback, allow_async=False)
         if not self._grant.inherited:
-            self._grant.breaking.add_done_callback(lambda breaking: _run_in_thread(callback, breaking.result()))
+            self._grant.breaking.add_done_callback(lambda breaking: run_in_thread(callback, breaking.result()))
 
 
 class LeasedLock(Lock, BaseLease):
     """A lock with its own TTL that outlives the process. It is not renewed automatically."""
 
-    def renew(self, ttl: float) -> None:
-        """Extend the lease to ttl seconds from now. A renewal never shortens a lease.
+    def renew(self, ttl: Duration) -> None:
+        """Extend the lease to ttl from now. A renewal never shortens a lease.
 
         Raises Lost or NotHeld if the lease has ended.
         """
@@ -138,24 +164,26 @@ class Client(BaseClient):
 
         None of the locks is held while the request waits.
         """
-        with self._acquire_job(names, options) as job:
+        with self._acquire_job(names, options, prepare_in_thread(options.get("prepare"))) as job:
             grant = job.result()
         return Lock(self._worker, grant)
 
-    def lease(self, *names: str, ttl: float, **options: Unpack[LockOptions]) -> LeasedLock:
-        """Acquire a lease, which lasts for ttl seconds even if this process exits.
+    def lease(self, *names: str, ttl: Duration, **options: Unpack[LockOptions]) -> LeasedLock:
+        """Acquire a lease, which lasts for ttl even if this process exits.
 
         The options are the same as for lock().
         """
-        with self._acquire_job(names, options, ttl) as job:
+        with self._acquire_job(
+            names, options, prepare_in_thread(options.get("prepare")), lease_nanoseconds(ttl)
+        ) as job:
             grant = job.result()
         return LeasedLock(self._worker, grant)
 
-    def renew_lease(self, ref: str, ttl: float) -> LeasedLock:
+    def renew_lease(self, ref: str, ttl: Duration) -> LeasedLock:
         """Renew the lease identified by ref and return it."""
         return LeasedLock(self._worker, self._renew_lease(ref, ttl).result())
 
-    def take_lease(self, ref: str, ttl: float) -> LeasedLock:
+    def take_lease(self, ref: str, ttl: Duration) -> LeasedLock:
         """Take over the lease identified by ref. The new lease has a new token and reference."""
         return LeasedLock(self._worker, self._take_lease(ref, ttl).result())
 
@@ -163,13 +191,55 @@ class Client(BaseClient):
         """Release the lease identified by ref. Raises NotHeld if the lease has ended."""
         self._release_lease(ref).result()
 
-    def campaign(self, name: str, value: str | bytes = b"") -> Generator[Lock, None, None]:
+    def set_lease_value(self, ref: str, value: str | bytes) -> None:
+        """Replace the value of the lease identified by ref. Raises NotHeld if it has ended."""
+        self._set_lease_value(ref, value).result()
+
+    def break_lock(
+        self, name: str, token: int, *, by: str = "", reason: str = "", grace: Duration = 0, now: bool = False
+    ) -> None:
+        """Forcibly end the hold with the given token. Raises NotHeld if there is no such hold.
+
+        The method does not wait for the lock to become free. That happens when the holder releases
+        it, or else when both the grace period and the holder's TTL have elapsed.
+
+        Args:
+            name: Any lock of the hold.
+            token: The fencing token of the hold.
+            by: The operator's name, which the holder receives. Default: the client's identity.
+            reason: An explanation for the holder.
+            grace: How long the holder may keep working. The maximum is 24 hours.
+            now: Free the lock immediately. The holder may still be working, so this is safe only
+                for resources that check fencing tokens.
+        """
+        self._break_lock(name, token, by, reason, grace, now).result()
+
+    def campaign(
+        self,
+        name: str,
+        value: str | bytes = b"",
+        *,
+        priority: int = 0,
+        yield_after: Duration | None = None,
+        prepare: Callable[[], object] | None = None,
+    ) -> Generator[Lock, None, None]:
         """Run for election, and yield a lock each time this client becomes the leader.
 
         The client resigns at the end of each loop iteration.
+
+        Args:
+            name: The name of the election.
+            value: The value that the client publishes while it is the leader.
+            priority: From 0 to 100. The candidate with the highest priority is elected next.
+            yield_after: If set, a leadership that has lasted this long ends with Yielded when a
+                candidate with a higher priority is waiting. By default, a leader never yields.
+            prepare: A function to call if the leader nominates this client as its successor.
         """
+        options: LockOptions = {"value": value, "priority": priority}
         while True:
-            lock = self.lock(name, value=value)
+            with self._acquire_job((name,), options, prepare_in_thread(prepare), yield_after=yield_after) as job:
+                grant = job.result()
+            lock = Lock(self._worker, grant)
             try:
                 yield lock
             finally:
@@ -181,15 +251,42 @@ class Client(BaseClient):
 
         If liveness is true, Holder.liveness is set.
         """
-        return Job.with_timeout(self._worker, lambda engine: engine.leader(name, liveness)).result()
+        return find_leader(self.holders(name, liveness=liveness))
 
-    def holders(self, name: str, *, liveness: bool = False) -> list[Holder]:
+    def holders(self, name: str, *, liveness: bool = False) -> builtins.list[Holder]:
         """Return up to 1,000 holders of a lock. If liveness is true, Holder.liveness is set."""
-        return Job.with_timeout(self._worker, lambda engine: engine.holders(name, liveness)).result()
+        return self._holders(name, liveness).result()
+
+    def get(self, name: str, *, limit: int = 100, liveness: bool = False, stale: bool = False) -> LockInfo | None:
+        """Return the state of a lock, or None if it is not in use.
+
+        Args:
+            name: The lock to read.
+            limit: The maximum number of holders, and of waiters, to return. It is at most 1,000.
+            liveness: Set the liveness attribute of each holder and waiter.
+            stale: Read the node's local state, which is available without a quorum.
+        """
+        return self._get(name, limit, liveness, stale).result()
+
+    def list(
+        self, prefix: str = "", *, after: str = "", page_size: int = 1000, stale: bool = False
+    ) -> Iterator[Summary]:
+        """Return an iterator over the locks in use whose names start with prefix, sorted by name.
+
+        The iteration starts after the name after, and reads up to page_size locks per request. It
+        omits the locks that access rules hide from the client.
+        """
+        pages = Pages(self._worker, prefix, after, page_size, stale)
+
+        def read() -> Iterator[Summary]:
+            while pages.more:
+                yield from pages.fetch().result()
+
+        return read()
 
     def check_token(self, name: str, token: int) -> TokenCheck:
         """Check whether token belongs to a current holder of the lock."""
-        return Job.with_timeout(self._worker, lambda engine: engine.check((name, token))).result()[0]
+        return self._check_token(name, token).result()[0]
 
     def watch(
         self, name: str, *, prefix: bool = False, current: bool = False, after: str | None = None
@@ -210,7 +307,3 @@ class Client(BaseClient):
         The iterator yields None when the election has no leader.
         """
         return Watch(self._observe(name))
-
-
-def _run_in_thread(callback: Callable[[T], object], argument: T) -> None:
-    threading.Thread(target=callback, args=(argument,), name="lockd callback", daemon=True).start()

@@ -43,7 +43,7 @@ def nanoseconds(what: str, seconds: Duration) -> int:
         duration = _parse(what, value)
     elif isinstance(value, timedelta):
         duration = value // timedelta(microseconds=1) * 1000
-    elif isinstance(value, (Real, Decimal)) and value is not True:  # False is an unambiguous 0
+    elif isinstance(value, (Real, Decimal)) and seconds is not True:  # False is an unambiguous 0
         duration = _scale(value)
     else:
         raise wrong_type(f"invalid {what} {reprlib.repr(value)}: {_EXPECTED}")

@@ -10,7 +10,7 @@ import os
 import re
 from typing import NamedTuple
 
-from . import _telemetry, wire
+from . import _arguments, _telemetry, wire
 from ._config import Config
 from ._connection import Dialer
 from ._grant import Grant, check_outcome, safety_margin, validity_period
@@ -19,11 +19,12 @@ from ._request import Request
 from ._session_state import SessionState, lease_grant
 from ._tasks import Tasks, time_limit
 from ._transport import Call, Transport
-from ._views import VALIDITIES, Holder, TokenCheck, enum_name, read_holders
+from ._views import VALIDITIES, Holder, LockInfo, TokenCheck, enum_name, read_lock_info
 from .errors import Broken, Deadlock, Error, Lost, NotAcquired, NotHeld, Rejected, Unavailable, error_for_code, invalid
 from .wire import Fields
 
 CLOSED_MESSAGE = "the client is closed"
+_LEASE_GONE_MESSAGE = "the lease no longer exists"
 _MAX_LINKED_HOLDERS = 10
 
 
@@ -40,7 +41,7 @@ class LeaseRef(NamedTuple):
 
     @classmethod
     def parse(cls, text: str) -> LeaseRef:
-        match = re.fullmatch(r"\s*([0-9a-fA-F]{32})\.([0-9]{1,19})\.([^\r\n]+)\s*", text)
+        match = re.fullmatch(r"\s*([0-9a-fA-F]{32})\.([0-9]{1,19})\.([^\r\n]+)\s*", _arguments.text("ref", text))
         if not match:
             # The error omits the text, which may contain a secret.
             raise invalid("invalid lease reference: expected ID.TOKEN.NAME")
@@ -202,10 +203,29 @@ class Engine:
             with contextlib.suppress(Lost):  # ending the session also releases the lock
                 check_outcome(grant.names[0], await session.command(wire.RELEASE, [grant.names[0], grant.token]))
 
-    async def set_value(self, grant: Grant, value: bytes) -> None:
-        await self.command(
-            await self.ensure_session(), wire.SET_VALUE, [grant.names[0], grant.token, grant.lease, value]
-        )
+    async def set_value(self, ref: LeaseRef, value: bytes) -> None:
+        """Set the value of a lease, or of a session hold if the lease ID is zero."""
+        try:
+            await self.command(await self.ensure_session(), wire.SET_VALUE, [ref.name, ref.token, ref.id, value])
+        except NotHeld:
+            self._leases.end(ref.id, Lost(_LEASE_GONE_MESSAGE))
+            raise
+
+    async def break_hold(self, name: str, token: int, details: Broken, grace: int, now: bool) -> None:
+        call = _new_call(wire.BREAK, [name, token, details.by, details.reason, grace, now])
+        try:
+            reply = await self.transport.request(call)
+        except (Error, asyncio.CancelledError):
+            if now and call.attempts:  # the break may have taken effect
+                self._leases.end_token(token, details)
+            raise
+        # After a retry, GONE means that an earlier attempt probably ended the hold.
+        if reply[3][0] == wire.GONE and call.attempts == 1:
+            raise NotHeld(wire.GONE, f"{name}: not held with token {token}")
+        if reply[3][0] != wire.GONE:
+            check_outcome(name, reply)
+        if now:  # the notification to the holder of a lease is best effort
+            self._leases.end_token(token, details)
 
     async def command(self, session: SessionState, kind: int, fields: Fields) -> None:
         check_outcome(fields[0], await self.background.run(session.command(kind, fields)))
@@ -226,7 +246,7 @@ class Engine:
                 outcome = _check_lease_outcome(ref.name, await self.transport.request(call), call.broken)
                 return Renewal(outcome, call.attempt_sent, call.broken)
         except NotHeld:
-            self._leases.end(ref.id, call.broken or Lost("the lease no longer exists"))
+            self._leases.end(ref.id, call.broken or Lost(_LEASE_GONE_MESSAGE))
             raise
 
     async def extend(self, grant: Grant, ttl: int) -> None:
@@ -285,20 +305,27 @@ class Engine:
 
     # Reads.
 
+    async def read(self, kind: int, fields: Fields) -> Fields:
+        return await self.transport.request(_new_call(kind, fields))
+
     async def check(self, *tokens: tuple[str, int]) -> list[TokenCheck]:
-        checks = (await self.transport.request(_new_call(wire.CHECK_TOKENS, [tokens])))[3]
+        checks = (await self.read(wire.CHECK_TOKENS, [tokens]))[3]
         return [TokenCheck(enum_name(VALIDITIES, check[0]), check[1], check[2]) for check in checks or []]
 
     async def get(self, name: str, limit: int, liveness: bool = False) -> Fields | None:
-        query = [False, name, limit, 0, 0, [wire.NO_ID, 0], wire.NO_ID, bool(liveness)]
-        found, lock = (await self.transport.request(_new_call(wire.GET, query)))[4:6]
+        found, lock = (await self.read(wire.GET, _get_query(name, limit, liveness, False)))[4:6]
         return list(lock) if found else None
 
-    async def holders(self, name: str, liveness: bool) -> list[Holder]:
-        return read_holders(await self.get(name, wire.MAX_ENTRIES, liveness), liveness)
+    async def lock_info(self, name: str, limit: int, liveness: bool = False, stale: bool = False) -> LockInfo | None:
+        return read_lock_info(await self.read(wire.GET, _get_query(name, limit, liveness, stale)), liveness)
 
-    async def leader(self, name: str, liveness: bool) -> Holder | None:
-        return next((holder for holder in await self.holders(name, liveness) if holder.mode == "exclusive"), None)
+    async def holders(self, name: str, liveness: bool) -> list[Holder]:
+        info = await self.lock_info(name, wire.MAX_ENTRIES, liveness)
+        return [holder for holder in info.holders if not holder.ended] if info else []
+
+
+def _get_query(name: str, limit: int, liveness: bool, stale: bool) -> Fields:
+    return [stale, name, limit, 0, 0, [wire.NO_ID, 0], wire.NO_ID, bool(liveness)]
 
 
 def _check_lease_outcome(name: str, reply: Fields, broken: Broken | None) -> Fields:

@@ -82,6 +82,8 @@ class Grant:
         self.lease_break: Broken | None = None  # a pending break that a renewal reported
         self.mode = wire.EXCLUSIVE
         self.retained_lease: bytes | None = None  # the lease that a release leaves for a minimum hold
+        self.successor_ready_at = 0  # log index at which a nominee last reported that it is ready
+        self.on_successor_ready: Callable[[], None] = lambda: None
         self.ancestors: tuple[Grant, ...] = ()  # the enclosing holds, innermost first
         self.unwatched_ttl = 0  # TTL of a lease whose expiry timer has not started
         self._pid = os.getpid()

@@ -7,6 +7,7 @@ import re
 import socket
 import sys
 
+from . import _arguments
 from .errors import invalid
 
 _IDENTITY_VARIABLE = "LOCKD_IDENTITY"
@@ -20,8 +21,8 @@ _suffixes: dict[int, str] = {}
 def read_identity(value: str | None) -> str | None:
     """Return the validated argument or LOCKD_IDENTITY, or None if both are empty."""
     if value:
-        return _check_text("identity", value, _MAX_IDENTITY_SIZE)
-    value = _check_text(_IDENTITY_VARIABLE, os.environ.get(_IDENTITY_VARIABLE, ""), _MAX_IDENTITY_SIZE)
+        return _arguments.text("identity", value, _MAX_IDENTITY_SIZE)
+    value = _arguments.text(_IDENTITY_VARIABLE, os.environ.get(_IDENTITY_VARIABLE, ""), _MAX_IDENTITY_SIZE)
     if re.search(r"[\x00-\x1f\x7f-\x9f]", value):
         raise invalid(f"{_IDENTITY_VARIABLE} {value!r} contains a control character")
     return value or None
@@ -29,11 +30,11 @@ def read_identity(value: str | None) -> str | None:
 
 def read_program(value: str | None) -> str | None:
     """Return the validated argument, or None if it is empty."""
-    return _check_text("program", value, _MAX_PROGRAM_SIZE) if value else None
+    return _arguments.text("program", value, _MAX_PROGRAM_SIZE) if value else None
 
 
 def host_name() -> str:
-    return _fit_text(socket.gethostname(), _MAX_HOST_SIZE)
+    return fit_text(socket.gethostname(), _MAX_HOST_SIZE)
 
 
 def default_identity() -> str:
@@ -58,7 +59,7 @@ def default_program() -> str:
         name = os.path.basename(os.path.dirname(os.path.abspath(path)))
     else:
         name = module.removesuffix(".__main__") or os.path.basename(path)
-    return _fit_text(name, _MAX_PROGRAM_SIZE)
+    return fit_text(name, _MAX_PROGRAM_SIZE)
 
 
 def _may_be_container() -> bool:
@@ -71,16 +72,6 @@ def _may_be_container() -> bool:
         return True
 
 
-def _check_text(label: str, value: object, limit: int) -> str:
-    if not isinstance(value, str):
-        raise invalid(f"{label} must be a str, not {type(value).__name__}")
-    if (size := len(value.encode(errors="replace"))) > limit:
-        raise invalid(f"{label} is longer than {limit} bytes (got {size})")
-    if re.search(r"[\ud800-\udfff]", value):
-        raise invalid(f"{label} {value!r} is not valid UTF-8")
-    return value
-
-
-def _fit_text(text: str, limit: int) -> str:
+def fit_text(text: str, limit: int) -> str:
     """Return text that encodes as valid UTF-8 of at most limit bytes, as the protocol requires."""
     return text.encode(errors="replace")[:limit].decode(errors="ignore")

@@ -30,6 +30,10 @@ class LeaseRegistry:
         for grant in [grant for grant in self._grants if grant.lease == lease]:
             grant.end(error)
 
+    def end_token(self, token: int, error: Error) -> None:
+        for grant in [grant for grant in self._grants if grant.token == token]:
+            grant.end(error)
+
     def end_all(self, error: Error) -> None:
         for grant in list(self._grants):
             grant.end(error)

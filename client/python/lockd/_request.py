@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from . import wire
@@ -15,8 +16,13 @@ _SLOT_FIELD = 7
 _MAX_MIN_HOLD = 30 * 86400 * wire.SECOND
 
 
-def to_bytes(value: str | bytes) -> bytes:
-    return value.encode() if isinstance(value, str) else value
+# Called in the worker thread when a request is nominated. It must not block. Its argument reports
+# that the request is ready, and can be called from any thread.
+NominationHandler = Callable[[Callable[[], None]], None]
+
+
+def ready_at_once(ready: Callable[[], None]) -> None:
+    ready()
 
 
 def wait_nanoseconds(wait: Duration | None) -> int:
@@ -58,6 +64,7 @@ class Request:
     min_hold: int = 0
     # The parent and its enclosing holds, innermost first.
     ancestors: tuple[Grant, ...] = ()
+    on_nominated: NominationHandler = ready_at_once
     created_at: int = field(default_factory=wire.now)
 
     def fields(self) -> Fields:

@@ -19,6 +19,7 @@ from ._connection import log
 from ._durations import Duration
 from ._engine import Engine
 from ._grant import Grant
+from ._options import build_request
 from ._request import min_hold_nanoseconds
 from ._worker import Job
 from .errors import NotAcquired, Unavailable, invalid, wrong_type
@@ -133,7 +134,7 @@ class _Attempt:
     def request(self) -> Iterator[Job[Grant]]:
         """Yield the job that acquires the lock. The caller must store its result in grant."""
         start, worker = wire.now(), self.client._worker
-        request = self.client._build_request((self.name,), {"wait": 0, "at_least": self.at_least}, None)
+        request = build_request((self.name,), {"wait": 0, "at_least": self.at_least})
 
         async def acquire(engine: Engine) -> Grant:
             # The scope adds the client's timeout to its argument.

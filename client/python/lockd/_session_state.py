@@ -60,6 +60,8 @@ class SessionState:
         self._incarnation = next((conn.incarnation for conn in transport.connections), None)
         self._window = RequestWindow()
         self._calls: dict[int, Call] = {}  # keyed by sequence number
+        # Each pending Acquire and the log index of its last nomination, keyed by sequence number.
+        self._acquires: dict[int, tuple[Request, int]] = {}
         self._revocations = Revocations()
         self._last_min_hold_token = 0  # the highest token received for a minimum hold
         # The send time and cluster time of the last confirmed request, which set the deadline.
@@ -133,6 +135,7 @@ class SessionState:
             on_queued()
 
         call = Call(wire.ACQUIRE_MIN_HOLD if request.min_hold else wire.ACQUIRE, request.fields, handle_queued)
+        self._acquires[seq] = request, 0
         try:
             with time_limit(timeout, Unavailable):
                 reply = await self._send_command(seq, call)
@@ -153,6 +156,8 @@ class SessionState:
             if request.min_hold and isinstance(error, Unsupported):
                 raise Unsupported(error.code, f"{request.names[0]}: {_MIN_HOLD_UNSUPPORTED}") from error
             raise
+        finally:
+            del self._acquires[seq]
         self._window.acknowledge(seq, wait_ended=request.wait != 0)
         return self._accept_grant(request, check_outcome(", ".join(request.names), reply), call.first_sent)
 
@@ -261,10 +266,32 @@ class SessionState:
         elif kind == wire.WAIT_OVER and fields[1] in self._calls:
             # Without the session ref, a WaitOver has the same layout as a Reply.
             self._calls[fields[1]].finish(fields[1:])
-        elif kind == wire.NOMINATED and fields[1] in self._calls:
-            self._background.start(self.command(wire.READY, [fields[1]]))
+        elif kind == wire.NOMINATED:
+            self._handle_nomination(fields[1], fields[3])
+        elif kind == wire.SUCCESSOR_READY:
+            self._handle_successor_ready(fields[2], fields[3])
         elif kind == wire.REVOKED:
             self._revoke(fields[2], *fields[6:11])
+
+    def _handle_nomination(self, seq: int, index: int) -> None:
+        def send_ready() -> None:
+            if seq in self._calls:
+                self._background.start(self.command(wire.READY, [seq]))
+
+        def ready() -> None:
+            with contextlib.suppress(RuntimeError):  # the loop is closed
+                self._loop.call_soon_threadsafe(send_ready)
+
+        request, last_index = self._acquires.get(seq, (None, 0))
+        if request and index > last_index:  # an event can arrive on several connections
+            self._acquires[seq] = request, index
+            request.on_nominated(ready)
+
+    def _handle_successor_ready(self, token: int, index: int) -> None:
+        for grant in self.grants:
+            if grant.token == token:
+                grant.successor_ready_at = max(grant.successor_ready_at, index)
+                grant.on_successor_ready()
 
     def _clock_was_paused(self, cluster_time: int) -> bool:
         """Return whether the local clock was paused, for example by a hypervisor.

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from ._grant import Grant
 from ._request import Request
 from ._views import END_REASONS, MODES, enum_name, read_metadata
-from .errors import Error, Lost, NotAcquired
+from .errors import Error, Lost, NotAcquired, Yielded
 from .wire import SECOND, Fields
 
 try:
@@ -107,7 +107,7 @@ def start_hold(grant: Grant) -> Callable[[], None]:
         _hold_histogram.record((time.monotonic_ns() - start) / SECOND)
         span = _tracer.start_span("lockd.lock.hold", parent, start_time=wall_start)
         span.set_attributes({"lockd.lock.name": grant.names, "lockd.token": grant.token})
-        if isinstance(error := grant.error(), Lost):
+        if isinstance(error := grant.error(), Lost) and not isinstance(error, Yielded):
             _lost_counter.add(1)
             span.set_status(trace.Status(trace.StatusCode.ERROR, str(error)))
         span.end()

@@ -82,6 +82,12 @@ class Origin:
 class _HolderDetails(Origin):
     breaking: Broken | None = None  # set while an operator's break is pending
     liveness: Liveness | None = None  # set if the call requested it
+    # The following attributes are not set by observe().
+    names: tuple[str, ...] = ()  # all locks of the hold
+    held_for: float = 0  # seconds since the grant
+    expires_in: float | None = None  # seconds until a lease, lock-delay or minimum hold ends
+    ended: EndReason | None = None  # set if only its lock-delay remains; only get() lists such holds
+    retained: EndReason | None = None  # set if only its minimum hold time remains
 
 
 class _EventDetails(Origin):
@@ -106,7 +112,8 @@ class Metadata(NamedTuple):
 class Holder(_HolderDetails):
     """The holder of a lock, or the leader of an election.
 
-    It also has the attributes program, account, trace_id, breaking and liveness.
+    It also has the attributes program, account, trace_id, breaking, liveness, names, held_for,
+    expires_in, ended and retained.
     """
 
     token: int
@@ -115,6 +122,53 @@ class Holder(_HolderDetails):
     identity: str
     host: str
     pid: int
+
+
+@dataclass(frozen=True)
+class Waiter:
+    """A queued request. Durations are in seconds."""
+
+    identity: str
+    host: str
+    pid: int
+    program: str
+    account: str
+    trace_id: str
+    names: tuple[str, ...]  # all requested locks
+    mode: Mode
+    value: bytes
+    priority: int
+    count: int  # number of requested slots, or 0 if the node does not report it
+    waiting_for: float
+    expires_in: float | None  # time until the request times out, or None if it waits indefinitely
+    liveness: Liveness | None  # set if the call requested it
+    session_index: int  # together with seq, identifies the request
+    seq: int
+
+
+@dataclass(frozen=True)
+class LockInfo:
+    """The state of a lock. The lists can be shorter than the counts."""
+
+    name: str
+    slots: int  # size of the semaphore, or 0 for a read-write lock
+    held: int  # number of holds that block other requests
+    waiting: int  # number of queued requests
+    floor: int  # lowest token that a resource should still accept
+    newest: int  # token of the latest grant
+    holders: list[Holder]  # sorted by token
+    waiters: list[Waiter]  # in queue order
+
+
+@dataclass(frozen=True)
+class Summary:
+    """A lock in a listing. The attributes have the same meaning as those of LockInfo."""
+
+    name: str
+    slots: int
+    held: int
+    waiting: int
+    newest: int
 
 
 @dataclass(frozen=True)
@@ -173,13 +227,24 @@ def with_details(view: T, **details: object) -> T:
     return view
 
 
-def read_holders(lock: Fields | None, liveness: bool) -> list[Holder]:
-    return [_read_holder(holder, liveness) for holder in (lock and lock[7]) or [] if not holder[9]]
+def read_lock_info(reply: Fields, liveness: bool) -> LockInfo | None:
+    """Decode a LockReply."""
+    clock, _, found, lock = reply[2:6]
+    if not found:
+        return None
+    holders = [_read_holder(holder, clock, liveness) for holder in lock[7] or []]
+    waiters = [_read_waiter(waiter, clock, liveness) for waiter in lock[8] or []]
+    name, slots, held, waiting, floor, newest = lock[:6]
+    return LockInfo(name, slots, held, waiting, floor, newest, holders, waiters)
 
 
-def _read_holder(holder: Fields, liveness: bool) -> Holder:
+def find_leader(holders: list[Holder]) -> Holder | None:
+    return next((holder for holder in holders if holder.mode == "exclusive"), None)
+
+
+def _read_holder(holder: Fields, clock: int, liveness: bool) -> Holder:
     client = read_metadata(holder[11])
-    is_breaking = optional_field(holder, 15, 0) != 0
+    is_breaking, retained = optional_field(holder, 15, 0) != 0, optional_field(holder, 19, 0)
     return with_details(
         Holder(holder[0], enum_name(MODES, holder[3]), holder[10] or b"", client.identity, client.host, client.pid),
         program=client.program,
@@ -187,7 +252,38 @@ def _read_holder(holder: Fields, liveness: bool) -> Holder:
         trace_id=client.trace_id,
         breaking=Broken(holder[13], holder[14], optional_field(holder, 17, "")) if is_breaking else None,
         liveness=_read_liveness(optional_field(holder, 18, [0, 0, 0, 0])) if liveness else None,
+        names=tuple(holder[6] or ()),
+        held_for=_seconds_between(holder[4], clock),
+        expires_in=_seconds_between(clock, holder[8]) if holder[8] else None,
+        ended=enum_name(END_REASONS, holder[9]) if holder[9] else None,
+        retained=enum_name(END_REASONS, retained) if retained else None,
     )
+
+
+def _read_waiter(waiter: Fields, clock: int, liveness: bool) -> Waiter:
+    client = read_metadata(waiter[8])
+    return Waiter(
+        identity=client.identity,
+        host=client.host,
+        pid=client.pid,
+        program=client.program,
+        account=optional_field(waiter, 11, ""),
+        trace_id=client.trace_id,
+        names=tuple(waiter[6] or ()),
+        mode=enum_name(MODES, waiter[3]),
+        value=waiter[7] or b"",
+        priority=optional_field(waiter, 9, 0),
+        count=optional_field(waiter, 10, 0),
+        waiting_for=_seconds_between(waiter[4], clock),
+        expires_in=None if waiter[5] == wire.FOREVER else _seconds_between(clock, waiter[5]),
+        liveness=_read_liveness(optional_field(waiter, 12, [0, 0, 0, 0])) if liveness else None,
+        session_index=waiter[0][1],
+        seq=waiter[1],
+    )
+
+
+def _seconds_between(start: int, end: int) -> float:
+    return max(end - start, 0) / wire.SECOND
 
 
 def _read_liveness(fields: Fields) -> Liveness:

@@ -56,6 +56,13 @@ class Broken(Lost):
         return f"hold broken by {self.by or 'an operator'}{account}: {self.reason or 'no reason given'}"
 
 
+class Yielded(Lost):
+    """The leader must stop, because a candidate with a higher priority is waiting.
+
+    The candidate is elected only after the leader has released the lock.
+    """
+
+
 class Rejected(Error):
     """A request or connection failed with an error that is not retried.
 

@@ -26,6 +26,7 @@ ERRORS = {
     lockd.Closed: "closed",
 }
 CODES = {10: "already-held", 23: "broken", 101: "unsupported"}
+METHODS = {"with": "with_lock", "break": "break_lock", "list": "list_locks"}
 ORIGIN = ("program", "account", "trace_id")
 
 
@@ -72,7 +73,7 @@ class Driver:
         self.tasks: dict[int, asyncio.Task[Line | None]] = {}
         self.locks: dict[int, lockd.AsyncLock] = {}
         self.refs: dict[int, str] = {}
-        # Events that end the bodies of "with" requests.
+        # Events that end the functions of "with", "lead" and "lock" requests.
         self.finished: dict[int, asyncio.Event] = {}
         self.campaigns: list[object] = []  # referenced here because a collected campaign resigns
 
@@ -81,12 +82,25 @@ class Driver:
         options = {key: request[key] for key in keys if key in request}
         if "wait_ms" in request:
             options["wait"] = request["wait_ms"] / 1000
+        if "at_least_ms" in request:
+            options["at_least"] = request["at_least_ms"] / 1000
+        if request.get("prepare"):
+            options["prepare"] = lambda: self.run_until_finished(request, event="nominated")
         if "parent" in request:
             options["parent"] = self.locks[request["parent"]]
         return cast(lockd.LockOptions, options)
 
+    async def run_until_finished(self, request: Line, **event: object) -> None:
+        finished = self.finished[request["id"]] = asyncio.Event()
+        write(request, **event)
+        await finished.wait()
+
+    async def find_waiter(self, request: Line) -> lockd.Waiter | None:
+        info = await self.client.get(request["name"]) if request.get("waiter") else None
+        return info.waiters[request["waiter"]] if info else None
+
     def start(self, request: Line) -> None:
-        op = "with_lock" if request["op"] == "with" else request["op"]
+        op = METHODS.get(request["op"]) or request["op"]
         task = self.tasks[request["id"]] = asyncio.create_task(getattr(self, op)(request))
         task.add_done_callback(lambda _: write_response(request, task))
 
@@ -118,22 +132,40 @@ class Driver:
         return self.track(request, await self.client.lock(*request["names"], **self.options(request)))
 
     async def with_lock(self, request: Line) -> None:
-        finished = self.finished[request["id"]] = asyncio.Event()
         async with self.client.lock(request["name"]) as lock:
-            write(request, event="entered", token=lock.token)
-            await finished.wait()
+            await self.run_until_finished(request, event="entered", token=lock.token)
 
     async def finish(self, request: Line) -> None:
         self.finished[request["of"]].set()
 
     async def campaign(self, request: Line) -> Line:
-        leaderships = self.client.campaign(request["name"], request["value"])
+        leaderships = self.client.campaign(request["name"], request["value"], priority=request.get("priority", 0))
         self.campaigns.append(leaderships)
         return self.track(request, await leaderships.__anext__())
 
+    async def lead(self, request: Line) -> None:
+        leaderships = self.client.campaign(
+            request["name"], priority=request.get("priority", 0), yield_after=request["yield_after_ms"] / 1000
+        )
+        leadership = await leaderships.__anext__()
+        leadership.on_lost(lambda lost: write(request, event="yielding" if isinstance(lost, lockd.Yielded) else "lost"))
+        await self.run_until_finished(request, event="entered", token=leadership.token)
+        await leaderships.aclose()
+
+    async def nominate(self, request: Line) -> None:
+        await self.locks[request["of"]].nominate(await self.find_waiter(request))
+
+    async def hand_over(self, request: Line) -> None:
+        await self.locks[request["of"]].hand_over(await self.find_waiter(request), timeout=request["wait_ms"] / 1000)
+
+    async def break_lock(self, request: Line) -> None:
+        options = {key: request[key] for key in ("by", "reason", "now") if key in request}
+        grace = request.get("grace_ms", 0) / 1000
+        await self.client.break_lock(request["name"], request["token"], grace=grace, **options)
+
     async def lease(self, request: Line) -> Line:
-        ttl = request["ttl_ms"] / 1000
-        return self.track(request, await self.client.lease(request["name"], ttl=ttl, **self.options(request)))
+        names, ttl = request.get("names") or [request["name"]], request["ttl_ms"] / 1000
+        return self.track(request, await self.client.lease(*names, ttl=ttl, **self.options(request)))
 
     async def adopt(self, request: Line) -> None:
         self.refs[request["id"]] = request["ref"]
@@ -154,7 +186,10 @@ class Driver:
         return {"held": lock.held, "valid": lock.valid_for > 0}
 
     async def set_value(self, request: Line) -> None:
-        await self.locks[request["of"]].set_value(request["value"])
+        if request["of"] in self.locks:
+            await self.locks[request["of"]].set_value(request["value"])
+        else:
+            await self.client.set_lease_value(self.refs[request["of"]], request["value"])
 
     async def release(self, request: Line) -> None:
         if request["of"] in self.locks:
@@ -178,6 +213,15 @@ class Driver:
             | describe_break(holder.breaking)
             | describe_liveness(holder.liveness)
         )
+
+    async def waiters(self, request: Line) -> None:
+        info = await self.client.get(request["name"])
+        for waiter in info.waiters if info else []:
+            write(request, event="item", **pick(waiter, "identity", "priority", "value"))
+
+    async def list_locks(self, request: Line) -> None:
+        async for lock in self.client.list(request["name"]):
+            write(request, event="item", name=lock.name, holders=lock.held, waiting=lock.waiting)
 
     async def observe(self, request: Line) -> None:
         async with self.client.observe(request["name"]) as leaders:

@@ -15,7 +15,7 @@ from unittest import mock
 
 import lockd
 from lockd import _identity, wire
-from lockd._views import Metadata, read_holders, read_metadata
+from lockd._views import Metadata, read_lock_info, read_metadata
 from tests.support import NODE, TIMEOUT, ClientTest
 
 PRINT_PROGRAM = "import lockd._identity as i; print(i.default_program())"
@@ -123,9 +123,13 @@ class DetailsTest(ClientTest):
             self.assertEqual((clone.args, clone.account), (("alice", "stuck"), "ops"))
         self.assertEqual(str(error), "hold broken by alice (authenticated as ops): stuck")
 
-    def test_holder_from_an_old_node(self) -> None:
+    def test_lock_from_an_old_node(self) -> None:
         holder = [7, [wire.NO_ID, 0], 0, 1, 0, 1, ["a"], wire.NO_ID, 0, 0, None, wire.pack(["me", "web", 1, None])]
-        (got,) = read_holders(["a", 0, 1, 0, 7, 7, [0, 0], [holder], None], liveness=True)
+        waiter = [[wire.NO_ID, 3], 1, 0, 1, 0, wire.FOREVER, ["a"], None, None]
+        info = read_lock_info([1, 1, 0, 0, True, ["a", 0, 1, 1, 7, 7, [0, 0], [holder], [waiter]]], liveness=True)
+        assert info
+        self.assertEqual([(w.priority, w.count, w.account) for w in info.waiters], [(0, 0, "")])
+        (got,) = info.holders
         self.assertEqual((got.identity, got.program, got.account, got.trace_id, got.breaking), ("me", "", "", "", None))
         self.assertEqual(got.liveness, lockd.Liveness("unknown", 0, 0, 0))
 

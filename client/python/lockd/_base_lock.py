@@ -1,0 +1,197 @@
+"""Base classes with the non-blocking logic that the blocking and asyncio locks share."""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+from collections.abc import Iterator
+from concurrent.futures import Future
+
+from . import _arguments, _handover, _telemetry, wire
+from ._connection import log
+from ._durations import Duration
+from ._engine import LeaseRef
+from ._grant import Grant
+from ._request import lease_nanoseconds
+from ._views import END_REASONS, EndReason, Waiter, enum_name
+from ._worker import Job, Worker
+from .errors import Broken, Closed, Error, Lost, NotHeld, Unavailable, invalid, wrong_type
+
+
+class _LostBeforeRelease(Lost, NotHeld):
+    """Raised when the response to a release shows that the lock had already been lost."""
+
+
+class BaseLock:
+    """Base class for held locks. Its properties are thread-safe and never block."""
+
+    def __init__(self, worker: Worker, grant: Grant) -> None:
+        self._worker, self._grant = worker, grant
+        self._record_hold = _telemetry.start_hold(grant)
+        # Acquired by the first call to release() and never unlocked.
+        self._release_once = threading.Lock()
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} {', '.join(self.names)} token={self.token} held={self.held}>"
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """The names of the held locks."""
+        return self._grant.names
+
+    @property
+    def token(self) -> int:
+        """The fencing token. Send it with every write."""
+        return self._grant.token
+
+    @property
+    def floor(self) -> int:
+        """The lowest fencing token that a resource should still accept.
+
+        For an exclusive lock, it equals token. A resource should remember the highest floor that it
+        has received and reject lower tokens. If the hold covers several names, this is the highest
+        of their floors.
+        """
+        return int(self._grant.outcome[2])
+
+    @property
+    def behind(self) -> int:
+        """The number of other requests that were still waiting when the lock was granted."""
+        return int(self._grant.outcome[5])
+
+    @property
+    def previous(self) -> EndReason:
+        """The reason the previous hold ended.
+
+        After "expired", "broken" or "forgotten", the previous holder's work may be incomplete.
+        """
+        return enum_name(END_REASONS, self._grant.outcome[6][0])
+
+    @property
+    def slot(self) -> int | None:
+        """The lowest zero-based slot number that is held, or None if the lock has no slots."""
+        outcome = self._grant.outcome
+        return outcome[7] - 1 if len(outcome) > 7 and outcome[7] else None
+
+    @property
+    def held(self) -> bool:
+        """Whether the lock is still held.
+
+        Each access reads the clock. Once false, it stays false.
+        """
+        return self._grant.error() is None
+
+    @property
+    def valid_for(self) -> float:
+        """The number of seconds for which the lock stays valid without further confirmation."""
+        return self._grant.remaining() / wire.SECOND
+
+    @property
+    def lost(self) -> Lost | None:
+        """The error that describes the loss, or None if the lock is held or was released."""
+        error = self._grant.error()
+        return error if isinstance(error, Lost) else None
+
+    @property
+    def breaking(self) -> Broken | None:
+        """A Broken error if an operator is forcibly ending (breaking) the hold, or None.
+
+        The lock stays held until the end of the operator's grace period. For a lease, the break is
+        reported by the next renewal.
+        """
+        grace = self._grant.grace
+        return grace.error if grace and isinstance(grace.error, Broken) else self._grant.lease_break
+
+    def check(self) -> None:
+        """Raise Lost if the lock was lost, or NotHeld if it was released."""
+        if error := self._grant.error():
+            raise error
+
+    def _end_future(self) -> Future[Error]:
+        """Return a future that completes when the hold ends.
+
+        A lease's expiry timer is started only here, because a running timer would keep an
+        unused lease from being garbage collected.
+        """
+        grant = self._grant
+        if ttl := grant.unwatched_ttl:
+            grant.unwatched_ttl = 0
+            with contextlib.suppress(Closed):  # closing the client also ends the lease
+                self._worker.call_soon(lambda: grant.deadline.watch(ttl, grant.ended, grant.expire))
+        return grant.ended
+
+    def _set_value(self, value: str | bytes) -> Job[None]:
+        self.check()
+        data = _arguments.lock_value(value)
+        return Job.with_timeout(self._worker, lambda engine: engine.set_value(LeaseRef.from_grant(self._grant), data))
+
+    def _nominate(self, to: Waiter | None) -> Job[int]:
+        self._check_handover(to)
+        return Job(self._worker, lambda engine: _handover.nominate(engine, self._grant, to))
+
+    def _wait_for_successor(self, to: Waiter | None, timeout: Duration) -> Job[None]:
+        self._check_handover(to)
+        seconds = _arguments.timeout_seconds(timeout)
+        return Job(self._worker, lambda engine: _handover.wait_for_successor(engine, self._grant, to, seconds))
+
+    def _check_handover(self, to: Waiter | None) -> None:
+        if to is not None and not isinstance(to, Waiter):
+            raise wrong_type(f"to must be a Waiter from get(), or None for the first waiter, not {type(to).__name__}")
+        if self._grant.lease != wire.NO_ID:
+            raise invalid(f"{self.names[0]}: a lease cannot be handed over to a waiter (use take_lease)")
+        if self._grant.mode != wire.EXCLUSIVE:
+            raise invalid(f"{self.names[0]}: only an exclusive lock can be handed over")
+        self.check()
+
+    def _renew(self, ttl: Duration) -> Job[None]:
+        self.check()
+        return Job.with_timeout(self._worker, lambda engine: engine.extend(self._grant, lease_nanoseconds(ttl)))
+
+    @contextlib.contextmanager
+    def _release_job(self) -> Iterator[Job[None] | None]:
+        """End the hold locally and yield the release job, or None if there is nothing to send."""
+        if self._grant.inherited or not self._release_once.acquire(blocking=False):
+            yield None
+            return
+        # Send the release even if release_lease() or take_lease() has already ended this hold
+        # locally. The cluster may have rejected that request, so the lease may still exist.
+        ended_by_ref = isinstance(self._grant.error(), NotHeld)
+        self._grant.end_by_release()
+        try:
+            yield Job.with_timeout(self._worker, lambda engine: engine.release(self._grant))
+        except Error:
+            if not self.lost and not ended_by_ref:
+                raise
+        finally:
+            self._record_hold()
+        if lost := self.lost:
+            raise lost
+
+    @contextlib.contextmanager
+    def _handle_release_errors(self, exc: BaseException | None) -> Iterator[None]:
+        """Handle errors from the release at the end of a with block.
+
+        An exception raised by the block takes precedence over a release error.
+        """
+        try:
+            yield
+        except Unavailable as error:
+            log.warning("releasing %s in the background: %s", self.names[0], error)
+        except Error as error:
+            if exc is not None:
+                return
+            if isinstance(error, NotHeld) and self._grant.lease == wire.NO_ID:
+                raise _LostBeforeRelease(error.code, f"{self.names[0]}: the hold ended before its release") from error
+            raise
+
+
+class BaseLease(BaseLock):
+    """Base class for leases."""
+
+    @property
+    def ref(self) -> str:
+        """The reference with which any process can renew, release or take over the lease.
+
+        Treat it as a secret.
+        """
+        return str(LeaseRef.from_grant(self._grant))

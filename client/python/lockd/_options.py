@@ -1,0 +1,111 @@
+"""The options of lock() and lease(), and their conversion to a request."""
+
+from __future__ import annotations
+
+import difflib
+from collections.abc import Callable
+from typing import TypedDict
+
+from . import _arguments, wire
+from ._base_lock import BaseLock
+from ._durations import Duration
+from ._request import NominationHandler, Request, min_hold_nanoseconds, ready_at_once, wait_nanoseconds
+from .errors import invalid, wrong_type
+
+_MAX_NAMES, _MAX_PRIORITY, _MAX_SLOTS = 64, 100, 1 << 20
+
+# Advice for the options of other lock libraries.
+_ADVICE = {
+    "blocking": "use wait=0 for a non-blocking request",
+    "blocking_timeout": "use wait",
+    "timeout": "use wait",
+    "expire": "use lease() with ttl",
+    "ttl": "pass ttl to the client, or use lease()",
+    "name": "pass the name as a positional argument",
+    "yield_after": "use campaign()",
+}
+
+
+class LockOptions(TypedDict, total=False):
+    """Options for acquiring a lock."""
+
+    wait: Duration | None
+    """Maximum time to wait before raising NotAcquired. 0 means do not wait. Default: no limit."""
+    shared: bool
+    """Acquire the lock in shared (read) mode."""
+    slots: int
+    """Use the lock as a semaphore with this number of slots."""
+    count: int
+    """Number of slots to acquire. Requires slots. Default: 1."""
+    priority: int
+    """Queue priority, from 0 to 100. Higher priorities are granted first."""
+    delay: Duration
+    """Lock-delay: how long the lock stays unavailable if the hold expires."""
+    value: str | bytes
+    """Value that other clients can read from the lock."""
+    parent: BaseLock | None
+    """Enclosing lock. The request raises Deadlock if it would have to wait for the parent."""
+    reentrant: bool
+    """Re-enter the lock if the parent or one of its ancestors holds it. Requires parent."""
+    at_least: Duration | None
+    """Minimum time from the grant for which the lock stays unavailable, even after a release."""
+    prepare: Callable[[], object] | None
+    """Function to call if the holder nominates this request. See Lock.hand_over."""
+
+
+def build_request(
+    names: tuple[str, ...], options: LockOptions, lease_ttl: int = 0, on_nominated: NominationHandler = ready_at_once
+) -> Request:
+    """Validate the arguments and return the request. The cluster checks its own limits."""
+    _check_names(names)
+    _check_option_names(options)
+    shared = _arguments.flag("shared", options.get("shared"))
+    reentrant = _arguments.flag("reentrant", options.get("reentrant"))
+    min_hold, parent = min_hold_nanoseconds(options.get("at_least")), options.get("parent")
+    if shared and "slots" in options:
+        raise invalid("shared and slots are mutually exclusive")
+    if reentrant and "parent" not in options:
+        raise invalid("reentrant requires parent (the enclosing lock, or None)")
+    if min_hold and lease_ttl:
+        raise invalid("at_least does not apply to a lease")
+    if parent and not isinstance(parent, BaseLock):
+        raise wrong_type(f"parent must be a held lock or None, not {type(parent).__name__}")
+    if parent:
+        parent.check()
+    ancestors = (parent._grant, *parent._grant.ancestors) if parent else ()
+    return Request(
+        names=names,
+        mode=wire.SLOT if "slots" in options else wire.SHARED if shared else wire.EXCLUSIVE,
+        limit=_arguments.integer("slots", options["slots"], 1, _MAX_SLOTS) if "slots" in options else 0,
+        wait=wait_nanoseconds(options.get("wait")),
+        reentrant=reentrant,
+        delay=wire.nanoseconds("delay", options.get("delay", 0)),
+        lease_ttl=lease_ttl,
+        value=_arguments.lock_value(options.get("value")),
+        priority=_arguments.integer("priority", options.get("priority", 0), 0, _MAX_PRIORITY),
+        count=_arguments.integer("count", options.get("count", 0), 0, _MAX_SLOTS),
+        parent=parent.token if parent else 0,
+        min_hold=min_hold,
+        ancestors=tuple(grant for grant in ancestors if not grant.error()),
+        on_nominated=on_nominated,
+    )
+
+
+def _check_names(names: tuple[str, ...]) -> None:
+    if len(names) > _MAX_NAMES:
+        raise invalid(f"too many names: the maximum is {_MAX_NAMES} (got {len(names)})")
+    for name in names:
+        if not isinstance(name, str):
+            raise wrong_type(
+                f"lock names must be separate str arguments, not {type(name).__name__}: "
+                "pass a list as *names, and options by keyword"
+            )
+        _arguments.lock_name(name)
+
+
+def _check_option_names(options: LockOptions) -> None:
+    valid = list(LockOptions.__annotations__)
+    if unknown := min(options.keys() - valid, default=None):
+        similar = difflib.get_close_matches(unknown.lower(), valid, n=1, cutoff=0.75)
+        advice = _ADVICE.get(unknown) or (f"use {similar[0]}" if similar else "")
+        raise wrong_type(f"unknown option {unknown!r}{advice and ': ' + advice} (valid options: {', '.join(valid)})")
