@@ -4,6 +4,7 @@ package typescript_test
 
 import (
 	"context"
+	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"embed"
@@ -17,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/security/certs"
 	"github.com/lockd/lockd/internal/test/clients"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
@@ -38,7 +40,7 @@ func TestTypeScript(t *testing.T) {
 	})
 	t.Run("node", func(t *testing.T) {
 		t.Parallel()
-		env := startNodeWithTLS(t)
+		env := append(startNodeWithTLS(t), startNodeWithCA(t)...)
 		files, err := filepath.Glob(filepath.Join(tests, "*.test.js"))
 		check(t, err)
 		for _, file := range files {
@@ -103,6 +105,46 @@ func startNodeWithTLS(t *testing.T) []string {
 			","), "LOCKD_SERVER_NAME=" + certServer.Certificate().DNSNames[0],
 		"LOCKD_CACERT=" + certFile, "LOCKD_CERT=" + certFile, "LOCKD_KEY=" + keyFile,
 	}
+}
+
+// startNodeWithCA starts a node that verifies client certificates. The returned variables contain
+// its address and a directory with ca.crt and the pairs valid, renewed and expired.
+func startNodeWithCA(t *testing.T) []string {
+	t.Helper()
+	dir, tomorrow := t.TempDir(), time.Now().Add(24*time.Hour)
+	authority, ca, err := certs.NewAuthority("test", tomorrow)
+	check(t, err)
+	check(t, os.WriteFile(filepath.Join(dir, "ca.crt"), ca.CertPEM, 0o600))
+	signer, err := tls.X509KeyPair(ca.CertPEM, ca.KeyPEM)
+	check(t, err)
+	for _, name := range []string{"valid", "renewed", "expired"} {
+		issued, err := authority.IssueClient(name, tomorrow)
+		check(t, err)
+		if cert := issued.Certificate; name == "expired" {
+			cert.NotAfter = time.Now().Add(-time.Minute)
+			cert.Raw, err = x509.CreateCertificate(rand.Reader, cert, ca.Certificate, cert.PublicKey, signer.PrivateKey)
+			check(t, err)
+			issued.CertPEM = certs.Encode(cert)
+		}
+		check(t, os.WriteFile(filepath.Join(dir, name+".crt"), issued.CertPEM, 0o600))
+		check(t, os.WriteFile(filepath.Join(dir, name+".key"), issued.KeyPEM, 0o600))
+	}
+	node, err := authority.IssueNode("test", "n1", nil, tomorrow)
+	check(t, err)
+	pair, err := tls.X509KeyPair(node.CertPEM, node.KeyPEM)
+	check(t, err)
+	roots := x509.NewCertPool()
+	roots.AddCert(ca.Certificate)
+	cluster := testcluster.Start(t, 1, func(_ int, c *lockd.Config) {
+		c.Memory, c.DataDir = true, ""
+		c.ClientTLS = &tls.Config{
+			Certificates: []tls.Certificate{pair},
+			ClientAuth:   tls.RequireAndVerifyClientCert,
+			ClientCAs:    roots,
+			MinVersion:   tls.VersionTLS13,
+		}
+	})
+	return []string{"TEST_CA_ENDPOINT=" + cluster.Endpoints()[0], "TEST_CA_DIRECTORY=" + dir}
 }
 
 // run runs a program and fails the test unless it exits successfully within the timeout. A leaked

@@ -44,8 +44,9 @@ export class Connection {
     } catch (cause) {
       if (cause instanceof LockdError) throw cause;
       const untrusted = this.#socket instanceof tls.TLSSocket && this.#socket.authorizationError;
-      const alert = /^(ERR_SSL_|EPROTO$)/.test(String((cause as NodeJS.ErrnoException).code));
-      if (untrusted || alert) throw new LockdError("tls", messageOf(cause).trim(), { cause });
+      const { code = "", reason = messageOf(cause).trim() } = cause as { code?: string; reason?: string };
+      if (untrusted) throw new LockdError("tls", `verify the node's certificate: ${messageOf(cause)}`, { cause });
+      if (/^(ERR_SSL_|EPROTO$)/.test(code)) throw new LockdError("tls", reason, { cause });
       if (this.#socket.readableEnded)
         throw new Error("the node closed the connection during the handshake (it may require TLS)", { cause });
       throw cause;

@@ -1,7 +1,9 @@
 import { backoff, onAbort, Scope, sleep } from "./abort.js";
 import type { Config } from "./config.js";
 import { Connection } from "./connection.js";
-import { hasCode, LockdError, messageOf } from "./errors.js";
+import type { CredentialState } from "./credentials.js";
+import { type ErrorCode, hasCode, LockdError, messageOf } from "./errors.js";
+import { OutageWarnings, warn } from "./warnings.js";
 import { type Fields, NO_ID } from "./wire.js";
 
 /** Tracks the addresses of a cluster's nodes and opens connections to them. */
@@ -23,7 +25,11 @@ export class Dialer {
   readonly #connections = new Set<Connection>();
   /** The known endpoints, least recently tried first. */
   #endpoints: Set<string>;
-  readonly #errors = new Map<string, unknown>();
+  /** The last failure of each endpoint, and the credentials that the attempt used. */
+  readonly #failures = new Map<string, { error: unknown; used: CredentialState }>();
+  readonly #outage = new OutageWarnings();
+  /** The problems that the last reload of the credentials found. */
+  #problems: string[] = [];
 
   constructor(config: Config) {
     this.#config = config;
@@ -34,9 +40,17 @@ export class Dialer {
     return [...this.#endpoints];
   }
 
-  /** The most recent error for each endpoint. */
+  /** The problems with the client's credentials, and the most recent error for each endpoint. */
   get lastErrors(): string[] {
-    return [...this.#errors].map(([endpoint, error]) => `${endpoint}: ${messageOf(error)}`);
+    const errors = [...this.#failures].map(([endpoint, { error }]) => `${endpoint}: ${messageOf(error)}`);
+    return errors.length > 0 ? [...this.#problems, ...errors] : [];
+  }
+
+  /** The error code for a call that timed out: the nodes' rejection, or else `unavailable`. */
+  get timeoutCode(): ErrorCode {
+    const errors = this.endpoints.map((endpoint) => this.#failures.get(endpoint)?.error);
+    const codes = ["tls", "unauthenticated"] as const;
+    return codes.find((code) => errors.every((error) => hasCode(error, code))) ?? "unavailable";
   }
 
   /** Records the leader and members, unless the client has since switched to another cluster. */
@@ -76,7 +90,7 @@ export class Dialer {
       ...shuffled(nodes.map((node) => node.string(2)).filter(Boolean)),
     ]);
     this.#endpoints = new Set([...this.endpoints.filter((endpoint) => known.has(endpoint)), ...known]);
-    for (const endpoint of this.#errors.keys()) if (!known.has(endpoint)) this.#errors.delete(endpoint);
+    for (const endpoint of this.#failures.keys()) if (!known.has(endpoint)) this.#failures.delete(endpoint);
   }
 
   /**
@@ -102,6 +116,7 @@ export class Dialer {
       }
     };
     if (avoid) this.#moveToEnd(avoid);
+    this.#outage.start();
     try {
       for (let round = 0; ; round++) {
         for (const endpoint of this.endpoints) {
@@ -111,6 +126,7 @@ export class Dialer {
         // A session with waiters but no holds ends after one second without a connection, so the
         // backoff stays well below one second.
         await sleep(backoff(round) / 2, race.signal);
+        this.#outage.report(this.lastErrors.join("; ") || `no response from ${this.endpoints.join(", ")}`);
         // Check for rejections once every endpoint has failed, even if attempts are still pending.
         // Attempts on unresponsive nodes overlap, so there may always be a pending attempt.
         if (this.endpoints.every((endpoint) => failed.has(endpoint))) {
@@ -119,6 +135,8 @@ export class Dialer {
         }
       }
     } catch (error) {
+      // After a rejection, the outage continues with the next call.
+      if (race.signal.aborted) this.#outage.end();
       if (winner) return winner;
       throw error;
     }
@@ -126,26 +144,35 @@ export class Dialer {
 
   async #connect(endpoint: string, signal: AbortSignal): Promise<Connection | undefined> {
     this.#moveToEnd(endpoint);
+    const used = this.#reloadCredentials();
     let connection: Connection | undefined;
     try {
-      connection = new Connection(endpoint, this.#config.tls);
+      connection = new Connection(endpoint, used.tls);
       using _ = onAbort(signal, () => connection?.close());
       const [cluster, incarnation] = this.#hadLeader ? [this.#cluster, this.#incarnation] : [NO_ID, NO_ID];
-      this.#handleWelcome(connection, await connection.handshake(cluster, incarnation, this.#config.credential));
+      this.#handleWelcome(connection, await connection.handshake(cluster, incarnation, used.credential));
       this.#moveToEnd(endpoint);
-      this.#errors.delete(endpoint);
+      this.#failures.delete(endpoint);
       this.everConnected = true;
       return connection;
     } catch (error) {
       connection?.close();
-      if (!signal.aborted) this.#errors.set(endpoint, error);
+      if (!signal.aborted) this.#failures.set(endpoint, { error, used });
       return undefined;
     }
   }
 
+  /** Rereads the credentials, and warns about each problem when it first appears. */
+  #reloadCredentials(): CredentialState {
+    const state = this.#config.credentials.reload();
+    for (const problem of state.problems) if (!this.#problems.includes(problem)) warn("LOCKD_CREDENTIALS", problem);
+    this.#problems = state.problems;
+    return state;
+  }
+
   /** Throws if retrying cannot succeed. Called after all nodes have failed. */
   #handleRejections(): void {
-    const errors = [...this.#errors.values()];
+    const errors = [...this.#failures.values()].map(({ error }) => error);
     if (errors.some((error) => hasCode(error, "wrong-cluster"))) {
       // The cluster was restored or replaced: start again from the configured endpoints.
       this.#cluster = this.#incarnation = NO_ID;
@@ -156,9 +183,20 @@ export class Dialer {
       .filter((error) => error instanceof LockdError)
       .filter(({ code }) => code !== "unavailable");
     const [cause] = rejections;
-    if (cause && (!this.everConnected || rejections.length === errors.length)) {
+    if (cause && (!this.everConnected || rejections.length === errors.length) && !this.#awaitsRenewal()) {
       throw new LockdError(cause.code, this.lastErrors.join("; "), { cause });
     }
+  }
+
+  /**
+   * Reports whether a renewal of the files may end the rejections: the files have changed since an
+   * attempt, or a client that used to work has an expired certificate or an unreadable file.
+   */
+  #awaitsRenewal(): boolean {
+    const { tls, credential } = this.#reloadCredentials();
+    return [...this.#failures.values()].some(
+      ({ used }) => used.tls !== tls || used.credential !== credential || (used.renewable && this.everConnected),
+    );
   }
 
   #moveToEnd(endpoint: string): void {

@@ -128,7 +128,7 @@ export class Transport {
   unavailable(): LockdError {
     const details = [this.#lastFailure, ...this.#dialer.lastErrors].filter(Boolean).join("; ");
     return new LockdError(
-      "unavailable",
+      this.#states.size > 0 ? "unavailable" : this.#dialer.timeoutCode,
       `the cluster did not respond in time (${details || this.#dialer.endpoints.join(", ")})`,
     );
   }

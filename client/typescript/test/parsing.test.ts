@@ -54,7 +54,7 @@ test("settings are normalized and validated", () => {
     "[::1]:7400",
     "[::1]:2",
   ]);
-  assert.equal(resolveConfig({ credential: "\ufeffsecret\r\n" }).credential.toString(), "secret");
+  assert.equal(resolveConfig({ credential: "\ufeffsecret\r\n" }).credentials.reload().credential.toString(), "secret");
   for (const endpoints of ["", "http://a:1", "a:0", "a:70000", "a:b"])
     assert.throws(() => resolveConfig({ endpoints }), /host:port/);
   assert.throws(() => resolveConfig({ ttl: 15 }), /invalid ttl 15: expected milliseconds/);
@@ -69,10 +69,10 @@ test("LOCKD_CREDENTIAL_FILE may be UTF-8 or UTF-16, and the option overrides it"
     rmSync(directory, { recursive: true });
   });
   assert.throws(() => resolveConfig({}), /LOCKD_CREDENTIAL_FILE: ENOENT/);
-  assert.equal(resolveConfig({ credential: "given" }).credential.toString(), "given");
+  assert.equal(resolveConfig({ credential: "given" }).credentials.reload().credential.toString(), "given");
   for (const encoding of ["utf8", "utf16le"] as const) {
     writeFileSync(file, "\ufeffsecret\r\n", encoding);
-    assert.equal(resolveConfig({}).credential.toString(), "secret");
+    assert.equal(resolveConfig({}).credentials.reload().credential.toString(), "secret");
   }
   writeFileSync(file, "\n");
   assert.throws(() => resolveConfig({}), /non-empty file/);
