@@ -15,6 +15,7 @@ from ._handover import yield_to_higher_priority
 from ._identity import default_identity, fit_text, read_identity, read_program
 from ._options import LockOptions, build_request
 from ._request import NominationHandler, lease_nanoseconds
+from ._security import FilePath, Security
 from ._views import Event, Holder, LockInfo, TokenCheck
 from ._watch import Cursor, Feed, LeaderTracker
 from ._worker import Job, Worker
@@ -22,7 +23,6 @@ from .errors import Broken, invalid, wrong_type
 
 _MAX_OPERATOR_SIZE, _MAX_REASON_SIZE = 256, 1024
 _MAX_BREAK_GRACE = 24 * 3600 * wire.SECOND
-_MAX_CREDENTIAL_SIZE = 8192
 
 
 class BaseClient:
@@ -40,6 +40,10 @@ class BaseClient:
         tls: ssl.SSLContext | bool | None = None,
         server_name: str | None = None,
         credential: str | bytes | None = None,
+        ca_file: FilePath | None = None,
+        cert_file: FilePath | None = None,
+        key_file: FilePath | None = None,
+        credential_file: FilePath | None = None,
     ) -> None:
         """Create a client. It connects on the first request.
 
@@ -53,19 +57,20 @@ class BaseClient:
             program: Program name shown next to the identity. The maximum is 256 bytes. Default: the
                 name of the main script or module. Command-line arguments are never sent.
             timeout: Request timeout. It does not include time spent waiting for a lock.
-            tls: Whether to use TLS, or the SSL context to use. Default: configured by LOCKD_TLS,
-                LOCKD_CACERT, LOCKD_CERT and LOCKD_KEY.
+            tls: Whether to use TLS, or the SSL context to use. Default: LOCKD_TLS, or true if a CA
+                or certificate file is set.
             server_name: Name to verify in the nodes' certificates. Default: LOCKD_SERVER_NAME, or
                 the host of the endpoint.
-            credential: Secret that authenticates the client. Default: the contents of the file
-                named by LOCKD_CREDENTIAL_FILE.
+            credential: Secret that authenticates the client.
+            ca_file: CA certificates that verify the nodes. Default: LOCKD_CACERT, or the system's.
+            cert_file: Client certificate. Default: LOCKD_CERT.
+            key_file: Private key of the certificate. Default: LOCKD_KEY, or cert_file.
+            credential_file: File that contains the credential. Default: LOCKD_CREDENTIAL_FILE.
+
+        The files are reread for every new connection.
         """
         if not (seconds := _arguments.timeout_seconds(timeout)):
             raise invalid(f"invalid timeout {timeout}: must be positive")
-        if not isinstance(tls, ssl.SSLContext):
-            _arguments.flag("tls", tls)
-        if not isinstance(credential, (str, bytes, bytearray, type(None))):
-            raise wrong_type(f"credential must be a str or bytes, not {type(credential).__name__}")
         self._config = _config.Config(
             endpoints=_config.read_endpoints(_read_endpoints(endpoints)),
             ttl=nanoseconds("ttl", ttl),
@@ -73,12 +78,16 @@ class BaseClient:
             identity=read_identity(identity),
             program=read_program(program),
             timeout=seconds,
-            tls=_config.read_tls(tls),
-            server_name=_arguments.text("server_name", server_name or "") or _config.getenv("LOCKD_SERVER_NAME"),
-            credential=_config.read_credential(credential),
+            security=Security(
+                tls=tls,
+                server_name=server_name,
+                credential=credential,
+                ca_file=ca_file,
+                cert_file=cert_file,
+                key_file=key_file,
+                credential_file=credential_file,
+            ),
         )
-        if len(self._config.credential or b"") > _MAX_CREDENTIAL_SIZE:
-            raise invalid(f"credential is longer than {_MAX_CREDENTIAL_SIZE} bytes")
         # Keyed by process ID, so that a forked child gets its own session.
         self._workers: dict[int, Worker] = {}
 

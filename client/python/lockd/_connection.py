@@ -4,22 +4,23 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-import logging
 import os
 import random
 import ssl
+import time
 
 from . import wire
 from ._config import Config, parse_endpoint
+from ._log import RepeatedWarning
+from ._log import log as log
+from ._loop import open_socket
 from .errors import Rejected, error_for_code
 from .wire import Fields
-
-log = logging.getLogger("lockd")
 
 # Errors caused by a broken connection or a malformed message.
 CONNECTION_ERRORS = (OSError, ValueError, LookupError, TypeError)
 _CONNECT_TIMEOUT, _HANDSHAKE_TIMEOUT = 5, 30
-_ROUNDS_BEFORE_WARNING = 6
+_WARNING_DELAY = 2  # seconds without a connection
 
 
 def backoff(failures: int) -> float:
@@ -89,6 +90,8 @@ class Dialer:
         # switch to another cluster, because the node that it reached first may be left over from
         # before a restore.
         self._had_leader = False
+        self._unreachable_warning = RepeatedWarning("cannot reach any lockd node, retrying: %s")
+        self._certificate_warning = RepeatedWarning("cannot connect to lockd, retrying: %s")
 
     def update(self, conn: Connection, leader: int, nodes: list[Fields] | None) -> None:
         """Record the leader and members that a node reported on conn.
@@ -119,6 +122,8 @@ class Dialer:
         elif incarnation != wire.NO_ID:
             self._cluster = [cluster, incarnation]
         conn.handshake_done, conn.incarnation, self.last_error = True, incarnation, ""
+        self._unreachable_warning.reset()
+        self._certificate_warning.reset()
         self.update(conn, leader, welcome[8])
         if not self._had_leader:
             self.deprioritize(conn.address)
@@ -149,7 +154,7 @@ class Dialer:
         """
         attempts: dict[str, asyncio.Task[Connection | None]] = {}
         errors: dict[str, Exception] = {}
-        rounds = itertools.count()
+        rounds, warn_at = itertools.count(), time.monotonic() + _WARNING_DELAY
         try:
             while True:
                 for address in self.addresses():
@@ -158,9 +163,10 @@ class Dialer:
                         if conn := await _wait_for_attempt(attempts, self._config.response_timeout):
                             return conn
                 self._handle_rejections(errors)
-                if (failures := next(rounds)) == _ROUNDS_BEFORE_WARNING:
-                    log.warning("cannot reach any lockd node, retrying: %s", self.last_error or ", ".join(attempts))
-                if conn := await _wait_for_attempt(attempts, min(backoff(failures), self._config.response_timeout)):
+                if time.monotonic() >= warn_at:
+                    self._unreachable_warning.log(self.last_error or f"no response from {', '.join(self.addresses())}")
+                delay = min(backoff(next(rounds)), self._config.response_timeout)
+                if conn := await _wait_for_attempt(attempts, delay):
                     return conn
         finally:
             for attempt in attempts.values():
@@ -176,6 +182,8 @@ class Dialer:
         if any(error.code == wire.WRONG_CLUSTER for error in rejections):
             self._cluster, self._discovered_addresses = [wire.NO_ID, wire.NO_ID], []
             errors.clear()
+        elif self._config.security.is_settling():
+            errors.clear()  # the file that was just loaded may have been incomplete
         elif rejections:
             raise rejections[0]
 
@@ -190,18 +198,26 @@ class Dialer:
             errors[address] = error
         self.deprioritize(address)
         self.last_error = f"{address}: {str(errors[address]) or type(errors[address]).__name__}"
+        # A node reports a bad certificate with a TLS alert, which a connection reset can overtake.
+        if problem := self._config.security.certificate_problem():
+            self.last_error = f"{problem} ({self.last_error})"
+            self._certificate_warning.log(self.last_error)
         return None
 
     async def _dial(self, address: str) -> Connection:
-        config = self._config
         host, port = parse_endpoint(address)
-        opening = asyncio.open_connection(
-            host, port, ssl=config.tls, server_hostname=config.server_name if config.tls else None
-        )
-        conn = Connection(self, address, *await asyncio.wait_for(opening, _CONNECT_TIMEOUT))
+        tls, credential = self._config.security.load()
+        server_name = (self._config.security.server_name or host) if tls else None
+
+        async def open_streams() -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+            return await asyncio.open_connection(
+                sock=await open_socket(host, port), ssl=tls, server_hostname=server_name
+            )
+
+        conn = Connection(self, address, *await asyncio.wait_for(open_streams(), _CONNECT_TIMEOUT))
         cluster = self._cluster if self._had_leader else [wire.NO_ID, wire.NO_ID]
         try:
-            conn.send(wire.HELLO, ["lockd", 1, 1, 1, *cluster, "lockd-python/1", config.credential, 0, 0, 0])
+            conn.send(wire.HELLO, ["lockd", 1, 1, 1, *cluster, "lockd-python/1", credential, 0, 0, 0])
             kind, welcome = await conn.read(_HANDSHAKE_TIMEOUT)
             if kind != wire.WELCOME:
                 raise ConnectionError(f"unexpected message type 0x{kind:02x}, expected Welcome")

@@ -9,7 +9,8 @@ from typing import Protocol
 
 from . import _telemetry, wire
 from ._config import Config
-from ._connection import CONNECTION_ERRORS, Connection, Dialer, backoff, log
+from ._connection import CONNECTION_ERRORS, Connection, Dialer, backoff
+from ._log import log
 from ._tasks import Tasks
 from .errors import Broken, Error, Rejected, error_for_code
 from .wire import Fields
@@ -130,6 +131,7 @@ class Transport:
                 for call in self._calls:
                     call.finish(error)
                 if self.listener:
+                    log.warning("cannot reconnect to lockd, ending the session: %s", error)
                     self.listener.end(str(error))
             return
         self._connecting = None

@@ -1,6 +1,6 @@
 """The background thread that runs a client's Engine.
 
-The thread keeps sessions alive even if the application blocks its own thread or event loop.
+The thread keeps sessions alive even if the application blocks its own thread, event loop or hub.
 """
 
 from __future__ import annotations
@@ -8,52 +8,68 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import selectors
-import socket
-import threading
+import sys
+import time
+import weakref
 from collections.abc import Awaitable, Callable
-from concurrent.futures import Future, wait
 from typing import Any, Generic, TypeVar
 
+from . import _exit, _green, _threads
 from ._config import Config
 from ._engine import CLOSED_MESSAGE, Engine
+from ._grant import Grant
+from ._log import log
+from ._loop import Loop
+from ._loop import call_when_done as call_when_done
+from ._loop import wait_for_future as wait_for_future
+from ._tasks import Tasks
+from ._threads import Caller, Future
 from .errors import Closed
 
 T = TypeVar("T")
 
-_running: set[Worker] = set()
-# Workers inherited through a fork. They stay referenced so that their finalizers never run.
-_inherited: list[Worker] = []
+_FORKED_MESSAGE = "the object belongs to the parent of this forked process"
+_EXIT_TIMEOUT = 2  # maximum number of seconds by which releasing the locks delays the exit
+_IDLE_CHECK_INTERVAL = 1  # seconds
 
-
-class _Loop(asyncio.SelectorEventLoop):
-    async def getaddrinfo(self, host: bytes | str | None, port: bytes | str | int | None, **options: int) -> Any:
-        """Resolve a name without the default executor, which stops when the main thread exits."""
-        future: Future[Any] = Future()
-
-        def resolve() -> None:
-            try:
-                future.set_result(socket.getaddrinfo(host, port, **options))
-            except Exception as error:
-                future.set_exception(error)
-
-        try:
-            threading.Thread(target=resolve, name="lockd resolver", daemon=True).start()
-        except RuntimeError:  # some Python versions cannot start threads during shutdown
-            resolve()
-        await wait_for_future(future)
-        return future.result()
+_running: set[_Runner] = set()
+# Runners inherited through a fork. They stay referenced so that their finalizers never run.
+_inherited: list[_Runner] = []
+_exit_registered: set[int] = set()  # IDs of the processes that have called at_multiprocessing_exit
 
 
 class Worker:
-    """Runs an Engine in an event loop on a dedicated thread."""
+    """Runs an Engine in an event loop on a dedicated thread.
+
+    The client, its locks and its watches refer to the Worker, but the thread does not. After the
+    Worker is garbage collected, the thread stops as soon as the session holds no locks.
+    """
+
+    def __init__(self, config: Config) -> None:
+        runner = _Runner(config)
+        self.engine, self._runner = runner.engine, runner
+        self.call_soon, self.close, self.record_holder = runner.call_soon, runner.close, runner.record_holder
+        finalizer: Any = weakref.finalize(self, runner.close_when_idle)
+        finalizer.atexit = False
+
+    @property
+    def inherited(self) -> bool:
+        return self._runner.inherited
+
+
+class _Runner:
+    """The thread of a Worker."""
 
     def __init__(self, config: Config) -> None:
         self.engine = Engine(config)
         self._pid = os.getpid()
         self._stopped: Future[None] = Future()
-        self._mutex = threading.RLock()  # guards _loop and _closed
-        self._loop: asyncio.AbstractEventLoop | None = None
+        # The thread or greenlet that acquired each grant. Only the worker thread accesses it.
+        self._holders: weakref.WeakKeyDictionary[Grant, Caller] = weakref.WeakKeyDictionary()
+        self._exit_tasks = Tasks()
+        self._mutex = _threads.new_mutex()  # guards the attributes below
+        self._loop: Loop | None = None
+        self._mailbox: _green.Mailbox | None = None  # carries callbacks and log records to the hub
         self._closed = False
 
     @property
@@ -66,20 +82,18 @@ class Worker:
         The first call starts the thread.
         """
         if self.inherited:
-            raise Closed("the object belongs to the parent of this forked process")
+            raise Closed(_FORKED_MESSAGE)
         with self._mutex:
-            if self._closed:
+            if self._closed or sys.is_finalizing():
                 raise Closed(CLOSED_MESSAGE)
-            if not self._loop:
-                # Avoid epoll. A forked child would share the epoll instance and could modify the
-                # parent's registrations.
-                self._loop = _Loop(getattr(selectors, "PollSelector", selectors.SelectSelector)())
-                _running.add(self)
-                threading.Thread(target=self._run, args=(self._loop,), name="lockd", daemon=True).start()
+            self._loop = self._loop or self._start()
+            self._mailbox = self._mailbox or _green.open_main_mailbox()
             self._loop.call_soon_threadsafe(action)
 
     def close(self) -> Future[None]:
         """Start shutting down, and return a future that completes when the thread has stopped."""
+        if self.inherited or sys.is_finalizing():  # the thread is gone and may have left the mutex locked
+            return self._stopped
         with self._mutex:
             closed, self._closed = self._closed, True
             if not closed and self._loop:
@@ -87,6 +101,75 @@ class Worker:
             elif not closed:
                 self._stopped.set_result(None)
         return self._stopped
+
+    def record_holder(self, grant: Grant, caller: Caller) -> None:
+        """Record the thread or greenlet that receives a grant. Call it in the worker thread."""
+        self._holders[grant] = caller
+
+    def close_when_idle(self) -> None:
+        """Shut down once no lock is held. Programs may drop a lock and rely on it until exit."""
+
+        def check() -> None:
+            if self._held():
+                asyncio.get_running_loop().call_later(_IDLE_CHECK_INTERVAL, check)
+            else:
+                self.close()
+
+        # The garbage collector can call this method in any thread, so it must not take a mutex.
+        if self._loop and not self.inherited:
+            with contextlib.suppress(RuntimeError):  # the loop is closed
+                self._loop.call_soon_threadsafe(check)
+
+    def release_at_exit(self, main: Caller) -> Future[None]:
+        """Release the locks that are no longer in use, and return a future for the completion.
+
+        A lock is in use if the daemon thread or greenlet that acquired it is still alive, because
+        that code may be inside the critical section. Such a lock is left to expire.
+        """
+        released: Future[None] = Future()
+
+        async def release() -> None:
+            held, in_use = self._held(), set[Grant]()
+            for grant in held:
+                if (holder := self._holders.get(grant)) and holder != main and holder.is_alive():
+                    in_use.update((grant, *grant.ancestors))
+            if not in_use:
+                self.close()
+                return
+            self.engine.calls.cancel()
+            for grant in held:
+                if grant not in in_use:
+                    self.engine.background.start(self.engine.release(grant))
+            await self.engine.calls.join()
+            await self.engine.background.join()
+            finish(None)
+
+        def finish(_: object) -> None:
+            if not released.done():
+                released.set_result(None)
+
+        self._stopped.add_done_callback(finish)
+        with contextlib.suppress(Closed):
+            self.call_soon(lambda: self._exit_tasks.start(release()))
+        return released
+
+    def _held(self) -> list[Grant]:
+        session = self.engine.current_session
+        return [grant for grant in list(session.grants) if not grant.error()] if session else []
+
+    def _start(self) -> Loop:
+        if self._pid not in _exit_registered:
+            _exit_registered.add(self._pid)
+            _exit.at_multiprocessing_exit(_release_all)
+        loop = Loop()
+        _running.add(self)
+        try:
+            _threads.start_native_thread("lockd", lambda: self._run(loop))
+        except RuntimeError:
+            _running.discard(self)
+            loop.close()
+            raise
+        return loop
 
     def _run(self, loop: asyncio.AbstractEventLoop) -> None:
         try:
@@ -104,6 +187,8 @@ class Worker:
         finally:
             _running.discard(self)
             self._stopped.set_result(None)
+            if self._mailbox:
+                self._mailbox.remove_user()
 
 
 class Job(Generic[T]):
@@ -118,6 +203,7 @@ class Job(Generic[T]):
     ) -> None:
         self._worker, self._work, self._undo = worker, work, undo
         self._future: Future[T] = Future()
+        self._caller = Caller()
         self._task: asyncio.Task[None] | None = None
 
     @classmethod
@@ -133,19 +219,22 @@ class Job(Generic[T]):
         return cls(worker, run_with_timeout, undo)
 
     def result(self) -> T:
+        _threads.stop_if_exiting()
         try:
             self._worker.call_soon(self._start)
-            while not self._future.done():
-                wait([self._future], timeout=1)  # an unbounded wait can miss Ctrl-C
+            if not _threads.wait(self._future):
+                raise Closed(_FORKED_MESSAGE if self._worker.inherited else CLOSED_MESSAGE)
             return self._future.result()
         except BaseException:
             self._abandon()
             raise
 
     async def async_result(self) -> T:
+        _threads.stop_if_exiting()
         try:
             self._worker.call_soon(self._start)
             await wait_for_future(self._future)
+            _threads.stop_if_exiting()
             return self._future.result()
         except BaseException:
             self._abandon()
@@ -157,9 +246,13 @@ class Job(Generic[T]):
 
     async def _run(self) -> None:
         try:
-            self._future.set_result(await self._work(self._worker.engine))
+            result = await self._work(self._worker.engine)
         except Exception as error:
             self._future.set_exception(error)
+            return
+        if isinstance(result, Grant):
+            self._worker.record_holder(result, self._caller)
+        self._future.set_result(result)
 
     def _on_done(self, _: object) -> None:
         if not self._future.done():
@@ -182,29 +275,24 @@ class Job(Generic[T]):
             self._undo(self._future.result())
 
 
-def call_when_done(future: Future[T], action: Callable[[], object]) -> None:
-    """Run action in the caller's event loop when the future completes."""
-    loop = asyncio.get_running_loop()
-
-    def done(_: object) -> None:
-        with contextlib.suppress(RuntimeError):  # the loop is closed
-            loop.call_soon_threadsafe(action)
-
-    future.add_done_callback(done)
-
-
-async def wait_for_future(future: Future[T]) -> None:
-    done = asyncio.Event()
-    call_when_done(future, done.set)
-    await done.wait()
+def _release_all(main: Caller) -> None:
+    """Release the locks of all clients concurrently, because the process is exiting."""
+    _threads.begin_exit()
+    start = time.monotonic()
+    for runner, released in [(runner, runner.release_at_exit(main)) for runner in list(_running)]:
+        config = runner.engine.config
+        if not _threads.wait(released, timeout=start + min(config.timeout, _EXIT_TIMEOUT) - time.monotonic()):
+            endpoints = ", ".join(config.endpoints)
+            log.warning("exiting without a response from %s; any locks stay held until their TTL expires", endpoints)
 
 
 def _after_fork() -> None:
     while _running:
-        worker = _running.pop()
-        worker.engine.dialer.detach()
-        _inherited.append(worker)
+        runner = _running.pop()
+        runner.engine.dialer.detach()
+        _inherited.append(runner)
 
 
+_exit.at_interpreter_exit(_release_all)
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_after_fork)

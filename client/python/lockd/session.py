@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
-import concurrent.futures
 import hashlib
+import ssl
 import weakref
 from collections.abc import Awaitable, Callable, Iterable
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from . import wire
+from . import _threads, wire
 from ._config import Config, read_endpoints
+from ._durations import Duration
 from ._engine import Engine, LeaseRef
 from ._grant import Grant, validity_period
 from ._identity import read_identity, read_program
 from ._request import Request, lease_nanoseconds, wait_nanoseconds
+from ._security import FilePath, Security
 from ._views import VALIDITIES
 from ._worker import Job, Worker
 from .errors import Closed, Lost, NotHeld, Rejected
@@ -35,7 +37,20 @@ class Session:
     """
 
     def __init__(
-        self, endpoints: Iterable[str], ttl: float = 15.0, grace: float = 0.0, identity: str = "", *, program: str = ""
+        self,
+        endpoints: Iterable[str],
+        ttl: Duration = 15.0,
+        grace: Duration = 0.0,
+        identity: str = "",
+        *,
+        program: str = "",
+        tls: ssl.SSLContext | bool | None = None,
+        server_name: str | None = None,
+        credential: str | bytes | None = None,
+        ca_file: FilePath | None = None,
+        cert_file: FilePath | None = None,
+        key_file: FilePath | None = None,
+        credential_file: FilePath | None = None,
     ) -> None:
         """Open a session. The arguments have the same meaning as those of Client."""
         config = Config(
@@ -44,7 +59,16 @@ class Session:
             grace=nanoseconds("grace", grace),
             identity=read_identity(identity),
             program=read_program(program),
-            timeout=ttl,
+            timeout=nanoseconds("ttl", ttl) / SECOND,
+            security=Security(
+                tls=tls,
+                server_name=server_name,
+                credential=credential,
+                ca_file=ca_file,
+                cert_file=cert_file,
+                key_file=key_file,
+                credential_file=credential_file,
+            ),
         )
         self._worker = Worker(config)
         # These collections are accessed only in the worker thread. _holds maps each token to its
@@ -59,7 +83,8 @@ class Session:
             if isinstance(error, Rejected) and not connected:
                 raise Lost(str(error)) from error
             raise
-        self._state.ended.add_done_callback(lambda _: self._worker.close())
+        close = self._worker.close  # a reference to self would prevent garbage collection
+        self._state.ended.add_done_callback(lambda _: close())
         self.index: int = self._state.ref[1]
         # The public session ID, which identifies this session's holds in the result of get(). See
         # client/README.md.
@@ -98,25 +123,27 @@ class Session:
         *names: str,
         mode: int = wire.EXCLUSIVE,
         limit: int = 0,
-        wait: float | None = None,
-        timeout: float | None = None,
+        wait: Duration | None = None,
+        timeout: Duration | None = None,
         owner: int | None = None,
         reentrant: bool = False,
-        delay: float = 0,
+        delay: Duration = 0,
         value: bytes = b"",
     ) -> Hold:
         """Acquire all the named locks, or raise Rejected with the outcome code.
 
         wait is the maximum time in the queue, enforced by the cluster. 0 means do not wait, and
-        None means no limit. timeout is the time after which the client cancels the request. Both
-        are in seconds.
+        None means no limit. timeout is the time after which the client cancels the request.
         """
         request = Request(
             names, mode, limit, wait_nanoseconds(wait), owner or 0, reentrant, nanoseconds("delay", delay), value=value
         )
 
+        caller, seconds = _threads.Caller(), _timeout_seconds(timeout)
+
         async def acquire(engine: Engine) -> Hold:
-            grant = await engine.acquire_in_session(self._state, request, timeout)
+            grant = await engine.acquire_in_session(self._state, request, seconds)
+            self._worker.record_holder(grant, caller)
             hold, levels = self._holds.setdefault(grant.token, (Hold(names, grant.outcome), []))
             levels.append(grant)
             grant.breaking.add_done_callback(lambda _: setattr(hold, "revoked", wire.BROKEN))
@@ -143,18 +170,19 @@ class Session:
         self._run(lambda engine: engine.command(self._state, wire.SET_VALUE, fields))
 
     def lease(
-        self, *names: str, ttl: float, wait: float | None = 0, timeout: float | None = None, value: bytes = b""
+        self, *names: str, ttl: Duration, wait: Duration | None = 0, timeout: Duration | None = None, value: bytes = b""
     ) -> Lease:
-        """Acquire a lease that lasts for ttl seconds and outlives the session."""
+        """Acquire a lease that lasts for ttl and outlives the session."""
         request = Request(names, wait=wait_nanoseconds(wait), lease_ttl=lease_nanoseconds(ttl), value=value)
+        seconds = _timeout_seconds(timeout)
 
         async def acquire(engine: Engine) -> Lease:
-            return self._track_lease(await engine.acquire_in_session(self._state, request, timeout))
+            return self._track_lease(await engine.acquire_in_session(self._state, request, seconds))
 
         return self._run(acquire)
 
-    def renew(self, lease: Lease, ttl: float) -> None:
-        """Extend the lease to ttl seconds from now."""
+    def renew(self, lease: Lease, ttl: Duration) -> None:
+        """Extend the lease to ttl from now."""
         ttl_ns = lease_nanoseconds(ttl)
 
         async def renew(engine: Engine) -> None:
@@ -177,7 +205,7 @@ class Session:
 
         self._run(release)
 
-    def take(self, lease: Lease, ttl: float) -> Lease:
+    def take(self, lease: Lease, ttl: Duration) -> Lease:
         """Take over a lease, and return a new lease with a new token and ID.
 
         Only the names, id and token attributes of lease are used.
@@ -212,7 +240,7 @@ class Session:
         if not self.lost:  # a lost session is already being closed
             # The wait needs a timeout. In a signal handler, the interrupted code may hold a mutex
             # that the worker needs.
-            concurrent.futures.wait([self._worker.close()], self._worker.engine.config.timeout)
+            _threads.wait(self._worker.close(), timeout=self._worker.engine.config.timeout)
 
     def _track_lease(self, grant: Grant) -> Lease:
         lease = Lease(grant.names, grant.outcome, grant.lease)
@@ -233,6 +261,12 @@ class Session:
             return Job(self._worker, work).result()
         except Closed as error:
             raise Lost(self.lost or str(error)) from None
+
+
+def _timeout_seconds(timeout: Duration | None) -> float | None:
+    if timeout is None or isinstance(timeout, (int, float)):
+        return timeout
+    return nanoseconds("timeout", timeout) / SECOND
 
 
 def _ref(lease: Lease) -> LeaseRef:

@@ -5,7 +5,8 @@ import unittest
 from unittest import mock
 
 import lockd
-from lockd._config import parse_endpoint, read_credential, read_endpoints
+from lockd._config import parse_endpoint, read_endpoints
+from lockd._security import Security
 
 
 class SettingsTest(unittest.TestCase):
@@ -22,7 +23,7 @@ class SettingsTest(unittest.TestCase):
             mock.patch.dict(os.environ, LOCKD_CREDENTIAL_FILE=file.name),
         ):
             file.write("secret\r\n".encode("utf-8-sig"))
-            self.assertEqual(read_credential(None), b"secret")
+            self.assertEqual(Security().load(), (None, b"secret"))
 
     def test_errors_name_the_variable(self) -> None:
         for name in ("LOCKD_TLS", "LOCKD_CACERT", "LOCKD_CERT", "LOCKD_CREDENTIAL_FILE"):

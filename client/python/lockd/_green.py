@@ -1,0 +1,219 @@
+"""Support for gevent and eventlet, which run greenlets in an event loop that they call the hub.
+
+The engine always runs on a native thread and uses unpatched primitives, so that a busy greenlet
+cannot delay a keepalive. Only a Mailbox crosses from that thread to a hub. Neither library is
+imported unless the application has imported it.
+"""
+
+from __future__ import annotations
+
+import _socket
+import _thread
+import collections
+import contextlib
+import importlib
+import os
+import socket
+import sys
+from collections.abc import Callable
+from typing import Any, NamedTuple, cast
+
+
+class Library(NamedTuple):
+    """The functions of gevent or eventlet that the client uses."""
+
+    get_hub: Callable[[], Any]
+    spawn: Callable[[Callable[[], object]], object]
+    wait_readable: Callable[[int], object]
+    semaphore: Callable[[int], Any]
+
+
+def _gevent() -> Library:
+    gevent, sockets, locks = map(importlib.import_module, ("gevent", "gevent.socket", "gevent.lock"))
+    return Library(gevent.get_hub, gevent.spawn_raw, sockets.wait_read, locks.Semaphore)
+
+
+def _eventlet() -> Library:
+    eventlet, hubs = sys.modules["eventlet"], sys.modules["eventlet.hubs"]
+    return Library(hubs.get_hub, eventlet.spawn_n, lambda fd: hubs.trampoline(fd, read=True), eventlet.Semaphore)
+
+
+def _attribute(module: str, name: str) -> Any:
+    """Return an attribute of a module, or None if the module is not fully imported."""
+    return getattr(sys.modules.get(module), name, None)
+
+
+def _patched_by_gevent(module: str) -> bool:
+    is_patched = _attribute("gevent.monkey", "is_module_patched")
+    return bool(is_patched and is_patched(module))
+
+
+def _patched_by_eventlet(module: str) -> bool:
+    is_patched = _attribute("eventlet.patcher", "is_monkey_patched")
+    return bool(is_patched and is_patched(module.removeprefix("_")))
+
+
+def original(module: str, name: str) -> Any:
+    """Return an attribute of a standard module as it was before monkey-patching, or None."""
+    if _patched_by_eventlet(module):
+        return getattr(sys.modules["eventlet.patcher"].original(module), name, None)
+    if _patched_by_gevent(module):
+        with contextlib.suppress(AttributeError):
+            return sys.modules["gevent.monkey"].get_original(module, name)
+    return getattr(importlib.import_module(module), name, None)
+
+
+def threads_are_green() -> bool:
+    """Return whether threading.Thread starts a greenlet."""
+    return _patched_by_gevent("_thread") or _patched_by_eventlet("_thread")
+
+
+def native_socketpair() -> tuple[socket.socket, socket.socket]:
+    """Return two connected non-blocking sockets that do not belong to a hub."""
+    pair = getattr(_socket, "socketpair", socket.socketpair)()
+    for end in pair:
+        end.setblocking(False)
+    return cast("tuple[socket.socket, socket.socket]", pair)
+
+
+class Mailbox:
+    """Runs actions from any thread in the hub of the thread that created the mailbox.
+
+    A greenlet reads the mailbox while it has users. That greenlet also keeps gevent from raising
+    LoopExit when only the engine's thread can wake the application.
+    """
+
+    def __init__(self, library: Library) -> None:
+        self.library, self.hub = library, library.get_hub()
+        self.users = 0
+        self._actions: collections.deque[Callable[[], object]] = collections.deque()
+        self._reader, self._writer = native_socketpair()
+        self._reading = False
+        self._pid = os.getpid()
+
+    def __del__(self) -> None:
+        with contextlib.suppress(AttributeError):  # the constructor failed
+            self._reader.close()
+            self._writer.close()
+
+    def add_user(self) -> None:
+        """Keep the mailbox working until remove_user is called. Call it in the hub's thread."""
+        self.users += 1
+        if not self._reading:
+            self._reading = True
+            self.library.spawn(self._read)
+
+    def remove_user(self) -> None:
+        """Undo add_user, after the actions that are already posted. Any thread may call it."""
+
+        def remove() -> None:
+            self.users -= 1
+
+        self.post(remove)
+
+    def post(self, action: Callable[[], object]) -> None:
+        """Schedule an action, which must not block. Any thread may call it."""
+        if self._pid == os.getpid():
+            self._actions.append(action)
+            with contextlib.suppress(OSError):  # a full socket is already readable
+                self._writer.send(b"\0")
+
+    def detach(self) -> None:
+        """Stop reading in a forked child, where a read would consume the parent's wake-ups."""
+        at_eof, peer = native_socketpair()
+        peer.close()
+        os.dup2(at_eof.fileno(), self._reader.fileno(), inheritable=False)
+        at_eof.close()
+
+    def _read(self) -> None:
+        try:
+            while self.users and self._pid == os.getpid():
+                self.library.wait_readable(self._reader.fileno())
+                with contextlib.suppress(BlockingIOError):
+                    self._reader.recv(4096)
+                while self._actions and self._pid == os.getpid():
+                    self._actions.popleft()()
+        finally:
+            self._reading = False
+
+
+class _Process:
+    """The state of this module, which a forked child resets."""
+
+    def __init__(self) -> None:
+        self.main_thread: int = original("_thread", "get_ident")()
+        self.main_mailbox: Mailbox | None = None
+        self.local = native_local()  # mailbox is the Mailbox of the current thread
+
+    def reset(self) -> None:
+        for mailbox in {self.main_mailbox, getattr(self.local, "mailbox", None)}:
+            if mailbox:
+                mailbox.detach()
+        self.main_thread, self.main_mailbox, self.local.mailbox = original("_thread", "get_ident")(), None, None
+
+
+def native_local() -> Any:
+    """Return a thread-local object that the greenlets of a thread share."""
+    return (original("_thread", "_local") or _thread._local)()
+
+
+_process = _Process()
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_process.reset)
+
+
+def _mailbox(library: Library) -> Mailbox:
+    mailbox: Mailbox | None = getattr(_process.local, "mailbox", None)
+    if not mailbox or mailbox.hub is not library.get_hub():
+        mailbox = _process.local.mailbox = Mailbox(library)
+    return mailbox
+
+
+def current_greenlet() -> Any:
+    """Return the running greenlet, or None if the caller runs directly on a thread."""
+    getcurrent = _attribute("greenlet", "getcurrent")
+    return current if getcurrent and (current := getcurrent()).parent is not None else None
+
+
+def current_mailbox() -> Mailbox | None:
+    """Return the mailbox of this thread's hub, or None if the caller cannot switch to a hub.
+
+    The result does not depend on monkey-patching, because greenlets also work without it.
+    """
+    get_hub = _attribute("gevent._hub_local", "get_hub_if_exists")
+    if get_hub and (hub := get_hub()) is not None and not hub.dead:
+        return None if current_greenlet() is hub else _mailbox(_gevent())
+    if (hub := getattr(_attribute("eventlet.hubs", "_threadlocal"), "hub", None)) is not None:
+        return None if current_greenlet() is hub.greenlet else _mailbox(_eventlet())
+    return None
+
+
+def _is_main_thread() -> bool:
+    return bool(original("_thread", "get_ident")() == _process.main_thread)
+
+
+def open_main_mailbox() -> Mailbox | None:
+    """Enable run_in_application until remove_user is called on the result.
+
+    It returns None unless threads are green and the caller is on the main thread.
+    """
+    if not threads_are_green() or not _is_main_thread():
+        return None
+    mailbox = _process.main_mailbox = _mailbox(_gevent() if _patched_by_gevent("_thread") else _eventlet())
+    mailbox.add_user()
+    return mailbox
+
+
+def run_in_application(action: Callable[[], object]) -> bool:
+    """Run action in a greenlet of the main thread, or return False if threads are not green.
+
+    Application code must not run on a native thread, because its locks and sockets are patched.
+    """
+    mailbox = _process.main_mailbox
+    if mailbox and mailbox.users and not _is_main_thread():
+        mailbox.post(lambda: mailbox.library.spawn(action))
+    elif threads_are_green() and _is_main_thread():
+        action()
+    else:
+        return False
+    return True

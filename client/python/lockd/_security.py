@@ -1,0 +1,260 @@
+"""TLS settings and credentials. Their files are reread for every new connection."""
+
+from __future__ import annotations
+
+import datetime
+import os
+import re
+import ssl
+import stat
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Generic, NamedTuple, TypeVar, Union, cast
+
+from ._log import log
+from .errors import Invalid, invalid, wrong_type
+
+T = TypeVar("T")
+FilePath = Union[str, "os.PathLike[str]"]
+
+_MAX_CREDENTIAL_SIZE = 8192
+# For this many seconds after a file changes, it may be incomplete or ahead of the nodes.
+_SETTLING_TIME = 5
+_BOOLEANS = {
+    **dict.fromkeys(("1", "t", "true", "y", "yes", "on"), True),
+    **dict.fromkeys(("0", "f", "false", "n", "no", "off"), False),
+}
+
+
+def getenv(name: str) -> str | None:
+    return os.environ.get(name, "").strip() or None
+
+
+class _File(NamedTuple):
+    """A file and the argument or variable that names it."""
+
+    setting: str
+    path: Path
+
+    @classmethod
+    def find(cls, argument: str, value: FilePath | None, variable: str) -> _File | None:
+        if value is not None and not isinstance(value, (str, os.PathLike)):
+            raise wrong_type(f"{argument} must be a path, not {type(value).__name__}")
+        setting, path = (argument, os.fspath(value)) if value else (variable, getenv(variable))
+        if path and "-----BEGIN" in path:  # the error must not quote a private key
+            raise invalid(f"{setting} must be the path of a PEM file, not its contents")
+        # The path must survive a change of directory. Symbolic links are not resolved, because
+        # Kubernetes updates a secret by replacing one.
+        return cls(setting, Path(path).absolute()) if path else None
+
+    def __str__(self) -> str:
+        return f"{self.setting}={self.path}"
+
+    def snapshot(self) -> bytes | None:
+        """Return the contents, or None if the file is unreadable or is a pipe or device."""
+        try:
+            return self.path.read_bytes() if stat.S_ISREG(self.path.stat().st_mode) else None
+        except OSError:
+            return None
+
+
+class _Reloading(Generic[T]):
+    """A value that is loaded from files, and loaded again when their contents change.
+
+    The argument of load is whether the call is a reload. If a reload raises Invalid, the previous
+    value stays in use.
+    """
+
+    def __init__(self, files: list[_File], load: Callable[[bool], T]) -> None:
+        self.changed_at = -float("inf")
+        self._load, self._error = load, ""
+        self._contents = [file.snapshot() for file in files]
+        self.value = load(False)
+        # A pipe, such as a shell's process substitution, can be read only once.
+        self._files = [] if None in self._contents else files
+
+    def refresh(self) -> bool:
+        """Reload the value if necessary, and return whether it was replaced."""
+        contents = [file.snapshot() for file in self._files]
+        if not self._files or contents == self._contents:
+            self._error = ""
+            return False
+        try:
+            self.value = self._load(True)
+        except Invalid as error:
+            if error.text != self._error:
+                log.warning("cannot reload %s; using the previous contents", error.text)
+            self._error = error.text
+            return False
+        self._contents, self._error, self.changed_at = contents, "", time.monotonic()
+        return True
+
+
+class _TLS(NamedTuple):
+    context: ssl.SSLContext | None
+    validity: tuple[datetime.datetime, datetime.datetime] | None = None  # of the client certificate
+
+
+class Security:
+    """The TLS context and the credential of a client.
+
+    The arguments have the same meaning as those of Client. The constructor raises Invalid if a file
+    cannot be loaded. Later failures are logged.
+    """
+
+    def __init__(
+        self,
+        *,
+        tls: ssl.SSLContext | bool | None = None,
+        server_name: str | None = None,
+        credential: str | bytes | None = None,
+        ca_file: FilePath | None = None,
+        cert_file: FilePath | None = None,
+        key_file: FilePath | None = None,
+        credential_file: FilePath | None = None,
+    ) -> None:
+        if not isinstance(server_name, (str, type(None))):
+            raise wrong_type(f"server_name must be a str, not {type(server_name).__name__}")
+        self.server_name = server_name or getenv("LOCKD_SERVER_NAME")
+        self._certificate: _File | None = None
+        self._tls = self._read_tls(tls, ca_file, cert_file, key_file)
+        self._credential = _read_credential(credential, credential_file)
+
+    def load(self) -> tuple[ssl.SSLContext | None, bytes | None]:
+        """Reread the files, and return the TLS context and the credential for a new connection."""
+        if self._tls.refresh():
+            log.info("reloaded the TLS certificates")
+        if self._credential.refresh():
+            log.info("reloaded the credential")
+        return self._tls.value.context, self._credential.value
+
+    def is_settling(self) -> bool:
+        """Return whether a file changed so recently that a rejection may be temporary."""
+        return time.monotonic() - max(self._tls.changed_at, self._credential.changed_at) < _SETTLING_TIME
+
+    def certificate_problem(self) -> str:
+        """Describe why the client certificate is not valid now, or return an empty string."""
+        if validity := self._tls.value.validity:
+            (start, end), now = validity, datetime.datetime.now(datetime.timezone.utc)
+            if now > end:
+                return f"the client certificate {self._certificate} expired at {end:%Y-%m-%dT%H:%M:%SZ}"
+            if now < start:
+                return f"the client certificate {self._certificate} is not valid before {start:%Y-%m-%dT%H:%M:%SZ}"
+        return ""
+
+    def _read_tls(
+        self, tls: object, ca_file: FilePath | None, cert_file: FilePath | None, key_file: FilePath | None
+    ) -> _Reloading[_TLS]:
+        # isinstance would not recognize a context that was created before gevent patched ssl.
+        context = cast(ssl.SSLContext, tls) if hasattr(tls, "wrap_bio") else None
+        enabled = (
+            None if context else _read_boolean("tls", tls, "True, False or an ssl.SSLContext (for a CA, use ca_file)")
+        )
+        if context or enabled is False:
+            if ca_file or cert_file or key_file:
+                raise invalid("ca_file, cert_file and key_file cannot be combined with tls=False or an ssl.SSLContext")
+            return _Reloading([], lambda _: _TLS(context))
+        ca = _File.find("ca_file", ca_file, "LOCKD_CACERT")
+        certificate = self._certificate = _File.find("cert_file", cert_file, "LOCKD_CERT")
+        key = _File.find("key_file", key_file, "LOCKD_KEY")
+        if key and not certificate:
+            if key_file:
+                raise invalid("key_file requires cert_file")
+            log.warning("ignoring LOCKD_KEY, because LOCKD_CERT is not set")
+            key = None
+        if not (enabled or ca or certificate or _read_boolean("LOCKD_TLS", getenv("LOCKD_TLS"), "true or false")):
+            return _Reloading([], lambda _: _TLS(None))
+        files = [file for file in (ca, certificate, key) if file]
+        return _Reloading(files, lambda reload: _load_tls(ca, certificate, key, reload))
+
+
+def _read_boolean(setting: str, value: object, expected: str) -> bool | None:
+    if value is None or value == "":
+        return None
+    if (text := str(value).strip().lower()) not in _BOOLEANS:
+        shown = (
+            repr(value) if isinstance(value, str) and "-----BEGIN" not in value else f"of type {type(value).__name__}"
+        )
+        raise wrong_type(f"invalid value {shown} for {setting}: expected {expected}")
+    return _BOOLEANS[text]
+
+
+def _load_tls(ca: _File | None, certificate: _File | None, key: _File | None, reload: bool) -> _TLS:
+    try:
+        context = ssl.create_default_context(cafile=ca.path if ca else None)
+    except OSError as error:
+        raise invalid(f"{ca}: {error}") from error
+    # Python 3.13 sets this flag, which rejects CA certificates without a keyUsage extension.
+    # OpenSSL generates such certificates, and the nodes accept them.
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    if not certificate:
+        return _TLS(context)
+    try:
+        # Without a password, OpenSSL prompts for one, which would stop the keepalives.
+        context.load_cert_chain(certificate.path, key.path if key else None, "" if reload else None)
+    except OSError as error:
+        raise invalid(f"{certificate} with {key or 'no key file'}: {error}") from error
+    return _TLS(context, _read_validity(certificate.snapshot() or b""))
+
+
+def _read_credential(value: str | bytes | None, path: FilePath | None) -> _Reloading[bytes | None]:
+    if not isinstance(value, (str, bytes, bytearray, type(None))):
+        raise wrong_type(f"credential must be a str or bytes, not {type(value).__name__}")
+    if value is not None and path:
+        raise invalid("credential and credential_file are mutually exclusive")
+    file = _File.find("credential_file", path, "LOCKD_CREDENTIAL_FILE") if value is None else None
+
+    def load(reload: bool) -> bytes | None:
+        credential = value.strip().encode() if isinstance(value, str) else value
+        if file:
+            try:
+                credential = file.path.read_bytes().removeprefix(b"\xef\xbb\xbf").strip()
+            except OSError as error:
+                raise invalid(f"{file}: {error.strerror}") from error
+            if reload and not credential:
+                raise invalid(f"{file}: the file is empty")
+        if len(credential or b"") > _MAX_CREDENTIAL_SIZE:
+            raise invalid(f"{f'{file}: ' if file else ''}credential is longer than {_MAX_CREDENTIAL_SIZE} bytes")
+        return credential
+
+    return _Reloading([file] if file else [], load)
+
+
+def _read_validity(pem: bytes) -> tuple[datetime.datetime, datetime.datetime] | None:
+    """Return the validity period of the first certificate in pem (RFC 5280, section 4.1), or None.
+
+    The ssl module decodes only a peer's certificate.
+    """
+    if not (block := re.search(rb"-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----", pem, re.DOTALL)):
+        return None
+    try:
+        (certificate,) = _split_der(ssl.PEM_cert_to_DER_cert(block[0].decode()))
+        fields = _split_der(_split_der(certificate[1])[0][1])
+        # The validity is the third SEQUENCE, after the signature algorithm and the issuer.
+        validity = [body for tag, body in fields if tag == 0x30][2]
+        start, end = (_parse_time(body.decode()) for _, body in _split_der(validity))
+    except (ValueError, IndexError):
+        return None
+    return start, end
+
+
+def _split_der(data: bytes) -> list[tuple[int, bytes]]:
+    """Return the tag and contents of each DER value in data."""
+    values = []
+    while data:
+        start, length = 2, data[1]
+        if length & 0x80:
+            start += length & 0x7F
+            length = int.from_bytes(data[2:start], "big")
+        values.append((data[0], data[start : start + length]))
+        data = data[start + length :]
+    return values
+
+
+def _parse_time(text: str) -> datetime.datetime:
+    if len(text) == len("YYMMDDHHMMSSZ"):
+        text = ("20" if text < "50" else "19") + text
+    fields = (int(text[i : i + 2]) for i in range(4, 14, 2))
+    month, day, hour, minute, second = fields
+    return datetime.datetime(int(text[:4]), month, day, hour, minute, second, tzinfo=datetime.timezone.utc)

@@ -1,0 +1,208 @@
+"""Threads, futures and waiting that work the same with and without gevent or eventlet.
+
+State that the engine's thread shares with the application must use these instead of threading and
+concurrent.futures, whose monkey-patched locks work only within one native thread.
+"""
+
+from __future__ import annotations
+
+import _thread
+import collections
+import contextlib
+import math
+import os
+import sys
+import threading
+import time
+import weakref
+from collections.abc import Callable, Iterator
+from concurrent.futures import InvalidStateError
+from typing import Any, Generic, TypeVar, cast
+
+from . import _green
+
+T = TypeVar("T")
+
+# An unbounded wait can miss Ctrl-C, and a greenlet would not notice a fork.
+_MAX_SLEEP = 1.0
+
+_local = _green.native_local()  # marker is an object that lives as long as the thread
+# Maps a process ID to the thread or greenlet that is releasing the locks at exit.
+_exiting: dict[int, Caller] = {}
+
+
+def new_mutex() -> contextlib.AbstractContextManager[object]:
+    """Return a reentrant native lock. Its holder must not wait or switch greenlets."""
+    return cast("contextlib.AbstractContextManager[object]", vars(_thread)["RLock"]())
+
+
+class Future(Generic[T]):
+    """A result that any thread can set or wait for, like a concurrent.futures.Future.
+
+    It uses atomic operations instead of a lock, so signal handlers and forked children can use it.
+    """
+
+    def __init__(self) -> None:
+        self._outcome: dict[None, tuple[Any, BaseException | None]] = {}
+        self._callbacks: collections.deque[Callable[[Future[T]], object]] = collections.deque()
+
+    def done(self) -> bool:
+        return bool(self._outcome)
+
+    def result(self) -> T:
+        """Wait for the future, and return its result or raise its exception."""
+        if not self._outcome and not wait(self):
+            return cast(T, None)  # the thread that would complete the future no longer runs
+        result, error = self._outcome[None]
+        if error:
+            raise error
+        return cast(T, result)
+
+    def exception(self) -> BaseException | None:
+        """Return the exception of a completed future, or None."""
+        return self._outcome[None][1]
+
+    def set_result(self, result: T) -> None:
+        self._complete((result, None))
+
+    def set_exception(self, error: BaseException) -> None:
+        self._complete((None, error))
+
+    def add_done_callback(self, callback: Callable[[Future[T]], object]) -> None:
+        """Call callback in the thread that completes the future, or now if it is complete."""
+        self._callbacks.append(callback)
+        if self._outcome:
+            self._run_callbacks()
+
+    def remove_done_callback(self, callback: Callable[[Future[T]], object]) -> None:
+        with contextlib.suppress(ValueError, IndexError):  # the callbacks have started
+            self._callbacks.remove(callback)
+
+    def _complete(self, outcome: tuple[Any, BaseException | None]) -> None:
+        if self._outcome.setdefault(None, outcome) is not outcome:
+            raise InvalidStateError("the future is already complete")
+        self._run_callbacks()
+
+    def _run_callbacks(self) -> None:
+        while True:
+            try:
+                callback = self._callbacks.popleft()
+            except IndexError:
+                return
+            try:
+                callback(self)
+            except Exception:  # the remaining callbacks and the engine must still run
+                sys.excepthook(*sys.exc_info())
+
+
+def wait(*futures: Future[Any], timeout: float | None = None) -> bool:
+    """Wait up to timeout seconds for any of the futures, and return whether one is complete.
+
+    Other greenlets run in the meantime. The wait also ends in a forked child and during interpreter
+    finalization, because the engine's thread does not run there.
+    """
+
+    def done() -> bool:
+        return any(future.done() for future in futures)
+
+    if not done() and not sys.is_finalizing():
+        pid, end = os.getpid(), time.monotonic() + (math.inf if timeout is None else timeout)
+        with _sleeper() as (sleep, wake):
+            try:
+                for future in futures:
+                    future.add_done_callback(wake)
+                while not done() and os.getpid() == pid and (remaining := end - time.monotonic()) > 0:
+                    sleep(timeout=min(remaining, _MAX_SLEEP))
+            finally:
+                for future in futures:
+                    future.remove_done_callback(wake)
+    stop_if_exiting()
+    return done()
+
+
+@contextlib.contextmanager
+def _sleeper() -> Iterator[tuple[Callable[..., object], Callable[[object], None]]]:
+    """Yield a function that sleeps, and a function with which any thread can end the sleep."""
+    # At exit, the application's greenlets must not resume.
+    if not is_exiting() and (mailbox := _green.current_mailbox()):
+        semaphore = mailbox.library.semaphore(0)
+        mailbox.add_user()
+        try:
+            yield semaphore.acquire, lambda _: mailbox.post(semaphore.release)
+        finally:
+            mailbox.remove_user()
+        return
+    lock = _green.original("_thread", "allocate_lock")()
+    lock.acquire()
+
+    def wake(_: object) -> None:
+        with contextlib.suppress(RuntimeError):  # another future has already released the lock
+            lock.release()
+
+    yield lock.acquire, wake
+
+
+def start_native_thread(name: str, action: Callable[[], object]) -> None:
+    """Run action in a new daemon thread of the operating system."""
+    if _green.threads_are_green():
+        _green.original("_thread", "start_new_thread")(action, ())
+    else:
+        threading.Thread(target=action, name=name, daemon=True).start()
+
+
+def start_callback(callback: Callable[..., object], *arguments: object) -> None:
+    """Run an application's callback in a new thread, which is a greenlet if threads are patched.
+
+    No callback starts once the locks are being released at exit, because that is not a loss.
+    """
+
+    def start() -> None:
+        threading.Thread(target=callback, args=arguments, name="lockd callback", daemon=True).start()
+
+    if not is_exiting() and not _green.run_in_application(start):
+        start_native_thread("lockd callback", lambda: callback(*arguments))
+
+
+class _Marker:
+    """An object that can be weakly referenced."""
+
+    dead = False  # as in a greenlet
+
+
+class Caller:
+    """Identifies the thread or greenlet that created it, without keeping that alive."""
+
+    def __init__(self) -> None:
+        if (marker := _green.current_greenlet()) is None and (marker := getattr(_local, "marker", None)) is None:
+            marker = _local.marker = _Marker()
+        self._marker = weakref.ref(marker)
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Caller) and self._marker() is other._marker()
+
+    def __hash__(self) -> int:
+        return id(self._marker)
+
+    def is_alive(self) -> bool:
+        return (marker := self._marker()) is not None and not marker.dead
+
+
+def begin_exit() -> None:
+    """Record that the caller is about to release the process's locks."""
+    _exiting[os.getpid()] = Caller()
+
+
+def is_exiting() -> bool:
+    return bool(_exiting) and os.getpid() in _exiting
+
+
+def stop_if_exiting() -> None:
+    """Block a daemon thread forever once the locks are being released at exit.
+
+    The interpreter is about to stop the thread anyway. Until then, the thread must neither enter a
+    critical section nor report the closed client as a failure.
+    """
+    if is_exiting() and not sys.is_finalizing() and _exiting[os.getpid()] != Caller():
+        lock = _green.original("_thread", "allocate_lock")()
+        while True:
+            lock.acquire()
