@@ -12,6 +12,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Generic, NamedTuple, TypeVar, Union, cast
 
+from . import _arguments
 from ._log import log
 from .errors import Invalid, invalid, wrong_type
 
@@ -21,10 +22,6 @@ FilePath = Union[str, "os.PathLike[str]"]
 _MAX_CREDENTIAL_SIZE = 8192
 # For this many seconds after a file changes, it may be incomplete or ahead of the nodes.
 _SETTLING_TIME = 5
-_BOOLEANS = {
-    **dict.fromkeys(("1", "t", "true", "y", "yes", "on"), True),
-    **dict.fromkeys(("0", "f", "false", "n", "no", "off"), False),
-}
 
 
 def getenv(name: str) -> str | None:
@@ -114,9 +111,7 @@ class Security:
         key_file: FilePath | None = None,
         credential_file: FilePath | None = None,
     ) -> None:
-        if not isinstance(server_name, (str, type(None))):
-            raise wrong_type(f"server_name must be a str, not {type(server_name).__name__}")
-        self.server_name = server_name or getenv("LOCKD_SERVER_NAME")
+        self.server_name = _arguments.text("server_name", server_name or "") or getenv("LOCKD_SERVER_NAME")
         self._certificate: _File | None = None
         self._tls = self._read_tls(tls, ca_file, cert_file, key_file)
         self._credential = _read_credential(credential, credential_file)
@@ -148,10 +143,10 @@ class Security:
     ) -> _Reloading[_TLS]:
         # isinstance would not recognize a context that was created before gevent patched ssl.
         context = cast(ssl.SSLContext, tls) if hasattr(tls, "wrap_bio") else None
-        enabled = (
-            None if context else _read_boolean("tls", tls, "True, False or an ssl.SSLContext (for a CA, use ca_file)")
-        )
-        if context or enabled is False:
+        if isinstance(tls, (str, os.PathLike)) and os.path.isfile(tls):
+            raise wrong_type("tls must be True, False or an ssl.SSLContext (for a CA certificate, use ca_file)")
+        enabled = not context and _arguments.flag("tls", tls)
+        if context or tls is False:
             if ca_file or cert_file or key_file:
                 raise invalid("ca_file, cert_file and key_file cannot be combined with tls=False or an ssl.SSLContext")
             return _Reloading([], lambda _: _TLS(context))
@@ -163,21 +158,19 @@ class Security:
                 raise invalid("key_file requires cert_file")
             log.warning("ignoring LOCKD_KEY, because LOCKD_CERT is not set")
             key = None
-        if not (enabled or ca or certificate or _read_boolean("LOCKD_TLS", getenv("LOCKD_TLS"), "true or false")):
+        if not (enabled or ca or certificate or _is_true("LOCKD_TLS")):
             return _Reloading([], lambda _: _TLS(None))
         files = [file for file in (ca, certificate, key) if file]
         return _Reloading(files, lambda reload: _load_tls(ca, certificate, key, reload))
 
 
-def _read_boolean(setting: str, value: object, expected: str) -> bool | None:
-    if value is None or value == "":
-        return None
-    if (text := str(value).strip().lower()) not in _BOOLEANS:
-        shown = (
-            repr(value) if isinstance(value, str) and "-----BEGIN" not in value else f"of type {type(value).__name__}"
-        )
-        raise wrong_type(f"invalid value {shown} for {setting}: expected {expected}")
-    return _BOOLEANS[text]
+def _is_true(name: str) -> bool:
+    value = (getenv(name) or "false").lower()
+    if value in ("1", "t", "true", "y", "yes", "on"):
+        return True
+    if value in ("0", "f", "false", "n", "no", "off"):
+        return False
+    raise invalid(f"invalid value {value!r} for {name}: expected true or false")
 
 
 def _load_tls(ca: _File | None, certificate: _File | None, key: _File | None, reload: bool) -> _TLS:
