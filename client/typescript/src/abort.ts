@@ -71,9 +71,10 @@ export async function abortable<T>(promise: Promise<T>, signal: AbortSignal | un
 /** Sleeps for the delay, or until `wake` settles. It rejects when the signal aborts. */
 export async function sleep(delay: number, signal: AbortSignal | undefined, wake?: Promise<unknown>): Promise<void> {
   const done = deferred<unknown>();
-  const timer = setTimeout(done.resolve, delay);
+  using timer = new Scope();
+  timer.after(delay, () => done.resolve(undefined));
   wake?.then(done.resolve, done.resolve);
-  await abortable(done.promise, signal).finally(() => clearTimeout(timer));
+  await abortable(done.promise, signal);
 }
 
 /** Returns the retry delay: exponential backoff from 25 ms to 800 ms, plus jitter. */

@@ -1,11 +1,18 @@
-import { Acquisition, type LeaseOptions, type LockOptions } from "./acquire.js";
+import { Acquisition } from "./acquire.js";
+import { type BreakOptions, breakLock } from "./break.js";
+import { checkClientOptions } from "./client-options.js";
 import { type ClientOptions, resolveConfig } from "./config.js";
 import { type CallOptions, Context } from "./context.js";
+import type { Duration } from "./duration.js";
 import { type CampaignOptions, campaign, leaders } from "./election.js";
 import { hasCode, LockLostError } from "./errors.js";
-import { type Lease, parseRef, releaseLease, renewLease, takeLease } from "./lease.js";
+import { releaseSignal } from "./hold.js";
+import { type Lease, parseRef, releaseLease, renewLease, setLeaseValue, takeLease } from "./lease.js";
 import type { Lock } from "./lock.js";
-import { checkInteger, checkName, checkPrefix } from "./validate.js";
+import type { LeaseOptions, LockOptions } from "./lock-options.js";
+import { checkOptions, type Signature, typeName, type Values } from "./options.js";
+import * as signatures from "./signatures.js";
+import { checkInteger, checkName, checkPrefix, checkTTL, invalid } from "./validate.js";
 import {
   getRequest,
   getRequestWithLiveness,
@@ -36,24 +43,40 @@ export interface GetOptions extends CallOptions {
  */
 export class Client implements AsyncDisposable {
   readonly #context: Context;
+  /** The constructor's options, which a program may also pass to each call. */
+  readonly #settings: Values;
   #closed: Promise<void> | undefined;
 
-  constructor(options: ClientOptions = {}) {
+  constructor(endpoints: string | readonly string[] | undefined, options?: ClientOptions<Duration>);
+  constructor(options?: ClientOptions<Duration>);
+  constructor(...args: unknown[]) {
+    const options = checkClientOptions(args);
     this.#context = new Context(resolveConfig(options));
+    // In a call, timeout would be meant as a limit on the wait.
+    this.#settings = { ...options, timeout: undefined };
+  }
+
+  #check<T extends object>(signature: Signature, options: T | undefined, extra: unknown[]): T {
+    return checkOptions({ ...signature, inEffect: this.#settings }, options, extra);
   }
 
   /**
    * Acquires a lock, waiting in FIFO order. Multiple names are granted atomically with a single
    * fencing token.
    */
-  async lock(names: string | readonly string[], options: LockOptions = {}): Promise<Lock> {
-    return await new Acquisition(this.#context, names, options).lock();
+  async lock(names: string | readonly string[], options?: LockOptions<Duration>, ...extra: never[]): Promise<Lock> {
+    return await new Acquisition(this.#context, names, this.#check(signatures.LOCK, options, extra)).lock();
   }
 
   /** Acquires a lock if it is free now or within `wait`. Otherwise, returns undefined. */
-  async tryLock(names: string | readonly string[], options: LockOptions = {}): Promise<Lock | undefined> {
+  async tryLock(
+    names: string | readonly string[],
+    options?: LockOptions<Duration>,
+    ...extra: never[]
+  ): Promise<Lock | undefined> {
+    const checked = this.#check(signatures.TRY_LOCK, options, extra);
     try {
-      return await this.lock(names, { ...options, wait: options.wait ?? 0 });
+      return await this.lock(names, { ...checked, wait: checked.wait ?? 0 });
     } catch (error) {
       if (hasCode(error, "not-acquired")) return undefined;
       throw error;
@@ -67,9 +90,15 @@ export class Client implements AsyncDisposable {
   async withLock<T>(
     names: string | readonly string[],
     work: (lock: Lock) => T | Promise<T>,
-    options: LockOptions = {},
+    options?: LockOptions<Duration>,
+    ...extra: never[]
   ): Promise<T> {
-    await using lock = await this.lock(names, options);
+    // Other libraries take the function last.
+    if (typeof options === "function" && typeof work !== "function")
+      return await this.withLock(names, options, work, ...extra);
+    if (typeof work !== "function")
+      throw invalid("work type", typeName(work), `a function, as in ${signatures.WITH_LOCK.usage}`);
+    await using lock = await this.lock(names, this.#check(signatures.WITH_LOCK, options, extra));
     lock.signal.throwIfAborted();
     const result = await work(lock);
     if (hasCode(lock.signal.reason, "released")) return result;
@@ -82,28 +111,51 @@ export class Client implements AsyncDisposable {
     return result;
   }
 
-  /** Acquires a lease, which lasts for `ttl` milliseconds even if this client exits. */
-  async lease(names: string | readonly string[], options: LeaseOptions): Promise<Lease> {
-    return await new Acquisition(this.#context, names, options).lease(options.ttl);
+  /** Acquires a lease on one or more names. It lasts for `ttl` even if this client exits. */
+  async lease(names: string | readonly string[], options: LeaseOptions<Duration>, ...extra: never[]): Promise<Lease> {
+    const checked = this.#check(signatures.LEASE, options, extra);
+    return await new Acquisition(this.#context, names, checked).lease(checked.ttl);
   }
 
   /** Renews the lease identified by `ref` and returns it. The token does not change. */
-  async renewLease(ref: string, { ttl, signal }: CallOptions & { ttl: number }): Promise<Lease> {
-    return await renewLease(this.#context, parseRef(ref), ttl, signal);
+  async renewLease(ref: string, options: CallOptions & { ttl: Duration }, ...extra: never[]): Promise<Lease> {
+    const { ttl, signal } = this.#check(signatures.RENEW_LEASE, options, extra);
+    return await renewLease(this.#context, parseRef(ref), checkTTL("ttl", ttl), signal);
   }
 
   /**
    * Takes over a lease. The new lease has a new token and reference. An aborted or timed-out call
    * may have succeeded, so retry it to obtain the result.
    */
-  async takeLease(ref: string, { ttl, signal }: CallOptions & { ttl: number }): Promise<Lease> {
+  async takeLease(ref: string, options: CallOptions & { ttl: Duration }, ...extra: never[]): Promise<Lease> {
+    const { ttl, signal } = this.#check(signatures.TAKE_LEASE, options, extra);
     using scope = this.#context.scope(signal);
-    return await takeLease(this.#context, parseRef(ref), ttl, scope.signal);
+    return await takeLease(this.#context, parseRef(ref), checkTTL("ttl", ttl), scope.signal);
   }
 
   /** Releases the lease identified by `ref`. */
-  async releaseLease(ref: string, { signal }: CallOptions = {}): Promise<void> {
-    await this.#context.finish(releaseLease(this.#context, parseRef(ref)), signal);
+  async releaseLease(ref: string, options?: CallOptions): Promise<void> {
+    await this.#context.finish(releaseLease(this.#context, parseRef(ref)), releaseSignal(options));
+  }
+
+  /** Replaces the value of the lease identified by `ref`. It does not renew the lease. */
+  async setLeaseValue(
+    ref: string,
+    value: string | Uint8Array,
+    options?: CallOptions,
+    ...extra: never[]
+  ): Promise<void> {
+    const { signal } = this.#check(signatures.SET_LEASE_VALUE, options, extra);
+    await setLeaseValue(this.#context, parseRef(ref), value, signal);
+  }
+
+  /**
+   * Forcibly ends the hold with the given token, or rejects with `not-held` if it has ended. The
+   * lock becomes free when the holder releases it, and otherwise after both the grace period and
+   * the holder's TTL. The call does not wait for that.
+   */
+  async breakLock(name: string, token: number, options?: BreakOptions, ...extra: never[]): Promise<void> {
+    await breakLock(this.#context, name, token, this.#check(signatures.BREAK_LOCK, options, extra));
   }
 
   /**
@@ -111,20 +163,22 @@ export class Client implements AsyncDisposable {
    * iteration, the client resigns and campaigns again. `signal` aborts both the campaign and the
    * signal of the current lock.
    */
-  campaign(name: string, options: CampaignOptions = {}): AsyncGenerator<Lock, void> {
-    return campaign(this.#context, name, options);
+  campaign(name: string, options?: CampaignOptions<Duration>, ...extra: never[]): AsyncGenerator<Lock, void> {
+    return campaign(this.#context, name, this.#check(signatures.CAMPAIGN, options, extra));
   }
 
   /** Returns the leader of an election, or undefined if there is no leader. */
-  async leader(name: string, options: GetOptions = {}): Promise<Holder | undefined> {
-    return (await this.get(name, options))?.holders.find(({ mode }) => mode === "exclusive");
+  async leader(name: string, options?: GetOptions, ...extra: never[]): Promise<Holder | undefined> {
+    const info = await this.get(name, this.#check(signatures.LEADER, options, extra));
+    return info?.holders.find(({ mode }) => mode === "exclusive");
   }
 
   /**
    * Yields the current leader, and then each new leader or value. It yields undefined when there is
    * no leader.
    */
-  observe(name: string, { signal }: CallOptions = {}): AsyncGenerator<Holder | undefined, void> {
+  observe(name: string, options?: CallOptions, ...extra: never[]): AsyncGenerator<Holder | undefined, void> {
+    const { signal } = this.#check(signatures.OBSERVE, options, extra);
     return leaders(this.watch(name, { signal, current: true }));
   }
 
@@ -132,12 +186,13 @@ export class Client implements AsyncDisposable {
    * Yields the events of a lock in order, without duplicates. The watch starts when iteration
    * starts. If the consumer is slow, the node buffers the events.
    */
-  watch(name: string, options: WatchOptions = {}): AsyncGenerator<WatchEvent, void> {
-    return new Watcher(this.#context, name, options).events();
+  watch(name: string, options?: WatchOptions, ...extra: never[]): AsyncGenerator<WatchEvent, void> {
+    return new Watcher(this.#context, name, this.#check(signatures.WATCH, options, extra)).events();
   }
 
   /** Checks whether a token belongs to a current holder of the lock. */
-  async checkToken(name: string, token: number, { signal }: CallOptions = {}): Promise<TokenCheck> {
+  async checkToken(name: string, token: number, options?: CallOptions, ...extra: never[]): Promise<TokenCheck> {
+    const { signal } = this.#check(signatures.CHECK_TOKEN, options, extra);
     const { fields } = await this.#context.request(
       Type.CheckTokens,
       [[[checkName(name), checkInteger("token", token, 0)]]],
@@ -147,13 +202,15 @@ export class Client implements AsyncDisposable {
   }
 
   /** Returns the holders and waiters of a lock, or undefined if it is not in use. */
-  async get(name: string, { signal, liveness = false }: GetOptions = {}): Promise<LockInfo | undefined> {
+  async get(name: string, options?: GetOptions, ...extra: never[]): Promise<LockInfo | undefined> {
+    const { signal, liveness = false } = this.#check(signatures.GET, options, extra);
     const request = liveness ? getRequestWithLiveness(checkName(name)) : getRequest(checkName(name));
     return readLockInfo((await this.#context.request(Type.Get, request, signal)).fields, liveness);
   }
 
   /** Yields the active locks whose names start with the prefix, sorted by name. */
-  async *list(prefix = "", { signal }: CallOptions = {}): AsyncGenerator<LockSummary, void> {
+  async *list(prefix = "", options?: CallOptions, ...extra: never[]): AsyncGenerator<LockSummary, void> {
+    const { signal } = this.#check(signatures.LIST, options, extra);
     for (let after = "", more = true; more; ) {
       const { fields } = await this.#context.request(Type.List, [false, checkPrefix(prefix), after, PAGE_SIZE], signal);
       const locks = fields.structs(5).map(readSummary);

@@ -1,4 +1,4 @@
-import { deferred, Scope } from "./abort.js";
+import { deferred, ignore, Scope } from "./abort.js";
 import { hasCode, messageOf } from "./errors.js";
 import type { Value } from "./msgpack.js";
 import { RequestWindow } from "./request-window.js";
@@ -20,8 +20,18 @@ export interface AcquireCommand {
   /** Returns the fields that follow the command header. Called for each attempt. */
   fields(): Value[];
   onQueued(ahead: number): void;
+  /** Prepares for a handover, and returns whether the request is ready. It never rejects. */
+  prepare(): Promise<boolean>;
   /** Returns an error if the outcome shows that the node ignored part of the request. */
   unsupportedOptionError(outcome: Fields): Error | undefined;
+}
+
+/** An Acquire that has no final outcome yet. */
+interface Wait {
+  finish(outcome: Fields): void;
+  prepare: AcquireCommand["prepare"];
+  /** The log index of the last nomination, or 0. */
+  nominated: number;
 }
 
 /**
@@ -32,7 +42,7 @@ export class Commands {
   readonly #session: CommandSession;
   readonly #transport: Transport;
   readonly #window = new RequestWindow();
-  readonly #waits = new Map<number, (outcome: Fields) => void>();
+  readonly #waits = new Map<number, Wait>();
 
   constructor(session: CommandSession, transport: Transport) {
     this.#session = session;
@@ -54,13 +64,13 @@ export class Commands {
    * request, it cancels the request, which releases a grant, and then rejects.
    */
   async acquire(
-    { type, name, trace, fields, onQueued, unsupportedOptionError }: AcquireCommand,
+    { type, name, trace, fields, onQueued, prepare, unsupportedOptionError }: AcquireCommand,
     signal: AbortSignal,
   ): Promise<Fields> {
     using scope = new Scope(this.#session.signal, signal);
     const seq = await this.#window.next(scope.signal);
     const waitOver = deferred<Fields>();
-    this.#waits.set(seq, waitOver.resolve);
+    this.#waits.set(seq, { finish: waitOver.resolve, prepare, nominated: 0 });
     const isQueued = (reply: Fields): boolean => {
       const outcome = reply.struct(3);
       if (outcome.number(0) !== Code.Queued || unsupportedOptionError(outcome)) return false;
@@ -91,7 +101,16 @@ export class Commands {
   }
 
   handleWaitOver(seq: number, outcome: Fields): void {
-    this.#waits.get(seq)?.(outcome);
+    this.#waits.get(seq)?.finish(outcome);
+  }
+
+  /** Prepares a nominated request, and then reports to the holder that it is ready. */
+  async handleNominated(seq: number, index: number): Promise<void> {
+    const wait = this.#waits.get(seq);
+    if (!wait || index <= wait.nominated) return; // Each connection delivers the event.
+    wait.nominated = index;
+    // Errors are ignored because the holder's wait has a timeout.
+    if ((await wait.prepare()) && this.#waits.has(seq)) await this.run(Type.Ready, [seq]).catch(ignore);
   }
 
   async #cancel(target: number, name: string): Promise<void> {

@@ -15,6 +15,8 @@ export interface CallOptions {
   signal?: AbortSignal | undefined;
 }
 
+export type Attempt<T> = (session: Session, signal: AbortSignal) => Promise<T>;
+
 /** The state that a client shares with its locks, leases and watches. */
 export class Context {
   readonly config: Config;
@@ -48,6 +50,18 @@ export class Context {
       await abortable(this.#opening, signal);
     }
     return this.#session;
+  }
+
+  /** Runs an attempt in the current session, and again in a new one if the session is lost. */
+  async withSession<T>(attempt: Attempt<T>, signal: AbortSignal): Promise<T> {
+    for (;;) {
+      const session = await this.session(signal);
+      try {
+        return await attempt(session, signal);
+      } catch (error) {
+        if (signal.aborted || error !== session.signal.reason) throw error;
+      }
+    }
   }
 
   async #open(): Promise<void> {

@@ -1,26 +1,76 @@
-import { backoff, onAbort, sleep } from "./abort.js";
-import { Acquisition, type LockOptions } from "./acquire.js";
+import { backoff, ignore, onAbort, sleep } from "./abort.js";
+import { Acquisition } from "./acquire.js";
 import type { Context } from "./context.js";
-import type { Lock } from "./lock.js";
-import { type Holder, omitEmpty } from "./views.js";
+import type { Duration } from "./duration.js";
+import { LockdError } from "./errors.js";
+import type { Lock, SessionLock } from "./lock.js";
+import type { LockOptions } from "./lock-options.js";
+import { checkDuration, invalid } from "./validate.js";
+import { type Holder, omitEmpty, readLockInfo } from "./views.js";
 import type { WatchEvent } from "./watch.js";
+import { Type } from "./wire.js";
 
 /** A leadership that lasts at least this many milliseconds resets the campaign backoff. */
 const STABLE_LEADERSHIP = 10_000;
+/** The range of the interval at which a leader checks for a candidate with a higher priority. */
+const MIN_YIELD_POLL = 1000;
+const MAX_YIELD_POLL = 10_000;
 
-export type CampaignOptions = Pick<LockOptions, "signal" | "value" | "priority" | "lockDelay" | "onQueued">;
+export interface CampaignOptions<D extends Duration = number>
+  extends Pick<LockOptions<D>, "signal" | "value" | "priority" | "lockDelay" | "onQueued" | "prepare"> {
+  /**
+   * Makes the leader yield to a candidate with a higher priority once it has led for this long.
+   * The signal of the leadership then aborts with `yielded`. Default: the leader never yields.
+   */
+  yieldAfter?: Duration | undefined;
+}
 
-export async function* campaign(context: Context, name: string, options: CampaignOptions): AsyncGenerator<Lock, void> {
-  const { signal } = options;
+export async function* campaign(
+  context: Context,
+  name: string,
+  options: CampaignOptions<Duration> & LockOptions<Duration>,
+): AsyncGenerator<Lock, void> {
+  const { signal, priority = 0, yieldAfter } = options;
+  if (yieldAfter !== undefined && (options.shared || options.slots))
+    throw invalid("yieldAfter", yieldAfter, "a campaign without shared or slots");
   for (let attempt = 0; ; attempt++) {
     {
       await using lock = await new Acquisition(context, name, options).lock();
       using _ = onAbort(signal, () => lock.interrupt(signal?.reason));
+      if (yieldAfter !== undefined)
+        yieldToHigherPriority(context, lock, priority, checkDuration("yieldAfter", yieldAfter)).catch(ignore);
       const startTime = context.clock.now();
       yield lock;
       if (context.clock.now() - startTime >= STABLE_LEADERSHIP) attempt = 0;
     }
     await sleep(backoff(attempt), signal);
+  }
+}
+
+/**
+ * Nominates the first waiter as soon as it has a higher priority, and then asks the leader to stop.
+ * It rejects when the lock's signal aborts.
+ */
+async function yieldToHigherPriority(
+  context: Context,
+  lock: SessionLock,
+  priority: number,
+  after: number,
+): Promise<void> {
+  const { name, signal } = lock;
+  for (let delay = after; ; delay = Math.min(Math.max(after, MIN_YIELD_POLL), MAX_YIELD_POLL)) {
+    await sleep(delay, signal);
+    try {
+      // A stale read suffices, because the nomination fails if the waiter has left.
+      const { fields } = await context.request(Type.Get, [true, name, 1], signal);
+      const first = readLockInfo(fields, false)?.waiters[0];
+      if ((first?.priority ?? 0) <= priority) continue;
+      await lock.nominate(first, { signal });
+      lock.interrupt(new LockdError("yielded", `${name}: yielding to a candidate with a higher priority`));
+      return;
+    } catch {
+      // The next poll tries again.
+    }
   }
 }
 

@@ -1,4 +1,5 @@
 import { isNativeError } from "node:util/types";
+import { Code } from "./wire.js";
 
 /** Identifies the cause of a LockdError. The README describes each code. */
 export type ErrorCode =
@@ -10,6 +11,7 @@ export type ErrorCode =
   | "lost"
   | "broken"
   | "released"
+  | "yielded"
   | "invalid"
   | "limit"
   | "unauthenticated"
@@ -63,6 +65,9 @@ export class LockBrokenError extends LockLostError {
   }
 }
 
+/** A restored cluster rejected the request because it does not grant locks yet. */
+export class EmbargoError extends LockdError {}
+
 const WIRE_ERRORS: Record<number, [ErrorCode, string]> = {
   5: ["not-acquired", "the lock is held or has waiters"],
   6: ["not-acquired", "the wait timed out"],
@@ -99,7 +104,7 @@ const WIRE_ERRORS: Record<number, [ErrorCode, string]> = {
 /** Returns the error for a protocol error code. A non-empty `text` replaces the default message. */
 export function wireError(wireCode: number, text = ""): LockdError {
   const [code, defaultMessage] = WIRE_ERRORS[wireCode] ?? ["refused", `the cluster responded with code ${wireCode}`];
-  return new LockdError(code, text || defaultMessage);
+  return new (wireCode === Code.Embargo ? EmbargoError : LockdError)(code, text || defaultMessage);
 }
 
 export function hasCode(error: unknown, ...codes: ErrorCode[]): boolean {

@@ -1,7 +1,8 @@
 import { clearTimeout, setTimeout } from "node:timers";
 import { ignore, Scope } from "./abort.js";
 import type { CallOptions, Context } from "./context.js";
-import { hasCode, LockdError } from "./errors.js";
+import { hasCode, LockdError, messageOf } from "./errors.js";
+import { checkOptions, signal, warnOnce } from "./options.js";
 import type { EndReason, Grant } from "./views.js";
 
 export type Names = readonly [string, ...string[]];
@@ -114,7 +115,8 @@ export abstract class BaseHold implements Hold {
     return this.held ? Math.max(this.validUntil - this.#context.clock.now(), 0) : 0;
   }
 
-  async release({ signal }: CallOptions = {}): Promise<void> {
+  async release(options?: CallOptions): Promise<void> {
+    const signal = releaseSignal(options);
     if (this.held) this.end(new LockdError("released", `${this.name} was released`));
     this.#released ??= this.sendRelease();
     const lost = hasCode(this.#endReason, "lost", "broken");
@@ -156,6 +158,19 @@ export abstract class BaseHold implements Hold {
     clearTimeout(this.#timer);
     if (this.held)
       this.#timer = setTimeout(() => this.watchDeadline(), Math.min(this.remaining, POLL_INTERVAL)).unref();
+  }
+}
+
+/**
+ * Returns the signal of a release. Invalid options only cause a warning, because an error would
+ * leave the lock held. A release is also often used as a listener, which receives other arguments.
+ */
+export function releaseSignal(options: CallOptions | undefined): AbortSignal | undefined {
+  try {
+    return checkOptions({ call: "release", rules: { signal } }, options).signal;
+  } catch (error) {
+    warnOnce(messageOf(error));
+    return undefined;
   }
 }
 

@@ -2,7 +2,7 @@
 
 import "./realm.js";
 
-export type { LeaseOptions, LockOptions } from "./acquire.js";
+export type { BreakOptions } from "./break.js";
 export { Client, type GetOptions } from "./client.js";
 export type { ClientOptions, SessionState } from "./config.js";
 export type { CallOptions } from "./context.js";
@@ -12,7 +12,8 @@ export type { CampaignOptions } from "./election.js";
 export { type ErrorCode, LockBrokenError, LockdError, LockLostError } from "./errors.js";
 export type { Hold } from "./hold.js";
 export type { Lease } from "./lease.js";
-export type { Lock } from "./lock.js";
+export type { HandOverOptions, Lock } from "./lock.js";
+export type { LeaseOptions, LockOptions } from "./lock-options.js";
 export type {
   ClientInfo,
   EndReason,

@@ -1,11 +1,14 @@
 import { randomBytes } from "node:crypto";
-import { backoff, ignore, sleep } from "./abort.js";
+import { abortable, backoff, ignore, sleep } from "./abort.js";
 import { safetyMargin, validityPeriod } from "./clock.js";
 import type { CallOptions, Context } from "./context.js";
+import type { Duration } from "./duration.js";
 import { type LockBrokenError, LockdError, LockLostError } from "./errors.js";
 import { BaseHold, type Hold, type Names } from "./hold.js";
+import { checkOptions } from "./options.js";
+import { RENEW, SET_VALUE } from "./signatures.js";
 import type { Response } from "./transport.js";
-import { checkName, checkTTL } from "./validate.js";
+import { checkBytes, checkName, checkTTL } from "./validate.js";
 import { checkOutcome, type Grant, getRequest, readBreak, readGrant, readLeaseTokens } from "./views.js";
 import { Code, NO_ID, nanoseconds, Type } from "./wire.js";
 
@@ -22,10 +25,12 @@ export interface Lease extends Hold {
    */
   readonly pendingBreak?: LockBrokenError | undefined;
   /**
-   * Extends the lease to `ttl` milliseconds from now. A renewal never shortens a lease. `ttl`
-   * defaults to the original TTL.
+   * Extends the lease to `ttl` from now. A renewal never shortens a lease. `ttl` defaults
+   * to the original TTL.
    */
-  renew(options?: CallOptions & { ttl?: number | undefined }): Promise<void>;
+  renew(options?: CallOptions & { ttl?: Duration | undefined }): Promise<void>;
+  /** Replaces the value that other clients can read. It does not renew the lease. */
+  setValue(value: string | Uint8Array, options?: CallOptions): Promise<void>;
 }
 
 /** The fields that identify a lease in a request. */
@@ -69,12 +74,20 @@ export class LeaseImpl extends BaseHold implements Lease {
     return super.signal;
   }
 
-  async renew({ ttl = this.#ttl, signal }: CallOptions & { ttl?: number | undefined } = {}): Promise<void> {
+  async renew(options?: CallOptions & { ttl?: Duration | undefined }, ...extra: never[]): Promise<void> {
+    const { ttl: duration = this.#ttl, signal } = checkOptions(RENEW, options, extra);
+    const ttl = checkTTL("ttl", duration);
     this.throwIfEnded();
     const { sent, broken } = await sendRenewal(this.context, this.#ref, ttl, signal);
     this.pendingBreak ??= broken;
     this.throwIfEnded();
     this.#validUntil = Math.max(this.#validUntil, sent + validityPeriod(ttl));
+  }
+
+  async setValue(value: string | Uint8Array, options?: CallOptions, ...extra: never[]): Promise<void> {
+    const { signal } = checkOptions(SET_VALUE, options, extra);
+    this.throwIfEnded();
+    await setLeaseValue(this.context, this.#ref, value, signal);
   }
 
   protected override get validUntil(): number {
@@ -98,7 +111,7 @@ async function sendRenewal(
   signal?: AbortSignal,
 ): Promise<{ grant: Grant; sent: number; broken: LockBrokenError | undefined }> {
   const [name, , token] = ref;
-  const request = [...ref, nanoseconds(checkTTL("ttl", ttl))];
+  const request = [...ref, nanoseconds(ttl)];
   const send = () => context.request(Type.RenewLease, request, signal);
   const response = await context.leases.trackRenewal(token, send);
   const broken = response.revoked && readBreak(response.revoked);
@@ -157,7 +170,6 @@ export async function newLease(
 
 export async function takeLease(context: Context, ref: Ref, ttl: number, signal: AbortSignal): Promise<Lease> {
   signal.throwIfAborted();
-  checkTTL("ttl", ttl);
   const [name, oldId, token] = ref;
   const pendingIds = context.leases.pendingTakeoverIds;
   const key = oldId.toString("hex");
@@ -189,6 +201,24 @@ async function sendTakeover(
     if (response.fields.struct(3).number(0) !== Code.Embargo) return response;
     await sleep(backoff(attempt), signal);
   }
+}
+
+/** Sets the value of a lease. The command needs a session, but any session can send it. */
+export async function setLeaseValue(
+  context: Context,
+  [name, id, token]: Ref,
+  value: string | Uint8Array,
+  signal: AbortSignal | undefined,
+): Promise<void> {
+  const fields = [name, token, id, checkBytes("value", value)];
+  const trace = context.telemetry.currentTrace();
+  using scope = context.scope(signal);
+  scope.signal.throwIfAborted();
+  const sent = context.withSession((session) => session.commands.run(Type.SetValue, fields, trace), scope.signal);
+  const outcome = await abortable(sent, scope.signal);
+  if (outcome.number(0) === Code.NotHeld)
+    context.leases.end(token, new LockLostError(`the lease of ${name} has ended`));
+  checkOutcome(outcome, name);
 }
 
 /** Releases a lease, retrying until the cluster responds or the client is closed. */

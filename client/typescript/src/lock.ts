@@ -1,11 +1,23 @@
+import { deferred, ignore, sleep } from "./abort.js";
 import type { CallOptions, Context } from "./context.js";
-import type { LockdError } from "./errors.js";
+import type { Duration } from "./duration.js";
+import { LockdError } from "./errors.js";
 import { BaseHold, type Hold, type Names } from "./hold.js";
+import type { Value } from "./msgpack.js";
+import { checkOptions } from "./options.js";
 import type { Revocation } from "./revocations.js";
 import type { HoldListener, Session } from "./session.js";
-import { checkBytes } from "./validate.js";
-import { checkOutcome, type Grant, type Mode } from "./views.js";
-import { NO_ID, Type } from "./wire.js";
+import { HAND_OVER, NOMINATE, SET_VALUE } from "./signatures.js";
+import { checkBytes, checkDuration } from "./validate.js";
+import { checkOutcome, type Grant, type Mode, parseWaiterId, type Waiter } from "./views.js";
+import { Code, type Fields, NO_ID, Type } from "./wire.js";
+
+const DEFAULT_HANDOVER_TIMEOUT = 10_000;
+
+export interface HandOverOptions extends CallOptions {
+  /** The maximum time to wait for the successor to prepare. Default: 10 seconds. */
+  timeout?: Duration | undefined;
+}
 
 /** A hold that lasts until it is released, or until the session of its client ends. */
 export interface Lock extends Hold {
@@ -16,6 +28,18 @@ export interface Lock extends Hold {
   readonly breaking: AbortSignal;
   /** Replaces the value that other clients can read, such as the address of a leader. */
   setValue(value: string | Uint8Array, options?: CallOptions): Promise<void>;
+  /**
+   * Selects the waiter that receives this exclusive lock when it is released, regardless of queue
+   * order. `to` is one of the waiters that `get` returns, and defaults to the first. The call
+   * rejects with `not-held` if there is no such waiter.
+   */
+  nominate(to?: Waiter, options?: CallOptions): Promise<void>;
+  /**
+   * Nominates a waiter, waits until its `prepare` callback has finished, and releases the lock. If
+   * the nomination fails, the lock stays held. After the nomination, the lock is released even if
+   * the call is aborted.
+   */
+  handOver(to?: Waiter, options?: HandOverOptions): Promise<void>;
 }
 
 /** Identifies a requester within its session. Two locks share an owner only after a re-entry. */
@@ -30,6 +54,8 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
   readonly #breaking = new AbortController();
   readonly #endSpan: (reason: unknown) => void;
   #revocation: Revocation | undefined;
+  /** Callbacks that wake the pending `handOver` calls. */
+  #onSuccessorReady: Set<() => void> | undefined;
 
   constructor(context: Context, names: Names, grant: Grant, session: Session, owner: Owner) {
     super(context, names, grant);
@@ -48,10 +74,44 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
     return session === this.#session ? this.#owner : undefined;
   }
 
-  async setValue(value: string | Uint8Array, { signal }: CallOptions = {}): Promise<void> {
+  async setValue(value: string | Uint8Array, options?: CallOptions, ...extra: never[]): Promise<void> {
+    const { signal } = checkOptions(SET_VALUE, options, extra);
     signal?.throwIfAborted();
     this.throwIfEnded();
-    await this.context.finish(this.#command(Type.SetValue, NO_ID, checkBytes("value", value)), signal);
+    const sent = this.#command(Type.SetValue, NO_ID, checkBytes("value", value));
+    checkOutcome(await this.context.finish(sent, signal), this.name);
+  }
+
+  async nominate(to?: Waiter, options?: CallOptions, ...extra: never[]): Promise<void> {
+    const { signal } = checkOptions(NOMINATE, options, extra);
+    const successor = parseWaiterId(to);
+    signal?.throwIfAborted();
+    this.throwIfEnded();
+    if (this.#owner.mode !== "exclusive")
+      throw new LockdError("invalid", `${this.name}: only an exclusive lock can be handed over`);
+    const outcome = await this.context.finish(this.#command(Type.Nominate, ...successor), signal);
+    if (outcome.number(0) === Code.Gone) throw new LockdError("not-held", `${this.name}: there is no such waiter`);
+    checkOutcome(outcome, this.name);
+  }
+
+  async handOver(to?: Waiter, options?: HandOverOptions, ...extra: never[]): Promise<void> {
+    const { signal, timeout = DEFAULT_HANDOVER_TIMEOUT } = checkOptions(HAND_OVER, options, extra);
+    // The successor's event can arrive before the response to the nomination.
+    const ready = deferred();
+    this.#onSuccessorReady ??= new Set();
+    this.#onSuccessorReady.add(ready.resolve);
+    try {
+      await this.nominate(to, { signal });
+      // A campaign aborts the lock's signal before the hold ends, so onEnd wakes the call instead.
+      await sleep(checkDuration("timeout", timeout), signal, ready.promise).catch(ignore);
+    } finally {
+      this.#onSuccessorReady.delete(ready.resolve);
+    }
+    await this.release({ signal });
+  }
+
+  handleSuccessorReady(): void {
+    for (const wake of this.#onSuccessorReady ?? []) wake();
   }
 
   revoke(revocation: Revocation): void {
@@ -73,22 +133,18 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
   protected override onEnd(reason: LockdError): void {
     this.#session.removeHold(this);
     this.#endSpan(reason);
+    this.handleSuccessorReady();
   }
 
   protected override async sendRelease(): Promise<void> {
     try {
-      await this.#command(Type.Release);
+      checkOutcome(await this.#command(Type.Release), this.name);
     } catch (error) {
       if (this.#session.check()) throw error; // Otherwise the lock ends with the session.
     }
   }
 
-  async #command(type: number, ...rest: Buffer[]): Promise<void> {
-    const outcome = await this.#session.commands.run(
-      type,
-      [this.name, this.token, ...rest],
-      this.context.telemetry.currentTrace(),
-    );
-    checkOutcome(outcome, this.name);
+  #command(type: number, ...rest: Value[]): Promise<Fields> {
+    return this.#session.commands.run(type, [this.name, this.token, ...rest], this.context.telemetry.currentTrace());
   }
 }

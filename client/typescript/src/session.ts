@@ -27,6 +27,7 @@ const CLUSTER_TIME_FIELD: Record<number, number> = {
   [Type.Revoked]: 5,
   [Type.SessionEnded]: 3,
   [Type.Nominated]: 4,
+  [Type.SuccessorReady]: 4,
 };
 
 /** The parts of a client that a session depends on. */
@@ -44,6 +45,7 @@ export interface HoldListener {
   name: string;
   token: number;
   revoke(revocation: Revocation): void;
+  handleSuccessorReady(): void;
   end(reason: LockdError): void;
 }
 
@@ -149,9 +151,11 @@ export class Session implements Listener, CommandSession {
       case Type.WaitOver:
         this.commands.handleWaitOver(fields.number(1), fields.struct(4));
         break;
-      // This client needs no preparation for a handover, so it reports that it is ready.
       case Type.Nominated:
-        this.commands.run(Type.Ready, [fields.number(1)]).catch(ignore);
+        void this.commands.handleNominated(fields.number(1), fields.number(3));
+        break;
+      case Type.SuccessorReady:
+        for (const hold of this.#holds) if (hold.token === fields.number(2)) hold.handleSuccessorReady();
         break;
       case Type.Revoked:
         this.#handleRevoked(fields);

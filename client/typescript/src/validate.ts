@@ -50,7 +50,8 @@ export function checkPrefix(prefix: string): string {
 
 /** Validates a value and returns a copy, so that every retry sends the same bytes. */
 export function checkBytes(label: string, value: string | Uint8Array, max: number = MAX_VALUE): Buffer {
-  if (typeof value !== "string" && !ArrayBuffer.isView(value))
+  // Buffer.from would truncate the elements of a wider array.
+  if (typeof value !== "string" && !(ArrayBuffer.isView(value) && value.BYTES_PER_ELEMENT === 1))
     throw invalid(`${label} type`, typeof value, "a string or a Uint8Array");
   const bytes = Buffer.from(value);
   if (bytes.length > max) throw invalid(`${label} length`, bytes.length, `at most ${max} bytes`);

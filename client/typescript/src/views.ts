@@ -4,6 +4,7 @@ import { createHash } from "node:crypto";
 import { LockBrokenError, wireError } from "./errors.js";
 import { decode, type Value } from "./msgpack.js";
 import { host } from "./realm.js";
+import { invalid } from "./validate.js";
 import { Code, Fields, NO_ID } from "./wire.js";
 
 export const MODES = ["exclusive", "shared", "slot"] as const;
@@ -84,6 +85,10 @@ export interface Waiter extends ClientInfo {
   value: Buffer;
   /** Set by `get` and `leader` if the `liveness` option is true. */
   liveness?: Liveness;
+  /** The queue priority. It is set for the waiters that `get` returns. */
+  priority?: number;
+  /** Identifies the request for a handover. It is set for the waiters that `get` returns. */
+  id?: string;
 }
 
 export interface Holder extends Waiter {
@@ -241,12 +246,20 @@ export function readLockInfo(reply: Fields, withLiveness: boolean): LockInfo | u
       ...(holder.number(15) !== 0 && { breaking: readPendingBreak(holder, epoch) }),
       ...(holder.number(19) !== 0 && { retained: readEndReason(holder.number(19)) }),
     })),
-    waiters: lock
-      .structs(8)
-      .map((waiter) =>
-        read(waiter, waiter.bytes(7), readClientInfo(waiter.bytes(8), waiter.string(11)), waiter.struct(12)),
-      ),
+    waiters: lock.structs(8).map((waiter) => ({
+      ...read(waiter, waiter.bytes(7), readClientInfo(waiter.bytes(8), waiter.string(11)), waiter.struct(12)),
+      priority: waiter.number(9),
+      id: `${waiter.struct(0).number(1)}.${waiter.number(1)}`,
+    })),
   };
+}
+
+/** Returns the session index and sequence number of a waiter. Zeros select the first waiter. */
+export function parseWaiterId(waiter: Waiter | undefined): [session: number, seq: number] {
+  if (waiter === undefined) return [0, 0];
+  const [, session, seq] = /^([1-9]\d*)\.(\d+)$/.exec(waiter?.id ?? "") ?? [];
+  if (!session) throw invalid("waiter", waiter, "one of the waiters that get returns, or undefined for the first");
+  return [Number(session), Number(seq)];
 }
 
 export interface HolderTrace {

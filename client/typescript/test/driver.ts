@@ -13,6 +13,7 @@ import {
   LockdError,
   LockLostError,
   type LockOptions,
+  type Waiter,
 } from "lockd";
 
 interface Request {
@@ -21,32 +22,44 @@ interface Request {
   of: number;
   endpoints: string[];
   name: string;
-  names: string[];
+  names?: string[];
   ref: string;
   token: number;
   ttl_ms: number;
   value: string;
   after?: string;
+  at_least_ms?: number;
+  by?: string;
+  ca_file?: string;
+  cert_file?: string;
   count?: number;
   credential?: string;
+  credential_file?: string;
   current?: boolean;
+  grace_ms?: number;
   identity?: string;
+  key_file?: string;
   liveness?: boolean;
+  now?: boolean;
   parent?: number;
   prefix?: boolean;
+  prepare?: boolean;
   priority?: number;
   program?: string;
+  reason?: string;
   reentrant?: boolean;
   shared?: boolean;
   slots?: number;
   wait_ms?: number;
+  waiter?: number;
+  yield_after_ms?: number;
 }
 
 let client: Client;
 const calls = new Map<number, AbortController>();
 const locks = new Map<number, Lock>();
 const leases = new Map<number, Lease>();
-/** Callbacks that end the functions of "with" requests. */
+/** Callbacks that end the functions of "with", "lead" and "lock" requests. */
 const finishers = new Map<number, () => void>();
 const refs = new Map<number, string>();
 
@@ -65,7 +78,20 @@ function findHold(id: number): Hold | undefined {
 function options(r: Request, signal: AbortSignal): LockOptions {
   const { shared, slots, count, priority, value, reentrant } = r;
   const parent = r.parent ? find(locks, r.parent) : undefined;
-  return { shared, slots, count, priority, value, reentrant, parent, wait: r.wait_ms, signal };
+  const prepare = r.prepare ? () => runUntilFinished(r.id, { event: "nominated" }) : undefined;
+  const [wait, atLeast] = [r.wait_ms, r.at_least_ms];
+  return { shared, slots, count, priority, value, reentrant, parent, prepare, wait, atLeast, signal };
+}
+
+/** Writes an event and then waits for the "finish" request. */
+function runUntilFinished(id: number, event: object): Promise<void> {
+  write({ id, ...event });
+  return new Promise((resolve) => finishers.set(id, resolve));
+}
+
+async function findWaiter({ name, waiter }: Request): Promise<Waiter | undefined> {
+  if (!waiter) return undefined;
+  return (await client.get(name))?.waiters[waiter] ?? assert.fail(`${name} has no waiter ${waiter}`);
 }
 
 function trackLock(id: number, lock: Lock): object {
@@ -109,8 +135,10 @@ function describeHolder({ token, identity, program, account, traceId, breaking, 
 }
 
 const operations: Record<string, (request: Request, signal: AbortSignal) => unknown> = {
-  connect({ endpoints, ttl_ms, identity, program, credential }) {
+  connect({ endpoints, ttl_ms, identity, program, credential, ca_file, cert_file, key_file, credential_file }) {
+    const files = { caFile: ca_file, certFile: cert_file, keyFile: key_file, credentialFile: credential_file };
     client = new Client({
+      ...files,
       endpoints,
       ttl: ttl_ms,
       identity,
@@ -120,18 +148,27 @@ const operations: Record<string, (request: Request, signal: AbortSignal) => unkn
     });
   },
   close: () => client.close(),
-  lock: async (r, signal) => trackLock(r.id, await client.lock(r.names, options(r, signal))),
-  with: ({ id, name }) =>
-    client.withLock(name, async ({ token }) => {
-      write({ id, event: "entered", token });
-      await new Promise<void>((resolve) => finishers.set(id, resolve));
-    }),
+  lock: async (r, signal) => trackLock(r.id, await client.lock(r.names ?? r.name, options(r, signal))),
+  with: ({ id, name }) => client.withLock(name, ({ token }) => runUntilFinished(id, { event: "entered", token })),
   finish: (r) => find(finishers, r.of)(),
-  async campaign({ id, name, value }, signal) {
-    const leadership = await client.campaign(name, { value, signal }).next();
+  async campaign({ id, name, value, priority }, signal) {
+    const leadership = await client.campaign(name, { value, priority, signal }).next();
     return trackLock(id, leadership.value ?? assert.fail("the campaign has ended"));
   },
-  lease: async (r, signal) => trackLease(r.id, await client.lease(r.name, { ...options(r, signal), ttl: r.ttl_ms })),
+  async lead({ id, name, priority, yield_after_ms: yieldAfter }, signal) {
+    for await (const leadership of client.campaign(name, { priority, yieldAfter, signal })) {
+      leadership.signal.addEventListener("abort", () => {
+        if (leadership.signal.reason.code === "yielded") write({ id, event: "yielding" });
+      });
+      return await runUntilFinished(id, { event: "entered", token: leadership.token });
+    }
+  },
+  nominate: async (r) => find(locks, r.of).nominate(await findWaiter(r)),
+  hand_over: async (r) => find(locks, r.of).handOver(await findWaiter(r), { timeout: r.wait_ms }),
+  break: ({ name, token, by, reason, grace_ms: grace, now }) =>
+    client.breakLock(name, token, { by, reason, grace, now }),
+  lease: async (r, signal) =>
+    trackLease(r.id, await client.lease(r.names ?? r.name, { ...options(r, signal), ttl: r.ttl_ms })),
   adopt: (r) => void refs.set(r.id, r.ref),
   async renew({ of, ttl_ms: ttl }) {
     if (leases.has(of)) await find(leases, of).renew({ ttl });
@@ -140,13 +177,22 @@ const operations: Record<string, (request: Request, signal: AbortSignal) => unkn
   },
   take: async (r) => trackLease(r.id, await client.takeLease(find(refs, r.of), { ttl: r.ttl_ms })),
   held: (r) => ({ held: findHold(r.of)?.held, valid: Boolean(findHold(r.of)?.remaining) }),
-  set_value: (r) => find(locks, r.of).setValue(r.value),
+  set_value: ({ of, value }) =>
+    (locks.get(of) ?? leases.get(of))?.setValue(value) ?? client.setLeaseValue(find(refs, of), value),
   release: (r) => findHold(r.of)?.release() ?? client.releaseLease(find(refs, r.of)),
   cancel: (r) => calls.get(r.of)?.abort(),
   check: async (r) => ({ validity: (await client.checkToken(r.name, r.token)).validity }),
   leader: async (r) => describe(await client.leader(r.name)),
   holder: async ({ name, liveness }) =>
     describeHolder((await client.get(name, { liveness }))?.holders[0] ?? assert.fail(`${name} has no holder`)),
+  async waiters({ id, name }) {
+    for (const { identity, priority, value } of (await client.get(name))?.waiters ?? [])
+      write({ id, event: "item", identity, priority, value: value.toString() });
+  },
+  async list({ id, name: prefix }) {
+    for await (const { name, holderCount, waiterCount } of client.list(prefix))
+      write({ id, event: "item", name, holders: holderCount, waiting: waiterCount });
+  },
   async observe({ id, name }, signal) {
     for await (const leader of client.observe(name, { signal })) write({ id, event: "leader", ...describe(leader) });
   },

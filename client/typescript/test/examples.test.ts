@@ -74,13 +74,22 @@ test("watch", async () => {
   assert.equal(await watch.line(), "jobs/a released; 0 jobs running");
 });
 
-test("the election in the README resigns on SIGTERM", async () => {
+/** Returns the arguments with which Node.js runs the first block of the README that matches. */
+function readmeProgram(block: RegExp): string[] {
   const entry = import.meta.resolve("lockd");
-  const readme = readFileSync(new URL("../README.md", entry), "utf8");
-  const program = /```js\n(import [^`]*SIGTERM[^`]*)```/.exec(readme)?.[1];
+  const program = block.exec(readFileSync(new URL("../README.md", entry), "utf8"))?.[1];
   assert(program, "the README has no such program");
+  return ["--input-type=module", "--eval", program.replace('"lockd"', JSON.stringify(entry))];
+}
+
+test("the first example in the README runs as printed", async () => {
+  const { stdout } = await promisify(execFile)(process.execPath, readmeProgram(/```[jt]s\n([^`]*)```/));
+  assert.match(stdout, /^working with token \d+\n$/);
+});
+
+test("the election in the README resigns on SIGTERM", async () => {
   await using client = new Client({ ttl: 120_000 });
-  await using leader = startNode("--input-type=module", "--eval", program.replace('"lockd"', JSON.stringify(entry)));
+  await using leader = startNode(...readmeProgram(/```js\n(import [^`]*SIGTERM[^`]*)```/));
   assert.match(await leader.line(), /^working with token/);
   assert.equal(await leader.stop(), 0);
   assert.equal(await client.leader("scheduler"), undefined);

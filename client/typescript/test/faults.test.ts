@@ -13,12 +13,10 @@ import { Context } from "../src/context.js";
 import { Dialer } from "../src/dialer.js";
 import { LockBrokenError, LockdError } from "../src/errors.js";
 import { Revocations, SPARE_REVOCATIONS } from "../src/revocations.js";
-import { Code, Fields, NO_ID, Type } from "../src/wire.js";
+import { Fields, NO_ID, Type } from "../src/wire.js";
 
 const TTL = 600_000;
 const TIMEOUT = 60_000;
-const NOMINATE = 0x1b;
-const SUCCESSOR_READY = 0x48;
 
 async function listen(t: TestContext): Promise<string> {
   const server = createServer((socket) => socket.destroy()).listen(0, "127.0.0.1");
@@ -139,27 +137,6 @@ test("the grace period is sent to the cluster and shortens the validity", async 
   const open = send.mock.calls.find((call) => call.arguments[0] === Type.Open);
   assert.deepEqual(open?.arguments[1].slice(3, 5), [TTL * 1e6, TIMEOUT * 1e6]);
   assert(lock.held && lock.remaining < TIMEOUT);
-});
-
-test("a nominated waiter reports that it is ready", { timeout: TIMEOUT }, async (t) => {
-  await using client = new Client({ ttl: TTL });
-  const context = newContext(t);
-  const lock = await new Acquisition(context, t.name, {}).lock();
-  const session = await context.session(context.closing);
-  const [queued, ready] = [deferred<number>(), deferred<number>()];
-  context.transport.listener = {
-    handleConnect: (connection) => session.handleConnect(connection),
-    handleMessage: (connection, message) => {
-      if (message.type === SUCCESSOR_READY) ready.resolve(message.fields.number(2));
-      session.handleMessage(connection, message);
-    },
-  };
-  const waiting = client.lock(t.name, { onQueued: queued.resolve });
-  await queued.promise;
-  assert.equal((await session.commands.run(NOMINATE, [t.name, lock.token, 0, 0])).number(0), Code.OK);
-  assert.equal(await ready.promise, lock.token);
-  await lock.release();
-  assert((await waiting).token > lock.token);
 });
 
 test("old revocations are evicted, but their grants stay revoked", () => {

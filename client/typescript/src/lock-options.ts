@@ -1,0 +1,94 @@
+import type { CallOptions } from "./context.js";
+import type { Duration } from "./duration.js";
+import type { Hold, Names } from "./hold.js";
+import { checkBytes, checkDuration, checkInteger, checkName, DAY, invalid } from "./validate.js";
+import type { Mode } from "./views.js";
+
+const MAX_NAMES = 64;
+const MAX_SLOTS = 1 << 20;
+const MAX_PRIORITY = 100;
+const MAX_MIN_HOLD = 30 * DAY;
+
+/**
+ * Options for acquiring a lock. `signal` aborts only the wait and has no effect once the lock is
+ * held. `D` is the type of the durations. Methods accept `LockOptions<Duration>`.
+ */
+export interface LockOptions<D extends Duration = number> extends CallOptions {
+  /** The maximum time to wait before rejecting with `not-acquired`. Default: no limit. */
+  wait?: D | undefined;
+  /** Acquires the lock in shared (read) mode. */
+  shared?: boolean | undefined;
+  /** Uses the lock as a semaphore with this many slots. All clients must use the same number. */
+  slots?: number | undefined;
+  /** The number of slots to acquire. Default: 1. */
+  count?: number | undefined;
+  /** The queue priority, from 0 to 100. Higher priorities are granted first. */
+  priority?: number | undefined;
+  /** A value of up to 64 KiB that other clients can read or watch. */
+  value?: string | Uint8Array | undefined;
+  /** How long the lock stays unavailable if the hold expires. */
+  lockDelay?: D | undefined;
+  /**
+   * The minimum hold time, at most 30 days. The lock stays unavailable for this long after the
+   * grant, even if it is released earlier or the process exits. A break or a handover ends it.
+   */
+  atLeast?: Duration | undefined;
+  /**
+   * The enclosing hold. Setting it enables deadlock detection, and aborts the wait if the parent
+   * ends.
+   */
+  parent?: Hold | undefined;
+  /** Re-enters the lock if `parent` or an ancestor holds it. Each level must be released. */
+  reentrant?: boolean | undefined;
+  /** Called once if the request has to wait, with the number of waiters ahead of it. */
+  onQueued?: ((ahead: number) => void) | undefined;
+  /**
+   * Called when the holder nominates this request as its successor. The holder's `handOver` waits
+   * for the result. The signal aborts if the request fails. If the callback throws, a request that
+   * is still waiting rejects with that error.
+   */
+  prepare?: ((signal: AbortSignal) => unknown) | undefined;
+}
+
+export interface LeaseOptions<D extends Duration = number> extends Omit<LockOptions<D>, "reentrant" | "atLeast"> {
+  /** The duration of the lease, from 1 second to 30 days. */
+  ttl: D;
+}
+
+/** The validated options that the cluster receives. Durations are in milliseconds. */
+export interface LockParams {
+  mode: Mode;
+  slots: number;
+  count: number;
+  priority: number;
+  value: Buffer;
+  /** Infinity means no limit. */
+  wait: number;
+  lockDelay: number;
+  minHold: number;
+}
+
+export function resolveLockParams(options: LockOptions<Duration>): LockParams {
+  const { wait = Infinity, lockDelay = 0, priority = 0, atLeast, shared, slots, count } = options;
+  if (slots && shared) throw invalid("shared", shared, "either shared or slots");
+  if (count !== undefined && slots === undefined) throw invalid("count", count, "slots to be set as well");
+  return {
+    mode: slots ? "slot" : shared ? "shared" : "exclusive",
+    slots: slots === undefined ? 0 : checkInteger("slots", slots, 1, MAX_SLOTS),
+    count: count === undefined ? 0 : checkInteger("count", count, 1, slots),
+    priority: checkInteger("priority", priority, 0, MAX_PRIORITY),
+    value: checkBytes("value", options.value ?? ""),
+    wait: wait === Infinity ? wait : checkDuration("wait", wait),
+    lockDelay: checkDuration("lockDelay", lockDelay),
+    minHold: atLeast === undefined ? 0 : checkDuration("atLeast", atLeast, 1, MAX_MIN_HOLD),
+  };
+}
+
+export function checkNames(input: string | readonly string[]): Names {
+  const names = [input].flat().map(checkName);
+  const [first, ...rest] = names;
+  if (!first || names.length > MAX_NAMES || new Set(names).size < names.length) {
+    throw invalid("lock names", input, `1 to ${MAX_NAMES} distinct names`);
+  }
+  return [first, ...rest];
+}

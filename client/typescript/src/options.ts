@@ -1,0 +1,143 @@
+// Checks options objects at run time. TypeScript does not check callers in plain JavaScript, nor
+// the extra keys of an object that is not a literal.
+
+import { inspect } from "node:util";
+import type { Duration } from "./duration.js";
+import { LockdError } from "./errors.js";
+import { closestName, normalizeName } from "./spelling.js";
+import { checkDuration, invalid } from "./validate.js";
+import { warn } from "./warnings.js";
+
+export { closestName };
+
+const MAX_WARNINGS = 100;
+const warned = new Set<string>();
+
+/** Validates the value of an option, which is not undefined, and returns the value to use. */
+export type Rule = (label: string, value: unknown) => unknown;
+export type Values = Readonly<Record<string, unknown>>;
+
+/** Describes keys that stand for a real option, such as the names that other libraries use. */
+export interface Hint {
+  /** Matches a key in lowercase and without separators. */
+  keys: RegExp;
+  advice: string;
+  /** Reports whether the call has the intended effect even though the key is ignored. */
+  unless?(options: Values, value: unknown): boolean;
+}
+
+export interface Signature {
+  /** The name of the function, for messages. */
+  call: string;
+  rules: Readonly<Record<string, Rule>>;
+  /** A correct call, shown if an argument is in the wrong position. */
+  usage?: string;
+  hints?: readonly Hint[];
+  /** Settings that are already in effect. Repeating one with the same value is harmless. */
+  inEffect?: Values;
+  /** Rejects all unknown keys. Otherwise, a key that resembles no option only causes a warning. */
+  strict?: boolean;
+}
+
+/**
+ * Returns a copy of the options with normalized values and without unknown keys. `extra` contains
+ * the arguments after the options, which are an error.
+ */
+export function checkOptions<T extends object>(
+  signature: Signature,
+  input: T | undefined,
+  extra: readonly unknown[] = [],
+): T {
+  const options = toValues(signature, input, extra);
+  const ignored: string[] = [];
+  for (const key in options) {
+    if (!Object.hasOwn(signature.rules, key) && options[key] !== undefined)
+      ignored.push(checkUnknown(signature, options, key));
+  }
+  const checked: Record<string, unknown> = {};
+  for (const [key, rule] of Object.entries(signature.rules)) {
+    const value = options[key];
+    if (value !== undefined) checked[key] = rule(key, value);
+  }
+  ignored.forEach(warnOnce);
+  return checked as T;
+}
+
+function toValues({ call, usage, rules }: Signature, input: unknown, extra: readonly unknown[]): Values {
+  // Array methods pass an index and the array, as in names.map(client.get, client).
+  if (typeof input === "number" && Array.isArray(extra[0])) return {};
+  const advice = usage ? `use ${usage}` : `the last argument is { ${Object.keys(rules).join(", ")} }`;
+  const surplus = extra.find((argument) => argument !== undefined);
+  if (input !== undefined && !isOptions(input) && !(isSignal(input) && "signal" in rules))
+    throw new LockdError("invalid", `${call}: expected an options object, got ${typeName(input)} (${advice})`);
+  if (surplus !== undefined)
+    throw new LockdError("invalid", `${call}: unexpected ${typeName(surplus)} after the options (${advice})`);
+  return isSignal(input) ? { signal: input } : ((input ?? {}) as Values);
+}
+
+/**
+ * Throws if the key probably stands for an option, and otherwise returns a warning. Neither
+ * contains the value, which may be a secret.
+ */
+function checkUnknown(signature: Signature, options: Values, key: string): string {
+  const { call, rules, hints = [], inEffect, strict } = signature;
+  const names = Object.keys(rules);
+  const unknown = `${call}: unknown option ${inspect(key, { maxStringLength: 80 })}`;
+  const harmless = !strict && (options[key] === null || options[key] === inEffect?.[key]);
+  if (!harmless) {
+    const name = closestName(key, names);
+    const hint = hints.find(({ keys, unless }) => keys.test(normalizeName(key)) && !unless?.(options, options[key]));
+    const advice = name ? `did you mean ${name}?` : hint?.advice;
+    if (advice || strict)
+      throw new LockdError("invalid", `${unknown} (${advice ?? `the options are ${names.join(", ")}`})`);
+  }
+  return `${unknown} is ignored`;
+}
+
+/** Warns about ignored input, unless the same warning was already emitted. */
+export function warnOnce(message: string): void {
+  if (warned.has(message) || warned.size >= MAX_WARNINGS) return;
+  warned.add(message);
+  warn("LOCKD_IGNORED_OPTION", message);
+}
+
+/** Returns a name such as "Number" or "Promise". Unlike instanceof, it works across realms. */
+export function typeName(value: unknown): string {
+  return Object.prototype.toString.call(value).slice("[object ".length, -1);
+}
+
+export function isOptions(value: unknown): value is Values {
+  return ["Object", "Module", "AbortController"].includes(typeName(value)) && !isSignal(value);
+}
+
+function isSignal(value: unknown): boolean {
+  return typeof value === "object" && value !== null && "aborted" in value && "addEventListener" in value;
+}
+
+/** The rule for an option that is validated where it is used. */
+export const unchecked: Rule = (_, value) => value;
+
+/** Makes a rule treat null as an absent option. */
+export function nullable(rule: Rule): Rule {
+  return (label, value) => (value === null ? undefined : rule(label, value));
+}
+
+/** Also accepts the numbers and text that come from environment variables and files. */
+export const boolean: Rule = nullable((label, value) => {
+  const word = typeof value === "object" ? "?" : String(value).trim();
+  if (/^(1|t|true|y|yes|on)$/i.test(word)) return true;
+  if (/^(0|f|false|n|no|off|)$/i.test(word)) return false;
+  throw invalid(label, value, "true or false");
+});
+
+export const duration: Rule = (label, value) => checkDuration(label, value as Duration);
+export const text: Rule = ofType("a string", (value) => typeof value === "string");
+export const callback: Rule = ofType("a function", (value) => typeof value === "function");
+export const signal: Rule = ofType("an AbortSignal, such as controller.signal", isSignal);
+
+function ofType(expected: string, matches: (value: unknown) => boolean): Rule {
+  return nullable((label, value) => {
+    if (!matches(value)) throw invalid(`${label} type`, typeName(value), expected);
+    return value;
+  });
+}

@@ -1,0 +1,181 @@
+// The options of each public method, and the mistakes that it rejects. The hints cover the names
+// that other lock libraries use and lockd's own names in the wrong place. Methods that were added
+// after version 0.2.0 are strict.
+
+import { NAMESPACE_HINT } from "./client-options.js";
+import type { LockOptions } from "./lock-options.js";
+import {
+  boolean,
+  callback,
+  duration,
+  type Hint,
+  type Rule,
+  type Signature,
+  signal,
+  text,
+  typeName,
+  unchecked,
+} from "./options.js";
+import { invalid } from "./validate.js";
+
+const ABORT: Hint = { keys: /^(abort|cancel)|^(controller|ctx)$/, advice: "use signal" };
+const SETTING: Hint = {
+  keys: /^(endpoints?|hosts?|servers?|cluster|address|tls|ssl|credentials?|(ca|cert|key|credential)file)$/,
+  advice: "connection settings belong in new Client",
+};
+const TIMEOUT: Hint = { keys: /^(timeout|deadline)/, advice: "use signal: AbortSignal.timeout(milliseconds)" };
+const CALL_HINTS = [ABORT, TIMEOUT, SETTING];
+const DURATION_KEYS = /^(lock|lease|session|max)?(ttl|duration|expir|lifetime)|^(ex|px|lease|leasetime|for)$/;
+
+const ACQUIRE_HINTS: Hint[] = [
+  ABORT,
+  SETTING,
+  NAMESPACE_HINT,
+  {
+    keys: /timeout|^deadline|^(max|no)?wait|^(max|acquire)?(retr(y|ies)|attempts|tries)|^(non)?block(ing)?$|^(try|nx|ifavailable|failfast)$/,
+    advice: "use wait to limit the wait, or tryLock",
+  },
+  {
+    keys: /^(lock)?(mode|type|kind)$/,
+    advice: "use shared or slots",
+    unless: ({ shared }, mode) => !shared && typeof mode === "string" && !/^(r|s)$|read|shar|slot|sema/i.test(mode),
+  },
+  {
+    keys: /^(is)?(exclusive|write|writer)$/,
+    advice: "use shared",
+    unless: ({ shared }, exclusive) => exclusive === !shared,
+  },
+  { keys: /^(is)?(read|reader|readonly|readlock|shared)$/, advice: "use shared" },
+  { keys: /^(limit|max|permits|capacity|concurrency|size|semaphore|max(leases|holders|count))$/, advice: "use slots" },
+  { keys: /^(weight|units)$/, advice: "use count" },
+  { keys: /^(minhold|mintime|lockatleast|atleast)/, advice: "use atLeast" },
+  { keys: /^(recursive|domainreentrant|under|names)$/, advice: "pass the enclosing lock as parent" },
+  { keys: /^delay$/, advice: "use lockDelay" },
+  { keys: /^(identity|program|grace)$/, advice: "set it in new Client" },
+  { keys: /^on(lock)?(lost|loss|compromised|expired)$/, advice: "listen to the signal of the lock" },
+  { keys: /^yield/, advice: "only campaign has yieldAfter" },
+];
+
+const LOCK_HINTS: Hint[] = [
+  ...ACQUIRE_HINTS,
+  { keys: DURATION_KEYS, advice: "a lock lasts until it is released; use client.lease, or ttl in new Client" },
+];
+
+const parent: Rule = (label, value) => {
+  if (!value) return undefined;
+  if (typeof value === "object" && "token" in value) return value;
+  throw invalid(`${label} type`, typeName(value), "a lock or a lease");
+};
+
+const ACQUIRE_RULES: Record<keyof LockOptions, Rule> = {
+  signal,
+  wait: unchecked,
+  shared: boolean,
+  slots: unchecked,
+  count: unchecked,
+  priority: unchecked,
+  value: unchecked,
+  lockDelay: unchecked,
+  atLeast: unchecked,
+  parent,
+  reentrant: boolean,
+  onQueued: callback,
+  prepare: callback,
+};
+
+export const LOCK: Signature = {
+  call: "lock",
+  usage: 'lock(name, { wait: "5s" }), lock([a, b]) or withLock(name, work)',
+  rules: ACQUIRE_RULES,
+  hints: LOCK_HINTS,
+};
+
+export const TRY_LOCK: Signature = { ...LOCK, call: "tryLock", usage: 'tryLock(name, { wait: "5s" })' };
+export const WITH_LOCK: Signature = { ...LOCK, call: "withLock", usage: 'withLock(name, work, { wait: "5s" })' };
+
+export const CAMPAIGN: Signature = {
+  call: "campaign",
+  usage: "for await (const leadership of campaign(name, { value }))",
+  rules: { ...ACQUIRE_RULES, yieldAfter: duration },
+  hints: [{ keys: /^(yield|preempt)/, advice: "use yieldAfter" }, ...LOCK_HINTS],
+};
+
+export const LEASE: Signature = {
+  call: "lease",
+  usage: 'lease(name, { ttl: "10m" })',
+  rules: { ...ACQUIRE_RULES, ttl: unchecked },
+  hints: [
+    { keys: DURATION_KEYS, advice: "use ttl" },
+    { keys: /^(auto)?(keepalive|renew|extend|refresh)/, advice: "call renew, or use a lock" },
+    ...ACQUIRE_HINTS,
+  ],
+};
+
+export const RENEW: Signature = {
+  call: "renew",
+  usage: 'renew({ ttl: "10m" })',
+  rules: { signal, ttl: unchecked },
+  hints: [{ keys: DURATION_KEYS, advice: "use ttl" }, ...CALL_HINTS],
+};
+
+export const RENEW_LEASE: Signature = { ...RENEW, call: "renewLease", usage: 'renewLease(ref, { ttl: "10m" })' };
+export const TAKE_LEASE: Signature = { ...RENEW, call: "takeLease", usage: 'takeLease(ref, { ttl: "10m" })' };
+
+export const GET: Signature = {
+  call: "get",
+  rules: { signal, liveness: boolean },
+  hints: [{ keys: /^(with)?(prefix|recursive)$/, advice: "use list(prefix)" }, ...CALL_HINTS],
+};
+
+export const LEADER: Signature = { ...GET, call: "leader" };
+
+export const LIST: Signature = {
+  call: "list",
+  usage: "list(prefix, { signal })",
+  rules: { signal },
+  hints: [
+    { keys: /^(prefix|match|pattern|search|filter|holder|limit|after|cursor)$/, advice: "list only selects by prefix" },
+    { keys: /^liveness$/, advice: "use get" },
+    ...CALL_HINTS,
+  ],
+};
+
+export const WATCH: Signature = {
+  call: "watch",
+  usage: "for await (const event of watch(name, { prefix: true }))",
+  rules: { signal, prefix: boolean, current: boolean, after: unchecked, onStart: callback },
+  hints: [
+    { keys: /prefix|^(recursive|pattern|glob)$/, advice: "use prefix: true" },
+    { keys: /^(start|from|since|resume|after|last)?(rev|revision|index)$|^(from|since|cursor)$/, advice: "use after" },
+    { keys: /^(initial|snapshot|existing)/, advice: "use current: true" },
+    { keys: /^(on(event|change|data|put)|callback)$/, advice: "iterate with for await" },
+    ...CALL_HINTS,
+  ],
+};
+
+export const OBSERVE: Signature = {
+  call: "observe",
+  usage: "for await (const leader of observe(name))",
+  rules: { signal },
+  hints: [{ keys: /^(prefix|after|onchange|callback)$/, advice: "use watch" }, ...CALL_HINTS],
+};
+
+export const CHECK_TOKEN: Signature = { call: "checkToken", rules: { signal }, hints: CALL_HINTS };
+export const SET_VALUE: Signature = { call: "setValue", rules: { signal }, hints: CALL_HINTS };
+export const SET_LEASE_VALUE: Signature = { call: "setLeaseValue", rules: { signal }, strict: true };
+
+export const BREAK_LOCK: Signature = {
+  call: "breakLock",
+  usage: "breakLock(name, token, { reason })",
+  rules: { signal, by: text, reason: text, grace: duration, now: boolean },
+  strict: true,
+};
+
+export const NOMINATE: Signature = { call: "nominate", rules: { signal }, strict: true };
+
+export const HAND_OVER: Signature = {
+  call: "handOver",
+  usage: 'handOver(waiter, { timeout: "5s" })',
+  rules: { signal, timeout: duration },
+  strict: true,
+};

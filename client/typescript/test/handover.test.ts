@@ -1,0 +1,115 @@
+// Tests for handovers and breaks beyond the shared scenarios. typescript_test.go starts the node.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { test } from "node:test";
+import { deferred } from "../src/abort.js";
+import { Client } from "../src/client.js";
+import { Commands } from "../src/commands.js";
+import type { Lock } from "../src/lock.js";
+import type { LockOptions } from "../src/lock-options.js";
+import { Transport } from "../src/transport.js";
+
+const TTL = 600_000;
+const timeout = "1h";
+
+/** Returns once the request is queued. */
+async function enqueue(client: Client, name: string, options: LockOptions): Promise<{ granted: Promise<Lock> }> {
+  const queued = deferred<number>();
+  const granted = client.lock(name, { ...options, onQueued: queued.resolve });
+  await queued.promise;
+  return { granted };
+}
+
+test("a failed nomination leaves the lock held", async (t) => {
+  await using client = new Client({ ttl: TTL });
+  const lock = await client.lock(t.name);
+  await assert.rejects(lock.handOver(), { code: "not-held", message: /no such waiter/ });
+  const shared = await client.lock(`${t.name}/shared`, { shared: true });
+  await assert.rejects(shared.handOver(), { code: "invalid", message: /exclusive/ });
+  assert(lock.held && shared.held);
+});
+
+test("a handover ends the minimum hold, and a duplicate nomination does not prepare twice", async (t) => {
+  await using client = new Client({ ttl: TTL });
+  const handle = Commands.prototype.handleNominated;
+  t.mock.method(Commands.prototype, "handleNominated", function (this: Commands, seq: number, index: number) {
+    return Promise.all([handle.call(this, seq, index), handle.call(this, seq, index)]);
+  });
+  const lock = await client.lock(t.name, { atLeast: "1h" });
+  const prepare = t.mock.fn();
+  const { granted } = await enqueue(client, t.name, { prepare });
+  await lock.handOver(undefined, { timeout });
+  assert.equal((await granted).previous.how, "handed on");
+  assert.equal(prepare.mock.callCount(), 1);
+});
+
+test("a waiter whose prepare callback throws leaves the queue", async (t) => {
+  await using client = new Client({ ttl: TTL });
+  const lock = await client.lock(t.name);
+  const { granted } = await enqueue(client, t.name, { prepare: () => Promise.reject(new RangeError()) });
+  const next = await enqueue(client, t.name, {});
+  await Promise.all([lock.nominate(), assert.rejects(granted, RangeError)]);
+  await lock.release();
+  assert((await next.granted).held);
+});
+
+test("closing the client ends a handover and aborts the preparation", async (t) => {
+  await using client = new Client({ ttl: TTL });
+  const lock = await client.lock(t.name);
+  const preparing = deferred<AbortSignal>();
+  const prepare = (signal: AbortSignal) => {
+    preparing.resolve(signal);
+    return once(signal, "abort");
+  };
+  const { granted } = await enqueue(client, t.name, { prepare });
+  const calls = [granted, lock.handOver(undefined, { timeout })].map((call) =>
+    assert.rejects(call, { code: "closed" }),
+  );
+  const signal = await preparing.promise;
+  await Promise.all([client.close(), ...calls]);
+  assert(signal.aborted);
+});
+
+test("a leader does not yield to a candidate with the same priority", async (t) => {
+  await using client = new Client({ ttl: TTL });
+  for await (const leadership of client.campaign(t.name, { priority: 1, yieldAfter: "50ms" })) {
+    const stop = new AbortController();
+    const { granted } = await enqueue(client, t.name, { priority: 1, signal: stop.signal });
+    // The next request is the leader's poll. A call that follows its response follows any nomination.
+    const polled = deferred<unknown>();
+    const request = Transport.prototype.request;
+    t.mock.method(Transport.prototype, "request").mock.mockImplementationOnce(function (this: Transport, ...args) {
+      const response = request.apply(this, args);
+      polled.resolve(response);
+      return response;
+    });
+    await polled.promise;
+    await leadership.setValue("first");
+    await leadership.setValue("second");
+    assert.equal(leadership.signal.aborted, false);
+    stop.abort();
+    await assert.rejects(granted, { name: "AbortError" });
+    break;
+  }
+});
+
+test("an immediate break ends this client's own lease", async (t) => {
+  await using client = new Client({ ttl: TTL, identity: "é".repeat(200) });
+  await using other = new Client({ ttl: TTL });
+  // This client has no session, so the cluster does not notify it.
+  const lease = await client.renewLease((await other.lease(t.name, { ttl: TTL })).ref, { ttl: TTL });
+  await assert.rejects(client.breakLock("another lock", lease.token, { now: true }), { code: "not-held" });
+  assert(lease.held);
+  await client.breakLock(t.name, lease.token, { now: true });
+  await assert.rejects(lease.setValue(""), { code: "broken", by: "é".repeat(128) });
+});
+
+test("setValue detects that a lease has ended", async (t) => {
+  await using client = new Client({ ttl: TTL });
+  await using other = new Client({ ttl: TTL });
+  const lease = await client.lease(t.name, { ttl: TTL });
+  await other.releaseLease(lease.ref);
+  await assert.rejects(lease.setValue("late"), { code: "not-held" });
+  assert.equal(lease.held, false);
+});
