@@ -28,6 +28,7 @@ import { type WatchEvent, Watcher, type WatchOptions } from "./watch.js";
 import { Type } from "./wire.js";
 
 const PAGE_SIZE = 1000;
+const MAX_TOKENS_PER_REQUEST = 1000;
 
 export interface GetOptions extends CallOptions {
   /**
@@ -199,6 +200,26 @@ export class Client implements AsyncDisposable {
       signal,
     );
     return readTokenCheck(fields.struct(3).struct(0));
+  }
+
+  /** Returns the subset of `tokens` that belong to current holders of the lock. */
+  async validTokens(
+    name: string,
+    tokens: readonly number[],
+    options?: CallOptions,
+    ...extra: never[]
+  ): Promise<number[]> {
+    const { signal } = this.#check(signatures.VALID_TOKENS, options, extra);
+    checkName(name);
+    if (!Array.isArray(tokens)) throw invalid("tokens", tokens, "an array");
+    const checked = Array.from(tokens, (token) => checkInteger("token", token, 0));
+    const valid: number[] = [];
+    for (let start = 0; start < checked.length; start += MAX_TOKENS_PER_REQUEST) {
+      const batch = checked.slice(start, start + MAX_TOKENS_PER_REQUEST);
+      const { fields } = await this.#context.request(Type.CheckTokens, [batch.map((token) => [name, token])], signal);
+      valid.push(...batch.filter((_, i) => readTokenCheck(fields.struct(3).struct(i)).validity === "valid"));
+    }
+    return valid;
   }
 
   /** Returns the holders and waiters of a lock, or undefined if it is not in use. */

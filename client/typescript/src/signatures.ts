@@ -162,6 +162,7 @@ export const OBSERVE: Signature = {
 
 export const CHECK_TOKEN: Signature = { call: "checkToken", rules: { signal }, hints: CALL_HINTS };
 export const SET_VALUE: Signature = { call: "setValue", rules: { signal }, hints: CALL_HINTS };
+export const VALID_TOKENS: Signature = { call: "validTokens", rules: { signal }, strict: true };
 export const SET_LEASE_VALUE: Signature = { call: "setLeaseValue", rules: { signal }, strict: true };
 
 export const BREAK_LOCK: Signature = {

@@ -85,10 +85,10 @@ export interface Waiter extends ClientInfo {
   value: Buffer;
   /** Set by `get` and `leader` if the `liveness` option is true. */
   liveness?: Liveness;
-  /** The queue priority. It is set for the waiters that `get` returns. */
+  /** The queue priority of a waiter that `get` returns. It is absent if it is 0. */
   priority?: number;
-  /** Identifies the request for a handover. It is set for the waiters that `get` returns. */
-  id?: string;
+  /** Identifies a waiter that `get` returns, for a handover. It is not enumerable. */
+  readonly id?: string;
 }
 
 export interface Holder extends Waiter {
@@ -246,11 +246,16 @@ export function readLockInfo(reply: Fields, withLiveness: boolean): LockInfo | u
       ...(holder.number(15) !== 0 && { breaking: readPendingBreak(holder, epoch) }),
       ...(holder.number(19) !== 0 && { retained: readEndReason(holder.number(19)) }),
     })),
-    waiters: lock.structs(8).map((waiter) => ({
-      ...read(waiter, waiter.bytes(7), readClientInfo(waiter.bytes(8), waiter.string(11)), waiter.struct(12)),
-      priority: waiter.number(9),
-      id: `${waiter.struct(0).number(1)}.${waiter.number(1)}`,
-    })),
+    waiters: lock.structs(8).map((fields) => {
+      const waiter = read(
+        fields,
+        fields.bytes(7),
+        readClientInfo(fields.bytes(8), fields.string(11)),
+        fields.struct(12),
+      );
+      if (fields.number(9) > 0) waiter.priority = fields.number(9);
+      return Object.defineProperty(waiter, "id", { value: `${fields.struct(0).number(1)}.${fields.number(1)}` });
+    }),
   };
 }
 

@@ -135,6 +135,15 @@ test("calls that exceed the request window can be aborted, granted and listed", 
   assert.deepEqual(listed, names);
 });
 
+test("validTokens selects the holders among more tokens than fit in one request", async (t) => {
+  await using client = connect();
+  const acquire = () => client.lock(t.name, { slots: 3 });
+  const [first, released, last] = [await acquire(), await acquire(), await acquire()];
+  await released.release();
+  const tokens = [first.token, ...Array<number>(1500).fill(released.token), last.token];
+  assert.deepEqual(await client.validTokens(t.name, tokens), [first.token, last.token]);
+});
+
 test("a lease that is granted as its session ends is not leaked", async (t) => {
   await using client = connect();
   await client.lock("opens the session");
