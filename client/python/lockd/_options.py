@@ -12,7 +12,7 @@ from ._durations import Duration
 from ._request import NominationHandler, Request, min_hold_nanoseconds, ready_at_once, wait_nanoseconds
 from .errors import invalid, wrong_type
 
-_MAX_NAMES, _MAX_PRIORITY, _MAX_SLOTS = 64, 100, 1 << 20
+_MAX_NAMES, _MAX_PRIORITY, _MAX_SLOTS, _MAX_COUNT = 64, 100, 1 << 20, 1000
 
 # Advice for the options of other lock libraries.
 _ADVICE = {
@@ -62,7 +62,11 @@ def build_request(
     shared = _arguments.flag("shared", options.get("shared"))
     reentrant = _arguments.flag("reentrant", options.get("reentrant"))
     min_hold, parent = min_hold_nanoseconds(options.get("at_least")), options.get("parent")
-    if shared and "slots" in options:
+    slots = _arguments.integer("slots", options["slots"], 1, _MAX_SLOTS) if "slots" in options else 0
+    count = _arguments.integer("count", options.get("count", 0), 0, _MAX_COUNT)
+    if count > max(slots, 1):
+        raise invalid(f"count {count} requires slots of at least {count}")
+    if shared and slots:
         raise invalid("shared and slots are mutually exclusive")
     if reentrant and "parent" not in options:
         raise invalid("reentrant requires parent (the enclosing lock, or None)")
@@ -75,15 +79,15 @@ def build_request(
     ancestors = (parent._grant, *parent._grant.ancestors) if parent else ()
     return Request(
         names=names,
-        mode=wire.SLOT if "slots" in options else wire.SHARED if shared else wire.EXCLUSIVE,
-        limit=_arguments.integer("slots", options["slots"], 1, _MAX_SLOTS) if "slots" in options else 0,
+        mode=wire.SLOT if slots else wire.SHARED if shared else wire.EXCLUSIVE,
+        limit=slots,
         wait=wait_nanoseconds(options.get("wait")),
         reentrant=reentrant,
         delay=wire.nanoseconds("delay", options.get("delay", 0)),
         lease_ttl=lease_ttl,
         value=_arguments.lock_value(options.get("value")),
         priority=_arguments.integer("priority", options.get("priority", 0), 0, _MAX_PRIORITY),
-        count=_arguments.integer("count", options.get("count", 0), 0, _MAX_SLOTS),
+        count=count,
         parent=parent.token if parent else 0,
         min_hold=min_hold,
         ancestors=tuple(grant for grant in ancestors if not grant.error()),

@@ -13,7 +13,7 @@ from .wire import Fields
 
 # Index of the slot in an outcome. Nodes that ignore count and priority omit this field.
 _SLOT_FIELD = 7
-_MAX_MIN_HOLD = 30 * 86400 * wire.SECOND
+_MAX_DURATION = 30 * 86400 * wire.SECOND  # of a wait, a lease or a minimum hold
 
 
 # Called in the worker thread when a request is nominated. It must not block. Its argument reports
@@ -26,11 +26,11 @@ def ready_at_once(ready: Callable[[], None]) -> None:
 
 
 def wait_nanoseconds(wait: Duration | None) -> int:
-    return wire.FOREVER if wait is None else wire.nanoseconds("wait", wait)
+    return wire.FOREVER if wait is None else _limited_nanoseconds("wait", wait)
 
 
 def lease_nanoseconds(ttl: Duration) -> int:
-    if duration := wire.nanoseconds("ttl", ttl):
+    if duration := _limited_nanoseconds("ttl", ttl):
         return duration
     raise invalid("lease ttl must be positive")
 
@@ -38,9 +38,15 @@ def lease_nanoseconds(ttl: Duration) -> int:
 def min_hold_nanoseconds(at_least: Duration | None) -> int:
     if at_least is None:
         return 0
-    if 0 < (duration := wire.nanoseconds("at_least", at_least)) <= _MAX_MIN_HOLD:
+    if duration := _limited_nanoseconds("at_least", at_least):
         return duration
-    raise invalid(f"invalid at_least {at_least}: must be positive and at most 30 days (numbers are seconds)")
+    raise invalid("at_least must be positive")
+
+
+def _limited_nanoseconds(what: str, value: Duration) -> int:
+    if (duration := wire.nanoseconds(what, value)) > _MAX_DURATION:
+        raise invalid(f"invalid {what} {value}: must be at most 30 days (numbers are seconds)")
+    return duration
 
 
 @dataclass(frozen=True)

@@ -99,8 +99,8 @@ class Invalid(Rejected, ValueError):
     """An argument is invalid or exceeds a limit."""
 
 
-class _WrongType(Invalid, TypeError):
-    """An argument has the wrong type."""
+class InvalidType(Invalid, TypeError):
+    """An argument has the wrong type, or an option is unknown."""
 
 
 class Unsupported(Rejected):
@@ -143,8 +143,8 @@ def invalid(text: str) -> Rejected:
 
 
 def wrong_type(text: str) -> Rejected:
-    """Return an Invalid exception that is also a TypeError."""
-    return _WrongType(15, text)
+    """Return an InvalidType exception with the given message."""
+    return InvalidType(15, text)
 
 
 # Deprecated aliases.

@@ -27,6 +27,7 @@ ERRORS = {
 }
 CODES = {10: "already-held", 23: "broken", 101: "unsupported"}
 METHODS = {"with": "with_lock", "break": "break_lock", "list": "list_locks"}
+FILE_SETTINGS = ("ca_file", "cert_file", "key_file", "credential_file")
 ORIGIN = ("program", "account", "trace_id")
 
 
@@ -123,6 +124,7 @@ class Driver:
             program=request.get("program"),
             credential=request.get("credential"),
             timeout=120,
+            **{key: request[key] for key in FILE_SETTINGS if key in request},
         )
 
     async def close(self, _: Line) -> None:

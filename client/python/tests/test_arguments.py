@@ -76,8 +76,9 @@ class ArgumentsTest(ClientTest):
         client, name, day_in_ms = self.client, self.name, 86_400_000
         excessive: dict[str, Any] = {"wait": day_in_ms, "delay": 5000, "priority": 101, "value": "x" * 65537}
         for option, value in excessive.items():
-            self.check_error(ValueError, f"(?i){option}", client.lock, name, **{option: value})
-        self.check_error(ValueError, "(?i)ttl", client.lease, name, ttl=day_in_ms)
+            self.check_error(ValueError, option, client.lock, name, **{option: value})
+        self.check_error(ValueError, "invalid ttl .*numbers are seconds", client.lease, name, ttl=day_in_ms)
+        self.check_error(ValueError, "count 2 requires slots", client.lock, name, count=2)
         self.check_error(ValueError, "name is longer than 512", client.lock, "x" * 513)
         self.check_error(ValueError, "too many names", client.lock, *map(str, range(65)))
         self.check_error(ValueError, "limit", client.get, name, limit=1001)
