@@ -7,7 +7,7 @@ import builtins
 import contextlib
 import sys
 import weakref
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Generator
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Generator, Iterable
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from ._arguments import check_callback
@@ -305,6 +305,10 @@ class AsyncClient(BaseClient):
     async def check_token(self, name: str, token: int) -> TokenCheck:
         """Check whether token belongs to a current holder of the lock."""
         return (await self._check_token(name, token).async_result())[0]
+
+    async def valid_tokens(self, name: str, tokens: Iterable[int]) -> builtins.list[int]:
+        """Return the subset of tokens that currently hold the lock."""
+        return await self._valid_tokens(name, tokens).async_result()
 
     def watch(
         self, name: str, *, prefix: bool = False, current: bool = False, after: str | None = None

@@ -161,6 +161,12 @@ class BaseClient:
         name, token = _arguments.lock_name(name), _arguments.fencing_token(token)
         return Job.with_timeout(self._worker, lambda engine: engine.check((name, token)))
 
+    def _valid_tokens(self, name: str, tokens: Iterable[int]) -> Job[list[int]]:
+        if not isinstance(tokens, Iterable) or isinstance(tokens, (str, bytes)):
+            raise wrong_type(f"tokens must be a list of integers, not {type(tokens).__name__}")
+        name, numbers = _arguments.lock_name(name), [_arguments.fencing_token(token) for token in tokens]
+        return Job(self._worker, lambda engine: engine.valid_tokens(name, numbers))
+
     def _watch(self, name: str, prefix: bool, current: bool, after: str | None) -> Feed[Event]:
         cursor = Cursor(
             _arguments.lock_name(name),

@@ -5,14 +5,14 @@ from __future__ import annotations
 import contextlib
 import threading
 from collections.abc import Iterator
-from concurrent.futures import Future
 
 from . import _arguments, _handover, _telemetry, wire
-from ._connection import log
 from ._durations import Duration
 from ._engine import LeaseRef
 from ._grant import Grant
+from ._log import log
 from ._request import lease_nanoseconds
+from ._threads import Future
 from ._views import END_REASONS, EndReason, Waiter, enum_name
 from ._worker import Job, Worker
 from .errors import Broken, Closed, Error, Lost, NotHeld, Unavailable, invalid, wrong_type

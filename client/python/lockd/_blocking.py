@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 import builtins
-import concurrent.futures
 import contextlib
-import threading
 import weakref
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator
 from typing import TYPE_CHECKING, Generic, TypeVar
 
+from . import _threads
 from ._arguments import check_callback, timeout_seconds
 from ._base import BaseClient
 from ._base_lock import BaseLease, BaseLock
-from ._callbacks import prepare_in_thread, run_in_thread
+from ._callbacks import prepare_in_thread
 from ._durations import Duration
 from ._listing import Pages
 from ._options import LockOptions
@@ -72,9 +71,9 @@ class Lock(BaseLock):
 
     def wait_ended(self, timeout: Duration | None = None) -> bool:
         """Wait until the lock is lost or released. Return False if the timeout expires first."""
-        seconds = None if timeout is None else min(timeout_seconds(timeout), threading.TIMEOUT_MAX)
+        seconds = None if timeout is None else timeout_seconds(timeout)
         if self.held:
-            concurrent.futures.wait([self._end_future()], seconds)
+            _threads.wait(self._end_future(), timeout=seconds)
         return not self.held
 
     def on_lost(self, callback: Callable[[Lost], object]) -> None:
@@ -83,7 +82,7 @@ class Lock(BaseLock):
 
         def on_end(_: object) -> None:
             if lost := self.lost:
-                run_in_thread(callback, lost)
+                _threads.start_callback(callback, lost)
 
         if self.held:
             self._end_future().add_done_callback(on_end)
@@ -97,7 +96,9 @@ class Lock(BaseLock):
         """
         check_callback("callback", callback, allow_async=False)
         if not self._grant.inherited:
-            self._grant.breaking.add_done_callback(lambda breaking: run_in_thread(callback, breaking.result()))
+            self._grant.breaking.add_done_callback(
+                lambda breaking: _threads.start_callback(callback, breaking.result())
+            )
 
 
 class LeasedLock(Lock, BaseLease):
@@ -287,6 +288,10 @@ class Client(BaseClient):
     def check_token(self, name: str, token: int) -> TokenCheck:
         """Check whether token belongs to a current holder of the lock."""
         return self._check_token(name, token).result()[0]
+
+    def valid_tokens(self, name: str, tokens: Iterable[int]) -> builtins.list[int]:
+        """Return the subset of tokens that currently hold the lock."""
+        return self._valid_tokens(name, tokens).result()
 
     def watch(
         self, name: str, *, prefix: bool = False, current: bool = False, after: str | None = None

@@ -5,19 +5,15 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import inspect
-import threading
 from collections.abc import Callable, Iterator
 
 from ._arguments import check_callback
-from ._connection import log
+from ._log import log
 from ._request import NominationHandler, ready_at_once
+from ._threads import start_callback
 
 # The event loop references tasks only weakly.
 _tasks: set[asyncio.Future[object]] = set()
-
-
-def run_in_thread(callback: Callable[..., object], *arguments: object) -> None:
-    threading.Thread(target=callback, args=arguments, name="lockd callback", daemon=True).start()
 
 
 def run_in_current_loop(callback: Callable[..., object], *arguments: object) -> asyncio.Future[object] | None:
@@ -44,7 +40,7 @@ def prepare_in_thread(prepare: Callable[[], object] | None) -> NominationHandler
 
     def handle_nomination(ready: Callable[[], None]) -> None:
         with _log_failure():  # the thread may fail to start
-            run_in_thread(run, ready)
+            start_callback(run, ready)
 
     return handle_nomination
 

@@ -312,6 +312,14 @@ class Engine:
         checks = (await self.read(wire.CHECK_TOKENS, [tokens]))[3]
         return [TokenCheck(enum_name(VALIDITIES, check[0]), check[1], check[2]) for check in checks or []]
 
+    async def valid_tokens(self, name: str, tokens: list[int]) -> list[int]:
+        valid: list[int] = []
+        for start in range(0, len(tokens), wire.MAX_TOKENS):
+            batch = tokens[start : start + wire.MAX_TOKENS]
+            with self.timeout_scope():
+                valid += itertools.compress(batch, await self.check(*((name, token) for token in batch)))
+        return valid
+
     async def get(self, name: str, limit: int, liveness: bool = False) -> Fields | None:
         found, lock = (await self.read(wire.GET, _get_query(name, limit, liveness, False)))[4:6]
         return list(lock) if found else None

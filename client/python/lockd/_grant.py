@@ -6,11 +6,11 @@ import asyncio
 import contextlib
 import copy
 import os
-import threading
 from collections.abc import Callable
-from concurrent.futures import Future, InvalidStateError
+from concurrent.futures import InvalidStateError
 
 from . import wire
+from ._threads import Future, new_mutex
 from .errors import Broken, Error, Lost, describe, error_for_code
 from .wire import Fields
 
@@ -42,7 +42,7 @@ class Deadline:
     def __init__(self, until: int, error: Lost) -> None:
         self.until, self.error = until, error
         # The mutex prevents an extension after another thread has observed the expiry.
-        self._mutex = threading.RLock()
+        self._mutex = new_mutex()
 
     def remaining(self) -> int:
         with self._mutex:

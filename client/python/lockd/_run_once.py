@@ -15,10 +15,10 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeVar, overload
 from . import _telemetry, wire
 from ._async import AsyncClient, AsyncLock
 from ._blocking import Client, Lock
-from ._connection import log
 from ._durations import Duration
 from ._engine import Engine
 from ._grant import Grant
+from ._log import log
 from ._options import build_request
 from ._request import min_hold_nanoseconds
 from ._worker import Job

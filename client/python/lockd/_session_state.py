@@ -7,16 +7,17 @@ import contextlib
 import os
 import random
 from collections.abc import Callable
-from concurrent.futures import Future
 
 from . import wire
 from ._config import Config
-from ._connection import Connection, log
+from ._connection import Connection
 from ._grant import Deadline, Grant, check_outcome, safety_margin, validity_period
+from ._log import log
 from ._orphans import release_orphans, retained_lease
 from ._request import Request
 from ._revocations import Revocations
 from ._tasks import Tasks, time_limit
+from ._threads import Future
 from ._transport import Call, Transport
 from ._window import RequestWindow
 from .errors import Broken, Error, Lost, Rejected, Unavailable, Unsupported, error_for_code

@@ -10,8 +10,9 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Generic, NamedTuple, TypeVar
 
 from . import _telemetry, wire
-from ._connection import CONNECTION_ERRORS, Connection, Dialer, backoff, log
+from ._connection import CONNECTION_ERRORS, Connection, Dialer, backoff
 from ._engine import Engine
+from ._log import log
 from ._views import END_REASONS, KINDS, MODES, Event, Holder, enum_name, optional_field, read_metadata, with_details
 from ._worker import Job, Worker
 from .errors import Closed, Rejected, describe, error_for_code, invalid

@@ -39,6 +39,7 @@ MAX_BODY_SIZE = MAX_FRAME_SIZE - 1024
 WINDOW = 1024  # size of a session's request window
 MAX_SEEN = 64  # finished waits reported in one command
 MAX_ENTRIES = 1000  # holders or waiters returned by one Get
+MAX_TOKENS = 1000  # tokens in one CheckTokens
 NO_ID = bytes(16)
 HEADER = struct.Struct(">IB")
 

@@ -19,9 +19,10 @@ class ArgumentsTest(ClientTest):
     def check_error(
         self, kind: type[Exception], pattern: str, call: Callable[..., object], *args: Any, **kwargs: Any
     ) -> None:
-        with self.subTest(pattern, args=args, kwargs=kwargs), self.assertRaisesRegex(kind, pattern) as caught:
-            call(*args, **kwargs)
-        self.assertIsInstance(pickle.loads(pickle.dumps(caught.exception)), lockd.Invalid)
+        with self.subTest(pattern, args=args, kwargs=kwargs):
+            with self.assertRaisesRegex(kind, pattern) as caught:
+                call(*args, **kwargs)
+            self.assertIsInstance(pickle.loads(pickle.dumps(caught.exception)), lockd.Invalid)
 
     def test_duration_forms(self) -> None:
         forms: dict[float, list[Any]] = {

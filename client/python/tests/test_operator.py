@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 import lockd
+from lockd import wire
 from lockd._engine import Engine
 from lockd._transport import Transport
 from tests.support import ClientTest, count_waiters, wait_until
@@ -29,6 +30,12 @@ class OperatorTest(ClientTest):
         self.assertGreater(waiter.expires_in or 0, 3600)
         counts = self.client.get(self.name, limit=0, stale=True)
         self.assertEqual(counts and (counts.holders, counts.waiters, counts.waiting), ([], [], 1))
+
+    def test_valid_tokens(self) -> None:
+        first, second = (self.client.lock(self.name, slots=2).token for _ in range(2))
+        tokens = [first, *range(second + 1, second + 2 * wire.MAX_TOKENS), second]
+        self.assertEqual(self.client.valid_tokens(self.name, iter(tokens)), [first, second])
+        self.assertRaisesRegex(TypeError, "tokens", self.client.valid_tokens, self.name, str(first))
 
     def test_retained_hold(self) -> None:
         self.client.lock(self.name, at_least="1h").release()
