@@ -1,0 +1,187 @@
+import { AsyncLocalStorage } from "node:async_hooks";
+import { isGeneratorFunction } from "node:util/types";
+import { Scope } from "./abort.js";
+import { Client } from "./client.js";
+import { Clock } from "./clock.js";
+import type { Duration } from "./duration.js";
+import { EmbargoError, hasCode, LockdError } from "./errors.js";
+import type { Lock } from "./lock.js";
+import { checkOptions, type Signature, typeName, unchecked } from "./options.js";
+import { checkDuration, checkName, invalid } from "./validate.js";
+
+/** Long enough for the cluster to elect a new leader. */
+const MAX_DEFAULT_TIMEOUT = 10_000;
+const MAX_AT_LEAST = 30 * 86_400_000;
+
+const SIGNATURE: Signature = {
+  call: "runOnce",
+  usage: 'runOnce(name, { atLeast: "50s" }, job)',
+  rules: { atLeast: unchecked, timeout: unchecked, client: unchecked },
+  strict: true,
+};
+
+/** Options for `runOnce`. */
+export interface RunOnceOptions {
+  /**
+   * How long the lock stays unavailable after the start of a run, even if the job fails. It should
+   * be more than twice the clock skew between the replicas, and shorter than the job's interval. If
+   * it is 0, the lock only prevents overlapping runs.
+   */
+  atLeast: Duration;
+  /**
+   * How long a call waits for the cluster. It must be shorter than `atLeast`. The client's own
+   * timeout also applies. Default: half of `atLeast`, up to 10 seconds.
+   */
+  timeout?: Duration | undefined;
+  /**
+   * The client to use. Default: a client that the LOCKD_* environment variables configure, and that
+   * is open only while a job is running.
+   */
+  client?: Client | undefined;
+}
+
+/** A method decorator. It works with and without the experimentalDecorators compiler option. */
+export interface RunOnceDecorator {
+  (target: object, key: string | symbol, descriptor: PropertyDescriptor): PropertyDescriptor;
+  <Method extends (...args: never[]) => Promise<unknown>>(method: Method, context: ClassMethodDecoratorContext): Method;
+}
+
+type Job = (this: unknown, ...args: unknown[]) => unknown;
+
+interface Settings {
+  atLeast: number;
+  timeout: number;
+  client: Client | undefined;
+}
+
+const running = new AsyncLocalStorage<Lock>();
+
+/** The default client and the number of calls that are using it. */
+let shared: { client: Client; users: number } | undefined;
+
+/**
+ * Wraps a job so that it runs on only one of the replicas that call it. The wrapper passes on `this`
+ * and its arguments. `name` is the name of the lock, or a function that computes the name from
+ * them.
+ *
+ * A call resolves to undefined without running the job if the job is running or has started within
+ * `atLeast`. It rejects with `unavailable` if the cluster does not respond in time, and with a
+ * LockLostError if the lock was lost while the job ran. The job gets its fencing token and its
+ * AbortSignal from `currentLock`.
+ */
+export function runOnce<This, Args extends unknown[], Result>(
+  name: string | ((this: This, ...args: Args) => string),
+  options: RunOnceOptions,
+  job: (this: This, ...args: Args) => Result,
+): (this: This, ...args: Args) => Promise<Awaited<Result> | undefined>;
+/** Returns a decorator that applies `runOnce` to a method. */
+export function runOnce(name: string | ((...args: never[]) => string), options: RunOnceOptions): RunOnceDecorator;
+export function runOnce(name: unknown, options: RunOnceOptions, ...rest: unknown[]): unknown {
+  const nameOf = (typeof name === "function" ? name : constant(checkName(name as string))) as Job;
+  const settings = resolveSettings(checkOptions(SIGNATURE, options, rest.slice(1)));
+  const wrap = (input: unknown): Job => {
+    const job = checkJob(input);
+    const wrapper: Job = async function (...args) {
+      return await run(checkName(nameOf.apply(this, args) as string), settings, () => job.apply(this, args));
+    };
+    copyMetadata(job, wrapper);
+    return wrapper;
+  };
+  if (rest.length > 0) return wrap(rest[0]);
+  return (target: unknown, context?: { kind?: unknown }, descriptor?: PropertyDescriptor) => {
+    if (typeof descriptor?.value === "function") return { ...descriptor, value: wrap(descriptor.value) };
+    if (context?.kind === "method") return wrap(target);
+    throw new LockdError(
+      "invalid",
+      "runOnce without a job can only decorate a method: use runOnce(name, options, job)",
+    );
+  };
+}
+
+/** Returns the lock of the `runOnce` job that is running. It throws outside such a job. */
+export function currentLock(): Lock {
+  const lock = running.getStore();
+  if (!lock) throw new LockdError("invalid", "currentLock must be called from a job that is wrapped with runOnce");
+  return lock;
+}
+
+async function run(name: string, { atLeast, timeout, client }: Settings, job: () => unknown): Promise<unknown> {
+  using borrowed = client ? { client, [Symbol.dispose]() {} } : borrowDefaultClient();
+  using scope = new Scope();
+  const late = () => new LockdError("unavailable", `${name}: the cluster did not respond within ${timeout} ms`);
+  scope.after(timeout, () => scope.abort(late()));
+  const clock = new Clock();
+  const start = clock.now();
+  let started = false;
+  const work = (lock: Lock) => {
+    // If the event loop was blocked, the response can arrive before the overdue timer fires.
+    if (clock.now() - start > timeout) throw late();
+    started = true;
+    return running.run(lock, job);
+  };
+  try {
+    return await borrowed.client.withLock(name, work, { wait: 0, atLeast: atLeast || undefined, signal: scope.signal });
+  } catch (error) {
+    if (started || !hasCode(error, "not-acquired")) throw error;
+    if (error instanceof EmbargoError) throw new LockdError("unavailable", error.message, { cause: error });
+    return undefined;
+  }
+}
+
+/** Returns the default client. Its last user closes it, so that the process can exit. */
+function borrowDefaultClient(): { client: Client } & Disposable {
+  shared ??= { client: new Client(), users: 0 };
+  const current = shared;
+  current.users++;
+  return {
+    client: current.client,
+    [Symbol.dispose]() {
+      if (--current.users > 0) return;
+      shared = undefined;
+      void current.client.close();
+    },
+  };
+}
+
+function resolveSettings(options: RunOnceOptions): Settings {
+  const { client } = options;
+  if (client !== undefined && typeof client?.withLock !== "function")
+    throw invalid("client type", typeName(client), "a Client");
+  const atLeast = checkDuration("atLeast", options.atLeast, 0, MAX_AT_LEAST);
+  const timeout =
+    options.timeout === undefined
+      ? Math.min(atLeast / 2 || MAX_DEFAULT_TIMEOUT, MAX_DEFAULT_TIMEOUT)
+      : checkDuration("timeout", options.timeout, 1);
+  // A request that is delayed for longer than atLeast could repeat a completed run.
+  if (atLeast > 0 && timeout >= atLeast) throw invalid("timeout", options.timeout, "less than atLeast");
+  return { atLeast, timeout, client };
+}
+
+function checkJob(job: unknown): Job {
+  if (typeof job !== "function") throw invalid("job", job, "a function");
+  if (isGeneratorFunction(job)) throw invalid("job", job, "no generator, whose body would run after the release");
+  return job as Job;
+}
+
+function constant(name: string): () => string {
+  return () => name;
+}
+
+/** The functions that the reflect-metadata package adds to Reflect. */
+interface ReflectMetadata {
+  getOwnMetadataKeys?(target: object): unknown[];
+  getOwnMetadata(key: unknown, target: object): unknown;
+  defineMetadata(key: unknown, value: unknown, target: object): void;
+}
+
+/**
+ * Copies the name, the arity and any reflect-metadata entries of a function. NestJS stores the
+ * schedule of a method in such entries, so the order of the decorators would otherwise matter.
+ */
+function copyMetadata(from: Job, to: Job): void {
+  Object.defineProperties(to, { name: { value: from.name }, length: { value: from.length } });
+  const reflect = Reflect as unknown as ReflectMetadata;
+  for (const key of reflect.getOwnMetadataKeys?.(from) ?? []) {
+    reflect.defineMetadata(key, reflect.getOwnMetadata(key, from), to);
+  }
+}

@@ -1,0 +1,133 @@
+// Tests for runOnce. integrations/schedulers tests it with a real scheduler.
+
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { once } from "node:events";
+import { type AddressInfo, createServer } from "node:net";
+import { test } from "node:test";
+import { promisify } from "node:util";
+import { Client } from "../src/client.js";
+import { Clock } from "../src/clock.js";
+import { wireError } from "../src/errors.js";
+import { currentLock, type RunOnceOptions, runOnce } from "../src/run-once.js";
+
+const HOUR: RunOnceOptions = { atLeast: "1h", timeout: "2m" };
+const token = () => currentLock().token;
+
+test("a second call is skipped", async () => {
+  await using client = new Client();
+  const job = runOnce("once/skip", HOUR, token);
+  assert.equal(await job(), (await client.get("once/skip"))?.holders[0]?.token);
+  assert.equal(await job(), undefined);
+  assert.throws(currentLock, { code: "invalid" });
+});
+
+test("atLeast 0 only prevents overlap, and concurrent calls share the default client", async () => {
+  const inner = runOnce("once/overlap", { atLeast: 0 }, token);
+  const outer = runOnce("once/overlap", { atLeast: 0 }, async () => [await inner(), currentLock().held]);
+  assert.deepEqual(await outer(), [undefined, true]);
+  assert(await inner());
+});
+
+test("a failed run is not repeated, and its error is not a skip", async () => {
+  await using client = new Client();
+  const job = runOnce("once/fail", { ...HOUR, client }, () => client.lock("once/fail", { wait: 0 }));
+  await assert.rejects(job(), { code: "not-acquired" });
+  assert.equal(await job(), undefined);
+});
+
+test("a decorated method keeps this and its arguments", async () => {
+  class Service {
+    readonly prefix = "synced";
+
+    @runOnce((tenant: string) => `once/${tenant}`, HOUR)
+    async sync(tenant: string): Promise<string | undefined> {
+      return `${this.prefix} ${tenant} under ${currentLock().name}`;
+    }
+  }
+  const service = new Service();
+  assert.equal(await service.sync("a"), "synced a under once/a");
+  assert.equal(await service.sync("a"), undefined);
+  assert.equal(await service.sync("b"), "synced b under once/b");
+  assert.deepEqual([service.sync.name, service.sync.length], ["sync", 1]);
+});
+
+test("an experimental decorator keeps the metadata of earlier decorators", async (t) => {
+  const metadata = new Map<object, unknown>([[token, "0 3 * * *"]]);
+  const api = {
+    getOwnMetadataKeys: (target: object) => (metadata.has(target) ? ["schedule"] : []),
+    getOwnMetadata: (_: unknown, target: object) => metadata.get(target),
+    defineMetadata: (_: unknown, value: unknown, target: object) => metadata.set(target, value),
+  };
+  Object.assign(Reflect, api);
+  t.after(() => Object.keys(api).map((key) => Reflect.deleteProperty(Reflect, key)));
+  const { value } = runOnce("once/experimental", HOUR)({}, "token", { value: token });
+  assert.equal(metadata.get(value), "0 3 * * *");
+  assert(await value());
+});
+
+test("a loss aborts the signal and rejects the call", async () => {
+  await using client = new Client();
+  const job = runOnce("once/loss", HOUR, async () => {
+    const { name, token, signal } = currentLock();
+    await Promise.all([once(signal, "abort"), client.breakLock(name, token, { reason: "stuck", now: true })]);
+  });
+  await assert.rejects(job(), { code: "broken" });
+});
+
+test("an unresponsive cluster is an error", async (t) => {
+  const server = createServer((socket) => socket.resume().on("error", () => {})).listen(0, "127.0.0.1");
+  t.after(() => server.close());
+  await once(server, "listening");
+  await using client = new Client({ endpoints: `127.0.0.1:${(server.address() as AddressInfo).port}`, ttl: 1000 });
+  await assert.rejects(runOnce("once/outage", { atLeast: 100, client }, token)(), {
+    code: "unavailable",
+    message: /within 50 ms/,
+  });
+});
+
+test("the embargo after a restore is an error", async (t) => {
+  t.mock.method(Client.prototype, "lock", () => Promise.reject(wireError(16)));
+  await assert.rejects(runOnce("once/embargo", HOUR, token)(), { code: "unavailable", message: /restored/ });
+});
+
+test("a late grant does not start the job", async (t) => {
+  await using client = new Client({ ttl: 600_000, timeout: 600_000 });
+  const lock = await client.lock("once/late");
+  const now = Clock.prototype.now;
+  t.mock.method(client, "lock", async () => {
+    t.mock.method(Clock.prototype, "now", function (this: Clock) {
+      return now.call(this) + 121_000;
+    });
+    return lock;
+  });
+  await assert.rejects(runOnce("once/late", { ...HOUR, client }, token)(), { code: "unavailable" });
+});
+
+test("the default client lets the process exit", async () => {
+  const entry = JSON.stringify(new URL("../src/run-once.js", import.meta.url));
+  const program = `import { runOnce } from ${entry}; runOnce("once/exit", { atLeast: "1h" }, console.log)("ran");`;
+  const { stdout } = await promisify(execFile)(process.execPath, ["--input-type=module", "--eval", program], {
+    timeout: 120_000,
+  });
+  assert.equal(stdout, "ran\n");
+});
+
+test("invalid arguments are rejected when the job is wrapped", () => {
+  const cases: [RegExp, ...unknown[]][] = [
+    [/lock name/, "", HOUR, token],
+    [/options/, "a", token],
+    [/atLeast/, "a", {}, token],
+    [/atLeast/, "a", { atLeast: "31d" }, token],
+    [/'at_least'/, "a", { at_least: 5 }, token],
+    [/less than atLeast/, "a", { atLeast: "1s", timeout: "1s" }, token],
+    [/client/, "a", { ...HOUR, client: "n1:7400" }, token],
+    [/a function/, "a", HOUR, undefined],
+    [/generator/, "a", HOUR, async function* () {}],
+  ];
+  for (const [message, ...args] of cases) {
+    assert.throws(() => Reflect.apply(runOnce, undefined, args), { code: "invalid", message });
+  }
+  // A scheduler calls the decorator if the job is omitted.
+  assert.throws(() => Reflect.apply(runOnce("a", HOUR), undefined, [new Date()]), /only decorate a method/);
+});
