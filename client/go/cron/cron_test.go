@@ -38,7 +38,8 @@ func withReplicas(t *testing.T, f func(t *testing.T, a, b *replica)) {
 		for _, r := range []*replica{a, b} {
 			var err error
 			r.client, err = client.New(client.Config{
-				Endpoints: cluster.Endpoints(), Dial: cluster.Net.Host(r.host).Dial, Logger: slog.New(slog.DiscardHandler),
+				Endpoints: cluster.Endpoints(), Dial: cluster.Net.Host(r.host).Dial,
+				Logger: slog.New(slog.DiscardHandler),
 			})
 			wantError(t, "New", err, nil)
 			defer func() {
@@ -159,7 +160,7 @@ func TestLockerContextIdentifiesJob(t *testing.T) {
 			defer cancel()
 			_, err := a.locker.Lock(job, name)
 			wantError(t, "Lock", err, nil)
-			jobs[name] = job
+			jobs[name] = job //nolint:fatcontext // the contexts are siblings
 		}
 		for name, job := range jobs {
 			ctx, cancel := a.locker.Context(context.WithValue(job, key{}, name))

@@ -42,7 +42,7 @@ func NewElector(c *client.Client, name string, atLeast time.Duration, opts ...Op
 		return nil, err
 	}
 	if limit := locktypes.MaxNameLen - len(runsSuffix); name == "" || len(name) > limit {
-		return nil, fmt.Errorf("cron: %w election name: got %d bytes, want 1 to %d", client.ErrInvalid, len(name), limit)
+		return nil, fmt.Errorf("cron: %w election name of %d bytes: want 1 to %d", client.ErrInvalid, len(name), limit)
 	}
 	return &Elector{settings: s, name: name, electing: make(chan struct{}, 1)}, nil
 }

@@ -12,11 +12,10 @@ from typing import Any
 from unittest import mock
 
 import lockd
-from lockd import wire
+from lockd import current_lock, run_once, wire
 from lockd._engine import Engine
 from lockd._grant import Grant
 from lockd._request import Request
-from lockd._run_once import current_lock, run_once
 from lockd.errors import error_for_code
 from tests.support import TIMEOUT, ClientTest, break_hold, wait_until
 
