@@ -8,9 +8,9 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
-	"strings"
 
 	"github.com/lockd/lockd/internal/frontend/admin"
+	"github.com/lockd/lockd/internal/frontend/httpinput"
 	"github.com/lockd/lockd/internal/frontend/server"
 	"github.com/lockd/lockd/internal/security/access"
 	"github.com/lockd/lockd/internal/security/tlsmux"
@@ -51,7 +51,9 @@ func (n *node) handler() http.Handler {
 			}
 		})
 	}
-	h = n.trackInsecureHTTP(n.auditHTTP(admin.ProtectFromBrowsers(n.withAPI(h), n.isOwnHost)))
+	publicURLs, _ := admin.ParsePublicURLs(n.config.HTTPPublicURLs) // Config.Validate reports the error
+	h = admin.ProtectFromBrowsers(n.withAPI(h), n.isOwnHost, publicURLs...)
+	h = admin.SupportProxies(n.trackInsecureHTTP(n.auditHTTP(h)), publicURLs)
 	if n.config.NoLoopbackTrust {
 		h = admin.DistrustLoopback(h)
 	}
@@ -167,7 +169,7 @@ func (n *node) checkNode(conn net.Conn) error {
 // identify authenticates an HTTP request by its bearer credential or client certificate.
 func (n *node) identify(r *http.Request) (*access.Identity, error) {
 	var auth access.AuthInfo
-	if credential, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer "); ok {
+	if credential, ok := httpinput.Credential(r.Header); ok {
 		hash := access.HashOf([]byte(credential))
 		auth.Credential = &hash
 	}

@@ -19,6 +19,7 @@ import (
 	"go.opentelemetry.io/otel/metric"
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/lockd/lockd/internal/frontend/admin"
 	"github.com/lockd/lockd/internal/frontend/server"
 	"github.com/lockd/lockd/internal/observability/metrics"
 	"github.com/lockd/lockd/internal/storage/nodestore"
@@ -183,6 +184,11 @@ type Config struct {
 	// reverse proxy on this host forwards to the port. Admin requests then need AccessFile.
 	NoLoopbackTrust bool
 
+	// HTTPPublicURLs lists the URLs under which reverse proxies publish the HTTP port, such as
+	// https://locks.example.org/lockd/. The port accepts browser requests from these origins, and
+	// also serves its endpoints under these paths.
+	HTTPPublicURLs []string
+
 	// Logger receives the node's logs. If it is nil, they are discarded.
 	Logger *slog.Logger
 
@@ -318,6 +324,9 @@ func (c *Config) Validate() error {
 		checkAddress("ListenRaft", cfg.ListenRaft), cfg.checkMembership())
 	if cfg.ListenHTTP != Off {
 		errs = append(errs, checkAddress("ListenHTTP", cfg.ListenHTTP))
+	}
+	if _, err := admin.ParsePublicURLs(cfg.HTTPPublicURLs); err != nil {
+		errs = append(errs, fmt.Errorf("HTTPPublicURLs: %w", err))
 	}
 	if cfg.AdvertiseClient != "" {
 		errs = append(errs, checkAddress("AdvertiseClient", cfg.AdvertiseClient))

@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockd/lockd/internal/frontend/admin"
 	"github.com/lockd/lockd/internal/frontend/httpapi"
+	"github.com/lockd/lockd/internal/frontend/httpinput"
 	"github.com/lockd/lockd/internal/security/tlsmux"
 )
 
@@ -130,7 +131,8 @@ func requiresCertificates(c *tls.Config) bool {
 // isAuthenticated reports whether an API request is local or has a verified certificate or a
 // credential.
 func (n *node) isAuthenticated(r *http.Request) bool {
-	hasCredential := n.access != nil && strings.HasPrefix(r.Header.Get("Authorization"), "Bearer ")
+	_, hasCredential := httpinput.Credential(r.Header)
+	hasCredential = hasCredential && n.access != nil
 	return len(certificateNames(r)) > 0 || hasCredential || admin.IsLocal(r)
 }
 

@@ -73,12 +73,13 @@ func New(opts Options) *http.ServeMux {
 	mux.HandleFunc("GET /{$}",
 		webui.Handler(textHandler(func(context.Context) (string, error) { return indexText, nil })))
 	mux.HandleFunc("GET /ui/", withWriteTimeout(webui.Handler(http.NotFoundHandler())))
+	mux.HandleFunc("GET /ui", func(w http.ResponseWriter, _ *http.Request) { redirect(w, "./") })
 	mux.HandleFunc("GET /health", textHandler(func(context.Context) (string, error) { return "ok\n", nil }))
 	mux.HandleFunc("GET /ready", textHandler(srv.checkReady))
-	mux.HandleFunc("GET /status", withWriteTimeout(srv.serveStatus))
+	mux.HandleFunc("GET /status", withoutParams(withWriteTimeout(srv.serveStatus)))
 	mux.HandleFunc("GET /snapshot", srv.serveSnapshot)
 	if opts.Metrics != nil {
-		mux.HandleFunc("GET /metrics", withWriteTimeout(opts.Metrics.ServeHTTP))
+		mux.HandleFunc("GET /metrics", withoutParams(withWriteTimeout(opts.Metrics.ServeHTTP)))
 	}
 	if opts.Pprof {
 		for path, h := range map[string]http.HandlerFunc{
@@ -152,7 +153,7 @@ func extendDeadline(w http.ResponseWriter, timeout time.Duration) {
 // textHandler returns a handler that responds with the string from getText. If getText fails, the
 // response has status 503 and contains the error.
 func textHandler(getText func(ctx context.Context) (string, error)) http.HandlerFunc {
-	return withWriteTimeout(func(w http.ResponseWriter, r *http.Request) {
+	return withoutParams(withWriteTimeout(func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeoutCause(r.Context(), probeTimeout, ErrTimeout)
 		defer cancel()
 		body, err := getText(ctx)
@@ -162,7 +163,7 @@ func textHandler(getText func(ctx context.Context) (string, error)) http.Handler
 		}
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		_, _ = io.WriteString(w, body)
-	})
+	}))
 }
 
 // ErrTimeout is the cancellation cause when the node does not complete a request in time.

@@ -4,21 +4,17 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"io"
 	"mime"
 	"net/http"
 	"time"
 
 	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/internal/frontend/httpinput"
 )
 
-// Limits of admin commands.
-const (
-	maxBodySize = 16 << 10
-	// commandTimeout limits the execution of a command. The write deadline is later, so that the
-	// response can still report the outcome.
-	commandTimeout = 30 * time.Second
-)
+// commandTimeout limits the execution of a command. The write deadline is later, so that the
+// response can still report the outcome.
+const commandTimeout = 30 * time.Second
 
 // untrustedMessage is the error text for an admin command that is neither local nor authorized by
 // [Authorize].
@@ -27,7 +23,7 @@ const untrustedMessage = "without access rules, admin commands are accepted from
 
 // HandleReport registers a GET endpoint that serves the result of get as JSON.
 func HandleReport[T any](mux *http.ServeMux, path string, get func(ctx context.Context) (T, error)) {
-	mux.HandleFunc("GET "+path, withWriteTimeout(func(w http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc("GET "+path, withoutParams(withWriteTimeout(func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeoutCause(r.Context(), writeTimeout, ErrTimeout)
 		defer cancel()
 		report, err := get(ctx)
@@ -36,7 +32,7 @@ func HandleReport[T any](mux *http.ServeMux, path string, get func(ctx context.C
 			return
 		}
 		writeJSON(w, report)
-	}))
+	})))
 }
 
 // HandleCommand registers a POST endpoint that decodes a JSON command and passes it to run.
@@ -56,10 +52,8 @@ func HandleCommand[T, R any](mux *http.ServeMux, path string, run func(ctx conte
 			return
 		}
 		var command T
-		decoder := json.NewDecoder(io.LimitReader(r.Body, maxBodySize))
-		decoder.DisallowUnknownFields()
-		if err := decoder.Decode(&command); err != nil {
-			http.Error(w, "invalid request body: "+err.Error(), http.StatusBadRequest)
+		if err := httpinput.Decode(w, r, httpinput.StrictBody, &command); err != nil {
+			writeInputError(w, err)
 			return
 		}
 		ctx, cancel := context.WithTimeoutCause(r.Context(), commandTimeout, ErrTimeout)
@@ -74,6 +68,26 @@ func HandleCommand[T, R any](mux *http.ServeMux, path string, run func(ctx conte
 			writeError(w, err, http.StatusConflict)
 		}
 	}))
+}
+
+// withoutParams wraps the handler of an endpoint that has no parameters, to report unknown input.
+func withoutParams(h http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if _, err := httpinput.Values(w, r, httpinput.Lenient); err != nil {
+			writeInputError(w, err)
+			return
+		}
+		h(w, r)
+	}
+}
+
+// writeInputError responds with an error from package httpinput.
+func writeInputError(w http.ResponseWriter, err error) {
+	status := http.StatusBadRequest
+	if e, ok := errors.AsType[*httpinput.Error](err); ok {
+		status = e.Status
+	}
+	http.Error(w, err.Error(), status)
 }
 
 func writeJSON(w http.ResponseWriter, v any) {

@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 
 	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/internal/frontend/httpinput"
 	"github.com/lockd/lockd/internal/test/fakenet"
 )
 
@@ -74,9 +75,14 @@ func TestHandleCommand(t *testing.T) {
 		},
 		{"/cluster/order", `{`, contentType, "127.0.0.1:9", "localhost", 400, "invalid request body", ""},
 		{
-			"/cluster/order", `{"kind":"remove","node":"` + strings.Repeat("x", maxBodySize) + `"}`, contentType,
-			"127.0.0.1:9", "localhost", 400, "invalid request body", "",
+			"/cluster/order", `{"kind":"remove","node":"` + strings.Repeat("x", httpinput.MaxBodySize) + `"}`,
+			contentType, "127.0.0.1:9", "localhost", 413, "request body exceeds", "",
 		},
+		{"/cluster/order", removeN3 + removeN3, contentType, "127.0.0.1:9", "localhost", 400, "unexpected data", ""},
+		{"/cluster/order", "\ufeff" + removeN3, contentType, "127.0.0.1:9", "localhost", 200, "n3", "{remove n3}"},
+		{"/cluster/order?node=n1", removeN3, contentType, "127.0.0.1:9", "localhost", 400, "node is repeated", ""},
+		{"/cluster/order?dry-run", removeN3, contentType, "127.0.0.1:9", "localhost", 400, `"dry-run"`, ""},
+		{"/cluster/init", "", contentType, "127.0.0.1:9", "localhost", 409, "already belongs to a cluster", ""},
 		{
 			"/cluster/order", `{"kind":"remove","node":"n9"}`, contentType, "127.0.0.1:9", "localhost", 404,
 			"no such node", "{remove n9}",

@@ -23,19 +23,23 @@ func DistrustLoopback(h http.Handler) http.Handler {
 //
 // A reverse proxy that adds no header cannot be detected. Use [DistrustLoopback] behind a proxy.
 func IsLocal(r *http.Request) bool {
-	if r.Context().Value(distrustedKey{}) != nil {
+	if r.Context().Value(distrustedKey{}) != nil || hasForwardingHeader(r) {
 		return false
-	}
-	for name := range r.Header {
-		if isForwardingHeader(name) {
-			return false
-		}
 	}
 	remote, err := netip.ParseAddrPort(r.RemoteAddr)
 	if err != nil || !remote.Addr().Unmap().IsLoopback() {
 		return false
 	}
 	return netaddr.IsLoopback(normalizeHost(r.Host))
+}
+
+func hasForwardingHeader(r *http.Request) bool {
+	for name := range r.Header {
+		if isForwardingHeader(name) {
+			return true
+		}
+	}
+	return false
 }
 
 // isForwardingHeader reports whether proxies add a header of this name. The patterns cover vendor

@@ -4,7 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"strconv"
+
+	"github.com/lockd/lockd/internal/frontend/httpinput"
 )
 
 // HeaderConsistency is the response header of /snapshot that states which guarantee applies. Its
@@ -19,13 +20,10 @@ const (
 
 // serveSnapshot streams a snapshot. If an error occurs after the first byte, it aborts the
 // connection, so the client can detect that the snapshot is incomplete.
-//
-// For compatibility with earlier versions, it ignores unknown query parameters, such as cache
-// busters. A misspelled "stale" parameter therefore results in a linearizable snapshot.
 func (h *handler) serveSnapshot(w http.ResponseWriter, r *http.Request) {
-	stale, err := parseStale(r.URL.Query()["stale"])
+	stale, err := parseStale(w, r)
 	if err != nil {
-		http.Error(w, err.Error(), http.StatusBadRequest)
+		writeInputError(w, err)
 		return
 	}
 	consistency := Linearizable
@@ -65,21 +63,13 @@ func (h *handler) serveSnapshot(w http.ResponseWriter, r *http.Request) {
 	h.opts.Logger.InfoContext(r.Context(), "snapshot sent", "to", r.RemoteAddr, "bytes", out.bytesSent, "stale", stale)
 }
 
-// parseStale parses the values of the query parameter stale. A bare "?stale" is true.
-func parseStale(values []string) (bool, error) {
-	switch {
-	case len(values) == 0:
-		return false, nil
-	case len(values) > 1:
-		return false, errors.New("query parameter stale is repeated")
-	case values[0] == "":
-		return true, nil
-	}
-	stale, err := strconv.ParseBool(values[0])
+// parseStale returns the value of the parameter stale. A bare "?stale" is true.
+func parseStale(w http.ResponseWriter, r *http.Request) (bool, error) {
+	values, err := httpinput.Values(w, r, httpinput.Lenient, "stale")
 	if err != nil {
-		return false, fmt.Errorf("invalid value %q for stale (use true or false)", values[0])
+		return false, err
 	}
-	return stale, nil
+	return httpinput.Flag(values, "stale")
 }
 
 // snapshotWriter writes a response of unknown length. Every write extends the deadline, so a

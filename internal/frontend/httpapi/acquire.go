@@ -3,49 +3,78 @@ package httpapi
 import (
 	"cmp"
 	"context"
-	"encoding/hex"
 	"errors"
 	"fmt"
-	"net/url"
+	"strings"
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/frontend/httpinput"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 	"github.com/lockd/lockd/internal/security/impersonate"
 )
 
 const (
-	defaultTTL     = time.Minute
+	defaultGrace   = 30 * time.Second
 	maxIdentityLen = 1024
 	maxHostLen     = 256
 	maxProgramLen  = 256
 )
 
-// acquireParams is the body of an acquire request.
+// acquireParams holds the parameters of an acquire request.
 type acquireParams struct {
-	TTL       duration `json:"ttl"`
-	Wait      duration `json:"wait"`
-	ID        string   `json:"id"`
-	Shared    bool     `json:"shared"`
-	Slots     int      `json:"slots"`
-	SlotCount int      `json:"count"`
-	Priority  int      `json:"priority"`
-	Value     string   `json:"value"`
-	Identity  string   `json:"identity"`
-	Program   string   `json:"program"`
+	Name      string    `json:"name"`
+	Names     []string  `json:"names"`
+	TTL       *leaseTTL `json:"ttl"`
+	Wait      duration  `json:"wait"`
+	ID        string    `json:"id"`
+	Shared    bool      `json:"shared"`
+	Slots     int       `json:"slots"`
+	SlotCount int       `json:"count"`
+	Priority  int       `json:"priority"`
+	Value     string    `json:"value"`
+	Identity  string    `json:"identity"`
+	Program   string    `json:"program"`
 
-	id client.LeaseID // decoded form of ID
+	id  client.LeaseID // decoded form of ID
+	ttl time.Duration  // TTL or its default
+}
+
+// readAcquireParams returns the validated parameters of an acquire request. Their field Names has
+// at least one element, and req.name is the first.
+func (req *request) readAcquireParams() (*acquireParams, error) {
+	params := &acquireParams{}
+	if err := req.decode(params); err != nil {
+		return nil, err
+	}
+	if len(params.Names) > 0 {
+		if params.Name != "" || req.hasPathParam {
+			return nil, invalidRequest("names cannot be combined with a single name; send it to POST %slocks", Prefix)
+		}
+		params.Name = params.Names[0]
+	}
+	if err := req.resolveName("name", params.Name); err != nil {
+		return nil, err
+	}
+	if len(params.Names) == 0 {
+		params.Names = []string{req.name}
+	}
+	if strings.Contains(strings.TrimPrefix(req.httpReq.URL.EscapedPath(), Prefix+"locks/"), "/") && req.hasPathParam {
+		httpinput.Warn(req.w, "the lock name has unencoded slashes; a proxy that decodes %2F also removes "+
+			"leading and repeated slashes, unless the name is sent as the parameter name")
+	}
+	params.ttl = req.resolveTTL(params.TTL)
+	return params, params.validate()
 }
 
 // validate checks the fields that findLease compares with an existing lease, and the fields that
-// the Go client does not check itself. It also sets the default TTL. The error messages never
-// include the lease ID, which is a secret.
+// the Go client does not check itself. The error messages never include the lease ID, which is a
+// secret.
 func (params *acquireParams) validate() error {
-	params.TTL = cmp.Or(params.TTL, duration(defaultTTL))
-	id, err := hex.DecodeString(params.ID)
+	id, isValidID := parseID(params.ID)
 	switch {
-	case params.ID != "" && (err != nil || len(id) != len(params.id) || client.LeaseID(id) == client.LeaseID{}):
-		return invalidRequest("id must be 32 random hexadecimal digits")
+	case params.ID != "" && (!isValidID || id == client.LeaseID{}):
+		return invalidRequest("id must be a random UUID or 32 random hexadecimal digits")
 	case params.Wait < 0 || params.Wait > duration(maxWait):
 		return invalidRequest("wait %v is out of range (0 to %v)", time.Duration(params.Wait), maxWait)
 	case params.Shared && params.Slots != 0:
@@ -59,7 +88,7 @@ func (params *acquireParams) validate() error {
 	case len(params.Program) > maxProgramLen:
 		return invalidRequest("program is too long: %d bytes (maximum %d)", len(params.Program), maxProgramLen)
 	}
-	copy(params.id[:], id)
+	params.id = id
 	return nil
 }
 
@@ -87,6 +116,8 @@ type leaseResponse struct {
 	leaseValidity
 	PreviousEndReason string `json:"previous,omitempty"` // end reason of the previous hold
 	Slot              *int   `json:"slot,omitempty"`     // slot number, starting at 0
+
+	Names []string `json:"names,omitempty"` // all locks of a lease that has several
 }
 
 // leaseValidity states how long the caller may assume that it holds a lease.
@@ -107,11 +138,8 @@ func (req *request) validity(l *client.Lease) leaseValidity {
 
 // acquire acquires a lock as a lease.
 func (a *API) acquire(req *request) (*response, error) {
-	var params acquireParams
-	if err := req.decodeBody(&params); err != nil {
-		return nil, err
-	}
-	if err := params.validate(); err != nil {
+	params, err := req.readAcquireParams()
+	if err != nil {
 		return nil, err
 	}
 	if params.Wait > 0 {
@@ -133,16 +161,15 @@ func (a *API) acquire(req *request) (*response, error) {
 		time.Duration(params.Wait)+requestTimeout)
 	defer cancel()
 	var g *grant
-	var err error
 	if params.ID != "" {
-		g, err = a.acquireIdempotent(ctx, req, &params)
+		g, err = a.acquireIdempotent(ctx, req, params)
 	} else {
-		g, err = req.acquireNew(ctx, &params)
+		g, err = req.acquireNew(ctx, params)
 	}
 	if err != nil {
-		return nil, req.explainFailure(ctx, &params, err)
+		return nil, req.explainFailure(ctx, params, err)
 	}
-	return req.grantResponse(g, params.ID == ""), nil
+	return req.grantResponse(g, params), nil
 }
 
 // defaultIdentity returns the display name to use if the request does not specify one.
@@ -162,27 +189,26 @@ type grant struct {
 
 // acquireNew acquires a lease without first checking for an existing one with the same ID.
 func (req *request) acquireNew(ctx context.Context, params *acquireParams, extra ...client.Option) (*grant, error) {
-	acquire, options := req.gateway.TryLease, append(params.options(), extra...)
+	acquire, options := req.gateway.TryLeaseAll, append(params.options(), extra...)
 	if params.Wait > 0 {
-		acquire, options = req.gateway.AcquireLease, append(options, client.MaxWait(time.Duration(params.Wait)))
+		acquire, options = req.gateway.AcquireLeaseAll, append(options, client.MaxWait(time.Duration(params.Wait)))
 	}
-	l, err := acquire(ctx, req.name, time.Duration(params.TTL), options...)
+	l, err := acquire(ctx, params.Names, params.ttl, options...)
 	if err != nil {
 		return nil, err
 	}
 	return &grant{Lease: l, previousEndReason: l.Previous().How, slot: l.Slot()}, nil
 }
 
-// grantResponse returns the response for a granted lease. If releaseIfUnsent is true, the lease is
-// released when the response cannot be delivered. That is safe only if no retry can return the same
-// lease.
-func (req *request) grantResponse(g *grant, releaseIfUnsent bool) *response {
+// grantResponse returns the response for a granted lease. A lease without an ID is released if the
+// response cannot be delivered. That is unsafe for a lease with an ID, which a retry can return.
+func (req *request) grantResponse(g *grant, params *acquireParams) *response {
 	ref := g.Ref()
 	body := leaseResponse{
 		Name:          ref.Name,
 		Token:         ref.Token,
 		Lease:         ref.String(),
-		URL:           Prefix + "leases/" + url.PathEscape(ref.String()),
+		URL:           req.leaseURL(ref),
 		leaseValidity: req.validity(g.Lease),
 	}
 	if g.previousEndReason != client.EndUnknown {
@@ -191,8 +217,11 @@ func (req *request) grantResponse(g *grant, releaseIfUnsent bool) *response {
 	if g.slot >= 0 {
 		body.Slot = &g.slot
 	}
+	if len(params.Names) > 1 {
+		body.Names = params.Names
+	}
 	resp := &response{body: body}
-	if releaseIfUnsent {
+	if params.ID == "" {
 		resp.onUndelivered = func() {
 			canceled, cancel := context.WithCancel(req.traceCtx)
 			cancel()
@@ -209,68 +238,38 @@ func (req *request) explainFailure(ctx context.Context, params *acquireParams, e
 		return err
 	}
 	p := *toProblem(err)
-	if w, err := req.gateway.Explain(ctx, req.name, params.options()...); err == nil {
-		why := apitypes.NewExplanation(req.name, w)
-		p.Why = &why
+	for _, name := range params.Names {
+		w, err := req.gateway.Explain(ctx, name, params.options()...)
+		if err != nil {
+			continue
+		}
+		p.Why = new(apitypes.NewExplanation(name, w))
+		if w.Obstacle != client.ObstacleNone {
+			break
+		}
 	}
 	return &p
 }
 
-// lease returns the lease that the request path refers to.
-func (req *request) lease() (*client.Lease, error) {
-	ref, err := client.ParseLeaseRef(req.name)
-	// Do not return err itself, because its message may contain the secret lease ID.
-	if err != nil {
-		return nil, invalidRequest("invalid lease reference: use the url that was returned with the lease")
-	}
-	return req.gateway.Lease(ref), nil
-}
-
-func (a *API) renew(req *request) (*response, error) {
-	var params struct {
-		TTL duration `json:"ttl"`
-	}
-	if err := req.decodeBody(&params); err != nil {
-		return nil, err
-	}
-	l, err := req.lease()
-	if err != nil {
-		return nil, err
-	}
-	ctx, cancel := req.timeoutContext()
-	defer cancel()
-	if err := l.Renew(ctx, time.Duration(cmp.Or(params.TTL, duration(defaultTTL)))); err != nil {
-		return nil, err
-	}
-	return jsonResponse(renewResponse{req.validity(l), apitypes.NewPendingBreak(l.Broken())})
-}
-
-// renewResponse is the response to a successful renewal.
-type renewResponse struct {
-	leaseValidity
-	Break *apitypes.PendingBreak `json:"break,omitempty"`
-}
-
-func (a *API) release(req *request) (*response, error) {
-	l, err := req.lease()
-	if err != nil {
-		return nil, err
-	}
-	ctx, cancel := req.timeoutContext()
-	defer cancel()
-	return &response{}, l.Release(ctx)
-}
-
 // breakHold revokes the hold with the given fencing token.
 func (a *API) breakHold(req *request) (*response, error) {
-	params := struct {
-		Token  uint64   `json:"token"`
-		Reason string   `json:"reason"`
-		Grace  duration `json:"grace"`
-		Now    bool     `json:"now"`
-	}{Grace: duration(30 * time.Second)}
-	if err := req.decodeBody(&params); err != nil {
+	var params struct {
+		Name   string    `json:"name"`
+		Token  uint64    `json:"token"`
+		Reason string    `json:"reason"`
+		Grace  *duration `json:"grace"`
+		Now    bool      `json:"now"`
+	}
+	if err := req.decode(&params); err != nil {
 		return nil, err
+	}
+	if err := req.resolveName("name", params.Name); err != nil {
+		return nil, err
+	}
+	if params.Grace == nil {
+		params.Grace = new(duration(defaultGrace))
+	} else if params.Now && *params.Grace != 0 {
+		httpinput.Warn(req.w, "grace was ignored because now is true")
 	}
 	if params.Token == 0 {
 		return nil, invalidRequest("missing token: specify the fencing token of the hold to break")
@@ -280,7 +279,7 @@ func (a *API) breakHold(req *request) (*response, error) {
 	opts := client.BreakOptions{
 		By:     req.defaultIdentity(),
 		Reason: params.Reason,
-		Grace:  time.Duration(params.Grace),
+		Grace:  time.Duration(*params.Grace),
 		Now:    params.Now,
 	}
 	if err := req.gateway.Break(ctx, req.name, params.Token, opts); err != nil {

@@ -256,7 +256,7 @@ func TestBadRequests(t *testing.T) {
 		{"POST", "/v1/locks/a", `{`, 400, "invalid"},
 		{"POST", "/v1/locks/a", `{} {}`, 400, "invalid"},
 		{"POST", "/v1/locks/a", `{"tll":"1s"}`, 400, "invalid"},
-		{"POST", "/v1/locks/a", `{"ttl":60}`, 400, "invalid"},
+		{"POST", "/v1/locks/a", `{"ttl":true}`, 400, "invalid"},
 		{"POST", "/v1/locks/a", `{"ttl":"1ms"}`, 400, "invalid"},
 		{"POST", "/v1/locks/a", `{"ttl":"-1s"}`, 400, "invalid"},
 		{"POST", "/v1/locks/a", `{"wait":"2h"}`, 400, "invalid"},
@@ -274,7 +274,7 @@ func TestBadRequests(t *testing.T) {
 		{"POST", "/v1/locks/a/break", `{"token":1}`, 410, "not-held"},
 		{"GET", "/v1/locks?prefx=a", "", 400, "invalid"},
 		{"GET", "/v1/locks?limit=0", "", 400, "invalid"},
-		{"GET", "/v1/locks?held_for=1", "", 400, "invalid"},
+		{"GET", "/v1/locks?held_for=soon", "", 400, "invalid"},
 		{"GET", "/v1/locks?delimiter=/&after=" + strings.Repeat("x", 600) + "/", "", 400, "invalid"},
 		{"GET", "/v1/watch?after=1", "", 400, "invalid"},
 		{"GET", "/v1/sessions?after=x", "", 400, "invalid"},
@@ -291,9 +291,9 @@ func TestBadRequests(t *testing.T) {
 				test.status, test.code)
 		}
 	}
-	status := n.doJSON("POST", "/v1/locks/a", "ttl=1s", nil, "Content-Type", "application/x-www-form-urlencoded")
+	status := n.doJSON("POST", "/v1/locks/a", "ttl=1s", nil, "Content-Type", "application/xml")
 	if status != http.StatusUnsupportedMediaType {
-		t.Errorf("form-encoded body: got status %d, want 415", status)
+		t.Errorf("XML body: got status %d, want 415", status)
 	}
 	if status := n.doJSON("GET", "/v1/locks?held_for=1d12h", "", nil); status != http.StatusOK {
 		t.Errorf("duration with days: got status %d, want 200", status)

@@ -14,6 +14,7 @@ import (
 	"go.opentelemetry.io/otel/trace/noop"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/frontend/httpinput"
 	"github.com/lockd/lockd/internal/replication/history"
 	"github.com/lockd/lockd/internal/security/access"
 	"github.com/lockd/lockd/session"
@@ -29,7 +30,6 @@ const (
 	MaxWatches = 64  // concurrent watches
 	maxCallers = 256 // callers for which an in-process client is cached
 
-	maxBodySize = 256 << 10
 	// requestTimeout is the maximum time to wait for the cluster's response. It is also the timeout
 	// for writing the HTTP response.
 	requestTimeout    = 10 * time.Second
@@ -102,7 +102,7 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	route, name, allowed := findRoute(r.Method, r.URL.EscapedPath())
 	switch {
 	case route != nil:
-		a.serve(w, r, name, route.handler)
+		a.serve(w, r, name, route)
 	case len(allowed) > 0:
 		h.Set("Allow", strings.Join(allowed, ", "))
 		writeProblem(w, &problem{
@@ -114,28 +114,25 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		writeProblem(w, &problem{
 			Status: http.StatusNotFound,
 			Code:   "no-route",
-			Detail: "unknown path; encode slashes in lock names as %2F, and see " +
-				Prefix + "openapi.json for all paths",
+			Detail: "unknown path; see " + Prefix + "openapi.json for all paths. In a lock name, encode " +
+				"slashes as %2F. If a proxy decodes them, send the name as a parameter, as in POST " +
+				Prefix + "locks?name=NAME",
 		})
 	}
 }
 
 // serve authenticates a request, runs its handler and sends the response.
-func (a *API) serve(
-	w http.ResponseWriter,
-	r *http.Request,
-	name string,
-	handle func(*API, *request) (*response, error),
-) {
+func (a *API) serve(w http.ResponseWriter, r *http.Request, name string, route *route) {
 	r, done := a.inFlight.track(r)
 	defer done()
 	req := &request{w: w, httpReq: r, name: name, arrivedAt: time.Now()}
+	req.strictness, req.hasPathParam = route.strictness, name != ""
 	rc := http.NewResponseController(w)
 	err := a.authenticate(req)
 	if err == nil {
 		defer a.gateways.release(req.gateway)
 		var resp *response
-		resp, err = handle(a, req)
+		resp, err = route.handler(a, req)
 		if err == nil {
 			// The error is ignored because test recorders do not support deadlines.
 			_ = rc.SetWriteDeadline(time.Now().Add(requestTimeout))
@@ -171,9 +168,7 @@ func (a *API) authenticate(req *request) (err error) {
 			return &problem{Status: http.StatusUnauthorized, Code: "unauthenticated", Detail: err.Error()}
 		}
 		c.certNames = fmt.Sprintf("%q", names)
-		if credential, ok := strings.CutPrefix(req.httpReq.Header.Get("Authorization"), "Bearer "); ok {
-			c.credential = credential
-		}
+		c.credential, _ = httpinput.Credential(req.httpReq.Header)
 	}
 	req.host = c.host
 	req.gateway, err = a.gateways.get(req.httpReq.Context(), c, names)

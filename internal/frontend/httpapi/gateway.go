@@ -74,6 +74,7 @@ func (p *gatewayPool) get(ctx context.Context, c caller, certNames []string) (*g
 			},
 			TracerProvider: p.opts.TracerProvider,
 			MeterProvider:  noop.MeterProvider{},
+			OnUnreachable:  func(time.Duration, error) {}, // each request reports its own error
 		})
 		if err != nil {
 			return nil, err

@@ -16,8 +16,9 @@ type lockResponse struct {
 }
 
 func (a *API) getLock(req *request) (*response, error) {
-	params := req.query("stale")
+	params := req.query("name", "stale")
 	stale := params.boolean("stale")
+	params.fail(req.resolveName("name", params.Get("name")))
 	if params.err != nil {
 		return nil, params.err
 	}
@@ -35,7 +36,7 @@ func (a *API) getLock(req *request) (*response, error) {
 	return nil, &p
 }
 
-// readLock reads the lock that the request path refers to.
+// readLock reads the lock that the request refers to.
 func (req *request) readLock(ctx context.Context, stale bool) (lockResponse, error) {
 	readOptions := []client.ReadOption{client.Limit(maxEntriesPerLock), client.WithLiveness()}
 	explain := req.gateway.Explain

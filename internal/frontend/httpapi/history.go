@@ -10,7 +10,7 @@ import (
 	"github.com/lockd/lockd/internal/security/impersonate"
 )
 
-// getHistory returns the merged history of all nodes, for the lock in the path or for a prefix.
+// getHistory returns the merged history of all nodes, for one lock or for a prefix.
 func (a *API) getHistory(req *request) (*response, error) {
 	q, err := parseHistoryQuery(req)
 	if err != nil {
@@ -31,11 +31,17 @@ func (a *API) getHistory(req *request) (*response, error) {
 }
 
 func parseHistoryQuery(req *request) (client.HistoryQuery, error) {
-	allowed := []string{"since", "until", "ended", "limit"}
+	allowed := []string{"since", "until", "ended...", "limit", "name"}
 	if req.name == "" {
 		allowed = append(allowed, "prefix")
 	}
 	p := req.query(allowed...)
+	if p.Has("name") {
+		p.fail(req.resolveName("name", p.Get("name")))
+		if p.Has("prefix") {
+			p.fail(invalidRequest("prefix and name are mutually exclusive"))
+		}
+	}
 	q := client.HistoryQuery{
 		Name: req.name, Prefix: p.Get("prefix"), Limit: p.limit(0),
 		Since: p.pastTime("since", req.arrivedAt), Until: p.pastTime("until", req.arrivedAt),
@@ -65,7 +71,7 @@ func (p *queryParams) pastTime(name string, now time.Time) time.Time {
 	// An unescaped plus sign in the zone offset arrives as a space.
 	t, err := time.Parse(time.RFC3339, strings.ReplaceAll(text, " ", "+"))
 	if err != nil {
-		p.err = invalidRequest("invalid %s %q: use RFC 3339, or a duration such as 12h or 7d", name, text)
+		p.fail(invalidRequest("invalid %s %q: use RFC 3339, or a duration such as 12h or 7d", name, text))
 	}
 	return t
 }

@@ -50,13 +50,18 @@ type Lease struct {
 //   - A duplicate that arrives after the lease was released acquires the lock again.
 func (a *API) acquireIdempotent(ctx context.Context, req *request, params *acquireParams) (*grant, error) {
 	// Check the access rules here, because findLease bypasses the client port.
-	if err := req.authorize(access.Hold, req.name); err != nil {
-		return nil, err
+	for _, name := range params.Names {
+		if err := req.authorize(access.Hold, name); err != nil {
+			return nil, err
+		}
 	}
 	attempt, start := *params, time.Now()
 	for {
-		if g, err := a.findLease(ctx, req, params); g != nil || err != nil {
-			return g, err
+		// A duplicate has all of the names, but a different request with this ID may have any.
+		for _, name := range params.Names {
+			if g, err := a.findLease(ctx, req, params, name); g != nil || err != nil {
+				return g, err
+			}
 		}
 		g, err := a.acquireInSession(ctx, req, &attempt)
 		if !errors.Is(err, client.ErrSessionExpired) && !errors.Is(err, client.ErrAlreadyHeld) {
@@ -114,14 +119,14 @@ func (a *API) acquireOrFind(
 			// For example, ErrForbidden is returned if that lease has used up the caller's quota.
 			if errors.Is(r.err, client.ErrNotAcquired) || errors.Is(r.err, client.ErrWrongKind) ||
 				errors.Is(r.err, client.ErrForbidden) {
-				if g, err := a.findLease(ctx, req, params); g != nil || err != nil {
+				if g, err := a.findLease(ctx, req, params, req.name); g != nil || err != nil {
 					return g, err
 				}
 			}
 			return r.lease, r.err
 		case <-ticker.C:
 			pollCtx, cancel := context.WithTimeout(ctx, leasePollInterval)
-			g, err := a.findLease(pollCtx, req, params)
+			g, err := a.findLease(pollCtx, req, params, req.name)
 			cancel()
 			// Ignore errors other than an ID mismatch. The next tick retries the lookup.
 			if g != nil || err != nil && toProblem(err).Code == codeIDMismatch {
@@ -131,9 +136,10 @@ func (a *API) acquireOrFind(
 	}
 }
 
-// findLease renews and returns the oldest lease with the request's ID, or nil if there is none.
-func (a *API) findLease(ctx context.Context, req *request, params *acquireParams) (*grant, error) {
-	leases, err := a.opts.Leases(ctx, req.name, session.ID(params.id))
+// findLease renews and returns the oldest lease on name that has the request's ID. It returns nil
+// if there is none.
+func (a *API) findLease(ctx context.Context, req *request, params *acquireParams, name string) (*grant, error) {
+	leases, err := a.opts.Leases(ctx, name, session.ID(params.id))
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", client.ErrUnavailable, err)
 	}
@@ -141,12 +147,12 @@ func (a *API) findLease(ctx context.Context, req *request, params *acquireParams
 		if difference := params.differsFrom(&found); difference != "" {
 			return nil, &problem{
 				Status: http.StatusUnprocessableEntity, Code: codeIDMismatch, ExitCode: apitypes.ExitUsage,
-				Detail: fmt.Sprintf("the id belongs to a different request for %q: %s", req.name, difference),
+				Detail: fmt.Sprintf("the id belongs to a different request for %q: %s", name, difference),
 				Hint:   "generate a new id for each request",
 			}
 		}
 		l := req.gateway.Lease(client.LeaseRef{Name: req.name, ID: params.id, Token: found.Token})
-		if err := l.Renew(ctx, time.Duration(params.TTL)); errors.Is(err, client.ErrNotHeld) {
+		if err := l.Renew(ctx, params.ttl); errors.Is(err, client.ErrNotHeld) {
 			continue // the lease ended after the lookup
 		} else if err != nil {
 			return nil, err
@@ -169,7 +175,7 @@ func (params *acquireParams) differsFrom(l *Lease) string {
 		mode = client.ModeSlot
 	}
 	switch {
-	case len(l.Names) != 1:
+	case !slices.Equal(slices.Sorted(slices.Values(l.Names)), slices.Sorted(slices.Values(params.Names))):
 		return "its lease includes other locks"
 	case l.Mode != mode:
 		return fmt.Sprintf("its mode is %v, not %v", l.Mode, mode)

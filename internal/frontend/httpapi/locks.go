@@ -86,7 +86,7 @@ func (p *queryParams) holderFilters() (options []client.ReadOption) {
 	if p.Has("held_for") {
 		d, err := apitypes.ParseDuration(p.Get("held_for"))
 		if err != nil {
-			p.err = invalidRequest("invalid duration %q for held_for (use e.g. 1h)", p.Get("held_for"))
+			p.fail(invalidRequest("invalid duration %q for held_for (use e.g. 1h)", p.Get("held_for")))
 		}
 		options = append(options, client.HeldFor(d))
 	}

@@ -16,6 +16,9 @@ type permission struct {
 }
 
 func (a *API) getMe(req *request) (*response, error) {
+	if err := req.query().err; err != nil {
+		return nil, err
+	}
 	body := meResponse{ClusterName: a.opts.ClusterName}
 	switch {
 	case req.identity != nil:

@@ -9,6 +9,9 @@ import (
 var openAPIDocument []byte
 
 // getOpenAPI serves the OpenAPI document.
-func (a *API) getOpenAPI(*request) (*response, error) {
+func (a *API) getOpenAPI(req *request) (*response, error) {
+	if err := req.query().err; err != nil {
+		return nil, err
+	}
 	return jsonResponse(json.RawMessage(openAPIDocument))
 }

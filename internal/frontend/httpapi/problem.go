@@ -10,6 +10,7 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/frontend/httpinput"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
@@ -53,6 +54,15 @@ func overloadedError(detail string) error {
 func toProblem(err error) *problem {
 	if p, ok := errors.AsType[*problem](err); ok {
 		return p
+	}
+	if e, ok := errors.AsType[*httpinput.Error](err); ok {
+		switch e.Status {
+		case http.StatusRequestEntityTooLarge:
+			return &problem{Status: e.Status, Code: "too-large", Detail: e.Message}
+		case http.StatusUnsupportedMediaType:
+			return &problem{Status: e.Status, Code: "media-type", Detail: e.Message}
+		}
+		return toProblem(invalidRequest("%s", e.Message))
 	}
 	p := &problem{Detail: err.Error()}
 	if e, ok := errors.AsType[*client.Error](err); ok {

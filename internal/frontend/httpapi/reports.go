@@ -34,7 +34,7 @@ func (a *API) checkTokens(req *request) (*response, error) {
 			Token uint64 `json:"token"`
 		} `json:"tokens"`
 	}
-	if err := req.decodeBody(&params); err != nil {
+	if err := req.decode(&params); err != nil {
 		return nil, err
 	}
 	if len(params.Tokens) == 0 {

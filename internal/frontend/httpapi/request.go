@@ -6,15 +6,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"mime"
 	"net/http"
-	"net/url"
-	"slices"
-	"strconv"
 	"time"
 
-	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/frontend/httpinput"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 	"github.com/lockd/lockd/internal/security/access"
 )
@@ -23,12 +18,15 @@ import (
 type request struct {
 	w         http.ResponseWriter
 	httpReq   *http.Request
-	name      string // lock name or lease reference from the path
+	name      string // lock name or lease reference from the path or from a parameter
 	arrivedAt time.Time
 	traceCtx  context.Context //nolint:containedctx // request-scoped, as in http.Request
 	host      string          // the caller's host
 	identity  *access.Identity
 	gateway   *gateway
+
+	strictness   httpinput.Strictness
+	hasPathParam bool // name is from the path
 }
 
 // timeoutContext returns a context that is canceled with the request, or after requestTimeout.
@@ -82,124 +80,4 @@ func encodeJSON(v any, indent string) []byte {
 		panic(fmt.Sprintf("httpapi: encode response of type %T: %v", v, err))
 	}
 	return apitypes.EscapeControls(b.Bytes())
-}
-
-// decodeBody decodes the JSON body of the request into dst. An empty body leaves dst unchanged.
-func (req *request) decodeBody(dst any) error {
-	if req.httpReq.ContentLength == 0 {
-		return nil
-	}
-	mediaType, _, err := mime.ParseMediaType(req.httpReq.Header.Get("Content-Type"))
-	if err != nil || mediaType != "application/json" {
-		return &problem{
-			Status: http.StatusUnsupportedMediaType,
-			Code:   "media-type",
-			Detail: "Content-Type must be application/json",
-		}
-	}
-	d := json.NewDecoder(http.MaxBytesReader(req.w, req.httpReq.Body, maxBodySize))
-	d.DisallowUnknownFields()
-	err = d.Decode(dst)
-	if err == nil {
-		if _, tokenErr := d.Token(); !errors.Is(tokenErr, io.EOF) {
-			err = errors.New("unexpected data after the JSON value")
-		}
-	}
-	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
-		return &problem{
-			Status: http.StatusRequestEntityTooLarge,
-			Code:   "too-large",
-			Detail: fmt.Sprintf("request body exceeds %d bytes", maxBodySize),
-		}
-	}
-	if err != nil {
-		return invalidRequest("invalid request body: %v", err)
-	}
-	return nil
-}
-
-// duration is a time.Duration that is encoded in JSON as a string, such as "60s".
-type duration time.Duration
-
-// UnmarshalJSON implements json.Unmarshaler.
-func (d *duration) UnmarshalJSON(b []byte) error {
-	var text string
-	if json.Unmarshal(b, &text) != nil {
-		return fmt.Errorf("invalid duration %s: use a string with a unit, such as \"60s\"", b)
-	}
-	parsed, err := apitypes.ParseDuration(text)
-	*d = duration(parsed)
-	return err
-}
-
-// queryParams holds the query parameters of a request and the last error from parsing them. Unknown
-// parameters are errors, because ignoring a misspelled one would change the meaning of the request.
-type queryParams struct {
-	url.Values
-	err error
-}
-
-func (req *request) query(allowed ...string) *queryParams {
-	values, err := url.ParseQuery(req.httpReq.URL.RawQuery)
-	p := &queryParams{Values: values}
-	if err != nil {
-		p.err = invalidRequest("invalid query string: %v", err)
-	}
-	for name := range values {
-		if !slices.Contains(allowed, name) {
-			p.err = invalidRequest("unknown query parameter %q (allowed: %q)", name, allowed)
-		}
-	}
-	return p
-}
-
-// logIndex parses a parameter as a log index. It returns 0 if the parameter is absent.
-func (p *queryParams) logIndex(name string) uint64 {
-	text := p.Get(name)
-	if text == "" {
-		return 0
-	}
-	n, err := strconv.ParseUint(text, 10, 64)
-	if err != nil {
-		p.err = invalidRequest("invalid %s %q: must be a non-negative integer", name, text)
-	}
-	return n
-}
-
-// limit parses the parameter "limit" as an integer from 1 to maxPageSize. It returns fallback if
-// the parameter is absent.
-func (p *queryParams) limit(fallback int) int {
-	text := p.Get("limit")
-	if text == "" {
-		return fallback
-	}
-	n, err := strconv.Atoi(text)
-	if err != nil || n < 1 || n > maxPageSize {
-		p.err = invalidRequest("invalid limit %q: must be an integer from 1 to %d", text, maxPageSize)
-		return fallback
-	}
-	return n
-}
-
-// boolean parses a parameter as true or false. It returns false if the parameter is absent, and
-// true if it has no value.
-func (p *queryParams) boolean(name string) bool {
-	text := p.Get(name)
-	if text == "" {
-		return p.Has(name)
-	}
-	b, err := strconv.ParseBool(text)
-	if err != nil {
-		p.err = invalidRequest("invalid %s %q: must be true or false", name, text)
-	}
-	return b
-}
-
-// readOptions returns the client options for the parameter "stale". A stale read does not request
-// liveness, so that it never waits for the leader.
-func (p *queryParams) readOptions() []client.ReadOption {
-	if p.boolean("stale") {
-		return []client.ReadOption{client.Stale()}
-	}
-	return []client.ReadOption{client.WithLiveness()}
 }

@@ -3,8 +3,10 @@ package httpapi
 import (
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 
+	"github.com/lockd/lockd/internal/frontend/httpinput"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
@@ -13,28 +15,39 @@ import (
 // The API does not use http.ServeMux, which cleans paths and would thereby change some lock names.
 type route struct {
 	method, path string
+	strictness   httpinput.Strictness
 	handler      func(a *API, req *request) (*response, error)
 }
 
-// routes lists all endpoints. Keep it in sync with openapi.json.
+// routes lists all endpoints. Keep it in sync with openapi.json. A new route must be
+// httpinput.Strict.
 var routes = []route{
-	{"GET", "/v1/locks", (*API).listLocks},
-	{"GET", "/v1/locks/{name}", (*API).getLock},
-	{"POST", "/v1/locks/{name}", requireWrite((*API).acquire)},
-	{"GET", "/v1/locks/{name}/history", (*API).getHistory},
-	{"POST", "/v1/locks/{name}/break", requireWrite((*API).breakHold)},
-	{"PUT", "/v1/leases/{lease}", requireWrite((*API).renew)},
-	{"DELETE", "/v1/leases/{lease}", requireWrite((*API).release)},
-	{"GET", "/v1/history", (*API).getHistory},
-	{"GET", "/v1/watch", (*API).watch},
-	{"POST", "/v1/tokens:check", (*API).checkTokens},
-	{"GET", "/v1/top", (*API).getTop},
-	{"GET", "/v1/timeline", (*API).getTimeline},
-	{"GET", "/v1/sessions", (*API).listSessions},
-	{"GET", "/v1/sessions/{id}", (*API).getSession},
-	{"GET", "/v1/cluster", (*API).getCluster},
-	{"GET", "/v1/me", (*API).getMe},
-	{"GET", "/v1/openapi.json", (*API).getOpenAPI},
+	{"GET", "/v1/locks", httpinput.StrictQuery, (*API).listLocks},
+	{"GET", "/v1/locks/{name}", httpinput.StrictQuery, (*API).getLock},
+	{"POST", "/v1/locks/{name}", httpinput.StrictBody, requireWrite((*API).acquire)},
+	{"GET", "/v1/locks/{name}/history", httpinput.StrictQuery, (*API).getHistory},
+	{"POST", "/v1/locks/{name}/break", httpinput.StrictBody, requireWrite((*API).breakHold)},
+	{"PUT", "/v1/leases/{lease}", httpinput.StrictBody, requireWrite((*API).renew)},
+	{"PATCH", "/v1/leases/{lease}", httpinput.Strict, requireWrite((*API).setValue)},
+	{"DELETE", "/v1/leases/{lease}", httpinput.Lenient, requireWrite((*API).release)},
+	{"GET", "/v1/history", httpinput.StrictQuery, (*API).getHistory},
+	{"GET", "/v1/watch", httpinput.StrictQuery, (*API).watch},
+	{"POST", "/v1/tokens:check", httpinput.StrictBody, (*API).checkTokens},
+	{"GET", "/v1/top", httpinput.StrictQuery, (*API).getTop},
+	{"GET", "/v1/timeline", httpinput.StrictQuery, (*API).getTimeline},
+	{"GET", "/v1/sessions", httpinput.StrictQuery, (*API).listSessions},
+	{"GET", "/v1/sessions/{id}", httpinput.StrictQuery, (*API).getSession},
+	{"GET", "/v1/cluster", httpinput.StrictQuery, (*API).getCluster},
+	{"GET", "/v1/me", httpinput.Lenient, (*API).getMe},
+	{"GET", "/v1/openapi.json", httpinput.Lenient, (*API).getOpenAPI},
+
+	// These routes take the name or lease as a parameter, which a proxy does not normalize.
+	{"POST", "/v1/locks", httpinput.Strict, requireWrite((*API).acquire)},
+	{"GET", "/v1/locks:get", httpinput.Strict, (*API).getLock},
+	{"POST", "/v1/locks:break", httpinput.Strict, requireWrite((*API).breakHold)},
+	{"PUT", "/v1/leases", httpinput.Strict, requireWrite((*API).renew)},
+	{"PATCH", "/v1/leases", httpinput.Strict, requireWrite((*API).setValue)},
+	{"DELETE", "/v1/leases", httpinput.Strict, requireWrite((*API).release)},
 }
 
 // requireWrite wraps a handler that modifies locks. Without access rules, it rejects requests that
@@ -55,6 +68,7 @@ func requireWrite(handler func(a *API, req *request) (*response, error)) func(a 
 // findRoute returns the route for a request and the value of its path parameter. If no route
 // matches, it returns the methods that are allowed for the path.
 func findRoute(method, escapedPath string) (found *route, name string, allowedMethods []string) {
+	escapedPath = escapeSlashes(escapedPath)
 	for i := range routes {
 		param, ok := matchPath(routes[i].path, escapedPath)
 		switch {
@@ -65,6 +79,44 @@ func findRoute(method, escapedPath string) (found *route, name string, allowedMe
 		}
 	}
 	return nil, "", allowedMethods
+}
+
+// operationNames lists words that are more likely an attempt to name an operation than the end of a
+// lock name, as in /v1/locks/backup/unlock.
+var operationNames = []string{
+	"acquire", "lock", "trylock", "try", "release", "unlock", "renew", "refresh", "extend", "keepalive", "heartbeat",
+	"watch", "check", "status", "holders", "waiters", "value",
+}
+
+// escapeSlashes encodes the slashes in the lock name or lease reference of a path. People omit the
+// encoding, and some proxies remove it. An ambiguous path is returned unchanged, so that it matches
+// no route.
+func escapeSlashes(path string) string {
+	if ref, ok := strings.CutPrefix(path, Prefix+"leases/"); ok && isNormalPath(ref) && !endsInOperation(ref) {
+		return Prefix + "leases/" + strings.ReplaceAll(ref, "/", "%2F")
+	}
+	name, ok := strings.CutPrefix(path, Prefix+"locks/")
+	if !ok || !isNormalPath(name) || endsInOperation(name) {
+		return path
+	}
+	suffix := ""
+	if strings.HasSuffix(name, "/break") || strings.HasSuffix(name, "/history") {
+		i := strings.LastIndexByte(name, '/')
+		name, suffix = name[:i], name[i:]
+	}
+	return Prefix + "locks/" + strings.ReplaceAll(name, "/", "%2F") + suffix
+}
+
+func endsInOperation(path string) bool {
+	i := strings.LastIndexByte(path, '/')
+	return i >= 0 && slices.Contains(operationNames, path[i+1:])
+}
+
+// isNormalPath reports whether a relative path has no segment that normalization would remove.
+func isNormalPath(path string) bool {
+	return !slices.ContainsFunc(strings.Split(path, "/"), func(segment string) bool {
+		return segment == "" || segment == "." || segment == ".."
+	})
 }
 
 // matchPath reports whether an escaped path matches a pattern, and returns the unescaped value of

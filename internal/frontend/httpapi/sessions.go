@@ -1,8 +1,6 @@
 package httpapi
 
 import (
-	"encoding/hex"
-
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
@@ -42,8 +40,8 @@ func (a *API) getSession(req *request) (*response, error) {
 	if p.err != nil {
 		return nil, p.err
 	}
-	id, err := hex.DecodeString(req.name)
-	if err != nil || len(id) != len(client.SessionID{}) {
+	id, ok := parseID(req.name)
+	if !ok {
 		return nil, invalidRequest("invalid session ID %q: must be 32 hexadecimal digits", req.name)
 	}
 	ctx, cancel := req.timeoutContext()

@@ -17,6 +17,7 @@ const heartbeatInterval = 15 * time.Second
 // watchParams returns the lock name or prefix and the watch options of a request.
 func (req *request) watchParams() (name string, options []client.WatchOption, err error) {
 	p := req.query("prefix", "name", "after", "current")
+	current := p.boolean("current")
 	if p.err != nil {
 		return "", nil, p.err
 	}
@@ -31,7 +32,7 @@ func (req *request) watchParams() (name string, options []client.WatchOption, er
 	after := req.httpReq.Header.Get("Last-Event-ID")
 	if after == "" {
 		after = p.Get("after")
-		if p.Has("current") {
+		if current {
 			options = append(options, client.Current())
 		}
 	}
@@ -122,6 +123,9 @@ func (req *request) stream(ctx context.Context, start client.Revision, events <-
 		return err == nil && rc.Flush() == nil
 	}
 	req.w.Header().Set("Content-Type", "text/event-stream")
+	// A proxy that buffers or compresses the stream would delay the events.
+	req.w.Header().Set("X-Accel-Buffering", "no")
+	req.w.Header().Set("Cache-Control", "no-store, no-transform")
 	heartbeat := time.NewTicker(heartbeatInterval)
 	defer heartbeat.Stop()
 	for open := send(": lockd\nid: %s\n\n", start); open; {

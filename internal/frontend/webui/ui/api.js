@@ -6,8 +6,9 @@
  * @typedef {Record<string, string | number | undefined>} Query
  */
 
-// The credential is kept in sessionStorage, so it is discarded when the tab is closed.
-const credentialKey = 'lockd-credential';
+// The credential is kept in sessionStorage, so it is discarded when the tab is closed. The key
+// includes the path, because a proxy can publish several clusters under one origin.
+const credentialKey = `lockd-credential:${location.pathname}`;
 
 /** @type {Promise<Me> | undefined} */
 let cachedMe;
@@ -70,8 +71,21 @@ async function request(path, query, options) {
 	}
 	const offset = Date.parse(response.headers.get('Date') ?? '') - Date.now();
 	clockOffset = Math.abs(offset) >= minClockOffset ? offset : 0;
-	if (!response.ok) throw new ApiError(response.status, await response.json().catch(() => ({})));
+	if (!response.ok) throw new ApiError(response.status, await readProblem(response));
 	return response;
+}
+
+/**
+ * Returns the error in a response. The node's Host and Origin checks respond with plain text, and
+ * a proxy responds with its own page.
+ * @param {Response} response
+ * @returns {Promise<Problem>}
+ */
+async function readProblem(response) {
+	const type = response.headers.get('Content-Type') ?? '';
+	if (type.includes('json')) return response.json().catch(() => ({}));
+	if (response.status >= 502) return { detail: `The proxy cannot reach the node (status ${response.status}).` };
+	return { detail: type.startsWith('text/plain') ? (await response.text()).trim() : '' };
 }
 
 /**
@@ -103,8 +117,17 @@ export const getMe = () =>
 		throw e;
 	}));
 
-/** @param {string} name */
-export const lockPath = (name) => `locks/${encodeURIComponent(name)}`;
+/**
+ * Returns the path and the query for an operation on a lock. A name with slashes or only dots goes
+ * into the query, because browsers and proxies normalize paths.
+ * @param {string} name
+ * @param {'get' | 'history' | 'break'} operation
+ * @returns {[string, Query]}
+ */
+export function lockRequest(name, operation) {
+	if (/[/\\;]|^\.+$/.test(name)) return [operation === 'history' ? 'history' : `locks:${operation}`, { name }];
+	return [`locks/${encodeURIComponent(name)}${operation === 'get' ? '' : `/${operation}`}`, {}];
+}
 
 /**
  * Starts a watch. Resolves once the watch is active, with a promise for its first event.

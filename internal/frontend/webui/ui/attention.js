@@ -1,6 +1,6 @@
 // The section of the overview that lists holders that need attention.
 
-import { lockPath } from './api.js';
+import { lockRequest } from './api.js';
 import { clientLabel } from './client.js';
 import { emptyState, lockLink, note, section, table, waiterCount } from './components.js';
 import { diagnoseHolder, diagnoseLock } from './diagnosis.js';
@@ -26,7 +26,7 @@ export async function findProblems(contended, signal) {
 		.map((lock) => lock.name);
 	const names = [...new Set([...(await contended), ...suspects])].slice(0, maxInspectedLocks);
 	/** @type {import('../types').Lock[]} */
-	const inspected = await Promise.all(names.map((name) => readState(lockPath(name), {}, signal)));
+	const inspected = await Promise.all(names.map((name) => readState(...lockRequest(name, 'get'), signal)));
 	const problems = [
 		...inspected.flatMap((lock) => diagnoseLock(lock).map((finding) => ({ ...finding, lock }))),
 		...page.locks.flatMap(({ holder, ...lock }) =>

@@ -1,6 +1,6 @@
 // The confirmation dialog for breaking a hold, that is, forcing a client to give up a lock.
 
-import { lockPath, postJSON } from './api.js';
+import { lockRequest, postJSON } from './api.js';
 import { clientLabel } from './client.js';
 import { h, userText } from './dom.js';
 import { elapsedTime, formatDuration } from './format.js';
@@ -74,7 +74,8 @@ export function showBreakDialog(lock, holder) {
 		errorMessage.textContent = '';
 		try {
 			const timing = grace.value === 'now' ? { now: true } : { grace: grace.value };
-			await postJSON(`${lockPath(lock.name)}/break`, { token: holder.token, reason: reason.value, ...timing });
+			const [path, target] = lockRequest(lock.name, 'break');
+			await postJSON(path, { ...target, token: holder.token, reason: reason.value, ...timing });
 			const selectedLabel = grace.selectedOptions[0].text;
 			const result = lease
 				? ` loses the lock ${selectedLabel}.`

@@ -1,6 +1,6 @@
 // The detail view of a lock: its holders, queue and history.
 
-import { getJSON, getMe, lockPath } from './api.js';
+import { getJSON, getMe, lockRequest } from './api.js';
 import { backgroundLoader } from './background.js';
 import { showBreakDialog } from './break-dialog.js';
 import { renderCharts } from './chart.js';
@@ -65,7 +65,7 @@ export function lockView(name, params) {
 		updatesInPlace: true,
 		async load(signal, viewSignal) {
 			/** @type {Lock} */
-			const lock = await readState(lockPath(name), {}, signal);
+			const lock = await readState(...lockRequest(name, 'get'), signal);
 			const { rules, may: permissions = [] } = await getMe();
 			const canBreak =
 				!rules || permissions.some(({ verb, prefix }) => verb === 'break' && name.startsWith(prefix));

@@ -1,6 +1,6 @@
 // Loading and rendering of history records: holds, summaries, failed waits and coverage.
 
-import { getJSON, lockPath, serverNow } from './api.js';
+import { getJSON, lockRequest, serverNow } from './api.js';
 import { clientLabel, describeBreak, detail, originDetails } from './client.js';
 import { lockLink, lockURL, note, section, table } from './components.js';
 import { h, userText } from './dom.js';
@@ -32,9 +32,10 @@ export const endSeverity = { expired: 'critical', broken: 'critical', forgotten:
  */
 export async function loadRecords(name, period, query, signal) {
 	const interval = resolvePeriod(period);
-	const path = name ? `${lockPath(name)}/history` : 'history';
+	const [path, target] = name ? lockRequest(name, 'history') : ['history', {}];
+	const params = { ...query, ...target, since: period.since, until: period.until || undefined };
 	/** @type {History} */
-	const history = await getJSON(path, { ...query, since: period.since, until: period.until || undefined }, signal);
+	const history = await getJSON(path, params, signal);
 	const gaps = findGaps(interval, history.coverage.map(toInterval));
 	const beforeStart = gaps[0]?.from === interval.from && precedesHistory(gaps[0], history) ? gaps.shift() : undefined;
 	return { ...history, interval, gaps, beforeStart };

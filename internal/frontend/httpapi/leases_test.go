@@ -1,0 +1,62 @@
+package httpapi_test
+
+import (
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestAcquireSeveralNames(t *testing.T) {
+	t.Parallel()
+	n := startNode(t)
+	var l, retry, conflict struct {
+		lease
+		Names []string
+	}
+	n.doJSON("POST", "/v1/locks", `{"names":["a","b"],`+idField+`}`, &l)
+	if !slices.Equal(l.Names, []string{"a", "b"}) || !slices.Equal(n.holders("b"), []uint64{l.Token}) {
+		t.Fatalf("got %+v, want one lease on a and b", l)
+	}
+	if n.doJSON("POST", "/v1/locks", `{"names":["b","a"],`+idField+`}`, &retry); retry.Token != l.Token {
+		t.Errorf("retry: got %+v, want token %d", retry, l.Token)
+	}
+	for _, names := range []string{`["a"]`, `["a","c"]`, `["a","b","c"]`, `["c","a"]`} {
+		n.checkStatus(http.StatusUnprocessableEntity, "POST", "/v1/locks", `{"names":`+names+`,`+idField+`}`)
+	}
+	status := n.doJSON("POST", "/v1/locks", `{"names":["c","b","d"]}`, &conflict)
+	if status != http.StatusConflict || conflict.Why.Obstacle != "held" || len(n.holders("c")) > 0 {
+		t.Errorf("overlapping names: got %d %+v, want 409 with the obstacle on b", status, conflict.Why)
+	}
+	n.checkStatus(http.StatusNoContent, "DELETE", l.URL, "")
+	if tokens := n.holders("b"); len(tokens) > 0 {
+		t.Errorf("after the release: got holders %d of b, want none", tokens)
+	}
+}
+
+// TestRetryNeedsPermissionForEveryName checks the lookup by ID, which bypasses the client port.
+func TestRetryNeedsPermissionForEveryName(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, withRules(t))
+	n.checkStatus(http.StatusOK, "POST", "/v1/locks", `{"name":"jobs/a",`+idField+`}`, "Authorization", "Bearer team")
+	n.checkStatus(http.StatusForbidden, "POST", "/v1/locks", `{"names":["jobs/a","secret"],`+idField+`}`,
+		"Authorization", "Bearer team")
+}
+
+func TestSetValue(t *testing.T) {
+	t.Parallel()
+	n := startNode(t)
+	_, l := n.acquire("a", `{"value":"starting"}`)
+	for _, value := range []string{"50%", ""} {
+		status := n.doJSON("PATCH", l.URL, `{"value":"`+value+`"}`, nil)
+		info, err := n.client.Get(t.Context(), "a")
+		if status != http.StatusNoContent || err != nil || string(info.Holders[0].Value) != value {
+			t.Errorf("set %q: got status %d, then %+v, %v", value, status, info, err)
+		}
+	}
+	wrongID := "/v1/leases/" + strings.Repeat("1", 32) + l.Lease[32:]
+	n.checkStatus(http.StatusGone, "PATCH", wrongID, `{"value":"x"}`)
+	n.checkStatus(http.StatusBadRequest, "PATCH", l.URL, `{"value":"`+strings.Repeat("x", 100<<10)+`"}`)
+	n.checkStatus(http.StatusNoContent, "DELETE", l.URL, "")
+	n.checkStatus(http.StatusGone, "PATCH", l.URL, `{"value":"x"}`)
+}

@@ -1,0 +1,161 @@
+package httpinput
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/lockd/lockd/internal/protocol/apitypes"
+)
+
+// Strictness selects the parts of a request in which every unknown parameter is an error. A part
+// that a released version ignored must stay lenient, because working programs may send unrelated
+// data in it.
+type Strictness uint8
+
+// Values of [Strictness].
+const (
+	Lenient     Strictness = 0
+	StrictQuery Strictness = 1
+	StrictBody  Strictness = 2
+	Strict                 = StrictQuery | StrictBody
+)
+
+// Error is the reason why a request was rejected.
+type Error struct {
+	Status  int // HTTP status code
+	Message string
+}
+
+// Error implements error.
+func (e *Error) Error() string { return e.Message }
+
+func badRequest(format string, args ...any) error {
+	return &Error{http.StatusBadRequest, fmt.Sprintf(format, args...)}
+}
+
+// param is one occurrence of a parameter in a request.
+type param struct {
+	name   string
+	text   string          // value in a query string or form
+	json   json.RawMessage // value in a JSON body; nil for a query string or form
+	isBare bool            // the name has no equals sign, as in "?stale"
+	inBody bool
+}
+
+// read returns the parameters of a request that are among names, with their names normalized. It
+// checks all other input as described in the package documentation.
+func read(w http.ResponseWriter, r *http.Request, strictness Strictness, names []string) ([]param, error) {
+	isWrite := r.Method != http.MethodGet && r.Method != http.MethodHead
+	e := endpoint{names: names, strictness: strictness, isWrite: isWrite}
+	if err := e.checkHeaders(w, r.Header); err != nil {
+		return nil, err
+	}
+	query, err := parseForm(r.URL.RawQuery)
+	if err != nil {
+		if len(names) > 0 || strictness&StrictQuery != 0 {
+			return nil, badRequest("invalid query string: %v", err)
+		}
+		Warn(w, "the query string is invalid and was ignored")
+	}
+	body, err := readBody(w, r, strictness)
+	if err != nil {
+		if strictness&StrictBody != 0 {
+			return nil, err
+		}
+		Warn(w, "the request body is invalid and was ignored")
+	}
+	return e.filter(w, append(query, body...))
+}
+
+// parseForm parses a query string or a URL-encoded form. Unlike url.ParseQuery, it preserves the
+// order of the parameters and distinguishes "a" from "a=".
+func parseForm(form string) (params []param, err error) {
+	for pair := range strings.SplitSeq(form, "&") {
+		if pair == "" {
+			continue
+		}
+		values, err := url.ParseQuery(pair)
+		if err != nil {
+			return nil, err
+		}
+		for name := range values { // exactly one
+			params = append(params, param{name: name, text: values.Get(name), isBare: !strings.Contains(pair, "=")})
+		}
+	}
+	return params, nil
+}
+
+// Values returns the named parameters of a request as text. A name that ends in "..." is a list,
+// which may occur several times. All errors are of type *[Error].
+func Values(w http.ResponseWriter, r *http.Request, strictness Strictness, names ...string) (url.Values, error) {
+	plainNames, isList := make([]string, len(names)), map[string]bool{}
+	for i, name := range names {
+		plain, ok := strings.CutSuffix(name, "...")
+		plainNames[i], isList[plain] = plain, ok
+	}
+	params, err := read(w, r, strictness, plainNames)
+	if err != nil {
+		return nil, err
+	}
+	values := url.Values{}
+	for _, p := range params {
+		text, err := p.scalar()
+		if err != nil {
+			return nil, err
+		}
+		if values.Has(p.name) && !isList[p.name] && values.Get(p.name) != text {
+			return nil, conflictError(p.name)
+		}
+		values.Add(p.name, text)
+	}
+	return values, nil
+}
+
+func conflictError(name string) error {
+	return badRequest("parameter %s is repeated with different values", name)
+}
+
+// scalar returns the value as text. A JSON object or array is an error.
+func (p param) scalar() (text string, err error) {
+	switch {
+	case p.json == nil:
+		return p.text, nil
+	case p.json[0] == '"':
+		err = json.Unmarshal(p.json, &text)
+		return text, err
+	case p.json[0] == '{' || p.json[0] == '[':
+		return "", badRequest("invalid %s: must be a single value, not an object or array", p.name)
+	}
+	return string(p.json), nil
+}
+
+// parseBool parses the value of the named boolean parameter.
+func parseBool(name, text string) (bool, error) {
+	b, err := apitypes.ParseBool(text)
+	if err != nil {
+		return false, badRequest("invalid value %.40q for %s (use true or false)", text, name)
+	}
+	return b, nil
+}
+
+// Flag returns the value of a boolean parameter in the result of [Values]. It returns false if the
+// parameter is absent, and true if its value is empty.
+func Flag(values url.Values, name string) (bool, error) {
+	if values.Get(name) == "" {
+		return values.Has(name), nil
+	}
+	return parseBool(name, values.Get(name))
+}
+
+// Credential returns the bearer credential of a request. The scheme is case-insensitive (RFC 9110,
+// section 11.1).
+func Credential(header http.Header) (credential string, ok bool) {
+	scheme, credential, ok := strings.Cut(header.Get("Authorization"), " ")
+	if !ok || !strings.EqualFold(scheme, "Bearer") {
+		return "", false
+	}
+	return credential, true
+}

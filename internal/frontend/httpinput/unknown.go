@@ -1,0 +1,184 @@
+package httpinput
+
+import (
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"unicode"
+)
+
+// Limits of warnings. By default, nginx rejects a response whose header exceeds 4 KiB.
+const (
+	maxWarnings     = 8
+	maxReportedName = 40 // bytes of an unknown name
+)
+
+// synonyms maps a parameter to the names and words that other lock services use for it, in the form
+// that fold returns.
+var synonyms = map[string]string{
+	"ttl": "timetolive timeout expire expires expiry expiration duration leasetime lifetime lease " +
+		"seconds secs ex px hold maxage validity validfor extend",
+	"wait":     "timeout block blocking nonblocking nowait try trylock retry retries deadline",
+	"shared":   "mode read readonly write exclusive type kind",
+	"slots":    "limit permits semaphore capacity max concurrency",
+	"count":    "permits weight",
+	"priority": "prio",
+	"value":    "val data payload metadata",
+	"identity": "owner holder",
+	"id":       "uuid guid idempotency leaseid",
+	"name":     "lock lockname key resource",
+	"names":    "locks keys resources",
+	"grace":    "timeout ttl wait delay",
+	"now":      "force immediate immediately",
+	"stale":    "allowstale consistency local",
+	"prefix":   "namespace",
+}
+
+// Options that would change the effect of a request if they were supported.
+var (
+	unsupportedInWrites  = []string{"dryrun", "method", "cluster", "namespace", "ns", "dc", "cas"}
+	unsupportedInAcquire = []string{"atleast", "lockdelay", "reentrant", "release", "unlock", "renew", "autorenew"}
+)
+
+// endpoint describes the input that an endpoint accepts.
+type endpoint struct {
+	names      []string // its parameters
+	strictness Strictness
+	isWrite    bool
+}
+
+// filter returns the known parameters that are not null, with their names normalized. It rejects
+// the unknown ones or adds warnings for them. If e is strict, w may be nil.
+func (e endpoint) filter(w http.ResponseWriter, params []param) (known []param, err error) {
+	for _, p := range params {
+		folded := fold(p.name)
+		if i := slices.IndexFunc(e.names, func(name string) bool { return fold(name) == folded }); i >= 0 {
+			if p.name = e.names[i]; string(p.json) != "null" {
+				known = append(known, p)
+			}
+			continue
+		}
+		kind, strict := "query parameter", StrictQuery
+		if p.inBody || p.json != nil {
+			kind, strict = "field", StrictBody
+		}
+		if similar := e.similarNames(p.name); len(similar) > 0 {
+			return nil, badRequest("unknown %s %.40q; did you mean %s?", kind, p.name, strings.Join(similar, " or "))
+		}
+		if e.strictness&strict != 0 || e.isUnsupported(folded) {
+			return nil, badRequest("unknown %s %.40q (%s)", kind, p.name, e.describe())
+		}
+		Warn(w, "unknown "+kind+" "+escapeName(p.name)+" was ignored")
+	}
+	return known, nil
+}
+
+// isUnsupported reports whether a folded name is an option that the endpoint must not ignore.
+func (e endpoint) isUnsupported(name string) bool {
+	return e.isWrite && slices.Contains(unsupportedInWrites, name) ||
+		slices.Contains(e.names, "wait") && slices.Contains(unsupportedInAcquire, name)
+}
+
+func (e endpoint) describe() string {
+	if len(e.names) == 0 {
+		return "this request has no parameters"
+	}
+	return "allowed: " + strings.Join(e.names, ", ")
+}
+
+// similarNames returns the parameters that an unknown name probably stands for.
+func (e endpoint) similarNames(unknown string) (similar []string) {
+	folded, words := fold(unknown), splitWords(unknown)
+	for _, name := range e.names {
+		alternatives := strings.Fields(synonyms[name])
+		matches := folded == name || slices.Contains(alternatives, folded) ||
+			len(name) > 2 && isOneEditApart(folded, fold(name))
+		// Durations have many compound names, such as ttl_ms and acquireTimeout. Other words are
+		// also common in unrelated names, such as request_id and host_name.
+		if name == "ttl" || name == "wait" || name == "grace" {
+			matches = matches || strings.HasPrefix(folded, name) || slices.ContainsFunc(words, func(word string) bool {
+				return word == name || len(word) > 4 && slices.Contains(alternatives, word)
+			})
+		}
+		if matches {
+			similar = append(similar, name)
+		}
+	}
+	return similar
+}
+
+// checkHeaders rejects headers that appear to set a parameter, and warns about other headers that
+// the caller expects to have an effect.
+func (e endpoint) checkHeaders(w http.ResponseWriter, header http.Header) error {
+	for _, key := range slices.Sorted(maps.Keys(header)) {
+		name := strings.TrimPrefix(strings.ReplaceAll(strings.ToLower(key), "_", "-"), "x-")
+		option, hasPrefix := strings.CutPrefix(name, "lockd-")
+		switch {
+		case hasPrefix && slices.Contains([]string{"credential", "auth", "authorization"}, option):
+			return badRequest("unknown header %s; send the credential as Authorization: Bearer CREDENTIAL", key)
+		case hasPrefix || name == "ttl":
+			if similar := e.similarNames(option); len(similar) > 0 {
+				return badRequest("unknown header %.40s; send %s in the query string or the body", key,
+					strings.Join(similar, " or "))
+			}
+			Warn(w, "unknown header "+escapeName(key)+" was ignored")
+		case name == "idempotency-key" && slices.Contains(e.names, "id"):
+			Warn(w, "header "+key+" was ignored; use the parameter id")
+		}
+	}
+	// Basic and Negotiate are usually meant for a proxy.
+	scheme, _, _ := strings.Cut(strings.ToLower(header.Get("Authorization")), " ")
+	if !slices.Contains([]string{"", "bearer", "basic", "negotiate"}, scheme) {
+		Warn(w, "header Authorization was ignored; use the form Bearer CREDENTIAL")
+	}
+	return nil
+}
+
+// Warn adds a Warning header (RFC 7234, section 5.5) to the response. The text must be printable
+// ASCII without quotation marks or backslashes.
+func Warn(w http.ResponseWriter, text string) {
+	switch n := len(w.Header()["Warning"]); {
+	case n > maxWarnings:
+		return
+	case n == maxWarnings:
+		text = "further warnings were omitted"
+	}
+	w.Header().Add("Warning", `299 lockd "`+text+`"`)
+}
+
+// escapeName makes a name from a request safe for [Warn].
+func escapeName(name string) string {
+	return "'" + url.QueryEscape(name[:min(len(name), maxReportedName)]) + "'"
+}
+
+// fold returns a name in lowercase and without separators, so that held_by, heldBy, --held-by and
+// names[] match the parameters that they stand for.
+func fold(name string) string { return strings.Join(splitWords(name), "") }
+
+// splitWords splits a name in snake case, kebab case or camel case into lowercase words.
+func splitWords(name string) []string {
+	var b strings.Builder
+	var previous rune
+	for _, r := range name {
+		if unicode.IsUpper(r) && unicode.IsLower(previous) {
+			b.WriteByte(' ')
+		}
+		b.WriteRune(unicode.ToLower(r))
+		previous = r
+	}
+	return strings.FieldsFunc(b.String(), func(r rune) bool { return strings.ContainsRune(" _-[]", r) })
+}
+
+// isOneEditApart reports whether at most one insertion, deletion, substitution or transposition
+// turns a into b.
+func isOneEditApart(a, b string) bool {
+	for a != "" && b != "" && a[0] == b[0] {
+		a, b = a[1:], b[1:]
+	}
+	for a != "" && b != "" && a[len(a)-1] == b[len(b)-1] {
+		a, b = a[:len(a)-1], b[:len(b)-1]
+	}
+	return len(a) <= 1 && len(b) <= 1 || len(a) == 2 && len(b) == 2 && a[0] == b[1] && a[1] == b[0]
+}
