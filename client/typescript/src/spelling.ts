@@ -21,7 +21,7 @@ export function closestName(key: string, names: readonly string[]): string | und
   );
 }
 
-/** Reports whether so many insertions, deletions, substitutions or swaps can turn a into b. */
+/** Reports whether the edit distance is at most `edits`. A transposition counts as one edit. */
 function isWithinEdits(a: string, b: string, edits: number): boolean {
   if (edits < 0 || Math.abs(a.length - b.length) > edits) return false;
   if (a === "" || b === "") return true;
