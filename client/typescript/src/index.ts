@@ -14,6 +14,7 @@ export type { Hold } from "./hold.js";
 export type { Lease } from "./lease.js";
 export type { HandOverOptions, Lock } from "./lock.js";
 export type { LeaseOptions, LockOptions } from "./lock-options.js";
+export { currentLock, type RunOnceDecorator, type RunOnceOptions, runOnce } from "./run-once.js";
 export type {
   ClientInfo,
   EndReason,
