@@ -119,6 +119,12 @@ type Config struct {
 	// the remaining nodes have a quorum.
 	LeaveOnTerminate bool
 
+	// ProtectQuorum delays a graceful shutdown for as long as the cluster would lose its quorum
+	// without this node. The node keeps serving, and DrainTimeout starts after the delay. The delay
+	// also ends if the quorum is lost anyway, or if all running voters are stopped within 10 s of
+	// each other. Server.Close is not delayed.
+	ProtectQuorum bool
+
 	// ListenClient, ListenRaft and ListenHTTP are the listen addresses of the client, Raft and HTTP
 	// ports, in the form host:port. Port 0 selects a free port. ListenHTTP may be Off.
 	ListenClient, ListenRaft, ListenHTTP string

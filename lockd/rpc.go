@@ -39,7 +39,7 @@ func (n *node) dispatchPeerRequest(
 			return resp, errJoining
 		}
 		resp, err = n.cluster.HandleRequest(ctx, from, req)
-	case (req.Locate || req.Join) && !n.hasJoined():
+	case (req.Locate || req.Join || req.Shutdown) && !n.hasJoined():
 		err = errJoining
 	case req.Locate:
 		resp.Info = n.nodeInfo()
@@ -48,6 +48,8 @@ func (n *node) dispatchPeerRequest(
 		err = n.cluster.HandleJoin(ctx, from)
 	case req.History != nil:
 		resp.History, err = n.handleHistoryRequest(ctx, from, req.History)
+	case req.Shutdown:
+		resp.Info, resp.Shutdown = n.nodeInfo(), n.cluster.ShutdownStatus(ctx)
 	case req.Info:
 		resp.Info = n.nodeInfo()
 	default:

@@ -113,6 +113,9 @@ func (n *node) serve(ctx, nodeCtx, serveCtx context.Context, tasks *taskGroup, s
 	select {
 	case <-nodeCtx.Done():
 	case <-ctx.Done():
+		if n.config.ProtectQuorum {
+			n.cluster.WaitSafeToStop(nodeCtx)
+		}
 		n.drain(nodeCtx)
 	}
 	err = errors.Join(context.Cause(nodeCtx), unregister())

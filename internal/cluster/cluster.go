@@ -47,7 +47,8 @@ type Node struct {
 	builds         buildCache
 	upgrader       upgrader
 	addressChanges addressChanges
-	removal        atomic.Pointer[error] // see Removal
+	removal        atomic.Pointer[error]         // see Removal
+	shutdown       atomic.Pointer[shutdownState] // nil until WaitSafeToStop is called
 }
 
 // New returns the Node for a lockd node that has joined its cluster.

@@ -44,6 +44,8 @@ type Request struct {
 	Join bool `json:"join,omitempty"`
 	// History requests the node's history records on behalf of an HTTP caller.
 	History *HistoryRequest `json:"history,omitempty"`
+	// Shutdown requests the node's ShutdownStatus and NodeInfo. Versions up to 0.2.0 ignore it.
+	Shutdown bool `json:"shutdown,omitempty"`
 
 	// ErrorCodes requests that a failure be reported in Response.Error. [Call] always sets it.
 	// Versions up to 0.2.0 neither set nor read it, and report failures as transport errors.
@@ -58,12 +60,13 @@ type HistoryRequest struct {
 
 // A Response is the result of a [Request].
 type Response struct {
-	Active   bool           `json:"stands,omitempty"` // the queried bootstrap was not aborted
-	Result   string         `json:"done,omitempty"`   // description of a command's outcome
-	Health   *ClusterHealth `json:"health,omitempty"`
-	Info     *NodeInfo      `json:"clock,omitempty"`
-	Location *Location      `json:"location,omitempty"`
-	History  []byte         `json:"history,omitempty"` // frame of a wire.HistoryReply
+	Active   bool            `json:"stands,omitempty"` // the queried bootstrap was not aborted
+	Result   string          `json:"done,omitempty"`   // description of a command's outcome
+	Health   *ClusterHealth  `json:"health,omitempty"`
+	Info     *NodeInfo       `json:"clock,omitempty"`
+	Location *Location       `json:"location,omitempty"`
+	History  []byte          `json:"history,omitempty"` // frame of a wire.HistoryReply
+	Shutdown *ShutdownStatus `json:"shutdown,omitempty"`
 
 	// Error is set, and all other fields are empty, if a request with ErrorCodes failed.
 	Error *RemoteError `json:"error,omitempty"`

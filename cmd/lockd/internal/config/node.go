@@ -83,6 +83,7 @@ func (c *Config) ServerConfig() (lockd.Config, error) {
 		DeclaredSize:      c.DeclaredSize,
 		ReplaceAfter:      c.ReplaceAfter,
 		LeaveOnTerminate:  c.LeaveOnTerminate,
+		ProtectQuorum:     c.ProtectQuorum,
 		Zone:              c.Zone,
 		ListenGossip:      c.ListenGossip,
 		AdvertiseGossip:   c.AdvertiseGossip,

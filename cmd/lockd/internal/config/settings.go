@@ -27,6 +27,7 @@ type Values struct {
 	MaxState          Size
 	ReplaceAfter      time.Duration
 	LeaveOnTerminate  bool
+	ProtectQuorum     bool
 	Zone              string
 
 	ListenClient, ListenRaft, ListenGossip, ListenHTTP string
@@ -182,6 +183,11 @@ func clusterSettings() []Setting {
 			Name: "leave-on-terminate", Category: categoryMembership,
 			Usage: "Leave the cluster permanently on graceful shutdown",
 			field: func(s *Values) any { return &s.LeaveOnTerminate },
+		},
+		{
+			Name: "protect-quorum", Category: categoryMembership,
+			Usage: "Delay a graceful shutdown until the cluster has a quorum without this node",
+			field: func(s *Values) any { return &s.ProtectQuorum },
 		},
 		{
 			Name: "zone", Category: categoryMembership,
