@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"io"
 	"net/http"
 	"slices"
 	"strings"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
+	"github.com/lockd/lockd/internal/platform/textfile"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/membership"
 )
@@ -100,8 +100,7 @@ func runKeyringInstall(ctx context.Context, c *cmdContext) error {
 	if _, err := c.args(); err != nil {
 		return err
 	}
-	const maxKeySize = 1 << 10
-	text, err := io.ReadAll(io.LimitReader(c.stdin, maxKeySize))
+	text, err := textfile.ReadAll(c.stdin, "standard input")
 	if err != nil {
 		return err
 	}

@@ -21,12 +21,18 @@ func Read(path string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	text, err := io.ReadAll(io.LimitReader(f, MaxSize+1))
-	if err = errors.Join(err, f.Close()); err != nil {
+	text, err := ReadAll(f, path)
+	return text, errors.Join(err, f.Close())
+}
+
+// ReadAll is like [Read] for an open file, such as standard input. The name is used in errors.
+func ReadAll(r io.Reader, name string) ([]byte, error) {
+	text, err := io.ReadAll(io.LimitReader(r, MaxSize+1))
+	if err != nil {
 		return nil, err
 	}
 	if len(text) > MaxSize {
-		return nil, fmt.Errorf("%s is larger than %d bytes", path, MaxSize)
+		return nil, fmt.Errorf("%s is larger than %d bytes", name, MaxSize)
 	}
 	text, _, err = transform.Bytes(unicode.BOMOverride(transform.Nop), text)
 	return text, err

@@ -8,11 +8,15 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"unicode"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/lockd/lockd/internal/platform/textfile"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
 const maxNameLen = 64 // maximum length of an identity name in bytes
@@ -70,20 +74,38 @@ var yamlErrorReplacer = strings.NewReplacer(
 
 // Parse parses a rules file. The error lists every invalid line.
 func Parse(text []byte) (*Rules, error) {
+	rules, err := parse(text)
+	if line, message := textfile.FindPasteDamage(text); err != nil && line > 0 {
+		return nil, fmt.Errorf("line %d: %s\n%w", line, message, err)
+	}
+	return rules, err
+}
+
+// checkNoMoreDocuments returns an error if a remaining YAML document has content.
+func checkNoMoreDocuments(decoder *yaml.Decoder) error {
+	for {
+		var extra yaml.Node
+		switch err := decoder.Decode(&extra); {
+		case errors.Is(err, io.EOF):
+			return nil
+		case err != nil:
+			return err
+		case extra.Content[0].Tag != "!!null":
+			return fmt.Errorf("line %d: unexpected second YAML document after ---; put all rules in one document",
+				extra.Content[0].Line)
+		}
+	}
+}
+
+func parse(text []byte) (*Rules, error) {
 	var spec fileSpec
 	decoder := yaml.NewDecoder(bytes.NewReader(text))
 	decoder.KnownFields(true)
 	if err := decoder.Decode(&spec); err != nil && !errors.Is(err, io.EOF) {
 		return nil, errors.New(yamlErrorReplacer.Replace(err.Error()))
 	}
-	var extra yaml.Node
-	switch err := decoder.Decode(&extra); {
-	case errors.Is(err, io.EOF):
-	case err != nil:
+	if err := checkNoMoreDocuments(decoder); err != nil {
 		return nil, err
-	case extra.Content[0].Tag != "!!null":
-		return nil, fmt.Errorf("line %d: unexpected second YAML document after ---; put all rules in one document",
-			extra.Content[0].Line)
 	}
 	sum := sha256.Sum256(bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n")))
 	p := parser{rules: &Rules{
@@ -167,13 +189,22 @@ func (p *parser) setQuota(q *Quota, key string, value *yaml.Node) {
 	field := map[string]*uint32{
 		"sessions": &q.Sessions, "holds": &q.Holds, "waits": &q.Waits, "requests_per_second": &q.Requests,
 		"connections": &q.Connections,
-	}[strings.ToLower(key)]
-	if field == nil {
+	}[strings.ReplaceAll(strings.ToLower(key), "-", "_")]
+	n, err := apitypes.ParseCount(value.Value)
+	if value.Tag == "!!int" { // YAML also has octal and hexadecimal integers
+		err = value.Decode(&n)
+	}
+	switch {
+	case field == nil:
 		p.errorf(value.Line, "unknown quota %q (use sessions, holds, waits, requests_per_second or connections)", key)
-	} else if err := value.Decode(field); err != nil || *field == 0 {
+	case *field != 0:
+		p.errorf(value.Line, "duplicate quota %q", key)
+	case err != nil || n < 1 || n > math.MaxUint32:
 		p.errorf(value.Line,
-			"invalid value %q for quota %s: use a number from 1 to 4294967295, or omit it for no limit", value.Value,
-			key)
+			"invalid value %q for quota %s: use a number from 1 to 4294967295, or omit it for no limit",
+			value.Value, key)
+	default:
+		*field = uint32(n)
 	}
 }
 
@@ -184,8 +215,7 @@ func (p *parser) addGrants(identity *Identity, verb Verb, value *yaml.Node) {
 	case !verb.Valid():
 		p.errorf(value.Line, "unknown permission %q (use see, watch, hold, break or admin)", string(verb))
 	case verb == Admin:
-		enabled := false
-		if err := value.Decode(&enabled); err != nil {
+		if enabled, err := apitypes.ParseBool(value.Value); err != nil && value.Tag != "!!null" {
 			p.errorf(value.Line, "admin expects true or false, not a lock name prefix")
 		} else if enabled {
 			identity.grants = append(identity.grants, Grant{Verb: Admin, Line: value.Line})

@@ -77,7 +77,7 @@ func LoadAuthority(certFile, keyFile string) (*Authority, error) {
 	if err != nil {
 		return nil, err
 	}
-	keyPEM, err := textfile.Read(keyFile)
+	keyPEM, err := textfile.ReadPEM(keyFile)
 	if err != nil {
 		return nil, err
 	}
@@ -100,7 +100,7 @@ func LoadAuthority(certFile, keyFile string) (*Authority, error) {
 
 // ReadCertificates returns the certificates in a PEM file. It fails if there are none.
 func ReadCertificates(file string) ([]*x509.Certificate, error) {
-	data, err := textfile.Read(file)
+	data, err := textfile.ReadPEM(file)
 	if err != nil {
 		return nil, err
 	}
@@ -132,7 +132,7 @@ func parseCertificates(data []byte) (certs []*x509.Certificate, err error) {
 // ReplaceFirst returns the PEM blocks of a file, with cert in place of the first certificate. It
 // keeps the other blocks, such as the rest of a chain or a private key.
 func ReplaceFirst(file string, cert *x509.Certificate) ([]byte, error) {
-	data, err := textfile.Read(file)
+	data, err := textfile.ReadPEM(file)
 	if err != nil {
 		return nil, err
 	}

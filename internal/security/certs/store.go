@@ -157,8 +157,8 @@ func (b *bundle) readCertificate(opts Options) error {
 	if opts.Cert == "" {
 		return nil
 	}
-	cert, errCert := textfile.Read(opts.Cert)
-	key, errKey := textfile.Read(opts.Key)
+	cert, errCert := textfile.ReadPEM(opts.Cert)
+	key, errKey := textfile.ReadPEM(opts.Key)
 	if err := errors.Join(errCert, errKey); err != nil {
 		return fmt.Errorf("read certificate: %w", err)
 	}
@@ -195,7 +195,7 @@ func (b *bundle) readCAs(file string) error {
 	if file == "" {
 		return nil
 	}
-	data, err := textfile.Read(file)
+	data, err := textfile.ReadPEM(file)
 	if err != nil {
 		return fmt.Errorf("read CA file: %w", err)
 	}

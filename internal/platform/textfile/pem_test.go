@@ -1,0 +1,31 @@
+package textfile_test
+
+import (
+	"encoding/pem"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/lockd/lockd/internal/platform/textfile"
+)
+
+func TestReadPEMKeepsEveryBlock(t *testing.T) {
+	block := string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: make([]byte, 100)}))
+	file := filepath.Join(t.TempDir(), "bundle.pem")
+	for name, part := range map[string]string{
+		"plain":            block,
+		"byte order mark":  "\ufeff" + block,
+		"CRLF":             strings.ReplaceAll(block, "\n", "\r\n"),
+		"CR":               strings.ReplaceAll(block, "\n", "\r"),
+		"no final newline": strings.TrimSpace(block),
+		"indented":         "\t" + strings.ReplaceAll(block, "\n", "\n    "),
+	} {
+		if err := os.WriteFile(file, []byte(part+part), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := textfile.ReadPEM(file); !strings.HasPrefix(string(got)+"\n", block+block) || err != nil {
+			t.Errorf("%s: ReadPEM() = %q, %v; want two blocks", name, got, err)
+		}
+	}
+}

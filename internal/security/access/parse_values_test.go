@@ -1,0 +1,38 @@
+package access_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/lockd/lockd/internal/security/access"
+)
+
+func TestQuotasAsPeopleTypeThem(t *testing.T) {
+	rules, err := access.Parse([]byte(`anonymous:
+  may: {admin: "true"}
+  at_most: {sessions: "100", holds: 10k, waits: 1e+06, requests-per-second: 1_000, connections: 0x10}
+`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	identity, err := rules.Identify(access.AuthInfo{})
+	want := access.Quota{Sessions: 100, Holds: 10_000, Waits: 1_000_000, Requests: 1000, Connections: 16}
+	if err != nil || identity.Quota != want {
+		t.Errorf("got %+v, %v; want quota %+v", identity, err, want)
+	}
+}
+
+func TestParseIgnoresNoInput(t *testing.T) {
+	for text, want := range map[string]string{
+		"anonymous: {at_most: {holds: 1.5}}":         `invalid value "1.5" for quota holds`,
+		"anonymous: {at_most: {holds: 10.000}}":      `invalid value "10.000" for quota holds`,
+		"anonymous: {at_most: {Holds: 1, holds: 2}}": `duplicate quota "holds"`,
+		"anonymous: {}\n---\n---\nidentities: {}":    "line 4: unexpected second YAML document",
+		"anonymous:\n\u00a0 may: {see: a}":           "line 2: unexpected no-break space",
+		"```\nanonymous: {}\n```":                    "line 1: unexpected Markdown code fence",
+	} {
+		if _, err := access.Parse([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: got error %v, want %q", text, err, want)
+		}
+	}
+}
