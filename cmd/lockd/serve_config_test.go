@@ -43,7 +43,7 @@ advertise_raft: {a: b}
        FILE:8: duplicate key name (first set on line 2)
        FILE:9: min_free: invalid size "10%" (use e.g. 512MiB, 1Gi or 1.5GB)
        FILE:10: pprof: invalid boolean "perhaps" (use true or false)
-       FILE:11: heartbeat: expected a single value
+       FILE:11: heartbeat: missing value; delete the line to use the default
        FILE:12: lock_classes: expected a list of strings
        FILE:13: token_floor: invalid number "-1" (out of range)
        FILE:14: advertise_raft: expected a single value
@@ -56,14 +56,23 @@ advertise_raft: {a: b}
 
 func TestMalformedConfigFile(t *testing.T) {
 	for text, wantText := range map[string]string{
-		"name: [":                        "FILE:1: did not find expected node content",
-		"- a\n- b\n":                     "FILE:1: expected a mapping of keys to values",
-		"a: b\n\tc: d\n":                 "FILE:2: found a tab character",
-		"name: n1\n---\ninitial_cluster": "FILE:3: unexpected second YAML document after ---",
-		"# Z\xfcrich\nname: n1\n":        "FILE:1: invalid UTF-8",
-		"heartbeat: 10\n":                `FILE:1: heartbeat: missing unit in duration "10" (use e.g. 10s or 10ms)`,
-		"\n\nlisten_raft: here\n":        `FILE:3: listen_raft "here" is not host:port`,
-		"listen_http: here\n":            `FILE:1: listen_http "here" is not host:port`,
+		"name: [":                               "FILE:1: did not find expected node content",
+		"- a\n- b\n":                            "FILE:1: expected a mapping of keys to values",
+		"a: b\n\tc: d\n":                        "FILE:2: found a tab character",
+		"name: n1\n---\ninitial_cluster":        "FILE:3: unexpected second YAML document after ---",
+		"# Z\xfcrich\nname: n1\n":               "FILE:1: invalid UTF-8",
+		"heartbeat: 10\n":                       `FILE:1: heartbeat: missing unit in duration "10" (use e.g. 10s or 10ms)`,
+		"\n\nlisten_raft: 7401\n":               `FILE:3: listen_raft: invalid address "7401" (add a host, as in 127.0.0.1:7401)`,
+		"listen_http: true\n":                   `FILE:1: invalid address "true" (use host:port)`,
+		"listen_client: https://n1":             `FILE:1: listen_client: "https://n1" requires TLS`,
+		"listen_raft: :1\ninitial_cluster: a=b": `FILE:2: initial_cluster: invalid address "b" (use host:port)`,
+		"max_in_flight: -1":                     "must not be negative",
+		"history_retention: 7":                  `missing unit in duration "7" (use e.g. 7d or 7h)`,
+		"name: n1\n---\n---\nzone: a":           "FILE:4: unexpected second YAML document after ---",
+		"data_dir: a\ndata-dir: b":              "FILE:2: duplicate key data-dir (first set on line 1)",
+		"```yaml\nname: n1\n```\n":              "FILE:1: unexpected Markdown code fence",
+		"zone: a\nname:\u00a0n1\n":              "FILE:2: unexpected no-break space",
+		"gossip_key_file: " + os.DevNull:        "is empty; create a key with: lockd keyring generate",
 	} {
 		file := writeFile(t, "lockd.yaml", text)
 		_, stderr, code := runCheckConfig(t, "--config", file)
@@ -200,7 +209,7 @@ func TestInvalidSettings(t *testing.T) {
 		{"--initial-cluster a", `initial_cluster: invalid member "a" (use NAME=HOST:PORT)`},
 		{"--log-level loud", `log_level: invalid level "loud" (use debug, info, warn or error)`},
 		{"--log-format xml", `log_format: invalid format "xml" (use text or json)`},
-		{"--listen-client nowhere", `listen_client "nowhere" is not host:port`},
+		{"--listen-client nowhere:", `listen_client: invalid address "nowhere:" (use host:port)`},
 		{"--dev --data-dir /tmp/x", "data_dir and dev are mutually exclusive"},
 		{"--tls-key x", "tls_cert is required"},
 		{"--tls-cert x --tls-key y --initial-cluster lockd-1=a:1,b=b:1", "tls_ca is required"},
@@ -261,5 +270,39 @@ func TestListSettingsAccumulate(t *testing.T) {
 	}
 	if lists < 3 {
 		t.Errorf("found %d list settings, want at least 3", lists)
+	}
+}
+
+func TestSettingsAsPeopleTypeThem(t *testing.T) {
+	t.Setenv("LOCKD_PPROF", "yes")
+	t.Setenv("LOCKD_TIMEOUT", "10")
+	t.Setenv("LOCKD_MAX_STATE", "1Gi\r")
+	stdout, stderr, code := runCheckConfig(t, "--no-wait=on", "--config", writeFile(t, "lockd.yaml", `
+name: &node n1
+zone: *node
+Min-Free: 1 GB
+replace_after: 600
+idle_timeout: 1 day
+max_connections: 1e+06
+tls_mode: Require
+listen_client: 0.0.0.0:9000
+advertise_client: N1
+listen_raft: tcp://127.0.0.2/
+listen_http: false
+initial_cluster: n1 = 127.0.0.2 n2=http://127.0.0.3:9001,
+join: n2 tcp://n3, file:///my seeds
+`))
+	if code != 0 || stderr != "" {
+		t.Fatalf("got exit code %d (want 0), stderr: %s", code, stderr)
+	}
+	for _, want := range []string{
+		"pprof: true", "max_state: 1GiB", "no_wait: true", "zone: n1", "min_free: 1000000000B", "replace_after: 10m",
+		"idle_timeout: 24h", "max_connections: 1000000", "tls_mode: require", "advertise_client: N1:9000",
+		"listen_raft: 127.0.0.2:7401", `listen_http: "off"`,
+		"initial_cluster: ['n1=127.0.0.2:7401', 'n2=127.0.0.3:9001']", "join: [n2, 'n3:7402', 'file:///my seeds']",
+	} {
+		if !strings.Contains(stdout, "\n"+want+" #") {
+			t.Errorf("output does not contain %q:\n%s", want, stdout)
+		}
 	}
 }

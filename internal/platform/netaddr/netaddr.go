@@ -24,7 +24,7 @@ func Port(address string) string {
 // IsLoopback reports whether host is "localhost" or a loopback IP address. It does not use DNS.
 func IsLoopback(host string) bool {
 	ip, err := netip.ParseAddr(host)
-	return host == "localhost" || err == nil && ip.IsLoopback()
+	return strings.EqualFold(host, "localhost") || err == nil && ip.IsLoopback()
 }
 
 const lookupTimeout = time.Second

@@ -68,14 +68,18 @@ func Load(file string, flags FlagSet, onCommandLine func(name string) bool) (*Co
 		}
 	}
 	c.normalize()
+	errs = append(errs, c.normalizeAddresses()...)
 	return c, errors.Join(errs...)
 }
+
+// IsSet reports whether the named setting was given in a flag, a variable or the file.
+func (c *Config) IsSet(name string) bool { return c.sources[name] != "" }
 
 // normalize converts keywords to lowercase, replaces 0 with the default where 0 is not a valid
 // value, and scales the default of --min-free to the data volume.
 func (c *Config) normalize() {
-	for _, word := range []*string{&c.LogLevel, &c.LogFormat, &c.GossipProfile, &c.Relay} {
-		*word = strings.ToLower(*word)
+	for _, word := range []*string{&c.LogLevel, &c.LogFormat, &c.GossipProfile, &c.Relay, &c.TLSMode} {
+		*word = strings.ToLower(strings.TrimSpace(*word))
 	}
 	defaults := Defaults()
 	for _, s := range Settings() {
@@ -107,22 +111,33 @@ func (c *Config) readFile(file string) []error {
 			return []error{fmt.Errorf("%s:%d: invalid UTF-8; save the file as UTF-8", file, i+1)}
 		}
 	}
+	errs := c.parseFile(file, data)
+	if line, message := textfile.FindPasteDamage(data); len(errs) > 0 && line > 0 {
+		return slices.Insert(errs, 0, fmt.Errorf("%s:%d: %s", file, line, message))
+	}
+	return errs
+}
+
+// parseFile loads the settings in data, which is the content of file.
+func (c *Config) parseFile(file string, data []byte) []error {
 	decoder := yaml.NewDecoder(bytes.NewReader(data))
-	var document, secondDocument yaml.Node
+	var document yaml.Node
 	switch err := decoder.Decode(&document); {
 	case errors.Is(err, io.EOF):
 		return nil // empty file
 	case err != nil:
 		return []error{yamlError(file, err)}
 	}
-	switch err := decoder.Decode(&secondDocument); {
-	case errors.Is(err, io.EOF):
-	case err != nil:
-		return []error{yamlError(file, err)}
-	case secondDocument.Content[0].Tag != "!!null":
-		return []error{
-			fmt.Errorf("%s:%d: unexpected second YAML document after ---; put all settings in one document", file,
-				secondDocument.Content[0].Line),
+	for {
+		var extra yaml.Node
+		if err := decoder.Decode(&extra); errors.Is(err, io.EOF) {
+			break
+		} else if err != nil {
+			return []error{yamlError(file, err)}
+		}
+		if content := extra.Content[0]; content.Tag != "!!null" {
+			return []error{fmt.Errorf(
+				"%s:%d: unexpected second YAML document after ---; put all settings in one document", file, content.Line)}
 		}
 	}
 	root := document.Content[0]
@@ -158,7 +173,9 @@ func yamlError(file string, err error) error {
 // detect duplicates.
 func (c *Config) setFromYAML(file string, key, value *yaml.Node, keyLines map[string]int) error {
 	settings := Settings()
-	i := slices.IndexFunc(settings, func(s Setting) bool { return s.Key() == key.Value })
+	// The name of the flag is as unambiguous as the key.
+	name := strings.ReplaceAll(strings.ToLower(key.Value), "_", "-")
+	i := slices.IndexFunc(settings, func(s Setting) bool { return s.Name == name })
 	if i < 0 {
 		keys := make([]string, len(settings))
 		for i, s := range settings {
@@ -166,12 +183,15 @@ func (c *Config) setFromYAML(file string, key, value *yaml.Node, keyLines map[st
 		}
 		return fmt.Errorf("unknown key %q%s", key.Value, cmdline.Suggest(key.Value, keys, ""))
 	}
-	if line, ok := keyLines[key.Value]; ok {
+	if line, ok := keyLines[name]; ok {
 		return fmt.Errorf("duplicate key %s (first set on line %d)", key.Value, line)
 	}
-	keyLines[key.Value] = key.Line
+	keyLines[name] = key.Line
 	c.sources[settings[i].Name] = fmt.Sprintf("%s:%d", file, key.Line)
 	field := settings[i].field(&c.Values)
+	if value.Kind == yaml.AliasNode {
+		value = value.Alias
+	}
 	if list, ok := field.(*[]string); ok && value.Kind == yaml.SequenceNode {
 		var items []string
 		if err := value.Decode(&items); err != nil {
@@ -179,7 +199,10 @@ func (c *Config) setFromYAML(file string, key, value *yaml.Node, keyLines map[st
 		}
 		return parseValue(list, strings.Join(items, ","))
 	}
-	if value.Kind != yaml.ScalarNode || value.Tag == "!!null" {
+	if value.Tag == "!!null" {
+		return fmt.Errorf("%s: missing value; delete the line to use the default", key.Value)
+	}
+	if value.Kind != yaml.ScalarNode {
 		return fmt.Errorf("%s: expected a single value", key.Value)
 	}
 	if err := parseValue(field, value.Value); err != nil {

@@ -125,12 +125,18 @@ func (c *Config) ServerConfig() (lockd.Config, error) {
 	if !c.Dev {
 		errs = append(errs, CheckDataDirSupport())
 	}
+	if c.MaxConnections < 0 || c.MaxInFlight < 0 || c.HelloTimeout < 0 {
+		errs = append(errs, errors.New("max_connections, max_in_flight and hello_timeout must not be negative"))
+	}
 	if c.GossipKeyFile != "" {
 		key, err := textfile.Read(c.GossipKeyFile)
+		cfg.GossipKey = strings.TrimSpace(string(key))
+		if err == nil && cfg.GossipKey == "" {
+			err = fmt.Errorf("%s is empty; create a key with: lockd keyring generate", c.GossipKeyFile)
+		}
 		if err != nil {
 			errs = append(errs, fmt.Errorf("gossip_key_file: %w", err))
 		}
-		cfg.GossipKey = strings.TrimSpace(string(key))
 	}
 	if c.AccessFile != "" {
 		if _, err := access.Open(c.AccessFile); err != nil {
