@@ -36,10 +36,10 @@ func (r LeaseRef) String() string {
 	return r.ID.String() + "." + strconv.FormatUint(r.Token, 10) + "." + r.Name
 }
 
-// ParseLeaseRef parses the output of [LeaseRef.String]. Its errors do not include s, which contains
-// a secret.
+// ParseLeaseRef parses the output of [LeaseRef.String]. It ignores a final line ending, which a
+// name cannot contain. Its errors do not include s, which contains a secret.
 func ParseLeaseRef(s string) (LeaseRef, error) {
-	id, rest, _ := strings.Cut(s, ".")
+	id, rest, _ := strings.Cut(strings.TrimRight(s, "\r\n"), ".")
 	number, name, ok := strings.Cut(rest, ".")
 	raw, err := hex.DecodeString(id)
 	if !ok || err != nil || len(raw) != len(LeaseID{}) || name == "" {

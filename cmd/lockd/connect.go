@@ -9,18 +9,14 @@ import (
 	"fmt"
 	"iter"
 	"log/slog"
-	"slices"
 	"strings"
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
-	"github.com/lockd/lockd/internal/platform/netaddr"
 	"github.com/lockd/lockd/internal/platform/textfile"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
-
-const defaultPort = "7400"
 
 // connect returns a client that is configured by the global flags and then by options. It does not
 // use the network.
@@ -38,13 +34,7 @@ func (c *cmdContext) connect(options ...func(*client.Config)) (*client.Client, e
 
 // clientConfig returns the client configuration that the global flags describe.
 func (c *cmdContext) clientConfig() (cfg client.Config, err error) {
-	for _, e := range c.flags.StringSlice("endpoints") {
-		if scheme, rest, ok := strings.Cut(e, "://"); ok {
-			return cfg, c.usageErrorf("invalid endpoint %q: use host:port without %s://, such as %s",
-				e, scheme, strings.TrimRight(rest, "/"))
-		}
-	}
-	cfg = client.Config{Endpoints: c.endpoints(), Prefer: client.Preference(c.flags.String("prefer"))}
+	cfg = client.Config{Endpoints: c.endpoints(), Prefer: client.Preference(strings.ToLower(c.flags.String("prefer")))}
 	switch cfg.Prefer {
 	case "", client.PreferLeader, client.PreferLearners:
 	default:
@@ -96,16 +86,10 @@ func (c *cmdContext) credential() ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read credential: %w", err)
 	}
-	return bytes.TrimSpace(text), nil
-}
-
-// endpoints returns the endpoints, with the default port added where it is missing.
-func (c *cmdContext) endpoints() []string {
-	endpoints := slices.Clone(c.flags.StringSlice("endpoints"))
-	for i, e := range endpoints {
-		endpoints[i] = netaddr.WithPort(e, defaultPort)
+	if text = bytes.TrimSpace(text); len(text) == 0 {
+		c.warnEmptyCredential.Do(func() { c.warnf("credential file %s is empty, so no credential is sent", file) })
 	}
-	return endpoints
+	return text, nil
 }
 
 // tlsConfig returns the client's TLS configuration, or nil if no flag enables TLS.
@@ -116,7 +100,7 @@ func (c *cmdContext) tlsConfig() (*tls.Config, error) {
 	}
 	cfg := &tls.Config{MinVersion: tls.VersionTLS13, ServerName: c.flags.String("server-name")}
 	if ca != "" {
-		pem, err := textfile.Read(ca)
+		pem, err := textfile.ReadPEM(ca)
 		if err != nil {
 			return nil, fmt.Errorf("--cacert: %w", err)
 		}
@@ -129,13 +113,25 @@ func (c *cmdContext) tlsConfig() (*tls.Config, error) {
 		return nil, c.usageErrorf("--cert and --key must be used together")
 	}
 	if cert != "" {
-		pair, err := tls.LoadX509KeyPair(cert, key)
+		pair, err := loadKeyPair(cert, key)
 		if err != nil {
 			return nil, fmt.Errorf("--cert, --key: %w", err)
 		}
 		cfg.Certificates = []tls.Certificate{pair}
 	}
 	return cfg, nil
+}
+
+func loadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
+	cert, err := textfile.ReadPEM(certFile)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	key, err := textfile.ReadPEM(keyFile)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(cert, key)
 }
 
 // timeout returns the timeout for one request to the cluster.

@@ -6,10 +6,12 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
+	"github.com/lockd/lockd/cmd/lockd/internal/cmdline"
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
@@ -35,6 +37,9 @@ type cmdContext struct {
 	releaseTimedOut bool
 	// tracing is set by withSession.
 	tracing tracing
+	// deferredWarnings collects the messages of warnf, if it is not nil.
+	deferredWarnings    *[]string
+	warnEmptyCredential sync.Once
 }
 
 // noticef is like Infof, but prints only on a terminal or with --verbose. Use it for messages about
@@ -65,12 +70,18 @@ func (p *program) rawAction(run func(context.Context, *cmdContext) error) cli.Ac
 		p.Quiet, p.Verbose = flags.Bool("quiet"), flags.Bool("verbose")
 		c := &cmdContext{program: p, flags: flags}
 		c.admin = c.newAdminClient()
-		switch format := flags.String("output"); format {
+		switch format := flags.String("output"); strings.ToLower(format) {
 		case "json":
 			c.JSON = true
 		case "table":
 		default:
 			return c.usageErrorf("invalid output format %q (use table or json)", format)
+		}
+		// A command that reads node settings checks its input in loadSettings.
+		if cmdline.Lookup(flags.Command.Flags, "config") == nil {
+			if err := c.checkInput(nil); err != nil {
+				return err
+			}
 		}
 		return c.withIdentityHint(c.diagnoseError(flags.Context, run(flags.Context, c)))
 	}
@@ -81,12 +92,18 @@ func (c *cmdContext) usageErrorf(format string, args ...any) error {
 	return &exit.UsageError{Message: fmt.Sprintf(format, args...), Command: commandPath(c.flags)}
 }
 
-// args returns the positional arguments. It fails unless there is exactly one for each name.
-func (c *cmdContext) args(names ...string) ([]string, error) {
+// positionalArgs returns the positional arguments, without the "--" that may separate them.
+func (c *cmdContext) positionalArgs() []string {
 	args := c.flags.Args().Slice()
 	if i := slices.Index(args, "--"); i >= 0 { // arguments after "--" may start with a dash
 		args = slices.Delete(args, i, i+1)
 	}
+	return args
+}
+
+// args returns the positional arguments. It fails unless there is exactly one for each name.
+func (c *cmdContext) args(names ...string) ([]string, error) {
+	args := c.positionalArgs()
 	if len(args) < len(names) {
 		return nil, c.usageErrorf("missing %s", names[len(args)])
 	}
@@ -140,6 +157,7 @@ func configFlag() cli.Flag {
 }
 
 // loadSettings loads the node settings from --config, the environment and the command's flags.
+// It then calls checkInput, which depends on them.
 func (c *cmdContext) loadSettings() (*config.Config, error) {
 	settings, err := config.Load(c.flags.String("config"), c.flags, c.isOnCommandLine)
 	if err != nil {
@@ -149,7 +167,7 @@ func (c *cmdContext) loadSettings() (*config.Config, error) {
 			Hint: (&exit.UsageError{Command: commandPath(c.flags)}).Hint(),
 		}
 	}
-	return settings, nil
+	return settings, c.checkInput(settings)
 }
 
 // hasNodeSettings reports whether the command line or the environment configures a node.

@@ -37,8 +37,8 @@ func TestUnusableEndpoints(t *testing.T) {
 			t.Errorf("%s: got exit code %d (want %d), stderr: %s", test.args, code, exit.Unavailable, stderr)
 		}
 	}
-	_, stderr, code := runSubprocess(t, "", "-e", "http://n1/", "ls")
-	if code != exit.Usage || !strings.Contains(stderr, "use host:port without http://, such as n1") {
+	_, stderr, code := runSubprocess(t, "", "-e", "http://127.0.0.1:1/v1", "ls")
+	if code != exit.Usage || !strings.Contains(stderr, `invalid address "http://127.0.0.1:1/v1" (use host:port)`) {
 		t.Errorf("URL as endpoint: got exit code %d (want %d), stderr: %s", code, exit.Usage, stderr)
 	}
 	_, stderr, code = runSubprocess(t, "", "cluster", "members", "--http", addrs.Client)

@@ -4,19 +4,20 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/cmdline"
 	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
 const leaseHelp = `A lease holds a lock for a fixed time and needs no running process. Acquiring a
 lease prints a reference, which is a string that identifies the lease. Any
-client with the reference can renew the lease, release it or take it over.
+client with the reference can renew the lease, set its value, release it or take
+it over.
 
 Examples:
 ref=$(lockd lease acquire backups/db --ttl 2h) || exit
@@ -39,7 +40,7 @@ func (p *program) leaseCommand() *cli.Command {
 			{
 				Name:      "acquire",
 				Usage:     "Acquire a lease and print its reference",
-				UsageText: "lockd lease acquire NAME [flags]",
+				UsageText: "lockd lease acquire NAME [flags]\nlockd lease acquire --all NAME... [flags]",
 				Flags: slices.Concat([]cli.Flag{
 					ttlFlag(),
 					&cli.BoolFlag{Name: "shared", Usage: "Acquire in shared (reader) mode"},
@@ -47,6 +48,7 @@ func (p *program) leaseCommand() *cli.Command {
 						Name:  "slots",
 						Usage: "Acquire one of `N` semaphore slots; all clients must use the same N",
 					},
+					allFlag(),
 					&cli.DurationFlag{
 						Name:  "lock-delay",
 						Usage: "Keep the lock unavailable for `DURATION` if the lease expires",
@@ -55,17 +57,27 @@ func (p *program) leaseCommand() *cli.Command {
 				}, waitFlags()),
 				Description: `Examples:
 ref=$(lockd lease acquire backups/db --ttl 2h --try) || exit
-lockd lease acquire gpu --slots 4 -o json`,
+lockd lease acquire gpu --slots 4 -o json
+lockd lease acquire --all accounts/1 accounts/2 --ttl 10m`,
 				Action: p.rawAction(runLeaseAcquire),
 			},
 			{
 				Name: "renew", Usage: "Extend a lease", UsageText: "lockd lease renew REFERENCE [--ttl DURATION]",
 				Flags: []cli.Flag{ttlFlag()}, Description: "Examples:\nlockd lease renew \"$ref\" --ttl 2h || exit",
-				Action: p.action(runLeaseRenew),
+				Action:    p.action(runLeaseRenew),
+				ArgsUsage: cmdline.SplitArgument,
+			},
+			{
+				Name: "set-value", Usage: "Replace the value of a lease without renewing it",
+				UsageText: "lockd lease set-value REFERENCE --value TEXT", ArgsUsage: cmdline.SplitArgument,
+				Flags:       []cli.Flag{&cli.StringFlag{Name: "value", Usage: "New `TEXT`, visible to other clients"}},
+				Description: "Examples:\nlockd lease set-value \"$ref\" --value 'step 2 of 5'",
+				Action:      p.action(runLeaseSetValue),
 			},
 			{
 				Name: "release", Usage: "Release a lease", UsageText: "lockd lease release REFERENCE",
 				Description: "Examples:\nlockd lease release \"$ref\"", Action: p.action(runLeaseRelease),
+				ArgsUsage: cmdline.SplitArgument,
 			},
 			{
 				Name:      "take",
@@ -73,6 +85,7 @@ lockd lease acquire gpu --slots 4 -o json`,
 				UsageText: "lockd lease take REFERENCE [--ttl DURATION]",
 				Flags:     []cli.Flag{ttlFlag(), identityFlag()},
 				Action:    p.action(runLeaseTake),
+				ArgsUsage: cmdline.SplitArgument,
 				Description: `Invalidates the old reference and fencing token. Use it to move a job to another
 host and fence off any process left on the old one.
 
@@ -82,6 +95,7 @@ new=$(lockd lease take "$ref" --ttl 2h) || exit`,
 			{
 				Name: "show", Usage: "Show the lock that a lease holds", UsageText: "lockd lease show REFERENCE",
 				Description: "Examples:\nlockd lease show \"$ref\"", Action: p.action(runLeaseShow),
+				ArgsUsage: cmdline.SplitArgument,
 			},
 		},
 	}
@@ -89,13 +103,14 @@ new=$(lockd lease take "$ref" --ttl 2h) || exit`,
 
 // leaseView is the JSON output of the lease commands.
 type leaseView struct {
-	Reference         string `json:"reference"`
-	Name              string `json:"name"`
-	Lease             string `json:"lease"`
-	Token             uint64 `json:"token"`
-	TTL               int64  `json:"ttl_ms"`
-	ValidUntil        string `json:"valid_until"`
-	PreviousEndReason string `json:"previous,omitempty"`
+	Reference         string   `json:"reference"`
+	Name              string   `json:"name"`
+	Lease             string   `json:"lease"`
+	Token             uint64   `json:"token"`
+	TTL               int64    `json:"ttl_ms"`
+	ValidUntil        string   `json:"valid_until"`
+	PreviousEndReason string   `json:"previous,omitempty"`
+	Names             []string `json:"names,omitempty"` // set only if several locks were acquired
 }
 
 // printLease prints the reference to standard output and the details to standard error.
@@ -103,6 +118,10 @@ func (c *cmdContext) printLease(l *client.Lease, ttl time.Duration) error {
 	ref, previousEndReason := l.Ref(), ""
 	if p := l.Previous(); p.How != client.EndUnknown {
 		previousEndReason = p.How.String()
+	}
+	var names []string
+	if len(l.Names()) > 1 {
+		names = l.Names()
 	}
 	if c.JSON {
 		return c.PrintJSON(leaseView{
@@ -113,10 +132,11 @@ func (c *cmdContext) printLease(l *client.Lease, ttl time.Duration) error {
 			apitypes.Milliseconds(ttl),
 			apitypes.FormatTime(l.ValidUntil()),
 			previousEndReason,
+			names,
 		})
 	}
-	c.Infof("leased %q until %s, token %d%s",
-		ref.Name, time.Now().Add(ttl).Format(time.DateTime), ref.Token, previousHoldWarning(l.Previous()))
+	c.Infof("leased %s until %s, token %d%s", apitypes.QuoteList(l.Names()),
+		time.Now().Add(ttl).Format(time.DateTime), ref.Token, previousHoldWarning(l.Previous()))
 	_, err := fmt.Fprintln(c.Stdout, ref)
 	return err
 }
@@ -129,13 +149,13 @@ func runLeaseAcquire(ctx context.Context, c *cmdContext) error {
 	ttl := c.flags.Duration("ttl")
 	return c.withSession(ctx, req,
 		func(ctx context.Context, cl *client.Client, s *client.Session, sigs *supervise.Signals) error {
-			acquire := cl.AcquireLease
+			acquire := cl.AcquireLeaseAll
 			if req.tryOnly {
-				acquire = cl.TryLease
+				acquire = cl.TryLeaseAll
 			}
 			var l *client.Lease
 			err := c.acquire(ctx, req, s, sigs, func(ctx context.Context, options []client.Option) (err error) {
-				l, err = acquire(ctx, req.names[0], ttl, options...)
+				l, err = acquire(ctx, req.names, ttl, options...)
 				return err
 			})
 			if l == nil {
@@ -149,13 +169,13 @@ func runLeaseAcquire(ctx context.Context, c *cmdContext) error {
 
 // parseLeaseRequest parses the command line of "lockd lease acquire".
 func (c *cmdContext) parseLeaseRequest() (*lockRequest, error) {
-	names, err := c.args("NAME")
-	if err != nil {
-		return nil, err
+	names := c.positionalArgs()
+	if len(names) == 0 {
+		return nil, c.usageErrorf("missing NAME")
 	}
 	f := c.flags
 	req := &lockRequest{
-		names: names, tryOnly: f.Bool("try"), maxWait: f.Duration("wait"),
+		names: names, multiLock: f.Bool("all"), tryOnly: f.Bool("try"), maxWait: f.Duration("wait"),
 		conflictExitCode: f.Int("conflict-exit-code"),
 		ttl:              client.DefaultTTL, options: c.lockOptions(),
 	}
@@ -165,34 +185,9 @@ func (c *cmdContext) parseLeaseRequest() (*lockRequest, error) {
 	return req, c.validateLockFlags(req)
 }
 
-// leaseRef parses the REFERENCE argument.
-func (c *cmdContext) leaseRef() (client.LeaseRef, error) {
-	args, err := c.args("REFERENCE")
-	if err != nil {
-		return client.LeaseRef{}, err
-	}
-	ref, err := client.ParseLeaseRef(args[0])
-	switch {
-	case err == nil:
-		return ref, nil
-	case c.flags.Command.Name != "release":
-		return ref, c.usageErrorf("%v", err)
-	}
-	name := args[0]
-	if name == "" || strings.Contains(name, ".") { // possibly a damaged reference, which is a secret
-		name = "NAME"
-	}
-	return ref, c.usageErrorf("%v\nwithout the reference, verify that the owner has finished and run: %s",
-		err, formatCommand("break", name, "--now"))
-}
-
 func runLeaseRenew(ctx context.Context, c *cmdContext) error {
-	ref, err := c.leaseRef()
-	if err != nil {
-		return err
-	}
 	ttl := c.flags.Duration("ttl")
-	return c.query(ctx, func(ctx context.Context, cl *client.Client) error {
+	return c.withLease(ctx, func(ctx context.Context, cl *client.Client, ref client.LeaseRef) error {
 		l := cl.Lease(ref)
 		if err := l.Renew(ctx, ttl); err != nil {
 			return err
@@ -205,12 +200,17 @@ func runLeaseRenew(ctx context.Context, c *cmdContext) error {
 	})
 }
 
-func runLeaseRelease(ctx context.Context, c *cmdContext) error {
-	ref, err := c.leaseRef()
-	if err != nil {
-		return err
+func runLeaseSetValue(ctx context.Context, c *cmdContext) error {
+	if !c.flags.IsSet("value") {
+		return c.usageErrorf("missing --value")
 	}
-	return c.query(ctx, func(ctx context.Context, cl *client.Client) error {
+	return c.withLease(ctx, func(ctx context.Context, cl *client.Client, ref client.LeaseRef) error {
+		return cl.Lease(ref).SetValue(ctx, []byte(c.flags.String("value")))
+	})
+}
+
+func runLeaseRelease(ctx context.Context, c *cmdContext) error {
+	return c.withLease(ctx, func(ctx context.Context, cl *client.Client, ref client.LeaseRef) error {
 		if err := cl.Lease(ref).Release(ctx); err != nil {
 			return err
 		}
@@ -220,12 +220,8 @@ func runLeaseRelease(ctx context.Context, c *cmdContext) error {
 }
 
 func runLeaseTake(ctx context.Context, c *cmdContext) error {
-	ref, err := c.leaseRef()
-	if err != nil {
-		return err
-	}
 	ttl := c.flags.Duration("ttl")
-	return c.query(ctx, func(ctx context.Context, cl *client.Client) error {
+	return c.withLease(ctx, func(ctx context.Context, cl *client.Client, ref client.LeaseRef) error {
 		l, err := cl.Lease(ref).TakeOver(ctx, ttl)
 		if err != nil {
 			return err
@@ -235,11 +231,7 @@ func runLeaseTake(ctx context.Context, c *cmdContext) error {
 }
 
 func runLeaseShow(ctx context.Context, c *cmdContext) error {
-	ref, err := c.leaseRef()
-	if err != nil {
-		return err
-	}
-	return c.query(ctx, func(ctx context.Context, cl *client.Client) error {
+	return c.withLease(ctx, func(ctx context.Context, cl *client.Client, ref client.LeaseRef) error {
 		info, err := cl.Get(ctx, ref.Name, client.Limit(maxListed), client.WithLiveness())
 		if err != nil {
 			return err

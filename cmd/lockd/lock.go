@@ -84,11 +84,7 @@ func (p *program) lockCommand() *cli.Command {
 			&cli.BoolFlag{Name: "shared", Usage: "Acquire in shared (reader) mode"},
 			&cli.IntFlag{Name: "slots", Usage: "Acquire one of `N` semaphore slots; all clients must use the same N"},
 			&cli.IntFlag{Name: "take", Usage: "With --slots N, acquire `K` of the N slots", DefaultText: "1"},
-			&cli.BoolFlag{
-				Name: "all",
-				Usage: "Accept several NAME arguments and acquire all of those locks atomically. " +
-					"The locks share one fencing token",
-			},
+			allFlag(),
 			&cli.IntFlag{
 				Name: "for",
 				Usage: "Run no command; hold the lock in the background until the process with this `PID` exits. " +
@@ -101,6 +97,14 @@ func (p *program) lockCommand() *cli.Command {
 			},
 		}, slices.Concat(waitFlags(), holdFlags(), commandFlags())...),
 		Action: p.rawAction(runLock),
+	}
+}
+
+func allFlag() cli.Flag {
+	return &cli.BoolFlag{
+		Name: "all",
+		Usage: "Accept several NAME arguments and acquire all of those locks atomically. " +
+			"The locks share one fencing token",
 	}
 }
 

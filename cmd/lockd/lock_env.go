@@ -13,6 +13,9 @@ import (
 	client "github.com/lockd/lockd/client/go"
 )
 
+// keeperVariable is set in the background process of "lockd lock --for".
+const keeperVariable = "LOCKD_KEEPER"
+
 // commandEnv returns the inherited environment plus the variables that describe the lock.
 func (c *cmdContext) commandEnv(ctx context.Context, req *lockRequest, l *client.Lock) []string {
 	vars := []string{

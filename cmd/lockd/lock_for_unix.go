@@ -21,7 +21,6 @@ import (
 // passed to --for. The environment variable keeperVariable marks a process as a keeper. Its value
 // selects what the keeper does with standard error once it has the lock.
 const (
-	keeperVariable        = "LOCKD_KEEPER"
 	keeperModeKeepStderr  = "speaks" // leave standard error open
 	keeperModeCloseStderr = "silent" // close standard error
 )

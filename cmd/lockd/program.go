@@ -24,6 +24,7 @@ import (
 type program struct {
 	output.Printer
 	stdin     *os.File
+	line      *cmdline.Line
 	flagNames []string // flags on the command line, as opposed to in the environment
 }
 
@@ -62,18 +63,13 @@ func (p *program) run(ctx context.Context, args []string) int {
 		help.Print(p.Stdout, app, nil)
 		return 0
 	}
-	for _, name := range line.Last().OverriddenFlags() {
-		switch {
-		case name == "--command":
-			return p.reportError(line.UsageError("--command may be given only once"))
-		case line.Levels[1].Name == "serve":
-			fmt.Fprintf(p.Stderr, "lockd: %s was given more than once; using the last value\n", name)
-		}
+	if slices.Contains(line.Last().OverriddenFlags(), "--command") {
+		return p.reportError(line.UsageError("--command may be given only once"))
 	}
 	if err := line.NormalizeEnv(); err != nil {
 		return p.reportError(err)
 	}
-	p.flagNames = line.FlagNames()
+	p.line, p.flagNames = line, line.FlagNames()
 	return p.reportError(app.RunContext(ctx, line.Normalize()))
 }
 

@@ -59,7 +59,7 @@ func TestUsageErrors(t *testing.T) {
 		},
 		{"frobnicate", `unknown command "frobnicate"`, "lockd help"},
 		{"lease acqire x", `unknown command "acqire"; did you mean acquire?`, "lockd help lease"},
-		{"lease", "missing command: use acquire, renew, release, take or show", "lockd help lease"},
+		{"lease", "missing command: use acquire, renew, set-value, release, take or show", "lockd help lease"},
 		{"lock a --trry -- x", "unknown flag --trry; did you mean --try?", "lockd help lock"},
 		{"lock a --ouptut json", "unknown flag --ouptut; did you mean --output?", "lockd help lock"},
 		{"lock a --ttl", "missing value for --ttl", "lockd help lock"},
@@ -153,7 +153,7 @@ func TestUnrunnableCommand(t *testing.T) {
 func TestRepeatedFlags(t *testing.T) {
 	stdout, stderr, code := runCheckConfig(t, "--name", "a", "--log-level", "warn", "--name", "b", "--log-level=warn")
 	if code != 0 || !strings.Contains(stdout, "\nname: b #") ||
-		stderr != "lockd: --name was given more than once; using the last value\n" {
+		stderr != "lockd: warning: --name was given more than once; using the last value\n" {
 		t.Errorf("got exit code %d (want 0), output:\n%s%s", code, stderr, stdout)
 	}
 	_, stderr, code = runInProcess(t, "lock", "a", "-c", "first", "-c", "second")

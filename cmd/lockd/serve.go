@@ -70,11 +70,10 @@ const signalBuffer = 16
 // A daemon runs a node, and manages its logging, certificates, signals and configuration reloads.
 type daemon struct {
 	*cmdContext
-	loadConfig func() (*config.Config, error)
-	settings   *config.Config
-	level      *slog.LevelVar
-	log        *slog.Logger
-	tls        *config.TLS
+	settings *config.Config
+	level    *slog.LevelVar
+	log      *slog.Logger
+	tls      *config.TLS
 
 	server            *lockd.Server
 	audit             *audit.Log // nil if auditing is disabled
@@ -86,12 +85,12 @@ func runServe(ctx context.Context, c *cmdContext) error {
 		return err
 	}
 	d := &daemon{cmdContext: c, level: new(slog.LevelVar), startedOnTerminal: terminal.IsTerminal(c.Stderr)}
-	d.loadConfig = func() (*config.Config, error) {
-		return config.Load(c.flags.String("config"), c.flags, c.isOnCommandLine)
+	if !c.flags.Bool("check-config") {
+		c.deferredWarnings = new([]string) // for the log, whose format is not known yet
 	}
 	var err error
-	if d.settings, err = d.loadConfig(); err != nil {
-		return &exit.Error{Code: exit.Usage, Err: err, Hint: "see: lockd help serve"}
+	if d.settings, err = c.loadSettings(); err != nil {
+		return err
 	}
 	cfg, tls, err := d.settings.Node()
 	if err != nil {
@@ -169,6 +168,9 @@ func (d *daemon) run(ctx context.Context, cfg lockd.Config) error {
 		d.log.Info("serving", "name", d.settings.Name, "client", a.Client, "raft", a.Raft,
 			"http", a.HTTP, "version", version())
 		close(serving)
+	}
+	for _, warning := range *d.deferredWarnings {
+		d.log.Warn("ignoring input", "problem", warning)
 	}
 	if d.settings.Dev {
 		d.log.Warn("running in dev mode; all state is lost on exit")
@@ -293,7 +295,7 @@ func (d *daemon) handleSignals(
 // reload reloads the settings and applies those that do not require a restart.
 func (d *daemon) reload() {
 	d.reopenAudit()
-	newSettings, err := d.loadConfig()
+	newSettings, err := config.Load(d.flags.String("config"), d.flags, d.isOnCommandLine)
 	if err == nil {
 		_, err = newSettings.ServerConfig()
 	}

@@ -221,11 +221,6 @@ type certBatch struct {
 
 // newCertBatch validates the flags that all certificate commands share.
 func (c *cmdContext) newCertBatch() (*certBatch, error) {
-	for _, name := range []string{"cacert", "cert", "key"} {
-		if slices.Contains(c.flagNames, name) {
-			return nil, c.usageErrorf("--%s is for connecting to a cluster and has no effect on this command", name)
-		}
-	}
 	b := &certBatch{cmdContext: c, dir: c.flags.String("dir"), now: time.Now().UTC()}
 	if b.dir == "" {
 		return nil, c.usageErrorf("--dir is empty")

@@ -76,6 +76,9 @@ func runWatch(ctx context.Context, c *cmdContext) error {
 	if len(names) > 1 {
 		return c.unexpectedArg(names[1], "")
 	}
+	if argv != nil && len(argv) == 0 {
+		c.warnf("no command follows --; printing the events")
+	}
 	var options []client.WatchOption
 	name := strings.Join(names, "")
 	if name == "" || c.flags.Bool("prefix") {

@@ -66,6 +66,9 @@ func runWhy(ctx context.Context, c *cmdContext) error {
 	if err != nil {
 		return err
 	}
+	if err := c.validateModeFlags(); err != nil {
+		return err
+	}
 	return c.queryWithStaleHint(ctx, func(ctx context.Context, cl *client.Client) error {
 		explain := cl.Explain
 		if c.flags.Bool("stale") {

@@ -1,6 +1,7 @@
 package cmdline
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -21,14 +22,24 @@ type Line struct {
 	Rest      []string // "--" and everything after it
 	Help      bool     // help was requested
 	HelpTopic bool     // help was requested as "help COMMAND", so COMMAND must exist
+	// UnknownFlag is the error for the first unknown flag that was added to Args because it may be
+	// part of a [SplitArgument]. The command must return it if that is not the case.
+	UnknownFlag error
+
+	strayValues []string // warnings about "--flag false"
 }
+
+// SplitArgument is the ArgsUsage of a command whose only argument may arrive as several words,
+// because a script has not quoted it.
+const SplitArgument = "WORD..."
 
 // A Level is the program or one subcommand on a command line.
 type Level struct {
-	Name     string
-	Flags    []cli.Flag
-	Commands []*cli.Command
-	args     []string // flags on the command line, as --name=value
+	Name             string
+	Flags            []cli.Flag
+	Commands         []*cli.Command
+	args             []string // flags on the command line, as --name=value
+	hasSplitArgument bool
 }
 
 // OverriddenFlags returns the single-value flags that were repeated with different values. The last
@@ -48,6 +59,24 @@ func (l *Level) OverriddenFlags() []string {
 		lastArgs[name] = arg
 	}
 	return names
+}
+
+// Warnings describes the parts of the command line that are valid, but probably mistakes.
+func (line *Line) Warnings() []string {
+	warnings := slices.Clone(line.strayValues)
+	for _, l := range line.Levels {
+		for _, name := range l.OverriddenFlags() {
+			warnings = append(warnings, name+" was given more than once; using the last value")
+		}
+		for _, arg := range l.args {
+			name, value, _ := strings.Cut(arg, "=")
+			f, _ := Lookup(l.Flags, name[len("--"):]).(*cli.StringFlag)
+			if value == "" && f != nil && strings.Contains(f.Usage, "`FILE`") {
+				warnings = append(warnings, name+" is empty, so no file is used")
+			}
+		}
+	}
+	return warnings
 }
 
 // Path returns the names of the subcommands, outermost first.
@@ -121,6 +150,9 @@ func (line *Line) parseFlag(args []string, i int) (int, error) {
 	bareName := strings.TrimLeft(name, "-")
 	l, f := line.findFlag(bareName)
 	switch {
+	case f == nil && line.Last().hasSplitArgument && len(line.Args) > 0:
+		line.Args, line.UnknownFlag = append(line.Args, args[i]), cmp.Or(line.UnknownFlag, line.unknownFlag(name))
+		return i, nil
 	case f == nil:
 		return i, line.unknownFlag(name)
 	case hasValue:
@@ -132,6 +164,10 @@ func (line *Line) parseFlag(args []string, i int) (int, error) {
 		value = args[i]
 	default:
 		value = "true"
+		if i+1 < len(args) && (args[i+1] == "true" || args[i+1] == "false") {
+			line.strayValues = append(line.strayValues,
+				fmt.Sprintf("%q is an argument, not the value of %s; to set the flag, use %[2]s=%[1]s", args[i+1], name))
+		}
 	}
 	value, err := normalizeValue(f, name, value)
 	if err != nil {
@@ -144,10 +180,8 @@ func (line *Line) parseFlag(args []string, i int) (int, error) {
 // findFlag looks up a flag by name, starting at the innermost command.
 func (line *Line) findFlag(name string) (*Level, cli.Flag) {
 	for i := len(line.Levels) - 1; i >= 0; i-- {
-		for _, f := range line.Levels[i].Flags {
-			if slices.Contains(f.Names(), name) {
-				return &line.Levels[i], f
-			}
+		if f := Lookup(line.Levels[i].Flags, name); f != nil {
+			return &line.Levels[i], f
 		}
 	}
 	return nil, nil
@@ -167,7 +201,9 @@ func (line *Line) parseWord(word string) error {
 	}
 	for _, c := range l.Commands {
 		if c.HasName(word) {
-			line.Levels = append(line.Levels, Level{Name: c.Name, Flags: c.Flags, Commands: c.Subcommands})
+			line.Levels = append(line.Levels, Level{
+				Name: c.Name, Flags: c.Flags, Commands: c.Subcommands, hasSplitArgument: c.ArgsUsage == SplitArgument,
+			})
 			return nil
 		}
 	}

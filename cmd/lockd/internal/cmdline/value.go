@@ -3,6 +3,7 @@ package cmdline
 import (
 	"errors"
 	"os"
+	"slices"
 	"strconv"
 	"time"
 
@@ -73,6 +74,33 @@ func (line *Line) Flags() (flags []cli.Flag) {
 		flags = append(flags, l.Flags...)
 	}
 	return flags
+}
+
+// Lookup returns the flag with the given name or alias, or nil.
+func Lookup(flags []cli.Flag, name string) cli.Flag {
+	if i := slices.IndexFunc(flags, func(f cli.Flag) bool { return slices.Contains(f.Names(), name) }); i >= 0 {
+		return flags[i]
+	}
+	return nil
+}
+
+// IsDefault reports whether value is the default value of f.
+func IsDefault(f cli.Flag, value string) bool {
+	switch f := f.(type) {
+	case *cli.BoolFlag:
+		b, err := apitypes.ParseBool(value)
+		return err == nil && b == f.Value
+	case *cli.IntFlag:
+		n, err := apitypes.ParseCount(value)
+		return err == nil && n == int64(f.Value)
+	case *cli.DurationFlag: // a default of 0 can stand for "forever" or a computed value
+		d, err := apitypes.ParseDuration(value)
+		return err == nil && d == f.Value && f.DefaultText == ""
+	case *cli.StringFlag:
+		return value == f.Value || value == f.DefaultText
+	default:
+		return false
+	}
 }
 
 // EnvVars returns the names of the environment variables that set f.

@@ -1,0 +1,187 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
+	"github.com/lockd/lockd/cmd/lockd/internal/cmdline"
+	"github.com/lockd/lockd/cmd/lockd/internal/config"
+	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
+	"github.com/lockd/lockd/internal/platform/netaddr"
+)
+
+// This file finds input that a command would otherwise ignore. Input that could select another
+// cluster, lock or level of security than intended is an error. The rest produces a warning.
+
+// offlineCommands lists the commands that do not connect to a cluster, with their subcommands.
+var offlineCommands = []string{
+	"serve", "version", "man", "completion", "setup", "tls", "keyring generate", "access credential", "access check",
+	"snapshot inspect", "snapshot restore", "cluster recover",
+}
+
+// textCommands lists the commands whose output has no JSON form.
+var textCommands = []string{"serve", "man", "completion", "keyring generate", "access credential"}
+
+// serveEquivalents maps a global flag to the node settings that it is mistaken for. The first one
+// is the closest.
+var serveEquivalents = map[string][]string{
+	"endpoints": {"listen-client", "join", "initial-cluster"},
+	"tls":       {"tls-cert"}, "cert": {"tls-cert"}, "key": {"tls-key"}, "cacert": {"tls-ca", "tls-client-ca"},
+	"credential-file": {"access-file"},
+}
+
+// isOneOf reports whether the running command is in commands, or is a subcommand of one of them.
+func (c *cmdContext) isOneOf(commands ...string) bool {
+	path := strings.Join(c.line.Path(), " ") + " "
+	return slices.ContainsFunc(commands, func(name string) bool { return strings.HasPrefix(path, name+" ") })
+}
+
+// ignoresFlag reports whether the running command accepts a global flag without using it.
+func (c *cmdContext) ignoresFlag(name string) bool {
+	switch name {
+	case "output":
+		return c.isOneOf(textCommands...)
+	case "quiet", "verbose":
+		return false
+	default:
+		return c.isOneOf(offlineCommands...) && cmdline.Lookup(c.line.Levels[0].Flags, name) != nil
+	}
+}
+
+// flagSource returns the name of the flag or the environment variable that has set a global flag.
+func (c *cmdContext) flagSource(name string) string {
+	if c.isOnCommandLine(name) {
+		return "--" + name
+	}
+	return cmdline.Variable(name)
+}
+
+// warnf prints a warning about the input, unless --quiet is set.
+func (c *cmdContext) warnf(format string, args ...any) {
+	switch {
+	case c.deferredWarnings != nil:
+		*c.deferredWarnings = append(*c.deferredWarnings, fmt.Sprintf(format, args...))
+	case os.Getenv(keeperVariable) == "": // the parent of a keeper has printed the same warnings
+		c.Infof("warning: "+format, args...)
+	}
+}
+
+// checkInput checks the command line and the environment. settings is nil if the command does not
+// read node settings.
+func (c *cmdContext) checkInput(settings *config.Config) error {
+	if c.isOneOf("complete") { // the shell would print messages in the middle of the prompt
+		return nil
+	}
+	isSet := func(name string) bool { return c.flags.IsSet(name) || settings != nil && settings.IsSet(name) }
+	for _, warning := range c.line.Warnings() {
+		c.warnf("%s", warning)
+	}
+	if err := c.checkIgnoredFlags(isSet); err != nil {
+		return err
+	}
+	if c.isOneOf("serve") && settings.TLSCert == "" &&
+		(settings.IsSet("tls-mode") && settings.TLSMode == "require" || c.isEnabled("tls") || c.isEnabled("cert")) {
+		c.warnf("this node does not use TLS, because tls_cert is not set")
+	}
+	if !c.isOneOf(offlineCommands...) {
+		if err := c.checkConnectionFlags(); err != nil {
+			return err
+		}
+	}
+	return c.checkEnvironment(isSet)
+}
+
+// checkIgnoredFlags reports the global flags on the command line that the command does not use.
+func (c *cmdContext) checkIgnoredFlags(isSet func(name string) bool) error {
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(c.flagNames))) {
+		switch settings := serveEquivalents[name]; {
+		case !c.ignoresFlag(name), name == "output" && !c.JSON:
+		case c.isOneOf("tls", "setup") && slices.Contains([]string{"cacert", "cert", "key"}, name):
+			return c.usageErrorf("--%s is for connecting to a cluster and has no effect on this command", name)
+		case c.isOneOf("serve") && settings != nil && c.isEnabled(name) && !slices.ContainsFunc(settings, isSet):
+			return c.usageErrorf("--%s is for connecting to a cluster; to configure this node, use --%s",
+				name, strings.Join(settings, " or --"))
+		default:
+			c.warnf("--%s has no effect on this command", name)
+		}
+	}
+	return nil
+}
+
+// isEnabled reports whether a flag has a value other than false or the empty string.
+func (c *cmdContext) isEnabled(name string) bool {
+	return !slices.Contains([]string{"", "false"}, c.flags.String(name))
+}
+
+// checkConnectionFlags checks the endpoints, and reports TLS options that do not enable TLS.
+func (c *cmdContext) checkConnectionFlags() error {
+	if err := c.checkEndpoints(); err != nil {
+		return err
+	}
+	if slices.ContainsFunc([]string{"tls", "cacert", "cert"}, c.isEnabled) {
+		return nil
+	}
+	for _, option := range [][2]string{{"key", "--cert"}, {"server-name", "--tls or --cacert"}} {
+		switch name, required := option[0], option[1]; {
+		case !c.isEnabled(name):
+		case c.isOnCommandLine(name) && !c.flags.IsSet("tls"):
+			return c.usageErrorf("--%s requires %s; without it, the connection is not encrypted", name, required)
+		default:
+			c.warnf("%s has no effect without %s; the connection is not encrypted", c.flagSource(name), required)
+		}
+	}
+	return nil
+}
+
+// isCritical reports whether a flag selects the cluster, the kind of hold or the level of security.
+func (c *cmdContext) isCritical(name string) bool {
+	switch name {
+	case "output", "prefer", "timeout", "identity", "log-level", "log-format", "pprof", "lock-classes", "zone":
+		return false
+	case "ttl", "wait", "try", "shared", "slots", "grace", "lock-delay", "at-least":
+		return c.isOneOf("lock", "elect", "lease")
+	default: // a failed health check would restart a working node
+		return len(cmdline.EnvVars(cmdline.Lookup(c.line.Flags(), name))) > 0 && !c.isOneOf("health")
+	}
+}
+
+// alternativeFlags maps a flag to another flag that makes the same choice.
+var alternativeFlags = map[string]string{
+	"endpoints": "http", "http": "endpoints", "wait": "try", "try": "wait", "data-dir": "dev", "tls": "cacert",
+}
+
+// checkEnvironment reports the LOCKD_* variables that lockd does not read.
+func (c *cmdContext) checkEnvironment(isSet func(name string) bool) error {
+	flags := slices.DeleteFunc(c.line.Flags(), func(f cli.Flag) bool { return c.ignoresFlag(f.Names()[0]) })
+	for _, v := range cmdline.UnknownVariables(os.Environ(), c.flags.App, flags) {
+		switch {
+		case v.Flag == "" && !c.isOneOf("serve"):
+			// Scripts have variables of their own, such as LOCKD_BIN, and cron emails any output.
+			if c.Verbose || terminal.IsTerminal(c.Stderr) {
+				c.warnf("%s", v)
+			}
+		case !c.isCritical(v.Flag), isSet(v.Flag), isSet(alternativeFlags[v.Flag]),
+			c.isDefault(v.Flag, os.Getenv(v.Name)):
+			c.warnf("%s", v)
+		default:
+			return c.usageErrorf("%s", v)
+		}
+	}
+	return nil
+}
+
+// isDefault reports whether value selects the same as the default of a flag.
+func (c *cmdContext) isDefault(name, value string) bool {
+	if name == "endpoints" || name == "http" {
+		address, isTLS, _ := netaddr.Parse(value, defaultPort)
+		host, port := strings.ToLower(netaddr.Host(address)), netaddr.Port(address)
+		return value == defaultPort || !isTLS && (host == "localhost" || host == "127.0.0.1") &&
+			(port == defaultPort || port == adminclient.DefaultHTTPPort)
+	}
+	return cmdline.IsDefault(cmdline.Lookup(c.line.Flags(), name), value)
+}
