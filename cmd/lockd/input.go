@@ -37,7 +37,7 @@ var serveEquivalents = map[string][]string{
 
 // isOneOf reports whether the running command is in commands, or is a subcommand of one of them.
 func (c *cmdContext) isOneOf(commands ...string) bool {
-	path := strings.Join(c.line.Path(), " ") + " "
+	path := strings.Join(commandPath(c.flags), " ") + " "
 	return slices.ContainsFunc(commands, func(name string) bool { return strings.HasPrefix(path, name+" ") })
 }
 
@@ -49,7 +49,7 @@ func (c *cmdContext) ignoresFlag(name string) bool {
 	case "quiet", "verbose":
 		return false
 	default:
-		return c.isOneOf(offlineCommands...) && cmdline.Lookup(c.line.Levels[0].Flags, name) != nil
+		return c.isOneOf(offlineCommands...) && cmdline.Lookup(c.flags.App.Flags, name) != nil
 	}
 }
 

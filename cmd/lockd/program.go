@@ -24,7 +24,7 @@ import (
 type program struct {
 	output.Printer
 	stdin     *os.File
-	line      *cmdline.Line
+	line      cmdline.Line
 	flagNames []string // flags on the command line, as opposed to in the environment
 }
 
@@ -69,7 +69,7 @@ func (p *program) run(ctx context.Context, args []string) int {
 	if err := line.NormalizeEnv(); err != nil {
 		return p.reportError(err)
 	}
-	p.line, p.flagNames = line, line.FlagNames()
+	p.line, p.flagNames = *line, line.FlagNames()
 	return p.reportError(app.RunContext(ctx, line.Normalize()))
 }
 
