@@ -140,7 +140,7 @@ func TestDoctorPreflight(t *testing.T) {
 		wantText string
 		args     []string
 	}{
-		{exit.Usage, "not host:port", []string{"--listen-raft", "nowhere"}},
+		{exit.Usage, "use host:port", []string{"--listen-raft", "nowhere:"}},
 		{exit.Usage, "invalid number", []string{"--max-connections", "many"}},
 		{exit.Unavailable, "address with --http", []string{"--http", "127.0.0.1:1"}},
 	} {

@@ -109,7 +109,11 @@ func parseExamples(app *cli.App, script string) (n int, err error) {
 			continue
 		}
 		n++
-		if _, parseErr := cmdline.Parse(app, strings.Fields(m[1])); parseErr != nil {
+		parsed, parseErr := cmdline.Parse(app, strings.Fields(strings.ReplaceAll(m[1], "$$", "1")))
+		if parseErr == nil {
+			parseErr = parsed.UnknownFlag
+		}
+		if parseErr != nil {
 			err = errors.Join(err, fmt.Errorf("%s: %w", strings.TrimSpace(line), parseErr))
 		}
 	}

@@ -67,6 +67,7 @@ func TestMalformedConfigFile(t *testing.T) {
 		"listen_client: https://n1":             `FILE:1: listen_client: "https://n1" requires TLS`,
 		"listen_raft: :1\ninitial_cluster: a=b": `FILE:2: initial_cluster: invalid address "b" (use host:port)`,
 		"max_in_flight: -1":                     "must not be negative",
+		"http_public_url: ftp://a":              "FILE:1: http_public_url: invalid public URL",
 		"history_retention: 7":                  `missing unit in duration "7" (use e.g. 7d or 7h)`,
 		"name: n1\n---\n---\nzone: a":           "FILE:4: unexpected second YAML document after ---",
 		"data_dir: a\ndata-dir: b":              "FILE:2: duplicate key data-dir (first set on line 1)",
@@ -248,8 +249,11 @@ func TestListSettingsAccumulate(t *testing.T) {
 		}
 		lists++
 		items := []string{"n1", "n2", "n3"}
-		if s.Name == "initial-cluster" {
+		switch s.Name {
+		case "initial-cluster":
 			items = []string{"n1=127.0.0.1:1", "n2=127.0.0.1:2", "n3=127.0.0.1:3"}
+		case "http-public-url":
+			items = []string{"https://n1/", "https://n2/", "https://n3/"}
 		}
 		check := func(source string, args ...string) {
 			t.Helper()
@@ -284,7 +288,6 @@ Min-Free: 1 GB
 replace_after: 600
 idle_timeout: 1 day
 max_connections: 1e+06
-tls_mode: Require
 listen_client: 0.0.0.0:9000
 advertise_client: N1
 listen_raft: tcp://127.0.0.2/
@@ -297,7 +300,7 @@ join: n2 tcp://n3, file:///my seeds
 	}
 	for _, want := range []string{
 		"pprof: true", "max_state: 1GiB", "no_wait: true", "zone: n1", "min_free: 1000000000B", "replace_after: 10m",
-		"idle_timeout: 24h", "max_connections: 1000000", "tls_mode: require", "advertise_client: N1:9000",
+		"idle_timeout: 24h", "max_connections: 1000000", "advertise_client: N1:9000",
 		"listen_raft: 127.0.0.2:7401", `listen_http: "off"`,
 		"initial_cluster: ['n1=127.0.0.2:7401', 'n2=127.0.0.3:9001']", "join: [n2, 'n3:7402', 'file:///my seeds']",
 	} {

@@ -61,7 +61,7 @@ func UseSettingNames(err error) error {
 		}
 		message = regexp.MustCompile(`\b`+field.String()+`\b`).ReplaceAllString(message, s.Key())
 	}
-	return errors.New(strings.ReplaceAll(message, "Memory", "dev"))
+	return errors.New(strings.NewReplacer("Memory", "dev", "HTTPPublicURLs", "http_public_url").Replace(message))
 }
 
 // ServerConfig converts the settings to a lockd.Config, without loading certificates or calling
@@ -95,6 +95,7 @@ func (c *Config) ServerConfig() (lockd.Config, error) {
 		NoWait:            c.NoWait,
 		AccessFile:        c.AccessFile,
 		NoLoopbackTrust:   c.NoLoopbackTrust,
+		HTTPPublicURLs:    c.HTTPPublicURLs,
 		TLSMode:           lockd.TLSMode(c.TLSMode),
 		MaxClusterVersion: c.MaxClusterVersion,
 		MaxState:          uint64(c.MaxState),

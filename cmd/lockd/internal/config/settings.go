@@ -38,6 +38,7 @@ type Values struct {
 	TLSMode                             string
 	AccessFile                          string
 	NoLoopbackTrust                     bool
+	HTTPPublicURLs                      []string
 
 	LogLevel, LogFormat string
 	Audit               string
@@ -277,6 +278,12 @@ func clusterSettings() []Setting {
 			Name: "no-loopback-trust", Category: categoryTLS,
 			Usage: "Treat HTTP requests from loopback addresses as remote; use behind a reverse proxy",
 			field: func(s *Values) any { return &s.NoLoopbackTrust },
+		},
+		{
+			Name: "http-public-url", Category: categoryTLS,
+			Usage: "`URL` under which a reverse proxy publishes the HTTP port, such as " +
+				"https://locks.example.org/lockd/; may be repeated",
+			field: func(s *Values) any { return &s.HTTPPublicURLs },
 		},
 	}
 }
