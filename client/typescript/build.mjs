@@ -10,7 +10,7 @@
 // selects dist/*.js with "node-addons" or "module-sync"; "node" would also match bundlers.
 
 import { execSync } from "node:child_process";
-import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { fileURLToPath } from "node:url";
 
@@ -19,13 +19,18 @@ const MODULE_URL = 'require("node:url").pathToFileURL(__filename).href';
 
 process.chdir(fileURLToPath(new URL(".", import.meta.url)));
 rmSync("dist", { recursive: true, force: true });
-for (const config of ["tsconfig.dist.json", "tsconfig.cjs.json"]) execSync(`tsc -p ${config}`, { stdio: "inherit" });
+execSync("tsc -p tsconfig.dist.json", { stdio: "inherit" });
 
-writeFileSync("dist/cjs/package.json", '{ "type": "commonjs" }\n');
-for (const name of readdirSync("dist/cjs", { recursive: true }).filter((name) => name.endsWith(".js"))) {
-  const file = `dist/cjs/${name}`;
+// The nearest package.json determines the module format that tsc emits, so tsc compiles a copy.
+cpSync("src", "dist/src", { recursive: true });
+for (const name of readdirSync("dist/src", { recursive: true }).filter((name) => name.endsWith(".ts"))) {
+  const file = `dist/src/${name}`;
   writeFileSync(file, readFileSync(file, "utf8").replaceAll("import.meta.url", MODULE_URL));
 }
+writeFileSync("dist/src/package.json", '{ "type": "commonjs" }\n');
+execSync("tsc -p tsconfig.cjs.json", { stdio: "inherit" });
+cpSync("dist/src/package.json", "dist/cjs/package.json");
+rmSync("dist/src", { recursive: true });
 
 for (const entry of ENTRY_POINTS) {
   const path = `./cjs/${entry}.js`;
