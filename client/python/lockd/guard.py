@@ -1,0 +1,36 @@
+"""Guards that let a resource reject clients that no longer hold its lock.
+
+A holder can be paused and then write after its lock was granted to another client. Only the
+resource can reject that write, by checking the fencing token.
+
+* Gate checks the tokens of exclusive and shared locks in memory.
+* Holders and AsyncHolders verify the tokens of a semaphore with the cluster.
+* fenced_file stores the highest token of an exclusive lock in a file, and Object stores it in
+  object storage.
+
+Gate and the holder checks provide WSGI and ASGI middleware. Guard reads as well as writes: until
+the resource has seen the new holder's token, the previous holder can still modify the data.
+
+These guards interoperate with the guards for Go and TypeScript. See docs/fencing.md.
+"""
+
+from ._guard_file import fenced_file
+from ._guard_gate import Gate, GateEntry
+from ._guard_holders import AsyncHolders, Holders
+from ._guard_http import FLOOR_HEADER, TOKEN_HEADER, headers
+from ._guard_object import Object, StoreError
+from ._guard_token import StaleToken
+
+__all__ = [
+    "FLOOR_HEADER",
+    "TOKEN_HEADER",
+    "AsyncHolders",
+    "Gate",
+    "GateEntry",
+    "Holders",
+    "Object",
+    "StaleToken",
+    "StoreError",
+    "fenced_file",
+    "headers",
+]

@@ -1,0 +1,315 @@
+"""Tests for lockd.guard. integrations/fencing tests it with the guards of other languages."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import hashlib
+import io
+import os
+import tempfile
+import threading
+import unittest
+from collections.abc import Callable, Iterable, Iterator
+from email.message import Message
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
+from typing import Any
+from urllib.request import Request
+from urllib.response import addinfourl
+
+import lockd
+from lockd import guard
+
+
+def is_free(gate: guard.Gate, resource: str) -> bool:
+    try:
+        with gate.serialize(resource, 2**60, floor=1, timeout=0):
+            return True
+    except lockd.Unavailable:
+        return False
+
+
+def ok(_environ: object, start_response: Any) -> list[bytes]:
+    start_response("200 OK", [])
+    return []
+
+
+def wsgi_status(app: Callable[[Any, Any], Iterable[bytes]], token: object, path: str = "/") -> int:
+    statuses: list[str] = []
+    app({"HTTP_LOCKD_TOKEN": str(token), "PATH_INFO": path}, lambda status, _: statuses.append(status))
+    return int(statuses[0][:3])
+
+
+async def asgi_ok(_scope: object, _receive: object, send: Any) -> None:
+    await send({"type": "app", "status": 200})
+
+
+async def asgi_response(app: Any, token: object, kind: str = "http") -> Any:
+    messages: asyncio.Queue[object] = asyncio.Queue()
+    await app({"type": kind, "headers": [(b"lockd-token", str(token).encode())]}, None, messages.put)
+    return messages.get_nowait()
+
+
+class GateTest(unittest.TestCase):
+    def test_tokens_below_the_highest_floor_are_rejected(self) -> None:
+        gate = guard.Gate()
+        gate.admit("a", 7, floor=5)
+        gate.admit("a", 5, floor=1)
+        self.assertRaises(guard.StaleToken, gate.admit, "a", "4")
+        gate.admit("b", 4)
+        self.assertRaises(guard.StaleToken, gate.admit, "b", 3)
+        gate.forget("a")
+        gate.admit("a", 1)
+
+    def test_invalid_arguments(self) -> None:
+        gate = guard.Gate()
+        for token in (None, -1, 1.5, float("nan"), True, "", "1_0", "\u0663", 2**64):
+            self.assertRaisesRegex(lockd.Invalid, "invalid token", gate.admit, "a", token)
+        self.assertRaisesRegex(lockd.Invalid, "invalid floor", gate.admit, "a", 1, floor=2)
+        self.assertRaisesRegex(lockd.Invalid, "invalid resource", gate.admit, None, 1)
+        self.assertRaisesRegex(lockd.Invalid, "invalid object URL", guard.Object, "file:///a")
+
+    def test_resource_is_freed_after_errors(self) -> None:
+        gate = guard.Gate()
+        with self.assertRaises(KeyError), gate.serialize("a", 2):
+            self.assertEqual((is_free(gate, "a"), is_free(gate, "b")), (False, True))
+            raise KeyError
+        with self.assertRaises(guard.StaleToken), gate.serialize("a", 1):
+            pass
+        self.assertTrue(is_free(gate, "a"))
+
+    def test_wsgi_generator_keeps_its_resource_until_it_is_closed(self) -> None:
+        gate, free = guard.Gate(), []
+
+        def app(_environ: object, _start_response: object) -> Iterator[bytes]:
+            try:
+                yield b"data"
+            finally:
+                free.append(is_free(gate, "a"))
+
+        body: Any = gate.wsgi(app, "a")({"HTTP_LOCKD_TOKEN": "1"}, None)
+        self.assertEqual(next(iter(body)), b"data")
+        body.close()
+        self.assertEqual([*free, is_free(gate, "a")], [False, True])
+
+    def test_wsgi_statuses(self) -> None:
+        for serialize in (False, True):
+            app = guard.Gate().wsgi(ok, "a", serialize=serialize, exempt=lambda e: e["PATH_INFO"] == "/health")
+            self.assertEqual([wsgi_status(app, token) for token in ("", "x", 2, 1, 2)], [428, 400, 200, 412, 200])
+            self.assertEqual(wsgi_status(app, "", "/health"), 200)
+
+
+class AsyncGateTest(unittest.IsolatedAsyncioTestCase):
+    async def test_token_is_checked_after_waiting_and_cancellation_frees_the_position(self) -> None:
+        gate, order = guard.Gate(), []
+
+        async def run(token: int) -> None:
+            async with gate.serialize("a", token):
+                order.append(token)
+
+        def run_in_thread() -> None:
+            with gate.serialize("a", 4):
+                order.append(4)
+
+        async with gate.serialize("a", 1):
+            tasks = [asyncio.create_task(run(token)) for token in (9, 3, 2)]
+            await asyncio.sleep(0)
+            tasks[0].cancel()
+            tasks.append(asyncio.create_task(asyncio.to_thread(run_in_thread)))
+            await asyncio.wait(tasks[:1])
+            self.assertEqual(order, [])
+        results = await asyncio.gather(*tasks, return_exceptions=True)
+        self.assertIsInstance(results[2], guard.StaleToken)
+        self.assertEqual(order, [3, 4])
+
+    async def test_asgi_statuses(self) -> None:
+        for serialize in (False, True):
+            app = guard.Gate().asgi(asgi_ok, "a", serialize=serialize)
+            statuses = [(await asgi_response(app, token))["status"] for token in ("", "x", 2, 1, 2)]
+            self.assertEqual(statuses, [428, 400, 200, 412, 200])
+            self.assertEqual((await asgi_response(app, "", "lifespan"))["type"], "app")
+            self.assertEqual((await asgi_response(app, 2, "websocket"))["type"], "websocket.close")
+
+    async def test_asgi_application_keeps_its_resource(self) -> None:
+        gate = guard.Gate()
+
+        async def app(_scope: object, _receive: object, send: Any) -> None:
+            await send(is_free(gate, "a"))
+
+        self.assertIs(await asgi_response(gate.asgi(app, "a"), 1), False)
+        self.assertTrue(is_free(gate, "a"))
+
+
+class Cluster:
+    """Reports the holders of a semaphore. It is unavailable while it has none."""
+
+    def __init__(self, *held: int) -> None:
+        self.held, self.queries = held, 0
+        self.before_return: list[Callable[[], None]] = []
+
+    def valid_tokens(self, name: str, tokens: Iterable[int]) -> list[int]:
+        if not self.held:
+            raise lockd.Unavailable(name)
+        self.queries += 1
+        valid = [token for token in tokens if token in self.held]
+        while self.before_return:
+            self.before_return.pop()()
+        return valid
+
+
+class AsyncCluster:
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster = cluster
+
+    async def valid_tokens(self, name: str, tokens: Iterable[int]) -> list[int]:
+        return self.cluster.valid_tokens(name, tokens)
+
+
+class HoldersTest(unittest.IsolatedAsyncioTestCase):
+    async def test_holder_is_admitted_until_its_successor_is(self) -> None:
+        cluster = Cluster()
+        wsgi = guard.Holders(cluster, "pool").wsgi(ok)
+        asgi = guard.AsyncHolders(AsyncCluster(cluster), "pool").asgi(asgi_ok)
+        for cluster.held, token, status, queries in (
+            ((1, 2), 1, 200, 1),
+            ((1, 2), 2, 200, 1),
+            ((1, 3), 2, 200, 0),  # 3 has taken the slot but has not written yet
+            ((1, 3), 3, 200, 1),
+            ((1, 3), 2, 412, 1),
+            ((1, 3), 1, 200, 0),
+            ((), 4, 503, 0),
+        ):
+            cluster.queries = 0
+            statuses = (wsgi_status(wsgi, token), (await asgi_response(asgi, token))["status"])
+            self.assertEqual((statuses, cluster.queries), ((status, status), 2 * queries), token)
+
+    def test_overtaken_response_is_discarded(self) -> None:
+        cluster = Cluster(1)
+        holders = guard.Holders(cluster, "pool")
+
+        def replace_holder() -> None:
+            cluster.held = (2,)
+            holders.admit(2)
+
+        cluster.before_return.append(replace_holder)
+        self.assertRaises(guard.StaleToken, holders.admit, 1)
+
+    def test_wrong_kind_of_client(self) -> None:
+        self.assertRaisesRegex(lockd.Invalid, "use AsyncHolders", guard.Holders, AsyncCluster(Cluster()), "pool")
+        self.assertRaisesRegex(lockd.Invalid, "use Holders", guard.AsyncHolders, Cluster(), "pool")
+
+
+class FileTest(unittest.TestCase):
+    def setUp(self) -> None:
+        directory = tempfile.TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
+        self.path = Path(directory.name, "fence")
+
+    def enter(self, token: int) -> None:
+        with guard.fenced_file(self.path, token, timeout=0):
+            pass
+
+    def test_block_excludes_others_and_stores_the_token_first(self) -> None:
+        with self.assertRaises(KeyError), guard.fenced_file(self.path, 10):
+            self.assertEqual(self.path.read_text(), "10\n")
+            self.assertRaises(lockd.Unavailable, self.enter, 11)
+            raise KeyError
+        self.assertRaises(guard.StaleToken, self.enter, 9)
+        self.enter(10)
+
+    def test_corrupt_file_is_rejected(self) -> None:
+        for content in ("x\n", "\n5\n", "-1"):
+            self.path.write_text(content)
+            self.assertRaisesRegex(lockd.Error, "not a number", self.enter, 1)
+
+    def test_forked_child_does_not_keep_the_lock(self) -> None:
+        reader, writer = os.pipe()
+        with guard.fenced_file(self.path, 1):
+            if (child := os.fork()) == 0:
+                os.close(writer)
+                os._exit(len(os.read(reader, 1)))
+        self.addCleanup(os.waitpid, child, 0)
+        self.addCleanup(os.close, reader)
+        self.addCleanup(os.close, writer)
+        self.enter(2)
+
+
+@contextlib.contextmanager
+def serve(get: int, put: int, fields: dict[str, str], body: bytes) -> Iterator[str]:
+    """Serve fixed responses, and yield a signed URL."""
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            self.rfile.read(int(self.headers.get("Content-Length", 0)))
+            self.send_response_only(get if self.command == "GET" else put)
+            for name, value in fields.items():
+                self.send_header(name, value)
+            self.end_headers()
+            self.wfile.write(body)
+
+        do_PUT = do_GET
+
+    with HTTPServer(("127.0.0.1", 0), Handler) as server:
+        threading.Thread(target=server.serve_forever, args=(0.01,)).start()
+        try:
+            yield f"http://127.0.0.1:{server.server_port}/a?signature"
+        finally:
+            server.shutdown()
+
+
+class Bucket:
+    """Stores one object, with the conditional writes of S3."""
+
+    def __init__(self) -> None:
+        self.content: Any = None
+        self.before_put: list[Callable[[], object]] = []
+
+    def send(self, request: Request) -> addinfourl:
+        while request.method == "PUT" and self.before_put:
+            self.before_put.pop()()
+        fields, status = Message(), 200
+        fields["ETag"] = etag = hashlib.sha256(self.content or b"").hexdigest()
+        if request.method == "GET":
+            status = 200 if self.content else 404
+        elif (self.content and request.has_header("If-none-match")) or request.get_header("If-match", etag) != etag:
+            status = 412
+        else:
+            self.content = request.data
+        return addinfourl(io.BytesIO(self.content or b""), fields, request.full_url, status)
+
+
+class ObjectTest(unittest.TestCase):
+    def test_errors_state_the_cause_and_omit_the_signature(self) -> None:
+        fenced, etag = b"lockd-fence 5\r\ndata", {"ETag": "e"}
+        for get, put, fields, body, expected in (
+            (200, 200, etag, b"lockd-fence 8\n", "stale token"),
+            (200, 200, etag, b"5\ndata", "does not start"),
+            (200, 200, etag, b"lockd-fence -1\n", "does not start"),
+            (200, 200, etag, b"", "does not start"),
+            (200, 200, {}, fenced, "no ETag"),
+            (200, 200, {**etag, "Content-Length": "99"}, fenced, "truncated"),
+            (403, 200, {}, b"AccessDenied", "AccessDenied.*s3:ListBucket"),
+            (404, 404, {}, b"NoSuchBucket", "NoSuchBucket"),
+            (200, 500, etag, fenced, "status 500"),
+            (200, 409, etag, fenced, "concurrent modifications"),
+            (200, 303, {**etag, "Location": "/moved"}, fenced, "redirect"),
+        ):
+            error = guard.StaleToken if expected == "stale token" else guard.StoreError
+            with self.subTest(expected), serve(get, put, fields, body) as url:
+                with self.assertRaisesRegex(error, expected) as caught:
+                    guard.Object(url).read(7)
+                self.assertNotIn("signature", str(caught.exception))
+
+    def test_write_is_conditional_and_limited_in_size(self) -> None:
+        bucket = Bucket()
+        fenced = guard.Object("http://127.0.0.1/a", send=bucket.send)
+        bucket.before_put.append(lambda: fenced.read(2))
+        self.assertRaises(guard.StaleToken, fenced.write, 1, b"late")
+        bucket.before_put.append(lambda: fenced.read(3))
+        self.assertRaises(guard.StaleToken, fenced.write, 2, b"late")
+        fenced.write(3, b"a\r\n\x00\xff")
+        self.assertEqual(fenced.read(4), b"a\r\n\x00\xff")
+        fenced.write(4, "")
+        self.assertEqual(bucket.content, b"lockd-fence 4\n")
+        self.assertRaisesRegex(guard.StoreError, "64 MiB", fenced.write, 4, bytes(64 << 20))
