@@ -14,7 +14,7 @@ import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:f
 import { createRequire } from "node:module";
 import { fileURLToPath } from "node:url";
 
-const ENTRY_POINTS = ["index"];
+const ENTRY_POINTS = ["index", "guard"];
 const MODULE_URL = 'require("node:url").pathToFileURL(__filename).href';
 
 process.chdir(fileURLToPath(new URL(".", import.meta.url)));

@@ -29,7 +29,7 @@ const tsc = "../../node_modules/.bin/tsc"
 // The tests compile embedded sources so that the test cache tracks them and planted bugs apply to
 // them.
 //
-//go:embed README.md build.mjs tsconfig*.json src/*.ts test/*.ts
+//go:embed README.md build.mjs tsconfig*.json src test/*.ts
 var sources embed.FS
 
 func TestTypeScript(t *testing.T) {

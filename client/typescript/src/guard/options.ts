@@ -1,0 +1,7 @@
+import type { CallOptions } from "../context.js";
+import { checkOptions, signal } from "../options.js";
+
+/** Validates the options of a call and returns their signal. */
+export function checkCallOptions(call: string, options: CallOptions): AbortSignal | undefined {
+  return checkOptions({ call, rules: { signal }, strict: true }, options).signal;
+}

@@ -1,0 +1,206 @@
+// Tests for lockd/guard. integrations/fencing tests it together with the guards of other languages.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer, type RequestListener } from "node:http";
+import { type AddressInfo, connect } from "node:net";
+import { type TestContext, test } from "node:test";
+import { setImmediate } from "node:timers/promises";
+import { Client, LockdError } from "lockd";
+import { FencedObject, Gate, Holders, headers, StaleTokenError } from "lockd/guard";
+import { deferred } from "../src/abort.js";
+
+async function serve(t: TestContext, listener: RequestListener): Promise<URL> {
+  const server = createServer(listener).listen(0, "127.0.0.1");
+  t.after(() => server.close().closeAllConnections());
+  await once(server, "listening");
+  return new URL(`http://127.0.0.1:${(server.address() as AddressInfo).port}/`);
+}
+
+async function status(url: URL, token: number | string): Promise<number> {
+  const response = await fetch(url, { headers: { "Lockd-Token": String(token) } });
+  await response.text();
+  return response.status;
+}
+
+test("a gate rejects tokens below the highest floor of each resource", () => {
+  const gate = new Gate();
+  gate.admit("a", { token: 7, floor: 5 });
+  gate.admit("a", { token: 5n, floor: 1 });
+  assert.throws(() => gate.admit("a", { token: "4" }), StaleTokenError);
+  gate.admit("b", { token: 4 });
+  assert.throws(() => gate.admit("b", { token: 3 }), LockdError);
+  gate.forget("a");
+  gate.admit("a", { token: 1 });
+});
+
+test("invalid arguments are rejected", async () => {
+  const gate = new Gate();
+  for (const token of [undefined, Number.NaN, -1, 1.5, 2 ** 53, "", "0x10", 2n ** 64n, [1]])
+    assert.throws(() => gate.admit("a", { token } as never), { code: "invalid", message: /token/ });
+  assert.throws(() => gate.admit("a", 5 as never), /invalid hold/);
+  assert.throws(() => gate.admit(undefined as never, { token: 1 }), /invalid resource/);
+  assert.throws(() => headers({ token: 1, floor: 2 }), /invalid floor/);
+  assert.throws(() => new FencedObject("s3://bucket/key"), /invalid object URL/);
+  assert.throws(() => new FencedObject("http://127.0.0.1/a", { send: fetch } as never), /unknown option 'send'/);
+  await assert.rejects(gate.run("a", { token: 1 }, assert.fail, { timeout: 1 } as never), /unknown option 'timeout'/);
+});
+
+test("run serializes calls, checks the token after waiting, and survives errors and aborts", async () => {
+  const gate = new Gate();
+  const [finish, stop] = [deferred(), new AbortController()];
+  const order: number[] = [];
+  const run = (token: number, signal?: AbortSignal) => gate.run("a", { token }, () => order.push(token), { signal });
+  const first = assert.rejects(
+    gate.run("a", { token: 1 }, () => finish.promise),
+    /failed/,
+  );
+  const [aborted, next, stale] = [run(9, stop.signal), run(3), assert.rejects(run(2), StaleTokenError)];
+  stop.abort();
+  await assert.rejects(aborted, { name: "AbortError" });
+  assert.equal(await gate.run("b", { token: 1 }, () => "independent"), "independent");
+  await setImmediate();
+  assert.equal(order.length, 0);
+  finish.reject(new Error("failed"));
+  await Promise.all([first, next, stale, run(4)]);
+  assert.deepEqual(order, [3, 4]);
+});
+
+test("a handler keeps its resource after the client disconnects", async (t) => {
+  const gate = new Gate();
+  const [started, disconnected, finish] = [deferred(), deferred(), deferred()];
+  const handler = gate.serialize("a", async (_, response) => {
+    response.on("close", disconnected.resolve);
+    started.resolve();
+    await finish.promise; // a slow write; the handler never responds
+  });
+  const url = await serve(t, handler);
+  const socket = connect(Number(url.port), url.hostname);
+  socket.write("GET / HTTP/1.1\r\nHost: a\r\nLockd-Token: 1\r\n\r\n".repeat(2));
+  await started.promise;
+  socket.destroy();
+  await disconnected.promise;
+  const work = t.mock.fn();
+  const next = gate.run("a", { token: 2 }, work);
+  await setImmediate();
+  assert.equal(work.mock.callCount(), 0);
+  finish.resolve();
+  await next;
+});
+
+test("a handler that uses callbacks keeps its resource until it responds", async (t) => {
+  const gate = new Gate();
+  const started = deferred<() => void>();
+  const url = await serve(
+    t,
+    gate.serialize("a", (_, response) => started.resolve(() => response.end())),
+  );
+  const request = status(url, 1);
+  const respond = await started.promise;
+  const work = t.mock.fn();
+  const next = gate.run("a", { token: 2 }, work);
+  await setImmediate();
+  assert.equal(work.mock.callCount(), 0);
+  respond();
+  assert.deepEqual(await Promise.all([request, next]), [200, undefined]);
+});
+
+test("the middleware of a gate passes on only admitted requests", async (t) => {
+  const middleware = new Gate().middleware((request) => request.url ?? "");
+  const url = await serve(t, (request, response) => middleware(request, response, () => response.end()));
+  const statuses: number[] = [];
+  for (const token of ["", "x", 2, 1, 2]) statuses.push(await status(url, token));
+  assert.deepEqual(statuses, [428, 400, 200, 412, 200]);
+  assert.equal(await status(new URL("other", url), 1), 200);
+});
+
+test("Holders rejects a replaced holder and queries once for each new token", async (t) => {
+  await using client = new Client({ ttl: 600_000 });
+  const queries = t.mock.method(client, "validTokens");
+  const holders = new Holders(client, t.name);
+  const acquire = () => client.lock(t.name, { slots: 2 });
+  const [oldest, replaced] = [await acquire(), await acquire()];
+  for (const { token } of [oldest, replaced, oldest]) await holders.admit(token);
+  await replaced.release();
+  await holders.admit((await acquire()).token);
+  await holders.admit(oldest.token);
+  assert.equal(queries.mock.callCount(), 3);
+  await assert.rejects(holders.admit(replaced.token), StaleTokenError);
+
+  const middleware = holders.middleware();
+  const url = await serve(t, (request, response) => middleware(request, response, () => response.end()));
+  await client.close();
+  assert.deepEqual([await status(url, oldest.token), await status(url, 1)], [200, 503]);
+});
+
+test("Holders discards a response that a newer holder has overtaken", async () => {
+  let held = 1;
+  const holders: Holders = new Holders(
+    {
+      async validTokens(_, tokens) {
+        const valid = tokens.filter((token) => token === held);
+        if (held === 1) await holders.admit(++held);
+        return valid;
+      },
+    },
+    "pool",
+  );
+  await assert.rejects(holders.admit(1), StaleTokenError);
+});
+
+test("object errors state the cause and omit the signature", async (t) => {
+  const fenced = "lockd-fence 5\r\ndata";
+  for (const [get, put, etag, body, expected] of [
+    [200, 200, "e", "lockd-fence 8\n", "stale token"],
+    [200, 200, "e", "5\ndata", "does not start"],
+    [200, 200, "e", "lockd-fence -1\n", "does not start"],
+    [200, 200, "e", "", "does not start"],
+    [200, 200, "", fenced, "no ETag"],
+    [403, 200, "", "AccessDenied", "AccessDenied.*s3:ListBucket"],
+    [404, 404, "", "NoSuchBucket", "NoSuchBucket"],
+    [200, 500, "e", fenced, "status 500"],
+    [200, 409, "e", fenced, "concurrent modifications"],
+    [200, 303, "e", fenced, "redirect"],
+    [0, 0, "", "", "other side closed"],
+  ] as const) {
+    const url = await serve(t, (request, response) => {
+      if (get === 0) request.socket.end();
+      else response.writeHead(request.method === "GET" ? get : put, { ETag: etag, Location: "/moved" }).end(body);
+    });
+    await assert.rejects(new FencedObject(`${url}a?signature`).read(7), (error: Error) => {
+      assert.match(error.message, new RegExp(expected));
+      assert.doesNotMatch(error.message, /signature/);
+      return error instanceof StaleTokenError === (expected === "stale token");
+    });
+  }
+});
+
+test("an object write is conditional and limited in size", async () => {
+  let stored: Buffer | undefined;
+  let beforePut = async (): Promise<unknown> => undefined;
+  const object = new FencedObject("http://127.0.0.1/a", {
+    async fetch(_, init) {
+      if (init.method === "PUT") await beforePut();
+      const ETag = stored?.toString("hex") ?? "";
+      if (init.method === "GET") return new Response(stored, { status: stored ? 200 : 404, headers: { ETag } });
+      const conditions = new Headers(init.headers);
+      if ((stored && conditions.has("If-None-Match")) || (conditions.get("If-Match") ?? ETag) !== ETag)
+        return new Response(null, { status: 412 });
+      stored = init.body as Buffer;
+      return new Response();
+    },
+  });
+  for (const token of [1, 2]) {
+    beforePut = () => {
+      beforePut = async () => undefined;
+      return object.read(token + 1);
+    };
+    await assert.rejects(object.write(token, "late"), StaleTokenError);
+  }
+  const data = Buffer.from("a\r\n\x00\xff", "latin1");
+  await object.write(3, data);
+  assert.deepEqual(await object.read(4), data);
+  await object.write(4, "");
+  assert.equal(String(stored), "lockd-fence 4\n");
+  await assert.rejects(object.write(4, Buffer.alloc(64 << 20)), { code: "limit" });
+});
