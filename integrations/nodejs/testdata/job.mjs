@@ -1,0 +1,6 @@
+import { Client } from "lockd";
+import { Gate } from "lockd/guard";
+
+const client = new Client();
+await client.withLock("job", (lock) => new Gate().admit("job", lock));
+await client.close();

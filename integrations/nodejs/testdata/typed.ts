@@ -1,0 +1,13 @@
+import { Client, type Lock } from "lockd";
+import { Gate, Holders } from "lockd/guard";
+
+async function main(): Promise<void> {
+  await using client = new Client();
+  await using lock: Lock = await client.lock("typed");
+  new Gate().admit("typed", lock);
+  await new Holders(client, "typed").admit(lock.token);
+  // @ts-expect-error: The line compiles only if the declarations were not found.
+  lock.token satisfies string;
+}
+
+void main();
