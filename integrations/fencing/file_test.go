@@ -35,11 +35,14 @@ func updateFile(ctx context.Context, token uint64, change func([]byte) []byte) e
 func TestFiles(t *testing.T) {
 	requirePrograms(t, "flock")
 	s, script := shell{t: t, dir: t.TempDir()}, example(t, "flock")
+	python := pythonExample(t, "fenced_file")
+	interpreter := pythonCommand(t)
 	t.Chdir(s.dir)
 	check.OK(t, os.WriteFile("report", nil, 0o600))
 	updaters := []updateFunc{
 		func(token uint64, change func([]byte) []byte) error { return s.update(script, token, change) },
 		func(token uint64, change func([]byte) []byte) error { return updateFile(t.Context(), token, change) },
+		func(token uint64, change func([]byte) []byte) error { return s.update(python, token, change) },
 	}
 	testHolders(t, updaters...)
 
@@ -55,6 +58,16 @@ func TestFiles(t *testing.T) {
 	if !errors.Is(concurrentErr, context.Canceled) {
 		t.Errorf("update during the script's fenced step: got %v, want context.Canceled", concurrentErr)
 	}
+
+	// Python's file lock must exclude the other implementations.
+	check.OK(t, guard.WithFile(t.Context(), "report.fence", 2*firstToken, func() error {
+		_, err := check.Output(s.command(0, interpreter+
+			` -c 'from lockd import guard; guard.fenced_file("report.fence", 2**60, timeout=0).__enter__()'`))
+		if !strings.Contains(fmt.Sprint(err), "timed out") {
+			t.Errorf("Python block during a Go block: got %v, want a timeout", err)
+		}
+		return nil
+	}))
 
 	for i, u := range updaters {
 		check.OK(t, os.WriteFile("report.fence", []byte("corrupt\n"), 0o600))

@@ -19,13 +19,11 @@ import (
 
 	"github.com/lockd/lockd/client/go/guard"
 	"github.com/lockd/lockd/integrations/internal/check"
+	"github.com/lockd/lockd/integrations/internal/nodeproject"
 )
 
-const curlConfig = "aws-sigv4 = \"aws:amz:us-east-1:s3\"\n" +
-	"user = \"test:test-password\"\n" +
-	"header = \"x-amz-content-sha256: UNSIGNED-PAYLOAD\"\n"
-
-// mockBucket implements S3's conditional writes. As in S3, an ETag is the MD5 hash of the content.
+// mockBucket implements S3's conditional writes. As in S3, an ETag is the MD5 hash of the content,
+// and a signed request must declare the hash of its payload.
 type mockBucket struct {
 	mu      sync.Mutex
 	objects map[string][]byte
@@ -40,7 +38,7 @@ func (b *mockBucket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	data, exists := b.objects[r.URL.Path]
 	match := r.Header.Get("If-Match")
 	switch {
-	case err != nil:
+	case err != nil, r.Header.Get("Authorization") != "" && r.Header.Get("X-Amz-Content-Sha256") == "":
 		w.WriteHeader(http.StatusBadRequest)
 	case !exists && (r.Method == http.MethodGet || match != ""):
 		w.WriteHeader(http.StatusNotFound)
@@ -71,7 +69,7 @@ func TestMinIO(t *testing.T) {
 	placeholder.Close()
 	url := placeholder.URL + "/bucket"
 	s := curlShell(t, url)
-	s.env = append(s.env, "MINIO_ROOT_USER=test", "MINIO_ROOT_PASSWORD=test-password",
+	s.env = append(s.env, "MINIO_ROOT_USER=ACCESS_KEY_ID", "MINIO_ROOT_PASSWORD=SECRET_ACCESS_KEY",
 		"MINIO_UPDATE=off", "MINIO_BROWSER=off")
 	startServer(t, s.command(0, "exec minio server --quiet --address "+placeholder.Listener.Addr().String()+" data"),
 		func() error {
@@ -87,7 +85,7 @@ func TestMinIO(t *testing.T) {
 
 func curlShell(t *testing.T, url string) shell {
 	s := shell{t, t.TempDir(), []string{"URL=" + url}}
-	if err := os.WriteFile(filepath.Join(s.dir, "s3.conf"), []byte(curlConfig), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(s.dir, "s3.conf"), []byte(example(t, "aws-sigv4")), 0o600); err != nil {
 		t.Error(err)
 	}
 	return s
@@ -107,6 +105,13 @@ func updateObject(ctx context.Context, url string, signAndSend func(*http.Reques
 func testObjects(t *testing.T, bucketURL string) {
 	testRacingPut(t, bucketURL+"/racing")
 	testHolders(t, updateObject(t.Context(), bucketURL+"/go", nil))
+
+	mixed := shell{t, t.TempDir(), []string{"URL=" + bucketURL + "/mixed"}}
+	python, node := pythonExample(t, "guard.Object("), nodeExample(t, nodeproject.New(t), "new FencedObject")
+	testHolders(t,
+		func(token uint64, change func([]byte) []byte) error { return mixed.update(python, token, change) },
+		func(token uint64, change func([]byte) []byte) error { return mixed.update(node, token, change) },
+		updateObject(t.Context(), bucketURL+"/mixed", nil))
 
 	if check.Run(t, "curl", "-w", "%header{etag}", "file:///dev/null") != "" {
 		skipOnError(t, errors.New("curl is older than 7.84"))

@@ -3,6 +3,7 @@
 package fencing_test
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -21,18 +22,36 @@ type database struct {
 	program  string // command that reads SQL from stdin and prints only rows
 	bind     string // format string for the statement that binds a parameter
 	transfer string // example script that runs transfer.sql
+	retry    bool   // whether the isolation level requires retries after serialization failures
 }
 
 func TestPostgreSQL(t *testing.T) {
 	t.Parallel()
-	testSQL(t, database{startPostgreSQL(t), "psql -XAtq -v ON_ERROR_STOP=1", `\set %s %v`, example(t, "psql ")})
+	server := startPostgreSQL(t)
+	for _, level := range []string{"read committed", "repeatable read", "serializable"} {
+		t.Run(level, func(t *testing.T) {
+			name := strings.ReplaceAll(level, " ", "_")
+			_, err := check.Output(server.command(0, fmt.Sprintf(`psql -X -c 'CREATE DATABASE %s' `+
+				`-c "ALTER DATABASE %[1]s SET default_transaction_isolation = '%s'"`, name, level)))
+			check.OK(t, err)
+			db := database{
+				shell:    shell{t, t.TempDir(), append([]string{"PGDATABASE=" + name}, server.env...)},
+				program:  "psql -XAtq -v ON_ERROR_STOP=1 -v VERBOSITY=verbose",
+				bind:     `\set %s %v`,
+				transfer: example(t, "ON_ERROR_STOP=1 -v token"),
+				retry:    level != "read committed",
+			}
+			testSQL(t, db)
+			testOverlappingTransactions(t, db)
+		})
+	}
 }
 
 func TestSQLite(t *testing.T) {
 	t.Parallel()
 	requirePrograms(t, "sqlite3")
 	const program = "sqlite3 -init /dev/null -bail -cmd '.timeout 60000' bank.db"
-	testSQL(t, database{shell{t: t, dir: t.TempDir()}, program, ".parameter set :%s %v", example(t, "sqlite3 ")})
+	testSQL(t, database{shell{t: t, dir: t.TempDir()}, program, ".parameter set :%s %v", example(t, "sqlite3 "), false})
 }
 
 func testSQL(t *testing.T, db database) {
@@ -94,15 +113,82 @@ func testTransactions(t *testing.T, db database) {
 	}
 }
 
+// testOverlappingTransactions runs a transfer that has to wait for another holder's transaction.
+func testOverlappingTransactions(t *testing.T, db database) {
+	plain, retrying := db.transfer, example(t, "for attempt")
+	conflict := map[bool]string{true: "could not serialize"}[db.retry]
+	for i, test := range []struct {
+		script    string
+		newer     bool // whether the waiting transfer has the higher token
+		wantError string
+	}{
+		{plain, true, conflict},
+		{retrying, true, ""},
+		{retrying, false, " 23514: "},
+	} {
+		_, err := db.query("UPDATE account SET balance = 100 RETURNING id;", nil)
+		check.OK(t, err)
+		open, waiting := uint64(3*firstToken+2*i+1), uint64(3*firstToken+2*i)
+		if test.newer {
+			open, waiting = waiting, open
+		}
+		commit := db.startTransfer(open)
+		done := make(chan error, 1)
+		go func() {
+			_, err := check.Output(db.command(waiting, test.script))
+			done <- err
+		}()
+		for blocked := ""; blocked == "" && len(done) == 0; {
+			blocked, _ = db.query("SELECT pid FROM pg_locks WHERE NOT granted;", nil)
+		}
+		commit()
+		transferErr, wantBalance := <-done, "90"
+		if test.wantError == "" {
+			wantBalance = "80"
+		}
+		balance, err := db.query("SELECT balance FROM account;", nil)
+		check.OK(t, err)
+		if balance != wantBalance || (transferErr == nil) != (test.wantError == "") ||
+			!strings.Contains(fmt.Sprint(transferErr), test.wantError) {
+			t.Errorf("case %d: got balance %s and error %v, want %s and %q", i, balance, transferErr, wantBalance,
+				test.wantError)
+		}
+	}
+}
+
+// startTransfer runs transfer.sql up to its COMMIT, and returns a function that commits.
+func (db database) startTransfer(token uint64) func() {
+	t := db.t
+	cmd := db.command(token, db.program+` -v token="$LOCKD_TOKEN"`)
+	cmd.Stderr = t.Output()
+	stdin, inErr := cmd.StdinPipe()
+	stdout, outErr := cmd.StdoutPipe()
+	check.OK(t, errors.Join(inErr, outErr, cmd.Start()))
+	statements, _, _ := strings.Cut(example(t, "BEGIN;"), "COMMIT;")
+	fmt.Fprintln(stdin, statements+"SELECT 'ready';")
+	_, err := fmt.Fscanln(stdout, new(string))
+	check.OK(t, err)
+	return func() {
+		fmt.Fprintln(stdin, "COMMIT;")
+		check.OK(t, errors.Join(stdin.Close(), cmd.Wait()))
+	}
+}
+
 // query runs sql and returns the resulting rows. It returns guard.ErrStale if there are none.
 func (db database) query(sql string, parameters map[string]any) (string, error) {
 	var input strings.Builder
 	for name, value := range parameters {
 		fmt.Fprintf(&input, db.bind+"\n", name, value)
 	}
-	cmd := db.command(0, db.program)
-	cmd.Stdin = strings.NewReader(input.String() + sql)
-	rows, err := check.Output(cmd)
+	run := func() (string, error) {
+		cmd := db.command(0, db.program)
+		cmd.Stdin = strings.NewReader(input.String() + sql)
+		return check.Output(cmd)
+	}
+	rows, err := run()
+	for db.retry && strings.Contains(fmt.Sprint(err), " 40001: ") {
+		rows, err = run()
+	}
 	if err == nil && rows == "" {
 		err = guard.ErrStale
 	}

@@ -33,6 +33,9 @@ var (
 // metadata would then leave the ETag unchanged, and a conditional write by the previous holder
 // would still succeed.
 //
+// On S3, the caller needs s3:ListBucket to read an object that does not exist yet. Without that
+// permission, S3 responds with 403 Forbidden instead of 404 Not Found.
+//
 // Never delete the object.
 type Object struct {
 	// URL is the address of the object. Its query string is omitted from errors.
@@ -105,6 +108,9 @@ func (o Object) get(ctx context.Context) (version, error) {
 		return version{}, err
 	case r.status == http.StatusNotFound:
 		return version{}, nil
+	case r.status == http.StatusForbidden:
+		return version{}, fmt.Errorf("%w (S3 also responds with 403 for a missing object unless the caller has "+
+			"s3:ListBucket; grant that permission or create the object first)", r.statusError())
 	case r.status != http.StatusOK:
 		return version{}, r.statusError()
 	case r.etag == "":

@@ -24,6 +24,7 @@ func TestObjectErrors(t *testing.T) {
 		{200, 200, "e", "", "does not start"},
 		{200, 200, "", fenced, "no ETag"},
 		{403, 200, "", "AccessDenied", "AccessDenied"},
+		{403, 200, "", "AccessDenied", "s3:ListBucket"},
 		{404, 404, "", "NoSuchBucket", "NoSuchBucket"},
 		{200, 500, "e", fenced, "status 500"},
 		{200, 409, "e", fenced, "concurrent modifications"},
