@@ -1,0 +1,19 @@
+// Package schedulers tests the clients' support for scheduled jobs with real schedulers:
+// APScheduler, Celery, node-cron and gocron. It also runs the examples in docs/cron.md.
+//
+// # Replica protocol
+//
+// A replica is a process that schedules two jobs at least once per second. Its client has a TTL of
+// two seconds. The replica appends events to the file "events" in its working directory, one per
+// line, in the form "REPLICA JOB KIND [RUN TOKEN]". REPLICA is the value of LOCKD_IDENTITY, and RUN
+// is any unique word.
+//
+// The job "hourly" has a minimum hold time of one hour. It reports "start" and returns.
+//
+// The job "work" has a minimum hold time of one second. It reports "start", and waits until a file
+// named RUN exists or its lock is lost. It then reports "stop", checks its lock, and reports "held"
+// or "lost". After "held", the lock is therefore known to have been valid from "start" to "stop".
+//
+// For both jobs, the replica reports "skip" or "error" when its scheduler observes a skipped or a
+// failed call.
+package schedulers

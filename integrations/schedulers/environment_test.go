@@ -1,0 +1,162 @@
+//go:build unix
+
+package schedulers_test
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/integrations/internal/check"
+	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/lockd"
+)
+
+const (
+	pollInterval = 50 * time.Millisecond
+	waitTimeout  = 2 * time.Minute
+)
+
+// An environment is a node, and a working directory for the processes that use it.
+type environment struct {
+	t       *testing.T
+	dir     string
+	cluster *testcluster.Cluster
+	client  *client.Client
+}
+
+func newEnvironment(t *testing.T) *environment {
+	t.Helper()
+	cluster := testcluster.Start(t, 1, func(_ int, c *lockd.Config) { c.Memory, c.DataDir = true, "" })
+	cluster.WaitUpgraded()
+	c, err := client.New(client.Config{Endpoints: cluster.Endpoints()})
+	check.OK(t, err)
+	env := &environment{t: t, dir: t.TempDir(), cluster: cluster, client: c}
+	t.Cleanup(func() {
+		_ = c.Close(t.Context()) // the node may be down
+		if t.Failed() {
+			events, _ := os.ReadFile(filepath.Join(env.dir, "events"))
+			t.Logf("events:\n%s", tail(string(events)))
+		}
+	})
+	return env
+}
+
+// A process is a program that runs in its own process group.
+type process struct {
+	log  string // path of the file that receives its output
+	kill func() // kills the group and waits for the program to exit
+}
+
+// start runs a program until the test ends. The name becomes its holder identity.
+func (env *environment) start(name string, args ...string) *process {
+	env.t.Helper()
+	output, err := os.Create(filepath.Join(env.dir, name+".log"))
+	check.OK(env.t, err)
+	cmd := check.Command(env.t, args[0], args[1:]...)
+	cmd.Dir, cmd.Stdout, cmd.Stderr = env.dir, output, output
+	// The program must not contact a broker or a cluster that the test did not start.
+	inherited := slices.DeleteFunc(os.Environ(), func(variable string) bool {
+		return strings.HasPrefix(variable, "CELERY_") || strings.HasPrefix(variable, "LOCKD_")
+	})
+	cmd.Env = append(inherited, "CELERY_BROKER_URL=memory://", "LOCKD_ENDPOINTS="+env.cluster.Endpoints()[0],
+		"LOCKD_IDENTITY="+name, "PYTHONPATH="+must(filepath.Abs("../../client/python")), "TZ=UTC")
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	check.OK(env.t, cmd.Start())
+	p := &process{log: output.Name(), kill: sync.OnceFunc(func() {
+		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // the program may have exited
+		_ = cmd.Wait()
+	})}
+	env.t.Cleanup(func() {
+		p.kill()
+		check.OK(env.t, output.Close())
+		if env.t.Failed() {
+			env.t.Logf("output of %s:\n%s", name, tail(check.Read(env.t, p.log)))
+		}
+	})
+	return p
+}
+
+func (env *environment) waitUntil(what string, done func() bool) {
+	env.t.Helper()
+	ctx, cancel := context.WithTimeout(env.t.Context(), waitTimeout)
+	defer cancel()
+	poll := time.NewTicker(pollInterval)
+	defer poll.Stop()
+	for !done() {
+		if ctx.Err() != nil {
+			env.t.Fatalf("timed out waiting for %s", what)
+		}
+		<-poll.C
+	}
+}
+
+// tail returns the last lines of text.
+func tail(text string) string {
+	lines := strings.SplitAfter(text, "\n")
+	return strings.Join(lines[max(len(lines)-60, 0):], "")
+}
+
+// missing skips the test, or fails it if CI=true.
+func missing(t *testing.T, reason string) {
+	t.Helper()
+	if os.Getenv("CI") != "true" {
+		t.Skip(reason)
+	}
+	t.Fatal(reason)
+}
+
+// pythonCommand returns a command line for the first python3 on the PATH that can import module.
+func pythonCommand(t *testing.T, module string, args ...string) []string {
+	t.Helper()
+	for _, dir := range filepath.SplitList(os.Getenv("PATH")) {
+		program := filepath.Join(dir, "python3")
+		if exec.CommandContext(t.Context(), program, "-c", "import msgpack, "+module).Run() == nil {
+			return append([]string{program, "-Bu"}, args...)
+		}
+	}
+	missing(t, "no python3 on the PATH can import msgpack and "+module)
+	return nil
+}
+
+// compileTypeScript compiles a program in a project that has the lockd and node-cron packages, and
+// returns the path of the result.
+func compileTypeScript(t *testing.T, source string, flags ...string) string {
+	t.Helper()
+	root, dir := must(filepath.Abs("../..")), t.TempDir()
+	modules, pkg := filepath.Join(dir, "node_modules"), t.TempDir()
+	check.OK(t, os.Mkdir(modules, 0o700))
+	check.OK(t, os.CopyFS(pkg+"/client/typescript", os.DirFS(root+"/client/typescript")))
+	check.OK(t, os.WriteFile(pkg+"/package.json", []byte(check.Read(t, root+"/package.json")), 0o600))
+	for link, target := range map[string]string{
+		modules + "/lockd":     pkg,
+		modules + "/node-cron": root + "/integrations/node_modules/node-cron",
+		modules + "/@types":    root + "/node_modules/@types",
+		pkg + "/node_modules":  root + "/node_modules",
+	} {
+		if _, err := os.Stat(target); err != nil {
+			missing(t, "run npm ci in the repository root and in integrations: "+err.Error())
+		}
+		check.OK(t, os.Symlink(target, link))
+	}
+	check.OK(t, os.WriteFile(filepath.Join(dir, "main.mts"), []byte(source), 0o600))
+	bin := filepath.Join(root, "node_modules/.bin")
+	build := check.Command(t, "node", pkg+"/client/typescript/build.mjs")
+	build.Env = append(os.Environ(), "PATH="+bin+string(filepath.ListSeparator)+os.Getenv("PATH"))
+	compile := check.Command(t, filepath.Join(bin, "tsc"),
+		append(flags, "--strict", "--skipLibCheck", "--module", "nodenext", "--types", "node", "main.mts")...)
+	compile.Dir = dir
+	for _, cmd := range []*exec.Cmd{build, compile} {
+		_, err := check.Output(cmd)
+		check.OK(t, err)
+	}
+	return filepath.Join(dir, "main.mjs")
+}

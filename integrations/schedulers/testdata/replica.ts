@@ -1,0 +1,45 @@
+// A replica that uses node-cron. doc.go specifies its behavior.
+
+import { randomUUID } from "node:crypto";
+import { appendFileSync, existsSync } from "node:fs";
+import { setTimeout } from "node:timers/promises";
+import { Client, currentLock, LockdError, runOnce } from "lockd";
+import cron from "node-cron";
+
+const client = new Client({ ttl: 2000 });
+
+function report(...words: unknown[]): void {
+  appendFileSync("events", `${[process.env.LOCKD_IDENTITY, ...words].join(" ")}\n`);
+}
+
+function hourly(): string {
+  const run = randomUUID();
+  report("hourly", "start", run, currentLock().token);
+  return run;
+}
+
+async function work(): Promise<string> {
+  const run = randomUUID();
+  const { token, signal } = currentLock();
+  report("work", "start", run, token);
+  try {
+    while (!existsSync(run)) await setTimeout(50, undefined, { signal });
+  } finally {
+    report("work", "stop", run, token);
+    report("work", signal.aborted ? "lost" : "held", run, token);
+  }
+  return run;
+}
+
+function schedule(name: string, atLeast: string, job: () => unknown): void {
+  const task = cron.schedule("* * * * * *", runOnce(`jobs/${name}`, { atLeast, client }, job));
+  task.on("execution:finished", ({ execution }) => {
+    if (execution?.result === undefined) report(name, "skip");
+  });
+  task.on("execution:failed", ({ execution }) => {
+    if (execution?.error instanceof LockdError && execution.error.code === "unavailable") report(name, "error");
+  });
+}
+
+schedule("hourly", "1h", hourly);
+schedule("work", "1s", work);
