@@ -1,6 +1,6 @@
 """A replica that uses APScheduler or Celery. doc.go specifies its behavior."""
 
-# mypy: disable-error-code="import-not-found, import-untyped"
+# mypy: disable-error-code="import-not-found,import-untyped"
 
 from __future__ import annotations
 
