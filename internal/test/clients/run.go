@@ -7,12 +7,14 @@ import (
 	"testing"
 )
 
-// scenarios lists the slowest scenarios first.
-var scenarios = []struct {
+type scenario struct {
 	name  string
 	nodes int
 	run   func(*fixture)
-}{
+}
+
+// scenarios lists the slowest scenarios first.
+var scenarios = []scenario{
 	{"watch fails over from an unresponsive node", 3, watchFailsOver},
 	{"expired certificate", 0, expiredCertificate},
 	{"minimum hold without a response", 1, minHoldWithoutResponse},

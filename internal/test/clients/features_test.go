@@ -1,0 +1,116 @@
+//go:build unix
+
+package clients
+
+import (
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// featureScenarios maps each feature in the first table of docs/clients.md to a scenario that
+// exercises it.
+var featureScenarios = map[string]string{
+	"Exclusive locks":               "exclusive",
+	"Wait timeout":                  "session outlives its TTL",
+	"Shared locks":                  "shared",
+	"Semaphores":                    "slots",
+	"Reentrant locks":               "ancestors are reentered",
+	"Minimum hold time":             "minimum hold",
+	"Leases":                        "lease",
+	"Leases of several names":       "lease of several names",
+	"Values of locks and leases":    "lease value",
+	"Elections":                     "election",
+	"Priorities":                    "election priorities",
+	"Yielding to a higher priority": "yield",
+	"Nominating a successor":        "nominate",
+	"Handover":                      "hand over",
+	"Breaking a hold":               "break another hold",
+	"Holders and waiters":           "waiters",
+	"Listing locks":                 "list",
+	"Watches":                       "watch has no gaps",
+	"Token checks":                  "exclusive",
+	"Certificate renewal":           "renewed certificate",
+	"Credential rotation":           "renewed credential",
+}
+
+// TestFeatureTables checks that each name in the tables of docs/clients.md is declared in its
+// client. For the first table, it also checks that the client's driver uses the name and that a
+// scenario covers the feature.
+func TestFeatureTables(t *testing.T) {
+	languages := []struct{ name, declaration, source, driver string }{
+		{
+			"Go", `(?m)^(func (\(.*?\) )?|type |\t(\w+, )*)%s\b`,
+			readFiles(t, "client/go/*.go", "client/go/*/*.go"), readFiles(t, "internal/test/clients/go_test.go"),
+		},
+		{
+			"Python", `(?m)^ *((async )?def %s\(|class %s\b|%s: )`,
+			readFiles(t, "client/python/lockd/*.py"), readFiles(t, "client/python/tests/driver.py"),
+		},
+		{
+			"TypeScript", `(?m)^(export (class|function) |  (async )?\*?)%s[ (<?]`,
+			readFiles(t, "client/typescript/src/*.ts", "client/typescript/src/*/*.ts"),
+			readFiles(t, "client/typescript/test/driver.ts"),
+		},
+	}
+	tables := strings.Split(readFiles(t, "docs/clients.md"), "| Feature | Go | Python | TypeScript |\n|---|---|---|---|\n")
+	if len(tables) != 3 {
+		t.Fatalf("found %d feature tables, want 2", len(tables)-1)
+	}
+	var shared []string
+	for i, table := range tables[1:] {
+		table, _, _ = strings.Cut(table, "\n\n")
+		for row := range strings.SplitSeq(table, "\n") {
+			cells := strings.Split(strings.Trim(row, "| "), " | ")
+			feature, isShared := cells[0], i == 0
+			if isShared {
+				shared = append(shared, feature)
+			}
+			for j, language := range languages {
+				if cells[j+1] == "No" && !isShared {
+					continue
+				}
+				for name := range strings.SplitSeq(strings.ReplaceAll(cells[j+1], "`", ""), ", ") {
+					if !regexp.MustCompile(strings.ReplaceAll(language.declaration, "%s", name)).MatchString(language.source) {
+						t.Errorf("%s: the %s client does not declare %s", feature, language.name, name)
+					}
+					if isShared && !regexp.MustCompile(`\b`+name+`\b`).MatchString(language.driver) {
+						t.Errorf("%s: the %s driver does not use %s", feature, language.name, name)
+					}
+				}
+			}
+		}
+	}
+	if want := slices.Sorted(maps.Keys(featureScenarios)); !slices.Equal(slices.Sorted(slices.Values(shared)), want) {
+		t.Errorf("the first table lists %q, but featureScenarios has %q", shared, want)
+	}
+	for feature, name := range featureScenarios {
+		if !slices.ContainsFunc(scenarios, func(s scenario) bool { return s.name == name }) {
+			t.Errorf("%s: there is no scenario %q", feature, name)
+		}
+	}
+}
+
+// readFiles concatenates the files that match the patterns, which are relative to the repository.
+func readFiles(t *testing.T, patterns ...string) string {
+	t.Helper()
+	var text strings.Builder
+	for _, pattern := range patterns {
+		files, err := filepath.Glob("../../../" + pattern)
+		if len(files) == 0 {
+			t.Fatalf("no file matches %s (error: %v)", pattern, err)
+		}
+		for _, file := range files {
+			content, err := os.ReadFile(file)
+			if err != nil {
+				t.Fatal(err)
+			}
+			text.Write(content)
+		}
+	}
+	return text.String()
+}
