@@ -152,13 +152,14 @@ func exampleCommands(t *testing.T, endpoint string) map[string]string {
 	for _, command := range []string{"cluster remove", "cluster promote", "cluster demote"} {
 		examples[command] = command + " n1"
 	}
-	for _, command := range []string{"lease renew", "lease take", "lease release", "lease show"} {
+	for _, command := range []string{"lease renew", "lease set-value", "lease take", "lease release", "lease show"} {
 		l, err := c.TryLease(t.Context(), "a/"+strings.Fields(command)[1], time.Hour)
 		if err != nil {
 			t.Fatal(err)
 		}
 		examples[command] = command + " " + l.Ref().String()
 	}
+	examples["lease set-value"] += " --value v"
 	return examples
 }
 

@@ -8,10 +8,15 @@ import (
 
 const defaultPort = "7400"
 
-// parseEndpoints converts the items of --endpoints to host:port. An item may list several addresses
-// that are separated by white space. isTLS reports whether the scheme of any address requires TLS.
+// splitAddresses returns the addresses in lists that are separated by commas or white space.
+func splitAddresses(lists ...string) []string {
+	return strings.Fields(strings.ReplaceAll(strings.Join(lists, " "), ",", " "))
+}
+
+// parseEndpoints converts the items of --endpoints to host:port. isTLS reports whether the scheme
+// of any address requires TLS.
 func parseEndpoints(items []string) (endpoints []string, isTLS bool, err error) {
-	for text := range strings.FieldsSeq(strings.Join(items, " ")) {
+	for _, text := range splitAddresses(items...) {
 		address, hasTLSScheme, err := netaddr.Parse(text, defaultPort)
 		if err != nil {
 			return nil, false, err
@@ -21,7 +26,7 @@ func parseEndpoints(items []string) (endpoints []string, isTLS bool, err error) 
 	return endpoints, isTLS, nil
 }
 
-// endpoints returns the endpoints as host:port. It returns nil if checkEndpoints fails.
+// endpoints returns the endpoints as host:port. It returns nil if one is invalid.
 func (c *cmdContext) endpoints() []string {
 	endpoints, _, _ := parseEndpoints(c.flags.StringSlice("endpoints"))
 	return endpoints
@@ -32,6 +37,10 @@ func (c *cmdContext) checkEndpoints() error {
 	source := c.flagSource("endpoints")
 	endpoints, isTLS, err := parseEndpoints(c.flags.StringSlice("endpoints"))
 	switch {
+	case err != nil && !c.isOnCommandLine("endpoints") &&
+		(c.isOnCommandLine("http") || c.isOneOf("health") && c.hasNodeSettings()):
+		c.warnf("%s: %v", source, err) // the command selects its node without the variable
+		return nil
 	case err != nil:
 		return c.usageErrorf("%s: %v", source, err)
 	case len(endpoints) == 0:

@@ -43,11 +43,13 @@ func TestInputIsNotIgnored(t *testing.T) {
 		{"LOCKD_TLS=1", serve, 0, "this node does not use TLS"},
 		{
 			"LOCKD_PORT=tcp://127.0.0.2:7400 LOCKD_SERVICE_HOST=127.0.0.2 LOCKD_SERVICE_PORT_HTTP=7403 " +
-				"LOCKD_PORT_7400_TCP_ADDR=127.0.0.2 LOCKD_HTTP_PORT=tcp://127.0.0.2:7403 LOCKD_TOKEN=1 LOCKD_EVENT_PID=1",
+				"LOCKD_PORT_7400_TCP_ADDR=127.0.0.2 LOCKD_HTTP_PORT=tcp://127.0.0.2:7403 " +
+				"LOCKD_TOKEN=1 LOCKD_EVENT_PID=1",
 			serve, 0, "",
 		},
 
 		{"", "-e lockd://NODE/, lock a -c true", 0, ""},
+		{"LOCKD_ENDPOINTS=a;b LOCKD_LISTEN_HTTP=off", "health", exit.Failure, "warning: LOCKD_ENDPOINTS: invalid"},
 		{"", "-e= show", exit.Usage, "--endpoints contains no address"},
 		{"", "-e https://NODE --tls=no ls", exit.Usage, "requires TLS, but --tls is false"},
 		{"", "-e https://NODE --timeout 100ms ls", exit.Unavailable, "TLS"},
@@ -85,7 +87,7 @@ func TestParseEndpoints(t *testing.T) {
 
 func TestClientCertificateWithByteOrderMark(t *testing.T) {
 	dir := t.TempDir()
-	for _, command := range []string{"tls ca --days 52w", "tls client app --days 30d"} {
+	for _, command := range []string{"tls ca --days 52w", "tls client app --days 30d", "tls node n1=a, --host b,"} {
 		if _, stderr, code := runInProcess(t, append(strings.Fields(command), "--dir", dir)...); code != 0 {
 			t.Fatalf("%s: got exit code %d, stderr: %s", command, code, stderr)
 		}

@@ -81,7 +81,7 @@ func (c *cmdContext) invalidLeaseRef(arg string, err error) error {
 // findLeaseName returns the name of a lock that starts with the first of words and was granted
 // with token, preferably one that expands to words. It returns "" if the search finds none.
 func (c *cmdContext) findLeaseName(ctx context.Context, token uint64, words []string) (name string) {
-	// The caller reports the error of its own request, which is more useful than that of the search.
+	// If the search fails, the caller reports its original error.
 	_ = c.query(ctx, func(ctx context.Context, cl *client.Client) error {
 		isHeld := func(name string) bool {
 			check, err := cl.CheckToken(ctx, name, token)

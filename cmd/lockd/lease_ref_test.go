@@ -28,7 +28,8 @@ func TestUnquotedLeaseReference(t *testing.T) {
 		}
 	}
 	for _, name := range []string{
-		"gpu 4", "gpu  4", " gpu", "gpu ", "jobs/*", "rm * now", "rm *1.log", "rsync -a /data", `$(a) 'b' "c"; \d & [e]`,
+		"gpu 4", "gpu  4", " gpu", "gpu ", "jobs/*", "rm * now", "rm *1.log", "rsync -a /data",
+		`$(a) 'b' "c"; \d & [e]`,
 	} {
 		t.Run(name, func(t *testing.T) {
 			// A later holder hides the token of the first one from listings.
@@ -77,7 +78,8 @@ func TestExtraArgumentAfterLeaseReference(t *testing.T) {
 			for _, words := range [][]string{{ref}, strings.Fields(ref)} {
 				args := append(append([]string{"-e", endpoint, "lease", "release"}, words...), extra)
 				_, stderr, code := runInProcess(t, args...)
-				if code != exit.Usage || !strings.Contains(stderr, want) || strings.Contains(stderr, l.Ref().ID.String()) {
+				if code != exit.Usage || !strings.Contains(stderr, want) ||
+					strings.Contains(stderr, l.Ref().ID.String()) {
 					t.Errorf("%q: got exit code %d, stderr: %s", args, code, stderr)
 				}
 			}

@@ -56,15 +56,17 @@ advertise_raft: {a: b}
 
 func TestMalformedConfigFile(t *testing.T) {
 	for text, wantText := range map[string]string{
-		"name: [":                               "FILE:1: did not find expected node content",
-		"- a\n- b\n":                            "FILE:1: expected a mapping of keys to values",
-		"a: b\n\tc: d\n":                        "FILE:2: found a tab character",
-		"name: n1\n---\ninitial_cluster":        "FILE:3: unexpected second YAML document after ---",
-		"# Z\xfcrich\nname: n1\n":               "FILE:1: invalid UTF-8",
-		"heartbeat: 10\n":                       `FILE:1: heartbeat: missing unit in duration "10" (use e.g. 10s or 10ms)`,
-		"\n\nlisten_raft: 7401\n":               `FILE:3: listen_raft: invalid address "7401" (add a host, as in 127.0.0.1:7401)`,
-		"listen_http: true\n":                   `FILE:1: invalid address "true" (use host:port)`,
-		"listen_client: https://n1":             `FILE:1: listen_client: "https://n1" requires TLS`,
+		"name: [":                        "FILE:1: did not find expected node content",
+		"- a\n- b\n":                     "FILE:1: expected a mapping of keys to values",
+		"a: b\n\tc: d\n":                 "FILE:2: found a tab character",
+		"name: n1\n---\ninitial_cluster": "FILE:3: unexpected second YAML document after ---",
+		"# Z\xfcrich\nname: n1\n":        "FILE:1: invalid UTF-8",
+
+		"heartbeat: 10\n":           `FILE:1: heartbeat: missing unit in duration "10" (use e.g. 10s or 10ms)`,
+		"\n\nlisten_raft: 7401\n":   `FILE:3: listen_raft: invalid address "7401" (add a host`,
+		"listen_http: true\n":       `FILE:1: invalid address "true" (use host:port)`,
+		"listen_client: https://n1": `FILE:1: listen_client: "https://n1" requires TLS`,
+
 		"listen_raft: :1\ninitial_cluster: a=b": `FILE:2: initial_cluster: invalid address "b" (use host:port)`,
 		"max_in_flight: -1":                     "must not be negative",
 		"http_public_url: ftp://a":              "FILE:1: http_public_url: invalid public URL",

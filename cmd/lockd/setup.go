@@ -93,7 +93,8 @@ func runSetup(_ context.Context, c *cmdContext) error {
 	}
 	var common *clusterFiles
 	if c.flags.IsSet("join") {
-		common, err = b.loadClusterFiles(c.flags.StringSlice("join"))
+		seeds := slices.DeleteFunc(slices.Clone(c.flags.StringSlice("join")), func(s string) bool { return s == "" })
+		common, err = b.loadClusterFiles(seeds)
 	} else {
 		common, err = b.createClusterFiles(nodes)
 	}
@@ -180,6 +181,9 @@ func (b *certBatch) createClusterFiles(nodes []setupNode) (*clusterFiles, error)
 
 // loadClusterFiles reads and validates the files of an existing cluster.
 func (b *certBatch) loadClusterFiles(seeds []string) (*clusterFiles, error) {
+	if len(seeds) == 0 {
+		return nil, b.usageErrorf("invalid --join: no seed")
+	}
 	for _, seed := range seeds {
 		if _, err := membership.ParseSeed(seed); err != nil {
 			return nil, b.usageErrorf("invalid --join: %v", err)

@@ -204,7 +204,10 @@ func parseNodeSpec(arg string) nodeSpec {
 	if !ok {
 		return nodeSpec{name: name}
 	}
-	return nodeSpec{name: name, hosts: strings.Split(hosts, ",")}
+	if list := splitAddresses(hosts); len(list) > 0 {
+		return nodeSpec{name: name, hosts: list}
+	}
+	return nodeSpec{name: name, hosts: []string{""}} // rejected later, as an invalid host
 }
 
 // certBatch collects the files of one command in memory, so that no file is written if any step
@@ -290,7 +293,7 @@ func (b *certBatch) createCA(notAfter time.Time) error {
 }
 
 func (b *certBatch) addNode(node nodeSpec) (*certs.Issued, error) {
-	hosts := slices.Concat(node.hosts, b.flags.StringSlice("host"))
+	hosts := slices.Concat(node.hosts, splitAddresses(b.flags.StringSlice("host")...))
 	issued, err := b.ca.IssueNode(b.cluster(), node.name, hosts, b.expiry(defaultCertDays))
 	if err != nil {
 		return nil, b.toUsageError(err)

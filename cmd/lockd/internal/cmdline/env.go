@@ -58,7 +58,7 @@ var foreignVariables = []struct{ flag, names string }{
 }
 
 // UnknownVariables returns the variables in environ that look like options of lockd, but that no
-// command of app reads. It relates them to flags, which are those of the running command.
+// command of app reads. The flags of the running command are the candidates for a match.
 func UnknownVariables(environ []string, app *cli.App, flags []cli.Flag) (unknown []UnknownVariable) {
 	var known []string
 	for _, entry := range environ {

@@ -165,8 +165,8 @@ func (line *Line) parseFlag(args []string, i int) (int, error) {
 	default:
 		value = "true"
 		if i+1 < len(args) && (args[i+1] == "true" || args[i+1] == "false") {
-			line.strayValues = append(line.strayValues,
-				fmt.Sprintf("%q is an argument, not the value of %s; to set the flag, use %[2]s=%[1]s", args[i+1], name))
+			line.strayValues = append(line.strayValues, fmt.Sprintf(
+				"%q is an argument, not the value of %s; to set the flag, use %[2]s=%[1]s", args[i+1], name))
 		}
 	}
 	value, err := normalizeValue(f, name, value)

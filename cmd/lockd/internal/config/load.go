@@ -137,7 +137,8 @@ func (c *Config) parseFile(file string, data []byte) []error {
 		}
 		if content := extra.Content[0]; content.Tag != "!!null" {
 			return []error{fmt.Errorf(
-				"%s:%d: unexpected second YAML document after ---; put all settings in one document", file, content.Line)}
+				"%s:%d: unexpected second YAML document after ---; put all settings in one document",
+				file, content.Line)}
 		}
 	}
 	root := document.Content[0]
