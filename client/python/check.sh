@@ -12,7 +12,8 @@ for program in ruff mypy; do
 	exit
 done
 config=client/python/pyproject.toml
-set -- client/python/lockd client/python/tests client/python/*.py examples/*/*.py integrations/schedulers/testdata/*.py
+set -- client/python/lockd client/python/tests client/python/*.py examples/*/*.py integrations/schedulers/testdata/*.py \
+	integrations/fencing/testdata/*.py
 python3 -B client/python/check_imports.py client/python/lockd
 ruff format --config $config --no-cache --diff --quiet "$@"
 ruff check --config $config --no-cache --quiet "$@"

@@ -71,8 +71,9 @@ class BaseClient:
         """
         if not (seconds := _arguments.timeout_seconds(timeout)):
             raise invalid(f"invalid timeout {timeout}: must be positive")
+        addresses = _config.read_endpoints(_read_endpoints(endpoints))
         self._config = _config.Config(
-            endpoints=_config.read_endpoints(_read_endpoints(endpoints)),
+            endpoints=addresses,
             ttl=nanoseconds("ttl", ttl),
             grace=nanoseconds("grace", grace),
             identity=read_identity(identity),
@@ -86,6 +87,7 @@ class BaseClient:
                 cert_file=cert_file,
                 key_file=key_file,
                 credential_file=credential_file,
+                tls_required=_config.requires_tls(addresses),
             ),
         )
         # Keyed by process ID, so that a forked child gets its own session.

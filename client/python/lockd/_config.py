@@ -13,6 +13,7 @@ from ._security import Security, getenv
 from .errors import invalid
 
 _ENDPOINT = re.compile(r"(?:\[(?P<ipv6>[^\s\]]+)\]|(?P<host>[^\s/\[\]]+?))(?::(?P<port>[0-9]{1,5}))?")
+_URL = re.compile(r"(?P<scheme>lockd|tcp|http|tls|https)://(?P<address>.*?)/*", re.IGNORECASE)
 _DEFAULT_PORT = 7400
 
 
@@ -48,12 +49,20 @@ class Config:
 
 
 def parse_endpoint(endpoint: str) -> tuple[str, int]:
-    match = _ENDPOINT.fullmatch(endpoint)
+    if "@" in endpoint:  # the error omits the text, which may contain a password
+        raise invalid("invalid endpoint: expected HOST:PORT without a user name or password")
+    url = _URL.fullmatch(endpoint)
+    match = _ENDPOINT.fullmatch(url["address"] if url else endpoint)
     if match and (match["host"] or "").count(":") != 1:
         port = int(match["port"] or _DEFAULT_PORT)
         if 0 < port < 1 << 16:
             return match["ipv6"] or match["host"], port
     raise invalid(f"invalid endpoint {endpoint!r}: expected HOST:PORT, such as 127.0.0.1:7400 or [::1]:7400")
+
+
+def requires_tls(endpoints: list[str]) -> bool:
+    """Return whether the scheme of any endpoint selects TLS, which then applies to all nodes."""
+    return any(endpoint.lower().startswith(("tls://", "https://")) for endpoint in endpoints)
 
 
 def read_endpoints(value: str | Iterable[str] | None) -> list[str]:

@@ -8,9 +8,9 @@ imported unless the application has imported it.
 from __future__ import annotations
 
 import _socket
-import _thread
 import collections
 import contextlib
+import functools
 import importlib
 import os
 import socket
@@ -28,11 +28,13 @@ class Library(NamedTuple):
     semaphore: Callable[[int], Any]
 
 
+@functools.cache
 def _gevent() -> Library:
     gevent, sockets, locks = map(importlib.import_module, ("gevent", "gevent.socket", "gevent.lock"))
     return Library(gevent.get_hub, gevent.spawn_raw, sockets.wait_read, locks.Semaphore)
 
 
+@functools.cache
 def _eventlet() -> Library:
     eventlet, hubs = sys.modules["eventlet"], sys.modules["eventlet.hubs"]
     return Library(hubs.get_hub, eventlet.spawn_n, lambda fd: hubs.trampoline(fd, read=True), eventlet.Semaphore)
@@ -54,13 +56,13 @@ def _patched_by_eventlet(module: str) -> bool:
 
 
 def original(module: str, name: str) -> Any:
-    """Return an attribute of a standard module as it was before monkey-patching, or None."""
+    """Return an attribute of an imported module as it was before monkey-patching, or None."""
     if _patched_by_eventlet(module):
         return getattr(sys.modules["eventlet.patcher"].original(module), name, None)
     if _patched_by_gevent(module):
         with contextlib.suppress(AttributeError):
             return sys.modules["gevent.monkey"].get_original(module, name)
-    return getattr(importlib.import_module(module), name, None)
+    return _attribute(module, name)
 
 
 def threads_are_green() -> bool:
@@ -154,7 +156,7 @@ class _Process:
 
 def native_local() -> Any:
     """Return a thread-local object that the greenlets of a thread share."""
-    return (original("_thread", "_local") or _thread._local)()
+    return original("_thread", "_local")()
 
 
 _process = _Process()

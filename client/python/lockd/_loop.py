@@ -132,7 +132,7 @@ def call_when_done(future: Future[T], action: Callable[[], object]) -> None:
 
 
 async def wait_for_future(future: Future[T]) -> None:
-    if not future.done():
-        done = asyncio.Event()
-        call_when_done(future, done.set)
-        await done.wait()
+    """Wait for the future. The caller is always suspended, so it can always be canceled."""
+    done = asyncio.Event()
+    call_when_done(future, done.set)
+    await done.wait()

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import codecs
+import contextlib
 import datetime
 import os
 import re
 import ssl
 import stat
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Generic, NamedTuple, TypeVar, Union, cast
 
@@ -96,8 +98,9 @@ class _TLS(NamedTuple):
 class Security:
     """The TLS context and the credential of a client.
 
-    The arguments have the same meaning as those of Client. The constructor raises Invalid if a file
-    cannot be loaded. Later failures are logged.
+    The arguments have the same meaning as those of Client, and tls_required is whether an
+    endpoint's scheme selects TLS. The constructor raises Invalid if a file cannot be loaded. Later
+    failures are logged.
     """
 
     def __init__(
@@ -110,10 +113,13 @@ class Security:
         cert_file: FilePath | None = None,
         key_file: FilePath | None = None,
         credential_file: FilePath | None = None,
+        tls_required: bool = False,
     ) -> None:
+        if tls_required and tls is False:
+            raise invalid("tls=False cannot be combined with a tls:// or https:// endpoint")
         self.server_name = _arguments.text("server_name", server_name or "") or getenv("LOCKD_SERVER_NAME")
         self._certificate: _File | None = None
-        self._tls = self._read_tls(tls, ca_file, cert_file, key_file)
+        self._tls = self._read_tls(True if tls_required and not tls else tls, ca_file, cert_file, key_file)
         self._credential = _read_credential(credential, credential_file)
 
     def load(self) -> tuple[ssl.SSLContext | None, bytes | None]:
@@ -175,7 +181,8 @@ def _is_true(name: str) -> bool:
 
 def _load_tls(ca: _File | None, certificate: _File | None, key: _File | None, reload: bool) -> _TLS:
     try:
-        context = ssl.create_default_context(cafile=ca.path if ca else None)
+        with _pem_path(ca) as path:
+            context = ssl.create_default_context(cafile=path)
     except OSError as error:
         raise invalid(f"{ca}: {error}") from error
     # Python 3.13 sets this flag, which rejects CA certificates without a keyUsage extension.
@@ -185,10 +192,40 @@ def _load_tls(ca: _File | None, certificate: _File | None, key: _File | None, re
         return _TLS(context)
     try:
         # Without a password, OpenSSL prompts for one, which would stop the keepalives.
-        context.load_cert_chain(certificate.path, key.path if key else None, "" if reload else None)
+        with _pem_path(certificate) as cert_path, _pem_path(key) as key_path:
+            context.load_cert_chain(cert_path or "", key_path, "" if reload else None)
     except OSError as error:
         raise invalid(f"{certificate} with {key or 'no key file'}: {error}") from error
-    return _TLS(context, _read_validity(certificate.snapshot() or b""))
+    return _TLS(context, _read_validity(_repair_pem(certificate.snapshot() or b"")))
+
+
+def _to_utf8(data: bytes) -> bytes:
+    """Remove a byte order mark, and convert the UTF-16 that Windows PowerShell writes."""
+    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        with contextlib.suppress(UnicodeError):
+            return data.decode("utf-16").encode()
+    return data.removeprefix(codecs.BOM_UTF8)
+
+
+def _repair_pem(data: bytes) -> bytes:
+    """Undo the damage of concatenating and pasting, which makes OpenSSL skip or reject blocks."""
+    data = re.sub(rb"\r\n?", b"\n", _to_utf8(data).replace(codecs.BOM_UTF8, b""))
+    return re.sub(rb"(?m)^(?:[ \t]|\xc2\xa0)+", b"", data.replace(b"----------BEGIN ", b"-----\n-----BEGIN "))
+
+
+@contextlib.contextmanager
+def _pem_path(file: _File | None) -> Iterator[str | None]:
+    """Yield the path of a PEM file, or of a repaired copy.
+
+    The ssl module reads keys only from files. The copy is in memory, which requires Linux.
+    """
+    data = (file and file.snapshot()) or b""
+    if (repaired := _repair_pem(data)) == data.replace(b"\r\n", b"\n") or not hasattr(os, "memfd_create"):
+        yield str(file.path) if file else None
+        return
+    with open(os.memfd_create("lockd"), "wb", buffering=0) as copy:
+        copy.write(repaired)
+        yield f"/proc/self/fd/{copy.fileno()}"
 
 
 def _read_credential(value: str | bytes | None, path: FilePath | None) -> _Reloading[bytes | None]:
@@ -202,7 +239,7 @@ def _read_credential(value: str | bytes | None, path: FilePath | None) -> _Reloa
         credential = value.strip().encode() if isinstance(value, str) else value
         if file:
             try:
-                credential = file.path.read_bytes().removeprefix(b"\xef\xbb\xbf").strip()
+                credential = _to_utf8(file.path.read_bytes()).strip()
             except OSError as error:
                 raise invalid(f"{file}: {error.strerror}") from error
             if reload and not credential:

@@ -142,12 +142,19 @@ def _sleeper() -> Iterator[tuple[Callable[..., object], Callable[[object], None]
     yield lock.acquire, wake
 
 
+class _Thread(threading.Thread):
+    def _delete(self) -> None:
+        """Unregister the ending thread. Its ID is unknown if gevent has patched threading since."""
+        with contextlib.suppress(KeyError):
+            cast(Any, super())._delete()
+
+
 def start_native_thread(name: str, action: Callable[[], object]) -> None:
     """Run action in a new daemon thread of the operating system."""
     if _green.threads_are_green():
         _green.original("_thread", "start_new_thread")(action, ())
     else:
-        threading.Thread(target=action, name=name, daemon=True).start()
+        _Thread(target=action, name=name, daemon=True).start()
 
 
 def start_callback(callback: Callable[..., object], *arguments: object) -> None:

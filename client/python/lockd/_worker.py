@@ -133,13 +133,15 @@ class _Runner:
             for grant in held:
                 if (holder := self._holders.get(grant)) and holder != main and holder.is_alive():
                     in_use.update((grant, *grant.ancestors))
+            unused = [grant for grant in held if grant not in in_use]
+            for grant in unused:
+                grant.end_by_release()  # a destructor that releases the lock must not see a loss
             if not in_use:
                 self.close()
                 return
             self.engine.calls.cancel()
-            for grant in held:
-                if grant not in in_use:
-                    self.engine.background.start(self.engine.release(grant))
+            for grant in unused:
+                self.engine.background.start(self.engine.release(grant))
             await self.engine.calls.join()
             await self.engine.background.join()
             finish(None)

@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from . import _threads, wire
-from ._config import Config, read_endpoints
+from ._config import Config, read_endpoints, requires_tls
 from ._durations import Duration
 from ._engine import Engine, LeaseRef
 from ._grant import Grant, validity_period
@@ -53,8 +53,9 @@ class Session:
         credential_file: FilePath | None = None,
     ) -> None:
         """Open a session. The arguments have the same meaning as those of Client."""
+        addresses = read_endpoints(endpoints)
         config = Config(
-            endpoints=read_endpoints(endpoints),
+            endpoints=addresses,
             ttl=nanoseconds("ttl", ttl),
             grace=nanoseconds("grace", grace),
             identity=read_identity(identity),
@@ -68,6 +69,7 @@ class Session:
                 cert_file=cert_file,
                 key_file=key_file,
                 credential_file=credential_file,
+                tls_required=requires_tls(addresses),
             ),
         )
         self._worker = Worker(config)

@@ -14,7 +14,10 @@ class SettingsTest(unittest.TestCase):
         with mock.patch.dict(os.environ, LOCKD_ENDPOINTS=" a:1, b ,[::1]:2,[::1],\r\n"):
             addresses = [parse_endpoint(endpoint) for endpoint in read_endpoints(None)]
         self.assertEqual(addresses, [("a", 1), ("b", 7400), ("::1", 2), ("::1", 7400)])
-        for endpoint in ("http://a:1", "a:b", "a:70000", "a:", "::1", ""):
+        self.assertEqual({parse_endpoint(url) for url in ("lockd://a", "HTTPS://a:7400/")}, {("a", 7400)})
+        self.assertRaisesRegex(lockd.Invalid, "tls=False", lockd.Client, "tls://a", tls=False)
+        self.assertTrue(lockd.Client("a,tls://b")._config.security.load()[0])
+        for endpoint in ("redis://a:1", "http://a:1/v1", "lockd://u:p@a", "a:b", "a:70000", "a:", "::1", ""):
             self.assertRaisesRegex(lockd.Invalid, "endpoint", lockd.Client, endpoint)
 
     def test_credential_file_with_bom_and_crlf(self) -> None:

@@ -1,0 +1,138 @@
+"""Driver that runs the shared client scenarios against the blocking Client under gevent.
+
+It replaces the AsyncClient of driver.py with an adapter that makes each call in a new greenlet.
+"""
+
+from __future__ import annotations
+
+from gevent import monkey
+
+monkey.patch_all()
+
+import asyncio
+import importlib
+import sys
+import types
+from collections.abc import AsyncIterator, Callable, Generator
+from typing import Any
+
+import gevent
+from gevent.fileobject import FileObjectPosix
+
+import lockd
+
+
+async def call(function: Callable[..., Any], *args: object, **kwargs: object) -> Any:
+    """Call a blocking function in a greenlet. Cancellation kills the greenlet."""
+    loop, finished = asyncio.get_running_loop(), asyncio.Event()
+
+    def run() -> object:
+        try:
+            return function(*args, **kwargs)
+        except lockd.Error as error:
+            return error  # gevent would print it
+
+    greenlet = gevent.spawn(run)
+    greenlet.rawlink(lambda _: loop.call_soon_threadsafe(finished.set))
+    try:
+        await finished.wait()
+    except asyncio.CancelledError:
+        greenlet.kill(block=False)
+        await finished.wait()
+        if isinstance(greenlet.value, gevent.GreenletExit):
+            raise
+    if isinstance(result := greenlet.get(), lockd.Error):
+        raise result
+    return (
+        Lease(result)
+        if isinstance(result, lockd.LeasedLock)
+        else Lock(result)
+        if isinstance(result, lockd.Lock)
+        else result
+    )
+
+
+class Adapter:
+    """Turns the methods of an object into coroutine functions."""
+
+    def __init__(self, target: Any) -> None:
+        self.target = target
+
+    def __getattr__(self, name: str) -> Any:
+        value = getattr(self.target, name)
+        return (lambda *args, **kwargs: call(value, *args, **kwargs)) if callable(value) else value
+
+
+class Lock(Adapter):
+    def on_lost(self, callback: Callable[[lockd.Lost], object]) -> None:
+        self.target.on_lost(callback)
+
+
+class Lease(Lock):
+    pass
+
+
+class Items(Adapter):
+    """Adapts a watch, a campaign or a listing."""
+
+    async def __aenter__(self) -> Items:
+        await call(self.target.__enter__)
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.aclose()
+
+    def __aiter__(self) -> AsyncIterator[Any]:
+        return self
+
+    async def __anext__(self) -> Any:
+        if (item := await call(next, self.target, self)) is self:
+            raise StopAsyncIteration
+        return item
+
+    async def aclose(self) -> None:
+        await call(self.target.close)
+
+
+class PendingLock(Adapter):
+    """Adapts a function that acquires a lock."""
+
+    def __await__(self) -> Generator[Any, None, Any]:
+        return call(self.target).__await__()
+
+    async def __aenter__(self) -> Any:
+        self.lock = await self
+        return await call(self.lock.target.__enter__)
+
+    async def __aexit__(self, *error: object) -> None:
+        await call(self.lock.target.__exit__, *error)
+
+
+class Client(Adapter):
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        super().__init__(lockd.Client(*args, **kwargs))
+
+    def __getattr__(self, name: str) -> Any:
+        if name in ("watch", "observe", "campaign", "list"):
+            return lambda *args, **kwargs: Items(getattr(self.target, name)(*args, **kwargs))
+        return super().__getattr__("close" if name == "aclose" else name)
+
+    def lock(self, *names: str, **options: Any) -> PendingLock:
+        return PendingLock(lambda: self.target.lock(*names, **blocking_options(options)))
+
+    async def lease(self, *names: str, **options: Any) -> Any:
+        return await call(self.target.lease, *names, **blocking_options(options))
+
+
+def blocking_options(options: dict[str, Any]) -> dict[str, Any]:
+    if parent := options.get("parent"):
+        options["parent"] = parent.target
+    if prepare := options.get("prepare"):
+        loop = asyncio.get_running_loop()
+        options["prepare"] = lambda: asyncio.run_coroutine_threadsafe(prepare(), loop).result()
+    return options
+
+
+vars(lockd).update(AsyncClient=Client, AsyncLeasedLock=Lease)
+vars(sys)["stdin"] = types.SimpleNamespace(buffer=FileObjectPosix(0, "rb"))
+importlib.import_module("tests.driver")
