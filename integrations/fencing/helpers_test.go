@@ -52,8 +52,8 @@ func example(t *testing.T, text string) string {
 func TestGoExamplesMatchTestCode(t *testing.T) {
 	for text, file := range map[string]string{
 		"guard.SetHeader": "http_test.go",
-		"var gate":      "http_test.go",
-		"guard.Object{":    "object_test.go",
+		"var gate":        "http_test.go",
+		"guard.Object{":   "object_test.go",
 		"guard.WithFile":  "file_test.go",
 	} {
 		source, err := os.ReadFile(file)

@@ -3,6 +3,18 @@
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { host } from "./realm.js";
 
+/**
+ * Repairs the damage that concatenating and pasting do to PEM text. OpenSSL would silently skip the
+ * affected blocks.
+ */
+export function repairPEM(pem: string): string {
+  return pem
+    .replace(/\r\n?/g, "\n")
+    .replaceAll("\ufeff", "")
+    .replaceAll("----------BEGIN ", "-----\n-----BEGIN ")
+    .replace(/^[ \t\u00a0]+/gm, "");
+}
+
 /** Parses the certificates in PEM text. It throws if there are none or the last one is cut off. */
 export function parseCertificates(pem: string): X509Certificate[] {
   const blocks = pem.split(/(?=-----BEGIN )/).filter((block) => /^-----BEGIN [^-]*CERTIFICATE-/.test(block));

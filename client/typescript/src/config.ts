@@ -1,9 +1,12 @@
 import { isIPv6 } from "node:net";
 import { type CredentialOptions, Credentials } from "./credentials.js";
 import type { Duration } from "./duration.js";
-import { env } from "./environment.js";
+import { checkVariables, env, type Variable } from "./environment.js";
+import { LockdError } from "./errors.js";
 import { resolveIdentity, resolveProgram } from "./identity.js";
 import { checkDuration, checkTTL, invalid } from "./validate.js";
+
+const DEFAULT_ENDPOINT = "127.0.0.1:7400";
 
 /**
  * The state of a session. It changes to `jeopardy` when half of the validity period has elapsed
@@ -15,7 +18,7 @@ export type SessionState = "open" | "jeopardy" | "safe" | "lost";
 export interface ClientOptions<D extends Duration = number> extends CredentialOptions {
   /**
    * The host:port addresses of one or more nodes, as an array or a comma-separated string. Default:
-   * LOCKD_ENDPOINTS, or 127.0.0.1:7400.
+   * LOCKD_ENDPOINTS, or 127.0.0.1:7400. The prefix tls:// or https:// enables TLS.
    */
   endpoints?: string | readonly string[] | undefined;
   /** How long the cluster keeps the locks of an unresponsive client. Default: 15,000. */
@@ -61,8 +64,10 @@ export function resolveConfig(options: ClientOptions<Duration>): Config {
   const grace = options.grace ? checkTTL("grace", options.grace) : 0;
   if (grace > ttl) throw invalid("grace", grace, `at most the ttl, ${ttl}`);
   const effectiveTTL = grace || ttl;
+  checkVariables((intended, value) => isOverridden(intended, value, options));
+  const { endpoints, secure } = resolveEndpoints(options.endpoints ?? env("LOCKD_ENDPOINTS") ?? DEFAULT_ENDPOINT);
   return {
-    endpoints: resolveEndpoints(options.endpoints ?? env("LOCKD_ENDPOINTS") ?? "127.0.0.1:7400"),
+    endpoints,
     ttl,
     grace,
     effectiveTTL,
@@ -70,17 +75,39 @@ export function resolveConfig(options: ClientOptions<Duration>): Config {
     timeout: checkDuration("timeout", options.timeout ?? 30_000, 1),
     identity: resolveIdentity(options.identity),
     program: resolveProgram(options.program),
-    credentials: new Credentials(options),
+    credentials: new Credentials(options, secure),
     onSession: options.onSession,
   };
 }
 
-function resolveEndpoints(input: string | readonly string[]): string[] {
-  const endpoints = String(input)
+/** Reports whether a variable would have no effect even if it had the correct name. */
+function isOverridden(variable: Variable, value: string, options: ClientOptions<Duration>): boolean {
+  const tls = options.tls !== undefined;
+  return {
+    ENDPOINTS: options.endpoints !== undefined || /^(\w+:\/\/)?(127\.0\.0\.1|localhost)(:7400)?$/.test(value),
+    TLS: tls || /^(0|f|false|n|no|off)$/i.test(value) || Boolean(options.caFile ?? env("LOCKD_CACERT")),
+    CACERT: tls || options.caFile !== undefined,
+    CERT: tls || options.certFile !== undefined,
+    KEY: tls || options.keyFile !== undefined,
+    CREDENTIAL_FILE: options.credential !== undefined || options.credentialFile !== undefined,
+  }[variable];
+}
+
+/** Returns the endpoints as host:port, and whether the scheme of one of them requires TLS. */
+function resolveEndpoints(input: string | readonly string[]): { endpoints: string[]; secure: boolean } {
+  // The error omits the input, which may contain a password.
+  if (String(input).includes("@"))
+    throw new LockdError("invalid", "invalid endpoints: expected host:port, without a user name or password");
+  const addresses = String(input)
     .split(/[\s,]+/)
     .filter(Boolean);
-  if (endpoints.length === 0) throw invalid("endpoints", input, "host:port of at least one node");
-  return endpoints.map(parseEndpoint).map(({ host, port }) => (isIPv6(host) ? `[${host}]:${port}` : `${host}:${port}`));
+  if (addresses.length === 0) throw invalid("endpoints", input, "host:port of at least one node");
+  return {
+    endpoints: addresses
+      .map((address) => parseEndpoint(address.replace(/^(?:lockd|tcp|tls|https?):\/\/([^/]*)\/?$/i, "$1")))
+      .map(({ host, port }) => (isIPv6(host) ? `[${host}]:${port}` : `${host}:${port}`)),
+    secure: addresses.some((address) => /^(tls|https):\/\//i.test(address)),
+  };
 }
 
 export function parseEndpoint(endpoint: string): { host: string; port: number } {

@@ -1,6 +1,6 @@
 import type { X509Certificate } from "node:crypto";
 import { type ConnectionOptions, createSecureContext } from "node:tls";
-import { describeValidity, matchesKey, parseCertificates } from "./certificates.js";
+import { describeValidity, matchesKey, parseCertificates, repairPEM } from "./certificates.js";
 import { env } from "./environment.js";
 import { LockdError, messageOf } from "./errors.js";
 import { SettingFile } from "./setting-file.js";
@@ -62,12 +62,17 @@ export class Credentials {
   #tls: LoadedTLS | undefined;
   #credential: Buffer;
 
-  /** Reads the files for the first time, and throws if one of them is invalid. */
-  constructor(options: CredentialOptions) {
+  /**
+   * Reads the files for the first time, and throws if one of them is invalid. `requireTLS` reports
+   * that the scheme of an endpoint requires TLS.
+   */
+  constructor(options: CredentialOptions, requireTLS = false) {
+    if (requireTLS && options.tls === false)
+      throw new LockdError("invalid", "the scheme of an endpoint requires TLS, but tls is false");
     this.#credentialFile = resolveCredentialFile(options);
     this.#credential = toCredential(this.#credentialFile?.read() ?? options.credential ?? "");
     this.#files = resolveTLSFiles(options);
-    const enabled = options.tls ?? tlsFromEnv();
+    const enabled = options.tls ?? (tlsFromEnv() || requireTLS);
     if (!enabled && !this.#files.ca && !this.#files.cert) return;
     if (typeof enabled === "object") this.#options = { ...enabled };
     else if (options.tls !== true) this.#options = { servername: env("LOCKD_SERVER_NAME") };
@@ -105,7 +110,7 @@ export class Credentials {
 
   #loadTLS(): LoadedTLS {
     const files = this.#files;
-    const [ca, cert, key] = [files.ca?.read(), files.cert?.read(), files.key?.read()];
+    const [ca, cert, key] = [files.ca, files.cert, files.key].map((file) => file && repairPEM(file.read()));
     const source = [ca, cert, key].join("\0");
     if (source === this.#tls?.source) return this.#tls;
     const options = { ...this.#options, ...(ca && { ca }), ...(cert && { cert, key }) };
@@ -153,8 +158,8 @@ function resolveTLSFiles({ tls, caFile, certFile, keyFile }: CredentialOptions):
 
 function tlsFromEnv(): boolean {
   const flag = env("LOCKD_TLS") ?? "false";
-  const enabled = /^(1|t|true|yes|on)$/i.test(flag);
-  if (!enabled && !/^(0|f|false|no|off)$/i.test(flag)) throw invalid("LOCKD_TLS", flag, "true or false");
+  const enabled = /^(1|t|true|y|yes|on)$/i.test(flag);
+  if (!enabled && !/^(0|f|false|n|no|off)$/i.test(flag)) throw invalid("LOCKD_TLS", flag, "true or false");
   return enabled;
 }
 

@@ -37,9 +37,7 @@ export class SettingFile {
     let text: string;
     try {
       const regular = statSync(this.path).isFile();
-      const bytes = readFileSync(this.path);
-      // Windows PowerShell writes UTF-16. trim removes the byte order mark.
-      text = bytes.toString(bytes[0] === 0xff && bytes[1] === 0xfe ? "utf16le" : "utf8").trim();
+      text = decode(readFileSync(this.path)).trim(); // trim also removes a byte order mark
       if (!regular) this.#streamed = text;
     } catch (cause) {
       throw new LockdError("invalid", `read ${this.setting}: ${messageOf(cause)}`, { cause });
@@ -47,4 +45,10 @@ export class SettingFile {
     if (!text) throw invalid(this.setting, this.path, "a non-empty file");
     return text;
   }
+}
+
+/** Decodes UTF-8, or the UTF-16 that Windows PowerShell writes. The byte order mark is kept. */
+function decode(bytes: Buffer): string {
+  if (bytes[0] === 0xfe && bytes[1] === 0xff) bytes.swap16();
+  return bytes.toString(bytes[0] === 0xff && bytes[1] === 0xfe ? "utf16le" : "utf8");
 }

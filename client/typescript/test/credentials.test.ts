@@ -161,6 +161,55 @@ test("a relative path survives a change of directory, and a pipe is read once", 
   assert.equal(output.toString(), "piped 0\n");
 });
 
+test("a CA bundle works after pasting, concatenation or conversion to UTF-16", async (t) => {
+  const { files, options } = setUp(t);
+  const [other = "", ca = ""] = ["renewed.crt", "ca.crt"].map((name) => readFileSync(issued(name), "utf8"));
+  for (const bundle of [
+    other.trim() + ca,
+    `${other}\ufeff${ca}`,
+    other + ca.replace(/^/gm, "  "),
+    (other + ca).replaceAll("\n", "\r"),
+    Buffer.from(`\ufeff${ca}`, "utf16le").swap16(),
+  ]) {
+    writeFileSync(files.caFile, bundle);
+    await using client = new Client(options);
+    await client.get("a");
+  }
+});
+
+test("the scheme of an endpoint selects TLS", () => {
+  const plain = resolveConfig({ endpoints: "lockd://a tcp://b:1 http://[::1]:2/" });
+  assert.deepEqual([plain.endpoints, plain.credentials.reload().tls], [["a:7400", "b:1", "[::1]:2"], undefined]);
+  assert(resolveConfig({ endpoints: "a,TLS://b" }).credentials.reload().tls);
+  assert.throws(() => resolveConfig({ endpoints: "https://a", tls: false }), /requires TLS/);
+});
+
+test("a misspelled variable is an error unless it would have no effect", (t) => {
+  const emit = t.mock.method(process, "emitWarning", () => {});
+  const resolveWith = (name: string, options: ClientOptions = {}): void => {
+    process.env[name] = "10.0.0.1";
+    try {
+      resolveConfig(options);
+    } finally {
+      delete process.env[name];
+    }
+  };
+  for (const [name, intended] of Object.entries({
+    LOCKD_ENDPOINT: "LOCKD_ENDPOINTS",
+    LOCKD_ADDR: "LOCKD_ENDPOINTS",
+    LOCKD_CA_CERT: "LOCKD_CACERT",
+    LOCKD_CREDENTIAL: "LOCKD_CREDENTIAL_FILE",
+  }))
+    assert.throws(() => resolveWith(name), { message: new RegExp(`"${name}" .did you mean ${intended}\\?`) });
+  for (const key of "TOKEN TTL HTTP PORT SERVICE_HOST SERVER_NAME TLS_CERT TLS_KEY TLS_CA EVENT LOCK".split(" "))
+    resolveWith(`LOCKD_${key}`);
+  resolveWith("LOCKD_URL", { endpoints });
+  assert.deepEqual(
+    emit.mock.calls.map((call) => call.arguments[0]),
+    ['unknown environment variable "LOCKD_URL" is ignored'],
+  );
+});
+
 test("invalid and conflicting options are rejected by name", (t) => {
   const { caFile, certFile, keyFile, credentialFile } = setUp(t).files;
   for (const [options, message] of [

@@ -55,7 +55,7 @@ test("settings are normalized and validated", () => {
     "[::1]:2",
   ]);
   assert.equal(resolveConfig({ credential: "\ufeffsecret\r\n" }).credentials.reload().credential.toString(), "secret");
-  for (const endpoints of ["", "http://a:1", "a:0", "a:70000", "a:b"])
+  for (const endpoints of ["", "redis://a:1", "http://a:1/v1", "tcp://u:p@a:1", "a:0", "a:70000", "a:b"])
     assert.throws(() => resolveConfig({ endpoints }), /host:port/);
   assert.throws(() => resolveConfig({ ttl: 15 }), /invalid ttl 15: expected milliseconds/);
 });
