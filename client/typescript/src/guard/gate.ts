@@ -48,8 +48,8 @@ export class Gate {
   }
 
   /**
-   * Returns a middleware that passes on the requests that `admit` accepts. It responds with 428 to a
-   * missing token, 400 to a malformed token or floor, and 412 to a stale token.
+   * Returns a middleware that passes on the requests that `admit` accepts. It responds with 428 to
+   * a missing token, 400 to a malformed token or floor, and 412 to a stale token.
    *
    * Admitted requests run concurrently, so the handler must check the token again when it writes.
    * `serialize` has no such requirement.
@@ -71,8 +71,9 @@ export class Gate {
 
   /**
    * Wraps a handler with the checks of `middleware`, and runs the requests for each resource one at
-   * a time. A request occupies its resource until the handler's promise has settled and the response
-   * has ended. The handler must await all its writes, because a client can disconnect at any time.
+   * a time. A request occupies its resource until the handler's promise has settled and the
+   * response has ended. The handler must await all its writes, because a client can disconnect at
+   * any time.
    */
   serialize<Request extends IncomingMessage, Response extends ServerResponse, Rest extends unknown[]>(
     resource: Resource<Request>,

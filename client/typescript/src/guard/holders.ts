@@ -45,8 +45,8 @@ export class Holders {
   }
 
   /**
-   * Returns a middleware that passes on the requests that `admit` accepts. It rejects other requests
-   * like the middleware of a Gate, and responds with 503 if the cluster query fails.
+   * Returns a middleware that passes on the requests that `admit` accepts. It rejects other
+   * requests like the middleware of a Gate, and responds with 503 if the cluster query fails.
    */
   middleware(): Middleware<IncomingMessage> {
     return async (request, response, next) => {

@@ -66,7 +66,8 @@ export class FencedObject {
 
   /**
    * Replaces the data. It rejects with a StaleTokenError if the object contains a higher token.
-   * After any other error, the write may still take effect, but never after a later holder has read.
+   * After any other error, the write may still take effect, but never after a later holder has
+   * read.
    */
   async write(token: Token, data: string | Uint8Array, options: CallOptions = {}): Promise<void> {
     const bytes = checkBytes("data", data, Infinity);

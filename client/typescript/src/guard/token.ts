@@ -10,8 +10,8 @@ export type Token = number | bigint | string;
 export interface Fence {
   readonly token: Token;
   /**
-   * The lowest token that is still valid. If it is 0 or missing, the token is used, which is correct
-   * only for an exclusive hold.
+   * The lowest token that is still valid. If it is 0 or missing, the token is used, which is
+   * correct only for an exclusive hold.
    */
   readonly floor?: Token | undefined;
 }
