@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -43,6 +44,7 @@ func TestMain(m *testing.M) {
 		defer func() { _ = os.RemoveAll(tempDir) }()
 		options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path),
 			chromedp.Env("TMPDIR="+tempDir), chromedp.Flag("disable-quic", true),
+			chromedp.Flag("host-resolver-rules", "MAP "+proxyHost+" 127.0.0.1"), chromedp.Flag("no-proxy-server", true),
 			chromedp.Flag("disable-component-update", true), chromedp.WSURLReadTimeout(testTimeout))
 		if os.Geteuid() == 0 {
 			// Chromium's sandbox does not work as root.
@@ -76,6 +78,14 @@ func findChromium() string {
 // pixels.
 func openTab(t *testing.T, address string, width int64) *tab {
 	t.Helper()
+	page := newTab(t, address)
+	page.do(chromedp.EmulateViewport(width, 900), chromedp.Navigate("http://"+address+"/"))
+	return page
+}
+
+// newTab opens an empty tab in a new profile. The tab may send requests only to the given addresses.
+func newTab(t *testing.T, addresses ...string) *tab {
+	t.Helper()
 	if newTabContext == nil {
 		t.Skip("Chromium is not on the PATH; on Debian, install the chromium package")
 	}
@@ -84,7 +94,7 @@ func openTab(t *testing.T, address string, width int64) *tab {
 	ctx, cancel = context.WithTimeout(ctx, testTimeout)
 	t.Cleanup(cancel)
 	page := &tab{t, ctx}
-	if err := chromedp.Listen(ctx, func(e any) { page.checkEvent(e, address) }); err != nil {
+	if err := chromedp.Listen(ctx, func(e any) { page.checkEvent(e, addresses) }); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
@@ -95,11 +105,10 @@ func openTab(t *testing.T, address string, width int64) *tab {
 	if _, err := chromedp.Call(ctx, network.Enable, network.EnableParams{}); err != nil {
 		t.Fatal(err)
 	}
-	page.do(chromedp.EmulateViewport(width, 900), chromedp.Navigate("http://"+address+"/"))
 	return page
 }
 
-func (page *tab) checkEvent(event any, address string) {
+func (page *tab) checkEvent(event any, addresses []string) {
 	switch e := event.(type) {
 	case *runtime.EventExceptionThrown:
 		page.t.Errorf("uncaught exception: %v", e.ExceptionDetails)
@@ -109,7 +118,8 @@ func (page *tab) checkEvent(event any, address string) {
 			page.t.Errorf("console error: %s", e.Entry.Text)
 		}
 	case *network.EventRequestWillBeSent:
-		if target, err := url.Parse(e.Request.URL); err != nil || target.Host != address && target.Scheme != "data" {
+		target, err := url.Parse(e.Request.URL)
+		if err != nil || !slices.Contains(addresses, target.Host) && target.Scheme != "data" {
 			page.t.Errorf("unexpected external request: %s", e.Request.URL)
 		}
 	}

@@ -52,6 +52,7 @@ export function lockView(name, params) {
 	const period = readPeriod(params);
 	const isAutomatic = !params.get('since') && !params.get('until');
 	let wasInUse = false; // the history can be older than the state of the lock
+	let newestToken = 0; // a free lock has no token, but a hold in between must reload the history
 	const loadHistory = backgroundLoader(
 		(signal) => loadRecords(name, period, { limit: maxTimelineHolds }, signal),
 		historyMaxAge,
@@ -70,10 +71,11 @@ export function lockView(name, params) {
 			const canBreak =
 				!rules || permissions.some(({ verb, prefix }) => verb === 'break' && name.startsWith(prefix));
 			const states = lock.holders.map((holder) => [holder.ended, Boolean(holder.break)]);
+			newestToken = Math.max(newestToken, lock.newest_token);
 			const periodError = checkPeriod(period); // shown by the period picker
 			const records = periodError
 				? Promise.resolve(undefined)
-				: loadHistory(viewSignal, [lock.newest_token, lock.waiting, states].join());
+				: loadHistory(viewSignal, [newestToken, lock.waiting, states].join());
 			const [history, charts] = await Promise.all([
 				renderOrError(records, (result) =>
 					result
