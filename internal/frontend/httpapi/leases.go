@@ -2,16 +2,17 @@ package httpapi
 
 import (
 	"net/url"
+	"strings"
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
-// leaseURL returns the URL of a lease, relative to the base URL of the API. A proxy may normalize
-// a path, so a name that would not survive this goes into the query string. That is unnecessary if
-// the name has arrived intact in the path of this request.
+// leaseURL returns the URL of a lease, relative to the base URL of the API. A proxy may change or
+// reject encoded slashes in a path, so a reference with slashes goes into the query string. That is
+// unnecessary if the name has arrived in the path of this request.
 func (req *request) leaseURL(ref client.LeaseRef) string {
-	if !req.hasPathParam && (!isNormalPath(ref.Name) || endsInOperation(ref.Name)) {
+	if !req.hasPathParam && strings.ContainsAny(ref.Name, `/\;`) {
 		return Prefix + "leases?lease=" + url.QueryEscape(ref.String())
 	}
 	return Prefix + "leases/" + url.PathEscape(ref.String())
