@@ -1,4 +1,5 @@
-// Builds the package into dist. It needs only Node.js and tsc on the PATH.
+// Builds the package into dist. It needs only Node.js and TypeScript, whose node_modules/.bin must
+// be on the PATH.
 //
 //   dist/cjs    The CommonJS build and the type declarations. Node.js always runs this build.
 //   dist/*.js   ES modules that re-export dist/cjs. A process that both imports and requires the
@@ -9,17 +10,25 @@
 // In package.json, bundlers select dist/esm with the "module" or "default" condition. Node.js
 // selects dist/*.js with "node-addons" or "module-sync"; "node" would also match bundlers.
 
-import { execSync } from "node:child_process";
-import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { execFileSync } from "node:child_process";
+import { cpSync, existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
+import { delimiter, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 
 const ENTRY_POINTS = ["index", "guard"];
 const MODULE_URL = 'require("node:url").pathToFileURL(__filename).href';
 
+// The tsc command is an ES module without a file extension, which Node.js 20.5 cannot run.
+const tsc = (process.env.PATH ?? "")
+  .split(delimiter)
+  .map((directory) => resolve(directory, "../typescript/lib/tsc.js"))
+  .find(existsSync);
+if (!tsc) throw new Error("TypeScript is not on the PATH (use npm run build)");
+
 process.chdir(fileURLToPath(new URL(".", import.meta.url)));
 rmSync("dist", { recursive: true, force: true });
-execSync("tsc -p tsconfig.dist.json", { stdio: "inherit" });
+execFileSync(process.execPath, [tsc, "-p", "tsconfig.dist.json"], { stdio: "inherit" });
 
 // The nearest package.json determines the module format that tsc emits, so tsc compiles a copy.
 cpSync("src", "dist/src", { recursive: true });
@@ -28,7 +37,7 @@ for (const name of readdirSync("dist/src", { recursive: true }).filter((name) =>
   writeFileSync(file, readFileSync(file, "utf8").replaceAll("import.meta.url", MODULE_URL));
 }
 writeFileSync("dist/src/package.json", '{ "type": "commonjs" }\n');
-execSync("tsc -p tsconfig.cjs.json", { stdio: "inherit" });
+execFileSync(process.execPath, [tsc, "-p", "tsconfig.cjs.json"], { stdio: "inherit" });
 cpSync("dist/src/package.json", "dist/cjs/package.json");
 rmSync("dist/src", { recursive: true });
 

@@ -94,8 +94,8 @@ func testBundles(t *testing.T, p project) {
 }
 
 func testTypes(t *testing.T, p project) {
-	current := nodeproject.Find(t, "../../node_modules/.bin/tsc")
-	version5 := nodeproject.Find(t, "../node_modules/.bin/tsc")
+	current := nodeproject.Find(t, "../../node_modules/typescript/lib/tsc.js")
+	version5 := nodeproject.Find(t, "../node_modules/typescript/lib/tsc.js")
 	source := []byte(check.Read(t, "testdata/typed.ts"))
 	for _, name := range []string{"imported.mts", "required.cts"} {
 		check.OK(t, os.WriteFile(filepath.Join(p.dir, name), source, 0o600))
@@ -106,7 +106,8 @@ func testTypes(t *testing.T, p project) {
 		{current, "--module nodenext imported.mts required.cts", "imported.mjs"},
 		{current, "--module esnext --moduleResolution bundler imported.mts", "imported.mjs"},
 	} {
-		p.runSilently(t, test.tsc, strings.Fields("--strict --target es2022 --types node --outDir out "+test.args)...)
+		args := strings.Fields("--strict --target es2022 --types node --outDir out " + test.args)
+		p.runSilently(t, "node", append([]string{test.tsc}, args...)...)
 		p.runSilently(t, "node", filepath.Join("out", test.output))
 	}
 }
