@@ -57,7 +57,7 @@ func (c *protectedCluster) stop(nodes ...int) {
 	}
 }
 
-// wantRunning waits longer than any timeout of a shutdown, and checks the number of running nodes.
+// wantRunning waits for 30 s, and then checks the number of running nodes.
 func (c *protectedCluster) wantRunning(want int) {
 	c.t.Helper()
 	time.Sleep(30 * time.Second)
@@ -87,6 +87,20 @@ func TestProtectQuorumWaitsForUnreachableVoter(t *testing.T) {
 		c.network.Heal("n0", "n1")
 		c.network.Heal("n0", "n2")
 		c.wantRunning(2)
+	})
+}
+
+func TestProtectQuorumOutlastsBriefQuorumLoss(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startProtected(t, 3)
+		c.stop(0)
+		c.wantRunning(2)
+		c.stop(2)
+		c.wantRunning(2)
+		c.network.Cut("n1", "n2")
+		c.wantRunning(2)
+		time.Sleep(time.Minute)
+		c.wantRunning(1)
 	})
 }
 

@@ -18,9 +18,10 @@ const (
 	// Shutdown requests that are at most maxShutdownSpread apart belong to one shutdown of the
 	// whole cluster. Requests that are further apart are steps of a rollout.
 	maxShutdownSpread = 10 * time.Second
-	// quorumLossTimeout is how long no other voter must be ready before a stopping node concludes
-	// that the quorum is lost. It keeps an election or a brief stall from ending the wait.
-	quorumLossTimeout = 10 * time.Second
+	// A stopping node concludes that the quorum is lost once no other voter has been ready for
+	// quorumLossTimeout. The timeout keeps elections and stalls from ending the wait. It is only
+	// maxShutdownSpread at first, so that the last node of a stopping cluster exits quickly.
+	quorumLossTimeout = time.Minute
 )
 
 // shutdownState is the published state of a node that is stopping. It is immutable.
@@ -51,7 +52,7 @@ func (n *Node) ShutdownStatus(ctx context.Context) *peers.ShutdownStatus {
 func (n *Node) WaitSafeToStop(ctx context.Context) {
 	start := time.Now()
 	n.shutdown.Store(&shutdownState{start: start})
-	lastQuorum, nextLog := start, start
+	lastQuorum, timeout, nextLog := start, maxShutdownSpread, start
 	for {
 		s, _, err := n.Raft.Status(ctx)
 		if err != nil || !s.Config.IsVoter(n.Self) || n.Removal() != nil ||
@@ -59,12 +60,16 @@ func (n *Node) WaitSafeToStop(ctx context.Context) {
 			return
 		}
 		voters := n.pollVoters(ctx, s.Config, start)
+		hasMajority := hasQuorum(s.Config, voters.reachable)
+		if hasMajority && time.Since(start) >= maxShutdownSpread {
+			timeout = quorumLossTimeout
+		}
 		switch {
-		case hasQuorum(s.Config, voters.staying), hasQuorum(s.Config, voters.reachable) && voters.allStopping:
+		case hasQuorum(s.Config, voters.staying), hasMajority && voters.allStopping:
 			return
 		case voters.anyReady: // a node is ready only while a quorum confirms its leader
 			lastQuorum = time.Now()
-		case time.Since(lastQuorum) >= quorumLossTimeout:
+		case time.Since(lastQuorum) >= timeout:
 			return
 		}
 		n.shutdown.Store(&shutdownState{start: start, yieldsTo: voters.yieldsTo})
