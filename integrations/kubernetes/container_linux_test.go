@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -44,6 +45,15 @@ func (c container) command(ctx context.Context, args ...string) *exec.Cmd {
 	cmd.Env = []string{containerEnv + "=" + string(config)}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWPID, Unshareflags: unix.CLONE_NEWNS}
 	return cmd
+}
+
+// script returns a shell script that runs its arguments in the container, in the network namespace
+// of the process pid.
+func (c container) script(pid int) []byte {
+	config, _ := json.Marshal(c) // cannot fail for this type
+	return fmt.Appendf(nil,
+		"#!/bin/sh\nexec nsenter --net=/proc/%d/ns/net unshare --pid --fork --mount env -i '%s=%s' /proc/%d/exe \"$@\"\n",
+		pid, containerEnv, strings.ReplaceAll(string(config), "'", `'\''`), os.Getpid())
 }
 
 // execInContainer sets up the container described by config and replaces the current process with

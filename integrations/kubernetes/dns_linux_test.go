@@ -1,41 +1,43 @@
 package kubernetes_test
 
 import (
-	"maps"
 	"net"
 	"net/netip"
-	"strings"
 	"sync"
 
 	"golang.org/x/net/dns/dnsmessage"
+	discovery "k8s.io/api/discovery/v1"
 )
 
-// dnsServer resolves the names of headless services. A pod name resolves to the pod's address, and
-// a service name resolves to the addresses of all its pods.
+const domain = "cluster.local."
+
+// dnsServer resolves the names of headless services from their EndpointSlices, as CoreDNS does. A
+// pod name resolves to the pod's address, and a service name to the addresses of all its pods.
 type dnsServer struct {
-	mu   sync.Mutex // guards pods
-	pods map[string]netip.Addr
+	mu      sync.Mutex                         // guards records
+	records map[string]map[string][]netip.Addr // by EndpointSlice and DNS name
 }
 
-func (d *dnsServer) add(name string, address netip.Addr) {
+func (d *dnsServer) update(slice *discovery.EndpointSlice, deleted bool) {
+	records := map[string][]netip.Addr{}
+	service := slice.Labels[discovery.LabelServiceName] + "." + slice.Namespace + ".svc." + domain
+	for _, e := range slice.Endpoints {
+		if !deleted && *e.Conditions.Ready {
+			for _, name := range []string{service, *e.Hostname + "." + service} {
+				records[name] = append(records[name], netip.MustParseAddr(e.Addresses[0]))
+			}
+		}
+	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.pods[name] = address
-}
-
-func (d *dnsServer) remove(address netip.Addr) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	maps.DeleteFunc(d.pods, func(_ string, a netip.Addr) bool { return a == address })
+	d.records[slice.Name] = records
 }
 
 func (d *dnsServer) lookup(name string) (addrs []netip.Addr) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for pod, address := range d.pods {
-		if _, service, _ := strings.Cut(pod, "."); name == pod || name == service {
-			addrs = append(addrs, address)
-		}
+	for _, records := range d.records {
+		addrs = append(addrs, records[name]...)
 	}
 	return addrs
 }

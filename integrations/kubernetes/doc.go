@@ -1,7 +1,9 @@
 // Package kubernetes tests packaging/helm and packaging/kubernetes.
 //
-// The tests strictly decode the manifests into the Kubernetes API types. The scenario tests then
-// simulate the kubelet, the StatefulSet controller and cluster DNS. Each pod is a real process with
-// its own IP address and root directory, configured only by its manifest. The scenarios require
-// root and LOCKD_ROOT=1. Set LOCKD_LONG=1 to include the slow scenarios.
+// The manifest tests strictly decode the output of helm into the Kubernetes API types.
+//
+// TestScenarios runs etcd, the API server, the controller manager and the scheduler in a network
+// namespace, and operates lockd with helm and kubectl. It simulates only the kubelet and cluster
+// DNS. Each pod is a real process with its own IP address and root directory, configured only by
+// its manifest. The scenarios require root and LOCKD_ROOT=1.
 package kubernetes

@@ -1,241 +1,273 @@
 package kubernetes_test
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"net"
+	"net/http"
 	"net/netip"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
-	"syscall"
+	"sync/atomic"
 	"testing"
-	"time"
 
 	core "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/lockd/lockd/integrations/internal/check"
 	"github.com/lockd/lockd/internal/test/netlab"
 )
 
 const (
-	namespace   = "shop"
-	domain      = "cluster.local."
-	numHosts    = 24 // host 0 runs DNS and the test client; each new pod takes the next host
-	waitTimeout = 3 * time.Minute
+	numHosts          = 24 // host 0 runs DNS and the test client; each new pod takes the next host
+	volumesPerMachine = 3
+	quorum            = 2 // of three pods
 )
 
-// kubelet runs pods. Its methods must be called from the test goroutine.
+// kubelet simulates the machines of one Kubernetes namespace. It registers them as nodes, and runs
+// the pods that the scheduler assigns to them.
 type kubelet struct {
-	t           *testing.T
-	lab         *netlab.Lab
-	dns         *dnsServer
-	images      map[string]string            // image name to directory of binaries
-	secrets     map[string]map[string]string // secret name to key to value
-	claims      map[string]string            // claim name to volume directory
-	stdout      *os.File                     // shared by all pods, to preserve the order of writes
-	pods        map[string]*pod
-	podsStarted int
+	t         *testing.T
+	cp        *controlPlane
+	namespace string
+	lab       *netlab.Lab
+	dns       *dnsServer
+	images    map[string]string // image name to directory of binaries
+	dir       string            // holds the volumes, root directories and exec scripts
+	// stdout and stderr are shared by all pods, to preserve the order of writes.
+	stdout, stderr *os.File
+	wg             sync.WaitGroup
+
+	hostsUsed atomic.Int32
+	// delayReadiness keeps new pods unready, as the initial delay of a probe does. The kubelet
+	// otherwise ignores that delay.
+	delayReadiness atomic.Bool
+	allowCrashes   atomic.Bool
+	// excludeTerminating makes monitorQuorum count a pod only until its deletion is requested.
+	excludeTerminating atomic.Bool
+
+	mu       sync.Mutex // guards the fields below
+	machines map[string]*machine
+	objects  map[types.UID]*core.Pod // the pods in the API server
+	running  map[types.UID]*pod      // the pods that have a process
+	// minRunning is the minimum number of lockd processes since monitorQuorum, or 0 before.
+	minRunning int
 }
 
-type pod struct {
-	spec      core.PodSpec
-	host      int
-	container container
-	cmd       *exec.Cmd
-	exited    chan struct{}
+type machine struct {
+	dead    bool
+	stop    chan struct{}        // closed when the machine dies
+	workers map[types.UID]func() // starts the termination of a pod
 }
 
-func newKubelet(t *testing.T, images map[string]string) *kubelet {
+func newKubelet(t *testing.T, cp *controlPlane, namespace string, images map[string]string) *kubelet {
 	k := &kubelet{
-		t: t, lab: netlab.New(t, numHosts, 1), dns: &dnsServer{pods: map[string]netip.Addr{}}, images: images,
-		claims: map[string]string{}, pods: map[string]*pod{}, stdout: logFile(t, "standard output"),
+		t: t, cp: cp, namespace: namespace, lab: netlab.New(t, numHosts, 1), images: images, dir: t.TempDir(),
+		dns:    &dnsServer{records: map[string]map[string][]netip.Addr{}},
+		stdout: logFile(t, "standard output", 20), stderr: logFile(t, "standard error", 100),
+		machines: map[string]*machine{}, objects: map[types.UID]*core.Pod{}, running: map[types.UID]*pod{},
 	}
+	ctx := t.Context()
+	check.OK(t, cp.create(ctx, "/api/v1/namespaces", `{"metadata": {"name": %q,
+		"labels": {"pod-security.kubernetes.io/enforce": "restricted", "pod-security.kubernetes.io/warn": "restricted"},
+		"annotations": {"scheduler.alpha.kubernetes.io/node-selector": "scenario=%[1]s"}}}`, namespace))
+	waitFor(t, func() error { return cp.call(ctx, http.MethodGet, k.path("serviceaccounts/default"), nil, nil) })
 	var conn net.PacketConn
 	check.OK(t, k.lab.RunIn(0, func() (err error) {
 		conn, err = net.ListenPacket("udp4", k.lab.Addr(0).String()+":53")
 		return err
 	}))
-	var wg sync.WaitGroup
-	wg.Go(func() { k.dns.serve(conn) })
+	k.wg.Go(func() { k.dns.serve(conn) })
+	k.wg.Go(func() { k.report(watch(ctx, cp, k.path("pods"), k.updatePod)) })
+	k.wg.Go(func() {
+		k.report(watch(ctx, cp, "/apis/discovery.k8s.io/v1/namespaces/"+namespace+"/endpointslices", k.dns.update))
+	})
 	t.Cleanup(func() {
 		_ = conn.Close()
-		wg.Wait()
+		k.wg.Wait()
 	})
+	k.addMachines(3)
 	return k
 }
 
-// logFile returns a temporary file whose contents are logged if the test fails.
-func logFile(t *testing.T, title string) *os.File {
-	f, err := os.OpenFile(filepath.Join(t.TempDir(), "log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	check.OK(t, err)
-	t.Cleanup(func() {
-		check.OK(t, f.Close())
-		if t.Failed() {
-			t.Logf("%s:\n%s", title, check.Read(t, f.Name()))
+// path returns the API path of a core resource in the namespace.
+func (k *kubelet) path(resource string) string {
+	return "/api/v1/namespaces/" + k.namespace + "/" + resource
+}
+
+// report fails the test with an error of a background task, unless the test has ended.
+func (k *kubelet) report(err error) {
+	if err != nil && k.t.Context().Err() == nil {
+		k.t.Error(err)
+	}
+}
+
+// addMachines registers nodes, each with its own local volumes.
+func (k *kubelet) addMachines(n int) {
+	for range n {
+		k.mu.Lock()
+		name := fmt.Sprintf("%s-machine-%d", k.namespace, len(k.machines))
+		k.machines[name] = &machine{dead: true}
+		k.mu.Unlock()
+		check.OK(k.t, k.cp.create(k.t.Context(), "/api/v1/nodes", `{
+			"metadata": {"name": %q, "labels": {"kubernetes.io/hostname": %[1]q, "scenario": %q}},
+			"status": {"capacity": {"cpu": "8", "memory": "16Gi", "pods": "10"}}}`, name, k.namespace))
+		for i := range volumesPerMachine {
+			check.OK(k.t, k.cp.create(k.t.Context(), "/api/v1/persistentvolumes", `{
+				"metadata": {"name": "%s-%d"},
+				"spec": {"storageClassName": "local", "accessModes": ["ReadWriteOnce"], "capacity": {"storage": "10Gi"},
+					"local": {"path": "/unused"},
+					"nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [
+						{"key": "kubernetes.io/hostname", "operator": "In", "values": [%[1]q]}]}]}}}}`, name, i))
 		}
-	})
-	return f
-}
-
-// run starts a pod with a previously unused IP address.
-func (k *kubelet) run(name string, spec core.PodSpec) {
-	k.podsStarted++
-	p := &pod{spec: spec, host: k.podsStarted, exited: make(chan struct{})}
-	address, c := k.lab.Addr(p.host), spec.Containers[0]
-	p.container = k.newContainer(spec)
-	fields := map[string]string{
-		"metadata.name":      name,
-		"metadata.namespace": namespace,
-		"status.podIP":       address.String(),
-	}
-	references := []string{"$$", "$"}
-	for _, v := range c.Env { // a variable can reference only earlier variables
-		value := strings.NewReplacer(references...).Replace(v.Value)
-		if v.ValueFrom != nil {
-			value = fields[v.ValueFrom.FieldRef.FieldPath]
-		}
-		references = append(references, "$("+v.Name+")", value)
-		// Prepend, because the first occurrence of a name takes precedence.
-		p.container.Env = slices.Insert(p.container.Env, 0, v.Name+"="+value)
-	}
-	if c.Command == nil {
-		c.Command = []string{"lockd"} // the image's entry point
-	}
-	args := slices.Concat(c.Command, c.Args)
-	for i := range args {
-		args[i] = strings.NewReplacer(references...).Replace(args[i])
-	}
-	p.cmd = p.container.command(k.t.Context(), args...)
-	p.cmd.Stdout, p.cmd.Stderr = k.stdout, logFile(k.t, name+" at "+address.String())
-	check.OK(k.t, k.lab.RunIn(p.host, p.cmd.Start))
-	go func() {
-		_ = p.cmd.Wait() // the exit status is in ProcessState
-		close(p.exited)
-	}()
-	k.t.Cleanup(func() { <-p.exited })
-	k.pods[name] = p
-	if spec.Subdomain != "" {
-		k.dns.add(strings.Join([]string{name, spec.Subdomain, namespace, "svc", domain}, "."), address)
+		k.startMachine(name)
 	}
 }
 
-func (k *kubelet) newContainer(spec core.PodSpec) container {
-	image, security := k.images[spec.Containers[0].Image], spec.SecurityContext
-	c := container{
-		Root:   k.t.TempDir(),
-		Mounts: map[string]string{"/usr/bin": image, "/app": image},
-		User:   int(*security.RunAsUser),
-		Group:  int(*security.RunAsGroup),
-		Env:    []string{"PATH=/usr/bin", "LOCKD_DATA_DIR=/var/lib/lockd"},
+// startMachine starts a dead machine. Its pods get new IP addresses.
+func (k *kubelet) startMachine(name string) {
+	k.mu.Lock()
+	k.machines[name] = &machine{stop: make(chan struct{}), workers: map[types.UID]func(){}}
+	for _, object := range k.objects {
+		k.dispatch(object, false)
 	}
-	resolver := fmt.Sprintf("nameserver %s\nsearch %s.svc.%s svc.%[3]s %[3]s\noptions ndots:5\n",
-		k.lab.Addr(0), namespace, domain)
-	for path, text := range map[string]string{"/etc/resolv.conf": resolver, os.DevNull: ""} {
-		check.OK(k.t, os.MkdirAll(c.Root+filepath.Dir(path), 0o755))
-		check.OK(k.t, os.WriteFile(c.Root+path, []byte(text), 0o644))
-	}
-	group := 0
-	if security.FSGroup != nil {
-		group = int(*security.FSGroup)
-		c.Groups = []int{group}
-	}
-	volumes := map[string]string{}
-	for _, v := range spec.Volumes {
-		volumes[v.Name] = k.volume(v, group)
-	}
-	for _, m := range spec.Containers[0].VolumeMounts {
-		c.Mounts[m.MountPath] = volumes[m.Name]
-	}
-	return c
+	k.mu.Unlock()
+	k.setNodeReady(name, core.ConditionTrue)
 }
 
-// volume returns the directory that backs v. It is owned by root, so a pod needs membership in
-// group to use it.
-func (k *kubelet) volume(v core.Volume, group int) string {
-	if claim := v.PersistentVolumeClaim; claim != nil && k.claims[claim.ClaimName] != "" {
-		return k.claims[claim.ClaimName]
-	}
-	dir := k.t.TempDir()
-	check.OK(k.t, os.Chown(dir, 0, group))
-	check.OK(k.t, os.Chmod(dir, 0o775|os.ModeSetgid))
-	if v.Secret == nil {
-		k.claims[v.PersistentVolumeClaim.ClaimName] = dir
-		return dir
-	}
-	for key, text := range k.secrets[v.Secret.SecretName] {
-		check.OK(k.t, os.WriteFile(filepath.Join(dir, key), []byte(text), os.FileMode(*v.Secret.DefaultMode)))
-	}
-	return dir
+// killMachineOf cuts the power of the machine that runs a pod, and returns the machine's name. Its
+// pods remain in the API server, and their deletion does not complete.
+func (k *kubelet) killMachineOf(podName string) string {
+	p := k.process(podName)
+	name := p.Spec.NodeName
+	k.mu.Lock()
+	k.machines[name].dead = true
+	close(k.machines[name].stop)
+	k.mu.Unlock()
+	<-p.done
+	// The node lifecycle controller makes these changes when the heartbeats stop.
+	k.setNodeReady(name, core.ConditionUnknown)
+	k.setStatus(p, false)
+	return name
 }
 
-// stop signals a pod, waits up to its grace period for it to exit, and returns the exit code.
-// Afterward, packets to the pod's address are dropped.
-func (k *kubelet) stop(name string, signal syscall.Signal) int {
-	k.t.Helper()
-	p := k.pods[name]
-	check.OK(k.t, p.cmd.Process.Signal(signal))
-	select {
-	case <-p.exited:
-	case <-time.After(time.Duration(*p.spec.TerminationGracePeriodSeconds) * time.Second):
-		k.t.Fatalf("%s did not exit within its grace period", name)
-	}
-	delete(k.pods, name)
-	k.dns.remove(k.lab.Addr(p.host))
-	for other := range numHosts {
-		if other != p.host {
-			k.lab.Set(other, p.host, netlab.Link{Cut: true})
-		}
-	}
-	return p.cmd.ProcessState.ExitCode()
+func (k *kubelet) setNodeReady(name string, ready core.ConditionStatus) {
+	check.OK(k.t, k.cp.call(k.t.Context(), http.MethodPatch, "/api/v1/nodes/"+name+"/status",
+		fmt.Appendf(nil, `{"status": {"conditions": [{"type": "Ready", "status": %q}]}}`, ready), nil))
 }
 
-// exec runs a command in a pod, like kubectl exec.
-func (k *kubelet) exec(name, stdin string, args ...string) (out string, err error) {
-	p := k.pods[name]
-	cmd := p.container.command(k.t.Context(), args...)
-	cmd.Stdin = strings.NewReader(stdin)
-	err = k.lab.RunIn(p.host, func() (err error) {
-		out, err = check.Output(cmd)
-		return err
-	})
-	return out, err
+func (k *kubelet) updatePod(object *core.Pod, deleted bool) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.objects[object.UID] = object; deleted {
+		delete(k.objects, object.UID)
+	}
+	k.checkQuorum()
+	k.dispatch(object, deleted)
 }
 
-// waitFor polls until condition returns nil. It fails the test on timeout or if any pod exits.
-func (k *kubelet) waitFor(condition func() error) {
-	k.t.Helper()
-	deadline := time.After(waitTimeout)
-	for err := condition(); err != nil; err = condition() {
-		for name, p := range k.pods {
+// dispatch starts or terminates a pod if its machine is running. The caller holds k.mu.
+func (k *kubelet) dispatch(object *core.Pod, deleted bool) {
+	m := k.machines[object.Spec.NodeName]
+	if m == nil || m.dead {
+		return
+	}
+	isNew := m.workers[object.UID] == nil
+	p := &pod{Pod: object, terminate: make(chan struct{}), done: make(chan struct{})}
+	if isNew {
+		m.workers[object.UID] = sync.OnceFunc(func() { close(p.terminate) })
+	}
+	if deleted || object.DeletionTimestamp != nil {
+		m.workers[object.UID]()
+	}
+	if isNew {
+		ctx, cancel := context.WithCancel(k.t.Context())
+		k.wg.Go(func() {
+			defer cancel()
 			select {
-			case <-p.exited:
-				k.t.Fatalf("%s exited unexpectedly: %v", name, p.cmd.ProcessState)
-			default:
+			case <-m.stop:
+			case <-p.done:
 			}
+		})
+		k.wg.Go(func() { k.runPod(ctx, p) })
+	}
+}
+
+// object returns the API server's current pod of that name, or nil.
+func (k *kubelet) object(name string) *core.Pod {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, object := range k.objects {
+		if object.Name == name {
+			return object
 		}
-		select {
-		case <-deadline:
-			k.t.Fatalf("timed out after %v: %v", waitTimeout, err)
-		case <-time.After(250 * time.Millisecond):
+	}
+	return nil
+}
+
+// process waits until a pod of that name has a process, and returns it.
+func (k *kubelet) process(name string) (p *pod) {
+	k.t.Helper()
+	waitFor(k.t, func() error {
+		object := k.object(name)
+		k.mu.Lock()
+		defer k.mu.Unlock()
+		if object == nil || k.running[object.UID] == nil {
+			return errors.New(name + " is not running")
+		}
+		p = k.running[object.UID]
+		return nil
+	})
+	return p
+}
+
+// setRunning records the start or exit of a pod's process.
+func (k *kubelet) setRunning(p *pod, running bool) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.running[p.UID] = p; !running {
+		delete(k.running, p.UID)
+	}
+	k.checkQuorum()
+}
+
+// checkQuorum updates k.minRunning. The caller holds k.mu.
+func (k *kubelet) checkQuorum() {
+	if names := k.runningServers(); len(names) < k.minRunning && k.t.Context().Err() == nil {
+		if k.minRunning = len(names); len(names) < quorum {
+			k.t.Errorf("quorum lost: only %v are running", names)
 		}
 	}
 }
 
-func (k *kubelet) probe(name string, p *core.Probe) error {
-	_, err := k.exec(name, "", p.Exec.Command...)
-	return err
+// runningServers returns the lockd pods that have a process. The caller holds k.mu.
+func (k *kubelet) runningServers() (names []string) {
+	for uid, p := range k.running {
+		terminating := k.objects[uid] == nil || k.objects[uid].DeletionTimestamp != nil
+		if p.Labels["app.kubernetes.io/name"] == "lockd" && (!terminating || !k.excludeTerminating.Load()) {
+			names = append(names, p.Name)
+		}
+	}
+	slices.Sort(names)
+	return names
 }
 
-func (k *kubelet) waitAlive(name string) {
-	k.t.Helper()
-	c := k.pods[name].spec.Containers[0]
-	k.waitFor(func() error { return k.probe(name, c.StartupProbe) })
-	k.waitFor(func() error { return k.probe(name, c.LivenessProbe) })
-}
-
-func (k *kubelet) checkReady(name string) error {
-	return k.probe(name, k.pods[name].spec.Containers[0].ReadinessProbe)
+// monitorQuorum fails the test if fewer than two lockd processes run at any time before stop is
+// called or the test ends.
+func (k *kubelet) monitorQuorum() (stop func()) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.minRunning = len(k.runningServers()); k.minRunning < quorum {
+		k.t.Fatalf("only %v are running", k.runningServers())
+	}
+	stop = sync.OnceFunc(func() {
+		k.mu.Lock()
+		defer k.mu.Unlock()
+		k.t.Logf("minimum number of running pods: %d", k.minRunning)
+		k.minRunning = 0
+	})
+	k.t.Cleanup(stop)
+	return stop
 }

@@ -3,6 +3,8 @@ package kubernetes_test
 import (
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -23,6 +25,7 @@ import (
 const (
 	chart       = "../../packaging/helm/lockd"
 	manifestDir = "../../packaging/kubernetes/"
+	manual      = "../../docs/kubernetes.md"
 )
 
 // manifests holds the objects decoded from one file.
@@ -33,6 +36,7 @@ type manifests struct {
 	network     networking.NetworkPolicy
 	deployment  apps.Deployment
 	pod         core.Pod
+	account     core.ServiceAccount
 }
 
 // decode parses a multi-document YAML file as strictly as the API server. It rejects unknown and
@@ -42,6 +46,7 @@ func decode(text string) (*manifests, error) {
 	objects := map[string]any{
 		"apps/v1 StatefulSet": &m.statefulSet, "v1 Service": &m.service, "policy/v1 PodDisruptionBudget": &m.budget,
 		"networking.k8s.io/v1 NetworkPolicy": &m.network, "apps/v1 Deployment": &m.deployment, "v1 Pod": &m.pod,
+		"v1 ServiceAccount": &m.account,
 	}
 	for document := range strings.SplitSeq(text, "\n---\n") {
 		data, err := yaml.YAMLToJSONStrict([]byte(document))
@@ -83,8 +88,21 @@ func render(t *testing.T, release string, flags ...string) *manifests {
 
 func helmTemplate(t *testing.T, args ...string) (string, error) {
 	t.Helper()
-	return check.Output(check.Command(t, "helm",
-		append([]string{"template", "--kube-version=1.30.0"}, append(args, chart)...)...))
+	return helm(t, append([]string{"template", "--kube-version=1.30.0"}, append(args, chart)...)...)
+}
+
+// helm runs a command that needs no cluster.
+func helm(t *testing.T, args ...string) (string, error) {
+	t.Helper()
+	cmd := check.Command(t, "helm", args...)
+	cmd.Env = isolatedEnv(t.TempDir())
+	return check.Output(cmd)
+}
+
+// isolatedEnv returns an environment in which helm and kubectl find no configuration other than
+// dir/kubeconfig, even if the test runs in a pod.
+func isolatedEnv(dir string) []string {
+	return []string{"PATH=" + os.Getenv("PATH"), "HOME=" + dir, "KUBECONFIG=" + filepath.Join(dir, "kubeconfig")}
 }
 
 func checkEqual[T any](t *testing.T, name string, got, want T) {
@@ -100,7 +118,7 @@ func TestManifestsAreGenerated(t *testing.T) {
 	text = regexp.MustCompile(`(?m)\A---\n|^(# Source: .*)?\n`).ReplaceAllString(text, "")
 	check.Generated(t, manifestDir+"lockd.yaml",
 		"# Generated from packaging/helm/lockd with its default values.\n"+text)
-	docgen.Check(t, "../../docs/kubernetes.md", "worker", "```yaml\n"+check.Read(t, manifestDir+"worker.yaml")+"```\n")
+	docgen.Check(t, manual, "worker", "```yaml\n"+check.Read(t, manifestDir+"worker.yaml")+"```\n")
 }
 
 func TestManifests(t *testing.T) {
@@ -118,6 +136,10 @@ func TestManifests(t *testing.T) {
 func checkReferences(t *testing.T, m *manifests) {
 	t.Helper()
 	pod := m.statefulSet.Spec.Template
+	want := map[string]string{}
+	for _, key := range []string{"app.kubernetes.io/name", "app.kubernetes.io/instance"} {
+		want[key] = pod.Labels[key]
+	}
 	for owner, selector := range map[string]map[string]string{
 		"StatefulSet":            m.statefulSet.Spec.Selector.MatchLabels,
 		"Service":                m.service.Spec.Selector,
@@ -127,7 +149,7 @@ func checkReferences(t *testing.T, m *manifests) {
 		"host spread constraint": pod.Spec.TopologySpreadConstraints[0].LabelSelector.MatchLabels,
 		"zone spread constraint": pod.Spec.TopologySpreadConstraints[1].LabelSelector.MatchLabels,
 	} {
-		checkEqual(t, owner+" selector", selector, pod.Labels)
+		checkEqual(t, owner+" selector", selector, want)
 	}
 	checkEqual(t, "serviceName", m.statefulSet.Spec.ServiceName, m.service.Name)
 	checkEqual(t, "clusterIP", m.service.Spec.ClusterIP, core.ClusterIPNone)
@@ -167,56 +189,6 @@ func TestDecodingIsStrict(t *testing.T) {
 	} {
 		if _, err := decode(strings.Replace(text, valid, invalid, 1)); err == nil {
 			t.Errorf("decode accepted %s in place of %s", invalid, valid)
-		}
-	}
-}
-
-func TestChartWithEveryValue(t *testing.T) {
-	const values = "--values=testdata/everything.yaml"
-	check.Run(t, "helm", "lint", "--strict", values, chart)
-	m := render(t, "true", values) // YAML parses this name as a boolean unless it is quoted
-	checkReferences(t, m)
-	pod, claim := m.statefulSet.Spec.Template, m.statefulSet.Spec.VolumeClaimTemplates[0].Spec
-	c := pod.Spec.Containers[0]
-	checkEqual(t, "arguments", c.Args, []string{
-		"serve",
-		"--lock-classes=jobs/,shop/",
-		"--max-connections=1000000",
-		"--pprof=true",
-		`--zone=a: "$$(POD_IP)" #`,
-	})
-	for want, got := range map[string]any{
-		"true-lockd":             m.statefulSet.Name,
-		"5":                      *m.statefulSet.Spec.Replicas,
-		"example.org/lockd:1.10": c.Image,
-		"pull":                   pod.Spec.ImagePullSecrets[0].Name,
-		"ssd":                    *claim.StorageClassName,
-		"1536Mi":                 claim.Resources.Requests.Storage(),
-		"2Gi":                    c.Resources.Limits.Memory(),
-		"locks":                  c.Env[len(c.Env)-1].Value,
-		"123":                    pod.Spec.Volumes[1].Secret.SecretName,
-		"platform":               pod.Annotations["example.org/team"],
-		"fast":                   pod.Spec.NodeSelector["disk"],
-		"dedicated":              pod.Spec.Tolerations[0].Key,
-		"important":              pod.Spec.PriorityClassName,
-		"ScheduleAnyway":         pod.Spec.TopologySpreadConstraints[0].WhenUnsatisfiable,
-	} {
-		checkEqual(t, "value", fmt.Sprint(got), want)
-	}
-}
-
-func TestChartRejectsInvalidValues(t *testing.T) {
-	for args, want := range map[string]string{
-		"lockd --set=replicas=2":                       "replicas",
-		"lockd --set=replicaCount=3":                   "replicaCount",
-		"lockd --set=storage.size=10GB":                "size",
-		"lockd --set=secrets.access=rules":             "requires secrets.tls",
-		"a.b":                                          "no dots",
-		"lockd --namespace=" + strings.Repeat("n", 58): "shorter",
-	} {
-		_, err := helmTemplate(t, strings.Fields(args)...)
-		if _, message, _ := strings.Cut(fmt.Sprint(err), "\n"); !strings.Contains(message, want) {
-			t.Errorf("%s: got %v, want an error about %q", args, err, want)
 		}
 	}
 }

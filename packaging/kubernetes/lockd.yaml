@@ -3,7 +3,9 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: lockd
-  labels: {app.kubernetes.io/name: lockd, app.kubernetes.io/instance: "lockd"}
+  labels:
+    app.kubernetes.io/instance: lockd
+    app.kubernetes.io/name: lockd
 spec:
   podSelector:
     matchLabels: {app.kubernetes.io/name: lockd, app.kubernetes.io/instance: "lockd"}
@@ -21,7 +23,9 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: lockd
-  labels: {app.kubernetes.io/name: lockd, app.kubernetes.io/instance: "lockd"}
+  labels:
+    app.kubernetes.io/instance: lockd
+    app.kubernetes.io/name: lockd
 spec:
   maxUnavailable: 1
   selector:
@@ -31,7 +35,9 @@ apiVersion: v1
 kind: Service
 metadata:
   name: lockd
-  labels: {app.kubernetes.io/name: lockd, app.kubernetes.io/instance: "lockd"}
+  labels:
+    app.kubernetes.io/instance: lockd
+    app.kubernetes.io/name: lockd
 spec:
   clusterIP: None
   publishNotReadyAddresses: true # pods must discover each other before they can become ready
@@ -43,29 +49,39 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: lockd
-  labels: {app.kubernetes.io/name: lockd, app.kubernetes.io/instance: "lockd"}
+  labels:
+    app.kubernetes.io/instance: lockd
+    app.kubernetes.io/name: lockd
+  annotations:
+    checksum/pod-template: 71fa8916c309188c2c0cc9a4c03308b4c8fb416e8435aeee7bbb13d1cc3e6ae7
 spec:
   serviceName: lockd
   replicas: 3
   podManagementPolicy: Parallel # a pod cannot become ready without a quorum
-  updateStrategy: {type: RollingUpdate}
+  # With an explicit partition, a deleted pod always gets the current template. A broken pod can then
+  # be repaired while the rollout is waiting for it.
+  updateStrategy: {type: RollingUpdate, rollingUpdate: {partition: 0}}
   selector:
     matchLabels: {app.kubernetes.io/name: lockd, app.kubernetes.io/instance: "lockd"}
   template:
     metadata:
-      labels: {app.kubernetes.io/name: lockd, app.kubernetes.io/instance: "lockd"}
+      labels:
+        app.kubernetes.io/instance: lockd
+        app.kubernetes.io/name: lockd
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false # service link variables could collide with LOCKD_* settings
-      # On SIGTERM, lockd transfers leadership and drains its clients within 10 s.
-      terminationGracePeriodSeconds: 30
+      # On SIGTERM, lockd keeps serving for as long as the quorum depends on it. It then transfers
+      # leadership and drains its clients within 10 s.
+      terminationGracePeriodSeconds: 86400
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
+        runAsGroup: 65532
+        runAsNonRoot: true
+        runAsUser: 65532
+        seccompProfile:
+          type: RuntimeDefault
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
@@ -84,24 +100,44 @@ spec:
           args:
             - serve
           env:
-            - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
-            - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
-            - {name: LOCKD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
-            # Pod IPs are reused across namespaces. A unique name keeps separate clusters from merging.
-            - {name: LOCKD_CLUSTER_NAME, value: "lockd.$(POD_NAMESPACE)"}
-            # The volume is owned by root, so use a subdirectory whose permissions lockd can restrict.
-            - {name: LOCKD_DATA_DIR, value: /var/lib/lockd/data}
-            - {name: LOCKD_LISTEN_CLIENT, value: ":7400"}
-            - {name: LOCKD_LISTEN_RAFT, value: ":7401"}
-            - {name: LOCKD_LISTEN_GOSSIP, value: "[$(POD_IP)]:7402"}
-            - {name: LOCKD_LISTEN_HTTP, value: "127.0.0.1:7403"}
-            - {name: LOCKD_ADVERTISE_CLIENT, value: "$(LOCKD_NAME).lockd.$(POD_NAMESPACE).svc:7400"}
-            - {name: LOCKD_ADVERTISE_RAFT, value: "$(LOCKD_NAME).lockd.$(POD_NAMESPACE).svc:7401"}
-            - {name: LOCKD_JOIN, value: "lockd.$(POD_NAMESPACE).svc:7402"}
-            - {name: LOCKD_BOOTSTRAP_EXPECT, value: "3"}
-            # A pod with a new volume joins as a new member and replaces the lost voter.
-            - {name: LOCKD_DECLARED_SIZE, value: "3"}
-            - {name: LOCKD_REPLACE_AFTER, value: 1m}
+            - name: POD_NAMESPACE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.namespace
+            - name: POD_IP
+              valueFrom:
+                fieldRef:
+                  fieldPath: status.podIP
+            - name: LOCKD_NAME
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.name
+            - name: LOCKD_CLUSTER_NAME
+              value: lockd.$(POD_NAMESPACE)
+            - name: LOCKD_DATA_DIR
+              value: /var/lib/lockd/data
+            - name: LOCKD_LISTEN_CLIENT
+              value: :7400
+            - name: LOCKD_LISTEN_RAFT
+              value: :7401
+            - name: LOCKD_LISTEN_GOSSIP
+              value: '[$(POD_IP)]:7402'
+            - name: LOCKD_LISTEN_HTTP
+              value: 127.0.0.1:7403
+            - name: LOCKD_ADVERTISE_CLIENT
+              value: $(LOCKD_NAME).lockd.$(POD_NAMESPACE).svc:7400
+            - name: LOCKD_ADVERTISE_RAFT
+              value: $(LOCKD_NAME).lockd.$(POD_NAMESPACE).svc:7401
+            - name: LOCKD_JOIN
+              value: lockd.$(POD_NAMESPACE).svc:7402
+            - name: LOCKD_BOOTSTRAP_EXPECT
+              value: "3"
+            - name: LOCKD_DECLARED_SIZE
+              value: "3"
+            - name: LOCKD_REPLACE_AFTER
+              value: 1m
+            - name: LOCKD_PROTECT_QUORUM
+              value: "true"
           ports:
             - {name: client, containerPort: 7400}
             - {name: raft, containerPort: 7401}
@@ -112,10 +148,12 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 5
             failureThreshold: 300
+            terminationGracePeriodSeconds: 30
           livenessProbe: # does not depend on the other pods
             exec: {command: [lockd, health]}
             periodSeconds: 10
             timeoutSeconds: 5
+            terminationGracePeriodSeconds: 30
           readinessProbe:
             exec: {command: [lockd, health, --ready]}
             # Let a pod's old address expire from DNS caches before the next pod is stopped.
@@ -131,11 +169,13 @@ spec:
               memory: 1Gi
           securityContext:
             allowPrivilegeEscalation: false
+            capabilities:
+              drop:
+              - ALL
             readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /var/lib/lockd}
-  volumeClaimTemplates:
+  volumeClaimTemplates: # immutable
     - metadata: {name: data}
       spec:
         accessModes: [ReadWriteOnce]

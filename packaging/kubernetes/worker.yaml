@@ -10,7 +10,11 @@ spec:
       labels: {app: scheduler}
     spec:
       terminationGracePeriodSeconds: 30
-      securityContext: {runAsUser: 65532, runAsGroup: 65532}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        seccompProfile: {type: RuntimeDefault}
       containers:
         - name: scheduler
           image: scheduler:dev # must contain your application and /usr/bin/lockd
@@ -18,3 +22,6 @@ spec:
           env:
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: LOCKD_ENDPOINTS, value: "lockd-0.lockd:7400,lockd-1.lockd:7400,lockd-2.lockd:7400"}
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities: {drop: [ALL]}

@@ -1,7 +1,10 @@
 image:
   repository: lockd
   tag: "" # defaults to the chart's appVersion
+  digest: "" # sha256:...; takes precedence over the tag
+  pullPolicy: "" # Always, IfNotPresent or Never
   pullSecrets: [] # names of image pull Secrets
+imagePullSecrets: [] # the same as image.pullSecrets
 
 # Number of lockd nodes: 3, 5 or 7, or 1 for evaluation.
 # To resize a running cluster, follow the procedure in docs/kubernetes.md.
@@ -10,8 +13,19 @@ replicas: 3
 # Allow multiple lockd pods on one Kubernetes node. If that node fails, the cluster can lose quorum.
 shareMachines: false
 
+# Reject an upgrade that would restart a pod that the quorum depends on, and keep such a pod running
+# if it is deleted anyway.
+protectQuorum: true
+# Start the upgrade regardless, for example because the unready pod needs the new values.
+allowDegradedUpgrade: false
+# How long a deleted pod may keep running. The default is one day, or 30 s without protectQuorum.
+terminationGracePeriodSeconds:
+
+# How long a voter must be down before a pod with a new volume replaces it. A number means seconds.
+replaceAfter: 1m
+
 storage:
-  size: 10Gi
+  size: 10Gi # to change it later, follow the procedure in docs/kubernetes.md
   className: "" # empty uses the default StorageClass; disk latency affects every grant
 
 # No CPU limit is set, because throttling the leader can trigger an election.
@@ -23,9 +37,11 @@ resources:
 # Example: {log_format: json, lock_classes: [jobs/, shop/]}
 settings: {}
 
-# Additional environment variables, in the format of a container's env field.
+# Additional environment variables, in the format of a container's env field. An entry replaces
+# the chart's variable of the same name.
 # Example: [{name: OTEL_TRACES_EXPORTER, value: otlp}]
 env: []
+envFrom: []
 
 # Names of existing Secrets.
 secrets:
@@ -38,7 +54,38 @@ allow:
   clients: [{podSelector: {}}] # all pods in this namespace
   http: [] # metrics, snapshots and the web UI; if empty, the port listens only on loopback
 
+networkPolicy: {enabled: true}
+podDisruptionBudget: {enabled: true}
+service: {annotations: {}}
+
+# lockd does not use the Kubernetes API, so no token is mounted.
+serviceAccount:
+  create: false
+  name: "" # with create, defaults to the name of the StatefulSet
+  annotations: {}
+
+# Omit runAsUser, runAsGroup and fsGroup, so that OpenShift can assign them.
+openshift: false
+
+# The security contexts meet the restricted Pod Security Standard, with user and group 65532. A field
+# that is set here replaces the default, and null removes it.
+# podSecurityContext: {runAsUser: 1000, fsGroup: null}
+# securityContext: {readOnlyRootFilesystem: false}
+
+fullnameOverride: "" # name of all resources; cannot be changed after the installation
+commonLabels: {} # for all resources and pods, but not the PersistentVolumeClaims
+commonAnnotations: {}
+podLabels: {}
 podAnnotations: {}
+
 nodeSelector: {}
+affinity: {}
 tolerations: []
+# Replaces the chart's spread over machines and zones. labelSelector defaults to the lockd pods.
+topologySpreadConstraints: []
 priorityClassName: ""
+
+extraVolumes: []
+extraVolumeMounts: []
+initContainers: []
+extraContainers: []

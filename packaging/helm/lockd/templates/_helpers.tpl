@@ -1,5 +1,11 @@
+{{/*
+"helm upgrade --reuse-values" does not load the defaults of values that a chart has added. Every
+value that lockd 0.2.0 lacks therefore has its default in the templates.
+*/}}
+
 {{- define "lockd.name" -}}
 {{- $name := ternary .Release.Name (printf "%s-lockd" .Release.Name) (contains "lockd" .Release.Name) -}}
+{{- $name = .Values.fullnameOverride | default $name -}}
 {{- if not (regexMatch "^[a-z][-a-z0-9]*$" $name) -}}
 {{- fail (printf "invalid release name: %q must start with a letter and contain no dots" $name) -}}
 {{- end -}}
@@ -10,14 +16,81 @@
 {{- $name -}}
 {{- end -}}
 
-{{- define "lockd.labels" -}}
+{{/* The selector of a StatefulSet is immutable. */}}
+{{- define "lockd.selector" -}}
 {app.kubernetes.io/name: lockd, app.kubernetes.io/instance: {{ quote .Release.Name }}}
+{{- end -}}
+
+{{/* lockd.string formats a scalar. Unlike toString, it prints large numbers without an exponent. */}}
+{{- define "lockd.string" -}}
+{{- if kindIs "string" . }}{{ . }}{{ else }}{{ toJson . }}{{ end -}}
+{{- end -}}
+
+{{/* lockd.stringMap merges a list of maps and converts their values to strings. Later maps win. */}}
+{{- define "lockd.stringMap" -}}
+{{- $result := dict -}}
+{{- range . }}{{ range $key, $value := . }}
+{{- if not (kindIs "invalid" $value) }}{{ $_ := set $result $key (include "lockd.string" $value) }}{{ end }}
+{{- end }}{{ end -}}
+{{- if $result }}{{ toYaml $result }}{{ end -}}
+{{- end -}}
+
+{{/* lockd.metadata prints labels and annotations. It takes the root, and optional additions. */}}
+{{- define "lockd.metadata" -}}
+{{- $selector := include "lockd.selector" .root | fromYaml -}}
+{{- range $key, $value := $selector -}}
+{{- range compact (list $.root.Values.commonLabels $.labels) -}}
+{{- if and (hasKey . $key) (ne (toString (get . $key)) $value) -}}
+{{- fail (printf "label %s cannot be changed, because it is part of the selector" $key) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+labels: {{- include "lockd.stringMap" (list .root.Values.commonLabels .labels $selector) | nindent 2 }}
+{{- with include "lockd.stringMap" (list .root.Values.commonAnnotations .annotations) }}
+annotations: {{- nindent 2 . }}
+{{- end }}
+{{- end -}}
+
+{{/* lockd.enabled is not empty unless its argument, a map or nil, contains "enabled: false". */}}
+{{- define "lockd.enabled" -}}
+{{- if ne (toString (get (. | default dict) "enabled")) "false" }}true{{ end -}}
+{{- end -}}
+
+{{- define "lockd.image" -}}
+{{- $image := .Values.image -}}
+{{- $tag := include "lockd.string" (ternary "" $image.tag (kindIs "invalid" $image.tag)) -}}
+{{- if and (not (kindIs "string" $image.tag)) (contains "." $tag) -}}
+{{- fail (printf "image.tag %s is ambiguous, because YAML reads %s0 as the same number: put the tag in quotes" $tag $tag) -}}
+{{- end -}}
+{{- printf "%s:%s" $image.repository ($tag | default .Chart.AppVersion) -}}
+{{- with $image.digest }}@{{ . }}{{ end -}}
+{{- end -}}
+
+{{- define "lockd.serviceAccountName" -}}
+{{- with .Values.serviceAccount -}}
+{{- .name | default (ternary (include "lockd.name" $) "" (.create | default false)) -}}
+{{- end -}}
+{{- end -}}
+
+{{/*
+lockd.securityContext applies the value named by key to the defaults. Null removes a field or, in
+place of the value, all fields.
+*/}}
+{{- define "lockd.securityContext" -}}
+{{- $result := .defaults -}}
+{{- $overrides := index .values .key -}}
+{{- if and (hasKey .values .key) (kindIs "invalid" $overrides) }}{{ $result = dict }}{{ end -}}
+{{- range $field, $value := $overrides -}}
+{{- if kindIs "invalid" $value }}{{ $_ := unset $result $field }}{{ else }}{{ $_ := set $result $field $value }}{{ end -}}
+{{- end -}}
+{{- toYaml $result -}}
 {{- end -}}
 
 {{/* Settings are passed as flags, because lockd rejects unknown flags but ignores unknown variables. */}}
 {{- define "lockd.flags" -}}
 {{- range $key, $value := .Values.settings }}
-{{- if kindIs "slice" $value }}{{ $value = join "," $value }}{{ else if not (kindIs "string" $value) }}{{ $value = toJson $value }}{{ end }}
-- {{ printf "--%s=%s" (replace "_" "-" $key) $value | replace "$" "$$" | quote }}
+{{- if kindIs "slice" $value }}{{ $value = join "," $value }}{{ end }}
+{{- $flag := regexReplaceAll "([a-z0-9])([A-Z])" $key "${1}-${2}" | lower | replace "_" "-" }}
+- {{ printf "--%s=%s" $flag (include "lockd.string" $value) | replace "$" "$$" | quote }}
 {{- end }}
 {{- end -}}

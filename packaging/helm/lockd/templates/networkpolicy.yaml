@@ -1,17 +1,18 @@
+{{- if include "lockd.enabled" .Values.networkPolicy -}}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: {{ include "lockd.name" . }}
-  labels: {{ include "lockd.labels" . }}
+  {{- include "lockd.metadata" (dict "root" .) | nindent 2 }}
 spec:
   podSelector:
-    matchLabels: {{ include "lockd.labels" . }}
+    matchLabels: {{ include "lockd.selector" . }}
   policyTypes: [Ingress]
   ingress:
     - ports: [{port: 7400}, {port: 7401}, {port: 7402}, {port: 7402, protocol: UDP}]
       from:
         - podSelector:
-            matchLabels: {{ include "lockd.labels" . }}
+            matchLabels: {{ include "lockd.selector" . }}
     {{- with .Values.allow.clients }}
     - ports: [{port: 7400}]
       from: {{- toYaml . | nindent 8 }}
@@ -20,3 +21,4 @@ spec:
     - ports: [{port: 7403}]
       from: {{- toYaml . | nindent 8 }}
     {{- end }}
+{{- end }}

@@ -2,11 +2,11 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "lockd.name" . }}
-  labels: {{ include "lockd.labels" . }}
+  {{- include "lockd.metadata" (dict "root" . "annotations" (.Values.service).annotations) | nindent 2 }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true # pods must discover each other before they can become ready
-  selector: {{ include "lockd.labels" . }}
+  selector: {{ include "lockd.selector" . }}
   ports:
     - {name: client, port: 7400}
     {{- if .Values.allow.http }}

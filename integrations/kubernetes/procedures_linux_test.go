@@ -1,0 +1,133 @@
+package kubernetes_test
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	core "k8s.io/api/core/v1"
+
+	"github.com/lockd/lockd/integrations/internal/check"
+	"github.com/lockd/lockd/internal/cluster/peers"
+)
+
+// replaceVolume verifies that a pod that loses its volume catches up and becomes a voter
+// automatically. The cluster uses all of the chart's Secrets, and an assigned user ID.
+func replaceVolume(t *testing.T, c *cluster) {
+	c.name, c.flags = "prod-lockd", []string{"--credential-file=/etc/lockd/access/admin.credential"}
+	c.createSecrets()
+	c.run(`helm install prod packaging/helm/lockd --set-json 'allow.http=[{"podSelector":{}}]' \
+		--set secrets.tls=tls,secrets.gossip=gossip,secrets.access=access,replaceAfter=10,openshift=true`)
+	c.waitRollout()
+	c.monitorQuorum()
+	c.createLease()
+	lost := c.memberID("prod-lockd-0")
+	c.run("kubectl delete pvc/data-prod-lockd-0 pod/prod-lockd-0")
+	c.waitHealthy(lost)
+	c.run("kubectl cordon " + c.object("prod-lockd-1").Spec.NodeName + "\nkubectl delete pod prod-lockd-1")
+	c.checkLease("prod-lockd-0") // the quorum now depends on the new member
+
+	c.flags = nil
+	if _, err := c.runLockd("prod-lockd-0", "show kept"); !strings.Contains(fmt.Sprint(err), "anonymous") {
+		t.Errorf("request without a credential: got %v, want an error for the anonymous identity", err)
+	}
+}
+
+func (c *cluster) memberID(name string) string {
+	servers := c.waitHealthy().Servers
+	return servers[slices.IndexFunc(servers, func(s peers.ServerHealth) bool { return s.Name == name })].ID
+}
+
+func (c *cluster) createSecrets() {
+	credential := strings.Repeat("test", 8)
+	c.run(fmt.Sprintf(`
+		openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=lockd \
+			-addext 'subjectAltName=DNS:*.%s.%s.svc,DNS:node.%[1]s.%[2]s.lockd' \
+			-addext extendedKeyUsage=serverAuth,clientAuth -keyout tls.key -out tls.crt
+		kubectl create secret generic tls --from-file=tls.key,tls.crt,ca.crt=tls.crt
+		kubectl create secret generic gossip --from-literal=gossip.key=%s
+		echo 'identities: {admin: {credentials: ["sha256:%x"], may: [{hold: "", admin: true}]}}' > access.yaml
+		kubectl create secret generic access --from-file=access.yaml --from-literal=admin.credential=%s`,
+		c.name, c.namespace, strings.Repeat("key0", 8), sha256.Sum256([]byte(credential)), credential))
+}
+
+// replaceMachine follows the manual to replace a dead machine for which an upgrade is waiting. The
+// release repeats variables of the chart.
+func replaceMachine(t *testing.T, c *cluster) {
+	c.install(`--set-json 'env=[{"name": "LOCKD_REPLACE_AFTER", "value": "10s"},
+		{"name": "POD_IP", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}]'`)
+	c.monitorQuorum()
+	stop := c.startLoad()
+	lost := c.memberID("lockd-1")
+	c.killMachineOf("lockd-1")
+	c.waitReadyPods(2)
+	c.upgrade("--set image.tag=next,allowDegradedUpgrade=true")
+	c.waitDelayedShutdown("lockd-2")
+	c.addMachines(1)
+	c.follow(c.procedure("Replace a dead machine"))
+	c.waitRollout()
+	c.waitHealthy(lost)
+	check.OK(t, stop())
+}
+
+// recoverFromOneVolume follows the manual after two machines have died.
+func recoverFromOneVolume(_ *testing.T, c *cluster) {
+	c.install("")
+	c.createLease()
+	c.checkLease("lockd-0") // the survivor has the entry
+	c.killMachineOf("lockd-1")
+	c.killMachineOf("lockd-2")
+	c.addMachines(2)
+	c.follow(c.procedure("Recover from one volume"))
+	c.waitRollout()
+	c.checkLease("lockd-2")
+}
+
+// restore follows the manual to restore a backup into a healthy cluster, and to return to the
+// default discovery.
+func restore(_ *testing.T, c *cluster) {
+	c.install("")
+	c.createLease()
+	recovery, backup := c.procedure("Recover from one volume"), c.procedure("Back up and restore")
+	c.follow([]string{backup[0], recovery[0], backup[1]})
+	c.waitRollout()
+	c.checkLease("lockd-2")
+	c.follow([]string{recovery[0], strings.ReplaceAll(recovery[1], "lockd/data", "lockd/restored"), backup[2]})
+	c.waitRollout()
+	c.checkLease("lockd-2")
+}
+
+// resize follows the manual to scale to five pods and back.
+func resize(t *testing.T, c *cluster) {
+	c.install("")
+	c.monitorQuorum()
+	stop := c.startLoad()
+	c.addMachines(2)
+	for i, block := range c.procedure("Change the size") {
+		c.run(block)
+		checkEqual(t, "number of voters", c.waitRollout().Healthy, []int{5, 3}[i])
+	}
+	check.OK(t, stop())
+}
+
+// growVolumes follows the manual to request larger volumes, which must not restart any pod. It also
+// verifies that the API server accepts every value of the chart.
+func growVolumes(t *testing.T, c *cluster) {
+	c.install("")
+	c.monitorQuorum()
+	before := c.object("lockd-2").UID
+	c.follow(c.procedure("Grow the volumes"))
+	c.waitRollout()
+	checkEqual(t, "UID of lockd-2", c.object("lockd-2").UID, before)
+	sizes, err := c.try("kubectl get pvc -o 'jsonpath={..spec.resources.requests.storage}'")
+	check.OK(t, err)
+	checkEqual(t, "requested sizes", sizes, "20Gi 20Gi 20Gi")
+	checkEqual(t, "size of new volumes",
+		c.statefulSet().Spec.VolumeClaimTemplates[0].Spec.Resources.Requests.Storage().String(), "20Gi")
+	c.waitPod("lockd-2", "adopted", func(p *core.Pod) bool { return len(p.OwnerReferences) == 1 })
+
+	c.run(`helm template all packaging/helm/lockd --values packaging/../integrations/kubernetes/testdata/everything.yaml |
+		kubectl apply --server-side --dry-run=server --warnings-as-errors -f -`)
+}

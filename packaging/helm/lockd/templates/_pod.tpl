@@ -1,0 +1,118 @@
+{{- define "lockd.podTemplate" -}}
+{{- $selector := include "lockd.selector" . -}}
+{{- $protectsQuorum := include "lockd.protectsQuorum" . -}}
+{{- $secrets := .Values.secrets -}}
+{{- if and $secrets.access (not $secrets.tls) -}}
+{{- fail "secrets.access requires secrets.tls: without certificates, any client could impersonate a node" -}}
+{{- end -}}
+{{- $podSecurity := dict "runAsNonRoot" true "fsGroupChangePolicy" "OnRootMismatch" "seccompProfile" (dict "type" "RuntimeDefault") -}}
+{{- if not .Values.openshift -}}
+{{- $podSecurity = merge $podSecurity (dict "runAsUser" 65532 "runAsGroup" 65532 "fsGroup" 65532) -}}
+{{- end -}}
+{{- $security := dict "allowPrivilegeEscalation" false "readOnlyRootFilesystem" true "capabilities" (dict "drop" (list "ALL")) -}}
+metadata:
+  {{- include "lockd.metadata" (dict "root" . "labels" .Values.podLabels "annotations" .Values.podAnnotations) | nindent 2 }}
+spec:
+  automountServiceAccountToken: false
+  enableServiceLinks: false # service link variables could collide with LOCKD_* settings
+  {{- with include "lockd.serviceAccountName" . }}
+  serviceAccountName: {{ quote . }}
+  {{- end }}
+  # On SIGTERM, lockd keeps serving for as long as the quorum depends on it. It then transfers
+  # leadership and drains its clients within 10 s.
+  terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds | default (ternary 30 86400 (empty $protectsQuorum)) | int64 }}
+  securityContext: {{- include "lockd.securityContext" (dict "values" .Values "key" "podSecurityContext" "defaults" $podSecurity) | nindent 4 }}
+  topologySpreadConstraints:
+    {{- range .Values.topologySpreadConstraints }}
+    {{- toYaml (list (merge (deepCopy .) (dict "labelSelector" (.labelSelector | default (dict "matchLabels" (fromYaml $selector)))))) | nindent 4 }}
+    {{- else }}
+    - topologyKey: kubernetes.io/hostname
+      maxSkew: 1
+      {{- if .Values.shareMachines }}
+      whenUnsatisfiable: ScheduleAnyway
+      {{- else }}
+      whenUnsatisfiable: DoNotSchedule
+      minDomains: {{ .Values.replicas }} # one Kubernetes node per pod
+      {{- end }}
+      labelSelector:
+        matchLabels: {{ $selector }}
+    - topologyKey: topology.kubernetes.io/zone
+      maxSkew: 1
+      whenUnsatisfiable: ScheduleAnyway
+      labelSelector:
+        matchLabels: {{ $selector }}
+    {{- end }}
+  {{- with include "lockd.stringMap" (list .Values.nodeSelector) }}
+  nodeSelector: {{- nindent 4 . }}
+  {{- end }}
+  {{- range $key, $value := pick .Values "affinity" "tolerations" "priorityClassName" "initContainers" }}
+  {{- if $value }}
+  {{ $key }}: {{ toJson $value }}
+  {{- end }}
+  {{- end }}
+  {{- with concat (.Values.image.pullSecrets | default list) (.Values.imagePullSecrets | default list) }}
+  imagePullSecrets:
+    {{- range . }}
+    - name: {{ if kindIs "map" . }}{{ quote .name }}{{ else }}{{ quote . }}{{ end }}
+    {{- end }}
+  {{- end }}
+  containers:
+    - name: lockd
+      image: {{ include "lockd.image" . | quote }}
+      {{- with .Values.image.pullPolicy }}
+      imagePullPolicy: {{ . }}
+      {{- end }}
+      args:
+        - serve
+        {{- with include "lockd.flags" . }}{{ trim . | nindent 8 }}{{ end }}
+      env: {{- include "lockd.env" . | trim | nindent 8 }}
+      {{- with .Values.envFrom }}
+      envFrom: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      ports:
+        - {name: client, containerPort: 7400}
+        - {name: raft, containerPort: 7401}
+        - {name: gossip, containerPort: 7402}
+        - {name: gossip-udp, containerPort: 7402, protocol: UDP}
+        {{- if .Values.allow.http }}
+        - {name: http, containerPort: 7403}
+        {{- end }}
+      startupProbe: # allows time to load the state from disk
+        exec: {command: [lockd, health]}
+        periodSeconds: 2
+        timeoutSeconds: 5
+        failureThreshold: 300
+        terminationGracePeriodSeconds: 30
+      livenessProbe: # does not depend on the other pods
+        exec: {command: [lockd, health]}
+        periodSeconds: 10
+        timeoutSeconds: 5
+        terminationGracePeriodSeconds: 30
+      readinessProbe:
+        exec: {command: [lockd, health, --ready]}
+        # Let a pod's old address expire from DNS caches before the next pod is stopped.
+        # Some Kubernetes versions ignore minReadySeconds with Parallel pod management.
+        initialDelaySeconds: 30
+        periodSeconds: 5
+        timeoutSeconds: 5
+      resources: {{- toYaml .Values.resources | nindent 8 }}
+      securityContext: {{- include "lockd.securityContext" (dict "values" .Values "key" "securityContext" "defaults" $security) | nindent 8 }}
+      volumeMounts:
+        - {name: data, mountPath: /var/lib/lockd}
+        {{- range $use, $secret := $secrets }}
+        {{- if $secret }}
+        - {name: {{ $use }}, mountPath: /etc/lockd/{{ $use }}, readOnly: true}
+        {{- end }}
+        {{- end }}
+        {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 8 }}{{ end }}
+    {{- with .Values.extraContainers }}{{ toYaml . | nindent 4 }}{{ end }}
+  {{- if or (compact (values $secrets)) .Values.extraVolumes }}
+  volumes:
+    {{- range $use, $secret := $secrets }}
+    {{- if $secret }}
+    - {name: {{ $use }}, secret: {secretName: {{ quote $secret }}, defaultMode: 288}} # 0440
+    {{- end }}
+    {{- end }}
+    {{- with .Values.extraVolumes }}{{ toYaml . | nindent 4 }}{{ end }}
+  {{- end }}
+{{- end -}}
