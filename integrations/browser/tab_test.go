@@ -83,7 +83,7 @@ func openTab(t *testing.T, address string, width int64) *tab {
 	return page
 }
 
-// newTab opens an empty tab in a new profile. The tab may send requests only to the given addresses.
+// newTab opens an empty tab in a new profile. It may contact only the given addresses.
 func newTab(t *testing.T, addresses ...string) *tab {
 	t.Helper()
 	if newTabContext == nil {

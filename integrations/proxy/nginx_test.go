@@ -67,7 +67,9 @@ func TestOrdinaryConfigurations(t *testing.T) {
 			server: "location /a/b/ { rewrite ^/a/b(.*) $1 break; proxy_pass http://NODE; }",
 			path:   "/a/b", normalizes: true,
 		},
-		"path forwarded": {server: "location /lockd/ { proxy_pass http://NODE; }", path: "/lockd", needsPublicURL: true},
+		"path forwarded": {
+			server: "location /lockd/ { proxy_pass http://NODE; }", path: "/lockd", needsPublicURL: true,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

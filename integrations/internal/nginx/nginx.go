@@ -77,10 +77,9 @@ func (p *Proxy) Start(config string) {
 	if os.Geteuid() == 0 {
 		text += "user root;\n" // the default user of the worker process cannot access p.Dir
 	}
-	text += "http { access_log off;\n"
-	for _, module := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
-		text += fmt.Sprintf("%s_temp_path %[1]s;\n", module)
-	}
+	text += `http { access_log off; client_body_temp_path body; proxy_temp_path proxy;
+		fastcgi_temp_path fastcgi; uwsgi_temp_path uwsgi; scgi_temp_path scgi;
+`
 	program := "nginx"
 	if _, err := exec.LookPath(program); err != nil {
 		program = "/usr/sbin/nginx" // not in the PATH of unprivileged users on Debian

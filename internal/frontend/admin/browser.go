@@ -20,8 +20,8 @@ import (
 //   - Requests whose Host is not a name of this node. Any DNS name can be pointed at the node, and
 //     pages from that name would then count as same-origin.
 //
-// IP addresses, localhost, the hosts of publicURLs and the names that isOwnHost accepts are names of
-// this node. Clients other than browsers may use any name.
+// IP addresses, localhost, the hosts of publicURLs and the names that isOwnHost accepts are names
+// of this node. Clients other than browsers may use any name.
 func ProtectFromBrowsers(h http.Handler, isOwnHost func(host string) bool, publicURLs ...PublicURL) http.Handler {
 	policy := browserPolicy{isOwnHost, publicURLs}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -62,7 +62,8 @@ func (p browserPolicy) check(r *http.Request) error {
 		return nil
 	}
 	return fmt.Errorf("cross-origin requests are not allowed: the origin %.100q does not match the host %.100q. "+
-		"If a proxy publishes the node there, start the node with %s URL", r.Header.Get("Origin"), r.Host, publicURLFlag)
+		"If a proxy publishes the node there, start the node with %s URL",
+		r.Header.Get("Origin"), r.Host, publicURLFlag)
 }
 
 // isKnownHost reports whether a normalized host is a name of this node.

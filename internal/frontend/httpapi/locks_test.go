@@ -141,7 +141,9 @@ func TestSpecialCharactersInNames(t *testing.T) {
 			t.Errorf("lock %q: got %d %+v, want 200 and one holder", name, status, got)
 		}
 	}
-	for _, path := range []string{"/v1/locks/a/unlock", "/v1/locks/a/", "/v1/locks/a//b", "/v1/nothing", "/v1/", "/v1/locks/"} {
+	for _, path := range []string{
+		"/v1/locks/a/unlock", "/v1/locks/a/", "/v1/locks/a//b", "/v1/nothing", "/v1/", "/v1/locks/",
+	} {
 		var p struct{ Code string }
 		if status := n.doJSON("GET", path, "", &p); status != http.StatusNotFound || p.Code != "no-route" {
 			t.Errorf("GET %s: got %d %+v, want 404 no-route", path, status, p)

@@ -65,7 +65,7 @@ func isJSONType(mediaType string) bool {
 
 // checkMediaType returns an error if the body has an unsupported type or encoding.
 func checkMediaType(header http.Header, mediaType string) error {
-	message := ""
+	var message string
 	switch coding := header.Get("Content-Encoding"); {
 	case coding == "gzip" || coding == "deflate" || coding == "br" || coding == "zstd":
 		message = "Content-Encoding " + coding + " is not supported; send the body uncompressed"

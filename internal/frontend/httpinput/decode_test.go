@@ -39,7 +39,7 @@ const (
 )
 
 func (in input) decode(strictness httpinput.Strictness) (got params, warnings string, err error) {
-	r := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(in.body)) //nolint:noctx // never sent
+	r := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(in.body))
 	r.URL.RawQuery = in.query
 	for line := range strings.SplitSeq(in.headers, "|") {
 		if name, value, ok := strings.Cut(line, ": "); ok {

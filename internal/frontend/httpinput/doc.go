@@ -1,8 +1,8 @@
 // Package httpinput reads the parameters of requests to the HTTP port.
 //
 // A parameter can be in the query string, in a JSON body or in a form. Parameter names match
-// regardless of case, hyphens and underscores. A parameter may be repeated only with the same value,
-// unless it is a list.
+// regardless of case, hyphens and underscores. A parameter may be repeated only with the same
+// value, unless it is a list.
 //
 // Unknown input is never dropped silently. It is rejected if the endpoint is strict (see
 // [Strictness]) or if it resembles a real parameter. Otherwise, the request succeeds and the
