@@ -135,5 +135,6 @@ func TestScenariosUnderGevent(t *testing.T) {
 	if testcluster.EnvInt(t, "LOCKD_TEST_GEVENT", 0) == 0 {
 		t.Skip("repeats all scenarios; set LOCKD_TEST_GEVENT=1 or run make soak SUITE=gevent")
 	}
-	clients.Run(t, findPython(t, greenModules), "-B", "-m", "tests.gevent_driver")
+	t.Setenv("PYTHONPATH", ".")
+	clients.Run(t, findPython(t, greenModules), "-B", "tests/gevent_driver.py")
 }
