@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Builds a release of HEAD for the host platform, installs lockd and its clients with every
-# documented method, and acquires a lock with each installation. Every step starts in an empty
-# directory. The script must run as root on Debian. docs/install.md lists the required programs and
-# explains --short.
+# documented method, and acquires a lock with each installation. The clients run the examples that
+# their READMEs print. Every step starts in an empty directory. The script must run as root on
+# Debian. docs/install.md lists the required programs and explains --short.
 #
 #   install.sh [--short] [STEP...]
 # shellcheck source-path=SCRIPTDIR
@@ -14,8 +14,8 @@ if [[ ${1-} == --short ]]; then
 	short=1
 	shift
 fi
-steps=(deb rpm image go_install pip_path pip_git npm_path npm_git)
-[[ $short ]] || steps+=(reproducible)
+steps=(deb rpm image go_install go_path go_zip go_git pip_wheel pip_git npm_pack npm_git)
+[[ $short ]] || steps+=(pip_path npm_path reproducible)
 (($# == 0)) || steps=("$@")
 
 ((EUID == 0)) || fail 'this test creates namespaces and mounts file systems: run it as root'
@@ -89,53 +89,130 @@ step_rpm() { test_package rpm; }
 
 step_image() { isolated image.sh "$files"; }
 
-# Fetch lockd from git and its dependencies from the host's module cache. lockd itself is not
-# added to that cache.
-step_go_install() {
-	local module=github.com/lockd/lockd downloads
-	downloads=$(go env GOMODCACHE)/cache/download
+# code_block FILE LANGUAGE [NUMBER] prints a fenced code block of a Markdown file in HEAD. NUMBER
+# counts the blocks in that language, and defaults to the first.
+code_block() {
+	awk -v fence="\`\`\`$2" -v want="${3-1}" '
+		$0 == "```" { inside = 0 }
+		inside { print; found = 1 }
+		$0 == fence && ++seen == want { inside = 1 }
+		END { exit !found }' "$remote/$1" || fail "$1 has no $2 block number ${3-1}"
+}
+
+clone() { git clone --quiet "$remote" "$1"; }
+
+module=github.com/lockd/lockd
+
+# use_go_proxy [DIRECTORY] makes go fetch lockd from the proxy in DIRECTORY, or from git, and its
+# dependencies from the host's module cache. lockd itself is not added to that cache.
+use_go_proxy() {
 	go mod graph -C "$checkout" >/dev/null # downloads every go.mod
+	GOPROXY=${1:+file://$1,}file://$(go env GOMODCACHE)/cache/download
+	export GOPROXY GOMODCACHE=$tmp/modules GOSUMDB=off GOPRIVATE='' GONOPROXY=none GOWORK=off
+	[[ ${1-} ]] || export GONOPROXY=$module GIT_ALLOW_PROTOCOL=file \
+		GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0=url.file://$remote.insteadOf GIT_CONFIG_VALUE_0=https://$module
+}
+
+step_go_install() {
+	use_go_proxy
 	# The build flags match the release build, so that its cached objects are reused.
-	GOBIN=$PWD GOMODCACHE=$PWD/modules GOPROXY=file://$downloads GOSUMDB=off GOPRIVATE=$module GIT_ALLOW_PROTOCOL=file \
-		GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0=url.file://$remote.insteadOf GIT_CONFIG_VALUE_0=https://$module \
-		go install ${short:+-n} -trimpath -gcflags=all=-dwarf=false "$module/cmd/lockd@latest"
+	GOBIN=$PWD go install ${short:+-n} -trimpath -gcflags=all=-dwarf=false "$module/cmd/lockd@latest"
 	if [[ ! $short ]]; then
 		expect "lockd v* commit ${commit:0:12}*" ./lockd version
 		PATH=$PWD:$PATH isolated job.sh
 	fi
 }
 
+new_go_module() {
+	go mod init example.com/app
+	code_block README.md go >main.go
+}
+
+# test_go PATTERN runs the example, which must use a version of lockd that matches PATTERN.
+test_go() {
+	expect "$module $1" go list -m "$module"
+	go build -o app .
+	isolated job.sh ./app
+}
+
+step_go_path() {
+	clone lockd
+	mkdir app
+	cd app
+	new_go_module
+	code_block README.md text >>go.mod
+	GOSUMDB=off go mod tidy
+	test_go '* => ../lockd'
+}
+
+step_go_git() {
+	use_go_proxy
+	new_go_module
+	go get "$module/client/go@main"
+	test_go "v*-${commit:0:12}"
+}
+
+step_go_zip() {
+	local versions=$PWD/proxy/$module/@v nested
+	mkdir -p "$versions" app
+	# A module's archive omits the modules in its subdirectories.
+	mapfile -t nested < <(git -C "$remote" ls-files '*/go.mod' | sed 's/^/:!/; s|/go.mod$||')
+	git -C "$remote" archive --prefix="$module@v$VERSION/" --output="$versions/v$VERSION.zip" HEAD . "${nested[@]}"
+	cp "$remote/go.mod" "$versions/v$VERSION.mod"
+	echo "{\"Version\": \"v$VERSION\"}" >"$versions/v$VERSION.info"
+	use_go_proxy "$PWD/proxy"
+	cd app
+	new_go_module
+	go get "$module@v$VERSION" .
+	test_go "v$VERSION"
+}
+
 # Use Debian's setuptools and msgpack packages instead of downloading them from PyPI.
+pip_flags=(--no-index --no-build-isolation --no-cache-dir)
+
 test_pip() {
 	/usr/bin/python3 -m venv --without-pip --system-site-packages venv
-	venv/bin/python -m pip install --no-index --no-build-isolation --no-cache-dir "$1"
-	rm -rf "$tmp/clone"
-	isolated job.sh venv/bin/python -c '
-import lockd
-with lockd.Client() as client, client.lock("jobs/nightly") as lock:
-    print(lock.token)'
+	venv/bin/python -m pip install "${pip_flags[@]}" "$1"
+	rm -rf source
+	code_block README.md python >main.py
+	code_block client/python/README.md python 1 >blocking.py
+	code_block client/python/README.md python 2 >asynchronous.py
+	isolated job.sh 'venv/bin/python -I '{main,blocking,asynchronous}.py
 }
 step_pip_git() { test_pip "git+file://$remote#subdirectory=client/python"; }
 step_pip_path() {
-	git clone --quiet "$remote" "$tmp/clone"
-	test_pip "$tmp/clone/client/python"
+	clone source
+	test_pip source/client/python
+}
+step_pip_wheel() {
+	clone source
+	/usr/bin/python3 -m pip wheel "${pip_flags[@]}" --no-deps source/client/python
+	test_pip lockd-*.whl
 }
 
 test_npm() {
+	local tools=$checkout/node_modules
+	[[ -x $tools/.bin/tsc ]] || fail 'tsc is missing: run npm ci in the checkout'
 	echo '{}' >package.json
 	npm install --no-audit --no-fund --prefer-offline "$@"
-	rm -rf "$tmp/clone"
-	isolated job.sh node --input-type=module --eval '
-import { Client } from "lockd";
-const client = new Client({ endpoints: ["127.0.0.1:7400"] });
-const lock = await client.lock("jobs/nightly");
-console.log(String(lock.token));
-await client.close();'
+	rm -rf source
+	code_block client/typescript/README.md js >main.mjs
+	code_block README.md ts >typed.mts
+	"$tools/.bin/tsc" --strict --target es2022 --module nodenext --types node --typeRoots "$tools/@types" typed.mts
+	# The same program, with its imports converted, checks the CommonJS entry point.
+	sed -E 's/^import (.*) from (".*");$/const \1 = require(\2);/; 1i (async () => {' main.mjs >main.cjs
+	echo '})();' >>main.cjs
+	isolated job.sh 'node '{main.mjs,typed.mjs,main.cjs}
 }
 step_npm_git() { test_npm "git+file://$remote"; }
 step_npm_path() {
-	git clone --quiet "$remote" "$tmp/clone"
-	test_npm --install-links "$tmp/clone"
+	clone source
+	test_npm --install-links ./source
+}
+step_npm_pack() {
+	clone source
+	npm pack --prefer-offline ./source
+	test_npm ./lockd-*.tgz
 }
 
 for step in build archive "${steps[@]}"; do
