@@ -82,7 +82,7 @@ func (c *credentials) load(files credentialFiles) error {
 }
 
 func (c *credentials) loadCAs(file string) error {
-	pem, err := textfile.Read(file)
+	pem, err := textfile.ReadPEM(file)
 	if err != nil {
 		return fmt.Errorf("read CA file: %w", err)
 	}
@@ -96,8 +96,8 @@ func (c *credentials) loadCAs(file string) error {
 }
 
 func (c *credentials) loadCertificate(certFile, keyFile string) error {
-	cert, certErr := textfile.Read(certFile)
-	key, keyErr := textfile.Read(keyFile)
+	cert, certErr := textfile.ReadPEM(certFile)
+	key, keyErr := textfile.ReadPEM(keyFile)
 	if err := firstError(certErr, keyErr); err != nil {
 		return fmt.Errorf("read client certificate: %w", err)
 	}
