@@ -92,7 +92,7 @@ fix: $(LINT) ## Format the source and apply automatic lint fixes
 # The example trace in docs/monitoring.md differs in every run, so it is regenerated separately:
 # REWRITE=1 go test ./cmd/lockd -run TestTracingRecipe
 manual: ## Regenerate the generated sections of the docs
-	REWRITE=1 $(GO) test -count=1 -run '(Page|AreDocumented|Specification)$$' \
+	REWRITE=1 $(GO) test -count=1 -run '(Page|AreDocumented|Specification)$$' -skip TracingRecipe \
 		./cmd/lockd ./lockd ./internal/observability/metrics ./internal/protocol/wire
 	REWRITE=1 $(GO) test -C integrations -count=1 -run 'Generated$$' ./kubernetes ./monitoring
 
