@@ -128,13 +128,17 @@ suite_snapshot() { # send a 1 GiB snapshot to a new learner under load
 	LOCKD_SNAPSHOT_BYTES=1073741824 run_tests '^TestLearnerCatchesUpUnderLoad' ./raft/
 }
 
-suite_integrations() { # Kubernetes manifests, alerts, reverse proxies and the fencing examples
-	"$go" test -C integrations -count=1 -skip '^TestScenarios$' ./fencing/ ./kubernetes/ ./monitoring/ ./proxy/
+suite_integrations() { # Kubernetes manifests, alerts, Node.js tools, reverse proxies and the fencing examples
+	"$go" test -C integrations -count=1 -skip '^TestScenarios$' ./fencing/ ./kubernetes/ ./monitoring/ ./nodejs/ ./proxy/
 }
 
 suite_kubernetes() { # rollouts, drains and recovery with a real control plane: ONLY=REGEXP; needs root
 	need_root
 	LOCKD_ROOT=1 "$go" test -C integrations -count=1 -v -timeout=1h -parallel=4 -run "^TestScenarios\$/${ONLY:-}" ./kubernetes/
+}
+
+suite_gevent() { # the shared client scenarios, with the blocking Python client under gevent
+	LOCKD_TEST_GEVENT=1 run_tests '^TestScenariosUnderGevent$' ./client/python/
 }
 
 suite_browser() { # the web UI in Chromium

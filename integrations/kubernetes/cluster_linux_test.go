@@ -137,12 +137,12 @@ func (c *cluster) waitRollout() peers.ClusterHealth {
 	return c.waitHealthy()
 }
 
-// waitReadyPods waits until the StatefulSet controller counts n ready pods.
-func (c *cluster) waitReadyPods(n int32) {
+// waitTwoReady waits until the StatefulSet controller counts exactly two ready pods.
+func (c *cluster) waitTwoReady() {
 	c.t.Helper()
 	waitFor(c.t, func() error {
-		if got := c.statefulSet().Status.ReadyReplicas; got != n {
-			return fmt.Errorf("%d pods are ready, want %d", got, n)
+		if got := c.statefulSet().Status.ReadyReplicas; got != 2 {
+			return fmt.Errorf("%d pods are ready, want 2", got)
 		}
 		return nil
 	})

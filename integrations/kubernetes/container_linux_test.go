@@ -52,7 +52,8 @@ func (c container) command(ctx context.Context, args ...string) *exec.Cmd {
 func (c container) script(pid int) []byte {
 	config, _ := json.Marshal(c) // cannot fail for this type
 	return fmt.Appendf(nil,
-		"#!/bin/sh\nexec nsenter --net=/proc/%d/ns/net unshare --pid --fork --mount env -i '%s=%s' /proc/%d/exe \"$@\"\n",
+		"#!/bin/sh\nexec nsenter --net=/proc/%d/ns/net unshare --pid --fork --mount "+
+			`env -i '%s=%s' /proc/%d/exe "$@"`,
 		pid, containerEnv, strings.ReplaceAll(string(config), "'", `'\''`), os.Getpid())
 }
 

@@ -166,8 +166,8 @@ func (k *kubelet) setStatus(p *pod, ready bool) {
 // that mean that the pod was deleted by force, and possibly recreated.
 func (k *kubelet) callForPod(method string, p *pod, subresource, format string, args ...any) {
 	err := k.cp.call(k.t.Context(), method, k.path("pods/"+p.Name+subresource), fmt.Appendf(nil, format, args...), nil)
-	if e, ok := errors.AsType[*apiError](err); ok &&
-		(e.status == http.StatusNotFound || e.status == http.StatusConflict || strings.Contains(e.message, "metadata.uid")) {
+	if e, ok := errors.AsType[*apiError](err); ok && (e.status == http.StatusNotFound ||
+		e.status == http.StatusConflict || strings.Contains(e.message, "metadata.uid")) {
 		return
 	}
 	k.report(err)

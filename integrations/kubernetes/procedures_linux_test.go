@@ -62,7 +62,7 @@ func replaceMachine(t *testing.T, c *cluster) {
 	stop := c.startLoad()
 	lost := c.memberID("lockd-1")
 	c.killMachineOf("lockd-1")
-	c.waitReadyPods(2)
+	c.waitTwoReady()
 	c.upgrade("--set image.tag=next,allowDegradedUpgrade=true")
 	c.waitDelayedShutdown("lockd-2")
 	c.addMachines(1)
@@ -128,6 +128,7 @@ func growVolumes(t *testing.T, c *cluster) {
 		c.statefulSet().Spec.VolumeClaimTemplates[0].Spec.Resources.Requests.Storage().String(), "20Gi")
 	c.waitPod("lockd-2", "adopted", func(p *core.Pod) bool { return len(p.OwnerReferences) == 1 })
 
-	c.run(`helm template all packaging/helm/lockd --values packaging/../integrations/kubernetes/testdata/everything.yaml |
+	c.run(`helm template all packaging/helm/lockd \
+		--values packaging/../integrations/kubernetes/testdata/everything.yaml |
 		kubectl apply --server-side --dry-run=server --warnings-as-errors -f -`)
 }

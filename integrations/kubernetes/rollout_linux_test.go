@@ -72,7 +72,7 @@ func upgradeWithDeadMachine(dead string) func(*testing.T, *cluster) {
 		c.monitorQuorum()
 		stop := c.startLoad()
 		machine := c.killMachineOf(dead)
-		c.waitReadyPods(2)
+		c.waitTwoReady()
 		c.upgrade("--set service.annotations.team=shop") // restarts no pod
 		if dead == "lockd-2" {                           // the rollout starts with this pod and waits for its deletion
 			c.upgrade("--set image.tag=next")
@@ -119,8 +119,8 @@ func killMachineDuringRollout(_ *testing.T, c *cluster) {
 	c.waitRollout()
 }
 
-// rollBackBadUpgrades verifies that a missing image and a crashing process affect only one pod, even
-// if another pod is deleted, and that an upgrade or a rollback repairs that pod.
+// rollBackBadUpgrades verifies that a missing image and a crashing process affect only one pod,
+// even if another pod is deleted, and that an upgrade or a rollback repairs that pod.
 func rollBackBadUpgrades(t *testing.T, c *cluster) {
 	c.install("")
 	c.monitorQuorum()
@@ -130,7 +130,7 @@ func rollBackBadUpgrades(t *testing.T, c *cluster) {
 	c.allowCrashes.Store(true)
 	c.upgrade("--set settings.no_such_setting=1")
 	c.waitLog("lockd-2", "no-such-setting")
-	c.waitReadyPods(2)
+	c.waitTwoReady()
 	c.run("helm upgrade lockd packaging/helm/lockd --reset-values")
 	c.waitRollout()
 	c.allowCrashes.Store(false)
@@ -168,7 +168,7 @@ podAnnotations: {example.org/team: platform}
 	for _, flags := range []string{"--reuse-values", "--values values.yaml --set image.tag=next," + pin} {
 		upgrade := "helm upgrade lockd packaging/helm/lockd " + flags
 		machine := c.killMachineOf("lockd-0")
-		c.waitReadyPods(2)
+		c.waitTwoReady()
 		c.wantFailure(upgrade, rejectedUpgrade)
 		c.startMachine(machine)
 		c.waitRollout()
@@ -202,7 +202,7 @@ func restartAllMachines(t *testing.T, c *cluster) {
 		t.Error("pod is ready without a quorum")
 	}
 	c.startMachine(machines[1])
-	c.waitReadyPods(2) // the lowest ordinal is not required
+	c.waitTwoReady() // the lowest ordinal is not required
 	c.checkLease("lockd-2")
 	c.startMachine(machines[0])
 	c.waitRollout()

@@ -20,7 +20,7 @@ func TestChartWithEveryValue(t *testing.T) {
 	m := render(t, "true", values) // YAML parses this name as a boolean unless it is quoted
 	checkReferences(t, m)
 	pod, claim := m.statefulSet.Spec.Template, m.statefulSet.Spec.VolumeClaimTemplates[0].Spec
-	c := pod.Spec.Containers[0]
+	c, antiAffinity := pod.Spec.Containers[0], pod.Spec.Affinity.PodAntiAffinity
 	checkEqual(t, "arguments", c.Args, []string{
 		"serve",
 		"--lock-classes=jobs/,shop/",
@@ -45,7 +45,7 @@ func TestChartWithEveryValue(t *testing.T) {
 		"42000000 true":  pod.Labels["cost-center"] + " " + pod.Labels["critical"],
 		"1000":           *pod.Spec.SecurityContext.RunAsUser,
 		"false":          *c.SecurityContext.ReadOnlyRootFilesystem,
-		"rack":           pod.Spec.Affinity.PodAntiAffinity.RequiredDuringSchedulingIgnoredDuringExecution[0].TopologyKey,
+		"rack":           antiAffinity.RequiredDuringSchedulingIgnoredDuringExecution[0].TopologyKey,
 		"row":            pod.Spec.TopologySpreadConstraints[1].TopologyKey,
 		"audit":          pod.Spec.Volumes[3].Name,
 		"/var/log/lockd": c.VolumeMounts[4].MountPath,
@@ -166,7 +166,8 @@ func checkOutRelease(t *testing.T, paths ...string) string {
 		t.Skipf("commit %s is not available", commit)
 	}
 	dir := t.TempDir()
-	check.Run(t, "git", append([]string{"-C", "../..", "archive", "--output", dir + "/source.tar", commit}, paths...)...)
-	check.Run(t, "tar", "-xf", dir+"/source.tar", "-C", dir)
+	archive := dir + "/source.tar"
+	check.Run(t, "git", append([]string{"-C", "../..", "archive", "--output", archive, commit}, paths...)...)
+	check.Run(t, "tar", "-xf", archive, "-C", dir)
 	return dir
 }

@@ -68,7 +68,8 @@ serviceAccount:
 openshift: false
 
 # The security contexts meet the restricted Pod Security Standard, with user and group 65532. A field
-# that is set here replaces the default, and null removes it.
+# that is set here replaces the default, and null removes it. Helm discards a null in the
+# values.yaml of a parent chart, so use openshift there.
 # podSecurityContext: {runAsUser: 1000, fsGroup: null}
 # securityContext: {readOnlyRootFilesystem: false}
 
