@@ -128,8 +128,9 @@ suite_snapshot() { # send a 1 GiB snapshot to a new learner under load
 	LOCKD_SNAPSHOT_BYTES=1073741824 run_tests '^TestLearnerCatchesUpUnderLoad' ./raft/
 }
 
-suite_integrations() { # Kubernetes manifests, alerts, Node.js tools, reverse proxies and the fencing examples
-	"$go" test -C integrations -count=1 -skip '^TestScenarios$' ./fencing/ ./kubernetes/ ./monitoring/ ./nodejs/ ./proxy/
+suite_integrations() { # Kubernetes manifests, alerts, fencing examples, Node.js tools, proxies and schedulers
+	"$go" test -C integrations -count=1 -skip '^TestScenarios$' \
+		./fencing/ ./kubernetes/ ./monitoring/ ./nodejs/ ./proxy/ ./schedulers/
 }
 
 suite_kubernetes() { # rollouts, drains and recovery with a real control plane: ONLY=REGEXP; needs root
