@@ -133,6 +133,21 @@ test("Holders rejects a replaced holder and queries once for each new token", as
   assert.deepEqual([await status(url, oldest.token), await status(url, 1)], [200, 503]);
 });
 
+test("Holders rejects a holder that is replaced between the requests of one query", async () => {
+  let held = 1;
+  let replace = false;
+  const validTokens = async (_: string, tokens: readonly number[]) =>
+    tokens.filter((token) => {
+      if (replace && token === 2) held = 2;
+      return token === held;
+    });
+  const holders = new Holders({ validTokens }, "pool");
+  await holders.admit(1);
+  replace = true;
+  await holders.admit(2);
+  await assert.rejects(holders.admit(1), StaleTokenError);
+});
+
 test("Holders discards a response that a newer holder has overtaken", async () => {
   let held = 1;
   const holders: Holders = new Holders(

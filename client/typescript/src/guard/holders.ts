@@ -34,9 +34,11 @@ export class Holders {
     const number = Number(checkToken(token));
     while (!this.#cached.has(number)) {
       const cached = this.#cached;
+      // A long list takes several requests. The new token comes first, so that the holder that it
+      // replaced is checked after the replacement.
       // The cluster never issues a token that a number cannot represent.
       const valid = Number.isSafeInteger(number)
-        ? await this.#client.validTokens(this.#name, [...cached, number], { signal })
+        ? await this.#client.validTokens(this.#name, [number, ...cached], { signal })
         : [];
       if (!valid.includes(number)) throw new StaleTokenError(`${token} no longer holds ${JSON.stringify(this.#name)}`);
       // If a concurrent call has admitted a new holder, that holder may have replaced this one.
