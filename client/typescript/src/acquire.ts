@@ -31,7 +31,6 @@ export class Acquisition {
   readonly #ancestors: BaseHold[];
   #span: WaitSpan | undefined;
   #queued = false;
-  #granted = false;
   /** Aborts when the request fails. */
   readonly #failed = new AbortController();
   /** Ends the minimum hold of a grant that arrived as the call was aborted. */
@@ -129,14 +128,13 @@ export class Acquisition {
   async #run<T extends Hold>(attempt: Attempt<T>): Promise<T> {
     const context = this.#context;
     using call = context.scope(this.#options.signal, this.#params.wait);
-    using scope = new Scope(call.signal, this.#options.parent?.signal, this.#failed.signal);
+    using scope = new Scope(call.signal, this.#options.parent?.signal);
     scope.signal.throwIfAborted();
     this.#span = context.telemetry.startWait(this.#names, this.#params.mode);
     const granted = context.background(context.withSession(attempt, scope.signal));
     try {
       const hold = await abortable(granted, scope.signal);
       if (hold instanceof BaseHold) hold.setAncestors(this.#ancestors);
-      this.#granted = true;
       this.#span?.granted(hold);
       return hold;
     } catch (error) {
@@ -204,15 +202,13 @@ export class Acquisition {
     return Math.max(nanoseconds(this.#startTime + this.#params.wait - this.#context.clock.now()), 1);
   }
 
-  /** Runs the `prepare` callback, and returns whether it succeeded. */
-  async #prepare(): Promise<boolean> {
+  /** Runs the `prepare` callback. A failure does not affect the request. */
+  async #prepare(): Promise<void> {
     try {
       await this.#options.prepare?.(this.#failed.signal);
-      return true;
     } catch (error) {
-      if (!this.#granted) this.#failed.abort(error);
-      else warn("LOCKD_PREPARE_FAILED", `${this.#names[0]}: prepare failed after the grant: ${messageOf(error)}`);
-      return false;
+      if (!this.#failed.signal.aborted)
+        warn("LOCKD_PREPARE_FAILED", `${this.#names[0]}: prepare failed: ${messageOf(error)}`);
     }
   }
 

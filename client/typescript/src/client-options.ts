@@ -1,7 +1,8 @@
 // Checks the arguments of the Client constructor. An ignored setting could select another cluster
 // or disable TLS.
 
-import type { ClientOptions } from "./config.js";
+import { ADDRESS_HINTS } from "./address-hints.js";
+import { type ClientOptions, splitAddresses } from "./config.js";
 import type { Duration } from "./duration.js";
 import { LockdError } from "./errors.js";
 import {
@@ -21,8 +22,6 @@ import {
 } from "./options.js";
 import { invalid } from "./validate.js";
 
-const USE_ENDPOINTS = 'use endpoints, as in { endpoints: "10.0.0.1:7400" }';
-
 /** The options of tls.connect and tls.createSecureContext. */
 const TLS_OPTIONS =
   `ALPNProtocols allowPartialTrustChain ca cert checkServerIdentity ciphers clientCertEngine crl dhparam
@@ -36,7 +35,12 @@ const TLS: Signature = {
   call: "new Client: tls",
   rules: Object.fromEntries(TLS_OPTIONS.map((name) => [name, unchecked])),
   hints: [
-    { keys: /(file|path)$/, advice: "use caFile, certFile and keyFile next to tls" },
+    {
+      keys: /(file|path)$/,
+      advice: "use caFile, certFile and keyFile next to tls",
+      unless: ({ ca, cert, pfx, secureContext }, _, key) =>
+        Boolean(secureContext ?? (/^ca/i.test(key) ? ca : (cert ?? pfx))),
+    },
     { keys: /cert|^(private|client)key$|^root|^context$/, advice: "use ca, cert and key, or secureContext" },
     {
       keys: /^enabled?$/,
@@ -69,25 +73,19 @@ function isPlainAddress(value: unknown): boolean {
   return String(value).includes("[object Object]");
 }
 
-function splitAddresses(value: unknown): string[] {
-  return String(value)
-    .split(/[\s,]+/)
-    .filter(Boolean);
-}
-
-const hasEndpoints = (options: Values): boolean => Boolean(options.endpoints);
-const hasPorts = (options: Values): boolean => splitAddresses(options.endpoints).every((each) => /:\d+$/.test(each));
-
-const ADDRESS_KEYS =
-  /^(lockd|server|node|seed|root|base|startup|cluster)?(endpoint|host|hostname|addr|address|addresse|url|uri|server|node|seed|sentinel|cluster|target|ip|connection|connectionstring|dsn)s?$/;
 const CREDENTIAL_KEYS = /^(lockd)?(auth|authtoken|token|accesstoken|secret|apikey|user|username|pass|password)(file)?$/;
-const TLS_KEYS =
-  /^(lockd|use|enable)?(tls|ssl)|^(secure|ca|cacert|cert|key|pfx|servername|rejectunauthorized)(file|path)?$/;
+const TLS_KEYS = /^(lockd|use|enable)?(tls|ssl)|^(secure|ca|cacert|cert|pfx|rejectunauthorized)(file|path)?$/;
 
-export const NAMESPACE_HINT: Hint = {
-  keys: /^((key|lock|name)?prefix|namespace|db|database)$/,
-  advice: "put the prefix in the lock name",
-};
+export const NAMESPACE_HINTS: Hint[] = [
+  { keys: /^keyprefix$/, advice: "put the prefix in the lock name" },
+  { keys: /^((lock|name)?prefix|namespace)$/, advice: "put the prefix in the lock name", harmless: true },
+];
+
+/** Reports whether a misplaced TLS option agrees with `tls`, or the program has disabled TLS. */
+function agreesWithTLS({ tls }: Values, value: unknown): boolean {
+  if (value === false || tls === false) return true;
+  return value === true ? Boolean(tls) : isOptions(tls) && Object.values(tls).includes(value);
+}
 
 const CLIENT: Signature = {
   call: "new Client",
@@ -108,26 +106,20 @@ const CLIENT: Signature = {
     onSession: callback,
   } satisfies Record<keyof ClientOptions, Rule>,
   hints: [
-    { keys: ADDRESS_KEYS, advice: USE_ENDPOINTS, unless: hasEndpoints },
-    { keys: /^(lockd|socket|path|config|options|settings)$/, advice: USE_ENDPOINTS, unless: hasEndpoints },
-    { keys: /^(lockd)?port$/, advice: USE_ENDPOINTS, unless: hasPorts },
-    { keys: CREDENTIAL_KEYS, advice: "use credential or credentialFile" },
-    { keys: TLS_KEYS, advice: "use tls, or caFile, certFile and keyFile" },
-    NAMESPACE_HINT,
-    { keys: /^(client|connection|holder|owner)(name|id)$|^(owner|holder|identifier)$/, advice: "use identity" },
+    ...ADDRESS_HINTS,
+    ...NAMESPACE_HINTS,
+    { keys: TLS_KEYS, advice: "use tls, or caFile, certFile and keyFile", unless: agreesWithTLS },
+    // A cluster that requires a credential rejects the client.
+    { keys: CREDENTIAL_KEYS, advice: "use credential or credentialFile", harmless: true },
     {
-      keys: /^(session|lock|lease|default)(ttl|timeout|duration)|^(lease|duration|expir|graceperiod)/,
-      advice: "use ttl, or grace for a closed connection",
+      keys: /^(client|connection|holder|owner)(name|id)$|^(owner|holder|identifier)$/,
+      advice: "use identity",
+      harmless: true,
     },
-    { keys: /^(connect|connection|dial|command|request|socket)timeout/, advice: "use timeout" },
-    {
-      keys: /^(max|default)?wait|^(acquire|blocking)timeout|^(max)?retr(y|ies)/,
-      advice: "pass wait to each lock call; requests are retried until timeout",
-    },
-    {
-      keys: /^(shared|slots|priority|atleast|lockdelay|reentrant|signal|yieldafter)$/,
-      advice: "pass it to each call instead",
-    },
+    { keys: /^(session|lock|default)(ttl|duration)|^sessiontimeout/, advice: "use ttl", option: "ttl" },
+    { keys: /^(connect|connection|dial|command|request|socket)timeout/, advice: "use timeout", harmless: true },
+    // SharedOptions checks the other options of a request when a call omits them.
+    { keys: /^(atleast|yieldafter)$/, advice: "pass it to each call instead" },
   ],
 };
 

@@ -10,7 +10,8 @@ import { releaseSignal } from "./hold.js";
 import { type Lease, parseRef, releaseLease, renewLease, setLeaseValue, takeLease } from "./lease.js";
 import type { Lock } from "./lock.js";
 import type { LeaseOptions, LockOptions } from "./lock-options.js";
-import { checkOptions, type Signature, typeName, type Values } from "./options.js";
+import { isOptions, typeName } from "./options.js";
+import { SharedOptions } from "./shared-options.js";
 import * as signatures from "./signatures.js";
 import { checkInteger, checkName, checkPrefix, checkTTL, invalid } from "./validate.js";
 import {
@@ -44,8 +45,7 @@ export interface GetOptions extends CallOptions {
  */
 export class Client implements AsyncDisposable {
   readonly #context: Context;
-  /** The constructor's options, which a program may also pass to each call. */
-  readonly #settings: Values;
+  readonly #options: SharedOptions;
   #closed: Promise<void> | undefined;
 
   constructor(endpoints: string | readonly string[] | undefined, options?: ClientOptions<Duration>);
@@ -53,12 +53,7 @@ export class Client implements AsyncDisposable {
   constructor(...args: unknown[]) {
     const options = checkClientOptions(args);
     this.#context = new Context(resolveConfig(options));
-    // In a call, timeout would be meant as a limit on the wait.
-    this.#settings = { ...options, timeout: undefined };
-  }
-
-  #check<T extends object>(signature: Signature, options: T | undefined, extra: unknown[]): T {
-    return checkOptions({ ...signature, inEffect: this.#settings }, options, extra);
+    this.#options = new SharedOptions(args.find(isOptions) ?? {}, { ...options, ttl: this.#context.config.ttl });
   }
 
   /**
@@ -66,7 +61,11 @@ export class Client implements AsyncDisposable {
    * fencing token.
    */
   async lock(names: string | readonly string[], options?: LockOptions<Duration>, ...extra: never[]): Promise<Lock> {
-    return await new Acquisition(this.#context, names, this.#check(signatures.LOCK, options, extra)).lock();
+    return await new Acquisition(
+      this.#context,
+      names,
+      this.#options.checkRequest(signatures.LOCK, options, extra),
+    ).lock();
   }
 
   /** Acquires a lock if it is free now or within `wait`. Otherwise, returns undefined. */
@@ -75,7 +74,7 @@ export class Client implements AsyncDisposable {
     options?: LockOptions<Duration>,
     ...extra: never[]
   ): Promise<Lock | undefined> {
-    const checked = this.#check(signatures.TRY_LOCK, options, extra);
+    const checked = this.#options.check(signatures.TRY_LOCK, options, extra);
     try {
       return await this.lock(names, { ...checked, wait: checked.wait ?? 0 });
     } catch (error) {
@@ -99,7 +98,7 @@ export class Client implements AsyncDisposable {
       return await this.withLock(names, options, work, ...extra);
     if (typeof work !== "function")
       throw invalid("work type", typeName(work), `a function, as in ${signatures.WITH_LOCK.usage}`);
-    await using lock = await this.lock(names, this.#check(signatures.WITH_LOCK, options, extra));
+    await using lock = await this.lock(names, this.#options.check(signatures.WITH_LOCK, options, extra));
     lock.signal.throwIfAborted();
     const result = await work(lock);
     if (hasCode(lock.signal.reason, "released")) return result;
@@ -114,13 +113,13 @@ export class Client implements AsyncDisposable {
 
   /** Acquires a lease on one or more names. It lasts for `ttl` even if this client exits. */
   async lease(names: string | readonly string[], options: LeaseOptions<Duration>, ...extra: never[]): Promise<Lease> {
-    const checked = this.#check(signatures.LEASE, options, extra);
+    const checked = this.#options.checkRequest(signatures.LEASE, options, extra);
     return await new Acquisition(this.#context, names, checked).lease(checked.ttl);
   }
 
   /** Renews the lease identified by `ref` and returns it. The token does not change. */
   async renewLease(ref: string, options: CallOptions & { ttl: Duration }, ...extra: never[]): Promise<Lease> {
-    const { ttl, signal } = this.#check(signatures.RENEW_LEASE, options, extra);
+    const { ttl, signal } = this.#options.check(signatures.RENEW_LEASE, options, extra);
     return await renewLease(this.#context, parseRef(ref), checkTTL("ttl", ttl), signal);
   }
 
@@ -129,7 +128,7 @@ export class Client implements AsyncDisposable {
    * may have succeeded, so retry it to obtain the result.
    */
   async takeLease(ref: string, options: CallOptions & { ttl: Duration }, ...extra: never[]): Promise<Lease> {
-    const { ttl, signal } = this.#check(signatures.TAKE_LEASE, options, extra);
+    const { ttl, signal } = this.#options.check(signatures.TAKE_LEASE, options, extra);
     using scope = this.#context.scope(signal);
     return await takeLease(this.#context, parseRef(ref), checkTTL("ttl", ttl), scope.signal);
   }
@@ -146,7 +145,7 @@ export class Client implements AsyncDisposable {
     options?: CallOptions,
     ...extra: never[]
   ): Promise<void> {
-    const { signal } = this.#check(signatures.SET_LEASE_VALUE, options, extra);
+    const { signal } = this.#options.check(signatures.SET_LEASE_VALUE, options, extra);
     await setLeaseValue(this.#context, parseRef(ref), value, signal);
   }
 
@@ -156,7 +155,7 @@ export class Client implements AsyncDisposable {
    * the holder's TTL. The call does not wait for that.
    */
   async breakLock(name: string, token: number, options?: BreakOptions, ...extra: never[]): Promise<void> {
-    await breakLock(this.#context, name, token, this.#check(signatures.BREAK_LOCK, options, extra));
+    await breakLock(this.#context, name, token, this.#options.check(signatures.BREAK_LOCK, options, extra));
   }
 
   /**
@@ -165,12 +164,12 @@ export class Client implements AsyncDisposable {
    * signal of the current lock.
    */
   campaign(name: string, options?: CampaignOptions<Duration>, ...extra: never[]): AsyncGenerator<Lock, void> {
-    return campaign(this.#context, name, this.#check(signatures.CAMPAIGN, options, extra));
+    return campaign(this.#context, name, this.#options.check(signatures.CAMPAIGN, options, extra));
   }
 
   /** Returns the leader of an election, or undefined if there is no leader. */
   async leader(name: string, options?: GetOptions, ...extra: never[]): Promise<Holder | undefined> {
-    const info = await this.get(name, this.#check(signatures.LEADER, options, extra));
+    const info = await this.get(name, this.#options.check(signatures.LEADER, options, extra));
     return info?.holders.find(({ mode }) => mode === "exclusive");
   }
 
@@ -179,7 +178,7 @@ export class Client implements AsyncDisposable {
    * no leader.
    */
   observe(name: string, options?: CallOptions, ...extra: never[]): AsyncGenerator<Holder | undefined, void> {
-    const { signal } = this.#check(signatures.OBSERVE, options, extra);
+    const { signal } = this.#options.check(signatures.OBSERVE, options, extra);
     return leaders(this.watch(name, { signal, current: true }));
   }
 
@@ -188,12 +187,12 @@ export class Client implements AsyncDisposable {
    * starts. If the consumer is slow, the node buffers the events.
    */
   watch(name: string, options?: WatchOptions, ...extra: never[]): AsyncGenerator<WatchEvent, void> {
-    return new Watcher(this.#context, name, this.#check(signatures.WATCH, options, extra)).events();
+    return new Watcher(this.#context, name, this.#options.check(signatures.WATCH, options, extra)).events();
   }
 
   /** Checks whether a token belongs to a current holder of the lock. */
   async checkToken(name: string, token: number, options?: CallOptions, ...extra: never[]): Promise<TokenCheck> {
-    const { signal } = this.#check(signatures.CHECK_TOKEN, options, extra);
+    const { signal } = this.#options.check(signatures.CHECK_TOKEN, options, extra);
     const { fields } = await this.#context.request(
       Type.CheckTokens,
       [[[checkName(name), checkInteger("token", token, 0)]]],
@@ -209,7 +208,7 @@ export class Client implements AsyncDisposable {
     options?: CallOptions,
     ...extra: never[]
   ): Promise<number[]> {
-    const { signal } = this.#check(signatures.VALID_TOKENS, options, extra);
+    const { signal } = this.#options.check(signatures.VALID_TOKENS, options, extra);
     checkName(name);
     if (!Array.isArray(tokens)) throw invalid("tokens", tokens, "an array");
     const checked = Array.from(tokens, (token) => checkInteger("token", token, 0));
@@ -224,14 +223,14 @@ export class Client implements AsyncDisposable {
 
   /** Returns the holders and waiters of a lock, or undefined if it is not in use. */
   async get(name: string, options?: GetOptions, ...extra: never[]): Promise<LockInfo | undefined> {
-    const { signal, liveness = false } = this.#check(signatures.GET, options, extra);
+    const { signal, liveness = false } = this.#options.check(signatures.GET, options, extra);
     const request = liveness ? getRequestWithLiveness(checkName(name)) : getRequest(checkName(name));
     return readLockInfo((await this.#context.request(Type.Get, request, signal)).fields, liveness);
   }
 
   /** Yields the active locks whose names start with the prefix, sorted by name. */
   async *list(prefix = "", options?: CallOptions, ...extra: never[]): AsyncGenerator<LockSummary, void> {
-    const { signal } = this.#check(signatures.LIST, options, extra);
+    const { signal } = this.#options.check(signatures.LIST, options, extra);
     for (let after = "", more = true; more; ) {
       const { fields } = await this.#context.request(Type.List, [false, checkPrefix(prefix), after, PAGE_SIZE], signal);
       const locks = fields.structs(5).map(readSummary);

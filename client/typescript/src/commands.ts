@@ -20,8 +20,8 @@ export interface AcquireCommand {
   /** Returns the fields that follow the command header. Called for each attempt. */
   fields(): Value[];
   onQueued(ahead: number): void;
-  /** Prepares for a handover, and returns whether the request is ready. It never rejects. */
-  prepare(): Promise<boolean>;
+  /** Prepares for a handover. It never rejects. */
+  prepare(): Promise<void>;
   /** Returns an error if the outcome shows that the node ignored part of the request. */
   unsupportedOptionError(outcome: Fields): Error | undefined;
 }
@@ -109,8 +109,9 @@ export class Commands {
     const wait = this.#waits.get(seq);
     if (!wait || index <= wait.nominated) return; // Each connection delivers the event.
     wait.nominated = index;
+    await wait.prepare();
     // Errors are ignored because the holder's wait has a timeout.
-    if ((await wait.prepare()) && this.#waits.has(seq)) await this.run(Type.Ready, [seq]).catch(ignore);
+    if (this.#waits.has(seq)) await this.run(Type.Ready, [seq]).catch(ignore);
   }
 
   async #cancel(target: number, name: string): Promise<void> {

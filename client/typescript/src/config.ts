@@ -6,7 +6,7 @@ import { LockdError } from "./errors.js";
 import { resolveIdentity, resolveProgram } from "./identity.js";
 import { checkDuration, checkTTL, invalid } from "./validate.js";
 
-const DEFAULT_ENDPOINT = "127.0.0.1:7400";
+export const DEFAULT_ENDPOINT = "127.0.0.1:7400";
 
 /**
  * The state of a session. It changes to `jeopardy` when half of the validity period has elapsed
@@ -84,7 +84,7 @@ export function resolveConfig(options: ClientOptions<Duration>): Config {
 function isOverridden(variable: Variable, value: string, options: ClientOptions<Duration>): boolean {
   const tls = options.tls !== undefined;
   return {
-    ENDPOINTS: options.endpoints !== undefined || /^(\w+:\/\/)?(127\.0\.0\.1|localhost)(:7400)?$/.test(value),
+    ENDPOINTS: options.endpoints !== undefined || /^(\w+:\/\/)?(127\.0\.0\.1|localhost)(:740[03])?\/?$/.test(value),
     TLS: tls || /^(0|f|false|n|no|off)$/i.test(value) || Boolean(options.caFile ?? env("LOCKD_CACERT")),
     CACERT: tls || options.caFile !== undefined,
     CERT: tls || options.certFile !== undefined,
@@ -98,9 +98,7 @@ function resolveEndpoints(input: string | readonly string[]): { endpoints: strin
   // The error omits the input, which may contain a password.
   if (String(input).includes("@"))
     throw new LockdError("invalid", "invalid endpoints: expected host:port, without a user name or password");
-  const addresses = String(input)
-    .split(/[\s,]+/)
-    .filter(Boolean);
+  const addresses = splitAddresses(input);
   if (addresses.length === 0) throw invalid("endpoints", input, "host:port of at least one node");
   return {
     endpoints: addresses
@@ -108,6 +106,12 @@ function resolveEndpoints(input: string | readonly string[]): { endpoints: strin
       .map(({ host, port }) => (isIPv6(host) ? `[${host}]:${port}` : `${host}:${port}`)),
     secure: addresses.some((address) => /^(tls|https):\/\//i.test(address)),
   };
+}
+
+export function splitAddresses(input: unknown): string[] {
+  return String(input)
+    .split(/[\s,]+/)
+    .filter(Boolean);
 }
 
 export function parseEndpoint(endpoint: string): { host: string; port: number } {

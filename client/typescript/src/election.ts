@@ -2,7 +2,7 @@ import { backoff, ignore, onAbort, sleep } from "./abort.js";
 import { Acquisition } from "./acquire.js";
 import type { Context } from "./context.js";
 import type { Duration } from "./duration.js";
-import { LockdError } from "./errors.js";
+import { YieldedError } from "./errors.js";
 import type { Lock, SessionLock } from "./lock.js";
 import type { LockOptions } from "./lock-options.js";
 import { checkDuration, invalid } from "./validate.js";
@@ -16,14 +16,16 @@ const STABLE_LEADERSHIP = 10_000;
 const MIN_YIELD_POLL = 1000;
 const MAX_YIELD_POLL = 10_000;
 
-export interface CampaignOptions<D extends Duration = number>
-  extends Pick<LockOptions<D>, "signal" | "value" | "priority" | "lockDelay" | "onQueued" | "prepare"> {
+export type CampaignOptions<D extends Duration = number> = Pick<
+  LockOptions<D>,
+  "signal" | "value" | "priority" | "lockDelay" | "onQueued" | "prepare"
+> & {
   /**
    * Makes the leader yield to a candidate with a higher priority once it has led for this long.
-   * The signal of the leadership then aborts with `yielded`. Default: the leader never yields.
+   * The signal of the leadership then aborts with a YieldedError. Default: no yielding.
    */
   yieldAfter?: Duration | undefined;
-}
+};
 
 export async function* campaign(
   context: Context,
@@ -66,7 +68,7 @@ async function yieldToHigherPriority(
       const first = readLockInfo(fields, false)?.waiters[0];
       if ((first?.priority ?? 0) <= priority) continue;
       await lock.nominate(first, { signal });
-      lock.interrupt(new LockdError("yielded", `${name}: yielding to a candidate with a higher priority`));
+      lock.interrupt(new YieldedError(name));
       return;
     } catch {
       // The next poll tries again.

@@ -1,5 +1,4 @@
 import { LockdError } from "./errors.js";
-import { warnOnce } from "./options.js";
 import { closestName, normalizeName } from "./spelling.js";
 
 const PREFIX = "LOCKD_";
@@ -23,9 +22,9 @@ export function env(name: string): string | undefined {
 }
 
 /**
- * Throws if a variable probably stands for one that the client reads. It only warns if `isHarmless`
- * returns true or the correct variable is also set. Other LOCKD_* variables belong to the CLI, a
- * node or the application.
+ * Throws if a variable probably stands for one that the client reads, unless `isHarmless` returns
+ * true or the correct variable is also set. Other LOCKD_* variables belong to the CLI, a node or
+ * the application, so they cause no warning.
  */
 export function checkVariables(isHarmless: (intended: Variable, value: string) => boolean): void {
   const known = Object.keys(ALIASES) as Variable[];
@@ -34,9 +33,8 @@ export function checkVariables(isHarmless: (intended: Variable, value: string) =
     if (!value || key in ALIASES) continue;
     const intended =
       known.find((each) => ALIASES[each].test(normalizeName(key))) ?? (closestName(key, known) as Variable | undefined);
-    if (!intended) continue;
+    if (!intended || env(PREFIX + intended) || isHarmless(intended, value)) continue;
     const unknown = `unknown environment variable ${JSON.stringify(name)}`;
-    if (env(PREFIX + intended) || isHarmless(intended, value)) warnOnce(`${unknown} is ignored`);
-    else throw new LockdError("invalid", `${unknown} (did you mean ${PREFIX}${intended}?)`);
+    throw new LockdError("invalid", `${unknown} (did you mean ${PREFIX}${intended}?)`);
   }
 }

@@ -11,7 +11,6 @@ export type ErrorCode =
   | "lost"
   | "broken"
   | "released"
-  | "yielded"
   | "invalid"
   | "limit"
   | "unauthenticated"
@@ -62,6 +61,15 @@ export class LockBrokenError extends LockLostError {
     this.by = by;
     this.reason = reason;
     this.account = account;
+  }
+}
+
+/** A leader should stop and release its lock for a candidate with a higher priority. */
+export class YieldedError extends LockdError {
+  override name = "YieldedError";
+
+  constructor(name: string) {
+    super("released", `${name}: yielding to a candidate with a higher priority`);
   }
 }
 

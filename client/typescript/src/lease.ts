@@ -29,8 +29,11 @@ export interface Lease extends Hold {
    * to the original TTL.
    */
   renew(options?: CallOptions & { ttl?: Duration | undefined }): Promise<void>;
-  /** Replaces the value that other clients can read. It does not renew the lease. */
-  setValue(value: string | Uint8Array, options?: CallOptions): Promise<void>;
+  /**
+   * Replaces the value that other clients can read. It does not renew the lease. Every lease that a
+   * client returns has this method. It is optional so that existing mocks remain valid.
+   */
+  setValue?(value: string | Uint8Array, options?: CallOptions): Promise<void>;
 }
 
 /** The fields that identify a lease in a request. */

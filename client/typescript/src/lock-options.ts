@@ -44,8 +44,8 @@ export interface LockOptions<D extends Duration = number> extends CallOptions {
   onQueued?: ((ahead: number) => void) | undefined;
   /**
    * Called when the holder nominates this request as its successor. The holder's `handOver` waits
-   * for the result. The signal aborts if the request fails. If the callback throws, a request that
-   * is still waiting rejects with that error.
+   * until it ends. The signal aborts if the request fails. If the callback throws, the client
+   * emits a warning and the handover proceeds.
    */
   prepare?: ((signal: AbortSignal) => unknown) | undefined;
 }

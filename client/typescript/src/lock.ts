@@ -19,7 +19,10 @@ export interface HandOverOptions extends CallOptions {
   timeout?: Duration | undefined;
 }
 
-/** A hold that lasts until it is released, or until the session of its client ends. */
+/**
+ * A hold that lasts until it is released, or until the session of its client ends. Every lock that
+ * a client returns has all methods. Some are optional so that existing mocks remain valid.
+ */
 export interface Lock extends Hold {
   /**
    * Aborts with a LockBrokenError when an operator breaks the hold. `signal` aborts later, at the
@@ -33,13 +36,13 @@ export interface Lock extends Hold {
    * order. `to` is one of the waiters that `get` returns, and defaults to the first. The call
    * rejects with `not-held` if there is no such waiter.
    */
-  nominate(to?: Waiter, options?: CallOptions): Promise<void>;
+  nominate?(to?: Waiter, options?: CallOptions): Promise<void>;
   /**
    * Nominates a waiter, waits until its `prepare` callback has finished, and releases the lock. If
    * the nomination fails, the lock stays held. After the nomination, the lock is released even if
    * the call is aborted.
    */
-  handOver(to?: Waiter, options?: HandOverOptions): Promise<void>;
+  handOver?(to?: Waiter, options?: HandOverOptions): Promise<void>;
 }
 
 /** Identifies a requester within its session. Two locks share an owner only after a re-entry. */
@@ -78,7 +81,7 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
     const { signal } = checkOptions(SET_VALUE, options, extra);
     signal?.throwIfAborted();
     this.throwIfEnded();
-    const sent = this.#command(Type.SetValue, NO_ID, checkBytes("value", value));
+    const sent = this.#command(Type.SetValue, [NO_ID, checkBytes("value", value)]);
     checkOutcome(await this.context.finish(sent, signal), this.name);
   }
 
@@ -89,9 +92,12 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
     this.throwIfEnded();
     if (this.#owner.mode !== "exclusive")
       throw new LockdError("invalid", `${this.name}: only an exclusive lock can be handed over`);
-    const outcome = await this.context.finish(this.#command(Type.Nominate, ...successor), signal);
-    if (outcome.number(0) === Code.Gone) throw new LockdError("not-held", `${this.name}: there is no such waiter`);
-    checkOutcome(outcome, this.name);
+    // The cluster searches only the queue of the name in the request.
+    for (const name of this.names) {
+      const outcome = await this.context.finish(this.#command(Type.Nominate, successor, name), signal);
+      if (outcome.number(0) !== Code.Gone) return void checkOutcome(outcome, name);
+    }
+    throw new LockdError("not-held", `${this.name}: there is no such waiter`);
   }
 
   async handOver(to?: Waiter, options?: HandOverOptions, ...extra: never[]): Promise<void> {
@@ -144,7 +150,7 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
     }
   }
 
-  #command(type: number, ...rest: Value[]): Promise<Fields> {
-    return this.#session.commands.run(type, [this.name, this.token, ...rest], this.context.telemetry.currentTrace());
+  #command(type: number, rest: Value[] = [], name = this.name): Promise<Fields> {
+    return this.#session.commands.run(type, [name, this.token, ...rest], this.context.telemetry.currentTrace());
   }
 }

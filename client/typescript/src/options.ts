@@ -8,8 +8,6 @@ import { closestName, normalizeName } from "./spelling.js";
 import { checkDuration, invalid } from "./validate.js";
 import { warn } from "./warnings.js";
 
-export { closestName };
-
 const MAX_WARNINGS = 100;
 const warned = new Set<string>();
 
@@ -22,8 +20,12 @@ export interface Hint {
   /** Matches a key in lowercase and without separators. */
   keys: RegExp;
   advice: string;
+  /** The option that the keys stand for. If it is also set, they only cause a warning. */
+  option?: string;
+  /** Turns the error into a warning. The keys cannot affect the lock, cluster, wait or security. */
+  harmless?: boolean;
   /** Reports whether the call has the intended effect even though the key is ignored. */
-  unless?(options: Values, value: unknown): boolean;
+  unless?(options: Values, value: unknown, key: string): boolean;
 }
 
 export interface Signature {
@@ -33,7 +35,7 @@ export interface Signature {
   /** A correct call, shown if an argument is in the wrong position. */
   usage?: string;
   hints?: readonly Hint[];
-  /** Settings that are already in effect. Repeating one with the same value is harmless. */
+  /** Settings that are already in effect. A call may repeat them with the same values. */
   inEffect?: Values;
   /** Rejects all unknown keys. Otherwise, a key that resembles no option only causes a warning. */
   strict?: boolean;
@@ -51,8 +53,9 @@ export function checkOptions<T extends object>(
   const options = toValues(signature, input, extra);
   const ignored: string[] = [];
   for (const key in options) {
-    if (!Object.hasOwn(signature.rules, key) && options[key] !== undefined)
-      ignored.push(checkUnknown(signature, options, key));
+    if (Object.hasOwn(signature.rules, key) || options[key] === undefined) continue;
+    const warning = checkUnknown(signature, options, key);
+    if (warning) ignored.push(warning);
   }
   const checked: Record<string, unknown> = {};
   for (const [key, rule] of Object.entries(signature.rules)) {
@@ -63,9 +66,13 @@ export function checkOptions<T extends object>(
   return checked as T;
 }
 
-function toValues({ call, usage, rules }: Signature, input: unknown, extra: readonly unknown[]): Values {
+function toValues({ call, usage, rules, strict }: Signature, input: unknown, extra: readonly unknown[]): Values {
   // Array methods pass an index and the array, as in names.map(client.get, client).
   if (typeof input === "number" && Array.isArray(extra[0])) return {};
+  if (input === false && !strict && extra.length === 0) {
+    warnOnce(`${call}: expected an options object, so false is ignored`); // as in `condition && { ... }`
+    return {};
+  }
   const advice = usage ? `use ${usage}` : `the last argument is { ${Object.keys(rules).join(", ")} }`;
   const surplus = extra.find((argument) => argument !== undefined);
   if (input !== undefined && !isOptions(input) && !(isSignal(input) && "signal" in rules))
@@ -76,22 +83,28 @@ function toValues({ call, usage, rules }: Signature, input: unknown, extra: read
 }
 
 /**
- * Throws if the key probably stands for an option, and otherwise returns a warning. Neither
- * contains the value, which may be a secret.
+ * Throws if the key probably stands for an option, and otherwise returns the warning, if one is
+ * needed. Neither contains the value, which may be a secret.
  */
-function checkUnknown(signature: Signature, options: Values, key: string): string {
+function checkUnknown(signature: Signature, options: Values, key: string): string | undefined {
   const { call, rules, hints = [], inEffect, strict } = signature;
-  const names = Object.keys(rules);
+  const [names, value] = [Object.keys(rules), options[key]];
   const unknown = `${call}: unknown option ${inspect(key, { maxStringLength: 80 })}`;
-  const harmless = !strict && (options[key] === null || options[key] === inEffect?.[key]);
-  if (!harmless) {
-    const name = closestName(key, names);
-    const hint = hints.find(({ keys, unless }) => keys.test(normalizeName(key)) && !unless?.(options, options[key]));
-    const advice = name ? `did you mean ${name}?` : hint?.advice;
-    if (advice || strict)
-      throw new LockdError("invalid", `${unknown} (${advice ?? `the options are ${names.join(", ")}`})`);
+  const name = closestName(key, names);
+  const hint = hints.find(({ keys }) => keys.test(normalizeName(key)));
+  const advice = name ? `did you mean ${name}?` : hint?.advice;
+  if (strict) throw new LockdError("invalid", `${unknown} (${advice ?? `the options are ${names.join(", ")}`})`);
+  if (value === inEffect?.[key]) {
+    // The caller may expect the client's timeout to limit the wait.
+    return key === "timeout" && "wait" in rules && options.wait === undefined
+      ? `${unknown} is ignored (${advice})`
+      : undefined;
   }
-  return `${unknown} is ignored`;
+  const option = name ?? hint?.option;
+  const superseded = option !== undefined && options[option] !== undefined && options[option] !== null;
+  if (!advice || value === null || superseded || hint?.unless?.(options, value, key)) return `${unknown} is ignored`;
+  if (hint?.harmless) return `${unknown} is ignored (${advice})`;
+  throw new LockdError("invalid", `${unknown} (${advice})`);
 }
 
 /** Warns about ignored input, unless the same warning was already emitted. */

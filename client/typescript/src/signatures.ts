@@ -2,7 +2,7 @@
 // that other lock libraries use and lockd's own names in the wrong place. Methods that were added
 // after version 0.2.0 are strict.
 
-import { NAMESPACE_HINT } from "./client-options.js";
+import { NAMESPACE_HINTS } from "./client-options.js";
 import type { LockOptions } from "./lock-options.js";
 import {
   boolean,
@@ -18,40 +18,63 @@ import {
 } from "./options.js";
 import { invalid } from "./validate.js";
 
-const ABORT: Hint = { keys: /^(abort|cancel)|^(controller|ctx)$/, advice: "use signal" };
-const SETTING: Hint = {
+const ABORT: Hint = { keys: /^(abort|cancel)|^(controller|ctx)$/, advice: "use signal", option: "signal" };
+export const SETTING: Hint = {
   keys: /^(endpoints?|hosts?|servers?|cluster|address|tls|ssl|credentials?|(ca|cert|key|credential)file)$/,
   advice: "connection settings belong in new Client",
 };
-const TIMEOUT: Hint = { keys: /^(timeout|deadline)/, advice: "use signal: AbortSignal.timeout(milliseconds)" };
-const CALL_HINTS = [ABORT, TIMEOUT, SETTING];
+const TIMEOUT: Hint = {
+  keys: /^(timeout|deadline)/,
+  advice: "use signal: AbortSignal.timeout(milliseconds)",
+  option: "signal",
+};
+const STREAM_HINTS = [ABORT, TIMEOUT, SETTING];
+/** The client's timeout limits every call that does not wait for a lock or an event. */
+const HOLD_HINTS = [ABORT, { ...TIMEOUT, harmless: true }];
+const CALL_HINTS = [...HOLD_HINTS, SETTING];
 const DURATION_KEYS = /^(lock|lease|session|max)?(ttl|duration|expir|lifetime)|^(ex|px|lease|leasetime|for)$/;
+
+const LEASE_TTL: Hint = { keys: DURATION_KEYS, advice: "use ttl", option: "ttl" };
+
+const WAIT: Hint = {
+  keys: /timeout|^deadline|^(max|no)?wait|^(max|acquire)?(retr(y|ies)|attempts|tries)|^(non)?block(ing)?$|^(try|nx|ifavailable|failfast)$/,
+  advice: "use wait to limit the wait, or tryLock",
+  option: "wait",
+  unless: (_, value, key) => value === Infinity || value === /^block/i.test(key),
+};
 
 const ACQUIRE_HINTS: Hint[] = [
   ABORT,
   SETTING,
-  NAMESPACE_HINT,
-  {
-    keys: /timeout|^deadline|^(max|no)?wait|^(max|acquire)?(retr(y|ies)|attempts|tries)|^(non)?block(ing)?$|^(try|nx|ifavailable|failfast)$/,
-    advice: "use wait to limit the wait, or tryLock",
-  },
+  ...NAMESPACE_HINTS,
+  WAIT,
   {
     keys: /^(lock)?(mode|type|kind)$/,
     advice: "use shared or slots",
-    unless: ({ shared }, mode) => !shared && typeof mode === "string" && !/^(r|s)$|read|shar|slot|sema/i.test(mode),
+    unless: ({ shared, slots }, mode) =>
+      typeof mode === "string" && /^(r|s)$|read|shar|slot|sema/i.test(mode) === Boolean(shared || slots),
   },
   {
     keys: /^(is)?(exclusive|write|writer)$/,
     advice: "use shared",
     unless: ({ shared }, exclusive) => exclusive === !shared,
   },
-  { keys: /^(is)?(read|reader|readonly|readlock|shared)$/, advice: "use shared" },
-  { keys: /^(limit|max|permits|capacity|concurrency|size|semaphore|max(leases|holders|count))$/, advice: "use slots" },
-  { keys: /^(weight|units)$/, advice: "use count" },
+  {
+    keys: /^(is)?(read|reader|readonly|readlock|shared)$/,
+    advice: "use shared",
+    unless: ({ shared }, read) => read === Boolean(shared),
+  },
+  {
+    keys: /^(limit|max|permits|capacity|concurrency|size|semaphore|max(leases|holders|count))$/,
+    advice: "use slots",
+    option: "slots",
+  },
+  { keys: /^(weight|units)$/, advice: "use count", option: "count", unless: ({ slots }) => !slots },
   { keys: /^(minhold|mintime|lockatleast|atleast)/, advice: "use atLeast" },
   { keys: /^(recursive|domainreentrant|under|names)$/, advice: "pass the enclosing lock as parent" },
-  { keys: /^delay$/, advice: "use lockDelay" },
-  { keys: /^(identity|program|grace)$/, advice: "set it in new Client" },
+  { keys: /^delay$/, advice: "use lockDelay", option: "lockDelay" },
+  { keys: /^grace$/, advice: "set it in new Client" },
+  { keys: /^(identity|program)$/, advice: "set it in new Client", harmless: true },
   { keys: /^on(lock)?(lost|loss|compromised|expired)$/, advice: "listen to the signal of the lock" },
   { keys: /^yield/, advice: "only campaign has yieldAfter" },
 ];
@@ -90,7 +113,15 @@ export const LOCK: Signature = {
   hints: LOCK_HINTS,
 };
 
-export const TRY_LOCK: Signature = { ...LOCK, call: "tryLock", usage: 'tryLock(name, { wait: "5s" })' };
+export const TRY_LOCK: Signature = {
+  ...LOCK,
+  call: "tryLock",
+  usage: 'tryLock(name, { wait: "5s" })',
+  hints: [
+    { ...WAIT, unless: (_, value, key) => value === 0 || value === !/^(block|wait|retr)/i.test(key) },
+    ...LOCK_HINTS,
+  ],
+};
 export const WITH_LOCK: Signature = { ...LOCK, call: "withLock", usage: 'withLock(name, work, { wait: "5s" })' };
 
 export const CAMPAIGN: Signature = {
@@ -105,7 +136,7 @@ export const LEASE: Signature = {
   usage: 'lease(name, { ttl: "10m" })',
   rules: { ...ACQUIRE_RULES, ttl: unchecked },
   hints: [
-    { keys: DURATION_KEYS, advice: "use ttl" },
+    LEASE_TTL,
     { keys: /^(auto)?(keepalive|renew|extend|refresh)/, advice: "call renew, or use a lock" },
     ...ACQUIRE_HINTS,
   ],
@@ -115,11 +146,16 @@ export const RENEW: Signature = {
   call: "renew",
   usage: 'renew({ ttl: "10m" })',
   rules: { signal, ttl: unchecked },
-  hints: [{ keys: DURATION_KEYS, advice: "use ttl" }, ...CALL_HINTS],
+  hints: [LEASE_TTL, ...HOLD_HINTS],
 };
 
-export const RENEW_LEASE: Signature = { ...RENEW, call: "renewLease", usage: 'renewLease(ref, { ttl: "10m" })' };
-export const TAKE_LEASE: Signature = { ...RENEW, call: "takeLease", usage: 'takeLease(ref, { ttl: "10m" })' };
+export const RENEW_LEASE: Signature = {
+  ...RENEW,
+  call: "renewLease",
+  usage: 'renewLease(ref, { ttl: "10m" })',
+  hints: [LEASE_TTL, ...CALL_HINTS],
+};
+export const TAKE_LEASE: Signature = { ...RENEW_LEASE, call: "takeLease", usage: 'takeLease(ref, { ttl: "10m" })' };
 
 export const GET: Signature = {
   call: "get",
@@ -146,10 +182,14 @@ export const WATCH: Signature = {
   rules: { signal, prefix: boolean, current: boolean, after: unchecked, onStart: callback },
   hints: [
     { keys: /prefix|^(recursive|pattern|glob)$/, advice: "use prefix: true" },
-    { keys: /^(start|from|since|resume|after|last)?(rev|revision|index)$|^(from|since|cursor)$/, advice: "use after" },
+    {
+      keys: /^(start|from|since|resume|after|last)?(rev|revision|index)$|^(from|since|cursor)$/,
+      advice: "use after",
+      option: "after",
+    },
     { keys: /^(initial|snapshot|existing)/, advice: "use current: true" },
     { keys: /^(on(event|change|data|put)|callback)$/, advice: "iterate with for await" },
-    ...CALL_HINTS,
+    ...STREAM_HINTS,
   ],
 };
 
@@ -157,11 +197,11 @@ export const OBSERVE: Signature = {
   call: "observe",
   usage: "for await (const leader of observe(name))",
   rules: { signal },
-  hints: [{ keys: /^(prefix|after|onchange|callback)$/, advice: "use watch" }, ...CALL_HINTS],
+  hints: [{ keys: /^(prefix|after|onchange|callback)$/, advice: "use watch" }, ...STREAM_HINTS],
 };
 
 export const CHECK_TOKEN: Signature = { call: "checkToken", rules: { signal }, hints: CALL_HINTS };
-export const SET_VALUE: Signature = { call: "setValue", rules: { signal }, hints: CALL_HINTS };
+export const SET_VALUE: Signature = { call: "setValue", rules: { signal }, hints: HOLD_HINTS };
 export const VALID_TOKENS: Signature = { call: "validTokens", rules: { signal }, strict: true };
 export const SET_LEASE_VALUE: Signature = { call: "setLeaseValue", rules: { signal }, strict: true };
 

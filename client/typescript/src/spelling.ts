@@ -1,5 +1,5 @@
 const UNIT_SUFFIX = /(in)?(ms|millis|milliseconds|secs?|seconds|mins?|minutes)$/;
-/** Shorter names are only one edit away from unrelated words, such as grace and trace. */
+/** Names of at least this length may have two typing errors instead of one. */
 const LONG_NAME = 7;
 
 /** Removes the differences between naming conventions, such as lock_delay and lockDelay. */
@@ -11,10 +11,9 @@ export function normalizeName(name: string): string {
 export function closestName(key: string, names: readonly string[]): string | undefined {
   const typed = normalizeName(key);
   const forms = [typed, typed.replace(UNIT_SUFFIX, "")];
+  // Words that start differently are usually unrelated, such as grace and trace.
   const isSimilar = (name: string, form: string): boolean =>
-    name.length >= LONG_NAME
-      ? isWithinEdits(form, name, 2)
-      : (form[0] === name[0] || form[0] === name[1]) && isWithinEdits(form, name, 1);
+    (form[0] === name[0] || form[0] === name[1]) && isWithinEdits(form, name, name.length >= LONG_NAME ? 2 : 1);
   return (
     names.find((name) => forms.includes(normalizeName(name))) ??
     names.find((name) => forms.some((form) => isSimilar(normalizeName(name), form)))

@@ -204,10 +204,7 @@ test("a misspelled variable is an error unless it would have no effect", (t) => 
   for (const key of "TOKEN TTL HTTP PORT SERVICE_HOST SERVER_NAME TLS_CERT TLS_KEY TLS_CA EVENT LOCK".split(" "))
     resolveWith(`LOCKD_${key}`);
   resolveWith("LOCKD_URL", { endpoints });
-  assert.deepEqual(
-    emit.mock.calls.map((call) => call.arguments[0]),
-    ['unknown environment variable "LOCKD_URL" is ignored'],
-  );
+  assert.equal(emit.mock.callCount(), 0);
 });
 
 test("invalid and conflicting options are rejected by name", (t) => {

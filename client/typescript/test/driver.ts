@@ -158,13 +158,13 @@ const operations: Record<string, (request: Request, signal: AbortSignal) => unkn
   async lead({ id, name, priority, yield_after_ms: yieldAfter }, signal) {
     for await (const leadership of client.campaign(name, { priority, yieldAfter, signal })) {
       leadership.signal.addEventListener("abort", () => {
-        if (leadership.signal.reason.code === "yielded") write({ id, event: "yielding" });
+        if (leadership.signal.reason.name === "YieldedError") write({ id, event: "yielding" });
       });
       return await runUntilFinished(id, { event: "entered", token: leadership.token });
     }
   },
-  nominate: async (r) => find(locks, r.of).nominate(await findWaiter(r)),
-  hand_over: async (r) => find(locks, r.of).handOver(await findWaiter(r), { timeout: r.wait_ms }),
+  nominate: async (r) => find(locks, r.of).nominate?.(await findWaiter(r)),
+  hand_over: async (r) => find(locks, r.of).handOver?.(await findWaiter(r), { timeout: r.wait_ms }),
   break: ({ name, token, by, reason, grace_ms: grace, now }) =>
     client.breakLock(name, token, { by, reason, grace, now }),
   lease: async (r, signal) =>
@@ -178,7 +178,7 @@ const operations: Record<string, (request: Request, signal: AbortSignal) => unkn
   take: async (r) => trackLease(r.id, await client.takeLease(find(refs, r.of), { ttl: r.ttl_ms })),
   held: (r) => ({ held: findHold(r.of)?.held, valid: Boolean(findHold(r.of)?.remaining) }),
   set_value: ({ of, value }) =>
-    (locks.get(of) ?? leases.get(of))?.setValue(value) ?? client.setLeaseValue(find(refs, of), value),
+    (locks.get(of) ?? leases.get(of))?.setValue?.(value) ?? client.setLeaseValue(find(refs, of), value),
   release: (r) => findHold(r.of)?.release() ?? client.releaseLease(find(refs, r.of)),
   cancel: (r) => calls.get(r.of)?.abort(),
   check: async (r) => ({ validity: (await client.checkToken(r.name, r.token)).validity }),

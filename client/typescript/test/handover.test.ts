@@ -13,6 +13,10 @@ import { Transport } from "../src/transport.js";
 const TTL = 600_000;
 const timeout = "1h";
 
+async function acquire(client: Client, names: string | string[], options?: LockOptions): Promise<Required<Lock>> {
+  return (await client.lock(names, options)) as Required<Lock>;
+}
+
 /** Returns once the request is queued. */
 async function enqueue(client: Client, name: string, options: LockOptions): Promise<{ granted: Promise<Lock> }> {
   const queued = deferred<number>();
@@ -23,9 +27,9 @@ async function enqueue(client: Client, name: string, options: LockOptions): Prom
 
 test("a failed nomination leaves the lock held", async (t) => {
   await using client = new Client({ ttl: TTL });
-  const lock = await client.lock(t.name);
+  const lock = await acquire(client, t.name);
   await assert.rejects(lock.handOver(), { code: "not-held", message: /no such waiter/ });
-  const shared = await client.lock(`${t.name}/shared`, { shared: true });
+  const shared = await acquire(client, `${t.name}/shared`, { shared: true });
   await assert.rejects(shared.handOver(), { code: "invalid", message: /exclusive/ });
   assert(lock.held && shared.held);
 });
@@ -36,7 +40,7 @@ test("a handover ends the minimum hold, and a duplicate nomination does not prep
   t.mock.method(Commands.prototype, "handleNominated", function (this: Commands, seq: number, index: number) {
     return Promise.all([handle.call(this, seq, index), handle.call(this, seq, index)]);
   });
-  const lock = await client.lock(t.name, { atLeast: "1h" });
+  const lock = await acquire(client, t.name, { atLeast: "1h" });
   const prepare = t.mock.fn();
   const { granted } = await enqueue(client, t.name, { prepare });
   await lock.handOver(undefined, { timeout });
@@ -44,19 +48,41 @@ test("a handover ends the minimum hold, and a duplicate nomination does not prep
   assert.equal(prepare.mock.callCount(), 1);
 });
 
-test("a waiter whose prepare callback throws leaves the queue", async (t) => {
+test("a waiter whose prepare callback throws still receives the lock", async (t) => {
+  const warn = t.mock.method(process, "emitWarning", () => {});
   await using client = new Client({ ttl: TTL });
-  const lock = await client.lock(t.name);
-  const { granted } = await enqueue(client, t.name, { prepare: () => Promise.reject(new RangeError()) });
-  const next = await enqueue(client, t.name, {});
-  await Promise.all([lock.nominate(), assert.rejects(granted, RangeError)]);
-  await lock.release();
-  assert((await next.granted).held);
+  const lock = await acquire(client, t.name);
+  const { granted } = await enqueue(client, t.name, { prepare: () => Promise.reject(new Error("cold cache")) });
+  const [successor] = await Promise.all([granted, lock.handOver(undefined, { timeout })]);
+  assert.equal(successor.previous.how, "handed on");
+  assert.match(String(warn.mock.calls[0]?.arguments[0]), /prepare failed: cold cache/);
+});
+
+test("a handover that is aborted after the nomination releases the lock", async (t) => {
+  await using client = new Client({ ttl: TTL });
+  const lock = await acquire(client, t.name);
+  const [stop, prepared] = [new AbortController(), deferred()];
+  const { granted } = await enqueue(client, t.name, { prepare: () => prepared.promise });
+  const nominate = lock.nominate.bind(lock);
+  t.mock.method(lock, "nominate", () => nominate().then(() => stop.abort()));
+  await assert.rejects(lock.handOver(undefined, { timeout, signal: stop.signal }), { name: "AbortError" });
+  assert.equal(lock.held, false);
+  assert((await granted).held);
+  prepared.resolve();
+});
+
+test("a lock with several names can be handed to a waiter for any of them", async (t) => {
+  await using client = new Client({ ttl: TTL });
+  const lock = await acquire(client, [`${t.name}/first`, t.name]);
+  const { granted } = await enqueue(client, t.name, {});
+  const [waiter] = (await client.get(t.name))?.waiters ?? [];
+  const [successor] = await Promise.all([granted, lock.handOver(waiter, { timeout })]);
+  assert(successor.held);
 });
 
 test("closing the client ends a handover and aborts the preparation", async (t) => {
   await using client = new Client({ ttl: TTL });
-  const lock = await client.lock(t.name);
+  const lock = await acquire(client, t.name);
   const preparing = deferred<AbortSignal>();
   const prepare = (signal: AbortSignal) => {
     preparing.resolve(signal);
@@ -102,7 +128,7 @@ test("an immediate break ends this client's own lease", async (t) => {
   await assert.rejects(client.breakLock("another lock", lease.token, { now: true }), { code: "not-held" });
   assert(lease.held);
   await client.breakLock(t.name, lease.token, { now: true });
-  await assert.rejects(lease.setValue(""), { code: "broken", by: "é".repeat(128) });
+  await assert.rejects(async () => await lease.setValue?.(""), { code: "broken", by: "é".repeat(128) });
 });
 
 test("setValue detects that a lease has ended", async (t) => {
@@ -110,6 +136,6 @@ test("setValue detects that a lease has ended", async (t) => {
   await using other = new Client({ ttl: TTL });
   const lease = await client.lease(t.name, { ttl: TTL });
   await other.releaseLease(lease.ref);
-  await assert.rejects(lease.setValue("late"), { code: "not-held" });
+  await assert.rejects(async () => await lease.setValue?.("late"), { code: "not-held" });
   assert.equal(lease.held, false);
 });

@@ -85,13 +85,16 @@ test("the constructor rejects settings that it would ignore", () => {
     [/did you mean ttl/, { TTL: 5000 }],
     [/did you mean ttl/, { ttl_seconds: 5 }],
     [/did you mean caFile/, { ca_file: "ca.pem" }],
-    [/use credential/, { password: SECRET }],
     [/did you mean credential/, { credentials: SECRET }],
     [/use tls/, { ssl: true }],
-    [/use tls/, { key: SECRET }],
+    [/use tls/, { cert: SECRET, key: SECRET }],
     [/lock name/, { keyPrefix: "app:" }],
-    [/each lock call/, { wait: 300 }],
-    [/each lock call/, { retryCount: 3 }],
+    [/'host'/, { host: process.env.LOCKD_ENDPOINTS?.split(":")[0], port: 1 }],
+    [/'url'/, { url: `tls://${process.env.LOCKD_ENDPOINTS}` }],
+    [/'host'/, { host: "127.0.0.9", port: 443 }],
+    [/'config'/, { config: { endpoints: ADDRESS } }],
+    [/use tls/, { tls: true, ca: SECRET }],
+    [/each call/, { atLeast: 300 }],
     [/invalid grace NaN/, { grace: NaN }],
     [/invalid ttl '5000'.*unit/, { ttl: "5000" }],
     [/invalid tls/, { tls: "" }],
@@ -115,9 +118,8 @@ test("calls reject arguments that they would ignore, before any effect", async (
     [/got String/, "other name"],
     [/got Boolean/, true],
     [/got Array/, ["other name"]],
-    [/'timeout' \(use wait/, { timeout: 60_000 }],
-    [/use wait/, { retryCount: 0 }],
-    [/use wait/, { blocking: false }],
+    [/'timeout' \(use wait/, { timeout: 300 }],
+    [/use wait/, { retryCount: 3 }],
     [/use wait/, { acquire_timeout: 1 }],
     [/did you mean wait/, { waitMs: 300 }],
     [/did you mean wait/, { wiat: 300 }],
@@ -126,7 +128,7 @@ test("calls reject arguments that they would ignore, before any effect", async (
     [/use shared/, { mode: "read" }],
     [/use shared/, { exclusive: false }],
     [/use slots/, { permits: 3 }],
-    [/use count/, { weight: 2 }],
+    [/use count/, { slots: 3, weight: 2 }],
     [/ttl/, { duration: 5000 }],
     [/use signal/, { abortSignal: AbortSignal.abort() }],
     [/new Client/, { endpoints: ADDRESS }],
@@ -154,8 +156,9 @@ test("calls reject arguments that they would ignore, before any effect", async (
     [/use ttl/, client, "takeLease", lease.ref, { expiresIn: TTL }],
     [/got Number/, lease, "renew", TTL],
     [/use ttl/, lease, "renew", { duration: TTL }],
-    [/AbortSignal.timeout/, lock, "setValue", "", { timeout: 1 }],
-    [/AbortSignal.timeout/, client, "get", name, { timeout: 1 }],
+    [/use wait/, client, "lock", name, { blocking: false }],
+    [/use wait/, client, "tryLock", name, { blocking: true }],
+    [/AbortSignal.timeout/, client, "watch", name, { timeout: 1 }],
     [/did you mean liveness/, client, "leader", name, { liveliness: true }],
     [/new Client/, client, "checkToken", name, 1, { endpoints: ADDRESS }],
     [/only selects by prefix/, client, "list", "", { limit: 1 }],
@@ -175,6 +178,20 @@ test("calls reject arguments that they would ignore, before any effect", async (
   assert.equal(await client.get(name), undefined);
   assert.equal(work.mock.callCount(), 0);
   assert(lock.held && lease.held);
+});
+
+test("a request that relies on a lock option of the constructor is rejected", async (t) => {
+  recordWarnings(t);
+  for (const options of [{ wait: 300 }, { acquireTimeout: 300 }, { shared: true }, { slots: 2 }]) {
+    await using client = new Client(options as object);
+    const message = new RegExp(`'${Object.keys(options)}' is not a default`);
+    await assert.rejects(client.lock(t.name), { code: "invalid", message });
+    await assert.rejects(
+      client.withLock(t.name, () => {}),
+      { code: "invalid", message },
+    );
+    await assert.rejects(client.lease(t.name, { ttl: TTL }), { code: "invalid", message });
+  }
 });
 
 test("unambiguous arguments are honored", async (t) => {
@@ -207,8 +224,6 @@ test("harmless input causes one warning", async (t) => {
   await call(client, "get", t.name, 0, [t.name]);
   assert.deepEqual(warnings, [
     "new Client: unknown option 'trace' is ignored",
-    "lock: unknown option 'endpoints' is ignored",
-    "lock: unknown option 'ttl' is ignored",
     "lock: unknown option 'trace' is ignored",
     "release: expected an options object, got String (the last argument is { signal })",
     "get: unknown option 'wait' is ignored",
