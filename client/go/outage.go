@@ -16,8 +16,9 @@ const (
 
 // An outage is a period in which connection attempts fail and no node sends a message.
 type outage struct {
-	start      time.Time
-	nextReport time.Duration // measured from start
+	start       time.Time
+	lastFailure time.Time
+	nextReport  time.Duration // measured from start
 }
 
 // unreachableHandler returns cfg.OnUnreachable or its default.
@@ -50,9 +51,11 @@ func (d *directory) reportUnreachable(start time.Time, err error) {
 func (d *directory) extendOutage(start time.Time) (elapsed time.Duration, reportDue bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.received.Swap(false) || d.outage.start.IsZero() {
+	// The nodes may have been reachable while an idle client made no attempts.
+	if d.received.Swap(false) || start.Sub(d.outage.lastFailure) > outageReportInterval {
 		d.outage = outage{start: start, nextReport: firstOutageReport}
 	}
+	d.outage.lastFailure = time.Now()
 	switch elapsed = time.Since(d.outage.start); {
 	case elapsed < d.outage.nextReport:
 		return elapsed, false

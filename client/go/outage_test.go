@@ -72,3 +72,26 @@ func TestOutageReportsAreRateLimited(t *testing.T) {
 		}
 	})
 }
+
+// TestSeparateOutagesAreNotJoined checks that the time in which a client made no attempt to connect
+// does not count as an outage.
+func TestSeparateOutagesAreNotJoined(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := mustGet[*client.Client](t)(client.New(client.Config{
+			Endpoints: []string{"n1:7400"},
+			Dial:      func(context.Context, string) (net.Conn, error) { return nil, errors.New("connection refused") },
+			OnUnreachable: func(elapsed time.Duration, _ error) {
+				t.Errorf("reported an outage of %v after failures that lasted one second", elapsed)
+			},
+		}))
+		for range 2 {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			if _, err := c.Get(ctx, "a"); !errors.Is(err, client.ErrUnavailable) {
+				t.Errorf("Get: got error %v, want ErrUnavailable", err)
+			}
+			cancel()
+			time.Sleep(time.Hour)
+		}
+		must(t, c.Close(t.Context()))
+	})
+}
