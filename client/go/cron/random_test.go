@@ -1,0 +1,215 @@
+//go:build unix
+
+package cron_test
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/client/go/cron"
+	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/lockd"
+)
+
+// The skew is the most that the documentation allows for this minimum hold time.
+const (
+	tickInterval = 10 * time.Second
+	tickMinHold  = 6 * time.Second
+	maxSkew      = tickMinHold / 2
+	replicaTTL   = 4 * time.Second
+)
+
+// The schedule has three phases: faults, recovery, and ticks that must all run.
+const (
+	faultyTicks   = 20
+	recoveryTicks = 3
+	totalTicks    = faultyTicks + recoveryTicks + 2
+)
+
+// TestRandomFaults runs a Locker's job and an Elector's job on three replicas with skewed clocks,
+// while replicas and nodes are partitioned and restarted. No tick may run twice, no two holders may
+// overlap, and every tick must run once the faults have ended.
+func TestRandomFaults(t *testing.T) {
+	for seed := range uint64(testcluster.EnvInt(t, "LOCKD_RUNS", 2)) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				simulate(t, testcluster.StartBubble(t, 3, func(_ int, c *lockd.Config) {
+					if seed%2 == 1 {
+						c.MaxClusterVersion = 4 // the client emulates the minimum hold time with a lease
+					}
+				}), seed)
+			})
+		})
+	}
+}
+
+func simulate(t *testing.T, cluster *testcluster.Cluster, seed uint64) {
+	s := &simulation{t: t, cluster: cluster, endpoints: cluster.Endpoints(), start: time.Now()}
+	hosts := []string{"a", "b", "c"}
+	for i, host := range hosts {
+		s.wg.Go(func() { s.runReplica(host, rand.New(rand.NewPCG(seed, uint64(i+1)))) })
+	}
+	s.injectFaults(hosts, rand.New(rand.NewPCG(seed, 0)))
+	s.wg.Wait()
+	for name, job := range map[string]*jobHistory{"Locker": &s.locked, "Elector": &s.elected} {
+		for tick, runs := range job.runsPerTick {
+			if runs > 1 || runs == 0 && tick >= faultyTicks+recoveryTicks {
+				t.Errorf("%s: tick %d ran %d times", name, tick, runs)
+			}
+		}
+	}
+}
+
+// A simulation is a cluster with replicas that schedule two jobs.
+type simulation struct {
+	t         *testing.T
+	cluster   *testcluster.Cluster
+	endpoints []string
+	start     time.Time // time of tick 0
+	wg        sync.WaitGroup
+
+	locked, elected jobHistory
+}
+
+// A process is one instance of a replica, from its start to its exit.
+type process struct {
+	client  *client.Client
+	locker  *cron.Locker[cron.Lock]
+	elector *cron.Elector
+}
+
+func (s *simulation) startProcess(host string) *process {
+	discard := slog.New(slog.DiscardHandler)
+	c := must(client.New(client.Config{
+		Endpoints: s.endpoints, Dial: s.cluster.Net.Host(host).Dial, TTL: replicaTTL, Logger: discard,
+	}))
+	return &process{
+		client:  c,
+		locker:  must(cron.NewLocker[cron.Lock](c, "jobs/", tickMinHold, cron.Logger(discard))),
+		elector: must(cron.NewElector(c, "scheduler", tickMinHold, cron.Logger(discard))),
+	}
+}
+
+// stopProcess closes the client. On a partitioned host, that has the same effect as a crash.
+func (s *simulation) stopProcess(p *process) {
+	ctx, cancel := context.WithTimeout(s.t.Context(), time.Second)
+	defer cancel()
+	_ = p.client.Close(ctx)
+}
+
+// runReplica starts both jobs at each tick, as gocron does.
+func (s *simulation) runReplica(host string, rng *rand.Rand) {
+	p := s.startProcess(host)
+	for tick := range totalTicks {
+		time.Sleep(time.Until(s.start.Add(time.Duration(tick)*tickInterval + randomDuration(rng, maxSkew))))
+		var length time.Duration
+		if tick < faultyTicks && rng.IntN(3) == 0 {
+			length = randomDuration(rng, 2*tickInterval)
+		}
+		s.startJobs(p, tick, length)
+		if tick < faultyTicks && rng.IntN(4) == 0 {
+			time.Sleep(randomDuration(rng, time.Second))
+			s.stopProcess(p)
+			p = s.startProcess(host)
+		}
+	}
+	time.Sleep(tickInterval)
+	s.stopProcess(p)
+}
+
+func (s *simulation) startJobs(p *process, tick int, length time.Duration) {
+	job := s.t.Context()
+	s.wg.Go(func() {
+		if l, err := p.locker.Lock(job, "report"); err == nil {
+			ctx, cancel := p.locker.Context(job)
+			s.locked.run(ctx, s.t, tick, length)
+			cancel()
+			_ = l.Unlock(job) // fails after a loss
+		}
+	})
+	s.wg.Go(func() {
+		if p.elector.IsLeader(job) == nil {
+			ctx, cancel := p.elector.Context(job)
+			defer cancel()
+			s.elected.run(ctx, s.t, tick, length)
+		}
+	})
+}
+
+// injectFaults applies one fault at a time until the first phase ends.
+func (s *simulation) injectFaults(hosts []string, rng *rand.Rand) {
+	nodes := []string{s.cluster.Name(0), s.cluster.Name(1), s.cluster.Name(2)}
+	for time.Since(s.start) < (faultyTicks-1)*tickInterval {
+		node, host := rng.IntN(len(nodes)), hosts[rng.IntN(len(hosts))]
+		length := randomDuration(rng, tickInterval)
+		network := s.cluster.Net
+		switch rng.IntN(5) {
+		case 0:
+			s.cluster.Crash(node)
+			time.Sleep(length)
+			s.cluster.Run(node)
+		case 1:
+			s.partition(nodes[node], nodes, length, network.Cut)
+		case 2:
+			s.partition(host, nodes, length, network.Cut)
+		case 3: // requests arrive, but responses do not
+			s.partition(host, nodes, length, func(host, node string) { network.CutOneWay(node, host) })
+		case 4:
+			network.Reset(host)
+		}
+		time.Sleep(randomDuration(rng, time.Second))
+	}
+}
+
+func (s *simulation) partition(host string, nodes []string, length time.Duration, cut func(host, node string)) {
+	for _, node := range nodes {
+		if node != host {
+			cut(host, node)
+			defer s.cluster.Net.Heal(host, node)
+		}
+	}
+	time.Sleep(length)
+}
+
+// A jobHistory records the runs of one job on all replicas.
+type jobHistory struct {
+	mu          sync.Mutex
+	runsPerTick [totalTicks]int
+	contexts    []context.Context // of every run so far; canceled when the run ends or loses its lock
+}
+
+// run records a run, and checks that any other valid run has the same hold. Only the runs of a
+// leader can share one.
+func (h *jobHistory) run(ctx context.Context, t *testing.T, tick int, length time.Duration) {
+	h.mu.Lock()
+	h.runsPerTick[tick]++
+	token, _ := client.TokenFrom(ctx)
+	for _, earlier := range h.contexts {
+		other, _ := client.TokenFrom(earlier)
+		if (other > token || other != token && earlier.Err() == nil) && ctx.Err() == nil {
+			t.Errorf("tick %d started with token %d after a run with token %d (error: %v)", tick, token, other, earlier.Err())
+		}
+	}
+	h.contexts = append(h.contexts, ctx)
+	h.mu.Unlock()
+	time.Sleep(length)
+}
+
+func randomDuration(rng *rand.Rand, limit time.Duration) time.Duration {
+	return time.Duration(rng.Int64N(int64(limit)))
+}
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
