@@ -104,6 +104,11 @@ func TestExit(t *testing.T) {
 	newEnvironment(t).run(t, findPython(t, "msgpack"), "unittest", "-v", "tests.test_exit")
 }
 
+func TestRunOnce(t *testing.T) {
+	t.Parallel()
+	newEnvironment(t).run(t, findPython(t, "msgpack"), "unittest", "-v", "tests.test_run_once")
+}
+
 func TestReload(t *testing.T) {
 	t.Parallel()
 	e := newEnvironment(t)

@@ -33,6 +33,7 @@ T = TypeVar("T")
 
 _MAX_DEFAULT_TIMEOUT = 10 * wire.SECOND  # long enough for the cluster to elect a new leader
 _EMBARGO = 16  # the outcome code of a restored cluster that does not grant locks yet
+_ADDRESS = re.compile(r" at 0x[0-9a-fA-F]+>")  # the end of an object's default repr
 
 _current: contextvars.ContextVar[Lock | AsyncLock] = contextvars.ContextVar("lockd.current_lock")
 
@@ -85,14 +86,14 @@ def run_once(
 
     def decorate(job: Callable[..., Any]) -> Callable[..., Any]:
         _check_job(job)
-        signature = inspect.signature(job)
-        name_of = _compile_name(name, signature) if isinstance(name, str) else name
+        # An inner decorator may supply some of the arguments of the function that it wraps.
+        signature = inspect.signature(job, follow_wrapped=False)
+        name_of = _compile_name(name, inspect.signature(job)) if isinstance(name, str) else name
 
         def new_attempt(*args: object, **kwargs: object) -> _Attempt:
             signature.bind(*args, **kwargs)  # a call that cannot succeed must not use up the run
-            return _Attempt(
-                client or _default_client(), name_of(*args, **kwargs), at_least if min_hold else None, limit
-            )
+            lock_name = _check_name(name_of(*args, **kwargs))
+            return _Attempt(client or _default_client(), lock_name, at_least if min_hold else None, limit)
 
         wrap = _wrap_async if inspect.iscoroutinefunction(job) else _wrap_blocking
         wrapper = functools.wraps(job)(wrap(job, new_attempt))
@@ -215,14 +216,26 @@ def _check_result(result: T) -> T:
     return result
 
 
+def _check_name(name: object) -> str:
+    """Reject a name that other replicas would not share, because each of them would run the job."""
+    if not isinstance(name, str):
+        raise wrong_type(f"invalid name {name!r}: the name function must return a str")
+    if _ADDRESS.search(name):
+        raise invalid(f"invalid name {name!r}: a memory address differs between processes; use the object's ID")
+    return name
+
+
 def _compile_name(template: str, signature: inspect.Signature) -> Callable[..., str]:
     """Return a function that fills in the template with the arguments of a call."""
     if not template:
         raise invalid("invalid name: must not be empty")
+    formatter = string.Formatter()
     try:
-        fields = [field for _, field, _, _ in string.Formatter().parse(template) if field is not None]
+        fields = [field for _, field, _, _ in formatter.parse(template) if field is not None]
     except ValueError as error:
         raise invalid(f"invalid name {template!r}: {error}") from None
+    if not fields:
+        return lambda *_args, **_kwargs: template.format()  # unescapes braces
     for field in fields:
         if re.split(r"[.\[]", field)[0] not in signature.parameters:
             raise invalid(f"invalid name {template!r}: {{{field}}} is not a parameter of the job")
@@ -230,6 +243,9 @@ def _compile_name(template: str, signature: inspect.Signature) -> Callable[..., 
     def fill(*args: object, **kwargs: object) -> str:
         bound = signature.bind(*args, **kwargs)
         bound.apply_defaults()
+        for field in fields:
+            if isinstance(formatter.get_field(field, (), bound.arguments)[0], (set, frozenset)):
+                raise invalid(f"invalid name {template!r}: the order of the set {{{field}}} differs between processes")
         return template.format_map(bound.arguments)
 
     return fill

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import inspect
 import os
 import socket
@@ -68,6 +69,31 @@ class RunOnceTest(ClientTest):
         self.assertEqual(inspect.getfullargspec(Service.sync).args, ["self", "tenant"])
         self.assertEqual((Service.sync.__name__, Service.sync.__doc__), ("sync", "Synchronize a tenant."))
         self.assertTrue(inspect.iscoroutinefunction(service.async_sync))
+
+    def test_name_that_differs_between_processes_is_rejected(self) -> None:
+        def job(value: object) -> None:
+            self.fail("the job ran")
+
+        cases: list[tuple[str | Callable[..., str], object]] = [
+            ("sync/{value}", object()),
+            ("sync/{value}", [job]),
+            ("sync/{value[0]}", [{"a", "b"}]),
+            (str, object()),
+        ]
+        for name, value in cases:
+            with self.subTest(name=name, value=value), self.assertRaisesRegex(lockd.Invalid, "between processes"):
+                run_once(name, at_least=0, client=self.client)(job)(value)
+
+    def test_inner_decorator_can_supply_arguments(self) -> None:
+        def job(session: str) -> str:
+            return session
+
+        @functools.wraps(job)
+        def with_session() -> str:
+            return job("session")
+
+        self.assertEqual(self.once(with_session)(), "session")
+        self.assertEqual(inspect.getfullargspec(self.once(with_session)).args, [])
 
     def test_loss_is_raised(self) -> None:
         def job() -> None:
