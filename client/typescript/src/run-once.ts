@@ -25,7 +25,8 @@ export interface RunOnceOptions {
   /**
    * How long the lock stays unavailable after the start of a run, even if the job fails. It should
    * be more than twice the clock skew between the replicas, and shorter than the job's interval. If
-   * it is 0, the lock only prevents overlapping runs.
+   * it is 0, the lock only prevents overlapping runs. A number is in milliseconds, and must otherwise
+   * be at least 1000.
    */
   atLeast: Duration;
   /**
@@ -148,6 +149,9 @@ function resolveSettings(options: RunOnceOptions): Settings {
   if (client !== undefined && typeof client?.withLock !== "function")
     throw invalid("client type", typeName(client), "a Client");
   const atLeast = checkDuration("atLeast", options.atLeast, 0, MAX_AT_LEAST);
+  // Such a number was almost certainly meant as seconds, and would not prevent a second run.
+  if (typeof options.atLeast === "number" && atLeast > 0 && atLeast < 1000)
+    throw invalid("atLeast", atLeast, `a unit for numbers below 1000, as in "${atLeast}s" or "${atLeast}ms"`);
   const timeout =
     options.timeout === undefined
       ? Math.min(atLeast / 2 || MAX_DEFAULT_TIMEOUT, MAX_DEFAULT_TIMEOUT)

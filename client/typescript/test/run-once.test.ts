@@ -80,7 +80,7 @@ test("an unresponsive cluster is an error", async (t) => {
   t.after(() => server.close());
   await once(server, "listening");
   await using client = new Client({ endpoints: `127.0.0.1:${(server.address() as AddressInfo).port}`, ttl: 1000 });
-  await assert.rejects(runOnce("once/outage", { atLeast: 100, client }, token)(), {
+  await assert.rejects(runOnce("once/outage", { atLeast: "100ms", client }, token)(), {
     code: "unavailable",
     message: /within 50 ms/,
   });
@@ -119,6 +119,7 @@ test("invalid arguments are rejected when the job is wrapped", () => {
     [/options/, "a", token],
     [/atLeast/, "a", {}, token],
     [/atLeast/, "a", { atLeast: "31d" }, token],
+    [/"50s" or "50ms"/, "a", { atLeast: 50 }, token],
     [/'at_least'/, "a", { at_least: 5 }, token],
     [/less than atLeast/, "a", { atLeast: "1s", timeout: "1s" }, token],
     [/client/, "a", { ...HOUR, client: "n1:7400" }, token],
