@@ -127,36 +127,55 @@ func pythonCommand(t *testing.T, module string, args ...string) []string {
 	return nil
 }
 
+// packageDir contains the lockd npm package, which the first test that needs it builds. TestMain
+// creates and removes the directory.
+var (
+	packageDir   string
+	packageBuild sync.Once
+	packageBuilt bool
+)
+
+// buildPackage builds the npm package in packageDir, unless another test has done so.
+func buildPackage(t *testing.T, root string) {
+	t.Helper()
+	packageBuild.Do(func() {
+		check.OK(t, os.CopyFS(packageDir+"/client/typescript", os.DirFS(root+"/client/typescript")))
+		check.OK(t, os.WriteFile(packageDir+"/package.json", []byte(check.Read(t, root+"/package.json")), 0o600))
+		check.OK(t, os.Symlink(root+"/node_modules", packageDir+"/node_modules"))
+		build := check.Command(t, "node", packageDir+"/client/typescript/build.mjs")
+		build.Env = append(os.Environ(), "PATH="+root+"/node_modules/.bin:"+os.Getenv("PATH"))
+		_, err := check.Output(build)
+		check.OK(t, err)
+		packageBuilt = true
+	})
+	if !packageBuilt {
+		t.Fatal("another test failed to build the npm package")
+	}
+}
+
 // compileTypeScript compiles a program in a project that has the lockd and node-cron packages, and
 // returns the path of the result.
 func compileTypeScript(t *testing.T, source string, flags ...string) string {
 	t.Helper()
 	root, dir := must(filepath.Abs("../..")), t.TempDir()
-	modules, pkg := filepath.Join(dir, "node_modules"), t.TempDir()
+	modules := filepath.Join(dir, "node_modules")
 	check.OK(t, os.Mkdir(modules, 0o700))
-	check.OK(t, os.CopyFS(pkg+"/client/typescript", os.DirFS(root+"/client/typescript")))
-	check.OK(t, os.WriteFile(pkg+"/package.json", []byte(check.Read(t, root+"/package.json")), 0o600))
-	for link, target := range map[string]string{
-		modules + "/lockd":     pkg,
-		modules + "/node-cron": root + "/integrations/node_modules/node-cron",
-		modules + "/@types":    root + "/node_modules/@types",
-		pkg + "/node_modules":  root + "/node_modules",
+	for name, target := range map[string]string{
+		"lockd":     packageDir,
+		"node-cron": root + "/integrations/node_modules/node-cron",
+		"@types":    root + "/node_modules/@types",
 	} {
 		if _, err := os.Stat(target); err != nil {
 			missing(t, "run npm ci in the repository root and in integrations: "+err.Error())
 		}
-		check.OK(t, os.Symlink(target, link))
+		check.OK(t, os.Symlink(target, filepath.Join(modules, name)))
 	}
+	buildPackage(t, root)
 	check.OK(t, os.WriteFile(filepath.Join(dir, "main.mts"), []byte(source), 0o600))
-	bin := filepath.Join(root, "node_modules/.bin")
-	build := check.Command(t, "node", pkg+"/client/typescript/build.mjs")
-	build.Env = append(os.Environ(), "PATH="+bin+string(filepath.ListSeparator)+os.Getenv("PATH"))
-	compile := check.Command(t, filepath.Join(bin, "tsc"),
+	compile := check.Command(t, root+"/node_modules/.bin/tsc",
 		append(flags, "--strict", "--skipLibCheck", "--module", "nodenext", "--types", "node", "main.mts")...)
 	compile.Dir = dir
-	for _, cmd := range []*exec.Cmd{build, compile} {
-		_, err := check.Output(cmd)
-		check.OK(t, err)
-	}
+	_, err := check.Output(compile)
+	check.OK(t, err)
 	return filepath.Join(dir, "main.mjs")
 }

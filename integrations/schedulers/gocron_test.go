@@ -24,12 +24,17 @@ func TestMain(m *testing.M) {
 	if mode := os.Getenv(gocronVariable); mode != "" {
 		runGocron(mode)
 	}
+	packageDir = must(os.MkdirTemp("", "lockd-package-"))
 	m.Run()
+	must(0, os.RemoveAll(packageDir))
 }
 
 // runGocron runs a replica until the process is killed. doc.go specifies its behavior.
 func runGocron(mode string) {
-	c := must(client.New(client.Config{Endpoints: []string{os.Getenv("LOCKD_ENDPOINTS")}, TTL: ttl}))
+	newClient := func(ttl time.Duration) *client.Client {
+		return must(client.New(client.Config{Endpoints: []string{os.Getenv("LOCKD_ENDPOINTS")}, TTL: ttl}))
+	}
+	c := newClient(ttl)
 	every := gocron.DurationJob(500 * time.Millisecond)
 	var scheduler gocron.Scheduler
 	if mode == "elector" {
@@ -39,7 +44,7 @@ func runGocron(mode string) {
 			gocron.WithSingletonMode(gocron.LimitModeReschedule)))
 	} else {
 		locker := must(cron.NewLocker[gocron.Lock](c, "jobs/", minHold))
-		hourlyLocker := must(cron.NewLocker[gocron.Lock](c, "jobs/", time.Hour))
+		hourlyLocker := must(cron.NewLocker[gocron.Lock](newClient(5*time.Minute), "jobs/", time.Hour))
 		listen := gocron.WithGlobalJobOptions(gocron.WithEventListeners(lockErrorListener(gocron.AfterLockError)))
 		scheduler = must(gocron.NewScheduler(gocron.WithDistributedLocker(locker), listen))
 		must(scheduler.NewJob(every, gocron.NewTask(work, jobContext(locker.Context)), gocron.WithName("work")))

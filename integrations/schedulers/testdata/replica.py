@@ -15,7 +15,7 @@ import lockd
 
 # Celery's pool processes inherit the client through a fork.
 client = lockd.Client(ttl=2)
-once_hourly = lockd.run_once("jobs/hourly", at_least="1h", client=client)
+once_hourly = lockd.run_once("jobs/hourly", at_least="1h", client=lockd.Client(ttl=300))
 once_work = lockd.run_once("jobs/work", at_least="1s", client=client)
 
 INTERVAL = 0.5

@@ -6,8 +6,6 @@ import { setTimeout } from "node:timers/promises";
 import { Client, currentLock, LockdError, runOnce } from "lockd";
 import cron from "node-cron";
 
-const client = new Client({ ttl: 2000 });
-
 function report(...words: unknown[]): void {
   appendFileSync("events", `${[process.env.LOCKD_IDENTITY, ...words].join(" ")}\n`);
 }
@@ -31,7 +29,8 @@ async function work(): Promise<string> {
   return run;
 }
 
-function schedule(name: string, atLeast: string, job: () => unknown): void {
+function schedule(name: string, atLeast: string, ttl: string, job: () => unknown): void {
+  const client = new Client({ ttl });
   const task = cron.schedule("* * * * * *", runOnce(`jobs/${name}`, { atLeast, client }, job));
   task.on("execution:finished", ({ execution }) => {
     if (execution?.result === undefined) report(name, "skip");
@@ -41,5 +40,5 @@ function schedule(name: string, atLeast: string, job: () => unknown): void {
   });
 }
 
-schedule("hourly", "1h", hourly);
-schedule("work", "1s", work);
+schedule("hourly", "1h", "5m", hourly);
+schedule("work", "1s", "2s", work);
