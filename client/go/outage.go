@@ -28,6 +28,7 @@ func unreachableHandler(cfg *Config) func(time.Duration, error) {
 	}
 	logger := cfg.Logger
 	return func(elapsed time.Duration, err error) {
+		//nolint:forbidigo // a program without a logger would otherwise wait silently
 		cmp.Or(logger, slog.Default()).Warn("cannot connect to any lockd node; retrying",
 			"elapsed", elapsed.Round(time.Second), "error", err)
 	}

@@ -36,7 +36,8 @@ func TestOutageIsLoggedByDefault(t *testing.T) {
 		}
 		must(t, c.Close(t.Context()))
 	})
-	if got := log.String(); strings.Count(got, "level=WARN") != 1 || !strings.Contains(got, "n1:7400: connection refused") {
+	got := log.String()
+	if strings.Count(got, "level=WARN") != 1 || !strings.Contains(got, "n1:7400: connection refused") {
 		t.Errorf("got log %q, want one warning with the address and the cause", got)
 	}
 }

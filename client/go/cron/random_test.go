@@ -41,18 +41,34 @@ func TestRandomFaults(t *testing.T) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				simulate(t, testcluster.StartBubble(t, 3, func(_ int, c *lockd.Config) {
+				cluster := testcluster.StartBubble(t, 3, func(_ int, c *lockd.Config) {
 					if seed%2 == 1 {
 						c.MaxClusterVersion = 4 // the client emulates the minimum hold time with a lease
 					}
-				}), seed)
+				})
+				s := &simulation{
+					t: t, cluster: cluster, endpoints: cluster.Endpoints(), start: time.Now(),
+					sleep: func(d time.Duration) { time.Sleep(d) },
+				}
+				s.run(seed)
 			})
 		})
 	}
 }
 
-func simulate(t *testing.T, cluster *testcluster.Cluster, seed uint64) {
-	s := &simulation{t: t, cluster: cluster, endpoints: cluster.Endpoints(), start: time.Now()}
+// A simulation is a cluster with replicas that schedule two jobs.
+type simulation struct {
+	t         *testing.T
+	cluster   *testcluster.Cluster
+	endpoints []string
+	start     time.Time           // time of tick 0
+	sleep     func(time.Duration) // waits on the bubble's clock
+	wg        sync.WaitGroup
+
+	locked, elected jobHistory
+}
+
+func (s *simulation) run(seed uint64) {
 	hosts := []string{"a", "b", "c"}
 	for i, host := range hosts {
 		s.wg.Go(func() { s.runReplica(host, rand.New(rand.NewPCG(seed, uint64(i+1)))) })
@@ -62,21 +78,10 @@ func simulate(t *testing.T, cluster *testcluster.Cluster, seed uint64) {
 	for name, job := range map[string]*jobHistory{"Locker": &s.locked, "Elector": &s.elected} {
 		for tick, runs := range job.runsPerTick {
 			if runs > 1 || runs == 0 && tick >= faultyTicks+recoveryTicks {
-				t.Errorf("%s: tick %d ran %d times", name, tick, runs)
+				s.t.Errorf("%s: tick %d ran %d times", name, tick, runs)
 			}
 		}
 	}
-}
-
-// A simulation is a cluster with replicas that schedule two jobs.
-type simulation struct {
-	t         *testing.T
-	cluster   *testcluster.Cluster
-	endpoints []string
-	start     time.Time // time of tick 0
-	wg        sync.WaitGroup
-
-	locked, elected jobHistory
 }
 
 // A process is one instance of a replica, from its start to its exit.
@@ -109,19 +114,19 @@ func (s *simulation) stopProcess(p *process) {
 func (s *simulation) runReplica(host string, rng *rand.Rand) {
 	p := s.startProcess(host)
 	for tick := range totalTicks {
-		time.Sleep(time.Until(s.start.Add(time.Duration(tick)*tickInterval + randomDuration(rng, maxSkew))))
+		s.sleep(time.Until(s.start.Add(time.Duration(tick)*tickInterval + randomDuration(rng, maxSkew))))
 		var length time.Duration
 		if tick < faultyTicks && rng.IntN(3) == 0 {
 			length = randomDuration(rng, 2*tickInterval)
 		}
 		s.startJobs(p, tick, length)
 		if tick < faultyTicks && rng.IntN(4) == 0 {
-			time.Sleep(randomDuration(rng, time.Second))
+			s.sleep(randomDuration(rng, time.Second))
 			s.stopProcess(p)
 			p = s.startProcess(host)
 		}
 	}
-	time.Sleep(tickInterval)
+	s.sleep(tickInterval)
 	s.stopProcess(p)
 }
 
@@ -130,7 +135,8 @@ func (s *simulation) startJobs(p *process, tick int, length time.Duration) {
 	s.wg.Go(func() {
 		if l, err := p.locker.Lock(job, "report"); err == nil {
 			ctx, cancel := p.locker.Context(job)
-			s.locked.run(ctx, s.t, tick, length)
+			s.locked.record(ctx, s.t, tick)
+			s.sleep(length)
 			cancel()
 			_ = l.Unlock(job) // fails after a loss
 		}
@@ -139,7 +145,8 @@ func (s *simulation) startJobs(p *process, tick int, length time.Duration) {
 		if p.elector.IsLeader(job) == nil {
 			ctx, cancel := p.elector.Context(job)
 			defer cancel()
-			s.elected.run(ctx, s.t, tick, length)
+			s.elected.record(ctx, s.t, tick)
+			s.sleep(length)
 		}
 	})
 }
@@ -154,7 +161,7 @@ func (s *simulation) injectFaults(hosts []string, rng *rand.Rand) {
 		switch rng.IntN(5) {
 		case 0:
 			s.cluster.Crash(node)
-			time.Sleep(length)
+			s.sleep(length)
 			s.cluster.Run(node)
 		case 1:
 			s.partition(nodes[node], nodes, length, network.Cut)
@@ -165,7 +172,7 @@ func (s *simulation) injectFaults(hosts []string, rng *rand.Rand) {
 		case 4:
 			network.Reset(host)
 		}
-		time.Sleep(randomDuration(rng, time.Second))
+		s.sleep(randomDuration(rng, time.Second))
 	}
 }
 
@@ -176,7 +183,7 @@ func (s *simulation) partition(host string, nodes []string, length time.Duration
 			defer s.cluster.Net.Heal(host, node)
 		}
 	}
-	time.Sleep(length)
+	s.sleep(length)
 }
 
 // A jobHistory records the runs of one job on all replicas.
@@ -186,21 +193,21 @@ type jobHistory struct {
 	contexts    []context.Context // of every run so far; canceled when the run ends or loses its lock
 }
 
-// run records a run, and checks that any other valid run has the same hold. Only the runs of a
+// record adds a run, and checks that any other valid run has the same hold. Only the runs of a
 // leader can share one.
-func (h *jobHistory) run(ctx context.Context, t *testing.T, tick int, length time.Duration) {
+func (h *jobHistory) record(ctx context.Context, t *testing.T, tick int) {
 	h.mu.Lock()
+	defer h.mu.Unlock()
 	h.runsPerTick[tick]++
 	token, _ := client.TokenFrom(ctx)
 	for _, earlier := range h.contexts {
 		other, _ := client.TokenFrom(earlier)
 		if (other > token || other != token && earlier.Err() == nil) && ctx.Err() == nil {
-			t.Errorf("tick %d started with token %d after a run with token %d (error: %v)", tick, token, other, earlier.Err())
+			t.Errorf("tick %d started with token %d after a run with token %d (error: %v)",
+				tick, token, other, earlier.Err())
 		}
 	}
 	h.contexts = append(h.contexts, ctx)
-	h.mu.Unlock()
-	time.Sleep(length)
 }
 
 func randomDuration(rng *rand.Rand, limit time.Duration) time.Duration {
