@@ -1,7 +1,10 @@
 package textfile
 
 import (
+	"encoding/pem"
+	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -19,3 +22,29 @@ func ReadPEM(path string) ([]byte, error) {
 }
 
 var indentation = regexp.MustCompile(`(?m)^[ \t\x{a0}]+`)
+
+// PEMWarnings returns a message for each file with a block that package pem would silently skip,
+// such as a truncated certificate in a bundle. It omits files that it cannot read, and pipes, which
+// can be read only once.
+func PEMWarnings(paths ...string) (warnings []string) {
+	for _, path := range slices.Compact(slices.Sorted(slices.Values(paths))) {
+		if !IsRegular(path) {
+			continue
+		}
+		if data, err := ReadPEM(path); err == nil && HasCorruptPEM(data) {
+			warnings = append(warnings, fmt.Sprintf("%s: skipping an incomplete or corrupt PEM block", path))
+		}
+	}
+	return warnings
+}
+
+// HasCorruptPEM reports whether data has a BEGIN or END line that is not part of a valid block.
+func HasCorruptPEM(data []byte) bool {
+	blocks := 0
+	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
+		blocks++
+	}
+	return len(pemBoundary.FindAll(data, -1)) > 2*blocks
+}
+
+var pemBoundary = regexp.MustCompile(`(?m)^-----(BEGIN|END) `)

@@ -29,3 +29,23 @@ func TestReadPEMKeepsEveryBlock(t *testing.T) {
 		}
 	}
 }
+
+func TestHasCorruptPEM(t *testing.T) {
+	block := string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: make([]byte, 100)}))
+	for _, test := range []struct {
+		name, text string
+		want       bool
+	}{
+		{"valid", "subject=a\n" + block + "\n" + block, false},
+		{"commented out", block + "#" + strings.ReplaceAll(block, "\n", "\n#"), false},
+		{"last block truncated", block + block[:50], true},
+		{"first block truncated", block[:50] + "\n" + block, true},
+		{"truncated without a newline", block + block[:50] + block, true},
+		{"missing BEGIN line", block[50:] + block, true},
+		{"invalid base64", block + strings.Replace(block, "AA", "A?", 1), true},
+	} {
+		if got := textfile.HasCorruptPEM([]byte(test.text)); got != test.want {
+			t.Errorf("%s: HasCorruptPEM() = %t, want %t", test.name, got, test.want)
+		}
+	}
+}

@@ -579,6 +579,18 @@ func TestRunReloadsChangedFiles(t *testing.T) {
 		if got := step(); strings.Count(got, "certificates reloaded") != 1 || !store.NotAfter().After(second) {
 			t.Errorf("repaired key: got log output %q and expiration %v, want one reload", got, store.NotAfter())
 		}
+
+		chain, err := os.ReadFile(cert)
+		if err != nil {
+			t.Fatal(err)
+		}
+		writeFile(t, cert, append(chain, chain[:100]...))
+		if got := step(); !strings.Contains(got, "server.pem: skipping an incomplete or corrupt PEM block") {
+			t.Errorf("truncated chain: got log output %q, want a warning", got)
+		}
+		if _, err := certs.ReplaceFirst(cert, &x509.Certificate{}); err == nil {
+			t.Error("ReplaceFirst dropped the truncated block")
+		}
 		cancel()
 		<-done
 	})

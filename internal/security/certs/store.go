@@ -114,6 +114,9 @@ func (s *Store) Run(ctx context.Context, log *slog.Logger) {
 		}
 		failedStamps = fileStamps{}
 		log.InfoContext(ctx, "certificates reloaded", "file", s.opts.Cert, "not_after", s.NotAfter())
+		for _, warning := range textfile.PEMWarnings(s.opts.Cert, s.opts.Key, s.opts.CA) {
+			log.WarnContext(ctx, "ignoring input", "problem", warning)
+		}
 	}
 }
 
