@@ -195,6 +195,9 @@ func runAccessCheck(_ context.Context, c *cmdContext) error {
 	if err != nil {
 		return err
 	}
+	for _, warning := range rules.Rules().Warnings() {
+		c.warnf("%s: %s", file, warning)
+	}
 	identity, verb, name := rules.Rules().Identity(args[0]), access.Verb(strings.ToLower(args[1])), ""
 	if len(args) == 3 {
 		name = args[2]

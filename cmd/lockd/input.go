@@ -13,10 +13,12 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
 	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/platform/netaddr"
+	"github.com/lockd/lockd/internal/platform/textfile"
 )
 
 // This file finds input that a command would otherwise ignore. Input that could select another
-// cluster, lock or level of security than intended is an error. The rest produces a warning.
+// cluster, lock or level of security than intended is an error. The rest produces a warning, which
+// is limited to terminals if the input is usual in correct scripts.
 
 // offlineCommands lists the commands that do not connect to a cluster, with their subcommands.
 var offlineCommands = []string{
@@ -27,12 +29,11 @@ var offlineCommands = []string{
 // textCommands lists the commands whose output has no JSON form.
 var textCommands = []string{"serve", "man", "completion", "keyring generate", "access credential"}
 
-// serveEquivalents maps a global flag to the node settings that it is mistaken for. The first one
-// is the closest.
+// serveEquivalents maps a global flag to the node settings that it is mistaken for.
 var serveEquivalents = map[string][]string{
 	"endpoints": {"listen-client", "join", "initial-cluster"},
-	"tls":       {"tls-cert"}, "cert": {"tls-cert"}, "key": {"tls-key"}, "cacert": {"tls-ca", "tls-client-ca"},
-	"credential-file": {"access-file"},
+	"tls":       {"tls-cert"}, "cert": {"tls-cert"}, "key": {"tls-key"},
+	"cacert": {"tls-cert", "tls-ca", "tls-client-ca"},
 }
 
 // isOneOf reports whether the running command is in commands, or is a subcommand of one of them.
@@ -71,17 +72,27 @@ func (c *cmdContext) warnf(format string, args ...any) {
 	}
 }
 
+// warnHarmlessf is like warnf, for input that does not change the result. Except for a node, it
+// prints only on a terminal or with --verbose, because cron emails any output.
+func (c *cmdContext) warnHarmlessf(format string, args ...any) {
+	if c.isOneOf("serve") || c.Verbose || terminal.IsTerminal(c.Stderr) {
+		c.warnf(format, args...)
+	}
+}
+
 // checkInput checks the command line and the environment. settings is nil if the command does not
 // read node settings.
 func (c *cmdContext) checkInput(settings *config.Config) error {
 	if c.isOneOf("complete") { // the shell would print messages in the middle of the prompt
 		return nil
 	}
-	isSet := func(name string) bool { return c.flags.IsSet(name) || settings != nil && settings.IsSet(name) }
-	for _, warning := range c.line.Warnings() {
+	for _, warning := range c.line.Warnings {
 		c.warnf("%s", warning)
 	}
-	if err := c.checkIgnoredFlags(isSet); err != nil {
+	for _, notice := range c.line.Notices() {
+		c.warnHarmlessf("%s", notice)
+	}
+	if err := c.checkIgnoredFlags(settings); err != nil {
 		return err
 	}
 	if c.isOneOf("serve") && settings.TLSCert == "" &&
@@ -93,24 +104,40 @@ func (c *cmdContext) checkInput(settings *config.Config) error {
 			return err
 		}
 	}
-	return c.checkEnvironment(isSet)
+	return c.checkEnvironment(settings)
+}
+
+// isSet reports whether a flag, a variable or the configuration file has set an option.
+func (c *cmdContext) isSet(settings *config.Config, name string) bool {
+	return c.flags.IsSet(name) || settings != nil && settings.IsSet(name)
 }
 
 // checkIgnoredFlags reports the global flags on the command line that the command does not use.
-func (c *cmdContext) checkIgnoredFlags(isSet func(name string) bool) error {
+func (c *cmdContext) checkIgnoredFlags(settings *config.Config) error {
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(c.flagNames))) {
-		switch settings := serveEquivalents[name]; {
+		switch {
 		case !c.ignoresFlag(name), name == "output" && !c.JSON:
 		case c.isOneOf("tls", "setup") && slices.Contains([]string{"cacert", "cert", "key"}, name):
 			return c.usageErrorf("--%s is for connecting to a cluster and has no effect on this command", name)
-		case c.isOneOf("serve") && settings != nil && c.isEnabled(name) && !slices.ContainsFunc(settings, isSet):
+		case c.isOneOf("serve") && c.replacesSetting(settings, name):
 			return c.usageErrorf("--%s is for connecting to a cluster; to configure this node, use --%s",
-				name, strings.Join(settings, " or --"))
+				name, strings.Join(serveEquivalents[name], " or --"))
 		default:
-			c.warnf("--%s has no effect on this command", name)
+			c.warnHarmlessf("--%s has no effect on this command", name)
 		}
 	}
 	return nil
+}
+
+// replacesSetting reports whether a global flag of "lockd serve" was given in place of a setting
+// without which the node is unsafe.
+func (c *cmdContext) replacesSetting(settings *config.Config, name string) bool {
+	if name == "endpoints" && slices.ContainsFunc(c.endpoints(), func(e string) bool { return c.isDefault(name, e) }) {
+		return false
+	}
+	equivalents := serveEquivalents[name]
+	return c.isEnabled(name) && !slices.ContainsFunc(equivalents, settings.IsSet) &&
+		slices.ContainsFunc(equivalents, settings.IsUnsafeToIgnore)
 }
 
 // isEnabled reports whether a flag has a value other than false or the empty string.
@@ -123,30 +150,46 @@ func (c *cmdContext) checkConnectionFlags() error {
 	if err := c.checkEndpoints(); err != nil {
 		return err
 	}
-	if slices.ContainsFunc([]string{"tls", "cacert", "cert"}, c.isEnabled) {
+	for _, warning := range textfile.PEMWarnings(
+		c.flags.String("cacert"), c.flags.String("cert"), c.flags.String("key")) {
+		c.warnf("%s", warning)
+	}
+	tlsFlags := []string{"tls", "cacert", "cert"}
+	if slices.ContainsFunc(tlsFlags, c.isEnabled) {
 		return nil
 	}
+	const noEffect = "%s has no effect without %s; the connection is not encrypted"
 	for _, option := range [][2]string{{"key", "--cert"}, {"server-name", "--tls or --cacert"}} {
 		switch name, required := option[0], option[1]; {
 		case !c.isEnabled(name):
-		case c.isOnCommandLine(name) && !c.flags.IsSet("tls"):
+		case c.isOnCommandLine(name) && !slices.ContainsFunc(tlsFlags, c.flags.IsSet):
 			return c.usageErrorf("--%s requires %s; without it, the connection is not encrypted", name, required)
-		default:
-			c.warnf("%s has no effect without %s; the connection is not encrypted", c.flagSource(name), required)
+		case name == "key" && textfile.IsRegular(c.flags.String(name)):
+			c.warnf(noEffect, c.flagSource(name), required)
+		default: // TLS was disabled explicitly, or the variable belongs to a script
+			c.warnHarmlessf(noEffect, c.flagSource(name), required)
 		}
 	}
 	return nil
 }
 
 // isCritical reports whether a flag selects the cluster, the kind of hold or the level of security.
-func (c *cmdContext) isCritical(name string) bool {
-	switch name {
-	case "output", "prefer", "timeout", "identity", "log-level", "log-format", "pprof", "lock-classes", "zone":
+func (c *cmdContext) isCritical(settings *config.Config, name string) bool {
+	switch {
+	case name == "", c.isOneOf("health"): // a failed health check would restart a working node
 		return false
+	case c.isOneOf("serve"):
+		return settings.IsUnsafeToIgnore(name)
+	}
+	switch name {
+	case "endpoints", "http", "tls", "cacert", "cert", "key", "server-name", "credential-file":
+		return true
 	case "ttl", "wait", "try", "shared", "slots", "grace", "lock-delay", "at-least":
 		return c.isOneOf("lock", "elect", "lease")
-	default: // a failed health check would restart a working node
-		return len(cmdline.EnvVars(cmdline.Lookup(c.line.Flags(), name))) > 0 && !c.isOneOf("health")
+	case "config", "data-dir", "token-floor", "name", "cluster-name", "initial-cluster":
+		return c.isOneOf("snapshot restore", "cluster recover")
+	default:
+		return false
 	}
 }
 
@@ -156,17 +199,19 @@ var alternativeFlags = map[string]string{
 }
 
 // checkEnvironment reports the LOCKD_* variables that lockd does not read.
-func (c *cmdContext) checkEnvironment(isSet func(name string) bool) error {
+func (c *cmdContext) checkEnvironment(settings *config.Config) error {
 	flags := slices.DeleteFunc(c.line.Flags(), func(f cli.Flag) bool { return c.ignoresFlag(f.Names()[0]) })
 	for _, v := range cmdline.UnknownVariables(os.Environ(), c.flags.App, flags) {
+		value, alternative := os.Getenv(v.Name), alternativeFlags[v.Flag]
 		switch {
-		case v.Flag == "" && !c.isOneOf("serve"):
-			// Scripts have variables of their own, such as LOCKD_BIN, and cron emails any output.
-			if c.Verbose || terminal.IsTerminal(c.Stderr) {
-				c.warnf("%s", v)
-			}
-		case !c.isCritical(v.Flag), isSet(v.Flag), isSet(alternativeFlags[v.Flag]),
-			c.isDefault(v.Flag, os.Getenv(v.Name)):
+		// Scripts have variables of their own, such as LOCKD_BIN, and pass some of them as flags.
+		case !c.isCritical(settings, v.Flag), c.isDefault(v.Flag, value),
+			c.isOnCommandLine(v.Flag), c.isOnCommandLine(alternative),
+			c.flags.IsSet(v.Flag) && strings.Contains(os.Getenv(cmdline.Variable(v.Flag)), value):
+			c.warnHarmlessf("%s", v)
+		case c.isSet(settings, v.Flag), c.isSet(settings, alternative),
+			// A nested command inherits the variables that were meant for the outer one.
+			os.Getenv(sessionVariable) != "" && c.isOneOf("lock", "elect", "lease"):
 			c.warnf("%s", v)
 		default:
 			return c.usageErrorf("%s", v)

@@ -13,63 +13,20 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 )
 
-func TestInputIsNotIgnored(t *testing.T) {
-	endpoint := startServer(t)
-	config := writeFile(t, "lockd.yaml", "data_dir: "+t.TempDir())
-	const serve = "serve --check-config "
-	for _, test := range []struct {
-		env, args string
-		code      int
-		stderr    string // empty if there must be no output
-	}{
-		// The rows without -e have invalid arguments, so that they never dial the default address.
-		{"LOCKD_ENDPOINT=NODE", "show", exit.Usage, "LOCKD_ENDPOINT; did you mean LOCKD_ENDPOINTS?"},
-		{"LOCKD_HOST=NODE", "ls a b", exit.Usage, "LOCKD_HOST; did you mean LOCKD_ENDPOINTS?"},
-		{"lockd_endpoints=NODE", "show", exit.Usage, "lockd_endpoints; did you mean LOCKD_ENDPOINTS?"},
-		{"LOCKD_URL=http://localhost:7403", "show", exit.Usage, "missing NAME"},
-		{"LOCKD_ADDR=NODE", "-e NODE lock a -c true", 0, "warning: unknown environment variable LOCKD_ADDR"},
-		{"LOCKD_CA_FILE=ca.pem", "-e NODE ls", exit.Usage, "did you mean LOCKD_CACERT?"},
-		{"LOCKD_TTL=5", "-e NODE lock a -c true", exit.Usage, "LOCKD_TTL; use the flag --ttl"},
-		{"LOCKD_TTL=5", "-e NODE lock a -c true --ttl 5", 0, "warning: unknown environment variable LOCKD_TTL"},
-		{"LOCKD_SHARED=no", "-e NODE lock a -c true", 0, "warning: unknown environment variable LOCKD_SHARED"},
-		{"LOCKD_PREFIX=a", "-e NODE history a", 0, "warning: unknown environment variable LOCKD_PREFIX"},
-		{"LOCKD_BIN=x", "-e NODE lock a -c true", 0, ""},
-		{"LOCKD_BIN=x", "-v version", 0, "warning: unknown environment variable LOCKD_BIN\n"},
-		{"LOCKD_TIMEOUT=soon", "-e NODE ls", exit.Usage, `invalid duration "soon" for LOCKD_TIMEOUT`},
-		{"LOCKD_TIMEOUT=1min LOCKD_TLS=no LOCKD_OUTPUT=JSON", "-e NODE lock a -c true", 0, ""},
-		{"LOCKD_DATADIR=x", serve, exit.Usage, "did you mean LOCKD_DATA_DIR?"},
-		{"LOCKD_DATADIR=x", serve + "--config " + config, 0, "warning: unknown environment variable LOCKD_DATADIR"},
-		{"LOCKD_LOGLEVEL=debug", serve, 0, "did you mean LOCKD_LOG_LEVEL?"},
-		{"LOCKD_TLS=1", serve, 0, "this node does not use TLS"},
-		{
-			"LOCKD_PORT=tcp://127.0.0.2:7400 LOCKD_SERVICE_HOST=127.0.0.2 LOCKD_SERVICE_PORT_HTTP=7403 " +
-				"LOCKD_PORT_7400_TCP_ADDR=127.0.0.2 LOCKD_HTTP_PORT=tcp://127.0.0.2:7403 " +
-				"LOCKD_TOKEN=1 LOCKD_EVENT_PID=1",
-			serve, 0, "",
-		},
+// An inputTest is a command line and its expected result.
+type inputTest struct {
+	env, args string // separated by spaces
+	code      int
+	stderr    string // empty if there must be no output
+}
 
-		{"", "-e lockd://NODE/, lock a -c true", 0, ""},
-		{"LOCKD_ENDPOINTS=a;b LOCKD_LISTEN_HTTP=off", "health", exit.Failure, "warning: LOCKD_ENDPOINTS: invalid"},
-		{"", "-e= show", exit.Usage, "--endpoints contains no address"},
-		{"", "-e https://NODE --tls=no ls", exit.Usage, "requires TLS, but --tls is false"},
-		{"", "-e https://NODE --timeout 100ms ls", exit.Unavailable, "TLS"},
-		{"", "-e NODE --key k.pem ls", exit.Usage, "--key requires --cert"},
-		{"LOCKD_SERVER_NAME=n1", "-e NODE ls", 0, "warning: LOCKD_SERVER_NAME has no effect without --tls"},
-		{"", "-e NODE --cacert= ls", 0, "warning: --cacert is empty"},
-		{"", "-e NODE --credential-file " + os.DevNull + " ls", 0, "is empty, so no credential is sent"},
-		{"", "-e NODE -o json ls -o table", 0, "warning: --output was given more than once"},
-		{"", "-e NODE -q lock a -c true --ttl 5 --ttl 6", 0, ""},
-		{"", "-e NODE ls --stale false", 0, "to set the flag, use --stale=false"},
-		{"", "-e NODE why a --shared --slots 2", exit.Usage, "mutually exclusive"},
-		{"", serve + "--cert n1.pem", exit.Usage, "to configure this node, use --tls-cert"},
-		{"", serve + "-e NODE", exit.Usage, "to configure this node, use --listen-client or"},
-		{"", serve + "-e NODE --listen-client NODE", 0, "warning: --endpoints has no effect on this command"},
-		{"", "keyring generate -o json", 0, "warning: --output has no effect on this command"},
-	} {
+// runInputTests runs each test in a process, after replacing the placeholders in it.
+func runInputTests(t *testing.T, placeholders *strings.Replacer, tests []inputTest) {
+	t.Helper()
+	for _, test := range tests {
 		t.Run(test.env+" "+test.args, func(t *testing.T) {
-			expand := func(text string) []string { return strings.Fields(strings.ReplaceAll(text, "NODE", endpoint)) }
-			p := newProcess(t, "", expand(test.args)...)
-			p.Env = append([]string{envRunMain + "=1"}, expand(test.env)...)
+			p := newProcess(t, "", strings.Fields(placeholders.Replace(test.args))...)
+			p.Env = append([]string{envRunMain + "=1"}, strings.Fields(placeholders.Replace(test.env))...)
 			code, stderr := p.start().exitCode(), p.stderr.String()
 			if code != test.code || !strings.Contains(stderr, test.stderr) || test.stderr == "" && stderr != "" {
 				t.Errorf("got exit code %d, stderr %q; want %d and %q", code, stderr, test.code, test.stderr)
@@ -78,10 +35,132 @@ func TestInputIsNotIgnored(t *testing.T) {
 	}
 }
 
+func TestInputIsNotIgnored(t *testing.T) {
+	runInputTests(t, strings.NewReplacer("NODE", startServer(t), "KEYFILE", writeFile(t, "k.pem", "")), []inputTest{
+		// The rows without an address have invalid arguments, so that they never dial the default.
+		{"LOCKD_ENDPOINT=NODE", "show", exit.Usage, "LOCKD_ENDPOINT; did you mean LOCKD_ENDPOINTS?"},
+		{"LOCKD_HOST=NODE", "ls a b", exit.Usage, "LOCKD_HOST; did you mean LOCKD_ENDPOINTS?"},
+		{"lockd_endpoints=NODE", "show", exit.Usage, "lockd_endpoints; did you mean LOCKD_ENDPOINTS?"},
+		{"LOCKD_URL=http://localhost:7403", "show", exit.Usage, "missing NAME"},
+		{"LOCKD_ADDR=127.0.0.9:1 LOCKD_ENDPOINTS=NODE", "ls", 0, "warning: unknown environment variable LOCKD_ADDR"},
+		{"LOCKD_CA_FILE=ca.pem", "-e NODE ls", exit.Usage, "did you mean LOCKD_CACERT?"},
+		{"LOCKD_TTL=5", "-e NODE lock a -c true", exit.Usage, "LOCKD_TTL; use the flag --ttl"},
+		{"LOCKD_TTL=5 LOCKD_SESSION=1", "-e NODE lock a -c true", 0, "warning: unknown environment variable LOCKD_TTL"},
+		{"LOCKD_PREFIX=a", "-v -e NODE history a", 0, "warning: unknown environment variable LOCKD_PREFIX"},
+		{"LOCKD_BIN=x", "-v version", 0, "warning: unknown environment variable LOCKD_BIN\n"},
+		{"LOCKD_TIMEOUT=soon", "-e NODE ls", exit.Usage, `invalid duration "soon" for LOCKD_TIMEOUT`},
+		{"LOCKD_TIMEOUT=1min LOCKD_TLS=no LOCKD_OUTPUT=JSON", "-e NODE lock a -c true", 0, ""},
+
+		{"", "-e lockd://NODE/, lock a -c true", 0, ""},
+		{"LOCKD_ENDPOINTS=a;b LOCKD_LISTEN_HTTP=off", "health", exit.Failure, "warning: LOCKD_ENDPOINTS: invalid"},
+		{"", "-e= show", exit.Usage, "warning: --endpoints contains no address; using 127.0.0.1:7400"},
+		{"LOCKD_ENDPOINTS=NODE", "-e= show", exit.Usage, "lockd: --endpoints contains no address"},
+		{"", "-e NODE,a;b ls", 0, `warning: --endpoints: invalid address "a;b"`},
+		{"", "-e a;b show", exit.Usage, `lockd: --endpoints: invalid address "a;b"`},
+		{"", "-e NODE,ssl://NODE ls", exit.Usage, "without ssl://"},
+		{"", "-e https://NODE --tls=no ls", exit.Usage, "requires TLS, but --tls is false"},
+		{"", "-e https://NODE --timeout 100ms ls", exit.Unavailable, "TLS"},
+		{"", "-e NODE --key k.pem ls", exit.Usage, "--key requires --cert"},
+		{"", "-e NODE --server-name n1 ls", exit.Usage, "--server-name requires --tls"},
+		{"LOCKD_KEY=KEYFILE", "-e NODE ls", 0, "warning: LOCKD_KEY has no effect without --cert"},
+		{"LOCKD_SERVER_NAME=n1", "-v -e NODE ls", 0, "warning: LOCKD_SERVER_NAME has no effect without --tls"},
+		{"", "-v -e NODE --cacert= ls", 0, "warning: --cacert is empty"},
+		{"", "-e NODE --credential-file " + os.DevNull + " ls", 0, "is empty, so no credential is sent"},
+		{"", "-v -e NODE -o json ls -o table", 0, "warning: --output was given more than once"},
+		{"", "-e NODE ls --stale false", 0, "to set the flag, use --stale=false"},
+		{"", "-e NODE why a --shared --slots 2", 0, "warning: --shared has no effect with --slots"},
+		{"", "-e NODE why a --slots -1", 0, "warning: --slots has no effect"},
+		{"", "-v keyring generate -o json", 0, "warning: --output has no effect on this command"},
+	})
+}
+
+// TestHarmlessInputIsQuiet checks that correct scripts write nothing to standard error, because
+// cron emails any output.
+func TestHarmlessInputIsQuiet(t *testing.T) {
+	runInputTests(t, strings.NewReplacer("NODE", startServer(t)), []inputTest{
+		{"LOCKD_BIN=x LOCKD_VERBOSE=0 LOCKD_COMMAND=true", "-e NODE lock a -c true", 0, ""},
+		{"LOCKD_ADDR=NODE LOCKD_TTL=5", "-e NODE lock a -c true --ttl 5", 0, ""},
+		{"LOCKD_ENDPOINT=NODE LOCKD_HOST=127.0.0.1 LOCKD_ENDPOINTS=NODE", "lock a -c true", 0, ""},
+		{"LOCKD_WAIT=5 LOCKD_SHARED=no", "-e NODE lock a -c true --try", 0, ""},
+		{"LOCKD_KEY=jobs/a LOCKD_SERVER_NAME=n1", "-e NODE lock jobs/a -c true", 0, ""},
+		{"", "-e NODE --cacert= --cert= --key= --server-name n1 lock a -c true", 0, ""},
+		{"", "-e NODE lock a -c true --ttl 5 --ttl 6", 0, ""},
+		{"", "-e NODE --timeout 5s version", 0, ""},
+	})
+}
+
+// TestNodeStartsUnlessInputIsUnsafe checks that input which earlier releases ignored does not stop
+// a rolling upgrade.
+func TestNodeStartsUnlessInputIsUnsafe(t *testing.T) {
+	const block = "-----BEGIN CERTIFICATE-----\nAAAA"
+	dir := t.TempDir()
+	for _, command := range []string{"tls ca", "tls node n1"} {
+		if _, stderr, code := runInProcess(t, append(strings.Fields(command), "--dir", dir)...); code != 0 {
+			t.Fatalf("%s: got exit code %d, stderr: %s", command, code, stderr)
+		}
+	}
+	ca, err := os.ReadFile(filepath.Join(dir, "ca.pem"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	placeholders := strings.NewReplacer(
+		"NEW", "serve --check-config --data-dir "+t.TempDir(),
+		"OLD", "serve --check-config --data-dir "+dir,
+		"WITH_TLS", "--tls-cert "+filepath.Join(dir, "n1.pem")+" --tls-key "+filepath.Join(dir, "n1.key"),
+		"BUNDLE", writeFile(t, "bundle.pem", string(ca)+block),
+		"ZONE_FILE", writeFile(t, "zone.yaml", "name: n1\n---\n---\nzone: a"),
+		"TLS_FILE", writeFile(t, "tls.yaml", "name: n1\n---\n---\ntls_cert: a"),
+		"RULES", writeFile(t, "rules.yaml", "anonymous: {at_most: {requests_per_second: 2.5}}"),
+	)
+	const emptyKey = " --gossip-key-file " + os.DevNull
+	runInputTests(t, placeholders, []inputTest{
+		{"LOCKD_DATADIR=x", "serve --check-config", exit.Usage, "did you mean LOCKD_DATA_DIR?"},
+		{"LOCKD_DATADIR=x", "NEW", 0, "warning: unknown environment variable LOCKD_DATADIR"},
+		{"LOCKD_CONF=x", "NEW", exit.Usage, "did you mean LOCKD_CONFIG?"},
+		{"LOCKD_CONF=x LOCKD_JOINS=x LOCKD_GOSSIP_KEY=x", "OLD", 0, "did you mean LOCKD_CONFIG?"},
+		{"LOCKD_NODE_NAME=x LOCKD_MINFREE=1 LOCKD_GOSSIP_KEY=x", "NEW", 0, "did you mean LOCKD_NAME?"},
+		{"LOCKD_TLS_CERT_FILE=x", "OLD", exit.Usage, "did you mean LOCKD_TLS_CERT?"},
+		{"LOCKD_ACCESSFILE=x", "OLD", exit.Usage, "did you mean LOCKD_ACCESS_FILE?"},
+		{"LOCKD_TLS=1", "NEW", 0, "this node does not use TLS"},
+		{
+			"LOCKD_PORT=tcp://127.0.0.2:7400 LOCKD_SERVICE_HOST=127.0.0.2 LOCKD_SERVICE_PORT_HTTP=7403 " +
+				"LOCKD_PORT_7400_TCP_ADDR=127.0.0.2 LOCKD_HTTP_PORT=tcp://127.0.0.2:7403 " +
+				"LOCKD_TOKEN=1 LOCKD_EVENT_PID=1",
+			"NEW", 0, "",
+		},
+
+		{"", "OLD --cert n1.pem", exit.Usage, "to configure this node, use --tls-cert"},
+		{"", "OLD WITH_TLS --cacert ca.pem --credential-file x", 0, "warning: --cacert has no effect"},
+		{"", "NEW -e 127.0.0.2:1", exit.Usage, "to configure this node, use --listen-client or"},
+		{"", "NEW -e 127.0.0.2:1 --listen-client 127.0.0.2:1", 0, "warning: --endpoints has no effect"},
+		{"", "NEW -e localhost", 0, "warning: --endpoints has no effect"},
+		{"", "OLD -e 127.0.0.2:1", 0, "warning: --endpoints has no effect"},
+
+		{"", "NEW --max-connections -1", 0, "max_connections is negative; using the default"},
+		{"", "NEW --hello-timeout -1s", 0, "hello_timeout is negative; using the default"},
+		{"", "NEW --listen-gossip off --advertise-gossip off", 0, ""},
+		{"", "NEW --join 127.0.0.2" + emptyKey, exit.Usage, "is empty; create a key"},
+		{"", "OLD --join 127.0.0.2" + emptyKey, 0, "warning: gossip_key_file"},
+		{"", "NEW" + emptyKey, 0, "warning: gossip_key_file"},
+		{"", "NEW --config ZONE_FILE", 0, "zone.yaml:4: unexpected second YAML document"},
+		{"", "OLD --config TLS_FILE", exit.Usage, "tls.yaml:4: unexpected second YAML document"},
+		{"", "NEW --access-file RULES", 0, "line 1: quota requests_per_second is not a whole number; using 2"},
+		{"", "NEW WITH_TLS --tls-client-ca BUNDLE", 0, "skipping an incomplete or corrupt PEM block"},
+		{"", "-e 127.0.0.2:1 --cacert BUNDLE show", exit.Usage, "skipping an incomplete or corrupt PEM block"},
+	})
+}
+
 func TestParseEndpoints(t *testing.T) {
 	got, isTLS, err := parseEndpoints([]string{"n1 N2:1", " https://n3/\r", ""})
 	if diff := cmp.Diff([]string{"n1:7400", "N2:1", "n3:7400"}, got); diff != "" || !isTLS || err != nil {
 		t.Errorf("got TLS %t, error %v; endpoints (-want +got):\n%s", isTLS, err, diff)
+	}
+}
+
+func TestParseEndpointsOmitsInvalidItems(t *testing.T) {
+	got, _, err := parseEndpoints([]string{`"n1`, "n2", "n3 9000"})
+	if diff := cmp.Diff([]string{"n2:7400"}, got); diff != "" || err == nil {
+		t.Errorf("got error %v; endpoints (-want +got):\n%s", err, diff)
 	}
 }
 

@@ -61,7 +61,7 @@ func (c *cmdContext) parseLeaseRef() (ref client.LeaseRef, words []string, err e
 	}
 	first := strings.TrimRight(strings.SplitN(args[0], ".", 3)[2], "\r\n")
 	if len(args) > 1 && strings.Contains(first, " ") {
-		return ref, nil, cmp.Or(c.line.UnknownFlag, c.unexpectedArg(args[1], ""))
+		return ref, nil, c.unexpectedArg(args[1], "")
 	}
 	return ref, append([]string{first}, args[1:]...), nil
 }

@@ -29,6 +29,7 @@ func TestUnquotedLeaseReference(t *testing.T) {
 	}
 	for _, name := range []string{
 		"gpu 4", "gpu  4", " gpu", "gpu ", "jobs/*", "rm * now", "rm *1.log", "rsync -a /data",
+		"du -h /data", "man --help",
 		`$(a) 'b' "c"; \d & [e]`,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -84,6 +85,10 @@ func TestExtraArgumentAfterLeaseReference(t *testing.T) {
 				}
 			}
 		}
+		args := append([]string{"-e", endpoint, "lease", "release"}, strings.Fields(ref+" -h")...)
+		if _, stderr, code := runInProcess(t, args...); code != exit.Usage {
+			t.Errorf("%q: got exit code %d, stderr: %s", args, code, stderr)
+		}
 		if _, stderr, code := runInProcess(t, "-e", endpoint, "lease", "release", ref+"\r"); code != 0 {
 			t.Errorf("release %q after the errors: got exit code %d, stderr: %s", name, code, stderr)
 		}
@@ -118,4 +123,14 @@ func TestLeaseOfSeveralNames(t *testing.T) {
 	run(0, "release", view.Reference)
 	run(exit.Failure, "set-value", view.Reference, "--value", "step 3")
 	run(0, "acquire", "--all", "c", "b", "--try")
+}
+
+func TestHelpOfLeaseCommand(t *testing.T) {
+	ref := client.LeaseRef{Name: "gpu 4", Token: 1}.String()
+	for _, args := range [][]string{{"-h"}, {"-h", "a.1.b"}, {"REFERENCE", "-h"}, {ref, "--help"}} {
+		stdout, _, code := runInProcess(t, append([]string{"-e", "127.0.0.2:1", "lease", "renew"}, args...)...)
+		if code != 0 || !strings.Contains(stdout, "Extend a lease") {
+			t.Errorf("%q: got exit code %d, stdout: %s", args, code, stdout)
+		}
+	}
 }

@@ -16,6 +16,9 @@ import (
 // keeperVariable is set in the background process of "lockd lock --for".
 const keeperVariable = "LOCKD_KEEPER"
 
+// sessionVariable is set for the command that runs under a lock.
+const sessionVariable = "LOCKD_SESSION"
+
 // commandEnv returns the inherited environment plus the variables that describe the lock.
 func (c *cmdContext) commandEnv(ctx context.Context, req *lockRequest, l *client.Lock) []string {
 	vars := []string{
@@ -23,7 +26,7 @@ func (c *cmdContext) commandEnv(ctx context.Context, req *lockRequest, l *client
 		"LOCKD_LOCK=" + strings.Join(req.names, "\n"),
 		fmt.Sprintf("LOCKD_TOKEN=%d", l.Token()),
 		tokensVariable + "=" + tokenList(l.Token()),
-		"LOCKD_SESSION=" + l.Session().ID().String(),
+		sessionVariable + "=" + l.Session().ID().String(),
 		"LOCKD_ENDPOINTS=" + strings.Join(c.endpoints(), ","),
 		fmt.Sprintf("LOCKD_TTL_MS=%d", req.ttl.Milliseconds()),
 		// Always set, so that a nested command never inherits the values of an outer lock.

@@ -86,7 +86,6 @@ func (c *cmdContext) parseLockRequest() (*lockRequest, error) {
 
 // validateLockFlags rejects invalid or conflicting lock options.
 func (c *cmdContext) validateLockFlags(req *lockRequest) error {
-	modeErr := c.validateModeFlags()
 	switch f := c.flags; {
 	case len(req.names) == 0:
 		return c.usageErrorf("missing lock name before --")
@@ -96,25 +95,6 @@ func (c *cmdContext) validateLockFlags(req *lockRequest) error {
 		return c.unexpectedArg(req.names[1], ": use --all for several locks")
 	case len(req.names) > 1 && !req.multiLock:
 		return c.unexpectedArg(req.names[1], ": put the command after --, or use --all for several locks")
-	case modeErr != nil:
-		return modeErr
-	case f.Bool("try") && f.IsSet("wait"):
-		return c.usageErrorf("--try and --wait are mutually exclusive")
-	case req.conflictExitCode < 0 || req.conflictExitCode > 255:
-		return c.usageErrorf("invalid --conflict-exit-code %d: must be between 0 and 255", req.conflictExitCode)
-	case req.ttl < time.Second || req.ttl > maxSessionTTL:
-		return c.usageErrorf("invalid --ttl %s: must be between 1s and 10m (the TTL is renewed while lockd runs)",
-			apitypes.FormatDuration(req.ttl))
-	case req.stopTime < 0 || req.stopTime > req.minTimeToExpiry()/2:
-		return c.usageErrorf("invalid --stop-time %v: must be at most half of --ttl or --grace (%v)",
-			req.stopTime, req.minTimeToExpiry())
-	}
-	return nil
-}
-
-// validateModeFlags rejects invalid or conflicting values of --shared, --slots and --take.
-func (c *cmdContext) validateModeFlags() error {
-	switch f := c.flags; {
 	case f.Bool("shared") && f.Int("take") != 0:
 		return c.usageErrorf("--shared and --take are mutually exclusive")
 	case f.Bool("shared") && f.IsSet("slots"):
@@ -125,6 +105,16 @@ func (c *cmdContext) validateModeFlags() error {
 		return c.usageErrorf("--take requires --slots")
 	case f.Int("take") < 0 || f.Int("take") > f.Int("slots"):
 		return c.usageErrorf("invalid --take %d: must be between 1 and --slots %d", f.Int("take"), f.Int("slots"))
+	case f.Bool("try") && f.IsSet("wait"):
+		return c.usageErrorf("--try and --wait are mutually exclusive")
+	case req.conflictExitCode < 0 || req.conflictExitCode > 255:
+		return c.usageErrorf("invalid --conflict-exit-code %d: must be between 0 and 255", req.conflictExitCode)
+	case req.ttl < time.Second || req.ttl > maxSessionTTL:
+		return c.usageErrorf("invalid --ttl %s: must be between 1s and 10m (the TTL is renewed while lockd runs)",
+			apitypes.FormatDuration(req.ttl))
+	case req.stopTime < 0 || req.stopTime > req.minTimeToExpiry()/2:
+		return c.usageErrorf("invalid --stop-time %v: must be at most half of --ttl or --grace (%v)",
+			req.stopTime, req.minTimeToExpiry())
 	}
 	return nil
 }

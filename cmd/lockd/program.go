@@ -176,7 +176,7 @@ func globalFlags() []cli.Flag {
 		&cli.StringSliceFlag{
 			Name: "endpoints", Aliases: []string{"e"}, EnvVars: []string{"LOCKD_ENDPOINTS"},
 			Usage: "Client addresses of one or more nodes, `HOST:PORT`,...",
-			Value: cli.NewStringSlice("127.0.0.1:7400"),
+			Value: cli.NewStringSlice(defaultEndpoint),
 		},
 		&cli.StringFlag{
 			Name: "prefer", EnvVars: []string{"LOCKD_PREFER"}, Value: string(client.PreferLeader),

@@ -97,6 +97,9 @@ func runServe(ctx context.Context, c *cmdContext) error {
 		return err
 	}
 	d.tls = tls
+	for _, warning := range d.settings.Warnings() {
+		c.warnf("%s", warning)
+	}
 	if c.flags.Bool("check-config") {
 		return d.printSettings(c.Stdout)
 	}
@@ -169,9 +172,7 @@ func (d *daemon) run(ctx context.Context, cfg lockd.Config) error {
 			"http", a.HTTP, "version", version())
 		close(serving)
 	}
-	for _, warning := range *d.deferredWarnings {
-		d.log.Warn("ignoring input", "problem", warning)
-	}
+	d.logWarnings(*d.deferredWarnings)
 	if d.settings.Dev {
 		d.log.Warn("running in dev mode; all state is lost on exit")
 	}
@@ -321,7 +322,14 @@ func (d *daemon) reload() {
 		}
 	}
 	d.settings = newSettings
+	d.logWarnings(newSettings.Warnings())
 	d.log.Info("reloaded settings", "changed", changedKeys, "after_restart", restartKeys)
+}
+
+func (d *daemon) logWarnings(warnings []string) {
+	for _, warning := range warnings {
+		d.log.Warn("ignoring input", "problem", warning)
+	}
 }
 
 // auditReopenTimeout limits the time to reopen the audit log.

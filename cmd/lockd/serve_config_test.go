@@ -68,14 +68,11 @@ func TestMalformedConfigFile(t *testing.T) {
 		"listen_client: https://n1": `FILE:1: listen_client: "https://n1" requires TLS`,
 
 		"listen_raft: :1\ninitial_cluster: a=b": `FILE:2: initial_cluster: invalid address "b" (use host:port)`,
-		"max_in_flight: -1":                     "must not be negative",
 		"http_public_url: ftp://a":              "FILE:1: http_public_url: invalid public URL",
 		"history_retention: 7":                  `missing unit in duration "7" (use e.g. 7d or 7h)`,
-		"name: n1\n---\n---\nzone: a":           "FILE:4: unexpected second YAML document after ---",
 		"data_dir: a\ndata-dir: b":              "FILE:2: duplicate key data-dir (first set on line 1)",
 		"```yaml\nname: n1\n```\n":              "FILE:1: unexpected Markdown code fence",
 		"zone: a\nname:\u00a0n1\n":              "FILE:2: unexpected no-break space",
-		"gossip_key_file: " + os.DevNull:        "is empty; create a key with: lockd keyring generate",
 	} {
 		file := writeFile(t, "lockd.yaml", text)
 		_, stderr, code := runCheckConfig(t, "--config", file)

@@ -66,8 +66,11 @@ func runWhy(ctx context.Context, c *cmdContext) error {
 	if err != nil {
 		return err
 	}
-	if err := c.validateModeFlags(); err != nil {
-		return err
+	switch slots := c.flags.Int("slots"); {
+	case slots < 0:
+		c.warnf("--slots has no effect, because it is negative")
+	case slots > 0 && c.flags.Bool("shared"):
+		c.warnf("--shared has no effect with --slots")
 	}
 	return c.queryWithStaleHint(ctx, func(ctx context.Context, cl *client.Client) error {
 		explain := cl.Explain

@@ -81,22 +81,6 @@ func Parse(text []byte) (*Rules, error) {
 	return rules, err
 }
 
-// checkNoMoreDocuments returns an error if a remaining YAML document has content.
-func checkNoMoreDocuments(decoder *yaml.Decoder) error {
-	for {
-		var extra yaml.Node
-		switch err := decoder.Decode(&extra); {
-		case errors.Is(err, io.EOF):
-			return nil
-		case err != nil:
-			return err
-		case extra.Content[0].Tag != "!!null":
-			return fmt.Errorf("line %d: unexpected second YAML document after ---; put all rules in one document",
-				extra.Content[0].Line)
-		}
-	}
-}
-
 func parse(text []byte) (*Rules, error) {
 	var spec fileSpec
 	decoder := yaml.NewDecoder(bytes.NewReader(text))
@@ -104,15 +88,13 @@ func parse(text []byte) (*Rules, error) {
 	if err := decoder.Decode(&spec); err != nil && !errors.Is(err, io.EOF) {
 		return nil, errors.New(yamlErrorReplacer.Replace(err.Error()))
 	}
-	if err := checkNoMoreDocuments(decoder); err != nil {
-		return nil, err
-	}
 	sum := sha256.Sum256(bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n")))
 	p := parser{rules: &Rules{
 		identities: make(map[string]*Identity),
 		byCertName: make(map[string]*Identity),
 		checksum:   hex.EncodeToString(sum[:6]),
 	}}
+	p.checkExtraDocuments(decoder)
 	for _, name := range slices.Sorted(maps.Keys(spec.Identities)) {
 		if name == Anonymous {
 			p.errorf(0, "%q must be a top-level key, not an entry in identities", Anonymous)
@@ -140,11 +122,42 @@ type parser struct {
 }
 
 func (p *parser) errorf(line int, format string, args ...any) {
+	p.errs = append(p.errs, lineErrorf(line, format, args...))
+}
+
+// warnf records a problem that cannot be an error, because nodes of earlier releases start with it.
+func (p *parser) warnf(line int, format string, args ...any) {
+	p.rules.warnings = append(p.rules.warnings, lineErrorf(line, format, args...).Error())
+}
+
+// lineErrorf returns an error that starts with the line number, unless line is 0.
+func lineErrorf(line int, format string, args ...any) error {
 	err := fmt.Errorf(format, args...)
 	if line > 0 {
 		err = fmt.Errorf("line %d: %w", line, err)
 	}
-	p.errs = append(p.errs, err)
+	return err
+}
+
+// checkExtraDocuments reports a YAML document with content after the first one.
+func (p *parser) checkExtraDocuments(decoder *yaml.Decoder) {
+	for isSecond := true; ; isSecond = false {
+		report := p.warnf
+		if isSecond {
+			report = p.errorf
+		}
+		var extra yaml.Node
+		switch err := decoder.Decode(&extra); {
+		case errors.Is(err, io.EOF):
+			return
+		case err != nil:
+			report(0, "%v", err)
+			return
+		case extra.Content[0].Tag != "!!null":
+			report(extra.Content[0].Line, "unexpected second YAML document after ---; put all rules in one document")
+			return
+		}
+	}
 }
 
 func (p *parser) addIdentity(name string, spec identitySpec) {
@@ -191,19 +204,24 @@ func (p *parser) setQuota(q *Quota, key string, value *yaml.Node) {
 		"connections": &q.Connections,
 	}[strings.ReplaceAll(strings.ToLower(key), "-", "_")]
 	n, err := apitypes.ParseCount(value.Value)
-	if value.Tag == "!!int" { // YAML also has octal and hexadecimal integers
+	switch {
+	case value.Tag == "!!int": // YAML also has octal and hexadecimal integers
 		err = value.Decode(&n)
+	case value.Tag == "!!float" && err != nil:
+		err = value.Decode(&n) // rounds down
+		p.warnf(value.Line, "quota %s is not a whole number; using %d", key, n)
 	}
 	switch {
 	case field == nil:
 		p.errorf(value.Line, "unknown quota %q (use sessions, holds, waits, requests_per_second or connections)", key)
-	case *field != 0:
-		p.errorf(value.Line, "duplicate quota %q", key)
 	case err != nil || n < 1 || n > math.MaxUint32:
 		p.errorf(value.Line,
 			"invalid value %q for quota %s: use a number from 1 to 4294967295, or omit it for no limit",
 			value.Value, key)
 	default:
+		if *field != 0 {
+			p.warnf(value.Line, "duplicate quota %q; using %d", key, n)
+		}
 		*field = uint32(n)
 	}
 }

@@ -22,14 +22,35 @@ func TestQuotasAsPeopleTypeThem(t *testing.T) {
 	}
 }
 
+// TestParseWarnings covers files that nodes of earlier releases accept.
+func TestParseWarnings(t *testing.T) {
+	for _, test := range []struct {
+		text, warning string
+		holds         uint32
+	}{
+		{"anonymous: {at_most: {holds: 1.5}}", "line 1: quota holds is not a whole number; using 1", 1},
+		{"anonymous: {at_most: {holds: 10.000}}", "using 10", 10},
+		{"anonymous: {at_most: {Holds: 1, holds: 2}}", `duplicate quota "holds"; using 2`, 2},
+		{"anonymous: {}\n---\n---\nidentities: {}", "line 4: unexpected second YAML document", 0},
+	} {
+		rules, err := access.Parse([]byte(test.text))
+		if err != nil {
+			t.Fatalf("%q: %v", test.text, err)
+		}
+		warnings, holds := strings.Join(rules.Warnings(), "\n"), rules.Identity(access.Anonymous).Quota.Holds
+		if !strings.Contains(warnings, test.warning) || holds != test.holds {
+			t.Errorf("%q: got quota %d, warnings %q; want %d and %q",
+				test.text, holds, warnings, test.holds, test.warning)
+		}
+	}
+}
+
 func TestParseIgnoresNoInput(t *testing.T) {
 	for text, want := range map[string]string{
-		"anonymous: {at_most: {holds: 1.5}}":         `invalid value "1.5" for quota holds`,
-		"anonymous: {at_most: {holds: 10.000}}":      `invalid value "10.000" for quota holds`,
-		"anonymous: {at_most: {Holds: 1, holds: 2}}": `duplicate quota "holds"`,
-		"anonymous: {}\n---\n---\nidentities: {}":    "line 4: unexpected second YAML document",
-		"anonymous:\n\u00a0 may: {see: a}":           "line 2: unexpected no-break space",
-		"```\nanonymous: {}\n```":                    "line 1: unexpected Markdown code fence",
+		"anonymous: {at_most: {holds: 0.5}}": `invalid value "0.5" for quota holds`,
+		"anonymous: {}\n---\nidentities: {}": "line 3: unexpected second YAML document",
+		"anonymous:\n\u00a0 may: {see: a}":   "line 2: unexpected no-break space",
+		"```\nanonymous: {}\n```":            "line 1: unexpected Markdown code fence",
 	} {
 		if _, err := access.Parse([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got error %v, want %q", text, err, want)

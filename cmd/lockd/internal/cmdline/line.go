@@ -3,6 +3,7 @@ package cmdline
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -25,12 +26,12 @@ type Line struct {
 	// UnknownFlag is the error for the first unknown flag that was added to Args because it may be
 	// part of a [SplitArgument]. The command must return it if that is not the case.
 	UnknownFlag error
-
-	strayValues []string // warnings about "--flag false"
+	// Warnings describes the arguments that are valid but probably mistakes, as in "--flag false".
+	Warnings []string
 }
 
-// SplitArgument is the ArgsUsage of a command whose only argument may arrive as several words,
-// because a script has not quoted it.
+// SplitArgument is the ArgsUsage of a command whose only argument is a lease reference, which
+// arrives as several words if a script has not quoted it.
 const SplitArgument = "WORD..."
 
 // A Level is the program or one subcommand on a command line.
@@ -61,22 +62,22 @@ func (l *Level) OverriddenFlags() []string {
 	return names
 }
 
-// Warnings describes the parts of the command line that are valid, but probably mistakes.
-func (line *Line) Warnings() []string {
-	warnings := slices.Clone(line.strayValues)
+// Notices describes the parts of the command line that have no effect, but are usual in wrapper
+// scripts.
+func (line *Line) Notices() (notices []string) {
 	for _, l := range line.Levels {
 		for _, name := range l.OverriddenFlags() {
-			warnings = append(warnings, name+" was given more than once; using the last value")
+			notices = append(notices, name+" was given more than once; using the last value")
 		}
 		for _, arg := range l.args {
 			name, value, _ := strings.Cut(arg, "=")
 			f, _ := Lookup(l.Flags, name[len("--"):]).(*cli.StringFlag)
 			if value == "" && f != nil && strings.Contains(f.Usage, "`FILE`") {
-				warnings = append(warnings, name+" is empty, so no file is used")
+				notices = append(notices, name+" is empty, so no file is used")
 			}
 		}
 	}
-	return warnings
+	return notices
 }
 
 // Path returns the names of the subcommands, outermost first.
@@ -126,6 +127,9 @@ func Parse(app *cli.App, args []string) (*Line, error) {
 		case arg == "--":
 			line.Rest = args[i:]
 			return line, nil
+		case (arg == "-h" || arg == "--help") && line.isInSplitArgument():
+			line.addFlagAsWord(arg, line.UsageError(
+				fmt.Sprintf("%s after a reference is a word of the lock name, not a request for help", arg)))
 		case arg == "-h" || arg == "--help":
 			line.Help = true
 		case len(arg) > 1 && arg[0] == '-':
@@ -143,6 +147,19 @@ func Parse(app *cli.App, args []string) (*Line, error) {
 	return line, nil
 }
 
+// unquotedReference matches the first word of a lease reference that may continue in the next word.
+var unquotedReference = regexp.MustCompile(`^[[:xdigit:]]+\.\d+\.[^ ]*$`)
+
+// isInSplitArgument reports whether the next word may continue a [SplitArgument].
+func (line *Line) isInSplitArgument() bool {
+	return line.Last().hasSplitArgument && len(line.Args) > 0 && unquotedReference.MatchString(line.Args[0])
+}
+
+// addFlagAsWord adds arg to a [SplitArgument]. err is the error if arg is not a part of it.
+func (line *Line) addFlagAsWord(arg string, err error) {
+	line.Args, line.UnknownFlag = append(line.Args, arg), cmp.Or(line.UnknownFlag, err)
+}
+
 // parseFlag consumes the flag args[i] and its value. It returns the index of the last argument
 // consumed.
 func (line *Line) parseFlag(args []string, i int) (int, error) {
@@ -150,8 +167,8 @@ func (line *Line) parseFlag(args []string, i int) (int, error) {
 	bareName := strings.TrimLeft(name, "-")
 	l, f := line.findFlag(bareName)
 	switch {
-	case f == nil && line.Last().hasSplitArgument && len(line.Args) > 0:
-		line.Args, line.UnknownFlag = append(line.Args, args[i]), cmp.Or(line.UnknownFlag, line.unknownFlag(name))
+	case f == nil && line.isInSplitArgument():
+		line.addFlagAsWord(args[i], line.unknownFlag(name))
 		return i, nil
 	case f == nil:
 		return i, line.unknownFlag(name)
@@ -165,7 +182,7 @@ func (line *Line) parseFlag(args []string, i int) (int, error) {
 	default:
 		value = "true"
 		if i+1 < len(args) && (args[i+1] == "true" || args[i+1] == "false") {
-			line.strayValues = append(line.strayValues, fmt.Sprintf(
+			line.Warnings = append(line.Warnings, fmt.Sprintf(
 				"%q is an argument, not the value of %s; to set the flag, use %[2]s=%[1]s", args[i+1], name))
 		}
 	}

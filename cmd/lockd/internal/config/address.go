@@ -42,7 +42,7 @@ func (c *Config) normalizeAddresses() (errs []error) {
 	} {
 		_, notBool := apitypes.ParseBool(*a.value)
 		switch {
-		case *a.value == "":
+		case *a.value == "", a.name == "advertise-gossip" && !c.usesGossip():
 		case a.canBeOff && isOff(*a.value) && !apitypes.IsNumber(*a.value):
 			*a.value = lockd.Off
 		case notBool == nil && len(*a.value) > 1:

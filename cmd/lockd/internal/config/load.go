@@ -23,6 +23,9 @@ type Config struct {
 	// sources maps the name of a setting to "flag --name", "LOCKD_NAME" or "file:line". Defaults
 	// have no entry.
 	sources map[string]string
+	// warnings describes the input that Load has ignored.
+	warnings    []string
+	ignoredKeys []ignoredKey
 }
 
 // A FlagSet provides the values of flags and their environment variables. *cli.Context implements
@@ -87,9 +90,14 @@ func (c *Config) normalize() {
 			continue // keep a value of 0, which is valid for these settings
 		}
 		defaultValue := formatValue(s.field(defaults))
-		switch formatValue(s.field(&c.Values)) {
-		case defaultValue:
-		case "0", "0s", "0B":
+		switch value := formatValue(s.field(&c.Values)); {
+		case value == defaultValue:
+		case strings.HasPrefix(value, "-") &&
+			slices.Contains([]string{"max-connections", "max-in-flight", "hello-timeout"}, s.Name):
+			_ = parseValue(s.field(&c.Values), defaultValue) // a default is always valid
+			c.warnings = append(c.warnings,
+				fmt.Sprintf("%s: %s is negative; using the default, %s", c.sources[s.Name], s.Key(), defaultValue))
+		case value == "0", value == "0s", value == "0B":
 			if parseValue(s.field(&c.Values), defaultValue) == nil {
 				c.sources[s.Name] += ": 0 selects the default"
 			}
@@ -128,18 +136,8 @@ func (c *Config) parseFile(file string, data []byte) []error {
 	case err != nil:
 		return []error{yamlError(file, err)}
 	}
-	for {
-		var extra yaml.Node
-		if err := decoder.Decode(&extra); errors.Is(err, io.EOF) {
-			break
-		} else if err != nil {
-			return []error{yamlError(file, err)}
-		}
-		if content := extra.Content[0]; content.Tag != "!!null" {
-			return []error{fmt.Errorf(
-				"%s:%d: unexpected second YAML document after ---; put all settings in one document",
-				file, content.Line)}
-		}
+	if err := c.checkExtraDocuments(file, decoder); err != nil {
+		return []error{err}
 	}
 	root := document.Content[0]
 	if root.Tag == "!!null" {
@@ -174,8 +172,7 @@ func yamlError(file string, err error) error {
 // detect duplicates.
 func (c *Config) setFromYAML(file string, key, value *yaml.Node, keyLines map[string]int) error {
 	settings := Settings()
-	// The name of the flag is as unambiguous as the key.
-	name := strings.ReplaceAll(strings.ToLower(key.Value), "_", "-")
+	name := settingName(key.Value)
 	i := slices.IndexFunc(settings, func(s Setting) bool { return s.Name == name })
 	if i < 0 {
 		keys := make([]string, len(settings))
@@ -266,3 +263,7 @@ func TelemetryEnv(environ []string) []string {
 	slices.Sort(vars)
 	return vars
 }
+
+// settingName converts a key of the file to the name of its setting. The spelling of the flag is
+// accepted too, because it is unambiguous.
+func settingName(key string) string { return strings.ReplaceAll(strings.ToLower(key), "_", "-") }

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
-	"github.com/lockd/lockd/internal/platform/textfile"
 	"github.com/lockd/lockd/internal/security/access"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/membership"
@@ -119,23 +118,16 @@ func (c *Config) ServerConfig() (lockd.Config, error) {
 	if c.Dev && c.sources["data-dir"] == "" {
 		cfg.DataDir = ""
 	}
-	if len(c.Join) == 0 && c.BootstrapExpect == 0 && c.sources["listen-gossip"] == "" {
+	if !c.usesGossip() {
 		cfg.ListenGossip = lockd.Off
 	}
-	var errs []error
+	errs := []error{c.checkIgnoredKeys()}
 	if !c.Dev {
 		errs = append(errs, CheckDataDirSupport())
 	}
-	if c.MaxConnections < 0 || c.MaxInFlight < 0 || c.HelloTimeout < 0 {
-		errs = append(errs, errors.New("max_connections, max_in_flight and hello_timeout must not be negative"))
-	}
 	if c.GossipKeyFile != "" {
-		key, err := textfile.Read(c.GossipKeyFile)
-		cfg.GossipKey = strings.TrimSpace(string(key))
-		if err == nil && cfg.GossipKey == "" {
-			err = fmt.Errorf("%s is empty; create a key with: lockd keyring generate", c.GossipKeyFile)
-		}
-		if err != nil {
+		var err error
+		if cfg.GossipKey, err = c.readGossipKey(); err != nil {
 			errs = append(errs, fmt.Errorf("gossip_key_file: %w", err))
 		}
 	}
@@ -159,6 +151,11 @@ func (c *Config) ServerConfig() (lockd.Config, error) {
 		errs = append(errs, fmt.Errorf("log_format: invalid format %q (use text or json)", c.LogFormat))
 	}
 	return cfg, errors.Join(errs...)
+}
+
+// usesGossip reports whether the node listens for gossip.
+func (c *Config) usesGossip() bool {
+	return c.ListenGossip != lockd.Off && (c.discoversPeers() || c.IsSet("listen-gossip"))
 }
 
 // ParseLogLevel parses the value of the log_level setting.
