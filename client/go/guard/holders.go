@@ -40,7 +40,9 @@ func (h *Holders) Admit(ctx context.Context, token uint64) error {
 		if slices.Contains(cached, token) {
 			return nil
 		}
-		valid, err := h.Valid(ctx, h.Lock, append(slices.Clone(cached), token))
+		// The new token comes first. If Valid sends several requests, the token that it replaced is
+		// then checked after it.
+		valid, err := h.Valid(ctx, h.Lock, append([]uint64{token}, cached...))
 		if err != nil {
 			return fmt.Errorf("guard: check holders of %q: %w", h.Lock, err)
 		}

@@ -120,3 +120,27 @@ func TestHoldersMiddleware(t *testing.T) {
 		}
 	}
 }
+
+// TestHoldersWithSplitQuery replaces a holder during a query that takes several requests. The new
+// token must not be admitted while the token that it replaced remains cached.
+func TestHoldersWithSplitQuery(t *testing.T) {
+	c := &fakeCluster{held: []uint64{1}}
+	h := guard.Holders{Lock: "pool"}
+	h.Valid = func(ctx context.Context, lock string, tokens []uint64) (valid []uint64, err error) {
+		for chunk := range slices.Chunk(tokens, 1) {
+			part, err := c.valid(ctx, lock, chunk)
+			if err != nil {
+				return nil, err
+			}
+			valid = append(valid, part...)
+		}
+		return valid, nil
+	}
+	if err := h.Admit(t.Context(), 1); err != nil {
+		t.Fatal(err)
+	}
+	c.beforeReturn = func() { c.setHolders(2) }
+	if h.Admit(t.Context(), 2) == nil && h.Admit(t.Context(), 1) == nil {
+		t.Error("a holder was admitted after its successor")
+	}
+}
