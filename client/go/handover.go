@@ -33,10 +33,21 @@ func (l *Lock) Nominate(ctx context.Context, to Waiter) error {
 			Err:   errNeedsVersion5,
 		}
 	}
-	call := newCall(opNominate, l.Name())
+	// The cluster searches only the queue of the name in the request.
+	var err error
+	for _, name := range l.names {
+		if err = l.nominate(ctx, name, to); err == nil || asError(err).Code != uint16(wire.Gone) {
+			break
+		}
+	}
+	return err
+}
+
+func (l *Lock) nominate(ctx context.Context, name string, to Waiter) error {
+	call := newCall(opNominate, name)
 	m := wire.Nominate{
 		Trace:     encodeTrace(ctx),
-		Name:      l.Name(),
+		Name:      name,
 		Token:     l.token,
 		Successor: to.SessionIndex, // the session of the successor
 		Waiter:    to.Seq,          // the sequence number of that session's queued request
