@@ -45,7 +45,8 @@ suite_properties() { # the lock table against its reference model, with new case
 
 suite_chaos() { # random network faults and restarts on fake time: RUNS=30
 	LOCKD_RUNS=${RUNS:-30} LOCKD_SEEDS=${SEEDS:-} \
-		run_tests '^Test(Chaos|RollingRestart|RestartStorm|UnreliableNodes)$' ./internal/test/acceptance/ ./client/go/
+		run_tests '^Test(Chaos|RollingRestart|RestartStorm|UnreliableNodes|RandomFaults)$' \
+		./internal/test/acceptance/ ./client/go/ ./client/go/cron/
 }
 
 suite_acceptance() { # failures known from other lock services: RUNS=300 SESSIONS=1000 PAUSE=10
