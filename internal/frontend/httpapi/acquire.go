@@ -19,6 +19,7 @@ const (
 	maxIdentityLen = 1024
 	maxHostLen     = 256
 	maxProgramLen  = 256
+	maxNames       = 64 // the protocol's limit
 )
 
 // acquireParams holds the parameters of an acquire request.
@@ -43,6 +44,12 @@ type acquireParams struct {
 // readAcquireParams returns the validated parameters of an acquire request. Their field Names has
 // at least one element, and req.name is the first.
 func (req *request) readAcquireParams() (*acquireParams, error) {
+	if req.hasPathParam && strings.Contains(strings.TrimPrefix(req.httpReq.URL.EscapedPath(), Prefix+"locks/"), "/") {
+		// The path may be a mistyped operation, as in /v1/locks/a/brake?token=1.
+		req.strictness = httpinput.Strict
+		httpinput.Warn(req.w, "the lock name has unencoded slashes; if a proxy decoded them, it may have changed "+
+			"the name, so check the name in the response or use POST "+Prefix+"locks?name=NAME")
+	}
 	params := &acquireParams{}
 	if err := req.decode(params); err != nil {
 		return nil, err
@@ -59,10 +66,6 @@ func (req *request) readAcquireParams() (*acquireParams, error) {
 	if len(params.Names) == 0 {
 		params.Names = []string{req.name}
 	}
-	if strings.Contains(strings.TrimPrefix(req.httpReq.URL.EscapedPath(), Prefix+"locks/"), "/") && req.hasPathParam {
-		httpinput.Warn(req.w, "the lock name has unencoded slashes; a proxy that decodes %2F also removes "+
-			"leading and repeated slashes, unless the name is sent as the parameter name")
-	}
 	params.ttl = req.resolveTTL(params.TTL)
 	return params, params.validate()
 }
@@ -75,6 +78,8 @@ func (params *acquireParams) validate() error {
 	switch {
 	case params.ID != "" && (!isValidID || id == client.LeaseID{}):
 		return invalidRequest("id must be a random UUID or 32 random hexadecimal digits")
+	case len(params.Names) > maxNames:
+		return invalidRequest("too many names: %d (maximum %d)", len(params.Names), maxNames)
 	case params.Wait < 0 || params.Wait > duration(maxWait):
 		return invalidRequest("wait %v is out of range (0 to %v)", time.Duration(params.Wait), maxWait)
 	case params.Shared && params.Slots != 0:

@@ -151,19 +151,50 @@ func (a *API) findLease(ctx context.Context, req *request, params *acquireParams
 				Hint:   "generate a new id for each request",
 			}
 		}
+		previous, err := a.previousEndReason(ctx, params, &found)
+		if err != nil {
+			return nil, err
+		}
 		l := req.gateway.Lease(client.LeaseRef{Name: req.name, ID: params.id, Token: found.Token})
 		if err := l.Renew(ctx, params.ttl); errors.Is(err, client.ErrNotHeld) {
 			continue // the lease ended after the lookup
 		} else if err != nil {
 			return nil, err
 		}
-		g := &grant{Lease: l, previousEndReason: found.PreviousEndReason, slot: -1}
+		g := &grant{Lease: l, previousEndReason: previous, slot: -1}
 		if len(found.Slots) > 0 {
 			g.slot = int(slices.Min(found.Slots))
 		}
 		return g, nil
 	}
 	return nil, nil //nolint:nilnil // a missing lease is not an error
+}
+
+// endSeverity lists the end reasons from least to most severe, as the lock table ranks them.
+var endSeverity = []client.EndReason{
+	client.EndUnknown, client.EndReleased, client.EndHandedOver, client.EndClosed, client.EndBroken,
+	client.EndExpired, client.EndForgotten,
+}
+
+// previousEndReason returns the most severe end reason among the previous holds of a lease's locks,
+// like the response to the original request.
+func (a *API) previousEndReason(ctx context.Context, params *acquireParams, l *Lease) (client.EndReason, error) {
+	reason := l.PreviousEndReason
+	if len(l.Names) == 1 {
+		return reason, nil
+	}
+	for _, name := range l.Names {
+		leases, err := a.opts.Leases(ctx, name, session.ID(params.id))
+		if err != nil {
+			return reason, fmt.Errorf("%w: %w", client.ErrUnavailable, err)
+		}
+		for _, other := range leases {
+			if slices.Index(endSeverity, other.PreviousEndReason) > slices.Index(endSeverity, reason) {
+				reason = other.PreviousEndReason
+			}
+		}
+	}
+	return reason, nil
 }
 
 // differsFrom describes how a lease differs from the request. It returns "" if they match.

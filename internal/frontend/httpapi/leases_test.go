@@ -1,10 +1,15 @@
 package httpapi_test
 
 import (
+	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 )
 
 func TestAcquireSeveralNames(t *testing.T) {
@@ -34,6 +39,21 @@ func TestAcquireSeveralNames(t *testing.T) {
 	}
 }
 
+func TestRetryReportsPreviousHoldOfEveryName(t *testing.T) {
+	t.Parallel()
+	n := startNode(t)
+	n.acquire("b", `{"shared":true}`) // keeps the state of b in memory
+	_, broken := n.acquire("b", `{"shared":true}`)
+	n.checkStatus(http.StatusOK, "POST", "/v1/locks/b/break", fmt.Sprintf(`{"token":%d,"now":true}`, broken.Token))
+	for _, attempt := range []string{"first request", "retry"} {
+		var l lease
+		n.doJSON("POST", "/v1/locks", `{"names":["a","b"],"shared":true,`+idField+`}`, &l)
+		if l.Previous != "broken" {
+			t.Errorf("%s: got previous %q, want broken", attempt, l.Previous)
+		}
+	}
+}
+
 // TestRetryNeedsPermissionForEveryName checks the lookup by ID, which bypasses the client port.
 func TestRetryNeedsPermissionForEveryName(t *testing.T) {
 	t.Parallel()
@@ -41,6 +61,19 @@ func TestRetryNeedsPermissionForEveryName(t *testing.T) {
 	n.checkStatus(http.StatusOK, "POST", "/v1/locks", `{"name":"jobs/a",`+idField+`}`, "Authorization", "Bearer team")
 	n.checkStatus(http.StatusForbidden, "POST", "/v1/locks", `{"names":["jobs/a","secret"],`+idField+`}`,
 		"Authorization", "Bearer team")
+}
+
+// TestTooManyNamesFailBeforeLookup uses the ID of an existing lease, so a lookup would return 422.
+func TestTooManyNamesFailBeforeLookup(t *testing.T) {
+	t.Parallel()
+	n := startNode(t)
+	query := url.Values{}
+	for i := range locktypes.MaxNames {
+		query.Add("names", strconv.Itoa(i))
+	}
+	path := "/v1/locks?" + query.Encode()
+	n.checkStatus(http.StatusOK, "POST", path, `{`+idField+`}`)
+	n.checkStatus(http.StatusBadRequest, "POST", path+"&names=a", `{`+idField+`}`)
 }
 
 func TestSetValue(t *testing.T) {

@@ -3,6 +3,7 @@ package httpapi
 import (
 	"cmp"
 	"encoding/hex"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/url"
@@ -58,13 +59,23 @@ func (t *leaseTTL) UnmarshalText(text []byte) error {
 	return err
 }
 
+// UnmarshalJSON implements json.Unmarshaler. It accepts the string "0", for which 0.2.0 uses the
+// default TTL.
+func (t *leaseTTL) UnmarshalJSON(data []byte) error {
+	var text string
+	if json.Unmarshal(data, &text) != nil { // not a string
+		return t.UnmarshalText(data)
+	}
+	return (*duration)(t).UnmarshalText([]byte(text))
+}
+
 // resolveTTL returns the TTL for a parameter that may be absent.
 func (req *request) resolveTTL(ttl *leaseTTL) time.Duration {
 	if ttl == nil {
 		return defaultTTL
 	}
-	if *ttl == 0 { // 0.2.0 accepts "0s"
-		httpinput.Warn(req.w, fmt.Sprintf("a ttl of 0s selects the default of %v", defaultTTL))
+	if *ttl == 0 { // 0.2.0 accepts "0" and "0s"
+		httpinput.Warn(req.w, fmt.Sprintf("a ttl of 0 selects the default of %v", defaultTTL))
 	}
 	return cmp.Or(time.Duration(*ttl), defaultTTL)
 }

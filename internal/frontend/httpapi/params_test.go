@@ -4,6 +4,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -83,6 +84,32 @@ func TestHarmlessInputKeepsWorking(t *testing.T) {
 	n.checkStatus(http.StatusNoContent, "DELETE", path+"?ttl=60s", acquired)
 }
 
+// TestRequestsOfReleasedPrograms sends unusual requests for which 0.2.0 had the intended result.
+func TestRequestsOfReleasedPrograms(t *testing.T) {
+	t.Parallel()
+	n := startNode(t)
+	const oneMinute, tenMinutes = `"valid_ms": \d{5},`, `"valid_ms": \d{6},`
+	for _, test := range []struct{ request, body, header, wantWarning, wantBody string }{
+		{"POST /v1/locks/a", `{"ttl":"0"}`, "Accept", "default", oneMinute},
+		{"POST /v1/locks/b", `{"ttl":"1m","ttl":"10m"}`, "Accept", "last value", tenMinutes},
+		{"POST /v1/locks/c?_dc=1700000000", "", "Accept", "'_dc'", oneMinute},
+		{"POST /v1/locks/d?key=gateway-key", "", "Accept", "'key'", oneMinute},
+		{"POST /v1/locks/e?note=50%&ttl=10m", "", "Accept", "'note'", tenMinutes},
+		{"POST /v1/locks/f?job=1;run=2", "", "Accept", "'run'", oneMinute},
+		{"POST /v1/locks/g", "", "X-Lockd-Auth", "Authorization: Bearer", oneMinute},
+		{"GET /ready", "", "X-Lockd-Auth", "Authorization: Bearer", "ready"},
+		{"GET /v1/watch?current=all", "", "Accept", "current", ""},
+		{"POST /doctor", "{}}", "Accept", "after the JSON", "version"}, // from ${BODY:-{}} in a shell
+	} {
+		method, path, _ := strings.Cut(test.request, " ")
+		status, warnings, text := n.send(method, path, test.body, test.header, "*/*")
+		if status != http.StatusOK || !strings.Contains(warnings, test.wantWarning) ||
+			!regexp.MustCompile(test.wantBody).MatchString(text) {
+			t.Errorf("%q: got %d with warnings %q: %.200s", test, status, warnings, text)
+		}
+	}
+}
+
 func TestConflictingInputHasNoEffect(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
@@ -103,7 +130,8 @@ func TestConflictingInputHasNoEffect(t *testing.T) {
 		{"GET", "/v1/locks?prefix=a&prefix=b", ""},
 		{"GET", "/v1/history?prefix=a&name=b", ""},
 		{"GET", "/v1/locks:get", ""},
-		{"GET", "/v1/watch?current=maybe", ""},
+		{"POST", "/v1/locks?name=a?ttl=10m", ""},
+		{"DELETE", "/v1/leases?lease=" + held.Lease + "?_=1", ""},
 	} {
 		status, _, text := n.send(test[0], test[1], test[2])
 		if status != http.StatusBadRequest || strings.Contains(text, held.Lease[:32]) {
@@ -184,7 +212,10 @@ func TestNameWithUnencodedSlashes(t *testing.T) {
 		t.Fatalf("got %+v, want a lease on jobs/eu/backup", l)
 	}
 	n.checkStatus(http.StatusOK, "GET", "/v1/locks/jobs/eu/backup/history", "")
-	n.checkStatus(http.StatusNotFound, "POST", "/v1/locks/jobs/eu/backup/release", "")
+	for _, operation := range []string{"release", "Release", "BREAK", "revoke", "force-unlock", "keep_alive"} {
+		n.checkStatus(http.StatusNotFound, "POST", "/v1/locks/jobs/eu/backup/"+operation, "")
+	}
+	n.checkStatus(http.StatusBadRequest, "POST", "/v1/locks/jobs/eu/backup/brake?token=1&now", "")
 	n.checkStatus(http.StatusNotFound, "PUT", l.URL+"/renew", "")
 	n.checkStatus(http.StatusOK, "POST", "/v1/locks/jobs/eu/backup/break?token="+strconv.FormatUint(l.Token, 10), "")
 	n.checkStatus(http.StatusNoContent, "DELETE", "/v1/leases/"+l.Lease, "")

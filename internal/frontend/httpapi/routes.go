@@ -82,10 +82,11 @@ func findRoute(method, escapedPath string) (found *route, name string, allowedMe
 }
 
 // operationNames lists words that are more likely an attempt to name an operation than the end of a
-// lock name, as in /v1/locks/backup/unlock.
+// lock name, as in /v1/locks/backup/unlock. They match regardless of case, hyphens and underscores.
 var operationNames = []string{
 	"acquire", "lock", "trylock", "try", "release", "unlock", "renew", "refresh", "extend", "keepalive", "heartbeat",
-	"watch", "check", "status", "holders", "waiters", "value",
+	"watch", "check", "status", "holders", "waiters", "value", "break", "history", "revoke", "forceunlock",
+	"forcerelease",
 }
 
 // escapeSlashes encodes the slashes in the lock name or lease reference of a path. People omit the
@@ -96,20 +97,22 @@ func escapeSlashes(path string) string {
 		return Prefix + "leases/" + strings.ReplaceAll(ref, "/", "%2F")
 	}
 	name, ok := strings.CutPrefix(path, Prefix+"locks/")
-	if !ok || !isNormalPath(name) || endsInOperation(name) {
+	if !ok || !isNormalPath(name) {
 		return path
 	}
 	suffix := ""
 	if strings.HasSuffix(name, "/break") || strings.HasSuffix(name, "/history") {
 		i := strings.LastIndexByte(name, '/')
 		name, suffix = name[:i], name[i:]
+	} else if endsInOperation(name) {
+		return path
 	}
 	return Prefix + "locks/" + strings.ReplaceAll(name, "/", "%2F") + suffix
 }
 
 func endsInOperation(path string) bool {
 	i := strings.LastIndexByte(path, '/')
-	return i >= 0 && slices.Contains(operationNames, path[i+1:])
+	return i >= 0 && slices.Contains(operationNames, httpinput.Fold(path[i+1:]))
 }
 
 // isNormalPath reports whether a relative path has no segment that normalization would remove.

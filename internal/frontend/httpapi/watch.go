@@ -7,6 +7,7 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/frontend/httpinput"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
@@ -17,9 +18,13 @@ const heartbeatInterval = 15 * time.Second
 // watchParams returns the lock name or prefix and the watch options of a request.
 func (req *request) watchParams() (name string, options []client.WatchOption, err error) {
 	p := req.query("prefix", "name", "after", "current")
-	current := p.boolean("current")
 	if p.err != nil {
 		return "", nil, p.err
+	}
+	current, err := httpinput.Flag(p.Values, "current")
+	if err != nil { // 0.2.0 treats every value as true
+		httpinput.Warn(req.w, "the value of current is not a boolean and was treated as true")
+		current = true
 	}
 	if p.Has("prefix") && p.Has("name") {
 		return "", nil, invalidRequest("prefix and name are mutually exclusive")

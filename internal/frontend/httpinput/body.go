@@ -46,12 +46,14 @@ func readBody(w http.ResponseWriter, r *http.Request, strictness Strictness) ([]
 	var params []param
 	// curl -d labels every body as a form, so the content determines the format.
 	if isJSONType(mediaType) || strings.ContainsRune(`{["'`, rune(body[0])) {
-		params, err = parseJSON(body)
+		if strictness != Strict {
+			body = trimTrailingPunctuation(w, body)
+		}
+		if params, err = parseJSON(body); err != nil {
+			return nil, badRequest("invalid request body: %v", err)
+		}
 	} else {
-		params, err = parseForm(string(body))
-	}
-	if err != nil {
-		return nil, badRequest("invalid request body: %v", err)
+		params = parseForm(string(body))
 	}
 	for i := range params {
 		params[i].inBody = true
@@ -108,6 +110,21 @@ func fromUTF16(body []byte, order binary.ByteOrder) []byte {
 		units[i] = order.Uint16(body[2*i:])
 	}
 	return []byte(string(utf16.Decode(units)))
+}
+
+// trimTrailingPunctuation removes stray characters after a JSON value, such as the brace that a
+// shell appends for ${BODY:-{}}. The admin commands of 0.2.0 accept them.
+func trimTrailingPunctuation(w http.ResponseWriter, body []byte) []byte {
+	var value json.RawMessage
+	d := json.NewDecoder(bytes.NewReader(body))
+	if d.Decode(&value) != nil {
+		return body
+	}
+	if rest := body[d.InputOffset():]; len(rest) == 0 || len(bytes.Trim(rest, "}]\"',;& \t\r\n\x00")) > 0 {
+		return body
+	}
+	Warn(w, "the characters after the JSON value were ignored")
+	return value
 }
 
 // parseJSON returns the members of a JSON object in order, including those with duplicate keys. It

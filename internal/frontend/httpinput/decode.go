@@ -16,7 +16,8 @@ import (
 // Decode stores the parameters of a request in the struct that dst points to. The json tags of its
 // fields are the parameter names, and absent parameters leave their fields unchanged. A field can
 // be a string, a boolean, an integer or an encoding.TextUnmarshaler, a pointer to one of those, or
-// a slice of those or of structs. All errors are of type *[Error].
+// a slice of those or of structs. A TextUnmarshaler that is also a json.Unmarshaler receives JSON
+// values unchanged. All errors are of type *[Error].
 func Decode(w http.ResponseWriter, r *http.Request, strictness Strictness, dst any) error {
 	v := reflect.ValueOf(dst).Elem()
 	names, fields := fieldsOf(v)
@@ -80,7 +81,11 @@ func (p param) store(v reflect.Value) error {
 	case !isText:
 		return p.storeScalar(v, text)
 	}
-	err = unmarshaler.UnmarshalText([]byte(text))
+	if u, ok := unmarshaler.(json.Unmarshaler); ok && p.json != nil {
+		err = u.UnmarshalJSON(p.json)
+	} else {
+		err = unmarshaler.UnmarshalText([]byte(text))
+	}
 	if e, ok := errors.AsType[*apitypes.ValueError](err); ok {
 		e.Text = fmt.Sprintf("%.40s", e.Text)
 		return badRequest("%s", e.For(p.name))

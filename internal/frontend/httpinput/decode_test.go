@@ -118,15 +118,18 @@ func TestDecodeRejectsInputByName(t *testing.T) {
 		{query: "mode=read"}:                                "did you mean shared?",
 		{query: "dry_run"}:                                  `"dry_run" (allowed: ttl, wait`,
 		{query: "at_least=1m"}:                              `"at_least" (allowed: ttl, wait`,
-		{query: "ttl=1;wait=2"}:                             "invalid query string",
+		{query: "ttl=1;wait=2"}:                             "invalid URL encoding of ttl",
+		{query: "a=1;wait=2"}:                               "invalid URL encoding of wait",
+		{query: "tll=5%"}:                                   "did you mean ttl?",
+		{query: "dc=eu"}:                                    `"dc" (allowed: ttl, wait`,
+		{body: "names=50%"}:                                 "invalid URL encoding of names",
 		{query: "ttl=1&ttl=2"}:                              "ttl is repeated",
 		{query: "ttl=1", body: `{"ttl":2}`}:                 "ttl is repeated",
 		{query: "names=a", body: "names=b"}:                 "names is repeated",
 		{query: "shared="}:                                  `invalid value "" for shared`,
 		{query: "slots=1.5"}:                                `invalid slots "1.5"`,
 		{query: "tokens=1"}:                                 "must be a JSON object with the keys name, token",
-		{body: `{"ttl":1,"TTL":2}`}:                         "ttl is repeated",
-		{body: `{"names":["a"],"names":["b"]}`}:             "names is repeated",
+		{query: "ttl=1", body: `{"ttl":1,"TTL":2}`}:         "ttl is repeated",
 		{body: `{"color":null}`}:                            `unknown field "color"`,
 		{body: "color=red"}:                                 `unknown field "color"`,
 		{body: `{"ttl":[1]}`}:                               "must be a single value",
@@ -135,7 +138,7 @@ func TestDecodeRejectsInputByName(t *testing.T) {
 		{body: `{"tokens":[{"token":1,"token":2}]}`}:        "token is repeated",
 		{body: `{"tokens":[{"token":-1}]}`}:                 "non-negative",
 		{body: `{} {}`}:                                     "unexpected data",
-		{body: `{}}`}:                                       "unexpected data",
+		{body: `{},"ttl":1}`}:                               "unexpected data",
 		{body: `[]`}:                                        "expected a JSON object",
 		{body: `'{ttl:10m}'`}:                               "check the shell's quoting",
 		{body: "ttl=1", headers: asJSON}:                    "expected a JSON object",
@@ -148,10 +151,24 @@ func TestDecodeRejectsInputByName(t *testing.T) {
 		{headers: "X-Lockd-Wiat: 1"}:                        "send wait in the query string",
 		{headers: "X-TTL: 1"}:                               "send ttl in the query string",
 		{headers: "Lockd-Id: 1"}:                            "send id in the query string",
-		{headers: "Lockd-Credential: x"}:                    "Authorization: Bearer",
 	} {
 		if _, _, err := in.decode(httpinput.StrictBody); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%.60q: got error %v, want %q", in, err, want)
+		}
+	}
+}
+
+func TestDuplicateKeysNeedReleasedEndpoint(t *testing.T) {
+	for body, want := range map[string]params{
+		`{"ttl":1,"TTL":2}`:             {TTL: "2"},
+		`{"names":["a"],"names":["b"]}`: {Names: []string{"b"}},
+	} {
+		got, warnings, err := input{body: body}.decode(httpinput.StrictBody)
+		if err != nil || !cmp.Equal(got, want) || !strings.Contains(warnings, "is repeated") {
+			t.Errorf("%s: got %+v, error %v, warnings %q; want the last value and a warning", body, got, err, warnings)
+		}
+		if _, _, err := (input{body: body}).decode(httpinput.Strict); err == nil {
+			t.Errorf("%s: got no error from a strict endpoint", body)
 		}
 	}
 }
@@ -164,6 +181,9 @@ func TestDecodeWarnsAboutHarmlessInput(t *testing.T) {
 		{body: `{"color":"red"}`}:           "unknown field 'color'",
 		{body: `{"color"`}:                  "body is invalid",
 		{body: "{\"color\":\"\xff\"}"}:      "not valid UTF-8",
+		{body: "{}}"}:                       "after the JSON value",
+		{query: "note=50%"}:                 "'note'",
+		{headers: "Lockd-Credential: x"}:    "Authorization: Bearer",
 		{headers: "Lockd-Team: a"}:          "unknown header 'Lockd-Team'",
 		{headers: "Idempotency-Key: a"}:     "use the parameter id",
 		{headers: "Authorization: Token a"}: "Bearer CREDENTIAL",

@@ -2,7 +2,7 @@
 //
 // A parameter can be in the query string, in a JSON body or in a form. Parameter names match
 // regardless of case, hyphens and underscores. A parameter may be repeated only with the same
-// value, unless it is a list.
+// value, unless it is a list. With [StrictBody], the last of several JSON members wins.
 //
 // Unknown input is never dropped silently. It is rejected if the endpoint is strict (see
 // [Strictness]) or if it resembles a real parameter. Otherwise, the request succeeds and the

@@ -43,6 +43,8 @@ type param struct {
 	json   json.RawMessage // value in a JSON body; nil for a query string or form
 	isBare bool            // the name has no equals sign, as in "?stale"
 	inBody bool
+
+	encodingErr error // why the value in a query string or form could not be decoded
 }
 
 // read returns the parameters of a request that are among names, with their names normalized. It
@@ -53,12 +55,9 @@ func read(w http.ResponseWriter, r *http.Request, strictness Strictness, names [
 	if err := e.checkHeaders(w, r.Header); err != nil {
 		return nil, err
 	}
-	query, err := parseForm(r.URL.RawQuery)
-	if err != nil {
-		if len(names) > 0 || strictness&StrictQuery != 0 {
-			return nil, badRequest("invalid query string: %v", err)
-		}
-		Warn(w, "the query string is invalid and was ignored")
+	// A script that appends "?ttl=1m" to a URL with a query would otherwise change a lock name.
+	if strictness == Strict && strings.Contains(r.URL.RawQuery, "?") {
+		return nil, badRequest("the URL has a second question mark; separate parameters with &, or encode it as %%3F")
 	}
 	body, err := readBody(w, r, strictness)
 	if err != nil {
@@ -67,25 +66,46 @@ func read(w http.ResponseWriter, r *http.Request, strictness Strictness, names [
 		}
 		Warn(w, "the request body is invalid and was ignored")
 	}
-	return e.filter(w, append(query, body...))
+	params, err := e.filter(w, append(parseForm(r.URL.RawQuery), body...))
+	if strictness == StrictBody {
+		params = dropDuplicateKeys(w, params)
+	}
+	return params, err
+}
+
+// dropDuplicateKeys keeps only the last of the JSON members that have the same name, as 0.2.0 does.
+// Scripts append a member to override a default.
+func dropDuplicateKeys(w http.ResponseWriter, params []param) (kept []param) {
+	last := map[string]int{}
+	for i, p := range params {
+		last[p.name] = i
+	}
+	for i, p := range params {
+		if p.json != nil && last[p.name] != i {
+			Warn(w, "field "+escapeName(p.name)+" is repeated; the last value was used")
+		} else {
+			kept = append(kept, p)
+		}
+	}
+	return kept
 }
 
 // parseForm parses a query string or a URL-encoded form. Unlike url.ParseQuery, it preserves the
-// order of the parameters and distinguishes "a" from "a=".
-func parseForm(form string) (params []param, err error) {
+// order of the parameters, distinguishes "a" from "a=", and reports errors per parameter.
+func parseForm(form string) (params []param) {
 	for pair := range strings.SplitSeq(form, "&") {
-		if pair == "" {
-			continue
-		}
 		values, err := url.ParseQuery(pair)
-		if err != nil {
-			return nil, err
-		}
-		for name := range values { // exactly one
+		for name := range values { // at most one
 			params = append(params, param{name: name, text: values.Get(name), isBare: !strings.Contains(pair, "=")})
 		}
+		if err != nil {
+			for part := range strings.SplitSeq(pair, ";") { // an obsolete separator
+				name, _, _ := strings.Cut(part, "=")
+				params = append(params, param{name: name, encodingErr: err})
+			}
+		}
 	}
-	return params, nil
+	return params
 }
 
 // Values returns the named parameters of a request as text. A name that ends in "..." is a list,

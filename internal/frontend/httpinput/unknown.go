@@ -16,7 +16,7 @@ const (
 )
 
 // synonyms maps a parameter to the names and words that other lock services use for it, in the form
-// that fold returns.
+// that [Fold] returns.
 var synonyms = map[string]string{
 	"ttl": "timetolive timeout expire expires expiry expiration duration leasetime lifetime lease " +
 		"seconds secs ex px hold maxage validity validfor extend",
@@ -28,7 +28,7 @@ var synonyms = map[string]string{
 	"value":    "val data payload metadata",
 	"identity": "owner holder",
 	"id":       "uuid guid idempotency leaseid",
-	"name":     "lock lockname key resource",
+	"name":     "lock lockname resource",
 	"names":    "locks keys resources",
 	"grace":    "timeout ttl wait delay",
 	"now":      "force immediate immediately",
@@ -42,6 +42,9 @@ var (
 	unsupportedInAcquire = []string{"atleast", "lockdelay", "reentrant", "release", "unlock", "renew", "autorenew"}
 )
 
+// extJSCacheBuster is a query parameter that Ext JS adds to requests. It does not stand for dc.
+const extJSCacheBuster = "_dc"
+
 // endpoint describes the input that an endpoint accepts.
 type endpoint struct {
 	names      []string // its parameters
@@ -53,8 +56,11 @@ type endpoint struct {
 // the unknown ones or adds warnings for them. If e is strict, w may be nil.
 func (e endpoint) filter(w http.ResponseWriter, params []param) (known []param, err error) {
 	for _, p := range params {
-		folded := fold(p.name)
-		if i := slices.IndexFunc(e.names, func(name string) bool { return fold(name) == folded }); i >= 0 {
+		folded := Fold(p.name)
+		if i := slices.IndexFunc(e.names, func(name string) bool { return Fold(name) == folded }); i >= 0 {
+			if p.encodingErr != nil {
+				return nil, badRequest("invalid URL encoding of %s: %v", e.names[i], p.encodingErr)
+			}
 			if p.name = e.names[i]; string(p.json) != "null" {
 				known = append(known, p)
 			}
@@ -67,7 +73,7 @@ func (e endpoint) filter(w http.ResponseWriter, params []param) (known []param, 
 		if similar := e.similarNames(p.name); len(similar) > 0 {
 			return nil, badRequest("unknown %s %.40q; did you mean %s?", kind, p.name, strings.Join(similar, " or "))
 		}
-		if e.strictness&strict != 0 || e.isUnsupported(folded) {
+		if e.strictness&strict != 0 || e.isUnsupported(folded) && p.name != extJSCacheBuster {
 			return nil, badRequest("unknown %s %.40q (%s)", kind, p.name, e.describe())
 		}
 		Warn(w, "unknown "+kind+" "+escapeName(p.name)+" was ignored")
@@ -90,11 +96,11 @@ func (e endpoint) describe() string {
 
 // similarNames returns the parameters that an unknown name probably stands for.
 func (e endpoint) similarNames(unknown string) (similar []string) {
-	folded, words := fold(unknown), splitWords(unknown)
+	folded, words := Fold(unknown), splitWords(unknown)
 	for _, name := range e.names {
 		alternatives := strings.Fields(synonyms[name])
 		matches := folded == name || slices.Contains(alternatives, folded) ||
-			len(name) > 2 && isOneEditApart(folded, fold(name))
+			len(name) > 2 && isOneEditApart(folded, Fold(name))
 		// Durations have many compound names, such as ttl_ms and acquireTimeout. Other words are
 		// also common in unrelated names, such as request_id and host_name.
 		if name == "ttl" || name == "wait" || name == "grace" {
@@ -117,7 +123,8 @@ func (e endpoint) checkHeaders(w http.ResponseWriter, header http.Header) error 
 		option, hasPrefix := strings.CutPrefix(name, "lockd-")
 		switch {
 		case hasPrefix && slices.Contains([]string{"credential", "auth", "authorization"}, option):
-			return badRequest("unknown header %s; send the credential as Authorization: Bearer CREDENTIAL", key)
+			// This is not an error, because the header may be meant for a proxy.
+			Warn(w, "header "+escapeName(key)+" was ignored; send a credential as Authorization: Bearer CREDENTIAL")
 		case hasPrefix || name == "ttl":
 			if similar := e.similarNames(option); len(similar) > 0 {
 				return badRequest("unknown header %.40s; send %s in the query string or the body", key,
@@ -153,9 +160,9 @@ func escapeName(name string) string {
 	return "'" + url.QueryEscape(name[:min(len(name), maxReportedName)]) + "'"
 }
 
-// fold returns a name in lowercase and without separators, so that held_by, heldBy, --held-by and
+// Fold returns a name in lowercase and without separators, so that held_by, heldBy, --held-by and
 // names[] match the parameters that they stand for.
-func fold(name string) string { return strings.Join(splitWords(name), "") }
+func Fold(name string) string { return strings.Join(splitWords(name), "") }
 
 // splitWords splits a name in snake case, kebab case or camel case into lowercase words.
 func splitWords(name string) []string {
