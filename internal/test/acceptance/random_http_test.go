@@ -118,6 +118,7 @@ func (g *httpGrant) validUntil() time.Time {
 // httpRequest is an acquisition that can be sent more than once.
 type httpRequest struct {
 	request
+	path string
 	body map[string]any
 	// reusesID is true if the ID was first used with a different request, so a rejection is
 	// expected.
@@ -127,10 +128,21 @@ type httpRequest struct {
 func (a *actor) newHTTPRequest(id string) httpRequest {
 	req := httpRequest{request: a.newRequest()}
 	req.isLease = true
+	if a.chance("several names") {
+		a.addNames(&req.request)
+	}
 	req.body = map[string]any{
 		"ttl": a.leaseTTL().String(), "identity": a.host, "shared": req.mode == client.ModeShared,
 		"slots": req.slotLimit, "count": req.slotCount, "priority": req.priority, "value": req.value,
 		"program": programOf(a.host),
+	}
+	switch {
+	case len(req.names) > 1:
+		req.path, req.body["names"] = "/v1/locks", req.names
+	case a.chance("name as a parameter"):
+		req.path = "/v1/locks?name=" + url.QueryEscape(req.names[0])
+	default:
+		req.path = lockPath(req.names[0])
 	}
 	if id != "" {
 		req.body["id"] = id
@@ -145,7 +157,7 @@ func (a *actor) newHTTPRequest(id string) httpRequest {
 func (a *actor) post(ctx context.Context, req httpRequest) (*httpGrant, *claim) {
 	g := &httpGrant{sentAt: time.Now()}
 	err := a.do(ctx, "HTTP acquire", access.Hold, req.names, func(ctx context.Context) error {
-		err := a.exchange(ctx, http.MethodPost, lockPath(req.names[0]), req.body, g)
+		err := a.exchange(ctx, http.MethodPost, req.path, req.body, g)
 		if req.reusesID && errors.Is(err, client.ErrInvalid) {
 			return errors.New(err.Error())
 		}
@@ -155,16 +167,17 @@ func (a *actor) post(ctx context.Context, req httpRequest) (*httpGrant, *claim) 
 		return nil, nil
 	}
 	a.count("HTTP lease")
+	a.countIf(len(req.names) > 1, "HTTP lease of several names")
 	g.hold = &httpHold{deadline: g.validUntil()}
 	c := &claim{request: req.request, hold: g.hold, host: a.host, token: g.Token, slot: -1, ttl: maxLeaseTTL}
-	if g.Slot != nil {
+	if g.Slot != nil && len(req.names) == 1 { // The slot number applies to only one of the names.
 		c.slot = *g.Slot
 	}
 	a.oracle.register(c)
 	return g, c
 }
 
-// httpLease acquires, renews and releases a lease. It may resend the request or reuse its ID.
+// httpLease acquires, updates and releases a lease. It may resend the request or reuse its ID.
 func (a *actor) httpLease(ctx context.Context) {
 	id := ""
 	if raw := a.newID(); a.rand.IntN(4) > 0 {
@@ -186,6 +199,13 @@ func (a *actor) httpLease(ctx context.Context) {
 		grants = append(grants, a.reuseID(ctx, req, c, id)...)
 	}
 	a.holdClaim(ctx, c)
+	if a.chance("set value") {
+		body := map[string]any{"value": fmt.Sprint("v", a.rand.IntN(100))}
+		err := a.do(ctx, "HTTP set value", access.Hold, req.names, func(ctx context.Context) error {
+			return a.exchange(ctx, http.MethodPatch, g.URL, body, nil)
+		})
+		a.countIf(err == nil, "HTTP lease value set")
+	}
 	if a.chance("renewal") {
 		renewal := httpGrant{sentAt: time.Now()}
 		err := a.do(ctx, "HTTP renew", access.Hold, req.names, func(ctx context.Context) error {

@@ -128,6 +128,7 @@ func expectedSituations() []string {
 		"graceful break", "break enforced", "break now", "break callback", "burst of revocations",
 		"watch event", "watch resumed", "watch resync", "HTTP watch event", "HTTP watch resumed",
 		"HTTP lease", "HTTP id repeated", "HTTP id reused", "forbidden",
+		"HTTP lease of several names", "HTTP lease value set",
 		"response lost", "leader changed", "snapshot installed",
 		"hold in the coverage", "summary of holds", "summary of waits", "history by end reason", "history truncated",
 		"history with a silent node", "history with partial rights",
