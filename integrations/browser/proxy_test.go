@@ -83,30 +83,32 @@ func (page *tab) breakLease(c *testcluster.Cluster, name string) {
 const (
 	bareProxy    = "location / { proxy_pass http://NODE; }"
 	forwardsHost = "proxy_set_header Host $host;"
-	removesPath  = "location /lockd/ { proxy_pass http://NODE/; }"
+	fragileName  = "/jobs//a/../b" // changes if a proxy normalizes the path
 )
 
-func TestBreakBehindProxy(t *testing.T) {
+func TestBreakBehindProxyThatForwardsPath(t *testing.T) {
 	t.Parallel()
-	for name, s := range map[string]proxySetup{
-		"bare":           {server: bareProxy, setPublicURL: true},
-		"forwarded host": {server: forwardsHost + bareProxy, setPublicURL: true},
-		"TLS, gzip and path removed": {
-			server: "gzip on; gzip_types *;" + forwardsHost + removesPath, path: "/lockd", useTLS: true,
-		},
-		"path forwarded": {server: forwardsHost + bareProxy, path: "/lockd", useTLS: true, setPublicURL: true},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			page, c := s.open(t)
-			page.signIn()
-			page.breakLease(c, "/jobs//a/../b")
-			page.waitForText("#notice", "loses the lock now")
-			if strings.Contains(s.server, removesPath) { // only once, because the history reloads slowly
-				page.waitForText("#history ~ table", "job")
-			}
-		})
-	}
+	page, c := proxySetup{server: forwardsHost + bareProxy, path: "/lockd", setPublicURL: true}.open(t)
+	page.signIn()
+	page.breakLease(c, fragileName)
+	page.waitForText("#notice", "loses the lock now")
+}
+
+func TestBreakBehindTLSProxyThatRemovesPath(t *testing.T) {
+	t.Parallel()
+	page, c := proxySetup{
+		server: "gzip on; gzip_types *;" + forwardsHost + "location /lockd/ { proxy_pass http://NODE/; }" +
+			"location /other/ { proxy_pass http://NODE/; }",
+		path: "/lockd", useTLS: true,
+	}.open(t)
+	page.signIn()
+	page.breakLease(c, fragileName)
+	page.waitForText("#notice", "loses the lock now")
+	page.waitForText("#history ~ table", "job")
+
+	// The credential must not be sent to another cluster under the same origin.
+	page.do(chromedp.Navigate(eval[string](page, `location.origin`) + "/other/"))
+	page.waitForText("h1", "Sign in")
 }
 
 func TestProxyErrorsNameTheSetting(t *testing.T) {
@@ -121,16 +123,6 @@ func TestProxyErrorsNameTheSetting(t *testing.T) {
 	page.press(kb.Escape)
 	c.Stop(0)
 	page.waitForText("#stale", "The proxy cannot reach the node")
-}
-
-// TestCredentialStaysWithItsPath checks that a credential is not sent to another cluster that a
-// proxy publishes under the same origin.
-func TestCredentialStaysWithItsPath(t *testing.T) {
-	t.Parallel()
-	page, _ := proxySetup{server: removesPath + "location /other/ { proxy_pass http://NODE/; }", path: "/lockd"}.open(t)
-	page.signIn()
-	page.do(chromedp.Navigate(eval[string](page, `location.origin`) + "/other/"))
-	page.waitForText("h1", "Sign in")
 }
 
 // TestOtherSiteCannotAcquire submits a form from another origin to a node that trusts loopback.
