@@ -2,20 +2,20 @@
 
 from __future__ import annotations
 
-import inspect
 import math
 import re
 import reprlib
-from collections.abc import Callable
 from numbers import Real
 from typing import cast
 
 from ._durations import SECOND, Duration, nanoseconds
+from ._log import warn_once
 from .errors import invalid, wrong_type
 
 MAX_NAME_SIZE = 512
 _MAX_VALUE_SIZE = 1 << 16
-_TRUE_TEXT = ("1", "t", "true", "y", "yes", "on")
+TRUE_TEXT = ("1", "t", "true", "y", "yes", "on")
+FALSE_TEXT = ("0", "f", "false", "n", "no", "off")
 
 
 def text(what: str, value: object, max_size: int | None = None) -> str:
@@ -67,9 +67,22 @@ def flag(what: str, value: object) -> bool:
     """Return a bool. Values such as "false" are rejected, because Python considers them true."""
     if not value:
         return False
-    if value == 1 or (isinstance(value, str) and value.lower() in _TRUE_TEXT):
+    if value == 1 or (isinstance(value, str) and value.lower() in TRUE_TEXT):
         return True
     raise wrong_type(f"invalid {what} {reprlib.repr(value)}: expected True or False")
+
+
+def lenient_flag(what: str, value: object, advice: str) -> bool:
+    """Like flag, for the arguments to which version 0.2.0 allowed any object as a condition.
+
+    A number or text that may stand for another option is accepted with a warning.
+    """
+    if not value or not isinstance(value, (str, Real)):
+        return bool(value)
+    if value == 1 or (isinstance(value, str) and value.strip().lower() in TRUE_TEXT + FALSE_TEXT):
+        return flag(what, value.strip() if isinstance(value, str) else value)
+    warn_once(f"treating {what}={reprlib.repr(value)} as True ({advice})")
+    return True
 
 
 def timeout_seconds(timeout: Duration) -> float:
@@ -77,10 +90,3 @@ def timeout_seconds(timeout: Duration) -> float:
     if isinstance(timeout, (int, float)) and not isinstance(timeout, bool) and not math.isnan(timeout):
         return max(timeout, 0)
     return nanoseconds("timeout", timeout) / SECOND
-
-
-def check_callback(what: str, callback: Callable[..., object], *, allow_async: bool) -> None:
-    if not callable(callback):
-        raise wrong_type(f"{what} must be a function, not {type(callback).__name__}")
-    if not allow_async and inspect.iscoroutinefunction(callback):
-        raise wrong_type(f"{what} cannot be an async function, because it runs in a thread (use AsyncClient)")

@@ -10,15 +10,13 @@ import weakref
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Generator, Iterable
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
-from ._arguments import check_callback
 from ._base import BaseClient
 from ._base_lock import BaseLease, BaseLock
-from ._callbacks import prepare_in_current_loop, run_in_current_loop
-from ._durations import Duration
+from ._callbacks import check_callback, prepare_in_current_loop, run_in_current_loop
+from ._durations import Duration, nanoseconds
 from ._grant import Grant
 from ._listing import Pages
-from ._options import LockOptions
-from ._request import lease_nanoseconds
+from ._options import LockOptions, campaign_options, read_lease_ttl
 from ._tasks import current_task
 from ._views import Event, Holder, LockInfo, Summary, TokenCheck, Waiter, find_leader
 from ._watch import Feed
@@ -107,7 +105,8 @@ class AsyncLock(BaseLock):
 
         If the lock is already lost, the callback is scheduled immediately. It may be asynchronous.
         """
-        check_callback("callback", callback, allow_async=True)
+        if not check_callback("callback", callback):
+            return
         if lost := self.lost:
             asyncio.get_running_loop().call_soon(run_in_current_loop, callback, lost)
         else:
@@ -118,8 +117,7 @@ class AsyncLock(BaseLock):
 
         The callback runs at the start of the grace period, so the holder can finish its work.
         """
-        check_callback("callback", callback, allow_async=True)
-        if not self._grant.inherited:
+        if check_callback("callback", callback) and not self._grant.inherited:
             call_when_done(self._grant.breaking, lambda: run_in_current_loop(callback, self._grant.breaking.result()))
 
 
@@ -225,7 +223,7 @@ class AsyncClient(BaseClient):
         """
 
         async def acquire() -> AsyncLeasedLock:
-            return await self._acquire(AsyncLeasedLock, names, options, lease_nanoseconds(ttl))
+            return await self._acquire(AsyncLeasedLock, names, options, read_lease_ttl(ttl))
 
         return PendingLock(acquire())
 
@@ -265,10 +263,13 @@ class AsyncClient(BaseClient):
         Use the lock with async with, so that losing leadership cancels the work. See
         Client.campaign for the options.
         """
-        options: LockOptions = {"value": value, "priority": priority, "prepare": prepare}
+        options = campaign_options(value, priority, prepare)
+        min_term = None if yield_after is None else nanoseconds("yield_after", yield_after)
         while True:
-            lock = await self._acquire(AsyncLock, (name,), options, yield_after=yield_after)
+            lock = await self.lock(name, **options)
             try:
+                if min_term is not None:
+                    lock._yield_after(min_term, options.get("priority", 0))
                 yield lock
             finally:
                 with contextlib.suppress(Error):
@@ -279,7 +280,7 @@ class AsyncClient(BaseClient):
 
         If liveness is true, Holder.liveness is set.
         """
-        return find_leader(await self.holders(name, liveness=liveness))
+        return find_leader(await self._holders(name, liveness).async_result())
 
     async def holders(self, name: str, *, liveness: bool = False) -> builtins.list[Holder]:
         """Return up to 1,000 holders of a lock. If liveness is true, Holder.liveness is set."""
@@ -324,16 +325,11 @@ class AsyncClient(BaseClient):
         return AsyncWatch(self._observe(name))
 
     async def _acquire(
-        self,
-        lock_class: type[L],
-        names: tuple[str, ...],
-        options: LockOptions,
-        lease_ttl: int = 0,
-        yield_after: Duration | None = None,
+        self, lock_class: type[L], names: tuple[str, ...], options: LockOptions, lease_ttl: int = 0
     ) -> L:
         with (
             prepare_in_current_loop(options.get("prepare")) as on_nominated,
-            self._acquire_job(names, options, on_nominated, lease_ttl, yield_after) as job,
+            self._acquire_job(names, options, on_nominated, lease_ttl) as job,
         ):
             grant = await job.async_result()
         return lock_class(self._worker, grant)

@@ -9,9 +9,8 @@ from collections.abc import Iterable, Iterator
 
 from . import _arguments, _config, _telemetry, wire
 from ._durations import Duration, nanoseconds
-from ._engine import Engine, LeaseRef
+from ._engine import LeaseRef
 from ._grant import Grant
-from ._handover import yield_to_higher_priority
 from ._identity import default_identity, fit_text, read_identity, read_program
 from ._options import LockOptions, build_request
 from ._request import NominationHandler, lease_nanoseconds
@@ -99,24 +98,11 @@ class BaseClient:
 
     @contextlib.contextmanager
     def _acquire_job(
-        self,
-        names: tuple[str, ...],
-        options: LockOptions,
-        on_nominated: NominationHandler,
-        lease_ttl: int = 0,
-        yield_after: Duration | None = None,
+        self, names: tuple[str, ...], options: LockOptions, on_nominated: NominationHandler, lease_ttl: int = 0
     ) -> Iterator[Job[Grant]]:
         request = build_request(names, options, lease_ttl, on_nominated)
-        min_term = None if yield_after is None else nanoseconds("yield_after", yield_after)
-
-        async def acquire(engine: Engine) -> Grant:
-            grant = await engine.acquire(request)
-            if min_term is not None:
-                engine.calls.start(yield_to_higher_priority(engine, grant, request.priority, min_term))
-            return grant
-
         with _telemetry.trace_wait(request):
-            yield Job(self._worker, acquire, self._worker.engine.discard)
+            yield Job(self._worker, lambda engine: engine.acquire(request), self._worker.engine.discard)
 
     def _renew_lease(self, ref: str, ttl: Duration) -> Job[Grant]:
         return Job.with_timeout(

@@ -12,7 +12,7 @@ from ._engine import LeaseRef
 from ._grant import Grant
 from ._log import log
 from ._request import lease_nanoseconds
-from ._threads import Future
+from ._threads import Future, stop_if_exiting
 from ._views import END_REASONS, EndReason, Waiter, enum_name
 from ._worker import Job, Worker
 from .errors import Broken, Closed, Error, Lost, NotHeld, Unavailable, invalid, wrong_type
@@ -32,7 +32,7 @@ class BaseLock:
         self._release_once = threading.Lock()
 
     def __repr__(self) -> str:
-        return f"<{type(self).__name__} {', '.join(self.names)} token={self.token} held={self.held}>"
+        return f"<{type(self).__name__} {', '.join(self.names)} token={self.token} held={not self._grant.error()}>"
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -79,12 +79,14 @@ class BaseLock:
 
         Each access reads the clock. Once false, it stays false.
         """
-        return self._grant.error() is None
+        return self._error() is None
 
     @property
     def valid_for(self) -> float:
         """The number of seconds for which the lock stays valid without further confirmation."""
-        return self._grant.remaining() / wire.SECOND
+        if not (remaining := self._grant.remaining()):
+            stop_if_exiting()
+        return remaining / wire.SECOND
 
     @property
     def lost(self) -> Lost | None:
@@ -104,8 +106,14 @@ class BaseLock:
 
     def check(self) -> None:
         """Raise Lost if the lock was lost, or NotHeld if it was released."""
-        if error := self._grant.error():
+        if error := self._error():
             raise error
+
+    def _error(self) -> Error | None:
+        """Return the error that ended the hold. A daemon thread never sees the release at exit."""
+        if error := self._grant.error():
+            stop_if_exiting()
+        return error
 
     def _end_future(self) -> Future[Error]:
         """Return a future that completes when the hold ends.
@@ -133,6 +141,13 @@ class BaseLock:
         self._check_handover(to)
         seconds = _arguments.timeout_seconds(timeout)
         return Job(self._worker, lambda engine: _handover.wait_for_successor(engine, self._grant, to, seconds))
+
+    def _yield_after(self, min_term: int, priority: int) -> None:
+        engine = self._worker.engine
+        with contextlib.suppress(Closed):  # closing the client also ends the hold
+            self._worker.call_soon(
+                lambda: engine.calls.start(_handover.yield_to_higher_priority(engine, self._grant, priority, min_term))
+            )
 
     def _check_handover(self, to: Waiter | None) -> None:
         if to is not None and not isinstance(to, Waiter):

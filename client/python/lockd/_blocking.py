@@ -9,14 +9,13 @@ from collections.abc import Callable, Generator, Iterable, Iterator
 from typing import TYPE_CHECKING, Generic, TypeVar
 
 from . import _threads
-from ._arguments import check_callback, timeout_seconds
+from ._arguments import timeout_seconds
 from ._base import BaseClient
 from ._base_lock import BaseLease, BaseLock
-from ._callbacks import prepare_in_thread
-from ._durations import Duration
+from ._callbacks import check_callback, prepare_in_thread, run_in_thread
+from ._durations import Duration, nanoseconds
 from ._listing import Pages
-from ._options import LockOptions
-from ._request import lease_nanoseconds
+from ._options import LockOptions, campaign_options, read_lease_ttl
 from ._views import Event, Holder, LockInfo, Summary, TokenCheck, Waiter, find_leader
 from ._watch import Feed
 from .errors import Broken, Error, Lost
@@ -78,11 +77,12 @@ class Lock(BaseLock):
 
     def on_lost(self, callback: Callable[[Lost], object]) -> None:
         """Run callback in a new thread when the lock is lost, or immediately if it already is."""
-        check_callback("callback", callback, allow_async=False)
+        if not check_callback("callback", callback):
+            return
 
         def on_end(_: object) -> None:
             if lost := self.lost:
-                _threads.start_callback(callback, lost)
+                run_in_thread(callback, lost)
 
         if self.held:
             self._end_future().add_done_callback(on_end)
@@ -94,11 +94,8 @@ class Lock(BaseLock):
 
         The callback runs at the start of the grace period, so the holder can finish its work.
         """
-        check_callback("callback", callback, allow_async=False)
-        if not self._grant.inherited:
-            self._grant.breaking.add_done_callback(
-                lambda breaking: _threads.start_callback(callback, breaking.result())
-            )
+        if check_callback("callback", callback) and not self._grant.inherited:
+            self._grant.breaking.add_done_callback(lambda breaking: run_in_thread(callback, breaking.result()))
 
 
 class LeasedLock(Lock, BaseLease):
@@ -174,9 +171,7 @@ class Client(BaseClient):
 
         The options are the same as for lock().
         """
-        with self._acquire_job(
-            names, options, prepare_in_thread(options.get("prepare")), lease_nanoseconds(ttl)
-        ) as job:
+        with self._acquire_job(names, options, prepare_in_thread(options.get("prepare")), read_lease_ttl(ttl)) as job:
             grant = job.result()
         return LeasedLock(self._worker, grant)
 
@@ -236,12 +231,13 @@ class Client(BaseClient):
                 candidate with a higher priority is waiting. By default, a leader never yields.
             prepare: A function to call if the leader nominates this client as its successor.
         """
-        options: LockOptions = {"value": value, "priority": priority}
+        options = campaign_options(value, priority, prepare)
+        min_term = None if yield_after is None else nanoseconds("yield_after", yield_after)
         while True:
-            with self._acquire_job((name,), options, prepare_in_thread(prepare), yield_after=yield_after) as job:
-                grant = job.result()
-            lock = Lock(self._worker, grant)
+            lock = self.lock(name, **options)
             try:
+                if min_term is not None:
+                    lock._yield_after(min_term, options.get("priority", 0))
                 yield lock
             finally:
                 with contextlib.suppress(Error):
@@ -252,7 +248,7 @@ class Client(BaseClient):
 
         If liveness is true, Holder.liveness is set.
         """
-        return find_leader(self.holders(name, liveness=liveness))
+        return find_leader(self._holders(name, liveness).result())
 
     def holders(self, name: str, *, liveness: bool = False) -> builtins.list[Holder]:
         """Return up to 1,000 holders of a lock. If liveness is true, Holder.liveness is set."""

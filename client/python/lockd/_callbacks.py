@@ -7,13 +7,30 @@ import contextlib
 import inspect
 from collections.abc import Callable, Iterator
 
-from ._arguments import check_callback
 from ._log import log
 from ._request import NominationHandler, ready_at_once
 from ._threads import start_callback
+from .errors import wrong_type
 
 # The event loop references tasks only weakly.
 _tasks: set[asyncio.Future[object]] = set()
+
+
+def check_callback(what: str, callback: Callable[..., object] | None) -> bool:
+    """Raise InvalidType unless callback is a function or None, and return whether it is set."""
+    if callback is not None and not callable(callback):
+        raise wrong_type(f"{what} must be a function, not {type(callback).__name__}")
+    return callback is not None
+
+
+def run_in_thread(callback: Callable[..., object], *arguments: object) -> None:
+    """Call a function in a new thread. If it is asynchronous, it gets its own event loop there."""
+
+    def run() -> None:
+        if inspect.iscoroutine(result := callback(*arguments)):
+            asyncio.run(result)
+
+    start_callback(run)
 
 
 def run_in_current_loop(callback: Callable[..., object], *arguments: object) -> asyncio.Future[object] | None:
@@ -31,7 +48,9 @@ def prepare_in_thread(prepare: Callable[[], object] | None) -> NominationHandler
     """Return a handler that calls prepare in a new thread."""
     if prepare is None:
         return ready_at_once
-    check_callback("prepare", prepare, allow_async=False)
+    check_callback("prepare", prepare)
+    if inspect.iscoroutinefunction(prepare):
+        raise wrong_type("prepare cannot be an async function, because it runs in a thread (use AsyncClient)")
 
     def run(ready: Callable[[], None]) -> None:
         with _log_failure():
@@ -51,7 +70,7 @@ def prepare_in_current_loop(prepare: Callable[[], object] | None) -> Iterator[No
     if prepare is None:
         yield ready_at_once
         return
-    check_callback("prepare", prepare, allow_async=True)
+    check_callback("prepare", prepare)
     loop, failed = asyncio.get_running_loop(), False
     started: list[asyncio.Future[object] | None] = []
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import logging
 import sys
 import time
@@ -30,6 +31,12 @@ class _Log:
 
 
 log = _Log()
+
+
+@functools.lru_cache(maxsize=64)
+def warn_once(message: str) -> None:
+    """Log a warning about an argument, unless a recent call has logged the same message."""
+    log.warning("%s", message)
 
 
 class RepeatedWarning:

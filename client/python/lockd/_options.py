@@ -9,7 +9,15 @@ from typing import TypedDict
 from . import _arguments, wire
 from ._base_lock import BaseLock
 from ._durations import Duration
-from ._request import NominationHandler, Request, min_hold_nanoseconds, ready_at_once, wait_nanoseconds
+from ._log import warn_once
+from ._request import (
+    NominationHandler,
+    Request,
+    lease_nanoseconds,
+    min_hold_nanoseconds,
+    ready_at_once,
+    wait_nanoseconds,
+)
 from .errors import invalid, wrong_type
 
 _MAX_NAMES, _MAX_PRIORITY, _MAX_SLOTS, _MAX_COUNT = 64, 100, 1 << 20, 1000
@@ -59,7 +67,7 @@ def build_request(
     """Validate the arguments and return the request. The cluster checks its own limits."""
     _check_names(names)
     _check_option_names(options)
-    shared = _arguments.flag("shared", options.get("shared"))
+    shared = _arguments.lenient_flag("shared", options.get("shared"), "to limit the number of holders, use slots")
     reentrant = _arguments.flag("reentrant", options.get("reentrant"))
     min_hold, parent = min_hold_nanoseconds(options.get("at_least")), options.get("parent")
     slots = _arguments.integer("slots", options["slots"], 1, _MAX_SLOTS) if "slots" in options else 0
@@ -93,6 +101,24 @@ def build_request(
         ancestors=tuple(grant for grant in ancestors if not grant.error()),
         on_nominated=on_nominated,
     )
+
+
+def campaign_options(value: str | bytes, priority: int, prepare: Callable[[], object] | None) -> LockOptions:
+    """Return the options for lock(), without defaults that a subclass's method may not accept."""
+    options: LockOptions = {"value": value}
+    if priority := _arguments.integer("priority", priority, 0, _MAX_PRIORITY):
+        options["priority"] = priority
+    if prepare is not None:
+        options["prepare"] = prepare
+    return options
+
+
+def read_lease_ttl(ttl: Duration | None) -> int:
+    """Convert the ttl of lease() to nanoseconds. As in version 0.2.0, None selects a lock."""
+    if ttl is None:
+        warn_once("lease() with ttl=None acquires an ordinary lock, which ends with the client (use lock() or a ttl)")
+        return 0
+    return lease_nanoseconds(ttl)
 
 
 def _check_names(names: tuple[str, ...]) -> None:

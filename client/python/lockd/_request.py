@@ -26,7 +26,7 @@ def ready_at_once(ready: Callable[[], None]) -> None:
 
 
 def wait_nanoseconds(wait: Duration | None) -> int:
-    return wire.FOREVER if wait is None else _limited_nanoseconds("wait", wait)
+    return wire.FOREVER if wait is None or wait is True else _limited_nanoseconds("wait", wait)
 
 
 def lease_nanoseconds(ttl: Duration) -> int:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import codecs
 import contextlib
 import datetime
+import functools
 import os
 import re
 import ssl
@@ -28,6 +29,13 @@ _SETTLING_TIME = 5
 
 def getenv(name: str) -> str | None:
     return os.environ.get(name, "").strip() or None
+
+
+def tls_variable() -> str | None:
+    """Return the name of an environment variable that requests TLS, or None."""
+    if (getenv("LOCKD_TLS") or "").lower() in _arguments.TRUE_TEXT:
+        return "LOCKD_TLS"
+    return next(filter(getenv, ("LOCKD_CACERT", "LOCKD_CERT")), None)
 
 
 class _File(NamedTuple):
@@ -62,7 +70,7 @@ class _Reloading(Generic[T]):
     """A value that is loaded from files, and loaded again when their contents change.
 
     The argument of load is whether the call is a reload. If a reload raises Invalid, the previous
-    value stays in use.
+    value stays in use. load must not be a closure, because programs pickle unused clients.
     """
 
     def __init__(self, files: list[_File], load: Callable[[bool], T]) -> None:
@@ -149,13 +157,11 @@ class Security:
     ) -> _Reloading[_TLS]:
         # isinstance would not recognize a context that was created before gevent patched ssl.
         context = cast(ssl.SSLContext, tls) if hasattr(tls, "wrap_bio") else None
-        if isinstance(tls, (str, os.PathLike)) and os.path.isfile(tls):
-            raise wrong_type("tls must be True, False or an ssl.SSLContext (for a CA certificate, use ca_file)")
-        enabled = not context and _arguments.flag("tls", tls)
+        enabled = not context and _read_tls_flag(tls)
         if context or tls is False:
             if ca_file or cert_file or key_file:
                 raise invalid("ca_file, cert_file and key_file cannot be combined with tls=False or an ssl.SSLContext")
-            return _Reloading([], lambda _: _TLS(context))
+            return _Reloading([], functools.partial(_fixed_tls, context))
         ca = _File.find("ca_file", ca_file, "LOCKD_CACERT")
         certificate = self._certificate = _File.find("cert_file", cert_file, "LOCKD_CERT")
         key = _File.find("key_file", key_file, "LOCKD_KEY")
@@ -165,18 +171,32 @@ class Security:
             log.warning("ignoring LOCKD_KEY, because LOCKD_CERT is not set")
             key = None
         if not (enabled or ca or certificate or _is_true("LOCKD_TLS")):
-            return _Reloading([], lambda _: _TLS(None))
+            return _Reloading([], functools.partial(_fixed_tls, None))
         files = [file for file in (ca, certificate, key) if file]
-        return _Reloading(files, lambda reload: _load_tls(ca, certificate, key, reload))
+        return _Reloading(files, functools.partial(_load_tls, ca, certificate, key))
+
+
+def _read_tls_flag(tls: object) -> bool:
+    if isinstance(tls, (str, os.PathLike)):
+        # Programs pass one of these variables as a condition. Its file is loaded in any case.
+        if os.fspath(tls) in map(getenv, ("LOCKD_CACERT", "LOCKD_CERT", "LOCKD_KEY")):
+            return True
+        if not isinstance(tls, str) or os.path.isfile(tls):
+            raise wrong_type("tls must be True, False or an ssl.SSLContext (for a CA certificate, use ca_file)")
+    return _arguments.lenient_flag("tls", tls, "for a CA certificate, use ca_file")
 
 
 def _is_true(name: str) -> bool:
     value = (getenv(name) or "false").lower()
-    if value in ("1", "t", "true", "y", "yes", "on"):
+    if value in _arguments.TRUE_TEXT:
         return True
-    if value in ("0", "f", "false", "n", "no", "off"):
+    if value in _arguments.FALSE_TEXT:
         return False
     raise invalid(f"invalid value {value!r} for {name}: expected true or false")
+
+
+def _fixed_tls(context: ssl.SSLContext | None, _reload: bool) -> _TLS:
+    return _TLS(context)
 
 
 def _load_tls(ca: _File | None, certificate: _File | None, key: _File | None, reload: bool) -> _TLS:
@@ -234,21 +254,21 @@ def _read_credential(value: str | bytes | None, path: FilePath | None) -> _Reloa
     if value is not None and path:
         raise invalid("credential and credential_file are mutually exclusive")
     file = _File.find("credential_file", path, "LOCKD_CREDENTIAL_FILE") if value is None else None
+    return _Reloading([file] if file else [], functools.partial(_load_credential, value, file))
 
-    def load(reload: bool) -> bytes | None:
-        credential = value.strip().encode() if isinstance(value, str) else value
-        if file:
-            try:
-                credential = _to_utf8(file.path.read_bytes()).strip()
-            except OSError as error:
-                raise invalid(f"{file}: {error.strerror}") from error
-            if reload and not credential:
-                raise invalid(f"{file}: the file is empty")
-        if len(credential or b"") > _MAX_CREDENTIAL_SIZE:
-            raise invalid(f"{f'{file}: ' if file else ''}credential is longer than {_MAX_CREDENTIAL_SIZE} bytes")
-        return credential
 
-    return _Reloading([file] if file else [], load)
+def _load_credential(value: str | bytes | None, file: _File | None, reload: bool) -> bytes | None:
+    credential = value.strip().encode() if isinstance(value, str) else value
+    if file:
+        try:
+            credential = _to_utf8(file.path.read_bytes()).strip()
+        except OSError as error:
+            raise invalid(f"{file}: {error.strerror}") from error
+        if reload and not credential:
+            raise invalid(f"{file}: the file is empty")
+    if len(credential or b"") > _MAX_CREDENTIAL_SIZE:
+        raise invalid(f"{f'{file}: ' if file else ''}credential is longer than {_MAX_CREDENTIAL_SIZE} bytes")
+    return credential
 
 
 def _read_validity(pem: bytes) -> tuple[datetime.datetime, datetime.datetime] | None:

@@ -194,6 +194,18 @@ class Caller:
         return (marker := self._marker()) is not None and not marker.dead
 
 
+def running_threads() -> list[threading.Thread]:
+    """Return the native threads. Greenlets are omitted, because none resumes during the exit."""
+    return [] if _green.threads_are_green() else threading.enumerate()
+
+
+def daemon_threads() -> set[threading.Thread]:
+    """Return the running daemon threads of the application."""
+    # A dummy thread stands for a thread of an extension module, and stays listed after its end.
+    ignored = (_Thread, vars(threading)["_DummyThread"])
+    return {thread for thread in running_threads() if thread.daemon and not isinstance(thread, ignored)}
+
+
 def begin_exit() -> None:
     """Record that the caller is about to release the process's locks."""
     _exiting[os.getpid()] = Caller()

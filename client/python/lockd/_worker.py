@@ -9,10 +9,11 @@ import asyncio
 import contextlib
 import os
 import sys
+import threading
 import time
 import weakref
 from collections.abc import Awaitable, Callable
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, NamedTuple, TypeVar
 
 from . import _exit, _green, _threads
 from ._config import Config
@@ -38,6 +39,21 @@ _inherited: list[_Runner] = []
 _exit_registered: set[int] = set()  # IDs of the processes that have called at_multiprocessing_exit
 
 
+class Recipient(NamedTuple):
+    """The thread or greenlet that requested a lock, and the threads that existed at that time."""
+
+    caller: Caller
+    threads: list[threading.Thread]
+
+    @classmethod
+    def current(cls) -> Recipient:
+        return cls(Caller(), _threads.running_threads())
+
+    def may_be_working(self, main: Caller, daemons: set[threading.Thread]) -> bool:
+        """Return whether the caller is still alive, or may have passed work to a new thread."""
+        return (self.caller != main and self.caller.is_alive()) or not daemons.issubset(self.threads)
+
+
 class Worker:
     """Runs an Engine in an event loop on a dedicated thread.
 
@@ -48,7 +64,7 @@ class Worker:
     def __init__(self, config: Config) -> None:
         runner = _Runner(config)
         self.engine, self._runner = runner.engine, runner
-        self.call_soon, self.close, self.record_holder = runner.call_soon, runner.close, runner.record_holder
+        self.call_soon, self.close, self.record_recipient = runner.call_soon, runner.close, runner.record_recipient
         finalizer: Any = weakref.finalize(self, runner.close_when_idle)
         finalizer.atexit = False
 
@@ -64,8 +80,8 @@ class _Runner:
         self.engine = Engine(config)
         self._pid = os.getpid()
         self._stopped: Future[None] = Future()
-        # The thread or greenlet that acquired each grant. Only the worker thread accesses it.
-        self._holders: weakref.WeakKeyDictionary[Grant, Caller] = weakref.WeakKeyDictionary()
+        # Only the worker thread accesses this dictionary.
+        self._recipients: weakref.WeakKeyDictionary[Grant, Recipient] = weakref.WeakKeyDictionary()
         self._exit_tasks = Tasks()
         self._mutex = _threads.new_mutex()  # guards the attributes below
         self._loop: Loop | None = None
@@ -102,15 +118,15 @@ class _Runner:
                 self._stopped.set_result(None)
         return self._stopped
 
-    def record_holder(self, grant: Grant, caller: Caller) -> None:
-        """Record the thread or greenlet that receives a grant. Call it in the worker thread."""
-        self._holders[grant] = caller
+    def record_recipient(self, grant: Grant, recipient: Recipient) -> None:
+        """Record the code that receives a grant. Call it in the worker thread."""
+        self._recipients[grant] = recipient
 
     def close_when_idle(self) -> None:
         """Shut down once no lock is held. Programs may drop a lock and rely on it until exit."""
 
         def check() -> None:
-            if self._held():
+            if any(not grant.error() for grant in self._grants()):
                 asyncio.get_running_loop().call_later(_IDLE_CHECK_INTERVAL, check)
             else:
                 self.close()
@@ -123,15 +139,15 @@ class _Runner:
     def release_at_exit(self, main: Caller) -> Future[None]:
         """Release the locks that are no longer in use, and return a future for the completion.
 
-        A lock is in use if the daemon thread or greenlet that acquired it is still alive, because
-        that code may be inside the critical section. Such a lock is left to expire.
+        A lock is left to expire if a daemon thread or greenlet may be inside its critical section.
         """
         released: Future[None] = Future()
+        daemons = _threads.daemon_threads()
 
         async def release() -> None:
-            held, in_use = self._held(), set[Grant]()
+            held, in_use = self._grants(), set[Grant]()
             for grant in held:
-                if (holder := self._holders.get(grant)) and holder != main and holder.is_alive():
+                if (recipient := self._recipients.get(grant)) and recipient.may_be_working(main, daemons):
                     in_use.update((grant, *grant.ancestors))
             unused = [grant for grant in held if grant not in in_use]
             for grant in unused:
@@ -155,9 +171,10 @@ class _Runner:
             self.call_soon(lambda: self._exit_tasks.start(release()))
         return released
 
-    def _held(self) -> list[Grant]:
+    def _grants(self) -> list[Grant]:
+        """Return the unreleased grants. The cluster still holds one that has been yielded."""
         session = self.engine.current_session
-        return [grant for grant in list(session.grants) if not grant.error()] if session else []
+        return list(session.grants) if session else []
 
     def _start(self) -> Loop:
         if self._pid not in _exit_registered:
@@ -205,7 +222,7 @@ class Job(Generic[T]):
     ) -> None:
         self._worker, self._work, self._undo = worker, work, undo
         self._future: Future[T] = Future()
-        self._caller = Caller()
+        self._recipient = Recipient.current() if undo else None  # only acquisitions have an undo
         self._task: asyncio.Task[None] | None = None
 
     @classmethod
@@ -252,8 +269,8 @@ class Job(Generic[T]):
         except Exception as error:
             self._future.set_exception(error)
             return
-        if isinstance(result, Grant):
-            self._worker.record_holder(result, self._caller)
+        if self._recipient and isinstance(result, Grant):
+            self._worker.record_recipient(result, self._recipient)
         self._future.set_result(result)
 
     def _on_done(self, _: object) -> None:

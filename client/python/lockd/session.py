@@ -14,10 +14,11 @@ from ._durations import Duration
 from ._engine import Engine, LeaseRef
 from ._grant import Grant, validity_period
 from ._identity import read_identity, read_program
+from ._log import warn_once
 from ._request import Request, lease_nanoseconds, wait_nanoseconds
-from ._security import FilePath, Security
+from ._security import FilePath, Security, tls_variable
 from ._views import VALIDITIES
-from ._worker import Job, Worker
+from ._worker import Job, Recipient, Worker
 from .errors import Closed, Lost, NotHeld, Rejected
 from .holds import Hold, Lease
 from .wire import SECOND, nanoseconds
@@ -52,13 +53,22 @@ class Session:
         key_file: FilePath | None = None,
         credential_file: FilePath | None = None,
     ) -> None:
-        """Open a session. The arguments have the same meaning as those of Client."""
+        """Open a session. The arguments have the same meaning as those of Client.
+
+        The environment variables for TLS and the credential apply only if the scheme of an endpoint
+        or another argument, such as tls=True, selects TLS or a credential.
+        """
         addresses = read_endpoints(endpoints)
+        if not (tls or ca_file or cert_file or key_file or credential or credential_file or requires_tls(addresses)):
+            # Version 0.2.0 ignored the variables, so they may be meant for another cluster.
+            if tls is None and (variable := tls_variable()):
+                warn_once(f"Session ignores {variable} and connects without TLS (pass tls=True or tls=False)")
+            tls, credential = False, b""
         config = Config(
             endpoints=addresses,
             ttl=nanoseconds("ttl", ttl),
             grace=nanoseconds("grace", grace),
-            identity=read_identity(identity),
+            identity=read_identity(str(identity) if isinstance(identity, int) else identity),
             program=read_program(program),
             timeout=nanoseconds("ttl", ttl) / SECOND,
             security=Security(
@@ -141,11 +151,11 @@ class Session:
             names, mode, limit, wait_nanoseconds(wait), owner or 0, reentrant, nanoseconds("delay", delay), value=value
         )
 
-        caller, seconds = _threads.Caller(), _timeout_seconds(timeout)
+        recipient, seconds = Recipient.current(), _timeout_seconds(timeout)
 
         async def acquire(engine: Engine) -> Hold:
             grant = await engine.acquire_in_session(self._state, request, seconds)
-            self._worker.record_holder(grant, caller)
+            self._worker.record_recipient(grant, recipient)
             hold, levels = self._holds.setdefault(grant.token, (Hold(names, grant.outcome), []))
             levels.append(grant)
             grant.breaking.add_done_callback(lambda _: setattr(hold, "revoked", wire.BROKEN))

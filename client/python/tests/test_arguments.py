@@ -62,7 +62,7 @@ class ArgumentsTest(ClientTest):
 
     def test_wrong_options(self) -> None:
         wrong: list[tuple[str, Any]] = [
-            *(("wait", True), ("shared", "false"), ("shared", 3), ("slots", True), ("count", 1.5)),
+            *(("delay", True), ("shared", "false"), ("shared", " No"), ("slots", True), ("count", 1.5)),
             *(("priority", "high"), ("priority", math.nan), ("value", 7), ("parent", "outer"), ("reentrant", "no")),
             *(("prepare", "warm"), ("prepare", asyncio.sleep)),
         ]
@@ -70,7 +70,6 @@ class ArgumentsTest(ClientTest):
             self.check_error(TypeError, option, self.client.lock, self.name, **{option: value})
         for option, advice in ("timeout", "use wait"), ("atLeast", "use at_least"), ("zzz", "valid options"):
             self.check_error(TypeError, f"'{option}'.*{advice}", self.client.lock, self.name, **{option: 1})
-        self.check_error(TypeError, "invalid ttl None", self.client.lease, self.name, ttl=None)
         self.assertIsNone(self.client.get(self.name))
 
     def test_limits(self) -> None:
@@ -100,13 +99,12 @@ class ArgumentsTest(ClientTest):
         self.check_error(TypeError, "now", client.break_lock, self.name, lock.token, now="false")
         self.check_error(TypeError, "value", lock.set_value, {})
         self.check_error(TypeError, "timeout", lock.wait_ended, True)
-        self.check_error(TypeError, "async", lock.on_lost, asyncio.sleep)
-        self.check_error(TypeError, "callback", lock.on_breaking, None)
+        self.check_error(TypeError, "callback", lock.on_breaking, "stop")
 
     def test_wrong_settings(self) -> None:
         wrong: list[tuple[str, Any]] = [
             *(("endpoints", 7400), ("endpoints", ("host", 7400)), ("endpoints", b"host"), ("ttl", True)),
-            *(("timeout", None), ("tls", "false"), ("tls", "ca.pem"), ("credential", 7), ("server_name", ["a"])),
+            *(("timeout", None), ("tls", "false"), ("tls", __file__), ("credential", 7), ("server_name", ["a"])),
         ]
         for setting, value in wrong:
             self.check_error(TypeError, setting, lockd.Client, **{setting: value})

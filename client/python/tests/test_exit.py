@@ -13,7 +13,7 @@ import lockd
 from tests.support import NODE, TIMEOUT, ClientTest, count_waiters, wait_until
 
 PREAMBLE = """
-import atexit, multiprocessing, os, sys, threading, time
+import atexit, multiprocessing, os, queue, sys, threading, time
 name = sys.argv[1]
 """
 CLIENT = """
@@ -82,17 +82,18 @@ class ExitTest(ProgramTest):
     def test_lock_of_a_live_daemon_thread_is_kept(self) -> None:
         self.client.lock(self.name + "/busy")
         output = self.run_program("""
-            parent, entered = client.lock(name + "/parent"), threading.Event()
+            parents, entered = queue.Queue(), threading.Event()
             def work():
-                with client.lock(name + "/daemon", parent=parent):
+                with client.lock(name + "/daemon", parent=parents.get()):
                     entered.set()
                     time.sleep(600)
+            threading.Thread(target=work, daemon=True).start()
+            threading.Thread(target=client.lock, args=[name + "/busy"], daemon=True).start()
             client.lock(name + "/main")
+            parents.put(client.lock(name + "/parent"))
             finished = threading.Thread(target=client.lock, args=[name + "/finished"], daemon=True)
             finished.start()
             finished.join()
-            threading.Thread(target=work, daemon=True).start()
-            threading.Thread(target=client.lock, args=[name + "/busy"], daemon=True).start()
             entered.wait()
             while not client.get(name + "/busy").waiters:
                 time.sleep(0.005)
@@ -100,11 +101,47 @@ class ExitTest(ProgramTest):
         self.assertEqual(self.held("/daemon", "/parent", "/main", "/finished"), [True, True, False, False])
         self.assertEqual((output, count_waiters(self.name + "/busy")), ("", 0))
 
+    def test_lock_is_kept_for_a_daemon_thread_that_started_under_it(self) -> None:
+        output = self.run_program("""
+            client.lock(name + "/before")
+            lockd.Session([os.environ["LOCKD_ENDPOINTS"]], ttl=600).acquire(name + "/session")
+            threading.Thread(target=time.sleep, args=[600], daemon=True).start()
+            client.lock(name + "/after")
+        """)
+        self.assertEqual((output, self.held("/before", "/session", "/after")), ("", [True, True, False]))
+
+    def test_lock_is_kept_for_a_leader_that_has_not_finished_yielding(self) -> None:
+        output = self.run_program("""
+            elected, yielded = threading.Event(), threading.Event()
+            def lead():
+                for leadership in client.campaign(name, yield_after=0):
+                    elected.set()
+                    leadership.wait_ended()
+                    yielded.set()
+                    time.sleep(600)
+            threading.Thread(target=lead, daemon=True).start()
+            elected.wait()
+            threading.Thread(target=lambda: client.lock(name, priority=1), daemon=True).start()
+            yielded.wait()
+        """)
+        self.assertEqual((output, self.held()), ("", [True]))
+
     def test_daemon_threads_do_not_observe_the_release(self) -> None:
         output = self.run_program("""
+            def poll(is_held):
+                while is_held():
+                    time.sleep(0)
+            acquired = threading.Event()
+            for wait in (
+                lambda: lock.wait_ended(),
+                lambda: client.lock(name),
+                lambda: poll(lambda: lock.held),
+                lambda: poll(lambda: lock.valid_for),
+                lambda: poll(lambda: not lock.check()),
+            ):
+                threading.Thread(target=lambda f=wait: (acquired.wait(), f(), os._exit(9)), daemon=True).start()
             lock = client.lock(name)
-            threading.Thread(target=lambda: (lock.wait_ended(), os._exit(9)), daemon=True).start()
-            threading.Thread(target=lambda: (client.lock(name), os._exit(9)), daemon=True).start()
+            acquired.set()
             while not client.get(name).waiters:
                 time.sleep(0.005)
         """)

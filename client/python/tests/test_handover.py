@@ -135,6 +135,6 @@ class HandoverTest(ClientTest):
         self.assertEqual(candidate.result(TIMEOUT).previous, "handed on")
 
     def test_yielding_is_opt_in(self) -> None:
-        with mock.patch("lockd._base.yield_to_higher_priority") as start:
+        with mock.patch("lockd._handover.yield_to_higher_priority") as start:
             next(self.client.campaign(self.name, priority=5))
         start.assert_not_called()
