@@ -139,8 +139,8 @@ suite_kubernetes() { # rollouts, drains and recovery with a real control plane: 
 	LOCKD_ROOT=1 "$go" test -C integrations -count=1 -v -timeout=1h -parallel=4 -run "^TestScenarios\$/${ONLY:-}" ./kubernetes/
 }
 
-suite_gevent() { # the shared client scenarios, with the blocking Python client under gevent
-	LOCKD_TEST_GEVENT=1 run_tests '^TestScenariosUnderGevent$' ./client/python/
+suite_gevent() { # the Python client: the shared scenarios under gevent, and every way to patch gevent and eventlet
+	LOCKD_TEST_GEVENT=1 run_tests '^(TestGreenlets|TestScenariosUnderGevent)$' ./client/python/
 }
 
 suite_browser() { # the web UI in Chromium

@@ -126,9 +126,13 @@ func TestGreenlets(t *testing.T) {
 		t.Parallel()
 		e.run(t, program, "unittest", "-v", "tests.test_green")
 	})
+	all := testcluster.EnvInt(t, "LOCKD_TEST_GEVENT", 0) != 0
 	for _, library := range []string{"gevent", "eventlet"} {
 		for _, patching := range []string{"first", "running", "partial", "none"} {
 			t.Run(library+"_"+patching, func(t *testing.T) {
+				if patching != "first" && !all {
+					t.Skip("set LOCKD_TEST_GEVENT=1 or run make soak SUITE=gevent")
+				}
 				t.Parallel()
 				e.run(t, program, "tests.green_cases", library, patching)
 			})
