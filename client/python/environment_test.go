@@ -25,7 +25,7 @@ import (
 // These tests run from embedded sources so that the test cache tracks them and planted bugs apply
 // to them.
 //
-//go:embed lockd/*.py tests/*.py small.py
+//go:embed lockd/*.py lockd/guard/*.py tests/*.py small.py
 var allSources embed.FS
 
 // greenModules are the modules that the tests with gevent and eventlet import.

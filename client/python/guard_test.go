@@ -11,7 +11,7 @@ import (
 
 // The tests run from embedded sources so that planted bugs apply to them.
 //
-//go:embed lockd/*.py tests/test_guard.py
+//go:embed lockd/*.py lockd/guard/*.py tests/test_guard.py
 var guardSources embed.FS
 
 func TestGuard(t *testing.T) {

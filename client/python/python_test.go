@@ -39,7 +39,7 @@ func findPython(t *testing.T, modules string) string {
 // The scenarios run from embedded sources so that the test cache tracks them and planted bugs apply
 // to them.
 //
-//go:embed lockd/*.py tests/driver.py
+//go:embed lockd/*.py lockd/guard/*.py tests/driver.py
 var sources embed.FS
 
 func TestScenarios(t *testing.T) {

@@ -15,6 +15,9 @@ class ImportCycleTest(unittest.TestCase):
             package.mkdir()
             (package / "__init__.py").write_text("from .a import A")
             (package / "a.py").write_text("from . import b")
+            (package / "sub").mkdir()
+            (package / "sub/__init__.py").write_text("from .c import C")
+            (package / "sub/c.py").write_text("from ..a import A")
             (package / "b.py").write_text(source)
             return set(find_cycle(package))
 
@@ -28,3 +31,6 @@ class ImportCycleTest(unittest.TestCase):
 
     def test_cycle_through_package_root(self) -> None:
         self.assertEqual(self.cycle("from . import A"), {"__init__", "a", "b"})
+
+    def test_cycle_through_subpackage(self) -> None:
+        self.assertEqual(self.cycle("from .sub import C"), {"a", "b", "sub.__init__", "sub.c"})

@@ -49,7 +49,8 @@ func TestFeatureTables(t *testing.T) {
 		},
 		{
 			"Python", `(?m)^ *((async )?def %s\(|class %s\b|%s: )`,
-			readFiles(t, "client/python/lockd/*.py"), readFiles(t, "client/python/tests/driver.py"),
+			readFiles(t, "client/python/lockd/*.py", "client/python/lockd/*/*.py"),
+			readFiles(t, "client/python/tests/driver.py"),
 		},
 		{
 			"TypeScript", `(?m)^(export (class|function) |  (async )?\*?)%s[ (<?]`,

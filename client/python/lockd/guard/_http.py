@@ -7,8 +7,8 @@ from contextlib import AbstractAsyncContextManager, AbstractContextManager, Asyn
 from http import HTTPStatus
 from typing import Any, Protocol
 
-from ._guard_token import StaleToken, check_hold, parse_token
-from .errors import Error
+from ..errors import Error
+from ._token import StaleToken, check_hold, parse_token
 
 TOKEN_HEADER = "Lockd-Token"
 FLOOR_HEADER = "Lockd-Floor"

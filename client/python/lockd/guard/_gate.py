@@ -10,10 +10,10 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from typing import Union
 
-from ._durations import SECOND, Duration, nanoseconds
-from ._guard_http import ASGIApp, Exempt, Request, WSGIApp, wrap_asgi, wrap_wsgi
-from ._guard_token import check_fence, check_hold
-from .errors import Unavailable, invalid
+from .._durations import SECOND, Duration, nanoseconds
+from ..errors import Unavailable, invalid
+from ._http import ASGIApp, Exempt, Request, WSGIApp, wrap_asgi, wrap_wsgi
+from ._token import check_fence, check_hold
 
 Resource = Union[str, Callable[[Request], str]]
 

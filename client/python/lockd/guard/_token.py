@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from .errors import Error, invalid
+from ..errors import Error, invalid
 
 _MAX_TOKEN = 2**64 - 1
 

@@ -8,9 +8,9 @@ from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from typing import Protocol
 
-from ._guard_http import ASGIApp, Exempt, Request, WSGIApp, wrap_asgi, wrap_wsgi
-from ._guard_token import StaleToken, check_token
-from .errors import invalid
+from ..errors import invalid
+from ._http import ASGIApp, Exempt, Request, WSGIApp, wrap_asgi, wrap_wsgi
+from ._token import StaleToken, check_token
 
 
 class _Client(Protocol):

@@ -14,12 +14,12 @@ the resource has seen the new holder's token, the previous holder can still modi
 These guards interoperate with the guards for Go and TypeScript. See docs/fencing.md.
 """
 
-from ._guard_file import fenced_file
-from ._guard_gate import Gate, GateEntry
-from ._guard_holders import AsyncHolders, Holders
-from ._guard_http import FLOOR_HEADER, TOKEN_HEADER, headers
-from ._guard_object import Object, StoreError
-from ._guard_token import StaleToken
+from ._file import fenced_file
+from ._gate import Gate, GateEntry
+from ._holders import AsyncHolders, Holders
+from ._http import FLOOR_HEADER, TOKEN_HEADER, headers
+from ._object import Object, StoreError
+from ._token import StaleToken
 
 __all__ = [
     "FLOOR_HEADER",

@@ -9,9 +9,9 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from ._durations import SECOND, Duration, nanoseconds
-from ._guard_token import check_fence, check_token, parse_token
-from .errors import Error, Unavailable
+from .._durations import SECOND, Duration, nanoseconds
+from ..errors import Error, Unavailable
+from ._token import check_fence, check_token, parse_token
 
 if sys.platform != "win32":
     import fcntl

@@ -9,8 +9,8 @@ import urllib.request
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
-from ._guard_token import check_fence, check_token, parse_token
-from .errors import Error, invalid
+from ..errors import Error, invalid
+from ._token import check_fence, check_token, parse_token
 
 _FENCE_PREFIX = b"lockd-fence "
 _MAX_OBJECT_BYTES = 64 << 20  # including the fence line
