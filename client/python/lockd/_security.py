@@ -237,7 +237,8 @@ def _repair_pem(data: bytes) -> bytes:
 def _pem_path(file: _File | None) -> Iterator[str | None]:
     """Yield the path of a PEM file, or of a repaired copy.
 
-    The ssl module reads keys only from files. The copy is in memory, which requires Linux.
+    The ssl module reads keys only from files. The copy must not reach a disk, so it requires
+    os.memfd_create, which only Linux builds of Python have, and not those of conda-forge.
     """
     data = (file and file.snapshot()) or b""
     if (repaired := _repair_pem(data)) == data.replace(b"\r\n", b"\n") or not hasattr(os, "memfd_create"):

@@ -115,6 +115,7 @@ class ReloadTest(unittest.TestCase):
             security = Security(credential_file=f"/dev/fd/{echo.stdout.fileno()}")
             self.assertEqual([security.load()[1] for _ in range(2)], [b"secret"] * 2)
 
+    @unittest.skipUnless(hasattr(os, "memfd_create"), "repairing a file requires os.memfd_create")
     def test_files_that_were_pasted_or_written_on_windows(self) -> None:
         bundle = (CERTS / "expired/tls.crt").read_text().rstrip() + self.ca.read_text()
         self.ca.write_text(bundle, encoding="utf-16")
