@@ -195,6 +195,19 @@ class HoldersTest(unittest.IsolatedAsyncioTestCase):
         cluster.before_return.append(replace_holder)
         self.assertRaises(guard.StaleToken, holders.admit, 1)
 
+    def test_holder_is_replaced_during_a_split_query(self) -> None:
+        class SplitCluster(Cluster):
+            def valid_tokens(self, name: str, tokens: Iterable[int]) -> list[int]:
+                return [token for token in tokens if Cluster.valid_tokens(self, name, [token])]
+
+        cluster = SplitCluster(1)
+        holders = guard.Holders(cluster, "pool")
+        holders.admit(1)
+        cluster.before_return.append(lambda: setattr(cluster, "held", (2,)))
+        with self.assertRaises(guard.StaleToken):
+            holders.admit(2)
+            holders.admit(1)
+
     def test_wrong_kind_of_client(self) -> None:
         self.assertRaisesRegex(lockd.Invalid, "use AsyncHolders", guard.Holders, AsyncCluster(Cluster()), "pool")
         self.assertRaisesRegex(lockd.Invalid, "use Holders", guard.AsyncHolders, Cluster(), "pool")

@@ -30,7 +30,11 @@ class _Cache:
         self._mutex = threading.Lock()
 
     def update(self, token: int, queried: set[int], valid: list[int]) -> None:
-        """Record the result of a query for token and the tokens in queried."""
+        """Record the result of a query for token and then the tokens in queried.
+
+        The order matters if the query takes several requests: the token that was replaced must be
+        checked after its successor.
+        """
         if token not in valid:
             raise StaleToken(f"stale token: {token} no longer holds {self.name!r}")
         with self._mutex:
@@ -64,7 +68,7 @@ class Holders:
         """
         token, cache = check_token(token), self._cache
         while token not in (cached := cache.tokens):
-            cache.update(token, cached, self._client.valid_tokens(cache.name, [*cached, token]))
+            cache.update(token, cached, self._client.valid_tokens(cache.name, [token, *cached]))
 
     def wsgi(self, app: WSGIApp, *, exempt: Exempt | None = None) -> WSGIApp:
         """Wrap a WSGI application like Gate.wsgi. The response is 503 if the query fails."""
@@ -89,7 +93,7 @@ class AsyncHolders:
         """Raise StaleToken unless the token may access the resource. See Holders.admit."""
         token, cache = check_token(token), self._cache
         while token not in (cached := cache.tokens):
-            cache.update(token, cached, await self._client.valid_tokens(cache.name, [*cached, token]))
+            cache.update(token, cached, await self._client.valid_tokens(cache.name, [token, *cached]))
 
     def asgi(self, app: ASGIApp, *, exempt: Exempt | None = None) -> ASGIApp:
         """Wrap an ASGI application like Gate.asgi. The response is 503 if the query fails."""
