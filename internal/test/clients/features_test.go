@@ -58,7 +58,8 @@ func TestFeatureTables(t *testing.T) {
 			readFiles(t, "client/typescript/test/driver.ts"),
 		},
 	}
-	tables := strings.Split(readFiles(t, "docs/clients.md"), "| Feature | Go | Python | TypeScript |\n|---|---|---|---|\n")
+	const header = "| Feature | Go | Python | TypeScript |\n|---|---|---|---|\n"
+	tables := strings.Split(readFiles(t, "docs/clients.md"), header)
 	if len(tables) != 3 {
 		t.Fatalf("found %d feature tables, want 2", len(tables)-1)
 	}
@@ -76,7 +77,8 @@ func TestFeatureTables(t *testing.T) {
 					continue
 				}
 				for name := range strings.SplitSeq(strings.ReplaceAll(cells[j+1], "`", ""), ", ") {
-					if !regexp.MustCompile(strings.ReplaceAll(language.declaration, "%s", name)).MatchString(language.source) {
+					declaration := regexp.MustCompile(strings.ReplaceAll(language.declaration, "%s", name))
+					if !declaration.MatchString(language.source) {
 						t.Errorf("%s: the %s client does not declare %s", feature, language.name, name)
 					}
 					if isShared && !regexp.MustCompile(`\b`+name+`\b`).MatchString(language.driver) {

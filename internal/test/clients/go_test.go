@@ -267,7 +267,8 @@ func (d *goDriver) waiters(ctx context.Context, r clients.Request) error {
 		return nil
 	}
 	for _, w := range info.Waiters {
-		write(r, clients.Response{Event: "item", Identity: w.Identity, Priority: w.Priority, Value: string(w.Value)}, nil)
+		item := clients.Response{Event: "item", Identity: w.Identity, Priority: w.Priority, Value: string(w.Value)}
+		write(r, item, nil)
 	}
 	return err
 }
