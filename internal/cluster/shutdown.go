@@ -53,6 +53,7 @@ func (n *Node) WaitSafeToStop(ctx context.Context) {
 	start := time.Now()
 	n.shutdown.Store(&shutdownState{start: start})
 	lastQuorum, timeout, nextLog := start, maxShutdownSpread, start
+	lastRollout := start // last time that a reachable voter was not stopping together with this node
 	for {
 		s, _, err := n.Raft.Status(ctx)
 		if err != nil || !s.Config.IsVoter(n.Self) || n.Removal() != nil ||
@@ -61,21 +62,31 @@ func (n *Node) WaitSafeToStop(ctx context.Context) {
 		}
 		voters := n.pollVoters(ctx, s.Config, start)
 		hasMajority := hasQuorum(s.Config, voters.reachable)
-		if hasMajority && time.Since(start) >= maxShutdownSpread {
-			timeout = quorumLossTimeout
+		if !voters.allStopping {
+			lastRollout = time.Now()
+			if hasMajority && time.Since(start) >= maxShutdownSpread {
+				timeout = quorumLossTimeout
+			}
 		}
 		switch {
-		case hasQuorum(s.Config, voters.staying), hasMajority && voters.allStopping:
+		case hasQuorum(s.Config, voters.staying):
+			return
+		// An unreachable voter may only be restarting or stalled, so it gets time to return.
+		case hasMajority && voters.allStopping && (voters.allReachable || time.Since(lastRollout) >= maxShutdownSpread):
+			n.Logger.Info("not protecting the quorum, because all reachable voters are stopping")
 			return
 		case voters.anyReady: // a node is ready only while a quorum confirms its leader
 			lastQuorum = time.Now()
 		case time.Since(lastQuorum) >= timeout:
+			n.Logger.Warn("not protecting the quorum, because no other voter is reachable and ready",
+				slog.Duration("waited", timeout))
 			return
 		}
 		n.shutdown.Store(&shutdownState{start: start, yieldsTo: voters.yieldsTo})
 		if !time.Now().Before(nextLog) {
 			nextLog = time.Now().Add(shutdownLogInterval)
 			n.Logger.Warn("delaying shutdown until the cluster has a quorum without this node",
+				slog.Int("available", len(voters.staying)), slog.Int("needed", len(s.Config.Voters)/2+1),
 				slog.Any("unavailable", voters.unavailable))
 		}
 		select {
@@ -88,12 +99,13 @@ func (n *Node) WaitSafeToStop(ctx context.Context) {
 
 // voterPoll is the result of polling the other voters.
 type voterPoll struct {
-	reachable   []raft.PeerID // this node and the voters that responded
-	staying     []raft.PeerID // ready voters that do not stop before this node
-	yieldsTo    []raft.PeerID
-	unavailable []string // names of the other voters that are not staying
-	anyReady    bool     // another voter is ready
-	allStopping bool     // all reachable voters were asked to stop together
+	reachable    []raft.PeerID // this node and the voters that responded
+	staying      []raft.PeerID // ready voters that do not stop before this node
+	yieldsTo     []raft.PeerID
+	unavailable  []string // names of the other voters that are not staying
+	anyReady     bool     // another voter is ready
+	allReachable bool     // every voter responded
+	allStopping  bool     // all reachable voters were asked to stop together
 }
 
 // pollVoters polls the other voters concurrently. This node has been stopping since start.
@@ -101,7 +113,7 @@ func (n *Node) pollVoters(ctx context.Context, config raft.Config, start time.Ti
 	others := slices.DeleteFunc(config.Peers(),
 		func(p raft.Peer) bool { return p.ID == n.Self || !config.IsVoter(p.ID) })
 	statuses := make([]*peers.ShutdownStatus, len(others))
-	elapsed := time.Since(start)
+	elapsed, published := time.Since(start), n.shutdown.Load().yieldsTo
 	var wg sync.WaitGroup
 	for i, p := range others {
 		wg.Go(func() { statuses[i] = n.fetchShutdownStatus(ctx, p) })
@@ -110,7 +122,10 @@ func (n *Node) pollVoters(ctx context.Context, config raft.Config, start time.Ti
 	poll := voterPoll{reachable: []raft.PeerID{n.Self}, allStopping: true}
 	for i, s := range statuses {
 		id := others[i].ID
-		if s != nil && s.Ready && (!s.Stopping || slices.Contains(s.YieldsTo, n.Self)) {
+		// A voter that has restarted can stop again and count on this node, until the next state is
+		// published.
+		yielded := slices.Contains(published, id)
+		if s != nil && s.Ready && !yielded && (!s.Stopping || slices.Contains(s.YieldsTo, n.Self)) {
 			poll.staying = append(poll.staying, id)
 		} else {
 			poll.unavailable = append(poll.unavailable, n.Directory.Name(id))
@@ -126,6 +141,7 @@ func (n *Node) pollVoters(ctx context.Context, config raft.Config, start time.Ti
 			poll.yieldsTo = append(poll.yieldsTo, id)
 		}
 	}
+	poll.allReachable = len(poll.reachable) == len(others)+1
 	return poll
 }
 
