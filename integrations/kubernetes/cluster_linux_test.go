@@ -159,9 +159,10 @@ func (c *cluster) waitPod(name, description string, condition func(*core.Pod) bo
 	})
 }
 
-func (c *cluster) waitImage(name, image string) {
+// waitFirstImage waits until the first pod of a rollout has an image.
+func (c *cluster) waitFirstImage(image string) {
 	c.t.Helper()
-	c.waitPod(name, "using "+image, func(p *core.Pod) bool { return p.Spec.Containers[0].Image == image })
+	c.waitPod("lockd-2", "using "+image, func(p *core.Pod) bool { return p.Spec.Containers[0].Image == image })
 }
 
 // waitLog waits until a pod has logged a message.

@@ -2,6 +2,7 @@ package kubernetes_test
 
 import (
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -131,4 +132,32 @@ func growVolumes(t *testing.T, c *cluster) {
 	c.run(`helm template all packaging/helm/lockd \
 		--values packaging/../integrations/kubernetes/testdata/everything.yaml |
 		kubectl apply --server-side --dry-run=server --warnings-as-errors -f -`)
+}
+
+// deleteNamespace verifies that the pods of a healthy cluster exit when their namespace is deleted.
+// It does not wait for the namespace, which the controller checks again only after five minutes.
+func deleteNamespace(_ *testing.T, c *cluster) {
+	c.install("")
+	c.run("kubectl delete --wait=false namespace " + c.namespace + `
+		kubectl wait --timeout=5m --for=delete pod/lockd-0 pod/lockd-1 pod/lockd-2`)
+}
+
+// stopWhileWaiting follows the manual to stop a cluster whose pods wait for a pod that will never
+// start.
+func stopWhileWaiting(t *testing.T, c *cluster) {
+	c.install("")
+	c.upgrade("--set image.tag=missing")
+	c.waitFirstImage("lockd:missing")
+	c.run("kubectl delete --wait=false pod lockd-1")
+	c.waitDelayedShutdown("lockd-1")
+	// Deletions within 10 s of each other would stop the cluster, so wait for the repeated warning.
+	waitFor(t, func() error {
+		if strings.Count(check.Read(t, c.stderr.Name()), "delaying shutdown") < 2 {
+			return errors.New("lockd-1 has not repeated its warning")
+		}
+		return nil
+	})
+	c.run("kubectl scale statefulset/lockd --replicas=0")
+	c.waitDelayedShutdown("lockd-0")
+	c.follow(c.procedure("Stop waiting pods"))
 }

@@ -110,7 +110,7 @@ func killMachineDuringRollout(_ *testing.T, c *cluster) {
 	c.monitorQuorum()
 	c.delayReadiness.Store(true)
 	c.upgrade("--set image.tag=next")
-	c.waitImage("lockd-2", "lockd:next")
+	c.waitFirstImage("lockd:next")
 	c.waitHealthy()
 	machine := c.killMachineOf("lockd-0")
 	c.delayReadiness.Store(false)
@@ -136,7 +136,7 @@ func rollBackBadUpgrades(t *testing.T, c *cluster) {
 	c.allowCrashes.Store(false)
 
 	c.upgrade("--set image.tag=missing")
-	c.waitImage("lockd-2", "lockd:missing")
+	c.waitFirstImage("lockd:missing")
 	c.run("kubectl delete --wait=false pod lockd-1")
 	c.waitDelayedShutdown("lockd-1")
 	deleted := c.object("lockd-1").UID
@@ -145,6 +145,22 @@ func rollBackBadUpgrades(t *testing.T, c *cluster) {
 	c.waitRollout()
 	checkEqual(t, "UID of lockd-0", c.object("lockd-0").UID, untouched)
 	check.OK(t, stop())
+}
+
+// upgradeAsRestrictedUser verifies that only an upgrade of a degraded cluster needs to read pods.
+func upgradeAsRestrictedUser(_ *testing.T, c *cluster) {
+	c.run(`kubectl create role deployer --verb='*' \
+			--resource=secrets,services,statefulsets,poddisruptionbudgets,networkpolicies
+		kubectl create rolebinding deployer --role=deployer --user=deployer`)
+	const user = "--kube-as-user=deployer "
+	c.install(user)
+	c.monitorQuorum()
+	c.upgrade(user + "--set image.tag=missing")
+	c.waitFirstImage("lockd:missing")
+	c.waitTwoReady()
+	c.wantFailure("helm upgrade lockd packaging/helm/lockd --set image.tag=dev "+user, `cannot get resource "pods"`)
+	c.upgrade(user + "--set image.tag=dev,allowDegradedUpgrade=true")
+	c.waitRollout()
 }
 
 // upgradeFromRelease upgrades the chart and the image of lockd 0.2.0, whose pods stop
