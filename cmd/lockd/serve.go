@@ -191,7 +191,10 @@ func (d *daemon) run(ctx context.Context, cfg lockd.Config) error {
 	signal.Notify(sigs, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer signal.Stop(sigs)
 	wg.Go(func() { d.handleSignals(ctx, sigs, stop, server.Close, stopped) })
-	wg.Go(func() { d.tls.Run(runCtx, d.log) })
+	// Certificates are also reloaded during a shutdown, which --protect-quorum can delay for hours.
+	reloadCtx, stopReloading := context.WithCancel(ctx)
+	defer stopReloading()
+	wg.Go(func() { d.tls.Run(reloadCtx, d.log) })
 	defer d.runAudit(ctx, &wg)()
 	wg.Go(func() { d.notifyStartup(runCtx, server, serving) })
 	return server.Run(runCtx)
