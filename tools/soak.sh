@@ -136,7 +136,7 @@ suite_integrations() { # Kubernetes manifests, alerts, fencing examples, Node.js
 
 suite_kubernetes() { # rollouts, drains and recovery with a real control plane: ONLY=REGEXP; needs root
 	need_root
-	LOCKD_ROOT=1 "$go" test -C integrations -count=1 -v -timeout=1h -parallel=4 -run "^TestScenarios\$/${ONLY:-}" ./kubernetes/
+	LOCKD_ROOT=1 "$go" test -C integrations -count=1 -v -timeout=1h -parallel=4 -run "^TestScenarios\$/(${ONLY:-})" ./kubernetes/
 }
 
 suite_gevent() { # the Python client: the shared scenarios under gevent, and every way to patch gevent and eventlet
