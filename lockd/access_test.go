@@ -98,6 +98,9 @@ func TestHTTPPortWithRules(t *testing.T) {
 			t.Fatal(err)
 		}
 		r.Header.Set("Content-Type", "application/json")
+		if path == "/ui" { // redirects to /, which only a browser may load without a credential
+			r.Header.Set("Accept", "text/html")
+		}
 		if credential != "" {
 			r.Header.Set("Authorization", "Bearer "+credential)
 		}

@@ -18,7 +18,7 @@ type authorizedKey struct{}
 func Authorize(h http.Handler, authorize func(r *http.Request) (authenticated bool, err error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if (r.Method == http.MethodGet || r.Method == http.MethodHead) &&
-			(r.URL.Path == "/health" || r.URL.Path == "/ready" || webui.IsAssetRequest(r)) {
+			(r.URL.Path == "/health" || r.URL.Path == "/ready" || r.URL.Path == "/ui" || webui.IsAssetRequest(r)) {
 			h.ServeHTTP(w, r)
 			return
 		}
