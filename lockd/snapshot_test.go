@@ -15,7 +15,7 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// leaseVia acquires a lease via node i and returns the index that the node has applied by then.
+// leaseVia acquires a lease via node i and returns an index that includes the lease.
 func leaseVia(t *testing.T, c *testcluster.Cluster, i int, name string) uint64 {
 	t.Helper()
 	cl, err := client.New(client.Config{Endpoints: c.Endpoints()[i : i+1], Dial: c.Net.Host("client").Dial})
@@ -26,11 +26,17 @@ func leaseVia(t *testing.T, c *testcluster.Cluster, i int, name string) uint64 {
 	if _, err := cl.AcquireLease(t.Context(), name, time.Hour); err != nil {
 		t.Fatal(err)
 	}
-	s, err := c.Server(i).Status(t.Context())
-	if err != nil {
-		t.Fatal(err)
+	// Node i may not have applied the lease yet, but the leader has.
+	var applied uint64
+	for node := range c.Endpoints() {
+		if s, err := c.Server(node).Status(t.Context()); err == nil { // a removed node may have stopped
+			applied = max(applied, s.Applied)
+		}
 	}
-	return s.Applied
+	if applied == 0 {
+		t.Fatal("no node reported its status")
+	}
+	return applied
 }
 
 // snapshotIndex verifies a snapshot and returns the index of its last entry.
