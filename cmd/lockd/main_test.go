@@ -5,7 +5,6 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -15,8 +14,8 @@ import (
 // start lockd as a subprocess.
 const envRunMain = "LOCKD_TEST_AS_PROGRAM"
 
-// testEnvVars are the LOCKD_ variables that configure the tests themselves.
-var testEnvVars = []string{"LOCKD_SEEDS", "LOCKD_SEED", "LOCKD_FORMING"}
+// originalEnv contains the LOCKD_ variables that TestMain has removed. Some configure the tests.
+var originalEnv = map[string]string{}
 
 func TestMain(m *testing.M) {
 	if os.Getenv(envRunMain) != "" || os.Getenv("LOCKD_KEEPER") != "" {
@@ -26,7 +25,8 @@ func TestMain(m *testing.M) {
 	}
 	// Isolate the tests from the developer's own lockd settings.
 	for _, v := range os.Environ() {
-		if name, _, _ := strings.Cut(v, "="); strings.HasPrefix(name, "LOCKD_") && !slices.Contains(testEnvVars, name) {
+		if name, value, _ := strings.Cut(v, "="); strings.HasPrefix(name, "LOCKD_") {
+			originalEnv[name] = value
 			_ = os.Unsetenv(name)
 		}
 	}

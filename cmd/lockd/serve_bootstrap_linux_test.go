@@ -103,7 +103,7 @@ func TestBootstrapWithProcesses(t *testing.T) {
 
 func envNumber(t *testing.T, name string, fallback uint64) uint64 {
 	t.Helper()
-	text, ok := os.LookupEnv(name)
+	text, ok := originalEnv[name]
 	if !ok {
 		return fallback
 	}
