@@ -25,10 +25,9 @@ func requirePrograms(t *testing.T, programs ...string) {
 // fails the test instead.
 func skipOnError(t *testing.T, err error) {
 	t.Helper()
-	if err != nil && os.Getenv("CI") != "true" {
-		t.Skip(err)
+	if err != nil {
+		check.Missing(t, err.Error())
 	}
-	check.OK(t, err)
 }
 
 // example returns the code block in docs/fencing.md that contains text. Exactly one block must

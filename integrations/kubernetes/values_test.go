@@ -162,8 +162,8 @@ func checkOutRelease(t *testing.T, paths ...string) string {
 	t.Helper()
 	all := releases.All(t)
 	commit := all[slices.IndexFunc(all, func(r releases.Release) bool { return r.Version == "0.2.0" })].Commit
-	if check.Command(t, "git", "cat-file", "-e", commit).Run() != nil && os.Getenv("CI") != "true" {
-		t.Skipf("commit %s is not available", commit)
+	if check.Command(t, "git", "cat-file", "-e", commit).Run() != nil {
+		check.Missing(t, "commit "+commit+" is not available")
 	}
 	dir := t.TempDir()
 	archive := dir + "/source.tar"

@@ -105,15 +105,6 @@ func tail(text string) string {
 	return strings.Join(lines[max(len(lines)-60, 0):], "")
 }
 
-// missing skips the test, or fails it if CI=true.
-func missing(t *testing.T, reason string) {
-	t.Helper()
-	if os.Getenv("CI") != "true" {
-		t.Skip(reason)
-	}
-	t.Fatal(reason)
-}
-
 // pythonCommand returns a command line for the first python3 on the PATH that can import module.
 func pythonCommand(t *testing.T, module string, args ...string) []string {
 	t.Helper()
@@ -123,7 +114,7 @@ func pythonCommand(t *testing.T, module string, args ...string) []string {
 			return append([]string{program, "-Bu"}, args...)
 		}
 	}
-	missing(t, "no python3 on the PATH can import msgpack and "+module)
+	check.Missing(t, "no python3 on the PATH can import msgpack and "+module)
 	return nil
 }
 
@@ -166,7 +157,7 @@ func compileTypeScript(t *testing.T, source string, flags ...string) string {
 		"@types":    root + "/node_modules/@types",
 	} {
 		if _, err := os.Stat(target); err != nil {
-			missing(t, "run npm ci in the repository root and in integrations: "+err.Error())
+			check.Missing(t, "run npm ci in the repository root and in integrations: "+err.Error())
 		}
 		check.OK(t, os.Symlink(target, filepath.Join(modules, name)))
 	}

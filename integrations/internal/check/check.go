@@ -12,15 +12,21 @@ import (
 	"github.com/lockd/lockd/internal/test/docgen"
 )
 
+// Missing ends a test that lacks a prerequisite. It skips the test, or fails it if CI=true.
+func Missing(t testing.TB, reason string) {
+	t.Helper()
+	if os.Getenv("CI") == "true" {
+		t.Fatal(reason)
+	}
+	t.Skip(reason)
+}
+
 // Command returns a command that runs a program found in PATH. If the program is missing, Command
 // skips the test, or fails it if CI=true.
 func Command(t testing.TB, program string, args ...string) *exec.Cmd {
 	t.Helper()
 	if _, err := exec.LookPath(program); err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatal(err)
-		}
-		t.Skipf("%s not found in PATH", program)
+		Missing(t, err.Error())
 	}
 	return exec.CommandContext(t.Context(), program, args...)
 }

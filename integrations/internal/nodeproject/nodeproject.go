@@ -46,10 +46,6 @@ func Find(t testing.TB, paths ...string) string {
 			return path
 		}
 	}
-	const missing = "%s not found: run npm ci in the repository root and in integrations"
-	if os.Getenv("CI") != "true" {
-		t.Skipf(missing, paths[0])
-	}
-	t.Fatalf(missing, paths[0])
+	check.Missing(t, paths[0]+" not found: run npm ci in the repository root and in integrations")
 	return ""
 }
