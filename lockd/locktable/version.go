@@ -27,8 +27,11 @@ const (
 	// VersionMinHold adds minimum hold times, records of revoked holds, unique lease IDs,
 	// EndEmbargo and BreakMark.Account.
 	VersionMinHold = 5
+	// VersionKeys adds UpdateKeys, leases with a TTL below one second, and delayed releases of
+	// leases.
+	VersionKeys = 6
 	// MaxVersion is the newest cluster version that this build supports.
-	MaxVersion = 5
+	MaxVersion = 6
 )
 
 // ErrVersion is wrapped by the error for a cluster version above [MaxVersion].
