@@ -106,8 +106,12 @@ const (
 )
 
 // AcquireLease acquires the named lock as a [Lease], blocking until it is granted or ctx is
-// canceled. The TTL must be between 1 second and 30 days. The context, options and errors are the
-// same as for [Client.Lock].
+// canceled. The TTL must be between 1 millisecond and 30 days. The context, options and errors are
+// the same as for [Client.Lock].
+//
+// A TTL below one second requires cluster version 6, and the cluster keeps such a lease for up to
+// 100 ms longer than its TTL. The TTL counts from the time the request is sent, so a very short
+// lease may have expired by the time it is returned. Check [Lease.Err].
 //
 // If the lease is granted after ctx is canceled, the client releases it in the background.
 // [Client.Close] waits for that release.
@@ -485,18 +489,31 @@ func (l *Lease) end(cause error) {
 //
 // Release blocks until the cluster confirms the release. If ctx is canceled first, it returns an
 // error and the release continues in the background.
-func (l *Lease) Release(ctx context.Context) error {
+func (l *Lease) Release(ctx context.Context) error { return l.ReleaseAfter(ctx, 0) }
+
+// ReleaseAfter is like [Lease.Release], but the lock stays unavailable for d, and at most until the
+// lease would have expired. It does not wait for d to pass. The reference becomes invalid
+// immediately. A lease that an operator is breaking is released without a delay. The maximum of d
+// is 30 days.
+//
+// A positive d requires cluster version 6. An older cluster returns [ErrUnsupported] and keeps the
+// lease. The handles have ended by then; call [Client.Lease] to get a new one.
+func (l *Lease) ReleaseAfter(ctx context.Context, d time.Duration) error {
+	if d < 0 || d > locktypes.MaxLeaseTTL {
+		err := fmt.Errorf("%w: delay %v is not between 0s and %v", ErrInvalid, d, locktypes.MaxLeaseTTL)
+		return &Error{Code: uint16(wire.Invalid), Op: opRelease, Name: l.ref.Name, Known: true, Err: err}
+	}
 	alreadyDone := ctx.Err() != nil
 	timeout := l.attemptTimeout(locktypes.MaxLeaseTTL)
 	defer l.c.leases.beginRelease(l.ref)()
 	ctx, cancel := l.c.releaseContext(ctx, alreadyDone)
 	defer cancel()
-	req := newReleaseRPC(l.ref)
+	req := newReleaseRPC(l.ref, d)
 	req.timeout = timeout
 	m, err := l.c.invoke(ctx, req)
 	if err != nil {
 		if ctx.Err() != nil {
-			l.c.releaseInBackground(l.ref, wire.Ref{}, backgroundReleaseTimeout)
+			l.c.startCleanup(backgroundReleaseTimeout, func(ctx context.Context) { l.c.sendRelease(ctx, l.ref, d) })
 		}
 		return err
 	}
@@ -506,14 +523,20 @@ func (l *Lease) Release(ctx context.Context) error {
 	return err
 }
 
-func newReleaseRPC(ref LeaseRef) *rpc {
+// sendRelease releases a lease on a best-effort basis. If that fails, the lease expires.
+func (c *Client) sendRelease(ctx context.Context, ref LeaseRef, after time.Duration) {
+	defer c.leases.beginRelease(ref)()
+	_, _ = c.invoke(ctx, newReleaseRPC(ref, after))
+}
+
+func newReleaseRPC(ref LeaseRef, after time.Duration) *rpc {
 	return &rpc{
 		op:             opRelease,
 		name:           ref.Name,
 		mutates:        true,
 		freesResources: true,
 		request: func(id uint64) wire.Message {
-			return &wire.ReleaseLease{ID: id, Name: ref.Name, Lease: wire.ID(ref.ID), Token: ref.Token}
+			return &wire.ReleaseLease{ID: id, Name: ref.Name, Lease: wire.ID(ref.ID), Token: ref.Token, After: after}
 		},
 	}
 }
@@ -532,9 +555,9 @@ func (l *Lease) TakeOver(ctx context.Context, ttl time.Duration) (*Lease, error)
 	if err := context.Cause(ctx); err != nil {
 		return nil, &Error{Op: opTakeOver, Name: l.ref.Name, Known: true, Err: err}
 	}
-	if ttl < locktypes.MinLeaseTTL || ttl > locktypes.MaxLeaseTTL {
+	if ttl < locktypes.MinShortLeaseTTL || ttl > locktypes.MaxLeaseTTL {
 		err := fmt.Errorf("%w: TTL %v is not between %v and %v",
-			ErrInvalid, ttl, locktypes.MinLeaseTTL, locktypes.MaxLeaseTTL)
+			ErrInvalid, ttl, locktypes.MinShortLeaseTTL, locktypes.MaxLeaseTTL)
 		return nil, &Error{Code: uint16(wire.Invalid), Op: opTakeOver, Name: l.ref.Name, Known: true, Err: err}
 	}
 	timeout := l.attemptTimeout(ttl)

@@ -131,8 +131,7 @@ func (c *Client) releaseInBackground(ref LeaseRef, sessionRef wire.Ref, ttl time
 			_, _ = c.findOrphanedLease(ctx, sessionRef, &ref)
 		}
 		if ref.Token != 0 {
-			defer c.leases.beginRelease(ref)()
-			_, _ = c.invoke(ctx, newReleaseRPC(ref))
+			c.sendRelease(ctx, ref, 0)
 		}
 	})
 }

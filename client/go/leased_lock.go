@@ -165,7 +165,10 @@ func (ll *leasedLock) releaseAfterMinHold(ctx context.Context) error {
 	case remaining >= ll.ttl:
 		return nil // the initial TTL still ends the lease on time
 	}
-	// Shorten the lease with a takeover, because a renewal cannot shorten it.
+	if err := ll.lease.ReleaseAfter(ctx, remaining); !errors.Is(err, ErrUnsupported) {
+		return err
+	}
+	// Below cluster version 6, only a takeover can shorten a lease.
 	_, err := ll.lease.TakeOver(ctx, max(remaining, locktypes.MinLeaseTTL))
 	if errors.Is(err, ErrBroken) {
 		return ll.lease.Release(ctx)

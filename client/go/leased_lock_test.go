@@ -15,8 +15,8 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// newClientWithoutMinHold returns a client whose nodes reject a minimum hold time, as older nodes
-// do.
+// newClientWithoutMinHold returns a client whose nodes reject a minimum hold time and a delayed
+// release, as older nodes do.
 func (env *testEnv) newClientWithoutMinHold(host string, configure ...func(*client.Config)) *client.Client {
 	c, p := env.newProxiedClient(host, configure...)
 	p.rejectMinHold()
@@ -28,6 +28,9 @@ func (p *proxy) rejectMinHold() {
 		p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
 			if a, ok := m.(*wire.Acquire); ok && a.MinHold != 0 {
 				return nil, []wire.Message{&wire.Failure{ID: a.ID, Code: wire.Unsupported, NoEffect: true}}
+			}
+			if r, ok := m.(*wire.ReleaseLease); ok && r.After != 0 {
+				return nil, []wire.Message{&wire.Failure{ID: r.ID, Code: wire.Unsupported, NoEffect: true}}
 			}
 			return []wire.Message{m}, nil
 		}

@@ -112,7 +112,7 @@ func (c *Client) releaseRetained(ctx context.Context, sessionRef wire.Ref, name 
 	info, _ := c.Get(ctx, name, Limit(wire.MaxEntries))
 	for _, h := range info.Holders {
 		if id := LeaseID(sessionRef.ID.RetainedLease(h.Token)); h.Token > lastReceived && id.matches(h.Lease) {
-			_, _ = c.invoke(ctx, newReleaseRPC(LeaseRef{Name: name, ID: id, Token: h.Token}))
+			_, _ = c.invoke(ctx, newReleaseRPC(LeaseRef{Name: name, ID: id, Token: h.Token}, 0))
 		}
 	}
 }

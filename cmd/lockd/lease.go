@@ -25,12 +25,19 @@ trap 'lockd lease release "$ref"' EXIT
 trap 'exit 1' HUP INT TERM    # runs the EXIT trap after the current step
 lockd lease renew "$ref" --ttl 2h || exit`
 
+const leaseReleaseHelp = `The reference becomes invalid immediately. With --after, the command does not
+wait for the lock to become available.
+
+Examples:
+lockd lease release "$ref"
+lockd lease release "$ref" --after 30s`
+
 func (p *program) leaseCommand() *cli.Command {
 	ttlFlag := func() cli.Flag {
 		return &cli.DurationFlag{
 			Name:  "ttl",
 			Value: time.Hour,
-			Usage: "`DURATION` from now until the lease expires, 1s to 720h",
+			Usage: "`DURATION` from now until the lease expires, 1ms to 720h",
 		}
 	}
 	return &cli.Command{
@@ -75,9 +82,13 @@ lockd lease acquire --all accounts/1 accounts/2 --ttl 10m`,
 				Action:      p.action(runLeaseSetValue),
 			},
 			{
-				Name: "release", Usage: "Release a lease", UsageText: "lockd lease release REFERENCE",
-				Description: "Examples:\nlockd lease release \"$ref\"", Action: p.action(runLeaseRelease),
-				ArgsUsage: cmdline.SplitArgument,
+				Name: "release", Usage: "Release a lease",
+				UsageText: "lockd lease release REFERENCE [--after DURATION]",
+				Flags: []cli.Flag{&cli.DurationFlag{
+					Name:  "after",
+					Usage: "Keep the lock unavailable for `DURATION`, at most until the lease would expire",
+				}},
+				Description: leaseReleaseHelp, Action: p.action(runLeaseRelease), ArgsUsage: cmdline.SplitArgument,
 			},
 			{
 				Name:      "take",
@@ -210,11 +221,16 @@ func runLeaseSetValue(ctx context.Context, c *cmdContext) error {
 }
 
 func runLeaseRelease(ctx context.Context, c *cmdContext) error {
+	after := c.flags.Duration("after")
 	return c.withLease(ctx, func(ctx context.Context, cl *client.Client, ref client.LeaseRef) error {
-		if err := cl.Lease(ref).Release(ctx); err != nil {
+		if err := cl.Lease(ref).ReleaseAfter(ctx, after); err != nil {
 			return err
 		}
-		c.Infof("released the lease on %q", ref.Name)
+		delay := ""
+		if after > 0 {
+			delay = fmt.Sprintf("; the lock stays unavailable for up to %v", after)
+		}
+		c.Infof("released the lease on %q%s", ref.Name, delay)
 		return nil
 	})
 }

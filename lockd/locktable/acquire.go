@@ -140,7 +140,7 @@ func (t *Table) acquire(a *Acquire) Reply {
 	if !admitted {
 		return t.saveReply(c, a.Seq, t.enqueue(c, a, t.requestedLocks))
 	}
-	x := newHoldExtra(t.requestedLocks, a.Delay, a.LeaseID, a.LeaseTTL, slices.Clone(a.Value),
+	x := newHoldExtra(t.requestedLocks, a.Delay, a.LeaseID, paddedTTL(a.LeaseTTL), slices.Clone(a.Value),
 		slices.Clone(a.Metadata), newHoldDetails(a.Count, a.Parent))
 	x = t.withMinHold(x, c, a.MinHold)
 	t.recordWaitTime(t.requestedLocks[0].name, 0, Granted)

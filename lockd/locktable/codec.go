@@ -103,6 +103,8 @@ func (d *decoder) decode(data []byte, intern func([]byte) string) (Command, erro
 		return extended.Acquire, nil
 	case acquireWithMinHold:
 		return extended.Acquire, nil
+	case delayedRelease:
+		return extended.ReleaseLease, nil
 	}
 	return cmd, nil
 }

@@ -271,13 +271,37 @@ func (c *RenewLease) read(r *reader) {
 	c.TTL = r.Duration()
 }
 
-const kindReleaseLease kind = 11
+const (
+	kindReleaseLease   kind = 11
+	kindDelayedRelease kind = 25 // ReleaseLease with a delay
+)
 
-func (*ReleaseLease) kind() kind             { return kindReleaseLease }
+func (c *ReleaseLease) kind() kind {
+	if c.After != 0 {
+		return kindDelayedRelease
+	}
+	return kindReleaseLease
+}
+
 func (c *ReleaseLease) apply(t *Table) Reply { return t.releaseLease(c) }
 
-func (c *ReleaseLease) appendTo(b []byte) []byte { return appendLease(b, c.Name, c.ID, c.Token) }
-func (c *ReleaseLease) read(r *reader)           { r.lease(&c.Name, &c.ID, &c.Token) }
+func (c *ReleaseLease) appendTo(b []byte) []byte {
+	b = appendLease(b, c.Name, c.ID, c.Token)
+	if c.After != 0 {
+		b = session.AppendDuration(b, c.After)
+	}
+	return b
+}
+
+func (c *ReleaseLease) read(r *reader) { r.lease(&c.Name, &c.ID, &c.Token) }
+
+// delayedRelease decodes a ReleaseLease with a delay.
+type delayedRelease struct{ *ReleaseLease }
+
+func (c delayedRelease) read(r *reader) {
+	c.ReleaseLease.read(r)
+	c.After = r.Duration()
+}
 
 const kindTakeLease kind = 12
 

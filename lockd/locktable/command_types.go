@@ -39,6 +39,7 @@ var commandTypes = [...]commandType{
 	kindWithAccount:        {}, // a prefix, not a command
 	kindAcquireWithMinHold: {VersionMinHold, func(d *decoder) decodable { return acquireWithMinHold{&d.acquire} }},
 	kindEndEmbargo:         {VersionMinHold, newCommand[EndEmbargo]},
+	kindDelayedRelease:     {VersionKeys, func(*decoder) decodable { return delayedRelease{new(ReleaseLease)} }},
 }
 
 // newCommand allocates a command of type T.
@@ -52,6 +53,9 @@ func newCommand[T any, P interface {
 // RequiredVersion returns the cluster version that cmd requires.
 func RequiredVersion(cmd Command) uint64 {
 	version := commandTypes[cmd.kind()].version
+	if isShortTTL(requestedLeaseTTL(cmd)) {
+		version = max(version, VersionKeys)
+	}
 	if cmd.header().For != nil {
 		return max(version, VersionAccounts)
 	}

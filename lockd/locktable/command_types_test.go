@@ -48,8 +48,9 @@ func TestEveryCommandIsRegistered(t *testing.T) {
 func TestCommandTypesMatchKinds(t *testing.T) {
 	for i, row := range commandTypes {
 		k := kind(i)
-		// The kind of an Acquire depends on its fields, which are still zero here.
-		if row.decodeTarget == nil || k == kindAcquireWithOptions || k == kindAcquireWithMinHold {
+		// These kinds depend on the fields of the command, which are still zero here.
+		if row.decodeTarget == nil || k == kindAcquireWithOptions || k == kindAcquireWithMinHold ||
+			k == kindDelayedRelease {
 			continue
 		}
 		if cmd := row.decodeTarget(new(decoder)); cmd.kind() != k {

@@ -20,8 +20,8 @@ type holdDetails struct {
 
 	// minHoldEnd is the cluster time at which a session hold's minimum hold time passes, or 0.
 	minHoldEnd time.Duration
-	// retainedReason is the end reason of a hold that is retained for its minimum hold time. It is
-	// NotEnded for other holds.
+	// retainedReason is the end reason of a hold that is retained for its minimum hold time or
+	// after a delayed release. It is NotEnded for other holds.
 	retainedReason EndReason
 }
 

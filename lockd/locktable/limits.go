@@ -14,7 +14,7 @@ const (
 	MaxValueLen       = locktypes.MaxValueLen  // maximum length of a value in bytes
 	MaxLockDelay      = time.Minute            // maximum lock-delay
 	MaxWait           = 30 * 24 * time.Hour    // maximum finite Acquire.Wait
-	MinLeaseTTL       = locktypes.MinLeaseTTL  // minimum TTL of a lease
+	MinLeaseTTL       = locktypes.MinLeaseTTL  // minimum TTL of a lease below cluster version 6
 	MaxLeaseTTL       = locktypes.MaxLeaseTTL  // maximum TTL of a lease
 	MinHoldLimit      = locktypes.MinHoldLimit // maximum of Acquire.MinHold
 	MaxSlots          = 1 << 20                // maximum number of slots of a lock
@@ -28,6 +28,10 @@ const (
 	MaxBreakGrace     = 24 * time.Hour         // maximum of Break.Grace
 	MaxAccountLen     = 64                     // maximum length of Account.Name in bytes
 )
+
+// MinShortLeaseTTL is the minimum TTL of a lease from cluster version 6 on. A lease with a TTL
+// below [MinLeaseTTL] lasts up to 100 ms longer than requested, to tolerate small clock jumps.
+const MinShortLeaseTTL = locktypes.MinShortLeaseTTL
 
 // MaxSeed is the maximum starting value of the token counter. It keeps tokens below 2^53.
 const MaxSeed = 1<<53 - 1<<44

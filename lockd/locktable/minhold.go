@@ -9,6 +9,8 @@ import "time"
 // the same token and slot numbers. The lease expires when the minimum hold time has passed, and the
 // end of the hold is reported at that point. A break, a handover or a Cancel ends a hold regardless
 // of its minimum hold time.
+//
+// A delayed release (ReleaseLease.After) puts a lease into the same retained state.
 
 // withMinHold extends the minimum hold time in x, which may be nil, to at least minHold from now.
 // It also copies the session's metadata, because a retained hold outlives the session. The copy is
@@ -39,7 +41,7 @@ func (h *hold) retainUntil() time.Duration {
 }
 
 // isRetained reports whether h is a lease that exists only to enforce the minimum hold time of a
-// former session hold.
+// former session hold, or the delay of a delayed release.
 func (h *hold) isRetained() bool { return h.details().retainedReason != NotEnded }
 
 // mustRetain reports whether a hold that ended at endTime must be retained. That is the case if its
@@ -81,6 +83,21 @@ func (t *Table) retain(h *hold, reason EndReason) {
 	}
 	t.leaseIDs.add(h, 1)
 	t.setHoldDeadline(h, minHoldEnd)
+	t.touch(h)
+}
+
+// retainLease takes a lease away from its holder and keeps its locks until the cluster time until.
+// The lease gets a new ID, so that a late renewal or release cannot change it.
+func (t *Table) retainLease(h *hold, until time.Duration) {
+	x := h.extra
+	t.notifyRevoked(h, Released)
+	t.clearHolderState(h)
+	h.mutableDetails().retainedReason = Released
+	t.leaseIDs.add(h, -1)
+	x.leaseID = x.leaseID.RetainedLease(h.token)
+	t.leaseIDs.add(h, 1)
+	x.delay, x.ttl, x.expiresAt = 0, until-h.since, until
+	t.deadlines.move(x.deadline, until)
 	t.touch(h)
 }
 

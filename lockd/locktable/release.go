@@ -185,17 +185,18 @@ func (t *Table) renewLease(cmd *RenewLease) Reply {
 	if h == nil {
 		return Reply{Code: Gone}
 	}
-	if t.renewalExceedsGrace(h, cmd.TTL) {
+	ttl := paddedTTL(cmd.TTL)
+	if t.renewalExceedsGrace(h, ttl) {
 		return Reply{Code: BeingBroken, Token: h.token, Deadline: h.extra.expiresAt}
 	}
-	if expiresAt := addSaturating(t.clock, cmd.TTL); expiresAt > h.extra.expiresAt {
+	if expiresAt := addSaturating(t.clock, ttl); expiresAt > h.extra.expiresAt {
 		h.extra.expiresAt = expiresAt
 		t.deadlines.move(h.extra.deadline, expiresAt)
 		t.touch(h)
 	}
 	// The renewal may use a different TTL. Adjusting ttl lets queries derive the time of the
 	// renewal.
-	if ttl := max(h.extra.expiresAt-t.clock, 1); t.version >= VersionMinHold && ttl != h.extra.ttl {
+	if ttl = max(h.extra.expiresAt-t.clock, 1); t.version >= VersionMinHold && ttl != h.extra.ttl {
 		h.extra.ttl = ttl
 		t.touch(h)
 	}
@@ -206,6 +207,10 @@ func (t *Table) releaseLease(cmd *ReleaseLease) Reply {
 	h := t.findLease(cmd.Name, cmd.ID, cmd.Token)
 	if h == nil {
 		return Reply{Code: Gone}
+	}
+	if cmd.After > 0 && h.details().breakMark == nil {
+		t.retainLease(h, min(addSaturating(t.clock, cmd.After), h.extra.expiresAt))
+		return Reply{Code: OK, Token: cmd.Token, Deadline: h.extra.expiresAt}
 	}
 	t.endHold(h, Released, t.clock)
 	t.processFreed()
@@ -234,7 +239,7 @@ func (t *Table) takeLease(cmd *TakeLease) Reply {
 		t.accounts[cmd.For.Name].atHoldQuota(cmd.For) {
 		return Reply{Code: HoldQuota}
 	}
-	x := newHoldExtra(locks, oldLease.extra.delay, cmd.NewID, cmd.TTL, oldLease.extra.value,
+	x := newHoldExtra(locks, oldLease.extra.delay, cmd.NewID, paddedTTL(cmd.TTL), oldLease.extra.value,
 		slices.Clone(cmd.Metadata), newHoldDetails(oldLease.details().count, 0))
 	x.takenFrom = oldLease.token
 	if t.version >= VersionMinHold {

@@ -348,6 +348,7 @@ func (env *scriptEnv) parseCommand(a args) locktable.Command {
 	case "unlease":
 		return &locktable.ReleaseLease{
 			ID: idFromName(a.words[1]), Name: a.words[2], Token: env.number(a.pairs["token"]),
+			After: env.duration(a.pairs["after"], 0),
 		}
 	case "break":
 		return &locktable.Break{

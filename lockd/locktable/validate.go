@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 	"unicode"
 	"unicode/utf8"
 
@@ -27,15 +26,14 @@ const randomIDHint = "generate 16 random bytes"
 
 // These commands accept any value in their fields.
 
-func (*Close) validate(uint64) error        { return nil }
-func (*Expire) validate(uint64) error       { return nil }
-func (*Tick) validate(uint64) error         { return nil }
-func (*Upgrade) validate(uint64) error      { return nil }
-func (*Release) validate(uint64) error      { return nil }
-func (*ReleaseLease) validate(uint64) error { return nil }
-func (*EndBroken) validate(uint64) error    { return nil }
-func (*Nominate) validate(uint64) error     { return nil }
-func (*EndEmbargo) validate(uint64) error   { return nil }
+func (*Close) validate(uint64) error      { return nil }
+func (*Expire) validate(uint64) error     { return nil }
+func (*Tick) validate(uint64) error       { return nil }
+func (*Upgrade) validate(uint64) error    { return nil }
+func (*Release) validate(uint64) error    { return nil }
+func (*EndBroken) validate(uint64) error  { return nil }
+func (*Nominate) validate(uint64) error   { return nil }
+func (*EndEmbargo) validate(uint64) error { return nil }
 
 func (c *Open) validate(version uint64) error {
 	switch {
@@ -110,6 +108,13 @@ func (c *Cancel) validate(uint64) error {
 func (c *SetValue) validate(uint64) error { return validateLen("value", len(c.Value), MaxValueLen) }
 
 func (c *RenewLease) validate(uint64) error { return validateLeaseTTL("ttl", c.TTL) }
+
+func (c *ReleaseLease) validate(uint64) error {
+	if c.After < 0 || c.After > MaxLeaseTTL {
+		return fmt.Errorf("after: %v is not between 0s and %v", c.After, MaxLeaseTTL)
+	}
+	return nil
+}
 
 func (c *TakeLease) validate(uint64) error {
 	switch {
@@ -197,13 +202,6 @@ func isPrintableASCII(s string) bool {
 		}
 	}
 	return true
-}
-
-func validateLeaseTTL(field string, ttl time.Duration) error {
-	if ttl < MinLeaseTTL || ttl > MaxLeaseTTL {
-		return fmt.Errorf("%s: %v is not between %v and %v", field, ttl, MinLeaseTTL, MaxLeaseTTL)
-	}
-	return nil
 }
 
 func validateLen(field string, n, maxLen int) error {

@@ -41,8 +41,8 @@ type Holder struct {
 	// TTL is the time from the grant or the last renewal of a lease to Until. Below cluster version
 	// 5, it is the TTL of the grant. It is 0 for a hold that lasts as long as its session.
 	TTL time.Duration
-	// Retained is the end reason if the hold remains only for its minimum hold time, and NotEnded
-	// otherwise.
+	// Retained is the end reason if the hold remains only for its minimum hold time or because of a
+	// delayed release, and NotEnded otherwise.
 	Retained EndReason
 	// Ended is the end reason if only the lock-delay of the hold remains, and NotEnded otherwise.
 	Ended EndReason

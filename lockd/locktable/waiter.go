@@ -14,7 +14,9 @@ func (t *Table) enqueue(c *clientSession, a *Acquire, locks []*lock) Reply {
 		locks: slices.Clone(locks), since: t.clock,
 		timeoutAt: addSaturating(t.clock, a.Wait), mode: a.Mode, delay: a.Delay,
 		value: slices.Clone(a.Value), metadata: slices.Clone(a.Metadata), count: a.Count,
-		extra: newWaiterExtra(waiterExtra{leaseID: a.LeaseID, ttl: a.LeaseTTL, parent: a.Parent, minHold: a.MinHold}),
+		extra: newWaiterExtra(waiterExtra{
+			leaseID: a.LeaseID, ttl: paddedTTL(a.LeaseTTL), parent: a.Parent, minHold: a.MinHold,
+		}),
 	}
 	if a.MinHold > 0 {
 		w.metadata = effectiveMetadata(w.metadata, c) // See withMinHold.

@@ -20,6 +20,7 @@ type AuditOptions struct {
 	Wait      int64  `json:"wait_ms,omitempty"` // maximum wait; -1 means unlimited
 	LockDelay int64  `json:"lock_delay_ms,omitempty"`
 	MinHold   int64  `json:"min_hold_ms,omitempty"`
+	After     int64  `json:"after_ms,omitempty"` // delay of a delayed release
 
 	Grace       int64  `json:"grace_ms,omitempty"` // grace period of a break or session
 	Now         bool   `json:"now,omitempty"`      // the break has no grace period

@@ -74,8 +74,12 @@ func toWireWaiter(w locktable.Waiter) wire.Waiter {
 	}
 }
 
-// toWireLimits returns the limits that the server advertises to clients.
-func toWireLimits(l *Limits) wire.Limits {
+// toWireLimits returns the limits that the server advertises to clients at a cluster version.
+func toWireLimits(l *Limits, version uint64) wire.Limits {
+	minLeaseTTL := locktable.MinShortLeaseTTL
+	if version < locktable.VersionKeys {
+		minLeaseTTL = locktable.MinLeaseTTL
+	}
 	return wire.Limits{
 		Frame:       wire.MaxFrameSize,
 		InFlight:    uint64(l.InFlight),
@@ -86,7 +90,7 @@ func toWireLimits(l *Limits) wire.Limits {
 		Window:      session.MaxWindow,
 		MinTTL:      session.MinTTL,
 		MaxTTL:      session.MaxTTL,
-		MinLeaseTTL: locktable.MinLeaseTTL,
+		MinLeaseTTL: minLeaseTTL,
 		MaxLeaseTTL: locktable.MaxLeaseTTL,
 		MaxWait:     locktable.MaxWait,
 		MaxDelay:    locktable.MaxLockDelay,

@@ -111,7 +111,8 @@ func (s *Server) newWelcomeLocked(hello *wire.Hello, clock time.Duration) *wire.
 	version, _ := hello.Version() // already checked by readHello
 	return &wire.Welcome{
 		Version: version, Cluster: cluster, Incarnation: incarnation, Node: s.nodeID(), BootID: s.opts.BootID,
-		Clock: clock, Limits: toWireLimits(&s.opts.Limits), Leader: uint64(s.leader.Node), Nodes: s.opts.nodes(),
+		Clock: clock, Limits: toWireLimits(&s.opts.Limits, s.version.Load()),
+		Leader: uint64(s.leader.Node), Nodes: s.opts.nodes(),
 	}
 }
 

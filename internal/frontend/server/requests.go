@@ -167,9 +167,11 @@ var requestTypes = [256]requestType{
 		allowReadOnly: true,
 		command: newCommandType(neverGrows, func(m *wire.ReleaseLease) (commandInfo, *locktable.ReleaseLease) {
 			return commandInfo{id: m.ID, trace: m.Trace, topic: topic{token: m.Token}, name: m.Name, token: m.Token},
-				&locktable.ReleaseLease{Name: m.Name, ID: m.Lease, Token: m.Token}
+				&locktable.ReleaseLease{Name: m.Name, ID: m.Lease, Token: m.Token, After: m.After}
 		}),
-		audit: func(wire.Message) AuditOptions { return AuditOptions{Lease: true} },
+		audit: adapt(func(m *wire.ReleaseLease) AuditOptions {
+			return AuditOptions{Lease: true, After: m.After.Milliseconds()}
+		}),
 	},
 	wire.TypeTakeLease: {
 		method:     "lockd.v1.Lease/Take",

@@ -10,7 +10,10 @@ const (
 	MaxNames     = 64                  // maximum number of locks in one acquire request
 	MaxValueLen  = 64 << 10            // maximum length of a hold's value in bytes
 	MaxPriority  = 100                 // highest queue priority
-	MinLeaseTTL  = time.Second         // shortest TTL of a lease
+	MinLeaseTTL  = time.Second         // shortest TTL of a lease below cluster version 6
 	MaxLeaseTTL  = 30 * 24 * time.Hour // longest TTL of a lease
 	MinHoldLimit = MaxLeaseTTL         // upper bound for a request's minimum hold time
 )
+
+// MinShortLeaseTTL is the shortest TTL of a lease from cluster version 6 on.
+const MinShortLeaseTTL = time.Millisecond

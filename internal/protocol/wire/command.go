@@ -124,6 +124,9 @@ type ReleaseLease struct {
 	Name  string       `wire:"512"` // any lock name of the lease
 	Lease ID           // lease ID
 	Token uint64       // fencing token of the lease
+	// After is how long the locks stay unavailable, or 0. If it is nonzero, the frame type must be
+	// 0x1f.
+	After time.Duration `optional:"true"`
 }
 
 // Type returns [TypeReleaseLease].

@@ -58,6 +58,24 @@ func TestGoldenBytes(t *testing.T) {
 	}
 }
 
+// TestDelayedReleaseHasItsOwnFrameType checks that a ReleaseLease with a delay is encoded with a
+// frame type that older nodes reject.
+func TestDelayedReleaseHasItsOwnFrameType(t *testing.T) {
+	const frame = "0000001e1f9607c0a161c4100000000000000000000000000000000009ce3b9aca00"
+	want := &wire.ReleaseLease{ID: 7, Name: "a", Token: 9, After: time.Second}
+	raw := encodeFrame(t, want)
+	if got := hex.EncodeToString(raw); got != frame {
+		t.Errorf("got frame %s, want %s", got, frame)
+	}
+	got, err := wire.Decode(wire.Type(raw[4]), raw[5:])
+	if err != nil {
+		t.Fatal(err)
+	}
+	if diff := diffMessages(want, got); diff != "" {
+		t.Errorf("decoded message differs (-want +got):\n%s", diff)
+	}
+}
+
 // TestMinHoldHasItsOwnFrameType checks that an Acquire with a minimum hold time is encoded with a
 // separate frame type, which older nodes reject.
 func TestMinHoldHasItsOwnFrameType(t *testing.T) {

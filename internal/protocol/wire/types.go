@@ -84,10 +84,21 @@ const (
 // is encoded like any other Acquire, and the decoded message has type [TypeAcquire].
 const typeAcquireMinHold Type = 0x1d
 
+// typeDelayedRelease is the frame type of a [ReleaseLease] with a delay. Like typeAcquireMinHold,
+// it keeps an older node from ignoring the field, which would free the lock too early.
+const typeDelayedRelease Type = 0x1f
+
 // frameType returns the type byte of the frame that carries m.
 func frameType(m Message) Type {
-	if a, ok := m.(*Acquire); ok && a.MinHold != 0 {
-		return typeAcquireMinHold
+	switch m := m.(type) {
+	case *Acquire:
+		if m.MinHold != 0 {
+			return typeAcquireMinHold
+		}
+	case *ReleaseLease:
+		if m.After != 0 {
+			return typeDelayedRelease
+		}
 	}
 	return m.Type()
 }
@@ -96,6 +107,9 @@ func frameType(m Message) Type {
 func messageType(t Type) Type {
 	if t == typeAcquireMinHold {
 		return TypeAcquire
+	}
+	if t == typeDelayedRelease {
+		return TypeReleaseLease
 	}
 	return t
 }

@@ -1,0 +1,107 @@
+//go:build unix
+
+package client_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/protocol/wire"
+)
+
+// checkFreeAfter checks that the named lock becomes available d from now, give or take 100 ms.
+func checkFreeAfter(t *testing.T, c *client.Client, name string, d time.Duration) *client.Lock {
+	t.Helper()
+	start := time.Now()
+	l := mustLock(t, c, name)
+	if waited := time.Since(start); (waited - d).Abs() > 100*time.Millisecond {
+		t.Errorf("%q became available after %v, want %v", name, waited, d)
+	}
+	return l
+}
+
+func TestReleaseAfterKeepsLockUnavailable(t *testing.T) {
+	withCluster(t, 3, func(t *testing.T, env *testEnv) {
+		a, b, ctx := env.newClient("a"), env.newClient("b"), t.Context()
+		l := mustGet[*client.Lease](t)(a.AcquireLease(ctx, "x", time.Hour))
+		for _, d := range []time.Duration{-time.Second, 721 * time.Hour} {
+			if err := l.ReleaseAfter(ctx, d); !errors.Is(err, client.ErrInvalid) || l.Err() != nil {
+				t.Errorf("ReleaseAfter(%v) = %v and Err() = %v, want ErrInvalid and a valid lease", d, err, l.Err())
+			}
+		}
+		must(t, b.Lease(l.Ref()).ReleaseAfter(ctx, 5*time.Second))
+		if err := b.Lease(l.Ref()).Renew(ctx, time.Hour); !errors.Is(err, client.ErrNotHeld) {
+			t.Errorf("Renew after the release: got %v, want ErrNotHeld", err)
+		}
+		if p := checkFreeAfter(t, a, "x", 5*time.Second).Previous(); p.How != client.EndReleased {
+			t.Errorf("previous hold ended as %v, want released", p.How)
+		}
+	})
+}
+
+func TestCanceledReleaseAfterKeepsItsDelay(t *testing.T) {
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		c, p := env.newProxiedClient("a")
+		l := mustGet[*client.Lease](t)(c.AcquireLease(t.Context(), "x", time.Hour))
+		ctx, cancel := context.WithCancel(t.Context())
+		p.withMutex(func() {
+			p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
+				if m.Type() == wire.TypeReleaseLease && ctx.Err() == nil {
+					cancel()
+					return nil, nil
+				}
+				return []wire.Message{m}, nil
+			}
+		})
+		if err := l.ReleaseAfter(ctx, 5*time.Second); !errors.Is(err, context.Canceled) {
+			t.Fatalf("got %v, want context.Canceled", err)
+		}
+		checkFreeAfter(t, env.newClient("b"), "x", 5*time.Second)
+	})
+}
+
+func TestUnsupportedReleaseAfterKeepsLease(t *testing.T) {
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		c, ctx := env.newClientWithoutMinHold("a"), t.Context()
+		l := mustGet[*client.Lease](t)(c.AcquireLease(ctx, "x", time.Hour))
+		if err := l.ReleaseAfter(ctx, time.Second); !errors.Is(err, client.ErrUnsupported) {
+			t.Fatalf("got %v, want ErrUnsupported", err)
+		}
+		must(t, c.Lease(l.Ref()).Renew(ctx, time.Hour))
+	})
+}
+
+// TestLeaseBackedLockUsesDelayedRelease upgrades the cluster while a lease provides AtLeast. A
+// takeover would round the rest of the minimum hold up to one second and end the hold as expired.
+func TestLeaseBackedLockUsesDelayedRelease(t *testing.T) {
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		c, p := env.newProxiedClient("a")
+		p.rejectMinHold()
+		l := mustLock(t, c, "x", client.AtLeast(300*time.Millisecond))
+		p.withMutex(func() { p.onRequest = nil })
+		must(t, l.Unlock(t.Context()))
+		if p := checkFreeAfter(t, c, "x", 300*time.Millisecond).Previous(); p.How != client.EndReleased {
+			t.Errorf("previous hold ended as %v, want released", p.How)
+		}
+	})
+}
+
+func TestShortLease(t *testing.T) {
+	withCluster(t, 3, func(t *testing.T, env *testEnv) {
+		c, ctx := env.newClient("a"), t.Context()
+		if _, err := c.TryLease(ctx, "x", time.Millisecond-1); !errors.Is(err, client.ErrInvalid) {
+			t.Errorf("TTL below 1 ms: got %v, want ErrInvalid", err)
+		}
+		l := mustGet[*client.Lease](t)(c.TryLease(ctx, "x", 200*time.Millisecond))
+		l = mustGet[*client.Lease](t)(l.TakeOver(ctx, 200*time.Millisecond))
+		must(t, l.Renew(ctx, 200*time.Millisecond))
+		must(t, l.Err())
+		checkFreeAfter(t, c, "x", 280*time.Millisecond)
+		if margin := time.Since(l.ValidUntil()); margin < 100*time.Millisecond || l.Err() == nil {
+			t.Errorf("lock was granted %v after the validity deadline, want at least 100ms", margin)
+		}
+	})
+}
