@@ -215,8 +215,9 @@ func (t *Table) tick() Reply {
 // [session.Keeper] schedules ticks.
 func (t *Table) Work() session.Work {
 	// Left means that work is due now. Pending means that a deadline is scheduled at Next.
+	// A deadline at Forever never fires, so it needs no ticks.
 	w := session.Work{Clock: t.clock, Left: t.sessions.OldestEnded() != nil}
-	if first := t.deadlines.first(); first != nil {
+	if first := t.deadlines.first(); first != nil && first.at != Forever {
 		w.Pending, w.Next = true, first.at
 		w.Left = w.Left || first.at <= t.clock
 	}

@@ -31,6 +31,10 @@ type Core struct {
 	endsInFlight   int                      // number of EndBroken commands in flight
 	lastPrune      time.Duration            // when brokenHolds was last pruned
 
+	// plannedUntil is the cluster time of the next iteration or of the next deadline, whichever was
+	// earlier at the last call to Decide.
+	plannedUntil time.Duration
+
 	// proposedBreaks lists the proposal time of each graceful Break (without Now) that is in
 	// flight, oldest first.
 	proposedBreaks []time.Duration
@@ -137,7 +141,13 @@ func (c *Core) Decide(now time.Duration, applied raft.Position, table *locktable
 		d.Started = true
 		_, d.Sessions, _ = table.Len()
 	}
-	d.Output = c.keeper.Output(now, uint64(applied.Index), c.pendingWork(table))
+	// Hide the work while a tick is in flight. The Keeper would otherwise request a tick that is
+	// not proposed, and wait for it to be applied.
+	var work session.Work
+	if !c.tickInFlight {
+		work = c.pendingWork(table)
+	}
+	d.Output = c.keeper.Output(now, uint64(applied.Index), work)
 	if c.breakOverdue(now) {
 		d.Round = 0 // skip the quorum round; the Keeper requests it again later
 	}
@@ -150,8 +160,18 @@ func (c *Core) Decide(now time.Duration, applied raft.Position, table *locktable
 		d.Broken = c.dueBrokenHolds(now, table)
 	}
 	d.Clock, d.Wait = c.keeper.Stamp(now), d.Wake-now
+	if c.plannedUntil = d.Clock + d.Wait; work.Pending {
+		c.plannedUntil = min(c.plannedUntil, work.Next)
+	}
 	c.track(&d)
 	return d
+}
+
+// NeedsIteration reports whether the table has a new deadline that the last [Decision] would miss.
+// If so, the caller should call Decide without waiting.
+func (c *Core) NeedsIteration(table *locktable.Table) bool {
+	work := table.Work()
+	return c.Serving() && !c.tickInFlight && work.Pending && work.Next < c.plannedUntil
 }
 
 // track records the operations that d starts. It removes from d the operations that are already in
@@ -163,7 +183,6 @@ func (c *Core) track(d *Decision) {
 	if d.Round != 0 {
 		c.roundsInFlight++
 	}
-	d.Tick = d.Tick && !c.tickInFlight
 	c.tickInFlight = c.tickInFlight || d.Tick
 	c.enqueueExpired(d.Expire)
 	d.StartExpiry = len(c.expireQueue) > 0 && !c.draining

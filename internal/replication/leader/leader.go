@@ -100,7 +100,7 @@ func (l *Leader) Applied(a replica.Applied) {
 		return
 	}
 	l.core.Applied(l.now(), a)
-	if !l.core.Serving() && a.Term == l.core.term {
+	if !l.core.Serving() && a.Term == l.core.term || l.core.NeedsIteration(a.Table) {
 		signal(l.wake)
 	}
 }
