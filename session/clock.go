@@ -43,18 +43,16 @@ type clock struct {
 	offset time.Duration
 }
 
-// countedAt returns the counted time at the monotonic time now. The time since the last iteration
-// may still be discarded, so the result includes at most MaxLoopInterval of it. The result never
-// decreases.
+// countedAt returns the counted time at the monotonic time now. The result never decreases, and
+// never advances faster than the monotonic clock. A deadline that is computed from it therefore
+// cannot pass early.
+//
+// For that, the result must include all of the time since the last iteration that the next
+// iteration could count. If that iteration discards the interval instead, the result stands still
+// until countedTime has caught up, so discarded intervals do not accumulate.
 func (c *clock) countedAt(now time.Duration) time.Duration {
-	c.highWater = max(c.highWater, c.countedTime+min(max(now-c.lastStep, 0), MaxLoopInterval))
+	c.highWater = max(c.highWater, c.countedTime+min(max(now-c.lastStep, 0), c.intervalLimit()))
 	return c.highWater
-}
-
-// upperBound returns the largest counted time that a later iteration could assign to the monotonic
-// time now.
-func (c *clock) upperBound(now time.Duration) time.Duration {
-	return max(c.countedAt(now), c.countedTime+min(now-c.lastStep, c.intervalLimit()))
 }
 
 // intervalLimit returns the maximum amount of time since the last iteration that can be counted.

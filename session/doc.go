@@ -76,11 +76,17 @@
 //   - If the leader's clock jumps backward or stops, the leader underestimates the elapsed time,
 //     and the session expires later.
 //
-// Leases expire by cluster time, which is counted in the same way, but without the extra 0.1 s. The
-// client applies its margin to leases too, which covers two small jumps per second.
-//
 // As a result, a session can outlast its TTL by up to 0.2 s: the extra 0.1 s, plus the time that
 // the keepalive spent on the forwarding node.
+//
+// Leases expire by cluster time, which is counted in the same way, but without the extra 0.1 s.
+// Cluster time never advances faster than the leader's clock, and a new leader resumes it from the
+// applied state. With correct clocks, a lease therefore lasts at least its TTL from the time the
+// leader received the request. A request that arrives between a large jump and the next iteration
+// advances cluster time by 50 ms, like a small jump. Cluster time then stands still for as long.
+//
+// The client applies its margin to leases too, which covers two small jumps per second. For a TTL
+// below one second, the lock table extends the lease so that the total margin is still 0.1 s.
 //
 // If every iteration of a leader is late, discarding all intervals would stop time. From the fifth
 // consecutive late iteration, each one therefore counts for up to 100 ms.

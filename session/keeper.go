@@ -270,7 +270,9 @@ func (k *Keeper) Step(now time.Duration) {
 	k.stalls.step(now)
 }
 
-// Stamp returns the cluster time for a proposal made at now. It returns zero before Start.
+// Stamp returns the cluster time for a proposal made at now. It returns zero before Start. Stamps
+// never advance faster than the monotonic clock, provided that Step and Stamp are called in the
+// order in which their arguments were read.
 func (k *Keeper) Stamp(now time.Duration) time.Duration {
 	if !k.started {
 		return 0
@@ -281,7 +283,7 @@ func (k *Keeper) Stamp(now time.Duration) time.Duration {
 // After returns the deadline that lies d after now, for use with [Keeper.Passed]. As with a session
 // deadline, neither a pause of the loop nor a clock jump can make it pass early.
 func (k *Keeper) After(now, d time.Duration) time.Duration {
-	return k.clock.upperBound(now) + d + jumpMargin
+	return k.clock.countedAt(now) + d + jumpMargin
 }
 
 // Passed reports whether deadline had passed at the last call to Step.
@@ -295,7 +297,7 @@ func (k *Keeper) Passed(deadline time.Duration) bool { return k.clock.countedTim
 func (k *Keeper) KeepAlive(now time.Duration, ka KeepAlive) {
 	if s := k.sessions[ka.Life]; s != nil {
 		oldDeadline := s.deadline
-		s.deadline = max(s.deadline, k.clock.upperBound(now)+s.params.TTL+jumpMargin)
+		s.deadline = max(s.deadline, k.clock.countedAt(now)+s.params.TTL+jumpMargin)
 		s.recordNode(ka.Node, s.deadline-oldDeadline)
 		s.graceDeadline, s.disconnectedAt, s.abandoned = infiniteTime, 0, false
 	}
