@@ -73,10 +73,11 @@ func TestLimitsAreDocumented(t *testing.T) {
 				wire.Code(locktable.Invalid),
 			},
 			{
-				"Lease TTL",
-				fmt.Sprintf("%s to %s", formatCell(locktable.MinLeaseTTL), formatCell(locktable.MaxLeaseTTL)),
+				"Lease TTL (below 1s from cluster version 6)",
+				fmt.Sprintf("%s to %s", formatCell(locktable.MinShortLeaseTTL), formatCell(locktable.MaxLeaseTTL)),
 				wire.Code(locktable.Invalid),
 			},
+			{"Delay of a lease release", locktable.MaxLeaseTTL, wire.Code(locktable.Invalid)},
 			{"Lock-delay", locktable.MaxLockDelay, wire.Code(locktable.Invalid)},
 			{"Wait timeout, unless unlimited", locktable.MaxWait, wire.Code(locktable.Invalid)},
 			{"Tokens per check", wire.MaxTokens, wire.Malformed},
