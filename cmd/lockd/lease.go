@@ -228,7 +228,7 @@ func runLeaseRelease(ctx context.Context, c *cmdContext) error {
 		}
 		delay := ""
 		if after > 0 {
-			delay = fmt.Sprintf("; the lock stays unavailable for up to %v", after)
+			delay = fmt.Sprintf("; the lock stays unavailable for up to %s", apitypes.FormatDuration(after))
 		}
 		c.Infof("released the lease on %q%s", ref.Name, delay)
 		return nil

@@ -48,6 +48,25 @@ func TestLeaseCommands(t *testing.T) {
 	checkJSONKeys(t, stdout, "lease", "name", "reference", "token", "ttl_ms", "valid_until")
 }
 
+func TestLeaseReleaseAfter(t *testing.T) {
+	endpoint := startServer(t)
+	runLease := func(code int, want string, args ...string) string {
+		t.Helper()
+		stdout, stderr, got := runSubprocess(t, endpoint, append([]string{"lease"}, args...)...)
+		if got != code || !strings.Contains(stderr, want) {
+			t.Fatalf("%v: got exit code %d, stderr: %s; want %d and %q", args, got, stderr, code, want)
+		}
+		return strings.TrimSuffix(stdout, "\n")
+	}
+	ref := runLease(0, "leased", "acquire", "job", "--ttl", "2h")
+	runLease(exit.Usage, "delay 744h0m0s is not between", "release", ref, "--after", "31d")
+	runLease(0, "stays unavailable for up to 1h", "release", ref, "--after", "1h")
+	runLease(exit.Failure, "already ended", "release", ref)
+	runLease(exit.NotAcquired, "job", "acquire", "job", "--try")
+	runLease(0, "leased", "acquire", "short", "--ttl", "5ms")
+	runLease(0, "expired", "acquire", "short")
+}
+
 // TestLeasePrintsExpiry checks that the printed expiry is the current time plus the TTL. The
 // client's validity deadline is slightly earlier, and must not be printed as the expiry.
 func TestLeasePrintsExpiry(t *testing.T) {
