@@ -138,7 +138,8 @@ type leaseValidity struct {
 // taken.
 func (req *request) validity(l *client.Lease) leaseValidity {
 	until, waited := l.ValidUntil(), time.Since(req.arrivedAt)
-	return leaseValidity{apitypes.Milliseconds(until.Sub(req.arrivedAt) - waited/100), apitypes.FormatTimeMillis(until)}
+	valid := max(until.Sub(req.arrivedAt)-waited/100, 0)
+	return leaseValidity{apitypes.Milliseconds(valid), apitypes.FormatTimeMillis(until)}
 }
 
 // acquire acquires a lock as a lease.

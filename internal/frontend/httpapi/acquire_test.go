@@ -257,7 +257,7 @@ func TestBadRequests(t *testing.T) {
 		{"POST", "/v1/locks/a", `{} {}`, 400, "invalid"},
 		{"POST", "/v1/locks/a", `{"tll":"1s"}`, 400, "invalid"},
 		{"POST", "/v1/locks/a", `{"ttl":true}`, 400, "invalid"},
-		{"POST", "/v1/locks/a", `{"ttl":"1ms"}`, 400, "invalid"},
+		{"POST", "/v1/locks/a", `{"ttl":"999us"}`, 400, "invalid"},
 		{"POST", "/v1/locks/a", `{"ttl":"-1s"}`, 400, "invalid"},
 		{"POST", "/v1/locks/a", `{"wait":"2h"}`, 400, "invalid"},
 		{"POST", "/v1/locks/a", `{"id":"1"}`, 400, "invalid"},

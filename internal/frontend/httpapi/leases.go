@@ -3,6 +3,7 @@ package httpapi
 import (
 	"net/url"
 	"strings"
+	"time"
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
@@ -82,12 +83,19 @@ func (a *API) setValue(req *request) (*response, error) {
 	return &response{}, l.SetValue(ctx, []byte(*params.Value))
 }
 
+// release ends a lease. The parameter "after" is limited to a route that 0.2.0 does not have,
+// because that version would ignore the parameter and free the lock immediately.
 func (a *API) release(req *request) (*response, error) {
 	var params struct {
-		Lease string `json:"lease"`
+		Lease string   `json:"lease"`
+		After duration `json:"after"`
 	}
 	if err := req.decode(&params); err != nil {
 		return nil, err
+	}
+	if params.After != 0 && req.hasPathParam {
+		return nil, invalidRequest("send a delayed release as DELETE /v1/leases with the parameters lease and after; " +
+			"on this path, an older node would ignore after")
 	}
 	l, err := req.lease(params.Lease)
 	if err != nil {
@@ -95,5 +103,5 @@ func (a *API) release(req *request) (*response, error) {
 	}
 	ctx, cancel := req.timeoutContext()
 	defer cancel()
-	return &response{}, l.Release(ctx)
+	return &response{}, l.ReleaseAfter(ctx, time.Duration(params.After))
 }

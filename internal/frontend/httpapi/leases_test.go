@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 )
@@ -92,4 +93,38 @@ func TestSetValue(t *testing.T) {
 	n.checkStatus(http.StatusBadRequest, "PATCH", l.URL, `{"value":"`+strings.Repeat("x", 100<<10)+`"}`)
 	n.checkStatus(http.StatusNoContent, "DELETE", l.URL, "")
 	n.checkStatus(http.StatusGone, "PATCH", l.URL, `{"value":"x"}`)
+}
+
+func TestDelayedRelease(t *testing.T) {
+	t.Parallel()
+	n := startNode(t)
+	_, l := n.acquire("a", `{"ttl":"1h"}`)
+	path := "/v1/leases?lease=" + url.QueryEscape(l.Lease)
+	for _, rejected := range []string{
+		l.URL + "?after=10m", l.URL + "?delay=10m", path + "&after=soon", path + "&after=-1s", path + "&after=31d",
+	} {
+		n.checkStatus(http.StatusBadRequest, "DELETE", rejected, "")
+	}
+	n.checkStatus(http.StatusNoContent, "DELETE", path+"&after=10m", "")
+	n.checkStatus(http.StatusGone, "PUT", l.URL, `{"ttl":"1h"}`)
+	n.checkStatus(http.StatusGone, "DELETE", l.URL, "")
+	info, err := n.client.Get(t.Context(), "a")
+	if err != nil || len(info.Holders) != 1 || info.Holders[0].Left > 10*time.Minute {
+		t.Errorf("got %+v, %v; want a lock that is unavailable for at most 10m", info, err)
+	}
+}
+
+func TestShortLease(t *testing.T) {
+	t.Parallel()
+	n := startNode(t)
+	for _, ttl := range []string{`"50ms"`, "0.05"} {
+		var l struct {
+			ValidMillis int64 `json:"valid_ms"`
+		}
+		name := "/v1/locks/" + url.PathEscape(ttl)
+		if status := n.doJSON("POST", name, `{"ttl":`+ttl+`}`, &l); status != http.StatusOK || l.ValidMillis < 0 {
+			t.Errorf("ttl %s: got status %d and valid_ms %d, want 200 and at least 0", ttl, status, l.ValidMillis)
+		}
+		n.checkStatus(http.StatusOK, "POST", name, `{"wait":"30s"}`)
+	}
 }

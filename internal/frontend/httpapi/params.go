@@ -54,7 +54,7 @@ type leaseTTL duration
 func (t *leaseTTL) UnmarshalText(text []byte) error {
 	err := (*duration)(t).UnmarshalText(text)
 	if err == nil && *t == 0 && apitypes.IsNumber(string(text)) {
-		return errors.New("every lease expires; use 1s to 30d instead of 0")
+		return errors.New("every lease expires; use 1ms to 30d instead of 0")
 	}
 	return err
 }

@@ -31,6 +31,7 @@ var synonyms = map[string]string{
 	"name":     "lock lockname resource",
 	"names":    "locks keys resources",
 	"grace":    "timeout ttl wait delay",
+	"after":    "delay atleast keep",
 	"now":      "force immediate immediately",
 	"stale":    "allowstale consistency local",
 	"prefix":   "namespace",
