@@ -61,7 +61,8 @@ class AsyncLock(BaseLock):
         if sys.version_info >= (3, 11) and task and self._interrupted:
             cancelled_by_loss = task.uncancel() <= self._cancel_count_at_entry
         with self._handle_release_errors(exc):
-            await self.release()
+            if not self._delay_failed:
+                await self.release()
         if cancelled_by_loss and isinstance(exc, asyncio.CancelledError):
             self.check()
 
@@ -130,6 +131,12 @@ class AsyncLeasedLock(AsyncLock, BaseLease):
         Raises Lost or NotHeld if the lease has ended.
         """
         await self._renew(ttl).async_result()
+
+    async def release(self, *, after: Duration | None = None) -> None:
+        """Release the lease, optionally with a delay. See LeasedLock.release."""
+        with self._release_job(after) as job:
+            if job:
+                await job.async_result()
 
 
 class PendingLock(Coroutine[Any, Any, L]):
@@ -235,9 +242,9 @@ class AsyncClient(BaseClient):
         """Take over the lease identified by ref. The new lease has a new token and reference."""
         return PendingLock(self._wait_for_lease(self._take_lease(ref, ttl)))
 
-    async def release_lease(self, ref: str) -> None:
-        """Release the lease identified by ref. Raises NotHeld if the lease has ended."""
-        await self._release_lease(ref).async_result()
+    async def release_lease(self, ref: str, *, after: Duration | None = None) -> None:
+        """Release the lease identified by ref. See Client.release_lease."""
+        await self._release_lease(ref, after).async_result()
 
     async def set_lease_value(self, ref: str, value: str | bytes) -> None:
         """Replace the value of the lease identified by ref. Raises NotHeld if it has ended."""

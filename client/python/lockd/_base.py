@@ -13,7 +13,7 @@ from ._engine import LeaseRef
 from ._grant import Grant
 from ._identity import default_identity, fit_text, read_identity, read_program
 from ._options import LockOptions, build_request
-from ._request import NominationHandler, lease_nanoseconds
+from ._request import NominationHandler, delay_nanoseconds, lease_nanoseconds
 from ._security import FilePath, Security
 from ._views import Event, Holder, LockInfo, TokenCheck
 from ._watch import Cursor, Feed, LeaderTracker
@@ -115,8 +115,9 @@ class BaseClient:
             self._worker, lambda engine: engine.take_lease(LeaseRef.parse(ref), lease_nanoseconds(ttl)), undo
         )
 
-    def _release_lease(self, ref: str) -> Job[None]:
-        return Job.with_timeout(self._worker, lambda engine: engine.release_lease(LeaseRef.parse(ref)))
+    def _release_lease(self, ref: str, after: Duration | None) -> Job[None]:
+        delay = delay_nanoseconds(after)
+        return Job.with_timeout(self._worker, lambda engine: engine.release_lease(LeaseRef.parse(ref), delay))
 
     def _set_lease_value(self, ref: str, value: str | bytes) -> Job[None]:
         lease, data = LeaseRef.parse(ref), _arguments.lock_value(value)

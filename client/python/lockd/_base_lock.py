@@ -11,11 +11,11 @@ from ._durations import Duration
 from ._engine import LeaseRef
 from ._grant import Grant
 from ._log import log
-from ._request import lease_nanoseconds
+from ._request import delay_nanoseconds, lease_nanoseconds
 from ._threads import Future, stop_if_exiting
 from ._views import END_REASONS, EndReason, Waiter, enum_name
 from ._worker import Job, Worker
-from .errors import Broken, Closed, Error, Lost, NotHeld, Unavailable, invalid, wrong_type
+from .errors import Broken, Closed, Error, Lost, NotHeld, Rejected, Unavailable, invalid, wrong_type
 
 
 class _LostBeforeRelease(Lost, NotHeld):
@@ -28,8 +28,10 @@ class BaseLock:
     def __init__(self, worker: Worker, grant: Grant) -> None:
         self._worker, self._grant = worker, grant
         self._record_hold = _telemetry.start_hold(grant)
-        # Acquired by the first call to release() and never unlocked.
+        # Acquired by the first call to release(), and unlocked only if a delayed release fails.
         self._release_once = threading.Lock()
+        # After a delayed release has failed, the end of a with block must not release the lease.
+        self._delay_failed = False
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {', '.join(self.names)} token={self.token} held={not self._grant.error()}>"
@@ -163,18 +165,27 @@ class BaseLock:
         return Job.with_timeout(self._worker, lambda engine: engine.extend(self._grant, lease_nanoseconds(ttl)))
 
     @contextlib.contextmanager
-    def _release_job(self) -> Iterator[Job[None] | None]:
+    def _release_job(self, after: Duration | None = None) -> Iterator[Job[None] | None]:
         """End the hold locally and yield the release job, or None if there is nothing to send."""
+        try:
+            delay = delay_nanoseconds(after)
+        except Rejected:
+            self._delay_failed = True
+            raise
         if self._grant.inherited or not self._release_once.acquire(blocking=False):
             yield None
             return
         # Send the release even if release_lease() or take_lease() has already ended this hold
         # locally. The cluster may have rejected that request, so the lease may still exist.
-        ended_by_ref = isinstance(self._grant.error(), NotHeld)
+        ended_by_ref = isinstance(self._grant.error(), NotHeld) and not self._delay_failed
         self._grant.end_by_release()
         try:
-            yield Job.with_timeout(self._worker, lambda engine: engine.release(self._grant))
-        except Error:
+            yield Job.with_timeout(self._worker, lambda engine: engine.release(self._grant, delay))
+        except Error as error:
+            if delay and isinstance(error, Rejected) and not isinstance(error, NotHeld):
+                self._delay_failed = True
+                self._release_once.release()
+                raise
             if not self.lost and not ended_by_ref:
                 raise
         finally:

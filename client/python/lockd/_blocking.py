@@ -40,7 +40,8 @@ class Lock(BaseLock):
 
     def __exit__(self, exc_type: object, exc: BaseException | None, traceback: object) -> None:
         with self._handle_release_errors(exc):
-            self.release()
+            if not self._delay_failed:
+                self.release()
 
     def release(self) -> None:
         """Release the lock. Raises Lost if it was already lost. Later calls do nothing."""
@@ -107,6 +108,18 @@ class LeasedLock(Lock, BaseLease):
         Raises Lost or NotHeld if the lease has ended.
         """
         self._renew(ttl).result()
+
+    def release(self, *, after: Duration | None = None) -> None:
+        """Release the lease, like Lock.release.
+
+        With after, the lease ends immediately, but the lock stays unavailable for that time, and at
+        most until the lease would have expired. If the cluster is too old, the call raises
+        Unsupported. The lock then stays unavailable until the lease expires or release is called
+        without after; the end of a with block does not release it.
+        """
+        with self._release_job(after) as job:
+            if job:
+                job.result()
 
 
 class Watch(Generic[T]):
@@ -183,9 +196,12 @@ class Client(BaseClient):
         """Take over the lease identified by ref. The new lease has a new token and reference."""
         return LeasedLock(self._worker, self._take_lease(ref, ttl).result())
 
-    def release_lease(self, ref: str) -> None:
-        """Release the lease identified by ref. Raises NotHeld if the lease has ended."""
-        self._release_lease(ref).result()
+    def release_lease(self, ref: str, *, after: Duration | None = None) -> None:
+        """Release the lease identified by ref, like LeasedLock.release.
+
+        Raises NotHeld if the lease has ended.
+        """
+        self._release_lease(ref, after).result()
 
     def set_lease_value(self, ref: str, value: str | bytes) -> None:
         """Replace the value of the lease identified by ref. Raises NotHeld if it has ended."""

@@ -20,11 +20,24 @@ from ._session_state import SessionState, lease_grant
 from ._tasks import Tasks, time_limit
 from ._transport import Call, Transport
 from ._views import VALIDITIES, Holder, LockInfo, TokenCheck, enum_name, read_lock_info
-from .errors import Broken, Deadlock, Error, Lost, NotAcquired, NotHeld, Rejected, Unavailable, error_for_code, invalid
+from .errors import (
+    Broken,
+    Deadlock,
+    Error,
+    Lost,
+    NotAcquired,
+    NotHeld,
+    Rejected,
+    Unavailable,
+    Unsupported,
+    error_for_code,
+    invalid,
+)
 from .wire import Fields
 
 CLOSED_MESSAGE = "the client is closed"
 _LEASE_GONE_MESSAGE = "the lease no longer exists"
+_DELAY_UNSUPPORTED_MESSAGE = "after requires cluster version 6 (upgrade all nodes); the lease was not released"
 _MAX_LINKED_HOLDERS = 10
 
 
@@ -181,8 +194,8 @@ class Engine:
         if lock := await self.get(name, _MAX_LINKED_HOLDERS):
             _telemetry.link_to_holders(lock[7] or [])
 
-    async def release(self, grant: Grant) -> None:
-        await self.background.run(self._release(grant))
+    async def release(self, grant: Grant, delay: int = 0) -> None:
+        await self.background.run(self._release(grant, delay))
 
     def discard(self, grant: Grant) -> None:
         """Release a grant whose caller is no longer waiting for it, and end its minimum hold."""
@@ -194,10 +207,10 @@ class Engine:
 
         self.background.start(release())
 
-    async def _release(self, grant: Grant) -> None:
+    async def _release(self, grant: Grant, delay: int = 0) -> None:
         grant.end_by_release()
         if grant.lease != wire.NO_ID:
-            await self.release_lease(LeaseRef.from_grant(grant))
+            await self.release_lease(LeaseRef.from_grant(grant), delay)
         elif (session := self.current_session) and grant in session.grants:
             session.grants.remove(grant)
             with contextlib.suppress(Lost):  # ending the session also releases the lock
@@ -251,7 +264,7 @@ class Engine:
 
     async def extend(self, grant: Grant, ttl: int) -> None:
         renewal = await self.renew(LeaseRef.from_grant(grant), ttl)
-        grant.deadline.extend(renewal.sent + validity_period(ttl))
+        grant.deadline.extend(renewal.sent + validity_period(ttl), ttl)
         grant.report_lease_break(renewal.broken)
         if error := grant.error():
             raise error
@@ -271,18 +284,21 @@ class Engine:
         sent = -ttl if earlier_id else call.first_sent
         return await self._init_lease(lease_grant((ref.name,), outcome, new_id, sent, ttl), ttl)
 
-    async def release_lease(self, ref: LeaseRef) -> None:
-        call = _new_call(wire.RELEASE_LEASE, [*ref])
+    async def release_lease(self, ref: LeaseRef, delay: int = 0) -> None:
+        call = _new_call(wire.RELEASE_LEASE_AFTER, [*ref, delay]) if delay else _new_call(wire.RELEASE_LEASE, [*ref])
 
         async def release() -> Fields:
             with self._leases.ending(ref.id):
                 return await self.transport.request(call)
 
-        with self._leases.ending(ref.id):  # the task starts later and may outlive this call
-            reply = await self.background.run(release())
-        # After a retry, GONE means that an earlier attempt released the lease.
-        if reply[3][0] != wire.GONE or call.attempts == 1:
-            check_outcome(ref.name, reply)
+        try:
+            with self._leases.ending(ref.id):  # the task starts later and may outlive this call
+                reply = await self.background.run(release())
+            # After a retry, GONE means that an earlier attempt released the lease.
+            if reply[3][0] != wire.GONE or call.attempts == 1:
+                check_outcome(ref.name, reply)
+        except Unsupported as error:
+            raise Unsupported(wire.UNSUPPORTED, f"{ref.name}: {_DELAY_UNSUPPORTED_MESSAGE}") from error
 
     async def _init_lease(self, grant: Grant, ttl: int) -> Grant:
         """Register a new lease, renewing it first if the request was slow.

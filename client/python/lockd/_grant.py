@@ -17,7 +17,7 @@ from .wire import Fields
 
 def safety_margin(ttl: int) -> int:
     """Return the margin that the client subtracts from a TTL to allow for local delays."""
-    return min(ttl // 10, wire.SECOND)
+    return max(min(ttl // 10, wire.SECOND), wire.clock_resolution())
 
 
 def validity_period(ttl: int) -> int:
@@ -41,6 +41,7 @@ class Deadline:
 
     def __init__(self, until: int, error: Lost) -> None:
         self.until, self.error = until, error
+        self._renewed_ttl = 0  # TTL of the lease renewal that set the deadline, if any
         # The mutex prevents an extension after another thread has observed the expiry.
         self._mutex = new_mutex()
 
@@ -48,11 +49,11 @@ class Deadline:
         with self._mutex:
             return max(self.until - wire.now(), 0)
 
-    def extend(self, until: int) -> bool:
+    def extend(self, until: int, renewed_ttl: int = 0) -> bool:
         with self._mutex:
             extended = wire.now() < self.until < until
             if extended:
-                self.until = until
+                self.until, self._renewed_ttl = until, renewed_ttl
             return extended
 
     def watch(self, ttl: int, ended: Future[Error], on_expired: Callable[[], None]) -> None:
@@ -62,6 +63,7 @@ class Deadline:
         """
         if ended.done():
             return
+        ttl = self._renewed_ttl or ttl
         if remaining := self.remaining():
             asyncio.get_running_loop().call_later(
                 min(remaining, safety_margin(ttl) / 2) / wire.SECOND, self.watch, ttl, ended, on_expired

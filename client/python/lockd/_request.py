@@ -13,7 +13,7 @@ from .wire import Fields
 
 # Index of the slot in an outcome. Nodes that ignore count and priority omit this field.
 _SLOT_FIELD = 7
-_MAX_DURATION = 30 * 86400 * wire.SECOND  # of a wait, a lease or a minimum hold
+_MAX_DURATION = 30 * 86400 * wire.SECOND  # of a wait, a lease, a delay or a minimum hold
 
 
 # Called in the worker thread when a request is nominated. It must not block. Its argument reports
@@ -33,6 +33,10 @@ def lease_nanoseconds(ttl: Duration) -> int:
     if duration := _limited_nanoseconds("ttl", ttl):
         return duration
     raise invalid("lease ttl must be positive")
+
+
+def delay_nanoseconds(after: Duration | None) -> int:
+    return 0 if after is None else _limited_nanoseconds("after", after)
 
 
 def min_hold_nanoseconds(at_least: Duration | None) -> int:

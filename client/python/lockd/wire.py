@@ -18,7 +18,7 @@ Fields = list[Any]  # a message body or a nested struct
 HELLO, WELCOME, GOODBYE, KEEPALIVE, KEEPALIVE_RESPONSE = 0x01, 0x02, 0x03, 0x04, 0x05
 OPEN, CLOSE, ACQUIRE, RELEASE, CANCEL, SET_VALUE = 0x10, 0x11, 0x12, 0x13, 0x14, 0x15
 RENEW_LEASE, RELEASE_LEASE, TAKE_LEASE, READY = 0x16, 0x17, 0x18, 0x1C
-BREAK, NOMINATE, ACQUIRE_MIN_HOLD = 0x19, 0x1B, 0x1D
+BREAK, NOMINATE, ACQUIRE_MIN_HOLD, RELEASE_LEASE_AFTER = 0x19, 0x1B, 0x1D, 0x1F
 CHECK_TOKENS, GET, LIST, WATCH = 0x20, 0x21, 0x22, 0x28
 WAIT_OVER, REVOKED, SESSION_ENDED, CHANGED, RESYNC, NODES, NOMINATED = 0x40, 0x41, 0x42, 0x43, 0x44, 0x45, 0x47
 SUCCESSOR_READY = 0x48
@@ -49,6 +49,11 @@ def now() -> int:
     if sys.platform == "win32":
         return time.monotonic_ns()
     return time.clock_gettime_ns(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
+
+
+def clock_resolution() -> int:
+    """Return by how many nanoseconds the result of now() can lag. It is up to 16 ms on Windows."""
+    return int(time.get_clock_info("monotonic").resolution * SECOND) if sys.platform == "win32" else 0
 
 
 def pack(fields: Fields) -> bytes:

@@ -194,10 +194,13 @@ class Driver:
             await self.client.set_lease_value(self.refs[request["of"]], request["value"])
 
     async def release(self, request: Line) -> None:
-        if request["of"] in self.locks:
-            await self.locks[request["of"]].release()
+        lock, after = self.locks.get(request["of"]), request.get("after_ms", 0) / 1000
+        if isinstance(lock, lockd.AsyncLeasedLock):
+            await lock.release(after=after)
+        elif lock:
+            await lock.release()
         else:
-            await self.client.release_lease(self.refs[request["of"]])
+            await self.client.release_lease(self.refs[request["of"]], after=after)
 
     async def cancel(self, request: Line) -> None:
         self.tasks[request["of"]].cancel()

@@ -12,7 +12,7 @@ import type { Value } from "./msgpack.js";
 import { host } from "./realm.js";
 import type { Session } from "./session.js";
 import type { WaitSpan } from "./telemetry.js";
-import { checkTTL, invalid } from "./validate.js";
+import { checkLeaseTTL, invalid } from "./validate.js";
 import { checkOutcome, type Grant, getRequest, MODES, readGrant, readHolderTraces } from "./views.js";
 import { warn } from "./warnings.js";
 import { Code, type Fields, FOREVER, NO_ID, nanoseconds, Type } from "./wire.js";
@@ -72,7 +72,7 @@ export class Acquisition {
   }
 
   lease(duration: Duration): Promise<Lease> {
-    const ttl = checkTTL("ttl", duration);
+    const ttl = checkLeaseTTL(duration);
     if (this.#params.minHold) throw invalid("atLeast", this.#options.atLeast, "only ttl for a lease");
     return this.#run(async (session, signal) => {
       if (this.#findHoldingAncestor(session)) throw this.#alreadyHeldError();

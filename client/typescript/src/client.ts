@@ -6,14 +6,22 @@ import { type CallOptions, Context } from "./context.js";
 import type { Duration } from "./duration.js";
 import { type CampaignOptions, campaign, leaders } from "./election.js";
 import { hasCode, LockLostError } from "./errors.js";
-import { releaseSignal } from "./hold.js";
-import { type Lease, parseRef, releaseLease, renewLease, setLeaseValue, takeLease } from "./lease.js";
+import {
+  type Lease,
+  parseRef,
+  type ReleaseOptions,
+  readReleaseOptions,
+  releaseLease,
+  renewLease,
+  setLeaseValue,
+  takeLease,
+} from "./lease.js";
 import type { Lock } from "./lock.js";
 import type { LeaseOptions, LockOptions } from "./lock-options.js";
 import { isOptions, typeName } from "./options.js";
 import { SharedOptions } from "./shared-options.js";
 import * as signatures from "./signatures.js";
-import { checkInteger, checkName, checkPrefix, checkTTL, invalid } from "./validate.js";
+import { checkInteger, checkLeaseTTL, checkName, checkPrefix, invalid } from "./validate.js";
 import {
   getRequest,
   getRequestWithLiveness,
@@ -120,7 +128,7 @@ export class Client implements AsyncDisposable {
   /** Renews the lease identified by `ref` and returns it. The token does not change. */
   async renewLease(ref: string, options: CallOptions & { ttl: Duration }, ...extra: never[]): Promise<Lease> {
     const { ttl, signal } = this.#options.check(signatures.RENEW_LEASE, options, extra);
-    return await renewLease(this.#context, parseRef(ref), checkTTL("ttl", ttl), signal);
+    return await renewLease(this.#context, parseRef(ref), checkLeaseTTL(ttl), signal);
   }
 
   /**
@@ -130,12 +138,13 @@ export class Client implements AsyncDisposable {
   async takeLease(ref: string, options: CallOptions & { ttl: Duration }, ...extra: never[]): Promise<Lease> {
     const { ttl, signal } = this.#options.check(signatures.TAKE_LEASE, options, extra);
     using scope = this.#context.scope(signal);
-    return await takeLease(this.#context, parseRef(ref), checkTTL("ttl", ttl), scope.signal);
+    return await takeLease(this.#context, parseRef(ref), checkLeaseTTL(ttl), scope.signal);
   }
 
-  /** Releases the lease identified by `ref`. */
-  async releaseLease(ref: string, options?: CallOptions): Promise<void> {
-    await this.#context.finish(releaseLease(this.#context, parseRef(ref)), releaseSignal(options));
+  /** Releases the lease identified by `ref`, like `Lease.release`. */
+  async releaseLease(ref: string, options?: ReleaseOptions): Promise<void> {
+    const { delay, signal } = readReleaseOptions(options);
+    await this.#context.finish(releaseLease(this.#context, parseRef(ref), delay), signal);
   }
 
   /** Replaces the value of the lease identified by `ref`. It does not renew the lease. */

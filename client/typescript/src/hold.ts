@@ -2,7 +2,7 @@ import { clearTimeout, setTimeout } from "node:timers";
 import { ignore, Scope } from "./abort.js";
 import type { CallOptions, Context } from "./context.js";
 import { hasCode, LockdError, messageOf } from "./errors.js";
-import { checkOptions, signal, warnOnce } from "./options.js";
+import { checkOptions, type Signature, signal, warnOnce } from "./options.js";
 import type { EndReason, Grant } from "./views.js";
 
 export type Names = readonly [string, ...string[]];
@@ -47,13 +47,14 @@ export interface Hold extends AsyncDisposable {
   release(options?: CallOptions): Promise<void>;
 }
 
-/**
- * How often a lease or a revoked lock checks its deadline, in milliseconds. It must poll the clock
- * because timers do not advance while the machine is suspended. The client ends every hold at least
- * 100 ms early (see `safetyMargin` in clock.ts), so a check that is one interval late is still in
- * time.
- */
-const POLL_INTERVAL = 100;
+/** The maximum of `BaseHold.pollInterval`. It is the safety margin of the shortest session TTL. */
+export const MAX_POLL_INTERVAL = 100;
+
+const RELEASE: Signature = {
+  call: "release",
+  rules: { signal },
+  hints: [{ keys: /^after$/, advice: "only a lease has after; acquire a lock with atLeast" }],
+};
 
 export abstract class BaseHold implements Hold {
   readonly name: string;
@@ -88,6 +89,15 @@ export abstract class BaseHold implements Hold {
   protected abstract get validUntil(): number;
   protected abstract sendRelease(): Promise<void>;
 
+  /**
+   * How often a lease or a revoked lock checks its deadline, in milliseconds. It must poll the clock
+   * because timers do not advance while the machine is suspended. The interval must not exceed the
+   * safety margin of the hold, so that a check that is one interval late is still in time.
+   */
+  protected get pollInterval(): number {
+    return MAX_POLL_INTERVAL;
+  }
+
   // This is a getter so that logging a hold does not print the credential in the configuration.
   protected get context(): Context {
     return this.#context;
@@ -116,9 +126,13 @@ export abstract class BaseHold implements Hold {
   }
 
   async release(options?: CallOptions): Promise<void> {
-    const signal = releaseSignal(options);
+    await this.releaseOnce(() => this.sendRelease(), releaseSignal(RELEASE, options));
+  }
+
+  /** Ends the hold locally, and waits for the result of the first `send` that it was given. */
+  protected async releaseOnce(send: () => Promise<void>, signal: AbortSignal | undefined): Promise<void> {
     if (this.held) this.end(new LockdError("released", `${this.name} was released`));
-    this.#released ??= this.sendRelease();
+    this.#released ??= send();
     const lost = hasCode(this.#endReason, "lost", "broken");
     try {
       await this.#context.finish(this.#released, signal);
@@ -126,6 +140,11 @@ export abstract class BaseHold implements Hold {
       if (!lost) throw error;
     }
     if (lost) throw this.#endReason;
+  }
+
+  /** Makes the next release send a new request. */
+  protected forgetRelease(): void {
+    this.#released = undefined;
   }
 
   /** Releases the hold and ignores errors, which would mask an error thrown by the block. */
@@ -157,7 +176,7 @@ export abstract class BaseHold implements Hold {
   protected watchDeadline(): void {
     clearTimeout(this.#timer);
     if (this.held)
-      this.#timer = setTimeout(() => this.watchDeadline(), Math.min(this.remaining, POLL_INTERVAL)).unref();
+      this.#timer = setTimeout(() => this.watchDeadline(), Math.min(this.remaining, this.pollInterval)).unref();
   }
 }
 
@@ -165,9 +184,9 @@ export abstract class BaseHold implements Hold {
  * Returns the signal of a release. Invalid options only cause a warning, because an error would
  * leave the lock held. A release is also often used as a listener, which receives other arguments.
  */
-export function releaseSignal(options: CallOptions | undefined): AbortSignal | undefined {
+export function releaseSignal(signature: Signature, options: CallOptions | undefined): AbortSignal | undefined {
   try {
-    return checkOptions({ call: "release", rules: { signal } }, options).signal;
+    return checkOptions(signature, options).signal;
   } catch (error) {
     warnOnce(messageOf(error));
     return undefined;

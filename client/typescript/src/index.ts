@@ -11,7 +11,7 @@ export type { Duration } from "./duration.js";
 export type { CampaignOptions } from "./election.js";
 export { type ErrorCode, LockBrokenError, LockdError, LockLostError, YieldedError } from "./errors.js";
 export type { Hold } from "./hold.js";
-export type { Lease } from "./lease.js";
+export type { Lease, ReleaseOptions } from "./lease.js";
 export type { HandOverOptions, Lock } from "./lock.js";
 export type { LeaseOptions, LockOptions } from "./lock-options.js";
 export { currentLock, type RunOnceDecorator, type RunOnceOptions, runOnce } from "./run-once.js";

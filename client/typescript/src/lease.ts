@@ -3,14 +3,23 @@ import { abortable, backoff, ignore, sleep } from "./abort.js";
 import { safetyMargin, validityPeriod } from "./clock.js";
 import type { CallOptions, Context } from "./context.js";
 import type { Duration } from "./duration.js";
-import { type LockBrokenError, LockdError, LockLostError } from "./errors.js";
-import { BaseHold, type Hold, type Names } from "./hold.js";
+import { hasCode, type LockBrokenError, LockdError, LockLostError } from "./errors.js";
+import { BaseHold, type Hold, MAX_POLL_INTERVAL, type Names, releaseSignal } from "./hold.js";
 import { checkOptions } from "./options.js";
-import { RENEW, SET_VALUE } from "./signatures.js";
+import { RELEASE_LEASE, RENEW, SET_VALUE } from "./signatures.js";
 import type { Response } from "./transport.js";
-import { checkBytes, checkName, checkTTL } from "./validate.js";
+import { checkBytes, checkDuration, checkLeaseTTL, checkName, DAY } from "./validate.js";
 import { checkOutcome, type Grant, getRequest, readBreak, readGrant, readLeaseTokens } from "./views.js";
 import { Code, NO_ID, nanoseconds, Type } from "./wire.js";
+
+/** The options of the release of a lease. */
+export interface ReleaseOptions extends CallOptions {
+  /**
+   * Keeps the lock unavailable for this long, and at most until the lease would have expired. The
+   * lease itself ends immediately.
+   */
+  after?: Duration | undefined;
+}
 
 /** A hold with its own TTL that outlives its client. It is not renewed automatically. */
 export interface Lease extends Hold {
@@ -29,6 +38,12 @@ export interface Lease extends Hold {
    * to the original TTL.
    */
   renew(options?: CallOptions & { ttl?: Duration | undefined }): Promise<void>;
+  /**
+   * Releases the lease, like `Hold.release`. If the cluster is too old for `after`, the call rejects
+   * with `unsupported`. The lock then stays unavailable until the lease expires or `release` is
+   * called without `after`; the end of an `await using` block does not release it.
+   */
+  release(options?: ReleaseOptions): Promise<void>;
   /**
    * Replaces the value that other clients can read. It does not renew the lease. Every lease that a
    * client returns has this method. It is optional so that existing mocks remain valid.
@@ -49,12 +64,21 @@ export function parseRef(text: string): Ref {
   return [checkName(name), Buffer.from(id, "hex"), Number(token)];
 }
 
+/** Returns the delay in milliseconds and the signal. Only an invalid `after` causes an error. */
+export function readReleaseOptions(options?: ReleaseOptions): { delay: number; signal: AbortSignal | undefined } {
+  const delay = checkDuration("after", options?.after ?? 0, 0, 30 * DAY);
+  return { delay, signal: releaseSignal(RELEASE_LEASE, options) };
+}
+
 /** Implements Lease, and tracks the validity deadline on the local clock. */
 export class LeaseImpl extends BaseHold implements Lease {
   pendingBreak: LockBrokenError | undefined;
   readonly #ref: Ref;
   readonly #ttl: number;
   #validUntil: number;
+  /** The safety margin that was subtracted from `#validUntil`. */
+  #margin: number;
+  #delayFailed = false;
 
   /** `sent` must be no later than the time at which the cluster started the TTL. */
   constructor(context: Context, names: Names, grant: Grant, id: Buffer, ttl: number, sent: number) {
@@ -62,6 +86,7 @@ export class LeaseImpl extends BaseHold implements Lease {
     this.#ref = [this.name, id, this.token];
     this.#ttl = ttl;
     this.#validUntil = sent + validityPeriod(ttl);
+    this.#margin = safetyMargin(ttl);
     context.leases.add(this);
   }
 
@@ -79,12 +104,28 @@ export class LeaseImpl extends BaseHold implements Lease {
 
   async renew(options?: CallOptions & { ttl?: Duration | undefined }, ...extra: never[]): Promise<void> {
     const { ttl: duration = this.#ttl, signal } = checkOptions(RENEW, options, extra);
-    const ttl = checkTTL("ttl", duration);
+    const ttl = checkLeaseTTL(duration);
     this.throwIfEnded();
     const { sent, broken } = await sendRenewal(this.context, this.#ref, ttl, signal);
     this.pendingBreak ??= broken;
     this.throwIfEnded();
-    this.#validUntil = Math.max(this.#validUntil, sent + validityPeriod(ttl));
+    const validUntil = sent + validityPeriod(ttl);
+    if (validUntil > this.#validUntil) [this.#validUntil, this.#margin] = [validUntil, safetyMargin(ttl)];
+  }
+
+  override async release(options?: ReleaseOptions): Promise<void> {
+    try {
+      const { delay, signal } = readReleaseOptions(options);
+      await this.releaseOnce(() => this.sendRelease(delay), signal);
+    } catch (error) {
+      this.#delayFailed ||= hasCode(error, "invalid");
+      throw error;
+    }
+  }
+
+  /** Releases the lease, unless that would turn a failed delayed release into an immediate one. */
+  override async [Symbol.asyncDispose](): Promise<void> {
+    if (!this.#delayFailed) await super[Symbol.asyncDispose]();
   }
 
   async setValue(value: string | Uint8Array, options?: CallOptions, ...extra: never[]): Promise<void> {
@@ -97,13 +138,25 @@ export class LeaseImpl extends BaseHold implements Lease {
     return this.#validUntil;
   }
 
+  protected override get pollInterval(): number {
+    return Math.min(this.#margin, MAX_POLL_INTERVAL);
+  }
+
   protected override check(): void {
     if (this.context.clock.now() >= this.#validUntil)
       this.end(new LockLostError(`the lease of ${this.name} has expired`));
   }
 
-  protected override sendRelease(): Promise<void> {
-    return releaseLease(this.context, this.#ref);
+  protected override async sendRelease(delay = 0): Promise<void> {
+    try {
+      await releaseLease(this.context, this.#ref, delay);
+    } catch (error) {
+      if (delay) {
+        this.#delayFailed = true;
+        this.forgetRelease();
+      }
+      throw error;
+    }
   }
 }
 
@@ -224,20 +277,30 @@ export async function setLeaseValue(
   checkOutcome(outcome, name);
 }
 
-/** Releases a lease, retrying until the cluster responds or the client is closed. */
-export async function releaseLease(context: Context, ref: Ref): Promise<void> {
+/**
+ * Releases a lease, retrying until the cluster responds or the client is closed. The lock stays
+ * unavailable for `delay` milliseconds.
+ */
+export async function releaseLease(context: Context, ref: Ref, delay = 0): Promise<void> {
   const [name, , token] = ref;
   let attempts = 0;
   const fields = () => {
     attempts++;
-    return ref;
+    return delay ? [...ref, nanoseconds(delay)] : ref;
   };
   const trace = context.telemetry.currentTrace();
-  const send = () => context.transport.request({ type: Type.ReleaseLease, trace, fields });
-  const response = await context.leases.trackEnd(token, new LockdError("released", `${name} was released`), send);
-  const outcome = response.fields.struct(3);
-  const releasedByEarlierAttempt = attempts > 1 && outcome.number(0) === Code.Gone;
-  if (!releasedByEarlierAttempt) checkOutcome(outcome, name);
+  const type = delay ? Type.ReleaseLeaseAfter : Type.ReleaseLease;
+  const send = () => context.transport.request({ type, trace, fields });
+  try {
+    const response = await context.leases.trackEnd(token, new LockdError("released", `${name} was released`), send);
+    const outcome = response.fields.struct(3);
+    const releasedByEarlierAttempt = attempts > 1 && outcome.number(0) === Code.Gone;
+    if (!releasedByEarlierAttempt) checkOutcome(outcome, name);
+  } catch (cause) {
+    if (!hasCode(cause, "unsupported")) throw cause;
+    const message = `${name}: after requires cluster version 6 (upgrade all nodes); the lease was not released`;
+    throw new LockdError("unsupported", message, { cause });
+  }
 }
 
 /** Releases a lease that may have been granted just as the requesting session ended. */

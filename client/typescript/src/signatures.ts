@@ -149,6 +149,12 @@ export const RENEW: Signature = {
   hints: [LEASE_TTL, ...HOLD_HINTS],
 };
 
+export const RELEASE_LEASE: Signature = {
+  call: "release",
+  rules: { signal, after: unchecked },
+  hints: [{ keys: /^(delay|atleast|keep)/, advice: "use after" }],
+};
+
 export const RENEW_LEASE: Signature = {
   ...RENEW,
   call: "renewLease",

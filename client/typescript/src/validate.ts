@@ -33,6 +33,10 @@ export function checkTTL(label: string, value: Duration): number {
   return checkDuration(label, value, 1000);
 }
 
+export function checkLeaseTTL(value: Duration): number {
+  return checkDuration("ttl", value, 1);
+}
+
 /**
  * Validates a lock name. Lone surrogates are rejected because distinct names could otherwise have
  * the same UTF-8 encoding.

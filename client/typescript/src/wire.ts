@@ -21,6 +21,7 @@ export const Type = {
   Nominate: 0x1b,
   Ready: 0x1c,
   AcquireWithMinHold: 0x1d,
+  ReleaseLeaseAfter: 0x1f,
   CheckTokens: 0x20,
   Get: 0x21,
   List: 0x22,

@@ -28,6 +28,7 @@ interface Request {
   ttl_ms: number;
   value: string;
   after?: string;
+  after_ms?: number;
   at_least_ms?: number;
   by?: string;
   ca_file?: string;
@@ -179,7 +180,8 @@ const operations: Record<string, (request: Request, signal: AbortSignal) => unkn
   held: (r) => ({ held: findHold(r.of)?.held, valid: Boolean(findHold(r.of)?.remaining) }),
   set_value: ({ of, value }) =>
     (locks.get(of) ?? leases.get(of))?.setValue?.(value) ?? client.setLeaseValue(find(refs, of), value),
-  release: (r) => findHold(r.of)?.release() ?? client.releaseLease(find(refs, r.of)),
+  release: ({ of, after_ms: after }) =>
+    leases.get(of)?.release({ after }) ?? findHold(of)?.release() ?? client.releaseLease(find(refs, of), { after }),
   cancel: (r) => calls.get(r.of)?.abort(),
   check: async (r) => ({ validity: (await client.checkToken(r.name, r.token)).validity }),
   leader: async (r) => describe(await client.leader(r.name)),

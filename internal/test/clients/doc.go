@@ -55,7 +55,8 @@
 //	                                          Takes over a lease under this request's ID.
 //	held       of                             held, valid (true if any validity remains)
 //	set_value  of, value                      Sets the value of a lock, campaign or lease.
-//	release    of                             Releases a lock, campaign or lease.
+//	release    of, after_ms?                  Releases a lock, campaign or lease. after_ms delays
+//	                                          the release of a lease.
 //	cancel     of                             Cancels a lock, campaign, lease, watch or observe
 //	                                          request. Does nothing if the request has finished.
 //	check      name, token                    validity (valid, stale or free)

@@ -23,6 +23,8 @@ var featureScenarios = map[string]string{
 	"Minimum hold time":             "minimum hold",
 	"Leases":                        "lease",
 	"Leases of several names":       "lease of several names",
+	"Leases shorter than a second":  "short lease",
+	"Delayed release of a lease":    "delayed release",
 	"Values of locks and leases":    "lease value",
 	"Elections":                     "election",
 	"Priorities":                    "election priorities",

@@ -321,6 +321,9 @@ func (d *goDriver) handleHoldOp(ctx context.Context, r clients.Request) (zero cl
 			next, err := l.TakeOver(ctx, ttl(r))
 			return d.trackLease(r, next, err)
 		case "release":
+			if r.AfterMillis != 0 {
+				return zero, l.ReleaseAfter(ctx, time.Duration(r.AfterMillis)*time.Millisecond)
+			}
 			return zero, l.Release(ctx)
 		}
 	}

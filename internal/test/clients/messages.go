@@ -28,6 +28,7 @@ type Request struct {
 	Liveness   bool     `json:"liveness,omitempty"`
 
 	AtLeastMillis    int64 `json:"at_least_ms,omitempty"`
+	AfterMillis      int64 `json:"after_ms,omitempty"`
 	YieldAfterMillis int64 `json:"yield_after_ms,omitempty"`
 	Prepare          bool  `json:"prepare,omitempty"`
 	Waiter           int   `json:"waiter,omitempty"`

@@ -75,6 +75,11 @@ var scenarios = []scenario{
 	{"list", 1, listLocks},
 	{"lease of several names", 1, leaseOfSeveralNames},
 	{"lease value", 1, leaseValue},
+	{"short lease", 1, shortLease},
+	{"short lease with a late response", 1, shortLeaseWithLateResponse},
+	{"delayed release", 1, delayedRelease},
+	{"delayed release without a response", 1, delayedReleaseWithoutResponse},
+	{"delayed release on an old node", 1, delayedReleaseOnOldNode},
 }
 
 // maxConcurrentScenarios limits how many scenarios run concurrently. Scenarios spend most of their

@@ -1,0 +1,61 @@
+// Tests for delayed releases, in addition to the shared scenarios. typescript_test.go starts the
+// node.
+
+import assert from "node:assert/strict";
+import { type TestContext, test } from "node:test";
+import { Client } from "../src/client.js";
+import { Connection } from "../src/connection.js";
+import type { ReleaseOptions } from "../src/lease.js";
+import type { Value } from "../src/msgpack.js";
+import { Type } from "../src/wire.js";
+
+const TTL = 600_000;
+
+function simulateOldNode(t: TestContext): void {
+  const send = Connection.prototype.send;
+  const unknownRequest = 0x3f;
+  t.mock.method(Connection.prototype, "send", function (this: Connection, type: number, fields: Value[]) {
+    send.call(this, type === Type.ReleaseLeaseAfter ? unknownRequest : type, fields);
+  });
+}
+
+async function releaseInBlock(name: string, options: ReleaseOptions): Promise<void> {
+  await using client = new Client({ ttl: TTL });
+  await using lease = await client.lease(name, { ttl: "1h" });
+  await lease.release(options);
+}
+
+async function isFree(name: string): Promise<boolean> {
+  await using client = new Client({ ttl: TTL });
+  return Boolean(await client.tryLock(name));
+}
+
+test("the end of a block keeps the delay", async (t) => {
+  await releaseInBlock(t.name, { after: "10m" });
+  assert(!(await isFree(t.name)));
+});
+
+test("the end of a block does not release after an invalid delay", async (t) => {
+  for (const after of [-1, NaN, "60", "31d"]) {
+    await assert.rejects(releaseInBlock(`${t.name}/${after}`, { after }), { code: "invalid", message: /after/ });
+    assert(!(await isFree(`${t.name}/${after}`)));
+  }
+});
+
+test("the end of a block does not release on an old node", async (t) => {
+  simulateOldNode(t);
+  await assert.rejects(releaseInBlock(t.name, { after: "10m" }), { code: "unsupported" });
+  assert(!(await isFree(t.name)));
+});
+
+test("a delay of zero works on an old node", async (t) => {
+  simulateOldNode(t);
+  await releaseInBlock(t.name, { after: 0 });
+  assert(await isFree(t.name));
+});
+
+test("another invalid option does not discard the delay", async (t) => {
+  t.mock.method(process, "emitWarning", () => {});
+  await releaseInBlock(t.name, { after: "10m", signal: 1 } as object);
+  assert(!(await isFree(t.name)));
+});
