@@ -39,6 +39,7 @@ var commandTypes = [...]commandType{
 	kindWithAccount:        {}, // a prefix, not a command
 	kindAcquireWithMinHold: {VersionMinHold, func(d *decoder) decodable { return acquireWithMinHold{&d.acquire} }},
 	kindEndEmbargo:         {VersionMinHold, newCommand[EndEmbargo]},
+	kindUpdateKeys:         {VersionKeys, newCommand[UpdateKeys]},
 	kindDelayedRelease:     {VersionKeys, func(*decoder) decodable { return delayedRelease{new(ReleaseLease)} }},
 }
 

@@ -168,6 +168,10 @@ func (l *Loader) readHold(key []byte, c session.Cursor) (row, error) {
 		return nil, err
 	}
 	v := c.Byte()
+	isKey := v == holdAsKey
+	if isKey {
+		v = c.Byte()
+	}
 	if v < recordVersion || v > holdWithOperator {
 		return nil, fmt.Errorf("unknown record version %d", v)
 	}
@@ -177,7 +181,7 @@ func (l *Loader) readHold(key []byte, c session.Cursor) (row, error) {
 	h.levels = uint32(c.Uint(math.MaxUint32))
 	loaded.names = readNames(&c)
 	if c.Bool() {
-		x := &holdExtra{delay: c.Duration()}
+		x := &holdExtra{isKey: isKey, delay: c.Duration()}
 		c.Fixed(x.leaseID[:])
 		x.ttl, x.expiresAt, x.takenFrom, x.endReason = c.Duration(), c.Duration(), c.Uint64(), readEndReason(&c)
 		x.value, x.metadata = bytes.Clone(c.Bytes(MaxValueLen)), bytes.Clone(c.Bytes(session.MaxMetadata))
@@ -207,6 +211,9 @@ func (l *Loader) readHold(key []byte, c session.Cursor) (row, error) {
 	}
 	needsSession := h.extra == nil || h.extra.ttl == 0 && h.extra.endReason == NotEnded
 	if len(loaded.names) == 0 || needsSession != (loaded.sessionIndex != 0) {
+		return nil, session.ErrRange
+	}
+	if isKey && (h.extras().ttl == 0 || h.mode != Exclusive || len(loaded.names) != 1) {
 		return nil, session.ErrRange
 	}
 	l.holds = append(l.holds, loaded)

@@ -115,6 +115,7 @@ type holdExtra struct {
 	acquirer   uint64        // index of the session that the lease counts against, or 0
 	account    *account      // account that the lease counts against
 	endReason  EndReason     // end reason if only the lock-delay remains, otherwise NotEnded
+	isKey      bool          // the lease is a key; see UpdateKeys
 	value      []byte
 	metadata   []byte
 	deadline   *deadline

@@ -41,6 +41,10 @@ const (
 	holdWithOperator = 6 // adds the account of the operator who is breaking the hold
 )
 
+// holdAsKey is the version of a key's record. It is followed by a complete record of one of the
+// other versions.
+const holdAsKey = 7
+
 func (h *hold) appendValue(b []byte) []byte {
 	x := h.extras()
 	version := byte(recordVersion)
@@ -59,6 +63,9 @@ func (h *hold) appendValue(b []byte) []byte {
 	}
 	if s.breakMark != nil && s.breakMark.Account != "" {
 		version = holdWithOperator
+	}
+	if x.isKey {
+		b = append(b, holdAsKey)
 	}
 	b = append(b, version, byte(h.mode))
 	b = binary.AppendUvarint(b, h.index)

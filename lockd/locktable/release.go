@@ -156,25 +156,31 @@ func (t *Table) setValue(cmd *SetValue) Reply {
 	if h == nil {
 		return t.saveReply(c, cmd.Seq, Reply{Code: NotHeld})
 	}
-	if h.extra == nil {
-		h.extra = &holdExtra{}
-	}
-	h.extra.value = slices.Clone(cmd.Value)
-	t.touch(h)
-	t.addDirtyBytes(len(cmd.Value))
-	t.emitHoldEvent(ValueSet, h, NotEnded, t.now)
-	t.notifyChanged(h)
+	t.setHoldValue(h, cmd.Value)
 	return t.saveReply(c, cmd.Seq, Reply{Code: OK, Token: h.token})
 }
 
-// findLease returns the valid lease with the given name, ID and token, or nil.
+// setHoldValue stores a copy of value in h.
+func (t *Table) setHoldValue(h *hold, value []byte) {
+	if h.extra == nil {
+		h.extra = &holdExtra{}
+	}
+	h.extra.value = slices.Clone(value)
+	t.touch(h)
+	t.addDirtyBytes(len(value))
+	t.emitHoldEvent(ValueSet, h, NotEnded, t.now)
+	t.notifyChanged(h)
+}
+
+// findLease returns the valid lease with the given name, ID and token, or nil. It never returns a
+// key, whose ID is not secret.
 func (t *Table) findLease(name string, id session.ID, token uint64) *hold {
 	l := t.findLock(name)
 	if l == nil {
 		return nil
 	}
 	h := l.holder(token)
-	if h == nil || h.session != nil || h.extras().leaseID != id || !t.isValid(h) {
+	if h == nil || h.session != nil || h.extras().leaseID != id || h.extras().isKey || !t.isValid(h) {
 		return nil
 	}
 	return h
@@ -245,26 +251,31 @@ func (t *Table) takeLease(cmd *TakeLease) Reply {
 	if t.version >= VersionMinHold {
 		x.inheritSlots(oldLease)
 	}
-	t.cancelDeadline(&oldLease.extra.deadline)
-	t.emitHoldEvent(HoldEnded, oldLease, HandedOver, t.clock) // before unindexLease clears the account
-	t.unindexLease(oldLease)
+	t.detachLease(oldLease)
 	if x.account = oldAccount; cmd.For != nil {
 		x.account = t.accountByName(cmd.For.Name)
-	}
-	t.notifyRevoked(oldLease, HandedOver)
-	t.recordHoldTime(oldLease, t.clock, HandedOver)
-	oldLease.removed = true
-	t.holds--
-	t.touch(oldLease)
-	for _, l := range locks {
-		l.remove(oldLease)
-		if l.expanded != nil {
-			l.expanded.lastEnd = HoldEnd{How: HandedOver, Token: oldLease.token}
-		}
 	}
 	r := t.grant(nil, oldLease.owner, oldLease.mode, locks, x)
 	r.Previous = HoldEnd{How: HandedOver, Token: oldLease.token}
 	return r
+}
+
+// detachLease ends a lease without freeing its locks. The caller must grant them to a new lease.
+func (t *Table) detachLease(h *hold) {
+	t.cancelDeadline(&h.extra.deadline)
+	t.emitHoldEvent(HoldEnded, h, HandedOver, t.clock) // before unindexLease clears the account
+	t.unindexLease(h)
+	t.notifyRevoked(h, HandedOver)
+	t.recordHoldTime(h, t.clock, HandedOver)
+	h.removed = true
+	t.holds--
+	t.touch(h)
+	for l := range h.locks {
+		l.remove(h)
+		if l.expanded != nil {
+			l.expanded.lastEnd = HoldEnd{How: HandedOver, Token: h.token}
+		}
+	}
 }
 
 // indexTakeover indexes a lease that resulted from a takeover, for replayTakeover.

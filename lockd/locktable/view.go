@@ -56,6 +56,9 @@ type Holder struct {
 	Broken *BreakMark
 	// Account is the authenticated identity of the holder, or empty if it has none.
 	Account string
+	// IsKey reports whether the hold is a key; see [UpdateKeys]. If a key does not expire, Until and
+	// TTL are 0.
+	IsKey bool
 }
 
 // Waiter is a read-only view of a queued request.
@@ -165,9 +168,9 @@ func (t *Table) SessionTotal(ref session.Ref) int {
 	return c.Held.holds + c.Held.waiters + c.Held.leases
 }
 
-// IsDuplicate reports whether cmd is a retry of an Open, Acquire or SetValue that was already
-// applied. Such a retry returns the earlier result and does not grow the state. IsDuplicate returns
-// false for all other commands, including TakeLease.
+// IsDuplicate reports whether cmd is a retry of an Open, Acquire, SetValue or UpdateKeys that was
+// already applied. Such a retry returns the earlier result and does not grow the state. IsDuplicate
+// returns false for all other commands, including TakeLease.
 func (t *Table) IsDuplicate(cmd Command) bool {
 	var req *Request
 	switch c := cmd.(type) {
@@ -176,6 +179,8 @@ func (t *Table) IsDuplicate(cmd Command) bool {
 	case *Acquire:
 		req = &c.Request
 	case *SetValue:
+		req = &c.Request
+	case *UpdateKeys:
 		req = &c.Request
 	default:
 		return false
@@ -277,6 +282,10 @@ func (t *Table) appendHolder(list []Holder, l *lock, h *hold) []Holder {
 		Metadata: x.metadata,
 		Broken:   h.details().breakMark,
 		Account:  h.accountName(),
+		IsKey:    x.isKey,
+	}
+	if x.ttl == Forever {
+		v.Until, v.TTL = 0, 0
 	}
 	for _, n := range h.slotsOf(l) {
 		v.Slots = append(v.Slots, n-1)

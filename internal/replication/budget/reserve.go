@@ -59,6 +59,8 @@ func (s *State) classify(command []byte) (isLargeSession, outlivesSession bool) 
 		request, outlivesSession = c.Request, c.LeaseTTL > 0 || c.MinHold > 0
 	case *locktable.SetValue:
 		request, outlivesSession = c.Request, c.LeaseID != [16]byte{}
+	case *locktable.UpdateKeys:
+		request, outlivesSession = c.Request, true
 	default:
 		return false, true
 	}
