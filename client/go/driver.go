@@ -432,6 +432,9 @@ func (d *driver) handleFinished(now time.Duration, e clientcore.Finished) {
 	}
 	delete(d.calls, e.Call)
 	switch {
+	case e.Code == clientcore.Done && call.op == opUpdateKeys:
+		out, _ := e.Body.(*wire.Outcome)
+		call.finish(result{outcome: *out})
 	case e.Code == clientcore.Done, e.Code == clientcore.SessionLost && call.op == opUnlock && d.closing:
 		call.finish(result{}) // closing the session also completes an unlock
 	case e.Code == clientcore.SessionLost && call.op == opUnlock:

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/locktypes"
@@ -111,6 +112,14 @@ type Holder struct {
 
 	Origin   Origin
 	Liveness Liveness // set only by [WithLiveness] and [Client.Explain]
+
+	// IsKey reports whether the hold is a key: a lease that a gateway holds for a Redis or
+	// Kubernetes client. A key cannot be used with [Client.Lease]. If it does not expire, Left is 0.
+	IsKey bool
+
+	// KeyDeadline is the cluster time at which a key expires, or [NoExpiry]. It is 0 for other
+	// holds. See [KeyUpdate].
+	KeyDeadline time.Duration
 }
 
 // Waiter describes a queued request.
@@ -267,6 +276,9 @@ func newLockInfo(r *wire.LockReply) LockInfo {
 		}
 		if h.ExpiresAt != 0 {
 			holder.Left = max(h.ExpiresAt-r.Clock, 0)
+		}
+		if h.IsKey {
+			holder.IsKey, holder.KeyDeadline = true, cmp.Or(h.ExpiresAt, NoExpiry)
 		}
 		for _, n := range h.Slots {
 			holder.Slots = append(holder.Slots, int(n)-1)

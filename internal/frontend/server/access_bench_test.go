@@ -26,7 +26,7 @@ func BenchmarkAccessRules(b *testing.B) {
 				if c.checkAccess(m, "jobs/nightly") != nil {
 					b.Fatal("request was rejected")
 				}
-				name, _ := c.checkRate(m.Type())
+				name, _ := c.checkRate(false)
 				c.setAccount(cmd)
 				c.server.quotas.RecordApplied(name)
 				c.server.quotas.EndCommand(name)

@@ -24,10 +24,12 @@ type AuditOptions struct {
 
 	Grace       int64  `json:"grace_ms,omitempty"` // grace period of a break or session
 	Now         bool   `json:"now,omitempty"`      // the break has no grace period
-	By          string `json:"by,omitempty"`       // operator's name as given in a break; not authenticated
+	By          string `json:"by,omitempty"`       // unverified name of the operator or gateway client
 	BreakReason string `json:"break_reason,omitempty"`
 
 	Successor uint64 `json:"successor_index,omitempty"` // session index of the nominated waiter
+
+	Keys []AuditKey `json:"keys,omitempty"`
 }
 
 // auditOptions returns the options of a request.

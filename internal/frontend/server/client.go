@@ -268,7 +268,7 @@ func (c *client) reject(t wire.Type, id uint64, res *result) {
 // handleCommand validates a command and adds it to the fair queue. It subscribes the connection
 // first, so that the client receives every event that the command causes.
 func (c *client) handleCommand(ctx context.Context, t wire.Type, info commandInfo, tableCmd locktable.Command) {
-	quotaName, res := c.checkRate(t)
+	quotaName, res := c.checkRate(requestTypes[t].urgent && !info.growsState)
 	if res == nil {
 		if res = c.startRequest(); res != nil && quotaName != "" {
 			c.server.quotas.EndCommand(quotaName)

@@ -38,7 +38,7 @@ type queryQueue struct {
 // handleQuery admits a query and queues it. Stale reads have a separate queue, so that they do not
 // wait behind reads that need the leader.
 func (c *client) handleQuery(ctx context.Context, q *query) {
-	quotaName, res := c.checkRate(q.request.Type())
+	quotaName, res := c.checkRate(false)
 	if quotaName != "" {
 		c.server.quotas.EndQuery(quotaName)
 	}

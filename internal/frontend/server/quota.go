@@ -17,12 +17,12 @@ const sessionQuotaRetryAfter = time.Second
 // checkRate checks a request against the rate limit of the client's identity. If the request is
 // within the limit, checkRate counts it as in flight and returns the name of the identity.
 // Otherwise it returns a rejection. The name is empty if access control is off.
-func (c *client) checkRate(t wire.Type) (name string, res *result) {
+func (c *client) checkRate(urgent bool) (name string, res *result) {
 	identity := c.identity.Load()
 	if identity == nil {
 		return "", nil
 	}
-	if retryAfter := c.server.quotas.Admit(identity, requestTypes[t].urgent); retryAfter > 0 {
+	if retryAfter := c.server.quotas.Admit(identity, urgent); retryAfter > 0 {
 		return "", rejection(wire.Overloaded, retryAfter,
 			fmt.Sprintf("%s has reached its quota of %d requests per second", identity.Name, identity.Quota.Requests))
 	}

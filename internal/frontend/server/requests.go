@@ -12,7 +12,8 @@ type requestType struct {
 	method string
 	// permission is the access that the sender needs.
 	permission permission
-	// urgent marks requests that release or renew locks. They may briefly exceed the rate limit.
+	// urgent marks requests that release or renew locks. They may briefly exceed the rate limit,
+	// unless they also grow the state.
 	urgent bool
 	// allowReadOnly marks requests that a read-only connection may send.
 	allowReadOnly bool
@@ -238,6 +239,14 @@ var requestTypes = [256]requestType{
 				&locktable.Ready{Request: toTableRequest(&m.Request), Target: m.Target}
 		}),
 		audit: adapt(func(m *wire.Ready) AuditOptions { return AuditOptions{Session: m.Request.Session.Index} }),
+	},
+	wire.TypeUpdateKeys: {
+		method:     "lockd.v1.Lease/UpdateKeys",
+		permission: permission{access.Hold, namedLocks},
+		urgent:     true,
+		names:      adapt(keyNames),
+		command:    newCommandType((*locktable.UpdateKeys).HasPut, convertUpdateKeys),
+		audit:      adapt(keyOptions),
 	},
 
 	wire.TypeCheckTokens: {

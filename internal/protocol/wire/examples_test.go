@@ -124,6 +124,10 @@ func examples() []wire.Message {
 		&wire.SetSlots{ID: 14, Name: "jobs/pool", Limit: 5},
 		&wire.Nominate{ID: 15, Request: request(6, 5), Name: "jobs/nightly", Token: token, Successor: 1202, Waiter: 4},
 		&wire.Ready{ID: 16, Request: request(7, 6), Target: 1},
+		&wire.UpdateKeys{ID: 17, Request: request(8, 7), Keys: []wire.KeyUpdate{
+			{Name: "jobs/daily", Action: locktypes.KeyPut, TTL: 8 * time.Second, Value: []byte("3fa9c2")},
+			{Name: "jobs/nightly", InUse: true, Token: token, Action: locktypes.KeyDelete},
+		}},
 		&wire.CheckTokens{ID: 7, Tokens: []wire.Token{{Name: "jobs/nightly", Token: token}}},
 		&wire.Get{ID: 8, Name: "jobs/nightly", MaxEntries: 10},
 		&wire.List{ID: 9, Stale: true, Prefix: "jobs/", After: "jobs/daily", Limit: 100},

@@ -38,6 +38,7 @@ const (
 	TypeSetSlots     Type = 0x1a
 	TypeNominate     Type = 0x1b
 	TypeReady        Type = 0x1c
+	TypeUpdateKeys   Type = 0x1e
 	TypeCheckTokens  Type = 0x20
 	TypeGet          Type = 0x21
 	TypeList         Type = 0x22
@@ -160,6 +161,7 @@ var registry = register(
 	newMessage[SetSlots],
 	newMessage[Nominate],
 	newMessage[Ready],
+	newMessage[UpdateKeys],
 	newMessage[CheckTokens],
 	newMessage[Get],
 	newMessage[List],

@@ -1,0 +1,117 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/lockd/lockd/internal/clientcore"
+	"github.com/lockd/lockd/internal/protocol/locktypes"
+	"github.com/lockd/lockd/internal/protocol/wire"
+)
+
+const opUpdateKeys = "update key"
+
+// NoExpiry is the TTL of a key that lasts until it is deleted or broken.
+const NoExpiry = locktypes.Forever
+
+// A KeyAction is the change that [Client.UpdateKeys] makes to one key.
+type KeyAction = locktypes.KeyAction
+
+// Key actions.
+const (
+	KeyCheck  = locktypes.KeyCheck  // no change
+	KeyPut    = locktypes.KeyPut    // create or replace the key, with a new fencing token
+	KeyRenew  = locktypes.KeyRenew  // set the value and TTL, and keep the fencing token
+	KeyDelete = locktypes.KeyDelete // release the key
+)
+
+// A KeyUpdate is the expected state of one lock, and the change to make to its key.
+type KeyUpdate struct {
+	Name string
+
+	// InUse is whether the lock is expected to be in use, which means that [Client.Get] finds it.
+	InUse bool
+
+	// Token is the fencing token of the expected hold. It is required to change an existing key. If
+	// it is 0, any state in which the lock is in use is accepted.
+	Token uint64
+
+	// Deadline is the expected [Holder.KeyDeadline], or 0 to accept any. It is required to shorten a
+	// key with KeyRenew, so that a delayed request cannot undo a later renewal.
+	Deadline time.Duration
+
+	Action KeyAction
+	TTL    time.Duration // for KeyPut and KeyRenew: from 1 ms to 30 days, or NoExpiry
+	Value  []byte        // for KeyPut and KeyRenew: at most 2 KiB
+}
+
+// UpdateKeys atomically checks the state of up to 64 locks and changes their keys. It is intended
+// for gateways that translate another lock protocol, such as "lockd gateway". Applications should
+// use [Client.Lock] or [Client.AcquireLease].
+//
+// A key is an exclusive lease that is identified by its fencing token instead of a secret ID. With
+// access rules, only the identity that created a key can change it. Without them, any client can.
+//
+// UpdateKeys returns the token of the first key that it puts, and later ones have consecutive
+// tokens. It returns [ErrNotHeld] if a lock is not in the expected state, [ErrWrongKind] if a hold
+// is not a key, [ErrForbidden] if a key belongs to another identity, and [ErrBroken] if a break
+// prevents the change. It requires cluster version 6.
+func (c *Client) UpdateKeys(ctx context.Context, updates ...KeyUpdate) (firstToken uint64, err error) {
+	if err := validateKeyUpdates(updates); err != nil {
+		return 0, &Error{Code: uint16(wire.Invalid), Op: opUpdateKeys, Known: true, Err: err}
+	}
+	m := wire.UpdateKeys{Trace: encodeTrace(ctx), Keys: make([]wire.KeyUpdate, len(updates))}
+	m.Metadata = c.callerMetadata(ctx, c.cfg.Identity, m.Trace)
+	for i, u := range updates {
+		m.Keys[i] = wire.KeyUpdate(u)
+		m.Keys[i].Value = slices.Clone(u.Value)
+	}
+	for {
+		call := newCall(opUpdateKeys, updates[0].Name)
+		call.buildRequest = func(id uint64, r wire.Request) wire.Message {
+			request := m
+			request.ID, request.Request = id, r
+			return &request
+		}
+		r := c.Session().do(ctx, call, clientcore.Op{Kind: clientcore.OpOther, Body: call})
+		switch {
+		case r.err == nil:
+			return r.outcome.Token, nil
+		case errors.Is(r.err, ErrSessionExpired) && asError(r.err).Known && ctx.Err() == nil:
+			continue // a key outlives sessions
+		}
+		return 0, keyError(*asError(r.err))
+	}
+}
+
+// keyError replaces the text of the errors whose code has a different meaning for keys.
+func keyError(e Error) error {
+	switch {
+	case errors.Is(e.Err, ErrNotAcquired):
+		e.Err = fmt.Errorf("%w: the key belongs to another identity", ErrForbidden)
+	case errors.Is(e.Err, ErrWrongKind):
+		e.Err = fmt.Errorf("%w: the hold is not a key", ErrWrongKind)
+	}
+	return &e
+}
+
+// validateKeyUpdates checks the limits of the encoding. The node checks all other rules.
+func validateKeyUpdates(updates []KeyUpdate) error {
+	if len(updates) == 0 || len(updates) > locktypes.MaxNames {
+		return fmt.Errorf("%w: %d keys is not between 1 and %d", ErrInvalid, len(updates), locktypes.MaxNames)
+	}
+	for _, u := range updates {
+		switch {
+		case len(u.Name) > locktypes.MaxNameLen:
+			return tooLongError("name", len(u.Name), locktypes.MaxNameLen)
+		case len(u.Value) > locktypes.MaxKeyValueLen:
+			return tooLongError("value", len(u.Value), locktypes.MaxKeyValueLen)
+		case u.TTL < 0 || u.Deadline < 0:
+			return fmt.Errorf("%w: negative TTL or deadline", ErrInvalid)
+		}
+	}
+	return nil
+}
