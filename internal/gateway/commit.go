@@ -1,0 +1,119 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"time"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/security/impersonate"
+)
+
+const (
+	// maxRuns limits how often a transaction runs.
+	maxRuns = 50
+	// immediateRuns is the number of runs before the first backoff.
+	immediateRuns = 3
+	// maxCallerLen limits the identity and the host in the metadata of a key.
+	maxCallerLen = 256
+)
+
+// errConflict ends a run whose keys were not in the state that it used.
+var errConflict = errors.New("the keys have changed")
+
+// Do runs f as a transaction: its reads and changes take effect atomically. If f returns an error,
+// nothing is changed and Do returns that error.
+//
+// Do may call f several times, and only the last call is guaranteed to see the actual state.
+// Therefore f must have no side effects, other than on tx and on results that it overwrites.
+func (g *Gateway) Do(ctx context.Context, c *Caller, f func(tx *Txn) error) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	b, err := g.pool.get(ctx, c.Credential)
+	if err != nil {
+		return err
+	}
+	defer g.pool.release(ctx, b)
+	for run := range maxRuns {
+		if run >= immediateRuns {
+			select {
+			case <-time.After(rand.N(time.Duration(run) * time.Millisecond)):
+			case <-ctx.Done():
+				return ErrContended
+			}
+		}
+		err := b.run(ctx, c, run == 0 && c.Protocol == Redis, f)
+		if errors.Is(err, ErrUnauthenticated) {
+			b.verified.Store(false)
+		}
+		if !errors.Is(err, errConflict) && !errors.Is(err, errNeedsRead) {
+			return err
+		}
+	}
+	return ErrContended
+}
+
+// run calls f once and commits its changes.
+func (b *backend) run(ctx context.Context, c *Caller, guess bool, f func(tx *Txn) error) error {
+	tx := &Txn{caller: c, guessing: guess, load: func(name string) (*entry, error) {
+		if guess {
+			return newEntry(name, b.recent.guess(name)), nil
+		}
+		e, err := readEntry(ctx, b.client, c.Protocol, name)
+		if err == nil && c.Protocol == Redis {
+			b.recent.store(name, e.key)
+		}
+		return e, err
+	}}
+	err := f(tx)
+	switch {
+	case tx.err != nil:
+		return tx.err
+	case err == nil && tx.hasChanges():
+		return b.commit(ctx, tx)
+	case guess && len(tx.entries) > 0:
+		return errNeedsRead // a read is cheaper than a commit that only confirms the guesses
+	case err == nil && len(tx.entries) > 1:
+		return b.commit(ctx, tx) // the keys were read at different times
+	}
+	return err
+}
+
+// commit applies the changes of tx if all of its keys are still in the state that it used.
+func (b *backend) commit(ctx context.Context, tx *Txn) error {
+	updates := make([]client.KeyUpdate, len(tx.entries))
+	for i, e := range tx.entries {
+		updates[i] = e.update
+	}
+	c := tx.caller
+	ctx = impersonate.NewContext(ctx,
+		impersonate.Principal{Identity: truncate(c.Identity), Host: truncate(c.Host), Program: string(c.Protocol)})
+	token, err := b.client.UpdateKeys(ctx, updates...)
+	if e, ok := errors.AsType[*client.Error](err); ok && !e.Known && tx.hasChanges() {
+		return fmt.Errorf("%w: %w", ErrOutcomeUnknown, e.Err)
+	}
+	switch {
+	case errors.Is(err, client.ErrNotHeld):
+		return errConflict
+	case err != nil:
+		return err
+	}
+	for _, e := range tx.entries {
+		if e.update.Action == client.KeyPut {
+			e.key.Token = token
+			token++
+		}
+		if c.Protocol == Redis {
+			b.recent.store(e.update.Name, e.key)
+		}
+	}
+	return nil
+}
+
+func truncate(s string) string {
+	s = strings.ToValidUTF8(s, "\uFFFD")
+	return strings.ToValidUTF8(s[:min(len(s), maxCallerLen)], "")
+}

@@ -1,0 +1,131 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	client "github.com/lockd/lockd/client/go"
+)
+
+// requestTimeout limits the time that one transaction or check waits for the cluster.
+const requestTimeout = 5 * time.Second
+
+// minClusterVersion is the first cluster version that supports keys.
+const minClusterVersion = 6
+
+// Errors of a gateway. Requests can also fail with the errors of package client.
+var (
+	// ErrForeign is returned for a change to a lock that is in use through another interface.
+	ErrForeign = errors.New("the lock is in use through another lockd interface")
+	// ErrUnauthenticated is returned if a credential is invalid, or is missing but required.
+	ErrUnauthenticated = client.ErrUnauthenticated
+	// ErrOutcomeUnknown is returned if a change was sent to the cluster but not confirmed.
+	ErrOutcomeUnknown = errors.New("the change may have been applied")
+	// ErrContended is returned if the keys of a transaction changed during each of its runs.
+	ErrContended = errors.New("other clients keep changing the keys")
+)
+
+// Options configures a Gateway.
+type Options struct {
+	// Client is the configuration for connections to the cluster. Its credential or certificate is
+	// the identity of callers that present no credential. The gateway also uses its logger, tracer
+	// provider and meter provider.
+	Client client.Config
+
+	// RequireCredential rejects callers that present no credential. It rejects all callers if the
+	// cluster has no access rules, because such a cluster accepts any credential.
+	RequireCredential bool
+}
+
+// Protocol is the name of a protocol that a gateway serves. It is reported as the program of a
+// key's holder.
+type Protocol string
+
+// Protocols. A key of one protocol is foreign to the other.
+const (
+	Redis      Protocol = "redis"
+	Kubernetes Protocol = "kubernetes"
+)
+
+// Caller describes the sender of a request.
+type Caller struct {
+	Protocol   Protocol
+	Credential string // empty selects the gateway's own identity
+	Identity   string // unverified name that is shown as the holder
+	Host       string // host from which the request came
+}
+
+// A Gateway runs the requests of Redis and Kubernetes clients. It is safe for concurrent use.
+type Gateway struct {
+	pool      *pool
+	telemetry *telemetry
+}
+
+// New returns a Gateway. It does not connect to the cluster. Call [Gateway.Run] to release its
+// resources.
+func New(opts Options) (*Gateway, error) {
+	opts.Client.Logger = cmp.Or(opts.Client.Logger, slog.New(slog.DiscardHandler))
+	if opts.Client.OnUnreachable == nil {
+		opts.Client.OnUnreachable = func(time.Duration, error) {} // each request reports its own error
+	}
+	t, err := newTelemetry(opts.Client.TracerProvider, opts.Client.MeterProvider)
+	if err != nil {
+		return nil, err
+	}
+	p, err := newPool(opts)
+	if err != nil {
+		return nil, err
+	}
+	return &Gateway{pool: p, telemetry: t}, nil
+}
+
+// Run closes idle connections to the cluster until ctx is canceled, and then closes all of them.
+// Keys remain valid.
+func (g *Gateway) Run(ctx context.Context) error {
+	ticker := time.NewTicker(idleTimeout / 4)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ticker.C:
+			g.pool.closeIdle(ctx)
+		case <-ctx.Done():
+			g.pool.close(ctx)
+			return nil
+		}
+	}
+}
+
+// Authenticate checks a credential with the cluster. An empty credential is valid unless
+// [Options.RequireCredential] is set.
+func (g *Gateway) Authenticate(ctx context.Context, credential string) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	b, err := g.pool.get(ctx, credential)
+	if err == nil {
+		g.pool.release(ctx, b)
+	}
+	return err
+}
+
+// Ready returns an error unless the cluster has a leader and supports keys.
+func (g *Gateway) Ready(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	status, err := g.pool.own.client.Status(ctx, "")
+	switch {
+	case errors.Is(err, ErrUnauthenticated) && !g.pool.hasOwnCredential():
+		return nil // the cluster responds, but reports its status only to callers with a credential
+	case err != nil:
+		return err
+	case status.Leader == 0:
+		return fmt.Errorf("%w: the cluster has no leader", client.ErrUnavailable)
+	case status.ClusterVersion < minClusterVersion:
+		return fmt.Errorf("%w: the gateway requires cluster version %d, but the cluster is at version %d",
+			client.ErrUnsupported, minClusterVersion, status.ClusterVersion)
+	}
+	return nil
+}

@@ -1,0 +1,241 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/protocol/locktypes"
+)
+
+// Forever is the TTL of a key that does not expire.
+const Forever = client.NoExpiry
+
+// MaxValueLen is the maximum length of a key's value in bytes.
+const MaxValueLen = locktypes.MaxKeyValueLen
+
+// Key is the state of a lock, as a caller's protocol presents it.
+type Key struct {
+	// Held reports whether the lock is in use.
+	Held bool
+	// Foreign reports whether the lock is in use, but not by a key of the caller's protocol. It may
+	// have a native holder, a key of another protocol, a lock-delay, or only waiters.
+	Foreign bool
+	// Token is the fencing token. It is 0 if there is no valid holder, and for a key that the
+	// current transaction has put.
+	Token uint64
+	// Value is the value of the key, or nil if Foreign is set. The caller must not modify it.
+	Value []byte
+	// Holder is the unverified identity of the holder.
+	Holder string
+	// Breaking reports whether an operator is breaking the hold.
+	Breaking bool
+}
+
+// A Txn is one run of a transaction; see [Gateway.Do]. Its reads include its own changes. It is not
+// safe for concurrent use.
+type Txn struct {
+	caller *Caller
+	// load returns the entry for a name that the transaction has not used yet.
+	load     func(name string) (*entry, error)
+	entries  []*entry
+	guessing bool // the entries contain guesses instead of the results of reads
+	// err is the error of a failed read, or errNeedsRead. It ends the transaction even if the
+	// request ignores it.
+	err error
+}
+
+// An entry is the state of one lock in a transaction.
+type entry struct {
+	update client.KeyUpdate // the state at the start of the transaction, and the change to commit
+	key    Key              // the current state
+	ttl    time.Duration    // the current TTL; 0 if it is unknown
+}
+
+// errNeedsRead ends a run that needs more information than a guess provides.
+var errNeedsRead = errors.New("the transaction must read its keys")
+
+func newEntry(name string, key Key) *entry {
+	return &entry{update: client.KeyUpdate{Name: name, InUse: key.Held, Token: key.Token}, key: key}
+}
+
+func (tx *Txn) find(name string) *entry {
+	if i := slices.IndexFunc(tx.entries, func(e *entry) bool { return e.update.Name == name }); i >= 0 {
+		return tx.entries[i]
+	}
+	return nil
+}
+
+// entry returns the entry for name, and loads it if necessary.
+func (tx *Txn) entry(name string) (*entry, error) {
+	if e := tx.find(name); e != nil || tx.err != nil {
+		return e, tx.err
+	}
+	if err := validateName(name); err != nil {
+		return nil, err
+	}
+	if len(tx.entries) == locktypes.MaxNames {
+		return nil, fmt.Errorf("%w: a request can use at most %d keys", client.ErrInvalid, locktypes.MaxNames)
+	}
+	e, err := tx.load(name)
+	if tx.err = err; err == nil {
+		tx.entries = append(tx.entries, e)
+	}
+	return e, err
+}
+
+func validateName(name string) error {
+	if name == "" || len(name) > locktypes.MaxNameLen || !utf8.ValidString(name) ||
+		strings.ContainsFunc(name, unicode.IsControl) {
+		return fmt.Errorf("%w: a lock name must be 1 to %d bytes of UTF-8 without control characters",
+			client.ErrInvalid, locktypes.MaxNameLen)
+	}
+	return nil
+}
+
+// Get returns the state of the named lock.
+func (tx *Txn) Get(name string) (Key, error) {
+	e, err := tx.entry(name)
+	if err != nil {
+		return Key{}, err
+	}
+	return e.key, nil
+}
+
+// TTL returns the time until the named lock expires. It returns [Forever] if the lock has no
+// deadline, and 0 if it is free.
+func (tx *Txn) TTL(name string) (time.Duration, error) {
+	e, err := tx.entry(name)
+	switch {
+	case err != nil:
+		return 0, err
+	case tx.guessing && e.key.Held && e.ttl == 0:
+		tx.err = errNeedsRead
+		return 0, tx.err
+	}
+	return e.ttl, nil
+}
+
+// Put creates or replaces a key. The key gets a new fencing token.
+func (tx *Txn) Put(name string, value []byte, ttl time.Duration) error {
+	e, err := tx.writable(name)
+	if err != nil {
+		return err
+	}
+	if err := e.write(client.KeyPut, value, ttl); err != nil {
+		return err
+	}
+	e.key = Key{Held: true, Value: value, Holder: tx.caller.Identity}
+	return nil
+}
+
+// SetTTL makes an existing key expire ttl from now, which may shorten it.
+func (tx *Txn) SetTTL(name string, ttl time.Duration) error {
+	key, err := tx.Get(name)
+	if err != nil {
+		return err
+	}
+	return tx.Update(name, key.Value, ttl)
+}
+
+// Update sets the value and the TTL of an existing key. The fencing token does not change.
+func (tx *Txn) Update(name string, value []byte, ttl time.Duration) error {
+	e, err := tx.writable(name)
+	switch {
+	case err != nil:
+		return err
+	case !e.key.Held:
+		return client.ErrNotHeld
+	case e.update.Action == client.KeyPut:
+		return e.write(client.KeyPut, value, ttl)
+	}
+	return e.write(client.KeyRenew, value, ttl)
+}
+
+// Delete releases a key. It does nothing if the lock is free.
+func (tx *Txn) Delete(name string) error {
+	e, err := tx.writable(name)
+	if err != nil {
+		return err
+	}
+	e.key, e.ttl = Key{}, 0
+	e.update.Action, e.update.Value, e.update.TTL = client.KeyCheck, nil, 0
+	if e.update.InUse {
+		e.update.Action = client.KeyDelete
+	}
+	return nil
+}
+
+// Token returns the fencing token of a lock that the transaction has used, or 0. After
+// [Gateway.Do] has returned, it also returns the tokens of the keys that the last run has put.
+func (tx *Txn) Token(name string) uint64 {
+	if e := tx.find(name); e != nil {
+		return e.key.Token
+	}
+	return 0
+}
+
+// writable is like entry, but rejects a foreign hold.
+func (tx *Txn) writable(name string) (*entry, error) {
+	e, err := tx.entry(name)
+	if err == nil && e.key.Foreign {
+		return nil, ErrForeign
+	}
+	return e, err
+}
+
+func (e *entry) write(action client.KeyAction, value []byte, ttl time.Duration) error {
+	switch {
+	case len(value) > MaxValueLen:
+		return fmt.Errorf("%w: a value of %d bytes exceeds the maximum of %d",
+			client.ErrInvalid, len(value), MaxValueLen)
+	case ttl != Forever && (ttl < locktypes.MinKeyTTL || ttl > locktypes.MaxLeaseTTL):
+		return fmt.Errorf("%w: a TTL of %v is not between %v and %d days",
+			client.ErrInvalid, ttl, locktypes.MinKeyTTL, locktypes.MaxLeaseTTL/(24*time.Hour))
+	}
+	e.update.Action, e.update.Value, e.update.TTL = action, value, ttl
+	e.key.Value, e.ttl = value, ttl
+	return nil
+}
+
+func (tx *Txn) hasChanges() bool {
+	return slices.ContainsFunc(tx.entries, func(e *entry) bool { return e.update.Action != client.KeyCheck })
+}
+
+// readEntry reads the state of a lock from the cluster.
+func readEntry(ctx context.Context, c *client.Client, p Protocol, name string) (*entry, error) {
+	info, err := c.Get(ctx, name, client.Limit(1))
+	switch {
+	case errors.Is(err, client.ErrNotFound):
+		return newEntry(name, Key{}), nil
+	case err != nil:
+		return nil, err
+	}
+	var h client.Holder
+	if len(info.Holders) > 0 {
+		h = info.Holders[0]
+	}
+	key := Key{Held: true, Foreign: true, Holder: h.Identity, Breaking: h.Broken != nil}
+	if h.Ended == client.EndUnknown {
+		key.Token = h.Token
+	}
+	if h.IsKey && key.Token != 0 && h.Origin.Program == string(p) {
+		key.Foreign, key.Value = false, h.Value
+	}
+	e := newEntry(name, key)
+	// A lease exists until the leader has processed its deadline, so its TTL is never 0.
+	e.ttl = max(h.Left, locktypes.MinKeyTTL)
+	if h.KeyDeadline == Forever || h.Lease == (client.LeaseID{}) && h.Left == 0 {
+		e.ttl = Forever
+	}
+	if !key.Foreign {
+		e.update.Deadline = h.KeyDeadline
+	}
+	return e, nil
+}
