@@ -1,0 +1,175 @@
+package redis
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"strings"
+	"time"
+
+	"github.com/lockd/lockd/internal/gateway"
+	"github.com/lockd/lockd/internal/gateway/redis/resp"
+)
+
+// Limits of one command. Until a connection has authenticated, they only need to admit HELLO.
+const (
+	maxArguments                  = 1024
+	maxCommandSize                = 1 << 20
+	maxUnauthenticatedArguments   = 10
+	maxUnauthenticatedCommandSize = 16 << 10
+)
+
+// authTimeout is the time in which a connection must authenticate, if that is required.
+const authTimeout = 30 * time.Second
+
+// A conn is the state of one client connection. It belongs to the goroutine that runs serve.
+type conn struct {
+	server  *Server
+	stream  *stream
+	id      int64
+	host    string // the client's machine
+	address string // host and the client's port
+	closing bool   // the connection ends after the current reply
+
+	libraryName, libraryVersion string // from CLIENT SETINFO
+
+	created tokenRing // the holds that this connection created most recently
+	session
+}
+
+// A session is the part of a connection's state that RESET clears.
+type session struct {
+	version       int // of the protocol
+	authenticated bool
+	credential    string
+	name          string // from CLIENT SETNAME
+	db            int
+	multi         *multi          // nil outside MULTI
+	watched       map[string]hold // by lock name
+}
+
+func newConn(s *Server, nc net.Conn) *conn {
+	c := &conn{server: s, stream: newStream(nc), id: s.lastID.Add(1), address: nc.RemoteAddr().String()}
+	if host, port, err := net.SplitHostPort(c.address); err == nil {
+		// A loopback address would not tell an operator which machine holds a lock.
+		if ip, err := netip.ParseAddr(host); err == nil && ip.IsLoopback() {
+			host = cmp.Or(s.hostname, host)
+		}
+		c.host, c.address = host, net.JoinHostPort(host, port)
+	}
+	return c
+}
+
+// serve runs the client's commands in order until the connection ends or ctx is canceled.
+func (c *conn) serve(ctx context.Context) {
+	defer c.stream.close()
+	defer context.AfterFunc(ctx, c.stream.interrupt)()
+	if err := c.stream.handshake(requestTimeout); err != nil {
+		if ctx.Err() == nil && !isDisconnect(err) && c.server.shouldWarn() {
+			c.server.options.Logger.Warn("TLS handshake with a Redis client failed", "client", c.address, "error", err)
+		}
+		return
+	}
+	ctx = context.WithoutCancel(ctx) // an abandoned command would have an unknown outcome
+	c.resetSession(ctx)
+	for !c.closing {
+		limits := resp.Limits{Arguments: maxArguments, Bytes: maxCommandSize}
+		if !c.authenticated {
+			limits = resp.Limits{Arguments: maxUnauthenticatedArguments, Bytes: maxUnauthenticatedCommandSize}
+		}
+		args, err := c.stream.readCommand(limits)
+		switch {
+		case err != nil:
+			c.reportProtocolError(err)
+			return
+		case len(args) == 0:
+		case strings.EqualFold(args[0], "post") || strings.EqualFold(args[0], "host:"):
+			// A web page can make a browser send a request whose body contains inline commands.
+			if c.server.shouldWarn() {
+				c.server.options.Logger.Warn("closed a Redis connection that sent an HTTP request", "client", c.address)
+			}
+			return
+		default:
+			reply := c.handle(ctx, args) // may change c.version
+			c.stream.write(reply, c.version)
+		}
+	}
+}
+
+func (c *conn) reportProtocolError(err error) {
+	if malformed, ok := errors.AsType[resp.ProtocolError](err); ok {
+		text := "ERR " + malformed.Error()
+		if !c.authenticated {
+			text += " before authentication"
+		}
+		c.stream.write(resp.NewError(text), c.version)
+	}
+}
+
+// resetSession puts the connection into its initial state.
+func (c *conn) resetSession(ctx context.Context) {
+	c.session = session{version: 2}
+	c.stream.expires = time.Time{}
+	c.authenticated = c.server.gateway.Authenticate(ctx, "") == nil // does not contact the cluster
+	if !c.authenticated {
+		c.stream.expires = time.Now().Add(authTimeout)
+	}
+}
+
+// handle runs or queues one command and returns its reply.
+func (c *conn) handle(ctx context.Context, args []string) resp.Value {
+	cmd := c.server.lookup(args[0])
+	operation := "unknown"
+	if cmd != nil {
+		operation = cmd.name
+	}
+	ctx, end := c.server.gateway.StartRequest(ctx, gateway.Redis, operation)
+	reply, err := c.dispatch(ctx, cmd, args)
+	end(err)
+	if err != nil {
+		return errorReply(operation, err)
+	}
+	return reply
+}
+
+func (c *conn) dispatch(ctx context.Context, cmd *command, args []string) (resp.Value, error) {
+	var err error
+	switch {
+	case cmd == nil:
+		err = unknownCommand(args[0])
+	case !cmd.accepts(args):
+		err = wrongArity(cmd.name)
+	case !c.authenticated && !cmd.has(beforeAuth):
+		err = errNoAuth
+	case c.multi != nil && !cmd.has(notQueued):
+		if err = c.multi.add(cmd, args); err == nil {
+			return resp.NewStatus("QUEUED"), nil
+		}
+	case cmd.has(usesKeys):
+		return c.transact(ctx, func(x *execution) (resp.Value, error) { return cmd.run(x, ctx, args) })
+	default:
+		x := &execution{conn: c, db: c.db}
+		return cmd.run(x, ctx, args)
+	}
+	if c.multi != nil {
+		c.multi.failed = true
+	}
+	return resp.Value{}, err
+}
+
+// caller returns the description of the client that the cluster records for its holds.
+func (c *conn) caller() *gateway.Caller {
+	return &gateway.Caller{
+		Protocol:   gateway.Redis,
+		Credential: c.credential,
+		Identity:   cmp.Or(c.name, c.address),
+		Host:       c.host,
+	}
+}
+
+func wrongArity(name string) error {
+	return redisError(fmt.Sprintf("ERR wrong number of arguments for '%s' command", name))
+}

@@ -1,0 +1,222 @@
+package redis
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/gateway"
+	"github.com/lockd/lockd/internal/gateway/redis/resp"
+)
+
+const (
+	// foreignValue is the value of a lock that is in use through another interface. Clients cannot
+	// store it, so no client mistakes such a lock for its own.
+	foreignValue = "lockd:held"
+
+	// maxRememberedHolds is the number of holds that a connection remembers having created.
+	maxRememberedHolds = 1024
+)
+
+// An execution is one run of a command, including the commands of its script or MULTI block. A
+// transaction can run several times, so commands that use keys change only their execution.
+type execution struct {
+	conn *conn
+	tx   *gateway.Txn // nil for a command that uses no keys
+	db   int
+
+	// hideBreaking presents a hold that an operator is breaking as a foreign hold.
+	hideBreaking bool
+
+	// seen is what the running script has read of each lock. It is nil outside scripts.
+	seen map[string]knowledge
+
+	created  []string       // locks that get a new token when the transaction commits
+	pending  []pendingToken // LOCKD.TOKEN replies that need such a token
+	position int            // index of the running command in its MULTI block
+	changes  int            // number of changes so far
+}
+
+// knowledge is what a script has read of a key.
+type knowledge uint8
+
+const (
+	knowsExistence knowledge = iota + 1
+	knowsValue
+)
+
+// A key is the state of a lock in a transaction.
+type key struct {
+	gateway.Key
+	name string // of the lock, including the database prefix
+}
+
+// equals reports whether k is a Redis key with the given value.
+func (k *key) equals(value string) bool { return k.Held && !k.Foreign && string(k.Value) == value }
+
+// reply returns the reply of GET for k.
+func (k *key) reply() resp.Value {
+	switch {
+	case !k.Held:
+		return resp.Value{}
+	case k.Foreign:
+		return resp.NewBulk(foreignValue)
+	}
+	return resp.NewBulk(string(k.Value))
+}
+
+// transact runs f in a transaction and returns the reply of the run that was committed.
+func (c *conn) transact(ctx context.Context, f func(*execution) (resp.Value, error)) (resp.Value, error) {
+	var (
+		x     execution
+		reply resp.Value
+	)
+	run := func(hideBreaking bool) error {
+		return c.server.gateway.Do(ctx, c.caller(), func(tx *gateway.Txn) (err error) {
+			x = execution{conn: c, tx: tx, db: c.db, hideBreaking: hideBreaking}
+			reply, err = f(&x)
+			return err
+		})
+	}
+	err := run(false)
+	if errors.Is(err, client.ErrBroken) {
+		// The client tried to extend a hold that an operator is breaking. Libraries recognize a lost
+		// lock by its changed value, so the command runs again and finds one. A release succeeds in the
+		// first run, which ends the grace period early.
+		err = run(true)
+	}
+	if err != nil {
+		return resp.Value{}, err
+	}
+	c.db = x.db
+	for _, name := range x.created {
+		c.created.add(x.tx.Token(name))
+	}
+	for _, p := range x.pending {
+		reply.Elems[p.position] = resp.NewInteger(int64(x.tx.Token(p.name)))
+	}
+	return reply, nil
+}
+
+// lockName returns the name of the lock for a key in the selected database.
+func (x *execution) lockName(key string) string {
+	if x.db == 0 || key == "" { // an empty key stays empty and is rejected as a name
+		return key
+	}
+	return "db" + strconv.Itoa(x.db) + "/" + key
+}
+
+// load returns the state of a lock.
+func (x *execution) load(name string) (key, error) {
+	k, err := x.tx.Get(name)
+	if x.hideBreaking && k.Breaking {
+		k.Foreign, k.Value = true, nil
+	}
+	return key{Key: k, name: name}, err
+}
+
+// lookup returns the state of a key for a command that changes it.
+func (x *execution) lookup(redisKey string) (key, error) { return x.load(x.lockName(redisKey)) }
+
+// read returns the state of a key for a command whose reply reveals the given knowledge.
+func (x *execution) read(redisKey string, reveals knowledge) (key, error) {
+	k, err := x.lookup(redisKey)
+	x.reveal(k, reveals)
+	return k, err
+}
+
+// reveal records that the running script, if any, has gained knowledge of k.
+func (x *execution) reveal(k key, gained knowledge) {
+	if x.seen != nil {
+		x.seen[k.name] = max(x.seen[k.name], gained)
+	}
+}
+
+// prepareChange must precede every change to k.
+func (x *execution) prepareChange(k key) error {
+	if x.hideBreaking && k.Breaking {
+		return fmt.Errorf("lock %q: %w", k.name, client.ErrBroken)
+	}
+	x.changes++
+	return nil
+}
+
+// put gives k a value and a new token.
+func (x *execution) put(k key, value string, ttl time.Duration) error {
+	if err := x.prepareChange(k); err != nil {
+		return err
+	}
+	x.forget(k.name)
+	x.created = append(x.created, k.name)
+	return x.tx.Put(k.name, []byte(value), ttl)
+}
+
+// setTTL changes the TTL of k, which must be held, and keeps its token. A TTL that is not positive
+// deletes k.
+func (x *execution) setTTL(k key, ttl time.Duration) error {
+	if ttl <= 0 {
+		return x.remove(k)
+	}
+	if err := x.prepareChange(k); err != nil {
+		return err
+	}
+	return x.tx.SetTTL(k.name, ttl)
+}
+
+// remove deletes k if it is held.
+func (x *execution) remove(k key) error {
+	if !k.Held {
+		return nil
+	}
+	if err := x.prepareChange(k); err != nil {
+		return err
+	}
+	x.forget(k.name)
+	return x.tx.Delete(k.name)
+}
+
+// forget discards a hold that was created earlier in the transaction. It will never have a token.
+func (x *execution) forget(name string) {
+	x.created = slices.DeleteFunc(x.created, func(n string) bool { return n == name })
+	x.pending = slices.DeleteFunc(x.pending, func(p pendingToken) bool { return p.name == name })
+}
+
+// A tokenRing holds the last maxRememberedHolds tokens that were added to it.
+type tokenRing struct {
+	tokens []uint64
+	oldest int
+}
+
+func (r *tokenRing) add(token uint64) {
+	if len(r.tokens) < maxRememberedHolds {
+		r.tokens = append(r.tokens, token)
+		return
+	}
+	r.tokens[r.oldest] = token
+	r.oldest = (r.oldest + 1) % maxRememberedHolds
+}
+
+func (r *tokenRing) contains(token uint64) bool { return slices.Contains(r.tokens, token) }
+
+// parseInt accepts only the canonical form of a number, as Redis does.
+func parseInt(text string) (int64, error) {
+	n, err := strconv.ParseInt(text, 10, 64)
+	var canonical [20]byte
+	if err != nil || string(strconv.AppendInt(canonical[:0], n, 10)) != text {
+		return 0, errNotInteger
+	}
+	return n, nil
+}
+
+func okReply() resp.Value { return resp.NewStatus("OK") }
+
+func boolReply(b bool) resp.Value {
+	if b {
+		return resp.NewInteger(1)
+	}
+	return resp.NewInteger(0)
+}

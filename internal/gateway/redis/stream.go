@@ -1,0 +1,171 @@
+package redis
+
+import (
+	"crypto/tls"
+	"io"
+	"net"
+	"sync/atomic"
+	"time"
+
+	"github.com/lockd/lockd/internal/gateway/redis/resp"
+	"github.com/lockd/lockd/internal/platform/socket"
+)
+
+const (
+	// requestTimeout is the time in which a client must complete a TLS handshake or a command that
+	// it has started to send. Idle connections have no timeout.
+	requestTimeout = 10 * time.Second
+
+	// writeTimeout is the time in which a client must accept a batch of replies.
+	writeTimeout = 10 * time.Second
+
+	// lingerTimeout is the maximum time for which a closing connection discards input.
+	lingerTimeout = time.Second
+
+	// flushSize is the size at which replies are sent although more commands are buffered.
+	flushSize = 32 << 10
+
+	// maxIdleBuffer is the largest reply buffer that a connection keeps for reuse.
+	maxIdleBuffer = 1 << 10
+)
+
+// A stream reads commands from a connection and writes replies to it. It sends replies only when it
+// runs out of input, so a pipeline needs few writes. Only interrupt is safe for concurrent use.
+type stream struct {
+	conn   net.Conn
+	in     io.Reader
+	writer *socket.Writer // nil if conn does not support non-blocking writes
+	reader *resp.Reader
+	out    []byte // replies that have not been sent
+
+	expires     time.Time // when reads start to fail even on an idle connection; zero for never
+	inCommand   bool      // a command is partially read
+	due         time.Time // deadline of that command; zero until it needs another read
+	deadline    time.Time // read deadline that is set on conn
+	interrupted atomic.Bool
+}
+
+func newStream(conn net.Conn) *stream {
+	s := &stream{conn: conn, in: socket.NewReader(conn), writer: socket.NewWriter(conn)}
+	s.reader = resp.NewReader(s)
+	return s
+}
+
+// handshake completes the TLS handshake, if the connection uses TLS.
+func (s *stream) handshake(timeout time.Duration) error {
+	conn, ok := s.conn.(*tls.Conn)
+	if !ok {
+		return nil
+	}
+	deadline := time.Now().Add(timeout)
+	_ = conn.SetWriteDeadline(deadline)
+	if err := s.setReadDeadline(deadline); err != nil {
+		return err
+	}
+	defer func() { _ = conn.SetWriteDeadline(time.Time{}) }()
+	return conn.Handshake() //nolint:noctx // the deadline and interrupt bound the handshake
+}
+
+// readCommand blocks until the next command has arrived.
+func (s *stream) readCommand(limits resp.Limits) ([]string, error) {
+	if s.interrupted.Load() {
+		return nil, net.ErrClosed
+	}
+	if len(s.out) >= flushSize {
+		if err := s.flush(); err != nil {
+			return nil, err
+		}
+	}
+	s.inCommand, s.due = false, time.Time{}
+	if err := s.reader.Wait(); err != nil {
+		return nil, err
+	}
+	s.inCommand = true
+	return s.reader.ReadCommand(limits)
+}
+
+// Read supplies s.reader with input. It first sends the pending replies, because the client may be
+// waiting for them.
+func (s *stream) Read(b []byte) (int, error) {
+	if err := s.flush(); err != nil {
+		return 0, err
+	}
+	if s.inCommand && s.due.IsZero() {
+		s.due = time.Now().Add(requestTimeout)
+	}
+	deadline := s.due
+	if deadline.IsZero() || !s.expires.IsZero() && s.expires.Before(deadline) {
+		deadline = s.expires
+	}
+	if err := s.setReadDeadline(deadline); err != nil {
+		return 0, err
+	}
+	return s.in.Read(b)
+}
+
+// setReadDeadline fails after interrupt, whose deadline it may have replaced.
+func (s *stream) setReadDeadline(deadline time.Time) error {
+	if !deadline.Equal(s.deadline) {
+		s.deadline = deadline
+		_ = s.conn.SetReadDeadline(deadline) // on a closed connection, the read fails as well
+	}
+	if s.interrupted.Load() {
+		return net.ErrClosed
+	}
+	return nil
+}
+
+// interrupt makes the current read and all later reads fail. Replies can still be sent.
+func (s *stream) interrupt() {
+	s.interrupted.Store(true)
+	_ = s.conn.SetReadDeadline(time.Now())
+}
+
+// write queues a reply in the given protocol version.
+func (s *stream) write(reply resp.Value, version int) {
+	s.out = resp.Append(s.out, reply, version)
+}
+
+// flush sends the queued replies. After an error, the stream is unusable.
+func (s *stream) flush() error {
+	out := s.out
+	if s.out = out[:0]; cap(out) > maxIdleBuffer {
+		s.out = nil
+	}
+	if s.writer != nil && len(out) > 0 {
+		n, err := s.writer.TryWrite(out)
+		if err != nil {
+			return err
+		}
+		out = out[n:]
+	}
+	if len(out) == 0 {
+		return nil
+	}
+	_ = s.conn.SetWriteDeadline(time.Now().Add(writeTimeout))
+	_, err := s.conn.Write(out)
+	_ = s.conn.SetWriteDeadline(time.Time{})
+	return err
+}
+
+// reject sends an error to a new connection and closes it.
+func (s *stream) reject(text string) {
+	if s.handshake(lingerTimeout) == nil {
+		s.write(resp.NewError(text), 2)
+	}
+	s.close()
+}
+
+// close sends the queued replies and closes the connection.
+//
+// Closing a socket that has unread input resets the connection, and the client could lose the last
+// replies. After sending replies, close therefore waits briefly for the client to close its side.
+func (s *stream) close() {
+	if len(s.out) > 0 && s.flush() == nil {
+		if conn, ok := s.conn.(interface{ CloseWrite() error }); ok && conn.CloseWrite() == nil {
+			_ = s.conn.SetReadDeadline(time.Now().Add(lingerTimeout))
+			_, _ = io.Copy(io.Discard, s.conn)
+		}
+	}
+	_ = s.conn.Close()
+}
