@@ -1,0 +1,87 @@
+package script
+
+import (
+	"slices"
+	"strings"
+
+	lua "github.com/yuin/gopher-lua"
+	"github.com/yuin/gopher-lua/parse"
+)
+
+// chunkName is the file name of a script in error messages.
+const chunkName = "user_script"
+
+// parseShebang removes a first line such as "#!lua flags=no-writes". It keeps the line break, so
+// that line numbers do not change.
+func parseShebang(source string) (code string, readOnly bool, err error) {
+	if !strings.HasPrefix(source, "#!") {
+		return source, false, nil
+	}
+	end := strings.IndexByte(source, '\n')
+	if end < 0 {
+		return "", false, errorf("ERR Invalid script shebang")
+	}
+	words := strings.Fields(source[:end])
+	if words[0] != "#!lua" {
+		return "", false, errorf("ERR Unexpected engine in script shebang: %s", words[0])
+	}
+	for _, option := range words[1:] {
+		flags, ok := strings.CutPrefix(option, "flags=")
+		if !ok {
+			return "", false, errorf("ERR Unknown lua shebang option: %s", option)
+		}
+		if flags == "" {
+			continue
+		}
+		for flag := range strings.SplitSeq(flags, ",") {
+			switch flag {
+			case "no-writes":
+				readOnly = true
+			case "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys":
+				// These flags concern server states that a gateway does not have.
+			default:
+				return "", false, errorf("ERR Unexpected flag in script shebang: %s", flag)
+			}
+		}
+	}
+	return source[end:], readOnly, nil
+}
+
+func compile(code string) (proto *lua.FunctionProto, err error) {
+	// The rewriter reports errors by panicking, and so does gopher-lua for some invalid programs.
+	defer func() {
+		if failure := recover(); failure != nil {
+			proto, err = nil, compileError(failure)
+		}
+	}()
+	chunk, err := parse.Parse(strings.NewReader(code), chunkName)
+	if err != nil {
+		return nil, compileError(strings.Join(strings.Fields(err.Error()), " "))
+	}
+	proto, err = lua.Compile(new(rewriter).block(chunk), chunkName)
+	if err != nil {
+		return nil, compileError(err)
+	}
+	return proto, nil
+}
+
+func compileError(cause any) error {
+	return errorf("ERR Error compiling script (new function): %v", cause)
+}
+
+// compact frees the spare capacity of a compiled function and its nested functions, and returns
+// their estimated size. It also disables the table "arg" of Lua 5.0, which gopher-lua would
+// allocate without a charge on every call of a variadic function.
+func compact(p *lua.FunctionProto) (size int) {
+	p.IsVarArg &^= lua.VarArgNeedsArg
+	p.Code = slices.Clone(p.Code)
+	p.Constants = slices.Clone(p.Constants)
+	p.DbgSourcePositions = slices.Clone(p.DbgSourcePositions)
+	p.DbgCalls = append([]lua.DbgCall(nil), p.DbgCalls...)
+	p.DbgLocals = nil
+	size = functionBytes + 16*len(p.Code) + 64*len(p.Constants) + 32*len(p.DbgCalls) + 16*len(p.DbgUpvalues)
+	for _, nested := range p.FunctionPrototypes {
+		size += compact(nested)
+	}
+	return size
+}

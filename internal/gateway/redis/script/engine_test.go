@@ -1,0 +1,132 @@
+package script_test
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/lockd/lockd/internal/gateway/redis/resp"
+	"github.com/lockd/lockd/internal/gateway/redis/script"
+)
+
+const unlock = `
+local value = redis.call("GET", KEYS[1])
+if value == ARGV[1] then
+	return redis.call("DEL", KEYS[1])
+end
+return value and 0 or -1`
+
+func TestUnlockScript(t *testing.T) {
+	e := script.NewEngine()
+	var calls [][]string
+	reply, err := e.Run(t.Context(), mustCompile(t, e, unlock), []string{"job"}, []string{"owner"},
+		func(args []string) (resp.Value, error) {
+			calls = append(calls, args)
+			if args[0] == "GET" {
+				return resp.NewBulk("owner"), nil
+			}
+			return resp.NewInteger(1), nil
+		})
+	if err != nil || format(reply) != "1" {
+		t.Errorf("Run = %s, %v; want 1", format(reply), err)
+	}
+	if diff := cmp.Diff([][]string{{"GET", "job"}, {"DEL", "job"}}, calls); diff != "" {
+		t.Errorf("commands (-want +got):\n%s", diff)
+	}
+}
+
+func TestScriptCannotCatchGoError(t *testing.T) {
+	e := script.NewEngine()
+	failure := errors.New("cluster unavailable")
+	for _, source := range []string{
+		`redis.call("get", "a")`,
+		`redis.pcall("get", "a")`,
+		`pcall(redis.call, "get", "a")`,
+		`pcall(pcall, redis.pcall, "get", "a")`,
+		`xpcall(function() redis.call("get", "a") end, function() redis.call("del", "a") end)`,
+		`xpcall(error, function() redis.call("get", "a") end)`,
+	} {
+		calls := 0
+		_, err := e.Run(t.Context(), mustCompile(t, e, source+` redis.call("del", "a")`), nil, nil,
+			func([]string) (resp.Value, error) {
+				calls++
+				return resp.Value{}, failure
+			})
+		if !errors.Is(err, failure) || calls != 1 {
+			t.Errorf("%s: Run returned %v after %d commands, want %v after 1", source, err, calls, failure)
+		}
+	}
+}
+
+func TestLoadLookupFlush(t *testing.T) {
+	e := script.NewEngine()
+	sha, err := e.Load("return 1")
+	if want := "e0e1f9fabfc9d4800c877a703b823ac0578ff8db"; sha != want || err != nil {
+		t.Fatalf("Load = %q, %v; want %q", sha, err, want)
+	}
+	s := e.Lookup(strings.ToUpper(sha))
+	if s == nil || s != mustCompile(t, e, "return 1") {
+		t.Fatal("Lookup and Compile did not return the cached script")
+	}
+	e.Flush()
+	if e.Lookup(sha) != nil {
+		t.Error("the script is cached after Flush")
+	}
+	if reply, err := e.Run(t.Context(), s, nil, nil, nil); err != nil || reply.Int != 1 {
+		t.Errorf("Run after Flush = %s, %v; want 1", format(reply), err)
+	}
+}
+
+func TestCacheEvictsLeastRecentlyUsed(t *testing.T) {
+	for name, test := range map[string]struct {
+		count   int
+		padding string
+	}{
+		"by count": {4096, ""},
+		"by size":  {600, strings.Repeat(" ", 30_000)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			e := script.NewEngine()
+			used, _ := e.Load("return 'used'")
+			unused, _ := e.Load("return 'unused'")
+			for i := range test.count {
+				mustCompile(t, e, fmt.Sprint("return ", i, " --", test.padding))
+				if e.Lookup(used) == nil {
+					t.Fatalf("script %d evicted a script in use", i)
+				}
+			}
+			if e.Lookup(unused) != nil {
+				t.Error("the unused script is still cached")
+			}
+		})
+	}
+}
+
+func TestReadOnlyFlag(t *testing.T) {
+	e := script.NewEngine()
+	for source, want := range map[string]bool{
+		"return 1":                                  false,
+		"#!lua flags=allow-oom\nreturn 1":           false,
+		"#!lua flags=allow-oom,no-writes\nreturn 1": true,
+	} {
+		if got := mustCompile(t, e, source).ReadOnly(); got != want {
+			t.Errorf("%q: ReadOnly = %v, want %v", source, got, want)
+		}
+	}
+}
+
+func BenchmarkUnlock(b *testing.B) {
+	e := script.NewEngine()
+	sha, _ := e.Load(unlock)
+	keys, args := []string{"job"}, []string{"owner"}
+	call := func([]string) (resp.Value, error) { return resp.NewBulk("owner"), nil }
+	b.ReportAllocs()
+	for b.Loop() {
+		if _, err := e.Run(b.Context(), e.Lookup(sha), keys, args, call); err != nil {
+			b.Fatal(err)
+		}
+	}
+}

@@ -1,0 +1,21 @@
+package script
+
+import "fmt"
+
+// An Error reports that a script is invalid, raised an error or exceeded a limit. Its text is a
+// Redis error reply, which starts with a code such as ERR. The text can contain arbitrary bytes
+// from the script.
+type Error struct{ text string }
+
+func (e *Error) Error() string { return e.text }
+
+func errorf(format string, args ...any) *Error {
+	return &Error{text: truncate(fmt.Sprintf(format, args...))}
+}
+
+func truncate(text string) string {
+	if len(text) > maxErrorBytes {
+		return text[:maxErrorBytes] + "..."
+	}
+	return text
+}

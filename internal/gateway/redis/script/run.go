@@ -1,0 +1,110 @@
+package script
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+
+	lua "github.com/yuin/gopher-lua"
+
+	"github.com/lockd/lockd/internal/gateway/redis/resp"
+)
+
+// A run is the state of one execution of a script. It is the context of its interpreter states.
+type run struct {
+	meter
+
+	call       func(args []string) (resp.Value, error)
+	keys, args []string
+
+	keysTable, argsTable *lua.LTable // created on first use
+	resp3                bool        // set by redis.setresp
+	random               *rand.Rand  // created on first use
+	depth                int         // active calls of protect
+	errorLine            int         // the line that raised the latest error
+	resultBytes          int
+	result               resp.Value
+}
+
+// A builtin is a Go function that scripts can call. Like a lua.LGFunction, it pushes its results
+// and returns their number.
+type builtin func(r *run, l *lua.LState) int
+
+func (b builtin) function() *lua.LFunction {
+	return &lua.LFunction{IsG: true, GFunction: func(l *lua.LState) int { return b(runOf(l), l) }}
+}
+
+func runOf(l *lua.LState) *run {
+	r, _ := l.Context().(*run)
+	return r
+}
+
+func (r *run) execute(s *Script) (resp.Value, error) {
+	raised := r.protect(func(l *lua.LState) {
+		l.Push(s.main)
+		l.Call(0, 1)
+		r.result = r.toReply(l.Get(-1), 0)
+	})
+	switch {
+	case r.aborted != nil:
+		return resp.Value{}, r.aborted
+	case raised == nil:
+		return r.result, nil
+	}
+	text, ok := stringField(raised, "err")
+	if !ok {
+		text = "ERR " + toString(raised)
+	}
+	return resp.Value{}, &Error{fmt.Sprintf("%s script: %s, on @%s:%d.", truncate(text), s.sha, chunkName, r.errorLine)}
+}
+
+// protect calls f with an empty interpreter state. It returns the value of the error that f raised,
+// or nil. The caller must check r.aborted first.
+//
+// Each pcall needs a separate state, because an error makes gopher-lua close all upvalues of a
+// state, which would detach the caller's closures from its local variables.
+func (r *run) protect(f func(l *lua.LState)) (raised lua.LValue) {
+	l, _ := r.engine.states.Get().(*lua.LState)
+	l.SetContext(r)
+	l.Push(&lua.LFunction{IsG: true, GFunction: func(l *lua.LState) int {
+		l.Panic = onError // PCall installs its own handler, so this cannot be set earlier
+		f(l)
+		return 0
+	}})
+	r.depth++
+	err := l.PCall(0, 0, nil)
+	r.depth--
+	if err != nil {
+		failure, ok := errors.AsType[*lua.ApiError](err)
+		if !ok || failure.Type == lua.ApiErrorPanic {
+			r.aborted = errorf("ERR internal error in the Lua interpreter: %v", failure.Object)
+		}
+		raised = failure.Object
+	}
+	if r.aborted == nil { // an aborted state can have open upvalues
+		l.RemoveContext()
+		r.engine.states.Put(l)
+	}
+	return raised
+}
+
+// onError records the line of a Lua error, whose value is on top of the stack.
+func onError(l *lua.LState) {
+	if line := currentLine(l); line > 0 {
+		runOf(l).errorLine = line
+	}
+	unwind(l.Get(-1))
+}
+
+// currentLine returns the line that the innermost Lua function is executing, or 0.
+func currentLine(l *lua.LState) int {
+	for level := 0; ; level++ {
+		frame, ok := l.GetStack(level)
+		if !ok {
+			return 0
+		}
+		if _, err := l.GetInfo("l", frame, lua.LNil); err == nil && frame.CurrentLine > 0 {
+			return frame.CurrentLine
+		}
+	}
+}
