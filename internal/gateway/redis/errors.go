@@ -10,6 +10,7 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/gateway"
 	"github.com/lockd/lockd/internal/gateway/redis/resp"
+	"github.com/lockd/lockd/internal/gateway/redis/script"
 )
 
 // maxQuoted is the number of bytes of a client's text that an error repeats.
@@ -90,7 +91,8 @@ func errorReply(command string, err error) resp.Value {
 	}
 	_, isRedis := errors.AsType[redisError](err)
 	_, isRejection := errors.AsType[rejection](err)
-	if isRedis || isRejection {
+	_, isScript := errors.AsType[*script.Error](err)
+	if isRedis || isRejection || isScript {
 		return resp.NewError(err.Error())
 	}
 	return resp.NewError(fmt.Sprintf("%s '%s' failed: %s", errorCode(err), command, escape(err.Error())))

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/gateway/redis/resp"
+	"github.com/lockd/lockd/internal/gateway/redis/script"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 )
 
@@ -99,7 +100,8 @@ func (x *execution) runBlock(ctx context.Context, commands []queued) (resp.Value
 		if err != nil {
 			// The changes of a failed script cannot be discarded separately from those of the block.
 			_, isRedis := errors.AsType[redisError](err)
-			if !isRedis || x.changes != changes {
+			_, isScript := errors.AsType[*script.Error](err)
+			if !isRedis && !isScript || x.changes != changes {
 				return resp.Value{}, err
 			}
 			reply = errorReply(q.cmd.name, err)
@@ -163,13 +165,4 @@ func (x *execution) watch(ctx context.Context, args []string) (resp.Value, error
 func (x *execution) unwatch(context.Context, []string) (resp.Value, error) {
 	x.conn.watched = nil
 	return okReply(), nil
-}
-
-// runNested runs a command of a script or a MULTI block.
-func (x *execution) runNested(ctx context.Context, cmd *command, args []string) (resp.Value, error) {
-	reply, err := cmd.run(x, ctx, args)
-	if err != nil && !cmd.has(runsScript) {
-		err = &commandError{command: cmd.name, err: err}
-	}
-	return reply, err
 }

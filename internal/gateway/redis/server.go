@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/gateway"
+	"github.com/lockd/lockd/internal/gateway/redis/script"
 )
 
 // DefaultMaxConnections is the default for Options.MaxConnections.
@@ -47,7 +48,8 @@ type Server struct {
 	gateway  *gateway.Gateway
 	options  Options
 	commands map[string]*command // by lowercase name
-	hostname string              // empty if unknown
+	scripts  *script.Engine
+	hostname string // empty if unknown
 	started  time.Time
 
 	connections atomic.Int64 // open connections, excluding rejected ones
@@ -65,6 +67,7 @@ func NewServer(g *gateway.Gateway, options Options) *Server {
 		gateway:  g,
 		options:  options,
 		commands: make(map[string]*command),
+		scripts:  script.NewEngine(),
 		hostname: hostname,
 		started:  time.Now(),
 	}

@@ -40,6 +40,7 @@ func commandTable() []command {
 	const (
 		read    = usesKeys
 		write   = usesKeys | writes
+		eval    = usesKeys | runsScript | noScript
 		setup   = noScript | noMulti
 		control = noScript | notQueued
 	)
@@ -76,6 +77,12 @@ func commandTable() []command {
 		{"pttl", 2, read, (*execution).ttl},
 		{"expiretime", 2, read, (*execution).ttl},
 		{"pexpiretime", 2, read, (*execution).ttl},
+
+		{"eval", -3, eval, (*execution).eval},
+		{"evalsha", -3, eval, (*execution).eval},
+		{"eval_ro", -3, eval, (*execution).eval},
+		{"evalsha_ro", -3, eval, (*execution).eval},
+		{"script", -2, setup, (*execution).script},
 
 		{"multi", 1, control, (*execution).startMulti},
 		{"exec", 1, control, (*execution).exec},
