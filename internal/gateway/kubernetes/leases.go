@@ -1,0 +1,128 @@
+package kubernetes
+
+import (
+	"context"
+	"time"
+
+	"github.com/lockd/lockd/internal/gateway"
+	"github.com/lockd/lockd/internal/protocol/locktypes"
+)
+
+// getLease returns the Lease n.
+func (h *handler) getLease(ctx context.Context, caller *gateway.Caller, n leaseName) (*lease, error) {
+	var key gateway.Key
+	err := h.gateway.Do(ctx, caller, func(tx *gateway.Txn) (err error) {
+		key, err = tx.Get(n.lock())
+		return err
+	})
+	switch {
+	case err != nil:
+		return nil, err
+	case !key.Held:
+		return nil, notFound(n)
+	}
+	return recordOf(key, time.Now()).lease(n, key.Token), nil
+}
+
+// createLease acquires the lock for the holder of l.
+func (h *handler) createLease(ctx context.Context, caller *gateway.Caller, n leaseName, l *lease) (*lease, error) {
+	if l.Metadata.ResourceVersion != "" {
+		return nil, badRequest("metadata.resourceVersion must be empty when a Lease is created")
+	}
+	r := newRecord(l, caller.Host, time.Now())
+	value, err := r.encode()
+	if err != nil {
+		return nil, err
+	}
+	var last *gateway.Txn
+	err = h.gateway.Do(ctx, caller, func(tx *gateway.Txn) error {
+		last = tx
+		switch key, err := tx.Get(n.lock()); {
+		case err != nil:
+			return err
+		case key.Held:
+			return alreadyExists(n)
+		case l.Spec.HolderIdentity == "":
+			return invalidField(n, "spec.holderIdentity", "is required: in lockd, a Lease exists only while it is held")
+		}
+		return tx.Put(n.lock(), value, l.Spec.duration())
+	})
+	if err != nil {
+		return nil, err
+	}
+	return r.lease(n, last.Token(n.lock())), nil
+}
+
+// updateLease renews the Lease n, or releases it if l has no holder.
+func (h *handler) updateLease(ctx context.Context, caller *gateway.Caller, n leaseName, l *lease) (*lease, error) {
+	var updated *lease
+	err := h.gateway.Do(ctx, caller, func(tx *gateway.Txn) error {
+		key, err := tx.Get(n.lock())
+		if err != nil {
+			return err
+		}
+		if !key.Held {
+			return notFound(n)
+		}
+		now := time.Now()
+		current := recordOf(key, now)
+		if err := checkUpdate(n, key, current, l, caller.Host); err != nil {
+			return err
+		}
+		next := current.next(l, caller.Host, now)
+		updated = next.lease(n, key.Token)
+		if l.Spec.HolderIdentity == "" {
+			return tx.Delete(n.lock())
+		}
+		return renew(tx, n, next)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return updated, nil
+}
+
+// checkUpdate returns an error unless a client on host may replace the current record with l.
+func checkUpdate(n leaseName, key gateway.Key, current *record, l *lease, host string) error {
+	holder, isRelease := current.Spec.HolderIdentity, l.Spec.HolderIdentity == ""
+	switch {
+	case l.Metadata.ResourceVersion != current.resourceVersion(key.Token):
+		return conflict(n, "the object has been modified; get the latest version and try again")
+
+	// A release does not name the holder. A client-go leader that has failed to renew reads the
+	// Lease again and releases it, even if it has a new holder by then. The host is the only
+	// evidence of the sender. The status is not Conflict, because client-go would retry.
+	case isRelease && current.foreign:
+		return forbidden(n, "the holder %q is not a Kubernetes client; use lockd break to end its hold", holder)
+	case isRelease && host != current.Host:
+		return forbidden(n, "the holder %q last wrote the Lease from %s, so it cannot be released from %s; "+
+			"let it expire or use lockd break", holder, current.Host, host)
+	case isRelease:
+		return nil
+
+	case l.Spec.HolderIdentity != holder:
+		return conflict(n, "it is held by %q and has not expired", holder)
+
+	// A failed renewal is the only way to make a leader stop, so renewals fail from the start of
+	// the grace period.
+	case key.Breaking:
+		return conflict(n, "an operator is breaking the hold, so it cannot be renewed")
+	}
+	return nil
+}
+
+// renew stores r under the key's current token. It never moves the deadline back: the holder may
+// still rely on a longer duration, if it missed the response or another client sent the update.
+func renew(tx *gateway.Txn, n leaseName, r *record) error {
+	value, err := r.encode()
+	if err != nil {
+		return err
+	}
+	remaining, err := tx.TTL(n.lock())
+	if err != nil {
+		return err
+	}
+	// A transaction detects a concurrent renewal by its deadline, so the deadline must change.
+	remaining = min(remaining+time.Millisecond, locktypes.MaxLeaseTTL)
+	return tx.Update(n.lock(), value, max(r.Spec.duration(), remaining))
+}

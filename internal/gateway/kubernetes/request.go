@@ -1,0 +1,91 @@
+package kubernetes
+
+import (
+	"maps"
+	"net"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lockd/lockd/internal/gateway"
+)
+
+// A request is an HTTP request in progress.
+type request struct {
+	*http.Request
+	w       http.ResponseWriter
+	query   url.Values
+	format  format        // format of the response
+	timeout time.Duration // value of the parameter "timeout"; 0 if absent
+	caller  gateway.Caller
+}
+
+// parseQuery parses the request's parameters, and rejects those that the gateway cannot honor.
+func (r *request) parseQuery() (err error) {
+	if r.query, err = url.ParseQuery(r.URL.RawQuery); err != nil {
+		return badRequest("invalid query string: %.200v", err)
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.query)) {
+		switch value := r.query.Get(name); name {
+		// Managed fields are not tracked, a read always returns the latest version, and a table
+		// always includes the object.
+		case "pretty", "fieldManager", "resourceVersion", "includeObject":
+		case "timeout":
+			if r.timeout, err = time.ParseDuration(value); err != nil || r.timeout < 0 {
+				return badRequest("invalid timeout %.64q (use e.g. 5s)", value)
+			}
+		case "fieldValidation":
+			if !slices.Contains([]string{"", "Ignore", "Warn", "Strict"}, value) {
+				return badRequest("invalid fieldValidation %.64q (use Ignore, Warn or Strict)", value)
+			}
+		default:
+			return badRequest("the lockd gateway does not support the parameter %.64q", name)
+		}
+	}
+	return nil
+}
+
+// credential returns the request's bearer token, or "" if there is none.
+func (r *request) credential() (string, error) {
+	if r.Header.Get("Impersonate-User") != "" {
+		return "", badRequest("the lockd gateway does not support impersonation")
+	}
+	header := r.Header.Get("Authorization")
+	if user, password, _ := r.BasicAuth(); header == "" || user == anonymousUser && password == "" {
+		return "", nil
+	}
+	scheme, token, _ := strings.Cut(header, " ")
+	if token = strings.TrimSpace(token); !strings.EqualFold(scheme, "Bearer") || token == "" {
+		return "", unauthorized("unsupported Authorization header; send a lockd credential as a bearer token")
+	}
+	return token, nil
+}
+
+// checkOrigin protects against cross-site request forgery and, if loopbackOnly is set, against DNS
+// rebinding. With TLS, the client has verified the host name, which rules out rebinding.
+func (r *request) checkOrigin(loopbackOnly bool) error {
+	// The gateway serves no pages, so a request from any page is cross-site.
+	if site := r.Header.Get("Sec-Fetch-Site"); r.Header["Origin"] != nil || site != "" && site != "none" {
+		return newStatus(http.StatusForbidden, "Forbidden", "requests from web pages are not allowed")
+	}
+	host := strings.ToLower(strings.TrimSuffix((&url.URL{Host: r.Host}).Hostname(), "."))
+	_, err := netip.ParseAddr(host)
+	if loopbackOnly && r.TLS == nil && err != nil && host != "localhost" && !strings.HasSuffix(host, ".localhost") {
+		return newStatus(http.StatusForbidden, "Forbidden",
+			"unknown host %.100q: use the gateway's IP address or localhost", host)
+	}
+	return nil
+}
+
+// clientHost returns the client's IP address. For a loopback address it returns localHost, which
+// distinguishes clients that each have a gateway on their own machine.
+func (r *request) clientHost(localHost string) string {
+	host, _, err := net.SplitHostPort(r.RemoteAddr)
+	if err != nil || net.ParseIP(host).IsLoopback() {
+		return localHost
+	}
+	return host
+}
