@@ -30,7 +30,7 @@ var errConflict = errors.New("the keys have changed")
 // Do may call f several times, and only the last call is guaranteed to see the actual state.
 // Therefore f must have no side effects, other than on tx and on results that it overwrites.
 func (g *Gateway) Do(ctx context.Context, c *Caller, f func(tx *Txn) error) error {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, g.timeout)
 	defer cancel()
 	b, err := g.pool.get(ctx, c.Credential)
 	if err != nil {

@@ -5,14 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
 )
 
-// requestTimeout limits the time that one transaction or check waits for the cluster.
-const requestTimeout = 5 * time.Second
+// defaultTimeout is the default of Options.Timeout.
+const defaultTimeout = 5 * time.Second
 
 // minClusterVersion is the first cluster version that supports keys.
 const minClusterVersion = 6
@@ -39,6 +38,10 @@ type Options struct {
 	// RequireCredential rejects callers that present no credential. It rejects all callers if the
 	// cluster has no access rules, because such a cluster accepts any credential.
 	RequireCredential bool
+
+	// Timeout limits the time that one request waits for the cluster, including retries on other
+	// nodes. It replaces Client.RequestTimeout. The default is 5 seconds.
+	Timeout time.Duration
 }
 
 // Protocol is the name of a protocol that a gateway serves. It is reported as the program of a
@@ -61,6 +64,7 @@ type Caller struct {
 
 // A Gateway runs the requests of Redis and Kubernetes clients. It is safe for concurrent use.
 type Gateway struct {
+	timeout   time.Duration
 	pool      *pool
 	telemetry *telemetry
 }
@@ -68,7 +72,9 @@ type Gateway struct {
 // New returns a Gateway. It does not connect to the cluster. Call [Gateway.Run] to release its
 // resources.
 func New(opts Options) (*Gateway, error) {
-	opts.Client.Logger = cmp.Or(opts.Client.Logger, slog.New(slog.DiscardHandler))
+	opts.Timeout = cmp.Or(opts.Timeout, defaultTimeout)
+	// A client leaves an unresponsive node only if an attempt times out before the request does.
+	opts.Client.RequestTimeout = opts.Timeout / 4
 	if opts.Client.OnUnreachable == nil {
 		opts.Client.OnUnreachable = func(time.Duration, error) {} // each request reports its own error
 	}
@@ -80,7 +86,7 @@ func New(opts Options) (*Gateway, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Gateway{pool: p, telemetry: t}, nil
+	return &Gateway{timeout: opts.Timeout, pool: p, telemetry: t}, nil
 }
 
 // Run closes idle connections to the cluster until ctx is canceled, and then closes all of them.
@@ -102,7 +108,7 @@ func (g *Gateway) Run(ctx context.Context) error {
 // Authenticate checks a credential with the cluster. An empty credential is valid unless
 // [Options.RequireCredential] is set.
 func (g *Gateway) Authenticate(ctx context.Context, credential string) error {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, g.timeout)
 	defer cancel()
 	b, err := g.pool.get(ctx, credential)
 	if err == nil {
@@ -111,9 +117,20 @@ func (g *Gateway) Authenticate(ctx context.Context, credential string) error {
 	return err
 }
 
-// Ready returns an error unless the cluster has a leader and supports keys.
+// Ready returns an error unless the cluster has a leader and supports keys. It also records the
+// result as a metric.
 func (g *Gateway) Ready(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	err := g.checkCluster(ctx)
+	var value int64
+	if err == nil {
+		value = 1
+	}
+	g.telemetry.ready.Record(ctx, value)
+	return err
+}
+
+func (g *Gateway) checkCluster(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, g.timeout)
 	defer cancel()
 	status, err := g.pool.own.client.Status(ctx, "")
 	switch {

@@ -201,3 +201,18 @@ func TestForeignHoldsAreNotChanged(t *testing.T) {
 		}
 	})
 }
+
+func TestRequestsSurviveAnUnresponsiveNode(t *testing.T) {
+	inCluster(t, func(t *testing.T, c *testcluster.Cluster) {
+		u := newUser(t, c, "")
+		for i := range 3 {
+			u.must(put("x", "v", time.Hour))
+			u.get("x")
+			c.Net.Cut("gateway", c.Name(i))
+			u.get("x")
+			u.must(remove("x"))
+			c.Net.Heal("gateway", c.Name(i))
+			advance(10 * time.Second)
+		}
+	})
+}

@@ -134,7 +134,7 @@ func (p *pool) release(ctx context.Context, b *backend) {
 func (p *pool) removeLocked(ctx context.Context, b *backend) {
 	delete(p.byCredential, b.credential)
 	p.closing.Go(func() {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTimeout)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), p.opts.Timeout)
 		defer cancel()
 		_ = b.client.Close(ctx) // if this fails, the session expires
 	})

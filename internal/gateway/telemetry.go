@@ -23,6 +23,7 @@ type telemetry struct {
 	tracer      trace.Tracer
 	duration    metric.Float64Histogram
 	connections metric.Int64UpDownCounter
+	ready       metric.Int64Gauge
 	attributes  sync.Map // requestLabels to metric.MeasurementOption
 }
 
@@ -46,8 +47,11 @@ func newTelemetry(tracers trace.TracerProvider, meters metric.MeterProvider) (*t
 		metric.WithExplicitBucketBoundaries(.0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5))
 	connections, connectionsErr := meter.Int64UpDownCounter("lockd.gateway.connections",
 		metric.WithUnit("{connection}"), metric.WithDescription("Open client connections."))
-	t := &telemetry{tracer: tracers.Tracer(instrumentationName), duration: duration, connections: connections}
-	return t, errors.Join(durationErr, connectionsErr)
+	ready, readyErr := meter.Int64Gauge("lockd.gateway.ready",
+		metric.WithDescription("1 if the cluster has a leader and supports keys, otherwise 0."))
+	return &telemetry{
+		tracer: tracers.Tracer(instrumentationName), duration: duration, connections: connections, ready: ready,
+	}, errors.Join(durationErr, connectionsErr, readyErr)
 }
 
 // StartRequest starts the span of a command or an HTTP request. The function end ends the span and

@@ -1,0 +1,108 @@
+package gateway_test
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/gateway"
+	"github.com/lockd/lockd/internal/test/testcluster"
+)
+
+// withAccessRules runs f against a cluster with the identities billing and reports. The credential
+// of each is its name.
+func withAccessRules(t *testing.T, f func(t *testing.T, c *testcluster.Cluster)) {
+	t.Helper()
+	t.Parallel()
+	rules := "identities:\n"
+	for _, name := range []string{"billing", "reports"} {
+		rules += fmt.Sprintf("  %s: { credentials: [sha256:%x], may: [{ hold: jobs/ }], at_most: { holds: 2 } }\n",
+			name, sha256.Sum256([]byte(name)))
+	}
+	file := filepath.Join(t.TempDir(), "access.yaml")
+	if err := os.WriteFile(file, []byte(rules), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.StartBubble(t, 3, testcluster.BubbleAccess(t, file))
+		c.WaitUpgraded()
+		f(t, c)
+	})
+}
+
+func TestAccessRulesApplyToEachCredential(t *testing.T) {
+	withAccessRules(t, func(t *testing.T, c *testcluster.Cluster) {
+		newUser(t, c, "billing").must(put("jobs/a", "v", time.Hour))
+		u := newUser(t, c, "")
+		if err := u.gateway.Ready(t.Context()); err != nil {
+			t.Errorf("Ready without a credential: %v", err)
+		}
+		for _, test := range []struct {
+			credential string
+			request    func(*gateway.Txn) error
+			want       error
+		}{
+			{"", remove("jobs/a"), gateway.ErrUnauthenticated},
+			{"", put("jobs/b", "v", time.Hour), gateway.ErrUnauthenticated},
+			{"wrong", remove("jobs/a"), gateway.ErrUnauthenticated},
+			{"reports", remove("jobs/a"), client.ErrForbidden},
+			{"reports", setTTL("jobs/a", time.Second), client.ErrForbidden},
+			{"billing", put("other", "v", time.Hour), client.ErrForbidden},
+			{"billing", put("jobs/b", "v", time.Hour), nil},
+			{"billing", put("jobs/c", "v", time.Hour), client.ErrForbidden}, // over the quota
+			{"billing", setTTL("jobs/a", time.Second), nil},
+			{"billing", remove("jobs/a"), nil},
+		} {
+			u.caller.Credential = test.credential
+			if err := u.do(test.request); !errors.Is(err, test.want) {
+				t.Errorf("credential %q: got %v, want %v", test.credential, err, test.want)
+			}
+		}
+	})
+}
+
+func TestWrongCredentialsDoNotFillThePool(t *testing.T) {
+	withAccessRules(t, func(t *testing.T, c *testcluster.Cluster) {
+		g := start(t, gateway.Options{Client: clientConfig(c), RequireCredential: true})
+		for i := range 1100 {
+			if err := g.Authenticate(t.Context(), strconv.Itoa(i)); !errors.Is(err, gateway.ErrUnauthenticated) {
+				t.Fatalf("credential %d: got %v, want ErrUnauthenticated", i, err)
+			}
+		}
+		if err := g.Authenticate(t.Context(), "billing"); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestKeysOutliveTheClientOfAnIdleCredential(t *testing.T) {
+	withAccessRules(t, func(t *testing.T, c *testcluster.Cluster) {
+		u := newUser(t, c, "billing")
+		u.must(put("jobs/a", "v", time.Hour))
+		advance(90 * time.Second)
+		if key, _ := u.get("jobs/a"); !key.Held {
+			t.Error("the key ended with the gateway's session")
+		}
+		u.must(remove("jobs/a"))
+	})
+}
+
+// A cluster without access rules accepts any credential, so a credential proves nothing.
+func TestRequiredCredentialNeedsAccessRules(t *testing.T) {
+	inCluster(t, func(t *testing.T, c *testcluster.Cluster) {
+		g := start(t, gateway.Options{Client: clientConfig(c), RequireCredential: true})
+		for _, credential := range []string{"", "anything"} {
+			err := g.Do(t.Context(), &gateway.Caller{Credential: credential}, put("x", "v", time.Hour))
+			if !errors.Is(err, gateway.ErrUnauthenticated) {
+				t.Errorf("credential %q: got %v, want ErrUnauthenticated", credential, err)
+			}
+		}
+	})
+}
