@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockd/lockd/internal/frontend/httpapi"
 	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/test/docgen"
 	"github.com/lockd/lockd/lockd/locktable"
@@ -78,6 +79,7 @@ func TestLimitsAreDocumented(t *testing.T) {
 				wire.Code(locktable.Invalid),
 			},
 			{"Delay of a lease release", locktable.MaxLeaseTTL, wire.Code(locktable.Invalid)},
+			{"Value size of a gateway's key", byteSize(locktypes.MaxKeyValueLen), wire.Malformed},
 			{"Lock-delay", locktable.MaxLockDelay, wire.Code(locktable.Invalid)},
 			{"Wait timeout, unless unlimited", locktable.MaxWait, wire.Code(locktable.Invalid)},
 			{"Tokens per check", wire.MaxTokens, wire.Malformed},
