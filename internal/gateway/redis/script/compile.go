@@ -62,7 +62,26 @@ func compile(code string) (proto *lua.FunctionProto, err error) {
 	if err != nil {
 		return nil, compileError(err)
 	}
+	disableUnsafeFeatures(proto)
 	return proto, nil
+}
+
+// disableUnsafeFeatures changes a compiled function and its nested functions in two ways:
+//
+//   - Variadic functions get no table "arg", which would be allocated without a charge.
+//   - Tail calls become ordinary calls, because gopher-lua panics if a tail call overflows the
+//     stack. The compiler always emits a return instruction after a tail call.
+func disableUnsafeFeatures(p *lua.FunctionProto) {
+	const opcodeShift = 26
+	p.IsVarArg &^= lua.VarArgNeedsArg
+	for i, instruction := range p.Code {
+		if int(instruction>>opcodeShift) == lua.OP_TAILCALL {
+			p.Code[i] = uint32(lua.OP_CALL)<<opcodeShift | instruction&(1<<opcodeShift-1)
+		}
+	}
+	for _, nested := range p.FunctionPrototypes {
+		disableUnsafeFeatures(nested)
+	}
 }
 
 func compileError(cause any) error {
@@ -70,10 +89,8 @@ func compileError(cause any) error {
 }
 
 // compact frees the spare capacity of a compiled function and its nested functions, and returns
-// their estimated size. It also disables the table "arg" of Lua 5.0, which gopher-lua would
-// allocate without a charge on every call of a variadic function.
+// their estimated size.
 func compact(p *lua.FunctionProto) (size int) {
-	p.IsVarArg &^= lua.VarArgNeedsArg
 	p.Code = slices.Clone(p.Code)
 	p.Constants = slices.Clone(p.Constants)
 	p.DbgSourcePositions = slices.Clone(p.DbgSourcePositions)

@@ -61,6 +61,25 @@ func TestScriptCannotCatchGoError(t *testing.T) {
 	}
 }
 
+func TestPanicEndsOnlyTheScript(t *testing.T) {
+	e := script.NewEngine()
+	s := mustCompile(t, e, `pcall(redis.call, "get", "a")`)
+	_, err := e.Run(t.Context(), s, nil, nil, func([]string) (resp.Value, error) { panic("defect") })
+	if want := "ERR internal error in a script: defect"; err == nil || err.Error() != want {
+		t.Errorf("Run returned %v, want %s", err, want)
+	}
+}
+
+func TestReadOnlyLibraries(t *testing.T) {
+	e := script.NewEngine()
+	for _, library := range []string{"_G", "redis", "string", "table", "math"} {
+		eval(t, e, "local t = "+library+" pcall(rawset, t, 1, 1) pcall(table.insert, t, 1) t[1] = 1")
+		if got := eval(t, e, "return #"+library); got != "0" {
+			t.Errorf("a later script found %s elements in %s, want 0", got, library)
+		}
+	}
+}
+
 func TestLoadLookupFlush(t *testing.T) {
 	e := script.NewEngine()
 	sha, err := e.Load("return 1")

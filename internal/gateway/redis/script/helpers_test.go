@@ -14,7 +14,7 @@ import (
 func fakeRedis(args []string) (resp.Value, error) {
 	switch strings.ToLower(args[0]) {
 	case "echo":
-		return resp.NewBulk(args[1]), nil
+		return resp.NewBulk(args[len(args)-1]), nil
 	case "ping":
 		return resp.NewStatus("PONG"), nil
 	case "get":
@@ -23,8 +23,8 @@ func fakeRedis(args []string) (resp.Value, error) {
 		return resp.NewInteger(-2), nil
 	case "mget":
 		return resp.NewArray(make([]resp.Value, len(args)-1)...), nil
-	case "config":
-		return resp.NewMap(resp.NewBulk("databases"), resp.NewBulk("16")), nil
+	case "hello":
+		return resp.NewMap(resp.NewBulk("mode"), resp.NewBulk("standalone")), nil
 	}
 	return resp.NewError("ERR Unknown Redis command called from script"), nil
 }

@@ -19,8 +19,8 @@ func redisConstants() map[string]lua.LValue {
 		"LOG_WARNING": lua.LNumber(logWarning),
 		"REPL_NONE":   lua.LNumber(0), "REPL_AOF": lua.LNumber(1), "REPL_SLAVE": lua.LNumber(2),
 		"REPL_REPLICA": lua.LNumber(2), "REPL_ALL": lua.LNumber(replAll),
-		// Scripts behave as they do in this version.
-		"REDIS_VERSION": lua.LString("7.0.0"), "REDIS_VERSION_NUM": lua.LNumber(0x070000),
+		// The version that INFO reports.
+		"REDIS_VERSION": lua.LString("7.2.0"), "REDIS_VERSION_NUM": lua.LNumber(0x070200),
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 
+	lua "github.com/yuin/gopher-lua"
 	"github.com/yuin/gopher-lua/ast"
 )
 
@@ -140,7 +141,7 @@ func (w *rewriter) expression(expr ast.Expr) ast.Expr {
 		// gopher-lua reads some literals with leading zeros as octal.
 		n, ok := parseNumber(e.Value)
 		if !ok {
-			reject(e, fmt.Sprintf("malformed number near '%s'", e.Value))
+			reject(e, "malformed number")
 		}
 		e.Value = strconv.FormatFloat(n, 'e', -1, 64)
 	case *ast.AttrGetExpr:
@@ -185,16 +186,21 @@ func (w *rewriter) concatenation(e *ast.StringConcatOpExpr) ast.Expr {
 
 // constructor rewrites "{a, [k] = v, f()}" to "table(size, {a, [key(k)] = v, values(f())})".
 func (w *rewriter) constructor(e *ast.TableExpr) ast.Expr {
-	size := tableBytes
+	size, items := tableBytes, 0
 	for i, field := range e.Fields {
 		field.Key, field.Value = w.expression(field.Key), w.expression(field.Value)
+		expands := field.Key == nil && i == len(e.Fields)-1 && isMultiple(field.Value)
+		if items > 0 && items%lua.FieldsPerFlush == 0 && (field.Key != nil || expands) {
+			// gopher-lua would overwrite the preceding items.
+			reject(e, fmt.Sprintf("a key, call or '...' directly after item %d of a table is not supported", items))
+		}
 		if field.Key != nil {
 			size += hashSlot
 			field.Key, field.Value = intrinsic(e, keyName, field.Key), single(field.Value)
 			continue
 		}
-		size += arraySlot
-		if i == len(e.Fields)-1 && isMultiple(field.Value) {
+		size, items = size+arraySlot, items+1
+		if expands {
 			values := identifier(e, valuesName)
 			field.Value = at(e, &ast.FuncCallExpr{Func: values, Args: []ast.Expr{field.Value}})
 		}

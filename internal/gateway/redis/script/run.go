@@ -67,6 +67,7 @@ func (r *run) protect(f func(l *lua.LState)) (raised lua.LValue) {
 	l, _ := r.engine.states.Get().(*lua.LState)
 	l.SetContext(r)
 	l.Push(&lua.LFunction{IsG: true, GFunction: func(l *lua.LState) int {
+		defer r.containPanic()
 		l.Panic = onError // PCall installs its own handler, so this cannot be set earlier
 		f(l)
 		return 0
@@ -74,11 +75,7 @@ func (r *run) protect(f func(l *lua.LState)) (raised lua.LValue) {
 	r.depth++
 	err := l.PCall(0, 0, nil)
 	r.depth--
-	if err != nil {
-		failure, ok := errors.AsType[*lua.ApiError](err)
-		if !ok || failure.Type == lua.ApiErrorPanic {
-			r.aborted = errorf("ERR internal error in the Lua interpreter: %v", failure.Object)
-		}
+	if failure, ok := errors.AsType[*lua.ApiError](err); ok {
 		raised = failure.Object
 	}
 	if r.aborted == nil { // an aborted state can have open upvalues
@@ -86,6 +83,18 @@ func (r *run) protect(f func(l *lua.LState)) (raised lua.LValue) {
 		r.engine.states.Put(l)
 	}
 	return raised
+}
+
+// containPanic turns a Go panic into an abort. PCall would let the script catch it, and can panic
+// again while it inspects the inconsistent state.
+func (r *run) containPanic() {
+	switch failure := recover().(type) {
+	case nil:
+	case *lua.ApiError:
+		panic(failure)
+	default:
+		r.abort(errorf("ERR internal error in a script: %v", failure))
+	}
 }
 
 // onError records the line of a Lua error, whose value is on top of the stack.

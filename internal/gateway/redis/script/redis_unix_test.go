@@ -1,0 +1,104 @@
+//go:build unix
+
+package script_test
+
+import (
+	"bufio"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/lockd/lockd/internal/gateway/redis/resp"
+)
+
+// TestExamplesMatchRedis checks the expected replies against a real Redis server. The wording of
+// errors differs between versions of Redis, so only their codes are compared.
+func TestExamplesMatchRedis(t *testing.T) {
+	examples := readExamples(t)
+	conn := startRedis(t)
+	replies := bufio.NewReader(conn)
+	for _, ex := range examples {
+		command := resp.NewArray()
+		for _, arg := range []string{"EVAL", ex.source, "2", "k1", "k2", "a", "010"} {
+			command.Elems = append(command.Elems, resp.NewBulk(arg))
+		}
+		if _, err := conn.Write(resp.Append(nil, command, 2)); err != nil {
+			t.Fatal(err)
+		}
+		reply := readReply(t, replies)
+		got, want := format(reply), ex.want
+		if reply.Kind == resp.Error {
+			got, want = strings.Fields(got)[0], strings.Fields(want)[0]
+		}
+		if got != want {
+			t.Errorf("scripts.txt:%d: %s\nRedis %s\n want %s", ex.line, ex.source, format(reply), ex.want)
+		}
+	}
+}
+
+// startRedis starts a server that listens only on a Unix socket, and connects to it.
+func startRedis(t *testing.T) net.Conn {
+	t.Helper()
+	if _, err := exec.LookPath("redis-server"); err != nil {
+		if os.Getenv("CI") == "true" {
+			t.Fatal(err)
+		}
+		t.Skip("redis-server is not installed")
+	}
+	t.Chdir(t.TempDir()) // a relative path stays below the length limit of socket addresses
+	cmd := exec.CommandContext(t.Context(), "redis-server", "--port", "0", "--unixsocket", "redis.sock", "--save", "")
+	out, err := cmd.StdoutPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = cmd.Wait() })
+	for log := bufio.NewScanner(out); log.Scan(); {
+		if strings.Contains(strings.ToLower(log.Text()), "ready to accept connections") {
+			break
+		}
+	}
+	conn, err := net.Dial("unix", "redis.sock")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = conn.Close() })
+	return conn
+}
+
+func readReply(t *testing.T, r *bufio.Reader) resp.Value {
+	t.Helper()
+	line, err := r.ReadString('\n')
+	if err != nil {
+		t.Fatal(err)
+	}
+	kind, text := line[0], strings.TrimSuffix(line[1:], "\r\n")
+	n, _ := strconv.ParseInt(text, 10, 64)
+	switch {
+	case kind == '+':
+		return resp.NewStatus(text)
+	case kind == '-':
+		return resp.NewError(text)
+	case kind == ':':
+		return resp.NewInteger(n)
+	case n < 0:
+		return resp.Value{}
+	case kind == '$':
+		data := make([]byte, n+2)
+		if _, err := io.ReadFull(r, data); err != nil {
+			t.Fatal(err)
+		}
+		return resp.NewBulk(string(data[:n]))
+	}
+	elems := make([]resp.Value, n)
+	for i := range elems {
+		elems[i] = readReply(t, r)
+	}
+	return resp.NewArray(elems...)
+}
