@@ -38,7 +38,7 @@ func TestPermissionTableListsAllCommands(t *testing.T) {
 	var walk func(commands []*cli.Command, prefix string)
 	walk = func(commands []*cli.Command, prefix string) {
 		for _, c := range commands {
-			if len(c.Subcommands) == 0 && !c.Hidden {
+			if c.Action != nil && !c.Hidden {
 				existing = append(existing, prefix+c.Name)
 			}
 			walk(c.Subcommands, prefix+c.Name+" ")
@@ -57,6 +57,7 @@ func TestPermissionTableListsAllCommands(t *testing.T) {
 func TestCommandPermissions(t *testing.T) {
 	skipIfShort(t)
 	permissions := docgen.Permissions(t, docPath("security.md"), "Commands")
+	delete(permissions, "gateway") // runs until it is stopped; see TestGatewayIdentity
 	maps.DeleteFunc(permissions,
 		func(_ string, requirement docgen.Requirement) bool { return requirement.Scope == "without a cluster" })
 	allowedIdentity := func(command string) string { return "with:" + command }

@@ -23,11 +23,11 @@ import (
 // offlineCommands lists the commands that do not connect to a cluster, with their subcommands.
 var offlineCommands = []string{
 	"serve", "version", "man", "completion", "setup", "tls", "keyring generate", "access credential", "access check",
-	"snapshot inspect", "snapshot restore", "cluster recover",
+	"snapshot inspect", "snapshot restore", "cluster recover", "gateway kubeconfig",
 }
 
 // textCommands lists the commands whose output has no JSON form.
-var textCommands = []string{"serve", "man", "completion", "keyring generate", "access credential"}
+var textCommands = []string{"serve", "gateway", "man", "completion", "keyring generate", "access credential"}
 
 // serveEquivalents maps a global flag to the node settings that it is mistaken for.
 var serveEquivalents = map[string][]string{
@@ -72,10 +72,10 @@ func (c *cmdContext) warnf(format string, args ...any) {
 	}
 }
 
-// warnHarmlessf is like warnf, for input that does not change the result. Except for a node, it
+// warnHarmlessf is like warnf, for input that does not change the result. Except for a service, it
 // prints only on a terminal or with --verbose, because cron emails any output.
 func (c *cmdContext) warnHarmlessf(format string, args ...any) {
-	if c.isOneOf("serve") || c.Verbose || terminal.IsTerminal(c.Stderr) {
+	if c.isOneOf("serve", "gateway") || c.Verbose || terminal.IsTerminal(c.Stderr) {
 		c.warnf(format, args...)
 	}
 }
@@ -119,6 +119,7 @@ func (c *cmdContext) checkIgnoredFlags(settings *config.Config) error {
 		case !c.ignoresFlag(name), name == "output" && !c.JSON:
 		case c.isOneOf("tls", "setup") && slices.Contains([]string{"cacert", "cert", "key"}, name):
 			return c.usageErrorf("--%s is for connecting to a cluster and has no effect on this command", name)
+		case c.isOneOf("gateway kubeconfig") && kubeconfigEquivalents[name] != "": // reported by the command
 		case c.isOneOf("serve") && c.replacesSetting(settings, name):
 			return c.usageErrorf("--%s is for connecting to a cluster; to configure this node, use --%s",
 				name, strings.Join(serveEquivalents[name], " or --"))
@@ -188,6 +189,8 @@ func (c *cmdContext) isCritical(settings *config.Config, name string) bool {
 		return c.isOneOf("lock", "elect", "lease")
 	case "config", "data-dir", "token-floor", "name", "cluster-name", "initial-cluster":
 		return c.isOneOf("snapshot restore", "cluster recover")
+	case "tls-cert", "tls-key", "tls-client-ca", "require-credential":
+		return c.isOneOf("gateway")
 	default:
 		return false
 	}

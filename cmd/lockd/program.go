@@ -56,7 +56,7 @@ func (p *program) run(ctx context.Context, args []string) int {
 		return 0
 	case err != nil:
 		return p.reportError(err)
-	case len(line.Last().Commands) > 0: // a command or subcommand is missing
+	case line.Last().NeedsSubcommand(): // a command or subcommand is missing
 		if len(args) > 0 {
 			return p.reportError(line.UsageError("missing command: use " + cmdline.JoinNames(line.Last().Commands)))
 		}
@@ -120,6 +120,7 @@ lockd show jobs/nightly                    # list holders and waiters`,
 			p.sessionCommand(),
 			p.statusCommand(),
 			p.serveCommand(),
+			p.gatewayCommand(),
 			p.healthCommand(),
 			p.doctorCommand(),
 			p.clusterCommand(),

@@ -5,11 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"os"
 	"os/signal"
 	"runtime"
-	"runtime/debug"
 	"sync"
 	"syscall"
 	"time"
@@ -17,11 +15,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
-	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/systemd"
 	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/observability/telemetry"
-	"github.com/lockd/lockd/internal/platform/netaddr"
 	"github.com/lockd/lockd/internal/security/audit"
 	"github.com/lockd/lockd/lockd"
 )
@@ -64,15 +60,10 @@ func (p *program) serveCommand() *cli.Command {
 	}
 }
 
-// signalBuffer is the number of unhandled signals to buffer.
-const signalBuffer = 16
-
-// A daemon runs a node, and manages its logging, certificates, signals and configuration reloads.
+// A daemon runs a node, and manages its certificates, audit log and configuration reloads.
 type daemon struct {
-	*cmdContext
+	service
 	settings *config.Config
-	level    *slog.LevelVar
-	log      *slog.Logger
 	tls      *config.TLS
 
 	server            *lockd.Server
@@ -84,7 +75,7 @@ func runServe(ctx context.Context, c *cmdContext) error {
 	if _, err := c.args(); err != nil {
 		return err
 	}
-	d := &daemon{cmdContext: c, level: new(slog.LevelVar), startedOnTerminal: terminal.IsTerminal(c.Stderr)}
+	d := &daemon{service: service{cmdContext: c}, startedOnTerminal: terminal.IsTerminal(c.Stderr)}
 	if !c.flags.Bool("check-config") {
 		c.deferredWarnings = new([]string) // for the log, whose format is not known yet
 	}
@@ -103,19 +94,7 @@ func runServe(ctx context.Context, c *cmdContext) error {
 	if c.flags.Bool("check-config") {
 		return d.printSettings(c.Stdout)
 	}
-	err = d.run(ctx, cfg)
-	switch {
-	case errors.Is(err, netaddr.ErrInUse):
-		return &exit.Error{
-			Code: exit.Failure,
-			Err:  err,
-			Hint: "another process, possibly another lockd, is using the port (see ss -ltnup); " +
-				"stop it or choose another port",
-		}
-	case errors.Is(err, netaddr.ErrNotAvailable):
-		return &exit.Error{Code: exit.Failure, Err: err, Hint: "use an address of this host (see ip address)"}
-	}
-	return err
+	return withListenHint(d.run(ctx, cfg))
 }
 
 func (d *daemon) printSettings(w io.Writer) error {
@@ -128,10 +107,6 @@ func (d *daemon) printSettings(w io.Writer) error {
 	return nil
 }
 
-// heapPercent is the share of the container's memory limit that the Go runtime may use. The rest is
-// headroom for memory that the runtime does not track.
-const heapPercent = 90
-
 // raiseGOMAXPROCS adds config.DiskThreads to the runtime's default, unless the environment sets
 // GOMAXPROCS.
 func raiseGOMAXPROCS() {
@@ -143,17 +118,13 @@ func raiseGOMAXPROCS() {
 // run runs the node until a signal stops it.
 func (d *daemon) run(ctx context.Context, cfg lockd.Config) error {
 	raiseGOMAXPROCS()
-	// A soft limit makes the garbage collector work harder near the container's memory limit, which
-	// avoids an OOM kill.
-	if os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(int64(lockd.MemoryLimit() / 100 * heapPercent))
-	}
+	setSoftMemoryLimit()
 	level, err := config.ParseLogLevel(d.settings.LogLevel)
 	if err != nil {
 		return err
 	}
 	d.level.Set(level)
-	t := d.setUpTelemetry(ctx)
+	t := d.setUpTelemetry(ctx, telemetry.Options{Service: "lockd", Instance: d.settings.Name}, d.settings.LogFormat)
 	defer d.flushTelemetry(ctx, t)
 	if err := setTimerSlack(); err != nil {
 		d.log.Debug("cannot set timer slack; CPU usage may be slightly higher", "error", err)
@@ -190,7 +161,14 @@ func (d *daemon) run(ctx context.Context, cfg lockd.Config) error {
 	sigs := make(chan os.Signal, signalBuffer)
 	signal.Notify(sigs, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer signal.Stop(sigs)
-	wg.Go(func() { d.handleSignals(ctx, sigs, stop, server.Close, stopped) })
+	actions := signalActions{
+		reload: d.reload, isOrphaned: d.isOrphaned, forceStop: server.Close,
+		stop: func() {
+			d.notifyStopping(ctx, d.settings.DrainTimeout)
+			stop()
+		},
+	}
+	wg.Go(func() { d.handleSignals(sigs, actions, stopped) })
 	// Certificates are also reloaded during a shutdown, which --protect-quorum can delay for hours.
 	reloadCtx, stopReloading := context.WithCancel(ctx)
 	defer stopReloading()
@@ -198,33 +176,6 @@ func (d *daemon) run(ctx context.Context, cfg lockd.Config) error {
 	defer d.runAudit(ctx, &wg)()
 	wg.Go(func() { d.notifyStartup(runCtx, server, serving) })
 	return server.Run(runCtx)
-}
-
-// setUpTelemetry creates the logger and the exporters that the environment configures.
-func (d *daemon) setUpTelemetry(ctx context.Context) *telemetry.Telemetry {
-	t := telemetry.Setup(ctx,
-		telemetry.Options{Service: "lockd", Version: version(), Instance: d.settings.Name, Logs: d.logHandler()})
-	d.log = t.Logger
-	if t.Err != nil {
-		d.log.Warn("ignoring invalid telemetry configuration", "error", t.Err)
-	}
-	return t
-}
-
-// flushTelemetry exports the remaining telemetry. A failure is logged and does not affect the exit
-// code.
-func (d *daemon) flushTelemetry(ctx context.Context, t *telemetry.Telemetry) {
-	if err := t.Shutdown(context.WithoutCancel(ctx)); err != nil {
-		d.log.Warn("failed to flush traces and metrics", "error", err)
-	}
-}
-
-func (d *daemon) logHandler() slog.Handler {
-	options := &slog.HandlerOptions{Level: d.level}
-	if d.settings.LogFormat == "json" {
-		return slog.NewJSONHandler(d.Stderr, options)
-	}
-	return slog.NewTextHandler(d.Stderr, options)
 }
 
 // notifyStartup reports the startup progress to systemd until the node is serving.
@@ -249,51 +200,10 @@ func (d *daemon) notifyStartup(ctx context.Context, server *lockd.Server, servin
 	s.Run(ctx, serving)
 }
 
-// notifyStopping asks systemd to allow enough time for a graceful shutdown.
-func (d *daemon) notifyStopping(ctx context.Context) {
-	timeout := d.settings.DrainTimeout + telemetry.ShutdownTimeout + closeTimeout
-	if err := systemd.Notify(ctx,
-		fmt.Sprintf("STOPPING=1\nEXTEND_TIMEOUT_USEC=%d", timeout.Microseconds())); err != nil {
-		d.log.Warn("failed to notify systemd", "error", err)
-	}
-}
-
 // isOrphaned reports whether a dev node has lost the terminal that it was started on. Such a node
 // exits on SIGHUP to free its ports.
 func (d *daemon) isOrphaned() bool {
 	return d.settings.Dev && d.startedOnTerminal && !terminal.IsTerminal(d.Stderr)
-}
-
-// handleSignals handles reload and shutdown signals until stopped is closed.
-func (d *daemon) handleSignals(
-	ctx context.Context,
-	sigs <-chan os.Signal,
-	stop func(),
-	forceStop func() error,
-	stopped <-chan struct{},
-) {
-	stopSignals := 0
-	for {
-		select {
-		case s := <-sigs:
-			if s == syscall.SIGHUP && !d.isOrphaned() {
-				d.reload()
-				continue
-			}
-			if stopSignals++; stopSignals == 1 {
-				d.log.Info("shutting down gracefully; send another signal to stop immediately", "signal", s.String())
-				d.notifyStopping(ctx)
-				stop()
-				continue
-			}
-			d.log.Warn("stopping immediately", "signal", s.String())
-			if err := forceStop(); err != nil {
-				d.log.Error("failed to stop immediately", "error", err)
-			}
-		case <-stopped:
-			return
-		}
-	}
 }
 
 // reload reloads the settings and applies those that do not require a restart.
@@ -327,12 +237,6 @@ func (d *daemon) reload() {
 	d.settings = newSettings
 	d.logWarnings(newSettings.Warnings())
 	d.log.Info("reloaded settings", "changed", changedKeys, "after_restart", restartKeys)
-}
-
-func (d *daemon) logWarnings(warnings []string) {
-	for _, warning := range warnings {
-		d.log.Warn("ignoring input", "problem", warning)
-	}
 }
 
 // auditReopenTimeout limits the time to reopen the audit log.

@@ -188,18 +188,16 @@ func TestServeReportsPortInUse(t *testing.T) {
 // TestServeSecondSignal checks that the first signal starts a graceful shutdown and the second
 // stops the node immediately.
 func TestServeSecondSignal(t *testing.T) {
-	d := &daemon{
-		settings:   &config.Config{},
-		cmdContext: &cmdContext{program: newProgram(nil, io.Discard, io.Discard)},
-		log:        slog.New(slog.DiscardHandler),
-	}
+	s := &service{log: slog.New(slog.DiscardHandler)}
 	signals, stopped := make(chan os.Signal), make(chan struct{})
 	shutdown, aborted := make(chan struct{}), make(chan struct{})
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		d.handleSignals(t.Context(), signals, func() { close(shutdown) },
-			func() error { close(aborted); return nil }, stopped)
+		s.handleSignals(signals, signalActions{
+			stop:      func() { close(shutdown) },
+			forceStop: func() error { close(aborted); return nil },
+		}, stopped)
 	}()
 	signals <- syscall.SIGTERM
 	<-shutdown

@@ -120,7 +120,7 @@ func Serve(
 			_ = server.Close()
 		}
 	}()
-	listener = newLimitListener(listener, maxConnections)
+	listener = NewLimitListener(listener, maxConnections)
 	if tlsConfig != nil {
 		// TLS must be the outermost layer, because net/http sets Request.TLS only for a *tls.Conn.
 		listener = tls.NewListener(listener, tlsConfig)

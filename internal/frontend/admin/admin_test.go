@@ -210,7 +210,7 @@ func TestConnectionLimit(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := newLimitListener(inner, 2)
+	l := NewLimitListener(inner, 2)
 	defer func() { _ = l.Close() }()
 	accepted := make(chan net.Conn)
 	go func() {

@@ -12,7 +12,8 @@ type limitListener struct {
 	sem chan struct{}
 }
 
-func newLimitListener(l net.Listener, limit int) *limitListener {
+// NewLimitListener returns a listener that closes new connections while limit connections are open.
+func NewLimitListener(l net.Listener, limit int) net.Listener {
 	return &limitListener{Listener: l, sem: make(chan struct{}, limit)}
 }
 

@@ -41,7 +41,11 @@ type Level struct {
 	Commands         []*cli.Command
 	args             []string // flags on the command line, as --name=value
 	hasSplitArgument bool
+	hasAction        bool
 }
+
+// NeedsSubcommand reports whether the command only groups its subcommands.
+func (l *Level) NeedsSubcommand() bool { return len(l.Commands) > 0 && !l.hasAction }
 
 // OverriddenFlags returns the single-value flags that were repeated with different values. The last
 // value of such a flag takes effect.
@@ -220,6 +224,7 @@ func (line *Line) parseWord(word string) error {
 		if c.HasName(word) {
 			line.Levels = append(line.Levels, Level{
 				Name: c.Name, Flags: c.Flags, Commands: c.Subcommands, hasSplitArgument: c.ArgsUsage == SplitArgument,
+				hasAction: c.Action != nil,
 			})
 			return nil
 		}

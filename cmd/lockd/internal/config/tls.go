@@ -96,7 +96,7 @@ func warnBeforeExpiry(ctx context.Context, log *slog.Logger, validity func() (no
 		notBefore, notAfter := validity()
 		if now := time.Now(); certs.ExpiresSoon(notBefore, notAfter, now) &&
 			(warnedExpiry != notAfter || now.Sub(warnedAt) >= expiryWarnInterval) {
-			log.WarnContext(ctx, "certificate expires soon; replace the file and the node will reload it",
+			log.WarnContext(ctx, "certificate expires soon; replace the file and lockd will reload it",
 				"not_after", notAfter, "left", apitypes.ApproxDuration(notAfter.Sub(now)))
 			warnedAt, warnedExpiry = now, notAfter
 		}
