@@ -112,6 +112,12 @@ func (x *execution) lockName(key string) string {
 
 // load returns the state of a lock.
 func (x *execution) load(name string) (key, error) {
+	if x.hideBreaking {
+		// A guess would not show the break. The TTL is never guessed, so this forces a read.
+		if _, err := x.tx.TTL(name); err != nil {
+			return key{}, err
+		}
+	}
 	k, err := x.tx.Get(name)
 	if x.hideBreaking && k.Breaking {
 		k.Foreign, k.Value = true, nil
