@@ -450,7 +450,7 @@ func TestInvalidArguments(t *testing.T) {
 			"session of another client": func() error {
 				return errOf(c.Lock(ctx, "a", client.InSession(other.Session())))
 			},
-			"short lease TTL": func() error { return errOf(c.AcquireLease(ctx, "a", time.Millisecond)) },
+			"short lease TTL": func() error { return errOf(c.AcquireLease(ctx, "a", time.Microsecond)) },
 			"zero lease TTL":  func() error { return errOf(c.TryLease(ctx, "a", 0)) },
 			"short session TTL": func() error {
 				return errOf(c.NewSession(ctx, client.SessionConfig{TTL: time.Millisecond}))

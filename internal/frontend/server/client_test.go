@@ -153,7 +153,7 @@ func TestInvalidCommands(t *testing.T) {
 				"wait",
 			},
 			{"lease too short", func() wire.Message {
-				return acquireWith(func(m *wire.Acquire) { m.Lease, m.LeaseTTL = wire.ID{1}, time.Millisecond })
+				return acquireWith(func(m *wire.Acquire) { m.Lease, m.LeaseTTL = wire.ID{1}, time.Microsecond })
 			}, wire.Invalid, "lease_ttl"},
 			{
 				"unknown mode",

@@ -64,6 +64,25 @@ func TestNearDeadlineFiresOnTime(t *testing.T) {
 	})
 }
 
+func TestKeyWithoutExpiryCausesNoTicks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := newFakeNode(t)
+		node.becomeLeader(1)
+		node.mustPropose(&locktable.Upgrade{Term: 1, Version: locktable.VersionKeys}, locktable.OK)
+		request := locktable.Request{Session: node.open(1, 0), Seq: 1}
+		node.mustPropose(&locktable.UpdateKeys{Request: request, Keys: []locktable.KeyUpdate{
+			{Name: "unlimited", Action: locktable.KeyPut, TTL: locktable.Forever},
+			{Name: "short", Action: locktable.KeyPut, TTL: 5 * time.Millisecond},
+		}}, locktable.OK)
+		start, before := node.elapsed(), get(node, func() int { return len(node.proposals) })
+		time.Sleep(ttl / 2)
+		ticks := get(node, func() []time.Duration { return node.proposedAt[before:] })
+		if len(ticks) != 1 || ticks[0] != start+5*time.Millisecond {
+			t.Errorf("got ticks at %v, want one at %v for the short key", ticks, start+5*time.Millisecond)
+		}
+	})
+}
+
 // An iteration can run after a tick was applied but before its proposer has called TickDone. A
 // deadline that is due in that iteration must get its tick immediately after TickDone.
 func TestDeadlineDuringTickIsNotDelayed(t *testing.T) {
