@@ -15,6 +15,7 @@ import (
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 	"github.com/lockd/lockd/lockd/locktable"
 )
@@ -36,7 +37,9 @@ This ensures that even a disconnected holder has stopped relying on the lock.
 
 A lease is never shortened, because its holder relies on it without contacting
 the cluster. It cannot be renewed past the grace period, and ends when its
-holder releases it or it expires.
+holder releases it or it expires. The same applies to the key of a Redis or
+Kubernetes client. A key without an expiry is freed only by its client or by
+--now, so the command fails if such a key still exists after --grace.
 
 The holder, watchers and the history see the reason and the operator's
 --identity. With access rules, they also see the authenticated identity.
@@ -128,7 +131,7 @@ func runBreak(ctx context.Context, c *cmdContext) error {
 		}
 		c.Infof("waiting; use --no-wait to return at this point, or --now to free the lock immediately " +
 			"(unsafe without fencing)")
-		return c.waitForBreak(ctx, cl, name, h)
+		return c.waitForBreak(ctx, cl, name, h, opts.Grace)
 	})
 }
 
@@ -188,8 +191,11 @@ func (c *cmdContext) holderToBreak(ctx context.Context, cl *client.Client, name 
 	}
 }
 
-// waitForBreak polls until the broken hold h has ended.
-func (c *cmdContext) waitForBreak(ctx context.Context, cl *client.Client, name string, h client.Holder) error {
+// waitForBreak polls until the broken hold h has ended. It fails if h is a key that has no expiry
+// after the grace period, because the wait could be endless.
+func (c *cmdContext) waitForBreak(
+	ctx context.Context, cl *client.Client, name string, h client.Holder, grace time.Duration,
+) error {
 	const pollInterval = 200 * time.Millisecond
 	start := time.Now()
 	for {
@@ -203,10 +209,35 @@ func (c *cmdContext) waitForBreak(ctx context.Context, cl *client.Client, name s
 			c.Infof("revoked %q from %s after %s", name, h.Identity, apitypes.ApproxDuration(time.Since(start)))
 			return nil
 		}
+		if h.IsKey && time.Since(start) >= grace {
+			if err := c.checkKeyExpires(ctx, cl, name, h.Token); err != nil {
+				return err
+			}
+		}
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-time.After(pollInterval):
 		}
+	}
+}
+
+// checkKeyExpires returns an error if the key with the given token exists and has no expiry. It
+// reads the key again, because its client may have added or removed the expiry.
+func (c *cmdContext) checkKeyExpires(ctx context.Context, cl *client.Client, name string, token uint64) error {
+	ctx, cancel := context.WithTimeout(ctx, c.timeout())
+	defer cancel()
+	info, err := cl.Get(ctx, name)
+	if err != nil && !errors.Is(err, client.ErrNotFound) {
+		return err
+	}
+	if len(info.Holders) == 0 || info.Holders[0].Token != token || !apitypes.NeverExpires(info.Holders[0]) {
+		return nil
+	}
+	return &exit.Error{
+		Code: exit.Failure,
+		Err:  fmt.Errorf("break %q: the key has no expiry, and its client did not delete it in the grace period", name),
+		Hint: "if the client has finished, run: " +
+			output.Sanitize(formatCommand("break", name, fmt.Sprintf("--token %d --now", token))),
 	}
 }

@@ -43,6 +43,9 @@ func explainBreak(name string, h client.Holder, grace, ttl time.Duration) (lines
 		addf("%q is already being broken %s; %s", name, describeBreak(h.Broken), effect)
 		grace = min(grace, remaining)
 	}
+	if h.IsKey {
+		return append(lines, explainKeyBreak(name, h, grace)...)
+	}
 	if h.Session == (client.SessionID{}) {
 		addf("%s holds %q as a lease (held for %s) and is notified at its next renewal",
 			h.Identity, name, approx(h.Since))
@@ -76,6 +79,23 @@ func explainBreak(name string, h client.Holder, grace, ttl time.Duration) (lines
 		addf(prefix+"%s (the grace period)", approx(grace))
 	}
 	return lines
+}
+
+// explainKeyBreak is the part of explainBreak that applies to a key.
+func explainKeyBreak(name string, h client.Holder, grace time.Duration) []string {
+	approx := apitypes.ApproxDuration
+	holder := fmt.Sprintf("%s holds %q as a %s (held for %s) and cannot be notified",
+		h.Identity, name, apitypes.KeyNoun(h), approx(h.Since))
+	switch {
+	case apitypes.NeverExpires(h):
+		return []string{holder, "the key has no expiry, so the break ends only if the client deletes the key"}
+	case h.Left >= grace:
+		return []string{holder, fmt.Sprintf(
+			"the break can take up to %s, until the key expires: its client may rely on it until then", approx(h.Left))}
+	}
+	return []string{holder, fmt.Sprintf(
+		"the break can take up to %s: the key expires in %s, but can be renewed during the grace period",
+		approx(grace), approx(h.Left))}
 }
 
 // reportPreviousBreak prints a notice if the hold before a grant was broken.

@@ -30,9 +30,9 @@ you compare nodes, the command shows the node's last log entry before it asks
 for confirmation. The node becomes the first node of a new cluster and keeps
 every entry in its log. Entries that were stored only on other nodes are lost.
 
-Recovery ends all sessions but preserves leases and values. Every new fencing
-token is higher than all tokens of the old cluster. The command keeps the
-previous contents of the data directory in a backup directory.
+Recovery ends all sessions but preserves leases, keys and values. Every new
+fencing token is higher than all tokens of the old cluster. The command keeps
+the previous contents of the data directory in a backup directory.
 
 Afterward, start the recovered node with its usual configuration. Then start the
 other nodes with empty data directories. Never start a node with its old data
@@ -94,11 +94,14 @@ func (c *cmdContext) recoverCluster(ctx context.Context) error {
 			TokenSeed:     result.Seed,
 			HasEmbargo:    result.Wait,
 			EmbargoMillis: apitypes.Milliseconds(result.WaitFor),
+
+			KeysWithoutExpiry: result.KeysWithoutExpiry,
 		})
 	}
 	c.Infof("recovered %s as node %s of a new cluster %q at index %d; new fencing tokens start above %d",
 		options.DataDir, result.Name, result.ClusterName, result.Index, result.Seed)
 	c.printEmbargo(result.WaitFor, result.RemainingEmbargo)
+	c.warnAboutKeysWithoutExpiry(result.KeysWithoutExpiry)
 	c.printNextSteps(result.Name, result.Before)
 	return nil
 }
@@ -117,6 +120,8 @@ type recoveryView struct {
 	TokenSeed     uint64   `json:"tokens_above"`
 	HasEmbargo    bool     `json:"waits"`
 	EmbargoMillis int64    `json:"wait_ms"`
+
+	KeysWithoutExpiry int `json:"keys_without_expiry,omitempty"`
 }
 
 // confirmRecovery describes the old cluster and requests confirmation, unless --yes is set.

@@ -252,8 +252,9 @@ func runLeaseShow(ctx context.Context, c *cmdContext) error {
 		if err != nil {
 			return err
 		}
-		i := slices.IndexFunc(info.Holders,
-			func(h client.Holder) bool { return h.Lease != client.LeaseID{} && h.Token == ref.Token })
+		i := slices.IndexFunc(info.Holders, func(h client.Holder) bool {
+			return h.Token == ref.Token && h.Lease != client.LeaseID{} && !h.IsKey && h.Retained == client.EndUnknown
+		})
 		if i < 0 {
 			return fmt.Errorf("lease on %q: %w", ref.Name, client.ErrNotHeld)
 		}

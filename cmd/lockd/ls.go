@@ -73,8 +73,9 @@ the start of a name, not a pattern.
 
 HOLDER, AGE and STATUS describe the oldest holder. STATUS is connected,
 unresponsive, disconnected, lease or unknown, followed by ",breaking" while a
-break is pending. A terminal narrower than 120 columns omits KIND and TOKEN,
-and shows a semaphore's HELD as holders/slots.
+break is pending. The key of a Redis or Kubernetes client is listed as a lease,
+with ",no-expiry" if it lasts until it is deleted. A terminal narrower than 120
+columns omits KIND and TOKEN, and shows a semaphore's HELD as holders/slots.
 
 --host, --holder and --older-than filter by holder: a lock is listed only if one
 of its holders matches all the filters that you set. If several holders of a
@@ -182,6 +183,9 @@ func holderCells(s client.Summary) (age, status, holder string) {
 		return "-", "-", "-"
 	}
 	status = s.Liveness.State.String()
+	if apitypes.LivenessNeverExpires(s.Liveness) {
+		status += ",no-expiry"
+	}
 	if s.Breaking {
 		status += ",breaking"
 	}

@@ -112,6 +112,10 @@ func formatHoldEnd(h client.Holder) string {
 		return fmt.Sprintf("%s; lock-delay for %s", h.Ended, apitypes.ApproxDuration(h.Left))
 	case h.Retained != client.EndUnknown:
 		return "minimum hold, in " + apitypes.ApproxDuration(h.Left)
+	case apitypes.NeverExpires(h):
+		return "key, no expiry"
+	case h.IsKey:
+		return "key, in " + apitypes.ApproxDuration(h.Left)
 	case h.Lease != client.LeaseID{}:
 		return "lease, in " + apitypes.ApproxDuration(h.Left)
 	default:

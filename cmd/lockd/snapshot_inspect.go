@@ -47,6 +47,7 @@ type snapshotView struct {
 	// RemainingEmbargoMillis is the part of an embargo that remained when the snapshot was saved.
 	// An embargo is the period after a restore or recovery during which a cluster grants no locks.
 	RemainingEmbargoMillis int64 `json:"grants_in_ms,omitempty"`
+	KeysWithoutExpiry      int   `json:"keys_without_expiry,omitempty"`
 }
 
 func newSnapshotView(file string, info lockd.SnapshotInfo) snapshotView {
@@ -64,6 +65,7 @@ func newSnapshotView(file string, info lockd.SnapshotInfo) snapshotView {
 		hex.EncodeToString(info.Incarnation[:]),
 		append([]string{}, info.Voters...),
 		apitypes.Milliseconds(info.RemainingEmbargo),
+		info.KeysWithoutExpiry,
 	}
 }
 
@@ -103,6 +105,11 @@ func runSnapshotInspect(_ context.Context, c *cmdContext) error {
 	}
 	for _, v := range info.Voters {
 		if err := l.Add(nil, "voter", v); err != nil {
+			return err
+		}
+	}
+	if info.KeysWithoutExpiry > 0 {
+		if err := l.Add(nil, "keys without expiry", strconv.Itoa(info.KeysWithoutExpiry)); err != nil {
 			return err
 		}
 	}

@@ -28,8 +28,8 @@ data directories.
 FILE is a snapshot file, which may be compressed with gzip, or the data
 directory of a stopped node. Use - as FILE to read standard input.
 
-A restore ends all sessions and keeps the leases in the snapshot. Every new
-fencing token is higher than all tokens of the old cluster.
+A restore ends all sessions and keeps the leases and keys in the snapshot. Every
+new fencing token is higher than all tokens of the old cluster.
 
 ` + embargoHelp + `
 
@@ -189,8 +189,19 @@ func (c *cmdContext) printRestored(opts *lockd.RestoreOptions, result *lockd.Res
 		c.Infof("leases acquired or renewed after the snapshot are lost: their locks can be granted again once " +
 			"the embargo ends, so only resources that check fencing tokens are safe")
 	}
+	c.warnAboutKeysWithoutExpiry(result.KeysWithoutExpiry)
 	c.printNextSteps(opts.Name, oldDataDir)
 	return nil
+}
+
+// warnAboutKeysWithoutExpiry reports keys that a restore or recovery may have brought back after
+// their clients deleted them.
+func (c *cmdContext) warnAboutKeysWithoutExpiry(count int) {
+	if count > 0 {
+		c.Infof(`the new cluster has %s without an expiry, which may belong to finished clients; `+
+			`"lockd ls" marks such keys with no-expiry, and "lockd break --now" frees them`,
+			output.Plural(count, "key", "keys"))
+	}
 }
 
 func (c *cmdContext) restoreOptions() (opts lockd.RestoreOptions, err error) {

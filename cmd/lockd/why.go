@@ -186,6 +186,9 @@ func formatEstimate(w client.Explanation) string {
 	if w.Expected == 0 {
 		return fmt.Sprintf("unknown; the current hold is longer than any of the last %d", w.Holds)
 	}
-	return fmt.Sprintf("about %s, based on the last %d holds",
-		apitypes.ApproxDuration(w.Expected.Round(time.Second)), w.Holds)
+	wait := max(w.Expected, time.Millisecond)
+	if wait >= time.Second {
+		wait = wait.Round(time.Second)
+	}
+	return fmt.Sprintf("about %s, based on the last %d holds", apitypes.ApproxDuration(wait), w.Holds)
 }

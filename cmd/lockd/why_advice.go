@@ -67,6 +67,13 @@ func advise(e client.Explanation, h client.Holder) (advice, command string) {
 	breakCommand := func(flags string) string {
 		return formatCommand("break", e.Lock.Name, fmt.Sprintf("--token %d %s", h.Token, flags))
 	}
+	if h.IsKey {
+		advice, flags := adviseOnKey(e, h)
+		if flags == "" {
+			return advice, ""
+		}
+		return advice, breakCommand(flags)
+	}
 	switch classifyHolder(e, h) {
 	case holderBreaking:
 		if h.Lease != (client.LeaseID{}) {
@@ -108,8 +115,9 @@ func advise(e client.Explanation, h client.Holder) (advice, command string) {
 	case holderHealthy:
 		return describeAlive(h) + ". Wait, or contact the person who runs it.", ""
 	case holderRetained:
-		return "The holder has finished, but requested a minimum hold time (--at-least). " +
-			"Wait until that time has passed, or free the lock now:", breakCommand("--reason 'job has finished'")
+		return "The holder has finished, but requested a minimum hold time (--at-least) or a delayed release " +
+				"(--after). Wait until that time has passed, or free the lock now:",
+			breakCommand("--reason 'job has finished'")
 	case holderEnded:
 	}
 	return "The hold has ended. No action is needed: the lock is available after the lock-delay.", ""

@@ -145,7 +145,8 @@ func TestShowHolderFields(t *testing.T) {
 	disconnected, lease := sampleHolder(), sampleHolder()
 	disconnected.Liveness.State, lease.Lease = client.LivenessDisconnected, client.LeaseID{1}
 	synctest.Test(t, func(t *testing.T) {
-		fields.Check(t, []client.Holder{disconnected, lease}, omitted, func(h client.Holder) string {
+		samples := []client.Holder{disconnected, lease, sampleKey("redis", time.Hour, 0)}
+		fields.Check(t, samples, omitted, func(h client.Holder) string {
 			info := client.LockInfo{Holders: []client.Holder{h}}
 			return mustCapture(t, false, func(c *cmdContext) error { return c.printLock(info) })
 		})

@@ -88,10 +88,13 @@ func TestEveryFieldIsShown(t *testing.T) {
 		{"waiters", "queue", reflect.TypeFor[apitypes.Waiter]()},
 	} {
 		for _, path := range jsonFields(kind.goType) {
-			// The two kinds of end reason exclude each other and replace other fields.
+			// These fields exclude each other and replace other fields.
 			activate := func(lock object) {
+				if path == "key" { // only a lease can be a key
+					first(lock["holders"])["liveness"] = object{"state": "lease", "keepalive_age_ms": 0}
+				}
 				maps.DeleteFunc(first(lock["holders"]), func(name string, _ any) bool {
-					return name != path && (name == "ended" || name == "retained")
+					return name != path && (name == "ended" || name == "retained" || name == "no_expiry")
 				})
 			}
 			unchanged := render(kind.section, activate)

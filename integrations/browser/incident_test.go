@@ -13,6 +13,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/security/impersonate"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
@@ -186,6 +187,28 @@ func TestUnusuallyLongHold(t *testing.T) {
 	page.followFinding("Held far longer than usual")
 	page.waitForText("[data-key=findings]", "The holder is alive")
 	page.waitForText("#holders ~ table", "without another")
+}
+
+func TestKeyWithoutExpiry(t *testing.T) {
+	t.Parallel()
+	c := testcluster.Start(t, 1)
+	c.WaitUpgraded()
+	ctx := impersonate.NewContext(t.Context(), impersonate.Principal{Identity: "web1", Program: "redis"})
+	key := client.KeyUpdate{Name: "cron", Action: client.KeyPut, TTL: client.NoExpiry}
+	if _, err := connect(t, c.Endpoints(), "gateway").UpdateKeys(ctx, key); err != nil {
+		t.Fatal(err)
+	}
+	enqueue(t, c, "cron")
+	page := openTab(t, c.Addresses(0).HTTP, 1280)
+	page.followFinding("Key has no expiry")
+	page.waitForText("#holders ~ table .badge", "Redis key")
+	page.waitForText("#holders ~ table", "when its client deletes it")
+	page.click("#holders ~ table button")
+	page.waitForText("dialog", "Its Redis key has no expiry")
+	choices := eval[string](page, `[...document.querySelectorAll('#grace option')].map((o) => o.value).join()`)
+	if choices != "now" {
+		t.Errorf("got the choices %q, want only now", choices)
+	}
 }
 
 func TestForgottenLease(t *testing.T) {

@@ -13,8 +13,12 @@ import (
 // hold with a session it returns the zero value, which fillLiveness replaces.
 //
 // A hold that remains only for its lock-delay or its minimum hold time has no client that could
-// renew it. Its state is therefore unknown, and only ExpiresIn is set.
+// renew it. Its state is therefore unknown, and only ExpiresIn is set. A key without an expiry is
+// the only lease whose ExpiresIn is 0.
 func leaseLiveness(h locktable.Holder, clock time.Duration) wire.Liveness {
+	if h.IsKey && h.Until == 0 {
+		return wire.Liveness{State: locktypes.Leased, KeepAliveAge: max(clock-h.Since, 0)}
+	}
 	if h.Until == 0 {
 		return wire.Liveness{}
 	}

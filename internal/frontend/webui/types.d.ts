@@ -75,9 +75,12 @@ export interface Holder extends LockRequest {
   token: number;
   held_ms: number;
   ended?: string;
-  /** End reason of a hold that remains only for its minimum hold time. */
+  /** End reason of a hold that remains only for its minimum hold time or a delayed release. */
   retained?: string;
   lease?: string;
+  /** True if a gateway holds the lock for a Redis or Kubernetes client. */
+  key?: boolean;
+  no_expiry?: boolean;
   slot_numbers?: number[];
   break?: PendingBreak;
 }

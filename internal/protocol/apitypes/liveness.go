@@ -29,6 +29,9 @@ func NewLiveness(l client.Liveness) Liveness {
 // DescribeLiveness returns a phrase such as "disconnected 3s ago, last keepalive 4s ago, expires in
 // 11s".
 func DescribeLiveness(l client.Liveness) string {
+	if LivenessNeverExpires(l) {
+		return "lease, no expiry"
+	}
 	age := ApproxDuration(l.KeepAliveAge)
 	parts := []string{l.State.String()}
 	switch l.State {
@@ -47,15 +50,24 @@ func DescribeLiveness(l client.Liveness) string {
 }
 
 // DescribeHolderLiveness is like [DescribeLiveness], but also describes holds that have no client,
-// and leases that were never renewed.
+// keys, and leases that were never renewed.
 func DescribeHolderLiveness(h client.Holder) string {
+	noun := "lease"
+	if h.IsKey {
+		noun = KeyNoun(h)
+	}
 	switch {
 	case h.Ended != client.EndUnknown:
 		return h.Ended.String() + ", lock-delay ends in " + ApproxDuration(h.Left)
 	case h.Retained != client.EndUnknown:
 		return h.Retained.String() + ", minimum hold time ends in " + ApproxDuration(h.Left)
+	case NeverExpires(h):
+		return noun + ", granted " + ApproxDuration(h.Since) + " ago, no expiry"
 	case NeverRenewed(h):
-		return "lease, granted " + ApproxDuration(h.Since) + " ago, never renewed, expires in " +
+		return noun + ", granted " + ApproxDuration(h.Since) + " ago, never renewed, expires in " +
+			ApproxDuration(h.Liveness.ExpiresIn)
+	case h.IsKey && h.Liveness.State == client.LivenessLease:
+		return noun + ", last renewed " + ApproxDuration(h.Liveness.KeepAliveAge) + " ago, expires in " +
 			ApproxDuration(h.Liveness.ExpiresIn)
 	}
 	return DescribeLiveness(h.Liveness)

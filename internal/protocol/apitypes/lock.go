@@ -40,10 +40,14 @@ type Holder struct {
 	Value
 	Origin
 	Liveness Liveness `json:"liveness"`
-	// Retained is the end reason of a hold that remains only for its minimum hold time.
+	// Retained is the end reason of a hold that remains only for its minimum hold time or because
+	// of a delayed release.
 	Retained    string        `json:"retained,omitempty"`
 	SlotNumbers []int         `json:"slot_numbers,omitempty"`
 	Break       *PendingBreak `json:"break,omitempty"`
+	// IsKey is true for the key of a Redis or Kubernetes client. Its LeaseID is a placeholder.
+	IsKey    bool `json:"key,omitempty"`
+	NoExpiry bool `json:"no_expiry,omitempty"` // the key lasts until it is deleted or broken
 }
 
 // PendingBreak describes a break whose hold has not ended yet.
@@ -143,7 +147,7 @@ func newHolder(h client.Holder) Holder {
 		ClientInfo: NewClientInfo(h.Person, h.Session, h.Mode), Token: h.Token, HeldFor: Milliseconds(h.Since),
 		EndsIn: Milliseconds(h.Left), Names: h.Names, Value: NewValue(h.Value),
 		Origin: Origin(h.Origin), Liveness: NewLiveness(h.Liveness), SlotNumbers: h.Slots,
-		Break: NewPendingBreak(h.Broken),
+		Break: NewPendingBreak(h.Broken), IsKey: h.IsKey, NoExpiry: NeverExpires(h),
 	}
 	if h.Ended != client.EndUnknown {
 		holder.EndReason = h.Ended.String()

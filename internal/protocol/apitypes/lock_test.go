@@ -19,7 +19,8 @@ func TestHolderFields(t *testing.T) {
 		"Metadata": "it is the raw encoding of the client's identity and trace context",
 	}
 	synctest.Test(t, func(t *testing.T) { // the time until a break's deadline must not change
-		fields.Check(t, []client.Holder{{}}, omitted, func(h client.Holder) string {
+		samples := []client.Holder{{}, {IsKey: true, KeyDeadline: client.NoExpiry}}
+		fields.Check(t, samples, omitted, func(h client.Holder) string {
 			return encodeLock(t, client.LockInfo{Holders: []client.Holder{h}})
 		})
 	})

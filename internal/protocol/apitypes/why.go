@@ -97,6 +97,8 @@ func ExplainObstacle(e client.Explanation, queueText string) string {
 		}
 		if e.Left > 0 {
 			text += ", for at most another " + ApproxDuration(e.Left)
+		} else if slices.ContainsFunc(e.Lock.Holders, NeverExpires) {
+			text += ", with no expiry"
 		}
 		return text + queueText
 	case client.ObstacleDelay:

@@ -70,6 +70,8 @@ type Recovery struct {
 	// RemainingEmbargo is the time left of an embargo from an earlier restore or recovery.
 	RemainingEmbargo time.Duration
 	Warnings         []string // problems with old data directories, such as unreadable tokens
+	// KeysWithoutExpiry is like the field of [SnapshotInfo]. It is set together with Locks.
+	KeysWithoutExpiry int
 }
 
 // ErrNoRecovery is wrapped by the error for a data directory that cannot be recovered or does not
@@ -212,7 +214,7 @@ func (r *recovery) stageState(ctx context.Context, src *source, staged *nodestor
 }
 
 func (r *recovery) setResult(info SnapshotInfo, embargo time.Duration) {
-	r.result.Locks, r.result.Sessions = info.Locks, info.Sessions
+	r.result.Locks, r.result.Sessions, r.result.KeysWithoutExpiry = info.Locks, info.Sessions, info.KeysWithoutExpiry
 	r.result.Token, r.result.RemainingEmbargo = info.Token, info.RemainingEmbargo
 	r.result.Wait, r.result.WaitFor = embargo > 0, embargo
 }

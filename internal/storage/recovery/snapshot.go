@@ -38,6 +38,8 @@ type SnapshotInfo struct {
 	// LogError, if not nil, is the reason that the log of a data directory could not be applied.
 	// The state is then that of the last checkpoint, which may lack the most recent changes.
 	LogError error
+	// KeysWithoutExpiry is the number of locks that Redis clients hold until they delete them.
+	KeysWithoutExpiry int
 }
 
 // setFromTable sets the fields that are derived from the lock table.
@@ -45,6 +47,18 @@ func (i *SnapshotInfo) setFromTable(t *locktable.Table) {
 	i.Clock, i.Token, i.RemainingEmbargo = t.Clock(), t.Counter(), t.EmbargoLeft()
 	i.Locks, i.Sessions, _ = t.Len()
 	i.Incarnation, _ = t.Incarnation()
+	i.KeysWithoutExpiry = countKeysWithoutExpiry(t)
+}
+
+func countKeysWithoutExpiry(t *locktable.Table) (n int) {
+	for lock := range t.Scan("", "") {
+		for hold := range lock.ActiveHolds {
+			if hold.Until == locktable.Forever {
+				n++
+			}
+		}
+	}
+	return n
 }
 
 // Inspect implements lockd.Inspect.

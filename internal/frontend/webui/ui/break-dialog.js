@@ -1,28 +1,48 @@
 // The confirmation dialog for breaking a hold, that is, forcing a client to give up a lock.
 
 import { lockRequest, postJSON } from './api.js';
-import { clientLabel } from './client.js';
+import { clientLabel, leaseNoun } from './client.js';
 import { h, userText } from './dom.js';
 import { elapsedTime, formatDuration } from './format.js';
 
 // When a hold is broken, a session gets a grace period in which to release it. A lease either runs
-// until it expires or ends immediately.
+// until it expires or ends immediately. A key without an expiry can only end immediately.
 const graceOptions = [
 	['30s', '30 seconds'],
 	['2m', '2 minutes'],
 	['10m', '10 minutes'],
 ];
-const leaseOptions = [
-	['30s', 'when its lease expires'],
-	['now', 'now (unsafe: it may keep running)'],
-];
+const nowOption = ['now', 'now (unsafe: it may keep running)'];
+
+/**
+ * Returns the choices of when the hold ends, and the consequence of a break for the holder.
+ * @param {import('../types').Holder} holder
+ */
+function describeChoices(holder) {
+	const noun = leaseNoun(holder);
+	if (holder.no_expiry) {
+		return { choices: [nowOption], consequence: `Its ${noun} has no expiry, and it will not be notified.` };
+	}
+	if (holder.lease) {
+		const remaining = formatDuration(holder.left_ms ?? 0);
+		return {
+			choices: [['30s', `when its ${noun} expires`], nowOption],
+			consequence: `It will not be able to renew its ${noun}, which expires in ${remaining}.`,
+		};
+	}
+	return {
+		choices: graceOptions,
+		consequence: 'It will be asked to stop, and loses the lock when it exits or the grace period ends.',
+	};
+}
 
 /**
  * @param {import('../types').Lock} lock
  * @param {import('../types').Holder} holder
  */
 export function showBreakDialog(lock, holder) {
-	const { lease, left_ms: remaining = 0 } = holder;
+	const { lease, key } = holder;
+	const { choices, consequence } = describeChoices(holder);
 	const reason = h('input', {
 		id: 'reason',
 		name: 'reason',
@@ -32,14 +52,12 @@ export function showBreakDialog(lock, holder) {
 		autocomplete: 'off',
 		'aria-describedby': 'reason-help',
 	});
-	const options = (lease ? leaseOptions : graceOptions).map(([value, title]) => h('option', { value }, title));
+	const options = choices.map(([value, title]) => h('option', { value }, title));
 	const grace = h('select', { id: 'grace', name: 'grace' }, options);
 	const errorMessage = h('p', { role: 'alert', class: 'error' });
 	const cancelButton = h('button', { type: 'button', class: 'secondary', onclick: () => dialog.close() }, 'Cancel');
 	const submitButton = h('button', { type: 'submit', class: 'danger' }, 'Break hold');
-	const consequence = lease
-		? `It will not be able to renew its lease, which expires in ${formatDuration(remaining)}.`
-		: 'It will be asked to stop, and loses the lock when it exits or the grace period ends.';
+	const audience = key ? 'anyone' : 'the holder and to anyone';
 	const nextWaiter = lock.waiters[0];
 	const dialog = h(
 		'dialog',
@@ -59,7 +77,7 @@ export function showBreakDialog(lock, holder) {
 			),
 			h('label', { for: 'reason' }, 'Reason'),
 			reason,
-			h('p', { id: 'reason-help', class: 'note' }, 'Visible to the holder and to anyone who inspects the lock.'),
+			h('p', { id: 'reason-help', class: 'note' }, `Visible to ${audience} who inspects the lock.`),
 			h('label', { for: 'grace' }, lease ? 'End the hold' : 'Grace period'),
 			grace,
 			errorMessage,

@@ -48,10 +48,29 @@ export const originDetails = ({ program, account, trace_id: traceID }) => [
 	detail('Trace', traceID),
 ];
 
-/** @param {Liveness | undefined} liveness */
-export function livenessBadge(liveness) {
+/**
+ * Reports whether a hold is a key without an expiry. Every other lease has a remaining time.
+ * @param {Liveness | undefined} liveness
+ */
+export const neverExpires = (liveness) => liveness?.state === 'lease' && !liveness.expires_in_ms;
+
+/**
+ * Returns the name of a hold that has no session.
+ * @param {{ key?: boolean, program?: string }} holder
+ */
+export function leaseNoun({ key, program }) {
+	if (!key) return 'lease';
+	if (program === 'redis') return 'Redis key';
+	return program === 'kubernetes' ? 'Kubernetes Lease' : 'gateway key';
+}
+
+/**
+ * @param {Liveness | undefined} liveness
+ * @param {string} [noun] Replaces the state "lease".
+ */
+export function livenessBadge(liveness, noun = neverExpires(liveness) ? 'no expiry' : 'lease') {
 	const state = liveness?.state ?? 'unknown';
-	return h('span', { class: `badge ${livenessSeverity[state] ?? 'neutral'}` }, userText(state));
+	return h('span', { class: `badge ${livenessSeverity[state] ?? 'neutral'}` }, userText(state === 'lease' ? noun : state));
 }
 
 /**
@@ -63,6 +82,7 @@ export function describeContact(liveness, heldMs = Infinity) {
 	if (!liveness) return '';
 	const { state, keepalive_age_ms: age, disconnected_ms: disconnected, expires_in_ms: remaining } = liveness;
 	const ago = `${formatDuration(age)} ago`;
+	if (neverExpires(liveness)) return `granted ${ago}, no expiry`;
 	const renewal = age >= heldMs ? `granted ${ago}, never renewed` : `last renewed ${ago}`;
 	return [
 		disconnected && `connection closed ${formatDuration(disconnected)} ago`,
@@ -76,9 +96,10 @@ export function describeContact(liveness, heldMs = Infinity) {
 /**
  * @param {Liveness | undefined} liveness
  * @param {number} [heldMs] See describeContact.
+ * @param {string} [noun] See livenessBadge.
  */
-export const renderLiveness = (liveness, heldMs) => [
-	livenessBadge(liveness),
+export const renderLiveness = (liveness, heldMs, noun) => [
+	livenessBadge(liveness, noun),
 	h('small', { class: 'detail' }, describeContact(liveness, heldMs)),
 ];
 

@@ -1,6 +1,6 @@
 // Rules that identify holders that need attention, with advice for each case.
 
-import { describeBreak, describeContact } from './client.js';
+import { describeBreak, describeContact, neverExpires } from './client.js';
 import { formatDuration, formatTime, pluralize } from './format.js';
 
 /**
@@ -12,7 +12,8 @@ import { formatDuration, formatTime, pluralize } from './format.js';
  * @property {string} advice
  */
 
-// A lease is reported if it can block its waiters for at least this many more milliseconds.
+// A lease is reported if it can block its waiters for at least this many more milliseconds. A key
+// without an expiry is reported at this age.
 const minBlockingLease = 5 * 60_000;
 
 /**
@@ -32,9 +33,7 @@ export function diagnoseHolder(holder, waiting, why) {
 			severity: 'warning',
 			title: 'Break pending',
 			evidence: holder.break ? describePendingBreak(holder.break) : [],
-			advice: holder.lease
-				? 'The lease cannot be extended. It ends when it is released or expires.'
-				: 'The hold ends when the holder releases it, or at most one TTL after the grace period.',
+			advice: describeBreakOutcome(holder),
 		});
 	}
 	if (state === 'disconnected') {
@@ -77,6 +76,16 @@ export function diagnoseHolder(holder, waiting, why) {
 				'If its owner has finished, break the hold.',
 		});
 	}
+	if (neverExpires(holder.liveness) && (waiting > 0 || holder.held_ms >= minBlockingLease)) {
+		findings.push({
+			severity: 'warning',
+			title: 'Key has no expiry',
+			evidence: contact,
+			advice:
+				'The key lasts until its client deletes it, even if that client has crashed. ' +
+				'If the client has finished, break the hold now.',
+		});
+	}
 	if (why?.unusually_long) {
 		const samples = pluralize(why.typical_hold_samples ?? 0, 'hold');
 		const typical = `${formatDuration(why.typical_hold_ms ?? 0)}, based on ${samples}`;
@@ -91,6 +100,17 @@ export function diagnoseHolder(holder, waiting, why) {
 		});
 	}
 	return findings;
+}
+
+/** @param {Holder} holder */
+function describeBreakOutcome(holder) {
+	if (neverExpires(holder.liveness)) {
+		return 'The client is not notified, and its key does not expire. If the client has finished, break the hold now.';
+	}
+	if (holder.key) return 'The client is not notified, but cannot renew past the grace period. The key then expires.';
+	return holder.lease
+		? 'The lease cannot be extended. It ends when it is released or expires.'
+		: 'The hold ends when the holder releases it, or at most one TTL after the grace period.';
 }
 
 /** @param {import('../types').PendingBreak} request */

@@ -4,7 +4,7 @@ import { getJSON, getMe, lockRequest } from './api.js';
 import { backgroundLoader } from './background.js';
 import { showBreakDialog } from './break-dialog.js';
 import { renderCharts } from './chart.js';
-import { clientLabel, detail, originDetails, renderLiveness } from './client.js';
+import { clientLabel, detail, leaseNoun, originDetails, renderLiveness } from './client.js';
 import {
 	breadcrumbs,
 	emptyState,
@@ -199,7 +199,7 @@ function renderHolders(lock, canBreak) {
 		key: String(holder.token),
 		cells: [
 			describeClient(holder),
-			renderLiveness(holder.liveness, holder.held_ms),
+			renderLiveness(holder.liveness, holder.held_ms, leaseNoun(holder)),
 			[
 				userText(holder.mode),
 				detail('Token', String(holder.token)),
@@ -253,6 +253,7 @@ function describeEnd(holder) {
 	if (holder.ended) return `${holder.ended}; lock-delay ends in ${remaining}`;
 	if (holder.retained) return `${holder.retained}; minimum hold ends in ${remaining}`;
 	if (!holder.lease) return 'with its session';
+	if (holder.no_expiry) return 'when its client deletes it';
 	return holder.break ? `in ${remaining} at the latest` : `in ${remaining}, unless renewed`;
 }
 
