@@ -39,7 +39,7 @@ func withAccessRules(t *testing.T, f func(t *testing.T, c *testcluster.Cluster))
 
 func TestAccessRulesApplyToEachCredential(t *testing.T) {
 	withAccessRules(t, func(t *testing.T, c *testcluster.Cluster) {
-		newUser(t, c, "billing").must(put("jobs/a", "v", time.Hour))
+		newUser(t, c, "billing").must(put("jobs/a", "v"))
 		u := newUser(t, c, "")
 		if err := u.gateway.Ready(t.Context()); err != nil {
 			t.Errorf("Ready without a credential: %v", err)
@@ -50,13 +50,13 @@ func TestAccessRulesApplyToEachCredential(t *testing.T) {
 			want       error
 		}{
 			{"", remove("jobs/a"), gateway.ErrUnauthenticated},
-			{"", put("jobs/b", "v", time.Hour), gateway.ErrUnauthenticated},
+			{"", put("jobs/b", "v"), gateway.ErrUnauthenticated},
 			{"wrong", remove("jobs/a"), gateway.ErrUnauthenticated},
 			{"reports", remove("jobs/a"), client.ErrForbidden},
 			{"reports", setTTL("jobs/a", time.Second), client.ErrForbidden},
-			{"billing", put("other", "v", time.Hour), client.ErrForbidden},
-			{"billing", put("jobs/b", "v", time.Hour), nil},
-			{"billing", put("jobs/c", "v", time.Hour), client.ErrForbidden}, // over the quota
+			{"billing", put("other", "v"), client.ErrForbidden},
+			{"billing", put("jobs/b", "v"), nil},
+			{"billing", put("jobs/c", "v"), client.ErrForbidden}, // over the quota
 			{"billing", setTTL("jobs/a", time.Second), nil},
 			{"billing", remove("jobs/a"), nil},
 		} {
@@ -85,7 +85,7 @@ func TestWrongCredentialsDoNotFillThePool(t *testing.T) {
 func TestKeysOutliveTheClientOfAnIdleCredential(t *testing.T) {
 	withAccessRules(t, func(t *testing.T, c *testcluster.Cluster) {
 		u := newUser(t, c, "billing")
-		u.must(put("jobs/a", "v", time.Hour))
+		u.must(put("jobs/a", "v"))
 		advance(90 * time.Second)
 		if key, _ := u.get("jobs/a"); !key.Held {
 			t.Error("the key ended with the gateway's session")
@@ -99,7 +99,7 @@ func TestRequiredCredentialNeedsAccessRules(t *testing.T) {
 	inCluster(t, func(t *testing.T, c *testcluster.Cluster) {
 		g := start(t, gateway.Options{Client: clientConfig(c), RequireCredential: true})
 		for _, credential := range []string{"", "anything"} {
-			err := g.Do(t.Context(), &gateway.Caller{Credential: credential}, put("x", "v", time.Hour))
+			err := g.Do(t.Context(), &gateway.Caller{Credential: credential}, put("x", "v"))
 			if !errors.Is(err, gateway.ErrUnauthenticated) {
 				t.Errorf("credential %q: got %v, want ErrUnauthenticated", credential, err)
 			}

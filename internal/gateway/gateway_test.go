@@ -71,8 +71,8 @@ func (u *user) get(name string) (key gateway.Key, ttl time.Duration) {
 	return key, ttl
 }
 
-func put(name, value string, ttl time.Duration) func(*gateway.Txn) error {
-	return func(tx *gateway.Txn) error { return tx.Put(name, []byte(value), ttl) }
+func put(name, value string) func(*gateway.Txn) error {
+	return func(tx *gateway.Txn) error { return tx.Put(name, []byte(value), time.Hour) }
 }
 
 func setTTL(name string, ttl time.Duration) func(*gateway.Txn) error {
@@ -99,7 +99,8 @@ func TestKeyIsSharedByGateways(t *testing.T) {
 		var last *gateway.Txn
 		a.must(func(tx *gateway.Txn) error { last = tx; return tx.Put("x", []byte("v"), gateway.Forever) })
 		key, ttl := b.get("x")
-		if string(key.Value) != "v" || key.Token != last.Token("x") || key.Holder != "worker" || ttl != gateway.Forever {
+		if string(key.Value) != "v" || key.Token != last.Token("x") || key.Holder != "worker" ||
+			ttl != gateway.Forever {
 			t.Fatalf("got %+v with TTL %v, want value v and token %d without expiry", key, ttl, last.Token("x"))
 		}
 		for _, want := range []time.Duration{time.Minute, time.Hour, 100 * time.Millisecond} {
@@ -122,8 +123,8 @@ func TestOutdatedGuessIsNeverReturned(t *testing.T) {
 		for i, onOld := range []func(*gateway.Txn) error{
 			func(*gateway.Txn) error { return nil }, func(*gateway.Txn) error { return errStale }, remove("x"),
 		} {
-			a.must(put("x", "old", time.Hour))
-			b.must(put("x", "new", time.Hour))
+			a.must(put("x", "old"))
+			b.must(put("x", "new"))
 			var seen string
 			err := a.do(func(tx *gateway.Txn) error {
 				key, err := tx.Get("x")
@@ -155,8 +156,8 @@ func TestTransactionsAreSerializable(t *testing.T) {
 				for range moves {
 					var sum int
 					err := errors.Join(u.do(func(tx *gateway.Txn) error {
-						return errors.Join(put("a", strconv.Itoa(read(tx, "a")+1), time.Hour)(tx),
-							put("b", strconv.Itoa(read(tx, "b")-1), time.Hour)(tx))
+						return errors.Join(put("a", strconv.Itoa(read(tx, "a")+1))(tx),
+							put("b", strconv.Itoa(read(tx, "b")-1))(tx))
 					}), u.do(func(tx *gateway.Txn) error { sum = read(tx, "a") + read(tx, "b"); return nil }))
 					if err != nil || sum != 0 {
 						t.Errorf("sum %d, error %v; want 0", sum, err)
@@ -178,16 +179,16 @@ func TestForeignHoldsAreNotChanged(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer native.Close(t.Context())
+		defer func() { _ = native.Close(t.Context()) }()
 		other.caller.Protocol = gateway.Kubernetes
-		other.must(put("kubernetes", "v", time.Hour))
+		other.must(put("kubernetes", "v"))
 		_, lockErr := native.Lock(t.Context(), "lock")
 		_, leaseErr := native.TryLease(t.Context(), "lease", time.Hour)
 		if err := errors.Join(lockErr, leaseErr, native.SetSlots(t.Context(), "semaphore", 2)); err != nil {
 			t.Fatal(err)
 		}
 		for _, name := range []string{"kubernetes", "lock", "lease", "semaphore"} {
-			for _, f := range []func(*gateway.Txn) error{put(name, "v", time.Hour), setTTL(name, time.Hour), remove(name)} {
+			for _, f := range []func(*gateway.Txn) error{put(name, "v"), setTTL(name, time.Hour), remove(name)} {
 				if err := u.do(f); !errors.Is(err, gateway.ErrForeign) {
 					t.Errorf("change of %s: got %v, want ErrForeign", name, err)
 				}
@@ -206,7 +207,7 @@ func TestRequestsSurviveAnUnresponsiveNode(t *testing.T) {
 	inCluster(t, func(t *testing.T, c *testcluster.Cluster) {
 		u := newUser(t, c, "")
 		for i := range 3 {
-			u.must(put("x", "v", time.Hour))
+			u.must(put("x", "v"))
 			u.get("x")
 			c.Net.Cut("gateway", c.Name(i))
 			u.get("x")

@@ -61,8 +61,9 @@ func (g *Gateway) StartRequest(
 	ctx context.Context, p Protocol, operation string,
 ) (_ context.Context, end func(err error)) {
 	t, start := g.telemetry, time.Now()
+	//nolint:spancheck // the caller ends the span through end
 	ctx, span := t.tracer.Start(ctx, string(p)+" "+operation, trace.WithSpanKind(trace.SpanKindServer))
-	return ctx, func(err error) {
+	return ctx, func(err error) { //nolint:spancheck // see above
 		labels := requestLabels{p, operation, resultLabel(err)}
 		if err != nil {
 			span.SetStatus(codes.Error, labels.result) // the error text may quote a lock's value

@@ -62,8 +62,10 @@ func TestRunawayScriptsReachLimit(t *testing.T) {
 		{big + `while true do s:upper() end`, memory},
 		{big + `return s:gsub(".", s)`, memory},
 		{big + `return s:gsub(".+", ("%0"):rep(1000))`, memory},
-		{big + `return ("%s"):rep(99):format(unpack((function() local t = {} for i = 1, 99 do t[i] = s end return t end)()))`,
-			memory},
+		{
+			big + `return ("%s"):rep(99):format(unpack((function() local t = {} for i = 1, 99 do t[i] = s end return t end)()))`,
+			memory,
+		},
 		{big + `local t = {} for i = 1, 1000 do t[i] = i end return table.concat(t, s)`, memory},
 		{big + `while true do pcall(error, s) end`, memory},
 		{big + `while true do redis.sha1hex(s) end`, steps},
