@@ -236,10 +236,13 @@ func describeSummaries(summaries []client.HistorySummary) string {
 }
 
 // formatClient returns a client's identity, plus its host and PID unless the identity contains the
-// host.
-func formatClient(info client.Person) string {
+// host. The client of a gateway has no known PID.
+func formatClient(info client.Person, origin client.Origin) string {
 	if info.Host == "" || strings.Contains(info.Identity, info.Host) {
 		return info.Identity
+	}
+	if info.PID == 0 && (origin.Program == apitypes.RedisProgram || origin.Program == apitypes.KubernetesProgram) {
+		return info.Identity + " on " + info.Host
 	}
 	return fmt.Sprintf("%s on %s, pid %d", info.Identity, info.Host, info.PID)
 }

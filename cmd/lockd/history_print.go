@@ -154,8 +154,8 @@ func waitRows(h *client.History, verbose bool) (rows []historyRow) {
 		facts := []string{fmt.Sprintf("waited %s, not granted: %s",
 			apitypes.ApproxDuration(w.Ended.Sub(w.Began)), w.Outcome)}
 		rows = append(rows, historyRow{
-			name: w.Name, holder: formatClient(w.Person), outcome: "gave up", token: "-", from: w.Began, to: w.Ended,
-			details: []string{strings.Join(appendOriginFacts(facts, w.Origin), ", ")},
+			name: w.Name, holder: formatClient(w.Person, w.Origin), outcome: "gave up", token: "-",
+			from: w.Began, to: w.Ended, details: []string{strings.Join(appendOriginFacts(facts, w.Origin), ", ")},
 		})
 	}
 	return rows
@@ -164,7 +164,7 @@ func waitRows(h *client.History, verbose bool) (rows []historyRow) {
 // newHoldRow returns the row for a hold. An uneventful hold has details only if verbose is true.
 func newHoldRow(r *client.HoldRecord, verbose, withToken bool) historyRow {
 	row := historyRow{
-		name: r.Name, holder: formatClient(r.Person), outcome: r.How.String(),
+		name: r.Name, holder: formatClient(r.Person, r.Origin), outcome: r.How.String(),
 		token: strconv.FormatUint(r.Token, 10), from: r.Began, to: r.Ended,
 	}
 	held := "held " + apitypes.ApproxDuration(r.Ended.Sub(r.Began))

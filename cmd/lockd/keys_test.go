@@ -66,6 +66,23 @@ func TestWhyAndBreakDescribeKeys(t *testing.T) {
 	checkGolden(t, "why_keys.txt", all.String())
 }
 
+func TestKubernetesRecordIsOmittedFromText(t *testing.T) {
+	h := sampleKey("kubernetes", time.Second, 14*time.Second)
+	h.Value = []byte(`{"spec":{}}`)
+	info := client.LockInfo{Name: "ns/a", Holders: []client.Holder{h}}
+	out := mustCapture(t, false, func(c *cmdContext) error { return c.printLock(info) })
+	if strings.Contains(out, "spec") {
+		t.Errorf("show prints the record:\n%s", out)
+	}
+	got := formatEvent(client.Event{
+		Kind: client.EventValueSet, Name: "ns/a", Token: 7, Mode: h.Mode, Person: h.Person, Origin: h.Origin,
+		Value: h.Value,
+	})
+	if want := "ns/a  renewed by web1 on 10.0.0.7, token 7"; got != want {
+		t.Errorf("watch prints %q, want %q", got, want)
+	}
+}
+
 func TestEstimateOfShortWait(t *testing.T) {
 	got := formatEstimate(client.Explanation{Expected: 120 * time.Millisecond, Holds: 5})
 	if want := "about 120ms, based on the last 5 holds"; got != want {
@@ -89,7 +106,8 @@ func checkCommand(t *testing.T, endpoint, line string, wantCode int, want string
 	t.Helper()
 	stdout, stderr, code := runSubprocess(t, endpoint, strings.Fields(line)...)
 	if code != wantCode || !strings.Contains(stdout+stderr, want) {
-		t.Errorf("lockd %s: got exit code %d and output:\n%s%s\nwant %d and %q", line, code, stdout, stderr, wantCode, want)
+		t.Errorf("lockd %s: got exit code %d and output:\n%s%s\nwant %d and %q",
+			line, code, stdout, stderr, wantCode, want)
 	}
 }
 
@@ -103,7 +121,7 @@ func TestKeyWithoutExpiry(t *testing.T) {
 	checkCommand(t, endpoint, "ls -o json", 0, `"lease, no expiry"`)
 	checkCommand(t, endpoint, "why a", 0, ", with no expiry\n")
 	checkCommand(t, endpoint, "lease show "+ref.String(), exit.Failure, "already ended")
-	checkCommand(t, endpoint, "break a --grace 0s", exit.Failure, fmt.Sprintf("lockd break a --token %d --now", ref.Token))
+	checkCommand(t, endpoint, "break a --grace 0s", exit.Failure, fmt.Sprintf("break a --token %d --now", ref.Token))
 	checkCommand(t, endpoint, "break a --now", 0, "revoked")
 	checkCommand(t, endpoint, "why a", 0, "is free")
 }

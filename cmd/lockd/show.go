@@ -66,7 +66,7 @@ func (c *cmdContext) printLock(info client.LockInfo) error {
 		l := c.NewList("holder", "MODE", "TOKEN", "HELD", "ends", "value")
 		for _, h := range info.Holders {
 			if err := l.Add(nil, h.Identity, h.Mode.String(), strconv.FormatUint(h.Token, 10),
-				apitypes.ApproxDuration(h.Since), formatHoldEnd(h), output.FormatValue(h.Value)); err != nil {
+				apitypes.ApproxDuration(h.Since), formatHoldEnd(h), formatHoldValue(h)); err != nil {
 				return err
 			}
 		}
@@ -103,6 +103,15 @@ func (c *cmdContext) printWaiters(waiters []client.Waiter) error {
 	}
 	fmt.Fprintln(c.Stdout)
 	return l.Flush()
+}
+
+// formatHoldValue returns the value of a hold. The value of a Kubernetes Lease is the gateway's
+// record of it, which is too long for a table.
+func formatHoldValue(h client.Holder) string {
+	if h.IsKey && h.Origin.Program == apitypes.KubernetesProgram {
+		return "(Lease record)"
+	}
+	return output.FormatValue(h.Value)
 }
 
 // formatHoldEnd describes when a hold ends.

@@ -153,7 +153,7 @@ func (c *cmdContext) printEvent(e client.Event) error {
 
 // formatEvent returns a one-line description of e, or "" if the event is not shown in text output.
 func formatEvent(e client.Event) string {
-	name := cmp.Or(formatClient(e.Person), "unknown client")
+	name := cmp.Or(formatClient(e.Person, e.Origin), "unknown client")
 	elapsed := apitypes.ApproxDuration(max(e.At.Sub(e.Since), 0))
 	hold := fmt.Sprintf("%s, token %d", name, e.Token)
 	if e.Mode != client.ModeExclusive {
@@ -175,6 +175,8 @@ func formatEvent(e client.Event) string {
 		text += name + " is waiting"
 	case e.Kind == client.EventGaveUp:
 		text += fmt.Sprintf("%s gave up after %s: %s", name, elapsed, e.Reason)
+	case e.Kind == client.EventValueSet && e.PID == 0 && e.Origin.Program == apitypes.KubernetesProgram:
+		text += "renewed by " + hold // every renewal rewrites the gateway's record of the Lease
 	case e.Kind == client.EventValueSet:
 		text += fmt.Sprintf("value of %s: %s", hold, output.FormatValue(e.Value))
 	case e.Kind == client.EventBreaking:

@@ -219,11 +219,15 @@ function renderHolders(lock, canBreak) {
 	);
 }
 
-/** @param {Holder | Waiter} client */
+/**
+ * Renders a client and its value. The value of a Kubernetes Lease is the gateway's record of it,
+ * which is too long for a table.
+ * @param {(Holder | Waiter) & { key?: boolean }} client
+ */
 const describeClient = (client) => [
 	clientLabel(client),
 	...originDetails(client),
-	detail('Value', client.value),
+	!(client.key && client.program === 'kubernetes') && detail('Value', client.value),
 	detail('Value in base64', client.value_base64),
 ];
 
