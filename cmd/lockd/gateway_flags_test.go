@@ -157,7 +157,7 @@ func TestReadinessMonitorReportsChanges(t *testing.T) {
 			},
 			notify: func(_ context.Context, state string) {
 				state, _, _ = strings.Cut(state, ":")
-				got = append(got, time.Since(start).String()+" "+state)
+				got = append(got, time.Since(start).Truncate(readyInterval).String()+" "+state)
 			},
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)

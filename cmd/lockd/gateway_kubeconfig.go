@@ -65,8 +65,10 @@ func runKubeconfig(_ context.Context, c *cmdContext) (err error) {
 		flag string
 		path *string
 	}{
-		{"certificate-authority", &o.CAFile}, {"token-file", &o.TokenFile},
-		{"client-certificate", &o.CertFile}, {"client-key", &o.KeyFile},
+		{"certificate-authority", &o.CAFile},
+		{"token-file", &o.TokenFile},
+		{"client-certificate", &o.CertFile},
+		{"client-key", &o.KeyFile},
 	} {
 		path := c.flags.String(file.flag)
 		if path == "" {

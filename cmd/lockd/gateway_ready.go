@@ -16,8 +16,8 @@ import (
 const (
 	readyTimeout       = 2 * time.Second
 	readyInterval      = 5 * time.Second
-	notReadyInterval   = time.Second
-	notReadyLogPeriod  = time.Minute // between log messages for the same kind of failure
+	minRetryInterval   = 250 * time.Millisecond // after a failure; doubles up to readyInterval
+	notReadyLogPeriod  = time.Minute            // between log messages for the same kind of failure
 	probeWriteDeadline = 10 * time.Second
 )
 
@@ -26,6 +26,12 @@ func checkReady(ctx context.Context, check func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
 	return check(ctx)
+}
+
+// explainReadiness is like [checkReady], but probes the endpoints to find the cause of a failure, such
+// as a node that requires TLS.
+func (d *gatewayDaemon) explainReadiness(ctx context.Context) error {
+	return d.withIdentityHint(d.diagnoseError(ctx, checkReady(ctx, d.gateway.Ready)))
 }
 
 // A readinessMonitor reports changes in the gateway's readiness to the log and to systemd.
@@ -38,9 +44,9 @@ type readinessMonitor struct {
 // run checks the readiness periodically until ctx is done.
 func (m *readinessMonitor) run(ctx context.Context) {
 	var loggedAt time.Time
-	loggedKind := ""
+	loggedKind, retryInterval := "", minRetryInterval
 	for {
-		err := checkReady(ctx, m.check)
+		err := m.check(ctx)
 		if ctx.Err() != nil {
 			return
 		}
@@ -51,8 +57,10 @@ func (m *readinessMonitor) run(ctx context.Context) {
 			loggedAt, loggedKind = time.Now(), kind
 		}
 		interval := readyInterval
-		if err != nil {
-			interval = notReadyInterval
+		if err == nil {
+			retryInterval = minRetryInterval
+		} else {
+			interval, retryInterval = retryInterval, min(2*retryInterval, readyInterval)
 		}
 		select {
 		case <-time.After(interval):

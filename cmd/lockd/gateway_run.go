@@ -111,7 +111,8 @@ func (d *gatewayDaemon) openGateway(t *telemetry.Telemetry) error {
 		return err
 	}
 	cfg.Logger, cfg.TracerProvider, cfg.MeterProvider = t.Logger, t.TracerProvider, t.MeterProvider
-	cfg.OnUnreachable = nil // log outages instead of printing them
+	cfg.OnUnreachable = nil // the readiness monitor logs outages
+	d.clientCreated = true
 	requireCredential, err := d.exposure().check(d.log)
 	if err != nil {
 		return d.usageErrorf("%s: %v", d.flagSource("require-credential"), err)
@@ -153,7 +154,7 @@ func (d *gatewayDaemon) serve(ctx context.Context, metrics http.Handler) error {
 	}
 	// A gateway that waited for the cluster would block "systemctl start" during an outage.
 	d.notify(ctx, "READY=1\nSTATUS=connecting to the cluster")
-	monitor := readinessMonitor{check: d.gateway.Ready, log: d.log, notify: d.notify}
+	monitor := readinessMonitor{check: d.explainReadiness, log: d.log, notify: d.notify}
 	actions := signalActions{reload: d.reload, stop: drain, forceStop: func() error { abort(); return nil }}
 	background.Go(func() { monitor.run(servingCtx) })
 	background.Go(func() { d.certs.Run(servingCtx, d.log) })

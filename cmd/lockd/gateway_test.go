@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/platform/netaddr"
 	"github.com/lockd/lockd/internal/test/docgen"
@@ -207,10 +208,24 @@ func TestGatewayStartsWithoutCluster(t *testing.T) {
 	g.expect(nextState(), "READY=1")
 	g.expect(g.get(listenerHTTP, "/health"), "200 ok")
 	g.expect(g.get(listenerHTTP, "/ready"), "503 not ready")
-	g.expect(nextState(), "STATUS=not ready")
 
 	proxy.start(t, startServer(t, func(_ int, c *lockd.Config) { c.MaxClusterVersion = 5 }))
+	g.expect(nextState(), "STATUS=not ready")
 	g.waitForLog(`msg="not ready" error=".*requires cluster version 6`)
+}
+
+func TestGatewayExplainsMissingTLS(t *testing.T) {
+	t.Parallel()
+	cert, key := newSelfSignedCert(t)
+	pair, err := loadKeyPair(cert, key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	g := newGatewayProcess(t, startServer(t, func(_ int, c *lockd.Config) {
+		c.ClientTLS = &tls.Config{Certificates: []tls.Certificate{pair}}
+	}))
+	g.start()
+	g.waitForLog(`msg="not ready" .*--cacert`)
 }
 
 func TestGatewayIdentity(t *testing.T) {
@@ -230,6 +245,10 @@ func TestGatewayIdentity(t *testing.T) {
 	for _, record := range []string{"own UpdateKeys own/a\n", "caller UpdateKeys caller/a\n"} {
 		waitFor(t, "the audit record "+record, func() bool { return strings.Contains(audit.String(), record) })
 	}
+
+	rejected := newGatewayProcess(t, endpoint, "--credential-file="+writeFile(t, "credential", "wrong"))
+	rejected.start()
+	rejected.expect(rejected.waitForLog(`unknown credential.* hint=(.*)`), diagnose.UnknownCredentialHint[:20])
 
 	// One listener that is not on loopback affects both protocols.
 	shared := startGateway(t, endpoint, credential, "--listen-kubernetes", "0.0.0.0:0")
