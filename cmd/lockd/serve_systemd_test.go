@@ -3,27 +3,33 @@
 package main
 
 import (
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/cmdline"
 )
+
+func readSystemdFile(t *testing.T, name string) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join("..", "..", "packaging", "systemd", name))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
 
 // TestSystemdUnit checks that the packaged files use only existing settings and that systemd
 // accepts the unit.
 func TestSystemdUnit(t *testing.T) {
-	read := func(name string) string {
-		text, err := os.ReadFile(filepath.Join("..", "..", "packaging", "systemd", name))
-		if err != nil {
-			t.Fatal(err)
-		}
-		return string(text)
-	}
-	unit := read("lockd.service")
+	unit := readSystemdFile(t, "lockd.service")
 	variablePattern := regexp.MustCompile(`(?m)^(?:Environment=|#)(LOCKD_\w+)=(.*)$`)
-	for _, line := range variablePattern.FindAllStringSubmatch(unit+read("lockd.env"), -1) {
+	for _, line := range variablePattern.FindAllStringSubmatch(unit+readSystemdFile(t, "lockd.env"), -1) {
 		if line[1] == "LOCKD_CONFIG" {
 			line[2] = writeFile(t, "lockd.yaml", "name: n1\n")
 		}
@@ -33,7 +39,27 @@ func TestSystemdUnit(t *testing.T) {
 	if code != 0 || strings.Count(stdout, "# LOCKD_") != 7 {
 		t.Errorf("got exit code %d (want 0), output:\n%s%s", code, stderr, stdout)
 	}
+	verifyUnit(t, "lockd.service")
+}
 
+// TestGatewayUnit checks that the gateway's environment file uses only its own variables and that
+// systemd accepts the unit.
+func TestGatewayUnit(t *testing.T) {
+	app := newProgram(nil, io.Discard, io.Discard).app()
+	var known []string
+	for _, f := range slices.Concat(app.Flags, app.Command("gateway").Flags) {
+		known = append(known, cmdline.EnvVars(f)...)
+	}
+	for _, name := range regexp.MustCompile(`LOCKD_\w+`).FindAllString(readSystemdFile(t, "gateway.env"), -1) {
+		if !slices.Contains(known, name) {
+			t.Errorf("gateway.env contains %s, which the gateway does not read", name)
+		}
+	}
+	verifyUnit(t, "lockd-gateway.service")
+}
+
+func verifyUnit(t *testing.T, name string) {
+	t.Helper()
 	if _, err := exec.LookPath("systemd-analyze"); err != nil {
 		t.Skip("systemd-analyze is not installed")
 	}
@@ -41,7 +67,7 @@ func TestSystemdUnit(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	file := writeFile(t, "lockd.service", strings.ReplaceAll(unit, "/usr/bin/lockd", program))
+	file := writeFile(t, name, strings.ReplaceAll(readSystemdFile(t, name), "/usr/bin/lockd", program))
 	output, err := exec.CommandContext(t.Context(), "systemd-analyze", "verify", file).CombinedOutput()
 	if err != nil || len(output) > 0 {
 		t.Errorf("systemd-analyze verify: %v: %s", err, output)

@@ -5,6 +5,9 @@ set -e
 
 [ -d /run/systemd/system ] || exit 0
 systemctl daemon-reload || true
+if systemctl --quiet is-active lockd-gateway.service; then
+	echo 'The lockd gateway is still running the previous version. Run: systemctl restart lockd-gateway'
+fi
 if systemctl --quiet is-active lockd.service; then
 	echo 'lockd is still running the previous version. On one node at a time, run: systemctl restart lockd'
 else

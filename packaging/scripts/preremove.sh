@@ -1,12 +1,12 @@
 #!/bin/sh
-# Stop the service on removal, but not on upgrade. On removal, dpkg passes "remove" and rpm passes 0
+# Stop the services on removal, but not on upgrade. On removal, dpkg passes "remove" and rpm passes 0
 # (the number of versions that remain installed).
 set -e
 
 [ "$1" = remove ] || [ "$1" = 0 ] || exit 0
 if [ -d /run/systemd/system ]; then
-	systemctl stop lockd.service
+	systemctl stop lockd.service lockd-gateway.service
 fi
 if command -v systemctl >/dev/null; then
-	systemctl --no-reload disable lockd.service || true
+	systemctl --no-reload disable lockd.service lockd-gateway.service || true
 fi

@@ -24,12 +24,31 @@ mkdir -p "$root/run/systemd/system"
 printf '#!/bin/sh\necho "$*" >>/run/systemctl.log\n' >"$root/usr/sbin/systemctl"
 chmod +x "$root/usr/sbin/systemctl"
 
-unit_setting() { sed -n "s/^$1=-\?//p" "$root/usr/lib/systemd/system/lockd.service"; }
+# exec_unit NAME replaces the shell with the command of an installed unit, with its user and environment.
+exec_unit() {
+	local file=$root/usr/lib/systemd/system/$1.service
+	setting() { sed -n "s/^$1=-\?//p" "$file"; }
+	exec chroot --userspec="$(setting User):$(setting Group)" "$root" \
+		sh -aec "$(setting Environment)"$'\n'". $(setting EnvironmentFile); exec $(setting ExecStart)"
+}
 
-# start_service starts the node with the user, environment and command from the installed unit.
-start_service() {
-	start_node chroot --userspec="$(unit_setting User):$(unit_setting Group)" "$root" \
-		sh -aec "$(unit_setting Environment); . $(unit_setting EnvironmentFile); exec $(unit_setting ExecStart)"
+start_service() { start_node exec_unit lockd; }
+
+# check_gateway starts the gateway with its packaged settings, and acquires a lock through it.
+check_gateway() {
+	local gateway reply deadline=$((SECONDS + 120))
+	LOCKD_LISTEN_HTTP=7404 exec_unit lockd-gateway &
+	gateway=$!
+	until lockd health --ready --http 127.0.0.1:7404 &>/dev/null; do
+		kill -0 "$gateway" || fail 'the gateway exited unexpectedly'
+		((SECONDS < deadline)) || fail 'timed out waiting for the gateway to become ready'
+		sleep 0.1
+	done
+	{ printf 'SET via-gateway me NX\r\n' >&3 && read -r reply <&3; } 3<>/dev/tcp/127.0.0.1/7379
+	expect '+OK*' echo "$reply"
+	expect '*"token"*' lockd show via-gateway -o json
+	kill "$gateway"
+	wait "$gateway"
 }
 
 if [[ $new == *.deb ]]; then
@@ -42,7 +61,7 @@ if [[ $new == *.deb ]]; then
 		in_chroot dpkg --no-triggers --remove lockd
 		grep -q upgraded "$root/etc/lockd/lockd.env"
 		in_chroot dpkg --no-triggers --purge lockd
-		[[ ! -e $root/etc/lockd ]]
+		[[ ! -e $root/etc/lockd && ! -e $root/etc/lockd-gateway ]]
 	}
 else
 	rpm() { command rpm --root "$root" --nodeps "$@"; } # rpm cannot see dependencies installed by dpkg
@@ -72,10 +91,14 @@ stop_node
 start_service
 expect "*upgraded*lockd/v$VERSION\"*" lockd status -o json
 expect '*"token"*' lockd show kept -o json
+expect 'root:lockd-gateway:750 root:lockd-gateway:640 ' \
+	in_chroot stat --printf '%U:%G:%a ' /etc/lockd-gateway /etc/lockd-gateway/gateway.env
+check_gateway
 stop_node
 
 remove_package
-expect '*stop lockd.service*disable lockd.service*' cat "$root/run/systemctl.log"
+expect '*stop lockd.service lockd-gateway.service*disable lockd.service lockd-gateway.service*' \
+	cat "$root/run/systemctl.log"
 expect '' find layers/upper/usr -name '*lockd*'
 
 install_package "$new" # the data must survive removal of the package
