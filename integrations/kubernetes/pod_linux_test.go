@@ -255,6 +255,13 @@ func (k *kubelet) createVolume(ctx context.Context, p *pod, v core.Volume) (dir 
 	err = errors.Join(err, os.MkdirAll(dir, 0o700), os.Chown(dir, 0, p.container.Groups[0]),
 		os.Chmod(dir, 0o775|os.ModeSetgid))
 	for key, data := range secret.Data {
+		if items := v.Secret.Items; items != nil {
+			i := slices.IndexFunc(items, func(item core.KeyToPath) bool { return item.Key == key })
+			if i < 0 {
+				continue
+			}
+			key = items[i].Path
+		}
 		err = errors.Join(err, os.WriteFile(filepath.Join(dir, key), data, os.FileMode(*v.Secret.DefaultMode)))
 	}
 	return dir, err

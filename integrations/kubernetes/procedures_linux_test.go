@@ -41,8 +41,9 @@ func (c *cluster) memberID(name string) string {
 	return servers[slices.IndexFunc(servers, func(s peers.ServerHealth) bool { return s.Name == name })].ID
 }
 
+const adminCredential = "testtesttesttesttesttesttesttest"
+
 func (c *cluster) createSecrets() {
-	credential := strings.Repeat("test", 8)
 	c.run(fmt.Sprintf(`
 		openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=lockd \
 			-addext 'subjectAltName=DNS:*.%s.%s.svc,DNS:node.%[1]s.%[2]s.lockd' \
@@ -51,7 +52,7 @@ func (c *cluster) createSecrets() {
 		kubectl create secret generic gossip --from-literal=gossip.key=%s
 		echo 'identities: {admin: {credentials: ["sha256:%x"], may: [{hold: "", admin: true}]}}' > access.yaml
 		kubectl create secret generic access --from-file=access.yaml --from-literal=admin.credential=%s`,
-		c.name, c.namespace, strings.Repeat("key0", 8), sha256.Sum256([]byte(credential)), credential))
+		c.name, c.namespace, strings.Repeat("key0", 8), sha256.Sum256([]byte(adminCredential)), adminCredential))
 }
 
 // replaceMachine follows the manual to replace a dead machine for which an upgrade is waiting. The

@@ -42,6 +42,7 @@ func TestScenarios(t *testing.T) {
 		"recovery":            recoverFromOneVolume,
 		"restore":             restore,
 		"resize":              resize,
+		"gateway":             addGateway,
 		"grow-volumes":        growVolumes,
 	} {
 		t.Run(name, func(t *testing.T) {

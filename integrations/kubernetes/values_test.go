@@ -83,6 +83,9 @@ func TestChartRejectsInvalidValues(t *testing.T) {
 		`lockd --set-json=image.tag=1.10`:                  "put the tag in quotes",
 		`lockd --set=podLabels.app\.kubernetes\.io/name=x`: "part of the selector",
 		"lockd --set=secrets.access=rules":                 "requires secrets.tls",
+		"lockd --set=gateway.enable=true":                  "enable",
+		"lockd --set=gateway.replicas=-1":                  "replicas",
+		"lockd --set=gateway.secrets.key=a":                "key",
 		"a.b":                                              "no dots",
 		"lockd --namespace=" + strings.Repeat("n", 58):     "shorter",
 	} {
@@ -155,6 +158,12 @@ func TestChartWithDefaultsOfRelease(t *testing.T) {
 	want, err := helmTemplate(t, "lockd")
 	check.OK(t, err)
 	checkEqual(t, "manifests", got, want)
+
+	got, err = helm(t, "template", "--kube-version=1.30.0", "lockd", dir, enableGateway)
+	check.OK(t, err)
+	want, err = helmTemplate(t, "lockd", enableGateway)
+	check.OK(t, err)
+	checkEqual(t, "manifests with a gateway", got, want)
 }
 
 // checkOutRelease returns a directory with the source of lockd 0.2.0, or with some of its paths.

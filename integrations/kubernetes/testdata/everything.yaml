@@ -1,4 +1,4 @@
-# Sets every value of the chart that adds to the manifests.
+# Sets every value of the chart that adds to the manifests, except those in gateway.yaml.
 image:
   repository: example.org/lockd
   tag: "1.10"

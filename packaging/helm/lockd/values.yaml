@@ -90,3 +90,34 @@ extraVolumes: []
 extraVolumeMounts: []
 initContainers: []
 extraContainers: []
+
+# A shared gateway for Redis and Kubernetes Lease clients; see docs/gateway.md. It uses the image,
+# service account, security contexts, networkPolicy and podDisruptionBudget values above.
+gateway:
+  enabled: false
+  replicas: 2
+  redis: {enabled: true} # port 7379
+  kubernetes: {enabled: true} # port 7443
+  # Reject callers without a credential from the access rules. This is implied if the gateway has its
+  # own credential or certificate and secrets.clientCA is not set.
+  requireCredential: false
+  # Names of existing Secrets.
+  secrets:
+    tls: "" # must contain tls.crt and tls.key; enables TLS for callers
+    clientCA: "" # must contain ca.crt; requires mTLS from callers
+    credential: "" # must contain credential, the gateway's own credential for the nodes
+    certificate: "" # must contain tls.crt and tls.key, the gateway's client certificate for the nodes
+  # Allowed ingress sources. "clients" and "http" default to the lists in the top-level allow.
+  allow: {}
+  service: {type: ClusterIP, annotations: {}}
+  resources:
+    requests: {cpu: 250m, memory: 512Mi}
+    limits: {memory: 512Mi}
+  settings: {} # flags of "lockd gateway", such as {log_format: json, max_connections: 20000}
+  env: []
+  podLabels: {}
+  podAnnotations: {}
+  nodeSelector: {}
+  affinity: {}
+  tolerations: []
+  priorityClassName: ""

@@ -41,15 +41,15 @@
 {{- end -}}
 
 {{/*
-lockd.env prints the defaults, followed by .Values.env. Server-side apply rejects duplicate names, so
+lockd.env prints .defaults (YAML), followed by .env. Server-side apply rejects duplicate names, so
 only the last entry of a name is kept. A variable can reference only earlier ones, so the variables
 that the defaults reference keep their position.
 */}}
 {{- define "lockd.env" -}}
-{{- $defaults := include "lockd.defaultEnv" . -}}
+{{- $defaults := .defaults -}}
 {{- $order := list -}}
 {{- $byName := dict -}}
-{{- range concat (fromYamlArray $defaults) (.Values.env | default list) -}}
+{{- range concat (fromYamlArray $defaults) (.env | default list) -}}
 {{- $variable := omit . "value" -}}
 {{- if not (kindIs "invalid" .value) }}{{ $_ := set $variable "value" (include "lockd.string" .value) }}{{ end -}}
 {{- if not (and (hasKey $byName .name) (contains (printf "$(%s)" .name) $defaults)) -}}

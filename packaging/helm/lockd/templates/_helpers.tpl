@@ -35,9 +35,12 @@ value that lockd 0.2.0 lacks therefore has its default in the templates.
 {{- if $result }}{{ toYaml $result }}{{ end -}}
 {{- end -}}
 
-{{/* lockd.metadata prints labels and annotations. It takes the root, and optional additions. */}}
+{{/*
+lockd.metadata prints labels and annotations. It takes the root, optional additions, and an
+optional selector in place of the nodes'.
+*/}}
 {{- define "lockd.metadata" -}}
-{{- $selector := include "lockd.selector" .root | fromYaml -}}
+{{- $selector := .selector | default (include "lockd.selector" .root) | fromYaml -}}
 {{- range $key, $value := $selector -}}
 {{- range compact (list $.root.Values.commonLabels $.labels) -}}
 {{- if and (hasKey . $key) (ne (toString (get . $key)) $value) -}}
@@ -86,9 +89,28 @@ place of the value, all fields.
 {{- toYaml $result -}}
 {{- end -}}
 
+{{- define "lockd.podSecurityContext" -}}
+{{- $defaults := dict "runAsNonRoot" true "fsGroupChangePolicy" "OnRootMismatch" "seccompProfile" (dict "type" "RuntimeDefault") -}}
+{{- if not .Values.openshift -}}
+{{- $defaults = merge $defaults (dict "runAsUser" 65532 "runAsGroup" 65532 "fsGroup" 65532) -}}
+{{- end -}}
+{{- include "lockd.securityContext" (dict "values" .Values "key" "podSecurityContext" "defaults" $defaults) -}}
+{{- end -}}
+
+{{- define "lockd.containerSecurityContext" -}}
+{{- $defaults := dict "allowPrivilegeEscalation" false "readOnlyRootFilesystem" true "capabilities" (dict "drop" (list "ALL")) -}}
+{{- include "lockd.securityContext" (dict "values" .Values "key" "securityContext" "defaults" $defaults) -}}
+{{- end -}}
+
+{{- define "lockd.pullSecrets" -}}
+{{- range concat (.Values.image.pullSecrets | default list) (.Values.imagePullSecrets | default list) }}
+- name: {{ if kindIs "map" . }}{{ quote .name }}{{ else }}{{ quote . }}{{ end }}
+{{- end }}
+{{- end -}}
+
 {{/* Settings are passed as flags, because lockd rejects unknown flags but ignores unknown variables. */}}
 {{- define "lockd.flags" -}}
-{{- range $key, $value := .Values.settings }}
+{{- range $key, $value := . }}
 {{- if kindIs "slice" $value }}{{ $value = join "," $value }}{{ end }}
 {{- $flag := regexReplaceAll "([a-z0-9])([A-Z])" $key "${1}-${2}" | lower | replace "_" "-" }}
 - {{ printf "--%s=%s" $flag (include "lockd.string" $value) | replace "$" "$$" | quote }}

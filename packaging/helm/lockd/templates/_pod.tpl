@@ -5,11 +5,6 @@
 {{- if and $secrets.access (not $secrets.tls) -}}
 {{- fail "secrets.access requires secrets.tls: without certificates, any client could impersonate a node" -}}
 {{- end -}}
-{{- $podSecurity := dict "runAsNonRoot" true "fsGroupChangePolicy" "OnRootMismatch" "seccompProfile" (dict "type" "RuntimeDefault") -}}
-{{- if not .Values.openshift -}}
-{{- $podSecurity = merge $podSecurity (dict "runAsUser" 65532 "runAsGroup" 65532 "fsGroup" 65532) -}}
-{{- end -}}
-{{- $security := dict "allowPrivilegeEscalation" false "readOnlyRootFilesystem" true "capabilities" (dict "drop" (list "ALL")) -}}
 metadata:
   {{- include "lockd.metadata" (dict "root" . "labels" .Values.podLabels "annotations" .Values.podAnnotations) | nindent 2 }}
 spec:
@@ -21,7 +16,7 @@ spec:
   # On SIGTERM, lockd keeps serving for as long as the quorum depends on it. It then transfers
   # leadership and drains its clients within 10 s.
   terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds | default (ternary 30 86400 (empty $protectsQuorum)) | int64 }}
-  securityContext: {{- include "lockd.securityContext" (dict "values" .Values "key" "podSecurityContext" "defaults" $podSecurity) | nindent 4 }}
+  securityContext: {{- include "lockd.podSecurityContext" . | nindent 4 }}
   topologySpreadConstraints:
     {{- range .Values.topologySpreadConstraints }}
     {{- toYaml (list (merge (deepCopy .) (dict "labelSelector" (.labelSelector | default (dict "matchLabels" (fromYaml $selector)))))) | nindent 4 }}
@@ -50,11 +45,8 @@ spec:
   {{ $key }}: {{ toJson $value }}
   {{- end }}
   {{- end }}
-  {{- with concat (.Values.image.pullSecrets | default list) (.Values.imagePullSecrets | default list) }}
-  imagePullSecrets:
-    {{- range . }}
-    - name: {{ if kindIs "map" . }}{{ quote .name }}{{ else }}{{ quote . }}{{ end }}
-    {{- end }}
+  {{- with include "lockd.pullSecrets" . }}
+  imagePullSecrets: {{- trim . | nindent 4 }}
   {{- end }}
   containers:
     - name: lockd
@@ -64,8 +56,8 @@ spec:
       {{- end }}
       args:
         - serve
-        {{- with include "lockd.flags" . }}{{ trim . | nindent 8 }}{{ end }}
-      env: {{- include "lockd.env" . | trim | nindent 8 }}
+        {{- with include "lockd.flags" .Values.settings }}{{ trim . | nindent 8 }}{{ end }}
+      env: {{- include "lockd.env" (dict "defaults" (include "lockd.defaultEnv" .) "env" .Values.env) | trim | nindent 8 }}
       {{- with .Values.envFrom }}
       envFrom: {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -96,7 +88,7 @@ spec:
         periodSeconds: 5
         timeoutSeconds: 5
       resources: {{- toYaml .Values.resources | nindent 8 }}
-      securityContext: {{- include "lockd.securityContext" (dict "values" .Values "key" "securityContext" "defaults" $security) | nindent 8 }}
+      securityContext: {{- include "lockd.containerSecurityContext" . | nindent 8 }}
       volumeMounts:
         - {name: data, mountPath: /var/lib/lockd}
         {{- range $use, $secret := $secrets }}

@@ -13,6 +13,12 @@ spec:
       from:
         - podSelector:
             matchLabels: {{ include "lockd.selector" . }}
+    {{- if include "lockd.gateway" . }}
+    - ports: [{port: 7400}]
+      from:
+        - podSelector:
+            matchLabels: {{ include "lockd.gatewaySelector" . }}
+    {{- end }}
     {{- with .Values.allow.clients }}
     - ports: [{port: 7400}]
       from: {{- toYaml . | nindent 8 }}

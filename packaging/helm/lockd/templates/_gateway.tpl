@@ -1,0 +1,163 @@
+{{/* lockd.gateway prints the gateway's values with their defaults, or nothing if it is disabled. */}}
+{{- define "lockd.gateway" -}}
+{{- $values := .Values.gateway | default dict -}}
+{{- if $values.enabled -}}
+{{- $ports := dict -}}
+{{- if include "lockd.enabled" $values.redis }}{{ $_ := set $ports "redis" 7379 }}{{ end -}}
+{{- if include "lockd.enabled" $values.kubernetes }}{{ $_ := set $ports "kubernetes" 7443 }}{{ end -}}
+{{- if not $ports -}}
+{{- fail "gateway.enabled requires gateway.redis.enabled or gateway.kubernetes.enabled" -}}
+{{- end -}}
+{{- $secrets := $values.secrets | default dict -}}
+{{- if and $secrets.clientCA (not $secrets.tls) -}}
+{{- fail "gateway.secrets.clientCA requires gateway.secrets.tls" -}}
+{{- end -}}
+{{- if and $secrets.certificate (not .Values.secrets.tls) -}}
+{{- fail "gateway.secrets.certificate requires secrets.tls, because the nodes do not use TLS" -}}
+{{- end -}}
+{{- if and .Values.secrets.tls (has .Values.secrets.tls (list $secrets.tls $secrets.certificate)) -}}
+{{- fail "gateway.secrets must not use secrets.tls: the nodes' key grants full control of the cluster" -}}
+{{- end -}}
+{{- $allow := deepCopy .Values.allow -}}
+{{- range $key, $sources := $values.allow -}}
+{{- if not (kindIs "invalid" $sources) }}{{ $_ := set $allow $key $sources }}{{ end -}}
+{{- end -}}
+{{- $result := deepCopy $values -}}
+{{- range $key, $value := dict "name" (printf "%s-gateway" (include "lockd.name" .)) "ports" $ports "secrets" $secrets "allow" $allow -}}
+{{- $_ := set $result $key $value -}}
+{{- end -}}
+{{- if kindIs "invalid" $values.replicas }}{{ $_ := set $result "replicas" 2 }}{{ end -}}
+{{- if kindIs "invalid" $values.resources -}}
+{{- $_ := set $result "resources" (fromYaml "{requests: {cpu: 250m, memory: 512Mi}, limits: {memory: 512Mi}}") -}}
+{{- end -}}
+{{- toJson $result -}}
+{{- end -}}
+{{- end -}}
+
+{{/* The name differs from the nodes', so that their Service, budget and policy do not select a gateway. */}}
+{{- define "lockd.gatewaySelector" -}}
+{app.kubernetes.io/name: lockd-gateway, app.kubernetes.io/instance: {{ quote .Release.Name }}}
+{{- end -}}
+
+{{/* lockd.gatewayEnv takes the root and the result of lockd.gateway. */}}
+{{- define "lockd.gatewayEnv" -}}
+{{- $name := include "lockd.name" .root -}}
+{{- $secrets := .gateway.secrets -}}
+{{- $endpoints := list -}}
+{{- range until (int .root.Values.replicas) -}}
+{{- $endpoints = append $endpoints (printf "%s-%d.%s.$(POD_NAMESPACE).svc:7400" $name . $name) -}}
+{{- end -}}
+- {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+- {name: LOCKD_ENDPOINTS, value: {{ join "," $endpoints | quote }}}
+{{- range $protocol, $port := .gateway.ports }}
+- {name: LOCKD_LISTEN_{{ upper $protocol }}, value: "0.0.0.0:{{ $port }}"}
+{{- end }}
+- {name: LOCKD_LISTEN_HTTP, value: "{{ ternary "127.0.0.1" "0.0.0.0" (empty .gateway.allow.http) }}:7404"}
+{{- if .gateway.requireCredential }}
+- {name: LOCKD_REQUIRE_CREDENTIAL, value: "true"}
+{{- end }}
+{{- if .root.Values.secrets.tls }}
+- {name: LOCKD_CACERT, value: /etc/lockd/ca/ca.crt}
+{{- end }}
+{{- if $secrets.certificate }}
+- {name: LOCKD_CERT, value: /etc/lockd/certificate/tls.crt}
+- {name: LOCKD_KEY, value: /etc/lockd/certificate/tls.key}
+{{- end }}
+{{- if $secrets.credential }}
+- {name: LOCKD_CREDENTIAL_FILE, value: /etc/lockd/credential/credential}
+{{- end }}
+{{- if $secrets.tls }}
+- {name: LOCKD_TLS_CERT, value: /etc/lockd/tls/tls.crt}
+- {name: LOCKD_TLS_KEY, value: /etc/lockd/tls/tls.key}
+{{- end }}
+{{- if $secrets.clientCA }}
+- {name: LOCKD_TLS_CLIENT_CA, value: /etc/lockd/client-ca/ca.crt}
+{{- end }}
+{{- end -}}
+
+{{/* lockd.gatewayPod takes the root and the result of lockd.gateway. */}}
+{{- define "lockd.gatewayPod" -}}
+{{- $root := .root -}}
+{{- $gateway := .gateway -}}
+{{- $selector := include "lockd.gatewaySelector" $root -}}
+{{- $secrets := $gateway.secrets -}}
+{{- $volumes := dict -}}
+{{- range $use, $secret := dict "ca" $root.Values.secrets.tls "certificate" $secrets.certificate "credential" $secrets.credential "tls" $secrets.tls "client-ca" $secrets.clientCA -}}
+{{- if $secret }}{{ $_ := set $volumes $use $secret }}{{ end -}}
+{{- end -}}
+metadata:
+  {{- include "lockd.metadata" (dict "root" $root "selector" $selector "labels" $gateway.podLabels "annotations" $gateway.podAnnotations) | nindent 2 }}
+spec:
+  automountServiceAccountToken: false
+  enableServiceLinks: false # service link variables could collide with LOCKD_* settings
+  {{- with include "lockd.serviceAccountName" $root }}
+  serviceAccountName: {{ quote . }}
+  {{- end }}
+  securityContext: {{- include "lockd.podSecurityContext" $root | nindent 4 }}
+  topologySpreadConstraints:
+    {{- range list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
+    - topologyKey: {{ . }}
+      maxSkew: 1
+      whenUnsatisfiable: ScheduleAnyway
+      labelSelector:
+        matchLabels: {{ $selector }}
+    {{- end }}
+  {{- with include "lockd.stringMap" (list $gateway.nodeSelector) }}
+  nodeSelector: {{- nindent 4 . }}
+  {{- end }}
+  {{- range $key, $value := pick $gateway "affinity" "tolerations" "priorityClassName" }}
+  {{- if $value }}
+  {{ $key }}: {{ toJson $value }}
+  {{- end }}
+  {{- end }}
+  {{- with include "lockd.pullSecrets" $root }}
+  imagePullSecrets: {{- trim . | nindent 4 }}
+  {{- end }}
+  containers:
+    - name: gateway
+      image: {{ include "lockd.image" $root | quote }}
+      {{- with $root.Values.image.pullPolicy }}
+      imagePullPolicy: {{ . }}
+      {{- end }}
+      args:
+        - gateway
+        {{- with include "lockd.flags" $gateway.settings }}{{ trim . | nindent 8 }}{{ end }}
+      env: {{- include "lockd.env" (dict "defaults" (include "lockd.gatewayEnv" .) "env" $gateway.env) | trim | nindent 8 }}
+      ports:
+        {{- range $protocol, $port := $gateway.ports }}
+        - {name: {{ $protocol }}, containerPort: {{ $port }}}
+        {{- end }}
+        {{- if $gateway.allow.http }}
+        - {name: http, containerPort: 7404}
+        {{- end }}
+      lifecycle:
+        preStop: {sleep: {seconds: 5}} # lets the Service stop sending new connections first
+      livenessProbe: # does not depend on the cluster
+        exec: {command: [lockd, health]}
+        periodSeconds: 10
+        timeoutSeconds: 5
+      readinessProbe:
+        exec: {command: [lockd, health, --ready]}
+        periodSeconds: 5
+        timeoutSeconds: 5
+      resources: {{- toYaml $gateway.resources | nindent 8 }}
+      securityContext: {{- include "lockd.containerSecurityContext" $root | nindent 8 }}
+      {{- with $volumes }}
+      volumeMounts:
+        {{- range $use, $_ := . }}
+        - {name: {{ $use }}, mountPath: /etc/lockd/{{ $use }}, readOnly: true}
+        {{- end }}
+      {{- end }}
+  {{- with $volumes }}
+  volumes:
+    {{- range $use, $secret := . }}
+    - name: {{ $use }}
+      secret:
+        secretName: {{ quote $secret }}
+        defaultMode: 288 # 0440
+        {{- if has $use (list "ca" "client-ca") }}
+        items: [{key: ca.crt, path: ca.crt}] # omits any private key, such as the nodes'
+        {{- end }}
+    {{- end }}
+  {{- end }}
+{{- end -}}
