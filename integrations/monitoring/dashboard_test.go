@@ -179,7 +179,7 @@ func dashboard(metrics metricTable) object {
 				"label":      "Job",
 				"type":       "query",
 				"datasource": datasource(),
-				"query":      `label_values(up{job=~".*lockd.*"}, job)`,
+				"query":      `label_values(up{job=~".*lockd.*", job!~".*lockd[-_]gateway.*"}, job)`,
 				"refresh":    2,
 			},
 		}},
@@ -187,13 +187,13 @@ func dashboard(metrics metricTable) object {
 }
 
 func TestDashboardIsGenerated(t *testing.T) {
-	text, err := json.MarshalIndent(dashboard(readTable(t)), "", "  ")
+	text, err := json.MarshalIndent(dashboard(readTable(t, docFile)), "", "  ")
 	check.OK(t, err)
 	check.Generated(t, monitoringDir+"dashboard.json", string(text)+"\n")
 }
 
 func TestDashboardQueries(t *testing.T) {
-	metrics, panels := readTable(t), slices.Concat(statPanels(), overviewPanels())
+	metrics, panels := readTable(t, docFile), slices.Concat(statPanels(), overviewPanels())
 	for _, m := range metrics {
 		panels = append(panels, m.panel())
 	}

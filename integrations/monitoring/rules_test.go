@@ -29,7 +29,7 @@ func readRules(t *testing.T) (rules []rule) {
 }
 
 func TestRulesUseDocumentedMetrics(t *testing.T) {
-	metrics := readTable(t)
+	metrics := append(readTable(t, docFile), readTable(t, gatewayDoc)...)
 	for _, r := range readRules(t) {
 		if err := metrics.checkQuery(r.Expr); err != nil {
 			t.Errorf("%s: %v", r.Alert, err)

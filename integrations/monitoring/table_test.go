@@ -12,6 +12,7 @@ import (
 
 const (
 	docFile       = "../../docs/monitoring.md"
+	gatewayDoc    = "../../docs/gateway.md"
 	monitoringDir = "../../packaging/monitoring/"
 )
 
@@ -22,10 +23,11 @@ type metric struct {
 
 type metricTable []metric
 
-func readTable(t *testing.T) (metrics metricTable) {
+// readTable returns the metrics that a page documents.
+func readTable(t *testing.T, page string) (metrics metricTable) {
 	t.Helper()
 	row := regexp.MustCompile("(?m)^\\| `(\\w+)` \\| (counter|gauge|histogram) \\| (.+?) \\| (.+) \\|$")
-	for _, cells := range row.FindAllStringSubmatch(check.Read(t, docFile), -1) {
+	for _, cells := range row.FindAllStringSubmatch(check.Read(t, page), -1) {
 		metrics = append(metrics, metric{
 			name:        cells[1],
 			kind:        cells[2],
@@ -80,7 +82,7 @@ func (metrics metricTable) checkQuery(query string) error {
 }
 
 func TestCheckQueryRejectsUnknownNames(t *testing.T) {
-	metrics := readTable(t)
+	metrics := readTable(t, docFile)
 	for query, want := range map[string]string{
 		`up unless on (job) lokd_locks`:               "unknown metric lokd_locks:",
 		`rate(lockd_locks_count[5m])`:                 "unknown metric lockd_locks_count:",

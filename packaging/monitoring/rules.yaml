@@ -1,9 +1,10 @@
 # Prometheus alerting rules for lockd. Scrape each cluster as a separate job with "lockd" in its name.
+# Scrape gateways as a separate job with "lockd-gateway" in its name.
 groups:
   - name: lockd
     rules:
       - alert: LockdNoLeader
-        expr: count by (job) (up{job=~".*lockd.*"}) unless on (job) lockd_raft_is_leader == 1
+        expr: count by (job) (up{job=~".*lockd.*", job!~".*lockd[-_]gateway.*"}) unless on (job) lockd_raft_is_leader == 1
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -11,7 +12,7 @@ groups:
           description: The cluster cannot grant locks without a leader. Restart the failed nodes with their existing data.
 
       - alert: LockdNotScraped
-        expr: absent(up{job=~".*lockd.*"})
+        expr: absent(up{job=~".*lockd.*", job!~".*lockd[-_]gateway.*"})
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -19,7 +20,7 @@ groups:
           description: Check that the nodes exist, and that their job name contains `lockd`.
 
       - alert: LockdNodeDown
-        expr: up{job=~".*lockd.*"} == 0
+        expr: up{job=~".*lockd.*", job!~".*lockd[-_]gateway.*"} == 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -149,3 +150,19 @@ groups:
         annotations:
           summary: Audit log records were lost.
           description: Check whether the audit log's disk is full or slow.
+
+      - alert: LockdGatewayDown
+        expr: up{job=~".*lockd[-_]gateway.*"} == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Prometheus cannot scrape a gateway.
+          description: Start the gateway, or check its `--listen-http` address.
+
+      - alert: LockdGatewayNotReady
+        expr: lockd_gateway_ready == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: A gateway cannot use the cluster.
+          description: The gateway's log and its `/ready` path report the reason.

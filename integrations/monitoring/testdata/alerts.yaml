@@ -198,3 +198,23 @@ tests:
     promql_expr_test:
       - {eval_time: 5m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdAuditRecordsLost", alertstate="firing"})'}
       - {eval_time: 6m, expr: *firing, exp_samples: [{labels: '{job="lockd", instance="a"}', value: 1}]}
+
+  - name: gateways do not trigger the alerts for nodes
+    interval: 1m
+    input_series:
+      - {series: 'up{job="lockd-gateway", instance="a"}', values: 1x4 0x25}
+      - {series: 'up{job="shop/lockd_gateway", instance="b"}', values: 1x30}
+    promql_expr_test:
+      - {eval_time: 9m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdGatewayDown", alertstate="firing"})'}
+      - {eval_time: 10m, expr: *firing, exp_samples: [{labels: '{job="lockd-gateway", instance="a"}', value: 1}]}
+      - eval_time: 20m
+        expr: count by (alertname) (ALERTS)
+        exp_samples: [{labels: '{alertname="LockdGatewayDown"}', value: 1}, {labels: '{alertname="LockdNotScraped"}', value: 1}]
+
+  - name: a gateway cannot use the cluster
+    interval: 1m
+    input_series:
+      - {series: 'lockd_gateway_ready{job="lockd-gateway", instance="a"}', values: 1 0 1 1 1 0x25}
+    promql_expr_test:
+      - {eval_time: 6m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdGatewayNotReady", alertstate="firing"})'}
+      - {eval_time: 7m, expr: *firing, exp_samples: [{labels: '{job="lockd-gateway", instance="a"}', value: 1}]}
