@@ -5,9 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/netip"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/lockd/lockd/internal/gateway"
@@ -22,8 +24,13 @@ const (
 	maxUnauthenticatedCommandSize = 16 << 10
 )
 
-// authTimeout is the time in which a connection must authenticate, if that is required.
-const authTimeout = 30 * time.Second
+const (
+	// authTimeout is the time in which a connection must authenticate, if that is required.
+	authTimeout = 30 * time.Second
+
+	// burstDuration is the time for which one goroutine waits for the commands of a connection.
+	burstDuration = 100 * time.Millisecond
+)
 
 // A conn is the state of one client connection. It belongs to the goroutine that runs serve.
 type conn struct {
@@ -54,7 +61,7 @@ type session struct {
 func newConn(s *Server, nc net.Conn) *conn {
 	c := &conn{server: s, stream: newStream(nc), id: s.lastID.Add(1), address: nc.RemoteAddr().String()}
 	if host, port, err := net.SplitHostPort(c.address); err == nil {
-		// A loopback address would not tell an operator which machine holds a lock.
+		// A loopback address would not identify the machine that holds a lock.
 		if ip, err := netip.ParseAddr(host); err == nil && ip.IsLoopback() {
 			host = cmp.Or(s.hostname, host)
 		}
@@ -64,18 +71,42 @@ func newConn(s *Server, nc net.Conn) *conn {
 }
 
 // serve runs the client's commands in order until the connection ends or ctx is canceled.
+//
+// Scripts, transactions and TLS handshakes grow a goroutine's stack, and the runtime is slow to
+// shrink it. They run in bursts on short-lived goroutines, so an idle connection has a small stack.
 func (c *conn) serve(ctx context.Context) {
 	defer c.stream.close()
 	defer context.AfterFunc(ctx, c.stream.interrupt)()
-	if err := c.stream.handshake(requestTimeout); err != nil {
-		if ctx.Err() == nil && !isDisconnect(err) && c.server.shouldWarn() {
-			c.server.options.Logger.Warn("TLS handshake with a Redis client failed", "client", c.address, "error", err)
-		}
-		return
-	}
+	var wg sync.WaitGroup
+	wg.Go(func() { c.closing = !c.open(ctx) })
+	wg.Wait()
 	ctx = context.WithoutCancel(ctx) // an abandoned command would have an unknown outcome
-	c.resetSession(ctx)
-	for !c.closing {
+	for !c.closing && c.stream.wait(time.Time{}) == nil {
+		wg.Go(func() { c.runBurst(ctx) })
+		wg.Wait()
+	}
+}
+
+// open prepares the connection for its first command, and reports whether it succeeded.
+func (c *conn) open(ctx context.Context) bool {
+	err := c.stream.handshake(requestTimeout)
+	switch {
+	case err == nil:
+		c.resetSession(ctx)
+	case ctx.Err() != nil || errors.Is(err, io.EOF): // a shutdown or a TCP health check
+	case c.server.shouldWarn():
+		c.server.options.Logger.Warn("TLS handshake with a Redis client failed", "client", c.address, "error", err)
+	}
+	return err == nil
+}
+
+// runBurst runs the commands that arrive within burstDuration.
+func (c *conn) runBurst(ctx context.Context) {
+	for end := time.Now().Add(burstDuration); !c.closing; {
+		if err := c.stream.wait(end); err != nil {
+			c.closing = !errors.Is(err, errIdle)
+			return
+		}
 		limits := resp.Limits{Arguments: maxArguments, Bytes: maxCommandSize}
 		if !c.authenticated {
 			limits = resp.Limits{Arguments: maxUnauthenticatedArguments, Bytes: maxUnauthenticatedCommandSize}
@@ -84,14 +115,14 @@ func (c *conn) serve(ctx context.Context) {
 		switch {
 		case err != nil:
 			c.reportProtocolError(err)
-			return
+			c.closing = true
 		case len(args) == 0:
 		case strings.EqualFold(args[0], "post") || strings.EqualFold(args[0], "host:"):
 			// A web page can make a browser send a request whose body contains inline commands.
 			if c.server.shouldWarn() {
 				c.server.options.Logger.Warn("closed a Redis connection that sent an HTTP request", "client", c.address)
 			}
-			return
+			c.closing = true
 		default:
 			reply := c.handle(ctx, args) // may change c.version
 			c.stream.write(reply, c.version)

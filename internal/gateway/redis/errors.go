@@ -3,7 +3,6 @@ package redis
 import (
 	"errors"
 	"fmt"
-	"io"
 	"strconv"
 	"strings"
 
@@ -146,6 +145,3 @@ func escape(text string) string {
 	}
 	return b.String()
 }
-
-// isDisconnect reports whether the client closed the connection, as a TCP health check does.
-func isDisconnect(err error) bool { return errors.Is(err, io.EOF) }

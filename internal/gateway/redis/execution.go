@@ -32,7 +32,7 @@ type execution struct {
 	// hideBreaking presents a hold that an operator is breaking as a foreign hold.
 	hideBreaking bool
 
-	// seen is what the running script has read of each lock. It is nil outside scripts.
+	// seen records the running script's reads, by lock name. It is nil outside scripts.
 	seen map[string]knowledge
 
 	created  []string       // locks that get a new token when the transaction commits
@@ -41,7 +41,7 @@ type execution struct {
 	changes  int            // number of changes so far
 }
 
-// knowledge is what a script has read of a key.
+// knowledge is the part of a key's state that a script has read.
 type knowledge uint8
 
 const (
@@ -84,9 +84,9 @@ func (c *conn) transact(ctx context.Context, f func(*execution) (resp.Value, err
 	}
 	err := run(false)
 	if errors.Is(err, client.ErrBroken) {
-		// The client tried to extend a hold that an operator is breaking. Libraries recognize a lost
-		// lock by its changed value, so the command runs again and finds one. A release succeeds in the
-		// first run, which ends the grace period early.
+		// The client tried to extend a hold that an operator is breaking. Libraries recognize a
+		// lost lock by its changed value, so the command runs again with a foreign value. A release
+		// succeeds in the first run, which ends the grace period early.
 		err = run(true)
 	}
 	if err != nil {

@@ -106,7 +106,7 @@ func (x *execution) token(_ context.Context, args []string) (resp.Value, error) 
 	case slices.Contains(x.created, k.name):
 		if x.seen != nil {
 			return resp.Value{}, rejectf("lockd.token",
-				"cannot return the token of a key that the running script or MULTI block has set; send it after the script")
+				"cannot return the token of a key that has just been set; send it after the script")
 		}
 		x.pending = append(x.pending, pendingToken{name: k.name, position: x.position})
 		return resp.Value{}, nil

@@ -15,7 +15,7 @@ const (
 	// databases is the number of databases, which is the default of Redis.
 	databases = 16
 
-	// maxClientNameLen is the maximum length of a client's name and of its library's name or version.
+	// maxClientNameLen is the maximum length of a client name, library name or library version.
 	maxClientNameLen = 256
 )
 

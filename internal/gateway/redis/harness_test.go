@@ -170,7 +170,8 @@ func (c *testConn) run(transcript string) {
 	for line := range strings.Lines(strings.TrimSpace(transcript)) {
 		command, want, _ := strings.Cut(strings.TrimSpace(line), " => ")
 		got := c.do(command)
-		if prefix, isPrefix := strings.CutSuffix(want, "..."); got != want && (!isPrefix || !strings.HasPrefix(got, prefix)) {
+		prefix, isPrefix := strings.CutSuffix(want, "...")
+		if got != want && (!isPrefix || !strings.HasPrefix(got, prefix)) {
 			c.t.Errorf("%.200s\n got: %.300s\nwant: %s", command, got, want)
 		}
 	}

@@ -47,7 +47,8 @@ func (x *execution) info(_ context.Context, args []string) (resp.Value, error) {
 	sections := []struct{ name, fields string }{
 		{"Server", fmt.Sprintf("redis_version:%s\nredis_mode:standalone\nlockd_version:%s\nuptime_in_seconds:%d\n",
 			redisVersion, s.options.Version, time.Since(s.started)/time.Second)},
-		{"Clients", fmt.Sprintf("connected_clients:%d\nmaxclients:%d\n", s.connections.Load(), s.options.MaxConnections)},
+		{"Clients", fmt.Sprintf("connected_clients:%d\nmaxclients:%d\n",
+			s.connections.Load(), s.options.MaxConnections)},
 		{"Memory", "maxmemory_policy:noeviction\n"},
 		{"Persistence", "loading:0\n"},
 		{"Replication", "role:master\nconnected_slaves:0\n"},

@@ -98,7 +98,7 @@ func (x *execution) runBlock(ctx context.Context, commands []queued) (resp.Value
 		changes := x.changes
 		reply, err := x.runNested(ctx, q.cmd, q.args)
 		if err != nil {
-			// The changes of a failed script cannot be discarded separately from those of the block.
+			// A transaction cannot discard only the changes of one failed script.
 			_, isRedis := errors.AsType[redisError](err)
 			_, isScript := errors.AsType[*script.Error](err)
 			if !isRedis && !isScript || x.changes != changes {

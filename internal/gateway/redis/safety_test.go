@@ -115,7 +115,8 @@ func TestNativeAndRedisClientsExcludeEachOther(t *testing.T) {
 func TestBreakLooksLikeALostLock(t *testing.T) {
 	withServer(t, setup{}, func(t *testing.T, f *fixture) {
 		// Like the script of redis-py, this one ignores the result of PEXPIRE.
-		const extend = `EVAL "if redis.call('get', 'k') ~= 'v' then return 0 end redis.call('pexpire', 'k', 9e5) return 1" 0`
+		const extend = `EVAL "if redis.call('get', 'k') ~= 'v' then return 0 end ` +
+			`redis.call('pexpire', 'k', 9e5) return 1" 0`
 		c := f.dial()
 		c.run("SET k v NX PX 60000 => +OK\n" + extend + " => :1")
 		check(t, f.native().Break(t.Context(), "k", c.token("k"), client.BreakOptions{Reason: "stuck"}))
@@ -150,7 +151,8 @@ func writeAccessFile(t *testing.T) string {
 	t.Helper()
 	rules := "identities:\n"
 	for _, name := range []string{"ann", "bob"} {
-		rules += fmt.Sprintf("  %s: { credentials: [sha256:%x], may: [{ hold: jobs/ }] }\n", name, sha256.Sum256([]byte(name)))
+		rules += fmt.Sprintf("  %s: { credentials: [sha256:%x], may: [{ hold: jobs/ }] }\n",
+			name, sha256.Sum256([]byte(name)))
 	}
 	path := filepath.Join(t.TempDir(), "access.yaml")
 	check(t, os.WriteFile(path, []byte(rules), 0o600))
@@ -184,7 +186,8 @@ func TestAuthentication(t *testing.T) {
 func TestLimitsBeforeAuthentication(t *testing.T) {
 	withServer(t, setup{accessFile: writeAccessFile(t)}, func(_ *testing.T, f *fixture) {
 		many := "EXISTS" + strings.Repeat(" jobs/a", 10)
-		f.dial().run(many + " => -ERR Protocol error: command has too many arguments (maximum 10) before authentication")
+		f.dial().run(many +
+			" => -ERR Protocol error: command has too many arguments (maximum 10) before authentication")
 		large, idle, authenticated := f.dial(), f.dial(), f.dial()
 		large.send("*1\r\n$16385\r\n")
 		large.expect("-ERR Protocol error: command is too large (maximum 16384 bytes) before authentication")

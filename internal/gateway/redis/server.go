@@ -24,7 +24,7 @@ const (
 	// reply. Further connections are closed without a reply.
 	maxRejections = 128
 
-	// acceptRetryDelay is the pause after a failed Accept, for example for lack of file descriptors.
+	// acceptRetryDelay is the pause after a failed Accept, such as for lack of file descriptors.
 	acceptRetryDelay = 100 * time.Millisecond
 
 	// warningInterval is the minimum time between warnings that clients can cause.

@@ -2,8 +2,10 @@ package redis
 
 import (
 	"crypto/tls"
+	"errors"
 	"io"
 	"net"
+	"os"
 	"sync/atomic"
 	"time"
 
@@ -36,11 +38,13 @@ type stream struct {
 	in     io.Reader
 	writer *socket.Writer // nil if conn does not support non-blocking writes
 	reader *resp.Reader
-	out    []byte // replies that have not been sent
+
+	out      []byte // replies that have not been sent
+	writeErr error  // the first failed write, after which the replies are incomplete
 
 	expires     time.Time // when reads start to fail even on an idle connection; zero for never
 	inCommand   bool      // a command is partially read
-	due         time.Time // deadline of that command; zero until it needs another read
+	due         time.Time // deadline of the wait, or of the command once it needs another read
 	deadline    time.Time // read deadline that is set on conn
 	interrupted atomic.Bool
 }
@@ -66,21 +70,31 @@ func (s *stream) handshake(timeout time.Duration) error {
 	return conn.Handshake() //nolint:noctx // the deadline and interrupt bound the handshake
 }
 
-// readCommand blocks until the next command has arrived.
-func (s *stream) readCommand(limits resp.Limits) ([]string, error) {
+// errIdle reports that no command has arrived. The stream remains usable.
+var errIdle = errors.New("connection is idle")
+
+// wait blocks until the first byte of a command has arrived. It returns errIdle if that has not
+// happened by the given time, unless the time is zero.
+func (s *stream) wait(until time.Time) error {
 	if s.interrupted.Load() {
-		return nil, net.ErrClosed
+		return net.ErrClosed
 	}
 	if len(s.out) >= flushSize {
 		if err := s.flush(); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	s.inCommand, s.due = false, time.Time{}
-	if err := s.reader.Wait(); err != nil {
-		return nil, err
+	s.inCommand, s.due = false, until
+	err := s.reader.Wait()
+	if !until.IsZero() && s.writeErr == nil && errors.Is(err, os.ErrDeadlineExceeded) {
+		return errIdle
 	}
-	s.inCommand = true
+	return err
+}
+
+// readCommand reads a command that has started to arrive.
+func (s *stream) readCommand(limits resp.Limits) ([]string, error) {
+	s.inCommand, s.due = true, time.Time{}
 	return s.reader.ReadCommand(limits)
 }
 
@@ -126,8 +140,15 @@ func (s *stream) write(reply resp.Value, version int) {
 	s.out = resp.Append(s.out, reply, version)
 }
 
-// flush sends the queued replies. After an error, the stream is unusable.
+// flush sends the queued replies. After an error, all later calls fail.
 func (s *stream) flush() error {
+	if s.writeErr == nil {
+		s.writeErr = s.send()
+	}
+	return s.writeErr
+}
+
+func (s *stream) send() error {
 	out := s.out
 	if s.out = out[:0]; cap(out) > maxIdleBuffer {
 		s.out = nil

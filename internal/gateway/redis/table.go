@@ -102,7 +102,7 @@ func commandTable() []command {
 		{"time", 1, 0, (*execution).clock},
 		{"info", -1, 0, (*execution).info},
 		{"role", 1, noScript, (*execution).role},
-		{"wait", 3, noScript, (*execution).wait},
+		{"wait", 3, 0, (*execution).wait},
 		{"command", -1, setup, (*execution).describeCommands},
 	}
 }
