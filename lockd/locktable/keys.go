@@ -76,6 +76,19 @@ func (c *UpdateKeys) HasPut() bool {
 	return slices.ContainsFunc(c.Keys, func(u KeyUpdate) bool { return u.Action == KeyPut })
 }
 
+// payloadSize returns an upper bound for the values and metadata that the command writes. They can
+// exceed the margin that byteBudget leaves for a command, so the earlier phases of the entry get a
+// smaller budget.
+func (c *UpdateKeys) payloadSize() (n int) {
+	for i := range c.Keys {
+		if u := &c.Keys[i]; u.Action == KeyPut || u.Action == KeyRenew {
+			// A renewal rewrites the stored metadata.
+			n += min(len(u.Value), locktypes.MaxKeyValueLen) + locktypes.MaxKeyMetadataLen
+		}
+	}
+	return n
+}
+
 func (c *UpdateKeys) appendTo(b []byte) []byte {
 	b = binary.AppendUvarint(appendRequest(b, &c.Request), uint64(len(c.Keys)))
 	for i := range c.Keys {
@@ -168,6 +181,7 @@ func (t *Table) updateKeys(cmd *UpdateKeys) Reply {
 			t.endHold(l.holder(u.Token), Released, t.clock)
 		}
 	}
+	t.reservedBytes = 0
 	t.processFreed() // last, so that no waiter takes a token between those of two keys
 	return t.saveReply(c, cmd.Seq, reply)
 }
@@ -191,8 +205,12 @@ func (t *Table) checkKeys(c *clientSession, cmd *UpdateKeys) Code {
 		case !u.InUse:
 			added++
 		default:
-			if code := t.checkKeyChange(l.holder(u.Token), u, cmd.For); code != OK {
+			h := l.holder(u.Token)
+			if code := t.checkKeyChange(h, u, cmd.For); code != OK {
 				return code
+			}
+			if u.Action == KeyPut && cmd.For != nil && h.extra.account == nil {
+				added++ // the new key belongs to the caller's account
 			}
 		}
 	}

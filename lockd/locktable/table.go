@@ -44,6 +44,7 @@ type Table struct {
 	freedLocks     []*lock // locks that lost a hold or waiter and must be scanned
 	unscannedLocks int     // number of freed locks whose scan may still change a record
 	cost           Cost
+	reservedBytes  int // bytes that the command has yet to write; see UpdateKeys.payloadSize
 	lastOrdinal    uint64
 	effects        []Effect
 	timings        []Timing
@@ -143,6 +144,10 @@ func (t *Table) Apply(index, term uint64, data []byte) (Applied, error) {
 	// The timestamp may be behind the clock, so it is used only here. All other code must read
 	// t.clock.
 	t.clock = max(t.clock, cmd.header().Stamp)
+	t.reservedBytes = 0
+	if c, ok := cmd.(*UpdateKeys); ok {
+		t.reservedBytes = c.payloadSize()
+	}
 	t.fireDeadlines()
 	t.pruneRevocations()
 	reply := t.execute(cmd)
@@ -238,7 +243,7 @@ func (t *Table) hasBudget(records int) bool {
 	if t.version > VersionFirst && (c.Records+t.unscannedLocks >= records || c.Steps >= stepsPerRecord*records) {
 		return false
 	}
-	return c.Records < records && c.Bytes < byteBudget
+	return c.Records < records && c.Bytes+t.reservedBytes < byteBudget
 }
 
 // nextOrdinal returns a number that is greater than all previous results, in this entry and in
