@@ -1,6 +1,7 @@
 package model_test
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -169,8 +170,14 @@ type appliedEntry struct {
 // A scenario reports whether an applied entry is an example of a particular situation.
 type scenario = func(s appliedEntry) bool
 
-// requiredScenarios lists situations that must each occur at least once in TestHistories.
-var requiredScenarios = map[string]scenario{
+// allScenarios lists situations that must each occur at least once in TestHistories.
+var allScenarios = func() map[string]scenario {
+	all := maps.Clone(lockScenarios)
+	maps.Copy(all, keyScenarios)
+	return all
+}()
+
+var lockScenarios = map[string]scenario{
 	"higher priority overtakes a waiter": func(s appliedEntry) bool {
 		a, ok := s.cmd.(*locktable.Acquire)
 		if !ok || s.reply.Code != locktable.Queued || s.reply.Index != s.h.index {

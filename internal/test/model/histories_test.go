@@ -50,7 +50,7 @@ func TestHistories(t *testing.T) {
 			t.Errorf("effect %q never occurred", effect)
 		}
 	}
-	for name := range requiredScenarios {
+	for name := range allScenarios {
 		if counts[name] == 0 {
 			t.Errorf("scenario %q never occurred", name)
 		}
@@ -71,6 +71,9 @@ type history struct {
 	tokens      []uint64 // granted tokens, preceded by 0
 	commands    []locktable.Command
 	counts      map[string]int // occurrences of each result code, effect and scenario
+	// usesKeys enables keys, short leases and delayed releases, which require cluster version 6.
+	usesKeys bool
+	before   map[string]locktable.View // the locks before the latest entry
 }
 
 var names = []string{"a", "b", "c"}
@@ -79,6 +82,7 @@ func newHistory(t *rapid.T) *history {
 	h := &history{
 		table: locktable.NewTable(), model: model.New(), term: 1,
 		sessions: []session.Ref{{}}, seqs: map[session.Ref]uint64{}, tokens: []uint64{0},
+		before: map[string]locktable.View{},
 	}
 	h.apply(t, &locktable.Incarnate{Incarnation: [16]byte{1}, Seed: 1000})
 	const newest = locktable.MaxVersion
@@ -86,6 +90,7 @@ func newHistory(t *rapid.T) *history {
 	if v := pick(t, "version", versions); v > 1 {
 		h.apply(t, &locktable.Upgrade{Term: h.term, Version: v})
 	}
+	h.usesKeys = randomInt(t, "keys", 2) == 1
 	for range 3 {
 		h.apply(t, h.open(t))
 	}
@@ -130,6 +135,9 @@ func (h *history) step(t *rapid.T) {
 }
 
 func (h *history) randomCommand(t *rapid.T) locktable.Command {
+	if h.useVersion6(t, "key command", 2) {
+		return h.keyCommand(t)
+	}
 	if randomInt(t, "advanced", h.advancedOneIn()) == 1 {
 		return h.advancedCommand(t)
 	}
@@ -309,6 +317,10 @@ func (h *history) randomLeaseID(t *rapid.T) session.ID {
 }
 
 func (h *history) randomLeaseTTL(t *rapid.T) time.Duration {
+	if h.useVersion6(t, "short lease", 2) {
+		const ms = time.Millisecond
+		return pick(t, "short ttl", []time.Duration{500 * ms, 500 * ms, 999 * ms, time.Second - 1, 50 * ms, ms, ms - 1})
+	}
 	return pick(t, "lease ttl", []time.Duration{time.Second, 3 * time.Second, 3 * time.Second, 30 * time.Second, 0})
 }
 
@@ -325,6 +337,9 @@ func (h *history) apply(t *rapid.T, cmd locktable.Command) {
 	stamp := h.clock
 	if randomInt(t, "old stamp", 10) == 9 {
 		stamp = h.clock / 2
+	}
+	for _, name := range names {
+		h.before[name], _ = h.model.Lock(name)
 	}
 	data := locktable.Encode(cmd)
 	locktable.SetStamp(data, stamp)
@@ -343,7 +358,7 @@ func (h *history) apply(t *rapid.T, cmd locktable.Command) {
 	h.commands = append(h.commands, cmd)
 	h.record(reply, effects)
 	if h.counts != nil {
-		for name, occurred := range requiredScenarios {
+		for name, occurred := range allScenarios {
 			if occurred(appliedEntry{h, cmd, reply, effects}) {
 				h.counts[name]++
 			}
@@ -362,6 +377,9 @@ func (h *history) record(reply locktable.Reply, effects []locktable.Effect) {
 			h.counts[effectNames[e.Kind]]++
 		}
 		h.recordToken(e.Reply)
+		if e.Kind == locktable.Changed && !slices.Contains(h.tokens, e.Token) {
+			h.tokens = append(h.tokens, e.Token) // a key
+		}
 		if e.Kind == locktable.Opened {
 			h.sessions = append(h.sessions, e.Session)
 		}
@@ -439,7 +457,7 @@ func sameHolder(a, b locktable.Holder) bool {
 		a.Mode == b.Mode && a.Levels == b.Levels &&
 		slices.Equal(a.Names, b.Names) && a.Lease == b.Lease && a.Until == b.Until &&
 		a.Ended == b.Ended && slices.Equal(a.Value, b.Value) &&
-		slices.Equal(a.Slots, b.Slots) &&
+		slices.Equal(a.Slots, b.Slots) && a.IsKey == b.IsKey &&
 		(a.Broken == b.Broken || a.Broken != nil && b.Broken != nil && *a.Broken == *b.Broken)
 }
 

@@ -70,7 +70,7 @@ func (m *Model) floor(h *hold, name string) uint64 {
 func (m *Model) grantWaiter(w *waiter) {
 	m.dequeue(w)
 	w.outcome.Code = locktable.Granted
-	m.resolveWaiter(w, m.grant(m.newHold(w.session, w.req), w.req.LeaseTTL))
+	m.resolveWaiter(w, m.grant(m.newHold(w.session, w.req), leaseDuration(w.req.LeaseTTL)))
 }
 
 // newHold returns the hold that an acquire request describes.

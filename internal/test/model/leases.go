@@ -9,14 +9,25 @@ import (
 )
 
 func validLeaseTTL(ttl time.Duration) bool {
-	return ttl >= locktable.MinLeaseTTL && ttl <= locktable.MaxLeaseTTL
+	return ttl >= time.Millisecond && ttl <= locktable.MaxLeaseTTL
 }
 
-// findLease returns the valid lease with the given name, ID and token, or nil.
+func isShort(ttl time.Duration) bool { return ttl > 0 && ttl < time.Second }
+
+// leaseDuration returns how long a lease with this TTL lasts. A lease outlasts nine tenths of its
+// TTL by at least 100 ms.
+func leaseDuration(ttl time.Duration) time.Duration {
+	if !isShort(ttl) {
+		return ttl
+	}
+	return ttl - ttl/10 + 100*time.Millisecond
+}
+
+// findLease returns the valid lease with the given name, ID and token, or nil. It ignores keys.
 func (m *Model) findLease(name string, id session.ID, token uint64) *hold {
 	m.cleanUp(name)
 	if h := m.findHold(name, token); h != nil && h.session == nil && h.lease == id &&
-		id != (session.ID{}) && m.isValid(h) {
+		id != (session.ID{}) && !h.isKey && m.isValid(h) {
 		return h
 	}
 	return nil
@@ -42,7 +53,7 @@ func (m *Model) renewLease(cmd *locktable.RenewLease) locktable.Reply {
 	if h == nil {
 		return locktable.Reply{Code: locktable.Gone}
 	}
-	until := addSaturating(m.clock, cmd.TTL)
+	until := addSaturating(m.clock, leaseDuration(cmd.TTL))
 	if h.pendingBreak != nil && until > addSaturating(h.pendingBreak.At, h.pendingBreak.Grace) {
 		return locktable.Reply{Code: locktable.BeingBroken, Token: h.token, Deadline: h.endTime}
 	}
@@ -53,12 +64,30 @@ func (m *Model) renewLease(cmd *locktable.RenewLease) locktable.Reply {
 }
 
 func (m *Model) releaseLease(cmd *locktable.ReleaseLease) locktable.Reply {
+	if cmd.After < 0 || cmd.After > locktable.MaxLeaseTTL {
+		return locktable.Reply{Code: locktable.Invalid}
+	}
 	h := m.findLease(cmd.Name, cmd.ID, cmd.Token)
 	if h == nil {
 		return locktable.Reply{Code: locktable.Gone}
 	}
-	m.releaseHold(h)
-	return locktable.Reply{Code: locktable.OK, Token: cmd.Token}
+	if cmd.After == 0 || h.pendingBreak != nil {
+		m.releaseHold(h)
+		return locktable.Reply{Code: locktable.OK, Token: cmd.Token}
+	}
+	m.emitRevoked(h, locktable.Released)
+	h.lease, h.originalEndReason, h.lockDelay = retainedLeaseID(h.lease, h.token), locktable.Released, 0
+	m.scheduleHoldEnd(h, min(h.endTime, addSaturating(m.clock, cmd.After)))
+	return locktable.Reply{Code: locktable.OK, Token: cmd.Token, Deadline: h.endTime}
+}
+
+// detachLease ends a lease whose locks pass directly to another lease.
+func (m *Model) detachLease(h *hold) {
+	m.emitRevoked(h, locktable.HandedOver)
+	m.removeHold(h)
+	for _, name := range h.names {
+		m.locks[name].lastEnd = locktable.HoldEnd{How: locktable.HandedOver, Token: h.token}
+	}
 }
 
 func (m *Model) takeLease(cmd *locktable.TakeLease) locktable.Reply {
@@ -84,11 +113,7 @@ func (m *Model) takeLease(cmd *locktable.TakeLease) locktable.Reply {
 			return locktable.Reply{Code: locktable.HoldQuota}
 		}
 	}
-	m.emitRevoked(old, locktable.HandedOver)
-	m.removeHold(old)
-	for _, name := range old.names {
-		m.locks[name].lastEnd = previous
-	}
+	m.detachLease(old)
 	var slots map[string][]uint32
 	if m.version >= locktable.VersionMinHold {
 		slots = old.slots
@@ -104,7 +129,7 @@ func (m *Model) takeLease(cmd *locktable.TakeLease) locktable.Reply {
 		slotCount:     old.slotCount,
 		account:       account,
 		slots:         slots,
-	}, cmd.TTL)
+	}, leaseDuration(cmd.TTL))
 	r.Previous = previous
 	return r
 }

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/session"
 )
 
 // extendMinHold keeps the locks of a session hold unavailable for at least minHold from now.
@@ -14,7 +15,7 @@ func (m *Model) extendMinHold(h *hold, minHold time.Duration) {
 }
 
 // Retained reports whether the hold with this token has ended and remains only to enforce its
-// minimum hold time.
+// minimum hold time or the delay of its release.
 func (m *Model) Retained(token uint64) bool {
 	h := m.holds[token]
 	return h != nil && h.originalEndReason != locktable.NotEnded
@@ -48,13 +49,18 @@ func (m *Model) retainForMinHold(h *hold, reason locktable.EndReason, at time.Du
 	case addSaturating(at, h.lockDelay) >= h.minHoldEnd:
 		return false
 	}
-	id := h.session.Life.ID
-	for i := range 8 {
-		id[15-i] ^= byte(h.token >> (8 * i))
-	}
 	delete(h.session.holds, h.token)
-	h.lease, h.account, h.originalEndReason = id.Fingerprint(), h.session.account, reason
+	h.lease, h.account, h.originalEndReason = retainedLeaseID(h.session.Life.ID, h.token), h.session.account, reason
 	h.session, h.reentryDepth, h.parent, h.successor = nil, 1, 0, nil
 	m.scheduleHoldEnd(h, h.minHoldEnd)
 	return true
+}
+
+// retainedLeaseID returns the lease ID of a retained hold. It derives from the ID of the hold's
+// former session or lease.
+func retainedLeaseID(id session.ID, token uint64) session.ID {
+	for i := range 8 {
+		id[15-i] ^= byte(token >> (8 * i))
+	}
+	return id.Fingerprint()
 }

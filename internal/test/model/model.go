@@ -82,6 +82,7 @@ type hold struct {
 	reentryDepth  int
 	lockDelay     time.Duration
 	lease         session.ID
+	isKey         bool          // a lease that only UpdateKeys and Break can change
 	account       string        // set for leases only
 	endTime       time.Duration // end of the lease or lock-delay
 	previousToken uint64
@@ -95,7 +96,7 @@ type hold struct {
 	successor    *waiter
 	minHoldEnd   time.Duration // end of a session hold's minimum hold time
 	// originalEndReason is set if this lease exists only to enforce the minimum hold time of a
-	// session hold. It is the reason why that session hold ended.
+	// session hold, or the delay of a release. It is the reason why the original hold ended.
 	originalEndReason locktable.EndReason
 }
 
@@ -162,6 +163,9 @@ func (m *Model) Apply(
 	if a, ok := cmd.(*locktable.Acquire); ok && a.MinHold > 0 && m.version < locktable.VersionMinHold {
 		supported = false
 	}
+	if m.version < locktable.VersionKeys && needsVersion6(cmd) {
+		supported = false
+	}
 	if supported &&
 		(m.version >= locktable.VersionAccounts || locktable.RequiredVersion(cmd) < locktable.VersionAccounts) {
 		reply = m.execute(cmd)
@@ -215,6 +219,8 @@ func (m *Model) execute(cmd locktable.Command) locktable.Reply {
 		return m.releaseLease(c)
 	case *locktable.TakeLease:
 		return m.takeLease(c)
+	case *locktable.UpdateKeys:
+		return m.updateKeys(c)
 	default:
 		return m.executeAdvanced(cmd)
 	}

@@ -136,7 +136,7 @@ func (m *Model) acquire(a *locktable.Acquire) locktable.Reply {
 	if !admitted {
 		return m.storeReply(s, a.Seq, m.enqueue(w))
 	}
-	return m.storeReply(s, a.Seq, m.grant(m.newHold(s, a), a.LeaseTTL))
+	return m.storeReply(s, a.Seq, m.grant(m.newHold(s, a), leaseDuration(a.LeaseTTL)))
 }
 
 func validName(name string) bool {

@@ -96,6 +96,10 @@ func holderView(h *hold, name string) locktable.Holder {
 		Value:  h.value,
 		Slots:  h.slots[name],
 		Broken: h.pendingBreak,
+		IsKey:  h.isKey,
+	}
+	if h.endTime == locktable.Forever {
+		v.Until = 0
 	}
 	if h.session != nil && h.session.endReason == locktable.NotEnded {
 		v.Session = h.session.Life
