@@ -49,6 +49,9 @@ func FuzzDecode(f *testing.F) {
 	for _, data := range goldenBytes(f, "commands.txt") {
 		f.Add(data)
 	}
+	for _, data := range version6Seeds() {
+		f.Add(data)
+	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		var cmd locktable.Command
 		var err error
@@ -77,21 +80,14 @@ func FuzzApply(f *testing.F) {
 	for _, data := range goldenBytes(f, "commands.txt") {
 		f.Add(data, data)
 	}
+	for _, first := range version6Seeds() {
+		for _, second := range version6Seeds() {
+			f.Add(first, second)
+		}
+	}
 	f.Add(locktable.Encode(&locktable.Upgrade{Version: locktable.MaxVersion + 1}), []byte(nil))
 	f.Fuzz(func(t *testing.T, first, second []byte) {
-		fx := newFixture(t)
-		s := fx.open()
-		fx.acquire(s, locktable.Exclusive, 0, "a", "jobs/nightly")
-		fx.acquire(s, locktable.Exclusive, time.Minute, "a")
-		req := fx.request(s)
-		fx.apply(&locktable.Acquire{
-			Request:  req,
-			Names:    []string{"l"},
-			Mode:     locktable.Shared,
-			LeaseID:  session.ID{'L'},
-			LeaseTTL: time.Second,
-			Delay:    time.Second,
-		})
+		fx := newFuzzFixture(t)
 		for i, data := range [][]byte{first, second} {
 			if _, err := fx.table.Apply(fx.index+uint64(i)+1, 1, data); errors.Is(err, locktable.ErrVersion) {
 				return
@@ -102,6 +98,59 @@ func FuzzApply(f *testing.F) {
 		store := newMemStore()
 		store.save(t, fx.table)
 	})
+}
+
+// newFuzzFixture returns a table with a hold, a waiter, a lease and a key.
+func newFuzzFixture(t *testing.T) *fixture {
+	t.Helper()
+	fx := newFixture(t)
+	s := fx.open()
+	fx.acquire(s, locktable.Exclusive, 0, "a", "jobs/nightly")
+	fx.acquire(s, locktable.Exclusive, time.Minute, "a")
+	req := fx.request(s)
+	fx.apply(&locktable.Acquire{
+		Request:  req,
+		Names:    []string{"l"},
+		Mode:     locktable.Shared,
+		LeaseID:  session.ID{'L'},
+		LeaseTTL: time.Second,
+		Delay:    time.Second,
+	})
+	fx.expect(fx.apply(fx.largestKeyUpdate(s, locktable.KeyPut, []string{"key"})).Reply.Code, locktable.OK)
+	return fx
+}
+
+// version6Seeds returns commands that change the lease and the key of newFuzzFixture.
+func version6Seeds() (seeds [][]byte) {
+	const leaseToken, keyToken = 2, 3
+	ref := session.Ref{ID: session.ID([]byte("0000000000000001")), Index: 2}
+	for i, u := range []locktable.KeyUpdate{
+		{Action: locktable.KeyPut, TTL: locktable.Forever},
+		{Action: locktable.KeyRenew, Deadline: time.Hour, TTL: time.Millisecond, Value: []byte("v")},
+		{Action: locktable.KeyDelete},
+	} {
+		u.Name, u.InUse, u.Token = "key", true, keyToken
+		seeds = append(seeds, locktable.Encode(&locktable.UpdateKeys{
+			Request: locktable.Request{Session: ref, Seq: uint64(10 + i)},
+			Keys:    []locktable.KeyUpdate{u, {Name: "new", Action: locktable.KeyPut, TTL: time.Second}},
+		}))
+	}
+	id := session.ID{'L'}
+	return append(seeds,
+		locktable.Encode(&locktable.Break{Name: "key", Token: keyToken, Grace: time.Second}),
+		locktable.Encode(&locktable.RenewLease{Name: "l", ID: id, Token: leaseToken, TTL: time.Millisecond}),
+		locktable.Encode(&locktable.ReleaseLease{Name: "l", ID: id, Token: leaseToken, After: time.Millisecond}))
+}
+
+// TestVersion6SeedsSucceed checks that the seeds match the table, so that fuzzing starts from
+// commands that have an effect.
+func TestVersion6SeedsSucceed(t *testing.T) {
+	for i, data := range version6Seeds() {
+		fx := newFuzzFixture(t)
+		if applied, err := fx.table.Apply(fx.index+1, 1, data); err != nil || applied.Reply.Code != locktable.OK {
+			t.Errorf("seed %d: got %v and error %v, want OK", i, applied.Reply.Code, err)
+		}
+	}
 }
 
 // FuzzLoad checks that loading arbitrary records with a matching hash never panics or exceeds the
@@ -186,6 +235,11 @@ func sampleState(t testing.TB) locktable.Changes {
 	}
 	fx.apply(&locktable.Release{Request: fx.request(u), Name: "retained", Token: fx.table.Counter() - 1})
 	fx.apply(&locktable.Break{Header: operator, Name: "revoked", Token: fx.table.Counter(), Now: true})
+	fx.apply(&locktable.UpdateKeys{Header: operator, Request: fx.request(u), Keys: []locktable.KeyUpdate{
+		{Name: "key", Action: locktable.KeyPut, TTL: time.Hour, Value: []byte("v")},
+		{Name: "unlimited key", Action: locktable.KeyPut, TTL: locktable.Forever},
+	}})
+	fx.apply(&locktable.Break{Header: operator, Name: "unlimited key", Token: fx.table.Counter(), Grace: time.Hour})
 	d := fx.open()
 	req = fx.request(d)
 	fx.apply(&locktable.Acquire{

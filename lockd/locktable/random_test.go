@@ -22,12 +22,13 @@ type commandGen struct {
 	clock    time.Duration
 	sessions []session.Ref
 	seqs     map[session.Ref]uint64
+	table    func() *locktable.Table
 	token    func() uint64
 	upgraded bool // also use features of cluster version 3 and later
 }
 
 func newCommandGen(seed uint64, table func() *locktable.Table) *commandGen {
-	gen := &commandGen{rng: rand.New(rand.NewPCG(seed, 1)), seqs: make(map[session.Ref]uint64)}
+	gen := &commandGen{rng: rand.New(rand.NewPCG(seed, 1)), seqs: make(map[session.Ref]uint64), table: table}
 	gen.token = func() uint64 { return table().Counter() - min(table().Counter(), gen.rng.Uint64N(12)) }
 	return gen
 }
@@ -146,6 +147,9 @@ func (gen *commandGen) command() locktable.Command {
 	if gen.upgraded && gen.intN(6) == 0 {
 		return gen.v3Command(name)
 	}
+	if gen.upgraded && gen.intN(6) == 0 {
+		return gen.v6Command(name)
+	}
 	switch k := gen.intN(100); {
 	case k < 50:
 		return gen.acquire()
@@ -216,6 +220,7 @@ func setRandomAccount(rng *rand.Rand, cmd locktable.Command, maxQuota uint32) {
 // TestRebuiltTableMatchesOriginal applies random commands to two tables, one of which is repeatedly
 // rebuilt from its records. Both must produce the same results for every entry.
 func TestRebuiltTableMatchesOriginal(t *testing.T) {
+	coverage := keyCoverage{}
 	for seed := range uint64(400) {
 		live, rebuilt := locktable.NewTable(), locktable.NewTable()
 		store := newMemStore()
@@ -245,6 +250,7 @@ func TestRebuiltTableMatchesOriginal(t *testing.T) {
 			store.storeChanges(t, rebuilt)
 			if gen.intN(10) == 0 {
 				rebuilt = store.load(t)
+				coverage.add(rebuilt)
 			}
 			wantHash, _ := live.Hash()
 			if gotHash, _ := rebuilt.Hash(); gotHash != wantHash {
@@ -267,13 +273,14 @@ func TestRebuiltTableMatchesOriginal(t *testing.T) {
 		}
 		store.check(t, rebuilt)
 	}
+	coverage.check(t)
 }
 
 // TestRebuiltTableDefersSameWork compares a rebuilt table with the original during bursts of
 // commands, which cause entries to defer work. The amount of deferred work must not depend on when
 // a node restarted.
 func TestRebuiltTableDefersSameWork(t *testing.T) {
-	numDeferred := 0
+	numDeferred, numKeysDuringDeferred := 0, 0
 	for seed := range uint64(6) {
 		rebuilt, store := locktable.NewTable(), newMemStore()
 		h := newHistory(t, seed)
@@ -315,15 +322,23 @@ func TestRebuiltTableDefersSameWork(t *testing.T) {
 			if h.table.Version() == locktable.VersionFirst && h.index >= 500*(seed%3) {
 				h.apply(&locktable.Upgrade{Term: h.term, Version: locktable.MaxVersion})
 			}
-			if h.table.Version() >= locktable.VersionBreak && h.oneIn(3) {
+			switch {
+			case h.table.Version() >= locktable.VersionKeys && h.oneIn(8):
+				if h.apply(h.v6Command()).Reply.Code == locktable.OK && h.table.Work().Left {
+					numKeysDuringDeferred++
+				}
+			case h.table.Version() >= locktable.VersionBreak && h.oneIn(3):
 				h.apply(h.v3Command())
-			} else {
+			default:
 				h.step()
 			}
 		}
 	}
 	if numDeferred < 100 {
 		t.Errorf("only %d entries deferred work, want at least 100", numDeferred)
+	}
+	if numKeysDuringDeferred == 0 {
+		t.Error("no command of cluster version 6 succeeded while work was deferred")
 	}
 }
 

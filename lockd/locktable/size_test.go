@@ -42,6 +42,17 @@ func TestSizeMatchesHeap(t *testing.T) {
 			}
 		}
 	}
+	fillKeys := func(ttl time.Duration, value int) func(*fixture, int) {
+		return func(fx *fixture, n int) {
+			ref := fx.open()
+			for i := range n {
+				u := locktable.KeyUpdate{Name: name(i), Action: locktable.KeyPut, TTL: ttl, Value: make([]byte, value)}
+				cmd := &locktable.UpdateKeys{Request: fx.request(ref), Keys: []locktable.KeyUpdate{u}}
+				cmd.Metadata = make([]byte, 60)
+				fx.expect(fx.apply(cmd).Reply.Code, locktable.OK)
+			}
+		}
+	}
 	fillWaiters := func(sessions, names int) func(*fixture, int) {
 		return func(fx *fixture, n int) {
 			all := make([]string, names)
@@ -112,6 +123,8 @@ func TestSizeMatchesHeap(t *testing.T) {
 		})},
 		{"leases with values of 1 KB", 10_000, fillLeases(1000)},
 		{"leases with values of 33 KB", 500, fillLeases(33_000)},
+		{"keys", 10_000, fillKeys(time.Hour, 24)},
+		{"keys with values of 2 KB and no deadline", 2000, fillKeys(locktable.Forever, 2000)},
 		{"waiters in separate sessions", 20_000, fillWaiters(20_000, 1)},
 		{"waiters in 500 sessions", 20_000, fillWaiters(500, 1)},
 		{"waiters for 32 names", 1000, fillWaiters(1000, 32)},
