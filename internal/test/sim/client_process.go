@@ -33,7 +33,8 @@ type clientProcess struct {
 	keepAliveSent    map[clientcore.Ref]map[uint64]time.Duration
 	sessionlessCalls map[uint64]*sessionlessCall // calls in flight, by attempt number
 	lastAttempt      uint64
-	leases           []*lease
+	leases           []*lease // leases and keys
+	keyCalls         map[clientcore.CallID]*keyCall
 }
 
 // localHold is the holder's view of a hold.
@@ -73,6 +74,7 @@ func (p *clientProcess) start() {
 	p.holds = nil
 	p.keepAliveSent = map[clientcore.Ref]map[uint64]time.Duration{}
 	p.sessionlessCalls, p.leases = map[uint64]*sessionlessCall{}, nil
+	p.keyCalls = map[clientcore.CallID]*keyCall{}
 	p.workers = nil
 	for i := range p.env.opts.workers {
 		p.workers = append(p.workers, newWorker(p, i))
@@ -280,6 +282,7 @@ func (p *clientProcess) handleEffect(e clientcore.Effect) {
 	case clientcore.Acquired:
 		p.onAcquired(e)
 	case clientcore.Finished:
+		p.finishKeyCall(e)
 		p.finishCall(e.Call)
 	case clientcore.Breaking, clientcore.Ended:
 		p.handleBreak(e)

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/raft/rafttest"
 )
 
@@ -31,6 +32,21 @@ func ExpectedEvents() []string {
 		"lease taken over",
 		"lease takeover rejected",
 		"lease lost",
+		"short lease",
+		"lease released with a delay",
+		"key put",
+		"several keys put",
+		"key replaced",
+		"key renew",
+		"key shortened",
+		"key delete",
+		"key update rejected: " + locktable.NotHeld.String(),
+		"key update rejected: " + locktable.WrongKind.String(),
+		"key update rejected: " + locktable.BeingBroken.String(),
+		"key update rejected: " + locktable.Embargo.String(),
+		"key update with an unknown outcome",
+		"duplicate key update",
+		"orphaned key broken",
 		"hold retained",
 		"revocation sent on a new connection",
 		// Traffic between nodes.

@@ -30,7 +30,9 @@ func describe(cmd locktable.Command) string {
 	case *locktable.TakeLease:
 		return fmt.Sprintf("take over lease %d", c.Token)
 	case *locktable.ReleaseLease:
-		return fmt.Sprintf("release lease %d", c.Token)
+		return fmt.Sprintf("release lease %d after %v", c.Token, c.After)
+	case *locktable.UpdateKeys:
+		return fmt.Sprintf("update keys %+v of %x@%d seq %d", c.Keys, c.Session.ID[8:], c.Session.Index, c.Seq)
 	case *locktable.Break:
 		return fmt.Sprintf("break %s token %d, grace %v, now: %t", c.Name, c.Token, c.Grace, c.Now)
 	case *locktable.EndBroken:
@@ -50,6 +52,8 @@ func requestOf(cmd locktable.Command) *locktable.Request {
 	case *locktable.Cancel:
 		return &c.Request
 	case *locktable.SetValue:
+		return &c.Request
+	case *locktable.UpdateKeys:
 		return &c.Request
 	case *locktable.Nominate:
 		return &c.Request

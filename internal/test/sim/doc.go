@@ -35,8 +35,9 @@
 // When the first node applies a log entry, and before any client can observe it, the oracle applies
 // the entry to its own lock table and to internal/test/model. It then compares the result with the
 // holds that the clients consider valid. This detects a grant that overlaps with an earlier hold,
-// however briefly. Whenever any node applies an entry, its state hash must match the oracle's.
-// Every response that a node sends must match the single committed outcome of its request.
+// however briefly, and a lease or key that ends before its holder expects. Whenever any node
+// applies an entry, its state hash must match the oracle's. Every response that a node sends must
+// match the single committed outcome of its request.
 //
 // After the faults end, the system must recover. The cluster must have a leader, a stable
 // configuration and identical state on all nodes. Every worker must acquire a lock, every call must

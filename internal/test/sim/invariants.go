@@ -48,6 +48,12 @@ func (o *oracle) checkReply(cmd locktable.Command, r locktable.Reply) {
 		if o.model.Retained(c.Token) {
 			o.env.countEvent("hold retained")
 		}
+	case *locktable.UpdateKeys:
+		if duplicate {
+			o.env.countEvent("duplicate key update")
+		} else {
+			o.checkKeyUpdate(c, r)
+		}
 	case *locktable.Cancel:
 		o.checkCancel(requestID{req.Session, c.Target}, r)
 	}
@@ -208,15 +214,15 @@ func (o *oracle) checkMutualExclusion(name string, token uint64, mode locktable.
 			}
 		}
 		for _, l := range p.leases {
-			if p.isLeaseValid(l) && !o.forceBrokenTokens[l.token] {
+			if o.reliesOnLease(p, l) {
 				checkConflict(p, l.token, &l.job)
 			}
 		}
 	}
 }
 
-// checkClientHolds checks that every hold and lease that a client relies on is valid in the lock
-// table.
+// checkClientHolds checks that every hold, lease and key that a client relies on is valid in the
+// lock table.
 func (o *oracle) checkClientHolds() {
 	checkValid := func(p *clientProcess, token uint64, j *job) {
 		if j.incarnation != o.incarnations {
@@ -236,7 +242,7 @@ func (o *oracle) checkClientHolds() {
 			}
 		}
 		for _, l := range p.leases {
-			if p.isLeaseValid(l) && !o.forceBrokenTokens[l.token] {
+			if o.reliesOnLease(p, l) {
 				checkValid(p, l.token, &l.job)
 			}
 		}

@@ -95,6 +95,10 @@ type lease struct {
 	// validUntil is the validity deadline on the client's boot clock, or 0 before the first
 	// confirmed renewal.
 	validUntil time.Duration
+	// isReleased is set after a delayed release, which any break cuts short.
+	isReleased bool
+	// mayBeShortened is set if the outcome of a key's renewal is unknown.
+	mayBeShortened bool
 }
 
 // extend advances the validity deadline after a confirmed renewal. The argument is the time at
@@ -104,8 +108,11 @@ func (l *lease) extend(sentAt time.Duration) {
 	l.validUntil = max(l.validUntil, sentAt+l.ttl/100*99-margin)
 }
 
-// isLeaseValid reports whether the client considers l valid now.
-func (p *clientProcess) isLeaseValid(l *lease) bool { return p.alive && p.bootTime() < l.validUntil }
+// reliesOnLease reports whether p considers l valid now and no break has voided that guarantee.
+func (o *oracle) reliesOnLease(p *clientProcess, l *lease) bool {
+	isVoid := o.forceBrokenTokens[l.token] || l.isReleased && o.brokenTokens[l.token]
+	return p.alive && p.bootTime() < l.validUntil && !isVoid
+}
 
 // onLeaseGranted starts managing a newly granted lease. The client does not know exactly when the
 // lease was granted, so it does not consider the lease valid until the first renewal.
@@ -174,6 +181,8 @@ func (p *clientProcess) stepLease(l *lease) {
 	case env.oracle.windingDown || n == 0:
 		p.removeLease(l)
 		p.releaseLease(l)
+	case n <= 2 && env.useVersion6():
+		p.releaseLeaseAfter(l, env.randomDuration(time.Millisecond, l.ttl))
 	case n == 1:
 		env.countEvent("lease abandoned")
 		p.removeLease(l) // like a job that exits without releasing its lease
@@ -183,7 +192,7 @@ func (p *clientProcess) stepLease(l *lease) {
 	default:
 		// Sometimes renew with a shorter TTL, which must not move the deadline back.
 		if n == 3 {
-			l.ttl = max(locktable.MinLeaseTTL, l.ttl/2)
+			l.ttl = max(min(l.ttl, locktable.MinLeaseTTL), l.ttl/2)
 		}
 		p.renew(l)
 	}
@@ -196,6 +205,19 @@ func (p *clientProcess) releaseLease(l *lease) {
 				p.env.countEvent("lease released")
 			}
 		})
+}
+
+// releaseLeaseAfter releases l with a delay. The client relies on the locks being unavailable for
+// that time, and at most until the lease would have expired.
+func (p *clientProcess) releaseLeaseAfter(l *lease, delay time.Duration) {
+	l.isReleased, l.validUntil = true, min(l.validUntil, p.bootTime()+delay/100*99)
+	p.after(delay, func(time.Duration) { p.removeLease(l) })
+	cmd := &locktable.ReleaseLease{Name: l.name, ID: l.job.leaseID, Token: l.token, After: delay}
+	p.call(sessionlessRequest{command: cmd}, func(resp *sessionlessResponse) {
+		if resp.reply.Deadline != 0 {
+			p.env.countEvent("lease released with a delay")
+		}
+	})
 }
 
 // takeOver takes over l from its previous holder.

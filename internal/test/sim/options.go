@@ -57,6 +57,8 @@ type clientOptions struct {
 	// advancedRate is the rate at which workers use breaks, nominations, priorities, parent holds
 	// and minimum holds.
 	advancedRate int
+	// keyRate is the rate at which workers use keys, short leases and delayed releases.
+	keyRate int
 
 	trace func(string) // if not nil, called with each line of the trace
 }
@@ -73,9 +75,9 @@ func (o *clientOptions) String() string {
 		o.maxStall)
 	fmt.Fprintf(&b, " disconnect=%v client-pause=%v suspend=%v kill=%v exit=%v",
 		o.disconnectInterval, o.pauseInterval, o.suspendInterval, o.killInterval, o.exitInterval)
-	fmt.Fprintf(&b, " hold=%v think=%v abandon=%d leases=%d elections=%d checks=%d advanced=%d",
+	fmt.Fprintf(&b, " hold=%v think=%v abandon=%d leases=%d elections=%d checks=%d advanced=%d keys=%d",
 		o.maxHoldTime, o.maxThinkTime, o.abandonRate, o.leaseRate, o.electionRate, o.checkRate,
-		o.advancedRate)
+		o.advancedRate, o.keyRate)
 	return b.String()
 }
 
@@ -103,6 +105,7 @@ func randomOptions(seed uint64, rng *rand.Rand) options {
 			electionRate:   pickInt(0, 100, 300),
 			checkRate:      pickInt(0, 100, 500),
 			advancedRate:   pickInt(0, 100, 500),
+			keyRate:        []int{0, 0, 0, 200, 600}[seed%5],
 		},
 		raft:            rafttest.NewSwarm(seed),
 		dropRate:        pickInt(0, 10, 100, 300),

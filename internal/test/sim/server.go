@@ -244,7 +244,8 @@ func (srv *server) stepLeader() {
 			}
 		})
 	}
-	if canUpgrade && srv.chance(5) {
+	// A run that uses keys must reach the newest cluster version early.
+	if canUpgrade && (srv.chance(5) || srv.opts.keyRate > 0 && srv.chance(200)) {
 		srv.countEvent("upgrade")
 		srv.proposeInternal(core,
 			&locktable.Upgrade{Term: uint64(core.Term()), Version: 1 + uint64(srv.rand.IntN(locktable.MaxVersion))},

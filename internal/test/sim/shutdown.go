@@ -23,7 +23,7 @@ func (env *environment) starvedWorker() string {
 func (env *environment) outstandingWork() string {
 	for _, p := range env.processes {
 		switch {
-		case len(p.calls) > 0:
+		case len(p.calls)+len(p.keyCalls) > 0:
 			return fmt.Sprintf("client %d has an unfinished call", p.id)
 		case len(p.holds)+len(p.leases) > 0:
 			return fmt.Sprintf("client %d still holds a lock", p.id)

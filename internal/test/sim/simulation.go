@@ -59,6 +59,9 @@ func (s *simulation) Begin(cluster *rafttest.Sim) {
 	}
 	s.startClients()
 	s.scheduleFaults()
+	if s.opts.keyRate > 0 {
+		s.breakOrphanedKeys()
+	}
 	s.repeat(s.config.backupInterval, s.saveBackup)
 }
 

@@ -38,6 +38,9 @@ func commandOf(r clientcore.Request) locktable.Command {
 	case clientcore.OpCancel:
 		return &locktable.Cancel{Request: header, Target: r.Op.Target, Name: job.names[0]}
 	default:
+		if job.keys != nil {
+			return &locktable.UpdateKeys{Request: header, Keys: job.keys}
+		}
 		if job.nominate {
 			return &locktable.Nominate{Request: header, Name: job.names[0], Token: job.token}
 		}
@@ -47,7 +50,7 @@ func commandOf(r clientcore.Request) locktable.Command {
 
 // toResponse converts the lock table's reply to a client response, as the Go client does.
 func (env *environment) toResponse(ref session.Ref, seq uint64, r locktable.Reply) clientcore.Response {
-	return clientcore.Response{Ref: clientRef(ref), Seq: seq, Code: env.toClientCode(r.Code), Token: r.Token}
+	return clientcore.Response{Ref: clientRef(ref), Seq: seq, Code: env.toClientCode(r.Code), Token: r.Token, Body: r}
 }
 
 // toClientCode converts a lock table result code to a client code. It fails the run for WindowFull

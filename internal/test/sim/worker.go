@@ -27,7 +27,8 @@ type job struct {
 	priority    uint8
 	parent      uint64
 	minHold     time.Duration
-	nominate    bool // selects Nominate instead of SetValue
+	nominate    bool                  // selects Nominate instead of SetValue
+	keys        []locktable.KeyUpdate // selects UpdateKeys instead of SetValue
 }
 
 // worker acquires and releases locks in a loop within a client process.
@@ -81,6 +82,9 @@ func (wk *worker) acquire(now time.Duration) {
 	}
 	if env.useAdvancedFeature() {
 		wk.p.breakHold()
+	}
+	if env.useVersion6() {
+		wk.p.putKeys(now)
 	}
 	wk.job = env.randomJob()
 	if env.useAdvancedFeature() {
@@ -136,6 +140,10 @@ func (env *environment) randomJob() job {
 		return job{names: []string{"election"}, mode: locktable.Exclusive, value: []byte{byte(first)}, election: true}
 	case env.opts.leaseRate > 0 && env.chance(env.opts.leaseRate):
 		j.leaseTTL = env.randomDuration(locktable.MinLeaseTTL, env.opts.maxLeaseTTL())
+		if env.useVersion6() {
+			env.countEvent("short lease")
+			j.leaseTTL = env.randomShortTTL()
+		}
 		j.leaseID = env.randomID()
 		if env.rand.IntN(2) == 0 {
 			j.names = []string{"lease"}
