@@ -65,6 +65,8 @@ func testUpgradeFrom(t *testing.T, release releases.Release) {
 		mf.load.addVersion3Clients()
 	}
 	mf.load.awaitProgress()
+	g := startGateway(t, clientAddrs(mf.machines))
+	checkKeysUnsupported(t, g)
 
 	mf.restartFollowerWith(currentBinary)
 	mf.transferLeadership(mf.machinesRunning(oldBinary)[0])
@@ -77,6 +79,8 @@ func testUpgradeFrom(t *testing.T, release releases.Release) {
 	if release.ClusterVersion != 0 && version != release.ClusterVersion {
 		t.Fatalf("cluster version = %d, want %d", version, release.ClusterVersion)
 	}
+
+	checkKeysUnsupported(t, g)
 
 	// Rollback remains possible as long as one node runs with --max-cluster-version; see
 	// docs/upgrade.md.
@@ -97,6 +101,7 @@ func testUpgradeFrom(t *testing.T, release releases.Release) {
 	for _, m := range mf.machines {
 		mf.awaitVersion(m, locktable.MaxVersion)
 	}
+	checkKeysWork(t, g)
 	mf.checkLateRollbackFails()
 	for _, m := range mf.machines {
 		mf.awaitHealthy(m)
