@@ -41,6 +41,8 @@ func operations() []choice[operation] {
 		{"lease of several names", 1, (*actor).leaseMultipleNames},
 		{"take offered lease", 3, (*actor).takeOffer},
 		{"HTTP lease", 3, (*actor).httpLease},
+		{"keys", 4, (*actor).useKeys},
+		{"delete a foreign hold", 1, (*actor).deleteForeignHold},
 		{"own session", 1, (*actor).useSession},
 		{"break", 4, (*actor).breakHold},
 		{"set slots", 1, (*actor).setSlots},

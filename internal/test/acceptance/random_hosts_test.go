@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/gateway"
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
@@ -20,15 +21,16 @@ const (
 	hostLatency = time.Millisecond // One-way latency between a host and a node.
 )
 
-// appHost is a machine with one Go client and one HTTP client.
+// appHost is a machine with one Go client, one HTTP client and one gateway.
 type appHost struct {
-	host   string
-	role   *role
-	ttl    time.Duration
-	node   int // The only node that the host can reach, or anyNode.
-	dial   func(ctx context.Context, address string) (net.Conn, error)
-	client *client.Client
-	http   *http.Client
+	host    string
+	role    *role
+	ttl     time.Duration
+	node    int // The only node that the host can reach, or anyNode.
+	dial    func(ctx context.Context, address string) (net.Conn, error)
+	client  *client.Client
+	http    *http.Client
+	gateway *gateway.Gateway
 }
 
 func (w *workload) newHost(t *testing.T, host string, role *role, node int) *appHost {
@@ -62,6 +64,7 @@ func (w *workload) newHost(t *testing.T, host string, role *role, node int) *app
 		if w.seed.chance(r, "session grace") {
 			c.Grace = time.Second
 		}
+		h.gateway = startGateway(t, *c)
 	})
 	return h
 }

@@ -27,7 +27,17 @@ type leaseOffer struct {
 	ref client.LeaseRef
 }
 
-func (a *actor) leaseTTL() time.Duration { return oneOf(a.rand, time.Second, time.Second, maxLeaseTTL) }
+func (a *actor) leaseTTL() time.Duration {
+	if !a.useOldVersion && a.chance("short lease") {
+		return a.shortTTL()
+	}
+	return oneOf(a.rand, time.Second, time.Second, maxLeaseTTL)
+}
+
+// shortTTL returns a TTL below one second.
+func (a *actor) shortTTL() time.Duration {
+	return randomDuration(a.rand, oneOf[time.Duration](a.rand, 20, 300, 999)*time.Millisecond)
+}
 
 func (a *actor) newID() (id [16]byte) {
 	binary.BigEndian.PutUint64(id[:], a.rand.Uint64()|1)
@@ -84,12 +94,48 @@ func (a *actor) useLease(ctx context.Context, req request, l *client.Lease) {
 	case a.chance("offer lease"):
 		a.oracle.unregister(c)
 		a.offer(leaseOffer{req, l.Ref()})
+	case a.chance("delayed release"):
+		a.releaseAfter(ctx, req, l, handle)
 	case a.rand.IntN(8) > 0: // Otherwise the lease expires.
 		a.release(ctx, req, func(ctx context.Context) error {
 			err := handle.Release(ctx)
 			a.countIf(err == nil && byReference, "lease released by reference")
 			return err
 		})
+	}
+}
+
+// delayedRelease is a request to keep a lease's locks unavailable until a certain time.
+type delayedRelease struct {
+	token uint64
+	until time.Time
+}
+
+// releaseAfter releases l with a delay, through another handle or through l itself.
+func (a *actor) releaseAfter(ctx context.Context, req request, l, handle *client.Lease) {
+	delay := randomDuration(a.rand, time.Second)
+	a.oracle.addDelayedRelease(delayedRelease{l.Token(), earlier(time.Now().Add(delay), l.ValidUntil())})
+	a.release(ctx, req, func(ctx context.Context) error { return handle.ReleaseAfter(ctx, delay) })
+}
+
+func (o *oracle) addDelayedRelease(r delayedRelease) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.delayedReleases = append(o.delayedReleases, r)
+}
+
+// checkDelayedReleases checks that no delayed release freed its locks early, whatever the result of
+// the request was. A break cancels the delay.
+func (o *oracle) checkDelayedReleases() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, r := range o.delayedReleases {
+		if g := o.grants[r.token]; g.endReason == client.EndReleased && !g.broken {
+			o.w.count("delayed release")
+			if g.endedAt.Before(r.until) {
+				o.w.fail("delayed release", g.names[0], "token %d ended %v early", g.token, r.until.Sub(g.endedAt))
+			}
+		}
 	}
 }
 

@@ -145,8 +145,8 @@ func (a *actor) checkListedHolder(l listedLock, start time.Time, candidates []gr
 		a.oracle.checkSessionLiveness(start, h.Session, h.Liveness.decode())
 	}
 	for _, g := range candidates {
-		// A hold that is retained for its minimum hold time has no session and is not a lease.
-		isLease := h.Liveness.decode().State == client.LivenessLease
+		// A hold that is retained after its release has no session and is not reported as a lease.
+		isLease := h.Liveness.decode().State == client.LivenessLease || g.isRetained
 		if g.host == h.Identity && (g.session == "") == isLease && (h.Session == g.session || h.Session == "") &&
 			(g.broken || !h.Breaking) {
 			a.countIf(h.Breaking, "listed break")

@@ -50,7 +50,7 @@ func (o *oracle) checkSessionLiveness(readAt time.Time, session string, l client
 // checkLeaseLiveness is like checkSessionLiveness, but for a lease.
 func (o *oracle) checkLeaseLiveness(readAt time.Time, g grant, l client.Liveness) {
 	o.w.count("liveness: " + l.State.String())
-	if l.State != client.LivenessLease || l.ExpiresIn <= 0 {
+	if l.State != client.LivenessLease && !g.isRetained || l.ExpiresIn <= 0 && !g.isUnlimited {
 		o.w.fail("liveness", g.names[0], "the lease of %v with token %d has the liveness %+v", g.names, g.token, l)
 	}
 	o.addForecast(expiryForecast{token: g.token, readAt: readAt, expiresIn: l.ExpiresIn})
@@ -74,7 +74,7 @@ func (o *oracle) checkForecasts() {
 		var subject string
 		if s := o.sessions[f.session]; s != nil && s.grace == 0 {
 			expiredAt, subject = s.expiredAt, "session"
-		} else if g := o.grants[f.token]; g != nil && g.endReason == client.EndExpired {
+		} else if g := o.grants[f.token]; g != nil && g.endReason == client.EndExpired && !g.mayEndSooner {
 			expiredAt, subject = g.endedAt, "lease"
 		}
 		if expiredAt.IsZero() {

@@ -3,6 +3,7 @@ package acceptance
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -160,7 +161,8 @@ func (a *actor) breakHold(ctx context.Context) {
 	}
 	victim := oneOf(a.rand, live...)
 	if a.chance("fault at the victim") {
-		a.startRandomClientFault(ctx, a.rand, victim.host)
+		host, _, _ := strings.Cut(victim.host, protocolSeparator)
+		a.startRandomClientFault(ctx, a.rand, host)
 	}
 	options := a.breakOptions()
 	if a.chance("HTTP break") {

@@ -33,11 +33,12 @@ type oracle struct {
 	sessions    map[string]*loggedSession // Keyed by public ID.
 	clock       logClock
 
-	claims        []*claim // Claims that are valid or ended recently.
-	minHoldClaims []*claim // Claims with a minimum hold time.
-	highestToken  uint64   // Highest token returned to any client.
-	watchers      []*watchCheck
-	forecasts     []expiryForecast
+	claims          []*claim // Claims that are valid or ended recently.
+	minHoldClaims   []*claim // Claims with a minimum hold time.
+	highestToken    uint64   // Highest token returned to any client.
+	watchers        []*watchCheck
+	forecasts       []expiryForecast
+	delayedReleases []delayedRelease
 }
 
 // logEvent is an event as watchers must receive it.
@@ -64,6 +65,12 @@ type grant struct {
 	brokenNow bool
 	successor uint64 // Token of the lease that took this one over.
 	handover  bool   // The holder nominated a successor.
+
+	isKey       bool
+	isUnlimited bool // The key has had no deadline at some point.
+	// mayEndSooner is true if a request may have shortened the key or lease.
+	mayEndSooner bool
+	isRetained   bool // The lease was released with a delay.
 
 	operators        []operator // Sources of all breaks that were applied.
 	finalBreakReason string     // Reason of the break that was in effect when the hold ended.
@@ -161,11 +168,29 @@ func (o *oracle) recordCommand(command locktable.Command, reply locktable.Reply)
 		if g := o.grants[c.Token]; g != nil && reply.Code == locktable.Granted {
 			g.successor = reply.Token
 		}
+	case *locktable.ReleaseLease:
+		if g := o.grants[c.Token]; g != nil && reply.Deadline != 0 {
+			g.isRetained, g.mayEndSooner = true, true
+		}
+	case *locktable.UpdateKeys:
+		o.recordKeyUpdates(c, reply)
 	case *locktable.EndBroken:
 		o.w.countIf(reply.Code == locktable.OK, "break enforced")
 	case *locktable.Acquire:
 		if c.Priority > 0 && reply.Code == locktable.Queued {
 			o.w.countIf(reply.Ahead+1 < o.table.Queued(c.Names[0]), "priority overtakes")
+		}
+	}
+}
+
+func (o *oracle) recordKeyUpdates(c *locktable.UpdateKeys, reply locktable.Reply) {
+	index, _ := o.table.Index()
+	o.w.trace("log %d: update keys %+v: %v", index, c.Keys, reply.Code)
+	o.w.countIf(reply.Index < index, "duplicate key update")
+	for _, u := range c.Keys {
+		if u.Action == locktable.KeyRenew && reply.Code == locktable.OK {
+			g := o.grants[u.Token]
+			g.mayEndSooner, g.isUnlimited = true, g.isUnlimited || u.TTL == locktable.Forever
 		}
 	}
 }
@@ -216,7 +241,9 @@ func (o *oracle) recordGrant(e *locktable.Event, host string, at moment) {
 	g.names = append(slices.Clip(g.names), e.Name)
 	view, _ := o.table.Lock(e.Name, 100)
 	if i := slices.IndexFunc(view.Holders, func(h locktable.Holder) bool { return h.Token == e.Token }); i >= 0 {
-		g.lease = client.LeaseID(view.Holders[i].Lease)
+		h := view.Holders[i]
+		g.lease, g.isKey, g.isUnlimited = client.LeaseID(h.Lease), h.IsKey, h.IsKey && h.Until == 0
+		o.w.countIf(!h.IsKey && h.TTL > 0 && h.TTL < time.Second, "short lease")
 	}
 	g.limits[e.Name] = int(view.Limit)
 	o.maxSlots[e.Name] = max(o.maxSlots[e.Name], int(view.Limit))
@@ -241,6 +268,8 @@ func (o *oracle) recordEnd(e *locktable.Event, at moment) {
 		g.finalBreakReason = e.Broken.Reason
 	}
 	o.w.count("ended: " + e.How.String())
+	o.w.countIf(g.isKey, "key ended: "+e.How.String())
+	o.w.countIf(g.isKey && o.table.Queued(e.Name) > 0, "waiter behind a key")
 	for _, c := range o.claims {
 		if c.token == e.Token && c.hold.Err() == nil {
 			o.checkLive(c)

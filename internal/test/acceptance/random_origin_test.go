@@ -3,6 +3,7 @@ package acceptance
 import (
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/lockd/lockd/client/go"
 )
@@ -22,7 +23,13 @@ type httpOrigin struct {
 	TraceID string `json:"trace_id"`
 }
 
-func programOf(host string) string { return host + ".sh" }
+// programOf returns the program that a holder with this identity reports.
+func programOf(identity string) string {
+	if _, protocol, isKey := strings.Cut(identity, protocolSeparator); isKey {
+		return protocol
+	}
+	return identity + ".sh"
+}
 
 // accountOf returns the authenticated identity of a host. It is derived from the host's name, so it
 // does not depend on the accounts in the lock table.

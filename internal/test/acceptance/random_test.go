@@ -29,8 +29,8 @@ const (
 	checkInterval = 50 * time.Millisecond
 )
 
-// TestRandomWorkload runs real nodes, Go clients and HTTP callers on fake time while the network
-// and the nodes fail. It compares the clients' observations with the replicated log.
+// TestRandomWorkload runs real nodes, Go clients, HTTP callers and gateways on fake time while the
+// network and the nodes fail. It compares the clients' observations with the replicated log.
 //
 // A seed selects the mix of operations, options and faults. It does not determine the goroutine
 // schedule, so a rare failure may need several runs to recur. LOCKD_SEED is the first seed and
@@ -152,6 +152,7 @@ func (w *workload) run(t *testing.T) {
 			w.oracle.checkAll()
 		}
 	})
+	observers.Go(func() { w.newAdmin("operator").breakOrphanedKeys(ctx) })
 	watchers := w.startWatchers(ctx, &observers)
 
 	end := time.Now().Add(workloadTime)
@@ -176,6 +177,7 @@ func (w *workload) run(t *testing.T) {
 	}
 	w.eventually(ctx, "leftover", func() string { return w.hosts[0].describeListedLeftover(ctx) })
 	w.oracle.checkMinimumHolds()
+	w.oracle.checkDelayedReleases()
 	w.checkHealthyClient(ctx)
 	w.oracle.checkForecasts()
 	w.checkFinalHistory(ctx, client.Period{From: end.Add(-workloadTime), To: end})
