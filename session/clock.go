@@ -48,7 +48,7 @@ type clock struct {
 // cannot pass early.
 //
 // For that, the result must include all of the time since the last iteration that the next
-// iteration could count. If that iteration discards the interval instead, the result stands still
+// iteration could count. If that iteration discards the interval instead, the result is constant
 // until countedTime has caught up, so discarded intervals do not accumulate.
 func (c *clock) countedAt(now time.Duration) time.Duration {
 	c.highWater = max(c.highWater, c.countedTime+min(max(now-c.lastStep, 0), c.intervalLimit()))

@@ -83,7 +83,7 @@
 // Cluster time never advances faster than the leader's clock, and a new leader resumes it from the
 // applied state. With correct clocks, a lease therefore lasts at least its TTL from the time the
 // leader received the request. A request that arrives between a large jump and the next iteration
-// advances cluster time by 50 ms, like a small jump. Cluster time then stands still for as long.
+// advances cluster time by 50 ms, like a small jump. Cluster time then pauses for 50 ms.
 //
 // The client applies its margin to leases too, which covers two small jumps per second. For a TTL
 // below one second, the lock table extends the lease so that the total margin is still 0.1 s.

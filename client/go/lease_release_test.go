@@ -12,13 +12,13 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// checkFreeAfter checks that the named lock becomes available d from now, give or take 100 ms.
-func checkFreeAfter(t *testing.T, c *client.Client, name string, d time.Duration) *client.Lock {
+// checkFreeAfter checks that the lock "x" becomes available d from now, give or take 100 ms.
+func checkFreeAfter(t *testing.T, c *client.Client, d time.Duration) *client.Lock {
 	t.Helper()
 	start := time.Now()
-	l := mustLock(t, c, name)
+	l := mustLock(t, c, "x")
 	if waited := time.Since(start); (waited - d).Abs() > 100*time.Millisecond {
-		t.Errorf("%q became available after %v, want %v", name, waited, d)
+		t.Errorf("lock became available after %v, want %v", waited, d)
 	}
 	return l
 }
@@ -36,7 +36,7 @@ func TestReleaseAfterKeepsLockUnavailable(t *testing.T) {
 		if err := b.Lease(l.Ref()).Renew(ctx, time.Hour); !errors.Is(err, client.ErrNotHeld) {
 			t.Errorf("Renew after the release: got %v, want ErrNotHeld", err)
 		}
-		if p := checkFreeAfter(t, a, "x", 5*time.Second).Previous(); p.How != client.EndReleased {
+		if p := checkFreeAfter(t, a, 5*time.Second).Previous(); p.How != client.EndReleased {
 			t.Errorf("previous hold ended as %v, want released", p.How)
 		}
 	})
@@ -59,13 +59,15 @@ func TestCanceledReleaseAfterKeepsItsDelay(t *testing.T) {
 		if err := l.ReleaseAfter(ctx, 5*time.Second); !errors.Is(err, context.Canceled) {
 			t.Fatalf("got %v, want context.Canceled", err)
 		}
-		checkFreeAfter(t, env.newClient("b"), "x", 5*time.Second)
+		checkFreeAfter(t, env.newClient("b"), 5*time.Second)
 	})
 }
 
 func TestUnsupportedReleaseAfterKeepsLease(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
-		c, ctx := env.newClientWithoutMinHold("a"), t.Context()
+		c, p := env.newProxiedClient("a")
+		p.reject(wire.TypeReleaseLease, 1, wire.Failure{Code: wire.Unsupported, NoEffect: true})
+		ctx := t.Context()
 		l := mustGet[*client.Lease](t)(c.AcquireLease(ctx, "x", time.Hour))
 		if err := l.ReleaseAfter(ctx, time.Second); !errors.Is(err, client.ErrUnsupported) {
 			t.Fatalf("got %v, want ErrUnsupported", err)
@@ -83,7 +85,7 @@ func TestLeaseBackedLockUsesDelayedRelease(t *testing.T) {
 		l := mustLock(t, c, "x", client.AtLeast(300*time.Millisecond))
 		p.withMutex(func() { p.onRequest = nil })
 		must(t, l.Unlock(t.Context()))
-		if p := checkFreeAfter(t, c, "x", 300*time.Millisecond).Previous(); p.How != client.EndReleased {
+		if p := checkFreeAfter(t, c, 300*time.Millisecond).Previous(); p.How != client.EndReleased {
 			t.Errorf("previous hold ended as %v, want released", p.How)
 		}
 	})
@@ -99,7 +101,7 @@ func TestShortLease(t *testing.T) {
 		l = mustGet[*client.Lease](t)(l.TakeOver(ctx, 200*time.Millisecond))
 		must(t, l.Renew(ctx, 200*time.Millisecond))
 		must(t, l.Err())
-		checkFreeAfter(t, c, "x", 280*time.Millisecond)
+		checkFreeAfter(t, c, 280*time.Millisecond)
 		if margin := time.Since(l.ValidUntil()); margin < 100*time.Millisecond || l.Err() == nil {
 			t.Errorf("lock was granted %v after the validity deadline, want at least 100ms", margin)
 		}
