@@ -96,7 +96,8 @@ func (r *run) formatArg(l *lua.LState, d directive, arg int) string {
 	case 'q':
 		s := stringArg(l, arg)
 		r.allocate(len(s), len(`\000`))
-		return `"` + strings.NewReplacer(`"`, `\"`, `\`, `\\`, "\n", "\\\n", "\r", `\r`, "\x00", `\000`).Replace(s) + `"`
+		escaper := strings.NewReplacer(`"`, `\"`, `\`, `\\`, "\n", "\\\n", "\r", `\r`, "\x00", `\000`)
+		return `"` + escaper.Replace(s) + `"`
 	}
 	l.RaiseError("invalid option '%%%c' to 'format'", d.verb)
 	return ""

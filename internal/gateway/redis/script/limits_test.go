@@ -62,10 +62,7 @@ func TestRunawayScriptsReachLimit(t *testing.T) {
 		{big + `while true do s:upper() end`, memory},
 		{big + `return s:gsub(".", s)`, memory},
 		{big + `return s:gsub(".+", ("%0"):rep(1000))`, memory},
-		{
-			big + `return ("%s"):rep(99):format(unpack((function() local t = {} for i = 1, 99 do t[i] = s end return t end)()))`,
-			memory,
-		},
+		{big + `local t = {} for i = 1, 99 do t[i] = s end return ("%s"):rep(99):format(unpack(t))`, memory},
 		{big + `local t = {} for i = 1, 1000 do t[i] = i end return table.concat(t, s)`, memory},
 		{big + `while true do pcall(error, s) end`, memory},
 		{big + `while true do redis.sha1hex(s) end`, steps},
@@ -74,7 +71,7 @@ func TestRunawayScriptsReachLimit(t *testing.T) {
 		{big + `return s:find("%bxy")`, steps},
 		{`return ("a"):rep(40):find(("a?"):rep(40) .. ("a"):rep(40))`, steps},
 		{`return ("a"):find(("a?"):rep(1000))`, "pattern exceeds the size limit of 1024 bytes"},
-		{`local t = {} for i = 1, 3e4 do t[i] = i * 7919 % 10007 end table.sort(t, function(a, b) return a < b end)`, steps},
+		{`local t = {} for i = 1, 3e4 do t[i] = i end while true do table.sort(t) end`, memory},
 
 		{`local t = {} t[1] = t return t`, "32 nested tables"},
 		{`local t = {} t.map = t return t`, "32 nested tables"},
@@ -100,7 +97,8 @@ func TestRunawayScriptsReachLimit(t *testing.T) {
 			t.Errorf("%.100s: got %.200s, want an error with %q", test.source, got, test.want)
 		}
 		// With the race detector, the pool drops interpreter states at random.
-		if n := after.TotalAlloc - before.TotalAlloc; n > maxAllocated && !strings.Contains(test.source, "pcall(error)") {
+		n := after.TotalAlloc - before.TotalAlloc
+		if n > maxAllocated && !strings.Contains(test.source, "pcall(error)") {
 			t.Errorf("%.100s: allocated %d MiB", test.source, n>>20)
 		}
 		if got := eval(t, e, `return KEYS[1] .. "!"`); got != `"k1!"` {

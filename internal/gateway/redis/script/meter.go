@@ -13,7 +13,7 @@ const checkInterval = 128
 // A meter enforces the limits of one run. Its methods end the run with a panic, which
 // run.protect recovers.
 type meter struct {
-	context.Context //nolint:containedctx // The meter is itself a context, which wraps that of the run.
+	context.Context //nolint:containedctx // The meter is a context that wraps the caller's.
 
 	engine    *Engine
 	steps     int
