@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"time"
 
@@ -28,7 +29,8 @@ type cluster struct {
 	binary  string
 	dir     string // removed by close
 	nodes   []*node
-	isolate bool // run each process in its own scheduling group
+	gateway *node // nil unless the system has a gateway
+	isolate bool  // run each process in its own scheduling group
 }
 
 // buildServers builds each system's server into dir, or locates it in PATH. It returns the paths of
@@ -75,7 +77,7 @@ func startCluster(
 	if err := rig.CheckOnDisk(dir); err != nil {
 		return nil, err
 	}
-	addresses, err := rig.FreeAddresses(ctx, 3*size)
+	addresses, err := rig.FreeAddresses(ctx, 3*size+1)
 	if err != nil {
 		return nil, err
 	}
@@ -87,7 +89,10 @@ func startCluster(
 			return nil, err
 		}
 	}
-	return c, c.start(ctx)
+	if err := c.start(ctx); err != nil || !s.hasGateway {
+		return c, err
+	}
+	return c, c.startGateway(ctx, addresses[3*size])
 }
 
 // start starts the nodes that are not running and waits until all nodes are ready.
@@ -149,9 +154,17 @@ func (c *cluster) findLeader(ctx context.Context) (leader *node, err error) {
 	return leader, nil
 }
 
-// checkAlive returns an error if a node has exited unexpectedly.
+// servers returns the nodes and the gateway, if there is one.
+func (c *cluster) servers() []*node {
+	if c.gateway == nil {
+		return c.nodes
+	}
+	return append(slices.Clone(c.nodes), c.gateway)
+}
+
+// checkAlive returns an error if a server has exited unexpectedly.
 func (c *cluster) checkAlive() error {
-	for _, n := range c.nodes {
+	for _, n := range c.servers() {
 		if n.process == nil {
 			continue
 		}
@@ -163,19 +176,23 @@ func (c *cluster) checkAlive() error {
 }
 
 func (c *cluster) pids() (pids []int) {
-	for _, n := range c.nodes {
+	for _, n := range c.servers() {
 		pids = append(pids, n.process.PID())
 	}
 	return pids
 }
 
-// addresses returns the client and pprof addresses of the nodes.
+// addresses returns the addresses for clients and the pprof addresses of the nodes. Once a gateway
+// is running, it is the only address for clients.
 func (c *cluster) addresses() (client, pprof []string) {
 	for _, n := range c.nodes {
 		client = append(client, n.client)
 		if c.system.pprof != nil {
 			pprof = append(pprof, c.system.pprof(n))
 		}
+	}
+	if c.gateway != nil {
+		client = []string{c.gateway.client}
 	}
 	return client, pprof
 }
@@ -193,10 +210,10 @@ func killNodes(nodes ...*node) error {
 	return errors.Join(errs...)
 }
 
-// close kills the nodes and removes their data.
+// close kills the servers and removes their data.
 func (c *cluster) close() error {
 	var errs []error
-	for _, n := range c.nodes {
+	for _, n := range c.servers() {
 		if n != nil && n.process != nil {
 			errs = append(errs, n.process.Kill())
 		}

@@ -5,6 +5,9 @@
 // directory. The clients run in another process and use the system's standard Go client, with one
 // session and connection per client.
 //
+// The system "gateway" runs the clients of Redlock against one lockd gateway in front of three
+// nodes. The gateway is a fourth server process, and its resources count as those of the servers.
+//
 // A "pair" in the results is one acquire followed by its release.
 //
 // A trial measures a group of metrics on a new cluster. A round runs every trial once per system,
@@ -14,6 +17,7 @@
 //	go run ./locks -quick
 //	go run ./locks -rounds 5 -json result.json
 //	go run ./locks -systems lockd,etcd,redlock -trials pairs1,pairs64
+//	go run ./locks -systems gateway,redlock -trials pairs64,connections -sessions 5000
 //	go run ./locks -systems lockd,nohistory -trials pairs64,queue64,names64
 //	go run ./locks -growth ../docs/growth.svg
 //

@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"io"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -71,6 +73,54 @@ func TestComparisonRunsAndCleansUp(t *testing.T) {
 	}
 	if len(after) != len(before) {
 		t.Errorf("directory contains leftover files: %v", after)
+	}
+}
+
+func TestGatewayCountsAsServer(t *testing.T) {
+	dir := t.TempDir()
+	if err := rig.CheckOnDisk(dir); err != nil {
+		dir = "." // assume that the source directory is on disk
+	}
+	check := func(_ context.Context, c *cluster, _ scale, j job) (metrics, error) {
+		measured := slices.Contains(j.ServerPIDs, c.gateway.process.PID())
+		if !measured || !slices.Equal(j.Endpoints, []string{c.gateway.client}) {
+			t.Errorf("job %+v does not use and measure the gateway %+v", j, c.gateway)
+		}
+		return metrics{}, nil
+	}
+	selected, err := parseTrials("pairs1,connections")
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := plan{
+		systems: []system{lockdViaGateway},
+		trials:  append(selected, trial{name: "check", run: check}),
+		rounds:  1,
+		timeout: time.Minute,
+		dir:     dir,
+		scale:   scale{Warmup: 50 * time.Millisecond, Window: 300 * time.Millisecond, Sessions: 50},
+	}
+	all, err := p.run(t.Context(), io.Discard)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, key := range []string{"rate1", "gateway-idle"} {
+		if all[i].Metrics[key] <= 0 || len(all[i].Errors) > 0 {
+			t.Errorf("no result for %s: %v", key, all[i])
+		}
+	}
+	if all[2].Metrics == nil {
+		t.Errorf("trial failed: %v", all[2])
+	}
+}
+
+func TestRatiosCompareGatewayWithOtherSystems(t *testing.T) {
+	r := report{Rounds: 1, Measurements: []measurement{
+		{Round: 1, System: "gateway", Metrics: metrics{"rate64": 300}},
+		{Round: 1, System: "redlock", Metrics: metrics{"rate64": 200}},
+	}}
+	if got := r.ratios(row{key: "rate64", higherIsBetter: true}, []system{lockdViaGateway, redlock}); got != "1.50" {
+		t.Errorf("got ratio %q, want 1.50", got)
 	}
 }
 

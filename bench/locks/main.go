@@ -96,13 +96,13 @@ type outputFiles struct{ json, growth string }
 func parse(args []string) (p plan, out outputFiles, err error) {
 	flags := flag.NewFlagSet("locks", flag.ContinueOnError)
 	systemNames := flags.String("systems", "", "comma-separated systems to compare (default lockd,etcd); "+
-		"also available: redlock, nohistory, and earlier, which runs the lockd-earlier binary")
+		"also available: redlock, gateway, nohistory, and earlier, which runs the lockd-earlier binary")
 	trialNames := flags.String("trials", "", "comma-separated trials to run (default all except queue64 and names64)")
 	quick := flags.Bool("quick", false, "run one small round (about a minute)")
 	big := flags.Bool("big", false, "hold one million locks in the held trial")
 	flags.IntVar(&p.rounds, "rounds", 5, "number of times to repeat each trial")
 	window := flags.Duration("window", 0, "length of the measurement window")
-	sessions := flags.Int("sessions", 0, "number of idle sessions")
+	sessions := flags.Int("sessions", 0, "number of idle sessions or gateway connections")
 	locks := flags.Int("locks", 0, "number of held locks")
 	flags.DurationVar(&p.idleTimeout, "patience", 0, "maximum wait for an idle machine before each trial")
 	flags.BoolVar(&p.isolate, "apart", false,

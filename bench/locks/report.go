@@ -55,6 +55,8 @@ func rows(s scale) []row {
 		{"leader-led", fmt.Sprintf("leader CPU %%, %d idle sessions on the leader", s.Sessions), none, false, 0, 1},
 		{"leader-over", fmt.Sprintf("leader CPU %%, same sessions via %d learners", numLearners), none, false, 0, 1},
 		{"leader-share", "leader CPU ratio, via learners / direct", "≤ 0.10", false, 0.10, 3},
+		{"gateway-base", "gateway memory, no connections, MiB", none, false, 0, 0},
+		{"gateway-idle", fmt.Sprintf("gateway memory, %d connections, MiB", s.Sessions), "< 200 at 5,000", false, 0, 0},
 		{"bytes", fmt.Sprintf("bytes per held lock, %d locks", s.Locks), "≤ 600, goal 350", false, 600, 0},
 		{"restart", "cluster restart with held locks → first grant, s", "≤ 5 at 1,000,000", false, 5, 2},
 		{"leader", "kill -9 of the leader → first grant, ms", "≤ 250", false, 250, 0},
@@ -140,20 +142,21 @@ func (r row) targetMark(value float64) string {
 	}
 }
 
-// ratios formats the factor by which lockd outperforms each of the other systems.
+// ratios formats the factor by which lockd outperforms each of the other systems. The first
+// selected system must be lockd, with or without a gateway.
 func (r report) ratios(row row, selected []system) string {
-	if selected[0].name != systems[0].name {
+	if selected[0].name != lockd.name && !selected[0].hasGateway {
 		return ""
 	}
 	var values []string
 	for _, other := range selected[1:] {
-		values = append(values, r.ratio(row, other))
+		values = append(values, r.ratio(row, selected[0], other))
 	}
 	return strings.Join(values, ", ")
 }
 
-func (r report) ratio(row row, other system) string {
-	lockdValues, otherValues := r.valuesByRound(systems[0].name, row.key), r.valuesByRound(other.name, row.key)
+func (r report) ratio(row row, subject, other system) string {
+	lockdValues, otherValues := r.valuesByRound(subject.name, row.key), r.valuesByRound(other.name, row.key)
 	var a, b []float64
 	for round := range r.Rounds + 1 {
 		x, okX := lockdValues[round]

@@ -18,6 +18,7 @@ type system struct {
 	pkg         string // import path of the server's main package
 	module      string // module to build in; empty means the current module
 	executable  string // if set, an executable in PATH to use instead of building
+	hasGateway  bool   // clients connect to a lockd gateway in front of the nodes
 
 	// args returns the command-line arguments for node i.
 	args func(nodes []*node, i int) []string
@@ -47,7 +48,7 @@ type session interface {
 var systems = []system{lockd, etcd}
 
 // optionalSystems are measured only if they are selected by name.
-var optionalSystems = []system{redlock, lockdOtherBuild, lockdViaLearners, lockdWithoutHistory}
+var optionalSystems = []system{redlock, lockdViaGateway, lockdOtherBuild, lockdViaLearners, lockdWithoutHistory}
 
 // parseSystems returns the systems in a comma-separated list of names, or the default systems if
 // the list is empty.

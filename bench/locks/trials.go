@@ -42,6 +42,7 @@ var trials = []trial{
 	{name: "queue100", run: queueTrial(100)},
 	{name: "idle", run: idleTrial},
 	{name: "learners", run: learnersTrial, size: defaultClusterSize + numLearners, onlySystem: lockd.name},
+	{name: "connections", run: connectionsTrial, onlySystem: lockdViaGateway.name},
 	{name: "held", run: heldTrial},
 	{name: "leader", run: leaderTrial},
 	{name: "holder", run: holderTrial},

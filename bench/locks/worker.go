@@ -24,7 +24,7 @@ type job struct {
 	Workload   string // key in workloads
 	Endpoints  []string
 	Pprof      []string // pprof addresses of the nodes
-	ServerPIDs []int    // PIDs of the nodes
+	ServerPIDs []int    // PIDs of the nodes and the gateway
 	Clients    int      // number of sessions, each with its own connection
 	Locks      int      // total number of locks for the hold and probe workloads
 	ValueSize  int      // size of each lock's value in bytes

@@ -1,0 +1,74 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"time"
+
+	"github.com/lockd/lockd/bench/internal/rig"
+)
+
+// lockdViaGateway is lockd behind one gateway, with the same clients as redlock.
+var lockdViaGateway = func() system {
+	s := lockd
+	s.name, s.description = "gateway", "redsync through one lockd gateway, defaults"
+	s.hasGateway, s.connect = true, connectRedlock
+	return s
+}()
+
+// startGateway starts a gateway for the nodes, and waits until a lock can be acquired through it.
+func (c *cluster) startGateway(ctx context.Context, address string) error {
+	const timeout, interval = time.Minute, 20 * time.Millisecond
+	endpoints, _ := c.addresses()
+	p, err := rig.Launch(exec.CommandContext(ctx, c.binary, "gateway",
+		"--endpoints="+strings.Join(endpoints, ","), "--listen-redis="+address, "--log-level=error"), c.isolate)
+	if err != nil {
+		return fmt.Errorf("start gateway: %w", err)
+	}
+	c.gateway = &node{name: "gateway", client: address, process: p}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for {
+		s, err := probeOnce(ctx, c.system, job{Endpoints: []string{address}, TTL: timeout / 4})
+		if err == nil {
+			return s.close(ctx)
+		}
+		if e := errors.Join(c.checkAlive(), rig.Sleep(ctx, interval)); e != nil {
+			return fmt.Errorf("wait for the gateway: %w; last error: %w", e, err)
+		}
+	}
+}
+
+// connectionsTrial measures the resident memory of the gateway with idle connections. Each
+// connection first acquires a lock, so that its buffers and its stack have been used. The trial
+// does not force a garbage collection.
+func connectionsTrial(ctx context.Context, c *cluster, s scale, j job) (_ metrics, err error) {
+	const mebibyte = 1 << 20
+	pid := c.gateway.process.PID()
+	before, err := rig.RSS(pid)
+	if err != nil {
+		return nil, err
+	}
+	j.Workload, j.Clients, j.Locks, j.TTL = "hold", s.Sessions, s.Sessions, 5*time.Minute
+	clients, _, err := startWorker(ctx, j)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, clients.kill()) }()
+	after, err := rig.RSS(pid)
+	if err != nil {
+		return nil, err
+	}
+	files, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", pid))
+	if err != nil {
+		return nil, err
+	}
+	if len(files) < s.Sessions {
+		return nil, fmt.Errorf("the gateway has %d open files, but %d clients", len(files), s.Sessions)
+	}
+	return metrics{"gateway-base": float64(before) / mebibyte, "gateway-idle": float64(after) / mebibyte}, nil
+}
