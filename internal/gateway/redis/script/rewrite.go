@@ -9,9 +9,13 @@ import (
 	"github.com/yuin/gopher-lua/ast"
 )
 
-// A rewriter replaces the operations that the meter must see with calls of intrinsics. It changes
-// the syntax tree in place, and panics with a message if the script is invalid.
-type rewriter struct{ depth int }
+// A rewriter replaces the operations that the meter must see with calls of intrinsics, and avoids
+// the constructs that gopher-lua compiles incorrectly. It changes the syntax tree in place, and
+// panics with a message if the script is invalid.
+type rewriter struct {
+	depth     int
+	functions int // function expressions so far
+}
 
 func (w *rewriter) enter(node ast.PositionHolder) {
 	if w.depth++; w.depth > maxNesting {
@@ -34,9 +38,35 @@ func (w *rewriter) block(stmts []ast.Stmt) []ast.Stmt {
 			result = append(result, at(s, &ast.LocalAssignStmt{Names: s.Names}))
 			stmt = at(s, &ast.AssignStmt{Lhs: []ast.Expr{identifier(s, s.Names[0])}, Rhs: s.Exprs})
 		}
-		result = append(result, w.statement(stmt))
+		functions := w.functions
+		stmt = w.statement(stmt)
+		if isLoop(stmt) && w.functions > functions {
+			stmt = closeUpvaluesAfter(stmt)
+		}
+		result = append(result, stmt)
 	}
 	return result
+}
+
+func isLoop(stmt ast.Stmt) bool {
+	switch stmt.(type) {
+	case *ast.WhileStmt, *ast.RepeatStmt, *ast.NumberForStmt, *ast.GenericForStmt:
+		return true
+	}
+	return false
+}
+
+// closeUpvaluesAfter puts a loop into a block that has an upvalue, so that the end of the block
+// closes all upvalues of the loop. In gopher-lua, "break" leaves those of nested blocks open.
+func closeUpvaluesAfter(loop ast.Stmt) ast.Stmt {
+	const name = "(upvalue)"
+	body := at(loop, &ast.ReturnStmt{Exprs: []ast.Expr{identifier(loop, name)}})
+	closure := at(loop, &ast.FunctionExpr{ParList: &ast.ParList{}, Stmts: []ast.Stmt{body}})
+	return at(loop, &ast.DoBlockStmt{Stmts: []ast.Stmt{
+		at(loop, &ast.LocalAssignStmt{Names: []string{name}}),
+		at(loop, &ast.LocalAssignStmt{Names: []string{"(closure of upvalue)"}, Exprs: []ast.Expr{closure}}),
+		loop,
+	}})
 }
 
 func (w *rewriter) statement(stmt ast.Stmt) ast.Stmt {
@@ -59,10 +89,11 @@ func (w *rewriter) statement(stmt ast.Stmt) ast.Stmt {
 		s.Expr = w.expression(s.Expr)
 	case *ast.DoBlockStmt:
 		s.Stmts = w.block(s.Stmts)
-	case *ast.WhileStmt:
-		s.Condition, s.Stmts = w.expression(s.Condition), w.block(s.Stmts)
+	case *ast.WhileStmt: // the condition moves into the body, so that the loop starts with loopBody
+		exit := at(s, &ast.IfStmt{Condition: s.Condition, Else: []ast.Stmt{at(s, &ast.BreakStmt{})}})
+		s.Condition, s.Stmts = at(s, &ast.TrueExpr{}), w.loopBody(s, append([]ast.Stmt{exit}, s.Stmts...))
 	case *ast.RepeatStmt:
-		s.Condition, s.Stmts = w.expression(s.Condition), w.block(s.Stmts)
+		s.Condition, s.Stmts = w.expression(s.Condition), w.loopBody(s, s.Stmts)
 	case *ast.IfStmt:
 		s.Condition, s.Then, s.Else = w.expression(s.Condition), w.block(s.Then), w.block(s.Else)
 	case *ast.NumberForStmt:
@@ -70,7 +101,7 @@ func (w *rewriter) statement(stmt ast.Stmt) ast.Stmt {
 		s.Stmts = w.block(s.Stmts)
 	case *ast.GenericForStmt:
 		w.expressions(s.Exprs)
-		s.Stmts = w.block(s.Stmts)
+		s.Stmts = w.loopBody(s, s.Stmts)
 	case *ast.ReturnStmt:
 		w.expressions(s.Exprs)
 	case *ast.BreakStmt:
@@ -80,12 +111,13 @@ func (w *rewriter) statement(stmt ast.Stmt) ast.Stmt {
 	return stmt
 }
 
-// assignment rewrites "t[k] = v" to "set(t, k, v)". A multiple assignment first evaluates all
-// operands into temporary variables.
+// assignment rewrites "t[k] = v" to "set(t, k, v)". Every other assignment first evaluates its
+// operands into temporary variables, because gopher-lua generates wrong code for some assignments
+// to existing local variables, such as "a, b = b, a" and "x = f() and y".
 func (w *rewriter) assignment(s *ast.AssignStmt) ast.Stmt {
 	w.expressions(s.Lhs)
 	w.expressions(s.Rhs)
-	if len(s.Lhs) == 1 && len(s.Rhs) == 1 {
+	if _, isField := s.Lhs[0].(*ast.AttrGetExpr); isField && len(s.Lhs) == 1 && len(s.Rhs) == 1 {
 		return assign(s.Lhs[0], s.Rhs[0])
 	}
 	operands := at(s, &ast.LocalAssignStmt{})
@@ -114,6 +146,12 @@ func assign(target, value ast.Expr) ast.Stmt {
 		return at(target, &ast.FuncCallStmt{Expr: intrinsic(target, setName, field.Object, field.Key, value)})
 	}
 	return at(target, &ast.AssignStmt{Lhs: []ast.Expr{target}, Rhs: []ast.Expr{value}})
+}
+
+// loopBody starts a loop with an unused variable. gopher-lua computes the wrong target for a
+// backward jump to another jump, as in "repeat if false then ... end until x".
+func (w *rewriter) loopBody(loop ast.Stmt, stmts []ast.Stmt) []ast.Stmt {
+	return append([]ast.Stmt{at(loop, &ast.LocalAssignStmt{Names: []string{"(unused)"}})}, w.block(stmts)...)
 }
 
 // loopBound converts strings to numbers, as in "for i = 1, ARGV[1]". gopher-lua omits that step.
@@ -166,6 +204,7 @@ func (w *rewriter) expression(expr ast.Expr) ast.Expr {
 	case *ast.TableExpr:
 		return w.constructor(e)
 	case *ast.FunctionExpr:
+		w.functions++
 		e.Stmts = w.block(e.Stmts)
 		return intrinsic(e, closureName, e)
 	}
