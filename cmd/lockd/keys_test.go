@@ -94,7 +94,8 @@ func TestEstimateOfShortWait(t *testing.T) {
 func putRedisKey(t *testing.T, c *client.Client, name string, ttl time.Duration) uint64 {
 	t.Helper()
 	ctx := impersonate.NewContext(t.Context(), impersonate.Principal{Identity: "web1", Program: "redis"})
-	token, err := c.UpdateKeys(ctx, client.KeyUpdate{Name: name, Action: client.KeyPut, TTL: ttl, Value: []byte("r4nd")})
+	key := client.KeyUpdate{Name: name, Action: client.KeyPut, TTL: ttl, Value: []byte("r4nd")}
+	token, err := c.UpdateKeys(ctx, key)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -22,7 +22,7 @@ func KeyNoun(h client.Holder) string {
 // NeverExpires reports whether h is a key that lasts until it is deleted or broken.
 func NeverExpires(h client.Holder) bool { return h.IsKey && h.KeyDeadline == client.NoExpiry }
 
-// LivenessNeverExpires is like [NeverExpires], for a listing, which has only the liveness of a hold.
+// LivenessNeverExpires is like [NeverExpires], but needs only the liveness of the hold.
 func LivenessNeverExpires(l client.Liveness) bool {
 	return l.State == client.LivenessLease && l.ExpiresIn == 0
 }
