@@ -169,7 +169,8 @@ func (c *cmdContext) gatewaySettings() (*gatewaySettings, error) {
 func (c *cmdContext) listenAddress(listener string) (string, error) {
 	flag := "listen-" + listener
 	defaultPort := map[string]string{
-		listenerRedis: defaultRedisPort, listenerKubernetes: defaultKubernetesPort, listenerHTTP: defaultGatewayHTTPPort,
+		listenerRedis: defaultRedisPort, listenerKubernetes: defaultKubernetesPort,
+		listenerHTTP: defaultGatewayHTTPPort,
 	}[listener]
 	address, isTLS, err := parseListenAddress(c.flags.String(flag), defaultPort)
 	switch {
@@ -206,5 +207,6 @@ func parseListenAddress(text, defaultPort string) (address string, isTLS bool, e
 	if err != nil {
 		return "", false, err
 	}
-	return net.JoinHostPort(cmp.Or(netaddr.Host(address), "127.0.0.1"), netaddr.Port(address)), isTLS || hasTLSScheme, nil
+	host := cmp.Or(netaddr.Host(address), "127.0.0.1")
+	return net.JoinHostPort(host, netaddr.Port(address)), isTLS || hasTLSScheme, nil
 }

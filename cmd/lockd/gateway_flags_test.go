@@ -99,7 +99,8 @@ func TestKubeconfig(t *testing.T) {
 	} {
 		stdout, stderr, code := runInProcess(t, strings.Fields("gateway kubeconfig "+args)...)
 		if code != 0 || stderr != "" || !strings.Contains(stdout, want) || strings.Contains(stdout, "top-secret") {
-			t.Errorf("kubeconfig %s: got exit code %d, stderr %q; want 0 and %s in:\n%s", args, code, stderr, want, stdout)
+			t.Errorf("kubeconfig %s: got exit code %d, stderr %q; want 0 and %s in:\n%s",
+				args, code, stderr, want, stdout)
 		}
 	}
 }

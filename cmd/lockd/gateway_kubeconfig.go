@@ -38,7 +38,8 @@ lockd gateway kubeconfig --server https://locks.example.org:7443 \
 			&cli.StringFlag{Name: "namespace", Aliases: []string{"n"}, Usage: "Default `NAMESPACE` for Leases"},
 			&cli.StringFlag{Name: "certificate-authority", Usage: "CA `FILE` for verifying the gateway (PEM)"},
 			&cli.StringFlag{
-				Name: "tls-server-name", Usage: "Verify the gateway's certificate against `NAME` instead of the host name",
+				Name:  "tls-server-name",
+				Usage: "Verify the gateway's certificate against `NAME` instead of the host name",
 			},
 			&cli.StringFlag{Name: "token-file", Usage: "Authenticate with the lockd credential in `FILE`"},
 			&cli.StringFlag{Name: "client-certificate", Usage: "Client certificate `FILE` for mTLS (PEM)"},
@@ -120,7 +121,8 @@ func (c *cmdContext) kubeconfigServer() (string, error) {
 	if strings.Contains(server, "://") {
 		return server, nil
 	}
-	usesTLS := slices.ContainsFunc([]string{"certificate-authority", "tls-server-name", "client-certificate"}, c.isEnabled)
+	tlsFlags := []string{"certificate-authority", "tls-server-name", "client-certificate"}
+	usesTLS := slices.ContainsFunc(tlsFlags, c.isEnabled)
 	address, _, err := parseListenAddress(server, defaultKubernetesPort)
 	switch {
 	case err != nil:

@@ -28,8 +28,8 @@ func checkReady(ctx context.Context, check func(context.Context) error) error {
 	return check(ctx)
 }
 
-// explainReadiness is like [checkReady], but probes the endpoints to find the cause of a failure, such
-// as a node that requires TLS.
+// explainReadiness is like [checkReady], but probes the endpoints to find the cause of a failure,
+// such as a node that requires TLS.
 func (d *gatewayDaemon) explainReadiness(ctx context.Context) error {
 	return d.withIdentityHint(d.diagnoseError(ctx, checkReady(ctx, d.gateway.Ready)))
 }
@@ -52,7 +52,8 @@ func (m *readinessMonitor) run(ctx context.Context) {
 		}
 		// Error texts contain details that vary during one outage, so compare their classification.
 		code, hint := exit.Status(err)
-		if kind := fmt.Sprint(code, hint); kind != loggedKind || err != nil && time.Since(loggedAt) >= notReadyLogPeriod {
+		kind := fmt.Sprint(code, hint)
+		if kind != loggedKind || err != nil && time.Since(loggedAt) >= notReadyLogPeriod {
 			m.report(ctx, err, hint)
 			loggedAt, loggedKind = time.Now(), kind
 		}

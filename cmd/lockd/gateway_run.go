@@ -117,7 +117,8 @@ func (d *gatewayDaemon) openGateway(t *telemetry.Telemetry) error {
 	if err != nil {
 		return d.usageErrorf("%s: %v", d.flagSource("require-credential"), err)
 	}
-	d.gateway, err = gateway.New(gateway.Options{Client: cfg, RequireCredential: requireCredential, Timeout: d.timeout()})
+	options := gateway.Options{Client: cfg, RequireCredential: requireCredential, Timeout: d.timeout()}
+	d.gateway, err = gateway.New(options)
 	return err
 }
 

@@ -20,9 +20,9 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 )
 
-// newSelfSignedCert creates a self-signed certificate for 127.0.0.1 and the given DNS names, and
-// returns the paths of the certificate and its key.
-func newSelfSignedCert(t *testing.T, names ...string) (cert, key string) {
+// newSelfSignedCert creates a self-signed certificate for 127.0.0.1, and returns the paths of the
+// certificate and its key.
+func newSelfSignedCert(t *testing.T) (cert, key string) {
 	t.Helper()
 	privateKey, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -33,7 +33,6 @@ func newSelfSignedCert(t *testing.T, names ...string) (cert, key string) {
 		Subject:               pkix.Name{CommonName: "test"},
 		NotBefore:             time.Now().Add(-time.Hour),
 		NotAfter:              time.Now().Add(time.Hour),
-		DNSNames:              names,
 		IPAddresses:           []net.IP{net.IPv4(127, 0, 0, 1)},
 		IsCA:                  true,
 		BasicConstraintsValid: true,

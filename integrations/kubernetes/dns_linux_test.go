@@ -22,7 +22,7 @@ func (d *dnsServer) update(slice *discovery.EndpointSlice, deleted bool) {
 	records := map[string][]netip.Addr{}
 	service := slice.Labels[discovery.LabelServiceName] + "." + slice.Namespace + ".svc." + domain
 	for _, e := range slice.Endpoints {
-		if !deleted && *e.Conditions.Ready {
+		if !deleted && *e.Conditions.Ready && e.Hostname != nil { // only a StatefulSet's pods have names
 			for _, name := range []string{service, *e.Hostname + "." + service} {
 				records[name] = append(records[name], netip.MustParseAddr(e.Addresses[0]))
 			}

@@ -11,8 +11,8 @@ import (
 	"github.com/lockd/lockd/integrations/internal/check"
 )
 
-// addGateway enables the gateway for a cluster with TLS and access rules. It acquires a lock through
-// one gateway pod and releases it through the other.
+// addGateway enables the gateway for a cluster with TLS and access rules. It acquires a lock
+// through one gateway pod and releases it through the other.
 func addGateway(t *testing.T, c *cluster) {
 	c.flags = []string{"--credential-file=/etc/lockd/access/admin.credential"}
 	c.createSecrets()

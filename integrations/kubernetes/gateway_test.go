@@ -13,8 +13,8 @@ import (
 
 const enableGateway = "--set=gateway.enabled=true"
 
-// renderWithGateway renders the chart with a gateway, and returns the objects of the nodes and those
-// of the gateway.
+// renderWithGateway renders the chart with a gateway, and returns the objects of the nodes and
+// those of the gateway.
 func renderWithGateway(t *testing.T, flags ...string) (nodes, gateway *manifests) {
 	t.Helper()
 	text, err := helmTemplate(t, append([]string{"lockd", enableGateway}, flags...)...)
@@ -110,19 +110,19 @@ func TestGatewayWithEveryValue(t *testing.T) {
 	checkEqual(t, "security context", c.SecurityContext, nodePod.Containers[0].SecurityContext)
 	checkEqual(t, "image", c.Image, nodePod.Containers[0].Image)
 	checkEqual(t, "pull secrets", pod.Spec.ImagePullSecrets, nodePod.ImagePullSecrets)
+	checkEqual(t, "arguments", c.Args, []string{"gateway", "--max-connections=1000000"})
 	for want, got := range map[string]any{
-		"[gateway --max-connections=1000000]": c.Args,
-		"4":                                   *m.deployment.Spec.Replicas,
-		"192.0.2.0/24":                        m.network.Spec.Ingress[0].From[0].IPBlock.CIDR,
-		"LoadBalancer":                        m.service.Spec.Type,
-		"external":                            m.service.Annotations["example.org/scope"],
-		"1Gi":                                 c.Resources.Limits.Memory(),
-		"42000000 1":                          pod.Labels["cost-center"] + " " + pod.Labels["tier"],
-		"edge edge":                           pod.Annotations["example.org/team"] + " " + pod.Spec.NodeSelector["pool"],
-		"room":                                pod.Spec.Affinity.PodAffinity.RequiredDuringSchedulingIgnoredDuringExecution[0].TopologyKey,
-		"spot":                                pod.Spec.Tolerations[0].Key,
-		"high":                                pod.Spec.PriorityClassName,
-		"locker":                              pod.Spec.ServiceAccountName,
+		"4":            *m.deployment.Spec.Replicas,
+		"192.0.2.0/24": m.network.Spec.Ingress[0].From[0].IPBlock.CIDR,
+		"LoadBalancer": m.service.Spec.Type,
+		"external":     m.service.Annotations["example.org/scope"],
+		"1Gi":          c.Resources.Limits.Memory(),
+		"42000000 1":   pod.Labels["cost-center"] + " " + pod.Labels["tier"],
+		"edge edge":    pod.Annotations["example.org/team"] + " " + pod.Spec.NodeSelector["pool"],
+		"room":         pod.Spec.Affinity.PodAffinity.RequiredDuringSchedulingIgnoredDuringExecution[0].TopologyKey,
+		"spot":         pod.Spec.Tolerations[0].Key,
+		"high":         pod.Spec.PriorityClassName,
+		"locker":       pod.Spec.ServiceAccountName,
 	} {
 		checkEqual(t, "value", fmt.Sprint(got), want)
 	}
