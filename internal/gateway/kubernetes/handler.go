@@ -181,7 +181,7 @@ func collectionVerb(r *request) string {
 
 func unsupportedVerb(verb string) route {
 	hint := map[string]string{
-		"list":   "use lockd list",
+		"list":   "use lockd ls",
 		"watch":  "use lockd watch",
 		"delete": "update the Lease with an empty holderIdentity, or use lockd break",
 	}[verb]

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// The field numbers in this file are those of the generated.proto files in k8s.io/api
+// The field numbers in this file come from the generated.proto files in k8s.io/api
 // (coordination/v1) and k8s.io/apimachinery (pkg/apis/meta/v1 and pkg/runtime).
 
 // protobufMagic precedes the envelope, a runtime.Unknown message that contains the object.

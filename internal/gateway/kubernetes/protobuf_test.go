@@ -28,7 +28,7 @@ func exampleLease() *lease {
 	}
 }
 
-// The tests in integrations/leases compare the encoding with that of the Kubernetes modules.
+// The tests in integrations/leases compare the encoding with the output of k8s.io/api.
 func TestProtobufEncodingIsStable(t *testing.T) {
 	const file = "testdata/lease.hex"
 	encoded := exampleLease().marshalProtobuf()
