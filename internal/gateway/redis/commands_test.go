@@ -203,7 +203,9 @@ func TestWatchProtectsTheNextHolder(t *testing.T) {
 		for i := range 64 {
 			a.runf("WATCH k%d => +OK", i)
 		}
-		a.run("WATCH k => -ERR 'watch' has too many keys (maximum 64)")
+		b.run("SET k b NX => +OK")
+		a.run("WATCH k => -ERR 'watch' has too many keys (maximum 64)\n" + release + "*-1")
+		a.run(release + "[:1]")
 	})
 }
 

@@ -54,8 +54,8 @@ type session struct {
 	credential    string
 	name          string // from CLIENT SETNAME
 	db            int
-	multi         *multi          // nil outside MULTI
-	watched       map[string]hold // by lock name
+	multi         *multi // nil outside MULTI
+	watches       watches
 }
 
 func newConn(s *Server, nc net.Conn) *conn {

@@ -62,23 +62,26 @@ func (x *execution) discard(context.Context, []string) (resp.Value, error) {
 	if x.conn.multi == nil {
 		return resp.Value{}, redisError("ERR DISCARD without MULTI")
 	}
-	x.conn.multi, x.conn.watched = nil, nil
+	x.conn.multi, x.conn.watches = nil, watches{}
 	return okReply(), nil
 }
 
 // exec implements EXEC.
 func (x *execution) exec(ctx context.Context, _ []string) (resp.Value, error) {
 	c := x.conn
-	block, watched := c.multi, c.watched
+	block, watched := c.multi, c.watches
 	if block == nil {
 		return resp.Value{}, redisError("ERR EXEC without MULTI")
 	}
-	c.multi, c.watched = nil, nil
+	c.multi, c.watches = nil, watches{}
 	if block.failed {
 		return resp.Value{}, redisError("EXECABORT Transaction discarded because of previous errors.")
 	}
+	if watched.failed {
+		return resp.Value{Kind: resp.NullArray}, nil
+	}
 	return c.transact(ctx, func(x *execution) (resp.Value, error) {
-		for name, before := range watched {
+		for name, before := range watched.holds {
 			if k, err := x.load(name); err != nil || holdOf(k) != before {
 				return resp.Value{Kind: resp.NullArray}, err
 			}
@@ -124,6 +127,14 @@ func sizeOf(v resp.Value) int {
 	return size
 }
 
+// watches is the result of the WATCH commands that precede a MULTI block.
+type watches struct {
+	holds map[string]hold // by lock name
+
+	// failed makes EXEC abort. WATCH does not fail in Redis, so a client may ignore its reply.
+	failed bool
+}
+
 // A hold is the part of a key's state that WATCH compares. A new value implies a new token.
 type hold struct {
 	held, foreign bool
@@ -148,21 +159,23 @@ func (x *execution) watch(ctx context.Context, args []string) (resp.Value, error
 			}
 			watched[k.name] = holdOf(k)
 		}
-		maps.Copy(watched, c.watched) // a key that is already watched keeps its earlier state
+		maps.Copy(watched, c.watches.holds) // a key that is already watched keeps its earlier state
 		if len(watched) > locktypes.MaxNames {
 			return resp.Value{}, rejectf("watch", "has too many keys (maximum %d)", locktypes.MaxNames)
 		}
 		return okReply(), nil
 	})
-	if err == nil {
-		c.watched = watched
+	if err != nil {
+		c.watches.failed = true
+		return resp.Value{}, err
 	}
-	return reply, err
+	c.watches.holds = watched
+	return reply, nil
 }
 
 // unwatch implements UNWATCH. Inside a MULTI block it has no effect, because EXEC has already
 // cleared the watched keys.
 func (x *execution) unwatch(context.Context, []string) (resp.Value, error) {
-	x.conn.watched = nil
+	x.conn.watches = watches{}
 	return okReply(), nil
 }
