@@ -65,6 +65,7 @@ func (g *Gateway) Run() {
 	defer func() { check.OK(g.t, log.Close()) }()
 	ctx, kill := context.WithCancel(context.WithoutCancel(g.t.Context()))
 	cmd := exec.CommandContext(ctx, g.command[0], g.command[1:]...)
+	PreventOrphan(cmd)
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(variable string) bool {
 		return strings.HasPrefix(variable, "LOCKD_") || strings.HasPrefix(variable, "OTEL_")
