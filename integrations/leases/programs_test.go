@@ -1,0 +1,107 @@
+//go:build unix
+
+package leases
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/lockd/lockd/integrations/internal/check"
+	"github.com/lockd/lockd/integrations/internal/gatewaytest"
+)
+
+// command returns a Kubernetes program that has no configuration other than e's kubeconfig.
+func (e *endpoint) command(t *testing.T, program string, args ...string) *exec.Cmd {
+	t.Helper()
+	cmd := check.Command(t, program, append([]string{"--kubeconfig", e.kubeconfig}, args...)...)
+	cmd.Dir = t.TempDir()
+	cmd.Env = []string{"HOME=" + cmd.Dir, "PATH=" + os.Getenv("PATH")}
+	return cmd
+}
+
+// A controllerManager is a kube-controller-manager process that runs no controllers.
+type controllerManager struct {
+	cmd *exec.Cmd
+	log string
+}
+
+func startControllerManager(t *testing.T, via *endpoint) *controllerManager {
+	t.Helper()
+	cmd := via.command(t, "kube-controller-manager", "--secure-port=0", "--controllers=-ttl-controller", "-v=4",
+		"--leader-elect-resource-namespace="+namespace, "--leader-elect-lease-duration=8s",
+		"--leader-elect-renew-deadline=6s", "--leader-elect-retry-period=500ms")
+	m := &controllerManager{cmd, filepath.Join(cmd.Dir, "log")}
+	log, err := os.Create(m.log)
+	check.OK(t, err)
+	cmd.Stdout, cmd.Stderr = log, log
+	check.OK(t, cmd.Start())
+	check.OK(t, log.Close())
+	t.Cleanup(func() {
+		_ = cmd.Wait() // the end of the test kills the process
+		if t.Failed() {
+			t.Logf("log of kube-controller-manager:\n%s", check.Read(t, m.log))
+		}
+	})
+	return m
+}
+
+func (m *controllerManager) hasLogged(t *testing.T, text string) bool {
+	return strings.Contains(strings.ToLower(check.Read(t, m.log)), text)
+}
+
+func (m *controllerManager) waitForLog(t *testing.T, text string) {
+	t.Helper()
+	gatewaytest.WaitUntil(t, "the log message "+text, func() bool { return m.hasLogged(t, text) })
+}
+
+func testControllerManagersFailOver(t *testing.T, c *gatewaytest.Cluster) {
+	const name, elected = "kube-controller-manager", "successfully acquired lease"
+	first := connect(t, c, c.StartGateway(t), "team", "")
+	second := connect(t, c, c.StartGateway(t), "team", "")
+	leader := startControllerManager(t, first)
+	leader.waitForLog(t, elected)
+	standby := startControllerManager(t, second)
+	standby.waitForLog(t, "has not yet expired")
+	token := second.waitForRenewals(t, name, 4)
+	holder := *second.get(t, name).Spec.HolderIdentity
+	if standby.hasLogged(t, elected) {
+		t.Fatal("both processes were elected")
+	}
+
+	check.OK(t, leader.cmd.Process.Kill())
+	standby.waitForLog(t, elected)
+	next := first.waitForRenewals(t, name, 4)
+	if nextHolder := *first.get(t, name).Spec.HolderIdentity; next <= token || nextHolder == holder {
+		t.Errorf("%s with token %d succeeded %s with token %d", nextHolder, next, holder, token)
+	}
+}
+
+func testKubectl(t *testing.T, c *gatewaytest.Cluster) {
+	g := c.StartGateway(t)
+	team := connect(t, c, g, "team", "")
+	l, err := team.leases.Create(t.Context(), newLease("shown", "worker-1"), metav1.CreateOptions{})
+	check.OK(t, err)
+	token := l.Annotations[tokenAnnotation]
+	for _, tt := range []struct {
+		via        *endpoint
+		args, want string
+	}{
+		{team, "get lease shown", `^NAME +HOLDER +AGE +TOKEN\nshown +worker-1 +\w+ +` + token + `\n$`},
+		{team, `get lease shown -o jsonpath={.metadata.annotations.lockd\.dev/fencing-token}`, `^` + token + `$`},
+		{team, "get lease missing", `^Error from server \(NotFound\): leases.coordination.k8s.io "missing" not found\n$`},
+		{team, "get leases", `does not support list`},
+		{team, "version", `Server Version: v1\.\d+\.0\+lockd`},
+		{connect(t, c, g, "", ""), "get lease shown", `You must be logged in to the server`},
+	} {
+		out, err := tt.via.command(t, "kubectl", strings.Fields(tt.args)...).CombinedOutput()
+		if !regexp.MustCompile(tt.want).Match(out) {
+			t.Errorf("kubectl %s: got %q (%v), want %q", tt.args, out, err, tt.want)
+		}
+	}
+}
