@@ -109,6 +109,11 @@ func TestRunOnce(t *testing.T) {
 	newEnvironment(t).run(t, findPython(t, "msgpack"), "unittest", "-v", "tests.test_run_once")
 }
 
+func TestShortLeases(t *testing.T) {
+	t.Parallel()
+	newEnvironment(t).run(t, findPython(t, "msgpack"), "unittest", "-v", "tests.test_short_leases")
+}
+
 func TestReload(t *testing.T) {
 	t.Parallel()
 	e := newEnvironment(t)

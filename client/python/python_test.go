@@ -59,7 +59,7 @@ func TestPython(t *testing.T) {
 	t.Parallel()
 	for _, module := range []string{
 		"blocking", "async", "faults", "settings", "session", "small", "examples", "deprecated", "imports",
-		"identity", "min_hold", "handover", "operator", "arguments", "compatibility", "short_leases",
+		"identity", "min_hold", "handover", "operator", "arguments", "compatibility",
 	} {
 		t.Run(module, func(t *testing.T) { runUnitTests(t, findPython(t, "msgpack"), module, nil) })
 	}

@@ -91,7 +91,7 @@ class FaultsTest(ClientTest):
 
     def test_lease_is_released_after_rejected_takeover(self) -> None:
         with self.client.lease(self.name, ttl=600) as lease:
-            self.assertRaises(lockd.Invalid, self.client.take_lease, lease.ref, 0.001)
+            self.assertRaises(lockd.Invalid, self.client.take_lease, lease.ref, 0.0001)
         self.assertEqual(self.client.holders(self.name), [])
 
     def test_release_after_a_takeover_does_nothing(self) -> None:
