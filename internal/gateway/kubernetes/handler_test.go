@@ -12,11 +12,12 @@ import (
 )
 
 func TestRejectionsNameTheReason(t *testing.T) {
+	const held = `"holderIdentity": "a", "leaseDurationSeconds": 15`
 	spec := func(fields string) string {
-		return `{"metadata": {"name": "job"}, "spec": {"holderIdentity": "a", "leaseDurationSeconds": 15, ` + fields + `}}`
+		return `{"metadata": {"name": "job"}, "spec": {` + held + `, ` + fields + `}}`
 	}
 	meta := func(fields string) string {
-		return `{"metadata": {"name": "job", ` + fields + `}, "spec": {"holderIdentity": "a", "leaseDurationSeconds": 15}}`
+		return `{"metadata": {"name": "job", ` + fields + `}, "spec": {` + held + `}}`
 	}
 	valid, post := newLease("a", 15).String(), "POST "+collectionPath
 	reasons := map[int]string{

@@ -19,7 +19,9 @@ func exampleLease() *lease {
 		Metadata: objectMeta{
 			Name: "job", Namespace: "ns", UID: "uid", ResourceVersion: "7", CreationTimestamp: at.Truncate(time.Second),
 			Labels: map[string]string{"b": "", "a": "1"}, Annotations: map[string]string{"note": "é"},
-			OwnerReferences: []ownerReference{{APIVersion: "v1", Kind: "Pod", Name: "p", UID: "u", Controller: new(false)}},
+			OwnerReferences: []ownerReference{
+				{APIVersion: "v1", Kind: "Pod", Name: "p", UID: "u", Controller: new(false)},
+			},
 		},
 		Spec: leaseSpec{
 			HolderIdentity: "a", LeaseDurationSeconds: 15, LeaseTransitions: 3,
