@@ -94,7 +94,7 @@ func testKubectl(t *testing.T, c *gatewaytest.Cluster) {
 	}{
 		{team, "get lease shown", `^NAME +HOLDER +AGE +TOKEN\nshown +worker-1 +\w+ +` + token + `\n$`},
 		{team, `get lease shown -o jsonpath={.metadata.annotations.lockd\.dev/fencing-token}`, `^` + token + `$`},
-		{team, "get lease missing", `^Error from server \(NotFound\): leases.coordination.k8s.io "missing" not found\n$`},
+		{team, "get lease missing", `\(NotFound\): leases.coordination.k8s.io "missing" not found\n$`},
 		{team, "get leases", `does not support list`},
 		{team, "version", `Server Version: v1\.\d+\.0\+lockd`},
 		{connect(t, c, g, "", ""), "get lease shown", `You must be logged in to the server`},

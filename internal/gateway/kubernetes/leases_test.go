@@ -98,6 +98,18 @@ func TestShorterDurationKeepsTheDeadline(t *testing.T) {
 	})
 }
 
+func TestRenewalsDoNotAccumulateTime(t *testing.T) {
+	inCluster(t, func(t *testing.T, _ *testcluster.Cluster, u user) {
+		l := u.create(newLease("a", 15))
+		for range 500 {
+			advance(20 * time.Millisecond)
+			l = u.update(l)
+		}
+		advance(15200 * time.Millisecond)
+		u.expectFree()
+	})
+}
+
 func TestDelayedUpdateHasNoEffect(t *testing.T) {
 	inCluster(t, func(t *testing.T, _ *testcluster.Cluster, u user) {
 		old := u.create(newLease("a", 15))
@@ -116,7 +128,7 @@ func TestDelayedUpdateHasNoEffect(t *testing.T) {
 func TestOneOfConcurrentUpdatesSucceeds(t *testing.T) {
 	inCluster(t, func(t *testing.T, _ *testcluster.Cluster, u user) {
 		u.create(newLease("a", 15))
-		for round := range 10 {
+		for round := range 200 {
 			body := u.get().String()
 			var succeeded atomic.Int32
 			var wg sync.WaitGroup
