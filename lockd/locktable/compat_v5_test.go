@@ -10,9 +10,9 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// TestVersions2To5AreUnchanged applies random histories at cluster versions 2 to 5, and compares
-// the reply, the effects and the state hash of every entry with those of a build that supported
-// only these versions. The histories include leases below one second, which that build rejected.
+// TestVersions2To5AreUnchanged applies random histories at cluster versions 2 to 5, and checks the
+// reply, the effects and the state hash of every entry. The expected results come from a build
+// without keys. The histories include leases below one second, which that build rejected.
 //
 // The golden checksums must never change, and neither must the commands that the test generates.
 func TestVersions2To5AreUnchanged(t *testing.T) {

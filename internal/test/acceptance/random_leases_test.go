@@ -36,7 +36,7 @@ func (a *actor) leaseTTL() time.Duration {
 
 // shortTTL returns a TTL below one second.
 func (a *actor) shortTTL() time.Duration {
-	return randomDuration(a.rand, oneOf[time.Duration](a.rand, 20, 300, 999)*time.Millisecond)
+	return randomDuration(a.rand, oneOf(a.rand, 20*time.Millisecond, 300*time.Millisecond, 999*time.Millisecond))
 }
 
 func (a *actor) newID() (id [16]byte) {

@@ -213,7 +213,7 @@ func (s appliedEntry) holderBefore(name string, token uint64) locktable.Holder {
 	return locktable.Holder{}
 }
 
-// withKeyUpdate matches a successful update. The view is that of the lock before the entry.
+// withKeyUpdate matches a successful update. The view shows the lock before the entry.
 func withKeyUpdate(action locktable.KeyAction, match func(locktable.KeyUpdate, locktable.View) bool) scenario {
 	return func(s appliedEntry) bool {
 		c, ok := s.cmd.(*locktable.UpdateKeys)

@@ -21,7 +21,8 @@ func (env *environment) useVersion6() bool {
 
 // randomShortTTL returns a TTL below one second.
 func (env *environment) randomShortTTL() time.Duration {
-	return env.randomDuration(time.Millisecond, []time.Duration{50, 300, 999}[env.rand.IntN(3)]*time.Millisecond)
+	const ms = time.Millisecond
+	return env.randomDuration(ms, []time.Duration{50 * ms, 300 * ms, 999 * ms}[env.rand.IntN(3)])
 }
 
 func (env *environment) randomKeyTTL() time.Duration {
@@ -103,7 +104,8 @@ func (p *clientProcess) addKeys(call *keyCall, keys []locktable.KeyUpdate, r loc
 		if i > 0 {
 			p.env.countEvent("several keys put")
 		}
-		l := &lease{name: u.Name, token: r.Token + uint64(i), job: job{names: []string{u.Name}, mode: locktable.Exclusive}}
+		l := &lease{name: u.Name, token: r.Token + uint64(i)}
+		l.job = job{names: []string{u.Name}, mode: locktable.Exclusive}
 		p.leases = append(p.leases, l)
 		p.confirmKey(call, l, u.TTL)
 		p.scheduleKeyStep(l)
@@ -182,7 +184,9 @@ func (env *environment) breakOrphanedKeys() {
 		cmd := &locktable.Break{Name: name, Token: v.Holders[0].Token, Now: true}
 		env.oracle.brokenTokens[cmd.Token], env.oracle.forceBrokenTokens[cmd.Token] = true, true
 		p.post(func(time.Duration) {
-			p.call(sessionlessRequest{command: cmd}, func(*sessionlessResponse) { env.countEvent("orphaned key broken") })
+			p.call(sessionlessRequest{command: cmd}, func(*sessionlessResponse) {
+				env.countEvent("orphaned key broken")
+			})
 		})
 	}
 }
