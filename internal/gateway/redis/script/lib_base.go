@@ -101,6 +101,7 @@ func (r *run) try(l *lua.LState, n int) (pushed int, raised lua.LValue) {
 		r.allocateString(len(message))
 	}
 	if raised != nil {
+		r.step(errorSteps)
 		return 0, raised
 	}
 	r.step(len(results))

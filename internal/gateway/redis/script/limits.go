@@ -48,6 +48,7 @@ const (
 	replyBytes    = 64
 	functionBytes = 1024 // a compiled function without its code
 
-	bytesPerStep = 16 // for functions that scan a string
-	callSteps    = 20 // redis.call and pcall
+	bytesPerStep = 16  // for functions that scan a string
+	callSteps    = 20  // redis.call and pcall
+	errorSteps   = 500 // a caught error, which unwinds the Go stack
 )

@@ -96,9 +96,7 @@ func TestRunawayScriptsReachLimit(t *testing.T) {
 		if !strings.HasPrefix(got, "-ERR ") || !strings.Contains(got, test.want) || len(got) > 1200 {
 			t.Errorf("%.100s: got %.200s, want an error with %q", test.source, got, test.want)
 		}
-		// With the race detector, the pool drops interpreter states at random.
-		n := after.TotalAlloc - before.TotalAlloc
-		if n > maxAllocated && !strings.Contains(test.source, "pcall(error)") {
+		if n := after.TotalAlloc - before.TotalAlloc; n > maxAllocated {
 			t.Errorf("%.100s: allocated %d MiB", test.source, n>>20)
 		}
 		if got := eval(t, e, `return KEYS[1] .. "!"`); got != `"k1!"` {
