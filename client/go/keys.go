@@ -39,8 +39,8 @@ type KeyUpdate struct {
 	// it is 0, any state in which the lock is in use is accepted.
 	Token uint64
 
-	// Deadline is the expected [Holder.KeyDeadline], or 0 to accept any. It is required to shorten a
-	// key with KeyRenew, so that a delayed request cannot undo a later renewal.
+	// Deadline is the expected [Holder.KeyDeadline], or 0 to accept any. It is required to shorten
+	// a key with KeyRenew, so that a delayed request cannot undo a later renewal.
 	Deadline time.Duration
 
 	Action KeyAction
@@ -94,6 +94,8 @@ func keyError(e Error) error {
 		e.Err = fmt.Errorf("%w: the key belongs to another identity", ErrForbidden)
 	case errors.Is(e.Err, ErrWrongKind):
 		e.Err = fmt.Errorf("%w: the hold is not a key", ErrWrongKind)
+	case errors.Is(e.Err, ErrUnsupported):
+		e.Err = fmt.Errorf("%w: keys require cluster version 6; upgrade all nodes", ErrUnsupported)
 	}
 	return &e
 }

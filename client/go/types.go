@@ -114,7 +114,8 @@ type Holder struct {
 	Liveness Liveness // set only by [WithLiveness] and [Client.Explain]
 
 	// IsKey reports whether the hold is a key: a lease that a gateway holds for a Redis or
-	// Kubernetes client. A key cannot be used with [Client.Lease]. If it does not expire, Left is 0.
+	// Kubernetes client. A key cannot be used with [Client.Lease]. If it does not expire, Left is
+	// 0.
 	IsKey bool
 
 	// KeyDeadline is the cluster time at which a key expires, or [NoExpiry]. It is 0 for other

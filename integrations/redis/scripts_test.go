@@ -99,7 +99,8 @@ func (g *generator) script() command {
 // cachedScript returns an EVALSHA that is usually preceded by SCRIPT LOAD.
 func (g *generator) cachedScript() []command {
 	run := g.script()
-	// The comment makes the script unique. Each gateway has its own cache, but redis-server has one.
+	// The comment makes the script unique. Each gateway has its own cache, but redis-server has
+	// one.
 	source := fmt.Sprintf("%s -- %d", run.args[1], g.Uint64())
 	sha := fmt.Sprintf("%x", sha1.Sum([]byte(source)))
 	run.label, run.args[0], run.args[1] = "EVALSHA", "EVALSHA", pick(g, sha, strings.ToUpper(sha))

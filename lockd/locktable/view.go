@@ -56,8 +56,8 @@ type Holder struct {
 	Broken *BreakMark
 	// Account is the authenticated identity of the holder, or empty if it has none.
 	Account string
-	// IsKey reports whether the hold is a key; see [UpdateKeys]. If a key does not expire, Until and
-	// TTL are 0.
+	// IsKey reports whether the hold is a key; see [UpdateKeys]. If a key does not expire, Until
+	// and TTL are 0.
 	IsKey bool
 }
 

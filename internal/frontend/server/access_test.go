@@ -104,6 +104,7 @@ func requestsForHold(id uint64, ref wire.Ref, seq uint64, name string, token uin
 		},
 		&wire.Nominate{ID: id, Request: r, Name: name, Token: token},
 		&wire.Ready{ID: id, Request: r, Target: 1},
+		&wire.UpdateKeys{ID: id, Request: r, Keys: []wire.KeyUpdate{{Name: name, InUse: true, Token: token}}},
 		&wire.CheckTokens{ID: id, Tokens: []wire.Token{{Name: name}}},
 		&wire.Get{
 			ID:   id,

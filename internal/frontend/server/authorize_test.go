@@ -49,7 +49,7 @@ func TestEveryRequestOnPartlyForbiddenHold(t *testing.T) {
 	wantRejected := map[string]bool{
 		"Break": true, "TakeLease": true, "RenewLease": true, "SetValue": true, "Nominate": true,
 		// These requests affect only the locks that they name, or the caller's session.
-		"Open": false, "Acquire": false, "SetSlots": false, "Ready": false,
+		"Open": false, "Acquire": false, "SetSlots": false, "Ready": false, "UpdateKeys": false,
 		// The secret session or lease ID authorizes these requests.
 		"Close": false, "Release": false, "Cancel": false, "ReleaseLease": false,
 		// Queries are allowed if their response omits the forbidden lock. They are rejected if they

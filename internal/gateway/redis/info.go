@@ -45,8 +45,9 @@ func (x *execution) clock(context.Context, []string) (resp.Value, error) {
 func (x *execution) info(_ context.Context, args []string) (resp.Value, error) {
 	s := x.conn.server
 	sections := []struct{ name, fields string }{
-		{"Server", fmt.Sprintf("redis_version:%s\nredis_mode:standalone\nlockd_version:%s\nuptime_in_seconds:%d\n",
-			redisVersion, s.options.Version, time.Since(s.started)/time.Second)},
+		{"Server", fmt.Sprintf(
+			"redis_version:%s\nredis_mode:standalone\narch_bits:%d\nlockd_version:%s\nuptime_in_seconds:%d\n",
+			redisVersion, strconv.IntSize, s.options.Version, time.Since(s.started)/time.Second)},
 		{"Clients", fmt.Sprintf("connected_clients:%d\nmaxclients:%d\n",
 			s.connections.Load(), s.options.MaxConnections)},
 		{"Memory", "maxmemory_policy:noeviction\n"},

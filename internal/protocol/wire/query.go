@@ -144,7 +144,8 @@ type Holder struct {
 	// Retained is the end reason of a hold that remains only for its minimum hold time, or 0 for
 	// any other hold.
 	Retained locktypes.EndReason `optional:"true"`
-	// IsKey is true if the hold is a key; see UpdateKeys. If a key does not expire, expires_at is 0.
+	// IsKey is true if the hold is a key; see UpdateKeys. If a key does not expire, expires_at is
+	// 0.
 	IsKey bool `optional:"true"`
 }
 
