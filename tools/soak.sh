@@ -131,7 +131,7 @@ suite_snapshot() { # send a 1 GiB snapshot to a new learner under load
 
 suite_integrations() { # Kubernetes manifests, alerts, fencing examples, Node.js tools, proxies, schedulers and gateway clients: SHORT=1
 	"$go" test -C integrations -count=1 ${SHORT:+-short} -skip '^TestScenarios$' \
-		./fencing/ ./kubernetes/ ./monitoring/ ./nodejs/ ./proxy/ ./redis/ ./schedulers/
+		./fencing/ ./kubernetes/ ./leases/ ./monitoring/ ./nodejs/ ./proxy/ ./redis/ ./schedulers/
 }
 
 suite_kubernetes() { # rollouts, drains and recovery with a real control plane: ONLY=REGEXP; needs root

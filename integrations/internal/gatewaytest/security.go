@@ -48,12 +48,12 @@ func newSecurity(t testing.TB, dir string, hosts []string, rules map[string]stri
 
 	rules = maps.Clone(rules)
 	rules[Admin] = `hold: "", watch: "", break: "", admin: true`
-	text := "identities:\n"
+	text := []byte("identities:\n")
 	for identity, may := range rules {
 		hash := access.HashOf([]byte(Credential(identity)))
-		text += fmt.Sprintf("  %s: { credentials: ['%v'], may: [{ %s }] }\n", identity, hash, may)
+		text = fmt.Appendf(text, "  %s: { credentials: ['%v'], may: [{ %s }] }\n", identity, hash, may)
 	}
-	check.OK(t, os.WriteFile(s.path(accessFile), []byte(text), 0o600))
+	check.OK(t, os.WriteFile(s.path(accessFile), text, 0o600))
 	return s
 }
 
