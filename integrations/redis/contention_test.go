@@ -219,7 +219,13 @@ func startContention(t *testing.T, database int) *contention {
 
 // contend acquires a lock repeatedly until ctx is canceled, and records the holds.
 func (c *contention) contend(ctx context.Context, random *mathrand.Rand, who, name string) {
-	pause := func(limit time.Duration) { <-time.After(time.Duration(random.Int64N(int64(limit)))) }
+	// The pauses only shape the workload. No assertion depends on their length.
+	pause := func(limit time.Duration) {
+		select {
+		case <-time.After(time.Duration(random.Int64N(int64(limit)))):
+		case <-ctx.Done():
+		}
+	}
 	for ; ctx.Err() == nil; pause(40 * time.Millisecond) {
 		g, err := c.contenders[who](ctx, name)
 		if err != nil {

@@ -119,8 +119,10 @@ func redislockDriver(protocol int) driverFactory {
 // pythonDriver uses a redis-py whose major version satisfies a Python comparison, such as ">= 7".
 func pythonDriver(version string, args ...string) driverFactory {
 	return func(t *testing.T, caFile string) driver {
+		// Importing the package would take much longer than reading its metadata.
+		const probe = "from importlib.metadata import version; assert int(version('redis').split('.')[0]) "
 		python := findProgram(t, "python3", "with redis-py "+version, func(path string) bool {
-			return exec.Command(path, "-Ic", "import redis; assert redis.VERSION[0] "+version).Run() == nil
+			return exec.Command(path, "-Ic", probe+version).Run() == nil
 		})
 		return startDriver(t, python, append([]string{"-IB", "testdata/driver.py", caFile}, args...)...)
 	}
