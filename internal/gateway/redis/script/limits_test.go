@@ -205,6 +205,7 @@ func testThrottle(t *testing.T, source string) {
 
 	start(3)
 	time.Sleep(2 * time.Second) // longer than the time limit
+	synctest.Wait()
 	close(proceed)
 	expect("after the slots became free", e.HeavySlots()+3, false)
 }
