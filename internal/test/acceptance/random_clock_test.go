@@ -33,9 +33,10 @@ type logClock struct {
 }
 
 type termClock struct {
-	term      uint64
-	lastClock time.Duration
-	origin    time.Time // Earliest estimate of the time at which the cluster time was zero.
+	term                  uint64
+	lastIndex             uint64
+	firstClock, lastClock time.Duration
+	origin                time.Time // Earliest estimate of the time at which the cluster time was zero.
 }
 
 // recordApplied records that a node has applied an entry.
@@ -46,13 +47,13 @@ func (c *logClock) recordApplied(node int, index uint64) {
 }
 
 // recordClock records the cluster time of a new entry.
-func (c *logClock) recordClock(term uint64, clock time.Duration) {
+func (c *logClock) recordClock(index, term uint64, clock time.Duration) {
 	origin := time.Now().Add(-clock)
 	if len(c.terms) == 0 || c.terms[len(c.terms)-1].term != term {
-		c.terms = append(c.terms, termClock{term: term, origin: origin})
+		c.terms = append(c.terms, termClock{term: term, firstClock: clock, origin: origin})
 	}
 	last := &c.terms[len(c.terms)-1]
-	last.lastClock, last.origin = clock, earlier(last.origin, origin)
+	last.lastIndex, last.lastClock, last.origin = index, clock, earlier(last.origin, origin)
 }
 
 // bounds returns the range of times that a query may report for m. Reported times are relative to
@@ -68,6 +69,12 @@ func (c *logClock) bounds(m moment, queryDuration time.Duration) client.Period {
 		if at.After(latest) {
 			latest = at
 		}
+	}
+	if m.index > term.lastIndex {
+		// On fake time, a new leader can stamp an entry with the last cluster time of the previous
+		// term. A node converts that time with the lag that it measured in the previous term, and
+		// it may have measured the lag on an earlier entry that it applied late.
+		latest = latest.Add(m.clock - term.firstClock)
 	}
 	return client.Period{
 		From: term.origin.Add(m.clock - queryDuration - roundingSlack),

@@ -135,7 +135,7 @@ func (o *oracle) apply(e lockd.Entry) error {
 	if err != nil {
 		return err
 	}
-	o.clock.recordClock(e.Term, o.table.Clock())
+	o.clock.recordClock(e.Index, e.Term, o.table.Clock())
 	o.recordSessions(e.Index, command)
 	o.recordCommand(command, result.Reply)
 	for i := range result.Events {
