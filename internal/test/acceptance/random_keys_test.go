@@ -236,9 +236,11 @@ func (a *actor) deleteForeignHold(ctx context.Context) {
 func (a *actor) breakOrphanedKeys(ctx context.Context) {
 	for pause(ctx, 500*time.Millisecond) {
 		for _, key := range a.oracle.orphanedKeys() {
-			callCtx, cancel := context.WithTimeout(ctx, time.Second)
+			// The client leaves a hung node only if the call outlasts its RequestTimeout.
+			callCtx, cancel := context.WithTimeout(ctx, 10*time.Second)
 			err := a.client.Break(callCtx, key.Name, key.Token, client.BreakOptions{Reason: a.host, Now: true})
 			cancel()
+			a.trace("client: %s: break orphaned key %s token %d: error %v", a.host, key.Name, key.Token, err)
 			a.countIf(err == nil, "orphaned key broken")
 		}
 	}
