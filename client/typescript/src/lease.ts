@@ -103,8 +103,8 @@ export class LeaseImpl extends BaseHold implements Lease {
   }
 
   async renew(options?: CallOptions & { ttl?: Duration | undefined }, ...extra: never[]): Promise<void> {
-    const { ttl: duration = this.#ttl, signal } = checkOptions(RENEW, options, extra);
-    const ttl = checkLeaseTTL(duration);
+    const { ttl: duration, signal } = checkOptions(RENEW, options, extra);
+    const ttl = duration === undefined ? this.#ttl : checkLeaseTTL(duration);
     this.throwIfEnded();
     const { sent, broken } = await sendRenewal(this.context, this.#ref, ttl, signal);
     this.pendingBreak ??= broken;

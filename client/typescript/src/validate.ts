@@ -33,7 +33,10 @@ export function checkTTL(label: string, value: Duration): number {
   return checkDuration(label, value, 1000);
 }
 
+/** Validates the TTL of a lease. A short TTL needs a unit, because a small number often means seconds. */
 export function checkLeaseTTL(value: Duration): number {
+  if (typeof value === "number" && value < 1000)
+    throw invalid("ttl", value, 'milliseconds from 1000, or text with a unit such as "60s" or "250ms"');
   return checkDuration("ttl", value, 1);
 }
 

@@ -59,3 +59,8 @@ test("another invalid option does not discard the delay", async (t) => {
   await releaseInBlock(t.name, { after: "10m", signal: 1 } as object);
   assert(!(await isFree(t.name)));
 });
+
+test("a TTL below one second needs a unit", async (t) => {
+  await using client = new Client({ ttl: TTL });
+  await assert.rejects(async () => await client.lease(t.name, { ttl: 60 }), { code: "invalid", message: /unit/ });
+});

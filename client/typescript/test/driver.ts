@@ -169,14 +169,15 @@ const operations: Record<string, (request: Request, signal: AbortSignal) => unkn
   break: ({ name, token, by, reason, grace_ms: grace, now }) =>
     client.breakLock(name, token, { by, reason, grace, now }),
   lease: async (r, signal) =>
-    trackLease(r.id, await client.lease(r.names ?? r.name, { ...options(r, signal), ttl: r.ttl_ms })),
+    trackLease(r.id, await client.lease(r.names ?? r.name, { ...options(r, signal), ttl: `${r.ttl_ms}ms` })),
   adopt: (r) => void refs.set(r.id, r.ref),
-  async renew({ of, ttl_ms: ttl }) {
+  async renew({ of, ttl_ms }) {
+    const ttl = `${ttl_ms}ms`;
     if (leases.has(of)) await find(leases, of).renew({ ttl });
     else trackLease(of, await client.renewLease(find(refs, of), { ttl }));
     return describeBreak(find(leases, of).pendingBreak);
   },
-  take: async (r) => trackLease(r.id, await client.takeLease(find(refs, r.of), { ttl: r.ttl_ms })),
+  take: async (r) => trackLease(r.id, await client.takeLease(find(refs, r.of), { ttl: `${r.ttl_ms}ms` })),
   held: (r) => ({ held: findHold(r.of)?.held, valid: Boolean(findHold(r.of)?.remaining) }),
   set_value: ({ of, value }) =>
     (locks.get(of) ?? leases.get(of))?.setValue?.(value) ?? client.setLeaseValue(find(refs, of), value),
