@@ -143,9 +143,8 @@ func (c *conn) reportProtocolError(err error) {
 // resetSession puts the connection into its initial state.
 func (c *conn) resetSession(ctx context.Context) {
 	c.session = session{version: 2}
-	c.stream.expires = time.Time{}
 	c.authenticated = c.server.gateway.Authenticate(ctx, "") == nil // does not contact the cluster
-	if !c.authenticated {
+	if !c.authenticated && c.stream.expires.IsZero() { // RESET must not restart the timeout
 		c.stream.expires = time.Now().Add(authTimeout)
 	}
 }
