@@ -36,7 +36,7 @@ type KeyUpdate struct {
 	InUse bool
 
 	// Token is the fencing token of the expected hold. It is required to change an existing key. If
-	// it is 0, any state in which the lock is in use is accepted.
+	// it is 0, any state in which the lock is in use without a key is accepted.
 	Token uint64
 
 	// Deadline is the expected [Holder.KeyDeadline], or 0 to accept any. It is required to shorten

@@ -78,8 +78,21 @@ func (b *backend) run(ctx context.Context, c *Caller, guess bool, f func(tx *Txn
 		return errNeedsRead // a read is cheaper than a commit that only confirms the guesses
 	case err == nil && len(tx.entries) > 1:
 		return b.commit(ctx, tx) // the keys were read at different times
+	case len(tx.entries) > 1 && b.hasChanged(ctx, tx):
+		return errConflict // err may describe a state that never existed
 	}
 	return err
+}
+
+// hasChanged reports whether a key is known to have changed since tx read it.
+func (b *backend) hasChanged(ctx context.Context, tx *Txn) bool {
+	checks := make([]client.KeyUpdate, len(tx.entries))
+	for i, e := range tx.entries {
+		checks[i] = e.update
+		checks[i].Action, checks[i].TTL, checks[i].Value = client.KeyCheck, 0, nil
+	}
+	_, err := b.client.UpdateKeys(ctx, checks...)
+	return errors.Is(err, client.ErrNotHeld)
 }
 
 // commit applies the changes of tx if all of its keys are still in the state that it used.

@@ -217,3 +217,20 @@ func TestRequestsSurviveAnUnresponsiveNode(t *testing.T) {
 		}
 	})
 }
+
+func TestErrorFromInconsistentReadsIsNotReturned(t *testing.T) {
+	inCluster(t, func(t *testing.T, c *testcluster.Cluster) {
+		u, other := newUser(t, c, ""), newUser(t, c, "")
+		other.must(put("a", "v"))
+		u.must(func(tx *gateway.Txn) error {
+			a, _ := tx.Get("a") // a failed read ends the transaction
+			if a.Held {
+				other.must(func(tx *gateway.Txn) error { return errors.Join(tx.Delete("a"), put("b", "v")(tx)) })
+			}
+			if b, _ := tx.Get("b"); a.Held && b.Held {
+				return errors.New("saw both keys, which never existed together")
+			}
+			return nil
+		})
+	})
+}

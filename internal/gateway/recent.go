@@ -1,6 +1,9 @@
 package gateway
 
-import "sync"
+import (
+	"strings"
+	"sync"
+)
 
 // Limits on the keys that one backend remembers.
 const (
@@ -38,5 +41,5 @@ func (r *recentKeys) store(name string, key Key) {
 			break
 		}
 	}
-	r.byName[name] = key
+	r.byName[strings.Clone(name)] = key // name may be a small part of a large request
 }

@@ -41,7 +41,7 @@ type KeyUpdate struct {
 	// InUse is whether the lock is expected to be in use.
 	InUse bool
 	// Token is the token of a valid hold that the lock is expected to have, or 0 for any state in
-	// which the lock is in use.
+	// which the lock is in use without a valid key.
 	Token uint64
 	// Deadline is the cluster time at which that hold is expected to expire, or 0 for any time. A
 	// KeyRenew can shorten a key only if Deadline is set. A delayed request therefore cannot undo a
@@ -231,10 +231,16 @@ func (t *Table) isExpected(l *lock, u *KeyUpdate) bool {
 	case l == nil || !u.InUse:
 		return l == nil && !u.InUse
 	case u.Token == 0:
-		return t.inUse(l)
+		return t.inUse(l) && !t.hasValidKey(l)
 	}
 	h := l.holder(u.Token)
 	return h != nil && t.isValid(h) && (u.Deadline == 0 || u.Deadline == h.extras().expiresAt)
+}
+
+// hasValidKey reports whether a key holds l. A key is exclusive, so it would be the only holder.
+func (t *Table) hasValidKey(l *lock) bool {
+	token := t.newestHolder(l)
+	return token != 0 && l.holder(token).extras().isKey
 }
 
 // checkKeyChange returns OK if the caller, which may be nil, may apply u to the valid hold h.

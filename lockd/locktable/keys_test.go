@@ -83,3 +83,13 @@ func TestLargestKeyUpdatesFitInOneEntry(t *testing.T) {
 		first = max(first, reply.Token)
 	}
 }
+
+// A gateway that has read a lock without a holder must notice a key that was created since.
+func TestConditionWithoutTokenDoesNotMatchAKey(t *testing.T) {
+	fx := newFixture(t)
+	ref := fx.open()
+	fx.acquire(ref, locktable.Exclusive, 0, "native")
+	fx.updateKeys(ref, locktable.KeyUpdate{Name: "key", Action: locktable.KeyPut, TTL: time.Minute})
+	fx.expect(fx.updateKeys(ref, locktable.KeyUpdate{Name: "native", InUse: true}).Code, locktable.OK)
+	fx.expect(fx.updateKeys(ref, locktable.KeyUpdate{Name: "key", InUse: true}).Code, locktable.NotHeld)
+}

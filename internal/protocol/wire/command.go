@@ -227,7 +227,7 @@ func (*UpdateKeys) Type() Type { return TypeUpdateKeys }
 type KeyUpdate struct {
 	Name  string `wire:"512"` // lock name
 	InUse bool   // true if the lock is expected to be in use
-	Token uint64 // token of the expected hold; 0 accepts any state in which the lock is in use
+	Token uint64 // token of the expected hold; 0 accepts any use of the lock except a key
 	// Deadline is the cluster time at which that hold is expected to expire, or 0 for any time. It
 	// is 2^63-1 for a key that does not expire. It is required to shorten a key.
 	Deadline time.Duration

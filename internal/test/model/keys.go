@@ -111,8 +111,9 @@ func (m *Model) checkUpdates(cmd *locktable.UpdateKeys) locktable.Code {
 
 func (m *Model) meetsCondition(u *locktable.KeyUpdate) bool {
 	if u.Token == 0 {
-		_, inUse := m.Lock(u.Name)
-		return inUse == u.InUse
+		view, inUse := m.Lock(u.Name)
+		isValidKey := func(h locktable.Holder) bool { return h.IsKey && h.Ended == locktable.NotEnded }
+		return inUse == u.InUse && !slices.ContainsFunc(view.Holders, isValidKey)
 	}
 	h := m.findHold(u.Name, u.Token)
 	return h != nil && m.isValid(h) && (u.Deadline == 0 || u.Deadline == h.endTime)
