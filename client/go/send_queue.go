@@ -3,6 +3,7 @@ package client
 import (
 	"errors"
 	"net"
+	"runtime"
 	"sync"
 	"time"
 
@@ -142,6 +143,9 @@ func (q *sendQueue) writeLoop(conn net.Conn, done <-chan struct{}) error {
 			return net.ErrClosed
 		case <-q.wake:
 		}
+		// The scheduler runs a woken goroutine before the other runnable ones. Yielding lets them
+		// add their frames to this write.
+		runtime.Gosched()
 		for b := q.beginWrite(); b != nil; b = q.beginWrite() {
 			q.endWrite(b, len(b), q.send(conn, b))
 		}
