@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
+	"runtime"
 	"sync"
 	"syscall"
 	"time"
@@ -122,10 +123,17 @@ func (d *gatewayDaemon) openGateway(t *telemetry.Telemetry) error {
 	return err
 }
 
+// gcBallastSize is the size of the unused allocation in serve.
+const gcBallastSize = 24 << 20
+
 // serve serves the listeners. A shutdown has two phases. While the gateway is draining, it
 // completes the requests in flight and /ready fails. It then closes its connections to the cluster,
 // which aborts any remaining requests.
 func (d *gatewayDaemon) serve(ctx context.Context, metrics http.Handler) error {
+	// A gateway has little live data, so the collector would run dozens of times per second under
+	// load. An unused allocation raises the heap size at which it runs. A higher GOGC would also
+	// multiply the memory of every connection.
+	defer runtime.KeepAlive(make([]byte, gcBallastSize))
 	openCtx, abort := context.WithCancel(context.WithoutCancel(ctx))
 	defer abort()
 	servingCtx, drain := context.WithCancel(ctx)
