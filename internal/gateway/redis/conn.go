@@ -144,7 +144,8 @@ func (c *conn) reportProtocolError(err error) {
 func (c *conn) resetSession(ctx context.Context) {
 	c.session = session{version: 2}
 	c.authenticated = c.server.gateway.Authenticate(ctx, "") == nil // does not contact the cluster
-	if !c.authenticated && c.stream.expires.IsZero() { // RESET must not restart the timeout
+	// RESET must not restart the timeout.
+	if !c.authenticated && c.stream.expires.IsZero() {
 		c.stream.expires = time.Now().Add(authTimeout)
 	}
 }
