@@ -303,6 +303,13 @@ func (c *client) handleCommand(ctx context.Context, t wire.Type, info commandInf
 
 func (c *client) owner() *Server { return c.server }
 
+// canRespondDirectly implements commandOrigin. The lock table is read for a response that may have
+// to report a break, and for the events of a watch.
+func (c *client) canRespondDirectly(cmd *command) bool {
+	return c.inFlight.Load() == 1 && c.newestBreak.Load() == 0 && c.watcher.Load() == nil &&
+		cmd.kind != wire.TypeOpen && cmd.kind != wire.TypeRenewLease && cmd.kind != wire.TypeTakeLease
+}
+
 // respond implements commandOrigin. It updates the subscriptions before it sends the response.
 func (c *client) respond(cmd *command, res *result) {
 	if cmd.identity != "" {

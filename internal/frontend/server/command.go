@@ -21,6 +21,11 @@ const (
 	diskFullRetryAfter = time.Second
 )
 
+// maxDirectRequests is the number of requests in flight up to which a node counts as lightly loaded.
+// On such a node, the goroutine that produces a message also writes it, because waking a worker
+// would take longer. Under higher load, one wakeup serves many messages.
+const maxDirectRequests = 4
+
 // command is a state-changing request that is in flight to the Raft log.
 type command struct {
 	origin     commandOrigin
@@ -41,6 +46,11 @@ type commandOrigin interface {
 	// respond sends the result of a command. It is called once per command, and does not block.
 	respond(cmd *command, res *result)
 	owner() *Server
+	// canRespondDirectly reports whether the response to cmd can be sent by a goroutine that must
+	// not wait for the lock table, and is unlikely to share a write with other responses.
+	canRespondDirectly(cmd *command) bool
+	Cork() bool
+	Uncork()
 }
 
 // result is the outcome of an applied command, or the failure of a request.
@@ -128,20 +138,44 @@ func (s *Server) propose(cmd *command) {
 	}
 }
 
-// Decided is called when the proposal of the command has been applied or has failed.
-func (cmd *command) Decided() { cmd.origin.owner().workers.Submit(cmd) }
+// isLightlyLoaded reports whether messages should be written without the workers.
+func (s *Server) isLightlyLoaded() bool { return s.inFlight.Load() <= maxDirectRequests }
+
+// corkOrigin reports whether the caller should write the response to cmd itself. If so, the origin
+// is corked, and the caller must uncork it after finishing the command.
+func (s *Server) corkOrigin(cmd *command) bool {
+	return s.isLightlyLoaded() && cmd.origin.canRespondDirectly(cmd) && cmd.origin.Cork()
+}
+
+// Decided is called when the proposal of the command has been applied or has failed. It does not
+// block.
+func (cmd *command) Decided() {
+	s := cmd.origin.owner()
+	if s.opts.Tracer != nil || !s.corkOrigin(cmd) { // ending a span can block in the exporter
+		s.workers.Submit(cmd)
+		return
+	}
+	r, err := cmd.proposal.Result()
+	s.finishProposal(cmd, r, err)
+	cmd.origin.Uncork()
+}
 
 // Run implements [conn.Task]. It responds to a command whose proposal has completed.
-func (cmd *command) Run(ctx context.Context) { cmd.origin.owner().finishProposal(ctx, cmd) }
+func (cmd *command) Run(ctx context.Context) {
+	s := cmd.origin.owner()
+	r, err := cmd.proposal.Result()
+	if err == nil {
+		s.traceResult(ctx, cmd, r)
+	}
+	s.finishProposal(cmd, r, err)
+}
 
 // finishProposal responds to a command whose proposal has completed.
-func (s *Server) finishProposal(ctx context.Context, cmd *command) {
-	r, err := cmd.proposal.Result()
+func (s *Server) finishProposal(cmd *command, r leader.Result, err error) {
 	if err != nil {
 		s.handleProposeError(cmd, err)
 		return
 	}
-	s.traceResult(ctx, cmd, r)
 	s.finish(cmd, s.appliedResult(r))
 }
 

@@ -68,7 +68,8 @@
 //
 // All methods are safe for concurrent use. Each connection has one reader goroutine. A few shared
 // workers send the results of commands and perform non-blocking writes. A connection has additional
-// goroutines only while it waits for a full socket or a read index.
+// goroutines only while it waits for a full socket or a read index. A lightly loaded node bypasses
+// the workers: the goroutine that forwards or completes a command also writes the message.
 //
 // The lock order is: Server, subscriptions or watch hub, forwarder, link, stream, workers. The
 // flushMu of keepAliveBatcher is acquired before the mutexes of the components that receive its

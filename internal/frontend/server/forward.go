@@ -51,8 +51,13 @@ func (f *forwarder) setLeader(leader raft.PeerID) {
 func (f *forwarder) submit(cmd *command) {
 	f.mu.Lock()
 	isLeader := !f.stopped && f.isLeaderLocked()
+	l := f.leaderLink
+	corked := l != nil && f.server.isLightlyLoaded() && l.Cork()
 	forwarded := !isLeader && !f.stopped && f.forwardLocked(cmd)
 	f.mu.Unlock()
+	if corked {
+		l.Uncork()
+	}
 	switch {
 	case isLeader:
 		f.server.propose(cmd)

@@ -127,6 +127,9 @@ func (p *peer) validate(cmd *command) *result {
 
 func (p *peer) owner() *Server { return p.server }
 
+// canRespondDirectly implements commandOrigin.
+func (p *peer) canRespondDirectly(*command) bool { return true }
+
 // respond implements commandOrigin.
 func (p *peer) respond(cmd *command, res *result) {
 	r := wire.Result{Position: cmd.batchIndex, Index: res.index, NoEffect: res.noEffect, Outcome: res.outcome}

@@ -42,6 +42,7 @@ type Server struct {
 	wg           sync.WaitGroup // tracks all goroutines that Run starts
 	handshakes   chan struct{}  // semaphore for concurrent TLS handshakes
 	appliedIndex atomic.Uint64  // index of the last entry whose events were published
+	appliedTime  atomic.Int64   // cluster time of the last applied entry
 	pendingBytes atomic.Int64   // total size of the commands in flight
 	inFlight     atomic.Int64   // number of requests in flight
 	version      atomic.Uint64  // applied cluster version
@@ -108,7 +109,7 @@ func New(opts Options) (*Server, error) {
 func (s *Server) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	s.appliedIndex.Store(max(s.appliedIndex.Load(), uint64(s.opts.State.AppliedIndex())))
-	s.loadVersion()
+	s.loadState()
 	s.watches.SkipTo(s.appliedIndex.Load())
 	s.wg.Go(func() { s.forwarder.run(ctx) })
 	s.wg.Go(func() { s.keepAlives.run(ctx) })
@@ -207,6 +208,7 @@ func (s *Server) Applied(a replica.Applied) {
 		s.subscriptions.publish(a)
 	}
 	s.version.Store(a.Table.Version())
+	s.appliedTime.Store(int64(a.Table.Clock()))
 	if a.Account != "" {
 		s.quotas.RecordApplied(a.Account)
 	}
@@ -226,7 +228,7 @@ func (s *Server) SnapshotInstalled() {
 				"node installed a snapshot and may have missed events of the session"))
 		}
 	})
-	s.loadVersion()
+	s.loadState()
 	// State.AppliedIndex advances only after this method returns, so read the index from the lock
 	// table.
 	var index uint64
@@ -237,9 +239,13 @@ func (s *Server) SnapshotInstalled() {
 	s.appliedIndex.Store(index)
 }
 
-// loadVersion reads the cluster version from the state. The version never decreases.
-func (s *Server) loadVersion() {
-	s.opts.State.View(func(t *locktable.Table) { s.version.Store(max(s.version.Load(), t.Version())) })
+// loadState reads the cluster version and the cluster time from the state. The version never
+// decreases.
+func (s *Server) loadState() {
+	s.opts.State.View(func(t *locktable.Table) {
+		s.version.Store(max(s.version.Load(), t.Version()))
+		s.appliedTime.Store(int64(t.Clock()))
+	})
 }
 
 // SetSoftState notifies the server of the current Raft role and leader. It must not be called
@@ -299,10 +305,7 @@ func (s *Server) clock() time.Duration {
 }
 
 // appliedClock returns the cluster time of the last applied entry.
-func (s *Server) appliedClock() (clock time.Duration) {
-	s.opts.State.View(func(t *locktable.Table) { clock = t.Clock() })
-	return clock
-}
+func (s *Server) appliedClock() time.Duration { return time.Duration(s.appliedTime.Load()) }
 
 // clockInView is like clock, for callers that are already within State.View.
 func (s *Server) clockInView(t *locktable.Table) time.Duration {

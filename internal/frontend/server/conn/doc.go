@@ -4,7 +4,7 @@
 // A [Stream] is one connection. Its owner reads from it in a single goroutine, and any goroutine
 // can send on it without blocking. A few shared [Workers] write the queued frames. A stream starts
 // a writer goroutine only while a write would block, so an idle connection costs one goroutine and
-// a small buffer.
+// a small buffer. A sender can avoid waking a worker by writing its own frames; see [Stream.Cork].
 //
 // # Backpressure
 //

@@ -66,6 +66,23 @@ func TestWriteOrderIsUrgentBulkGoodbye(t *testing.T) {
 	})
 }
 
+func TestCorkedStreamNeedsNoWorker(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, peer := newStream(t, conn.NewWorkers(), nil) // no worker is running
+		if first, second := s.Cork(), s.Cork(); !first || second {
+			t.Fatalf("Cork returned %t and then %t, want true and then false", first, second)
+		}
+		send(t, s, &wire.Reply{}, false)
+		s.Shutdown(conn.NewCloseError(wire.ShuttingDown, "test"))
+		s.Uncork() // must return although the peer is not reading yet
+		for _, want := range []wire.Type{wire.TypeReply, wire.TypeGoodbye} {
+			if m, err := peer.Read(); err != nil || m.Type() != want {
+				t.Fatalf("got %+v, %v; want %v", m, err, want)
+			}
+		}
+	})
+}
+
 func TestIdleStreamTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _ := newStream(t, conn.NewWorkers(), nil)

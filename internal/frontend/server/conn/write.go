@@ -61,6 +61,21 @@ func (s *Stream) scheduleWriteLocked() {
 	}
 }
 
+// Cork makes the caller responsible for writing the stream, so that sending does not wake a worker.
+// It returns false if the stream already has a writer. After a true result, the caller must call
+// [Stream.Uncork] without blocking in between, because all output waits for that call.
+func (s *Stream) Cork() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	corked := !s.writing
+	s.writing = true
+	return corked
+}
+
+// Uncork writes the output that was queued since [Stream.Cork]. It does not block: a new goroutine
+// writes any output that does not fit in the socket. Uncork may call the fill callback.
+func (s *Stream) Uncork() { s.tryFlush() }
+
 // tryFlush writes the queued output without blocking. If the socket is full, or output may remain
 // after maxWorkerBatches batches, it starts a goroutine to write the rest.
 func (s *Stream) tryFlush() {
