@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -31,27 +30,6 @@ type cluster struct {
 	nodes   []*node
 	gateway *node // nil unless the system has a gateway
 	isolate bool  // run each process in its own scheduling group
-}
-
-// buildServers builds each system's server into dir, or locates it in PATH. It returns the paths of
-// the binaries, keyed by system name.
-func buildServers(ctx context.Context, selected []system, dir string) (map[string]string, error) {
-	var binaries []rig.Binary
-	paths := map[string]string{}
-	for _, s := range selected {
-		if s.executable == "" {
-			binaries = append(binaries, rig.Binary{Name: s.name, Package: s.pkg, Module: s.module})
-			continue
-		}
-		path, err := exec.LookPath(s.executable)
-		if err != nil {
-			return nil, fmt.Errorf("%s is not installed: %w", s.name, err)
-		}
-		paths[s.name] = path
-	}
-	built, err := rig.Build(ctx, dir, binaries...)
-	maps.Copy(paths, built)
-	return paths, err
 }
 
 func nodeName(i int) string { return fmt.Sprint("n", i+1) }

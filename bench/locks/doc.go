@@ -6,7 +6,7 @@
 // session and connection per client.
 //
 // The system "gateway" runs the clients of Redlock against one lockd gateway in front of three
-// nodes. The gateway is a fourth server process, and its resources count as those of the servers.
+// nodes. The gateway is a fourth server process, and is included in the servers' resource usage.
 //
 // A "pair" in the results is one acquire followed by its release.
 //
@@ -20,6 +20,12 @@
 //	go run ./locks -systems gateway,redlock -trials pairs64,connections -sessions 5000
 //	go run ./locks -systems lockd,nohistory -trials pairs64,queue64,names64
 //	go run ./locks -growth ../docs/growth.svg
+//
+// The flag -servers names prebuilt servers, which are then not compiled. The system "earlier" is a
+// second build of lockd. To compare two versions of the Go client, build this command from each
+// version and pass the other build to -clients.
+//
+//	locks -systems lockd,earlier -servers lockd=bin/lockd,earlier=old/lockd -clients earlier=old/locks
 //
 // The lockd nodes inherit environment variables such as LOCKD_TLS_CERT, and their clients honor
 // LOCKD_CACERT and LOCKD_CREDENTIAL_FILE, like the lockd command. To compare two configurations of

@@ -69,6 +69,7 @@ var (
 		IdleWindow: 10 * time.Second,
 		Sessions:   10_000,
 		Locks:      100_000,
+		Pipeline:   1000,
 		Kills:      3,
 		Holders:    16,
 	}
@@ -79,6 +80,7 @@ var (
 		IdleWindow: 4 * time.Second,
 		Sessions:   500,
 		Locks:      10_000,
+		Pipeline:   100,
 		Kills:      1,
 		Holders:    8,
 	}
@@ -102,11 +104,16 @@ func parse(args []string) (p plan, out outputFiles, err error) {
 	big := flags.Bool("big", false, "hold one million locks in the held trial")
 	flags.IntVar(&p.rounds, "rounds", 5, "number of times to repeat each trial")
 	window := flags.Duration("window", 0, "length of the measurement window")
+	warmup := flags.Duration("warmup", 0, "length of the warmup before each measurement window")
 	sessions := flags.Int("sessions", 0, "number of idle sessions or gateway connections")
 	locks := flags.Int("locks", 0, "number of held locks")
 	flags.DurationVar(&p.idleTimeout, "patience", 0, "maximum wait for an idle machine before each trial")
 	flags.BoolVar(&p.isolate, "apart", false,
 		"run each process in its own scheduling group, as systemd and containers do")
+	p.servers, p.workers = pathsBySystem{}, pathsBySystem{}
+	flags.Func("servers", "prebuilt servers, as comma-separated `SYSTEM=PATH` pairs", p.servers.set)
+	flags.Func("clients", "other builds of this command to run the clients, as comma-separated `SYSTEM=PATH` pairs",
+		p.workers.set)
 	flags.StringVar(&p.dir, "dir", "", "parent directory for node data (default: system temp directory)")
 	flags.StringVar(&out.json, "json", "", "write all results to this file as JSON")
 	flags.StringVar(&out.growth, "growth", "",
@@ -129,6 +136,7 @@ func parse(args []string) (p plan, out outputFiles, err error) {
 		p.scale.Locks, p.timeout = million, bigTrialTimeout
 	}
 	p.scale.Window = orDefault(*window, p.scale.Window)
+	p.scale.Warmup = orDefault(*warmup, p.scale.Warmup)
 	p.scale.Sessions = orDefault(*sessions, p.scale.Sessions)
 	p.scale.Locks = orDefault(*locks, p.scale.Locks)
 	if p.rounds < 1 || p.scale.Window < time.Second || p.scale.Sessions < 1 || p.scale.Locks < 1 {

@@ -26,6 +26,8 @@ type plan struct {
 	dir         string
 	profile     profile
 	isolate     bool // run each process in its own scheduling group
+
+	servers, workers pathsBySystem // prebuilt executables
 }
 
 // measurement is the result of one trial for one system in one round.
@@ -39,18 +41,19 @@ type measurement struct {
 
 // run runs all trials, interleaving the systems, and writes progress to w. A failed trial yields a
 // measurement without metrics and does not stop the run.
-func (p plan) run(ctx context.Context, w io.Writer) ([]measurement, error) {
+func (p plan) run(ctx context.Context, w io.Writer) (all []measurement, err error) {
 	bin, err := os.MkdirTemp(p.dir, "lockd-bench-bin-")
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(bin)) }()
-	fmt.Fprintln(w, "building the servers")
-	binaries, err := buildServers(ctx, p.systems, bin)
-	if err != nil {
-		return nil, err
+	prepared := map[string]binaries{}
+	for _, s := range p.systems {
+		fmt.Fprintln(w, "preparing", s.name)
+		if prepared[s.name], err = p.prepareBinaries(ctx, s, bin); err != nil {
+			return nil, err
+		}
 	}
-	var all []measurement
 	for round := range p.rounds {
 		for _, t := range p.trials {
 			for k := range p.systems {
@@ -58,7 +61,7 @@ func (p plan) run(ctx context.Context, w io.Writer) ([]measurement, error) {
 				if t.onlySystem != "" && t.onlySystem != s.name {
 					continue
 				}
-				m := p.measure(ctx, round+1, t, s, binaries[s.name])
+				m := p.measure(ctx, round+1, t, s, prepared[s.name])
 				if ctx.Err() != nil {
 					return all, context.Cause(ctx)
 				}
@@ -67,16 +70,16 @@ func (p plan) run(ctx context.Context, w io.Writer) ([]measurement, error) {
 			}
 		}
 	}
-	return all, err
+	return all, nil
 }
 
 // measure attempts a trial up to twice, because load on a shared machine can cause a cluster to
 // lose its leader.
-func (p plan) measure(ctx context.Context, round int, t trial, s system, binary string) measurement {
+func (p plan) measure(ctx context.Context, round int, t trial, s system, b binaries) measurement {
 	const maxAttempts = 2
 	m := measurement{Round: round, Trial: t.name, System: s.name}
 	for range maxAttempts {
-		f, err := p.runTrial(ctx, round, t, s, binary)
+		f, err := p.runTrial(ctx, round, t, s, b)
 		if err == nil {
 			m.Metrics = f
 			break
@@ -90,19 +93,20 @@ func (p plan) measure(ctx context.Context, round int, t trial, s system, binary 
 }
 
 // runTrial runs a trial on a new cluster.
-func (p plan) runTrial(ctx context.Context, round int, t trial, s system, binary string) (_ metrics, err error) {
+func (p plan) runTrial(ctx context.Context, round int, t trial, s system, b binaries) (_ metrics, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, p.timeout, fmt.Errorf("trial timed out after %v", p.timeout))
 	defer cancel()
 	if err := rig.WaitIdle(ctx, p.idleTimeout); err != nil {
 		return nil, err
 	}
-	c, err := startCluster(ctx, s, binary, p.dir, cmp.Or(t.size, defaultClusterSize), p.isolate)
+	c, err := startCluster(ctx, s, b.server, p.dir, cmp.Or(t.size, defaultClusterSize), p.isolate)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, c.close()) }()
 	j := job{
 		System:     s.name,
+		Executable: b.worker,
 		TTL:        15 * time.Second,
 		Warmup:     p.scale.Warmup,
 		Window:     p.scale.Window,
@@ -127,7 +131,7 @@ func (p plan) runTrial(ctx context.Context, round int, t trial, s system, binary
 // String formats m for the progress output.
 func (m measurement) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "round %d  %-9s %-6s", m.Round, m.Trial, m.System)
+	fmt.Fprintf(&b, "round %d  %-9s %-7s", m.Round, m.Trial, m.System)
 	for _, key := range slices.Sorted(maps.Keys(m.Metrics)) {
 		fmt.Fprintf(&b, "  %s %.4g", key, m.Metrics[key])
 	}

@@ -19,6 +19,7 @@ type scale struct {
 	IdleWindow time.Duration `json:"Idle"`   // measurement window for idle sessions
 	Sessions   int           // number of idle sessions
 	Locks      int           // number of held locks
+	Pipeline   int           // requests that each heavy client keeps in flight
 	Kills      int           // leader kills per trial
 	Holders    int           // holders killed simultaneously per trial
 }
@@ -38,6 +39,8 @@ type trial struct {
 var trials = []trial{
 	{name: "pairs1", run: pairsTrial(1)},
 	{name: "pairs64", run: pairsTrial(64)},
+	{name: "shared256", run: sharedTrial},
+	{name: "light", run: lightTrial},
 	{name: "queue16", run: queueTrial(16)},
 	{name: "queue100", run: queueTrial(100)},
 	{name: "idle", run: idleTrial},

@@ -21,11 +21,13 @@ const childEnv = "LOCKD_BENCH_CLIENTS"
 // job describes the workload that a worker process runs.
 type job struct {
 	System     string
+	Executable string `json:"-"` // path of the worker's executable
 	Workload   string // key in workloads
 	Endpoints  []string
 	Pprof      []string // pprof addresses of the nodes
 	ServerPIDs []int    // PIDs of the nodes and the gateway
 	Clients    int      // number of sessions, each with its own connection
+	Goroutines int      // number of closed loops per session; 0 means 1
 	Locks      int      // total number of locks for the hold and probe workloads
 	ValueSize  int      // size of each lock's value in bytes
 	TTL        time.Duration
@@ -44,7 +46,7 @@ type stats struct {
 	OtherCPU        time.Duration // CPU time of all other processes
 	ContextSwitches int64         // context switches in the servers
 	P50, P99        time.Duration // latency of an acquire-release pair
-	Grants          []uint64      // grants per client
+	Grants          []uint64      // grants per closed loop
 	Attempts        []attempt
 	LostSessions    int
 	HeldLocks       int
@@ -64,6 +66,7 @@ type workload func(ctx context.Context, j job, ready func(stats) error, stop <-c
 
 var workloads = map[string]workload{
 	"pairs":     runPairs,
+	"light":     runLight,
 	"queue":     runQueue,
 	"names":     runNames,
 	"idle":      runIdle,
@@ -84,11 +87,7 @@ type worker struct {
 // startWorker starts a worker process and waits until it is ready. It returns the worker and its
 // initial stats.
 func startWorker(ctx context.Context, j job) (_ *worker, initial stats, err error) {
-	executable, err := os.Executable()
-	if err != nil {
-		return nil, initial, err
-	}
-	cmd := exec.CommandContext(ctx, executable)
+	cmd := exec.CommandContext(ctx, j.Executable)
 	cmd.Env = append(os.Environ(), childEnv+"=1")
 	in, err := cmd.StdinPipe()
 	if err != nil {

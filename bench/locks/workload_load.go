@@ -68,7 +68,7 @@ func closeAll(ctx context.Context, sessions []session) error {
 
 // runPairs measures the rate at which clients acquire and release uncontended locks.
 func runPairs(ctx context.Context, j job, ready func(stats) error, _ <-chan struct{}) (stats, error) {
-	names := make([]string, j.Clients)
+	names := make([]string, j.Clients*max(1, j.Goroutines))
 	for i := range names {
 		names[i] = fmt.Sprintf("pairs/%010d", i)
 	}
@@ -95,8 +95,8 @@ type loop struct {
 	whileHeld func() error            // called while a lock is held
 
 	start                  time.Time
-	windowStart, windowEnd time.Duration // measurement window, relative to start
-	latencies              [][]time.Duration
+	windowStart, windowEnd time.Duration     // measurement window, relative to start
+	latencies              [][]time.Duration // one slice per goroutine
 }
 
 func closedLoop(
@@ -113,7 +113,7 @@ func closedLoop(
 		whileHeld:   whileHeld,
 		windowStart: j.Warmup,
 		windowEnd:   j.Warmup + j.Window,
-		latencies:   make([][]time.Duration, len(sessions)),
+		latencies:   make([][]time.Duration, len(sessions)*max(1, j.Goroutines)),
 	}
 	if err := ready(st); err != nil {
 		return st, err
@@ -130,7 +130,7 @@ func (l *loop) run(ctx context.Context, j job) (st stats, err error) {
 	defer cancel(nil)
 	var wg sync.WaitGroup
 	l.start = time.Now()
-	for i := range l.sessions {
+	for i := range l.latencies {
 		wg.Go(func() {
 			if err := l.runClient(ctx, i); err != nil {
 				cancel(fmt.Errorf("client %d: %w", i, err))
@@ -150,16 +150,21 @@ func (l *loop) run(ctx context.Context, j job) (st stats, err error) {
 	if len(all) == 0 {
 		return st, errors.New("no acquire-release pair completed during the window")
 	}
-	slices.Sort(all)
-	st.P50, st.P99 = all[len(all)/2], all[len(all)*99/100]
+	st.setPercentiles(all)
 	return st, nil
+}
+
+// setPercentiles sorts latencies, which must not be empty, and sets P50 and P99.
+func (st *stats) setPercentiles(latencies []time.Duration) {
+	slices.Sort(latencies)
+	st.P50, st.P99 = latencies[len(latencies)/2], latencies[len(latencies)*99/100]
 }
 
 func (l *loop) runClient(ctx context.Context, i int) error {
 	for {
 		name := l.name(i)
 		start := time.Since(l.start)
-		unlock, err := l.sessions[i].lock(ctx, name, l.value)
+		unlock, err := l.sessions[i%len(l.sessions)].lock(ctx, name, l.value)
 		if err != nil {
 			return fmt.Errorf("lock: %w", err)
 		}
