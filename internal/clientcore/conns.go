@@ -173,7 +173,7 @@ func (c *Core) Disconnected(now time.Duration, id ConnID) {
 // also dials a second node. It does not dial while no connection is up, because the driver is
 // already trying all nodes.
 func (c *Core) sendKeepAlives() {
-	c.keepAliveAt = c.now + c.keepAliveDelay()
+	c.scheduleKeepAlive()
 	// The idle timeout decays gradually, because a slow cluster tends to stay slow for a while.
 	c.idleTimeout = max(c.idleTimeout*7/8, c.minIdleTimeout())
 	if c.conns.anyUp() && c.primaryUnhealthy() {
@@ -184,15 +184,6 @@ func (c *Core) sendKeepAlives() {
 			c.sendKeepAlive(id)
 		}
 	}
-}
-
-// keepAliveDelay returns the time until the next keepalive. It is shorter while a call is queued,
-// because keepalives are then the only way to detect a failed node.
-func (c *Core) keepAliveDelay() time.Duration {
-	if c.calls.numQueued > 0 {
-		return min(c.keepAliveInterval(), waitingKeepAliveInterval)
-	}
-	return c.keepAliveInterval()
 }
 
 // primaryUnhealthy reports whether the primary connection is down or suspect, its node has no

@@ -95,12 +95,14 @@ type Core struct {
 	now           time.Duration // latest time seen, plus suspendOffset
 	suspendOffset time.Duration // total time that the driver's clock missed while suspended
 
-	phase       phase
-	generation  uint32
-	ref         Ref
-	validity    validity
-	inJeopardy  bool
-	keepAliveAt time.Duration // when the next keepalive is due
+	phase      phase
+	generation uint32
+	ref        Ref
+	validity   validity
+	inJeopardy bool
+	// The next keepalive is due at idleKeepAliveAt if the session is idle, and otherwise at
+	// keepAliveAt.
+	keepAliveAt, idleKeepAliveAt time.Duration
 	// idleTimeout is how long the primary connection may be idle before it is probed.
 	idleTimeout     time.Duration
 	openRetry       retryState       // state of the current session's OpenRequest
@@ -193,7 +195,7 @@ func (c *Core) Deadline() (time.Duration, bool) {
 		}
 	case open:
 		consider(c.validity.until)
-		consider(c.keepAliveAt)
+		consider(c.nextKeepAlive())
 		if !c.inJeopardy {
 			consider(c.validity.jeopardyAt())
 		}
@@ -266,7 +268,7 @@ func (c *Core) step() {
 	case open:
 		c.updateJeopardy()
 		c.calls.endBroken(c)
-		if c.now >= c.keepAliveAt {
+		if c.now >= c.nextKeepAlive() {
 			c.sendKeepAlives()
 		}
 		c.calls.step(c)
@@ -311,10 +313,6 @@ func (c *Core) scheduleClose() {
 	}
 	c.closingSessions = append(c.closingSessions, closingSession{ref: c.ref, expiresAt: c.now + c.cfg.TTL})
 }
-
-// keepAliveInterval returns the time between keepalives, which is also the timeout for each of
-// them.
-func (c *Core) keepAliveInterval() time.Duration { return c.cfg.effectiveTTL() / 5 }
 
 // retryInterval returns how long to wait for a response before retrying a request.
 func (c *Core) retryInterval() time.Duration { return min(c.keepAliveInterval(), maxRetryInterval) }

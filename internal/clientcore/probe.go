@@ -8,9 +8,6 @@ import "time"
 // a failed leader, so the client is connected to another node by the time a new leader is elected.
 const baseIdleTimeout = 100 * time.Millisecond
 
-// waitingKeepAliveInterval is the maximum time between keepalives while a call is queued.
-const waitingKeepAliveInterval = time.Second
-
 // minIdleTimeout returns the idle timeout that applies if the cluster has not been slow recently.
 func (c *Core) minIdleTimeout() time.Duration { return min(baseIdleTimeout, c.keepAliveInterval()/2) }
 

@@ -70,7 +70,7 @@ func (c *Core) handleOpenResponse(id ConnID, resp OpenResponse) {
 		c.ref.Index = resp.Index
 		c.validity.extend(c.openRetry.firstSent, resp.ClusterTime)
 		c.emit(Opened{Ref: c.ref})
-		c.keepAliveAt = c.openRetry.firstSent + c.firstKeepAliveDelay()
+		c.scheduleFirstKeepAlive(c.openRetry.firstSent)
 		c.selectPrimary(id)
 	case Rejected:
 		c.calls.closeAll(c)
@@ -95,13 +95,6 @@ func (c *Core) selectPrimary(id ConnID) {
 	default:
 		c.conns.primary, c.conns.primarySuspect = id, false
 	}
-}
-
-// firstKeepAliveDelay returns the time until the first keepalive. It includes jitter, so that
-// sessions opened together do not send their keepalives together.
-func (c *Core) firstKeepAliveDelay() time.Duration {
-	half := c.keepAliveInterval() / 2
-	return half + time.Duration(c.jitter()*float64(half))
 }
 
 // jitter returns a number between 0 and 1 that is derived from the session ID.
@@ -137,16 +130,6 @@ func (c *Core) handleKeepAliveResponse(id ConnID, resp KeepAliveResponse) {
 			c.makePrimary(sent.conn)
 		}
 	default: // not renewed, but not expired; a later keepalive may succeed
-	}
-}
-
-// alignKeepAlive moves the next keepalive to the middle of one of the node's batching cycles, so
-// that the keepalives of all its clients arrive together. It is called when a keepalive response
-// arrives, because that response marks the start of a cycle. The keepalive is only ever moved
-// earlier, by at most a quarter of the remaining time.
-func (c *Core) alignKeepAlive(cycle time.Duration) {
-	if wait := c.keepAliveAt - c.now; cycle > 0 && cycle <= wait/4 {
-		c.keepAliveAt -= (wait - cycle/2) % cycle
 	}
 }
 
