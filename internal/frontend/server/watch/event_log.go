@@ -6,7 +6,6 @@ import (
 	"sort"
 	"sync"
 	"time"
-	"unsafe"
 
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/lockd/locktable"
@@ -15,7 +14,8 @@ import (
 const (
 	maxLogEvents = 100_000
 	maxLogBytes  = 16 << 20
-	pageSize     = 128 // number of records that are allocated together
+	pageSize     = 131           // number of records that are allocated together; fills a size class
+	framesBytes  = 24 * pageSize // size of page.frames
 	maxPages     = maxLogEvents/pageSize + 2
 
 	// maxScan is the maximum number of records that a reader examines while it holds the event
@@ -37,16 +37,12 @@ func (r revision) compare(other revision) int {
 // endOfEntry returns a revision that sorts after all events of the entry at index.
 func endOfEntry(index uint64) revision { return revision{index, math.MaxUint64} }
 
-// record is an event in the log.
-type record struct {
-	locktable.Event
-	revision
-	frame []byte // encoded message; nil until a watcher needs it
-}
-
-// size returns the memory used by r, including the data that it references.
-func (r *record) size() int {
-	return int(unsafe.Sizeof(*r)) + len(r.Name) + len(r.Value) + len(r.Metadata) + len(r.frame)
+// page holds consecutive records.
+type page struct {
+	// frames holds the encoded messages of the records. It and each of its elements are nil until a
+	// watcher needs them.
+	frames  *[pageSize][]byte
+	records [pageSize]record
 }
 
 // eventLog is a ring buffer of recent events. It is updated for every Raft log entry, so appending
@@ -61,13 +57,14 @@ type eventLog struct {
 	encodedCount int        // number of events encoded so far; guarded by encodeMu
 
 	mu                sync.Mutex // guards the fields below
-	pages             [maxPages]*[pageSize]record
-	sparePage         *[pageSize]record // empty page, kept for reuse
-	firstSeq          uint64            // sequence number of the oldest record
-	next              uint64            // sequence number of the next record to be appended
-	bytes             int               // total size of the records
-	lastIndex         uint64            // index of the last Raft log entry
-	compactedRevision revision          // events up to and including this revision are unavailable
+	pages             [maxPages]*page
+	details           detailsPool
+	sparePage         *page    // empty page, kept for reuse
+	firstSeq          uint64   // sequence number of the oldest record
+	next              uint64   // sequence number of the next record to be appended
+	bytes             int      // total size of the records and frames
+	lastIndex         uint64   // index of the last Raft log entry
+	compactedRevision revision // events up to and including this revision are unavailable
 
 	lastClock time.Duration // cluster time of the last entry that had events
 	lastTime  time.Time     // local time at which that entry was appended
@@ -78,8 +75,21 @@ func newEventLog() *eventLog {
 }
 
 func (l *eventLog) recordLocked(seq uint64) *record {
-	return &l.pages[seq/pageSize%maxPages][seq%pageSize]
+	return &l.pageLocked(seq).records[seq%pageSize]
 }
+
+func (l *eventLog) pageLocked(seq uint64) *page { return l.pages[seq/pageSize%maxPages] }
+
+// frameLocked returns the encoded message of a record, or nil if it has not been encoded.
+func (l *eventLog) frameLocked(seq uint64) []byte {
+	if frames := l.pageLocked(seq).frames; frames != nil {
+		return frames[seq%pageSize]
+	}
+	return nil
+}
+
+// sizeLocked returns the memory used by the log, including the data that it references.
+func (l *eventLog) sizeLocked() int { return l.bytes + l.details.bytes }
 
 // append adds the events of the Raft log entry at index. If entries were skipped, it discards all
 // earlier events first.
@@ -94,14 +104,14 @@ func (l *eventLog) append(index uint64, clock time.Duration, events []locktable.
 		l.lastClock, l.lastTime = clock, time.Now()
 	}
 	for i := range events {
-		page := &l.pages[l.next/pageSize%maxPages]
-		if *page == nil {
-			if *page, l.sparePage = l.sparePage, nil; *page == nil {
-				*page = new([pageSize]record)
+		slot := &l.pages[l.next/pageSize%maxPages]
+		if *slot == nil {
+			if *slot, l.sparePage = l.sparePage, nil; *slot == nil {
+				*slot = new(page)
 			}
 		}
-		r := l.recordLocked(l.next)
-		r.Event, r.revision = events[i], revision{index, uint64(i) + 1}
+		e, r := &events[i], l.recordLocked(l.next)
+		*r = newRecord(e, revision{index, uint64(i) + 1}, l.details.get(e))
 		l.next++
 		l.bytes += r.size()
 		l.trimLocked()
@@ -110,16 +120,24 @@ func (l *eventLog) append(index uint64, clock time.Duration, events []locktable.
 
 // trimLocked drops the oldest records until the log is within its limits.
 func (l *eventLog) trimLocked() {
-	for l.next-l.firstSeq > uint64(l.maxEvents) || l.bytes > l.maxBytes {
-		r := l.recordLocked(l.firstSeq)
+	for l.next-l.firstSeq > uint64(l.maxEvents) || l.sizeLocked() > l.maxBytes {
+		p, i := l.pageLocked(l.firstSeq), l.firstSeq%pageSize
+		r := &p.records[i]
 		l.bytes -= r.size()
-		l.compactedRevision = r.revision
+		l.compactedRevision = r.revision()
+		l.details.release(r.details)
 		*r = record{}
-		l.firstSeq++
-		if l.firstSeq%pageSize == 0 {
-			page := &l.pages[(l.firstSeq-1)/pageSize%maxPages]
-			l.sparePage, *page = *page, nil
+		if p.frames != nil {
+			l.bytes -= len(p.frames[i])
+			p.frames[i] = nil
 		}
+		if i == pageSize-1 {
+			if p.frames != nil {
+				l.bytes -= framesBytes
+			}
+			l.sparePage, p.frames, l.pages[l.firstSeq/pageSize%maxPages] = p, nil, nil
+		}
+		l.firstSeq++
 	}
 }
 
@@ -141,6 +159,7 @@ func (l *eventLog) skipTo(index uint64) {
 
 func (l *eventLog) resetLocked(index uint64) {
 	clear(l.pages[:])
+	l.details = detailsPool{}
 	l.next++ // skip a sequence number, so that watchers at the end of the log detect the gap
 	l.firstSeq, l.bytes, l.lastIndex, l.compactedRevision = l.next, 0, index, endOfEntry(index)
 }
@@ -172,7 +191,7 @@ func (l *eventLog) seek(after revision) (seq uint64, ok bool) {
 		return 0, false
 	}
 	n := sort.Search(int(l.next-l.firstSeq), func(i int) bool {
-		return l.recordLocked(l.firstSeq+uint64(i)).compare(after) > 0
+		return l.recordLocked(l.firstSeq+uint64(i)).revision().compare(after) > 0
 	})
 	return l.firstSeq + uint64(n), true
 }
@@ -192,7 +211,7 @@ func (l *eventLog) appendNames(names []string, fromSeq uint64) (_ []string, firs
 	defer l.mu.Unlock()
 	firstSeq = max(fromSeq, l.firstSeq)
 	for seq := firstSeq; seq < min(l.next, firstSeq+maxScan); seq++ {
-		names = append(names, l.recordLocked(seq).Name)
+		names = append(names, l.recordLocked(seq).name)
 	}
 	return names, firstSeq
 }
@@ -202,18 +221,24 @@ func (l *eventLog) encode(seq uint64) {
 	l.encodeMu.Lock()
 	defer l.encodeMu.Unlock()
 	l.mu.Lock()
-	if seq < l.firstSeq || l.recordLocked(seq).frame != nil {
+	if seq < l.firstSeq || l.frameLocked(seq) != nil {
 		l.mu.Unlock()
 		return
 	}
-	r := *l.recordLocked(seq)
+	r := l.recordLocked(seq)
+	e, rev := r.event(), r.revision()
 	l.mu.Unlock()
-	frame := appendFrame(nil, eventMessage(&r.Event, r.revision))
+	frame := appendFrame(nil, eventMessage(&e, rev))
 	l.encodedCount++
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if seq >= l.firstSeq {
-		l.recordLocked(seq).frame = frame
+		p := l.pageLocked(seq)
+		if p.frames == nil {
+			p.frames = new([pageSize][]byte)
+			l.bytes += framesBytes
+		}
+		p.frames[seq%pageSize] = frame
 		l.bytes += len(frame)
 		l.trimLocked()
 	}

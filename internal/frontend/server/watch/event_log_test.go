@@ -1,6 +1,11 @@
 package watch
 
 import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"runtime"
+	"strings"
 	"testing"
 	"time"
 
@@ -75,13 +80,82 @@ func TestLargeEventsAreLimitedBySize(t *testing.T) {
 	large := testEvents[0]
 	large.Value = make([]byte, locktable.MaxValueLen)
 	for i := range uint64(1000) {
+		large.Session.Index = i // events of different sessions share nothing
 		h.Publish(i+1, 0, []locktable.Event{large})
 	}
-	if h.log.bytes > maxLogBytes {
-		t.Errorf("log has %d bytes, want at most %d", h.log.bytes, maxLogBytes)
+	if size := h.log.sizeLocked(); size > maxLogBytes {
+		t.Errorf("log has %d bytes, want at most %d", size, maxLogBytes)
 	}
 	if got, want := h.log.next-h.log.firstSeq, maxLogBytes/uint64(locktable.MaxValueLen+300); got != want {
 		t.Errorf("log has %d events, want %d", got, want)
+	}
+}
+
+// TestLogReturnsPublishedEvents publishes events that differ from the previous one in at most one
+// field, so that the log shares as much as it can between them.
+func TestLogReturnsPublishedEvents(t *testing.T) {
+	l, random := newEventLog(), rand.New(rand.NewPCG(1, 2))
+	l.maxEvents = 2 * pageSize
+	marks := []*locktable.BreakMark{nil, {By: "a"}, {By: "b"}}
+	var e locktable.Event
+	var published []locktable.Event
+	for index := uint64(1); index <= 20*pageSize; index++ {
+		n := random.IntN(3)
+		text := strings.Repeat("x", n)
+		changes := []func(){
+			func() { e.Name = text }, func() { e.Account = text },
+			func() { e.Value = []byte(text) }, func() { e.Metadata = []byte(text) },
+			func() { e.Session.Index = uint64(n) }, func() { e.Session.ID[0] = byte(n) },
+			func() { e.At = time.Duration(n) }, func() { e.Since = time.Duration(n) },
+			func() { e.Owner = uint64(n) }, func() { e.Mode = locktable.Mode(n) },
+			func() { e.How = locktable.EndReason(n) }, func() { e.Code = locktable.Code(n) },
+			func() { e.Slots = uint32(n) }, func() { e.Broken = marks[n] },
+			func() { e.Kind, e.Token, e.Seq = locktable.HoldStarted+locktable.EventKind(n%2), index, 0 },
+			func() { e.Kind, e.Token, e.Seq = locktable.WaitStarted+locktable.EventKind(n%2), 0, index },
+		}
+		changes[random.IntN(len(changes))]()
+		published = append(published, e)
+		l.append(index, 0, []locktable.Event{e})
+		seq := l.firstSeq + random.Uint64N(l.next-l.firstSeq)
+		l.encode(seq)
+		want := appendFrame(nil, eventMessage(&published[seq-1], revision{seq, 1}))
+		if got := l.frameLocked(seq); !bytes.Equal(got, want) {
+			t.Fatalf("event %d is encoded as %x, want %x", seq, got, want)
+		}
+	}
+	l.maxEvents = 0
+	for range pageSize {
+		l.append(l.lastIndex+1, 0, testEvents)
+	}
+	if size, n := l.sizeLocked(), len(l.details.latest); size != 0 || n != 0 {
+		t.Errorf("empty log has %d bytes and the details of %d sessions, want none", size, n)
+	}
+}
+
+// TestFullLogSize checks that typical events fit in the log up to the documented number, and that
+// the size of the log is close to its heap usage.
+func TestFullLogSize(t *testing.T) {
+	heapAlloc := func() int {
+		runtime.GC()
+		var m runtime.MemStats
+		runtime.ReadMemStats(&m)
+		return int(m.HeapAlloc)
+	}
+	for _, test := range []struct{ sessions, maxBytesPerEvent int }{{100, 100}, {20_000, 140}} {
+		before, l, e := heapAlloc(), newEventLog(), testEvents[0]
+		for i := range maxLogEvents {
+			e.Name, e.Session.Index = fmt.Sprintf("jobs/%011d", i), uint64(i%test.sessions)
+			e.Metadata = make([]byte, 60)
+			l.append(uint64(i+1), 0, []locktable.Event{e})
+		}
+		growth := heapAlloc() - before
+		if n := l.next - l.firstSeq; n != maxLogEvents || growth/maxLogEvents > test.maxBytesPerEvent {
+			t.Errorf("%d sessions: log has %d events of %d bytes, want %d of at most %d",
+				test.sessions, n, growth/maxLogEvents, maxLogEvents, test.maxBytesPerEvent)
+		}
+		if size := l.sizeLocked(); size < growth*9/10 || size > growth*11/10 {
+			t.Errorf("%d sessions: size is %d, want within 10%% of the heap growth of %d", test.sessions, size, growth)
+		}
 	}
 }
 

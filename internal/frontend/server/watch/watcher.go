@@ -148,14 +148,15 @@ func (w *Watcher) scan(b []byte, maxBytes int) ([]byte, scanResult) {
 			return b, scanCaughtUp
 		}
 		r := l.recordLocked(w.nextSeq)
-		if w.matches(r.Name) && (!w.resyncing || r.Name <= w.lastLoadedName) {
+		if w.matches(r.name) && (!w.resyncing || r.name <= w.lastLoadedName) {
+			frame := l.frameLocked(w.nextSeq)
 			switch {
-			case r.frame == nil:
+			case frame == nil:
 				return b, scanUnencoded
-			case len(b) > 0 && len(b)+len(r.frame) > maxBytes:
+			case len(b) > 0 && len(b)+len(frame) > maxBytes:
 				return b, scanBufferFull
 			}
-			b = append(b, r.frame...)
+			b = append(b, frame...)
 		}
 		w.nextSeq++
 	}
