@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/signal"
 	"runtime"
+	"runtime/debug"
 	"sync"
 	"syscall"
 	"time"
@@ -174,6 +175,7 @@ func (d *daemon) run(ctx context.Context, cfg lockd.Config) error {
 	defer stopReloading()
 	wg.Go(func() { d.tls.Run(reloadCtx, d.log) })
 	defer d.runAudit(ctx, &wg)()
+	wg.Go(func() { trimHeapWhenIdle(runCtx, readHeapStats, debug.FreeOSMemory) })
 	wg.Go(func() { d.notifyStartup(runCtx, server, serving) })
 	return server.Run(runCtx)
 }
