@@ -67,16 +67,18 @@ func (r *Replica) flushLoop(ctx context.Context) error {
 	timerSet, retrying := false, false
 	for interval := r.interval(0); ; {
 		var all bool
+		changed := r.changed
+		if timerSet {
+			changed = nil // Apply would otherwise wake this goroutine for every batch
+		}
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-r.failedCh:
 			return r.fatalError()
-		case <-r.changed:
-			if !timerSet {
-				timer.Reset(interval)
-				timerSet = true
-			}
+		case <-changed:
+			timer.Reset(interval)
+			timerSet = true
 			continue
 		case <-r.backlog.notEmpty:
 		case <-timer.C:
