@@ -211,6 +211,28 @@ func TestMergeSubtractsListedHoldsFromSummary(t *testing.T) {
 	}
 }
 
+// TestMergePrefersSummaryWithMostUnlistedHolds uses a node that missed the start of a minute and
+// has lost its memory of recent holds. Its summary is the larger one, but counts only holds that
+// the other node lists.
+func TestMergePrefersSummaryWithMostUnlistedHolds(t *testing.T) {
+	steady := wire.HistoryReply{
+		Filtered: true, Coverage: []wire.Period{agoPeriod(900, 0)},
+		Summaries: []wire.HistorySummary{{Name: "x", Period: agoPeriod(50, 40), Count: 2}},
+	}
+	for i := range uint64(3) {
+		ago := time.Duration(20-i) * time.Second
+		steady.Holds = append(steady.Holds,
+			wire.HoldRecord{Token: 1 + i, StartedAgo: ago, EndedAgo: ago, EndReason: EndReleased})
+	}
+	restarted := wire.HistoryReply{
+		Filtered: true, Coverage: []wire.Period{agoPeriod(35, 0)},
+		Summaries: []wire.HistorySummary{{Name: "x", Period: agoPeriod(20, 18), Count: 3}},
+	}
+	if got := mergeReplies(HistoryQuery{Name: "x"}, restarted, steady).Summaries; len(got) != 1 || got[0].Count != 2 {
+		t.Errorf("got summaries %+v, want one that counts 2 holds", got)
+	}
+}
+
 // TestMergeDropsStaleCurrentHold uses a partitioned node whose lock table still contains a hold.
 // The other node omits that hold, because it ended before the queried period.
 func TestMergeDropsStaleCurrentHold(t *testing.T) {

@@ -2,6 +2,7 @@ package client
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -17,60 +18,63 @@ type summaryKey struct {
 	ofWaits bool
 }
 
-// A sourcedSummary is a summary and the response that it comes from.
-type sourcedSummary struct {
+// A keyedSummary is a summary and the key that identifies it on all nodes.
+type keyedSummary struct {
 	HistorySummary
-	source *historyPart
+	key summaryKey
 }
 
 // mergeSummaries returns one summary of holds or of waits for each lock and minute, oldest first.
-// It prefers the highest count, because a node may have recorded only part of the minute. The
-// summaries do not count the listed holds.
-func mergeSummaries(parts []historyPart, ofWaits bool, listed []HoldRecord) (summaries []HistorySummary) {
-	best := make(map[summaryKey]*sourcedSummary)
+// The summaries do not count the listed holds. Of each summary it prefers the version with the
+// highest remaining count, because a node may have recorded only part of the minute.
+func mergeSummaries(parts []historyPart, ofWaits bool, listed []HoldRecord) []HistorySummary {
+	best := make(map[summaryKey]HistorySummary)
 	for i := range parts {
-		for key, s := range parts[i].summaries {
-			if key.ofWaits == ofWaits && (best[key] == nil || s.Count > best[key].Count) {
-				best[key] = &sourcedSummary{s, &parts[i]}
+		for _, summaries := range parts[i].unlistedSummaries(ofWaits, listed) {
+			for _, s := range summaries {
+				if s.Count > best[s.key].Count {
+					best[s.key] = s.HistorySummary
+				}
 			}
 		}
 	}
-	byName := make(map[string][]*sourcedSummary)
-	for _, s := range best {
-		byName[s.Name] = append(byName[s.Name], s)
+	return slices.SortedFunc(maps.Values(best), func(a, b HistorySummary) int {
+		return cmp.Or(a.To.Compare(b.To), strings.Compare(a.Name, b.Name))
+	})
+}
+
+// unlistedSummaries returns the summaries of p by lock name, with the listed holds subtracted.
+// Nodes differ in which holds they list, for example if one of them restarted within a minute.
+func (p *historyPart) unlistedSummaries(ofWaits bool, listed []HoldRecord) map[string][]keyedSummary {
+	byName := make(map[string][]keyedSummary)
+	for key, s := range p.summaries {
+		if key.ofWaits == ofWaits {
+			byName[s.Name] = append(byName[s.Name], keyedSummary{s, key})
+		}
 	}
 	for _, list := range byName {
-		slices.SortFunc(list, func(a, b *sourcedSummary) int { return a.To.Compare(b.To) })
+		slices.SortFunc(list, func(a, b keyedSummary) int { return a.To.Compare(b.To) })
 	}
-	// Nodes differ in which holds they list, for example if one of them restarted within a minute.
 	for i := range listed {
-		hold := &listed[i]
-		for _, s := range byName[hold.Name] {
-			if s.counts(hold) {
+		hold, list := &listed[i], byName[listed[i].Name]
+		for j := range list {
+			if s := &list[j].HistorySummary; p.counts(s, hold) {
 				s.Count, s.Total = s.Count-1, max(s.Total-hold.Ended.Sub(hold.Began), 0)
 				break
 			}
 		}
 	}
-	for _, s := range best {
-		if s.Count > 0 {
-			summaries = append(summaries, s.HistorySummary)
-		}
-	}
-	slices.SortFunc(summaries, func(a, b HistorySummary) int {
-		return cmp.Or(a.To.Compare(b.To), strings.Compare(a.Name, b.Name))
-	})
-	return summaries
+	return byName
 }
 
-// counts reports whether s includes a hold of its lock. That is the case if the hold was released
-// during s, and the node recorded that time completely but did not list the hold.
-func (s *sourcedSummary) counts(hold *HoldRecord) bool {
-	if s.Count == 0 || hold.How != EndReleased || !hold.Ended.After(s.source.cutoff) ||
+// counts reports whether the summary s of p includes a hold of its lock. That is the case if the
+// hold was released during s, and the node recorded that time completely but did not list the hold.
+func (p *historyPart) counts(s *HistorySummary, hold *HoldRecord) bool {
+	if s.Count == 0 || hold.How != EndReleased || !hold.Ended.After(p.cutoff) ||
 		hold.Ended.Before(s.From.Add(-maxHistorySkew)) || hold.Ended.After(s.To.Add(maxHistorySkew)) {
 		return false
 	}
-	_, isListed := s.source.holds[pastHoldKey{hold.Name, hold.Token}]
-	return !isListed && slices.ContainsFunc(s.source.coverage,
-		func(p Period) bool { return hold.Ended.After(p.From) && hold.Ended.Before(p.To) })
+	_, isListed := p.holds[pastHoldKey{hold.Name, hold.Token}]
+	return !isListed && slices.ContainsFunc(p.coverage,
+		func(c Period) bool { return hold.Ended.After(c.From) && hold.Ended.Before(c.To) })
 }
