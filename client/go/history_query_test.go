@@ -108,6 +108,45 @@ func TestHistoryListsNewestHoldsOfBusyLock(t *testing.T) {
 	}
 }
 
+// TestHistoryCountsSummarizedHoldsBeforeGap queries only a former leader. That node receives the
+// last holds too late to record them, but keeps them in memory.
+func TestHistoryCountsSummarizedHoldsBeforeGap(t *testing.T) {
+	const recorded, missed = 40, 3
+	withCluster(t, 3, func(t *testing.T, env *testEnv) {
+		c := env.newClient("a")
+		time.Sleep(3 * time.Second)
+		var lastRecorded uint64
+		for range recorded {
+			l := mustLock(t, c, "x")
+			lastRecorded = l.Token()
+			must(t, l.Unlock(t.Context()))
+		}
+		nodes, err := c.Nodes(t.Context())
+		must(t, err)
+		leader := nodes[slices.IndexFunc(nodes, func(n client.Node) bool { return n.Leader })].Name
+		env.partition(leader)
+		time.Sleep(5 * time.Second)
+		for range missed {
+			must(t, mustLock(t, c, "x").Unlock(t.Context()))
+		}
+		time.Sleep(5 * time.Second)
+		env.heal(leader)
+		time.Sleep(10 * time.Second)
+
+		env.partition("reader")
+		env.Net.Heal("reader", leader)
+		h, err := env.newClient("reader").History(t.Context(), "x")
+		must(t, err)
+		count := len(slices.DeleteFunc(h.Holds, func(r client.HoldRecord) bool { return r.Token > lastRecorded }))
+		for _, s := range h.Summaries {
+			count += s.Count
+		}
+		if count != recorded || len(h.Coverage) != 2 {
+			t.Errorf("got %d holds and the coverage %v, want %d holds before a gap", count, h.Coverage, recorded)
+		}
+	})
+}
+
 func TestHistoryReportsQueueTimeOfCurrentHold(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
 		a, b := env.newClient("a"), env.newClient("b")

@@ -59,7 +59,8 @@ func (lh *lockHistory) summarizedHolds(
 		isInPeriod := !ended.Before(q.Since) && (q.Until.IsZero() || !began.After(q.Until))
 		// An older hold may have its own record, which the limit excluded.
 		isInLimit := !result.Truncated[historystore.Hold] || ended.After(result.Holds[0].Ended)
-		if isInPeriod && isInLimit {
+		// The memory also has holds that the store has dropped, and that no summary counts.
+		if isInPeriod && isInLimit && result.Covers(ended) {
 			holds = append(holds, historystore.Record{
 				Name: q.Name, Began: began, Ended: ended, BeganEstimated: !isExact, EndReason: h.EndReason,
 				Session: h.Session.PublicRef(), Mode: h.Mode, Metadata: h.Metadata, Account: h.Account, Token: h.Token,

@@ -19,18 +19,17 @@ type pairLoad struct {
 	events   []locktable.Event
 }
 
-func newPairLoad(b *testing.B, numNames int) *pairLoad {
+func newPairLoad(tb testing.TB, fs historystore.FS, numNames int) *pairLoad {
+	tb.Helper()
 	l := &pairLoad{position: historystore.Position{Term: 1}}
 	l.events = []locktable.Event{{Session: testSession, Mode: locktable.Exclusive, Metadata: make([]byte, 48)}}
 	for i := range numNames {
 		l.names = append(l.names, fmt.Sprintf("pairs/%010d", i))
 	}
-	l.store = historystore.Open(historystore.Options{
-		FS: historystore.DirFS(b.TempDir()), Retention: time.Hour, MaxSize: 256 << 20,
-	})
-	b.Cleanup(l.store.Close)
-	if _, err := l.store.Query(b.Context(), all); err != nil { // waits until the store has loaded
-		b.Fatal(err)
+	l.store = historystore.Open(historystore.Options{FS: fs, Retention: time.Hour, MaxSize: 256 << 20})
+	tb.Cleanup(l.store.Close)
+	if _, err := l.store.Query(tb.Context(), all); err != nil { // waits until the store has loaded
+		tb.Fatal(err)
 	}
 	return l
 }
@@ -51,7 +50,7 @@ func (l *pairLoad) pair() {
 func BenchmarkPair(b *testing.B) {
 	for _, numNames := range []int{1, 64, 1_000_000} {
 		b.Run(fmt.Sprint("names=", numNames), func(b *testing.B) {
-			l := newPairLoad(b, numNames)
+			l := newPairLoad(b, historystore.DirFS(b.TempDir()), numNames)
 			b.ReportAllocs()
 			for b.Loop() {
 				l.pair()
@@ -63,7 +62,7 @@ func BenchmarkPair(b *testing.B) {
 
 // BenchmarkQueryFullStore measures queries on a store of the default size.
 func BenchmarkQueryFullStore(b *testing.B) {
-	l := newPairLoad(b, 1_000_000)
+	l := newPairLoad(b, historystore.DirFS(b.TempDir()), 1_000_000)
 	for l.store.Stats().Bytes < 250<<20 {
 		for range 10_000 {
 			l.pair()

@@ -55,25 +55,30 @@ func (c *clockMap) add(e epoch) {
 	c.epochs, c.dirty = append(c.epochs, e), true
 }
 
-// observe measures the lag on an entry that was applied at now, in Unix nanoseconds. If the entry
-// is known to be recent, notBefore is a lower bound on the time of its commit. Otherwise it is 0.
-// The cluster time of the previous entry is previous.
+// observe measures the lag on an entry that was applied or skipped at now, in Unix nanoseconds. If
+// the entry is known to be recent, notBefore is a lower bound on the time of its commit. Otherwise
+// it is 0. The cluster time of the previous entry is previous.
+//
+// Every measurement is an upper bound, and even a recent entry can be seconds late. An epoch
+// therefore keeps its smallest measurement.
 func (c *clockMap) observe(p Position, previous time.Duration, now, notBefore int64) {
 	e := &c.epochs[len(c.epochs)-1]
 	if p.Term != e.term || p.Clock < e.start {
 		return // a replayed entry
 	}
 	switch lag := now - int64(p.Clock); {
-	case e.lag == 0 || !e.exact && notBefore != 0 || lag < e.lag-int64(minCorrection):
+	case e.lag == 0 || lag < e.lag-int64(minCorrection):
 		e.lag, e.exact, c.dirty = lag, e.exact || notBefore != 0, true
 		// A late entry can look like a pause. Remove the epoch that it started.
 		if n := len(c.epochs); n > 1 {
-			if prev := c.epochs[n-2]; prev.term == e.term && time.Duration(lag-prev.lag).Abs() < minPause {
-				c.epochs = c.epochs[:n-1]
+			if prev := &c.epochs[n-2]; prev.term == e.term && time.Duration(lag-prev.lag).Abs() < minPause {
+				prev.exact, c.epochs = true, c.epochs[:n-1]
 			}
 		}
 	case notBefore-int64(p.Clock)-e.lag >= int64(minPause):
 		c.add(epoch{term: p.Term, start: min(previous+1, p.Clock), lag: lag, exact: true})
+	case !e.exact && notBefore != 0:
+		e.lag, e.exact, c.dirty = min(e.lag, lag), true, true
 	}
 }
 

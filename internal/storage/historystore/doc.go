@@ -41,9 +41,10 @@
 // # Time
 //
 // Events carry cluster time, which lags behind wall-clock time by an amount that grows with each
-// change of leader. The store measures the lag of each term on entries that are known to be recent,
-// and saves it. A replayed or delayed entry is recorded only if the lag of its term is known.
-// Otherwise, it leaves a gap in the coverage.
+// change of leader. The store measures the lag of each term on entries and snapshots, and saves the
+// smallest measurement. The lag counts as known once the term has had an entry that is known to be
+// recent. A replayed or delayed entry is recorded only if the lag of its term is known. Otherwise,
+// it leaves a gap in the coverage.
 //
 // # Concurrency
 //

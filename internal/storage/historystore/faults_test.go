@@ -140,7 +140,7 @@ func TestCorruptSegmentLeavesGap(t *testing.T) {
 					found[h.Ended.UnixNano()] = true
 				}
 				for _, end := range ends {
-					if !found[end.UnixNano()] && covers(got, end) {
+					if !found[end.UnixNano()] && got.Covers(end) {
 						t.Errorf("hold that ended at %v is missing, but coverage is %v", end, got.Coverage)
 					}
 				}

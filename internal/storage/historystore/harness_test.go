@@ -250,14 +250,9 @@ func (n *node) wantHolds(q historystore.Query, want ...string) {
 	}
 }
 
-func covers(result historystore.Result, at time.Time) bool {
-	return slices.ContainsFunc(result.Coverage,
-		func(p historystore.Period) bool { return !at.Before(p.From) && !at.After(p.To) })
-}
-
 func (n *node) wantCovered(q historystore.Query, at time.Time, want bool) {
 	n.t.Helper()
-	if result := n.query(q); covers(result, at) != want {
+	if result := n.query(q); result.Covers(at) != want {
 		n.t.Errorf("Query(%+v): coverage %v includes %v: got %t, want %t", q, result.Coverage, at, !want, want)
 	}
 }

@@ -103,7 +103,7 @@ func checkModel(t *testing.T, n *node, ended map[uint64]modelHold) {
 		var unlisted, covered uint64
 		for token, h := range ended {
 			if !seen[token] && inSummary(h, s) {
-				if unlisted++; covers(got, h.ended) {
+				if unlisted++; got.Covers(h.ended) {
 					covered++
 				}
 			}
@@ -121,7 +121,7 @@ func checkModel(t *testing.T, n *node, ended map[uint64]modelHold) {
 	for token, h := range ended {
 		isSummarized := slices.ContainsFunc(got.HoldSummaries,
 			func(s historystore.Record) bool { return inSummary(h, s) })
-		if !seen[token] && !isSummarized && covers(got, h.ended) {
+		if !seen[token] && !isSummarized && got.Covers(h.ended) {
 			t.Fatalf("hold %+v is missing, but coverage is %v", h, got.Coverage)
 		}
 	}

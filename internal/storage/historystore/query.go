@@ -50,6 +50,11 @@ type Result struct {
 	Coverage []Period
 }
 
+// Covers reports whether t is within the coverage.
+func (r *Result) Covers(t time.Time) bool {
+	return slices.ContainsFunc(r.Coverage, func(p Period) bool { return !t.Before(p.From) && !t.After(p.To) })
+}
+
 // Period is a range of wall-clock time that includes both ends.
 type Period struct{ From, To time.Time }
 

@@ -70,9 +70,10 @@ func (r *recorder) moveTo(incarnation [16]byte, index uint64) (skipped bool) {
 	return skipped
 }
 
-// skipTo continues at p without the entries up to it.
-func (r *recorder) skipTo(p Position) {
+// skipTo continues at p without the entries up to it, which were committed before now.
+func (r *recorder) skipTo(p Position, now int64) {
 	r.clock.advance(p, r.moveTo(p.Incarnation, p.Index))
+	r.clock.observe(p, p.Clock, now, 0)
 	r.index = p.Index
 }
 

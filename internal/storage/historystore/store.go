@@ -134,13 +134,14 @@ func isClosed(c <-chan struct{}) bool {
 // SkipTo reports that the lock table is at p without a call to Apply for the preceding entries.
 // Call it before the first entry, and after a snapshot is installed.
 func (s *Store) SkipTo(p Position) {
+	now := time.Now().UnixNano()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.isLoading {
-		s.deferLocked(1, func() { s.recorder.skipTo(p) })
+		s.deferLocked(1, func() { s.recorder.skipTo(p, now) })
 		return
 	}
-	s.recorder.skipTo(p)
+	s.recorder.skipTo(p, now)
 }
 
 // Apply records the events of the entry at p. It must be called for every entry, in log order. If

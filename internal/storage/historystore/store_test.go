@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -146,6 +147,25 @@ func TestBusyLockIsSummarized(t *testing.T) {
 	})
 }
 
+// TestRecordingDoesNotAllocate checks the cost that every node pays when it applies an entry. Only
+// the buffer of a frame may be allocated, which is shared by hundreds of records.
+func TestRecordingDoesNotAllocate(t *testing.T) {
+	for _, numNames := range []int{1, 1000} { // summarized and individual records
+		synctest.Test(t, func(t *testing.T) {
+			l := newPairLoad(t, new(historystore.MemoryFS), numNames)
+			for range numNames {
+				l.pair()
+			}
+			if allocs := testing.AllocsPerRun(5000, l.pair); allocs > 0 {
+				t.Errorf("%d names: got %v allocations per hold, want 0", numNames, allocs)
+			}
+			if stats := l.store.Stats(); stats.Recorded != l.events[0].Token {
+				t.Errorf("%d names: got %+v, want %d recorded holds", numNames, stats, l.events[0].Token)
+			}
+		})
+	}
+}
+
 func TestFloodKeepsNotableAndRareHolds(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *node) {
 		n.hold("jobs/crashed", time.Second, locktable.Expired)
@@ -208,7 +228,7 @@ func TestHoldSpansRestartOfAllNodes(t *testing.T) {
 		if len(got.Holds) != 1 || !got.Holds[0].Began.Equal(start) || !got.Holds[0].Ended.Equal(end) {
 			t.Errorf("got holds %+v, want one from %v to %v", got.Holds, start, end)
 		}
-		if len(got.Coverage) != 1 || !covers(got, start) || !covers(got, end) {
+		if len(got.Coverage) != 1 || !got.Covers(start) || !got.Covers(end) {
 			t.Errorf("got coverage %v, want one period, because no entry was missed", got.Coverage)
 		}
 		if got := n.store.RecentDurations("nightly"); !slices.Equal(got, []time.Duration{end.Sub(start)}) {
@@ -265,6 +285,55 @@ func TestUnobservedStartIsMarked(t *testing.T) {
 		n.end(e, locktable.Expired)
 		if got := n.query(all).Holds; len(got) != 1 || !got[0].BeganEstimated {
 			t.Errorf("got %+v, want one hold with an estimated start", got)
+		}
+	})
+}
+
+// TestLateEntryDoesNotShiftEarlierTimes uses a follower that catches up shortly after a grant, and
+// is then partitioned. The release is the first entry of the term that counts as recent, although
+// it arrives seconds late.
+func TestLateEntryDoesNotShiftEarlierTimes(t *testing.T) {
+	const catchUpDelay = 300 * time.Millisecond
+	for _, source := range []string{"log", "snapshot"} {
+		t.Run(source, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, n *node) {
+				n.isFollower = true
+				n.elect()
+				n.isOffline = true
+				n.sleep(time.Minute)
+				began, e := time.Now(), n.acquire("a")
+				n.sleep(catchUpDelay)
+				if source == "snapshot" {
+					n.applied = len(n.log)
+					n.store.SkipTo(n.position)
+				}
+				n.reconnect()
+				n.isOffline = true
+				n.sleep(time.Second)
+				n.end(e, locktable.Released)
+				n.sleep(3 * time.Second)
+				n.reconnect()
+				if got := n.query(all).Holds; len(got) != 1 || got[0].Began.Sub(began).Abs() > catchUpDelay {
+					t.Errorf("got %+v, want one hold that began within %v of %v", got, catchUpDelay, began)
+				}
+			})
+		})
+	}
+}
+
+// TestPauseDoesNotShiftUnconfirmedTimes uses a leader that stalls between an entry that the node
+// replays and the first entry that counts as recent.
+func TestPauseDoesNotShiftUnconfirmedTimes(t *testing.T) {
+	inBubble(t, func(t *testing.T, n *node) {
+		n.isFollower, n.isOffline = true, true
+		n.sleep(time.Minute)
+		began, e := time.Now(), n.acquire("a")
+		n.reconnect()
+		n.sleep(2 * time.Minute)
+		n.termClock -= time.Minute
+		n.end(e, locktable.Released)
+		if got := n.query(all).Holds; len(got) != 1 || !got[0].Began.Equal(began) || !got[0].Ended.Equal(time.Now()) {
+			t.Errorf("got %+v, want one hold from %v to %v", got, began, time.Now())
 		}
 	})
 }
