@@ -28,10 +28,10 @@ seeds = $(if $(or $(SEEDS),$(1)),LOCKD_SEEDS=$(or $(SEEDS),$(1))) $(if $(SEED),L
 # select expands to the variable $(1)-$(SUITE), or to $(1)-$(2) if SUITE is empty.
 select = $(or $($(1)-$(or $(SUITE),$(2))),$(error unknown SUITE "$(SUITE)" for make $(1); see make help))
 
-.PHONY: help build run test race sim soak check api fix manual bench release clean
+.PHONY: help build run test race sim soak check api fix manual bench bench-locks release clean
 
 help:
-	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{ printf "  %-8s %s\n", $$1, $$2 }'
+	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{ printf "  %-12s %s\n", $$1, $$2 }'
 
 build: ## Build bin/lockd
 	$(GO) build -o bin/lockd ./cmd/lockd
@@ -102,6 +102,9 @@ bench-failover  := ./failover
 bench-consensus := ./consensus
 bench: ## Compare with other systems (SUITE=locks|growth|failover|consensus BENCHFLAGS=-help)
 	$(GO) run -C bench $(call select,bench,consensus) $(BENCHFLAGS)
+
+bench-locks: ## Measure the performance goals and redraw docs/benchmarks.svg (about 8 minutes; needs redis-server)
+	$(GO) run -C bench ./locks -goals ../docs/benchmarks.svg $(BENCHFLAGS)
 
 release: bin/nfpm ## Build the release artifacts of HEAD (VERSION=1.2.3 PLATFORMS=linux/amd64 OUT=bin/release)
 	$(GO) build -C packaging -o ../bin/make-release ./cmd/release

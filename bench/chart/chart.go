@@ -93,6 +93,10 @@ func (p Picture) Write(w io.Writer) error {
 			}
 		}
 	}
+	return writeSVG(w, svg)
+}
+
+func writeSVG(w io.Writer, svg *vgsvg.Canvas) error {
 	var b bytes.Buffer
 	if _, err := svg.WriteTo(&b); err != nil {
 		return err
@@ -102,7 +106,7 @@ func (p Picture) Write(w io.Writer) error {
 	return err
 }
 
-// fontFamily is the font name that package vgsvg emits. Few browsers have this font, so Write
+// fontFamily is the font name that package vgsvg emits. Few browsers have this font, so writeSVG
 // appends fallbacks.
 const fontFamily = "Liberation Sans"
 

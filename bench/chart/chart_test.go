@@ -34,3 +34,25 @@ func TestPicture(t *testing.T) {
 		t.Error("Write succeeded for a picture without panels, want error")
 	}
 }
+
+func TestRatios(t *testing.T) {
+	var svg strings.Builder
+	ratios := chart.Ratios{Title: "Goals", Axis: "ratio", Rows: []chart.Ratio{
+		{Label: "a <b>", Note: "12", Value: 12, Min: 9, Max: 60, Goal: 8, Met: true},
+		{Label: "memory", Note: "0.9", Value: 0.9, Min: 0.9, Max: 0.9, Goal: 0.12},
+		{Label: "other", Note: "1.5", Value: 1.5, Min: 1, Max: 2},
+	}}
+	if err := ratios.Write(&svg); err != nil {
+		t.Fatal(err)
+	}
+	for _, text := range []string{"Goals", "a &lt;b&gt;", "12: met", "0.9: missed", "1.5", "0.1", "50"} {
+		if !strings.Contains(svg.String(), ">"+text+"<") {
+			t.Errorf("SVG does not contain the text %q", text)
+		}
+	}
+	for _, rows := range [][]chart.Ratio{nil, {{}}, {{Value: 3, Min: 1, Max: 2}}} {
+		if err := (chart.Ratios{Rows: rows}).Write(&svg); err == nil {
+			t.Errorf("Write succeeded for rows %v, want error", rows)
+		}
+	}
+}

@@ -1,2 +1,2 @@
-// Package chart renders benchmark results as a grid of line charts in SVG format.
+// Package chart renders benchmark results in SVG format, as line charts or as a list of ratios.
 package chart

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -42,13 +43,18 @@ func (p pathsBySystem) set(list string) error {
 // nor installed into dir.
 func (p plan) prepareBinaries(ctx context.Context, s system, dir string) (b binaries, err error) {
 	b = binaries{server: p.servers[s.name], worker: p.workers[s.name]}
-	if b.worker == "" {
-		if b.worker, err = os.Executable(); err != nil {
-			return b, err
-		}
+	if s.commit != "" {
+		return buildCommit(ctx, s, dir, b)
 	}
+	self, err := os.Executable()
+	if err != nil {
+		return b, err
+	}
+	b.worker = cmp.Or(b.worker, self)
 	switch {
 	case b.server != "":
+	case s.isBuiltin:
+		b.server = self
 	case s.executable != "":
 		if b.server, err = exec.LookPath(s.executable); err != nil {
 			return b, fmt.Errorf("%s is not installed: %w", s.name, err)

@@ -37,12 +37,14 @@ var (
 		Warmup:     time.Second,
 		Window:     4 * time.Second,
 		GCWait:     3 * time.Second,
+		IdleWarmup: 4 * time.Second,
 		IdleWindow: 10 * time.Second,
 	}
 	growthQuick = scale{
 		Warmup:     300 * time.Millisecond,
 		Window:     time.Second,
 		GCWait:     time.Second,
+		IdleWarmup: 1200 * time.Millisecond,
 		IdleWindow: 3 * time.Second,
 	}
 )
@@ -156,7 +158,7 @@ func growthTrials(quick bool) (all []trial) {
 				t.size = c.size(x)
 			}
 			if c.maxComparedX > 0 && (x > c.maxComparedX || quick && x == c.maxComparedX) {
-				t.onlySystem = lockd.name
+				t.onlySystems = []string{lockd.name}
 			}
 			all = append(all, t)
 		}

@@ -8,18 +8,25 @@
 // The system "gateway" runs the clients of Redlock against one lockd gateway in front of three
 // nodes. The gateway is a fourth server process, and is included in the servers' resource usage.
 //
+// The system "limit" performs only the writes, syncs and messages of a replicated commit, and
+// supports only the trial pairs1. The system "0.2.0" is that release, built from the git history.
+//
 // A "pair" in the results is one acquire followed by its release.
 //
 // A trial measures a group of metrics on a new cluster. A round runs every trial once per system,
 // back to back, and the order of the systems rotates between rounds. Ratios compare results from
 // the same round.
 //
+//	go run ./locks -goals ../docs/benchmarks.svg
 //	go run ./locks -quick
 //	go run ./locks -rounds 5 -json result.json
 //	go run ./locks -systems lockd,etcd,redlock -trials pairs1,pairs64
 //	go run ./locks -systems gateway,redlock -trials pairs64,connections -sessions 5000
 //	go run ./locks -systems lockd,nohistory -trials pairs64,queue64,names64
 //	go run ./locks -growth ../docs/growth.svg
+//
+// The flag -goals measures every performance goal in goals.go against its reference system, and
+// prints one table. A missed goal does not affect the exit code, but a failed trial does.
 //
 // The flag -servers names prebuilt servers, which are then not compiled. The system "earlier" is a
 // second build of lockd. To compare two versions of the Go client, build this command from each

@@ -130,11 +130,7 @@ func (g growthReport) print(w io.Writer) {
 	for i := range g.curves {
 		g.printCurve(w, &g.curves[i])
 	}
-	for _, m := range g.Measurements {
-		for _, msg := range m.Errors {
-			fmt.Fprintf(w, "\nround %d, trial %s on %s failed: %s\n", m.Round, m.Trial, m.System, msg)
-		}
-	}
+	g.printFailures(w)
 }
 
 func (g growthReport) printCurve(w io.Writer, c *curve) {

@@ -142,8 +142,8 @@ func TestGrowthTrials(t *testing.T) {
 			len(full), n, len(quick))
 	}
 	for _, p := range growthTrials(false) {
-		if restricted := p.onlySystem != ""; restricted != (p.name == "held/1000000") {
-			t.Errorf("trial %s: onlySystem = %q, want it set just for held/1000000", p.name, p.onlySystem)
+		if restricted := p.onlySystems != nil; restricted != (p.name == "held/1000000") {
+			t.Errorf("trial %s: onlySystems = %q, want it set just for held/1000000", p.name, p.onlySystems)
 		}
 		if p.name == "nodes/5" && p.size != 5 {
 			t.Errorf("trial %s has %d nodes, want 5", p.name, p.size)

@@ -14,10 +14,10 @@ import (
 	"github.com/lockd/lockd/bench/internal/rig"
 )
 
-// TestMain lets the test binary act as a worker process.
+// TestMain lets the test binary act as a worker process or as a node of the system limit.
 func TestMain(m *testing.M) {
-	if os.Getenv(childEnv) != "" {
-		if err := workerMain(context.Background(), os.Stdin, os.Stdout); err != nil {
+	if isChild(os.Args[1:]) {
+		if err := run(context.Background(), os.Args[1:]); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
@@ -26,12 +26,19 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
+// diskDir returns a directory in which fsync is not a no-op.
+func diskDir(t *testing.T) string {
+	t.Helper()
+	dir := t.TempDir()
+	if rig.CheckOnDisk(dir) != nil {
+		return "." // assume that the source directory is on disk
+	}
+	return dir
+}
+
 // This test compares both systems end to end with real server processes, skipping the long trials.
 func TestComparisonRunsAndCleansUp(t *testing.T) {
-	dir := t.TempDir()
-	if err := rig.CheckOnDisk(dir); err != nil {
-		dir = "." // assume that the source directory is on disk
-	}
+	dir := diskDir(t)
 	before, err := os.ReadDir(dir)
 	if err != nil {
 		t.Fatal(err)
@@ -64,8 +71,8 @@ func TestComparisonRunsAndCleansUp(t *testing.T) {
 		}
 	}
 	report{Rounds: 1, Scale: p.scale, Measurements: all}.print(&table, systems)
-	if lines := strings.Count(table.String(), "\n| "); lines != 1+6+2+2+2 {
-		t.Errorf("got %d table rows, want 12:\n%s", lines-1, table.String())
+	if lines := strings.Count(table.String(), "\n| "); lines != 1+6+2+2+3 {
+		t.Errorf("got %d table rows, want 13:\n%s", lines-1, table.String())
 	}
 	after, err := os.ReadDir(dir)
 	if err != nil {
@@ -77,10 +84,7 @@ func TestComparisonRunsAndCleansUp(t *testing.T) {
 }
 
 func TestGatewayCountsAsServer(t *testing.T) {
-	dir := t.TempDir()
-	if err := rig.CheckOnDisk(dir); err != nil {
-		dir = "." // assume that the source directory is on disk
-	}
+	dir := diskDir(t)
 	check := func(_ context.Context, c *cluster, _ scale, j job) (metrics, error) {
 		measured := slices.Contains(j.ServerPIDs, c.gateway.process.PID())
 		if !measured || !slices.Equal(j.Endpoints, []string{c.gateway.client}) {
@@ -160,29 +164,17 @@ func TestFairnessIgnoresPartialRotation(t *testing.T) {
 	}
 }
 
-func TestTargetMark(t *testing.T) {
-	for _, c := range []struct {
-		row   row
-		value float64
-		want  string
-	}{
-		{row{higherIsBetter: true, threshold: 10}, 10, " ✓"},
-		{row{higherIsBetter: true, threshold: 10}, 9, " ✗"},
-		{row{threshold: 10}, 9, " ✓"},
-		{row{threshold: 10}, 11, " ✗"},
-		{row{}, 11, ""},
-	} {
-		if got := c.row.targetMark(c.value); got != c.want {
-			t.Errorf("%+v: targetMark(%v) = %q, want %q", c.row, c.value, got, c.want)
-		}
-	}
-}
-
 func TestParseRejectsInvalidFlags(t *testing.T) {
 	for _, args := range [][]string{
 		{"-systems", "etcd,none"},
 		{"-trials", "none"},
 		{"-rounds", "0"},
+		{"-warmup", "-1s"},
+		{"-servers", "lockd"},
+		{"-servers", "none=" + os.Args[0]},
+		{"-clients", "lockd=" + t.TempDir() + "/missing"},
+		{"-goals", "unused", "-systems", "lockd"},
+		{"-goals", "unused", "-trials", "holder"},
 		{"-window", "10ms"},
 		{"-profile", t.TempDir(), "-profilekind", "none"},
 	} {

@@ -19,14 +19,26 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	run := compare
-	if os.Getenv(childEnv) != "" {
-		run = func(ctx context.Context, _ []string) error { return workerMain(ctx, os.Stdin, os.Stdout) }
-	}
 	if err := run(ctx, os.Args[1:]); err != nil {
 		fmt.Fprintln(os.Stderr, "locks:", err)
 		stop()
 		os.Exit(1)
+	}
+}
+
+// isChild reports whether this command was started by itself, as a worker or as a node.
+func isChild(args []string) bool {
+	return os.Getenv(childEnv) != "" || len(args) > 0 && args[0] == limitCommand
+}
+
+func run(ctx context.Context, args []string) error {
+	switch {
+	case !isChild(args):
+		return compare(ctx, args)
+	case len(args) > 0:
+		return runLimitNode(ctx, args[1:])
+	default:
+		return workerMain(ctx, os.Stdin, os.Stdout)
 	}
 }
 
@@ -45,7 +57,11 @@ func compare(ctx context.Context, args []string) error {
 	if r.Measurements, err = p.run(ctx, os.Stderr); err != nil {
 		return err
 	}
-	r.print(os.Stdout, p.systems)
+	if files.goals != "" {
+		r.printGoals(os.Stdout)
+	} else {
+		r.print(os.Stdout, p.systems)
+	}
 	if files.json != "" {
 		b, err := json.MarshalIndent(r, "", " ")
 		if err != nil {
@@ -53,6 +69,11 @@ func compare(ctx context.Context, args []string) error {
 		}
 		if err := os.WriteFile(files.json, append(b, '\n'), 0o644); err != nil {
 			return err
+		}
+	}
+	if files.goals != "" {
+		if err := r.writeGoalsChart(files.goals); err != nil {
+			return fmt.Errorf("write chart %s: %w", files.goals, err)
 		}
 	}
 	if slices.ContainsFunc(r.Measurements, func(m measurement) bool { return m.Metrics == nil }) {
@@ -66,6 +87,8 @@ var (
 		Warmup:     time.Second,
 		Window:     5 * time.Second,
 		GCWait:     3 * time.Second,
+		Recovery:   4 * time.Second,
+		IdleWarmup: 4 * time.Second,
 		IdleWindow: 10 * time.Second,
 		Sessions:   10_000,
 		Locks:      100_000,
@@ -77,6 +100,8 @@ var (
 		Warmup:     500 * time.Millisecond,
 		Window:     2 * time.Second,
 		GCWait:     time.Second,
+		Recovery:   4 * time.Second,
+		IdleWarmup: 2 * time.Second,
 		IdleWindow: 4 * time.Second,
 		Sessions:   500,
 		Locks:      10_000,
@@ -93,13 +118,13 @@ const (
 )
 
 // outputFiles holds the paths of optional output files. An empty path disables that output.
-type outputFiles struct{ json, growth string }
+type outputFiles struct{ json, growth, goals string }
 
 func parse(args []string) (p plan, out outputFiles, err error) {
 	flags := flag.NewFlagSet("locks", flag.ContinueOnError)
 	systemNames := flags.String("systems", "", "comma-separated systems to compare (default lockd,etcd); "+
-		"also available: redlock, gateway, nohistory, and earlier, which runs the lockd-earlier binary")
-	trialNames := flags.String("trials", "", "comma-separated trials to run (default all except queue64 and names64)")
+		"also available: limit, redlock, 0.2.0, gateway, nohistory, and earlier, which runs the lockd-earlier binary")
+	trialNames := flags.String("trials", "", "comma-separated trials (default all except memory, queue64 and names64)")
 	quick := flags.Bool("quick", false, "run one small round (about a minute)")
 	big := flags.Bool("big", false, "hold one million locks in the held trial")
 	flags.IntVar(&p.rounds, "rounds", 5, "number of times to repeat each trial")
@@ -118,6 +143,8 @@ func parse(args []string) (p plan, out outputFiles, err error) {
 	flags.StringVar(&out.json, "json", "", "write all results to this file as JSON")
 	flags.StringVar(&out.growth, "growth", "",
 		"measure scalability instead (up to 15 minutes) and write charts to this SVG file")
+	flags.StringVar(&out.goals, "goals", "",
+		"measure the performance goals (about 8 minutes; implies -apart) and write a chart to this SVG file")
 	flags.StringVar(&p.profile.Dir, "profile", "", "write profiles of the lockd nodes and clients to this directory")
 	flags.StringVar(&p.profile.Kind, "profilekind", "cpu", "profile type: cpu, allocs, block, mutex or goroutine")
 	if err := flags.Parse(args); err != nil {
@@ -129,6 +156,9 @@ func parse(args []string) (p plan, out outputFiles, err error) {
 		return p, out, err
 	}
 	p.scale, p.timeout = fullScale, trialTimeout
+	if out.goals != "" {
+		p.scale, p.isolate = goalsScale, true
+	}
 	if *quick {
 		p.scale, p.rounds = quickScale, 1
 	}
@@ -139,8 +169,8 @@ func parse(args []string) (p plan, out outputFiles, err error) {
 	p.scale.Warmup = orDefault(*warmup, p.scale.Warmup)
 	p.scale.Sessions = orDefault(*sessions, p.scale.Sessions)
 	p.scale.Locks = orDefault(*locks, p.scale.Locks)
-	if p.rounds < 1 || p.scale.Window < time.Second || p.scale.Sessions < 1 || p.scale.Locks < 1 {
-		return p, out, errors.New("-rounds, -sessions and -locks must be positive, and -window must be at least 1s")
+	if p.rounds < 1 || p.scale.Window < time.Second || *warmup < 0 || p.scale.Sessions < 1 || p.scale.Locks < 1 {
+		return p, out, errors.New("-rounds, -warmup, -sessions and -locks must be positive, and -window at least 1s")
 	}
 	if err := p.profile.prepare(); err != nil {
 		return p, out, err
@@ -148,7 +178,16 @@ func parse(args []string) (p plan, out outputFiles, err error) {
 	if p.trials, err = parseTrials(*trialNames); err != nil {
 		return p, out, err
 	}
-	p.systems, err = parseSystems(*systemNames)
+	switch {
+	case out.goals == "":
+		p.systems, err = parseSystems(*systemNames)
+		return p, out, err
+	case *systemNames != "":
+		return p, out, errors.New("-goals selects the systems itself; use -trials to measure fewer goals")
+	case *trialNames == "":
+		p.trials = slices.Concat(trials, optionalTrials)
+	}
+	err = p.restrictToGoals()
 	return p, out, err
 }
 
@@ -168,7 +207,7 @@ func parseTrials(names string) ([]trial, error) {
 		return trials, nil
 	}
 	var selected []trial
-	known := slices.Concat(trials, historyTrials)
+	known := slices.Concat(trials, optionalTrials)
 	for name := range strings.SplitSeq(names, ",") {
 		i := slices.IndexFunc(known, func(t trial) bool { return t.name == name })
 		if i < 0 {

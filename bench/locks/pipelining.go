@@ -27,9 +27,10 @@ func sharedTrial(ctx context.Context, _ *cluster, _ scale, j job) (metrics, erro
 func lightTrial(ctx context.Context, _ *cluster, s scale, j job) (_ metrics, err error) {
 	// The heavy clients continue for longer, so that the last samples are also taken under load.
 	const overlap = 500 * time.Millisecond
+	const minWarmup = time.Second // time for the queues to fill
 	heavyJob := j
 	heavyJob.Workload, heavyJob.Clients, heavyJob.Goroutines = "pairs", 10, s.Pipeline
-	heavyJob.Window += overlap
+	heavyJob.Warmup, heavyJob.Window = max(j.Warmup, minWarmup), j.Window+overlap
 	j.Clients, j.Profile = 1, profile{}
 
 	// The idle latency is that of back-to-back pairs. With pauses between the pairs, the CPUs would
@@ -39,7 +40,7 @@ func lightTrial(ctx context.Context, _ *cluster, s scale, j job) (_ metrics, err
 	if err != nil {
 		return nil, fmt.Errorf("measure idle latency: %w", err)
 	}
-	j.Workload = "light"
+	j.Workload, j.Warmup = "light", heavyJob.Warmup
 	light, _, err := startWorker(ctx, j)
 	if err != nil {
 		return nil, err

@@ -56,11 +56,7 @@ func (p plan) run(ctx context.Context, w io.Writer) (all []measurement, err erro
 	}
 	for round := range p.rounds {
 		for _, t := range p.trials {
-			for k := range p.systems {
-				s := p.systems[(k+round)%len(p.systems)]
-				if t.onlySystem != "" && t.onlySystem != s.name {
-					continue
-				}
+			for _, s := range p.systemsFor(t, round) {
 				m := p.measure(ctx, round+1, t, s, prepared[s.name])
 				if ctx.Err() != nil {
 					return all, context.Cause(ctx)
@@ -71,6 +67,20 @@ func (p plan) run(ctx context.Context, w io.Writer) (all []measurement, err erro
 		}
 	}
 	return all, nil
+}
+
+// systemsFor returns the systems that run trial t in the given round, counted from 0. Their order
+// rotates from round to round.
+func (p plan) systemsFor(t trial, round int) []system {
+	selected := slices.DeleteFunc(slices.Clone(p.systems), func(s system) bool {
+		return t.onlySystems != nil && !slices.Contains(t.onlySystems, s.name) ||
+			s.onlyTrial != "" && s.onlyTrial != t.name
+	})
+	if len(selected) == 0 || t.maxRounds > 0 && round >= t.maxRounds {
+		return nil
+	}
+	first := round % len(selected)
+	return slices.Concat(selected[first:], selected[:first])
 }
 
 // measure attempts a trial up to twice, because load on a shared machine can cause a cluster to

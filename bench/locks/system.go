@@ -18,6 +18,9 @@ type system struct {
 	pkg         string // import path of the server's main package
 	module      string // module to build in; empty means the current module
 	executable  string // if set, an executable in PATH to use instead of building
+	commit      string // if set, the git commit to build the server and the client from
+	isBuiltin   bool   // this command contains the server
+	onlyTrial   string // if set, the only trial that the system supports
 	hasGateway  bool   // clients connect to a lockd gateway in front of the nodes
 
 	// args returns the command-line arguments for node i.
@@ -48,7 +51,9 @@ type session interface {
 var systems = []system{lockd, etcd}
 
 // optionalSystems are measured only if they are selected by name.
-var optionalSystems = []system{redlock, lockdViaGateway, lockdOtherBuild, lockdViaLearners, lockdWithoutHistory}
+var optionalSystems = []system{
+	limit, redlock, lockdRelease, lockdViaGateway, lockdOtherBuild, lockdViaLearners, lockdWithoutHistory,
+}
 
 // parseSystems returns the systems in a comma-separated list of names, or the default systems if
 // the list is empty.

@@ -16,7 +16,9 @@ type scale struct {
 	Warmup     time.Duration
 	Window     time.Duration // measurement window under load
 	GCWait     time.Duration `json:"Settle"` // wait after a forced garbage collection
-	IdleWindow time.Duration `json:"Idle"`   // measurement window for idle sessions
+	IdleWarmup time.Duration // wait for the work caused by connecting idle sessions to finish
+	IdleWindow time.Duration `json:"Idle"` // measurement window for idle sessions
+	Recovery   time.Duration // time from a leader kill to the restart of that node
 	Sessions   int           // number of idle sessions
 	Locks      int           // number of held locks
 	Pipeline   int           // requests that each heavy client keeps in flight
@@ -29,10 +31,12 @@ type metrics map[string]float64
 
 // trial measures a group of metrics on a new cluster.
 type trial struct {
-	name       string
-	run        func(ctx context.Context, c *cluster, s scale, j job) (metrics, error)
-	size       int    // number of nodes; 0 means defaultClusterSize
-	onlySystem string // if set, the only system that the trial applies to
+	name        string
+	run         func(ctx context.Context, c *cluster, s scale, j job) (metrics, error)
+	size        int      // number of nodes; 0 means defaultClusterSize
+	onlySystems []string // if set, the only systems that the trial applies to
+	isSlow      bool     // the trial takes long enough that -goals runs it in fewer rounds
+	maxRounds   int      // 0 means no limit
 }
 
 // trials lists the trials in the order in which each round runs them.
@@ -40,16 +44,19 @@ var trials = []trial{
 	{name: "pairs1", run: pairsTrial(1)},
 	{name: "pairs64", run: pairsTrial(64)},
 	{name: "shared256", run: sharedTrial},
-	{name: "light", run: lightTrial},
+	{name: "light", run: lightTrial, isSlow: true},
 	{name: "queue16", run: queueTrial(16)},
 	{name: "queue100", run: queueTrial(100)},
-	{name: "idle", run: idleTrial},
-	{name: "learners", run: learnersTrial, size: defaultClusterSize + numLearners, onlySystem: lockd.name},
-	{name: "connections", run: connectionsTrial, onlySystem: lockdViaGateway.name},
+	{name: "idle", run: idleTrial, isSlow: true},
+	{name: "learners", run: learnersTrial, size: defaultClusterSize + numLearners, onlySystems: []string{lockd.name}},
+	{name: "connections", run: connectionsTrial, onlySystems: []string{lockdViaGateway.name}},
 	{name: "held", run: heldTrial},
-	{name: "leader", run: leaderTrial},
+	{name: "leader", run: leaderTrial, isSlow: true},
 	{name: "holder", run: holderTrial},
 }
+
+// optionalTrials run only if they are selected by name or needed for a goal.
+var optionalTrials = append([]trial{{name: "memory", run: memoryTrial, isSlow: true}}, historyTrials...)
 
 func pairsTrial(clients int) func(context.Context, *cluster, scale, job) (metrics, error) {
 	return func(ctx context.Context, _ *cluster, _ scale, j job) (metrics, error) {
@@ -108,7 +115,7 @@ const idleTTL = 10 * time.Second
 
 func idleTrial(ctx context.Context, _ *cluster, s scale, j job) (metrics, error) {
 	j.Workload, j.Clients, j.TTL = "idle", s.Sessions, idleTTL
-	j.Warmup, j.Window = 4*s.Warmup, s.IdleWindow // let the work caused by connecting finish
+	j.Warmup, j.Window = s.IdleWarmup, s.IdleWindow
 	st, err := runJob(ctx, j)
 	if err != nil {
 		return nil, err
@@ -117,6 +124,37 @@ func idleTrial(ctx context.Context, _ *cluster, s scale, j job) (metrics, error)
 		"idle":      st.ServerCPU.Seconds() / st.Window.Seconds() * 100,
 		"idle-lost": float64(st.LostSessions),
 	}, nil
+}
+
+// memoryTrial measures the memory used per held lock.
+func memoryTrial(ctx context.Context, _ *cluster, s scale, j job) (metrics, error) {
+	holders, st, err := startWorker(ctx, holdJob(s, j))
+	if err != nil {
+		return nil, err
+	}
+	return memoryMetrics(st), holders.kill()
+}
+
+func holdJob(s scale, j job) job {
+	j.Workload, j.Clients, j.Locks, j.TTL, j.Warmup = "hold", 64, s.Locks, 5*time.Minute, s.GCWait
+	return j
+}
+
+// memoryMetrics returns the median over the nodes of the memory growth per lock, and of the total
+// memory. The total reveals memory that a system allocates in advance.
+func memoryMetrics(st stats) metrics {
+	median := func(bytes []int64) float64 {
+		var values []float64
+		for _, n := range bytes {
+			values = append(values, float64(n))
+		}
+		return rig.Median(values)
+	}
+	m := metrics{"bytes": median(st.RSSGrowth) / float64(st.HeldLocks)}
+	if st.RSS != nil {
+		m["rss"] = median(st.RSS) / (1 << 20)
+	}
+	return m
 }
 
 // heldTrial measures the memory used per held lock, and then the time to restart the cluster after
@@ -134,17 +172,13 @@ func measureHeld(
 	j job,
 	beforeRestart func(metrics) error,
 ) (_ metrics, err error) {
-	j.Workload, j.Clients, j.Locks, j.TTL, j.Warmup = "hold", 64, s.Locks, 5*time.Minute, s.GCWait
+	j = holdJob(s, j)
 	holders, st, err := startWorker(ctx, j)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, holders.kill()) }()
-	var bytes []float64
-	for _, n := range st.RSSGrowth {
-		bytes = append(bytes, float64(n)/float64(st.HeldLocks))
-	}
-	m := metrics{"bytes": rig.Median(bytes)}
+	m := memoryMetrics(st)
 	if err := beforeRestart(m); err != nil {
 		return nil, err
 	}
@@ -170,7 +204,7 @@ func measureHeld(
 
 // leaderTrial repeatedly kills the leader while clients acquire locks at a fixed rate.
 func leaderTrial(ctx context.Context, c *cluster, s scale, j job) (_ metrics, err error) {
-	const killDelay, recoveryTime = 700 * time.Millisecond, 4 * time.Second
+	const killDelay = 700 * time.Millisecond
 	j.Workload, j.Clients = "open-loop", 8
 	clients, _, err := startWorker(ctx, j)
 	if err != nil {
@@ -190,7 +224,7 @@ func leaderTrial(ctx context.Context, c *cluster, s scale, j job) (_ metrics, er
 		if err := killNodes(leader); err != nil {
 			return nil, err
 		}
-		if err := rig.Sleep(ctx, recoveryTime); err != nil {
+		if err := rig.Sleep(ctx, s.Recovery); err != nil {
 			return nil, err
 		}
 		if err := c.start(ctx); err != nil {

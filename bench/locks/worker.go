@@ -50,6 +50,7 @@ type stats struct {
 	Attempts        []attempt
 	LostSessions    int
 	HeldLocks       int
+	RSS             []int64 // each server's RSS with the locks held, in bytes
 	RSSGrowth       []int64 // increase in each server's RSS, in bytes
 }
 

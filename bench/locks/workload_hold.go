@@ -37,7 +37,7 @@ func runHold(ctx context.Context, j job, ready func(stats) error, stop <-chan st
 	if err := j.Profile.fetchHeaps(ctx, j.Pprof); err != nil {
 		return st, err
 	}
-	st.HeldLocks = j.Locks
+	st.HeldLocks, st.RSS = j.Locks, after
 	for i := range after {
 		st.RSSGrowth = append(st.RSSGrowth, after[i]-before[i])
 	}

@@ -17,6 +17,15 @@ type Binary struct {
 	Module string
 }
 
+// ModuleDir returns the source directory of a module that the current module requires.
+func ModuleDir(ctx context.Context, module string) (string, error) {
+	out, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}", module).Output()
+	if err != nil {
+		return "", fmt.Errorf("find %s: %w", module, err)
+	}
+	return strings.TrimSpace(string(out)), nil
+}
+
 // Build compiles the binaries into dir and returns their paths, keyed by name.
 func Build(ctx context.Context, dir string, binaries ...Binary) (map[string]string, error) {
 	dir, err := filepath.Abs(dir)
@@ -31,11 +40,9 @@ func Build(ctx context.Context, dir string, binaries ...Binary) (map[string]stri
 		paths[p.Name] = filepath.Join(dir, p.Name)
 		moduleDir := ""
 		if p.Module != "" {
-			out, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}", p.Module).Output()
-			if err != nil {
-				return nil, fmt.Errorf("find %s: %w", p.Module, err)
+			if moduleDir, err = ModuleDir(ctx, p.Module); err != nil {
+				return nil, err
 			}
-			moduleDir = strings.TrimSpace(string(out))
 		}
 		cmd := exec.CommandContext(ctx, "go", "build", "-o", paths[p.Name], p.Package)
 		cmd.Dir = moduleDir

@@ -1,0 +1,98 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// goal is a target for the ratio of one of lockd's metrics to a reference.
+type goal struct {
+	scenario       string
+	trial          string
+	key            string // key in metrics
+	unit           string
+	digits         int
+	reference      string // name of the reference system
+	referenceKey   string // if set, the reference's key in metrics, which otherwise equals key
+	higherIsBetter bool
+	target         float64 // ratio that meets the goal; 0 means that the ratio is only reported
+}
+
+// goals returns the performance goals in the order of the report.
+func goals(s scale) []goal {
+	rate := func(scenario, trial, key string, reference system, target float64) goal {
+		return goal{
+			scenario: scenario, trial: trial, key: key, unit: "pairs/s",
+			reference: reference.name, higherIsBetter: true, target: target,
+		}
+	}
+	noRegression := func(scenario, trial, key string) goal {
+		return goal{
+			scenario: scenario, trial: trial, key: key, unit: "ms", digits: 1, reference: lockdRelease.name, target: 1,
+		}
+	}
+	return []goal{
+		rate("1 client", "pairs1", "rate1", limit, 0.75),
+		rate("1 client", "pairs1", "rate1", redlock, 1.25),
+		rate("64 clients", "pairs64", "rate64", redlock, 3),
+		rate("256 goroutines on one client", "shared256", "shared-rate", redlock, 8),
+		{
+			scenario: "16 waiters for one lock", trial: "queue16", key: "hand-overs16", unit: "handovers/s",
+			reference: etcd.name, higherIsBetter: true, target: 14,
+		},
+		{
+			scenario: fmt.Sprintf("Server CPU, %s idle sessions", formatNumber(float64(s.Sessions), 0)),
+			trial:    "idle", key: "idle", unit: "% of one CPU", digits: 1, reference: etcd.name, target: 0.12,
+		},
+		{
+			scenario: fmt.Sprintf("Memory per lock, %s locks", formatNumber(float64(s.Locks), 0)),
+			trial:    "memory", key: "bytes", unit: "bytes", reference: etcd.name, target: 0.8,
+		},
+		{
+			scenario: "Light client under load, p50", trial: "light", key: "light-p50", unit: "ms", digits: 2,
+			reference: lockd.name, referenceKey: "light-idle", target: 10,
+		},
+		rate("Heavy clients that cause this load", "light", "heavy-rate", lockdRelease, 0),
+		noRegression("1 client, p99", "pairs1", "p99-1"),
+		noRegression("64 clients, p99", "pairs64", "p99-64"),
+		noRegression("Failover after a leader is killed", "leader", "leader"),
+	}
+}
+
+// goalsScale is fullScale with shorter windows, so that all goals can be measured in one run.
+var goalsScale = func() scale {
+	s := fullScale
+	s.Warmup, s.Window, s.Recovery = 500*time.Millisecond, 2*time.Second, time.Second
+	return s
+}()
+
+// restrictToGoals removes the trials that no goal needs. Each remaining trial runs only on lockd
+// and on the references of its goals.
+func (p *plan) restrictToGoals() error {
+	const maxSlowRounds = 3
+	var needed []trial
+	var systemNames []string
+	for _, t := range p.trials {
+		t.onlySystems = nil
+		for _, g := range goals(p.scale) {
+			if g.trial == t.name {
+				t.onlySystems = append(t.onlySystems, lockd.name, g.reference)
+			}
+		}
+		if t.isSlow {
+			t.maxRounds = maxSlowRounds
+		}
+		if t.onlySystems != nil {
+			needed, systemNames = append(needed, t), append(systemNames, t.onlySystems...)
+		}
+	}
+	if needed == nil {
+		return errors.New("none of the selected trials has a goal")
+	}
+	p.trials = needed
+	p.systems = slices.DeleteFunc(slices.Concat(systems, optionalSystems),
+		func(s system) bool { return !slices.Contains(systemNames, s.name) })
+	return nil
+}

@@ -1,0 +1,173 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// series returns one measurement per value. A value of 0 stands for a failed trial.
+func series(trial string, s system, key string, values ...float64) (all []measurement) {
+	for i, v := range values {
+		m := measurement{Round: i + 1, Trial: trial, System: s.name, Metrics: metrics{key: v}}
+		if v == 0 {
+			m.Metrics, m.Errors = nil, []string{"no leader"}
+		}
+		all = append(all, m)
+	}
+	return all
+}
+
+func TestGoalsTable(t *testing.T) {
+	for _, c := range []struct {
+		name         string
+		measurements []measurement
+		want         []string
+	}{
+		{
+			"uses the median of the ratios, not the ratio of the medians",
+			slices.Concat(
+				series("shared256", lockd, "shared-rate", 9000, 70_000, 20_000),
+				series("shared256", redlock, "shared-rate", 1000, 7000, 5000)),
+			[]string{"(pairs/s) | 20,000 | Redlock: 5,000 | 9.00 (4.00 to 10.0) | ≥ 8 | yes (2/3) |"},
+		},
+		{
+			"skips a round in which either system failed",
+			slices.Concat(
+				series("queue16", lockd, "hand-overs16", 0, 9000, 1300),
+				series("queue16", etcd, "hand-overs16", 1, 0, 100)),
+			[]string{
+				"| 1,300 | etcd: 100 | 13.0 (13.0 to 13.0) | ≥ 14 | no (0/1) |",
+				"round 2, trial queue16 on etcd failed: no leader",
+			},
+		},
+		{
+			"treats the target of a cost as an inclusive maximum",
+			slices.Concat(
+				series("memory", lockd, "bytes", 800, 900, 100),
+				series("memory", etcd, "bytes", 1e3, 1e3, 1e3)),
+			[]string{"100,000 locks (bytes) | 800 | etcd: 1,000 | 0.800 (0.100 to 0.900) | ≤ 0.8 | yes (2/3) |"},
+		},
+		{
+			"compares the light client with its own idle latency",
+			[]measurement{
+				{1, "light", lockd.name, metrics{"light-p50": 150, "light-idle": 1.25, "heavy-rate": 30}, nil},
+				{1, "light", lockdRelease.name, metrics{"light-p50": 1, "light-idle": 1, "heavy-rate": 20}, nil},
+			},
+			[]string{
+				"| 150.00 | idle cluster: 1.25 | 120 (120 to 120) | ≤ 10 | no (0/1) |",
+				"| 30 | lockd 0.2.0: 20 | 1.50 (1.50 to 1.50) | - | - |",
+			},
+		},
+		{
+			"keeps the row of a trial that always failed",
+			series("leader", lockd, "leader", 0),
+			[]string{"| - | lockd 0.2.0 | - | ≤ 1 | not measured |"},
+		},
+		{
+			"reports lost sessions",
+			series("idle", etcd, "idle-lost", 7),
+			[]string{"round 1, trial idle on etcd lost 7 sessions or requests"},
+		},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			var table strings.Builder
+			report{Rounds: 3, Scale: goalsScale, Measurements: c.measurements}.printGoals(&table)
+			for _, want := range c.want {
+				if !strings.Contains(table.String(), want) {
+					t.Errorf("report does not contain %q:\n%s", want, &table)
+				}
+			}
+			if strings.Contains(table.String(), "64 clients") {
+				t.Errorf("report contains a trial that was not run:\n%s", &table)
+			}
+		})
+	}
+}
+
+func TestGoalsChartOmitsUnmeasuredGoals(t *testing.T) {
+	r := report{Rounds: 1, Measurements: slices.Concat(
+		series("pairs1", lockd, "rate1", 800), series("pairs1", limit, "rate1", 1000),
+		series("pairs1", redlock, "rate1", 800))}
+	file := filepath.Join(t.TempDir(), "goals.svg")
+	if err := r.writeGoalsChart(file); err != nil {
+		t.Fatal(err)
+	}
+	svg, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for text, want := range map[string]bool{"0.800, goal ≥ 0.75: met": true, "≥ 1.25: missed": true, "p99": false} {
+		if got := strings.Contains(string(svg), text); got != want {
+			t.Errorf("chart contains %q: got %v, want %v", text, got, want)
+		}
+	}
+}
+
+func TestGoalsRunOnlyTheSystemsThatTheyNeed(t *testing.T) {
+	p, _, err := parse([]string{"-goals", "unused"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for round, want := range map[int]string{
+		0: "pairs1: lockd limit redlock 0.2.0; pairs64: lockd redlock 0.2.0; shared256: lockd redlock; " +
+			"light: lockd 0.2.0; queue16: lockd etcd; idle: lockd etcd; leader: lockd 0.2.0; memory: lockd etcd; ",
+		3: "pairs1: 0.2.0 lockd limit redlock; pairs64: lockd redlock 0.2.0; shared256: redlock lockd; " +
+			"light: ; queue16: etcd lockd; idle: ; leader: ; memory: ; ",
+	} {
+		var got strings.Builder
+		for _, trial := range p.trials {
+			var names []string
+			for _, s := range p.systemsFor(trial, round) {
+				names = append(names, s.name)
+			}
+			fmt.Fprintf(&got, "%s: %s; ", trial.name, strings.Join(names, " "))
+		}
+		if got.String() != want {
+			t.Errorf("round %d:\ngot  %s\nwant %s", round, &got, want)
+		}
+	}
+	if !p.isolate {
+		t.Error("-goals does not imply -apart")
+	}
+}
+
+func TestPipeliningTrialsReportTheMetricsOfTheirGoals(t *testing.T) {
+	selected, err := parseTrials("shared256,light,memory")
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := plan{
+		systems: []system{lockd, limit}, // limit supports none of the trials
+		trials:  selected,
+		rounds:  1,
+		timeout: time.Minute,
+		dir:     diskDir(t),
+		scale:   scale{Warmup: 50 * time.Millisecond, Window: 500 * time.Millisecond, Pipeline: 4, Locks: 200},
+	}
+	all, err := p.run(t.Context(), io.Discard)
+	if err != nil || len(all) != len(selected) {
+		t.Fatalf("got %v, %v; want one measurement per trial", all, err)
+	}
+	for _, m := range all {
+		for _, g := range goals(p.scale) {
+			if _, ok := m.Metrics[g.key]; g.trial == m.Trial && (!ok || len(m.Errors) > 0) {
+				t.Errorf("no result for %s: %v", g.key, m)
+			}
+		}
+	}
+}
+
+func TestMissingCommitSuggestsAFullClone(t *testing.T) {
+	s := lockdRelease
+	s.commit = strings.Repeat("1", 40)
+	_, err := buildCommit(t.Context(), s, t.TempDir(), binaries{})
+	if err == nil || !strings.Contains(err.Error(), "git fetch --unshallow") {
+		t.Errorf("got error %v, want a hint about shallow clones", err)
+	}
+}
