@@ -88,6 +88,7 @@ func (s *Stream) tryFlush() {
 		if batch = s.nextBatch(batch); len(batch) == 0 {
 			return
 		}
+		s.updateWriteDeadline(false)
 		n, err := s.nonblockingWriter.TryWrite(batch)
 		if err != nil {
 			s.failWrite(err)
@@ -127,28 +128,16 @@ func (s *Stream) flush() {
 // writeBatch writes a batch in chunks, so that a slow but steady reader does not time out.
 func (s *Stream) writeBatch(batch []byte) error {
 	for len(batch) > 0 {
+		s.updateWriteDeadline(true)
 		n := min(len(batch), chunkSize)
 		if _, err := s.netConn.Write(batch[:n]); err != nil {
 			return err
 		}
-		if batch = batch[n:]; len(batch) > 0 {
-			s.recordProgress()
+		if batch = batch[n:]; len(batch) > 0 && s.budget != nil {
+			s.budget.recordProgress(s)
 		}
 	}
 	return nil
-}
-
-// recordProgress notes that the peer is reading, and extends the write deadline.
-func (s *Stream) recordProgress() {
-	if s.budget != nil {
-		s.budget.recordProgress(s)
-	}
-	s.mu.Lock()
-	deadline := s.nextDeadlineLocked()
-	s.mu.Unlock()
-	if !deadline.IsZero() {
-		_ = s.netConn.SetWriteDeadline(deadline) // on error, the write fails too
-	}
 }
 
 // failWrite closes the stream after a write error.
@@ -161,22 +150,19 @@ func (s *Stream) failWrite(err error) {
 	s.closeLocked()
 }
 
-// nextBatch recycles the previous batch, and returns the next one with the write deadline set. An
-// empty result means that the caller is no longer the stream's writer.
+// nextBatch recycles the previous batch, and returns the next one. An empty result means that the
+// caller is no longer the stream's writer.
 func (s *Stream) nextBatch(previous []byte) []byte {
-	batch, deadline, finished := s.dequeue(previous)
+	batch, finished := s.dequeue(previous)
 	if finished {
 		s.finishShutdown()
-	}
-	if !deadline.IsZero() {
-		_ = s.netConn.SetWriteDeadline(deadline) // on error, the write fails too
 	}
 	return batch
 }
 
-// dequeue is the part of nextBatch that holds the mutex. The deadline is zero if it needs no
-// update, and finished is true once the Goodbye has been written.
-func (s *Stream) dequeue(previous []byte) (batch []byte, deadline time.Time, finished bool) {
+// dequeue is the part of nextBatch that holds the mutex. The result finished is true once the
+// Goodbye has been written.
+func (s *Stream) dequeue(previous []byte) (batch []byte, finished bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	defer s.updateBudgetLocked()
@@ -196,13 +182,13 @@ func (s *Stream) dequeue(previous []byte) (batch []byte, deadline time.Time, fin
 		s.notifyWritableLocked()
 		finished = s.closing && !s.closed
 		s.writing = finished
-		return nil, deadline, finished
+		return nil, finished
 	}
 	s.writingBytes = len(batch)
 	if s.unwrittenLocked() < highWaterBytes {
 		s.notifyWritableLocked()
 	}
-	return batch, s.nextDeadlineLocked(), false
+	return batch, false
 }
 
 // fillLocked queues the output of the fill callback. It releases the mutex during the call.
@@ -271,17 +257,25 @@ func framePrefixLen(b []byte, limit int) int {
 	return n
 }
 
-// nextDeadlineLocked returns the write deadline to set, or zero if the current deadline is late
-// enough. Setting a deadline costs more than sending a message, so the timeout is extended by 25%,
-// which lets one deadline cover several writes.
-func (s *Stream) nextDeadlineLocked() time.Time {
-	if s.closing {
-		return s.closeDeadline
+// updateWriteDeadline sets the deadline for the next write, if it has to change.
+//
+// Setting a deadline costs more than sending a message. A write that cannot block therefore has no
+// deadline. For other writes, the timeout is extended by 25%, which lets one deadline cover several
+// writes.
+func (s *Stream) updateWriteDeadline(mayBlock bool) {
+	s.mu.Lock()
+	previous := s.writeDeadline
+	switch {
+	case s.closing:
+		s.writeDeadline = s.closeDeadline
+	case !mayBlock:
+		s.writeDeadline = time.Time{}
+	case time.Until(previous) < s.limits.WriteTimeout:
+		s.writeDeadline = time.Now().Add(s.limits.WriteTimeout * 5 / 4)
 	}
-	now := time.Now()
-	if s.writeDeadline.Sub(now) >= s.limits.WriteTimeout {
-		return time.Time{}
+	deadline := s.writeDeadline
+	s.mu.Unlock()
+	if !deadline.Equal(previous) {
+		_ = s.netConn.SetWriteDeadline(deadline) // on error, the write fails too
 	}
-	s.writeDeadline = now.Add(s.limits.WriteTimeout * 5 / 4)
-	return s.writeDeadline
 }
