@@ -26,6 +26,7 @@ var ErrFraming = errors.New("wire: framing error")
 type Reader struct {
 	src        io.Reader
 	limit      int
+	readAhead  int // see SetReadAhead
 	buf        []byte
 	start, end int   // buf[start:end] is the unconsumed data
 	needed     int   // see Needed
@@ -41,6 +42,10 @@ func NewReader(src io.Reader, limit int) *Reader {
 
 // SetLimit sets the maximum size of subsequent frames.
 func (r *Reader) SetLimit(limit int) { r.limit = min(limit, MaxFrameSize) }
+
+// SetReadAhead lets the buffer grow to size bytes while reads keep filling it, so that a busy stream
+// needs fewer reads. By default, the buffer grows only to fit a single frame.
+func (r *Reader) SetReadAhead(size int) { r.readAhead = size }
 
 // Buffered returns the number of bytes that have been received but not consumed.
 func (r *Reader) Buffered() int { return r.end - r.start }
@@ -126,19 +131,20 @@ func (r *Reader) fill(n int) error {
 	return nil
 }
 
-// grow ensures that the buffer has free space. It moves unconsumed data to the front if possible,
-// and otherwise doubles the buffer, up to n bytes.
+// grow ensures that the buffer has free space. A full buffer doubles, up to n bytes or the
+// read-ahead size. Beyond the read-ahead size, it grows only if it contains no consumed data.
 func (r *Reader) grow(n int) {
-	switch {
-	case r.end < len(r.buf):
-	case r.start > 0:
-		r.end = copy(r.buf, r.buf[r.start:r.end])
-		r.start = 0
-	default:
-		grown := make([]byte, max(min(2*len(r.buf), n), minBufferSize))
-		r.end = copy(grown, r.buf[:r.end])
-		r.buf = grown
+	if r.end < len(r.buf) {
+		return
 	}
+	unconsumed := r.buf[r.start:r.end]
+	switch {
+	case len(r.buf) < r.readAhead:
+		r.buf = make([]byte, max(min(2*len(r.buf), r.readAhead), minBufferSize))
+	case r.start == 0:
+		r.buf = make([]byte, max(min(2*len(r.buf), n), minBufferSize))
+	}
+	r.start, r.end = 0, copy(r.buf, unconsumed)
 }
 
 // consume discards size bytes, and frees the buffer if it is large and empty.

@@ -417,3 +417,37 @@ func TestDurationsAreNanoseconds(t *testing.T) {
 		t.Errorf("encode 1ms: got %s, want 91ce000f4240", got)
 	}
 }
+
+// TestReadAhead checks that a Reader with a read-ahead size reads a backlog of small frames in
+// large pieces, and never exceeds that size.
+func TestReadAhead(t *testing.T) {
+	const frames, readAhead = 5000, 8 << 10
+	var stream []byte
+	for id := range uint64(frames) {
+		stream = append(stream, encodeFrame(t, &wire.Reply{ID: id})...)
+	}
+	src := &countingReader{src: bytes.NewReader(stream)}
+	r := wire.NewReader(src, wire.MaxFrameSize)
+	r.SetReadAhead(readAhead)
+	for id := range uint64(frames) {
+		m, err := r.Read()
+		if reply, ok := m.(*wire.Reply); !ok || reply.ID != id {
+			t.Fatalf("Read = %+v, %v, want reply %d", m, err, id)
+		}
+	}
+	if want := len(stream)/readAhead + 6; src.reads > want || src.largest > readAhead {
+		t.Errorf("got %d reads of up to %d bytes, want at most %d of up to %d", src.reads, src.largest, want, readAhead)
+	}
+}
+
+// A countingReader records the number of reads and the size of the largest buffer.
+type countingReader struct {
+	src            io.Reader
+	reads, largest int
+}
+
+func (r *countingReader) Read(b []byte) (int, error) {
+	r.reads++
+	r.largest = max(r.largest, len(b))
+	return r.src.Read(b)
+}
