@@ -157,12 +157,13 @@ func validateName(name string) error {
 }
 
 // acquireWithOwner sends the request with the given owner ID and waits for its outcome. The owner
-// ID distinguishes callers within a session.
-func (c *Client) acquireWithOwner(ctx context.Context, req *acquireRequest, owner uint64) result {
+// ID distinguishes callers within a session. The driver keeps and modifies req.msg, so the caller
+// must not use it again.
+func (c *Client) acquireWithOwner(ctx context.Context, req *acquireRequest, owner uint64) *result {
 	callerCtx := ctx
 	ctx, span := c.telemetry.startWait(ctx, req)
-	start := time.Now()
-	msg := req.msg
+	start := c.clock.monotonic()
+	msg := &req.msg
 	msg.Owner, msg.Trace = owner, encodeTrace(ctx)
 	if token, held := TokenFrom(ctx); held {
 		msg.Parent = token
@@ -174,7 +175,7 @@ func (c *Client) acquireWithOwner(ctx context.Context, req *acquireRequest, owne
 		msg.Metadata = c.callerMetadata(ctx, req.session.cfg.Identity, msg.Trace)
 	}
 	call := newCall(req.op, msg.Names[0])
-	call.callerCtx, call.acquire, call.hooks = callerCtx, &msg, req.hooks
+	call.callerCtx, call.acquire, call.hooks = callerCtx, msg, req.hooks
 	op := clientcore.Op{Kind: clientcore.OpAcquire, Body: call, Lease: isLease, Retained: req.hasMinHold && !isLease}
 	switch msg.Wait {
 	case 0:
@@ -187,7 +188,7 @@ func (c *Client) acquireWithOwner(ctx context.Context, req *acquireRequest, owne
 	r := req.session.do(ctx, call, op)
 	r.waitTrace = msg.Trace
 	stopObserving()
-	c.telemetry.endWait(ctx, span, req, time.Since(start), r)
+	c.telemetry.endWait(ctx, span, req, c.clock.monotonic()-start, r)
 	return r
 }
 

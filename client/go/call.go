@@ -61,8 +61,8 @@ type pendingCall struct {
 
 // A result is the outcome of a pendingCall.
 type result struct {
-	lock    *Lock // nil for a lease
-	outcome wire.Outcome
+	lock    *Lock         // nil for a lease
+	outcome *wire.Outcome // set for a grant or an update of keys
 
 	// firstSent is the client time at which a lease request was first sent.
 	firstSent time.Duration
@@ -115,15 +115,15 @@ func (c *pendingCall) wait(ctx context.Context) bool {
 }
 
 // do starts a call and waits for its result; see await.
-func (s *Session) do(ctx context.Context, call *pendingCall, op clientcore.Op) result {
+func (s *Session) do(ctx context.Context, call *pendingCall, op clientcore.Op) *result {
 	if err := context.Cause(ctx); err != nil {
 		call.fail(&Error{Known: true, Err: err})
-		return call.result
+		return &call.result
 	}
 	now, ok := s.driver.beginStep()
 	if !ok {
 		call.fail(asError(s.endReason()))
-		return call.result
+		return &call.result
 	}
 	s.driver.startCall(now, call, op)
 	s.driver.endStep(now)
@@ -132,13 +132,13 @@ func (s *Session) do(ctx context.Context, call *pendingCall, op clientcore.Op) r
 
 // await waits for the result of a call. If ctx is canceled first, it cancels the call. A result
 // that arrives before the cancellation takes effect is still returned.
-func (s *Session) await(ctx context.Context, call *pendingCall) result {
+func (s *Session) await(ctx context.Context, call *pendingCall) *result {
 	if !call.wait(ctx) {
 		cause := context.Cause(ctx)
 		s.driver.step(func(d *driver, now time.Duration) { d.cancelCall(now, call, cause) })
 		<-call.done // a driver that has stopped has already finished the call
 	}
-	return call.result
+	return &call.result
 }
 
 // asError returns the *Error in err's chain, or wraps err in a new one.

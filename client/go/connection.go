@@ -173,7 +173,9 @@ func (d *driver) send(now time.Duration, connID clientcore.ConnID, msg clientcor
 		d.recordAttempt(now, r)
 	}
 	err := sc.link.out.put(d.toWire(msg, id))
-	d.linksToFlush[connID] = sc.link
+	// If other requests are in flight, more are likely to follow and can share the write. Requests
+	// that wait in a lock's queue do not count.
+	d.flushes[connID] = pendingFlush{queue: sc.link.out, batch: len(sc.pending) > 0}
 	if err != nil {
 		if formatErr, ok := errors.AsType[*wire.FormatError](err); ok {
 			d.rejectUnencodable(connID, msg, formatErr)
@@ -208,11 +210,9 @@ func (d *driver) recordAttempt(now time.Duration, r clientcore.Request) {
 // rejectUnencodable fails a request that cannot be encoded.
 func (d *driver) rejectUnencodable(connID clientcore.ConnID, msg clientcore.Message, err *wire.FormatError) {
 	e := &Error{Code: uint16(wire.Invalid), Known: true, Err: wrapBoth(ErrInvalid, err)}
-	if response := coreResponse(msg, clientcore.Rejected, e, &wire.Reply{}, 0); response != nil {
-		d.deferredSteps = append(d.deferredSteps, func(d *driver, now time.Duration) {
-			d.core.Receive(now, connID, response)
-		})
-	}
+	d.deferredSteps = append(d.deferredSteps, func(d *driver, now time.Duration) {
+		d.respond(now, connID, msg, clientcore.Rejected, e, &wire.Reply{}, 0)
+	})
 }
 
 // receive handles a message from a node.
@@ -223,16 +223,19 @@ func (d *driver) receive(now time.Duration, sc *sessionConn, l *link, m wire.Mes
 	if l.reader.LegacyOutcome() {
 		d.rejectIgnoredOptions(now, sc, m)
 	}
-	if n, ok := m.(*wire.Nodes); ok {
-		d.c.dir.updateNodes(l, n)
-		d.scheduleLeaderMigration(now, sc, n)
-		d.core.Receive(now, sc.id, clientcore.LeaderStatus{IsLeader: n.Leader == l.welcome.Node})
-	} else if msg := d.fromWire(sc, m); msg != nil {
-		if a, ok := msg.(clientcore.OpenResponse); ok && a.Code == clientcore.Rejected {
-			d.rejection = callError(clientcore.Rejected, a.Body)
-			d.s.unusable.Store(true) // must be visible before the callers get the error
+	switch m := m.(type) {
+	case *wire.Reply:
+		d.handleReply(now, sc, m)
+	case *wire.Failure:
+		d.handleFailure(now, sc, m)
+	case *wire.Nodes:
+		d.c.dir.updateNodes(l, m)
+		d.scheduleLeaderMigration(now, sc, m)
+		d.core.Receive(now, sc.id, clientcore.LeaderStatus{IsLeader: m.Leader == l.welcome.Node})
+	default:
+		if msg := d.fromWire(sc, m); msg != nil {
+			d.core.Receive(now, sc.id, msg)
 		}
-		d.core.Receive(now, sc.id, msg)
 	}
 	if sc.migrateAt > 0 && now >= sc.migrateAt {
 		sc.migrateAt = 0
@@ -296,8 +299,34 @@ func (d *driver) scheduleLeaderMigration(now time.Duration, sc *sessionConn, n *
 	}
 }
 
-// fromWire converts a node's message for the core. It returns nil if the core does not need the
-// message.
+func (d *driver) handleReply(now time.Duration, sc *sessionConn, m *wire.Reply) {
+	request := sc.pending[m.ID]
+	delete(sc.pending, m.ID)
+	code, body := translateOutcome(&m.Outcome, sc.link.endpoint)
+	if m.Outcome.Code == wire.Queued {
+		notifyQueued(request, m.Outcome.WaitersAhead)
+	}
+	d.respond(now, sc.id, request, code, body, m, 0)
+}
+
+func (d *driver) handleFailure(now time.Duration, sc *sessionConn, m *wire.Failure) {
+	request := sc.pending[m.ID]
+	delete(sc.pending, m.ID)
+	code, err := translateFailure(request, m, sc.link.endpoint)
+	recordLastError(request, err)
+	code = d.resolveFailure(request, code, err)
+	if _, ok := request.(clientcore.OpenRequest); ok {
+		d.connectErr = err // reported to callers that time out before the session opens
+		if err.isClusterFull() {
+			d.deferredSteps = append(d.deferredSteps,
+				func(d *driver, now time.Duration) { d.handleConnectError(now, math.MaxUint64, err, err) })
+		}
+	}
+	d.respond(now, sc.id, request, code, err, &wire.Reply{}, m.RetryAfter)
+}
+
+// fromWire converts an event or a keepalive response for the core. It returns nil if the core does
+// not need the message.
 func (d *driver) fromWire(sc *sessionConn, m wire.Message) clientcore.Message {
 	switch m := m.(type) {
 	case *wire.KeepAliveResponse:
@@ -308,26 +337,6 @@ func (d *driver) fromWire(sc *sessionConn, m wire.Message) clientcore.Message {
 			ClusterTime: m.Clock,
 			Cycle:       m.Cycle,
 		}
-	case *wire.Reply:
-		request := sc.pending[m.ID]
-		delete(sc.pending, m.ID)
-		code, body := translateOutcome(&m.Outcome, sc.link.endpoint)
-		d.notifyQueued(request, &m.Outcome)
-		return coreResponse(request, code, body, m, 0)
-	case *wire.Failure:
-		request := sc.pending[m.ID]
-		delete(sc.pending, m.ID)
-		code, err := translateFailure(request, m, sc.link.endpoint)
-		recordLastError(request, err)
-		code = d.resolveFailure(request, code, err)
-		if _, ok := request.(clientcore.OpenRequest); ok {
-			d.connectErr = err // reported to callers that time out before the session opens
-			if err.isClusterFull() {
-				d.deferredSteps = append(d.deferredSteps,
-					func(d *driver, now time.Duration) { d.handleConnectError(now, math.MaxUint64, err, err) })
-			}
-		}
-		return coreResponse(request, code, err, &wire.Reply{}, m.RetryAfter)
 	case *wire.WaitOver:
 		code, body := translateOutcome(&m.Outcome, sc.link.endpoint)
 		return clientcore.Response{
@@ -388,16 +397,16 @@ func (d *driver) resolveFailure(request clientcore.Message, code clientcore.Code
 	return clientcore.Retry
 }
 
-// notifyQueued passes the queue position to the caller if the outcome is Queued.
-func (d *driver) notifyQueued(request clientcore.Message, out *wire.Outcome) {
+// notifyQueued passes the queue position of a request to its caller.
+func notifyQueued(request clientcore.Message, ahead uint64) {
 	r, ok := request.(clientcore.Request)
-	if !ok || out.Code != wire.Queued {
+	if !ok {
 		return
 	}
 	call := requestCall(r)
 	call.wasQueued, call.lastErr = true, nil
 	select {
-	case call.queued <- out.WaitersAhead:
+	case call.queued <- ahead:
 	default:
 	}
 }

@@ -32,11 +32,11 @@ type driver struct {
 	c        *Client
 	metadata []byte // encoded session metadata
 
-	mu           sync.Mutex // guards the fields below
-	core         *clientcore.Core
-	stopped      bool             // no more steps can run
-	instance     *sessionInstance // current session instance
-	linksToFlush [2]*link         // links to flush at the end of this step
+	mu       sync.Mutex // guards the fields below
+	core     *clientcore.Core
+	stopped  bool             // no more steps can run
+	instance *sessionInstance // current session instance
+	flushes  [2]pendingFlush  // connections to flush at the end of this step
 
 	calls       map[clientcore.CallID]*pendingCall
 	holds       map[clientcore.CallID]*Lock
@@ -67,6 +67,12 @@ type driver struct {
 	closing          bool
 	closed           bool       // the core has shut down
 	deferredSteps    []stepFunc // run before the current step ends
+}
+
+// A pendingFlush is a call to sendQueue.flush that must wait until the driver's mutex is unlocked.
+type pendingFlush struct {
+	queue *sendQueue // nil if there is nothing to flush
+	batch bool
 }
 
 // newDriver returns the driver for s. If the session configuration is invalid, it returns a stopped
@@ -149,12 +155,12 @@ func (d *driver) endStep(now time.Duration) {
 	if d.closed {
 		d.shutdown()
 	}
-	links, batch := d.linksToFlush, len(d.calls) > 1
-	d.linksToFlush = [2]*link{}
+	flushes := d.flushes
+	d.flushes = [2]pendingFlush{}
 	d.mu.Unlock()
-	for _, l := range links {
-		if l != nil {
-			l.out.flush(batch)
+	for _, f := range flushes {
+		if f.queue != nil {
+			f.queue.flush(f.batch)
 		}
 	}
 }
@@ -395,7 +401,7 @@ func (d *driver) handleAcquired(now time.Duration, e clientcore.Acquired) {
 		default:
 			d.c.unclaimedLeases.add(unclaimedLease{ref: ref, ttl: call.acquire.LeaseTTL})
 		}
-		call.finish(result{outcome: *out, firstSent: call.firstSent, wasQueued: call.wasQueued})
+		call.finish(result{outcome: out, firstSent: call.firstSent, wasQueued: call.wasQueued})
 		return
 	}
 	if countIgnored {
@@ -409,11 +415,11 @@ func (d *driver) handleAcquired(now time.Duration, e clientcore.Acquired) {
 	d.holds[e.Call] = l
 	if e.Revoked { // the caller must not see the lock before the revocation is applied
 		d.deferredSteps = append(d.deferredSteps, func(*driver, time.Duration) {
-			call.finish(result{lock: l, outcome: *out})
+			call.finish(result{lock: l, outcome: out})
 		})
 		return
 	}
-	call.finish(result{lock: l, outcome: *out})
+	call.finish(result{lock: l, outcome: out})
 }
 
 // removeHold stops tracking l.
@@ -434,7 +440,7 @@ func (d *driver) handleFinished(now time.Duration, e clientcore.Finished) {
 	switch {
 	case e.Code == clientcore.Done && call.op == opUpdateKeys:
 		out, _ := e.Body.(*wire.Outcome)
-		call.finish(result{outcome: *out})
+		call.finish(result{outcome: out})
 	case e.Code == clientcore.Done, e.Code == clientcore.SessionLost && call.op == opUnlock && d.closing:
 		call.finish(result{}) // closing the session also completes an unlock
 	case e.Code == clientcore.SessionLost && call.op == opUnlock:

@@ -183,10 +183,10 @@ func (c *Client) requestLease(ctx context.Context, req *acquireRequest, ttl time
 		if maxWait != wire.Forever { // a retry uses the remainder of MaxWait
 			req.msg.Wait = max(maxWait-time.Since(start), 0)
 		}
-		r := c.acquire(ctx, req)
+		r := c.acquire(ctx, new(*req))
 		switch {
 		case r.err == nil:
-			return c.newGrantedLease(ctx, LeaseRef{Name: name, ID: id, Token: r.outcome.Token}, ttl, r)
+			return c.newGrantedLease(ctx, LeaseRef{Name: name, ID: id, Token: r.outcome.Token}, ttl, *r)
 		case !errors.Is(r.err, ErrSessionExpired) || ctx.Err() != nil || hasExternalLeaseID(ctx):
 			if r.lostSession != (wire.Ref{}) { // the lease may have been granted in a lost session
 				c.releaseInBackground(LeaseRef{Name: name, ID: id}, r.lostSession, ttl)
@@ -203,7 +203,7 @@ func (c *Client) requestLease(ctx context.Context, req *acquireRequest, ttl time
 			return nil, err
 		}
 		if ref.Token != 0 {
-			return c.newGrantedLease(ctx, ref, ttl, result{outcome: out, wasQueued: true, waitTrace: r.waitTrace})
+			return c.newGrantedLease(ctx, ref, ttl, result{outcome: &out, wasQueued: true, waitTrace: r.waitTrace})
 		}
 	}
 }
@@ -601,7 +601,7 @@ func (l *Lease) TakeOver(ctx context.Context, ttl time.Duration) (*Lease, error)
 		return nil, err
 	}
 	next, err := l.c.newGrantedLease(ctx, LeaseRef{Name: l.ref.Name, ID: id, Token: out.Token}, ttl,
-		result{outcome: *out, firstSent: firstSent, wasQueued: isRetry})
+		result{outcome: out, firstSent: firstSent, wasQueued: isRetry})
 	if err != nil {
 		return nil, err
 	}

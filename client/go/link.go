@@ -11,8 +11,14 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// userAgent identifies this client in the handshake.
-const userAgent = "lockd-go/1"
+const (
+	// userAgent identifies this client in the handshake.
+	userAgent = "lockd-go/1"
+
+	// readAheadBytes is the size to which the read buffer of a busy link grows. It holds several
+	// hundred responses.
+	readAheadBytes = 16 << 10
+)
 
 // A link is a connection to a node that has completed the handshake.
 type link struct {
@@ -174,6 +180,7 @@ func (l *link) handshake(ctx context.Context, creds credentials, mayReplace bool
 	}
 	// A Welcome can be large if the cluster has many nodes.
 	l.reader = wire.NewReader(socket.NewReader(l.conn), wire.MaxFrameSize)
+	l.reader.SetReadAhead(readAheadBytes)
 	m, err := l.reader.Read()
 	if err != nil {
 		return err

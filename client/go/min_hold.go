@@ -63,7 +63,7 @@ func newPeriodLock(l *Lock, err error) (*PeriodLock, error) {
 func (c *Client) lockAtLeast(ctx context.Context, req *acquireRequest) (*Lock, error) {
 	start, maxWait := time.Now(), req.msg.Wait
 	for {
-		r := c.acquire(ctx, req)
+		r := c.acquire(ctx, new(*req))
 		if r.cleanupDone != nil {
 			select {
 			case <-r.cleanupDone:

@@ -32,8 +32,8 @@ func ancestorHolding(ctx context.Context, req *acquireRequest) *Lock {
 
 // acquire re-enters the lock if an enclosing lock holds it, and otherwise requests it with a new
 // owner ID. Only a re-entry reuses an owner ID, so requests with the same parent exclude each
-// other.
-func (c *Client) acquire(ctx context.Context, req *acquireRequest) result {
+// other. Like acquireWithOwner, it takes ownership of req.msg.
+func (c *Client) acquire(ctx context.Context, req *acquireRequest) *result {
 	if ancestor := ancestorHolding(ctx, req); ancestor != nil {
 		if r, ok := c.reenter(ctx, req, ancestor); ok {
 			return r
@@ -44,9 +44,9 @@ func (c *Client) acquire(ctx context.Context, req *acquireRequest) result {
 
 // reenter handles a request for a name that an enclosing lock holds. It returns false if the
 // enclosing hold has ended in the cluster and another caller now holds the lock.
-func (c *Client) reenter(ctx context.Context, req *acquireRequest, ancestor *Lock) (r result, ok bool) {
-	reject := func(code wire.Code, err error) (result, bool) {
-		return result{err: &Error{Code: uint16(code), Op: req.op, Name: req.msg.Names[0], Known: true, Err: err}}, true
+func (c *Client) reenter(ctx context.Context, req *acquireRequest, ancestor *Lock) (r *result, ok bool) {
+	reject := func(code wire.Code, err error) (*result, bool) {
+		return &result{err: &Error{Code: uint16(code), Op: req.op, Name: req.msg.Names[0], Known: true, Err: err}}, true
 	}
 	switch {
 	case !req.msg.Reentrant, req.msg.Mode != ancestor.mode, len(ancestor.names) > 1:
@@ -57,11 +57,11 @@ func (c *Client) reenter(ctx context.Context, req *acquireRequest, ancestor *Loc
 	try := *req
 	try.msg.Wait = 0 // re-entry never waits
 	r = c.acquireWithOwner(ctx, &try, ancestor.owner)
-	if r.outcome.Code == wire.Reentered && r.lock.token != ancestor.token {
+	if r.err == nil && r.outcome.Code == wire.Reentered && r.lock.token != ancestor.token {
 		// The enclosing hold has ended. Another nested request then acquired a new hold with the
 		// same owner ID, and this request re-entered that hold by mistake.
 		r.lock.unlock()
-		return result{}, false
+		return nil, false
 	}
 	return r, !errors.Is(r.err, ErrNotAcquired) && !errors.Is(r.err, ErrAlreadyHeld)
 }

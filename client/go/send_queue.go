@@ -155,8 +155,14 @@ func (q *sendQueue) writeLoop(conn net.Conn, done <-chan struct{}) error {
 	}
 }
 
-// send writes b with a timeout and then clears the write deadline.
+// send writes all of b. It sets a write deadline only for the part that may block.
 func (q *sendQueue) send(conn net.Conn, b []byte) error {
+	if q.directWriter != nil {
+		n, err := q.directWriter.TryWrite(b)
+		if b = b[n:]; err != nil || len(b) == 0 {
+			return err
+		}
+	}
 	if err := conn.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
 		return err
 	}

@@ -9,52 +9,73 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// clockTolerance is the allowed difference between two clocks that are read consecutively.
-const clockTolerance = 100 * time.Microsecond
+const (
+	// clockTolerance is the allowed difference between two clocks that are read consecutively.
+	clockTolerance = 100 * time.Microsecond
+
+	// maxReadingAge is how long a suspendMeter reuses a measurement. It is half of the shortest
+	// safety margin.
+	maxReadingAge = 50 * time.Millisecond
+)
 
 // platformSuspended returns a function that reports the total time the host has been suspended
 // since boot.
-func platformSuspended() func() time.Duration { return (&suspendMeter{read: readClock}).suspended }
+func platformSuspended() func() time.Duration {
+	start := time.Now()
+	return (&suspendMeter{read: readClock, readGoClocks: func() (wall, awake time.Duration) {
+		now := time.Now()
+		return time.Duration(now.UnixNano() - start.UnixNano()), now.Sub(start)
+	}}).suspended
+}
 
 // A suspendMeter measures suspended time by comparing bootClock, which includes it, with
 // awakeClock, which does not.
 type suspendMeter struct {
-	read func(clock int32) time.Duration
-	last atomic.Pointer[suspendReading]
+	read         func(clock int32) time.Duration    // makes a system call
+	readGoClocks func() (wall, awake time.Duration) // makes no system call
+	last         atomic.Pointer[suspendReading]
 }
 
+// A suspendReading is a measurement, along with the values of Go's clocks just before it.
 type suspendReading struct {
-	boot      time.Duration
-	readAt    time.Time // taken just after boot was read
-	suspended time.Duration
+	wall, awake time.Duration
+	suspended   time.Duration
 }
 
-// suspended returns the total suspended time. It runs for every lock and unlock, so it makes only
-// one system call as long as bootClock keeps pace with Go's monotonic clock.
+// suspended returns the total suspended time. It runs for every check of a lock, so it avoids
+// system calls, which wake the runtime's monitor thread.
+//
+// A suspend advances the wall clock but not the monotonic clock. The last measurement is therefore
+// current as long as the two have kept pace. The wall clock only triggers measurements and never
+// contributes to their result. To hide a suspend, it would have to be set back by the duration of
+// that suspend to within clockTolerance, and maxReadingAge limits the effect even then.
 func (m *suspendMeter) suspended() time.Duration {
-	if last := m.last.Load(); last != nil {
-		// Read Go's clock first. A delay between the two reads then triggers a new measurement and
-		// cannot hide a suspend.
-		awakeTime := time.Since(last.readAt)
-		if (m.read(bootClock) - last.boot - awakeTime).Abs() <= clockTolerance {
+	last := m.last.Load()
+	wall, awake := m.readGoClocks()
+	if last != nil {
+		age := awake - last.awake
+		if age < maxReadingAge && (wall-last.wall-age).Abs() <= clockTolerance {
 			return last.suspended
 		}
 	}
-	return m.measure()
+	suspended, accurate := m.measure()
+	if accurate {
+		m.last.Store(&suspendReading{wall: wall, awake: awake, suspended: suspended})
+	}
+	return suspended
 }
 
-// measure reads awakeClock before and after bootClock to bound the error. It never
-// overestimates the suspended time.
-func (m *suspendMeter) measure() (suspended time.Duration) {
+// measure reads awakeClock before and after bootClock to bound the error, and reports whether the
+// error is within clockTolerance. It never overestimates the suspended time.
+func (m *suspendMeter) measure() (suspended time.Duration, accurate bool) {
 	for range 10 {
 		before, boot, after := m.read(awakeClock), m.read(bootClock), m.read(awakeClock)
 		suspended = max(boot-after, 0)
 		if after-before <= clockTolerance {
-			m.last.Store(&suspendReading{boot: boot, readAt: time.Now(), suspended: suspended})
-			break
+			return suspended, true
 		}
 	}
-	return suspended
+	return suspended, false
 }
 
 func readClock(id int32) time.Duration {

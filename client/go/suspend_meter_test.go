@@ -4,33 +4,67 @@ package client
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 )
 
-// TestSuspendMeter checks that the meter detects each suspend on the next call, and reads only one
-// clock otherwise.
-func TestSuspendMeter(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		start, reads := time.Now(), 0
-		var total time.Duration
-		m := &suspendMeter{read: func(clock int32) time.Duration {
-			reads++
+// A fakeHost has the clocks that a suspendMeter reads.
+type fakeHost struct {
+	awake, suspended time.Duration
+	wallSteps        time.Duration // sum of the adjustments of the wall clock
+	systemCalls      int
+}
+
+func (h *fakeHost) newMeter() *suspendMeter {
+	return &suspendMeter{
+		read: func(clock int32) time.Duration {
+			h.systemCalls++
 			if clock == bootClock {
-				return time.Since(start) + total
+				return h.awake + h.suspended
 			}
-			return time.Since(start)
-		}}
-		for _, d := range []time.Duration{time.Hour, time.Millisecond, 0, time.Minute} {
-			total += d
-			if got := m.suspended(); got != total {
-				t.Errorf("after a suspend of %v: got %v, want %v", d, got, total)
-			}
-			time.Sleep(time.Hour)
-			reads = 0
-			if got := m.suspended(); got != total || reads != 1 {
-				t.Errorf("after an hour awake: got %v with %d reads, want %v with one", got, reads, total)
-			}
+			return h.awake
+		},
+		readGoClocks: func() (wall, awake time.Duration) { return h.awake + h.suspended + h.wallSteps, h.awake },
+	}
+}
+
+// TestSuspendMeter checks that the meter detects each suspend on the next call, even if the wall
+// clock was also set, and makes no system call for a check shortly afterward.
+func TestSuspendMeter(t *testing.T) {
+	var h fakeHost
+	m := h.newMeter()
+	for _, test := range []struct{ suspend, wallStep time.Duration }{
+		{time.Hour, 0},
+		{time.Millisecond, 0},
+		{0, 0},
+		{time.Minute, 0},
+		{0, time.Hour},
+		{0, -time.Hour},
+		{time.Minute, -time.Hour},
+		{time.Minute, time.Millisecond - time.Minute},
+	} {
+		h.suspended += test.suspend
+		h.wallSteps += test.wallStep
+		if got := m.suspended(); got != h.suspended {
+			t.Errorf("after %+v: got %v, want %v", test, got, h.suspended)
 		}
-	})
+		h.awake += time.Millisecond
+		h.systemCalls = 0
+		if got := m.suspended(); got != h.suspended || h.systemCalls != 0 {
+			t.Errorf("1ms after %+v: got %v with %d system calls, want %v with none",
+				test, got, h.systemCalls, h.suspended)
+		}
+	}
+}
+
+// TestSuspendMeterWithCanceledWallClockJump sets the wall clock back by exactly the duration of a
+// suspend. The meter must still detect the suspend within the shortest safety margin.
+func TestSuspendMeterWithCanceledWallClockJump(t *testing.T) {
+	var h fakeHost
+	m := h.newMeter()
+	m.suspended()
+	h.suspended, h.wallSteps = time.Hour, -time.Hour
+	h.awake += safetyMargin(time.Second) / 2
+	if got := m.suspended(); got != time.Hour {
+		t.Errorf("got %v, want %v", got, time.Hour)
+	}
 }

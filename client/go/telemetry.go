@@ -83,7 +83,7 @@ func (t *telemetry) endWait(
 	span trace.Span,
 	req *acquireRequest,
 	elapsed time.Duration,
-	r result,
+	r *result,
 ) {
 	defer span.End()
 	outcome, metricOpts := outcomeAcquired, t.acquired
@@ -131,10 +131,15 @@ func linkToHolders(span trace.Span, ahead int, holders []Holder) {
 // stays open for hours. The span's parent is the caller's span, or the wait span if the caller has
 // none.
 func (t *telemetry) recordHold(l *Lock, cause error) {
-	now := time.Now()
-	t.hold.Record(l.callerCtx, now.Sub(l.grantedAt).Seconds())
 	ctx := l.callerCtx
-	if l.waitTrace != nil && !trace.SpanContextFromContext(ctx).IsValid() {
+	if t.hold.Enabled(ctx) {
+		t.hold.Record(ctx, time.Since(l.grantedAt).Seconds())
+	}
+	if l.waitTrace == nil { // tracing is disabled; otherwise even an unsampled span has an ID
+		return
+	}
+	now := time.Now()
+	if !trace.SpanContextFromContext(ctx).IsValid() {
 		ctx = trace.ContextWithSpanContext(ctx, decodeTrace(l.waitTrace).WithRemote(false))
 	}
 	_, span := t.tracer.Start(ctx, "lockd.lock.hold", trace.WithTimestamp(l.grantedAt))

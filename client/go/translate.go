@@ -115,14 +115,16 @@ var keepAliveCodes = map[wire.KeepAliveResult]clientcore.Code{
 	wire.Renewed: clientcore.Done, wire.NotRenewed: clientcore.Retry, wire.Ended: clientcore.SessionUnknown,
 }
 
-// coreResponse returns the core message that responds to request, or nil if there is none.
-func coreResponse(
+// respond passes the response to request to the core. It does nothing if request is nil.
+func (d *driver) respond(
+	now time.Duration,
+	connID clientcore.ConnID,
 	request clientcore.Message,
 	code clientcore.Code,
 	body any,
 	r *wire.Reply,
 	wait time.Duration,
-) clientcore.Message {
+) {
 	switch request := request.(type) {
 	case clientcore.OpenRequest:
 		response := clientcore.OpenResponse{
@@ -134,15 +136,16 @@ func coreResponse(
 		}
 		if code != clientcore.Done && code != clientcore.Retry {
 			response.Code, response.Body = clientcore.Rejected, body
+			d.rejection = callError(clientcore.Rejected, body)
+			d.s.unusable.Store(true) // must be visible before the callers get the error
 		}
-		return response
+		d.core.Receive(now, connID, response)
 	case clientcore.CloseRequest:
-		if code == clientcore.Done || code == clientcore.SessionUnknown {
-			return clientcore.CloseResponse{Ref: request.Ref}
+		if code == clientcore.Done || code == clientcore.SessionUnknown { // otherwise the core retries
+			d.core.Receive(now, connID, clientcore.CloseResponse{Ref: request.Ref})
 		}
-		return nil // the core retries the request
 	case clientcore.Request:
-		return clientcore.Response{
+		d.core.Receive(now, connID, clientcore.Response{
 			Ref:         request.Ref,
 			Seq:         request.Seq,
 			Code:        code,
@@ -150,8 +153,6 @@ func coreResponse(
 			ClusterTime: r.Clock,
 			Wait:        wait,
 			Body:        body,
-		}
-	default:
-		return nil
+		})
 	}
 }

@@ -32,7 +32,7 @@ type callTable struct {
 	resolved     map[uint64]struct{} // resolved sequence numbers above acked
 	seenAcquires []uint64            // finished acquires not yet listed in a request's Seen field
 	// inFlight lists the sent calls in the order in which they were first sent. Completed calls
-	// remain in it until the next retryDue.
+	// remain in it until the next retryDue or trimInFlight.
 	inFlight       []*call
 	retryAt        time.Duration // no retry is due before this time
 	hasRetry       bool
@@ -111,7 +111,7 @@ func (t *callTable) sendNew(core *Core, c *call, conn ConnID) {
 	// Each finished acquire is listed in only one request. That is sufficient because the request
 	// is retried until it gets a response.
 	n := min(len(t.seenAcquires), maxSeen)
-	c.seenAcquires, t.seenAcquires = slices.Clone(t.seenAcquires[:n]), t.seenAcquires[n:]
+	c.seenAcquires, t.seenAcquires = t.seenAcquires[:n:n], t.seenAcquires[n:]
 	t.bySeq[c.seq] = c
 	t.markSent(c)
 	if c.target != nil {
@@ -159,8 +159,20 @@ func (t *callTable) setState(c *call, state callState) {
 func (t *callTable) markSent(c *call) {
 	t.setState(c, sent)
 	if !c.isInFlight {
+		t.trimInFlight()
 		c.isInFlight = true
 		t.inFlight = append(t.inFlight, c)
+	}
+}
+
+// trimInFlight removes the completed calls from inFlight once they make up more than half of it. A
+// busy client would otherwise retain all calls of the last retry interval.
+func (t *callTable) trimInFlight() {
+	if len(t.inFlight) > 2*t.numSent {
+		t.inFlight = slices.DeleteFunc(t.inFlight, func(c *call) bool {
+			c.isInFlight = c.state == sent
+			return !c.isInFlight
+		})
 	}
 }
 
@@ -211,7 +223,10 @@ func (t *callTable) failOver(core *Core, closed ConnID) {
 // resolve records that the outcome of a request is known. Its sequence number can now be
 // acknowledged, and the cluster has received its Seen list.
 func (t *callTable) resolve(c *call) {
-	if c.seq > t.acked {
+	switch {
+	case c.seq == t.acked+1:
+		t.acked++
+	case c.seq > t.acked:
 		t.resolved[c.seq] = struct{}{}
 	}
 	for {

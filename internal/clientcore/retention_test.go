@@ -119,3 +119,29 @@ func TestTooManyUnmatchedRevocationsEndTheSession(t *testing.T) {
 		t.Errorf("got lost = %v with %d revocations retained, want true with 0", lost, len(f.calls.revocations))
 	}
 }
+
+// TestCompletedCallsAreNotRetained checks that a busy session keeps only a few completed calls in
+// its retry list, and still retries the call that has no response.
+func TestCompletedCallsAreNotRetained(t *testing.T) {
+	f := newRevocationFixture(t)
+	unanswered := f.request(OpOther)
+	for range 100 {
+		f.respond(f.request(OpOther), Done, 0)
+	}
+	if n := len(f.calls.inFlight); n > 5 {
+		t.Errorf("the retry list has %d calls, want at most 5", n)
+	}
+	f.Output()
+	f.Wake(maxRetryInterval)
+	var retried []uint64
+	for _, e := range f.Output() {
+		if send, ok := e.(Send); ok {
+			if r, ok := send.Message.(Request); ok {
+				retried = append(retried, r.Seq)
+			}
+		}
+	}
+	if !slices.Equal(retried, []uint64{unanswered}) {
+		t.Errorf("retried requests %v, want only %d", retried, unanswered)
+	}
+}
