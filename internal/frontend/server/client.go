@@ -297,8 +297,7 @@ func (c *client) handleCommand(ctx context.Context, t wire.Type, info commandInf
 		c.server.finish(cmd, c.subscriptionLimitError())
 		return
 	}
-	cmd.queued = true
-	c.server.commands.Push(cmd.identity, &c.flow, cmd, len(cmd.proposal.Data))
+	c.server.commands.Push(cmd.identity, &c.flow, cmd, len(cmd.proposal.Data), cmd.arrivedAt)
 }
 
 func (c *client) owner() *Server { return c.server }

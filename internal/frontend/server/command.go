@@ -8,6 +8,7 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/lockd/lockd/internal/frontend/server/fairqueue"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/replication/leader"
 	"github.com/lockd/lockd/lockd/locktable"
@@ -33,12 +34,12 @@ type command struct {
 	kind       wire.Type
 	proposal   leader.Proposal // holds the encoded command; submitted if this node is the leader
 	arrivedAt  time.Time
-	queued     bool       // the command was added to the fair queue
-	identity   string     // identity whose rate limit applies; empty if there is none
-	retryAt    time.Time  // earliest time for the next attempt to reach the leader
-	span       trace.Span // nil if tracing is off
-	batch      uint64     // number of the Forward batch, if another node sent the command
-	batchIndex uint64     // position in that batch
+	ticket     fairqueue.Ticket[*command] // zero unless the fair queue has dispatched the command
+	identity   string                     // identity whose rate limit applies; empty if there is none
+	retryAt    time.Time                  // earliest time for the next attempt to reach the leader
+	span       trace.Span                 // nil if tracing is off
+	batch      uint64                     // number of the Forward batch, if another node sent the command
+	batchIndex uint64                     // position in that batch
 }
 
 // commandOrigin is the client or peer from which a command was received.
@@ -120,14 +121,18 @@ func (s *Server) isDuplicate(cmd *command) (duplicate bool) {
 // finish releases the resources of a command and sends its result.
 func (s *Server) finish(cmd *command, res *result) {
 	s.pendingBytes.Add(-int64(len(cmd.proposal.Data)))
-	if cmd.queued {
-		s.commands.Done(len(cmd.proposal.Data))
-	}
+	s.commands.Done(cmd.ticket)
 	if c, ok := cmd.origin.(*client); ok {
 		res = c.translateQuotaCode(cmd, res)
 	}
 	endSpan(cmd.span, res)
 	cmd.origin.respond(cmd, res)
+}
+
+// dispatch routes a command that has passed the fair queue. It does not block.
+func (s *Server) dispatch(cmd *command, ticket fairqueue.Ticket[*command]) {
+	cmd.ticket = ticket
+	s.forwarder.submit(cmd)
 }
 
 // propose submits a command to the local leader. It does not block.

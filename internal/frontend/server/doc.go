@@ -58,8 +58,9 @@
 //
 // All clients share one memory budget for partially received frames and unread responses. A stalled
 // client is disconnected when other clients need its memory. Commands are scheduled round-robin
-// across connections. Connections from other nodes have a separate limit, so that clients cannot
-// lock them out.
+// across connections, and connections with many commands in flight share a small window; see package
+// fairqueue. Connections from other nodes have a separate limit, so that clients cannot lock them
+// out.
 //
 // Invalid input closes a client connection only if the start of the next frame is unknown.
 // Otherwise the server rejects just the invalid frame.

@@ -65,6 +65,47 @@ func TestConnectionsAreScheduledFairly(t *testing.T) {
 	}
 }
 
+// TestPipelinersDelayLightClientByOneWindow checks that few small commands are ahead of a light
+// client, and that the keepalives of a connection overtake its backlog.
+func TestPipelinersDelayLightClientByOneWindow(t *testing.T) {
+	for _, test := range []struct{ heavyNode, lightNode int }{{0, 0}, {1, 1}, {0, 1}} {
+		t.Run(fmt.Sprintf("%+v", test), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				const connections, perConnection, window, bypassing = 4, 300, 64, 16
+				cluster := newTestCluster(t, 2)
+				var heavy []*testClient
+				var refs []wire.Ref
+				for i := range byte(connections) {
+					heavy = append(heavy, cluster.connect(test.heavyNode))
+					refs = append(refs, heavy[i].openSession(i+1))
+				}
+				lightClient := cluster.connect(test.lightNode)
+				lightRef := lightClient.openSession(99)
+				cluster.update(func() { cluster.nodes[0].blockCommits = true })
+				for i, c := range heavy {
+					for n := range uint64(perConnection) {
+						c.send(c.newAcquire(refs[i], n+1, 0, fmt.Sprint("heavy", i, "/", n)))
+					}
+					synctest.Wait()
+					c.send(&wire.KeepAlive{Session: refs[i], Number: 1})
+					expect[*wire.KeepAliveResponse](c)
+				}
+				want := window + connections*bypassing
+				if ahead := cluster.commandsAhead(lightClient, lightRef); ahead < 0 || ahead > want {
+					t.Errorf("%d commands went first, want at most %d", ahead, want)
+				}
+				for _, c := range heavy {
+					for range perConnection {
+						if r := expect[*wire.Reply](c); r.Outcome.Code != wire.Granted {
+							t.Fatalf("got %+v, want Granted", r)
+						}
+					}
+				}
+			})
+		})
+	}
+}
+
 // TestIdentitiesAreScheduledFairly checks that an identity cannot increase its share by opening
 // more connections.
 func TestIdentitiesAreScheduledFairly(t *testing.T) {

@@ -81,12 +81,15 @@ func (p *peer) handle(m wire.Message) error {
 	return nil
 }
 
-// handleForward validates and proposes the commands of a batch.
+// handleForward validates and proposes the commands of a batch. They bypass the fair queue, because
+// they have already passed the queue of the other node.
 func (p *peer) handleForward(m *wire.Forward) {
+	now := time.Now()
+	p.server.commands.Bypassed(len(m.Commands), now)
 	for i := range m.Commands {
 		cmd := &command{
 			origin:     p,
-			arrivedAt:  time.Now(),
+			arrivedAt:  now,
 			batch:      m.Batch,
 			batchIndex: uint64(i),
 			info:       commandInfo{trace: m.Commands[i].Trace},

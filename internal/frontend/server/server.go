@@ -93,7 +93,7 @@ func New(opts Options) (*Server, error) {
 	}
 	s.nodeLimits.IdleTimeout, s.nodeLimits.QueueBytes = 0, max(opts.Limits.QueueBytes, 16*wire.MaxFrameSize)
 	s.watches = watch.NewHub(opts.Limits.Watchers, opts.State.View, s.clock)
-	s.commands = fairqueue.New(s.forwarder.submit)
+	s.commands = fairqueue.New(s.dispatch)
 	s.forwarder.init(s)
 	s.keepAlives.init(s)
 	s.history.store = opts.History

@@ -1,139 +1,189 @@
 package fairqueue
 
-import "sync"
+import (
+	"sync"
+	"time"
+)
 
 // Costs are measured in bytes. The cost of an item is its size plus itemOverhead.
 const (
-	maxInFlight  = 2 << 20  // total cost in flight at which new items have to wait
-	quantum      = 64 << 10 // cost that a flow or group may dispatch before the next one is served
+	maxInFlight  = 2 << 20 // total cost in flight at which new items have to wait
 	itemOverhead = 256
+)
+
+const (
+	// maxBypassItems is the number of outstanding items up to which a flow bypasses the window.
+	maxBypassItems = 16
+	// maxLightItems is the number of outstanding items up to which a flow counts as light. It exceeds
+	// maxBypassItems, so that the items that accumulate during a stall do not make a flow heavy.
+	maxLightItems = minWindow
+	// activityPeriod is how long a flow stays heavy after it has exceeded maxLightItems, and how long
+	// a light flow counts as active after its last item.
+	activityPeriod = time.Second
 )
 
 // Queue is a fair queue of items of type T. It is safe for concurrent use.
 type Queue[T any] struct {
-	dispatch func(T)
+	dispatch func(T, Ticket[T])
 
-	mu           sync.Mutex           // guards the fields below and all flows
-	inFlight     int                  // total cost of the items that are dispatched but not done
-	activeGroups []*group[T]          // groups with waiting items, in round-robin order
-	groups       map[string]*group[T] // the active groups by name
-	draining     bool                 // a call to drainLocked is in progress
-	stopped      bool
-}
-
-// group is a set of flows that have waiting items and share one quantum.
-type group[T any] struct {
-	name        string
-	flows       []*Flow[T] // in round-robin order
-	quantumUsed int        // part of the current quantum that has been used
+	mu       sync.Mutex    // guards the fields below and all flows
+	window   window        // the first limit
+	backlog  roundRobin[T] // items that wait for the window
+	inFlight int           // total cost of the items that are dispatched but not done
+	ready    roundRobin[T] // items that wait for inFlight to drop below maxInFlight
+	now      time.Time     // arrival time of the latest item
+	// light holds the last two distinct light flows, newest first. The newest may turn out to be the
+	// start of a burst.
+	light       [2]activity[T]
+	dispatching bool // a call to dispatchLocked is in progress
+	stopped     bool
 }
 
 // Flow holds the waiting items of one producer, which are dispatched in FIFO order. The zero value
 // is an empty flow. A Flow must be used with only one [Queue].
 type Flow[T any] struct {
-	items       []item[T]
-	quantumUsed int // part of the current quantum that has been used
+	backlog, ready fifo[T]
+	outstanding    int // number of items that were pushed but are not done
+	heavyUntil     time.Time
 }
 
-type item[T any] struct {
-	value T
-	cost  int
+// activity records that a light flow counts as active until the given time.
+type activity[T any] struct {
+	flow  *Flow[T] // nil for items that bypassed the queue
+	until time.Time
+}
+
+// Ticket records the capacity that a dispatched item occupies. The zero value occupies none.
+type Ticket[T any] struct {
+	flow     *Flow[T]
+	cost     int
+	inWindow bool
 }
 
 // New returns a queue that passes its items to dispatch. The callback must not block, but it may
 // call [Queue.Done].
-func New[T any](dispatch func(T)) *Queue[T] {
-	return &Queue[T]{dispatch: dispatch, groups: make(map[string]*group[T])}
-}
+func New[T any](dispatch func(T, Ticket[T])) *Queue[T] { return &Queue[T]{dispatch: dispatch} }
 
-// Push adds an item of size bytes to a flow in the named group. It dispatches the item immediately
-// if there is capacity and no other item is waiting. Every item requires a call to [Queue.Done].
-func (q *Queue[T]) Push(groupName string, flow *Flow[T], value T, size int) {
-	cost := size + itemOverhead
+// Push adds an item of size bytes, which arrived at the given time, to a flow in the named group. It
+// dispatches the item immediately if the limits allow it. Every item requires a call to
+// [Queue.Done] with its ticket.
+func (q *Queue[T]) Push(group string, flow *Flow[T], value T, size int, now time.Time) {
+	it := item[T]{value: value, group: group, Ticket: Ticket[T]{flow: flow, cost: size + itemOverhead}}
 	q.mu.Lock()
-	if len(q.activeGroups) == 0 && q.inFlight < maxInFlight || q.stopped {
-		q.inFlight += cost
+	q.now = now
+	q.recordActivityLocked(flow)
+	switch {
+	case flow.outstanding <= maxBypassItems && len(flow.backlog.items) == 0:
+	case q.backlog.isEmpty() && !q.dispatching && q.admitLocked():
+		it.inWindow = true
+	default:
+		q.backlog.push(&flow.backlog, it)
 		q.mu.Unlock()
-		q.dispatch(value)
 		return
 	}
-	if len(flow.items) == 0 {
-		g := q.groups[groupName]
-		if g == nil {
-			g = &group[T]{name: groupName}
-			q.groups[groupName] = g
-			q.activeGroups = append(q.activeGroups, g)
-		}
-		g.flows = append(g.flows, flow)
+	if !q.ready.isEmpty() || !q.hasCapacityLocked() {
+		q.ready.push(&flow.ready, it)
+		q.mu.Unlock()
+		return
 	}
-	flow.items = append(flow.items, item[T]{value, cost})
+	q.inFlight += it.cost
 	q.mu.Unlock()
+	q.dispatch(value, it.Ticket)
 }
 
-// Done reports that a dispatched item has completed, and dispatches waiting items in its place.
-// The size must be the one that was passed to [Queue.Push].
-func (q *Queue[T]) Done(size int) {
+// Bypassed reports that a batch of n items was dispatched without this queue at the given time. A
+// small batch counts as the activity of a light flow.
+func (q *Queue[T]) Bypassed(n int, now time.Time) {
+	if n > maxBypassItems {
+		return
+	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.inFlight -= size + itemOverhead
-	q.drainLocked()
+	q.markLightLocked(nil, now)
 }
 
-// Stop removes the limit, so that all waiting and future items are dispatched immediately.
+// recordActivityLocked records that a flow has a new item.
+func (q *Queue[T]) recordActivityLocked(flow *Flow[T]) {
+	flow.outstanding++
+	switch {
+	case flow.outstanding > maxLightItems:
+		flow.heavyUntil = q.now.Add(activityPeriod)
+		if q.light[0].flow == flow { // its earlier items were only the start of a burst
+			q.light = [2]activity[T]{q.light[1]}
+		}
+	case !q.now.Before(flow.heavyUntil):
+		q.markLightLocked(flow, q.now)
+	}
+}
+
+func (q *Queue[T]) markLightLocked(flow *Flow[T], now time.Time) {
+	if q.light[0].flow != flow {
+		q.light[1] = q.light[0]
+	}
+	q.light[0] = activity[T]{flow, now.Add(activityPeriod)}
+}
+
+// admitLocked adds an item to the window if there is capacity, and reports whether it did.
+func (q *Queue[T]) admitLocked() bool {
+	return q.stopped || q.window.admit(q.now.Before(q.light[0].until))
+}
+
+func (q *Queue[T]) hasCapacityLocked() bool { return q.stopped || q.inFlight < maxInFlight }
+
+// Done reports that a dispatched item has completed, and dispatches waiting items in its place.
+func (q *Queue[T]) Done(t Ticket[T]) {
+	if t.flow == nil {
+		return
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.inFlight -= t.cost
+	t.flow.outstanding--
+	if t.inWindow {
+		q.window.release()
+	}
+	if !q.backlog.isEmpty() {
+		q.window.measureIfDue(q.now)
+	}
+	q.dispatchLocked()
+}
+
+// Stop removes the limits, so that all waiting and future items are dispatched immediately.
 func (q *Queue[T]) Stop() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.stopped = true
-	q.drainLocked()
+	q.dispatchLocked()
 }
 
-// drainLocked dispatches waiting items while there is capacity. It releases the mutex around each
+// dispatchLocked dispatches waiting items while there is capacity. It releases the mutex around each
 // call to dispatch.
-func (q *Queue[T]) drainLocked() {
-	if q.draining { // prevents recursion when dispatch calls Done
+func (q *Queue[T]) dispatchLocked() {
+	if q.dispatching { // prevents recursion when dispatch calls Done
 		return
 	}
-	q.draining = true
-	for len(q.activeGroups) > 0 && (q.inFlight < maxInFlight || q.stopped) {
-		next := q.popLocked()
+	q.dispatching = true
+	for next, ok := q.nextLocked(); ok; next, ok = q.nextLocked() {
 		q.inFlight += next.cost
 		q.mu.Unlock()
-		q.dispatch(next.value)
+		q.dispatch(next.value, next.Ticket)
 		q.mu.Lock()
 	}
-	q.draining = false
+	q.dispatching = false
 }
 
-// popLocked removes and returns the next item in round-robin order.
-func (q *Queue[T]) popLocked() item[T] {
-	g := q.activeGroups[0]
-	f := g.flows[0]
-	next := f.items[0]
-	f.items = dropFirst(f.items)
-	f.quantumUsed += next.cost
-	g.quantumUsed += next.cost
-	switch {
-	case len(f.items) == 0:
-		f.items, f.quantumUsed = nil, 0
-		g.flows = dropFirst(g.flows)
-	case f.quantumUsed >= quantum:
-		f.quantumUsed = 0
-		g.flows = append(dropFirst(g.flows), f)
+// nextLocked removes and returns the next waiting item that passes both limits.
+func (q *Queue[T]) nextLocked() (next item[T], ok bool) {
+	for !q.backlog.isEmpty() && q.admitLocked() {
+		it := q.backlog.pop()
+		it.inWindow = true
+		if q.ready.isEmpty() && q.hasCapacityLocked() {
+			return it, true
+		}
+		q.ready.push(&it.flow.ready, it)
 	}
-	switch {
-	case len(g.flows) == 0:
-		delete(q.groups, g.name)
-		q.activeGroups = dropFirst(q.activeGroups)
-	case g.quantumUsed >= quantum:
-		g.quantumUsed = 0
-		q.activeGroups = append(dropFirst(q.activeGroups), g)
+	if q.ready.isEmpty() || !q.hasCapacityLocked() {
+		return next, false
 	}
-	return next
-}
-
-// dropFirst returns s[1:]. It zeroes the first element so that it can be garbage collected.
-func dropFirst[E any](s []E) []E {
-	var zero E
-	s[0] = zero
-	return s[1:]
+	return q.ready.pop(), true
 }

@@ -3,40 +3,136 @@ package fairqueue
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
-// newFullQueue returns a queue with no capacity left, and the record of the items it dispatches.
-func newFullQueue() (*Queue[string], *strings.Builder) {
-	dispatched := new(strings.Builder)
-	q := New(func(s string) { dispatched.WriteString(s) })
-	q.Push("", new(Flow[string]), "", maxInFlight)
-	return q, dispatched
+// testQueue is a queue that records the items that it dispatches.
+type testQueue struct {
+	*Queue[string]
+	dispatched strings.Builder
+	inFlight   []Ticket[string]
+}
+
+func newTestQueue() *testQueue {
+	q := new(testQueue)
+	q.Queue = New(func(s string, t Ticket[string]) {
+		q.dispatched.WriteString(s)
+		q.inFlight = append(q.inFlight, t)
+	})
+	return q
+}
+
+// newFullQueue returns a queue with no capacity left.
+func newFullQueue() *testQueue {
+	q := newTestQueue()
+	q.push("", new(Flow[string]), "", maxInFlight)
+	return q
+}
+
+func (q *testQueue) push(group string, flow *Flow[string], value string, size int) {
+	q.Push(group, flow, value, size, time.Now())
+}
+
+// commit completes the items that are in flight.
+func (q *testQueue) commit() {
+	tickets := q.inFlight
+	q.inFlight = nil
+	for _, t := range tickets {
+		q.Done(t)
+	}
 }
 
 func TestRoundRobinAmongGroupsAndFlows(t *testing.T) {
-	q, dispatched := newFullQueue()
+	q := newFullQueue()
 	for _, producer := range []struct{ group, value string }{{"x", "a"}, {"x", "b"}, {"y", "c"}} {
 		flow := new(Flow[string])
 		for range 3 {
-			q.Push(producer.group, flow, producer.value, quantum)
+			q.push(producer.group, flow, producer.value, quantum)
 		}
 	}
-	if got := dispatched.String(); got != "" {
+	if got := q.dispatched.String(); got != "" {
 		t.Fatalf("full queue dispatched %q, want nothing", got)
 	}
-	q.Done(maxInFlight)
-	if got, want := dispatched.String(), "acbcacbab"; got != want {
+	q.commit()
+	if got, want := q.dispatched.String(), "acbcacbab"; got != want {
 		t.Errorf("dispatched %q, want %q", got, want)
 	}
 }
 
 func TestStopDispatchesAllItems(t *testing.T) {
-	q, dispatched := newFullQueue()
+	q := newFullQueue()
 	flow := new(Flow[string])
-	q.Push("", flow, "a", 1)
+	q.push("", flow, "a", 1)
 	q.Stop()
-	q.Push("", flow, "b", 1)
-	if got, want := dispatched.String(), "ab"; got != want {
+	q.push("", flow, "b", 1)
+	if got, want := q.dispatched.String(), "ab"; got != want {
 		t.Errorf("dispatched %q, want %q", got, want)
 	}
+}
+
+// TestWindowSize keeps a heavy flow saturated, and checks the largest number of items in flight
+// once the window has adapted to the commit latency.
+func TestWindowSize(t *testing.T) {
+	const fast, slow, perItem = time.Millisecond, 5 * time.Millisecond, 20 * time.Microsecond
+	const slowWindow = int((slow + perItem) / latencyPerItem)
+	for _, test := range []struct {
+		name    string
+		latency time.Duration
+		other   func(q *testQueue, flow *Flow[string])
+		want    int
+	}{
+		{"alone", fast, func(*testQueue, *Flow[string]) {}, minWindow * unsharedFactor},
+		{"alone with slow commits", slow, func(*testQueue, *Flow[string]) {}, slowWindow * unsharedFactor},
+		{"light flow", fast, func(q *testQueue, f *Flow[string]) { q.push("", f, "", 1) }, minWindow},
+		{"light flow with slow commits", slow, func(q *testQueue, f *Flow[string]) { q.push("", f, "", 1) }, slowWindow},
+		{"small batches", fast, func(q *testQueue, _ *Flow[string]) { q.Bypassed(1, time.Now()) }, minWindow},
+		{
+			"large batches", fast, func(q *testQueue, _ *Flow[string]) { q.Bypassed(100, time.Now()) },
+			minWindow * unsharedFactor,
+		},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				q, heavy, light := newTestQueue(), new(Flow[string]), new(Flow[string])
+				largest := 0
+				for round := range 200 {
+					for heavy.outstanding < 1000 {
+						q.push("", heavy, "", 1)
+					}
+					inFlight := q.window.inFlight
+					if round >= 170 {
+						largest = max(largest, inFlight)
+					}
+					test.other(q, light)
+					time.Sleep(test.latency + time.Duration(inFlight)*perItem)
+					q.commit()
+				}
+				if largest != test.want {
+					t.Errorf("up to %d items were in the window, want %d", largest, test.want)
+				}
+			})
+		})
+	}
+}
+
+// TestStalledLightFlowRecovers checks that a flow that had to wait for the window bypasses it again
+// afterward.
+func TestStalledLightFlowRecovers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q, heavy, light := newTestQueue(), new(Flow[string]), new(Flow[string])
+		for range 4000 {
+			q.push("", heavy, "", 1)
+		}
+		for range 2 * maxBypassItems {
+			q.push("", light, "", 1)
+		}
+		for light.outstanding > 0 {
+			q.commit()
+		}
+		q.push("", light, "a", 1)
+		if got := q.dispatched.String(); got != "a" || q.window.inFlight > minWindow {
+			t.Errorf("dispatched %q behind %d items, want %q behind at most %d", got, q.window.inFlight, "a", minWindow)
+		}
+	})
 }

@@ -1,0 +1,81 @@
+package fairqueue
+
+import (
+	"slices"
+	"time"
+)
+
+const (
+	// minWindow is the smallest window. It allows one Raft batch to fill while another commits.
+	minWindow = 64
+	// latencyPerItem is the commit latency that adds one item to the window. It approximates the CPU
+	// time of an item on a slow machine, so a full window takes at most about one commit to process.
+	latencyPerItem = 50 * time.Microsecond
+	// unsharedFactor multiplies the window while no light flow is active.
+	unsharedFactor = 8
+	// measureInterval is the time between two measurements of the commit latency, as a multiple of
+	// that latency.
+	measureInterval = 32
+)
+
+// window limits the number of items that heavy flows have in flight.
+//
+// A fixed size would limit throughput on slow disks and networks, so the size is proportional to
+// the commit latency. The latency of a full window is not a usable measure, because it grows with
+// the window. While items are waiting, the window therefore drains periodically and measures the
+// latency of a single item, like the ProbeRTT state of TCP BBR.
+//
+// The zero value is an empty window of the minimum size.
+type window struct {
+	inFlight int
+	size     int // ignored if it is below minWindow
+
+	state      windowState
+	measuredAt time.Time // start of the latest measurement
+	dueAt      time.Time // earliest start of the next measurement
+	// latencies holds the latest measurements. Only the lowest counts, so that a few slow commits do
+	// not enlarge the window.
+	latencies [6]time.Duration
+}
+
+type windowState uint8
+
+const (
+	open      windowState = iota
+	draining              // no item is admitted until the window is empty
+	measuring             // exactly one item is in flight
+)
+
+// admit adds an item to the window if there is capacity, and reports whether it did. It always
+// admits an item to an empty window. If shared is true, a light flow is active.
+func (w *window) admit(shared bool) bool {
+	limit := max(w.size, minWindow)
+	switch {
+	case w.state == draining && w.inFlight == 0:
+		w.state, w.measuredAt = measuring, time.Now()
+	case w.state != open, w.inFlight >= limit*unsharedFactor, shared && w.inFlight >= limit:
+		return false
+	}
+	w.inFlight++
+	return true
+}
+
+// release removes a completed item from the window.
+func (w *window) release() {
+	w.inFlight--
+	if w.state != measuring {
+		return
+	}
+	latency := time.Since(w.measuredAt)
+	copy(w.latencies[1:], w.latencies[:])
+	w.latencies[0] = latency
+	w.size = int(slices.Min(w.latencies[:]) / latencyPerItem)
+	w.state, w.dueAt = open, w.measuredAt.Add(measureInterval*latency)
+}
+
+// measureIfDue starts draining the window, unless the latest measurement is recent.
+func (w *window) measureIfDue(now time.Time) {
+	if w.state == open && !now.Before(w.dueAt) {
+		w.state = draining
+	}
+}
