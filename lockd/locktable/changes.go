@@ -55,7 +55,7 @@ type rowState struct {
 	hash      session.Hash
 	hashed    bool
 	dirty     bool // the record is in changeTracker.dirty
-	hashStale bool // the record is in changeTracker.stale
+	hashStale bool // hash is outdated, and the record is in changeTracker.stale
 	saved     bool // the record existed at the last Cut that included it
 	memory    uint32
 }
@@ -92,48 +92,70 @@ func (c *changeTracker) touch(r row, size int) {
 func (c *changeTracker) updateHash() {
 	for i, r := range c.stale {
 		c.stale[i] = nil
-		s := r.state()
-		s.hashStale = false
-		if s.hashed {
-			c.sum = c.sum.Minus(s.hash)
-			c.count--
-		}
-		if s.hashed = r.exists(); s.hashed {
-			c.scratch = r.appendValue(r.appendKey(c.scratch[:0]))
-			s.hash = session.Digest(c.scratch)
-			c.sum = c.sum.Plus(s.hash)
-			c.count++
+		if s := r.state(); s.hashStale {
+			encoded, _ := c.encode(r)
+			c.rehash(s, encoded)
 		}
 	}
 	c.stale = c.stale[:0]
 }
 
-// cut returns the changed records and clears the dirty set. It omits records that were both created
-// and deleted since the last call.
+// encode returns the key of a record followed by its value, or nil if the record does not exist.
+// The result is valid until the next use of c.scratch.
+func (c *changeTracker) encode(r row) (encoded []byte, keyLen int) {
+	if !r.exists() {
+		return nil, 0
+	}
+	key := r.appendKey(c.scratch[:0])
+	c.scratch = r.appendValue(key)
+	return c.scratch, len(key)
+}
+
+// rehash replaces the contribution of a record to sum and count, given the result of encode.
+func (c *changeTracker) rehash(s *rowState, encoded []byte) {
+	s.hashStale = false
+	if s.hashed {
+		c.sum = c.sum.Minus(s.hash)
+		c.count--
+	}
+	if s.hashed = encoded != nil; s.hashed {
+		s.hash = session.Digest(encoded)
+		c.sum = c.sum.Plus(s.hash)
+		c.count++
+	}
+}
+
+// cut returns the changed records, clears the dirty set and updates the hash. It omits records that
+// were both created and deleted since the last call.
 func (c *changeTracker) cut() []Record {
-	records := make([]Record, 0, len(c.dirty))
+	numRecords := 0
+	for _, r := range c.dirty {
+		if r.exists() || r.state().saved {
+			numRecords++
+		}
+	}
+	records := make([]Record, 0, numRecords)
 	for i, r := range c.dirty {
 		c.dirty[i] = nil
 		s := r.state()
-		s.dirty = false
-		exists := r.exists()
-		if exists {
-			records = append(records, encodeRow(r))
+		encoded, keyLen := c.encode(r)
+		c.rehash(s, encoded)
+		if encoded != nil {
+			records = append(records, newRecord(encoded, keyLen))
 		} else if s.saved {
 			records = append(records, Record{Key: r.appendKey(nil)})
 		}
-		s.saved = exists
+		s.dirty, s.saved = false, encoded != nil
 	}
 	c.dirty, c.bytes = c.dirty[:0], 0
+	c.updateHash()
 	return records
 }
 
-func encodeRow(r row) Record {
-	size, _ := r.size()
-	b := r.appendKey(make([]byte, 0, size))
-	n := len(b)
-	b = r.appendValue(b)
-	return Record{Key: b[:n:n], Value: b[n:]}
+// newRecord returns a Record with a copy of the result of changeTracker.encode.
+func newRecord(encoded []byte, keyLen int) Record {
+	b := bytes.Clone(encoded)
+	return Record{Key: b[:keyLen:keyLen], Value: b[keyLen:]}
 }
 
 // Full reports whether the change set has reached its size limit. The caller should then call
@@ -145,12 +167,12 @@ func (t *Table) Full() bool {
 // Cut returns the changes since the previous call, up to the last applied entry, and starts a new
 // change set.
 func (t *Table) Cut() Changes {
-	t.changes.updateHash()
+	records := t.changes.cut()
 	return Changes{
 		Index:   t.index,
 		Term:    t.term,
 		Meta:    t.appendMeta(nil),
-		Records: t.changes.cut(),
+		Records: records,
 		Hash:    t.hash(),
 		Count:   t.changes.count,
 	}
@@ -205,7 +227,7 @@ func appendKey64(b []byte, kind byte, v uint64) []byte {
 func (t *Table) All() Changes {
 	t.changes.updateHash()
 	all := Changes{Index: t.index, Term: t.term, Meta: t.appendMeta(nil), Hash: t.hash(), Count: t.changes.count}
-	add := func(r row) { all.Records = append(all.Records, encodeRow(r)) }
+	add := func(r row) { all.Records = append(all.Records, newRecord(t.changes.encode(r))) }
 	for c := range t.sessions.All() {
 		add(&c.Held)
 		for h := c.Held.firstHold; h != nil; h = h.next {
