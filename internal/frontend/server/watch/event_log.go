@@ -22,6 +22,10 @@ const (
 	// log's mutex. It bounds how long a reader can block the application of the next Raft log
 	// entry.
 	maxScan = 256
+
+	// clockSampleInterval is the minimum cluster time between two updates of eventLog.lastClock. It
+	// saves a busy node from reading the local clock for every entry.
+	clockSampleInterval = time.Millisecond
 )
 
 // revision is the position of an event in the event stream. It is the same on every node.
@@ -66,7 +70,7 @@ type eventLog struct {
 	lastIndex         uint64   // index of the last Raft log entry
 	compactedRevision revision // events up to and including this revision are unavailable
 
-	lastClock time.Duration // cluster time of the last entry that had events
+	lastClock time.Duration // cluster time of a recent entry that had events
 	lastTime  time.Time     // local time at which that entry was appended
 }
 
@@ -100,7 +104,7 @@ func (l *eventLog) append(index uint64, clock time.Duration, events []locktable.
 		l.resetLocked(index - 1)
 	}
 	l.lastIndex = index
-	if len(events) > 0 {
+	if len(events) > 0 && (l.lastTime.IsZero() || (clock-l.lastClock).Abs() >= clockSampleInterval) {
 		l.lastClock, l.lastTime = clock, time.Now()
 	}
 	for i := range events {
@@ -171,7 +175,7 @@ func (l *eventLog) appliedIndex() uint64 {
 	return l.lastIndex
 }
 
-// estimateClock extrapolates the cluster time from the last event. It returns 0 if there has been
+// estimateClock extrapolates the cluster time from a recent event. It returns 0 if there has been
 // no event yet.
 func (l *eventLog) estimateClock() time.Duration {
 	l.mu.Lock()

@@ -7,6 +7,7 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/wire"
@@ -157,6 +158,26 @@ func TestFullLogSize(t *testing.T) {
 			t.Errorf("%d sessions: size is %d, want within 10%% of the heap growth of %d", test.sessions, size, growth)
 		}
 	}
+}
+
+// TestClockIsExtrapolated checks the estimate of the cluster time after an event that follows a
+// pause of that time, and after an event that is too close to the previous one to be sampled.
+func TestClockIsExtrapolated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newEventLog()
+		for i, step := range []struct{ clock, sleep, want time.Duration }{
+			{0, time.Minute, time.Minute},
+			{time.Second, clockSampleInterval / 2, time.Second + clockSampleInterval/2},
+			{time.Second + clockSampleInterval/2, time.Hour, time.Hour + time.Second + clockSampleInterval/2},
+		} {
+			l.append(uint64(i+1), step.clock, testEvents)
+			time.Sleep(step.sleep)
+			synctest.Wait()
+			if got := l.estimateClock(); got != step.want {
+				t.Errorf("step %d: got cluster time %v, want %v", i, got, step.want)
+			}
+		}
+	})
 }
 
 // BenchmarkPublish measures the cost of an event on a node without watchers.
