@@ -16,7 +16,10 @@ import (
 const (
 	// memTableBytes must never decrease, because existing directories depend on it.
 	memTableBytes = 8 << 20
-	valueLogBytes = 1 << 20
+	// baseTableBytes determines only how much memory Badger allocates to flush a memtable. It starts
+	// with a buffer of twice this size, and adds a buffer of twice the size whenever one is full.
+	baseTableBytes = memTableBytes / 2
+	valueLogBytes  = 1 << 20
 	// maxOpenWriteBytes is the maximum amount of data that Badger writes during Open, for new
 	// tables and new logs.
 	maxOpenWriteBytes = 4 * memTableBytes
@@ -34,6 +37,7 @@ func badgerOptions(dir string, log *slog.Logger) badger.Options {
 		WithSyncWrites(true).
 		WithMemTableSize(memTableBytes).
 		WithNumMemtables(2).
+		WithBaseTableSize(baseTableBytes).
 		WithValueThreshold(valueThreshold).
 		WithValueLogFileSize(valueLogBytes).
 		WithNumVersionsToKeep(1).
