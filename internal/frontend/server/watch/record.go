@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/lockd/locktable"
-	"github.com/lockd/lockd/session"
 )
 
 // Memory usage in bytes, excluding names, values and other data of variable length.
@@ -53,10 +52,11 @@ func (r *record) size() int { return recordBytes + len(r.name) }
 func (r *record) event() locktable.Event {
 	d := r.details
 	e := locktable.Event{
-		Kind: r.kind, Name: r.name, At: r.at, Session: d.session, Owner: r.owner, Mode: r.mode, Since: r.since,
+		Kind: r.kind, Name: r.name, At: r.at, Owner: r.owner, Mode: r.mode, Since: r.since,
 		How: r.how, Code: r.code, Value: d.value, Metadata: d.metadata, Slots: d.slots, Broken: d.broken,
 		Account: d.account,
 	}
+	e.Session.ID, e.Session.Index = d.sessionID, d.sessionIndex
 	if r.isWait() {
 		e.Seq = r.number
 	} else {
@@ -68,7 +68,8 @@ func (r *record) event() locktable.Event {
 // eventDetails contains the fields that are usually the same in consecutive events of a session.
 // The records of such events share one eventDetails.
 type eventDetails struct {
-	session         session.Ref
+	sessionID       [16]byte
+	sessionIndex    uint64
 	value, metadata []byte
 	account         string
 	broken          *locktable.BreakMark
@@ -77,7 +78,8 @@ type eventDetails struct {
 }
 
 func (d *eventDetails) matches(e *locktable.Event) bool {
-	return d.session == e.Session && d.broken == e.Broken && d.slots == e.Slots && d.account == e.Account &&
+	return d.sessionID == e.Session.ID && d.sessionIndex == e.Session.Index &&
+		d.broken == e.Broken && d.slots == e.Slots && d.account == e.Account &&
 		bytes.Equal(d.metadata, e.Metadata) && bytes.Equal(d.value, e.Value)
 }
 
@@ -101,8 +103,8 @@ func (p *detailsPool) get(e *locktable.Event) *eventDetails {
 		d = new(eventDetails)
 	}
 	*d = eventDetails{
-		session: e.Session, value: e.Value, metadata: e.Metadata, account: e.Account, broken: e.Broken,
-		slots: e.Slots, refs: 1,
+		sessionID: e.Session.ID, sessionIndex: e.Session.Index, value: e.Value, metadata: e.Metadata,
+		account: e.Account, broken: e.Broken, slots: e.Slots, refs: 1,
 	}
 	if p.latest == nil {
 		p.latest = make(map[uint64]*eventDetails)
@@ -116,8 +118,8 @@ func (p *detailsPool) release(d *eventDetails) {
 	if d.refs--; d.refs > 0 {
 		return
 	}
-	if p.latest[d.session.Index] == d {
-		delete(p.latest, d.session.Index)
+	if p.latest[d.sessionIndex] == d {
+		delete(p.latest, d.sessionIndex)
 	}
 	p.bytes -= d.size()
 	*d = eventDetails{}
