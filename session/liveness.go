@@ -2,7 +2,8 @@ package session
 
 import "time"
 
-// keepAlivesPerTTL is the minimum number of keepalives that a client sends per TTL.
+// keepAlivesPerTTL is the minimum number of keepalives per TTL of a session that holds or waits for
+// a lock.
 const keepAlivesPerTTL = 5
 
 // deliveryAllowance is the time that a healthy client's keepalive may spend in batches and on the
@@ -70,7 +71,8 @@ func (k *Keeper) Liveness(ref Ref) Liveness {
 }
 
 // overdueAfter returns the keepalive age above which a client is unresponsive. It allows for one
-// lost keepalive, because a healthy client whose node fails sends the next one to another node.
+// lost keepalive, because a healthy client whose node fails sends the next one to another node. An
+// idle session may use the same allowance to skip a keepalive.
 func overdueAfter(ttl time.Duration) time.Duration {
 	interval := ttl / keepAlivesPerTTL
 	return interval + min(interval, maxResendAllowance) + deliveryAllowance

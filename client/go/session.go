@@ -56,7 +56,8 @@ func (c *SessionConfig) validate(typeName string) error {
 //
 // If the cluster does not confirm a keepalive in time, the session is lost along with all of its
 // locks. It then reopens automatically with a new ID, and its pending requests rejoin the end of
-// their queues.
+// their queues. A session without locks and requests sends fewer keepalives, so a shorter outage
+// can end it.
 //
 // A Session is safe for concurrent use by multiple goroutines.
 type Session struct {
