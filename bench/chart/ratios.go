@@ -31,7 +31,7 @@ type Ratio struct {
 // Write renders r as SVG and writes it to w.
 func (r Ratios) Write(w io.Writer) error {
 	const (
-		width, notesWidth = 24 * vg.Centimeter, 48 * vg.Millimeter
+		width, notesWidth = 27 * vg.Centimeter, 48 * vg.Millimeter
 		rowHeight, frame  = 7 * vg.Millimeter, 35 * vg.Millimeter
 		margin            = 1.3 // factor between the outermost values and the ends of the axis
 	)
@@ -57,6 +57,7 @@ func (r Ratios) Write(w io.Writer) error {
 	p.X.Tick.Marker = logTicks(p.X.Min, p.X.Max)
 	p.Y.Min, p.Y.Max, p.Y.Tick.Marker = 0.5-float64(len(r.Rows)), 0.5, labels
 	p.Y.Width, p.Y.Tick.Width = 0, 0
+	p.Y.Padding = 2 * gap // the labels are wider in a fallback font
 	p.Add(ratioRows(r.Rows))
 	svg := vgsvg.New(width, frame+rowHeight*vg.Length(len(r.Rows)))
 	canvas := draw.New(svg)

@@ -135,6 +135,12 @@ func TestGoalsRunOnlyTheSystemsThatTheyNeed(t *testing.T) {
 	if !p.isolate {
 		t.Error("-goals does not imply -apart")
 	}
+	if p, _, err = parse([]string{"-goals", "unused", "-trials", "idle", "-rounds", "5"}); err != nil {
+		t.Fatal(err)
+	}
+	if got := p.systemsFor(p.trials[0], 4); len(got) != 2 {
+		t.Errorf("with -rounds 5, the last round of a slow trial has %d systems, want 2", len(got))
+	}
 }
 
 func TestPipeliningTrialsReportTheMetricsOfTheirGoals(t *testing.T) {

@@ -89,7 +89,7 @@ var (
 		GCWait:     3 * time.Second,
 		Recovery:   4 * time.Second,
 		IdleWarmup: 4 * time.Second,
-		IdleWindow: 10 * time.Second,
+		IdleWindow: 12 * time.Second, // a multiple of lockd's keepalive intervals
 		Sessions:   10_000,
 		Locks:      100_000,
 		Pipeline:   1000,
@@ -127,7 +127,7 @@ func parse(args []string) (p plan, out outputFiles, err error) {
 	trialNames := flags.String("trials", "", "comma-separated trials (default all except memory, queue64 and names64)")
 	quick := flags.Bool("quick", false, "run one small round (about a minute)")
 	big := flags.Bool("big", false, "hold one million locks in the held trial")
-	flags.IntVar(&p.rounds, "rounds", 5, "number of times to repeat each trial")
+	flags.IntVar(&p.rounds, "rounds", 5, "number of rounds; with -goals, slow trials default to fewer")
 	window := flags.Duration("window", 0, "length of the measurement window")
 	warmup := flags.Duration("warmup", 0, "length of the warmup before each measurement window")
 	sessions := flags.Int("sessions", 0, "number of idle sessions or gateway connections")
@@ -150,6 +150,8 @@ func parse(args []string) (p plan, out outputFiles, err error) {
 	if err := flags.Parse(args); err != nil {
 		return p, out, err
 	}
+	hasRounds := false
+	flags.Visit(func(f *flag.Flag) { hasRounds = hasRounds || f.Name == "rounds" })
 	if out.growth != "" {
 		p.configureGrowth(*quick)
 		p.systems, err = parseSystems(*systemNames)
@@ -187,7 +189,7 @@ func parse(args []string) (p plan, out outputFiles, err error) {
 	case *trialNames == "":
 		p.trials = slices.Concat(trials, optionalTrials)
 	}
-	err = p.restrictToGoals()
+	err = p.restrictToGoals(hasRounds)
 	return p, out, err
 }
 

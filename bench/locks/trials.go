@@ -35,7 +35,6 @@ type trial struct {
 	run         func(ctx context.Context, c *cluster, s scale, j job) (metrics, error)
 	size        int      // number of nodes; 0 means defaultClusterSize
 	onlySystems []string // if set, the only systems that the trial applies to
-	isSlow      bool     // the trial takes long enough that -goals runs it in fewer rounds
 	maxRounds   int      // 0 means no limit
 }
 
@@ -44,19 +43,19 @@ var trials = []trial{
 	{name: "pairs1", run: pairsTrial(1)},
 	{name: "pairs64", run: pairsTrial(64)},
 	{name: "shared256", run: sharedTrial},
-	{name: "light", run: lightTrial, isSlow: true},
+	{name: "light", run: lightTrial},
 	{name: "queue16", run: queueTrial(16)},
 	{name: "queue100", run: queueTrial(100)},
-	{name: "idle", run: idleTrial, isSlow: true},
+	{name: "idle", run: idleTrial},
 	{name: "learners", run: learnersTrial, size: defaultClusterSize + numLearners, onlySystems: []string{lockd.name}},
 	{name: "connections", run: connectionsTrial, onlySystems: []string{lockdViaGateway.name}},
 	{name: "held", run: heldTrial},
-	{name: "leader", run: leaderTrial, isSlow: true},
+	{name: "leader", run: leaderTrial},
 	{name: "holder", run: holderTrial},
 }
 
 // optionalTrials run only if they are selected by name or needed for a goal.
-var optionalTrials = append([]trial{{name: "memory", run: memoryTrial, isSlow: true}}, historyTrials...)
+var optionalTrials = append([]trial{{name: "memory", run: memoryTrial}}, historyTrials...)
 
 func pairsTrial(clients int) func(context.Context, *cluster, scale, job) (metrics, error) {
 	return func(ctx context.Context, _ *cluster, _ scale, j job) (metrics, error) {

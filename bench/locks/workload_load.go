@@ -14,7 +14,8 @@ import (
 )
 
 // connectAll opens the job's sessions, rotating the endpoint list for each session. If pinned is
-// set, each session uses only its first endpoint.
+// set, each session is configured with only its first endpoint. A lockd client still moves to the
+// leader, whereas an etcd client stays on its node.
 func connectAll(ctx context.Context, j job, pinned bool) ([]session, error) {
 	const concurrency = 32
 	s, err := systemByName(j.System)
