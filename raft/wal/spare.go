@@ -9,6 +9,9 @@ import (
 const (
 	maxSpares  = 2
 	chunkBytes = 1 << 20
+	// fillBytes is the size of the writes that fill a file with zeros. Linux caches a file in units
+	// (folios) as large as these writes, and every later append and sync scans a whole unit.
+	fillBytes = 16 << 10
 )
 
 // sparePool manages preallocated files for future segments. With preallocation, a full disk is
@@ -159,16 +162,19 @@ func (s *sparePool) close() error {
 // fillZero writes zeros to the range [from, to) of f. It syncs after each chunk, so that a
 // concurrent sync does not have to wait for the whole range.
 func fillZero(f File, from, to int64) error {
-	zeros := make([]byte, min(to-from, chunkBytes))
-	for from < to {
+	zeros := make([]byte, min(to-from, fillBytes))
+	for unsynced := int64(0); from < to; {
 		n := min(to-from, int64(len(zeros)))
 		if _, err := f.WriteAt(zeros[:n], from); err != nil {
 			return err
 		}
-		if err := f.Sync(); err != nil {
-			return err
-		}
 		from += n
+		if unsynced += n; unsynced >= chunkBytes || from == to {
+			if err := f.Sync(); err != nil {
+				return err
+			}
+			unsynced = 0
+		}
 	}
 	return nil
 }
