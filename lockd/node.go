@@ -289,7 +289,8 @@ func (n *node) join(ctx context.Context) error {
 			Heartbeat:       n.config.Heartbeat,
 			ElectionTimeout: n.config.ElectionTimeout,
 			IgnoreHints:     n.config.NoFailureHints,
-			CacheBytes:      4 << 20, // about 30,000 entries; older entries are read from disk
+			CacheBytes:      4 << 20, // older entries are read from disk
+			CacheEntries:    8192,
 		},
 		Engine: raft.EngineOptions{
 			KeepEntries: max(n.config.LogRetention, 0),
@@ -298,6 +299,7 @@ func (n *node) join(ctx context.Context) error {
 		Storage:   n.metrics.Storage(result.Log),
 		Transport: n.relays,
 		Machine:   n.state,
+		FastPath:  raft.FastPath{Inline: true, CanApply: n.state.CanApply, ApplyDelay: n.applyDelay},
 		Events: raft.Events{
 			Standing: n.onRoleChange, // soft state changes
 			Slow:     n.onSlowWrite,
@@ -398,6 +400,15 @@ func (n *node) onApplied(a replica.Applied) {
 	if n.config.Applied != nil {
 		n.config.Applied(newEntry(a))
 	}
+}
+
+// applyDelay lets a follower apply entries in larger batches while it has no clients to notify.
+func (n *node) applyDelay() time.Duration {
+	const delay = 10 * time.Millisecond
+	if n.clients.HasClients() {
+		return 0
+	}
+	return delay
 }
 
 func (n *node) isLeader() bool { return n.role.Current().Role == raft.Leader }

@@ -152,7 +152,7 @@ func (c *Core) Persisted(now time.Duration, seq uint64) {
 	c.advanceClock(now)
 	c.durableSeq = max(c.durableSeq, seq)
 	c.log.confirm(seq)
-	c.log.evict(c.opt.CacheBytes)
+	c.log.evict(c.opt.CacheBytes, c.opt.CacheEntries)
 	switch r := c.role.(type) {
 	case *candidate:
 		r.tallyVotes(c)

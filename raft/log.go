@@ -149,10 +149,10 @@ func (l *raftLog) dropCached(n int) {
 	l.firstCached += Index(n)
 }
 
-// evict shrinks the cache to limit bytes. It never evicts entries that are not durable yet.
-func (l *raftLog) evict(limit int) {
-	stable, n, excess := l.stableIndex(), 0, l.cacheBytes-limit
-	for n < len(l.cache) && excess > 0 && l.firstCached+Index(n) <= stable {
+// evict shrinks the cache to the given limits. It never evicts entries that are not durable yet.
+func (l *raftLog) evict(maxBytes, maxEntries int) {
+	stable, n, excess := l.stableIndex(), 0, l.cacheBytes-maxBytes
+	for n < len(l.cache) && (excess > 0 || len(l.cache)-n > maxEntries) && l.firstCached+Index(n) <= stable {
 		excess -= l.cache[n].Size()
 		n++
 	}

@@ -82,8 +82,10 @@ func TestLogAgainstModel(t *testing.T) {
 			"write":    d.write,
 			"confirm":  d.confirm,
 			"compact":  d.compact,
-			"evict":    func(t *rapid.T) { l.evict(rapid.IntRange(0, 200).Draw(t, "bytes")) },
-			"":         d.check,
+			"evict": func(t *rapid.T) {
+				l.evict(rapid.IntRange(0, 200).Draw(t, "bytes"), rapid.IntRange(1, 20).Draw(t, "entries"))
+			},
+			"": d.check,
 		})
 	})
 }

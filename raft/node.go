@@ -22,7 +22,8 @@ type NodeOptions struct {
 	Machine   StateMachine
 	// Events holds callbacks, which are called in order on a dedicated goroutine and may block.
 	// They must not call Node.Close, which waits for them.
-	Events Events
+	Events   Events
+	FastPath FastPath
 }
 
 // Events holds optional callbacks for the events of a Node. Any of them may be nil.
@@ -67,6 +68,7 @@ type Node struct {
 	// worker accesses it.
 	writesRejected  bool
 	snapshots       sync.WaitGroup          // goroutines that send or discard snapshots
+	startSnapshot   func(SnapshotRequest)   // starts a snapshot stream
 	cancelSnapshots context.CancelCauseFunc // cancels snapshot streams
 	stop            chan struct{}
 	closeOnce       sync.Once
@@ -103,6 +105,7 @@ func Start(o NodeOptions) (*Node, error) {
 	}
 	//nolint:forbidigo // a node outlives the call that starts it
 	ctx, cancel := context.WithCancelCause(context.Background())
+	n.startSnapshot = func(req SnapshotRequest) { n.snapshots.Go(func() { n.sendSnapshot(ctx, req) }) }
 	n.cancelSnapshots = cancel
 	n.diskWorker, n.applyWorker, n.fetchWorker = newWorker(), newWorker(), newWorker()
 	n.events.wake = make(chan struct{}, 1)
@@ -110,7 +113,7 @@ func Start(o NodeOptions) (*Node, error) {
 		return nil, fmt.Errorf("raft: start transport: %w", err)
 	}
 	o.Transport.SetPeers(n.engine.Config().Peers())
-	n.wg.Go(func() { n.loop(ctx) })
+	n.wg.Go(n.loop)
 	n.wg.Go(n.diskWorker.run)
 	n.wg.Go(n.applyWorker.run)
 	n.wg.Go(n.fetchWorker.run)
@@ -147,8 +150,8 @@ func Bootstrap(s Storage, c Config) error {
 func (n *Node) Propose(ctx context.Context, p Proposal) (Result, error) {
 	r := n.newRequest()
 	r.Proposal = p
-	if err := n.inbox.propose(r); err != nil {
-		return Result{}, n.withCloseCause(err)
+	if err := n.enqueue(r); err != nil {
+		return Result{}, err
 	}
 	if err := n.wait(ctx, r); err != nil {
 		return Result{}, fmt.Errorf("%w: %w", ErrUnknown, err)
@@ -170,9 +173,20 @@ type Waiter interface {
 func (n *Node) Submit(p Proposal, w Waiter) error {
 	r := n.newRequest()
 	r.Proposal, r.waiter = p, w
-	if err := n.inbox.propose(r); err != nil {
+	return n.enqueue(r)
+}
+
+// enqueue passes a proposal to the event loop.
+func (n *Node) enqueue(r *Request) error {
+	wake, batchSize, err := n.inbox.propose(r)
+	switch {
+	case err != nil:
 		n.recycleRequest(r)
 		return n.withCloseCause(err)
+	case wake && n.opt.FastPath.Inline && batchSize <= maxInlineEntries:
+		n.runInline(afterSubmit)
+	case wake:
+		n.inbox.signal()
 	}
 	return nil
 }
@@ -334,7 +348,14 @@ func (n *Node) Close() error {
 // handler implements Handler for a Node.
 type handler struct{ n *Node }
 
-func (h handler) Receive(ms []Message) { h.n.inbox.receive(ms) }
+func (h handler) Receive(ms []Message) {
+	h.n.inbox.receive(ms)
+	if h.n.opt.FastPath.Inline {
+		h.n.runInline(afterReceive)
+		return
+	}
+	h.n.inbox.signal()
+}
 
 func (h handler) Hint(hint Hint) {
 	if hint.Refused { // nothing is listening on the peer's address

@@ -97,9 +97,8 @@ func TestProposalsAreBatchedDuringWrite(t *testing.T) {
 // TestStalledDiskDoesNotDelayReplication checks that a leader with a stalled disk still sends
 // proposals to its peers.
 func TestStalledDiskDoesNotDelayReplication(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	withAndWithoutFastPath(t, func(t *testing.T, c *cluster) {
 		const proposals = 100
-		c := newCluster(t, 3)
 		m, tr, disk := startWithBlockedDisk(t, c)
 		submitOneByOne(t, m, proposals)
 		time.Sleep(200 * time.Millisecond)

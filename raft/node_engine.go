@@ -32,6 +32,11 @@ type Engine struct {
 	applyBusy bool
 	applyErr  error // set once the state machine has failed
 	install   *pendingInstall
+	// applyDelay is the argument of SetApplyDelay. It counts from caughtUpAt, the last time at
+	// which an apply job included all available entries.
+	applyDelay   time.Duration
+	caughtUpAt   time.Duration
+	applyDelayed bool // entries are waiting for applyDelay to pass
 
 	waiters   proposalWaiters
 	reads     readWaiters
@@ -138,10 +143,14 @@ func (e *Engine) Wake(now time.Duration) { e.core.Wake(now) }
 
 // Deadline returns the time at which Wake must be called next.
 func (e *Engine) Deadline() time.Duration {
+	d := e.core.Deadline()
 	if e.writeErr != nil && !e.diskBusy {
-		return min(e.core.Deadline(), e.retryAt)
+		d = min(d, e.retryAt)
 	}
-	return e.core.Deadline()
+	if e.applyDelayed {
+		d = min(d, e.caughtUpAt+e.applyDelay)
+	}
+	return d
 }
 
 // Suspect passes a hint that peer may have failed; see Core.Suspect.
@@ -274,6 +283,11 @@ func (e *Engine) Durable(i Index) { e.retention.durableIndex = max(e.retention.d
 // LowDisk sets whether the disk that holds the log is low on space.
 func (e *Engine) LowDisk(low bool) { e.retention.lowDisk = low }
 
+// SetApplyDelay sets the minimum interval between the apply jobs of a follower, so that it applies
+// fewer and larger batches. The delay does not apply while a read or proposal is waiting for an
+// entry, or while the node has no leader. The default is zero.
+func (e *Engine) SetApplyDelay(d time.Duration) { e.applyDelay = d }
+
 // fail records the first fatal error.
 func (e *Engine) fail(err error) {
 	if e.fatalErr == nil {
@@ -286,7 +300,7 @@ func (e *Engine) fail(err error) {
 func (e *Engine) NextWork(now time.Duration) Work {
 	e.collectOutput(now)
 	e.scheduleDisk(now)
-	e.scheduleApply()
+	e.scheduleApply(now)
 	w := e.work
 	e.work = Work{}
 	if e.fatalErr != nil {
@@ -375,7 +389,8 @@ func (e *Engine) maybeCompact() {
 // scheduleApply passes entries that are both committed and locally durable to an idle apply worker.
 // A persistent state machine therefore never runs ahead of the log. Otherwise, a healthy node would
 // appear to have lost entries after a power failure.
-func (e *Engine) scheduleApply() {
+func (e *Engine) scheduleApply(now time.Duration) {
+	e.applyDelayed = false
 	if e.applyBusy || e.fatalErr != nil {
 		return
 	}
@@ -389,6 +404,9 @@ func (e *Engine) scheduleApply() {
 	if e.core.stateLost || e.applied >= last {
 		return
 	}
+	if e.applyDelayed = e.shouldDelayApply(now); e.applyDelayed {
+		return
+	}
 	job := ApplyJob{
 		First:    e.applied + 1,
 		Last:     last,
@@ -398,5 +416,13 @@ func (e *Engine) scheduleApply() {
 	if job.Entries = e.core.log.slice(job.First, last, e.opt.MaxApplyBytes); job.Entries != nil {
 		job.Last = job.Entries[len(job.Entries)-1].Index()
 	}
+	if job.Entries != nil && job.Last == last {
+		e.caughtUpAt = now
+	}
 	e.work.Apply, e.applyBusy = job, true
+}
+
+func (e *Engine) shouldDelayApply(now time.Duration) bool {
+	return now < e.caughtUpAt+e.applyDelay && e.softState.Role == Follower && !e.softState.Leader.IsZero() &&
+		len(e.reads.awaitingApply) == 0 && e.pendingProposals() == 0
 }

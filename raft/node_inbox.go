@@ -43,8 +43,10 @@ type call struct {
 	drop func(error)
 }
 
+// receive queues messages without waking the loop.
 func (b *inbox) receive(ms []Message) {
 	b.mu.Lock()
+	defer b.mu.Unlock()
 	switch {
 	case b.closed: // drop the messages
 	case len(b.queued.messages)+len(ms) <= maxInboxMessages:
@@ -56,26 +58,23 @@ func (b *inbox) receive(ms []Message) {
 			}
 		}
 	}
-	b.mu.Unlock()
-	b.signal()
 }
 
-func (b *inbox) propose(r *Request) error {
+// propose queues r. It reports whether the caller must start an iteration, and returns the expected
+// size of the batch that r will join.
+func (b *inbox) propose(r *Request) (wake bool, batchSize int, err error) {
 	b.mu.Lock()
-	err := b.checkOpen()
-	if err == nil && len(b.proposals) >= maxInboxProposals && !r.Proposal.Own {
-		err = ErrBusy
+	defer b.mu.Unlock()
+	if err := b.checkOpen(); err != nil {
+		return false, 0, err
 	}
-	if err == nil {
-		b.proposals = append(b.proposals, r)
-		b.proposalBytes += len(r.Proposal.Data)
+	if len(b.proposals) >= maxInboxProposals && !r.Proposal.Own {
+		return false, 0, ErrBusy
 	}
-	wake := len(b.proposals) == 1 || len(b.proposals) == b.wakeThreshold || b.proposalBytes >= maxBatchBytes
-	b.mu.Unlock()
-	if wake {
-		b.signal()
-	}
-	return err
+	b.proposals = append(b.proposals, r)
+	b.proposalBytes += len(r.Proposal.Data)
+	wake = len(b.proposals) == 1 || len(b.proposals) == b.wakeThreshold || b.proposalBytes >= maxBatchBytes
+	return wake, max(len(b.proposals), b.wakeThreshold), nil
 }
 
 func (b *inbox) read(r *Request) error {

@@ -47,14 +47,14 @@ func TestFullInboxKeepsVotesAndHeartbeats(t *testing.T) {
 func TestFullInboxRejectsProposals(t *testing.T) {
 	b := inbox{wake: make(chan struct{}, 1)}
 	for range maxInboxProposals {
-		if err := b.propose(&Request{}); err != nil {
+		if _, _, err := b.propose(&Request{}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := b.propose(&Request{}); !errors.Is(err, ErrBusy) {
+	if _, _, err := b.propose(&Request{}); !errors.Is(err, ErrBusy) {
 		t.Errorf("proposal to a full inbox: got %v, want ErrBusy", err)
 	}
-	if err := b.propose(&Request{Proposal: Proposal{Term: 3, Own: true}}); err != nil {
+	if _, _, err := b.propose(&Request{Proposal: Proposal{Term: 3, Own: true}}); err != nil {
 		t.Errorf("leader's own proposal to a full inbox: got %v, want nil", err)
 	}
 }

@@ -22,9 +22,8 @@ type loopState struct {
 	timerAt   time.Duration // time at which timer fires
 }
 
-// loop runs an iteration whenever input arrives or a deadline expires. Canceling ctx aborts the
-// snapshot streams that it starts.
-func (n *Node) loop(ctx context.Context) {
+// loop runs an iteration whenever input arrives or a deadline expires.
+func (n *Node) loop() {
 	defer close(n.done)
 	defer n.shutdown()
 	timer := time.NewTimer(0)
@@ -45,7 +44,9 @@ func (n *Node) loop(ctx context.Context) {
 			// Let callers that just received a result propose again, so that they share a batch.
 			runtime.Gosched()
 		}
-		n.iterate(ctx, <-n.idleState)
+		if <-n.idleState; n.engine.fatalErr == nil {
+			n.dispatch(n.iterate(state))
+		}
 	}
 	err := n.engine.fatalErr
 	n.err.Store(&err)
@@ -53,30 +54,8 @@ func (n *Node) loop(ctx context.Context) {
 	n.cancelSnapshots(err)
 }
 
-// postInline is like post, but avoids a goroutine switch. If no iteration of the event loop is in
-// progress, the calling worker runs one itself instead of waking the loop. It is used for write and
-// apply jobs, which are on the critical path of every entry.
-func (n *Node) postInline(ctx context.Context, f func(*Engine, time.Duration)) {
-	select {
-	case state := <-n.idleState:
-		// addCall cannot fail. The loop closes the inbox only while it holds the state, and this
-		// goroutine holds the state now.
-		_ = n.inbox.addCall(call{run: f})
-		if n.iterate(ctx, state); n.engine.fatalErr != nil {
-			n.inbox.signal()
-		}
-		n.idleState <- state
-	default:
-		n.post(f)
-	}
-}
-
-// iterate passes the queued inputs to the engine and dispatches the resulting work. It never
-// blocks, and the only user callback that it runs is Waiter.Proposed.
-func (n *Node) iterate(ctx context.Context, state *loopState) {
-	if n.engine.fatalErr != nil {
-		return
-	}
+// iterate passes the queued inputs to the engine and returns the resulting work. It never blocks.
+func (n *Node) iterate(state *loopState) Work {
 	state.inputs = n.inbox.take(state.inputs)
 	// Read the clock after taking the inputs, so that no message is timestamped before it arrived.
 	now := n.now()
@@ -84,7 +63,7 @@ func (n *Node) iterate(ctx context.Context, state *loopState) {
 	n.handleInputs(state.inputs, now)
 	if pending > 0 && n.engine.pendingProposals() == 0 {
 		queued, _ := n.inbox.queuedProposals(state.batcher.targetSize)
-		state.batcher.batchCompleted(now, queued+pending)
+		state.batcher.batchCompleted(now, queued+pending+n.engine.extraFollowUps())
 	}
 	if now >= n.batchFlushTime(state, now) {
 		n.flushProposals(state, now)
@@ -92,12 +71,16 @@ func (n *Node) iterate(ctx context.Context, state *loopState) {
 	if now >= n.engine.Deadline() {
 		n.engine.Wake(now)
 	}
-	n.dispatch(ctx, n.engine.NextWork(now))
+	if delay := n.opt.FastPath.ApplyDelay; delay != nil {
+		n.engine.SetApplyDelay(delay())
+	}
+	work := n.engine.NextWork(now)
 	n.hasPending.Store(n.engine.pendingProposals() > 0)
 	if due := min(n.engine.Deadline(), n.batchFlushTime(state, now)); due < state.timerAt || now >= state.timerAt {
 		state.timerAt = min(due, now+time.Hour)
 		state.timer.Reset(state.timerAt - now)
 	}
+	return work
 }
 
 func (n *Node) now() time.Duration { return time.Since(n.startTime) }
@@ -135,28 +118,30 @@ func (n *Node) flushProposals(state *loopState, now time.Duration) {
 	}
 }
 
-// dispatch passes work to the transport, the workers and the waiting callers.
-func (n *Node) dispatch(ctx context.Context, w Work) {
+// dispatch passes work to the transport, the workers and the waiting callers. It never blocks.
+func (n *Node) dispatch(w Work) {
 	if len(w.Send) > 0 {
 		n.opt.Transport.Send(w.Send)
 	}
-	switch {
-	case len(w.Write) > 0:
-		n.diskWorker.jobs <- func() { n.write(ctx, w.Write, w.Idle) }
-	case w.Compact > 0:
-		n.diskWorker.jobs <- func() { n.compact(w.Compact) }
+	// The jobs capture copies of the fields, so that w does not escape to the heap.
+	switch job, staged := w.Apply, w.Install; {
+	case job.Last > 0:
+		n.applyWorker.jobs <- func() { n.applyEntries(job) }
+	case staged != nil:
+		n.applyWorker.jobs <- func() { n.commitInstall(staged) }
 	}
-	switch {
-	case w.Apply.Last > 0:
-		n.applyWorker.jobs <- func() { n.applyEntries(ctx, w.Apply) }
-	case w.Install != nil:
-		n.applyWorker.jobs <- func() { n.commitInstall(w.Install) }
+	// The goroutine that is woken last runs first, and the write takes longest.
+	switch writes, idle, upTo := w.Write, w.Idle, w.Compact; {
+	case len(writes) > 0:
+		n.diskWorker.jobs <- func() { n.write(writes, idle) }
+	case upTo > 0:
+		n.diskWorker.jobs <- func() { n.compact(upTo) }
 	}
 	for _, f := range w.Fetches {
 		n.fetchWorker.enqueue(func() { n.fetch(f) })
 	}
 	for _, req := range w.Snapshots {
-		n.snapshots.Go(func() { n.sendSnapshot(ctx, req) })
+		n.startSnapshot(req)
 	}
 	for _, staged := range w.Discard {
 		n.snapshots.Go(staged.Discard)
@@ -202,7 +187,7 @@ func (n *Node) shutdown() {
 	n.fetchWorker.close()
 }
 
-func (n *Node) write(ctx context.Context, ws []Write, skipStorage bool) {
+func (n *Node) write(ws []Write, skipStorage bool) {
 	var err error
 	if !skipStorage {
 		start := time.Now()
@@ -226,7 +211,7 @@ func (n *Node) write(ctx context.Context, ws []Write, skipStorage bool) {
 	if n.writesRejected {
 		durable = n.opt.Machine.Mark().Index // compacting up to this index may free space
 	}
-	n.postInline(ctx, func(e *Engine, now time.Duration) {
+	n.postInline(afterWrite, func(e *Engine, now time.Duration) {
 		e.Durable(durable)
 		e.WriteDone(now, err)
 	})
@@ -240,7 +225,7 @@ func (n *Node) compact(upTo Index) {
 // post queues f to run in the event loop. It does nothing if the node is closed.
 func (n *Node) post(f func(*Engine, time.Duration)) { _ = n.inbox.call(call{run: f}) }
 
-func (n *Node) applyEntries(ctx context.Context, job ApplyJob) {
+func (n *Node) applyEntries(job ApplyJob) {
 	entries := job.Entries
 	if entries == nil {
 		var err error
@@ -263,7 +248,7 @@ func (n *Node) applyEntries(ctx context.Context, job ApplyJob) {
 		return
 	}
 	durable := n.opt.Machine.Mark().Index
-	n.postInline(ctx, func(e *Engine, _ time.Duration) {
+	n.postInline(afterApply, func(e *Engine, _ time.Duration) {
 		e.Durable(durable)
 		e.ApplyDone(entries, batch.Results)
 	})

@@ -44,6 +44,14 @@ type Batch struct {
 	Fail func(error)
 }
 
+// BatchHint is an optional interface for the values in Batch.Results. The leader briefly delays new
+// proposals, so that the callers that have just received a result can share the next batch. By
+// default, it expects one proposal for each result.
+type BatchHint interface {
+	// FollowUps returns the number of callers that the entry has unblocked.
+	FollowUps() int
+}
+
 // Snapshot is a serialized state that can be streamed to another node.
 type Snapshot interface {
 	io.ReadCloser

@@ -5,7 +5,6 @@ import (
 	"strconv"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/lockd/lockd/raft"
@@ -54,9 +53,8 @@ func TestSubmitReportsOutcomeOnce(t *testing.T) {
 		"transferred": func(t *testing.T, _ *cluster, m *member) { _ = m.node.Transfer(t.Context(), raft.PeerID{}) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			withAndWithoutFastPath(t, func(t *testing.T, c *cluster) {
 				const proposals = 1000
-				c := newCluster(t, 3)
 				c.startAll()
 				defer c.close()
 				m := c.leader()

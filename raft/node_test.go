@@ -125,6 +125,7 @@ type member struct {
 	core          raft.Options
 	engine        raft.EngineOptions
 	events        raft.Events
+	fastPath      raft.FastPath
 }
 
 // cluster is a set of Nodes for a synctest bubble. They use real WALs on simulated disks and an
@@ -198,6 +199,7 @@ func (c *cluster) tryStart(m *member) error {
 	}
 	m.node, err = raft.Start(raft.NodeOptions{
 		Core: m.core, Engine: m.engine, Storage: storage, Transport: transport, Machine: m.machine, Events: m.events,
+		FastPath: m.fastPath,
 	})
 	if err != nil {
 		return errors.Join(err, log.Close())

@@ -84,6 +84,17 @@ func (e *Engine) abort(reason error) ([]*Request, Installation) {
 // pendingProposals returns the number of proposals that are in the log but have not completed.
 func (e *Engine) pendingProposals() int { return len(e.waiters.queue) }
 
+// extraFollowUps returns the number of proposals that the newly completed requests are expected to
+// cause, minus the default of one each.
+func (e *Engine) extraFollowUps() (extra int) {
+	for _, r := range e.work.Done {
+		if hint, ok := r.Result.(BatchHint); ok {
+			extra += hint.FollowUps() - 1
+		}
+	}
+	return extra
+}
+
 // diskWaitDeadline returns the time until which new proposals should wait for the write in
 // progress, or zero if there is none.
 //

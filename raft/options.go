@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 )
 
@@ -45,6 +46,9 @@ type Options struct {
 	// before a restart could be mistaken for a current one. If it is zero, Start picks a random
 	// value.
 	FirstRound uint64
+	// CacheEntries limits the number of entries in the cache, in addition to CacheBytes. By default,
+	// there is no limit.
+	CacheEntries int
 }
 
 // Failure detection parameters; see Failover in the package documentation. They are tuned together,
@@ -96,6 +100,7 @@ func (o Options) withDefaults() (Options, error) {
 	o.MaxInflightBytes = cmp.Or(o.MaxInflightBytes, 8<<20)
 	o.MaxUncommittedBytes = cmp.Or(o.MaxUncommittedBytes, 64<<20)
 	o.CacheBytes = cmp.Or(o.CacheBytes, 16<<20)
+	o.CacheEntries = cmp.Or(o.CacheEntries, math.MaxInt)
 	if o.ID.Node == 0 {
 		return o, errors.New("raft: Options.ID is zero")
 	}
@@ -103,7 +108,8 @@ func (o Options) withDefaults() (Options, error) {
 		return o, fmt.Errorf("raft: ElectionTimeout %v is less than five times Heartbeat %v",
 			o.ElectionTimeout, o.Heartbeat)
 	}
-	if min(o.MaxAppendBytes, o.MaxInflight, o.MaxInflightBytes, o.MaxUncommittedBytes, o.CacheBytes) < 0 {
+	if min(o.MaxAppendBytes, o.MaxInflight, o.MaxInflightBytes, o.MaxUncommittedBytes, o.CacheBytes,
+		o.CacheEntries) < 0 {
 		return o, errors.New("raft: limits in Options must not be negative")
 	}
 	return o, nil

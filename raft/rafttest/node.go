@@ -166,6 +166,7 @@ func (n *Node) Start() error {
 		return err
 	}
 	n.engine = engine
+	engine.SetApplyDelay(w.opt.ApplyDelay)
 	if w.opt.Relay {
 		o := relay.Options{
 			Self:      n.id,

@@ -47,6 +47,8 @@ type Swarm struct {
 	Relay      bool            // enables message relaying
 
 	TraceEvents int // number of events to report on failure; not randomized
+
+	ApplyDelay time.Duration // see raft.Engine.SetApplyDelay
 }
 
 // NewSwarm returns the parameters derived from seed.
@@ -115,6 +117,7 @@ func NewSwarm(seed uint64) Swarm {
 		s.Network.Loss, s.Network.Duplicate = pick(r, 0.001, 0.02, 0.1), pick(r, 0, 0.05)
 	}
 	s.Relay = r.IntN(3) == 0
+	s.ApplyDelay = pick[time.Duration](r, 0, 0, 10, 100) * time.Millisecond
 	return s
 }
 
@@ -139,6 +142,7 @@ func (s Swarm) newWorld(maybeCrash func(*Node, string) bool, workload Workload, 
 		CrashAt:      maybeCrash,
 		Relay:        s.Relay,
 		TraceEvents:  s.TraceEvents,
+		ApplyDelay:   s.ApplyDelay,
 	})
 }
 

@@ -40,6 +40,8 @@ type WorldOptions struct {
 	Relay bool
 	// TraceEvents is the number of recent events that Trace returns. The default is 200.
 	TraceEvents int
+	// ApplyDelay is the argument of raft.Engine.SetApplyDelay for every node.
+	ApplyDelay time.Duration
 }
 
 // Timeline is a source of events in World time. If events are due at the same time, the World's own

@@ -79,6 +79,7 @@ func (s *Server) serveClient(ctx context.Context, stream *conn.Stream, hello *wi
 	s.mu.Lock()
 	err := stream.Send(s.newWelcomeLocked(hello, clock), true)
 	s.clients[c] = struct{}{} // from now on, the client receives node list updates
+	s.hasClients.Store(true)
 	s.mu.Unlock()
 	defer c.close()
 	for err == nil {
@@ -99,6 +100,7 @@ func (c *client) close() {
 	closedByClient := c.CloseReason() == nil && !c.server.draining.Load()
 	c.server.mu.Lock()
 	delete(c.server.clients, c)
+	c.server.hasClients.Store(len(c.server.clients) > 0)
 	c.server.mu.Unlock()
 	c.unwatch()
 	disconnected, otherSessions := c.server.subscriptions.unsubscribeAll(c)

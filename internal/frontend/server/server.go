@@ -47,6 +47,7 @@ type Server struct {
 	inFlight     atomic.Int64   // number of requests in flight
 	version      atomic.Uint64  // applied cluster version
 	draining     atomic.Bool
+	hasClients   atomic.Bool                     // clients is not empty; written with mu held
 	removed      atomic.Pointer[conn.CloseError] // see SetRemoved; written with mu held
 	inProcess    chan *inProcessConn             // connections from DialInProcess
 	// connClosed signals that a connection has closed. It has capacity 1.
@@ -137,6 +138,9 @@ func (s *Server) Run(ctx context.Context) error {
 	s.keepAlives.stop()
 	return err
 }
+
+// HasClients reports whether any client is connected. It acquires no mutex.
+func (s *Server) HasClients() bool { return s.hasClients.Load() }
 
 // nodeID returns the ID of this node.
 func (s *Server) nodeID() uint64 { return uint64(s.opts.PeerID.Node) }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/raft"
 )
 
@@ -45,6 +46,13 @@ func (r *Replica) Apply(b raft.Batch) {
 	}
 }
 
+// CanApply reports whether the backlog is empty, so that Apply can apply a few entries without
+// waiting for the disk.
+func (r *Replica) CanApply() bool {
+	_, hasBacklog := r.backlog.first()
+	return !hasBacklog
+}
+
 // applyChunk applies entries until the backlog is full, and returns the number applied.
 func (r *Replica) applyChunk(entries []raft.Entry, outcomes []Outcome) (n int, err error) {
 	r.mu.Lock()
@@ -74,6 +82,11 @@ func (r *Replica) applyOne(e raft.Entry, outcome *Outcome) error {
 			return fmt.Errorf("replica: %w", err)
 		}
 		outcome.Reply, outcome.Cycle = applied.Reply, applied.Cycle
+		for i := range applied.Effects {
+			if applied.Effects[i].Kind == locktable.WaitEnded {
+				outcome.waitsEnded++
+			}
+		}
 		event.Data, event.Account = e.Data(), applied.Account
 		event.Effects, event.Timings, event.Events = applied.Effects, applied.Timings, applied.Events
 	case raft.KindConfig:

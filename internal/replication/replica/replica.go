@@ -71,6 +71,18 @@ type Outcome struct {
 	Cycle []locktable.DeadlockStep // the cycle, if the reply is Deadlock
 	// Started and Ended are the start and end times of the batch that contained the command.
 	Started, Ended time.Time
+
+	waitsEnded int // number of queued requests that the command granted or failed
+}
+
+// FollowUps implements raft.BatchHint. A queued request leaves its client blocked, whereas a release
+// also unblocks the next waiter. The commands of both clients then share a batch, so that a
+// contended lock needs one commit per holder instead of two.
+func (o *Outcome) FollowUps() int {
+	if o.Reply.Code == locktable.Queued {
+		return o.waitsEnded
+	}
+	return 1 + o.waitsEnded
 }
 
 // backupStore is a Store that can write a backup of its state.
