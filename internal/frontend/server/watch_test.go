@@ -115,7 +115,8 @@ func TestSlowWatcherResyncs(t *testing.T) {
 		var last wire.Outcome
 		for i := range uint64(rounds) {
 			m := holder.newAcquire(ref, 2*i+1, 0, "a")
-			m.Request.Acked, m.Value = 2*i, make([]byte, 60<<10)
+			// The values differ, because the event log stores a repeated value only once.
+			m.Request.Acked, m.Value = 2*i, fmt.Appendf(make([]byte, 60<<10), "%d", i)
 			last = holder.call(m, wire.Granted)
 			r := holder.newRelease(ref, 2*i+2, "a", last.Token)
 			r.Request.Acked = 2*i + 1
