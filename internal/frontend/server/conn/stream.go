@@ -16,6 +16,10 @@ const (
 	// highWaterBytes is the amount of unwritten output at which a stream stops reading.
 	highWaterBytes = 256 << 10
 
+	// readAheadBytes is the size to which the read buffer grows if the peer pipelines its messages.
+	// It is within allowanceBytes, so the buffer is not charged to the budget.
+	readAheadBytes = 8 << 10
+
 	// After a Goodbye, a stream discards up to maxLingerBytes of input while it waits up to
 	// lingerTimeout for the peer to close the connection.
 	maxLingerBytes = 1 << 20
@@ -142,8 +146,11 @@ func (s *Stream) SetWorkers(w *Workers) {
 // a deadline on the connection.
 func (s *Stream) ReadHandshake() (wire.Message, error) { return s.in.Read() }
 
-// EndHandshake enables the body and idle timeouts. Only the reader may call it.
-func (s *Stream) EndHandshake() { s.source.handshakeDone = true }
+// EndHandshake enables read-ahead and the body and idle timeouts. Only the reader may call it.
+func (s *Stream) EndHandshake() {
+	s.source.handshakeDone = true
+	s.in.SetReadAhead(readAheadBytes)
+}
 
 // Read waits until the stream has capacity for a response, and then returns the next message. A
 // timeout is reported as a *[CloseError]. The stream remains usable after a *[wire.BodyError].
