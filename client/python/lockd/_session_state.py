@@ -33,9 +33,6 @@ _CLUSTER_TIME_FIELD = {
 # Keepalive interval while requests are waiting. After a failover, a session that has waiters but no
 # holds is ended by the cluster if it sends nothing for one second.
 _WAITING_KEEPALIVE_INTERVAL = 0.5
-# Limits on postponing a keepalive. See "Idle sessions" in client/README.md.
-_MAX_IDLE_EXTENSION = 10 * wire.SECOND
-_CONFIRMATION_ALLOWANCE = wire.SECOND // 2
 _ENDED_MESSAGE = "the cluster ended the session"
 _MIN_HOLD_UNSUPPORTED = "at_least requires cluster version 5 (upgrade all nodes to a release after 0.2.0)"
 
@@ -74,8 +71,7 @@ class SessionState:
         self._pending_keepalives: dict[int, int] = {}  # send time of each unconfirmed KeepAlive
         self._loop = asyncio.get_running_loop()
         first_keepalive = sent + config.effective_ttl * random.uniform(0.1, 0.2)
-        self._timer = self._loop.call_later((first_keepalive - wire.now()) / wire.SECOND, self._on_keepalive_due)
-        self._keepalive_postponed = False
+        self._timer = self._loop.call_later((first_keepalive - wire.now()) / wire.SECOND, self._on_keepalive_timer)
         transport.listener = self
         self.deadline.watch(config.effective_ttl, self.ended, self._expire)
 
@@ -181,9 +177,6 @@ class SessionState:
         return grant
 
     async def _send_command(self, seq: int, call: Call) -> Fields:
-        if self._keepalive_postponed:
-            self._timer.cancel()
-            self._on_keepalive_timer()
         self._require_alive()
         command_fields, seen = call.fields, self._window.take_seen()
         call.fields = lambda: [[self.ref, seq, self._window.acked, seen], *command_fields()]
@@ -219,20 +212,10 @@ class SessionState:
         elif self.is_alive():
             self._send_keepalive(conn)
 
-    def _on_keepalive_due(self) -> None:
-        """Send the regular KeepAlive, or postpone it if the session is idle."""
-        if self.grants or self._calls or self._pending_keepalives or len(self._transport.connections) != 1:
-            self._on_keepalive_timer()
-            return
-        self._keepalive_postponed = True
-        extension = idle_extension(self._config.effective_ttl)
-        self._timer = self._loop.call_later(extension / wire.SECOND, self._on_keepalive_timer)
-
     def _on_keepalive_timer(self) -> None:
-        self._keepalive_postponed = False
         if not self.is_alive():
             return
-        self._timer = self._loop.call_later(self._config.effective_ttl / 5 / wire.SECOND, self._on_keepalive_due)
+        self._timer = self._loop.call_later(self._config.effective_ttl / 5 / wire.SECOND, self._on_keepalive_timer)
         if self._calls:
             self._schedule_keepalive_within(_WAITING_KEEPALIVE_INTERVAL)
         for conn in self._transport.connections:
@@ -334,12 +317,6 @@ class SessionState:
         for grant in self.grants:
             if grant.token == token:
                 grant.revoke(deadline, self._config.effective_ttl)
-
-
-def idle_extension(ttl: int) -> int:
-    """Return the time by which an idle session postpones a KeepAlive."""
-    interval = ttl // 5
-    return max(min(interval, _MAX_IDLE_EXTENSION, validity_period(ttl) // 2 - _CONFIRMATION_ALLOWANCE - interval), 0)
 
 
 def lease_grant(names: tuple[str, ...], outcome: Fields, lease: bytes, sent: int, ttl: int) -> Grant:

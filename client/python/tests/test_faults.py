@@ -19,7 +19,7 @@ from lockd._grant import Deadline
 from lockd._orphans import release_orphans
 from lockd._request import Request
 from lockd._revocations import SPARE_CAPACITY, Revocations
-from lockd._session_state import SessionState, idle_extension
+from lockd._session_state import SessionState
 from lockd._worker import Job
 from lockd.errors import Rejected
 from tests.support import NODE, TIMEOUT, ClientTest, simulate_suspend, wait_until
@@ -105,27 +105,6 @@ class FaultsTest(ClientTest):
             assert session
             Job(self.client._worker, lambda _: session.command(wire.RELEASE, [self.name, lock.token])).result()
         self.assertIsInstance(caught.exception, lockd.Lost)
-
-    def test_only_an_idle_session_postpones_keepalives(self) -> None:
-        self.client.lock(self.name).release()
-        session = self.client._worker.engine.current_session
-        assert session
-
-        async def fire_timer() -> None:
-            session._timer.cancel()
-            session._on_keepalive_due()
-
-        Job(self.client._worker, lambda _: fire_timer()).result()
-        self.assertEqual(session._keepalive_number, 0, "an idle session sent a keepalive")
-        with self.client.lock(self.name):
-            self.assertEqual(session._keepalive_number, 1, "the request did not send the postponed keepalive")
-            wait_until(lambda: not session._pending_keepalives)
-            Job(self.client._worker, lambda _: fire_timer()).result()
-            self.assertEqual(session._keepalive_number, 2, "a holder postponed its keepalive")
-
-    def test_idle_extension_is_limited(self) -> None:
-        for ttl, want in (1, 0), (10, 1950), (15, 3000), (600, 10_000):
-            self.assertEqual(idle_extension(ttl * wire.SECOND), want * wire.SECOND // 1000, f"TTL of {ttl} s")
 
     def test_revocations_are_bounded_and_never_dropped(self) -> None:
         grants = [self.client.lock(self.name + suffix)._grant for suffix in ("/intact", "/broken")]

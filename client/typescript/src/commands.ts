@@ -10,8 +10,6 @@ export interface CommandSession {
   readonly ref: readonly [id: Buffer, index: number];
   readonly signal: AbortSignal;
   throwIfEnded(outcome: Fields): void;
-  /** Sends the keepalive that the session has postponed while it was idle, if there is one. */
-  sendPostponedKeepAlive(): void;
   markLost(reason: string): void;
 }
 
@@ -71,7 +69,6 @@ export class Commands {
   ): Promise<Fields> {
     using scope = new Scope(this.#session.signal, signal);
     const seq = await this.#window.next(scope.signal);
-    this.#session.sendPostponedKeepAlive();
     const waitOver = deferred<Fields>();
     this.#waits.set(seq, { finish: waitOver.resolve, prepare, nominated: 0 });
     const isQueued = (reply: Fields): boolean => {

@@ -19,26 +19,6 @@ const ENDED = 3;
  * an unresponsive node during a wait.
  */
 const WAITING_INTERVAL = 500;
-/** The limits on postponing a keepalive. See "Idle sessions" in client/README.md. */
-const MAX_IDLE_EXTENSION = 10_000;
-const CONFIRMATION_ALLOWANCE = 500;
-
-/** Returns how often a session checks its clock. A keepalive can be late by this time. */
-function tickInterval(ttl: number): number {
-  return safetyMargin(ttl) / 4;
-}
-
-/** Returns the regular keepalive interval. Together with one tick, it is less than TTL/5. */
-function keepAliveInterval(ttl: number): number {
-  return ttl / 6;
-}
-
-/** Returns the keepalive interval of a session that has no holds and no waits. */
-function idleKeepAliveInterval(ttl: number): number {
-  const interval = keepAliveInterval(ttl);
-  const beforeJeopardy = validityPeriod(ttl) / 2 - CONFIRMATION_ALLOWANCE - tickInterval(ttl);
-  return Math.max(interval, Math.min(2 * interval, interval + MAX_IDLE_EXTENSION, beforeJeopardy));
-}
 
 /** The position of the cluster time in each message that starts with a session ref. */
 const CLUSTER_TIME_FIELD: Record<number, number> = {
@@ -113,7 +93,7 @@ export class Session implements Listener, CommandSession {
     this.#confirmed = { sent: opened.firstSent, clusterTime: opened.fields.milliseconds(2) };
     this.#lastKeepAlive = opened.firstSent - (Math.random() * config.effectiveTTL) / 10;
     // Timers do not advance during a suspend, so the session polls the clock.
-    this.#timer = setInterval(() => this.#tick(), tickInterval(config.effectiveTTL));
+    this.#timer = setInterval(() => this.#tick(), safetyMargin(config.effectiveTTL) / 4);
     context.closing.addEventListener("abort", this.#close);
     transport.listener = this;
     this.#report("open");
@@ -138,10 +118,6 @@ export class Session implements Listener, CommandSession {
     if (this.signal.aborted) return;
     this.#report("lost");
     this.#end(new LockLostError(`session lost: ${reason}`));
-  }
-
-  sendPostponedKeepAlive(): void {
-    if (this.check()) this.#sendKeepAlivesAfter(keepAliveInterval(this.#context.config.effectiveTTL));
   }
 
   addHold(hold: HoldListener): void {
@@ -216,7 +192,12 @@ export class Session implements Listener, CommandSession {
     if (!this.check()) return;
     const { clock, config, transport } = this.#context;
     const now = clock.now();
-    this.#sendKeepAlivesAfter(this.#currentInterval());
+    const interval = Math.min(config.effectiveTTL / 6, this.commands.pending > 0 ? WAITING_INTERVAL : Infinity);
+    if (now - this.#lastKeepAlive >= interval) {
+      this.#lastKeepAlive = now;
+      for (const connection of transport.connections) this.#sendKeepAlive(connection);
+      if (transport.connections.length === 0) transport.startFailover();
+    }
     const [oldest = now] = this.#keepAlives.values();
     if (now - oldest >= config.responseTimeout) transport.startFailover();
     const inJeopardy = now - this.#confirmed.sent >= validityPeriod(config.effectiveTTL) / 2;
@@ -224,24 +205,6 @@ export class Session implements Listener, CommandSession {
       this.#inJeopardy = inJeopardy;
       this.#report(this.#inJeopardy ? "jeopardy" : "safe");
     }
-  }
-
-  /** Returns the time between keepalives in the session's current state. */
-  #currentInterval(): number {
-    const { config, transport } = this.#context;
-    if (this.commands.pending > 0) return Math.min(keepAliveInterval(config.effectiveTTL), WAITING_INTERVAL);
-    const isIdle = this.#holds.size === 0 && this.#keepAlives.size === 0 && transport.connections.length === 1;
-    return isIdle ? idleKeepAliveInterval(config.effectiveTTL) : keepAliveInterval(config.effectiveTTL);
-  }
-
-  /** Sends a keepalive on each connection if the interval has passed since the last one. */
-  #sendKeepAlivesAfter(interval: number): void {
-    const { clock, transport } = this.#context;
-    const now = clock.now();
-    if (now - this.#lastKeepAlive < interval) return;
-    this.#lastKeepAlive = now;
-    for (const connection of transport.connections) this.#sendKeepAlive(connection);
-    if (transport.connections.length === 0) transport.startFailover();
   }
 
   #sendKeepAlive(connection: Connection): void {

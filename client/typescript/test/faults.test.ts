@@ -2,14 +2,11 @@
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { syncBuiltinESMExports } from "node:module";
 import { type AddressInfo, createServer } from "node:net";
 import { type TestContext, test } from "node:test";
-import { setImmediate } from "node:timers/promises";
 import { type Deferred, deferred } from "../src/abort.js";
 import { Acquisition } from "../src/acquire.js";
 import { Client } from "../src/client.js";
-import { validityPeriod } from "../src/clock.js";
 import { resolveConfig } from "../src/config.js";
 import { Connection } from "../src/connection.js";
 import { Context } from "../src/context.js";
@@ -140,41 +137,6 @@ test("the grace period is sent to the cluster and shortens the validity", async 
   const open = send.mock.calls.find((call) => call.arguments[0] === Type.Open);
   assert.deepEqual(open?.arguments[1].slice(3, 5), [TTL * 1e6, TIMEOUT * 1e6]);
   assert(lock.held && lock.remaining < TIMEOUT);
-});
-
-test("only an idle session postpones keepalives", async (t) => {
-  t.mock.timers.enable({ apis: ["setInterval"] });
-  syncBuiltinESMExports();
-  t.after(() => {
-    t.mock.timers.reset();
-    syncBuiltinESMExports();
-  });
-  const context = newContext(t);
-  const session = await context.session(context.closing);
-  let now = context.clock.now() + TIMEOUT; // The cluster's clock must not get ahead.
-  t.mock.method(context.clock, "now", () => now);
-  const send = t.mock.method(Connection.prototype, "send");
-  const countKeepAlives = () => send.mock.calls.filter((call) => call.arguments[0] === Type.KeepAlive).length;
-  const advance = async (time: number): Promise<number> => {
-    now += time;
-    t.mock.timers.tick(250);
-    return await confirmed();
-  };
-  let seen = 0;
-  const confirmed = async (): Promise<number> => {
-    const count = countKeepAlives();
-    while (count > seen && session.validUntil < now + validityPeriod(TTL)) await setImmediate();
-    seen = count;
-    return count;
-  };
-  const interval = TTL / 6 + 1;
-  assert.equal(await advance(interval), 1);
-  assert.equal(await advance(interval), 1, "an idle session sent a keepalive");
-  assert.equal(await advance(10_000), 2, "an idle session postponed its keepalive for too long");
-  assert.equal(await advance(interval), 2);
-  await using _lock = await new Acquisition(context, t.name, {}).lock();
-  assert.equal(await confirmed(), 3, "the request did not send the postponed keepalive");
-  assert.equal(await advance(interval), 4, "a holder postponed its keepalive");
 });
 
 test("old revocations are evicted, but their grants stay revoked", () => {
