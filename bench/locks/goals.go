@@ -34,7 +34,7 @@ func goals(s scale) []goal {
 		}
 	}
 	return []goal{
-		rate("1 client", "pairs1", "rate1", limit, 0.75),
+		rate("1 client", "pairs1", "rate1", machineLimit, 0.75),
 		rate("1 client", "pairs1", "rate1", redlock, 1.25),
 		rate("64 clients", "pairs64", "rate64", redlock, 3),
 		rate("256 goroutines on one client", "shared256", "shared-rate", redlock, 8),

@@ -62,7 +62,7 @@ func (g goal) formatTarget() string {
 func (g goal) referenceLabel() string {
 	labels := map[string]string{
 		lockd.name:        "idle cluster",
-		limit.name:        "machine limit",
+		machineLimit.name: "machine limit",
 		redlock.name:      "Redlock",
 		lockdRelease.name: "lockd " + lockdRelease.name,
 	}

@@ -92,7 +92,7 @@ func TestGoalsTable(t *testing.T) {
 
 func TestGoalsChartOmitsUnmeasuredGoals(t *testing.T) {
 	r := report{Rounds: 1, Measurements: slices.Concat(
-		series("pairs1", lockd, "rate1", 800), series("pairs1", limit, "rate1", 1000),
+		series("pairs1", lockd, "rate1", 800), series("pairs1", machineLimit, "rate1", 1000),
 		series("pairs1", redlock, "rate1", 800))}
 	file := filepath.Join(t.TempDir(), "goals.svg")
 	if err := r.writeGoalsChart(file); err != nil {
@@ -149,7 +149,7 @@ func TestPipeliningTrialsReportTheMetricsOfTheirGoals(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := plan{
-		systems: []system{lockd, limit}, // limit supports none of the trials
+		systems: []system{lockd, machineLimit}, // machineLimit supports none of the trials
 		trials:  selected,
 		rounds:  1,
 		timeout: time.Minute,

@@ -14,13 +14,13 @@ import (
 	"github.com/lockd/lockd/bench/internal/rig"
 )
 
-// limit is not a lock service. It performs only the I/O that a replicated commit requires, so its
-// rate is an upper bound for one sequential client on this machine.
+// machineLimit is not a lock service. It performs only the I/O that a replicated commit requires,
+// so its rate is an upper bound for one sequential client on this machine.
 //
 // The client sends a record to the leader, which forwards it to two followers. Each node writes the
 // record to a preallocated file and calls fdatasync. The leader responds after its own sync and the
 // first follower's acknowledgment. A pair is two commits.
-var limit = system{
+var machineLimit = system{
 	name:        "limit",
 	description: "the writes, syncs and messages of a replicated commit, with blocking system calls",
 	isBuiltin:   true,
@@ -84,8 +84,9 @@ func runLimitNode(ctx context.Context, args []string) (err error) {
 	if n.log, err = os.Create(filepath.Join(args[0], "log")); err != nil {
 		return err
 	}
-	// Unlike fallocate, writing zeros leaves no metadata for a later fdatasync to update.
-	zeros := make([]byte, 64<<10)
+	// Unlike fallocate, writing zeros leaves no metadata for a later fdatasync to update. Larger
+	// writes would create large page cache folios, which slow down every later sync.
+	zeros := make([]byte, 4<<10)
 	for range limitLogSize / len(zeros) {
 		if _, err := n.log.Write(zeros); err != nil {
 			return err

@@ -14,7 +14,7 @@ import (
 
 func TestLimitMeasuresPairs(t *testing.T) {
 	p := plan{
-		systems: []system{limit},
+		systems: []system{machineLimit},
 		trials:  trials,
 		rounds:  1,
 		timeout: time.Minute,

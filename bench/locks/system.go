@@ -52,7 +52,7 @@ var systems = []system{lockd, etcd}
 
 // optionalSystems are measured only if they are selected by name.
 var optionalSystems = []system{
-	limit, redlock, lockdRelease, lockdViaGateway, lockdOtherBuild, lockdViaLearners, lockdWithoutHistory,
+	machineLimit, redlock, lockdRelease, lockdViaGateway, lockdOtherBuild, lockdViaLearners, lockdWithoutHistory,
 }
 
 // parseSystems returns the systems in a comma-separated list of names, or the default systems if
