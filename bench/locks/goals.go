@@ -71,7 +71,6 @@ var goalsScale = func() scale {
 // restrictToGoals removes the trials that no goal needs. Each remaining trial runs only on lockd
 // and on the references of its goals. Slow trials run in fewer rounds, unless allRounds is set.
 func (p *plan) restrictToGoals(allRounds bool) error {
-	maxRounds := map[string]int{"light": 3, "leader": 3, "idle": 2, "memory": 2}
 	var needed []trial
 	var systemNames []string
 	for _, t := range p.trials {
@@ -82,7 +81,7 @@ func (p *plan) restrictToGoals(allRounds bool) error {
 			}
 		}
 		if !allRounds {
-			t.maxRounds = maxRounds[t.name]
+			t.maxRounds = t.goalRounds
 		}
 		if t.onlySystems != nil {
 			needed, systemNames = append(needed, t), append(systemNames, t.onlySystems...)

@@ -34,7 +34,7 @@ func lightTrial(ctx context.Context, _ *cluster, s scale, j job) (_ metrics, err
 	j.Clients, j.Profile = 1, profile{}
 
 	// The idle latency is that of back-to-back pairs. With pauses between the pairs, the CPUs would
-	// go to sleep, and the time to wake them would inflate the baseline.
+	// enter idle states, and the time to wake them would inflate the baseline.
 	j.Workload = "pairs"
 	idle, err := runJob(ctx, j)
 	if err != nil {

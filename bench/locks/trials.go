@@ -36,6 +36,7 @@ type trial struct {
 	size        int      // number of nodes; 0 means defaultClusterSize
 	onlySystems []string // if set, the only systems that the trial applies to
 	maxRounds   int      // 0 means no limit
+	goalRounds  int      // default of maxRounds when the goals are measured
 }
 
 // trials lists the trials in the order in which each round runs them.
@@ -43,19 +44,19 @@ var trials = []trial{
 	{name: "pairs1", run: pairsTrial(1)},
 	{name: "pairs64", run: pairsTrial(64)},
 	{name: "shared256", run: sharedTrial},
-	{name: "light", run: lightTrial},
+	{name: "light", run: lightTrial, goalRounds: 3},
 	{name: "queue16", run: queueTrial(16)},
 	{name: "queue100", run: queueTrial(100)},
-	{name: "idle", run: idleTrial},
+	{name: "idle", run: idleTrial, goalRounds: 2},
 	{name: "learners", run: learnersTrial, size: defaultClusterSize + numLearners, onlySystems: []string{lockd.name}},
 	{name: "connections", run: connectionsTrial, onlySystems: []string{lockdViaGateway.name}},
 	{name: "held", run: heldTrial},
-	{name: "leader", run: leaderTrial},
+	{name: "leader", run: leaderTrial, goalRounds: 3},
 	{name: "holder", run: holderTrial},
 }
 
 // optionalTrials run only if they are selected by name or needed for a goal.
-var optionalTrials = append([]trial{{name: "memory", run: memoryTrial}}, historyTrials...)
+var optionalTrials = append([]trial{{name: "memory", run: memoryTrial, goalRounds: 2}}, historyTrials...)
 
 func pairsTrial(clients int) func(context.Context, *cluster, scale, job) (metrics, error) {
 	return func(ctx context.Context, _ *cluster, _ scale, j job) (metrics, error) {
