@@ -289,7 +289,7 @@ type Config struct {
 	// the node compute the state hash after each entry.
 	//
 	// Entries may be reported again after a restart. Entries that the node receives as part of a
-	// snapshot are not reported.
+	// snapshot are not reported. A follower without clients applies entries up to 10 ms late.
 	Applied func(Entry)
 }
 

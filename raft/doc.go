@@ -37,6 +37,10 @@
 //  4. Each node applies the entries that are committed and on its own disk. The leader returns the
 //     results to the callers.
 //
+// On a lightly loaded node, switching between these goroutines is a large part of the cost of a
+// proposal. [FastPath] removes most switches, except for the one to the goroutine that writes the
+// log.
+//
 // # Reads
 //
 // Linearizable reads use the ReadIndex protocol and do not write to disk. The leader returns its

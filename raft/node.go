@@ -184,7 +184,7 @@ func (n *Node) enqueue(r *Request) error {
 		n.recycleRequest(r)
 		return n.withCloseCause(err)
 	case wake && n.opt.FastPath.Inline && batchSize <= maxInlineEntries:
-		n.runInline(afterSubmit)
+		n.runInline(mayDispatch)
 	case wake:
 		n.inbox.signal()
 	}
@@ -351,7 +351,7 @@ type handler struct{ n *Node }
 func (h handler) Receive(ms []Message) {
 	h.n.inbox.receive(ms)
 	if h.n.opt.FastPath.Inline {
-		h.n.runInline(afterReceive)
+		h.n.runInline(mayApply)
 		return
 	}
 	h.n.inbox.signal()

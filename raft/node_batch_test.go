@@ -193,3 +193,38 @@ func TestRandomArrivalLatency(t *testing.T) {
 		}
 	}
 }
+
+type followUps int
+
+func (n followUps) FollowUps() int { return int(n) }
+
+// TestBatchHintJoinsCallersOfContendedLock imitates a lock with a queue. A release unblocks the next
+// holder, which releases the lock in turn, and the previous holder, whose next acquire is queued.
+func TestBatchHintJoinsCallersOfContendedLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const handovers = 100
+		c := newCluster(t, 1)
+		var writes atomic.Int64
+		write := func() { writes.Add(1); time.Sleep(writeTime) }
+		c.members[0].wrapStorage = func(s raft.Storage) raft.Storage { return hookedDisk{s, write} }
+		c.members[0].machine.result = func(command string) any {
+			return map[string]followUps{"release": 2, "acquire": 0}[command]
+		}
+		c.startAll()
+		defer c.close()
+		m := c.leader()
+		mustPropose(t, m, "release")
+		writes.Store(0)
+		for range handovers {
+			ignore := waiterFunc(func(raft.Result, error) {})
+			if err := m.node.Submit(raft.Proposal{Data: []byte("acquire")}, ignore); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(writeTime / 4)
+			mustPropose(t, m, "release")
+		}
+		if n := writes.Load(); n != handovers {
+			t.Errorf("%d handovers took %d writes, want one each", handovers, n)
+		}
+	})
+}

@@ -15,35 +15,34 @@ type FastPath struct {
 	// themselves if none is in progress. It requires a Transport whose Send and SetPeers methods
 	// may be called from Handler.Receive, such as those of packages raft/tcp and raft/relay.
 	Inline bool
-	// CanApply reports whether StateMachine.Apply would apply a few entries without waiting for
-	// I/O. If so, the goroutine that commits such a batch applies it too. That goroutine receives
-	// messages or writes the log, so an Apply that blocks anyway can cause an election.
+	// CanApply reports whether StateMachine.Apply would apply a few entries without blocking. If so,
+	// the leader applies such a batch on the goroutine that commits it. If Apply blocks anyway, it
+	// delays the leader's log writes or the replies of one peer, and can cause an election.
 	CanApply func() bool
 	// ApplyDelay returns the argument for Engine.SetApplyDelay. It should return zero while the
 	// application is waiting for the effects of entries.
 	ApplyDelay func() time.Duration
 }
 
-// inlineCaller identifies a goroutine that runs an iteration in place of the event loop.
-type inlineCaller uint8
+// inlineMode limits the work that a goroutine may do in place of the event loop.
+type inlineMode uint8
 
 const (
-	afterSubmit inlineCaller = iota
-	afterReceive
-	afterWrite
-	afterApply
+	mayDispatch inlineMode = iota // send messages and start jobs
+	mayComplete                   // also call Waiters
+	mayApply                      // also apply a small batch
 )
 
 // postInline is like post, but runs the iteration on the calling goroutine if possible.
-func (n *Node) postInline(caller inlineCaller, f func(*Engine, time.Duration)) {
+func (n *Node) postInline(mode inlineMode, f func(*Engine, time.Duration)) {
 	if n.inbox.addCall(call{run: f}) == nil {
-		n.runInline(caller)
+		n.runInline(mode)
 	}
 }
 
 // runInline handles the inputs that the caller has queued. If no iteration is in progress, it runs
 // one on the calling goroutine, which is cheaper than waking the loop.
-func (n *Node) runInline(caller inlineCaller) {
+func (n *Node) runInline(mode inlineMode) {
 	var state *loopState
 	select {
 	case state = <-n.idleState:
@@ -55,11 +54,11 @@ func (n *Node) runInline(caller inlineCaller) {
 	if n.engine.fatalErr == nil {
 		work := n.iterate(state)
 		switch {
-		case caller == afterSubmit && len(work.Done) > 0:
+		case mode == mayDispatch && len(work.Done) > 0:
 			// The caller of Submit may hold a lock that a Waiter needs.
 			n.completeInLoop(work.Done)
 			work.Done = nil
-		case (caller == afterReceive || caller == afterWrite) && n.canApplyInline(work):
+		case mode == mayApply && n.canApplyInline(work):
 			job, work.Apply = work.Apply, ApplyJob{}
 		}
 		n.dispatch(work)
@@ -68,16 +67,18 @@ func (n *Node) runInline(caller inlineCaller) {
 		n.inbox.signal()
 	}
 	n.idleState <- state
-	// The loop is free again, so it sends heartbeats even if Apply is slow.
+	// The loop state is released first, so that the loop can send heartbeats during Apply.
 	if job.Last > 0 {
 		n.applyEntries(job)
 	}
 }
 
 // canApplyInline reports whether w has a small apply job, and no write that the job could delay.
+// A follower never applies inline, because that would delay the leader's heartbeats to it.
 func (n *Node) canApplyInline(w Work) bool {
 	canApply, size := n.opt.FastPath.CanApply, len(w.Apply.Entries)
-	return size > 0 && size <= maxInlineEntries && len(w.Write) == 0 && canApply != nil && canApply()
+	return size > 0 && size <= maxInlineEntries && len(w.Write) == 0 && n.engine.softState.Role == Leader &&
+		canApply != nil && canApply()
 }
 
 // completeInLoop completes requests in a later iteration, or when the node shuts down.

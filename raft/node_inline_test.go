@@ -108,6 +108,31 @@ func TestCanApplySelectsGoroutine(t *testing.T) {
 	}
 }
 
+func TestBlockedApplyOnFollowersCausesNoElection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newFastCluster(t)
+		var leader atomic.Pointer[member]
+		for _, m := range c.members {
+			m.machine.beforeApply = func() {
+				if l := leader.Load(); l != nil && l != m && len(m.machine.applied()) == 0 {
+					time.Sleep(time.Minute)
+				}
+			}
+		}
+		c.startAll()
+		defer c.close()
+		m := c.leader()
+		time.Sleep(time.Second)
+		leader.Store(m)
+		term := m.term(t)
+		mustPropose(t, m, "x")
+		time.Sleep(2 * time.Minute)
+		if got := m.term(t); got != term {
+			t.Errorf("term = %d, want %d", got, term)
+		}
+	})
+}
+
 // TestStalledDisksDoNotDelayHeartbeats checks that no write runs on a goroutine that sends or
 // receives messages.
 func TestStalledDisksDoNotDelayHeartbeats(t *testing.T) {
@@ -149,7 +174,7 @@ func TestStalledDisksDoNotDelayHeartbeats(t *testing.T) {
 
 func TestApplyDelayBatchesEntriesOnFollowers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const proposals = 100
+		const proposals = 95 // the last entries are committed in the middle of a delay
 		c := newFastCluster(t)
 		batches := map[*member]*atomic.Int32{}
 		for _, m := range c.members {

@@ -211,7 +211,7 @@ func (n *Node) write(ws []Write, skipStorage bool) {
 	if n.writesRejected {
 		durable = n.opt.Machine.Mark().Index // compacting up to this index may free space
 	}
-	n.postInline(afterWrite, func(e *Engine, now time.Duration) {
+	n.postInline(mayApply, func(e *Engine, now time.Duration) {
 		e.Durable(durable)
 		e.WriteDone(now, err)
 	})
@@ -248,7 +248,7 @@ func (n *Node) applyEntries(job ApplyJob) {
 		return
 	}
 	durable := n.opt.Machine.Mark().Index
-	n.postInline(afterApply, func(e *Engine, _ time.Duration) {
+	n.postInline(mayComplete, func(e *Engine, _ time.Duration) {
 		e.Durable(durable)
 		e.ApplyDone(entries, batch.Results)
 	})

@@ -9,8 +9,8 @@ import "io"
 // may be called concurrently with them.
 type StateMachine interface {
 	// Apply applies committed entries in order. Each entry is applied to a given state exactly
-	// once. A slow Apply delays results and reads, but not elections. A panic is not recovered,
-	// because the state can no longer be trusted.
+	// once. A slow Apply delays results and reads, but not elections, unless FastPath.CanApply has
+	// returned true. A panic is not recovered, because the state can no longer be trusted.
 	Apply(b Batch)
 	// Mark returns the metadata of the durable state, which is the state that survives a restart
 	// without replaying the log. At startup, it must describe the current state. Afterward, the log

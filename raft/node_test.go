@@ -25,6 +25,8 @@ type testMachine struct {
 	beforeApply func() // called before each batch, if set
 	// applyErr, if set, makes every batch fail.
 	applyErr error
+	// result, if set, returns the result of a command.
+	result func(command string) any
 
 	mu       sync.Mutex // guards the fields below
 	commands []string
@@ -47,6 +49,9 @@ func (m *testMachine) Apply(b raft.Batch) {
 		if e.Kind() == raft.KindCommand {
 			m.commands = append(m.commands, string(e.Data()))
 			b.Results[i] = len(m.commands)
+			if m.result != nil {
+				b.Results[i] = m.result(string(e.Data()))
+			}
 		}
 	}
 	m.meta = raft.SnapshotMeta{Position: b.Entries[len(b.Entries)-1].Position(), Config: b.Config}

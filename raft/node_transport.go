@@ -33,7 +33,8 @@ type Transport interface {
 
 // Handler receives messages, snapshots and hints from a Transport.
 type Handler interface {
-	// Receive handles messages from a single peer. It must not block and may retain the slice.
+	// Receive handles messages from a single peer. It must not block and may retain the slice. A
+	// Node with a FastPath may handle the messages before Receive returns.
 	Receive(ms []Message)
 	// ReceiveSnapshot reads a snapshot from r. Reads fail if the stream is truncated or corrupt,
 	// which may be detected only at the end, so the data is valid only after io.EOF. Each call runs

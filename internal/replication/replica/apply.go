@@ -46,9 +46,13 @@ func (r *Replica) Apply(b raft.Batch) {
 	}
 }
 
-// CanApply reports whether the backlog is empty, so that Apply can apply a few entries without
-// waiting for the disk.
+// CanApply reports whether Apply could apply a few entries now without waiting for the disk or for a
+// call to View.
 func (r *Replica) CanApply() bool {
+	if !r.mu.TryLock() {
+		return false
+	}
+	defer r.mu.Unlock()
 	_, hasBacklog := r.backlog.first()
 	return !hasBacklog
 }

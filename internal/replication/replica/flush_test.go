@@ -119,6 +119,9 @@ func TestApplyBlocksWhileBacklogIsFull(t *testing.T) {
 			t.Fatalf("applied %d of %d entries while the disk was blocked, want some but not all",
 				blockedIndex, entries)
 		}
+		if r.CanApply() {
+			t.Error("CanApply returned true while the backlog was full")
+		}
 		r.View(func(table *locktable.Table) {
 			if locks, _, _ := table.Len(); locks < 1000 {
 				t.Errorf("reader sees %d locks, want at least 1000", locks)
@@ -174,6 +177,18 @@ func TestFlushAfterConcurrentCut(t *testing.T) {
 	}
 	if head := store.Head(); head.Index != load.next {
 		t.Errorf("durable index = %d, want %d", head.Index, load.next)
+	}
+}
+
+func TestCanApplyIsFalseDuringView(t *testing.T) {
+	r := mustOpen(t, replica.Options{Store: checkpoint.OpenMemory(&checkpoint.Media{})})
+	r.View(func(*locktable.Table) {
+		if r.CanApply() {
+			t.Error("CanApply returned true during View")
+		}
+	})
+	if !r.CanApply() {
+		t.Error("CanApply returned false on an idle replica")
 	}
 }
 
