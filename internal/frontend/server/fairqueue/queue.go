@@ -29,6 +29,7 @@ type Queue[T any] struct {
 	mu       sync.Mutex    // guards the fields below and all flows
 	window   window        // the first limit
 	backlog  roundRobin[T] // items that wait for the window
+	bypassed int           // number of items that have bypassed the window and are not done
 	inFlight int           // total cost of the items that are dispatched but not done
 	ready    roundRobin[T] // items that wait for inFlight to drop below maxInFlight
 	now      time.Time     // arrival time of the latest item
@@ -74,14 +75,16 @@ func (q *Queue[T]) Push(group string, flow *Flow[T], value T, size int, now time
 	q.recordActivityLocked(flow)
 	switch {
 	case flow.outstanding <= maxBypassItems && len(flow.backlog.items) == 0:
-	case q.backlog.isEmpty() && !q.dispatching && q.admitLocked():
+		q.bypassed++
+	case q.backlog.isEmpty() && q.admitLocked():
 		it.inWindow = true
 	default:
 		q.backlog.push(&flow.backlog, it)
 		q.mu.Unlock()
 		return
 	}
-	if !q.ready.isEmpty() || !q.hasCapacityLocked() {
+	// The item that dispatchLocked is dispatching may be an earlier item of this flow.
+	if q.dispatching || !q.ready.isEmpty() || !q.hasCapacityLocked() {
 		q.ready.push(&flow.ready, it)
 		q.mu.Unlock()
 		return
@@ -125,7 +128,7 @@ func (q *Queue[T]) markLightLocked(flow *Flow[T], now time.Time) {
 
 // admitLocked adds an item to the window if there is capacity, and reports whether it did.
 func (q *Queue[T]) admitLocked() bool {
-	return q.stopped || q.window.admit(q.now.Before(q.light[0].until))
+	return q.stopped || q.window.admit(q.now.Before(q.light[0].until), q.bypassed)
 }
 
 func (q *Queue[T]) hasCapacityLocked() bool { return q.stopped || q.inFlight < maxInFlight }
@@ -141,6 +144,8 @@ func (q *Queue[T]) Done(t Ticket[T]) {
 	t.flow.outstanding--
 	if t.inWindow {
 		q.window.release()
+	} else {
+		q.bypassed--
 	}
 	if !q.backlog.isEmpty() {
 		q.window.measureIfDue(q.now)

@@ -1,6 +1,7 @@
 package fairqueue
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -135,4 +136,53 @@ func TestStalledLightFlowRecovers(t *testing.T) {
 			t.Errorf("dispatched %q behind %d items, want %q behind at most %d", got, q.window.inFlight, "a", minWindow)
 		}
 	})
+}
+
+// TestManyFlowsDoNotStarvePipeliner keeps one heavy flow saturated while many flows of another group
+// bypass the window, and checks the heavy flow's share of the dispatched items.
+func TestManyFlowsDoNotStarvePipeliner(t *testing.T) {
+	for _, test := range []struct{ flows, perFlow, minPercent int }{
+		{50, maxBypassItems, 45},
+		{400, maxBypassItems, 35}, // also reaches maxInFlight
+	} {
+		t.Run(fmt.Sprintf("%dx%d", test.flows, test.perFlow), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				q, heavy, small := newTestQueue(), new(Flow[string]), make([]Flow[string], test.flows)
+				for range 100 {
+					for i := range small {
+						for small[i].outstanding < test.perFlow {
+							q.push("many", &small[i], "m", 1)
+						}
+					}
+					for heavy.outstanding < test.flows*test.perFlow {
+						q.push("one", heavy, "o", 1)
+					}
+					time.Sleep(time.Millisecond)
+					q.commit()
+				}
+				all := q.dispatched.String()
+				if got := 100 * strings.Count(all, "o") / len(all); got < test.minPercent || got > 55 {
+					t.Errorf("heavy flow has %d%% of the dispatched items, want %d%% to 55%%", got, test.minPercent)
+				}
+			})
+		})
+	}
+}
+
+// TestItemDoesNotOvertakeDispatch pushes an item after the previous item of its flow has left the
+// queue, but before the callback has processed it.
+func TestItemDoesNotOvertakeDispatch(t *testing.T) {
+	q, flow := newFullQueue(), new(Flow[string])
+	record := q.dispatch
+	q.dispatch = func(s string, ticket Ticket[string]) {
+		if s == "a" {
+			q.push("", flow, "b", 1)
+		}
+		record(s, ticket)
+	}
+	q.push("", flow, "a", 1)
+	q.commit()
+	if got, want := q.dispatched.String(), "ab"; got != want {
+		t.Errorf("dispatched %q, want %q", got, want)
+	}
 }

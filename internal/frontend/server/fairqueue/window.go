@@ -48,12 +48,18 @@ const (
 
 // admit adds an item to the window if there is capacity, and reports whether it did. It always
 // admits an item to an empty window. If shared is true, a light flow is active.
-func (w *window) admit(shared bool) bool {
+//
+// The window holds at least as many items as currently bypass it. Otherwise a producer could take
+// almost all of the throughput by spreading its items over many flows.
+func (w *window) admit(shared bool, bypassed int) bool {
 	limit := max(w.size, minWindow)
+	if !shared {
+		limit *= unsharedFactor
+	}
 	switch {
 	case w.state == draining && w.inFlight == 0:
 		w.state, w.measuredAt = measuring, time.Now()
-	case w.state != open, w.inFlight >= limit*unsharedFactor, shared && w.inFlight >= limit:
+	case w.state != open, w.inFlight >= max(limit, bypassed):
 		return false
 	}
 	w.inFlight++
