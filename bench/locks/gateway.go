@@ -15,7 +15,7 @@ import (
 // lockdViaGateway is lockd behind one gateway, with the same clients as redlock.
 var lockdViaGateway = func() system {
 	s := lockd
-	s.name, s.description = "gateway", "redsync through one lockd gateway, defaults"
+	s.name, s.description = "gateway", "the Redlock client through one lockd gateway with defaults"
 	s.hasGateway, s.connect = true, connectRedlock
 	return s
 }()

@@ -11,10 +11,13 @@ import (
 	"github.com/lockd/lockd/bench/internal/rig"
 )
 
-// sharedTrial measures 256 goroutines that share one client. A lockd or etcd client has one
-// session. A Redlock client has one go-redis connection pool of the default size per server.
+// sharedGoroutines is the number of goroutines in sharedTrial.
+const sharedGoroutines = 256
+
+// sharedTrial measures many goroutines that share one client. A lockd or etcd client has one
+// session. A Redlock client has up to one connection per goroutine to each server.
 func sharedTrial(ctx context.Context, _ *cluster, _ scale, j job) (metrics, error) {
-	j.Clients, j.Goroutines = 1, 256
+	j.Clients, j.Goroutines = 1, sharedGoroutines
 	m, err := measurePairs(ctx, j)
 	return metrics{
 		"shared-rate": m["rate"], "shared-p99": m["p99"], "shared-cpu": m["cpu"], "shared-clients": m["own"],

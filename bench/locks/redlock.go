@@ -18,7 +18,7 @@ import (
 // the benchmark treats the first server as the leader.
 var redlock = system{
 	name:        "redlock",
-	description: "redis-server, appendfsync always, and go-redsync/redsync/v4 over go-redis/v9, defaults",
+	description: "redis-server, appendfsync always, and go-redsync/redsync/v4 over go-redis/v9, larger pool",
 	executable:  "redis-server",
 	args:        redisArgs,
 	isLeader:    redisIsLeader,
@@ -53,7 +53,9 @@ func connectRedlock(ctx context.Context, endpoints []string, ttl time.Duration) 
 	s := &redlockSession{expiry: redsync.WithExpiry(ttl)}
 	var pools []redsyncredis.Pool
 	for _, e := range endpoints {
-		c := redis.NewClient(&redis.Options{Addr: e})
+		// The default pool of 10 connections per CPU would limit a shared client. Connections are
+		// opened on demand, so a sequential client still uses only one per server.
+		c := redis.NewClient(&redis.Options{Addr: e, PoolSize: sharedGoroutines})
 		s.servers = append(s.servers, c)
 		pools = append(pools, goredis.NewPool(c))
 		if err := c.Ping(ctx).Err(); err != nil {
