@@ -174,7 +174,7 @@ func TestStalledDisksDoNotDelayHeartbeats(t *testing.T) {
 
 func TestApplyDelayBatchesEntriesOnFollowers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const proposals = 95 // the last entries are committed in the middle of a delay
+		const proposals = 25
 		c := newFastCluster(t)
 		batches := map[*member]*atomic.Int32{}
 		for _, m := range c.members {
@@ -184,19 +184,24 @@ func TestApplyDelayBatchesEntriesOnFollowers(t *testing.T) {
 		c.startAll()
 		defer c.close()
 		leader := c.leader()
-		start := time.Now()
-		for i := range proposals {
-			mustPropose(t, leader, strconv.Itoa(i))
-			time.Sleep(applyDelay / 10)
-		}
-		if elapsed := time.Since(start); elapsed != proposals*applyDelay/10 {
-			t.Errorf("the proposals took %v of fake time, so the leader delayed them", elapsed)
-		}
-		time.Sleep(applyDelay)
-		synctest.Wait()
-		for _, m := range c.others(leader) {
-			if applied, n := len(m.machine.applied()), batches[m].Load(); applied != proposals || n > 14 {
-				t.Errorf("%v applied %d entries in %d batches, want %d in at most 14", m.id, applied, n, proposals)
+		// A heartbeat may happen to end the last delay of one burst, but not of all of them.
+		for burst := 1; burst <= 4; burst++ {
+			start := time.Now()
+			for i := range proposals {
+				mustPropose(t, leader, strconv.Itoa(i))
+				time.Sleep(applyDelay / 10)
+			}
+			if elapsed := time.Since(start); elapsed != proposals*applyDelay/10 {
+				t.Errorf("the proposals took %v of fake time, so the leader delayed them", elapsed)
+			}
+			time.Sleep(applyDelay)
+			synctest.Wait()
+			for _, m := range c.others(leader) {
+				applied, n := len(m.machine.applied()), batches[m].Swap(0)
+				if applied != burst*proposals || n > 5 {
+					t.Errorf("%v has applied %d entries, and the last burst in %d batches; want %d and at most 5",
+						m.id, applied, n, burst*proposals)
+				}
 			}
 		}
 	})
