@@ -50,6 +50,8 @@ func goals(s scale) []goal {
 			scenario: fmt.Sprintf("Memory per lock, %s locks", formatNumber(float64(s.Locks), 0)),
 			trial:    "memory", key: "bytes", unit: "bytes", reference: etcd.name, target: 0.8,
 		},
+		// An idle lockd node returns its free heap, and etcd does not. That cannot lower the peak.
+		{scenario: "Peak memory per lock", trial: "memory", key: "peak-bytes", unit: "bytes", reference: etcd.name},
 		{
 			scenario: "Light client under load, p50", trial: "light", key: "light-p50", unit: "ms", digits: 2,
 			reference: lockd.name, referenceKey: "light-idle", target: 10,

@@ -71,8 +71,8 @@ func TestComparisonRunsAndCleansUp(t *testing.T) {
 		}
 	}
 	report{Rounds: 1, Scale: p.scale, Measurements: all}.print(&table, systems)
-	if lines := strings.Count(table.String(), "\n| "); lines != 1+6+2+2+3 {
-		t.Errorf("got %d table rows, want 13:\n%s", lines-1, table.String())
+	if lines := strings.Count(table.String(), "\n| "); lines != 1+6+2+2+4 {
+		t.Errorf("got %d table rows, want 14:\n%s", lines-1, table.String())
 	}
 	after, err := os.ReadDir(dir)
 	if err != nil {

@@ -68,6 +68,7 @@ func rows(s scale) []row {
 		{"gateway-base", "gateway memory, no connections, MiB", false, 0},
 		{"gateway-idle", fmt.Sprintf("gateway memory, %d connections, MiB", s.Sessions), false, 0},
 		{"bytes", fmt.Sprintf("bytes per held lock, %d locks", s.Locks), false, 0},
+		{"peak-bytes", "peak bytes per held lock", false, 0},
 		{"rss", "memory per node with these locks, MiB", false, 0},
 		{"restart", "cluster restart with held locks → first grant, s", false, 2},
 		{"leader", "kill -9 of the leader → first grant, ms", false, 0},

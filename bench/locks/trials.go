@@ -141,7 +141,8 @@ func holdJob(s scale, j job) job {
 }
 
 // memoryMetrics returns the median over the nodes of the memory growth per lock, and of the total
-// memory. The total reveals memory that a system allocates in advance.
+// memory. The total reveals memory that a system allocates in advance. The growth of the peak
+// includes memory that a system has since returned to the operating system.
 func memoryMetrics(st stats) metrics {
 	median := func(bytes []int64) float64 {
 		var values []float64
@@ -153,6 +154,9 @@ func memoryMetrics(st stats) metrics {
 	m := metrics{"bytes": median(st.RSSGrowth) / float64(st.HeldLocks)}
 	if st.RSS != nil {
 		m["rss"] = median(st.RSS) / (1 << 20)
+	}
+	if st.PeakRSSGrowth != nil {
+		m["peak-bytes"] = median(st.PeakRSSGrowth) / float64(st.HeldLocks)
 	}
 	return m
 }

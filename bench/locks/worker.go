@@ -52,6 +52,7 @@ type stats struct {
 	HeldLocks       int
 	RSS             []int64 // each server's RSS with the locks held, in bytes
 	RSSGrowth       []int64 // increase in each server's RSS, in bytes
+	PeakRSSGrowth   []int64 // increase in each server's peak RSS, in bytes
 }
 
 // attempt records one attempt to acquire a lock. It uses wall-clock times, because they are

@@ -19,7 +19,7 @@ func runHold(ctx context.Context, j job, ready func(stats) error, stop <-chan st
 	if err != nil {
 		return st, err
 	}
-	before, err := serverRSS(ctx, j)
+	before, peakBefore, err := serverRSS(ctx, j)
 	if err != nil {
 		return st, err
 	}
@@ -30,7 +30,7 @@ func runHold(ctx context.Context, j job, ready func(stats) error, stop <-chan st
 	if err != nil {
 		return st, fmt.Errorf("acquire %d locks: %w", j.Locks, err)
 	}
-	after, err := serverRSS(ctx, j)
+	after, peakAfter, err := serverRSS(ctx, j)
 	if err != nil {
 		return st, err
 	}
@@ -40,6 +40,7 @@ func runHold(ctx context.Context, j job, ready func(stats) error, stop <-chan st
 	st.HeldLocks, st.RSS = j.Locks, after
 	for i := range after {
 		st.RSSGrowth = append(st.RSSGrowth, after[i]-before[i])
+		st.PeakRSSGrowth = append(st.PeakRSSGrowth, peakAfter[i]-peakBefore[i])
 	}
 	if err := ready(st); err != nil {
 		return st, err
@@ -48,25 +49,29 @@ func runHold(ctx context.Context, j job, ready func(stats) error, stop <-chan st
 	return st, nil
 }
 
-// serverRSS returns the resident set size of each server in bytes. It first forces a garbage
-// collection and waits for the runtime to release unused memory.
-func serverRSS(ctx context.Context, j job) (bytes []int64, err error) {
+// serverRSS returns the current and the peak resident set size of each server in bytes. It first
+// forces a garbage collection and waits for the runtime to release unused memory.
+func serverRSS(ctx context.Context, j job) (current, peak []int64, err error) {
 	for _, address := range j.Pprof {
 		if err := download(ctx, "http://"+address+"/debug/pprof/heap?gc=1", ""); err != nil {
-			return nil, fmt.Errorf("force garbage collection: %w", err)
+			return nil, nil, fmt.Errorf("force garbage collection: %w", err)
 		}
 	}
 	if err := rig.Sleep(ctx, j.Warmup); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	for _, pid := range j.ServerPIDs {
 		n, err := rig.RSS(pid)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
-		bytes = append(bytes, n)
+		highest, err := rig.PeakRSS(pid)
+		if err != nil {
+			return nil, nil, err
+		}
+		current, peak = append(current, n), append(peak, highest)
 	}
-	return bytes, nil
+	return current, peak, nil
 }
 
 // runProbe measures when the service becomes available by retrying with new clients until one

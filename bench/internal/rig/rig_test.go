@@ -43,6 +43,27 @@ func TestProcessTimeAndRSS(t *testing.T) {
 	}
 }
 
+func TestPeakRSSIncludesReleasedMemory(t *testing.T) {
+	const size = 32 << 20
+	b, err := syscall.Mmap(-1, 0, size, syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_ANON|syscall.MAP_PRIVATE)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i := 0; i < size; i += os.Getpagesize() {
+		b[i] = 1
+	}
+	if err := syscall.Munmap(b); err != nil {
+		t.Fatal(err)
+	}
+	current, err := RSS(os.Getpid())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if peak, err := PeakRSS(os.Getpid()); err != nil || peak < current+size/2 {
+		t.Errorf("PeakRSS = %d, %v; want at least %d more than the RSS of %d", peak, err, size/2, current)
+	}
+}
+
 func TestKill(t *testing.T) {
 	p, err := Launch(exec.CommandContext(t.Context(), "sleep", "60"), false)
 	if err != nil {

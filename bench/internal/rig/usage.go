@@ -68,14 +68,20 @@ func ProcessTime(pids ...int) (time.Duration, error) {
 }
 
 // RSS returns the resident set size of a process in bytes.
-func RSS(pid int) (int64, error) {
+func RSS(pid int) (int64, error) { return statusBytes(pid, "VmRSS") }
+
+// PeakRSS returns the highest resident set size that a process has reached, in bytes.
+func PeakRSS(pid int) (int64, error) { return statusBytes(pid, "VmHWM") }
+
+// statusBytes returns a memory field of /proc/PID/status in bytes.
+func statusBytes(pid int, field string) (int64, error) {
 	file := fmt.Sprintf("/proc/%d/status", pid)
 	b, err := os.ReadFile(file)
 	if err != nil {
 		return 0, err
 	}
 	for line := range strings.Lines(string(b)) {
-		if value, ok := strings.CutPrefix(line, "VmRSS:"); ok {
+		if value, ok := strings.CutPrefix(line, field+":"); ok {
 			kib, err := strconv.ParseInt(strings.TrimSuffix(strings.TrimSpace(value), " kB"), 10, 64)
 			if err != nil {
 				return 0, fmt.Errorf("%s: %w", file, err)
@@ -83,7 +89,7 @@ func RSS(pid int) (int64, error) {
 			return kib << 10, nil
 		}
 	}
-	return 0, fmt.Errorf("%s: no VmRSS line; process %d may have exited", file, pid)
+	return 0, fmt.Errorf("%s: no %s line; process %d may have exited", file, field, pid)
 }
 
 // WaitIdle waits until the machine is nearly idle. It returns nil if the timeout expires first.
