@@ -121,7 +121,7 @@ func (s *Server) isDuplicate(cmd *command) (duplicate bool) {
 // finish releases the resources of a command and sends its result.
 func (s *Server) finish(cmd *command, res *result) {
 	s.pendingBytes.Add(-int64(len(cmd.proposal.Data)))
-	s.commands.Done(cmd.ticket)
+	s.commands.Done(cmd.ticket, !res.outcome.Code.IsFailure())
 	if c, ok := cmd.origin.(*client); ok {
 		res = c.translateQuotaCode(cmd, res)
 	}

@@ -134,7 +134,8 @@ func (q *Queue[T]) admitLocked() bool {
 func (q *Queue[T]) hasCapacityLocked() bool { return q.stopped || q.inFlight < maxInFlight }
 
 // Done reports that a dispatched item has completed, and dispatches waiting items in its place.
-func (q *Queue[T]) Done(t Ticket[T]) {
+// The latency of an item that was not committed does not affect the size of the window.
+func (q *Queue[T]) Done(t Ticket[T], committed bool) {
 	if t.flow == nil {
 		return
 	}
@@ -143,7 +144,7 @@ func (q *Queue[T]) Done(t Ticket[T]) {
 	q.inFlight -= t.cost
 	t.flow.outstanding--
 	if t.inWindow {
-		q.window.release()
+		q.window.release(committed)
 	} else {
 		q.bypassed--
 	}

@@ -36,11 +36,14 @@ func (q *testQueue) push(group string, flow *Flow[string], value string, size in
 }
 
 // commit completes the items that are in flight.
-func (q *testQueue) commit() {
+func (q *testQueue) commit() { q.complete(true) }
+
+// complete reports that the items in flight were committed, or that they failed.
+func (q *testQueue) complete(committed bool) {
 	tickets := q.inFlight
 	q.inFlight = nil
 	for _, t := range tickets {
-		q.Done(t)
+		q.Done(t, committed)
 	}
 }
 
@@ -115,6 +118,56 @@ func TestWindowSize(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestWindowMeasurements checks how the window reacts to a sequence of measurements.
+func TestWindowMeasurements(t *testing.T) {
+	const usual, stall, rejected = 10 * time.Millisecond, 2 * time.Second, 0
+	const wantSize = int(usual / latencyPerItem)
+	for _, test := range []struct {
+		name      string
+		latencies []time.Duration
+		wantPause time.Duration // from the start of the last measurement until the next one is due
+	}{
+		{"first measurement", []time.Duration{usual}, 0},
+		{"second measurement", []time.Duration{usual, usual}, measureInterval * usual},
+		{"stall", []time.Duration{usual, usual, stall}, measureInterval * usual},
+		{"initial stall", []time.Duration{stall, usual}, measureInterval * usual},
+		{"slower commits", []time.Duration{usual, 2 * usual, 2 * usual}, measureInterval * 2 * usual},
+		{"rejection", []time.Duration{usual, usual, rejected}, measureRetryDelay},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var w window
+				for _, latency := range test.latencies {
+					time.Sleep(time.Hour)
+					w.measureIfDue(time.Now())
+					w.admit(true, 0)
+					time.Sleep(latency)
+					w.release(latency != rejected)
+				}
+				if pause := w.dueAt.Sub(w.measuredAt); w.size != wantSize || pause != test.wantPause {
+					t.Errorf("got size %d and pause %v, want %d and %v", w.size, pause, wantSize, test.wantPause)
+				}
+			})
+		})
+	}
+}
+
+// TestFailuresDoNotSerializeItems checks that the window stays open while all items fail.
+func TestFailuresDoNotSerializeItems(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q, heavy := newTestQueue(), new(Flow[string])
+		for range 4000 {
+			q.push("", heavy, "", 1)
+		}
+		for range 20 {
+			q.complete(false)
+		}
+		if heavy.outstanding > 0 {
+			t.Errorf("%d items are outstanding after 20 round trips, want 0", heavy.outstanding)
+		}
+	})
 }
 
 // TestStalledLightFlowRecovers checks that a flow that had to wait for the window bypasses it again

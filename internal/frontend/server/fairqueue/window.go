@@ -16,6 +16,8 @@ const (
 	// measureInterval is the time between two measurements of the commit latency, as a multiple of
 	// that latency.
 	measureInterval = 32
+	// measureRetryDelay is the time until the next measurement if the measured item has failed.
+	measureRetryDelay = 100 * time.Millisecond
 )
 
 // window limits the number of items that heavy flows have in flight.
@@ -33,9 +35,10 @@ type window struct {
 	state      windowState
 	measuredAt time.Time // start of the latest measurement
 	dueAt      time.Time // earliest start of the next measurement
-	// latencies holds the latest measurements. Only the lowest counts, so that a few slow commits do
-	// not enlarge the window.
+	// latencies holds the latest measurements, newest first. The lowest determines the size, so that
+	// a few slow commits do not enlarge the window.
 	latencies [6]time.Duration
+	samples   int // number of valid elements in latencies
 }
 
 type windowState uint8
@@ -67,16 +70,23 @@ func (w *window) admit(shared bool, bypassed int) bool {
 }
 
 // release removes a completed item from the window.
-func (w *window) release() {
+func (w *window) release(committed bool) {
 	w.inFlight--
 	if w.state != measuring {
 		return
 	}
-	latency := time.Since(w.measuredAt)
+	w.state = open
+	if !committed {
+		w.dueAt = time.Now().Add(measureRetryDelay)
+		return
+	}
 	copy(w.latencies[1:], w.latencies[:])
-	w.latencies[0] = latency
-	w.size = int(slices.Min(w.latencies[:]) / latencyPerItem)
-	w.state, w.dueAt = open, w.measuredAt.Add(measureInterval*latency)
+	w.latencies[0] = time.Since(w.measuredAt)
+	w.samples = min(w.samples+1, len(w.latencies))
+	w.size = int(slices.Min(w.latencies[:w.samples]) / latencyPerItem)
+	// A single measurement may be a stall, so the interval depends on the lower of the last two. The
+	// first measurement is therefore repeated immediately.
+	w.dueAt = w.measuredAt.Add(measureInterval * min(w.latencies[0], w.latencies[1]))
 }
 
 // measureIfDue starts draining the window, unless the latest measurement is recent.
