@@ -21,6 +21,15 @@ var etcd = system{
 	pprof:       func(n *node) string { return n.client },
 	isLeader:    etcdIsLeader,
 	connect:     connectEtcd,
+
+	keepaliveInterval: etcdKeepaliveInterval,
+}
+
+// etcdKeepaliveInterval returns the interval at which an etcd client renews a lease. A renewal is
+// due a third of the TTL after the previous response, and the client checks for it every 500 ms.
+func etcdKeepaliveInterval(ttl time.Duration) time.Duration {
+	const pollInterval = 500 * time.Millisecond
+	return (ttl / 3).Truncate(pollInterval) + pollInterval
 }
 
 func etcdArgs(nodes []*node, i int) []string {

@@ -33,6 +33,7 @@ func goals(s scale) []goal {
 			scenario: scenario, trial: trial, key: key, unit: "ms", digits: 1, reference: lockdRelease.name, target: 1,
 		}
 	}
+	sessionsCPU := fmt.Sprintf("Server CPU, %s sessions", formatNumber(float64(s.Sessions), 0))
 	return []goal{
 		rate("1 client", "pairs1", "rate1", machineLimit, 0.75),
 		rate("1 client", "pairs1", "rate1", redlock, 1.25),
@@ -43,8 +44,12 @@ func goals(s scale) []goal {
 			reference: etcd.name, higherIsBetter: true, target: 14,
 		},
 		{
-			scenario: fmt.Sprintf("Server CPU, %s idle sessions", formatNumber(float64(s.Sessions), 0)),
+			scenario: sessionsCPU + " without locks",
 			trial:    "idle", key: "idle", unit: "% of one CPU", digits: 1, reference: etcd.name, target: 0.12,
+		},
+		{
+			scenario: sessionsCPU + " with one lock each",
+			trial:    "idle", key: "idle-holding", unit: "% of one CPU", digits: 1, reference: etcd.name,
 		},
 		{
 			scenario: fmt.Sprintf("Memory per lock, %s locks", formatNumber(float64(s.Locks), 0)),

@@ -71,8 +71,8 @@ func TestComparisonRunsAndCleansUp(t *testing.T) {
 		}
 	}
 	report{Rounds: 1, Scale: p.scale, Measurements: all}.print(&table, systems)
-	if lines := strings.Count(table.String(), "\n| "); lines != 1+6+2+2+4 {
-		t.Errorf("got %d table rows, want 14:\n%s", lines-1, table.String())
+	if lines := strings.Count(table.String(), "\n| "); lines != 1+6+2+3+4 {
+		t.Errorf("got %d table rows, want 15:\n%s", lines-1, table.String())
 	}
 	after, err := os.ReadDir(dir)
 	if err != nil {
@@ -160,6 +160,24 @@ func TestFairnessIgnoresPartialRotation(t *testing.T) {
 	} {
 		if got := fairness(c.grants); got != c.want {
 			t.Errorf("fairness(%v) = %v, want %v", c.grants, got, c.want)
+		}
+	}
+}
+
+func TestIdleWindowCoversWholeKeepaliveIntervals(t *testing.T) {
+	const ms = time.Millisecond
+	for _, c := range []struct {
+		system            system
+		window, ttl, want time.Duration
+	}{
+		{etcd, 12_000 * ms, 10_000 * ms, 10_500 * ms},
+		{etcd, 3000 * ms, 10_000 * ms, 3500 * ms},
+		{etcd, 12_000 * ms, 15_000 * ms, 11_000 * ms}, // the renewal is due just after the poll at 5 s
+		{etcd, 100 * ms, 10_000 * ms, 100 * ms},
+		{lockd, 12_000 * ms, 10_000 * ms, 12_000 * ms},
+	} {
+		if got := c.system.idleWindow(c.window, c.ttl); got != c.want {
+			t.Errorf("%s: idleWindow(%v, %v) = %v, want %v", c.system.name, c.window, c.ttl, got, c.want)
 		}
 	}
 }

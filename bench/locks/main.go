@@ -89,7 +89,7 @@ var (
 		GCWait:     3 * time.Second,
 		Recovery:   4 * time.Second,
 		IdleWarmup: 4 * time.Second,
-		IdleWindow: 12 * time.Second, // a multiple of lockd's keepalive intervals
+		IdleWindow: 12 * time.Second, // within 2% of a multiple of lockd's keepalive intervals
 		Sessions:   10_000,
 		Locks:      100_000,
 		Pipeline:   1000,

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -30,8 +31,21 @@ type system struct {
 	// isLeader reports whether n is the leader of a cluster with size nodes. It returns an error if
 	// the node is not ready.
 	isLeader func(ctx context.Context, n *node, size int) (bool, error)
+	// keepaliveInterval returns the time between a session's keepalives. If it is nil, the window
+	// for idle sessions is used unchanged.
+	keepaliveInterval func(ttl time.Duration) time.Duration
 	// connect opens a session on a new connection.
 	connect func(ctx context.Context, endpoints []string, ttl time.Duration) (session, error)
+}
+
+// idleWindow rounds window to a whole number of keepalive intervals. Sessions that open together
+// send their keepalives in bursts, so the load in any other window would depend on their phase. A
+// window that would be rounded to zero is returned unchanged.
+func (s system) idleWindow(window, ttl time.Duration) time.Duration {
+	if s.keepaliveInterval == nil {
+		return window
+	}
+	return cmp.Or(window.Round(s.keepaliveInterval(ttl)), window)
 }
 
 // session is a client session. Its methods may be called concurrently for different lock names.

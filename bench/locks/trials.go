@@ -47,7 +47,7 @@ var trials = []trial{
 	{name: "light", run: lightTrial, goalRounds: 3},
 	{name: "queue16", run: queueTrial(16)},
 	{name: "queue100", run: queueTrial(100)},
-	{name: "idle", run: idleTrial, goalRounds: 2},
+	{name: "idle", run: idleThenHoldTrial, goalRounds: 2},
 	{name: "learners", run: learnersTrial, size: defaultClusterSize + numLearners, onlySystems: []string{lockd.name}},
 	{name: "connections", run: connectionsTrial, onlySystems: []string{lockdViaGateway.name}},
 	{name: "held", run: heldTrial},
@@ -113,6 +113,13 @@ func fairness(grants []uint64) float64 {
 
 const idleTTL = 10 * time.Second
 
+// idleThenHoldTrial measures sessions without locks, and then the same sessions with one lock each.
+// A lockd session skips keepalives only while it has no locks.
+func idleThenHoldTrial(ctx context.Context, c *cluster, s scale, j job) (metrics, error) {
+	j.ThenHold = true
+	return idleTrial(ctx, c, s, j)
+}
+
 func idleTrial(ctx context.Context, _ *cluster, s scale, j job) (metrics, error) {
 	j.Workload, j.Clients, j.TTL = "idle", s.Sessions, idleTTL
 	j.Warmup, j.Window = s.IdleWarmup, s.IdleWindow
@@ -120,10 +127,12 @@ func idleTrial(ctx context.Context, _ *cluster, s scale, j job) (metrics, error)
 	if err != nil {
 		return nil, err
 	}
-	return metrics{
-		"idle":      st.ServerCPU.Seconds() / st.Window.Seconds() * 100,
-		"idle-lost": float64(st.LostSessions),
-	}, nil
+	percent := func(st stats) float64 { return st.ServerCPU.Seconds() / st.Window.Seconds() * 100 }
+	m := metrics{"idle": percent(st), "idle-lost": float64(st.LostSessions)}
+	if st.Holding != nil {
+		m["idle-holding"], m["idle-lost"] = percent(*st.Holding), float64(st.Holding.LostSessions)
+	}
+	return m, nil
 }
 
 // memoryTrial measures the memory used per held lock.

@@ -29,6 +29,7 @@ type job struct {
 	Clients    int      // number of sessions, each with its own connection
 	Goroutines int      // number of closed loops per session; 0 means 1
 	Locks      int      // total number of locks for the hold and probe workloads
+	ThenHold   bool     // the idle workload measures a second window with one lock per session
 	ValueSize  int      // size of each lock's value in bytes
 	TTL        time.Duration
 	Warmup     time.Duration
@@ -48,6 +49,7 @@ type stats struct {
 	P50, P99        time.Duration // latency of an acquire-release pair
 	Grants          []uint64      // grants per closed loop
 	Attempts        []attempt
+	Holding         *stats // second window of the idle workload
 	LostSessions    int
 	HeldLocks       int
 	RSS             []int64 // each server's RSS with the locks held, in bytes

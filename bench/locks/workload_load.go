@@ -234,8 +234,10 @@ func readUsage(servers []int) (u usage, err error) {
 }
 
 // runIdle measures the servers' CPU usage for idle sessions and counts the sessions that are lost.
-// It leaves the sessions open, so they end when the worker exits.
+// If j.ThenHold is set, each session then acquires one lock, and the measurement is repeated. The
+// sessions stay open, so they end when the worker exits.
 func runIdle(ctx context.Context, j job, ready func(stats) error, _ <-chan struct{}) (st stats, err error) {
+	const concurrency = 32
 	sessions, err := connectAll(ctx, j, true)
 	if err != nil {
 		return st, err
@@ -243,10 +245,36 @@ func runIdle(ctx context.Context, j job, ready func(stats) error, _ <-chan struc
 	if err := ready(st); err != nil {
 		return st, err
 	}
+	if st, err = measureIdle(ctx, j, sessions); err != nil || !j.ThenHold {
+		return st, err
+	}
+	// Lost sessions cannot acquire locks. They are counted again in the second window.
+	err = inParallel(ctx, concurrency, len(sessions), func(ctx context.Context, i int) error {
+		if _, err := sessions[i].lock(ctx, heldName(i), nil); err != nil && sessions[i].alive() {
+			return err
+		}
+		return nil
+	})
+	if err != nil {
+		return st, fmt.Errorf("acquire one lock per session: %w", err)
+	}
+	j.Profile.Name += "-holding"
+	holding, err := measureIdle(ctx, j, sessions)
+	st.Holding = &holding
+	return st, err
+}
+
+// measureIdle waits for the warmup, measures one window, and counts the sessions that have ended.
+func measureIdle(ctx context.Context, j job, sessions []session) (stats, error) {
+	s, err := systemByName(j.System)
+	if err != nil {
+		return stats{}, err
+	}
+	j.Window = s.idleWindow(j.Window, j.TTL)
 	from := time.Now().Add(j.Warmup)
-	st, err = measureUsage(ctx, j, from, from.Add(j.Window))
-	for _, s := range sessions {
-		if !s.alive() {
+	st, err := measureUsage(ctx, j, from, from.Add(j.Window))
+	for _, c := range sessions {
+		if !c.alive() {
 			st.LostSessions++
 		}
 	}
