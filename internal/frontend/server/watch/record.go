@@ -24,14 +24,15 @@ type record struct {
 	position  uint32 // see revision.event
 	kind      locktable.EventKind
 	mode      locktable.Mode
-	how       locktable.EndReason
+	endReason locktable.EndReason
 	code      locktable.Code
 }
 
 func newRecord(e *locktable.Event, rev revision, details *eventDetails) record {
 	r := record{
 		name: e.Name, details: details, index: rev.index, at: e.At, since: e.Since, owner: e.Owner,
-		number: e.Token, position: uint32(rev.event), kind: e.Kind, mode: e.Mode, how: e.How, code: e.Code,
+		number: e.Token, position: uint32(rev.event), kind: e.Kind, mode: e.Mode,
+		endReason: e.How, code: e.Code,
 	}
 	if r.isWait() {
 		r.number = e.Seq
@@ -53,7 +54,7 @@ func (r *record) event() locktable.Event {
 	d := r.details
 	e := locktable.Event{
 		Kind: r.kind, Name: r.name, At: r.at, Owner: r.owner, Mode: r.mode, Since: r.since,
-		How: r.how, Code: r.code, Value: d.value, Metadata: d.metadata, Slots: d.slots, Broken: d.broken,
+		How: r.endReason, Code: r.code, Value: d.value, Metadata: d.metadata, Slots: d.slots, Broken: d.broken,
 		Account: d.account,
 	}
 	e.Session.ID, e.Session.Index = d.sessionID, d.sessionIndex
