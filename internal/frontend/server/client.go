@@ -304,11 +304,16 @@ func (c *client) handleCommand(ctx context.Context, t wire.Type, info commandInf
 
 func (c *client) owner() *Server { return c.server }
 
-// canRespondDirectly implements commandOrigin. The lock table is read for a response that may have
-// to report a break, and for the events of a watch.
+// canRespondDirectly implements commandOrigin. It returns false if the connection has other
+// requests in flight, if the command is audited, or if responding may read the lock table.
+//
+// The lock table is read to look up breaks for an Open, for the renewal or takeover of a lease, and
+// for a grant on a connection that has received a break. Writing to a watching connection can read
+// it too.
 func (c *client) canRespondDirectly(cmd *command) bool {
-	return c.inFlight.Load() == 1 && c.newestBreak.Load() == 0 && c.watcher.Load() == nil &&
-		cmd.kind != wire.TypeOpen && cmd.kind != wire.TypeRenewLease && cmd.kind != wire.TypeTakeLease
+	readsTable := cmd.kind == wire.TypeOpen || cmd.kind == wire.TypeRenewLease || cmd.kind == wire.TypeTakeLease ||
+		c.newestBreak.Load() != 0 || c.watcher.Load() != nil
+	return c.inFlight.Load() == 1 && cmd.info.audit == nil && !readsTable
 }
 
 // respond implements commandOrigin. It updates the subscriptions before it sends the response.

@@ -47,8 +47,9 @@ type commandOrigin interface {
 	// respond sends the result of a command. It is called once per command, and does not block.
 	respond(cmd *command, res *result)
 	owner() *Server
-	// canRespondDirectly reports whether the response to cmd can be sent by a goroutine that must
-	// not wait for the lock table, and is unlikely to share a write with other responses.
+	// canRespondDirectly reports whether the response to cmd can be sent by the Raft loop, which
+	// must not wait for the lock table or the audit log, and whether that response is unlikely to
+	// share a write with others.
 	canRespondDirectly(cmd *command) bool
 	Cork() bool
 	Uncork()
@@ -146,23 +147,28 @@ func (s *Server) propose(cmd *command) {
 // isLightlyLoaded reports whether messages should be written without the workers.
 func (s *Server) isLightlyLoaded() bool { return s.inFlight.Load() <= maxDirectRequests }
 
-// corkOrigin reports whether the caller should write the response to cmd itself. If so, the origin
-// is corked, and the caller must uncork it after finishing the command.
-func (s *Server) corkOrigin(cmd *command) bool {
-	return s.isLightlyLoaded() && cmd.origin.canRespondDirectly(cmd) && cmd.origin.Cork()
+// tryRespondDirectly calls finish, which must finish cmd, and writes the response on the calling
+// goroutine. If a worker should write the response instead, it does nothing and returns false.
+func (s *Server) tryRespondDirectly(cmd *command, finish func()) bool {
+	if !s.isLightlyLoaded() || !cmd.origin.canRespondDirectly(cmd) || !cmd.origin.Cork() {
+		return false
+	}
+	finish()
+	cmd.origin.Uncork()
+	return true
 }
 
 // Decided is called when the proposal of the command has been applied or has failed. It does not
 // block.
 func (cmd *command) Decided() {
 	s := cmd.origin.owner()
-	if s.opts.Tracer != nil || !s.corkOrigin(cmd) { // ending a span can block in the exporter
-		s.workers.Submit(cmd)
-		return
+	finish := func() {
+		r, err := cmd.proposal.Result()
+		s.finishProposal(cmd, r, err)
 	}
-	r, err := cmd.proposal.Result()
-	s.finishProposal(cmd, r, err)
-	cmd.origin.Uncork()
+	if s.opts.Tracer != nil || !s.tryRespondDirectly(cmd, finish) { // ending a span can block in the exporter
+		s.workers.Submit(cmd)
+	}
 }
 
 // Run implements [conn.Task]. It responds to a command whose proposal has completed.

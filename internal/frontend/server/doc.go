@@ -71,6 +71,8 @@
 // workers send the results of commands and perform non-blocking writes. A connection has additional
 // goroutines only while it waits for a full socket or a read index. A lightly loaded node bypasses
 // the workers: the goroutine that forwards or completes a command also writes the message.
+// Traced and audited commands still complete on a worker of the leader, to keep the exporter and the
+// audit log out of the Raft loop.
 //
 // The lock order is: Server, subscriptions or watch hub, forwarder, link, stream, workers. The
 // flushMu of keepAliveBatcher is acquired before the mutexes of the components that receive its

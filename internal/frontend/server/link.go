@@ -208,10 +208,9 @@ func (l *link) serve() error {
 func (l *link) handleForwarded(m *wire.Forwarded) {
 	for i := range m.Results {
 		if cmd := l.takeCommand(m.Batch, m.Results[i].Position); cmd != nil {
-			corked := l.server.corkOrigin(cmd)
-			l.server.finish(cmd, fromWireResult(&m.Results[i], m.Clock))
-			if corked {
-				cmd.origin.Uncork()
+			finish := func() { l.server.finish(cmd, fromWireResult(&m.Results[i], m.Clock)) }
+			if !l.server.tryRespondDirectly(cmd, finish) {
+				finish()
 			}
 		}
 	}
