@@ -22,9 +22,9 @@ const (
 	diskFullRetryAfter = time.Second
 )
 
-// maxDirectRequests is the number of requests in flight up to which a node counts as lightly loaded.
-// On such a node, the goroutine that produces a message also writes it, because waking a worker
-// would take longer. Under higher load, one wakeup serves many messages.
+// maxDirectRequests is the number of requests in flight up to which a node counts as lightly
+// loaded. On such a node, the goroutine that produces a message also writes it, because waking a
+// worker would take longer. Under higher load, one wakeup serves many messages.
 const maxDirectRequests = 4
 
 // command is a state-changing request that is in flight to the Raft log.

@@ -58,9 +58,9 @@
 //
 // All clients share one memory budget for partially received frames and unread responses. A stalled
 // client is disconnected when other clients need its memory. Commands are scheduled round-robin
-// across connections, and connections with many commands in flight share a small window; see package
-// fairqueue. Connections from other nodes have a separate limit, so that clients cannot lock them
-// out.
+// across connections, and connections with many commands in flight share a small window; see
+// package fairqueue. Connections from other nodes have a separate limit, so that clients cannot
+// lock them out.
 //
 // Invalid input closes a client connection only if the start of the next frame is unknown.
 // Otherwise the server rejects just the invalid frame.
@@ -71,8 +71,8 @@
 // workers send the results of commands and perform non-blocking writes. A connection has additional
 // goroutines only while it waits for a full socket or a read index. A lightly loaded node bypasses
 // the workers: the goroutine that forwards or completes a command also writes the message.
-// Traced and audited commands still complete on a worker of the leader, to keep the exporter and the
-// audit log out of the Raft loop.
+// Traced and audited commands still complete on a worker of the leader, to keep the exporter and
+// the audit log out of the Raft loop.
 //
 // The lock order is: Server, subscriptions or watch hub, forwarder, link, stream, workers. The
 // flushMu of keepAliveBatcher is acquired before the mutexes of the components that receive its

@@ -14,11 +14,12 @@ const (
 const (
 	// maxBypassItems is the number of outstanding items up to which a flow bypasses the window.
 	maxBypassItems = 16
-	// maxLightItems is the number of outstanding items up to which a flow counts as light. It exceeds
-	// maxBypassItems, so that the items that accumulate during a stall do not make a flow heavy.
+	// maxLightItems is the number of outstanding items up to which a flow counts as light. It
+	// exceeds maxBypassItems, so that the items that accumulate during a stall do not make a flow
+	// heavy.
 	maxLightItems = minWindow
-	// activityPeriod is how long a flow stays heavy after it has exceeded maxLightItems, and how long
-	// a light flow counts as active after its last item.
+	// activityPeriod is how long a flow stays heavy after it has exceeded maxLightItems, and how
+	// long a light flow counts as active after its last item.
 	activityPeriod = time.Second
 )
 
@@ -33,8 +34,8 @@ type Queue[T any] struct {
 	inFlight int           // total cost of the items that are dispatched but not done
 	ready    roundRobin[T] // items that wait for inFlight to drop below maxInFlight
 	now      time.Time     // arrival time of the latest item
-	// light holds the last two distinct light flows, newest first. The newest may turn out to be the
-	// start of a burst.
+	// light holds the last two distinct light flows, newest first. The newest may turn out to be
+	// the start of a burst.
 	light       [2]activity[T]
 	dispatching bool // a call to dispatchLocked is in progress
 	stopped     bool
@@ -65,8 +66,8 @@ type Ticket[T any] struct {
 // call [Queue.Done].
 func New[T any](dispatch func(T, Ticket[T])) *Queue[T] { return &Queue[T]{dispatch: dispatch} }
 
-// Push adds an item of size bytes, which arrived at the given time, to a flow in the named group. It
-// dispatches the item immediately if the limits allow it. Every item requires a call to
+// Push adds an item of size bytes, which arrived at the given time, to a flow in the named group.
+// It dispatches the item immediately if the limits allow it. Every item requires a call to
 // [Queue.Done] with its ticket.
 func (q *Queue[T]) Push(group string, flow *Flow[T], value T, size int, now time.Time) {
 	it := item[T]{value: value, group: group, Ticket: Ticket[T]{flow: flow, cost: size + itemOverhead}}
@@ -162,8 +163,8 @@ func (q *Queue[T]) Stop() {
 	q.dispatchLocked()
 }
 
-// dispatchLocked dispatches waiting items while there is capacity. It releases the mutex around each
-// call to dispatch.
+// dispatchLocked dispatches waiting items while there is capacity. It releases the mutex around
+// each call to dispatch.
 func (q *Queue[T]) dispatchLocked() {
 	if q.dispatching { // prevents recursion when dispatch calls Done
 		return

@@ -89,7 +89,10 @@ func TestWindowSize(t *testing.T) {
 		{"alone", fast, func(*testQueue, *Flow[string]) {}, minWindow * unsharedFactor},
 		{"alone with slow commits", slow, func(*testQueue, *Flow[string]) {}, slowWindow * unsharedFactor},
 		{"light flow", fast, func(q *testQueue, f *Flow[string]) { q.push("", f, "", 1) }, minWindow},
-		{"light flow with slow commits", slow, func(q *testQueue, f *Flow[string]) { q.push("", f, "", 1) }, slowWindow},
+		{
+			"light flow with slow commits", slow, func(q *testQueue, f *Flow[string]) { q.push("", f, "", 1) },
+			slowWindow,
+		},
 		{"small batches", fast, func(q *testQueue, _ *Flow[string]) { q.Bypassed(1, time.Now()) }, minWindow},
 		{
 			"large batches", fast, func(q *testQueue, _ *Flow[string]) { q.Bypassed(100, time.Now()) },
@@ -191,8 +194,8 @@ func TestStalledLightFlowRecovers(t *testing.T) {
 	})
 }
 
-// TestManyFlowsDoNotStarvePipeliner keeps one heavy flow saturated while many flows of another group
-// bypass the window, and checks the heavy flow's share of the dispatched items.
+// TestManyFlowsDoNotStarvePipeliner keeps one heavy flow saturated while many flows of another
+// group bypass the window, and checks the heavy flow's share of the dispatched items.
 func TestManyFlowsDoNotStarvePipeliner(t *testing.T) {
 	for _, test := range []struct{ flows, perFlow, minPercent int }{
 		{50, maxBypassItems, 45},

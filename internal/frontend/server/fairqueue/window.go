@@ -8,8 +8,9 @@ import (
 const (
 	// minWindow is the smallest window. It allows one Raft batch to fill while another commits.
 	minWindow = 64
-	// latencyPerItem is the commit latency that adds one item to the window. It approximates the CPU
-	// time of an item on a slow machine, so a full window takes at most about one commit to process.
+	// latencyPerItem is the commit latency that adds one item to the window. It approximates the
+	// CPU time of an item on a slow machine, so a full window takes at most about one commit to
+	// process.
 	latencyPerItem = 50 * time.Microsecond
 	// unsharedFactor multiplies the window while no light flow is active.
 	unsharedFactor = 8
@@ -35,8 +36,8 @@ type window struct {
 	state      windowState
 	measuredAt time.Time // start of the latest measurement
 	dueAt      time.Time // earliest start of the next measurement
-	// latencies holds the latest measurements, newest first. The lowest determines the size, so that
-	// a few slow commits do not enlarge the window.
+	// latencies holds the latest measurements, newest first. The lowest determines the size, so
+	// that a few slow commits do not enlarge the window.
 	latencies [6]time.Duration
 	samples   int // number of valid elements in latencies
 }
@@ -84,8 +85,8 @@ func (w *window) release(committed bool) {
 	w.latencies[0] = time.Since(w.measuredAt)
 	w.samples = min(w.samples+1, len(w.latencies))
 	w.size = int(slices.Min(w.latencies[:w.samples]) / latencyPerItem)
-	// A single measurement may be a stall, so the interval depends on the lower of the last two. The
-	// first measurement is therefore repeated immediately.
+	// A single measurement may be a stall, so the interval depends on the lower of the last two.
+	// The first measurement is therefore repeated immediately.
 	w.dueAt = w.measuredAt.Add(measureInterval * min(w.latencies[0], w.latencies[1]))
 }
 
