@@ -25,8 +25,9 @@ type keyedSummary struct {
 }
 
 // mergeSummaries returns one summary of holds or of waits for each lock and minute, oldest first.
-// The summaries do not count the listed holds. Of each summary it prefers the version with the
-// highest remaining count, because a node may have recorded only part of the minute.
+// The summaries do not count the listed holds. If several nodes have a summary of the same lock and
+// minute, the one with the highest remaining count is used, because a node may have recorded only
+// part of the minute.
 func mergeSummaries(parts []historyPart, ofWaits bool, listed []HoldRecord) []HistorySummary {
 	best := make(map[summaryKey]HistorySummary)
 	for i := range parts {

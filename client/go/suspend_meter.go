@@ -13,8 +13,8 @@ const (
 	// clockTolerance is the allowed difference between two clocks that are read consecutively.
 	clockTolerance = 100 * time.Microsecond
 
-	// maxReadingAge is how long a suspendMeter reuses a measurement. It is half of the shortest
-	// safety margin.
+	// maxReadingAge is how long a suspendMeter reuses a measurement. It limits how long a suspend
+	// that the wall clock does not reveal can go unnoticed after the host resumes.
 	maxReadingAge = 50 * time.Millisecond
 )
 
@@ -48,7 +48,8 @@ type suspendReading struct {
 // A suspend advances the wall clock but not the monotonic clock. The last measurement is therefore
 // current as long as the two have kept pace. The wall clock only triggers measurements and never
 // contributes to their result. To hide a suspend, it would have to be set back by the duration of
-// that suspend to within clockTolerance, and maxReadingAge limits the effect even then.
+// that suspend to within clockTolerance. The result would then omit the whole suspend, so an
+// expired lock could appear valid for up to maxReadingAge.
 func (m *suspendMeter) suspended() time.Duration {
 	last := m.last.Load()
 	wall, awake := m.readGoClocks()
