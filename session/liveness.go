@@ -70,10 +70,20 @@ func (k *Keeper) Liveness(ref Ref) Liveness {
 	return l
 }
 
-// overdueAfter returns the keepalive age above which a client is unresponsive. It allows for one
-// lost keepalive, because a healthy client whose node fails sends the next one to another node. An
-// idle session may use the same allowance to skip a keepalive.
+// KeepAliveInterval returns the regular time between the keepalives of a session with the given
+// TTL.
+func KeepAliveInterval(ttl time.Duration) time.Duration { return ttl / keepAlivesPerTTL }
+
+// MaxKeepAliveInterval returns the longest time between keepalives at which a session with the
+// given TTL remains [LivenessConnected]. It allows for one lost keepalive, because a healthy client
+// whose node fails sends the next one to another node. An idle session may use the same allowance
+// to skip a keepalive.
+func MaxKeepAliveInterval(ttl time.Duration) time.Duration {
+	interval := KeepAliveInterval(ttl)
+	return interval + min(interval, maxResendAllowance)
+}
+
+// overdueAfter returns the keepalive age above which a client is unresponsive.
 func overdueAfter(ttl time.Duration) time.Duration {
-	interval := ttl / keepAlivesPerTTL
-	return interval + min(interval, maxResendAllowance) + deliveryAllowance
+	return MaxKeepAliveInterval(ttl) + deliveryAllowance
 }

@@ -336,6 +336,7 @@ func (d *driver) fromWire(sc *sessionConn, m wire.Message) clientcore.Message {
 			Code:        keepAliveCodes[m.Result],
 			ClusterTime: m.Clock,
 			Cycle:       m.Cycle,
+			MayPostpone: m.MayPostpone,
 		}
 	case *wire.WaitOver:
 		code, body := translateOutcome(&m.Outcome, sc.link.endpoint)

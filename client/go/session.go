@@ -56,8 +56,11 @@ func (c *SessionConfig) validate(typeName string) error {
 //
 // If the cluster does not confirm a keepalive in time, the session is lost along with all of its
 // locks. It then reopens automatically with a new ID, and its pending requests rejoin the end of
-// their queues. A session without locks and requests sends fewer keepalives, so a shorter outage
-// can end it.
+// their queues.
+//
+// On a busy node, a session without locks and requests skips up to every other keepalive, unless
+// [Session.Events] is used. A shorter outage can then end it: about 7.8 s instead of 10.8 s with
+// the default TTL. This never affects a held lock.
 //
 // A Session is safe for concurrent use by multiple goroutines.
 type Session struct {
@@ -247,7 +250,8 @@ func (s *Session) ID() SessionID {
 }
 
 // Context returns a context that is canceled when the session is lost or closed. After a loss, call
-// Context again to get the context of the reopened session.
+// Context again to get the context of the reopened session. A session without locks and requests
+// can be lost after a shorter outage; see [Session].
 func (s *Session) Context() context.Context { return s.currentInstance().ctx }
 
 // ValidUntil returns the time until which the session's locks are guaranteed to be held, or the

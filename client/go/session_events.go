@@ -3,6 +3,7 @@ package client
 import (
 	"iter"
 	"sync"
+	"time"
 )
 
 // maxBufferedEvents is the number of events that are buffered for a slow listener.
@@ -19,12 +20,16 @@ type listener struct {
 // Events returns an iterator over the session's events, from the start of the iteration until the
 // session is closed. If the consumer falls more than 64 events behind, the oldest events are
 // dropped.
+//
+// Once an iteration has started, the session no longer skips keepalives while it is idle, because
+// a brief outage could otherwise cause a [SessionJeopardy] event.
 func (s *Session) Events() iter.Seq[SessionEvent] {
 	return func(yield func(SessionEvent) bool) {
 		l := &listener{wake: make(chan struct{}, 1)}
 		s.mu.Lock()
 		s.listeners[l] = struct{}{}
 		s.mu.Unlock()
+		s.driver.step(func(d *driver, now time.Duration) { d.core.StopPostponing(now) })
 		defer func() {
 			s.mu.Lock()
 			defer s.mu.Unlock()

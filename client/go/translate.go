@@ -17,7 +17,7 @@ func (d *driver) toWire(msg clientcore.Message, id uint64) wire.Message {
 	case clientcore.CloseRequest:
 		return &wire.Close{ID: id, Trace: d.closeTrace, Session: msg.Ref}
 	case clientcore.KeepAlive:
-		return &wire.KeepAlive{Session: msg.Ref, Number: msg.Number}
+		return &wire.KeepAlive{Session: msg.Ref, Number: msg.Number, Urgent: msg.Urgent}
 	case clientcore.Request:
 		return d.requestToWire(msg, id)
 	default:

@@ -35,6 +35,8 @@ type connState struct {
 	idleSince time.Duration
 	probed    bool // a keepalive was sent at probeAt to test the connection
 	probeAt   time.Duration
+
+	permitsPostponing bool // the node's last confirmation had the field MayPostpone set
 }
 
 func newConnPair() connPair { return connPair{} }
@@ -174,6 +176,7 @@ func (c *Core) Disconnected(now time.Duration, id ConnID) {
 // already trying all nodes.
 func (c *Core) sendKeepAlives() {
 	c.scheduleKeepAlive()
+	c.postponed.urgentSent = c.isUrgent()
 	// The idle timeout decays gradually, because a slow cluster tends to stay slow for a while.
 	c.idleTimeout = max(c.idleTimeout*7/8, c.minIdleTimeout())
 	if c.conns.anyUp() && c.primaryUnhealthy() {
@@ -199,7 +202,7 @@ func (c *Core) sendKeepAlive(id ConnID) {
 	if p := &c.conns.byID[id]; p.oldestKeepAlive == 0 {
 		p.oldestKeepAlive, p.oldestSentAt = number, c.now
 	}
-	c.emit(Send{Conn: id, Message: KeepAlive{Ref: c.ref, Number: number}})
+	c.emit(Send{Conn: id, Message: KeepAlive{Ref: c.ref, Number: number, Urgent: c.isUrgent()}})
 }
 
 // sendOpen sends or retries the OpenRequest on every connection that is up.

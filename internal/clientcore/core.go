@@ -100,9 +100,11 @@ type Core struct {
 	ref        Ref
 	validity   validity
 	inJeopardy bool
-	// The next keepalive is due at idleKeepAliveAt if the session is idle, and otherwise at
-	// keepAliveAt.
+	// The next keepalive is due at idleKeepAliveAt if the session may postpone it, and otherwise
+	// at keepAliveAt.
 	keepAliveAt, idleKeepAliveAt time.Duration
+	postponed                    postponement
+	neverPostpone                bool // StopPostponing was called
 	// idleTimeout is how long the primary connection may be idle before it is probed.
 	idleTimeout     time.Duration
 	openRetry       retryState       // state of the current session's OpenRequest
@@ -151,6 +153,7 @@ func (c *Core) newSession() {
 	c.generation++
 	c.validity = newValidity(c.cfg.effectiveTTL())
 	c.inJeopardy = false
+	c.postponed = postponement{}
 	c.openRetry = retryState{}
 	for s := range c.conns.byID {
 		c.conns.byID[s].oldestKeepAlive = 0
@@ -254,6 +257,8 @@ func (c *Core) advance(now time.Duration) {
 	case c.phase == open && c.now >= c.validity.until:
 		c.loseSession(LossValidity)
 		c.rotateConns()
+	case c.phase == open:
+		c.recordPostponement()
 	case c.phase == opening && c.openRetry.started && c.now >= c.openRetry.firstSent+c.validity.period:
 		c.newSession() // a response would arrive after the validity deadline
 		c.rotateConns()
@@ -267,8 +272,9 @@ func (c *Core) step() {
 		c.sendOpen()
 	case open:
 		c.updateJeopardy()
+		c.deliverWithheld()
 		c.calls.endBroken(c)
-		if c.now >= c.nextKeepAlive() {
+		if c.now >= c.nextKeepAlive() || c.isUrgent() && !c.postponed.urgentSent {
 			c.sendKeepAlives()
 		}
 		c.calls.step(c)

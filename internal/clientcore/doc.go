@@ -27,6 +27,8 @@
 //     1%.
 //   - Once the validity deadline has passed, the session is permanently lost, regardless of any
 //     later response.
+//   - An idle session may postpone a keepalive, but it reports no new hold until it has regained
+//     the validity deadline of the regular schedule.
 //   - A request keeps its sequence number for the lifetime of the session, across all retries and
 //     nodes. The number is acknowledged only after the request's outcome, or the response to its
 //     cancellation, has arrived.

@@ -36,6 +36,7 @@ type OpenResponse struct {
 type KeepAlive struct {
 	Ref    Ref
 	Number uint64
+	Urgent bool // a call waits for the confirmation, so the node should not batch the keepalive
 }
 
 // KeepAliveResponse is the response to exactly one KeepAlive.
@@ -49,6 +50,7 @@ type KeepAliveResponse struct {
 	Code        Code // Done, Retry (not renewed, but not expired either) or SessionUnknown
 	ClusterTime time.Duration
 	Cycle       time.Duration // the node's keepalive batching period; 0 if not given
+	MayPostpone bool          // an idle session may postpone its next keepalive
 }
 
 // Request is a request that changes state. A retry is identical, except that Acked may be higher.

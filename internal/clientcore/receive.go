@@ -115,6 +115,7 @@ func (c *Core) handleKeepAliveResponse(id ConnID, resp KeepAliveResponse) {
 		if id < numConns && resp.Number >= c.conns.byID[id].oldestKeepAlive {
 			conn := &c.conns.byID[id]
 			conn.oldestKeepAlive, conn.oldestSentAt = c.validity.nextUnconfirmed(id, resp.Number)
+			conn.permitsPostponing = resp.MayPostpone
 		}
 		if ok {
 			c.observeLatency(c.now - sent.at)
@@ -141,7 +142,9 @@ func (c *Core) handleResponse(id ConnID, resp Response) {
 	if resp.Code != Retry {
 		c.conns.markHealthy(id)
 	}
-	c.calls.handleResponse(c, id, resp)
+	if !c.withholdGrant(resp) {
+		c.calls.handleResponse(c, id, resp)
+	}
 	if c.conns.primarySuspect && id == 1-c.conns.primary && c.conns.byID[id].up && resp.Code != Retry {
 		c.makePrimary(id)
 	}

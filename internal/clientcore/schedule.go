@@ -1,29 +1,18 @@
 package clientcore
 
-import "time"
+import (
+	"time"
 
-const (
-	// waitingKeepAliveInterval is the maximum time between keepalives while a call is queued.
-	waitingKeepAliveInterval = time.Second
-
-	// maxIdleExtension is the most by which an idle session postpones a keepalive. The leader
-	// reports a session as unresponsive if a keepalive is later than that.
-	maxIdleExtension = 10 * time.Second
-
-	// confirmationAllowance is the time that an idle session leaves for the response to a
-	// keepalive, before the session would be in jeopardy.
-	confirmationAllowance = 500 * time.Millisecond
+	"github.com/lockd/lockd/session"
 )
+
+// waitingKeepAliveInterval is the maximum time between keepalives while a call is queued.
+const waitingKeepAliveInterval = time.Second
 
 // keepAliveInterval returns the time between the keepalives of a session that is not idle. It is
 // also the timeout for each keepalive.
-func (c *Core) keepAliveInterval() time.Duration { return c.cfg.effectiveTTL() / 5 }
-
-// idleKeepAliveInterval returns the time between the keepalives of an idle session. Such a session
-// skips at most one keepalive.
-func (c *Core) idleKeepAliveInterval() time.Duration {
-	interval := c.keepAliveInterval()
-	return max(interval, min(2*interval, interval+maxIdleExtension, c.validity.period/2-confirmationAllowance))
+func (c *Core) keepAliveInterval() time.Duration {
+	return session.KeepAliveInterval(c.cfg.effectiveTTL())
 }
 
 // keepAliveDelay returns the time until the next keepalive. It is shorter while a call is queued,
@@ -35,18 +24,10 @@ func (c *Core) keepAliveDelay() time.Duration {
 	return c.keepAliveInterval()
 }
 
-// isIdle reports whether the session has no holds, no calls and no sign of a failure. The loss of
-// such a session costs no lock and no queue position.
-func (c *Core) isIdle() bool {
-	primary := &c.conns.byID[c.conns.primary]
-	return len(c.calls.byID) == 0 && primary.up && primary.oldestKeepAlive == 0 && !primary.noQuorum &&
-		!c.conns.byID[1-c.conns.primary].requested
-}
-
 // nextKeepAlive returns the time at which the next keepalive is due. When a session stops being
 // idle, a keepalive that it has postponed is due immediately.
 func (c *Core) nextKeepAlive() time.Duration {
-	if c.isIdle() {
+	if c.mayPostpone() {
 		return c.idleKeepAliveAt
 	}
 	return c.keepAliveAt
@@ -54,13 +35,11 @@ func (c *Core) nextKeepAlive() time.Duration {
 
 // scheduleFirstKeepAlive schedules the first keepalive of a session whose OpenRequest was first
 // sent at the given time. The delay includes jitter, so that sessions opened together do not send
-// their keepalives together.
+// their keepalives together. The first keepalive is never postponed.
 func (c *Core) scheduleFirstKeepAlive(sent time.Duration) {
-	withJitter := func(interval time.Duration) time.Duration {
-		return interval/2 + time.Duration(c.jitter()*float64(interval/2))
-	}
-	c.keepAliveAt = sent + withJitter(c.keepAliveInterval())
-	c.idleKeepAliveAt = sent + withJitter(c.idleKeepAliveInterval())
+	half := c.keepAliveInterval() / 2
+	c.keepAliveAt = sent + half + time.Duration(c.jitter()*float64(half))
+	c.idleKeepAliveAt = c.keepAliveAt
 }
 
 // scheduleKeepAlive schedules the keepalive that follows one sent now.

@@ -68,7 +68,9 @@ func keepAliveGap(t *testing.T, ttl time.Duration, holdsLock bool, latency, cycl
 	}
 	sent, _ := core.Deadline()
 	core.Wake(sent)
-	core.Receive(sent+latency, 0, clientcore.KeepAliveResponse{Ref: ref, Number: 1, Code: clientcore.Done, Cycle: cycle})
+	core.Receive(sent+latency, 0, clientcore.KeepAliveResponse{
+		Ref: ref, Number: 1, Code: clientcore.Done, Cycle: cycle, MayPostpone: true,
+	})
 	next, _ := core.Deadline()
 	return next - sent
 }

@@ -178,6 +178,8 @@ func (s *script) execute(now time.Duration, verb string, a *arguments) error {
 		core.Disconnected(now, a.connID(a.word(0)))
 	case "suspended":
 		core.Suspended(now, a.duration(a.word(0)))
+	case "stop-postponing":
+		core.StopPostponing(now)
 	case "close":
 		core.Close(now)
 	case "acquire", "try", "do":
@@ -255,6 +257,7 @@ func (s *script) parseMessage(verb string, a *arguments) clientcore.Message {
 			Number:      a.uint(a.word(0)),
 			Code:        a.code(a.pairs["code"], clientcore.Done),
 			ClusterTime: cluster,
+			MayPostpone: slices.Contains(a.words, "may-postpone"),
 		}
 	case "response":
 		return clientcore.Response{
@@ -361,6 +364,9 @@ func (s *script) formatMessage(msg clientcore.Message) string {
 		s.id = msg.ID
 		return fmt.Sprintf("open %x/%d ttl %v grace %v", msg.ID[:3], msg.ID[15], msg.TTL, msg.Grace)
 	case clientcore.KeepAlive:
+		if msg.Urgent {
+			return fmt.Sprintf("urgent keepalive %d of %s", msg.Number, formatRef(msg.Ref))
+		}
 		return fmt.Sprintf("keepalive %d of %s", msg.Number, formatRef(msg.Ref))
 	case clientcore.Request:
 		out := fmt.Sprintf("%s seq %d acked %d", formatOp(msg.Op), msg.Seq, msg.Acked)

@@ -9,10 +9,12 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// minBatchForCycle is the smallest batch size for which responses set the field Cycle. That field
-// is a hint that makes clients send their next keepalives at about the same time. Simultaneous
-// keepalives save CPU time, because waking up for a keepalive costs a node more than handling it.
-const minBatchForCycle = 16
+// minBusyBatch is the smallest batch size for which responses set the fields Cycle and MayPostpone.
+// Cycle is a hint that makes clients send their next keepalives at about the same time.
+// Simultaneous keepalives save CPU time, because waking up for a keepalive costs a node more than
+// handling it. MayPostpone lets idle sessions send fewer keepalives. They then tolerate shorter
+// outages, which is worthwhile only on a busy node.
+const minBusyBatch = 16
 
 // responseBatch is a set of keepalive responses that may be sent once this node has applied the log
 // up to their read index.
@@ -88,7 +90,8 @@ func (k *keepAliveBatcher) handleResponse(fromLink *link, m *wire.DigestResponse
 		responses: make([]keepAliveResponse, 0, len(m.Confirmations)),
 	}
 	var cycle time.Duration
-	if len(m.Confirmations) >= minBatchForCycle {
+	busy := len(m.Confirmations) >= minBusyBatch
+	if busy {
 		cycle = keepAliveBatchInterval
 	}
 	for _, c := range m.Confirmations {
@@ -96,7 +99,8 @@ func (k *keepAliveBatcher) handleResponse(fromLink *link, m *wire.DigestResponse
 			delete(batch.keepAlives, c.Session)
 			k.inFlight--
 			readyBatch.responses = append(readyBatch.responses, keepAliveResponse{ka.client, wire.KeepAliveResponse{
-				Session: c.Session, Number: c.Number, Result: c.Result, Index: m.Index, Clock: m.Clock, Cycle: cycle,
+				Session: c.Session, Number: c.Number, Result: c.Result, Index: m.Index, Clock: m.Clock,
+				Cycle: cycle, MayPostpone: busy,
 			}})
 		}
 	}

@@ -24,10 +24,14 @@ const (
 	maxDelayedResponses  = 1 << 17                  // responses waiting for their read index
 )
 
+// urgentBatchInterval replaces keepAliveBatchInterval while an urgent keepalive is pending. It
+// limits the rate of quorum rounds that clients can cause.
+const urgentBatchInterval = time.Millisecond
+
 // keepAliveBatcher sends the keepalives of clients to the leader in batches, and delivers the
 // responses. The first keepalive after an idle period is sent immediately. Subsequent keepalives
-// are collected for up to keepAliveBatchInterval. The leader batches the keepalives of its own
-// clients too, so that one quorum round confirms many keepalives.
+// are collected for up to keepAliveBatchInterval, or until an urgent one arrives. The leader
+// batches the keepalives of its own clients too, so that one quorum round confirms many keepalives.
 type keepAliveBatcher struct {
 	server      *Server
 	flushTimer  *time.Timer   // calls flush
@@ -122,7 +126,7 @@ func (k *keepAliveBatcher) add(c *client, ka *wire.KeepAlive) bool {
 		k.unconfirmedSince = now
 		k.quorumTimer.Reset(noQuorumTimeout)
 	}
-	flushNow := k.scheduleLocked(now)
+	flushNow := k.scheduleLocked(now) || ka.Urgent && k.expediteLocked(now)
 	k.mu.Unlock()
 	if flushNow {
 		k.flush()
@@ -151,6 +155,16 @@ func (k *keepAliveBatcher) scheduleLocked(now time.Time) bool {
 	if wait > 0 && !k.flushScheduled {
 		wait = min(wait, keepAliveBatchInterval-time.Duration(now.UnixNano())%keepAliveBatchInterval)
 		k.flushScheduled = true
+		k.flushTimer.Reset(wait)
+	}
+	return wait <= 0
+}
+
+// expediteLocked reports whether the caller must flush now for an urgent keepalive. If not, it
+// resets the flush timer, which scheduleLocked has started.
+func (k *keepAliveBatcher) expediteLocked(now time.Time) bool {
+	wait := urgentBatchInterval - now.Sub(k.lastFlush)
+	if wait > 0 {
 		k.flushTimer.Reset(wait)
 	}
 	return wait <= 0

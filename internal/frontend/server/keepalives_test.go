@@ -93,6 +93,9 @@ func TestKeepAliveBatching(t *testing.T) {
 					if want := time.Duration(a.Number-1) * 100 * time.Millisecond; a.Cycle != want {
 						t.Errorf("keepalive %d: got cycle %v, want %v", a.Number, a.Cycle, want)
 					}
+					if want := a.Number == 2; a.MayPostpone != want {
+						t.Errorf("keepalive %d: got MayPostpone %v, want %v", a.Number, a.MayPostpone, want)
+					}
 				}
 				c.expectNoMessage(time.Second)
 				if fmt.Sprint(sizes) != "[1 50]" {
@@ -294,4 +297,37 @@ func TestReconnectCancelsDisconnectReport(t *testing.T) {
 			t.Errorf("got disconnect reports %+v, want none", got)
 		}
 	})
+}
+
+// TestUrgentKeepAlive checks that an urgent keepalive does not wait for the next regular batch, and
+// that urgent keepalives cause at most one batch per millisecond.
+func TestUrgentKeepAlive(t *testing.T) {
+	for node := range 2 {
+		t.Run(fmt.Sprintf("node %d", node+1), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				cluster := newTestCluster(t, 2)
+				c := cluster.connect(node)
+				ref := c.openSession(1)
+				for i, step := range []struct {
+					urgent      bool
+					wait        time.Duration
+					wantBatches int
+				}{
+					{false, 10 * time.Millisecond, 1},
+					{false, 10 * time.Millisecond, 1},
+					{true, 0, 2},
+					{true, 0, 2},
+					{true, time.Millisecond, 3},
+				} {
+					c.send(&wire.KeepAlive{Session: ref, Number: uint64(i + 1), Urgent: step.urgent})
+					synctest.Wait()
+					time.Sleep(step.wait)
+					synctest.Wait()
+					if got := len(cluster.leaderBatches()); got != step.wantBatches {
+						t.Fatalf("after keepalive %d: got %d batches, want %d", i+1, got, step.wantBatches)
+					}
+				}
+			})
+		})
+	}
 }

@@ -179,11 +179,11 @@ func TestUnknownFields(t *testing.T) {
 		0xc4, 1, 9, // bin 8
 		0xd6, 0, 1, 2, 3, 4, // fixext 4
 	}
-	body := []byte{0x94, 0x93, 0xc4, 16}
+	body := []byte{0x95, 0x93, 0xc4, 16}
 	body = append(body, bytes.Repeat([]byte{7}, 16)...)
 	body = append(body, 9)
 	body = append(body, extraField...)
-	body = append(body, 3, 0)
+	body = append(body, 3, 0, 0xc2)
 	body = append(body, extraField...)
 	m, err := wire.Decode(wire.TypeKeepAlive, body)
 	want := &wire.KeepAlive{Session: wire.Ref{ID: filledID(7), Index: 9}, Number: 3}

@@ -50,6 +50,9 @@ type KeepAlive struct {
 	// Age is the time that the keepalive spent at the sender before it was sent. It must not be
 	// overstated, and 0 is always valid.
 	Age time.Duration
+	// Urgent is a request to forward the keepalive without waiting for the next batch. It is always
+	// false in a Digest.
+	Urgent bool `optional:"true"`
 }
 
 // Type returns [TypeKeepAlive].
@@ -78,6 +81,9 @@ type KeepAliveResponse struct {
 	// that the delay after this response is (n + 0.5) × cycle, for any integer n. Keepalives from
 	// many clients then reach the node together.
 	Cycle time.Duration `optional:"true"`
+	// MayPostpone is set if an idle session may postpone its next keepalive. A node that sets it
+	// supports urgent keepalives.
+	MayPostpone bool `optional:"true"`
 }
 
 // Type returns [TypeKeepAliveResponse].

@@ -22,6 +22,7 @@ func ExpectedEvents() []string {
 		"call abandoned",
 		"second connection",
 		"jeopardy",
+		"urgent keepalive",
 		"session lost",
 		"campaign",
 		"tokens checked",

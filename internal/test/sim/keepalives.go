@@ -102,6 +102,10 @@ func (srv *server) queueKeepAlive(c *clientConn, ka clientcore.KeepAlive) {
 	} else if srv.unsentKeepAlives[i].number < k.number {
 		srv.unsentKeepAlives[i] = k
 	}
+	if ka.Urgent {
+		srv.countEvent("urgent keepalive")
+		srv.flushKeepAlives()
+	}
 	srv.scheduleFlush()
 }
 
@@ -287,6 +291,7 @@ func (srv *server) deliver(h heldBatch) {
 			Number:      resp.number,
 			Code:        keepAliveCodes[resp.status],
 			ClusterTime: h.clock,
+			MayPostpone: true, // the real server permits this only under load
 		})
 		if resp.status == session.Unknown {
 			srv.dropSubscribers(resp.ref.ID)
