@@ -48,7 +48,7 @@ func goals(s scale) []goal {
 			trial:    "idle", key: "idle", unit: "% of one CPU", digits: 1, reference: etcd.name, target: 0.12,
 		},
 		{
-			scenario: sessionsCPU + " with one lock each",
+			scenario: sessionsCPU + " holding a lock",
 			trial:    "idle", key: "idle-holding", unit: "% of one CPU", digits: 1, reference: etcd.name,
 		},
 		{
