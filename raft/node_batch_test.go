@@ -198,8 +198,9 @@ type followUps int
 
 func (n followUps) FollowUps() int { return int(n) }
 
-// TestBatchHintJoinsCallersOfContendedLock imitates a lock with a queue. A release unblocks the next
-// holder, which releases the lock in turn, and the previous holder, whose next acquire is queued.
+// TestBatchHintJoinsCallersOfContendedLock imitates a lock with a queue. A release unblocks the
+// next holder, which releases the lock in turn, and the previous holder, whose next acquire is
+// queued.
 func TestBatchHintJoinsCallersOfContendedLock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const handovers = 100

@@ -15,9 +15,9 @@ type FastPath struct {
 	// themselves if none is in progress. It requires a Transport whose Send and SetPeers methods
 	// may be called from Handler.Receive, such as those of packages raft/tcp and raft/relay.
 	Inline bool
-	// CanApply reports whether StateMachine.Apply would apply a few entries without blocking. If so,
-	// the leader applies such a batch on the goroutine that commits it. If Apply blocks anyway, it
-	// delays the leader's log writes or the replies of one peer, and can cause an election.
+	// CanApply reports whether StateMachine.Apply would apply a few entries without blocking. If
+	// so, the leader applies such a batch on the goroutine that commits it. If Apply blocks anyway,
+	// it delays the leader's log writes or the replies of one peer, and can cause an election.
 	CanApply func() bool
 	// ApplyDelay returns the argument for Engine.SetApplyDelay. It should return zero while the
 	// application is waiting for the effects of entries.

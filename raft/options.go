@@ -46,8 +46,8 @@ type Options struct {
 	// before a restart could be mistaken for a current one. If it is zero, Start picks a random
 	// value.
 	FirstRound uint64
-	// CacheEntries limits the number of entries in the cache, in addition to CacheBytes. By default,
-	// there is no limit.
+	// CacheEntries limits the number of entries in the cache, in addition to CacheBytes. By
+	// default, there is no limit.
 	CacheEntries int
 }
 

@@ -43,8 +43,8 @@ func NewReader(src io.Reader, limit int) *Reader {
 // SetLimit sets the maximum size of subsequent frames.
 func (r *Reader) SetLimit(limit int) { r.limit = min(limit, MaxFrameSize) }
 
-// SetReadAhead lets the buffer grow to size bytes while reads keep filling it, so that a busy stream
-// needs fewer reads. By default, the buffer grows only to fit a single frame.
+// SetReadAhead lets the buffer grow to size bytes while reads keep filling it, so that a busy
+// stream needs fewer reads. By default, the buffer grows only to fit a single frame.
 func (r *Reader) SetReadAhead(size int) { r.readAhead = size }
 
 // Buffered returns the number of bytes that have been received but not consumed.

@@ -46,8 +46,8 @@ func (r *Replica) Apply(b raft.Batch) {
 	}
 }
 
-// CanApply reports whether Apply could apply a few entries now without waiting for the disk or for a
-// call to View.
+// CanApply reports whether Apply could apply a few entries now without waiting for the disk or for
+// a call to View.
 func (r *Replica) CanApply() bool {
 	if !r.mu.TryLock() {
 		return false

@@ -75,8 +75,8 @@ type Outcome struct {
 	waitsEnded int // number of queued requests that the command granted or failed
 }
 
-// FollowUps implements raft.BatchHint. A queued request leaves its client blocked, whereas a release
-// also unblocks the next waiter. The commands of both clients then share a batch, so that a
+// FollowUps implements raft.BatchHint. A queued request leaves its client blocked, whereas a
+// release also unblocks the next waiter. The commands of both clients then share a batch, so that a
 // contended lock needs one commit per holder instead of two.
 func (o *Outcome) FollowUps() int {
 	if o.Reply.Code == locktable.Queued {

@@ -16,8 +16,9 @@ import (
 const (
 	// memTableBytes must never decrease, because existing directories depend on it.
 	memTableBytes = 8 << 20
-	// baseTableBytes determines only how much memory Badger allocates to flush a memtable. It starts
-	// with a buffer of twice this size, and adds a buffer of twice the size whenever one is full.
+	// baseTableBytes determines only how much memory Badger allocates to flush a memtable. It
+	// starts with a buffer of twice this size, and adds a buffer of twice the size whenever one is
+	// full.
 	baseTableBytes = memTableBytes / 2
 	valueLogBytes  = 1 << 20
 	// maxOpenWriteBytes is the maximum amount of data that Badger writes during Open, for new
