@@ -19,7 +19,7 @@ func newTCPStream(t *testing.T, writeTimeout time.Duration) (*conn.Stream, net.C
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer l.Close()
+	t.Cleanup(func() { _ = l.Close() })
 	remote, err := new(net.Dialer).DialContext(t.Context(), "tcp", l.Addr().String())
 	if err != nil {
 		t.Fatal(err)
