@@ -26,6 +26,7 @@ func newIdleSession(t *testing.T, env *testEnv) *idleSession {
 		mustGet[*client.Session](t)(crowd.NewSession(t.Context(), client.SessionConfig{TTL: time.Second}))
 		time.Sleep(2 * time.Millisecond) // spreads the keepalives over all batches
 	}
+	synctest.Wait()
 	s := &idleSession{confirmed: make(chan struct{}, 1)}
 	s.client, s.proxy = env.newProxiedClient("a", onFirstNode)
 	s.Session = mustGet[*client.Session](t)(s.client.NewSession(t.Context(), client.SessionConfig{}))
