@@ -87,18 +87,18 @@ func TestSendQueuePartialWrite(t *testing.T) {
 			t.Fatal(err)
 		}
 		q.flush(false)
-		wg.Go(func() { _ = q.writeLoop(local, done) })
 		reader := wire.NewReader(io.MultiReader(bytes.NewReader(conn.sent.Bytes()), remote), wire.MaxFrameSize)
+		wg.Go(func() { _ = q.writeLoop(local, done) })
 		for _, want := range []wire.Type{wire.TypeStatus, wire.TypeKeepAlive} {
 			m, err := reader.Read()
 			if err != nil || m.Type() != want {
 				t.Errorf("Read = %v, %v, want type %v", m, err, want)
 			}
 		}
+		close(done)
+		wg.Wait()
 		if n := conn.sent.Len(); n != 3 || len(firstFrame) <= 3 {
 			t.Errorf("wrote %d bytes directly, want 3 bytes of a longer frame", n)
 		}
-		close(done)
-		wg.Wait()
 	})
 }
