@@ -30,7 +30,7 @@ type census map[string]int
 // not be modified concurrently.
 type collector struct {
 	counts census
-	bytes  census // sizes of the arrays behind slices and pointers
+	bytes  census // sizes of the values behind slices and pointers
 	seen   map[visitKey]bool
 }
 
@@ -57,8 +57,8 @@ func (c *collector) walk(v reflect.Value, path string) {
 		if !v.IsNil() && c.markVisited(v.UnsafePointer(), 0, v.Type()) {
 			if v.Type().Elem().Kind() == reflect.Array {
 				c.counts[path] += v.Elem().Len()
-				c.bytes[path] += int(v.Type().Elem().Size())
 			}
+			c.bytes[path] += int(v.Type().Elem().Size())
 			c.walk(v.Elem(), path)
 		}
 	case reflect.Interface:

@@ -218,8 +218,9 @@ func (lt *leakTest) takeSample() {
 	}
 	if censusEnabled { // the sizes of the bounded containers come from the census
 		boundedBytes := bytes[logEntries] + bytes[logCache] + counts[logBytes] + entryOverhead*counts[logEntries]
-		boundedBytes += bytes[eventPages] + counts[eventMetadata] + counts[eventValues]
-		boundedBytes += eventOverhead*counts[eventPages] + historyLockOverhead*counts[historyLocks]
+		boundedBytes += bytes[eventPages] + eventOverhead*bytes[eventPages]/eventSize + bytes[eventDetails]
+		boundedBytes += counts[eventMetadata] + counts[eventValues] + eventSessionOverhead*counts[eventSessions]
+		boundedBytes += historyLockOverhead * counts[historyLocks]
 		counts[heapSeries] = liveHeap() - boundedBytes
 	}
 	lt.series.add(counts)
@@ -239,17 +240,23 @@ const (
 	logBytes   = "raft.Entry.frame" + bytesSuffix
 
 	eventPages    = "watch.eventLog.pages[]"
-	eventMetadata = "locktable.Event.Metadata" + bytesSuffix
-	eventValues   = "locktable.Event.Value" + bytesSuffix
+	eventDetails  = "watch.record.details"
+	eventSessions = "watch.detailsPool.latest"
+	eventMetadata = "watch.eventDetails.metadata" + bytesSuffix
+	eventValues   = "watch.eventDetails.value" + bytesSuffix
 	historyLocks  = "history.lru[github.com/lockd/lockd/internal/replication/history.holdRing].byName"
 )
 
 // These constants estimate the bytes per element that a census does not count.
 const (
-	entryOverhead       = 16  // allocator rounding of a log entry
-	eventOverhead       = 24  // the lock name of an event
-	historyLockOverhead = 288 // a lock in the history, typically with one hold
+	entryOverhead        = 16  // allocator rounding of a log entry
+	eventOverhead        = 24  // the lock name of an event
+	eventSessionOverhead = 32  // a session in the event log's map
+	historyLockOverhead  = 288 // a lock in the history, typically with one hold
 )
+
+// eventSize is the size in bytes of an event in a page of the event log.
+const eventSize = 72
 
 // containerLimits lists the containers that grow to a limit and are then trimmed, so that their
 // size oscillates over hours. It maps a census name to the maximum total on all three nodes.
@@ -263,9 +270,9 @@ var containerLimits = map[string]int{
 	"raft.raftLog.termRuns":  3 * 112_600,
 	"raft.retention.samples": 3 * 66, // one per MiB of retained log, up to 64 MiB
 
-	// The event log and the lock history.
-	eventPages:                  3 * 100_200,
-	eventMetadata:               3 * 26 << 20,
+	// The event log, whose pages are in a fixed array, and the lock history.
+	eventSessions:               3 * 100_000,
+	eventMetadata:               3 * 16 << 20,
 	eventValues:                 3 * 16 << 20,
 	historyLocks:                3 * 10 << 20 / historyLockOverhead,
 	"history.wallClock.periods": 3 * 64,
