@@ -103,7 +103,7 @@ bench-consensus := ./consensus
 bench: ## Compare with other systems (SUITE=locks|growth|failover|consensus BENCHFLAGS=-help)
 	$(GO) run -C bench $(call select,bench,consensus) $(BENCHFLAGS)
 
-bench-locks: ## Measure the performance goals and redraw docs/benchmarks.svg (about 9 minutes; needs redis-server)
+bench-locks: ## Measure the performance goals and redraw docs/benchmarks.svg (about 15 minutes; needs redis-server)
 	$(GO) run -C bench ./locks -goals ../docs/benchmarks.svg $(BENCHFLAGS)
 
 release: bin/nfpm ## Build the release artifacts of HEAD (VERSION=1.2.3 PLATFORMS=linux/amd64 OUT=bin/release)

@@ -37,7 +37,9 @@ func goals(s scale) []goal {
 	return []goal{
 		rate("1 client", "pairs1", "rate1", machineLimit, 0.75),
 		rate("1 client", "pairs1", "rate1", redlock, 1.25),
+		rate("1 client", "pairs1", "rate1", etcd, 0),
 		rate("64 clients", "pairs64", "rate64", redlock, 3),
+		rate("64 clients", "pairs64", "rate64", etcd, 0),
 		rate("256 goroutines on one client", "shared256", "shared-rate", redlock, 8),
 		{
 			scenario: "16 waiters for one lock", trial: "queue16", key: "hand-overs16", unit: "handovers/s",
@@ -68,10 +70,12 @@ func goals(s scale) []goal {
 	}
 }
 
-// goalsScale is fullScale with shorter windows, so that all goals can be measured in one run.
+// goalsScale is fullScale with shorter windows, so that all goals can be measured in one run. It has
+// more leader kills, because one failover time is accurate only to the interval between requests.
 var goalsScale = func() scale {
 	s := fullScale
 	s.Warmup, s.Window, s.Recovery = 500*time.Millisecond, 2*time.Second, time.Second
+	s.Kills = 7
 	return s
 }()
 

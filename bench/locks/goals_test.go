@@ -115,10 +115,10 @@ func TestGoalsRunOnlyTheSystemsThatTheyNeed(t *testing.T) {
 		t.Fatal(err)
 	}
 	for round, want := range map[int]string{
-		0: "pairs1: lockd limit redlock 0.2.0; pairs64: lockd redlock 0.2.0; shared256: lockd redlock; " +
+		0: "pairs1: lockd etcd limit redlock 0.2.0; pairs64: lockd etcd redlock 0.2.0; shared256: lockd redlock; " +
 			"light: lockd 0.2.0; queue16: lockd etcd; idle: lockd etcd; leader: lockd 0.2.0; memory: lockd etcd; ",
-		3: "pairs1: 0.2.0 lockd limit redlock; pairs64: lockd redlock 0.2.0; shared256: redlock lockd; " +
-			"light: ; queue16: etcd lockd; idle: ; leader: ; memory: ; ",
+		3: "pairs1: redlock 0.2.0 lockd etcd limit; pairs64: 0.2.0 lockd etcd redlock; shared256: redlock lockd; " +
+			"light: ; queue16: etcd lockd; idle: ; leader: 0.2.0 lockd; memory: ; ",
 	} {
 		var got strings.Builder
 		for _, trial := range p.trials {

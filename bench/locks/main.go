@@ -144,7 +144,7 @@ func parse(args []string) (p plan, out outputFiles, err error) {
 	flags.StringVar(&out.growth, "growth", "",
 		"measure scalability instead (up to 15 minutes) and write charts to this SVG file")
 	flags.StringVar(&out.goals, "goals", "",
-		"measure the performance goals (about 9 minutes; implies -apart) and write a chart to this SVG file")
+		"measure the performance goals (about 15 minutes; implies -apart) and write a chart to this SVG file")
 	flags.StringVar(&p.profile.Dir, "profile", "", "write profiles of the lockd nodes and clients to this directory")
 	flags.StringVar(&p.profile.Kind, "profilekind", "cpu", "profile type: cpu, allocs, block, mutex or goroutine")
 	if err := flags.Parse(args); err != nil {

@@ -51,7 +51,7 @@ var trials = []trial{
 	{name: "learners", run: learnersTrial, size: defaultClusterSize + numLearners, onlySystems: []string{lockd.name}},
 	{name: "connections", run: connectionsTrial, onlySystems: []string{lockdViaGateway.name}},
 	{name: "held", run: heldTrial},
-	{name: "leader", run: leaderTrial, goalRounds: 3},
+	{name: "leader", run: leaderTrial},
 	{name: "holder", run: holderTrial},
 }
 
