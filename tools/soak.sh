@@ -61,12 +61,14 @@ suite_mutants() { # every planted bug must fail its test: PART=0/4 for a quarter
 }
 
 # FUZZTIME should be a count: with a duration, go test fails at random (go.dev/issue/75804).
+# By default, go test spends a minute on minimizing each large input that adds coverage.
 suite_fuzz() { # every fuzz target, with new inputs: FUZZTIME=20000x
 	local targets file name
 	targets=$(git grep -oE '^func Fuzz\w+' -- '*_test.go' ':!*/testdata/*') || fail 'no fuzz target found'
 	while IFS=': ' read -r file _ name; do
 		echo "$file $name"
-		"$go" test -C "${file%/*}" -run '^$' -fuzz "^$name\$" -fuzztime "${FUZZTIME:-20000x}" -timeout=24h </dev/null
+		"$go" test -C "${file%/*}" -run '^$' -fuzz "^$name\$" -fuzztime "${FUZZTIME:-20000x}" \
+			-fuzzminimizetime 2s -timeout=24h </dev/null
 	done <<<"$targets"
 }
 
