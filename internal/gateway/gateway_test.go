@@ -140,6 +140,30 @@ func TestOutdatedGuessIsNeverReturned(t *testing.T) {
 	})
 }
 
+func TestReadsAreRetriedAfterAConcurrentWrite(t *testing.T) {
+	inCluster(t, func(t *testing.T, c *testcluster.Cluster) {
+		reader, writer := newUser(t, c, ""), newUser(t, c, "")
+		putBoth := func(value string) {
+			writer.must(func(tx *gateway.Txn) error { return errors.Join(put("a", value)(tx), put("b", value)(tx)) })
+		}
+		putBoth("old")
+		var a, b gateway.Key
+		reader.must(func(tx *gateway.Txn) (err error) {
+			if a, err = tx.Get("a"); err != nil {
+				return err
+			}
+			if string(a.Value) == "old" {
+				putBoth("new")
+			}
+			b, err = tx.Get("b")
+			return err
+		})
+		if string(a.Value) != "new" || string(b.Value) != "new" {
+			t.Errorf("read a = %q and b = %q, want the new value of both", a.Value, b.Value)
+		}
+	})
+}
+
 // Writers move a unit between two counters, and readers must always see the same sum.
 func TestTransactionsAreSerializable(t *testing.T) {
 	inCluster(t, func(t *testing.T, c *testcluster.Cluster) {
