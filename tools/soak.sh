@@ -68,7 +68,7 @@ suite_fuzz() { # every fuzz target, with new inputs: FUZZTIME=20000x
 	while IFS=': ' read -r file _ name; do
 		echo "$file $name"
 		"$go" test -C "${file%/*}" -run '^$' -fuzz "^$name\$" -fuzztime "${FUZZTIME:-20000x}" \
-			-fuzzminimizetime 2s -timeout=24h </dev/null
+			-fuzzminimizetime 100ms -timeout=24h </dev/null
 	done <<<"$targets"
 }
 
