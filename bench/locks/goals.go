@@ -70,8 +70,9 @@ func goals(s scale) []goal {
 	}
 }
 
-// goalsScale is fullScale with shorter windows, so that all goals can be measured in one run. It has
-// more leader kills, because one failover time is accurate only to the interval between requests.
+// goalsScale is fullScale with shorter windows, so that all goals can be measured in one run. It
+// has more leader kills, because one failover time is accurate only to the interval between
+// requests.
 var goalsScale = func() scale {
 	s := fullScale
 	s.Warmup, s.Window, s.Recovery = 500*time.Millisecond, 2*time.Second, time.Second
