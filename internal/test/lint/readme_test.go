@@ -1,25 +1,26 @@
 package lint_test
 
 import (
+	"cmp"
 	"os"
 	"regexp"
 	"slices"
-	"strings"
 	"testing"
 )
 
 // TestReadmeFiguresMatchBenchmarks checks that each row of the README's performance table repeats
 // the figures of one row in the page that it links to.
 func TestReadmeFiguresMatchBenchmarks(t *testing.T) {
-	rows := func(file string) (rows [][2]string) {
+	rows := func(file string) (rows [][3]string) {
 		text, err := os.ReadFile("../../../" + file)
 		if err != nil {
 			t.Fatal(err)
 		}
-		// A row has a label, followed by cells that start with the figures of lockd and etcd.
-		pattern := regexp.MustCompile(`(?m)^\|[^|]+\| ([0-9][0-9.,]*)[^|]*\| ([0-9][0-9.,]*)`)
+		// A row has a label, followed by cells that start with the figures of lockd and a
+		// reference. The reference is etcd, unless the cell names another one.
+		pattern := regexp.MustCompile(`(?m)^\|[^|]+\| ([0-9][0-9.,]*)[^|]*\| (?:([^|:]+): )?([0-9][0-9.,]*)`)
 		for _, match := range pattern.FindAllStringSubmatch(string(text), -1) {
-			rows = append(rows, [2]string(match[1:]))
+			rows = append(rows, [3]string{match[1], cmp.Or(match[2], "etcd"), match[3]})
 		}
 		return rows
 	}
@@ -29,7 +30,7 @@ func TestReadmeFiguresMatchBenchmarks(t *testing.T) {
 	}
 	for _, row := range headlines {
 		if !slices.Contains(measured, row) {
-			t.Errorf("docs/benchmarks.md has no row with the figures %s", strings.Join(row[:], " and "))
+			t.Errorf("docs/benchmarks.md has no row with the figures %s for lockd and %s for %s", row[0], row[2], row[1])
 		}
 	}
 }
