@@ -30,7 +30,7 @@ func TestReadmeFiguresMatchBenchmarks(t *testing.T) {
 	}
 	for _, row := range headlines {
 		if !slices.Contains(measured, row) {
-			t.Errorf("docs/benchmarks.md has no row with the figures %s for lockd and %s for %s", row[0], row[2], row[1])
+			t.Errorf("docs/benchmarks.md has no row with %s for lockd and %s for %s", row[0], row[2], row[1])
 		}
 	}
 }
