@@ -21,7 +21,8 @@ func dropRevocations(_ *proxyConn, m wire.Message) wire.Message {
 
 // delayReplies returns a filter that withholds the replies on a connection until the node has
 // revoked count distinct tokens on it. It then injects additional revocations with higher tokens,
-// whose number is given by extra, and finally delivers the replies.
+// whose number is given by extra, and finally delivers the replies. It drops later revocations,
+// because a repeated one would hide that the client has forgotten the first.
 func delayReplies(count, extra int) filter {
 	var mu sync.Mutex
 	replies := map[*proxyConn][]byte{}
@@ -30,7 +31,7 @@ func delayReplies(count, extra int) filter {
 		mu.Lock()
 		defer mu.Unlock()
 		if len(revoked[c]) == count {
-			return m
+			return dropRevocations(c, m)
 		}
 		if m.Type() == wire.TypeReply {
 			replies[c] = append(replies[c], encode(m)...)
