@@ -62,14 +62,15 @@ type Telemetry struct {
 
 	shutdownFuncs []func(context.Context) error
 	flushTimeout  time.Duration
+	handleError   func(error)
 	exportErr     atomic.Pointer[error] // the latest SDK error of a CLI command
 }
 
 // Setup creates the providers that the environment configures. It does not connect to a collector
 // yet and never fails; see Telemetry.Err.
 //
-// Setup also installs a process-wide error handler, which logs SDK errors such as an unreachable
-// collector.
+// Setup also replaces the SDK's process-wide error handler, in order to log errors such as a failed
+// export of metrics.
 func Setup(ctx context.Context, o Options) *Telemetry {
 	t := &Telemetry{
 		TracerProvider: nooptrace.NewTracerProvider(),
@@ -185,10 +186,11 @@ func commandFlushTimeout() time.Duration {
 // saves the latest one for Shutdown.
 func (t *Telemetry) handleSDKErrors(o Options) {
 	logger := t.Logger
-	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) {
+	t.handleError = func(err error) {
 		logger.Warn("telemetry failed", "error", err)
 		if o.Command {
 			t.exportErr.Store(&err)
 		}
-	}))
+	}
+	otel.SetErrorHandler(otel.ErrorHandlerFunc(t.handleError))
 }

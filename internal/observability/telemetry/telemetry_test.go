@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"net/http"
@@ -427,6 +428,56 @@ func TestUnresponsiveCollectorDoesNotBlock(t *testing.T) {
 	}
 }
 
+// TestShutdownAbortsExports checks that no export continues after Shutdown has given up.
+func TestShutdownAbortsExports(t *testing.T) {
+	started, aborted := make(chan struct{}), make(chan struct{})
+	collector := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(io.Discard, r.Body) // the server detects a disconnect only after the body
+		close(started)
+		select {
+		case <-r.Context().Done():
+			close(aborted)
+		case <-t.Context().Done():
+		}
+	}))
+	t.Cleanup(collector.Close)
+	setEnv(t, map[string]string{
+		"OTEL_EXPORTER_OTLP_ENDPOINT": collector.URL,
+		"OTEL_EXPORTER_OTLP_TIMEOUT":  "3600000",
+		"OTEL_BSP_EXPORT_TIMEOUT":     "3600000",
+		"OTEL_BSP_SCHEDULE_DELAY":     "1",
+	})
+	got := setup(t, telemetry.Options{Service: "lockd", Command: true})
+	_, span := got.TracerProvider.Tracer("test").Start(t.Context(), "one")
+	span.End()
+	<-started
+	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+	defer cancel()
+	if err := got.Shutdown(ctx); !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("Shutdown = %v, want %v", err, context.DeadlineExceeded)
+	}
+	select {
+	case <-aborted:
+	case <-time.After(30 * time.Second):
+		t.Error("the export continues after Shutdown")
+	}
+}
+
+func TestExportErrorStaysWithItsTelemetry(t *testing.T) {
+	setEnv(t, map[string]string{"OTEL_EXPORTER_OTLP_ENDPOINT": "http://127.0.0.1:1"})
+	failing := setup(t, telemetry.Options{Service: "lockd", Command: true})
+	setEnv(t, nil)
+	other := setup(t, telemetry.Options{Service: "lockd", Command: true})
+	_, span := failing.TracerProvider.Tracer("test").Start(t.Context(), "one")
+	span.End()
+	if err := failing.Shutdown(t.Context()); err == nil {
+		t.Error("Shutdown did not report the failed export")
+	}
+	if err := other.Shutdown(t.Context()); err != nil {
+		t.Errorf("Shutdown without an exporter = %v, want nil", err)
+	}
+}
+
 func TestSDKErrorsAreLogged(t *testing.T) {
 	setEnv(t, map[string]string{
 		"OTEL_TRACES_EXPORTER":        "otlp",
@@ -439,11 +490,9 @@ func TestSDKErrorsAreLogged(t *testing.T) {
 	got := setup(t, telemetry.Options{Service: "lockd", Logs: slog.NewTextHandler(lineWriter(logged), nil)})
 	_, span := got.TracerProvider.Tracer("test").Start(t.Context(), "one")
 	span.End()
-	for line := range logged { // the error handler is global, so skip errors from other tests
-		if strings.Contains(line, `level=WARN msg="telemetry failed" error=`) &&
-			strings.Contains(line, "127.0.0.1:1:") {
-			return
-		}
+	line := <-logged
+	if !strings.Contains(line, `level=WARN msg="telemetry failed" error=`) || !strings.Contains(line, "127.0.0.1:1:") {
+		t.Errorf("got log line %q, want a warning about the collector", line)
 	}
 }
 

@@ -35,15 +35,45 @@ func (t *Telemetry) setTraces(ctx context.Context, res *resource.Resource, o Opt
 		ratio = commandSampleRatio
 	}
 	sampler, err := defaultSampler(ratio)
+	stopped, stop := context.WithCancel(context.WithoutCancel(ctx))
+	exporter = &stoppableExporter{SpanExporter: exporter, stopped: stopped, handleError: t.handleError}
 	options := []sdktrace.TracerProviderOption{sdktrace.WithResource(res), sdktrace.WithBatcher(exporter)}
 	if sampler != nil {
 		options = append(options, sdktrace.WithSampler(sampler))
 	}
 	provider := sdktrace.NewTracerProvider(options...)
 	t.TracerProvider = provider
-	t.shutdownFuncs = append(t.shutdownFuncs, provider.Shutdown)
+	t.shutdownFuncs = append(t.shutdownFuncs, func(ctx context.Context) error {
+		defer stop()
+		return provider.Shutdown(ctx)
+	})
 	return err
 }
+
+// A stoppableExporter ties a span exporter to one Telemetry. Without it, the SDK would continue to
+// export after a shutdown has timed out, and would pass the errors to the process-wide handler.
+type stoppableExporter struct {
+	sdktrace.SpanExporter
+	stopped     context.Context //nolint:containedctx // the SDK passes no context that Shutdown cancels
+	handleError func(error)
+}
+
+// ExportSpans implements sdktrace.SpanExporter. It always returns nil.
+func (e *stoppableExporter) ExportSpans(ctx context.Context, spans []sdktrace.ReadOnlySpan) error {
+	if e.isStopped() {
+		return nil
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(e.stopped, cancel)()
+	err := e.SpanExporter.ExportSpans(ctx, spans)
+	if err != nil && !e.isStopped() {
+		e.handleError(err)
+	}
+	return nil
+}
+
+func (e *stoppableExporter) isStopped() bool { return e.stopped.Err() != nil }
 
 // newSpanExporter creates the exporter that the environment selects, or returns nil if it selects
 // none. An OTLP endpoint selects the OTLP exporter unless another exporter is named.
