@@ -5,55 +5,117 @@ package python_test
 import (
 	"crypto/ed25519"
 	"crypto/rand"
+	"crypto/tls"
 	"crypto/x509"
 	"embed"
 	"encoding/pem"
 	"errors"
+	"fmt"
+	"io/fs"
+	"log"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/lockd/lockd/internal/security/certs"
-	"github.com/lockd/lockd/internal/test/clients"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
 
-// These tests run from embedded sources so that the test cache tracks them and planted bugs apply
-// to them.
+// The tests run from embedded sources so that the test cache tracks them and planted bugs apply to
+// them.
 //
-//go:embed lockd/*.py lockd/guard/*.py tests/*.py small.py
-var allSources embed.FS
+//go:embed README.md *.py lockd/*.py lockd/guard/*.py tests/*.py
+var sources embed.FS
 
-// greenModules are the modules that the tests with gevent and eventlet import.
-const greenModules = "msgpack, gevent, eventlet, django"
+// Modules that the tests import, in addition to the standard library.
+const (
+	baseModules  = "msgpack"
+	greenModules = "msgpack, gevent, eventlet, django"
+	otelModules  = "msgpack, opentelemetry.sdk"
+)
 
-// An environment is a copy of the Python sources and the variables with which they run.
-type environment struct {
-	dir       string
-	variables []string
+// packageDir is a temporary copy of this directory, which copySources creates.
+var packageDir string
+
+func TestMain(m *testing.M) {
+	root, err := os.MkdirTemp("", "lockd-python")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer func() { _ = os.RemoveAll(root) }()
+	packageDir = filepath.Join(root, "client", "python")
+	m.Run()
 }
 
-// newEnvironment starts a node, and sets LOCKD_ENDPOINTS to its address.
-func newEnvironment(t *testing.T) *environment {
+// copySources fills packageDir and puts the examples beside it. TestMain cannot do that, because
+// the test cache tracks only the files that are read during a test.
+var copySources = sync.OnceValue(func() error {
+	driver, err := fs.ReadFile(sources, "tests/driver.py")
+	return errors.Join(err,
+		os.CopyFS(packageDir, sources),
+		os.WriteFile(filepath.Join(packageDir, "driver.py"), driver, 0o600),
+		os.CopyFS(filepath.Join(packageDir, "../../examples"), os.DirFS("../../examples")))
+})
+
+// interpreters maps a list of modules to a function that calls prepareInterpreter once.
+var interpreters sync.Map
+
+// findPython returns the first python3 on the PATH that can import the given modules.
+func findPython(t *testing.T, modules string) string {
 	t.Helper()
-	dir := t.TempDir()
-	if err := os.CopyFS(dir, allSources); err != nil {
+	if err := copySources(); err != nil {
 		t.Fatal(err)
 	}
-	node := testcluster.Start(t, 1, func(_ int, c *lockd.Config) { c.Memory, c.DataDir = true, "" })
-	return &environment{dir: dir, variables: []string{"LOCKD_ENDPOINTS=" + node.Endpoints()[0]}}
+	prepare, _ := interpreters.LoadOrStore(modules, sync.OnceValue(func() string { return prepareInterpreter(modules) }))
+	program := prepare.(func() string)()
+	if program == "" {
+		const missing = "no python3 on the PATH can import %s (see client/python/README.md)"
+		if os.Getenv("CI") != "true" {
+			t.Skipf(missing, modules)
+		}
+		t.Fatalf(missing, modules)
+	}
+	return program
 }
 
-// startMTLS starts a node that requires a client certificate, writes the files that
-// tests/test_reload.py describes, and returns the node's address.
-func (e *environment) startMTLS(t *testing.T) string {
+// prepareInterpreter returns the path of an interpreter that can import the given modules, or "".
+// The tests start hundreds of processes, so it resolves wrapper scripts and compiles the package.
+func prepareInterpreter(modules string) string {
+	script := fmt.Sprintf("import compileall, sys, %s; compileall.compile_dir(sys.argv[1], quiet=2); "+
+		"print(sys.executable)", modules)
+	for _, dir := range filepath.SplitList(os.Getenv("PATH")) {
+		program, err := exec.LookPath(filepath.Join(dir, "python3"))
+		if err != nil {
+			continue
+		}
+		//nolint:noctx // several tests share the result
+		if out, err := exec.Command(program, "-c", script, packageDir).Output(); err == nil {
+			return strings.TrimSpace(string(out))
+		}
+	}
+	return ""
+}
+
+// startNode starts a node and returns the variable that contains its address. config may be nil.
+func startNode(t *testing.T, config *tls.Config) string {
+	t.Helper()
+	node := testcluster.Start(t, 1, func(_ int, c *lockd.Config) { c.Memory, c.DataDir, c.ClientTLS = true, "", config })
+	node.WaitUpgraded()
+	return "LOCKD_ENDPOINTS=" + node.Endpoints()[0]
+}
+
+// startMTLS starts a node that requires a client certificate. It returns the node's address, and a
+// directory with the files that tests/test_reload.py describes.
+func startMTLS(t *testing.T) (address, dir string) {
 	t.Helper()
 	node := testcluster.StartMTLS(t)
-	dir := filepath.Dir(node.CAFile)
+	dir = filepath.Dir(node.CAFile)
 	for name, issued := range map[string]*certs.Issued{
 		"first": node.Issue(time.Hour), "second": node.Issue(time.Hour), "expired": expiredCertificate(t),
 	} {
@@ -63,8 +125,7 @@ func (e *environment) startMTLS(t *testing.T) string {
 		node.CertFile, node.KeyFile = filepath.Join(dir, name, "tls.crt"), filepath.Join(dir, name, "tls.key")
 		node.Install(issued)
 	}
-	e.variables = append(e.variables, "TEST_CERTS="+dir)
-	return node.Endpoints()[0]
+	return node.Endpoints()[0], dir
 }
 
 // expiredCertificate returns a self-signed certificate, because an Authority cannot issue one that
@@ -87,68 +148,20 @@ func expiredCertificate(t *testing.T) *certs.Issued {
 	}
 }
 
-// run runs a Python module that contains tests. It also fails if the output shows an exception in
-// another thread or a resource leak.
-func (e *environment) run(t *testing.T, program string, args ...string) {
+// run runs a Python module that contains tests, with additional environment variables. It also
+// fails if the output shows an exception in another thread or a resource leak.
+func run(t *testing.T, env []string, program string, args ...string) {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), program, append([]string{"-m"}, args...)...)
-	cmd.Dir, cmd.Env = e.dir, append(os.Environ(), e.variables...)
+	cmd := exec.CommandContext(t.Context(), program, append([]string{"-B", "-m"}, args...)...)
+	cmd.Dir, cmd.Env = packageDir, append(os.Environ(), env...)
 	out, err := cmd.CombinedOutput()
 	if err != nil || regexp.MustCompile(`Traceback|ResourceWarning|RuntimeWarning|Ran 0 tests`).Match(out) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 }
 
-func TestExit(t *testing.T) {
-	t.Parallel()
-	newEnvironment(t).run(t, findPython(t, "msgpack"), "unittest", "-v", "tests.test_exit")
-}
-
-func TestRunOnce(t *testing.T) {
-	t.Parallel()
-	newEnvironment(t).run(t, findPython(t, "msgpack"), "unittest", "-v", "tests.test_run_once")
-}
-
-func TestShortLeases(t *testing.T) {
-	t.Parallel()
-	newEnvironment(t).run(t, findPython(t, "msgpack"), "unittest", "-v", "tests.test_short_leases")
-}
-
-func TestReload(t *testing.T) {
-	t.Parallel()
-	e := newEnvironment(t)
-	address := e.startMTLS(t)
-	e.variables = append(e.variables, "LOCKD_ENDPOINTS="+address)
-	e.run(t, findPython(t, "msgpack"), "unittest", "-v", "tests.test_reload")
-}
-
-func TestGreenlets(t *testing.T) {
-	t.Parallel()
-	program, e := findPython(t, greenModules), newEnvironment(t)
-	address := e.startMTLS(t)
-	e.variables = append(e.variables, "TEST_TLS_NODE="+address)
-	t.Run("exit", func(t *testing.T) {
-		t.Parallel()
-		e.run(t, program, "unittest", "-v", "tests.test_green")
-	})
-	all := testcluster.EnvInt(t, "LOCKD_TEST_GEVENT", 0) != 0
-	for _, library := range []string{"gevent", "eventlet"} {
-		for _, patching := range []string{"first", "running", "partial", "none"} {
-			t.Run(library+"_"+patching, func(t *testing.T) {
-				if patching != "first" && !all {
-					t.Skip("set LOCKD_TEST_GEVENT=1 or run make soak SUITE=gevent")
-				}
-				t.Parallel()
-				e.run(t, program, "tests.green_cases", library, patching)
-			})
-		}
-	}
-}
-
-func TestScenariosUnderGevent(t *testing.T) {
-	if testcluster.EnvInt(t, "LOCKD_TEST_GEVENT", 0) == 0 {
-		t.Skip("repeats all scenarios; set LOCKD_TEST_GEVENT=1 or run make soak SUITE=gevent")
-	}
-	t.Setenv("PYTHONPATH", ".")
-	clients.Run(t, findPython(t, greenModules), "-B", "tests/gevent_driver.py")
+// runUnitTests runs tests/test_MODULE.py.
+func runUnitTests(t *testing.T, program, module string, env ...string) {
+	t.Helper()
+	run(t, env, program, "unittest", "-v", "tests.test_"+module)
 }

@@ -33,6 +33,8 @@ const tsc = "../../node_modules/.bin/tsc"
 var sources embed.FS
 
 func TestTypeScript(t *testing.T) {
+	// The tests need no additional CAs, and loading them can triple the startup time of Node.js.
+	t.Setenv("NODE_EXTRA_CA_CERTS", "")
 	tests := build(t)
 	t.Run("scenarios", func(t *testing.T) {
 		t.Parallel()
@@ -40,11 +42,12 @@ func TestTypeScript(t *testing.T) {
 	})
 	t.Run("node", func(t *testing.T) {
 		t.Parallel()
-		env := append(startNodeWithTLS(t), startNodeWithCA(t)...)
 		files, err := filepath.Glob(filepath.Join(tests, "*.test.js"))
 		check(t, err)
 		for _, file := range files {
 			t.Run(strings.TrimSuffix(filepath.Base(file), ".test.js"), func(t *testing.T) {
+				t.Parallel()
+				env := append(startNodeWithTLS(t), startNodeWithCA(t)...)
 				run(t, env, "node", "--test-reporter=spec", file)
 			})
 		}
@@ -72,6 +75,10 @@ func build(t *testing.T) string {
 	check(t, os.Symlink(modules, filepath.Join(root, "node_modules")))
 	dir := filepath.Join(root, "client", "typescript")
 	check(t, os.CopyFS(dir, sources))
+	for _, name := range []string{"../messages.md", "../../package-lock.json"} {
+		_, err := os.Stat(name) // only subprocesses use the file, but the test cache must track it
+		check(t, err)
+	}
 	check(t, os.CopyFS(filepath.Join(root, "examples"), os.DirFS("../../examples")))
 	path := filepath.Join(modules, ".bin") + string(os.PathListSeparator) + os.Getenv("PATH")
 	run(t, []string{"PATH=" + path}, "node", filepath.Join(dir, "build.mjs"))
@@ -94,15 +101,16 @@ func startNodeWithTLS(t *testing.T) []string {
 		os.WriteFile(keyFile, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}), 0o600),
 	))
 	cluster := testcluster.Start(t, 1, func(_ int, c *lockd.Config) {
+		c.Memory, c.DataDir = true, ""
 		c.ClientTLS = &tls.Config{
 			Certificates: []tls.Certificate{cert},
 			ClientAuth:   tls.RequireAnyClientCert,
 			MinVersion:   tls.VersionTLS13,
 		}
 	})
+	cluster.WaitUpgraded()
 	return []string{
-		"LOCKD_ENDPOINTS=" + strings.Join(cluster.Endpoints(),
-			","), "LOCKD_SERVER_NAME=" + certServer.Certificate().DNSNames[0],
+		"LOCKD_ENDPOINTS=" + cluster.Endpoints()[0], "LOCKD_SERVER_NAME=" + certServer.Certificate().DNSNames[0],
 		"LOCKD_CACERT=" + certFile, "LOCKD_CERT=" + certFile, "LOCKD_KEY=" + keyFile,
 	}
 }
