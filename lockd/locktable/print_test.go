@@ -3,6 +3,7 @@ package locktable_test
 import (
 	"bytes"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -157,8 +158,8 @@ func (s *memStore) check(t *testing.T, table *locktable.Table) {
 	t.Helper()
 	rebuilt := s.load(t)
 	want, got := table.All(), rebuilt.All()
-	if diff := cmp.Diff(want, got); diff != "" {
-		t.Fatalf("the state rebuilt at entry %d differs (-live +rebuilt):\n%s", want.Index, diff)
+	if !reflect.DeepEqual(want, got) { // much faster than cmp.Diff
+		t.Fatalf("the state rebuilt at entry %d differs (-live +rebuilt):\n%s", want.Index, cmp.Diff(want, got))
 	}
 	if want.Count != len(s.records) {
 		t.Fatalf("entry %d: the table has %d records, but the store has %d", want.Index, want.Count, len(s.records))

@@ -384,10 +384,20 @@ func (h *history) v3Command() locktable.Command {
 // diffApplied returns the difference between two results. They are nearly always equal, so it
 // avoids the slow cmp.Diff in that case.
 func diffApplied(want, got locktable.Applied) string {
+	for _, a := range []*locktable.Applied{&want, &got} { // a table that reuses a slice returns it empty
+		a.Effects, a.Timings, a.Events = nilIfEmpty(a.Effects), nilIfEmpty(a.Timings), nilIfEmpty(a.Events)
+	}
 	if reflect.DeepEqual(want, got) {
 		return ""
 	}
 	return cmp.Diff(want, got, cmpopts.EquateEmpty())
+}
+
+func nilIfEmpty[T any](s []T) []T {
+	if len(s) == 0 {
+		return nil
+	}
+	return s
 }
 
 // checkLocks checks that no lock has conflicting holders, and that no lock is free while its first

@@ -101,8 +101,8 @@ func (m *model) check(t testing.TB, s checkpoint.State, installed bool) {
 	if err != nil {
 		t.Fatalf("Load: %v", err)
 	}
-	if diff := cmp.Diff(m.records, records); diff != "" {
-		t.Fatalf("records (-want +got):\n%s", diff)
+	if !maps.Equal(m.records, records) { // much faster than cmp.Diff
+		t.Fatalf("records (-want +got):\n%s", cmp.Diff(m.records, records))
 	}
 	m.checkHead(t, s, installed)
 }
