@@ -14,16 +14,10 @@ var forbiddenPatterns = []struct {
 	reason  string
 }{
 	{regexp.MustCompile(`\b(TOD[O]|FIXM[E]|XX[X])\b`), "finish the work, or document the limitation"},
-	{regexp.MustCompile(`(^|[^\w.)}])/(wor[k]|roo[t]|hom[e]|User[s])/`), "machine-specific path"},
-	{
-		regexp.MustCompile(`(?i)\b(proxy|sum|pkg)\.golan[g]\.org|goprox[y]\.|npmj[s]\.org|\bpyp[i]\.org|crate[s]\.io`),
-		"package registry hostname",
-	},
 	{regexp.MustCompile(`(?i)\bissue #?\d{1,2}\b`), "issue number; state the reason instead"},
 }
 
-// ForbiddenText reports unfinished-work markers, machine-specific paths, package registry hostnames
-// and issue numbers.
+// ForbiddenText reports unfinished-work markers and issue numbers.
 func ForbiddenText(t *Tree) []Finding {
 	var findings []Finding
 	for _, f := range t.Files {

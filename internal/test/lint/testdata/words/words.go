@@ -1,5 +1,5 @@
-// Package words says what it must not. TODO: mend it.
+// Package words contains forbidden text. TODO: remove it.
 package words
 
-// Data lies in /root/data/, see issue 7, or in raft/root/x, which is fine.
-const Data = "https://proxy.golang.org/x"
+// Limit has this value because of issue 7.
+const Limit = 1
