@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/lockd/lockd/internal/storage/checkpoint"
+	"github.com/lockd/lockd/internal/platform/diskspace"
 	"github.com/lockd/lockd/internal/storage/historystore"
 	"github.com/lockd/lockd/internal/storage/nodestore"
 )
@@ -46,7 +46,7 @@ func (c *Config) openHistory() *historystore.Store {
 		opts.FS, size = cmp.Or(c.Disk, &MemoryDisk{}).historyFS(), memoryHistorySize
 	} else {
 		opts.FS = historystore.DirFS(filepath.Join(c.DataDir, nodestore.HistoryDir))
-		if volume, err := checkpoint.VolumeSize(c.DataDir); err == nil && volume > 0 {
+		if volume, err := diskspace.Total(c.DataDir); err == nil && volume > 0 {
 			size = max(min(size, volume/16), historystore.MinSize)
 		}
 		// The margin makes the history shrink before the node has to reject requests.

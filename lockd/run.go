@@ -11,7 +11,7 @@ import (
 	"github.com/lockd/lockd/internal/cluster/peers"
 	"github.com/lockd/lockd/internal/frontend/admin"
 	"github.com/lockd/lockd/internal/observability/metrics"
-	"github.com/lockd/lockd/internal/storage/checkpoint"
+	"github.com/lockd/lockd/internal/platform/diskspace"
 	"github.com/lockd/lockd/raft"
 )
 
@@ -156,7 +156,7 @@ func (n *node) registerGauges() (stop func() error, err error) {
 	if !n.config.Memory {
 		// The disk counts as full while CheckGrowth rejects requests that add state.
 		o.Free, o.MinFree, o.DiskFull = n.disk.Free, n.config.MinFree, n.disk.CheckGrowth
-		o.Volume, _ = checkpoint.VolumeSize(n.config.DataDir) // 0 omits the gauge
+		o.Volume, _ = diskspace.Total(n.config.DataDir) // 0 omits the gauge
 	}
 	return n.metrics.Observe(o)
 }

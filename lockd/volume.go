@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/lockd/lockd/internal/platform/diskspace"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/replication/budget"
 	"github.com/lockd/lockd/internal/storage/checkpoint"
@@ -19,7 +20,7 @@ func (c *Config) volumeLimits() checkpoint.VolumeLimits { return checkpoint.Limi
 
 // maxState returns the state budget in bytes.
 func (c *Config) maxState() uint64 {
-	volume, _ := checkpoint.VolumeSize(c.DataDir) // 0 if it is unavailable
+	volume, _ := diskspace.Total(c.DataDir) // 0 if it is unavailable
 	return cmp.Or(c.MaxState, budget.DefaultFor(volume, c.MinFree))
 }
 

@@ -14,7 +14,7 @@ import (
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
 
-	"github.com/lockd/lockd/internal/storage/checkpoint"
+	"github.com/lockd/lockd/internal/platform/diskspace"
 )
 
 // Host describes the machine that a process runs on. Values that the operating system does not
@@ -78,7 +78,7 @@ func Check(ctx context.Context, dir string) Host {
 	}
 	h.Disk.Path = nearestExistingDir(dir)
 	var freeErr error
-	if h.Disk.Free, freeErr = checkpoint.FreeSpace(h.Disk.Path); errors.Is(freeErr, errors.ErrUnsupported) {
+	if h.Disk.Free, freeErr = diskspace.Free(h.Disk.Path); errors.Is(freeErr, errors.ErrUnsupported) {
 		freeErr = nil
 	}
 	h.Disk.Kind = unsuitableFileSystem(h.Disk.Path)

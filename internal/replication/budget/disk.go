@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/internal/platform/diskspace"
 	"github.com/lockd/lockd/internal/protocol/wire"
-	"github.com/lockd/lockd/internal/storage/checkpoint"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/raft/tcp"
 )
@@ -79,13 +79,13 @@ func (d *Disk) Exhausted() []wire.Budget {
 	if d.CheckGrowth() == nil {
 		return nil
 	}
-	size, _ := checkpoint.VolumeSize(d.Dir) // 0 if it is unavailable
+	size, _ := diskspace.Total(d.Dir) // 0 if it is unavailable
 	used := max(size-min(size, d.LastFree()), 1)
 	return []wire.Budget{{Name: "disk", Used: used, Limit: used}}
 }
 
 // Free returns the current free space in bytes.
-func (d *Disk) Free() (uint64, error) { return checkpoint.FreeSpace(d.Dir) }
+func (d *Disk) Free() (uint64, error) { return diskspace.Free(d.Dir) }
 
 // LastFree returns the free space in bytes at the last check.
 func (d *Disk) LastFree() uint64 { return d.lastFree.Load() }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/lockd/lockd/internal/platform/diskspace"
 	"github.com/lockd/lockd/internal/storage/checkpoint"
 	"github.com/lockd/lockd/raft"
 )
@@ -324,15 +325,8 @@ func TestSecondOpenIsRejected(t *testing.T) {
 // TestWritesFailBelowReserve checks that Flush and Restore fail without side effects if free space
 // is below Options.Reserve.
 func TestWritesFailBelowReserve(t *testing.T) {
-	free, err := checkpoint.FreeSpace(t.TempDir())
-	if errors.Is(err, errors.ErrUnsupported) {
+	if _, err := diskspace.Free(t.TempDir()); errors.Is(err, errors.ErrUnsupported) {
 		t.Skip("this system does not report free space")
-	}
-	if err != nil || free == 0 {
-		t.Fatalf("FreeSpace = %d, %v; want a positive value", free, err)
-	}
-	if _, err := checkpoint.FreeSpace(filepath.Join(t.TempDir(), "missing")); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("FreeSpace of missing directory: got error %v, want ErrNotExist", err)
 	}
 	o := options(t.TempDir())
 	o.Reserve = 1 << 60

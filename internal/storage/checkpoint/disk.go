@@ -12,6 +12,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
+	"github.com/lockd/lockd/internal/platform/diskspace"
 	"github.com/lockd/lockd/raft"
 )
 
@@ -176,7 +177,7 @@ func (d *Disk) checkReserve() error { return d.checkFreeSpace(d.opt.Reserve) }
 
 // checkFreeSpace returns an error wrapping raft.ErrDiskFull if fewer than required bytes are free.
 func (d *Disk) checkFreeSpace(required uint64) error {
-	free, err := FreeSpace(d.opt.Dir)
+	free, err := diskspace.Free(d.opt.Dir)
 	if errors.Is(err, errors.ErrUnsupported) {
 		return nil
 	}

@@ -1,10 +1,6 @@
 package checkpoint
 
-import (
-	"errors"
-	"io/fs"
-	"path/filepath"
-)
+import "github.com/lockd/lockd/internal/platform/diskspace"
 
 // LargeVolume is the volume size in bytes above which the [VolumeLimits] are constant.
 const LargeVolume = 2 << 30
@@ -29,7 +25,7 @@ type VolumeLimits struct {
 // LimitsFor returns the limits for the volume that contains dir, which need not exist yet. It
 // returns the limits of a large volume if dir is "" or the size is unavailable.
 func LimitsFor(dir string) VolumeLimits {
-	size, err := VolumeSize(dir)
+	size, err := diskspace.Total(dir)
 	if err != nil || size == 0 { // some virtual file systems report no size
 		size = LargeVolume
 	}
@@ -63,21 +59,4 @@ func LimitsForSize(volume uint64) VolumeLimits {
 		l.LogPerBackup = int64(l.MaxState)
 	}
 	return l
-}
-
-// VolumeSize returns the size in bytes of the file system that contains dir or, if dir does not
-// exist, its nearest existing parent. The error is errors.ErrUnsupported if the system does not
-// report it.
-func VolumeSize(dir string) (uint64, error) {
-	if dir == "" {
-		return 0, fs.ErrNotExist
-	}
-	for {
-		size, err := volumeSize(dir)
-		parent := filepath.Dir(dir)
-		if !errors.Is(err, fs.ErrNotExist) || parent == dir {
-			return size, err
-		}
-		dir = parent
-	}
 }

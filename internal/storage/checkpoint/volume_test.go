@@ -1,8 +1,6 @@
 package checkpoint_test
 
 import (
-	"errors"
-	"path/filepath"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -35,16 +33,5 @@ func TestLimitsFitSmallVolumes(t *testing.T) {
 		if l.MinFree <= l.Reserve || l.MinFree > size/2 {
 			t.Errorf("%d MiB: MinFree is not between the reserve and half of the volume: %+v", size>>20, l)
 		}
-	}
-}
-
-func TestVolumeSizeOfMissingDirectory(t *testing.T) {
-	dir := t.TempDir()
-	want, err := checkpoint.VolumeSize(dir)
-	if errors.Is(err, errors.ErrUnsupported) {
-		t.Skip("this system does not report volume sizes")
-	}
-	if got, err := checkpoint.VolumeSize(filepath.Join(dir, "not", "yet")); err != nil || got == 0 || got != want {
-		t.Errorf("VolumeSize = %d, %v; want %d", got, err, want)
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockd/lockd/internal/storage/checkpoint"
+	"github.com/lockd/lockd/internal/platform/diskspace"
 )
 
 // FS is the directory of a [Store]. Its methods must be safe for concurrent use.
@@ -107,7 +107,7 @@ func (d DirFS) Remove(name string) error { return os.Remove(d.path(name)) }
 // Free implements FS.
 func (d DirFS) Free() int64 {
 	for _, dir := range []string{string(d), filepath.Dir(string(d))} {
-		if free, err := checkpoint.FreeSpace(dir); err == nil {
+		if free, err := diskspace.Free(dir); err == nil {
 			return int64(min(free, math.MaxInt64))
 		}
 	}
