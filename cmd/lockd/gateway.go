@@ -16,7 +16,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
 	"github.com/lockd/lockd/internal/gateway/redis"
 	"github.com/lockd/lockd/internal/platform/netaddr"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -190,7 +190,7 @@ func (c *cmdContext) listenAddress(listener string) (string, error) {
 // missing host selects loopback. The address is empty if text disables the listener.
 func parseListenAddress(text, defaultPort string) (address string, isTLS bool, err error) {
 	text = strings.TrimSpace(text)
-	isOn, notBool := apitypes.ParseBool(text)
+	isOn, notBool := textvalue.ParseBool(text)
 	switch scheme, rest, _ := strings.Cut(text, "://"); {
 	case text == "":
 		return "", false, nil

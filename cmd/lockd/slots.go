@@ -8,7 +8,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 func (p *program) slotsCommand() *cli.Command {
@@ -38,7 +38,7 @@ func runSlots(ctx context.Context, c *cmdContext) error {
 	}
 	slots := 0
 	if !strings.EqualFold(args[1], "reset") {
-		n, err := apitypes.ParseCount(args[1])
+		n, err := textvalue.ParseCount(args[1])
 		if slots = int(n); err != nil || slots < 1 || int64(slots) != n {
 			return c.usageErrorf("invalid NUMBER %q (use a positive integer or \"reset\")", args[1])
 		}

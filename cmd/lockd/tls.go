@@ -16,7 +16,7 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/certfile"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 	"github.com/lockd/lockd/internal/security/certs"
 	"github.com/lockd/lockd/lockd"
 )
@@ -240,10 +240,10 @@ func (c *cmdContext) newCertBatch() (*certBatch, error) {
 // text is a whole number of days.
 func parseDays(text string) int {
 	const day = 24 * time.Hour
-	if apitypes.IsNumber(text) {
+	if textvalue.IsNumber(text) {
 		text += "d"
 	}
-	d, err := apitypes.ParseDuration(text)
+	d, err := textvalue.ParseDuration(text)
 	if err != nil || d%day != 0 {
 		return 0
 	}

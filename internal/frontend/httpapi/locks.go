@@ -3,6 +3,7 @@ package httpapi
 import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 // Limits for reading locks.
@@ -84,7 +85,7 @@ func (p *queryParams) holderFilters() (options []client.ReadOption) {
 		options = append(options, client.HeldOn(p.Get("held_on")))
 	}
 	if p.Has("held_for") {
-		d, err := apitypes.ParseDuration(p.Get("held_for"))
+		d, err := textvalue.ParseDuration(p.Get("held_for"))
 		if err != nil {
 			p.fail(invalidRequest("invalid duration %q for held_for (use e.g. 1h)", p.Get("held_for")))
 		}

@@ -14,7 +14,7 @@ import (
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/frontend/httpinput"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 const defaultTTL = time.Minute
@@ -36,12 +36,12 @@ func (req *request) resolveName(param, value string) error {
 	return nil
 }
 
-// duration is a parameter in the syntax of [apitypes.ParseDuration].
+// duration is a parameter in the syntax of [textvalue.ParseDuration].
 type duration time.Duration
 
 // UnmarshalText implements encoding.TextUnmarshaler.
 func (d *duration) UnmarshalText(text []byte) error {
-	parsed, err := apitypes.ParseDuration(string(text))
+	parsed, err := textvalue.ParseDuration(string(text))
 	*d = duration(parsed)
 	return err
 }
@@ -53,7 +53,7 @@ type leaseTTL duration
 // in other lock services.
 func (t *leaseTTL) UnmarshalText(text []byte) error {
 	err := (*duration)(t).UnmarshalText(text)
-	if err == nil && *t == 0 && apitypes.IsNumber(string(text)) {
+	if err == nil && *t == 0 && textvalue.IsNumber(string(text)) {
 		return errors.New("every lease expires; use 1ms to 30d instead of 0")
 	}
 	return err

@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 // Decode stores the parameters of a request in the struct that dst points to. The json tags of its
@@ -86,7 +86,7 @@ func (p param) store(v reflect.Value) error {
 	} else {
 		err = unmarshaler.UnmarshalText([]byte(text))
 	}
-	if e, ok := errors.AsType[*apitypes.ValueError](err); ok {
+	if e, ok := errors.AsType[*textvalue.Error](err); ok {
 		e.Text = fmt.Sprintf("%.40s", e.Text)
 		return badRequest("%s", e.For(p.name))
 	} else if err != nil {

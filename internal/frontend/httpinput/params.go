@@ -7,7 +7,7 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 // Strictness selects the parts of a request in which every unknown parameter is an error. A part
@@ -154,7 +154,7 @@ func (p param) scalar() (text string, err error) {
 
 // parseBool parses the value of the named boolean parameter.
 func parseBool(name, text string) (bool, error) {
-	b, err := apitypes.ParseBool(text)
+	b, err := textvalue.ParseBool(text)
 	if err != nil {
 		return false, badRequest("invalid value %.40q for %s (use true or false)", text, name)
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 // ParseAge parses a time before now, such as "12h", "7d", "1d12h", "2w" or "90m ago". It requires a
@@ -13,8 +14,8 @@ import (
 func ParseAge(text string) (age time.Duration, ok bool) {
 	text = strings.TrimSuffix(strings.TrimSpace(strings.ToLower(text)), "ago")
 	text = strings.TrimSpace(strings.TrimPrefix(text, "-"))
-	age, err := ParseDuration(text)
-	return age, err == nil && !strings.ContainsAny(text, "+-") && (age == 0 || !IsNumber(text))
+	age, err := textvalue.ParseDuration(text)
+	return age, err == nil && !strings.ContainsAny(text, "+-") && (age == 0 || !textvalue.IsNumber(text))
 }
 
 // ParseEndReasons parses a comma-separated list of end reasons.

@@ -16,7 +16,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/lockd/lockd/internal/platform/textfile"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 const maxNameLen = 64 // maximum length of an identity name in bytes
@@ -203,7 +203,7 @@ func (p *parser) setQuota(q *Quota, key string, value *yaml.Node) {
 		"sessions": &q.Sessions, "holds": &q.Holds, "waits": &q.Waits, "requests_per_second": &q.Requests,
 		"connections": &q.Connections,
 	}[strings.ReplaceAll(strings.ToLower(key), "-", "_")]
-	n, err := apitypes.ParseCount(value.Value)
+	n, err := textvalue.ParseCount(value.Value)
 	switch {
 	case value.Tag == "!!int": // YAML also has octal and hexadecimal integers
 		err = value.Decode(&n)
@@ -233,7 +233,7 @@ func (p *parser) addGrants(identity *Identity, verb Verb, value *yaml.Node) {
 	case !verb.Valid():
 		p.errorf(value.Line, "unknown permission %q (use see, watch, hold, break or admin)", string(verb))
 	case verb == Admin:
-		if enabled, err := apitypes.ParseBool(value.Value); err != nil && value.Tag != "!!null" {
+		if enabled, err := textvalue.ParseBool(value.Value); err != nil && value.Tag != "!!null" {
 			p.errorf(value.Line, "admin expects true or false, not a lock name prefix")
 		} else if enabled {
 			identity.grants = append(identity.grants, Grant{Verb: Admin, Line: value.Line})

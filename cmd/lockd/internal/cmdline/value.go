@@ -10,6 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 // normalizeValue converts the value of f to the Go syntax that package cli requires. A value that
@@ -21,27 +22,27 @@ func normalizeValue(f cli.Flag, source, value string) (string, error) {
 	case *cli.BoolFlag:
 		if _, err = strconv.ParseBool(value); err != nil {
 			var b bool
-			b, err = apitypes.ParseBool(value)
+			b, err = textvalue.ParseBool(value)
 			value = strconv.FormatBool(b)
 		}
 	case *cli.IntFlag:
 		if _, err = strconv.ParseInt(value, 0, 0); err != nil {
 			var n int64
-			n, err = apitypes.ParseCount(value)
+			n, err = textvalue.ParseCount(value)
 			value = strconv.FormatInt(n, 10)
 		}
 	case *cli.Uint64Flag: // a fencing token, which is never abbreviated
 		if _, err = strconv.ParseUint(value, 0, 64); err != nil {
-			err = &apitypes.ValueError{Kind: "value", Text: value, Hint: "use a whole number, e.g. 97123"}
+			err = &textvalue.Error{Kind: "value", Text: value, Hint: "use a whole number, e.g. 97123"}
 		}
 	case *cli.DurationFlag:
 		if _, err = time.ParseDuration(value); err != nil {
 			var d time.Duration
-			d, err = apitypes.ParseDuration(value)
+			d, err = textvalue.ParseDuration(value)
 			value = apitypes.FormatDuration(d)
 		}
 	}
-	if invalid, ok := errors.AsType[*apitypes.ValueError](err); ok {
+	if invalid, ok := errors.AsType[*textvalue.Error](err); ok {
 		return "", errors.New(invalid.For(source))
 	}
 	return value, err
@@ -88,13 +89,13 @@ func Lookup(flags []cli.Flag, name string) cli.Flag {
 func IsDefault(f cli.Flag, value string) bool {
 	switch f := f.(type) {
 	case *cli.BoolFlag:
-		b, err := apitypes.ParseBool(value)
+		b, err := textvalue.ParseBool(value)
 		return err == nil && b == f.Value
 	case *cli.IntFlag:
-		n, err := apitypes.ParseCount(value)
+		n, err := textvalue.ParseCount(value)
 		return err == nil && n == int64(f.Value)
 	case *cli.DurationFlag: // a default of 0 can stand for "forever" or a computed value
-		d, err := apitypes.ParseDuration(value)
+		d, err := textvalue.ParseDuration(value)
 		return err == nil && d == f.Value && f.DefaultText == ""
 	case *cli.StringFlag:
 		return value == f.Value || value == f.DefaultText

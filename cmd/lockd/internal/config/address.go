@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/lockd/lockd/internal/platform/netaddr"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/membership"
 )
@@ -40,10 +40,10 @@ func (c *Config) normalizeAddresses() (errs []error) {
 		{"advertise-raft", &c.AdvertiseRaft, &c.ListenRaft, false},
 		{"advertise-gossip", &c.AdvertiseGossip, &c.ListenGossip, false},
 	} {
-		_, notBool := apitypes.ParseBool(*a.value)
+		_, notBool := textvalue.ParseBool(*a.value)
 		switch {
 		case *a.value == "", a.name == "advertise-gossip" && !c.usesGossip():
-		case a.canBeOff && isOff(*a.value) && !apitypes.IsNumber(*a.value):
+		case a.canBeOff && isOff(*a.value) && !textvalue.IsNumber(*a.value):
 			*a.value = lockd.Off
 		case notBool == nil && len(*a.value) > 1:
 			errs = append(errs, fmt.Errorf("%s: invalid address %q (use host:port)", c.sources[a.name], *a.value))

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -17,7 +18,7 @@ func (r *Retention) parse(value string) error {
 	switch word := strings.ToLower(strings.TrimSpace(value)); {
 	case isOff(value) || ok && d == 0:
 		d = lockd.HistoryOff
-	case apitypes.IsNumber(value) && !strings.Contains(word, "-"):
+	case textvalue.IsNumber(value) && !strings.Contains(word, "-"):
 		return fmt.Errorf("missing unit in duration %q (use e.g. %sd or %sh)", value, word, word)
 	case !ok || strings.Contains(word, "-") || strings.HasSuffix(word, "ago"):
 		return fmt.Errorf("invalid duration %q (use e.g. 12h, 7d or off)", value)
@@ -41,6 +42,6 @@ func (r *Retention) String() string {
 
 // isOff reports whether value is "off" or another spelling of false.
 func isOff(value string) bool {
-	isOn, err := apitypes.ParseBool(value)
+	isOn, err := textvalue.ParseBool(value)
 	return err == nil && !isOn
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 // parseValue parses value and stores it in field, which points to a field of Values.
@@ -16,17 +17,17 @@ func parseValue(field any, value string) error {
 	case *string:
 		*p = value
 	case *bool:
-		*p, err = apitypes.ParseBool(value)
+		*p, err = textvalue.ParseBool(value)
 	case *int:
 		*p, err = parseCount[int](value)
 	case *uint64:
 		*p, err = parseCount[uint64](value)
 	case *time.Duration:
-		*p, err = apitypes.ParseDuration(value)
+		*p, err = textvalue.ParseDuration(value)
 	case *Interval:
 		return p.parse(value)
 	case *Size:
-		*(*uint64)(p), err = apitypes.ParseSize(value)
+		*(*uint64)(p), err = textvalue.ParseSize(value)
 	case *Retention:
 		return p.parse(value)
 	case *[]string:
@@ -43,9 +44,9 @@ func parseValue(field any, value string) error {
 }
 
 func parseCount[T int | uint64](value string) (T, error) {
-	n, err := apitypes.ParseCount(value)
+	n, err := textvalue.ParseCount(value)
 	if err == nil && (int64(T(n)) != n || n < 0 && T(n) > 0) {
-		return 0, &apitypes.ValueError{Kind: "number", Text: value, Hint: "out of range"}
+		return 0, &textvalue.Error{Kind: "number", Text: value, Hint: "out of range"}
 	}
 	return T(n), err
 }
@@ -55,8 +56,8 @@ func parseCount[T int | uint64](value string) (T, error) {
 type Interval time.Duration
 
 func (i *Interval) parse(value string) error {
-	d, err := apitypes.ParseDuration(value)
-	if d != 0 && apitypes.IsNumber(value) {
+	d, err := textvalue.ParseDuration(value)
+	if d != 0 && textvalue.IsNumber(value) {
 		return fmt.Errorf("missing unit in duration %q (use e.g. %ss or %sms)", value, value, value)
 	}
 	*i = Interval(d)

@@ -1,4 +1,4 @@
-package apitypes
+package textvalue
 
 import (
 	"math/big"
@@ -10,7 +10,7 @@ import (
 
 // ParseDuration is like [time.ParseDuration], but also accepts days and weeks ("1d12h", "2w"),
 // spaces and unit words ("1 hour 30 min"), ISO 8601 ("PT30S"), and a number of seconds without a
-// unit. It can therefore parse the result of [ApproxDuration]. The error is a [*ValueError].
+// unit. It can therefore parse the result of apitypes.ApproxDuration. The error is an [*Error].
 func ParseDuration(text string) (time.Duration, error) {
 	if d, err := time.ParseDuration(text); err == nil {
 		return d, nil
@@ -24,11 +24,11 @@ func ParseDuration(text string) (time.Duration, error) {
 	}
 	total, hint := sumDurationTerms(terms)
 	if total == nil {
-		return 0, &ValueError{Kind: "duration", Text: text, Hint: hint}
+		return 0, &Error{Kind: "duration", Text: text, Hint: hint}
 	}
 	nanoseconds := truncate(total)
 	if !nanoseconds.IsInt64() {
-		return 0, &ValueError{Kind: "duration", Text: text, Hint: "the maximum is 106751d"}
+		return 0, &Error{Kind: "duration", Text: text, Hint: "the maximum is 106751d"}
 	}
 	if isNegative {
 		nanoseconds.Neg(nanoseconds)

@@ -1,4 +1,4 @@
-package apitypes_test
+package textvalue_test
 
 import (
 	"errors"
@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 func TestParseDuration(t *testing.T) {
@@ -26,7 +26,7 @@ func TestParseDuration(t *testing.T) {
 		math.MaxInt64:           {"106751d23h47m16.854775807s"},
 	} {
 		for _, text := range texts {
-			if got, err := apitypes.ParseDuration(text); got != want || err != nil {
+			if got, err := textvalue.ParseDuration(text); got != want || err != nil {
 				t.Errorf("ParseDuration(%q) = %v, %v; want %v", text, got, err, want)
 			}
 		}
@@ -44,24 +44,11 @@ func TestParseDurationStatesTheCorrectForm(t *testing.T) {
 		"maximum":           {"999999999d", "9999999999999h", "1e99", "106751d23h47m16.854775808s", "-1e99"},
 	} {
 		for _, text := range texts {
-			got, err := apitypes.ParseDuration(text)
-			var invalid *apitypes.ValueError
+			got, err := textvalue.ParseDuration(text)
+			var invalid *textvalue.Error
 			if !errors.As(err, &invalid) || !strings.Contains(invalid.For("--wait"), hint) {
 				t.Errorf("ParseDuration(%q) = %v, %v; want an error with %q", text, got, err, hint)
 			}
-		}
-	}
-}
-
-func TestParseAgeRequiresAUnit(t *testing.T) {
-	for _, text := range []string{"90m", "90M", "-90m", "90 min ago", "1 hour 30 minutes AGO"} {
-		if got, ok := apitypes.ParseAge(text); got != 90*time.Minute || !ok {
-			t.Errorf("ParseAge(%q) = %v, %t; want 90m", text, got, ok)
-		}
-	}
-	for _, text := range []string{"", "ago", "2026", "1700000000", "02:00", "+1h", "--1h", "2pm"} {
-		if got, ok := apitypes.ParseAge(text); ok {
-			t.Errorf("ParseAge(%q) = %v, want no result", text, got)
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package apitypes
+package textvalue
 
 import (
 	"fmt"
@@ -7,18 +7,18 @@ import (
 	"strings"
 )
 
-// A ValueError reports text that is not a valid duration, size, number or boolean.
-type ValueError struct {
+// An Error reports text that is not a valid duration, size, number or boolean.
+type Error struct {
 	Kind string // the expected kind of value, such as "duration"
 	Text string // the rejected text
 	Hint string // the correct form
 }
 
 // Error implements error.
-func (e *ValueError) Error() string { return fmt.Sprintf("invalid %s %q (%s)", e.Kind, e.Text, e.Hint) }
+func (e *Error) Error() string { return fmt.Sprintf("invalid %s %q (%s)", e.Kind, e.Text, e.Hint) }
 
-// For is like Error, but also names the flag or field that has the value.
-func (e *ValueError) For(name string) string {
+// For is like [Error.Error], but also names the flag or field that has the value.
+func (e *Error) For(name string) string {
 	return fmt.Sprintf("invalid %s %q for %s (%s)", e.Kind, e.Text, name, e.Hint)
 }
 
@@ -63,7 +63,7 @@ func scale(n *big.Rat, unit int64) *big.Rat { return new(big.Rat).Mul(n, big.New
 func truncate(n *big.Rat) *big.Int { return new(big.Int).Quo(n.Num(), n.Denom()) }
 
 // ParseCount parses a whole number. It accepts digit separators ("10_000"), an exponent ("1e+06",
-// as Helm writes large numbers), and the suffixes k and M. The error is a [*ValueError].
+// as Helm writes large numbers), and the suffixes k and M. The error is an [*Error].
 func ParseCount(text string) (int64, error) {
 	unsigned, isNegative := cutSign(text)
 	n, suffix := cutNumber(unsigned)
@@ -86,7 +86,7 @@ func ParseCount(text string) (int64, error) {
 	default:
 		return n.Num().Int64(), nil
 	}
-	return 0, &ValueError{Kind: "number", Text: text, Hint: hint}
+	return 0, &Error{Kind: "number", Text: text, Hint: hint}
 }
 
 // maxExactFloat is the limit up to which a float64 represents every integer.
@@ -96,7 +96,7 @@ var thousandsOrFraction = regexp.MustCompile(`^[1-9]\d{0,2}\.\d{3}$`)
 
 // ParseSize parses a number of bytes with an optional unit, in any case. As in Kubernetes, units
 // with an i are binary ("1Gi", "1GiB") and the others are decimal ("1G", "1GB"). The result is
-// rounded down. The error is a [*ValueError].
+// rounded down. The error is an [*Error].
 func ParseSize(text string) (uint64, error) {
 	n, word := cutNumber(strings.TrimSpace(text))
 	unit := map[string]int64{
@@ -104,18 +104,18 @@ func ParseSize(text string) (uint64, error) {
 		"ki": 1 << 10, "mi": 1 << 20, "gi": 1 << 30, "ti": 1 << 40,
 	}[strings.TrimSuffix(strings.ToLower(word), "b")]
 	if n == nil || unit == 0 || unit == 1 && (!n.IsInt() || thousandsOrFraction.MatchString(text)) {
-		return 0, &ValueError{Kind: "size", Text: text, Hint: "use e.g. 512MiB, 1Gi or 1.5GB"}
+		return 0, &Error{Kind: "size", Text: text, Hint: "use e.g. 512MiB, 1Gi or 1.5GB"}
 	}
 	const maxSize = 1 << 62
 	size := truncate(scale(n, unit))
 	if !size.IsUint64() || size.Uint64() > maxSize {
-		return 0, &ValueError{Kind: "size", Text: text, Hint: "the maximum is 4194304TiB"}
+		return 0, &Error{Kind: "size", Text: text, Hint: "the maximum is 4194304TiB"}
 	}
 	return size.Uint64(), nil
 }
 
 // ParseBool is like [strconv.ParseBool], but ignores case and surrounding spaces, and also accepts
-// yes, no, y, n, on and off. The error is a [*ValueError].
+// yes, no, y, n, on and off. The error is an [*Error].
 func ParseBool(text string) (bool, error) {
 	switch strings.ToLower(strings.TrimSpace(text)) {
 	case "true", "t", "1", "yes", "y", "on":
@@ -123,6 +123,6 @@ func ParseBool(text string) (bool, error) {
 	case "false", "f", "0", "no", "n", "off":
 		return false, nil
 	default:
-		return false, &ValueError{Kind: "boolean", Text: text, Hint: "use true or false"}
+		return false, &Error{Kind: "boolean", Text: text, Hint: "use true or false"}
 	}
 }

@@ -1,11 +1,11 @@
-package apitypes_test
+package textvalue_test
 
 import (
 	"math"
 	"strings"
 	"testing"
 
-	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 // checkParser checks that parse returns each key of valid for its texts, and an error that contains
@@ -31,7 +31,7 @@ func checkParser[T comparable](
 }
 
 func TestParseCount(t *testing.T) {
-	checkParser(t, apitypes.ParseCount, map[int64][]string{
+	checkParser(t, textvalue.ParseCount, map[int64][]string{
 		-3:            {"-3"},
 		10:            {"10", "010", "+10", " 10\r", "10.0"},
 		1500:          {"1.5k", "1_500", "1 500", "1.5e3"},
@@ -46,7 +46,7 @@ func TestParseCount(t *testing.T) {
 }
 
 func TestParseSize(t *testing.T) {
-	checkParser(t, apitypes.ParseSize, map[uint64][]string{
+	checkParser(t, textvalue.ParseSize, map[uint64][]string{
 		0:             {"0", "0B", "0GB"},
 		1126:          {"1126", "1126B", "1126 bytes", "1.1KiB"},
 		512_000_000:   {"512M", "512m", "512MB", "512 mb", "5.12e+08"},
@@ -60,7 +60,7 @@ func TestParseSize(t *testing.T) {
 }
 
 func TestParseBool(t *testing.T) {
-	checkParser(t, apitypes.ParseBool, map[bool][]string{
+	checkParser(t, textvalue.ParseBool, map[bool][]string{
 		true:  {"true", "True", "T", "1", "YES", "y", "on", "true\r"},
 		false: {"false", "FALSE", "f", "0", "No", "n", " off"},
 	}, map[string][]string{"true or false": {"", "2", "perhaps"}})

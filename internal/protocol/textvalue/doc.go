@@ -1,0 +1,3 @@
+// Package textvalue parses the durations, sizes, counts and booleans that users write in flags,
+// settings, access rules and HTTP parameters.
+package textvalue
