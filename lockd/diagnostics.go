@@ -109,7 +109,7 @@ func (n *node) diagnose(ctx context.Context) (*Diagnostics, error) {
 		report.CertificateFrom, report.CertificateUntil = cert.NotBefore, cert.NotAfter
 	}
 	if report.Joined {
-		report.Budgets = n.budget.All(n.clients)
+		report.Budgets = n.budgets()
 	}
 	checker := peers.Checker{Self: n.peerID, Directory: n.directory, Dial: n.config.Dial, Gossip: n.gossip}
 	var members raft.Config

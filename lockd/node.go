@@ -378,7 +378,7 @@ func (n *node) createComponents(result *bootstrap.Result) (err error) {
 		CheckGrowth:         n.checkGrowth,
 		CheckNode:           n.checkNode,
 		Access:              n.rulesFunc(),
-		Budgets:             n.budgets,
+		Budgets:             n.reportBudgets,
 		UpgradeBlockers:     func() []string { return n.cluster.UpgradeBlockers() },
 		IncompatibleMembers: func() []string { return n.cluster.IncompatibleMembers() },
 		Limits:              n.config.limits(host.MaxOpenFiles()),
@@ -412,14 +412,6 @@ func (n *node) applyDelay() time.Duration {
 }
 
 func (n *node) isLeader() bool { return n.role.Current().Role == raft.Leader }
-
-// checkGrowth returns an error if the memory or disk budget has no capacity for command.
-func (n *node) checkGrowth(command []byte) error {
-	if !n.isLeader() {
-		return nil // only the leader enforces the budgets
-	}
-	return cmp.Or(n.budget.CheckGrowth(command), n.disk.CheckGrowth())
-}
 
 func newEntry(a replica.Applied) Entry {
 	e := Entry{Index: uint64(a.Index), Term: uint64(a.Term), Command: a.Data, Token: a.Table.Counter()}

@@ -12,6 +12,7 @@ import (
 	"github.com/lockd/lockd/internal/frontend/admin"
 	"github.com/lockd/lockd/internal/observability/metrics"
 	"github.com/lockd/lockd/internal/platform/diskspace"
+	"github.com/lockd/lockd/internal/replication/budget"
 	"github.com/lockd/lockd/raft"
 )
 
@@ -91,7 +92,7 @@ func (n *node) serve(ctx, nodeCtx, serveCtx context.Context, tasks *taskGroup, s
 	})
 	tasks.start(serveCtx, "disk monitor", func(ctx context.Context) error { return n.disk.Run(ctx, n.raft.Node) })
 	tasks.start(serveCtx, "budget monitor",
-		func(ctx context.Context) error { return n.budget.Watch(ctx, n.clients, n.log) })
+		func(ctx context.Context) error { return budget.Watch(ctx, n.budgets, n.log) })
 	tasks.start(serveCtx, "role monitor", n.monitorRole)
 	tasks.start(serveCtx, "leader monitor", n.cluster.LogLeaderLoss)
 	tasks.start(serveCtx, "removal monitor", func(ctx context.Context) error {
@@ -148,7 +149,7 @@ func (n *node) registerGauges() (stop func() error, err error) {
 		return s.Relayed, s.Missed
 	}
 	o.Budgets = func(observe func(name string, used, limit uint64)) {
-		for _, b := range n.budget.All(n.clients) {
+		for _, b := range n.budgets() {
 			observe(b.Name, b.Used, b.Limit)
 		}
 	}

@@ -194,7 +194,7 @@ func (n *node) status(ctx context.Context) (NodeStatus, error) {
 	if err := n.cluster.Removal(); err != nil {
 		s.Removed = err.Error()
 	}
-	s.HeldBackBy, s.Budgets = n.cluster.UpgradeBlockers(), n.budget.All(n.clients)
+	s.HeldBackBy, s.Budgets = n.cluster.UpgradeBlockers(), n.budgets()
 	n.state.View(func(t *locktable.Table) {
 		incarnation, embargo := t.Incarnation()
 		s.GrantsIn = max(embargo-t.Clock(), 0).Milliseconds()

@@ -2,10 +2,8 @@ package lockd
 
 import (
 	"cmp"
-	"context"
 
 	"github.com/lockd/lockd/internal/platform/diskspace"
-	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/replication/budget"
 	"github.com/lockd/lockd/internal/storage/checkpoint"
 )
@@ -22,9 +20,4 @@ func (c *Config) volumeLimits() checkpoint.VolumeLimits { return checkpoint.Limi
 func (c *Config) maxState() uint64 {
 	volume, _ := diskspace.Total(c.DataDir) // 0 if it is unavailable
 	return cmp.Or(c.MaxState, budget.DefaultFor(volume, c.MinFree))
-}
-
-// budgets returns the budgets for a status response.
-func (n *node) budgets(ctx context.Context) []wire.Budget {
-	return append(n.budget.Report(ctx, n.clients), n.disk.Exhausted()...)
 }

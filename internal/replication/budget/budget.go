@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/lockd/lockd/internal/frontend/server"
 	"github.com/lockd/lockd/internal/platform/host"
 	"github.com/lockd/lockd/internal/storage/checkpoint"
 	"github.com/lockd/lockd/lockd/locktable"
@@ -89,29 +88,17 @@ func (s *State) SetUsed(size uint64) { s.used.Store(size) }
 // Refresh reads the current size of the state from the lock table.
 func (s *State) Refresh() { s.view(func(t *locktable.Table) { s.SetUsed(uint64(t.Size())) }) }
 
-// All returns the budgets of the node's state and of its client server.
-func (s *State) All(srv *server.Server) []Budget {
-	usage := srv.Usage()
-	toBudget := func(name string, b server.ResourceUsage) Budget {
-		return Budget{Name: name, Used: b.Used, Limit: b.Limit}
-	}
-	return []Budget{
-		{Name: "state", Used: s.used.Load(), Limit: s.limit},
-		toBudget("connections", usage.Connections),
-		toBudget("handshakes", usage.Handshakes),
-		toBudget("buffers", usage.Buffers),
-		toBudget("commands", usage.Commands),
-		toBudget("keepalives", usage.KeepAlives),
-	}
-}
+// Budget returns the current size of the state and its limit.
+func (s *State) Budget() Budget { return Budget{Name: "state", Used: s.used.Load(), Limit: s.limit} }
 
-// Watch logs a warning when a budget becomes nearly full. It runs until ctx is done.
-func (s *State) Watch(ctx context.Context, srv *server.Server, log *slog.Logger) error {
+// Watch calls budgets periodically, and logs a warning when a budget becomes nearly full. It runs
+// until ctx is done.
+func Watch(ctx context.Context, budgets func() []Budget, log *slog.Logger) error {
 	ticker := time.NewTicker(checkInterval)
 	defer ticker.Stop()
 	warned := make(map[string]bool)
 	for {
-		warnNearlyFull(log, s.All(srv), warned)
+		warnNearlyFull(log, budgets(), warned)
 		select {
 		case <-ctx.Done():
 			return nil

@@ -4,15 +4,14 @@ import (
 	"context"
 	"time"
 
-	"github.com/lockd/lockd/internal/frontend/server"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
 const (
-	// maxConsumers is the number of top consumers of each kind (session, host and name prefix) that
+	// MaxConsumers is the number of top consumers of each kind (session, host and name prefix) that
 	// are reported for a budget.
-	maxConsumers = 3
+	MaxConsumers = 3
 	// scanBatch is the number of records read at a time. Applying entries is blocked during a
 	// batch, for a fraction of a millisecond.
 	scanBatch = 1000
@@ -22,22 +21,10 @@ const (
 	scanIdleFactor = 20
 )
 
-// Report returns the node's budgets, including the top consumers of state and of connections.
-func (s *State) Report(ctx context.Context, srv *server.Server) (budgets []wire.Budget) {
-	for _, b := range s.All(srv) {
-		budget := wire.Budget{Name: b.Name, Used: b.Used, Limit: b.Limit}
-		switch b.Name {
-		case "state":
-			budget.Consumers = s.consumers.top(ctx, s.view)
-		case "connections":
-			hosts, connections := srv.TopHosts(maxConsumers)
-			for i, h := range hosts {
-				budget.Consumers = append(budget.Consumers, wire.BudgetConsumer{Used: uint64(connections[i]), Host: h})
-			}
-		}
-		budgets = append(budgets, budget)
-	}
-	return budgets
+// TopConsumers returns the largest sessions, then hosts, then name prefixes, as of the last
+// complete scan of the state. It blocks for at most one second.
+func (s *State) TopConsumers(ctx context.Context) []wire.BudgetConsumer {
+	return s.consumers.top(ctx, s.view)
 }
 
 // consumerScanner finds the top consumers of the state. Scanning a large state takes a fraction of
@@ -52,8 +39,8 @@ type consumerScanner struct {
 	expires      time.Time // the time at which the cached result becomes stale
 }
 
-// top returns the largest sessions, then hosts, then name prefixes, as of the last complete scan.
-// It blocks for at most scanTimeout.
+// top continues the scan for at most scanTimeout, unless the cached result is still fresh. It
+// returns the result of the last complete scan.
 func (c *consumerScanner) top(ctx context.Context, view func(func(*locktable.Table))) []wire.BudgetConsumer {
 	ctx, cancel := context.WithTimeout(ctx, scanTimeout)
 	defer cancel()
@@ -95,20 +82,20 @@ func hostOf(metadata []byte) string {
 // topConsumers returns the top consumers found by a scan. The totals per host reveal clients with
 // many small sessions, and leases whose sessions have ended.
 func topConsumers(view func(func(*locktable.Table)), u *locktable.Usage) (consumers []wire.BudgetConsumer) {
-	refs, bytes := u.Sessions(10 * maxConsumers) // some sessions may have ended since the scan
+	refs, bytes := u.Sessions(10 * MaxConsumers) // some sessions may have ended since the scan
 	view(func(t *locktable.Table) {
 		for i, ref := range refs {
-			if _, metadata, ok := t.Session(ref); ok && len(consumers) < maxConsumers {
+			if _, metadata, ok := t.Session(ref); ok && len(consumers) < MaxConsumers {
 				consumer := wire.BudgetConsumer{Used: uint64(bytes[i]), Session: ref.PublicRef(), Metadata: metadata}
 				consumers = append(consumers, consumer)
 			}
 		}
 	})
-	hosts, bytes := u.Hosts(maxConsumers)
+	hosts, bytes := u.Hosts(MaxConsumers)
 	for i, host := range hosts {
 		consumers = append(consumers, wire.BudgetConsumer{Used: uint64(bytes[i]), Host: host})
 	}
-	prefixes, bytes := u.Prefixes(maxConsumers)
+	prefixes, bytes := u.Prefixes(MaxConsumers)
 	for i, prefix := range prefixes {
 		consumers = append(consumers, wire.BudgetConsumer{Used: uint64(bytes[i]), Prefix: prefix})
 	}

@@ -3,7 +3,6 @@ package budget
 import (
 	"fmt"
 
-	"github.com/lockd/lockd/internal/frontend/server"
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
@@ -40,10 +39,9 @@ func (s *State) CheckGrowth(command []byte) error {
 			return nil
 		}
 	}
-	return server.StateFullError(
-		fmt.Sprintf("locks, sessions and waiters use %d MiB of memory; the limit is %d MiB (--max-state). %s"+
-			"Release unused locks. Run \"lockd status NODE\" to see the top consumers "+
-			"and \"lockd ls\" to list locks", used>>20, s.limit>>20, reserveNote))
+	return fmt.Errorf("locks, sessions and waiters use %d MiB of memory; the limit is %d MiB (--max-state). %s"+
+		"Release unused locks. Run \"lockd status NODE\" to see the top consumers "+
+		"and \"lockd ls\" to list locks", used>>20, s.limit>>20, reserveNote)
 }
 
 // classify reports whether a command is from a large session, and whether the state that it adds

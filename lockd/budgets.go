@@ -1,0 +1,55 @@
+package lockd
+
+import (
+	"context"
+
+	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/replication/budget"
+)
+
+// checkGrowth returns an error if the memory or disk budget has no capacity for command.
+func (n *node) checkGrowth(command []byte) error {
+	if !n.isLeader() {
+		return nil // only the leader enforces the budgets
+	}
+	if err := n.budget.CheckGrowth(command); err != nil {
+		return server.StateFullError(err.Error())
+	}
+	return n.disk.CheckGrowth()
+}
+
+// budgets returns the budgets of the node's state and of its client port.
+func (n *node) budgets() []Budget {
+	usage := n.clients.Usage()
+	toBudget := func(name string, u server.ResourceUsage) Budget {
+		return Budget{Name: name, Used: u.Used, Limit: u.Limit}
+	}
+	return []Budget{
+		n.budget.Budget(),
+		toBudget("connections", usage.Connections),
+		toBudget("handshakes", usage.Handshakes),
+		toBudget("buffers", usage.Buffers),
+		toBudget("commands", usage.Commands),
+		toBudget("keepalives", usage.KeepAlives),
+	}
+}
+
+// reportBudgets returns the budgets for a status response, including the top consumers of state and
+// of connections.
+func (n *node) reportBudgets(ctx context.Context) (reports []wire.Budget) {
+	for _, b := range n.budgets() {
+		report := wire.Budget{Name: b.Name, Used: b.Used, Limit: b.Limit}
+		switch b.Name {
+		case "state":
+			report.Consumers = n.budget.TopConsumers(ctx)
+		case "connections":
+			hosts, connections := n.clients.TopHosts(budget.MaxConsumers)
+			for i, h := range hosts {
+				report.Consumers = append(report.Consumers, wire.BudgetConsumer{Used: uint64(connections[i]), Host: h})
+			}
+		}
+		reports = append(reports, report)
+	}
+	return append(reports, n.disk.Exhausted()...)
+}
