@@ -149,12 +149,12 @@ func (a *API) acquire(req *request) (*response, error) {
 		return nil, err
 	}
 	if params.Wait > 0 {
-		if !a.waitLimiter.tryAcquire(req.gateway) {
+		if !a.waitLimiter.tryAcquire(req.client) {
 			return nil, overloadedError(
 				fmt.Sprintf("too many waiting requests on this node (maximum %d, half of that per caller)", MaxWaits),
 			)
 		}
-		defer a.waitLimiter.release(req.gateway)
+		defer a.waitLimiter.release(req.client)
 	}
 	host := req.host[:min(len(req.host), maxHostLen)]
 	principal := impersonate.Principal{
@@ -195,9 +195,9 @@ type grant struct {
 
 // acquireNew acquires a lease without first checking for an existing one with the same ID.
 func (req *request) acquireNew(ctx context.Context, params *acquireParams, extra ...client.Option) (*grant, error) {
-	acquire, options := req.gateway.TryLeaseAll, append(params.options(), extra...)
+	acquire, options := req.client.TryLeaseAll, append(params.options(), extra...)
 	if params.Wait > 0 {
-		acquire, options = req.gateway.AcquireLeaseAll, append(options, client.MaxWait(time.Duration(params.Wait)))
+		acquire, options = req.client.AcquireLeaseAll, append(options, client.MaxWait(time.Duration(params.Wait)))
 	}
 	l, err := acquire(ctx, params.Names, params.ttl, options...)
 	if err != nil {
@@ -245,7 +245,7 @@ func (req *request) explainFailure(ctx context.Context, params *acquireParams, e
 	}
 	p := *toProblem(err)
 	for _, name := range params.Names {
-		w, err := req.gateway.Explain(ctx, name, params.options()...)
+		w, err := req.client.Explain(ctx, name, params.options()...)
 		if err != nil {
 			continue
 		}
@@ -288,7 +288,7 @@ func (a *API) breakHold(req *request) (*response, error) {
 		Grace:  time.Duration(*params.Grace),
 		Now:    params.Now,
 	}
-	if err := req.gateway.Break(ctx, req.name, params.Token, opts); err != nil {
+	if err := req.client.Break(ctx, req.name, params.Token, opts); err != nil {
 		return nil, err
 	}
 	message := fmt.Sprintf("requested that the holder with token %d release %q", params.Token, req.name)

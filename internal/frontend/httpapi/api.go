@@ -77,7 +77,7 @@ type Options struct {
 // API is the HTTP handler for all paths under [Prefix].
 type API struct {
 	opts         Options
-	gateways     gatewayPool
+	clients      clientPool
 	waitLimiter  *limiter
 	watchLimiter *limiter
 
@@ -90,7 +90,7 @@ func New(opts Options) *API {
 		opts.TracerProvider = noop.TracerProvider{}
 	}
 	a := &API{opts: opts, waitLimiter: newLimiter(MaxWaits), watchLimiter: newLimiter(MaxWatches)}
-	a.gateways.init(&a.opts)
+	a.clients.init(&a.opts)
 	return a
 }
 
@@ -130,7 +130,7 @@ func (a *API) serve(w http.ResponseWriter, r *http.Request, name string, route *
 	rc := http.NewResponseController(w)
 	err := a.authenticate(req)
 	if err == nil {
-		defer a.gateways.release(req.gateway)
+		defer a.clients.release(req.client)
 		var resp *response
 		resp, err = route.handler(a, req)
 		if err == nil {
@@ -152,7 +152,7 @@ func (a *API) serve(w http.ResponseWriter, r *http.Request, name string, route *
 	writeProblem(w, toProblem(err))
 }
 
-// authenticate identifies the caller and sets req.gateway. If it succeeds, the gateway must be
+// authenticate identifies the caller and sets req.client. If it succeeds, the client must be
 // released.
 func (a *API) authenticate(req *request) (err error) {
 	c := caller{host: hostOf(req.httpReq.RemoteAddr)}
@@ -171,7 +171,7 @@ func (a *API) authenticate(req *request) (err error) {
 		c.credential, _ = httpinput.Credential(req.httpReq.Header)
 	}
 	req.host = c.host
-	req.gateway, err = a.gateways.get(req.httpReq.Context(), c, names)
+	req.client, err = a.clients.get(req.httpReq.Context(), c, names)
 	req.traceCtx = propagation.TraceContext{}.Extract(req.httpReq.Context(),
 		propagation.HeaderCarrier(req.httpReq.Header))
 	return err
@@ -184,7 +184,7 @@ func (a *API) Run(ctx context.Context) error {
 	for {
 		select {
 		case <-ticker.C:
-			a.gateways.closeIdle(ctx)
+			a.clients.closeIdle(ctx)
 		case <-ctx.Done():
 			a.Close(ctx)
 			return nil
@@ -194,7 +194,7 @@ func (a *API) Run(ctx context.Context) error {
 
 // Close cancels the requests that are waiting for locks, and rejects further requests. It blocks
 // until the sessions of the in-process clients are closed or ctx is done.
-func (a *API) Close(ctx context.Context) { a.gateways.close(ctx) }
+func (a *API) Close(ctx context.Context) { a.clients.close(ctx) }
 
 func hostOf(address string) string {
 	host, _, err := net.SplitHostPort(address)

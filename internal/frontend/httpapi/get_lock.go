@@ -39,11 +39,11 @@ func (a *API) getLock(req *request) (*response, error) {
 // readLock reads the lock that the request refers to.
 func (req *request) readLock(ctx context.Context, stale bool) (lockResponse, error) {
 	readOptions := []client.ReadOption{client.Limit(maxEntriesPerLock), client.WithLiveness()}
-	explain := req.gateway.Explain
+	explain := req.client.Explain
 	if stale {
-		readOptions, explain = append(readOptions, client.Stale()), req.gateway.ExplainStale
+		readOptions, explain = append(readOptions, client.Stale()), req.client.ExplainStale
 	}
-	info, err := req.gateway.Get(ctx, req.name, readOptions...)
+	info, err := req.client.Get(ctx, req.name, readOptions...)
 	if errors.Is(err, client.ErrNotFound) {
 		info, err = client.LockInfo{Name: req.name}, nil // an unused name is reported as a free lock
 	}

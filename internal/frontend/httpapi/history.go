@@ -23,7 +23,7 @@ func (a *API) getHistory(req *request) (*response, error) {
 			return relay(ctx, req.identity, node, frame)
 		})
 	}
-	h, err := req.gateway.QueryHistory(ctx, q)
+	h, err := req.client.QueryHistory(ctx, q)
 	if err != nil {
 		return nil, err
 	}

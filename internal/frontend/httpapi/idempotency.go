@@ -76,7 +76,7 @@ func (a *API) acquireIdempotent(ctx context.Context, req *request, params *acqui
 
 // acquireInSession requests the lease in a new session, and closes the session even if ctx is done.
 func (a *API) acquireInSession(ctx context.Context, req *request, params *acquireParams) (*grant, error) {
-	s, err := req.gateway.NewSession(ctx, client.SessionConfig{})
+	s, err := req.client.NewSession(ctx, client.SessionConfig{})
 	if err != nil {
 		return nil, err
 	}
@@ -155,7 +155,7 @@ func (a *API) findLease(ctx context.Context, req *request, params *acquireParams
 		if err != nil {
 			return nil, err
 		}
-		l := req.gateway.Lease(client.LeaseRef{Name: req.name, ID: params.id, Token: found.Token})
+		l := req.client.Lease(client.LeaseRef{Name: req.name, ID: params.id, Token: found.Token})
 		if err := l.Renew(ctx, params.ttl); errors.Is(err, client.ErrNotHeld) {
 			continue // the lease ended after the lookup
 		} else if err != nil {

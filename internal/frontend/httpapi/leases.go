@@ -29,7 +29,7 @@ func (req *request) lease(param string) (*client.Lease, error) {
 	if err != nil {
 		return nil, invalidRequest("invalid lease reference: use the url that was returned with the lease")
 	}
-	return req.gateway.Lease(ref), nil
+	return req.client.Lease(ref), nil
 }
 
 func (a *API) renew(req *request) (*response, error) {

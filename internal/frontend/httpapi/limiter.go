@@ -9,29 +9,31 @@ type limiter struct {
 
 	mu        sync.Mutex // guards the fields below
 	total     int
-	perCaller map[*gateway]int
+	perCaller map[*callerClient]int
 }
 
-func newLimiter(limit int) *limiter { return &limiter{limit: limit, perCaller: make(map[*gateway]int)} }
+func newLimiter(limit int) *limiter {
+	return &limiter{limit: limit, perCaller: make(map[*callerClient]int)}
+}
 
 // tryAcquire counts a new request of a caller, and reports whether it is within the limits. If it
 // is, call release when the request is complete.
-func (l *limiter) tryAcquire(g *gateway) bool {
+func (l *limiter) tryAcquire(cc *callerClient) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.total == l.limit || l.perCaller[g] == l.limit/2 {
+	if l.total == l.limit || l.perCaller[cc] == l.limit/2 {
 		return false
 	}
 	l.total++
-	l.perCaller[g]++
+	l.perCaller[cc]++
 	return true
 }
 
-func (l *limiter) release(g *gateway) {
+func (l *limiter) release(cc *callerClient) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.total--
-	if l.perCaller[g]--; l.perCaller[g] == 0 {
-		delete(l.perCaller, g)
+	if l.perCaller[cc]--; l.perCaller[cc] == 0 {
+		delete(l.perCaller, cc)
 	}
 }

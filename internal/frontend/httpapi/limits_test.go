@@ -75,9 +75,9 @@ func TestStopFailsWaitingRequests(t *testing.T) {
 	}
 }
 
-// TestIdleGatewaysAreEvicted checks that the API keeps serving new callers after its cache of
-// gateways is full.
-func TestIdleGatewaysAreEvicted(t *testing.T) {
+// TestIdleClientsAreEvicted checks that the API keeps serving new callers after its cache of
+// clients is full.
+func TestIdleClientsAreEvicted(t *testing.T) {
 	t.Parallel()
 	rules := filepath.Join(t.TempDir(), "access.yaml")
 	var text strings.Builder

@@ -44,7 +44,7 @@ func (a *API) listLocks(req *request) (*response, error) {
 	ctx, cancel := req.timeoutContext()
 	defer cancel()
 	var last string
-	for s, err := range req.gateway.List(ctx, p.Get("prefix"), append(options, filters...)...) {
+	for s, err := range req.client.List(ctx, p.Get("prefix"), append(options, filters...)...) {
 		if err != nil {
 			return nil, err
 		}

@@ -19,7 +19,7 @@ func (a *API) getTop(req *request) (*response, error) {
 	}
 	ctx, cancel := req.timeoutContext()
 	defer cancel()
-	t, err := req.gateway.Top(ctx, limit)
+	t, err := req.client.Top(ctx, limit)
 	if err != nil {
 		return nil, err
 	}
@@ -46,7 +46,7 @@ func (a *API) checkTokens(req *request) (*response, error) {
 	}
 	ctx, cancel := req.timeoutContext()
 	defer cancel()
-	checks, err := req.gateway.CheckTokens(ctx, tokens)
+	checks, err := req.client.CheckTokens(ctx, tokens)
 	if err != nil {
 		return nil, err
 	}

@@ -23,7 +23,7 @@ type request struct {
 	traceCtx  context.Context //nolint:containedctx // request-scoped, as in http.Request
 	host      string          // the caller's host
 	identity  *access.Identity
-	gateway   *gateway
+	client    *callerClient
 
 	strictness   httpinput.Strictness
 	hasPathParam bool // name is from the path

@@ -20,7 +20,7 @@ func (a *API) listSessions(req *request) (*response, error) {
 		// Next is the "after" parameter for the next page. It is 0 on the last page.
 		Next uint64 `json:"next,omitempty"`
 	}{Sessions: []apitypes.Session{}}
-	for s, err := range req.gateway.Sessions(ctx, options...) {
+	for s, err := range req.client.Sessions(ctx, options...) {
 		if err != nil {
 			return nil, err
 		}
@@ -46,7 +46,7 @@ func (a *API) getSession(req *request) (*response, error) {
 	}
 	ctx, cancel := req.timeoutContext()
 	defer cancel()
-	s, err := req.gateway.SessionInfo(ctx, client.SessionID(id), options...)
+	s, err := req.client.SessionInfo(ctx, client.SessionID(id), options...)
 	if err != nil {
 		return nil, err
 	}

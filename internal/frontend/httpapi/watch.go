@@ -58,12 +58,12 @@ func (a *API) watch(req *request) (*response, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !a.watchLimiter.tryAcquire(req.gateway) {
+	if !a.watchLimiter.tryAcquire(req.client) {
 		return nil, overloadedError(
 			fmt.Sprintf("too many watches on this node (maximum %d, half of that per caller)", MaxWatches),
 		)
 	}
-	defer a.watchLimiter.release(req.gateway)
+	defer a.watchLimiter.release(req.client)
 	ctx, cancel := context.WithCancel(req.traceCtx)
 	events := make(chan watchItem)
 	go func() {
@@ -104,7 +104,7 @@ func (req *request) runWatch(ctx context.Context, name string, options []client.
 	options = append(options, client.OnStartRevision(func(r client.Revision) {
 		send(watchItem{event: client.Event{Revision: r}})
 	}))
-	for e, err := range req.gateway.Watch(ctx, name, options...) {
+	for e, err := range req.client.Watch(ctx, name, options...) {
 		if !send(watchItem{e, err}) {
 			return
 		}

@@ -16,7 +16,7 @@ import (
 // localEndpoint is the placeholder address with which in-process clients dial the local node.
 const localEndpoint = "this-node:0"
 
-// caller identifies the sender of a request. Requests from equal callers share a gateway.
+// caller identifies the sender of a request. Requests from equal callers share a client.
 type caller struct {
 	host       string
 	credential string
@@ -28,29 +28,29 @@ type caller struct {
 func (c caller) Network() string { return "http" }
 func (c caller) String() string  { return c.host }
 
-// gateway is an in-process client that sends requests on behalf of one caller.
-type gateway struct {
+// callerClient is an in-process client that sends requests on behalf of one caller.
+type callerClient struct {
 	*client.Client
 	caller    caller
-	refs      int       // requests in flight; guarded by gatewayPool.mu
-	idleSince time.Time // time at which refs reached 0; guarded by gatewayPool.mu
+	refs      int       // requests in flight; guarded by clientPool.mu
+	idleSince time.Time // time at which refs reached 0; guarded by clientPool.mu
 }
 
-// gatewayPool caches one gateway per caller. It is safe for concurrent use.
-type gatewayPool struct {
+// clientPool caches one client per caller. It is safe for concurrent use.
+type clientPool struct {
 	opts       *Options
 	closeGroup sync.WaitGroup
 
 	mu       sync.Mutex // guards the fields below
-	byCaller map[caller]*gateway
+	byCaller map[caller]*callerClient
 	closed   bool
 }
 
-func (p *gatewayPool) init(opts *Options) { p.opts, p.byCaller = opts, make(map[caller]*gateway) }
+func (p *clientPool) init(opts *Options) { p.opts, p.byCaller = opts, make(map[caller]*callerClient) }
 
-// get returns the caller's gateway, creating it if necessary. The certNames are the names in the
+// get returns the caller's client, creating it if necessary. The certNames are the names in the
 // caller's certificate. Call release when the request is complete.
-func (p *gatewayPool) get(ctx context.Context, c caller, certNames []string) (*gateway, error) {
+func (p *clientPool) get(ctx context.Context, c caller, certNames []string) (*callerClient, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
@@ -60,8 +60,8 @@ func (p *gatewayPool) get(ctx context.Context, c caller, certNames []string) (*g
 			Detail: errShuttingDown.Error(),
 		}
 	}
-	g := p.byCaller[c]
-	if g == nil {
+	cc := p.byCaller[c]
+	if cc == nil {
 		if len(p.byCaller) >= maxCallers && !p.evictOldest(ctx) {
 			return nil, overloadedError(fmt.Sprintf("too many callers on this node (maximum %d)", maxCallers))
 		}
@@ -79,20 +79,20 @@ func (p *gatewayPool) get(ctx context.Context, c caller, certNames []string) (*g
 		if err != nil {
 			return nil, err
 		}
-		g = &gateway{Client: cl, caller: c}
-		p.byCaller[c] = g
+		cc = &callerClient{Client: cl, caller: c}
+		p.byCaller[c] = cc
 	}
-	g.refs++
-	return g, nil
+	cc.refs++
+	return cc, nil
 }
 
-// evictOldest removes the gateway that has been idle the longest, and reports whether any was idle.
+// evictOldest removes the client that has been idle the longest, and reports whether any was idle.
 // p.mu must be held.
-func (p *gatewayPool) evictOldest(ctx context.Context) bool {
-	var oldest *gateway
-	for _, g := range p.byCaller {
-		if g.refs == 0 && (oldest == nil || g.idleSince.Before(oldest.idleSince)) {
-			oldest = g
+func (p *clientPool) evictOldest(ctx context.Context) bool {
+	var oldest *callerClient
+	for _, cc := range p.byCaller {
+		if cc.refs == 0 && (oldest == nil || cc.idleSince.Before(oldest.idleSince)) {
+			oldest = cc
 		}
 	}
 	if oldest != nil {
@@ -101,15 +101,15 @@ func (p *gatewayPool) evictOldest(ctx context.Context) bool {
 	return oldest != nil
 }
 
-// remove deletes a gateway from the pool and closes it in the background. p.mu must be held.
-func (p *gatewayPool) remove(ctx context.Context, g *gateway) {
-	delete(p.byCaller, g.caller)
-	p.closeGroup.Go(func() { g.shutdown(ctx) })
+// remove deletes a client from the pool and closes it in the background. p.mu must be held.
+func (p *clientPool) remove(ctx context.Context, cc *callerClient) {
+	delete(p.byCaller, cc.caller)
+	p.closeGroup.Go(func() { cc.shutdown(ctx) })
 }
 
 // dial connects to the local node. It rejects other addresses, because other nodes cannot verify
 // the caller's identity.
-func (p *gatewayPool) dial(ctx context.Context, address string, c caller, certNames []string) (net.Conn, error) {
+func (p *clientPool) dial(ctx context.Context, address string, c caller, certNames []string) (net.Conn, error) {
 	if address != localEndpoint && address != p.opts.Address() {
 		return nil, &net.OpError{
 			Op:  "dial",
@@ -120,31 +120,31 @@ func (p *gatewayPool) dial(ctx context.Context, address string, c caller, certNa
 	return p.opts.Connect(ctx, c, certNames)
 }
 
-func (p *gatewayPool) release(g *gateway) {
+func (p *clientPool) release(cc *callerClient) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if g.refs--; g.refs == 0 {
-		g.idleSince = time.Now()
+	if cc.refs--; cc.refs == 0 {
+		cc.idleSince = time.Now()
 	}
 }
 
-// closeIdle closes the gateways that have been unused for at least idleTimeout.
-func (p *gatewayPool) closeIdle(ctx context.Context) {
+// closeIdle closes the clients that have been unused for at least idleTimeout.
+func (p *clientPool) closeIdle(ctx context.Context) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, g := range p.byCaller {
-		if g.refs == 0 && time.Since(g.idleSince) >= idleTimeout {
-			p.remove(ctx, g)
+	for _, cc := range p.byCaller {
+		if cc.refs == 0 && time.Since(cc.idleSince) >= idleTimeout {
+			p.remove(ctx, cc)
 		}
 	}
 }
 
-// close closes all gateways, including those in use.
-func (p *gatewayPool) close(ctx context.Context) {
+// close closes all clients, including those in use.
+func (p *clientPool) close(ctx context.Context) {
 	p.mu.Lock()
 	p.closed = true
-	for _, g := range p.byCaller {
-		p.remove(ctx, g)
+	for _, cc := range p.byCaller {
+		p.remove(ctx, cc)
 	}
 	p.mu.Unlock()
 	p.closeGroup.Wait()
@@ -152,8 +152,8 @@ func (p *gatewayPool) close(ctx context.Context) {
 
 // shutdown closes the client and the session that it used to request leases. The leases remain
 // valid.
-func (g *gateway) shutdown(ctx context.Context) {
+func (cc *callerClient) shutdown(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	_ = g.Close(ctx) // if this fails, the session expires
+	_ = cc.Close(ctx) // if this fails, the session expires
 }
