@@ -7,8 +7,6 @@ import (
 	"slices"
 	"sync"
 	"time"
-	"unicode"
-	"unicode/utf8"
 
 	"go.opentelemetry.io/otel/trace"
 
@@ -139,21 +137,19 @@ func tooLongError(field string, n, limit int) error {
 	return fmt.Errorf("%w: %s is too long (%d bytes, maximum %d)", ErrInvalid, field, n, limit)
 }
 
+// validateName returns an error that wraps ErrInvalid if name is not a valid lock name.
 func validateName(name string) error {
+	err := locktypes.ValidateName(name)
 	switch {
+	case err == nil:
+		return nil
 	case name == "":
 		return fmt.Errorf("%w: name is empty", ErrInvalid)
 	case len(name) > locktypes.MaxNameLen:
 		return tooLongError("name", len(name), locktypes.MaxNameLen)
-	case !utf8.ValidString(name):
-		return fmt.Errorf("%w: name %q is not valid UTF-8", ErrInvalid, name)
+	default:
+		return fmt.Errorf("%w: name %s", ErrInvalid, err.Error())
 	}
-	for _, r := range name {
-		if unicode.IsControl(r) {
-			return fmt.Errorf("%w: name %q contains a control character", ErrInvalid, name)
-		}
-	}
-	return nil
 }
 
 // acquireWithOwner sends the request with the given owner ID and waits for its outcome. The owner

@@ -5,10 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
-	"unicode"
-	"unicode/utf8"
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
@@ -91,8 +88,7 @@ func (tx *Txn) entry(name string) (*entry, error) {
 }
 
 func validateName(name string) error {
-	if name == "" || len(name) > locktypes.MaxNameLen || !utf8.ValidString(name) ||
-		strings.ContainsFunc(name, unicode.IsControl) {
+	if locktypes.ValidateName(name) != nil {
 		return fmt.Errorf("%w: a lock name must be 1 to %d bytes of UTF-8 without control characters",
 			client.ErrInvalid, locktypes.MaxNameLen)
 	}

@@ -131,7 +131,7 @@ func (c *UpdateKeys) validate(uint64) error {
 }
 
 func (u *KeyUpdate) validate() error {
-	if err := validateName(u.Name); err != nil {
+	if err := locktypes.ValidateName(u.Name); err != nil {
 		return fmt.Errorf("name: %w", err)
 	}
 	writes := u.Action == KeyPut || u.Action == KeyRenew

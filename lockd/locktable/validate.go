@@ -4,10 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
-	"unicode"
 	"unicode/utf8"
 
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/session"
 )
 
@@ -136,7 +135,7 @@ func (c *Break) validate(uint64) error {
 	case c.Grace > MaxBreakGrace:
 		return fmt.Errorf("grace: %v exceeds the maximum of %v", c.Grace, MaxBreakGrace)
 	}
-	if err := validateName(c.Name); err != nil {
+	if err := locktypes.ValidateName(c.Name); err != nil {
 		return fmt.Errorf("name: %w", err)
 	}
 	if err := validateText("operator", c.By, MaxOperatorLen); err != nil {
@@ -156,7 +155,7 @@ func (c *SetSlots) validate(uint64) error {
 	if c.Limit > MaxSlots {
 		return fmt.Errorf("limit: %d exceeds the maximum of %d", c.Limit, MaxSlots)
 	}
-	if err := validateName(c.Name); err != nil {
+	if err := locktypes.ValidateName(c.Name); err != nil {
 		return fmt.Errorf("name: %w", err)
 	}
 	return nil
@@ -168,7 +167,7 @@ func validateNames(names []string) error {
 		return errors.New("names: at least one lock name is required")
 	}
 	for i, name := range names {
-		if err := validateName(name); err != nil {
+		if err := locktypes.ValidateName(name); err != nil {
 			return fmt.Errorf("names[%d]: %w", i, err)
 		}
 		if slices.Contains(names[:i], name) {
@@ -176,32 +175,6 @@ func validateNames(names []string) error {
 		}
 	}
 	return nil
-}
-
-// validateName checks that name is 1 to MaxNameLen bytes of UTF-8 without control characters.
-func validateName(name string) error {
-	switch {
-	case name == "":
-		return errors.New("must not be empty")
-	case len(name) > MaxNameLen:
-		return fmt.Errorf("%d bytes exceeds the maximum of %d", len(name), MaxNameLen)
-	case isPrintableASCII(name): // fast path
-		return nil
-	case !utf8.ValidString(name):
-		return fmt.Errorf("%q is not valid UTF-8", name)
-	case strings.ContainsFunc(name, unicode.IsControl):
-		return fmt.Errorf("%q contains a control character", name)
-	}
-	return nil
-}
-
-func isPrintableASCII(s string) bool {
-	for i := range len(s) {
-		if s[i] < ' ' || s[i] > '~' {
-			return false
-		}
-	}
-	return true
 }
 
 func validateLen(field string, n, maxLen int) error {

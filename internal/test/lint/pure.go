@@ -38,12 +38,13 @@ func PurePackages() []PurePackage {
 		{
 			Dir: "lockd/locktable",
 			Imports: []string{
-				"unicode",
 				"unicode/utf8",
 				"github.com/lockd/lockd/internal/protocol/locktypes",
 				"github.com/lockd/lockd/session",
 			},
 		},
+		// The lock table calls locktypes when it applies a command.
+		{Dir: "internal/protocol/locktypes", Imports: []string{"unicode", "unicode/utf8"}},
 		{Dir: "internal/clientcore", Imports: []string{"github.com/lockd/lockd/session"}},
 	}
 }

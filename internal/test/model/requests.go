@@ -139,6 +139,7 @@ func (m *Model) acquire(a *locktable.Acquire) locktable.Reply {
 	return m.storeReply(s, a.Seq, m.grant(m.newHold(s, a), leaseDuration(a.LeaseTTL)))
 }
 
+// validName does not call the lock table's rule, so that the model can detect a change to it.
 func validName(name string) bool {
 	return name != "" && len(name) <= locktable.MaxNameLen && utf8.ValidString(name) &&
 		!strings.ContainsFunc(name, unicode.IsControl)
