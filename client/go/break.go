@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/clientcore"
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
@@ -91,7 +92,7 @@ const (
 // free.
 func (c *Client) Break(ctx context.Context, name string, token uint64, opts BreakOptions) error {
 	if opts.By == "" {
-		opts.By = fitText(c.cfg.Identity, maxOperatorLen)
+		opts.By = locktypes.FitText(c.cfg.Identity, maxOperatorLen)
 	}
 	m := wire.Break{
 		Trace:     encodeTrace(ctx),

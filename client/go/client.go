@@ -10,6 +10,8 @@ import (
 	"os"
 	"slices"
 	"sync"
+
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 )
 
 // A Client is a handle to a lockd cluster. It connects on demand and fails over between nodes
@@ -51,7 +53,7 @@ func New(cfg Config) (*Client, error) {
 	if err != nil {
 		host = "" // the host name is only informational
 	}
-	host = fitText(host, maxHostLen)
+	host = locktypes.FitText(host, maxHostLen)
 	cfg.TTL = cmp.Or(cfg.TTL, DefaultTTL)
 	cfg.RequestTimeout = cmp.Or(cfg.RequestTimeout, DefaultRequestTimeout)
 	if cfg.Identity == "" {

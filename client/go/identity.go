@@ -70,9 +70,3 @@ func executableName() string {
 	}
 	return filepath.Base(path)
 }
-
-// fitText returns s as valid UTF-8 of at most limit bytes, as the protocol requires.
-func fitText(s string, limit int) string {
-	s = strings.ToValidUTF8(s, string(utf8.RuneError))
-	return strings.ToValidUTF8(s[:min(len(s), limit)], "")
-}

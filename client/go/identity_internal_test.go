@@ -1,9 +1,6 @@
 package client
 
-import (
-	"strings"
-	"testing"
-)
+import "testing"
 
 func TestMayBeContainer(t *testing.T) {
 	for _, test := range []struct {
@@ -21,16 +18,6 @@ func TestMayBeContainer(t *testing.T) {
 	} {
 		if got := mayBeContainer(test.goos, test.pid, test.namespace); got != test.want {
 			t.Errorf("mayBeContainer(%q, %d, %q) = %t, want %t", test.goos, test.pid, test.namespace, got, test.want)
-		}
-	}
-}
-
-func TestFitText(t *testing.T) {
-	for text, want := range map[string]string{
-		"abc": "abc", "abcdef": "abcde", strings.Repeat("é", 3): "éé", "a\xffb": "a\uFFFDb",
-	} {
-		if got := fitText(text, 5); got != want {
-			t.Errorf("fitText(%q, 5) = %q, want %q", text, got, want)
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/security/impersonate"
 )
@@ -28,7 +29,8 @@ func (c *Client) callerMetadata(ctx context.Context, identity string, trace wire
 }
 
 func encodeMetadata(m *wire.Metadata) []byte {
-	m.Identity, m.Program = fitText(m.Identity, maxIdentityLen), fitText(m.Program, maxProgramLen)
+	m.Identity = locktypes.FitText(m.Identity, maxIdentityLen)
+	m.Program = locktypes.FitText(m.Program, maxProgramLen)
 	b, err := m.Encode()
 	if err != nil {
 		return nil // metadata is informational, and its fields are already validated

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"strings"
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/security/impersonate"
 )
 
@@ -102,8 +102,11 @@ func (b *backend) commit(ctx context.Context, tx *Txn) error {
 		updates[i] = e.update
 	}
 	c := tx.caller
-	ctx = impersonate.NewContext(ctx,
-		impersonate.Principal{Identity: truncate(c.Identity), Host: truncate(c.Host), Program: string(c.Protocol)})
+	ctx = impersonate.NewContext(ctx, impersonate.Principal{
+		Identity: locktypes.FitText(c.Identity, maxCallerLen),
+		Host:     locktypes.FitText(c.Host, maxCallerLen),
+		Program:  string(c.Protocol),
+	})
 	token, err := b.client.UpdateKeys(ctx, updates...)
 	if e, ok := errors.AsType[*client.Error](err); ok && !e.Known && tx.hasChanges() {
 		return fmt.Errorf("%w: %w", ErrOutcomeUnknown, e.Err)
@@ -124,9 +127,4 @@ func (b *backend) commit(ctx context.Context, tx *Txn) error {
 		}
 	}
 	return nil
-}
-
-func truncate(s string) string {
-	s = strings.ToValidUTF8(s, "\uFFFD")
-	return strings.ToValidUTF8(s[:min(len(s), maxCallerLen)], "")
 }

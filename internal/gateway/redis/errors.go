@@ -124,14 +124,7 @@ func errorCode(err error) string {
 }
 
 // quote returns the start of a client's text in single quotes, safe for terminals and logs.
-func quote(text string) string { return "'" + escape(truncate(text)) + "'" }
-
-func truncate(text string) string {
-	if len(text) > maxQuoted {
-		return text[:maxQuoted] + "..."
-	}
-	return text
-}
+func quote(text string) string { return "'" + escape(resp.Truncate(text, maxQuoted)) + "'" }
 
 // escape replaces unprintable characters with escape sequences.
 func escape(text string) string {

@@ -86,7 +86,7 @@ func parseExpireConditions(args []string) (expireConditions, error) {
 		case "lt":
 			c.lt = true
 		default:
-			return c, redisError("ERR Unsupported option " + escape(truncate(arg)))
+			return c, redisError("ERR Unsupported option " + escape(resp.Truncate(arg, maxQuoted)))
 		}
 	}
 	switch {

@@ -34,3 +34,9 @@ func isPrintableASCII(s string) bool {
 	}
 	return true
 }
+
+// FitText returns s as valid UTF-8 of at most limit bytes, as the protocol requires of text fields.
+func FitText(s string, limit int) string {
+	s = strings.ToValidUTF8(s, string(utf8.RuneError))
+	return strings.ToValidUTF8(s[:min(len(s), limit)], "")
+}

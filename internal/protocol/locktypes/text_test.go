@@ -28,3 +28,13 @@ func TestValidateName(t *testing.T) {
 		}
 	}
 }
+
+func TestFitText(t *testing.T) {
+	for text, want := range map[string]string{
+		"abc": "abc", "abcdef": "abcde", strings.Repeat("é", 3): "éé", "a\xffb": "a\uFFFDb",
+	} {
+		if got := locktypes.FitText(text, 5); got != want {
+			t.Errorf("FitText(%q, 5) = %q, want %q", text, got, want)
+		}
+	}
+}

@@ -36,6 +36,15 @@ func NewStatus(text string) Value { return Value{Kind: Status, Str: text} }
 // NewError returns an Error. The text starts with the error code, as in "ERR syntax error".
 func NewError(text string) Value { return Value{Kind: Error, Str: text} }
 
+// Truncate shortens text for an error message. If text is longer than limit bytes, Truncate returns
+// the first limit bytes followed by "...". It may split a UTF-8 sequence.
+func Truncate(text string, limit int) string {
+	if len(text) > limit {
+		return text[:limit] + "..."
+	}
+	return text
+}
+
 // NewInteger returns an Integer.
 func NewInteger(n int64) Value { return Value{Kind: Integer, Int: n} }
 

@@ -55,7 +55,8 @@ func (r *run) execute(s *Script) (resp.Value, error) {
 	if !ok {
 		text = "ERR " + toString(raised)
 	}
-	return resp.Value{}, &Error{fmt.Sprintf("%s script: %s, on @%s:%d.", truncate(text), s.sha, chunkName, r.errorLine)}
+	text = resp.Truncate(text, maxErrorBytes)
+	return resp.Value{}, &Error{fmt.Sprintf("%s script: %s, on @%s:%d.", text, s.sha, chunkName, r.errorLine)}
 }
 
 // protect calls f with an empty interpreter state. It returns the value of the error that f raised,
