@@ -55,12 +55,12 @@ func (r *candidate) tallyVotes(c *Core) {
 	isGranted := func(id PeerID) bool { return slices.Contains(r.grantedBy, id) || ownVoteCounts && id == c.opt.ID }
 	notRejected := func(id PeerID) bool { return !slices.Contains(r.rejectedBy, id) }
 	switch {
-	case c.config().hasQuorum(isGranted) && r.isPreVote:
+	case c.config().HasQuorum(isGranted) && r.isPreVote:
 		r.startElection(c)
-	case c.config().hasQuorum(isGranted):
+	case c.config().HasQuorum(isGranted):
 		c.elections.Won[r.cause]++
 		c.become(newLeader(c))
-	case !c.config().hasQuorum(notRejected):
+	case !c.config().HasQuorum(notRejected):
 		next := max(r.expiresAt, c.now) + c.randDuration(c.opt.ElectionTimeout)
 		if r.isPreVote && r.cause == CauseMissedHeartbeats && !c.leaderTimedOut() {
 			// Retry soon, because the other voters may be about to notice the missed heartbeats

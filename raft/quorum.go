@@ -5,10 +5,10 @@ import (
 	"slices"
 )
 
-// hasQuorum reports whether the peers for which agrees returns true form a quorum. A quorum is a
+// HasQuorum reports whether the peers for which agrees returns true form a quorum. A quorum is a
 // majority of Voters and, in a joint configuration, also a majority of Outgoing (thesis, section
 // 4.3). A configuration without voters has no quorum.
-func (c Config) hasQuorum(agrees func(PeerID) bool) bool {
+func (c Config) HasQuorum(agrees func(PeerID) bool) bool {
 	return hasMajority(c.Voters, agrees) && (len(c.Outgoing) == 0 || hasMajority(c.Outgoing, agrees))
 }
 

@@ -44,8 +44,8 @@ func TestQuorumAgainstModel(t *testing.T) {
 		votes := rapid.SliceOfN(rapid.Bool(), 10, 10).Draw(t, "votes")
 		agrees := func(id PeerID) bool { return votes[id.Node] }
 		config := Config{Voters: voters, Outgoing: outgoing}
-		if got, want := config.hasQuorum(agrees), naiveQuorum(voters, outgoing, agrees); got != want {
-			t.Fatalf("hasQuorum = %v, want %v", got, want)
+		if got, want := config.HasQuorum(agrees), naiveQuorum(voters, outgoing, agrees); got != want {
+			t.Fatalf("HasQuorum = %v, want %v", got, want)
 		}
 	})
 }
@@ -61,7 +61,7 @@ func TestQuorumsOverlap(t *testing.T) {
 		memberOf := func(set []bool) func(PeerID) bool { return func(id PeerID) bool { return set[id.Node] } }
 		old := Config{Voters: voters}
 		joint := Config{Voters: voters, Outgoing: outgoing}
-		if !old.hasQuorum(memberOf(a)) || !joint.hasQuorum(memberOf(b)) {
+		if !old.HasQuorum(memberOf(a)) || !joint.HasQuorum(memberOf(b)) {
 			return
 		}
 		for _, p := range voters {
@@ -97,7 +97,7 @@ func TestQuorumValueAgainstModel(t *testing.T) {
 }
 
 func TestEmptyConfigHasNoQuorum(t *testing.T) {
-	if (Config{}).hasQuorum(func(PeerID) bool { return true }) {
-		t.Error("hasQuorum = true for an empty configuration")
+	if (Config{}).HasQuorum(func(PeerID) bool { return true }) {
+		t.Error("HasQuorum = true for an empty configuration")
 	}
 }

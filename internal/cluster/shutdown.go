@@ -61,7 +61,7 @@ func (n *Node) WaitSafeToStop(ctx context.Context) {
 			return
 		}
 		voters := n.pollVoters(ctx, s.Config, start)
-		hasMajority := hasQuorum(s.Config, voters.reachable)
+		hasMajority := s.Config.HasQuorum(voters.isReachable)
 		if !voters.allStopping {
 			lastRollout = time.Now()
 			if hasMajority && time.Since(start) >= maxShutdownSpread {
@@ -69,7 +69,7 @@ func (n *Node) WaitSafeToStop(ctx context.Context) {
 			}
 		}
 		switch {
-		case hasQuorum(s.Config, voters.staying):
+		case s.Config.HasQuorum(voters.isStaying):
 			return
 		// An unreachable voter may only be restarting or stalled, so it gets time to return.
 		case hasMajority && voters.allStopping && (voters.allReachable || time.Since(lastRollout) >= maxShutdownSpread):
@@ -107,6 +107,10 @@ type voterPoll struct {
 	allReachable bool     // every voter responded
 	allStopping  bool     // all reachable voters were asked to stop together
 }
+
+func (p voterPoll) isReachable(id raft.PeerID) bool { return slices.Contains(p.reachable, id) }
+
+func (p voterPoll) isStaying(id raft.PeerID) bool { return slices.Contains(p.staying, id) }
 
 // pollVoters polls the other voters concurrently. This node has been stopping since start.
 func (n *Node) pollVoters(ctx context.Context, config raft.Config, start time.Time) voterPoll {
@@ -156,18 +160,4 @@ func (n *Node) fetchShutdownStatus(ctx context.Context, p raft.Peer) *peers.Shut
 	}
 	// Versions up to 0.2.0 respond only to Info.
 	return cmp.Or(r.Shutdown, &peers.ShutdownStatus{Ready: true})
-}
-
-// hasQuorum reports whether ids contains a majority of each set of voters in config.
-func hasQuorum(config raft.Config, ids []raft.PeerID) bool {
-	hasMajority := func(voters []raft.Peer) bool {
-		count := 0
-		for _, p := range voters {
-			if slices.Contains(ids, p.ID) {
-				count++
-			}
-		}
-		return count > len(voters)/2
-	}
-	return hasMajority(config.Voters) && (!config.Joint() || hasMajority(config.Outgoing))
 }

@@ -262,6 +262,8 @@ func (c *checker) checkCommit(n *Node, prevState raft.SoftState, s raft.Status) 
 	c.commit = p
 }
 
+// hasQuorum is deliberately independent of [raft.Config.HasQuorum]. If the checker called that
+// method, a bug in it would affect the nodes and the checker alike, and would go undetected.
 func hasQuorum(c raft.Config, pred func(raft.PeerID) bool) bool {
 	return hasMajority(c.Voters, pred) && (!c.Joint() || hasMajority(c.Outgoing, pred))
 }
