@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+
+	"github.com/lockd/lockd/internal/platform/dirlock"
 )
 
 // ErrInUse is wrapped by the error that DirFS returns if the directory is already locked, whether
@@ -20,6 +22,9 @@ type Dir struct {
 // DirFS opens and locks the directory at path. If the directory does not exist, DirFS creates it
 // with mode 0700; the parent must exist. Until the Dir is closed, other calls to DirFS for the same
 // directory return an error wrapping [ErrInUse]. Closing a [Log] also closes its Dir.
+//
+// On systems without flock, DirFS cannot lock the directory. The operator must then ensure that
+// only one process uses it.
 func DirFS(path string) (*Dir, error) {
 	switch err := os.Mkdir(path, 0o700); {
 	case err == nil:
@@ -33,14 +38,14 @@ func DirFS(path string) (*Dir, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := lockDir(handle); err != nil {
-		return nil, errors.Join(fmt.Errorf("lock %s: %w", path, err), unlockDir(handle))
+	if err := dirlock.Lock(handle, ErrInUse); err != nil {
+		return nil, errors.Join(fmt.Errorf("lock %s: %w", path, err), dirlock.Close(handle))
 	}
 	return &Dir{path: path, handle: handle}, nil
 }
 
 // Close unlocks and closes the directory. It does not close open files.
-func (d *Dir) Close() error { return unlockDir(d.handle) }
+func (d *Dir) Close() error { return dirlock.Close(d.handle) }
 
 // Open opens the named file for reading and writing. If create is true, Open creates the file,
 // which must not already exist.

@@ -11,6 +11,8 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/options"
+
+	"github.com/lockd/lockd/internal/platform/dirlock"
 )
 
 const (
@@ -52,7 +54,7 @@ func badgerOptions(dir string, log *slog.Logger) badger.Options {
 		WithNumLevelZeroTablesStall(math.MaxInt32).
 		WithNumGoroutines(2).
 		WithCompactL0OnClose(false).
-		WithBypassLockGuard(haveDirLock).
+		WithBypassLockGuard(dirlock.Supported). // without flock, Badger's own lock excludes other processes
 		WithLogger(badgerLogger{log})
 }
 

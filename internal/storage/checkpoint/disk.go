@@ -12,6 +12,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
+	"github.com/lockd/lockd/internal/platform/dirlock"
 	"github.com/lockd/lockd/internal/platform/diskspace"
 	"github.com/lockd/lockd/raft"
 )
@@ -120,11 +121,11 @@ func Open(o Options) (_ *Disk, err error) {
 	if d.lock, err = os.Open(o.Dir); err != nil {
 		return nil, fmt.Errorf("checkpoint: %w", err)
 	}
-	if err = lockDir(d.lock); err == nil {
+	if err = dirlock.Lock(d.lock, ErrInUse); err == nil {
 		err = d.openCurrent()
 	}
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("checkpoint: open %s: %w", o.Dir, err), unlockDir(d.lock))
+		return nil, errors.Join(fmt.Errorf("checkpoint: open %s: %w", o.Dir, err), dirlock.Close(d.lock))
 	}
 	return d, nil
 }
@@ -356,5 +357,5 @@ func (d *Disk) Close() error {
 		}
 		return errors.Join(d.fds.release(), d.current.db.Close())
 	})
-	return errors.Join(err, unlockDir(d.lock))
+	return errors.Join(err, dirlock.Close(d.lock))
 }
