@@ -18,6 +18,13 @@ import (
 // duplicate of the request.
 const leasePollInterval = time.Second
 
+// minRetryBackoff and maxRetryBackoff bound the delay between the attempts of an idempotent
+// request. The first retry has no delay, because it normally finds the lease of a duplicate.
+const (
+	minRetryBackoff = 25 * time.Millisecond
+	maxRetryBackoff = time.Second
+)
+
 // codeIDMismatch is the problem code for an idempotency key that belongs to a different request.
 const codeIDMismatch = "id-mismatch"
 
@@ -56,6 +63,7 @@ func (a *API) acquireIdempotent(ctx context.Context, req *request, params *acqui
 		}
 	}
 	attempt, start := *params, time.Now()
+	var backoff time.Duration
 	for {
 		// A duplicate has all of the names, but a different request with this ID may have any.
 		for _, name := range params.Names {
@@ -67,9 +75,14 @@ func (a *API) acquireIdempotent(ctx context.Context, req *request, params *acqui
 		if !errors.Is(err, client.ErrSessionExpired) && !errors.Is(err, client.ErrAlreadyHeld) {
 			return g, err
 		}
+		select {
+		case <-time.After(backoff):
+		case <-ctx.Done():
+		}
 		if ctx.Err() != nil { // the lease may exist, so the outcome is unknown
 			return nil, fmt.Errorf("%w: %w", client.ErrUnavailable, ctx.Err())
 		}
+		backoff = min(max(2*backoff, minRetryBackoff), maxRetryBackoff)
 		attempt.Wait = max(params.Wait-duration(time.Since(start)), 0)
 	}
 }

@@ -3,6 +3,9 @@ package httpapi_test
 import (
 	"context"
 	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -12,7 +15,9 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/frontend/httpapi"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/session"
 )
 
 // mustAcquire sends a request for the lock "a" that has an idempotency key and the given options.
@@ -176,5 +181,52 @@ func TestCanceledDuplicateLeavesOneLease(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		b.checkHolderCount(t, 1)
+	})
+}
+
+// TestRejectedDuplicateBacksOff hides a lease from the lookup, so that the lock table rejects every
+// attempt of a duplicate request.
+func TestRejectedDuplicateBacksOff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const maxLookups = 20 // within the request timeout of 10 seconds
+		c := testcluster.StartBubble(t, 1)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		var lookups int
+		a := httpapi.New(httpapi.Options{
+			Ready:      func() error { return nil },
+			Address:    func() string { return c.Endpoints()[0] },
+			CertNames:  func(*http.Request) ([]string, error) { return nil, nil },
+			AllowWrite: func(*http.Request) bool { return true },
+			Connect: func(ctx context.Context, _ net.Addr, _ []string) (net.Conn, error) {
+				return c.Net.Host("client").Dial(ctx, c.Endpoints()[0])
+			},
+			Leases: func(context.Context, string, session.ID) ([]httpapi.Lease, error) {
+				lookups++
+				if lookups > maxLookups {
+					cancel() // the test has failed, so stop the retries
+				}
+				return nil, nil
+			},
+		})
+		defer a.Close(t.Context())
+		post := func() *httptest.ResponseRecorder {
+			body := strings.NewReader(`{"shared":true,"ttl":"1m",` + idField + `}`)
+			r := httptest.NewRequestWithContext(ctx, http.MethodPost, "/v1/locks/a", body)
+			r.Header.Set("Content-Type", "application/json")
+			w := httptest.NewRecorder()
+			a.ServeHTTP(w, r)
+			return w
+		}
+		if w := post(); w.Code != http.StatusOK {
+			t.Fatalf("first request: got %d %s, want 200", w.Code, w.Body)
+		}
+		lookups = 0
+		if w := post(); w.Code != http.StatusServiceUnavailable {
+			t.Errorf("duplicate: got %d %s, want 503", w.Code, w.Body)
+		}
+		if lookups < 3 || lookups > maxLookups {
+			t.Errorf("duplicate: got %d lookups, want 3 to %d", lookups, maxLookups)
+		}
 	})
 }
