@@ -37,6 +37,9 @@ const oldGossipKey = "bG9ja2QgdGVzdCBrZXksIDMyIGJ5dGVzIGxvbmcuLi4="
 
 const oldCredential = "credential of the data directory test"
 
+// newLock is the name of the lock that the test acquires after it has opened a data directory.
+const newLock = "new"
+
 // storedState describes the contents of a data directory.
 type storedState struct {
 	Cluster  string
@@ -46,9 +49,13 @@ type storedState struct {
 	Sessions []client.SessionID
 	Newest   uint64 // highest token
 
-	// The remaining fields are empty in data that was written before cluster version 4.
+	// These fields are empty in data that was written before cluster version 4.
 	Accounts  map[string]client.Quota // usage by identity
 	Scenarios []string                // name prefixes that were passed to fillQueues
+
+	// These fields are empty in data that was written before cluster version 6.
+	Retained map[string]time.Duration // remaining time of each retained hold, rounded to hours
+	History  *historyRecords
 }
 
 // withAccessRules returns c with access rules, under which the node charges sessions, holds and
@@ -73,6 +80,7 @@ func oldConfig(dir string) lockd.Config {
 	return lockd.Config{
 		Name: "n1", DataDir: dir, BootstrapExpect: 1, GossipKey: oldGossipKey, MinFree: 32 << 20,
 		ListenClient: "127.0.0.1:0", ListenRaft: "127.0.0.1:0", ListenGossip: "127.0.0.1:0", ListenHTTP: lockd.Off,
+		HistoryRetention: 3650 * 24 * time.Hour, // the maximum, because the stored records age in real time
 	}
 }
 
@@ -115,7 +123,7 @@ func readState(t *testing.T, server *lockd.Server, c *client.Client, names []str
 	if err != nil {
 		t.Fatal(err)
 	}
-	state.Cluster, state.Node = s.Cluster, s.ID
+	state.Cluster, state.Node, state.Retained = s.Cluster, s.ID, map[string]time.Duration{}
 	for _, name := range names {
 		info, err := c.Get(t.Context(), name)
 		if err != nil {
@@ -124,6 +132,9 @@ func readState(t *testing.T, server *lockd.Server, c *client.Client, names []str
 		info.Index, info.Age = 0, 0
 		for i := range info.Holders {
 			h := &info.Holders[i]
+			if h.Retained != client.EndUnknown {
+				state.Retained[name] = h.Left.Round(time.Hour)
+			}
 			h.Since, h.Left = 0, 0
 			if h.Broken != nil { // keep the remaining grace period, rounded to hours
 				h.Broken.Until = time.Unix(0, 0).UTC().Add(time.Until(h.Broken.Until).Round(time.Hour))
@@ -167,10 +178,11 @@ func accountUsage(t *testing.T, c *client.Client, endpoint string) map[string]cl
 }
 
 // TestOldDataDirectories opens the data directory of each published lockd version and verifies that
-// every lock, lease and session is unchanged and usable.
+// every lock, lease, key, session and history record is unchanged and usable.
 func TestOldDataDirectories(t *testing.T) {
 	for _, release := range releases.All(t) {
 		t.Run(release.Version, func(t *testing.T) {
+			t.Parallel()
 			archive := filepath.Join(oldDirs, release.DataDir+".tar.gz")
 			var want storedState
 			b, err := os.ReadFile(strings.TrimSuffix(archive, ".tar.gz") + ".json")
@@ -185,7 +197,7 @@ func TestOldDataDirectories(t *testing.T) {
 			checkSnapshot(t, dir, release.ClusterVersion)
 			// Open the directory as the old version wrote it, and then as this build left it.
 			for range 2 {
-				checkStoredState(t, dir, want)
+				checkStoredState(t, dir, want, release.ClusterVersion)
 			}
 			dir = filepath.Join(t.TempDir(), "data")
 			unpack(t, archive, dir)
@@ -198,7 +210,7 @@ func TestOldDataDirectories(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			checkStoredState(t, dir, want)
+			checkStoredState(t, dir, want, release.ClusterVersion)
 		})
 	}
 }
@@ -210,6 +222,8 @@ var recordFormats = map[uint64][]string{
 	2: {"h2"},
 	3: {"h3", "w2", "l3", "l4", "e1"},
 	4: {"s2", "h4"},
+	5: {"h5", "h6", "w3", "r2"},
+	6: {"h7"},
 }
 
 // checkSnapshot verifies that the snapshot in dir contains the record formats of a cluster version,
@@ -220,22 +234,10 @@ func checkSnapshot(t *testing.T, dir string, version uint64) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var loader *locktable.Loader
-	storedRecords, formats := map[string]string{}, map[string]bool{}
-	head, err := checkpoint.ReadStream(bytes.NewReader(b), func(h checkpoint.Head) (err error) {
-		loader, err = locktable.NewLoader(uint64(h.Index), uint64(h.Term), h.Meta)
-		return err
-	}, func(r checkpoint.Record) error {
-		storedRecords[string(r.Key)] = string(r.Value)
-		formats[fmt.Sprintf("%c%d", r.Key[0], r.Value[0])] = true
-		return loader.Add(locktable.Record{Key: r.Key, Value: r.Value})
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	table, err := loader.Done(head.Hash, head.Count)
-	if err != nil {
-		t.Fatal(err)
+	table, storedRecords := loadSnapshot(t, b)
+	formats := map[string]bool{}
+	for key, value := range storedRecords {
+		formats[fmt.Sprintf("%c%d", key[0], value[0])] = true
 	}
 	if table.Version() != version {
 		t.Errorf("cluster version = %d, want %d", table.Version(), version)
@@ -255,34 +257,60 @@ func checkSnapshot(t *testing.T, dir string, version uint64) {
 		t.Errorf("records differ (-stored +encoded):\n%s", diff)
 	}
 	if version >= locktable.VersionBreak {
-		checkHandover(t, table, "checkpoint/handover")
+		if next := releaseStoredHold(t, table, "checkpoint/handover"); string(next.Value) != "nominee" {
+			t.Errorf("got holder %+v after the handover, want the nominee", next)
+		}
 	}
 }
 
-// checkHandover releases a stored hold and verifies that its nominee is granted the lock. It
-// applies the command directly to the lock table, because no client owns the stored session.
-func checkHandover(t *testing.T, table *locktable.Table, name string) {
+// loadSnapshot decodes a snapshot. It also returns the values of the records by key.
+func loadSnapshot(t *testing.T, snapshot []byte) (*locktable.Table, map[string]string) {
 	t.Helper()
-	before, _ := table.Lock(name, 1)
+	var loader *locktable.Loader
+	records := map[string]string{}
+	head, err := checkpoint.ReadStream(bytes.NewReader(snapshot), func(h checkpoint.Head) (err error) {
+		loader, err = locktable.NewLoader(uint64(h.Index), uint64(h.Term), h.Meta)
+		return err
+	}, func(r checkpoint.Record) error {
+		records[string(r.Key)] = string(r.Value)
+		return loader.Add(locktable.Record{Key: r.Key, Value: r.Value})
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	table, err := loader.Done(head.Hash, head.Count)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return table, records
+}
+
+// releaseStoredHold releases the only hold of a lock and returns the only hold that follows it. It
+// applies the command directly to the lock table, because no client owns the stored session.
+func releaseStoredHold(t *testing.T, table *locktable.Table, name string) locktable.Holder {
+	t.Helper()
+	before, _ := table.Lock(name, 2)
 	if len(before.Holders) != 1 {
 		t.Fatalf("%s has holders %+v, want one", name, before.Holders)
 	}
-	const seq = 1000 // above every stored request
 	h := before.Holders[0]
+	index, term := table.Index()
+	seq := 1000 + index // above every earlier request
 	request := locktable.Request{Session: h.Session, Seq: seq, Acked: seq - 1}
 	entry := locktable.Encode(&locktable.Release{Request: request, Name: name, Token: h.Token})
 	locktable.SetStamp(entry, table.Clock())
-	index, term := table.Index()
 	if _, err := table.Apply(index+1, term, entry); err != nil {
 		t.Fatal(err)
 	}
-	if after, _ := table.Lock(name, 1); len(after.Holders) != 1 || string(after.Holders[0].Value) != "nominee" {
-		t.Errorf("%s has holders %+v after the release, want the nominee", name, after.Holders)
+	after, _ := table.Lock(name, 2)
+	if len(after.Holders) != 1 {
+		t.Fatalf("%s has holders %+v after the release, want one", name, after.Holders)
 	}
+	return after.Holders[0]
 }
 
 // checkStoredState starts a node on dir and compares its state with want.
-func checkStoredState(t *testing.T, dir string, want storedState) {
+func checkStoredState(t *testing.T, dir string, want storedState, version uint64) {
 	t.Helper()
 	config, clientConfig := oldConfig(dir), client.Config{}
 	if want.Accounts != nil {
@@ -301,10 +329,22 @@ func checkStoredState(t *testing.T, dir string, want storedState) {
 	}
 	got := readState(t, server, c, names)
 	got.Leases, got.Scenarios = want.Leases, want.Scenarios
+	if len(got.Retained) == 0 {
+		got.Retained = nil
+	}
 	// Releases up to 0.2.0 store the account of a hold or waiter but do not report it, so their
 	// expected state lacks it. The comparison of Accounts covers the stored values.
-	if diff := cmp.Diff(want, got, cmpopts.IgnoreFields(client.Origin{}, "Account")); diff != "" {
+	options := cmp.Options{cmpopts.IgnoreFields(client.Origin{}, "Account")}
+	if version >= locktable.VersionKeys {
+		got.History, options = readHistory(t, c), cmp.Options{approximateEpoch()}
+	}
+	if diff := cmp.Diff(want, got, options); diff != "" {
 		t.Errorf("state differs (-stored +opened):\n%s", diff)
+	}
+	if version >= locktable.VersionKeys {
+		checkHistoryKinds(t, got.History)
+		checkMinHolds(t, server, want.Scenarios)
+		checkKeys(t, c, want.Scenarios)
 	}
 	for _, l := range want.Locks {
 		for _, h := range l.Holders {
@@ -322,7 +362,7 @@ func checkStoredState(t *testing.T, dir string, want storedState) {
 	if addresses := server.Addresses(); addresses.Gossip == "" {
 		t.Error("node has no gossip address, want gossip to be running")
 	}
-	lock, err := c.Lock(t.Context(), "new")
+	lock, err := c.Lock(t.Context(), newLock)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/storage/historystore"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/lockd/locktable"
 )
@@ -46,6 +47,9 @@ func TestWriteDataDirectory(t *testing.T) {
 	w.lock("account/lock")
 	w.addWaiter("account/lock")
 	w.lease("account/lease")
+	w.fillMinHolds("checkpoint/")
+	w.fillKeys("checkpoint/")
+	w.fillHistory("checkpoint/")
 	stop() // a graceful stop writes the checkpoint
 	if err := os.Remove(filepath.Join(dir, "state", "kept.snapshot")); !errors.Is(err, fs.ErrNotExist) {
 		w.must(err)
@@ -54,13 +58,19 @@ func TestWriteDataDirectory(t *testing.T) {
 	server, crash, _ := w.start(withAccessRules(t, oldConfig(dir)), "third")
 	awaitBackup(t, dir)
 	w.fillQueues("log/") // exists only as log entries
+	w.fillMinHolds("log/")
+	w.fillKeys("log/")
+	w.fillHistory("log/")
 	state := readState(t, server, w.client, w.names)
 	state.Leases, state.Scenarios = w.leases, w.scenarios
+	state.History = readHistory(t, w.client)
 	crash()
 
 	b, err := json.Marshal(state)
 	w.must(err)
-	b = bytes.ReplaceAll(b, []byte(`{"Name":`), []byte("\n"+`{"Name":`)) // one lock per line
+	for _, start := range []string{`{"Name":`, `{"Identity":`} { // one lock, holder or record per line
+		b = bytes.ReplaceAll(b, []byte(start), []byte("\n"+start))
+	}
 	path := filepath.Join(oldDirs, name)
 	writeNewFile(t, path+".json", append(b, '\n'))
 	writeNewFile(t, path+".tar.gz", pack(t, dir))
@@ -222,6 +232,55 @@ func (w *dirWriter) fillQueues(prefix string) {
 	info, err := c.Get(ctx, prefix+"handover")
 	w.must(err)
 	w.must(currentHolder.Nominate(ctx, info.Waiters[1]))
+}
+
+// fillMinHolds creates the minimum holds of cluster version 5 and the delayed release of version 6,
+// under a name prefix.
+func (w *dirWriter) fillMinHolds(prefix string) {
+	ctx, atLeast := w.t.Context(), client.AtLeast(storedMinHold)
+	w.lock(prefix+"min-hold/held", atLeast)
+	w.must(w.lock(prefix+"min-hold/released", atLeast).Unlock(ctx))
+	w.lock(prefix + "min-hold/queued")
+	w.addWaiter(prefix+"min-hold/queued", atLeast)
+
+	delayed, err := w.client.AcquireLease(ctx, prefix+"min-hold/delayed", 30*24*time.Hour)
+	w.must(err)
+	w.must(delayed.ReleaseAfter(ctx, storedMinHold))
+	w.track(prefix + "min-hold/delayed")
+}
+
+// fillKeys creates the keys of cluster version 6, under a name prefix.
+func (w *dirWriter) fillKeys(prefix string) {
+	expiring, permanent := prefix+"key/expiring", prefix+"key/permanent"
+	_, err := w.client.UpdateKeys(w.t.Context(),
+		client.KeyUpdate{Name: expiring, Action: client.KeyPut, TTL: 25 * 24 * time.Hour, Value: []byte("a value")},
+		client.KeyUpdate{Name: permanent, Action: client.KeyPut, TTL: client.NoExpiry, Value: []byte{0, 0xff}})
+	w.must(err)
+	w.track(expiring, permanent)
+}
+
+// fillHistory creates every kind of history record, under a name prefix.
+func (w *dirWriter) fillHistory(prefix string) {
+	ctx, c := w.t.Context(), w.client
+	prefix += "history/"
+
+	_, err := c.UpdateKeys(ctx, client.KeyUpdate{Name: prefix + "expired", Action: client.KeyPut, TTL: time.Second})
+	w.must(err)
+	next, err := c.Lock(ctx, prefix+"expired") // waits until the key has expired
+	w.must(err)
+	w.must(c.Break(ctx, prefix+"expired", next.Token(), client.BreakOptions{By: "first", Grace: time.Hour}))
+	w.must(c.Break(ctx, prefix+"expired", next.Token(), client.BreakOptions{By: "second", Reason: "stuck", Now: true}))
+
+	token := w.lock(prefix + "breaking").Token()
+	w.must(c.Break(ctx, prefix+"breaking", token, client.BreakOptions{By: "operator", Grace: 20 * time.Hour}))
+	for range historystore.MaxPerMinute + 2 { // the last two are summarized
+		busy, err := c.Lock(ctx, prefix+"busy")
+		w.must(err)
+		w.must(busy.Unlock(ctx))
+		if _, err := c.Lock(ctx, prefix+"breaking", client.MaxWait(20*time.Millisecond)); err == nil {
+			w.t.Fatalf("acquired %sbreaking, want a failed wait", prefix)
+		}
+	}
 }
 
 // awaitBackup waits until the node has written a backup copy of its checkpoint.
