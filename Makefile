@@ -106,7 +106,7 @@ bench: ## Compare with other systems (SUITE=locks|growth|failover|consensus BENC
 bench-locks: ## Measure the performance goals and redraw docs/benchmarks.svg (about 15 minutes; needs redis-server)
 	$(GO) run -C bench ./locks -goals ../docs/benchmarks.svg $(BENCHFLAGS)
 
-release: bin/nfpm ## Build the release artifacts of HEAD (VERSION=1.2.3 PLATFORMS=linux/amd64 OUT=bin/release)
+release: bin/nfpm ## Build the release artifacts of HEAD (PLATFORMS=linux/amd64 OUT=bin/release)
 	$(GO) build -C packaging -o ../bin/make-release ./cmd/release
 	bin/make-release -version '$(VERSION)' -platforms '$(PLATFORMS)' -out '$(or $(OUT),bin/release)' $(RELEASEFLAGS)
 

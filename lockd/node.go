@@ -11,11 +11,11 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"net"
-	"runtime/debug"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/lockd/lockd/internal/buildinfo"
 	"github.com/lockd/lockd/internal/cluster"
 	"github.com/lockd/lockd/internal/cluster/bootstrap"
 	"github.com/lockd/lockd/internal/cluster/peers"
@@ -515,13 +515,7 @@ func (n *node) listenAddresses() Addresses {
 	return n.addresses
 }
 
-// version returns the version of the main module from the build information.
-func version() string {
-	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Version != "" {
-		return info.Main.Version
-	}
-	return "(devel)"
-}
+func version() string { return buildinfo.Read().Version }
 
 func userAgent() string { return "lockd/" + version() }
 

@@ -5,12 +5,12 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/help"
+	"github.com/lockd/lockd/internal/buildinfo"
 )
 
 func (p *program) manCommand() *cli.Command {
@@ -28,8 +28,7 @@ lockd man ~/.local/share/man/man1    # then: man lockd-lock`,
 			if err := os.MkdirAll(args[0], 0o755); err != nil {
 				return fmt.Errorf("create man page directory: %w", err)
 			}
-			date, _, _ := strings.Cut(cmp.Or(buildSetting(buildInfo(), "vcs.time"), time.Now().Format(time.RFC3339)),
-				"T")
+			date := cmp.Or(buildinfo.Read().CommitTime, time.Now()).Format(time.DateOnly)
 			// Build a new cli.App. In the running one, parsing has replaced the flag defaults with
 			// values from the environment, which must not appear in the pages.
 			return help.WriteManPages(args[0], p.app(), version(), date)

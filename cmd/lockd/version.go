@@ -4,12 +4,11 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"regexp"
 	"runtime"
-	"runtime/debug"
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/lockd/lockd/internal/buildinfo"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/storage/nodestore"
 	"github.com/lockd/lockd/lockd/locktable"
@@ -57,7 +56,7 @@ func runVersion(_ context.Context, c *cmdContext) error {
 	if _, err := c.args(); err != nil {
 		return err
 	}
-	b := describeBuild(buildInfo())
+	b := describeBuild()
 	if c.JSON {
 		return c.PrintJSON(b)
 	}
@@ -68,22 +67,11 @@ func runVersion(_ context.Context, c *cmdContext) error {
 	return err
 }
 
-// pseudoVersion matches the commit hash in a Go module pseudo-version.
-var pseudoVersion = regexp.MustCompile(`[-.]\d{14}-([0-9a-f]{12})$`)
-
-func describeBuild(info *debug.BuildInfo) buildView {
+func describeBuild() buildView {
+	info := buildinfo.Read()
 	b := buildView{
-		Version: info.Main.Version, Commit: buildSetting(info, "vcs.revision"),
+		Version: info.Version, Commit: info.Commit,
 		Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH,
-	}
-	if m := pseudoVersion.FindStringSubmatch(b.Version); m != nil {
-		b.Commit = cmp.Or(b.Commit, m[1])
-	}
-	if b.Version == "" || b.Version == "(devel)" {
-		b.Version = "devel"
-		if b.Commit != "" {
-			b.Version = fmt.Sprintf("devel-%.12s", b.Commit)
-		}
 	}
 	b.Formats.Protocol = versionRange{wire.MinVersion, wire.MaxVersion}
 	b.Formats.Cluster = versionRange{locktable.VersionFirst, locktable.MaxVersion}
@@ -91,21 +79,4 @@ func describeBuild(info *debug.BuildInfo) buildView {
 	return b
 }
 
-func version() string { return describeBuild(buildInfo()).Version }
-
-// buildInfo returns the build information of this binary. It never returns nil.
-func buildInfo() *debug.BuildInfo {
-	if info, ok := debug.ReadBuildInfo(); ok {
-		return info
-	}
-	return new(debug.BuildInfo)
-}
-
-func buildSetting(info *debug.BuildInfo, key string) string {
-	for _, s := range info.Settings {
-		if s.Key == key {
-			return s.Value
-		}
-	}
-	return ""
-}
+func version() string { return buildinfo.Read().Version }

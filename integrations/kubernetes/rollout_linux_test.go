@@ -10,6 +10,7 @@ import (
 	core "k8s.io/api/core/v1"
 
 	"github.com/lockd/lockd/integrations/internal/check"
+	"github.com/lockd/lockd/internal/buildinfo"
 )
 
 const rejectedUpgrade = "restarting lockd-2 would remove the quorum"
@@ -158,8 +159,9 @@ func upgradeAsRestrictedUser(_ *testing.T, c *cluster) {
 	c.upgrade(user + "--set image.tag=missing")
 	c.waitFirstImage("lockd:missing")
 	c.waitTwoReady()
-	c.wantFailure("helm upgrade lockd packaging/helm/lockd --set image.tag=dev "+user, `cannot get resource "pods"`)
-	c.upgrade(user + "--set image.tag=dev,allowDegradedUpgrade=true")
+	const revert = user + "--set image.tag=" + buildinfo.Number
+	c.wantFailure("helm upgrade lockd packaging/helm/lockd "+revert, `cannot get resource "pods"`)
+	c.upgrade(revert + ",allowDegradedUpgrade=true")
 	c.waitRollout()
 }
 

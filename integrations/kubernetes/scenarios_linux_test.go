@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/integrations/internal/check"
+	"github.com/lockd/lockd/internal/buildinfo"
 	"github.com/lockd/lockd/internal/test/netlab"
 )
 
@@ -20,7 +21,8 @@ func TestScenarios(t *testing.T) {
 	t.Cleanup(func() { runtime.GOMAXPROCS(procs) })
 	binDir := buildImage(t, "../..", "./cmd/lockd")
 	images := map[string]string{
-		"lockd:dev": binDir, "lockd:next": binDir, "scheduler:dev": buildImage(t, ".", "./testdata/scheduler"),
+		"lockd:" + buildinfo.Number: binDir, "lockd:next": binDir,
+		"scheduler:dev": buildImage(t, ".", "./testdata/scheduler"),
 	}
 	check.Run(t, "cp", binDir+"/lockd", images["scheduler:dev"])
 	cp := startControlPlane(t)

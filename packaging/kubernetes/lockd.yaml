@@ -96,7 +96,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: lockd, app.kubernetes.io/instance: "lockd"}
       containers:
         - name: lockd
-          image: "lockd:dev"
+          image: "lockd:0.4.0"
           args:
             - serve
           env:

@@ -24,12 +24,21 @@ for program in dpkg git go ip jq mandoc npm rpm skopeo umoci unshare; do
 done
 
 unset "${!LOCKD_@}" "${!OTEL_@}"
-export VERSION=0.999.0 LOCKD_TIMEOUT=1m CGO_ENABLED=0
+export LOCKD_TIMEOUT=1m CGO_ENABLED=0
 umask 022
 checkout=$(git -C "$here" rev-parse --show-toplevel)
 arch=$(go env GOHOSTARCH)
 tmp=$(mktemp -d)
 trap 'rm -rf --one-file-system "$tmp"' EXIT
+
+# create_commit REPOSITORY commits all changes. The date of HEAD makes the hash repeatable, so Go can
+# reuse what it has compiled for that version of the module.
+create_commit() {
+	local date
+	date=$(git -C "$checkout" log -1 --no-show-signature --format=%cI)
+	GIT_AUTHOR_DATE=$date GIT_COMMITTER_DATE=$date git -C "$1" -c user.name=test -c user.email=test@example.org \
+		commit --quiet --all --no-gpg-sign --message=test
+}
 
 # Create a repository with the files of HEAD but without its history, which may be shallow.
 # When pip clones a shallow repository, git 2.39 forks endlessly.
@@ -37,14 +46,17 @@ remote=$tmp/lockd.git
 git init --quiet --initial-branch=main "$remote"
 git -C "$checkout" archive HEAD | tar -x -C "$remote"
 git -C "$remote" add --force .
-git -C "$remote" -c user.name=test -c user.email=test@example.org commit --quiet --no-gpg-sign --message=test
+create_commit "$remote"
 commit=$(git -C "$remote" rev-parse HEAD)
+number_file=internal/buildinfo/buildinfo.go
+VERSION=$(sed -n 's/^const Number = "\(.*\)"$/\1/p' "$remote/$number_file")
+export VERSION
 files=$tmp/build/lockd_${VERSION}_linux_$arch
 PATH=$tmp/archive:$PATH
 
-# release VERSION builds a release into the current directory.
+# release [REPOSITORY] builds a release into the current directory.
 release() {
-	make -C "$checkout" release VERSION="$1" PLATFORMS="linux/$arch" OUT="$PWD" RELEASEFLAGS="-repository $remote ${short:+-quick}"
+	make -C "$checkout" release VERSION= PLATFORMS="linux/$arch" OUT="$PWD" RELEASEFLAGS="-repository ${1-$remote} ${short:+-quick}"
 }
 
 # isolated SCRIPT ARGUMENT... runs a script in new network, mount and PID namespaces, which are
@@ -54,7 +66,7 @@ isolated() {
 }
 
 step_build() {
-	release "$VERSION"
+	release
 	sha256sum --check --strict ./*checksums.txt
 }
 
@@ -69,20 +81,24 @@ step_archive() {
 }
 
 step_reproducible() {
-	(umask 077 && TZ=Asia/Tokyo GOCACHE=$tmp/empty-cache GOPROXY=off release "$VERSION")
+	(umask 077 && TZ=Asia/Tokyo GOCACHE=$tmp/empty-cache GOPROXY=off release)
 	diff --recursive "$tmp/build" .
 }
 
 test_package() {
+	local older=${VERSION%%-*}-alpha.1
 	if [[ $short ]]; then
 		isolated package.sh / "$files.$1" "$files.$1"
 		return
 	fi
 	if [[ ! -d $tmp/debian ]]; then
 		debootstrap --variant=minbase --include=procps bookworm "$tmp/debian"
-		(cd "$tmp" && release "$VERSION-rc.1")
+		clone older
+		sed -i "s/^const Number = .*/const Number = \"$older\"/" "older/$number_file"
+		create_commit older
+		(cd "$tmp" && release "$OLDPWD/older")
 	fi
-	isolated package.sh "$tmp/debian" "$tmp/lockd_$VERSION-rc.1_linux_$arch.$1" "$files.$1"
+	isolated package.sh "$tmp/debian" "$tmp/lockd_${older}_linux_$arch.$1" "$files.$1"
 }
 step_deb() { test_package deb; }
 step_rpm() { test_package rpm; }
@@ -118,7 +134,7 @@ step_go_install() {
 	# The build flags match the release build, so that its cached objects are reused.
 	GOBIN=$PWD go install ${short:+-n} -trimpath -gcflags=all=-dwarf=false "$module/cmd/lockd@latest"
 	if [[ ! $short ]]; then
-		expect "lockd v* commit ${commit:0:12}*" ./lockd version
+		expect "lockd v$VERSION+${commit:0:12} * commit ${commit:0:12}*" ./lockd version
 		PATH=$PWD:$PATH isolated job.sh
 	fi
 }

@@ -34,7 +34,7 @@ _CLUSTER_TIME_FIELD = {
 # holds is ended by the cluster if it sends nothing for one second.
 _WAITING_KEEPALIVE_INTERVAL = 0.5
 _ENDED_MESSAGE = "the cluster ended the session"
-_MIN_HOLD_UNSUPPORTED = "at_least requires cluster version 5 (upgrade all nodes to a release after 0.2.0)"
+_MIN_HOLD_UNSUPPORTED = "at_least requires cluster version 5 (upgrade all nodes to 0.3.0 or later)"
 
 
 class SessionState:

@@ -1,6 +1,6 @@
 // The options of each public method, and the mistakes that it rejects. The hints cover the names
 // that other lock libraries use and lockd's own names in the wrong place. Methods that were added
-// after version 0.2.0 are strict.
+// in version 0.3.0 or later are strict.
 
 import { NAMESPACE_HINTS } from "./client-options.js";
 import type { LockOptions } from "./lock-options.js";

@@ -2,18 +2,15 @@
 // packages, container images and checksums. It is run by "make release", and docs/install.md
 // describes the artifacts.
 //
-// The build is reproducible: the output depends only on the commit, the release version and the Go
-// version.
+// The build is reproducible: the output depends only on the commit and the Go version.
 package main
 
 import (
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"os"
 	"os/signal"
-	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -29,7 +26,7 @@ type platform struct {
 
 type options struct {
 	repository, out, nfpm string
-	version               string // without the "v" prefix
+	version               string // expected version number; empty accepts the number of the source
 	platforms             []platform
 	quick                 bool
 }
@@ -46,31 +43,18 @@ func run() error {
 	flag.StringVar(&o.repository, "repository", ".", "path to the git repository")
 	flag.StringVar(&o.out, "out", "bin/release", "output directory")
 	flag.StringVar(&o.nfpm, "nfpm", "bin/nfpm", "path to the nfpm binary")
-	flag.BoolVar(&o.quick, "quick", false, "reuse the regular build cache (for tests; the output is not reproducible)")
-	version := flag.String("version", "", "release version, such as 1.2.3 or 1.2.3-rc.1")
+	flag.BoolVar(&o.quick, "quick", false, "build faster for tests; the artifacts differ from those of a release")
+	flag.StringVar(&o.version, "version", "", "expected version number (default: the number in "+numberFile+")")
 	platforms := flag.String("platforms", "", "platforms to build, from "+allPlatforms+" (default all)")
 	flag.Parse()
 
-	var errVersion, errPlatforms error
-	o.version, errVersion = parseVersion(*version)
-	o.platforms, errPlatforms = parsePlatforms(*platforms)
-	if err := errors.Join(errVersion, errPlatforms); err != nil {
+	var err error
+	if o.platforms, err = parsePlatforms(*platforms); err != nil {
 		return err
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	return makeRelease(ctx, o, os.Stderr)
-}
-
-// versionPattern matches versions that are valid for Go modules, deb, rpm and image tags.
-var versionPattern = regexp.MustCompile(`^[vV]?((0|[1-9]\d*)(\.(0|[1-9]\d*)){2}(-[[:alnum:]]+(\.[[:alnum:]]+)*)?)$`)
-
-func parseVersion(text string) (string, error) {
-	m := versionPattern.FindStringSubmatch(strings.TrimSpace(text))
-	if m == nil {
-		return "", fmt.Errorf("invalid version %q (use e.g. VERSION=1.2.3 or VERSION=1.2.3-rc.1)", text)
-	}
-	return m[1], nil
 }
 
 func parsePlatforms(text string) ([]platform, error) {

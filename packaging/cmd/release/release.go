@@ -36,7 +36,7 @@ func makeRelease(ctx context.Context, o options, progress io.Writer) (err error)
 		return err
 	}
 	fmt.Fprintf(progress, "building lockd %s into %s from commit %.12s (ignoring uncommitted changes)\n",
-		o.version, o.out, r.source.commit)
+		r.source.version, o.out, r.source.commit)
 	host, err := r.source.compile(ctx, platform{runtime.GOOS, runtime.GOARCH}, r.workDir, o.quick)
 	if err != nil {
 		return err
@@ -60,7 +60,7 @@ func makeRelease(ctx context.Context, o options, progress io.Writer) (err error)
 	for _, name := range slices.Sorted(maps.Keys(r.checksums)) {
 		list = fmt.Appendf(list, "%x  %s\n", r.checksums[name], name)
 	}
-	return writeFiles(o.out, regularFile("lockd_"+o.version+"_checksums.txt", list))
+	return writeFiles(o.out, regularFile("lockd_"+r.source.version+"_checksums.txt", list))
 }
 
 // artifacts maps each artifact's file extension to a function that writes its contents.
@@ -100,7 +100,7 @@ func (r *release) pack(ctx context.Context, b binary) error {
 
 func (r *release) save(p platform, writers artifacts) error {
 	for extension, write := range writers {
-		name := fmt.Sprintf("lockd_%s_%s_%s.%s", r.version, p.OS, p.Arch, extension)
+		name := fmt.Sprintf("lockd_%s_%s_%s.%s", r.source.version, p.OS, p.Arch, extension)
 		var content bytes.Buffer
 		if err := write(&content); err != nil {
 			return fmt.Errorf("create %s: %w", name, err)
@@ -124,7 +124,9 @@ func (r *release) writePackage(ctx context.Context, w io.Writer, format string, 
 		return err
 	}
 	target := filepath.Join(dir, "lockd."+format)
-	env := []string{"VERSION=" + r.version, "GOARCH=" + p.Arch, fmt.Sprint("SOURCE_DATE_EPOCH=", r.source.time.Unix())}
+	env := []string{
+		"VERSION=" + r.source.version, "GOARCH=" + p.Arch, fmt.Sprint("SOURCE_DATE_EPOCH=", r.source.time.Unix()),
+	}
 	if _, err := runCommand(ctx, dir, env, r.nfpm, "package", "--config", filepath.Join(packaging, "nfpm.yaml"),
 		"--target", target); err != nil {
 		return err

@@ -17,13 +17,31 @@ import (
 	"time"
 )
 
-func TestParseVersion(t *testing.T) {
-	for text, want := range map[string]string{
-		"1.2.3": "1.2.3", " v0.1.0\r\n": "0.1.0", "V1.0.0-rc.1": "1.0.0-rc.1",
-		"": "", "1.2": "", "01.2.3": "", "1.2.3+build": "", "1.2.3-a/b": "",
+// numberSource returns a numberFile that defines the given version number.
+func numberSource(number string) string {
+	return fmt.Sprintf("package buildinfo\n\nconst Number = %q\n", number)
+}
+
+func TestParseNumber(t *testing.T) {
+	for _, c := range []struct {
+		number, expected string
+		isValid          bool
+	}{
+		{"1.2.3", "", true},
+		{"1.2.3", "1.2.3", true},
+		{"0.1.0", " v0.1.0\r\n", true},
+		{"1.0.0-rc.1", "V1.0.0-rc.1", true},
+		{"1.2.3", "1.2.4", false},
+		{"1.2.3", "1.2.3-rc.1", false},
+		{"", "", false},
+		{"1.2", "", false},
+		{"01.2.3", "", false},
+		{"1.2.3+build", "", false},
+		{"1.2.3-a/b", "", false},
 	} {
-		if got, err := parseVersion(text); got != want || (err != nil) != (want == "") {
-			t.Errorf("parseVersion(%q) = %q, %v; want %q", text, got, err, want)
+		got, err := parseNumber(numberSource(c.number), c.expected)
+		if (err == nil) != c.isValid || (c.isValid && got != c.number) {
+			t.Errorf("%+v: got %q, %v", c, got, err)
 		}
 	}
 }
@@ -59,7 +77,8 @@ func TestPackingIsReproducible(t *testing.T) {
 	first := checksums()
 	defer syscall.Umask(syscall.Umask(0o077))
 	t.Setenv("TZ", "Asia/Tokyo")
-	check(t, writeFiles(o.repository, regularFile("LICENSE", []byte("not committed"))))
+	check(t, writeFiles(o.repository, regularFile("LICENSE", []byte("not committed")),
+		regularFile(numberFile, []byte(numberSource("1.2.4")))))
 	if second := checksums(); first != second || strings.Count(first, "\n") != 6 {
 		t.Errorf("want two identical checksum lists of six files each, got:\n%s\nand\n%s", first, second)
 	}
@@ -68,22 +87,22 @@ func TestPackingIsReproducible(t *testing.T) {
 func TestReleaseRejectsConflictingVersion(t *testing.T) {
 	o := newStubProject(t)
 	git(t, o.repository, "tag", "v1.0.0")
-	git(t, o.repository, "commit", "--allow-empty", "--message=second")
-	for version, want := range map[string]string{
-		"1.0.0": "already points to another commit",
-		"2.0.0": "v2.0.0 is not a valid version",
+	for _, c := range []struct{ number, expected, want string }{
+		{"1.0.0", "", "already points to another commit"},
+		{"2.0.0", "", "v2.0.0 is not a valid version"},
+		{"1.2.3", "1.2.4", `"1.2.4" conflicts with 1.2.3`},
 	} {
-		o.version = version
-		if err := makeRelease(t.Context(), o, io.Discard); !strings.Contains(fmt.Sprint(err), want) {
-			t.Errorf("%s: got %v, want %q", version, err, want)
+		check(t, writeFiles(o.repository, regularFile(numberFile, []byte(numberSource(c.number)))))
+		git(t, o.repository, "commit", "--all", "--message="+c.number)
+		o.version = c.expected
+		if err := makeRelease(t.Context(), o, io.Discard); !strings.Contains(fmt.Sprint(err), c.want) {
+			t.Errorf("%+v: got %v", c, err)
 		}
 	}
 }
 
-// stubProgram replaces lockd, which takes a minute to compile. The line directive keeps the source
-// directory out of the binary in a quick build.
-const stubProgram = `//line /main.go:1
-package main
+// stubProgram replaces lockd, which takes a minute to compile.
+const stubProgram = `package main
 
 import "os"
 
@@ -98,7 +117,7 @@ func main() {
 func newStubProject(t *testing.T) options {
 	t.Helper()
 	o := options{
-		repository: t.TempDir(), out: t.TempDir(), nfpm: "../../../bin/nfpm", version: "1.2.3",
+		repository: t.TempDir(), out: t.TempDir(), nfpm: "../../../bin/nfpm",
 		platforms: []platform{{"linux", runtime.GOARCH}}, quick: true,
 	}
 	if _, err := os.Stat(o.nfpm); err != nil && os.Getenv("CI") != "true" {
@@ -108,6 +127,7 @@ func newStubProject(t *testing.T) options {
 	check(t, writeFiles(o.repository,
 		regularFile("go.mod", []byte("module example.org/lockd\n\ngo 1.26.0\n")),
 		regularFile("LICENSE", []byte("a license")),
+		regularFile(numberFile, []byte(numberSource("1.2.3"))),
 		regularFile("cmd/lockd/main.go", []byte(stubProgram))))
 	t.Setenv("GIT_CONFIG_GLOBAL", os.DevNull)
 	git(t, o.repository, "init")

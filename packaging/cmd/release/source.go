@@ -8,21 +8,52 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
 )
 
-// source is a clean checkout tagged with the release version. The go command uses the tag to embed
-// the version, commit and time in the binary.
+// source is a clean checkout tagged with its version number. The go command records the tag in the
+// binary, which marks it as a release.
 type source struct {
 	dir, version, commit string
 	time                 time.Time // commit time; used as the timestamp of every released file
 }
 
-// checkOut clones the repository's HEAD commit into dir and tags the clone with version. It does
-// not modify the original repository.
-func checkOut(ctx context.Context, repository, dir, version string) (source, error) {
+// numberFile is the file that defines the version number.
+const numberFile = "internal/buildinfo/buildinfo.go"
+
+// numberPattern matches the definition of a version number that is valid for Go modules, deb, rpm
+// and image tags.
+var numberPattern = regexp.MustCompile(
+	`(?m)^const Number = "((0|[1-9]\d*)(\.(0|[1-9]\d*)){2}(-[[:alnum:]]+(\.[[:alnum:]]+)*)?)"`)
+
+// parseNumber returns the version number in code, the contents of numberFile. It returns an error
+// if expected is neither empty nor that number, with or without a "v" prefix.
+func parseNumber(code, expected string) (string, error) {
+	m := numberPattern.FindStringSubmatch(code)
+	if m == nil {
+		return "", fmt.Errorf("%s has no valid version number (use e.g. 1.2.3 or 1.2.3-rc.1)", numberFile)
+	}
+	if expected = strings.TrimSpace(expected); expected != "" && strings.TrimLeft(expected, "vV") != m[1] {
+		return "", fmt.Errorf("version %q conflicts with %s in %s: omit VERSION, or commit the new number",
+			expected, m[1], numberFile)
+	}
+	return m[1], nil
+}
+
+// checkOut clones the repository's HEAD commit into dir and tags the clone with its version number;
+// see parseNumber for expected. It does not modify the original repository.
+func checkOut(ctx context.Context, repository, dir, expected string) (source, error) {
+	code, err := runCommand(ctx, repository, nil, "git", "cat-file", "blob", "HEAD:"+numberFile)
+	if err != nil {
+		return source{}, err
+	}
+	version, err := parseNumber(code, expected)
+	if err != nil {
+		return source{}, err
+	}
 	head, err := runCommand(ctx, repository, nil, "git", "log", "-1", "--no-show-signature", "--format=%H %ct")
 	if err != nil {
 		return source{}, err
@@ -39,8 +70,8 @@ func checkOut(ctx context.Context, repository, dir, version string) (source, err
 		return source{}, err
 	}
 	if tagged != "" && tagged != s.commit {
-		return source{}, fmt.Errorf("tag v%s already points to another commit: check it out, or choose a new version",
-			version)
+		return source{}, fmt.Errorf("tag v%s already points to another commit: check it out, or change %s",
+			version, numberFile)
 	}
 	for _, args := range [][]string{
 		{"clone", "--shared", "--no-tags", "--no-checkout", "--config=core.autocrlf=false", ".", dir},
@@ -68,13 +99,10 @@ func (s source) compile(ctx context.Context, p platform, dir string, quick bool)
 	if p.OS == "windows" {
 		b.path += ".exe"
 	}
-	args := []string{"build", "-buildvcs=true", "-o", b.path}
-	if quick {
-		// Omit -trimpath so that dependencies come from the regular build cache. Without that flag,
-		// the build ID depends on the source directory, so set the ID explicitly.
-		args = append(args, "-ldflags=-s -w -buildid=quick", "-gcflags=./...=-N -l -dwarf=false")
-	} else {
-		args = append(args, "-ldflags=-s -w", "-trimpath", "-gcflags=all=-dwarf=false")
+	args := []string{"build", "-buildvcs=true", "-trimpath", "-ldflags=-s -w", "-o", b.path}
+	if !quick {
+		// This flag speeds up a first build, but its output is cached apart from that of other builds.
+		args = append(args, "-gcflags=all=-dwarf=false")
 	}
 	if _, err := s.goTool(ctx, p, append(args, "./cmd/lockd")...); err != nil {
 		return b, err

@@ -183,6 +183,14 @@ func TestCheckPeersAndVersions(t *testing.T) {
 			"three minors apart", "versions", Problem, "3 minor versions apart",
 			func(p *lockd.PeerCheck) { p.Version = "v1.5.0" },
 		},
+		{
+			"another commit", "versions", Warning, "v1.2.0+0123456789ab on n2: 0 minor versions apart",
+			func(p *lockd.PeerCheck) { p.Version = "v1.2.0+0123456789ab" },
+		},
+		{
+			"pseudo-version", "versions", Warning, "v0.0.0-20260102030405-0123456789ab on n2",
+			func(p *lockd.PeerCheck) { p.Version = "v0.0.0-20260102030405-0123456789ab" },
+		},
 		{"development build", "versions", Warning, "(devel) on n2", func(p *lockd.PeerCheck) { p.Version = "(devel)" }},
 		{"healthy", "versions", OK, "v1.2.0 on 2 nodes", func(*lockd.PeerCheck) {}},
 		{"version not reported", "versions", OK, "v1.2.0 on 1 node", func(p *lockd.PeerCheck) { p.Version = "" }},

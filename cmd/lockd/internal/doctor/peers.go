@@ -171,12 +171,13 @@ func formatGroups(groups map[string][]string) string {
 const minorsPerMajor = 1000
 
 // minorVersionSpread returns the number of minor versions between the oldest and the newest
-// version. It returns false if any of them is not a release version.
+// version. It returns false if any of them has no version number.
 func minorVersionSpread(versions []string) (spread int, ok bool) {
 	var minors []int
 	for _, v := range versions {
 		parts := strings.SplitN(strings.TrimPrefix(v, "v"), ".", 3)
-		if len(parts) < 3 || v[0] != 'v' {
+		// Up to release 0.3.0, a build of an untagged commit reports Go's pseudo-version.
+		if len(parts) < 3 || v[0] != 'v' || strings.HasPrefix(v, "v0.0.0-") {
 			return 0, false
 		}
 		major, err1 := strconv.Atoi(parts[0])
