@@ -25,6 +25,9 @@ done
 
 unset "${!LOCKD_@}" "${!OTEL_@}"
 export LOCKD_TIMEOUT=1m CGO_ENABLED=0
+# -trimpath makes the build cache independent of the temporary directory.
+GOFLAGS="$(go env GOFLAGS) -trimpath"
+export GOFLAGS
 umask 022
 checkout=$(git -C "$here" rev-parse --show-toplevel)
 arch=$(go env GOHOSTARCH)
@@ -44,6 +47,9 @@ create_commit() {
 # When pip clones a shallow repository, git 2.39 forks endlessly.
 remote=$tmp/lockd.git
 git init --quiet --initial-branch=main "$remote"
+# Several steps fetch this repository. Without compression and deltas, each fetch is a plain copy.
+git -C "$remote" config core.compression 0
+git -C "$remote" config pack.window 0
 git -C "$checkout" archive HEAD | tar -x -C "$remote"
 git -C "$remote" add --force .
 create_commit "$remote"
@@ -132,7 +138,7 @@ use_go_proxy() {
 step_go_install() {
 	use_go_proxy
 	# The build flags match the release build, so that its cached objects are reused.
-	GOBIN=$PWD go install ${short:+-n} -trimpath -gcflags=all=-dwarf=false "$module/cmd/lockd@latest"
+	GOBIN=$PWD go install ${short:+-n} -gcflags=all=-dwarf=false "$module/cmd/lockd@latest"
 	if [[ ! $short ]]; then
 		expect "lockd v$VERSION+${commit:0:12} * commit ${commit:0:12}*" ./lockd version
 		PATH=$PWD:$PATH isolated job.sh
@@ -147,7 +153,7 @@ new_go_module() {
 # test_go PATTERN runs the example, which must use a version of lockd that matches PATTERN.
 test_go() {
 	expect "$module $1" go list -m "$module"
-	go build -o app .
+	go build -ldflags='-s -w' -o app .
 	isolated job.sh ./app
 }
 
@@ -173,7 +179,7 @@ step_go_zip() {
 	mkdir -p "$versions" app
 	# A module's archive omits the modules in its subdirectories.
 	mapfile -t nested < <(git -C "$remote" ls-files '*/go.mod' | sed 's/^/:!/; s|/go.mod$||')
-	git -C "$remote" archive --prefix="$module@v$VERSION/" --output="$versions/v$VERSION.zip" HEAD . "${nested[@]}"
+	git -C "$remote" archive -0 --prefix="$module@v$VERSION/" --output="$versions/v$VERSION.zip" HEAD . "${nested[@]}"
 	cp "$remote/go.mod" "$versions/v$VERSION.mod"
 	echo "{\"Version\": \"v$VERSION\"}" >"$versions/v$VERSION.info"
 	use_go_proxy "$PWD/proxy"
