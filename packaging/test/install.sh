@@ -14,7 +14,7 @@ if [[ ${1-} == --short ]]; then
 	short=1
 	shift
 fi
-steps=(deb rpm image go_install go_path go_zip go_git pip_wheel pip_git npm_pack npm_git)
+steps=(npm_git npm_pack go_install go_path go_zip go_git pip_wheel pip_git deb rpm image) # slowest first
 [[ $short ]] || steps+=(pip_path npm_path reproducible)
 (($# == 0)) || steps=("$@")
 
@@ -32,7 +32,7 @@ umask 022
 checkout=$(git -C "$here" rev-parse --show-toplevel)
 arch=$(go env GOHOSTARCH)
 tmp=$(mktemp -d)
-trap 'rm -rf --one-file-system "$tmp"' EXIT
+trap 'wait; rm -rf --one-file-system "$tmp"' EXIT
 
 # create_commit REPOSITORY commits all changes. The date of HEAD makes the hash repeatable, so Go can
 # reuse what it has compiled for that version of the module.
@@ -125,10 +125,23 @@ clone() { git clone --quiet "$remote" "$1"; }
 
 module=github.com/lockd/lockd
 
+# link_modules creates a module cache that links to the host's copy of every module except lockd.
+# Extracting the dependencies again would take several seconds.
+link_modules() {
+	local host dir entry
+	host=$(go env GOMODCACHE)
+	go mod graph -C "$checkout" >/dev/null # downloads every go.mod
+	for dir in . github.com cache/download cache/download/github.com; do
+		mkdir -p "$tmp/modules/$dir"
+		for entry in "$host/$dir"/*; do
+			[[ ${entry##*/} == @(cache|github.com|lockd) ]] || ln -s "$entry" "$tmp/modules/$dir"
+		done
+	done
+}
+
 # use_go_proxy [DIRECTORY] makes go fetch lockd from the proxy in DIRECTORY, or from git, and its
 # dependencies from the host's module cache. lockd itself is not added to that cache.
 use_go_proxy() {
-	go mod graph -C "$checkout" >/dev/null # downloads every go.mod
 	GOPROXY=${1:+file://$1,}file://$(go env GOMODCACHE)/cache/download
 	export GOPROXY GOMODCACHE=$tmp/modules GOSUMDB=off GOPRIVATE='' GONOPROXY=none GOWORK=off
 	[[ ${1-} ]] || export GONOPROXY=$module GIT_ALLOW_PROTOCOL=file \
@@ -237,16 +250,38 @@ step_npm_pack() {
 	test_npm ./lockd-*.tgz
 }
 
-for step in build archive "${steps[@]}"; do
+# run_step NAME runs a step, and prints its output only if it fails. It must run in a subshell that
+# is not part of a condition, where bash would ignore set -e.
+run_step() {
+	local start=$SECONDS
+	log=$tmp/$1.log
+	exec 3>&1 4>&2 &>"$log"
+	trap '(($? == 0)) || tail -n 60 "$log" >&4' EXIT
+	cd "$tmp/$1"
+	"step_$1"
+	printf 'ok  %-12s %3d s\n' "$1" $((SECONDS - start)) >&3
+}
+
+# run_steps NAME... runs the steps that no concurrent call has started. A call claims a step by
+# creating its directory.
+run_steps() {
+	for step; do
+		if mkdir "$tmp/$step" 2>/dev/null; then
+			(run_step "$step")
+		else
+			[[ -d $tmp/$step ]] || fail "cannot create $tmp/$step"
+		fi
+	done
+}
+
+for step in "${steps[@]}"; do
 	declare -F "step_$step" >/dev/null || fail "unknown step $step"
-	mkdir "$tmp/$step"
-	start=$SECONDS
-	# Run the step in a plain subshell. In a condition, bash would ignore set -e.
-	(
-		exec 3>&2 &>"$tmp/log"
-		trap '(($? == 0)) || tail -n 60 "$tmp/log" >&3' EXIT
-		cd "$tmp/$step"
-		"step_$step"
-	)
-	printf 'ok  %-12s %3d s\n' "$step" $((SECONDS - start))
 done
+run_steps build archive
+link_modules
+# The short steps run two at a time. In the full test, deb and rpm share a Debian system.
+if [[ $short ]]; then
+	run_steps "${steps[@]}" &
+fi
+run_steps "${steps[@]}"
+[[ ! $short ]] || wait $!

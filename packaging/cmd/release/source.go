@@ -100,8 +100,11 @@ func (s source) compile(ctx context.Context, p platform, dir string, quick bool)
 		b.path += ".exe"
 	}
 	args := []string{"build", "-buildvcs=true", "-trimpath", "-ldflags=-s -w", "-o", b.path}
-	if !quick {
-		// This flag speeds up a first build, but its output is cached apart from that of other builds.
+	if quick {
+		// The other packages come from the regular build cache. Package main contains the commit, so
+		// it is always compiled.
+		args = append(args, "-gcflags=./cmd/lockd=-N -l -dwarf=false")
+	} else {
 		args = append(args, "-gcflags=all=-dwarf=false")
 	}
 	if _, err := s.goTool(ctx, p, append(args, "./cmd/lockd")...); err != nil {
