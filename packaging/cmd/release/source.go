@@ -101,8 +101,8 @@ func (s source) compile(ctx context.Context, p platform, dir string, quick bool)
 	}
 	args := []string{"build", "-buildvcs=true", "-trimpath", "-ldflags=-s -w", "-o", b.path}
 	if quick {
-		// The other packages come from the regular build cache. Package main contains the commit, so
-		// it is always compiled.
+		// The other packages come from the regular build cache. Package main contains the commit,
+		// so it is always compiled.
 		args = append(args, "-gcflags=./cmd/lockd=-N -l -dwarf=false")
 	} else {
 		args = append(args, "-gcflags=all=-dwarf=false")
