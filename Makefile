@@ -9,13 +9,13 @@ SHELL       := bash
 .DELETE_ON_ERROR:
 
 export GOTOOLCHAIN := local
-export GOFLAGS     := $(strip $(filter-out -mod=%,$(GOFLAGS)) -mod=readonly)
+# With -trimpath, all clones and the builds of earlier releases share the build cache.
+export GOFLAGS     := $(strip $(filter-out -mod=% -trimpath,$(GOFLAGS)) -mod=readonly -trimpath)
 # Only the race detector needs a C compiler.
 export CGO_ENABLED := 0
 
 GO       ?= go
 LINT     := bin/golangci-lint
-SHUFFLE  ?= on
 TIMEOUT  ?= 10m
 
 # MODULES lists the nested modules, whose dependencies must stay out of the main module.
@@ -39,12 +39,25 @@ build: ## Build bin/lockd
 run: build ## Run a three-node demo with failovers (RUNFLAGS=-once exits afterward)
 	$(GO) run ./internal/demo -lockd bin/lockd $(RUNFLAGS)
 
-test: ## Run all tests in random order (SHUFFLE=1 fixes the order)
-	$(call seeds) $(GO) test -shuffle=$(SHUFFLE) -timeout=$(TIMEOUT) ./...
+# The slowest packages come first, so that the other packages run while they wait.
+PACKAGES ?= ./internal/test/rolling ./cmd/lockd/... ./client/... ./lockd/... ./internal/test/... ./...
 
-# The race detector skips packages that start no goroutines or that mainly run other programs.
-NO_RACE := internal/test/(lint|mutants|model|rolling|endurance)|lockd/locktable|session
-NO_RACE := $(NO_RACE)|internal/(replication/history|storage/incarnation)|client/(python|typescript)|examples/.*
+# Many tests mostly wait, so more of them run at once than a small machine has cores. -shuffle
+# disables the test cache, and is therefore not the default.
+TESTFLAGS = -p=4 -parallel=8 -timeout=$(TIMEOUT) $(if $(SHUFFLE),-shuffle=$(SHUFFLE))
+
+# The compiler, the linters and the tests all allocate heavily, but have small heaps.
+test race sim check: export GOGC ?= 400
+
+test: ## Run the tests (PACKAGES=./raft/... selects packages, SHUFFLE=on or a seed changes the order)
+	$(call seeds) $(GO) test $(TESTFLAGS) $(PACKAGES)
+
+# The race detector runs on the packages that import one of CONCURRENT, in their code or their tests.
+# NO_RACE lists the exceptions, which are simulators or mainly run other programs.
+CONCURRENT := sync|sync/atomic|context|testing/synctest|[^ ]*/testcluster
+NO_RACE    := internal/test/(lint|mutants|typecompat|sim|rolling|endurance)|raft/rafttest
+NO_RACE    := $(NO_RACE)|client/(python|typescript)|examples/[^ ]*
+IMPORTS    := {{.ImportPath}} {{join .Imports " "}} {{join .TestImports " "}} {{join .XTestImports " "}}
 
 # -cpu=1 avoids a crash in Go 1.25 and 1.26: all timers of a synctest bubble share one race
 # detector context, which two threads must not use concurrently. The detector analyzes the
@@ -53,8 +66,8 @@ race: export CGO_ENABLED := 1
 # By default each process sleeps for a second when it exits, and the tests start hundreds.
 race: export GORACE ?= atexit_sleep_ms=0
 race: ## Run the tests under the race detector
-	$(call seeds,10) $(GO) test -race -cpu=1 -short -shuffle=$(SHUFFLE) -timeout=$(TIMEOUT) \
-		$$($(GO) list ./... | grep -vE '/($(NO_RACE))$$')
+	$(call seeds,10) $(GO) test -race -cpu=1 -short $(TESTFLAGS) $$($(GO) list -f '$(IMPORTS)' $(PACKAGES) | \
+		grep -E ' ($(CONCURRENT))( |$$)' | cut -d ' ' -f 1 | grep -vE '/($(NO_RACE))$$')
 
 sim-service := ./internal/test/sim/
 sim-raft    := ./raft/rafttest/
@@ -72,7 +85,6 @@ check: $(LINT) api ## Check formatting, lint, types, go.mod files and API compat
 	for m in . $(MODULES); do (cd $$m && $(CURDIR)/$(LINT) run --allow-serial-runners ./...); done
 	for m in . $(MODULES); do $(GO) mod tidy -C $$m -diff; done
 	$(GO) mod verify
-	$(GO) test -count=1 ./internal/test/lint/ ./internal/test/mutants/
 	$(GO) run ./internal/test/mutants -list >/dev/null
 	for os in darwin windows; do GOOS=$$os $(GO) vet ./client/...; done
 	client/python/check.sh
@@ -113,12 +125,10 @@ release: bin/nfpm ## Build the release artifacts of HEAD (PLATFORMS=linux/amd64 
 clean: ## Remove build output
 	rm -rf bin
 
-# Tools are built from source, at the versions pinned in tools/go.mod and packaging/go.mod.
-$(LINT): tools/go.mod tools/go.sum
-	$(GO) build -modfile=tools/go.mod -o $@ github.com/golangci/golangci-lint/v2/cmd/golangci-lint
-
-bin/apidiff: tools/go.mod tools/go.sum
-	$(GO) build -modfile=tools/go.mod -o $@ golang.org/x/exp/cmd/apidiff
+# Tools are built from source, at the versions pinned in tools/go.mod and packaging/go.mod. Unlike
+# go build, go tool keeps the linked program in the build cache.
+$(LINT) bin/apidiff: tools/go.mod tools/go.sum
+	mkdir -p bin && cp "$$($(GO) tool -modfile=tools/go.mod -n $(@F))" $@
 
 bin/nfpm: packaging/go.mod packaging/go.sum
-	$(GO) build -C packaging -o ../$@ github.com/goreleaser/nfpm/v2/cmd/nfpm
+	mkdir -p bin && cp "$$($(GO) tool -C packaging -n $(@F))" $@

@@ -26,6 +26,26 @@ run_tests() {
 	"$go" test -count=1 -v -timeout=24h -run "$1" "${@:2}"
 }
 
+# busy COMMAND... runs a command while a loop competes with it for each processor.
+busy() (
+	trap 'kill $(jobs -p)' EXIT
+	for _ in $(seq "$(getconf _NPROCESSORS_ONLN)"); do
+		while :; do :; done &
+	done
+	"$@"
+)
+
+suite_order() { # make test in random orders, every second time on a busy machine: RUNS=4 PACKAGES=./...
+	local run command status=0
+	for ((run = 0; run < ${RUNS:-4}; run++)); do
+		command=(make test SHUFFLE=$((SEED + run)) SEED=)
+		((run % 2 == 0)) || command=(busy "${command[@]}")
+		echo "order: ${command[*]}"
+		(unset LOCKD_SEED && "${command[@]}") || status=1
+	done
+	return "$status"
+}
+
 suite_random() { # every feature combined, on real nodes with faults and fake time: SEEDS=500
 	LOCKD_SEEDS=${SEEDS:-500} run_tests '^TestRandomWorkload$' ./internal/test/acceptance/
 }
