@@ -79,7 +79,7 @@ lockd access usage -o json`,
 }
 
 func runAccessCredential(_ context.Context, c *cmdContext) error {
-	args, err := c.args("FILE")
+	args, err := c.Args("FILE")
 	if err != nil {
 		return err
 	}
@@ -131,10 +131,10 @@ type identityView struct {
 }
 
 func runAccessUsage(ctx context.Context, c *cmdContext) error {
-	if _, err := c.args(); err != nil {
+	if _, err := c.Args(); err != nil {
 		return err
 	}
-	return c.query(ctx, func(ctx context.Context, cl *client.Client) error {
+	return c.Query(ctx, func(ctx context.Context, cl *client.Client) error {
 		s, err := cl.Status(ctx, "")
 		if err != nil {
 			return err
@@ -180,23 +180,23 @@ type accessCheckView struct {
 
 func runAccessCheck(_ context.Context, c *cmdContext) error {
 	argNames := []string{"IDENTITY", "VERB", "NAME"}
-	if c.flags.NArg() == len(argNames)-1 {
+	if c.Flags.NArg() == len(argNames)-1 {
 		argNames = argNames[:len(argNames)-1]
 	}
-	args, err := c.args(argNames...)
+	args, err := c.Args(argNames...)
 	if err != nil {
 		return err
 	}
-	file := c.flags.String("access-file")
+	file := c.Flags.String("access-file")
 	if file == "" {
-		return c.usageErrorf("missing --access-file")
+		return c.UsageErrorf("missing --access-file")
 	}
 	rules, err := access.Open(file)
 	if err != nil {
 		return err
 	}
 	for _, warning := range rules.Rules().Warnings() {
-		c.warnf("%s: %s", file, warning)
+		c.Warnf("%s: %s", file, warning)
 	}
 	identity, verb, name := rules.Rules().Identity(args[0]), access.Verb(strings.ToLower(args[1])), ""
 	if len(args) == 3 {
@@ -204,10 +204,10 @@ func runAccessCheck(_ context.Context, c *cmdContext) error {
 	}
 	switch {
 	case identity == nil:
-		return c.usageErrorf("%s has no identity %q (available: %s)",
+		return c.UsageErrorf("%s has no identity %q (available: %s)",
 			file, args[0], strings.Join(rules.Rules().Identities(), ", "))
 	case !verb.Valid():
-		return c.usageErrorf("invalid verb %q (use see, watch, hold, break or admin)", args[1])
+		return c.UsageErrorf("invalid verb %q (use see, watch, hold, break or admin)", args[1])
 	}
 	grant, ok := identity.Allows(verb, name)
 	if c.JSON {

@@ -19,8 +19,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
-	"github.com/lockd/lockd/internal/security/access"
 	"github.com/lockd/lockd/internal/test/docgen"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
@@ -31,7 +31,7 @@ import (
 // exactly the existing commands.
 func TestPermissionTableListsAllCommands(t *testing.T) {
 	var documented, existing []string
-	for command := range docgen.Permissions(t, docPath("security.md"), "Commands") {
+	for command := range docgen.Permissions(t, clitest.DocPath(t, "security.md"), "Commands") {
 		command, _, _ = strings.Cut(command, " --")
 		documented = append(documented, command)
 	}
@@ -44,7 +44,7 @@ func TestPermissionTableListsAllCommands(t *testing.T) {
 			walk(c.Subcommands, prefix+c.Name+" ")
 		}
 	}
-	walk(newProgram(nil, io.Discard, io.Discard).app().Commands, "")
+	walk(newProgram(nil, io.Discard, io.Discard).App().Commands, "")
 	slices.Sort(documented)
 	slices.Sort(existing)
 	if diff := gocmp.Diff(existing, slices.Compact(documented)); diff != "" {
@@ -55,20 +55,20 @@ func TestPermissionTableListsAllCommands(t *testing.T) {
 // TestCommandPermissions checks that each command that contacts a cluster is allowed with its
 // documented permission and denied without it.
 func TestCommandPermissions(t *testing.T) {
-	skipIfShort(t)
-	permissions := docgen.Permissions(t, docPath("security.md"), "Commands")
+	clitest.SkipIfShort(t)
+	permissions := docgen.Permissions(t, clitest.DocPath(t, "security.md"), "Commands")
 	delete(permissions, "gateway") // runs until it is stopped; see TestGatewayIdentity
 	maps.DeleteFunc(permissions,
 		func(_ string, requirement docgen.Requirement) bool { return requirement.Scope == "without a cluster" })
 	allowedIdentity := func(command string) string { return "with:" + command }
 	deniedIdentity := func(command string) string { return "without:" + command }
-	rules := "identities:\n" + identityYAML("holder", "hold: ''")
+	rules := "identities:\n" + clitest.IdentityYAML("holder", "hold: ''")
 	for command, requirement := range permissions {
 		requiredGrant, otherGrants := grantsFor(requirement)
-		rules += identityYAML(allowedIdentity(command), requiredGrant) +
-			identityYAML(deniedIdentity(command), otherGrants)
+		rules += clitest.IdentityYAML(allowedIdentity(command), requiredGrant) +
+			clitest.IdentityYAML(deniedIdentity(command), otherGrants)
 	}
-	file := writeFile(t, "access.yaml", rules)
+	file := clitest.WriteFile(t, "access.yaml", rules)
 	node := testcluster.Start(t, 1, testcluster.OpenHTTP,
 		func(_ int, c *lockd.Config) { c.DataDir, c.Memory, c.AccessFile = "", true, file })
 	t.Setenv("LOCKD_ENDPOINTS", node.Addresses(0).Client)
@@ -110,12 +110,6 @@ func grantsFor(requirement docgen.Requirement) (requiredGrant, otherGrants strin
 	}
 }
 
-// identityYAML returns the access rules entry for an identity whose credential is its name.
-func identityYAML(name, grants string) string {
-	return fmt.Sprintf("  '%s': { credentials: ['%v'], may: { %s } }\n",
-		strings.ReplaceAll(name, " ", "_"), access.HashOf([]byte(name)), grants)
-}
-
 // exampleCommands returns a command line for each command that requires arguments. It first
 // acquires the locks and leases that the command lines refer to, so that no command fails before
 // its permission is checked.
@@ -127,8 +121,8 @@ func exampleCommands(t *testing.T, endpoint string) map[string]string {
 	}
 	// Close may fail because a test case breaks one of the locks.
 	t.Cleanup(func() { _ = c.Close(context.WithoutCancel(t.Context())) })
-	heldLock := mustLock(t, c, "a/held")
-	mustLock(t, c, "a/broken")
+	heldLock := clitest.MustLock(t, c, "a/held")
+	clitest.MustLock(t, c, "a/broken")
 	examples := map[string]string{
 		"lock":            "lock a/free",
 		"elect":           "elect a/free -- true",
@@ -168,18 +162,18 @@ func exampleCommands(t *testing.T, endpoint string) map[string]string {
 // standard output. It returns standard error and the exit code.
 func runAs(t *testing.T, credential, args string) (stderr string, code int) {
 	t.Helper()
-	t.Setenv("LOCKD_CREDENTIAL_FILE", writeFile(t, "credential", credential))
+	t.Setenv("LOCKD_CREDENTIAL_FILE", clitest.WriteFile(t, "credential", credential))
 	// "keyring install" reads a key from standard input. The other commands ignore it.
-	key, err := os.Open(writeFile(t, "key", membership.NewKey().String()))
+	key, err := os.Open(clitest.WriteFile(t, "key", membership.NewKey().String()))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = key.Close() }()
-	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+	ctx, cancel := context.WithTimeout(t.Context(), clitest.Timeout)
 	defer cancel()
 	var buf bytes.Buffer
 	p := newProgram(key, callbackWriter(cancel), &buf)
-	code = p.run(ctx, strings.Fields(args))
+	code = p.Run(ctx, strings.Fields(args))
 	return buf.String(), code
 }
 

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
+	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 )
@@ -50,7 +52,7 @@ func TestAdviceForWordsOfOtherTools(t *testing.T) {
 		}
 		for line := range strings.Lines(stderr) {
 			_, command, _ := strings.Cut(line, "run: ")
-			if _, err := parseExamples(newProgram(nil, io.Discard, io.Discard).app(), command); err != nil {
+			if _, err := parseExamples(newProgram(nil, io.Discard, io.Discard).App(), command); err != nil {
 				t.Errorf("%s: %v", args, err)
 			}
 		}
@@ -63,11 +65,11 @@ func TestDevHintOnlyWithoutEndpoints(t *testing.T) {
 	for args, want := range map[string]bool{"lockd": true, "lockd -e n1": false} {
 		var stderr strings.Builder
 		p := newProgram(nil, io.Discard, &stderr)
-		app := p.app()
-		app.Action = p.rawAction(func(context.Context, *cmdContext) error {
+		app := p.App()
+		app.Action = p.RawAction(func(context.Context, *command.Context) error {
 			return diagnose.NotListening.Wrap("n1:7400", nil)
 		})
-		code := p.reportError(app.RunContext(t.Context(), strings.Fields(args)))
+		code := p.ReportError(app.RunContext(t.Context(), strings.Fields(args)))
 		if code != exit.Unavailable || strings.Contains(stderr.String(), "lockd serve --dev") != want {
 			t.Errorf("%s: got exit code %d, stderr %q; want the hint: %t", args, code, stderr.String(), want)
 		}
@@ -76,9 +78,9 @@ func TestDevHintOnlyWithoutEndpoints(t *testing.T) {
 
 func TestSessionListAlias(t *testing.T) {
 	t.Parallel()
-	endpoint, c := startServerAndClient(t)
-	mustLock(t, c, "a")
-	if stdout, stderr, code := runSubprocess(t, endpoint, "session", "ls"); !strings.Contains(stdout, "the-test") {
+	endpoint, c := clitest.StartServerAndClient(t)
+	clitest.MustLock(t, c, "a")
+	if stdout, stderr, code := clitest.Run(t, endpoint, "session", "ls"); !strings.Contains(stdout, "the-test") {
 		t.Errorf("got exit code %d, %q and %q, want the session", code, stdout, stderr)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
@@ -70,25 +71,25 @@ type benchRun struct {
 }
 
 func runBench(ctx context.Context, c *cmdContext) error {
-	if _, err := c.args(); err != nil {
+	if _, err := c.Args(); err != nil {
 		return err
 	}
-	n, duration := c.flags.Int("clients"), c.flags.Duration("time")
+	n, duration := c.Flags.Int("clients"), c.Flags.Duration("time")
 	if n < 1 || n > maxBenchClients {
-		return c.usageErrorf("invalid --clients %d: must be between 1 and %d", n, maxBenchClients)
+		return c.UsageErrorf("invalid --clients %d: must be between 1 and %d", n, maxBenchClients)
 	}
 	if duration <= 0 {
-		return c.usageErrorf("invalid --time %v: must be positive", duration)
+		return c.UsageErrorf("invalid --time %v: must be positive", duration)
 	}
 	names, runID := make([]string, n), rand.Uint64()
 	for i := range names {
-		names[i] = cmp.Or(c.flags.String("lock"), fmt.Sprintf("bench/%d/%d", runID, i))
+		names[i] = cmp.Or(c.Flags.String("lock"), fmt.Sprintf("bench/%d/%d", runID, i))
 	}
 	clients, err := c.benchClients(ctx, names)
 	defer func() {
 		var wg sync.WaitGroup
 		for _, cl := range clients {
-			wg.Go(func() { _ = c.disconnect(ctx, cl) })
+			wg.Go(func() { _ = c.Disconnect(ctx, cl) })
 		}
 		wg.Wait()
 	}()
@@ -104,12 +105,12 @@ func runBench(ctx context.Context, c *cmdContext) error {
 // benchClients returns one client per lock name. It opens their sessions in advance, so that the
 // benchmark measures only lock operations.
 func (c *cmdContext) benchClients(ctx context.Context, names []string) ([]*client.Client, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.timeout())
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout())
 	defer cancel()
 	clients, errs := make([]*client.Client, 0, len(names)), make([]error, len(names))
 	var wg sync.WaitGroup
 	for i, name := range names {
-		cl, err := c.connect()
+		cl, err := c.Connect()
 		if err != nil {
 			return clients, err
 		}
@@ -190,7 +191,7 @@ func lockAndUnlock(ctx context.Context, cl *client.Client, name string) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), command.CloseTimeout)
 	defer cancel()
 	return l.Unlock(ctx)
 }

@@ -6,21 +6,24 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 )
 
 func TestBench(t *testing.T) {
-	endpoint := startServer(t)
-	stdout, stderr, code := runSubprocess(t, endpoint, "bench", "--clients", "3", "--time", "200ms", "-o", "json")
+	t.Parallel()
+	endpoint := clitest.StartServer(t)
+	stdout, stderr, code := clitest.Run(t, endpoint, "bench", "--clients", "3", "--time", "200ms", "-o", "json")
 	if code != 0 || stderr != "" {
 		t.Fatalf("got exit code %d (want 0), stderr: %s", code, stderr)
 	}
-	checkJSONKeys(t, stdout, "clients", "errors", "max_ms", "p50_ms", "p90_ms", "p99_ms",
+	clitest.CheckJSONKeys(t, stdout, "clients", "errors", "max_ms", "p50_ms", "p90_ms", "p99_ms",
 		"p999_ms", "pairs", "pairs_per_second", "took_ms")
-	stdout, stderr, code = runSubprocess(t, endpoint, "bench", "--clients", "2", "--time", "200ms", "--lock", "hot")
+	stdout, stderr, code = clitest.Run(t, endpoint, "bench", "--clients", "2", "--time", "200ms", "--lock", "hot")
 	if code != 0 || stderr != "" || !strings.Contains(stdout, "pairs/s") || strings.Contains(stdout, "rate     0 ") {
 		t.Errorf("got exit code %d (want 0), output:\n%s%s", code, stdout, stderr)
 	}
-	for s, err := range newTestClient(t, endpoint).Sessions(t.Context()) {
+	for s, err := range clitest.NewClient(t, endpoint).Sessions(t.Context()) {
 		t.Errorf("unexpected session after the benchmark: %+v, error %v", s, err)
 	}
 }

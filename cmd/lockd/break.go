@@ -14,9 +14,11 @@ import (
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/storage/recovery"
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
@@ -69,7 +71,7 @@ lockd break gpu --token 97123 --grace 5m`,
 			},
 			&cli.BoolFlag{Name: "no-wait", Usage: "Do not wait for the lock to become free"},
 			&cli.StringFlag{
-				Name: "identity", EnvVars: []string{identityVariable},
+				Name: "identity", EnvVars: []string{command.IdentityVariable},
 				Usage: "Show `NAME` as the operator; not used for authentication", DefaultText: "USER@HOST",
 			},
 		},
@@ -78,19 +80,19 @@ lockd break gpu --token 97123 --grace 5m`,
 }
 
 func runBreak(ctx context.Context, c *cmdContext) error {
-	args, err := c.args("NAME")
+	args, err := c.Args("NAME")
 	if err != nil {
 		return err
 	}
-	name, f := args[0], c.flags
+	name, f := args[0], c.Flags
 	if f.Bool("now") && f.IsSet("grace") {
-		return c.usageErrorf("--now and --grace are mutually exclusive")
+		return c.UsageErrorf("--now and --grace are mutually exclusive")
 	}
 	if grace := f.Duration("grace"); grace < 0 || grace > locktable.MaxBreakGrace {
-		return c.usageErrorf("invalid --grace %s: must be between 0s and %s",
+		return c.UsageErrorf("invalid --grace %s: must be between 0s and %s",
 			apitypes.FormatDuration(grace), apitypes.FormatDuration(locktable.MaxBreakGrace))
 	}
-	return c.withClient(ctx, func(ctx context.Context, cl *client.Client) error {
+	return c.WithClient(ctx, func(ctx context.Context, cl *client.Client) error {
 		h, err := c.holderToBreak(ctx, cl, name)
 		if err != nil {
 			return err
@@ -100,7 +102,7 @@ func runBreak(ctx context.Context, c *cmdContext) error {
 		if !f.Bool("now") {
 			ttl = c.sessionTTL(ctx, cl, h)
 		}
-		reqCtx, cancel := context.WithTimeout(ctx, c.timeout())
+		reqCtx, cancel := context.WithTimeout(ctx, c.Timeout())
 		defer cancel()
 		opts := client.BreakOptions{
 			Reason: f.String("reason"),
@@ -157,7 +159,7 @@ func (c *cmdContext) sessionTTL(ctx context.Context, cl *client.Client, h client
 	if h.Session == (client.SessionID{}) {
 		return 0
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.timeout())
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout())
 	defer cancel()
 	s, _ := cl.SessionInfo(ctx, h.Session)
 	return s.TTL
@@ -165,29 +167,29 @@ func (c *cmdContext) sessionTTL(ctx context.Context, cl *client.Client, h client
 
 // holderToBreak returns the hold selected by --token, or the lock's only hold.
 func (c *cmdContext) holderToBreak(ctx context.Context, cl *client.Client, name string) (client.Holder, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.timeout())
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout())
 	defer cancel()
 	info, err := cl.Get(ctx, name, client.Limit(maxListed), client.WithLiveness())
 	if err != nil && !errors.Is(err, client.ErrNotFound) {
 		return client.Holder{}, err
 	}
 	holders := slices.DeleteFunc(info.Holders, func(h client.Holder) bool {
-		return h.Ended != client.EndUnknown || c.flags.IsSet("token") && h.Token != c.flags.Uint64("token")
+		return h.Ended != client.EndUnknown || c.Flags.IsSet("token") && h.Token != c.Flags.Uint64("token")
 	})
 	switch {
 	case len(holders) == 1:
 		return holders[0], nil
-	case c.flags.IsSet("token"):
+	case c.Flags.IsSet("token"):
 		return client.Holder{}, &exit.Error{
 			Code: exit.Failure,
-			Err:  fmt.Errorf("%q has no active hold with token %d", name, c.flags.Uint64("token")),
+			Err:  fmt.Errorf("%q has no active hold with token %d", name, c.Flags.Uint64("token")),
 		}
 	case len(holders) == 0:
 		return client.Holder{}, &exit.Error{Code: exit.Failure, Err: fmt.Errorf("%q is not held", name)}
 	}
 	return client.Holder{}, &exit.Error{
 		Code: exit.Failure, Err: fmt.Errorf("%q has %d holders; select one with --token", name, len(holders)),
-		Hint: "list the holders with: lockd show " + quoteArgument(name),
+		Hint: "list the holders with: lockd show " + recovery.ShellQuote(name),
 	}
 }
 
@@ -199,7 +201,7 @@ func (c *cmdContext) waitForBreak(
 	const pollInterval = 200 * time.Millisecond
 	start := time.Now()
 	for {
-		reqCtx, cancel := context.WithTimeout(ctx, c.timeout())
+		reqCtx, cancel := context.WithTimeout(ctx, c.Timeout())
 		check, err := cl.CheckToken(reqCtx, name, h.Token)
 		cancel()
 		if err != nil {
@@ -225,7 +227,7 @@ func (c *cmdContext) waitForBreak(
 // checkKeyExpires returns an error if the key with the given token exists and has no expiry. It
 // reads the key again, because its client may have added or removed the expiry.
 func (c *cmdContext) checkKeyExpires(ctx context.Context, cl *client.Client, name string, token uint64) error {
-	ctx, cancel := context.WithTimeout(ctx, c.timeout())
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout())
 	defer cancel()
 	info, err := cl.Get(ctx, name)
 	if err != nil && !errors.Is(err, client.ErrNotFound) {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
@@ -58,7 +59,7 @@ func explainBreak(name string, h client.Holder, grace, ttl time.Duration) (lines
 		}
 		return lines
 	}
-	if l := h.Liveness; isSilent(h) {
+	if l := h.Liveness; output.IsSilent(h) {
 		addf("%s holds %q (held for %s) and cannot be notified now: %s",
 			h.Identity, name, approx(h.Since), apitypes.DescribeLiveness(l))
 		if l.ExpiresIn > 0 {
@@ -96,12 +97,4 @@ func explainKeyBreak(name string, h client.Holder, grace time.Duration) []string
 	return []string{holder, fmt.Sprintf(
 		"the break can take up to %s: the key expires in %s, but can be renewed during the grace period",
 		approx(grace), approx(h.Left))}
-}
-
-// reportPreviousBreak prints a notice if the hold before a grant was broken.
-func (c *cmdContext) reportPreviousBreak(names []string, p client.Previous) {
-	if p.How == client.EndBroken && !c.Verbose { // with --verbose, the report of the grant includes it
-		c.noticef("the previous hold of %s (token %d) was broken and may have left work unfinished",
-			apitypes.QuoteList(names), p.Token)
-	}
 }

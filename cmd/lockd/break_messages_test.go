@@ -3,8 +3,6 @@
 package main
 
 import (
-	"fmt"
-	"os"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -13,6 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 )
 
@@ -101,16 +100,16 @@ func TestOperatorNameWithoutUserVariables(t *testing.T) {
 // is inert in them.
 func TestBreakOfLease(t *testing.T) {
 	t.Parallel()
-	endpoint, c := startServerAndClient(t)
+	endpoint, c := clitest.StartServerAndClient(t)
 	l, err := c.AcquireLease(t.Context(), "x", time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
 	options := client.BreakOptions{By: "ann\x1b[2J", Reason: "a\nb", Grace: 10 * time.Minute}
-	breakHolder(t, c, "x", options)
+	clitest.BreakHolder(t, c, "x", options)
 	check := func(wantCode int, want string, args ...string) {
 		t.Helper()
-		_, stderr, code := runSubprocess(t, endpoint, args...)
+		_, stderr, code := clitest.Run(t, endpoint, args...)
 		if code != wantCode || !strings.Contains(stderr, want) || strings.Contains(stderr, "\x1b") {
 			t.Errorf("%s: got exit code %d and %q, want %d and %q", args[:2], code, stderr, wantCode, want)
 		}
@@ -119,35 +118,16 @@ func TestBreakOfLease(t *testing.T) {
 	check(0, `is being broken by ann [2J, reason "a\nb"; release it`, "lease", "renew", ref, "--ttl", "1m", "-q")
 	check(exit.LockLost, `broken by "ann\x1b[2J" (reason: "a\nb")`, "lease", "renew", ref)
 
-	p := newProcess(t, endpoint, "break", "x", "--grace", "1h").start()
-	waitFor(t, "the explanation", func() bool { return strings.Contains(p.stderr.String(), "--now") })
+	p := clitest.NewProcess(t, endpoint, "break", "x", "--grace", "1h").Start()
+	clitest.WaitFor(t, "the explanation", func() bool { return strings.Contains(p.ErrBuf.String(), "--now") })
 	for _, want := range []string{"already being broken by ann [2J", "until the lease expires", "--no-wait"} {
-		if !strings.Contains(p.stderr.String(), want) {
-			t.Errorf("break printed %q, want %q", p.stderr.String(), want)
+		if !strings.Contains(p.ErrBuf.String(), want) {
+			t.Errorf("break printed %q, want %q", p.ErrBuf.String(), want)
 		}
 	}
 	check(0, "revoked", "break", "x", "--now", "--identity", "cleanup job", "--reason", "urgent")
-	if code := p.exitCode(); code != 0 {
-		t.Errorf("the waiting break exited with %d: %s", code, p.stderr.String())
+	if code := p.ExitCode(); code != 0 {
+		t.Errorf("the waiting break exited with %d: %s", code, p.ErrBuf.String())
 	}
 	check(exit.Failure, `broken by "cleanup job" (reason: "urgent")`, "lease", "renew", ref)
-}
-
-// TestNextHolderSeesBreak checks a holder that arrives after the victim has released the lock
-// within the grace period, and a nested command that holds another lock.
-func TestNextHolderSeesBreak(t *testing.T) {
-	t.Parallel()
-	endpoint, c := startServerAndClient(t)
-	l := mustLock(t, c, "x")
-	breakHolder(t, c, "x", client.BreakOptions{Grace: time.Hour})
-	_ = l.Unlock(t.Context()) // reports the break
-	const report = `echo "$LOCKD_PREVIOUS $LOCKD_PREVIOUS_TOKEN"`
-	stdout, stderr, _ := runSubprocess(t, endpoint, "lock", "x", "--", "sh", "-c",
-		report+"; "+envRunMain+`=1 "$0" lock y -c '`+report+`'`, os.Args[0])
-	if want := fmt.Sprintf("broken %d\nunknown 0\n", l.Token()); stdout != want {
-		t.Errorf("got %q, want %q", stdout, want)
-	}
-	if stderr != "" {
-		t.Errorf("got %q on standard error, which cron would email", stderr)
-	}
 }

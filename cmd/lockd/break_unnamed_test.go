@@ -7,12 +7,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/internal/security/impersonate"
 )
 
 func TestBreakOfHolderWithoutIdentity(t *testing.T) {
 	t.Parallel()
-	endpoint, c := startServerAndClient(t)
+	endpoint, c := clitest.StartServerAndClient(t)
 	unnamed := impersonate.NewContext(t.Context(), impersonate.Principal{})
 	if _, err := c.AcquireLease(unnamed, "x", time.Hour); err != nil {
 		t.Fatal(err)
@@ -21,7 +22,7 @@ func TestBreakOfHolderWithoutIdentity(t *testing.T) {
 		{"--no-wait", `an unnamed client holds "x" as a lease`},
 		{"--now", `revoked "x" from an unnamed client, which`},
 	} {
-		_, stderr, code := runSubprocess(t, endpoint, "break", "x", test.flag)
+		_, stderr, code := clitest.Run(t, endpoint, "break", "x", test.flag)
 		if code != 0 || !strings.Contains(stderr, test.want) {
 			t.Errorf("%s: got exit code %d and %q, want 0 and %q", test.flag, code, stderr, test.want)
 		}

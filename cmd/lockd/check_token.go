@@ -30,15 +30,15 @@ lockd check-token jobs/nightly "$LOCKD_TOKEN" || exit`,
 }
 
 func runCheckToken(ctx context.Context, c *cmdContext) error {
-	args, err := c.args("NAME", "TOKEN")
+	args, err := c.Args("NAME", "TOKEN")
 	if err != nil {
 		return err
 	}
 	token, err := strconv.ParseUint(args[1], 10, 64)
 	if err != nil {
-		return c.usageErrorf("invalid token %q: must be a number", args[1])
+		return c.UsageErrorf("invalid token %q: must be a number", args[1])
 	}
-	return c.query(ctx, func(ctx context.Context, cl *client.Client) error {
+	return c.Query(ctx, func(ctx context.Context, cl *client.Client) error {
 		check, err := cl.CheckToken(ctx, args[0], token)
 		if err != nil {
 			return err

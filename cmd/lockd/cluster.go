@@ -150,16 +150,16 @@ lockd cluster transfer n2`,
 }
 
 func runClusterInit(ctx context.Context, c *cmdContext) error {
-	if _, err := c.args(); err != nil {
+	if _, err := c.Args(); err != nil {
 		return err
 	}
 	return c.printResult(c.admin.Change(ctx, adminclient.PurposeInit, "create a cluster", "/cluster/init", struct{}{}))
 }
 
 func runAdminCommand(ctx context.Context, c *cmdContext, kind lockd.CommandKind) error {
-	request := lockd.ClusterCommand{Kind: kind, Force: c.flags.Bool("force")}
-	if kind != lockd.CommandTransfer || c.flags.Args().Present() {
-		args, err := c.args("NODE")
+	request := lockd.ClusterCommand{Kind: kind, Force: c.Flags.Bool("force")}
+	if kind != lockd.CommandTransfer || c.Flags.Args().Present() {
+		args, err := c.Args("NODE")
 		if err != nil {
 			return err
 		}
@@ -197,7 +197,7 @@ type memberView struct {
 }
 
 func runClusterMembers(ctx context.Context, c *cmdContext) error {
-	if _, err := c.args(); err != nil {
+	if _, err := c.Args(); err != nil {
 		return err
 	}
 	if err := c.admin.SelectToRead(ctx); err != nil {
@@ -255,7 +255,7 @@ func mergeMembers(s lockd.NodeStatus, gossip []lockd.GossipMember) (members []me
 }
 
 func runClusterJoin(ctx context.Context, c *cmdContext) error {
-	args, err := c.args("ADDRESS")
+	args, err := c.Args("ADDRESS")
 	if err != nil {
 		return err
 	}
@@ -287,7 +287,7 @@ Examples:
 lockd cluster end-wait`,
 		Flags: []cli.Flag{httpFlag()},
 		Action: p.action(func(ctx context.Context, c *cmdContext) error {
-			if _, err := c.args(); err != nil {
+			if _, err := c.Args(); err != nil {
 				return err
 			}
 			result, err := c.admin.Change(ctx, adminclient.PurposeChange,

@@ -33,7 +33,7 @@ lockd -e n1,n2,n3 cluster health -o json`,
 }
 
 func runClusterHealth(ctx context.Context, c *cmdContext) error {
-	if _, err := c.args(); err != nil {
+	if _, err := c.Args(); err != nil {
 		return err
 	}
 	if err := c.admin.SelectToRead(ctx); err != nil {

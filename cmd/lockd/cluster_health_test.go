@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/test/testcluster"
 )
@@ -13,14 +14,14 @@ import (
 // TestClusterHealth checks that every node returns the same report, and that the command fails if a
 // node is unhealthy.
 func TestClusterHealth(t *testing.T) {
-	skipIfShort(t)
+	clitest.SkipIfShort(t)
 	t.Parallel()
 	c := testcluster.Start(t, 3)
 	for i := range 3 {
 		var stdout, stderr string
-		waitFor(t, "all nodes to be healthy", func() bool {
+		clitest.WaitFor(t, "all nodes to be healthy", func() bool {
 			var code int
-			stdout, stderr, code = runSubprocess(t, "", "cluster", "health", "--http", c.Addresses(i).HTTP)
+			stdout, stderr, code = clitest.Run(t, "", "cluster", "health", "--http", c.Addresses(i).HTTP)
 			return code == 0
 		})
 		if strings.Count(stdout, "healthy, ") != 3 ||
@@ -30,8 +31,8 @@ func TestClusterHealth(t *testing.T) {
 		checkWidth(t, stdout)
 	}
 	c.Crash(2)
-	waitFor(t, "the crashed node to be reported", func() bool {
-		_, stderr, code := runSubprocess(t, "", "cluster", "health", "--http", c.Addresses(0).HTTP)
+	clitest.WaitFor(t, "the crashed node to be reported", func() bool {
+		_, stderr, code := clitest.Run(t, "", "cluster", "health", "--http", c.Addresses(0).HTTP)
 		return code == exit.Failure && strings.Contains(stderr, "2 of 3 voters healthy, 2 needed: 0 more may fail") &&
 			strings.Contains(stderr, "some nodes are unhealthy")
 	})

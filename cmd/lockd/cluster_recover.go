@@ -46,7 +46,7 @@ lockd cluster recover --config /etc/lockd/lockd.yaml --yes`,
 		Flags: append(config.Flags("data-dir", "token-floor", "no-wait"), configFlag(), embargoFlag(),
 			&cli.BoolFlag{Name: "yes", Usage: "Skip the confirmation prompt"}),
 		Action: p.action(func(ctx context.Context, c *cmdContext) error {
-			if _, err := c.args(); err != nil {
+			if _, err := c.Args(); err != nil {
 				return err
 			}
 			return c.recoverCluster(ctx)
@@ -61,7 +61,7 @@ func (c *cmdContext) recoverCluster(ctx context.Context) error {
 	if err := config.CheckDataDirSupport(); err != nil {
 		return err
 	}
-	settings, err := c.loadSettings()
+	settings, err := c.LoadSettings()
 	if err != nil {
 		return err
 	}
@@ -133,7 +133,7 @@ func (c *cmdContext) confirmRecovery(ctx context.Context, r lockd.Recovery) erro
 	case !r.Votes:
 		role = "is a learner"
 	}
-	if c.Quiet && c.flags.Bool("yes") {
+	if c.Quiet && c.Flags.Bool("yes") {
 		return nil
 	}
 	fmt.Fprintf(c.Stderr, `lockd: %s of cluster %s %s
@@ -154,14 +154,14 @@ and renewals are lost. No node may run with its old data again.
 				"there will be two clusters that grant the same locks.\n", addr)
 		}
 	}
-	if c.flags.Bool("yes") {
+	if c.Flags.Bool("yes") {
 		return nil
 	}
-	if !terminal.IsTerminal(c.stdin) {
+	if !terminal.IsTerminal(c.Stdin) {
 		return fmt.Errorf("%w (run on a terminal, or pass --yes)", errNotConfirmed)
 	}
 	fmt.Fprintf(c.Stderr, "Type the cluster name to confirm: ")
-	line, err := bufio.NewReader(c.stdin).ReadString('\n')
+	line, err := bufio.NewReader(c.Stdin).ReadString('\n')
 	if err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}

@@ -70,7 +70,7 @@ type memberHealthView struct {
 }
 
 func runClusterStatus(ctx context.Context, c *cmdContext) error {
-	if _, err := c.args(); err != nil {
+	if _, err := c.Args(); err != nil {
 		return err
 	}
 	if err := c.admin.Select(ctx, adminclient.PurposeDiagnose); err != nil {

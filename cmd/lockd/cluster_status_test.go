@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/doctor"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/security/tlsmux"
@@ -20,7 +21,7 @@ import (
 // runClusterStatusJSON runs "lockd cluster status" and decodes its JSON output.
 func runClusterStatusJSON(t *testing.T, http string) (s clusterView, code int) {
 	t.Helper()
-	stdout, stderr, code := runSubprocess(t, "", "cluster", "status", "--http", http, "-o", "json")
+	stdout, stderr, code := clitest.Run(t, "", "cluster", "status", "--http", http, "-o", "json")
 	if err := json.Unmarshal([]byte(stdout), &s); err != nil {
 		t.Fatalf("decode output: %v\n%s%s", err, stdout, stderr)
 	}
@@ -30,11 +31,11 @@ func runClusterStatusJSON(t *testing.T, http string) (s clusterView, code int) {
 // TestClusterStatus checks the output for a healthy cluster, after one node has crashed, and after
 // the quorum is lost.
 func TestClusterStatus(t *testing.T) {
-	skipIfShort(t)
+	clitest.SkipIfShort(t)
 	t.Parallel()
 	c := testcluster.Start(t, 3)
 	http := c.Addresses(0).HTTP
-	waitFor(t, "all nodes to be healthy", func() bool {
+	clitest.WaitFor(t, "all nodes to be healthy", func() bool {
 		s, code := runClusterStatusJSON(t, http)
 		return code == 0 && s.FailureTolerance != nil && *s.FailureTolerance == 1
 	})
@@ -50,16 +51,16 @@ func TestClusterStatus(t *testing.T) {
 		}
 	}
 	c.Crash(2)
-	waitFor(t, "the crashed node to be reported", func() bool {
-		stdout, _, code := runSubprocess(t, "", "cluster", "status", "--http", http)
+	clitest.WaitFor(t, "the crashed node to be reported", func() bool {
+		stdout, _, code := clitest.Run(t, "", "cluster", "status", "--http", http)
 		checkWidth(t, stdout)
 		return code == exit.Failure && strings.Contains(stdout, "2 of 3 voters healthy, 2 needed: 0 more may fail\n") &&
 			strings.Contains(strings.Join(strings.Fields(stdout), " "),
 				"problem: cluster: 2 of 3 voters healthy, 2 needed: 0 more may fail; unhealthy: n3 → check the logs")
 	})
 	c.Crash(1)
-	waitFor(t, "the lost quorum to be reported", func() bool {
-		stdout, _, code := runSubprocess(t, "", "cluster", "status", "--http", http)
+	clitest.WaitFor(t, "the lost quorum to be reported", func() bool {
+		stdout, _, code := clitest.Run(t, "", "cluster", "status", "--http", http)
 		checkWidth(t, stdout)
 		return code == exit.Unavailable && strings.Contains(stdout, "quorum   unknown\n") &&
 			strings.Contains(stdout, "no leader is known") && strings.Contains(stdout, "n3 ")

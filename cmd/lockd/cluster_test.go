@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/doctor"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/lockd"
@@ -49,7 +50,7 @@ func TestClusterJoin(t *testing.T) {
 				t.Error(err)
 			}
 		})
-		waitFor(t, name+" to listen", func() bool { return s.Addresses().HTTP != "" })
+		clitest.WaitFor(t, name+" to listen", func() bool { return s.Addresses().HTTP != "" })
 		return s.Addresses().HTTP
 	}
 	var firstConfig, secondConfig lockd.Config
@@ -59,18 +60,18 @@ func TestClusterJoin(t *testing.T) {
 		!strings.Contains(s.Findings[0].Advice, "lockd cluster join") {
 		t.Errorf("before the join: got exit code %d and status %+v, want 69 and advice to join", code, s)
 	}
-	_, stderr, code := runSubprocess(t, "", "cluster", "join", "--http", secondHTTP, "127.0.0.1:1")
+	_, stderr, code := clitest.Run(t, "", "cluster", "join", "--http", secondHTTP, "127.0.0.1:1")
 	if code != exit.Failure || !strings.Contains(stderr, "127.0.0.1:1") || !strings.Contains(stderr, "gossip address") {
 		t.Errorf("unreachable seed: got exit code %d (want %d), stderr: %s", code, exit.Failure, stderr)
 	}
-	if _, stderr, code := runSubprocess(t, "", "cluster", "join", "--http", secondHTTP); code != exit.Usage {
+	if _, stderr, code := clitest.Run(t, "", "cluster", "join", "--http", secondHTTP); code != exit.Usage {
 		t.Errorf("missing address: got exit code %d (want %d), stderr: %s", code, exit.Usage, stderr)
 	}
-	if _, stderr, code := runSubprocess(t, "", "cluster", "init", "--http", firstHTTP); code != 0 {
+	if _, stderr, code := clitest.Run(t, "", "cluster", "init", "--http", firstHTTP); code != 0 {
 		t.Fatalf("init: got exit code %d (want 0), stderr: %s", code, stderr)
 	}
 	for _, wantText := range []string{"now a member of cluster ", "already a member of cluster "} {
-		_, stderr, code := runSubprocess(t, "", "cluster", "join", "--http", secondHTTP, firstConfig.ListenGossip)
+		_, stderr, code := clitest.Run(t, "", "cluster", "join", "--http", secondHTTP, firstConfig.ListenGossip)
 		if code != 0 || !strings.Contains(stderr, wantText) {
 			t.Errorf("join: got exit code %d, stderr: %s; want 0 and %q", code, stderr, wantText)
 		}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/security/tlsmux"
 )
@@ -25,9 +26,9 @@ func TestHTTPPortWithTLS(t *testing.T) {
 	tlsServer, plainServer := httptest.NewTLSServer(rejectHandler), httptest.NewServer(rejectHandler)
 	t.Cleanup(tlsServer.Close)
 	t.Cleanup(plainServer.Close)
-	ca := writeFile(t, "ca.pem",
+	ca := clitest.WriteFile(t, "ca.pem",
 		string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: tlsServer.Certificate().Raw})))
-	credential := writeFile(t, "credential", "secret\n")
+	credential := clitest.WriteFile(t, "credential", "secret\n")
 	for _, test := range []struct {
 		http     string
 		flags    []string
@@ -57,7 +58,7 @@ func TestHTTPPortWithTLS(t *testing.T) {
 		},
 		{strings.Replace(plainServer.URL, "http:", "https:", 1), nil, exit.Unavailable, "without https://"},
 	} {
-		_, stderr, code := runSubprocess(t, "", append(test.flags, "cluster", "status", "--http", test.http)...)
+		_, stderr, code := clitest.Run(t, "", append(test.flags, "cluster", "status", "--http", test.http)...)
 		if code != test.code || !strings.Contains(stderr, test.wantText) {
 			t.Errorf("%s %v: got exit code %d, stderr: %s; want %d and %q",
 				test.http, test.flags, code, stderr, test.code, test.wantText)
@@ -82,8 +83,8 @@ func TestAdminCommandsUseOptionalTLS(t *testing.T) {
 	node.Start()
 	t.Cleanup(node.Close)
 	block := &pem.Block{Type: "CERTIFICATE", Bytes: tlsServer.Certificate().Raw}
-	ca := writeFile(t, "ca.pem", string(pem.EncodeToMemory(block)))
-	credential := writeFile(t, "credential", "key")
+	ca := clitest.WriteFile(t, "ca.pem", string(pem.EncodeToMemory(block)))
+	credential := clitest.WriteFile(t, "credential", "key")
 	args := []string{"--credential-file", credential, "cluster", "status", "--http", node.Listener.Addr().String()}
 	for want, flags := range map[string][]string{"TLS Bearer key": {"--cacert", ca}, "plaintext Bearer key": nil} {
 		if _, stderr, _ := runInProcess(t, append(flags, args...)...); !strings.Contains(stderr, want) {

@@ -47,7 +47,7 @@ func TestReleasedInterface(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	app := newProgram(nil, io.Discard, io.Discard).app()
+	app := newProgram(nil, io.Discard, io.Discard).App()
 	currentLines := map[string]bool{}
 	for _, line := range describeCLI("lockd", app.Flags, app.Commands) {
 		currentLines[line] = true

@@ -71,14 +71,14 @@ Examples:
 source <(lockd completion bash)         # in ~/.bashrc
 lockd completion fish | source`,
 		Action: p.action(func(_ context.Context, c *cmdContext) error {
-			args, err := c.args("SHELL")
+			args, err := c.Args("SHELL")
 			if err != nil {
 				return err
 			}
 			scripts := map[string]string{"bash": bashCompletion, "zsh": zshCompletion, "fish": fishCompletion}
 			script, ok := scripts[args[0]]
 			if !ok {
-				return c.usageErrorf("unsupported shell %q (use bash, zsh or fish)", args[0])
+				return c.UsageErrorf("unsupported shell %q (use bash, zsh or fish)", args[0])
 			}
 			_, err = fmt.Fprint(c.Stdout, script)
 			return err
@@ -91,7 +91,7 @@ func (p *program) completeCommand() *cli.Command {
 	return &cli.Command{
 		Name: "complete", Hidden: true, UsageText: "lockd complete -- WORD...",
 		Action: p.action(func(ctx context.Context, c *cmdContext) error {
-			_, args := splitCommand(c.flags.Args().Slice())
+			_, args := cmdline.SplitCommand(c.Flags.Args().Slice())
 			if len(args) == 0 {
 				return nil
 			}
@@ -105,7 +105,7 @@ func (p *program) completeCommand() *cli.Command {
 
 // complete returns the candidates for a partial word that follows the given words.
 func (c *cmdContext) complete(ctx context.Context, preceding []string, partial string) []string {
-	line, err := cmdline.Parse(c.app(), preceding)
+	line, err := cmdline.Parse(c.App(), preceding)
 	if err != nil || line.Rest != nil {
 		return nil // the shell completes flag values and the arguments after "--"
 	}
@@ -146,7 +146,7 @@ func (c *cmdContext) complete(ctx context.Context, preceding []string, partial s
 // lockNames returns up to maxCompletions lock names that start with prefix. It ignores errors and
 // stops after listNamesTimeout.
 func (c *cmdContext) lockNames(ctx context.Context, prefix string) []string {
-	cl, err := c.connect()
+	cl, err := c.Connect()
 	if err != nil {
 		return nil
 	}

@@ -5,14 +5,17 @@ package main
 import (
 	"strings"
 	"testing"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 )
 
 // TestCompletion checks the completion of commands, local and global flags, shell names and
 // existing lock names.
 func TestCompletion(t *testing.T) {
-	skipIfShort(t)
-	endpoint := startServer(t)
-	mustLock(t, newTestClient(t, endpoint), "jobs/nightly")
+	clitest.SkipIfShort(t)
+	t.Parallel()
+	endpoint := clitest.StartServer(t)
+	clitest.MustLock(t, clitest.NewClient(t, endpoint), "jobs/nightly")
 	for line, want := range map[string]string{
 		"sho":                 "show",
 		"lease re":            "renew release",
@@ -27,7 +30,7 @@ func TestCompletion(t *testing.T) {
 		"nonsense x":          "",
 	} {
 		args := append([]string{"complete", "--"}, strings.Split(line, " ")...)
-		stdout, stderr, code := runSubprocess(t, endpoint, args...)
+		stdout, stderr, code := clitest.Run(t, endpoint, args...)
 		var words []string
 		for candidate := range strings.Lines(stdout) {
 			word, _, _ := strings.Cut(strings.TrimSuffix(candidate, "\n"), "\t")

@@ -13,12 +13,14 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/doctor"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/platform/netaddr"
@@ -139,6 +141,25 @@ type invocation struct {
 	wantTexts, forbiddenTexts []string
 }
 
+// check compares the result of a run with the expected result.
+func (in invocation) check(t *testing.T, stdout, stderr string, code int) {
+	t.Helper()
+	text := strings.Join(strings.Fields(stdout+stderr), " ")
+	if code != in.code {
+		t.Errorf("lockd %s: got exit code %d, want %d\n%s%s", in.args, code, in.code, stdout, stderr)
+	}
+	for _, want := range in.wantTexts {
+		if !strings.Contains(text, want) {
+			t.Errorf("lockd %s: output does not contain %q\n%s%s", in.args, want, stdout, stderr)
+		}
+	}
+	for _, forbidden := range in.forbiddenTexts {
+		if strings.Contains(text, forbidden) {
+			t.Errorf("lockd %s: output unexpectedly contains %q\n%s%s", in.args, forbidden, stdout, stderr)
+		}
+	}
+}
+
 // checkInvocations runs each invocation in this process and checks its result. The commands look
 // for the local node at localHTTP, so that they never contact the default HTTP port.
 func checkInvocations(t *testing.T, localHTTP string, invocations ...invocation) {
@@ -150,20 +171,21 @@ func checkInvocations(t *testing.T, localHTTP string, invocations ...invocation)
 				t.Setenv(name, value)
 			}
 			stdout, stderr, code := runInProcess(t, strings.Fields(in.args)...)
-			text := strings.Join(strings.Fields(stdout+stderr), " ")
-			if code != in.code {
-				t.Errorf("lockd %s: got exit code %d, want %d\n%s%s", in.args, code, in.code, stdout, stderr)
-			}
-			for _, want := range in.wantTexts {
-				if !strings.Contains(text, want) {
-					t.Errorf("lockd %s: output does not contain %q\n%s%s", in.args, want, stdout, stderr)
-				}
-			}
-			for _, forbidden := range in.forbiddenTexts {
-				if strings.Contains(text, forbidden) {
-					t.Errorf("lockd %s: output unexpectedly contains %q\n%s%s", in.args, forbidden, stdout, stderr)
-				}
-			}
+			in.check(t, stdout, stderr, code)
+		})
+	}
+}
+
+// checkSubprocesses is like checkInvocations, but starts a process for each invocation. It leaves
+// the environment of this process unchanged, so a parallel test can call it.
+func checkSubprocesses(t *testing.T, localHTTP string, invocations ...invocation) {
+	t.Helper()
+	for _, in := range invocations {
+		t.Run(in.name, func(t *testing.T) {
+			p := clitest.NewProcess(t, "", strings.Fields(in.args)...)
+			p.Env = slices.Concat(p.Env, texts("LOCKD_LISTEN_HTTP="+localHTTP), in.env)
+			code := p.Start().ExitCode()
+			in.check(t, p.OutBuf.String(), p.ErrBuf.String(), code)
 		})
 	}
 }
@@ -287,8 +309,8 @@ func TestHealthWithInheritedEndpoints(t *testing.T) {
 		{"no local node", other.client, downAddr, false},
 	} {
 		t.Setenv("LOCKD_ENDPOINTS", test.endpoints)
-		p := newProgram(nil, io.Discard, io.Discard)
-		app := &cli.App{Flags: globalFlags(), Action: p.action(func(ctx context.Context, c *cmdContext) error {
+		p := &program{newProgram(nil, io.Discard, io.Discard)}
+		app := &cli.App{Flags: p.App().Flags, Action: p.action(func(ctx context.Context, c *cmdContext) error {
 			c.admin.LocalHTTP = test.http
 			if got := c.shouldCheckLocalNode(ctx); got != test.wantLocal {
 				t.Errorf("%s: shouldCheckLocalNode() = %t, want %t", test.name, got, test.wantLocal)
@@ -302,6 +324,7 @@ func TestHealthWithInheritedEndpoints(t *testing.T) {
 }
 
 func TestDoctorUsesEndpoints(t *testing.T) {
+	t.Parallel()
 	prod, prodID := startSingleNode(t, "prod")
 	dev, _ := startSingleNode(t, "dev")
 	downAddr := closedPort(t)
@@ -312,9 +335,10 @@ func TestDoctorUsesEndpoints(t *testing.T) {
 		{downAddr, downAddr, preflightFlags, "no response from " + downAddr},
 		{prod.Client + "," + dev.Client, dev.HTTP, "", "the endpoints belong to different clusters"},
 	} {
-		t.Setenv("LOCKD_ENDPOINTS", test.endpoints)
-		t.Setenv("LOCKD_LISTEN_HTTP", test.local)
-		stdout, stderr, code := runInProcess(t, strings.Fields("doctor -o json"+test.flags)...)
+		p := clitest.NewProcess(t, test.endpoints, strings.Fields("doctor -o json"+test.flags)...)
+		p.Env = append(p.Env, "LOCKD_LISTEN_HTTP="+test.local)
+		code := p.Start().ExitCode()
+		stdout, stderr := p.OutBuf.String(), p.ErrBuf.String()
 		if !strings.Contains(stdout+stderr, test.want) ||
 			(code != 0) != (parseFindings(t, stdout).Count(doctor.Problem) > 0) {
 			t.Errorf("%+v: unexpected result with exit code %d\n%s%s", test, code, stdout, stderr)
@@ -457,23 +481,24 @@ func startNodeWithoutCluster(t *testing.T, name, host string) lockd.Addresses {
 			t.Error(err)
 		}
 	})
-	waitFor(t, name+" to listen", func() bool { return s.Addresses().HTTP != "" })
+	clitest.WaitFor(t, name+" to listen", func() bool { return s.Addresses().HTTP != "" })
 	return s.Addresses()
 }
 
 func TestEndpointsWithoutCluster(t *testing.T) {
+	t.Parallel()
 	network := loopbackNet(t)
 	first, second := startNodeWithoutCluster(t, "n1", network+".1"), startNodeWithoutCluster(t, "n2", network+".2")
 	endpoints := texts("LOCKD_ENDPOINTS=" + first.Client)
-	checkInvocations(t, second.HTTP, invocation{
+	checkSubprocesses(t, second.HTTP, invocation{
 		"init ignores another local node", endpoints, "--timeout 200ms cluster init", exit.Unavailable,
 		texts(first.Client + " does not respond"), texts("sending"),
 	})
-	checkInvocations(t, first.HTTP, invocation{
+	checkSubprocesses(t, first.HTTP, invocation{
 		"init on the endpoint's machine", endpoints, "--timeout 500ms cluster init", 0,
 		texts("node n1 (" + first.HTTP + "), which has no cluster yet"), nil,
 	})
-	checkInvocations(t, second.HTTP,
+	checkSubprocesses(t, second.HTTP,
 		invocation{
 			"no second init", endpoints, "cluster init", exit.Failure, texts("already belongs to a cluster"),
 			texts("sending"),
@@ -483,7 +508,7 @@ func TestEndpointsWithoutCluster(t *testing.T) {
 			texts("to node n2", lockd.SeedUnreachableText), nil,
 		},
 	)
-	checkInvocations(t, closedPort(t), invocation{
+	checkSubprocesses(t, closedPort(t), invocation{
 		"join without a local node", endpoints, "cluster join " + first.Gossip, exit.Unavailable, nil, texts("sending"),
 	})
 }

@@ -59,10 +59,10 @@ func (p *program) doctorCommand() *cli.Command {
 }
 
 func runDoctor(ctx context.Context, c *cmdContext) error {
-	if _, err := c.args(); err != nil {
+	if _, err := c.Args(); err != nil {
 		return err
 	}
-	settings, err := c.loadSettings()
+	settings, err := c.LoadSettings()
 	if err != nil {
 		return err
 	}
@@ -77,7 +77,7 @@ func runDoctor(ctx context.Context, c *cmdContext) error {
 		report.CheckEndpoints(c.admin.Probes.Describe())
 		if c.admin.Probes != nil && len(c.admin.Probes.Clusters()) == 0 {
 			report.AddWarning("clusters", "endpoints", "if the cluster should be running, check: lockd status",
-				"no response from %s", strings.Join(c.endpoints(), ", "))
+				"no response from %s", strings.Join(c.Endpoints(), ", "))
 		}
 		err = report.Preflight(ctx, settings)
 	}
@@ -120,30 +120,30 @@ func (c *cmdContext) checkRunningNode(ctx context.Context, report *doctor.Report
 // checks instead.
 func (c *cmdContext) selectDoctorTarget(ctx context.Context, settings *config.Config) (running bool, err error) {
 	c.admin.LocalHTTP = netaddr.Dialable(settings.ListenHTTP)
-	if c.flags.IsSet("http") {
+	if c.Flags.IsSet("http") {
 		return true, c.admin.Select(ctx, adminclient.PurposeDiagnose)
 	}
 	// If the command line has node settings, doctor checks the local node, regardless of the
 	// endpoints.
-	hasSettingFlags := c.isOnCommandLine("config") ||
-		slices.ContainsFunc(config.Settings(), func(s config.Setting) bool { return c.isOnCommandLine(s.Name) })
-	if c.isOnCommandLine("endpoints") && !hasSettingFlags {
+	hasSettingFlags := c.IsOnCommandLine("config") ||
+		slices.ContainsFunc(config.Settings(), func(s config.Setting) bool { return c.IsOnCommandLine(s.Name) })
+	if c.IsOnCommandLine("endpoints") && !hasSettingFlags {
 		return true, c.admin.Select(ctx, adminclient.PurposeDiagnose)
 	}
 	localNode := adminclient.ParseTarget(c.admin.LocalHTTP)
 	running = settings.ListenHTTP != lockd.Off &&
 		(c.admin.Identify(ctx, localNode) || !diagnose.IsUnreachable(localNode.Err))
-	if !c.flags.IsSet("endpoints") {
+	if !c.Flags.IsSet("endpoints") {
 		c.admin.Target = localNode
 		if running {
 			return true, localNode.Err
 		}
 		return false, nil
 	}
-	c.admin.Probes = c.admin.ProbeAll(ctx, c.endpoints(), c.timeout())
+	c.admin.Probes = c.admin.ProbeAll(ctx, c.Endpoints(), c.Timeout())
 	listening := slices.ContainsFunc(c.admin.Probes, func(p adminclient.Probe) bool { return p.Connected })
 	switch {
-	case !running && (c.hasNodeSettings() || !listening):
+	case !running && (c.HasNodeSettings() || !listening):
 		return false, nil
 	case running && hasSettingFlags && localNode.Err != nil:
 		return true, localNode.Err

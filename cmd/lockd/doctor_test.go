@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/doctor"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/test/testcluster"
@@ -28,7 +29,7 @@ func parseFindings(t *testing.T, stdout string) *doctor.Report {
 
 // TestDoctorRunningCluster checks the findings for a healthy cluster and after a node has crashed.
 func TestDoctorRunningCluster(t *testing.T) {
-	skipIfShort(t)
+	clitest.SkipIfShort(t)
 	t.Parallel()
 	var dir string
 	c := testcluster.Start(t, 3, func(i int, c *lockd.Config) {
@@ -37,11 +38,11 @@ func TestDoctorRunningCluster(t *testing.T) {
 			dir = c.DataDir
 		}
 	})
-	waitFor(t, "all nodes to be healthy", func() bool {
-		_, _, code := runSubprocess(t, "", "cluster", "health", "--http", c.Addresses(0).HTTP)
+	clitest.WaitFor(t, "all nodes to be healthy", func() bool {
+		_, _, code := clitest.Run(t, "", "cluster", "health", "--http", c.Addresses(0).HTTP)
 		return code == 0
 	})
-	stdout, stderr, _ := runSubprocess(t, "", "doctor", "--http", c.Addresses(0).HTTP, "-o", "json")
+	stdout, stderr, _ := clitest.Run(t, "", "doctor", "--http", c.Addresses(0).HTTP, "-o", "json")
 	report := parseFindings(t, stdout)
 	if !strings.Contains(stderr, "n1 is running locally") {
 		t.Errorf("stderr does not report a local node: %s", stderr)
@@ -65,8 +66,8 @@ func TestDoctorRunningCluster(t *testing.T) {
 		}
 	}
 	c.Crash(2)
-	waitFor(t, "the crashed node to be reported", func() bool {
-		stdout, _, code := runSubprocess(t, "", "doctor", "--http", c.Addresses(0).HTTP)
+	clitest.WaitFor(t, "the crashed node to be reported", func() bool {
+		stdout, _, code := clitest.Run(t, "", "doctor", "--http", c.Addresses(0).HTTP)
 		checkWidth(t, strings.ReplaceAll(stdout, dir, "/var/lib/lockd"))
 		return code == exit.Failure && strings.Contains(stdout, "unhealthy: n3") &&
 			strings.Contains(stdout, "→ check that the node")
@@ -93,7 +94,7 @@ func TestDoctorPreflight(t *testing.T) {
 	}
 	run := func(want int, args ...string) *doctor.Report {
 		t.Helper()
-		stdout, stderr, code := runSubprocess(t, "",
+		stdout, stderr, code := clitest.Run(t, "",
 			append(append([]string{"doctor", "-o", "json"}, baseArgs...), args...)...)
 		result := parseFindings(t, stdout)
 		total := len(result.Findings)
@@ -144,7 +145,7 @@ func TestDoctorPreflight(t *testing.T) {
 		{exit.Usage, "invalid number", []string{"--max-connections", "many"}},
 		{exit.Unavailable, "address with --http", []string{"--http", "127.0.0.1:1"}},
 	} {
-		_, stderr, code := runSubprocess(t, "", append([]string{"doctor", "--data-dir", dir}, test.args...)...)
+		_, stderr, code := clitest.Run(t, "", append([]string{"doctor", "--data-dir", dir}, test.args...)...)
 		if code != test.code || !strings.Contains(stderr, test.wantText) {
 			t.Errorf("%v: got exit code %d (want %d), stderr: %s", test.args, code, test.code, stderr)
 		}

@@ -51,15 +51,15 @@ lockd health --ready --timeout 1s`,
 }
 
 func runHealth(ctx context.Context, c *cmdContext) error {
-	if _, err := c.args(); err != nil {
+	if _, err := c.Args(); err != nil {
 		return err
 	}
-	settings, err := c.loadSettings()
+	settings, err := c.LoadSettings()
 	if err != nil {
 		return err
 	}
 	path := adminclient.PathHealth
-	if c.flags.Bool("ready") {
+	if c.Flags.Bool("ready") {
 		path = adminclient.PathReady
 	}
 	var text []byte
@@ -78,10 +78,10 @@ func runHealth(ctx context.Context, c *cmdContext) error {
 // selectHealthTarget selects the node for a health check.
 func (c *cmdContext) selectHealthTarget(ctx context.Context, settings *config.Config) error {
 	c.admin.LocalHTTP = netaddr.Dialable(settings.ListenHTTP)
-	if c.flags.IsSet("http") {
+	if c.Flags.IsSet("http") {
 		return c.admin.Select(ctx, adminclient.PurposeHealth)
 	}
-	if !c.isOnCommandLine("endpoints") && c.shouldCheckLocalNode(ctx) {
+	if !c.IsOnCommandLine("endpoints") && c.shouldCheckLocalNode(ctx) {
 		if settings.ListenHTTP == lockd.Off {
 			return errors.New("the local node has no HTTP port: listen_http is off")
 		}
@@ -102,10 +102,10 @@ func (c *cmdContext) selectHealthTarget(ctx context.Context, settings *config.Co
 // pass when the other nodes are down, and fail when the node itself is down. LOCKD_ENDPOINTS is
 // therefore used only if it names a cluster that has no member at the local address.
 func (c *cmdContext) shouldCheckLocalNode(ctx context.Context) bool {
-	if !c.flags.IsSet("endpoints") || c.hasNodeSettings() {
+	if !c.Flags.IsSet("endpoints") || c.HasNodeSettings() {
 		return true
 	}
-	probeTimeout := c.timeout() / 4 // leaves time for the check itself
+	probeTimeout := c.Timeout() / 4 // leaves time for the check itself
 	localNode := adminclient.ParseTarget(c.admin.LocalHTTP)
 	identifyCtx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -113,7 +113,7 @@ func (c *cmdContext) shouldCheckLocalNode(ctx context.Context) bool {
 		return !diagnose.IsUnreachable(localNode.Err) || c.expectsLocalNode(ctx)
 	}
 	if !localNode.HasNoCluster() && !c.admin.ListsEndpoint(identifyCtx, localNode) {
-		probes := c.admin.ProbeAll(ctx, c.endpoints(), probeTimeout)
+		probes := c.admin.ProbeAll(ctx, c.Endpoints(), probeTimeout)
 		if len(probes.Clusters()) > 0 && len(probes.InCluster(localNode.ID())) == 0 {
 			return false
 		}
@@ -126,7 +126,7 @@ func (c *cmdContext) shouldCheckLocalNode(ctx context.Context) bool {
 // is called after no node has responded at the local HTTP address. The expected node may be an
 // endpoint that has not responded, or a member that is not among the endpoints.
 func (c *cmdContext) expectsLocalNode(ctx context.Context) bool {
-	c.admin.Probes = c.admin.ProbeAll(ctx, c.endpoints(), c.timeout())
+	c.admin.Probes = c.admin.ProbeAll(ctx, c.Endpoints(), c.Timeout())
 	isLocal := func(p adminclient.Probe) bool { return netaddr.IsLocal(ctx, p.Endpoint) }
 	cluster, _ := c.admin.Probes.Primary()
 	if cluster == nil || slices.ContainsFunc(c.admin.Probes, isLocal) {

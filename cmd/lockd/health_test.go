@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
@@ -42,7 +43,7 @@ func startWaitingNode(t *testing.T) lockd.Addresses {
 			t.Error(err)
 		}
 	})
-	waitFor(t, "the node to wait for its peers", func() bool {
+	clitest.WaitFor(t, "the node to wait for its peers", func() bool {
 		s, err := server.Status(ctx)
 		return err == nil && s.Waits != "" // Waits describes what the node is waiting for
 	})
@@ -52,10 +53,10 @@ func startWaitingNode(t *testing.T) lockd.Addresses {
 // TestHealth checks that a node is live while it waits for its peers, and ready once it serves
 // requests. The HTTP address can also come from the node's settings.
 func TestHealth(t *testing.T) {
-	skipIfShort(t)
+	clitest.SkipIfShort(t)
 	t.Parallel()
 	address := testcluster.Start(t, 1).Addresses(0).HTTP
-	file := writeFile(t, "lockd.yaml", "listen_http: "+address+"\n")
+	file := clitest.WriteFile(t, "lockd.yaml", "listen_http: "+address+"\n")
 	waitingAddrs := startWaitingNode(t)
 	for _, test := range []struct {
 		args     string
@@ -71,7 +72,7 @@ func TestHealth(t *testing.T) {
 		{"health --listen-http off", 1, "has no HTTP port: listen_http is off"},
 		{"health --http 127.0.0.1:1", 1, "no node is listening"},
 	} {
-		stdout, stderr, code := runSubprocess(t, "", strings.Fields(test.args)...)
+		stdout, stderr, code := clitest.Run(t, "", strings.Fields(test.args)...)
 		if code != test.code || !strings.Contains(stdout+stderr, test.wantText) {
 			t.Errorf("%s: got exit code %d (want %d), output:\n%s%s", test.args, code, test.code, stdout, stderr)
 		}
@@ -90,7 +91,7 @@ func TestLocalNodeWithTLS(t *testing.T) {
 	t.Cleanup(node.Close)
 	address := node.Listener.Addr().String()
 	stdout, stderr, code := runInProcess(t, "health", "--ready", "--listen-http", address,
-		"--credential-file", writeFile(t, "credential", "secret"))
+		"--credential-file", clitest.WriteFile(t, "credential", "secret"))
 	if code != 0 || stdout != "/ready" {
 		t.Errorf("health: got exit code %d (want 0), output:\n%s%s", code, stdout, stderr)
 	}
@@ -98,5 +99,22 @@ func TestLocalNodeWithTLS(t *testing.T) {
 		"127.0.0.1:0", "--listen-raft", "127.0.0.1:0", "--data-dir", t.TempDir())
 	if code != exit.Unavailable || !strings.Contains(stderr, "pass the CA that signed the node certificates") {
 		t.Errorf("doctor: got exit code %d (want %d), stderr: %s", code, exit.Unavailable, stderr)
+	}
+}
+
+// TestHealthProbesGateway checks "lockd health" in the environment of a gateway. The Helm chart and
+// the container image use it as the gateway's probe.
+func TestHealthProbesGateway(t *testing.T) {
+	t.Parallel()
+	endpoint, _ := clitest.StartServerAndClient(t)
+	g := clitest.NewProcess(t, endpoint, "gateway", "--listen-redis", "0", "--listen-http", "0").Start()
+	g.WaitForLog("msg=ready")
+	address := g.WaitForLog(`msg=listening protocol=http address=(\S+)`)
+	ca, _ := clitest.SelfSignedCert(t)
+	probe := clitest.NewProcess(t, endpoint, "health", "--ready", "--timeout", clitest.Timeout.String())
+	probe.Env = append(probe.Env, "LOCKD_LISTEN_HTTP="+address, "LOCKD_CACERT="+ca,
+		"LOCKD_LISTEN_REDIS=0", "LOCKD_TLS_CERT="+ca)
+	if code := probe.Start().ExitCode(); code != 0 || probe.ErrBuf.String() != "" {
+		t.Errorf("lockd health: got exit code %d, stderr %q; want 0 and no message", code, probe.ErrBuf.String())
 	}
 }

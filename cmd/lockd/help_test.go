@@ -20,13 +20,13 @@ import (
 	"github.com/lockd/lockd/internal/test/docgen"
 )
 
-var rewrite = flag.Bool("rewrite", docgen.Rewrite(), "update the golden files")
+var rewrite = flag.Bool("rewrite", false, "update the golden files")
 
 // checkGolden compares got with a golden file in testdata.
 func checkGolden(t *testing.T, name, got string) {
 	t.Helper()
 	file := filepath.Join("testdata", name)
-	if *rewrite {
+	if *rewrite || docgen.Rewrite() {
 		if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
 			t.Fatal(err)
 		}
@@ -57,7 +57,7 @@ func commandPaths(commands []*cli.Command, parents ...string) [][]string {
 // TestHelp checks that the help of every command fits in 80 columns and has an example. The texts
 // are published in docs/cli.md.
 func TestHelp(t *testing.T) {
-	app := newProgram(nil, io.Discard, io.Discard).app()
+	app := newProgram(nil, io.Discard, io.Discard).App()
 	for _, path := range append(commandPaths(app.Commands), nil) {
 		stdout, stderr, code := runInProcess(t, append([]string{"help"}, path...)...)
 		if code != 0 || stderr != "" {
@@ -85,7 +85,7 @@ func TestHelp(t *testing.T) {
 
 // TestHelpExamplesParse checks that the examples in the help use only existing commands and flags.
 func TestHelpExamplesParse(t *testing.T) {
-	app := newProgram(nil, io.Discard, io.Discard).app()
+	app := newProgram(nil, io.Discard, io.Discard).App()
 	var examples int
 	for _, path := range append(commandPaths(app.Commands), nil) {
 		stdout, _, _ := runInProcess(t, append([]string{"help"}, path...)...)

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -14,6 +13,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/storage/recovery"
 )
 
 func (p *program) historyCommand() *cli.Command {
@@ -63,12 +63,12 @@ func runHistory(ctx context.Context, c *cmdContext) error {
 	if err != nil {
 		return err
 	}
-	return c.query(ctx, func(ctx context.Context, cl *client.Client) error {
+	return c.Query(ctx, func(ctx context.Context, cl *client.Client) error {
 		h, err := cl.QueryHistory(ctx, q)
 		if err != nil {
 			return err
 		}
-		if err := c.printHistory(&q, &h); err != nil || !c.flags.IsSet("at") {
+		if err := c.printHistory(&q, &h); err != nil || !c.Flags.IsSet("at") {
 			return err
 		}
 		if err := checkHeld(&q, &h, now); err != nil {
@@ -80,32 +80,32 @@ func runHistory(ctx context.Context, c *cmdContext) error {
 
 // hasHistoryFilters reports whether any filter other than --at is set.
 func (c *cmdContext) hasHistoryFilters() bool {
-	return slices.ContainsFunc([]string{"since", "until", "prefix", "ended", "limit"}, c.flags.IsSet)
+	return slices.ContainsFunc([]string{"since", "until", "prefix", "ended", "limit"}, c.Flags.IsSet)
 }
 
 // historyQuery converts the command line to a query.
 func (c *cmdContext) historyQuery(now time.Time) (q client.HistoryQuery, err error) {
-	q.Prefix, q.Limit = c.flags.String("prefix"), c.flags.Int("limit")
-	if c.flags.Args().Present() || !c.hasHistoryFilters() && !c.flags.IsSet("at") {
-		args, err := c.args("NAME")
+	q.Prefix, q.Limit = c.Flags.String("prefix"), c.Flags.Int("limit")
+	if c.Flags.Args().Present() || !c.hasHistoryFilters() && !c.Flags.IsSet("at") {
+		args, err := c.Args("NAME")
 		if err != nil {
 			return q, err
 		}
 		if q.Name = args[0]; q.Name == "" {
-			return q, c.usageErrorf("NAME is empty; omit it to search all locks")
+			return q, c.UsageErrorf("NAME is empty; omit it to search all locks")
 		}
 	}
 	switch {
-	case q.Name != "" && c.flags.IsSet("prefix"):
-		return q, c.usageErrorf("NAME and --prefix cannot be combined")
-	case c.flags.IsSet("at") && (c.flags.IsSet("since") || c.flags.IsSet("until")):
-		return q, c.usageErrorf("--at cannot be combined with --since or --until")
+	case q.Name != "" && c.Flags.IsSet("prefix"):
+		return q, c.UsageErrorf("NAME and --prefix cannot be combined")
+	case c.Flags.IsSet("at") && (c.Flags.IsSet("since") || c.Flags.IsSet("until")):
+		return q, c.UsageErrorf("--at cannot be combined with --since or --until")
 	case q.Limit < 1 || q.Limit > client.MaxHistoryLimit:
-		return q, c.usageErrorf("invalid --limit %d (use 1 to %d)", q.Limit, client.MaxHistoryLimit)
+		return q, c.UsageErrorf("invalid --limit %d (use 1 to %d)", q.Limit, client.MaxHistoryLimit)
 	}
-	if c.flags.IsSet("ended") {
-		if q.Ended, err = apitypes.ParseEndReasons(strings.Join(c.flags.StringSlice("ended"), ",")); err != nil {
-			return q, c.usageErrorf("--ended: %v", err)
+	if c.Flags.IsSet("ended") {
+		if q.Ended, err = apitypes.ParseEndReasons(strings.Join(c.Flags.StringSlice("ended"), ",")); err != nil {
+			return q, c.UsageErrorf("--ended: %v", err)
 		}
 	}
 	q.Since, q.Until, err = c.historyPeriod(now)
@@ -115,16 +115,16 @@ func (c *cmdContext) historyQuery(now time.Time) (q client.HistoryQuery, err err
 // historyPeriod returns the period that --at, --since and --until select. A zero time is no limit.
 func (c *cmdContext) historyPeriod(now time.Time) (since, until time.Time, err error) {
 	for _, flag := range []string{"at", "since", "until"} {
-		if !c.flags.IsSet(flag) {
+		if !c.Flags.IsSet(flag) {
 			continue
 		}
-		text := c.flags.String(flag)
+		text := c.Flags.String(flag)
 		span, err := parseTime(text, now)
 		if span.isUndated && flag == "until" && !since.IsZero() { // select the first such time after --since
 			span, err = parseTime(text, since.AddDate(0, 0, 1).Add(-time.Nanosecond))
 		}
 		if err != nil {
-			return since, until, c.usageErrorf("--%s: %v", flag, err)
+			return since, until, c.UsageErrorf("--%s: %v", flag, err)
 		}
 		if span.isUndated && span.start.Format(time.DateOnly) != now.Format(time.DateOnly) {
 			c.Infof("--%s %s means %s", flag, text, formatLocalTime(span.start))
@@ -137,10 +137,10 @@ func (c *cmdContext) historyPeriod(now time.Time) (since, until time.Time, err e
 		}
 	}
 	switch {
-	case c.flags.IsSet("since") && since.After(now):
-		err = c.usageErrorf("--since %s is in the future", formatLocalTime(since))
+	case c.Flags.IsSet("since") && since.After(now):
+		err = c.UsageErrorf("--since %s is in the future", formatLocalTime(since))
 	case !until.IsZero() && until.Before(since):
-		err = c.usageErrorf("--since %s is after --until %s", formatLocalTime(since), formatLocalTime(until))
+		err = c.UsageErrorf("--since %s is after --until %s", formatLocalTime(since), formatLocalTime(until))
 	}
 	return since, until, err
 }
@@ -208,7 +208,7 @@ func suggestPrefix(q *client.HistoryQuery) string {
 	if !hasWildcard && !strings.HasSuffix(q.Name, "/") {
 		return ""
 	}
-	return "names match literally; for a group of locks, use --prefix " + cmp.Or(quoteArgument(prefix), "''")
+	return "names match literally; for a group of locks, use --prefix " + recovery.ShellQuote(prefix)
 }
 
 func describeLocks(q *client.HistoryQuery) string {

@@ -38,7 +38,7 @@ func (c *cmdContext) printHistory(q *client.HistoryQuery, h *client.History) err
 	// Scripts written for 0.2.0 expect only holds, followed by a "complete since" line.
 	holdsOnly := !terminal.IsTerminal(c.Stdout) && q.Name != "" && !c.hasHistoryFilters() && !c.Verbose
 	rows := c.historyRows(q, h, holdsOnly)
-	if len(h.Holds) == 0 && len(h.Summaries) == 0 && !c.flags.IsSet("at") {
+	if len(h.Holds) == 0 && len(h.Summaries) == 0 && !c.Flags.IsSet("at") {
 		c.Infof("%s", describeNoMatch(q))
 		if hint := suggestPrefix(q); hint != "" {
 			c.Infof("%s", hint)
@@ -47,14 +47,14 @@ func (c *cmdContext) printHistory(q *client.HistoryQuery, h *client.History) err
 	if err := writeHistoryTable(c.Stdout, terminal.Width(c.Stdout), rows, q.Name == ""); err != nil {
 		return err
 	}
-	if holdsOnly && len(h.Summaries) > 0 && (len(h.Holds) > 0 || !c.flags.IsSet("at")) {
+	if holdsOnly && len(h.Summaries) > 0 && (len(h.Holds) > 0 || !c.Flags.IsSet("at")) {
 		c.Infof("%s; add -v to list the summaries", describeSummaries(h.Summaries))
 	}
 	if h.Truncated {
 		c.Infof("truncated; %s", describeNextPage(h))
 	}
 	// If --at finds no hold, the error describes the coverage.
-	if c.flags.IsSet("at") && (holdsOnly || len(h.Holds) == 0) {
+	if c.Flags.IsSet("at") && (holdsOnly || len(h.Holds) == 0) {
 		return nil
 	}
 	lines := describeCoverage(q, h)
@@ -116,7 +116,7 @@ func describeCoverage(q *client.HistoryQuery, h *client.History) (lines []string
 // historyRows returns the rows of the table, oldest first.
 func (c *cmdContext) historyRows(q *client.HistoryQuery, h *client.History, holdsOnly bool) (rows []historyRow) {
 	for i := range h.Holds {
-		rows = append(rows, newHoldRow(&h.Holds[i], c.Verbose || c.flags.IsSet("at"), q.Name == ""))
+		rows = append(rows, newHoldRow(&h.Holds[i], c.Verbose || c.Flags.IsSet("at"), q.Name == ""))
 	}
 	if holdsOnly {
 		return rows
@@ -124,7 +124,7 @@ func (c *cmdContext) historyRows(q *client.HistoryQuery, h *client.History, hold
 	for _, s := range h.Summaries {
 		rows = append(rows, newSummaryRow(s, "short hold", c.Verbose))
 	}
-	if !c.flags.IsSet("at") { // --at lists only holders
+	if !c.Flags.IsSet("at") { // --at lists only holders
 		rows = append(rows, waitRows(h, c.Verbose)...)
 	}
 	if len(rows) > len(h.Holds) {

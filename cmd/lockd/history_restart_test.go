@@ -9,6 +9,7 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 	"github.com/lockd/lockd/internal/test/testcluster"
 )
@@ -16,29 +17,30 @@ import (
 // TestHistorySurvivesRestarts records a break and an expiry, and finds both after a rolling restart
 // and after a restart of all nodes.
 func TestHistorySurvivesRestarts(t *testing.T) {
-	skipIfShort(t)
+	clitest.SkipIfShort(t)
 	t.Parallel()
 	c := testcluster.Start(t, 3)
 	endpoint := c.Endpoints()[0]
-	holder := newTestClient(t, endpoint)
-	mustLock(t, holder, "jobs/stuck")
+	holder := clitest.NewClient(t, endpoint)
+	clitest.MustLock(t, holder, "jobs/stuck")
 	heldAt := time.Now()
-	breakHolder(t, holder, "jobs/stuck", client.BreakOptions{By: "ann", Reason: "no progress\x1b[2J", Now: true})
+	clitest.BreakHolder(t, holder, "jobs/stuck",
+		client.BreakOptions{By: "ann", Reason: "no progress\x1b[2J", Now: true})
 	if _, err := holder.TryLease(t.Context(), "jobs/forgotten", time.Second); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, "the lease to expire", func() bool {
+	clitest.WaitFor(t, "the lease to expire", func() bool {
 		h, err := holder.QueryHistory(t.Context(), client.HistoryQuery{Ended: []client.EndReason{client.EndExpired}})
 		return err == nil && len(h.Holds) > 0
 	})
 	check := func(stage string) {
 		t.Helper()
-		stdout, stderr, code := runSubprocess(t, endpoint, "history", "jobs/stuck", "--at", heldAt.Format("15:04"))
+		stdout, stderr, code := clitest.Run(t, endpoint, "history", "jobs/stuck", "--at", heldAt.Format("15:04"))
 		if code != 0 || !strings.Contains(stdout, `broken by "ann" at `) ||
 			!strings.Contains(stdout, `"no progress\x1b[2J"`) {
 			t.Errorf("%s: --at: got exit code %d, output:\n%s%s", stage, code, stdout, stderr)
 		}
-		stdout, stderr, _ = runSubprocess(t, endpoint, "history", "--since", "12h", "--ended", "expired", "-o", "json")
+		stdout, stderr, _ = clitest.Run(t, endpoint, "history", "--since", "12h", "--ended", "expired", "-o", "json")
 		var h apitypes.History
 		if err := json.Unmarshal([]byte(stdout), &h); err != nil || len(h.Holds) != 1 || len(h.Coverage) == 0 ||
 			h.Holds[0].Name != "jobs/forgotten" || !h.Holds[0].Lease {

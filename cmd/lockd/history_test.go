@@ -9,9 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/urfave/cli/v2"
-
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/test/testcluster"
 )
@@ -19,11 +18,11 @@ import (
 // TestHistoryAfterRestart checks that the history is collected from all nodes. It queries a node
 // that crashed right after the release.
 func TestHistoryAfterRestart(t *testing.T) {
-	skipIfShort(t)
+	clitest.SkipIfShort(t)
 	t.Parallel()
 	c := testcluster.Start(t, 3)
-	holder := newTestClient(t, c.Endpoints()[1])
-	l := mustLock(t, holder, "jobs/a")
+	holder := clitest.NewClient(t, c.Endpoints()[1])
+	l := clitest.MustLock(t, holder, "jobs/a")
 	heldAt := time.Now()
 	if err := l.Unlock(t.Context()); err != nil {
 		t.Fatal(err)
@@ -32,11 +31,11 @@ func TestHistoryAfterRestart(t *testing.T) {
 	c.Run(0)
 	c.WaitReady()
 	endpoint := c.Endpoints()[0]
-	stdout, stderr, code := runSubprocess(t, endpoint, "history", "jobs/a", "--at", heldAt.Format("15:04"))
+	stdout, stderr, code := clitest.Run(t, endpoint, "history", "jobs/a", "--at", heldAt.Format("15:04"))
 	if code != 0 || stderr != "" || !strings.Contains(stdout, "the-test") || !strings.Contains(stdout, "released") {
 		t.Errorf("got exit code %d (want 0), output:\n%s%s", code, stdout, stderr)
 	}
-	stdout, _, _ = runSubprocess(t, endpoint, "history", "jobs/a", "--at", heldAt.Format("15:04"), "-v")
+	stdout, _, _ = clitest.Run(t, endpoint, "history", "jobs/a", "--at", heldAt.Format("15:04"), "-v")
 	if !strings.Contains(stdout, "\ncomplete from ") {
 		t.Errorf("--at -v does not state the covered period:\n%s", stdout)
 	}
@@ -44,7 +43,7 @@ func TestHistoryAfterRestart(t *testing.T) {
 		time.Now().Add(time.Second).Format(time.DateTime): `lockd: "jobs/a" was not held at `,
 		"2020-01-01 02:00": `lockd: no record of "jobs/a" at 2020-01-01 02:00:00; the history starts at `,
 	} {
-		stdout, stderr, code := runSubprocess(t, endpoint, "history", "jobs/a", "--at", timeArg)
+		stdout, stderr, code := clitest.Run(t, endpoint, "history", "jobs/a", "--at", timeArg)
 		if code != exit.Failure || stdout != "" || !strings.HasPrefix(stderr, wantText) {
 			t.Errorf("--at %s: got exit code %d (want %d), output:\n%s%s", timeArg, code, exit.Failure, stdout, stderr)
 		}
@@ -171,7 +170,7 @@ func TestHistoryRejectsInvalidFlags(t *testing.T) {
 		"--ended expired,lost":    `unknown end reason "lost"`,
 		"--limit 0":               "invalid --limit 0 (use 1 to 1000)",
 	} {
-		_, stderr, code := runSubprocess(t, "127.0.0.1:1", strings.Fields("history "+args)...)
+		_, stderr, code := clitest.Run(t, "127.0.0.1:1", strings.Fields("history "+args)...)
 		if code != exit.Usage || !strings.Contains(stderr, want) {
 			t.Errorf("history %s: got exit code %d and %q, want %d and %q", args, code, stderr, exit.Usage, want)
 		}
@@ -197,9 +196,7 @@ func TestPipedHistoryEndsWithCompleteSince(t *testing.T) {
 		}, middle},
 	} {
 		var stdout, stderr strings.Builder
-		c := &cmdContext{
-			program: newProgram(nil, &stdout, &stderr), flags: cli.NewContext(nil, new(flag.FlagSet), nil),
-		}
+		c := newTestContext(&stdout, &stderr, new(flag.FlagSet))
 		test.history.End, test.history.Holds = end, []client.HoldRecord{{}}
 		err := c.printHistory(&client.HistoryQuery{Name: "x"}, &test.history)
 		if want := "complete since " + formatLocalTime(test.want) + "\n"; err != nil ||
@@ -239,7 +236,7 @@ func TestHistoryPeriod(t *testing.T) {
 			}
 		}
 		var stderr strings.Builder
-		c := &cmdContext{program: newProgram(nil, nil, &stderr), flags: cli.NewContext(nil, flags, nil)}
+		c := newTestContext(nil, &stderr, flags)
 		since, until, err := c.historyPeriod(now)
 		got := since.Format("01-02 15:04 ") + until.Format("01-02 15:04")
 		if note := strings.TrimPrefix(strings.TrimSpace(stderr.String()), "lockd: "); err != nil ||
@@ -251,8 +248,8 @@ func TestHistoryPeriod(t *testing.T) {
 
 func TestHistoryExplainsEmptyResult(t *testing.T) {
 	t.Parallel()
-	endpoint, c := startServerAndClient(t)
-	mustLock(t, c, "mine/a")
+	endpoint, c := clitest.StartServerAndClient(t)
+	clitest.MustLock(t, c, "mine/a")
 	for args, want := range map[string]string{
 		"x":                     `no holds match for "x"`,
 		"--ended revoked":       "no holds match for any lock with the given --ended",
@@ -263,13 +260,13 @@ func TestHistoryExplainsEmptyResult(t *testing.T) {
 		"--prefix mine/*":       "use --prefix mine/\n",
 		"mine/ --at 2020-01-01": "use --prefix mine/\n",
 	} {
-		stdout, stderr, code := runSubprocess(t, endpoint, strings.Fields("history "+args)...)
+		stdout, stderr, code := clitest.Run(t, endpoint, strings.Fields("history "+args)...)
 		if !strings.Contains(stderr, want) || strings.Contains(stdout, "match") ||
 			(code != 0) != strings.Contains(args, "--at") {
 			t.Errorf("history %s: got exit code %d, %q and %q, want the note %q", args, code, stdout, stderr, want)
 		}
 	}
-	if _, stderr, _ := runSubprocess(t, endpoint, "history", "--prefix", "mine/"); stderr != "" {
+	if _, stderr, _ := clitest.Run(t, endpoint, "history", "--prefix", "mine/"); stderr != "" {
 		t.Errorf("got the note %q, although a hold matches", stderr)
 	}
 }

@@ -8,15 +8,15 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
 // TestIdentityAndProgram checks what a command sees when it inspects its own hold.
 func TestIdentityAndProgram(t *testing.T) {
 	t.Parallel()
-	endpoint, c := startServerAndClient(t)
-	const script = `echo "$LOCKD_IDENTITY" >&2; ` + envRunMain + `=1 "$LOCKD" show x -o json`
+	endpoint, c := clitest.StartServerAndClient(t)
+	const script = `echo "$LOCKD_IDENTITY" >&2; ` + clitest.EnvRunMain + `=1 "$LOCKD" show x -o json`
 	for _, test := range []struct {
 		args []string
 		want string
@@ -24,39 +24,25 @@ func TestIdentityAndProgram(t *testing.T) {
 		{[]string{"lock", "x", "-c", script}, "inherited"},
 		{[]string{"elect", "--identity", "pod 1", "x", "--", "/bin/sh", "-c", script}, "pod 1"},
 	} {
-		p := newProcess(t, endpoint, test.args...)
+		p := clitest.NewProcess(t, endpoint, test.args...)
 		p.Env = append(p.Env, "LOCKD="+os.Args[0], "LOCKD_IDENTITY=inherited")
-		code := p.start().exitCode()
+		code := p.Start().ExitCode()
 		var lock struct{ Holders []apitypes.Holder }
-		if err := json.Unmarshal([]byte(p.stdout.String()), &lock); err != nil || code != 0 {
-			t.Fatalf("%s: %v, exit code %d, stderr: %s", test.args[0], err, code, p.stderr.String())
+		if err := json.Unmarshal([]byte(p.OutBuf.String()), &lock); err != nil || code != 0 {
+			t.Fatalf("%s: %v, exit code %d, stderr: %s", test.args[0], err, code, p.ErrBuf.String())
 		}
-		if h := lock.Holders[0]; h.Identity != test.want || h.Program != "sh" || p.stderr.String() != test.want+"\n" {
+		if h := lock.Holders[0]; h.Identity != test.want || h.Program != "sh" || p.ErrBuf.String() != test.want+"\n" {
 			t.Errorf("%s: got %+v and LOCKD_IDENTITY %q, want identity %q and program sh",
-				test.args[0], h, p.stderr.String(), test.want)
+				test.args[0], h, p.ErrBuf.String(), test.want)
 		}
 	}
 
 	args := []string{"acquire", "y"}
 	for _, want := range []string{"first", "second"} {
-		ref, stderr, _ := runSubprocess(t, endpoint, "lease", args[0], args[1], "--identity", want)
+		ref, stderr, _ := clitest.Run(t, endpoint, "lease", args[0], args[1], "--identity", want)
 		if info, err := c.Get(t.Context(), "y"); err != nil || info.Holders[0].Identity != want {
 			t.Fatalf("lease %s: got %+v, %v; want identity %q; stderr: %s", args[0], info, err, want, stderr)
 		}
 		args = []string{"take", strings.TrimSpace(ref)}
-	}
-}
-
-func TestInvalidIdentity(t *testing.T) {
-	t.Parallel()
-	for value, want := range map[string]string{
-		strings.Repeat("x", 1025): "--identity is too long (1025 bytes, maximum 1024)",
-		"a\nb":                    `invalid --identity "a\nb": contains a control character`,
-		"a\xff":                   `invalid --identity "a\xff": not valid UTF-8`,
-	} {
-		_, stderr, code := runSubprocess(t, "127.0.0.1:1", "lock", "x", "--identity", value, "--", "true")
-		if code != exit.Usage || !strings.Contains(stderr, want) {
-			t.Errorf("got exit code %d and %q, want a usage error with %q", code, stderr, want)
-		}
 	}
 }

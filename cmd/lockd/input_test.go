@@ -8,8 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/google/go-cmp/cmp"
-
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 )
 
@@ -25,9 +24,9 @@ func runInputTests(t *testing.T, placeholders *strings.Replacer, tests []inputTe
 	t.Helper()
 	for _, test := range tests {
 		t.Run(test.env+" "+test.args, func(t *testing.T) {
-			p := newProcess(t, "", strings.Fields(placeholders.Replace(test.args))...)
-			p.Env = append([]string{envRunMain + "=1"}, strings.Fields(placeholders.Replace(test.env))...)
-			code, stderr := p.start().exitCode(), p.stderr.String()
+			p := clitest.NewProcess(t, "", strings.Fields(placeholders.Replace(test.args))...)
+			p.Env = append([]string{clitest.EnvRunMain + "=1"}, strings.Fields(placeholders.Replace(test.env))...)
+			code, stderr := p.Start().ExitCode(), p.ErrBuf.String()
 			if code != test.code || !strings.Contains(stderr, test.stderr) || test.stderr == "" && stderr != "" {
 				t.Errorf("got exit code %d, stderr %q; want %d and %q", code, stderr, test.code, test.stderr)
 			}
@@ -36,48 +35,51 @@ func runInputTests(t *testing.T, placeholders *strings.Replacer, tests []inputTe
 }
 
 func TestInputIsNotIgnored(t *testing.T) {
-	runInputTests(t, strings.NewReplacer("NODE", startServer(t), "KEYFILE", writeFile(t, "k.pem", "")), []inputTest{
-		// The rows without an address have invalid arguments, so that they never dial the default.
-		{"LOCKD_ENDPOINT=NODE", "show", exit.Usage, "LOCKD_ENDPOINT; did you mean LOCKD_ENDPOINTS?"},
-		{"LOCKD_HOST=NODE", "ls a b", exit.Usage, "LOCKD_HOST; did you mean LOCKD_ENDPOINTS?"},
-		{"lockd_endpoints=NODE", "show", exit.Usage, "lockd_endpoints; did you mean LOCKD_ENDPOINTS?"},
-		{"LOCKD_URL=http://localhost:7403", "show", exit.Usage, "missing NAME"},
-		{"LOCKD_ADDR=127.0.0.9:1 LOCKD_ENDPOINTS=NODE", "ls", 0, "warning: unknown environment variable LOCKD_ADDR"},
-		{"LOCKD_CA_FILE=ca.pem", "-e NODE ls", exit.Usage, "did you mean LOCKD_CACERT?"},
-		{"LOCKD_TTL=5", "-e NODE lock a -c true", exit.Usage, "LOCKD_TTL; use the flag --ttl"},
-		{"LOCKD_TTL=5 LOCKD_SESSION=1", "-e NODE lock a -c true", 0, "warning: unknown environment variable LOCKD_TTL"},
-		{"LOCKD_PREFIX=a", "-v -e NODE history a", 0, "warning: unknown environment variable LOCKD_PREFIX"},
-		{"LOCKD_BIN=x", "-v version", 0, "warning: unknown environment variable LOCKD_BIN\n"},
-		{"LOCKD_TIMEOUT=soon", "-e NODE ls", exit.Usage, `invalid duration "soon" for LOCKD_TIMEOUT`},
-		{"LOCKD_TIMEOUT=1min LOCKD_TLS=no LOCKD_OUTPUT=JSON", "-e NODE lock a -c true", 0, ""},
+	t.Parallel()
+	runInputTests(t, strings.NewReplacer("NODE", clitest.StartServer(t), "KEYFILE", clitest.WriteFile(t, "k.pem", "")),
+		[]inputTest{
+			// The rows without an address have invalid arguments, so that they never dial the default.
+			{"LOCKD_ENDPOINT=NODE", "show", exit.Usage, "LOCKD_ENDPOINT; did you mean LOCKD_ENDPOINTS?"},
+			{"LOCKD_HOST=NODE", "ls a b", exit.Usage, "LOCKD_HOST; did you mean LOCKD_ENDPOINTS?"},
+			{"lockd_endpoints=NODE", "show", exit.Usage, "lockd_endpoints; did you mean LOCKD_ENDPOINTS?"},
+			{"LOCKD_URL=http://localhost:7403", "show", exit.Usage, "missing NAME"},
+			{"LOCKD_ADDR=127.0.0.9:1 LOCKD_ENDPOINTS=NODE", "ls", 0, "warning: unknown environment variable LOCKD_ADDR"},
+			{"LOCKD_CA_FILE=ca.pem", "-e NODE ls", exit.Usage, "did you mean LOCKD_CACERT?"},
+			{"LOCKD_TTL=5", "-e NODE lock a -c true", exit.Usage, "LOCKD_TTL; use the flag --ttl"},
+			{"LOCKD_TTL=5 LOCKD_SESSION=1", "-e NODE lock a -c true", 0, "warning: unknown environment variable LOCKD_TTL"},
+			{"LOCKD_PREFIX=a", "-v -e NODE history a", 0, "warning: unknown environment variable LOCKD_PREFIX"},
+			{"LOCKD_BIN=x", "-v version", 0, "warning: unknown environment variable LOCKD_BIN\n"},
+			{"LOCKD_TIMEOUT=soon", "-e NODE ls", exit.Usage, `invalid duration "soon" for LOCKD_TIMEOUT`},
+			{"LOCKD_TIMEOUT=1min LOCKD_TLS=no LOCKD_OUTPUT=JSON", "-e NODE lock a -c true", 0, ""},
 
-		{"", "-e lockd://NODE/, lock a -c true", 0, ""},
-		{"LOCKD_ENDPOINTS=a;b LOCKD_LISTEN_HTTP=off", "health", exit.Failure, "warning: LOCKD_ENDPOINTS: invalid"},
-		{"", "-e= show", exit.Usage, "warning: --endpoints contains no address; using 127.0.0.1:7400"},
-		{"LOCKD_ENDPOINTS=NODE", "-e= show", exit.Usage, "lockd: --endpoints contains no address"},
-		{"", "-e NODE,a;b ls", 0, `warning: --endpoints: invalid address "a;b"`},
-		{"", "-e a;b show", exit.Usage, `lockd: --endpoints: invalid address "a;b"`},
-		{"", "-e NODE,ssl://NODE ls", exit.Usage, "without ssl://"},
-		{"", "-e https://NODE --tls=no ls", exit.Usage, "requires TLS, but --tls is false"},
-		{"", "-e https://NODE --timeout 100ms ls", exit.Unavailable, "TLS"},
-		{"", "-e NODE --key k.pem ls", exit.Usage, "--key requires --cert"},
-		{"", "-e NODE --server-name n1 ls", exit.Usage, "--server-name requires --tls"},
-		{"LOCKD_KEY=KEYFILE", "-e NODE ls", 0, "warning: LOCKD_KEY has no effect without --cert"},
-		{"LOCKD_SERVER_NAME=n1", "-v -e NODE ls", 0, "warning: LOCKD_SERVER_NAME has no effect without --tls"},
-		{"", "-v -e NODE --cacert= ls", 0, "warning: --cacert is empty"},
-		{"", "-e NODE --credential-file " + os.DevNull + " ls", 0, "is empty, so no credential is sent"},
-		{"", "-v -e NODE -o json ls -o table", 0, "warning: --output was given more than once"},
-		{"", "-e NODE ls --stale false", 0, "to set the flag, use --stale=false"},
-		{"", "-e NODE why a --shared --slots 2", 0, "warning: --shared has no effect with --slots"},
-		{"", "-e NODE why a --slots -1", 0, "warning: --slots has no effect"},
-		{"", "-v keyring generate -o json", 0, "warning: --output has no effect on this command"},
-	})
+			{"", "-e lockd://NODE/, lock a -c true", 0, ""},
+			{"LOCKD_ENDPOINTS=a;b LOCKD_LISTEN_HTTP=off", "health", exit.Failure, "warning: LOCKD_ENDPOINTS: invalid"},
+			{"", "-e= show", exit.Usage, "warning: --endpoints contains no address; using 127.0.0.1:7400"},
+			{"LOCKD_ENDPOINTS=NODE", "-e= show", exit.Usage, "lockd: --endpoints contains no address"},
+			{"", "-e NODE,a;b ls", 0, `warning: --endpoints: invalid address "a;b"`},
+			{"", "-e a;b show", exit.Usage, `lockd: --endpoints: invalid address "a;b"`},
+			{"", "-e NODE,ssl://NODE ls", exit.Usage, "without ssl://"},
+			{"", "-e https://NODE --tls=no ls", exit.Usage, "requires TLS, but --tls is false"},
+			{"", "-e https://NODE --timeout 100ms ls", exit.Unavailable, "TLS"},
+			{"", "-e NODE --key k.pem ls", exit.Usage, "--key requires --cert"},
+			{"", "-e NODE --server-name n1 ls", exit.Usage, "--server-name requires --tls"},
+			{"LOCKD_KEY=KEYFILE", "-e NODE ls", 0, "warning: LOCKD_KEY has no effect without --cert"},
+			{"LOCKD_SERVER_NAME=n1", "-v -e NODE ls", 0, "warning: LOCKD_SERVER_NAME has no effect without --tls"},
+			{"", "-v -e NODE --cacert= ls", 0, "warning: --cacert is empty"},
+			{"", "-e NODE --credential-file " + os.DevNull + " ls", 0, "is empty, so no credential is sent"},
+			{"", "-v -e NODE -o json ls -o table", 0, "warning: --output was given more than once"},
+			{"", "-e NODE ls --stale false", 0, "to set the flag, use --stale=false"},
+			{"", "-e NODE why a --shared --slots 2", 0, "warning: --shared has no effect with --slots"},
+			{"", "-e NODE why a --slots -1", 0, "warning: --slots has no effect"},
+			{"", "-v keyring generate -o json", 0, "warning: --output has no effect on this command"},
+		})
 }
 
 // TestHarmlessInputIsQuiet checks that correct scripts write nothing to standard error, because
 // cron emails any output.
 func TestHarmlessInputIsQuiet(t *testing.T) {
-	runInputTests(t, strings.NewReplacer("NODE", startServer(t)), []inputTest{
+	t.Parallel()
+	runInputTests(t, strings.NewReplacer("NODE", clitest.StartServer(t)), []inputTest{
 		{"LOCKD_BIN=x LOCKD_VERBOSE=0 LOCKD_COMMAND=true", "-e NODE lock a -c true", 0, ""},
 		{"LOCKD_ADDR=NODE LOCKD_TTL=5", "-e NODE lock a -c true --ttl 5", 0, ""},
 		{"LOCKD_ENDPOINT=NODE LOCKD_HOST=127.0.0.1 LOCKD_ENDPOINTS=NODE", "lock a -c true", 0, ""},
@@ -107,10 +109,10 @@ func TestNodeStartsUnlessInputIsUnsafe(t *testing.T) {
 		"NEW", "serve --check-config --data-dir "+t.TempDir(),
 		"OLD", "serve --check-config --data-dir "+dir,
 		"WITH_TLS", "--tls-cert "+filepath.Join(dir, "n1.pem")+" --tls-key "+filepath.Join(dir, "n1.key"),
-		"BUNDLE", writeFile(t, "bundle.pem", string(ca)+block),
-		"ZONE_FILE", writeFile(t, "zone.yaml", "name: n1\n---\n---\nzone: a"),
-		"TLS_FILE", writeFile(t, "tls.yaml", "name: n1\n---\n---\ntls_cert: a"),
-		"RULES", writeFile(t, "rules.yaml", "anonymous: {at_most: {requests_per_second: 2.5}}"),
+		"BUNDLE", clitest.WriteFile(t, "bundle.pem", string(ca)+block),
+		"ZONE_FILE", clitest.WriteFile(t, "zone.yaml", "name: n1\n---\n---\nzone: a"),
+		"TLS_FILE", clitest.WriteFile(t, "tls.yaml", "name: n1\n---\n---\ntls_cert: a"),
+		"RULES", clitest.WriteFile(t, "rules.yaml", "anonymous: {at_most: {requests_per_second: 2.5}}"),
 	)
 	const emptyKey = " --gossip-key-file " + os.DevNull
 	runInputTests(t, placeholders, []inputTest{
@@ -148,39 +150,4 @@ func TestNodeStartsUnlessInputIsUnsafe(t *testing.T) {
 		{"", "NEW WITH_TLS --tls-client-ca BUNDLE", 0, "skipping an incomplete or corrupt PEM block"},
 		{"", "-e 127.0.0.2:1 --cacert BUNDLE show", exit.Usage, "skipping an incomplete or corrupt PEM block"},
 	})
-}
-
-func TestParseEndpoints(t *testing.T) {
-	got, isTLS, err := parseEndpoints([]string{"n1 N2:1", " https://n3/\r", ""})
-	if diff := cmp.Diff([]string{"n1:7400", "N2:1", "n3:7400"}, got); diff != "" || !isTLS || err != nil {
-		t.Errorf("got TLS %t, error %v; endpoints (-want +got):\n%s", isTLS, err, diff)
-	}
-}
-
-func TestParseEndpointsOmitsInvalidItems(t *testing.T) {
-	got, _, err := parseEndpoints([]string{`"n1`, "n2", "n3 9000"})
-	if diff := cmp.Diff([]string{"n2:7400"}, got); diff != "" || err == nil {
-		t.Errorf("got error %v; endpoints (-want +got):\n%s", err, diff)
-	}
-}
-
-func TestClientCertificateWithByteOrderMark(t *testing.T) {
-	dir := t.TempDir()
-	for _, command := range []string{"tls ca --days 52w", "tls client app --days 30d", "tls node n1=a, --host b,"} {
-		if _, stderr, code := runInProcess(t, append(strings.Fields(command), "--dir", dir)...); code != 0 {
-			t.Fatalf("%s: got exit code %d, stderr: %s", command, code, stderr)
-		}
-	}
-	var both string
-	for _, name := range []string{"app.pem", "app.key"} {
-		text, err := os.ReadFile(filepath.Join(dir, name))
-		if err != nil {
-			t.Fatal(err)
-		}
-		both += "\ufeff" + string(text)
-	}
-	file := writeFile(t, "both.pem", both)
-	if _, err := loadKeyPair(file, file); err != nil {
-		t.Error(err)
-	}
 }

@@ -38,12 +38,12 @@ func (p *program) keyringCommand() *cli.Command {
 			Description: "KEY-ID is an ID from lockd keyring list.\n\n" +
 				"Examples:\nlockd keyring " + name + " 1f2e3d4c5b6a7988",
 			Action: p.action(func(ctx context.Context, c *cmdContext) error {
-				args, err := c.args("KEY-ID")
+				args, err := c.Args("KEY-ID")
 				if err != nil {
 					return err
 				}
 				if _, err := membership.ParseKeyID(args[0]); err != nil {
-					return c.usageErrorf("%v", err)
+					return c.UsageErrorf("%v", err)
 				}
 				request := lockd.KeyCommand{Kind: kind, Key: args[0]}
 				action := name + " key " + args[0]
@@ -89,7 +89,7 @@ lockd keyring install < gossip.key`,
 }
 
 func runKeyringGenerate(_ context.Context, c *cmdContext) error {
-	if _, err := c.args(); err != nil {
+	if _, err := c.Args(); err != nil {
 		return err
 	}
 	_, err := fmt.Fprintln(c.Stdout, membership.NewKey())
@@ -97,16 +97,16 @@ func runKeyringGenerate(_ context.Context, c *cmdContext) error {
 }
 
 func runKeyringInstall(ctx context.Context, c *cmdContext) error {
-	if _, err := c.args(); err != nil {
+	if _, err := c.Args(); err != nil {
 		return err
 	}
-	text, err := textfile.ReadAll(c.stdin, "standard input")
+	text, err := textfile.ReadAll(c.Stdin, "standard input")
 	if err != nil {
 		return err
 	}
 	k, err := membership.ParseKey(string(text))
 	if err != nil {
-		return c.usageErrorf("standard input: %v", err)
+		return c.UsageErrorf("standard input: %v", err)
 	}
 	request := lockd.KeyCommand{Kind: lockd.KeyInstall, Key: k.String()}
 	c.admin.SendsGossipKey = true
@@ -124,7 +124,7 @@ type keyringView struct {
 }
 
 func runKeyringList(ctx context.Context, c *cmdContext) error {
-	if _, err := c.args(); err != nil {
+	if _, err := c.Args(); err != nil {
 		return err
 	}
 	if err := c.admin.SelectToRead(ctx); err != nil {

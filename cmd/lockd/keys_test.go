@@ -12,7 +12,9 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/internal/security/impersonate"
 	"github.com/lockd/lockd/internal/test/testcluster"
 )
@@ -84,7 +86,7 @@ func TestKubernetesRecordIsOmittedFromText(t *testing.T) {
 }
 
 func TestEstimateOfShortWait(t *testing.T) {
-	got := formatEstimate(client.Explanation{Expected: 120 * time.Millisecond, Holds: 5})
+	got := output.FormatEstimate(client.Explanation{Expected: 120 * time.Millisecond, Holds: 5})
 	if want := "about 120ms, based on the last 5 holds"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
@@ -105,7 +107,7 @@ func putRedisKey(t *testing.T, c *client.Client, name string, ttl time.Duration)
 // checkCommand runs a command line and checks its exit code and a part of its output.
 func checkCommand(t *testing.T, endpoint, line string, wantCode int, want string) {
 	t.Helper()
-	stdout, stderr, code := runSubprocess(t, endpoint, strings.Fields(line)...)
+	stdout, stderr, code := clitest.Run(t, endpoint, strings.Fields(line)...)
 	if code != wantCode || !strings.Contains(stdout+stderr, want) {
 		t.Errorf("lockd %s: got exit code %d and output:\n%s%s\nwant %d and %q",
 			line, code, stdout, stderr, wantCode, want)
@@ -114,7 +116,7 @@ func checkCommand(t *testing.T, endpoint, line string, wantCode int, want string
 
 func TestKeyWithoutExpiry(t *testing.T) {
 	t.Parallel()
-	endpoint, c := startServerAndClient(t)
+	endpoint, c := clitest.StartServerAndClient(t)
 	ref := client.LeaseRef{Name: "a", ID: client.LeaseID{15: 1}, Token: putRedisKey(t, c, "a", client.NoExpiry)}
 	checkCommand(t, endpoint, "show a", 0, "key, no expiry  r4nd")
 	checkCommand(t, endpoint, "show a -o json", 0, `"no_expiry": true`)
@@ -129,10 +131,10 @@ func TestKeyWithoutExpiry(t *testing.T) {
 
 func TestBreakWaitsForKeyWithExpiry(t *testing.T) {
 	t.Parallel()
-	endpoint, c := startServerAndClient(t)
+	endpoint, c := clitest.StartServerAndClient(t)
 	token := putRedisKey(t, c, "a", time.Hour)
-	p := newProcess(t, endpoint, "break", "a", "--grace", "0s").start()
-	waitFor(t, "the break", func() bool {
+	p := clitest.NewProcess(t, endpoint, "break", "a", "--grace", "0s").Start()
+	clitest.WaitFor(t, "the break", func() bool {
 		info, err := c.Get(t.Context(), "a")
 		return err == nil && info.Holders[0].Broken != nil
 	})
@@ -140,14 +142,14 @@ func TestBreakWaitsForKeyWithExpiry(t *testing.T) {
 	if _, err := c.UpdateKeys(t.Context(), deletion); err != nil {
 		t.Fatal(err)
 	}
-	if code := p.exitCode(); code != 0 {
+	if code := p.ExitCode(); code != 0 {
 		t.Errorf("got exit code %d, want 0", code)
 	}
 }
 
 func TestLeaseShowAfterDelayedRelease(t *testing.T) {
 	t.Parallel()
-	endpoint, c := startServerAndClient(t)
+	endpoint, c := clitest.StartServerAndClient(t)
 	l, err := c.AcquireLease(t.Context(), "a", time.Hour)
 	if err == nil {
 		err = l.ReleaseAfter(t.Context(), time.Hour)
@@ -162,7 +164,7 @@ func TestRestoreReportsKeysWithoutExpiry(t *testing.T) {
 	t.Parallel()
 	cluster := testcluster.Start(t, 1)
 	cluster.WaitUpgraded()
-	c := newTestClient(t, cluster.Endpoints()[0])
+	c := clitest.NewClient(t, cluster.Endpoints()[0])
 	putRedisKey(t, c, "a", client.NoExpiry)
 	putRedisKey(t, c, "b", time.Hour)
 	var snapshot strings.Builder

@@ -38,14 +38,14 @@ lockd leader scheduler --follow | while read -r to; do ./route.sh "$to"; done`,
 }
 
 func runLeader(ctx context.Context, c *cmdContext) error {
-	args, err := c.args("NAME")
+	args, err := c.Args("NAME")
 	if err != nil {
 		return err
 	}
-	if c.flags.Bool("follow") {
+	if c.Flags.Bool("follow") {
 		return c.followLeader(ctx, args[0])
 	}
-	return c.query(ctx, func(ctx context.Context, cl *client.Client) error {
+	return c.Query(ctx, func(ctx context.Context, cl *client.Client) error {
 		l, err := cl.Leader(ctx, args[0], c.readOptions()...)
 		if errors.Is(err, client.ErrNoLeader) {
 			return &exit.Error{Code: exit.Failure, Err: fmt.Errorf("election %q has no leader", args[0])}
@@ -64,7 +64,7 @@ func runLeader(ctx context.Context, c *cmdContext) error {
 
 // followLeader prints the current leader and every later change.
 func (c *cmdContext) followLeader(ctx context.Context, name string) error {
-	return c.withClient(ctx, func(ctx context.Context, cl *client.Client) error {
+	return c.WithClient(ctx, func(ctx context.Context, cl *client.Client) error {
 		if err := c.checkReachable(ctx, cl); err != nil {
 			return err
 		}

@@ -10,7 +10,8 @@ import (
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/cmdline"
-	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
+	"github.com/lockd/lockd/cmd/lockd/internal/command"
+	"github.com/lockd/lockd/cmd/lockd/internal/lockcmd"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
@@ -33,44 +34,14 @@ lockd lease release "$ref"
 lockd lease release "$ref" --after 30s`
 
 func (p *program) leaseCommand() *cli.Command {
-	ttlFlag := func() cli.Flag {
-		return &cli.DurationFlag{
-			Name:  "ttl",
-			Value: time.Hour,
-			Usage: "`DURATION` from now until the lease expires, 1ms to 720h",
-		}
-	}
 	return &cli.Command{
 		Name: "lease", Category: groupLock, Usage: "Hold a lock for a fixed time, without a running process",
 		UsageText: "lockd lease COMMAND", Description: leaseHelp,
 		Subcommands: []*cli.Command{
-			{
-				Name:      "acquire",
-				Usage:     "Acquire a lease and print its reference",
-				UsageText: "lockd lease acquire NAME [flags]\nlockd lease acquire --all NAME... [flags]",
-				Flags: slices.Concat([]cli.Flag{
-					ttlFlag(),
-					&cli.BoolFlag{Name: "shared", Usage: "Acquire in shared (reader) mode"},
-					&cli.IntFlag{
-						Name:  "slots",
-						Usage: "Acquire one of `N` semaphore slots; all clients must use the same N",
-					},
-					allFlag(),
-					&cli.DurationFlag{
-						Name:  "lock-delay",
-						Usage: "Keep the lock unavailable for `DURATION` if the lease expires",
-					},
-					&cli.StringFlag{Name: "value", Usage: "Attach `TEXT` to the hold, visible to other clients"},
-				}, waitFlags()),
-				Description: `Examples:
-ref=$(lockd lease acquire backups/db --ttl 2h --try) || exit
-lockd lease acquire gpu --slots 4 -o json
-lockd lease acquire --all accounts/1 accounts/2 --ttl 10m`,
-				Action: p.rawAction(runLeaseAcquire),
-			},
+			lockcmd.LeaseAcquire(p.Program),
 			{
 				Name: "renew", Usage: "Extend a lease", UsageText: "lockd lease renew REFERENCE [--ttl DURATION]",
-				Flags: []cli.Flag{ttlFlag()}, Description: "Examples:\nlockd lease renew \"$ref\" --ttl 2h || exit",
+				Flags: []cli.Flag{lockcmd.LeaseTTLFlag()}, Description: "Examples:\nlockd lease renew \"$ref\" --ttl 2h || exit",
 				Action:    p.action(runLeaseRenew),
 				ArgsUsage: cmdline.SplitArgument,
 			},
@@ -94,7 +65,7 @@ lockd lease acquire --all accounts/1 accounts/2 --ttl 10m`,
 				Name:      "take",
 				Usage:     "Take over a lease with a new token and reference",
 				UsageText: "lockd lease take REFERENCE [--ttl DURATION]",
-				Flags:     []cli.Flag{ttlFlag(), identityFlag()},
+				Flags:     []cli.Flag{lockcmd.LeaseTTLFlag(), command.IdentityFlag()},
 				Action:    p.action(runLeaseTake),
 				ArgsUsage: cmdline.SplitArgument,
 				Description: `Invalidates the old reference and fencing token. Use it to move a job to another
@@ -112,92 +83,8 @@ new=$(lockd lease take "$ref" --ttl 2h) || exit`,
 	}
 }
 
-// leaseView is the JSON output of the lease commands.
-type leaseView struct {
-	Reference         string   `json:"reference"`
-	Name              string   `json:"name"`
-	Lease             string   `json:"lease"`
-	Token             uint64   `json:"token"`
-	TTL               int64    `json:"ttl_ms"`
-	ValidUntil        string   `json:"valid_until"`
-	PreviousEndReason string   `json:"previous,omitempty"`
-	Names             []string `json:"names,omitempty"` // set only if several locks were acquired
-}
-
-// printLease prints the reference to standard output and the details to standard error.
-func (c *cmdContext) printLease(l *client.Lease, ttl time.Duration) error {
-	ref, previousEndReason := l.Ref(), ""
-	if p := l.Previous(); p.How != client.EndUnknown {
-		previousEndReason = p.How.String()
-	}
-	var names []string
-	if len(l.Names()) > 1 {
-		names = l.Names()
-	}
-	if c.JSON {
-		return c.PrintJSON(leaseView{
-			ref.String(),
-			ref.Name,
-			ref.ID.String(),
-			ref.Token,
-			apitypes.Milliseconds(ttl),
-			apitypes.FormatTime(l.ValidUntil()),
-			previousEndReason,
-			names,
-		})
-	}
-	c.Infof("leased %s until %s, token %d%s", apitypes.QuoteList(l.Names()),
-		time.Now().Add(ttl).Format(time.DateTime), ref.Token, previousHoldWarning(l.Previous()))
-	_, err := fmt.Fprintln(c.Stdout, ref)
-	return err
-}
-
-func runLeaseAcquire(ctx context.Context, c *cmdContext) error {
-	req, err := c.parseLeaseRequest()
-	if err != nil {
-		return err
-	}
-	ttl := c.flags.Duration("ttl")
-	return c.withSession(ctx, req,
-		func(ctx context.Context, cl *client.Client, s *client.Session, sigs *supervise.Signals) error {
-			acquire := cl.AcquireLeaseAll
-			if req.tryOnly {
-				acquire = cl.TryLeaseAll
-			}
-			var l *client.Lease
-			err := c.acquire(ctx, req, s, sigs, func(ctx context.Context, options []client.Option) (err error) {
-				l, err = acquire(ctx, req.names, ttl, options...)
-				return err
-			})
-			if l == nil {
-				return err
-			}
-			// Print the lease even if a signal has arrived, because it cannot be released without
-			// its reference.
-			return c.printLease(l, ttl)
-		})
-}
-
-// parseLeaseRequest parses the command line of "lockd lease acquire".
-func (c *cmdContext) parseLeaseRequest() (*lockRequest, error) {
-	names := c.positionalArgs()
-	if len(names) == 0 {
-		return nil, c.usageErrorf("missing NAME")
-	}
-	f := c.flags
-	req := &lockRequest{
-		names: names, multiLock: f.Bool("all"), tryOnly: f.Bool("try"), maxWait: f.Duration("wait"),
-		conflictExitCode: f.Int("conflict-exit-code"),
-		ttl:              client.DefaultTTL, options: c.lockOptions(),
-	}
-	if f.IsSet("wait") && req.maxWait <= 0 {
-		req.tryOnly = true
-	}
-	return req, c.validateLockFlags(req)
-}
-
 func runLeaseRenew(ctx context.Context, c *cmdContext) error {
-	ttl := c.flags.Duration("ttl")
+	ttl := c.Flags.Duration("ttl")
 	return c.withLease(ctx, func(ctx context.Context, cl *client.Client, ref client.LeaseRef) error {
 		l := cl.Lease(ref)
 		if err := l.Renew(ctx, ttl); err != nil {
@@ -207,21 +94,21 @@ func runLeaseRenew(ctx context.Context, c *cmdContext) error {
 			c.Warn(fmt.Sprintf("the lease on %q is being broken %s; release it within %s",
 				ref.Name, describeBreak(b), apitypes.ApproxDuration(max(time.Until(b.Until), 0))))
 		}
-		return c.printLease(l, ttl)
+		return lockcmd.PrintLease(c.Context, l, ttl)
 	})
 }
 
 func runLeaseSetValue(ctx context.Context, c *cmdContext) error {
-	if !c.flags.IsSet("value") {
-		return c.usageErrorf("missing --value")
+	if !c.Flags.IsSet("value") {
+		return c.UsageErrorf("missing --value")
 	}
 	return c.withLease(ctx, func(ctx context.Context, cl *client.Client, ref client.LeaseRef) error {
-		return cl.Lease(ref).SetValue(ctx, []byte(c.flags.String("value")))
+		return cl.Lease(ref).SetValue(ctx, []byte(c.Flags.String("value")))
 	})
 }
 
 func runLeaseRelease(ctx context.Context, c *cmdContext) error {
-	after := c.flags.Duration("after")
+	after := c.Flags.Duration("after")
 	return c.withLease(ctx, func(ctx context.Context, cl *client.Client, ref client.LeaseRef) error {
 		if err := cl.Lease(ref).ReleaseAfter(ctx, after); err != nil {
 			return err
@@ -236,13 +123,13 @@ func runLeaseRelease(ctx context.Context, c *cmdContext) error {
 }
 
 func runLeaseTake(ctx context.Context, c *cmdContext) error {
-	ttl := c.flags.Duration("ttl")
+	ttl := c.Flags.Duration("ttl")
 	return c.withLease(ctx, func(ctx context.Context, cl *client.Client, ref client.LeaseRef) error {
 		l, err := cl.Lease(ref).TakeOver(ctx, ttl)
 		if err != nil {
 			return err
 		}
-		return c.printLease(l, ttl)
+		return lockcmd.PrintLease(c.Context, l, ttl)
 	})
 }
 

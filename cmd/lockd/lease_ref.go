@@ -24,7 +24,7 @@ func (c *cmdContext) withLease(
 		return err
 	}
 	call := func(ctx context.Context, cl *client.Client) error { return f(ctx, cl, ref) }
-	err = c.query(ctx, call)
+	err = c.Query(ctx, call)
 	mayBeWrongName := errors.Is(err, client.ErrNotHeld) || errors.Is(err, client.ErrNotFound) ||
 		errors.Is(err, client.ErrInvalid) && len(words) > 1 // an expanded name can be too long
 	// A first word that contains a space was quoted, so it has the complete name.
@@ -33,48 +33,48 @@ func (c *cmdContext) withLease(
 		case name == "" || name == ref.Name:
 		case isExpansion(name, words):
 			ref.Name = name
-			return c.query(ctx, call)
-		case c.line.UnknownFlag == nil:
-			return c.usageErrorf("the reference is for %q, but the arguments are %q; quote the reference and "+
+			return c.Query(ctx, call)
+		case c.Line.UnknownFlag == nil:
+			return c.UsageErrorf("the reference is for %q, but the arguments are %q; quote the reference and "+
 				"remove any other argument", name, words)
 		}
 	}
-	if err != nil && c.line.UnknownFlag != nil {
-		return c.line.UnknownFlag
+	if err != nil && c.Line.UnknownFlag != nil {
+		return c.Line.UnknownFlag
 	}
 	return err
 }
 
 // parseLeaseRef parses the arguments as one reference. It also returns the words of the lock name.
 func (c *cmdContext) parseLeaseRef() (ref client.LeaseRef, words []string, err error) {
-	args := c.positionalArgs()
+	args := c.PositionalArgs()
 	if len(args) == 0 {
-		return ref, nil, c.usageErrorf("missing REFERENCE")
+		return ref, nil, c.UsageErrorf("missing REFERENCE")
 	}
 	if ref, err = client.ParseLeaseRef(strings.Join(args, " ")); err != nil {
-		return ref, nil, cmp.Or(c.line.UnknownFlag, c.invalidLeaseRef(args[0], err))
+		return ref, nil, cmp.Or(c.Line.UnknownFlag, c.invalidLeaseRef(args[0], err))
 	}
 	for _, arg := range args[1:] {
 		if _, err := client.ParseLeaseRef(arg); err == nil { // do not print it, because it is a secret
-			return ref, nil, c.usageErrorf("more than one REFERENCE; run the command once for each lease")
+			return ref, nil, c.UsageErrorf("more than one REFERENCE; run the command once for each lease")
 		}
 	}
 	first := strings.TrimRight(strings.SplitN(args[0], ".", 3)[2], "\r\n")
 	if len(args) > 1 && strings.Contains(first, " ") {
-		return ref, nil, c.unexpectedArg(args[1], "")
+		return ref, nil, c.UnexpectedArg(args[1], "")
 	}
 	return ref, append([]string{first}, args[1:]...), nil
 }
 
 // invalidLeaseRef returns the usage error for an argument that is not a reference.
 func (c *cmdContext) invalidLeaseRef(arg string, err error) error {
-	if c.flags.Command.Name != "release" {
-		return c.usageErrorf("%v", err)
+	if c.Flags.Command.Name != "release" {
+		return c.UsageErrorf("%v", err)
 	}
 	if arg == "" || strings.Contains(arg, ".") { // possibly a damaged reference, which is a secret
 		arg = "NAME"
 	}
-	return c.usageErrorf("%v\nwithout the reference, verify that the owner has finished and run: %s",
+	return c.UsageErrorf("%v\nwithout the reference, verify that the owner has finished and run: %s",
 		err, formatCommand("break", arg, "--now"))
 }
 
@@ -82,7 +82,7 @@ func (c *cmdContext) invalidLeaseRef(arg string, err error) error {
 // with token, preferably one that expands to words. It returns "" if the search finds none.
 func (c *cmdContext) findLeaseName(ctx context.Context, token uint64, words []string) (name string) {
 	// If the search fails, the caller reports its original error.
-	_ = c.query(ctx, func(ctx context.Context, cl *client.Client) error {
+	_ = c.Query(ctx, func(ctx context.Context, cl *client.Client) error {
 		isHeld := func(name string) bool {
 			check, err := cl.CheckToken(ctx, name, token)
 			return err == nil && check.Validity == client.TokenValid

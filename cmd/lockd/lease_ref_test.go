@@ -15,12 +15,14 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 )
 
 func TestUnquotedLeaseReference(t *testing.T) {
-	endpoint := startServer(t)
-	cl := newTestClient(t, endpoint)
+	t.Parallel()
+	endpoint := clitest.StartServer(t)
+	cl := clitest.NewClient(t, endpoint)
 	dir := t.TempDir()
 	for i := range 20 { // enough for an expansion to exceed the maximum length of a name
 		if err := os.WriteFile(filepath.Join(dir, fmt.Sprintf("%0100d.log", i)), nil, 0o600); err != nil {
@@ -38,17 +40,17 @@ func TestUnquotedLeaseReference(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			mustLock(t, cl, name, client.Shared())
+			clitest.MustLock(t, cl, name, client.Shared())
 			script := `set -e; "$0" lease renew $ref --ttl 2m; "$0" lease set-value $ref --value v
 				"$0" lease show $ref >&2; "$0" lease release $ref`
 			sh := exec.CommandContext(t.Context(), "sh", "-c", script, executable(t))
-			sh.Dir, sh.Env = dir, append(newProcess(t, endpoint).Env, "ref="+first.Ref().String())
+			sh.Dir, sh.Env = dir, append(clitest.NewProcess(t, endpoint).Env, "ref="+first.Ref().String())
 			var stderr strings.Builder
 			sh.Stderr = &stderr
 			if stdout, err := sh.Output(); err != nil || string(stdout) != first.Ref().String()+"\n" {
 				t.Errorf("got %v, stdout %q, stderr: %s", err, stdout, &stderr)
 			}
-			if _, holders := lockCounts(t, cl, name); holders != 1 {
+			if _, holders := clitest.LockCounts(t, cl, name); holders != 1 {
 				t.Errorf("got %d holders after the release, want 1", holders)
 			}
 		})
@@ -65,8 +67,9 @@ func executable(t *testing.T) string {
 }
 
 func TestExtraArgumentAfterLeaseReference(t *testing.T) {
-	endpoint := startServer(t)
-	cl := newTestClient(t, endpoint)
+	t.Parallel()
+	endpoint := clitest.StartServer(t)
+	cl := clitest.NewClient(t, endpoint)
 	for _, name := range []string{"gpu", "gpu 4"} {
 		l, err := cl.TryLease(t.Context(), name, time.Minute)
 		if err != nil {
@@ -96,7 +99,8 @@ func TestExtraArgumentAfterLeaseReference(t *testing.T) {
 }
 
 func TestLeaseOfSeveralNames(t *testing.T) {
-	endpoint := startServer(t)
+	t.Parallel()
+	endpoint := clitest.StartServer(t)
 	run := func(want int, args ...string) string {
 		t.Helper()
 		stdout, stderr, code := runInProcess(t, append([]string{"-e", endpoint, "lease"}, args...)...)
@@ -106,7 +110,10 @@ func TestLeaseOfSeveralNames(t *testing.T) {
 		return stdout
 	}
 	run(exit.Usage, "acquire", "a", "b")
-	var view leaseView
+	var view struct {
+		Reference string   `json:"reference"`
+		Names     []string `json:"names"`
+	}
 	if err := json.Unmarshal([]byte(run(0, "acquire", "--all", "a", "b", "-o", "json")), &view); err != nil {
 		t.Fatal(err)
 	}
@@ -116,7 +123,7 @@ func TestLeaseOfSeveralNames(t *testing.T) {
 	run(exit.NotAcquired, "acquire", "--all", "c", "b", "--try")
 	run(exit.Usage, "set-value", view.Reference)
 	run(0, "set-value", view.Reference, "--value", "step 2")
-	info, err := newTestClient(t, endpoint).Get(t.Context(), "b")
+	info, err := clitest.NewClient(t, endpoint).Get(t.Context(), "b")
 	if err != nil || string(info.Holders[0].Value) != "step 2" {
 		t.Errorf("got %+v, %v; want the new value", info, err)
 	}

@@ -8,17 +8,19 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 )
 
 // TestLeaseCommands checks that separate processes can renew, show, take over and release a lease
 // with only its reference.
 func TestLeaseCommands(t *testing.T) {
-	skipIfShort(t)
-	endpoint := startServer(t)
+	clitest.SkipIfShort(t)
+	t.Parallel()
+	endpoint := clitest.StartServer(t)
 	runLease := func(code int, args ...string) (stdout, stderr string) {
 		t.Helper()
-		stdout, stderr, got := runSubprocess(t, endpoint, append([]string{"lease"}, args...)...)
+		stdout, stderr, got := clitest.Run(t, endpoint, append([]string{"lease"}, args...)...)
 		if got != code {
 			t.Fatalf("%v: got exit code %d, want %d; stderr: %s", args, got, code, stderr)
 		}
@@ -38,21 +40,22 @@ func TestLeaseCommands(t *testing.T) {
 		t.Errorf("show: got %s, want the value and a TTL of 3h", stdout)
 	}
 	takeOutput, _ := runLease(0, "take", ref, "--ttl", "1h", "-o", "json")
-	checkJSONKeys(t, takeOutput, "lease", "name", "reference", "token", "ttl_ms", "valid_until", "previous")
+	clitest.CheckJSONKeys(t, takeOutput, "lease", "name", "reference", "token", "ttl_ms", "valid_until", "previous")
 	runLease(exit.Failure, "renew", ref)
 	_, stderr = runLease(exit.Failure, "release", ref)
 	if !strings.Contains(stderr, "hold not found or already ended") || !strings.Contains(stderr, "lockd show") {
 		t.Errorf("release with an outdated reference: unexpected stderr: %s", stderr)
 	}
 	stdout, _ = runLease(0, "acquire", "other", "-o", "json", "-q")
-	checkJSONKeys(t, stdout, "lease", "name", "reference", "token", "ttl_ms", "valid_until")
+	clitest.CheckJSONKeys(t, stdout, "lease", "name", "reference", "token", "ttl_ms", "valid_until")
 }
 
 func TestLeaseReleaseAfter(t *testing.T) {
-	endpoint := startServer(t)
+	t.Parallel()
+	endpoint := clitest.StartServer(t)
 	runLease := func(code int, want string, args ...string) string {
 		t.Helper()
-		stdout, stderr, got := runSubprocess(t, endpoint, append([]string{"lease"}, args...)...)
+		stdout, stderr, got := clitest.Run(t, endpoint, append([]string{"lease"}, args...)...)
 		if got != code || !strings.Contains(stderr, want) {
 			t.Fatalf("%v: got exit code %d, stderr: %s; want %d and %q", args, got, stderr, code, want)
 		}
@@ -70,9 +73,10 @@ func TestLeaseReleaseAfter(t *testing.T) {
 // TestLeasePrintsExpiry checks that the printed expiry is the current time plus the TTL. The
 // client's validity deadline is slightly earlier, and must not be printed as the expiry.
 func TestLeasePrintsExpiry(t *testing.T) {
+	t.Parallel()
 	const minuteLayout = "2006-01-02 15:04"
 	earliest := time.Now().Add(48 * time.Hour).Format(minuteLayout)
-	_, stderr, code := runSubprocess(t, startServer(t), "lease", "acquire", "--ttl", "48h", "--", "-name")
+	_, stderr, code := clitest.Run(t, clitest.StartServer(t), "lease", "acquire", "--ttl", "48h", "--", "-name")
 	if latest := time.Now().Add(48 * time.Hour).Format(minuteLayout); code != 0 ||
 		!strings.Contains(stderr, earliest) && !strings.Contains(stderr, latest) {
 		t.Errorf("got exit code %d, stderr: %s; want 0 and expiry %s", code, stderr, latest)
@@ -81,12 +85,12 @@ func TestLeasePrintsExpiry(t *testing.T) {
 
 func TestDurationFlagsAcceptDays(t *testing.T) {
 	t.Parallel()
-	endpoint := startServer(t)
-	stdout, stderr, code := runSubprocess(t, endpoint, "lease", "acquire", "a", "--ttl", "1d12h", "-o", "json")
+	endpoint := clitest.StartServer(t)
+	stdout, stderr, code := clitest.Run(t, endpoint, "lease", "acquire", "a", "--ttl", "1d12h", "-o", "json")
 	if code != 0 || !strings.Contains(stdout, "129600000") {
 		t.Errorf("lease acquire: got exit code %d, %q and %q, want a TTL of 36 hours", code, stdout, stderr)
 	}
-	if stdout, stderr, code := runSubprocess(t, endpoint, "ls", "--older-than", "1d"); code != 0 || stdout != "" {
+	if stdout, stderr, code := clitest.Run(t, endpoint, "ls", "--older-than", "1d"); code != 0 || stdout != "" {
 		t.Errorf("ls: got exit code %d, %q and %q, want no locks", code, stdout, stderr)
 	}
 }

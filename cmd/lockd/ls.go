@@ -32,7 +32,7 @@ func staleFlag() cli.Flag {
 
 // readOptions returns the client options for --stale.
 func (c *cmdContext) readOptions() []client.ReadOption {
-	if c.flags.Bool("stale") {
+	if c.Flags.Bool("stale") {
 		return []client.ReadOption{client.Stale()}
 	}
 	return nil
@@ -41,7 +41,7 @@ func (c *cmdContext) readOptions() []client.ReadOption {
 // livenessOptions is like readOptions, but also requests liveness unless the read is stale. A stale
 // read must not wait for the leader.
 func (c *cmdContext) livenessOptions() []client.ReadOption {
-	if c.flags.Bool("stale") {
+	if c.Flags.Bool("stale") {
 		return c.readOptions()
 	}
 	return []client.ReadOption{client.WithLiveness()}
@@ -93,36 +93,36 @@ lockd ls --older-than 1h`,
 
 // listFilters returns the client options for the filter flags of "lockd ls".
 func (c *cmdContext) listFilters() (options []client.ReadOption) {
-	if c.flags.IsSet("host") {
-		options = append(options, client.HeldOn(c.flags.String("host")))
+	if c.Flags.IsSet("host") {
+		options = append(options, client.HeldOn(c.Flags.String("host")))
 	}
-	if c.flags.IsSet("holder") {
-		options = append(options, client.HeldBy(c.flags.String("holder")))
+	if c.Flags.IsSet("holder") {
+		options = append(options, client.HeldBy(c.Flags.String("holder")))
 	}
-	if c.flags.IsSet("older-than") {
-		options = append(options, client.HeldFor(c.flags.Duration("older-than")))
+	if c.Flags.IsSet("older-than") {
+		options = append(options, client.HeldFor(c.Flags.Duration("older-than")))
 	}
 	return options
 }
 
 func runLs(ctx context.Context, c *cmdContext) error {
 	var prefix string
-	if c.flags.Args().Present() {
-		args, err := c.args("PREFIX")
+	if c.Flags.Args().Present() {
+		args, err := c.Args("PREFIX")
 		if err != nil {
 			return err
 		}
 		prefix = args[0]
 	}
-	search, filters := c.flags.String("search"), c.listFilters()
-	return c.withClient(ctx, func(ctx context.Context, cl *client.Client) error {
+	search, filters := c.Flags.String("search"), c.listFilters()
+	return c.WithClient(ctx, func(ctx context.Context, cl *client.Client) error {
 		l, add := c.newLockList(len(filters) > 0)
 		if len(filters) > 0 || search != "" {
 			l.EmptyMessage = "no locks match the filters"
 		}
 		// A page of a filtered listing can be empty, so the timeout cannot apply per lock.
 		options := append(c.livenessOptions(),
-			client.WithHolder(), client.NameContains(search), client.PageTimeout(c.timeout()))
+			client.WithHolder(), client.NameContains(search), client.PageTimeout(c.Timeout()))
 		empty := true
 		for s, err := range cl.List(ctx, prefix, append(options, filters...)...) {
 			if err == nil {
@@ -204,7 +204,7 @@ func (c *cmdContext) printListHint(ctx context.Context, cl *client.Client, prefi
 		c.Infof("--search takes plain text, not a pattern; omit the wildcards")
 	// The prefix is valid, so a script expects no output and no search of all locks.
 	case prefix != "" && search == "" && !c.JSON && !c.Quiet && terminal.IsTerminal(c.Stdout):
-		ctx, cancel := context.WithTimeout(ctx, min(hintTimeout, c.timeout()))
+		ctx, cancel := context.WithTimeout(ctx, min(hintTimeout, c.Timeout()))
 		defer cancel()
 		options := append(c.listFilters(), client.Stale(), client.NameContains(prefix), client.PageSize(1))
 		for s, err := range cl.List(ctx, "", options...) {

@@ -11,19 +11,20 @@ import (
 	"golang.org/x/sys/unix"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 )
 
 // runOnTerminal runs lockd with its standard output on a terminal that has 80 columns.
 func runOnTerminal(t *testing.T, endpoint string, args ...string) string {
 	t.Helper()
-	master, slave := openPTY(t)
+	master, slave := clitest.OpenPTY(t)
 	if err := unix.IoctlSetWinsize(int(slave.Fd()), unix.TIOCSWINSZ, &unix.Winsize{Col: 80, Row: 24}); err != nil {
 		t.Fatal(err)
 	}
-	p := newProcess(t, endpoint, args...)
+	p := clitest.NewProcess(t, endpoint, args...)
 	p.Stdout = slave
-	if code := p.start().exitCode(); code != 0 {
-		t.Fatalf("%q: got exit code %d: %s", args, code, p.stderr.String())
+	if code := p.Start().ExitCode(); code != 0 {
+		t.Fatalf("%q: got exit code %d: %s", args, code, p.ErrBuf.String())
 	}
 	if err := slave.Close(); err != nil {
 		t.Fatal(err)
@@ -35,9 +36,10 @@ func runOnTerminal(t *testing.T, endpoint string, args ...string) string {
 // TestListingsFitTerminal checks the tables of "ls" and "session" for long and hostile client text,
 // both on a terminal and in a pipe.
 func TestListingsFitTerminal(t *testing.T) {
-	skipIfShort(t)
-	endpoint, operator := startServerAndClient(t)
-	waitForLatestVersion(t, operator, endpoint)
+	clitest.SkipIfShort(t)
+	t.Parallel()
+	endpoint, operator := clitest.StartServerAndClient(t)
+	clitest.WaitForLatestVersion(t, operator, endpoint)
 	c, err := client.New(client.Config{
 		Endpoints: []string{endpoint}, Identity: "first\u202e" + strings.Repeat("-", 80) + "last",
 	})
@@ -45,12 +47,12 @@ func TestListingsFitTerminal(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = c.Close(t.Context()) }()
-	l := mustLock(t, c, "jobs/\u202e"+strings.Repeat("x", 80)+"/nightly")
-	mustLock(t, c, "pool", client.Slots(4))
+	l := clitest.MustLock(t, c, "jobs/\u202e"+strings.Repeat("x", 80)+"/nightly")
+	clitest.MustLock(t, c, "pool", client.Slots(4))
 	if _, err := c.TryLease(t.Context(), "lease", time.Hour); err != nil {
 		t.Fatal(err)
 	}
-	breakHolder(t, operator, "pool", client.BreakOptions{Grace: time.Hour})
+	clitest.BreakHolder(t, operator, "pool", client.BreakOptions{Grace: time.Hour})
 	id := l.Session().ID().String()
 	for _, test := range []struct{ args, onTerminal, inPipe string }{
 		{
@@ -73,7 +75,7 @@ func TestListingsFitTerminal(t *testing.T) {
 				t.Errorf("%s: got %q, want printable text that matches %s", test.args, text, pattern)
 			}
 		}
-		stdout, _, _ := runSubprocess(t, endpoint, strings.Fields(test.args)...)
+		stdout, _, _ := clitest.Run(t, endpoint, strings.Fields(test.args)...)
 		check(stdout, test.inPipe)
 		if test.onTerminal != "" {
 			stdout = runOnTerminal(t, endpoint, strings.Fields(test.args)...)
@@ -96,10 +98,11 @@ func TestSessionTextIsInert(t *testing.T) {
 }
 
 func TestLsHints(t *testing.T) {
-	skipIfShort(t)
-	endpoint, c := startServerAndClient(t)
-	mustLock(t, c, "jobs/nightly")
-	mustLock(t, c, "odd*name")
+	clitest.SkipIfShort(t)
+	t.Parallel()
+	endpoint, c := clitest.StartServerAndClient(t)
+	clitest.MustLock(t, c, "jobs/nightly")
+	clitest.MustLock(t, c, "odd*name")
 	for args, want := range map[string]string{
 		"ls jobs/*":          `try the prefix "jobs/"`,
 		"ls jobs/* -o json":  `try the prefix "jobs/"`,
@@ -108,7 +111,7 @@ func TestLsHints(t *testing.T) {
 		"ls night":           "", // a valid prefix must not cause output in a script
 		"ls odd*":            "",
 	} {
-		_, stderr, code := runSubprocess(t, endpoint, strings.Fields(args)...)
+		_, stderr, code := clitest.Run(t, endpoint, strings.Fields(args)...)
 		if code != 0 || !strings.Contains(stderr, want) || want == "" && stderr != "" {
 			t.Errorf("%s: got exit code %d and %q, want 0 and %q", args, code, stderr, want)
 		}
@@ -116,17 +119,18 @@ func TestLsHints(t *testing.T) {
 }
 
 func TestLsSuggestsSearchOnTerminal(t *testing.T) {
-	skipIfShort(t)
-	endpoint, c := startServerAndClient(t)
-	mustLock(t, c, "jobs/nightly")
+	clitest.SkipIfShort(t)
+	t.Parallel()
+	endpoint, c := clitest.StartServerAndClient(t)
+	clitest.MustLock(t, c, "jobs/nightly")
 	for args, want := range map[string]bool{
 		"ls night": true, "ls night --holder no": false, "ls night --quiet": false, "ls missing": false,
 	} {
-		_, slave := openPTY(t)
-		p := newProcess(t, endpoint, strings.Fields(args)...)
+		_, slave := clitest.OpenPTY(t)
+		p := clitest.NewProcess(t, endpoint, strings.Fields(args)...)
 		p.Stdout = slave
-		code := p.start().exitCode()
-		stderr := p.stderr.String()
+		code := p.Start().ExitCode()
+		stderr := p.ErrBuf.String()
 		if code != 0 || strings.Contains(stderr, `"jobs/nightly" contains it; try --search "night"`) != want {
 			t.Errorf("%s: got exit code %d and %q, want 0 and a hint: %t", args, code, stderr, want)
 		}

@@ -7,8 +7,9 @@
 //
 // Run "lockd help" for a list of commands, and "lockd help COMMAND" for details and examples.
 //
-// Each command or command group is defined in the file of the same name. The packages under
-// internal contain the supporting code, such as configuration, output and process supervision.
+// Each command or command group is defined in the file of the same name, except for those in the
+// packages lockcmd, gatewaycmd and tlscmd under internal. The other packages there contain the
+// supporting code, such as the global flags, configuration, output and process supervision.
 package main
 
 import (
@@ -18,5 +19,5 @@ import (
 
 func main() {
 	p := newProgram(os.Stdin, os.Stdout, os.Stderr)
-	os.Exit(p.run(context.Background(), os.Args[1:]))
+	os.Exit(p.Run(context.Background(), os.Args[1:]))
 }

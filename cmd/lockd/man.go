@@ -21,7 +21,7 @@ func (p *program) manCommand() *cli.Command {
 Examples:
 lockd man ~/.local/share/man/man1    # then: man lockd-lock`,
 		Action: p.action(func(_ context.Context, c *cmdContext) error {
-			args, err := c.args("DIRECTORY")
+			args, err := c.Args("DIRECTORY")
 			if err != nil {
 				return err
 			}
@@ -31,7 +31,7 @@ lockd man ~/.local/share/man/man1    # then: man lockd-lock`,
 			date := cmp.Or(buildinfo.Read().CommitTime, time.Now()).Format(time.DateOnly)
 			// Build a new cli.App. In the running one, parsing has replaced the flag defaults with
 			// values from the environment, which must not appear in the pages.
-			return help.WriteManPages(args[0], p.app(), version(), date)
+			return help.WriteManPages(args[0], p.App(), version(), date)
 		}),
 	}
 }

@@ -17,7 +17,7 @@ func TestManPagesMatchHelp(t *testing.T) {
 		t.Fatalf("got exit code %d (want 0), stderr: %s", code, stderr)
 	}
 	unescape := strings.NewReplacer(`\e`, `\`, `\-`, "-", `\(aq`, "'", `\(ga`, "`", `\(ti`, "~", `\(ha`, "^")
-	app := newProgram(nil, io.Discard, io.Discard).app()
+	app := newProgram(nil, io.Discard, io.Discard).App()
 	for _, path := range append(commandPaths(app.Commands), nil) {
 		name := strings.Join(append([]string{"lockd"}, path...), "-")
 		page, err := os.ReadFile(filepath.Join(dir, name+".1"))

@@ -18,7 +18,7 @@ import (
 
 func captureOutput(asJSON bool, f func(*cmdContext) error) (string, error) {
 	var out bytes.Buffer
-	c := &cmdContext{program: newProgram(nil, &out, io.Discard)}
+	c := newTestContext(&out, io.Discard, nil)
 	c.JSON = asJSON
 	err := f(c)
 	return out.String(), err
@@ -50,7 +50,7 @@ func TestDurationFormat(t *testing.T) {
 func TestColors(t *testing.T) {
 	var b bytes.Buffer
 	p := newProgram(nil, nil, &b)
-	if p.reportError(client.ErrForbidden); strings.Contains(b.String(), "\x1b") {
+	if p.ReportError(client.ErrForbidden); strings.Contains(b.String(), "\x1b") {
 		t.Errorf("got escape sequences in non-terminal output: %q", b.String())
 	}
 	t.Setenv("NO_COLOR", "1")
@@ -64,13 +64,13 @@ func TestColors(t *testing.T) {
 func TestUntrustedTextIsSanitized(t *testing.T) {
 	const untrusted = "a\x1b[2Jb\rc\u009bd\u202ee"
 	var stdout, stderr strings.Builder
-	c := &cmdContext{program: newProgram(nil, &stdout, &stderr)}
+	c := newTestContext(&stdout, &stderr, nil)
 	l := c.NewList("CLIENT")
 	if err := errors.Join(l.Add(nil, untrusted), l.Flush()); err != nil {
 		t.Fatal(err)
 	}
 	c.Infof("held by %s", untrusted)
-	if code := c.reportError(errors.New(untrusted + "\nnext")); code != exit.Failure {
+	if code := c.ReportError(errors.New(untrusted + "\nnext")); code != exit.Failure {
 		t.Errorf("got exit code %d, want %d", code, exit.Failure)
 	}
 	if want := "CLIENT\na [2Jb c d e\n"; stdout.String() != want {

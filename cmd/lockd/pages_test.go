@@ -13,14 +13,13 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
 	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
 	"github.com/lockd/lockd/cmd/lockd/internal/help"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 	"github.com/lockd/lockd/internal/test/docgen"
 )
-
-func docPath(name string) string { return filepath.Join("..", "..", "docs", name) }
 
 // TestConfigurationPage checks that docs/configuration.md lists every setting of "lockd serve".
 func TestConfigurationPage(t *testing.T) {
@@ -38,13 +37,13 @@ func TestConfigurationPage(t *testing.T) {
 		}
 		fmt.Fprintf(&text, "| `--%s` | %s | %s |\n", s.Name, defaultValue, formatInlineCode(s.Usage))
 	}
-	docgen.Check(t, docPath("configuration.md"), "settings", text.String()[1:])
+	docgen.Check(t, clitest.DocPath(t, "configuration.md"), "settings", text.String()[1:])
 }
 
 // TestCommandPage checks that docs/cli.md contains the help of every command. Node settings are
 // only named there, because they have their own page.
 func TestCommandPage(t *testing.T) {
-	app := newProgram(nil, io.Discard, io.Discard).app()
+	app := newProgram(nil, io.Discard, io.Discard).App()
 	var text strings.Builder
 	writeHelp := func(path []string, settings string) {
 		var helpText strings.Builder
@@ -65,7 +64,7 @@ func TestCommandPage(t *testing.T) {
 		}
 	}
 	walk(app.Commands, nil)
-	docgen.Check(t, docPath("cli.md"), "commands", text.String()[1:])
+	docgen.Check(t, clitest.DocPath(t, "cli.md"), "commands", text.String()[1:])
 }
 
 // removeSettingFlags removes the node settings from the flags of c, and returns a sentence that
@@ -99,11 +98,11 @@ var commandPattern = regexp.MustCompile("(?s)\n *```(?:sh|cron)\n(?:install[^\n]
 
 // TestDocsUseExistingCommands checks that the docs use only existing commands and flags.
 func TestDocsUseExistingCommands(t *testing.T) {
-	pages, err := filepath.Glob(docPath("*.md"))
+	pages, err := filepath.Glob(clitest.DocPath(t, "*.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	pages = append(pages, docPath("../README.md"))
+	pages = append(pages, clitest.DocPath(t, "../README.md"))
 	var examples int
 	for _, name := range pages {
 		text, err := os.ReadFile(name)
@@ -111,7 +110,7 @@ func TestDocsUseExistingCommands(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, m := range commandPattern.FindAllStringSubmatch(string(text), -1) {
-			n, err := parseExamples(newProgram(nil, io.Discard, io.Discard).app(), m[1]+m[2])
+			n, err := parseExamples(newProgram(nil, io.Discard, io.Discard).App(), m[1]+m[2])
 			if examples += n; err != nil {
 				t.Errorf("%s: %v", name, err)
 			}
@@ -144,7 +143,7 @@ func TestTroubleshootingPage(t *testing.T) {
 	for _, e := range apitypes.KnownErrors {
 		row(e.Err.Error(), e.Cause, e.Remedy, e.ExitCode)
 	}
-	docgen.Check(t, docPath("troubleshooting.md"), "messages", text.String()[1:])
+	docgen.Check(t, clitest.DocPath(t, "troubleshooting.md"), "messages", text.String()[1:])
 }
 
 var codePattern = regexp.MustCompile(`LOCKD_\w+|lockd (cluster |session |snapshot )?` +

@@ -14,7 +14,7 @@ import (
 // TestFlagsInAnyPosition checks that flags may follow positional arguments. Package cli alone would
 // stop parsing flags at the first argument.
 func TestFlagsInAnyPosition(t *testing.T) {
-	app := newProgram(nil, io.Discard, io.Discard).app()
+	app := newProgram(nil, io.Discard, io.Discard).App()
 	for _, test := range []struct{ args, want string }{
 		{"ls", "lockd ls --"},
 		{"ls -o json", "lockd --output=json ls --"},
@@ -160,7 +160,7 @@ func TestRepeatedFlags(t *testing.T) {
 	if code != exit.Usage || !strings.Contains(stderr, "--command may be given only once") {
 		t.Errorf("got exit code %d (want %d), stderr: %s", code, exit.Usage, stderr)
 	}
-	line, err := cmdline.Parse(newProgram(nil, io.Discard, io.Discard).app(),
+	line, err := cmdline.Parse(newProgram(nil, io.Discard, io.Discard).App(),
 		strings.Fields("-e n1 lock a --ttl 5s -e n2 --ttl 6s"))
 	if err != nil {
 		t.Fatal(err)

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 )
 
@@ -16,12 +17,14 @@ import (
 func TestQueryCommands(t *testing.T) {
 	const whyKeys = "ahead elsewhere expected_ms holds left_ms lock name obstacle text " +
 		"typical_hold_ms typical_hold_samples unusually_long"
-	skipIfShort(t)
-	endpoint := startServer(t)
-	c := newTestClient(t, endpoint)
-	l := mustLock(t, c, "jobs/a", client.Value([]byte("v")))
-	waiter := newProcess(t, endpoint, "lock", "jobs/a", "--", "true").start()
-	waitFor(t, "the request to be queued", func() bool { w, _ := lockCounts(t, c, "jobs/a"); return w == 1 })
+	clitest.SkipIfShort(t)
+	t.Parallel()
+	endpoint := clitest.StartServer(t)
+	c := clitest.NewClient(t, endpoint)
+	l := clitest.MustLock(t, c, "jobs/a", client.Value([]byte("v")))
+	waiter := clitest.NewProcess(t, endpoint, "lock", "jobs/a", "--", "true").Start()
+	clitest.WaitFor(t, "the request to be queued",
+		func() bool { w, _ := clitest.LockCounts(t, c, "jobs/a"); return w == 1 })
 	token := strconv.FormatUint(l.Token(), 10)
 	for _, test := range []struct {
 		args, wantText string // wantText is a substring of the table output
@@ -69,7 +72,7 @@ func TestQueryCommands(t *testing.T) {
 		{"status", "leader", 0, "address agent applied budgets cluster_version commit locks name role sessions term"},
 		{"version", "lockd ", 0, "commit formats go platform version"},
 	} {
-		stdout, stderr, code := runSubprocess(t, endpoint, strings.Fields(test.args)...)
+		stdout, stderr, code := clitest.Run(t, endpoint, strings.Fields(test.args)...)
 		if code != test.code || stderr != "" || !strings.Contains(stdout, test.wantText) ||
 			test.wantText == "" && stdout != "" {
 			t.Errorf("%s: got exit code %d (want %d), output:\n%s%s", test.args, code, test.code, stdout, stderr)
@@ -77,7 +80,7 @@ func TestQueryCommands(t *testing.T) {
 		if test.args != "session list" { // piped output keeps all columns; see TestListingsFitTerminal
 			checkWidth(t, stdout)
 		}
-		stdout, _, code = runSubprocess(t, endpoint, append(strings.Fields(test.args), "-o", "json")...)
+		stdout, _, code = clitest.Run(t, endpoint, append(strings.Fields(test.args), "-o", "json")...)
 		if code != test.code {
 			t.Errorf("%s -o json: got exit code %d, want %d", test.args, code, test.code)
 		}
@@ -87,14 +90,14 @@ func TestQueryCommands(t *testing.T) {
 			}
 			continue
 		}
-		checkJSONKeys(t, stdout, strings.Fields(test.keys)...)
+		clitest.CheckJSONKeys(t, stdout, strings.Fields(test.keys)...)
 	}
 	const unknownID = "00000000000000000000000000000001"
 	for args, wantText := range map[string]string{
 		"show nothing":              "lockd: \"nothing\" has no holders or waiters\n",
 		"session show " + unknownID: "lockd: session " + unknownID + " not found or expired\n",
 	} {
-		_, stderr, code := runSubprocess(t, endpoint, strings.Fields(args)...)
+		_, stderr, code := clitest.Run(t, endpoint, strings.Fields(args)...)
 		if code != exit.Failure || stderr != wantText {
 			t.Errorf("%s: got exit code %d (want %d), stderr: %s", args, code, exit.Failure, stderr)
 		}
@@ -102,7 +105,7 @@ func TestQueryCommands(t *testing.T) {
 	if err := l.Unlock(t.Context()); err != nil {
 		t.Error(err)
 	}
-	if code := waiter.exitCode(); code != 0 {
-		t.Errorf("waiter: got exit code %d (want 0), stderr: %s", code, waiter.stderr.String())
+	if code := waiter.ExitCode(); code != 0 {
+		t.Errorf("waiter: got exit code %d (want 0), stderr: %s", code, waiter.ErrBuf.String())
 	}
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"archive/tar"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -18,9 +17,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/google/go-cmp/cmp"
-
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/test/docgen"
 	"github.com/lockd/lockd/membership"
@@ -32,7 +30,7 @@ const securePage = "secure-cluster.md"
 // eight commands. It rejects shell syntax that could hide a command, so that each line counts as
 // one.
 func TestSecurePageHasEightCommands(t *testing.T) {
-	script := docgen.Blocks(t, docPath(securePage), "sh")[0]
+	script := docgen.Blocks(t, clitest.DocPath(t, securePage), "sh")[0]
 	commands := slices.DeleteFunc(strings.Split(script, "\n"), func(line string) bool { return line == "" })
 	if len(commands) > 8 {
 		t.Errorf("the page has %d commands, want at most 8", len(commands))
@@ -41,42 +39,6 @@ func TestSecurePageHasEightCommands(t *testing.T) {
 		program, _, _ := strings.Cut(command, " ")
 		if strings.ContainsAny(command, ";&|$`()'\"") || program != "lockd" && program != "ssh" {
 			t.Errorf("not a single command: %s", command)
-		}
-	}
-}
-
-func TestSetupArchiveFitsPackagedLayout(t *testing.T) {
-	dir := t.TempDir()
-	generateFiles(t, dir, "setup n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3")
-	archive := tar.NewReader(strings.NewReader(dirContents(t, dir)["n1.tar"]))
-	got := make(map[string]string)
-	for {
-		header, err := archive.Next()
-		if errors.Is(err, io.EOF) {
-			break
-		}
-		data, errRead := io.ReadAll(archive)
-		if err := errors.Join(err, errRead); err != nil {
-			t.Fatal(err)
-		}
-		got[header.Name] = fmt.Sprintf("%s:%s %o", header.Uname, header.Gname, header.Mode)
-		if header.Name == "lockd.yaml" {
-			if diff := cmp.Diff(docgen.Blocks(t, docPath(securePage), "yaml")[0], string(data)); diff != "" {
-				t.Errorf("lockd.yaml (-page +generated):\n%s", diff)
-			}
-		}
-	}
-	const public, secret = "root:lockd 640", "lockd:lockd 600"
-	want := map[string]string{
-		"lockd.env": public, "lockd.yaml": public, "access.yaml": public, "ca.pem": public, "node.pem": public,
-		"node.key": secret, "gossip.key": secret,
-	}
-	if diff := cmp.Diff(want, got); diff != "" {
-		t.Errorf("files in the archive (-want +got):\n%s", diff)
-	}
-	for _, name := range []string{"n1.tar", "gossip.key"} {
-		if info, err := os.Stat(filepath.Join(dir, name)); err != nil || info.Mode() != 0o600 {
-			t.Errorf("stat %s: got %v, %v; want mode 0600", name, info, err)
 		}
 	}
 }
@@ -91,21 +53,21 @@ type docCluster struct {
 // TestSecurePage runs every command in docs/secure-cluster.md, and then checks mTLS, gossip
 // encryption, access rules and the audit log.
 func TestSecurePage(t *testing.T) {
-	skipIfShort(t)
+	clitest.SkipIfShort(t)
 	t.Parallel()
 	c := &docCluster{
 		dir: filepath.Join(t.TempDir(), "an admin's files"), machinesDir: t.TempDir(), network: loopbackNet(t) + ".",
 	}
-	out := c.runScript(t, strings.Join(docgen.Blocks(t, docPath(securePage), "sh"), ""))
+	out := c.runScript(t, strings.Join(docgen.Blocks(t, clitest.DocPath(t, securePage), "sh"), ""))
 	if !strings.Contains(out, "\nlocked\n") || !strings.Contains(out, "\nbilled\n") {
 		t.Fatalf("a command did not run under its lock:\n%s", out)
 	}
-	waitFor(t, "lockd cluster status to succeed", func() bool {
+	clitest.WaitFor(t, "lockd cluster status to succeed", func() bool {
 		_, code := c.run(t, "admin", "cluster status")
 		return code == 0
 	})
-	generateFiles(t, c.dir, "tls client stranger")
-	generateFiles(t, filepath.Join(c.dir, "other"), "setup n1=10.0.0.1")
+	clitest.GenerateFiles(t, commands, c.dir, "tls client stranger")
+	clitest.GenerateFiles(t, commands, filepath.Join(c.dir, "other"), "setup n1=10.0.0.1")
 	t.Run("mTLS", c.checkTLS)
 	t.Run("gossip key", c.checkGossipKey)
 	t.Run("ACLs", c.checkAccess)
@@ -117,12 +79,13 @@ func TestSecurePage(t *testing.T) {
 func (c *docCluster) runScript(t *testing.T, script string) string {
 	t.Helper()
 	fakes, errRead := os.ReadFile(filepath.Join("testdata", "machines.sh"))
-	unit, errUnit := filepath.Abs(filepath.Join("..", "..", "packaging", "systemd", "lockd.service"))
+	// The script gets a copy, because the test cache tracks only the files that this process reads.
+	unit := clitest.WriteFile(t, "lockd.service", readSystemdFile(t, "lockd.service"))
 	program, errProgram := os.Executable()
-	if err := errors.Join(errRead, errUnit, errProgram, os.Mkdir(c.dir, 0o700)); err != nil {
+	if err := errors.Join(errRead, errProgram, os.Mkdir(c.dir, 0o700)); err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 2*testTimeout)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*clitest.Timeout)
 	defer cancel()
 	// Every node inherits the write end of this pipe, so EOF means that all nodes have exited.
 	pipeReader, pipeWriter, err := os.Pipe()
@@ -172,7 +135,7 @@ func (c *docCluster) run(t *testing.T, cert, args string) (output string, code i
 	t.Helper()
 	base := filepath.Join(c.dir, cert)
 	flags := []string{"--cacert", filepath.Join(c.dir, "ca.pem"), "--cert", base + ".pem", "--key", base + ".key"}
-	stdout, stderr, code := runSubprocess(t, c.network+"1", append(strings.Fields(args), flags...)...)
+	stdout, stderr, code := clitest.Run(t, c.network+"1", append(strings.Fields(args), flags...)...)
 	return stdout + stderr, code
 }
 
@@ -180,7 +143,7 @@ func (c *docCluster) run(t *testing.T, cert, args string) (output string, code i
 func (c *docCluster) tlsConfig(t *testing.T, cert string) *tls.Config {
 	t.Helper()
 	cfg := &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: x509.NewCertPool()}
-	cfg.RootCAs.AppendCertsFromPEM([]byte(dirContents(t, c.dir)["ca.pem"]))
+	cfg.RootCAs.AppendCertsFromPEM([]byte(clitest.DirContents(t, c.dir)["ca.pem"]))
 	if cert != "" {
 		pair, err := tls.LoadX509KeyPair(filepath.Join(c.dir, cert+".pem"), filepath.Join(c.dir, cert+".key"))
 		if err != nil {
@@ -232,17 +195,17 @@ func (c *docCluster) checkTLS(t *testing.T) {
 		t.Errorf("got HTTP address %q, error %v; want an https URL", s.HTTP, err)
 	}
 	plaintext := []string{"lease", "acquire", "jobs/plaintext", "--timeout", "200ms"}
-	if _, stderr, code := runSubprocess(t, c.network+"1", plaintext...); code != exit.Unavailable {
+	if _, stderr, code := clitest.Run(t, c.network+"1", plaintext...); code != exit.Unavailable {
 		t.Errorf("plaintext client: got exit code %d, want %d: %s", code, exit.Unavailable, stderr)
 	}
 }
 
 func (c *docCluster) checkGossipKey(t *testing.T) {
-	key, err := membership.ParseKey(dirContents(t, c.dir)["gossip.key"])
+	key, err := membership.ParseKey(clitest.DirContents(t, c.dir)["gossip.key"])
 	if err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, "all four nodes to use the generated gossip key", func() bool {
+	clitest.WaitFor(t, "all four nodes to use the generated gossip key", func() bool {
 		out, _ := c.run(t, "admin", "keyring list -o json")
 		return strings.Count(out, fmt.Sprintf(`"primary":"%s"`, key.ID())) == 4
 	})
@@ -271,7 +234,7 @@ func (c *docCluster) checkAudit(t *testing.T) {
 		{"billing", "Acquire", "jobs/forbidden", "forbidden"},
 		{"admin", "GET /snapshot", "", "OK"},
 	} {
-		waitFor(t, fmt.Sprintf("audit record %v", want), func() bool {
+		clitest.WaitFor(t, fmt.Sprintf("audit record %v", want), func() bool {
 			for line := range strings.Lines(c.readAll(t, "var/log/lockd/audit.log")) {
 				var got record
 				if json.Unmarshal([]byte(line), &got) == nil && got == want {

@@ -15,7 +15,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
+	"github.com/lockd/lockd/cmd/lockd/internal/service"
 	"github.com/lockd/lockd/cmd/lockd/internal/systemd"
 	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/observability/telemetry"
@@ -57,13 +59,13 @@ func (p *program) serveCommand() *cli.Command {
 	}
 	return &cli.Command{
 		Name: "serve", Category: groupCluster, Usage: "Run a server node", UsageText: "lockd serve [flags]",
-		Description: serveHelp, Flags: flags, Action: p.rawAction(runServe),
+		Description: serveHelp, Flags: flags, Action: p.RawAction(runServe),
 	}
 }
 
 // A daemon runs a node, and manages its certificates, audit log and configuration reloads.
 type daemon struct {
-	service
+	service.Service
 	settings *config.Config
 	tls      *config.TLS
 
@@ -72,16 +74,16 @@ type daemon struct {
 	startedOnTerminal bool       // standard error was a terminal at startup
 }
 
-func runServe(ctx context.Context, c *cmdContext) error {
-	if _, err := c.args(); err != nil {
+func runServe(ctx context.Context, c *command.Context) error {
+	if _, err := c.Args(); err != nil {
 		return err
 	}
-	d := &daemon{service: service{cmdContext: c}, startedOnTerminal: terminal.IsTerminal(c.Stderr)}
-	if !c.flags.Bool("check-config") {
-		c.deferredWarnings = new([]string) // for the log, whose format is not known yet
+	d := &daemon{Service: service.Service{Context: c}, startedOnTerminal: terminal.IsTerminal(c.Stderr)}
+	if !c.Flags.Bool("check-config") {
+		c.DeferredWarnings = new([]string) // for the log, whose format is not known yet
 	}
 	var err error
-	if d.settings, err = c.loadSettings(); err != nil {
+	if d.settings, err = c.LoadSettings(); err != nil {
 		return err
 	}
 	cfg, tls, err := d.settings.Node()
@@ -90,12 +92,12 @@ func runServe(ctx context.Context, c *cmdContext) error {
 	}
 	d.tls = tls
 	for _, warning := range d.settings.Warnings() {
-		c.warnf("%s", warning)
+		c.Warnf("%s", warning)
 	}
-	if c.flags.Bool("check-config") {
+	if c.Flags.Bool("check-config") {
 		return d.printSettings(c.Stdout)
 	}
-	return withListenHint(d.run(ctx, cfg))
+	return service.WithListenHint(d.run(ctx, cfg))
 }
 
 func (d *daemon) printSettings(w io.Writer) error {
@@ -119,16 +121,16 @@ func raiseGOMAXPROCS() {
 // run runs the node until a signal stops it.
 func (d *daemon) run(ctx context.Context, cfg lockd.Config) error {
 	raiseGOMAXPROCS()
-	setSoftMemoryLimit()
+	service.SetSoftMemoryLimit()
 	level, err := config.ParseLogLevel(d.settings.LogLevel)
 	if err != nil {
 		return err
 	}
-	d.level.Set(level)
-	t := d.setUpTelemetry(ctx, telemetry.Options{Service: "lockd", Instance: d.settings.Name}, d.settings.LogFormat)
-	defer d.flushTelemetry(ctx, t)
+	d.Level.Set(level)
+	t := d.SetUpTelemetry(ctx, telemetry.Options{Service: "lockd", Instance: d.settings.Name}, d.settings.LogFormat)
+	defer d.FlushTelemetry(ctx, t)
 	if err := setTimerSlack(); err != nil {
-		d.log.Debug("cannot set timer slack; CPU usage may be slightly higher", "error", err)
+		d.Log.Debug("cannot set timer slack; CPU usage may be slightly higher", "error", err)
 	}
 	if err := d.tls.RegisterMetrics(t); err != nil {
 		return err
@@ -140,13 +142,13 @@ func (d *daemon) run(ctx context.Context, cfg lockd.Config) error {
 	}
 	serving := make(chan struct{})
 	cfg.Ready = func(a lockd.Addresses) {
-		d.log.Info("serving", "name", d.settings.Name, "client", a.Client, "raft", a.Raft,
+		d.Log.Info("serving", "name", d.settings.Name, "client", a.Client, "raft", a.Raft,
 			"http", a.HTTP, "version", version())
 		close(serving)
 	}
-	d.logWarnings(*d.deferredWarnings)
+	d.LogWarnings(*d.DeferredWarnings)
 	if d.settings.Dev {
-		d.log.Warn("running in dev mode; all state is lost on exit")
+		d.Log.Warn("running in dev mode; all state is lost on exit")
 	}
 	server, err := lockd.New(cfg)
 	if err != nil {
@@ -159,21 +161,21 @@ func (d *daemon) run(ctx context.Context, cfg lockd.Config) error {
 	defer close(stopped)
 	runCtx, stop := context.WithCancel(ctx)
 	defer stop()
-	sigs := make(chan os.Signal, signalBuffer)
+	sigs := make(chan os.Signal, service.SignalBuffer)
 	signal.Notify(sigs, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer signal.Stop(sigs)
-	actions := signalActions{
-		reload: d.reload, isOrphaned: d.isOrphaned, forceStop: server.Close,
-		stop: func() {
-			d.notifyStopping(ctx, d.settings.DrainTimeout)
+	actions := service.SignalActions{
+		Reload: d.reload, IsOrphaned: d.isOrphaned, ForceStop: server.Close,
+		Stop: func() {
+			d.NotifyStopping(ctx, d.settings.DrainTimeout)
 			stop()
 		},
 	}
-	wg.Go(func() { d.handleSignals(sigs, actions, stopped) })
+	wg.Go(func() { d.HandleSignals(sigs, actions, stopped) })
 	// Certificates are also reloaded during a shutdown, which --protect-quorum can delay for hours.
 	reloadCtx, stopReloading := context.WithCancel(ctx)
 	defer stopReloading()
-	wg.Go(func() { d.tls.Run(reloadCtx, d.log) })
+	wg.Go(func() { d.tls.Run(reloadCtx, d.Log) })
 	defer d.runAudit(ctx, &wg)()
 	wg.Go(func() { trimHeapWhenIdle(runCtx, readHeapStats, debug.FreeOSMemory) })
 	wg.Go(func() { d.notifyStartup(runCtx, server, serving) })
@@ -189,7 +191,7 @@ func (d *daemon) notifyStartup(ctx context.Context, server *lockd.Server, servin
 	notify := func(ctx context.Context, state string) bool {
 		err := systemd.Notify(ctx, state)
 		if err != nil && !warned {
-			d.log.Warn("failed to notify systemd", "error", err)
+			d.Log.Warn("failed to notify systemd", "error", err)
 			warned = true
 		}
 		return err == nil
@@ -211,7 +213,7 @@ func (d *daemon) isOrphaned() bool {
 // reload reloads the settings and applies those that do not require a restart.
 func (d *daemon) reload() {
 	d.reopenAudit()
-	newSettings, err := config.Load(d.flags.String("config"), d.flags, d.isOnCommandLine)
+	newSettings, err := config.Load(d.Flags.String("config"), d.Flags, d.IsOnCommandLine)
 	if err == nil {
 		_, err = newSettings.ServerConfig()
 	}
@@ -219,11 +221,11 @@ func (d *daemon) reload() {
 		err = errors.Join(d.tls.Reload(&newSettings.Values), d.server.ReloadAccess())
 	}
 	if err != nil {
-		d.log.Error("reload failed; keeping the current settings", "error", err)
+		d.Log.Error("reload failed; keeping the current settings", "error", err)
 		return
 	}
 	if level, err := config.ParseLogLevel(newSettings.LogLevel); err == nil {
-		d.level.Set(level)
+		d.Level.Set(level)
 	}
 	var changedKeys, restartKeys []string
 	for _, s := range config.Settings() {
@@ -237,8 +239,8 @@ func (d *daemon) reload() {
 		}
 	}
 	d.settings = newSettings
-	d.logWarnings(newSettings.Warnings())
-	d.log.Info("reloaded settings", "changed", changedKeys, "after_restart", restartKeys)
+	d.LogWarnings(newSettings.Warnings())
+	d.Log.Info("reloaded settings", "changed", changedKeys, "after_restart", restartKeys)
 }
 
 // auditReopenTimeout limits the time to reopen the audit log.
@@ -263,7 +265,7 @@ func (d *daemon) runAudit(ctx context.Context, wg *sync.WaitGroup) (stop func())
 		return func() {}
 	}
 	ctx, stop = context.WithCancel(context.WithoutCancel(ctx))
-	wg.Go(func() { d.audit.Run(ctx, d.log) })
+	wg.Go(func() { d.audit.Run(ctx, d.Log) })
 	return stop
 }
 
@@ -274,6 +276,6 @@ func (d *daemon) reopenAudit() {
 	ctx, cancel := context.WithTimeout(context.Background(), auditReopenTimeout)
 	defer cancel()
 	if err := d.audit.Reopen(ctx); err != nil {
-		d.log.Error("failed to reopen the audit log; still writing to the old file", "error", err)
+		d.Log.Error("failed to reopen the audit log; still writing to the old file", "error", err)
 	}
 }

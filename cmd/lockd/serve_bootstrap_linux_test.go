@@ -17,6 +17,7 @@ import (
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/membership"
 )
@@ -44,7 +45,7 @@ type bootstrapRun struct {
 	eventCounts  map[string]int64
 	raced        bool   // bootstrap attempts overlapped, or a node was killed
 	clusterID    string // first cluster ID found in a data directory
-	initCommands []*process
+	initCommands []*clitest.Process
 }
 
 // A bootstrapNode is one node of a bootstrapRun. It persists across restarts of its process.
@@ -53,10 +54,10 @@ type bootstrapNode struct {
 	args         []string
 	dir          string
 	host         string
-	startAt      time.Time     // earliest time of the next start
-	process      *process      // nil while the node is down
-	logs         []*syncBuffer // standard error of each process
-	wrongSetting string        // setting that differs from the cluster's, if any
+	startAt      time.Time             // earliest time of the next start
+	process      *clitest.Process      // nil while the node is down
+	logs         []*clitest.SyncBuffer // standard error of each process
+	wrongSetting string                // setting that differs from the cluster's, if any
 }
 
 // nodeFile is the part of a data directory's node.json that the test reads. Founded is true once
@@ -79,6 +80,7 @@ func TestBootstrapWithProcesses(t *testing.T) {
 	if testing.Short() {
 		t.Skip("skipping in short mode: too slow with the race detector")
 	}
+	t.Parallel()
 	n, firstSeed := envNumber(t, "LOCKD_FORMING", 1), envNumber(t, "LOCKD_SEED", 1)
 	runs := 0
 	counts, modes := map[string]int64{}, map[string]int{}
@@ -103,6 +105,7 @@ func TestBootstrapWithProcesses(t *testing.T) {
 
 func envNumber(t *testing.T, name string, fallback uint64) uint64 {
 	t.Helper()
+	_ = os.Getenv(name) // makes the variable an input of the test cache
 	text, ok := originalEnv[name]
 	if !ok {
 		return fallback
@@ -262,15 +265,15 @@ func (r *bootstrapRun) startDueNodes(now time.Time) {
 	for _, n := range r.nodes {
 		if n.process != nil {
 			select {
-			case <-n.process.exited:
-				r.t.Fatalf("%s exited unexpectedly: %s", n.name, n.process.stderr.String())
+			case <-n.process.Exited:
+				r.t.Fatalf("%s exited unexpectedly: %s", n.name, n.process.ErrBuf.String())
 			default:
 			}
 			continue
 		}
 		if now.After(n.startAt) {
-			n.process = newProcess(r.t, n.host+":7400", n.args...).start()
-			n.logs = append(n.logs, &n.process.stderr)
+			n.process = clitest.NewProcess(r.t, n.host+":7400", n.args...).Start()
+			n.logs = append(n.logs, &n.process.ErrBuf)
 		}
 	}
 }
@@ -322,7 +325,7 @@ func (r *bootstrapRun) maybeKill() {
 		return
 	}
 	_ = n.process.Process.Kill()
-	<-n.process.exited
+	<-n.process.Exited
 	n.process, n.startAt = nil, time.Now().Add(r.randomDuration(time.Second))
 	r.eventCounts["crash"]++
 	r.raced = true
@@ -338,7 +341,7 @@ func (r *bootstrapRun) runInit() {
 	for _, i := range r.initNodes {
 		if n := r.nodes[i]; n.process != nil {
 			r.initCommands = append(r.initCommands,
-				newProcess(r.t, "", "cluster", "init", "--http", n.host+":7403").start())
+				clitest.NewProcess(r.t, "", "cluster", "init", "--http", n.host+":7403").Start())
 			r.eventCounts["cluster init"]++
 		}
 	}
@@ -390,7 +393,7 @@ func (r *bootstrapRun) verify() {
 		if err != nil {
 			r.t.Fatal(err)
 		}
-		ctx, cancel := context.WithTimeout(r.t.Context(), testTimeout)
+		ctx, cancel := context.WithTimeout(r.t.Context(), clitest.Timeout)
 		l, err := c.TryLock(ctx, "through/"+n.name)
 		if err == nil {
 			err = l.Unlock(ctx)
@@ -407,9 +410,9 @@ func (r *bootstrapRun) verify() {
 		if d := n.readNodeFile(); d.ClusterID != "" || d.Founded {
 			r.t.Errorf("node with the wrong %s joined a cluster: %+v", n.wrongSetting, d)
 		}
-		waitFor(r.t, "a log message about the wrong "+n.wrongSetting, func() bool {
+		clitest.WaitFor(r.t, "a log message about the wrong "+n.wrongSetting, func() bool {
 			return slices.ContainsFunc(r.nodes, func(m *bootstrapNode) bool {
-				return slices.ContainsFunc(m.logs, func(s *syncBuffer) bool {
+				return slices.ContainsFunc(m.logs, func(s *clitest.SyncBuffer) bool {
 					text := s.String()
 					return strings.Contains(text, "gossip join rejected") && strings.Contains(text, n.wrongSetting)
 				})
@@ -423,11 +426,11 @@ func (r *bootstrapRun) shutDown() {
 	for _, n := range r.nodes {
 		if n.process != nil {
 			_ = n.process.Process.Kill()
-			<-n.process.exited
+			<-n.process.Exited
 		}
 	}
 	for _, p := range r.initCommands {
-		<-p.exited
+		<-p.Exited
 	}
 	if !r.t.Failed() {
 		return

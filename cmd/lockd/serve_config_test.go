@@ -8,6 +8,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/urfave/cli/v2"
 
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 )
@@ -21,7 +22,7 @@ func runCheckConfig(t *testing.T, args ...string) (settings, stderr string, code
 // TestConfigErrorsIncludeLineNumbers checks that all errors in a file are reported together, each
 // with its line number.
 func TestConfigErrorsIncludeLineNumbers(t *testing.T) {
-	file := writeFile(t, "lockd.yaml", `# a node
+	file := clitest.WriteFile(t, "lockd.yaml", `# a node
 name: n1
 listen_cleint: 127.0.0.1:7400
 drain_timeout: soon
@@ -74,7 +75,7 @@ func TestMalformedConfigFile(t *testing.T) {
 		"```yaml\nname: n1\n```\n":              "FILE:1: unexpected Markdown code fence",
 		"zone: a\nname:\u00a0n1\n":              "FILE:2: unexpected no-break space",
 	} {
-		file := writeFile(t, "lockd.yaml", text)
+		file := clitest.WriteFile(t, "lockd.yaml", text)
 		_, stderr, code := runCheckConfig(t, "--config", file)
 		wantText = strings.ReplaceAll(wantText, "FILE", file)
 		if !strings.Contains(stderr, wantText) || (code == exit.Usage) != (wantText != "") {
@@ -101,7 +102,7 @@ func TestConfigFileVariants(t *testing.T) {
 		"CRLF":               strings.ReplaceAll(plain, "\n", "\r\n"),
 		"trailing separator": plain + "---\n", "document end marker": plain + "...\n",
 	} {
-		stdout, stderr, code := runCheckConfig(t, "--config", writeFile(t, "lockd.yaml", text))
+		stdout, stderr, code := runCheckConfig(t, "--config", clitest.WriteFile(t, "lockd.yaml", text))
 		if code != 0 {
 			t.Errorf("%s: got exit code %d (want 0), stderr: %s", name, code, stderr)
 		}
@@ -115,7 +116,7 @@ func TestConfigFileVariants(t *testing.T) {
 		}
 	}
 	for _, text := range []string{"", "# nothing\n", "---\n"} {
-		if _, stderr, code := runCheckConfig(t, "--config", writeFile(t, "lockd.yaml", text)); code != 0 {
+		if _, stderr, code := runCheckConfig(t, "--config", clitest.WriteFile(t, "lockd.yaml", text)); code != 0 {
 			t.Errorf("%q: got exit code %d (want 0), stderr: %s", text, code, stderr)
 		}
 	}
@@ -124,7 +125,7 @@ func TestConfigFileVariants(t *testing.T) {
 // TestEmptyVariablesAreIgnored checks that an empty variable counts as unset. Docker Compose passes
 // empty variables if their source is not set.
 func TestEmptyVariablesAreIgnored(t *testing.T) {
-	file := writeFile(t, "lockd.yaml", "pprof: true\nheartbeat: 60ms\n")
+	file := clitest.WriteFile(t, "lockd.yaml", "pprof: true\nheartbeat: 60ms\n")
 	for _, name := range []string{
 		"HEARTBEAT", "PPROF", "MAX_CONNECTIONS", "JOIN", "LISTEN_CLIENT", "OUTPUT", "ENDPOINTS", "TIMEOUT", "HTTP",
 	} {
@@ -144,7 +145,7 @@ func TestEmptyVariablesAreIgnored(t *testing.T) {
 // TestSettingPrecedence checks that a flag overrides the environment, which overrides the file,
 // which overrides the default. It also checks that the output names the source of each value.
 func TestSettingPrecedence(t *testing.T) {
-	file := writeFile(t, "lockd.yaml", "name: file\ncluster_name: file\ndata_dir: file\nmin_free: 1GiB\n")
+	file := clitest.WriteFile(t, "lockd.yaml", "name: file\ncluster_name: file\ndata_dir: file\nmin_free: 1GiB\n")
 	t.Setenv("LOCKD_NAME", "env")
 	t.Setenv("LOCKD_CLUSTER_NAME", "env")
 	t.Setenv("LOCKD_PPROF", "true")
@@ -174,7 +175,7 @@ func TestPrintedSettingsRoundTrip(t *testing.T) {
 	if code != 0 {
 		t.Fatalf("command failed: %s", stderr)
 	}
-	reprinted, stderr, code := runCheckConfig(t, "--config", writeFile(t, "again.yaml", stdout))
+	reprinted, stderr, code := runCheckConfig(t, "--config", clitest.WriteFile(t, "again.yaml", stdout))
 	if code != 0 {
 		t.Fatalf("command failed: %s", stderr)
 	}
@@ -265,7 +266,7 @@ func TestListSettingsAccumulate(t *testing.T) {
 		}
 		check("flags", "--"+s.Name, items[0], "--"+s.Name+"="+items[1]+","+items[2])
 		check("a file", "--config",
-			writeFile(t, "lockd.yaml", s.Key()+":\n  - "+items[0]+"\n  - "+items[1]+", "+items[2]+"\n"))
+			clitest.WriteFile(t, "lockd.yaml", s.Key()+":\n  - "+items[0]+"\n  - "+items[1]+", "+items[2]+"\n"))
 		t.Run(s.EnvVar(), func(t *testing.T) {
 			t.Setenv(s.EnvVar(), items[0]+", "+items[1]+","+items[2])
 			check("the environment")
@@ -280,7 +281,7 @@ func TestSettingsAsPeopleTypeThem(t *testing.T) {
 	t.Setenv("LOCKD_PPROF", "yes")
 	t.Setenv("LOCKD_TIMEOUT", "10")
 	t.Setenv("LOCKD_MAX_STATE", "1Gi\r")
-	stdout, stderr, code := runCheckConfig(t, "--no-wait=on", "--config", writeFile(t, "lockd.yaml", `
+	stdout, stderr, code := runCheckConfig(t, "--no-wait=on", "--config", clitest.WriteFile(t, "lockd.yaml", `
 name: &node n1
 zone: *node
 Min-Free: 1 GB

@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 )
 
 // TestServeSetsTimerSlack checks that the timer slack also applies to the threads that the Go
@@ -15,7 +17,7 @@ func TestServeSetsTimerSlack(t *testing.T) {
 		t.Skipf("cannot set the timer slack: %v", err)
 	}
 	p, log := newServeProcess(t, "--dev")
-	p.start()
+	p.Start()
 	waitForLog(t, log, "serving")
 	pid := strconv.Itoa(p.Process.Pid)
 	threads, err := os.ReadDir(filepath.Join("/proc", pid, "task")) // in order of creation
@@ -27,5 +29,19 @@ func TestServeSetsTimerSlack(t *testing.T) {
 		if err != nil || strings.TrimSpace(string(slack)) != timerSlack {
 			t.Errorf("thread %s of process %s: unexpected timer slack %q, error %v", thread.Name(), pid, slack, err)
 		}
+	}
+}
+
+// TestServeDevExitsOnHangup checks that a development node exits when its terminal is closed, so
+// that it does not keep its ports.
+func TestServeDevExitsOnHangup(t *testing.T) {
+	p, master, screen := clitest.StartOnTerminal(t, "",
+		`exec "$0" serve --dev --listen-client 127.0.0.1:0 --listen-raft 127.0.0.1:0 --listen-http off`)
+	clitest.WaitForLine(t, screen, "msg=serving")
+	if err := master.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if code := p.ExitCode(); code != 0 {
+		t.Errorf("got exit code %d, want 0", code)
 	}
 }

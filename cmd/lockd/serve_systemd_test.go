@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/cmdline"
 )
 
@@ -31,7 +32,7 @@ func TestSystemdUnit(t *testing.T) {
 	variablePattern := regexp.MustCompile(`(?m)^(?:Environment=|#)(LOCKD_\w+)=(.*)$`)
 	for _, line := range variablePattern.FindAllStringSubmatch(unit+readSystemdFile(t, "lockd.env"), -1) {
 		if line[1] == "LOCKD_CONFIG" {
-			line[2] = writeFile(t, "lockd.yaml", "name: n1\n")
+			line[2] = clitest.WriteFile(t, "lockd.yaml", "name: n1\n")
 		}
 		t.Setenv(line[1], line[2])
 	}
@@ -45,7 +46,8 @@ func TestSystemdUnit(t *testing.T) {
 // TestGatewayUnit checks that the gateway's environment file uses only its own variables and that
 // systemd accepts the unit.
 func TestGatewayUnit(t *testing.T) {
-	app := newProgram(nil, io.Discard, io.Discard).app()
+	t.Parallel()
+	app := newProgram(nil, io.Discard, io.Discard).App()
 	var known []string
 	for _, f := range slices.Concat(app.Flags, app.Command("gateway").Flags) {
 		known = append(known, cmdline.EnvVars(f)...)
@@ -67,7 +69,7 @@ func verifyUnit(t *testing.T, name string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	file := writeFile(t, name, strings.ReplaceAll(readSystemdFile(t, name), "/usr/bin/lockd", program))
+	file := clitest.WriteFile(t, name, strings.ReplaceAll(readSystemdFile(t, name), "/usr/bin/lockd", program))
 	output, err := exec.CommandContext(t.Context(), "systemd-analyze", "verify", file).CombinedOutput()
 	if err != nil || len(output) > 0 {
 		t.Errorf("systemd-analyze verify: %v: %s", err, output)

@@ -16,17 +16,19 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/service"
 )
 
 // A logRecord is one decoded line of a node's JSON log.
 type logRecord map[string]any
 
 // newServeProcess returns an unstarted "lockd serve" process and a channel of its log records.
-func newServeProcess(t *testing.T, args ...string) (*process, <-chan logRecord) {
+func newServeProcess(t *testing.T, args ...string) (*clitest.Process, <-chan logRecord) {
 	t.Helper()
-	p := newProcess(t, "", append([]string{
+	p := clitest.NewProcess(t, "", append([]string{
 		"serve", "--log-format", "json", "--listen-client", "127.0.0.1:0",
 		"--listen-raft", "127.0.0.1:0", "--listen-http", "127.0.0.1:0",
 	}, args...)...)
@@ -51,7 +53,7 @@ func newServeProcess(t *testing.T, args ...string) (*process, <-chan logRecord) 
 func waitForLog(t *testing.T, records <-chan logRecord, message string) logRecord {
 	t.Helper()
 	var skippedMessages []any
-	timeout := time.After(testTimeout)
+	timeout := time.After(clitest.Timeout)
 	for {
 		select {
 		case r, ok := <-records:
@@ -71,6 +73,7 @@ func waitForLog(t *testing.T, records <-chan logRecord, message string) logRecor
 // TestServe checks that a node logs its addresses, notifies the service manager, reloads its
 // settings on SIGHUP and shuts down gracefully.
 func TestServe(t *testing.T) {
+	t.Parallel()
 	socket := filepath.Join(t.TempDir(), "notify")
 	manager, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: socket, Net: "unixgram"})
 	if err != nil {
@@ -85,10 +88,10 @@ func TestServe(t *testing.T) {
 		}
 		return string(b[:n])
 	}
-	file := writeFile(t, "lockd.yaml", "log_level: info\nheartbeat: 50ms\n")
+	file := clitest.WriteFile(t, "lockd.yaml", "log_level: info\nheartbeat: 50ms\n")
 	p, log := newServeProcess(t, "--data-dir", filepath.Join(t.TempDir(), "data"), "--config", file)
 	p.Env = append(p.Env, "NOTIFY_SOCKET="+socket)
-	p.start()
+	p.Start()
 	serving := waitForLog(t, log, "serving")
 	for got := readNotification(); !strings.HasPrefix(got, "READY=1\nSTATUS=started"); got = readNotification() {
 		if !strings.HasPrefix(got, "EXTEND_TIMEOUT_USEC=") {
@@ -99,7 +102,7 @@ func TestServe(t *testing.T) {
 	if !ok {
 		t.Fatalf("log record has no client address: %v", serving)
 	}
-	if _, stderr, code := runSubprocess(t, endpoint, "lock", "a", "--", "true"); code != 0 {
+	if _, stderr, code := clitest.Run(t, endpoint, "lock", "a", "--", "true"); code != 0 {
 		t.Errorf("got exit code %d (want 0), stderr: %s", code, stderr)
 	}
 
@@ -108,7 +111,7 @@ func TestServe(t *testing.T) {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		p.signal(syscall.SIGHUP)
+		p.Signal(syscall.SIGHUP)
 	}
 	rewriteFile("log_level: debug\nheartbeat: 40ms\n")
 	r := waitForLog(t, log, "reloaded settings")
@@ -121,11 +124,11 @@ func TestServe(t *testing.T) {
 		t.Errorf("got record %v, want an error about the unknown key", r)
 	}
 
-	p.signal(syscall.SIGTERM)
+	p.Signal(syscall.SIGTERM)
 	if got := readNotification(); got != "STOPPING=1\nEXTEND_TIMEOUT_USEC=16000000" {
 		t.Errorf("got notification %q, want STOPPING=1 with a timeout extension", got)
 	}
-	if code := p.exitCode(); code != 0 {
+	if code := p.ExitCode(); code != 0 {
 		t.Errorf("got exit code %d, want 0", code)
 	}
 }
@@ -137,19 +140,20 @@ func equalJSON(v any, want string) bool {
 
 // TestServeDev checks that --dev runs an in-memory node that creates no files.
 func TestServeDev(t *testing.T) {
+	t.Parallel()
 	p, log := newServeProcess(t, "--dev")
 	p.Dir = t.TempDir()
-	p.start()
+	p.Start()
 	endpoint, ok := waitForLog(t, log, "serving")["client"].(string)
 	if !ok {
 		t.Fatal("log record has no client address")
 	}
-	stdout, stderr, code := runSubprocess(t, endpoint, "status")
+	stdout, stderr, code := clitest.Run(t, endpoint, "status")
 	if code != 0 || !strings.Contains(stdout, "leader") {
 		t.Errorf("got exit code %d (want 0), output:\n%s%s", code, stdout, stderr)
 	}
-	p.signal(os.Interrupt)
-	if code := p.exitCode(); code != 0 {
+	p.Signal(os.Interrupt)
+	if code := p.ExitCode(); code != 0 {
 		t.Errorf("got exit code %d, want 0", code)
 	}
 	if entries, err := os.ReadDir(p.Dir); err != nil || len(entries) > 0 {
@@ -160,43 +164,45 @@ func TestServeDev(t *testing.T) {
 // TestServeRejectsDataDirInUse checks that a second node on the same data directory fails with an
 // error that names the directory.
 func TestServeRejectsDataDirInUse(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "data")
 	first, log := newServeProcess(t, "--data-dir", dir)
-	first.start()
+	first.Start()
 	waitForLog(t, log, "serving")
-	second := newProcess(t, "", "serve", "--data-dir", dir, "--listen-client", "127.0.0.1:0",
-		"--listen-raft", "127.0.0.1:0", "--listen-http", "off").start()
-	if code := second.exitCode(); code != exit.Failure || !strings.Contains(second.stderr.String(), dir) {
-		t.Errorf("got exit code %d (want %d), stderr: %s", code, exit.Failure, second.stderr.String())
+	second := clitest.NewProcess(t, "", "serve", "--data-dir", dir, "--listen-client", "127.0.0.1:0",
+		"--listen-raft", "127.0.0.1:0", "--listen-http", "off").Start()
+	if code := second.ExitCode(); code != exit.Failure || !strings.Contains(second.ErrBuf.String(), dir) {
+		t.Errorf("got exit code %d (want %d), stderr: %s", code, exit.Failure, second.ErrBuf.String())
 	}
 }
 
 // TestServeReportsPortInUse checks that the error explains the port conflict.
 func TestServeReportsPortInUse(t *testing.T) {
+	t.Parallel()
 	l, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = l.Close() }()
-	p := newProcess(t, "", "serve", "--dev", "--listen-client", l.Addr().String(),
-		"--listen-raft", "127.0.0.1:0", "--listen-http", "off").start()
-	if code := p.exitCode(); code != exit.Failure || !strings.Contains(p.stderr.String(), "is using the port") {
-		t.Errorf("got exit code %d (want %d), stderr: %s", code, exit.Failure, p.stderr.String())
+	p := clitest.NewProcess(t, "", "serve", "--dev", "--listen-client", l.Addr().String(),
+		"--listen-raft", "127.0.0.1:0", "--listen-http", "off").Start()
+	if code := p.ExitCode(); code != exit.Failure || !strings.Contains(p.ErrBuf.String(), "is using the port") {
+		t.Errorf("got exit code %d (want %d), stderr: %s", code, exit.Failure, p.ErrBuf.String())
 	}
 }
 
 // TestServeSecondSignal checks that the first signal starts a graceful shutdown and the second
 // stops the node immediately.
 func TestServeSecondSignal(t *testing.T) {
-	s := &service{log: slog.New(slog.DiscardHandler)}
+	s := &service.Service{Log: slog.New(slog.DiscardHandler)}
 	signals, stopped := make(chan os.Signal), make(chan struct{})
 	shutdown, aborted := make(chan struct{}), make(chan struct{})
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		s.handleSignals(signals, signalActions{
-			stop:      func() { close(shutdown) },
-			forceStop: func() error { close(aborted); return nil },
+		s.HandleSignals(signals, service.SignalActions{
+			Stop:      func() { close(shutdown) },
+			ForceStop: func() error { close(aborted); return nil },
 		}, stopped)
 	}()
 	signals <- syscall.SIGTERM
@@ -237,12 +243,12 @@ func TestServeToleratesTelemetryErrors(t *testing.T) {
 	p, log := newServeProcess(t, "--data-dir", filepath.Join(t.TempDir(), "data"))
 	p.Env = append(p.Env, "OTEL_TRACES_EXPORTER=zipkin", "OTEL_METRICS_EXPORTER=otlp",
 		"OTEL_EXPORTER_OTLP_ENDPOINT=http://127.0.0.1:1")
-	p.start()
+	p.Start()
 	waitForLog(t, log, "ignoring invalid telemetry configuration")
 	waitForLog(t, log, "serving")
-	p.signal(syscall.SIGTERM)
+	p.Signal(syscall.SIGTERM)
 	waitForLog(t, log, "failed to flush traces and metrics")
-	if code := p.exitCode(); code != 0 {
+	if code := p.ExitCode(); code != 0 {
 		t.Errorf("got exit code %d, want 0", code)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"iter"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -59,10 +60,10 @@ lockd session list -o json`,
 }
 
 func runSessionList(ctx context.Context, c *cmdContext) error {
-	if _, err := c.args(); err != nil {
+	if _, err := c.Args(); err != nil {
 		return err
 	}
-	return c.withClient(ctx, func(ctx context.Context, cl *client.Client) error {
+	return c.WithClient(ctx, func(ctx context.Context, cl *client.Client) error {
 		narrow := c.isNarrowTerminal()
 		l := c.NewList("ID", "client", "TTL", "LOG INDEX", "STATUS", "account", "program")
 		if narrow {
@@ -72,7 +73,7 @@ func runSessionList(ctx context.Context, c *cmdContext) error {
 		sessions := func(ctx context.Context) iter.Seq2[client.SessionInfo, error] {
 			return cl.Sessions(ctx, c.livenessOptions()...)
 		}
-		err := forEach(ctx, c.timeout(), sessions, func(s client.SessionInfo) error {
+		err := forEach(ctx, c.Timeout(), sessions, func(s client.SessionInfo) error {
 			status, program := s.Liveness.State.String(), output.OrDash(s.Origin.Program)
 			if narrow {
 				return l.Add(apitypes.NewSession(s), s.ID.String(), s.Identity, status, program)
@@ -88,15 +89,15 @@ func runSessionList(ctx context.Context, c *cmdContext) error {
 }
 
 func runSessionShow(ctx context.Context, c *cmdContext) error {
-	args, err := c.args("ID")
+	args, err := c.Args("ID")
 	if err != nil {
 		return err
 	}
 	raw, err := hex.DecodeString(args[0])
 	if err != nil || len(raw) != len(client.SessionID{}) {
-		return c.usageErrorf("invalid session ID %q: must be 32 hexadecimal digits", args[0])
+		return c.UsageErrorf("invalid session ID %q: must be 32 hexadecimal digits", args[0])
 	}
-	return c.query(ctx, func(ctx context.Context, cl *client.Client) error {
+	return c.Query(ctx, func(ctx context.Context, cl *client.Client) error {
 		s, err := cl.SessionInfo(ctx, client.SessionID(raw), append(c.livenessOptions(), client.WithLocks())...)
 		if errors.Is(err, client.ErrNotFound) {
 			return &exit.Error{Code: exit.Failure, Err: fmt.Errorf("session %s not found or expired", args[0])}
@@ -154,4 +155,29 @@ func formatSession(s client.SessionInfo) string {
 		line("more", "only the oldest holds and waits are shown; use lockd ls --holder")
 	}
 	return b.String()
+}
+
+// forEach calls f for each item of list. The timeout applies to each item separately, so a long
+// list is not cut off. Time spent in f, such as writing to a slow pipe, is not counted.
+func forEach[T any](
+	ctx context.Context,
+	timeout time.Duration,
+	list func(context.Context) iter.Seq2[T, error],
+	f func(T) error,
+) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	timer := time.AfterFunc(timeout, func() { cancel(context.DeadlineExceeded) })
+	defer timer.Stop()
+	for item, err := range list(ctx) {
+		timer.Stop()
+		if err == nil {
+			err = f(item)
+		}
+		if err != nil {
+			return err
+		}
+		timer.Reset(timeout)
+	}
+	return nil
 }

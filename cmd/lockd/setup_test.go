@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
 	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
@@ -22,9 +23,9 @@ import (
 func extractSetup(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
-	generateFiles(t, dir, "setup n1=127.0.0.1 n2=127.0.0.2 n3=127.0.0.3")
-	paths := strings.NewReplacer(configDir, dir, unitDataDir, filepath.Join(dir, "data"))
-	archive := tar.NewReader(strings.NewReader(dirContents(t, dir)["n1.tar"]))
+	clitest.GenerateFiles(t, commands, dir, "setup n1=127.0.0.1 n2=127.0.0.2 n3=127.0.0.3")
+	paths := strings.NewReplacer("/etc/lockd", dir, "/var/lib/lockd", filepath.Join(dir, "data"))
+	archive := tar.NewReader(strings.NewReader(clitest.DirContents(t, dir)["n1.tar"]))
 	for header, err := archive.Next(); err == nil; header, err = archive.Next() {
 		data, err := io.ReadAll(archive)
 		if err == nil {
@@ -62,9 +63,9 @@ func TestRestoreAndRecoverAcceptSetupConfig(t *testing.T) {
 
 func TestHintNamesUnknownIdentity(t *testing.T) {
 	t.Chdir(extractSetup(t))
-	generateFiles(t, ".", "tls client stranger")
+	clitest.GenerateFiles(t, commands, ".", "tls client stranger")
 	node := testcluster.Start(t, 1, testcluster.OpenHTTP, func(_ int, c *lockd.Config) {
-		c.DataDir, c.Memory, c.AccessFile, c.NoLoopbackTrust = "", true, accessFile, true
+		c.DataDir, c.Memory, c.AccessFile, c.NoLoopbackTrust = "", true, "access.yaml", true
 		files := &config.Values{TLSCert: "node.pem", TLSKey: "node.key", TLSClientCA: "ca.pem"}
 		if _, err := config.OpenTLS(files, c); err != nil {
 			t.Fatal(err)
@@ -77,7 +78,7 @@ func TestHintNamesUnknownIdentity(t *testing.T) {
 	t.Setenv("LOCKD_KEY", "stranger.key")
 	for flags, want := range map[string]string{
 		"": diagnose.UnknownCertificateHint,
-		"--credential-file " + writeFile(t, "credential", "wrong"): diagnose.UnknownCredentialHint,
+		"--credential-file " + clitest.WriteFile(t, "credential", "wrong"): diagnose.UnknownCredentialHint,
 	} {
 		for _, command := range []string{"lock a --try ", "snapshot save s.snap "} {
 			_, stderr, code := runInProcess(t, strings.Fields(command+flags)...)

@@ -33,7 +33,7 @@ lockd show jobs/nightly
 lockd show jobs/nightly -o json`,
 		Flags: []cli.Flag{staleFlag()},
 		Action: p.action(func(ctx context.Context, c *cmdContext) error {
-			args, err := c.args("NAME")
+			args, err := c.Args("NAME")
 			if err != nil {
 				return err
 			}

@@ -32,7 +32,7 @@ lockd slots gpu reset`,
 }
 
 func runSlots(ctx context.Context, c *cmdContext) error {
-	args, err := c.args("NAME", "NUMBER")
+	args, err := c.Args("NAME", "NUMBER")
 	if err != nil {
 		return err
 	}
@@ -40,10 +40,10 @@ func runSlots(ctx context.Context, c *cmdContext) error {
 	if !strings.EqualFold(args[1], "reset") {
 		n, err := textvalue.ParseCount(args[1])
 		if slots = int(n); err != nil || slots < 1 || int64(slots) != n {
-			return c.usageErrorf("invalid NUMBER %q (use a positive integer or \"reset\")", args[1])
+			return c.UsageErrorf("invalid NUMBER %q (use a positive integer or \"reset\")", args[1])
 		}
 	}
-	return c.query(ctx, func(ctx context.Context, cl *client.Client) error {
+	return c.Query(ctx, func(ctx context.Context, cl *client.Client) error {
 		err := cl.SetSlots(ctx, args[0], slots)
 		switch {
 		case slots == 0 && errors.Is(err, client.ErrNotHeld):

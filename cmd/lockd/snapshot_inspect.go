@@ -70,7 +70,7 @@ func newSnapshotView(file string, info lockd.SnapshotInfo) snapshotView {
 }
 
 func runSnapshotInspect(_ context.Context, c *cmdContext) error {
-	args, err := c.args("FILE")
+	args, err := c.Args("FILE")
 	if err != nil {
 		return err
 	}
@@ -133,7 +133,7 @@ func formatSaveTime(t time.Time) string {
 // stdinIfDash returns standard input if file is "-", and nil otherwise.
 func (c *cmdContext) stdinIfDash(file string) *os.File {
 	if file == "-" {
-		return c.stdin
+		return c.Stdin
 	}
 	return nil
 }

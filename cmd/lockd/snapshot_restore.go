@@ -78,12 +78,12 @@ func embargoFlag() cli.Flag {
 // parseEmbargo returns the embargo duration from --wait, or zero to select the default. The
 // disabled result is true if the user has turned off the embargo with --no-wait or --wait 0.
 func (c *cmdContext) parseEmbargo(noWait bool) (duration time.Duration, disabled bool, err error) {
-	duration = c.flags.Duration("wait")
-	switch isSet := c.flags.IsSet("wait"); {
+	duration = c.Flags.Duration("wait")
+	switch isSet := c.Flags.IsSet("wait"); {
 	case isSet && noWait:
-		return 0, false, c.usageErrorf("--wait and --no-wait are mutually exclusive")
+		return 0, false, c.UsageErrorf("--wait and --no-wait are mutually exclusive")
 	case duration < 0:
-		return 0, false, c.usageErrorf("invalid --wait %v: must not be negative", duration)
+		return 0, false, c.UsageErrorf("invalid --wait %v: must not be negative", duration)
 	case isSet && duration == 0:
 		return 0, true, nil
 	}
@@ -129,7 +129,7 @@ func (c *cmdContext) printNextSteps(name, oldDir string) {
 }
 
 func runSnapshotRestore(ctx context.Context, c *cmdContext) error {
-	args, err := c.args("FILE")
+	args, err := c.Args("FILE")
 	if err != nil {
 		return err
 	}
@@ -205,7 +205,7 @@ func (c *cmdContext) warnAboutKeysWithoutExpiry(count int) {
 }
 
 func (c *cmdContext) restoreOptions() (opts lockd.RestoreOptions, err error) {
-	settings, err := c.loadSettings()
+	settings, err := c.LoadSettings()
 	if err != nil {
 		return opts, err
 	}
@@ -217,11 +217,11 @@ func (c *cmdContext) restoreOptions() (opts lockd.RestoreOptions, err error) {
 		err = cfg.Validate()
 	}
 	if err != nil {
-		return opts, c.usageErrorf("%v", config.UseSettingNames(err))
+		return opts, c.UsageErrorf("%v", config.UseSettingNames(err))
 	}
 	opts = lockd.RestoreOptions{
 		Name: cfg.Name, ClusterName: cfg.ClusterName, DataDir: cfg.DataDir,
-		InitialCluster: cfg.InitialCluster, TokenFloor: cfg.TokenFloor, Replace: c.flags.Bool("replace"),
+		InitialCluster: cfg.InitialCluster, TokenFloor: cfg.TokenFloor, Replace: c.Flags.Bool("replace"),
 	}
 	if c.Verbose {
 		opts.Logger = slog.New(slog.NewTextHandler(c.Stderr, nil))

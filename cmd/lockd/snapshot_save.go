@@ -58,12 +58,12 @@ type saveResult struct {
 }
 
 func runSnapshotSave(ctx context.Context, c *cmdContext) error {
-	args, err := c.args("FILE")
+	args, err := c.Args("FILE")
 	if err != nil {
 		return err
 	}
 	start := time.Now()
-	result := saveResult{File: args[0], Stale: c.flags.Bool("stale")}
+	result := saveResult{File: args[0], Stale: c.Flags.Bool("stale")}
 	download := func(w io.Writer) (err error) {
 		result.Index, result.Bytes, err = c.downloadSnapshot(ctx, w, result.Stale)
 		return err
@@ -190,7 +190,7 @@ func (c *cmdContext) minSnapshotIndex(ctx context.Context) (uint64, error) {
 		err = fmt.Errorf("%s: %w: %w", response.Request.URL.Host, lockd.ErrStale, err)
 		return 0, &exit.Error{Code: exit.Failure, Hint: staleHint, Err: err}
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.timeout())
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout())
 	defer cancel()
 	poll := time.NewTicker(appliedPollInterval)
 	defer poll.Stop()

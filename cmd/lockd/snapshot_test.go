@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/storage/checkpoint"
 	"github.com/lockd/lockd/internal/test/testcluster"
@@ -72,7 +73,7 @@ func TestSnapshotSaveChecksLegacyNode(t *testing.T) {
 		if err := os.WriteFile(file, want, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		_, stderr, code := runSubprocess(t, "", "snapshot", "save", file, "--http", test.node, test.flag)
+		_, stderr, code := clitest.Run(t, "", "snapshot", "save", file, "--http", test.node, test.flag)
 		if code != test.code || !strings.Contains(stderr, test.message) {
 			t.Errorf("%s: got exit code %d, stderr: %s; want %d and %q",
 				test.name, code, stderr, test.code, test.message)
@@ -91,11 +92,11 @@ func TestSnapshotSaveChecksLegacyNode(t *testing.T) {
 // TestSnapshotRoundTrip saves a snapshot of a running node, inspects it, and restores it into a new
 // node, which must keep the leases and issue higher tokens.
 func TestSnapshotRoundTrip(t *testing.T) {
-	skipIfShort(t)
+	clitest.SkipIfShort(t)
 	t.Parallel()
 	c := testcluster.Start(t, 1)
 	endpoint, http := c.Addresses(0).Client, c.Addresses(0).HTTP
-	ref, stderr, code := runSubprocess(t, endpoint, "lease", "acquire", "kept", "--ttl", "5h", "-q")
+	ref, stderr, code := clitest.Run(t, endpoint, "lease", "acquire", "kept", "--ttl", "5h", "-q")
 	if code != 0 {
 		t.Fatalf("command failed: %s", stderr)
 	}
@@ -105,17 +106,17 @@ func TestSnapshotRoundTrip(t *testing.T) {
 	}
 	dir := t.TempDir()
 	file := filepath.Join(dir, "state.snap")
-	_, stderr, code = runSubprocess(t, endpoint, "snapshot", "save", file, "--http", http)
+	_, stderr, code = clitest.Run(t, endpoint, "snapshot", "save", file, "--http", http)
 	if code != 0 || !strings.Contains(stderr, "saved") {
 		t.Fatalf("got exit code %d (want 0), stderr: %s", code, stderr)
 	}
-	stdout, stderr, code := runSubprocess(t, "", "snapshot", "inspect", file, "-o", "json")
+	stdout, stderr, code := clitest.Run(t, "", "snapshot", "inspect", file, "-o", "json")
 	if code != 0 {
 		t.Fatalf("command failed: %s", stderr)
 	}
-	checkJSONKeys(t, stdout, "bytes", "cluster_time_ms", "file", "incarnation", "index",
+	clitest.CheckJSONKeys(t, stdout, "bytes", "cluster_time_ms", "file", "incarnation", "index",
 		"locks", "newest_token", "records", "saved_at", "sessions", "term", "voters")
-	stdout, stderr, code = runSubprocess(t, "", "snapshot", "inspect", file)
+	stdout, stderr, code = clitest.Run(t, "", "snapshot", "inspect", file)
 	if code != 0 || !strings.Contains(stdout, "locks         1\n") {
 		t.Errorf("inspect: got exit code %d (want 0), output:\n%s%s", code, stdout, stderr)
 	}
@@ -126,34 +127,34 @@ func TestSnapshotRoundTrip(t *testing.T) {
 		{"--wait=10m", "every session of the old cluster expires first"},
 		{"--wait=1m", "a session of the old cluster with a longer TTL may"},
 	} {
-		_, stderr, code = runSubprocess(t, "", "snapshot", "restore", file,
+		_, stderr, code = clitest.Run(t, "", "snapshot", "restore", file,
 			"--data-dir", dataDir+test.waitFlag, test.waitFlag)
 		if code != 0 || !strings.Contains(stderr, test.wantText) ||
 			!strings.Contains(stderr, "leases acquired or renewed after the snapshot are lost") {
 			t.Errorf("restore %s: unexpected exit code or stderr: %s", test.waitFlag, stderr)
 		}
 	}
-	_, stderr, code = runSubprocess(t, "", "snapshot", "restore", file,
+	_, stderr, code = clitest.Run(t, "", "snapshot", "restore", file,
 		"--data-dir", dataDir, "--no-wait", "--wait", "1m")
 	if code != exit.Usage {
 		t.Errorf("--no-wait with --wait: got exit code %d (want %d), stderr: %s", code, exit.Usage, stderr)
 	}
-	_, stderr, code = runSubprocess(t, "", "snapshot", "restore", file,
+	_, stderr, code = clitest.Run(t, "", "snapshot", "restore", file,
 		"--data-dir", dataDir, "--name", "n1", "--no-wait")
 	if code != 0 {
 		t.Fatalf("command failed: %s", stderr)
 	}
-	_, stderr, code = runSubprocess(t, "", "snapshot", "restore", file, "--data-dir", dataDir, "--name", "n1")
+	_, stderr, code = clitest.Run(t, "", "snapshot", "restore", file, "--data-dir", dataDir, "--name", "n1")
 	if code != exit.Failure {
 		t.Errorf("restore into a non-empty directory: got exit code %d (want %d), stderr: %s",
 			code, exit.Failure, stderr)
 	}
 	restored := testcluster.Start(t, 1, func(_ int, c *lockd.Config) { c.DataDir = dataDir })
 	endpoint = restored.Addresses(0).Client
-	if _, stderr, code := runSubprocess(t, endpoint, "lease", "renew", strings.TrimSpace(ref)); code != 0 {
+	if _, stderr, code := clitest.Run(t, endpoint, "lease", "renew", strings.TrimSpace(ref)); code != 0 {
 		t.Errorf("renew the lease after the restore: %s", stderr)
 	}
-	if l := mustLock(t, newTestClient(t, endpoint), "new"); l.Token() <= oldLease.Token {
+	if l := clitest.MustLock(t, clitest.NewClient(t, endpoint), "new"); l.Token() <= oldLease.Token {
 		t.Errorf("got token %d after the restore, want more than %d", l.Token(), oldLease.Token)
 	}
 
@@ -165,11 +166,11 @@ func TestSnapshotRoundTrip(t *testing.T) {
 	if err := os.WriteFile(truncated, content[:len(content)-3], 0o600); err != nil {
 		t.Fatal(err)
 	}
-	_, stderr, code = runSubprocess(t, "", "snapshot", "inspect", truncated)
+	_, stderr, code = clitest.Run(t, "", "snapshot", "inspect", truncated)
 	if code != exit.Failure || !strings.Contains(stderr, truncated) {
 		t.Errorf("truncated snapshot: got exit code %d (want %d), stderr: %s", code, exit.Failure, stderr)
 	}
-	_, stderr, code = runSubprocess(t, "", "snapshot", "save", filepath.Join(dir, "x"), "--http", "127.0.0.1:1")
+	_, stderr, code = clitest.Run(t, "", "snapshot", "save", filepath.Join(dir, "x"), "--http", "127.0.0.1:1")
 	if code != exit.Unavailable || !strings.Contains(stderr, "address with --http") {
 		t.Errorf("no node: got exit code %d (want %d), stderr: %s", code, exit.Unavailable, stderr)
 	}

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 
 	"github.com/urfave/cli/v2"
 
@@ -71,18 +70,18 @@ type nodeView struct {
 
 func runStatus(ctx context.Context, c *cmdContext) error {
 	var nodeName string
-	if c.flags.Args().Present() {
-		args, err := c.args("NODE")
+	if c.Flags.Args().Present() {
+		args, err := c.Args("NODE")
 		if err != nil {
 			return err
 		}
 		nodeName = args[0]
 	}
 	var probes adminclient.ProbeList
-	if endpoints := c.endpoints(); len(endpoints) > 1 {
-		probes = c.admin.ProbeAll(ctx, endpoints, min(c.timeout(), adminclient.StatusTimeout))
+	if endpoints := c.Endpoints(); len(endpoints) > 1 {
+		probes = c.admin.ProbeAll(ctx, endpoints, min(c.Timeout(), adminclient.StatusTimeout))
 	}
-	cl, err := c.connect(func(cfg *client.Config) {
+	cl, err := c.Connect(func(cfg *client.Config) {
 		cluster, _ := probes.Primary()
 		// Use only the endpoints that have a leader. The others may include a removed node, whose
 		// member list is outdated.
@@ -97,7 +96,7 @@ func runStatus(ctx context.Context, c *cmdContext) error {
 		return err
 	}
 	nodes, err := c.nodeStatuses(ctx, cl, nodeName)
-	if err = errors.Join(err, c.disconnect(ctx, cl)); err == nil {
+	if err = errors.Join(err, c.Disconnect(ctx, cl)); err == nil {
 		probes = c.probeMembers(ctx, probes, nodes)
 		err = c.printStatus(nodes, nodeName)
 	}
@@ -110,7 +109,7 @@ func runStatus(ctx context.Context, c *cmdContext) error {
 // nodeStatuses returns the status of every member. It fails if nodeName is set and matches no
 // member.
 func (c *cmdContext) nodeStatuses(ctx context.Context, cl *client.Client, nodeName string) ([]nodeView, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.timeout())
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout())
 	defer cancel()
 	nodes, err := cl.Nodes(ctx)
 	if err != nil {
@@ -121,7 +120,11 @@ func (c *cmdContext) nodeStatuses(ctx context.Context, cl *client.Client, nodeNa
 		err := fmt.Errorf("the cluster has no node %q", nodeName)
 		return nil, &exit.Error{Code: exit.Failure, Err: err, Hint: "run lockd status to list the nodes"}
 	}
-	return queryNodes(ctx, cl, nodes), nil
+	views := make([]nodeView, len(nodes))
+	for i, r := range adminclient.QueryNodes(ctx, cl, nodes) {
+		views[i] = newNodeView(r.Node, r.Status, r.Err)
+	}
+	return views, nil
 }
 
 // probeMembers extends probes with a probe of each member's address, so that the caller can report
@@ -187,23 +190,6 @@ func (c *cmdContext) printUpgradeBlockers(nodes []nodeView) {
 	if i >= 0 {
 		c.Infof("cluster version %d; the upgrade is blocked by %s", nodes[i].ClusterVersion, nodes[i].UpgradeBlockers)
 	}
-}
-
-// queryNodes requests the status of all nodes concurrently, and returns the results sorted by name.
-func queryNodes(ctx context.Context, cl *client.Client, nodes []client.Node) []nodeView {
-	ctx, cancel := context.WithTimeout(ctx, adminclient.StatusTimeout)
-	defer cancel()
-	views := make([]nodeView, len(nodes))
-	var wg sync.WaitGroup
-	for i, n := range nodes {
-		wg.Go(func() {
-			s, err := cl.Status(ctx, n.Address)
-			views[i] = newNodeView(n, s, err)
-		})
-	}
-	wg.Wait()
-	slices.SortFunc(views, func(a, b nodeView) int { return strings.Compare(a.Name, b.Name) })
-	return views
 }
 
 func newNodeView(n client.Node, s client.Status, err error) nodeView {

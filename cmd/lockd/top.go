@@ -10,6 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
@@ -41,10 +42,10 @@ lockd top -o json`,
 }
 
 func runTop(ctx context.Context, c *cmdContext) error {
-	if _, err := c.args(); err != nil {
+	if _, err := c.Args(); err != nil {
 		return err
 	}
-	return c.withClient(ctx, func(ctx context.Context, cl *client.Client) error {
+	return c.WithClient(ctx, func(ctx context.Context, cl *client.Client) error {
 		t, err := c.queryTop(ctx, cl, defaultTopRows)
 		if err != nil {
 			return err
@@ -52,7 +53,7 @@ func runTop(ctx context.Context, c *cmdContext) error {
 		if c.JSON {
 			return c.PrintJSON(apitypes.NewTop(t))
 		}
-		if c.flags.Bool("once") || !terminal.IsTerminal(c.Stdout) {
+		if c.Flags.Bool("once") || !terminal.IsTerminal(c.Stdout) {
 			_, err := fmt.Fprint(c.Stdout, formatTop(t, terminal.Width(c.Stdout)))
 			return err
 		}
@@ -61,7 +62,7 @@ func runTop(ctx context.Context, c *cmdContext) error {
 }
 
 func (c *cmdContext) queryTop(ctx context.Context, cl *client.Client, limit int) (client.Top, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.timeout())
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout())
 	defer cancel()
 	return cl.Top(ctx, limit)
 }
@@ -74,7 +75,7 @@ func (c *cmdContext) followTop(ctx context.Context, cl *client.Client) error {
 		return err
 	}
 	defer fmt.Fprint(c.Stdout, leaveScreen)
-	keys := terminal.OpenKeyboard(c.stdin)
+	keys := terminal.OpenKeyboard(c.Stdin)
 	if keys != nil {
 		defer keys.Close()
 	}
@@ -100,7 +101,7 @@ func (c *cmdContext) followTop(ctx context.Context, cl *client.Client) error {
 // waitForQuit waits for the given time. It returns true early if the user presses q or ctx is done.
 func waitForQuit(ctx context.Context, keys *terminal.Keyboard, wait time.Duration) bool {
 	if keys == nil {
-		return !sleep(ctx, wait)
+		return !command.Sleep(ctx, wait)
 	}
 	for start := time.Now(); time.Since(start) < wait; {
 		if key := keys.ReadKey(); key == 'q' || key == 'Q' || ctx.Err() != nil {

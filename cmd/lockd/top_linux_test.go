@@ -3,28 +3,32 @@ package main
 import (
 	"syscall"
 	"testing"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 )
 
 // TestTopOnTerminal checks that top runs until q is pressed and then restores the terminal.
 func TestTopOnTerminal(t *testing.T) {
-	endpoint := startServer(t)
-	c := newTestClient(t, endpoint)
-	mustLock(t, c, "taken")
-	waiter := newProcess(t, endpoint, "lock", "taken", "--wait", "1m", "--", "true").start()
-	waitFor(t, "the request to be queued", func() bool { w, _ := lockCounts(t, c, "taken"); return w == 1 })
-	p, master, screen := startOnTerminal(t, endpoint,
+	t.Parallel()
+	endpoint := clitest.StartServer(t)
+	c := clitest.NewClient(t, endpoint)
+	clitest.MustLock(t, c, "taken")
+	waiter := clitest.NewProcess(t, endpoint, "lock", "taken", "--wait", "1m", "--", "true").Start()
+	clitest.WaitFor(t, "the request to be queued",
+		func() bool { w, _ := clitest.LockCounts(t, c, "taken"); return w == 1 })
+	p, master, screen := clitest.StartOnTerminal(t, endpoint,
 		`before=$(stty -g); "$0" top; [ "$before" = "$(stty -g)" ] && echo as before`)
 	for range 2 { // the screen is redrawn
-		waitForLine(t, screen, "lock contention in the last ")
-		waitForLine(t, screen, "taken  ")
+		clitest.WaitForLine(t, screen, "lock contention in the last ")
+		clitest.WaitForLine(t, screen, "taken  ")
 	}
 	if _, err := master.WriteString("q"); err != nil {
 		t.Fatal(err)
 	}
-	waitForLine(t, screen, "as before")
-	if code := p.exitCode(); code != 0 {
+	clitest.WaitForLine(t, screen, "as before")
+	if code := p.ExitCode(); code != 0 {
 		t.Errorf("got exit code %d, want 0", code)
 	}
-	waiter.signal(syscall.SIGTERM)
-	waiter.exitCode()
+	waiter.Signal(syscall.SIGTERM)
+	waiter.ExitCode()
 }

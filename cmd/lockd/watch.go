@@ -16,6 +16,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/cmdline"
+	"github.com/lockd/lockd/cmd/lockd/internal/command"
+	"github.com/lockd/lockd/cmd/lockd/internal/lockcmd"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
@@ -72,28 +75,28 @@ func (p *program) watchCommand() *cli.Command {
 }
 
 func runWatch(ctx context.Context, c *cmdContext) error {
-	names, argv := splitCommand(c.flags.Args().Slice())
+	names, argv := cmdline.SplitCommand(c.Flags.Args().Slice())
 	if len(names) > 1 {
-		return c.unexpectedArg(names[1], "")
+		return c.UnexpectedArg(names[1], "")
 	}
 	if argv != nil && len(argv) == 0 {
-		c.warnf("no command follows --; printing the events")
+		c.Warnf("no command follows --; printing the events")
 	}
 	var options []client.WatchOption
 	name := strings.Join(names, "")
-	if name == "" || c.flags.Bool("prefix") {
+	if name == "" || c.Flags.Bool("prefix") {
 		options = append(options, client.Prefix())
 	}
-	if c.flags.Bool("current") {
+	if c.Flags.Bool("current") {
 		options = append(options, client.Current())
 	}
-	if text := c.flags.String("after"); text != "" {
+	if text := c.Flags.String("after"); text != "" {
 		r, err := client.ParseRevision(text)
 		if err != nil {
-			return c.usageErrorf("invalid revision %q for --after (use the revision of an event printed with -o json)",
+			return c.UsageErrorf("invalid revision %q for --after (use the revision of an event printed with -o json)",
 				text)
 		}
-		if c.flags.Bool("current") {
+		if c.Flags.Bool("current") {
 			c.Infof("warning: --after has no effect together with --current")
 		}
 		options = append(options, client.After(r))
@@ -106,7 +109,7 @@ func runWatch(ctx context.Context, c *cmdContext) error {
 		}
 		handle = func(e client.Event) error { return c.runEventCommand(ctx, e, path, argv) }
 	}
-	return c.withClient(ctx, func(ctx context.Context, cl *client.Client) error {
+	return c.WithClient(ctx, func(ctx context.Context, cl *client.Client) error {
 		if err := c.checkReachable(ctx, cl); err != nil {
 			return err
 		}
@@ -125,7 +128,7 @@ func runWatch(ctx context.Context, c *cmdContext) error {
 // checkReachable returns an error if the cluster does not respond within --timeout. A watch by
 // itself would retry forever.
 func (c *cmdContext) checkReachable(ctx context.Context, cl *client.Client) error {
-	ctx, cancel := context.WithTimeout(ctx, c.timeout())
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout())
 	defer cancel()
 	_, err := cl.Nodes(ctx)
 	return err
@@ -204,7 +207,7 @@ func (c *cmdContext) runEventCommand(ctx context.Context, e client.Event, path s
 	if view.ClientInfo != nil {
 		clientInfo = *view.ClientInfo
 	}
-	vars := append(c.securityEnv(), "LOCKD_ENDPOINTS="+strings.Join(c.endpoints(), ","), "LOCKD_EVENT="+view.Event)
+	vars := append(c.SecurityEnv(), "LOCKD_ENDPOINTS="+strings.Join(c.Endpoints(), ","), "LOCKD_EVENT="+view.Event)
 	for _, v := range [][2]string{
 		{"NAME", view.Name},
 		{"TOKEN", fmt.Sprint(view.Token)},
@@ -229,11 +232,11 @@ func (c *cmdContext) runEventCommand(ctx context.Context, e client.Event, path s
 		}
 		vars = append(vars, "LOCKD_EVENT_"+v[0]+"="+v[1])
 	}
-	command := exec.CommandContext(ctx, path)
-	command.Args, command.Env, command.Stdout, command.Stderr = argv, mergeEnv(os.Environ(), vars), c.Stdout, c.Stderr
-	command.Cancel = func() error { return command.Process.Signal(syscall.SIGTERM) }
-	command.WaitDelay = closeTimeout
-	err := command.Run()
+	cmd := exec.CommandContext(ctx, path)
+	cmd.Args, cmd.Env, cmd.Stdout, cmd.Stderr = argv, lockcmd.MergeEnv(os.Environ(), vars), c.Stdout, c.Stderr
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
+	cmd.WaitDelay = command.CloseTimeout
+	err := cmd.Run()
 	if exitErr, ok := errors.AsType[*exec.ExitError](err); ok && ctx.Err() == nil {
 		c.Infof("the command failed for event %q of %s: %v", view.Event, cmp.Or(view.Name, "the watch"), exitErr)
 		return nil

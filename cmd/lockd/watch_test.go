@@ -9,47 +9,49 @@ import (
 	"testing"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 )
 
 // TestWatchCommand checks the same events as text, as JSON, and in the environment of a command.
 func TestWatchCommand(t *testing.T) {
-	endpoint := startServer(t)
-	c := newTestClient(t, endpoint)
-	oldLock := mustLock(t, c, "jobs/old")
-	textWatch := newProcess(t, endpoint, "watch", "--prefix", "jobs/", "--current").start()
-	jsonWatch := newProcess(t, endpoint, "watch", "jobs/new", "--current", "-o", "json").start()
-	commandWatch := newProcess(t, endpoint, "watch", "jobs/new", "--current", "--", "sh", "-c",
+	t.Parallel()
+	endpoint := clitest.StartServer(t)
+	c := clitest.NewClient(t, endpoint)
+	oldLock := clitest.MustLock(t, c, "jobs/old")
+	textWatch := clitest.NewProcess(t, endpoint, "watch", "--prefix", "jobs/", "--current").Start()
+	jsonWatch := clitest.NewProcess(t, endpoint, "watch", "jobs/new", "--current", "-o", "json").Start()
+	commandWatch := clitest.NewProcess(t, endpoint, "watch", "jobs/new", "--current", "--", "sh", "-c",
 		`echo "$LOCKD_EVENT $LOCKD_EVENT_NAME $LOCKD_EVENT_TOKEN $LOCKD_EVENT_IDENTITY `+
-			`$LOCKD_EVENT_HOW $LOCKD_EVENT_VALUE"; test "$LOCKD_EVENT" != ended`).start()
-	waitFor(t, "the watches to start", func() bool {
-		return strings.Contains(textWatch.stdout.String(), "jobs/old") &&
-			strings.Contains(jsonWatch.stdout.String(), "current") &&
-			strings.Contains(commandWatch.stdout.String(), "current")
+			`$LOCKD_EVENT_HOW $LOCKD_EVENT_VALUE"; test "$LOCKD_EVENT" != ended`).Start()
+	clitest.WaitFor(t, "the watches to start", func() bool {
+		return strings.Contains(textWatch.OutBuf.String(), "jobs/old") &&
+			strings.Contains(jsonWatch.OutBuf.String(), "current") &&
+			strings.Contains(commandWatch.OutBuf.String(), "current")
 	})
-	l := mustLock(t, c, "jobs/new", client.Value([]byte("a\x1b[31mb")))
+	l := clitest.MustLock(t, c, "jobs/new", client.Value([]byte("a\x1b[31mb")))
 	if err := l.Unlock(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	oldToken, token := strconv.FormatUint(oldLock.Token(), 10), strconv.FormatUint(l.Token(), 10)
-	waitFor(t, "the watches to report the release", func() bool {
-		return strings.Contains(textWatch.stdout.String(), "released") &&
-			strings.Contains(jsonWatch.stdout.String(), "released") &&
-			strings.Contains(commandWatch.stderr.String(), "failed")
+	clitest.WaitFor(t, "the watches to report the release", func() bool {
+		return strings.Contains(textWatch.OutBuf.String(), "released") &&
+			strings.Contains(jsonWatch.OutBuf.String(), "released") &&
+			strings.Contains(commandWatch.ErrBuf.String(), "failed")
 	})
 	for name, lines := range map[string][2][]string{
-		"text": {strings.Split(textWatch.stdout.String(), "\n"), {
+		"text": {strings.Split(textWatch.OutBuf.String(), "\n"), {
 			"jobs/old  held by the-test on ", ", token " + oldToken,
 			"jobs/new  granted to the-test on ", ", token " + token,
 			"jobs/new  released: the-test on ", ", held for ",
 		}},
-		"JSON": {strings.Split(jsonWatch.stdout.String(), "\n"), {
+		"JSON": {strings.Split(jsonWatch.OutBuf.String(), "\n"), {
 			`"event":"resync"`, `"event":"current"`, `"event":"granted","name":"jobs/new"`, `"identity":"the-test"`,
 			`"token":` + token, `"event":"ended"`,
 			`"how":"released"`,
 		}},
 		"command": {
-			strings.Split(commandWatch.stdout.String(), "\n"), {"resync ", "current ", "granted jobs/new " + token +
+			strings.Split(commandWatch.OutBuf.String(), "\n"), {"resync ", "current ", "granted jobs/new " + token +
 				" the-test  a\x1b[31mb", "ended jobs/new " + token + " the-test released"},
 		},
 	} {
@@ -64,21 +66,22 @@ func TestWatchCommand(t *testing.T) {
 		}
 	}
 	wantText := `lockd: the command failed for event "ended" of jobs/new: exit status 1`
-	if !strings.Contains(commandWatch.stderr.String(), wantText) {
-		t.Errorf("got stderr %q, want it to contain %q", commandWatch.stderr.String(), wantText)
+	if !strings.Contains(commandWatch.ErrBuf.String(), wantText) {
+		t.Errorf("got stderr %q, want it to contain %q", commandWatch.ErrBuf.String(), wantText)
 	}
-	textWatch.signal(syscall.SIGTERM)
-	if code := textWatch.exitCode(); code != exit.SignalBase+int(syscall.SIGTERM) || textWatch.stderr.String() != "" {
+	textWatch.Signal(syscall.SIGTERM)
+	if code := textWatch.ExitCode(); code != exit.SignalBase+int(syscall.SIGTERM) || textWatch.ErrBuf.String() != "" {
 		t.Errorf("after SIGTERM: got exit code %d and stderr %q, want 143 and no output",
-			code, textWatch.stderr.String())
+			code, textWatch.ErrBuf.String())
 	}
 }
 
 func TestFollowLeader(t *testing.T) {
-	endpoint := startServer(t)
-	c := newTestClient(t, endpoint)
-	leaderWatch := newProcess(t, endpoint, "leader", "scheduler", "--follow").start()
-	waitFor(t, "the initial empty line", func() bool { return leaderWatch.stdout.String() == "\n" })
+	t.Parallel()
+	endpoint := clitest.StartServer(t)
+	c := clitest.NewClient(t, endpoint)
+	leaderWatch := clitest.NewProcess(t, endpoint, "leader", "scheduler", "--follow").Start()
+	clitest.WaitFor(t, "the initial empty line", func() bool { return leaderWatch.OutBuf.String() == "\n" })
 	for _, value := range []string{"", "b:80"} {
 		l, err := c.Campaign(t.Context(), "scheduler", []byte(value))
 		if err == nil {
@@ -89,8 +92,8 @@ func TestFollowLeader(t *testing.T) {
 		}
 	}
 	const want = "\nthe-test\n\nb:80\n\n"
-	waitFor(t, "all leader changes", func() bool { return len(leaderWatch.stdout.String()) >= len(want) })
-	if got := leaderWatch.stdout.String(); got != want {
+	clitest.WaitFor(t, "all leader changes", func() bool { return len(leaderWatch.OutBuf.String()) >= len(want) })
+	if got := leaderWatch.OutBuf.String(); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
@@ -98,7 +101,8 @@ func TestFollowLeader(t *testing.T) {
 // TestWatchErrors checks that watch rejects invalid arguments and does not wait forever for an
 // unresponsive node.
 func TestWatchErrors(t *testing.T) {
-	unresponsiveNode := newPartitionProxy(t) // listens but never accepts
+	t.Parallel()
+	unresponsiveNode := clitest.NewProxy(t) // listens but never accepts
 	defer func() { _ = unresponsiveNode.Close() }()
 	for args, want := range map[string]string{
 		"watch a b":                       `unexpected argument "b"`,

@@ -13,9 +13,11 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/lockcmd"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/storage/recovery"
 )
 
 const (
@@ -62,24 +64,24 @@ lockd why gpu -o json`,
 }
 
 func runWhy(ctx context.Context, c *cmdContext) error {
-	args, err := c.args("NAME")
+	args, err := c.Args("NAME")
 	if err != nil {
 		return err
 	}
-	switch slots := c.flags.Int("slots"); {
+	switch slots := c.Flags.Int("slots"); {
 	case slots < 0:
-		c.warnf("--slots has no effect, because it is negative")
-	case slots > 0 && c.flags.Bool("shared"):
-		c.warnf("--shared has no effect with --slots")
+		c.Warnf("--slots has no effect, because it is negative")
+	case slots > 0 && c.Flags.Bool("shared"):
+		c.Warnf("--shared has no effect with --slots")
 	}
 	return c.queryWithStaleHint(ctx, func(ctx context.Context, cl *client.Client) error {
 		explain := cl.Explain
-		if c.flags.Bool("stale") {
+		if c.Flags.Bool("stale") {
 			explain = cl.ExplainStale
 		}
-		w, err := explain(ctx, args[0], c.lockOptions()...)
+		w, err := explain(ctx, args[0], lockcmd.LockOptions(c.Flags)...)
 		// If the lock is a semaphore and no mode was chosen, explain a request for a slot.
-		if err == nil && w.Obstacle == client.ObstacleKind && !c.flags.IsSet("slots") && !c.flags.IsSet("shared") {
+		if err == nil && w.Obstacle == client.ObstacleKind && !c.Flags.IsSet("slots") && !c.Flags.IsSet("shared") {
 			w, err = explain(ctx, args[0], client.Slots(w.Lock.Slots))
 		}
 		if err != nil {
@@ -115,11 +117,11 @@ func (c *cmdContext) printLostHold(ctx context.Context, cl *client.Client, name 
 // queryWithStaleHint is like query, for a command with the flag --stale. If the query fails because
 // no leader is reachable, the error suggests that flag.
 func (c *cmdContext) queryWithStaleHint(ctx context.Context, f func(context.Context, *client.Client) error) error {
-	err := c.query(ctx, f)
-	if err == nil || c.flags.Bool("stale") {
+	err := c.Query(ctx, f)
+	if err == nil || c.Flags.Bool("stale") {
 		return err
 	}
-	err = c.diagnoseError(ctx, err)
+	err = c.DiagnoseError(ctx, err)
 	code, hint := exit.Status(err)
 	if !strings.Contains(hint, diagnose.NoLeader.Remedy) && !strings.Contains(hint, diagnose.Isolated.Remedy) {
 		return err
@@ -139,7 +141,7 @@ func (c *cmdContext) printExplanation(e client.Explanation) error {
 	}
 	text += "\n"
 	if e.Holds > 0 {
-		text += "expected wait: " + formatEstimate(e) + "\n"
+		text += "expected wait: " + output.FormatEstimate(e) + "\n"
 	}
 	switch {
 	case e.Obstacle == client.ObstacleQueue && len(e.Lock.Waiters) > 0:
@@ -151,7 +153,7 @@ func (c *cmdContext) printExplanation(e client.Explanation) error {
 		return err
 	}
 	if e.Lock.Held+e.Lock.Waiting > 1 && terminal.IsTerminal(c.Stdout) {
-		c.Infof("list all holders and waiters with: lockd show %s", quoteArgument(e.Lock.Name))
+		c.Infof("list all holders and waiters with: lockd show %s", recovery.ShellQuote(e.Lock.Name))
 	}
 	return nil
 }
@@ -178,17 +180,4 @@ func formatBlockers(e client.Explanation, width int) string {
 		fmt.Fprintf(&b, "\n%s not shown\n", output.Plural(more, "more holder is", "more holders are"))
 	}
 	return b.String()
-}
-
-// formatEstimate describes the expected wait and the number of past holds (Holds) on which the
-// estimate is based.
-func formatEstimate(w client.Explanation) string {
-	if w.Expected == 0 {
-		return fmt.Sprintf("unknown; the current hold is longer than any of the last %d", w.Holds)
-	}
-	wait := max(w.Expected, time.Millisecond)
-	if wait >= time.Second {
-		wait = wait.Round(time.Second)
-	}
-	return fmt.Sprintf("about %s, based on the last %d holds", apitypes.ApproxDuration(wait), w.Holds)
 }

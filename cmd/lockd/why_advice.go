@@ -8,6 +8,7 @@ import (
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/storage/recovery"
 )
 
 // maxRecentKeepAlive is the age up to which a keepalive shows that a holder is alive now.
@@ -148,19 +149,9 @@ func formatTypicalHold(e client.Explanation, h client.Holder) string {
 
 // formatCommand returns the command line that runs a lockd command on the named lock.
 func formatCommand(command, name string, flags ...string) string {
-	args := slices.Concat([]string{quoteArgument(name)}, flags)
+	args := slices.Concat([]string{recovery.ShellQuote(name)}, flags)
 	if strings.HasPrefix(name, "-") {
-		args = slices.Concat(flags, []string{"--", quoteArgument(name)})
+		args = slices.Concat(flags, []string{"--", recovery.ShellQuote(name)})
 	}
 	return "lockd " + command + " " + strings.Join(args, " ")
-}
-
-// quoteArgument quotes s for a POSIX shell, so that a lock name in a suggested command cannot run
-// other commands.
-func quoteArgument(s string) string {
-	const safe = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/._-:@+,"
-	if strings.Trim(s, safe) == "" {
-		return s
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }

@@ -9,9 +9,9 @@ import (
 	"testing/synctest"
 	"time"
 	"unicode"
-	"unicode/utf8"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 	"github.com/lockd/lockd/internal/test/fields"
@@ -203,33 +203,17 @@ func TestClientTextIsInertInWhyAndShow(t *testing.T) {
 	}
 }
 
-func TestWaitStatusKeepsEstimateAt80Columns(t *testing.T) {
-	const width = 80 - waitLabelWidth
-	h := sampleHolder()
-	h.Identity = "nightly-report-7d9f8c6b5-x2x9k.batch.svc.cluster.local:1-3fa9c2"
-	e := explanationWith(h)
-	e.Ahead, e.Expected, e.Holds = 2, 90*time.Second, 7
-	check := func(want string) {
-		t.Helper()
-		if got := formatWaitStatus(e, width); got != want || utf8.RuneCountInString(got) > width {
-			t.Errorf("got %q, want %q in at most %d columns", got, want, width)
-		}
-	}
-	check("about 1m30s; 2 ahead; held by nightly-repo…cal:1-3fa9c2 for 1m")
-	e.Lock.Holders[0].Liveness.State, e.Ahead, e.Expected = client.LivenessDisconnected, 0, 0
-	check("longer than usual; next; held by nightly…-3fa9c2, disconnected")
-}
-
 // TestWhyReportsLiveness runs the commands against a node, to cover the options that they pass.
 func TestWhyReportsLiveness(t *testing.T) {
-	endpoint, c := startServerAndClient(t)
-	waitForLatestVersion(t, c, endpoint)
-	mustLock(t, c, "held")
+	t.Parallel()
+	endpoint, c := clitest.StartServerAndClient(t)
+	clitest.WaitForLatestVersion(t, c, endpoint)
+	clitest.MustLock(t, c, "held")
 	for _, args := range [][]string{
 		{"lease", "acquire", "leased", "--ttl", "1h"},
 		{"lock", "retained", "--at-least", "1h", "--", "true"},
 	} {
-		if _, stderr, code := runSubprocess(t, endpoint, args...); code != 0 {
+		if _, stderr, code := clitest.Run(t, endpoint, args...); code != 0 {
 			t.Fatalf("%v: exit code %d: %s", args, code, stderr)
 		}
 	}
@@ -239,7 +223,7 @@ func TestWhyReportsLiveness(t *testing.T) {
 		"retained": "minimum hold time ends in",
 	} {
 		for _, args := range [][]string{{"why", name}, {"why", name, "--stale"}, {"show", name}} {
-			if stdout, stderr, _ := runSubprocess(t, endpoint, args...); !strings.Contains(stdout, want) {
+			if stdout, stderr, _ := clitest.Run(t, endpoint, args...); !strings.Contains(stdout, want) {
 				t.Errorf("%v: got %q and %q, want %q", args, stdout, stderr, want)
 			}
 		}
@@ -247,23 +231,23 @@ func TestWhyReportsLiveness(t *testing.T) {
 }
 
 func TestWhyWithoutLeader(t *testing.T) {
-	skipIfShort(t)
+	clitest.SkipIfShort(t)
 	t.Parallel()
 	c := testcluster.Start(t, 3)
 	endpoint := c.Addresses(0).Client
-	if _, stderr, code := runSubprocess(t, endpoint, "lease", "acquire", "a", "--ttl", "1h"); code != 0 {
+	if _, stderr, code := clitest.Run(t, endpoint, "lease", "acquire", "a", "--ttl", "1h"); code != 0 {
 		t.Fatalf("lease acquire: exit code %d: %s", code, stderr)
 	}
-	if _, stderr, code := runSubprocess(t, endpoint, "why", "a"); code != 0 { // waits until the grant is applied
+	if _, stderr, code := clitest.Run(t, endpoint, "why", "a"); code != 0 { // waits until the grant is applied
 		t.Fatalf("why: exit code %d: %s", code, stderr)
 	}
 	c.Crash(1)
 	c.Crash(2)
-	waitFor(t, "the error to suggest --stale", func() bool {
-		_, stderr, code := runSubprocess(t, endpoint, "--timeout", "300ms", "why", "a")
+	clitest.WaitFor(t, "the error to suggest --stale", func() bool {
+		_, stderr, code := clitest.Run(t, endpoint, "--timeout", "300ms", "why", "a")
 		return code == exit.Unavailable && strings.Contains(stderr, "add --stale")
 	})
-	if stdout, stderr, code := runSubprocess(t, endpoint, "why", "a", "--stale"); !strings.Contains(stdout, "held by") {
+	if stdout, stderr, code := clitest.Run(t, endpoint, "why", "a", "--stale"); !strings.Contains(stdout, "held by") {
 		t.Errorf("why --stale: got exit code %d, %q and %q, want the holder", code, stdout, stderr)
 	}
 }
@@ -307,18 +291,18 @@ func TestWhyNamesClientWithoutIdentity(t *testing.T) {
 
 func TestWhyMentionsLostHoldOfFreeLock(t *testing.T) {
 	t.Parallel()
-	endpoint, c := startServerAndClient(t)
+	endpoint, c := clitest.StartServerAndClient(t)
 	for _, name := range []string{"broken", "reused"} {
-		mustLock(t, c, name)
-		breakHolder(t, c, name, client.BreakOptions{Now: true})
+		clitest.MustLock(t, c, name)
+		clitest.BreakHolder(t, c, name, client.BreakOptions{Now: true})
 	}
-	if err := mustLock(t, newTestClient(t, endpoint), "reused").Unlock(t.Context()); err != nil {
+	if err := clitest.MustLock(t, clitest.NewClient(t, endpoint), "reused").Unlock(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := c.TryLease(t.Context(), "expired", time.Second); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, "the lease to expire", func() bool {
+	clitest.WaitFor(t, "the lease to expire", func() bool {
 		e, err := c.Explain(t.Context(), "expired")
 		return err == nil && e.Obstacle == client.ObstacleNone
 	})
@@ -328,7 +312,7 @@ func TestWhyMentionsLostHoldOfFreeLock(t *testing.T) {
 		"reused":  "",
 		"unused":  "",
 	} {
-		stdout, stderr, code := runSubprocess(t, endpoint, "why", name)
+		stdout, stderr, code := clitest.Run(t, endpoint, "why", name)
 		if want = `"` + name + `" is free: a request would be granted now` + "\n" + want; code != 0 || stdout != want {
 			t.Errorf("why %s: got exit code %d, %q and %q, want %q", name, code, stdout, stderr, want)
 		}

@@ -2,6 +2,7 @@ package certfile
 
 import (
 	"crypto/rand"
+	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/platform/textfile"
 	"github.com/lockd/lockd/internal/security/certs"
 )
 
@@ -153,4 +155,17 @@ func (f File) create(path string) error {
 		return errors.Join(err, os.Remove(path))
 	}
 	return nil
+}
+
+// LoadKeyPair is like [tls.LoadX509KeyPair], but reads the files with [textfile.ReadPEM].
+func LoadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
+	cert, err := textfile.ReadPEM(certFile)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	key, err := textfile.ReadPEM(keyFile)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(cert, key)
 }

@@ -271,3 +271,12 @@ func takesValue(f cli.Flag) bool {
 	d, ok := f.(cli.DocGenerationFlag)
 	return ok && d.TakesValue()
 }
+
+// SplitCommand splits args at the first "--".
+func SplitCommand(args []string) (names, argv []string) {
+	i := slices.Index(args, "--")
+	if i < 0 {
+		return args, nil
+	}
+	return args[:i], args[i+1:]
+}

@@ -15,6 +15,7 @@ import (
 )
 
 func TestSignalsReachProcessGroup(t *testing.T) {
+	t.Parallel()
 	for _, sig := range []syscall.Signal{
 		syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT,
 		syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGWINCH,
@@ -34,6 +35,7 @@ func TestSignalsReachProcessGroup(t *testing.T) {
 }
 
 func TestSecondInterruptKills(t *testing.T) {
+	t.Parallel()
 	s := startScript(t, newHold(t, time.Hour), time.Second, `trap 'echo first >&3' INT; `+loopForever)
 	s.Signals.C <- os.Interrupt
 	if line := pipetest.ReadLine(t, s.lines); line != "first" {
@@ -112,6 +114,7 @@ func TestStoppingContextDoesNotLoseSignal(t *testing.T) {
 
 // The command's parent is the guardian, which must treat a signal as if it had been sent to lockd.
 func TestSignalToTheParentReachesTheCommand(t *testing.T) {
+	t.Parallel()
 	for _, name := range []string{"TERM", "INT", "HUP", "USR1"} {
 		script := `trap 'exit 42' ` + name + `; echo ready >&3; kill -` + name + ` $PPID; ` + loopForever
 		s := startScript(t, newHold(t, time.Hour), time.Second, script)

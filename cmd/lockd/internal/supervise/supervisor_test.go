@@ -95,6 +95,7 @@ const loopForever = `echo ready >&3; while :; do sleep 0.05; done`
 var errSimulatedLoss = errors.New("simulated lock loss")
 
 func TestExitCodeIsPreserved(t *testing.T) {
+	t.Parallel()
 	for script, want := range map[string]int{
 		"exit 0": 0, "exit 7": 7, "kill -KILL $$": 128 + 9, "kill -TERM $$": 128 + 15,
 	} {
@@ -106,6 +107,7 @@ func TestExitCodeIsPreserved(t *testing.T) {
 }
 
 func TestLockLossSendsSIGTERMImmediately(t *testing.T) {
+	t.Parallel()
 	h := newHold(t, time.Hour)
 	s := startScript(t, h, 10*time.Minute, `trap 'echo cleanup >&3; exit 3' TERM; `+loopForever)
 	h.simulateLoss(errSimulatedLoss)
@@ -118,6 +120,7 @@ func TestLockLossSendsSIGTERMImmediately(t *testing.T) {
 }
 
 func TestLockLossKillsCommandBeforeValidityDeadline(t *testing.T) {
+	t.Parallel()
 	h := newHold(t, 3*time.Second)
 	s := startScript(t, h, time.Second, `trap '' TERM; `+loopForever)
 	h.simulateLoss(errSimulatedLoss)
@@ -134,6 +137,7 @@ func TestLockLossKillsCommandBeforeValidityDeadline(t *testing.T) {
 // The validity deadline may already have passed when the loss is detected, for example after a
 // system suspend.
 func TestLockLossAfterValidityDeadlineKillsImmediately(t *testing.T) {
+	t.Parallel()
 	h := newHold(t, time.Hour)
 	s := startScript(t, h, 10*time.Minute, `trap '' TERM; `+loopForever)
 	h.setValidity(-time.Second)
@@ -146,6 +150,7 @@ func TestLockLossAfterValidityDeadlineKillsImmediately(t *testing.T) {
 // If the cluster stops confirming the lock, the command must receive SIGTERM early enough to have
 // its full StopTime before the validity deadline.
 func TestUnconfirmedLockStopsTheCommand(t *testing.T) {
+	t.Parallel()
 	h := newHold(t, time.Hour)
 	h.setValidity(10*time.Minute + 2*time.Second)
 	s := startScript(t, h, 10*time.Minute, `trap 'exit 0' TERM; `+loopForever)
@@ -155,6 +160,7 @@ func TestUnconfirmedLockStopsTheCommand(t *testing.T) {
 }
 
 func TestConfirmationExtendsDeadline(t *testing.T) {
+	t.Parallel()
 	h := newHold(t, 3*time.Second)
 	s := startScript(t, h, time.Second, `echo ready >&3; sleep 3`)
 	h.setValidity(time.Hour)
@@ -164,6 +170,7 @@ func TestConfirmationExtendsDeadline(t *testing.T) {
 }
 
 func TestLockLossKillsBackgroundProcesses(t *testing.T) {
+	t.Parallel()
 	h := newHold(t, time.Hour)
 	s := startScript(
 		t,
@@ -179,6 +186,7 @@ func TestLockLossKillsBackgroundProcesses(t *testing.T) {
 }
 
 func TestSuspendedCommandHandlesSIGTERM(t *testing.T) {
+	t.Parallel()
 	h := newHold(t, time.Hour)
 	s := startScript(t, h, 10*time.Minute, `trap 'exit 4' TERM; echo ready >&3; kill -STOP $$; `+loopForever)
 	h.simulateLoss(errSimulatedLoss)
@@ -190,6 +198,7 @@ func TestSuspendedCommandHandlesSIGTERM(t *testing.T) {
 // The command must be killed within StopTime of losing the lock, even if the validity deadline is
 // far in the future.
 func TestLockLossKillsCommandWithinStopTime(t *testing.T) {
+	t.Parallel()
 	gracefulBreak := &client.BrokenError{Until: time.Now().Add(time.Hour)}
 	for _, cause := range []error{errSimulatedLoss, client.ErrBroken, gracefulBreak} {
 		h := newHold(t, time.Hour)
@@ -202,6 +211,7 @@ func TestLockLossKillsCommandWithinStopTime(t *testing.T) {
 }
 
 func TestCommandCanCleanUpAfterSessionEnds(t *testing.T) {
+	t.Parallel()
 	h := newHold(t, time.Hour)
 	s := startScript(t, h, 10*time.Minute, `trap 'sleep 0.1; exit 3' TERM; `+loopForever)
 	h.mu.Lock() // the validity and the error change together

@@ -1,0 +1,64 @@
+package clitest
+
+import (
+	"bytes"
+	"context"
+	"os"
+	"os/signal"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/command"
+)
+
+// EnvRunMain is the environment variable that makes the test binary run as lockd, so that tests can
+// start lockd as a subprocess.
+const EnvRunMain = "LOCKD_TEST_AS_PROGRAM"
+
+// RunAsProgram runs main if a test has started this process as lockd, and otherwise returns
+// immediately. The function main must exit the process. Call RunAsProgram at the start of TestMain.
+func RunAsProgram(main func()) {
+	if os.Getenv(EnvRunMain) != "" || os.Getenv(command.KeeperVariable) != "" {
+		_ = os.Unsetenv(EnvRunMain) // child processes must not inherit it
+		main()
+	}
+}
+
+// Main implements TestMain for a package whose tests start a lockd with the given commands.
+func Main(m *testing.M, commands command.Commands) {
+	RunAsProgram(func() {
+		p := command.NewProgram(commands, os.Stdin, os.Stdout, os.Stderr)
+		os.Exit(p.Run(context.Background(), os.Args[1:]))
+	})
+	Isolate()
+	os.Exit(m.Run())
+}
+
+// Isolate makes the tests independent of the developer's lockd settings and ignored signals. It
+// returns the LOCKD_ variables that it has removed from the environment.
+func Isolate() (removed map[string]string) {
+	removed = map[string]string{}
+	for _, v := range os.Environ() {
+		if name, value, _ := strings.Cut(v, "="); strings.HasPrefix(name, "LOCKD_") {
+			removed[name] = value
+			_ = os.Unsetenv(name)
+		}
+	}
+	// Under nohup or in the background of a script, these signals are ignored, and subprocesses
+	// would inherit that. Installing a handler makes subprocesses start with the default action.
+	for _, s := range []os.Signal{os.Interrupt, syscall.SIGHUP} {
+		if signal.Ignored(s) {
+			signal.Notify(make(chan os.Signal, 1), s)
+		}
+	}
+	return removed
+}
+
+// RunInProcess runs a lockd with the given commands in the test process.
+func RunInProcess(t *testing.T, commands command.Commands, args ...string) (stdout, stderr string, code int) {
+	t.Helper()
+	var outBuf, errBuf bytes.Buffer
+	code = command.NewProgram(commands, os.Stdin, &outBuf, &errBuf).Run(t.Context(), args)
+	return outBuf.String(), errBuf.String(), code
+}

@@ -1,0 +1,103 @@
+package clitest
+
+import (
+	"io"
+	"net"
+	"sync"
+	"sync/atomic"
+	"testing"
+)
+
+// A Proxy is a TCP proxy between a client and a node. While it is partitioned, it keeps
+// its connections open and discards all data, like a network that drops every packet.
+type Proxy struct {
+	net.Listener
+	target      string
+	partitioned atomic.Bool
+}
+
+// NewProxy returns a proxy that listens but does not accept connections until Start is
+// called.
+func NewProxy(t *testing.T) *Proxy {
+	t.Helper()
+	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &Proxy{Listener: l}
+}
+
+// Start forwards connections to target until the test ends.
+func (p *Proxy) Start(t *testing.T, target string) {
+	p.target = target
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for {
+			conn, err := p.Accept()
+			if err != nil {
+				return
+			}
+			wg.Go(func() { p.forward(t, conn) })
+		}
+	})
+	t.Cleanup(func() {
+		_ = p.Close()
+		wg.Wait()
+	})
+}
+
+// Partition discards all data in both directions until Heal is called.
+func (p *Proxy) Partition() { p.partitioned.Store(true) }
+
+// Heal ends the partition.
+func (p *Proxy) Heal() { p.partitioned.Store(false) }
+
+func (p *Proxy) forward(t *testing.T, clientConn net.Conn) {
+	defer func() { _ = clientConn.Close() }()
+	nodeConn, err := new(net.Dialer).DialContext(t.Context(), "tcp", p.target)
+	if err != nil {
+		return
+	}
+	defer func() { _ = nodeConn.Close() }()
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	done := make(chan struct{}, 2)
+	copyData := func(dst io.Writer, src io.Reader) {
+		b := make([]byte, 4096)
+		for {
+			n, err := src.Read(b)
+			if err != nil {
+				break
+			}
+			if p.partitioned.Load() {
+				continue // drop the data
+			}
+			if _, err := dst.Write(b[:n]); err != nil {
+				break
+			}
+		}
+		done <- struct{}{}
+	}
+	wg.Go(func() { copyData(nodeConn, clientConn) })
+	wg.Go(func() { copyData(clientConn, nodeConn) })
+	select {
+	case <-done:
+	case <-t.Context().Done():
+	}
+	_ = clientConn.Close()
+	_ = nodeConn.Close()
+}
+
+// ClosedAddress returns an address that refuses connections until the test ends. It is the local
+// address of an open connection, so no other process can listen on it.
+func ClosedAddress(t *testing.T) string {
+	t.Helper()
+	listener := NewProxy(t)
+	t.Cleanup(func() { _ = listener.Close() })
+	conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", listener.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = conn.Close() })
+	return conn.LocalAddr().String()
+}

@@ -1,0 +1,91 @@
+package clitest
+
+import (
+	"bufio"
+	"bytes"
+	"os"
+	"os/exec"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// OpenPTY opens a pseudoterminal. The test writes keystrokes to the master, and the shell runs on
+// the slave.
+func OpenPTY(t *testing.T) (master, slave *os.File) {
+	t.Helper()
+	master, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)
+	if err != nil {
+		t.Skipf("cannot open a pseudoterminal: %v", err)
+	}
+	t.Cleanup(func() { _ = master.Close() })
+	if err := unix.IoctlSetPointerInt(int(master.Fd()), unix.TIOCSPTLCK, 0); err != nil {
+		t.Fatal(err)
+	}
+	number, err := unix.IoctlGetInt(int(master.Fd()), unix.TIOCGPTN)
+	if err != nil {
+		t.Fatal(err)
+	}
+	slave, err = os.OpenFile("/dev/pts/"+strconv.Itoa(number), os.O_RDWR|syscall.O_NOCTTY, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = slave.Close() })
+	return master, slave
+}
+
+// StartOnTerminal runs a shell script with a pseudoterminal as its controlling terminal, and
+// returns the lines of its output. In the script, $0 is lockd.
+func StartOnTerminal(t *testing.T, endpoint, script string) (p *Process, master *os.File, screen <-chan string) {
+	t.Helper()
+	master, slave := OpenPTY(t)
+	p = Wrap(t, exec.CommandContext(t.Context(), "/bin/sh", "-c", script, os.Args[0]))
+	p.Env = append(os.Environ(), EnvRunMain+"=1", "LOCKD_ENDPOINTS="+endpoint, "TERM=dumb")
+	p.Stdin, p.Stdout, p.Stderr = slave, slave, slave
+	p.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true, Ctty: 0}
+	p.Start()
+	if err := slave.Close(); err != nil {
+		t.Fatal(err)
+	}
+	lines := make(chan string, 100)
+	go func() {
+		defer close(lines)
+		s := bufio.NewScanner(master)
+		// Also split at carriage returns, which redraw a line.
+		s.Split(func(data []byte, atEOF bool) (int, []byte, error) {
+			if i := bytes.IndexAny(data, "\r\n"); i >= 0 {
+				return i + 1, data[:i], nil
+			}
+			return bufio.ScanLines(data, atEOF)
+		})
+		for s.Scan() {
+			lines <- s.Text()
+		}
+	}()
+	return p, master, lines
+}
+
+// WaitForLine returns the next line that contains text, and discards the lines before it.
+func WaitForLine(t *testing.T, screen <-chan string, text string) string {
+	t.Helper()
+	var skippedLines []string
+	timeout := time.After(Timeout)
+	for {
+		select {
+		case line, ok := <-screen:
+			if !ok {
+				t.Fatalf("terminal output ended without %q; got %q", text, skippedLines)
+			}
+			if strings.Contains(line, text) {
+				return line
+			}
+			skippedLines = append(skippedLines, line)
+		case <-timeout:
+			t.Fatalf("timed out waiting for %q on the terminal; got %q", text, skippedLines)
+		}
+	}
+}

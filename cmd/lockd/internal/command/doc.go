@@ -1,0 +1,6 @@
+// Package command provides the parts that all commands of lockd share: the global flags, the checks
+// of the command line and the environment, the connection to a cluster, and error reporting.
+//
+// A [Program] runs one command line with any set of commands. The action of a command receives a
+// [Context].
+package command

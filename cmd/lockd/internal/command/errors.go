@@ -1,0 +1,117 @@
+package command
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
+	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
+)
+
+// codeEmbargo is the protocol's error code for a restored cluster that grants no locks yet.
+const codeEmbargo = 16
+
+// ExplainError replaces a generic client error with its specific cause, and corrects the hint. If
+// no node was available, it probes each endpoint. Other errors, including nil, are returned
+// unchanged.
+func (c *Context) ExplainError(ctx context.Context, err error) error {
+	return c.withIdentityHint(c.DiagnoseError(ctx, err))
+}
+
+// withIdentityHint corrects the hint of an authentication error. The default hint advises passing a
+// credential or certificate, which does not help a user who has already passed one.
+func (c *Context) withIdentityHint(err error) error {
+	var specificHint string
+	switch {
+	case c.Flags.String("credential-file") != "": // takes precedence over a certificate
+		specificHint = diagnose.UnknownCredentialHint
+	case c.Flags.String("cert") != "":
+		specificHint = diagnose.UnknownCertificateHint
+	default:
+		return err
+	}
+	code, hint := exit.Status(err)
+	if !strings.Contains(hint, apitypes.AuthHint) {
+		return err
+	}
+	return &exit.Error{Code: code, Err: err, Hint: strings.Replace(hint, apitypes.AuthHint, specificHint, 1)}
+}
+
+// DiagnoseError replaces a generic client error with a specific one, and adds advice for a user who
+// has not set up a cluster yet.
+func (c *Context) DiagnoseError(ctx context.Context, err error) error {
+	err = c.findCause(ctx, err)
+	if c.Flags.IsSet("endpoints") {
+		return err
+	}
+	return diagnose.WithDevHint(err)
+}
+
+// findCause returns the specific cause of a client error. If no node was available, it probes each
+// endpoint.
+func (c *Context) findCause(ctx context.Context, err error) error {
+	if clientErr, ok := errors.AsType[*client.Error](err); ok && clientErr.Code == codeEmbargo {
+		return diagnose.Embargo.Wrap(cmp.Or(clientErr.Name, "this"), nil)
+	}
+	code, _ := exit.Status(err)
+	_, hasCode := errors.AsType[*exit.Error](err)
+	unreachable := errors.Is(err, client.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded)
+	if !c.ClientCreated.Load() || hasCode || code != exit.Unavailable || !unreachable {
+		return err
+	}
+	c.Verbosef("%v", err)
+	cfg, tlsErr := c.tlsConfig()
+	if tlsErr != nil {
+		return err // connect has already reported the invalid TLS settings
+	}
+	endpoints := c.Endpoints()
+	errs := make([]error, len(endpoints))
+	var wg sync.WaitGroup
+	for i, addr := range endpoints {
+		wg.Go(func() { errs[i] = c.diagnoseEndpoint(ctx, addr, cfg) })
+	}
+	wg.Wait()
+	return diagnose.JoinEndpointErrors(errs)
+}
+
+// diagnoseEndpoint returns an error that explains why an endpoint or its cluster is unavailable.
+func (c *Context) diagnoseEndpoint(ctx context.Context, addr string, cfg *tls.Config) error {
+	cl, err := c.Connect()
+	if err != nil {
+		return &exit.Error{Code: exit.Unavailable, Err: err}
+	}
+	defer func() { _ = c.Disconnect(ctx, cl) }() // no session to end, so ignore errors
+	reqCtx, cancel := context.WithTimeout(ctx, diagnose.StatusTimeout)
+	defer cancel()
+	s, err := cl.Status(reqCtx, addr)
+	switch {
+	case err != nil:
+		return diagnose.ProbeClientPort(ctx, addr, cfg)
+	case s.Leader != 0:
+		return diagnose.Timeout.Wrap(addr, nil)
+	}
+	nodes, err := cl.Nodes(reqCtx)
+	if err != nil {
+		return diagnose.NoLeader.Wrap("", nil)
+	}
+	var members []diagnose.Member
+	for _, r := range adminclient.QueryNodes(ctx, cl, nodes) {
+		if r.IsLeader() {
+			return diagnose.Isolated.Wrap(addr, nil)
+		}
+		members = append(members, diagnose.Member{
+			Name:      r.Node.Name,
+			Voter:     slices.ContainsFunc(nodes, func(m client.Node) bool { return m.Name == r.Node.Name && m.Voter }),
+			Responded: r.Err == nil,
+		})
+	}
+	return diagnose.LeaderlessError(members)
+}

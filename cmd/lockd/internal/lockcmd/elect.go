@@ -1,0 +1,76 @@
+package lockcmd
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/command"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
+)
+
+const electHelp = `Campaigns in the election NAME, and runs the command while this candidate is the
+leader. When the command exits, lockd resigns and exits with the command's exit
+code.
+
+If leadership is lost, lockd stops the command in the same way as "lockd lock"
+does. It then campaigns again, unless --once is set or lockd has received
+SIGTERM or SIGINT.
+
+LOCKD_TOKEN contains the leader's fencing token; send it with every write.
+LOCKD_PREVIOUS is the reason why the previous leader's hold ended, as described
+in "lockd help lock".
+
+Without a command, lockd prints the token each time it is elected, and runs
+until it receives SIGINT or SIGTERM.
+
+Examples:
+lockd elect scheduler --value "$(hostname):8080" -- ./scheduler
+lockd elect scheduler --once -- ./scheduler
+lockd leader scheduler`
+
+// Elect returns the command "lockd elect".
+func Elect(p *command.Program) *cli.Command {
+	flags := slices.Concat(waitFlags(), holdFlags(), commandFlags())
+	return &cli.Command{
+		Name: "elect", Category: command.GroupLock, Usage: "Run a command as the leader of an election",
+		UsageText:   "lockd elect NAME [flags] -- COMMAND [ARGUMENT...]\nlockd elect NAME [flags]",
+		Description: electHelp,
+		Flags: append([]cli.Flag{
+			&cli.BoolFlag{Name: "once", Usage: "Exit with 76 after losing leadership instead of campaigning again"},
+			&cli.DurationFlag{
+				Name:  "yield-after",
+				Value: 30 * time.Second,
+				Usage: "Remain the leader for at least `DURATION` before yielding to a candidate with a higher " +
+					"--priority; 0 means never yield",
+			},
+		}, flags...),
+		Action: action(p, runElect),
+	}
+}
+
+// runElect campaigns and, once elected, runs the command. It campaigns again each time it loses
+// leadership, unless --once is set or SIGTERM or SIGINT has arrived.
+func runElect(ctx context.Context, c *runner) error {
+	req, err := c.parseLockRequest()
+	if err != nil {
+		return err
+	}
+	req.isElection, req.yieldAfter = true, c.Flags.Duration("yield-after")
+	return c.withSession(ctx, req,
+		func(ctx context.Context, cl *client.Client, s *client.Session, sigs *supervise.Signals) error {
+			for {
+				err := c.acquireAndRun(ctx, req, cl, s, sigs)
+				if f, ok := errors.AsType[*exit.Error](err); !ok || !f.LockLost ||
+					c.terminating || c.Flags.Bool("once") {
+					return err
+				}
+				c.Infof("%v; campaigning again", err)
+			}
+		})
+}

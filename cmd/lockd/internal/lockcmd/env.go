@@ -1,0 +1,50 @@
+package lockcmd
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/command"
+)
+
+// commandEnv returns the inherited environment plus the variables that describe the lock.
+func (c *runner) commandEnv(ctx context.Context, req *lockRequest, l *client.Lock) []string {
+	vars := []string{
+		// Unambiguous, because names cannot contain "\n".
+		"LOCKD_LOCK=" + strings.Join(req.names, "\n"),
+		fmt.Sprintf("LOCKD_TOKEN=%d", l.Token()),
+		tokensVariable + "=" + tokenList(l.Token()),
+		command.SessionVariable + "=" + l.Session().ID().String(),
+		"LOCKD_ENDPOINTS=" + strings.Join(c.Endpoints(), ","),
+		fmt.Sprintf("LOCKD_TTL_MS=%d", req.ttl.Milliseconds()),
+		// Always set, so that a nested command never inherits the values of an outer lock.
+		"LOCKD_PREVIOUS=" + l.Previous().How.String(),
+		fmt.Sprintf("LOCKD_PREVIOUS_TOKEN=%d", l.Previous().Token),
+	}
+	if l.Slot() >= 0 {
+		vars = append(vars, fmt.Sprintf("LOCKD_SLOT=%d", l.Slot()))
+	}
+	if identity := c.Flags.String("identity"); identity != "" {
+		vars = append(vars, command.IdentityVariable+"="+identity)
+	}
+	vars = append(vars, c.SecurityEnv()...)
+	if parent := traceParent(ctx); parent != "" {
+		vars = append(vars, traceParentVariable+"="+parent)
+	}
+	return MergeEnv(os.Environ(), vars)
+}
+
+// MergeEnv returns the inherited variables followed by the overrides. An override replaces an
+// inherited variable with the same name. An inherited TRACEPARENT is always dropped.
+func MergeEnv(inherited, overrides []string) []string {
+	env := slices.DeleteFunc(slices.Clone(inherited), func(v string) bool {
+		name, _, _ := strings.Cut(v, "=")
+		hasSameName := func(o string) bool { return strings.HasPrefix(o, name+"=") }
+		return name == traceParentVariable || slices.ContainsFunc(overrides, hasSameName)
+	})
+	return append(env, overrides...)
+}

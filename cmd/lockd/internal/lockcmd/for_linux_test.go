@@ -1,0 +1,85 @@
+package lockcmd
+
+import (
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
+	"github.com/lockd/lockd/lockd"
+)
+
+// acquireLockPrefix is a script prefix that uses --for to acquire the lock "a" on behalf of the
+// shell that runs the script.
+const acquireLockPrefix = clitest.OpenPipe + `LOCKD_TOKEN=$(` + clitest.EnvRunMain +
+	`=1 "$0" lock a "$@" --for $$) || exit; export LOCKD_TOKEN; `
+
+// TestLockForScript checks that the lock is held until the script exits or, if the script is
+// killed, until its children have exited.
+func TestLockForScript(t *testing.T) {
+	t.Parallel()
+	endpoint := clitest.StartServer(t)
+	startScript := func(script string, args ...string) (*clitest.Process, <-chan string) {
+		p := clitest.NewProcess(t, endpoint)
+		p.Path, p.Args = "/bin/sh", append([]string{"sh", "-c", acquireLockPrefix + script, os.Args[0]}, args...)
+		lines := p.WithPipe()
+		return p.Start(), lines
+	}
+	tryLock := func() int {
+		_, _, code := clitest.Run(t, endpoint, "lock", "a", "--try", "--", "true")
+		return code
+	}
+	gate := pipetest.Mkfifo(t)
+	p, lines := startScript(`echo "$LOCKD_TOKEN" >&3; sh -c 'read go <"` + gate + `"' >/dev/null 2>&1; exit 0`)
+	if token := pipetest.ReadLine(t, lines); len(token) < 15 {
+		t.Errorf("got token %q, want at least 15 digits", token)
+	}
+	if code := tryLock(); code != exit.NotAcquired {
+		t.Errorf("--try while the script is running: got exit code %d, want %d", code, exit.NotAcquired)
+	}
+	secondScript, _ := startScript("exit 9", "--try")
+	if code := secondScript.ExitCode(); code != exit.NotAcquired ||
+		!strings.Contains(secondScript.ErrBuf.String(), "held by another client") {
+		t.Errorf("second script: got exit code %d (want %d), stderr: %s",
+			code, exit.NotAcquired, secondScript.ErrBuf.String())
+	}
+	if err := syscall.Kill(p.Process.Pid, syscall.SIGKILL); err != nil {
+		t.Fatal(err)
+	}
+	if code := tryLock(); code != exit.NotAcquired {
+		t.Errorf("--try while a child of the killed script is running: got exit code %d, want %d",
+			code, exit.NotAcquired)
+	}
+	if err := os.WriteFile(gate, []byte("go\n"), 0); err != nil {
+		t.Fatal(err)
+	}
+	if _, stderr, code := clitest.Run(t, endpoint, "lock", "a", "--", "true"); code != 0 {
+		t.Errorf("after the child exited: got exit code %d (want 0), stderr: %s", code, stderr)
+	}
+}
+
+// TestLockForScriptLost checks that the script and its descendants are killed before the lock is
+// granted to the next waiter.
+func TestLockForScriptLost(t *testing.T) {
+	t.Parallel()
+	proxy := clitest.NewProxy(t)
+	endpoint := clitest.StartServer(t, func(_ int, c *lockd.Config) { c.AdvertiseClient = proxy.Addr().String() })
+	proxy.Start(t, endpoint)
+	p := clitest.NewProcess(t, proxy.Addr().String())
+	p.Path, p.Args = "/bin/sh", []string{
+		"sh", "-c", acquireLockPrefix + `(` + detachedWorker + `)`, os.Args[0], "--ttl", "2s",
+	}
+	lines := p.WithPipe()
+	p.Start()
+	workerPID := pipetest.ReadLine(t, lines)
+	proxy.Partition()
+	stdout, stderr, code := clitest.Run(t, endpoint, "lock", "a", "--", "sh", "-c",
+		`grep -qs ") [^Z]" /proc/`+workerPID+`/stat && echo alive || echo dead`)
+	if code != 0 || stdout != "dead\n" {
+		t.Errorf("worker state seen by the next holder = %q (exit code %d, stderr: %s), want dead",
+			stdout, code, stderr)
+	}
+}

@@ -1,0 +1,165 @@
+//go:build unix
+
+package lockcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"os/signal"
+	"syscall"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/command"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
+)
+
+// A keeper is a background lockd process that holds a lock on behalf of the process whose PID was
+// passed to --for. The environment variable command.KeeperVariable marks a process as a keeper. Its
+// value selects what the keeper does with standard error once it has the lock.
+const (
+	keeperModeKeepStderr  = "speaks" // leave standard error open
+	keeperModeCloseStderr = "silent" // close standard error
+)
+
+// errProcessExited cancels the wait for a lock if the --for process exits.
+var errProcessExited = errors.New("the process given with --for has exited")
+
+// lockForProcess implements --for. It re-executes lockd as a keeper, which acquires and holds the
+// lock. The original process returns once the keeper has the lock.
+func lockForProcess(ctx context.Context, c *runner, req *lockRequest) error {
+	mode := os.Getenv(command.KeeperVariable)
+	if mode == "" {
+		return c.startKeeper()
+	}
+	if err := os.Unsetenv(command.KeeperVariable); err != nil {
+		return err
+	}
+	// The process that started the keeper may have exited, so a write to standard output must not
+	// kill the keeper.
+	signal.Ignore(syscall.SIGPIPE)
+	exited, err := supervise.NotifyExit(req.pid)
+	if err != nil {
+		return c.UsageErrorf("--for %d: %v", req.pid, err)
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	go func() {
+		<-exited
+		cancel(errProcessExited)
+	}()
+	req.targetExited, req.closeStderr = exited, mode == keeperModeCloseStderr
+	return c.holdLock(ctx, req)
+}
+
+// startKeeper starts a keeper and waits until it has acquired the lock or exited.
+func (c *runner) startKeeper() error {
+	executable, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	sigs := supervise.CatchSignals(supervise.ForwardedSignals()...)
+	defer sigs.Stop()
+	keeper := exec.Command(executable, os.Args[1:]...) //nolint:noctx // the keeper outlives this process
+	mode := keeperModeKeepStderr
+	// In "$(lockd ... 2>&1)", the shell waits until every writer has closed the pipe, so the keeper
+	// must close standard error as well as standard output.
+	if isSamePipe(os.Stdout, os.Stderr) {
+		mode = keeperModeCloseStderr
+	}
+	keeper.Env = append(os.Environ(), command.KeeperVariable+"="+mode)
+	keeper.Stderr = os.Stderr
+	keeper.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // detach from the terminal's signals
+	stdout, err := keeper.StdoutPipe()
+	if err != nil {
+		return err
+	}
+	if err := keeper.Start(); err != nil {
+		return fmt.Errorf("start background process: %w", err)
+	}
+	done := make(chan struct{})
+	go func() {
+		for {
+			select {
+			case s := <-sigs.C:
+				// The signal makes the keeper exit, and this process then exits too.
+				_ = keeper.Process.Signal(s)
+			case <-done:
+				return
+			}
+		}
+	}()
+	token, err := io.ReadAll(stdout)
+	close(done)
+	if err != nil {
+		return err
+	}
+	if len(token) > 0 {
+		_, err := c.Stdout.Write(token)
+		return err
+	}
+	_ = keeper.Wait() // the keeper has printed its own error
+	code := keeper.ProcessState.ExitCode()
+	if status, ok := keeper.ProcessState.Sys().(syscall.WaitStatus); ok && status.Signaled() {
+		code = exit.SignalBase + int(status.Signal())
+	}
+	return &exit.Error{Code: code}
+}
+
+// holdForProcess prints the token and holds the lock. It returns when a signal arrives, or when the
+// --for process and all processes with the token in their environment have exited.
+func (c *runner) holdForProcess(
+	req *lockRequest,
+	l *client.Lock,
+	sigs *supervise.Signals,
+	stopRequests supervise.StopRequests,
+) error {
+	if _, err := fmt.Fprintln(c.Stdout, l.Token()); err != nil {
+		return err
+	}
+	if err := c.detachOutput(req.closeStderr); err != nil {
+		return err
+	}
+	s := &supervise.Supervisor{
+		Hold:               l,
+		StopRequests:       stopRequests,
+		Signals:            sigs,
+		StopTime:           req.stopTime,
+		WaitForDescendants: true,
+		ReleaseOnSignal:    true,
+		Logf:               c.Infof,
+	}
+	s.Attach(req.pid, fmt.Sprintf("LOCKD_TOKEN=%d", l.Token()), req.targetExited)
+	return nil
+}
+
+// detachOutput closes standard output, which lets "$(lockd ...)" complete. If closeStderr is set,
+// it also closes standard error.
+func (c *runner) detachOutput(closeStderr bool) error {
+	files := []*os.File{os.Stdout}
+	if closeStderr {
+		files = append(files, os.Stderr)
+		c.Stderr = io.Discard
+	}
+	for _, f := range files {
+		if err := f.Close(); err != nil {
+			return err
+		}
+		// Open the null device to fill the descriptor that was just closed, so that output is never
+		// written to an unrelated file.
+		if _, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func isSamePipe(a, b *os.File) bool {
+	infoA, errA := a.Stat()
+	infoB, errB := b.Stat()
+	return errA == nil && errB == nil && infoA.Mode()&os.ModeNamedPipe != 0 && os.SameFile(infoA, infoB)
+}

@@ -1,0 +1,136 @@
+package lockcmd
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/command"
+	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
+)
+
+// LeaseAcquire returns the command "lockd lease acquire".
+func LeaseAcquire(p *command.Program) *cli.Command {
+	return &cli.Command{
+		Name:      "acquire",
+		Usage:     "Acquire a lease and print its reference",
+		UsageText: "lockd lease acquire NAME [flags]\nlockd lease acquire --all NAME... [flags]",
+		Flags: slices.Concat([]cli.Flag{
+			LeaseTTLFlag(),
+			&cli.BoolFlag{Name: "shared", Usage: "Acquire in shared (reader) mode"},
+			&cli.IntFlag{
+				Name:  "slots",
+				Usage: "Acquire one of `N` semaphore slots; all clients must use the same N",
+			},
+			allFlag(),
+			&cli.DurationFlag{
+				Name:  "lock-delay",
+				Usage: "Keep the lock unavailable for `DURATION` if the lease expires",
+			},
+			&cli.StringFlag{Name: "value", Usage: "Attach `TEXT` to the hold, visible to other clients"},
+		}, waitFlags()),
+		Description: `Examples:
+ref=$(lockd lease acquire backups/db --ttl 2h --try) || exit
+lockd lease acquire gpu --slots 4 -o json
+lockd lease acquire --all accounts/1 accounts/2 --ttl 10m`,
+		Action: action(p, runLeaseAcquire),
+	}
+}
+
+// LeaseTTLFlag returns the --ttl flag of the commands that acquire or extend a lease.
+func LeaseTTLFlag() cli.Flag {
+	return &cli.DurationFlag{
+		Name:  "ttl",
+		Value: time.Hour,
+		Usage: "`DURATION` from now until the lease expires, 1ms to 720h",
+	}
+}
+
+// leaseView is the JSON output of the lease commands.
+type leaseView struct {
+	Reference         string   `json:"reference"`
+	Name              string   `json:"name"`
+	Lease             string   `json:"lease"`
+	Token             uint64   `json:"token"`
+	TTL               int64    `json:"ttl_ms"`
+	ValidUntil        string   `json:"valid_until"`
+	PreviousEndReason string   `json:"previous,omitempty"`
+	Names             []string `json:"names,omitempty"` // set only if several locks were acquired
+}
+
+// PrintLease prints the reference to standard output and the details to standard error.
+func PrintLease(c *command.Context, l *client.Lease, ttl time.Duration) error {
+	ref, previousEndReason := l.Ref(), ""
+	if p := l.Previous(); p.How != client.EndUnknown {
+		previousEndReason = p.How.String()
+	}
+	var names []string
+	if len(l.Names()) > 1 {
+		names = l.Names()
+	}
+	if c.JSON {
+		return c.PrintJSON(leaseView{
+			ref.String(),
+			ref.Name,
+			ref.ID.String(),
+			ref.Token,
+			apitypes.Milliseconds(ttl),
+			apitypes.FormatTime(l.ValidUntil()),
+			previousEndReason,
+			names,
+		})
+	}
+	c.Infof("leased %s until %s, token %d%s", apitypes.QuoteList(l.Names()),
+		time.Now().Add(ttl).Format(time.DateTime), ref.Token, previousHoldWarning(l.Previous()))
+	_, err := fmt.Fprintln(c.Stdout, ref)
+	return err
+}
+
+func runLeaseAcquire(ctx context.Context, c *runner) error {
+	req, err := c.parseLeaseRequest()
+	if err != nil {
+		return err
+	}
+	ttl := c.Flags.Duration("ttl")
+	return c.withSession(ctx, req,
+		func(ctx context.Context, cl *client.Client, s *client.Session, sigs *supervise.Signals) error {
+			acquire := cl.AcquireLeaseAll
+			if req.tryOnly {
+				acquire = cl.TryLeaseAll
+			}
+			var l *client.Lease
+			err := c.acquire(ctx, req, s, sigs, func(ctx context.Context, options []client.Option) (err error) {
+				l, err = acquire(ctx, req.names, ttl, options...)
+				return err
+			})
+			if l == nil {
+				return err
+			}
+			// Print the lease even if a signal has arrived, because it cannot be released without
+			// its reference.
+			return PrintLease(c.Context, l, ttl)
+		})
+}
+
+// parseLeaseRequest parses the command line of "lockd lease acquire".
+func (c *runner) parseLeaseRequest() (*lockRequest, error) {
+	names := c.PositionalArgs()
+	if len(names) == 0 {
+		return nil, c.UsageErrorf("missing NAME")
+	}
+	f := c.Flags
+	req := &lockRequest{
+		names: names, multiLock: f.Bool("all"), tryOnly: f.Bool("try"), maxWait: f.Duration("wait"),
+		conflictExitCode: f.Int("conflict-exit-code"),
+		ttl:              client.DefaultTTL, options: LockOptions(c.Flags),
+	}
+	if f.IsSet("wait") && req.maxWait <= 0 {
+		req.tryOnly = true
+	}
+	return req, c.validateLockFlags(req)
+}

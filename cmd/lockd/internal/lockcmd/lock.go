@@ -1,0 +1,483 @@
+package lockcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/command"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/storage/recovery"
+)
+
+const lockHelp = `Acquires the lock, runs the command, and releases the lock when the command
+exits.
+
+If the lock is lost or about to expire, lockd sends SIGTERM to the command and
+its descendants. Processes that are still running after --stop-time receive
+SIGKILL. This happens before another client can acquire the lock.
+
+If an operator revokes the lock with "lockd break", lockd also sends SIGTERM.
+The operator sets a deadline for the command to exit, and lockd sends SIGKILL
+shortly before the deadline. Only "lockd break --now" frees the lock while the
+command may still be running.
+
+lockd forwards the signals that it receives to the command's process group. A
+second SIGINT (Ctrl-C) kills the command. If lockd itself is killed, the command
+is killed too.
+
+The command receives the fencing token in the environment variable LOCKD_TOKEN.
+Send the token with every write to the resource that the lock protects. With
+--slots, LOCKD_SLOT is the slot number, starting at 0. lockd also sets
+LOCKD_LOCK, LOCKD_SESSION, LOCKD_ENDPOINTS, LOCKD_TTL_MS and TRACEPARENT.
+
+LOCKD_PREVIOUS is the reason why the previous hold ended, and
+LOCKD_PREVIOUS_TOKEN is its token. After "broken", "expired" or "forgotten" (in
+a restore), check for unfinished work. The other values are "released",
+"closed", "handed on" and "unknown", which is usual for a lock that was idle.
+
+Other clients see the holder's --identity and the command's base name, but never
+its arguments.
+
+Without a command, lockd prints the token and holds the lock until it receives
+SIGINT or SIGTERM.
+
+To hold a lock for the rest of a shell script, use --for $$. lockd prints the
+token and returns, and a background process holds the lock until the script
+exits. If the script exports the token as LOCKD_TOKEN, the lock stays held until
+the script's child processes have exited too.
+
+If OTEL_EXPORTER_OTLP_ENDPOINT is set, lockd exports one trace with the wait and
+the hold. The command can add its own spans through TRACEPARENT and TRACESTATE.
+
+lockd normally exits with the command's exit code. The exit code is 75 if the
+lock was not acquired, and 76 if the lock was lost while the command was
+running.
+
+Examples:
+lockd lock jobs/nightly -- ./nightly.sh --full
+lockd lock jobs/nightly --try -E 0 -- ./nightly.sh      # skip if held
+lockd lock jobs/mail --at-least 50s -n -- ./mail.sh     # one run per minute
+lockd lock gpu --slots 4 --wait 10m -- ./train.sh       # semaphore
+lockd lock config --shared -c 'cat config | ./check'
+lockd lock --all accounts/1 accounts/2 -- ./transfer.sh
+# Hold the lock until this script and its child processes have exited:
+LOCKD_TOKEN=$(lockd lock jobs/nightly --for $$) || exit
+export LOCKD_TOKEN`
+
+// Lock returns the command "lockd lock".
+func Lock(p *command.Program) *cli.Command {
+	return &cli.Command{
+		Name:     "lock",
+		Category: command.GroupLock,
+		Usage:    "Run a command while holding a lock",
+		UsageText: "lockd lock NAME [flags] -- COMMAND [ARGUMENT...]\nlockd lock NAME [flags] -c STRING\n" +
+			"lockd lock NAME [flags]",
+		Description: lockHelp,
+		Flags: append([]cli.Flag{
+			&cli.BoolFlag{Name: "shared", Usage: "Acquire in shared (reader) mode"},
+			&cli.IntFlag{Name: "slots", Usage: "Acquire one of `N` semaphore slots; all clients must use the same N"},
+			&cli.IntFlag{Name: "take", Usage: "With --slots N, acquire `K` of the N slots", DefaultText: "1"},
+			allFlag(),
+			&cli.IntFlag{
+				Name: "for",
+				Usage: "Run no command; hold the lock in the background until the process with this `PID` exits. " +
+					"A shell script passes $$, its own PID",
+			},
+			&cli.DurationFlag{
+				Name: "at-least",
+				Usage: "Keep the lock for at least `DURATION` after acquiring it, even if the command exits " +
+					"earlier. Use this to prevent other hosts from repeating a scheduled job",
+			},
+		}, slices.Concat(waitFlags(), holdFlags(), commandFlags())...),
+		Action: action(p, runLock),
+	}
+}
+
+func allFlag() cli.Flag {
+	return &cli.BoolFlag{
+		Name: "all",
+		Usage: "Accept several NAME arguments and acquire all of those locks atomically. " +
+			"The locks share one fencing token",
+	}
+}
+
+// waitFlags returns the flags that control queueing for a lock.
+func waitFlags() []cli.Flag {
+	return []cli.Flag{
+		command.IdentityFlag(),
+		&cli.BoolFlag{Name: "try", Aliases: []string{"n"}, Usage: "Fail immediately if the lock is not available"},
+		&cli.DurationFlag{
+			Name:        "wait",
+			Aliases:     []string{"w"},
+			Usage:       "Wait at most `DURATION` for the lock",
+			DefaultText: "forever",
+		},
+		&cli.IntFlag{
+			Name:        "priority",
+			Usage:       "Set the request's priority to `N`, 0-100. Waiters with a higher priority get the lock first",
+			DefaultText: "0",
+		},
+		&cli.IntFlag{
+			Name:    "conflict-exit-code",
+			Aliases: []string{"E"},
+			Value:   exit.NotAcquired,
+			Usage:   "Exit with `CODE` if the lock is not acquired",
+		},
+	}
+}
+
+// holdFlags returns the flags that configure a session and its hold.
+func holdFlags() []cli.Flag {
+	return []cli.Flag{
+		&cli.DurationFlag{
+			Name:  "ttl",
+			Value: client.DefaultTTL,
+			Usage: "Session TTL: the cluster frees the lock if it receives no keepalive from lockd for `DURATION`",
+		},
+		&cli.DurationFlag{
+			Name: "grace",
+			Usage: "If the connection to the cluster closes, the cluster frees the lock unless lockd " +
+				"reconnects within `DURATION`. Set it below --ttl to free the lock sooner after a crash",
+			DefaultText: "the TTL",
+		},
+		&cli.DurationFlag{
+			Name:  "lock-delay",
+			Usage: "If the session expires, keep the lock unavailable for `DURATION`",
+		},
+		&cli.StringFlag{Name: "value", Usage: "Attach `TEXT` to the hold, visible to other clients"},
+	}
+}
+
+// commandFlags returns the flags that control how a command is run.
+func commandFlags() []cli.Flag {
+	return []cli.Flag{
+		&cli.StringFlag{Name: "command", Aliases: []string{"c"}, Usage: "Run `STRING` with /bin/sh -c"},
+		&cli.BoolFlag{
+			Name: "until-last",
+			Usage: "Hold the lock until the last process that the command started has exited, like flock(1). " +
+				"By default, the lock is released when the command itself exits",
+		},
+		&cli.DurationFlag{
+			Name: "stop-time",
+			Usage: "If the lock is lost, give the command at most `DURATION` to exit after SIGTERM, " +
+				"then send SIGKILL",
+			DefaultText: "the shortest of 5s, a third of --ttl and a third of --grace",
+		},
+	}
+}
+
+func runLock(ctx context.Context, c *runner) error {
+	req, err := c.parseLockRequest()
+	if err != nil {
+		return err
+	}
+	if req.pid != 0 {
+		return lockForProcess(ctx, c, req)
+	}
+	return c.holdLock(ctx, req)
+}
+
+func (c *runner) holdLock(ctx context.Context, req *lockRequest) error {
+	return c.withSession(ctx, req,
+		func(ctx context.Context, cl *client.Client, s *client.Session, sigs *supervise.Signals) error {
+			return c.acquireAndRun(ctx, req, cl, s, sigs)
+		})
+}
+
+// acquireAndRun acquires the lock, runs the command if there is one, and releases the lock.
+func (c *runner) acquireAndRun(
+	ctx context.Context,
+	req *lockRequest,
+	cl *client.Client,
+	s *client.Session,
+	sigs *supervise.Signals,
+) error {
+	stopRequests := supervise.NewStopRequests()
+	var l *client.Lock
+	err := c.acquire(ctx, req, s, sigs, func(ctx context.Context, options []client.Option) (err error) {
+		l, err = req.send(ctx, cl, append(options, stopRequests.OnBreak()))
+		return err
+	})
+	if l != nil {
+		defer c.unlock(ctx, req, l)
+	}
+	if err != nil {
+		// If a signal arrived together with the grant, l is not nil and the deferred call releases
+		// it.
+		return err
+	}
+	c.Verbosef("acquired %s, token %d%s", apitypes.QuoteList(req.names), l.Token(), previousHoldWarning(l.Previous()))
+	c.reportPreviousBreak(req.names, l.Previous())
+	if req.yieldAfter > 0 {
+		defer stopRequests.OnYield(ctx, l, req.yieldAfter, req.stopTime)()
+	}
+	if req.pid != 0 {
+		return c.holdForProcess(req, l, sigs, stopRequests)
+	}
+	if len(req.argv) == 0 {
+		return c.holdUntilStopped(ctx, sigs, l, stopRequests)
+	}
+	return c.superviseCommand(req, l, sigs, stopRequests)
+}
+
+// withSession starts catching signals, opens a session and calls f.
+func (c *runner) withSession(
+	ctx context.Context,
+	req *lockRequest,
+	f func(context.Context, *client.Client, *client.Session, *supervise.Signals) error,
+) (err error) {
+	sigs := supervise.CatchSignals(supervise.ForwardedSignals()...)
+	defer sigs.Stop()
+	ctx = c.startTracing(ctx, req)
+	defer func() { c.stopTracing(ctx, err) }()
+	cl, err := c.Connect(func(cfg *client.Config) {
+		cfg.TTL, cfg.Grace, cfg.Program = req.ttl, req.grace, req.programName()
+		cfg.TracerProvider, cfg.MeterProvider = c.tracing.TracerProvider, c.tracing.MeterProvider
+	})
+	if err != nil {
+		return err
+	}
+	s, err := c.openSession(ctx, sigs, cl)
+	c.startWaitReport = func() (stop func()) {
+		return c.reportWait(ctx, func(ctx context.Context) (client.Explanation, error) {
+			return cl.Explain(ctx, req.names[0], append(slices.Clone(req.options), client.InSession(s))...)
+		})
+	}
+	if err == nil {
+		err = checkStillHeld(ctx, cl, req, f(ctx, cl, s, sigs))
+	}
+	return errors.Join(err, c.Disconnect(ctx, cl))
+}
+
+// openSession opens a session within --timeout. This timeout is separate from --wait, so that an
+// unavailable cluster is not reported as a lock that is held.
+func (c *runner) openSession(
+	ctx context.Context,
+	sigs *supervise.Signals,
+	cl *client.Client,
+) (*client.Session, error) {
+	waitCtx, stopWaiting := sigs.Context(ctx)
+	openCtx, cancel := context.WithTimeout(waitCtx, c.Timeout())
+	s, err := cl.NewSession(openCtx, client.SessionConfig{})
+	cancel()
+	stopWaiting()
+	if sigErr := supervise.SignalCause(waitCtx); sigErr != nil {
+		return nil, sigErr
+	}
+	return s, err
+}
+
+// acquire calls send to request a lock or lease, and waits until the request is granted, --wait has
+// elapsed or a signal arrives. If a signal arrives together with the grant, it returns the signal's
+// error.
+func (c *runner) acquire(
+	ctx context.Context, req *lockRequest, s *client.Session, sigs *supervise.Signals,
+	send func(context.Context, []client.Option) error,
+) error {
+	waitCtx, stopWaiting := sigs.Context(ctx)
+	reqCtx, cancel := req.withWaitTimeout(waitCtx)
+	err := c.requestLock(reqCtx, req, s, send)
+	timedOut := errors.Is(context.Cause(reqCtx), client.ErrNotAcquired)
+	cancel()
+	stopWaiting()
+	if sigErr := supervise.SignalCause(waitCtx); sigErr != nil {
+		return sigErr
+	}
+	if _, isDeadlock := errors.AsType[*exit.Error](err); err == nil || isDeadlock {
+		return err
+	}
+	if timedOut || errors.Is(err, client.ErrNotAcquired) {
+		return c.notAcquired(req)
+	}
+	return err
+}
+
+// send requests the lock.
+func (req *lockRequest) send(ctx context.Context, cl *client.Client, options []client.Option) (*client.Lock, error) {
+	switch {
+	case req.tryOnly:
+		return cl.TryLockAll(ctx, req.names, options...)
+	case req.isElection:
+		l, err := cl.Campaign(ctx, req.names[0], req.value, options...)
+		if err != nil {
+			return nil, err
+		}
+		return l.Lock, nil
+	default:
+		return cl.LockAll(ctx, req.names, options...)
+	}
+}
+
+// withWaitTimeout returns a context that expires shortly after --wait has elapsed. The cluster
+// enforces --wait too, but a local timeout is still needed because the cluster's clock stops while
+// it has no leader.
+func (req *lockRequest) withWaitTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	if req.maxWait <= 0 {
+		return context.WithCancel(ctx)
+	}
+	// responseMargin lets the cluster report the timeout first.
+	const responseMargin = time.Second
+	return context.WithTimeoutCause(ctx, req.maxWait+responseMargin, client.ErrNotAcquired)
+}
+
+func (c *runner) notAcquired(req *lockRequest) error {
+	if c.Quiet {
+		return &exit.Error{Code: req.conflictExitCode} // no message, because cron emails any output
+	}
+	reason := "held by another client"
+	if req.maxWait > 0 {
+		reason = fmt.Sprintf("timed out after %v", req.maxWait)
+	}
+	return &exit.Error{
+		Code: req.conflictExitCode, Err: heldError(apitypes.QuoteList(req.names) + " not acquired: " + reason),
+		Hint: "list the holders with: lockd show " + recovery.ShellQuote(req.names[0]),
+	}
+}
+
+// holdUntilStopped prints the grant and holds the lock until it is lost, or until a signal or a
+// stop request arrives.
+func (c *runner) holdUntilStopped(
+	ctx context.Context,
+	sigs *supervise.Signals,
+	l *client.Lock,
+	stopRequests supervise.StopRequests,
+) error {
+	if err := c.printGrant(l); err != nil {
+		return err
+	}
+	waitCtx, stopWaiting := sigs.Context(ctx)
+	var cause error
+	select {
+	case <-waitCtx.Done():
+	case r := <-stopRequests:
+		cause = r.Cause
+	case <-l.Context().Done():
+		cause = context.Cause(l.Context())
+	}
+	stopWaiting()
+	if cause == nil || supervise.SignalCause(waitCtx) != nil {
+		return nil //nolint:nilerr // a signal is the normal way to end
+	}
+	return &exit.Error{
+		Code:     exit.LockLost,
+		LockLost: true,
+		Err:      fmt.Errorf("%s: %w", apitypes.QuoteList(l.Names()), cause),
+	}
+}
+
+// unlock releases l. If the cluster does not respond, the lock is freed when the session ends.
+func (c *runner) unlock(ctx context.Context, req *lockRequest, l *client.Lock) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), command.CloseTimeout)
+	defer cancel()
+	lost := l.Err() != nil
+	err := l.Unlock(ctx)
+	c.ReleaseTimedOut = ctx.Err() != nil
+	if err != nil && !lost && !errors.Is(err, client.ErrLockLost) {
+		c.Infof("the cluster did not confirm the release; %s stays locked until the session expires",
+			apitypes.QuoteList(req.names))
+	}
+}
+
+// grantView is the output of "lockd lock" without a command.
+type grantView struct {
+	Names             []string `json:"names"`
+	Token             uint64   `json:"token"`
+	Session           string   `json:"session"`
+	ValidUntil        string   `json:"valid_until"`
+	QueuedBehind      int      `json:"behind"` // requests still queued at the grant
+	PreviousEndReason string   `json:"previous"`
+	Slot              *int     `json:"slot,omitempty"`
+}
+
+func (c *runner) printGrant(l *client.Lock) error {
+	g := grantView{
+		Names:             l.Names(),
+		Token:             l.Token(),
+		Session:           l.Session().ID().String(),
+		ValidUntil:        apitypes.FormatTime(l.ValidUntil()),
+		QueuedBehind:      l.Behind(),
+		PreviousEndReason: l.Previous().How.String(),
+	}
+	if c.Flags.IsSet("slots") {
+		if n := l.Slot(); n >= 0 {
+			g.Slot = &n
+		}
+	}
+	if c.JSON {
+		return c.PrintJSON(g)
+	}
+	_, err := fmt.Fprintf(c.Stdout, "token    %d\nsession  %s\nname     %s\n",
+		g.Token, g.Session, strings.Join(g.Names, "\n         "))
+	c.Infof("lock acquired; press Ctrl-C or send SIGTERM to release it")
+	return err
+}
+
+// previousHoldWarning returns a message suffix if the previous hold expired or was broken, and ""
+// otherwise.
+func previousHoldWarning(p client.Previous) string {
+	if p.How == client.EndExpired || p.How == client.EndBroken {
+		return fmt.Sprintf("; the previous hold (token %d, %s) may have left work unfinished", p.Token, p.How)
+	}
+	return ""
+}
+
+// superviseCommand runs the command under the lock and returns its exit code as an *exit.Error.
+func (c *runner) superviseCommand(
+	req *lockRequest,
+	l *client.Lock,
+	sigs *supervise.Signals,
+	stopRequests supervise.StopRequests,
+) error {
+	s := &supervise.Supervisor{
+		Hold:               l,
+		StopRequests:       stopRequests,
+		Signals:            sigs,
+		StopTime:           req.stopTime,
+		WaitForDescendants: c.Flags.Bool("until-last"),
+		Logf:               c.Infof,
+	}
+	if req.isElection {
+		// On SIGTERM or SIGINT, nominate the next waiting candidate as the successor. Ignore the
+		// error, which only means that no candidate is waiting.
+		s.OnTerminate = func() { go func() { _ = l.Nominate(l.Context(), client.Waiter{}) }() }
+	}
+	ctx, endSpan := c.tracing.StartProcessSpan(l.Context(), "lockd.command", req.programName(), req.names)
+	result, err := s.Run(req.path, req.argv, withTraceState(ctx, c.commandEnv(ctx, req, l)))
+	c.terminating = s.Terminating()
+	if err != nil {
+		code, _ := exit.Status(err)
+		endSpan(code, err)
+		return err
+	}
+	endSpan(result.Code, cmp.Or[error](result.LossErr, &exit.Error{Code: result.Code}))
+	switch {
+	case result.LossErr == nil:
+		return &exit.Error{Code: result.Code}
+	case req.isElection:
+		return &exit.Error{
+			Code:     exit.LockLost,
+			LockLost: true,
+			Err:      fmt.Errorf("lost leadership of %q: %w", req.names[0], result.LossErr),
+		}
+	}
+	err = fmt.Errorf("lost %s while %s was running: %w", apitypes.QuoteList(req.names), req.argv[0], result.LossErr)
+	return &exit.Error{Code: exit.LockLost, LockLost: true, Err: err}
+}
+
+// reportPreviousBreak prints a notice if the hold before a grant was broken.
+func (c *runner) reportPreviousBreak(names []string, p client.Previous) {
+	if p.How == client.EndBroken && !c.Verbose { // with --verbose, the report of the grant includes it
+		c.Noticef("the previous hold of %s (token %d) was broken and may have left work unfinished",
+			apitypes.QuoteList(names), p.Token)
+	}
+}

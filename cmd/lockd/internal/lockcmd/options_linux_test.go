@@ -1,0 +1,253 @@
+package lockcmd
+
+import (
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
+	"github.com/lockd/lockd/cmd/lockd/internal/command"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+)
+
+// optionSpec describes how to set one option of lock or elect and how to observe its effect.
+type optionSpec struct {
+	args           string
+	requiredOption string
+
+	// Exactly one of these functions is set. The check function reports whether the option's effect
+	// is visible in an uncontended hold. The scenario function is for options that need their own
+	// run of lockd.
+	check    func(*holdObservation) bool
+	scenario func(*pairCase)
+}
+
+// Pseudo-options that represent the presence and the absence of a command.
+const (
+	withCommand    = "COMMAND"
+	withoutCommand = "no COMMAND"
+)
+
+func optionSpecs() map[string]optionSpec {
+	return map[string]optionSpec{
+		"shared": {
+			args: "--shared", check: func(h *holdObservation) bool { return h.holder.Mode == client.ModeShared },
+		},
+		"slots": {args: "--slots 3", check: func(h *holdObservation) bool {
+			return h.lock.Slots == 3 && (h.marker == "" || h.marker == "slot 0")
+		}},
+		"take": {
+			args:           "--take 2",
+			requiredOption: "slots",
+			check:          func(h *holdObservation) bool { return len(h.holder.Slots) == 2 },
+		},
+		"all":      {args: "--all", check: func(h *holdObservation) bool { return len(h.holder.Names) == 2 }},
+		"priority": {args: "--priority 7", check: func(h *holdObservation) bool { return h.request.Priority == 7 }},
+		"ttl":      {args: "--ttl 9m", check: func(h *holdObservation) bool { return h.session.TTL == 9*time.Minute }},
+		"grace": {
+			args: "--grace 14s", check: func(h *holdObservation) bool { return h.session.Grace == 14*time.Second },
+		},
+		"lock-delay": {
+			args:  "--lock-delay 40s",
+			check: func(h *holdObservation) bool { return h.request.Delay == 40*time.Second },
+		},
+		"identity": {args: "--identity i", check: func(h *holdObservation) bool { return h.holder.Identity == "i" }},
+		"value":    {args: "--value v", check: func(h *holdObservation) bool { return string(h.holder.Value) == "v" }},
+		"at-least": {args: "--at-least 1h", check: func(h *holdObservation) bool { return h.heldAfterExit }},
+		"command":  {check: func(h *holdObservation) bool { return h.marker != "" }},
+		"for":      {check: func(h *holdObservation) bool { return h.stdout == fmt.Sprintln(h.holder.Token) }},
+
+		"try": {
+			args: "--try", scenario: func(c *pairCase) { c.checkContended("held by another client") },
+		},
+		"wait": {
+			args: "--wait 1h", scenario: func(c *pairCase) { c.checkContended("timed out after 10ms") },
+		},
+		"conflict-exit-code": {args: "-E 33", scenario: func(c *pairCase) { c.checkContended("not acquired") }},
+		"until-last":         {args: "--until-last", scenario: (*pairCase).checkUntilLast},
+		"stop-time":          {args: "--stop-time 40ms", scenario: (*pairCase).checkStopTime},
+		"once":               {args: "--once", scenario: (*pairCase).checkOnce},
+		"yield-after":        {args: "--yield-after 200ms", scenario: (*pairCase).checkYield},
+	}
+}
+
+// optionConflicts lists the invalid combinations, each with two words that its error must contain.
+var optionConflicts = []struct{ a, b, wordA, wordB string }{
+	{"shared", "take", "--shared", "--take"},
+	{"shared", "slots", "--shared", "--slots"},
+	{"try", "wait", "--try", "--wait"},
+	{"command", withCommand, "-c ", "COMMAND"},
+	{"for", "command", "--for", "--command"},
+	{"for", withCommand, "--for", "COMMAND"},
+	{"at-least", withoutCommand, "--at-least", "COMMAND"},
+}
+
+// TestOptionPairs runs lock and elect with each pair of their options, with and without a command.
+// Each combination either shows the effects of both options or is rejected with an error that names
+// the conflict.
+func TestOptionPairs(t *testing.T) {
+	clitest.SkipIfShort(t)
+	t.Parallel()
+	node := newPairNode(t)
+	specs, unusedSpecs := optionSpecs(), optionSpecs()
+	p := command.NewProgram(commands, nil, io.Discard, io.Discard)
+	var cases []*pairCase
+	for _, subcommand := range []*cli.Command{Lock(p), Elect(p)} {
+		for i, first := range subcommand.Flags {
+			a := first.Names()[0]
+			if _, ok := specs[a]; !ok {
+				t.Fatalf("lockd %s --%s has no entry in optionSpecs", subcommand.Name, a)
+			}
+			delete(unusedSpecs, a)
+			for _, second := range subcommand.Flags[:i] {
+				pair := []string{second.Names()[0], a}
+				cases = append(cases,
+					&pairCase{node: node, subcommand: subcommand.Name, pair: pair, hasCommand: true},
+					&pairCase{node: node, subcommand: subcommand.Name, pair: pair})
+			}
+		}
+	}
+	if len(unusedSpecs) > 0 {
+		t.Errorf("optionSpecs has entries for unknown flags: %v", slices.Collect(maps.Keys(unusedSpecs)))
+	}
+	// The cases are mostly idle, so run more of them concurrently than t.Parallel would allow.
+	const concurrency = 12
+	semaphore := make(chan struct{}, concurrency)
+	var wg sync.WaitGroup
+	for _, c := range cases {
+		semaphore <- struct{}{}
+		wg.Go(func() {
+			defer func() { <-semaphore }()
+			t.Run(fmt.Sprintf("%s,%s,command=%t", c.subcommand, strings.Join(c.pair, ","), c.hasCommand), c.test)
+		})
+	}
+	wg.Wait()
+}
+
+func (c *pairCase) test(t *testing.T) {
+	c.t = t
+	for _, conflict := range optionConflicts {
+		if !c.has(conflict.a) || !c.has(conflict.b) {
+			continue
+		}
+		_, stderr, code := clitest.RunInProcess(t, commands, c.arguments("a", "true", 1)...)
+		if code != exit.Usage || !strings.Contains(stderr, conflict.wordA) ||
+			!strings.Contains(stderr, conflict.wordB) {
+			t.Errorf("got exit code %d, stderr: %s; want a usage error with %q and %q",
+				code, stderr, conflict.wordA, conflict.wordB)
+		}
+		return
+	}
+	hold := sync.OnceValue(c.observeHold)
+	for _, option := range c.pair {
+		if spec := optionSpecs()[option]; spec.scenario != nil {
+			spec.scenario(c)
+		} else if h := hold(); !spec.check(h) {
+			t.Errorf("--%s has no effect: %+v", option, h)
+		}
+	}
+}
+
+// checkContended requests a lock that another client holds, and checks that lockd fails with the
+// message.
+func (c *pairCase) checkContended(message string) {
+	name := c.newName()
+	clitest.MustLock(c.t, c.node.client, name, c.conflictingOptions()...)
+	var extra []string
+	if c.has("wait") {
+		extra = []string{"--wait", "10ms"}
+	} else if !c.has("try") {
+		extra = []string{"--try"}
+	}
+	want := exit.NotAcquired
+	if c.has("conflict-exit-code") {
+		want = 33
+	}
+	r := c.start(name, "true", extra...)
+	if code := r.wait(); code != want || !strings.Contains(r.stderr.String(), message) {
+		c.t.Errorf("got exit code %d, stderr: %s; want %d and %q", code, r.stderr.String(), want, message)
+	}
+}
+
+// conflictingOptions returns the options of a request that conflicts with the case's request.
+func (c *pairCase) conflictingOptions() []client.Option {
+	if c.has("slots") {
+		return []client.Option{client.Slots(3), client.SlotCount(3)}
+	}
+	return nil
+}
+
+// warnsWithoutCommand reports whether the case runs without a command. If so, it checks that lockd
+// warns that the flag has no effect.
+func (c *pairCase) warnsWithoutCommand(flag string) bool {
+	if !c.has(withoutCommand) {
+		return false
+	}
+	r := c.start(c.newName(), "")
+	r.waitForGrant()
+	r.waitForStderr("warning: " + flag + " has no effect")
+	return true
+}
+
+// checkUntilLast checks that the lock stays held while a child of the exited command is running.
+func (c *pairCase) checkUntilLast() {
+	if c.warnsWithoutCommand("--until-last") {
+		return
+	}
+	r := c.start(c.newName(), `sh -c 'echo >"$0/started"; read go <"$0/pipe"' "$dir" &
+		until [ -s "$dir/started" ]; do sleep 0.01; done`)
+	h := r.waitForGrant()
+	r.waitForStderr("holding the lock until these processes exit")
+	check, err := c.node.client.CheckToken(c.t.Context(), r.name, h.Token)
+	if err != nil || check.Validity != client.TokenValid {
+		c.t.Errorf("CheckToken() = %+v, %v; want a valid token", check, err)
+	}
+}
+
+// checkStopTime checks that a command that ignores SIGTERM is killed after --stop-time.
+func (c *pairCase) checkStopTime() {
+	if c.warnsWithoutCommand("--stop-time") {
+		return
+	}
+	r := c.start(c.newName(), `trap '' TERM; `+pairScript)
+	r.waitForGrant()
+	clitest.BreakHolder(c.t, c.node.client, r.name, client.BreakOptions{Now: true})
+	r.waitForStderr("KILL within 40ms")
+	if c.has("for") {
+		r.wait() // lockd exits after the --for process has exited
+	} else {
+		r.waitForStderr("was killed")
+	}
+}
+
+// checkOnce checks that a candidate exits after it first loses leadership.
+func (c *pairCase) checkOnce() {
+	r := c.start(c.newName(), pairScript)
+	r.waitForGrant()
+	clitest.BreakHolder(c.t, c.node.client, r.name, client.BreakOptions{Now: true})
+	if code := r.wait(); code != exit.LockLost {
+		c.t.Errorf("got exit code %d (want %d), stderr: %s", code, exit.LockLost, r.stderr.String())
+	}
+}
+
+// checkYield checks that the leader yields to a candidate with a higher priority.
+func (c *pairCase) checkYield() {
+	r := c.start(c.newName(), pairScript)
+	clitest.WaitFor(c.t, "the candidate to be elected",
+		func() bool { _, held := clitest.LockCounts(c.t, c.node.client, r.name); return held == 1 })
+	// MaxWait is shorter than the default of --yield-after, so this request is granted only if the
+	// flag takes effect.
+	_, err := c.node.client.Lock(c.t.Context(), r.name, client.Priority(100), client.MaxWait(25*time.Second))
+	if err != nil {
+		c.t.Errorf("the leader did not yield: %v", err)
+	}
+	r.waitForStderr(client.ErrYielded.Error())
+}

@@ -1,0 +1,30 @@
+package lockcmd
+
+import (
+	"context"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/command"
+)
+
+// A runner holds the state of a command that acquires locks.
+type runner struct {
+	*command.Context
+
+	// terminating is true if SIGTERM or SIGINT arrived while a child command was running.
+	terminating bool
+	// startWaitReport starts a wait report: a goroutine that prints why a lock request is still
+	// queued. It is set by withSession.
+	startWaitReport func() (stop func())
+	// stopWaitReport stops the wait report. It is nil if none is running.
+	stopWaitReport func()
+	// tracing is set by withSession.
+	tracing tracing
+}
+
+// action adapts run to a cli.ActionFunc. Signals do not cancel the context that is passed to run,
+// because a runner forwards them to its command.
+func action(p *command.Program, run func(context.Context, *runner) error) cli.ActionFunc {
+	return p.RawAction(func(ctx context.Context, c *command.Context) error { return run(ctx, &runner{Context: c}) })
+}

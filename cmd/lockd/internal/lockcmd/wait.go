@@ -1,0 +1,154 @@
+package lockcmd
+
+import (
+	"context"
+	"fmt"
+	"time"
+	"unicode/utf8"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/command"
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
+	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
+)
+
+// Timing of the status messages for a waiting request.
+const (
+	waitStatusDelay    = time.Second     // before the first message on a terminal
+	waitStatusInterval = 2 * time.Second // between updates on a terminal
+	// waitLogDelay applies if standard error is not a terminal. A single message is then printed
+	// after this delay, so that a short wait does not cause an email from cron.
+	waitLogDelay = 10 * time.Second
+)
+
+// The status line starts with waitLabel and two spaces, and leaves the last column empty.
+const (
+	waitLabel      = "lockd: waiting:"
+	waitLabelWidth = len(waitLabel) + 3
+)
+
+// handleQueued reports the holders and the queue position of a waiting request.
+func (c *runner) handleQueued(q client.QueueInfo) {
+	holders := "held"
+	if len(q.Holders) > 0 {
+		holders = "held by " + apitypes.DescribeHolders(q.Holders, len(q.Holders))
+	}
+	position := "next in the queue"
+	if q.Ahead > 0 {
+		position = fmt.Sprintf("%d ahead in the queue", q.Ahead)
+	}
+	c.Verbosef("waiting: %s, %s", holders, position)
+	if !c.Verbose && !c.Quiet {
+		c.endWaitReport()
+		c.stopWaitReport = c.startWaitReport()
+	}
+}
+
+// endWaitReport stops the report that handleQueued started, if any.
+func (c *runner) endWaitReport() {
+	if c.stopWaitReport != nil {
+		c.stopWaitReport()
+		c.stopWaitReport = nil
+	}
+}
+
+// reportWait reports why a request is waiting, until stop is called.
+func (c *runner) reportWait(
+	ctx context.Context,
+	explain func(context.Context) (client.Explanation, error),
+) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		line, delay := c.NewProgress(waitLabel), waitStatusDelay
+		if !line.Enabled() {
+			delay = waitLogDelay
+		}
+		defer line.Clear()
+		for command.Sleep(ctx, delay) {
+			explainCtx, cancelExplain := context.WithTimeout(ctx, c.Timeout())
+			explanation, err := explain(explainCtx)
+			cancelExplain()
+			switch {
+			case err != nil: // retry; the lock request itself reports any lasting error
+			case !line.Enabled():
+				c.Infof("waiting: %s", formatWaitReason(explanation))
+				return
+			default:
+				line.Update(-1, formatWaitStatus(explanation, terminal.Width(c.Stderr)-waitLabelWidth))
+				delay = waitStatusInterval
+			}
+		}
+	}()
+	return func() {
+		cancel()
+		<-done
+	}
+}
+
+// formatWaitStatus is like formatWaitReason, for a status line with width columns. If the full
+// reason does not fit, the estimate and the queue position come first, and the rest is shortened.
+func formatWaitStatus(e client.Explanation, width int) string {
+	if text := formatWaitReason(e); utf8.RuneCountInString(text) <= width {
+		return text
+	}
+	prefix := "next; "
+	if e.Ahead > 0 {
+		prefix = fmt.Sprintf("%d ahead; ", e.Ahead)
+	}
+	switch {
+	case e.Holds > 0 && e.Expected > 0:
+		prefix = "about " + apitypes.ApproxDuration(e.Expected.Round(time.Second)) + "; " + prefix
+	case e.Holds > 0:
+		prefix = "longer than usual; " + prefix
+	}
+	if e.Obstacle != client.ObstacleHeld || len(e.Lock.Holders) == 0 {
+		return prefix + formatObstacle(e, "")
+	}
+	h := e.Lock.Holders[0]
+	prefix += "held by "
+	suffix := " for " + apitypes.ApproxDuration(h.Since)
+	if output.IsSilent(h) {
+		suffix = ", " + h.Liveness.State.String()
+	}
+	if more := e.Lock.Held - 1; more > 0 {
+		suffix += fmt.Sprintf(" +%d", more)
+	}
+	return prefix + output.Truncate(h.Identity, max(width-len(prefix)-len(suffix), output.MinColumnWidth)) + suffix
+}
+
+// formatWaitReason describes why a queued request is waiting.
+func formatWaitReason(explanation client.Explanation) string {
+	position := "; next in the queue"
+	if explanation.Ahead > 0 {
+		position = fmt.Sprintf("; %d ahead in the queue", explanation.Ahead)
+	}
+	text := formatObstacle(explanation, position)
+	if explanation.Holds > 0 { // number of past holds on which the estimate is based
+		text += "; expected wait: " + output.FormatEstimate(explanation)
+	}
+	if holders := explanation.Lock.Holders; len(holders) > 0 && output.IsSilent(holders[0]) {
+		text += "; holder " + apitypes.DescribeLiveness(holders[0].Liveness)
+	}
+	return text
+}
+
+// formatObstacle describes the obstacle of a queued request. It appends position where the queue
+// position is relevant.
+func formatObstacle(explanation client.Explanation, position string) string {
+	text := apitypes.ExplainObstacle(explanation, position)
+	switch {
+	// The request is first in this lock's queue, but also needs the locks in Elsewhere.
+	case explanation.Obstacle == client.ObstacleQueue && explanation.Ahead == 0 && len(explanation.Elsewhere) > 0:
+		text = apitypes.QuoteList(explanation.Elsewhere) + " must also be free"
+	case explanation.Obstacle == client.ObstacleUnknown: // older versions report no obstacle
+		text = fmt.Sprintf("%q is held by %s%s",
+			explanation.Lock.Name, apitypes.DescribeHolders(explanation.Lock.Holders, explanation.Lock.Held), position)
+	case explanation.Obstacle == client.ObstacleQueue && explanation.Ahead == 0,
+		explanation.Obstacle == client.ObstacleNone:
+		text = "the lock is being granted"
+	}
+	return text
+}

@@ -1,0 +1,93 @@
+package lockcmd
+
+import (
+	"bytes"
+	"context"
+	"flag"
+	"io"
+	"testing"
+	"testing/synctest"
+	"time"
+	"unicode/utf8"
+
+	"github.com/urfave/cli/v2"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/command"
+)
+
+// TestWaitIsLoggedOnce checks that without a terminal, a long wait is logged once and a short wait
+// is not logged.
+func TestWaitIsLoggedOnce(t *testing.T) {
+	lock := client.LockInfo{
+		Name:    "a",
+		Held:    1,
+		Holders: []client.Holder{{Person: client.Person{Identity: "db1:7"}, Since: time.Minute}},
+	}
+	for _, test := range []struct {
+		explanation client.Explanation
+		duration    time.Duration
+		want        string
+	}{
+		{client.Explanation{Obstacle: client.ObstacleHeld, Lock: lock}, 5 * time.Second, ""},
+		{
+			client.Explanation{Obstacle: client.ObstacleHeld, Lock: lock},
+			time.Hour,
+			"lockd: waiting: \"a\" is held by db1:7 for 1m; next in the queue\n",
+		},
+		{
+			client.Explanation{
+				Obstacle: client.ObstacleHeld, Lock: lock, Ahead: 2, Expected: 90 * time.Second, Holds: 7,
+			},
+			time.Hour,
+			"lockd: waiting: \"a\" is held by db1:7 for 1m; 2 ahead in the queue; " +
+				"expected wait: about 1m30s, based on the last 7 holds\n",
+		},
+		{
+			client.Explanation{Obstacle: client.ObstacleQueue, Lock: lock, Elsewhere: []string{"b"}},
+			time.Hour,
+			"lockd: waiting: \"b\" must also be free\n",
+		},
+		{
+			client.Explanation{Lock: lock},
+			time.Hour,
+			"lockd: waiting: \"a\" is held by db1:7 for 1m; next in the queue\n",
+		},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var buf bytes.Buffer
+			c := &runner{Context: &command.Context{
+				Program: command.NewProgram(commands, nil, io.Discard, &buf),
+				Flags:   cli.NewContext(nil, flag.NewFlagSet("", flag.ContinueOnError), nil),
+			}}
+			stop := c.reportWait(t.Context(),
+				func(context.Context) (client.Explanation, error) { return test.explanation, nil })
+			time.Sleep(test.duration)
+			stop()
+			if buf.String() != test.want {
+				t.Errorf("got %q, want %q", buf.String(), test.want)
+			}
+		})
+	}
+}
+
+func TestWaitStatusKeepsEstimateAt80Columns(t *testing.T) {
+	const width = 80 - waitLabelWidth
+	h := client.Holder{
+		Person: client.Person{Identity: "nightly-report-7d9f8c6b5-x2x9k.batch.svc.cluster.local:1-3fa9c2"},
+		Since:  time.Minute, Liveness: client.Liveness{State: client.LivenessConnected},
+	}
+	e := client.Explanation{
+		Obstacle: client.ObstacleHeld, Lock: client.LockInfo{Name: "jobs/nightly", Held: 1, Holders: []client.Holder{h}},
+		Ahead: 2, Expected: 90 * time.Second, Holds: 7,
+	}
+	check := func(want string) {
+		t.Helper()
+		if got := formatWaitStatus(e, width); got != want || utf8.RuneCountInString(got) > width {
+			t.Errorf("got %q, want %q in at most %d columns", got, want, width)
+		}
+	}
+	check("about 1m30s; 2 ahead; held by nightly-repo…cal:1-3fa9c2 for 1m")
+	e.Lock.Holders[0].Liveness.State, e.Ahead, e.Expected = client.LivenessDisconnected, 0, 0
+	check("longer than usual; next; held by nightly…-3fa9c2, disconnected")
+}

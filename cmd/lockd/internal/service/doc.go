@@ -1,0 +1,3 @@
+// Package service provides the parts that the long-running commands "lockd serve" and "lockd
+// gateway" share.
+package service
