@@ -69,7 +69,7 @@ func TestCommandPermissions(t *testing.T) {
 			clitest.IdentityYAML(deniedIdentity(command), otherGrants)
 	}
 	file := clitest.WriteFile(t, "access.yaml", rules)
-	node := testcluster.Start(t, 1, testcluster.OpenHTTP,
+	node := clitest.StartCluster(t, 1, testcluster.OpenHTTP,
 		func(_ int, c *lockd.Config) { c.DataDir, c.Memory, c.AccessFile = "", true, file })
 	t.Setenv("LOCKD_ENDPOINTS", node.Addresses(0).Client)
 	t.Setenv("LOCKD_HTTP", node.Addresses(0).HTTP)

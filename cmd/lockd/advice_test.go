@@ -80,7 +80,7 @@ func TestSessionListAlias(t *testing.T) {
 	t.Parallel()
 	endpoint, c := clitest.StartServerAndClient(t)
 	clitest.MustLock(t, c, "a")
-	if stdout, stderr, code := clitest.Run(t, endpoint, "session", "ls"); !strings.Contains(stdout, "the-test") {
+	if stdout, stderr, code := runAgainst(t, endpoint, "session", "ls"); !strings.Contains(stdout, "the-test") {
 		t.Errorf("got exit code %d, %q and %q, want the session", code, stdout, stderr)
 	}
 }

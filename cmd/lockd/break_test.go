@@ -20,7 +20,7 @@ func TestBreakRejectsInvalidValues(t *testing.T) {
 		"--grace=25h": "invalid --grace 25h: must be between 0s and 24h",
 		"--token=abc": `invalid value "abc" for --token (use a whole number, e.g. 97123)`,
 	} {
-		if _, stderr, code := clitest.Run(t, endpoint, "break", "a", flag); code != exit.Usage ||
+		if _, stderr, code := runAgainst(t, endpoint, "break", "a", flag); code != exit.Usage ||
 			!strings.Contains(stderr, want) {
 			t.Errorf("%s: got exit code %d and %q, want %d and %q", flag, code, stderr, exit.Usage, want)
 		}
@@ -32,7 +32,7 @@ func TestHistoryKeepsFirstAndLastBreak(t *testing.T) {
 	endpoint, _ := clitest.StartServerAndClient(t)
 	run := func(args string) string {
 		t.Helper()
-		stdout, stderr, code := clitest.Run(t, endpoint, strings.Fields(args)...)
+		stdout, stderr, code := runAgainst(t, endpoint, strings.Fields(args)...)
 		if code != 0 {
 			t.Fatalf("%s: exit code %d: %s", args, code, stderr)
 		}

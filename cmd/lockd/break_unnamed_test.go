@@ -22,7 +22,7 @@ func TestBreakOfHolderWithoutIdentity(t *testing.T) {
 		{"--no-wait", `an unnamed client holds "x" as a lease`},
 		{"--now", `revoked "x" from an unnamed client, which`},
 	} {
-		_, stderr, code := clitest.Run(t, endpoint, "break", "x", test.flag)
+		_, stderr, code := runAgainst(t, endpoint, "break", "x", test.flag)
 		if code != 0 || !strings.Contains(stderr, test.want) {
 			t.Errorf("%s: got exit code %d and %q, want 0 and %q", test.flag, code, stderr, test.want)
 		}

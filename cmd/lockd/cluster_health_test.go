@@ -8,7 +8,6 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
-	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
 // TestClusterHealth checks that every node returns the same report, and that the command fails if a
@@ -16,12 +15,12 @@ import (
 func TestClusterHealth(t *testing.T) {
 	clitest.SkipIfShort(t)
 	t.Parallel()
-	c := testcluster.Start(t, 3)
+	c := clitest.StartCluster(t, 3)
 	for i := range 3 {
 		var stdout, stderr string
 		clitest.WaitFor(t, "all nodes to be healthy", func() bool {
 			var code int
-			stdout, stderr, code = clitest.Run(t, "", "cluster", "health", "--http", c.Addresses(i).HTTP)
+			stdout, stderr, code = runInProcess(t, "cluster", "health", "--http", c.Addresses(i).HTTP)
 			return code == 0
 		})
 		if strings.Count(stdout, "healthy, ") != 3 ||
@@ -32,7 +31,7 @@ func TestClusterHealth(t *testing.T) {
 	}
 	c.Crash(2)
 	clitest.WaitFor(t, "the crashed node to be reported", func() bool {
-		_, stderr, code := clitest.Run(t, "", "cluster", "health", "--http", c.Addresses(0).HTTP)
+		_, stderr, code := runInProcess(t, "cluster", "health", "--http", c.Addresses(0).HTTP)
 		return code == exit.Failure && strings.Contains(stderr, "2 of 3 voters healthy, 2 needed: 0 more may fail") &&
 			strings.Contains(stderr, "some nodes are unhealthy")
 	})

@@ -10,7 +10,6 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
-	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -20,7 +19,7 @@ func TestClusterRecover(t *testing.T) {
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	var dir string
-	c := testcluster.Start(t, 3, func(i int, c *lockd.Config) {
+	c := clitest.StartCluster(t, 3, func(i int, c *lockd.Config) {
 		if i == 2 {
 			dir = c.DataDir
 		}
@@ -55,7 +54,7 @@ func TestClusterRecover(t *testing.T) {
 	if _, err := os.Stat(backup); err != nil {
 		t.Errorf("stat backup after the recovery: %v", err)
 	}
-	recoveredCluster := testcluster.Start(t, 1, func(_ int, c *lockd.Config) { c.Name, c.DataDir = "n3", dir })
+	recoveredCluster := clitest.StartCluster(t, 1, func(_ int, c *lockd.Config) { c.Name, c.DataDir = "n3", dir })
 	_, stderr, code = clitest.Run(t, recoveredCluster.Addresses(0).Client, "lease", "renew", strings.TrimSpace(ref))
 	if code != 0 {
 		t.Errorf("renew the lease after the recovery: %s", stderr)

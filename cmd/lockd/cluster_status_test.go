@@ -14,14 +14,13 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/doctor"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/security/tlsmux"
-	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
 
 // runClusterStatusJSON runs "lockd cluster status" and decodes its JSON output.
 func runClusterStatusJSON(t *testing.T, http string) (s clusterView, code int) {
 	t.Helper()
-	stdout, stderr, code := clitest.Run(t, "", "cluster", "status", "--http", http, "-o", "json")
+	stdout, stderr, code := runInProcess(t, "cluster", "status", "--http", http, "-o", "json")
 	if err := json.Unmarshal([]byte(stdout), &s); err != nil {
 		t.Fatalf("decode output: %v\n%s%s", err, stdout, stderr)
 	}
@@ -33,7 +32,7 @@ func runClusterStatusJSON(t *testing.T, http string) (s clusterView, code int) {
 func TestClusterStatus(t *testing.T) {
 	clitest.SkipIfShort(t)
 	t.Parallel()
-	c := testcluster.Start(t, 3)
+	c := clitest.StartCluster(t, 3)
 	http := c.Addresses(0).HTTP
 	clitest.WaitFor(t, "all nodes to be healthy", func() bool {
 		s, code := runClusterStatusJSON(t, http)
@@ -52,7 +51,7 @@ func TestClusterStatus(t *testing.T) {
 	}
 	c.Crash(2)
 	clitest.WaitFor(t, "the crashed node to be reported", func() bool {
-		stdout, _, code := clitest.Run(t, "", "cluster", "status", "--http", http)
+		stdout, _, code := runInProcess(t, "cluster", "status", "--http", http)
 		checkWidth(t, stdout)
 		return code == exit.Failure && strings.Contains(stdout, "2 of 3 voters healthy, 2 needed: 0 more may fail\n") &&
 			strings.Contains(strings.Join(strings.Fields(stdout), " "),
@@ -60,7 +59,7 @@ func TestClusterStatus(t *testing.T) {
 	})
 	c.Crash(1)
 	clitest.WaitFor(t, "the lost quorum to be reported", func() bool {
-		stdout, _, code := clitest.Run(t, "", "cluster", "status", "--http", http)
+		stdout, _, code := runInProcess(t, "cluster", "status", "--http", http)
 		checkWidth(t, stdout)
 		return code == exit.Unavailable && strings.Contains(stdout, "quorum   unknown\n") &&
 			strings.Contains(stdout, "no leader is known") && strings.Contains(stdout, "n3 ")

@@ -58,7 +58,7 @@ func TestHTTPPortWithTLS(t *testing.T) {
 		},
 		{strings.Replace(plainServer.URL, "http:", "https:", 1), nil, exit.Unavailable, "without https://"},
 	} {
-		_, stderr, code := clitest.Run(t, "", append(test.flags, "cluster", "status", "--http", test.http)...)
+		_, stderr, code := runInProcess(t, append(test.flags, "cluster", "status", "--http", test.http)...)
 		if code != test.code || !strings.Contains(stderr, test.wantText) {
 			t.Errorf("%s %v: got exit code %d, stderr: %s; want %d and %q",
 				test.http, test.flags, code, stderr, test.code, test.wantText)

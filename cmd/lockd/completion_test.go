@@ -30,7 +30,7 @@ func TestCompletion(t *testing.T) {
 		"nonsense x":          "",
 	} {
 		args := append([]string{"complete", "--"}, strings.Split(line, " ")...)
-		stdout, stderr, code := clitest.Run(t, endpoint, args...)
+		stdout, stderr, code := runAgainst(t, endpoint, args...)
 		var words []string
 		for candidate := range strings.Lines(stdout) {
 			word, _, _ := strings.Cut(strings.TrimSuffix(candidate, "\n"), "\t")

@@ -25,7 +25,6 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/platform/netaddr"
 	"github.com/lockd/lockd/internal/protocol/wire"
-	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/membership"
 )
@@ -198,7 +197,7 @@ func texts(values ...string) []string { return values }
 func startSingleNode(t *testing.T, name string, options ...func(int, *lockd.Config)) (lockd.Addresses, string) {
 	t.Helper()
 	inMemory := func(_ int, c *lockd.Config) { c.Name, c.DataDir, c.Memory = name, "", true }
-	c := testcluster.Start(t, 1, append(options, inMemory)...)
+	c := clitest.StartCluster(t, 1, append(options, inMemory)...)
 	s, err := c.Server(0).Status(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -495,7 +494,7 @@ func TestEndpointsWithoutCluster(t *testing.T) {
 		texts(first.Client + " does not respond"), texts("sending"),
 	})
 	checkSubprocesses(t, first.HTTP, invocation{
-		"init on the endpoint's machine", endpoints, "--timeout 500ms cluster init", 0,
+		"init on the endpoint's machine", endpoints, "--timeout 2s cluster init", 0,
 		texts("node n1 (" + first.HTTP + "), which has no cluster yet"), nil,
 	})
 	checkSubprocesses(t, second.HTTP,

@@ -21,7 +21,7 @@ func TestElectSurvivesCertificateExpiry(t *testing.T) {
 	t.Parallel()
 	node := testcluster.StartMTLS(t)
 	flags := []string{"--cacert", node.CAFile, "--cert", node.CertFile, "--key", node.KeyFile, "--timeout", "5s"}
-	p := clitest.NewProcess(t, node.Endpoints()[0], append(flags, "elect", "a", "--ttl", "3s", "--",
+	p := clitest.NewProcess(t, node.Endpoints()[0], append(flags, "elect", "a", "--ttl", clitest.ShortTTL, "--",
 		"sh", "-c", clitest.OpenPipe+`echo "$LOCKD_TOKEN" >&3; while :; do sleep 0.05; done`)...)
 	name, lines := pipetest.Listen(t)
 	p.Env = append(p.Env, "PIPE="+name)

@@ -13,7 +13,6 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/doctor"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
-	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -32,14 +31,14 @@ func TestDoctorRunningCluster(t *testing.T) {
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	var dir string
-	c := testcluster.Start(t, 3, func(i int, c *lockd.Config) {
+	c := clitest.StartCluster(t, 3, func(i int, c *lockd.Config) {
 		c.MinFree = 1
 		if i == 0 {
 			dir = c.DataDir
 		}
 	})
 	clitest.WaitFor(t, "all nodes to be healthy", func() bool {
-		_, _, code := clitest.Run(t, "", "cluster", "health", "--http", c.Addresses(0).HTTP)
+		_, _, code := runInProcess(t, "cluster", "health", "--http", c.Addresses(0).HTTP)
 		return code == 0
 	})
 	stdout, stderr, _ := clitest.Run(t, "", "doctor", "--http", c.Addresses(0).HTTP, "-o", "json")

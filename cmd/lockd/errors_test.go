@@ -4,6 +4,7 @@ package main
 
 import (
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
@@ -19,6 +20,8 @@ func TestUnusableEndpoints(t *testing.T) {
 	c := testcluster.Start(t, 1)
 	addrs, waitingAddrs := c.Addresses(0), startWaitingNode(t)
 	cert, _ := clitest.SelfSignedCert(t)
+	var cases sync.WaitGroup // several cases wait until their probes time out
+	defer cases.Wait()
 	for _, test := range []struct{ args, wantText, wantHint string }{
 		{"-e " + addrs.HTTP, "is an HTTP port", "use the client port"},
 		{"-e " + addrs.Raft, "is not the client port of a node", "use the client port"},
@@ -31,12 +34,14 @@ func TestUnusableEndpoints(t *testing.T) {
 		{"-e " + waitingAddrs.Client, "accepts connections but does not respond", "run lockd health --ready"},
 		{"--cacert " + cert + " -e " + addrs.Client, "does not support TLS", "omit --tls"},
 	} {
-		args := append(strings.Fields(test.args), "--timeout", "300ms", "show", "a")
-		_, stderr, code := clitest.Run(t, "", args...)
-		if code != exit.Unavailable || !strings.Contains(stderr, test.wantText) ||
-			strings.Count(stderr, test.wantHint) != 1 {
-			t.Errorf("%s: got exit code %d (want %d), stderr: %s", test.args, code, exit.Unavailable, stderr)
-		}
+		cases.Go(func() {
+			args := append(strings.Fields(test.args), "--timeout", "300ms", "show", "a")
+			_, stderr, code := runInProcess(t, args...)
+			if code != exit.Unavailable || !strings.Contains(stderr, test.wantText) ||
+				strings.Count(stderr, test.wantHint) != 1 {
+				t.Errorf("%s: got exit code %d (want %d), stderr: %s", test.args, code, exit.Unavailable, stderr)
+			}
+		})
 	}
 	_, stderr, code := clitest.Run(t, "", "-e", "http://127.0.0.1:1/v1", "ls")
 	if code != exit.Usage || !strings.Contains(stderr, `invalid address "http://127.0.0.1:1/v1" (use host:port)`) {

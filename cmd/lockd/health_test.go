@@ -11,7 +11,6 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
-	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -55,7 +54,7 @@ func startWaitingNode(t *testing.T) lockd.Addresses {
 func TestHealth(t *testing.T) {
 	clitest.SkipIfShort(t)
 	t.Parallel()
-	address := testcluster.Start(t, 1).Addresses(0).HTTP
+	address := clitest.StartCluster(t, 1).Addresses(0).HTTP
 	file := clitest.WriteFile(t, "lockd.yaml", "listen_http: "+address+"\n")
 	waitingAddrs := startWaitingNode(t)
 	for _, test := range []struct {

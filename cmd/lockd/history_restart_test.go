@@ -11,7 +11,6 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
-	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
 // TestHistorySurvivesRestarts records a break and an expiry, and finds both after a rolling restart
@@ -19,7 +18,7 @@ import (
 func TestHistorySurvivesRestarts(t *testing.T) {
 	clitest.SkipIfShort(t)
 	t.Parallel()
-	c := testcluster.Start(t, 3)
+	c := clitest.StartCluster(t, 3)
 	endpoint := c.Endpoints()[0]
 	holder := clitest.NewClient(t, endpoint)
 	clitest.MustLock(t, holder, "jobs/stuck")
@@ -35,12 +34,12 @@ func TestHistorySurvivesRestarts(t *testing.T) {
 	})
 	check := func(stage string) {
 		t.Helper()
-		stdout, stderr, code := clitest.Run(t, endpoint, "history", "jobs/stuck", "--at", heldAt.Format("15:04"))
+		stdout, stderr, code := runAgainst(t, endpoint, "history", "jobs/stuck", "--at", heldAt.Format("15:04"))
 		if code != 0 || !strings.Contains(stdout, `broken by "ann" at `) ||
 			!strings.Contains(stdout, `"no progress\x1b[2J"`) {
 			t.Errorf("%s: --at: got exit code %d, output:\n%s%s", stage, code, stdout, stderr)
 		}
-		stdout, stderr, _ = clitest.Run(t, endpoint, "history", "--since", "12h", "--ended", "expired", "-o", "json")
+		stdout, stderr, _ = runAgainst(t, endpoint, "history", "--since", "12h", "--ended", "expired", "-o", "json")
 		var h apitypes.History
 		if err := json.Unmarshal([]byte(stdout), &h); err != nil || len(h.Holds) != 1 || len(h.Coverage) == 0 ||
 			h.Holds[0].Name != "jobs/forgotten" || !h.Holds[0].Lease {

@@ -12,7 +12,6 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
-	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
 // TestHistoryAfterRestart checks that the history is collected from all nodes. It queries a node
@@ -20,7 +19,7 @@ import (
 func TestHistoryAfterRestart(t *testing.T) {
 	clitest.SkipIfShort(t)
 	t.Parallel()
-	c := testcluster.Start(t, 3)
+	c := clitest.StartCluster(t, 3)
 	holder := clitest.NewClient(t, c.Endpoints()[1])
 	l := clitest.MustLock(t, holder, "jobs/a")
 	heldAt := time.Now()
@@ -31,11 +30,11 @@ func TestHistoryAfterRestart(t *testing.T) {
 	c.Run(0)
 	c.WaitReady()
 	endpoint := c.Endpoints()[0]
-	stdout, stderr, code := clitest.Run(t, endpoint, "history", "jobs/a", "--at", heldAt.Format("15:04"))
+	stdout, stderr, code := runAgainst(t, endpoint, "history", "jobs/a", "--at", heldAt.Format("15:04"))
 	if code != 0 || stderr != "" || !strings.Contains(stdout, "the-test") || !strings.Contains(stdout, "released") {
 		t.Errorf("got exit code %d (want 0), output:\n%s%s", code, stdout, stderr)
 	}
-	stdout, _, _ = clitest.Run(t, endpoint, "history", "jobs/a", "--at", heldAt.Format("15:04"), "-v")
+	stdout, _, _ = runAgainst(t, endpoint, "history", "jobs/a", "--at", heldAt.Format("15:04"), "-v")
 	if !strings.Contains(stdout, "\ncomplete from ") {
 		t.Errorf("--at -v does not state the covered period:\n%s", stdout)
 	}
@@ -43,7 +42,7 @@ func TestHistoryAfterRestart(t *testing.T) {
 		time.Now().Add(time.Second).Format(time.DateTime): `lockd: "jobs/a" was not held at `,
 		"2020-01-01 02:00": `lockd: no record of "jobs/a" at 2020-01-01 02:00:00; the history starts at `,
 	} {
-		stdout, stderr, code := clitest.Run(t, endpoint, "history", "jobs/a", "--at", timeArg)
+		stdout, stderr, code := runAgainst(t, endpoint, "history", "jobs/a", "--at", timeArg)
 		if code != exit.Failure || stdout != "" || !strings.HasPrefix(stderr, wantText) {
 			t.Errorf("--at %s: got exit code %d (want %d), output:\n%s%s", timeArg, code, exit.Failure, stdout, stderr)
 		}
@@ -170,7 +169,7 @@ func TestHistoryRejectsInvalidFlags(t *testing.T) {
 		"--ended expired,lost":    `unknown end reason "lost"`,
 		"--limit 0":               "invalid --limit 0 (use 1 to 1000)",
 	} {
-		_, stderr, code := clitest.Run(t, "127.0.0.1:1", strings.Fields("history "+args)...)
+		_, stderr, code := runAgainst(t, "127.0.0.1:1", strings.Fields("history "+args)...)
 		if code != exit.Usage || !strings.Contains(stderr, want) {
 			t.Errorf("history %s: got exit code %d and %q, want %d and %q", args, code, stderr, exit.Usage, want)
 		}
@@ -260,13 +259,13 @@ func TestHistoryExplainsEmptyResult(t *testing.T) {
 		"--prefix mine/*":       "use --prefix mine/\n",
 		"mine/ --at 2020-01-01": "use --prefix mine/\n",
 	} {
-		stdout, stderr, code := clitest.Run(t, endpoint, strings.Fields("history "+args)...)
+		stdout, stderr, code := runAgainst(t, endpoint, strings.Fields("history "+args)...)
 		if !strings.Contains(stderr, want) || strings.Contains(stdout, "match") ||
 			(code != 0) != strings.Contains(args, "--at") {
 			t.Errorf("history %s: got exit code %d, %q and %q, want the note %q", args, code, stdout, stderr, want)
 		}
 	}
-	if _, stderr, _ := clitest.Run(t, endpoint, "history", "--prefix", "mine/"); stderr != "" {
+	if _, stderr, _ := runAgainst(t, endpoint, "history", "--prefix", "mine/"); stderr != "" {
 		t.Errorf("got the note %q, although a hold matches", stderr)
 	}
 }

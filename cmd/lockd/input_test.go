@@ -36,43 +36,44 @@ func runInputTests(t *testing.T, placeholders *strings.Replacer, tests []inputTe
 
 func TestInputIsNotIgnored(t *testing.T) {
 	t.Parallel()
-	runInputTests(t, strings.NewReplacer("NODE", clitest.StartServer(t), "KEYFILE", clitest.WriteFile(t, "k.pem", "")),
-		[]inputTest{
-			// The rows without an address have invalid arguments, so that they never dial the default.
-			{"LOCKD_ENDPOINT=NODE", "show", exit.Usage, "LOCKD_ENDPOINT; did you mean LOCKD_ENDPOINTS?"},
-			{"LOCKD_HOST=NODE", "ls a b", exit.Usage, "LOCKD_HOST; did you mean LOCKD_ENDPOINTS?"},
-			{"lockd_endpoints=NODE", "show", exit.Usage, "lockd_endpoints; did you mean LOCKD_ENDPOINTS?"},
-			{"LOCKD_URL=http://localhost:7403", "show", exit.Usage, "missing NAME"},
-			{"LOCKD_ADDR=127.0.0.9:1 LOCKD_ENDPOINTS=NODE", "ls", 0, "warning: unknown environment variable LOCKD_ADDR"},
-			{"LOCKD_CA_FILE=ca.pem", "-e NODE ls", exit.Usage, "did you mean LOCKD_CACERT?"},
-			{"LOCKD_TTL=5", "-e NODE lock a -c true", exit.Usage, "LOCKD_TTL; use the flag --ttl"},
-			{"LOCKD_TTL=5 LOCKD_SESSION=1", "-e NODE lock a -c true", 0, "warning: unknown environment variable LOCKD_TTL"},
-			{"LOCKD_PREFIX=a", "-v -e NODE history a", 0, "warning: unknown environment variable LOCKD_PREFIX"},
-			{"LOCKD_BIN=x", "-v version", 0, "warning: unknown environment variable LOCKD_BIN\n"},
-			{"LOCKD_TIMEOUT=soon", "-e NODE ls", exit.Usage, `invalid duration "soon" for LOCKD_TIMEOUT`},
-			{"LOCKD_TIMEOUT=1min LOCKD_TLS=no LOCKD_OUTPUT=JSON", "-e NODE lock a -c true", 0, ""},
+	placeholders := strings.NewReplacer("NODE", clitest.StartServer(t), "KEYFILE", clitest.WriteFile(t, "k.pem", ""))
+	runInputTests(t, placeholders, []inputTest{
+		// The rows without an address have invalid arguments, so that they never dial the
+		// default.
+		{"LOCKD_ENDPOINT=NODE", "show", exit.Usage, "LOCKD_ENDPOINT; did you mean LOCKD_ENDPOINTS?"},
+		{"LOCKD_HOST=NODE", "ls a b", exit.Usage, "LOCKD_HOST; did you mean LOCKD_ENDPOINTS?"},
+		{"lockd_endpoints=NODE", "show", exit.Usage, "lockd_endpoints; did you mean LOCKD_ENDPOINTS?"},
+		{"LOCKD_URL=http://localhost:7403", "show", exit.Usage, "missing NAME"},
+		{"LOCKD_ADDR=127.0.0.9:1 LOCKD_ENDPOINTS=NODE", "ls", 0, "warning: unknown environment variable LOCKD_ADDR"},
+		{"LOCKD_CA_FILE=ca.pem", "-e NODE ls", exit.Usage, "did you mean LOCKD_CACERT?"},
+		{"LOCKD_TTL=5", "-e NODE lock a -c true", exit.Usage, "LOCKD_TTL; use the flag --ttl"},
+		{"LOCKD_TTL=5 LOCKD_SESSION=1", "-e NODE lock a -c true", 0, "warning: unknown environment variable LOCKD_TTL"},
+		{"LOCKD_PREFIX=a", "-v -e NODE history a", 0, "warning: unknown environment variable LOCKD_PREFIX"},
+		{"LOCKD_BIN=x", "-v version", 0, "warning: unknown environment variable LOCKD_BIN\n"},
+		{"LOCKD_TIMEOUT=soon", "-e NODE ls", exit.Usage, `invalid duration "soon" for LOCKD_TIMEOUT`},
+		{"LOCKD_TIMEOUT=1min LOCKD_TLS=no LOCKD_OUTPUT=JSON", "-e NODE lock a -c true", 0, ""},
 
-			{"", "-e lockd://NODE/, lock a -c true", 0, ""},
-			{"LOCKD_ENDPOINTS=a;b LOCKD_LISTEN_HTTP=off", "health", exit.Failure, "warning: LOCKD_ENDPOINTS: invalid"},
-			{"", "-e= show", exit.Usage, "warning: --endpoints contains no address; using 127.0.0.1:7400"},
-			{"LOCKD_ENDPOINTS=NODE", "-e= show", exit.Usage, "lockd: --endpoints contains no address"},
-			{"", "-e NODE,a;b ls", 0, `warning: --endpoints: invalid address "a;b"`},
-			{"", "-e a;b show", exit.Usage, `lockd: --endpoints: invalid address "a;b"`},
-			{"", "-e NODE,ssl://NODE ls", exit.Usage, "without ssl://"},
-			{"", "-e https://NODE --tls=no ls", exit.Usage, "requires TLS, but --tls is false"},
-			{"", "-e https://NODE --timeout 100ms ls", exit.Unavailable, "TLS"},
-			{"", "-e NODE --key k.pem ls", exit.Usage, "--key requires --cert"},
-			{"", "-e NODE --server-name n1 ls", exit.Usage, "--server-name requires --tls"},
-			{"LOCKD_KEY=KEYFILE", "-e NODE ls", 0, "warning: LOCKD_KEY has no effect without --cert"},
-			{"LOCKD_SERVER_NAME=n1", "-v -e NODE ls", 0, "warning: LOCKD_SERVER_NAME has no effect without --tls"},
-			{"", "-v -e NODE --cacert= ls", 0, "warning: --cacert is empty"},
-			{"", "-e NODE --credential-file " + os.DevNull + " ls", 0, "is empty, so no credential is sent"},
-			{"", "-v -e NODE -o json ls -o table", 0, "warning: --output was given more than once"},
-			{"", "-e NODE ls --stale false", 0, "to set the flag, use --stale=false"},
-			{"", "-e NODE why a --shared --slots 2", 0, "warning: --shared has no effect with --slots"},
-			{"", "-e NODE why a --slots -1", 0, "warning: --slots has no effect"},
-			{"", "-v keyring generate -o json", 0, "warning: --output has no effect on this command"},
-		})
+		{"", "-e lockd://NODE/, lock a -c true", 0, ""},
+		{"LOCKD_ENDPOINTS=a;b LOCKD_LISTEN_HTTP=off", "health", exit.Failure, "warning: LOCKD_ENDPOINTS: invalid"},
+		{"", "-e= show", exit.Usage, "warning: --endpoints contains no address; using 127.0.0.1:7400"},
+		{"LOCKD_ENDPOINTS=NODE", "-e= show", exit.Usage, "lockd: --endpoints contains no address"},
+		{"", "-e NODE,a;b ls", 0, `warning: --endpoints: invalid address "a;b"`},
+		{"", "-e a;b show", exit.Usage, `lockd: --endpoints: invalid address "a;b"`},
+		{"", "-e NODE,ssl://NODE ls", exit.Usage, "without ssl://"},
+		{"", "-e https://NODE --tls=no ls", exit.Usage, "requires TLS, but --tls is false"},
+		{"", "-e https://NODE --timeout 100ms ls", exit.Unavailable, "TLS"},
+		{"", "-e NODE --key k.pem ls", exit.Usage, "--key requires --cert"},
+		{"", "-e NODE --server-name n1 ls", exit.Usage, "--server-name requires --tls"},
+		{"LOCKD_KEY=KEYFILE", "-e NODE ls", 0, "warning: LOCKD_KEY has no effect without --cert"},
+		{"LOCKD_SERVER_NAME=n1", "-v -e NODE ls", 0, "warning: LOCKD_SERVER_NAME has no effect without --tls"},
+		{"", "-v -e NODE --cacert= ls", 0, "warning: --cacert is empty"},
+		{"", "-e NODE --credential-file " + os.DevNull + " ls", 0, "is empty, so no credential is sent"},
+		{"", "-v -e NODE -o json ls -o table", 0, "warning: --output was given more than once"},
+		{"", "-e NODE ls --stale false", 0, "to set the flag, use --stale=false"},
+		{"", "-e NODE why a --shared --slots 2", 0, "warning: --shared has no effect with --slots"},
+		{"", "-e NODE why a --slots -1", 0, "warning: --slots has no effect"},
+		{"", "-v keyring generate -o json", 0, "warning: --output has no effect on this command"},
+	})
 }
 
 // TestHarmlessInputIsQuiet checks that correct scripts write nothing to standard error, because
@@ -94,6 +95,7 @@ func TestHarmlessInputIsQuiet(t *testing.T) {
 // TestNodeStartsUnlessInputIsUnsafe checks that input which earlier releases ignored does not stop
 // a rolling upgrade.
 func TestNodeStartsUnlessInputIsUnsafe(t *testing.T) {
+	t.Parallel()
 	const block = "-----BEGIN CERTIFICATE-----\nAAAA"
 	dir := t.TempDir()
 	for _, command := range []string{"tls ca", "tls node n1"} {

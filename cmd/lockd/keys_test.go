@@ -16,7 +16,6 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/internal/security/impersonate"
-	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
 // sampleKey returns a key that was granted an hour ago. If left is 0, the key has no expiry.
@@ -162,8 +161,7 @@ func TestLeaseShowAfterDelayedRelease(t *testing.T) {
 
 func TestRestoreReportsKeysWithoutExpiry(t *testing.T) {
 	t.Parallel()
-	cluster := testcluster.Start(t, 1)
-	cluster.WaitUpgraded()
+	cluster := clitest.StartCluster(t, 1)
 	c := clitest.NewClient(t, cluster.Endpoints()[0])
 	putRedisKey(t, c, "a", client.NoExpiry)
 	putRedisKey(t, c, "b", time.Hour)

@@ -41,9 +41,10 @@ func (p *program) leaseCommand() *cli.Command {
 			lockcmd.LeaseAcquire(p.Program),
 			{
 				Name: "renew", Usage: "Extend a lease", UsageText: "lockd lease renew REFERENCE [--ttl DURATION]",
-				Flags: []cli.Flag{lockcmd.LeaseTTLFlag()}, Description: "Examples:\nlockd lease renew \"$ref\" --ttl 2h || exit",
-				Action:    p.action(runLeaseRenew),
-				ArgsUsage: cmdline.SplitArgument,
+				Flags:       []cli.Flag{lockcmd.LeaseTTLFlag()},
+				Description: "Examples:\nlockd lease renew \"$ref\" --ttl 2h || exit",
+				Action:      p.action(runLeaseRenew),
+				ArgsUsage:   cmdline.SplitArgument,
 			},
 			{
 				Name: "set-value", Usage: "Replace the value of a lease without renewing it",

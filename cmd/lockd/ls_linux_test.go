@@ -39,7 +39,6 @@ func TestListingsFitTerminal(t *testing.T) {
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	endpoint, operator := clitest.StartServerAndClient(t)
-	clitest.WaitForLatestVersion(t, operator, endpoint)
 	c, err := client.New(client.Config{
 		Endpoints: []string{endpoint}, Identity: "first\u202e" + strings.Repeat("-", 80) + "last",
 	})
@@ -75,7 +74,7 @@ func TestListingsFitTerminal(t *testing.T) {
 				t.Errorf("%s: got %q, want printable text that matches %s", test.args, text, pattern)
 			}
 		}
-		stdout, _, _ := clitest.Run(t, endpoint, strings.Fields(test.args)...)
+		stdout, _, _ := runAgainst(t, endpoint, strings.Fields(test.args)...)
 		check(stdout, test.inPipe)
 		if test.onTerminal != "" {
 			stdout = runOnTerminal(t, endpoint, strings.Fields(test.args)...)
@@ -111,7 +110,7 @@ func TestLsHints(t *testing.T) {
 		"ls night":           "", // a valid prefix must not cause output in a script
 		"ls odd*":            "",
 	} {
-		_, stderr, code := clitest.Run(t, endpoint, strings.Fields(args)...)
+		_, stderr, code := runAgainst(t, endpoint, strings.Fields(args)...)
 		if code != 0 || !strings.Contains(stderr, want) || want == "" && stderr != "" {
 			t.Errorf("%s: got exit code %d and %q, want 0 and %q", args, code, stderr, want)
 		}

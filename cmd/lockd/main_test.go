@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"flag"
 	"io"
 	"os"
@@ -25,9 +24,16 @@ func TestMain(m *testing.M) {
 // runInProcess runs lockd in the test process.
 func runInProcess(t *testing.T, args ...string) (stdout, stderr string, code int) {
 	t.Helper()
-	var outBuf, errBuf bytes.Buffer
+	var outBuf, errBuf clitest.SyncBuffer
 	code = newProgram(os.Stdin, &outBuf, &errBuf).Run(t.Context(), args)
 	return outBuf.String(), errBuf.String(), code
+}
+
+// runAgainst is like runInProcess, with an endpoint. It takes a tenth of the CPU time of a
+// subprocess.
+func runAgainst(t *testing.T, endpoint string, args ...string) (stdout, stderr string, code int) {
+	t.Helper()
+	return runInProcess(t, append([]string{"-e", endpoint}, args...)...)
 }
 
 // newTestContext returns the context of a command with the given flags, which may be nil.

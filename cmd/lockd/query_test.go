@@ -72,7 +72,7 @@ func TestQueryCommands(t *testing.T) {
 		{"status", "leader", 0, "address agent applied budgets cluster_version commit locks name role sessions term"},
 		{"version", "lockd ", 0, "commit formats go platform version"},
 	} {
-		stdout, stderr, code := clitest.Run(t, endpoint, strings.Fields(test.args)...)
+		stdout, stderr, code := runAgainst(t, endpoint, strings.Fields(test.args)...)
 		if code != test.code || stderr != "" || !strings.Contains(stdout, test.wantText) ||
 			test.wantText == "" && stdout != "" {
 			t.Errorf("%s: got exit code %d (want %d), output:\n%s%s", test.args, code, test.code, stdout, stderr)
@@ -80,7 +80,7 @@ func TestQueryCommands(t *testing.T) {
 		if test.args != "session list" { // piped output keeps all columns; see TestListingsFitTerminal
 			checkWidth(t, stdout)
 		}
-		stdout, _, code = clitest.Run(t, endpoint, append(strings.Fields(test.args), "-o", "json")...)
+		stdout, _, code = runAgainst(t, endpoint, append(strings.Fields(test.args), "-o", "json")...)
 		if code != test.code {
 			t.Errorf("%s -o json: got exit code %d, want %d", test.args, code, test.code)
 		}
@@ -97,7 +97,7 @@ func TestQueryCommands(t *testing.T) {
 		"show nothing":              "lockd: \"nothing\" has no holders or waiters\n",
 		"session show " + unknownID: "lockd: session " + unknownID + " not found or expired\n",
 	} {
-		_, stderr, code := clitest.Run(t, endpoint, strings.Fields(args)...)
+		_, stderr, code := runAgainst(t, endpoint, strings.Fields(args)...)
 		if code != exit.Failure || stderr != wantText {
 			t.Errorf("%s: got exit code %d (want %d), stderr: %s", args, code, exit.Failure, stderr)
 		}

@@ -4,7 +4,9 @@ package main
 
 import (
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
@@ -29,6 +31,8 @@ func TestServeMutualTLS(t *testing.T) {
 		!strings.Contains(stdout, "the certificate is valid for another 59m") {
 		t.Errorf("doctor does not report the validity of the certificate:\n%s", stdout)
 	}
+	var cases sync.WaitGroup // most cases wait for the timeout
+	defer cases.Wait()
 	for _, test := range []struct {
 		flags    []string
 		code     int
@@ -52,10 +56,18 @@ func TestServeMutualTLS(t *testing.T) {
 		{[]string{"--cacert", "no.pem"}, exit.Failure, "no.pem"},
 		{nil, exit.Unavailable, "requires TLS"},
 	} {
-		args := append(test.flags, "lock", "a", "--timeout", "2s", "--", "true")
-		_, stderr, code := clitest.Run(t, endpoint, args...)
-		if code != test.code || !strings.Contains(stderr, test.wantText) {
-			t.Errorf("%v: got exit code %d, want %d; stderr: %s", test.flags, code, test.code, stderr)
+		timeout := clitest.Timeout
+		if test.code == exit.Unavailable {
+			timeout = 3 * time.Second
 		}
+		cases.Go(func() {
+			t.Run(test.wantText, func(t *testing.T) {
+				args := append(test.flags, "lock", "a", "--timeout", timeout.String(), "--", "true")
+				_, stderr, code := clitest.Run(t, endpoint, args...)
+				if code != test.code || !strings.Contains(stderr, test.wantText) {
+					t.Errorf("%v: got exit code %d, want %d; stderr: %s", test.flags, code, test.code, stderr)
+				}
+			})
+		})
 	}
 }

@@ -41,7 +41,7 @@ func extractSetup(t *testing.T) string {
 
 func TestRestoreAndRecoverAcceptSetupConfig(t *testing.T) {
 	t.Chdir(extractSetup(t))
-	node := testcluster.Start(t, 1, testcluster.OpenHTTP, func(_ int, c *lockd.Config) {
+	node := clitest.StartCluster(t, 1, testcluster.OpenHTTP, func(_ int, c *lockd.Config) {
 		c.DataDir, c.Memory = "", true
 	})
 	if _, stderr, code := runInProcess(t, "snapshot", "save", "s.snap", "--http", node.Addresses(0).HTTP); code != 0 {
@@ -64,7 +64,7 @@ func TestRestoreAndRecoverAcceptSetupConfig(t *testing.T) {
 func TestHintNamesUnknownIdentity(t *testing.T) {
 	t.Chdir(extractSetup(t))
 	clitest.GenerateFiles(t, commands, ".", "tls client stranger")
-	node := testcluster.Start(t, 1, testcluster.OpenHTTP, func(_ int, c *lockd.Config) {
+	node := clitest.StartCluster(t, 1, testcluster.OpenHTTP, func(_ int, c *lockd.Config) {
 		c.DataDir, c.Memory, c.AccessFile, c.NoLoopbackTrust = "", true, "access.yaml", true
 		files := &config.Values{TLSCert: "node.pem", TLSKey: "node.key", TLSClientCA: "ca.pem"}
 		if _, err := config.OpenTLS(files, c); err != nil {

@@ -16,7 +16,6 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/storage/checkpoint"
-	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -44,7 +43,7 @@ func startLegacyNode(t *testing.T, ready bool, commit uint64, snapshot []byte) s
 func TestSnapshotSaveChecksLegacyNode(t *testing.T) {
 	t.Parallel()
 	var b bytes.Buffer
-	if err := testcluster.Start(t, 1).Server(0).SaveSnapshot(t.Context(), &b); err != nil {
+	if err := clitest.StartCluster(t, 1).Server(0).SaveSnapshot(t.Context(), &b); err != nil {
 		t.Fatal(err)
 	}
 	snapshot := bytes.Clone(b.Bytes())
@@ -94,7 +93,7 @@ func TestSnapshotSaveChecksLegacyNode(t *testing.T) {
 func TestSnapshotRoundTrip(t *testing.T) {
 	clitest.SkipIfShort(t)
 	t.Parallel()
-	c := testcluster.Start(t, 1)
+	c := clitest.StartCluster(t, 1)
 	endpoint, http := c.Addresses(0).Client, c.Addresses(0).HTTP
 	ref, stderr, code := clitest.Run(t, endpoint, "lease", "acquire", "kept", "--ttl", "5h", "-q")
 	if code != 0 {
@@ -149,7 +148,7 @@ func TestSnapshotRoundTrip(t *testing.T) {
 		t.Errorf("restore into a non-empty directory: got exit code %d (want %d), stderr: %s",
 			code, exit.Failure, stderr)
 	}
-	restored := testcluster.Start(t, 1, func(_ int, c *lockd.Config) { c.DataDir = dataDir })
+	restored := clitest.StartCluster(t, 1, func(_ int, c *lockd.Config) { c.DataDir = dataDir })
 	endpoint = restored.Addresses(0).Client
 	if _, stderr, code := clitest.Run(t, endpoint, "lease", "renew", strings.TrimSpace(ref)); code != 0 {
 		t.Errorf("renew the lease after the restore: %s", stderr)

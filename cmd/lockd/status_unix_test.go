@@ -8,35 +8,34 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
-	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
 // TestStatusThreeNodes checks the status of a cluster before and after one node has crashed.
 func TestStatusThreeNodes(t *testing.T) {
 	clitest.SkipIfShort(t)
 	t.Parallel()
-	c := testcluster.Start(t, 3)
+	c := clitest.StartCluster(t, 3)
 	endpoints := strings.Join(c.Endpoints(), ",")
-	stdout, stderr, code := clitest.Run(t, endpoints, "status")
+	stdout, stderr, code := runAgainst(t, endpoints, "status")
 	if code != 0 || stderr != "" || strings.Count(stdout, "follower") != 2 || strings.Count(stdout, "leader") != 1 {
 		t.Errorf("got exit code %d (want 0), output:\n%s%s", code, stdout, stderr)
 	}
 	holder := clitest.NewClient(t, c.Endpoints()[1])
 	clitest.MustLock(t, holder, "jobs/a")
-	stdout, stderr, code = clitest.Run(t, endpoints, "status", "n2")
+	stdout, stderr, code = runAgainst(t, endpoints, "status", "n2")
 	if code != 0 || stderr != "" || strings.Contains(stdout, "n1") || !strings.Contains(stdout, "\nstate ") ||
 		!strings.Contains(stdout, "\nkeepalives ") ||
 		!strings.Contains(stdout, holder.Session().ID().String()+"  the-test") ||
 		!strings.Contains(stdout, "locks jobs/…") || !strings.Contains(stdout, "from 127.0.0.1") {
 		t.Errorf("unexpected result: exit code %d, output:\n%s%s", code, stdout, stderr)
 	}
-	stdout, stderr, code = clitest.Run(t, endpoints, "status", "n9")
+	stdout, stderr, code = runAgainst(t, endpoints, "status", "n9")
 	if code != exit.Failure || stdout != "" || !strings.Contains(stderr, `no node "n9"`) {
 		t.Errorf("got exit code %d (want %d), output:\n%s%s", code, exit.Failure, stdout, stderr)
 	}
 	c.Crash(2)
 	clitest.WaitFor(t, "a remaining node to be the leader", func() bool {
-		stdout, stderr, code = clitest.Run(t, endpoints, "status")
+		stdout, stderr, code = runAgainst(t, endpoints, "status")
 		return code == 0
 	})
 	if stderr != "lockd: n3 unreachable; 0 more nodes may fail\n" || !strings.Contains(stdout, "unreachable") {

@@ -37,6 +37,7 @@ func TestWatchCommand(t *testing.T) {
 	clitest.WaitFor(t, "the watches to report the release", func() bool {
 		return strings.Contains(textWatch.OutBuf.String(), "released") &&
 			strings.Contains(jsonWatch.OutBuf.String(), "released") &&
+			strings.Contains(commandWatch.OutBuf.String(), "released") &&
 			strings.Contains(commandWatch.ErrBuf.String(), "failed")
 	})
 	for name, lines := range map[string][2][]string{

@@ -114,7 +114,7 @@ func (c *cmdContext) printLostHold(ctx context.Context, cl *client.Client, name 
 	return err
 }
 
-// queryWithStaleHint is like query, for a command with the flag --stale. If the query fails because
+// queryWithStaleHint is like Query, for a command with the flag --stale. If the query fails because
 // no leader is reachable, the error suggests that flag.
 func (c *cmdContext) queryWithStaleHint(ctx context.Context, f func(context.Context, *client.Client) error) error {
 	err := c.Query(ctx, f)

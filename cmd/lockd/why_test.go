@@ -15,7 +15,6 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 	"github.com/lockd/lockd/internal/test/fields"
-	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
 // sampleHolder returns a healthy holder that acquired its lock a minute ago.
@@ -207,7 +206,6 @@ func TestClientTextIsInertInWhyAndShow(t *testing.T) {
 func TestWhyReportsLiveness(t *testing.T) {
 	t.Parallel()
 	endpoint, c := clitest.StartServerAndClient(t)
-	clitest.WaitForLatestVersion(t, c, endpoint)
 	clitest.MustLock(t, c, "held")
 	for _, args := range [][]string{
 		{"lease", "acquire", "leased", "--ttl", "1h"},
@@ -223,7 +221,7 @@ func TestWhyReportsLiveness(t *testing.T) {
 		"retained": "minimum hold time ends in",
 	} {
 		for _, args := range [][]string{{"why", name}, {"why", name, "--stale"}, {"show", name}} {
-			if stdout, stderr, _ := clitest.Run(t, endpoint, args...); !strings.Contains(stdout, want) {
+			if stdout, stderr, _ := runAgainst(t, endpoint, args...); !strings.Contains(stdout, want) {
 				t.Errorf("%v: got %q and %q, want %q", args, stdout, stderr, want)
 			}
 		}
@@ -233,21 +231,21 @@ func TestWhyReportsLiveness(t *testing.T) {
 func TestWhyWithoutLeader(t *testing.T) {
 	clitest.SkipIfShort(t)
 	t.Parallel()
-	c := testcluster.Start(t, 3)
+	c := clitest.StartCluster(t, 3)
 	endpoint := c.Addresses(0).Client
-	if _, stderr, code := clitest.Run(t, endpoint, "lease", "acquire", "a", "--ttl", "1h"); code != 0 {
+	if _, stderr, code := runAgainst(t, endpoint, "lease", "acquire", "a", "--ttl", "1h"); code != 0 {
 		t.Fatalf("lease acquire: exit code %d: %s", code, stderr)
 	}
-	if _, stderr, code := clitest.Run(t, endpoint, "why", "a"); code != 0 { // waits until the grant is applied
+	if _, stderr, code := runAgainst(t, endpoint, "why", "a"); code != 0 { // waits until the grant is applied
 		t.Fatalf("why: exit code %d: %s", code, stderr)
 	}
 	c.Crash(1)
 	c.Crash(2)
 	clitest.WaitFor(t, "the error to suggest --stale", func() bool {
-		_, stderr, code := clitest.Run(t, endpoint, "--timeout", "300ms", "why", "a")
+		_, stderr, code := runAgainst(t, endpoint, "--timeout", "300ms", "why", "a")
 		return code == exit.Unavailable && strings.Contains(stderr, "add --stale")
 	})
-	if stdout, stderr, code := clitest.Run(t, endpoint, "why", "a", "--stale"); !strings.Contains(stdout, "held by") {
+	if stdout, stderr, code := runAgainst(t, endpoint, "why", "a", "--stale"); !strings.Contains(stdout, "held by") {
 		t.Errorf("why --stale: got exit code %d, %q and %q, want the holder", code, stdout, stderr)
 	}
 }
@@ -312,7 +310,7 @@ func TestWhyMentionsLostHoldOfFreeLock(t *testing.T) {
 		"reused":  "",
 		"unused":  "",
 	} {
-		stdout, stderr, code := clitest.Run(t, endpoint, "why", name)
+		stdout, stderr, code := runAgainst(t, endpoint, "why", name)
 		if want = `"` + name + `" is free: a request would be granted now` + "\n" + want; code != 0 || stdout != want {
 			t.Errorf("why %s: got exit code %d, %q and %q, want %q", name, code, stdout, stderr, want)
 		}

@@ -14,6 +14,10 @@ import (
 // Timeout is the maximum time that a test waits for an expected event.
 const Timeout = 30 * time.Second
 
+// ShortTTL is the session TTL for tests that wait until a session expires. A holder loses its lock
+// if it is not scheduled for about a third of the TTL, so a shorter TTL fails on a busy machine.
+const ShortTTL = "5s"
+
 // CheckJSONKeys checks that text is a JSON object, or a non-empty array of objects, with exactly
 // the given keys.
 func CheckJSONKeys(t *testing.T, text string, keys ...string) {

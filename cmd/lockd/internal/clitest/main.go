@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/signal"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 
@@ -45,6 +46,9 @@ func Isolate() (removed map[string]string) {
 			_ = os.Unsetenv(name)
 		}
 	}
+	// No test trusts the system's CA certificates, and loading them takes longer than a command.
+	_ = os.Setenv("SSL_CERT_FILE", os.DevNull)
+	_ = os.Setenv("SSL_CERT_DIR", "/nonexistent")
 	// Under nohup or in the background of a script, these signals are ignored, and subprocesses
 	// would inherit that. Installing a handler makes subprocesses start with the default action.
 	for _, s := range []os.Signal{os.Interrupt, syscall.SIGHUP} {
@@ -55,10 +59,30 @@ func Isolate() (removed map[string]string) {
 	return removed
 }
 
+// A SyncBuffer is a buffer that is safe for concurrent use.
+type SyncBuffer struct {
+	mu  sync.Mutex // guards buf
+	buf bytes.Buffer
+}
+
+// Write implements io.Writer.
+func (s *SyncBuffer) Write(b []byte) (int, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.buf.Write(b)
+}
+
+// String returns the data written so far.
+func (s *SyncBuffer) String() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.buf.String()
+}
+
 // RunInProcess runs a lockd with the given commands in the test process.
 func RunInProcess(t *testing.T, commands command.Commands, args ...string) (stdout, stderr string, code int) {
 	t.Helper()
-	var outBuf, errBuf bytes.Buffer
+	var outBuf, errBuf SyncBuffer
 	code = command.NewProgram(commands, os.Stdin, &outBuf, &errBuf).Run(t.Context(), args)
 	return outBuf.String(), errBuf.String(), code
 }

@@ -11,34 +11,36 @@ import (
 	"github.com/lockd/lockd/internal/security/access"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// StartServer starts a single in-memory node and returns its client address.
+// StartServer starts a single in-memory node and returns its client address. It waits until the
+// node has the latest cluster version, unless an option limits the version.
 func StartServer(t *testing.T, options ...func(i int, c *lockd.Config)) string {
 	t.Helper()
-	return testcluster.Start(t, 1, append(options, func(_ int, c *lockd.Config) {
-		c.DataDir, c.Memory = "", true
-	})...).Addresses(0).Client
+	var isLimited bool
+	node := testcluster.Start(t, 1, append(options, func(_ int, c *lockd.Config) {
+		c.DataDir, c.Memory, isLimited = "", true, c.MaxClusterVersion != 0
+	})...)
+	if !isLimited {
+		node.WaitUpgraded()
+	}
+	return node.Addresses(0).Client
 }
 
-// StartServerAndClient starts a node, waits until it has the latest cluster version, and returns
-// its address and a client.
+// StartServerAndClient is like StartServer, but also returns a client.
 func StartServerAndClient(t *testing.T) (endpoint string, c *client.Client) {
 	t.Helper()
 	endpoint = StartServer(t)
-	c = NewClient(t, endpoint)
-	WaitForLatestVersion(t, c, endpoint)
-	return endpoint, c
+	return endpoint, NewClient(t, endpoint)
 }
 
-// WaitForLatestVersion waits until a node has the latest cluster version.
-func WaitForLatestVersion(t *testing.T, c *client.Client, endpoint string) {
+// StartCluster is like [testcluster.Start], but also waits for the latest cluster version. Before
+// that, the nodes reject some requests and the status commands report a pending upgrade.
+func StartCluster(t *testing.T, n int, options ...func(i int, c *lockd.Config)) *testcluster.Cluster {
 	t.Helper()
-	WaitFor(t, "the latest cluster version", func() bool {
-		s, err := c.Status(t.Context(), endpoint)
-		return err == nil && s.ClusterVersion == locktable.MaxVersion
-	})
+	c := testcluster.Start(t, n, options...)
+	c.WaitUpgraded()
+	return c
 }
 
 // NewClient returns a client with the identity "the-test". It is closed when the test ends.

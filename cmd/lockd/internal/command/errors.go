@@ -70,7 +70,7 @@ func (c *Context) findCause(ctx context.Context, err error) error {
 	c.Verbosef("%v", err)
 	cfg, tlsErr := c.tlsConfig()
 	if tlsErr != nil {
-		return err // connect has already reported the invalid TLS settings
+		return err // Connect has already reported the invalid TLS settings
 	}
 	endpoints := c.Endpoints()
 	errs := make([]error, len(endpoints))

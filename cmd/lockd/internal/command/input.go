@@ -90,7 +90,7 @@ func (c *Context) Warnf(format string, args ...any) {
 	}
 }
 
-// warnHarmlessf is like warnf, for input that does not change the result. Except for a service, it
+// warnHarmlessf is like Warnf, for input that does not change the result. Except for a service, it
 // prints only on a terminal or with --verbose, because cron emails any output.
 func (c *Context) warnHarmlessf(format string, args ...any) {
 	if c.IsOneOf("serve", "gateway") || c.Verbose || terminal.IsTerminal(c.Stderr) {

@@ -3,6 +3,7 @@
 package lockcmd
 
 import (
+	"cmp"
 	"errors"
 	"os"
 	"strings"
@@ -21,41 +22,46 @@ import (
 // command with a higher token. With --once, it exits with exit.LockLost instead.
 func TestElectCampaignsAgain(t *testing.T) {
 	t.Parallel()
-	proxy := clitest.NewProxy(t)
-	endpoint := clitest.StartServer(t, func(_ int, c *lockd.Config) { c.AdvertiseClient = proxy.Addr().String() })
-	proxy.Start(t, endpoint)
 	for _, onceFlag := range []string{"", "--once"} {
-		name, lines := pipetest.Listen(t)
-		args := append([]string{"elect", "a", "--ttl", "2s"}, strings.Fields(onceFlag)...)
-		p := clitest.NewProcess(t, proxy.Addr().String(),
-			append(args, "--", "sh", "-c", clitest.OpenPipe+`echo "$LOCKD_TOKEN" >&3; while :; do sleep 0.05; done`)...)
-		p.Env = append(p.Env, "PIPE="+name)
-		// Keep the pipe open after the first command exits.
-		pipe, err := os.OpenFile(name, os.O_RDWR, 0)
-		if err != nil {
-			t.Fatal(err)
-		}
-		p.Start()
-		firstToken := pipetest.ReadLine(t, lines)
-		proxy.Partition()
-		c := clitest.NewClient(t, endpoint)
-		clitest.WaitFor(t, "the leadership to expire", func() bool {
-			_, err := c.Leader(t.Context(), "a")
-			return errors.Is(err, client.ErrNoLeader)
+		t.Run(cmp.Or(onceFlag, "default"), func(t *testing.T) {
+			t.Parallel()
+			proxy := clitest.NewProxy(t)
+			endpoint := clitest.StartServer(t,
+				func(_ int, c *lockd.Config) { c.AdvertiseClient = proxy.Addr().String() })
+			proxy.Start(t, endpoint)
+			name, lines := pipetest.Listen(t)
+			args := append([]string{"elect", "a", "--ttl", clitest.ShortTTL}, strings.Fields(onceFlag)...)
+			p := clitest.NewProcess(t, proxy.Addr().String(),
+				append(args, "--", "sh", "-c",
+					clitest.OpenPipe+`echo "$LOCKD_TOKEN" >&3; while :; do sleep 0.05; done`)...)
+			p.Env = append(p.Env, "PIPE="+name)
+			// Keep the pipe open after the first command exits.
+			pipe, err := os.OpenFile(name, os.O_RDWR, 0)
+			if err != nil {
+				t.Fatal(err)
+			}
+			p.Start()
+			firstToken := pipetest.ReadLine(t, lines)
+			proxy.Partition()
+			c := clitest.NewClient(t, endpoint)
+			clitest.WaitFor(t, "the leadership to expire", func() bool {
+				_, err := c.Leader(t.Context(), "a")
+				return errors.Is(err, client.ErrNoLeader)
+			})
+			proxy.Heal()
+			if onceFlag == "" {
+				if secondToken := pipetest.ReadLine(t, lines); secondToken <= firstToken {
+					t.Errorf("got token %s after reelection, want more than %s", secondToken, firstToken)
+				}
+				p.Signal(syscall.SIGTERM)
+				if code := p.ExitCode(); code != 128+15 || !strings.Contains(p.ErrBuf.String(), "campaigning again") {
+					t.Errorf("got exit code %d (want %d), stderr: %s", code, 128+15, p.ErrBuf.String())
+				}
+			} else if code := p.ExitCode(); code != exit.LockLost {
+				t.Errorf("got exit code %d (want %d), stderr: %s", code, exit.LockLost, p.ErrBuf.String())
+			}
+			_ = pipe.Close()
 		})
-		proxy.Heal()
-		if onceFlag == "" {
-			if secondToken := pipetest.ReadLine(t, lines); secondToken <= firstToken {
-				t.Errorf("got token %s after reelection, want more than %s", secondToken, firstToken)
-			}
-			p.Signal(syscall.SIGTERM)
-			if code := p.ExitCode(); code != 128+15 || !strings.Contains(p.ErrBuf.String(), "campaigning again") {
-				t.Errorf("got exit code %d (want %d), stderr: %s", code, 128+15, p.ErrBuf.String())
-			}
-		} else if code := p.ExitCode(); code != exit.LockLost {
-			t.Errorf("got exit code %d (want %d), stderr: %s", code, exit.LockLost, p.ErrBuf.String())
-		}
-		_ = pipe.Close()
 	}
 }
 

@@ -70,7 +70,7 @@ func TestLockForScriptLost(t *testing.T) {
 	proxy.Start(t, endpoint)
 	p := clitest.NewProcess(t, proxy.Addr().String())
 	p.Path, p.Args = "/bin/sh", []string{
-		"sh", "-c", acquireLockPrefix + `(` + detachedWorker + `)`, os.Args[0], "--ttl", "2s",
+		"sh", "-c", acquireLockPrefix + `(` + detachedWorker + `)`, os.Args[0], "--ttl", clitest.ShortTTL,
 	}
 	lines := p.WithPipe()
 	p.Start()

@@ -229,7 +229,7 @@ func TestLockLossKillsBeforeNextGrant(t *testing.T) {
 	proxy := clitest.NewProxy(t)
 	endpoint := clitest.StartServer(t, func(_ int, c *lockd.Config) { c.AdvertiseClient = proxy.Addr().String() })
 	proxy.Start(t, endpoint)
-	p := clitest.NewProcess(t, proxy.Addr().String(), "lock", "a", "--ttl", "2s", "--", "sh", "-c",
+	p := clitest.NewProcess(t, proxy.Addr().String(), "lock", "a", "--ttl", clitest.ShortTTL, "--", "sh", "-c",
 		clitest.OpenPipe+`trap 'echo TERM >&3' TERM; (trap '' TERM; while :; do sleep 0.05; done) & `+
 			`echo $$ >&3; while :; do sleep 0.05; done`)
 	lines := p.WithPipe()
@@ -260,25 +260,27 @@ func TestLockLossKillsBeforeNextGrant(t *testing.T) {
 // lockd exits with exit.LockLost regardless of how the command handles SIGTERM.
 func TestLockKillsCommandAtValidityDeadline(t *testing.T) {
 	t.Parallel()
-	proxy := clitest.NewProxy(t)
-	endpoint := clitest.StartServer(t, func(_ int, c *lockd.Config) { c.AdvertiseClient = proxy.Addr().String() })
-	proxy.Start(t, endpoint)
-	for _, script := range []string{
-		`trap '' TERM; sh -c 'while :; do sleep 0.05; done' & ` + clitest.LoopForever, // ignores SIGTERM
-		// Exits successfully on SIGTERM.
-		`trap 'exit 0' TERM; ` + clitest.LoopForever,
+	for name, script := range map[string]string{
+		"ignores SIGTERM": `trap '' TERM; sh -c 'while :; do sleep 0.05; done' & ` + clitest.LoopForever,
+		"exits with 0":    `trap 'exit 0' TERM; ` + clitest.LoopForever,
 	} {
-		p := clitest.NewProcess(t, proxy.Addr().String(), "lock", "a", "--ttl", "2s", "--", "sh", "-c",
-			clitest.OpenPipe+script)
-		lines := p.WithPipe()
-		p.Start()
-		pipetest.ReadLine(t, lines)
-		proxy.Partition()
-		if code := p.ExitCode(); code != exit.LockLost {
-			t.Errorf("got exit code %d (want %d), stderr: %s", code, exit.LockLost, p.ErrBuf.String())
-		}
-		pipetest.WaitClosed(t, lines)
-		proxy.Heal()
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			proxy := clitest.NewProxy(t)
+			endpoint := clitest.StartServer(t,
+				func(_ int, c *lockd.Config) { c.AdvertiseClient = proxy.Addr().String() })
+			proxy.Start(t, endpoint)
+			p := clitest.NewProcess(t, proxy.Addr().String(), "lock", "a", "--ttl", clitest.ShortTTL, "--", "sh", "-c",
+				clitest.OpenPipe+script)
+			lines := p.WithPipe()
+			p.Start()
+			pipetest.ReadLine(t, lines)
+			proxy.Partition()
+			if code := p.ExitCode(); code != exit.LockLost {
+				t.Errorf("got exit code %d (want %d), stderr: %s", code, exit.LockLost, p.ErrBuf.String())
+			}
+			pipetest.WaitClosed(t, lines)
+		})
 	}
 }
 
@@ -289,7 +291,8 @@ func TestLockHeldUntilCommandExits(t *testing.T) {
 	endpoint := clitest.StartServer(t)
 	for _, args := range [][]string{{"lock", "a"}, {"elect", "a"}} {
 		p := clitest.NewProcess(t, endpoint, append(args, "--", "sh", "-c",
-			clitest.OpenPipe+`trap 'echo stopping >&3; read go <"$GO"; echo stopped >&3; exit 0' TERM; `+clitest.LoopForever)...)
+			clitest.OpenPipe+`trap 'echo stopping >&3; read go <"$GO"; echo stopped >&3; exit 0' TERM; `+
+				clitest.LoopForever)...)
 		lines := p.WithPipe()
 		gate := pipetest.Mkfifo(t)
 		p.Env = append(p.Env, "GO="+gate)

@@ -53,7 +53,6 @@ func newPairNode(t *testing.T) *pairNode {
 		wg.Wait()
 	})
 	n.client = clitest.NewClient(t, n.endpoint)
-	clitest.WaitForLatestVersion(t, n.client, nodeAddr)
 	return n
 }
 
@@ -152,7 +151,8 @@ type pairRun struct {
 func (c *pairCase) start(name, script string, extra ...string) *pairRun {
 	t := c.t
 	path := pipetest.Mkfifo(t)
-	r := &pairRun{pairCase: c, name: name, dir: filepath.Dir(path), stdout: &clitest.SyncBuffer{}, stderr: &clitest.SyncBuffer{}}
+	r := &pairRun{pairCase: c, name: name, dir: filepath.Dir(path)}
+	r.stdout, r.stderr = new(clitest.SyncBuffer), new(clitest.SyncBuffer)
 	gate, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
 		t.Fatal(err)

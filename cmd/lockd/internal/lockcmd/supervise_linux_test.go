@@ -27,27 +27,30 @@ const awaitListener = `until grep -qs "(lock-listener) . $PPID $$ " /proc/[0-9]*
 // its command are dead before the lock is granted again.
 func TestLockHolderKilledOrStopped(t *testing.T) {
 	t.Parallel()
-	endpoint := clitest.StartServer(t)
 	for _, sig := range []syscall.Signal{syscall.SIGKILL, syscall.SIGSTOP} {
-		p := clitest.NewProcess(t, endpoint, "lock", "a", "--ttl", "2s", "--", "sh", "-c",
-			clitest.OpenPipe+detachedWorker)
-		lines := p.WithPipe()
-		p.Start()
-		workerPID := pipetest.ReadLine(t, lines)
-		p.Signal(sig)
-		stdout, stderr, code := clitest.Run(t, endpoint, "lock", "a", "--", "sh", "-c",
-			"grep -qs '^State:.[^ZX]' /proc/"+workerPID+"/status && echo alive || echo dead")
-		if code != 0 || stdout != "dead\n" {
-			t.Errorf("%v: worker state seen by the next holder = %q (exit code %d, stderr: %s), want dead",
-				sig, stdout, code, stderr)
-		}
-		pipetest.WaitClosed(t, lines)
+		t.Run(sig.String(), func(t *testing.T) {
+			t.Parallel()
+			endpoint := clitest.StartServer(t)
+			p := clitest.NewProcess(t, endpoint, "lock", "a", "--ttl", clitest.ShortTTL, "--", "sh", "-c",
+				clitest.OpenPipe+detachedWorker)
+			lines := p.WithPipe()
+			p.Start()
+			workerPID := pipetest.ReadLine(t, lines)
+			p.Signal(sig)
+			stdout, stderr, code := clitest.Run(t, endpoint, "lock", "a", "--", "sh", "-c",
+				"grep -qs '^State:.[^ZX]' /proc/"+workerPID+"/status && echo alive || echo dead")
+			if code != 0 || stdout != "dead\n" {
+				t.Errorf("worker state seen by the next holder = %q (exit code %d, stderr: %s), want dead",
+					stdout, code, stderr)
+			}
+			pipetest.WaitClosed(t, lines)
+		})
 	}
 }
 
 // TestLockDeliversSignalOnce checks that the command receives a signal exactly once in each of
 // three cases: the signal is sent only to lockd, to lockd and its process group, or to every
-// clitest.Process.
+// process.
 func TestLockDeliversSignalOnce(t *testing.T) {
 	t.Parallel()
 	endpoint := clitest.StartServer(t)

@@ -55,7 +55,8 @@ func TestLockLostWhileSuspended(t *testing.T) {
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
 	_, master, screen := clitest.StartOnTerminal(t, endpoint, `set -m
-		"$0" lock a --ttl 1s -- sh -c 'echo running; read line; echo "code of a command that must not run"; exit 4'
+		"$0" lock a --ttl `+clitest.ShortTTL+` -- sh -c 'echo running; read line
+			echo "code of a command that must not run"; exit 4'
 		echo "suspended $?"; "$0" lock a -- echo next holder; fg >/dev/null; echo "code $?"`)
 	clitest.WaitForLine(t, screen, "running")
 	fmt.Fprint(master, "\x1a")

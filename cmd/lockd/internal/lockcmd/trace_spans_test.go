@@ -81,7 +81,8 @@ func TestTraceIsExportedOnEveryExit(t *testing.T) {
 			children: map[string]string{"lockd.lock.wait": unset, "lockd.lock.hold": failed, "lockd.command": failed},
 		},
 		{
-			name: "lost", args: "lock a --ttl 3s", script: clitest.LoopForever, code: exit.LockLost, message: `lost "a"`,
+			name: "lost", args: "lock a --ttl " + clitest.ShortTTL, script: clitest.LoopForever,
+			code: exit.LockLost, message: `lost "a"`,
 			act:      func(s scene) { s.proxy.Partition() },
 			children: map[string]string{"lockd.lock.wait": unset, "lockd.lock.hold": "", "lockd.command": failed},
 		},
@@ -93,7 +94,6 @@ func TestTraceIsExportedOnEveryExit(t *testing.T) {
 				func(_ int, c *lockd.Config) { c.AdvertiseClient = proxy.Addr().String() })
 			proxy.Start(t, endpoint)
 			c := clitest.NewClient(t, endpoint)
-			clitest.WaitForLatestVersion(t, c, endpoint)
 			if test.held {
 				clitest.MustLock(t, c, "a")
 			}

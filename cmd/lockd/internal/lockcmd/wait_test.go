@@ -78,8 +78,9 @@ func TestWaitStatusKeepsEstimateAt80Columns(t *testing.T) {
 		Since:  time.Minute, Liveness: client.Liveness{State: client.LivenessConnected},
 	}
 	e := client.Explanation{
-		Obstacle: client.ObstacleHeld, Lock: client.LockInfo{Name: "jobs/nightly", Held: 1, Holders: []client.Holder{h}},
-		Ahead: 2, Expected: 90 * time.Second, Holds: 7,
+		Obstacle: client.ObstacleHeld,
+		Lock:     client.LockInfo{Name: "jobs/nightly", Held: 1, Holders: []client.Holder{h}},
+		Ahead:    2, Expected: 90 * time.Second, Holds: 7,
 	}
 	check := func(want string) {
 		t.Helper()
