@@ -9,10 +9,10 @@ import (
 	"syscall"
 
 	"github.com/lockd/lockd/internal/cluster/bootstrap"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 	"github.com/lockd/lockd/internal/replication/budget"
 	"github.com/lockd/lockd/internal/storage/checkpoint"
 	"github.com/lockd/lockd/internal/storage/nodestore"
-	"github.com/lockd/lockd/internal/storage/recovery"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/raft/wal"
@@ -94,7 +94,7 @@ func lostLogAdvice(c *Config, hasPeers bool) string {
 	}
 	return fmt.Sprintf("restore its last checkpoint, which may lack the most recent changes: "+
 		`"lockd snapshot restore %s --replace --name %s --cluster-name %s --data-dir %[1]s", and start the node again.`,
-		recovery.ShellQuote(c.DataDir), recovery.ShellQuote(c.Name), recovery.ShellQuote(c.ClusterName))
+		textvalue.ShellQuote(c.DataDir), textvalue.ShellQuote(c.Name), textvalue.ShellQuote(c.ClusterName))
 }
 
 // replacementAdvice returns the instructions for replacing this node while the cluster is running.

@@ -18,7 +18,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
-	"github.com/lockd/lockd/internal/storage/recovery"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
@@ -189,7 +189,7 @@ func (c *cmdContext) holderToBreak(ctx context.Context, cl *client.Client, name 
 	}
 	return client.Holder{}, &exit.Error{
 		Code: exit.Failure, Err: fmt.Errorf("%q has %d holders; select one with --token", name, len(holders)),
-		Hint: "list the holders with: lockd show " + recovery.ShellQuote(name),
+		Hint: "list the holders with: lockd show " + textvalue.ShellQuote(name),
 	}
 }
 

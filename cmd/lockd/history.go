@@ -13,7 +13,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
-	"github.com/lockd/lockd/internal/storage/recovery"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 func (p *program) historyCommand() *cli.Command {
@@ -208,7 +208,7 @@ func suggestPrefix(q *client.HistoryQuery) string {
 	if !hasWildcard && !strings.HasSuffix(q.Name, "/") {
 		return ""
 	}
-	return "names match literally; for a group of locks, use --prefix " + recovery.ShellQuote(prefix)
+	return "names match literally; for a group of locks, use --prefix " + textvalue.ShellQuote(prefix)
 }
 
 func describeLocks(q *client.HistoryQuery) string {

@@ -31,7 +31,7 @@ lockd man ~/.local/share/man/man1    # then: man lockd-lock`,
 			date := cmp.Or(buildinfo.Read().CommitTime, time.Now()).Format(time.DateOnly)
 			// Build a new cli.App. In the running one, parsing has replaced the flag defaults with
 			// values from the environment, which must not appear in the pages.
-			return help.WriteManPages(args[0], p.App(), version(), date)
+			return help.WriteManPages(args[0], p.App(), p.Version, date)
 		}),
 	}
 }

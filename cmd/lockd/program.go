@@ -18,9 +18,7 @@ import (
 type program struct{ *command.Program }
 
 func newProgram(stdin *os.File, stdout, stderr io.Writer) *command.Program {
-	p := command.NewProgram(commands, stdin, stdout, stderr)
-	p.Version = version()
-	return p
+	return command.NewProgram(commands, stdin, stdout, stderr)
 }
 
 // Command categories in the help.
@@ -81,6 +79,3 @@ func (p *program) action(run func(context.Context, *cmdContext) error) cli.Actio
 		return run(ctx, &cmdContext{Context: c, admin: c.NewAdminClient()})
 	})
 }
-
-// args is short for [command.Context.Args].
-func (c *cmdContext) args(names ...string) ([]string, error) { return c.Args(names...) }

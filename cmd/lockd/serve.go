@@ -143,7 +143,7 @@ func (d *daemon) run(ctx context.Context, cfg lockd.Config) error {
 	serving := make(chan struct{})
 	cfg.Ready = func(a lockd.Addresses) {
 		d.Log.Info("serving", "name", d.settings.Name, "client", a.Client, "raft", a.Raft,
-			"http", a.HTTP, "version", version())
+			"http", a.HTTP, "version", d.Version)
 		close(serving)
 	}
 	d.LogWarnings(*d.DeferredWarnings)

@@ -53,7 +53,7 @@ func (r versionRange) String() string {
 }
 
 func runVersion(_ context.Context, c *cmdContext) error {
-	if _, err := c.args(); err != nil {
+	if _, err := c.Args(); err != nil {
 		return err
 	}
 	b := describeBuild()
@@ -78,5 +78,3 @@ func describeBuild() buildView {
 	b.Formats.DataDir = versionRange{1, nodestore.IdentityFormat}
 	return b
 }
-
-func version() string { return buildinfo.Read().Version }

@@ -17,7 +17,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
-	"github.com/lockd/lockd/internal/storage/recovery"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 const (
@@ -153,7 +153,7 @@ func (c *cmdContext) printExplanation(e client.Explanation) error {
 		return err
 	}
 	if e.Lock.Held+e.Lock.Waiting > 1 && terminal.IsTerminal(c.Stdout) {
-		c.Infof("list all holders and waiters with: lockd show %s", recovery.ShellQuote(e.Lock.Name))
+		c.Infof("list all holders and waiters with: lockd show %s", textvalue.ShellQuote(e.Lock.Name))
 	}
 	return nil
 }

@@ -8,7 +8,7 @@ import (
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
-	"github.com/lockd/lockd/internal/storage/recovery"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 // maxRecentKeepAlive is the age up to which a keepalive shows that a holder is alive now.
@@ -149,9 +149,9 @@ func formatTypicalHold(e client.Explanation, h client.Holder) string {
 
 // formatCommand returns the command line that runs a lockd command on the named lock.
 func formatCommand(command, name string, flags ...string) string {
-	args := slices.Concat([]string{recovery.ShellQuote(name)}, flags)
+	args := slices.Concat([]string{textvalue.ShellQuote(name)}, flags)
 	if strings.HasPrefix(name, "-") {
-		args = slices.Concat(flags, []string{"--", recovery.ShellQuote(name)})
+		args = slices.Concat(flags, []string{"--", textvalue.ShellQuote(name)})
 	}
 	return "lockd " + command + " " + strings.Join(args, " ")
 }

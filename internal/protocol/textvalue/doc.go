@@ -1,3 +1,3 @@
 // Package textvalue parses the durations, sizes, counts and booleans that users write in flags,
-// settings, access rules and HTTP parameters.
+// settings, access rules and HTTP parameters. It also quotes values for suggested commands.
 package textvalue

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"github.com/lockd/lockd/internal/storage/nodestore"
 )
@@ -70,13 +69,4 @@ func resolveLinks(path string) string {
 		path = cleanDirPath(target)
 	}
 	return path
-}
-
-// ShellQuote quotes s as a single shell word, for use in messages that suggest a command.
-func ShellQuote(s string) string {
-	const safe = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-+=:,./@%"
-	if s != "" && strings.Trim(s, safe) == "" {
-		return s
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }

@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 	"github.com/lockd/lockd/internal/storage/checkpoint"
 	"github.com/lockd/lockd/internal/storage/nodestore"
 	"github.com/lockd/lockd/lockd/locktable"
@@ -289,7 +290,7 @@ func (s *snapshot) explain(err error) error {
 	for magic, command := range decompressors {
 		if bytes.HasPrefix(s.prefix, []byte(magic)) {
 			return fmt.Errorf("read %s: %w\nThe file is compressed. Decompress it: %s %s >unpacked.snap",
-				s.name, err, command, ShellQuote(s.name))
+				s.name, err, command, textvalue.ShellQuote(s.name))
 		}
 	}
 	help := "The file is corrupt or is not a lockd snapshot. Copy it again from its source, or use another snapshot."
@@ -301,7 +302,7 @@ func (s *snapshot) explain(err error) error {
 	case s.input.bytesRead == 0:
 		help = "The file is empty. Use another snapshot."
 	case len(s.prefix) == tarMagicOffset+len(tarMagic) && string(s.prefix[tarMagicOffset:]) == tarMagic:
-		help = fmt.Sprintf("The file is a tar archive. Extract it: tar -xOf %s >unpacked.snap", ShellQuote(s.name))
+		help = fmt.Sprintf("The file is a tar archive. Extract it: tar -xOf %s >unpacked.snap", textvalue.ShellQuote(s.name))
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		help = fmt.Sprintf("The file is truncated after %d bytes. "+
 			"Copy it again from its source, or use another snapshot.", s.input.bytesRead)

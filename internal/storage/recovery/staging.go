@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 	"github.com/lockd/lockd/internal/storage/nodestore"
 )
 
@@ -61,7 +62,7 @@ func CheckInterrupted(dir string) error {
 		return nil
 	case hasIdentity(staged) || hasIdentity(path+legacySuffix):
 		return fmt.Errorf("%w; to complete it, run: lockd cluster recover --data-dir %s",
-			ErrInterrupted, ShellQuote(dir))
+			ErrInterrupted, textvalue.ShellQuote(dir))
 	case exists(staged):
 		return fmt.Errorf("%w: restore the snapshot into %s again", ErrInterrupted, dir)
 	}

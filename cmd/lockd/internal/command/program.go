@@ -18,6 +18,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
 	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
+	"github.com/lockd/lockd/internal/buildinfo"
 )
 
 // A Program is one run of lockd, with its standard streams.
@@ -35,7 +36,10 @@ type Commands func(p *Program) []*cli.Command
 
 // NewProgram returns a program that consists of the given commands.
 func NewProgram(commands Commands, stdin *os.File, stdout, stderr io.Writer) *Program {
-	return &Program{Printer: output.Printer{Stdout: stdout, Stderr: stderr}, Stdin: stdin, commands: commands}
+	return &Program{
+		Printer: output.Printer{Stdout: stdout, Stderr: stderr}, Stdin: stdin,
+		Version: buildinfo.Read().Version, commands: commands,
+	}
 }
 
 // Help categories that contain the commands of several packages.

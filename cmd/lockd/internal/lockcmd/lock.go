@@ -16,7 +16,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
-	"github.com/lockd/lockd/internal/storage/recovery"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 const lockHelp = `Acquires the lock, runs the command, and releases the lock when the command
@@ -340,7 +340,7 @@ func (c *runner) notAcquired(req *lockRequest) error {
 	}
 	return &exit.Error{
 		Code: req.conflictExitCode, Err: heldError(apitypes.QuoteList(req.names) + " not acquired: " + reason),
-		Hint: "list the holders with: lockd show " + recovery.ShellQuote(req.names[0]),
+		Hint: "list the holders with: lockd show " + textvalue.ShellQuote(req.names[0]),
 	}
 }
 

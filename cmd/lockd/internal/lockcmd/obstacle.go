@@ -10,7 +10,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
-	"github.com/lockd/lockd/internal/storage/recovery"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 // heldError reports that a lock was not acquired because it is held.
@@ -56,7 +56,7 @@ func findObstacle(ctx context.Context, cl *client.Client, req *lockRequest) erro
 			obstacle = &exit.Error{
 				Code: req.conflictExitCode,
 				Err:  fmt.Errorf("%s not acquired: %s", apitypes.QuoteList(req.names), apitypes.ExplainObstacle(e, "")),
-				Hint: "for details, run: lockd why " + recovery.ShellQuote(name),
+				Hint: "for details, run: lockd why " + textvalue.ShellQuote(name),
 			}
 		}
 	}
