@@ -13,6 +13,7 @@ import (
 
 	"github.com/lockd/lockd/integrations/internal/check"
 	"github.com/lockd/lockd/internal/test/docgen"
+	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
 // A recipe is a shell example from docs/cron.md, with a node and a working directory.
@@ -31,7 +32,7 @@ func newRecipe(t *testing.T, lock string, files map[string]string) *recipe {
 		t.Fatalf("no example uses the lock %s", lock)
 	}
 	r := &recipe{environment: newEnvironment(t), script: blocks[i], lock: lock, binDir: t.TempDir()}
-	check.Run(t, "go", "build", "-C", "../..", "-buildvcs=false", "-o", r.binDir, "./cmd/lockd")
+	check.OK(t, os.Symlink(testcluster.Binary(t), filepath.Join(r.binDir, "lockd")))
 	for name, text := range files {
 		check.OK(t, os.WriteFile(filepath.Join(r.dir, name), []byte(text), 0o600))
 	}

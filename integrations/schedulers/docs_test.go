@@ -67,6 +67,6 @@ func runTypeScript(flags ...string) func(*testing.T, string) []string {
 func runGo(t *testing.T, source string) []string {
 	program := filepath.Join(t.TempDir(), "example")
 	check.OK(t, os.WriteFile(program+".go", []byte(source), 0o600))
-	check.Run(t, "go", "build", "-o", program, program+".go")
+	check.Run(t, "go", "run", "-exec=cp", program+".go", program) // unlike go build, go run caches the link
 	return []string{program}
 }

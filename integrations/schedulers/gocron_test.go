@@ -15,6 +15,7 @@ import (
 
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/client/go/cron"
+	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
 // gocronVariable makes the test binary run as a replica. Its value is "locker" or "elector".
@@ -25,7 +26,7 @@ func TestMain(m *testing.M) {
 		runGocron(mode)
 	}
 	packageDir = must(os.MkdirTemp("", "lockd-package-"))
-	m.Run()
+	testcluster.Main(m)
 	must(0, os.RemoveAll(packageDir))
 }
 

@@ -40,19 +40,17 @@ type Cluster struct {
 	CAFile string
 
 	t         testing.TB
-	dir       string // contains the lockd binary, certificates and access rules
+	binary    string
+	dir       string // contains the certificates and access rules
 	endpoints []string
 	security  *security // nil without access rules
 	admin     *client.Client
 }
 
-// Start starts a cluster and waits until it has the newest cluster version. The working directory
-// must be a subdirectory of integrations.
+// Start starts a cluster and waits until it has the newest cluster version.
 func Start(t testing.TB, options Options) *Cluster {
 	t.Helper()
-	c := &Cluster{t: t, dir: t.TempDir()}
-	// Unlike go build, go run caches the linked binary, which saves seconds for each cluster.
-	check.Run(t, "go", "run", "-C", "../..", "-buildvcs=false", "-exec=cp", "./cmd/lockd", c.Binary())
+	c := &Cluster{t: t, dir: t.TempDir(), binary: testcluster.Binary(t)}
 	placements := make([]testcluster.Placement, nodeCount)
 	var hosts []string
 	for i := range placements {
@@ -82,7 +80,7 @@ func (c *Cluster) nodeCommand(ctx context.Context, name string, args ...string) 
 }
 
 // Binary returns the path of the lockd binary.
-func (c *Cluster) Binary() string { return c.dir + "/lockd" }
+func (c *Cluster) Binary() string { return c.binary }
 
 // Client returns a native client that is closed when t ends. With access rules, the client
 // authenticates as identity.

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/internal/test/releases"
+	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
@@ -19,6 +20,11 @@ import (
 type binary struct {
 	releases.Release
 	path string
+}
+
+func currentBuild(t *testing.T) binary {
+	t.Helper()
+	return binary{releases.Release{Version: "current", ClusterVersion: locktable.MaxVersion}, testcluster.Binary(t)}
 }
 
 // A pairing is the CLI binary and the server binary that one run of a scenario uses.
@@ -128,7 +134,7 @@ func TestReleasedCLI(t *testing.T) {
 	var releasedBinaries []binary
 	for _, r := range releases.All(t) {
 		requireCommit(t, r.Commit)
-		releasedBinaries = append(releasedBinaries, binary{r, binaryAt(t, r.Commit)})
+		releasedBinaries = append(releasedBinaries, binary{r, testcluster.BinaryAt(t, r.Commit)})
 	}
 	// One scenario runs all its pairings at the same time, which uses all CPUs. Scenarios therefore
 	// run one at a time, except for those that are mostly idle.
@@ -164,7 +170,7 @@ func TestReleasedCLI(t *testing.T) {
 // compare runs the scenario with every pairing, and fails the test if the results differ from those
 // of a released version. It returns the transcript of each released version.
 func (sc scenario) compare(t *testing.T, releasedBinaries []binary) map[string]transcript {
-	current := binary{releases.Release{Version: "current", ClusterVersion: locktable.MaxVersion}, currentBinary}
+	current := currentBuild(t)
 	if sc.minVersion != "" {
 		first := slices.IndexFunc(releasedBinaries, func(b binary) bool { return b.Version == sc.minVersion })
 		releasedBinaries = releasedBinaries[first:]

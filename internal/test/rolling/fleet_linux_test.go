@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -26,56 +25,25 @@ import (
 // stepTimeout is the maximum duration of one operator step.
 const stepTimeout = time.Minute
 
-// currentBinary is the path of the lockd binary that TestMain builds from the working tree.
-var currentBinary string
-
-func TestMain(m *testing.M) { os.Exit(buildAndRun(m)) }
-
-func buildAndRun(m *testing.M) int {
-	dir, err := os.MkdirTemp("", "lockd-rolling-")
-	if err == nil {
-		defer func() { _ = os.RemoveAll(dir) }()
-		currentBinary = filepath.Join(dir, "lockd")
-		err = build(context.Background(), ".", currentBinary)
-	}
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
-	return m.Run()
-}
-
-// build builds the lockd binary of the module that contains dir and writes it to path.
-func build(ctx context.Context, dir, path string) error {
-	// Omit version control information, so that this binary reports the same build name as the
-	// binaries of released versions.
-	cmd := exec.CommandContext(ctx, "go", "build", "-buildvcs=false", fastLink, "-o", path,
-		"github.com/lockd/lockd/cmd/lockd")
-	cmd.Dir = dir
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("build lockd in %s: %w\n%s", dir, err, out)
-	}
-	return nil
-}
+func TestMain(m *testing.M) { testcluster.Main(m) }
 
 // A fleet is the set of machines of one cluster, including those that were removed from it. Its
 // methods must be called from the test's goroutine.
 type fleet struct {
-	t        testing.TB
-	dir      string
-	keyFile  string // path of the gossip key; empty if gossip is disabled
-	machines []*machine
+	t             testing.TB
+	dir           string
+	currentBinary string // path of the executable of the working tree
+	keyFile       string // path of the gossip key; empty if gossip is disabled
+	machines      []*machine
 }
 
 // A machine is the address, data directory and process of one node.
 type machine struct {
+	*testcluster.Process // current or most recent process; nil before the first start
+
 	name, host, dir, logFile string
 	binaryPath               string
 	flags                    []string
-
-	cmd     *exec.Cmd // nil while the node is stopped
-	exited  chan struct{}
-	exitErr error // set before exited is closed
 }
 
 func (m *machine) address(port string) string { return net.JoinHostPort(m.host, port) }
@@ -87,14 +55,14 @@ func (m *machine) httpAddr() string           { return m.address("7403") }
 func newFleet(t testing.TB, n int, gossip bool) *fleet {
 	t.Helper()
 	runtime.LockOSThread() // Pdeathsig kills a child when its parent thread exits
-	f := &fleet{t: t, dir: t.TempDir()}
+	f := &fleet{t: t, dir: t.TempDir(), currentBinary: testcluster.Binary(t)}
 	t.Cleanup(func() {
 		for _, m := range f.machines {
-			if m.cmd != nil {
-				f.kill(m)
+			if m.Process != nil {
+				m.Kill()
 			}
 			if t.Failed() {
-				t.Logf("end of the log of %s at %s:\n%s", m.name, m.host, logTail(m.logFile))
+				t.Logf("end of the log of %s at %s:\n%s", m.name, m.host, testcluster.LogTail(m.logFile))
 			}
 		}
 		runtime.UnlockOSThread()
@@ -145,7 +113,7 @@ func (f *fleet) add(name string, flags ...string) *machine {
 		host:       testcluster.ReserveLoopback(f.t),
 		dir:        filepath.Join(f.dir, name),
 		logFile:    filepath.Join(f.dir, name+".log"),
-		binaryPath: currentBinary,
+		binaryPath: f.currentBinary,
 	}
 	m.flags = []string{
 		"--name", m.name,
@@ -166,68 +134,28 @@ func (f *fleet) add(name string, flags ...string) *machine {
 // start starts the node of a machine.
 func (f *fleet) start(m *machine) {
 	f.t.Helper()
-	log, err := os.OpenFile(m.logFile, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	if err != nil {
-		f.t.Fatal(err)
-	}
-	m.cmd = exec.CommandContext(context.WithoutCancel(f.t.Context()), m.binaryPath,
-		append([]string{"serve"}, m.flags...)...)
-	m.cmd.Stdout, m.cmd.Stderr = log, log
-	m.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := errors.Join(m.cmd.Start(), log.Close()); err != nil {
-		f.t.Fatal(err)
-	}
-	exited := make(chan struct{})
-	m.exited = exited
-	go func(cmd *exec.Cmd) {
-		m.exitErr = cmd.Wait()
-		close(exited)
-	}(m.cmd)
+	cmd := exec.Command(m.binaryPath, append([]string{"serve"}, m.flags...)...)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	m.Process = testcluster.StartProcess(f.t, cmd, m.logFile)
 }
 
 // terminate stops a node with SIGTERM and checks that it exits with status 0.
 func (f *fleet) terminate(m *machine) {
 	f.t.Helper()
-	f.signal(m, syscall.SIGTERM)
-	if err := f.awaitExit(m); err != nil {
+	if err := m.Stop(); err != nil {
 		f.t.Errorf("%s exited with %v after SIGTERM, want status 0", m.name, err)
 	}
 }
 
-func (f *fleet) kill(m *machine) {
-	f.t.Helper()
-	f.signal(m, syscall.SIGKILL)
-	_ = f.awaitExit(m)
-}
-
-func (f *fleet) signal(m *machine, s syscall.Signal) {
-	f.t.Helper()
-	if err := m.cmd.Process.Signal(s); err != nil && !errors.Is(err, os.ErrProcessDone) {
-		f.t.Fatal(err)
-	}
-}
-
-func (f *fleet) awaitExit(m *machine) error {
-	f.t.Helper()
-	timer := time.NewTimer(stepTimeout)
-	defer timer.Stop()
-	select {
-	case <-m.exited:
-		m.cmd = nil
-		return m.exitErr
-	case <-timer.C:
-		f.t.Fatalf("timed out waiting for %s to exit", m.name)
-		return nil
-	}
-}
-
 // run runs the current lockd CLI and returns its standard output.
-func (f *fleet) run(args ...string) (string, error) {
+func (f *fleet) run(args ...string) (string, error) { return f.runWithInput("", args...) }
+
+func (f *fleet) runWithInput(stdin string, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(f.t.Context(), stepTimeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, currentBinary, args...)
+	cmd := exec.CommandContext(ctx, f.currentBinary, args...)
 	var stdout, stderr bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &stdout, &stderr
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(stdin), &stdout, &stderr
 	if err := cmd.Run(); err != nil {
 		return stdout.String(), fmt.Errorf("lockd %s: %w: %s",
 			strings.Join(args, " "), err, strings.TrimSpace(stderr.String()))
@@ -277,10 +205,8 @@ func (f *fleet) awaitHealthy(m *machine) {
 func (f *fleet) awaitReady(m *machine) {
 	f.t.Helper()
 	f.await(m.name+" is ready", func() error {
-		select {
-		case <-m.exited:
-			f.t.Fatalf("%s exited: %v\n%s", m.name, m.exitErr, logTail(m.logFile))
-		default:
+		if !m.Running() {
+			f.t.Fatalf("%s exited: %v", m.name, m.Wait())
 		}
 		return f.get(m, "/ready", nil)
 	})
@@ -289,25 +215,30 @@ func (f *fleet) awaitReady(m *machine) {
 // get sends a GET request to a node's HTTP port and decodes the response into result, unless result
 // is nil.
 func (f *fleet) get(m *machine, path string, result any) error {
+	body, err := f.getBody(m, path)
+	if err != nil || result == nil {
+		return err
+	}
+	return json.Unmarshal(body, result)
+}
+
+func (f *fleet) getBody(m *machine, path string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(f.t.Context(), 5*time.Second)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+m.httpAddr()+path, http.NoBody)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer func() { _ = resp.Body.Close() }()
 	b, err := io.ReadAll(resp.Body)
 	if err == nil && resp.StatusCode != http.StatusOK {
 		err = fmt.Errorf("%s: %s", resp.Status, bytes.TrimSpace(b))
 	}
-	if err != nil || result == nil {
-		return err
-	}
-	return json.Unmarshal(b, result)
+	return b, err
 }
 
 // awaitVoters waits until each of the given machines reports that the cluster consists of exactly
@@ -367,13 +298,4 @@ func clientAddrs(machines []*machine) (list []string) {
 		list = append(list, m.clientAddr())
 	}
 	return list
-}
-
-func logTail(path string) string {
-	b, err := os.ReadFile(path)
-	if err != nil {
-		return err.Error()
-	}
-	const maxBytes = 4000
-	return string(b[max(0, len(b)-maxBytes):])
 }

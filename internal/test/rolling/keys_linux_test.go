@@ -2,13 +2,10 @@ package rolling
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -100,10 +97,10 @@ func TestKeysInterruptedRotation(t *testing.T) {
 		f.awaitMembers(f.machines, f.machines...)
 
 		if soak || step.args[0] == "use" {
-			f.signal(suspendedNode, syscall.SIGSTOP)
+			suspendedNode.Signal(syscall.SIGSTOP)
 			// The command cannot hang, because it fails once the node is declared dead.
 			f.checkKeyringFails(step.stdin, step.args, suspendedNode.name)
-			f.signal(suspendedNode, syscall.SIGCONT)
+			suspendedNode.Signal(syscall.SIGCONT)
 			f.awaitHealthy(suspendedNode)
 			f.awaitMembers(f.machines, f.machines...)
 		}
@@ -137,15 +134,8 @@ func (f *fleet) checkKeyringFails(stdin string, args []string, name string) {
 }
 
 func (f *fleet) runKeyring(m *machine, stdin string, args ...string) error {
-	ctx, cancel := context.WithTimeout(f.t.Context(), stepTimeout)
-	defer cancel()
-	args = slices.Concat([]string{"keyring"}, args, []string{"--http", m.httpAddr()})
-	cmd := exec.CommandContext(ctx, currentBinary, args...)
-	cmd.Stdin = strings.NewReader(stdin)
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("lockd %s: %w: %s", strings.Join(args, " "), err, out)
-	}
-	return nil
+	_, err := f.runWithInput(stdin, slices.Concat([]string{"keyring"}, args, []string{"--http", m.httpAddr()})...)
+	return err
 }
 
 func (f *fleet) newKey() membership.Key {
@@ -322,7 +312,11 @@ func (f *fleet) failureCounters() map[string]float64 {
 	}
 	samples := map[string]int{}
 	for _, m := range f.machines {
-		for line := range strings.Lines(f.getText(m, "/metrics")) {
+		metrics, err := f.getBody(m, "/metrics")
+		if err != nil {
+			f.t.Fatal(err)
+		}
+		for line := range strings.Lines(string(metrics)) {
 			name, _, _ := strings.Cut(strings.Fields(line)[0], "{")
 			if _, ok := totals[name]; !ok {
 				continue
@@ -341,26 +335,6 @@ func (f *fleet) failureCounters() map[string]float64 {
 		}
 	}
 	return totals
-}
-
-func (f *fleet) getText(m *machine, path string) string {
-	f.t.Helper()
-	ctx, cancel := context.WithTimeout(f.t.Context(), stepTimeout)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+m.httpAddr()+path, http.NoBody)
-	if err != nil {
-		f.t.Fatal(err)
-	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		f.t.Fatal(err)
-	}
-	defer func() { _ = resp.Body.Close() }()
-	var body bytes.Buffer
-	if _, err := body.ReadFrom(resp.Body); err != nil {
-		f.t.Fatal(err)
-	}
-	return body.String()
 }
 
 // awaitLog waits until a node's log contains, after the given offset, a line with all of the
@@ -414,7 +388,7 @@ func (f *fleet) checkOldKeyCannotJoin(oldKey membership.Key) {
 				observer.name, statuses[m.name], err)
 		}
 	}
-	f.kill(m)
+	m.Kill()
 	f.machines = members
 }
 
@@ -467,7 +441,7 @@ func (f *fleet) checkOldKeyFileIsRejected(m *machine, oldKey membership.Key) {
 	f.writeKey(oldKey)
 	offset := f.logSize(m)
 	f.start(m)
-	if err := f.awaitExit(m); err == nil {
+	if err := m.Wait(); err == nil {
 		f.t.Error("a node whose key file is not in its keyring exited with status 0, want an error")
 	}
 	f.awaitLog(m, offset, oldKey.ID().String(), "lockd keyring")

@@ -25,7 +25,7 @@ func TestLoadDetectsFailures(t *testing.T) {
 	}
 	exit := l.enter(lock, "planted")
 	l.enter(lock, "planted") // a second holder
-	f.kill(f.machines[0])
+	f.machines[0].Kill()
 	for _, h := range l.longHolds {
 		<-h.lost // detected by the client's own clock
 	}

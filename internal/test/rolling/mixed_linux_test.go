@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/internal/test/releases"
+	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/lockd/locktable"
 )
@@ -46,7 +47,7 @@ func TestMixedVersionUpgrade(t *testing.T) {
 }
 
 func testUpgradeFrom(t *testing.T, release releases.Release) {
-	oldBinary := binaryAt(t, release.Commit)
+	oldBinary := testcluster.BinaryAt(t, release.Commit)
 	size := 5
 	if testing.Short() {
 		size = 3
@@ -68,12 +69,12 @@ func testUpgradeFrom(t *testing.T, release releases.Release) {
 	g := startGateway(t, clientAddrs(mf.machines))
 	checkKeysUnsupported(t, g)
 
-	mf.restartFollowerWith(currentBinary)
+	mf.restartFollowerWith(mf.currentBinary)
 	mf.transferLeadership(mf.machinesRunning(oldBinary)[0])
 	for len(mf.machinesRunning(oldBinary)) > 1 {
-		mf.restartWith(mf.machinesRunning(oldBinary)[0], currentBinary)
+		mf.restartWith(mf.machinesRunning(oldBinary)[0], mf.currentBinary)
 	}
-	mf.transferLeadership(mf.machinesRunning(currentBinary)[0])
+	mf.transferLeadership(mf.machinesRunning(mf.currentBinary)[0])
 	lastOldNode := mf.machinesRunning(oldBinary)[0]
 	version := mf.awaitUpgradeBlockedBy(lastOldNode)
 	if release.ClusterVersion != 0 && version != release.ClusterVersion {
@@ -86,17 +87,17 @@ func testUpgradeFrom(t *testing.T, release releases.Release) {
 	// docs/upgrade.md.
 	flags := lastOldNode.flags
 	lastOldNode.flags = append(slices.Clone(flags), "--max-cluster-version", fmt.Sprint(version))
-	mf.restartWith(lastOldNode, currentBinary)
+	mf.restartWith(lastOldNode, mf.currentBinary)
 	lastOldNode.flags = flags
 	if got := mf.awaitUpgradeBlockedBy(lastOldNode); got != version {
 		t.Fatalf("cluster version = %d despite --max-cluster-version %d", got, version)
 	}
 	mf.restartFollowerWith(oldBinary)
-	for len(mf.machinesRunning(currentBinary)) > 0 {
-		mf.restartWith(mf.machinesRunning(currentBinary)[0], oldBinary)
+	for len(mf.machinesRunning(mf.currentBinary)) > 0 {
+		mf.restartWith(mf.machinesRunning(mf.currentBinary)[0], oldBinary)
 	}
 	for len(mf.machinesRunning(oldBinary)) > 0 {
-		mf.restartWith(mf.machinesRunning(oldBinary)[0], currentBinary)
+		mf.restartWith(mf.machinesRunning(oldBinary)[0], mf.currentBinary)
 	}
 	for _, m := range mf.machines {
 		mf.awaitVersion(m, locktable.MaxVersion)
@@ -204,17 +205,13 @@ func (mf *mixedFleet) checkLateRollbackFails() {
 	m.binaryPath = mf.oldBinary
 	mf.start(m)
 	mf.load.awaitProgress()
-	select {
-	case <-m.exited:
-		mf.t.Logf("the old binary exited: %v\n%s", m.exitErr, logTail(m.logFile))
-		m.cmd = nil
-	default:
-		if err := mf.get(m, "/ready", nil); err == nil {
-			mf.t.Errorf("%s became ready, want it to exit or stay unready because its binary is too old", m.name)
-		}
-		mf.kill(m)
+	if !m.Running() {
+		mf.t.Logf("the old binary exited: %v\n%s", m.Wait(), testcluster.LogTail(m.logFile))
+	} else if err := mf.get(m, "/ready", nil); err == nil {
+		mf.t.Errorf("%s became ready, want it to exit or stay unready because its binary is too old", m.name)
 	}
-	m.binaryPath = currentBinary
+	m.Kill()
+	m.binaryPath = mf.currentBinary
 	mf.start(m)
 	mf.awaitReady(m)
 }

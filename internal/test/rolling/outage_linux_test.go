@@ -72,10 +72,10 @@ func TestOutage(t *testing.T) {
 func (f *fleet) stopAll(signal syscall.Signal) {
 	f.t.Helper()
 	for _, m := range f.machines {
-		f.signal(m, signal)
+		m.Signal(signal)
 	}
 	for _, m := range f.machines {
-		if err := f.awaitExit(m); err != nil && signal == syscall.SIGTERM {
+		if err := m.Wait(); err != nil && signal == syscall.SIGTERM {
 			f.t.Errorf("%s exited with %v after SIGTERM, want status 0", m.name, err)
 		}
 	}

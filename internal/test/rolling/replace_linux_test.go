@@ -91,7 +91,7 @@ func (r replacement) run(mf *mixedFleet) *machine {
 	deadNode := r.victim(mf.fleet, mf.machines)
 	survivors := slices.DeleteFunc(slices.Clone(mf.machines), func(m *machine) bool { return m == deadNode })
 	before := mf.processes(survivors)
-	mf.kill(deadNode)
+	deadNode.Kill()
 	mf.load.awaitProgress()
 
 	newNode := r.successor(mf.fleet, deadNode, survivors)
@@ -131,7 +131,7 @@ func (f *fleet) processes(machines []*machine) (list []string) {
 		if err := f.get(m, "/status", &s); err != nil {
 			f.t.Fatalf("get the status of %s: %v", m.name, err)
 		}
-		list = append(list, fmt.Sprintf("%s: process %d, started %v", m.name, m.cmd.Process.Pid, s.Started))
+		list = append(list, fmt.Sprintf("%s: process %d, started %v", m.name, m.PID(), s.Started))
 	}
 	return list
 }

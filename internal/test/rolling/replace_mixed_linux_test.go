@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/internal/test/releases"
+	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
@@ -31,7 +32,7 @@ func TestReplaceDeadNodeAfterUpgrade(t *testing.T) {
 	forEachReplacement(t, func(t *testing.T, r replacement) {
 		t.Helper()
 		release := version020(t)
-		mf := &mixedFleet{fleet: newFleet(t, 3, false), oldBinary: binaryAt(t, release.Commit)}
+		mf := &mixedFleet{fleet: newFleet(t, 3, false), oldBinary: testcluster.BinaryAt(t, release.Commit)}
 		for _, m := range mf.machines {
 			m.binaryPath = mf.oldBinary
 		}
@@ -40,7 +41,7 @@ func TestReplaceDeadNodeAfterUpgrade(t *testing.T) {
 		mf.load = startLoad(t, clientAddrs(mf.machines))
 		for _, m := range mf.machines {
 			m.flags = append(m.flags, "--max-cluster-version", fmt.Sprint(release.ClusterVersion))
-			mf.restartWith(m, currentBinary)
+			mf.restartWith(m, mf.currentBinary)
 		}
 		mf.awaitHealthyVoters()
 
@@ -51,7 +52,7 @@ func TestReplaceDeadNodeAfterUpgrade(t *testing.T) {
 		next.flags = originalFlags
 		for _, m := range mf.machines {
 			m.flags = withoutFlag(m.flags, "--max-cluster-version")
-			mf.restartWith(m, currentBinary)
+			mf.restartWith(m, mf.currentBinary)
 		}
 		for _, m := range mf.machines {
 			mf.awaitVersion(m, locktable.MaxVersion)
@@ -70,16 +71,16 @@ func (mf *mixedFleet) rollBack(newNode *machine) {
 		mf.terminate(newNode)
 		newNode.binaryPath = mf.oldBinary
 		mf.start(newNode)
-		if err := mf.awaitExit(newNode); err == nil ||
-			!strings.Contains(logTail(newNode.logFile), "belongs to another node") {
+		if err := newNode.Wait(); err == nil ||
+			!strings.Contains(testcluster.LogTail(newNode.logFile), "belongs to another node") {
 			mf.t.Fatalf("0.2.0 with --initial-cluster exited with %v, want a rejected data directory", err)
 		}
 		newNode.flags = append(withoutFlag(newNode.flags, "--initial-cluster"), joinFlags(newNode, mf.machines[0])...)
 		mf.start(newNode)
 		mf.awaitHealthy(newNode)
 	}
-	for len(mf.machinesRunning(currentBinary)) > 0 {
-		mf.restartWith(mf.machinesRunning(currentBinary)[0], mf.oldBinary)
+	for len(mf.machinesRunning(mf.currentBinary)) > 0 {
+		mf.restartWith(mf.machinesRunning(mf.currentBinary)[0], mf.oldBinary)
 	}
 	for _, m := range mf.machines {
 		mf.awaitHealthyVoters()
@@ -104,10 +105,10 @@ func TestMixedBootstrap(t *testing.T) {
 		t.Skip("builds release 0.2.0; run make soak SUITE=upgrade")
 	}
 	release := version020(t)
-	old := binaryAt(t, release.Commit)
+	old, current := testcluster.BinaryAt(t, release.Commit), testcluster.Binary(t)
 	for name, binaries := range map[string][]string{
-		"old-first": {old, currentBinary, currentBinary},
-		"new-first": {currentBinary, old, old},
+		"old-first": {old, current, current},
+		"new-first": {current, old, old},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

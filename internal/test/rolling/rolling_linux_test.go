@@ -42,7 +42,7 @@ func TestRestartUnderLoad(t *testing.T) {
 	l := startLoad(t, clientAddrs(f.machines))
 	l.awaitProgress()
 	for range n {
-		for _, stop := range []func(*machine){f.terminate, f.kill} {
+		for _, stop := range []func(*machine){f.terminate, (*machine).Kill} {
 			for _, m := range f.machines {
 				stop(m)
 				l.awaitProgress() // served by the remaining nodes

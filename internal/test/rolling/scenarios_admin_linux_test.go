@@ -84,7 +84,7 @@ func membershipScenario(s *shell) {
 	// "lockd cluster recover" reports the voters that it finds in the log on disk.
 	s.awaitStored(first, second)
 	s.run("lockd cluster members -o json", "gossip")
-	s.kill(second)
+	second.Kill()
 	s.run("lockd cluster remove n2 -o json")
 	s.recordExitCodes("lockd cluster recover --data-dir n2")
 	s.run("lockd cluster recover --data-dir n2 --yes -o json", "term", "bytes")

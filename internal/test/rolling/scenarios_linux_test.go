@@ -162,7 +162,7 @@ func lossScenario(s *shell) {
 
 	holders := []*process{s.hold("lockd lock job"), s.hold("lockd elect leader --once"), s.start("lockd lock plain")}
 	holders[2].readLine()
-	s.kill(s.machines[0])
+	s.machines[0].Kill()
 	s.serveInMemory()
 	for _, p := range holders {
 		p.wait()

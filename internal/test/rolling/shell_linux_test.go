@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -168,7 +169,7 @@ func (s *shell) start(line string) *process {
 		if p.cmd.ProcessState == nil {
 			_ = p.cmd.Wait() // killed when the test's context is canceled
 		}
-		if text := logTail(stderr.Name()); s.t.Failed() && text != "" {
+		if text := testcluster.LogTail(stderr.Name()); s.t.Failed() && text != "" {
 			s.t.Logf("%s: %s", p.step, text)
 		}
 	})

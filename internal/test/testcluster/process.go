@@ -17,7 +17,6 @@ import (
 	"os/signal"
 	"path/filepath"
 	"runtime"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -38,12 +37,15 @@ type processConfig struct {
 	Members                       []lockd.Member
 }
 
-// Main runs the tests or, in a child process, a node. A package that starts node processes must
-// call it from TestMain. The options modify the node's configuration in the child process.
+// Main runs the tests or, in a child process, a node. A package that starts node processes or calls
+// Binary must call Main from TestMain. The options modify the node's configuration in the child
+// process.
 func Main(m *testing.M, options ...func(*lockd.Config) error) {
 	text, ok := os.LookupEnv(nodeEnv)
 	if !ok {
-		os.Exit(m.Run())
+		defer removeBinaries()
+		m.Run()
+		return
 	}
 	if err := runNode(text, options); err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -89,24 +91,117 @@ func runNode(text string, options []func(*lockd.Config) error) error {
 	return server.Run(ctx)
 }
 
+// A Process is a child process of a test. Its methods must be called from the test's goroutine.
+type Process struct {
+	t      testing.TB
+	cmd    *exec.Cmd
+	exited chan struct{}
+	err    error // result of cmd.Wait; set before exited is closed
+}
+
+// StartProcess starts cmd. The caller must stop the process before the test ends. The standard
+// error is appended to logFile, and so is the standard output unless cmd.Stdout is set.
+func StartProcess(t testing.TB, cmd *exec.Cmd, logFile string) *Process {
+	t.Helper()
+	log, err := os.OpenFile(logFile, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = log.Close() }() // the child has its own descriptor
+	cmd.Stderr = log
+	if cmd.Stdout == nil {
+		cmd.Stdout = log
+	}
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	p := &Process{t: t, cmd: cmd, exited: make(chan struct{})}
+	go func() {
+		p.err = cmd.Wait()
+		close(p.exited)
+	}()
+	return p
+}
+
+// PID returns the process ID.
+func (p *Process) PID() int { return p.cmd.Process.Pid }
+
+// Running reports whether the process has not exited yet.
+func (p *Process) Running() bool {
+	select {
+	case <-p.exited:
+		return false
+	default:
+		return true
+	}
+}
+
+// Signal sends a signal to the process, unless it has already exited.
+func (p *Process) Signal(s syscall.Signal) {
+	p.t.Helper()
+	if err := p.cmd.Process.Signal(s); err != nil && !errors.Is(err, os.ErrProcessDone) {
+		p.t.Fatal(err)
+	}
+}
+
+// Kill sends SIGKILL to the process and waits for it to exit.
+func (p *Process) Kill() {
+	p.t.Helper()
+	p.Signal(syscall.SIGKILL)
+	<-p.exited
+}
+
+// Wait waits for the process to exit and returns its exit error. If the process does not exit in
+// time, Wait kills it and fails the test.
+func (p *Process) Wait() error {
+	p.t.Helper()
+	timeout := time.NewTimer(nodeTimeout)
+	defer timeout.Stop()
+	select {
+	case <-p.exited:
+	case <-timeout.C:
+		p.Kill()
+		p.t.Fatalf("%s did not exit within %v", p.cmd, nodeTimeout)
+	}
+	return p.err
+}
+
+// Stop sends SIGTERM to the process and then calls Wait.
+func (p *Process) Stop() error {
+	p.t.Helper()
+	p.Signal(syscall.SIGTERM)
+	return p.Wait()
+}
+
+// LogTail returns the end of a log file, or the error that occurred while reading it.
+func LogTail(path string) string {
+	b, err := os.ReadFile(path)
+	if err != nil {
+		return err.Error()
+	}
+	const maxBytes = 4000
+	return string(b[max(0, len(b)-maxBytes):])
+}
+
 // Processes is a cluster whose nodes are child processes of the test binary. It is not safe for
 // concurrent use.
 type Processes struct {
 	t     testing.TB
-	nodes []*process
+	nodes []*nodeProcess
 }
 
-type process struct {
+type nodeProcess struct {
+	*Process       // current or most recent process
+	isDown    bool // set by Kill and Stop
 	config    processConfig
 	placement Placement
-	cmd       *exec.Cmd // nil while the node is down
-	stdin     io.Closer
-	ready     chan struct{} // closed when the child is ready or has exited
-	// startErr is set before ready is closed if the child exited during startup.
-	startErr error
-	exited   chan struct{}
-	exitErr  error // result of Wait; set before exited is closed
-	log      *os.File
+	startup   *startup
+}
+
+// A startup is the outcome of one start of a node.
+type startup struct {
+	done    chan struct{} // closed when the node is ready or has exited
+	isReady bool          // set before done is closed
 }
 
 // Placement describes where a node process runs. The zero value uses loopback and a temporary
@@ -163,14 +258,10 @@ func StartAt(t testing.TB, placements []Placement) *Processes {
 	var members []lockd.Member
 	for i, placement := range placements {
 		placement = placement.withDefaults(t)
-		p := &process{placement: placement, config: processConfig{
+		p := &nodeProcess{placement: placement, config: processConfig{
 			Name: fmt.Sprintf("n%d", i+1), Dir: filepath.Join(placement.Dir, "data"),
 			Client: placement.address("7400"), Raft: placement.address("7401"), HTTP: placement.address("7403"),
 		}}
-		var err error
-		if p.log, err = os.OpenFile(placement.Log, os.O_CREATE|os.O_APPEND|os.O_RDWR, 0o600); err != nil {
-			t.Fatal(err)
-		}
 		members = append(members, lockd.Member{Name: p.config.Name, Raft: p.config.Raft})
 		c.nodes = append(c.nodes, p)
 	}
@@ -210,33 +301,29 @@ func (c *Processes) Run(i int) {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	p.cmd = p.placement.Command(context.WithoutCancel(c.t.Context()), os.Args[0])
-	p.cmd.Env = append(p.cmd.Environ(), nodeEnv+"="+string(text))
-	p.cmd.Stderr = p.log
-	out, err := p.cmd.StdoutPipe()
-	if err == nil {
-		p.stdin, err = p.cmd.StdinPipe()
+	cmd := p.placement.Command(context.WithoutCancel(c.t.Context()), os.Args[0])
+	cmd.Env = append(cmd.Environ(), nodeEnv+"="+string(text))
+	if _, err := cmd.StdinPipe(); err != nil { // stays open until the node or this process exits
+		c.t.Fatal(err)
 	}
-	if err == nil {
-		err = p.cmd.Start()
-	}
+	out, childOut, err := os.Pipe()
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	p.ready, p.exited, p.startErr = make(chan struct{}), make(chan struct{}), nil
-	go p.watch(p.cmd, out, p.ready, p.exited)
+	defer func() { _ = childOut.Close() }() // the child has its own descriptor
+	cmd.Stdout = childOut
+	p.startup = &startup{done: make(chan struct{})}
+	go p.startup.watch(out)
+	p.Process, p.isDown = StartProcess(c.t, cmd, p.placement.Log), false
 }
 
-// watch waits for the child to print "ready", and then for it to exit.
-func (p *process) watch(cmd *exec.Cmd, out io.Reader, ready, exited chan struct{}) {
-	line, err := bufio.NewReader(out).ReadString('\n')
-	if err != nil || strings.TrimSpace(line) != "ready" {
-		p.startErr = errors.New("process exited before it was ready")
-	}
-	close(ready)
+// watch waits for the node to print "ready". It closes out after the node has exited.
+func (s *startup) watch(out io.ReadCloser) {
+	line, _ := bufio.NewReader(out).ReadString('\n')
+	s.isReady = line == "ready\n"
+	close(s.done)
 	_, _ = io.Copy(io.Discard, out)
-	p.exitErr = cmd.Wait()
-	close(exited)
+	_ = out.Close()
 }
 
 // WaitReady waits until all running nodes are ready.
@@ -245,13 +332,13 @@ func (c *Processes) WaitReady() {
 	timeout := time.NewTimer(nodeTimeout)
 	defer timeout.Stop()
 	for i, p := range c.nodes {
-		if p.cmd == nil {
+		if p.isDown {
 			continue
 		}
 		select {
-		case <-p.ready:
-			if p.startErr != nil {
-				c.t.Fatalf("node %s: %v\n%s", p.config.Name, p.startErr, c.Log(i))
+		case <-p.startup.done:
+			if !p.startup.isReady {
+				c.t.Fatalf("node %s exited before it was ready\n%s", p.config.Name, c.Log(i))
 			}
 		case <-timeout.C:
 			c.t.Fatalf("node %s is not ready after %v\n%s", p.config.Name, nodeTimeout, c.Log(i))
@@ -266,61 +353,38 @@ func (c *Processes) Kill(nodes ...int) {
 		c.Signal(i, syscall.SIGKILL)
 	}
 	for _, i := range nodes {
-		<-c.nodes[i].exited
-		c.nodes[i].cmd = nil
+		c.nodes[i].Kill()
+		c.nodes[i].isDown = true
 	}
 }
 
-// Stop shuts node i down gracefully and returns its exit error. It kills a node that does not exit
-// in time.
+// Stop shuts node i down gracefully and returns its exit error. It fails the test if the node does
+// not exit in time.
 func (c *Processes) Stop(i int) error {
 	c.t.Helper()
-	p := c.nodes[i]
-	c.Signal(i, syscall.SIGTERM)
-	timeout := time.NewTimer(nodeTimeout)
-	defer timeout.Stop()
-	select {
-	case <-p.exited:
-		p.cmd = nil
-		return p.exitErr
-	case <-timeout.C:
-		c.Kill(i)
-		return fmt.Errorf("process did not exit within %v of SIGTERM", nodeTimeout)
-	}
+	c.nodes[i].isDown = true
+	return c.nodes[i].Stop()
 }
 
-// Running reports whether node i has been started and has not exited.
-func (c *Processes) Running(i int) bool {
-	p := c.nodes[i]
-	if p.cmd == nil {
-		return false
-	}
-	select {
-	case <-p.exited:
-		return false
-	default:
-		return true
-	}
-}
+// Running reports whether node i is running.
+func (c *Processes) Running(i int) bool { return c.nodes[i].Running() }
 
 // Ready returns a channel that is closed when node i is ready or has exited. The node must have
 // been started.
-func (c *Processes) Ready(i int) <-chan struct{} { return c.nodes[i].ready }
+func (c *Processes) Ready(i int) <-chan struct{} { return c.nodes[i].startup.done }
 
 // Exited returns a channel that is closed when node i exits for any reason. Stop then returns its
 // exit error. The node must have been started.
 func (c *Processes) Exited(i int) <-chan struct{} { return c.nodes[i].exited }
 
 // PID returns the process ID of node i, which must be running.
-func (c *Processes) PID(i int) int { return c.nodes[i].cmd.Process.Pid }
+func (c *Processes) PID(i int) int { return c.nodes[i].PID() }
 
 // Signal sends a signal to node i, unless it has already exited. Use SIGSTOP and SIGCONT to pause
 // and resume a node.
 func (c *Processes) Signal(i int, s syscall.Signal) {
 	c.t.Helper()
-	if err := c.nodes[i].cmd.Process.Signal(s); err != nil && !errors.Is(err, os.ErrProcessDone) {
-		c.t.Fatal(err)
-	}
+	c.nodes[i].Signal(s)
 }
 
 // Addresses returns the listen addresses of node i.
@@ -339,21 +403,13 @@ func (c *Processes) Endpoints() []string {
 }
 
 // Log returns the end of node i's log.
-func (c *Processes) Log(i int) string {
-	b, err := os.ReadFile(c.nodes[i].log.Name())
-	if err != nil {
-		return err.Error()
-	}
-	const maxBytes = 4000
-	return string(b[max(0, len(b)-maxBytes):])
-}
+func (c *Processes) Log(i int) string { return LogTail(c.nodes[i].placement.Log) }
 
 func (c *Processes) close() {
-	for i, p := range c.nodes {
-		if p.cmd != nil {
-			c.Signal(i, syscall.SIGCONT)
-			c.Kill(i)
+	for _, p := range c.nodes {
+		if p.Process != nil {
+			p.Signal(syscall.SIGCONT)
+			p.Kill()
 		}
-		_ = p.log.Close()
 	}
 }
