@@ -12,20 +12,7 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/internal/test/releases"
-	"github.com/lockd/lockd/internal/test/testcluster"
-	"github.com/lockd/lockd/lockd/locktable"
 )
-
-// A binary is a lockd executable: either a released version or the current build.
-type binary struct {
-	releases.Release
-	path string
-}
-
-func currentBuild(t *testing.T) binary {
-	t.Helper()
-	return binary{releases.Release{Version: "current", ClusterVersion: locktable.MaxVersion}, testcluster.Binary(t)}
-}
 
 // A pairing is the CLI binary and the server binary that one run of a scenario uses.
 type pairing struct{ cli, server binary }
@@ -119,38 +106,60 @@ func applyCorrections(t *testing.T, version string, results transcript) transcri
 	return results
 }
 
-// TestReleasedCLI checks that the current build is compatible with every released version. It runs
-// the same command lines with both, and compares the exit codes, the machine-readable output and
-// the environment variables that child commands receive. It also runs each released CLI against the
-// current server, and the current CLI against each released server.
-func TestReleasedCLI(t *testing.T) {
-	// If this process ignores a signal, as it does under nohup, its children ignore the signal too.
-	// Installing a handler gives the children the default behavior.
+// restoreSignals gives child processes the default behavior for SIGINT and SIGHUP. If this process
+// ignores a signal, as it does under nohup, its children ignore the signal too unless this process
+// installs a handler.
+func restoreSignals() {
 	for _, sig := range []os.Signal{syscall.SIGINT, syscall.SIGHUP} {
 		if signal.Ignored(sig) {
 			signal.Notify(make(chan os.Signal, 1), sig)
 		}
 	}
-	var releasedBinaries []binary
-	for _, r := range releases.All(t) {
-		requireCommit(t, r.Commit)
-		releasedBinaries = append(releasedBinaries, binary{r, testcluster.BinaryAt(t, r.Commit)})
-	}
-	// One scenario runs all its pairings at the same time, which uses all CPUs. Scenarios therefore
-	// run one at a time, except for those that are mostly idle.
+}
+
+// TestCLIScenarios runs the scenarios with the current build only. It has no reference results, so
+// it checks what a scenario requires in order to finish: locks are granted and queued, commands
+// receive the token of their hold, signals end processes, and JSON output is valid.
+func TestCLIScenarios(t *testing.T) {
+	t.Parallel()
+	restoreSignals()
+	current := currentBuild(t)
+	runScenarios(t, func(t *testing.T, i int) { scenarios[i].run(newShell(t, pairing{current, current})) })
+}
+
+// runScenarios calls test in a subtest for each index of scenarios. The mostly idle scenarios run
+// concurrently. The others keep the CPUs busy, so they run one at a time.
+func runScenarios(t *testing.T, test func(t *testing.T, i int)) {
 	var cpuMu sync.Mutex
 	var group sync.WaitGroup
-	baselines := make([]map[string]transcript, len(scenarios))
 	for i, sc := range scenarios {
 		group.Go(func() {
 			if !sc.mostlyIdle {
 				cpuMu.Lock()
 				defer cpuMu.Unlock()
 			}
-			t.Run(sc.name, func(t *testing.T) { baselines[i] = sc.compare(t, releasedBinaries) })
+			t.Run(sc.name, func(t *testing.T) { test(t, i) })
 		})
 	}
 	group.Wait()
+}
+
+// TestReleasedCLI checks that the current build is compatible with the releases that LOCKD_OLD
+// selects. It runs the same command lines with both, and compares the exit codes, the
+// machine-readable output and the environment variables that child commands receive. It also runs
+// each released CLI against the current server, and the current CLI against each released server.
+func TestReleasedCLI(t *testing.T) {
+	t.Parallel()
+	restoreSignals()
+	var releasedBinaries []binary
+	for _, r := range oldVersions(t) {
+		if !slices.Contains(releases.All(t), r) {
+			t.Skip("the scenarios and corrections describe only releases; set LOCKD_OLD to latest or releases")
+		}
+		releasedBinaries = append(releasedBinaries, buildOld(t, r))
+	}
+	baselines := make([]map[string]transcript, len(scenarios))
+	runScenarios(t, func(t *testing.T, i int) { baselines[i] = scenarios[i].compare(t, releasedBinaries) })
 	if slices.ContainsFunc(baselines, func(b map[string]transcript) bool { return b == nil }) {
 		return // a scenario has failed or was excluded by -run
 	}
@@ -171,16 +180,12 @@ func TestReleasedCLI(t *testing.T) {
 // of a released version. It returns the transcript of each released version.
 func (sc scenario) compare(t *testing.T, releasedBinaries []binary) map[string]transcript {
 	current := currentBuild(t)
-	if sc.minVersion != "" {
-		first := slices.IndexFunc(releasedBinaries, func(b binary) bool { return b.Version == sc.minVersion })
-		releasedBinaries = releasedBinaries[first:]
-	}
 	releasedBinaries = slices.DeleteFunc(slices.Clone(releasedBinaries), func(b binary) bool {
 		reason, hasBug := sc.knownBugs[b.Version]
 		if hasBug {
 			t.Logf("skipping the comparison with %s, which has a known bug: %s", b.Version, reason)
 		}
-		return hasBug
+		return hasBug || !sc.appliesTo(t, b)
 	})
 	pairings := []pairing{{current, current}}
 	for _, oldBinary := range releasedBinaries {
@@ -204,6 +209,14 @@ func (sc scenario) compare(t *testing.T, releasedBinaries []binary) map[string]t
 		}
 	}
 	return baselines
+}
+
+// appliesTo reports whether the release of b has the scenario's commands.
+func (sc scenario) appliesTo(t *testing.T, b binary) bool {
+	all := releases.All(t)
+	upToB := all[:slices.Index(all, b.Release)+1]
+	isFirst := func(r releases.Release) bool { return r.Version == sc.minVersion }
+	return sc.minVersion == "" || slices.ContainsFunc(upToB, isFirst)
 }
 
 // runAll runs the scenario in all pairings concurrently, each with its own nodes.

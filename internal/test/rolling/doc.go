@@ -1,5 +1,8 @@
 // Package rolling tests rolling restarts, replacements and upgrades. It runs real lockd processes
 // under client load and operates them with the lockd CLI. No request may fail, and no holder may
-// lose its lock. The package also compares the current CLI with the CLI of each released version.
-// It contains only tests.
+// lose its lock. The package contains only tests.
+//
+// The tests that match ^Test(Mixed|Released) run the current build together with earlier versions,
+// and compare their CLIs. They are skipped unless LOCKD_OLD selects those versions: "latest" for
+// the latest release, "releases" for all releases, or a commit.
 package rolling

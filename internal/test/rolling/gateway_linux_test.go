@@ -62,9 +62,9 @@ func checkKeysUnsupported(t *testing.T, g *gateway.Gateway) {
 func checkKeysWork(t *testing.T, g *gateway.Gateway) {
 	t.Helper()
 	if token, err := putKey(t, g); token == 0 || err != nil {
-		t.Errorf("put after the upgrade: got token %d and error %v, want a token", token, err)
+		t.Errorf("put: got token %d and error %v, want a token", token, err)
 	}
 	if err := g.Ready(t.Context()); err != nil {
-		t.Errorf("Ready after the upgrade: %v", err)
+		t.Errorf("Ready: %v", err)
 	}
 }

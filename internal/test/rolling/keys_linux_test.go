@@ -21,6 +21,8 @@ import (
 // TestKeysRotateUnderLoad rotates the gossip key of five nodes under load, running each step on a
 // different node. No member may be declared dead, the leader must not change, and no request may
 // fail. Afterward, a node that has only the old key must be rejected.
+//
+// The test is not parallel, because a node that lacks CPU time can be suspected by its peers.
 func TestKeysRotateUnderLoad(t *testing.T) {
 	n := max(soakRounds(t), 1)
 	f := newFleet(t, 5, true)

@@ -4,13 +4,11 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"os"
 	"os/exec"
 	"slices"
 	"strings"
 	"testing"
 
-	"github.com/lockd/lockd/internal/test/releases"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/lockd/locktable"
@@ -27,27 +25,14 @@ func supportsGossip(t *testing.T, path string) bool {
 }
 
 // TestMixedVersionUpgrade upgrades a cluster under load, rolls it back and upgrades it again. This
-// covers every combination of old and new leaders, followers and clients. LOCKD_OLD is the commit
-// to upgrade from, or "releases" to test each released version.
+// covers every combination of old and new leaders, followers and clients.
 func TestMixedVersionUpgrade(t *testing.T) {
-	commit := os.Getenv("LOCKD_OLD")
-	if commit == "" {
-		t.Skip("upgrades real processes for a minute; run make soak SUITE=upgrade")
-	}
-	oldReleases := []releases.Release{{Version: commit, Commit: commit}}
-	if commit == "releases" {
-		oldReleases = releases.All(t)
-	}
-	for _, release := range oldReleases {
-		t.Run(release.Version, func(t *testing.T) {
-			t.Parallel()
-			testUpgradeFrom(t, release)
-		})
-	}
+	t.Parallel()
+	forEachOldVersion(t, testUpgradeFrom)
 }
 
-func testUpgradeFrom(t *testing.T, release releases.Release) {
-	oldBinary := testcluster.BinaryAt(t, release.Commit)
+func testUpgradeFrom(t *testing.T, release binary) {
+	oldBinary := release.path
 	size := 5
 	if testing.Short() {
 		size = 3
@@ -67,7 +52,11 @@ func testUpgradeFrom(t *testing.T, release releases.Release) {
 	}
 	mf.load.awaitProgress()
 	g := startGateway(t, clientAddrs(mf.machines))
-	checkKeysUnsupported(t, g)
+	checkKeys := checkKeysUnsupported
+	if release.ClusterVersion >= locktable.VersionKeys {
+		checkKeys = checkKeysWork
+	}
+	checkKeys(t, g)
 
 	mf.restartFollowerWith(mf.currentBinary)
 	mf.transferLeadership(mf.machinesRunning(oldBinary)[0])
@@ -75,23 +64,14 @@ func testUpgradeFrom(t *testing.T, release releases.Release) {
 		mf.restartWith(mf.machinesRunning(oldBinary)[0], mf.currentBinary)
 	}
 	mf.transferLeadership(mf.machinesRunning(mf.currentBinary)[0])
-	lastOldNode := mf.machinesRunning(oldBinary)[0]
-	version := mf.awaitUpgradeBlockedBy(lastOldNode)
-	if release.ClusterVersion != 0 && version != release.ClusterVersion {
-		t.Fatalf("cluster version = %d, want %d", version, release.ClusterVersion)
+	checkKeys(t, g)
+	raisesVersion := release.ClusterVersion < locktable.MaxVersion
+	if lastOldNode := mf.machinesRunning(oldBinary)[0]; raisesVersion {
+		mf.upgradeWithVersionLimit(lastOldNode, release.ClusterVersion)
+	} else {
+		mf.restartWith(lastOldNode, mf.currentBinary)
 	}
-
-	checkKeysUnsupported(t, g)
-
-	// Rollback remains possible as long as one node runs with --max-cluster-version; see
-	// docs/upgrade.md.
-	flags := lastOldNode.flags
-	lastOldNode.flags = append(slices.Clone(flags), "--max-cluster-version", fmt.Sprint(version))
-	mf.restartWith(lastOldNode, mf.currentBinary)
-	lastOldNode.flags = flags
-	if got := mf.awaitUpgradeBlockedBy(lastOldNode); got != version {
-		t.Fatalf("cluster version = %d despite --max-cluster-version %d", got, version)
-	}
+	checkKeys(t, g)
 	mf.restartFollowerWith(oldBinary)
 	for len(mf.machinesRunning(mf.currentBinary)) > 0 {
 		mf.restartWith(mf.machinesRunning(mf.currentBinary)[0], oldBinary)
@@ -103,7 +83,9 @@ func testUpgradeFrom(t *testing.T, release releases.Release) {
 		mf.awaitVersion(m, locktable.MaxVersion)
 	}
 	checkKeysWork(t, g)
-	mf.checkLateRollbackFails()
+	if raisesVersion {
+		mf.checkLateRollbackFails()
+	}
 	for _, m := range mf.machines {
 		mf.awaitHealthy(m)
 	}
@@ -162,6 +144,24 @@ func (mf *mixedFleet) transferLeadership(m *machine) {
 		return nil
 	})
 	mf.load.awaitProgress()
+}
+
+// upgradeWithVersionLimit upgrades the last old node with --max-cluster-version, which keeps a
+// rollback possible; see docs/upgrade.md. The cluster version must be want before and afterward.
+// If want is zero, any version is accepted as long as it does not change.
+func (mf *mixedFleet) upgradeWithVersionLimit(m *machine, want uint64) {
+	mf.t.Helper()
+	version := mf.awaitUpgradeBlockedBy(m)
+	if want != 0 && version != want {
+		mf.t.Fatalf("cluster version = %d, want %d", version, want)
+	}
+	flags := m.flags
+	m.flags = append(slices.Clone(flags), "--max-cluster-version", fmt.Sprint(version))
+	mf.restartWith(m, mf.currentBinary)
+	m.flags = flags
+	if got := mf.awaitUpgradeBlockedBy(m); got != version {
+		mf.t.Fatalf("cluster version = %d despite --max-cluster-version %d", got, version)
+	}
 }
 
 // awaitUpgradeBlockedBy waits until the leader reports m as the only node that prevents an increase

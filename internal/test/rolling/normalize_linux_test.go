@@ -32,12 +32,13 @@ func (s *shell) recordOutput(step, out string) {
 	}
 }
 
-// proseFields lists the JSON fields that contain messages for humans, which may be reworded.
-var proseFields = []string{"done", "text", "quorum", "state", "autopilot_why"}
+// typeOnlyFields lists the JSON fields of which only the type is recorded: messages for humans,
+// which may be reworded, and the version of a node.
+var typeOnlyFields = []string{"done", "text", "quorum", "state", "autopilot_why", "build"}
 
 func (s *shell) recordJSON(step, path string, v any) {
 	name := path[strings.LastIndex(path, ".")+1:]
-	if slices.Contains(proseFields, name) || slices.Contains(s.ignoredFields, name) {
+	if slices.Contains(typeOnlyFields, name) || slices.Contains(s.ignoredFields, name) {
 		s.record(step, path, fmt.Sprintf("<%T>", v))
 		return
 	}
@@ -112,6 +113,7 @@ func (s *shell) processName(pid string) string {
 var (
 	timestamp = regexp.MustCompile(`\d{4}-\d\d-\d\dT[\d:.]+(Z|[+-]\d\d:\d\d)`)
 	revision  = regexp.MustCompile(`\b([0-9a-f]{32})-\d+`)
+	caName    = regexp.MustCompile(`lockd CA [A-Z2-7]{8}`)
 )
 
 // record adds a result. It replaces paths, addresses, process IDs and times with placeholders that
@@ -125,6 +127,7 @@ func (s *shell) record(step, field, value string) {
 		return fmt.Sprintf("<now + %v>", time.Until(parsed).Round(precision))
 	})
 	value = revision.ReplaceAllString(value, "$1-<log index>")
+	value = caName.ReplaceAllString(value, "lockd CA <random>")
 	value = strings.ReplaceAll(value, s.dir, "<dir>")
 	for _, m := range s.machines {
 		value = strings.ReplaceAll(value, m.host+":", "<"+m.name+">:")

@@ -51,6 +51,7 @@ func TestOutage(t *testing.T) {
 		if soak && round%4 >= 2 {
 			gap = 2 * time.Second
 		}
+		s.load.awaitProgress()
 		f.stopAll(signal)
 		elapsed := f.startAll(t, order, gap)
 		slowest = max(slowest, elapsed)

@@ -46,9 +46,6 @@ func joinFlags(m, seed *machine) []string {
 // successor.
 func forEachReplacement(t *testing.T, test func(t *testing.T, r replacement)) {
 	t.Helper()
-	if soakRounds(t) == 0 {
-		t.Skip("each new node is a learner for ten seconds; run make soak SUITE=rolling")
-	}
 	for role, victim := range map[string]func(*fleet, []*machine) *machine{
 		"follower": (*fleet).follower, "leader": (*fleet).leader,
 	} {
@@ -67,6 +64,9 @@ func forEachReplacement(t *testing.T, test func(t *testing.T, r replacement)) {
 // --initial-cluster. No request may fail, the locks that are held throughout must keep their
 // sessions and tokens, and the surviving nodes must not restart.
 func TestReplaceDeadNode(t *testing.T) {
+	if soakRounds(t) == 0 {
+		t.Skip("each new node is a learner for ten seconds; run make soak SUITE=rolling")
+	}
 	forEachReplacement(t, func(t *testing.T, r replacement) {
 		t.Helper()
 		f := newFleet(t, 3, false)

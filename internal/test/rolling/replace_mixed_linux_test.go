@@ -2,7 +2,6 @@ package rolling
 
 import (
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -12,27 +11,20 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// version020 returns version 0.2.0. It is the last version that does not allow --initial-cluster to
-// change once the data directory exists.
-func version020(t *testing.T) releases.Release {
-	t.Helper()
-	all := releases.All(t)
-	i := slices.IndexFunc(all, func(r releases.Release) bool { return r.Version == "0.2.0" })
-	if i < 0 {
-		t.Fatal("release 0.2.0 is not listed")
-	}
-	requireCommit(t, all[i].Commit)
-	return all[i]
-}
-
-// TestReplaceDeadNodeAfterUpgrade creates a cluster with version 0.2.0, upgrades it with
+// TestMixedVersionReplacement creates a cluster with version 0.2.0, upgrades it with
 // --max-cluster-version, and replaces a node. It then rolls all nodes back and upgrades them again.
-// The load runs throughout.
-func TestReplaceDeadNodeAfterUpgrade(t *testing.T) {
+// The load runs throughout. Version 0.2.0 is the last version that does not allow --initial-cluster
+// to change once the data directory exists.
+func TestMixedVersionReplacement(t *testing.T) {
+	versions := oldVersions(t)
+	i := slices.IndexFunc(versions, func(r releases.Release) bool { return r.Version == "0.2.0" })
+	if i < 0 || testing.Short() {
+		t.Skip("replaces a node in six clusters of release 0.2.0; run make soak SUITE=upgrade")
+	}
+	release := buildOld(t, versions[i])
 	forEachReplacement(t, func(t *testing.T, r replacement) {
 		t.Helper()
-		release := version020(t)
-		mf := &mixedFleet{fleet: newFleet(t, 3, false), oldBinary: testcluster.BinaryAt(t, release.Commit)}
+		mf := &mixedFleet{fleet: newFleet(t, 3, false), oldBinary: release.path}
 		for _, m := range mf.machines {
 			m.binaryPath = mf.oldBinary
 		}
@@ -97,15 +89,19 @@ func withoutFlag(flags []string, name string) []string {
 	return slices.Concat(flags[:i], flags[i+2:])
 }
 
-// TestMixedBootstrap creates a cluster from a mix of 0.2.0 nodes and current nodes. The first node
-// in --initial-cluster creates the cluster. It runs one of the two versions, and the remaining
-// nodes run the other version.
+// TestMixedBootstrap creates a cluster from a mix of old nodes and current nodes. The first node in
+// --initial-cluster creates the cluster. It runs one of the two versions, and the remaining nodes
+// run the other version.
 func TestMixedBootstrap(t *testing.T) {
-	if os.Getenv("LOCKD_OLD") == "" {
-		t.Skip("builds release 0.2.0; run make soak SUITE=upgrade")
+	t.Parallel()
+	forEachOldVersion(t, testMixedBootstrap)
+}
+
+func testMixedBootstrap(t *testing.T, release binary) {
+	if release.ClusterVersion <= locktable.VersionFirst {
+		t.Skip("this version does not report its cluster version")
 	}
-	release := version020(t)
-	old, current := testcluster.BinaryAt(t, release.Commit), testcluster.Binary(t)
+	old, current := release.path, testcluster.Binary(t)
 	for name, binaries := range map[string][]string{
 		"old-first": {old, current, current},
 		"new-first": {current, old, old},

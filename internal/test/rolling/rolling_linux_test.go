@@ -16,7 +16,7 @@ import (
 
 // soakRounds returns the number of rounds set by LOCKD_ROLLING. It returns 0 outside the soak
 // suites, where tests run a shorter variant or are skipped.
-func soakRounds(t *testing.T) int {
+func soakRounds(t testing.TB) int {
 	t.Helper()
 	text := os.Getenv("LOCKD_ROLLING")
 	if text == "" {

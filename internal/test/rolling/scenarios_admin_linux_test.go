@@ -1,9 +1,15 @@
 package rolling
 
 import (
+	"bufio"
+	"errors"
 	"fmt"
+	"net"
 	"path/filepath"
 	"slices"
+	"strconv"
+	"syscall"
+	"time"
 
 	"github.com/lockd/lockd/lockd"
 )
@@ -88,6 +94,71 @@ func membershipScenario(s *shell) {
 	s.run("lockd cluster remove n2 -o json")
 	s.recordExitCodes("lockd cluster recover --data-dir n2")
 	s.run("lockd cluster recover --data-dir n2 --yes -o json", "term", "bytes")
+}
+
+// embargoScenario restores a snapshot and ends the embargo of the new cluster.
+func embargoScenario(s *shell) {
+	m := s.machines[0]
+	s.serve(m)
+	s.run("lockd lease acquire kept --ttl 2h")
+	s.recordExitCodes("lockd cluster end-wait", "lockd snapshot save saved.snap")
+	m.Kill()
+	s.run("lockd snapshot restore saved.snap --name n1 --data-dir n1 --replace --wait 1h -o json", "bytes")
+	s.serve(m)
+	s.recordExitCodes("lockd lock job --try -- true")
+	s.run("lockd cluster end-wait -o json")
+	s.recordExitCodes("lockd lock job --wait 1m -- true", "lockd lock kept --try -- true")
+}
+
+// certificatesScenario covers the commands that create certificates and configuration files.
+func certificatesScenario(s *shell) {
+	s.recordExitCodes("lockd tls node n1", "lockd setup", "lockd setup n1")
+	s.run("lockd tls ca --dir tls --cluster-name prod -o json")
+	s.run("lockd tls node --dir tls n1=10.0.0.1,n1.example.com n2 -o json")
+	s.run("lockd tls client --dir tls billing --days 30 -o json")
+	s.run("lockd tls renew --dir tls tls/billing.pem --days 60 -o json")
+	s.recordExitCodes("lockd tls ca --dir tls", "lockd tls client --dir tls billing", "lockd tls renew --dir tls x.pem")
+	s.run("lockd setup --dir setup n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3 -o json")
+	s.run("lockd setup --dir setup --join 10.0.0.1 n4=10.0.0.4 -o json")
+	s.recordExitCodes("lockd setup --dir setup n1=10.0.0.1")
+	s.run("ls tls setup")
+	s.run("tar -tf setup/n1.tar")
+}
+
+// gatewayScenario acquires a lock through the Redis listener of "lockd gateway".
+func gatewayScenario(s *shell) {
+	m := s.machines[0]
+	s.serveInMemory()
+	s.setVariable("REDIS", m.address("7379"))
+	s.setVariable("KUBERNETES", m.address("7443"))
+	s.setVariable("HEALTH", m.address("7404"))
+	s.run("lockd gateway kubeconfig --server http://$KUBERNETES --namespace jobs")
+	s.recordExitCodes("lockd gateway", "lockd gateway kubeconfig --server http://$KUBERNETES --token-file token")
+	gateway := s.start("lockd gateway --listen-redis $REDIS --listen-kubernetes $KUBERNETES --listen-http $HEALTH")
+	s.retryUntilSuccess("lockd health --ready --http $HEALTH")
+	s.recordRedisReply(m.address("7379"), "SET job owner NX PX 3600000")
+	s.recordRedisReply(m.address("7379"), "SET job other NX PX 3600000")
+	s.run("lockd show job -o json")
+	gateway.stop(syscall.SIGTERM)
+	s.recordExitCodes("lockd lock job --try -- true")
+}
+
+// recordRedisReply sends an inline command to a Redis listener and records the first line of the
+// reply.
+func (s *shell) recordRedisReply(address, command string) {
+	s.t.Helper()
+	conn, err := net.Dial("tcp", address)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	defer func() { _ = conn.Close() }()
+	_ = conn.SetDeadline(time.Now().Add(stepTimeout))
+	_, writeErr := fmt.Fprintf(conn, "%s\r\n", command)
+	reply, readErr := bufio.NewReader(conn).ReadString('\n')
+	if err := errors.Join(writeErr, readErr); err != nil {
+		s.t.Fatalf("%s: %v", command, err)
+	}
+	s.record(s.stepName(command), "reply", strconv.Quote(reply))
 }
 
 // awaitStored waits until a follower has acknowledged every committed entry. The follower's own

@@ -8,7 +8,7 @@ import (
 	"github.com/lockd/lockd/client/go"
 )
 
-// scenarios lists the command sequences that TestReleasedCLI runs.
+// scenarios lists the command sequences that TestCLIScenarios and TestReleasedCLI run.
 var scenarios = []scenario{
 	{name: "usage", run: usageScenario},
 	{name: "lock", run: lockScenario},
@@ -30,6 +30,10 @@ var scenarios = []scenario{
 	{name: "watch", run: watchScenario, minVersion: "0.2.0"},
 	{name: "scripts", run: scriptsScenario, minVersion: "0.2.0"},
 	{name: "access", run: accessScenario, minVersion: "0.2.0"},
+	{name: "lease-updates", run: leaseUpdatesScenario, minVersion: "0.3.0"},
+	{name: "gateway", run: gatewayScenario, minVersion: "0.3.0"},
+	{name: "certificates", run: certificatesScenario, minVersion: "0.3.0"},
+	{name: "embargo", run: embargoScenario, minVersion: "0.3.0", mostlyIdle: true},
 }
 
 // usageScenario covers help texts, invalid arguments and unreachable servers.
@@ -207,6 +211,20 @@ func leaseScenario(s *shell) {
 	s.setVariable("SHARED", s.run("lockd lease acquire config --shared"))
 	s.run("lockd lease take $SHARED -o json")
 	s.run("lockd ls -o json")
+}
+
+// leaseUpdatesScenario covers changing the value of a lease, and releasing a lease with a delay.
+func leaseUpdatesScenario(s *shell) {
+	s.serveInMemory()
+	s.setVariable("LEASE", s.run("lockd lease acquire backup --ttl 2h --value first"))
+	s.run("lockd lease set-value $LEASE --value second -o json")
+	s.run("lockd show backup -o json")
+	s.run("lockd lease release $LEASE --after 1h -o json")
+	s.run("lockd show backup -o json")
+	s.recordExitCodes(
+		"lockd lease set-value $LEASE --value third", "lockd lease set-value $LEASE", "lockd lease acquire backup --try",
+	)
+	s.run("lockd history --prefix back --since 1h -o json")
 }
 
 // backgroundJobScenario runs a job that holds a lock and starts a second job in the background,

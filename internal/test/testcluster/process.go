@@ -155,22 +155,28 @@ func (p *Process) Kill() {
 // time, Wait kills it and fails the test.
 func (p *Process) Wait() error {
 	p.t.Helper()
-	timeout := time.NewTimer(nodeTimeout)
-	defer timeout.Stop()
-	select {
-	case <-p.exited:
-	case <-timeout.C:
-		p.Kill()
+	if !p.waitOrKill() {
 		p.t.Fatalf("%s did not exit within %v", p.cmd, nodeTimeout)
 	}
 	return p.err
 }
 
-// Stop sends SIGTERM to the process and then calls Wait.
+// Stop sends SIGTERM to the process and returns its exit error. It kills a process that does not
+// exit in time.
 func (p *Process) Stop() error {
 	p.t.Helper()
 	p.Signal(syscall.SIGTERM)
-	return p.Wait()
+	if !p.waitOrKill() {
+		return fmt.Errorf("process did not exit within %v of SIGTERM", nodeTimeout)
+	}
+	return p.err
+}
+
+// waitOrKill reports whether the process exited before it had to be killed.
+func (p *Process) waitOrKill() bool {
+	timeout := time.AfterFunc(nodeTimeout, func() { _ = p.cmd.Process.Kill() })
+	<-p.exited
+	return timeout.Stop()
 }
 
 // LogTail returns the end of a log file, or the error that occurred while reading it.
@@ -358,8 +364,8 @@ func (c *Processes) Kill(nodes ...int) {
 	}
 }
 
-// Stop shuts node i down gracefully and returns its exit error. It fails the test if the node does
-// not exit in time.
+// Stop shuts node i down gracefully and returns its exit error. It kills a node that does not exit
+// in time.
 func (c *Processes) Stop(i int) error {
 	c.t.Helper()
 	c.nodes[i].isDown = true
