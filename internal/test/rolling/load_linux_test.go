@@ -133,6 +133,8 @@ func (l *load) newClient() *client.Client {
 	if err != nil {
 		l.t.Fatal(err)
 	}
+	// A client that the test has not closed would keep reconnecting while other tests run.
+	l.t.Cleanup(func() { _ = c.Close(l.t.Context()) })
 	l.clients = append(l.clients, c)
 	return c
 }
